@@ -366,11 +366,14 @@ static void lmdb_close(struct checkpoint_cursor *i)
 /* Positioned here, so that `from` is needed no longer. */
 static enum kv_err cursor_placed(struct checkpoint_cursor *i, int rc, struct checkpoint_cursor **out)
 {
-    if (rc == MDB_NOTFOUND) i->op = MDB_LAST; /* the end: MDB_NEXT behind the last stays there */
-    else if (rc == 0) i->op = MDB_GET_CURRENT;
-    else lmdb_close(i);
-    if (rc == 0 || rc == MDB_NOTFOUND) *out = i;
-    return rc == MDB_NOTFOUND ? KV_OK : err_of(i->view->owner, rc);
+    if (rc != 0 && rc != MDB_NOTFOUND) {
+        enum kv_err err = err_of(i->view->owner, rc);
+        lmdb_close(i);
+        return err;
+    }
+    i->op = rc == 0 ? MDB_GET_CURRENT : MDB_LAST; /* the end: MDB_NEXT behind the last stays there */
+    *out = i;
+    return KV_OK;
 }
 
 static enum kv_err lmdb_seek(struct checkpoint_view *v, enum store_class class, struct kv_slice from, struct checkpoint_cursor **out)

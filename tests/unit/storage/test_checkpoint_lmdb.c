@@ -457,6 +457,38 @@ START_TEST(lmdb_refuses_strange_files)
 }
 END_TEST
 
+/* A page that rots while the file is open is met by LMDB itself. The seek says so, and the next start is told to look at everything. */
+START_TEST(lmdb_seek_meets_damage)
+{
+    enum { META_PAGES = 2 };
+    struct fixture f = {0};
+    fixture_open(&f, LMDB, 1 << 24);
+    struct checkpoint *c = f.c;
+    struct checkpoint_view *v;
+    struct checkpoint_cursor *i = NULL;
+    struct store_row row = {.class = STORE_DATA, .key = kv_str("key"), .value = kv_str("value")};
+    ck_assert_int_eq(c->ops->begin(c), KV_OK);
+    ck_assert_int_eq(c->ops->put(c, &row), KV_OK);
+    ck_assert_int_eq(c->ops->commit(c), KV_OK);
+    ck_assert_int_eq(c->ops->view_open(c, &v), KV_OK);
+    ck_assert_int_eq(c->ops->get(v, STORE_DATA, row.key, row.sub, &row.value), KV_OK);
+
+    char path[128];
+    struct stat st;
+    snprintf(path, sizeof path, "%s/state/data.mdb", f.directory);
+    ck_assert_int_eq(stat(path, &st), 0);
+    ck_assert_int_eq(truncate(path, META_PAGES * sysconf(_SC_PAGESIZE)), 0);
+    ck_assert_int_eq(truncate(path, st.st_size), 0); /* all other pages are zeroes now */
+
+    ck_assert_int_eq(c->ops->seek(v, STORE_DATA, row.key, &i), KV_CORRUPT);
+    ck_assert_ptr_null(i);
+    ck_assert_int_eq(fstat(checkpoint_lmdb_suspect_fd(c), &st), 0);
+    ck_assert_int_eq(st.st_size, 1);
+    c->ops->view_close(v);
+    fixture_free(&f);
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("checkpoint_lmdb");
@@ -473,6 +505,7 @@ int main(void)
     tcase_add_test(tc, lmdb_old_copies_go_alone);
     tcase_add_test(tc, lmdb_many_starts);
     tcase_add_test(tc, lmdb_refuses_strange_files);
+    tcase_add_test(tc, lmdb_seek_meets_damage);
     tcase_set_timeout(tc, 30);
     return unit_finish(suite);
 }
