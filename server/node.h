@@ -63,6 +63,7 @@ struct worker {
 
     struct kv_map groups;                            /* partition id -> struct group */
     uint64_t lives;                                  /* groups opened so far */
+    bool bootstraps;                                 /* this is its first start, and that of the cluster */
     uint32_t founded_beside;                         /* partitions whose replica of this node another worker founds, a bit each (founding.c) */
     struct kv_map partitions;                        /* partition id -> struct partition (map.h) */
     struct kv_slab partitions_slab;                  /* they lie in it */

@@ -271,6 +271,8 @@ enum kv_err worker_create(const struct worker_options *o, struct worker **out, c
         le64_put(w->cluster_id + 8, ~store_id(w->store));
     }
     if (!siblings_is_face(w)) memcpy(w->cluster_id, o->first->cluster_id, sizeof w->cluster_id);
+    /* No sibling by itself: worker 0 would not know, and let the same replicas be born late (R4). */
+    w->bootstraps = store_is_fresh(w->store) && (siblings_is_face(w) ? o->config->bootstrap : o->first->bootstraps);
     err = siblings_is_face(w) ? workers_check(w, why, why_size) : KV_OK;
     if (err != KV_OK) goto fail;
     if (store_damage(w->store) != NULL)
@@ -295,7 +297,7 @@ fail:
 
 enum kv_err worker_start(struct worker *w, char *why, size_t why_size)
 {
-    if (nodes_are_one(w) || (w->config->bootstrap && store_is_fresh(w->store))) founding_begin(w);
+    if (nodes_are_one(w) || w->bootstraps) founding_begin(w);
     siblings_receive(w); /* what is where, before anybody asks */
     enum kv_err err = siblings_is_face(w) ? host_listen(w->host, why, why_size) : KV_OK;
     if (err != KV_OK) return err;

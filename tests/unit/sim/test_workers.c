@@ -287,6 +287,31 @@ START_TEST(what_is_founded_beside_is_not_born_here)
 }
 END_TEST
 
+/* A first start died when worker 0 had its directory and worker 1 had none. At the next one the others offer the node its replicas at once. */
+START_TEST(half_a_first_start_makes_nothing_twice)
+{
+    prepare(3, 2, NULL);
+    ck_assert(cluster_start(cluster, 1) && cluster_start(cluster, 2));
+    run(1000);
+    const struct desk *first = &node_of(cluster, 3)->desks[0];
+    struct store_options o = {.disk = disk_sim_disk(first->disk), .checkpoint = first->checkpoint, .is_original = true};
+    struct store *store;
+    ck_assert_int_eq(store_open(&o, 77, 3, &store), KV_OK);
+    store_close(store);
+
+    ck_assert(cluster_start(cluster, 3));
+    for (uint32_t p = 0; p <= KV_PARTITIONS_DEFAULT; p++) {
+        struct kv_buf descriptor = {0};
+        descriptor_encode(&worker_group(worker_of(1, place(1, p)), p)->descriptor, &descriptor);
+        birth_receive(worker_of(3, 0), kv_buf_slice(&descriptor), 3, false);
+        kv_buf_free(&descriptor);
+    }
+    run(30000);
+    for (uint32_t p = 0; p <= KV_PARTITIONS_DEFAULT; p++) ck_assert_uint_ne(place(3, p), UINT32_MAX);
+    end();
+}
+END_TEST
+
 /* Who leads already looks for replicas that are still being made: "lost" would have them replaced. */
 START_TEST(what_is_being_made_is_not_lost)
 {
@@ -356,4 +381,4 @@ END_TEST
 
 UNIT_MAIN("workers", what_was_founded_beside_may_come_back, what_has_left_is_lost, what_is_being_made_is_not_lost, what_is_founded_beside_is_not_born_here, partitions_are_spread_from_the_start, a_replica_moves_to_the_other_worker, the_only_replica_moves_too,
           a_place_that_is_taken_by_then_costs_an_id, what_was_just_split_off_moves_at_once, a_node_of_one_worker_has_nowhere_to_move_to, sides_of_a_merge_come_together_first,
-          a_merge_says_that_a_replica_is_on_its_way, a_full_way_refuses, a_directory_is_of_so_many_workers)
+          half_a_first_start_makes_nothing_twice, a_merge_says_that_a_replica_is_on_its_way, a_full_way_refuses, a_directory_is_of_so_many_workers)

@@ -17,13 +17,19 @@ static void run(uint64_t ms)
     sim_run_until(sim, sim_now_ns(sim) + KV_MS(ms));
 }
 
-static inline void begin_tuned(uint32_t nodes, uint32_t workers, void (*tune)(void *context, struct config *c))
+/* No node runs yet. */
+static inline void prepare(uint32_t nodes, uint32_t workers, void (*tune)(void *context, struct config *c))
 {
     answers = 0;
     sim = sim_create(&(struct sim_options){
         .seed = 17, .wall_start_ms = 1767225600000, .net = {.delay_min_ns = KV_MS(1), .delay_max_ns = KV_MS(2)}});
     cluster = cluster_create(&(struct cluster_options){
         .sim = sim, .nodes = nodes, .replicas = nodes < 3 ? nodes : 3, .workers = workers, .seed = 17, .sync_min_ns = KV_MS(1), .sync_max_ns = KV_MS(1), .tune = tune});
+}
+
+static inline void begin_tuned(uint32_t nodes, uint32_t workers, void (*tune)(void *context, struct config *c))
+{
+    prepare(nodes, workers, tune);
     for (uint32_t node = 1; node <= nodes; node++) ck_assert(cluster_start(cluster, node));
     run(5000);
 }
