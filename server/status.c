@@ -205,8 +205,10 @@ static struct kv_partition_info *partitions_tell(struct worker *w, uint32_t *cou
                                         .leader = map_leader(at),
                                         .from = kv_key_slice(&d->from),
                                         .to = kv_key_slice(&d->to)};
-        for (uint32_t r = 0; r < d->replica_count && p->node_count < KV_REPLICAS_MAX; r++)
+        for (uint32_t r = 0; r < d->replica_count && p->node_count < KV_REPLICAS_MAX; r++) {
             if (d->replicas[r].role != DESCRIPTOR_LEARNER) p->nodes[p->node_count++] = d->replicas[r].node;
+            if (d->replicas[r].role == DESCRIPTOR_VOTER_OUTGOING) p->leaving = d->replicas[r].node;
+        }
     }
     return out;
 }

@@ -319,6 +319,8 @@ static Kv__Wire__Partition *map_partition_message(const struct kv_partition_info
     m->to = kv_proto_bytes(p->to);
     m->has_leader = p->leader != 0;
     m->leader = p->leader;
+    m->has_leaving = p->leaving != 0;
+    m->leaving = p->leaving;
     m->n_nodes = p->node_count;
     m->nodes = (uint32_t *)p->nodes; /* only read */
     return m;
@@ -642,6 +644,7 @@ static enum kv_err map_partition_read(const Kv__Wire__Partition *m, struct kv_pa
         .range_epoch = m->range_epoch,
         .conf_epoch = m->conf_epoch,
         .leader = m->leader,
+        .leaving = m->leaving,
         .from = from,
         .to = to,
         .node_count = (uint32_t)m->n_nodes,

@@ -131,6 +131,7 @@ struct kv_partition_info {
     struct kv_slice from, to;
     uint32_t nodes[KV_REPLICAS_MAX];
     uint32_t node_count;
+    uint32_t leaving; /* in joint consensus: the one of them that votes in the old configuration only; 0: none */
 };
 struct kv_label_group {
     struct kv_slice name;

@@ -111,28 +111,6 @@ static enum kv_node_state wanted_state(const char *command)
     return strcmp(command, "node remove") == 0 ? KV_NODE_REMOVED : KV_NODE_UP;
 }
 
-static bool holds(const struct kv_partition_info *p, uint32_t node)
-{
-    for (uint32_t i = 0; i < p->node_count; i++)
-        if (p->nodes[i] == node) return true;
-    return false;
-}
-
-static enum kv_node_role role_for(const struct kv_partition_info *p)
-{
-    return p->keyspace == KV_KEYSPACE_SYSTEM ? KV_NODE_COORDINATOR : KV_NODE_STORAGE;
-}
-
-/* Nodes that could take its replica of that partition. */
-static uint32_t places(const struct node *nodes, uint32_t count, const struct kv_partition_info *p, uint32_t id, const struct kv_keyspace *list, uint32_t list_count)
-{
-    uint32_t free_nodes = 0;
-    for (uint32_t i = 0; i < count; i++)
-        free_nodes += nodes[i].id != id && nodes[i].state == KV_NODE_UP && kv_node_has(nodes[i].roles, role_for(p)) && !holds(p, nodes[i].id) &&
-                      zones_allow(list, list_count, p->keyspace, nodes[i].zone);
-    return free_nodes;
-}
-
 /* Partitions with a replica on the node, and whether it has somewhere to go; *stuck: how many have not. An exit code. */
 static int blockers(struct kvctl *k, const struct node *nodes, uint32_t count, uint32_t id, uint32_t *replicas, uint32_t *stuck, struct kv_buf *out)
 {
@@ -144,8 +122,8 @@ static int blockers(struct kvctl *k, const struct node *nodes, uint32_t count, u
     const char *comma = "";
     for (uint32_t i = 0; code == EXIT_OK && i < map->partition_count; i++) {
         const struct kv_partition_info *p = &map->partitions[i];
-        if (!holds(p, id)) continue;
-        uint32_t to = places(nodes, count, p, id, list, list_count);
+        if (zones_replicas_on(p, id) == 0) continue;
+        uint32_t to = zones_places(nodes, count, p, id, list, list_count);
         ++*replicas;
         *stuck += to == 0;
         if (k->format == FORMAT_JSON) {
@@ -154,7 +132,7 @@ static int blockers(struct kvctl *k, const struct node *nodes, uint32_t count, u
             comma = ",";
         } else if (to == 0) {
             kv_buf_printf(out, "partition %u: one of %u replicas is on node %u, and no other node with the role %s that is up%s is without one\n",
-                          p->id, p->node_count, id, role_for(p) == KV_NODE_STORAGE ? "storage" : "coordinator",
+                          p->id, p->node_count, id, zones_role_for(p) == KV_NODE_STORAGE ? "storage" : "coordinator",
                           zones_allow(list, list_count, p->keyspace, "") ? "" : " and in a zone of its keyspace");
         } else {
             kv_buf_printf(out, "partition %u: one of %u replicas is on node %u; %u node%s could take it\n", p->id, p->node_count, id, to, to == 1 ? "" : "s");

@@ -33,6 +33,33 @@ bool zones_allow(const struct kv_keyspace *list, uint32_t count, uint32_t keyspa
     return true;
 }
 
+enum kv_node_role zones_role_for(const struct kv_partition_info *p)
+{
+    return p->keyspace == KV_KEYSPACE_SYSTEM ? KV_NODE_COORDINATOR : KV_NODE_STORAGE;
+}
+
+uint32_t zones_replicas_on(const struct kv_partition_info *p, uint32_t node)
+{
+    uint32_t replicas = 0;
+    for (uint32_t i = 0; i < p->node_count; i++) replicas += p->nodes[i] == node;
+    return replicas;
+}
+
+static bool keeps(const struct kv_partition_info *p, uint32_t node)
+{
+    return zones_replicas_on(p, node) > (p->leaving == node ? 1u : 0u);
+}
+
+uint32_t zones_places(const struct node *nodes, uint32_t count, const struct kv_partition_info *p, uint32_t id, const struct kv_keyspace *list, uint32_t list_count)
+{
+    if (!keeps(p, id)) return 1; /* it has its place already */
+    uint32_t found = 0;
+    for (uint32_t i = 0; i < count; i++)
+        found += nodes[i].state == KV_NODE_UP && kv_node_has(nodes[i].roles, zones_role_for(p)) && !keeps(p, nodes[i].id) &&
+                 zones_allow(list, list_count, p->keyspace, nodes[i].zone);
+    return found;
+}
+
 static uint32_t places(const struct node *nodes, uint32_t count, const struct kv_slice *zones, uint32_t zone_count)
 {
     uint32_t found = 0;
