@@ -5,7 +5,6 @@
 #include <stdlib.h>
 
 #include "client/base/colored.h"
-#include "server/leave.h"
 #include "server/nodes.h"
 #include "server/peer.h"
 #include "server/rest.h"
@@ -117,7 +116,6 @@ enum kv_err group_open(struct worker *w, const struct store_group *sg, bool fres
     g->checkpointed = sg->checkpointed;
     g->commit_synced = sg->log.commit;
     g->apply_to = g->applied;
-    g->is_gone = leave_is_due(&g->descriptor, g->replica) && !leave_waits(w, &g->descriptor); /* stopped before its tombstone was durable */
     g->leaderless_ns = env_now_ns(w->env);
     const struct config *c = w->config;
     struct raft_options o = {.id = g->replica,

@@ -58,7 +58,7 @@ static void destroyed(struct store_destroy *d, enum kv_err err)
     free(l);
 }
 
-/* Short of memory it stays until the next start, which finds a descriptor without it. */
+/* Short of memory it stays until the next start, after which it is told again. */
 void leave_begin(struct worker *w, const struct descriptor *d)
 {
     struct leaving *l = calloc(1, sizeof *l);

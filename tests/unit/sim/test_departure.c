@@ -1,3 +1,4 @@
+#include "server/leave.h"
 #include "server/map.h"
 #include "tests/unit/sim/workers.h"
 #include <string.h>
@@ -6,7 +7,7 @@
  * that the change is committed, since by the members of before those who are there have no quorum. */
 enum { NODES = 4,
        PARTITION = 1 };
-static uint32_t mover; /* whose replica is to go */
+static uint32_t leads, mover, successor; /* nodes; the replica of `mover` goes to `successor` */
 static bool has_left;
 
 static void on_event(void *context, uint32_t node, const char *event)
@@ -51,9 +52,8 @@ static void write_one(uint32_t at)
     ask(at, KV_OP_SET, key, "value", NULL);
 }
 
-START_TEST(who_stays_knows_that_it_left)
+static void move_begin(uint64_t seed)
 {
-    uint64_t seed = (uint64_t)_i;
     sim = sim_create(&(struct sim_options){.seed = seed, .wall_start_ms = 1767225600000, .net = {.delay_min_ns = 100000, .delay_max_ns = 1000000}});
     cluster = cluster_create(&(struct cluster_options){.sim = sim,
                                                        .nodes = NODES,
@@ -65,28 +65,93 @@ START_TEST(who_stays_knows_that_it_left)
                                                        .sync_max_ns = KV_MS(30)});
     for (uint32_t node = 1; node <= NODES; node++) ck_assert(cluster_start(cluster, node));
     run(5000);
-    uint32_t leads = leader(), to = 1, gone = 0;
+    uint32_t gone = 0;
+    leads = leader();
     ck_assert_uint_ne(leads, 0);
-    while (group_at(to) != NULL) to++;
+    for (successor = 1; group_at(successor) != NULL;) successor++;
     mover = 0;
     for (uint32_t node = 1; node <= NODES; node++)
-        if (node != leads && node != to) *(mover == 0 ? &mover : &gone) = node;
+        if (node != leads && node != successor) *(mover == 0 ? &mover : &gone) = node;
     has_left = false;
     cluster_crash(cluster, gone, SIM_POWER);
     run(1000);
     ck_assert_uint_eq(leader(), leads);
-    move(leads, mover, to);
-    for (uint64_t end_ns = sim_now_ns(sim) + KV_SECONDS(20); !has_left && sim_now_ns(sim) < end_ns;) {
-        if (_i % 2 == 1) write_one(leads); /* then the commit reaches who goes as soon as anybody */
-        for (uint64_t until = sim_now_ns(sim) + 200000; !has_left && sim_now_ns(sim) < until && sim_step(sim);) {
+    move(leads, mover, successor);
+}
+
+/* With writes a commit reaches who goes as soon as anybody. */
+static void run_until(bool (*is_so)(void), bool writes)
+{
+    for (uint64_t end_ns = sim_now_ns(sim) + KV_SECONDS(20); !is_so() && sim_now_ns(sim) < end_ns;) {
+        if (writes) write_one(leads);
+        for (uint64_t until = sim_now_ns(sim) + 200000; !is_so() && sim_now_ns(sim) < until && sim_step(sim);) {
         }
     }
-    ck_assert(has_left);
-    cluster_crash(cluster, leads, SIM_POWER);
+    ck_assert(is_so());
+}
+
+static void leader_returns(void)
+{
     run(100);
     ck_assert(cluster_start(cluster, leads));
     run(5000);
-    ck_assert_msg(leader() != 0, "nodes %u and %u cannot elect a leader without node %u, which left", leads, to, mover);
+    ck_assert_msg(leader() != 0, "nodes %u and %u cannot elect a leader without node %u, which left", leads, successor, mover);
+    ck_assert_ptr_null(group_at(mover));
+    cluster_destroy(cluster);
+    sim_destroy(sim);
+}
+
+static bool mover_has_left(void)
+{
+    return has_left;
+}
+
+START_TEST(who_stays_knows_that_it_left)
+{
+    move_begin((uint64_t)_i);
+    run_until(mover_has_left, _i % 2 == 1);
+    cluster_crash(cluster, leads, SIM_POWER);
+    leader_returns();
+}
+END_TEST
+
+static bool mover_knows(void)
+{
+    return has_left || leave_is_due(&group_at(mover)->descriptor, group_at(mover)->replica);
+}
+
+/* To find its removal in its own checkpoint is no more reason to leave than to apply it. */
+START_TEST(a_restart_does_not_make_it_leave_earlier)
+{
+    move_begin((uint64_t)_i);
+    run_until(mover_knows, true);
+    cluster_crash(cluster, leads, SIM_POWER);
+    store_checkpoint(cluster_worker(cluster, mover)->store, NULL);
+    run(150);
+    cluster_crash(cluster, mover, SIM_KILL);
+    ck_assert(cluster_start(cluster, mover));
+    leader_returns();
+}
+END_TEST
+
+static bool is_joint(void)
+{
+    return descriptor_is_joint(&group_at(leads)->descriptor);
+}
+
+START_TEST(the_map_says_who_is_leaving)
+{
+    struct kv_buf bytes = {0};
+    struct kv_arena arena = {0};
+    struct kv_map_info map;
+    move_begin(1);
+    run_until(is_joint, false);
+    status_map(cluster_worker(cluster, leads), &bytes);
+    ck_assert_int_eq(kv_map_decode(kv_buf_slice(&bytes), &arena, &map), KV_OK);
+    ck_assert_uint_gt(map.partition_count, PARTITION);
+    for (uint32_t i = 0; i < map.partition_count; i++) ck_assert_uint_eq(map.partitions[i].leaving, map.partitions[i].id == PARTITION ? mover : 0);
+    kv_arena_free(&arena);
+    kv_buf_free(&bytes);
     cluster_destroy(cluster);
     sim_destroy(sim);
 }
@@ -98,6 +163,8 @@ int main(void)
     TCase *tc = tcase_create("departure");
     tcase_set_timeout(tc, 60);
     tcase_add_loop_test(tc, who_stays_knows_that_it_left, 0, 60);
+    tcase_add_loop_test(tc, a_restart_does_not_make_it_leave_earlier, 0, 30);
+    tcase_add_test(tc, the_map_says_who_is_leaving);
     suite_add_tcase(suite, tc);
     return unit_finish(suite);
 }
