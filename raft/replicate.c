@@ -39,8 +39,9 @@ void replicate_commit(struct raft *r)
     if (reached <= r->commit) return;
     if (runs_term(&r->log, reached) != r->term && !MUTANT(commit_old_term)) return;
     raft_commit_to(r, reached);
-    /* The next append tells the followers; if there is none, a notice soon after does. */
-    if (r->notice_at == RAFT_NEVER && r->peer_count > 1) r->notice_at = r->now + r->o.heartbeat_ns / 8;
+    /* The next append tells the followers; if there is none, a notice soon after does. Each commit
+     * puts that off: commits go on only while appends do, so a busy group sends no notices. */
+    if (r->peer_count > 1) r->notice_at = r->now + r->o.heartbeat_ns / 8;
 }
 
 void replicate_tick(struct raft *r)
