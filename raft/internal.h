@@ -109,19 +109,20 @@ struct pending_read {
 };
 
 /* A node has thousands of these, and meets another one with each operation: what a write looks at are its first three lines of
- * memory, the end of `o`, and the first line of `log`. */
+ * memory, the end of `o`, and the first line of `log`. A read of an only member looks at the first two. */
 struct raft {
     uint64_t now; /* latest time seen */
     raft_term term;
     raft_index commit, applied;
-    raft_index applying; /* handed out to be applied: applied <= applying <= commit */
-    raft_index durable;  /* our own log is on disk up to here */
-    uint64_t notice_at;  /* a commit not yet told travels alone from here on; RAFT_NEVER: none */
-    uint64_t busy_ns;    /* when something was last done to it (quiet.c) */
+    raft_index applying;  /* handed out to be applied: applied <= applying <= commit */
+    raft_index durable;   /* our own log is on disk up to here */
+    uint64_t notice_at;   /* a commit not yet told travels alone from here on; RAFT_NEVER: none */
+    raft_index inherited; /* last index when elected: what lies above is of our term */
 
     enum raft_role role;
     raft_id vote, leader, transferee;
     bool notice_due;
+    bool lease_forfeited;        /* a leader's, for the rest of the term (R2) */
     bool quiet;                  /* no timer runs: as a leader all agreed, as a follower it did */
     bool resting;                /* a leader's heartbeats ask for it, since rest_round */
     bool taken;                  /* a ready is handed out */
@@ -135,6 +136,7 @@ struct raft {
 
     uint64_t sequence, durable_sequence, hard_sequence; /* of readies */
     raft_term durable_term;
+    uint64_t busy_ns;                       /* when something was last done to it (quiet.c) */
     struct unsynced unsynced[UNSYNCED_MAX]; /* its first */
 
     struct raft_options o;
@@ -146,13 +148,11 @@ struct raft {
     uint64_t promise_until;  /* no vote before; also the silence after a restart (R2) */
     raft_term deferred_term; /* a TIMEOUT_NOW that waits for a configuration to be applied */
     bool yielded;
-    bool lease_forfeited;  /* a leader's, for the rest of the term (R2) */
     raft_index verified;   /* follower: equal to the leader's log up to here, in memory */
     raft_index owed_index; /* the snapshot its log was given up for; 0: none */
     raft_term owed_term;
 
     /* leadership */
-    raft_index inherited; /* last index when elected: what lies above is of our term */
     uint64_t transfer_until, transfer_again;
     uint64_t round, round_at, read_batch; /* round_at: when `round` began */
     uint64_t rest_round;

@@ -309,7 +309,8 @@ bool raft_ready(struct raft *r, struct raft_ready *out)
 static inline __attribute__((always_inline)) void prefetch(const struct raft *r, size_t from, size_t to)
 {
 #pragma GCC unroll 16
-    for (size_t i = from / CACHE_LINE_BYTES * CACHE_LINE_BYTES; i < to; i += CACHE_LINE_BYTES) __builtin_prefetch((const char *)r + i, 1);
+    for (size_t i = from / CACHE_LINE_BYTES * CACHE_LINE_BYTES; i < to; i += CACHE_LINE_BYTES) __builtin_prefetch((const char *)r + i);
+    __asm__ volatile(""); /* or gcc deletes the calls: client/base/prefetch.h */
 }
 
 void raft_prefetch(const struct raft *r, bool is_alone)
@@ -395,19 +396,6 @@ uint64_t raft_deadline(const struct raft *r)
              !(r->role == RAFT_CANDIDATE && conf_is_sole(&r->conf, r->o.id)))
         other = r->elect_at;
     return other < at ? other : at;
-}
-
-/* What was done to a leader since brought a notice, or a deadline a heartbeat interval from then at least, of which half may have passed; to a
- * follower none but its own. */
-uint64_t raft_deadline_since(const struct raft *r, uint64_t before)
-{
-    if (r->role == RAFT_LEADER && r->peer_count == 1 && r->reads_count == 0) return r->notice_at; /* its only timer */
-    if (before <= r->now || before == RAFT_NEVER) return raft_deadline(r);
-    uint64_t at = before, reads = read_deadline(r), own = r->role == RAFT_LEADER ? r->notice_at : r->elect_at;
-    uint64_t beat = r->role == RAFT_LEADER && r->peer_count > 1 ? r->now + r->o.heartbeat_ns / 2 : RAFT_NEVER;
-    if (reads < at) at = reads;
-    if (!r->quiet && own < at) at = own;
-    return !r->quiet && beat < at ? beat : at;
 }
 
 enum raft_verdict raft_propose(struct raft *r, uint32_t count, bool is_conf, raft_index *first,

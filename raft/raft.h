@@ -134,12 +134,12 @@ struct raft_ready { /* what to do now, in this order; what it points to is the c
 
 struct raft_options {
     raft_id id;
+    uint32_t drift_ppm;         /* bound on the rate error of any clock in the group */
     uint64_t election_ns;       /* each election waits a random time in [election, 2 x election) */
     uint64_t heartbeat_ns;      /* < election / 3 */
     uint64_t lease_ns;          /* promise made with each heartbeat or append acknowledgement; <= election */
     uint64_t quiet_ns;          /* a leader asks for quiet after so long with nothing to do; 0: it never does, nor agrees */
     uint64_t stagger_ns;        /* k-th voter waits k times this after a known death (R13) */
-    uint32_t drift_ppm;         /* bound on the rate error of any clock in the group */
     uint32_t window_entries;    /* unacknowledged entries per follower; <= RAFT_WINDOW_MAX */
     uint32_t batch_entries;     /* entries per append message, at most */
     uint64_t seed;              /* election jitter, ids of reads; different on every node and at every start */
@@ -175,9 +175,6 @@ struct raft *raft_init(void *memory, const struct raft_options *o, const struct 
 /* Time is an input (monotonic ns, R1); the core reads no clock. */
 void raft_tick(struct raft *r, uint64_t now_ns);
 uint64_t raft_deadline(const struct raft *r); /* when raft_tick() has something to do next */
-/* That or an earlier time, at less cost, once there is no ready to be taken. `before`: what either of them said last; 0 if nothing, or the members
- * have changed since. */
-uint64_t raft_deadline_since(const struct raft *r, uint64_t before);
 /* A follower's APPEND: on RAFT_OK the caller looks at the next ready for what to persist. */
 enum raft_verdict raft_step(struct raft *r, const struct raft_msg *m, uint64_t now_ns);
 enum raft_verdict raft_propose(struct raft *r, uint32_t count, bool is_conf, raft_index *first, uint64_t now_ns);

@@ -32,7 +32,7 @@ bool lease_is_live(const struct raft *r, uint64_t now_ns)
 {
     if (r->role != RAFT_LEADER || r->lease_forfeited) return false;
     if (MUTANT(lease_while_quiet) && r->quiet) return true;
-    uint64_t from = conf_quorum(r, peer_lease);
+    uint64_t from = r->peer_count == 1 ? RAFT_NEVER : conf_quorum(r, peer_lease);
     if (from == RAFT_NEVER) return true; /* we are the quorum */
     /* Their clock may run fast and ours slow: (1 - d) / (1 + d) > 1 - 2d. */
     uint64_t margin = r->o.lease_ns * 2 * r->o.drift_ppm / 1000000 + 1;

@@ -44,9 +44,10 @@ static void role_changed(struct group *g, const struct raft_ready *rd)
     group_touch_pumped(g); /* its siblings are told */
 }
 
-static void due_see(struct group *g)
+/* The core has changed, as it does many times between two ticks. Only a tick needs its deadline. */
+static void due_forget(struct group *g)
 {
-    g->due_ns = raft_deadline_since(g->raft, g->due_ns);
+    g->due_ns = 0;
 }
 
 /* What was proposed is in the log, or its bytes went along with what stalled. */
@@ -56,16 +57,9 @@ static void unstage(struct group *g)
     g->staged = NULL;
 }
 
-void group_pump(struct group *g)
+static void take_readies(struct group *g)
 {
     struct raft_ready ready, *rd = &ready;
-    struct raft_write write;
-    g->is_asked = false;
-    if (g->stalled != NULL) append_offer(g, g->stalled);
-    if (group_is_free(g) && g->lead_index != 0 && raft_appended(g->raft, &write)) {
-        persist(g, &write, NULL, 0);
-        unstage(g);
-    }
     while (group_is_free(g) && raft_ready(g->raft, &ready)) {
         if (rd->role_changed) role_changed(g, rd);
         for (uint32_t i = 0; i < rd->send_count; i++)
@@ -84,20 +78,35 @@ void group_pump(struct group *g)
         raft_advance(g->raft, rd);
         if (begin) lead_begin(g);
     }
-    due_see(g);
 }
 
-/* What is applied may give the core something to say, and that may be that more is committed. */
-static void apply_all(struct group *g)
+void group_pump(struct group *g)
 {
-    uint64_t apply_to;
-    do {
+    struct raft_write write;
+    g->is_asked = false;
+    due_forget(g);
+    if (g->stalled != NULL) append_offer(g, g->stalled);
+    if (group_is_free(g) && g->lead_index != 0 && raft_appended(g->raft, &write)) { /* that is all the core has to say */
+        persist(g, &write, NULL, 0);
+        unstage(g);
+    } else {
+        take_readies(g);
+    }
+}
+
+/* What is applied may give the core something to say, and that may be that more is committed. False: the group stands still. */
+static bool apply_all(struct group *g)
+{
+    due_forget(g);
+    while (group_is_running(g)) {
         apply_pump(g);
-        apply_to = g->apply_to;
-        if (g->dead || g->installing || g->w->poisoned) return;
-        if (g->stalled != NULL || raft_has_ready(g->raft)) group_pump(g);
-        else due_see(g);
-    } while (g->apply_to != apply_to);
+        if (!group_is_running(g)) break;
+        if (g->stalled == NULL && !raft_has_ready(g->raft)) return true;
+        uint64_t apply_to = g->apply_to;
+        group_pump(g);
+        if (g->apply_to == apply_to) return group_is_running(g);
+    }
+    return false;
 }
 
 static bool has_to_settle(const struct group *g)
@@ -118,7 +127,7 @@ void group_stirred(struct group *g)
         group_touch(g);
         return;
     }
-    due_see(g);
+    due_forget(g);
     rest_activate(g);  /* it may have been quiet until now */
     worker_turn(g->w); /* at whose end goes what was appended */
     group_pumped(g);
@@ -126,8 +135,7 @@ void group_stirred(struct group *g)
 
 void group_settle(struct group *g)
 {
-    if (!g->dead && !g->installing && !g->w->poisoned) apply_all(g);
-    if (g->dead || g->installing || g->w->poisoned) return;
+    if (!apply_all(g)) return;
     if (g->is_gone) {
         g->dead = true;
         group_touch(g);
@@ -223,7 +231,6 @@ void group_restored(struct group *g, uint64_t index, uint64_t term, uint64_t clo
     g->clock_ms = clock_ms;
     g->checkpointed = index;
     raft_restored(g->raft, index, term, &g->conf, env_now_ns(g->w->env));
-    g->due_ns = 0;
     waiting_overtaken(g, index);
     map_settle(g->w);
     if (g->id == KV_PARTITION_SYSTEM) keyspaces_load(g->w);
@@ -249,6 +256,7 @@ void group_tick(struct group *g, uint64_t now_ns)
         rest_offer(g, now_ns);
         if (raft_beat(g->raft, now_ns)) group_touch(g);
     }
+    if (g->due_ns == 0) g->due_ns = raft_deadline(g->raft);
     if (g->due_ns <= now_ns) {
         raft_tick(g->raft, now_ns);
         group_stirred(g);

@@ -103,7 +103,7 @@ struct group {
     uint64_t applied, clock_ms;
     struct clock_stamp stamp; /* of proposals (R14) */
     uint64_t commit_synced;   /* known to be committed, and the log on the disk says so */
-    uint64_t due_ns;          /* ticks need not ask the core before: raft_deadline_since() */
+    uint64_t due_ns;          /* raft_deadline(); 0: the next tick asks for it */
 
     struct partition *at;  /* in the node's map */
     uint64_t lead_index;   /* our term's first entry; reads need it applied */

@@ -14,10 +14,16 @@
 enum { GROUP_SEND_ENTRIES_MAX = 1024, /* and the bound of raft.batch */
        GROUP_FETCH_BYTES = 4 << 20 }; /* of entries to apply that are looked at, or read back, at a time */
 
+/* It takes part at all. */
+static inline bool group_is_running(const struct group *g)
+{
+    return !g->dead && !g->installing && !g->w->poisoned;
+}
+
 /* What the core says can be carried out. */
 static inline bool group_is_free(const struct group *g)
 {
-    return g->stalled == NULL && !g->dead && !g->installing && !g->w->poisoned;
+    return g->stalled == NULL && group_is_running(g);
 }
 
 /* Lent by the worker while something is in it, so that the next group writes where the last one did. */

@@ -60,7 +60,6 @@ struct node {
     struct write writes[256];
     uint32_t write_count;
     bool sync_scheduled, apply_scheduled;
-    uint64_t due_ns; /* raft_deadline_since() */
 };
 struct read {
     raft_index floor, index;
@@ -243,7 +242,6 @@ static void start(struct world *w, struct node *n, bool fresh)
     n->applied = n->apply_to = n->disk.checkpoint;
     n->up = true;
     n->paused_until = 0;
-    n->due_ns = 0;
     n->sync_scheduled = n->apply_scheduled = false;
     schedule(w, roll(w, 5 * MS), EV_TICK, n->id, NULL);
 }
@@ -271,7 +269,6 @@ static void hang_up(struct world *w, const struct node *n)
         struct node *other = &w->nodes[i];
         if (!other->up || i == n->id) continue;
         raft_peer_closed(other->raft, n->id, 0, clock_of(w, other));
-        other->due_ns = 0; /* not asked for a ready yet */
     }
 }
 
@@ -459,7 +456,6 @@ static void drain(struct world *w, struct node *n, const struct packet *source)
                 n->log[first] = (struct entry){(uint32_t)term, ++w->values, 0};
         }
     }
-    n->due_ns = raft_deadline_since(n->raft, n->due_ns);
 }
 
 static void apply(struct world *w, struct node *n)
@@ -477,7 +473,6 @@ static void apply(struct world *w, struct node *n)
         MUST(w, memcmp(e, &w->chosen[i], sizeof *e) == 0); /* state machine safety */
         if (e->conf != 0) {
             raft_conf_applied(n->raft, &w->confs[e->conf]);
-            n->due_ns = 0;
             w->stat_confs++;
         }
         raft_applied(n->raft, i);
@@ -529,7 +524,6 @@ static void deliver(struct world *w, struct packet *p)
         n->disk.log[i] = n->log[i];
         n->disk.base = n->disk.last = n->disk.checkpoint = n->last = n->applied = n->apply_to = i;
         raft_restored(n->raft, i, term, conf_at(w, i), now);
-        n->due_ns = 0;
         if (!early && sequence != 0) raft_durable(n->raft, sequence);
         w->stat_snapshots++;
         drain(w, n, NULL);

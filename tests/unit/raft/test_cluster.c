@@ -131,7 +131,6 @@ static void check_all(struct world *w)
         struct node *n = &w->nodes[i];
         if (!n->up) continue;
         raft_check(n->raft);
-        MUST(w, n->due_ns <= raft_deadline(n->raft));
         if (raft_role_now(n->raft) != RAFT_LEADER || !raft_lease_held(n->raft, clock_of(w, n)))
             continue;
         struct raft_status s;
