@@ -20,14 +20,14 @@
  * before the loop has been through with all who have something to say.
  *
  * A turn meets each group once or twice: while one is pumped the next one is on its way from memory. */
-enum { TURN_BYTES = 96 << 10,
-       LARGE_BYTES = TURN_BYTES / 8, /* less had better go with what the answers of this turn bring */
-       LOOK_BYTES = 4 << 10,         /* from here on a look for more is worth its system call, */
-       ENOUGH_BYTES = 48 << 10 };    /* and here what is there is enough for the groups */
+enum { TURN_BYTES = 256 << 10,
+       LARGE_BYTES = 12 << 10,     /* less had better go with what the answers of this turn bring */
+       LOOK_BYTES = 4 << 10,       /* from here on a look for more is worth its system call, */
+       ENOUGH_BYTES = 192 << 10 }; /* and here what is there is enough for the groups */
 
 void worker_turn(struct worker *w)
 {
-    if (!w->in_turn) w->env->ops->post(w->env, &w->turn);
+    if (!w->in_turn && !w->turn.queued) w->env->ops->post(w->env, &w->turn);
 }
 
 static void clock_look(struct worker *w)

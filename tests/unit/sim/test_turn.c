@@ -121,7 +121,7 @@ START_TEST(a_turn_ends_when_it_has_taken_enough)
     struct worker *w = cluster_worker(cluster, 1);
     append(1, "0");
     uint64_t turns = w->turns;
-    worker_took(w, (96 << 10) - 1);
+    worker_took(w, (256 << 10) - 1);
     ck_assert_uint_eq(w->turns, turns);
     ck_assert_uint_gt(w->collecting.count, 0);
     worker_took(w, 1);
@@ -200,8 +200,8 @@ START_TEST(a_loaded_turn_looks_for_more)
 {
     ck_assert_uint_eq(taken_with(1000, 1000, false), 1000); /* not worth it */
     ck_assert_uint_eq(taken_with(8 << 10, 0, false), 8 << 10);
-    ck_assert_uint_eq(taken_with(8 << 10, 8 << 10, false), 48 << 10); /* enough */
-    ck_assert_uint_eq(taken_with(8 << 10, 8 << 10, true), 8 << 10);   /* somebody waits for what was read */
+    ck_assert_uint_eq(taken_with(8 << 10, 8 << 10, false), 192 << 10); /* enough */
+    ck_assert_uint_eq(taken_with(8 << 10, 8 << 10, true), 8 << 10);    /* somebody waits for what was read */
 }
 END_TEST
 
