@@ -3,6 +3,7 @@
 #include <assert.h>
 #include <stdlib.h>
 
+#include "client/base/prefetch.h"
 #include "server/birth.h"
 #include "server/exec_directory.h"
 #include "server/host.h"
@@ -10,8 +11,7 @@
 #include "server/request.h"
 #include "server/scrub.h"
 
-enum { CACHE_LINE_BYTES = 64,
-       SOON = 6 /* groups, of which some five entries each are looked at in one go */ };
+enum { CACHE_LINE_BYTES = 64 };
 
 /* Committed entries, on their way to the state. They are decoded ahead, so that the rows of some are on the way from
  * memory while others execute. Where many groups have little to apply each, those that are settled next are looked at
@@ -55,12 +55,23 @@ static void forget(struct worker *w)
     kv_arena_reset(&w->arena);
 }
 
+/* Where its answer will go, and the request behind it, which is returned. */
+static const struct request *prefetch_answer(const struct request *r)
+{
+    const struct request *next = request_next_or_last(r);
+    request_prefetch(next);
+    host_prefetch(r);
+    return next;
+}
+
 static void decode(struct group *g, const struct log_entry *e, struct apply_ahead *to, uint32_t count)
 {
     struct worker *w = g->w;
     struct foresight *f = w->foresight;
+    const struct request *waiting = g->waiting_head;
     for (uint32_t i = 0; i < count; i++) {
         struct apply_ahead *a = &to[i];
+        if (waiting != NULL) waiting = prefetch_answer(waiting);
         a->err = command_decode(e[i].bytes, &w->arena, &a->command);
         a->has_key = a->err == KV_OK && first_key(g, a);
         if (!a->has_key) continue;
@@ -85,7 +96,7 @@ static bool can_apply(const struct group *g)
 
 static void fetch_entry(const struct log_entry *e)
 {
-    for (size_t at = 0; at < 3 * CACHE_LINE_BYTES && at < e->bytes.size; at += CACHE_LINE_BYTES) __builtin_prefetch(e->bytes.data + at);
+    for (size_t at = 0; at < 3 * CACHE_LINE_BYTES && at < e->bytes.size; at += CACHE_LINE_BYTES) kv_prefetch(e->bytes.data + at);
 }
 
 /* Its next entries, as many as there is room for. Errors as log_cached(). */
@@ -97,9 +108,18 @@ static enum kv_err foresee_group(struct group *g)
     enum kv_err err = log_cached(store_log(g->w->store), g->id, g->applied + 1, left < room ? (uint32_t)left : room,
                                  GROUP_FETCH_BYTES, f->entries + f->count, &count);
     if (err != KV_OK) return err;
+    if (g->waiting_head != NULL) request_prefetch(g->waiting_head);
     f->runs[f->run_count++] = (struct foreseen){.of = g, .life = g->life, .first = g->applied + 1, .from = f->count, .count = count};
     for (uint32_t end = f->count + count; f->count < end; f->count++) fetch_entry(&f->entries[f->count]);
     return KV_OK;
+}
+
+/* What foresee_group() reads of it. */
+static void prefetch_group(const struct group *g)
+{
+    kv_prefetch(&g->id);
+    kv_prefetch(&g->waiting_head);
+    kv_prefetch(&g->applied);
 }
 
 static enum kv_err foresee(struct group *g)
@@ -112,6 +132,7 @@ static enum kv_err foresee(struct group *g)
     const struct group_line *l = &w->settling;
     for (uint32_t i = l->next; err == KV_OK && i < l->count && f->count < APPLY_AHEAD_MAX; i++) {
         struct group *next = l->at[i];
+        if (i + 1 < l->count) prefetch_group(l->at[i + 1]);
         if (can_apply(next) && foresee_group(next) != KV_OK) break;
     }
     for (uint32_t i = 0; i < f->run_count; i++) {
@@ -119,10 +140,6 @@ static enum kv_err foresee(struct group *g)
         decode(r->of, f->entries + r->from, f->ahead + r->from, r->count);
     }
     fetch_rows(w);
-    for (uint32_t i = l->next + f->run_count - 1, end = i + SOON; i < l->count && i < end; i++) { /* those foreseen next time */
-        log_prefetch(store_log(w->store), l->at[i]->id, l->at[i]->applied + 1);
-        if (l->at[i]->waiting_head != NULL) request_prefetch(l->at[i]->waiting_head);
-    }
     return err;
 }
 
@@ -149,10 +166,6 @@ static bool apply_one(struct group *g, const struct log_entry *e, const struct a
         g->waiting_head = r->queue_next;
         if (g->waiting_head == NULL) g->waiting_tail = NULL;
         r->queue_next = NULL;
-        if (g->waiting_head != NULL) { /* the next itself is on its way */
-            host_prefetch(g->waiting_head);
-            if (g->waiting_head->queue_next != NULL) request_prefetch(g->waiting_head->queue_next);
-        }
         assert(r->index == index); /* what a snapshot went past was answered then: group_restored() */
         if (r->term == e->term) {
             waiting = r;

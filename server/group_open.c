@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "client/base/colored.h"
+#include "client/base/prefetch.h"
 #include "server/nodes.h"
 #include "server/peer.h"
 #include "server/rest.h"
@@ -183,18 +184,18 @@ enum { LINES_AT = offsetof(struct group, w) - CACHE_LINE_BYTES, /* what a write 
 static_assert(offsetof(struct group, load.next) == LINES_AT + LINES_BYTES, "the front of its load ends them");
 static_assert(offsetof(struct group, descriptor.frozen_merge) == LINES_AT, "the end of its descriptor begins them: what lies before that has to have the right size");
 
-static inline __attribute__((always_inline)) void prefetch(const struct group *g)
+static inline void prefetch(const struct group *g)
 {
 #pragma GCC unroll 16
-    for (size_t i = LINES_AT; i < LINES_AT + LINES_BYTES; i += CACHE_LINE_BYTES) __builtin_prefetch((const char *)g + i, 1);
+    for (size_t i = LINES_AT; i < LINES_AT + LINES_BYTES; i += CACHE_LINE_BYTES) kv_prefetch((const char *)g + i);
 }
 
 void group_prefetch(const struct worker *w, const struct group *g)
 {
     prefetch(g);
     if (!w->is_alone) { /* who sent something is looked for, and written down */
-        __builtin_prefetch(&g->descriptor.replicas);
-        __builtin_prefetch(&g->heard_replica, 1);
+        kv_prefetch(&g->descriptor.replicas);
+        kv_prefetch(&g->heard_replica);
     }
     raft_prefetch(raft_of(g), w->is_alone);
 }

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "client/base/colored.h"
+#include "client/base/prefetch.h"
 #include "server/auth.h"
 #include "server/cluster_face.h"
 #include "server/keyspaces.h"
@@ -230,9 +231,9 @@ bool host_answered(struct gate *g)
 void host_prefetch(const struct request *r)
 {
     uintptr_t c = (uintptr_t)r->owner, state = c + offsetof(struct conn, state); /* numbers: the owner may be none, or no connection */
-    __builtin_prefetch((const void *)c, 1);
-    __builtin_prefetch((const void *)state, 1);
-    __builtin_prefetch((const void *)(state + GATE_SLOTS_AT + r->owner_id % GATE_SLOTS * GATE_SLOT_BYTES), 1);
+    kv_prefetch((const void *)c);
+    kv_prefetch((const void *)state);
+    kv_prefetch((const void *)(state + GATE_SLOTS_AT + r->owner_id % GATE_SLOTS * GATE_SLOT_BYTES));
 }
 
 static void request_done(struct request *r, const struct kv_reply *reply)

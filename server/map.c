@@ -32,7 +32,7 @@ struct partition *map_make(struct worker *w, uint32_t id)
         kv_slab_give(&w->partitions_slab, p);
         return NULL;
     }
-    *p = (struct partition){.id = id};
+    *p = (struct partition){.id = id, .collected_end = &p->collected};
     return p;
 }
 

@@ -12,17 +12,18 @@
 struct line {
     bool is_held;           /* an earlier write is parked: later ones park behind it */
     bool is_refused;        /* one under way came back: nothing is sent until all have */
-    uint64_t blocked_walk;  /* the walk over open requests that met a parked write */
     uint32_t sent, sent_to; /* forwarded writes under way, and the node they go to */
     uint32_t round;         /* of the line, less one */
     uint32_t after;         /* a partition whose writes under way may be of this line, this one having been a part of it; 0: none */
+    uint64_t blocked_walk;  /* the walk over open requests that met a parked write */
 };
 
 struct seats;
 struct partition { /* what each request looks at comes first, in one line of the processor's cache */
     _Alignas(64) uint32_t id;
     bool collects;
-    struct request *collected;      /* the latest of them (request_collect.c); NULL: none */
+    struct request *collected;      /* writes of this turn, oldest first (request_collect.c); NULL: none */
+    struct request **collected_end; /* where the next one is linked */
     struct group *group;            /* the replica here; NULL: none */
     uint32_t keyspace, range_epoch; /* of its descriptor, as of the last map_settle(); range_epoch 0: it has none */
     struct line line;

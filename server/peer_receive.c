@@ -89,6 +89,7 @@ static void coming(void *context, uint32_t group)
 {
     const struct receiver *v = context;
     const struct group *g = worker_group(v->p->w, group);
+    log_prefetch_group(store_log(v->p->w->store), group);
     if (g != NULL) group_prefetch(v->p->w, g);
 }
 

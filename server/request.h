@@ -1,5 +1,6 @@
 #ifndef SERVER_REQUEST_H
 #define SERVER_REQUEST_H
+#include "client/base/prefetch.h"
 #include "server/node.h"
 
 /* One operation on its way through the node, from any front door. It is started with
@@ -54,10 +55,15 @@ struct request {
 enum { REQUEST_LINE_BYTES = 64,
        REQUEST_HOT_MAX = 1000 }; /* keys of one answer to KVHOT */
 static_assert(offsetof(struct request, done) % REQUEST_LINE_BYTES == 0, "what it ends with are two lines");
-static inline __attribute__((always_inline)) void request_prefetch(const struct request *r)
+static inline void request_prefetch(const struct request *r)
 {
-    __builtin_prefetch(&r->done);
-    __builtin_prefetch(&r->range_epoch);
+    kv_prefetch(&r->done);
+    kv_prefetch(&r->range_epoch);
+}
+/* The next in its queue, or itself at the end: to prefetch along a short queue without a branch. */
+static inline const struct request *request_next_or_last(const struct request *r)
+{
+    return r->queue_next != NULL ? r->queue_next : r;
 }
 
 struct group;

@@ -2,6 +2,7 @@
 
 #include <stdlib.h>
 
+#include "client/base/prefetch.h"
 #include "server/map.h"
 
 /* Writes wait for the end of their turn, beside others of their partition, and are routed in a row: with many partitions each
@@ -10,8 +11,10 @@
  * (1) The order of a partition's writes is that in which they came. So none is collected behind one that waits elsewhere, and
  *     what is collected goes on before anything is applied, and before the map changes by which its partition was found.
  * (2) Only the partition's first line of memory is looked at before.
- * (3) The arguments are copied for the turn: the bytes they lie in are overwritten by what the next client says. */
-enum { ARGS_BYTES_MAX = 4096 /* larger ones get memory of their own, which they keep */ };
+ * (3) The arguments are copied for the turn: the bytes they lie in are overwritten by what the next client says.
+ * (4) Nothing branches on whether a write is the first of its partition: with many partitions that cannot be predicted. */
+enum { ARGS_BYTES_MAX = 4096, /* larger ones get memory of their own, which they keep */
+       ARGS_LINES = 3 };      /* cache lines of them that are prefetched */
 
 static bool keep_arguments(struct request *r)
 {
@@ -27,61 +30,83 @@ static bool keep_arguments(struct request *r)
 static bool collects(struct worker *w, struct partition *p)
 {
     struct partition_line *l = &w->collecting;
-    if (p->collects) return true;
     if (l->count == l->room) {
         uint32_t room = 2 * l->room + 16;
         struct partition **grown = realloc(l->at, room * sizeof(struct partition *));
-        if (grown == NULL) return false;
+        if (grown == NULL) return p->collects;
         l->at = grown;
         l->room = room;
     }
-    l->at[l->count++] = p;
+    if (l->count == 0) worker_turn(w);
+    l->at[l->count] = p; /* (4): it counts only if the partition is new here */
+    l->count += !p->collects;
     p->collects = true;
-    worker_turn(w);
     return true;
 }
 
 bool request_collect(struct request *r, struct partition *p)
 {
-    struct worker *w = r->w;
+    if (!r->stands) return false;
     const struct line *l = &p->line;
-    bool is_free = !l->is_held && l->sent == 0 && l->after == 0;
-    if (!r->stands || (p->collected == NULL && (p->group == NULL || !is_free)) || !collects(w, p)) return false;
+    bool is_free = p->group != NULL && !l->is_held && l->sent == 0 && l->after == 0;
+    if ((!is_free && p->collected == NULL) || !collects(r->w, p)) return false;
     if (!keep_arguments(r)) return true;
     r->state = REQUEST_COLLECTED;
     r->partition = p->id;
-    struct request *before = p->collected; /* behind it comes the first: a ring */
-    r->queue_next = before == NULL ? r : before->queue_next;
-    if (before != NULL) before->queue_next = r;
-    p->collected = r;
+    r->queue_next = NULL;
+    *p->collected_end = r;
+    p->collected_end = &r->queue_next;
     return true;
 }
 
 void request_uncollect(struct request *r)
 {
     struct partition *p = map_get(r->w, r->partition);
-    struct request *before = p->collected;
-    while (before->queue_next != r) before = before->queue_next;
-    before->queue_next = r->queue_next;
-    if (p->collected == r) p->collected = before == r ? NULL : before;
+    struct request **link = &p->collected;
+    while (*link != r) link = &(*link)->queue_next;
+    *link = r->queue_next;
+    if (*link == NULL) p->collected_end = link;
     r->queue_next = NULL;
+}
+
+static void prefetch_write(const struct request *r)
+{
+    kv_prefetch(&r->body);
+    request_prefetch(r);
+}
+
+/* Of a write that was prefetched a step ago: what it points to. */
+static void prefetch_behind(const struct request *r)
+{
+    for (uintptr_t line = 0; line < ARGS_LINES; line++) kv_prefetch((const void *)((uintptr_t)r->body.args + line * REQUEST_LINE_BYTES));
+    prefetch_write(request_next_or_last(r));
 }
 
 void request_route_writes(struct partition *p)
 {
-    struct request *last = p->collected, *r = last == NULL ? NULL : last->queue_next;
+    struct request *r = p->collected;
     p->collected = NULL;
-    if (last != NULL) last->queue_next = NULL;
+    p->collected_end = &p->collected;
     for (struct request *next; r != NULL; r = next) {
+        prefetch_behind(request_next_or_last(r));
         next = r->queue_next;
-        if (next != NULL) { /* some hundred others came since it did: it is fetched while this one is routed */
-            __builtin_prefetch(&next->body);
-            request_prefetch(next);
-        }
         r->queue_next = NULL;
         r->state = REQUEST_NEW;
         request_route(r, p);
     }
+}
+
+/* A software pipeline: each stage reads only what the stage before it prefetched one partition ago. */
+static void prefetch_coming(const struct worker *w)
+{
+    const struct partition_line *l = &w->collecting;
+    if (l->count > 2) kv_prefetch(l->at[l->count - 3]);
+    if (l->count > 1 && l->at[l->count - 2]->collected != NULL) prefetch_write(l->at[l->count - 2]->collected);
+    if (l->count == 0) return;
+    const struct partition *next = l->at[l->count - 1];
+    if (next->collected != NULL) prefetch_behind(next->collected);
+    log_prefetch_group(store_log(w->store), next->id);
+    if (next->group != NULL) group_prefetch(w, next->group);
 }
 
 bool request_route_next(struct worker *w)
@@ -89,10 +114,7 @@ bool request_route_next(struct worker *w)
     struct partition_line *l = &w->collecting;
     if (l->count == 0) return false;
     struct partition *p = l->at[--l->count];
-    const struct group *next = l->count > 0 ? l->at[l->count - 1]->group : NULL;
-    if (next != NULL) group_prefetch(w, next);
-    if (l->count > 1) __builtin_prefetch(l->at[l->count - 2]); /* to know its group then */
-    store_prefetch(w->store, p->id);
+    prefetch_coming(w);
     p->collects = false;
     request_route_writes(p);
     return true;

@@ -2,6 +2,7 @@
 
 #include <stdio.h>
 
+#include "client/base/prefetch.h"
 #include "client/base/text.h"
 #include "server/birth.h"
 #include "server/group.h"
@@ -154,7 +155,7 @@ enum kv_err request_partition_of(const struct worker *w, const struct kv_key_rul
     if (rule == &kv_key_rule_default) {
         if (key.size > KV_USER_KEY_BYTES_MAX) return KV_TOO_BIG;
         *out = map_slot(w, kv_slot(key));
-        __builtin_prefetch(*out, 1); /* met at random */
+        kv_prefetch(*out); /* met at random */
     } else {
         struct kv_key encoded;
         enum kv_err err = kv_key_encode(rule, key, &encoded);
@@ -162,6 +163,18 @@ enum kv_err request_partition_of(const struct worker *w, const struct kv_key_rul
         *out = map_find(w, kv_key_slice(&encoded));
     }
     return *out == NULL ? KV_NO_LEADER : KV_OK;
+}
+
+/* The same for a read, which is served at once: the way to its row is fetched from memory while partition, group and core are. */
+static enum kv_err partition_of_read(const struct worker *w, const struct kv_key_rule *rule, struct kv_slice key, struct partition **out)
+{
+    struct kv_key encoded;
+    enum kv_err err = kv_key_encode(rule, key, &encoded);
+    if (err != KV_OK) return err;
+    *out = request_partition(w, kv_key_slice(&encoded));
+    if (*out == NULL) return KV_NO_LEADER;
+    (void)store_hint(w->store, STORE_DATA, kv_key_slice(&encoded), kv_slice(NULL, 0));
+    return KV_OK;
 }
 
 /* The partition of every key if they agree. KV_CROSS_SHARD; KV_TOO_BIG, KV_NOT_FOUND: a key; KV_NO_LEADER: no such
@@ -174,7 +187,7 @@ static enum kv_err one_partition(struct request *r, const struct kv_key_rule *ru
     struct partition *p = NULL, *of = NULL;
     for (uint32_t i = 0; i < count; i++) {
         *at = r->body.args[first + i * step];
-        enum kv_err err = request_partition_of(r->w, rule, *at, &of);
+        enum kv_err err = r->is_write ? request_partition_of(r->w, rule, *at, &of) : partition_of_read(r->w, rule, *at, &of);
         if (err != KV_OK) return err;
         if (p != NULL && of != p) return KV_CROSS_SHARD;
         p = of;

@@ -1,5 +1,6 @@
 #include "server/rest.h"
 
+#include "client/base/prefetch.h"
 #include "server/peer.h"
 #include "server/peer_codec.h"
 #include "server/scrub.h"
@@ -112,11 +113,11 @@ static void look(struct worker *w, uint64_t now_ns)
 /* What group_tick() looks at of a group that has nothing to do, which are most. */
 static void fetch(const struct group *g)
 {
-    __builtin_prefetch(&g->installing);
-    __builtin_prefetch(&g->acks_head);
-    __builtin_prefetch(&g->due_ns);
-    __builtin_prefetch(&g->descriptor.frozen_merge);
-    __builtin_prefetch(&g->gone_ns);
+    kv_prefetch(&g->installing);
+    kv_prefetch(&g->acks_head);
+    kv_prefetch(&g->due_ns);
+    kv_prefetch(&g->descriptor.frozen_merge);
+    kv_prefetch(&g->gone_ns);
 }
 
 void rest_tick(struct worker *w, uint64_t now_ns)

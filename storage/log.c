@@ -2,6 +2,8 @@
 #include <assert.h>
 #include <stdlib.h>
 
+#include "client/base/prefetch.h"
+
 /* Appending. Records go into the open batch; a flush seals it and has it written and
  * synced; whatever is appended meanwhile collects in the next one (group commit).
  * (1) One batch is being written at a time, in the order of sequence numbers: so a valid
@@ -154,7 +156,7 @@ bool log_put(struct log *l, const struct log_record *r, uint64_t hard_term, stru
         return false;
     }
     struct log_batch *b = log_batch_last(l);
-    for (size_t ahead = 256; ahead < 512; ahead += 64) __builtin_prefetch(to + ahead, 1); /* where the next records will stand */
+    for (size_t ahead = 256; ahead < 512; ahead += 64) kv_prefetch(to + ahead); /* where the next records will stand */
     log_record_put(to, r, hard_term);
     if (slot != NULL)
         *slot = (struct log_slot){.segment = (uint32_t)b->segment->id,
@@ -200,7 +202,7 @@ static void waiters_done(struct log_append *a, enum kv_err err)
 {
     while (a != NULL) {
         struct log_append *next = a->next; /* `a` is its owner's again in done */
-        if (next != NULL) __builtin_prefetch(next->next, 1);
+        if (next != NULL) kv_prefetch(next->next);
         a->done(a, err);
         a = next;
     }
@@ -336,6 +338,7 @@ static bool put_entries(struct log *l, struct log_life *g, const struct log_appe
         r.bytes = a->entries[i].bytes;
         if (!log_put(l, &r, 0, &slot)) return false;
         log_life_push(l, g, &slot, r.term);
+        l->bytes_appended += r.bytes.size;
         r.behind = 0;
     }
     return true;
@@ -370,17 +373,16 @@ static bool put_all(struct log *l, struct log_life *g, const struct log_append *
     return put_entries(l, g, a, rides);
 }
 
-/* Does a new run begin with entry i? What came before the first is not looked at: at worst it does. */
-static bool begins_run(const struct log_append *a, uint32_t i)
+static bool is_one_run(const struct log_entry *a, const struct log_entry *b)
 {
-    return i == 0 || a->entries[i].term != a->entries[i - 1].term || ((a->entries[i].flags ^ a->entries[i - 1].flags) & LOG_ENTRY_CONF) != 0;
+    return a->term == b->term && ((a->flags ^ b->flags) & LOG_ENTRY_CONF) == 0;
 }
 
 /* Whose it is, and the bytes it takes at most. An error: it is refused. */
 static enum kv_err append_room(struct log *l, const struct log_append *a, struct log_life **of, size_t *size)
 {
     struct log_life *g = log_life_get(l, a->group);
-    size_t bytes = 0, runs = 0;
+    size_t bytes = 0, runs = 1; /* at worst the first entry begins one */
     if (l->poisoned) return KV_POISONED;
     if (g == NULL) return KV_NOT_FOUND;
     if (g->damaged) return KV_CORRUPT; /* nothing may be built on it (R4) */
@@ -389,7 +391,7 @@ static enum kv_err append_room(struct log *l, const struct log_append *a, struct
     for (uint32_t i = 0; i < a->entry_count; i++) {
         if (a->entries[i].bytes.size > LOG_ENTRY_BYTES_MAX) return KV_TOO_BIG;
         bytes += log_record_bytes(LOG_RECORD_ENTRY, a->entries[i].bytes.size);
-        runs += begins_run(a, i);
+        runs += !is_one_run(&a->entries[i - (i > 0)], &a->entries[i]);
     }
     *of = g;
     *size += bytes;
@@ -456,6 +458,11 @@ const struct log_damage *log_damage(const struct log *l)
 uint64_t log_bytes_undurable(const struct log *l)
 {
     return l->bytes_undurable;
+}
+
+uint64_t log_bytes_appended(const struct log *l)
+{
+    return l->bytes_appended;
 }
 
 bool log_is_poisoned(const struct log *l)

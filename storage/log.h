@@ -153,8 +153,8 @@ uint64_t log_index_in(const struct log *l, uint32_t group, uint64_t segment);
 uint64_t log_bytes(const struct log *l);      /* of all segments on disk */
 uint64_t log_bytes_live(const struct log *l); /* in segments that hold needed entries */
 uint64_t log_bytes_undurable(const struct log *l);
-void log_prefetch(const struct log *l, uint32_t group, uint64_t index); /* where the entry stands is asked soon */
-void log_prefetch_group(const struct log *l, uint32_t group);           /* something is appended soon */
+uint64_t log_bytes_appended(const struct log *l);             /* of entries, since log_create() */
+void log_prefetch_group(const struct log *l, uint32_t group); /* something is appended soon */
 bool log_is_poisoned(const struct log *l);
 bool log_is_full(const struct log *l);           /* no segment can be claimed now: refuse users' writes */
 bool log_is_busy(const struct log *l);           /* a quarter of append_bytes_max waits: refuse them with KV_BUSY */

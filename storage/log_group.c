@@ -2,6 +2,8 @@
 #include <assert.h>
 #include <stdlib.h>
 
+#include "client/base/prefetch.h"
+
 /* Groups of the log: their lives begin and end by records, and what is known of them is
  * answered from the index and the cache. */
 
@@ -131,14 +133,8 @@ void log_prefetch_group(const struct log *l, uint32_t group)
 {
     const struct log_life *g = l->near[group % LOG_NEAR];
     if (g == NULL) return;
-    __builtin_prefetch(g, 1);
-    __builtin_prefetch(&g->compacted_term, 1);
-}
-
-void log_prefetch(const struct log *l, uint32_t group, uint64_t index)
-{
-    const struct log_life *g = log_life_get(l, group);
-    if (g != NULL && index > g->compacted_index && index <= log_life_last(g)) __builtin_prefetch(log_life_slot(g, index));
+    kv_prefetch(g);
+    kv_prefetch(&g->compacted_term);
 }
 
 enum kv_err log_cached(const struct log *l, uint32_t group, uint64_t first, uint32_t count_max,
@@ -147,28 +143,25 @@ enum kv_err log_cached(const struct log *l, uint32_t group, uint64_t first, uint
     const struct log_life *g = log_life_get(l, group);
     *out_count = 0;
     if (g == NULL || first <= g->compacted_index || first > log_life_last(g)) return KV_NOT_FOUND;
-    uint64_t last = log_life_last(g), run_end = 0, term = 0;
-    size_t bytes = 0;
-    const struct log_chunk *chunk = NULL; /* most entries stand in that of the one before */
-    for (uint64_t i = first; i <= last && *out_count < count_max; i++) {
-        const struct log_slot *slot = log_life_slot(g, i);
-        if (*out_count > 0 && bytes + slot->size > bytes_max) break;
+    uint64_t last = log_life_last(g), run_end = last;
+    const struct log_run *run = &g->runs[g->run_head + g->run_count - 1]; /* mostly the latest are asked for */
+    for (; run_end - run->count >= first; run--) run_end -= run->count;
+    uint32_t count = 0, wanted = last - first < count_max ? (uint32_t)(last - first + 1) : count_max;
+    const struct log_chunk *chunk = log_cache_find(l, log_life_slot(g, first)); /* and the others stand there too */
+    if (chunk == NULL) return KV_BUSY;
+    for (size_t bytes = 0; count < wanted; count++) {
+        const struct log_slot *slot = log_life_slot(g, first + count);
+        bytes += slot->size;
+        if (bytes > bytes_max && count > 0) break;
         const uint8_t *data = log_chunk_get(chunk, slot);
         if (data == NULL) {
             chunk = log_cache_find(l, slot);
+            if (chunk == NULL) break;
             data = log_chunk_get(chunk, slot);
         }
-        if (data == NULL) return *out_count > 0 ? KV_OK : KV_BUSY;
-        if (i > run_end) { /* terms come in runs: look up once per run */
-            uint64_t from = g->compacted_index + 1;
-            uint32_t k = g->run_head;
-            while (i >= from + g->runs[k].count) from += g->runs[k++].count;
-            run_end = from + g->runs[k].count - 1;
-            term = g->runs[k].term;
-        }
-        out[(*out_count)++] = (struct log_entry){
-            .term = term, .flags = (uint8_t)slot->flags, .bytes = kv_slice(data, slot->size)};
-        bytes += slot->size;
+        if (first + count > run_end) run_end += (++run)->count;
+        out[count] = (struct log_entry){.term = run->term, .flags = (uint8_t)slot->flags, .bytes = kv_slice(data, slot->size)};
     }
+    *out_count = count;
     return KV_OK;
 }

@@ -22,7 +22,7 @@ enum {
     LOG_SYNC_SAMPLES = 16,           /* R5 */
     LOG_ZERO_BYTES = 1 << 20,        /* zero-written per step */
     LOG_ZERO_CALM_BYTES = 256 << 10, /* while there is time for it */
-    LOG_CHUNK_BYTES = 256 << 10,
+    LOG_CHUNK_BYTES = 1 << 20,
     LOG_CLAIM_RETRY_FLUSHES = 64,
     LOG_RECENT_SLOTS = 32,
     LOG_NEAR = 64,
@@ -144,7 +144,7 @@ struct log {
     struct log_append *idle, **idle_last; /* appends that wait for nothing */
     uint64_t sequence_next, durable;      /* next batch to begin; last durable one */
     uint64_t checksum;                    /* of the last sealed batch */
-    uint64_t bytes_undurable;
+    uint64_t bytes_undurable, bytes_appended;
     struct disk_request io;
     struct kv_slice parts[2];
     uint64_t sync_ns[LOG_SYNC_SAMPLES];

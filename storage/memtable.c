@@ -5,6 +5,7 @@
 
 #include "client/base/endian.h"
 #include "client/base/hash.h"
+#include "client/base/prefetch.h"
 #include "storage/memtable_arena.h"
 #include "storage/row_sort.h"
 
@@ -302,15 +303,14 @@ static struct row *row_find(const struct memtable *t, uint32_t hash, enum store_
 uint32_t memtable_hint(const struct memtable *t, enum store_class class, struct kv_slice key, struct kv_slice sub)
 {
     uint32_t hash = memtable_hash(class, key, sub);
-    __builtin_prefetch(&t->chains[hash & t->chain_mask]);
+    kv_prefetch(&t->chains[hash & t->chain_mask]);
     return hash;
 }
 
-/* Always inlined: gcc drops calls of a function that does nothing else. */
-static inline __attribute__((always_inline)) void row_prefetch(const struct row *r)
+static inline void row_prefetch(const struct row *r)
 {
     if (r == NULL) return;
-    for (size_t line = 0; line < 4; line++) __builtin_prefetch((const uint8_t *)r + line * 64);
+    for (size_t line = 0; line < 4; line++) kv_prefetch((const uint8_t *)r + line * 64);
 }
 
 void memtable_hint_row(const struct memtable *t, uint32_t hint)
@@ -332,7 +332,7 @@ static struct row *row_create(struct memtable *t, uint32_t hash, const struct st
                                                         from->sub.size + value_room);
     if (r == NULL) return NULL;
     for (size_t ahead = 256; ahead < 512; ahead += 64) /* where the next rows will stand */
-        __builtin_prefetch(r->bytes + ahead, 1);
+        kv_prefetch(r->bytes + ahead);
     r->in_tree = false;
     r->deleted = false;
     r->hash = hash;
@@ -500,9 +500,9 @@ bool memtable_sorted_next(struct memtable_sorted *s, struct store_row *row, bool
     enum { AHEAD = 8 };
     if (s->at + AHEAD < s->count) { /* until their turn comes they are here */
         const char *r = s->rows[s->at + AHEAD].row;
-        __builtin_prefetch(r);
-        __builtin_prefetch(r + 64);
-        __builtin_prefetch(r + 128);
+        kv_prefetch(r);
+        kv_prefetch(r + 64);
+        kv_prefetch(r + 128);
     }
     return row_out(s->at == s->count ? NULL : s->rows[s->at++].row, row, deleted);
 }

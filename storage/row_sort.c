@@ -3,6 +3,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "client/base/prefetch.h"
+
 enum { DIGITS = 8,
        DIGIT_VALUES = 256,
        FEW = 64 }; /* so many are sorted by comparison sooner than they are counted */
@@ -34,7 +36,7 @@ static void sort_from(const struct row_sort *s, size_t depth, struct row_sort_it
     if (count > FEW)
         for (size_t i = 0; i < count; i++) goes_on |= s->digits(items[i].row, depth, &items[i].digits);
     if (!goes_on) {
-        for (size_t i = 0; i < count; i++) __builtin_prefetch(items[i].row);
+        for (size_t i = 0; i < count; i++) kv_prefetch(items[i].row);
         qsort(items, count, sizeof *items, s->compare);
         return;
     }

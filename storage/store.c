@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "client/base/prefetch.h"
 #include "storage/store_impl.h"
 
 /* The store:
@@ -261,24 +262,18 @@ struct log *store_log(struct store *s)
 
 /* Appending */
 
-static void count_append(struct store *s, const struct log_append *a)
-{
-    s->stats.appends++;
-    for (uint32_t i = 0; i < a->entry_count; i++) s->stats.append_bytes += a->entries[i].bytes.size;
-}
-
 enum kv_err store_append(struct store *s, struct log_append *a)
 {
     if (s->poisoned) return KV_POISONED;
     enum kv_err err = log_append(s->log, a);
-    if (err == KV_OK) count_append(s, a);
+    if (err == KV_OK) s->stats.appends++;
     return err;
 }
 
 bool store_append_with(struct store *s, const struct log_append *a, const struct log_append *told)
 {
     if (s->poisoned || !log_append_with(s->log, a, told)) return false;
-    count_append(s, a);
+    s->stats.appends++;
     return true;
 }
 
@@ -310,7 +305,7 @@ void store_hint_next(const struct store *s, uint32_t hint)
 
 void store_prefetch(const struct store *s, uint32_t group)
 {
-    __builtin_prefetch(s->near[group % GROUPS_NEAR], 1); /* not looked at: that would wait for it */
+    kv_prefetch(s->near[group % GROUPS_NEAR]); /* not looked at: that would wait for it */
     log_prefetch_group(s->log, group);
 }
 

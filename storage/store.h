@@ -249,7 +249,7 @@ void store_sizes(struct store *s, struct store_sizes *x);
 
 struct store_stats {
     uint64_t memtable_bytes, frozen_bytes, checkpoint_bytes, log_bytes, checkpoints, checkpoint_ns_last;
-    uint64_t appends, syncs, append_bytes, rows_folded;
+    uint64_t appends, syncs, rows_folded;
 };
 void store_stats(const struct store *s, struct store_stats *out);
 #endif

@@ -245,7 +245,7 @@ static bool fold_wanted(const struct store *s)
     if (s->fold_asked) return true;
     if (memtable_bytes(s->active) >= s->o.memtable_bytes_max / 2) return true;
     if (memtable_rows(s->active, STORE_DATA) >= TABLE_ROWS_MAX) return true;
-    uint64_t appended = s->stats.append_bytes - s->log_bytes_cut;
+    uint64_t appended = log_bytes_appended(s->log) - s->log_bytes_cut;
     if (appended == 0) return false;
     if (log_is_full(s->log)) return store_now(s) >= s->retry_ns;
     return appended >= s->o.checkpoint_bytes_log / 2 &&
@@ -333,7 +333,7 @@ void fold_cut(struct store *s)
     s->waiting = NULL;
     s->waiting_end = &s->waiting;
     s->fold_asked = false;
-    s->log_bytes_cut = s->stats.append_bytes;
+    s->log_bytes_cut = log_bytes_appended(s->log);
     s->fold = f;
     job_begin(s, &f->job);
 }

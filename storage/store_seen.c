@@ -1,6 +1,7 @@
 #include <stdatomic.h>
 #include <stdlib.h>
 
+#include "client/base/prefetch.h"
 #include "storage/store_impl.h"
 #include "storage/store_sweep.h"
 
@@ -64,8 +65,8 @@ static void filter_add(struct seen_filter *f, uint32_t hash)
 void seen_hint(const struct seen *n, uint32_t hash)
 {
     uint64_t bits;
-    if (n->whole != NULL) __builtin_prefetch((const void *)&n->whole->words[filter_place(n->whole, hash, &bits)], 1);
-    if (n->young != NULL) __builtin_prefetch((const void *)&n->young->words[filter_place(n->young, hash, &bits)], 1);
+    if (n->whole != NULL) kv_prefetch((const void *)&n->whole->words[filter_place(n->whole, hash, &bits)]);
+    if (n->young != NULL) kv_prefetch((const void *)&n->young->words[filter_place(n->young, hash, &bits)]);
 }
 
 void seen_add(struct seen *n, uint32_t hash)

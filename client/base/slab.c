@@ -4,8 +4,6 @@
 #include <sanitizer/asan_interface.h>
 #include <stdlib.h>
 
-enum { FETCH_BYTES = 4 * KV_SLAB_LINE_BYTES };
-
 struct kv_slab_page { /* its first line; the objects lie behind it */
     struct kv_slab_page *next, *before;
     uint64_t spare; /* a bit for each object that can be taken */
@@ -89,13 +87,6 @@ static char *object_at(const struct kv_slab *s, struct kv_slab_page *p, uint32_t
     return (char *)p + KV_SLAB_LINE_BYTES + at * s->object_bytes;
 }
 
-/* The front of what is taken next: mostly several are taken in a row. */
-static void fetch(const struct kv_slab *s, struct kv_slab_page *p)
-{
-    const char *next = object_at(s, p, (uint32_t)__builtin_ctzll(p->spare));
-    for (size_t at = 0; at < FETCH_BYTES && at < s->object_bytes; at += KV_SLAB_LINE_BYTES) __builtin_prefetch(next + at, 1);
-}
-
 void *kv_slab_take(struct kv_slab *s)
 {
     struct kv_slab_page *p = s->open.first == NULL ? page_make(s) : s->open.first;
@@ -104,10 +95,7 @@ void *kv_slab_take(struct kv_slab *s)
     s->empty_count -= p->spare == all_spare(s);
     p->spare &= p->spare - 1;
     ASAN_UNPOISON_MEMORY_REGION(object, s->object_bytes);
-    if (p->spare != 0) {
-        fetch(s, p);
-        return object;
-    }
+    if (p->spare != 0) return object;
     pages_remove(&s->open, p);
     pages_add(&s->full, p);
     return object;
