@@ -12,9 +12,12 @@ WARN   = -Wall -Wextra -Wpedantic -Wconversion -Wshadow -Werror
 WARN_SANITIZE = $(if $(findstring clang,$(CC)),,-Wno-maybe-uninitialized -Wno-format-truncation)
 # gcc for x86 clears structures by `rep stos`, which takes 10 ns to begin, and a write clears five of them: memset() needs half of that.
 MEMSET := $(shell $(CC) -mmemset-strategy=libcall:-1:noalign -E -x c /dev/null >/dev/null 2>&1 && echo -mmemset-strategy=libcall:-1:noalign)
+# The node alone is optimised across files, as a write passes through a hundred small functions. Fat objects let all else link as fast as ever.
+LTO_FLAGS = -flto -ffat-lto-objects --param=max-inline-insns-auto=60 --param=inline-unit-growth=80
+LTO := $(if $(SANITIZE)$(DEFINES),,$(shell $(CC) -Werror $(LTO_FLAGS) -S -o /dev/null -x c /dev/null 2>/dev/null && echo $(LTO_FLAGS)))
 CFLAGS = -std=c11 -D_GNU_SOURCE -g $(OPT) $(MEMSET) $(WARN) $(DEFINES) -I. -isystem $(BUILD)/gen -MMD -MP \
          $(if $(SANITIZE),-fsanitize=$(SANITIZE) -fno-sanitize-recover=undefined -fno-omit-frame-pointer $(WARN_SANITIZE))
-LDFLAGS = -g -pthread $(if $(SANITIZE),-fsanitize=$(SANITIZE))
+LDFLAGS = -g -pthread -fno-lto $(if $(SANITIZE),-fsanitize=$(SANITIZE))
 LIBS    = -luv -llmdb -lprotobuf-c -lsodium -lxxhash -ljansson -lyaml -lm
 
 # Each layer is one static library; a program links the layers at or below its own.
@@ -69,7 +72,7 @@ $(BUILD)/obj/gen/%.pb-c.o: $(BUILD)/gen/%.pb-c.c
 	$(CC) -std=c11 -g $(OPT) -w $(if $(SANITIZE),-fsanitize=$(SANITIZE)) -I$(BUILD)/gen -c -o $@ $<
 $(BUILD)/obj/%.o: %.c | $(gen)
 	@mkdir -p $(@D)
-	$(CC) $(CFLAGS) -c -o $@ $<
+	$(CC) $(CFLAGS) $(if $(filter client/% raft/% storage/% server/%,$<),$(LTO)) -c -o $@ $<
 
 define layer_rule
 $$(BUILD)/lib$(1).a: $$(call obj,$$(src_$(1))) $$(foreach p,$$(pb_$(1)),$$(BUILD)/obj/gen/$$(p).pb-c.o)
@@ -83,7 +86,7 @@ link = $(CC) $(LDFLAGS) -o $@ $(filter %.o,$^) $(filter %.a,$^) $(LIBS)
 # Programs
 programs = $(addprefix $(BUILD)/,kvd kvctl kvbench kvlog kvsim)
 $(BUILD)/kvd: $(call obj,server/main.c) $(call libs,server)
-	$(link)
+	$(link) $(if $(LTO),$(OPT) $(MEMSET) $(LTO) -flto=$(JOBS))
 $(BUILD)/kvctl: $(call obj,$(call src,tools/kvctl)) $(call libs,tools)
 	$(link) -ledit
 $(BUILD)/kvbench: $(call obj,$(call src,tools/kvbench)) $(call libs,client)
