@@ -32,8 +32,8 @@ src_env     = $(call src,client/env)
 src_wire    = $(call src,client/wire)
 src_client  = $(call src,client)
 src_raft    = $(call src,raft)
-src_storage = $(call src,storage)
-src_server  = $(filter-out server/main.c,$(call src,server))
+src_storage = $(call src,storage/*)
+src_server  = $(call src,server/*)
 src_check   = $(call src,tools/check)
 src_sim     = $(filter-out tests/sim/main.c,$(call src,tests/sim))
 layers      = base env wire client raft storage server check sim
@@ -96,12 +96,12 @@ $(BUILD)/kvlog: $(call obj,$(call src,tools/kvlog) tools/kvctl/output.c) $(call 
 $(BUILD)/kvsim: $(call obj,tests/sim/main.c) $(call libs,sim)
 	$(link)
 
-# Unit tests: tests/unit/LAYER/test_NAME.c links LAYER and what is below it.
-unit_dirs = base env wire client raft storage server check sim tools
-unit_src  = $(foreach d,$(unit_dirs),$(wildcard tests/unit/$(d)/test_*.c))
+# Unit tests mirror the tree: tests/unit/FOLDER/test_NAME.c links the layer of FOLDER and what is below it.
+unit_dirs = client/base client/env client/wire client raft storage server tools/check tools sim
+unit_src := $(sort $(shell find tests/unit -name 'test_*.c'))
 unit_bin  = $(patsubst tests/unit/%.c,$(BUILD)/unit/%,$(unit_src))
 define unit_rule
-$$(BUILD)/unit/$(1)/%: $$(BUILD)/obj/tests/unit/$(1)/%.o $$(call libs,$(1))
+$$(BUILD)/unit/$(1)/%: $$(BUILD)/obj/tests/unit/$(1)/%.o $$(call libs,$(notdir $(1)))
 	@mkdir -p $$(@D)
 	$$(link) -lcheck -lsubunit -lrt -lm
 endef

@@ -10,14 +10,14 @@
 
 #include "client/base/text.h"
 #include "client/env/env_uv.h"
-#include "server/crash.h"
-#include "server/join.h"
-#include "server/lanes.h"
-#include "server/node.h"
-#include "server/nodes.h"
-#include "server/worker.h"
-#include "storage/checkpoint_lmdb.h"
-#include "storage/disk_uv.h"
+#include "server/core/crash.h"
+#include "server/cluster/join.h"
+#include "server/worker/lanes.h"
+#include "server/core/node.h"
+#include "server/cluster/nodes.h"
+#include "server/worker/worker.h"
+#include "storage/checkpoint/checkpoint_lmdb.h"
+#include "storage/disk/disk_uv.h"
 
 /* kvd, the node: configuration, keys, its first worker on libuv; the others are lanes. */
 extern char **environ;

@@ -65,7 +65,7 @@ run() { # LIST HOW_MANY_AT_A_TIME
     running=
 }
 add first layers sh tools/layers.sh
-for t in "$build"/unit/*/test_*; do
+for t in "$build"/unit/*/test_* "$build"/unit/*/*/test_*; do
     [ -x "$t" ] && add first "${t#"$build"/}" "$t"
 done
 add_e2e() { # NAME SUFFIX [ENV...]

@@ -12,7 +12,7 @@ allow() {
     storage/*)     echo 'client/base/|storage/|command\.pb-c\.h' ;;
     server/*)      echo 'client/|server/|raft/raft\.h|storage/|peer\.pb-c\.h' ;;
     tools/check/*) echo 'client/base/|tools/check/' ;;
-    tools/*)       echo 'client/|storage/|server/(passwd|users|config|exec|exec_directory)\.h|tools/' ;;
+    tools/*)       echo 'client/|storage/|server/(core/(passwd|users|config)|commands/(exec|exec_directory))\.h|tools/' ;;
     *)             echo '.*' ;;
     esac
 }
@@ -25,8 +25,8 @@ for f in $(find raft client storage server tools tests jepsen -name '*.[ch]' | s
 done
 # Time, randomness, threads and the loop come only through the seams (R24).
 if grep -nwE 'clock_gettime|gettimeofday|getrandom|randombytes_[a-z]+|rand|random\(\)|pthread_[a-z_]+|uv_[a-z_]+|time\(NULL\)' \
-    raft/*.[ch] client/base/*.[ch] client/wire/*.[ch] client/*.[ch] storage/*.[ch] server/*.[ch] 2>/dev/null |
-    grep -vE '^(client/env/env_uv|storage/disk_uv|server/main|server/passwd|client/kv_sync)[a-z_]*\.[ch]:' | grep -vE ':[0-9]+: *(/\*|\*)'; then
+    raft/*.[ch] client/base/*.[ch] client/wire/*.[ch] client/*.[ch] storage/*/*.[ch] server/*.[ch] server/*/*.[ch] 2>/dev/null |
+    grep -vE '^(client/env/env_uv|storage/disk/disk_uv|server/main|server/core/passwd|client/kv_sync)[a-z_]*\.[ch]:' | grep -vE ':[0-9]+: *(/\*|\*)'; then
     echo '  ^ goes around the env or disk seam'
     bad=1
 fi

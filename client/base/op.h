@@ -83,14 +83,14 @@
     X(KSALTER, 82, W, 2, 2, 1, 1, 1)  /* name, an encoded Keyspace as it is to be: its replicas and zones are taken */                       \
     X(KSLIST, 83, R, 0, 0, 0, 0, 0)   /* encoded Keyspaces, `default` first */                                                               \
     X(KSSHOW, 84, R, 1, 1, 1, 1, 1)   /* name; an encoded Keyspace */                                                                        \
-    /* nodes: likewise (server/exec_nodes.h) */                                                                                              \
+    /* nodes: likewise (server/commands/exec_nodes.h) */                                                                                              \
     X(KSTOKEN, 85, W, 2, 2, 1, 1, 1) /* hash of a join token, how long it is good in ms; until when it is */                                 \
     X(KSJOIN, 86, W, 2, 2, 1, 1, 1)  /* hash of a join token, an encoded Node: asked by nodes only; an encoded Map of nodes */               \
     X(KSNODE, 87, W, 2, 3, 1, 1, 1)  /* node id, its new state, [JOB: a drain is one | FORCE: also with nowhere to go]; the state before. */ \
     /* Or node id, "self", an encoded Node: nodes only */                                                                                    \
     X(KSSEED, 88, W, 1, 1, 0, 0, 0)    /* an encoded Map of the nodes a cluster begins with: asked by nodes only */                          \
     X(KSWELCOME, 89, R, 2, 2, 0, 0, 0) /* as KSJOIN, and only says what that would */                                                        \
-    /* jobs: likewise (server/exec_jobs.h); the reply is the encoded Job */                                                                  \
+    /* jobs: likewise (server/commands/exec_jobs.h); the reply is the encoded Job */                                                                  \
     X(JOBOPEN, 90, W, 2, 2, 1, 1, 1)  /* kind, an encoded Job: what is wanted; or the same one that is there */                              \
     X(JOBCLAIM, 91, W, 3, 3, 1, 1, 1) /* id, node, the fence it has: that node runs it, under the next. Asked by nodes only */               \
     X(JOBSTEP, 92, W, 2, 2, 1, 1, 1)  /* id, an encoded Job: how it stands, under its fence. Asked by nodes only */                          \

@@ -2,8 +2,8 @@
 #include <string.h>
 
 #include "client/base/key.h"
-#include "storage/checkpoint_lmdb.h"
-#include "storage/value.h"
+#include "storage/checkpoint/checkpoint_lmdb.h"
+#include "storage/format/value.h"
 
 /* Damage that no checksum can see: a row of a stopped node's state gets another value, well formed.
  *

@@ -1,6 +1,6 @@
 #include <stdlib.h>
 
-#include "storage/command.h"
+#include "storage/format/command.h"
 
 /* Whatever decodes must encode and decode again to the same thing. */
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);

@@ -2,8 +2,8 @@
 
 #include "client/base/endian.h"
 #include "client/base/hash.h"
-#include "storage/disk_mem.h"
-#include "storage/log_format.h"
+#include "storage/disk/disk_mem.h"
+#include "storage/log/log_format.h"
 
 /* A log whose batches are whole but hold any records at all, or files that hold anything. Recovery
  * must end, never crash, and what it says the log holds must be readable afterwards.

@@ -1,4 +1,4 @@
-#include "server/peer_codec.h"
+#include "server/net/peer_codec.h"
 
 #include <stdlib.h>
 

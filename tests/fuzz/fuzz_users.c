@@ -1,6 +1,6 @@
 /* resp.users of any bytes: nothing may crash, a refusal names a line, and who is taken in is found, with a line that
  * can be checked. */
-#include "server/users.h"
+#include "server/core/users.h"
 #include <assert.h>
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);

@@ -1,5 +1,5 @@
-#include "server/node.h"
-#include "storage/log_private.h"
+#include "server/core/node.h"
+#include "storage/log/log_private.h"
 #include "tests/sim/swarm_impl.h"
 #include <assert.h>
 

@@ -1,10 +1,10 @@
 #include "client/base/hash.h"
 #include "client/wire/job.h"
-#include "server/keyspaces.h"
-#include "server/map.h"
-#include "server/nodes.h"
-#include "server/request.h"
-#include "storage/checkpoint_mem.h"
+#include "server/cluster/keyspaces.h"
+#include "server/cluster/map.h"
+#include "server/cluster/nodes.h"
+#include "server/request/request.h"
+#include "storage/checkpoint/checkpoint_mem.h"
 #include "tests/sim/cluster_impl.h"
 #include <assert.h>
 #include <stdio.h>
@@ -258,7 +258,7 @@ void cluster_invite(struct cluster *c, uint32_t node, const char *token)
     n->is_invited = true;
 }
 
-/* As server/lanes.c, on one loop. */
+/* As server/worker/lanes.c, on one loop. */
 static enum kv_err workers_start(struct node *n)
 {
     struct cluster *c = n->cluster;

@@ -1,10 +1,10 @@
 #include "client/base/endian.h"
 #include "client/base/hash.h"
-#include "server/exec_directory.h"
-#include "server/keyspaces.h"
-#include "server/leave.h"
-#include "server/map.h"
-#include "server/nodes.h"
+#include "server/commands/exec_directory.h"
+#include "server/cluster/keyspaces.h"
+#include "server/group/leave.h"
+#include "server/cluster/map.h"
+#include "server/cluster/nodes.h"
 #include "tests/sim/cluster_impl.h"
 #include <assert.h>
 #include <stdio.h>

@@ -1,8 +1,8 @@
 #ifndef SIM_CLUSTER_IMPL_H
 #define SIM_CLUSTER_IMPL_H
 #include "client/env/mailbox.h"
-#include "server/group.h"
-#include "server/join.h"
+#include "server/group/group.h"
+#include "server/cluster/join.h"
 #include "tests/sim/cluster.h"
 
 /* What cluster.c (the nodes) and cluster_check.c (what must hold between them) share. */

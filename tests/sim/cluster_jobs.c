@@ -1,6 +1,6 @@
 #include "client/base/text.h"
-#include "server/exec_jobs.h"
-#include "server/map.h"
+#include "server/commands/exec_jobs.h"
+#include "server/cluster/map.h"
 #include "tests/sim/cluster_impl.h"
 #include <inttypes.h>
 #include <stdio.h>

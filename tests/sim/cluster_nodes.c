@@ -1,9 +1,9 @@
 #include "client/wire/join_token.h"
-#include "server/group.h"
-#include "server/map.h"
-#include "server/nodes.h"
-#include "server/peer.h"
-#include "server/request.h"
+#include "server/group/group.h"
+#include "server/cluster/map.h"
+#include "server/cluster/nodes.h"
+#include "server/net/peer.h"
+#include "server/request/request.h"
 #include "tests/sim/cluster_impl.h"
 #include <stdio.h>
 

@@ -1,7 +1,7 @@
 #include "client/base/hash.h"
-#include "server/keyspaces.h"
-#include "server/leave.h"
-#include "server/map.h"
+#include "server/cluster/keyspaces.h"
+#include "server/group/leave.h"
+#include "server/cluster/map.h"
 #include "tests/sim/cluster_impl.h"
 #include <assert.h>
 #include <stdio.h>

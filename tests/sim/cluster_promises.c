@@ -1,5 +1,5 @@
 #include "raft/internal.h"
-#include "storage/log_private.h"
+#include "storage/log/log_private.h"
 #include "tests/sim/cluster_impl.h"
 #include <stdio.h>
 

@@ -1,9 +1,9 @@
 #ifndef SIM_DISK_SIM_H
 #define SIM_DISK_SIM_H
-#include "storage/disk_mem.h"
+#include "storage/disk/disk_mem.h"
 #include "tests/sim/env_sim.h"
 
-/* A host's disk on the virtual clock: storage/disk_mem.h, with every append and work
+/* A host's disk on the virtual clock: storage/disk/disk_mem.h, with every append and work
  * completed at a seeded moment. Survives its host's processes. */
 struct disk_sim;
 struct disk_sim_options {

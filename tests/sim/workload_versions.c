@@ -1,5 +1,5 @@
 #include "client/base/hash.h"
-#include "server/group.h"
+#include "server/group/group.h"
 #include "tests/sim/workload_impl.h"
 #include <stdio.h>
 

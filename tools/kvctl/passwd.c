@@ -3,7 +3,7 @@
 #include <termios.h>
 #include <unistd.h>
 
-#include "server/users.h"
+#include "server/core/users.h"
 #include "tools/kvctl/kvctl.h"
 
 /* Reads a line without showing it. False: the end of input. */

@@ -1,6 +1,6 @@
 #include "client/base/arena.h"
 #include "client/base/op.h"
-#include "storage/command.h"
+#include "storage/format/command.h"
 #include "tools/kvlog/kvlog.h"
 #include <inttypes.h>
 #include <stdio.h>

@@ -2,10 +2,10 @@
 #define TOOLS_KVLOG_H
 #include <stdio.h>
 
-#include "storage/checkpoint.h"
-#include "storage/disk.h"
-#include "storage/lmdb_walk.h"
-#include "storage/log.h"
+#include "storage/checkpoint/checkpoint.h"
+#include "storage/disk/disk.h"
+#include "storage/checkpoint/lmdb_walk.h"
+#include "storage/log/log.h"
 
 enum { KVLOG_OK = 0,
        KVLOG_FAILED = 1,

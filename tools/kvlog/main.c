@@ -1,8 +1,8 @@
 #include "client/base/endian.h"
 #include "client/base/hash.h"
 #include "client/base/text.h"
-#include "storage/checkpoint_lmdb.h"
-#include "storage/disk_uv.h"
+#include "storage/checkpoint/checkpoint_lmdb.h"
+#include "storage/disk/disk_uv.h"
 #include "tools/kvlog/kvlog.h"
 #include <inttypes.h>
 #include <stdio.h>
@@ -66,7 +66,7 @@ static void identity_read(struct kvlog *k)
     k->store_id = le64_get(b + 16);
 }
 
-/* Of how many workers the directory is, as server/workers.c writes it; 0: the file is damaged. */
+/* Of how many workers the directory is, as server/worker/workers.c writes it; 0: the file is damaged. */
 static uint32_t workers_read(struct kvlog *k)
 {
     uint8_t b[WORKERS_HEAD_BYTES + 8 * KVLOG_STORES_MAX + 8];

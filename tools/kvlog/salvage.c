@@ -4,10 +4,10 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "storage/lmdb_check.h"
-#include "storage/lmdb_runs.h"
-#include "storage/mark.h"
-#include "storage/value.h"
+#include "storage/checkpoint/lmdb_check.h"
+#include "storage/checkpoint/lmdb_runs.h"
+#include "storage/disk/mark.h"
+#include "storage/format/value.h"
 
 /* What can still be read of a data directory, as JSON lines, and what cannot. In passes, so that
  * memory follows the logs behind the last checkpoints and not the data; each over the stores of all workers:

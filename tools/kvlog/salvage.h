@@ -1,7 +1,7 @@
 #ifndef TOOLS_KVLOG_SALVAGE_H
 #define TOOLS_KVLOG_SALVAGE_H
-#include "storage/command.h"
-#include "storage/memtable.h"
+#include "storage/format/command.h"
+#include "storage/memtable/memtable.h"
 #include "tools/kvlog/kvlog.h"
 
 /* One group of a damaged directory: its mark in the state, and its log behind that mark. */

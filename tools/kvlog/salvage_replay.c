@@ -3,8 +3,8 @@
 #include <stdlib.h>
 
 #include "client/base/endian.h"
-#include "server/exec.h"
-#include "server/exec_directory.h"
+#include "server/commands/exec.h"
+#include "server/commands/exec_directory.h"
 #include "tools/kvlog/salvage.h"
 
 enum { ARENA_BYTES = 64 << 20 };
@@ -76,7 +76,7 @@ void salvage_keys(struct salvage *s)
     kv_arena_free(&arena);
 }
 
-/* Idempotency records, as server/apply.c keeps them: a repeat has no effect. Here only that they exist counts. */
+/* Idempotency records, as server/group/apply.c keeps them: a repeat has no effect. Here only that they exist counts. */
 static bool done_before(struct replay *r, const struct salvage_group *g, const struct command *c, struct kv_key *key)
 {
     uint8_t sub[STORE_SUB_BYTES], stamp[8];

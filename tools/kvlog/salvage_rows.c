@@ -5,8 +5,8 @@
 #include "client/base/endian.h"
 #include "client/base/text.h"
 #include "client/wire/message.h"
-#include "storage/lmdb_check.h"
-#include "storage/value.h"
+#include "storage/checkpoint/lmdb_check.h"
+#include "storage/format/value.h"
 #include "tools/kvctl/output.h"
 #include "tools/kvlog/salvage.h"
 

@@ -2,9 +2,9 @@
 #include <stdio.h>
 
 #include "client/base/key.h"
-#include "storage/lmdb_check.h"
-#include "storage/mark.h"
-#include "storage/value.h"
+#include "storage/checkpoint/lmdb_check.h"
+#include "storage/disk/mark.h"
+#include "storage/format/value.h"
 #include "tools/kvlog/kvlog.h"
 
 /* The state, page by page and without LMDB, which a damaged page would lead astray. */

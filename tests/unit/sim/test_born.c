@@ -1,4 +1,4 @@
-#include "server/map.h"
+#include "server/cluster/map.h"
 #include "tests/sim/cluster.h"
 #include "tests/unit/unit.h"
 #include <sodium.h>

@@ -1,5 +1,5 @@
-#include "server/node.h"
-#include "server/map.h"
+#include "server/core/node.h"
+#include "server/cluster/map.h"
 #include "tests/sim/cluster.h"
 #include "tests/sim/workload.h"
 #include "tests/unit/unit.h"

@@ -1,5 +1,5 @@
-#include "server/leave.h"
-#include "server/map.h"
+#include "server/group/leave.h"
+#include "server/cluster/map.h"
 #include "tests/unit/sim/workers.h"
 #include <string.h>
 

@@ -1,6 +1,6 @@
-#include "server/group.h"
-#include "server/map.h"
-#include "server/node.h"
+#include "server/group/group.h"
+#include "server/cluster/map.h"
+#include "server/core/node.h"
 #include "tests/sim/cluster.h"
 #include "tests/unit/unit.h"
 #include <sodium.h>

@@ -1,8 +1,8 @@
 #include "client/base/text.h"
-#include "server/jobs_impl.h"
-#include "server/keyspaces.h"
-#include "server/map.h"
-#include "server/request.h"
+#include "server/control/jobs_impl.h"
+#include "server/cluster/keyspaces.h"
+#include "server/cluster/map.h"
+#include "server/request/request.h"
 #include "tests/sim/cluster.h"
 #include "tests/unit/unit.h"
 #include <sodium.h>

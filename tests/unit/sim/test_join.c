@@ -1,9 +1,9 @@
 #include "client/kv_client.h"
 #include "client/wire/join_token.h"
-#include "server/group.h"
-#include "server/jobs_impl.h"
-#include "server/nodes.h"
-#include "server/request.h"
+#include "server/group/group.h"
+#include "server/control/jobs_impl.h"
+#include "server/cluster/nodes.h"
+#include "server/request/request.h"
 #include "tests/sim/cluster.h"
 #include "tests/unit/unit.h"
 #include <sodium.h>

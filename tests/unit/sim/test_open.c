@@ -1,5 +1,5 @@
 #include "client/base/hash.h"
-#include "server/request.h"
+#include "server/request/request.h"
 #include "tests/unit/sim/workers.h"
 
 /* Requests that are open stand in the order they came, whichever of them end first. */

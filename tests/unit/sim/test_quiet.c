@@ -1,6 +1,6 @@
 #include "client/base/text.h"
-#include "server/map.h"
-#include "server/request.h"
+#include "server/cluster/map.h"
+#include "server/request/request.h"
 #include "tests/sim/cluster_impl.h"
 #include "tests/unit/unit.h"
 #include <sodium.h>

@@ -1,5 +1,5 @@
-#include "server/nodes.h"
-#include "server/request.h"
+#include "server/cluster/nodes.h"
+#include "server/request/request.h"
 #include "tests/sim/cluster.h"
 #include "tests/unit/unit.h"
 #include <stdio.h>

@@ -1,8 +1,8 @@
-#include "server/coordinator.h"
-#include "server/load.h"
-#include "server/map.h"
-#include "server/peer_codec.h"
-#include "server/shape.h"
+#include "server/control/coordinator.h"
+#include "server/group/load.h"
+#include "server/cluster/map.h"
+#include "server/net/peer_codec.h"
+#include "server/control/shape.h"
 #include "tests/sim/cluster.h"
 #include "tests/unit/unit.h"
 #include <sodium.h>

@@ -1,6 +1,6 @@
-#include "server/map.h"
-#include "server/request.h"
-#include "server/transfer.h"
+#include "server/cluster/map.h"
+#include "server/request/request.h"
+#include "server/group/transfer.h"
 #include "tests/sim/cluster.h"
 #include "tests/unit/unit.h"
 #include <sodium.h>

@@ -1,5 +1,5 @@
-#include "server/group.h"
-#include "server/map.h"
+#include "server/group/group.h"
+#include "server/cluster/map.h"
 #include "tests/unit/sim/workers.h"
 
 /* What a turn makes of the writes that came in it: they wait beside others of their partition, keep their order whatever

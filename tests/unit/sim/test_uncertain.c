@@ -1,5 +1,5 @@
-#include "server/map.h"
-#include "server/request.h"
+#include "server/cluster/map.h"
+#include "server/request/request.h"
 #include "tests/sim/cluster.h"
 #include "tests/unit/unit.h"
 #include <sodium.h>

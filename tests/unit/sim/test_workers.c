@@ -1,9 +1,9 @@
-#include "server/birth.h"
-#include "server/map.h"
-#include "server/peer_impl.h"
-#include "server/seats.h"
-#include "server/siblings.h"
-#include "storage/checkpoint_mem.h"
+#include "server/group/birth.h"
+#include "server/cluster/map.h"
+#include "server/net/peer_impl.h"
+#include "server/cluster/seats.h"
+#include "server/net/siblings.h"
+#include "storage/checkpoint/checkpoint_mem.h"
 #include "tests/unit/sim/workers.h"
 
 /* Nodes of several workers, without faults: where replicas are, what moves them, what a full way does, and which

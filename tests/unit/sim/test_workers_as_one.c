@@ -1,5 +1,5 @@
-#include "server/map.h"
-#include "server/siblings.h"
+#include "server/cluster/map.h"
+#include "server/net/siblings.h"
 #include "tests/unit/sim/workers.h"
 
 /* What is asked of a node of several workers is answered for all of them, and a limit given for a node holds for all together. */

@@ -1,6 +1,6 @@
 #ifndef TESTS_UNIT_SIM_WORKERS_H
 #define TESTS_UNIT_SIM_WORKERS_H
-#include "server/request.h"
+#include "server/request/request.h"
 #include "tests/sim/cluster_impl.h"
 #include "tests/unit/unit.h"
 #include <stdio.h>

@@ -4,7 +4,7 @@
 #include <stdlib.h>
 
 #include "client/base/hash.h"
-#include "storage/checkpoint.h"
+#include "storage/checkpoint/checkpoint.h"
 
 /* The simplest thing that holds rows: a sorted array. What memtable, checkpoint and store
  * must agree with after the same operations. */

@@ -1,6 +1,6 @@
 #ifndef TESTS_UNIT_STORAGE_STINGY_H
 #define TESTS_UNIT_STORAGE_STINGY_H
-#include "tests/unit/storage/node.h"
+#include "tests/unit/storage/store/node.h"
 
 /* A checkpoint in front of the one of a node: it finds no room when told so, and a test may put its own calls in its place. */
 struct stingy {

@@ -1,0 +1,241 @@
+#include "server/request/request_impl.h"
+
+#include <stdlib.h>
+
+#include "server/cluster/map.h"
+#include "server/cluster/nodes.h"
+#include "server/request/pace.h"
+#include "server/net/peer.h"
+
+/* Lives of requests: each is open from request_make() until it ends, once, and meanwhile it may be parked, until a leader
+ * appears or its deadline passes. Where it goes: request_route.c. */
+enum { DEADLINES_MS = 50 }; /* how often all open requests are walked if none of them is parked */
+
+struct request *request_make(struct worker *w)
+{
+    if (w->open.count >= w->config->queue_max) return NULL;
+    struct request *r = kv_slab_take(&w->requests);
+    if (r == NULL) return NULL;
+    *r = (struct request){.w = w};
+    if (request_open_add(w, r)) return r;
+    kv_slab_give(&w->requests, r);
+    return NULL;
+}
+
+size_t request_args_bytes(const struct request *r)
+{
+    size_t bytes = r->body.arg_count * sizeof(struct kv_slice);
+    for (uint32_t i = 0; i < r->body.arg_count; i++) bytes += r->body.args[i].size;
+    return bytes;
+}
+
+void request_args_move(struct request *r, void *memory)
+{
+    struct kv_slice *args = memory;
+    uint8_t *to = (uint8_t *)(args + r->body.arg_count);
+    for (uint32_t i = 0; i < r->body.arg_count; i++) {
+        struct kv_slice from = r->body.args[i];
+        if (from.size > 0) memcpy(to, from.data, from.size);
+        args[i] = kv_slice(to, from.size);
+        to += from.size;
+    }
+    r->body.args = args;
+}
+
+bool request_own(struct request *r)
+{
+    if (r->memory != NULL || r->body.arg_count == 0) return true;
+    r->memory = malloc(request_args_bytes(r));
+    if (r->memory == NULL) {
+        request_fail(r, KV_BUSY, "out of memory");
+        return false;
+    }
+    request_args_move(r, r->memory);
+    return true;
+}
+
+void request_finish(struct request *r, struct kv_reply *reply)
+{
+    struct worker *w = r->w;
+    if (r->is_admitted && pace_hold(r, reply)) return;
+    request_open_remove(r);
+    reply->id = r->owner_id;
+    r->done(r, reply);
+    free(r->memory);
+    kv_slab_give(&w->requests, r);
+}
+
+void request_fail(struct request *r, enum kv_err err, const char *detail)
+{
+    if (r->is_admitted) pace_excuse(r);
+    const struct partition *p = map_get(r->w, r->partition);
+    bool maybe = r->is_write && r->maybe && !MUTANT(maybe_said_no);
+    struct kv_reply reply = {.err = err,
+                             .applied = maybe ? KV_APPLIED_MAYBE : KV_APPLIED_NO,
+                             .phase = r->phase,
+                             .node = r->w->node_id,
+                             .partition = r->body.line != 0 ? r->body.line : r->partition, /* as who sent it in line calls it */
+                             .leader = p != NULL && err != KV_NO_LEADER ? map_leader(p) : 0,
+                             .retry_after_ms = err == KV_BUSY ? 20 : 0,
+                             .detail = detail != NULL ? kv_str(detail) : kv_slice(NULL, 0)};
+    request_finish(r, &reply);
+}
+
+bool request_is_of_system(const struct request *r)
+{
+    return kv_op_is_directory(r->body.op) || r->body.keyspace == KV_KEYSPACE_SYSTEM;
+}
+
+/* It would wait for its deadline here, where its client knows other nodes that may not be cut off; or none would ever talk to
+ * this one again. Or for partition 0, of which nobody has told although there was time. */
+static bool is_stranded(const struct request *r, uint64_t now_ns)
+{
+    bool is_shunned = peers_shun(r->w->peers);
+    if (!r->body.roams && !is_shunned) return false;
+    const struct partition *p = map_get(r->w, r->partition);
+    if (p == NULL && r->partition == UINT32_MAX && (request_is_of_system(r) || is_shunned)) return now_ns - r->w->started_ns > KV_SECONDS(1);
+    return p != NULL && map_is_out_of_touch(r->w, p, now_ns);
+}
+
+/* What it was for says what to do; NULL: the partition is like any other. */
+static const char *leaderless(const struct request *r)
+{
+    return request_is_of_system(r) ? "it is partition 0, of nodes, keyspaces and ids; next: start the nodes that hold it (role coordinator)" : NULL;
+}
+
+static void strand(struct request *r)
+{
+    r->phase = KV_PHASE_WAIT_LEADER;
+    const char *why = peers_shun(r->w->peers) ? "the other nodes refuse this one, as if it had been removed; next: kvctl node list, asking another node" : leaderless(r);
+    request_fail(r, KV_NO_LEADER, why != NULL ? why : "no contact with a leader, or with a majority, of the partition");
+}
+
+void request_park(struct request *r, uint64_t delay_ns)
+{
+    if (r->body.hops > 0) { /* the node that forwarded it waits and asks again */
+        r->phase = KV_PHASE_ROUTE;
+        request_fail(r, KV_NOT_LEADER, NULL);
+        return;
+    }
+    if (is_stranded(r, env_now_ns(r->w->env))) {
+        strand(r);
+        return;
+    }
+    if (!request_own(r)) return;
+    struct partition *p = r->stands ? map_get(r->w, r->partition) : NULL;
+    if (p != NULL) {
+        p->line.is_held = true;
+        p->line.blocked_walk = r->w->walk;
+    }
+    r->state = REQUEST_PARKED;
+    r->w->has_parked = true;
+    r->phase = KV_PHASE_WAIT_LEADER;
+    r->retry_ns = env_now_ns(r->w->env) + (delay_ns == 0 ? KV_SECONDS(3600) : delay_ns);
+}
+
+void request_returned(struct request *r, bool refused)
+{
+    struct worker *w = r->w;
+    if (!r->is_in_line) return;
+    r->is_in_line = false;
+    struct line *l = &map_get(w, r->partition)->line;
+    assert(l->sent > 0);
+    l->sent--;
+    l->is_refused |= refused;
+    if (l->sent > 0 || (!l->is_refused && !l->is_held)) return;
+    l->round += l->is_refused;
+    l->is_refused = false;
+    w->woken = true; /* who stands in line goes on */
+    worker_turn(w);
+}
+
+/* Takes it out of whatever queue holds it. */
+static void unqueue(struct request *r)
+{
+    struct group *g = worker_group(r->w, r->partition);
+    if (r->state == REQUEST_FORWARDED) {
+        peer_forget(r->w->peers, r);
+        request_returned(r, false);
+    }
+    if (r->state == REQUEST_FANNED) r->abandon(r);
+    if (g != NULL && r->state == REQUEST_AWAITING) acks_forget(g, r);
+    if (r->state == REQUEST_COLLECTED) request_uncollect(r);
+    struct request **link, **tail;
+    if (g != NULL && r->state == REQUEST_PROPOSED) link = &g->waiting_head, tail = &g->waiting_tail;
+    else if (g != NULL && r->state == REQUEST_READING) link = &g->reads_head, tail = &g->reads_tail;
+    else return;
+    struct request *last = NULL;
+    for (; *link != NULL; last = *link, link = &(*link)->queue_next) {
+        if (*link != r) continue;
+        *link = r->queue_next;
+        if (*tail == r) *tail = last;
+        r->queue_next = NULL;
+        return;
+    }
+}
+
+static bool waits_for_peers(const struct request *r)
+{
+    return r->state == REQUEST_PARKED || r->state == REQUEST_PROPOSED || r->state == REQUEST_READING;
+}
+void request_wake(struct worker *w)
+{
+    uint64_t place = 0;
+    for (struct request *r; (r = request_open_next(w, &place)) != NULL;)
+        if (r->state == REQUEST_PARKED) r->retry_ns = 0;
+    w->woken = true;
+    worker_turn(w);
+}
+
+static void lines_clear(struct worker *w)
+{
+    uint32_t cursor = 0;
+    uint64_t id;
+    void *v;
+    while (kv_map_next(&w->partitions, &cursor, &id, &v)) {
+        struct line *l = &((struct partition *)v)->line;
+        l->is_held = l->is_held && l->blocked_walk == w->walk;
+    }
+}
+
+void request_tick(struct worker *w, uint64_t now_ns)
+{
+    if (!w->has_parked && now_ns < w->deadlines_ns) return;
+    w->has_parked = false;
+    w->deadlines_ns = now_ns + KV_MS(DEADLINES_MS);
+    w->walk++;
+    w->open.is_walked = true;
+    uint64_t place = 0, end = w->open.tail; /* what is added meanwhile waits for the next tick */
+    for (struct request *r; (r = request_open_next(w, &place)) != NULL && place <= end;) {
+        if (r->deadline_ns <= now_ns && r->done != NULL && r->state != REQUEST_PACED) {
+            enum request_state state = r->state;
+            unqueue(r);
+            const struct partition *p = map_get(w, r->partition);
+            if (state == REQUEST_PARKED)
+                request_fail(r, p != NULL && map_leader(p) != 0 ? KV_UNAVAILABLE : KV_NO_LEADER,
+                             peer_connected_count(w->peers) == 0 && !nodes_are_one(w)
+                                 ? "no contact with any other node"
+                                 : leaderless(r));
+            else request_fail(r, KV_UNAVAILABLE, NULL);
+        } else if (waits_for_peers(r) && is_stranded(r, now_ns)) {
+            unqueue(r);
+            strand(r);
+        } else if (r->state == REQUEST_PARKED) {
+            struct partition *p = r->stands ? map_get(w, r->partition) : NULL;
+            w->has_parked = true;
+            if (r->retry_ns <= now_ns) request_reroute(r); /* parks again where it must */
+            else if (p != NULL) p->line.blocked_walk = w->walk;
+        }
+    }
+    w->open.is_walked = false;
+    lines_clear(w);
+}
+
+void request_drop_all(struct worker *w)
+{
+    uint64_t place; /* from the first each time: one that ends may begin others */
+    for (struct request *r; place = 0, (r = request_open_next(w, &place)) != NULL;) {
+        unqueue(r);
+        request_fail(r, KV_CLOSED, "the node is stopping");
+    }
+}

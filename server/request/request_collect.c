@@ -1,0 +1,121 @@
+#include "server/request/request_impl.h"
+
+#include <stdlib.h>
+
+#include "client/base/prefetch.h"
+#include "server/cluster/map.h"
+
+/* Writes wait for the end of their turn, beside others of their partition, and are routed in a row: with many partitions each
+ * write would else meet another one's group and core, and fetch both from memory.
+ *
+ * (1) The order of a partition's writes is that in which they came. So none is collected behind one that waits elsewhere, and
+ *     what is collected goes on before anything is applied, and before the map changes by which its partition was found.
+ * (2) Only the partition's first line of memory is looked at before.
+ * (3) The arguments are copied for the turn: the bytes they lie in are overwritten by what the next client says.
+ * (4) Nothing branches on whether a write is the first of its partition: with many partitions that cannot be predicted. */
+enum { ARGS_BYTES_MAX = 4096, /* larger ones get memory of their own, which they keep */
+       ARGS_LINES = 3 };      /* cache lines of them that are prefetched */
+
+static bool keep_arguments(struct request *r)
+{
+    size_t bytes = request_args_bytes(r);
+    if (r->memory != NULL || r->body.arg_count == 0) return true;
+    struct kv_slice *args = bytes > ARGS_BYTES_MAX ? NULL : kv_arena_alloc(&r->w->turn_memory, bytes);
+    if (args == NULL) return request_own(r);
+    request_args_move(r, args);
+    return true;
+}
+
+/* In line for the end of the turn. False: no memory. */
+static bool collects(struct worker *w, struct partition *p)
+{
+    struct partition_line *l = &w->collecting;
+    if (l->count == l->room) {
+        uint32_t room = 2 * l->room + 16;
+        struct partition **grown = realloc(l->at, room * sizeof(struct partition *));
+        if (grown == NULL) return p->collects;
+        l->at = grown;
+        l->room = room;
+    }
+    if (l->count == 0) worker_turn(w);
+    l->at[l->count] = p; /* (4): it counts only if the partition is new here */
+    l->count += !p->collects;
+    p->collects = true;
+    return true;
+}
+
+bool request_collect(struct request *r, struct partition *p)
+{
+    if (!r->stands) return false;
+    const struct line *l = &p->line;
+    bool is_free = p->group != NULL && !l->is_held && l->sent == 0 && l->after == 0;
+    if ((!is_free && p->collected == NULL) || !collects(r->w, p)) return false;
+    if (!keep_arguments(r)) return true;
+    r->state = REQUEST_COLLECTED;
+    r->partition = p->id;
+    r->queue_next = NULL;
+    *p->collected_end = r;
+    p->collected_end = &r->queue_next;
+    return true;
+}
+
+void request_uncollect(struct request *r)
+{
+    struct partition *p = map_get(r->w, r->partition);
+    struct request **link = &p->collected;
+    while (*link != r) link = &(*link)->queue_next;
+    *link = r->queue_next;
+    if (*link == NULL) p->collected_end = link;
+    r->queue_next = NULL;
+}
+
+static void prefetch_write(const struct request *r)
+{
+    kv_prefetch(&r->body);
+    request_prefetch(r);
+}
+
+/* Of a write that was prefetched a step ago: what it points to. */
+static void prefetch_behind(const struct request *r)
+{
+    for (uintptr_t line = 0; line < ARGS_LINES; line++) kv_prefetch((const void *)((uintptr_t)r->body.args + line * REQUEST_LINE_BYTES));
+    prefetch_write(request_next_or_last(r));
+}
+
+void request_route_writes(struct partition *p)
+{
+    struct request *r = p->collected;
+    p->collected = NULL;
+    p->collected_end = &p->collected;
+    for (struct request *next; r != NULL; r = next) {
+        prefetch_behind(request_next_or_last(r));
+        next = r->queue_next;
+        r->queue_next = NULL;
+        r->state = REQUEST_NEW;
+        request_route(r, p);
+    }
+}
+
+/* A software pipeline: each stage reads only what the stage before it prefetched one partition ago. */
+static void prefetch_coming(const struct worker *w)
+{
+    const struct partition_line *l = &w->collecting;
+    if (l->count > 2) kv_prefetch(l->at[l->count - 3]);
+    if (l->count > 1 && l->at[l->count - 2]->collected != NULL) prefetch_write(l->at[l->count - 2]->collected);
+    if (l->count == 0) return;
+    const struct partition *next = l->at[l->count - 1];
+    if (next->collected != NULL) prefetch_behind(next->collected);
+    log_prefetch_group(store_log(w->store), next->id);
+    if (next->group != NULL) group_prefetch(w, next->group);
+}
+
+bool request_route_next(struct worker *w)
+{
+    struct partition_line *l = &w->collecting;
+    if (l->count == 0) return false;
+    struct partition *p = l->at[--l->count];
+    prefetch_coming(w);
+    p->collects = false;
+    request_route_writes(p);
+    return true;
+}
