@@ -13,7 +13,7 @@
  * in the log). arity counts the arguments behind the name (-1: no upper bound).
  * first..last step: which arguments are keys, 1-based; 0 = none, a negative last
  * counts from the end (-1 is the last argument). */
-#define KV_OPS(X)                                                                                                                            \
+#define KV_OPS_FIRST(X)                                                                                                                      \
     X(GET, 1, R, 1, 1, 1, 1, 1)                                                                                                              \
     X(SET, 2, W, 2, -1, 1, 1, 1)                                                                                                             \
     X(SETNX, 3, W, 2, 2, 1, 1, 1)                                                                                                            \
@@ -121,13 +121,55 @@
     X(KVLEFT, 121, A, 1, 1, 0, 0, 0)   /* keyspace id: how many replicas of it this node still has */                                        \
     X(KVLABELS, 123, R, 2, 2, 0, 0, 0) /* partition, an encoded List: the last partition of a list keyspace lists these too */
 
+/* clang-format off */
+/* Storage upkeep: codes 124 to 127. */
+#define KV_OPS_STORAGE(X)
+
+/* Upgrades: codes 128 to 135. */
+#define KV_OPS_UPGRADE(X)
+
+/* AP keyspaces: codes 136 to 159. */
+#define KV_OPS_QUORUM(X)
+
+/* Transactions: codes 160 to 183. */
+#define KV_OPS_TXN(X)
+
+/* Fault injection: codes 184 to 187. */
+#define KV_OPS_FAULT(X)
+
+#define KV_OPS(X) \
+    KV_OPS_STORAGE(X) \
+    KV_OPS_UPGRADE(X) \
+    KV_OPS_QUORUM(X) \
+    KV_OPS_TXN(X) \
+    KV_OPS_FAULT(X) \
+    KV_OPS_FIRST(X)
+/* clang-format on */
+
 enum kv_op {
     KV_OP_NONE = 0,
 #define X(name, code, kind, amin, amax, first, last, step) KV_OP_##name = code,
     KV_OPS(X)
 #undef X
-        KV_OP_CODE_MAX = 127
+        KV_OP_CODE_MAX = 511
 };
+
+/* The feature level that introduced the operation. */
+static inline uint32_t kv_op_feature(enum kv_op op)
+{
+    return op > KV_OP_KVLABELS || (op > KV_OP_FLUSHDB && op < KV_OP_KVGET) ? 2 : 1;
+}
+/* A Redis command. Codes from KV_OP_REDIS_MORE on are reserved for further ones. */
+enum { KV_OP_REDIS_MORE = 256 };
+static inline bool kv_op_is_redis(enum kv_op op)
+{
+    return op != KV_OP_NONE && (op < KV_OP_KVGET || (int)op >= KV_OP_REDIS_MORE);
+}
+/* Keeps a partition or a node going, so it is exempt from backpressure and rate limits. */
+static inline bool kv_op_is_maintenance(enum kv_op op)
+{
+    return op >= KV_OP_NOOP && op <= KV_OP_KVLABELS;
+}
 
 static inline bool kv_op_is_directory(enum kv_op op)
 {

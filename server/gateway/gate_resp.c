@@ -215,7 +215,7 @@ static enum kv_err dispatch(struct gate *g, const struct kv_slice *args, uint32_
     struct resp_conn *c = resp_conn(g);
     if (c->mode == RESP_REPLY_SKIP) c->mode = RESP_REPLY_SKIPPING;
     enum kv_op op = kv_op_find(args[0]);
-    if (op >= KV_OP_KVGET) op = KV_OP_NONE; /* kvd's own live behind the native port */
+    if (!kv_op_is_redis(op)) op = KV_OP_NONE; /* kvd's own live behind the native port */
     const struct kv_op_info *info = op == KV_OP_NONE ? NULL : kv_op_info(op);
     const struct resp_command *local = info == NULL ? resp_command_find(args[0]) : NULL;
 

@@ -57,7 +57,7 @@ static enum kv_err propose_refusal(struct group *g, enum kv_op op)
     if (g->stalled != NULL) return KV_THROTTLED;
     bool frees = op == KV_OP_DEL || op == KV_OP_UNLINK || op == KV_OP_KVDEL || op == KV_OP_GETDEL ||
                  op == KV_OP_FLUSHALL || op == KV_OP_FLUSHDB || op == KV_OP_KVFLUSH;
-    if (op >= KV_OP_NOOP) return KV_OK; /* raft's own: without them nobody could even read (R15) */
+    if (kv_op_is_maintenance(op)) return KV_OK; /* raft's own: without them nobody could even read (R15) */
     if (!frees && w->has_full) {
         uint32_t room = g->descriptor.replica_count, full = 0;
         for (uint32_t i = 0; i < room; i++) full += peer_is_full(w->peers, g->descriptor.replicas[i].node);

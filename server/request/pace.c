@@ -18,7 +18,7 @@ static uint64_t service_ns(const struct worker *w)
 /* What nodes ask among themselves, and what is asked of nodes, is not an operation of users. */
 static bool is_users(const struct request *r)
 {
-    bool is_data = r->body.op < KV_OP_NOOP && !kv_op_is_directory(r->body.op) && r->body.keyspace != KV_KEYSPACE_SYSTEM;
+    bool is_data = !kv_op_is_maintenance(r->body.op) && !kv_op_is_directory(r->body.op) && r->body.keyspace != KV_KEYSPACE_SYSTEM;
     return siblings_is_face(r->w) && !r->internal && is_data && r->body.op != KV_OP_KVAWAIT;
 }
 

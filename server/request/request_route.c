@@ -412,7 +412,7 @@ void request_start(struct request *r)
         enum kv_err err = exec_check(r->body.op, r->body.args, r->body.arg_count,
                                      (uint32_t)w->config->value_max, &w->exec_reply);
         if (err != KV_OK) {
-            finish_resp_error(r, w->exec_reply.size > 0 && w->exec_reply.data[w->exec_reply.start] == '-' && r->body.op < KV_OP_KVGET ? KV_OK : err,
+            finish_resp_error(r, w->exec_reply.size > 0 && w->exec_reply.data[w->exec_reply.start] == '-' && kv_op_is_redis(r->body.op) ? KV_OK : err,
                               &w->exec_reply);
             return;
         }

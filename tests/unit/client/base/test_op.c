@@ -1,7 +1,6 @@
 #include "client/base/op.h"
 
 #include "client/base/hash.h"
-#include "client/base/op_table.h"
 #include "tests/unit/unit.h"
 
 #include <ctype.h>
@@ -18,41 +17,11 @@ static const struct row rows[] = {
 };
 enum { ROWS = sizeof rows / sizeof rows[0] };
 
-/* Prints what op.c and op_table.h need when a name was added. */
-static void print_new_table(void)
-{
-    uint64_t seed = 1;
-    for (;;) {
-        uint64_t multiplier = kv_random_next(&seed) | 1;
-        const char *slots[OP_SLOTS] = {0};
-        size_t placed = 0;
-        for (; placed < ROWS; placed++) {
-            uint8_t padded[OP_NAME_BYTES_MAX] = {0};
-            memcpy(padded, rows[placed].name, strlen(rows[placed].name));
-            const char **slot = &slots[op_name_slot(padded, multiplier)];
-            if (*slot != NULL) break;
-            *slot = rows[placed].name;
-        }
-        if (placed < ROWS) continue;
-        printf("OP_MULTIPLIER UINT64_C(0x%016llX)\n", (unsigned long long)multiplier);
-        for (int i = 0; i < OP_SLOTS; i++) {
-            if (slots[i] != NULL) printf("[%d] = KV_OP_%s, ", i, slots[i]);
-        }
-        printf("\n");
-        return;
-    }
-}
-
 START_TEST(every_name_is_found_in_any_case)
 {
-    bool complete = true;
     for (size_t i = 0; i < ROWS; i++) {
-        complete = complete && kv_op_find(kv_str(rows[i].name)) == rows[i].op;
-    }
-    if (!complete) print_new_table();
-    ck_assert_msg(complete, "put the table printed above into op.c and op_table.h");
-    for (size_t i = 0; i < ROWS; i++) {
-        char name[OP_NAME_BYTES_MAX + 2] = {0};
+        ck_assert_int_eq(kv_op_find(kv_str(rows[i].name)), rows[i].op);
+        char name[32] = {0};
         size_t size = strlen(rows[i].name);
         for (size_t k = 0; k < size; k++) {
             int c = rows[i].name[k];
