@@ -2,6 +2,13 @@
 # Fails if a file includes one of a folder above its layer (server/README.md shows the picture).
 set -u
 cd "$(dirname "$0")/.." || exit 1
+# Subfolders from the top down: each may include itself and those after it.
+server="worker admin gateway control txn quorum group request cluster net commands core"
+storage="store checkpoint memtable log disk format"
+below() { # FILE ORDER: its subfolder and the later ones, as alternatives; nothing for an unlisted subfolder
+    folder=${1#*/} && folder=${folder%%/*} order=" $2 "
+    case $order in *" $folder "*) echo "$folder ${order#*" $folder "}" | tr ' ' '|' ;; esac
+}
 allow() {
     case "$1" in
     raft/*)        echo 'raft/' ;;
@@ -9,7 +16,9 @@ allow() {
     client/env/*)  echo 'client/base/|client/env/' ;;
     client/wire/*) echo 'client/base/|client/wire/|kv\.pb-c\.h' ;;
     client/*)      echo 'client/' ;;
-    storage/*)     echo 'client/base/|storage/|command\.pb-c\.h' ;;
+    # checkpoint.h defines the row and mark types that all of storage/ uses, and no function.
+    storage/*)     echo "client/base/|storage/($(below "$1" "$storage"))/|storage/checkpoint/checkpoint.h|command.pb-c.h" ;;
+    server/*/*)    echo "client/|server/($(below "$1" "$server"))/|raft/raft.h|storage/|peer.pb-c.h" ;;
     server/*)      echo 'client/|server/|raft/raft\.h|storage/|peer\.pb-c\.h' ;;
     tools/check/*) echo 'client/base/|tools/check/' ;;
     tools/*)       echo 'client/|storage/|server/(core/(passwd|users|config)|commands/(exec|exec_directory))\.h|tools/' ;;

@@ -175,6 +175,10 @@ static inline bool kv_op_is_directory(enum kv_op op)
 {
     return op >= KV_OP_KSCREATE && op <= KV_OP_JOBSHOW;
 }
+static inline bool kv_op_is_of_merges(enum kv_op op)
+{
+    return op >= KV_OP_FREEZE && op <= KV_OP_VOID;
+}
 static inline bool kv_op_is_of_jobs(enum kv_op op)
 {
     return op >= KV_OP_JOBOPEN && op <= KV_OP_JOBSHOW;

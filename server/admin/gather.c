@@ -5,6 +5,8 @@
 #include "server/control/jobs.h"
 #include "server/request/request.h"
 #include "server/net/siblings.h"
+#include "server/admin/status.h"
+#include "server/group/load.h"
 
 /* Questions to a node that all of its workers answer together: worker 0 asks the others as it would ask nodes, and puts its own answer to theirs.
  *

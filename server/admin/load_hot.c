@@ -2,6 +2,7 @@
 
 #include "client/base/text.h"
 #include "server/group/group.h"
+#include "server/admin/status.h"
 
 /* KVHOT: the sketches of this node's partitions, of all its workers, put together. Each key is led by one node, so those of all nodes make a
  * list of the cluster's, but for reads of level `any` at followers. */
@@ -38,11 +39,11 @@ static void key_json(const struct hot_key *k, double seconds, struct kv_buf *out
 
 void load_hot_lines(struct worker *w, uint32_t keyspace, uint32_t limit, struct kv_buf *out)
 {
-    double since_tick = (double)(env_now_ns(w->env) - w->loads.tick_ns) / 1e9;
+    double since_tick = (double)(env_now_ns(w->env) - w->replicas->loads.tick_ns) / 1e9;
     uint32_t count = 0, room = 0;
-    for (const struct load *l = w->loads.active; l != NULL; l = l->next) room += l->hot == NULL ? 0 : l->hot->keys.count;
+    for (const struct load *l = w->replicas->loads.active; l != NULL; l = l->next) room += l->hot == NULL ? 0 : l->hot->keys.count;
     struct hot_key *keys = calloc(room + 1, sizeof *keys);
-    for (const struct load *l = w->loads.active; keys != NULL && l != NULL; l = l->next) {
+    for (const struct load *l = w->replicas->loads.active; keys != NULL && l != NULL; l = l->next) {
         const struct group *g = container_of((struct load *)(uintptr_t)l, struct group, load);
         if (l->hot == NULL || g->id == KV_PARTITION_SYSTEM || (keyspace != UINT32_MAX && g->descriptor.keyspace != keyspace)) continue;
         for (uint32_t i = 0; i < l->hot->keys.count; i++) {

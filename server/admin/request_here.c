@@ -8,6 +8,7 @@
 #include "server/control/jobs.h"
 #include "server/group/load.h"
 #include "server/net/siblings.h"
+#include "server/admin/status.h"
 
 /* Questions about this node or the cluster that are answered here, without a partition. */
 
@@ -82,4 +83,9 @@ bool request_answer_here(struct request *r)
     kv_buf_free(&text);
     kv_buf_free(&value);
     return true;
+}
+
+void admin_start(struct request *r)
+{
+    if (!siblings_gather(r) && !request_answer_here(r)) request_fail(r, KV_BAD_ARGUMENT, "no such operation");
 }

@@ -11,6 +11,8 @@
 #include "server/net/peer.h"
 #include "server/cluster/seats.h"
 #include "server/net/siblings.h"
+#include "server/admin/status.h"
+#include "server/group/group.h"
 
 /* What the node says about itself: KVSTATUS (JSON), KVMAP, INFO. */
 
@@ -69,8 +71,8 @@ struct reads {
 };
 static struct reads reads_sum(const struct worker *w)
 {
-    struct reads r = {.rounds = w->read_rounds, .served = {w->loads.served[0], w->loads.served[1]}};
-    memcpy(r.of, w->reads, sizeof r.of);
+    struct reads r = {.rounds = w->replicas->read_rounds, .served = {w->replicas->loads.served[0], w->replicas->loads.served[1]}};
+    memcpy(r.of, w->replicas->reads, sizeof r.of);
     for (uint32_t k = 1; k < siblings_count(w); k++) {
         r.rounds += siblings_state(w, k)->read_rounds;
         for (int kind = 0; kind < 2; kind++) r.served[kind] += siblings_state(w, k)->served[kind];
@@ -193,7 +195,7 @@ void status_groups(struct worker *w, struct kv_buf *out)
 static struct kv_partition_info *partitions_tell(struct worker *w, uint32_t *count)
 {
     const struct partition *at;
-    struct kv_partition_info *out = calloc(w->range_count + 1, sizeof *out);
+    struct kv_partition_info *out = calloc(w->map->range_count + 1, sizeof *out);
     *count = 0;
     for (uint32_t i = 0; out != NULL && (at = map_at(w, i)) != NULL; i++) {
         const struct descriptor *d = map_descriptor(at);

@@ -57,7 +57,7 @@ bool cluster_face_range_next(void *node, uint32_t *slot, struct gate_range *out)
     if (p == NULL) return true;
     const struct descriptor *d = map_descriptor(p);
     out->leader = face_of(w, p);
-    out->epoch = p->group != NULL ? raft_term_now(p->group->raft) : p->term;
+    out->epoch = p->replica != NULL ? p->replica->ops->term(p->replica) : p->term;
     for (uint32_t i = 0; i < d->replica_count && out->node_count < KV_REPLICAS_MAX; i++)
         if (d->replicas[i].role == DESCRIPTOR_VOTER && has_address(w, d->replicas[i].node)) out->nodes[out->node_count++] = d->replicas[i].node;
     return true;

@@ -9,7 +9,6 @@
 #include "server/net/peer_codec.h"
 #include "server/cluster/seats.h"
 #include "server/net/siblings.h"
-#include "server/group/transfer.h"
 
 /* Rows are few and change seldom, so every change reads them all: there is one way to know something, also
  * after a restart or a snapshot. */
@@ -19,18 +18,12 @@ struct keyspaces {
     uint32_t count, next_id;
     uint64_t directory; /* index of the entry that changed it last */
     bool known;         /* from a replica of partition 0, or told */
-    bool unswept;       /* partitions of dropped ones may be left */
-    struct store_destroy destroy;
-    struct kv_key from, to; /* of destroy */
-    struct worker *w;
-    bool destroying;
 };
 
-struct keyspaces *keyspaces_create(struct worker *w)
+struct keyspaces *keyspaces_create(void)
 {
     struct keyspaces *k = calloc(1, sizeof *k);
     if (k == NULL) return NULL;
-    k->w = w;
     k->next_id = EXEC_KEYSPACE_FIRST;
     k->list = kv_arena_alloc(&k->memory, sizeof *k->list);
     if (k->list == NULL) {
@@ -104,29 +97,21 @@ static void take_over(struct worker *w, const struct keyspaces *fresh)
     k->count = fresh->count;
     k->next_id = fresh->next_id;
     k->directory = fresh->directory;
-    k->unswept = true;
+    w->observer->catalog_changed(w);
     map_forget(w);
 }
 
-void keyspaces_load(struct worker *w)
+enum kv_err keyspaces_read(struct worker *w, bool has_applied)
 {
     struct keyspaces fresh = {0};
-    nodes_load(w);
     enum kv_err err = rows_read(w, &fresh);
     if (err != KV_OK) {
         kv_arena_free(&fresh.memory);
-        struct group *g = worker_group(w, KV_PARTITION_SYSTEM);
-        JOURNAL(w->journal, store, ERROR, "keyspaces-unread", "err=%s", kv_err_name(err));
-        if (err == KV_NO_SPACE) abort(); /* out of memory: nothing would be right from here on */
-        if (g != NULL && !w->poisoned) group_corrupt(g, "a row of a keyspace is not what was written", g->applied);
-        return;
+        return err;
     }
     take_over(w, &fresh);
-    struct group *g = worker_group(w, KV_PARTITION_SYSTEM);
-    if (g == NULL) return;
-    w->keyspaces->known = w->keyspaces->known || g->applied > 0;
-    if (w->siblings != NULL) keyspaces_tell(w, w->node_id);
-    map_tell(g);
+    w->keyspaces->known = w->keyspaces->known || has_applied;
+    return KV_OK;
 }
 
 /* ---- telling and learning ---- */
@@ -134,8 +119,8 @@ void keyspaces_load(struct worker *w)
 /* A replica of partition 0 that waits for its rows, or is on its way out, says nothing. */
 static bool reads_its_own(const struct worker *w)
 {
-    const struct group *g = worker_group(w, KV_PARTITION_SYSTEM);
-    return g != NULL && g->applied > 0 && !g->installing && !g->rowless;
+    const struct replica *replica = map_replica(w, KV_PARTITION_SYSTEM);
+    return replica != NULL && replica->ops->has_rows(replica);
 }
 
 /* `default`, which all know until somebody alters it. */
@@ -221,55 +206,4 @@ const struct kv_keyspace *keyspaces_all(const struct worker *w, uint32_t *count,
     *count = w->keyspaces->count;
     *directory = keyspaces_are_known(w) ? w->keyspaces->directory + 1 : 0; /* nothing was ever created: 1 */
     return w->keyspaces->list;
-}
-
-/* ---- what is left of dropped ones ---- */
-
-static void destroyed(struct store_destroy *d, enum kv_err err)
-{
-    struct keyspaces *k = container_of(d, struct keyspaces, destroy);
-    k->destroying = false;
-    if (err == KV_OK)
-        JOURNAL(k->w->journal, store, INFO, "partition-dropped", "group=%u", d->group);
-    seats_tell_gone(k->w, d->group);
-}
-
-static void destroy_begin(struct worker *w, uint32_t id, const struct descriptor *d)
-{
-    struct keyspaces *k = w->keyspaces;
-    struct group *g = worker_group(w, id);
-    if (g != NULL) worker_remove_group(w, g);
-    map_forget(w);
-    k->from = d->from;
-    k->to = d->to;
-    k->destroy = (struct store_destroy){.done = destroyed, .group = id, .range = {kv_key_slice(&k->from), kv_key_slice(&k->to)}};
-    k->destroying = true;
-    store_group_destroy(w->store, &k->destroy);
-}
-
-void keyspaces_look_again(struct worker *w)
-{
-    w->keyspaces->unswept = true;
-}
-
-void keyspaces_tick(struct worker *w)
-{
-    struct keyspaces *k = w->keyspaces;
-    if (!k->unswept || k->destroying || w->poisoned || w->stopping) return;
-    uint32_t cursor = 0, id;
-    bool left = false;
-    while (store_group_next(w->store, &cursor, &id)) {
-        struct store_group sg;
-        struct descriptor d;
-        if (!store_group_get(w->store, id, &sg) || sg.state == CHECKPOINT_GROUP_TOMBSTONE) continue;
-        if (descriptor_decode(sg.descriptor, &d) != KV_OK || !keyspaces_is_gone(w, d.keyspace)) continue;
-        const struct group *g = worker_group(w, id);
-        if ((g != NULL && g->installing) || transfer_is_inbound(w, id)) { /* it runs to its end first */
-            left = true;
-            continue;
-        }
-        destroy_begin(w, id, &d);
-        return;
-    }
-    k->unswept = left;
 }

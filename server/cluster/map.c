@@ -3,33 +3,37 @@
 #include <stdlib.h>
 
 #include "server/cluster/keyspaces.h"
-#include "server/group/leave.h"
 #include "server/cluster/nodes.h"
 #include "server/net/peer.h"
-#include "server/request/request.h"
 #include "server/cluster/seats.h"
 #include "server/net/siblings.h"
 
-enum { TELL_MAX = 256, /* descriptors a tick, to each node */
-       TELL_AGAIN_S = 10 };
-
 struct partition *map_get(const struct worker *w, uint32_t id)
 {
-    return kv_map_get(&w->partitions, id);
+    return kv_map_get(&w->map->partitions, id);
 }
 
-void map_init(struct worker *w)
+bool map_init(struct worker *w)
 {
-    kv_slab_init(&w->partitions_slab, sizeof(struct partition));
+    w->map = calloc(1, sizeof *w->map);
+    if (w->map == NULL) return false;
+    kv_slab_init(&w->map->partitions_slab, sizeof(struct partition));
+    return true;
+}
+
+struct replica *map_replica(const struct worker *w, uint32_t id)
+{
+    const struct partition *p = map_get(w, id);
+    return p == NULL ? NULL : p->replica;
 }
 
 struct partition *map_make(struct worker *w, uint32_t id)
 {
     struct partition *p = map_get(w, id);
     if (p != NULL) return p;
-    p = kv_slab_take(&w->partitions_slab);
-    if (p == NULL || !kv_map_put(&w->partitions, id, p)) {
-        kv_slab_give(&w->partitions_slab, p);
+    p = kv_slab_take(&w->map->partitions_slab);
+    if (p == NULL || !kv_map_put(&w->map->partitions, id, p)) {
+        kv_slab_give(&w->map->partitions_slab, p);
         return NULL;
     }
     *p = (struct partition){.id = id, .collected_end = &p->collected};
@@ -38,12 +42,12 @@ struct partition *map_make(struct worker *w, uint32_t id)
 
 const struct descriptor *map_descriptor(const struct partition *p)
 {
-    return p->group != NULL ? &p->group->descriptor : p->told;
+    return p->replica != NULL ? p->replica->descriptor : p->told;
 }
 
 uint32_t map_leader(const struct partition *p)
 {
-    return p->group != NULL ? group_leader_node(p->group) : p->leader;
+    return p->replica != NULL ? p->replica->ops->leader(p->replica) : p->leader;
 }
 
 uint32_t map_way(const struct worker *w, const struct partition *p)
@@ -54,7 +58,7 @@ uint32_t map_way(const struct worker *w, const struct partition *p)
         uint32_t beside = seats_leader(w, p);
         if (beside != 0 || leader != 0) return beside;
     }
-    if (p->group != NULL || p->told == NULL) return leader;
+    if (p->replica != NULL || p->told == NULL) return leader;
     if (leader != 0 && peer_connected(w->peers, leader)) return leader;
     for (uint32_t i = 0; i < p->told->replica_count; i++)
         if (peer_connected(w->peers, p->told->replicas[i].node)) return p->told->replicas[i].node;
@@ -63,7 +67,7 @@ uint32_t map_way(const struct worker *w, const struct partition *p)
 
 bool map_serves(const struct partition *p)
 {
-    return p->group != NULL && !p->group->installing && !p->group->rowless && !p->group->dead;
+    return p->replica != NULL && p->replica->ops->can_serve(p->replica);
 }
 
 uint32_t map_nearest(const struct worker *w, const struct partition *p)
@@ -87,7 +91,7 @@ bool map_is_out_of_touch(const struct worker *w, const struct partition *p, uint
 {
     uint32_t beside, stranded = seats_stranded(w, p, &beside);
     if (stranded < beside) return false;
-    if (p->group != NULL) return group_is_out_of_touch(p->group, now_ns);
+    if (p->replica != NULL) return p->replica->ops->is_out_of_touch(p->replica, now_ns);
     return beside > 0 || (siblings_is_face(w) && map_way(w, p) == 0);
 }
 
@@ -114,15 +118,15 @@ static void paint_slots(struct worker *w, uint16_t colour, const struct descript
     uint32_t from = kv_key_slot(kv_key_slice(&d->from));
     uint32_t to = d->to.size == 0 ? KV_SLOTS : kv_key_slot(kv_key_slice(&d->to));
     for (uint32_t slot = from; slot < to && slot < KV_SLOTS; slot++) {
-        const struct partition *there = w->slot_partitions[w->slots[slot]];
-        if (there == NULL || map_descriptor(there)->range_epoch <= d->range_epoch) w->slots[slot] = colour;
+        const struct partition *there = w->map->slot_partitions[w->map->slots[slot]];
+        if (there == NULL || map_descriptor(there)->range_epoch <= d->range_epoch) w->map->slots[slot] = colour;
     }
 }
 
 /* Told of long ago: a later owner has all of its keys. Its writes under way come back, and then go there. */
 static bool is_overtaken(const struct worker *w, struct partition *p)
 {
-    if (p->group != NULL) return false;
+    if (p->replica != NULL) return false;
     struct kv_range own = range_of(p);
     struct partition *owner = map_find(w, own.from);
     if (owner == NULL || owner == p || map_descriptor(owner)->range_epoch <= p->told->range_epoch) return false;
@@ -135,16 +139,16 @@ static bool is_overtaken(const struct worker *w, struct partition *p)
 /* Else they would pile up behind merges, until map_find() does not look far enough back any more. */
 static void forget_overtaken(struct worker *w)
 {
-    for (uint32_t before = UINT32_MAX; before != w->range_count;) {
-        before = w->range_count;
-        for (uint32_t i = 0; i < w->range_count;) {
-            struct partition *p = w->ranges[i];
+    for (uint32_t before = UINT32_MAX; before != w->map->range_count;) {
+        before = w->map->range_count;
+        for (uint32_t i = 0; i < w->map->range_count;) {
+            struct partition *p = w->map->ranges[i];
             if (!is_overtaken(w, p)) {
                 i++;
                 continue;
             }
-            memmove(w->ranges + i, w->ranges + i + 1, (w->range_count - i - 1) * sizeof(struct partition *));
-            w->range_count--;
+            memmove(w->map->ranges + i, w->map->ranges + i + 1, (w->map->range_count - i - 1) * sizeof(struct partition *));
+            w->map->range_count--;
             free(p->told);
             p->told = NULL;
             p->range_epoch = 0;
@@ -155,45 +159,45 @@ static void forget_overtaken(struct worker *w)
 
 void map_settle(struct worker *w)
 {
-    w->map_is_stale = false;
-    while (request_route_next(w)) continue; /* these were found by the old one */
-    struct partition **ranges = realloc(w->ranges, (w->partitions.count + 1) * sizeof *ranges);
+    w->map->is_stale = false;
+    w->observer->before_remap(w);
+    struct partition **ranges = realloc(w->map->ranges, (w->map->partitions.count + 1) * sizeof *ranges);
     if (ranges == NULL) abort(); /* nothing could be found any more; the log replays all of it */
-    w->ranges = ranges;
-    w->range_count = 0;
-    memset(w->slots, 0, sizeof w->slots);
+    w->map->ranges = ranges;
+    w->map->range_count = 0;
+    memset(w->map->slots, 0, sizeof w->map->slots);
     uint32_t cursor = 0;
     uint16_t colours = 0; /* at most one a slot */
     uint64_t id;
     void *v;
-    while (kv_map_next(&w->partitions, &cursor, &id, &v)) {
+    while (kv_map_next(&w->map->partitions, &cursor, &id, &v)) {
         struct partition *p = v;
         const struct descriptor *d = map_descriptor(p);
         p->range_epoch = 0;
         if (d == NULL) continue;
         p->keyspace = d->keyspace;
         p->range_epoch = d->range_epoch;
-        ranges[w->range_count++] = p;
+        ranges[w->map->range_count++] = p;
     }
-    qsort(ranges, w->range_count, sizeof *ranges, range_order);
+    qsort(ranges, w->map->range_count, sizeof *ranges, range_order);
     forget_overtaken(w);
-    for (uint32_t i = 0; i < w->range_count; i++) {
+    for (uint32_t i = 0; i < w->map->range_count; i++) {
         struct partition *p = ranges[i];
         const struct descriptor *d = map_descriptor(p);
         if (d->kind != DESCRIPTOR_HASH || d->keyspace != KV_KEYSPACE_DEFAULT || colours == KV_SLOTS) continue;
-        w->slot_partitions[++colours] = p;
+        w->map->slot_partitions[++colours] = p;
         paint_slots(w, colours, d);
     }
     for (uint32_t block = 0; block < KV_SLOTS / NODE_SLOT_BLOCK; block++) {
-        const uint16_t *of = &w->slots[block * NODE_SLOT_BLOCK];
+        const uint16_t *of = &w->map->slots[block * NODE_SLOT_BLOCK];
         bool is_mixed = memcmp(of, of + 1, (NODE_SLOT_BLOCK - 1) * sizeof *of) != 0; /* some slot is not like the one before */
-        w->slot_blocks[block] = is_mixed ? NODE_SLOTS_MIXED : of[0];
+        w->map->slot_blocks[block] = is_mixed ? NODE_SLOTS_MIXED : of[0];
     }
 }
 
 void map_changed(struct worker *w)
 {
-    w->map_is_stale = true;
+    w->map->is_stale = true;
     worker_turn(w);
 }
 
@@ -202,7 +206,7 @@ bool map_is_sound(const struct worker *w)
     uint32_t cursor = 0;
     uint64_t id;
     void *v;
-    while (!w->map_is_stale && kv_map_next(&w->partitions, &cursor, &id, &v)) {
+    while (!w->map->is_stale && kv_map_next(&w->map->partitions, &cursor, &id, &v)) {
         const struct partition *p = v;
         const struct descriptor *d = map_descriptor(p);
         if (p->range_epoch != (d == NULL ? 0 : d->range_epoch) || (d != NULL && p->keyspace != d->keyspace)) return false;
@@ -212,21 +216,21 @@ bool map_is_sound(const struct worker *w)
 
 struct partition *map_at(const struct worker *w, uint32_t index)
 {
-    return index < w->range_count ? w->ranges[index] : NULL;
+    return index < w->map->range_count ? w->map->ranges[index] : NULL;
 }
 
 /* What begins last before a key holds it, unless that is a part of something wider of which we know only from before. */
 struct partition *map_find(const struct worker *w, struct kv_slice encoded)
 {
-    uint32_t low = 0, high = w->range_count; /* the first that begins behind the key */
+    uint32_t low = 0, high = w->map->range_count; /* the first that begins behind the key */
     while (low < high) {
         uint32_t middle = low + (high - low) / 2;
-        if (kv_slice_cmp(range_of(w->ranges[middle]).from, encoded) <= 0) low = middle + 1;
+        if (kv_slice_cmp(range_of(w->map->ranges[middle]).from, encoded) <= 0) low = middle + 1;
         else high = middle;
     }
     struct partition *best = NULL;
     for (uint32_t back = 0; low-- > 0 && back < 16; back++) {
-        struct partition *p = w->ranges[low];
+        struct partition *p = w->map->ranges[low];
         if (!kv_range_has(range_of(p), encoded)) continue;
         if (best != NULL && map_descriptor(best)->range_epoch >= map_descriptor(p)->range_epoch) continue;
         best = p;
@@ -238,7 +242,7 @@ bool map_has_ended(const struct worker *w, uint32_t id)
 {
     const struct partition *p = map_get(w, id);
     struct store_group sg;
-    if (p != NULL && (p->group != NULL || p->has_ended)) return p->group == NULL;
+    if (p != NULL && (p->replica != NULL || p->has_ended)) return p->replica == NULL;
     return store_group_get(w->store, id, &sg) && sg.absorbed != 0;
 }
 
@@ -259,8 +263,8 @@ bool map_is_whole(const struct worker *w, const struct kv_keyspace *k)
 struct partition *map_ending(const struct worker *w, struct kv_slice encoded)
 {
     struct partition *best = NULL;
-    for (uint32_t i = 0; i < w->range_count; i++) {
-        struct partition *p = w->ranges[i];
+    for (uint32_t i = 0; i < w->map->range_count; i++) {
+        struct partition *p = w->map->ranges[i];
         struct kv_range r = range_of(p);
         if (kv_slice_cmp(r.from, encoded) >= 0 || (r.to.size != 0 && kv_slice_cmp(r.to, encoded) < 0)) continue;
         if (best == NULL || map_descriptor(best)->range_epoch < map_descriptor(p)->range_epoch) best = p;
@@ -312,95 +316,38 @@ static void forget_told(struct partition *p)
     p->told = NULL;
 }
 
-void map_add_group(struct worker *w, struct group *g)
+void map_add_replica(struct worker *w, struct replica *replica)
 {
-    struct partition *p = map_make(w, g->id);
+    struct partition *p = map_make(w, replica->descriptor->id);
     if (p == NULL) abort(); /* out of memory at a start, or amid an entry: the log replays it exactly */
-    p->group = g;
+    p->replica = replica;
     p->has_ended = false;
-    g->at = p;
-    if (p->told != NULL && !is_newer(p->told, &g->descriptor)) forget_told(p);
+    if (p->told != NULL && !is_newer(p->told, replica->descriptor)) forget_told(p);
     map_settle(w);
 }
 
 /* What was told meanwhile may be newer than what the replica came to know before it went. */
-void map_remove_group(struct worker *w, struct group *g)
+void map_remove_replica(struct worker *w, struct partition *p)
 {
-    struct partition *p = g->at;
-    if (raft_term_now(g->raft) >= p->term) {
-        p->leader = group_leader_node(g);
-        p->term = raft_term_now(g->raft);
+    const struct replica *replica = p->replica;
+    if (replica->ops->term(replica) >= p->term) {
+        p->leader = replica->ops->leader(replica);
+        p->term = replica->ops->term(replica);
     }
-    if (p->told == NULL || !is_newer(p->told, &g->descriptor)) {
+    if (p->told == NULL || !is_newer(p->told, replica->descriptor)) {
         forget_told(p);
         p->told = malloc(sizeof *p->told);
         if (p->told != NULL) {
-            *p->told = g->descriptor;
+            *p->told = *replica->descriptor;
             p->told->list = kv_slice(NULL, 0);
         }
     }
-    p->group = NULL;
+    p->replica = NULL;
     seats_keep_leader(w, p);
     map_settle(w);
 }
 
-/* ---- telling and learning ---- */
-
-void map_tell(struct group *g)
-{
-    if (!group_leads(g) || (nodes_are_one(g->w) && siblings_count(g->w) == 1)) return;
-    g->is_to_tell = g->w->is_telling = true;
-}
-
-void map_tell_again(struct worker *w)
-{
-    uint32_t cursor = 0;
-    uint64_t id;
-    void *v;
-    while (kv_map_next(&w->groups, &cursor, &id, &v)) map_tell(v);
-}
-
-static void tell(struct group *g, struct kv_buf *bytes)
-{
-    kv_buf_clear(bytes);
-    struct descriptor d = g->descriptor;
-    d.list = kv_slice(NULL, 0);
-    descriptor_encode(&d, bytes);
-    if (bytes->failed) return; /* short of memory: again with the next change */
-    peers_send_descriptor(g->w->peers, kv_buf_slice(bytes), raft_term_now(g->raft));
-}
-
-void map_tick(struct worker *w, uint64_t now_ns)
-{
-    if (now_ns - w->told_ns > KV_SECONDS(TELL_AGAIN_S)) { /* a full link drops what it is told */
-        w->told_ns = now_ns;
-        map_tell_again(w);
-    }
-    if (!w->is_telling || w->poisoned) return;
-    struct kv_buf bytes = {0};
-    uint32_t cursor = 0, told = 0;
-    uint64_t id;
-    void *v;
-    w->is_telling = false;
-    while (kv_map_next(&w->groups, &cursor, &id, &v)) {
-        struct group *g = v;
-        if (!g->is_to_tell) continue;
-        if (told == TELL_MAX) {
-            w->is_telling = true;
-            break;
-        }
-        if (group_leads(g) && !leave_may_be_told(g)) { /* in a moment */
-            w->is_telling = true;
-            continue;
-        }
-        g->is_to_tell = false;
-        if (!group_leads(g)) continue;
-        if (g->id == KV_PARTITION_SYSTEM) keyspaces_tell(w, 0);
-        tell(g, &bytes);
-        told++;
-    }
-    kv_buf_free(&bytes);
-}
+/* ---- learning ---- */
 
 /* A partition that takes a place of one we knew was a part of it. */
 static void learn_parents(struct worker *w, struct partition *child, const struct descriptor *d)
@@ -417,13 +364,13 @@ void map_learn(struct worker *w, const struct descriptor *d, uint32_t leader, ui
         p->term = term;
         p->leader = leader;
     }
-    leave_told(w, d);
+    w->observer->learned(w, d);
     /* Removed, perhaps while it was cut off. A voter would ask its fellows, and hear it from them; a learner, a quiet one and one that has
      * applied its own removal never ask. */
-    if (p->group != NULL && !is_newer(&p->group->descriptor, d)) leave_described(p->group, d);
+    if (p->replica != NULL && !is_newer(p->replica->descriptor, d)) p->replica->ops->described(p->replica, d);
     /* Who has a replica knows by itself, or will; unless that goes before it knew. */
-    if ((!is_newer(d, p->told) && !is_frozen_otherwise(p, d, term)) || (p->group != NULL && !is_newer(d, &p->group->descriptor))) return;
-    if (p->told == NULL && p->group == NULL) learn_parents(w, p, d);
+    if ((!is_newer(d, p->told) && !is_frozen_otherwise(p, d, term)) || (p->replica != NULL && !is_newer(d, p->replica->descriptor))) return;
+    if (p->told == NULL && p->replica == NULL) learn_parents(w, p, d);
     struct descriptor *copy = p->told == NULL ? malloc(sizeof *copy) : p->told;
     if (copy == NULL) return;
     *copy = *d;
@@ -436,7 +383,7 @@ void map_learn(struct worker *w, const struct descriptor *d, uint32_t leader, ui
 void map_learn_leader(struct worker *w, uint32_t id, uint32_t leader)
 {
     struct partition *p = map_get(w, id);
-    if (p != NULL && p->group == NULL && leader != 0) p->leader = leader;
+    if (p != NULL && p->replica == NULL && leader != 0) p->leader = leader;
 }
 
 void map_forget(struct worker *w)
@@ -445,7 +392,7 @@ void map_forget(struct worker *w)
     bool any = false;
     uint64_t id;
     void *v;
-    while (kv_map_next(&w->partitions, &cursor, &id, &v)) {
+    while (kv_map_next(&w->map->partitions, &cursor, &id, &v)) {
         struct partition *p = v;
         if (p->told == NULL || !keyspaces_is_gone(w, p->told->keyspace)) continue;
         free(p->told);
@@ -455,17 +402,28 @@ void map_forget(struct worker *w)
     if (any) map_settle(w); /* at once: nothing may be found without a descriptor */
 }
 
+void load_report_free(struct load_report *r)
+{
+    if (r == NULL) return;
+    free((void *)(uintptr_t)r->median.data);
+    free((void *)(uintptr_t)r->middle.data);
+    free(r);
+}
+
 void map_free(struct worker *w)
 {
+    if (w->map == NULL) return;
     uint32_t cursor = 0;
     uint64_t id;
     void *v;
-    while (kv_map_next(&w->partitions, &cursor, &id, &v)) {
+    while (kv_map_next(&w->map->partitions, &cursor, &id, &v)) {
         free(((struct partition *)v)->told);
         seats_free(v);
         load_report_free(((struct partition *)v)->load);
     }
-    kv_slab_free(&w->partitions_slab);
-    kv_map_free(&w->partitions);
-    free(w->ranges);
+    kv_slab_free(&w->map->partitions_slab);
+    kv_map_free(&w->map->partitions);
+    free(w->map->ranges);
+    seats_destroy(w);
+    free(w->map);
 }

@@ -1,6 +1,6 @@
 #ifndef SERVER_MAP_H
 #define SERVER_MAP_H
-#include "server/group/group.h"
+#include "server/cluster/replica.h"
 
 /* The shard map of this node: every partition it knows, those that it holds a replica of and those that others told of.
  * About its own the replica is the authority (R12); about the others their leaders are, who tell all nodes of each new
@@ -18,13 +18,29 @@ struct line {
     uint64_t blocked_walk;  /* the walk over open requests that met a parked write */
 };
 
+/* What a leader told of its partition; kept by who leads partition 0. */
+struct load_report {
+    uint32_t range_epoch;
+    uint64_t told_ns;
+    uint64_t rate; /* requests a second, rounded up */
+    bool has_bytes;
+    uint64_t bytes;
+    struct kv_slice median, middle; /* encoded keys where load and bytes are halved; size 0: none was told. Owned */
+    bool is_lone;                   /* one key, or one slot, has most of the load: it cannot be halved */
+    uint64_t cold_ns;               /* since when it is cold (coordinator.c); 0: it is not */
+    uint64_t asked_ns;              /* when it was last asked to split or merge */
+    uint32_t asked_times;           /* and how often, to no avail: what is done makes another range */
+    bool is_lone_said;
+};
+void load_report_free(struct load_report *r);
+
 struct seats;
 struct partition { /* what each request looks at comes first, in one line of the processor's cache */
     _Alignas(64) uint32_t id;
     bool collects;
     struct request *collected;      /* writes of this turn, oldest first (request_collect.c); NULL: none */
     struct request **collected_end; /* where the next one is linked */
-    struct group *group;            /* the replica here; NULL: none */
+    struct replica *replica;        /* the replica here; NULL: none */
     uint32_t keyspace, range_epoch; /* of its descriptor, as of the last map_settle(); range_epoch 0: it has none */
     struct line line;
 
@@ -36,6 +52,20 @@ struct partition { /* what each request looks at comes first, in one line of the
     struct load_report *load; /* as its leader told who leads partition 0; NULL: never. Owned */
 };
 
+enum { NODE_SLOT_BLOCK = 64, NODE_SLOTS_MIXED = UINT16_MAX };
+struct shard_map { /* worker.map */
+    struct kv_map partitions;                        /* partition id -> struct partition (map.h) */
+    struct kv_slab partitions_slab;                  /* they lie in it */
+    uint16_t slot_blocks[KV_SLOTS / NODE_SLOT_BLOCK]; /* keyspace default: which of slot_partitions all slots of a block are of; few lines, since met at random */
+    uint16_t slots[KV_SLOTS];                        /* the same of each slot, for blocks that are NODE_SLOTS_MIXED */
+    struct partition *slot_partitions[KV_SLOTS + 1]; /* [0]: NULL, none known; a partition has a slot at least */
+    struct partition **ranges;                       /* all whose ranges are known, by their start */
+    uint32_t range_count;
+    bool is_stale; /* the above is to be made anew */
+    struct seat_plan *seat_plan; /* how replicas are spread among them (seats.c); NULL: not looked at yet */
+};
+
+struct replica *map_replica(const struct worker *w, uint32_t id); /* on this worker; NULL: none */
 struct partition *map_get(const struct worker *w, uint32_t id); /* NULL: never heard of */
 struct partition *map_make(struct worker *w, uint32_t id);      /* heard of from now on; NULL: out of memory */
 bool map_has_ended(const struct worker *w, uint32_t id);        /* by a merge, as who has its keys said, or a replica here knew; it never comes back */
@@ -49,8 +79,8 @@ struct partition *map_ending(const struct worker *w, struct kv_slice encoded);
 struct partition *map_at(const struct worker *w, uint32_t index);
 static inline struct partition *map_slot(const struct worker *w, uint32_t slot) /* of keyspace `default` */
 {
-    uint16_t block = w->slot_blocks[slot / NODE_SLOT_BLOCK];
-    return w->slot_partitions[block != NODE_SLOTS_MIXED ? block : w->slots[slot]];
+    uint16_t block = w->map->slot_blocks[slot / NODE_SLOT_BLOCK];
+    return w->map->slot_partitions[block != NODE_SLOTS_MIXED ? block : w->map->slots[slot]];
 }
 const struct descriptor *map_descriptor(const struct partition *p); /* NULL: not known */
 uint32_t map_leader(const struct partition *p);                     /* its node; 0: unknown */
@@ -63,8 +93,8 @@ uint32_t map_nearest(const struct worker *w, const struct partition *p);
 /* Neither a replica here nor a link to a node that has one, or a replica without contact: others may know better. */
 bool map_is_out_of_touch(const struct worker *w, const struct partition *p, uint64_t now_ns);
 
-void map_add_group(struct worker *w, struct group *g);    /* a replica begins here */
-void map_remove_group(struct worker *w, struct group *g); /* and ends; the partition stays known */
+void map_add_replica(struct worker *w, struct replica *replica);    /* a replica begins here */
+void map_remove_replica(struct worker *w, struct partition *p); /* and ends; the partition stays known */
 void map_changed(struct worker *w);                       /* a range changed: looked up anew from the next turn's end on, or map_settle() */
 bool map_is_sound(const struct worker *w);                /* partitions say what their descriptors do */
 void map_settle(struct worker *w);
@@ -74,12 +104,9 @@ void map_inherit_line(struct partition *parent, struct partition *child);
 /* `part` has become a part of `whole`: likewise. */
 void map_join_line(struct partition *whole, struct partition *part);
 
-void map_tell(struct group *g);        /* it leads, and something about it is new: all nodes are to know */
-void map_tell_again(struct worker *w); /* a link came up */
-void map_tick(struct worker *w, uint64_t now_ns);
 void map_learn(struct worker *w, const struct descriptor *d, uint32_t leader, uint64_t term);
 void map_learn_leader(struct worker *w, uint32_t id, uint32_t leader); /* from a refusal; 0: nothing */
 void map_forget(struct worker *w);                                     /* what was told of partitions of dropped keyspaces */
-void map_init(struct worker *w);
+bool map_init(struct worker *w); /* false: out of memory */
 void map_free(struct worker *w);
 #endif

@@ -6,26 +6,16 @@
 #include "client/base/endian.h"
 #include "client/base/hash.h"
 #include "client/base/text.h"
-#include "client/wire/resp.h"
 #include "server/commands/exec_nodes.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
 #include "server/net/peer.h"
-#include "server/request/request.h"
 #include "server/net/siblings.h"
-
-enum { SEED_RETRY_MS = 1000,
-       ROLES_RETRY_S = 10 };
 
 struct nodes {
     struct worker *w;
     struct membership m;
-    uint64_t serial;
-    uint64_t seed_ns; /* not asked for the first rows before this */
-    bool seeding;
     uint32_t roles;  /* that this node was started with; 0: all */
-    uint64_t say_ns; /* partition 0 is not asked to write down what this node is before this */
-    bool is_saying;
     /* What is being written to the disk. */
     struct disk_request save;
     struct membership saving;
@@ -36,23 +26,15 @@ struct nodes {
 
 /* ---- reading it ---- */
 
-const struct nodes_entry *nodes_at(const struct worker *w, uint32_t index)
-{
-    return index < w->nodes->m.count ? &w->nodes->m.list[index] : NULL;
-}
-
-const struct nodes_entry *nodes_find(const struct worker *w, uint32_t id)
-{
-    const struct nodes_entry *n;
-    for (uint32_t i = 0; (n = nodes_at(w, i)) != NULL; i++)
-        if (n->id == id) return n;
-    return NULL;
-}
-
 bool nodes_may_hold(const struct worker *w, uint32_t id, uint32_t partition)
 {
     const struct nodes_entry *n = nodes_find(w, id);
     return n == NULL || kv_node_has(n->roles, nodes_role_for(partition));
+}
+
+uint32_t nodes_roles(const struct worker *w)
+{
+    return w->nodes->roles;
 }
 
 bool nodes_takes_clients(const struct worker *w)
@@ -74,16 +56,6 @@ bool nodes_are_one(const struct worker *w)
     return true;
 }
 
-uint64_t nodes_serial(const struct worker *w)
-{
-    return w->nodes->serial;
-}
-
-uint64_t nodes_version(const struct worker *w)
-{
-    return w->nodes->m.version;
-}
-
 uint32_t nodes_replicas(const struct worker *w, uint32_t id)
 {
     const struct partition *p;
@@ -93,32 +65,6 @@ uint32_t nodes_replicas(const struct worker *w, uint32_t id)
         for (uint32_t r = 0; r < d->replica_count; r++) count += d->replicas[r].node == id;
     }
     return count;
-}
-
-static struct kv_node_info info_of(const struct nodes_entry *n)
-{
-    return (struct kv_node_info){.id = n->id,
-                                 .host = kv_str(n->host),
-                                 .port = n->native,
-                                 .resp = n->resp,
-                                 .resp_cluster = n->resp_cluster,
-                                 .key = kv_slice(n->key, sizeof n->key),
-                                 .zone = kv_str(n->zone),
-                                 .roles = n->roles,
-                                 .capacity = n->capacity,
-                                 .state = n->state};
-}
-
-static void encode(const struct membership *m, struct kv_buf *out)
-{
-    struct kv_node_info nodes[KV_NODES_MAX];
-    for (uint32_t i = 0; i < m->count; i++) nodes[i] = info_of(&m->list[i]);
-    kv_map_encode(&(struct kv_map_info){.nodes = nodes, .node_count = m->count, .nodes_version = m->version}, out);
-}
-
-void nodes_put(const struct worker *w, struct kv_buf *out)
-{
-    encode(&w->nodes->m, out);
 }
 
 /* ---- the file ---- */
@@ -160,7 +106,7 @@ enum kv_err membership_write(struct disk *d, const struct membership *m)
 {
     struct kv_buf b = {0}, list = {0};
     size_t name = strnlen(m->name, 64);
-    encode(m, &list);
+    membership_encode(m, &list);
     uint8_t *head = kv_buf_reserve(&b, FILE_HEADER_BYTES);
     if (head != NULL) {
         memset(head, 0, FILE_HEADER_BYTES);
@@ -256,7 +202,7 @@ done:
 /* ---- life ---- */
 
 /* Who takes no clients opens no Redis ports. */
-static void ports_set(struct nodes_entry *n, uint16_t resp, uint16_t resp_cluster)
+void nodes_ports_set(struct nodes_entry *n, uint16_t resp, uint16_t resp_cluster)
 {
     bool opens = kv_node_has(n->roles, KV_NODE_GATEWAY);
     n->resp = opens ? resp : 0;
@@ -272,7 +218,7 @@ static void from_config(struct worker *w, struct membership *m)
         uint32_t at = m->count++;
         for (; at > 0 && m->list[at - 1].id > x->id; at--) m->list[at] = m->list[at - 1];
         m->list[at] = (struct nodes_entry){.id = x->id, .native = x->native, .roles = x->roles};
-        ports_set(&m->list[at], x->resp, x->resp_cluster);
+        nodes_ports_set(&m->list[at], x->resp, x->resp_cluster);
         memcpy(m->list[at].host, x->host, sizeof m->list[at].host);
         memcpy(m->list[at].key, x->key, sizeof m->list[at].key);
         if (x->id != w->node_id) continue;
@@ -282,7 +228,7 @@ static void from_config(struct worker *w, struct membership *m)
     if (m->count > 0) return;
     struct nodes_entry *self = &m->list[m->count++];
     *self = (struct nodes_entry){.id = w->node_id, .native = (uint16_t)c->native_port, .roles = config_roles(c), .capacity = config_capacity(c)};
-    ports_set(self, (uint16_t)c->resp_port, (uint16_t)c->resp_cluster_port);
+    nodes_ports_set(self, (uint16_t)c->resp_port, (uint16_t)c->resp_cluster_port);
     memcpy(self->host, c->native_host, sizeof self->host - 1);
     memcpy(self->zone, c->node_zone, KV_NAME_BYTES_MAX);
     memcpy(self->key, w->o.identity->public_key, sizeof self->key);
@@ -293,7 +239,8 @@ enum kv_err nodes_create(struct worker *w, char *why, size_t why_size)
     struct nodes *n = calloc(1, sizeof *n);
     if (n == NULL) return KV_NO_SPACE;
     n->w = w;
-    n->serial = 1;
+    w->members = &n->m;
+    w->members_serial = 1;
     w->nodes = n;
     if (!siblings_is_face(w)) { /* worker 0 keeps the file, and tells of changes */
         n->m = w->o.first->nodes->m;
@@ -334,7 +281,7 @@ static void changed(struct worker *w)
     const struct nodes_entry *self = nodes_find(w, w->node_id);
     char roles[KV_NODE_ROLES_TEXT_BYTES] = "";
     if (self != NULL) kv_node_roles_text(self->roles, roles);
-    w->nodes->serial++;
+    w->members_serial++;
     if (!siblings_is_face(w)) return; /* worker 0 says it, and tells others */
     JOURNAL(w->journal, peer, INFO, "nodes", "version=%llu count=%u roles=%s", (unsigned long long)w->nodes->m.version, w->nodes->m.count, roles);
     if (self != NULL && self->state == KV_NODE_REMOVED)
@@ -392,114 +339,13 @@ static enum kv_err rows_read(struct worker *w, struct membership *into)
     return err;
 }
 
-void nodes_load(struct worker *w)
+enum kv_err nodes_load(struct worker *w)
 {
     struct membership *fresh = calloc(1, sizeof *fresh);
     enum kv_err err = fresh == NULL ? KV_NO_SPACE : rows_read(w, fresh);
-    if (err == KV_OK) {
-        take(w, fresh);
-    } else if (err != KV_NOT_FOUND) {
-        struct group *g = worker_group(w, KV_PARTITION_SYSTEM);
-        JOURNAL(w->journal, store, ERROR, "nodes-unread", "err=%s", kv_err_name(err));
-        if (err == KV_NO_SPACE) abort(); /* out of memory: nothing would be right from here on */
-        if (g != NULL && !w->poisoned) group_corrupt(g, "a row of a node is not what was written", g->applied);
-    }
+    if (err == KV_OK) take(w, fresh);
     free(fresh);
-}
-
-static void seeded(struct request *r, const struct kv_reply *reply)
-{
-    struct nodes *n = r->owner;
-    n->seeding = false;
-    if (reply->err != KV_OK)
-        JOURNAL(n->w->journal, peer, DEBUG, "seed-failed", "err=%s", kv_err_name(reply->err));
-}
-
-/* Every leader of partition 0 asks for them until it sees some; the first entry counts. */
-static void seed(struct worker *w, uint64_t now_ns)
-{
-    struct nodes *n = w->nodes;
-    struct group *g = worker_group(w, KV_PARTITION_SYSTEM);
-    if (n->m.version != 0 || n->seeding || now_ns < n->seed_ns || g == NULL || !group_leads(g)) return;
-    n->seed_ns = now_ns + KV_MS(SEED_RETRY_MS);
-    struct request *r = request_make(w);
-    struct kv_buf bytes = {0};
-    if (r == NULL) return;
-    nodes_put(w, &bytes);
-    struct kv_slice arg = kv_buf_slice(&bytes);
-    r->done = seeded;
-    r->owner = n;
-    r->internal = true;
-    r->body = (struct kv_request){.op = KV_OP_KSSEED, .args = &arg, .arg_count = 1, .keyspace = KV_KEYSPACE_SYSTEM};
-    n->seeding = true;
-    request_start(r); /* keeps what it needs of the argument */
-    kv_buf_free(&bytes);
-}
-
-/* ---- what this node says of itself ---- */
-
-static void said(struct request *r, const struct kv_reply *reply)
-{
-    struct nodes *n = r->owner;
-    struct kv_slice in = reply->value;
-    struct resp_value v = {.type = RESP_NULL};
-    n->is_saying = false;
-    if (in.size > 0) (void)resp_next(&in, SIZE_MAX, &v);
-    if (reply->err == KV_OK && v.type != RESP_ERROR) {
-        n->say_ns = env_now_ns(n->w->env) + KV_SECONDS(ROLES_RETRY_S); /* an older program says yes, and leaves out what it does not know */
-        return;
-    }
-    struct kv_slice why = v.type == RESP_ERROR ? v.text : reply->detail;
-    n->say_ns = env_now_ns(n->w->env) + (v.type == RESP_ERROR ? KV_SECONDS(ROLES_RETRY_S) : KV_MS(SEED_RETRY_MS));
-    JOURNAL(n->w->journal, peer, WARN, "roles-refused", "err=%s why=\"%.*s\"", kv_err_name(reply->err),
-            (int)(why.size < 160 ? why.size : 160), why.size == 0 ? "" : (const char *)why.data);
-}
-
-static uint32_t all_of(uint32_t roles)
-{
-    return roles == 0 ? KV_NODE_ROLES_ALL : roles;
-}
-
-/* As the row of this node would be if it had been started as it is now; false: it is. What nobody configured stays. */
-static bool is_otherwise(const struct worker *w, const struct nodes_entry *self, struct nodes_entry *now)
-{
-    const struct config *c = w->config;
-    bool has_others = config_roles(c) != 0 && all_of(self->roles) != all_of(w->nodes->roles);
-    *now = *self;
-    now->roles = all_of(has_others ? w->nodes->roles : self->roles);
-    if (has_others) ports_set(now, (uint16_t)c->resp_port, (uint16_t)c->resp_cluster_port);
-    if (c->places[CONFIG_ROW_node_zone] != CONFIG_PLACE_DEFAULT) memcpy(now->zone, c->node_zone, KV_NAME_BYTES_MAX);
-    if (config_capacity(c) != 0) now->capacity = config_capacity(c);
-    return has_others || strcmp(now->zone, self->zone) != 0 || now->capacity != self->capacity;
-}
-
-/* The rows are what counts for its replicas; it goes on asking until they say what it was started with. Only one of the nodes that
- * a cluster begins with writes the first rows, and knows neither zone nor capacity of the others. */
-static void say_self(struct worker *w, uint64_t now_ns)
-{
-    struct nodes *n = w->nodes;
-    const struct nodes_entry *self = nodes_find(w, w->node_id);
-    struct nodes_entry now;
-    if (n->m.version == 0 || self == NULL || self->state == KV_NODE_REMOVED || n->is_saying || now_ns < n->say_ns || w->stopping || w->poisoned ||
-        !is_otherwise(w, self, &now))
-        return;
-    struct kv_buf bytes = {0};
-    char id[16];
-    struct kv_node_info info = info_of(&now);
-    kv_node_encode(&info, &bytes);
-    n->say_ns = now_ns + KV_MS(SEED_RETRY_MS);
-    struct request *r = bytes.failed ? NULL : request_make(w);
-    (void)snprintf(id, sizeof id, "%u", w->node_id);
-    struct kv_slice args[3] = {kv_str(id), kv_str(EXEC_NODE_SELF), kv_buf_slice(&bytes)};
-    if (r != NULL) {
-        r->done = said;
-        r->owner = n;
-        r->internal = true;
-        r->body = (struct kv_request){.op = KV_OP_KSNODE, .args = args, .arg_count = 3, .keyspace = KV_KEYSPACE_SYSTEM};
-        n->is_saying = true;
-        request_start(r); /* keeps what it needs of the arguments */
-    }
-    kv_buf_free(&bytes);
+    return err == KV_NOT_FOUND ? KV_OK : err;
 }
 
 /* ---- to the disk ---- */
@@ -519,7 +365,7 @@ static void save_done(struct disk_request *q, enum kv_err err)
     else JOURNAL(n->w->journal, peer, WARN, "nodes-unsaved", "err=%s", kv_err_name(err));
 }
 
-static void save(struct worker *w)
+void nodes_save(struct worker *w)
 {
     struct nodes *n = w->nodes;
     if (n->is_saving || n->saved >= n->m.version || w->poisoned) return;
@@ -530,12 +376,4 @@ static void save(struct worker *w)
     n->is_saving = true;
     n->save = (struct disk_request){.done = save_done, .run = save_run};
     w->o.disk->ops->work(w->o.disk, &n->save);
-}
-
-void nodes_tick(struct worker *w)
-{
-    if (!siblings_is_face(w)) return;
-    seed(w, env_now_ns(w->env));
-    say_self(w, env_now_ns(w->env));
-    save(w);
 }

@@ -2,8 +2,6 @@
 
 #include <stdlib.h>
 
-#include "server/group/leave.h"
-#include "server/request/request.h"
 #include "server/net/siblings.h"
 
 /* (1) A replica (group, id) is on one worker for all of its life: it would vote twice otherwise. Who was not there
@@ -13,95 +11,6 @@
  * (2) Two replicas of one partition may be here for a while: one that moves to another worker, under a new id as any
  *     that moves (member.c).
  * (3) What worker 0 knows is late by a message, never wrong: it only decides who is asked. */
-
-/* ---- a sibling's ---- */
-
-static void say(struct worker *w, const struct seat *seat, const struct descriptor *d)
-{
-    struct kv_buf bytes = {0};
-    if (d != NULL) {
-        struct descriptor plain = *d;
-        plain.list = kv_slice(NULL, 0); /* as map_tell() */
-        descriptor_encode(&plain, &bytes);
-    }
-    siblings_say_seat(w, seat, sizeof *seat, kv_buf_slice(&bytes));
-    kv_buf_free(&bytes);
-}
-
-/* Learners are behind, and who was removed falls behind. */
-static bool is_voter(const struct group *g)
-{
-    for (uint32_t i = 0; i < g->descriptor.replica_count; i++)
-        if (g->descriptor.replicas[i].id == g->replica) return g->descriptor.replicas[i].role != DESCRIPTOR_LEARNER;
-    return false;
-}
-
-void seats_tell(struct group *g)
-{
-    struct worker *w = g->w;
-    struct seat_told *t = &g->seat_told;
-    if (siblings_is_face(w)) return;
-    struct seat_told now = {.is_told = true,
-                            .leads = group_leads(g),
-                            .is_stranded = group_is_out_of_touch(g, env_now_ns(w->env)),
-                            .serves = !g->installing && !g->rowless && is_voter(g),
-                            .is_lasting = leave_is_lasting(g),
-                            .leader = group_leader_node(g),
-                            .range_epoch = g->descriptor.range_epoch,
-                            .conf_epoch = g->descriptor.conf_epoch,
-                            .term = raft_term_now(g->raft)};
-    bool is_old = t->is_told && t->leads == now.leads && t->is_stranded == now.is_stranded && t->serves == now.serves && t->is_lasting == now.is_lasting &&
-                  t->leader == now.leader && t->range_epoch == now.range_epoch && t->conf_epoch == now.conf_epoch && t->term == now.term;
-    if (is_old) return;
-    *t = now;
-    struct seat seat = {.group = g->id,
-                        .replica = g->replica,
-                        .state = SEAT_LIVE,
-                        .leads = now.leads,
-                        .is_stranded = now.is_stranded,
-                        .serves = now.serves,
-                        .is_lasting = now.is_lasting,
-                        .leader = now.leader,
-                        .term = now.term,
-                        .range_epoch = now.range_epoch,
-                        .conf_epoch = now.conf_epoch,
-                        .from = g->descriptor.from,
-                        .to = g->descriptor.to};
-    say(w, &seat, &g->descriptor);
-}
-
-static void tell_stored(struct worker *w, uint32_t group)
-{
-    struct store_group sg;
-    struct descriptor d;
-    if (!store_group_get(w->store, group, &sg)) return;
-    struct seat seat = {.group = group, .replica = sg.replica, .state = SEAT_GONE};
-    if (sg.state != CHECKPOINT_GROUP_TOMBSTONE) {
-        seat.state = SEAT_CLOSED;
-        if (descriptor_decode(sg.descriptor, &d) == KV_OK) {
-            seat.range_epoch = d.range_epoch;
-            seat.from = d.from;
-            seat.to = d.to;
-        }
-    }
-    say(w, &seat, NULL);
-}
-
-void seats_tell_gone(struct worker *w, uint32_t group)
-{
-    if (!siblings_is_face(w)) tell_stored(w, group);
-}
-
-void seats_tell_all(struct worker *w)
-{
-    uint32_t cursor = 0, id;
-    if (siblings_is_face(w)) return;
-    while (store_group_next_known(w->store, &cursor, &id)) {
-        struct group *g = worker_group(w, id);
-        if (g != NULL) seats_tell(g);
-        else tell_stored(w, id);
-    }
-}
 
 /* ---- what is where ---- */
 
@@ -120,21 +29,21 @@ void seats_free(struct partition *p)
 
 struct seat_plan *seats_plan(struct worker *w)
 {
-    if (w->seat_plan == NULL) w->seat_plan = calloc(1, sizeof *w->seat_plan);
-    if (w->seat_plan == NULL) abort();
-    return w->seat_plan;
+    if (w->map->seat_plan == NULL) w->map->seat_plan = calloc(1, sizeof *w->map->seat_plan);
+    if (w->map->seat_plan == NULL) abort();
+    return w->map->seat_plan;
 }
 
 void seats_destroy(struct worker *w)
 {
-    free(w->seat_plan);
-    w->seat_plan = NULL;
+    free(w->map->seat_plan);
+    w->map->seat_plan = NULL;
 }
 
 const struct seat_counts *seats_counts(const struct worker *w, uint32_t index)
 {
     static const struct seat_counts none = {0};
-    return w->seat_plan == NULL ? &none : &w->seat_plan->counts[index];
+    return w->map->seat_plan == NULL ? &none : &w->map->seat_plan->counts[index];
 }
 
 static struct seat_counts count_of(const struct seat *s)
@@ -155,8 +64,8 @@ void seats_learn(struct worker *w, uint32_t index, const struct seat *seat, stru
     all->led_by += now.led_by - was.led_by;
     *s = *seat;
     if (seat->state == SEAT_LIVE && descriptor_decode(descriptor, &d) == KV_OK) map_learn(w, &d, seat->leader, seat->term);
-    if (p->group == NULL) seats_keep_leader(w, p);
-    request_wake(w); /* what waits for a leader, or for this one to lead no more */
+    if (p->replica == NULL) seats_keep_leader(w, p);
+    w->observer->leader_changed(w); /* what waits for a leader, or for this one to lead no more */
 }
 
 uint32_t seats_leader(const struct worker *w, const struct partition *p)
@@ -203,7 +112,7 @@ uint32_t seats_of(struct worker *w, uint32_t group, raft_id replica)
 {
     const struct partition *p = map_get(w, group);
     if (p == NULL || p->seats == NULL || group == KV_PARTITION_SYSTEM) return 0;
-    if (p->group != NULL && p->group->replica == replica) return 0;
+    if (p->replica != NULL && p->replica->ops->id(p->replica) == replica) return 0;
     struct store_group sg;
     uint32_t best = 0;
     raft_id highest = store_group_get(w->store, group, &sg) ? sg.replica : 0;
@@ -241,7 +150,7 @@ uint32_t seats_holders(const struct worker *w, const struct descriptor *d)
     uint32_t cursor = 0, holders = 0;
     uint64_t id;
     void *v;
-    while (kv_map_next(&w->partitions, &cursor, &id, &v)) {
+    while (kv_map_next(&w->map->partitions, &cursor, &id, &v)) {
         const struct partition *p = v;
         for (uint32_t k = 1; p->seats != NULL && p->id != d->id && k < siblings_count(w); k++) {
             const struct seat *s = &p->seats->of[k];
@@ -265,4 +174,19 @@ bool seats_is_told(const struct worker *w, uint32_t group)
 bool seats_forbid_birth(const struct worker *w, const struct descriptor *d, raft_id replica)
 {
     return seats_is_told(w, d->id) || seats_has_elsewhere(w, d->id, replica) || seats_holders(w, d) != 0;
+}
+
+void seats_assign(struct worker *w, struct partition *p, raft_id replica, uint32_t at)
+{
+    struct seats *s = seats_make(w, p);
+    s->placed = replica;
+    s->placed_at = at;
+    s->placed_ns = env_now_ns(w->env);
+    JOURNAL(w->journal, raft, DEBUG, "replica-placed", "group=%u replica=%u worker=%u", p->id, replica, at);
+}
+
+void seats_placed_here(struct worker *w, uint32_t group, raft_id replica)
+{
+    struct partition *p = siblings_count(w) == 1 ? NULL : map_make(w, group);
+    if (p != NULL) seats_assign(w, p, replica, 0);
 }

@@ -20,10 +20,6 @@ struct seat { /* of a partition, on one worker */
     uint32_t range_epoch, conf_epoch;
     struct kv_key from, to; /* unless GONE */
 };
-/* A sibling's: something of the group may have changed; it is gone; all that the store knows, at the start. */
-void seats_tell(struct group *g);
-void seats_tell_gone(struct worker *w, uint32_t group);
-void seats_tell_all(struct worker *w);
 
 /* ---- worker 0's; ways as in siblings.h, 0: none ---- */
 
@@ -45,16 +41,9 @@ void seats_free(struct partition *p);
 uint32_t seats_of(struct worker *w, uint32_t group, raft_id replica);
 bool seats_is_live(const struct worker *w, uint32_t index, uint32_t group); /* on that sibling */
 bool seats_is_told(const struct worker *w, uint32_t group);                 /* a sibling has a replica of it, or had one */
-/* Where the rows of a replica that is nowhere yet are to go: the same for each piece of them. UINT32_MAX: nowhere now. */
-uint32_t seats_place(struct worker *w, uint32_t group, raft_id replica, struct kv_slice descriptor);
 /* That replica, or a later one, is on another worker, or on its way there: it is not to begin here. */
 bool seats_has_elsewhere(const struct worker *w, uint32_t group, raft_id replica);
 /* Likewise, or another worker holds some of that range, and may give birth to it yet. */
 bool seats_forbid_birth(const struct worker *w, const struct descriptor *d, raft_id replica);
 void seats_placed_here(struct worker *w, uint32_t group, raft_id replica);
-
-/* Moves replicas among the workers until each has as many, a few at a time, by asking their leaders. */
-void seats_tick(struct worker *w, uint64_t now_ns);
-/* Both are on one worker here; else the right one has been asked to move there. */
-bool seats_are_beside(struct worker *w, uint32_t left, uint32_t right);
 #endif

@@ -24,13 +24,14 @@ struct seat_plan {                          /* of the node */
 };
 
 struct seats *seats_make(struct worker *w, struct partition *p);
+void seats_assign(struct worker *w, struct partition *p, raft_id replica, uint32_t at);
 struct seat_plan *seats_plan(struct worker *w);
 /* The siblings that hold some of its range, as bits, for another partition, and will not just give way to it (R9). */
 uint32_t seats_holders(const struct worker *w, const struct descriptor *d);
 
 static inline bool seat_is_live(const struct partition *p, uint32_t index)
 {
-    if (index == 0) return p->group != NULL;
+    if (index == 0) return p->replica != NULL;
     return p->seats != NULL && p->seats->of[index].state == SEAT_LIVE;
 }
 #endif

@@ -11,6 +11,8 @@
 #include "server/control/placement.h"
 #include "server/request/request.h"
 #include "server/control/shape.h"
+#include "server/group/group.h"
+#include "server/control/state.h"
 
 enum { SLACK = 2,
        STEPS_MAX = 16,
@@ -176,8 +178,8 @@ static void ask_shape(struct worker *w, const struct shape *shape, const struct 
 static bool weighs(struct worker *w, const struct shape *s, uint32_t nodes)
 {
     uint64_t least = nodes * w->config->coordinator_balance_load;
-    w->loads.weighs = s->load_all >= (w->loads.weighs ? least / 2 : least);
-    return w->loads.weighs;
+    w->replicas->loads.weighs = s->load_all >= (w->replicas->loads.weighs ? least / 2 : least);
+    return w->replicas->loads.weighs;
 }
 
 /* In between, when a move has ended, replicas alone: what was asked of the others may not be on the map yet. */
@@ -185,7 +187,7 @@ static void look(struct worker *w, uint64_t now_ns, bool in_between)
 {
     uint32_t busy = 0, nodes = 0, takers = 0;
     uint32_t left[PLACEMENT_ROLES] = {[PLACEMENT_STORAGE] = nodes_left(w, KV_NODE_STORAGE), [PLACEMENT_COORDINATOR] = nodes_left(w, KV_NODE_COORDINATOR)};
-    if (w->map_is_stale) map_settle(w); /* places in it are good for all of this */
+    if (w->map->is_stale) map_settle(w); /* places in it are good for all of this */
     while (nodes_at(w, nodes) != NULL) nodes++;
     struct placement_node *n = calloc(nodes + 1, sizeof *n);
     for (uint32_t i = 0; n != NULL && i < nodes; i++) {
@@ -200,7 +202,7 @@ static void look(struct worker *w, uint64_t now_ns, bool in_between)
     p = calloc(s.count + 1, sizeof *p);
     if (p == NULL) goto seen;
     bool is_quiet = !weighs(w, &s, takers);
-    w->loads.is_calm = !s.is_partial && s.load_all < (uint64_t)takers * CALM_RATE;
+    w->replicas->loads.is_calm = !s.is_partial && s.load_all < (uint64_t)takers * CALM_RATE;
     for (uint32_t i = 0; i < s.count; i++) {
         partition_see(w, map_at(w, i), left, &p[i]);
         if (!is_quiet) p[i].load = s.partitions[i].load;
@@ -230,10 +232,10 @@ out:
 void coordinator_tick(struct worker *w, uint64_t now_ns)
 {
     const struct group *g = worker_group(w, KV_PARTITION_SYSTEM);
-    bool in_between = now_ns < w->coordinate_ns;
-    if (!w->config->coordinator_enabled || nodes_are_one(w) || (in_between && !w->coordinates_soon)) return;
-    if (!in_between) w->coordinate_ns = now_ns + KV_SECONDS(1);
-    w->coordinates_soon = false;
+    bool in_between = now_ns < w->control->coordinate_ns;
+    if (!w->config->coordinator_enabled || nodes_are_one(w) || (in_between && !w->control->coordinates_soon)) return;
+    if (!in_between) w->control->coordinate_ns = now_ns + KV_SECONDS(1);
+    w->control->coordinates_soon = false;
     /* A while after it began to lead it has heard of all partitions and all nodes. */
     bool settled = g != NULL && group_leads(g) && now_ns - g->leader_since_ns > w->config->coordinator_settle;
     if (settled && !w->stopping && !w->poisoned) look(w, now_ns, in_between);

@@ -11,6 +11,7 @@
 #include "server/cluster/map.h"
 #include "server/net/peer.h"
 #include "server/request/request.h"
+#include "server/control/state.h"
 
 /* Rows are read anew whenever they changed, and a few times a second while jobs are open: what they are about changes
  * elsewhere. Nothing is remembered but what this reign has asked for. */
@@ -33,7 +34,7 @@ void jobs_destroy(struct jobs *jobs)
 
 void jobs_changed(struct worker *w)
 {
-    w->placements->is_changed = true;
+    w->control->placements->is_changed = true;
 }
 
 /* ---- rows ---- */
@@ -250,7 +251,7 @@ static void look_at(struct jobs *jobs, struct run *run, const struct kv_job *j, 
 {
     bool is_claimed = run->fence != 0 && run->fence == j->fence && j->state != KV_JOB_QUEUED;
     uint64_t epochs = epochs_of(jobs->w, j->partition);
-    if (run->state != j->state || (run->epochs != epochs && jobs->w->loads.is_calm)) run->again_ns = 0;
+    if (run->state != j->state || (run->epochs != epochs && jobs->w->replicas->loads.is_calm)) run->again_ns = 0;
     run->state = j->state;
     run->epochs = epochs;
     if (run->asks || now_ns < run->again_ns) return;
@@ -280,7 +281,7 @@ static void look(struct jobs *jobs, uint64_t now_ns)
     for (uint32_t i = 0; i < KV_JOBS_OPEN_MAX; i++) {
         struct run *run = &jobs->runs[i];
         if (run->id == 0 || run->is_seen || run->asks) continue;
-        if (run->is_done) jobs->w->coordinates_soon = jobs->w->loads.is_calm;
+        if (run->is_done) jobs->w->control->coordinates_soon = jobs->w->replicas->loads.is_calm;
         run->id = 0;
     }
     for (uint32_t i = 0; i < jobs->open_count; i++) {
@@ -293,7 +294,7 @@ static void look(struct jobs *jobs, uint64_t now_ns)
 
 void jobs_tick(struct worker *w, uint64_t now_ns)
 {
-    struct jobs *jobs = w->placements;
+    struct jobs *jobs = w->control->placements;
     const struct group *g = worker_group(w, KV_PARTITION_SYSTEM);
     /* What it has applied is all there was before its term. */
     bool leads = g != NULL && group_leads(g) && g->lead_index != 0 && g->applied >= g->lead_index && !g->installing;
@@ -346,7 +347,7 @@ void jobs_open(struct worker *w, const struct kv_job *wanted)
 
 bool jobs_are_on(const struct worker *w, uint32_t partition)
 {
-    const struct jobs *jobs = w->placements;
+    const struct jobs *jobs = w->control->placements;
     for (uint32_t i = 0; i < jobs->open_count; i++) {
         const struct kv_job *j = &jobs->open[i];
         if (j->kind <= KV_JOB_MERGE && (j->partition == partition || (j->kind == KV_JOB_MERGE && j->other == partition))) return true;
@@ -356,7 +357,7 @@ bool jobs_are_on(const struct worker *w, uint32_t partition)
 
 bool jobs_is_paused(const struct worker *w, enum kv_job_kind kind, uint32_t number)
 {
-    const struct jobs *jobs = w->placements;
+    const struct jobs *jobs = w->control->placements;
     for (uint32_t i = 0; i < jobs->open_count; i++) {
         const struct kv_job *j = &jobs->open[i];
         if (j->kind == kind && j->state == KV_JOB_PAUSED && (kind == KV_JOB_DRAIN ? j->from : j->keyspace) == number) return true;

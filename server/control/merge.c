@@ -11,6 +11,8 @@
 #include "server/request/request.h"
 #include "server/cluster/seats.h"
 #include "server/net/siblings.h"
+#include "server/control/seats_plan.h"
+#include "server/control/state.h"
 
 /* KVMERGE, at the node that was asked: each node of several workers is asked until its replicas of both are on one of them (R20), then
  * come an id from partition 0's allocator, FREEZE, then all nodes are asked until each has
@@ -88,7 +90,7 @@ static void merge_free(struct merge *m)
 
 void merge_drop(struct worker *w)
 {
-    while (w->merges != NULL) merge_free(w->merges);
+    while (w->control->merges != NULL) merge_free(w->control->merges);
 }
 
 static void abandon(struct request *r)
@@ -313,7 +315,7 @@ static void ask_all(struct merge *m, uint64_t now_ns)
 
 void merge_tick_all(struct worker *w, uint64_t now_ns)
 {
-    for (struct merge *m = w->merges, *next; m != NULL; m = next) {
+    for (struct merge *m = w->control->merges, *next; m != NULL; m = next) {
         next = m->next;
         if (m->phase == MERGE_BESIDE) beside_all(m, now_ns);
         else if (m->phase == MERGE_ASK) ask_all(m, now_ns);
@@ -337,12 +339,12 @@ void merge_receive(struct worker *w, uint32_t node, const struct peer_merge *q)
         break;
     }
     case PEER_MERGE_IS_BESIDE:
-        for (struct merge *m = w->merges; m != NULL; m = m->next)
+        for (struct merge *m = w->control->merges; m != NULL; m = m->next)
             for (uint32_t i = 0; i < m->left_count && m->words.name.left == q->left && m->right.id == q->group; i++)
                 if (m->lefts[i].node == node) m->lefts[i].is_beside = true;
         break;
     case PEER_MERGE_FROZEN:
-        for (struct merge *m = w->merges; m != NULL; m = m->next)
+        for (struct merge *m = w->control->merges; m != NULL; m = m->next)
             for (uint32_t i = 0; i < m->right.replica_count && m->words.name.id == q->merge && m->right.id == q->group; i++)
                 if (m->right.replicas[i].id == q->replica && m->right.replicas[i].node == node) m->frozen[i] = true;
         break;
@@ -448,7 +450,7 @@ void merge_tick(struct group *g, uint64_t now_ns)
 void merge_start(struct request *r)
 {
     struct worker *w = r->w;
-    if (w->map_is_stale) map_settle(w);
+    if (w->map->is_stale) map_settle(w);
     const struct partition *p = map_ending(w, r->body.args[0]), *q = map_find(w, r->body.args[0]);
     const struct descriptor *left = p == NULL ? NULL : map_descriptor(p), *right = q == NULL ? NULL : map_descriptor(q);
     if (right == NULL || !kv_slice_eq(kv_key_slice(&right->from), r->body.args[0])) {
@@ -489,10 +491,10 @@ void merge_start(struct request *r)
     uint64_t now = env_now_ns(w->env), wait_ns = r->deadline_ns > now ? r->deadline_ns - now : 0;
     m->until_ns = now + (wait_ns < KV_MS(MERGE_MS) ? wait_ns - wait_ns / 4 : KV_MS(MERGE_MS));
     snprintf(m->conf_text, sizeof m->conf_text, "%u", m->conf_epoch);
-    m->next = w->merges;
-    m->link = &w->merges;
+    m->next = w->control->merges;
+    m->link = &w->control->merges;
     if (m->next != NULL) m->next->link = &m->next;
-    w->merges = m;
+    w->control->merges = m;
     r->is_write = r->maybe = true; /* what is not known in the end may have happened */
     r->state = REQUEST_FANNED;
     r->children = m;

@@ -7,6 +7,8 @@
 #include "server/cluster/map.h"
 #include "server/cluster/nodes.h"
 #include "server/net/peer.h"
+#include "server/request/request.h"
+#include "server/control/state.h"
 
 enum { REPLICAS_DEFAULT = 3,
        LOOK_MS = 50,
@@ -131,12 +133,27 @@ void place_tick(struct worker *w, uint64_t now_ns)
     uint32_t count, missing = 0;
     uint64_t directory;
     if (g == NULL || !group_leads(g) || g->lead_index == 0 || g->applied < g->lead_index) {
-        w->placed = 0; /* whoever leads next looks at all */
+        w->control->placed = 0; /* whoever leads next looks at all */
         return;
     }
     const struct kv_keyspace *all = keyspaces_all(w, &count, &directory);
-    if (w->placed == directory || now_ns < w->place_ns || w->poisoned) return;
-    w->place_ns = now_ns + KV_MS(LOOK_MS);
+    if (w->control->placed == directory || now_ns < w->control->place_ns || w->poisoned) return;
+    w->control->place_ns = now_ns + KV_MS(LOOK_MS);
     for (uint32_t i = 0; i < count && missing < BIRTHS_MAX; i++) missing += begin(w, &all[i], BIRTHS_MAX - missing);
-    if (missing == 0) w->placed = directory;
+    if (missing == 0) w->control->placed = directory;
+}
+
+bool place_before_create(struct group *g, struct request *r, struct kv_buf *argument)
+{
+    if (place_choose(g, r->body.args[1], argument)) return true;
+    request_fail(r, KV_UNAVAILABLE,
+                 "no node with the role storage is there to hold its partitions; next: kvctl node list");
+    return false;
+}
+
+bool place_before_alter(struct group *g, struct request *r, struct kv_buf *argument)
+{
+    if (place_count(g, r->body.args[1], argument)) return true;
+    request_fail(r, KV_NO_SPACE, NULL);
+    return false;
 }

@@ -14,4 +14,7 @@ bool place_choose(struct group *g, struct kv_slice wanted, struct kv_buf *out);
 /* The same for KSALTER's, which may leave open how many replicas: as many as the coordinator sees to now (R7). */
 bool place_count(struct group *g, struct kv_slice wanted, struct kv_buf *out);
 void place_tick(struct worker *w, uint64_t now_ns);
+/* The first two as op_handler.before_propose. */
+bool place_before_create(struct group *g, struct request *r, struct kv_buf *argument);
+bool place_before_alter(struct group *g, struct request *r, struct kv_buf *argument);
 #endif

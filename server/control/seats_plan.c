@@ -5,6 +5,8 @@
 #include "server/net/peer_codec.h"
 #include "server/request/request.h"
 #include "server/cluster/seats_impl.h"
+#include "server/control/seats_plan.h"
+#include "server/cluster/map.h"
 
 /* Where replicas go: new ones to the worker with the fewest, and later some of those that are there, until each worker has as many. */
 enum { MOVES_MAX = 2, /* under way for the sake of balance */
@@ -59,21 +61,6 @@ static uint32_t emptiest(struct worker *w, const struct partition *p)
     return best;
 }
 
-static void place(struct worker *w, struct partition *p, raft_id replica, uint32_t at)
-{
-    struct seats *s = seats_make(w, p);
-    s->placed = replica;
-    s->placed_at = at;
-    s->placed_ns = env_now_ns(w->env);
-    JOURNAL(w->journal, raft, DEBUG, "replica-placed", "group=%u replica=%u worker=%u", p->id, replica, at);
-}
-
-void seats_placed_here(struct worker *w, uint32_t group, raft_id replica)
-{
-    struct partition *p = siblings_count(w) == 1 ? NULL : map_make(w, group);
-    if (p != NULL) place(w, p, replica, 0);
-}
-
 uint32_t seats_place(struct worker *w, uint32_t group, raft_id replica, struct kv_slice descriptor)
 {
     struct descriptor d;
@@ -82,14 +69,14 @@ uint32_t seats_place(struct worker *w, uint32_t group, raft_id replica, struct k
     if (p == NULL) abort();
     struct seats *s = seats_make(w, p);
     struct store_group sg;
-    if (p->group != NULL && p->group->replica == replica) return 0;
+    if (p->replica != NULL && group_of(p)->replica == replica) return 0;
     if (s->placed == replica) return s->placed_at;
     if (descriptor_decode(descriptor, &d) != KV_OK) return 0; /* which refuses it */
     for (uint32_t k = 1; k < siblings_count(w); k++)
         if (s->of[k].state != SEAT_NONE && s->of[k].replica == replica) return k;
     /* One that stands in the way closed goes to make room, as on a node of one worker. */
     uint32_t at = UINT32_MAX;
-    if (p->group == NULL && store_group_get(w->store, group, &sg) && sg.state != CHECKPOINT_GROUP_TOMBSTONE) at = 0;
+    if (p->replica == NULL && store_group_get(w->store, group, &sg) && sg.state != CHECKPOINT_GROUP_TOMBSTONE) at = 0;
     for (uint32_t k = 1; k < siblings_count(w) && at == UINT32_MAX; k++)
         if (s->of[k].state == SEAT_CLOSED) at = k;
     uint32_t holders = seats_holders(w, &d);
@@ -100,7 +87,7 @@ uint32_t seats_place(struct worker *w, uint32_t group, raft_id replica, struct k
     const struct seat_wish *wish = wish_of(w, group);
     if (at == UINT32_MAX) at = wish != NULL && !seat_is_live(p, wish->to) ? wish->to : emptiest(w, p);
     if (at == UINT32_MAX || seat_is_live(p, at)) return UINT32_MAX; /* until one of those that are there has left */
-    place(w, p, replica, at);
+    seats_assign(w, p, replica, at);
     return at;
 }
 
@@ -174,8 +161,8 @@ bool seats_are_beside(struct worker *w, uint32_t left, uint32_t right)
 static bool is_lasting(const struct worker *w, const struct partition *p, const struct descriptor *d)
 {
     raft_id only = d->replicas[0].id;
-    if (p->group != NULL && p->group->replica == only)
-        return leave_is_lasting(p->group) && p->group->descriptor.conf_epoch >= d->conf_epoch;
+    if (p->replica != NULL && group_of(p)->replica == only)
+        return leave_is_lasting(group_of(p)) && group_of(p)->descriptor.conf_epoch >= d->conf_epoch;
     for (uint32_t k = 1; k < siblings_count(w); k++)
         if (seat_is_live(p, k) && p->seats->of[k].replica == only)
             return p->seats->of[k].is_lasting && p->seats->of[k].conf_epoch >= d->conf_epoch;
@@ -187,7 +174,7 @@ static void tell_removed(struct worker *w, struct partition *p, const struct des
 {
     struct kv_buf *batch;
     if (d == NULL || p->seats == NULL || (leave_waits(w, d) && !is_lasting(w, p, d))) return;
-    if (p->group != NULL && !p->group->installing && leave_is_due(d, p->group->replica)) leave_group(p->group);
+    if (p->replica != NULL && !group_of(p)->installing && leave_is_due(d, group_of(p)->replica)) leave_group(group_of(p));
     for (uint32_t k = 1; k < siblings_count(w); k++) {
         struct peer_lost gone = {.group = p->id, .replica = p->seats->of[k].replica, .gone = true};
         if (seat_is_live(p, k) && leave_is_due(d, gone.replica) && (batch = siblings_batch(w, k, w->node_id)) != NULL)
@@ -200,10 +187,10 @@ static void tell_all_removed(struct worker *w)
     uint32_t cursor = 0;
     uint64_t id;
     void *v;
-    while (kv_map_next(&w->partitions, &cursor, &id, &v)) {
+    while (kv_map_next(&w->map->partitions, &cursor, &id, &v)) {
         struct partition *p = v;
         tell_removed(w, p, p->told);
-        if (p->group != NULL && leave_may_be_told(p->group)) tell_removed(w, p, &p->group->descriptor);
+        if (p->replica != NULL && leave_may_be_told(group_of(p))) tell_removed(w, p, &group_of(p)->descriptor);
     }
 }
 
@@ -235,8 +222,8 @@ static bool balance(struct worker *w, uint64_t now_ns)
     }
     if (counts[fullest] < counts[least] + 2) return false;
     bool is_leader_wanted = leads_on(w, fullest) > leads_on(w, least);
-    for (uint32_t tried = 0; tried < w->range_count; tried++) {
-        const struct partition *p = map_at(w, m->cursor++ % w->range_count);
+    for (uint32_t tried = 0; tried < w->map->range_count; tried++) {
+        const struct partition *p = map_at(w, m->cursor++ % w->map->range_count);
         bool suits = (map_leader(p) == w->node_id) == is_leader_wanted;
         if ((chosen != NULL && !suits) || !may_move(w, p, fullest, now_ns)) continue;
         chosen = p;

@@ -12,6 +12,7 @@
 #include "server/net/lines.h"
 #include "server/cluster/nodes.h"
 #include "server/net/peer.h"
+#include "server/request/request.h"
 
 /* The native front door: frames over a Noise channel, for clients and for other nodes. Who
  * is at the other end is settled by its key during the handshake (R25): a node of ours, a
@@ -230,7 +231,7 @@ static enum kv_err frame_take(struct gate *g, struct kv_slice frame)
     case KV_FRAME_PEER: {
         if (n->node == 0) return KV_DENIED;
         kv_buf_clear(&n->frame);
-        enum kv_err err = peer_receive(host_worker(g)->peers, n->node, body, &n->frame);
+        enum kv_err err = host_worker(g)->link_events->message(host_worker(g)->peers, n->node, body, &n->frame);
         if (err == KV_OK && n->frame.size > 0) send_frame(g, kv_buf_slice(&n->frame));
         return err;
     }

@@ -155,7 +155,7 @@ static void on_bytes(struct env_conn *s, struct kv_slice bytes)
     struct conn *c = container_of(s, struct conn, socket);
     struct worker *w = c->h->w;
     conn_feed(c, bytes);
-    worker_took(w, bytes.size);
+    w->host_events->took(w, bytes.size);
 }
 
 static void write_done(struct env_write *write, enum kv_err err);
@@ -378,10 +378,11 @@ enum kv_err host_create(struct worker *w, struct host **out)
     struct host *h = calloc(1, sizeof *h);
     if (h == NULL) return KV_NO_SPACE;
     h->w = w;
+    w->routing->prefetch_owner = host_prefetch;
     h->services = (struct gate_services){.env = w->env,
                                          .node = w,
                                          .submit = submit,
-                                         .info = status_info,
+                                         .info = w->host_events->info,
                                          .config_next = config_next_visible,
                                          .config_set = config_change,
                                          .connections = connections,

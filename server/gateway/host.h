@@ -1,11 +1,17 @@
 #ifndef SERVER_HOST_H
 #define SERVER_HOST_H
 #include "server/core/node.h"
+#include "server/gateway/gate.h"
 
 /* The connections of all front doors: accepts, feeds the gates, sends their output at the
  * end of the turn, and enforces limits on connections, open requests and unread output. */
 struct host;
 struct request;
+/* What the host needs from higher folders. worker/wiring.c fills in every member. */
+struct host_events {
+    void (*info)(void *node, bool on_cluster_face, const char *section, struct kv_buf *out); /* INFO */
+    void (*took)(struct worker *w, size_t bytes); /* input was consumed; may end the turn and close the connection */
+};
 enum kv_err host_create(struct worker *w, struct host **out);
 enum kv_err host_listen(struct host *h, char *why, size_t why_size);
 void host_flush(struct host *h);                 /* end of turn */

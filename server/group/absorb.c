@@ -6,7 +6,7 @@
 #include "server/group/group_impl.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
-#include "server/control/merge.h"
+#include "server/group/absorb.h"
 #include "server/request/request.h"
 #include "server/cluster/seats.h"
 

@@ -9,10 +9,9 @@
 #include "server/group/birth.h"
 #include "server/commands/exec_directory.h"
 #include "server/group/group.h"
-#include "server/control/jobs.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
-#include "server/control/merge.h"
+#include "server/group/absorb.h"
 #include "server/request/request.h"
 
 /* Executing committed entries (R7): a pure function of (state, entry). The idempotency
@@ -62,17 +61,17 @@ static size_t dedup_value(uint64_t stamp_ms, const struct kv_reply *reply, uint8
 static struct exec *exec_prepare(struct group *g, uint64_t clock_ms)
 {
     struct worker *w = g->w;
-    struct exec *x = &w->exec;
-    kv_buf_clear(&w->exec_reply);
-    kv_buf_clear(&w->exec_rows);
-    x->state = &w->exec_state;
+    struct exec *x = &w->replicas->exec;
+    kv_buf_clear(&w->replicas->exec_reply);
+    kv_buf_clear(&w->replicas->exec_rows);
+    x->state = &w->replicas->exec_state;
     x->rule = &g->rule;
     x->clock_ms = clock_ms;
     x->wall_ms = 0;
     x->value_bytes_max = g->descriptor.value_bytes_max;
-    x->place = g->id == KV_PARTITION_SYSTEM ? exec_place_read(&g->descriptor, &w->place) : NULL;
-    x->reply = &w->exec_reply;
-    x->rows = &w->exec_rows;
+    x->place = g->id == KV_PARTITION_SYSTEM ? exec_place_read(&g->descriptor, &w->replicas->place) : NULL;
+    x->reply = &w->replicas->exec_reply;
+    x->rows = &w->replicas->exec_rows;
     x->known_key = NULL;
     x->op_count = x->born_count = 0;
     x->read_version = (struct kv_version){0};
@@ -260,7 +259,7 @@ bool apply_entry(struct group *g, uint64_t index, const struct log_entry *e, con
     } else if (has_dedup && dedup_find(g, a, &reply)) {
         /* done before: the original reply, no effect */
         JOURNAL(w->journal, raft, DEBUG, "dedup-hit", "group=%u index=%llu", g->id, (unsigned long long)index);
-    } else if (merge_is_op(c.op)) {
+    } else if (kv_op_is_of_merges(c.op)) {
         merge_apply(g, index, &c, x, &reply);
     } else if (c.op == KV_OP_KVFLUSH || c.op == KV_OP_DESCRIBE || c.op == KV_OP_SPLIT) {
         if (c.op == KV_OP_KVFLUSH) flush_all(g, &c, x, &reply, &own);
@@ -300,7 +299,7 @@ bool apply_entry(struct group *g, uint64_t index, const struct log_entry *e, con
     free(with_dedup);
     bool steps = c.op == KV_OP_JOBOPEN || c.op == KV_OP_JOBCLAIM || (c.op == KV_OP_JOBSTEP && op_count < DIRECTORY_OPS); /* of jobs alone */
     if (is_directory && !steps) keyspaces_load(w);
-    if (is_directory) jobs_changed(w);
+    if (is_directory) w->observer->catalog_applied(w);
     if (!applies) {
         if (waiting != NULL) request_fail(waiting, KV_CORRUPT, "this replica cannot apply it; it is committed");
         return false;
@@ -314,7 +313,7 @@ bool apply_entry(struct group *g, uint64_t index, const struct log_entry *e, con
         return true;
     }
     if (waiting != NULL) {
-        if (a->has_key && load_count(&w->loads, &g->load, LOAD_WRITE)) load_sample(g, LOAD_WRITE, kv_key_slice(&a->key));
+        if (a->has_key && load_count(&w->replicas->loads, &g->load, LOAD_WRITE)) load_sample(g, LOAD_WRITE, kv_key_slice(&a->key));
         reply.partition = g->id;
         reply.index = index;
         reply.range_epoch = g->descriptor.range_epoch;

@@ -96,24 +96,12 @@ void birth_settle(struct group *parent)
     request_wake(parent->w); /* those parked are routed by their keys again, the oldest first */
 }
 
-static bool has_astray(struct group *g)
+bool birth_has_astray(struct group *g)
 {
     if (g->astray_until == 0) return false;
     if (g->waiting_head != NULL && g->waiting_head->index <= g->astray_until) return true;
     g->astray_until = 0;
     request_wake(g->w);
-    return false;
-}
-
-/* What was sent for the partition that this one was split from, or proposed in it, and is not back yet, may be meant
- * for here. */
-bool birth_holds_writes(struct worker *w, struct partition *p)
-{
-    if (p->group != NULL && has_astray(p->group)) return true;
-    if (p->line.after == 0) return false;
-    const struct partition *parent = map_get(w, p->line.after);
-    if (parent != NULL && (parent->line.sent > 0 || (parent->group != NULL && has_astray(parent->group)))) return true;
-    p->line.after = 0;
     return false;
 }
 

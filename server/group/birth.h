@@ -15,7 +15,6 @@ bool birth_apply(struct group *parent, const struct descriptor *child);
  * either side may overtake them. */
 void birth_settle(struct group *parent);
 struct partition;
-bool birth_holds_writes(struct worker *w, struct partition *p);
 /* A replica may be born without its node: the parent's snapshot went past the entry. It has rows to come, but never voted nor
  * acknowledged anything, which its directory can prove (store_birthmark()), so it votes as soon as it hears of itself. Without
  * that a partition would have no quorum when other nodes were merely slow, and nobody could make it whole. */
@@ -35,6 +34,5 @@ bool birth_excuses(const struct group *g);
 enum kv_err split_of(const struct descriptor *whole, struct kv_slice key, uint32_t id, struct descriptor *left,
                      struct descriptor *right, const char **why);
 
-/* split.c: KVSPLIT key: an id from partition 0, then SPLIT in the key's partition. */
-void split_start(struct request *r);
+bool birth_has_astray(struct group *g); /* replica_ops.has_misrouted */
 #endif

@@ -58,7 +58,7 @@ static_assert(KV_PARTITIONS_DEFAULT < 32, "worker.founded_beside has a bit for e
 
 bool founding_is_beside(const struct worker *w, uint32_t partition)
 {
-    return partition <= KV_PARTITIONS_DEFAULT && (w->founded_beside >> partition & 1) != 0 && !seats_is_told(w, partition);
+    return partition <= KV_PARTITIONS_DEFAULT && (w->replicas->founded_beside >> partition & 1) != 0 && !seats_is_told(w, partition);
 }
 
 /* Each goes to the worker that has the fewest, of these to the one with the fewest of its kind: those that lead by preference have
@@ -77,6 +77,6 @@ void founding_begin(struct worker *w)
         count[at]++;
         kind[at]++;
         if (at == w->o.index) create(w, &d, own->id);
-        else w->founded_beside |= 1u << p;
+        else w->replicas->founded_beside |= 1u << p;
     }
 }

@@ -5,7 +5,7 @@
 #include "server/group/birth.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
-#include "server/control/merge.h"
+#include "server/group/absorb.h"
 #include "server/net/peer.h"
 #include "server/request/request.h"
 #include "server/group/rest.h"
@@ -250,7 +250,7 @@ void group_tick(struct group *g, uint64_t now_ns)
     if (g->installing || g->dead) return;
     if (g->stalled != NULL || (g->applied < g->apply_to && !g->fetching)) group_touch(g); /* they waited for room in the log */
     birth_tick(g, now_ns);
-    merge_tick(g, now_ns);
+    g->w->observer->tick(g, now_ns);
     if (g->dead) return;
     if (g->w->is_beat && g->role == RAFT_LEADER) {
         rest_offer(g, now_ns);

@@ -1,7 +1,8 @@
 #ifndef SERVER_GROUP_H
 #define SERVER_GROUP_H
 #include "raft/raft.h"
-#include "server/core/node.h"
+#include "server/cluster/map.h"
+#include "server/group/state.h"
 
 /* One replica of one partition: joins the raft core, the store and the links. It alone
  * calls the core. Invariants:
@@ -112,6 +113,7 @@ struct group {
     struct load load;      /* its front */
     uint32_t active_at;    /* its place in worker.active */
 
+    struct replica base;
     uint64_t read_context;
     uint64_t read_ns; /* a leader's last read, if it was not since the last heartbeat */
     /* Who spoke last, and from where: a replica that is far behind knows no member that came
@@ -126,6 +128,13 @@ struct group {
     struct transfer *transfers; /* snapshots being sent (transfer.c) */
 };
 
+extern const struct replica_ops group_replica_ops;
+/* The Raft group of a partition on this worker; NULL: none. */
+static inline struct group *group_of(const struct partition *p)
+{
+    return p->replica == NULL ? NULL : container_of(p->replica, struct group, base);
+}
+
 /* Makes the replica that `store` recovered, `rowless` if an install was interrupted. KV_CORRUPT: its log is damaged, or descriptor and log contradict themselves
  * (journaled; such a replica stays away and gets a successor, R4). KV_NO_SPACE: memory. */
 enum kv_err group_open(struct worker *w, const struct store_group *sg, bool fresh, struct group **out);
@@ -139,7 +148,7 @@ void group_settle(struct group *g);                                 /* applies w
 void group_pumped(struct group *g);                                 /* it was: to be settled in this turn, if there is anything to settle */
 void group_stirred(struct group *g);                                /* the core was told something: touches the group if anything follows from that */
 void group_prefetch(const struct worker *w, const struct group *g); /* what a turn looks at of it and its core, from memory */
-void appends_init(struct worker *w);                                /* w->appends, which kv_slab_free() ends */
+void appends_init(struct worker *w);                                /* w->replicas->appends, which kv_slab_free() ends */
 void staged_spares_free(struct worker *w);
 struct foresight *foresight_create(void); /* of a worker, for its groups in turn; NULL: out of memory. free() ends it */
 void group_tick(struct group *g, uint64_t now_ns);
@@ -148,7 +157,7 @@ void group_tick(struct group *g, uint64_t now_ns);
 void group_corrupt(struct group *g, const char *what, uint64_t index);
 void group_yield(struct group *g, uint64_t now_ns); /* poisoned, not intact: gives leadership away, for good (R15) */
 
-void room_look(struct worker *w); /* whether log and store take more writes, for all of a turn: w->room */
+void room_look(struct worker *w); /* whether log and store take more writes, for all of a turn: w->replicas->room */
 /* Requests. Both answer at once, or keep the request (request_own). */
 void group_write(struct group *g, struct request *r);
 void group_read(struct group *g, struct request *r);
@@ -211,4 +220,32 @@ void transfer_tick(struct group *g, uint64_t now_ns);
 void transfer_close(struct group *g);
 bool transfer_active(const struct group *g, raft_id to);
 bool transfer_progress(const struct group *g, raft_id to, uint64_t *sent, uint64_t *total); /* bytes; false: none is on its way */
+
+/* lifecycle.c */
+void worker_add_group(struct worker *w, struct group *g);
+/* Begins a replica, not amid an entry: from its first, or, `owed_index` not 0, with a snapshot to come. False: refused. */
+bool worker_create_replica(struct worker *w, const struct descriptor *d, uint32_t replica, uint64_t owed_index,
+                           uint64_t owed_term);
+void worker_remove_group(struct worker *w, struct group *g); /* frees it; its requests are answered */
+
+/* announce.c */
+void map_tell(struct group *g);        /* it leads, and something about it is new: all nodes are to know */
+void map_tell_again(struct worker *w); /* a link came up */
+void map_tick(struct worker *w, uint64_t now_ns);
+/* A sibling's: something of the group may have changed; it is gone; all that the store knows, at the start. */
+void seats_tell(struct group *g);
+void seats_tell_gone(struct worker *w, uint32_t group);
+void seats_tell_all(struct worker *w);
+
+/* catalog.c */
+/* From the rows: partition 0 was opened, restored from a snapshot, or one of its commands changed them. */
+void keyspaces_load(struct worker *w);
+/* Destroys one partition that is left of a dropped keyspace, once the one before is gone. */
+void keyspaces_tick(struct worker *w);
+void keyspaces_look_again(struct worker *w); /* a group was opened, perhaps of a dropped one */
+
+/* scan.c: KVSCAN and KVCOUNT, over one partition's rows and off the loop. */
+void scan_start(struct group *g, struct request *r, uint32_t stale_ms); /* of what it will read */
+/* group_read.c: counts an answered read, and says of what level it was. */
+void read_account(const struct request *r, uint32_t stale_ms, struct kv_reply *reply);
 #endif

@@ -6,8 +6,7 @@
 #include "client/base/prefetch.h"
 #include "server/group/birth.h"
 #include "server/commands/exec_directory.h"
-#include "server/gateway/host.h"
-#include "server/control/merge.h"
+#include "server/group/absorb.h"
 #include "server/request/request.h"
 #include "server/group/scrub.h"
 
@@ -50,9 +49,9 @@ static bool first_key(struct group *g, struct apply_ahead *a)
 
 static void forget(struct worker *w)
 {
-    struct foresight *f = w->foresight;
+    struct foresight *f = w->replicas->foresight;
     f->count = f->hint_count = f->run_count = f->run_next = 0;
-    kv_arena_reset(&w->arena);
+    kv_arena_reset(&w->replicas->arena);
 }
 
 /* Where its answer will go, and the request behind it, which is returned. */
@@ -60,19 +59,19 @@ static const struct request *prefetch_answer(const struct request *r)
 {
     const struct request *next = request_next_or_last(r);
     request_prefetch(next);
-    host_prefetch(r);
+    r->w->routing->prefetch_owner(r);
     return next;
 }
 
 static void decode(struct group *g, const struct log_entry *e, struct apply_ahead *to, uint32_t count)
 {
     struct worker *w = g->w;
-    struct foresight *f = w->foresight;
+    struct foresight *f = w->replicas->foresight;
     const struct request *waiting = g->waiting_head;
     for (uint32_t i = 0; i < count; i++) {
         struct apply_ahead *a = &to[i];
         if (waiting != NULL) waiting = prefetch_answer(waiting);
-        a->err = command_decode(e[i].bytes, &w->arena, &a->command);
+        a->err = command_decode(e[i].bytes, &w->replicas->arena, &a->command);
         a->has_key = a->err == KV_OK && first_key(g, a);
         if (!a->has_key) continue;
         f->hints[f->hint_count++] = store_hint(w->store, STORE_DATA, kv_key_slice(&a->key), kv_slice(NULL, 0));
@@ -84,7 +83,7 @@ static void decode(struct group *g, const struct log_entry *e, struct apply_ahea
 
 static void fetch_rows(const struct worker *w)
 {
-    const struct foresight *f = w->foresight;
+    const struct foresight *f = w->replicas->foresight;
     for (uint32_t i = 0; i < f->hint_count; i++) store_hint_row(w->store, f->hints[i]);
     for (uint32_t i = 0; i < f->hint_count; i++) store_hint_next(w->store, f->hints[i]);
 }
@@ -102,7 +101,7 @@ static void fetch_entry(const struct log_entry *e)
 /* Its next entries, as many as there is room for. Errors as log_cached(). */
 static enum kv_err foresee_group(struct group *g)
 {
-    struct foresight *f = g->w->foresight;
+    struct foresight *f = g->w->replicas->foresight;
     uint32_t room = APPLY_AHEAD_MAX - f->count, count = 0;
     uint64_t left = g->apply_to - g->applied;
     enum kv_err err = log_cached(store_log(g->w->store), g->id, g->applied + 1, left < room ? (uint32_t)left : room,
@@ -125,7 +124,7 @@ static void prefetch_group(const struct group *g)
 static enum kv_err foresee(struct group *g)
 {
     struct worker *w = g->w;
-    struct foresight *f = w->foresight;
+    struct foresight *f = w->replicas->foresight;
     forget(w);
     f->dropped = log_dropped(store_log(w->store));
     enum kv_err err = foresee_group(g);
@@ -146,7 +145,7 @@ static enum kv_err foresee(struct group *g)
 /* What was foreseen of it; NULL: nothing, or not any more. */
 static const struct foreseen *foreseen(const struct group *g)
 {
-    struct foresight *f = g->w->foresight;
+    struct foresight *f = g->w->replicas->foresight;
     if (f->run_next == f->run_count || f->dropped != log_dropped(store_log(g->w->store))) return NULL;
     const struct foreseen *r = &f->runs[f->run_next];
     if (r->life != g->life || r->first != g->applied + 1) return NULL;
@@ -201,7 +200,7 @@ static bool apply_run(struct group *g, const struct log_entry *e, const struct a
 
 void apply_fetched(struct group *g, const struct log_entry *e, uint32_t count)
 {
-    struct foresight *f = g->w->foresight;
+    struct foresight *f = g->w->replicas->foresight;
     while (request_route_next(g->w)) continue;
     for (uint32_t done = 0, n; done < count; done += n) {
         n = count - done < APPLY_AHEAD_MAX ? count - done : APPLY_AHEAD_MAX;
@@ -214,7 +213,7 @@ void apply_fetched(struct group *g, const struct log_entry *e, uint32_t count)
 
 void apply_pump(struct group *g)
 {
-    const struct foresight *f = g->w->foresight;
+    const struct foresight *f = g->w->replicas->foresight;
     while (can_apply(g)) {
         const struct foreseen *r = foreseen(g);
         enum kv_err err = r == NULL ? foresee(g) : KV_OK;

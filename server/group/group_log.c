@@ -27,7 +27,7 @@ enum { SLAB_SENDS = 1, /* a leader has none, a follower mostly one answer; those
 
 void appends_init(struct worker *w)
 {
-    kv_slab_init(&w->appends, SLAB_BYTES);
+    kv_slab_init(&w->replicas->appends, SLAB_BYTES);
 }
 
 static void append_discard(struct worker_job *j)
@@ -35,12 +35,12 @@ static void append_discard(struct worker_job *j)
     struct group_append *ga = container_of(j, struct group_append, job);
     staged_end(ga->w, ga->entries);
     if (ga->send_count > SLAB_SENDS) free(ga);
-    else kv_slab_give(&ga->w->appends, ga);
+    else kv_slab_give(&ga->w->replicas->appends, ga);
 }
 
 static struct group_append *append_make(struct worker *w, uint32_t send_count)
 {
-    struct group_append *ga = send_count > SLAB_SENDS ? malloc(sizeof *ga + send_count * sizeof *ga->send) : kv_slab_take(&w->appends);
+    struct group_append *ga = send_count > SLAB_SENDS ? malloc(sizeof *ga + send_count * sizeof *ga->send) : kv_slab_take(&w->replicas->appends);
     if (ga == NULL) abort();
     return ga;
 }

@@ -87,7 +87,7 @@ static struct group *group_make(const struct worker *w)
 {
     size_t bytes = GROUP_BYTES + raft_memory();
     assert(FIRST_BYTES + bytes <= MEMORY_BYTES); /* a byte more would be a page more, of thousands */
-    return kv_colored_make(FIRST_BYTES, bytes, w->lives);
+    return kv_colored_make(FIRST_BYTES, bytes, w->replicas->lives);
 }
 
 enum kv_err group_open(struct worker *w, const struct store_group *sg, bool fresh, struct group **out)
@@ -98,9 +98,10 @@ enum kv_err group_open(struct worker *w, const struct store_group *sg, bool fres
     struct group *g = group_make(w);
     if (g == NULL) return KV_NO_SPACE;
     g->w = w;
+    g->base = (struct replica){.ops = &group_replica_ops, .descriptor = &g->descriptor};
     g->id = sg->log.group;
     g->replica = sg->replica;
-    g->life = ++w->lives;
+    g->life = ++w->replicas->lives;
     g->rowless = rowless;
     struct descriptor d;
     enum kv_err err = descriptor_decode(sg->descriptor, &d);

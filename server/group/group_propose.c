@@ -3,7 +3,6 @@
 #include <stdlib.h>
 
 #include "server/net/peer.h"
-#include "server/control/place.h"
 #include "server/request/request.h"
 #include "server/group/rest.h"
 #include "server/net/siblings.h"
@@ -45,8 +44,8 @@ bool log_is_short(const struct log *l)
 void room_look(struct worker *w)
 {
     const struct log *l = store_log(w->store);
-    if (store_pressure(w->store) > 100 || log_is_busy(l)) w->room = KV_BUSY;
-    else w->room = log_is_short(l) ? KV_NO_SPACE : KV_OK;
+    if (store_pressure(w->store) > 100 || log_is_busy(l)) w->replicas->room = KV_BUSY;
+    else w->replicas->room = log_is_short(l) ? KV_NO_SPACE : KV_OK;
 }
 
 /* Space and pressure are asked before the core is: what it took must reach the log. */
@@ -58,13 +57,13 @@ static enum kv_err propose_refusal(struct group *g, enum kv_op op)
     bool frees = op == KV_OP_DEL || op == KV_OP_UNLINK || op == KV_OP_KVDEL || op == KV_OP_GETDEL ||
                  op == KV_OP_FLUSHALL || op == KV_OP_FLUSHDB || op == KV_OP_KVFLUSH;
     if (kv_op_is_maintenance(op)) return KV_OK; /* raft's own: without them nobody could even read (R15) */
-    if (!frees && w->has_full) {
+    if (!frees && w->replicas->has_full) {
         uint32_t room = g->descriptor.replica_count, full = 0;
         for (uint32_t i = 0; i < room; i++) full += peer_is_full(w->peers, g->descriptor.replicas[i].node);
         if (full > 0 && 2 * (room - full) <= room) return KV_NO_SPACE; /* one more could lose the quorum */
         if (siblings_node_is_full(w)) return KV_THROTTLED;             /* until one with room leads: member.c */
     }
-    return w->room;
+    return w->replicas->room;
 }
 
 /* What was encoded last is not proposed after all. */
@@ -153,14 +152,9 @@ void group_write(struct group *g, struct request *r)
     uint64_t index;
     struct kv_buf chosen = {0};
     struct kv_slice args[2];
-    if (c.op == KV_OP_KSCREATE && !place_choose(g, c.args[1], &chosen)) {
+    const struct op_handler *handler = &g->w->handlers[c.op];
+    if (handler->before_propose != NULL && !handler->before_propose(g, r, &chosen)) {
         kv_buf_free(&chosen);
-        request_fail(r, KV_UNAVAILABLE, "no node with the role storage is there to hold its partitions; next: kvctl node list");
-        return;
-    }
-    if (c.op == KV_OP_KSALTER && !place_count(g, c.args[1], &chosen)) {
-        kv_buf_free(&chosen);
-        request_fail(r, KV_NO_SPACE, NULL);
         return;
     }
     if (chosen.size > 0) {

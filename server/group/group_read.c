@@ -1,6 +1,6 @@
 #include "server/group/group_impl.h"
 
-#include "server/control/merge.h"
+#include "server/group/absorb.h"
 #include "server/request/request.h"
 #include "server/group/rest.h"
 
@@ -56,7 +56,7 @@ static bool proof_holds(const struct group *g, const struct request *r, enum pro
 
 void read_account(const struct request *r, uint32_t stale_ms, struct kv_reply *reply)
 {
-    r->w->reads[r->body.level]++;
+    r->w->replicas->reads[r->body.level]++;
     reply->level = r->body.level;
     reply->stale_ms = reply->level == KV_LEVEL_LEASE || reply->level == KV_LEVEL_BOUNDED ? stale_ms : 0;
 }
@@ -80,7 +80,7 @@ static bool read_now(struct group *g, struct request *r, enum proof proof)
     }
     if (r->body.op == KV_OP_KVSCAN || r->body.op == KV_OP_KVCOUNT) {
         if (!proof_holds(g, r, proof, &stale_ms)) return false;
-        (void)load_count(&g->w->loads, &g->load, LOAD_READ); /* of no one key */
+        (void)load_count(&g->w->replicas->loads, &g->load, LOAD_READ); /* of no one key */
         scan_start(g, r, stale_ms);
         return true;
     }
@@ -102,7 +102,7 @@ static bool read_now(struct group *g, struct request *r, enum proof proof)
     }
     if (!proof_holds(g, r, proof, &stale_ms)) return false;
     read_account(r, stale_ms, &reply);
-    if (load_count(&g->w->loads, &g->load, LOAD_READ)) load_sample_request(g, LOAD_READ, r);
+    if (load_count(&g->w->replicas->loads, &g->load, LOAD_READ)) load_sample_request(g, LOAD_READ, r);
     reply.partition = g->id;
     reply.range_epoch = g->descriptor.range_epoch;
     reply.node = g->w->node_id;
@@ -122,7 +122,7 @@ static void ask_index(struct group *g, struct request *r)
             return;
         }
         g->read_context++;
-        g->w->read_rounds++;
+        g->w->replicas->read_rounds++;
     }
     g->is_asked = true; /* until the next pump takes it */
     r->context = g->read_context;

@@ -10,14 +10,14 @@ enum { SPARES_MAX = 16, /* one group after the other needs one; more do only whe
 
 struct group_staged *staged_make(struct worker *w)
 {
-    struct group_staged *s = w->staged_spares;
+    struct group_staged *s = w->replicas->staged_spares;
     if (s == NULL) {
         s = calloc(1, sizeof *s);
         if (s == NULL) abort(); /* between the core and the log: crash, recovery is exact */
         return s;
     }
-    w->staged_spares = s->next;
-    w->staged_spare_count--;
+    w->replicas->staged_spares = s->next;
+    w->replicas->staged_spare_count--;
     return s;
 }
 
@@ -31,7 +31,7 @@ static void staged_free(struct group_staged *s)
 void staged_end(struct worker *w, struct group_staged *s)
 {
     if (s == NULL) return;
-    if (w->staged_spare_count == SPARES_MAX) {
+    if (w->replicas->staged_spare_count == SPARES_MAX) {
         staged_free(s);
         return;
     }
@@ -39,16 +39,16 @@ void staged_end(struct worker *w, struct group_staged *s)
     s->used = 0;
     kv_buf_clear(&s->bytes);
     kv_buf_shrink(&s->bytes, SPARE_BYTES_MAX);
-    s->next = w->staged_spares;
-    w->staged_spares = s;
-    w->staged_spare_count++;
+    s->next = w->replicas->staged_spares;
+    w->replicas->staged_spares = s;
+    w->replicas->staged_spare_count++;
 }
 
 void staged_spares_free(struct worker *w)
 {
-    while (w->staged_spares != NULL) {
-        struct group_staged *s = w->staged_spares;
-        w->staged_spares = s->next;
+    while (w->replicas->staged_spares != NULL) {
+        struct group_staged *s = w->replicas->staged_spares;
+        w->replicas->staged_spares = s->next;
         staged_free(s);
     }
 }

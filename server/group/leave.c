@@ -52,7 +52,7 @@ static void destroyed(struct store_destroy *d, enum kv_err err)
     struct leaving *l = container_of(d, struct leaving, destroy);
     if (err == KV_OK) JOURNAL(l->w->journal, store, INFO, "replica-left", "group=%u", d->group);
     seats_tell_gone(l->w, d->group);
-    struct leaving **link = &l->w->leaving;
+    struct leaving **link = &l->w->replicas->leaving;
     while (*link != l) link = &(*link)->next;
     *link = l->next;
     free(l);
@@ -68,8 +68,8 @@ void leave_begin(struct worker *w, const struct descriptor *d)
     l->to = d->to;
     l->destroy = (struct store_destroy){
         .done = destroyed, .group = d->id, .range = {kv_key_slice(&l->from), kv_key_slice(&l->to)}};
-    l->next = w->leaving;
-    w->leaving = l;
+    l->next = w->replicas->leaving;
+    w->replicas->leaving = l;
     store_group_destroy(w->store, &l->destroy);
 }
 
@@ -106,9 +106,9 @@ void leave_told(struct worker *w, const struct descriptor *d)
 
 void leave_drop(struct worker *w)
 {
-    while (w->leaving != NULL) {
-        struct leaving *l = w->leaving;
-        w->leaving = l->next;
+    while (w->replicas->leaving != NULL) {
+        struct leaving *l = w->replicas->leaving;
+        w->replicas->leaving = l->next;
         free(l);
     }
 }

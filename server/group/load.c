@@ -41,7 +41,7 @@ void load_sample(struct group *g, enum load_kind kind, struct kv_slice encoded)
 {
     struct load_hot *hot = g->load.hot;
     if (hot == NULL) return;
-    double weight = g->w->loads.gap;
+    double weight = g->w->replicas->loads.gap;
     sketch_add(&hot->keys, encoded, weight, kind == LOAD_READ);
     sample_add(&hot->sample, encoded, weight);
 }
@@ -130,7 +130,7 @@ double load_rate(const struct load *l)
 
 void load_tick(struct worker *w, uint64_t now_ns)
 {
-    struct loads *l = &w->loads;
+    struct loads *l = &w->replicas->loads;
     uint64_t served = l->served[LOAD_READ] + l->served[LOAD_WRITE];
     if (l->tick_ns == 0) l->tick_ns = now_ns;
     if (now_ns - l->tick_ns < KV_SECONDS(1)) return;

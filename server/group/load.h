@@ -65,21 +65,6 @@ struct loads { /* a worker's */
     bool is_sizing;
 };
 
-/* What a leader told of its partition; kept by who leads partition 0. */
-struct load_report {
-    uint32_t range_epoch;
-    uint64_t told_ns;
-    uint64_t rate; /* requests a second, rounded up */
-    bool has_bytes;
-    uint64_t bytes;
-    struct kv_slice median, middle; /* encoded keys where load and bytes are halved; size 0: none was told. Owned */
-    bool is_lone;                   /* one key, or one slot, has most of the load: it cannot be halved */
-    uint64_t cold_ns;               /* since when it is cold (coordinator.c); 0: it is not */
-    uint64_t asked_ns;              /* when it was last asked to split or merge */
-    uint32_t asked_times;           /* and how often, to no avail: what is done makes another range */
-    bool is_lone_said;
-};
-
 void load_activate(struct loads *w, struct load *l);
 void load_rearm(struct loads *w);
 /* One more request served. True: a sample is due, by load_sample() or load_sample_request(). */
@@ -105,7 +90,6 @@ void load_size(struct worker *w, uint64_t now_ns);
 void load_tell(struct worker *w, uint64_t now_ns);
 void load_learn(struct worker *w, const struct peer_load *l);
 struct load_report *load_report_of(const struct worker *w, const struct partition *p, uint64_t now_ns); /* NULL: none that holds now */
-void load_report_free(struct load_report *r);
 
 /* The hottest keys that are served here, of one keyspace (UINT32_MAX: of all): by this worker, a line of JSON each; by the node,
  * as JSON, with the lines of its other workers. */

@@ -56,7 +56,7 @@ static void tell(struct group *g, uint32_t node, uint64_t now_ns)
 
 void load_tell(struct worker *w, uint64_t now_ns)
 {
-    struct loads *l = &w->loads;
+    struct loads *l = &w->replicas->loads;
     const struct partition *system = map_get(w, KV_PARTITION_SYSTEM);
     uint32_t node = !siblings_is_face(w) ? w->node_id : system == NULL ? 0
                                                                        : map_leader(system),
@@ -86,14 +86,6 @@ static void key_keep(struct kv_slice *key, struct kv_slice told)
     if (own != NULL) memcpy(own, told.data, told.size);
     free((void *)(uintptr_t)key->data);
     *key = kv_slice(own, own == NULL ? 0 : told.size);
-}
-
-void load_report_free(struct load_report *r)
-{
-    if (r == NULL) return;
-    key_keep(&r->median, kv_slice(NULL, 0));
-    key_keep(&r->middle, kv_slice(NULL, 0));
-    free(r);
 }
 
 void load_learn(struct worker *w, const struct peer_load *l)

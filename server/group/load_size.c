@@ -56,7 +56,7 @@ static void sized(struct store_sizes *x, enum kv_err err)
         if (g != NULL) take(g, &s->groups[i], &x->of[i], w->config->coordinator_split_bytes / 2);
     }
     if (err != KV_OK) JOURNAL(w->journal, store, DEBUG, "sizes-unknown", "err=%s", kv_err_name(err));
-    w->loads.is_sizing = false;
+    w->replicas->loads.is_sizing = false;
     worker_job_end(&s->job);
     sizing_free(s);
 }
@@ -69,7 +69,7 @@ static bool fill(struct sizing *s, struct worker *w)
     if (s->groups == NULL || s->io.of == NULL) return false;
     const struct partition *p;
     for (uint32_t i = 0; (p = map_at(w, i)) != NULL; i++) { /* in the order of their ranges */
-        const struct group *g = p->group;
+        const struct group *g = group_of(p);
         if (g == NULL || g->dead || g->installing || count == w->groups.count) continue;
         struct sized *x = &s->groups[count];
         *x = (struct sized){.group = g->id, .range_epoch = g->descriptor.range_epoch, .from = g->descriptor.from, .to = g->descriptor.to, .written = g->load.written};
@@ -81,10 +81,10 @@ static bool fill(struct sizing *s, struct worker *w)
 
 void load_size(struct worker *w, uint64_t now_ns)
 {
-    struct loads *l = &w->loads;
+    struct loads *l = &w->replicas->loads;
     struct store_stats st;
     store_stats(w->store, &st);
-    if (l->is_sizing || w->poisoned || w->stopping || w->map_is_stale || l->checkpoint == st.checkpoints + 1 || now_ns < l->size_ns) return;
+    if (l->is_sizing || w->poisoned || w->stopping || w->map->is_stale || l->checkpoint == st.checkpoints + 1 || now_ns < l->size_ns) return;
     struct sizing *s = calloc(1, sizeof *s);
     l->size_ns = now_ns + KV_SECONDS(SIZE_AGAIN_S);
     if (s == NULL || !fill(s, w)) {

@@ -102,8 +102,8 @@ static void look(struct worker *w, uint64_t now_ns)
     uint64_t id;
     void *v;
     for (uint32_t left = 1 + w->groups.count / LOOK_TICKS; left > 0; left--) {
-        if (!kv_map_next(&w->groups, &w->look_cursor, &id, &v)) {
-            w->look_cursor = 0;
+        if (!kv_map_next(&w->groups, &w->replicas->look_cursor, &id, &v)) {
+            w->replicas->look_cursor = 0;
             return;
         }
         look_at(v, now_ns);

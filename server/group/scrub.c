@@ -117,7 +117,7 @@ void scrub_applied(struct group *g)
         answer(g, g->scrub.asker, index, 0, KV_BUSY);
         return;
     }
-    *j = (struct scrub_job){.w = w, .group = g->id, .life = g->life, .asker = g->scrub.asker, .from = g->descriptor.from, .to = g->descriptor.to, .next = w->scrubs, .link = &w->scrubs};
+    *j = (struct scrub_job){.w = w, .group = g->id, .life = g->life, .asker = g->scrub.asker, .from = g->descriptor.from, .to = g->descriptor.to, .next = w->replicas->scrubs, .link = &w->replicas->scrubs};
     j->hash = (struct store_hash){.done = hashed, .group = g->id, .range = {kv_key_slice(&j->from), kv_key_slice(&j->to)}};
     enum kv_err err = store_hash(w->store, &j->hash);
     if (err != KV_OK) {
@@ -125,8 +125,8 @@ void scrub_applied(struct group *g)
         free(j);
         return;
     }
-    if (w->scrubs != NULL) w->scrubs->link = &j->next;
-    w->scrubs = j;
+    if (w->replicas->scrubs != NULL) w->replicas->scrubs->link = &j->next;
+    w->replicas->scrubs = j;
 }
 
 static void ask(struct group *g, uint64_t now_ns)
@@ -191,9 +191,9 @@ void scrub_receive(struct worker *w, uint32_t node, const struct peer_scrub *m)
 
 void scrub_drop(struct worker *w)
 {
-    while (w->scrubs != NULL) {
-        struct scrub_job *j = w->scrubs;
-        w->scrubs = j->next;
+    while (w->replicas->scrubs != NULL) {
+        struct scrub_job *j = w->replicas->scrubs;
+        w->replicas->scrubs = j->next;
         free(j);
     }
 }

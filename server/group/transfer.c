@@ -130,11 +130,6 @@ static void export_done(struct store_export *e, enum kv_err err)
     }
 }
 
-bool transfer_sends(const struct worker *w)
-{
-    return w->snapshot_free_ns != 0 && env_now_ns(w->env) < w->snapshot_free_ns + KV_SECONDS(1);
-}
-
 bool transfer_active(const struct group *g, raft_id to)
 {
     for (const struct transfer *t = g->transfers; t != NULL; t = t->next)
@@ -254,7 +249,7 @@ struct inbound {
 
 static void inbound_remove(struct inbound *in)
 {
-    for (struct inbound **link = &in->w->inbound; *link != NULL; link = &(*link)->next)
+    for (struct inbound **link = &in->w->replicas->inbound; *link != NULL; link = &(*link)->next)
         if (*link == in) {
             *link = in->next;
             break;
@@ -534,8 +529,8 @@ static struct inbound *inbound_make(struct worker *w, uint32_t node, const struc
                                            .bytes = s->size,
                                            .checksum = s->checksum};
     snprintf(in->snapshot.file, sizeof in->snapshot.file, "in-%u-%llx.snap", s->group, (unsigned long long)s->id);
-    in->next = w->inbound;
-    w->inbound = in;
+    in->next = w->replicas->inbound;
+    w->replicas->inbound = in;
     return in;
 }
 
@@ -550,7 +545,7 @@ void transfer_receive(struct worker *w, uint32_t node, const struct peer_snapsho
     if (w->poisoned || s->size == 0 || (s->data.size == 0) != asks || s->data.size > CHUNK_BYTES ||
         (g != NULL && g->replica > s->to))
         return;
-    struct inbound *in = w->inbound;
+    struct inbound *in = w->replicas->inbound;
     while (in != NULL && in->group != s->group) in = in->next;
     if (in != NULL && in->busy) {
         if (in->id == s->id && asks) answer(in, false, KV_OK); /* still at it */
@@ -589,7 +584,7 @@ void transfer_receive(struct worker *w, uint32_t node, const struct peer_snapsho
 
 bool transfer_is_inbound(const struct worker *w, uint32_t group)
 {
-    for (const struct inbound *in = w->inbound; in != NULL; in = in->next)
+    for (const struct inbound *in = w->replicas->inbound; in != NULL; in = in->next)
         if (in->group == group) return true;
     return false;
 }
@@ -597,7 +592,7 @@ bool transfer_is_inbound(const struct worker *w, uint32_t group)
 /* A sender that gave up, or died, does not say so; what it sent may be as large as the disk. */
 void transfer_expire_inbound(struct worker *w, uint64_t now_ns)
 {
-    for (struct inbound *in = w->inbound, *next; in != NULL; in = next) {
+    for (struct inbound *in = w->replicas->inbound, *next; in != NULL; in = next) {
         next = in->next;
         if (!in->busy && now_ns - in->heard_ns > KV_SECONDS(60)) inbound_remove(in);
     }
@@ -605,9 +600,9 @@ void transfer_expire_inbound(struct worker *w, uint64_t now_ns)
 
 void transfer_drop_inbound(struct worker *w)
 {
-    while (w->inbound != NULL) {
-        struct inbound *in = w->inbound;
-        w->inbound = in->next;
+    while (w->replicas->inbound != NULL) {
+        struct inbound *in = w->replicas->inbound;
+        w->replicas->inbound = in->next;
         free(in->chunk.bytes);
         free(in->descriptor_bytes);
         free(in);

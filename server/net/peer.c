@@ -1,8 +1,6 @@
 #include <stdlib.h>
 
-#include "server/gateway/host.h"
 #include "server/net/peer_impl.h"
-#include "server/group/rest.h"
 #include "server/net/siblings.h"
 
 /* Which links there are: to all nodes of the list but this one. And what is known of the nodes behind them. */
@@ -16,7 +14,7 @@ struct peer *peer_find(const struct peers *p, uint32_t node)
 
 void peers_closed(struct worker *w, uint32_t node)
 {
-    rest_peer_closed(w, node);
+    w->link_events->down(w, node);
     siblings_peer_event(w, node, false);
 }
 
@@ -52,7 +50,7 @@ static void peer_leave(struct peers *p, uint32_t at)
     struct gate *inbound = peer->inbound;
     link_drop(peer, "the node was removed from the cluster");
     p->list[at] = p->list[--p->count];
-    if (inbound != NULL) host_drop(inbound);
+    if (inbound != NULL) p->w->link_events->drop_inbound(inbound);
     if (!p->stopping) peers_closed(p->w, peer->node.id);
     peer_free(peer);
 }
@@ -279,7 +277,7 @@ void peer_inbound_opened(struct peers *p, uint32_t node, struct gate *g)
     struct peer *peer = peer_find(p, node);
     if (peer == NULL && known != NULL && peer_add(p, known)) peer = peer_find(p, node); /* sooner than peers_sync() */
     if (peer == NULL) return;
-    if (peer->inbound != NULL) host_drop(peer->inbound);
+    if (peer->inbound != NULL) p->w->link_events->drop_inbound(peer->inbound);
     peer->inbound = g;
 }
 

@@ -35,6 +35,27 @@ struct peer_merge {                           /* server/control/merge.h */
     raft_id left_replica; /* and which of it is on that node; 0: not said, by a node of before there were workers */
 };
 
+struct peer_scrub { /* see server/peer.proto */
+    uint32_t group;
+    raft_id from, to;
+    uint64_t index, hash;
+    enum peer_scrub_kind { PEER_SCRUB_ASK, PEER_SCRUB_ANSWER, PEER_SCRUB_BUSY, PEER_SCRUB_DIFFERS } kind;
+};
+
+/* Events of links that higher folders react to. worker/wiring.c fills in every member. */
+struct gate;
+struct peer;
+struct link_events {
+    void (*up)(struct peer *peer);                 /* the handshake of the dialled connection is done */
+    void (*dropped)(struct peer *peer);            /* that connection ended: no reply will come on it */
+    void (*down)(struct worker *w, uint32_t node); /* an established connection in either direction ended */
+    void (*refused)(struct worker *w);             /* a node refused this one, or was refused */
+    void (*reply)(struct peer *peer, struct kv_slice body); /* to a forwarded request */
+    /* A Batch of peer.proto. `reply` gets the answer frame, if any, and may be NULL. */
+    enum kv_err (*message)(struct peers *p, uint32_t node, struct kv_slice bytes, struct kv_buf *reply);
+    void (*drop_inbound)(struct gate *g); /* closes a connection that the other node dialled */
+};
+
 struct peer_facts { /* of a node, as its link and its heartbeats say */
     uint32_t node;
     bool is_up, is_heard, is_full, is_stopping;
@@ -92,17 +113,7 @@ bool peer_is_full(const struct peers *p, uint32_t node);     /* its disk (R15) *
 bool peers_any_full(const struct peers *p);                  /* that of any node, this one included */
 bool peer_is_stopping(const struct peers *p, uint32_t node); /* or has stopped: until it says otherwise */
 uint32_t peer_workers(const struct peers *p, uint32_t node); /* how many it has, as far as is known: at least one */
-/* KV_UNAVAILABLE: no link. The request is kept and answered or parked again later. */
-enum kv_err peer_forward(struct peers *p, uint32_t node, struct request *r);
-/* It was not applied there, and another node may lead: the request is to be routed again. */
-bool peer_refuses(const struct kv_reply *reply);
-void peer_forget(struct peers *p, struct request *r); /* its deadline passed */
-/* What came back for a request that was forwarded to `node`, which may be a sibling's way. */
-void peer_answered(struct worker *w, uint32_t node, struct request *r, struct kv_reply *reply);
 
-/* An inbound frame of kind KV_FRAME_PEER from `node`, or parts from another worker of this one; `reply` gets the answer
- * frame, if any; NULL: there is none to such. */
-enum kv_err peer_receive(struct peers *p, uint32_t node, struct kv_slice bytes, struct kv_buf *reply);
 void peer_inbound_closed(struct peers *p, uint32_t node, const struct gate *g);
 /* How this node begins a native connection: its identity, a fresh seed, and what it says of itself, which is
  * written into `hello` (HELLO_BYTES_MAX of room, needed until channel_init()). The caller adds the judge. */

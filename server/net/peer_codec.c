@@ -5,7 +5,6 @@
 #include "client/base/proto.h"
 #include "client/base/proto_wire.h"
 #include "peer.pb-c.h"
-#include "server/group/scrub.h"
 
 /* The one file that knows the generated code of peer.proto; raft messages: peer_raft_wire.c. */
 enum { FIELD_BEAT = 2,

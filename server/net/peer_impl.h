@@ -2,7 +2,7 @@
 #define SERVER_PEER_IMPL_H
 #include "client/base/map.h"
 #include "client/wire/hello.h"
-#include "server/cluster/nodes.h"
+#include "server/core/members.h"
 #include "server/net/peer.h"
 #include "server/net/peer_codec.h"
 
@@ -81,8 +81,4 @@ struct peer *peer_ready(struct peers *p, uint32_t node); /* parts may be appende
 void peer_send_nodes(struct peer *peer);                 /* the list of nodes */
 /* What stands damaged in the stores of siblings hears of descriptors by nothing else (leave_told()). */
 void peers_tell_damaged(struct worker *w, uint32_t node, struct kv_slice descriptor, uint64_t term);
-
-/* peer_forward.c */
-void peer_forwards_park(struct peer *peer); /* the link is gone: all go again, elsewhere */
-void peer_forward_reply(struct peer *peer, struct kv_slice body);
 #endif

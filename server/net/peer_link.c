@@ -4,9 +4,6 @@
 #include <stdlib.h>
 
 #include "client/base/endian.h"
-#include "server/cluster/keyspaces.h"
-#include "server/cluster/map.h"
-#include "server/request/request.h"
 #include "server/net/siblings.h"
 
 /* One connection to another node: who both sides are, dialling, heartbeats, and what is left of it when it ends. */
@@ -70,7 +67,7 @@ void link_drop(struct peer *peer, const char *why)
                                                                                            : jitter);
     peer->stranger = false;
     w->env->ops->close(w->env, &l->socket);
-    peer_forwards_park(peer);
+    w->link_events->dropped(peer);
     if (was_up && !peer->p->stopping) peers_closed(w, peer->node.id);
 }
 
@@ -178,11 +175,7 @@ static void on_bytes(struct env_conn *s, struct kv_slice bytes)
         peer->reported = peer->refusal_reported = peer->shuns = false;
         peer->beat_ns = 0;
         JOURNAL(w->journal, peer, INFO, "link-up", "node=%u", peer->node.id);
-        request_wake(w);
-        map_tell_again(w);
-        siblings_peer_event(w, peer->node.id, true);
-        peer_send_nodes(peer);
-        keyspaces_tell(w, peer->node.id);
+        w->link_events->up(peer);
     }
     link_write(peer);
     struct kv_slice frame;
@@ -191,7 +184,7 @@ static void on_bytes(struct env_conn *s, struct kv_slice bytes)
         if (frame.size == 0) {
             err = KV_MALFORMED;
         } else if (frame.data[0] == KV_FRAME_REPLY) {
-            peer_forward_reply(peer, body);
+            w->link_events->reply(peer, body);
         } else if (frame.data[0] == KV_FRAME_PEER) {
             struct peer_reader reader = {.context = peer, .beat = beat_answered, .lost = lost_ignored, .raft = raft_ignored, .snapshot = snapshot_ignored};
             kv_arena_reset(&peer->p->arena);
@@ -208,7 +201,7 @@ static void on_bytes(struct env_conn *s, struct kv_slice bytes)
         bool is_news = peer->stranger && !peer->shuns;
         peer->shuns |= peer->stranger;
         link_drop(peer, why[0] != '\0' ? why : kv_err_text(err));
-        if (is_news) request_wake(w); /* who waited for it need not any more */
+        if (is_news) w->link_events->refused(w); /* who waited for it need not any more */
     }
 }
 

@@ -39,7 +39,7 @@ bool peers_hear_own(struct peers *p)
     p->hearing = p->own;
     p->own = swap;
     kv_buf_clear(&p->own);
-    if (!p->hearing.failed) (void)peer_receive(p, p->w->node_id, kv_buf_slice(&p->hearing), NULL);
+    if (!p->hearing.failed) (void)p->w->link_events->message(p, p->w->node_id, kv_buf_slice(&p->hearing), NULL);
     kv_buf_clear(&p->hearing);
     kv_buf_shrink(&p->hearing, 256 << 10);
     return true;

@@ -23,9 +23,7 @@ struct siblings;
 
 enum kv_err siblings_create(struct worker *w); /* as w->siblings, if it has some */
 void siblings_destroy(struct worker *w);
-void siblings_receive(struct worker *w); /* what came in the mailboxes */
 void siblings_flush(struct worker *w);   /* end of turn */
-void siblings_tick(struct worker *w, uint64_t now_ns);
 
 static inline uint32_t siblings_count(const struct worker *w) /* workers of this node, itself among them */
 {
@@ -52,12 +50,6 @@ struct kv_buf *siblings_batch(struct worker *w, uint32_t index, uint32_t node);
 void siblings_batch_end(struct worker *w, uint32_t index);                                           /* what comes next is read by itself */
 void siblings_say_seat(struct worker *w, const void *seat, size_t size, struct kv_slice descriptor); /* to worker 0 */
 
-/* KV_BUSY: no room. Else the request is kept and answered, or parked again later. */
-enum kv_err siblings_forward(struct worker *w, uint32_t way, struct request *r);
-void siblings_forget(struct worker *w, struct request *r);
-
-void worker_end(struct worker *w); /* a sibling's: worker 0 has stopped */
-
 /* ---- what worker 0 knows of the others ---- */
 
 struct sibling_state {
@@ -77,8 +69,6 @@ void siblings_peer_event(struct worker *w, uint32_t node, bool is_up); /* a link
 void siblings_order_levels(struct worker *w, const char *levels);
 void siblings_order_checkpoint(struct worker *w);
 void siblings_end(struct worker *w); /* worker 0 is stopped: they end too */
-/* Asks all workers of the node, this one among them, what only together is an answer (gather.c). True: taken. */
-bool siblings_gather(struct request *r);
 
 /* ---- what the others know of the node ---- */
 
@@ -89,8 +79,6 @@ bool siblings_node_is_full(const struct worker *w);       /* likewise: the disk 
 bool siblings_any_full(const struct worker *w);           /* likewise: this node, or another one */
 uint32_t siblings_senders(const struct worker *w);        /* likewise: how many send snapshots, this one counted, and so share snapshot.rate */
 
-/* ---- the record of the data directory: how many workers it is of ---- */
-
-/* KV_CONFLICT, with `why`: it is of another number than w->o.count. */
-enum kv_err workers_check(struct worker *w, char *why, size_t why_size);
+/* Log levels of all workers of this node, as journal_set(). */
+enum kv_err worker_log_levels(struct worker *w, const char *levels, const char **why);
 #endif

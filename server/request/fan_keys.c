@@ -21,8 +21,8 @@ bool fan_keys(struct request *r, const struct kv_key_rule *rule)
         same = same && p == first;
     }
     if (same) return false;
-    struct partition **of = calloc(n, sizeof(void *)), **distinct = calloc(w->partitions.count, sizeof(void *));
-    uint32_t *counts = calloc(w->partitions.count, sizeof *counts);
+    struct partition **of = calloc(n, sizeof(void *)), **distinct = calloc(w->map->partitions.count, sizeof(void *));
+    uint32_t *counts = calloc(w->map->partitions.count, sizeof *counts);
     if (of == NULL || distinct == NULL || counts == NULL) goto no_memory;
     for (uint32_t i = 0; i < n; i++) {
         (void)request_partition_of(w, rule, r->body.args[i], &of[i]); /* as above */

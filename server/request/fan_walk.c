@@ -25,18 +25,18 @@ struct scan_cursors {
 
 void fan_free_cursors(struct worker *w)
 {
-    free(w->cursors);
-    w->cursors = NULL;
+    free(w->routing->cursors);
+    w->routing->cursors = NULL;
 }
 
 uint64_t fan_cursor_keep(struct worker *w, const struct kv_key *at)
 {
-    if (w->cursors == NULL) w->cursors = calloc(1, sizeof *w->cursors);
-    if (w->cursors == NULL) return 0;
+    if (w->routing->cursors == NULL) w->routing->cursors = calloc(1, sizeof *w->routing->cursors);
+    if (w->routing->cursors == NULL) return 0;
     /* Handles start at a random place, so that one from before a restart is unknown, not wrong. */
-    if (w->cursors->next == 0) w->cursors->next = (worker_random(w) >> 16) + 1;
-    uint64_t handle = w->cursors->next++;
-    w->cursors->slots[handle % CURSORS] = (struct scan_cursor){handle, *at};
+    if (w->routing->cursors->next == 0) w->routing->cursors->next = (worker_random(w) >> 16) + 1;
+    uint64_t handle = w->routing->cursors->next++;
+    w->routing->cursors->slots[handle % CURSORS] = (struct scan_cursor){handle, *at};
     return handle;
 }
 
@@ -284,7 +284,7 @@ void fan_scan(struct request *r, const struct kv_key_rule *rule)
     if (handle == 0) {
         kv_key_start(rule->kind, rule->keyspace, &from);
     } else {
-        struct scan_cursor *c = w->cursors == NULL ? NULL : &w->cursors->slots[handle % CURSORS];
+        struct scan_cursor *c = w->routing->cursors == NULL ? NULL : &w->routing->cursors->slots[handle % CURSORS];
         if (c == NULL || c->handle != handle || kv_key_keyspace(kv_key_slice(&c->at)) != rule->keyspace) {
             resp_refuse(r, "ERR invalid cursor: unknown to this node or evicted; start again from 0");
             return;

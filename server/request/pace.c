@@ -25,7 +25,7 @@ static bool is_users(const struct request *r)
 bool pace_admit(struct request *r)
 {
     struct worker *w = r->w;
-    struct pace *p = &w->pace;
+    struct pace *p = &w->routing->pace;
     if (w->config->service_rate == 0 || r->is_admitted || !is_users(r)) return true;
     uint64_t wait_ns = service_ns(w) * p->admitted;
     if (worker_event_now_ns(w) + wait_ns > r->deadline_ns) {
@@ -39,7 +39,7 @@ bool pace_admit(struct request *r)
 
 void pace_excuse(struct request *r)
 {
-    r->w->pace.admitted--;
+    r->w->routing->pace.admitted--;
     r->is_admitted = false;
 }
 
@@ -62,15 +62,15 @@ static void give_head(struct pace *p)
 
 static void timer_set(struct worker *w, uint64_t now_ns)
 {
-    struct pace *p = &w->pace;
+    struct pace *p = &w->routing->pace;
     w->env->ops->timer_start(w->env, &p->timer, p->next_ns > now_ns ? p->next_ns - now_ns : 0);
 }
 
 /* A timer that came late gives all that is due since: the rate holds however coarse the clock of the loop is. */
 static void due(struct env_timer *t)
 {
-    struct worker *w = container_of(t, struct worker, pace.timer);
-    struct pace *p = &w->pace;
+    struct worker *w = container_of(t, struct routing, pace.timer)->w;
+    struct pace *p = &w->routing->pace;
     worker_clock_forget(w);
     uint64_t now_ns = env_now_ns(w->env);
     while (p->head != NULL && p->next_ns <= now_ns) {
@@ -83,13 +83,13 @@ static void due(struct env_timer *t)
 
 void pace_init(struct worker *w)
 {
-    w->pace.timer.fire = due;
+    w->routing->pace.timer.fire = due;
 }
 
 bool pace_hold(struct request *r, const struct kv_reply *reply)
 {
     struct worker *w = r->w;
-    struct pace *p = &w->pace;
+    struct pace *p = &w->routing->pace;
     struct held *h = w->stopping ? NULL : malloc(sizeof *h + reply->value.size + reply->detail.size);
     if (h == NULL) {
         pace_excuse(r);
@@ -118,11 +118,11 @@ bool pace_hold(struct request *r, const struct kv_reply *reply)
 
 void pace_close(struct worker *w)
 {
-    if (w->pace.timer.heap_index != 0) w->env->ops->timer_stop(w->env, &w->pace.timer);
+    if (w->routing->pace.timer.heap_index != 0) w->env->ops->timer_stop(w->env, &w->routing->pace.timer);
 }
 
 void pace_drain(struct worker *w)
 {
-    while (w->pace.head != NULL) give_head(&w->pace);
+    while (w->routing->pace.head != NULL) give_head(&w->routing->pace);
     pace_close(w);
 }

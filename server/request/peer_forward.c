@@ -1,10 +1,8 @@
 #include <stdlib.h>
 
-#include "server/group/group.h"
 #include "server/cluster/map.h"
 #include "server/net/peer_impl.h"
 #include "server/request/request.h"
-#include "server/group/rest.h"
 #include "server/net/siblings.h"
 
 /* Requests that another node is asked for, and what comes back for them. */
@@ -37,8 +35,8 @@ bool peer_refuses(const struct kv_reply *reply)
 /* It leads no more, and a quiet group would not notice. */
 static void leader_doubted(const struct worker *w, uint32_t node, uint32_t partition)
 {
-    struct group *g = worker_group(w, partition);
-    if (g != NULL && group_leader_node(g) == node) rest_wake(g);
+    struct replica *replica = map_replica(w, partition);
+    if (replica != NULL && replica->ops->leader(replica) == node) replica->ops->wake(replica);
 }
 
 void peer_answered(struct worker *w, uint32_t node, struct request *r, struct kv_reply *reply)

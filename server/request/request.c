@@ -13,12 +13,12 @@ enum { DEADLINES_MS = 50 }; /* how often all open requests are walked if none of
 
 struct request *request_make(struct worker *w)
 {
-    if (w->open.count >= w->config->queue_max) return NULL;
-    struct request *r = kv_slab_take(&w->requests);
+    if (w->routing->open.count >= w->config->queue_max) return NULL;
+    struct request *r = kv_slab_take(&w->routing->requests);
     if (r == NULL) return NULL;
     *r = (struct request){.w = w};
     if (request_open_add(w, r)) return r;
-    kv_slab_give(&w->requests, r);
+    kv_slab_give(&w->routing->requests, r);
     return NULL;
 }
 
@@ -62,7 +62,7 @@ void request_finish(struct request *r, struct kv_reply *reply)
     reply->id = r->owner_id;
     r->done(r, reply);
     free(r->memory);
-    kv_slab_give(&w->requests, r);
+    kv_slab_give(&w->routing->requests, r);
 }
 
 void request_fail(struct request *r, enum kv_err err, const char *detail)
@@ -125,10 +125,10 @@ void request_park(struct request *r, uint64_t delay_ns)
     struct partition *p = r->stands ? map_get(r->w, r->partition) : NULL;
     if (p != NULL) {
         p->line.is_held = true;
-        p->line.blocked_walk = r->w->walk;
+        p->line.blocked_walk = r->w->routing->walk;
     }
     r->state = REQUEST_PARKED;
-    r->w->has_parked = true;
+    r->w->routing->has_parked = true;
     r->phase = KV_PHASE_WAIT_LEADER;
     r->retry_ns = env_now_ns(r->w->env) + (delay_ns == 0 ? KV_SECONDS(3600) : delay_ns);
 }
@@ -145,33 +145,21 @@ void request_returned(struct request *r, bool refused)
     if (l->sent > 0 || (!l->is_refused && !l->is_held)) return;
     l->round += l->is_refused;
     l->is_refused = false;
-    w->woken = true; /* who stands in line goes on */
+    w->routing->woken = true; /* who stands in line goes on */
     worker_turn(w);
 }
 
 /* Takes it out of whatever queue holds it. */
 static void unqueue(struct request *r)
 {
-    struct group *g = worker_group(r->w, r->partition);
+    struct replica *replica = map_replica(r->w, r->partition);
     if (r->state == REQUEST_FORWARDED) {
         peer_forget(r->w->peers, r);
         request_returned(r, false);
     }
     if (r->state == REQUEST_FANNED) r->abandon(r);
-    if (g != NULL && r->state == REQUEST_AWAITING) acks_forget(g, r);
     if (r->state == REQUEST_COLLECTED) request_uncollect(r);
-    struct request **link, **tail;
-    if (g != NULL && r->state == REQUEST_PROPOSED) link = &g->waiting_head, tail = &g->waiting_tail;
-    else if (g != NULL && r->state == REQUEST_READING) link = &g->reads_head, tail = &g->reads_tail;
-    else return;
-    struct request *last = NULL;
-    for (; *link != NULL; last = *link, link = &(*link)->queue_next) {
-        if (*link != r) continue;
-        *link = r->queue_next;
-        if (*tail == r) *tail = last;
-        r->queue_next = NULL;
-        return;
-    }
+    if (replica != NULL) replica->ops->cancel(replica, r);
 }
 
 static bool waits_for_peers(const struct request *r)
@@ -183,7 +171,7 @@ void request_wake(struct worker *w)
     uint64_t place = 0;
     for (struct request *r; (r = request_open_next(w, &place)) != NULL;)
         if (r->state == REQUEST_PARKED) r->retry_ns = 0;
-    w->woken = true;
+    w->routing->woken = true;
     worker_turn(w);
 }
 
@@ -192,20 +180,20 @@ static void lines_clear(struct worker *w)
     uint32_t cursor = 0;
     uint64_t id;
     void *v;
-    while (kv_map_next(&w->partitions, &cursor, &id, &v)) {
+    while (kv_map_next(&w->map->partitions, &cursor, &id, &v)) {
         struct line *l = &((struct partition *)v)->line;
-        l->is_held = l->is_held && l->blocked_walk == w->walk;
+        l->is_held = l->is_held && l->blocked_walk == w->routing->walk;
     }
 }
 
 void request_tick(struct worker *w, uint64_t now_ns)
 {
-    if (!w->has_parked && now_ns < w->deadlines_ns) return;
-    w->has_parked = false;
-    w->deadlines_ns = now_ns + KV_MS(DEADLINES_MS);
-    w->walk++;
-    w->open.is_walked = true;
-    uint64_t place = 0, end = w->open.tail; /* what is added meanwhile waits for the next tick */
+    if (!w->routing->has_parked && now_ns < w->routing->deadlines_ns) return;
+    w->routing->has_parked = false;
+    w->routing->deadlines_ns = now_ns + KV_MS(DEADLINES_MS);
+    w->routing->walk++;
+    w->routing->open.is_walked = true;
+    uint64_t place = 0, end = w->routing->open.tail; /* what is added meanwhile waits for the next tick */
     for (struct request *r; (r = request_open_next(w, &place)) != NULL && place <= end;) {
         if (r->deadline_ns <= now_ns && r->done != NULL && r->state != REQUEST_PACED) {
             enum request_state state = r->state;
@@ -222,12 +210,12 @@ void request_tick(struct worker *w, uint64_t now_ns)
             strand(r);
         } else if (r->state == REQUEST_PARKED) {
             struct partition *p = r->stands ? map_get(w, r->partition) : NULL;
-            w->has_parked = true;
+            w->routing->has_parked = true;
             if (r->retry_ns <= now_ns) request_reroute(r); /* parks again where it must */
-            else if (p != NULL) p->line.blocked_walk = w->walk;
+            else if (p != NULL) p->line.blocked_walk = w->routing->walk;
         }
     }
-    w->open.is_walked = false;
+    w->routing->open.is_walked = false;
     lines_clear(w);
 }
 

@@ -1,7 +1,8 @@
 #ifndef SERVER_REQUEST_H
 #define SERVER_REQUEST_H
 #include "client/base/prefetch.h"
-#include "server/core/node.h"
+#include "server/request/handler.h"
+#include "server/request/state.h"
 
 /* One operation on its way through the node, from any front door. It is started with
  * borrowed arguments; whoever has to keep it calls request_own() first. It ends exactly
@@ -105,8 +106,19 @@ uint32_t request_replace(struct worker *w, struct kv_slice node);
 /* fan.c, fan_*.c: operations over many keys or all partitions, as several requests. True: taken. */
 bool fan_start(struct request *r, const struct kv_key_rule *rule);
 void fan_free_cursors(struct worker *w);
-/* scan.c: KVSCAN and KVCOUNT, over one partition's rows and off the loop. */
-void scan_start(struct group *g, struct request *r, uint32_t stale_ms); /* of what it will read */
-/* group_read.c: counts an answered read, and says of what level it was. */
-void read_account(const struct request *r, uint32_t stale_ms, struct kv_reply *reply);
+
+/* peer_forward.c, sibling_forward.c: requests sent to another node or worker. */
+struct peer;
+/* KV_UNAVAILABLE: no link. The request is kept and answered or parked again later. */
+enum kv_err peer_forward(struct peers *p, uint32_t node, struct request *r);
+/* It was not applied there, and another node may lead: the request is to be routed again. */
+bool peer_refuses(const struct kv_reply *reply);
+void peer_forget(struct peers *p, struct request *r); /* its deadline passed */
+/* What came back for a request that was forwarded to `node`, which may be a sibling's way. */
+void peer_answered(struct worker *w, uint32_t node, struct request *r, struct kv_reply *reply);
+void peer_forwards_park(struct peer *peer); /* the link is gone: all go again, elsewhere */
+void peer_forward_reply(struct peer *peer, struct kv_slice body);
+/* KV_BUSY: no room. Else the request is kept and answered, or parked again later. */
+enum kv_err siblings_forward(struct worker *w, uint32_t way, struct request *r);
+void siblings_forget(struct worker *w, struct request *r);
 #endif

@@ -20,7 +20,7 @@ static bool keep_arguments(struct request *r)
 {
     size_t bytes = request_args_bytes(r);
     if (r->memory != NULL || r->body.arg_count == 0) return true;
-    struct kv_slice *args = bytes > ARGS_BYTES_MAX ? NULL : kv_arena_alloc(&r->w->turn_memory, bytes);
+    struct kv_slice *args = bytes > ARGS_BYTES_MAX ? NULL : kv_arena_alloc(&r->w->routing->turn_memory, bytes);
     if (args == NULL) return request_own(r);
     request_args_move(r, args);
     return true;
@@ -29,7 +29,7 @@ static bool keep_arguments(struct request *r)
 /* In line for the end of the turn. False: no memory. */
 static bool collects(struct worker *w, struct partition *p)
 {
-    struct partition_line *l = &w->collecting;
+    struct partition_line *l = &w->routing->collecting;
     if (l->count == l->room) {
         uint32_t room = 2 * l->room + 16;
         struct partition **grown = realloc(l->at, room * sizeof(struct partition *));
@@ -48,7 +48,7 @@ bool request_collect(struct request *r, struct partition *p)
 {
     if (!r->stands) return false;
     const struct line *l = &p->line;
-    bool is_free = p->group != NULL && !l->is_held && l->sent == 0 && l->after == 0;
+    bool is_free = p->replica != NULL && !l->is_held && l->sent == 0 && l->after == 0;
     if ((!is_free && p->collected == NULL) || !collects(r->w, p)) return false;
     if (!keep_arguments(r)) return true;
     r->state = REQUEST_COLLECTED;
@@ -99,19 +99,19 @@ void request_route_writes(struct partition *p)
 /* A software pipeline: each stage reads only what the stage before it prefetched one partition ago. */
 static void prefetch_coming(const struct worker *w)
 {
-    const struct partition_line *l = &w->collecting;
+    const struct partition_line *l = &w->routing->collecting;
     if (l->count > 2) kv_prefetch(l->at[l->count - 3]);
     if (l->count > 1 && l->at[l->count - 2]->collected != NULL) prefetch_write(l->at[l->count - 2]->collected);
     if (l->count == 0) return;
     const struct partition *next = l->at[l->count - 1];
     if (next->collected != NULL) prefetch_behind(next->collected);
     log_prefetch_group(store_log(w->store), next->id);
-    if (next->group != NULL) group_prefetch(w, next->group);
+    if (next->replica != NULL) next->replica->ops->prefetch(w, next->replica);
 }
 
 bool request_route_next(struct worker *w)
 {
-    struct partition_line *l = &w->collecting;
+    struct partition_line *l = &w->routing->collecting;
     if (l->count == 0) return false;
     struct partition *p = l->at[--l->count];
     prefetch_coming(w);

@@ -13,5 +13,4 @@ bool request_collect(struct request *r, struct partition *p); /* false: it must 
 void request_uncollect(struct request *r);                    /* it is routed no more */
 size_t request_args_bytes(const struct request *r);
 void request_args_move(struct request *r, void *memory); /* of so many bytes */
-bool request_answer_here(struct request *r);             /* false: it is no such operation */
 #endif

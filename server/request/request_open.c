@@ -38,7 +38,7 @@ static void close_ranks(struct open_requests *o)
 
 bool request_open_add(struct worker *w, struct request *r)
 {
-    struct open_requests *o = &w->open;
+    struct open_requests *o = &w->routing->open;
     if (o->tail - o->head == o->room) {
         /* Only if half of the places are empty: so one that is added costs at most the moving of another. Nobody moves during a walk. */
         if (o->room > 0 && o->count <= o->room / 2 && !o->is_walked) close_ranks(o);
@@ -52,7 +52,7 @@ bool request_open_add(struct worker *w, struct request *r)
 
 void request_open_remove(struct request *r)
 {
-    struct open_requests *o = &r->w->open;
+    struct open_requests *o = &r->w->routing->open;
     o->at[r->place & mask_of(o)] = NULL;
     o->count--;
     while (o->head != o->tail && o->at[o->head & mask_of(o)] == NULL) o->head++;
@@ -60,7 +60,7 @@ void request_open_remove(struct request *r)
 
 struct request *request_open_next(const struct worker *w, uint64_t *place)
 {
-    const struct open_requests *o = &w->open;
+    const struct open_requests *o = &w->routing->open;
     if (*place < o->head) *place = o->head;
     while (*place < o->tail) {
         struct request *r = o->at[(*place)++ & mask_of(o)];

@@ -4,17 +4,14 @@
 
 #include "client/base/prefetch.h"
 #include "client/base/text.h"
-#include "server/group/birth.h"
-#include "server/group/group.h"
-#include "server/control/jobs.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
-#include "server/control/merge.h"
 #include "server/cluster/nodes.h"
 #include "server/request/pace.h"
 #include "server/net/peer.h"
 #include "server/cluster/seats.h"
 #include "server/net/siblings.h"
+#include "server/commands/exec.h"
 
 /* Routing. A request goes to its partition's leader: here, or over a link, or it waits for
  * one to appear. It may go round several times inside its deadline, but never again once
@@ -25,6 +22,22 @@ enum {
     NEWS_TRIES = 25
 };
 
+static bool has_misrouted(const struct partition *p)
+{
+    return p->replica != NULL && p->replica->ops->has_misrouted(p->replica);
+}
+
+/* Writes sent to, or proposed in, the partition that this one was split from may turn out to belong here. */
+static bool waits_for_split(struct worker *w, struct partition *p)
+{
+    if (has_misrouted(p)) return true;
+    if (p->line.after == 0) return false;
+    const struct partition *parent = map_get(w, p->line.after);
+    if (parent != NULL && (parent->line.sent > 0 || has_misrouted(parent))) return true;
+    p->line.after = 0;
+    return false;
+}
+
 /* Must this write wait behind earlier ones? Those parked are walked in the order they came, so in a
  * walk only those met before count. What was sent to one node must be back before anything goes
  * to another, or here. */
@@ -33,9 +46,9 @@ static bool stands_in_line(const struct request *r, struct partition *p)
     struct worker *w = r->w;
     const struct line *l = &p->line;
     if (!r->stands) return false;
-    if ((l->after != 0 || (p->group != NULL && p->group->astray_until != 0)) && birth_holds_writes(w, p)) return true;
+    if (waits_for_split(w, p)) return true;
     if (r->body.hops > 0) return false;
-    if (w->open.is_walked ? l->is_held && l->blocked_walk == w->walk : l->is_held) return true;
+    if (w->routing->open.is_walked ? l->is_held && l->blocked_walk == w->routing->walk : l->is_held) return true;
     return l->sent > 0 && (l->is_refused || l->sent_to != map_way(w, p));
 }
 
@@ -52,8 +65,8 @@ static void send_to(struct request *r, struct partition *p, uint32_t node)
     if (sibling_is_way(node) && !pace_admit(r)) return;
     w->reads_sent += request_is_anywhere(r) && !sibling_is_way(node);
     if (r->is_write && r->body.sequence == 0 && !sibling_is_way(node)) { /* so that a repeat is harmless */
-        memcpy(r->body.client, w->client_id, sizeof r->body.client);
-        r->body.sequence = ++w->sequence;
+        memcpy(r->body.client, w->routing->client_id, sizeof r->body.client);
+        r->body.sequence = ++w->routing->sequence;
         r->stamped = true;
     }
     if (!request_own(r)) return;
@@ -77,7 +90,7 @@ static void send_to(struct request *r, struct partition *p, uint32_t node)
 void request_route(struct request *r, struct partition *p)
 {
     struct worker *w = r->w;
-    struct group *g = p->group;
+    struct replica *replica = p->replica;
     bool is_anywhere = request_is_anywhere(r) && !r->wants_leader;
     r->partition = p->id;
     r->tries++;
@@ -86,13 +99,13 @@ void request_route(struct request *r, struct partition *p)
         return;
     }
     /* Frozen rows stand as they were until they are absorbed: old, and so good enough for `any` alone. */
-    if (g != NULL && merge_holds(g, r->body.op) && !(is_anywhere && r->body.level == KV_LEVEL_ANY)) {
+    if (replica != NULL && replica->ops->must_wait(replica, r->body.op) && !(is_anywhere && r->body.level == KV_LEVEL_ANY)) {
         request_park(r, KV_MS(20));
         return;
     }
     if (is_anywhere && map_serves(p)) {
         if (!pace_admit(r)) return;
-        group_read(g, r);
+        replica->ops->read(replica, r);
         return;
     }
     if (is_anywhere && seats_server(w, p) != 0) {
@@ -103,14 +116,14 @@ void request_route(struct request *r, struct partition *p)
         request_park(r, 1);
         return;
     }
-    if (g != NULL && group_leads(g)) {
+    if (replica != NULL && replica->ops->leads(replica)) {
         if (!pace_admit(r)) return;
-        if (r->is_write) group_write(g, r);
-        else group_read(g, r);
+        if (r->is_write) replica->ops->write(replica, r);
+        else replica->ops->read(replica, r);
         return;
     }
     uint32_t way = map_way(w, p);
-    if (g == NULL && nodes_are_one(w) && !sibling_is_way(way)) {
+    if (replica == NULL && nodes_are_one(w) && !sibling_is_way(way)) {
         request_absent(r);
         return;
     }
@@ -118,7 +131,7 @@ void request_route(struct request *r, struct partition *p)
     /* Worker 0 hands over what it was sent; the others send back what was sent to them. */
     bool is_far = r->body.hops >= NODE_FORWARD_HOPS_MAX && !(sibling_is_way(way) && siblings_is_face(w));
     if (is_far || way == 0 || way == w->node_id) {
-        request_park(r, g != NULL ? 0 : KV_MS(50)); /* nobody says when one we have no replica of gets a leader */
+        request_park(r, replica != NULL ? 0 : KV_MS(50)); /* nobody says when one we have no replica of gets a leader */
         return;
     }
     send_to(r, p, way);
@@ -280,8 +293,8 @@ static bool refuse_removal(struct request *r)
     if (r->body.op != KV_OP_KSNODE || !kv_slice_eq(r->body.args[1], kv_str("removed"))) return false;
     if (!kv_parse_u64(r->body.args[0], &id) || id > UINT32_MAX) return false;
     uint32_t count = nodes_replicas(r->w, (uint32_t)id);
-    const struct group *system = worker_group(r->w, KV_PARTITION_SYSTEM);
-    const struct kv_keyspace *unknown = count == 0 && system != NULL && group_leads(system) ? first_unknown(r->w) : NULL;
+    const struct replica *system = map_replica(r->w, KV_PARTITION_SYSTEM);
+    const struct kv_keyspace *unknown = count == 0 && system != NULL && system->ops->leads(system) ? first_unknown(r->w) : NULL;
     if (count == 0 && unknown == NULL) return false;
     if (unknown != NULL) {
         snprintf(text, sizeof text, "whether node %u holds a replica of keyspace %.*s is not known yet; next: kvctl status, and again when all its partitions have a leader",
@@ -306,7 +319,7 @@ static bool is_elsewhere(struct request *r, const struct partition *p, const str
 {
     struct partition *owner = NULL;
     struct kv_slice at;
-    if (p != NULL && p->group != NULL) return false;
+    if (p != NULL && p->replica != NULL) return false;
     if (map_has_ended(r->w, r->body.partition)) return true;
     return one_partition(r, rule, info, &owner, &at) == KV_OK && owner != NULL && owner != p;
 }
@@ -316,8 +329,9 @@ static void dispatch(struct request *r, const struct kv_op_info *info)
     struct worker *w = r->w;
     struct partition *p = NULL;
     struct kv_slice key = {0};
-    if (w->map_is_stale) map_settle(w);
-    if (refuse_removal(r) || jobs_refuse(r)) return;
+    if (w->map->is_stale) map_settle(w);
+    const struct op_handler *handler = &w->handlers[r->body.op];
+    if (refuse_removal(r) || (handler->refuse != NULL && handler->refuse(r))) return;
     if (info->kind == KV_OP_KIND_A) { /* was for another node, whose link broke */
         request_fail(r, KV_UNAVAILABLE, NULL);
         return;
@@ -333,7 +347,7 @@ static void dispatch(struct request *r, const struct kv_op_info *info)
         if (p != NULL && p->range_epoch == 0) p = NULL;
         /* Keys are encoded by the partition's own rule: those of another keyspace have no business there. */
         bool is_foreign = p != NULL && p->keyspace != r->body.keyspace && r->body.op != KV_OP_KVAWAIT;
-        bool is_hearsay = p != NULL && p->group == NULL && p->range_epoch < r->body.range_epoch; /* the sender knows more */
+        bool is_hearsay = p != NULL && p->replica == NULL && p->range_epoch < r->body.range_epoch; /* the sender knows more */
         bool is_stale = p != NULL && (p->range_epoch != r->body.range_epoch || is_foreign);
         if (!is_hearsay && (is_stale || is_elsewhere(r, p, rule, info))) {
             request_fail(r, KV_WRONG_SHARD, NULL);
@@ -382,23 +396,18 @@ void request_start(struct request *r)
     r->deadline_ns = worker_event_now_ns(w) + wait;
     r->is_write = info->kind == KV_OP_KIND_W;
     if (r->body.keyspace == KV_KEYSPACE_SYSTEM && !is_trusted(r)) r->body.keyspace = KV_KEYSPACE_DEFAULT; /* not said */
-    r->stands = r->is_write && !merge_is_op(r->body.op) && !is_siblings_own(r);
+    r->stands = r->is_write && !kv_op_is_of_merges(r->body.op) && !is_siblings_own(r);
     if (r->body.arg_count < (uint32_t)info->arity_min ||
         (info->arity_max >= 0 && r->body.arg_count > (uint32_t)info->arity_max)) {
         request_fail(r, KV_BAD_ARGUMENT, "wrong number of arguments");
         return;
     }
-    if (r->body.op == KV_OP_KVSPLIT) {
-        split_start(r);
+    if (w->handlers[r->body.op].start != NULL) {
+        w->handlers[r->body.op].start(r);
         return;
     }
-    if (r->body.op == KV_OP_KVMERGE) {
-        merge_start(r);
-        return;
-    }
-    if (info->kind == KV_OP_KIND_A && siblings_gather(r)) return;
     if (info->kind == KV_OP_KIND_A) {
-        if (!request_answer_here(r)) request_fail(r, KV_BAD_ARGUMENT, "no such operation");
+        request_fail(r, KV_BAD_ARGUMENT, "no such operation");
         return;
     }
     /* A Redis client knows of no other node: it is served as long as its connection is there. */
@@ -408,12 +417,12 @@ void request_start(struct request *r)
     }
     if (r->body.hops == 0 && !is_partitions_own(r->body.op) && r->body.op != KV_OP_KVMOVE &&
         r->body.op != KV_OP_KVLEAD && r->body.op != KV_OP_KVLABELS) {
-        kv_buf_clear(&w->exec_reply);
+        kv_buf_clear(&w->routing->check_reply);
         enum kv_err err = exec_check(r->body.op, r->body.args, r->body.arg_count,
-                                     (uint32_t)w->config->value_max, &w->exec_reply);
+                                     (uint32_t)w->config->value_max, &w->routing->check_reply);
         if (err != KV_OK) {
-            finish_resp_error(r, w->exec_reply.size > 0 && w->exec_reply.data[w->exec_reply.start] == '-' && kv_op_is_redis(r->body.op) ? KV_OK : err,
-                              &w->exec_reply);
+            finish_resp_error(r, w->routing->check_reply.size > 0 && w->routing->check_reply.data[w->routing->check_reply.start] == '-' && kv_op_is_redis(r->body.op) ? KV_OK : err,
+                              &w->routing->check_reply);
             return;
         }
     }

@@ -9,6 +9,7 @@
 #include "storage/checkpoint/checkpoint_lmdb.h"
 #include "storage/disk/disk_uv.h"
 #include "storage/format/value.h"
+#include "server/worker/worker.h"
 
 struct lane {
     struct lanes *lanes;

@@ -11,6 +11,9 @@
 #include "server/cluster/seats.h"
 #include "server/net/siblings.h"
 #include "server/group/transfer.h"
+#include "server/control/seats_plan.h"
+#include "server/worker/loop.h"
+#include "server/cluster/nodes.h"
 
 /* Parts that came from another node, or from another worker of this one, and whose they are: of a node of several workers
  * its face (worker 0) passes them on. */

@@ -8,6 +8,7 @@
 #include "server/group/rest.h"
 #include "server/cluster/seats.h"
 #include "server/net/siblings.h"
+#include "server/worker/loop.h"
 
 #include <assert.h>
 #include <stdlib.h>
@@ -25,75 +26,11 @@ enum { TURN_BYTES = 256 << 10,
        LOOK_BYTES = 4 << 10,       /* from here on a look for more is worth its system call, */
        ENOUGH_BYTES = 192 << 10 }; /* and here what is there is enough for the groups */
 
-void worker_turn(struct worker *w)
-{
-    if (!w->in_turn && !w->turn.queued) w->env->ops->post(w->env, &w->turn);
-}
-
-static void clock_look(struct worker *w)
-{
-    if (w->event_now_ns != 0) return;
-    w->event_now_ns = env_now_ns(w->env);
-    w->event_wall_ms = env_wall_ms(w->env);
-    worker_turn(w); /* its end forgets them */
-}
-
-uint64_t worker_event_now_ns(struct worker *w)
-{
-    clock_look(w);
-    return w->event_now_ns;
-}
-
-uint64_t worker_event_wall_ms(struct worker *w)
-{
-    clock_look(w);
-    return w->event_wall_ms;
-}
-
 /* ---- groups in line ---- */
-
-static bool line_reserve(struct group_line *l, uint32_t count)
-{
-    struct group **grown = count > l->room ? realloc(l->at, count * sizeof(struct group *)) : l->at;
-    if (grown == NULL) return false;
-    l->at = grown;
-    if (count > l->room) l->room = count;
-    return true;
-}
-
-void group_line_put(struct group_line *l, struct group *g)
-{
-    if (l->count == l->room) { /* the room of those taken */
-        l->count -= l->next;
-        memmove(l->at, l->at + l->next, l->count * sizeof(struct group *));
-        l->next = 0;
-    }
-    l->at[l->count++] = g;
-}
 
 static bool line_is_empty(const struct group_line *l)
 {
     return l->next == l->count;
-}
-
-bool turn_reserve(struct worker *w, uint32_t groups)
-{
-    return line_reserve(&w->dirty, groups) && line_reserve(&w->settling, groups) && line_reserve(&w->active, groups);
-}
-
-static void line_leave(struct group_line *l, const struct group *g)
-{
-    uint32_t i = l->next;
-    while (i < l->count && l->at[i] != g) i++;
-    if (i == l->count) return;
-    l->count--;
-    for (; i < l->count; i++) l->at[i] = l->at[i + 1];
-}
-
-void turn_forget(struct worker *w, const struct group *g)
-{
-    line_leave(&w->dirty, g);
-    line_leave(&w->settling, g);
 }
 
 void turn_free(struct worker *w)
@@ -101,8 +38,6 @@ void turn_free(struct worker *w)
     free(w->dirty.at);
     free(w->settling.at);
     free(w->active.at);
-    free(w->collecting.at);
-    kv_arena_free(&w->turn_memory);
 }
 
 /* NULL: none. In the order they came, which is that of their entries in the log: so those are read in a row. */
@@ -122,7 +57,7 @@ static struct group *take_dirty(struct worker *w)
     struct group *g = take(w, &w->dirty);
     if (g == NULL) return NULL;
     if (!w->is_alone) store_prefetch(w->store, g->id); /* of writes: request_route_next() */
-    if (w->collecting.count > 0 && g->at->collected != NULL) request_route_writes(g->at);
+    if (w->routing->collecting.count > 0 && g->at->collected != NULL) request_route_writes(g->at);
     g->is_dirty = false;
     return g;
 }
@@ -162,14 +97,14 @@ static void pump_dirty(struct worker *w)
  * tables of either are met at a stretch. */
 static void pump(struct worker *w)
 {
-    while (w->collecting.count > 0 || !line_is_empty(&w->dirty) || !line_is_empty(&w->settling)) {
+    while (w->routing->collecting.count > 0 || !line_is_empty(&w->dirty) || !line_is_empty(&w->settling)) {
         pump_dirty(w);
         struct group *g = take_settling(w);
         if (g == NULL) continue;
         group_settle(g);
         if (!siblings_is_face(w)) seats_tell(g);
     }
-    kv_arena_reset(&w->turn_memory); /* nothing is collected any more */
+    kv_arena_reset(&w->routing->turn_memory); /* nothing is collected any more */
 }
 
 static bool only_writes(const struct worker *w)
@@ -186,18 +121,18 @@ static bool inline_ok(const struct worker *w)
 static void turn_run(struct worker *w, bool may_sync)
 {
     w->in_turn = true;
-    w->looks = false;
-    w->taken_before = 0;
+    w->loop->looks = false;
+    w->loop->taken_before = 0;
     w->turns++;
     w->is_alone = nodes_are_one(w);
     room_look(w);
-    bool is_large = w->taken >= LARGE_BYTES;
-    w->taken = 0;
+    bool is_large = w->loop->taken >= LARGE_BYTES;
+    w->loop->taken = 0;
     worker_clock_forget(w);
     peers_hear_own(w->peers);
-    if (w->map_is_stale) map_settle(w);
-    if (w->woken) {
-        w->woken = false;
+    if (w->map->is_stale) map_settle(w);
+    if (w->routing->woken) {
+        w->routing->woken = false;
         request_tick(w, env_now_ns(w->env));
     }
     if (is_large || !w->is_alone) { /* other members and the disk are at it while what they did before is applied */
@@ -215,26 +150,26 @@ static void turn_run(struct worker *w, bool may_sync)
     siblings_flush(w);
     w->in_turn = false;
     worker_clock_forget(w);
-    if (!line_is_empty(&w->dirty) || w->collecting.count > 0 || w->woken || log_has_queued(store_log(w->store)) || peers_say_own(w->peers)) worker_turn(w);
+    if (!line_is_empty(&w->dirty) || w->routing->collecting.count > 0 || w->routing->woken || log_has_queued(store_log(w->store)) || peers_say_own(w->peers)) worker_turn(w);
 }
 
 void worker_took(struct worker *w, size_t bytes)
 {
-    w->taken += bytes;
-    if (w->taken >= TURN_BYTES && !w->in_turn) turn_run(w, false);
+    w->loop->taken += bytes;
+    if (w->loop->taken >= TURN_BYTES && !w->in_turn) turn_run(w, false);
 }
 
 /* Under load there is more to come while a turn is at work, and each group costs the same for one write as for ten. So the sockets
  * are looked at again as long as that brings much. A task runs before and behind each look: posted behind one it comes twice. */
 static bool looks_again(struct worker *w)
 {
-    if (w->looks) {
-        w->looks = false;
+    if (w->loop->looks) {
+        w->loop->looks = false;
         return true;
     }
-    bool gains = only_writes(w) && w->taken >= LOOK_BYTES && w->taken < ENOUGH_BYTES && w->taken > w->taken_before;
-    w->taken_before = gains ? w->taken : 0;
-    w->looks = gains;
+    bool gains = only_writes(w) && w->loop->taken >= LOOK_BYTES && w->loop->taken < ENOUGH_BYTES && w->loop->taken > w->loop->taken_before;
+    w->loop->taken_before = gains ? w->loop->taken : 0;
+    w->loop->looks = gains;
     return gains;
 }
 
@@ -248,6 +183,6 @@ static void turn_end(struct env_task *t)
 void turn_init(struct worker *w)
 {
     w->turn.run = turn_end;
-    kv_arena_init(&w->turn_memory, 0);
-    if (kv_arena_alloc(&w->turn_memory, 2 * TURN_BYTES) != NULL) kv_arena_reset(&w->turn_memory); /* keeps it: turns do without malloc */
+    kv_arena_init(&w->routing->turn_memory, 0);
+    if (kv_arena_alloc(&w->routing->turn_memory, 2 * TURN_BYTES) != NULL) kv_arena_reset(&w->routing->turn_memory); /* keeps it: turns do without malloc */
 }

@@ -24,123 +24,12 @@
 #include "server/cluster/seats.h"
 #include "server/net/siblings.h"
 #include "server/group/transfer.h"
-
-uint64_t worker_random(struct worker *w)
-{
-    return w->env->ops->random(w->env);
-}
-
-void worker_job_begin(struct worker *w, struct worker_job *j)
-{
-    j->next = w->jobs;
-    j->link = &w->jobs;
-    if (w->jobs != NULL) w->jobs->link = &j->next;
-    w->jobs = j;
-}
-
-void worker_job_end(struct worker_job *j)
-{
-    *j->link = j->next;
-    if (j->next != NULL) j->next->link = j->link;
-}
-
-struct group *worker_group(const struct worker *w, uint32_t partition)
-{
-    return kv_map_get(&w->groups, partition);
-}
-
-void worker_add_group(struct worker *w, struct group *g)
-{
-    if (!kv_map_put(&w->groups, g->id, g) || !turn_reserve(w, w->groups.count)) abort(); /* out of memory at start: nothing to lose yet */
-    map_add_group(w, g);
-    if (g->id == KV_PARTITION_SYSTEM && !g->rowless) keyspaces_load(w);
-    keyspaces_look_again(w);
-    group_touch(g);
-    seats_tell(g);
-}
-
-void worker_remove_group(struct worker *w, struct group *g)
-{
-    g->dead = true;
-    turn_forget(w, g);
-    uint64_t place = 0;
-    for (struct request *r; (r = request_open_next(w, &place)) != NULL;) {
-        bool queued = r->state == REQUEST_PROPOSED || r->state == REQUEST_READING || r->state == REQUEST_AWAITING;
-        if (queued && r->partition == g->id) r->deadline_ns = 0; /* the next tick answers it */
-    }
-    w->deadlines_ns = 0;
-    for (struct request *r = g->waiting_head; r != NULL; r = r->queue_next) r->state = REQUEST_NEW;
-    for (struct request *r = g->reads_head; r != NULL; r = r->queue_next) r->state = REQUEST_NEW;
-    for (struct request *r = g->acks_head; r != NULL; r = r->queue_next) r->state = REQUEST_NEW;
-    kv_map_remove(&w->groups, g->id);
-    map_remove_group(w, g);
-    uint32_t id = g->id;
-    group_close(g);
-    seats_tell_gone(w, id);
-}
-
-/* ---- replicas that begin ---- */
-
-struct creation {
-    struct log_append append;
-    struct worker_job job;
-    struct worker *w;
-    uint32_t partition;
-    bool is_first; /* ever: afterwards it has all of its log */
-};
-
-void worker_open_failed(struct worker *w, uint32_t partition, enum kv_err err)
-{
-    JOURNAL(w->journal, store, ERROR, "group-failed", "group=%u err=%s", partition, kv_err_name(err));
-    w->poisoned = true;
-    if (w->o.stop_wanted != NULL) w->o.stop_wanted(w->o.context);
-}
-
-static void discard_creation(struct worker_job *j)
-{
-    free(container_of(j, struct creation, job));
-}
-
-static void created(struct log_append *a, enum kv_err err)
-{
-    struct creation *c = container_of(a, struct creation, append);
-    struct worker *w = c->w;
-    struct store_group sg;
-    struct group *g = NULL;
-    if (err == KV_OK && !store_group_get(w->store, c->partition, &sg)) err = KV_NOT_FOUND;
-    if (err == KV_OK) err = group_open(w, &sg, c->is_first, &g);
-    if (err == KV_OK) worker_add_group(w, g);
-    else worker_open_failed(w, c->partition, err);
-    worker_job_end(&c->job);
-    free(c);
-}
-
-bool worker_create_replica(struct worker *w, const struct descriptor *d, uint32_t replica, uint64_t owed_index,
-                           uint64_t owed_term)
-{
-    struct creation *c = calloc(1, sizeof *c);
-    struct kv_buf bytes = {0};
-    descriptor_encode(d, &bytes);
-    bool begins = c != NULL && !bytes.failed;
-    if (begins) {
-        *c = (struct creation){.append.done = created, .job.discard = discard_creation, .w = w, .partition = d->id, .is_first = owed_index == 0};
-        worker_job_begin(w, &c->job); /* before it can be over */
-        begins = store_group_create(w->store, d->id, replica, kv_buf_slice(&bytes), owed_index, owed_term, &c->append) == KV_OK;
-        if (!begins) worker_job_end(&c->job);
-    }
-    kv_buf_free(&bytes);
-    if (begins) worker_turn(w);
-    else free(c);
-    return begins;
-}
+#include "server/core/feature.h"
+#include "server/group/group.h"
+#include "server/control/state.h"
+#include "server/worker/loop.h"
 
 /* ---- life ---- */
-
-static enum kv_err exec_get(struct exec_state *s, struct kv_slice key, struct kv_slice *row)
-{
-    struct worker *w = container_of(s, struct worker, exec_state);
-    return store_get(w->store, STORE_DATA, key, kv_slice(NULL, 0), row);
-}
 
 static void store_poisoned(void *context, enum kv_err err)
 {
@@ -150,21 +39,6 @@ static void store_poisoned(void *context, enum kv_err err)
     if (w->poisoned) return;
     w->poisoned = true; /* R15: no vote, no ack, no lease from here on */
     if (w->o.stop_wanted != NULL) w->o.stop_wanted(w->o.context);
-}
-
-void worker_poison(struct worker *w)
-{
-    if (w->poisoned) return;
-    JOURNAL(w->journal, store, ERROR, "poisoned-beside", "action=\"another worker's disk failed: all of the node stops acknowledging\"");
-    w->poisoned = true;
-    if (w->o.stop_wanted != NULL) w->o.stop_wanted(w->o.context);
-}
-
-enum kv_err worker_log_levels(struct worker *w, const char *levels, const char **why)
-{
-    enum kv_err err = journal_set(w->journal, levels, why);
-    if (err == KV_OK) siblings_order_levels(w, levels);
-    return err;
 }
 
 static uint64_t store_now(void *context)
@@ -213,36 +87,40 @@ static enum kv_err open_groups(struct worker *w, char *why, size_t why_size)
     return KV_OK;
 }
 
+static void free_state(struct worker *w)
+{
+    replicas_free(w);
+    routing_free(w);
+    map_free(w);
+    free(w->control);
+    free(w->loop);
+    free(w);
+}
+
 static void tick(struct env_timer *t);
 enum kv_err worker_create(const struct worker_options *o, struct worker **out, char *why, size_t why_size)
 {
     struct worker *w = calloc(1, sizeof *w);
-    struct foresight *f = foresight_create();
-    if (w == NULL || f == NULL) {
-        free(w);
-        free(f);
-        return KV_NO_SPACE;
-    }
-    w->foresight = f;
+    if (w == NULL) return KV_NO_SPACE;
     w->o = *o;
     w->config = o->config;
     w->env = o->env;
     w->journal = o->journal;
     w->node_id = (uint32_t)o->config->node_id;
-    turn_init(w);
-    map_init(w);
-    kv_slab_init(&w->requests, sizeof(struct request));
-    appends_init(w);
-    w->tick.fire = tick;
-    pace_init(w);
-    w->exec_state.get = exec_get;
+    w->feature_level = FEATURE_LEVEL_TOP;
+    worker_wire(w);
+    w->loop = calloc(1, sizeof *w->loop);
+    w->control = calloc(1, sizeof *w->control);
     w->started_ns = env_now_ns(w->env);
-    kv_arena_init(&w->arena, 64 << 20);
-    kv_hex_decode(kv_str(o->config->cluster_id), w->cluster_id, sizeof w->cluster_id);
-    for (size_t i = 0; i < sizeof w->client_id; i += 8) {
-        uint64_t r = worker_random(w);
-        memcpy(w->client_id + i, &r, 8);
+    if (w->loop == NULL || w->control == NULL || !map_init(w) || !routing_init(w) || !replicas_init(w)) {
+        snprintf(why, why_size, "out of memory");
+        free_state(w);
+        return KV_NO_SPACE;
     }
+    w->loop->w = w;
+    w->loop->tick.fire = tick;
+    turn_init(w);
+    kv_hex_decode(kv_str(o->config->cluster_id), w->cluster_id, sizeof w->cluster_id);
     uint64_t share = siblings_count(w); /* what is said of a node's memory and disk is for all of its workers */
     enum kv_err err = nodes_create(w, why, why_size);
     if (err != KV_OK) goto fail;
@@ -280,9 +158,9 @@ enum kv_err worker_create(const struct worker_options *o, struct worker **out, c
     snprintf(why, why_size, "out of memory");
     err = KV_NO_SPACE;
     w->auth = auth_create(w);
-    w->keyspaces = keyspaces_create(w);
-    w->placements = jobs_create(w);
-    if (w->auth == NULL || w->keyspaces == NULL || w->placements == NULL) goto fail;
+    w->keyspaces = keyspaces_create();
+    w->control->placements = jobs_create(w);
+    if (w->auth == NULL || w->keyspaces == NULL || w->control->placements == NULL) goto fail;
     err = siblings_create(w);
     if (err == KV_OK) err = peers_create(w, &w->peers);
     if (err == KV_OK) err = host_create(w, &w->host);
@@ -306,7 +184,7 @@ enum kv_err worker_start(struct worker *w, char *why, size_t why_size)
     w->is_beat = true; /* how it is, at once */
     siblings_tick(w, env_now_ns(w->env));
     siblings_flush(w);
-    w->env->ops->timer_start(w->env, &w->tick, KV_MS(NODE_TICK_MS));
+    w->env->ops->timer_start(w->env, &w->loop->tick, KV_MS(NODE_TICK_MS));
     worker_turn(w);
     return KV_OK;
 }
@@ -316,8 +194,8 @@ static void release_log(struct worker *w)
 {
     struct store_stats st;
     store_stats(w->store, &st);
-    if (st.checkpoints == w->checkpoints_seen) return;
-    w->checkpoints_seen = st.checkpoints;
+    if (st.checkpoints == w->loop->checkpoints_seen) return;
+    w->loop->checkpoints_seen = st.checkpoints;
     uint32_t cursor = 0;
     uint64_t id;
     void *v;
@@ -349,27 +227,27 @@ static bool hand_over(struct worker *w, uint64_t now_ns)
 
 static void stop_step(struct worker *w, uint64_t now_ns)
 {
-    bool late = now_ns >= w->stop_deadline_ns || w->poisoned; /* poisoned: no answer is coming */
+    bool late = now_ns >= w->loop->stop_deadline_ns || w->poisoned; /* poisoned: no answer is coming */
     bool others = !nodes_are_one(w) && !w->poisoned;
-    bool hands_over = others && !late && now_ns + KV_SECONDS(2) < w->stop_deadline_ns;
-    w->handed_over = !hands_over || !hand_over(w, now_ns);
-    if (hands_over && !(w->handed_over && siblings_handed_over(w))) return;
+    bool hands_over = others && !late && now_ns + KV_SECONDS(2) < w->loop->stop_deadline_ns;
+    w->loop->handed_over = !hands_over || !hand_over(w, now_ns);
+    if (hands_over && !(w->loop->handed_over && siblings_handed_over(w))) return;
     if (!siblings_is_face(w)) return; /* until worker_end() */
-    if (!w->host_stopped) {
-        w->host_stopped = true;
+    if (!w->loop->host_stopped) {
+        w->loop->host_stopped = true;
         host_stop(w->host);
     }
-    if (w->open.count > 0 && !late) return;
-    if (w->closing) {
+    if (w->routing->open.count > 0 && !late) return;
+    if (w->loop->closing) {
         if (!host_is_empty(w->host) && !late) return;
-        w->env->ops->timer_stop(w->env, &w->tick);
+        w->env->ops->timer_stop(w->env, &w->loop->tick);
         siblings_end(w);
-        void (*stopped)(void *) = w->stopped;
-        w->stopped = NULL;
-        if (stopped != NULL) stopped(w->stopped_context);
+        void (*stopped)(void *) = w->loop->stopped;
+        w->loop->stopped = NULL;
+        if (stopped != NULL) stopped(w->loop->stopped_context);
         return;
     }
-    w->closing = true;
+    w->loop->closing = true;
     request_drop_all(w);
     host_flush(w->host);
     peers_stop(w->peers);
@@ -379,8 +257,8 @@ static void stop_step(struct worker *w, uint64_t now_ns)
 /* R15: leaderships go to whoever is most advanced, at once; nothing else leaves any more. */
 static bool poison_step(struct worker *w, uint64_t now_ns)
 {
-    if (!w->poisoned || w->yielded) return false;
-    w->yielded = true;
+    if (!w->poisoned || w->loop->yielded) return false;
+    w->loop->yielded = true;
     uint32_t cursor = 0;
     uint64_t id;
     void *v;
@@ -390,12 +268,12 @@ static bool poison_step(struct worker *w, uint64_t now_ns)
 
 static void tick(struct env_timer *t)
 {
-    struct worker *w = container_of(t, struct worker, tick);
+    struct worker *w = container_of(t, struct loop, tick)->w;
     worker_clock_forget(w);
     uint64_t now = env_now_ns(w->env);
-    w->env->ops->timer_start(w->env, &w->tick, KV_MS(NODE_TICK_MS));
-    w->is_beat = now + KV_MS(NODE_TICK_MS) / 2 - w->beat_ns >= w->config->raft_heartbeat;
-    if (w->is_beat) w->beat_ns = now;
+    w->env->ops->timer_start(w->env, &w->loop->tick, KV_MS(NODE_TICK_MS));
+    w->is_beat = now + KV_MS(NODE_TICK_MS) / 2 - w->loop->beat_ns >= w->config->raft_heartbeat;
+    if (w->is_beat) w->loop->beat_ns = now;
     if (!w->poisoned) rest_tick(w, now);
     bool yields = poison_step(w, now);
     map_tick(w, now);
@@ -412,7 +290,7 @@ static void tick(struct env_timer *t)
     nodes_tick(w);
     siblings_tick(w, now);
     release_log(w);
-    w->has_full = peers_any_full(w->peers);
+    w->replicas->has_full = peers_any_full(w->peers);
     worker_turn(w);
     if (w->stopping && !yields) stop_step(w, now); /* what was yielded leaves first */
 }
@@ -424,10 +302,10 @@ void worker_mail(struct worker *w)
 
 void worker_end(struct worker *w)
 {
-    if (w->closing) return;
-    w->closing = true;
+    if (w->loop->closing) return;
+    w->loop->closing = true;
     request_drop_all(w);
-    w->env->ops->timer_stop(w->env, &w->tick);
+    w->env->ops->timer_stop(w->env, &w->loop->tick);
     if (w->o.ended != NULL) w->o.ended(w->o.context);
 }
 
@@ -439,13 +317,13 @@ void worker_recheck_clients(struct worker *w)
 
 void worker_stop(struct worker *w, void (*stopped)(void *context), void *context)
 {
-    w->stopped = stopped;
-    w->stopped_context = context;
+    w->loop->stopped = stopped;
+    w->loop->stopped_context = context;
     if (w->stopping) return;
     w->stopping = true;
     pace_drain(w);
-    w->stop_deadline_ns = env_now_ns(w->env) + KV_MS(3500);
-    w->beat_ns = 0; /* the others are told with the next tick, which hands over */
+    w->loop->stop_deadline_ns = env_now_ns(w->env) + KV_MS(3500);
+    w->loop->beat_ns = 0; /* the others are told with the next tick, which hands over */
 }
 
 void worker_destroy(struct worker *w)
@@ -454,16 +332,10 @@ void worker_destroy(struct worker *w)
     uint32_t cursor = 0;
     uint64_t id;
     void *v;
-    if (w->host != NULL && w->tick.heap_index != 0) w->env->ops->timer_stop(w->env, &w->tick);
+    if (w->host != NULL && w->loop->tick.heap_index != 0) w->env->ops->timer_stop(w->env, &w->loop->tick);
     pace_close(w);
     host_destroy(w->host);
-    uint64_t place = 0;
-    for (struct request *r; (r = request_open_next(w, &place)) != NULL;) {
-        free(r->memory);
-        kv_slab_give(&w->requests, r);
-    }
-    free(w->open.at);
-    w->open = (struct open_requests){0};
+    routing_discard(w);
     if (w->store != NULL) { /* what is sent hangs on the store, and the disk may be at work for it */
         w->o.disk->ops->drain(w->o.disk);
         transfer_drop_outbound(w);
@@ -475,7 +347,6 @@ void worker_destroy(struct worker *w)
     merge_drop(w);
     while (kv_map_next(&w->groups, &cursor, &id, &v)) group_close(v);
     kv_map_free(&w->groups);
-    map_free(w);
     while (w->jobs != NULL) {
         struct worker_job *j = w->jobs;
         worker_job_end(j);
@@ -484,20 +355,11 @@ void worker_destroy(struct worker *w)
     peers_destroy(w->peers);
     auth_destroy(w->auth);
     keyspaces_destroy(w->keyspaces);
-    jobs_destroy(w->placements);
+    jobs_destroy(w->control->placements);
     nodes_destroy(w->nodes);
     siblings_destroy(w);
-    fan_free_cursors(w);
-    exec_free(&w->exec);
-    kv_buf_free(&w->exec_reply);
-    kv_buf_free(&w->exec_rows);
-    kv_arena_free(&w->arena);
     turn_free(w);
-    free(w->foresight);
-    kv_slab_free(&w->requests);
-    kv_slab_free(&w->appends);
-    staged_spares_free(w);
-    free(w);
+    free_state(w);
 }
 
 void worker_check(const struct worker *w)

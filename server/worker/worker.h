@@ -1,37 +1,10 @@
 #ifndef SERVER_WORKER_H
 #define SERVER_WORKER_H
-#include "client/env/env.h"
-#include "client/wire/channel.h"
-#include "server/core/config.h"
-#include "server/core/journal.h"
-#include "server/core/keys.h"
-#include "server/core/users.h"
-#include "storage/store/store.h"
+#include "server/core/options.h"
 
 /* A node's worker: one thread, one loop, one store, the raft groups of its partitions,
  * the links to the other nodes and the client connections. Everything it touches comes
  * through env, disk and checkpoint, so the same code runs on libuv and in the simulator. */
-struct worker;
-struct mailbox;
-
-struct worker_options { /* all outlive the worker */
-    const struct config *config;
-    struct env *env;
-    struct disk *disk;
-    struct checkpoint *checkpoint;
-    const struct channel_identity *identity;
-    const struct keys_allowed *clients;
-    const struct users *users; /* of the Redis ports; NULL: nobody but `default` */
-    struct journal *journal;
-    void (*stop_wanted)(void *context); /* poisoned or told to stop: call worker_stop() */
-    void *context;
-    bool keeps_history; /* for worker_group_next(): a hash over every applied entry costs as much as its checksum */
-    /* A node of several workers (siblings.h): which of how many this one is; count 0 or 1: it is alone. */
-    uint32_t index, count;
-    struct worker *first;                   /* of the others: worker 0, which was created before them; looked at by worker_create() alone */
-    struct mailbox *const *in, *const *out; /* by who is at the other end: of worker 0 one for each of the others, of them [0] */
-    void (*ended)(void *context);           /* of the others, once: worker 0 has stopped, and so has this one */
-};
 
 /* Recovers the store and its groups; blocking, before the loop runs. KV_CORRUPT, KV_VERSION, KV_CONFLICT
  * (another node's data), KV_IO, KV_BUSY (address in use): `why` says what and where. */

@@ -4,6 +4,7 @@
 #include "client/base/endian.h"
 #include "client/base/hash.h"
 #include "server/net/siblings.h"
+#include "server/worker/loop.h"
 
 /* `workers` in the data directory, little-endian, written whole before the first start of several; where it is not, there is one:
  *

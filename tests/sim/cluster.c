@@ -6,6 +6,7 @@
 #include "server/request/request.h"
 #include "storage/checkpoint/checkpoint_mem.h"
 #include "tests/sim/cluster_impl.h"
+#include "server/group/group.h"
 #include <assert.h>
 #include <stdio.h>
 #include <stdlib.h>

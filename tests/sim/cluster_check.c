@@ -6,6 +6,7 @@
 #include "server/cluster/map.h"
 #include "server/cluster/nodes.h"
 #include "tests/sim/cluster_impl.h"
+#include "server/worker/loop.h"
 #include <assert.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -121,8 +122,8 @@ bool cluster_check(struct cluster *c, char *why, size_t why_size)
         struct desk *n = desk_of(c, i);
         if (n->worker == NULL) continue;
         worker_check(n->worker);
-        if (n->worker->checkpoints_seen != n->checkpoints_seen) {
-            n->checkpoints_seen = n->worker->checkpoints_seen;
+        if (n->worker->loop->checkpoints_seen != n->checkpoints_seen) {
+            n->checkpoints_seen = n->worker->loop->checkpoints_seen;
             if (c->o.event != NULL) c->o.event(c->o.event_context, n->id, "checkpoint");
         }
         uint32_t cursor = 0;
@@ -391,7 +392,7 @@ static void rows_done(struct store_scan *s, enum kv_err err)
         const struct store_row *row = &s->rows[i];
         if (s->class == STORE_DEDUP && (row->value.size < 8 || le64_get(row->value.data) < r->stamp_least_ms)) continue;
         const struct partition *p = map_find(r->w, row->key);
-        if (p == NULL || p->group == NULL || p->id >= GROUPS_MAX) continue;
+        if (p == NULL || p->replica == NULL || p->id >= GROUPS_MAX) continue;
         if (s->class == STORE_DATA) note_found(r, map_descriptor(p)->keyspace, row->key);
         struct of_group *g = &r->groups[p->id];
         g->hash = kv_hash64(row->key, g->hash);

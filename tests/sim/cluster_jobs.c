@@ -2,6 +2,7 @@
 #include "server/commands/exec_jobs.h"
 #include "server/cluster/map.h"
 #include "tests/sim/cluster_impl.h"
+#include "server/group/group.h"
 #include <inttypes.h>
 #include <stdio.h>
 

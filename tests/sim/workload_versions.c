@@ -10,7 +10,7 @@
 static struct replica_at replica_at(const struct client *c, uint32_t node)
 {
     const struct worker *w = cluster_worker(c->w->o.cluster, node);
-    return w == NULL ? (struct replica_at){0} : (struct replica_at){w->started_ns, w->lives};
+    return w == NULL ? (struct replica_at){0} : (struct replica_at){w->started_ns, w->replicas->lives};
 }
 
 void versions_begin(struct client *c)

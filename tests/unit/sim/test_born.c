@@ -1,6 +1,7 @@
 #include "server/cluster/map.h"
 #include "tests/sim/cluster.h"
 #include "tests/unit/unit.h"
+#include "server/group/group.h"
 #include <sodium.h>
 
 /* A partition that was just born is led within a few round trips and syncs, also where a sync takes longer than a tick: a vote that is on
@@ -30,11 +31,11 @@ START_TEST(a_slow_disk_costs_no_more_than_its_syncs)
     cluster_divide(cluster, leader, SLOT);
     while (child(leader)->id == parent) ck_assert(sim_step(sim));
     uint64_t born_ns = sim_now_ns(sim);
-    while (!group_leads(child(leader)->group)) {
+    while (!group_leads(group_of(child(leader)))) {
         ck_assert(sim_step(sim));
         uint64_t took_ns = sim_now_ns(sim) - born_ns;
         ck_assert_msg(took_ns <= KV_MS(30) + SYNCS * sync_ns, "no leader after %u ms, in term %u", (unsigned)(took_ns / 1000000),
-                      (unsigned)raft_term_now(child(leader)->group->raft));
+                      (unsigned)raft_term_now(group_of(child(leader))->raft));
     }
     cluster_destroy(cluster);
     sim_destroy(sim);

@@ -3,6 +3,7 @@
 #include "tests/sim/cluster.h"
 #include "tests/sim/workload.h"
 #include "tests/unit/unit.h"
+#include "server/group/group.h"
 #include <sodium.h>
 
 /* What is said of replicas that agree, and of some that do not. */
@@ -72,7 +73,7 @@ START_TEST(a_row_that_one_replica_alone_has_is_seen)
     workload_stop(workload);
     settle();
     ck_assert(store_group_get(w->store, 1, &g));
-    struct kv_key key = w->ranges[1]->group->descriptor.from; /* of the first partition behind the system's */
+    struct kv_key key = group_of(w->map->ranges[1])->descriptor.from; /* of the first partition behind the system's */
     memcpy(key.bytes + key.size, "stray", 5);
     key.size += 5;
     struct store_op stray = {.kind = STORE_PUT,

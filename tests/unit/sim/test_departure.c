@@ -1,6 +1,7 @@
 #include "server/group/leave.h"
 #include "server/cluster/map.h"
 #include "tests/unit/sim/workers.h"
+#include "server/admin/status.h"
 #include <string.h>
 
 /* A replica moves while another one is gone for good. As soon as the old one has left, the leader loses power: it must come back knowing

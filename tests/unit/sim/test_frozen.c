@@ -1,6 +1,7 @@
 #include "server/cluster/map.h"
 #include "tests/sim/cluster.h"
 #include "tests/unit/unit.h"
+#include "server/group/group.h"
 #include <sodium.h>
 
 /* A node that heard of a partition while that was frozen for a merge, and holds no replica of it, hears that it is no more:
@@ -21,7 +22,7 @@ START_TEST(what_is_thawed_is_heard_of)
     for (uint32_t i = 1; i <= NODES && p == NULL; i++) {
         w = cluster_worker(c, i);
         for (uint32_t k = 0; p == NULL && map_at(w, k) != NULL; k++)
-            if (map_at(w, k)->group == NULL) p = map_at(w, k);
+            if (group_of(map_at(w, k)) == NULL) p = map_at(w, k);
     }
     ck_assert_ptr_nonnull(p);
     uint32_t leader = map_leader(p);

@@ -5,6 +5,7 @@
 #include "server/request/request.h"
 #include "tests/sim/cluster.h"
 #include "tests/unit/unit.h"
+#include "server/control/state.h"
 #include <sodium.h>
 
 /* Who runs a job judges by its map, which may be behind: that a partition's replicas once were as a move wants them, or that one began
@@ -52,9 +53,9 @@ static struct worker *coordinator(void)
 
 static void ck_assert_runs(const struct worker *w, uint64_t fence)
 {
-    ck_assert_uint_eq(w->placements->open_count, 1);
-    ck_assert_int_eq(w->placements->open[0].state, KV_JOB_RUNNING);
-    ck_assert_uint_eq(w->placements->open[0].fence, fence);
+    ck_assert_uint_eq(w->control->placements->open_count, 1);
+    ck_assert_int_eq(w->control->placements->open[0].state, KV_JOB_RUNNING);
+    ck_assert_uint_eq(w->control->placements->open[0].fence, fence);
 }
 
 /* From a node that has none to one that has a voter: as if that had been done. */
@@ -85,8 +86,8 @@ START_TEST(a_move_is_not_done_by_an_earlier_epoch)
     j.conf_epoch = d->conf_epoch;
     jobs_open(w, &j);
     run_for(5);
-    ck_assert_uint_eq(w->placements->open_count, 1); /* that one was done, and is */
-    ck_assert_uint_eq(w->placements->open[0].partition, 1);
+    ck_assert_uint_eq(w->control->placements->open_count, 1); /* that one was done, and is */
+    ck_assert_uint_eq(w->control->placements->open[0].partition, 1);
 }
 END_TEST
 
@@ -112,7 +113,7 @@ START_TEST(a_split_is_not_done_by_an_earlier_epoch)
     w = succeeded(w);
     ck_assert_runs(w, 2);
     run_for(60); /* nobody ever tells */
-    ck_assert_uint_eq(coordinator()->placements->open_count, 0);
+    ck_assert_uint_eq(coordinator()->control->placements->open_count, 0);
 }
 END_TEST
 
@@ -130,7 +131,7 @@ START_TEST(a_merge_is_not_refused_by_an_earlier_epoch)
     w = succeeded(w);
     ck_assert_runs(w, 2);
     run_for(60);
-    ck_assert_uint_eq(coordinator()->placements->open_count, 0);
+    ck_assert_uint_eq(coordinator()->control->placements->open_count, 0);
 }
 END_TEST
 
@@ -143,7 +144,7 @@ START_TEST(a_move_of_a_partition_that_is_no_more_ends)
     j.automatic = true;
     jobs_open(w, &j);
     run_for(10);
-    ck_assert_uint_eq(coordinator()->placements->open_count, 0);
+    ck_assert_uint_eq(coordinator()->control->placements->open_count, 0);
 }
 END_TEST
 
@@ -164,7 +165,7 @@ START_TEST(a_plan_whose_replica_has_left_is_given_up_at_once)
     j.automatic = true;
     jobs_open(w, &j);
     run_for(10);
-    ck_assert_uint_eq(coordinator()->placements->open_count, 0);
+    ck_assert_uint_eq(coordinator()->control->placements->open_count, 0);
 }
 END_TEST
 
@@ -251,14 +252,14 @@ START_TEST(a_move_between_configurations_is_not_taken_back)
         ck_assert_uint_lt(steps, 100000);
         sim_run_until(sim, sim_now_ns(sim) + 100000);
     }
-    ck_assert_uint_eq(w->placements->open_count, 1);
+    ck_assert_uint_eq(w->control->placements->open_count, 1);
     char digits[21];
-    struct kv_slice args[2] = {kv_slice(digits, kv_format_i64((int64_t)w->placements->open[0].id, digits)), kv_str("cancel")};
+    struct kv_slice args[2] = {kv_slice(digits, kv_format_i64((int64_t)w->control->placements->open[0].id, digits)), kv_str("cancel")};
     ask(w, KV_OP_JOBSET, args, 2);
     ck_assert_int_eq(said, KV_CONDITION);
     ck_assert_ptr_nonnull(strstr(why_not, "cannot be taken back"));
     run_for(5);
-    ck_assert_uint_eq(w->placements->open_count, 0);
+    ck_assert_uint_eq(w->control->placements->open_count, 0);
     const struct descriptor *d = map_descriptor(map_get(w, 1));
     uint32_t at = 0;
     while (at < d->replica_count && d->replicas[at].node != to) at++;

@@ -6,6 +6,7 @@
 #include "server/request/request.h"
 #include "tests/sim/cluster.h"
 #include "tests/unit/unit.h"
+#include "server/control/state.h"
 #include <sodium.h>
 #include <string.h>
 
@@ -219,7 +220,7 @@ START_TEST(a_replica_on_its_way_to_a_node_that_is_removed_is_taken_back)
     request_start(r);
     run(&w, 10000);
     ck_assert_uint_eq(descriptor_of(&w, leader, partition)->replica_count, FOUNDERS);
-    ck_assert_uint_eq(k->placements->open_count, 0);
+    ck_assert_uint_eq(k->control->placements->open_count, 0);
     kv_client_close(w.kv, NULL, NULL);
     run(&w, 100);
     cluster_destroy(w.cluster);

@@ -125,14 +125,14 @@ START_TEST(many_keys_are_of_the_level_each)
         keys[i] = kv_str(names[i]);
         put(&w, names[i], 0);
     }
-    for (uint32_t i = 1; i <= NODES; i++) before += cluster_worker(w.cluster, i)->reads[KV_LEVEL_BOUNDED];
+    for (uint32_t i = 1; i <= NODES; i++) before += cluster_worker(w.cluster, i)->replicas->reads[KV_LEVEL_BOUNDED];
     for (int level = KV_LEVEL_LINEARIZABLE; level <= KV_LEVEL_BOUNDED; level++) {
         ck_assert_msg(ask(&w, 0, KV_OP_MGET, keys, 8, (enum kv_level)level) == KV_OK, "%s", w.result.text);
         ck_assert(kv_slice_eq(w.value, kv_str("*8\r\n" VALUE VALUE VALUE VALUE VALUE VALUE VALUE VALUE)));
     }
     ck_assert_int_eq(w.result.level, KV_LEVEL_BOUNDED);
     ck_assert_uint_le(w.result.stale_ms, 10000);
-    for (uint32_t i = 1; i <= NODES; i++) after += cluster_worker(w.cluster, i)->reads[KV_LEVEL_BOUNDED];
+    for (uint32_t i = 1; i <= NODES; i++) after += cluster_worker(w.cluster, i)->replicas->reads[KV_LEVEL_BOUNDED];
     ck_assert_uint_gt(after, before + 1); /* partitions */
     world_end(&w);
 }

@@ -39,16 +39,16 @@ static void random_life(bool is_walked)
     uint64_t seed = 5, number = 0;
     begin_tuned(1, 1, NULL);
     struct worker *w = cluster_worker(cluster, 1);
-    uint32_t before = w->open.count;
+    uint32_t before = w->routing->open.count;
     for (int step = 0; step < STEPS; step++) {
         uint64_t r = kv_random_next(&seed);
         bool grows = step / 2000 % 2 == 0; /* it fills, and empties but for one that stays */
         if (count < OPEN_MAX && (count == 0 || r % 8 < (grows ? 5 : 3))) {
             const struct request *latest = count == 0 ? NULL : mine[count - 1];
             uint64_t at = latest == NULL ? 0 : latest->place;
-            w->open.is_walked = is_walked;
+            w->routing->open.is_walked = is_walked;
             mine[count++] = begin_one(w, ++number);
-            w->open.is_walked = false;
+            w->routing->open.is_walked = false;
             if (is_walked && latest != NULL) ck_assert_uint_eq(latest->place, at);
         } else if (count > 1) {
             uint32_t at = 1 + (uint32_t)(r >> 8) % (count - 1);
@@ -57,7 +57,7 @@ static void random_life(bool is_walked)
         }
         if (step % 100 == 0) check_order(w, count + before);
     }
-    if (!is_walked) ck_assert_uint_le(w->open.room, 4 * OPEN_MAX); /* one that stays does not make it grow without end */
+    if (!is_walked) ck_assert_uint_le(w->routing->open.room, 4 * OPEN_MAX); /* one that stays does not make it grow without end */
     while (count > 0) request_finish(mine[--count], &(struct kv_reply){.err = KV_OK});
     check_order(w, before);
     end();

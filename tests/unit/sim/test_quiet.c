@@ -3,6 +3,7 @@
 #include "server/request/request.h"
 #include "tests/sim/cluster_impl.h"
 #include "tests/unit/unit.h"
+#include "server/group/group.h"
 #include <sodium.h>
 #include <stdio.h>
 
@@ -152,7 +153,7 @@ static void begin(uint64_t seed)
     run(SETTLE_MS);
     ck_assert_msg(cluster_settled(cluster, why, sizeof why), "%s", why);
     ck_assert(all_quiet());
-    partition = map_slot(cluster_worker(cluster, 1), kv_slot(kv_str("key")))->group->id;
+    partition = group_of(map_slot(cluster_worker(cluster, 1), kv_slot(kv_str("key"))))->id;
     leader = group_leader_node(replica(1));
     follower = leader % NODES + 1;
     third = follower % NODES + 1;

@@ -5,6 +5,7 @@
 #include "server/control/shape.h"
 #include "tests/sim/cluster.h"
 #include "tests/unit/unit.h"
+#include "server/group/group.h"
 #include <sodium.h>
 
 /* What the coordinator asks for in vain it asks for again after twice as long, up to a bound: else what cannot be would fill the list of
@@ -123,17 +124,17 @@ START_TEST(what_is_not_known_is_not_calm)
     begin(tune_enabled);
     sim_run_until(sim, sim_now_ns(sim) + KV_SECONDS(5));
     struct worker *w = coordinator();
-    ck_assert(w->loads.is_calm);
+    ck_assert(w->replicas->loads.is_calm);
     struct partition *p;
     for (uint32_t i = 0; (p = map_get(w, i)) != NULL; i++) {
         load_report_free(p->load);
         p->load = NULL;
     }
     coordinator_tick(w, env_now_ns(w->env) + KV_SECONDS(1)); /* when it looks next */
-    ck_assert(!w->loads.is_calm);
+    ck_assert(!w->replicas->loads.is_calm);
     sim_run_until(sim, sim_now_ns(sim) + KV_SECONDS(5));
     ck_assert(coordinator() == w);
-    ck_assert(w->loads.is_calm);
+    ck_assert(w->replicas->loads.is_calm);
 }
 END_TEST
 

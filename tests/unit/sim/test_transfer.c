@@ -3,6 +3,7 @@
 #include "server/group/transfer.h"
 #include "tests/sim/cluster.h"
 #include "tests/unit/unit.h"
+#include "server/group/group.h"
 #include <sodium.h>
 
 /* A snapshot whose last piece is still on its way to the disk when the log brings all that it holds. Whoever
@@ -54,7 +55,7 @@ static void begin(uint64_t seed)
     g = leader = NULL;
     uint32_t slot = kv_slot(kv_str("key"));
     for (uint32_t node = 1; node <= 3; node++) {
-        struct group *at = map_slot(cluster_worker(cluster, node), slot)->group;
+        struct group *at = group_of(map_slot(cluster_worker(cluster, node), slot));
         if (group_leads(at)) leader = at;
         else g = at, follower = node;
     }
@@ -88,9 +89,9 @@ START_TEST(the_log_may_be_quicker)
     run(100);
     ck_assert_uint_eq(answered, 3);
     ck_assert_uint_ge(g->applied, now.last + 1);
-    ck_assert_ptr_nonnull(g->w->inbound); /* its write is not over, or this proves nothing */
+    ck_assert_ptr_nonnull(g->w->replicas->inbound); /* its write is not over, or this proves nothing */
     run(20000);
-    ck_assert_ptr_null(g->w->inbound);
+    ck_assert_ptr_null(g->w->replicas->inbound);
     ck_assert(!g->installing);
     ck_assert_uint_eq(refused, 0);
     end();
@@ -106,10 +107,10 @@ START_TEST(what_is_never_ended_is_forgotten)
     uint64_t before = disk_mem_bytes(disk_sim_mem(cluster_disk(cluster, follower)));
     receive(now.last + 1000, now.term, 100 << 10);
     run(1000);
-    ck_assert_ptr_nonnull(g->w->inbound);
+    ck_assert_ptr_nonnull(g->w->replicas->inbound);
     ck_assert_uint_gt(disk_mem_bytes(disk_sim_mem(cluster_disk(cluster, follower))), before);
     run(70000);
-    ck_assert_ptr_null(g->w->inbound);
+    ck_assert_ptr_null(g->w->replicas->inbound);
     ck_assert_uint_eq(disk_mem_bytes(disk_sim_mem(cluster_disk(cluster, follower))), before);
     end();
 }
@@ -164,7 +165,7 @@ START_TEST(what_cannot_begin_is_refused)
     kv_buf_free(&descriptor);
     run(1000);
     ck_assert_uint_eq(refused, 1);
-    ck_assert_ptr_null(g->w->inbound);
+    ck_assert_ptr_null(g->w->replicas->inbound);
     ck_assert_ptr_null(worker_group(g->w, d.id));
     end();
 }

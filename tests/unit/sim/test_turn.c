@@ -1,6 +1,8 @@
 #include "server/group/group.h"
 #include "server/cluster/map.h"
 #include "tests/unit/sim/workers.h"
+#include "server/request/request.h"
+#include "server/worker/loop.h"
 
 /* What a turn makes of the writes that came in it: they wait beside others of their partition, keep their order whatever
  * happens to the map meanwhile, and go on at once when there are enough of them. */
@@ -85,7 +87,7 @@ START_TEST(what_is_collected_can_expire)
             if ((late >> i & 1) != 0) r->deadline_ns = 0, expired++;
             else value[size++] = texts[i][0];
         }
-        w->deadlines_ns = 0;
+        w->routing->deadlines_ns = 0;
         request_tick(w, env_now_ns(w->env));
         ck_assert_uint_eq(answers, expired);
         run(1000);
@@ -105,10 +107,10 @@ START_TEST(a_new_map_is_for_later_ones)
     begin_tuned(1, 1, NULL);
     struct worker *w = cluster_worker(cluster, 1);
     append(1, "0");
-    ck_assert_uint_gt(w->collecting.count, 1);
-    w->map_is_stale = true;
+    ck_assert_uint_gt(w->routing->collecting.count, 1);
+    w->map->is_stale = true;
     ask(1, KV_OP_APPEND, "k", "1", NULL);
-    ck_assert_uint_eq(w->collecting.count, 1);
+    ck_assert_uint_eq(w->routing->collecting.count, 1);
     run(1000);
     ck_assert_uint_eq(answers, KEYS + 1);
     end();
@@ -123,10 +125,10 @@ START_TEST(a_turn_ends_when_it_has_taken_enough)
     uint64_t turns = w->turns;
     worker_took(w, (256 << 10) - 1);
     ck_assert_uint_eq(w->turns, turns);
-    ck_assert_uint_gt(w->collecting.count, 0);
+    ck_assert_uint_gt(w->routing->collecting.count, 0);
     worker_took(w, 1);
     ck_assert_uint_eq(w->turns, turns + 1);
-    ck_assert_uint_eq(w->collecting.count, 0);
+    ck_assert_uint_eq(w->routing->collecting.count, 0);
     worker_took(w, 1);
     ck_assert_uint_eq(w->turns, turns + 1); /* it counts anew */
     run(1000);
@@ -155,13 +157,13 @@ START_TEST(a_large_turn_writes_first)
         r->body = (struct kv_request){.op = KV_OP_APPEND, .args = args, .arg_count = 2, .keyspace = KV_KEYSPACE_DEFAULT};
         w->read_turn = w->turns; /* somebody reads: the loop does not wait for the disk */
         request_start(r);
-        while (w->collecting.count > 0 || w->turn.queued) ck_assert(sim_step(sim));
+        while (w->routing->collecting.count > 0 || w->turn.queued) ck_assert(sim_step(sim));
         ck_assert_uint_eq(answers, 0);
         w->in_turn = true; /* no turn begins before the disk is done */
         ask(1, KV_OP_APPEND, "other", "1", NULL);
         run(3);
         w->in_turn = false;
-        ck_assert_uint_gt(w->collecting.count, 0);
+        ck_assert_uint_gt(w->routing->collecting.count, 0);
         ck_assert_uint_eq(answers, 0);
         worker_took(w, is_large ? 32 << 10 : 1);
         worker_turn(w);

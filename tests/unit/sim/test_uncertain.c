@@ -2,6 +2,7 @@
 #include "server/request/request.h"
 #include "tests/sim/cluster.h"
 #include "tests/unit/unit.h"
+#include "server/group/group.h"
 #include <sodium.h>
 
 /* What a node says of a write whose way was long. A scripted story in the simulated world: node 1 forwards it
@@ -46,7 +47,7 @@ static void write_at(struct story *s, uint32_t node, const char *value, struct a
 static struct group *group_at(struct story *s, uint32_t node)
 {
     const struct partition *p = map_slot(cluster_worker(s->cluster, node), kv_slot(kv_str(s->key)));
-    return p == NULL ? NULL : p->group;
+    return p == NULL ? NULL : group_of(p);
 }
 
 static bool leads(struct story *s, uint32_t node)

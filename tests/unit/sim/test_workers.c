@@ -5,6 +5,8 @@
 #include "server/net/siblings.h"
 #include "storage/checkpoint/checkpoint_mem.h"
 #include "tests/unit/sim/workers.h"
+#include "server/request/request.h"
+#include "server/worker/loop.h"
 
 /* Nodes of several workers, without faults: where replicas are, what moves them, what a full way does, and which
  * directories are refused. */
@@ -227,7 +229,7 @@ START_TEST(a_full_way_refuses)
     ask(1, KV_OP_SET, key, "1", NULL);
     run(1000);
     ck_assert_int_eq(last, KV_OK);
-    ck_assert_uint_eq(w->open.count, 0);
+    ck_assert_uint_eq(w->routing->open.count, 0);
     free(value);
     end();
 }

@@ -1,6 +1,7 @@
 #include "server/cluster/map.h"
 #include "server/net/siblings.h"
 #include "tests/unit/sim/workers.h"
+#include "server/group/group.h"
 
 /* What is asked of a node of several workers is answered for all of them, and a limit given for a node holds for all together. */
 enum { SNAPSHOT_RATE = 1 << 20,

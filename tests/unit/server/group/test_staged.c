@@ -17,7 +17,8 @@ static void bytes_put(struct group_staged *s, uint32_t i, size_t size)
 /* The bytes move whenever they outgrow their memory, also for what is then not staged; sometimes to where they have been before. */
 START_TEST(entries_know_where_their_bytes_are)
 {
-    static struct worker w;
+    static struct group_state replicas;
+    struct worker w = {.replicas = &replicas};
     void *between[ENTRIES];
     struct group_staged *s = staged_make(&w);
     for (uint32_t round = 0; round < 2; round++) {

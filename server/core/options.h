@@ -1,0 +1,33 @@
+#ifndef SERVER_CORE_OPTIONS_H
+#define SERVER_CORE_OPTIONS_H
+#include "client/env/env.h"
+#include "client/wire/channel.h"
+#include "server/core/config.h"
+#include "server/core/journal.h"
+#include "server/core/keys.h"
+#include "server/core/users.h"
+#include "storage/store/store.h"
+
+/* What a worker is given by the program that runs it: the real node, or the simulator. */
+struct worker;
+struct mailbox;
+
+struct worker_options { /* all outlive the worker */
+    const struct config *config;
+    struct env *env;
+    struct disk *disk;
+    struct checkpoint *checkpoint;
+    const struct channel_identity *identity;
+    const struct keys_allowed *clients;
+    const struct users *users; /* of the Redis ports; NULL: nobody but `default` */
+    struct journal *journal;
+    void (*stop_wanted)(void *context); /* poisoned or told to stop: call worker_stop() */
+    void *context;
+    bool keeps_history; /* for worker_group_next(): a hash over every applied entry costs as much as its checksum */
+    /* A node of several workers (siblings.h): which of how many this one is; count 0 or 1: it is alone. */
+    uint32_t index, count;
+    struct worker *first;                   /* of the others: worker 0, which was created before them; looked at by worker_create() alone */
+    struct mailbox *const *in, *const *out; /* by who is at the other end: of worker 0 one for each of the others, of them [0] */
+    void (*ended)(void *context);           /* of the others, once: worker 0 has stopped, and so has this one */
+};
+#endif

@@ -1,0 +1,16 @@
+#ifndef SERVER_REQUEST_HANDLER_H
+#define SERVER_REQUEST_HANDLER_H
+#include "server/core/node.h"
+
+/* How higher folders take part in an operation. worker/wiring.c holds the table, worker.handlers, which is indexed by
+ * operation code. Any member may be NULL. */
+struct op_handler {
+    /* Takes the request instead of the router, once its arity is checked, and finishes it sooner or later. */
+    void (*start)(struct request *r);
+    /* Runs each time the request is routed. True: it has refused and finished the request. */
+    bool (*refuse)(struct request *r);
+    /* Runs at the leader. Bytes written to `argument` replace the second of two arguments in the log entry (R7).
+     * False: it has refused and finished the request. */
+    bool (*before_propose)(struct group *g, struct request *r, struct kv_buf *argument);
+};
+#endif

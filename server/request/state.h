@@ -1,0 +1,40 @@
+#ifndef SERVER_REQUEST_STATE_H
+#define SERVER_REQUEST_STATE_H
+#include "server/core/node.h"
+#include "server/request/pace.h"
+
+/* The state of request/: worker.routing. */
+struct partition_line {
+    struct partition **at;
+    uint32_t count, room;
+};
+
+struct open_requests { /* places [head, tail), each that of a request, or empty; place p: at[p & (room - 1)] */
+    struct request **at;
+    uint64_t head, tail;
+    uint32_t room, count; /* count: of requests */
+    bool is_walked;       /* by request_tick(), which may end some and start others */
+};
+
+struct routing {
+    struct worker *w;
+    struct partition_line collecting;     /* with writes of this turn */
+    struct open_requests open;          /* every request that waits (request_open.c) */
+    struct kv_slab requests;            /* they lie in it: request_make() */
+    bool has_parked;                  /* or had, when they were last walked */
+    uint64_t deadlines_ns;            /* the next walk in any case */
+    uint64_t walk;                    /* number of the last walk, or the one under way */
+    bool woken;             /* parked requests are due now */
+    uint8_t client_id[KV_CLIENT_BYTES]; /* of this process, for the writes it forwards */
+    uint64_t sequence;                  /* of those writes */
+    struct pace pace; /* limit.service_rate */
+    struct scan_cursors *cursors;     /* SCAN handles (fan_walk.c) */
+    struct kv_arena turn_memory; /* arguments of collected writes */
+    void (*prefetch_owner)(const struct request *r); /* cache hint before a reply; set by the connection host */
+    struct kv_buf check_reply; /* the error text of exec_check() */
+};
+
+bool routing_init(struct worker *w); /* false: out of memory */
+void routing_discard(struct worker *w); /* frees the open requests without answering them */
+void routing_free(struct worker *w);
+#endif

@@ -1,0 +1,33 @@
+#ifndef SERVER_WORKER_LOOP_H
+#define SERVER_WORKER_LOOP_H
+#include "server/core/node.h"
+#include "server/worker/worker.h"
+
+/* What the files of worker/ share. */
+struct loop { /* worker.loop */
+    struct worker *w;
+    size_t taken;        /* bytes of clients and nodes since the last turn ended */
+    size_t taken_before; /* when the sockets were last looked at again (turn.c) */
+    bool looks;          /* and they are about to be */
+    struct env_timer tick;
+    uint64_t beat_ns;                     /* the last heartbeat of all groups led here */
+    uint64_t checkpoints_seen;
+    uint64_t stop_deadline_ns;
+    void *stopped_context;
+    void (*stopped)(void *context);
+    bool handed_over, host_stopped, closing, yielded;
+};
+
+void worker_wire(struct worker *w); /* sets the interfaces through which lower folders call upward */
+void turn_init(struct worker *w);
+void turn_free(struct worker *w);
+void worker_took(struct worker *w, size_t bytes); /* of a connection, which may be gone behind this: the turn may end in it */
+void siblings_receive(struct worker *w); /* what came in the mailboxes */
+void siblings_tick(struct worker *w, uint64_t now_ns);
+void worker_end(struct worker *w); /* a sibling's: worker 0 has stopped */
+/* An inbound frame of kind KV_FRAME_PEER from `node`, or parts from another worker of this one; `reply` gets the answer
+ * frame, if any; NULL: there is none to such. */
+enum kv_err peer_receive(struct peers *p, uint32_t node, struct kv_slice bytes, struct kv_buf *reply);
+/* KV_CONFLICT, with `why`: it is of another number than w->o.count. */
+enum kv_err workers_check(struct worker *w, char *why, size_t why_size);
+#endif

@@ -1,0 +1,79 @@
+#include "server/admin/status.h"
+#include "server/cluster/keyspaces.h"
+#include "server/control/jobs.h"
+#include "server/control/merge.h"
+#include "server/control/place.h"
+#include "server/control/state.h"
+#include "server/gateway/host.h"
+#include "server/group/leave.h"
+#include "server/group/rest.h"
+#include "server/net/peer_impl.h"
+#include "server/net/siblings.h"
+#include "server/request/request.h"
+#include "server/worker/loop.h"
+
+/* A folder of server/ calls only the folders below it. Calls upward go through these tables. */
+
+static const struct op_handler handlers[KV_OP_CODE_MAX + 1] = {
+    [KV_OP_KVMAP] = {.start = admin_start},
+    [KV_OP_KVSTATUS] = {.start = admin_start},
+    [KV_OP_KVLOGLEVEL] = {.start = admin_start},
+    [KV_OP_KVREPLACE] = {.start = admin_start},
+    [KV_OP_KVPING] = {.start = admin_start},
+    [KV_OP_KVHOT] = {.start = admin_start},
+    [KV_OP_KVLEFT] = {.start = admin_start},
+    [KV_OP_KVSPLIT] = {.start = split_start},
+    [KV_OP_KVMERGE] = {.start = merge_start},
+    [KV_OP_KSNODE] = {.refuse = jobs_refuse},
+    [KV_OP_JOBSET] = {.refuse = jobs_refuse},
+    [KV_OP_KSCREATE] = {.before_propose = place_before_create},
+    [KV_OP_KSALTER] = {.before_propose = place_before_alter},
+};
+
+static void link_up(struct peer *peer)
+{
+    struct worker *w = peer->p->w;
+    request_wake(w);
+    map_tell_again(w);
+    siblings_peer_event(w, peer->node.id, true);
+    peer_send_nodes(peer);
+    keyspaces_tell(w, peer->node.id);
+}
+
+static const struct link_events link_events = {
+    .up = link_up,
+    .dropped = peer_forwards_park,
+    .down = rest_peer_closed,
+    .refused = request_wake,
+    .reply = peer_forward_reply,
+    .message = peer_receive,
+    .drop_inbound = host_drop,
+};
+
+/* Collected writes were assigned to their partitions by the old map. */
+static void route_collected(struct worker *w)
+{
+    while (request_route_next(w)) continue;
+}
+
+static const struct partition_observer observer = {
+    .catalog_applied = jobs_changed,
+    .catalog_changed = keyspaces_look_again,
+    .tick = merge_tick,
+    .learned = leave_told,
+    .before_remap = route_collected,
+    .leader_changed = request_wake,
+};
+
+static const struct host_events host_events = {
+    .info = status_info,
+    .took = worker_took,
+};
+
+void worker_wire(struct worker *w)
+{
+    w->handlers = handlers;
+    w->link_events = &link_events;
+    w->observer = &observer;
+    w->host_events = &host_events;
+}
