@@ -380,9 +380,10 @@ struct rows {
 static void note_found(struct rows *r, uint32_t keyspace, struct kv_slice key)
 {
     struct written *f = &r->found[keyspace % KEYSPACES_KEPT];
-    if (keyspace <= KV_KEYSPACE_DEFAULT) return;
+    uint8_t digit = (uint8_t)(key.data[key.size - 1] - '0');
+    if (keyspace <= KV_KEYSPACE_DEFAULT || digit > 7) return;
     f->keyspace = keyspace;
-    f->keys |= (uint8_t)(1u << (key.data[key.size - 1] - (uint8_t)'0'));
+    f->keys |= (uint8_t)(1u << digit);
 }
 
 static void rows_done(struct store_scan *s, enum kv_err err)

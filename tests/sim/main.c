@@ -21,6 +21,7 @@ struct run {
 struct totals {
     uint64_t seeds, ok, fail, info, events, sim_ns, undecided, recovery_max_ns, reads[4];
     uint64_t faults[SWARM_FAULT_COUNT], marks[SIM_MARK_COUNT], marked[SIM_MARK_COUNT];
+    uint64_t checked[WORKLOAD_SET_MAX];
     double start;
 };
 struct args {
@@ -39,6 +40,7 @@ static int usage(FILE *out)
           "  --roles         no node need have all roles (else in some of the seeds)\n"
           "  --clients N     at most so many clients (8)\n"
           "  --faults A,B    only these kinds may happen; none: no faults\n"
+          "  --workloads A,B run these beside the single-key clients; all, none (drawn from the seed)\n"
           "  --skip-faults L leave out faults by their numbers, as in 3,5-9\n"
           "  --skip-ops L    leave out operations of clients likewise\n"
           "  --twice         run each seed twice and compare the hashes\n"
@@ -54,6 +56,7 @@ static int usage(FILE *out)
 #define X(name, text, help) fprintf(out, "  %-12s %s\n", text, help);
     SWARM_FAULTS(X)
 #undef X
+    workload_set_print_help(out);
     fputs("exit: 0 all is well, 4 a seed failed, 2 usage\n", out);
     return EXIT_USAGE;
 }
@@ -119,6 +122,10 @@ static bool args_parse(struct args *a, int argc, char **argv)
         } else if (strcmp(name, "--faults") == 0) {
             good = value != NULL && faults_parse(value, &a->run.swarm.faults);
             a->run.only = value;
+        } else if (strcmp(name, "--workloads") == 0) {
+            uint32_t rows;
+            good = value != NULL && workload_set_parse(value, &rows);
+            a->run.swarm.workloads = value;
         } else if (strcmp(name, "--skip-faults") == 0) {
             good = value != NULL && skips_parse(value, a->run.skips.faults, SWARM_FAULTS_MAX);
         } else if (strcmp(name, "--skip-ops") == 0) {
@@ -191,6 +198,7 @@ static void totals_add(struct totals *t, const struct swarm_result *r)
     t->sim_ns += r->sim_ns;
     t->undecided += r->undecided;
     for (int i = 0; i < 4; i++) t->reads[i] += r->reads[i];
+    for (int i = 0; i < WORKLOAD_SET_MAX; i++) t->checked[i] += r->checked[i];
     if (r->recovery_ns > t->recovery_max_ns) t->recovery_max_ns = r->recovery_ns;
     for (uint32_t f = 0; f < SWARM_FAULT_COUNT; f++) t->faults[f] += r->faults[f];
     for (uint32_t m = 0; m < SIM_MARK_COUNT; m++) {
@@ -215,6 +223,7 @@ static void totals_print(const struct totals *t)
            (unsigned long long)t->undecided, (double)t->recovery_max_ns / 1e9);
     printf("reads: %llu linearizable, %llu lease, %llu bounded, %llu any\n", (unsigned long long)t->reads[0], (unsigned long long)t->reads[1],
            (unsigned long long)t->reads[2], (unsigned long long)t->reads[3]);
+    workload_set_print_checked(t->checked, stdout);
     printf("faults:\n");
     for (uint32_t f = 0; f < SWARM_FAULT_COUNT; f++)
         printf("  %-12s %8llu%s", swarm_fault_text((enum swarm_fault)f), (unsigned long long)t->faults[f],

@@ -109,7 +109,7 @@ static uint64_t power(struct sim *s, uint32_t from, uint32_t to)
     return (uint64_t)1 << (from + sim_below(s, to - from + 1));
 }
 
-static bool plan_has(const struct swarm_plan *p, enum swarm_fault f)
+bool swarm_plan_has(const struct swarm_plan *p, enum swarm_fault f)
 {
     for (uint32_t i = 0; i < p->fault_kinds; i++)
         if (p->faults[i] == f) return true;
@@ -180,7 +180,7 @@ static void plan_draw(struct swarm *w)
     p->partitions_max = 8 + (uint32_t)sim_below(s, 25);
     p->balance_load = is_eager ? power(s, 0, 6) : 100;
     p->dead_ns = sim_chance(s, 500000) ? power(s, 31, 34) : KV_SECONDS(600); /* 2 s .. 17 s, or none is */
-    if (plan_has(p, SWARM_JOIN) && p->roles[1] == 0) p->late = 1 + (uint32_t)sim_below(s, 2);
+    if (swarm_plan_has(p, SWARM_JOIN) && p->roles[1] == 0) p->late = 1 + (uint32_t)sim_below(s, 2);
     if (p->nodes + p->late > CLUSTER_NODES_MAX) p->late = CLUSTER_NODES_MAX - p->nodes;
     p->nodes += p->late;
     sim_net(s, &p->net);
@@ -223,7 +223,7 @@ static bool world_make(struct swarm *w)
                                   .think_max_ns = power(s, 20, 26),
                                   .timeout_ns = KV_SECONDS(3),
                                   .seed = sim_random(s),
-                                  .wall_is_sane = !plan_has(p, SWARM_WALL),
+                                  .wall_is_sane = !swarm_plan_has(p, SWARM_WALL),
                                   .skip_ops = w->o.skips == NULL ? NULL : w->o.skips->ops};
     wl.registers = (kinds & 1) != 0 ? 1 + (uint32_t)sim_below(s, 4) : 0;
     wl.counters = (kinds & 2) != 0 ? 1 + (uint32_t)sim_below(s, 3) : 0;
@@ -263,6 +263,11 @@ static void liveness(struct swarm *w)
 static bool at_rest(struct swarm *w, bool moves, char *why, size_t why_size)
 {
     struct workload_counts counts;
+    const char *busy = workload_set_busy(w->plugins);
+    if (busy != NULL) {
+        snprintf(why, why_size, "workload %s is not idle", busy);
+        return false;
+    }
     workload_counts(w->workload, &counts);
     snprintf(why, why_size, "%u operations are still open", counts.open);
     if (counts.open != 0 || !cluster_settled(w->cluster, why, why_size)) return false;
@@ -272,7 +277,7 @@ static bool at_rest(struct swarm *w, bool moves, char *why, size_t why_size)
 static bool come_to_rest(struct swarm *w, bool moves)
 {
     char why[256] = "";
-    bool has_moves = plan_has(&w->plan, SWARM_DRAIN) || w->out->faults[SWARM_ROLE] > 0;
+    bool has_moves = swarm_plan_has(&w->plan, SWARM_DRAIN) || w->out->faults[SWARM_ROLE] > 0;
     int seconds_max = moves && has_moves ? PLACE_SECONDS_MAX : CONVERGE_SECONDS_MAX;
     for (int step = 0; step < 10 * seconds_max && !w->out->failed; step++) {
         sim_run_until(w->sim, sim_now_ns(w->sim) + KV_MS(100));
@@ -287,11 +292,14 @@ static void convergence(struct swarm *w)
 {
     char why[256] = "";
     workload_stop(w->workload);
+    workload_set_stop(w->plugins);
     if (!come_to_rest(w, true)) return;
     cluster_coordinate(w->cluster, false);
     workload_read_all(w->workload);
+    workload_set_read_back(w->plugins);
     if (!come_to_rest(w, false)) return;
     if (!cluster_same_rows(w->cluster, why, sizeof why)) swarm_fail(w, "replicas differ: %s", why);
+    if (!w->out->failed) workload_set_check(w->plugins);
 }
 
 static void judge(struct swarm *w)
@@ -345,6 +353,7 @@ void swarm_run(const struct swarm_options *o, struct swarm_result *out)
             if (cluster_is_member(w.cluster, i)) swarm_start_node(&w, i);
         }
         workload_start(w.workload);
+        w.plugins = workload_set_start(&w);
         swarm_faults_begin(&w);
         while (!out->failed && sim_now_ns(w.sim) < o->safety_ns)
             sim_run_until(w.sim, sim_now_ns(w.sim) + KV_MS(100));
@@ -373,6 +382,7 @@ void swarm_run(const struct swarm_options *o, struct swarm_result *out)
     out->sim_ns = sim_now_ns(w.sim);
     sim_on_step(w.sim, NULL, NULL);
     sim_trace_end(w.sim);
+    workload_set_destroy(w.plugins);
     workload_destroy(w.workload);
     cluster_destroy(w.cluster);
     sim_destroy(w.sim);

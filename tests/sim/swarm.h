@@ -2,6 +2,7 @@
 #define SIM_SWARM_H
 #include "tests/sim/cluster.h"
 #include "tests/sim/marks.h"
+#include "tests/sim/workload_set.h"
 #include <stdio.h>
 
 /* One seed, one story: a cluster, clients and faults drawn from the seed; a phase under
@@ -63,6 +64,7 @@ struct swarm_options {
     uint64_t faults;                 /* bit per swarm_fault that may be drawn; ~0: all */
     const struct swarm_skips *skips; /* NULL: none (kvsim --minimize) */
     uint32_t clients_max;            /* WORKLOAD_CLIENTS_MAX or fewer */
+    const char *workloads;           /* as workload_set_parse() reads it; NULL: drawn */
     const char *log_levels;
     const char *history_path; /* NULL, or where the history goes */
     struct sim_trace *trace;
@@ -78,6 +80,7 @@ struct swarm_result { /* plain bytes: it crosses processes */
     uint32_t faults[SWARM_FAULT_COUNT]; /* how often each happened */
     uint32_t fault_count, op_count;     /* drawn, the ones left out included */
     uint64_t marks[SIM_MARK_COUNT];
+    uint64_t checked[WORKLOAD_SET_MAX]; /* replies, by plug-in workload */
     uint32_t starts_failed;
     uint64_t recovery_ns; /* from healing until every client had an answer */
 };

@@ -45,6 +45,7 @@ struct swarm {
     struct sim *sim;
     struct cluster *cluster;
     struct workload *workload;
+    struct workload_set *plugins;
     /* faults (faults.c) */
     struct sim_event next_fault, heal_links;
     struct restart {
@@ -70,6 +71,7 @@ struct swarm {
 };
 
 void swarm_fail(struct swarm *w, const char *format, ...) __attribute__((format(printf, 2, 3)));
+bool swarm_plan_has(const struct swarm_plan *p, enum swarm_fault f);
 void swarm_start_node(struct swarm *w, uint32_t node);
 uint64_t swarm_below(struct swarm *w, uint64_t n); /* the faults' own chance */
 bool swarm_chance(struct swarm *w, uint32_t ppm);

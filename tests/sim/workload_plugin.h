@@ -1,0 +1,48 @@
+#ifndef SIM_WORKLOAD_PLUGIN_H
+#define SIM_WORKLOAD_PLUGIN_H
+#include "tests/sim/cluster.h"
+
+/* Workloads that run beside the single-key clients of workload.h. Each has its own file, keyspace, model and checker,
+ * and one row in sim_workloads.h. A seed runs a subset of them; `kvsim --workloads` chooses instead.
+ *
+ *   start -> faults -> healing -> stop -> idle -> all nodes restart -> read_back -> idle -> check -> destroy
+ *
+ * After a failure the run skips to stop and destroy. */
+struct workload_context {
+    const char *name;
+    struct sim *sim;
+    struct cluster *cluster;
+    struct sim_host *host; /* for this workload's clients and timers; it is never killed */
+    uint64_t random;       /* state of workload_below() */
+    bool wall_is_sane;     /* no wall clock jumps in this run */
+    uint64_t checked;      /* count each reply that the checker judges; kvsim prints the sum */
+    /* private */
+    struct swarm *swarm;
+    uint32_t reshapes;
+};
+
+struct workload_plugin {
+    /* Returns the state that the other functions get. No partition has a leader yet. `x` outlives the state. */
+    void *(*start)(struct workload_context *x);
+    /* Begin no new operation. Called exactly once. */
+    void (*stop)(void *state);
+    /* No operation is open. It must become true within 30 simulated seconds of stop and of read_back. */
+    bool (*is_idle)(const void *state);
+    /* Optional: begin the final reads. */
+    void (*read_back)(void *state);
+    /* The final verdict, reported by workload_fail(). Every replica has applied its whole log. */
+    void (*check)(void *state);
+    /* Operations may still be open. It may run the simulator to let connections close. */
+    void (*destroy)(void *state);
+};
+
+/* Fails the seed, at any time. The first failure is the one reported. */
+void workload_fail(struct workload_context *x, const char *format, ...) __attribute__((format(printf, 2, 3)));
+uint64_t workload_below(struct workload_context *x, uint64_t n); /* uniform in [0, n) */
+/* Returns the id of the keyspace with that name. If a random node does not know it, asks that node to create it and
+ * returns 0: call again after 200 ms or so. `replicas` 0 means as many as `default` has. */
+uint32_t workload_keyspace(struct workload_context *x, const struct kv_keyspace *wanted);
+/* Asks for a split at a user key, or for a merge of its partition, if the seed has such faults and has not healed.
+ * The swarm itself splits and merges only `default`; it moves the replicas of every keyspace. */
+void workload_reshape(struct workload_context *x, uint32_t keyspace, struct kv_slice key);
+#endif
