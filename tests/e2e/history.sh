@@ -30,6 +30,11 @@ for f in "$H"/malformed/*; do
 done
 code "transactions" 2 $H/unsupported/1-txn.jsonl
 says 'unsupported' "$T/err"
+code "write skew" 4 $H/txn/bad/G2-item.write-skew.jsonl
+says '^violation: G2-item' "$T/out"
+says 'T2 -rw-> T1: T2 missed' "$T/out"
+check $H/txn/bad/G-single-realtime.stale-read.jsonl -o json
+expect "a cycle in JSON" '["G-single-realtime","realtime","rw"]' "$(jq -c '[.anomaly, .cycle[].type]' "$T/out")"
 code "no such file" 2 "$T/nothing.jsonl"
 code "a model that does not fit" 2 $H/register/good/sequential.jsonl --model set
 code "no such model" 2 $H/register/good/sequential.jsonl --model queue

@@ -2,6 +2,7 @@
 #include "tools/check/chain.h"
 #include "tools/check/linear.h"
 #include "tools/check/stale.h"
+#include "tools/check/txn.h"
 #include <assert.h>
 #include <stdlib.h>
 
@@ -38,9 +39,9 @@ static enum check_model model_of(enum history_f f)
     case HISTORY_CAS: return CHECK_REGISTER;
     case HISTORY_INCR: return CHECK_COUNTER;
     case HISTORY_ADD: return CHECK_SET;
-    case HISTORY_APPEND: return CHECK_LIST;
-    case HISTORY_READ:
-    case HISTORY_TXN: return CHECK_INFER;
+    case HISTORY_APPEND:
+    case HISTORY_TXN: return CHECK_LIST;
+    case HISTORY_READ: return CHECK_INFER;
     }
     return CHECK_INFER;
 }
@@ -52,12 +53,6 @@ static bool model_find(const struct history *h, const uint32_t *ops, uint32_t co
     for (uint32_t i = 0; i < count; i++) {
         const struct history_op *op = &h->ops[ops[i]];
         enum check_model m = model_of(op->f);
-        if (op->f == HISTORY_TXN) {
-            out->verdict = CHECK_UNSUPPORTED;
-            out->line = op->call_line;
-            snprintf(out->why, sizeof out->why, "transactions cannot be judged yet");
-            return false;
-        }
         if (m == CHECK_INFER) continue;
         if (out->model == CHECK_INFER) out->model = m;
         if (out->model == m) continue;
@@ -179,17 +174,22 @@ void check_history(const struct history *h, const struct check_options *o, struc
     /* Operations by key, each key's in order of call: a counting sort. */
     uint32_t *starts = calloc((size_t)h->key_count + 2, sizeof *starts);
     uint32_t *order = calloc((size_t)h->op_count + 1, sizeof *order), *strong = calloc((size_t)h->op_count + 1, sizeof *strong);
-    if (starts == NULL || order == NULL || strong == NULL) {
+    bool *judged = calloc((size_t)h->op_count + 1, sizeof *judged);
+    if (starts == NULL || order == NULL || strong == NULL || judged == NULL) {
         out->verdict = CHECK_UNDECIDED;
         snprintf(out->why, sizeof out->why, "out of memory");
         goto out;
     }
-    for (uint32_t i = 0; i < h->op_count; i++) starts[h->ops[i].key + 1]++;
+    if (o->model == CHECK_INFER || o->model == CHECK_LIST) txn_check(h, judged, out);
+    if (out->verdict != CHECK_VALID) goto out;
+    for (uint32_t i = 0; i < h->op_count; i++) starts[h->ops[i].key + 1] += !judged[i];
     for (uint32_t k = 1; k <= h->key_count; k++) starts[k] += starts[k - 1];
-    for (uint32_t i = 0; i < h->op_count; i++) order[starts[h->ops[i].key]++] = i;
-    struct check_result kept = {.verdict = CHECK_VALID};
+    for (uint32_t i = 0; i < h->op_count; i++)
+        if (!judged[i]) order[starts[h->ops[i].key]++] = i;
+    struct check_result kept = *out;
     for (uint32_t k = 0; k < h->key_count; k++) {
         uint32_t from = k == 0 ? 0 : starts[k - 1], count = starts[k] - from; /* starts moved one on */
+        if (count == 0) continue;
         struct check_result r = {.key = k, .states = kept.states, .keys = kept.keys + 1};
         if (model_find(h, &order[from], count, o->model, &r)) {
             uint32_t strong_count = 0;
@@ -215,11 +215,14 @@ out:
     free(starts);
     free(order);
     free(strong);
+    free(judged);
 }
 
 void check_result_free(struct check_result *r)
 {
     free(r->ops);
+    free(r->cycle);
+    r->cycle = NULL;
     r->ops = NULL;
     r->op_count = 0;
 }

@@ -9,7 +9,8 @@
  *   set       add, read           linearizable, grow-only; an element twice is a violation
  *   list      append, read        linearizable; an element twice is a violation; values unique
  *
- * Reads of level bounded or any are judged beside that (stale.h).
+ * Reads of level bounded or any are judged beside that (stale.h). Transactions and the keys they use are judged
+ * together, for strict serializability (txn.h).
  *
  * An ok took effect once between its invoke and its completion; a fail never; an info, or
  * an invoke without completion, once at any time after its invoke, or never. */
@@ -24,7 +25,7 @@ enum check_verdict {
     CHECK_VIOLATION,
     CHECK_UNDECIDED,   /* the search passed its limit, or memory ran out */
     CHECK_MALFORMED,   /* a value that its model cannot have */
-    CHECK_UNSUPPORTED, /* transactions, models mixed on one key, append values not unique */
+    CHECK_UNSUPPORTED, /* models mixed on one key, append values not unique */
 };
 enum { CHECK_LIMIT_DEFAULT = 20000000 };
 
@@ -34,6 +35,10 @@ struct check_options {
     bool (*stop)(void *);   /* NULL, or asked now and then: true ends the search of a key undecided */
     void *stop_arg;
     bool no_shrink; /* the whole key as failing sub-history */
+};
+struct check_edge {   /* why one transaction must precede another */
+    const char *kind; /* "ww", "wr", "rw" or "realtime" */
+    char why[200];
 };
 struct check_result {
     enum check_verdict verdict;
@@ -45,6 +50,10 @@ struct check_result {
     uint32_t op_count;
     uint64_t states; /* searched */
     uint32_t keys;   /* judged */
+
+    /* Of a violation by transactions, else NULL. `ops` is then T1, T2, .. of the texts, and `key` means nothing. */
+    const char *anomaly;      /* "G1a", "G-single", .. */
+    struct check_edge *cycle; /* owned: edge i leads from ops[i] to the next; NULL if the anomaly is not a cycle */
 };
 
 /* The first violation ends it; an undecided key only decides if no other key fails. */

@@ -1,4 +1,5 @@
 #include "tools/check/history.h"
+#include "tools/check/txn.h"
 #include <assert.h>
 #include <stdlib.h>
 
@@ -140,6 +141,10 @@ static enum kv_err complete(struct history *h, const struct history_event *e, ui
     if (e->key != NULL && strcmp(e->key, h->keys[op->key]) != 0) {
         snprintf(why, why_size, "completes key %s, invoked was %s (line %u)", e->key, h->keys[op->key],
                  op->call_line);
+        return KV_MALFORMED;
+    }
+    if (op->f == HISTORY_TXN && e->type == HISTORY_OK && !txn_steps_match(op->value, e->value)) {
+        snprintf(why, why_size, "the ok of a txn must repeat the steps invoked in line %u", op->call_line);
         return KV_MALFORMED;
     }
     op->outcome = e->type;

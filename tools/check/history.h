@@ -14,7 +14,7 @@
  * any event has one, all have, each its own: the order of the events; else that of the lines. A missing `key` is one key for all. An
  * invoke without a completion counts as info. EDN is Jepsen's: one map a line or one
  * vector of maps, the same names as keywords; lines whose process is not a number
- * (:nemesis) are skipped. `value`: write v; cas [old, new]; add, append v; incr a number;
+ * (:nemesis) are skipped. `value`: write v; cas [old, new]; add, append v; incr a number; txn: see txn.h;
  * read: what it returned, null for an absent key. The ok of an incr may carry
  * [delta, result], then the result is checked too. A read's `level` in its invoke is bounded or any, else (absent,
  * linearizable, lease) it must be linearizable; `stale_ms` says how old a bounded one may be: what was asked, and in the

@@ -21,6 +21,17 @@ static void print_op(const struct history *h, const struct history_op *op, const
     free(value);
 }
 
+static void print_anomaly(const struct history *h, const struct check_result *r, const char *path, FILE *out)
+{
+    fprintf(out, "violation: %s: %s\n", r->anomaly, r->why);
+    for (uint32_t i = 0; i < r->op_count; i++) {
+        fprintf(out, "  T%u", i + 1);
+        print_op(h, &h->ops[r->ops[i]], path, out);
+    }
+    for (uint32_t i = 0; r->cycle != NULL && i < r->op_count; i++)
+        fprintf(out, "  T%u -%s-> T%u: %s\n", i + 1, r->cycle[i].kind, (i + 1) % r->op_count + 1, r->cycle[i].why);
+}
+
 void check_print(const struct history *h, const struct check_result *r, const char *path, FILE *out)
 {
     switch (r->verdict) {
@@ -32,6 +43,10 @@ void check_print(const struct history *h, const struct check_result *r, const ch
     case CHECK_MALFORMED: fprintf(out, "%s:%u: %s\n", path, r->line, r->why); break;
     case CHECK_UNDECIDED: fprintf(out, "undecided: %s\n", r->why); break;
     case CHECK_VIOLATION:
+        if (r->anomaly != NULL) {
+            print_anomaly(h, r, path, out);
+            break;
+        }
         fprintf(out, "violation: %s %s: %s\n", check_model_text(r->model), h->keys[r->key], r->why);
         for (uint32_t i = 0; i < r->op_count; i++) print_op(h, &h->ops[r->ops[i]], path, out);
         break;
@@ -50,6 +65,18 @@ static void print_text(const char *text, FILE *out)
     json_decref(string);
 }
 
+static void print_anomaly_json(const struct check_result *r, FILE *out)
+{
+    fprintf(out, ",\"anomaly\":\"%s\",\"cycle\":[", r->anomaly);
+    for (uint32_t i = 0; r->cycle != NULL && i < r->op_count; i++) {
+        fprintf(out, "%s{\"from\":%u,\"to\":%u,\"type\":\"%s\",\"why\":", i > 0 ? "," : "", i, (i + 1) % r->op_count,
+                r->cycle[i].kind);
+        print_text(r->cycle[i].why, out);
+        fputc('}', out);
+    }
+    fputc(']', out);
+}
+
 void check_print_json(const struct history *h, const struct check_result *r, FILE *out)
 {
     fprintf(out, "{\"verdict\":\"%s\",\"operations\":%u,\"keys\":%u,\"states\":%llu", check_verdict_text(r->verdict),
@@ -60,6 +87,7 @@ void check_print_json(const struct history *h, const struct check_result *r, FIL
         fputs(",\"why\":", out);
         print_text(r->why, out);
     }
+    if (r->anomaly != NULL) print_anomaly_json(r, out);
     if (r->line != 0) fprintf(out, ",\"line\":%u", r->line);
     if (r->verdict == CHECK_VIOLATION) fputs(",\"failing\":[", out);
     for (uint32_t i = 0; i < r->op_count; i++) {

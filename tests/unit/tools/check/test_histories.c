@@ -116,6 +116,26 @@ START_TEST(several_keys)
 }
 END_TEST
 
+/* A bad one is named ANOMALY.story. */
+START_TEST(transactions)
+{
+    judge_all(DIRECTORY "/txn/good", CHECK_LIST, true, 4);
+    judge_all(DIRECTORY "/txn/bad", CHECK_LIST, false, EACH_MIN);
+    struct files files;
+    files_read(&files, DIRECTORY "/txn/bad");
+    for (uint32_t i = 0; i < files.count; i++) {
+        struct history *h = load(files.paths[i]);
+        struct check_result r;
+        check_history(h, &(struct check_options){0}, &r);
+        char *anomaly = strrchr(files.paths[i], '/') + 1;
+        anomaly[strcspn(anomaly, ".")] = '\0';
+        ck_assert_str_eq(r.anomaly, anomaly);
+        check_result_free(&r);
+        history_free(h);
+    }
+}
+END_TEST
+
 /* NUMBER-what-is-wrong: NUMBER is the line that the message must name. */
 static unsigned line_of(const char *path)
 {
@@ -172,6 +192,7 @@ int main(void)
     tcase_add_loop_test(c, good_and_bad, 0, 4);
     tcase_add_loop_test(c, named_ones_are_there, 0, 4);
     tcase_add_test(c, several_keys);
+    tcase_add_test(c, transactions);
     tcase_add_test(c, malformed_names_the_line);
     tcase_add_test(c, unsupported_names_the_line);
     tcase_set_timeout(c, 60);
