@@ -97,8 +97,11 @@ static enum kv_err fold_parts(struct fold *f, struct fold_rows *rows)
         bool last = i + 1 >= f->part_count;
         struct kv_range part = {i == 0 ? kv_slice(NULL, 0) : f->parts[i].from,
                                 last ? kv_slice(NULL, 0) : f->parts[i + 1].from};
+        /* A part that ends at the empty key holds nothing, but as a kv_range it would be unbounded. Parts must not
+         * overlap: a later one would repeat range deletes over the newer rows that an earlier one wrote. */
+        bool is_empty = !last && part.to.size == 0 && !MUTANT(range_delete_repeated);
         enum kv_err err = KV_OK;
-        for (int k = 0; k < STORE_CLASSES && err == KV_OK && f->table != NULL; k++)
+        for (int k = 0; k < STORE_CLASSES && err == KV_OK && f->table != NULL && !is_empty; k++)
             err = fold_class(f, (enum store_class)k, part, &rows[k]);
         if (err == KV_OK && i < f->part_count) err = c->ops->mark(c, &f->parts[i].mark);
         if (err != KV_OK) return err;

@@ -1,6 +1,7 @@
 #ifndef TESTS_STORAGE_MODEL_H
 #define TESTS_STORAGE_MODEL_H
 #include <check.h>
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "client/base/hash.h"
