@@ -151,7 +151,7 @@ static void refuse(struct exec *x, struct kv_reply *reply, enum kv_err err, cons
 
 /* Effects on rows that no command of the table has. */
 struct apply_own {
-    struct store_op ops[STORE_CLASSES];
+    struct store_op ops[STORE_REPLICATED_CLASSES];
     struct kv_key from, to;
     uint32_t count;
 };
@@ -162,7 +162,7 @@ static void drop_rows(const struct descriptor *d, struct apply_own *own)
     own->from = d->from;
     own->to = d->to;
     struct kv_range range = {kv_key_slice(&own->from), kv_key_slice(&own->to)};
-    for (int k = 0; k < STORE_CLASSES; k++)
+    for (int k = 0; k < STORE_REPLICATED_CLASSES; k++)
         own->ops[own->count++] = (struct store_op){.kind = STORE_DELETE_RANGE, .row = {.class = (enum store_class)k}, .range = range};
 }
 
@@ -200,6 +200,8 @@ static void flush_all(const struct group *g, const struct command *c, struct exe
     else resp_put_bulk(x->reply, range.to);
     reply->value = kv_buf_slice(x->reply);
     own->ops[own->count++] = (struct store_op){.kind = STORE_DELETE_RANGE, .row = {.class = STORE_DATA}, .range = range};
+    own->ops[own->count++] =
+        (struct store_op){.kind = STORE_DELETE_RANGE, .row = {.class = STORE_ELEMENTS}, .range = range};
 }
 
 /* Effects of one command; the reply goes into *reply, the rows into x->ops. */

@@ -29,12 +29,6 @@ struct lanes {
     struct lane lanes[WORKERS_MAX]; /* [0] is not used: that one is the caller's */
 };
 
-static bool row_is_intact(enum store_class class, struct kv_slice key, struct kv_slice row)
-{
-    struct value v;
-    return class != STORE_DATA || value_read(key, row, &v) == KV_OK;
-}
-
 enum kv_err lane_state_open(const struct config *c, const char *directory, bool has_others, struct journal *j,
                             struct checkpoint **out, char *why, size_t why_size)
 {

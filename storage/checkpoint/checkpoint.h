@@ -3,18 +3,15 @@
 #include "client/base/err.h"
 #include "client/base/key.h"
 #include "client/base/slice.h"
+#include "storage/format/row_class.h"
 
-/* The durable base state of one worker: the rows of three classes and one mark
+/* The durable base state of one worker: the rows of all classes and one mark
  * per group, as of one instant. Two implementations under one conformance test:
  * checkpoint_lmdb.c, and checkpoint_mem.c (sorted rows in memory, the model).
  *
  * Rows of each class are kept apart, and in order of exactly the encoded key, so that a range is
  * the same interval in all (R10). STORE_DEDUP holds several rows per key, told apart by `sub`, 24 bytes; the other
  * classes have an empty `sub`. */
-enum store_class { STORE_DATA,
-                   STORE_LOCKS,
-                   STORE_DEDUP,
-                   STORE_CLASSES };
 enum { STORE_SUB_BYTES = 24,
        STORE_DEDUP_VALUE_BYTES_MAX = 8 + 400 };
 
@@ -59,6 +56,8 @@ struct checkpoint_ops {
     enum kv_err (*del)(struct checkpoint *c, const struct store_row *row); /* absent is fine */
     enum kv_err (*delete_range)(struct checkpoint *c, enum store_class class, struct kv_range range);
     enum kv_err (*mark)(struct checkpoint *c, const struct checkpoint_mark *mark);
+    /* Raises the state format, and never lowers it. put() does the same for a class that needs a higher format. */
+    enum kv_err (*format_raise)(struct checkpoint *c, uint32_t format);
     /* What the open transaction has changed, and keeps in memory, is so much that it had better end: a memtable of random keys changes nearly
      * every page. */
     bool (*is_large)(struct checkpoint *c);
@@ -75,17 +74,21 @@ struct checkpoint_ops {
                        struct kv_slice sub, struct kv_slice *value); /* KV_NOT_FOUND */
     enum kv_err (*seek)(struct checkpoint_view *v, enum store_class class, struct kv_slice from,
                         struct checkpoint_cursor **out); /* first row at or after `from` */
+    /* A cursor that descends from the last row before `to`, or from the last of all if `to` is empty. Not STORE_DEDUP. */
+    enum kv_err (*seek_before)(struct checkpoint_view *v, enum store_class class, struct kv_slice to,
+                               struct checkpoint_cursor **out);
     /* Rows of STORE_DEDUP as they lie: in runs, those that came first in front, each by key. One that was put again may come twice. */
     enum kv_err (*seek_run)(struct checkpoint_view *v, uint32_t run, struct kv_slice from, struct checkpoint_cursor **out);
     enum kv_err (*next)(struct checkpoint_cursor *i, struct store_row *row); /* KV_NOT_FOUND: the end */
     void (*close)(struct checkpoint_cursor *i);
     uint64_t (*rows)(struct checkpoint_view *v, enum store_class class); /* how many */
+    enum kv_err (*format)(struct checkpoint_view *v, uint32_t *format);
     enum kv_err (*marks)(struct checkpoint_view *v, void (*each)(void *context, const struct checkpoint_mark *m),
                          void *context);
 
     /* Walks every page and row; no transaction is open. KV_CORRUPT: `why` says what is wrong where. */
     enum kv_err (*verify)(struct checkpoint *c, char *why, size_t why_size);
-    /* Keys of STORE_DATA whose values were found rotten when it was opened: their groups are not
+    /* Keys of rows whose values were found rotten when it was opened: their groups are not
      * intact (R21). */
     void (*rotten)(const struct checkpoint *c, void (*each)(void *context, struct kv_slice key, const char *where),
                    void *context);

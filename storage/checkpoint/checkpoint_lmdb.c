@@ -20,7 +20,8 @@
 /* One LMDB environment:
  * (1) data and locks are keyed by exactly the encoded key (R10), and so is each run of dedup (lmdb_runs.h).
  * (2) marks: group (4 B, big-endian) -> mark, laid out below, with its checksum.
- * (3) meta: "format" -> u32. A later format is refused before anything else is read.
+ * (3) meta: "format" -> u32. A later format is refused before anything else is read. The databases of all
+ *     classes exist in every format: a binary that does not know one ignores it, and it is empty until format 3.
  * (4) Never MDB_NOSYNC: a commit is on disk when it returns.
  * (5) Nothing asks LMDB before the file was walked: it believes what it reads. Small files
  *     are walked whole at each start, large ones down to their leaves only, unless the file
@@ -28,7 +29,7 @@
  * One write transaction, on one thread from begin to commit; views are
  * read transactions that are reset and renewed. */
 enum {
-    FORMAT = 2, /* 1: all records in the first run */
+    DATABASES_MAX = 16,
     READERS_MAX = 512,
     PATH_BYTES_MAX = 4096,
     TRIM_WRITES_MIN = 4096, /* each may have left a page behind */
@@ -51,6 +52,7 @@ struct checkpoint_lmdb {
     uint64_t written;                   /* and as `write` began */
     uint64_t records;                   /* put or deleted since the environment was opened, */
     uint64_t put, deleted;              /* and by `write` */
+    uint32_t format;                    /* `write` is known to have at least this one */
     char path[PATH_BYTES_MAX];
     bool (*is_intact)(enum store_class class, struct kv_slice key, struct kv_slice value);
     int suspect;             /* file descriptor of `suspect`; -1: none */
@@ -69,6 +71,7 @@ struct checkpoint_cursor {
     struct lmdb_merge *merge; /* of records by key; NULL: `cursor` */
     enum store_class class;
     MDB_cursor_op op; /* what the next step is */
+    bool descends;
     MDB_val key, value;
 };
 
@@ -132,6 +135,24 @@ static struct kv_slice to_slice(MDB_val v)
     return kv_slice(v.mv_data, v.mv_size);
 }
 
+static int format_get(const struct checkpoint_lmdb *l, MDB_txn *txn, uint32_t *format)
+{
+    MDB_val key = to_val(kv_str("format")), value;
+    int rc = mdb_get(txn, l->meta, &key, &value);
+    if (rc != 0) return rc;
+    if (value.mv_size != sizeof *format) return MDB_CORRUPTED;
+    *format = le32_get(value.mv_data);
+    return 0;
+}
+
+static int format_put(const struct checkpoint_lmdb *l, MDB_txn *txn, uint32_t format)
+{
+    uint8_t bytes[sizeof format];
+    le32_put(bytes, format);
+    MDB_val key = to_val(kv_str("format")), value = {sizeof bytes, bytes};
+    return mdb_put(txn, l->meta, &key, &value, 0);
+}
+
 /* Write transactions */
 
 static void lmdb_abort(struct checkpoint *c)
@@ -176,10 +197,21 @@ static enum kv_err lmdb_begin(struct checkpoint *c)
         return err_of(l, rc);
     }
     l->write = txn;
+    l->format = STORE_FORMAT_BASE;
     l->written = l->writes;
     l->put = l->deleted = 0;
     rc = run_choose(l);
     if (rc != 0) lmdb_abort(c);
+    return err_of(l, rc);
+}
+
+static enum kv_err lmdb_format_raise(struct checkpoint *c, uint32_t format)
+{
+    struct checkpoint_lmdb *l = lmdb(c);
+    assert(l->write != NULL && format <= STORE_FORMAT_LATEST);
+    if (format <= l->format) return KV_OK;
+    int rc = format_get(l, l->write, &l->format);
+    if (rc == 0 && format > l->format) rc = format_put(l, l->write, format);
     return err_of(l, rc);
 }
 
@@ -195,6 +227,8 @@ static enum kv_err lmdb_put(struct checkpoint *c, const struct store_row *row)
         l->run_records++;
         return err_of(l, lmdb_runs_put(cursor, l->runs.numbers[l->runs.count - 1], row));
     }
+    enum kv_err err = lmdb_format_raise(c, row_classes[row->class].format);
+    if (err != KV_OK) return err;
     l->writes++;
     MDB_val key = to_val(row->key), value = to_val(row->value);
     return err_of(l, mdb_cursor_put(cursor, &key, &value, 0));
@@ -394,6 +428,22 @@ static enum kv_err lmdb_seek(struct checkpoint_view *v, enum store_class class, 
     return cursor_placed(i, rc, out);
 }
 
+static enum kv_err lmdb_seek_before(struct checkpoint_view *v, enum store_class class, struct kv_slice to,
+                                    struct checkpoint_cursor **out)
+{
+    assert(class != STORE_DEDUP);
+    struct checkpoint_cursor *i;
+    enum kv_err err = cursor_make(v, class, &i);
+    if (err != KV_OK) return err;
+    i->descends = true;
+    i->key = to_val(to);
+    int rc = mdb_cursor_open(v->txn, v->owner->classes[class], &i->cursor);
+    if (rc == 0) rc = to.size == 0 ? MDB_NOTFOUND : mdb_cursor_get(i->cursor, &i->key, &i->value, MDB_SET_RANGE);
+    if (rc == 0 || rc == MDB_NOTFOUND)
+        rc = mdb_cursor_get(i->cursor, &i->key, &i->value, rc == 0 ? MDB_PREV : MDB_LAST);
+    return cursor_placed(i, rc, out);
+}
+
 static enum kv_err lmdb_seek_run(struct checkpoint_view *v, uint32_t run, struct kv_slice from, struct checkpoint_cursor **out)
 {
     struct checkpoint_cursor *i;
@@ -408,7 +458,9 @@ static enum kv_err lmdb_next(struct checkpoint_cursor *i, struct store_row *row)
 {
     int rc = 0;
     if (i->op == MDB_LAST) return KV_NOT_FOUND;
-    if (i->op == MDB_NEXT) rc = i->merge != NULL ? lmdb_merge_next(i->merge, &i->key, &i->value) : mdb_cursor_get(i->cursor, &i->key, &i->value, MDB_NEXT);
+    if (i->op == MDB_NEXT)
+        rc = i->merge != NULL ? lmdb_merge_next(i->merge, &i->key, &i->value)
+                              : mdb_cursor_get(i->cursor, &i->key, &i->value, i->descends ? MDB_PREV : MDB_NEXT);
     if (rc == MDB_NOTFOUND) i->op = MDB_LAST;
     if (rc != 0) return err_of(i->view->owner, rc);
     i->op = MDB_NEXT;
@@ -426,6 +478,11 @@ static uint64_t lmdb_rows(struct checkpoint_view *v, enum store_class class)
 {
     MDB_stat of;
     return mdb_stat(v->txn, v->owner->classes[class], &of) == 0 ? of.ms_entries : 0;
+}
+
+static enum kv_err lmdb_format(struct checkpoint_view *v, uint32_t *format)
+{
+    return err_of(v->owner, format_get(v->owner, v->txn, format));
 }
 
 static enum kv_err lmdb_marks(struct checkpoint_view *v,
@@ -509,21 +566,13 @@ static enum kv_err directory_sync(const char *path)
 
 static int format_check(struct checkpoint_lmdb *l, MDB_txn *txn, bool is_new)
 {
-    uint8_t format[4];
-    MDB_val key = {6, (void *)(uintptr_t) "format"}, value;
-    int rc = mdb_get(txn, l->meta, &key, &value);
-    if (rc == 0) {
-        if (value.mv_size != sizeof format) return MDB_CORRUPTED;
-        if (le32_get(value.mv_data) == FORMAT) return 0;
-        if (le32_get(value.mv_data) > FORMAT) return MDB_VERSION_MISMATCH;
-    } else if (rc != MDB_NOTFOUND) {
-        return rc;
-    } else if (!is_new) {
-        return MDB_CORRUPTED; /* somebody else's environment */
-    }
-    le32_put(format, FORMAT);
-    value = (MDB_val){sizeof format, format};
-    return mdb_put(txn, l->meta, &key, &value, 0);
+    uint32_t format = 0;
+    int rc = format_get(l, txn, &format);
+    if (rc == MDB_NOTFOUND) rc = is_new ? 0 : MDB_CORRUPTED; /* somebody else's environment */
+    if (rc != 0) return rc;
+    if (format > STORE_FORMAT_LATEST) return MDB_VERSION_MISMATCH;
+    /* Format 1 is format 2 with all idempotency records in the first run. */
+    return format < STORE_FORMAT_BASE ? format_put(l, txn, STORE_FORMAT_BASE) : 0;
 }
 
 static enum kv_err databases_open(struct checkpoint_lmdb *l)
@@ -536,10 +585,8 @@ static enum kv_err databases_open(struct checkpoint_lmdb *l)
     bool is_new = rc == 0 && stat.ms_entries == 0;
     if (rc == 0) rc = mdb_dbi_open(txn, "meta", MDB_CREATE, &l->meta);
     if (rc == 0) rc = format_check(l, txn, is_new);
-    if (rc == 0) rc = mdb_dbi_open(txn, "data", MDB_CREATE, &l->classes[STORE_DATA]);
-    if (rc == 0) rc = mdb_dbi_open(txn, "locks", MDB_CREATE, &l->classes[STORE_LOCKS]);
-    if (rc == 0)
-        rc = mdb_dbi_open(txn, "dedup", MDB_CREATE | MDB_DUPSORT, &l->classes[STORE_DEDUP]);
+    for (int k = 0; k < STORE_CLASSES && rc == 0; k++)
+        rc = mdb_dbi_open(txn, row_classes[k].name, MDB_CREATE | (k == STORE_DEDUP ? MDB_DUPSORT : 0), &l->classes[k]);
     if (rc == 0) rc = mdb_dbi_open(txn, "marks", MDB_CREATE, &l->marks);
     if (rc != 0) {
         mdb_txn_abort(txn);
@@ -552,7 +599,7 @@ static enum kv_err environment_open(struct checkpoint_lmdb *l)
 {
     int rc = mdb_env_create(&l->env);
     if (rc == 0) rc = mdb_env_set_mapsize(l->env, l->map_bytes);
-    if (rc == 0) rc = mdb_env_set_maxdbs(l->env, 8);
+    if (rc == 0) rc = mdb_env_set_maxdbs(l->env, DATABASES_MAX);
     if (rc == 0) rc = mdb_env_set_maxreaders(l->env, READERS_MAX);
     if (rc == 0)
         rc = mdb_env_open(l->env, l->path, MDB_NOTLS | MDB_NORDAHEAD | MDB_NOMEMINIT, 0600);
@@ -631,6 +678,7 @@ enum kv_err checkpoint_lmdb_create(const struct checkpoint_lmdb_options *o, stru
         .del = lmdb_del,
         .delete_range = lmdb_delete_range,
         .mark = lmdb_mark,
+        .format_raise = lmdb_format_raise,
         .is_large = lmdb_is_large,
         .commit = lmdb_commit,
         .abort = lmdb_abort,
@@ -639,10 +687,12 @@ enum kv_err checkpoint_lmdb_create(const struct checkpoint_lmdb_options *o, stru
         .view_close = lmdb_view_close,
         .get = lmdb_get,
         .seek = lmdb_seek,
+        .seek_before = lmdb_seek_before,
         .seek_run = lmdb_seek_run,
         .next = lmdb_next,
         .close = lmdb_close,
         .rows = lmdb_rows,
+        .format = lmdb_format,
         .marks = lmdb_marks,
         .verify = lmdb_verify,
         .rotten = lmdb_rotten,

@@ -15,7 +15,7 @@ struct mem_mark {
     struct checkpoint_mark mark; /* descriptor owned */
 };
 struct mem_version {
-    uint32_t references;
+    uint32_t references, format;
     struct mem_rows classes[STORE_CLASSES];
     struct mem_mark *marks; /* by group */
     size_t mark_count, mark_room;
@@ -38,6 +38,7 @@ struct checkpoint_cursor {
     struct checkpoint_cursor *next;
     enum store_class class;
     struct mem_place at;
+    bool descends;
 };
 
 static struct checkpoint_mem *mem(const struct checkpoint *c)
@@ -71,6 +72,7 @@ static struct mem_version *version_copy(const struct mem_version *from)
     struct mem_version *v = calloc(1, sizeof *v);
     if (v == NULL) return NULL;
     v->references = 1;
+    v->format = from->format;
     for (int c = 0; c < STORE_CLASSES; c++)
         if (!mem_rows_share(&from->classes[c], &v->classes[c])) goto fail;
     if (from->mark_count > 0) {
@@ -106,9 +108,17 @@ static enum kv_err mem_begin(struct checkpoint *c)
     return m->open == NULL ? KV_BUSY : KV_OK;
 }
 
+static enum kv_err mem_format_raise(struct checkpoint *c, uint32_t format)
+{
+    if (format > mem(c)->open->format) mem(c)->open->format = format;
+    return KV_OK;
+}
+
 static enum kv_err mem_put(struct checkpoint *c, const struct store_row *row)
 {
     assert((row->class == STORE_DEDUP) == (row->sub.size == STORE_SUB_BYTES));
+    assert(row->key.size > 0 && row->key.size <= STORE_KEY_BYTES_MAX);
+    mem_format_raise(c, row_classes[row->class].format);
     mem(c)->puts++;
     return mem_rows_put(&mem(c)->open->classes[row->class], row) ? KV_OK : KV_BUSY;
 }
@@ -249,6 +259,16 @@ static enum kv_err mem_seek(struct checkpoint_view *v, enum store_class class, s
     return KV_OK;
 }
 
+static enum kv_err mem_seek_before(struct checkpoint_view *v, enum store_class class, struct kv_slice to,
+                                   struct checkpoint_cursor **out)
+{
+    enum kv_err err = mem_seek(v, class, to, out);
+    if (err != KV_OK) return err;
+    (*out)->descends = true;
+    if (to.size == 0) (*out)->at = (struct mem_place){.leaf = v->version->classes[class].count};
+    return KV_OK;
+}
+
 static enum kv_err mem_seek_run(struct checkpoint_view *v, uint32_t run, struct kv_slice from, struct checkpoint_cursor **out)
 {
     (void)run; /* there is one, without a number */
@@ -257,7 +277,8 @@ static enum kv_err mem_seek_run(struct checkpoint_view *v, uint32_t run, struct 
 
 static enum kv_err mem_next(struct checkpoint_cursor *i, struct store_row *row)
 {
-    const struct mem_row *r = mem_rows_next(&i->view->version->classes[i->class], &i->at);
+    const struct mem_rows *rows = &i->view->version->classes[i->class];
+    const struct mem_row *r = i->descends ? mem_rows_previous(rows, &i->at) : mem_rows_next(rows, &i->at);
     if (r == NULL) return KV_NOT_FOUND;
     *row = (struct store_row){.class = i->class, .key = mem_key(r), .sub = mem_sub(r), .value = mem_value(r)};
     return KV_OK;
@@ -266,6 +287,12 @@ static enum kv_err mem_next(struct checkpoint_cursor *i, struct store_row *row)
 static uint64_t mem_rows_total(struct checkpoint_view *v, enum store_class class)
 {
     return v->version->classes[class].total;
+}
+
+static enum kv_err mem_format(struct checkpoint_view *v, uint32_t *format)
+{
+    *format = v->version->format;
+    return KV_OK;
 }
 
 static enum kv_err mem_marks(struct checkpoint_view *v,
@@ -367,6 +394,7 @@ struct checkpoint *checkpoint_mem_create(void)
         .del = mem_del,
         .delete_range = mem_delete_range,
         .mark = mem_mark,
+        .format_raise = mem_format_raise,
         .is_large = mem_is_large,
         .commit = mem_commit,
         .abort = mem_abort,
@@ -375,10 +403,12 @@ struct checkpoint *checkpoint_mem_create(void)
         .view_close = mem_view_close,
         .get = mem_get,
         .seek = mem_seek,
+        .seek_before = mem_seek_before,
         .seek_run = mem_seek_run,
         .next = mem_next,
         .close = mem_close,
         .rows = mem_rows_total,
+        .format = mem_format,
         .marks = mem_marks,
         .verify = mem_verify,
         .rotten = mem_rotten,
@@ -396,5 +426,6 @@ struct checkpoint *checkpoint_mem_create(void)
         return NULL;
     }
     m->current->references = 1;
+    m->current->format = STORE_FORMAT_BASE;
     return &m->base;
 }

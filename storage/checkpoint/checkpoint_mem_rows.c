@@ -86,6 +86,13 @@ const struct mem_row *mem_rows_next(const struct mem_rows *rows, struct mem_plac
     return at->leaf < rows->count ? rows->leaves[at->leaf]->rows[at->row++] : NULL;
 }
 
+const struct mem_row *mem_rows_previous(const struct mem_rows *rows, struct mem_place *at)
+{
+    if (at->row == 0 && at->leaf == 0) return NULL;
+    if (at->row == 0) *at = (struct mem_place){at->leaf - 1, rows->leaves[at->leaf - 1]->count};
+    return rows->leaves[at->leaf]->rows[--at->row];
+}
+
 const struct mem_row *mem_rows_get(const struct mem_rows *rows, struct kv_slice key, struct kv_slice sub)
 {
     struct mem_place at = mem_rows_find(rows, key, sub);

@@ -39,6 +39,8 @@ void mem_rows_free(struct mem_rows *rows);
 struct mem_place mem_rows_find(const struct mem_rows *rows, struct kv_slice key, struct kv_slice sub);     /* the first at or after */
 const struct mem_row *mem_rows_get(const struct mem_rows *rows, struct kv_slice key, struct kv_slice sub); /* NULL: none */
 const struct mem_row *mem_rows_next(const struct mem_rows *rows, struct mem_place *at);                    /* and steps on; NULL: the end */
+/* Steps back and returns that row; NULL: the beginning. */
+const struct mem_row *mem_rows_previous(const struct mem_rows *rows, struct mem_place *at);
 /* False: out of memory; the version is then only good for mem_rows_free(). */
 bool mem_rows_put(struct mem_rows *rows, const struct store_row *row);
 bool mem_rows_remove(struct mem_rows *rows, struct mem_place from, struct mem_place to);

@@ -36,8 +36,10 @@ static enum kv_err on_row(void *context, const char *database, struct kv_slice k
     struct checkpoint_mark m;
     if (strcmp(database, "marks") == 0 && !mark_read(key, value, &m))
         row_damaged(k, database, page, "a mark's checksum does not match");
-    if (k->is_intact == NULL || strcmp(database, "data") != 0 || k->is_intact(STORE_DATA, key, value)) return KV_OK;
-    if (k->out->rotten_count == LMDB_ROTTEN_MAX || key.size > sizeof k->out->rotten[0].bytes) {
+    enum store_class class = row_class_named(database);
+    if (class == STORE_CLASSES || row_classes[class].checksum == ROW_CHECKSUM_NONE) return KV_OK;
+    if (k->is_intact == NULL || k->is_intact(class, key, value)) return KV_OK;
+    if (k->out->rotten_count == LMDB_ROTTEN_MAX || key.size > row_classes[class].key_bytes_max) {
         k->too_many = true;
         return KV_OK;
     }
@@ -46,8 +48,8 @@ static enum kv_err on_row(void *context, const char *database, struct kv_slice k
         k->out->damages--;
     }
     struct kv_key *at = &k->out->rotten[k->out->rotten_count++];
-    at->size = (uint16_t)key.size;
-    memcpy(at->bytes, key.data, key.size);
+    at->size = (uint16_t)(key.size < sizeof at->bytes ? key.size : sizeof at->bytes); /* enough to find its partition */
+    memcpy(at->bytes, key.data, at->size);
     return KV_OK;
 }
 

@@ -8,7 +8,7 @@
  * pages or marks concerns the whole file; a row only the group it belongs to. */
 enum { LMDB_ROTTEN_MAX = 64 };
 struct lmdb_check {
-    struct kv_key rotten[LMDB_ROTTEN_MAX]; /* encoded keys of rows of STORE_DATA that are not intact */
+    struct kv_key rotten[LMDB_ROTTEN_MAX]; /* encoded keys of rows that are not intact */
     uint32_t rotten_count;
     uint64_t damages;
     bool inner_only; /* larger than pages_max: rows were not read */

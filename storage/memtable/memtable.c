@@ -40,7 +40,7 @@ struct node {
     uint32_t count;
     uint64_t prefix[FANOUT]; /* of rows[i]: most comparisons end here, without a cache miss */
     struct row *rows[FANOUT];
-    struct node *next; /* leaves */
+    struct node *next, *previous; /* leaves */
 };
 struct inner {
     struct node node;
@@ -213,6 +213,8 @@ static void node_split(struct node *n, uint32_t insert_at, struct node *to)
     n->count = keep;
     if (n->is_leaf) {
         to->next = n->next;
+        to->previous = n;
+        if (n->next != NULL) n->next->previous = to;
         n->next = to;
     }
 }
@@ -453,6 +455,26 @@ bool memtable_next(struct memtable_cursor *i, struct store_row *row, bool *delet
     return row_out(cursor_next(i), row, deleted);
 }
 
+bool memtable_seek_before(struct memtable *t, enum store_class class, struct kv_slice to, struct memtable_cursor *out)
+{
+    if (!memtable_seek(t, class, to, out)) return false;
+    struct node *n = t->classes[class].root;
+    if (to.size > 0 || n == NULL) return true;
+    while (!n->is_leaf) n = node_children(n)[n->count - 1];
+    *out = (struct memtable_cursor){.leaf = n, .slot = n->count};
+    return true;
+}
+
+bool memtable_previous(struct memtable_cursor *i, struct store_row *row, bool *deleted)
+{
+    const struct node *n = i->leaf;
+    while (n != NULL && i->slot == 0) {
+        n = n->previous;
+        *i = (struct memtable_cursor){.leaf = n, .slot = n == NULL ? 0 : n->count};
+    }
+    return row_out(n == NULL ? NULL : n->rows[--i->slot], row, deleted);
+}
+
 struct memtable_sorted {
     uint64_t count, at;
     struct row_sort_item rows[];
@@ -533,14 +555,19 @@ static uint32_t ranges_find(const struct table_class *tc, struct kv_slice key)
     return low;
 }
 
-bool memtable_range_has(const struct memtable *t, enum store_class class, struct kv_slice key)
+const struct kv_range *memtable_range_at(const struct memtable *t, enum store_class class, struct kv_slice key)
 {
     const struct table_class *tc = &t->classes[class];
-    if (tc->range_count == 0) return false;
+    if (tc->range_count == 0) return NULL;
     uint32_t i = ranges_find(tc, key);
-    if (i < tc->range_count && kv_range_has(tc->ranges[i], key)) return true;
+    if (i < tc->range_count && kv_range_has(tc->ranges[i], key)) return &tc->ranges[i];
     /* A range that ends exactly at `key` is found first; the next may begin there. */
-    return i + 1 < tc->range_count && kv_range_has(tc->ranges[i + 1], key);
+    return i + 1 < tc->range_count && kv_range_has(tc->ranges[i + 1], key) ? &tc->ranges[i + 1] : NULL;
+}
+
+bool memtable_range_has(const struct memtable *t, enum store_class class, struct kv_slice key)
+{
+    return memtable_range_at(t, class, key) != NULL;
 }
 
 static struct kv_slice arena_copy(struct memtable *t, struct kv_slice s)

@@ -58,6 +58,9 @@ struct memtable_cursor {
 bool memtable_seek(struct memtable *t, enum store_class class, struct kv_slice from,
                    struct memtable_cursor *out);
 bool memtable_next(struct memtable_cursor *i, struct store_row *row, bool *deleted);
+/* The same in descending order, from the last row before `to`, or from the last of all if `to` is empty. */
+bool memtable_seek_before(struct memtable *t, enum store_class class, struct kv_slice to, struct memtable_cursor *out);
+bool memtable_previous(struct memtable_cursor *i, struct store_row *row, bool *deleted);
 
 /* All rows of a class of a frozen table in that order, for a reader on any thread. NULL: no memory. */
 struct memtable_sorted;
@@ -69,6 +72,8 @@ void memtable_sorted_destroy(struct memtable_sorted *s); /* NULL is fine */
 const struct kv_range *memtable_ranges(const struct memtable *t, enum store_class class,
                                        uint32_t *count);
 bool memtable_range_has(const struct memtable *t, enum store_class class, struct kv_slice key);
+/* The deleted range that contains the key, or NULL. */
+const struct kv_range *memtable_range_at(const struct memtable *t, enum store_class class, struct kv_slice key);
 
 size_t memtable_bytes(const struct memtable *t);        /* held by rows, values and the tree */
 size_t memtable_bytes_mapped(const struct memtable *t); /* held from the system; NULL: none */

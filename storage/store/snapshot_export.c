@@ -6,7 +6,6 @@
 #include "storage/format/command.h"
 #include "storage/store/snapshot_file.h"
 #include "storage/store/store_impl.h"
-#include "storage/format/value.h"
 
 /* Exports copy one view into one file, in steps, so that checkpoints and scans get their turns
  * on the checkpoint thread. The view keeps the pages it reads from being reused, but
@@ -67,17 +66,16 @@ static enum kv_err export_begin(struct outgoing *e)
 static enum kv_err export_row(struct outgoing *e)
 {
     const struct checkpoint_ops *ops = e->checkpoint->ops;
-    if (e->class == STORE_CLASSES) return KV_NOT_FOUND;
+    if ((int)e->class == STORE_REPLICATED_CLASSES) return KV_NOT_FOUND;
     enum kv_err err;
     if (e->cursor == NULL) {
         err = ops->seek(e->view, e->class, export_range(e).from, &e->cursor);
         if (err != KV_OK) return err;
     }
     struct store_row row;
-    struct value v;
     err = ops->next(e->cursor, &row);
     if (err == KV_OK && kv_range_has(export_range(e), row.key)) {
-        e->rotten = row.class == STORE_DATA && value_read(row.key, row.value, &v) != KV_OK;
+        e->rotten = !row_is_intact(row.class, row.key, row.value);
         if (e->rotten) return KV_CORRUPT; /* R21: bit rot is not passed on */
         return snapshot_put(&e->writer, &row);
     }

@@ -6,7 +6,6 @@
 #include "client/base/endian.h"
 #include "client/base/hash.h"
 #include "client/base/key.h"
-#include "storage/format/value.h"
 
 enum {
     FORMAT = 1,
@@ -246,8 +245,7 @@ static bool row_parse(struct kv_slice *rest, struct store_row *row)
     if (rest->size < ROW_HEADER_BYTES) return false;
     const uint8_t *h = rest->data;
     size_t sub = h[1], key = le16_get(h + 2), value = le32_get(h + 4);
-    if (h[0] >= STORE_CLASSES || value > rest->size ||
-        ROW_HEADER_BYTES + key + sub + value > rest->size)
+    if (h[0] >= STORE_REPLICATED_CLASSES || value > rest->size || ROW_HEADER_BYTES + key + sub + value > rest->size)
         return false;
     *row = (struct store_row){
         .class = (enum store_class)h[0],
@@ -262,12 +260,11 @@ static bool row_parse(struct kv_slice *rest, struct store_row *row)
 
 static bool row_is_legal(const struct snapshot_reader *r, const struct store_row *row)
 {
-    if (row->key.size == 0 || row->key.size > KV_KEY_BYTES_MAX) return false;
+    if (row->key.size == 0 || row->key.size > row_classes[row->class].key_bytes_max) return false;
     if (!kv_range_has(r->range, row->key)) return false;
     if (row->sub.size != (row->class == STORE_DEDUP ? STORE_SUB_BYTES : 0u)) return false;
     if (row->class == STORE_DEDUP && row->value.size > STORE_DEDUP_VALUE_BYTES_MAX) return false;
-    struct value v;
-    if (row->class == STORE_DATA && value_read(row->key, row->value, &v) != KV_OK) return false;
+    if (!row_is_intact(row->class, row->key, row->value)) return false;
     if (r->rows == 0) return true;
     if (row->class != r->last.class) return row->class > r->last.class;
     int order = kv_slice_cmp(r->last.key, row->key);

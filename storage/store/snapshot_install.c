@@ -206,7 +206,7 @@ static void install_mark(struct install *i)
     i->reading = i->at_end = false;
     bool ok = install_mark_write(i->range, g->descriptor, &g->wipe);
     if (ok) store_evict(s, i->range, i->range_epoch, i->group);
-    for (int k = 0; k < STORE_CLASSES && ok && !MUTANT(install_over_old_rows); k++)
+    for (int k = 0; k < STORE_REPLICATED_CLASSES && ok && !MUTANT(install_over_old_rows); k++)
         ok = memtable_delete_range(s->active, (enum store_class)k, i->range);
     if (!ok || s->poisoned) { /* some of the rows may be gone: no more may be said about them */
         store_poison(s, KV_BUSY);

@@ -170,6 +170,19 @@ static enum kv_err state_begin(struct store *s)
     return err == KV_NO_SPACE || err == KV_TOO_BIG ? KV_OK : err;
 }
 
+static enum kv_err format_open(struct store *s)
+{
+    struct checkpoint *c = s->o.checkpoint;
+    enum kv_err err = c->ops->format(s->view, &s->format);
+    if (err != KV_OK || s->format >= s->o.format) return err;
+    err = c->ops->begin(c);
+    if (err == KV_OK) err = c->ops->format_raise(c, s->o.format);
+    if (err == KV_OK) err = c->ops->commit(c);
+    if (err == KV_OK) s->format = s->o.format;
+    else c->ops->abort(c);
+    return err;
+}
+
 static enum kv_err store_recover(struct store *s, uint64_t id_seed)
 {
     struct checkpoint *c = s->o.checkpoint;
@@ -184,6 +197,7 @@ static enum kv_err store_recover(struct store *s, uint64_t id_seed)
     err = identity_load(s, id_seed, state_is_empty);
     if (err == KV_OK && !s->fresh && state_is_empty) err = identity_impair(s); /* tombstones are gone with it */
     if (err == KV_OK && state_is_empty) err = state_begin(s);
+    if (err == KV_OK) err = format_open(s);
     if (err == KV_OK) err = leftovers_remove(s->o.disk);
     if (err == KV_OK) err = log_open(s);
     if (err == KV_OK && log_damage(s->log) != NULL) err = identity_impair(s);
@@ -238,6 +252,18 @@ void store_close(struct store *s)
 uint64_t store_id(const struct store *s)
 {
     return s->id;
+}
+
+uint32_t store_format(const struct store *s)
+{
+    return s->format;
+}
+
+void store_format_raise(struct store *s, uint32_t format, struct store_wait *w)
+{
+    assert(format <= STORE_FORMAT_LATEST);
+    if (format > s->format_wanted) s->format_wanted = format;
+    store_checkpoint(s, w);
 }
 
 bool store_is_fresh(const struct store *s)

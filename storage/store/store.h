@@ -26,6 +26,7 @@ struct store_options {
     uint64_t dedup_retention_ms;   /* of groups whose descriptor does not say; 0 = keep */
     bool is_original;              /* of a directory that is made now: the cluster begins with it */
     uint64_t reserve_bytes;        /* claimed of the device; users' writes end when it had to be given back; 0 = 64 MiB (R15) */
+    uint32_t format;               /* store_open() raises the state format to this; 0 = leave it */
     struct log_options log;        /* disk, poisoned and context are filled in by the store */
 };
 
@@ -48,6 +49,10 @@ const char *store_damage(const struct store *s); /* text for people, NULL: intac
  * destroyed (or crashed) and before the disk is. */
 void store_close(struct store *s);
 bool store_is_idle(const struct store *s); /* nothing is under way, everything appended is durable */
+
+/* The group under which rows of STORE_AP are logged. It has no range, so its mark commits in the last transaction of a
+ * checkpoint. After a crash its rows may be ahead of the mark: replay must be idempotent. */
+#define STORE_GROUP_AP (UINT32_MAX - 1)
 
 /* Groups: what recovery found and what was made since. */
 struct store_group {
@@ -168,6 +173,10 @@ struct store_wait {
     struct store_wait *next;
 };
 void store_checkpoint(struct store *s, struct store_wait *w); /* waits for one that covers all applied now */
+/* The durable state format. A store stays at STORE_FORMAT_BASE, which earlier releases open, until it is raised. */
+uint32_t store_format(const struct store *s);
+/* Raises the format for good with the next checkpoint; `w` as in store_checkpoint(). */
+void store_format_raise(struct store *s, uint32_t format, struct store_wait *w);
 /* 0: none; beyond 100 the caller must refuse new writes with KV_BUSY. */
 uint32_t store_pressure(const struct store *s);
 bool store_is_full(const struct store *s); /* the disk is: refuse writes with KV_NO_SPACE (R15) */
@@ -224,7 +233,7 @@ struct store_install {
 };
 void store_install(struct store *s, struct store_install *i);
 
-/* A hash of the group's rows (data and locks) as they are at this call: right after an entry was applied,
+/* A hash of the group's rows (of every scrubbed class) as they are at this call: right after an entry was applied,
  * every whole replica has the same. */
 struct store_hash {
     void (*done)(struct store_hash *h, enum kv_err err); /* KV_BUSY: try again; KV_CORRUPT: a row is rotten */

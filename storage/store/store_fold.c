@@ -36,7 +36,7 @@ struct fold {
         struct kv_slice from;        /* in `bytes`; rows up to the next part's are of this group, if of any */
         struct checkpoint_mark mark; /* its descriptor too */
     } * parts;                       /* of groups that changed, by `from` */
-    uint32_t part_count;
+    uint32_t part_count, format;
     uint8_t *bytes;
     bool is_whole; /* parts may not be told apart: one transaction */
     struct sweep sweep;
@@ -93,6 +93,7 @@ static enum kv_err fold_class(struct fold *f, enum store_class class, struct kv_
 static enum kv_err fold_parts(struct fold *f, struct fold_rows *rows)
 {
     struct checkpoint *c = f->checkpoint;
+    const struct checkpoint_mark *ap_mark = NULL;
     for (uint32_t i = 0; i == 0 || i < f->part_count; i++) {
         bool last = i + 1 >= f->part_count;
         struct kv_range part = {i == 0 ? kv_slice(NULL, 0) : f->parts[i].from,
@@ -103,14 +104,15 @@ static enum kv_err fold_parts(struct fold *f, struct fold_rows *rows)
         enum kv_err err = KV_OK;
         for (int k = 0; k < STORE_CLASSES && err == KV_OK && f->table != NULL && !is_empty; k++)
             err = fold_class(f, (enum store_class)k, part, &rows[k]);
-        if (err == KV_OK && i < f->part_count) err = c->ops->mark(c, &f->parts[i].mark);
+        if (i < f->part_count && f->parts[i].mark.group == STORE_GROUP_AP) ap_mark = &f->parts[i].mark;
+        else if (err == KV_OK && i < f->part_count) err = c->ops->mark(c, &f->parts[i].mark);
         if (err != KV_OK) return err;
         if (last || f->is_whole || !c->ops->is_large(c)) continue;
         err = c->ops->commit(c);
         if (err == KV_OK) err = c->ops->begin(c);
         if (err != KV_OK) return err;
     }
-    return KV_OK;
+    return ap_mark == NULL ? KV_OK : c->ops->mark(c, ap_mark);
 }
 
 static void fold_run(struct job *j)
@@ -126,6 +128,7 @@ static void fold_run(struct job *j)
         else rows_next(&rows[k]);
     }
     if (err == KV_OK) err = c->ops->begin(c);
+    if (err == KV_OK) err = c->ops->format_raise(c, f->format);
     if (err == KV_OK) err = sweep_run(&f->sweep, c);
     if (err == KV_OK) err = fold_parts(f, rows);
     if (err == KV_OK) err = c->ops->commit(c);
@@ -195,6 +198,7 @@ static void fold_finish(struct fold *f)
 {
     struct store *s = f->job.store;
     enum kv_err err = s->o.checkpoint->ops->view_renew(s->view);
+    if (err == KV_OK) err = s->o.checkpoint->ops->format(s->view, &s->format);
     if (err != KV_OK) {
         f->state = FOLD_RETRY;
         store_poison(s, err);
@@ -287,7 +291,8 @@ static bool parts_copy(struct fold *f, const struct store *s)
         struct fold_part *p = &f->parts[f->part_count++];
         /* A group on its way in or out deletes a range that is not, or no longer, its own. */
         bool owns = g->state == CHECKPOINT_GROUP_LIVE && g->has_range;
-        f->is_whole |= !owns || g->newborn; /* with its parent's mark, or the entry that it was born by is lost */
+        f->is_whole |= !owns && g->group != STORE_GROUP_AP;
+        f->is_whole |= g->newborn; /* with its parent's mark, or the entry that it was born by is lost */
         p->mark = group_mark(g);
         p->mark.descriptor = bytes_copy(&at, p->mark.descriptor);
         if (owns) p->from = bytes_copy(&at, g->from);
@@ -315,6 +320,7 @@ void fold_cut(struct store *s)
         s->ordered[i]->dirty = false;
     f->job = (struct job){.run = fold_run, .done = fold_done, .discard = fold_discard};
     f->checkpoint = s->o.checkpoint;
+    f->format = s->format_wanted;
     f->started_ns = store_now(s);
     uint64_t dedup_rows = 0;
     if (has_table) {

@@ -2,7 +2,6 @@
 
 #include "client/base/hash.h"
 #include "storage/store/store_impl.h"
-#include "storage/format/value.h"
 
 /* The hash of a group's rows at one applied index, for the scrub (R21). A checkpoint is cut at the
  * call, and a view opened in the turn in which it commits: before any later one can. Idempotency
@@ -36,11 +35,10 @@ static enum kv_err hash_row(struct hashing *h, uint64_t *bytes)
     const struct checkpoint_ops *ops = h->checkpoint->ops;
     struct store_hash *user = h->user;
     struct store_row row;
-    struct value v;
     enum kv_err err = h->cursor != NULL ? KV_OK : ops->seek(h->view, h->class, user->range.from, &h->cursor);
     if (err == KV_OK) err = ops->next(h->cursor, &row);
     if (err == KV_OK && kv_range_has(user->range, row.key)) {
-        h->rotten = row.class == STORE_DATA && value_read(row.key, row.value, &v) != KV_OK;
+        h->rotten = !row_is_intact(row.class, row.key, row.value);
         if (h->rotten) return KV_CORRUPT;
         user->hash = kv_hash64(row.value, kv_hash64(row.key, user->hash + (uint64_t)row.class));
         user->rows++;
@@ -50,8 +48,10 @@ static enum kv_err hash_row(struct hashing *h, uint64_t *bytes)
     if (err != KV_OK && err != KV_NOT_FOUND) return err;
     ops->close(h->cursor);
     h->cursor = NULL;
-    h->at_end = h->class == STORE_LOCKS;
-    h->class = STORE_LOCKS;
+    do {
+        h->class = (enum store_class)(h->class + 1);
+        h->at_end = h->class == STORE_CLASSES;
+    } while (!h->at_end && !row_classes[h->class].is_scrubbed);
     return KV_OK;
 }
 

@@ -55,6 +55,15 @@ struct group {
     bool gone;         /* LIVE: absorbed, says another node */
 };
 
+struct row_key { /* a key of any class, with its own storage */
+    uint16_t size;
+    uint8_t bytes[STORE_KEY_BYTES_MAX];
+};
+static inline struct kv_slice row_key_slice(const struct row_key *k)
+{
+    return kv_slice(k->bytes, k->size);
+}
+
 enum { SNAPSHOT_FILE_BYTES = 64 };
 
 enum { GROUPS_NEAR = 64 };
@@ -76,6 +85,7 @@ struct store {
     uint32_t node_id;
     bool is_original; /* store_birthmark() */
     uint32_t impairments;
+    uint32_t format, format_wanted; /* durable; to be written by the next checkpoint */
     bool fresh, poisoned, space_low, retry_full, reserve_claimed;
     char damage[256]; /* "" = none */
     struct log *log;

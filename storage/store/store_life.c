@@ -267,7 +267,8 @@ void store_evict(struct store *s, struct kv_range range, uint32_t range_epoch, u
         struct group *g = s->ordered[i];
         if (!is_met(g, range, except) || !may_evict(g, range, range_epoch)) continue;
         bool ok = true;
-        for (int k = 0; k < STORE_CLASSES && ok; k++) ok = memtable_delete_range(s->active, (enum store_class)k, held(g));
+        for (int k = 0; k < STORE_REPLICATED_CLASSES && ok; k++)
+            ok = memtable_delete_range(s->active, (enum store_class)k, held(g));
         if (!ok) store_poison(s, KV_BUSY);
         else group_end(s, g, range_epoch);
     }
@@ -338,7 +339,7 @@ void store_group_destroy(struct store *s, struct store_destroy *user)
         return;
     }
     bool ok = true;
-    for (int k = 0; k < STORE_CLASSES && ok; k++)
+    for (int k = 0; k < STORE_REPLICATED_CLASSES && ok; k++)
         ok = memtable_delete_range(s->active, (enum store_class)k, user->range);
     if (!ok) store_poison(s, KV_BUSY);
     group_bury(g, g->replica);

@@ -9,7 +9,7 @@ enum { WIPE_ROWS = 20000 };
 /* Finds where the next WIPE_ROWS rows from `from` on end: `*to` is the key behind them, or
  * empty if the class ends before. */
 static enum kv_err wipe_end(struct checkpoint *c, struct checkpoint_view *v, enum store_class class,
-                            struct kv_slice from, struct kv_key *to)
+                            struct kv_slice from, struct row_key *to)
 {
     struct checkpoint_cursor *i;
     to->size = 0;
@@ -21,7 +21,7 @@ static enum kv_err wipe_end(struct checkpoint *c, struct checkpoint_view *v, enu
     if (err == KV_OK && row.key.size <= sizeof to->bytes) {
         to->size = (uint16_t)row.key.size;
         memcpy(to->bytes, row.key.data, row.key.size);
-        if (kv_slice_eq(kv_key_slice(to), from)) { /* one key with more records than that */
+        if (kv_slice_eq(row_key_slice(to), from)) { /* one key with more records than that */
             while (err == KV_OK && kv_slice_eq(row.key, from))
                 err = c->ops->next(i, &row);
             to->size = 0;
@@ -38,15 +38,15 @@ static enum kv_err wipe_end(struct checkpoint *c, struct checkpoint_view *v, enu
 static enum kv_err wipe_class(struct checkpoint *c, struct checkpoint_view *v,
                               enum store_class class, struct kv_range range)
 {
-    struct kv_key from = {0}, to;
+    struct row_key from = {0}, to;
     if (range.from.size > sizeof from.bytes) return KV_TOO_BIG;
     from.size = (uint16_t)range.from.size;
     if (from.size > 0) memcpy(from.bytes, range.from.data, from.size);
     for (;;) {
-        enum kv_err err = wipe_end(c, v, class, kv_key_slice(&from), &to);
+        enum kv_err err = wipe_end(c, v, class, row_key_slice(&from), &to);
         if (err != KV_OK) return err;
-        bool last = to.size == 0 || !kv_range_has(range, kv_key_slice(&to));
-        struct kv_range piece = {kv_key_slice(&from), last ? range.to : kv_key_slice(&to)};
+        bool last = to.size == 0 || !kv_range_has(range, row_key_slice(&to));
+        struct kv_range piece = {row_key_slice(&from), last ? range.to : row_key_slice(&to)};
         err = c->ops->begin(c);
         if (err != KV_OK) return err;
         err = c->ops->delete_range(c, class, piece);
@@ -63,7 +63,7 @@ static enum kv_err wipe_class(struct checkpoint *c, struct checkpoint_view *v,
 enum kv_err range_wipe(struct checkpoint *c, struct checkpoint_view *v, struct kv_range range)
 {
     enum kv_err err = KV_OK;
-    for (int k = 0; k < STORE_CLASSES && err == KV_OK; k++)
+    for (int k = 0; k < STORE_REPLICATED_CLASSES && err == KV_OK; k++)
         err = wipe_class(c, v, (enum store_class)k, range);
     return err;
 }

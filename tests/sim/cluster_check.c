@@ -424,7 +424,7 @@ static void rows_read(struct cluster *c, struct rows *all)
 {
     uint64_t clock_ms = clock_newest(c);
     struct rows *r = all;
-    for (uint32_t k = 0; k < STORE_CLASSES; k++)
+    for (uint32_t k = 0; k < STORE_REPLICATED_CLASSES; k++)
         for (uint32_t i = 0; i < desks_of(c); i++, r++) {
             const struct desk *n = desk_of(c, i + 1);
             r->node = n->id;
@@ -480,14 +480,14 @@ static bool all_found(const struct cluster *c, const struct rows *data, char *wh
 
 bool cluster_same_rows(struct cluster *c, char *why, size_t why_size)
 {
-    static const char *const classes[STORE_CLASSES] = {"data", "lock", "dedup"};
     uint32_t nodes = desks_of(c);
-    struct rows *all = calloc((size_t)STORE_CLASSES * nodes, sizeof *all);
+    struct rows *all = calloc((size_t)STORE_REPLICATED_CLASSES * nodes, sizeof *all);
     assert(all != NULL);
     rows_read(c, all);
     bool good = true;
-    for (uint32_t k = 0; k < STORE_CLASSES && good; k++)
-        for (uint32_t i = 0; i < nodes && good; i++) good = rows_agree(c, all + k * nodes, i, classes[k], why, why_size);
+    for (uint32_t k = 0; k < STORE_REPLICATED_CLASSES && good; k++)
+        for (uint32_t i = 0; i < nodes && good; i++)
+            good = rows_agree(c, all + k * nodes, i, row_classes[k].name, why, why_size);
     good = good && all_found(c, all + STORE_DATA * nodes, why, why_size);
     free(all);
     return good;

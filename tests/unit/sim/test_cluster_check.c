@@ -95,7 +95,7 @@ int main(void)
     TCase *c = tcase_create("cluster_check");
     tcase_add_checked_fixture(c, begin, end);
     tcase_add_test(c, writes_while_the_rows_are_read_make_no_difference);
-    tcase_add_loop_test(c, a_row_that_one_replica_alone_has_is_seen, 0, STORE_CLASSES);
+    tcase_add_loop_test(c, a_row_that_one_replica_alone_has_is_seen, 0, STORE_REPLICATED_CLASSES);
     tcase_set_timeout(c, 60);
     suite_add_tcase(suite, c);
     return unit_finish(suite);

@@ -4,6 +4,21 @@
 /* One conformance test drives both implementations with the same operations, and each
  * against the model. */
 
+static void check_descent(struct checkpoint *c, struct checkpoint_view *v, const struct model *m, struct store_row to)
+{
+    struct checkpoint_cursor *i;
+    struct store_row row;
+    ck_assert_int_eq(c->ops->seek_before(v, to.class, to.key, &i), KV_OK);
+    for (size_t at = m->count; at-- > 0;) {
+        struct store_row expect = model_view(&m->rows[at]);
+        if (expect.class != to.class || (to.key.size > 0 && row_order(&expect, &to) >= 0)) continue;
+        ck_assert_int_eq(c->ops->next(i, &row), KV_OK);
+        ck_assert_int_eq(row_order(&expect, &row), 0);
+    }
+    ck_assert_int_eq(c->ops->next(i, &row), KV_NOT_FOUND);
+    c->ops->close(i);
+}
+
 static void check_view(struct checkpoint *c, struct checkpoint_view *v, const struct model *m,
                        struct chance *chance)
 {
@@ -22,9 +37,14 @@ static void check_view(struct checkpoint *c, struct checkpoint_view *v, const st
         c->ops->close(i);
     }
     ck_assert_uint_eq(at, m->count);
+    uint32_t format = 0;
+    ck_assert_int_eq(c->ops->format(v, &format), KV_OK);
+    ck_assert_uint_ge(format, m->count == 0 ? STORE_FORMAT_BASE : row_classes[m->rows[m->count - 1].class].format);
+    check_descent(c, v, m, (struct store_row){.class = STORE_ELEMENTS});
     for (int n = 0; n < 50; n++) {
         struct store_row want = chance_row(chance), row;
         struct kv_slice value;
+        if (n < 5 && want.class != STORE_DEDUP) check_descent(c, v, m, want);
         const struct model_row *expect = model_get(m, &want);
         enum kv_err err = c->ops->get(v, want.class, want.key, want.sub, &value);
         ck_assert_int_eq(err, expect == NULL ? KV_NOT_FOUND : KV_OK);

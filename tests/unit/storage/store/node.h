@@ -2,10 +2,10 @@
 #define TESTS_STORAGE_NODE_H
 #include "client/base/endian.h"
 #include "storage/checkpoint/checkpoint_mem.h"
-#include "storage/format/command.h"
 #include "storage/disk/disk_mem.h"
-#include "storage/store/store.h"
+#include "storage/format/command.h"
 #include "storage/format/value.h"
+#include "storage/store/store_iterator.h"
 #include "tests/unit/storage/model.h"
 
 /* A node around a store, as the server is one: it appends entries, applies them, and after a
@@ -122,7 +122,7 @@ static inline struct store_op entry_op(uint64_t *seed, uint32_t group, uint64_t 
 {
     struct store_op op = {.kind = STORE_PUT};
     uint64_t what = kv_random_next(seed) % 100;
-    op.row.class = (enum store_class)(kv_random_next(seed) % STORE_CLASSES);
+    op.row.class = (enum store_class)(kv_random_next(seed) % STORE_REPLICATED_CLASSES);
     if (what >= 97) {
         op.kind = STORE_DELETE_RANGE;
         op.range.from = entry_key(seed, group, m->bounds[0]);
@@ -148,6 +148,8 @@ static inline struct store_op entry_op(uint64_t *seed, uint32_t group, uint64_t 
         m->value[VALUE_HEADER_BYTES + i] = (uint8_t)(index + i);
     value_header_write(op.row.key, &v, m->value);
     if (op.row.class == STORE_DEDUP) le64_put(m->value, UINT64_C(1) << 60); /* never stale here */
+    if (row_classes[op.row.class].checksum == ROW_CHECKSUM_SEAL)
+        row_seal(op.row.key, m->value, VALUE_HEADER_BYTES + payload);
     op.row.value = kv_slice(m->value, VALUE_HEADER_BYTES + payload);
     return op;
 }
@@ -291,7 +293,7 @@ static inline void node_destroy_group(struct node *n, uint32_t group)
     g->destroying = true;
     g->destroy = (struct store_destroy){.done = node_destroyed, .group = group};
     node_range(group, g->bounds, &g->destroy.range);
-    for (int k = 0; k < STORE_CLASSES; k++)
+    for (int k = 0; k < STORE_REPLICATED_CLASSES; k++)
         model_delete_range(&n->model, (enum store_class)k, g->destroy.range);
     store_group_destroy(n->store, &g->destroy);
 }
@@ -514,6 +516,23 @@ static inline void node_check_points(struct node *n)
     }
 }
 
+static inline void node_check_iterator(struct node *n, enum store_class class, struct kv_range range,
+                                       enum store_order order)
+{
+    const struct model *m = &n->model;
+    struct store_iterator it;
+    struct store_row row;
+    store_iterator_open(&it, n->store, class, range, order);
+    for (size_t i = 0; i < m->count; i++) {
+        struct store_row expected = model_view(&m->rows[order == STORE_ASCENDING ? i : m->count - 1 - i]);
+        if (expected.class != class || !kv_range_has(range, expected.key)) continue;
+        ck_assert_int_eq(store_iterator_next(&it, &row), KV_OK);
+        ck_assert(kv_slice_eq(row.key, expected.key) && kv_slice_eq(row.value, expected.value));
+    }
+    ck_assert_int_eq(store_iterator_next(&it, &row), KV_NOT_FOUND);
+    store_iterator_close(&it);
+}
+
 static inline void node_check(struct node *n)
 {
     const struct model *m = &n->model;
@@ -521,7 +540,7 @@ static inline void node_check(struct node *n)
     struct kv_range range, all = {kv_slice(NULL, 0), kv_slice(NULL, 0)};
     node_check_points(n);
     node_range(1, bytes, &range);
-    for (int k = 0; k < STORE_CLASSES; k++) {
+    for (int k = 0; k < STORE_REPLICATED_CLASSES; k++) {
         node_check_scan(n, m, (enum store_class)k, all, 100000, SIZE_MAX);
         node_check_scan(n, m, (enum store_class)k, range, k == STORE_DEDUP ? 100000 : 7, 100000);
         node_check_scan(n, m, (enum store_class)k, range, 100000,

@@ -240,7 +240,7 @@ START_TEST(interrupted_install)
             struct model none = {0};
             struct kv_range range;
             node_range(0, bounds, &range);
-            for (int k = 0; k < STORE_CLASSES; k++)
+            for (int k = 0; k < STORE_REPLICATED_CLASSES; k++)
                 node_check_scan(&b, &none, (enum store_class)k, range, 10, 1000);
         } else if (g.applied != x.export.out.index) {
             node_recover(&b);

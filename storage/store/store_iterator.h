@@ -1,0 +1,44 @@
+#ifndef STORAGE_STORE_ITERATOR_H
+#define STORAGE_STORE_ITERATOR_H
+#include "storage/memtable/memtable.h"
+#include "storage/store/store.h"
+
+/* A synchronous iterator over the live rows of one class, for commands that need order while they execute. It merges
+ * both memtables and the checkpoint, so its result does not depend on when checkpoints happened.
+ *
+ * It runs on the loop and may wait for the disk: long reads belong in store_scan(). Close it before the next
+ * store_apply() and before returning to the loop. Rows stay valid until then, even after the iterator is closed. */
+enum store_order {
+    STORE_ASCENDING,
+    STORE_DESCENDING,
+};
+
+enum { STORE_LAYERS = 3 };
+struct store_iterator { /* all fields are private */
+    struct store *store;
+    enum store_class class;
+    enum store_order order;
+    struct kv_range range;
+    enum kv_err err;
+    struct store_layer {
+        struct memtable *table; /* NULL: the checkpoint */
+        struct memtable_cursor position;
+        struct checkpoint_cursor *cursor;
+        struct store_row row;
+        bool has_row, deleted;
+    } layers[STORE_LAYERS]; /* newest first */
+    uint32_t layer_count;
+};
+
+/* `class` is not STORE_DEDUP. `range` is borrowed until close. A failure is reported by store_iterator_next(). */
+void store_iterator_open(struct store_iterator *it, struct store *s, enum store_class class, struct kv_range range,
+                         enum store_order order);
+/* KV_NOT_FOUND: the end. KV_BUSY: out of memory. KV_CORRUPT, KV_IO: the store is now poisoned. Row checksums are the
+ * caller's to verify. */
+enum kv_err store_iterator_next(struct store_iterator *it, struct store_row *row);
+void store_iterator_close(struct store_iterator *it);
+
+/* The first row that such an iterator returns. */
+enum kv_err store_first(struct store *s, enum store_class class, struct kv_range range, enum store_order order,
+                        struct store_row *row);
+#endif
