@@ -209,6 +209,28 @@ static bool is_http(struct kv_slice word)
     return resp_word(word, "POST") || resp_word(word, "HOST:");
 }
 
+/* Clients send a transaction's commands without waiting for the reply to MULTI, so refusing MULTI alone would run them
+ * one by one. True: the command is answered in the scratch buffer. */
+static bool refuse_transaction(struct resp_conn *c, struct kv_slice name)
+{
+    if (!c->in_refused_multi) {
+        if (!c->is_authenticated || !resp_word(name, "MULTI")) return false;
+        c->in_refused_multi = true;
+        resp_put_error(&c->scratch, "ERR MULTI is not supported; no command runs until EXEC or DISCARD");
+    } else if (resp_word(name, "RESET") || resp_word(name, "QUIT")) {
+        return false;
+    } else if (resp_word(name, "DISCARD")) {
+        c->in_refused_multi = false;
+        resp_put_status(&c->scratch, "OK");
+    } else if (resp_word(name, "EXEC")) {
+        c->in_refused_multi = false;
+        resp_put_error(&c->scratch, "EXECABORT Transaction discarded because of previous errors.");
+    } else {
+        resp_put_error(&c->scratch, "ERR not run, because MULTI was refused; next: DISCARD");
+    }
+    return true;
+}
+
 /* KV_BUSY: to be tried again; KV_MALFORMED: this is no client of ours. */
 static enum kv_err dispatch(struct gate *g, const struct kv_slice *args, uint32_t n)
 {
@@ -220,6 +242,7 @@ static enum kv_err dispatch(struct gate *g, const struct kv_slice *args, uint32_
     const struct resp_command *local = info == NULL ? resp_command_find(args[0]) : NULL;
 
     kv_buf_clear(&c->scratch);
+    if ((c->in_refused_multi || info == NULL) && refuse_transaction(c, args[0])) return answer(g, &c->scratch);
     if (info == NULL && local == NULL) {
         if (is_http(args[0])) return KV_MALFORMED;
         unknown_command(&c->scratch, args, n);

@@ -111,6 +111,7 @@ struct resp_conn { /* gate->state */
     uint32_t bound;    /* the keyspace that the user is bound to, 0: none; it is `keyspace` then */
     enum resp_reply_mode mode;
     bool is_authenticated;
+    bool in_refused_multi; /* nothing runs until EXEC, DISCARD or RESET */
     char user[KV_NAME_BYTES_MAX + 1], bound_name[KV_NAME_BYTES_MAX + 1];
     uint64_t user_mark; /* what gate_services.user_is_current() is asked with */
     bool is_face;       /* the cluster face: MOVED instead of proxied */

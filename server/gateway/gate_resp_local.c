@@ -151,6 +151,7 @@ enum resp_ran resp_run_reset(struct gate *g, const struct kv_slice *a, uint32_t 
     resp_user_leave(g);
     c->mode = RESP_REPLY_ON;
     c->is_readonly = false;
+    c->in_refused_multi = false;
     c->name[0] = '\0';
     resp_put_status(out, "RESET");
     return RESP_RAN;

@@ -293,16 +293,30 @@ END_TEST
 
 START_TEST(errors_of_the_caller)
 {
-    fake_say(&f, "GET\r\nget a b\r\nNOSUCH a\r\nKVGET k\r\nMULTI\r\nSELECT 1\r\nCONFIG FOO\r\n");
+    fake_say(&f, "GET\r\nget a b\r\nNOSUCH a\r\nKVGET k\r\nSWAPDB\r\nSELECT 1\r\nCONFIG FOO\r\n");
     HEARD("-ERR wrong number of arguments for 'get' command\r\n"
           "-ERR wrong number of arguments for 'get' command\r\n"
           "-ERR unknown command 'NOSUCH', with args beginning with: 'a' \r\n"
           "-ERR unknown command 'KVGET', with args beginning with: 'k' \r\n"
-          "-ERR unknown command 'MULTI', with args beginning with: \r\n"
+          "-ERR unknown command 'SWAPDB', with args beginning with: \r\n"
           "-ERR DB index is out of range\r\n"
           "-ERR unknown subcommand 'FOO'. Try CONFIG HELP.\r\n");
     ck_assert_int_eq(f.count, 0);
     ck_assert(!f.gate.closing);
+}
+END_TEST
+
+START_TEST(nothing_runs_after_a_refused_multi)
+{
+#define REFUSED "-ERR MULTI is not supported; no command runs until EXEC or DISCARD\r\n"
+#define NOT_RUN "-ERR not run, because MULTI was refused; next: DISCARD\r\n"
+    fake_say(&f, "MULTI\r\nINCR n\r\nDISCARD\r\nPING\r\n");
+    HEARD(REFUSED NOT_RUN "+OK\r\n+PONG\r\n");
+    fake_say(&f, "multi\r\nSELECT 0\r\nMULTI\r\nexec\r\nPING\r\n");
+    HEARD(REFUSED NOT_RUN NOT_RUN "-EXECABORT Transaction discarded because of previous errors.\r\n+PONG\r\n");
+    fake_say(&f, "MULTI\r\nSET k v\r\nRESET\r\nPING\r\n");
+    HEARD(REFUSED NOT_RUN "+RESET\r\n+PONG\r\n");
+    ck_assert_int_eq(f.count, 0);
 }
 END_TEST
 
@@ -552,6 +566,7 @@ int main(void)
     tcase_add_test(t, client_reply_modes);
     tcase_add_test(t, errors_of_the_cluster);
     tcase_add_test(t, errors_of_the_caller);
+    tcase_add_test(t, nothing_runs_after_a_refused_multi);
     tcase_add_test(t, strangers_are_kept_out);
     tcase_add_test(t, nothing_is_taken_while_a_password_is_checked);
     tcase_add_test(t, a_bound_user_has_its_keyspace_and_no_other);
