@@ -109,5 +109,44 @@ $(foreach d,$(unit_dirs),$(eval $(call unit_rule,$(d))))
 
 -include $(shell find $(BUILD)/obj -name '*.d' 2>/dev/null)
 
+# The targets people call; `make help` prints the ## comments.
+T    =
+MODE = quick
+submake   = $(MAKE) --no-print-directory -s $(if $(filter -j%,$(MAKEFLAGS)),,-j$(JOBS))
+runner    = BUILD=$(BUILD) JOBS=$(JOBS) bash tests/run.sh
+run_tests = targets=$$($(runner) --mode $(1) --targets $(2)) && $(submake) $$targets && $(runner) --mode $(1) $(2)
+
+all: $(programs) ## build everything into build/
+help: ## this list
+	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 14
+
+deps: ## install the missing Debian packages for build and run
+	@sh tools/deps build
+deps-test: ## and those for the tests
+	@sh tools/deps test
+deps-dev: ## and those for the static checks, the fuzzers and the bench
+	@sh tools/deps dev
+
+run: deps ## build, start three nodes, load the package catalogue, kill the leader, look
+	@echo "building (the first time takes about a minute)"
+	@$(MAKE) --no-print-directory -s -j$(JOBS) all
+	@sh tools/demo
+
+test: deps-test ## unit tests, fixed simulator seeds, end-to-end tests; T=name runs one, MODE=soak the long ones too
+	@echo "building programs and tests"
+	+@$(call run_tests,$(MODE),$(T))
+
+format: ## format new C files and the lines that differ from BASE (HEAD)
+	@sh tools/format $(BASE)
+
+install: all ## copy the programs to PREFIX/bin
+	install -d $(DESTDIR)$(PREFIX)/bin
+	install -m 755 $(programs) $(DESTDIR)$(PREFIX)/bin
+uninstall: ## and remove them
+	rm -f $(addprefix $(DESTDIR)$(PREFIX)/bin/,$(notdir $(programs)))
+clean: ## remove build/
+	rm -rf $(BUILD)
+.PHONY: all help deps deps-test deps-dev run test format install uninstall clean
+
 include tests/targets.mk
 include jepsen/targets.mk

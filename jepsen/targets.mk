@@ -12,7 +12,7 @@ $(BUILD)/libkvjepsen_disk.so: jepsen/shim/disk.c jepsen/shim/shim.h
 jepsen-built: all $(BUILD)/kvjepsen $(BUILD)/libkvjepsen_disk.so
 $(BUILD)/jepsen_disk: $(call obj,tests/e2e/jepsen_disk.c jepsen/undo.c) $(call libs,base)
 	$(link)
-tests-built: $(BUILD)/kvjepsen $(BUILD)/libkvjepsen_disk.so $(BUILD)/jepsen_disk
+e2e-built: $(BUILD)/kvjepsen $(BUILD)/libkvjepsen_disk.so $(BUILD)/jepsen_disk
 jepsen: ## real processes, real faults: a sample, or MATRIX=full; SEED= RUNS= SECONDS= JOBS=
 	@$(MAKE) --no-print-directory -s deps-dev
 	@$(MAKE) --no-print-directory -s -j$(JOBS) jepsen-built

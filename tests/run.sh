@@ -1,19 +1,170 @@
-#!/bin/sh
-# Runs test programs one after another, prints one line each, the output of those that
-# failed, and a last line "N passed, N failed". usage: run.sh PROGRAM...
+#!/bin/bash
+# The test runner. Prints a line for each test, then the output of each failure with the command that repeats it,
+# then "N passed, N failed". A test declares how it runs in a comment of its own file, such as "# test: soak alone".
 set -u
-passed=0 failed=0 out=$(mktemp)
-trap 'rm -f "$out"' EXIT
-for t in "$@"; do
-    start=$(date +%s%N)
-    if timeout "${TEST_SECONDS:-300}" "$t" >"$out" 2>&1; then
-        result=ok passed=$((passed + 1))
-    else
-        result="FAILED (exit $?)" failed=$((failed + 1))
+cd "$(dirname "$0")/.." || exit 1
+
+usage() {
+    cat <<'TEXT'
+usage: tests/run.sh [--mode quick|soak|bench|compat] [--list | --targets] [NAME..]
+  NAME       a test (failover, e2e/failover, test_log), which runs in any mode, or a folder (e2e, unit/storage)
+  --list     print the selected tests with their tags
+  --targets  print the make targets that they need
+tags:
+  quick         runs in `make test` and `make soak`; the default
+  soak          runs in `make soak` only
+  compat        runs in `make compat` only; $RELEASE_BUILD holds the programs of the last release
+  timed         also runs in `make bench`, where its bounds on rates and latencies apply
+  alone         no other test runs beside it
+  long          starts first, so that it does not finish last
+  two-workers   runs a second time with KVD_WORKERS=2, except in `make test`
+  no-sanitizer  is left out when SANITIZED is set
+  seconds=N     its time limit, instead of TEST_SECONDS (300)
+environment: BUILD (build), JOBS, E2E_JOBS, TEST_SEED (1), E2E_SKIP (names to leave out)
+TEXT
+}
+die() {
+    echo "tests/run.sh: $*" >&2
+    exit 2
+}
+has() { [[ " $1 " == *" $2 "* ]]; } # WORDS WORD
+
+run_one() { # NAME OUT SECONDS COMMAND..: writes the output to OUT and the exit code to OUT.status
+    local name=$1 out=$2 limit=$3 start status result
+    shift 3
+    start=$(date +%s%3N)
+    timeout --foreground --kill-after=20 "$limit" "$@" >"$out" 2>&1
+    status=$?
+    case $status in
+    0) result=ok ;;
+    124 | 137) result="FAILED (not finished in $limit s)" ;;
+    *) result="FAILED (exit $status)" ;;
+    esac
+    echo "$status" >"$out.status"
+    {
+        printf '%-52s %7d ms  %s\n' "$name" $(($(date +%s%3N) - start)) "$result"
+        if [ "$TEST_MODE" = bench ]; then sed 's/^/    /' "$out"; else grep -a '^skipped' "$out"; fi
+    } >"$out.line"
+    cat "$out.line" # one write, because other tests print too
+}
+
+catalog() { # prints "NAME FILE" for every test
+    echo layers tools/layers.sh
+    echo sim/seeds tests/sim/seeds.sh
+    find tests/unit -name 'test_*.c' | sort | sed -E 's|^tests/(.*)\.c$|\1 &|'
+    printf '%s\n' tests/e2e/*.sh | sed -E '\|/lib[._]|d; s|^tests/(.*)\.sh$|\1 &|'
+}
+
+is_in_mode() { # TAGS
+    case $mode in
+    quick) ! has "$1" soak && ! has "$1" compat ;;
+    soak) ! has "$1" compat ;;
+    bench) has "$1" timed ;;
+    compat) has "$1" compat ;;
+    esac
+}
+
+is_selected() { # NAME TAGS; records in `matched` which arguments selected it
+    local want short selected=1
+    [ ${#wanted[@]} -gt 0 ] || { is_in_mode "$2"; return; }
+    for want in "${wanted[@]}"; do
+        short=${want#tests/} short=${short%.sh} short=${short%.c} short=${short%/}
+        if [[ /$1 == */"$short" ]] || { [[ $1 == "$short"/* ]] && is_in_mode "$2"; }; then
+            matched+=" $want" selected=0
+        fi
+    done
+    return $selected
+}
+
+select_tests() { # prints "NAME FILE TAGS.."
+    local name file tags tag want matched=''
+    while read -r name file; do
+        tags=$(sed -nE '\@^(#|/\*) test: @{s@@@; s@ \*/$@@; p; q}' "$file")
+        for tag in $tags; do
+            [[ $tag =~ ^(quick|soak|compat|timed|alone|long|two-workers|no-sanitizer|seconds=[0-9]+)$ ]] ||
+                die "$file: unknown tag '$tag', see --help"
+        done
+        is_selected "$name" "$tags" || continue
+        has "${E2E_SKIP:-}" "${name#e2e/}" && continue
+        [ -n "${SANITIZED:-}" ] && has "$tags" no-sanitizer && continue
+        echo "$name $file $tags"
+    done < <(catalog)
+    for want in "${wanted[@]}"; do
+        has "$matched" "$want" || die "no test named '$want'; tests/run.sh --mode soak --list prints the names"
+    done
+}
+
+enqueue() { # NAME FILE TAGS
+    local queue=e2e command="sh $2" limit=${TEST_SECONDS:-300} out=$work/${1//\//.}
+    [[ $1 == e2e/* ]] || queue=cpu
+    [[ $1 != unit/* ]] || command=$BUILD/$1
+    [[ ! $3 =~ seconds=([0-9]+) ]] || limit=${BASH_REMATCH[1]}
+    if has "$3" long; then queue+=.long; fi
+    if has "$3" alone || [ "$mode" = bench ]; then queue=alone; fi
+    echo "$1 $out $limit $command" >>"$work/$queue"
+    if has "$3" two-workers && [ "$mode" != quick ]; then
+        echo "$1,workers=2 $out.2 $limit env KVD_WORKERS=2 $command" >>"$work/$queue"
     fi
-    printf '%-44s %6d ms  %s\n' "${t#*/unit/}" $((($(date +%s%N) - start) / 1000000)) "$result"
-    grep -E '^skipped' "$out"
-    [ "$result" = ok ] || sed 's/^/    /' "$out"
+}
+
+run_queue() { # QUEUE JOBS: in a process group of its own, so that a signal can end all of it
+    cat "$work/$1.long" "$work/$1" 2>/dev/null | tee -a "$work/started" >"$work/queue"
+    setsid xargs -r -a "$work/queue" -P "$2" -L 1 bash tests/run.sh --one &
+    running=$!
+    wait "$running"
+    running=
+}
+
+report() { # [interrupted]; otherwise a test without a result has failed
+    local name out command status passed=0 failed=0
+    while read -r name out _ command; do
+        status=$(cat "$out.status" 2>/dev/null) || [ $# -eq 0 ] || continue
+        [ "$status" != 0 ] || { passed=$((passed + 1)) && continue; }
+        failed=$((failed + 1))
+        printf '\n== %s: exit %s\n' "$name" "${status:-unknown}"
+        { grep -a -m 1 -B 4 '^FAILED: ' "$out"; tail -n 40 "$out"; } | sed 's/^/    /'
+        echo "again: TEST_MODE=$mode TEST_SEED=$TEST_SEED BUILD=$BUILD $command"
+    done <"$work/started"
+    echo "${1:+$1: }$passed passed, $failed failed"
+    [ $failed -eq 0 ]
+}
+
+interrupt() {
+    [ -z "$running" ] || { kill -TERM -- "-$running" 2>/dev/null && wait "$running"; }
+    report interrupted
+    exit 143
+}
+
+mode=quick action=run wanted=() running=''
+while [ $# -gt 0 ]; do
+    case $1 in
+    --one) shift && run_one "$@"; exit 0 ;;
+    --mode) mode=${2:-} && shift ;;
+    --list | --targets) action=${1#--} ;;
+    -h | --help) usage && exit 0 ;;
+    -*) die "unknown option $1, see --help" ;;
+    *) wanted+=("$1") ;;
+    esac
+    shift
 done
-echo "$passed passed, $failed failed"
-[ "$failed" -eq 0 ]
+has "quick soak bench compat" "$mode" || die "--mode is quick, soak, bench or compat"
+unset T MAKEFLAGS MAKELEVEL # inherited from make
+export BUILD=${BUILD:-build} TEST_MODE=$mode TEST_SEED=${TEST_SEED:-1}
+export CK_TIMEOUT_MULTIPLIER=${CK_TIMEOUT_MULTIPLIER:-10} # Check's time limits only have to catch hangs
+tests=$(select_tests) || exit
+[ -n "$tests" ] || die "no test is selected"
+case $action in
+list) cut -d ' ' -f 1,3- <<<"$tests" ;;
+targets) awk -v build="$BUILD" '{ print /^unit/ ? build "/" $1 : /^sim/ ? build "/kvsim" : "e2e-built" }' <<<"$tests" ;;
+run)
+    work=$(mktemp -d "${TMPDIR:-/tmp}/kvd-run.XXXXXX") || exit 1
+    trap 'rm -rf "$work"' EXIT
+    trap interrupt INT TERM
+    while read -r name file tags; do enqueue "$name" "$file" "$tags"; done <<<"$tests"
+    jobs=${JOBS:-$(nproc)}
+    run_queue cpu "$jobs"
+    run_queue e2e "${E2E_JOBS:-$((2 * jobs))}" # these wait for nodes more than half of the time
+    run_queue alone 1
+    report
+    ;;
+esac

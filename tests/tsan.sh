@@ -12,11 +12,11 @@ mkdir -p "$logs"
 # A map of 1 TiB does not fit between the shadows of every address layout.
 export BUILD KVD_STORAGE_MAP=4GiB TSAN_OPTIONS="log_path=$logs/report suppressions=$PWD/tests/tsan.supp history_size=4 handle_segv=0"
 export LD_PRELOAD=$PWD/$BUILD/tsan_openat.so # how files are opened so that it sees it
-export HEAL_MS=${HEAL_MS:-4000} RSS_SLACK_MB=${RSS_SLACK_MB:-1000} # bounds for builds at full speed, without shadows
+export TEST_MODE=soak RSS_SLACK_MB=${RSS_SLACK_MB:-1000} # for shadow memory
 passed=0 failed=0
-[ $# -gt 0 ] || set -- tests/e2e/*.sh
+# shellcheck disable=SC2046 # a list
+[ $# -gt 0 ] || set -- $(bash tests/run.sh --mode soak --list e2e | awk '{ print "tests/" $1 ".sh" }')
 for t in "$@"; do
-    case $t in */lib*.sh) continue ;; esac
     start=$(date +%s) before=$(find "$logs" -name 'report.*' | wc -l)
     timeout 600 sh "$t" >"$logs/$(basename "$t").out" 2>&1
     status=$?

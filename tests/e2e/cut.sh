@@ -1,6 +1,7 @@
 #!/bin/sh
 # A silent cut: no packet passes between node 2 and the others, no reset comes, for 15 s. The others
 # serve on, node 2 answers nothing old; within 1 s of healing all groups serve and all replicas receive.
+# test: quick timed no-sanitizer
 . "$(dirname "$0")/lib_namespace.sh"
 . "$(dirname "$0")/lib.sh"
 seconds=${CUT_SECONDS:-15} bound=${HEAL_MS:-1000}
@@ -39,7 +40,7 @@ cut_and_healed() {
     [ "$(dropped)" -gt 100 ] || die "the cut dropped $(dropped) packets"
     # Four links are down, each is dialled at least every 200 ms: 20 a second, 12 on a machine that has other work.
     tried=$(dials)
-    [ "$tried" -ge $((seconds * ${DIALS:-12})) ] || die "only $tried dials in $seconds s"
+    untimed || [ "$tried" -ge $((seconds * ${DIALS:-12})) ] || die "only $tried dials in $seconds s"
     echo "ok: cut for $seconds s, $(dropped) packets dropped, $tried dials, $reads reads at the cut node, none old"
     node 1 ready --timeout 20s >/dev/null || die "the majority does not serve" # writes to all groups but the system's
     replicas >"$T/cut"

@@ -1,6 +1,7 @@
 #!/bin/sh
 # What a node says of itself counts whether it was there from the beginning or joined, and again when it is started with something else: its
 # failure domain, and how much it is to hold.
+# test: quick long
 . "$(dirname "$0")/lib.sh"
 export KVD_COORDINATOR_MOVES=16 # where replicas go is what is tried here, not how few of them at once
 nodes() { kvctl node list -o json | jq -sc "$@"; }

@@ -1,8 +1,9 @@
 #!/bin/sh
 # A killed leader is replaced and every partition serves again within 500 ms (median), a paused one
 # within 2 s; a node that was away for long, or lost its data, catches up, and nothing is lost.
+# test: quick timed no-sanitizer
 . "$(dirname "$0")/lib.sh"
-kills=${KILLS:-5}
+kills=${KILLS:-$(sized 2 5)}
 cluster up --nodes 3 --base-port "$P" || die "up"
 node() { # I COMMAND...
     i=$1

@@ -2,6 +2,7 @@
 # The fault tests test themselves: a run under real cuts passes and leaves a history that kvctl's
 # checker accepts too; one whose cut drops nothing, whose node crashes and whose client read what
 # nobody wrote is reported as failed, for each of these reasons; a matrix counts both kinds. JEPSEN_SECONDS=3 each.
+# test: soak long no-sanitizer
 . "$(dirname "$0")/lib.sh"
 seconds=${JEPSEN_SECONDS:-3} seed=${TEST_SEED:-1}
 skip() {

@@ -1,6 +1,7 @@
 #!/bin/sh
 # Moves under a slow snapshot rate, while whoever runs them, the leader of partition 0, is killed 20 times: each takes effect
 # exactly once. Then jobs are paused, resumed, cancelled and waited for.
+# test: quick long no-sanitizer
 . "$(dirname "$0")/lib.sh"
 rows=${ROWS:-12000} kills=${KILLS:-20}
 KVD_SNAPSHOT_RATE=256KiB KVD_COORDINATOR_ENABLED=false KVD_COORDINATOR_MOVES=3

@@ -2,6 +2,7 @@
 # Reads of every level on three nodes: who answers them, what a replica that is slow, cut off or behind a paused leader
 # says, and that the choice of the replica leaves a slow node and comes back to it. Clients dial from 127.0.1.1; the line
 # between them and node 3 can be made 50 ms slow. Counters of the nodes tell who was asked.
+# test: quick timed two-workers no-sanitizer
 . "$(dirname "$0")/lib_namespace.sh"
 . "$(dirname "$0")/lib.sh"
 ip route replace table local local 127.0.0.1 dev lo proto kernel scope host src 127.0.1.1 || die "ip" # clients of node 1 too
@@ -78,7 +79,7 @@ for level in bounded:100 lease; do # of clients that can reach nobody else
     timeout 10 "$B/kvctl" --addr 127.0.0.$follower:"$N" --key "$T/c/client.key" --timeout 1s get k --level $level >"$T/out" 2>&1
     code=$? took=$(($(date +%s%3N) - began))
     [ $code = 6 ] || [ $code = 7 ] || die "$level without a leader: exit $code, $(cat "$T/out")"
-    [ $took -lt 2500 ] || die "$level was refused after $took ms of a second"
+    untimed || [ $took -lt 2500 ] || die "$level was refused after $took ms of a second"
     echo "ok: $level is refused after $took ms: $(cat "$T/out")"
 done
 expect "and any still answered" v20 "$(say $follower any | jq -r .value)"
@@ -101,7 +102,11 @@ for level in lease bounded:1; do
     expect "$level at the one that was paused" latest "$(node "$leader" get k --level $level)"
 done
 
-# --- the choice ---
+# --- the choice, which follows measured latencies ---
+if untimed; then
+    cluster down >/dev/null || die "down"
+    exit 0
+fi
 until_ok 30 node 1 ready --timeout 5s || die "ready"
 "$B/slow_line" 127.0.0.1 $slow_port 127.0.0.3 "$N" 127.0.1.2 50 2>"$T/line.log" &
 line=$!

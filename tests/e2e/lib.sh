@@ -37,6 +37,11 @@ expect() { # WHAT WANT GOT
     [ "$2" = "$3" ] || die "$1: want '$2', got '$3'"
     echo "ok: $1"
 }
+# Bounds on rates and latencies need an idle machine, so only `make bench` checks them, in tests tagged `timed`.
+untimed() { [ "${TEST_MODE:-quick}" != bench ]; }
+sized() { # QUICK FULL: prints the size for `make test`, or that for the longer runs
+    if [ "${TEST_MODE:-quick}" = quick ]; then echo "$1"; else echo "$2"; fi
+}
 cluster() {
     verb=$1
     shift
@@ -97,10 +102,10 @@ median_within() { # WHAT BOUND FEW MANY COMMAND..
         echo "$took" >>"$T/took"
         round=$((round + 1))
         median=$(sort -n "$T/took" | sed -n "$(((round + 1) / 2))p")
-        [ $round -eq "$rounds_few" ] && [ "$median" -gt "$median_bound" ] && rounds=$rounds_many
+        ! untimed && [ $round -eq "$rounds_few" ] && [ "$median" -gt "$median_bound" ] && rounds=$rounds_many
     done
     echo "$median_of: $(tr '\n' ' ' <"$T/took")ms, median $median ms of at most $median_bound ms"
-    [ "$median" -le "$median_bound" ] || die "$median_of: median $median ms is over $median_bound ms"
+    untimed || [ "$median" -le "$median_bound" ] || die "$median_of: median $median ms is over $median_bound ms"
 }
 # An import of ROWS rows, and a Redis client at each of NODEs that counts, stopping with the first reply
 # that is not the next number. What is done between the two goes on under them.

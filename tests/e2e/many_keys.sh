@@ -1,6 +1,7 @@
 #!/bin/sh
 # Commands over the whole keyspace with more rows than one deadline has time for: the deadline is for a page,
 # as long as pages come. And what KEYS may collect is bounded.
+# test: quick timed
 . "$(dirname "$0")/lib.sh"
 command -v redis-cli >/dev/null || { echo "skipped: no redis-cli here"; exit 0; }
 rows=600000
@@ -35,6 +36,7 @@ walk() { # WHAT WANT COMMAND..
         [ "$(tail -n 1 "$T/whole")" = "$want" ] || die "$what with time enough, try $try: $(tail -n 1 "$T/whole")"
         [ $ms -gt $took ] || took=$ms
     done
+    untimed && return
     restart --resp-deadline $((took / 4 + 1))ms
     got() { [ "$("$@" | tail -n 1)" = "$want" ]; }
     until_ok 30 got "$@" || die "$what: want '$want', got '$("$@" | tail -n 1)' $(cat "$T/err")"

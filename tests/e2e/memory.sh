@@ -1,6 +1,7 @@
 #!/bin/sh
 # Memory of a node alone: a fill that outruns checkpoints is told to come again, loses nothing, and leaves no
 # more behind the more keys there are: neither checkpoints' pages nor a log that nobody will ask for.
+# test: soak alone no-sanitizer
 . "$(dirname "$0")/lib.sh"
 keys=${KEYS:-100000}
 memtable=2 # MiB; checkpoints come often, and writes must wait for them

@@ -1,8 +1,9 @@
 #!/bin/sh
 # Pipelined writes of one connection to one key take effect once and in their order, also through a node
 # that forwards them while their leader dies, stands still, or gives its leadership away.
+# test: quick two-workers
 . "$(dirname "$0")/lib.sh"
-writes=${WRITES:-8000} rounds=${ROUNDS:-2} late=0
+writes=${WRITES:-8000} rounds=${ROUNDS:-$(sized 1 2)} late=0
 cluster up --nodes 3 --base-port "$P" >/dev/null || die "up"
 leader_of_k() { # of the partition that holds slot 7629
     kvctl status -o json 2>/dev/null | jq '.groups[] | select(.id == 4).leader'

@@ -1,6 +1,7 @@
 #!/bin/sh
 # Hundreds of partitions that nobody uses cost next to nothing, and are there all the same: each takes a write and is
 # read, and those of a node that is killed, or stands still, are back as soon as any others.
+# test: soak timed alone no-sanitizer
 . "$(dirname "$0")/lib.sh"
 partitions=${PARTITIONS:-300} seconds=5
 percent_max=5 # of one core, for each node; on a quiet machine it is one
@@ -27,7 +28,7 @@ for n in 1 2 3; do ticks $n; done >"$T/before"
 sleep $seconds # what is measured is that nothing happens
 for n in 1 2 3; do ticks $n; done | paste "$T/before" - | awk -v hz="$(getconf CLK_TCK)" -v s=$seconds -v max=$percent_max '
     { p = 100 * ($2 - $1) / hz / s; printf "node %d: %.1f %% of a core with nothing to do\n", NR, p; if (p > max) over = 1 }
-    END { exit over }' || die "over $percent_max %"
+    END { exit over }' || untimed || die "over $percent_max %"
 is_quiet || die "they did not stay quiet"
 node 1 ready --timeout 20s || die "a partition does not take a write, or is not read"
 until_ok 30 is_quiet || die "not all are quiet again"

@@ -2,6 +2,7 @@
 # At a fixed rate of operations a node is added, drained and removed, and another one killed, round after round. No operation
 # fails, and while replicas are moved the 99th percentile stays within 3 times that of a quiet moment (medians of the rounds,
 # latency counted from when an operation was due). At the end each key is there exactly once.
+# test: soak timed alone no-sanitizer
 . "$(dirname "$0")/lib.sh"
 rounds=${ROUNDS:-5} rounds_many=9 rate=${RATE:-1000} keys=${KEYS:-20000} quiet_seconds=${QUIET_SECONDS:-3}
 KVD_COORDINATOR_SETTLE=1s KVD_COORDINATOR_BALANCE_LOAD=1000000 # partition 0 moves too; leaders by their number
@@ -62,12 +63,12 @@ while [ $round -lt "$rounds" ]; do
     under_load drain drained
     under_load kill killed
     until_ok 30 is_even 3 || die "three nodes are not even: $(kvctl node list)"
-    [ $round -eq "$rounds" ] && [ $round -lt $rounds_many ] && ! are_within && rounds=$((rounds + 1))
+    ! untimed && [ $round -eq "$rounds" ] && [ $round -lt $rounds_many ] && ! are_within && rounds=$((rounds + 1))
 done
 for phase in quiet add drain kill; do echo "$phase: p99 $(tr '\n' ' ' <"$T/$phase")us, median $(median $phase) us"; done
 kvctl export "$T/rows.jsonl" -q || die "export"
 jq -r .key "$T/rows.jsonl" | sort >"$T/keys"
 expect "keys" "$keys" "$(wc -l <"$T/keys")"
 expect "keys that are there twice" 0 "$(uniq -d "$T/keys" | wc -l)"
-are_within || die "p99 while a node was added or drained is over 3 times the quiet one"
+untimed || are_within || die "p99 while a node was added or drained is over 3 times the quiet one"
 cluster down >/dev/null || die "down"

@@ -4,7 +4,7 @@
 # A client of the Redis protocol goes on at another node when it cannot connect; no command of it is refused either. At the end
 # no node has more descriptors open than it needs.
 . "$(dirname "$0")/lib.sh"
-rounds=${ROUNDS:-2}
+rounds=${ROUNDS:-$(sized 1 2)}
 cluster up --nodes 3 --base-port "$P" >/dev/null || die "up"
 A=127.0.0.1:$N,127.0.0.2:$N,127.0.0.3:$N
 descriptors() { find "/proc/$(cat "$T/c/node-$1/pid")/fd" -mindepth 1 | wc -l; }

@@ -2,6 +2,7 @@
 # Flipped bits under real nodes: in the log, in a value of the state, in an inner page of the state, while
 # the node is down and while it runs. Each time the replica says where, neither votes nor serves, and is
 # rebuilt from its peers under a new id by itself; no wrong value is ever read and nothing is lost.
+# test: quick two-workers
 . "$(dirname "$0")/lib.sh"
 rows=${ROWS:-6000}
 export KVD_STORAGE_MEMTABLE=1MiB # checkpoints early

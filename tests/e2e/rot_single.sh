@@ -1,6 +1,7 @@
 #!/bin/sh
 # A node without peers on damaged data: it says in one line which file, where, and what next, and refuses;
 # kvlog salvage exports all that can be read, the log behind the checkpoint included, and tells what is lost.
+# test: quick two-workers
 . "$(dirname "$0")/lib.sh"
 export KVD_STORAGE_MEMTABLE=1MiB
 start() { # DIRECTORY

@@ -2,6 +2,7 @@
 # Three nodes, each of which serves a fixed number of operations a second, under more load than that. Three more join while
 # it goes on; the coordinator spreads replicas and leaders by itself, and the same clients get at least 1.7 times
 # as much done (ACCEPTANCE row 11). No operation fails at any time.
+# test: soak timed alone no-sanitizer
 . "$(dirname "$0")/lib.sh"
 rate=${RATE:-300} partitions=${PARTITIONS:-64} clients=${CLIENTS:-384} seconds=${SCALE_SECONDS:-5}
 KVD_LIMIT_SERVICE_RATE=$rate KVD_COORDINATOR_MOVES=64 KVD_COORDINATOR_SETTLE=1s KVD_COORDINATOR_BALANCE_LOAD=1000000
@@ -36,6 +37,6 @@ wait "$load" || die "operations failed while nodes joined: $(cat "$T/during" "$T
 bench after "$seconds" || die "operations failed on six nodes: $(cat "$T/after" "$T/after.err")"
 echo "served with three nodes of $rate each: $(served before), while three joined: $(served during), with six: $(served after)"
 for run in before during after; do expect "failed operations $run" 0 "$(jq '.errors + .wrong' "$T/$run")"; done
-expect "three nodes serve no more than they may" true "$(jq --argjson r "$rate" '[.kinds[].rate] | add <= 3 * $r * 1.02' "$T/before")"
-expect "at least 1.7 times as much" true "$(jq -n --argjson a "$(served after)" --argjson b "$(served before)" '$a >= 1.7 * $b')"
+untimed || expect "three nodes serve no more than they may" true "$(jq --argjson r "$rate" '[.kinds[].rate] | add <= 3 * $r * 1.02' "$T/before")"
+untimed || expect "at least 1.7 times as much" true "$(jq -n --argjson a "$(served after)" --argjson b "$(served before)" '$a >= 1.7 * $b')"
 cluster down >/dev/null || die "down"

@@ -1,5 +1,6 @@
 #!/bin/sh
 # One node with no configuration but its ports: durable over kill -9, keys of mode 0600, clean SIGTERM.
+# test: quick timed
 . "$(dirname "$0")/lib.sh"
 extra=
 start() {
@@ -36,13 +37,13 @@ extra='--raft-lease 10s --raft-election 10s' # a group that never had a second m
 begin=$(date +%s)
 start
 until_ok 20 ctl get first || die "not serving again within 20 s"
-[ $(($(date +%s) - begin)) -lt 8 ] || die "a restart waits for promises that nobody was given"
+untimed || [ $(($(date +%s) - begin)) -lt 8 ] || die "a restart waits for promises that nobody was given"
 echo "ok: a node alone does not wait for a lease after a restart"
 begin=$(date +%s)
 kill -TERM "$pid"
 wait "$pid"
 expect "SIGTERM exits cleanly" 0 $?
-[ $(($(date +%s) - begin)) -le 5 ] || die "SIGTERM took over 5 s"
+untimed || [ $(($(date +%s) - begin)) -le 5 ] || die "SIGTERM took over 5 s"
 ctl --timeout 300ms get first >/dev/null 2>"$T/err" && die "get without a node"
 [ "$(wc -l <"$T/err")" = 1 ] || die "not a one-line error: $(cat "$T/err")"
 echo "ok: one-line error without a node"

@@ -1,6 +1,7 @@
 #!/bin/sh
 # SIGTERM: one node hands its leadership over, and no operation of libkv fails meanwhile; all nodes at
 # once stop cleanly within 5 s, under load, and nothing acknowledged is lost.
+# test: quick timed two-workers
 . "$(dirname "$0")/lib.sh"
 bound=${STOP_MS:-5000}
 cluster up --nodes 3 --base-port "$P" >/dev/null || die "up"
@@ -26,7 +27,7 @@ for i in 1 2 3; do
     took=$(($(date +%s%3N) - began))
     wait $load || die "operations failed while node $i stopped: $(cat "$T/bench" "$T/bench.err")"
     expect "node $i stops cleanly" 1 "$(clean $i)"
-    [ "$took" -le "$bound" ] || die "node $i took $took ms"
+    untimed || [ "$took" -le "$bound" ] || die "node $i took $took ms"
     expect "no failed operation of $(field answered)" 0 "$(field errors)"
     echo "ok: node $i handed over and stopped within $took ms"
     cluster start $i >/dev/null || die "start $i"
@@ -41,7 +42,7 @@ kill -TERM "$(pid 1)" "$(pid 2)" "$(pid 3)"
 for i in 1 2 3; do until_ok 10 gone $i || die "node $i does not stop"; done
 took=$(($(date +%s%3N) - began))
 for i in 1 2 3; do expect "node $i stops cleanly" 2 "$(clean $i)"; done
-[ "$took" -le "$bound" ] || die "all together took $took ms"
+untimed || [ "$took" -le "$bound" ] || die "all together took $took ms"
 echo "ok: all three stopped within $took ms"
 wait $load && die "an import without any node succeeded"
 cluster start all >/dev/null || die "start"

@@ -1,6 +1,7 @@
 #!/bin/sh
 # A node of another cluster whose configuration names our node 2 as its peer, and a client nobody knows: both
 # are refused by name, in the journals of both sides, nobody hangs, and our cluster serves on.
+# test: quick timed
 . "$(dirname "$0")/lib.sh"
 cluster up --nodes 3 --base-port "$P" >/dev/null || die "up"
 mkdir "$T/s"
@@ -31,7 +32,7 @@ echo "ok: both journals name both clusters"
 began=$(date +%s%3N)
 said=$(redis-cli -h 127.0.0.4 -p "$P" set k v 2>&1)
 case $said in *"(applied: no)"*) echo "ok: a write at the stranger: $said" ;; *) die "a write at the stranger: $said" ;; esac
-[ $(($(date +%s%3N) - began)) -lt 6000 ] || die "it hung"
+untimed || [ $(($(date +%s%3N) - began)) -lt 6000 ] || die "it hung"
 asked_again() { [ "$(grep -c native-refused "$T/c/node-2/log")" -ge 4 ]; }
 until_ok 20 asked_again || die "the stranger does not ask again"
 kvctl ready --timeout 5s >/dev/null || die "our cluster does not serve"

@@ -1,6 +1,7 @@
 #!/bin/sh
 # WAIT tells the truth: how many followers hold this connection's last writes, wherever it is connected,
 # and it waits for them, no longer than asked.
+# test: quick timed
 . "$(dirname "$0")/lib.sh"
 command -v redis-cli >/dev/null || { echo "skipped: redis-cli is not installed"; exit 0; }
 cluster up --nodes 3 --base-port "$P" >/dev/null || die "up"
@@ -13,7 +14,7 @@ waits() { # WHAT NODE REPLICAS MS WANT MIN MAX: the count, and how long it took 
     began=$(date +%s%3N)
     expect "$1" "$5" "$(keys "$3" "$4" | say "$2" | tail -n 1)"
     took=$(($(date +%s%3N) - began))
-    [ "$took" -ge "$6" ] && [ "$took" -le "$7" ] || die "$1: took $took ms, not $6 to $7"
+    [ "$took" -ge "$6" ] && { untimed || [ "$took" -le "$7" ]; } || die "$1: took $took ms, not $6 to $7"
 }
 for i in 1 2 3; do waits "both followers, asked of node $i" $i 2 5000 2 0 5000; done
 expect "one partition" 2 "$(printf 'SET one 1\nWAIT 2 5000\n' | say 3 | tail -n 1)"

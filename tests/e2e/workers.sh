@@ -1,6 +1,7 @@
 #!/bin/sh
 # Three nodes of two workers each: partitions are spread over them, requests find their worker, replicas move between the workers of
 # a node, sides of a merge come together first, and nobody sees anything of it. A directory stays one of two workers.
+# test: quick long
 . "$(dirname "$0")/lib.sh"
 export KVD_COORDINATOR_MOVES=16 # where replicas go is what is tried here, not how few of them at once
 rows=${ROWS:-6000}

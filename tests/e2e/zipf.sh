@@ -2,6 +2,7 @@
 # Three nodes, a fresh keyspace, 100,000 keys asked for by Zipf(0.99) at a capped rate. Within a minute the node that serves most
 # serves at most 1.3 times the mean: hot partitions are split where half of their load ends, and leaders spread by load.
 # Served is what a node answers from its own replicas, not what it forwards. Then the load ends, and what was split is merged again.
+# test: soak timed alone no-sanitizer
 . "$(dirname "$0")/lib.sh"
 rate=${RATE:-2000} window=5
 KVD_COORDINATOR_SPLIT_LOAD=100 KVD_COORDINATOR_MERGE_AFTER=5s
@@ -24,20 +25,20 @@ measure() {
     echo "after $at s: hottest over mean $(printf %.2f "$ratio"), $(partitions) partitions"
 }
 good=0
-while [ "$good" -lt 2 ]; do # two windows one behind the other
+while ! untimed && [ "$good" -lt 2 ]; do # two windows one behind the other
     measure
     if jq -ne --argjson r "$ratio" '$r <= 1.3' >/dev/null; then good=$((good + 1)); else good=0; fi
     [ "$at" -le 60 ] || die "after $at s the hottest node still serves $ratio times the mean"
 done
-echo "ok: Zipf(0.99), hottest node at most 1.3 times the mean after $at s"
+untimed || echo "ok: Zipf(0.99), hottest node at most 1.3 times the mean after $at s"
 is_split() { [ "$(partitions)" -gt 8 ]; }
-until_ok 30 is_split || die "no partition was split"
+until_ok "$(untimed && echo 80 || echo 30)" is_split || die "no partition was split"
 hottest=$(kvctl hot --limit 1 -o json)
-jq -ne --argjson h "$hottest" --argjson rate "$rate" '$h.ops > $rate / 40' >/dev/null || die "the hottest key is $hottest"
+untimed || jq -ne --argjson h "$hottest" --argjson rate "$rate" '$h.ops > $rate / 40' >/dev/null || die "the hottest key is $hottest"
 echo "ok: the hottest key: $hottest"
 for more in 1 2; do
     measure
-    jq -ne --argjson r "$ratio" '$r <= 1.3' >/dev/null || die "it does not stay so: $ratio in window $more"
+    untimed || jq -ne --argjson r "$ratio" '$r <= 1.3' >/dev/null || die "it does not stay so: $ratio in window $more"
 done
 kill "$load" 2>/dev/null
 wait "$load"

@@ -1,0 +1,62 @@
+# Sourced by .ci/run and tests/soak.sh, with TEST_SEED set: runs commands as named parts. A part fails if its command
+# fails, exceeds its time limit, or leaves a process or a temporary file behind.
+# shellcheck shell=bash
+passed=0 failed=0
+work=$(mktemp -d "${TMPDIR:-/tmp}/kvd-ci.XXXXXX") && mkdir "$work/tmp" || exit 1
+# What a part starts inherits the mark, what it writes aside goes to TMPDIR: so nothing is left unseen.
+export TEST_SEED TMPDIR=$work/tmp CI_MARK=$work
+marked() { # processes that run since a part began
+    local all=(/proc/[0-9]*/environ)
+    grep -lzxsF "CI_MARK=$work" "${all[@]}" | tr -dc '0-9\n'
+}
+all_end_within() { # SECONDS
+    local end=$((SECONDS + $1))
+    while [ -n "$(marked)" ]; do
+        [ $SECONDS -lt $end ] || return 1
+        sleep 0.1
+    done
+}
+left_behind() { # tells what it was, and removes it
+    local p signal
+    all_end_within 3
+    for p in $(marked); do echo "left behind: process $p, $(tr '\0' ' ' <"/proc/$p/cmdline" | cut -c 1-200)"; done
+    for signal in TERM KILL; do
+        for p in $(marked); do kill -$signal "$p"; done
+        all_end_within 10
+    done
+    find "$TMPDIR" -mindepth 1 -maxdepth 1 -printf 'left behind: %f in TMPDIR\n' -exec rm -rf {} +
+}
+trap 'left_behind; wait; rm -rf "$work"' EXIT
+trap 'exit 130' INT TERM
+part() { # NAME SECONDS COMMAND...
+    local name=$1 limit=$2 start=$SECONDS log=$work/$1.log result code
+    shift 2
+    echo "== $name"
+    {
+        timeout --kill-after=30 "$limit" "$@"
+        echo $? >"$work/code"
+        left_behind >"$work/left"
+        cat "$work/left"
+    } 2>&1 | env -u CI_MARK tee "$log" &
+    wait $! # and not in the foreground, where a signal would have to wait
+    code=$(cat "$work/code")
+    case $code in
+    0) result=ok ;;
+    124 | 137) result="FAILED: not over in $limit s" ;;
+    *) result="FAILED: exit $code" ;;
+    esac
+    [ ! -s "$work/left" ] || [ "$result" != ok ] || result="FAILED: left something behind"
+    echo "== $name: $result, $((SECONDS - start)) s"
+    if [ "$result" = ok ]; then
+        passed=$((passed + 1))
+    else
+        failed=$((failed + 1))
+        { printf '\n== %s: %s\n' "$name" "$result" && tail -n 100 "$log" && echo "again: TEST_SEED=$TEST_SEED $*"; } >>"$work/failures"
+    fi
+}
+report_parts() { # prints each failure with the command that repeats it, then "N passed, N failed"
+    echo "all parts: $SECONDS s"
+    [ "$failed" -eq 0 ] || cat "$work/failures"
+    echo "$passed passed, $failed failed"
+    [ "$failed" -eq 0 ]
+}
