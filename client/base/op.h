@@ -135,7 +135,7 @@
 #define KV_OPS_TXN(X)
 
 /* Fault injection: codes 184 to 187. */
-#define KV_OPS_FAULT(X)
+#define KV_OPS_FAULT(X) X(KVFAULT, 184, A, 1, 4, 0, 0, 0) /* server/admin/fault_command.h */
 
 #define KV_OPS(X) \
     KV_OPS_STORAGE(X) \

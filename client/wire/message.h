@@ -15,7 +15,8 @@ enum kv_frame_kind { /* the first byte of every frame */
                      KV_FRAME_PING = 3, /* 8 bytes echoed back as PONG: connection health */
                      KV_FRAME_PONG = 4,
                      KV_FRAME_DRAIN = 5, /* the node is going away: finish and dial another */
-                     KV_FRAME_PEER = 16  /* from here on node to node only: server/peer.proto */
+                     KV_FRAME_PEER = 16, /* from here on node to node only: server/peer.proto */
+                     KV_FRAME_FAULT = 17 /* feature level 2 */
 };
 
 /* What a read may return. All but the first are answered by any replica, which says what it held to. */

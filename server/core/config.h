@@ -43,6 +43,7 @@
     X(resp_users, "resp.users", TEXT, "", 0, 255, "file of other users, mode 600: a line of `kvctl passwd --user` each; read again on SIGHUP")                                                                                 \
     X(resp_deadline, "resp.deadline", DURATION, "2s", 1000000, 3600000000000, "how long a Redis request may wait for a leader or a quorum")                                                                                    \
     X(client_keys, "client.keys", TEXT, "", 0, 255, "file with one public key (64 hex digits) a line, read again on SIGHUP; empty: clients.keys in the data directory")                                                        \
+    X(fault_enabled, "fault.enabled", BOOL, "false", 0, 1, "allow `kvctl fault` to cut and delay the links between nodes") \
     X(log_level, "log.level", TEXT, "info", 1, 255, "error, warn, info or debug, or module=level,..")                                                                                                                          \
     X(log_format, "log.format", TEXT, "text", 1, 255, "text or json")                                                                                                                                                          \
     X(raft_heartbeat, "raft.heartbeat", DURATION, "50ms", 1000000, 10000000000, "between heartbeats of a leader")                                                                                                              \

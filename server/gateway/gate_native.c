@@ -9,6 +9,7 @@
 #include "server/commands/exec_nodes.h"
 #include "server/gateway/gate.h"
 #include "server/gateway/host.h"
+#include "server/net/fault.h"
 #include "server/net/lines.h"
 #include "server/cluster/nodes.h"
 #include "server/net/peer.h"
@@ -184,6 +185,8 @@ static enum kv_err frame_take(struct gate *g, struct kv_slice frame)
     if (frame.size == 0) return KV_MALFORMED;
     struct kv_slice body = kv_slice(frame.data + 1, frame.size - 1);
     if (n->joiner != NULL) return frame.data[0] == KV_FRAME_REQUEST ? join_take(g, body) : KV_DENIED;
+    if (n->node != 0 && frame.data[0] == KV_FRAME_FAULT) return fault_receive(host_worker(g)->peers, body);
+    if (n->node != 0 && fault_cuts(host_worker(g)->peers, n->node)) return KV_CLOSED;
     switch (frame.data[0]) {
     case KV_FRAME_REQUEST: {
         struct kv_request r;

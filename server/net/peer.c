@@ -1,5 +1,6 @@
 #include <stdlib.h>
 
+#include "server/net/fault.h"
 #include "server/net/peer_impl.h"
 #include "server/net/siblings.h"
 
@@ -39,6 +40,8 @@ static void peer_free(struct peer *peer)
     kv_buf_free(&peer->batch);
     kv_buf_free(&peer->out);
     kv_buf_free(&peer->encode);
+    kv_buf_free(&peer->delay.outbound);
+    kv_buf_free(&peer->delay.inbound);
     kv_map_free(&peer->forwards);
     free(peer);
 }
@@ -112,6 +115,7 @@ void peers_destroy(struct peers *p)
     kv_arena_free(&p->arena);
     kv_buf_free(&p->own);
     kv_buf_free(&p->hearing);
+    free(p->faults);
     free(p);
 }
 
@@ -140,6 +144,7 @@ void peers_tick(struct peers *p, uint64_t now_ns)
     if (p->stopping) return;
     (void)peers_sync(p); /* short of memory: again with the next tick */
     clocks_compare(p, now_ns);
+    fault_expire(p, now_ns);
     for (uint32_t i = 0; i < p->count; i++) link_tick(p->list[i], now_ns);
 }
 
@@ -235,7 +240,7 @@ uint64_t peer_backlog(const struct peers *p, uint32_t node)
     if (f != NULL) return f->backlog;
     if (peer == NULL || peer->socket == NULL) return 0;
     const struct link *l = container_of(peer->socket, struct link, socket);
-    return peer->batch.size + peer->out.size + (l->writing ? l->sending.size : 0);
+    return peer->batch.size + peer->out.size + peer->delay.outbound.size + (l->writing ? l->sending.size : 0);
 }
 
 bool peer_is_full(const struct peers *p, uint32_t node)

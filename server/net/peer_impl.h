@@ -3,6 +3,7 @@
 #include "client/base/map.h"
 #include "client/wire/hello.h"
 #include "server/core/members.h"
+#include "server/net/link_delay.h"
 #include "server/net/peer.h"
 #include "server/net/peer_codec.h"
 
@@ -18,6 +19,7 @@ struct peer {
     enum { LINK_DOWN,
            LINK_DIALLING,
            LINK_HANDSHAKE,
+           LINK_CUT, /* by an injected partition: connected, but only for fault.c; down for all others */
            LINK_UP } state;
     struct env_conn *socket; /* its memory lives until on_close, beyond a closed link */
     void *channel_memory;
@@ -26,6 +28,7 @@ struct peer {
     bool has_directory;  /* among them is one: of two, a reader would make one of all their keyspaces */
     struct kv_buf out;   /* sealed, for the socket */
     struct kv_buf encode;
+    struct link_delay delay;
     struct kv_map forwards; /* id -> struct request */
     uint64_t forward_next;
     struct kv_choice choice; /* of reads that other nodes could answer as well */
@@ -59,6 +62,7 @@ struct peers {
     uint32_t count;
     uint64_t serial; /* of the list of nodes they are made after */
     bool stopping;
+    struct faults *faults; /* fault.c; NULL until one is set */
     struct kv_buf own, hearing; /* parts of replicas here for others here: of this turn, and those being read */
     struct peer *list[KV_NODES_MAX];
 };
@@ -70,6 +74,7 @@ void peers_closed(struct worker *w, uint32_t node);             /* a connection 
 
 /* peer_link.c */
 void link_dial(struct peer *peer);
+void link_receive(struct peer *peer, struct kv_slice bytes);
 void link_drop(struct peer *peer, const char *why); /* closed, and dialled anew after a while */
 void link_tick(struct peer *peer, uint64_t now_ns); /* dials, beats, gives up on what stays silent */
 void link_write(struct peer *peer);                 /* what is sealed, if the socket takes it */

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "client/base/endian.h"
+#include "server/net/fault.h"
 #include "server/net/siblings.h"
 
 /* One connection to another node: who both sides are, dialling, heartbeats, and what is left of it when it ends. */
@@ -62,6 +63,7 @@ void link_drop(struct peer *peer, const char *why)
     peer->channel = NULL;
     kv_buf_clear(&peer->batch);
     kv_buf_clear(&peer->out);
+    link_delay_reset(peer);
     uint64_t jitter = worker_random(w) % KV_MS(150);
     peer->dial_ns = env_now_ns(w->env) + (peer->stranger ? KV_SECONDS(1) + jitter : silent ? jitter / 8
                                                                                            : jitter);
@@ -94,9 +96,10 @@ static void write_done(struct env_write *write, enum kv_err err)
 
 void link_write(struct peer *peer)
 {
-    if (peer->socket == NULL || peer->out.size == 0) return;
+    if (peer->socket == NULL) return;
     struct link *l = container_of(peer->socket, struct link, socket);
-    if (l->writing) return;
+    link_delay_outbound(peer, !l->writing);
+    if (l->writing || peer->out.size == 0) return;
     struct kv_buf swap = l->sending;
     l->sending = peer->out;
     peer->out = swap;
@@ -162,20 +165,33 @@ static void snapshot_ignored(void *context, const struct peer_snapshot *s)
 {
     (void)context, (void)s;
 }
+
+static void link_up(struct peer *peer)
+{
+    struct worker *w = peer->p->w;
+    peer->state = LINK_UP;
+    peer->reported = peer->refusal_reported = peer->shuns = false;
+    peer->beat_ns = 0;
+    JOURNAL(w->journal, peer, INFO, "link-up", "node=%u", peer->node.id);
+    w->link_events->up(peer);
+}
+
 static void on_bytes(struct env_conn *s, struct kv_slice bytes)
 {
-    struct link *l = container_of(s, struct link, socket);
-    struct peer *peer = l->peer;
-    if (peer == NULL) return;
+    struct peer *peer = container_of(s, struct link, socket)->peer;
+    if (peer != NULL && !link_delay_inbound(peer, bytes)) link_receive(peer, bytes);
+}
+
+void link_receive(struct peer *peer, struct kv_slice bytes)
+{
+    const struct env_conn *s = peer->socket;
     struct worker *w = peer->p->w;
     worker_clock_forget(w);
     enum kv_err err = channel_feed(peer->channel, bytes, &peer->out);
     if (err == KV_OK && peer->state == LINK_HANDSHAKE && channel_established(peer->channel)) {
-        peer->state = LINK_UP;
-        peer->reported = peer->refusal_reported = peer->shuns = false;
-        peer->beat_ns = 0;
-        JOURNAL(w->journal, peer, INFO, "link-up", "node=%u", peer->node.id);
-        w->link_events->up(peer);
+        fault_announce(peer);
+        if (fault_cuts(peer->p, peer->node.id)) peer->state = LINK_CUT;
+        else link_up(peer);
     }
     link_write(peer);
     struct kv_slice frame;
@@ -276,8 +292,12 @@ void link_tick(struct peer *peer, uint64_t now_ns)
     case LINK_HANDSHAKE:
         if (now_ns - peer->beat_ns > 2 * c->raft_election) link_drop(peer, "no answer to the handshake");
         break;
+    case LINK_CUT:
+        if (!fault_cuts(peer->p, peer->node.id)) link_up(peer);
+        break;
     case LINK_UP:
-        if (oldest <= peer->beat_sent && now_ns - peer->beat_sent_ns[oldest % PEER_BEATS] > c->raft_election)
+        if (fault_cuts(peer->p, peer->node.id)) link_drop(peer, "injected partition");
+        else if (oldest <= peer->beat_sent && now_ns - peer->beat_sent_ns[oldest % PEER_BEATS] > c->raft_election)
             link_drop(peer, "heartbeats stayed unanswered");
         else if ((w->is_beat || peer->beat_ns == 0) && peer->beat_sent - peer->beat_answered < PEER_BEATS - 1)
             link_beat(peer, now_ns);

@@ -1,3 +1,4 @@
+#include "server/admin/fault_command.h"
 #include "server/admin/status.h"
 #include "server/cluster/keyspaces.h"
 #include "server/control/jobs.h"
@@ -20,6 +21,7 @@ static const struct op_handler handlers[KV_OP_CODE_MAX + 1] = {
     [KV_OP_KVLOGLEVEL] = {.start = admin_start},
     [KV_OP_KVREPLACE] = {.start = admin_start},
     [KV_OP_KVPING] = {.start = admin_start},
+    [KV_OP_KVFAULT] = {.start = fault_command_start},
     [KV_OP_KVHOT] = {.start = admin_start},
     [KV_OP_KVLEFT] = {.start = admin_start},
     [KV_OP_KVSPLIT] = {.start = split_start},

@@ -66,7 +66,8 @@ static bool read_check(struct txn_analysis *a, struct txn_step *read)
     }
     for (const struct txn_step *own = read->own_previous; own != NULL; own = own->own_previous, size--) {
         if (size > 0 && key->order[size - 1] == own) continue;
-        return report(a, (struct finding){"internal", read, NULL, "lacks its own append of", own->value, " at the end"});
+        return report(a,
+                      (struct finding){"internal", read, NULL, "lacks its own append of", own->value, " at the end"});
     }
     read->snapshot_size = size;
     if (size == 0) return true;

@@ -142,7 +142,8 @@ static void explain(const struct txn_analysis *a, struct graph_edge edge, uint32
     struct txn_quoted key = txn_quote(append->key->name), element = txn_quote(append->value);
     if (edge.kind == WW) {
         out->kind = "ww";
-        snprintf(out->why, sizeof out->why, "T%u appended %s to %s after T%u's append", to, element.text, key.text, from);
+        snprintf(out->why, sizeof out->why, "T%u appended %s to %s after T%u's append", to, element.text, key.text,
+                 from);
     } else if (edge.kind == WR) {
         out->kind = "wr";
         snprintf(out->why, sizeof out->why, "T%u read T%u's append of %s to %s", to, from, element.text, key.text);

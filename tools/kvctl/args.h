@@ -15,7 +15,7 @@
     X("level", 0, "LEVEL", "of reads: linearizable, lease, bounded:MS or any")                      \
     X("quiet", 'q', "", "no progress bar, no remarks")                                              \
     X("help", 'h', "", "what the command does, with an example")                                    \
-    X("ttl", 0, "DURATION", "the key expires after that time; of a token: 1s to 30d (default 1h)")  \
+    X("ttl", 0, "DURATION", "lifetime of a key, a token (1s to 30d, default 1h) or a fault (10m)")  \
     X("dry-run", 0, "", "only say what stands in the way")                                          \
     X("if-absent", 0, "", "only if the key does not exist (else exit 4)")                           \
     X("version", 0, "EPOCH:INDEX", "the version the key must have")                                 \

@@ -26,6 +26,7 @@ int completion_run(struct kvctl *k, const struct args *a, const char *const *wor
            "    job) COMPREPLY=($(compgen -W 'list show wait pause resume cancel' -- \"$cur\")); return ;;\n"
            "    partition) COMPREPLY=($(compgen -W 'move lead' -- \"$cur\")); return ;;\n"
            "    --partition) COMPREPLY=($(compgen -W 'hash range list:' -- \"$cur\")); return ;;\n"
+           "    fault) COMPREPLY=($(compgen -W 'partition delay list clear' -- \"$cur\")); return ;;\n"
            "    history) COMPREPLY=($(compgen -W 'check' -- \"$cur\")); return ;;\n"
            "    --model) COMPREPLY=($(compgen -W 'register counter set list' -- \"$cur\")); return ;;\n"
            "    log) COMPREPLY=($(compgen -W 'level' -- \"$cur\")); return ;;\n"
