@@ -21,7 +21,7 @@
 enum { MERGE_MS = 10000,     /* for all of it */
        CLEANUP_MS = 5000,    /* for each step back */
        ASK_MS = 40,          /* between two questions to a node */
-       FROZEN_MS_MAX = 5000, /* then the leader asks what became of it; safe at any time, see README.md */
+       FROZEN_MS_MAX = 5000, /* then the leader asks what became of it; safe at any time, see merge.h */
        RESOLVE_MS = 3000,    /* for the answer, and before it asks again */
        GONE_MS = 5000 };     /* until one that nobody can need any more goes */
 

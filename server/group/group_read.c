@@ -4,7 +4,7 @@
 #include "server/request/request.h"
 #include "server/group/rest.h"
 
-/* Reads (README, "Levels"). What a read rests on:
+/* Reads (docs/consistency.md). What a read rests on:
  *
  *   lease    a leader that holds it, asked after the value was copied out (R1, R6)
  *   round    an index that the leader named after the read was asked, by its lease or by ReadIndex; on any replica
