@@ -150,3 +150,4 @@ clean: ## remove build/
 
 include tests/targets.mk
 include jepsen/targets.mk
+include tools/docs/targets.mk
