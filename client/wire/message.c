@@ -18,6 +18,7 @@ enum { FIELD_BYTES_MIN = 2,
        HOST_BYTES_MAX = 63,
        PUBLIC_KEY_BYTES = 32,
        CLUSTER_ID_BYTES = 16,
+       KIND_NEW_AP = 16, /* see Keyspace.kind */
        ARGS_ON_STACK = 16 };
 
 const char *kv_level_text(enum kv_level level)
@@ -168,6 +169,10 @@ void kv_request_encode(const struct kv_request *r, struct kv_buf *out)
     m.has_line = m.has_round = r->round != 0;
     m.line = r->line;
     m.round = r->round;
+    m.has_read_quorum = r->read_quorum != 0;
+    m.read_quorum = r->read_quorum;
+    m.has_write_quorum = r->write_quorum != 0;
+    m.write_quorum = r->write_quorum;
     message_pack(&m.base, KV_FRAME_REQUEST, out);
     kv_arena_free(&many);
 }
@@ -183,6 +188,7 @@ enum kv_err kv_request_decode(struct kv_slice bytes, struct kv_arena *arena, str
     if (kv_op_info(m->op) == NULL || m->level > KV_LEVEL_ANY) return KV_BAD_ARGUMENT;
     if (m->has_client ? m->client.len != KV_CLIENT_BYTES : m->sequence != 0) return KV_MALFORMED;
     if (m->has_partition != m->has_range_epoch) return KV_MALFORMED;
+    if (m->read_quorum > UINT8_MAX || m->write_quorum > UINT8_MAX) return KV_MALFORMED;
     struct kv_slice *args = kv_arena_alloc(arena, m->n_args * sizeof *args);
     if (args == NULL) return KV_TOO_BIG;
     for (size_t i = 0; i < m->n_args; i++) args[i] = kv_proto_slice(m->args[i]);
@@ -203,8 +209,37 @@ enum kv_err kv_request_decode(struct kv_slice bytes, struct kv_arena *arena, str
         .hops = m->hops,
         .line = m->round != 0 ? m->line : 0,
         .round = m->round,
+        .read_quorum = (uint8_t)m->read_quorum,
+        .write_quorum = (uint8_t)m->write_quorum,
     };
     if (m->has_client) memcpy(out->client, m->client.data, KV_CLIENT_BYTES);
+    return KV_OK;
+}
+
+static Kv__Wire__Receipt *receipt_message(const struct kv_quorum_receipt *r, Kv__Wire__Receipt *m)
+{
+    kv__wire__receipt__init(m);
+    m->replicas = r->replicas;
+    m->asked = r->asked;
+    m->n_nodes = r->answered;
+    m->nodes = (uint32_t *)r->nodes; /* only read */
+    m->has_hints = r->hints != 0;
+    m->hints = r->hints;
+    m->has_siblings = r->siblings != 0;
+    m->siblings = r->siblings;
+    return m;
+}
+
+static enum kv_err receipt_read(const Kv__Wire__Receipt *m, struct kv_quorum_receipt *out)
+{
+    if (m->replicas > UINT8_MAX || m->asked > UINT8_MAX || m->n_nodes > KV_RECEIPT_NODES_MAX || m->hints > m->n_nodes)
+        return KV_MALFORMED;
+    out->replicas = (uint8_t)m->replicas;
+    out->asked = (uint8_t)m->asked;
+    out->answered = (uint8_t)m->n_nodes;
+    out->hints = (uint8_t)m->hints;
+    out->siblings = m->siblings;
+    for (size_t i = 0; i < m->n_nodes; i++) out->nodes[i] = m->nodes[i];
     return KV_OK;
 }
 
@@ -244,6 +279,8 @@ void kv_reply_encode(const struct kv_reply *r, struct kv_buf *out)
     m.stale_ms = r->stale_ms;
     m.has_detail = r->detail.size > 0;
     m.detail = kv_proto_bytes(r->detail);
+    Kv__Wire__Receipt receipt;
+    if (r->quorum.replicas != 0) m.receipt = receipt_message(&r->quorum, &receipt);
     message_pack(&m.base, KV_FRAME_REPLY, out);
 }
 
@@ -274,7 +311,7 @@ enum kv_err kv_reply_decode(struct kv_slice bytes, struct kv_arena *arena, struc
         .stale_ms = m->stale_ms,
         .detail = kv_proto_slice(m->detail),
     };
-    return KV_OK;
+    return m->receipt == NULL ? KV_OK : receipt_read(m->receipt, &out->quorum);
 }
 
 static Kv__Wire__Node *map_node_message(const struct kv_node_info *n, struct kv_arena *arena)
@@ -364,6 +401,15 @@ static Kv__Wire__Keyspace *keyspace_message(const struct kv_keyspace *k, struct 
     m->id = k->id;
     m->name = kv_proto_bytes(k->name);
     m->kind = (uint32_t)k->kind;
+    if (k->mode == KV_MODE_AP) {
+        if (k->id == 0) m->kind += KIND_NEW_AP;
+        m->has_mode = m->has_conflict = m->has_read_quorum = m->has_write_quorum = m->has_strict = true;
+        m->mode = KV_MODE_AP;
+        m->conflict = (uint32_t)k->conflict;
+        m->read_quorum = k->read_quorum;
+        m->write_quorum = k->write_quorum;
+        m->strict = k->strict;
+    }
     m->has_partitions = k->partitions != 0;
     m->partitions = k->partitions;
     m->has_default_group = k->default_group.size > 0;
@@ -447,14 +493,22 @@ static enum kv_err group_read(const Kv__Wire__Group *m, struct kv_arena *arena, 
 static enum kv_err keyspace_read(const Kv__Wire__Keyspace *m, struct kv_arena *arena, struct kv_keyspace *out)
 {
     uint32_t labels = 0;
-    if (m->kind > KV_KEY_LIST || m->delimiter > UINT8_MAX || m->rest > UINT16_MAX) return KV_MALFORMED;
+    uint32_t kind = m->mode == KV_MODE_AP && m->id == 0 ? m->kind - KIND_NEW_AP : m->kind;
+    if (m->mode > KV_MODE_AP || m->conflict > KV_CONFLICT_SET) return KV_MALFORMED;
+    if (m->read_quorum > UINT8_MAX || m->write_quorum > UINT8_MAX) return KV_MALFORMED;
+    if (kind > KV_KEY_LIST || m->delimiter > UINT8_MAX || m->rest > UINT16_MAX) return KV_MALFORMED;
     if (m->name.len > KV_NAME_BYTES_MAX || m->default_group.len > KV_NAME_BYTES_MAX ||
         m->partitions > KV_KEYSPACE_PARTITIONS_MAX || m->n_splits >= KV_KEYSPACE_PARTITIONS_MAX ||
         m->n_groups > KV_KEYSPACE_PARTITIONS_MAX || m->n_nodes > KV_REPLICAS_MAX || m->n_zones > KV_ZONES_MAX)
         return KV_TOO_BIG;
     *out = (struct kv_keyspace){.id = m->id,
                                 .name = kv_proto_slice(m->name),
-                                .kind = (enum kv_key_kind)m->kind,
+                                .kind = (enum kv_key_kind)kind,
+                                .mode = (enum kv_mode)m->mode,
+                                .conflict = (enum kv_conflict)m->conflict,
+                                .read_quorum = (uint8_t)m->read_quorum,
+                                .write_quorum = (uint8_t)m->write_quorum,
+                                .strict = m->strict,
                                 .partitions = m->partitions,
                                 .first_partition = m->first_partition,
                                 .split_count = (uint32_t)m->n_splits,

@@ -5,6 +5,7 @@
 #include "client/base/err.h"
 #include "client/base/key.h"
 #include "client/base/op.h"
+#include "client/wire/quorum.h"
 
 /* The client protocol as plain structs, and their conversion to and from the
  * protobuf messages of kv.proto. Slices of a decoded message point into the
@@ -76,6 +77,7 @@ struct kv_request {
     uint32_t line; /* see `round` */
 
     bool pinned; /* partition and range_epoch are set: refuse with WRONG_SHARD rather than re-route */
+    uint8_t read_quorum, write_quorum; /* AP keyspaces (quorum.h) */
     uint32_t partition, range_epoch;
     uint32_t bounded_ms;
     uint32_t deadline_ms; /* time left; 0 = the node's default */
@@ -103,6 +105,7 @@ struct kv_reply {
     uint32_t stale_ms;   /* at lease and bounded: how old what was read may have been, at most, when it was read */
     uint32_t retry_after_ms;
     struct kv_slice detail;
+    struct kv_quorum_receipt quorum;
 };
 
 /* What becomes of a node's replicas; as on disk and on the wire. A removed node's row stays, so that it is refused by name. */
@@ -158,6 +161,10 @@ struct kv_keyspace {
     uint32_t zone_count;
     uint64_t stores[KV_REPLICAS_MAX]; /* has_stores: birthmarks of their directories; they were chosen among all nodes */
     bool has_stores;
+    enum kv_mode mode;
+    enum kv_conflict conflict;         /* this and the next three: AP keyspaces only */
+    uint8_t read_quorum, write_quorum; /* the cluster stores them as numbers */
+    bool strict;                       /* fallback nodes never count towards a quorum */
     struct kv_key_rule rule; /* made of the above by the decoder and by kv_keyspace_rule() */
 };
 struct kv_map_info {
