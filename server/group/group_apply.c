@@ -11,6 +11,9 @@
 #include "server/group/scrub.h"
 
 enum { CACHE_LINE_BYTES = 64 };
+/* No further group joins a look-ahead of this size. Decoding takes up to 8 times an entry's bytes from one arena, which
+ * has room for these and for one group's GROUP_FETCH_BYTES or largest entry. */
+enum { SHARED_BYTES_MAX = 1 << 20 };
 
 /* Committed entries, on their way to the state. They are decoded ahead, so that the rows of some are on the way from
  * memory while others execute. Where many groups have little to apply each, those that are settled next are looked at
@@ -25,6 +28,7 @@ struct foresight {
     struct apply_ahead ahead[APPLY_AHEAD_MAX];
     uint32_t hints[2 * APPLY_AHEAD_MAX];
     uint32_t count, hint_count;
+    size_t bytes; /* of the entries */
     struct foreseen runs[APPLY_AHEAD_MAX]; /* of groups, in the order they are settled in */
     uint32_t run_count, run_next;
     uint64_t dropped; /* log_dropped(), when they were taken from the log */
@@ -51,6 +55,7 @@ static void forget(struct worker *w)
 {
     struct foresight *f = w->replicas->foresight;
     f->count = f->hint_count = f->run_count = f->run_next = 0;
+    f->bytes = 0;
     kv_arena_reset(&w->replicas->arena);
 }
 
@@ -109,7 +114,10 @@ static enum kv_err foresee_group(struct group *g)
     if (err != KV_OK) return err;
     if (g->waiting_head != NULL) request_prefetch(g->waiting_head);
     f->runs[f->run_count++] = (struct foreseen){.of = g, .life = g->life, .first = g->applied + 1, .from = f->count, .count = count};
-    for (uint32_t end = f->count + count; f->count < end; f->count++) fetch_entry(&f->entries[f->count]);
+    for (uint32_t end = f->count + count; f->count < end; f->count++) {
+        fetch_entry(&f->entries[f->count]);
+        f->bytes += f->entries[f->count].bytes.size;
+    }
     return KV_OK;
 }
 
@@ -130,6 +138,7 @@ static enum kv_err foresee(struct group *g)
     enum kv_err err = foresee_group(g);
     const struct group_line *l = &w->settling;
     for (uint32_t i = l->next; err == KV_OK && i < l->count && f->count < APPLY_AHEAD_MAX; i++) {
+        if (f->bytes > SHARED_BYTES_MAX) break;
         struct group *next = l->at[i];
         if (i + 1 < l->count) prefetch_group(l->at[i + 1]);
         if (can_apply(next) && foresee_group(next) != KV_OK) break;
@@ -185,14 +194,25 @@ static bool births_fit(const struct group *g, const struct apply_ahead *a)
     return birth_has_room(g, c->op == KV_OP_SPLIT ? 1 : exec_births_max(c->op, c->args, c->arg_count));
 }
 
+/* The keys were encoded ahead by a list of labels that an entry before them may have replaced. */
+static void encode_keys_again(struct group *g, struct apply_ahead *ahead, uint32_t count)
+{
+    for (struct apply_ahead *a = ahead; a < ahead + count; a++) {
+        a->has_key = a->err == KV_OK && first_key(g, a);
+        command_sub(&a->command, a->sub);
+    }
+}
+
 /* False: not all could be applied; the group is dead, or the node poisoned, or the log has no room for a birth, or
  * the right side of a merge is not far enough. */
-static bool apply_run(struct group *g, const struct log_entry *e, const struct apply_ahead *ahead, uint32_t count)
+static bool apply_run(struct group *g, const struct log_entry *e, struct apply_ahead *ahead, uint32_t count)
 {
     for (uint32_t i = 0; i < count; i++) {
         if (!births_fit(g, &ahead[i])) return false;
         if (ahead[i].err == KV_OK && ahead[i].command.op == KV_OP_ABSORB && merge_must_wait(g, &ahead[i].command)) return false;
         if (!apply_one(g, &e[i], &ahead[i])) return false;
+        enum kv_op op = ahead[i].command.op;
+        if (op == KV_OP_DESCRIBE || op == KV_OP_ABSORB) encode_keys_again(g, ahead + i + 1, count - i - 1);
     }
     raft_applied(g->raft, g->applied);
     return true;
@@ -213,7 +233,7 @@ void apply_fetched(struct group *g, const struct log_entry *e, uint32_t count)
 
 void apply_pump(struct group *g)
 {
-    const struct foresight *f = g->w->replicas->foresight;
+    struct foresight *f = g->w->replicas->foresight;
     while (can_apply(g)) {
         const struct foreseen *r = foreseen(g);
         enum kv_err err = r == NULL ? foresee(g) : KV_OK;

@@ -1,0 +1,135 @@
+#ifndef UNIT_SIM_COMMANDS_H
+#define UNIT_SIM_COMMANDS_H
+/* A simulated cluster whose nodes take commands as text, for tests of what clients see. */
+#include <sodium.h>
+
+#include "client/wire/resp.h"
+#include "server/cluster/keyspaces.h"
+#include "server/cluster/map.h"
+#include "server/request/request.h"
+#include "tests/sim/cluster_impl.h"
+#include "tests/unit/unit.h"
+
+static struct sim *sim;
+static struct cluster *cluster;
+static struct kv_request defaults; /* keyspace, level and idempotency key of the commands that follow */
+static uint32_t links_dropped;
+
+struct answer {
+    bool done;
+    enum kv_err err;
+    enum kv_applied applied;
+    struct kv_buf text; /* the value, or else the detail; ends in a zero byte */
+};
+static struct answer last; /* of ask() and ask_args() */
+
+#define RUN_UNTIL(condition)                                                       \
+    for (uint64_t end_ns = sim_now_ns(sim) + KV_SECONDS(30); !(condition);) {      \
+        ck_assert_msg(sim_now_ns(sim) < end_ns, "never happened: %s", #condition); \
+        sim_run_until(sim, sim_now_ns(sim) + KV_MS(1));                            \
+    }
+
+static inline void settle(void)
+{
+    char why[256];
+    RUN_UNTIL(cluster_settled(cluster, why, sizeof why))
+}
+
+static inline void count_links_dropped(void *context, uint32_t node, const char *event)
+{
+    (void)context, (void)node;
+    links_dropped += strcmp(event, "link-down") == 0;
+}
+
+static inline void start(struct cluster_options o)
+{
+    ck_assert_int_ge(sodium_init(), 0);
+    o.sim = sim = sim_create(&(struct sim_options){
+        .seed = 1, .wall_start_ms = 1767225600000, .net = {.delay_min_ns = 100000, .delay_max_ns = 100000}});
+    o.sync_min_ns = o.sync_max_ns = KV_MS(1);
+    o.event = count_links_dropped;
+    cluster = cluster_create(&o);
+    ck_assert_ptr_nonnull(cluster);
+    for (uint32_t node = 1; node <= o.nodes; node++) ck_assert(cluster_start(cluster, node));
+    sim_run_until(sim, KV_SECONDS(10)); /* leaders are balanced by then */
+    settle();
+    defaults = (struct kv_request){.keyspace = KV_KEYSPACE_DEFAULT};
+    links_dropped = 0;
+}
+
+static inline void finish(void)
+{
+    cluster_destroy(cluster);
+    sim_destroy(sim);
+    kv_buf_free(&last.text);
+}
+
+static inline void keep_answer(struct request *r, const struct kv_reply *reply)
+{
+    struct answer *a = r->owner;
+    kv_buf_free(&a->text);
+    *a = (struct answer){.done = true, .err = reply->err, .applied = reply->applied};
+    kv_buf_append_slice(&a->text, reply->value.size > 0 ? reply->value : reply->detail);
+    kv_buf_append_u8(&a->text, 0);
+}
+
+static inline void send_args(uint32_t node, enum kv_op op, const struct kv_slice *args, uint32_t count,
+                             struct answer *a)
+{
+    struct request *r = request_make(cluster_worker(cluster, node));
+    ck_assert_ptr_nonnull(r);
+    worker_clock_forget(r->w);
+    r->body = defaults;
+    r->body.op = op;
+    r->body.args = args;
+    r->body.arg_count = count;
+    r->done = keep_answer;
+    r->owner = a;
+    a->done = false;
+    request_start(r);
+}
+
+static inline const char *wait_for(const struct answer *a)
+{
+    RUN_UNTIL(a->done)
+    return (const char *)a->text.data;
+}
+
+static inline const char *ask_args(uint32_t node, enum kv_op op, const struct kv_slice *args, uint32_t count)
+{
+    send_args(node, op, args, count, &last);
+    return wait_for(&last);
+}
+
+static inline const char *ask(uint32_t node, const char *command)
+{
+    struct kv_slice words[16];
+    uint32_t count = 0;
+    do {
+        words[count] = kv_slice(command, strcspn(command, " "));
+        command += words[count++].size;
+    } while (*command++ == ' ' && count < 16);
+    return ask_args(node, kv_op_find(words[0]), words + 1, count - 1);
+}
+
+/* KSCREATE or KSALTER; the commands that follow go to that keyspace. */
+static inline void define_keyspace(enum kv_op op, const struct kv_keyspace *k)
+{
+    struct kv_buf bytes = {0};
+    kv_keyspace_encode(k, &bytes);
+    const char *reply = ask_args(1, op, (struct kv_slice[]){k->name, kv_buf_slice(&bytes)}, 2);
+    ck_assert_msg(last.err == KV_OK, "%s", reply);
+    kv_buf_free(&bytes);
+    if (op == KV_OP_KSCREATE) sim_run_until(sim, sim_now_ns(sim) + KV_SECONDS(3));
+    defaults.keyspace = keyspaces_named(cluster_worker(cluster, 1), k->name)->id;
+}
+
+/* As node 1 knows it. */
+static inline uint32_t leader_of(const char *key)
+{
+    struct worker *w = cluster_worker(cluster, 1);
+    struct partition *p = NULL;
+    ck_assert_int_eq(request_partition_of(w, &keyspaces_find(w, defaults.keyspace)->rule, kv_str(key), &p), KV_OK);
+    return map_leader(p);
+}
+#endif

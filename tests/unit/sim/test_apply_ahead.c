@@ -1,0 +1,57 @@
+/* Entries that are decoded ahead of their turn apply as they would one by one. */
+#include "tests/unit/sim/commands.h"
+
+/* So that all the commands share one log batch. */
+static void roomy_log(void *context, struct config *c)
+{
+    (void)context;
+    c->storage_segment = c->storage_log_cache = 32 << 20;
+}
+
+START_TEST(huge_commands_of_several_partitions_commit_together)
+{
+    static const char *const keys[] = {"a", "b", "c", "d", "aa", "ab"};
+    enum { COUNT = sizeof keys / sizeof keys[0] };
+    static struct kv_slice args[KV_ARGS_MAX];
+    struct answer answers[COUNT] = {0};
+    start((struct cluster_options){.nodes = 1, .tune = roomy_log});
+    for (uint32_t i = 1; i < KV_ARGS_MAX; i++) args[i] = kv_str("NX");
+    for (uint32_t i = 0; i < COUNT; i++) {
+        args[0] = kv_str(keys[i]);
+        send_args(1, KV_OP_SET, args, KV_ARGS_MAX, &answers[i]);
+    }
+    for (uint32_t i = 0; i < COUNT; i++) {
+        ck_assert_str_eq(wait_for(&answers[i]), "+OK\r\n");
+        kv_buf_free(&answers[i].text);
+    }
+    finish();
+}
+END_TEST
+
+START_TEST(a_write_behind_a_new_label_is_deduplicated_on_replay)
+{
+    struct kv_label labels[] = {{kv_str("old"), 0}, {kv_str("new"), 0}};
+    struct kv_label_group group = {kv_str("all"), labels, 1};
+    struct kv_keyspace k = {
+        .name = kv_str("k"), .kind = KV_KEY_LIST, .replicas = 3, .groups = &group, .group_count = 1, .delimiter = '/'};
+    start((struct cluster_options){.nodes = 3});
+    define_keyspace(KV_OP_KSCREATE, &k);
+    k.id = defaults.keyspace;
+    group.label_count = 2;
+    cluster_crash(cluster, 3, SIM_KILL);
+    sim_run_until(sim, sim_now_ns(sim) + KV_SECONDS(3));
+    define_keyspace(KV_OP_KSALTER, &k);
+    defaults.sequence = 1;
+    RUN_UNTIL(ask(1, "INCR new/n")[0] == ':') /* before the new label gets a partition of its own */
+    ck_assert_str_eq(ask(1, "INCR new/n"), ":1\r\n");
+
+    ck_assert(cluster_start(cluster, 3));
+    settle();
+    defaults.level = KV_LEVEL_ANY;
+    ck_assert_str_eq(ask(3, "GET new/n"), "$1\r\n1\r\n");
+    finish();
+}
+END_TEST
+
+UNIT_MAIN("apply ahead", huge_commands_of_several_partitions_commit_together,
+          a_write_behind_a_new_label_is_deduplicated_on_replay)
