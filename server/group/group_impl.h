@@ -37,6 +37,8 @@ void staged_resolve(struct group_staged *s);
 bool log_is_short(const struct log *l); /* of room: only what frees some, and raft's own, may go in (R15) */
 void lead_begin(struct group *g);       /* a leader's first entry; until it is applied nothing is served (R2) */
 
+/* The read met a key that has expired by the wall clock only: it runs again behind a CLOCK entry (R14). */
+void read_after_clock(struct group *g, struct request *r);
 void reads_serve(struct group *g); /* those whose index is confirmed and applied, in order */
 void reads_confirm(struct group *g, const struct raft_read *reads, uint32_t count);
 void reads_park(struct group *g); /* leadership is lost */

@@ -61,6 +61,18 @@ void read_account(const struct request *r, uint32_t stale_ms, struct kv_reply *r
     reply->stale_ms = reply->level == KV_LEVEL_LEASE || reply->level == KV_LEVEL_BOUNDED ? stale_ms : 0;
 }
 
+void read_after_clock(struct group *g, struct request *r)
+{
+    if (!group_leads(g) && request_is_anywhere(r)) { /* whether it has expired is the leader's to say (R14) */
+        request_to_leader(r);
+        return;
+    }
+    enum kv_err err = group_leads(g) ? group_propose_clock(g) : KV_NOT_LEADER;
+    if (err == KV_NOT_LEADER || err == KV_THROTTLED) request_park(r, KV_MS(10));
+    else if (err != KV_OK) request_fail(r, err, NULL);
+    else if (request_own(r)) read_queue(g, r, g->clock_index);
+}
+
 /* Answers from the applied state, or sends the request where it can be answered. False: the proof does not hold (any more). */
 static bool read_now(struct group *g, struct request *r, enum proof proof)
 {
@@ -89,15 +101,8 @@ static bool read_now(struct group *g, struct request *r, enum proof proof)
         request_park(r, KV_MS(20));
         return true;
     }
-    if (!done && !group_leads(g) && request_is_anywhere(r)) { /* whether it has expired is the leader's to say (R14) */
-        request_to_leader(r);
-        return true;
-    }
     if (!done) {
-        enum kv_err err = group_leads(g) ? group_propose_clock(g) : KV_NOT_LEADER;
-        if (err == KV_NOT_LEADER || err == KV_THROTTLED) request_park(r, KV_MS(10));
-        else if (err != KV_OK) request_fail(r, err, NULL);
-        else if (request_own(r)) read_queue(g, r, g->clock_index);
+        read_after_clock(g, r);
         return true;
     }
     if (!proof_holds(g, r, proof, &stale_ms)) return false;

@@ -3,12 +3,16 @@
 
 #include "client/base/text.h"
 #include "client/wire/resp.h"
-#include "server/group/group.h"
+#include "server/group/group_impl.h"
 #include "server/request/request.h"
 
 /* KVSCAN and KVCOUNT: one page of one partition, as of one instant of the applied state (R6).
  * The page ends at the row or byte budget; the reply's first element is the encoded key to go
- * on from, the end of the partition where that lies before the end of what was asked, and else empty. */
+ * on from, the end of the partition where that lies before the end of what was asked, and else empty.
+ *
+ * Expiry is judged by the group clock, as for any read (R14). A page with a key that has expired by the wall clock only
+ * is read again behind a CLOCK entry. The wall clock is that of the first attempt: otherwise a steady stream of expiring
+ * keys would keep the page from ever being answered. */
 enum { ROWS_MAX = 4096,
        PAGE_BYTES_MAX = 4 << 20 };
 
@@ -17,7 +21,7 @@ struct scan {
     struct worker *w;
     struct request *request; /* NULL: gave up waiting */
     uint32_t group;
-    uint64_t clock_ms, deadline_ns;
+    uint64_t life, clock_ms, deadline_ns;
     uint32_t range_epoch, stale_ms;
     bool count_only, is_cut; /* is_cut: the partition ends before the asked range does */
     enum kv_key_kind kind;
@@ -52,59 +56,86 @@ static void put_row(struct kv_buf *b, enum kv_key_kind kind, const struct store_
     resp_put_integer(b, (int64_t)v->expire_ms);
 }
 
+/* Counts and formats the live rows. KV_CONDITION: a CLOCK entry is needed first. KV_CORRUPT. */
+static enum kv_err take_rows(const struct scan *s, struct kv_buf *rows, size_t *live)
+{
+    const struct store_scan *io = &s->io;
+    for (uint32_t i = 0; i < io->row_count; i++) {
+        struct value v;
+        if (io->keys_only) { /* no payload: the header alone cannot be checked against its sum */
+            if (io->rows[i].value.size < VALUE_HEADER_BYTES) continue;
+            value_peek(io->rows[i].value, &v);
+        } else {
+            enum kv_err err = value_read(io->rows[i].key, io->rows[i].value, &v);
+            struct group *g = err == KV_OK ? NULL : worker_group(s->w, s->group);
+            if (g != NULL) group_corrupt(g, "a row is not what was written", g->applied);
+            if (err != KV_OK) return err;
+        }
+        if (v.expire_ms != 0 && v.expire_ms <= s->clock_ms) continue;
+        if (v.expire_ms != 0 && v.expire_ms <= s->request->scan_wall_ms) return KV_CONDITION;
+        ++*live;
+        if (!s->count_only) put_row(rows, s->kind, &io->rows[i], &v);
+    }
+    return KV_OK;
+}
+
+static void reply_page(const struct scan *s, const struct kv_buf *rows, size_t live)
+{
+    const struct store_scan *io = &s->io;
+    struct kv_buf out = {0};
+    struct kv_key next = {0};
+    if (io->more && io->row_count > 0) {
+        key_set(&next, io->rows[io->row_count - 1].key);
+        key_advance(&next);
+    } else if (s->is_cut) {
+        next = s->to;
+    }
+    resp_put_array(&out, s->count_only ? 2 : 1 + 4 * live);
+    resp_put_bulk(&out, kv_key_slice(&next));
+    if (s->count_only) resp_put_integer(&out, (int64_t)live);
+    kv_buf_append_slice(&out, kv_buf_slice(rows));
+    struct kv_reply reply = {.applied = KV_APPLIED_YES,
+                             .value = kv_buf_slice(&out),
+                             .partition = s->group,
+                             .range_epoch = s->range_epoch,
+                             .node = s->w->node_id,
+                             .phase = KV_PHASE_READ};
+    read_account(s->request, s->stale_ms, &reply);
+    if (out.failed || rows->failed) request_fail(s->request, KV_BUSY, "out of memory");
+    else request_finish(s->request, &reply);
+    kv_buf_free(&out);
+}
+
+static void answer(const struct scan *s, enum kv_err err)
+{
+    struct request *r = s->request;
+    struct kv_buf rows = {0};
+    size_t live = 0;
+    r->state = REQUEST_NEW;
+    r->children = NULL;
+    r->deadline_ns = s->deadline_ns;
+    if (err == KV_OK) err = take_rows(s, &rows, &live);
+    struct group *g = worker_group(s->w, s->group);
+    if (err == KV_OK) reply_page(s, &rows, live);
+    else if (err == KV_CONDITION && g != NULL && g->life == s->life) read_after_clock(g, r);
+    else if (err == KV_CONDITION || err == KV_CORRUPT) request_absent(r); /* another replica answers */
+    else request_fail(r, err, "scan");
+    kv_buf_free(&rows);
+}
+
 static void scan_done(struct store_scan *io, enum kv_err err)
 {
     struct scan *s = container_of(io, struct scan, io);
-    struct request *r = s->request;
-    struct kv_buf rows = {0}, out = {0};
-    size_t live = 0;
-    for (uint32_t i = 0; err == KV_OK && i < io->row_count; i++) {
-        struct value v;
-        if (io->keys_only) { /* no payload: the header alone cannot be checked against its sum */
-            uint8_t header[VALUE_HEADER_BYTES];
-            if (io->rows[i].value.size < sizeof header) continue;
-            value_peek(io->rows[i].value, &v);
-        } else {
-            err = value_read(io->rows[i].key, io->rows[i].value, &v);
-            struct group *g = err == KV_OK ? NULL : worker_group(s->w, s->group);
-            if (g != NULL) group_corrupt(g, "a row is not what was written", g->applied);
-            if (err != KV_OK) break;
-        }
-        if (v.expire_ms != 0 && v.expire_ms <= s->clock_ms) continue;
-        live++;
-        if (!s->count_only) put_row(&rows, s->kind, &io->rows[i], &v);
-    }
-    if (err == KV_OK) {
-        struct kv_key next = {0};
-        if (io->more && io->row_count > 0) {
-            key_set(&next, io->rows[io->row_count - 1].key);
-            key_advance(&next);
-        } else if (s->is_cut) {
-            next = s->to;
-        }
-        resp_put_array(&out, s->count_only ? 2 : 1 + 4 * live);
-        resp_put_bulk(&out, kv_key_slice(&next));
-        if (s->count_only) resp_put_integer(&out, (int64_t)live);
-        kv_buf_append_slice(&out, kv_buf_slice(&rows));
-        struct kv_reply reply = {.applied = KV_APPLIED_YES,
-                                 .value = kv_buf_slice(&out),
-                                 .partition = s->group,
-                                 .range_epoch = s->range_epoch,
-                                 .node = s->w->node_id,
-                                 .phase = KV_PHASE_READ};
-        read_account(r, s->stale_ms, &reply);
-        if (out.failed || rows.failed) request_fail(r, KV_BUSY, "out of memory");
-        else request_finish(r, &reply);
-    } else if (err == KV_CORRUPT) { /* its successor, or another leader, answers */
-        r->deadline_ns = s->deadline_ns;
-        request_absent(r);
-    } else {
-        request_fail(r, err, "scan");
-    }
-    kv_buf_free(&rows);
-    kv_buf_free(&out);
+    if (s->request != NULL) answer(s, err);
     store_scan_free(io);
     free(s);
+}
+
+static void abandon(struct request *r)
+{
+    struct scan *s = r->children;
+    s->request = NULL;
+    r->children = NULL;
 }
 
 void scan_start(struct group *g, struct request *r, uint32_t stale_ms)
@@ -117,6 +148,7 @@ void scan_start(struct group *g, struct request *r, uint32_t stale_ms)
         request_fail(r, KV_BAD_ARGUMENT, "rows and bytes are numbers: rows >= 1, bytes >= 0 (0: keys only)");
         return;
     }
+    if (!request_own(r)) return;
     struct scan *s = calloc(1, sizeof *s);
     if (s == NULL) {
         request_fail(r, KV_BUSY, "out of memory");
@@ -133,7 +165,9 @@ void scan_start(struct group *g, struct request *r, uint32_t stale_ms)
     s->group = g->id;
     s->range_epoch = g->descriptor.range_epoch;
     s->stale_ms = stale_ms;
-    s->clock_ms = wall > g->clock_ms ? wall : g->clock_ms;
+    s->life = g->life;
+    if (r->scan_wall_ms == 0 || r->scan_wall_ms > wall) r->scan_wall_ms = wall;
+    s->clock_ms = r->body.level == KV_LEVEL_ANY && wall > g->clock_ms ? wall : g->clock_ms;
     s->count_only = count;
     s->kind = g->rule.kind;
     s->io = (struct store_scan){.done = scan_done,
@@ -145,7 +179,8 @@ void scan_start(struct group *g, struct request *r, uint32_t stale_ms)
                                 .keys_only = count || bytes_max == 0};
     s->deadline_ns = r->deadline_ns;
     r->deadline_ns = UINT64_MAX; /* the page is bounded; it always answers */
-    r->state = REQUEST_READING;
-    r->partition = UINT32_MAX; /* in no queue */
+    r->state = REQUEST_FANNED;
+    r->children = s;
+    r->abandon = abandon;
     store_scan(w->store, &s->io);
 }

@@ -51,6 +51,7 @@ struct request {
     uint32_t forward_node;
     uint32_t partition;   /* where it was last sent */
     uint32_t range_epoch; /* READING: of the partition when it was routed there */
+    uint64_t scan_wall_ms; /* KVSCAN, KVCOUNT: the time of the first attempt here; 0: none yet */
 };
 /* Thousands are open at a time, so each is met in memory again, not in the processor's cache. */
 enum { REQUEST_LINE_BYTES = 64,
