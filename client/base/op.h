@@ -122,6 +122,11 @@
     X(KVLABELS, 123, R, 2, 2, 0, 0, 0) /* partition, an encoded List: the last partition of a list keyspace lists these too */
 
 /* clang-format off */
+/* Parts of commands over a whole keyspace: codes 54 to 58.
+ * KVCLEAR from to (encoded keys) deletes as much of that range as lies in the partition of `from`, and replies with the
+ * key where it stopped. Unlike KVFLUSH it has a dedup record, at `from`. */
+#define KV_OPS_FAN_OUT(X) X(KVCLEAR, 54, W, 2, 2, 0, 0, 0)
+
 /* Storage upkeep: codes 124 to 127. */
 #define KV_OPS_STORAGE(X)
 
@@ -143,6 +148,7 @@
 #define KV_OPS_FAULT(X) X(KVFAULT, 184, A, 1, 4, 0, 0, 0) /* server/admin/fault_command.h */
 
 #define KV_OPS(X) \
+    KV_OPS_FAN_OUT(X) \
     KV_OPS_STORAGE(X) \
     KV_OPS_UPGRADE(X) \
     KV_OPS_QUORUM(X) \
@@ -168,7 +174,7 @@ static inline uint32_t kv_op_feature(enum kv_op op)
 enum { KV_OP_REDIS_MORE = 256 };
 static inline bool kv_op_is_redis(enum kv_op op)
 {
-    return op != KV_OP_NONE && (op < KV_OP_KVGET || (int)op >= KV_OP_REDIS_MORE);
+    return op != KV_OP_NONE && op != KV_OP_KVCLEAR && (op < KV_OP_KVGET || (int)op >= KV_OP_REDIS_MORE);
 }
 /* Keeps a partition or a node going, so it is exempt from backpressure and rate limits. */
 static inline bool kv_op_is_maintenance(enum kv_op op)

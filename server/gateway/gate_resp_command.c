@@ -14,7 +14,7 @@ struct entry { /* either table's row in one shape */
 
 static bool entry_of_op(uint32_t code, struct entry *out)
 {
-    if (code == KV_OP_NONE || code >= KV_OP_KVGET) return false;
+    if (!kv_op_is_redis((enum kv_op)code)) return false;
     const struct kv_op_info *info = kv_op_info(code);
     if (info == NULL) return false;
     bool is_write = info->kind == KV_OP_KIND_W;

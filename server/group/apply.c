@@ -8,6 +8,7 @@
 #include "client/wire/resp.h"
 #include "server/group/birth.h"
 #include "server/commands/exec_directory.h"
+#include "server/commands/flush.h"
 #include "server/group/group.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
@@ -192,10 +193,14 @@ static void split(struct group *g, const struct command *c, struct exec *x, stru
     reply->value = kv_buf_slice(x->reply);
 }
 
-/* All rows of the partition; the reply of one who named a key says where it ended. */
+/* KVFLUSH and KVCLEAR; the reply of one who named a key says where it ended. */
 static void flush_all(const struct group *g, const struct command *c, struct exec *x, struct kv_reply *reply, struct apply_own *own)
 {
-    struct kv_range range = {kv_key_slice(&g->descriptor.from), kv_key_slice(&g->descriptor.to)};
+    struct kv_range range;
+    if (!flush_range(&g->descriptor, c, &range)) {
+        refuse(x, reply, KV_BAD_ARGUMENT, "the range is empty or does not begin in this partition");
+        return;
+    }
     if (c->arg_count == 0) resp_put_status(x->reply, "OK");
     else resp_put_bulk(x->reply, range.to);
     reply->value = kv_buf_slice(x->reply);
@@ -270,10 +275,12 @@ bool apply_entry(struct group *g, uint64_t index, const struct log_entry *e, con
         ops = own.ops;
         op_count = own.count;
     } else {
-        execute(g, index, &c, x, &reply);
-        ops = x->ops;
-        op_count = x->op_count;
-        if (has_dedup) {
+        bool clears = c.op == KV_OP_KVCLEAR;
+        if (clears) flush_all(g, &c, x, &reply, &own);
+        else execute(g, index, &c, x, &reply);
+        ops = clears ? own.ops : x->ops;
+        op_count = clears ? own.count : x->op_count;
+        if (has_dedup && reply.applied == KV_APPLIED_YES) {
             with_dedup = malloc((op_count + 1) * sizeof *with_dedup);
             if (with_dedup == NULL) abort(); /* mid-apply: the log replays it exactly */
             if (op_count > 0) memcpy(with_dedup, ops, op_count * sizeof *ops);
@@ -315,7 +322,8 @@ bool apply_entry(struct group *g, uint64_t index, const struct log_entry *e, con
         return true;
     }
     if (waiting != NULL) {
-        if (a->has_key && load_count(&w->replicas->loads, &g->load, LOAD_WRITE)) load_sample(g, LOAD_WRITE, kv_key_slice(&a->key));
+        if (a->has_key && c.op != KV_OP_KVCLEAR && load_count(&w->replicas->loads, &g->load, LOAD_WRITE))
+            load_sample(g, LOAD_WRITE, kv_key_slice(&a->key));
         reply.partition = g->id;
         reply.index = index;
         reply.range_epoch = g->descriptor.range_epoch;

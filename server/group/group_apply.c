@@ -6,6 +6,7 @@
 #include "client/base/prefetch.h"
 #include "server/group/birth.h"
 #include "server/commands/exec_directory.h"
+#include "server/commands/flush.h"
 #include "server/group/absorb.h"
 #include "server/request/request.h"
 #include "server/group/scrub.h"
@@ -46,7 +47,7 @@ static bool first_key(struct group *g, struct apply_ahead *a)
     const struct command *c = &a->command;
     uint32_t first, step;
     uint32_t count = kv_op_keys(kv_op_info(c->op), c->arg_count, &first, &step);
-    if (count == 0 || first >= c->arg_count) return false;
+    if (count == 0 || first >= c->arg_count) return flush_dedup_key(c, &a->key);
     a->user_key = c->args[first];
     return kv_key_encode(&g->rule, a->user_key, &a->key) == KV_OK;
 }

@@ -55,7 +55,7 @@ static enum kv_err propose_refusal(struct group *g, enum kv_op op)
     if (w->poisoned) return KV_POISONED;
     if (g->stalled != NULL) return KV_THROTTLED;
     bool frees = op == KV_OP_DEL || op == KV_OP_UNLINK || op == KV_OP_KVDEL || op == KV_OP_GETDEL ||
-                 op == KV_OP_FLUSHALL || op == KV_OP_FLUSHDB || op == KV_OP_KVFLUSH;
+                 op == KV_OP_FLUSHALL || op == KV_OP_FLUSHDB || op == KV_OP_KVFLUSH || op == KV_OP_KVCLEAR;
     if (kv_op_is_maintenance(op)) return KV_OK; /* raft's own: without them nobody could even read (R15) */
     if (!frees && w->replicas->has_full) {
         uint32_t room = g->descriptor.replica_count, full = 0;

@@ -5,6 +5,7 @@
 
 #include "client/wire/resp.h"
 #include "server/cluster/map.h"
+#include "server/core/feature.h"
 
 /* Operations over several partitions, as one request a partition. Each key is linearizable,
  * together they are not atomic: a reader may see some of a DEL's keys gone and others not.
@@ -39,6 +40,7 @@ static void abandon(struct request *r)
 {
     struct fan *f = r->children;
     if (f != NULL) f->parent = NULL;
+    r->maybe = true; /* its parts go on */
     r->children = NULL;
 }
 
@@ -49,7 +51,7 @@ void fan_finish(struct fan *f)
         struct kv_buf out = {0};
         r->children = NULL;
         if (f->err != KV_OK) {
-            r->maybe = f->any_done || f->applied == KV_APPLIED_MAYBE;
+            r->maybe = r->maybe || f->any_done || f->applied == KV_APPLIED_MAYBE;
             request_fail(r, f->err, f->detail[0] != '\0' ? f->detail : NULL);
             fan_free(f);
             return;
@@ -159,6 +161,7 @@ static void part_send(struct fan_part *p)
         b->op = f->op;
         b->args = p->args;
         b->arg_count = p->count;
+        if (b->sequence != 0) fan_part_identify(p, b->client);
     } else if (f->op == KV_OP_KVAWAIT) {
         p->args_page[0] = p->mark;
         p->args_page[1] = f->parent->body.args[0];
@@ -172,9 +175,10 @@ static void part_send(struct fan_part *p)
         b->deadline_ms = (uint32_t)f->want + WAIT_GRACE_MS;
     } else if (f->op == KV_OP_FLUSHALL || f->op == KV_OP_FLUSHDB) {
         p->args_page[0] = kv_key_slice(&p->from);
-        b->op = KV_OP_KVFLUSH;
+        p->args_page[1] = kv_key_slice(&p->to);
+        b->op = feature_level(f->w) >= kv_op_feature(KV_OP_KVCLEAR) ? KV_OP_KVCLEAR : KV_OP_KVFLUSH;
         b->args = p->args_page;
-        b->arg_count = 1;
+        b->arg_count = b->op == KV_OP_KVCLEAR ? 2 : 1;
     } else {
         static const char *const zero = "0", *const one = "1", *const page = "1000";
         p->args_page[0] = kv_key_slice(&p->from);

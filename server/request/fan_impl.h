@@ -57,6 +57,9 @@ void fan_part_set(struct fan_part *p, const struct descriptor *d);
 
 /* fan_keys.c. False: all keys live in one partition, no fan is needed. */
 bool fan_keys(struct request *r, const struct kv_key_rule *rule);
+/* Derives the part's idempotency key from its keys. With the parent's own key, a retry that a merge has put into one
+ * partition would find the record of the first part and skip the other keys. */
+void fan_part_identify(const struct fan_part *p, uint8_t client[KV_CLIENT_BYTES]);
 void fan_value_take(struct fan_part *p, struct kv_slice value);
 
 /* fan_walk.c */

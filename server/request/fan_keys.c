@@ -2,6 +2,8 @@
 
 #include <stdlib.h>
 
+#include "client/base/endian.h"
+#include "client/base/hash.h"
 #include "client/wire/resp.h"
 #include "server/cluster/map.h"
 
@@ -64,6 +66,13 @@ taken:
     free(distinct);
     free(counts);
     return true;
+}
+
+void fan_part_identify(const struct fan_part *p, uint8_t client[KV_CLIENT_BYTES])
+{
+    uint64_t hash = le64_get(client);
+    for (uint32_t i = 0; i < p->count; i++) hash = kv_hash64(p->args[i], hash);
+    le64_put(client, hash);
 }
 
 void fan_value_take(struct fan_part *p, struct kv_slice value)

@@ -185,10 +185,25 @@ static bool is_meant(const struct request *r, const struct descriptor *d)
     return !r->body.led_only || cluster_face_leads(r->w, kv_key_slot(kv_key_slice(&d->from)));
 }
 
+/* A flush that its client may retry walks the keyspace from the start. Each step's dedup record says where the next one
+ * began, so a retry meets the same records whatever was split or merged in between. */
+static void flush_in_order(struct request *r, const struct kv_key_rule *rule)
+{
+    struct fan *f = fan_make(r, rule, 1);
+    if (f == NULL) return;
+    kv_key_start(rule->kind, rule->keyspace, &f->parts[0].from);
+    kv_key_end(rule->kind, rule->keyspace, &f->parts[0].to);
+    fan_send(f);
+}
+
 /* One part per partition of the keyspace, in key order. */
 void fan_partitions(struct request *r, const struct kv_key_rule *rule)
 {
     struct worker *w = r->w;
+    if (r->is_write && r->body.sequence != 0 && !r->body.led_only) {
+        flush_in_order(r, rule);
+        return;
+    }
     uint32_t count = 0;
     struct kv_key at;
     kv_key_start(rule->kind, rule->keyspace, &at);

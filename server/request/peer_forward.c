@@ -7,7 +7,8 @@
 
 /* Requests that another node is asked for, and what comes back for them. */
 
-/* Forwarded requests carry an idempotency key if they write, so all may be sent again. */
+/* Forwarded requests carry an idempotency key if they write, so all may be sent again, except KVFLUSH: it leaves no
+ * dedup record. */
 void peer_forwards_park(struct peer *peer)
 {
     uint32_t cursor = 0;
@@ -20,7 +21,8 @@ void peer_forwards_park(struct peer *peer)
         if (r->is_write) r->maybe = true;
         if (request_is_anywhere(r)) kv_choice_forgotten(&peer->choice);
         request_returned(r, false);
-        request_park(r, KV_MS(20));
+        if (r->body.op == KV_OP_KVFLUSH) request_fail(r, KV_UNAVAILABLE, "the link to the leader broke");
+        else request_park(r, KV_MS(20));
     }
     kv_map_free(&old);
 }

@@ -314,6 +314,11 @@ static bool is_partitions_own(enum kv_op op)
     return op >= KV_OP_SPLIT && op <= KV_OP_VOID;
 }
 
+static bool is_flush(enum kv_op op)
+{
+    return op == KV_OP_KVFLUSH || op == KV_OP_KVCLEAR;
+}
+
 /* The partition that the request names has ended, here or by what its keys' owner said. */
 static bool is_elsewhere(struct request *r, const struct partition *p, const struct kv_key_rule *rule, const struct kv_op_info *info)
 {
@@ -356,8 +361,12 @@ static void dispatch(struct request *r, const struct kv_op_info *info)
     } else if (r->body.op == KV_OP_VOID) {
         p = map_ending(w, r->body.args[0]);
     } else if (r->body.op == KV_OP_KVSCAN || r->body.op == KV_OP_KVCOUNT || is_partitions_own(r->body.op) ||
-               (r->body.op == KV_OP_KVFLUSH && r->body.arg_count > 0)) {
+               (is_flush(r->body.op) && r->body.arg_count > 0)) {
         p = map_find(w, r->body.args[0]);
+        if (p != NULL && p->id == KV_PARTITION_SYSTEM && is_flush(r->body.op)) {
+            request_fail(r, KV_DENIED, "the system partition cannot be flushed");
+            return;
+        }
     } else if (r->body.op == KV_OP_KVMOVE || r->body.op == KV_OP_KVLEAD || r->body.op == KV_OP_KVLABELS) {
         uint64_t id;
         p = kv_parse_u64(r->body.args[0], &id) && id <= UINT32_MAX ? map_get(w, (uint32_t)id) : NULL;

@@ -518,7 +518,7 @@ static void run_arity(struct run *r)
 {
     for (uint32_t code = 1; code < KV_OP_KVGET; code++) {
         const struct kv_op_info *info = kv_op_info(code);
-        if (info == NULL) continue;
+        if (info == NULL || !kv_op_is_redis((enum kv_op)code)) continue;
         for (uint32_t n = 0; n <= 4; n++) {
             bool fits = n >= (uint32_t)info->arity_min &&
                         (info->arity_max < 0 || n <= (uint32_t)info->arity_max);

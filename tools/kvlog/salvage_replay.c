@@ -5,6 +5,7 @@
 #include "client/base/endian.h"
 #include "server/commands/exec.h"
 #include "server/commands/exec_directory.h"
+#include "server/commands/flush.h"
 #include "tools/kvlog/salvage.h"
 
 enum { ARENA_BYTES = 64 << 20 };
@@ -59,6 +60,14 @@ static void want_directory(struct salvage *s, const struct command *c)
     want(s, &kv_key_rule_system, kv_str(EXEC_ROW_NAMES));
 }
 
+static void want_flush_record(struct salvage *s, const struct command *c)
+{
+    struct kv_key key;
+    if (!flush_dedup_key(c, &key)) return;
+    struct store_row row = {.class = STORE_DATA, .key = kv_key_slice(&key)};
+    if (!memtable_put(s->wanted, &row)) s->out_of_memory = true;
+}
+
 void salvage_keys(struct salvage *s)
 {
     struct kv_arena arena;
@@ -72,6 +81,7 @@ void salvage_keys(struct salvage *s)
             uint32_t first, step, count = keys_of(&c, &first, &step);
             for (uint32_t n = 0; n < count; n++) want(s, &s->groups[g]->rule, c.args[first + n * step]);
             want_directory(s, &c);
+            want_flush_record(s, &c);
         }
     kv_arena_free(&arena);
 }
@@ -82,8 +92,9 @@ static bool done_before(struct replay *r, const struct salvage_group *g, const s
     uint8_t sub[STORE_SUB_BYTES], stamp[8];
     struct kv_slice old;
     uint32_t first, step;
-    if (c->sequence == 0 || keys_of(c, &first, &step) == 0 || kv_key_encode(&g->rule, c->args[first], key) != KV_OK)
-        return false;
+    if (c->sequence == 0) return false;
+    bool has_key = keys_of(c, &first, &step) > 0 && kv_key_encode(&g->rule, c->args[first], key) == KV_OK;
+    if (!has_key && !flush_dedup_key(c, key)) return false;
     command_sub(c, sub);
     if (row_get(r->s, STORE_DEDUP, kv_key_slice(key), kv_slice(sub, sizeof sub), &old) == KV_OK && old.size >= 8 &&
         le64_get(old.data) + g->descriptor.dedup_retention_ms >= g->mark.clock_ms)
@@ -119,9 +130,9 @@ static bool command_run(struct replay *r, struct salvage_group *g, uint64_t inde
         return true;
     }
     if (c->range_epoch != g->descriptor.range_epoch || done_before(r, g, c, &key)) return true;
-    if (c->op == KV_OP_KVFLUSH) {
-        struct kv_range all = {kv_key_slice(&g->descriptor.from), kv_key_slice(&g->descriptor.to)};
-        return memtable_delete_range(r->s->newer, STORE_DATA, all);
+    if (c->op == KV_OP_KVFLUSH || c->op == KV_OP_KVCLEAR) {
+        struct kv_range range;
+        return !flush_range(&g->descriptor, c, &range) || memtable_delete_range(r->s->newer, STORE_DATA, range);
     }
     bool is_of_nodes = kv_op_is_directory(c->op) && !kv_op_is_of_keyspaces(c->op); /* of a cluster that is no more */
     if (!exec_runs(c->op) || is_of_nodes) return true;

@@ -1,0 +1,126 @@
+/* Retries of FLUSHDB and DEL, also after partitions have changed. */
+#include "tests/unit/sim/commands.h"
+
+/* A range keyspace with the keys "a" and "z", in one partition or two. */
+static void start_with_keys(uint32_t partitions)
+{
+    struct kv_slice split = kv_str("m");
+    start((struct cluster_options){.nodes = 3});
+    define_keyspace(KV_OP_KSCREATE, &(struct kv_keyspace){
+                                        .name = kv_str("k"), .replicas = 3, .splits = &split, .split_count = partitions - 1});
+    ck_assert_str_eq(ask(1, "SET a old"), "+OK\r\n");
+    ck_assert_str_eq(ask(1, "SET z old"), "+OK\r\n");
+}
+
+static void reshape(enum kv_op op)
+{
+    struct kv_key key;
+    ck_assert_int_eq(kv_key_range(defaults.keyspace, kv_str("m"), &key), KV_OK);
+    const char *reply = ask_args(1, op, (struct kv_slice[]){kv_key_slice(&key)}, 1);
+    ck_assert_msg(last.err == KV_OK, "%s", reply);
+    settle();
+}
+
+/* Always under the same idempotency key. */
+static const char *attempt(const char *command)
+{
+    defaults.sequence = 7;
+    const char *reply = ask(1, command);
+    defaults.sequence = 0;
+    return reply;
+}
+
+static enum kv_applied flush_with_lost_reply(uint32_t feature_level)
+{
+    start_with_keys(1);
+    uint32_t leader = leader_of("a"), gateway = 1 + leader % 3;
+    struct sim_host *from = cluster_host(cluster, leader), *to = cluster_host(cluster, gateway);
+    struct answer flush = {0};
+    cluster_worker(cluster, gateway)->feature_level = feature_level;
+    sim_link_block(sim, from, to);
+    send_args(gateway, KV_OP_FLUSHDB, NULL, 0, &flush);
+    RUN_UNTIL(strcmp(ask(leader, "EXISTS a"), ":0\r\n") == 0)
+    ck_assert_str_eq(ask(leader, "SET a new"), "+OK\r\n");
+    sim_cut_connections(sim, from, to);
+    sim_link_open(sim, from, to);
+    wait_for(&flush);
+    ck_assert_str_eq(ask(leader, "GET a"), "$3\r\nnew\r\n");
+    kv_buf_free(&flush.text);
+    finish();
+    return flush.applied;
+}
+
+START_TEST(a_forwarded_flush_whose_reply_is_lost_runs_once)
+{
+    ck_assert_int_eq(flush_with_lost_reply(1), KV_APPLIED_MAYBE);
+    ck_assert_int_eq(flush_with_lost_reply(2), KV_APPLIED_YES);
+}
+END_TEST
+
+START_TEST(a_retry_spares_newer_writes)
+{
+    for (uint32_t i = 0; i < 3; i++) {
+        const char *command = i == 2 ? "DEL a z z q" : "FLUSHDB", *reply = i == 2 ? ":2\r\n" : "+OK\r\n";
+        start_with_keys(i == 0 ? 1 : 2);
+        ck_assert_str_eq(attempt(command), reply);
+        ask(1, "SET a new");
+        ask(1, "SET q new");
+        ask(1, "SET z new");
+        if (i < 2) reshape(i == 0 ? KV_OP_KVSPLIT : KV_OP_KVMERGE);
+        ck_assert_str_eq(attempt(command), reply);
+        ck_assert_str_eq(ask(1, "DBSIZE"), ":3\r\n");
+        finish();
+    }
+}
+END_TEST
+
+START_TEST(a_half_done_del_is_completed_after_a_merge)
+{
+    start_with_keys(2);
+    uint32_t gateway = leader_of("a"), other = leader_of("z");
+    ck_assert_uint_ne(gateway, other);
+    cluster_crash(cluster, other, SIM_KILL);
+    defaults.sequence = 7;
+    defaults.deadline_ms = 10;
+    ask(gateway, "DEL a z");
+    ck_assert_int_ne(last.err, KV_OK);
+    defaults.sequence = defaults.deadline_ms = 0;
+    ck_assert(cluster_start(cluster, other));
+    settle();
+    ck_assert_str_eq(ask(1, "GET z"), "$3\r\nold\r\n");
+    reshape(KV_OP_KVMERGE);
+    ck_assert_int_eq(attempt("DEL a z")[0], ':');
+    ck_assert_str_eq(ask(1, "DBSIZE"), ":0\r\n");
+    finish();
+}
+END_TEST
+
+START_TEST(a_flush_that_times_out_is_uncertain)
+{
+    start_with_keys(2);
+    sim_host_pause(cluster_host(cluster, leader_of("z")), KV_MS(300));
+    defaults.deadline_ms = 100;
+    ask(1 + leader_of("z") % 3, "FLUSHDB");
+    ck_assert_int_ne(last.err, KV_OK);
+    ck_assert_int_eq(last.applied, KV_APPLIED_MAYBE);
+    finish();
+}
+END_TEST
+
+START_TEST(a_bad_range_deletes_nothing)
+{
+    start_with_keys(1);
+    struct kv_key a, system;
+    ck_assert_int_eq(kv_key_range(defaults.keyspace, kv_str("a"), &a), KV_OK);
+    kv_key_start(KV_KEY_RANGE, KV_KEYSPACE_SYSTEM, &system);
+    ask_args(1, KV_OP_KVCLEAR, (struct kv_slice[]){kv_key_slice(&a), kv_str("")}, 2);
+    ck_assert_int_eq(last.err, KV_BAD_ARGUMENT);
+    ask_args(1, KV_OP_KVFLUSH, (struct kv_slice[]){kv_key_slice(&system)}, 1);
+    ck_assert_int_eq(last.err, KV_DENIED);
+    ck_assert_str_eq(ask(1, "DBSIZE"), ":2\r\n");
+    finish();
+}
+END_TEST
+
+UNIT_MAIN("retry", a_forwarded_flush_whose_reply_is_lost_runs_once, a_retry_spares_newer_writes,
+          a_half_done_del_is_completed_after_a_merge, a_flush_that_times_out_is_uncertain, a_bad_range_deletes_nothing)
