@@ -4,9 +4,11 @@
 
 #include "client/base/prefetch.h"
 #include "client/base/text.h"
+#include "client/wire/resp.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
 #include "server/cluster/nodes.h"
+#include "server/request/copy_db.h"
 #include "server/request/pace.h"
 #include "server/net/peer.h"
 #include "server/cluster/seats.h"
@@ -391,6 +393,19 @@ static void dispatch(struct request *r, const struct kv_op_info *info)
     else request_absent(r);
 }
 
+/* False: the request has been answered. */
+static bool resolve_copy(struct request *r)
+{
+    if (!request_own(r)) return false;
+    const char *error = copy_db_resolve(r->body.keyspace, r->memory, r->body.arg_count);
+    if (error == NULL) return true;
+    struct kv_buf *text = &r->w->routing->check_reply;
+    kv_buf_clear(text);
+    resp_put_error(text, "%s", error);
+    finish_resp_error(r, KV_OK, text);
+    return false;
+}
+
 void request_start(struct request *r)
 {
     struct worker *w = r->w;
@@ -424,6 +439,7 @@ void request_start(struct request *r)
         request_fail(r, KV_UNAVAILABLE, "this node is shutting down; ask another");
         return;
     }
+    if (r->body.op == KV_OP_COPY && r->body.hops == 0 && !resolve_copy(r)) return;
     if (r->body.hops == 0 && !is_partitions_own(r->body.op) && r->body.op != KV_OP_KVMOVE &&
         r->body.op != KV_OP_KVLEAD && r->body.op != KV_OP_KVLABELS) {
         kv_buf_clear(&w->routing->check_reply);
