@@ -33,6 +33,7 @@ void fan_free(struct fan *f)
     for (uint32_t i = 0; i < f->value_count; i++) kv_buf_free(&f->values[i]);
     free(f->values);
     kv_buf_free(&f->rows);
+    kv_buf_free(&f->slots.keys);
     free(f);
 }
 
@@ -65,17 +66,7 @@ void fan_finish(struct fan *f)
             resp_put_array(&out, f->row_count);
             for (uint32_t i = 0; i < f->part_count; i++) kv_buf_append_slice(&out, kv_buf_slice(&f->parts[i].rows));
             break;
-        case KV_OP_SCAN: {
-            char digits[24];
-            struct kv_key at = f->parts[0].from;
-            uint64_t handle = at.size == 0 ? 0 : fan_cursor_keep(f->w, &at);
-            int n = snprintf(digits, sizeof digits, "%llu", (unsigned long long)handle);
-            resp_put_array(&out, 2);
-            resp_put_bulk(&out, kv_slice(digits, (size_t)n));
-            resp_put_array(&out, f->row_count);
-            kv_buf_append_slice(&out, kv_buf_slice(&f->rows));
-            break;
-        }
+        case KV_OP_SCAN: fan_scan_reply(f, &out); break;
         case KV_OP_RANDOMKEY:
             if (f->row_count == 0) resp_put_null(&out);
             else kv_buf_append_slice(&out, kv_buf_slice(&f->rows));
@@ -188,8 +179,8 @@ static void part_send(struct fan_part *p)
         b->op = f->op == KV_OP_DBSIZE ? KV_OP_KVCOUNT : KV_OP_KVSCAN;
         b->args = p->args_page;
         b->arg_count = b->op == KV_OP_KVCOUNT ? 2 : 4;
-        if (f->op == KV_OP_SCAN && f->want < PAGE_ROWS) {
-            int n = snprintf(p->rows_text, sizeof p->rows_text, "%llu", (unsigned long long)f->want);
+        if (f->op == KV_OP_SCAN && f->page_rows < PAGE_ROWS) {
+            int n = snprintf(p->rows_text, sizeof p->rows_text, "%llu", (unsigned long long)f->page_rows);
             p->args_page[2] = kv_slice(p->rows_text, (size_t)n);
         }
     }

@@ -2,6 +2,7 @@
 #define SERVER_FAN_IMPL_H
 #include "client/base/key.h"
 #include "server/request/request.h"
+#include "server/request/slot_scan.h"
 
 /* What the files of a fan share: fan.c (an operation that became several requests, and ends with the last of them),
  * fan_keys.c (many keys), fan_walk.c (partitions in key order), fan_wait.c (KVAWAIT). */
@@ -44,6 +45,8 @@ struct fan {
     bool led_only;        /* only partitions that this node leads */
     uint32_t keys_max;    /* KEYS: 0 for all */
     uint32_t wrapped;
+    uint64_t page_rows;     /* SCAN: of the next KVSCAN */
+    struct slot_scan slots; /* SCAN of a hash keyspace */
     uint32_t part_count, open;
     struct fan_part parts[];
 };
@@ -67,7 +70,7 @@ void fan_partitions(struct request *r, const struct kv_key_rule *rule); /* one p
 void fan_slot(struct request *r, const struct kv_key_rule *rule);       /* the keys of one slot, counted or named */
 void fan_scan(struct request *r, const struct kv_key_rule *rule);
 void fan_random(struct request *r, const struct kv_key_rule *rule);
-uint64_t fan_cursor_keep(struct worker *w, const struct kv_key *at);
+void fan_scan_reply(struct fan *f, struct kv_buf *out);
 /* Each takes an answer; true: this part has more to ask for. */
 bool fan_page_take(struct fan_part *p, struct kv_slice value); /* KEYS, DBSIZE */
 bool fan_scan_take(struct fan_part *p, struct kv_slice value);

@@ -11,8 +11,10 @@
 /* Partitions in key order: KEYS DBSIZE FLUSHALL FLUSHDB ask all at once, SCAN and RANDOMKEY one after the other until their
  * page is full.
  *
- * SCAN cursors are u64 handles into a bounded table (R19); an evicted one is an error. */
+ * The SCAN cursor of a hash keyspace is stateless (slot_scan.h). In a range or list keyspace it is a handle into a
+ * bounded table of this node (R19); an evicted one is an error. */
 enum { CURSORS = 4096,
+       SCAN_PAGES_MAX = 64, /* of one SCAN that finds too few keys */
        SCAN_COUNT_MAX = 1000 };
 
 struct scan_cursors {
@@ -29,7 +31,7 @@ void fan_free_cursors(struct worker *w)
     w->routing->cursors = NULL;
 }
 
-uint64_t fan_cursor_keep(struct worker *w, const struct kv_key *at)
+static uint64_t cursor_keep(struct worker *w, const struct kv_key *at)
 {
     if (w->routing->cursors == NULL) w->routing->cursors = calloc(1, sizeof *w->routing->cursors);
     if (w->routing->cursors == NULL) return 0;
@@ -73,7 +75,8 @@ static void advance(struct fan *f, struct fan_part *p)
     }
     const struct partition *next = is_over ? NULL : request_partition(f->w, at);
     p->from = p->to;
-    if (next == NULL) p->from.size = 0;
+    if (is_over) p->from.size = 0;
+    else if (next == NULL) kv_key_end(f->kind, f->keyspace, &p->to); /* the page waits until its partition is known */
     else p->to = map_descriptor(next)->to;
 }
 
@@ -127,11 +130,67 @@ malformed:
     return false;
 }
 
+/* False: the reply ends before that slot. */
+static bool enter_slot(struct fan *f, uint32_t slot)
+{
+    return slot_scan_advance(&f->slots, slot) && slot < KV_SLOTS && f->slots.key_count < f->want &&
+           f->wrapped < SCAN_PAGES_MAX;
+}
+
+/* A page of KVSCAN in a hash keyspace; true: another is needed. */
+static bool slots_take(struct fan_part *p, struct kv_slice value)
+{
+    struct fan *f = p->fan;
+    struct resp_value head, next, row[4];
+    if (resp_next(&value, SIZE_MAX, &head) != KV_OK || head.type != RESP_ARRAY) goto malformed;
+    if (resp_next(&value, sizeof p->from.bytes, &next) != KV_OK || next.type != RESP_BULK) goto malformed;
+    uint32_t first_slot = f->slots.slot;
+    f->wrapped++;
+    for (int64_t rest = head.number - 1; rest >= 4; rest -= 4) {
+        for (int i = 0; i < 4; i++)
+            if (resp_next(&value, SIZE_MAX, &row[i]) != KV_OK) goto malformed;
+        uint32_t slot = kv_slot(row[0].text);
+        if (slot != f->slots.slot && !enter_slot(f, slot)) return false;
+        if (row_matches(f, row[0].text)) slot_scan_add(&f->slots, row[0].text);
+    }
+    p->from.size = (uint16_t)next.text.size;
+    if (p->from.size > 0) memcpy(p->from.bytes, next.text.data, p->from.size);
+    else advance(f, p);
+    if (p->from.size == 0) return enter_slot(f, KV_SLOTS);
+    if (p->from.size < KV_KEY_PREFIX_BYTES_MAX) return true;
+    uint32_t slot = kv_key_slot(kv_key_slice(&p->from));
+    if (slot == first_slot && f->page_rows < SCAN_COUNT_MAX) f->page_rows *= 4; /* a slot larger than a page */
+    return slot == f->slots.slot || enter_slot(f, slot);
+malformed:
+    f->err = KV_MALFORMED;
+    return false;
+}
+
+void fan_scan_reply(struct fan *f, struct kv_buf *out)
+{
+    bool by_slot = f->kind == KV_KEY_HASH;
+    const struct kv_buf *keys = by_slot ? &f->slots.keys : &f->rows;
+    const struct kv_key *at = &f->parts[0].from;
+    uint64_t cursor = by_slot ? slot_scan_cursor(&f->slots) : 0;
+    if (!by_slot && at->size > 0) {
+        cursor = cursor_keep(f->w, at);
+        out->failed |= cursor == 0;
+    }
+    char digits[24];
+    snprintf(digits, sizeof digits, "%llu", (unsigned long long)cursor);
+    resp_put_array(out, 2);
+    resp_put_bulk(out, kv_str(digits));
+    resp_put_array(out, by_slot ? f->slots.key_count : f->row_count);
+    kv_buf_append_slice(out, kv_buf_slice(keys));
+    out->failed |= keys->failed;
+}
+
 bool fan_scan_take(struct fan_part *p, struct kv_slice value)
 {
     struct fan *f = p->fan;
+    if (f->kind == KV_KEY_HASH) return slots_take(p, value);
     if (!fan_page_take(p, value) && f->err == KV_OK) advance(f, p);
-    return p->from.size > 0 && f->row_count < f->want && f->wrapped++ < 64;
+    return p->from.size > 0 && f->row_count < f->want && f->wrapped++ < SCAN_PAGES_MAX;
 }
 
 bool fan_random_take(struct fan_part *p, struct kv_slice value)
@@ -257,6 +316,23 @@ static bool word_is(struct kv_slice s, const char *upper)
     return true;
 }
 
+/* Where a SCAN goes on. False: the cursor is invalid. */
+static bool cursor_find(const struct worker *w, const struct kv_key_rule *rule, uint64_t cursor, struct kv_key *from,
+                        struct slot_scan *slots)
+{
+    if (rule->kind == KV_KEY_HASH) {
+        if (!slot_scan_init(slots, cursor, w->config->output_max / 4)) return false;
+        kv_key_slot_start(rule->keyspace, (uint16_t)slots->slot, from);
+        return true;
+    }
+    kv_key_start(rule->kind, rule->keyspace, from);
+    if (cursor == 0) return true;
+    const struct scan_cursor *c = w->routing->cursors == NULL ? NULL : &w->routing->cursors->slots[cursor % CURSORS];
+    if (c == NULL || c->handle != cursor || kv_key_keyspace(kv_key_slice(&c->at)) != rule->keyspace) return false;
+    *from = c->at;
+    return true;
+}
+
 void fan_scan(struct request *r, const struct kv_key_rule *rule)
 {
     struct worker *w = r->w;
@@ -296,15 +372,10 @@ void fan_scan(struct request *r, const struct kv_key_rule *rule)
         }
     }
     struct kv_key from;
-    if (handle == 0) {
-        kv_key_start(rule->kind, rule->keyspace, &from);
-    } else {
-        struct scan_cursor *c = w->routing->cursors == NULL ? NULL : &w->routing->cursors->slots[handle % CURSORS];
-        if (c == NULL || c->handle != handle || kv_key_keyspace(kv_key_slice(&c->at)) != rule->keyspace) {
-            resp_refuse(r, "ERR invalid cursor: unknown to this node or evicted; start again from 0");
-            return;
-        }
-        from = c->at;
+    struct slot_scan slots = {0};
+    if (!cursor_find(w, rule, handle, &from, &slots)) {
+        resp_refuse(r, "ERR invalid cursor: unknown to this node or evicted; start again from 0");
+        return;
     }
     const struct partition *p = request_partition(w, kv_key_slice(&from));
     bool begins_led = handle == 0 && r->body.led_only;
@@ -315,12 +386,15 @@ void fan_scan(struct request *r, const struct kv_key_rule *rule)
     struct fan *f = fan_make(r, rule, 1);
     if (f == NULL) return;
     f->want = count < SCAN_COUNT_MAX ? (uint64_t)count : SCAN_COUNT_MAX;
+    f->page_rows = rule->kind == KV_KEY_HASH ? 2 * f->want : f->want; /* far enough to see the last slot end */
+    f->slots = slots;
     f->pattern = pattern;
     f->has_pattern = has_pattern;
     f->type_none = none;
     f->parts[0].from = from;
     if (begins_led) begin_led(&f->parts[0], 0);
     else if (p != NULL) f->parts[0].to = map_descriptor(p)->to;
+    if (f->parts[0].from.size == 0) f->slots.slot = KV_SLOTS;
     if (f->parts[0].from.size == 0) fan_finish(f); /* this node leads nothing */
     else fan_send(f);
 }
