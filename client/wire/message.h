@@ -17,7 +17,10 @@ enum kv_frame_kind { /* the first byte of every frame */
                      KV_FRAME_PONG = 4,
                      KV_FRAME_DRAIN = 5, /* the node is going away: finish and dial another */
                      KV_FRAME_PEER = 16, /* from here on node to node only: server/peer.proto */
-                     KV_FRAME_FAULT = 17 /* feature level 2 */
+                     KV_FRAME_FAULT = 17, /* feature level 2 */
+                     /* A piece of a Reply too large for a frame. The pieces are followed by a KV_FRAME_REPLY that says
+                      * KV_TOO_BIG, which they replace; a node that does not know them skips them and gets that error. */
+                     KV_FRAME_REPLY_PIECE = 40
 };
 
 /* What a read may return. All but the first are answered by any replica, which says what it held to. */
@@ -47,6 +50,7 @@ enum { KV_DEDUP_MS = 5 * 60 * 1000,
        KV_REPEAT_MS_MAX = 4 * 60 * 1000 };
 
 enum { KV_ARGS_MAX = 1 << 20,
+       KV_REQUEST_ARENA_BYTES = 160 << 20, /* enough to decode a frame with that many arguments */
        KV_CLIENT_BYTES = 16,
        KV_NODES_MAX = 64,
        KV_REPLICAS_MAX = 16,

@@ -178,7 +178,7 @@ void exec_getex(struct exec *x, const struct kv_slice *a, uint32_t n)
 void exec_mget(struct exec *x, const struct kv_slice *a, uint32_t n)
 {
     resp_put_array(x->reply, n);
-    for (uint32_t i = 0; i < n; i++) {
+    for (uint32_t i = 0; i < n && !x->reply->failed; i++) {
         struct exec_entry e;
         if (!exec_load(x, a[i], &e)) return;
         exec_reply_value(x, &e);

@@ -69,6 +69,7 @@ static enum kv_err judge(void *context, const uint8_t key[CHANNEL_KEY_BYTES], st
         }
         n->node = hello.node;
         g->is_node = true;
+        n->arena.size_max = KV_REQUEST_ARENA_BYTES; /* it forwards whatever its Redis port accepts */
         peer_inbound_opened(w->peers, n->node, g);
     } else if (hello.role == HELLO_JOIN) { /* stays a stranger, with one small question */
         n->joiner = calloc(1, sizeof *n->joiner);
@@ -145,6 +146,27 @@ static enum kv_err join_take(struct gate *g, struct kv_slice body)
     return KV_OK;
 }
 
+/* n->frame holds a reply that is too large. Sends it in pieces if a node asked, and puts an error in its place. */
+static void replace_large_reply(struct gate *g, const struct kv_reply *reply)
+{
+    enum { PIECE_BYTES = 1 << 20 };
+    static const uint8_t kind = KV_FRAME_REPLY_PIECE;
+    struct native *n = g->state;
+    struct kv_slice all = kv_buf_slice(&n->frame);
+    for (size_t at = 1; n->node != 0 && at < all.size && !g->closing; at += PIECE_BYTES) {
+        size_t size = all.size - at < PIECE_BYTES ? all.size - at : PIECE_BYTES;
+        struct kv_slice parts[2] = {kv_slice(&kind, 1), kv_slice(all.data + at, size)};
+        if (channel_send(n->channel, parts, 2) != KV_OK) g->closing = true;
+        channel_flush(n->channel, g->out);
+    }
+    struct kv_reply error = *reply;
+    error.err = KV_TOO_BIG;
+    error.value = kv_slice(NULL, 0);
+    error.detail = kv_str("the reply is over the 16 MiB of a native frame; ask for less at a time");
+    kv_buf_free(&n->frame);
+    kv_reply_encode(&error, &n->frame);
+}
+
 static void native_reply(struct gate *g, const struct kv_reply *reply)
 {
     struct native *n = g->state;
@@ -156,6 +178,7 @@ static void native_reply(struct gate *g, const struct kv_reply *reply)
     if (peer_refuses(reply)) lines_refuse(&n->lines, reply->partition);
     kv_buf_clear(&n->frame);
     kv_reply_encode(reply, &n->frame);
+    if (n->frame.size > CHANNEL_FRAME_BYTES_MAX) replace_large_reply(g, reply);
     if (n->frame.failed) g->closing = true;
     else send_frame(g, kv_buf_slice(&n->frame));
     if (channel_pending(n->channel) > 256 << 10) channel_flush(n->channel, g->out);

@@ -21,6 +21,7 @@
  * (3) Bytes wait in `in` only while the gate refuses to take them; then reading is off,
  *     so a peer can make us hold one read buffer and one unfinished command. */
 enum { WRITE_BYTES_MAX = 1 << 20 };
+enum { NODE_OUTPUT_FACTOR = 8 }; /* times limit.output: a node reads the replies for all of its clients */
 struct conn {
     /* One line of memory, up to gate.services: answers of one turn go to many connections, each to another one than the last. */
     _Alignas(REQUEST_LINE_BYTES) struct host *h;
@@ -192,7 +193,9 @@ static void conn_flush(struct conn *c)
         if (c->gate.pending == 0 && !c->open) conn_free(c);
         return;
     }
-    if (c->blocked && (c->gate.pending == 0 || c->in.size > 0)) conn_feed(c, kv_slice(NULL, 0));
+    /* A node's pending requests may be waiting for the Raft messages behind them on this connection. */
+    bool node_has_room = c->gate.is_node && c->out.size == 0;
+    if (c->blocked && (c->gate.pending == 0 || c->in.size > 0 || node_has_room)) conn_feed(c, kv_slice(NULL, 0));
     if (c->gate.ops == &gate_native) gate_native_seal(&c->gate);
     if (!c->writing && c->out.size > 0 && c->open) {
         struct kv_buf swap = c->sending;
@@ -453,7 +456,8 @@ void host_tick(struct host *h, uint64_t now_ns)
         }
         size_t unread = c->out.size + (c->writing ? c->sending.size - c->sent : 0);
         bool stuck = c->writing && now_ns - c->progress_ns > h->w->config->output_seconds;
-        if (c->open && (unread > h->w->config->output_max || stuck)) {
+        uint64_t unread_max = h->w->config->output_max * (c->gate.is_node ? NODE_OUTPUT_FACTOR : 1);
+        if (c->open && (unread > unread_max || stuck)) {
             JOURNAL(h->w->journal, client, WARN, "slow-reader", "peer=%s:%u unread=%zu reason=%s", c->gate.peer.host,
                     c->gate.peer.port, unread, stuck ? "limit.output_time" : "limit.output");
             conn_close(c);

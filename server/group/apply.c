@@ -340,13 +340,21 @@ bool apply_read(struct group *g, struct request *r, struct kv_reply *reply)
     bool any = r->body.level == KV_LEVEL_ANY;
     struct exec *x = exec_prepare(g, any && wall_ms > g->clock_ms ? wall_ms : g->clock_ms);
     x->wall_ms = wall_ms;
+    /* One value always fits, and a buffer with a limit is slower. */
+    bool is_limited = r->body.op != KV_OP_GET && r->body.op != KV_OP_KVGET && g->id != KV_PARTITION_SYSTEM;
+    x->reply->size_max = is_limited ? g->w->config->output_max : 0;
     enum kv_err err = exec_run(x, r->body.op, r->body.args, r->body.arg_count);
+    x->reply->size_max = 0;
     if (err != KV_OK) {
         corrupt(g, "read-failed", g->applied, err);
         *reply = (struct kv_reply){.err = err, .phase = KV_PHASE_READ};
         return true;
     }
     if (x->needs_clock && !any) return false;
+    if (x->reply->failed) {
+        *reply = (struct kv_reply){.err = KV_TOO_BIG, .phase = KV_PHASE_READ, .detail = kv_str(REQUEST_REPLY_TOO_BIG)};
+        return true;
+    }
     *reply = (struct kv_reply){.err = x->err,
                                .value = kv_buf_slice(x->reply),
                                .version = x->read_version,

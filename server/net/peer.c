@@ -40,6 +40,7 @@ static void peer_free(struct peer *peer)
     kv_buf_free(&peer->batch);
     kv_buf_free(&peer->out);
     kv_buf_free(&peer->encode);
+    kv_buf_free(&peer->pieces);
     kv_buf_free(&peer->delay.outbound);
     kv_buf_free(&peer->delay.inbound);
     kv_map_free(&peer->forwards);

@@ -123,4 +123,7 @@ struct hello;
 enum kv_err node_match(const struct worker *w, const struct hello *peer, char why[]); /* HELLO_MISMATCH_BYTES */
 /* A node has dialled us: the connection it dialled before is dead, whether or not we heard of that. */
 void peer_inbound_opened(struct peers *p, uint32_t node, struct gate *g);
+
+/* A larger batch takes no further part. Two such batches and the largest command, 15 MiB, still fit into one frame. */
+enum { PEER_BATCH_BYTES = 256 << 10 };
 #endif

@@ -10,7 +10,6 @@
 /* What the files of the links share. Reading order: peer.c (which links there are, and what is known of the nodes behind
  * them), peer_link.c (one connection), peer_send.c and peer_receive.c (parts of peer.proto), peer_forward.c (requests). */
 enum { PEER_BACKLOG_MAX = 64 << 20, /* bytes that wait for a socket, or for another worker of this node */
-       PEER_BATCH_BYTES = 4 << 20,
        PEER_BEATS = 64 }; /* sent and not answered yet, at most */
 
 struct peer {
@@ -28,6 +27,8 @@ struct peer {
     bool has_directory;  /* among them is one: of two, a reader would make one of all their keyspaces */
     struct kv_buf out;   /* sealed, for the socket */
     struct kv_buf encode;
+    struct kv_buf pieces; /* of a large reply that is arriving */
+    uint64_t piece_ns;    /* when the last one came */
     struct link_delay delay;
     struct kv_map forwards; /* id -> struct request */
     uint64_t forward_next;

@@ -62,6 +62,7 @@ void link_drop(struct peer *peer, const char *why)
     if (peer->channel != NULL) channel_wipe(peer->channel);
     peer->channel = NULL;
     kv_buf_clear(&peer->batch);
+    kv_buf_free(&peer->pieces);
     kv_buf_clear(&peer->out);
     link_delay_reset(peer);
     uint64_t jitter = worker_random(w) % KV_MS(150);
@@ -176,6 +177,16 @@ static void link_up(struct peer *peer)
     w->link_events->up(peer);
 }
 
+
+static enum kv_err take_piece(struct peer *peer, struct kv_slice piece)
+{
+    enum { REPLY_BYTES_MAX = (1 << 30) + 4096 }; /* the highest limit.output, and the reply's other fields */
+    peer->piece_ns = env_now_ns(peer->p->w->env);
+    peer->pieces.size_max = REPLY_BYTES_MAX;
+    kv_buf_append_slice(&peer->pieces, piece);
+    return peer->pieces.failed ? KV_TOO_BIG : KV_OK;
+}
+
 static void on_bytes(struct env_conn *s, struct kv_slice bytes)
 {
     struct peer *peer = container_of(s, struct link, socket)->peer;
@@ -200,7 +211,10 @@ void link_receive(struct peer *peer, struct kv_slice bytes)
         if (frame.size == 0) {
             err = KV_MALFORMED;
         } else if (frame.data[0] == KV_FRAME_REPLY) {
-            w->link_events->reply(peer, body);
+            w->link_events->reply(peer, peer->pieces.size > 0 ? kv_buf_slice(&peer->pieces) : body);
+            if (peer->pieces.size > 0) kv_buf_free(&peer->pieces);
+        } else if (frame.data[0] == KV_FRAME_REPLY_PIECE) {
+            err = take_piece(peer, body);
         } else if (frame.data[0] == KV_FRAME_PEER) {
             struct peer_reader reader = {.context = peer, .beat = beat_answered, .lost = lost_ignored, .raft = raft_ignored, .snapshot = snapshot_ignored};
             kv_arena_reset(&peer->p->arena);
@@ -297,7 +311,8 @@ void link_tick(struct peer *peer, uint64_t now_ns)
         break;
     case LINK_UP:
         if (fault_cuts(peer->p, peer->node.id)) link_drop(peer, "injected partition");
-        else if (oldest <= peer->beat_sent && now_ns - peer->beat_sent_ns[oldest % PEER_BEATS] > c->raft_election)
+        else if (oldest <= peer->beat_sent && now_ns - peer->beat_sent_ns[oldest % PEER_BEATS] > c->raft_election &&
+            now_ns - peer->piece_ns > c->raft_election) /* the answers may be queued behind a large reply */
             link_drop(peer, "heartbeats stayed unanswered");
         else if ((w->is_beat || peer->beat_ns == 0) && peer->beat_sent - peer->beat_answered < PEER_BEATS - 1)
             link_beat(peer, now_ns);

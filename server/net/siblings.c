@@ -17,7 +17,7 @@ enum kv_err siblings_create(struct worker *w)
     if (s == NULL) return KV_NO_SPACE;
     s->w = w;
     w->siblings = s;
-    kv_arena_init(&s->arena, 4 * CHANNEL_FRAME_BYTES_MAX);
+    kv_arena_init(&s->arena, 0); /* whatever one worker has accepted, the other must decode */
     for (uint32_t k = 0; k < siblings_count(w); k++) {
         if (!siblings_has_way(w, k)) continue;
         s->ways[k] = (struct way){.s = s, .index = k, .in = w->o.in[k], .out = w->o.out[k], .open_at = SIZE_MAX};
@@ -79,7 +79,8 @@ struct kv_buf *siblings_batch(struct worker *w, uint32_t index, uint32_t node)
     if (!way_has_room(y)) return NULL;
     if (y->open_at != SIZE_MAX) {
         memcpy(&head, y->said.data + y->said.start + y->open_at, sizeof head);
-        if (head.kind == FRAME_PARTS && head.node == node) return &y->said;
+        bool is_small = y->said.size - y->open_at <= PEER_BATCH_BYTES; /* it may join a batch as a whole */
+        if (head.kind == FRAME_PARTS && head.node == node && is_small) return &y->said;
     }
     return way_frame_begin(y, FRAME_PARTS, 0, node);
 }

@@ -1,5 +1,6 @@
 #include "server/request/fan_impl.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "client/base/endian.h"
@@ -81,6 +82,12 @@ void fan_value_take(struct fan_part *p, struct kv_slice value)
     struct resp_value v;
     struct kv_slice at = value;
     if (f->op == KV_OP_MGET) {
+        f->bytes += value.size;
+        if (f->bytes > f->w->config->output_max) {
+            f->err = KV_TOO_BIG;
+            snprintf(f->detail, sizeof f->detail, REQUEST_REPLY_TOO_BIG);
+            return;
+        }
         if (resp_next(&at, SIZE_MAX, &v) != KV_OK || v.type != RESP_ARRAY || v.number != (int64_t)p->count) {
             f->err = KV_MALFORMED;
             return;

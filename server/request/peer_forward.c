@@ -62,12 +62,11 @@ void peer_answered(struct worker *w, uint32_t node, struct request *r, struct kv
     request_finish(r, reply);
 }
 
-void peer_forward_reply(struct peer *peer, struct kv_slice body)
+static void take_reply(struct peer *peer, struct kv_slice body, struct kv_arena *arena)
 {
     struct worker *w = peer->p->w;
     struct kv_reply reply;
-    kv_arena_reset(&peer->p->arena);
-    if (kv_reply_decode(body, &peer->p->arena, &reply) != KV_OK) {
+    if (kv_reply_decode(body, arena, &reply) != KV_OK) {
         link_drop(peer, "a reply that does not parse");
         return;
     }
@@ -79,6 +78,14 @@ void peer_forward_reply(struct peer *peer, struct kv_slice body)
         kv_choice_answered(&peer->choice, took_ns, now_ns);
     }
     peer_answered(w, peer->node.id, r, &reply);
+}
+
+void peer_forward_reply(struct peer *peer, struct kv_slice body)
+{
+    struct kv_arena large = {0};
+    kv_arena_reset(&peer->p->arena);
+    take_reply(peer, body, body.size < CHANNEL_FRAME_BYTES_MAX ? &peer->p->arena : &large);
+    kv_arena_free(&large);
 }
 
 enum kv_err peer_forward(struct peers *p, uint32_t node, struct request *r)

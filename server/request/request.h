@@ -68,6 +68,8 @@ static inline const struct request *request_next_or_last(const struct request *r
     return r->queue_next != NULL ? r->queue_next : r;
 }
 
+#define REQUEST_REPLY_TOO_BIG "the reply is over limit.output; ask for less at a time"
+
 struct group;
 struct request *request_make(struct worker *w); /* NULL: over limit.queue or out of memory */
 /* The oldest open one from *place on, which moves behind it; from 0: the oldest. NULL: there is none. */
