@@ -463,3 +463,14 @@ void swarm_faults_heal(struct swarm *w)
         if (!w->out->failed && cluster_is_member(w->cluster, i) && !cluster_runs(w->cluster, i)) swarm_start_node(w, i);
     }
 }
+
+void swarm_restart_all(struct swarm *w)
+{
+    sim_note(w->sim, NULL, "all nodes restart");
+    enum sim_death how = swarm_plan_has(&w->plan, SWARM_POWER) ? SIM_POWER : SIM_KILL;
+    for (uint32_t i = 1; i <= w->plan.nodes; i++) {
+        if (!cluster_is_member(w->cluster, i)) continue;
+        crash(w, i, how);
+        sim_after(w->sim, NULL, &w->restarts[i].event, KV_MS(i));
+    }
+}

@@ -294,6 +294,8 @@ static void convergence(struct swarm *w)
     workload_stop(w->workload);
     workload_set_stop(w->plugins);
     if (!come_to_rest(w, true)) return;
+    swarm_restart_all(w);
+    if (!come_to_rest(w, true)) return;
     cluster_coordinate(w->cluster, false);
     workload_read_all(w->workload);
     workload_set_read_back(w->plugins);
@@ -325,7 +327,7 @@ static void judge(struct swarm *w)
         swarm_fail(w, "%s", text == NULL ? r.why : text);
         free(text);
     }
-    w->out->undecided = r.verdict == CHECK_UNDECIDED;
+    w->out->undecided |= r.verdict == CHECK_UNDECIDED;
     struct workload_counts counts;
     workload_counts(w->workload, &counts);
     if (counts.wrong != NULL) swarm_fail(w, "%s", counts.wrong);

@@ -87,4 +87,5 @@ void swarm_season_begin(struct swarm *w);
 void swarm_faults_begin(struct swarm *w);
 void swarm_faults_step(struct swarm *w); /* after each event: nodes that died by themselves */
 void swarm_faults_heal(struct swarm *w);
+void swarm_restart_all(struct swarm *w); /* at once, so that only what is on disk survives */
 #endif

@@ -8,6 +8,7 @@
 #include "tests/sim/cluster_impl.h"
 #include "tests/sim/swarm_impl.h"
 
+enum { CHECK_STATES_MAX = 200000 };
 enum { RESHAPES_MAX = 16 }; /* per workload: the cluster's checks follow only GROUPS_MAX partition ids */
 
 void workload_fail(struct workload_context *x, const char *format, ...)
@@ -65,4 +66,56 @@ void workload_reshape(struct workload_context *x, uint32_t keyspace, struct kv_s
     struct kv_slice arg = kv_key_slice(&at);
     x->reshapes++;
     node_ask(n, splits ? KV_OP_KVSPLIT : KV_OP_KVMERGE, keyspace, &arg, 1);
+}
+
+void workload_drop_keyspace(struct workload_context *x, struct kv_slice name)
+{
+    struct node *n = random_node(x);
+    struct kv_slice args[2] = {name, kv_str("FORCE")};
+    if (n != NULL) node_ask(n, KV_OP_KSDROP, KV_KEYSPACE_DEFAULT, args, 2);
+}
+
+void workload_check_history(struct workload_context *x, const struct history *h)
+{
+    struct check_result r;
+    check_history(h, &(struct check_options){.limit = CHECK_STATES_MAX}, &r);
+    if (r.verdict == CHECK_UNDECIDED) {
+        x->swarm->out->undecided = true;
+    } else if (r.verdict != CHECK_VALID) {
+        char text[sizeof x->swarm->out->why] = "";
+        FILE *f = fmemopen(text, sizeof text - 1, "w");
+        assert(f != NULL);
+        check_print(h, &r, "history", f);
+        fclose(f);
+        workload_fail(x, "%s", text);
+    }
+    check_result_free(&r);
+}
+
+static bool store_holds(struct store *s, struct kv_slice key, const char *expected)
+{
+    struct kv_slice row;
+    struct value v;
+    enum kv_err err = store_get(s, STORE_DATA, key, kv_slice(NULL, 0), &row);
+    if (expected == NULL) return err == KV_NOT_FOUND;
+    return err == KV_OK && value_read(key, row, &v) == KV_OK && kv_slice_eq(v.payload, kv_str(expected));
+}
+
+void workload_check_replicas(struct workload_context *x, uint32_t keyspace, const char *key, const char *expected)
+{
+    uint32_t replicas = 0;
+    for (uint32_t i = 1; i <= desks_of(x->cluster); i++) {
+        const struct desk *d = desk_of(x->cluster, i);
+        if (!cluster_is_member(x->cluster, d->id)) continue;
+        const struct kv_keyspace *k = keyspaces_find(d->worker, keyspace);
+        struct kv_key encoded;
+        if (k == NULL || kv_key_encode(&k->rule, kv_str(key), &encoded) != KV_OK) continue;
+        const struct partition *p = map_find(d->worker, kv_key_slice(&encoded));
+        const struct group *g = p == NULL ? NULL : worker_group(d->worker, p->id);
+        if (g == NULL || g->installing || g->rowless) continue;
+        replicas++;
+        if (!store_holds(d->worker->store, kv_key_slice(&encoded), expected))
+            workload_fail(x, "node %u, partition %u: %s is not %s", d->id, p->id, key, expected ? expected : "absent");
+    }
+    if (replicas == 0) workload_fail(x, "no replica covers %s in keyspace %u", key, keyspace);
 }

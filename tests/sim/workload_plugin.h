@@ -45,4 +45,11 @@ uint32_t workload_keyspace(struct workload_context *x, const struct kv_keyspace 
 /* Asks for a split at a user key, or for a merge of its partition, if the seed has such faults and has not healed.
  * The swarm itself splits and merges only `default`; it moves the replicas of every keyspace. */
 void workload_reshape(struct workload_context *x, uint32_t keyspace, struct kv_slice key);
+void workload_drop_keyspace(struct workload_context *x, struct kv_slice name); /* asks once; it may not happen */
+
+/* For check(). Fails the seed unless the history (tools/check/history.h) is linearizable. */
+struct history;
+void workload_check_history(struct workload_context *x, const struct history *h);
+/* For check(). Fails the seed unless every Raft replica of the key stores that string, or no row if it is NULL. */
+void workload_check_replicas(struct workload_context *x, uint32_t keyspace, const char *key, const char *expected);
 #endif
