@@ -88,7 +88,7 @@ programs = $(addprefix $(BUILD)/,kvd kvctl kvbench kvlog kvsim)
 $(BUILD)/kvd: $(call obj,server/main.c) $(call libs,server)
 	$(link) $(if $(LTO),$(OPT) $(MEMSET) $(LTO) -flto=$(JOBS))
 $(BUILD)/kvctl: $(call obj,$(call src,tools/kvctl)) $(call libs,tools)
-	$(link) -ledit
+	$(link) -ledit -lcsv
 $(BUILD)/kvbench: $(call obj,$(call src,tools/kvbench)) $(call libs,client)
 	$(link) -lnghttp2
 $(BUILD)/kvlog: $(call obj,$(call src,tools/kvlog) tools/kvctl/output.c) $(call libs,tools)

@@ -25,14 +25,21 @@
     X("to", 0, "B", "only keys below B")                                                            \
     X("limit", 0, "N", "scan: rows, then the cursor to go on from; hot: keys (20); check: seconds") \
     X("cursor", 0, "C", "go on where an earlier scan stopped")                                      \
-    X("format", 0, "FORMAT", "tsv or jsonl (default: by the file's name, else tsv)")                \
+    X("format", 0, "FORMAT", "tsv, csv or jsonl (default: by the file's name, else tsv)")           \
+    X("columns", 0, "A,B,..", "import: KEY,VALUE[,TTL] by name or number; export: CSV columns")     \
+    X("header", 0, "", "the first row names the columns")                                           \
+    X("no-header", 0, "", "the first row is data")                                                  \
+    X("skip", 0, "LINES", "ignore so many lines at the top, such as a title")                       \
+    X("encoding", 0, "NAME", "convert from it, as windows-1252; binary: keep every byte")           \
+    X("no-escapes", 0, "", "backslashes in TSV are plain characters")                               \
+    X("absolute-expiry", 0, "", "write when keys expire, so that expired keys do not come back")    \
     X("restart", 0, "", "forget FILE.kvprogress and import from the beginning")                     \
     X("in-flight", 0, "N", "open requests, 1 to 1024 (default 256)")                                \
     X("model", 0, "MODEL", "register, counter, set or list (default: by the operations)")           \
     X("keyspace", 0, "NAME", "whose keys (default: default)")                                       \
     X("partition", 0, "HOW", "hash[:P], range[:KEY,KEY,..] or list:GROUP=LABEL|LABEL,..")           \
     X("replicas", 0, "N", "copies of each partition (default 3, or as many as there are nodes)")    \
-    X("delimiter", 0, "C", "list: what ends a key's label (default /)")                             \
+    X("delimiter", 0, "C", "CSV: between cells; list keyspace: ends a key's label (default /)")     \
     X("default", 0, "GROUP", "list: where labels go that no group lists (default: refused)")        \
     X("at", 0, "KEY", "where the new partition begins")                                             \
     X("user", 0, "NAME", "whose password; its line is one of resp.users, and --keyspace binds it")  \
@@ -43,7 +50,7 @@
     X("yes", 0, "NAME", "the keyspace's name once more, instead of typing it")
 
 enum { ARGS_WORDS_MAX = 1024,
-       ARGS_OPTIONS_MAX = 40,
+       ARGS_OPTIONS_MAX = 96,
        ARGS_WHY_BYTES = 256 };
 struct args_option {
     const char *name;

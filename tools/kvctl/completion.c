@@ -20,7 +20,7 @@ int completion_run(struct kvctl *k, const struct args *a, const char *const *wor
            "    case \"$prev\" in\n"
            "    -o|--output) COMPREPLY=($(compgen -W 'table json raw' -- \"$cur\")); return ;;\n"
            "    --level) COMPREPLY=($(compgen -W 'linearizable lease any bounded:' -- \"$cur\")); return ;;\n"
-           "    --format) COMPREPLY=($(compgen -W 'tsv jsonl' -- \"$cur\")); return ;;\n"
+           "    --format) COMPREPLY=($(compgen -W 'tsv csv jsonl' -- \"$cur\")); return ;;\n"
            "    node) COMPREPLY=($(compgen -W 'list show token cordon uncordon drain remove replace' -- \"$cur\")); return ;;\n"
            "    keyspace) COMPREPLY=($(compgen -W 'create list show alter drop split merge' -- \"$cur\")); return ;;\n"
            "    job) COMPREPLY=($(compgen -W 'list show wait pause resume cancel' -- \"$cur\")); return ;;\n"

@@ -1,13 +1,13 @@
 #include <errno.h>
+#include <fcntl.h>
 #include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
 
 #include "client/base/key.h"
 #include "client/kv_client.h"
+#include "tools/kvctl/export_format.h"
 #include "tools/kvctl/kvctl.h"
-#include "tools/kvctl/lines.h"
-#include "tools/kvctl/output.h"
 #include "tools/kvctl/progress.h"
 
 /* Export: pages of rows to a file, in bounded memory. The file appears under its name only when it
@@ -21,7 +21,7 @@ struct export
     const char *path;
     char part[1100]; /* "": written in place */
     FILE *out;
-    enum lines_format format;
+    struct export_format format;
     uint64_t rows, bytes;
     double seconds;
 };
@@ -48,13 +48,14 @@ static int export_rows(struct export *e, struct kv_scan *scan)
     enum kv_err err;
     int code = EXIT_OK;
     kv_buf_init(&b, 0);
+    e->format.to_terminal = isatty(fileno(e->out)) && e->k->format != FORMAT_RAW;
+    export_format_header(&e->format, &b);
     progress_start(&bar, e->k->progress && e->out != stdout, "export", 0);
     while ((err = kv_scan_next(scan, &row, &r)) == KV_OK) {
         struct output_row out = {row.key, row.value, row.version, row.expire_ms};
         clock_gettime(CLOCK_REALTIME, &t);
         uint64_t wall_ms = (uint64_t)t.tv_sec * 1000u + (uint64_t)t.tv_nsec / 1000000u;
-        if (e->format == LINES_JSONL) output_json_row(&b, &out, wall_ms);
-        else output_tsv_row(&b, &out, wall_ms);
+        export_format_row(&e->format, &out, wall_ms, &b);
         e->rows++;
         if ((b.size > EXPORT_CHUNK_BYTES || b.failed) && !chunk_write(e, &b)) {
             code = EXIT_INTERNAL;
@@ -73,6 +74,21 @@ static int export_rows(struct export *e, struct kv_scan *scan)
     return code;
 }
 
+/* Creates FILE.part with the owner and mode of the file it will replace, if any, before a row is written. */
+static FILE *part_create(const char *path, const struct stat *target)
+{
+    (void)unlink(path); /* left by an export that was killed */
+    int fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, target != NULL ? 0600 : 0666);
+    if (fd < 0) return NULL;
+    if (target != NULL) {
+        bool same_group = fchown(fd, target->st_uid, target->st_gid) == 0 || fchown(fd, (uid_t)-1, target->st_gid) == 0;
+        (void)fchmod(fd, target->st_mode & (same_group ? 0777 : 0707)); /* on failure it stays private */
+    }
+    FILE *file = fdopen(fd, "wb");
+    if (file == NULL) close(fd);
+    return file;
+}
+
 static bool export_open(struct export *e)
 {
     if (strcmp(e->path, "-") == 0) {
@@ -80,7 +96,8 @@ static bool export_open(struct export *e)
         return true;
     }
     struct stat st;
-    if (lstat(e->path, &st) == 0 && !S_ISREG(st.st_mode)) {
+    bool exists = lstat(e->path, &st) == 0;
+    if (exists && !S_ISREG(st.st_mode)) {
         e->out = fopen(e->path, "wbe");
         if (e->out == NULL) kvctl_say(e->k, "%s: %s", e->path, strerror(errno));
         return e->out != NULL;
@@ -90,7 +107,7 @@ static bool export_open(struct export *e)
         kvctl_say(e->k, "the file's name is too long");
         return false;
     }
-    e->out = fopen(e->part, "wbe");
+    e->out = part_create(e->part, exists ? &st : NULL);
     if (e->out == NULL) kvctl_say(e->k, "%s: %s", e->part, strerror(errno));
     return e->out != NULL;
 }
@@ -120,12 +137,11 @@ static int export_close(struct export *e, int code)
 int export_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)
 {
     (void)count;
-    const char *format = args_get(a, "format"), *prefix = args_get(a, "prefix");
+    const char *prefix = args_get(a, "prefix");
     const char *from = args_get(a, "from"), *to = args_get(a, "to");
-    struct export e = {.k = k, .path = words[0], .format = lines_format_of(words[0])};
-    if (format != NULL && strcmp(format, "tsv") == 0) e.format = LINES_TSV;
-    else if (format != NULL && strcmp(format, "jsonl") == 0) e.format = LINES_JSONL;
-    else if (format != NULL) return kvctl_usage(k, "--format %s: not tsv or jsonl", format);
+    struct export e = {.k = k, .path = words[0]};
+    const char *wrong = export_format_parse(&e.format, a, e.path);
+    if (wrong != NULL) return kvctl_usage(k, "%s", wrong);
     if (prefix != NULL && (from != NULL || to != NULL))
         return kvctl_usage(k, "takes --prefix or --from and --to, not both");
     int code = kvctl_open(k);

@@ -23,6 +23,16 @@ static bool number_read(json_t *root, const char *name, uint64_t *out)
     return true;
 }
 
+/* 0 if it is missing. */
+static uint64_t hash_read(json_t *root, const char *name)
+{
+    uint8_t bytes[8];
+    uint64_t hash = 0;
+    if (!hex_read(root, name, bytes, sizeof bytes)) return 0;
+    for (size_t i = 0; i < sizeof bytes; i++) hash = hash << 8 | bytes[i];
+    return hash;
+}
+
 enum kv_err journey_load(const char *path, struct journey *out, char why[JOURNEY_WHY_BYTES])
 {
     json_error_t at;
@@ -43,13 +53,14 @@ enum kv_err journey_load(const char *path, struct journey *out, char why[JOURNEY
     if (good && json_object_get(root, "keyspace") != NULL)
         good = number_read(root, "keyspace", &keyspace) && keyspace <= UINT32_MAX;
     out->keyspace = (uint32_t)keyspace;
+    out->head = hash_read(root, "head");
+    out->digest = hash_read(root, "digest");
+    out->stamp = hash_read(root, "stamp");
     json_decref(root);
     if (!good) {
         snprintf(why, JOURNEY_WHY_BYTES, "%s: not a progress file of this version", path);
         return KV_MALFORMED;
     }
-    out->head = 0;
-    for (int i = 0; i < 8; i++) out->head = out->head << 8 | head[i];
     out->head_bytes = (uint32_t)head_bytes;
     return KV_OK;
 }
@@ -70,6 +81,7 @@ enum kv_err journey_save(const char *path, const struct journey *j, char why[JOU
     kv_hex_encode(&b, kv_slice(j->client, sizeof j->client));
     kv_buf_append_text(&b, "\",\"cluster\":\"");
     kv_hex_encode(&b, kv_slice(j->cluster, sizeof j->cluster));
+    kv_buf_printf(&b, "\",\"digest\":\"%016" PRIx64 "\",\"stamp\":\"%016" PRIx64, j->digest, j->stamp);
     kv_buf_printf(&b, "\",\"head\":\"%016" PRIx64 "\",\"head_bytes\":%u,\"keyspace\":%u}\n", j->head, j->head_bytes, j->keyspace);
     struct kv_slice s = kv_buf_slice(&b);
     FILE *f = b.failed ? NULL : fopen(beside, "wbe");

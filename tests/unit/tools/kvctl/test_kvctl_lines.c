@@ -3,6 +3,7 @@
 #include "tests/unit/unit.h"
 #include "tools/kvctl/journey.c"
 #include "tools/kvctl/lines.c"
+#include "tools/kvctl/lines_parse.c"
 #include "tools/kvctl/output.c"
 
 #include <stdlib.h>

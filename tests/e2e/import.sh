@@ -1,0 +1,103 @@
+#!/bin/sh
+# Import and export: files as people save them, repeated and resumed imports, and round trips in every format.
+. "$(dirname "$0")/lib.sh"
+"$B/kvd" --node-data "$T/d" --resp-port "$P" --native-port "$N" 2>"$T/kvd.log" &
+started=$!
+ctl() { "$B/kvctl" --addr "127.0.0.1:$N" --key "$T/d/client.key" "$@"; }
+until_ok 20 ctl ready || die "the node does not start"
+flush() { [ "$(redis-cli -p "$P" FLUSHALL)" = OK ] || die FLUSHALL; }
+stored() { ctl export - -q | cut -f 1,2 | LC_ALL=C sort | tr '\t' = | paste -sd ' '; }
+says() { grep -qF -- "$1" "$T/err" || die "$file: no '$1' in: $(cat "$T/err")"; }
+given() { # NAME PRINTF_FORMAT [ENCODING]: a new file and an empty keyspace
+    file=$T/$1
+    rm -f "$file.kvprogress"
+    # shellcheck disable=SC2059 # the escapes are the point
+    printf "$2" | if [ $# = 3 ]; then iconv -f UTF-8 -t "$3"; else cat; fi >"$file"
+    flush
+}
+imports() { # ROWS OPTION..
+    rows=$1
+    shift
+    ctl import "$file" "$@" 2>"$T/err" || die "$file: $(cat "$T/err")"
+    expect "${file##*/} $*" "$rows" "$(stored)"
+}
+refuses() { # MESSAGE OPTION..
+    message=$1
+    shift
+    ctl import "$file" "$@" 2>"$T/err"
+    expect "${file##*/} $* is refused" 2 $?
+    says "$message"
+}
+
+# Encodings and line endings.
+given bom.tsv '\357\273\277a\t1\r\n\r\n\t\r\n  \r\nb\t2\t\t' && imports 'a=1 b=2' && says ':3: warning'
+given mac.tsv 'a\t1\rb\t2\r' && imports 'a=1 b=2'
+given cr-as-data.tsv 'a\t1\r2\n' && imports 'a=1\r2' && says 'carriage return'
+for encoding in UTF-16 UTF-16LE UTF-16BE UTF-32; do
+    given $encoding.tsv 'café\t1\r\nb\t2\r\n' $encoding && imports 'b=2 café=1'
+done
+given cut.tsv '\377\376a\0\t\0x\0\n\0b' && refuses ':2: not valid UTF-16LE'
+given latin1.tsv 'caf\351\t1\n' && imports 'caf\xe9=1' && says 'not UTF-8'
+given latin1.tsv 'caf\351\t1\n' && refuses 'unknown --encoding' --encoding none && imports 'café=1' --encoding latin1
+given book.xlsx 'PK\3\4\t\n' && refuses 'save the sheet as CSV'
+# A surrogate pair, then a CR LF, across the 64 KiB that are read at a time.
+given pair.tsv 'a\t%032764d😀\n' UTF-16 && imports "$(printf 'a=%032764d😀' 0)" >/dev/null
+given split.csv 'a,1\r\nb,%065528d\r\nc\r\n' && refuses ':3: too few columns'
+
+# TSV.
+given path.tsv 'a\tC:\\temp\n' && imports 'a=C:\temp' && says --no-escapes
+imports 'a=C:\\temp' --no-escapes --restart
+given header.tsv 'key\tvalue\na\t1\n' && imports 'a=1 key=value' && says --header
+given header.tsv 'name\tprice\na\t1\n' && imports 'a=1' --header
+given quoted.tsv '"a"\t"x ""y"""\n' && imports '"a"="x ""y"""' && says '--format csv'
+flush && imports 'a=x "y"' --format csv --restart
+given ages.tsv 'a\tAnna\t34\n' && ctl import "$file" 2>"$T/err"
+says '1 rows got a TTL' && says 'under 10 seconds'
+imports 'a=Anna' --columns 1,2 --restart
+given tabs.csv 'a,b\t1,\\n2\n' && imports 'a,b=1,\n2'
+
+# CSV.
+given plain.CSV 'a,1\rb,"x,""y""\r\n\nz"\n,\nc, 3' && imports 'a=1 b=x,"y"\r\n\nz c= 3' && says --no-header
+given german.csv 'Value;Key;\n1,5;a;\n' && imports 'a=1,5'
+given hint.csv 'sep=;\na;1,5\n' && imports 'a=1,5'
+given both.csv 'a;1,5\n' && refuses --delimiter && imports 'a=1,5' --delimiter ';'
+given wide.csv 'Prices,,\nsku,name,price\na,Tea,3\n' && refuses --skip && refuses --columns --skip 1
+refuses 'no column "cost"' --skip 1 --columns sku,cost && imports 'a=3' --skip 1 --columns sku,price
+given ragged.csv 'a,"1\n2"\nb,1,5\n' && refuses ':3: more columns'
+given open.csv 'a,1\nb,"2\nc,3\n' && refuses ':2: a quote in this row is never closed'
+given stray.csv 'a,5" disk\n' && refuses 'misplaced quote'
+given thousands.csv 'key,value,ttl_ms\na,1,60.000\n' && refuses 'whole ms'
+
+# JSON lines.
+given float.JSONL '{"key":"a","value":"1","ttl_ms":600000.0,"note":1}\n' && imports 'a=1' && says ignored
+given ttl.jsonl '{"key":"a","value":"1","ttl":5}\n' && refuses 'did you mean "ttl_ms"'
+given number.jsonl '{"key":"a","value":42}\n' && refuses '"value" is a number'
+given array.json '[\n{"key":"a","value":"1"}]\n' && refuses 'JSON array'
+
+# The same file again.
+given again.tsv 'a\t1\n' && imports 'a=1' && imports 'a=1' && says 'imported 0 rows'
+flush && imports 'a=1' && says 'importing it again'
+ctl put a 2 >/dev/null && imports 'a=1'
+jq -c 'del(.digest, .stamp)' "$file.kvprogress" >"$T/older" && mv "$T/older" "$file.kvprogress"
+printf 'b\t2\n' >>"$file" && imports 'a=1 b=2' && says 'imported 1 rows'
+given edited.tsv 'pad\t%05000d\nprice\t10\n' && ctl import "$file" -q
+sed -i 's/\t10$/\t99/' "$file" && refuses --restart
+given mended.tsv 'a\t1\nb\t2\nbad\n' && refuses ':3: ' && refuses ':3: '
+sed -i 's/bad/c\t3/' "$file" && imports 'a=1 b=2 c=3' && says 'imported 1 rows'
+given sent.tsv 'a\t%01048577d\nb\t1\n' && refuses ':1: '
+printf 'a\t1\nb\t22\n' >"$file" && imports 'a=1 b=22'
+given unwritable.tsv 'a\t1\n' && mkdir "$file.kvprogress.new" && imports 'a=1' && says 'cannot be resumed'
+
+# Export.
+given odd.tsv '\t\t0\n\\xef\\xbb\\xbfk\t\\x00\\xff\n a;,"\t\\r\\n"\\r\\\\ \nlater\t1\t@4000000000000\ngone\t1\t@1\n'
+expect "an expired row is left out" '[4,1,1]' "$(ctl import "$file" -o json | jq -c '[.rows, .with_ttl, .expired]')"
+all=$(stored)
+for format in tsv csv jsonl; do
+    file=$T/out.$format
+    : >"$file" && chmod 640 "$file"
+    ctl export "$file" --absolute-expiry -q || die "export $format"
+    expect "the mode is kept" 640 "$(stat -c %a "$file")"
+    flush && imports "$all" >/dev/null
+    expect "the expiry time is kept" 4000000000000 "$(redis-cli -p "$P" PEXPIRETIME later)"
+done
+expect "chosen columns" '"1";"later"' "$(ctl export - -q --prefix l --delimiter ';' --columns value,key --no-header)"
