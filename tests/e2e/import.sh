@@ -59,6 +59,7 @@ given tabs.csv 'a,b\t1,\\n2\n' && imports 'a,b=1,\n2'
 # CSV.
 given plain.CSV 'a,1\rb,"x,""y""\r\n\nz"\n,\nc, 3' && imports 'a=1 b=x,"y"\r\n\nz c= 3' && says --no-header
 given german.csv 'Value;Key;\n1,5;a;\n' && imports 'a=1,5'
+given total.csv 'key\tvalue\na\t1\nTotal\t\n' && imports 'Total= a=1' && says 'empty value'
 given hint.csv 'sep=;\na;1,5\n' && imports 'a=1,5'
 given both.csv 'a;1,5\n' && refuses --delimiter && imports 'a=1,5' --delimiter ';'
 given wide.csv 'Prices,,\nsku,name,price\na,Tea,3\n' && refuses --skip && refuses --columns --skip 1

@@ -66,12 +66,20 @@ static bool has_unquoted(struct kv_slice line, uint8_t byte)
     return false;
 }
 
+static bool is_header(struct kv_slice key, struct kv_slice value)
+{
+    return lines_same_name(key, kv_str("key")) && lines_same_name(value, kv_str("value"));
+}
+
 /* A TSV file stays TSV under any name, and JSON lines need no name. */
 static enum lines_format format_detect(enum lines_format named, struct kv_slice line)
 {
     bool is_json = lines_starts_with(lines_trim(line), "{") || lines_starts_with(lines_trim(line), "[");
     if (named == LINES_TSV) return is_json && !lines_has(line, '\t') ? LINES_JSONL : LINES_TSV;
     if (named == LINES_JSONL && is_json) return LINES_JSONL;
+    bool more;
+    struct kv_slice rest = line, first = lines_cut(&rest, '\t', &more), second = lines_cut(&rest, '\t', &more);
+    if (named == LINES_CSV && is_header(first, second)) return LINES_CSV;
     return has_unquoted(line, '\t') ? LINES_TSV : named;
 }
 
@@ -139,14 +147,14 @@ static bool either_has(struct kv_slice key, struct kv_slice value, uint8_t byte)
 /* Looks at the cells as the file spells them: an escaped byte is there on purpose. */
 static void cells_inspect(struct source *s, struct kv_slice key, struct kv_slice value)
 {
-    bool is_tsv = s->options.format == LINES_TSV, is_named = lines_same_name(key, kv_str("key"));
+    bool is_tsv = s->options.format == LINES_TSV;
     bool has_control = either_has(key, value, 0) || (is_tsv && either_has(key, value, '\r'));
     warn_if(s, WARNING_escapes, is_tsv && !s->options.no_escapes && either_has(key, value, '\\'));
     warn_if(s, WARNING_quotes, is_tsv && (is_quoted(key) || is_quoted(value)));
-    warn_if(s, WARNING_header,
-            s->options.header != HEADER_ABSENT && is_named && lines_same_name(value, kv_str("value")));
+    warn_if(s, WARNING_header, s->options.header != HEADER_ABSENT && is_header(key, value));
     warn_if(s, WARNING_spaces, lines_trim(key).size < key.size || (!is_tsv && lines_trim(value).size < value.size));
     warn_if(s, WARNING_empty_key, key.size == 0);
+    warn_if(s, WARNING_empty_value, value.size == 0);
     warn_if(s, WARNING_not_utf8, s->options.encoding == NULL && !(kv_utf8_valid(key) && kv_utf8_valid(value)));
     warn_if(s, WARNING_control, s->options.encoding == NULL && (has_control || lines_starts_with(key, LINES_BOM)));
 }

@@ -13,6 +13,7 @@
     X(spaces, "spaces around a cell were stored")                                                                      \
     X(empty_row, "only empty cells; skipped")                                                                          \
     X(empty_key, "the key is empty")                                                                                   \
+    X(empty_value, "an empty value was stored; is this row a title or a total?")                                       \
     X(not_utf8, "not UTF-8, and stored byte for byte; to convert, use for example --encoding windows-1252")            \
     X(control, "a NUL, carriage return or byte order mark was stored; check the encoding and line endings")            \
     X(unknown_field, "fields other than key, value, ttl_ms and expires_at_ms were ignored")
