@@ -6,8 +6,14 @@ SANITIZE ?=
 DEFINES  ?=
 PREFIX   ?= /usr/local
 JOBS     ?= 2
+PKG_CONFIG ?= pkg-config
 
-WARN   = -Wall -Wextra -Wpedantic -Wconversion -Wshadow -Werror
+WARN   = -Wall -Wextra -Wpedantic -Wconversion -Wshadow $(if $(WERROR),-Werror)
+# Replicas must compute alike on every processor: `char` is signed and multiply-add is not fused, as on x86.
+ARCH_FLAGS := $(if $(filter x86_64%,$(shell $(CC) -dumpmachine 2>/dev/null)),,-fsigned-char -ffp-contract=off)
+# Where the libraries are, if not in the compiler's own directories.
+PKG_PATHS := $(shell $(PKG_CONFIG) --cflags-only-I --libs-only-L $$(sh tools/deps modules) 2>/dev/null)
+INCLUDES   = $(patsubst -I%,-isystem %,$(filter-out %/editline,$(filter -I%,$(PKG_PATHS)))) $(CPPFLAGS)
 # Flow warnings that guess wrong once the sanitizers have rewritten the code; plain builds keep them.
 WARN_SANITIZE = $(if $(findstring clang,$(CC)),,-Wno-maybe-uninitialized -Wno-format-truncation)
 # gcc for x86 clears structures by `rep stos`, which takes 10 ns to begin, and a write clears five of them: memset() needs half of that.
@@ -16,6 +22,7 @@ MEMSET := $(shell $(CC) -mmemset-strategy=libcall:-1:noalign -E -x c /dev/null >
 LTO_FLAGS = -flto -ffat-lto-objects --param=max-inline-insns-auto=60 --param=inline-unit-growth=80
 LTO := $(if $(SANITIZE)$(DEFINES),,$(shell $(CC) -Werror $(LTO_FLAGS) -S -o /dev/null -x c /dev/null 2>/dev/null && echo $(LTO_FLAGS)))
 CFLAGS = -std=c11 -D_GNU_SOURCE -g $(OPT) $(MEMSET) $(WARN) $(DEFINES) -I. -isystem $(BUILD)/gen -MMD -MP \
+         $(ARCH_FLAGS) $(INCLUDES) \
          $(if $(SANITIZE),-fsanitize=$(SANITIZE) -fno-sanitize-recover=undefined -fno-omit-frame-pointer $(WARN_SANITIZE))
 LDFLAGS = -g -pthread -fno-lto $(if $(SANITIZE),-fsanitize=$(SANITIZE))
 LIBS    = -luv -llmdb -lprotobuf-c -lsodium -lxxhash -ljansson -lyaml -lm
@@ -58,6 +65,11 @@ needs_sim     = sim server client wire env storage raft check base
 .SECONDARY:
 .SUFFIXES:
 
+$(gen) $(gen:.h=.c): | $(BUILD)/deps.ok
+$(BUILD)/deps.ok: tools/deps
+	@CC='$(CC)' PKG_CONFIG='$(PKG_CONFIG)' sh tools/deps check
+	@mkdir -p $(@D) && touch $@
+
 $(BUILD)/gen/%.pb-c.c $(BUILD)/gen/%.pb-c.h: client/wire/%.proto
 	@mkdir -p $(@D)
 	protoc-c -Iclient/wire --c_out=$(BUILD)/gen $<
@@ -69,7 +81,7 @@ $(BUILD)/gen/%.pb-c.c $(BUILD)/gen/%.pb-c.h: storage/%.proto
 	protoc-c -Istorage --c_out=$(BUILD)/gen $<
 $(BUILD)/obj/gen/%.pb-c.o: $(BUILD)/gen/%.pb-c.c
 	@mkdir -p $(@D)
-	$(CC) -std=c11 -g $(OPT) -w $(if $(SANITIZE),-fsanitize=$(SANITIZE)) -I$(BUILD)/gen -c -o $@ $<
+	$(CC) -std=c11 -g $(OPT) -w $(if $(SANITIZE),-fsanitize=$(SANITIZE)) $(INCLUDES) -I$(BUILD)/gen -c -o $@ $<
 $(BUILD)/obj/%.o: %.c | $(gen)
 	@mkdir -p $(@D)
 	$(CC) $(CFLAGS) $(if $(filter client/% raft/% storage/% server/%,$<),$(LTO)) -c -o $@ $<
@@ -81,7 +93,7 @@ $$(BUILD)/lib$(1).a: $$(call obj,$$(src_$(1))) $$(foreach p,$$(pb_$(1)),$$(BUILD
 endef
 $(foreach l,$(layers),$(eval $(call layer_rule,$(l))))
 libs = $(foreach l,$(needs_$(1)),$(BUILD)/lib$(l).a)
-link = $(CC) $(LDFLAGS) -o $@ $(filter %.o,$^) $(filter %.a,$^) $(LIBS)
+link = $(CC) $(LDFLAGS) $(filter -L%,$(PKG_PATHS)) -o $@ $(filter %.o,$^) $(filter %.a,$^) $(LIBS)
 
 # Programs
 programs = $(addprefix $(BUILD)/,kvd kvctl kvbench kvlog kvsim)
@@ -116,7 +128,7 @@ submake   = $(MAKE) --no-print-directory -s $(if $(filter -j%,$(MAKEFLAGS)),,-j$
 runner    = BUILD=$(BUILD) JOBS=$(JOBS) bash tests/run.sh
 run_tests = targets=$$($(runner) --mode $(1) --targets $(2)) && $(submake) $$targets && $(runner) --mode $(1) $(2)
 
-all: $(programs) ## build everything into build/
+all: $(programs) $(BUILD)/libkv.a $(BUILD)/libkv.so ## build everything into build/
 help: ## this list
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 14
 
@@ -139,15 +151,18 @@ test: deps-test ## unit tests, fixed simulator seeds, end-to-end tests; T=name r
 format: ## format new C files and the lines that differ from BASE (HEAD)
 	@sh tools/format $(BASE)
 
-install: all ## copy the programs to PREFIX/bin
-	install -d $(DESTDIR)$(PREFIX)/bin
-	install -m 755 $(programs) $(DESTDIR)$(PREFIX)/bin
-uninstall: ## and remove them
-	rm -f $(addprefix $(DESTDIR)$(PREFIX)/bin/,$(notdir $(programs)))
+package_env = BUILD='$(BUILD)' CC='$(CC)' SONAME=$(SONAME) LIBKV_LIBS='$(LIBKV_LIBS)' PREFIX='$(PREFIX)'
+install: all ## install the programs, libkv, a systemd unit and a configuration under PREFIX
+	@$(package_env) sh tools/package/install
+uninstall: ## remove them; configuration and data stay
+	@$(package_env) sh tools/package/install --remove
+deb: all ## build a Debian package into build/
+	@$(package_env) sh tools/package/deb
 clean: ## remove build/
 	rm -rf $(BUILD)
-.PHONY: all help deps deps-test deps-dev run test format install uninstall clean
+.PHONY: all help deps deps-test deps-dev run test format install uninstall deb clean
 
+include tools/package/libkv.mk
 include tests/targets.mk
 include jepsen/targets.mk
 include tools/docs/targets.mk

@@ -13,13 +13,14 @@ tests-built: e2e-built $(unit_bin)
 
 unit: ## all unit tests
 	+@$(call run_tests,soak,unit)
-soak: deps-dev ## the long tests with fresh seeds; PARTS="tests clang lint sanitize seeds mutants jepsen fuzz compat"
+soak: ## the long tests with fresh seeds; PARTS="tests clang lint sanitize seeds mutants jepsen fuzz compat"
+	@sh tools/deps soak
 	@bash tests/soak.sh $(PARTS)
 compat: deps-test ## upgrade from the last release, built from git history, and run its clients
 	@JOBS=$(JOBS) sh tests/release.sh $(RELEASE) $(RELEASE_BUILD)
 	+@$(call run_tests,compat,$(T))
 check: layers ## layers, and both compilers without a warning
-	@$(MAKE) --no-print-directory -s -j$(JOBS) BUILD=$(BUILD)/clang CC=clang all
+	@$(MAKE) --no-print-directory -s -j$(JOBS) BUILD=$(BUILD)/clang CC=clang WERROR=1 all
 layers: ## fail if a file reaches above its layer
 	@tools/layers.sh
 

@@ -16,7 +16,8 @@ struct kv_slice {
 
 static inline struct kv_slice kv_slice(const void *data, size_t size)
 {
-    return (struct kv_slice){.data = data, .size = size};
+    struct kv_slice slice = {(const uint8_t *)data, size}; /* valid C++ too */
+    return slice;
 }
 
 static inline struct kv_slice kv_str(const char *text)

@@ -93,13 +93,22 @@ static bool named_cluster(struct target *t, const char *path, const char *name, 
     return true;
 }
 
+/* The file of the local cluster: that of tools/cluster, unless only the installed kvd-cluster has made one. */
+static void local_cluster_path(char path[TARGET_PATH_BYTES], const char *directory)
+{
+    char installed[TARGET_PATH_BYTES];
+    snprintf(path, TARGET_PATH_BYTES, "%s/build/cluster/cluster.json", directory);
+    snprintf(installed, sizeof installed, "%s/kvd-cluster/cluster.json", directory);
+    if (access(path, F_OK) != 0 && access(installed, F_OK) == 0) memcpy(path, installed, sizeof installed);
+}
+
 /* The first key file there is. Its path is set even then, so that errors can name it. */
 static void key_guess(struct target *t, const char *directory)
 {
     struct target from = {.tried = ""};
     char path[TARGET_PATH_BYTES], why[256];
     if (t->key_file[0] != 0) return;
-    snprintf(path, sizeof path, "%s/build/cluster/cluster.json", directory);
+    local_cluster_path(path, directory);
     if (target_cluster(&from, path, why, sizeof why) && access(from.key_file, F_OK) == 0) {
         (void)text_set(t->key_file, sizeof t->key_file, from.key_file);
         return;
@@ -131,7 +140,7 @@ bool target_find(struct target *t, const struct target_hints *h, char *why, size
     }
     if (t->addresses[0] == 0) {
         char missing[512];
-        snprintf(path, sizeof path, "%s/build/cluster/cluster.json", directory);
+        local_cluster_path(path, directory);
         if (target_cluster(t, path, missing, sizeof missing)) {
             snprintf(t->source, sizeof t->source, "%s", path);
             tried(t, "%s", path);

@@ -14,7 +14,7 @@ struct target {
 struct target_hints { /* options, then environment; NULL: not given */
     const char *cluster, *addr, *key;
     const char *env_cluster, *env_addr, *env_key;
-    const char *directory; /* where "build/cluster" and "kvd-data" are looked for; NULL: "." */
+    const char *directory; /* where "build/cluster", "kvd-cluster" and "kvd-data" are looked for; NULL: "." */
 };
 
 /* Addresses: --addr, KVD_ADDR, --cluster, KVD_CLUSTER, build/cluster/cluster.json, ./kvd-data,
