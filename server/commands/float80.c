@@ -1,6 +1,7 @@
 #include "server/commands/float80.h"
 
 #include <assert.h>
+#include <ctype.h>
 #include <errno.h>
 #include <fenv.h>
 #include <float.h>
@@ -64,6 +65,23 @@ long double float80_add(long double a, long double b)
 #error "kvd needs a long double of 80 or 128 bits, as on x86-64 and arm64 Linux"
 #endif
 
+/* (1 + 2^-64) * 2^-16446 is just over half of the smallest subnormal, but glibc 2.36 on x86 loses its last bit and
+ * rounds it to zero. Replicas must agree, so it is refused everywhere. Only hexadecimal can spell it within the limit. */
+static bool is_misrounded_on_x86(const char *text, long double value)
+{
+    const long double smallest = 0x1p-16445L;
+    const char *x = strpbrk(text, "xX");
+    if (fabsl(value) != smallest || x == NULL) return false;
+    const char *first = x + 1 + strspn(x + 1, "0."), *last = first + 1 + strspn(first + 1, "0.");
+    size_t digits_apart = (size_t)(last - first) - (memchr(first, '.', (size_t)(last - first)) != NULL);
+    if (strchr("1248", *first) == NULL || *last != *first || digits_apart != 64 / 4) return false;
+    if (isxdigit((unsigned char)last[1 + strspn(last + 1, "0.")])) return false;
+    fesetround(FE_TOWARDZERO);
+    long double truncated = strtold(text, NULL);
+    fesetround(FE_TONEAREST);
+    return fabsl(truncated) < smallest;
+}
+
 bool float80_parse(struct kv_slice text, long double *out)
 {
     char buffer[FLOAT80_TEXT_BYTES], *end;
@@ -75,6 +93,7 @@ bool float80_parse(struct kv_slice text, long double *out)
     long double value = convert(buffer, &end);
     if ((size_t)(end - buffer) != text.size || isnan(value)) return false;
     if (errno == ERANGE && (isinf(value) || value == 0)) return false;
+    if (is_misrounded_on_x86(buffer, value)) return false;
     *out = value;
     return true;
 }
