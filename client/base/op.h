@@ -131,7 +131,8 @@
 #define KV_OPS_STORAGE(X)
 
 /* Upgrades: codes 128 to 135. */
-#define KV_OPS_UPGRADE(X)
+#define KV_OPS_UPGRADE(X) \
+    X(KVFINALIZE, 128, A, 0, 0, 0, 0, 0) /* begins to raise the cluster to the highest feature level */
 
 /* AP keyspaces: codes 136 to 159. */
 #define KV_OPS_QUORUM(X) \

@@ -12,7 +12,8 @@ void hello_encode(const struct hello *h, struct kv_buf *out)
     if (p == NULL) return; /* `failed` tells the caller */
     p[0] = HELLO_VERSION;
     p[1] = (uint8_t)h->role;
-    le16_put(p + 2, 0);
+    p[2] = h->level;
+    p[3] = h->is_founder;
     memcpy(p + 4, h->cluster, HELLO_CLUSTER_BYTES);
     le32_put(p + 20, h->node);
     le64_put(p + 24, h->store);
@@ -34,6 +35,8 @@ enum kv_err hello_decode(struct kv_slice payload, struct hello *out)
     uint32_t node = le32_get(p + 20);
     if (p[1] == HELLO_NODE && node == 0) return KV_MALFORMED;
     out->role = (enum hello_role)p[1];
+    out->level = p[2];
+    out->is_founder = (p[3] & 1) != 0;
     memcpy(out->cluster, p + 4, HELLO_CLUSTER_BYTES);
     out->node = node;
     out->store = le64_get(p + 24);

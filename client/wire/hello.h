@@ -8,7 +8,8 @@
  *
  *   0  version    u8   HELLO_VERSION
  *   1  role       u8   1 client, 2 node, 3 one that wants to become a node: it may ask to join, and nothing else
- *   2  reserved   u16  zero when sent, ignored when read
+ *   2  level      u8   the highest feature level that a node supports; 0 means 1
+ *   3  flags      u8   1: the node founded the cluster with this store; other bits are ignored
  *   4  cluster id 16 B all zero: "any cluster" (a client), or not yet known
  *  20  node id    u32  0 from a client, and from who joins
  *  24  store id   u64  R4: identity of the data directory; 0 from a client
@@ -34,7 +35,14 @@ struct hello {
     uint32_t node;
     uint64_t store;
     struct kv_slice name; /* decoded: points into the payload */
+    uint8_t level;
+    bool is_founder;
 };
+
+static inline uint32_t hello_level(const struct hello *h)
+{
+    return h->level == 0 ? 1 : h->level;
+}
 
 /* Appends the payload. name.size <= HELLO_NAME_BYTES_MAX is asserted. */
 void hello_encode(const struct hello *h, struct kv_buf *out);

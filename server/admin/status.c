@@ -4,15 +4,16 @@
 #include <unistd.h>
 
 #include "client/base/text.h"
-#include "server/gateway/host.h"
+#include "server/admin/health.h"
+#include "server/admin/status.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
 #include "server/cluster/nodes.h"
-#include "server/net/peer.h"
 #include "server/cluster/seats.h"
-#include "server/net/siblings.h"
-#include "server/admin/status.h"
+#include "server/gateway/host.h"
 #include "server/group/group.h"
+#include "server/net/peer.h"
+#include "server/net/siblings.h"
 
 /* What the node says about itself: KVSTATUS (JSON), KVMAP, INFO. */
 
@@ -146,6 +147,7 @@ void status_json(struct worker *w, struct kv_buf *out, struct kv_slice others)
     kv_hex_encode(out, kv_slice(store, sizeof store));
     kv_buf_append_text(out, "\",\"cluster\":");
     kv_json_string(out, kv_str(w->config->cluster_name));
+    health_json(w, out);
     kv_buf_printf(out,
                   ",\"version\":\"%s\",\"uptime_ms\":%llu,\"full\":%s,\"clock_alarm\":%s,\"clock_ahead_ms\":%lld,\"log_bytes\":%llu,"
                   "\"disk_bytes\":%llu,\"memtable_bytes\":%llu,\"connections\":%u,\"peers\":%u,\"workers\":%u,\"directory\":%llu,\"served\":{\"reads\":%llu,\"writes\":%llu},"

@@ -11,6 +11,7 @@
 #include "client/wire/message.h"
 #include "client/wire/resp.h"
 #include "server/cluster/nodes.h"
+#include "server/core/feature.h"
 
 enum { TRY_MS = 3000, /* from dialling to the answer */
        ANSWER_MS = 2500,
@@ -228,7 +229,7 @@ static void on_open(struct env_conn *s, enum kv_err err)
     struct join *j = d->j;
     struct env *e = j->o.env;
     struct kv_buf hello = {0};
-    struct hello h = {.role = HELLO_JOIN};
+    struct hello h = {.role = HELLO_JOIN, .level = FEATURE_LEVEL_TOP};
     memcpy(h.cluster, j->token.cluster, sizeof h.cluster);
     hello_encode(&h, &hello);
     struct channel_options o = {.role = CHANNEL_DIAL,

@@ -90,6 +90,7 @@ enum kv_err exec_check(enum kv_op op, const struct kv_slice *args, uint32_t arg_
     struct exec x = {.reply = reply,
                      .rule = &kv_key_rule_default,
                      .value_bytes_max = value_bytes_max,
+                     .feature = COMMAND_FEATURE,
                      .is_write = info->kind == KV_OP_KIND_W};
     begin(&x);
     x.probing = true;

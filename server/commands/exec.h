@@ -36,6 +36,7 @@ struct exec {
     const struct kv_key *known_key;
     struct kv_version version; /* of the rows written */
     uint32_t value_bytes_max;
+    uint32_t feature; /* the partition's feature level, this entry's included; in exec_check() the highest */
     const struct exec_place *place; /* NULL: not partition 0, which alone holds keyspaces */
     struct kv_buf *reply;           /* one RESP3 value is appended */
     struct kv_buf *rows;            /* memory for new rows; cleared by the caller */

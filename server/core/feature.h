@@ -2,13 +2,30 @@
 #define SERVER_CORE_FEATURE_H
 #include "server/core/node.h"
 
-/* The feature level says which formats and operations every node of the cluster understands. */
-enum { FEATURE_LEVEL_FIRST = 1, FEATURE_LEVEL_TOP = 2 };
+/* The feature level says which formats and operations every node of the cluster understands. It never falls.
+ * cluster/upgrade.h raises it. Code that applies a log entry must use the partition's level (exec.feature) instead,
+ * because nodes learn the cluster's level at different times. */
+enum { FEATURE_LEVEL_FIRST = 1, FEATURE_LEVEL_TOP = COMMAND_FEATURE };
 
-#define FEATURE_REFUSAL "this needs feature level 2: upgrade every node, then run kvctl upgrade finalize"
+#define FEATURE_REFUSAL "this needs feature level 2; next: upgrade every node, then run kvctl upgrade finalize"
 
+/* A lower bound of the cluster's level. */
 static inline uint32_t feature_level(const struct worker *w)
 {
     return w->feature_level;
+}
+
+/* False on an empty node until it has founded the cluster or heard from it. */
+static inline bool feature_is_known(const struct worker *w)
+{
+    return w->feature_floor != 0;
+}
+
+/* Takes note that the cluster has reached `level`; 0 says nothing. */
+static inline void feature_learn(struct worker *w, uint32_t level)
+{
+    if (level > FEATURE_LEVEL_TOP) return; /* such a cluster does not admit this program */
+    if (level > w->feature_level) w->feature_level = level;
+    if (level > w->feature_floor) w->feature_floor = level;
 }
 #endif

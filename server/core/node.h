@@ -32,12 +32,14 @@ struct worker {
     struct store *store;
     uint32_t node_id;
     uint32_t feature_level; /* feature.h */
+    uint32_t feature_floor, feature_raising; /* cluster/upgrade.h; the floor that the store was last raised for */
     uint8_t cluster_id[16];
     uint64_t started_ns;
     struct clock clock; /* how far env's wall clock is to be believed (R14) */
 
     struct kv_map groups;                            /* partition id -> struct group */
-    bool bootstraps;                                 /* this is its first start, and that of the cluster */
+    bool bootstraps;                                 /* it has called founding_begin() */
+    bool awaits_bootstrap;                           /* whether it will is not decided yet (cluster/bootstrap.h) */
     struct group_line dirty;              /* with something to pump this turn */
     struct group_line settling;           /* pumped, and not settled yet */
     struct group_line active;             /* those that ticks look at, in no order (rest.c) */
@@ -60,6 +62,7 @@ struct worker {
     struct peers *peers;         /* net/ */
     struct siblings *siblings;   /* net/: the other workers of this node; NULL: it is alone */
     struct nodes *nodes;         /* cluster/ */
+    struct lineage *lineage;     /* cluster/ */
     struct keyspaces *keyspaces; /* cluster/ */
     struct shard_map *map;       /* cluster/ */
     struct routing *routing;     /* request/ */

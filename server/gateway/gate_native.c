@@ -70,7 +70,7 @@ static enum kv_err judge(void *context, const uint8_t key[CHANNEL_KEY_BYTES], st
         n->node = hello.node;
         g->is_node = true;
         n->arena.size_max = KV_REQUEST_ARENA_BYTES; /* it forwards whatever its Redis port accepts */
-        peer_inbound_opened(w->peers, n->node, g);
+        peer_inbound_opened(w->peers, &hello, g);
     } else if (hello.role == HELLO_JOIN) { /* stays a stranger, with one small question */
         n->joiner = calloc(1, sizeof *n->joiner);
         if (n->joiner == NULL) return KV_BUSY;

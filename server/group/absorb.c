@@ -33,6 +33,7 @@ void merge_keeps(const struct descriptor *now, struct descriptor *next)
     next->merge_done = now->merge_done;
     next->merge_index = now->merge_index;
     next->to_epoch = now->to_epoch;
+    next->feature = now->feature;
 }
 
 static bool has_voter_at(const struct descriptor *d, uint32_t node)
@@ -79,6 +80,7 @@ enum kv_err absorb_of(const struct descriptor *left, const struct descriptor *ri
     out->to_epoch = right->to_epoch;
     out->merge_done = merge;
     out->merge_index = index;
+    if (right->feature > out->feature) out->feature = right->feature;
     return KV_OK;
 }
 

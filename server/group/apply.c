@@ -6,13 +6,14 @@
 #include "client/base/hash.h"
 #include "client/base/text.h"
 #include "client/wire/resp.h"
-#include "server/group/birth.h"
-#include "server/commands/exec_directory.h"
-#include "server/commands/flush.h"
-#include "server/group/group.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
+#include "server/commands/exec_directory.h"
+#include "server/commands/flush.h"
+#include "server/core/feature.h"
 #include "server/group/absorb.h"
+#include "server/group/birth.h"
+#include "server/group/group.h"
 #include "server/request/request.h"
 
 /* Executing committed entries (R7): a pure function of (state, entry). The idempotency
@@ -70,6 +71,7 @@ static struct exec *exec_prepare(struct group *g, uint64_t clock_ms)
     x->clock_ms = clock_ms;
     x->wall_ms = 0;
     x->value_bytes_max = g->descriptor.value_bytes_max;
+    x->feature = descriptor_feature(&g->descriptor);
     x->place = g->id == KV_PARTITION_SYSTEM ? exec_place_read(&g->descriptor, &w->replicas->place) : NULL;
     x->reply = &w->replicas->exec_reply;
     x->rows = &w->replicas->exec_rows;
@@ -226,6 +228,18 @@ static void execute(struct group *g, uint64_t index, const struct command *c, st
     reply->value = kv_buf_slice(x->reply);
 }
 
+/* The partition keeps the level, so it does not fall under a leader that has not yet heard of the upgrade. */
+static void raise_feature(struct group *g, uint32_t level)
+{
+    struct kv_buf bytes = {0};
+    g->descriptor.feature = level;
+    descriptor_encode(&g->descriptor, &bytes);
+    if (bytes.failed) abort(); /* mid-apply: the log replays it exactly */
+    store_describe(g->w->store, g->id, kv_buf_slice(&bytes));
+    kv_buf_free(&bytes);
+    feature_learn(g->w, level);
+}
+
 bool apply_entry(struct group *g, uint64_t index, const struct log_entry *e, const struct apply_ahead *a,
                  struct request *waiting)
 {
@@ -236,6 +250,7 @@ bool apply_entry(struct group *g, uint64_t index, const struct log_entry *e, con
         if (waiting != NULL) request_fail(waiting, a->err, "a log entry does not decode");
         return false;
     }
+    if (c.feature > descriptor_feature(&g->descriptor)) raise_feature(g, c.feature);
     if (c.stamp_ms > g->clock_ms) g->clock_ms = c.stamp_ms;
     if (w->o.keeps_history) g->hash = kv_hash64(e->bytes, g->hash ^ index);
 

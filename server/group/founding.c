@@ -66,6 +66,7 @@ bool founding_is_beside(const struct worker *w, uint32_t partition)
 void founding_begin(struct worker *w)
 {
     uint32_t count[WORKERS_MAX] = {0}, of_kind[2][WORKERS_MAX] = {{0}};
+    w->bootstraps = true;
     for (uint32_t p = 0; p <= KV_PARTITIONS_DEFAULT; p++) {
         struct descriptor d;
         describe(w, p, &d);

@@ -7,8 +7,9 @@
 #include "client/base/colored.h"
 #include "client/base/prefetch.h"
 #include "server/cluster/nodes.h"
-#include "server/net/peer.h"
+#include "server/core/feature.h"
 #include "server/group/rest.h"
+#include "server/net/peer.h"
 
 enum { PAGE_BYTES = 4096,
        CACHE_LINE_BYTES = 64,
@@ -54,6 +55,7 @@ static bool was_always_alone(const struct descriptor *d, const struct store_grou
 
 enum kv_err group_describe(struct group *g, const struct descriptor *d)
 {
+    feature_learn(g->w, d->feature);
     if (d->list.data == g->descriptor.list.data) { /* none, or the same */
         if (d->list.size == 0) (void)descriptor_rule(d, NULL, &g->rule);
         g->descriptor = *d;

@@ -2,10 +2,11 @@
 
 #include <stdlib.h>
 
-#include "server/net/peer.h"
-#include "server/request/request.h"
+#include "server/core/feature.h"
 #include "server/group/rest.h"
+#include "server/net/peer.h"
 #include "server/net/siblings.h"
+#include "server/request/request.h"
 
 /* Writes: from a request to an entry that the core has taken. */
 enum { FULL_ROOM_BYTES = 256 << 10 };
@@ -84,7 +85,7 @@ static enum kv_err propose(struct group *g, struct command *c, bool is_conf, uin
     c->keyspace = g->descriptor.keyspace;
     c->range_epoch = g->descriptor.range_epoch;
     c->stamp_ms = stamp_now(g, &g->stamp);
-    c->feature = COMMAND_FEATURE;
+    c->feature = feature_level(w);
     if (g->staged == NULL) g->staged = staged_make(w);
     struct group_staged *staged = g->staged;
     command_encode(c, &staged->bytes);

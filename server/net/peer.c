@@ -149,6 +149,12 @@ void peers_tick(struct peers *p, uint64_t now_ns)
     for (uint32_t i = 0; i < p->count; i++) link_tick(p->list[i], now_ns);
 }
 
+void peers_beat_soon(struct peers *p)
+{
+    for (uint32_t i = 0; i < p->count; i++)
+        if (p->list[i]->state == LINK_UP) p->list[i]->beat_ns = 0;
+}
+
 void peers_flush(struct peers *p)
 {
     for (uint32_t i = 0; i < p->count; i++) {
@@ -277,14 +283,18 @@ uint32_t peer_workers(const struct peers *p, uint32_t node)
     return said > 1 ? said : 1;
 }
 
-void peer_inbound_opened(struct peers *p, uint32_t node, struct gate *g)
+void peer_inbound_opened(struct peers *p, const struct hello *hello, struct gate *g)
 {
+    uint32_t node = hello->node;
     const struct nodes_entry *known = nodes_find(p->w, node);
     struct peer *peer = peer_find(p, node);
     if (peer == NULL && known != NULL && peer_add(p, known)) peer = peer_find(p, node); /* sooner than peers_sync() */
     if (peer == NULL) return;
     if (peer->inbound != NULL) p->w->link_events->drop_inbound(peer->inbound);
     peer->inbound = g;
+    peer->supported_level = hello_level(hello);
+    peer->store = hello->store;
+    peer->beat = (struct peer_beat){0};
 }
 
 void peer_inbound_closed(struct peers *p, uint32_t node, const struct gate *g)

@@ -44,7 +44,9 @@ struct peer_scrub { /* see server/peer.proto */
 
 /* Events of links that higher folders react to. worker/wiring.c fills in every member. */
 struct gate;
+struct hello;
 struct peer;
+struct peer_beat;
 struct link_events {
     void (*up)(struct peer *peer);                 /* the handshake of the dialled connection is done */
     void (*dropped)(struct peer *peer);            /* that connection ended: no reply will come on it */
@@ -54,6 +56,8 @@ struct link_events {
     /* A Batch of peer.proto. `reply` gets the answer frame, if any, and may be NULL. */
     enum kv_err (*message)(struct peers *p, uint32_t node, struct kv_slice bytes, struct kv_buf *reply);
     void (*drop_inbound)(struct gate *g); /* closes a connection that the other node dialled */
+    enum kv_err (*admit)(const struct worker *w, const struct hello *peer, char *why); /* as node_match() */
+    void (*fill_beat)(const struct peer *to, struct peer_beat *beat);                  /* before it is sent */
 };
 
 struct peer_facts { /* of a node, as its link and its heartbeats say */
@@ -70,6 +74,7 @@ void peers_stop(struct peers *p);
 void peers_destroy(struct peers *p);
 void peers_tick(struct peers *p, uint64_t now_ns);
 void peers_flush(struct peers *p); /* end of turn */
+void peers_beat_soon(struct peers *p); /* with the next tick: the heartbeat has news */
 /* What replicas of this node said to each other since: they are on several workers. False: nothing. */
 bool peers_hear_own(struct peers *p);
 bool peers_say_own(const struct peers *p);                                       /* something of that waits */
@@ -118,11 +123,10 @@ void peer_inbound_closed(struct peers *p, uint32_t node, const struct gate *g);
 /* How this node begins a native connection: its identity, a fresh seed, and what it says of itself, which is
  * written into `hello` (HELLO_BYTES_MAX of room, needed until channel_init()). The caller adds the judge. */
 struct channel_options node_channel(struct worker *w, enum channel_role role, uint8_t *hello);
-struct hello;
 /* KV_WRONG_CLUSTER, by name, unless the peer is of our cluster, or a client that takes any. */
 enum kv_err node_match(const struct worker *w, const struct hello *peer, char why[]); /* HELLO_MISMATCH_BYTES */
 /* A node has dialled us: the connection it dialled before is dead, whether or not we heard of that. */
-void peer_inbound_opened(struct peers *p, uint32_t node, struct gate *g);
+void peer_inbound_opened(struct peers *p, const struct hello *hello, struct gate *g);
 
 /* A larger batch takes no further part. Two such batches and the largest command, 15 MiB, still fit into one frame. */
 enum { PEER_BATCH_BYTES = 256 << 10 };

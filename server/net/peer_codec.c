@@ -48,6 +48,14 @@ void peer_put_beat(struct kv_buf *b, const struct peer_beat *beat)
     p.birthmark = beat->birthmark;
     p.has_workers = beat->workers > 1;
     p.workers = beat->workers;
+    p.has_level = beat->level != 0;
+    p.level = beat->level;
+    p.has_prepared = beat->prepared != 0;
+    p.prepared = beat->prepared;
+    p.has_bootstrap = beat->bootstrap != 0;
+    p.bootstrap = beat->bootstrap;
+    p.has_founded_as = beat->founded_as != 0;
+    p.founded_as = beat->founded_as;
     put_field(b, FIELD_BEAT, &p.base);
 }
 
@@ -240,8 +248,10 @@ static enum kv_err read_rafts(struct kv_slice bytes, struct kv_arena *arena, con
 static enum kv_err read_before(const Kv__Peer__Batch *batch, const struct peer_reader *reader)
 {
     if (batch->beat != NULL) {
-        struct peer_beat beat = {batch->beat->sequence, batch->beat->answers, batch->beat->wall_ms, batch->beat->birthmark,
-                                 batch->beat->full, batch->beat->stopping, batch->beat->workers};
+        struct peer_beat beat = {batch->beat->sequence,  batch->beat->answers,   batch->beat->wall_ms,
+                                 batch->beat->birthmark, batch->beat->full,      batch->beat->stopping,
+                                 batch->beat->workers,   batch->beat->level,     batch->beat->prepared,
+                                 batch->beat->bootstrap, batch->beat->founded_as};
         reader->beat(reader->context, &beat);
     }
     for (size_t i = 0; i < batch->n_lost; i++)

@@ -10,6 +10,8 @@ struct peer_beat {
     uint64_t sequence, answers, wall_ms, birthmark;
     bool full, stopping;
     uint32_t workers;
+    uint32_t level, prepared, bootstrap;
+    uint64_t founded_as;
 };
 enum { PEER_FIELD_RAFT = 1 }; /* of a batch */
 void peer_put_raft(struct kv_buf *b, uint32_t group, const struct raft_msg *m, const struct log_entry *entries,

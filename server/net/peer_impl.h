@@ -40,6 +40,9 @@ struct peer {
     char mismatch[HELLO_MISMATCH_BYTES];
     bool is_full, is_stopping;
     uint32_t workers;
+    uint32_t supported_level;        /* from the handshake of its latest inbound connection; 0: none yet */
+    uint64_t store;                  /* likewise */
+    struct peer_beat beat;           /* the latest on that connection; sequence 0: none */
     uint64_t seen_ns;                /* when its link was last up; 0: never */
     uint64_t birthmark;              /* of its directory, as its heartbeats say */
     bool reported, refusal_reported; /* since the link was up: said once is enough */

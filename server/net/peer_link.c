@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "client/base/endian.h"
+#include "server/core/feature.h"
 #include "server/net/fault.h"
 #include "server/net/siblings.h"
 
@@ -14,6 +15,8 @@ static struct hello self(const struct worker *w)
     struct hello h = {.role = HELLO_NODE,
                       .node = w->node_id,
                       .store = store_id(w->store),
+                      .level = FEATURE_LEVEL_TOP,
+                      .is_founder = store_birthmark(w->store) == STORE_ORIGINAL,
                       .name = kv_str(w->config->cluster_name)};
     memcpy(h.cluster, w->cluster_id, sizeof h.cluster);
     return h;
@@ -25,7 +28,7 @@ enum kv_err node_match(const struct worker *w, const struct hello *peer, char wh
     const char *in_short;
     enum kv_err err = hello_match(&h, peer, &in_short);
     if (err != KV_OK) hello_mismatch(&h, peer, why);
-    return err;
+    return err == KV_OK ? w->link_events->admit(w, peer, why) : err;
 }
 
 struct channel_options node_channel(struct worker *w, enum channel_role role, uint8_t *hello)
@@ -287,6 +290,7 @@ static void link_beat(struct peer *peer, uint64_t now_ns)
                              .full = siblings_node_is_full(w),
                              .stopping = w->stopping,
                              .workers = siblings_count(w)};
+    w->link_events->fill_beat(peer, &beat);
     peer_put_beat(&peer->batch, &beat);
     worker_turn(w);
 }

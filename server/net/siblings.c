@@ -122,6 +122,9 @@ void siblings_say_down(struct worker *w)
     now.clock.jumped = w->clock.jumped;
     now.birthmark = peer_birthmark(w->peers, w->node_id);
     now.stopping = w->stopping;
+    now.bootstraps = w->bootstraps;
+    now.feature_level = w->feature_level;
+    now.feature_floor = w->feature_floor;
     now.full = siblings_node_is_full(w);
     now.poisoned = w->poisoned;
     now.senders = transfer_sends(w);
@@ -224,6 +227,7 @@ uint32_t siblings_facts_connected(const struct worker *w)
 uint64_t siblings_node_birthmark(const struct worker *w)
 {
     if (!siblings_is_face(w)) return w->siblings->node.birthmark;
+    if (w->awaits_bootstrap) return 0;
     uint64_t mark = store_birthmark(w->store);
     for (uint32_t k = 1; k < siblings_count(w); k++)
         if (siblings_state(w, k)->impaired) mark = kv_hash64(kv_slice(&mark, sizeof mark), siblings_state(w, k)->birthmark);

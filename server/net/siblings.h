@@ -58,6 +58,7 @@ struct sibling_state {
     bool sends;                   /* transfer_sends() */
     bool handed_over;             /* it stops, and leads nothing any more that somebody else could */
     uint64_t birthmark;
+    uint32_t store_format, feature_level;
     struct store_stats stats;
     uint64_t reads[KV_LEVEL_ANY + 1], read_rounds, served[2]; /* served: by load_kind */
 };

@@ -38,6 +38,8 @@ struct node_state { /* of the node, as worker 0 knows it */
     struct clock clock;
     uint64_t birthmark;
     bool stopping, poisoned, full;
+    bool bootstraps;
+    uint32_t feature_level, feature_floor;
     uint32_t senders; /* workers that send snapshots */
     uint32_t count;
     struct peer_facts nodes[KV_NODES_MAX];

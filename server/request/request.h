@@ -85,6 +85,8 @@ static inline bool request_is_anywhere(const struct request *r)
     return r->body.level != KV_LEVEL_LINEARIZABLE && !r->is_write && r->body.op != KV_OP_KVAWAIT && r->body.op != KV_OP_KVMOVE &&
            r->body.op != KV_OP_KVLEAD;
 }
+/* True: the cluster has not reached that feature level, and the request has been refused. */
+bool request_needs_feature(struct request *r, uint32_t level);
 void request_to_leader(struct request *r); /* such a read that this replica cannot serve: at once to the leader */
 /* The partition that holds an encoded key; NULL: none is known. */
 struct partition *request_partition(const struct worker *w, struct kv_slice encoded);

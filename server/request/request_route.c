@@ -8,12 +8,13 @@
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
 #include "server/cluster/nodes.h"
+#include "server/cluster/seats.h"
+#include "server/commands/exec.h"
+#include "server/core/feature.h"
+#include "server/net/peer.h"
+#include "server/net/siblings.h"
 #include "server/request/copy_db.h"
 #include "server/request/pace.h"
-#include "server/net/peer.h"
-#include "server/cluster/seats.h"
-#include "server/net/siblings.h"
-#include "server/commands/exec.h"
 
 /* Routing. A request goes to its partition's leader: here, or over a link, or it waits for
  * one to appear. It may go round several times inside its deadline, but never again once
@@ -406,6 +407,15 @@ static bool resolve_copy(struct request *r)
     return false;
 }
 
+bool request_needs_feature(struct request *r, uint32_t level)
+{
+    if (level <= feature_level(r->w)) return false;
+    if (r->body.hops > 0) request_park(r, 0); /* the sender heard of the upgrade first, and asks again */
+    else if (feature_is_known(r->w)) request_fail(r, KV_VERSION, FEATURE_REFUSAL);
+    else request_fail(r, KV_LOADING, "this node has not heard from its cluster yet");
+    return true;
+}
+
 void request_start(struct request *r)
 {
     struct worker *w = r->w;
@@ -426,6 +436,7 @@ void request_start(struct request *r)
         request_fail(r, KV_BAD_ARGUMENT, "wrong number of arguments");
         return;
     }
+    if (r->body.op != KV_OP_KVFINALIZE && request_needs_feature(r, kv_op_feature(r->body.op))) return;
     if (w->handlers[r->body.op].start != NULL) {
         w->handlers[r->body.op].start(r);
         return;

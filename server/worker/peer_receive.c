@@ -43,6 +43,7 @@ static void got_beat(void *context, const struct peer_beat *beat)
     struct receiver *v = context;
     struct peer *peer = peer_find(v->p, v->node);
     if (peer == NULL || v->reply == NULL) return;
+    peer->beat = *beat;
     peer->is_full = beat->full;
     peer->is_stopping = beat->stopping;
     peer->workers = beat->workers;
@@ -85,6 +86,7 @@ static bool awaits_birth(const struct worker *w, uint32_t group, raft_id replica
  * would have it replaced. It will answer for itself. Siblings are only asked for what they told of, and answer for that always. */
 static bool is_being_made(const struct worker *w, uint32_t group)
 {
+    if (w->awaits_bootstrap) return true;
     return store_group_is_coming(w->store, group) || (siblings_is_face(w) && founding_is_beside(w, group));
 }
 
@@ -182,6 +184,7 @@ static void got_snapshot(void *context, const struct peer_snapshot *s)
     struct receiver *v = context;
     struct worker *w = v->p->w;
     bool lost;
+    if (w->awaits_bootstrap) return;
     uint32_t index = worker_of(v, s->group, s->to);
     if (!s->answer && siblings_is_face(w) && w->siblings != NULL) index = seats_place(w, s->group, s->to, s->descriptor);
     if (index == UINT32_MAX) return;

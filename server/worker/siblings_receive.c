@@ -1,4 +1,6 @@
+#include "server/cluster/upgrade.h"
 #include "server/control/seats_plan.h"
+#include "server/group/founding.h"
 #include "server/group/group.h"
 #include "server/group/rest.h"
 #include "server/net/lines.h"
@@ -80,6 +82,10 @@ static void node_state_came(struct worker *w, const struct node_state *n)
     bool stops = n->stopping && !w->stopping;
     s->node = *n;
     w->clock = n->clock;
+    if (n->feature_level > w->feature_level) w->feature_level = n->feature_level;
+    if (n->feature_floor > w->feature_floor) w->feature_floor = n->feature_floor;
+    upgrade_tick(w); /* first, so that no replica is durable in an older format */
+    if (n->bootstraps && !w->bootstraps && !w->poisoned) founding_begin(w);
     if (n->poisoned) worker_poison(w);
     if (stops) worker_stop(w, NULL, NULL);
 }
@@ -192,6 +198,8 @@ static void say_up(struct worker *w)
     now.birthmark = store_birthmark(w->store);
     now.impaired = now.birthmark != STORE_ORIGINAL && now.birthmark != store_id(w->store);
     now.sends = transfer_sends(w);
+    now.store_format = store_format(w->store);
+    now.feature_level = w->feature_level;
     now.handed_over = w->loop->handed_over;
     store_stats(w->store, &now.stats);
     memcpy(now.reads, w->replicas->reads, sizeof now.reads);

@@ -1,6 +1,9 @@
 #include "server/admin/fault_command.h"
+#include "server/admin/health.h"
 #include "server/admin/status.h"
+#include "server/cluster/bootstrap.h"
 #include "server/cluster/keyspaces.h"
+#include "server/cluster/upgrade.h"
 #include "server/control/jobs.h"
 #include "server/control/merge.h"
 #include "server/control/place.h"
@@ -20,6 +23,7 @@ static const struct op_handler handlers[KV_OP_CODE_MAX + 1] = {
     [KV_OP_KVSTATUS] = {.start = admin_start},
     [KV_OP_KVLOGLEVEL] = {.start = admin_start},
     [KV_OP_KVREPLACE] = {.start = admin_start},
+    [KV_OP_KVFINALIZE] = {.start = health_finalize_start},
     [KV_OP_KVPING] = {.start = admin_start},
     [KV_OP_KVFAULT] = {.start = fault_command_start},
     [KV_OP_KVHOT] = {.start = admin_start},
@@ -42,6 +46,18 @@ static void link_up(struct peer *peer)
     keyspaces_tell(w, peer->node.id);
 }
 
+static enum kv_err link_admit(const struct worker *w, const struct hello *peer, char *why)
+{
+    enum kv_err err = upgrade_admit(w, peer, why);
+    return err == KV_OK ? bootstrap_admit(w, peer, why) : err;
+}
+
+static void link_fill_beat(const struct peer *to, struct peer_beat *beat)
+{
+    upgrade_fill_beat(to->p->w, beat);
+    bootstrap_fill_beat(to, beat);
+}
+
 static const struct link_events link_events = {
     .up = link_up,
     .dropped = peer_forwards_park,
@@ -50,6 +66,8 @@ static const struct link_events link_events = {
     .reply = peer_forward_reply,
     .message = peer_receive,
     .drop_inbound = host_drop,
+    .admit = link_admit,
+    .fill_beat = link_fill_beat,
 };
 
 /* Collected writes were assigned to their partitions by the old map. */

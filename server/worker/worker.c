@@ -6,27 +6,29 @@
 
 #include "client/base/endian.h"
 #include "client/base/text.h"
-#include "server/gateway/auth.h"
-#include "server/control/coordinator.h"
-#include "server/group/founding.h"
-#include "server/gateway/host.h"
-#include "server/control/jobs.h"
+#include "server/cluster/bootstrap.h"
 #include "server/cluster/keyspaces.h"
-#include "server/group/leave.h"
+#include "server/cluster/lineage.h"
 #include "server/cluster/map.h"
-#include "server/control/merge.h"
 #include "server/cluster/nodes.h"
-#include "server/net/peer.h"
+#include "server/cluster/seats.h"
+#include "server/cluster/upgrade.h"
+#include "server/control/coordinator.h"
+#include "server/control/jobs.h"
+#include "server/control/merge.h"
 #include "server/control/place.h"
-#include "server/request/request.h"
+#include "server/control/state.h"
+#include "server/gateway/auth.h"
+#include "server/gateway/host.h"
+#include "server/group/founding.h"
+#include "server/group/group.h"
+#include "server/group/leave.h"
 #include "server/group/rest.h"
 #include "server/group/scrub.h"
-#include "server/cluster/seats.h"
-#include "server/net/siblings.h"
 #include "server/group/transfer.h"
-#include "server/core/feature.h"
-#include "server/group/group.h"
-#include "server/control/state.h"
+#include "server/net/peer.h"
+#include "server/net/siblings.h"
+#include "server/request/request.h"
 #include "server/worker/loop.h"
 
 /* ---- life ---- */
@@ -92,6 +94,7 @@ static void free_state(struct worker *w)
     replicas_free(w);
     routing_free(w);
     map_free(w);
+    free(w->lineage);
     free(w->control);
     free(w->loop);
     free(w);
@@ -107,7 +110,6 @@ enum kv_err worker_create(const struct worker_options *o, struct worker **out, c
     w->env = o->env;
     w->journal = o->journal;
     w->node_id = (uint32_t)o->config->node_id;
-    w->feature_level = FEATURE_LEVEL_TOP;
     worker_wire(w);
     w->loop = calloc(1, sizeof *w->loop);
     w->control = calloc(1, sizeof *w->control);
@@ -131,7 +133,7 @@ enum kv_err worker_create(const struct worker_options *o, struct worker **out, c
                                .context = w,
                                .memtable_bytes_max = o->config->storage_memtable / share,
                                .dedup_retention_ms = KV_DEDUP_MS,
-                               .is_original = nodes_are_one(w) || o->config->bootstrap,
+                               .is_original = nodes_are_one(w),
                                .reserve_bytes = o->config->storage_reserve / share,
                                .log = {.segment_bytes = o->config->storage_segment,
                                        .segment_bytes_max = o->config->storage_segment_max,
@@ -149,10 +151,11 @@ enum kv_err worker_create(const struct worker_options *o, struct worker **out, c
         le64_put(w->cluster_id + 8, ~store_id(w->store));
     }
     if (!siblings_is_face(w)) memcpy(w->cluster_id, o->first->cluster_id, sizeof w->cluster_id);
-    /* No sibling by itself: worker 0 would not know, and let the same replicas be born late (R4). */
-    w->bootstraps = store_is_fresh(w->store) && (siblings_is_face(w) ? o->config->bootstrap : o->first->bootstraps);
     err = siblings_is_face(w) ? workers_check(w, why, why_size) : KV_OK;
+    if (err == KV_OK && siblings_is_face(w)) err = lineage_open(w, why, why_size);
     if (err != KV_OK) goto fail;
+    if (siblings_is_face(w)) bootstrap_open(w);
+    upgrade_open(w);
     if (store_damage(w->store) != NULL)
         JOURNAL(w->journal, store, ERROR, "damage", "what=\"%s%s\"", folder_of(w).text, store_damage(w->store));
     snprintf(why, why_size, "out of memory");
@@ -175,7 +178,7 @@ fail:
 
 enum kv_err worker_start(struct worker *w, char *why, size_t why_size)
 {
-    if (nodes_are_one(w) || w->bootstraps) founding_begin(w);
+    if (nodes_are_one(w)) founding_begin(w);
     siblings_receive(w); /* what is where, before anybody asks */
     enum kv_err err = siblings_is_face(w) ? host_listen(w->host, why, why_size) : KV_OK;
     if (err != KV_OK) return err;
@@ -276,6 +279,9 @@ static void tick(struct env_timer *t)
     if (w->is_beat) w->loop->beat_ns = now;
     if (!w->poisoned) rest_tick(w, now);
     bool yields = poison_step(w, now);
+    upgrade_tick(w);
+    if (siblings_is_face(w) && bootstrap_tick(w, now)) founding_begin(w);
+    if (siblings_is_face(w)) lineage_save(w->lineage);
     map_tick(w, now);
     jobs_tick(w, now);
     load_tick(w, now);

@@ -71,18 +71,12 @@ static enum kv_err record_write(struct disk *d, const struct record *r)
     return disk_replace(d, file_name, file_new, kv_slice(bytes, size));
 }
 
-static bool was_used(const struct worker *w)
-{
-    uint32_t cursor = 0, group;
-    return store_group_next_known(w->store, &cursor, &group);
-}
-
 enum kv_err workers_check(struct worker *w, char *why, size_t why_size)
 {
     struct record r = {.count = 1};
     enum kv_err err = record_read(w->o.disk, &r);
     if (err == KV_NOT_FOUND) {
-        if (siblings_count(w) == 1 || !was_used(w)) return KV_OK;
+        if (siblings_count(w) == 1 || store_is_unused(w->store)) return KV_OK;
     } else if (err != KV_OK) {
         (void)snprintf(why, why_size, "%s/%s: %s", w->config->node_data, file_name, kv_err_text(err));
         return err;

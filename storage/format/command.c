@@ -57,6 +57,8 @@ void descriptor_encode(const struct descriptor *d, struct kv_buf *out)
     m.merge_done = d->merge_done;
     m.has_merge_index = d->merge_index != 0;
     m.merge_index = d->merge_index;
+    m.has_feature = d->feature != 0;
+    m.feature = d->feature;
     m.has_to_epoch = d->to_epoch != 0;
     m.to_epoch = d->to_epoch;
     size_t size = kv__store__descriptor__get_packed_size(&m);
@@ -99,6 +101,7 @@ static enum kv_err descriptor_from(const Kv__Store__Descriptor *m, struct descri
         .merge_void = m->merge_void,
         .merge_done = m->merge_done,
         .merge_index = m->merge_index,
+        .feature = m->feature,
         .to_epoch = m->to_epoch,
     };
     for (uint32_t i = 0; i < out->replica_count; i++) {

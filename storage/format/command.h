@@ -10,9 +10,11 @@
 
 /* Log commands and partition descriptors as plain structs, and their conversion to
  * and from the messages of command.proto. */
-enum { COMMAND_FEATURE = 1,
-       COMMAND_CLIENT_BYTES = 16,
-       DESCRIPTOR_REPLICAS_MAX = 16 };
+enum {
+    COMMAND_FEATURE = 2, /* the highest feature level that this program applies */
+    COMMAND_CLIENT_BYTES = 16,
+    DESCRIPTOR_REPLICAS_MAX = 16
+};
 enum { STORE_ORIGINAL = 1 }; /* birthmark of a directory that was made when the cluster began: store_birthmark() */
 
 struct command {
@@ -58,6 +60,7 @@ struct descriptor {         /* what each write looks at comes last: what its own
     uint64_t dedup_retention_ms;
     uint32_t to_epoch; /* whoever ends at `to` has ended there since that range epoch */
     uint32_t conf_epoch, replica_next;
+    uint32_t feature; /* the highest level of any entry applied; 0 means 1: descriptor_feature() */
     struct descriptor_replica replicas[DESCRIPTOR_REPLICAS_MAX];
 
     uint64_t frozen_merge; /* the right side's; 0: not frozen */
@@ -76,6 +79,11 @@ enum kv_err descriptor_rule(const struct descriptor *d, struct kv_arena *arena, 
 void descriptor_list_encode(const struct kv_key_rule *rule, uint32_t first, uint32_t end, struct kv_buf *out);
 /* command_wire.c: the bytes of a message's last field of that number, inside `message`; size 0: none. */
 struct kv_slice command_field_bytes(struct kv_slice message, uint32_t field);
+static inline uint32_t descriptor_feature(const struct descriptor *d)
+{
+    return d->feature == 0 ? 1 : d->feature;
+}
+
 static inline bool descriptor_is_joint(const struct descriptor *d)
 {
     for (uint32_t i = 0; i < d->replica_count; i++)

@@ -266,6 +266,12 @@ void store_format_raise(struct store *s, uint32_t format, struct store_wait *w)
     store_checkpoint(s, w);
 }
 
+bool store_is_unused(const struct store *s)
+{
+    uint32_t cursor = 0, group;
+    return !store_group_next_known(s, &cursor, &group);
+}
+
 bool store_is_fresh(const struct store *s)
 {
     return s->fresh;

@@ -44,6 +44,10 @@ uint64_t store_id(const struct store *s);
  * remembers each replica that it was given under its birthmark, so one it does not know was never here (R4). */
 uint64_t store_birthmark(const struct store *s);
 bool store_is_fresh(const struct store *s);      /* the directory was empty */
+bool store_is_unused(const struct store *s);     /* it holds no group and no tombstone */
+/* Makes the birthmark STORE_ORIGINAL, off the loop; store_birthmark() says so once that is durable. A failed write
+ * poisons the store. False: out of memory. */
+bool store_mark_original(struct store *s);
 const char *store_damage(const struct store *s); /* text for people, NULL: intact */
 /* Drains the disk; requests under way are forgotten without done. Before the checkpoint is
  * destroyed (or crashed) and before the disk is. */

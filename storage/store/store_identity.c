@@ -1,11 +1,12 @@
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "client/base/endian.h"
 #include "client/base/hash.h"
 #include "storage/format/command.h"
 #include "storage/store/store_impl.h"
 
-/* `identity`, 40 bytes, little-endian, written once, and again should it be found impaired:
+/* `identity`, 40 bytes, little-endian, replaced whole when a flag changes:
  *
  *    0  8 B  magic "kvstore\n"
  *    8  u32  format
@@ -24,14 +25,14 @@ enum { IDENTITY_BYTES = 40,
 static const char identity_name[] = "identity", identity_new[] = "identity.tmp";
 static const char identity_magic[8] = {'k', 'v', 's', 't', 'o', 'r', 'e', '\n'};
 
-static enum kv_err identity_save(struct store *s)
+static enum kv_err identity_save(const struct store *s, bool is_original)
 {
     uint8_t bytes[IDENTITY_BYTES] = {0};
     memcpy(bytes, identity_magic, sizeof identity_magic);
     le32_put(bytes + 8, IDENTITY_FORMAT);
     le32_put(bytes + 12, s->node_id);
     le64_put(bytes + 16, s->id);
-    le32_put(bytes + 24, (s->is_original ? IDENTITY_ORIGINAL : 0u) | (s->impairments > 0 ? IDENTITY_IMPAIRED : 0u));
+    le32_put(bytes + 24, (is_original ? IDENTITY_ORIGINAL : 0u) | (s->impairments > 0 ? IDENTITY_IMPAIRED : 0u));
     le32_put(bytes + 28, s->impairments);
     le64_put(bytes + 32, kv_hash64(kv_slice(bytes, 32), 0));
     return disk_replace(s->o.disk, identity_name, identity_new, kv_slice(bytes, sizeof bytes));
@@ -42,13 +43,41 @@ static enum kv_err identity_create(struct store *s, uint64_t id)
     s->id = id;
     s->fresh = true;
     s->is_original = s->o.is_original;
-    return identity_save(s);
+    return identity_save(s, s->is_original);
 }
 
 enum kv_err identity_impair(struct store *s)
 {
     if (s->impairments < UINT32_MAX) s->impairments++;
-    return identity_save(s);
+    return identity_save(s, s->is_original);
+}
+
+static void original_run(struct job *j)
+{
+    j->err = identity_save(j->store, true);
+}
+
+static void original_discard(struct job *j)
+{
+    free(j);
+}
+
+static void original_done(struct job *j)
+{
+    if (j->err == KV_OK) j->store->is_original = true;
+    else store_poison(j->store, j->err);
+    job_end(j);
+    free(j);
+}
+
+bool store_mark_original(struct store *s)
+{
+    struct job *j = malloc(sizeof *j);
+    if (j == NULL) return false;
+    *j = (struct job){.run = original_run, .done = original_done, .discard = original_discard};
+    job_begin(s, j);
+    job_work(j);
+    return true;
 }
 
 uint64_t store_birthmark(const struct store *s)

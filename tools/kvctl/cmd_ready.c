@@ -142,6 +142,7 @@ static void check_map(struct check *c, const struct kv_map_info *map)
         fail(c, "out of memory");
         return;
     }
+    if (map->partition_count == 0) fail(c, "partition 0 has no leader that it knows of; start a majority of the nodes");
     for (uint32_t i = 0; i < map->partition_count; i++) {
         const struct kv_partition_info *p = &map->partitions[i];
         if (p->leader == 0) fail(c, "partition %" PRIu32 " has no leader", p->id);

@@ -124,6 +124,7 @@ static bool command_run(struct replay *r, struct salvage_group *g, uint64_t inde
     struct descriptor d;
     struct kv_key key;
     if (c->stamp_ms > g->mark.clock_ms) g->mark.clock_ms = c->stamp_ms;
+    if (c->feature > descriptor_feature(&g->descriptor)) g->descriptor.feature = c->feature;
     if (c->op == KV_OP_DESCRIBE) {
         if (c->arg_count == 1 && descriptor_decode(c->args[0], &d) == KV_OK && d.conf_epoch > g->descriptor.conf_epoch)
             return salvage_describe(g, c->args[0]);
@@ -145,6 +146,7 @@ static bool command_run(struct replay *r, struct salvage_group *g, uint64_t inde
     x->clock_ms = g->mark.clock_ms;
     x->wall_ms = 0;
     x->value_bytes_max = g->descriptor.value_bytes_max;
+    x->feature = descriptor_feature(&g->descriptor);
     x->reply = &r->reply;
     x->rows = &r->rows;
     x->version = (struct kv_version){g->descriptor.range_epoch, index};

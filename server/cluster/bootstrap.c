@@ -1,0 +1,154 @@
+#include "server/cluster/bootstrap.h"
+
+#include <stdio.h>
+
+#include "server/cluster/lineage.h"
+#include "server/cluster/nodes.h"
+#include "server/core/feature.h"
+
+enum { SILENT_PEER_MS = 3000 }; /* how long a majority waits for a peer that is connected but sends no heartbeat */
+static const uint64_t store_unknown = UINT64_MAX; /* in a heartbeat: "you may have founded before I took notes" */
+
+static bool is_original(const struct worker *w)
+{
+    return store_birthmark(w->store) == STORE_ORIGINAL;
+}
+
+void bootstrap_open(struct worker *w)
+{
+    struct lineage *l = w->lineage;
+    if (nodes_are_one(w)) return;
+    bool is_new = store_birthmark(w->store) == store_id(w->store); /* neither a founder's nor damaged */
+    bool asks = w->config->bootstrap && is_new && l->now.feature_level == 0;
+    bool resumes = l->now.role == LINEAGE_CANDIDATE && (is_new || is_original(w));
+    if (!store_is_unused(w->store) || !(asks || resumes)) return;
+    w->awaits_bootstrap = true;
+    l->now.role = LINEAGE_CANDIDATE;
+    lineage_save_blocking(l); /* the next start may lack the flag */
+    JOURNAL(w->journal, main, INFO, "bootstrap-waiting", "for=\"%s\"", "a majority of cluster.nodes");
+}
+
+/* ---- answering ---- */
+
+/* Whether "I have no record of that node" means that this node never met it as a founder. */
+static bool has_full_record(const struct worker *w)
+{
+    return w->lineage->now.role != LINEAGE_MEMBER || (nodes_version(w) == 0 && store_is_unused(w->store));
+}
+
+static void record_founders(struct worker *w)
+{
+    struct lineage_record *r = &w->lineage->now;
+    for (uint32_t i = 0; i < w->peers->count && r->founder_count < KV_NODES_MAX; i++) {
+        const struct peer *peer = w->peers->list[i];
+        bool founds = peer->beat.birthmark == STORE_ORIGINAL || (peer->beat.bootstrap != 0 && has_full_record(w));
+        if (!founds || peer->store == 0 || lineage_founder(r, peer->node.id) != 0) continue;
+        r->founders[r->founder_count].node = peer->node.id;
+        r->founders[r->founder_count++].store = peer->store;
+    }
+}
+
+void bootstrap_fill_beat(const struct peer *to, struct peer_beat *beat)
+{
+    const struct worker *w = to->p->w;
+    if (w->awaits_bootstrap) beat->bootstrap = (uint32_t)w->config->cluster_feature_level;
+    beat->founded_as = lineage_founder(&w->lineage->durable, to->node.id);
+    if (beat->founded_as == 0 && !has_full_record(w)) beat->founded_as = store_unknown;
+}
+
+enum kv_err bootstrap_admit(const struct worker *w, const struct hello *peer, char why[HELLO_MISMATCH_BYTES])
+{
+    uint64_t first = lineage_founder(&w->lineage->now, peer->node);
+    if (!peer->is_founder || first == 0 || first == peer->store) return KV_OK;
+    (void)snprintf(
+        why, HELLO_MISMATCH_BYTES,
+        "node %u founded this cluster a second time; node %u holds the first one's data; next: docs/recovery.md",
+        peer->node, w->node_id);
+    return KV_WRONG_CLUSTER;
+}
+
+/* ---- asking ---- */
+
+enum answer { ANSWER_AWAITED, ANSWER_NONE, ANSWER_AGREES, ANSWER_OBJECTS };
+
+static enum answer answer_of(const struct worker *w, const struct peer *peer)
+{
+    if (peer->beat.sequence == 0) return peer->reported && peer->inbound == NULL ? ANSWER_NONE : ANSWER_AWAITED;
+    /* A level 1 program keeps no record. If its cluster runs, it sends the node list before its first heartbeat. */
+    if (peer->supported_level == FEATURE_LEVEL_FIRST) return nodes_version(w) == 0 ? ANSWER_AGREES : ANSWER_OBJECTS;
+    if (peer->beat.founded_as == 0) return ANSWER_NONE;
+    return peer->beat.founded_as == store_id(w->store) ? ANSWER_AGREES : ANSWER_OBJECTS;
+}
+
+static bool holds_replicas(uint32_t roles)
+{
+    return kv_node_has(roles, KV_NODE_STORAGE) || kv_node_has(roles, KV_NODE_COORDINATOR);
+}
+
+static void give_up(struct worker *w, uint32_t objector)
+{
+    JOURNAL(w->journal, main, WARN, "bootstrap-ignored",
+            "node=%u why=\"that node knows the cluster exists\" action=\"replicas are rebuilt from the other nodes\"",
+            objector);
+    w->awaits_bootstrap = false;
+    peers_beat_soon(w->peers);
+}
+
+static bool may_found(struct worker *w, uint64_t now_ns)
+{
+    struct lineage *l = w->lineage;
+    uint32_t voters = holds_replicas(nodes_roles(w)), agreed = voters, awaited = 0;
+    for (uint32_t i = 0; i < w->peers->count; i++) {
+        const struct peer *peer = w->peers->list[i];
+        enum answer answer = answer_of(w, peer);
+        if (answer == ANSWER_OBJECTS) {
+            give_up(w, peer->node.id);
+            return false;
+        }
+        awaited += answer == ANSWER_AWAITED;
+        voters += holds_replicas(peer->node.roles);
+        agreed += holds_replicas(peer->node.roles) && answer == ANSWER_AGREES;
+    }
+    if (2 * agreed <= voters) l->majority_ns = 0;
+    else if (l->majority_ns == 0) l->majority_ns = now_ns;
+    return l->majority_ns != 0 && (awaited == 0 || now_ns - l->majority_ns > KV_MS(SILENT_PEER_MS));
+}
+
+/* The lowest level that a candidate asks for, unless a peer has founded already. */
+static void choose_level(struct worker *w)
+{
+    uint32_t level = (uint32_t)w->config->cluster_feature_level;
+    for (uint32_t i = 0; i < w->peers->count; i++) {
+        uint32_t wanted = w->peers->list[i]->beat.bootstrap;
+        if (wanted != 0 && wanted < level) level = wanted;
+    }
+    if (!feature_is_known(w)) feature_learn(w, level);
+}
+
+static bool is_creating_replicas(const struct worker *w)
+{
+    for (uint32_t partition = 0; partition <= KV_PARTITIONS_DEFAULT; partition++)
+        if (store_group_is_coming(w->store, partition)) return true;
+    return false;
+}
+
+bool bootstrap_tick(struct worker *w, uint64_t now_ns)
+{
+    struct lineage *l = w->lineage;
+    if (w->poisoned || w->stopping) return false;
+    if (!w->awaits_bootstrap && l->now.role == LINEAGE_CANDIDATE && !is_creating_replicas(w))
+        l->now.role = is_original(w) ? LINEAGE_FOUNDER : LINEAGE_MEMBER;
+    record_founders(w);
+    if (!w->awaits_bootstrap) return false;
+    if (!l->is_marking) {
+        if (!may_found(w, now_ns)) return false;
+        choose_level(w);
+        l->is_marking = store_mark_original(w->store);
+        return false;
+    }
+    if (!is_original(w)) return false;
+    JOURNAL(w->journal, main, INFO, "bootstrap", "feature_level=%u", feature_level(w));
+    w->awaits_bootstrap = false;
+    peers_beat_soon(w->peers);
+    return true;
+}

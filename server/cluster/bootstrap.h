@@ -1,0 +1,21 @@
+#ifndef SERVER_CLUSTER_BOOTSTRAP_H
+#define SERVER_CLUSTER_BOOTSTRAP_H
+#include "server/net/peer_impl.h"
+
+/* Decides whether an empty node that was started with --bootstrap founds the cluster.
+ *
+ * Founders create their replicas under fixed ids. A node that did so twice would vote without the entries it had
+ * acknowledged (R4), and an empty directory cannot tell a first start from a lost disk. So the node asks its peers:
+ * (1) Every node durably records the first store id under which each peer asked to found, and repeats it in heartbeats.
+ * (2) A candidate founds once a majority, itself included, has recorded its store id and no reachable peer objects.
+ * (3) After one objection it goes on as if started without the flag, and its replicas are rebuilt under new ids.
+ * (4) A node refuses links to a peer that founded a second time while nobody could object.
+ *
+ * All functions are for worker 0. */
+
+void bootstrap_open(struct worker *w);                  /* blocking, after lineage_open(); sets w->awaits_bootstrap */
+bool bootstrap_tick(struct worker *w, uint64_t now_ns); /* true, once: create the first replicas now */
+void bootstrap_fill_beat(const struct peer *to, struct peer_beat *beat);
+/* KV_WRONG_CLUSTER, with `why`, by (4). */
+enum kv_err bootstrap_admit(const struct worker *w, const struct hello *peer, char why[HELLO_MISMATCH_BYTES]);
+#endif

@@ -1,0 +1,147 @@
+#include "server/cluster/upgrade.h"
+
+#include <stdio.h>
+
+#include "server/cluster/lineage.h"
+#include "server/cluster/nodes.h"
+#include "server/core/feature.h"
+#include "server/net/siblings.h"
+
+static_assert(STORE_FORMAT_LATEST - STORE_FORMAT_BASE == FEATURE_LEVEL_TOP - FEATURE_LEVEL_FIRST,
+              "each feature level has its own store format");
+
+static uint32_t format_of(uint32_t level)
+{
+    return STORE_FORMAT_BASE + level - FEATURE_LEVEL_FIRST;
+}
+
+static uint32_t level_of(uint32_t format)
+{
+    return format <= STORE_FORMAT_BASE ? FEATURE_LEVEL_FIRST : FEATURE_LEVEL_FIRST + format - STORE_FORMAT_BASE;
+}
+
+/* Raises the floor if a store, here or elsewhere, has left the first level. */
+static void follow_prepared(struct worker *w, uint32_t level)
+{
+    if (level > FEATURE_LEVEL_FIRST && level <= FEATURE_LEVEL_TOP && level > w->feature_floor) w->feature_floor = level;
+}
+
+static void raise_format(struct worker *w)
+{
+    if (w->feature_floor > level_of(store_format(w->store)) && w->feature_floor > w->feature_raising) {
+        w->feature_raising = w->feature_floor;
+        store_format_raise(w->store, format_of(w->feature_floor), NULL);
+    }
+}
+
+void upgrade_open(struct worker *w)
+{
+    w->feature_level = FEATURE_LEVEL_FIRST;
+    if (!siblings_is_face(w)) {
+        w->feature_level = w->o.first->feature_level;
+        w->feature_floor = w->o.first->feature_floor;
+    } else if (w->lineage->now.feature_level != 0) {
+        feature_learn(w, w->lineage->now.feature_level);
+    } else if (!store_is_unused(w->store)) {
+        feature_learn(w, FEATURE_LEVEL_FIRST);
+    } else if (nodes_are_one(w)) {
+        feature_learn(w, (uint32_t)w->config->cluster_feature_level);
+    }
+    follow_prepared(w, level_of(store_format(w->store)));
+    raise_format(w);
+}
+
+static uint32_t prepared_here(const struct worker *w)
+{
+    uint32_t format = store_format(w->store);
+    for (uint32_t k = 1; k < siblings_count(w); k++)
+        if (siblings_state(w, k)->store_format < format) format = siblings_state(w, k)->store_format;
+    return level_of(format);
+}
+
+static bool is_other_member(const struct worker *w, const struct nodes_entry *n)
+{
+    return n->id != w->node_id && n->state != KV_NODE_REMOVED;
+}
+
+static bool all_are_prepared(const struct worker *w)
+{
+    const struct nodes_entry *n;
+    for (uint32_t i = 0; (n = nodes_at(w, i)) != NULL; i++) {
+        const struct peer *peer = peer_find(w->peers, n->id);
+        if (is_other_member(w, n) && (peer == NULL || peer->beat.prepared < w->feature_floor)) return false;
+    }
+    return prepared_here(w) >= w->feature_floor;
+}
+
+static void hear_peer(struct worker *w, struct peer *peer)
+{
+    feature_learn(w, peer->supported_level == FEATURE_LEVEL_FIRST ? FEATURE_LEVEL_FIRST : peer->beat.level);
+    follow_prepared(w, peer->beat.prepared);
+    if (peer->inbound == NULL || peer->supported_level >= w->feature_floor) return;
+    link_drop(peer, "its program is too old for this cluster");
+    if (peer->inbound != NULL) w->link_events->drop_inbound(peer->inbound);
+}
+
+static void negotiate(struct worker *w)
+{
+    for (uint32_t i = 0; i < w->peers->count; i++) hear_peer(w, w->peers->list[i]);
+    for (uint32_t k = 1; k < siblings_count(w); k++) follow_prepared(w, level_of(siblings_state(w, k)->store_format));
+    if (w->feature_level < w->feature_floor && all_are_prepared(w)) feature_learn(w, w->feature_floor);
+    if (!feature_is_known(w) || w->lineage->now.feature_level == w->feature_level) return;
+    w->lineage->now.feature_level = w->feature_level;
+    JOURNAL(w->journal, main, INFO, "feature-level", "feature_level=%u", w->feature_level);
+}
+
+void upgrade_tick(struct worker *w)
+{
+    if (w->poisoned) return;
+    if (siblings_is_face(w)) negotiate(w);
+    raise_format(w);
+}
+
+void upgrade_fill_beat(const struct worker *w, struct peer_beat *beat)
+{
+    beat->level = feature_is_known(w) ? feature_level(w) : 0;
+    beat->prepared = prepared_here(w);
+}
+
+enum kv_err upgrade_admit(const struct worker *w, const struct hello *peer, char why[HELLO_MISMATCH_BYTES])
+{
+    if (peer->role == HELLO_CLIENT || hello_level(peer) >= w->feature_floor) return KV_OK;
+    (void)snprintf(why, HELLO_MISMATCH_BYTES,
+                   "the cluster needs feature level %u and this kvd supports %u; next: upgrade it", w->feature_floor,
+                   hello_level(peer));
+    return KV_VERSION;
+}
+
+/* Why that node prevents finalizing; NULL: it does not. */
+static const char *obstacle(const struct worker *w, uint32_t node)
+{
+    if (!peer_is_heard(w->peers, node)) return "is unreachable; next: start it, or kvctl node remove";
+    if (peer_find(w->peers, node)->supported_level < FEATURE_LEVEL_TOP) return "runs an older kvd; next: upgrade it";
+    return NULL;
+}
+
+enum kv_err upgrade_finalize(struct worker *w, char *why, size_t why_size)
+{
+    const struct nodes_entry *n;
+    if (w->feature_floor == FEATURE_LEVEL_TOP) return KV_OK;
+    for (uint32_t i = 0; (n = nodes_at(w, i)) != NULL; i++) {
+        const char *reason = is_other_member(w, n) ? obstacle(w, n->id) : NULL;
+        if (reason == NULL) continue;
+        (void)snprintf(why, why_size, "node %u %s", n->id, reason);
+        return KV_CONDITION;
+    }
+    JOURNAL(w->journal, main, INFO, "upgrade-finalizing", "feature_level=%d", FEATURE_LEVEL_TOP);
+    w->feature_floor = FEATURE_LEVEL_TOP;
+    return KV_OK;
+}
+
+uint32_t upgrade_level_settled(const struct worker *w)
+{
+    uint32_t level = w->lineage->durable.feature_level;
+    for (uint32_t k = 1; k < siblings_count(w); k++)
+        if (siblings_state(w, k)->feature_level < level) level = siblings_state(w, k)->feature_level;
+    return level;
+}

@@ -1,0 +1,170 @@
+#include <time.h>
+
+#include "tools/kvctl/nodes.h"
+#include "tools/kvctl/output.h"
+
+/* kvctl upgrade status and kvctl upgrade finalize. */
+
+enum { POLL_MS = 50, FINALIZE_MS = 30000 };
+
+struct survey {
+    struct node *nodes;
+    uint32_t count;
+    uint32_t down, oldest, newest; /* node ids; down is 0 if all answered */
+    uint32_t level_min, level_max, floor_max, supported_min, supported_max;
+};
+
+/* A level 1 program reports none of these fields. */
+static uint32_t level_field(const struct node *n, const char *name)
+{
+    return json_object_get(n->json, name) == NULL ? 1 : (uint32_t)nodes_number(n->json, name);
+}
+
+static void survey_add(struct survey *s, const struct node *n)
+{
+    uint32_t level = level_field(n, "feature_level"), supported = level_field(n, "feature_supported");
+    if (level < s->level_min) s->level_min = level;
+    if (level > s->level_max) s->level_max = level;
+    if (level_field(n, "feature_floor") > s->floor_max) s->floor_max = level_field(n, "feature_floor");
+    if (supported < s->supported_min) {
+        s->supported_min = supported;
+        s->oldest = n->id;
+    }
+    if (supported > s->supported_max) {
+        s->supported_max = supported;
+        s->newest = n->id;
+    }
+}
+
+/* Asks every node, replacing the earlier survey in `s`. Returns an exit code. */
+static int survey_take(struct kvctl *k, struct survey *s)
+{
+    int code;
+    nodes_free(s->nodes, s->count);
+    *s = (struct survey){.level_min = UINT32_MAX, .supported_min = UINT32_MAX};
+    s->nodes = nodes_read(k, &s->count, &code);
+    if (s->nodes == NULL) return code;
+    nodes_ask(k, s->nodes, s->count, KV_OP_KVSTATUS, NULL, 0, 0);
+    for (uint32_t i = 0; i < s->count; i++) {
+        if (s->nodes[i].json == NULL) s->down = s->nodes[i].id;
+        else survey_add(s, &s->nodes[i]);
+    }
+    if (s->newest != 0) return EXIT_OK;
+    kvctl_say(k, "no node answers; next: kvctl status");
+    return EXIT_NO_QUORUM;
+}
+
+static bool is_finalized(const struct survey *s)
+{
+    return s->supported_max > 1 && s->level_min == s->supported_max;
+}
+
+/* Returns the state's name and writes what it means for the operator. */
+static const char *survey_state(const struct survey *s, char *advice, size_t size)
+{
+    if (is_finalized(s)) {
+        (void)snprintf(advice, size, "all features are available");
+        return "finalized";
+    }
+    if (s->floor_max > s->level_min && s->floor_max > 1) {
+        (void)snprintf(advice, size, "rollback is no longer possible; it completes once every node runs the new kvd");
+        return "finalizing";
+    }
+    if (s->down != 0) {
+        (void)snprintf(advice, size, "node %u is unreachable; next: start it, or kvctl node remove", s->down);
+        return "blocked";
+    }
+    if (s->supported_min < s->supported_max || s->supported_min == 1) {
+        (void)snprintf(advice, size, "node %u runs an older kvd; next: upgrade it", s->oldest);
+        return "blocked";
+    }
+    (void)snprintf(advice, size, "rollback is still possible; next: kvctl upgrade finalize");
+    return "ready";
+}
+
+static json_t *survey_json(const struct survey *s, const char *state)
+{
+    json_t *list = json_array();
+    for (const struct node *n = s->nodes; n < s->nodes + s->count; n++) {
+        json_t *node = json_pack("{s:i, s:b}", "id", (int)n->id, "up", n->json != NULL);
+        if (n->json != NULL) {
+            (void)json_object_set_new(node, "supported", json_integer(level_field(n, "feature_supported")));
+            (void)json_object_set_new(node, "level", json_integer(level_field(n, "feature_level")));
+        }
+        (void)json_array_append_new(list, node);
+    }
+    return json_pack("{s:i, s:s, s:o}", "level", (int)s->level_max, "state", state, "nodes", list);
+}
+
+static int survey_print(struct kvctl *k, const struct survey *s)
+{
+    static const char *const heads[] = {"NODE", "STATE", "SUPPORTS", "LEVEL"};
+    static const char *const fields[] = {"feature_supported", "feature_level"};
+    char advice[128];
+    const char *state = survey_state(s, advice, sizeof advice);
+    if (k->format == FORMAT_JSON) return nodes_json_print(k, survey_json(s, state), JSON_COMPACT);
+    struct kv_buf out = {0};
+    struct output_table t;
+    output_table_init(&t, 4, "r.rr");
+    for (uint32_t i = 0; i < 4; i++) output_table_cell(&t, "%s", heads[i]);
+    for (const struct node *n = s->nodes; n < s->nodes + s->count; n++) {
+        output_table_cell(&t, "%u", n->id);
+        output_table_cell(&t, "%s", n->json != NULL ? "up" : "down");
+        for (uint32_t i = 0; i < 2; i++) {
+            if (n->json == NULL) output_table_cell(&t, "-");
+            else output_table_cell(&t, "%u", level_field(n, fields[i]));
+        }
+    }
+    output_table_print(&t, &out);
+    kv_buf_printf(&out, "feature level %u, %s: %s\n", s->level_max, state, advice);
+    return nodes_buf_print(k, &out);
+}
+
+int upgrade_status_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)
+{
+    (void)a, (void)words, (void)count;
+    struct survey s = {0};
+    int code = survey_take(k, &s);
+    if (code == EXIT_OK) code = survey_print(k, &s);
+    nodes_free(s.nodes, s.count);
+    return code;
+}
+
+static uint64_t now_ms(void)
+{
+    struct timespec t;
+    clock_gettime(CLOCK_MONOTONIC, &t);
+    return (uint64_t)t.tv_sec * 1000 + (uint64_t)t.tv_nsec / 1000000;
+}
+
+/* Asks again in every round, because the node that took the request may crash before it has prepared. */
+static int finalize(struct kvctl *k, struct survey *s)
+{
+    uint64_t deadline_ms = now_ms() + (k->timeout_given ? k->timeout_ms : FINALIZE_MS);
+    char advice[128];
+    do {
+        struct kv_result r;
+        int code = survey_take(k, s);
+        if (code != EXIT_OK || is_finalized(s)) return code;
+        if (strcmp(survey_state(s, advice, sizeof advice), "blocked") == 0) {
+            kvctl_say(k, "%s", advice);
+            return EXIT_CONDITION;
+        }
+        /* KV_CONDITION may pass: links to a node that has just restarted take a moment. */
+        enum kv_err err = kv_admin(k->kv, s->newest, KV_OP_KVFINALIZE, NULL, 0, &r);
+        if (err != KV_OK && (err != KV_CONDITION || now_ms() + 2 * POLL_MS >= deadline_ms)) return kvctl_fail(k, &r);
+        nanosleep(&(struct timespec){.tv_nsec = POLL_MS * 1000000L}, NULL);
+    } while (now_ms() < deadline_ms);
+    kvctl_say(k, "not every node has confirmed yet; next: kvctl upgrade status");
+    return EXIT_TIMEOUT;
+}
+
+int upgrade_finalize_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)
+{
+    (void)a, (void)words, (void)count;
+    struct survey s = {0};
+    int code = finalize(k, &s);
+    if (code == EXIT_OK) code = survey_print(k, &s);
+    nodes_free(s.nodes, s.count);
+    return code;
+}
