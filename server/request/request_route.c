@@ -201,13 +201,15 @@ static enum kv_err one_partition(struct request *r, const struct kv_key_rule *ru
     uint32_t first, step;
     uint32_t count = kv_op_keys(info, r->body.arg_count, &first, &step);
     struct partition *p = NULL, *of = NULL;
+    bool differs = false;
     for (uint32_t i = 0; i < count; i++) {
         *at = r->body.args[first + i * step];
         enum kv_err err = r->is_write ? request_partition_of(r->w, rule, *at, &of) : partition_of_read(r->w, rule, *at, &of);
         if (err != KV_OK) return err;
-        if (p != NULL && of != p) return KV_CROSS_SHARD;
+        differs = differs || (p != NULL && of != p);
         p = of;
     }
+    if (differs) return KV_CROSS_SHARD; /* only now: a fan-out waits until the partitions of all keys are known */
     *out = p;
     return KV_OK;
 }
