@@ -19,6 +19,7 @@ static enum kv_err resp_open(struct gate *g)
     resp_user_leave(g);
     g->is_stranger = !c->is_authenticated;
     c->active_ns = g->opened_ns;
+    c->read_reply_bytes = g->services->value_bytes_max;
     kv_buf_init(&c->scratch, 0);
     kv_buf_init(&c->parser.words, RESP_INLINE_BYTES_MAX);
     return KV_OK;
@@ -59,6 +60,10 @@ static void resp_reply(struct gate *g, const struct kv_reply *reply)
 {
     struct resp_conn *c = resp_conn(g);
     if (reply->applied == KV_APPLIED_YES && resp_slot(c, reply->id)->is_write) mark(&c->marks, reply);
+    if (!resp_slot(c, reply->id)->is_write) {
+        c->read_reply_bytes -= c->read_reply_bytes / 16;
+        if (c->read_reply_bytes < reply->value.size) c->read_reply_bytes = reply->value.size;
+    }
     bool is_value = reply->value.size > 0 && (reply->err == KV_OK || reply->value.data[0] == '-');
     if (is_value) {
         resp_slot_answer(g, reply->id, reply->value);
@@ -102,6 +107,15 @@ static inline void track(struct resp_conn *c, uint64_t id, const struct kv_op_in
         p->buckets[s->bucket = bucket_of(args[first])]++;
 }
 
+/* A read that is answered at once slows its client down through the output buffer. One that is forwarded, or waits for
+ * a ReadIndex, has no reply yet, so its expected size counts: a long pipeline would otherwise overrun limit.output. */
+static inline bool reads_fill_output(const struct gate *g, const struct resp_conn *c)
+{
+    enum { OPEN_READS_MIN = 4 };
+    return c->reads.total >= OPEN_READS_MIN &&
+           c->reads.total * c->read_reply_bytes > g->services->output_bytes_max / 4;
+}
+
 /* Nearly every command comes this way, so it costs no call of its own. */
 __attribute__((always_inline)) static inline enum kv_err start(struct gate *g, const struct kv_op_info *info, struct kv_request *request)
 {
@@ -109,6 +123,7 @@ __attribute__((always_inline)) static inline enum kv_err start(struct gate *g, c
     const struct kv_slice *args = request->args;
     uint32_t n = request->arg_count;
     uint64_t id;
+    if (info->kind != KV_OP_KIND_W && reads_fill_output(g, c)) return KV_BUSY;
     if (is_blocked(c, info, args, n) || resp_slot_open(c, info->kind == KV_OP_KIND_W, &id) != KV_OK)
         return KV_BUSY;
     request->id = id;

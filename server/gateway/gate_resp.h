@@ -105,6 +105,7 @@ struct resp_conn { /* gate->state */
 
     struct resp_parser parser;
     struct resp_pending reads, writes;
+    size_t read_reply_bytes; /* the expected size of a read's reply: a maximum that decays */
     struct kv_buf scratch; /* of a local reply */
     uint8_t protocol;
     uint32_t keyspace; /* SELECT */

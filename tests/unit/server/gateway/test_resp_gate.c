@@ -320,6 +320,19 @@ START_TEST(nothing_runs_after_a_refused_multi)
 }
 END_TEST
 
+START_TEST(open_reads_are_bounded_by_their_expected_replies)
+{
+    struct kv_buf pipeline = {0};
+    for (int i = 0; i < 40; i++) kv_buf_append_text(&pipeline, "GET k\r\n");
+    kv_buf_append_u8(&pipeline, 0);
+    f.answers_at_once = false;
+    f.services.output_bytes_max = 64 * (uint64_t)f.services.value_bytes_max;
+    fake_say(&f, (const char *)pipeline.data);
+    ck_assert_int_eq(f.count, 17);
+    kv_buf_free(&pipeline);
+}
+END_TEST
+
 /* ---- authentication ---- */
 
 START_TEST(strangers_are_kept_out)
@@ -566,6 +579,7 @@ int main(void)
     tcase_add_test(t, client_reply_modes);
     tcase_add_test(t, errors_of_the_cluster);
     tcase_add_test(t, errors_of_the_caller);
+    tcase_add_test(t, open_reads_are_bounded_by_their_expected_replies);
     tcase_add_test(t, nothing_runs_after_a_refused_multi);
     tcase_add_test(t, strangers_are_kept_out);
     tcase_add_test(t, nothing_is_taken_while_a_password_is_checked);
