@@ -8,8 +8,10 @@
 #define CURSOR_TAG (UINT64_C(1) << 52)
 #define HASH_END   (UINT64_C(1) << 32)
 
-enum { SLOT_KEYS_MANY = 1000, /* a slot with more keys is divided among several replies, */
-       SLOT_SHARE_MIN = 8 };  /* down to about an eighth each, which bounds how often it is read */
+enum {
+    SLOT_KEYS_MANY = 1000, /* a slot with more keys is divided among several replies, */
+    SLOT_SHARE_MIN = 8
+}; /* down to about an eighth each, which bounds how often it is read */
 
 bool slot_scan_init(struct slot_scan *s, uint64_t cursor, size_t slot_bytes_max)
 {

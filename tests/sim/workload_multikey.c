@@ -12,23 +12,13 @@
 #include "tests/sim/workload_redis.h"
 #include "tools/check/check.h"
 
-enum { KEYS = 8,
-       ALL_KEYS = (1 << KEYS) - 1,
-       SPACES = 2,
-       CLIENTS = 2 * SPACES,
-       DROPS_MAX = 4,
-       ABSENT = 0 };
+enum { KEYS = 8, ALL_KEYS = (1 << KEYS) - 1, SPACES = 2, CLIENTS = 2 * SPACES, DROPS_MAX = 4, ABSENT = 0 };
 
 /* Each pair shares a hash slot, so that MSET can write it. */
 static const char *const keys[KEYS] = {"{a}x", "{a}y", "{b}x", "{b}y", "{c}x", "{c}y", "{d}x", "{d}y"};
 static const char *const space_names[SPACES] = {"multi-hash", "multi-range"};
 
-enum action { MSET,
-              DEL,
-              FLUSH,
-              MGET,
-              LIST_KEYS,
-              SCAN };
+enum action { MSET, DEL, FLUSH, MGET, LIST_KEYS, SCAN };
 
 struct client {
     struct multikey *m;
@@ -87,7 +77,7 @@ static void record(struct client *c, enum history_type type)
 
 static void choose(struct client *c)
 {
-    static const enum action mix[] = {MSET, MSET, MSET, MSET, MSET, MSET, MSET, DEL,
+    static const enum action mix[] = {MSET,  MSET, MSET, MSET, MSET, MSET,      MSET, DEL,
                                       FLUSH, MGET, MGET, MGET, MGET, LIST_KEYS, SCAN};
     struct workload_context *x = c->m->x;
     c->action = c->owes_final_read ? MGET : mix[workload_below(x, sizeof mix / sizeof mix[0])];

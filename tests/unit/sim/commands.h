@@ -23,10 +23,10 @@ struct answer {
 };
 static struct answer last; /* of ask() and ask_args() */
 
-#define RUN_UNTIL(condition)                                                       \
-    for (uint64_t end_ns = sim_now_ns(sim) + KV_SECONDS(30); !(condition);) {      \
-        ck_assert_msg(sim_now_ns(sim) < end_ns, "never happened: %s", #condition); \
-        sim_run_until(sim, sim_now_ns(sim) + KV_MS(1));                            \
+#define RUN_UNTIL(condition)                                                                                           \
+    for (uint64_t end_ns = sim_now_ns(sim) + KV_SECONDS(30); !(condition);) {                                          \
+        ck_assert_msg(sim_now_ns(sim) < end_ns, "never happened: %s", #condition);                                     \
+        sim_run_until(sim, sim_now_ns(sim) + KV_MS(1));                                                                \
     }
 
 static inline void settle(void)

@@ -14,10 +14,11 @@ static const struct kv_slice *alternate(struct kv_slice even, struct kv_slice od
 
 START_TEST(reads_agree_at_every_level)
 {
-    static const char *const reads[] = {
-        "GET a", "GET gone", "MGET a b gone c", "EXISTS a b gone a", "TOUCH a c", "STRLEN b", "GETRANGE a 0 1",
-        "TTL a", "TYPE c", "BITCOUNT a", "LCS a {a}b", "OBJECT ENCODING a", "KVGET a", "KEYS *", "DBSIZE",
-        "SCAN 0 COUNT 100", "SCAN 0 COUNT 1", "KSLIST", "GETRANGE a x y"};
+    static const char *const reads[] = {"GET a",          "GET gone",   "MGET a b gone c", "EXISTS a b gone a",
+                                        "TOUCH a c",      "STRLEN b",   "GETRANGE a 0 1",  "TTL a",
+                                        "TYPE c",         "BITCOUNT a", "LCS a {a}b",      "OBJECT ENCODING a",
+                                        "KVGET a",        "KEYS *",     "DBSIZE",          "SCAN 0 COUNT 100",
+                                        "SCAN 0 COUNT 1", "KSLIST",     "GETRANGE a x y"};
     start((struct cluster_options){.nodes = 5, .replicas = 3, .workers = 2});
     ask(1, "MSET a one {a}b bone");
     ask(1, "SET b two");
@@ -96,9 +97,11 @@ START_TEST(large_entries_do_not_overflow_a_frame)
 }
 END_TEST
 
-enum { SPREAD = 300,  /* keys in slots of their own, mostly */
-       TAGGED = 3000, /* keys in one slot */
-       ALL = SPREAD + TAGGED };
+enum {
+    SPREAD = 300,  /* keys in slots of their own, mostly */
+    TAGGED = 3000, /* keys in one slot */
+    ALL = SPREAD + TAGGED
+};
 
 /* Counts the keys of one page, deletes the first of them, and returns the cursor. */
 static uint64_t scan_page(uint32_t node, uint64_t cursor, uint32_t seen[ALL])

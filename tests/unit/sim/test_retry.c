@@ -6,8 +6,9 @@ static void start_with_keys(uint32_t partitions)
 {
     struct kv_slice split = kv_str("m");
     start((struct cluster_options){.nodes = 3});
-    define_keyspace(KV_OP_KSCREATE, &(struct kv_keyspace){
-                                        .name = kv_str("k"), .replicas = 3, .splits = &split, .split_count = partitions - 1});
+    define_keyspace(
+        KV_OP_KSCREATE,
+        &(struct kv_keyspace){.name = kv_str("k"), .replicas = 3, .splits = &split, .split_count = partitions - 1});
     ck_assert_str_eq(ask(1, "SET a old"), "+OK\r\n");
     ck_assert_str_eq(ask(1, "SET z old"), "+OK\r\n");
 }
