@@ -15,6 +15,7 @@ count_on_users() {
         n=$((n + 1))
         got=$(kvctl --keyspace users incr counter -o raw 2>>"$T/odd") || echo "$n: failed" >>"$T/odd"
         [ "$got" = "$n" ] || { echo "$n: $got" >>"$T/odd" && break; }
+        pace
     done
     echo "$n" >"$T/counted"
 }

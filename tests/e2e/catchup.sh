@@ -1,6 +1,7 @@
 #!/bin/sh
 # A node stays down until the log is compacted past it. It returns with its old data, catches up by snapshot
 # under load, and is killed five times while it installs; nothing is lost, and it counts again.
+# test: soak
 . "$(dirname "$0")/lib.sh"
 rows=${ROWS:-30000} more=${MORE:-30000}
 KVD_RAFT_LOG_KEEP=1MiB KVD_STORAGE_MEMTABLE=2MiB KVD_STORAGE_SEGMENT=2MiB KVD_STORAGE_SEGMENT_MAX=2MiB

@@ -1,7 +1,7 @@
 #!/bin/sh
 # Wall clocks that are set back an hour while nodes run: one node's, then all, then all over a restart.
 # TTLs go on by the monotonic clock, the odd node raises the alarm, nothing is lost and nobody crashes.
-# test: quick timed no-sanitizer
+# test: quick timed no-sanitizer long
 . "$(dirname "$0")/lib.sh"
 command -v redis-cli >/dev/null || { echo "skipped: redis-cli is not installed"; exit 0; }
 fake=$(find /usr/lib /usr/local/lib -name libfaketimeMT.so.1 2>/dev/null | head -n 1)

@@ -1,7 +1,7 @@
 #!/bin/sh
 # Port P+2 as a Redis Cluster's clients and tools see it: redis-cli -c, --cluster check, redis-benchmark --cluster,
 # a cluster client from npm; what is moved, what is counted, and a leader killed meanwhile.
-# test: quick timed
+# test: quick timed long
 . "$(dirname "$0")/lib.sh"
 command -v redis-cli >/dev/null && command -v nc >/dev/null || { echo "skipped: no redis-cli or nc"; exit 0; }
 C=$((P + 2))

@@ -28,7 +28,10 @@ static void operand(char out[OPERAND_BYTES], int exponent)
     const uint64_t top = UINT64_C(1) << 63, any = draw() | top, mantissas[] = {top, top + 1, UINT64_MAX, any, any};
     uint64_t mantissa = PICK(mantissas), kind = draw() % 10;
     const char *sign = draw() % 2 == 0 ? "" : "-";
-    if (kind == 0) snprintf(out, OPERAND_BYTES, "%s%s", sign, PICK(words));
+    int bit = (int)(any % 4), shift = (int)(any / 4 % 2), last = (int)(any / 8 % 4);
+    if (kind == 9 && draw() % 2 == 0) /* around half of the smallest subnormal */
+        snprintf(out, OPERAND_BYTES, "%s0x%d.%016dp%d", sign, 1 << bit, 1 << last, -16446 - bit + shift);
+    else if (kind == 0) snprintf(out, OPERAND_BYTES, "%s%s", sign, PICK(words));
     else if (kind == 1) snprintf(out, OPERAND_BYTES, "%s%" PRIu64 ".%s", sign, mantissa, PICK(decimals));
     else if (kind <= 3) snprintf(out, OPERAND_BYTES, "%s%" PRIu64 "e%d", sign, any % 1000000, (int)(draw() % 40) - 20);
     else snprintf(out, OPERAND_BYTES, "%s0x%" PRIx64 ".%sp%d", sign, mantissa, PICK(fractions), exponent);

@@ -1,7 +1,7 @@
 #!/bin/sh
 # Hot keys, loads and sizes as kvctl tells them: beside what was really sent; of one keyspace; bytes that are no text; and a single key
 # that has it all, which no split can spread: none is tried, and the journal says so.
-# test: quick two-workers
+# test: quick timed two-workers
 . "$(dirname "$0")/lib.sh"
 KVD_COORDINATOR_SPLIT_LOAD=100
 export KVD_COORDINATOR_SPLIT_LOAD
@@ -25,6 +25,8 @@ started="$started $!"
 # What kvbench wrote at first, to have its keys, counts in their partitions until it is forgotten.
 hottest() {
     kvctl hot --limit 1 -o json >"$T/hottest" && [ -s "$T/hottest" ] &&
+        jq -e '.reads > .writes and .writes > 0 and .error <= 1 and .share > 0.7' "$T/hottest" || return 1
+    untimed ||
         jq -e '.ops > 340 and .ops < 460 and .error <= 1 and .reads > 240 and .reads < 360 and .writes > 60 and .writes < 140 and .share > 0.7' "$T/hottest"
 }
 until_ok 30 hottest || die "the hottest key, its reads, writes, error and share: $(kvctl hot --limit 3 -o json)"
@@ -46,13 +48,14 @@ grep -q '1 to 1000' "$T/why" || die "the limit is not named: $(cat "$T/why")"
 
 # Loads and sizes of partitions, in every place that tells them.
 rate_of() { kvctl status -o json | jq '[.groups[] | select(.keyspace == "default") | .ops] | add'; }
-whole() { jq -ne --argjson r "$(rate_of)" '$r > 700 and $r < 900'; }
+if untimed; then about_800='. > 0'; else about_800='. > 700 and . < 900'; fi
+whole() { jq -ne --argjson r "$(rate_of)" "\$r | $about_800"; }
 until_ok 20 whole || die "status: all partitions together serve $(rate_of) a second"
-shown() { kvctl keyspace show default -o json | jq -e '[.ranges[].ops] | add | . > 700 and . < 900'; }
+shown() { kvctl keyspace show default -o json | jq -e "[.ranges[].ops] | add | $about_800"; }
 until_ok 10 shown || die "keyspace show: $(kvctl keyspace show default)"
 expect "node show tells them too" true "$(kvctl node show 1 | jq '[.groups[] | has("reads") and has("writes") and has("bytes")] | all')"
-sized() { kvctl keyspace show default -o json | jq -e '[.ranges[].bytes] | add | . > 1000000'; }
-until_ok 60 sized || die "sizes: $(kvctl keyspace show default)"
+has_size() { kvctl keyspace show default -o json | jq -e '[.ranges[].bytes] | add | . > 1000000'; }
+until_ok 60 has_size || die "sizes: $(kvctl keyspace show default)"
 for node in 1 2 3; do redis-cli -h "127.0.0.$node" -p "$P" BGSAVE >/dev/null; done
 # 5,000 keys of 17 bytes, each with a kilobyte and its header of some 20 bytes.
 true_size() { kvctl keyspace show default -o json | jq -e '[.ranges[].bytes] | add | . > 4200000 and . < 6500000'; }

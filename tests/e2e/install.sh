@@ -1,6 +1,7 @@
 #!/bin/sh
 # A node that lost everything is killed five times while it installs snapshots under load; then it
 # comes back whole, and nothing is lost.
+# test: soak
 . "$(dirname "$0")/lib.sh"
 cluster up --nodes 3 --base-port "$P" >/dev/null || die "up"
 awk 'BEGIN { for (i = 0; i < 60000; i++) printf "row%06d\tvalue of row %d, long enough to make snapshots of some size\n", i, i }' >"$T/rows.tsv"

@@ -1,7 +1,7 @@
 #!/bin/sh
 # Keyspaces of every kind on three nodes: made, written and read by redis-cli and kvctl, scanned in order, dropped while
 # others serve; with a node killed in between, one that lost its disk, and every refusal with its reason.
-# test: quick two-workers
+# test: quick two-workers long
 . "$(dirname "$0")/lib.sh"
 redis() { # NODE: commands on stdin
     redis-cli -h "127.0.0.$1" -p "$P"

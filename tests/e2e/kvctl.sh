@@ -1,6 +1,7 @@
 #!/bin/sh
 # kvctl against a node of its own: every exit code that one node can cause, bytes in and out, rows as
 # JSON, scans by cursor, an import that is killed and goes on without loss or repeat, the prompt.
+# test: quick long
 . "$(dirname "$0")/lib.sh"
 "$B/kvd" --node-data "$T/d" --resp-port "$P" --native-port "$N" 2>"$T/kvd.log" &
 node=$!

@@ -42,6 +42,9 @@ untimed() { [ "${TEST_MODE:-quick}" != bench ]; }
 sized() { # QUICK FULL: prints the size for `make test`, or that for the longer runs
     if [ "${TEST_MODE:-quick}" = quick ]; then echo "$1"; else echo "$2"; fi
 }
+pace() { # in a background client's loop: leaves the processor to the other tests of `make test`
+    [ "${TEST_MODE:-quick}" != quick ] || sleep 0.05
+}
 cluster() {
     verb=$1
     shift
@@ -129,6 +132,7 @@ count_on() { # NODE
         n=$((n + 1))
         got=$(redis-cli -h 127.0.0."$1" -p "$P" INCR "counter$1")
         [ "$got" = "$n" ] || { echo "$n: $got" >"$T/odd.$1" && break; }
+        pace
     done
     echo "$n" >"$T/counted.$1"
 }

@@ -1,7 +1,7 @@
 #!/bin/sh
 # Commands over the whole keyspace with more rows than one deadline has time for: the deadline is for a page,
 # as long as pages come. And what KEYS may collect is bounded.
-# test: quick timed
+# test: soak timed
 . "$(dirname "$0")/lib.sh"
 command -v redis-cli >/dev/null || { echo "skipped: no redis-cli here"; exit 0; }
 rows=600000

@@ -78,6 +78,7 @@ redis_load() {
     while [ ! -e "$T/enough" ]; do
         n=$((n + 1))
         set_somewhere "n$((n % 50))" $n || { echo "SET $n" >"$T/odd" && return; }
+        pace
     done
     echo $n >"$T/counted"
 }

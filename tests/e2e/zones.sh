@@ -1,7 +1,7 @@
 #!/bin/sh
 # Replicas of a keyspace are in its zones or stay where they are: where too few nodes of a zone can take them the job, the keyspace and a drain
 # say so, and go on as soon as there are nodes again.
-# test: quick long
+# test: soak long
 . "$(dirname "$0")/lib.sh"
 export KVD_COORDINATOR_MOVES=16 # where replicas go is what is tried here, not how few of them at once
 cluster up --nodes 3 --base-port "$P" >/dev/null || die "up"

@@ -6,6 +6,7 @@
 #include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
 /* An assertion that holds tells the process that runs the tests where it stands, in case that what follows crashes. Each tells so once:
  * from a loop, these messages took most of the time of some tests. */
@@ -26,6 +27,13 @@ static inline void unit_temporary(char *out, size_t size, const char *name)
     const char *parent = getenv("TMPDIR");
     int n = snprintf(out, size, "%s/%s-XXXXXX", parent != NULL && parent[0] != '\0' ? parent : "/tmp", name);
     ck_assert_msg(n > 0 && (size_t)n < size, "TMPDIR is too long");
+}
+
+/* A number of seeds or rounds: `quick` in `make test`, `full` in `make soak` and `make unit`. */
+static inline int unit_sized(int quick, int full)
+{
+    const char *mode = getenv("TEST_MODE");
+    return mode == NULL || strcmp(mode, "quick") == 0 ? quick : full;
 }
 
 static inline int unit_finish(Suite *suite)

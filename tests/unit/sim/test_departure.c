@@ -163,8 +163,8 @@ int main(void)
     Suite *suite = suite_create("departure");
     TCase *tc = tcase_create("departure");
     tcase_set_timeout(tc, 60);
-    tcase_add_loop_test(tc, who_stays_knows_that_it_left, 0, 60);
-    tcase_add_loop_test(tc, a_restart_does_not_make_it_leave_earlier, 0, 30);
+    tcase_add_loop_test(tc, who_stays_knows_that_it_left, 0, unit_sized(10, 60));
+    tcase_add_loop_test(tc, a_restart_does_not_make_it_leave_earlier, 0, unit_sized(5, 30));
     tcase_add_test(tc, the_map_says_who_is_leaving);
     suite_add_tcase(suite, tc);
     return unit_finish(suite);

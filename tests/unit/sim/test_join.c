@@ -234,7 +234,7 @@ int main(void)
     Suite *suite = suite_create("join");
     TCase *tc = tcase_create("join");
     tcase_set_timeout(tc, 120);
-    tcase_add_loop_test(tc, nodes_join_among_faults, 0, 20);
+    tcase_add_loop_test(tc, nodes_join_among_faults, 0, unit_sized(4, 20));
     tcase_add_test(tc, a_replica_on_its_way_to_a_node_that_is_removed_is_taken_back);
     suite_add_tcase(suite, tc);
     return unit_finish(suite);

@@ -1,5 +1,6 @@
 #include "client/base/hash.h"
 #include "tests/unit/storage/log/log_model.h"
+#include "tests/unit/unit.h"
 
 /* Random work on a log whose machine stops in the middle of every single disk operation in
  * turn, again while it recovers, and after that. What is found afterwards must be the work up to
@@ -370,8 +371,8 @@ int main(void)
     Suite *s = suite_create("log_crash");
     TCase *t = tcase_create("crash");
     tcase_set_timeout(t, 120);
-    tcase_add_loop_test(t, test_every_operation, 0, 6);
-    tcase_add_loop_test(t, test_long_runs, 0, 6);
+    tcase_add_loop_test(t, test_every_operation, 0, unit_sized(1, 6));
+    tcase_add_loop_test(t, test_long_runs, 0, unit_sized(1, 6));
     suite_add_tcase(s, t);
     return suite_run(s);
 }

@@ -143,7 +143,7 @@ int main(void)
     suite_add_tcase(suite, tc);
     tcase_add_test(tc, hardly_any_is_looked_for_in_vain);
     tcase_add_test(tc, a_start_makes_it);
-    tcase_add_loop_test(tc, what_is_there_is_found, 0, 6);
+    tcase_add_loop_test(tc, what_is_there_is_found, 0, unit_sized(2, 6));
     tcase_set_timeout(tc, 60);
     return unit_finish(suite);
 }

@@ -599,8 +599,8 @@ int main(void)
     Suite *suite = suite_create("store");
     TCase *tc = tcase_create("store");
     suite_add_tcase(suite, tc);
-    tcase_add_loop_test(tc, random_operations, 0, 4);
-    tcase_add_loop_test(tc, crash_everywhere, 0, 4);
+    tcase_add_loop_test(tc, random_operations, 0, unit_sized(2, 4));
+    tcase_add_loop_test(tc, crash_everywhere, 0, unit_sized(1, 4));
     tcase_add_test(tc, checkpoint_waits_for_the_log);
     tcase_add_test(tc, release);
     tcase_add_test(tc, groups_live_once);
