@@ -43,6 +43,9 @@ static const char *next_action(enum kv_op op, enum kv_err err, bool maybe)
         return "back off and retry";
     case KV_LOADING: return "wait until the node has recovered its data";
     case KV_NO_SPACE: return "free disk space on the node, or delete keys";
+    case KV_NO_MEMORY: return "give the node more memory, or lower its memory setting";
+    case KV_NO_FILES: return "raise the node's limit on open files";
+    case KV_MAP_FULL: return "restart the node with a larger storage.map";
     case KV_AUTH: return "add this client's public key to the node's client.keys file and send the node SIGHUP";
     case KV_DENIED: return "ask for a key with the role this needs";
     case KV_WRONG_CLUSTER: return "check the addresses and the cluster's name and id";

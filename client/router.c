@@ -83,6 +83,8 @@ bool router_retryable(enum kv_err err)
     case KV_POISONED: /* that node steps down, another takes over */
     case KV_CORRUPT:  /* likewise: the replica leaves, its peers are whole (R4) */
     case KV_IO:
+    case KV_NO_MEMORY:
+    case KV_NO_FILES:
     case KV_NO_LEADER:
     case KV_LOADING:
         return true;
@@ -92,6 +94,7 @@ bool router_retryable(enum kv_err err)
     case KV_TOO_BIG:
     case KV_MALFORMED:
     case KV_NO_SPACE:
+    case KV_MAP_FULL:
     case KV_AUTH:
     case KV_DENIED:
     case KV_CONDITION:

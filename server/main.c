@@ -3,18 +3,19 @@
 #include <sodium.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <sys/resource.h>
 #include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
 
 #include "client/base/text.h"
 #include "client/env/env_uv.h"
-#include "server/core/crash.h"
 #include "server/cluster/join.h"
-#include "server/worker/lanes.h"
-#include "server/core/node.h"
 #include "server/cluster/nodes.h"
+#include "server/core/crash.h"
+#include "server/core/node.h"
+#include "server/core/resources.h"
+#include "server/gateway/host.h"
+#include "server/worker/lanes.h"
 #include "server/worker/worker.h"
 #include "storage/checkpoint/checkpoint_lmdb.h"
 #include "storage/disk/disk_uv.h"
@@ -313,6 +314,42 @@ static enum kv_err find_place(struct process *p, char *why, size_t why_size)
     return KV_OK;
 }
 
+static enum kv_err fit_resources(struct process *p, char *why, size_t why_size)
+{
+    struct config *c = &p->config;
+    struct resources granted = resources_detect();
+    uint64_t connections = c->connections_max;
+    enum kv_err err = resources_fit_files(c, granted.files, why, why_size);
+    if (c->connections_max < connections)
+        JOURNAL(&p->journal, main, WARN, "connections-limited",
+                "open_files=%llu limit.connections=%llu next=\"raise ulimit -n\"", (unsigned long long)granted.files,
+                (unsigned long long)c->connections_max);
+    return err;
+}
+
+/* A first start spends the join token or the bootstrap. It must not do so and then fail for a port in use. */
+static enum kv_err probe_ports(struct process *p, char *why, size_t why_size)
+{
+    const struct config *c = &p->config;
+    const struct config_node *self = config_node(c, (uint32_t)c->node_id);
+    struct env *env = env_uv_env(p->uv);
+    char identity[300];
+    snprintf(identity, sizeof identity, "%s/identity", c->node_data);
+    if (exists(identity)) return KV_OK;
+    uint32_t roles = config_roles(c) == 0 && self != NULL ? self->roles : config_roles(c);
+    enum kv_err err = host_probe(env, c->native_host, c->native_port, why, why_size);
+    if (err != KV_OK || (roles != 0 && !kv_node_has(roles, KV_NODE_GATEWAY))) return err;
+    err = host_probe(env, c->resp_host, c->resp_port, why, why_size);
+    return err == KV_OK ? host_probe(env, c->resp_host, c->resp_cluster_port, why, why_size) : err;
+}
+
+/* Half-started workers have sockets and tasks on loops that never ran, so they cannot be taken down in order. They
+ * have acknowledged nothing, and the store recovers from an exit at any point. */
+static _Noreturn void abandon_start(const char *why)
+{
+    _exit(fail(why));
+}
+
 static int run(struct process *p)
 {
     char why[1024] = "";
@@ -328,18 +365,19 @@ static int run(struct process *p)
         snprintf(why, sizeof why, "log.level: %s", bad != NULL ? bad : "does not parse");
         return fail(why);
     }
-    if (env_uv_create(&p->uv) != KV_OK) return fail("cannot make an event loop");
+    if (fit_resources(p, why, sizeof why) != KV_OK) return fail(why);
+    if (env_uv_create(&p->uv) != KV_OK) return fail("cannot make an event loop: out of file descriptors or memory");
     struct env *env = env_uv_env(p->uv);
     env->owner = p;
     env->on_wake = on_wake;
     env_uv_linger(p->uv, linger_ns);
     err = disk_uv_create(c->node_data, wake, env, &p->disk);
     if (err != KV_OK) {
-        snprintf(why, sizeof why, "data directory %s: %s", c->node_data,
-                 err == KV_BUSY ? "in use by another process" : strerror(errno));
+        snprintf(why, sizeof why, "data directory %s: %s", c->node_data, disk_uv_failure(err));
         goto close_env;
     }
     err = load_keys(p, why, sizeof why);
+    if (err == KV_OK) err = probe_ports(p, why, sizeof why);
     if (err != KV_OK) goto close_disk;
     err = find_place(p, why, sizeof why);
     if (err != KV_OK) {
@@ -370,25 +408,23 @@ static int run(struct process *p)
     lanes_connect(p->lanes, &o);
     if (err == KV_OK) err = worker_create(&o, &p->worker, why, sizeof why);
     if (err == KV_OK) err = lanes_open(p->lanes, p->worker, why, sizeof why);
-    if (err != KV_OK) goto close_worker;
+    if (err != KV_OK) abandon_start(why[0] != '\0' ? why : "out of memory");
     env_uv_signal(p->uv, SIGTERM, on_signal, p);
     env_uv_signal(p->uv, SIGINT, on_signal, p);
     env_uv_signal(p->uv, SIGHUP, on_hangup, p);
     err = worker_start(p->worker, why, sizeof why);
-    if (err == KV_OK && lanes_run(p->lanes) != KV_OK) p->failed = true;
-    if (err == KV_OK) {
-        JOURNAL(&p->journal, main, INFO, "serving", "version=%s node=%llu native=%s:%llu resp=%s:%llu cluster=%llu data=\"%s\"",
-                KVD_VERSION, (unsigned long long)c->node_id, c->native_host, (unsigned long long)c->native_port,
-                c->resp_host, (unsigned long long)c->resp_port,
-                (unsigned long long)c->resp_cluster_port, c->node_data);
-        if (p->failed) stop(p);
-        env_uv_run(p->uv);
-        lanes_join(p->lanes);
-        JOURNAL(&p->journal, main, INFO, "stopped", "clean=%d", !p->failed);
-        code = p->failed ? 1 : 0;
-        why[0] = '\0';
-    }
-close_worker:
+    if (err != KV_OK) abandon_start(why);
+    if (lanes_run(p->lanes) != KV_OK)
+        abandon_start("cannot start a worker's thread; next: raise ulimit -v or ulimit -u");
+    JOURNAL(&p->journal, main, INFO, "serving",
+            "version=%s node=%llu native=%s:%llu resp=%s:%llu cluster=%llu data=\"%s\"", KVD_VERSION,
+            (unsigned long long)c->node_id, c->native_host, (unsigned long long)c->native_port, c->resp_host,
+            (unsigned long long)c->resp_port, (unsigned long long)c->resp_cluster_port, c->node_data);
+    if (p->failed) stop(p);
+    env_uv_run(p->uv);
+    lanes_join(p->lanes);
+    JOURNAL(&p->journal, main, INFO, "stopped", "clean=%d", !p->failed);
+    code = p->failed ? 1 : 0;
     worker_destroy(p->worker);
     lanes_destroy(p->lanes);
     crash_watch(-1);
@@ -401,7 +437,7 @@ close_disk:
     users_free(&p->users);
 close_env:
     env_uv_destroy(p->uv);
-    if (why[0] != '\0') fail(why);
+    if (err != KV_OK) fail(why[0] != '\0' ? why : "out of memory");
     return code;
 }
 
@@ -413,6 +449,7 @@ int main(int argc, char **argv)
     const char *file = NULL;
     bool check_only = false;
     signal(SIGPIPE, SIG_IGN);
+    signal(SIGXFSZ, SIG_IGN); /* the write fails with EFBIG instead */
     if (sodium_init() < 0) return fail("libsodium does not start");
     config_defaults(c);
     for (int i = 1; i < argc; i++) {
@@ -449,10 +486,5 @@ int main(int argc, char **argv)
         return 2;
     }
     if (check_only) return puts("configuration ok") < 0;
-    struct rlimit files;
-    if (getrlimit(RLIMIT_NOFILE, &files) == 0) {
-        files.rlim_cur = files.rlim_max;
-        setrlimit(RLIMIT_NOFILE, &files);
-    }
     return run(&p);
 }

@@ -50,6 +50,7 @@ struct env_listener {
      * on_close(KV_TIMEOUT). 0: the platform's patience, which is many minutes. */
     uint32_t silence_ms;
     void *impl;
+    const char *refusal; /* sent, best effort, to a peer that accept() refuses; NULL: nothing */
 };
 
 /* Everything nondeterministic a node may touch. Two implementations:

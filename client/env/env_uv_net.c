@@ -374,6 +374,10 @@ static void on_connection(uv_stream_t *stream, int status)
     uint32_t silence_ms = s->l->silence_ms;
     struct env_conn *c = s->l->accept(s->l, &peer);
     if (c == NULL) {
+        if (s->l != NULL && s->l->refusal != NULL) {
+            uv_buf_t text = uv_buf_init((char *)(uintptr_t)s->l->refusal, (unsigned)strlen(s->l->refusal));
+            (void)uv_try_write((uv_stream_t *)&x->tcp, &text, 1);
+        }
         conn_close(x, KV_CLOSED);
         return;
     }

@@ -163,7 +163,7 @@ enum kv_err membership_read(struct disk *d, struct membership *out, char *why, s
     if (bytes != NULL) err = d->ops->read(d, f, 0, bytes, size, &got);
     else if (err == KV_OK) err = KV_CORRUPT;
     if (err == KV_OK) err = parse(bytes, got, out, why, why_size);
-    else (void)snprintf(why, why_size, "%s: %s", file_name, kv_err_text(err));
+    else (void)snprintf(why, why_size, "%s: %s", file_name, disk_error_text(err));
     free(bytes);
     (void)d->ops->close(d, f);
     return err;

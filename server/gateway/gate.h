@@ -22,6 +22,7 @@ enum { GATE_SLOTS_AT = 256,
 
 struct gate_ops {
     const char *name; /* "native", "resp" */
+    const char *refusal; /* sent to a connection beyond limit.connections; may be NULL */
     bool ordered;
     size_t state_bytes; /* zeroed memory the host gives to each connection */
     enum kv_err (*open)(struct gate *g);

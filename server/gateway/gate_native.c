@@ -80,7 +80,7 @@ static enum kv_err judge(void *context, const uint8_t key[CHANNEL_KEY_BYTES], st
         *why = "the client's key is not in clients.keys of this node";
         return KV_AUTH;
     }
-    g->is_stranger = false;
+    g->is_stranger = !host_admit(g);
     return KV_OK;
 }
 
@@ -202,6 +202,20 @@ static void refuse_client(struct gate *g, const struct kv_request *r)
     native_reply(g, &reply);
 }
 
+/* A client beyond limit.connections may inspect the node, and is admitted once another one has left. */
+static bool refuse_surplus(struct gate *g, const struct kv_request *r)
+{
+    g->is_stranger = !host_admit(g);
+    if (!g->is_stranger) return false;
+    struct kv_reply reply = {.id = r->id,
+                             .err = KV_BUSY,
+                             .retry_after_ms = 100,
+                             .node = host_worker(g)->node_id,
+                             .detail = kv_str("max number of clients reached (limit.connections)")};
+    native_reply(g, &reply);
+    return true;
+}
+
 static enum kv_err frame_take(struct gate *g, struct kv_slice frame)
 {
     struct native *n = g->state;
@@ -233,6 +247,7 @@ static enum kv_err frame_take(struct gate *g, struct kv_slice frame)
             refuse_client(g, &r);
             return KV_OK;
         }
+        if (g->is_stranger && !is_administration(r.op) && refuse_surplus(g, &r)) return KV_OK;
         r.roams = n->node == 0;
         if (r.roams) r.hops = r.round = 0; /* only nodes forward */
         if (r.round != 0 && !lines_go_on(&n->lines, &r)) {

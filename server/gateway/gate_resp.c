@@ -343,10 +343,11 @@ static enum kv_err resp_feed(struct gate *g, struct kv_slice in, size_t *consume
     return KV_OK;
 }
 
-#define RESP_OPS(opens)                                                                            \
-    {                                                                                              \
-        .name = "resp", .ordered = true, .state_bytes = sizeof(struct resp_conn), .open = (opens), \
-        .feed = resp_feed, .reply = resp_reply, .close = resp_close,                               \
+#define RESP_OPS(opens)                                                                                                \
+    {                                                                                                                  \
+        .name = "resp", .ordered = true, .state_bytes = sizeof(struct resp_conn), .open = (opens),                     \
+        .refusal = "-ERR max number of clients reached\r\n", .feed = resp_feed, .reply = resp_reply,                   \
+        .close = resp_close,                                                                                           \
     }
 const struct gate_ops gate_resp = RESP_OPS(resp_open);
 const struct gate_ops gate_resp_cluster = RESP_OPS(resp_open_face);

@@ -17,6 +17,7 @@ static const char *word_of(const struct kv_reply *r)
     case KV_WRONG_SHARD: return "TRYAGAIN";
     case KV_LOADING: return "LOADING";
     case KV_NO_SPACE:
+    case KV_MAP_FULL:
     case KV_POISONED: return "READONLY";
     case KV_BUSY:
     case KV_THROTTLED: return "BUSY";
@@ -30,6 +31,8 @@ static const char *word_of(const struct kv_reply *r)
     case KV_MALFORMED:
     case KV_CORRUPT:
     case KV_IO:
+    case KV_NO_MEMORY:
+    case KV_NO_FILES:
     case KV_AUTH:
     case KV_CLOSED:
     case KV_CONDITION:

@@ -20,7 +20,7 @@
  *     It leaves in steps of WRITE_BYTES_MAX: who takes one now and then is slow, not stuck.
  * (3) Bytes wait in `in` only while the gate refuses to take them; then reading is off,
  *     so a peer can make us hold one read buffer and one unfinished command. */
-enum { WRITE_BYTES_MAX = 1 << 20 };
+enum { WRITE_BYTES_MAX = 1 << 20, PROBATION_MAX = 16 };
 enum { NODE_OUTPUT_FACTOR = 8 }; /* times limit.output: a node reads the replies for all of its clients */
 struct conn {
     /* One line of memory, up to gate.services: answers of one turn go to many connections, each to another one than the last. */
@@ -56,7 +56,10 @@ struct host {
     struct front fronts[FRONTS];
     struct gate_services services;
     struct conn *conns, *dirty;
-    uint32_t count;
+    uint32_t count, node_count; /* of all connections; of those from other nodes */
+    /* Native connections accepted beyond limit.connections, until the handshake shows whether they are nodes. */
+    struct conn *probation[PROBATION_MAX];
+    uint32_t probation_next, probation_count;
     uint64_t next_id;
     uint64_t commands; /* of connections that are gone */
     bool stopping;
@@ -83,6 +86,44 @@ void host_touch(struct gate *g)
     worker_turn(c->h->w);
 }
 
+static bool is_at_limit(const struct host *h)
+{
+    return h->count - h->node_count - h->probation_count >= h->w->config->connections_max;
+}
+
+static struct conn **probation_find(struct conn *c)
+{
+    for (uint32_t i = 0; i < PROBATION_MAX; i++)
+        if (c->h->probation[i] == c) return &c->h->probation[i];
+    return NULL;
+}
+
+static void probation_end(struct conn *c)
+{
+    struct conn **place = probation_find(c);
+    if (place == NULL) return;
+    *place = NULL;
+    c->h->probation_count--;
+}
+
+/* The oldest makes room, so idle connections cannot lock a node out. */
+static void probation_begin(struct conn *c)
+{
+    struct conn **place = &c->h->probation[c->h->probation_next++ % PROBATION_MAX];
+    if (*place != NULL) host_drop(&(*place)->gate);
+    else c->h->probation_count++;
+    *place = c;
+}
+
+bool host_admit(struct gate *g)
+{
+    struct conn *c = conn_of(g);
+    if (!g->is_node && is_at_limit(c->h) && probation_find(c) != NULL) return false;
+    probation_end(c);
+    c->h->node_count += g->is_node;
+    return true;
+}
+
 static void conn_free(struct conn *c)
 {
     struct host *h = c->h;
@@ -90,6 +131,8 @@ static void conn_free(struct conn *c)
     if (c->prev != NULL) c->prev->next = c->next;
     else h->conns = c->next;
     if (c->next != NULL) c->next->prev = c->prev;
+    probation_end(c);
+    h->node_count -= c->gate.is_node;
     h->count--;
     h->commands += c->gate.commands;
     kv_buf_free(&c->in);
@@ -332,7 +375,8 @@ static struct env_conn *accept_conn(struct env_listener *l, const struct env_add
 {
     struct front *front = container_of(l, struct front, listener);
     struct host *h = front->h;
-    if (h->stopping || h->count >= h->w->config->connections_max) return NULL;
+    bool is_surplus = is_at_limit(h);
+    if (h->stopping || (is_surplus && front->ops != &gate_native)) return NULL;
     /* All that an answer looks at is in one page: each of a turn mostly goes to another connection. */
     struct conn *c = kv_colored_make(0, sizeof *c + front->ops->state_bytes, h->next_id);
     if (c == NULL) return NULL;
@@ -354,6 +398,7 @@ static struct env_conn *accept_conn(struct env_listener *l, const struct env_add
     if (h->conns != NULL) h->conns->prev = c;
     h->conns = c;
     h->count++;
+    if (is_surplus) probation_begin(c);
     if (front->ops->open(&c->gate) != KV_OK) {
         c->dead = true;
         conn_free(c);
@@ -404,9 +449,10 @@ enum kv_err host_create(struct worker *w, struct host **out)
                                          .output_bytes_max = w->config->output_max};
     uint32_t silence_ms = (uint32_t)(w->config->silence_seconds / 1000000u);
     for (int i = 0; i < FRONTS; i++)
-        h->fronts[i] = (struct front){.h = h,
-                                      .ops = front_ops[i],
-                                      .listener = {.accept = accept_conn, .silence_ms = silence_ms}};
+        h->fronts[i] = (struct front){
+            .h = h,
+            .ops = front_ops[i],
+            .listener = {.accept = accept_conn, .silence_ms = silence_ms, .refusal = front_ops[i]->refusal}};
     *out = h;
     return KV_OK;
 }
@@ -419,6 +465,30 @@ static void addr_set(struct env_addr *a, const char *host, uint64_t port)
     a->port = (uint16_t)port;
 }
 
+static enum kv_err listen_on(struct env *env, struct env_listener *l, const struct env_addr *addr, char *why,
+                             size_t why_size)
+{
+    enum kv_err err = env->ops->listen(env, l, addr);
+    const char *cause = kv_err_text(err);
+    if (err == KV_BUSY) cause = "address in use";
+    if (err == KV_DENIED) cause = "not an address of this machine, or a privileged port";
+    if (err == KV_BAD_ARGUMENT) cause = "not an IP address that this machine supports";
+    if (err == KV_NO_SPACE) cause = "out of file descriptors or memory";
+    if (err != KV_OK) snprintf(why, why_size, "cannot listen on %s port %u: %s", addr->host, addr->port, cause);
+    return err;
+}
+
+enum kv_err host_probe(struct env *env, const char *host, uint64_t port, char *why, size_t why_size)
+{
+    struct env_listener listener = {0};
+    struct env_addr addr;
+    if (port == 0) return KV_OK;
+    addr_set(&addr, host, port);
+    enum kv_err err = listen_on(env, &listener, &addr, why, why_size);
+    if (err == KV_OK) env->ops->unlisten(env, &listener);
+    return err;
+}
+
 enum kv_err host_listen(struct host *h, char *why, size_t why_size)
 {
     const struct config *c = h->w->config;
@@ -428,12 +498,8 @@ enum kv_err host_listen(struct host *h, char *why, size_t why_size)
     for (int i = 0; i < FRONTS; i++) {
         const struct env_addr *addr = &h->fronts[i].addr;
         if (addr->port == 0 || (i > 0 && !nodes_takes_clients(h->w))) continue;
-        enum kv_err err = h->w->env->ops->listen(h->w->env, &h->fronts[i].listener, addr);
-        if (err != KV_OK) {
-            snprintf(why, why_size, "cannot listen on %s port %u: %s", addr->host, addr->port,
-                     err == KV_BUSY ? "address in use" : kv_err_text(err));
-            return err;
-        }
+        enum kv_err err = listen_on(h->w->env, &h->fronts[i].listener, addr, why, why_size);
+        if (err != KV_OK) return err;
         h->fronts[i].listening = true;
     }
     return KV_OK;

@@ -34,4 +34,8 @@ struct host_stats {
     uint32_t waiting;
 };
 struct host_stats host_stats(const struct host *h);
+/* A native handshake has shown who `g` is. False: a client beyond limit.connections, which nodes do not count towards. */
+bool host_admit(struct gate *g);
+/* Whether the address can be listened on; port 0 is fine. Before the loop runs. */
+enum kv_err host_probe(struct env *env, const char *host, uint64_t port, char *why, size_t why_size);
 #endif

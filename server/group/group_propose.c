@@ -169,6 +169,7 @@ void group_write(struct group *g, struct request *r)
         request_park(r, err == KV_THROTTLED ? KV_MS(5) : 0);
         return;
     }
+    if (err == KV_NO_SPACE && store_is_full(g->w->store)) err = store_shortage(g->w->store);
     if (err != KV_OK) {
         request_fail(r, err, NULL);
         return;

@@ -46,7 +46,7 @@ enum kv_err lane_state_open(const struct config *c, const char *directory, bool 
         (void)snprintf(why, why_size, "%s/%s; no other node has a copy. Next: kvlog salvage %s, or restore a backup", directory,
                        what[0] != '\0' ? what : "state: damaged", c->node_data);
     else if (err != KV_OK)
-        (void)snprintf(why, why_size, "%s/state: %s", directory, what[0] != '\0' ? what : kv_err_text(err));
+        (void)snprintf(why, why_size, "%s/state: %s", directory, what[0] != '\0' ? what : disk_error_text(err));
     return err;
 }
 
@@ -110,7 +110,7 @@ static enum kv_err lane_open(struct lanes *l, uint32_t k, struct worker *first, 
     env_uv_linger(lane->uv, l->o.linger_ns);
     enum kv_err err = disk_uv_create(lane->directory, wake, env, &lane->disk);
     if (err != KV_OK) {
-        (void)snprintf(why, why_size, "data directory %s: %s", lane->directory, err == KV_BUSY ? "in use by another process" : strerror(errno));
+        (void)snprintf(why, why_size, "data directory %s: %s", lane->directory, disk_uv_failure(err));
         return err;
     }
     err = lane_state_open(l->o.config, lane->directory, l->o.has_others, &lane->journal, &lane->checkpoint, why, why_size);

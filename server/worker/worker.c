@@ -36,8 +36,9 @@
 static void store_poisoned(void *context, enum kv_err err)
 {
     struct worker *w = context;
-    JOURNAL(w->journal, store, ERROR, "poisoned", "err=%s action=\"stops acknowledging; restart after checking the disk\"",
-            kv_err_name(err));
+    JOURNAL(w->journal, store, ERROR, "poisoned",
+            "err=%s action=\"stops acknowledging; restart after checking the %s\"", kv_err_name(err),
+            err == KV_NO_MEMORY || err == KV_NO_FILES ? "limits of the process" : "disk");
     if (w->poisoned) return;
     w->poisoned = true; /* R15: no vote, no ack, no lease from here on */
     if (w->o.stop_wanted != NULL) w->o.stop_wanted(w->o.context);
@@ -78,7 +79,7 @@ static enum kv_err open_groups(struct worker *w, char *why, size_t why_size)
         enum kv_err err = group_open(w, &sg, false, &g);
         if (err == KV_CORRUPT) continue; /* likewise */
         if (err != KV_OK) {
-            snprintf(why, why_size, "partition %u cannot be opened: %s", id, kv_err_text(err));
+            snprintf(why, why_size, "partition %u cannot be opened: %s", id, disk_error_text(err));
             return err;
         }
         if (g->rowless)
@@ -141,8 +142,9 @@ enum kv_err worker_create(const struct worker_options *o, struct worker **out, c
     err = store_open(&so, worker_random(w), w->node_id, &w->store);
     if (err != KV_OK) {
         const char *what = w->store == NULL ? NULL : store_damage(w->store);
-        snprintf(why, why_size, "cannot open the data in %s%s%s: %s%s%s%s", o->config->node_data, siblings_is_face(w) ? "" : "/", folder_of(w).text,
-                 err == KV_CONFLICT ? "it belongs to another node" : kv_err_text(err), what != NULL ? " (" : "",
+        snprintf(why, why_size, "cannot open the data in %s%s%s: %s%s%s%s", o->config->node_data,
+                 siblings_is_face(w) ? "" : "/", folder_of(w).text,
+                 err == KV_CONFLICT ? "it belongs to another node" : disk_error_text(err), what != NULL ? " (" : "",
                  what != NULL ? what : "", what != NULL ? ")" : "");
         goto fail;
     }

@@ -78,7 +78,7 @@ enum kv_err workers_check(struct worker *w, char *why, size_t why_size)
     if (err == KV_NOT_FOUND) {
         if (siblings_count(w) == 1 || store_is_unused(w->store)) return KV_OK;
     } else if (err != KV_OK) {
-        (void)snprintf(why, why_size, "%s/%s: %s", w->config->node_data, file_name, kv_err_text(err));
+        (void)snprintf(why, why_size, "%s/%s: %s", w->config->node_data, file_name, disk_error_text(err));
         return err;
     }
     if (r.count == siblings_count(w)) return KV_OK;
@@ -106,6 +106,7 @@ enum kv_err worker_record(struct worker *const *workers, uint32_t count, char *w
                            first->config->node_data, i, first->config->node_data);
             return KV_CONFLICT;
         }
-    if (err != KV_OK) (void)snprintf(why, why_size, "%s/%s: %s", first->config->node_data, file_name, kv_err_text(err));
+    if (err != KV_OK)
+        (void)snprintf(why, why_size, "%s/%s: %s", first->config->node_data, file_name, disk_error_text(err));
     return err;
 }

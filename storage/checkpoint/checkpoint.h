@@ -49,7 +49,7 @@ struct checkpoint_ops {
     /* One write transaction at a time; inside disk work() only. begin .. commit are
      * all durable or none. Rows are cheapest in key order. delete_range and
      * wipe affect all rows of the range, of one class or of all.
-     * Errors: KV_NO_SPACE and KV_TOO_BIG (map full) leave the old state and may be
+     * Errors: KV_NO_SPACE, KV_MAP_FULL and KV_NO_MEMORY leave the old state and may be
      * retried; KV_IO poisons; KV_CORRUPT: the environment is damaged (R21). */
     enum kv_err (*begin)(struct checkpoint *c);
     enum kv_err (*put)(struct checkpoint *c, const struct store_row *row);

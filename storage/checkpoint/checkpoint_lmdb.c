@@ -15,6 +15,7 @@
 #include "storage/checkpoint/lmdb_runs.h"
 #include "storage/checkpoint/lmdb_size.h"
 #include "storage/checkpoint/lmdb_sync.h"
+#include "storage/disk/disk.h"
 #include "storage/disk/mark.h"
 
 /* One LMDB environment:
@@ -85,23 +86,20 @@ static enum kv_err err_from(int rc)
     switch (rc) {
     case MDB_SUCCESS: return KV_OK;
     case MDB_NOTFOUND: return KV_NOT_FOUND;
-    case MDB_MAP_FULL:
-    case ENOSPC:
-    case EDQUOT:
-    case EFBIG: return KV_NO_SPACE;
-    case MDB_TXN_FULL: return KV_TOO_BIG;
+    case MDB_MAP_FULL: return KV_MAP_FULL;
+    case MDB_TXN_FULL: return KV_NO_MEMORY; /* too many dirty pages, however much disk there is */
     case MDB_READERS_FULL:
-    case EAGAIN:
-    case ENOMEM: return KV_BUSY;
+    case EAGAIN: return KV_BUSY;
+    case MDB_INCOMPATIBLE:
     case MDB_CORRUPTED:
     case MDB_PAGE_NOTFOUND:
-    case MDB_PANIC:
     case MDB_CURSOR_FULL:
     case MDB_PAGE_FULL:
     case MDB_INVALID: return KV_CORRUPT;
     case MDB_VERSION_MISMATCH: return KV_VERSION;
-    case EACCES: return KV_DENIED;
-    default: return KV_IO;
+    case MDB_PANIC:            /* a meta page could not be written */
+    case ENOENT: return KV_IO; /* KV_NOT_FOUND would mean a missing row */
+    default: return disk_error(rc);
     }
 }
 
@@ -558,8 +556,8 @@ static void lmdb_destroy(struct checkpoint *c)
 static enum kv_err directory_sync(const char *path)
 {
     int fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    if (fd < 0) return KV_IO;
-    enum kv_err err = fsync(fd) == 0 ? KV_OK : KV_IO;
+    if (fd < 0) return err_from(errno);
+    enum kv_err err = fsync(fd) == 0 ? KV_OK : err_from(errno);
     close(fd);
     return err;
 }
@@ -607,17 +605,25 @@ static enum kv_err environment_open(struct checkpoint_lmdb *l)
     return databases_open(l);
 }
 
+static enum kv_err errno_explain(char *why, size_t why_size)
+{
+    int code = errno;
+    if (why != NULL) snprintf(why, why_size, "%s", strerror(code));
+    return err_from(code);
+}
+
 static enum kv_err file_check(struct checkpoint_lmdb *l, char *why, size_t why_size)
 {
     char file[PATH_BYTES_MAX];
     struct stat st;
     if (!file_name(l, "suspect", file)) return KV_BAD_ARGUMENT;
     l->suspect = open(file, O_RDWR | O_CREAT | O_CLOEXEC, 0600);
-    if (l->suspect < 0 || fstat(l->suspect, &st) != 0) return err_from(errno);
+    if (l->suspect < 0 || fstat(l->suspect, &st) != 0) return errno_explain(why, why_size);
     if (!file_name(l, "data.mdb", file)) return KV_BAD_ARGUMENT;
     enum kv_err err = lmdb_check(file, st.st_size > 0 ? 0 : CHECK_PAGES_MAX, l->is_intact, &l->check);
     if (err == KV_NOT_FOUND) return KV_OK;
-    if (err != KV_OK && why != NULL) snprintf(why, why_size, "%s", l->check.why[0] != '\0' ? l->check.why : kv_err_text(err));
+    if (err != KV_OK && why != NULL)
+        snprintf(why, why_size, "%s", l->check.why[0] != '\0' ? l->check.why : disk_error_text(err));
     return err;
 }
 
@@ -625,10 +631,14 @@ static enum kv_err directories_open(struct checkpoint_lmdb *l, const char *direc
 {
     int n = snprintf(l->path, sizeof l->path, "%s/state", directory);
     if (n < 0 || (size_t)n >= sizeof l->path) return KV_BAD_ARGUMENT;
-    if (mkdir(directory, 0700) != 0 && errno != EEXIST) return err_from(errno);
-    if (mkdir(l->path, 0700) != 0 && errno != EEXIST) return err_from(errno);
+    if (mkdir(directory, 0700) != 0 && errno != EEXIST) return errno_explain(why, why_size);
+    if (mkdir(l->path, 0700) != 0 && errno != EEXIST) return errno_explain(why, why_size);
     enum kv_err err = file_check(l, why, why_size);
-    if (err == KV_OK) err = environment_open(l);
+    if (err != KV_OK) return err;
+    err = environment_open(l);
+    if (err == KV_NO_MEMORY && why != NULL)
+        snprintf(why, why_size, "cannot map %llu MiB of address space; next: lower storage.map, or raise ulimit -v",
+                 (unsigned long long)(l->map_bytes >> 20));
     if (err == KV_OK) err = directory_sync(l->path);
     if (err == KV_OK) err = directory_sync(directory);
     if (err == KV_OK && ftruncate(l->suspect, 0) != 0) err = err_from(errno); /* walked, and opened */
@@ -702,7 +712,7 @@ enum kv_err checkpoint_lmdb_create(const struct checkpoint_lmdb_options *o, stru
         .destroy = lmdb_destroy,
     };
     struct checkpoint_lmdb *l = calloc(1, sizeof *l);
-    if (l == NULL) return KV_BUSY;
+    if (l == NULL) return KV_NO_MEMORY;
     l->base.ops = &ops;
     l->map_bytes = o->map_bytes == 0 ? MAP_BYTES_DEFAULT : o->map_bytes;
     l->run_max = o->run_records == 0 ? RUN_RECORDS : o->run_records;

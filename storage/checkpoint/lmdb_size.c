@@ -8,6 +8,7 @@
 
 #include "client/base/arena.h"
 #include "client/base/endian.h"
+#include "storage/disk/disk.h"
 
 /* Pages as lmdb_walk.c describes them. Nothing here judges a page: what does not fit ends the estimate. */
 enum {
@@ -131,12 +132,12 @@ static enum kv_err level_add(struct file *f, struct level *l, uint64_t page, str
     if (l->count == l->room) {
         uint32_t room = l->room == 0 ? 256 : l->room * 2;
         struct child *pages = realloc(l->pages, room * sizeof *pages);
-        if (pages == NULL) return KV_BUSY;
+        if (pages == NULL) return KV_NO_MEMORY;
         l->pages = pages;
         l->room = room;
     }
     struct kv_slice own = kv_arena_copy(&f->keys, key);
-    if (own.data == NULL) return KV_BUSY;
+    if (own.data == NULL) return KV_NO_MEMORY;
     l->pages[l->count++] = (struct child){page, own};
     return KV_OK;
 }
@@ -225,10 +226,10 @@ enum kv_err lmdb_size(const char *path, const char *database, struct checkpoint_
 {
     struct file f = {.fd = open(path, O_RDONLY | O_CLOEXEC)};
     struct db names, db;
-    if (f.fd < 0) return errno == ENOENT ? KV_NOT_FOUND : KV_IO;
+    if (f.fd < 0) return disk_error(errno);
     struct page *p = malloc(sizeof *p);
     kv_arena_init(&f.keys, 0);
-    enum kv_err err = p == NULL ? KV_BUSY : names_find(&f, &names);
+    enum kv_err err = p == NULL ? KV_NO_MEMORY : names_find(&f, &names);
     if (err == KV_OK) err = database_find(&f, &names, database, p, &db);
     if (err == KV_OK) err = ranges_size(&f, &db, p, of, count);
     kv_arena_free(&f.keys);

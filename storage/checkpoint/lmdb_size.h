@@ -8,7 +8,7 @@
  * range, say how much is in one, values in pages of their own included. So files of up to a thousand leaves or so are counted exactly, and of
  * larger ones a range of 100 leaves and more is off by the unevenness of its leaves over 8 times, some per cent; of more than 16 ranges over less.
  *
- * As lmdb_walk(): the file must not change meanwhile. KV_OK; KV_NOT_FOUND: no file, no such database; KV_CORRUPT; KV_IO; KV_BUSY: memory. */
+ * As lmdb_walk(): the file must not change meanwhile. KV_OK; KV_NOT_FOUND: no file, no such database; KV_CORRUPT; KV_IO; KV_NO_MEMORY. */
 enum { LMDB_SIZE_PAGES = 256,
        LMDB_SIZE_LEAVES = 64,
        LMDB_SIZE_READS = 1024 /* of leaves for all ranges; each gets two */ };

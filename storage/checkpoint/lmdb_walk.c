@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "client/base/endian.h"
+#include "storage/disk/disk.h"
 
 /* Pages as LMDB lays them out:
  *
@@ -211,7 +212,7 @@ static bool page_load(struct state *s, struct tree *t, uint64_t number, uint32_t
     if (!page_take(s, number)) return tree_damaged(s, t, number, "used twice", b);
     if (s->buffers[level] == NULL) s->buffers[level] = malloc(s->page_bytes);
     if (s->buffers[level] == NULL) {
-        s->failed = KV_BUSY;
+        s->failed = KV_NO_MEMORY;
         return false;
     }
     uint8_t *bytes = s->buffers[level];
@@ -258,7 +259,7 @@ static bool big_read(struct state *s, struct tree *t, const struct node *n, stru
     if (bytes > s->big_bytes) {
         uint8_t *grown = realloc(s->big, bytes);
         if (grown == NULL) {
-            s->failed = KV_BUSY;
+            s->failed = KV_NO_MEMORY;
             return false;
         }
         s->big = grown;
@@ -448,7 +449,7 @@ static enum kv_err file_walk(struct state *s)
     s->w->page_bytes = s->page_bytes;
     if (err != KV_OK) return err;
     s->seen = calloc(1, (size_t)(s->last / 8 + 1));
-    if (s->seen == NULL) return KV_BUSY;
+    if (s->seen == NULL) return KV_NO_MEMORY;
     s->w->inner_only = s->w->pages_max != 0 && s->last + 1 > s->w->pages_max;
     tree_walk(s, &names);
     if (s->failed == KV_OK) tree_walk(s, &unused); /* last: it must name none of the others' pages */
@@ -462,7 +463,7 @@ enum kv_err lmdb_walk(const char *path, struct lmdb_walk *w)
     w->pages = w->rows = w->damages = w->page_bytes = 0;
     w->inner_only = false;
     s.fd = open(path, O_RDONLY | O_CLOEXEC);
-    if (s.fd < 0) return errno == ENOENT ? KV_NOT_FOUND : errno == EACCES ? KV_DENIED : KV_IO;
+    if (s.fd < 0) return disk_error(errno);
     enum kv_err err = fstat(s.fd, &st) == 0 ? KV_OK : KV_IO;
     if (err == KV_OK) {
         s.file_bytes = (uint64_t)st.st_size;

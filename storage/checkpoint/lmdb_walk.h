@@ -30,7 +30,7 @@ struct lmdb_walk {
     bool inner_only; /* pages_max was too small */
     uint64_t page_bytes, pages, rows, damages;
 };
-/* KV_CORRUPT: damage was told; KV_NOT_FOUND: no file; KV_VERSION: another format; KV_IO; KV_BUSY:
- * memory; or what row() returned. */
+/* KV_CORRUPT: damage was told; KV_NOT_FOUND: no file; KV_VERSION: another format; KV_IO; KV_NO_MEMORY;
+ * or what row() returned. */
 enum kv_err lmdb_walk(const char *path, struct lmdb_walk *w);
 #endif

@@ -15,25 +15,25 @@
 #include <unistd.h>
 
 /* Real files. A handle is a file descriptor.
- * (1) One thread writes and syncs appends, one runs work(); each takes its requests in
- *     the order they were given and never looks at the other's (R5).
+ * (1) One thread writes and syncs appends, and each lane of work() has its own; each takes its
+ *     requests in the order they were given and never looks at another's (R5).
  * (2) `done` callbacks run only inside disk_uv_poll(), on the owner's loop.
  * (3) A drained disk has no running and no waiting request. */
-enum { NAME_BYTES_MAX = 63,
-       LIST_GROW = 64 };
+enum { NAME_BYTES_MAX = 63, LIST_GROW = 64, READ_THREADS_MAX = 16, LANE_APPEND = DISK_LANES, LANES };
 static const char lock_name[] = "LOCK", reserve_name[] = "RESERVE";
 
 struct queue {
     struct disk_request *first, **last;
 };
 
-struct lane { /* a thread and what it is asked to do */
+struct lane { /* threads and what they are asked to do */
     struct disk_uv *owner;
-    pthread_t thread;
-    sem_t wanted; /* a count for each request put, and one to stop */
+    pthread_t threads[READ_THREADS_MAX];
+    uint32_t thread_count; /* the owner's alone */
+    sem_t wanted;          /* a count for each request put, and one for each thread to stop */
     pthread_cond_t idle;
     struct queue waiting;
-    bool running, started;
+    uint32_t running, unfinished; /* requests; unfinished: running or waiting */
     void (*act)(struct disk_request *q);
 };
 
@@ -43,7 +43,7 @@ struct disk_uv {
     void (*wake)(void *context);
     void *context;
     pthread_mutex_t mutex; /* guards everything below */
-    struct lane log, checkpoint;
+    struct lane lanes[LANES];
     struct queue finished;
     bool stop;
     struct queue polled; /* finished ones a poll is calling back; the owner's alone */
@@ -76,19 +76,6 @@ static struct disk_uv *from_disk(struct disk *d)
     return container_of(d, struct disk_uv, disk);
 }
 
-static enum kv_err err_from_errno(int e)
-{
-    switch (e) {
-    case ENOENT: return KV_NOT_FOUND;
-    case ENOSPC:
-    case EDQUOT: return KV_NO_SPACE;
-    case EACCES:
-    case EPERM:
-    case EROFS: return KV_DENIED;
-    default: return KV_IO;
-    }
-}
-
 static bool name_is_legal(const char *name)
 {
     size_t size = strlen(name);
@@ -101,7 +88,7 @@ static enum kv_err uv_open(struct disk *d, const char *name, bool create, struct
     out->handle = -1;
     int fd = openat(from_disk(d)->directory, name, O_RDWR | O_CLOEXEC | O_NOFOLLOW | (create ? O_CREAT : 0),
                     0600);
-    if (fd < 0) return err_from_errno(errno);
+    if (fd < 0) return disk_error(errno);
     out->handle = fd;
     return KV_OK;
 }
@@ -110,14 +97,14 @@ static enum kv_err uv_close(struct disk *d, struct disk_file f)
 {
     (void)d;
     assert(f.handle >= 0);
-    return close(f.handle) == 0 || errno == EINTR ? KV_OK : KV_IO;
+    return close(f.handle) == 0 || errno == EINTR ? KV_OK : disk_error(errno);
 }
 
 static enum kv_err uv_size(struct disk *d, struct disk_file f, uint64_t *bytes)
 {
     struct stat st;
     (void)d;
-    if (fstat(f.handle, &st) != 0) return err_from_errno(errno);
+    if (fstat(f.handle, &st) != 0) return disk_error(errno);
     *bytes = (uint64_t)st.st_size;
     return KV_OK;
 }
@@ -130,7 +117,7 @@ static enum kv_err uv_read(struct disk *d, struct disk_file f, uint64_t offset, 
     while (*got < size) {
         ssize_t n = pread(f.handle, into + *got, size - *got, (off_t)(offset + *got));
         if (n < 0 && errno == EINTR) continue;
-        if (n < 0) return err_from_errno(errno);
+        if (n < 0) return disk_error(errno);
         if (n == 0) break;
         *got += (size_t)n;
     }
@@ -143,7 +130,7 @@ static enum kv_err uv_write(struct disk *d, struct disk_file f, uint64_t offset,
     while (bytes.size > 0) {
         ssize_t n = pwrite(f.handle, bytes.data, bytes.size, (off_t)offset);
         if (n < 0 && errno == EINTR) continue;
-        if (n < 0) return err_from_errno(errno);
+        if (n < 0) return disk_error(errno);
         if (n == 0) return KV_IO;
         bytes = kv_slice(bytes.data + n, bytes.size - (size_t)n);
         offset += (uint64_t)n;
@@ -155,31 +142,31 @@ static enum kv_err uv_sync(struct disk *d, struct disk_file f)
 {
     (void)d;
     /* Never retried, not even after EINTR: the kernel may already have dropped the pages. */
-    return fdatasync(f.handle) == 0 ? KV_OK : err_from_errno(errno);
+    return fdatasync(f.handle) == 0 ? KV_OK : disk_error(errno);
 }
 
 static enum kv_err uv_truncate(struct disk *d, struct disk_file f, uint64_t size)
 {
     (void)d;
-    return ftruncate(f.handle, (off_t)size) == 0 ? KV_OK : err_from_errno(errno);
+    return ftruncate(f.handle, (off_t)size) == 0 ? KV_OK : disk_error(errno);
 }
 
 static enum kv_err uv_rename(struct disk *d, const char *from, const char *to)
 {
     struct disk_uv *u = from_disk(d);
     assert(name_is_legal(from) && name_is_legal(to));
-    return renameat(u->directory, from, u->directory, to) == 0 ? KV_OK : err_from_errno(errno);
+    return renameat(u->directory, from, u->directory, to) == 0 ? KV_OK : disk_error(errno);
 }
 
 static enum kv_err uv_remove(struct disk *d, const char *name)
 {
     assert(name_is_legal(name));
-    return unlinkat(from_disk(d)->directory, name, 0) == 0 ? KV_OK : err_from_errno(errno);
+    return unlinkat(from_disk(d)->directory, name, 0) == 0 ? KV_OK : disk_error(errno);
 }
 
 static enum kv_err uv_sync_dir(struct disk *d)
 {
-    return fsync(from_disk(d)->directory) == 0 ? KV_OK : err_from_errno(errno);
+    return fsync(from_disk(d)->directory) == 0 ? KV_OK : disk_error(errno);
 }
 
 struct listed {
@@ -199,16 +186,16 @@ static enum kv_err list_read(int directory, DIR *dir, struct listed **out, size_
     for (;;) {
         errno = 0;
         struct dirent *e = readdir(dir);
-        if (e == NULL) return errno == 0 ? KV_OK : err_from_errno(errno);
+        if (e == NULL) return errno == 0 ? KV_OK : disk_error(errno);
         struct stat st;
         if (!name_is_legal(e->d_name) || strcmp(e->d_name, lock_name) == 0 ||
             strcmp(e->d_name, reserve_name) == 0)
             continue;
-        if (fstatat(directory, e->d_name, &st, AT_SYMLINK_NOFOLLOW) != 0) return err_from_errno(errno);
+        if (fstatat(directory, e->d_name, &st, AT_SYMLINK_NOFOLLOW) != 0) return disk_error(errno);
         if (!S_ISREG(st.st_mode)) continue;
         if (*count == capacity) {
             struct listed *grown = realloc(*out, (capacity + LIST_GROW) * sizeof **out);
-            if (grown == NULL) return KV_IO;
+            if (grown == NULL) return KV_NO_MEMORY;
             *out = grown;
             capacity += LIST_GROW;
         }
@@ -224,11 +211,11 @@ static enum kv_err uv_list(struct disk *d, void (*each)(void *context, const cha
     struct listed *files = NULL;
     size_t count = 0;
     int fd = openat(u->directory, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    if (fd < 0) return err_from_errno(errno);
+    if (fd < 0) return disk_error(errno);
     DIR *dir = fdopendir(fd);
     if (dir == NULL) {
         close(fd);
-        return KV_IO;
+        return KV_NO_MEMORY;
     }
     enum kv_err err = list_read(u->directory, dir, &files, &count);
     closedir(dir);
@@ -243,7 +230,7 @@ static enum kv_err uv_list(struct disk *d, void (*each)(void *context, const cha
 static enum kv_err uv_space(struct disk *d, uint64_t *free_bytes)
 {
     struct statvfs v;
-    if (fstatvfs(from_disk(d)->directory, &v) != 0) return err_from_errno(errno);
+    if (fstatvfs(from_disk(d)->directory, &v) != 0) return disk_error(errno);
     *free_bytes = (uint64_t)v.f_bavail * (uint64_t)v.f_frsize;
     return KV_OK;
 }
@@ -251,14 +238,14 @@ static enum kv_err uv_space(struct disk *d, uint64_t *free_bytes)
 static enum kv_err uv_claim(struct disk *d, uint64_t bytes)
 {
     int directory = from_disk(d)->directory;
-    if (bytes == 0) return unlinkat(directory, reserve_name, 0) == 0 || errno == ENOENT ? KV_OK : err_from_errno(errno);
+    if (bytes == 0) return unlinkat(directory, reserve_name, 0) == 0 || errno == ENOENT ? KV_OK : disk_error(errno);
     int fd = openat(directory, reserve_name, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);
-    if (fd < 0) return err_from_errno(errno);
+    if (fd < 0) return disk_error(errno);
     int e = ftruncate(fd, (off_t)bytes) == 0 ? 0 : errno; /* shortens an earlier, larger one */
     if (e == 0) e = posix_fallocate(fd, 0, (off_t)bytes);
     close(fd);
     if (e != 0) unlinkat(directory, reserve_name, 0);
-    return e == 0 ? KV_OK : err_from_errno(e);
+    return e == 0 ? KV_OK : disk_error(e);
 }
 
 /* One gathered write for the common few parts; what it left goes part by part. */
@@ -275,7 +262,7 @@ static enum kv_err write_parts(const struct disk_request *q)
         ssize_t wrote;
         do wrote = pwritev(q->file.handle, v, n, (off_t)offset);
         while (wrote < 0 && errno == EINTR);
-        if (wrote < 0) return err_from_errno(errno);
+        if (wrote < 0) return disk_error(errno);
         size_t rest = (size_t)wrote;
         for (int k = 0; k < n; k++, i++) {
             size_t whole = q->parts[i].size, had = rest < whole ? rest : whole;
@@ -323,13 +310,14 @@ static void *lane_main(void *argument)
         pthread_mutex_lock(&u->mutex);
         struct disk_request *q = queue_take(&a->waiting); /* NULL: it was drained, or this is the end */
         bool stop = q == NULL && u->stop;
-        a->running = q != NULL;
+        a->running += q != NULL;
         pthread_mutex_unlock(&u->mutex);
         if (stop) return NULL;
         if (q == NULL) continue;
         a->act(q);
         pthread_mutex_lock(&u->mutex);
-        a->running = false;
+        a->running--;
+        a->unfinished--;
         bool was_empty = u->finished.first == NULL;
         queue_put(&u->finished, q);
         pthread_cond_broadcast(&a->idle);
@@ -338,17 +326,27 @@ static void *lane_main(void *argument)
     }
 }
 
+static bool lane_add_thread(struct lane *a)
+{
+    int code = pthread_create(&a->threads[a->thread_count], NULL, lane_main, a);
+    if (code == 0) a->thread_count++;
+    else errno = code;
+    return code == 0;
+}
+
 static void lane_put(struct disk_uv *u, struct lane *a, struct disk_request *q)
 {
     pthread_mutex_lock(&u->mutex);
     queue_put(&a->waiting, q);
+    bool all_busy = ++a->unfinished > a->thread_count;
     pthread_mutex_unlock(&u->mutex);
+    if (all_busy && a == &u->lanes[DISK_LANE_READ] && a->thread_count < READ_THREADS_MAX) lane_add_thread(a);
     sem_post(&a->wanted); /* not a condition: who wakes up from one takes the mutex the slow way */
 }
 
 static void uv_append(struct disk *d, struct disk_request *q)
 {
-    lane_put(from_disk(d), &from_disk(d)->log, q);
+    lane_put(from_disk(d), &from_disk(d)->lanes[LANE_APPEND], q);
 }
 
 static enum kv_err uv_append_now(struct disk *d, struct disk_request *q)
@@ -360,17 +358,19 @@ static enum kv_err uv_append_now(struct disk *d, struct disk_request *q)
 
 static void uv_work(struct disk *d, struct disk_request *q)
 {
-    lane_put(from_disk(d), &from_disk(d)->checkpoint, q);
+    assert(q->lane < DISK_LANES);
+    lane_put(from_disk(d), &from_disk(d)->lanes[q->lane], q);
 }
 
 static void uv_drain(struct disk *d)
 {
     struct disk_uv *u = from_disk(d);
     pthread_mutex_lock(&u->mutex);
-    queue_init(&u->log.waiting);
-    queue_init(&u->checkpoint.waiting);
-    while (u->log.running) pthread_cond_wait(&u->log.idle, &u->mutex);
-    while (u->checkpoint.running) pthread_cond_wait(&u->checkpoint.idle, &u->mutex);
+    for (int i = 0; i < LANES; i++) queue_init(&u->lanes[i].waiting);
+    for (struct lane *a = u->lanes; a != u->lanes + LANES; a++) {
+        while (a->running > 0) pthread_cond_wait(&a->idle, &u->mutex);
+        a->unfinished = 0;
+    }
     queue_init(&u->finished);
     queue_init(&u->polled);
     pthread_mutex_unlock(&u->mutex);
@@ -403,16 +403,14 @@ static bool lane_start(struct disk_uv *u, struct lane *a, void (*act)(struct dis
     queue_init(&a->waiting);
     sem_init(&a->wanted, 0, 0);
     pthread_cond_init(&a->idle, NULL);
-    errno = pthread_create(&a->thread, NULL, lane_main, a);
-    a->started = errno == 0;
-    return a->started;
+    return lane_add_thread(a);
 }
 
 static void lane_stop(struct lane *a)
 {
-    if (!a->started) return;
-    sem_post(&a->wanted);
-    pthread_join(a->thread, NULL);
+    if (a->owner == NULL) return;
+    for (uint32_t i = 0; i < a->thread_count; i++) sem_post(&a->wanted);
+    for (uint32_t i = 0; i < a->thread_count; i++) pthread_join(a->threads[i], NULL);
     sem_destroy(&a->wanted);
     pthread_cond_destroy(&a->idle);
 }
@@ -421,13 +419,13 @@ static void lane_stop(struct lane *a)
 static enum kv_err directory_open(const char *path, int *out)
 {
     bool created = mkdir(path, 0700) == 0;
-    if (!created && errno != EEXIST) return err_from_errno(errno);
+    if (!created && errno != EEXIST) return disk_error(errno);
     *out = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    if (*out < 0) return errno == ENOTDIR ? KV_DENIED : err_from_errno(errno);
+    if (*out < 0) return errno == ENOTDIR ? KV_DENIED : disk_error(errno);
     if (!created) return KV_OK;
     int parent = openat(*out, "..", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    if (parent < 0) return err_from_errno(errno);
-    enum kv_err err = fsync(parent) == 0 ? KV_OK : err_from_errno(errno);
+    if (parent < 0) return disk_error(errno);
+    enum kv_err err = fsync(parent) == 0 ? KV_OK : disk_error(errno);
     close(parent);
     return err;
 }
@@ -437,7 +435,7 @@ static enum kv_err lock_take(struct disk_uv *u)
 {
     struct flock whole = {.l_type = F_WRLCK, .l_whence = SEEK_SET};
     u->lock = openat(u->directory, lock_name, O_RDWR | O_CREAT | O_CLOEXEC, 0600);
-    if (u->lock < 0) return err_from_errno(errno);
+    if (u->lock < 0) return disk_error(errno);
     if (fcntl(u->lock, F_OFD_SETLK, &whole) == 0) return KV_OK;
     return errno == EAGAIN || errno == EACCES ? KV_BUSY : KV_IO;
 }
@@ -446,7 +444,7 @@ enum kv_err disk_uv_create(const char *directory, void (*wake)(void *context), v
                            struct disk_uv **out)
 {
     struct disk_uv *u = calloc(1, sizeof *u);
-    if (u == NULL) return KV_IO;
+    if (u == NULL) return KV_NO_MEMORY;
     *u = (struct disk_uv){
         .disk = {.ops = &ops}, .directory = -1, .lock = -1, .wake = wake, .context = context};
     queue_init(&u->finished);
@@ -454,8 +452,8 @@ enum kv_err disk_uv_create(const char *directory, void (*wake)(void *context), v
     pthread_mutex_init(&u->mutex, NULL);
     enum kv_err err = directory_open(directory, &u->directory);
     if (err == KV_OK) err = lock_take(u);
-    if (err == KV_OK && !(lane_start(u, &u->log, act_append) && lane_start(u, &u->checkpoint, act_work)))
-        err = KV_IO;
+    for (int i = 0; i < LANES && err == KV_OK; i++)
+        if (!lane_start(u, &u->lanes[i], i == LANE_APPEND ? act_append : act_work)) err = KV_NO_MEMORY;
     if (err != KV_OK) {
         int code = errno; /* the caller's to print */
         disk_uv_destroy(u);
@@ -464,6 +462,13 @@ enum kv_err disk_uv_create(const char *directory, void (*wake)(void *context), v
     }
     *out = u;
     return KV_OK;
+}
+
+const char *disk_uv_failure(enum kv_err err)
+{
+    if (err == KV_BUSY) return "in use by another process";
+    if (err == KV_NO_MEMORY) return "cannot start its threads; next: raise ulimit -v or ulimit -u";
+    return strerror(errno);
 }
 
 struct disk *disk_uv_disk(struct disk_uv *u)
@@ -491,11 +496,9 @@ void disk_uv_destroy(struct disk_uv *u)
 {
     pthread_mutex_lock(&u->mutex);
     u->stop = true;
-    if (u->log.started) queue_init(&u->log.waiting);
-    if (u->checkpoint.started) queue_init(&u->checkpoint.waiting);
+    for (int i = 0; i < LANES; i++) queue_init(&u->lanes[i].waiting);
     pthread_mutex_unlock(&u->mutex);
-    lane_stop(&u->log);
-    lane_stop(&u->checkpoint);
+    for (int i = 0; i < LANES; i++) lane_stop(&u->lanes[i]);
     if (u->lock >= 0) close(u->lock);
     if (u->directory >= 0) close(u->directory);
     pthread_mutex_destroy(&u->mutex);

@@ -3,7 +3,7 @@
 #include "client/base/buf.h"
 #include "storage/checkpoint/checkpoint.h"
 
-/* A group's mark as bytes (storage/README.md): the key is the group, big-endian. */
+/* A group's mark as bytes (docs/storage-formats.md): the key is the group, big-endian. */
 enum { MARK_KEY_BYTES = 4, MARK_HEADER_BYTES = 40, MARK_DESCRIPTOR_BYTES_MAX = 64 << 10 };
 /* Appends the value to `out`. KV_TOO_BIG: the descriptor; KV_BUSY: memory. */
 enum kv_err mark_write(const struct checkpoint_mark *m, uint8_t key[MARK_KEY_BYTES], struct kv_buf *out);

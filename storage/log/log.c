@@ -16,7 +16,7 @@ static const uint8_t zero_page[LOG_PAGE_BYTES];
 enum kv_err log_create(const struct log_options *o, struct log **out)
 {
     struct log *l = calloc(1, sizeof *l);
-    if (l == NULL) return KV_IO;
+    if (l == NULL) return KV_NO_MEMORY;
     l->o = *o;
     l->disk = o->disk;
     if (l->o.segment_bytes == 0) l->o.segment_bytes = LOG_SEGMENT_BYTES_MIN;
@@ -152,7 +152,7 @@ bool log_put(struct log *l, const struct log_record *r, uint64_t hard_term, stru
     uint8_t *to = NULL;
     if (batch_provide(l, size)) to = log_cache_room(l, log_batch_last(l), size);
     if (to == NULL) {
-        log_poison(l, KV_IO);
+        log_poison(l, KV_NO_MEMORY);
         return false;
     }
     struct log_batch *b = log_batch_last(l);
@@ -174,7 +174,7 @@ bool log_put(struct log *l, const struct log_record *r, uint64_t hard_term, stru
 bool log_put_together(struct log *l, size_t size)
 {
     if (batch_provide(l, size)) return true;
-    log_poison(l, KV_IO);
+    log_poison(l, KV_NO_MEMORY);
     return false;
 }
 
@@ -482,6 +482,11 @@ uint64_t log_bytes_claimed(const struct log *l)
     uint64_t bytes = active->bytes > active->used ? active->bytes - active->used : 0;
     for (size_t i = 0; i < l->spares.count; i++) bytes += l->spares.at[i]->bytes;
     return bytes;
+}
+
+enum kv_err log_shortage(const struct log *l)
+{
+    return l->shortage;
 }
 
 bool log_is_busy(const struct log *l)

@@ -157,6 +157,7 @@ uint64_t log_bytes_appended(const struct log *l);             /* of entries, sin
 void log_prefetch_group(const struct log *l, uint32_t group); /* something is appended soon */
 bool log_is_poisoned(const struct log *l);
 bool log_is_full(const struct log *l);           /* no segment can be claimed now: refuse users' writes */
+enum kv_err log_shortage(const struct log *l);   /* why it is full: KV_NO_SPACE or KV_NO_FILES */
 bool log_is_busy(const struct log *l);           /* a quarter of append_bytes_max waits: refuse them with KV_BUSY */
 uint64_t log_bytes_claimed(const struct log *l); /* on disk and still empty: what an append finds at once */
 uint64_t log_syncs(const struct log *l);         /* done since log_create() */

@@ -2,7 +2,7 @@
 #include <assert.h>
 #include <stdlib.h>
 
-/* Entries read back from segments, on the checkpoint thread. The loop plans: which entries,
+/* Entries read back from segments, off the loop. The loop plans: which entries,
  * where each stands, whose bytes it still has. The thread reads through a window,
  * since entries of one group mostly stand close to each other, and checks each
  * record by its own checksum. Everything lives in one allocation, f->memory. */
@@ -116,6 +116,7 @@ void log_fetch(struct log *l, struct log_fetch *f)
     f->entries = NULL;
     f->entry_count = 0;
     f->memory = NULL;
+    f->io.lane = DISK_LANE_FILES; /* in order with the removal of segments */
     f->io.run = fetch_refused_run;
     f->io.done = fetch_refused;
     if (g != NULL && f->first > g->compacted_index && f->first <= log_life_last(g)) {

@@ -126,6 +126,7 @@ struct log {
     uint64_t segment_next;        /* id */
     struct log_job job;
     bool full; /* the last claim found no space */
+    enum kv_err shortage; /* or no file descriptor */
     uint32_t flushes_since_full;
 
     struct log_chunk **chunks; /* in log order */

@@ -172,7 +172,7 @@ static enum kv_err files_take(struct log *l, struct log_walk *w)
             if (s != NULL) *s = (struct log_segment){.id = f->id, .bytes = f->bytes, .file = f->file};
             if (s == NULL || !log_segments_add(&l->dead, s)) {
                 free(s);
-                err = KV_IO;
+                err = KV_NO_MEMORY;
             }
         }
         if (f->id >= l->segment_next) l->segment_next = f->id + 1;
@@ -210,7 +210,7 @@ enum kv_err log_recover(struct log *l)
     enum kv_err err = log_walk(&w);
     enum kv_err taken = files_take(l, &w);
     if (err == KV_OK) err = taken;
-    if (err == KV_OK && l->out_of_memory) err = KV_IO;
+    if (err == KV_OK && l->out_of_memory) err = KV_NO_MEMORY;
     l->sequence_next = w.sequence + 1;
     l->durable = w.sequence;
     l->checksum = w.checksum;
@@ -303,7 +303,7 @@ static enum kv_err tail_cut(struct log *l)
     while (l->segments.count > 1 && l->segments.at[l->segments.count - 2]->used <= LOG_PAGE_BYTES) {
         struct log_segment *s = l->segments.at[l->segments.count - 2];
         assert(s->live == 0);
-        if (!log_segments_add(&l->dead, s)) return KV_IO;
+        if (!log_segments_add(&l->dead, s)) return KV_NO_MEMORY;
         l->segments.count--;
         l->segments.at[l->segments.count - 1] = active;
     }
@@ -328,7 +328,7 @@ enum kv_err log_start(struct log *l)
     enum kv_err err = log_segment_start(l, bytes);
     if (err == KV_OK && l->tail_count > 0) {
         uint8_t *batch = calloc(1, (size_t)log_align(LOG_BATCH_HEADER_BYTES + payload, LOG_PAGE_BYTES));
-        err = batch == NULL ? KV_IO : tail_copy(l, batch, (size_t)payload);
+        err = batch == NULL ? KV_NO_MEMORY : tail_copy(l, batch, (size_t)payload);
         free(batch);
     }
     if (err == KV_OK && !MUTANT(tail_trusted)) err = tail_cut(l);

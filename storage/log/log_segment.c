@@ -207,12 +207,13 @@ static void job_done(struct disk_request *q, enum kv_err err)
         s->file = j->file;
         s->ready = true;
         l->full = false;
-        if (!was_promised && !log_segments_add(&l->spares, s)) err = KV_IO;
+        if (!was_promised && !log_segments_add(&l->spares, s)) log_poison(l, KV_NO_MEMORY);
     } else if (!was_promised) {
         log_segment_free(s);
     }
-    if (err == KV_NO_SPACE) { /* nothing is at risk: only claiming failed (R15) */
+    if (err == KV_NO_SPACE || err == KV_NO_FILES) { /* nothing is at risk: only claiming failed (R15) */
         l->full = true;
+        l->shortage = err;
         l->flushes_since_full = 0;
     } else if (err != KV_OK) {
         log_poison(l, err);
@@ -315,10 +316,10 @@ enum kv_err log_segment_start(struct log *l, uint64_t bytes)
         struct log_segment *dead = l->dead.count > 0 ? log_segments_take_first(&l->dead) : NULL;
         bool of_use = dead == NULL || (dead->bytes >= bytes && l->spares.count < l->o.reserve_segments);
         struct log_segment *s = of_use ? segment_new(l, bytes) : NULL;
-        if (of_use && s == NULL) err = KV_IO;
+        if (of_use && s == NULL) err = KV_NO_MEMORY;
         if (err == KV_OK) err = job_now(l, s, dead);
         if (s == NULL) continue;
-        if (err == KV_OK && !log_segments_add(to, s)) err = KV_IO;
+        if (err == KV_OK && !log_segments_add(to, s)) err = KV_NO_MEMORY;
         if (err != KV_OK)
             log_segment_free(s);
         else

@@ -56,7 +56,7 @@ static enum kv_err load(struct log_walk *w, const struct log_walk_file *f, uint6
         free(w->buffer);
         w->buffer = malloc(size);
         w->buffer_bytes = w->buffer == NULL ? 0 : size;
-        if (w->buffer == NULL) return KV_IO;
+        if (w->buffer == NULL) return KV_NO_MEMORY;
     }
     enum kv_err err = w->disk->ops->read(w->disk, f->file, offset, w->buffer, size, &got);
     *out = kv_slice(w->buffer, got);
@@ -278,7 +278,7 @@ static enum kv_err files_sort_out(struct log_walk *w)
 enum kv_err log_walk(struct log_walk *w)
 {
     enum kv_err err = w->disk->ops->list(w->disk, file_found, w);
-    if (err == KV_OK && w->out_of_memory) err = KV_IO;
+    if (err == KV_OK && w->out_of_memory) err = KV_NO_MEMORY;
     for (size_t i = 0; i < w->file_count && err == KV_OK; i++) err = header_read(w, &w->files[i]);
     if (err == KV_OK) err = files_sort_out(w);
     struct position p = {.any = true};

@@ -75,7 +75,7 @@ static void chunk_start(struct store *s, struct store_chunk *u, bool writes)
     c->disk = s->o.disk;
     c->writes = writes;
     job_begin(s, &c->job);
-    job_work(&c->job);
+    job_work_in(&c->job, DISK_LANE_BULK);
 }
 
 void store_chunk_read(struct store *s, struct store_chunk *c)
@@ -120,5 +120,5 @@ void store_file_remove(struct store *s, const char *file)
     r->disk = s->o.disk;
     snprintf(r->file, sizeof r->file, "%s", file);
     job_begin(s, &r->job);
-    job_work(&r->job);
+    job_work_in(&r->job, DISK_LANE_BULK);
 }

@@ -7,8 +7,8 @@
 #include "storage/store/snapshot_file.h"
 #include "storage/store/store_impl.h"
 
-/* Exports copy one view into one file, in steps, so that checkpoints and scans get their turns
- * on the checkpoint thread. The view keeps the pages it reads from being reused, but
+/* Exports copy one view into one file, in steps, so that other snapshots get their turns
+ * in the lane. The view keeps the pages it reads from being reused, but
  * nothing waits for it. */
 enum { STEP_BYTES = 4 << 20 };
 
@@ -143,8 +143,7 @@ static void export_finish(struct outgoing *e, enum kv_err err)
 static void export_done(struct job *j)
 {
     struct outgoing *e = container_of(j, struct outgoing, job);
-    if (j->err == KV_OK && !e->sealed)
-        job_work(j);
+    if (j->err == KV_OK && !e->sealed) job_work_in(j, DISK_LANE_BULK);
     else
         export_finish(e, j->err);
 }
@@ -153,7 +152,7 @@ static void export_go(struct store_wait *w, enum kv_err err)
 {
     struct outgoing *e = container_of(w, struct outgoing, wait);
     e->refused = err == KV_OK ? e->checkpoint->ops->view_open(e->checkpoint, &e->view) : err;
-    job_work(&e->job);
+    job_work_in(&e->job, DISK_LANE_BULK);
 }
 
 static void export_refused(struct disk_request *q, enum kv_err err)

@@ -185,7 +185,7 @@ static void install_keep(struct install *i)
     snapshot_finish(&i->reader);
     i->reading = i->at_end = false;
     if (!group_descriptor_set(g, i->mark.descriptor)) {
-        store_poison(s, KV_BUSY);
+        store_poison(s, KV_NO_MEMORY);
         install_finish(i, KV_POISONED);
         return;
     }
@@ -209,7 +209,7 @@ static void install_mark(struct install *i)
     for (int k = 0; k < STORE_REPLICATED_CLASSES && ok && !MUTANT(install_over_old_rows); k++)
         ok = memtable_delete_range(s->active, (enum store_class)k, i->range);
     if (!ok || s->poisoned) { /* some of the rows may be gone: no more may be said about them */
-        store_poison(s, KV_BUSY);
+        store_poison(s, KV_NO_MEMORY);
         install_finish(i, KV_POISONED);
         return;
     }

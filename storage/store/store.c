@@ -53,6 +53,12 @@ static void job_done(struct disk_request *q, enum kv_err err)
 
 void job_work(struct job *j)
 {
+    job_work_in(j, DISK_LANE_CHECKPOINT);
+}
+
+void job_work_in(struct job *j, enum disk_lane lane)
+{
+    j->io.lane = lane;
     j->err = KV_OK;
     j->io.run = job_ran;
     j->io.done = job_done;
@@ -67,6 +73,7 @@ static void nothing(struct disk_request *q)
 void store_refuse(struct store *s, struct disk_request *io,
                   void (*done)(struct disk_request *q, enum kv_err err))
 {
+    io->lane = DISK_LANE_FILES;
     io->run = nothing;
     io->done = done;
     s->o.disk->ops->work(s->o.disk, io);
@@ -128,7 +135,7 @@ static enum kv_err leftovers_remove(struct disk *d)
 {
     struct leftovers l = {0};
     enum kv_err err = d->ops->list(d, leftover_note, &l);
-    if (err == KV_OK && l.failed) err = KV_BUSY;
+    if (err == KV_OK && l.failed) err = KV_NO_MEMORY;
     for (size_t i = 0; err == KV_OK && i < l.count; i++)
         err = d->ops->remove(d, l.names[i]);
     free(l.names);
@@ -167,7 +174,7 @@ static enum kv_err state_begin(struct store *s)
     if (err == KV_OK) err = c->ops->commit(c);
     if (err != KV_OK) c->ops->abort(c);
     if (err == KV_OK) return c->ops->view_renew(s->view);
-    return err == KV_NO_SPACE || err == KV_TOO_BIG ? KV_OK : err;
+    return disk_error_is_shortage(err) ? KV_OK : err;
 }
 
 static enum kv_err format_open(struct store *s)
@@ -214,7 +221,7 @@ enum kv_err store_open(const struct store_options *o, uint64_t store_id_seed, ui
 {
     *out = NULL;
     struct store *s = calloc(1, sizeof *s);
-    if (s == NULL) return KV_BUSY;
+    if (s == NULL) return KV_NO_MEMORY;
     s->o = *o;
     if (s->o.memtable_bytes_max == 0) s->o.memtable_bytes_max = MEMTABLE_BYTES_DEFAULT;
     if (s->o.checkpoint_bytes_log == 0) s->o.checkpoint_bytes_log = CHECKPOINT_LOG_DEFAULT;
@@ -224,7 +231,7 @@ enum kv_err store_open(const struct store_options *o, uint64_t store_id_seed, ui
     kv_map_init(&s->groups);
     kv_slab_init(&s->groups_slab, sizeof(struct group));
     s->active = memtable_create(s->o.memtable_bytes_max / 2);
-    enum kv_err err = s->active == NULL ? KV_BUSY : store_recover(s, store_id_seed);
+    enum kv_err err = s->active == NULL ? KV_NO_MEMORY : store_recover(s, store_id_seed);
     if (err == KV_OK) seen_begin(s);
     *out = s; /* also on an error: it knows the damage */
     return err;
@@ -362,7 +369,7 @@ void store_apply(struct store *s, uint32_t group, uint64_t index, uint64_t term,
         }
     }
     if (!ok) { /* half an entry is in memory: nothing may be served or checkpointed from here on */
-        store_poison(s, KV_BUSY);
+        store_poison(s, KV_NO_MEMORY);
         return;
     }
     g->applied = index;
@@ -409,7 +416,14 @@ uint32_t store_pressure(const struct store *s)
 
 bool store_is_full(const struct store *s)
 {
-    return s->space_low || s->retry_full || log_is_full(s->log);
+    return store_shortage(s) != KV_OK;
+}
+
+enum kv_err store_shortage(const struct store *s)
+{
+    if (s->fold_shortage != KV_OK) return s->fold_shortage;
+    if (log_is_full(s->log)) return log_shortage(s->log);
+    return s->space_low ? KV_NO_SPACE : KV_OK;
 }
 
 void store_stats(const struct store *s, struct store_stats *out)

@@ -184,6 +184,8 @@ void store_format_raise(struct store *s, uint32_t format, struct store_wait *w);
 /* 0: none; beyond 100 the caller must refuse new writes with KV_BUSY. */
 uint32_t store_pressure(const struct store *s);
 bool store_is_full(const struct store *s); /* the disk is: refuse writes with KV_NO_SPACE (R15) */
+/* What ran out: KV_NO_SPACE, KV_MAP_FULL, KV_NO_FILES or KV_NO_MEMORY. KV_OK unless store_is_full(). */
+enum kv_err store_shortage(const struct store *s);
 
 /* Snapshots of one group (R11). Export copies under one view into a sealed file whose index, and range, are those of
  * that view's mark; chunks of it are then read and sent. */

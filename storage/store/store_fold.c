@@ -124,7 +124,7 @@ static void fold_run(struct job *j)
     enum kv_err err = KV_OK;
     for (int k = 0; k < STORE_CLASSES && err == KV_OK && f->table != NULL; k++) {
         rows[k].sorted = memtable_sorted_create(f->table, (enum store_class)k);
-        if (rows[k].sorted == NULL) err = KV_BUSY;
+        if (rows[k].sorted == NULL) err = KV_NO_MEMORY;
         else rows_next(&rows[k]);
     }
     if (err == KV_OK) err = c->ops->begin(c);
@@ -214,7 +214,7 @@ static void fold_finish(struct fold *f)
         group_checkpointed(s, &f->parts[i].mark);
     s->sweep = f->sweep.at;
     seen_checkpointed(s);
-    s->retry_full = false;
+    s->fold_shortage = KV_OK;
     s->stats.checkpoints++;
     s->stats.checkpoint_ns_last = store_now(s) - f->started_ns;
     s->stats.rows_folded += f->rows;
@@ -237,8 +237,8 @@ static void fold_done(struct job *j)
     }
     f->state = FOLD_RETRY;
     sweep_free(&f->sweep, f->checkpoint); /* a view held for long keeps old pages from reuse */
-    if (j->err == KV_NO_SPACE || j->err == KV_TOO_BIG || j->err == KV_BUSY) {
-        s->retry_full = j->err != KV_BUSY;
+    if (disk_error_is_shortage(j->err) || j->err == KV_BUSY) {
+        s->fold_shortage = j->err == KV_BUSY ? KV_OK : j->err;
         s->retry_ns = store_now(s) + FOLD_RETRY_NS;
     } else {
         store_poison(s, j->err);

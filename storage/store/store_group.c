@@ -176,7 +176,7 @@ void store_describe(struct store *s, uint32_t group, struct kv_slice descriptor)
 {
     struct group *g = group_find(s, group);
     assert(g != NULL && g->state == CHECKPOINT_GROUP_LIVE);
-    if (!group_descriptor_set(g, descriptor)) store_poison(s, KV_BUSY);
+    if (!group_descriptor_set(g, descriptor)) store_poison(s, KV_NO_MEMORY);
     g->dirty = true;
 }
 

@@ -83,7 +83,7 @@ static void hash_done(struct job *j)
     struct store_hash *user = h->user;
     enum kv_err err = j->err;
     if (err == KV_OK && !h->at_end) {
-        job_work(j);
+        job_work_in(j, DISK_LANE_BULK);
         return;
     }
     if (err == KV_IO || (err == KV_CORRUPT && !h->rotten)) store_poison(j->store, err);
@@ -96,7 +96,7 @@ static void hash_go(struct store_wait *w, enum kv_err err)
 {
     struct hashing *h = container_of(w, struct hashing, wait);
     h->refused = err == KV_OK ? h->checkpoint->ops->view_open(h->checkpoint, &h->view) : err;
-    job_work(&h->job);
+    job_work_in(&h->job, DISK_LANE_BULK);
 }
 
 enum kv_err store_hash(struct store *s, struct store_hash *user)

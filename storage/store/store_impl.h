@@ -22,7 +22,8 @@ struct job {
     void (*discard)(struct job *j); /* the store closes: free everything */
 };
 void job_begin(struct store *s, struct job *j);
-void job_work(struct job *j);
+void job_work(struct job *j); /* in DISK_LANE_CHECKPOINT */
+void job_work_in(struct job *j, enum disk_lane lane);
 void job_end(struct job *j); /* the memory is the caller's again */
 /* An answer that is known at once, but may not come inside the call: through the caller's own
  * request, which needs no memory. */
@@ -86,7 +87,8 @@ struct store {
     bool is_original; /* store_birthmark() */
     uint32_t impairments;
     uint32_t format, format_wanted; /* durable; to be written by the next checkpoint */
-    bool fresh, poisoned, space_low, retry_full, reserve_claimed;
+    bool fresh, poisoned, space_low, reserve_claimed;
+    enum kv_err fold_shortage; /* why the checkpoint under way has to be retried */
     char damage[256]; /* "" = none */
     struct log *log;
     struct checkpoint_view *view;

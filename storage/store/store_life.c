@@ -195,7 +195,7 @@ static enum kv_err group_end(struct store *s, struct group *g, uint32_t range_ep
 {
     struct ending *e = calloc(1, sizeof *e);
     if (e == NULL) {
-        store_poison(s, KV_BUSY); /* as in store_apply() */
+        store_poison(s, KV_NO_MEMORY); /* as in store_apply() */
         return KV_BUSY;
     }
     group_bury(g, g->replica);
@@ -269,7 +269,7 @@ void store_evict(struct store *s, struct kv_range range, uint32_t range_epoch, u
         bool ok = true;
         for (int k = 0; k < STORE_REPLICATED_CLASSES && ok; k++)
             ok = memtable_delete_range(s->active, (enum store_class)k, held(g));
-        if (!ok) store_poison(s, KV_BUSY);
+        if (!ok) store_poison(s, KV_NO_MEMORY);
         else group_end(s, g, range_epoch);
     }
 }
@@ -341,7 +341,7 @@ void store_group_destroy(struct store *s, struct store_destroy *user)
     bool ok = true;
     for (int k = 0; k < STORE_REPLICATED_CLASSES && ok; k++)
         ok = memtable_delete_range(s->active, (enum store_class)k, user->range);
-    if (!ok) store_poison(s, KV_BUSY);
+    if (!ok) store_poison(s, KV_NO_MEMORY);
     group_bury(g, g->replica);
     g->destroying = g->dirty = true;
     store_checkpoint(s, &d->wait);

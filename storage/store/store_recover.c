@@ -17,7 +17,7 @@ static void mark_load(void *context, const struct checkpoint_mark *m)
     if (marks->err != KV_OK || m->group == CHECKPOINT_NO_GROUP) return;
     struct group *g = group_add(marks->s, m->group);
     if (g == NULL) {
-        marks->err = KV_BUSY;
+        marks->err = KV_NO_MEMORY;
         return;
     }
     g->replica = m->replica;
@@ -40,9 +40,9 @@ static void mark_load(void *context, const struct checkpoint_mark *m)
         g->owed_index = m->index;
         g->owed_term = m->term;
         g->applied = g->applied_term = g->checkpointed = 0;
-        if (!slice_dup(m->descriptor, &g->wipe)) marks->err = KV_BUSY;
+        if (!slice_dup(m->descriptor, &g->wipe)) marks->err = KV_NO_MEMORY;
     }
-    if (!group_descriptor_set(g, descriptor)) marks->err = KV_BUSY;
+    if (!group_descriptor_set(g, descriptor)) marks->err = KV_NO_MEMORY;
 }
 
 struct reset {
@@ -67,7 +67,7 @@ static void reset_discard(struct job *j)
 static enum kv_err log_reset_queue(struct store *s, uint32_t group, uint64_t index, uint64_t term)
 {
     struct reset *r = calloc(1, sizeof *r);
-    if (r == NULL) return KV_BUSY;
+    if (r == NULL) return KV_NO_MEMORY;
     r->job.discard = reset_discard;
     r->append = (struct log_append){.done = reset_done, .group = group};
     job_begin(s, &r->job);
@@ -101,7 +101,7 @@ static enum kv_err installing_reconcile(struct store *s, struct group *g,
     enum kv_err err = range_wipe(s->o.checkpoint, s->view, range);
     /* A full disk does not keep the others from starting: nobody reads these rows, and the
      * next install begins by deleting them. */
-    if (err != KV_OK && err != KV_NO_SPACE && err != KV_TOO_BIG) return err;
+    if (err != KV_OK && !disk_error_is_shortage(err)) return err;
     return lg->last == 0 ? KV_OK : log_reset_queue(s, g->group, 0, 0);
 }
 
@@ -139,7 +139,7 @@ static enum kv_err group_adopt(struct store *s, uint32_t group, bool has_parent)
         return KV_OK;
     }
     struct group *g = group_add(s, group);
-    if (g == NULL) return KV_BUSY;
+    if (g == NULL) return KV_NO_MEMORY;
     g->replica = lg.replica;
     g->state = CHECKPOINT_GROUP_LIVE;
     if (has_parent) g->unborn = true;
@@ -177,7 +177,7 @@ enum kv_err groups_recover(struct store *s)
             room = room == 0 ? 16 : room * 2;
             uint32_t *grown = realloc(unknown, room * sizeof *grown);
             if (grown == NULL) {
-                err = KV_BUSY;
+                err = KV_NO_MEMORY;
                 break;
             }
             unknown = grown;

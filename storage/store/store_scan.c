@@ -307,7 +307,7 @@ void store_scan(struct store *store, struct store_scan *user)
     kv_arena_init(&s->copies, 0);
     job_begin(store, &s->job);
     s->refused = scan_prepare(s, store);
-    job_work(&s->job);
+    job_work_in(&s->job, DISK_LANE_READ);
 }
 
 void store_scan_free(struct store_scan *user)

@@ -135,7 +135,7 @@ static void walk_end(struct seen_walk *w)
 static void walk_on(struct seen_walk *w)
 {
     enum kv_err err = w->checkpoint->ops->view_open(w->checkpoint, &w->view);
-    if (err == KV_OK) job_work(&w->job);
+    if (err == KV_OK) job_work_in(&w->job, DISK_LANE_BULK);
     else walk_end(w); /* the next checkpoint begins it again */
 }
 

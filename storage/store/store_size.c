@@ -17,6 +17,7 @@ static void sizes_done(struct disk_request *q, enum kv_err err)
 void store_sizes(struct store *s, struct store_sizes *x)
 {
     x->checkpoint = s->o.checkpoint;
+    x->io.lane = DISK_LANE_CHECKPOINT;
     x->io.run = sizes_work;
     x->io.done = sizes_done;
     s->o.disk->ops->work(s->o.disk, &x->io);

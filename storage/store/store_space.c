@@ -62,9 +62,9 @@ void space_step(struct store *s)
                             .disk = s->o.disk,
                             .reserve = s->o.reserve_bytes,
                             .claimed = s->reserve_claimed,
-                            .give = s->retry_full};
+                            .give = s->fold_shortage == KV_NO_SPACE};
     s->space_ns = now + STORE_SPACE_INTERVAL_NS;
     s->space_asked = true;
     job_begin(s, &p->job);
-    job_work(&p->job);
+    job_work_in(&p->job, DISK_LANE_FILES);
 }

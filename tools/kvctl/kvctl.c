@@ -40,7 +40,10 @@ int kvctl_exit(enum kv_err err, enum kv_applied applied)
     case KV_MALFORMED:
     case KV_CORRUPT:
     case KV_IO:
+    case KV_NO_MEMORY:
+    case KV_NO_FILES:
     case KV_NO_SPACE:
+    case KV_MAP_FULL:
     case KV_VERSION:
     case KV_POISONED:
         break;

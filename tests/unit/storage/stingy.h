@@ -34,6 +34,10 @@ static enum kv_err stingy_mark(struct checkpoint *c, const struct checkpoint_mar
 {
     return stingy_of(c)->inner->ops->mark(stingy_of(c)->inner, m);
 }
+static enum kv_err stingy_format_raise(struct checkpoint *c, uint32_t format)
+{
+    return stingy_of(c)->inner->ops->format_raise(stingy_of(c)->inner, format);
+}
 static bool stingy_is_large(struct checkpoint *c)
 {
     return stingy_of(c)->inner->ops->is_large(stingy_of(c)->inner);
@@ -72,6 +76,7 @@ static void stingy_wrap(struct stingy *s, struct node *n)
     s->ops.del = stingy_del;
     s->ops.delete_range = stingy_delete_range;
     s->ops.mark = stingy_mark;
+    s->ops.format_raise = stingy_format_raise;
     s->ops.is_large = stingy_is_large;
     s->ops.commit = stingy_commit;
     s->ops.abort = stingy_abort;

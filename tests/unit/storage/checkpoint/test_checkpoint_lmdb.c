@@ -90,7 +90,7 @@ START_TEST(lmdb_map_full)
         err = c->ops->put(c, &row);
     }
     if (err == KV_OK) err = c->ops->commit(c);
-    ck_assert_int_eq(err, KV_NO_SPACE);
+    ck_assert_int_eq(err, KV_MAP_FULL);
     c->ops->abort(c);
     struct checkpoint_view *v;
     struct kv_slice got;

@@ -1,0 +1,22 @@
+#ifndef SERVER_CORE_RESOURCES_H
+#define SERVER_CORE_RESOURCES_H
+#include "server/core/config.h"
+
+/* Fits the configuration to what the operating system grants the process. */
+struct resources {
+    uint64_t files;        /* open file descriptors */
+    uint64_t memory_bytes; /* the least of physical memory, cgroup limits and RLIMIT_DATA */
+};
+
+/* Also raises the soft limit on open files to the hard one. */
+struct resources resources_detect(void);
+/* The lowest memory limit of the cgroups named in `membership` (as /proc/self/cgroup) and of their ancestors, in a
+ * version 1 or 2 hierarchy mounted under `mount`. UINT64_MAX: none. */
+uint64_t resources_cgroup_memory(const char *membership, const char *mount);
+
+/* Lowers limit.connections until clients cannot take the descriptors that storage and peers need.
+ * KV_NO_FILES, explained in `why`: there are too few to run at all. */
+enum kv_err resources_fit_files(struct config *c, uint64_t files, char *why, size_t why_size);
+/* Resolves `memory: 0`, and derives storage.memtable and storage.log_cache from the budget unless they were given. */
+void resources_fit_memory(struct config *c, uint64_t memory_bytes);
+#endif

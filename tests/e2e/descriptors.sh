@@ -1,0 +1,16 @@
+#!/bin/sh
+# More clients than file descriptors: the surplus is refused, while storage and peers keep theirs.
+. "$(dirname "$0")/lib.sh"
+. tests/e2e/lib_node.sh
+node_start --limit-connections 1
+redis-cli -p "$P" -r 6000 -i 0.01 ping >"$T/pings" &
+holder=$!
+started="$started $holder"
+until_ok 10 grep -q PONG "$T/pings" || die "the one client is not served"
+ctl --timeout 1s get k 2>&1 | grep -q 'max number of clients reached' || die "a surplus native client is not told why"
+kill $holder
+node_stop
+
+BUILD=$B prlimit --nofile=300 tools/cluster up --dir "$T/c" --base-port "$P" >/dev/null || die "the cluster does not start"
+BUILD=$B /usr/bin/python3 tests/e2e/descriptors.py "$P" "$T/c" || die "descriptors.py"
+until_ok 10 kvctl put after 1 || die "no client is served once the others have left"

@@ -1,0 +1,63 @@
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "server/core/resources.h"
+#include "tests/unit/unit.h"
+
+#define MIB(n) ((uint64_t)(n) << 20)
+
+static struct config config;
+
+static void file_write(const char *name, const char *text)
+{
+    FILE *f = fopen(name, "we");
+    ck_assert(f != NULL && fputs(text, f) >= 0 && fclose(f) == 0);
+}
+
+START_TEST(the_limit_of_an_ancestor_cgroup_counts)
+{
+    char directory[256];
+    unit_temporary(directory, sizeof directory, "kvd-cgroup");
+    ck_assert(mkdtemp(directory) != NULL && chdir(directory) == 0 && mkdir("memory", 0700) == 0);
+    ck_assert_uint_eq(resources_cgroup_memory("self", "."), UINT64_MAX);
+    file_write("memory.max", "7000\n");
+    file_write("memory/memory.max", "max\n");
+    file_write("memory/memory.limit_in_bytes", "5000\n");
+    file_write("self", "0::/memory\n");
+    ck_assert_uint_eq(resources_cgroup_memory("self", "."), 7000);
+    file_write("self", "5:cpu:/a\n4:memory:/not/mounted\n");
+    ck_assert_uint_eq(resources_cgroup_memory("self", "."), 5000);
+    const char *made[] = {"self",   "memory.max", "memory/memory.max", "memory/memory.limit_in_bytes",
+                          "memory", directory};
+    for (size_t i = 0; i < sizeof made / sizeof *made; i++) ck_assert_int_eq(remove(made[i]), 0);
+}
+END_TEST
+
+START_TEST(the_budget_sizes_only_what_was_not_given)
+{
+    config_defaults(&config);
+    resources_fit_memory(&config, MIB(1024));
+    ck_assert_uint_eq(config.memory, MIB(256));
+    ck_assert_uint_eq(config.storage_memtable, MIB(96));
+
+    config_defaults(&config);
+    config_place(&config, "storage.memtable", CONFIG_PLACE_OPTION);
+    resources_fit_memory(&config, MIB(1 << 20));
+    ck_assert_uint_eq(config.memory, MIB(2048));
+    ck_assert_uint_eq(config.storage_memtable, MIB(64));
+}
+END_TEST
+
+START_TEST(connections_are_limited_only_when_files_are_scarce)
+{
+    char why[200];
+    config_defaults(&config);
+    ck_assert_int_eq(resources_fit_files(&config, 65536, why, sizeof why), KV_OK);
+    ck_assert_uint_eq(config.connections_max, 10000);
+    ck_assert_int_eq(resources_fit_files(&config, 1024, why, sizeof why), KV_OK);
+    ck_assert(config.connections_max > 512 && config.connections_max < 800);
+}
+END_TEST
+
+UNIT_MAIN("resources", the_limit_of_an_ancestor_cgroup_counts, the_budget_sizes_only_what_was_not_given,
+          connections_are_limited_only_when_files_are_scarce)
