@@ -319,6 +319,7 @@ static enum kv_err fit_resources(struct process *p, char *why, size_t why_size)
     struct config *c = &p->config;
     struct resources granted = resources_detect();
     uint64_t connections = c->connections_max;
+    resources_fit_memory(c, granted.memory_bytes);
     enum kv_err err = resources_fit_files(c, granted.files, why, why_size);
     if (c->connections_max < connections)
         JOURNAL(&p->journal, main, WARN, "connections-limited",

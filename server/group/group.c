@@ -180,7 +180,7 @@ void group_step(struct group *g, const struct raft_msg *m, const struct log_entr
     if (g->stalled != NULL) return;
     if (m->type == RAFT_APPEND && m->entry_count > 0) {
         struct log *l = store_log(g->w->store);
-        if (g->w->poisoned || log_is_short(l) || store_pressure(g->w->store) > 400) return; /* the leader asks again */
+        if (g->w->poisoned || log_is_short(l) || store_is_overrun(g->w->store)) return; /* the leader asks again */
         struct group_staged *in = staged_make(g->w);
         bool ok = true;
         for (uint32_t i = 0; i < m->entry_count && ok; i++) {

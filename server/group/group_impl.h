@@ -11,8 +11,10 @@
  *   group_log.c      readies to the log and to peers
  *   group_apply.c    committed entries to the state
  *   group_staged.c   entries on their way into the log */
-enum { GROUP_SEND_ENTRIES_MAX = 1024, /* and the bound of raft.batch */
-       GROUP_FETCH_BYTES = 4 << 20 }; /* of entries to apply that are looked at, or read back, at a time */
+enum {
+    GROUP_SEND_ENTRIES_MAX = 1024, /* and the bound of raft.batch */
+    GROUP_FETCH_BYTES = 1 << 20
+}; /* of entries to apply that are looked at, or read back, at a time */
 
 /* It takes part at all. */
 static inline bool group_is_running(const struct group *g)

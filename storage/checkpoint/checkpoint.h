@@ -64,7 +64,7 @@ struct checkpoint_ops {
     enum kv_err (*commit)(struct checkpoint *c);
     void (*abort)(struct checkpoint *c); /* idempotent */
 
-    /* Views: opened, renewed and closed on the loop; used for point reads on the loop
+    /* Views: opened and renewed on the loop; used for point reads on the loop
      * or handed to one work() at a time for cursors. Returned slices are valid until
      * the view is renewed or closed. Renewing moves a view to the last commit. */
     enum kv_err (*view_open)(struct checkpoint *c, struct checkpoint_view **out);
@@ -82,6 +82,7 @@ struct checkpoint_ops {
     enum kv_err (*next)(struct checkpoint_cursor *i, struct store_row *row); /* KV_NOT_FOUND: the end */
     void (*close)(struct checkpoint_cursor *i);
     uint64_t (*rows)(struct checkpoint_view *v, enum store_class class); /* how many */
+    uint64_t (*bytes_used)(struct checkpoint_view *v);                   /* of the pages that hold rows */
     enum kv_err (*format)(struct checkpoint_view *v, uint32_t *format);
     enum kv_err (*marks)(struct checkpoint_view *v, void (*each)(void *context, const struct checkpoint_mark *m),
                          void *context);

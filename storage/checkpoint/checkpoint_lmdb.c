@@ -478,6 +478,15 @@ static uint64_t lmdb_rows(struct checkpoint_view *v, enum store_class class)
     return mdb_stat(v->txn, v->owner->classes[class], &of) == 0 ? of.ms_entries : 0;
 }
 
+static uint64_t lmdb_bytes_used(struct checkpoint_view *v)
+{
+    uint64_t bytes = 0;
+    MDB_stat of;
+    for (int k = 0; k < STORE_CLASSES && mdb_stat(v->txn, v->owner->classes[k], &of) == 0; k++)
+        bytes += (of.ms_branch_pages + of.ms_leaf_pages + of.ms_overflow_pages) * of.ms_psize;
+    return bytes;
+}
+
 static enum kv_err lmdb_format(struct checkpoint_view *v, uint32_t *format)
 {
     return err_of(v->owner, format_get(v->owner, v->txn, format));
@@ -702,6 +711,7 @@ enum kv_err checkpoint_lmdb_create(const struct checkpoint_lmdb_options *o, stru
         .next = lmdb_next,
         .close = lmdb_close,
         .rows = lmdb_rows,
+        .bytes_used = lmdb_bytes_used,
         .format = lmdb_format,
         .marks = lmdb_marks,
         .verify = lmdb_verify,

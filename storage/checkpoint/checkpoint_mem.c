@@ -289,6 +289,13 @@ static uint64_t mem_rows_total(struct checkpoint_view *v, enum store_class class
     return v->version->classes[class].total;
 }
 
+static uint64_t mem_bytes_used(struct checkpoint_view *v)
+{
+    uint64_t bytes = 0;
+    for (int k = 0; k < STORE_CLASSES; k++) bytes += v->version->classes[k].bytes;
+    return bytes;
+}
+
 static enum kv_err mem_format(struct checkpoint_view *v, uint32_t *format)
 {
     *format = v->version->format;
@@ -408,6 +415,7 @@ struct checkpoint *checkpoint_mem_create(void)
         .next = mem_next,
         .close = mem_close,
         .rows = mem_rows_total,
+        .bytes_used = mem_bytes_used,
         .format = mem_format,
         .marks = mem_marks,
         .verify = mem_verify,

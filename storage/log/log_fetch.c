@@ -6,7 +6,7 @@
  * where each stands, whose bytes it still has. The thread reads through a window,
  * since entries of one group mostly stand close to each other, and checks each
  * record by its own checksum. Everything lives in one allocation, f->memory. */
-enum { WINDOW_BYTES = 256 << 10, FETCH_ENTRIES_MAX = 1 << 16 };
+enum { WINDOW_BYTES = 256 << 10, GAP_BYTES_MAX = 16 << 10, FETCH_ENTRIES_MAX = 1 << 16 };
 
 struct piece {
     struct disk_file file; /* none: the bytes are there already */
@@ -56,6 +56,19 @@ static void plan(const struct log *l, const struct log_life *g, const struct log
     }
 }
 
+/* How much to read at entry `k`: as far as the next entries follow closely. With many groups they do not. */
+static size_t window_bytes(const struct log_fetch *f, const struct job *j, uint32_t k)
+{
+    const struct piece *first = &j->pieces[k];
+    size_t bytes = 0;
+    for (; k < f->entry_count && j->pieces[k].file.handle == first->file.handle; k++) {
+        size_t at = j->pieces[k].offset - first->offset, end = at + LOG_RECORD_HEADER_BYTES + j->entries[k].bytes.size;
+        if (at < bytes || at > bytes + GAP_BYTES_MAX || end > WINDOW_BYTES) break;
+        bytes = end;
+    }
+    return bytes;
+}
+
 static void fetch_run(struct disk_request *q)
 {
     struct log_fetch *f = container_of(q, struct log_fetch, io);
@@ -73,7 +86,8 @@ static void fetch_run(struct disk_request *q)
         } else if (p->file.handle >= 0) {
             if (p->file.handle != window_file.handle || p->offset < window_at ||
                 p->offset + size > window_at + window_size) {
-                j->err = j->disk->ops->read(j->disk, p->file, p->offset, j->window, WINDOW_BYTES, &window_size);
+                j->err =
+                    j->disk->ops->read(j->disk, p->file, p->offset, j->window, window_bytes(f, j, k), &window_size);
                 window_file = p->file;
                 window_at = p->offset;
                 if (j->err == KV_OK && window_size < size) j->err = KV_CORRUPT;

@@ -11,7 +11,7 @@
 
 /* The memtable:
  * (1) Every row stands in one hash chain and in its class's list of rows by age, and never moves;
- *     those at or behind `treed` stand in one leaf too. The tree catches up when somebody seeks.
+ *     all but at most BACKLOG_ROWS_MAX stand in one leaf too. The tree catches up when somebody seeks.
  * (2) Leaves hold rows in order of (key, sub) and are chained in that order.
  * (3) Below an inner node, child i holds rows >= separator i; separator 0 is not looked at.
  * (4) Nothing is ever removed, so the tree only splits.
@@ -20,9 +20,7 @@
  * Chains are sized once, from the bytes expected, so that no insert ever waits for a
  * rehash. A value is overwritten in place if it fits, else given new room; the old room
  * stays counted until the table is dropped. */
-enum { FANOUT = 32,
-       DEPTH_MAX = 16,
-       ROW_BYTES_EXPECTED = 128 };
+enum { FANOUT = 32, DEPTH_MAX = 16, BACKLOG_ROWS_MAX = 128 << 10, ROW_BYTES_EXPECTED = 128 };
 
 struct row {
     struct row *chain, *older;
@@ -31,7 +29,6 @@ struct row {
     uint16_t key_size;
     uint8_t sub_size;
     uint8_t class : 7, deleted : 1;
-    bool in_tree;    /* the writer's alone, also in a frozen table */
     uint8_t bytes[]; /* key, sub; then the first value's room */
 };
 
@@ -51,9 +48,11 @@ struct memtable {
     struct memtable_arena arena;
     struct row **chains;
     uint32_t chain_mask;
-    bool frozen;
+    bool frozen, is_cache;
     struct table_class {
-        struct row *newest, *treed; /* all rows by `older`; the newest one in the tree */
+        struct row *newest;  /* all rows by `older` */
+        struct row *backlog; /* from here on `backlog_rows` are not in the tree */
+        uint32_t backlog_rows;
         bool sought, eager;         /* in this table; in the one before: the tree keeps up */
         struct node *root;          /* NULL: no rows in it */
         uint64_t rows;
@@ -92,13 +91,24 @@ static int target_cmp(const struct target *t, uint64_t prefix, const struct row 
     return order != 0 ? order : kv_slice_cmp(t->sub, row_sub(r));
 }
 
+static uint32_t chains_for(size_t bytes_expected)
+{
+    uint32_t chains = 1024;
+    while (chains < bytes_expected / ROW_BYTES_EXPECTED && chains < 1u << 26) chains *= 2;
+    return chains;
+}
+
+bool memtable_is_sized_for(const struct memtable *t, size_t bytes_expected)
+{
+    uint32_t chains = chains_for(bytes_expected);
+    return t->chain_mask + 1 == chains || t->chain_mask + 1 == 2 * chains;
+}
+
 struct memtable *memtable_create(size_t bytes_expected)
 {
     struct memtable *t = calloc(1, sizeof *t);
     if (t == NULL) return NULL;
-    uint32_t chains = 1024;
-    while (chains < bytes_expected / ROW_BYTES_EXPECTED && chains < 1u << 24)
-        chains *= 2;
+    uint32_t chains = chains_for(bytes_expected);
     t->chain_mask = chains - 1;
     t->arena.is_large = bytes_expected >= 8 * ARENA_HUGE_BYTES;
     t->chains = pages_map(chains * sizeof *t->chains);
@@ -126,12 +136,13 @@ void memtable_reset(struct memtable *t, size_t bytes_kept)
     memset(t->classes, 0, sizeof t->classes);
     memset(t->chains, 0, ((size_t)t->chain_mask + 1) * sizeof *t->chains);
     memtable_arena_reset(&t->arena, bytes_kept);
-    t->frozen = false;
+    t->frozen = t->is_cache = false;
 }
 
 void memtable_thaw(struct memtable *t)
 {
     t->frozen = false;
+    t->is_cache = true;
 }
 
 void memtable_freeze(struct memtable *t)
@@ -274,12 +285,20 @@ static bool tree_insert(struct memtable *t, struct table_class *tc, struct row *
 /* What has come since the last seek; if memory runs out on the way, the rest is still to come. */
 static bool tree_catch_up(struct memtable *t, struct table_class *tc)
 {
-    for (struct row *r = tc->newest; r != tc->treed; r = r->older) {
-        if (r->in_tree) continue; /* of an attempt that ran out of memory */
-        if (!tree_insert(t, tc, r)) return false;
-        r->in_tree = true;
+    for (; tc->backlog_rows > 0; tc->backlog_rows--) {
+        if (!tree_insert(t, tc, tc->backlog)) return false;
+        tc->backlog = tc->backlog->older;
     }
-    tc->treed = tc->newest;
+    return true;
+}
+
+/* Gives the row that is about to be the newest to the backlog, which is contiguous, or else to the tree. */
+static bool order_add(struct memtable *t, struct table_class *tc, struct row *r)
+{
+    bool has_room = tc->backlog_rows == 0 || (tc->backlog_rows < BACKLOG_ROWS_MAX && tc->backlog == tc->newest);
+    if (tc->eager || !has_room) return tree_insert(t, tc, r);
+    tc->backlog = r;
+    tc->backlog_rows++;
     return true;
 }
 
@@ -335,7 +354,6 @@ static struct row *row_create(struct memtable *t, uint32_t hash, const struct st
     if (r == NULL) return NULL;
     for (size_t ahead = 256; ahead < 512; ahead += 64) /* where the next rows will stand */
         kv_prefetch(r->bytes + ahead);
-    r->in_tree = false;
     r->deleted = false;
     r->hash = hash;
     r->class = (unsigned)from->class & 0x7Fu;
@@ -346,12 +364,9 @@ static struct row *row_create(struct memtable *t, uint32_t hash, const struct st
     if (from->key.size > 0) memcpy(r->bytes, from->key.data, from->key.size);
     if (from->sub.size > 0) memcpy(r->bytes + from->key.size, from->sub.data, from->sub.size);
     struct table_class *tc = &t->classes[from->class];
+    if (!t->is_cache && !order_add(t, tc, r)) return NULL;
     r->older = tc->newest;
     tc->newest = r;
-    if (tc->eager && !tree_catch_up(t, tc)) {
-        tc->newest = r->older;
-        return NULL;
-    }
     struct row **chain = &t->chains[hash & t->chain_mask];
     r->chain = *chain;
     *chain = r;
@@ -412,6 +427,7 @@ bool memtable_seek(struct memtable *t, enum store_class class, struct kv_slice f
                    struct memtable_cursor *out)
 {
     *out = (struct memtable_cursor){0};
+    assert(!t->is_cache);
     t->classes[class].sought = true;
     if (!tree_catch_up(t, &t->classes[class])) return false;
     struct node *n = t->classes[class].root;
@@ -615,7 +631,9 @@ bool memtable_delete_range(struct memtable *t, enum store_class class, struct kv
     for (;;) {
         const struct row *seen = cursor_next(&i);
         if (seen == NULL || !kv_range_has(range, row_key(seen))) break;
-        struct row *r = ((struct node *)(uintptr_t)i.leaf)->rows[i.slot - 1];
+        const struct node *leaf = i.leaf;
+        if (leaf->next != NULL && i.slot <= leaf->next->count) kv_prefetch(leaf->next->rows[i.slot - 1]->bytes);
+        struct row *r = leaf->rows[i.slot - 1];
         r->deleted = true;
         r->value_size = 0;
     }

@@ -4,7 +4,7 @@
 
 /* The newest rows since the last checkpoint, by (class, key, sub): a hash index for points, and a
  * B+tree for order that is made when first asked for, because most tables only ever see points
- * and one checkpoint. A deleted row stays as a row that says so, and a
+ * and one checkpoint. Only a bounded number of rows is left out of it, so no seek takes long. A deleted row stays as a row that says so, and a
  * deleted range as a mark beneath the rows, because both must shadow what lies further
  * down. All memory comes from one arena of anonymous mappings and goes back to the
  * system at once with memtable_destroy(), or serves again after memtable_reset().
@@ -20,10 +20,11 @@ enum memtable_found {
 
 /* Sized for about `bytes_expected` of rows; more only makes it slower. NULL: no memory. */
 struct memtable *memtable_create(size_t bytes_expected);
+bool memtable_is_sized_for(const struct memtable *t, size_t bytes_expected);
 void memtable_destroy(struct memtable *t);                  /* NULL is fine */
 void memtable_reset(struct memtable *t, size_t bytes_kept); /* as created; keeps so much of its memory */
 void memtable_freeze(struct memtable *t);                   /* never written again */
-void memtable_thaw(struct memtable *t);                     /* no other thread reads it any more */
+void memtable_thaw(struct memtable *t); /* no other thread reads it any more; it is a cache now, never sought */
 /* Where the table before was read in order, this one keeps its order with every row, so that
  * the first seek has not to make up for all of them. */
 void memtable_succeed(struct memtable *t, const struct memtable *before);

@@ -247,7 +247,8 @@ static void install_written(struct install *i)
         install_finish(i, KV_POISONED);
         return;
     }
-    if (s->retired != NULL) memtable_reset(s->retired, 0); /* it still says that the range is empty */
+    retired_drop(s); /* it still says that the range is empty */
+    budget_measure(s);
     i->phase = INSTALL_DONE;
     i->append = (struct log_append){.done = install_logged, .group = i->group};
     err = log_reset(s->log, i->group, i->mark.index, i->mark.term, &i->append);

@@ -14,9 +14,7 @@
  * (3) The loop's view stands at or after the commit that dropped the last frozen table,
  *     and is renewed before a frozen table is dropped, in the same turn (R6). */
 #define MEMTABLE_BYTES_DEFAULT (UINT64_C(64) << 20)
-#define CHECKPOINT_LOG_DEFAULT (UINT64_C(128) << 20)
 #define RESERVE_DEFAULT        (UINT64_C(64) << 20)
-#define CACHE_BYTES_MAX        (UINT64_C(32) << 20)
 #define CACHED_VALUE_MAX       (UINT64_C(16) << 10)
 
 /* Jobs */
@@ -224,14 +222,15 @@ enum kv_err store_open(const struct store_options *o, uint64_t store_id_seed, ui
     if (s == NULL) return KV_NO_MEMORY;
     s->o = *o;
     if (s->o.memtable_bytes_max == 0) s->o.memtable_bytes_max = MEMTABLE_BYTES_DEFAULT;
-    if (s->o.checkpoint_bytes_log == 0) s->o.checkpoint_bytes_log = CHECKPOINT_LOG_DEFAULT;
     if (s->o.reserve_bytes == 0) s->o.reserve_bytes = RESERVE_DEFAULT;
     s->node_id = node_id;
     s->waiting_end = &s->waiting;
     kv_map_init(&s->groups);
     kv_slab_init(&s->groups_slab, sizeof(struct group));
-    s->active = memtable_create(s->o.memtable_bytes_max / 2);
-    enum kv_err err = s->active == NULL ? KV_NO_MEMORY : store_recover(s, store_id_seed);
+    enum kv_err err = store_recover(s, store_id_seed);
+    if (err == KV_OK) budget_measure(s);
+    s->active = memtable_create(budget_table_bytes(s, 0));
+    if (err == KV_OK && s->active == NULL) err = KV_NO_MEMORY;
     if (err == KV_OK) seen_begin(s);
     *out = s; /* also on an error: it knows the damage */
     return err;
@@ -318,6 +317,7 @@ bool store_append_with(struct store *s, const struct log_append *a, const struct
 
 void store_flush(struct store *s, bool inline_ok)
 {
+    budget_step(s);
     fold_step(s);
     if (s->o.now_ns != NULL) space_step(s);
     if (!s->poisoned) log_flush(s->log, inline_ok);
@@ -357,6 +357,7 @@ void store_apply(struct store *s, uint32_t group, uint64_t index, uint64_t term,
     bool ok = true;
     for (uint32_t i = 0; i < op_count && ok; i++) {
         const struct store_op *op = &ops[i];
+        uint64_t rows_before = memtable_rows(s->active, op->row.class);
         switch (op->kind) {
         case STORE_PUT:
             ok = memtable_put(s->active, &op->row);
@@ -367,6 +368,7 @@ void store_apply(struct store *s, uint32_t group, uint64_t index, uint64_t term,
             ok = memtable_delete_range(s->active, op->row.class, op->range);
             break;
         }
+        budget_applied(s, g, op, memtable_rows(s->active, op->row.class) - rows_before);
     }
     if (!ok) { /* half an entry is in memory: nothing may be served or checkpointed from here on */
         store_poison(s, KV_NO_MEMORY);
@@ -396,23 +398,12 @@ enum kv_err store_get(struct store *s, enum store_class class, struct kv_slice k
     if (err == KV_CORRUPT || err == KV_IO) store_poison(s, err); /* not this row alone: nothing in it is to be trusted */
     /* It says the same as the checkpoint: a row of that may join it. */
     bool joins = err == KV_OK && class == STORE_DATA && s->retired != NULL && value->size <= CACHED_VALUE_MAX;
-    if (joins && memtable_bytes(s->retired) < CACHE_BYTES_MAX)
+    if (joins && memtable_bytes(s->retired) < budget_table_bytes(s, 0))
         memtable_put(s->retired, &(struct store_row){.class = class, .key = key, .sub = sub, .value = *value});
     return err;
 }
 
 /* Limits and numbers */
-
-static uint64_t memtables_bytes(const struct store *s)
-{
-    return memtable_bytes(s->active) + (s->frozen == NULL ? 0 : memtable_bytes(s->frozen));
-}
-
-uint32_t store_pressure(const struct store *s)
-{
-    uint64_t percent = memtables_bytes(s) * 100 / s->o.memtable_bytes_max;
-    return percent > UINT32_MAX ? UINT32_MAX : (uint32_t)percent;
-}
 
 bool store_is_full(const struct store *s)
 {

@@ -21,8 +21,9 @@ struct store_options {
     uint64_t (*now_ns)(void *context); /* env time, for the rate of checkpoints and sync times */
     void (*poisoned)(void *context, enum kv_err err);
     void *context;
-    uint64_t memtable_bytes_max;   /* active and frozen together; 0 = 64 MiB; a checkpoint starts at half */
-    uint64_t checkpoint_bytes_log; /* also when this much log is live; 0 = 128 MiB */
+    uint64_t memtable_bytes_max;    /* active and frozen together; 0 = 64 MiB; a checkpoint starts at half or before */
+    uint64_t transaction_bytes_max; /* dirty pages that a checkpoint should stay within; 0 = no limit */
+    uint64_t checkpoint_bytes_log;  /* also when this much log is live; 0 = 128 MiB, more for a large state */
     uint64_t dedup_retention_ms;   /* of groups whose descriptor does not say; 0 = keep */
     bool is_original;              /* of a directory that is made now: the cluster begins with it */
     uint64_t reserve_bytes;        /* claimed of the device; users' writes end when it had to be given back; 0 = 64 MiB (R15) */
@@ -181,8 +182,11 @@ void store_checkpoint(struct store *s, struct store_wait *w); /* waits for one t
 uint32_t store_format(const struct store *s);
 /* Raises the format for good with the next checkpoint; `w` as in store_checkpoint(). */
 void store_format_raise(struct store *s, uint32_t format, struct store_wait *w);
-/* 0: none; beyond 100 the caller must refuse new writes with KV_BUSY. */
+/* Three stages of writes outrunning checkpoints. Behind: slow writers down. Pressure, in percent of
+ * memtable_bytes_max, beyond 100: propose no more writes. Overrun: take no entries from leaders either. */
+bool store_is_behind(const struct store *s);
 uint32_t store_pressure(const struct store *s);
+bool store_is_overrun(const struct store *s);
 bool store_is_full(const struct store *s); /* the disk is: refuse writes with KV_NO_SPACE (R15) */
 /* What ran out: KV_NO_SPACE, KV_MAP_FULL, KV_NO_FILES or KV_NO_MEMORY. KV_OK unless store_is_full(). */
 enum kv_err store_shortage(const struct store *s);

@@ -23,7 +23,8 @@ enum fold_state { FOLD_CUT,
                   FOLD_BARRIER,
                   FOLD_RUNNING,
                   FOLD_RETRY };
-enum { TABLE_ROWS_MAX = 128 << 10 /* each may dirty a page of 4 KiB */ };
+enum { DROP_INLINE_BYTES = 16 << 20 };
+#define FOLD_RENEW_NS UINT64_C(20000000)
 #define FOLD_RETRY_NS UINT64_C(1000000000)
 #define FOLD_TRIM_NS  UINT64_C(5000000000)
 
@@ -42,7 +43,7 @@ struct fold {
     struct sweep sweep;
     struct store_wait *waiters;
     struct log_append barrier;
-    uint64_t started_ns, rows;
+    uint64_t started_ns, renewed_ns, rows;
 };
 
 /* Off the loop */
@@ -130,6 +131,7 @@ static void fold_run(struct job *j)
     if (err == KV_OK) err = c->ops->begin(c);
     if (err == KV_OK) err = c->ops->format_raise(c, f->format);
     if (err == KV_OK) err = sweep_run(&f->sweep, c);
+    sweep_free(&f->sweep, c); /* its view would keep the pages that the transactions free from being reused */
     if (err == KV_OK) err = fold_parts(f, rows);
     if (err == KV_OK) err = c->ops->commit(c);
     if (err != KV_OK) c->ops->abort(c);
@@ -159,7 +161,7 @@ static void trim_done(struct job *j)
 
 static void fold_trim(struct store *s)
 {
-    if (s->trim_ns == 0 || store_now(s) < s->trim_ns || s->job_count > 0) return;
+    if (s->trim_ns == 0 || store_now(s) < s->trim_ns || s->job_count > 0 || !s->budget.is_idle) return;
     struct job *j = calloc(1, sizeof *j);
     if (j == NULL) return;
     s->trim_ns = 0;
@@ -173,6 +175,43 @@ static void fold_trim(struct store *s)
     *j = (struct job){.run = trim_run, .done = trim_done, .discard = trim_discard};
     job_begin(s, j);
     job_work(j);
+}
+
+struct table_drop {
+    struct job job;
+    struct memtable *table;
+};
+
+static void drop_run(struct job *j)
+{
+    struct table_drop *d = container_of(j, struct table_drop, job);
+    memtable_destroy(d->table);
+    d->table = NULL;
+}
+
+static void drop_discard(struct job *j)
+{
+    drop_run(j);
+    free(container_of(j, struct table_drop, job));
+}
+
+static void drop_done(struct job *j)
+{
+    job_end(j);
+    drop_discard(j);
+}
+
+void retired_drop(struct store *s)
+{
+    struct table_drop *d = memtable_bytes_mapped(s->retired) < DROP_INLINE_BYTES ? NULL : malloc(sizeof *d);
+    if (d == NULL) {
+        memtable_destroy(s->retired);
+    } else {
+        *d = (struct table_drop){{.run = drop_run, .done = drop_done, .discard = drop_discard}, s->retired};
+        job_begin(s, &d->job);
+        job_work_in(&d->job, DISK_LANE_READ);
+    }
+    s->retired = NULL;
 }
 
 /* On the loop again */
@@ -213,6 +252,7 @@ static void fold_finish(struct fold *f)
     for (uint32_t i = 0; i < f->part_count; i++)
         group_checkpointed(s, &f->parts[i].mark);
     s->sweep = f->sweep.at;
+    budget_measure(s);
     seen_checkpointed(s);
     s->fold_shortage = KV_OK;
     s->stats.checkpoints++;
@@ -236,7 +276,6 @@ static void fold_done(struct job *j)
         return;
     }
     f->state = FOLD_RETRY;
-    sweep_free(&f->sweep, f->checkpoint); /* a view held for long keeps old pages from reuse */
     if (disk_error_is_shortage(j->err) || j->err == KV_BUSY) {
         s->fold_shortage = j->err == KV_BUSY ? KV_OK : j->err;
         s->retry_ns = store_now(s) + FOLD_RETRY_NS;
@@ -246,18 +285,6 @@ static void fold_done(struct job *j)
 }
 
 /* Starting */
-
-static bool fold_wanted(const struct store *s)
-{
-    if (s->fold_asked) return true;
-    if (memtable_bytes(s->active) >= s->o.memtable_bytes_max / 2) return true;
-    if (memtable_rows(s->active, STORE_DATA) >= TABLE_ROWS_MAX) return true;
-    uint64_t appended = log_bytes_appended(s->log) - s->log_bytes_cut;
-    if (appended == 0) return false;
-    if (log_is_full(s->log)) return store_now(s) >= s->retry_ns;
-    return appended >= s->o.checkpoint_bytes_log / 2 &&
-           log_bytes_live(s->log) >= s->o.checkpoint_bytes_log;
-}
 
 static int part_cmp(const void *a, const void *b)
 {
@@ -308,7 +335,10 @@ void fold_cut(struct store *s)
     if (f == NULL) return;
     struct memtable *fresh = NULL;
     bool has_table = !memtable_is_empty(s->active);
-    if (has_table && s->retired == NULL) fresh = memtable_create(s->o.memtable_bytes_max / 2);
+    size_t table_bytes = budget_table_bytes(s, memtable_bytes(s->active));
+    if (has_table && s->retired != NULL && (s->budget.is_idle || !memtable_is_sized_for(s->retired, table_bytes)))
+        retired_drop(s);
+    if (has_table && s->retired == NULL) fresh = memtable_create(table_bytes);
     if ((has_table && s->retired == NULL && fresh == NULL) || !parts_copy(f, s)) {
         memtable_destroy(fresh);
         free(f->parts);
@@ -328,7 +358,7 @@ void fold_cut(struct store *s)
         if (fresh == NULL) { /* its pages are warm, and need no zeroing */
             fresh = s->retired;
             s->retired = NULL;
-            memtable_reset(fresh, (size_t)s->o.memtable_bytes_max / 2);
+            memtable_reset(fresh, table_bytes);
         }
         memtable_succeed(fresh, s->active);
         memtable_freeze(s->active);
@@ -337,6 +367,7 @@ void fold_cut(struct store *s)
         s->active = fresh;
     }
     sweep_prepare(&f->sweep, s, dedup_rows);
+    budget_cut(s);
     seen_cut(s, dedup_rows);
     f->waiters = s->waiting;
     s->waiting = NULL;
@@ -388,8 +419,17 @@ static void retired_bound(struct store *s)
     if (s->retired == NULL) return;
     uint64_t held = memtable_bytes_mapped(s->active) + memtable_bytes_mapped(s->frozen) + memtable_bytes_mapped(s->retired);
     if (held <= s->o.memtable_bytes_max + s->o.memtable_bytes_max / 8) return;
-    memtable_destroy(s->retired);
-    s->retired = NULL;
+    retired_drop(s);
+}
+
+/* An old view would pin every page that the checkpoint replaces, and double the file. Any newer view is as good: the
+ * frozen table shadows whatever part of it has been committed. */
+static void fold_follow(struct store *s, struct fold *f)
+{
+    if (store_now(s) - f->renewed_ns < FOLD_RENEW_NS) return;
+    f->renewed_ns = store_now(s);
+    enum kv_err err = s->o.checkpoint->ops->view_renew(s->view);
+    if (err != KV_OK) store_poison(s, err);
 }
 
 void fold_step(struct store *s)
@@ -408,7 +448,7 @@ void fold_step(struct store *s)
         return;
     }
     retired_bound(s);
-    if (f == NULL && fold_wanted(s)) fold_cut(s);
+    if (f == NULL && (s->fold_asked || budget_wants_checkpoint(s))) fold_cut(s);
     f = s->fold;
     if (f == NULL) {
         fold_trim(s);
@@ -419,8 +459,8 @@ void fold_step(struct store *s)
     case FOLD_RETRY:
         if (store_now(s) >= s->retry_ns) fold_start(f);
         break;
-    case FOLD_BARRIER:
-    case FOLD_RUNNING: break;
+    case FOLD_RUNNING: fold_follow(s, f); break;
+    case FOLD_BARRIER: break;
     }
 }
 

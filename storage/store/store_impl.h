@@ -42,6 +42,7 @@ struct group {
     bool newborn; /* without a committed mark yet: its first one stands beside its parent's */
     bool dirty;   /* its mark goes with the next checkpoint */
     uint64_t applied, applied_term, clock_ms;
+    uint64_t table_rows; /* that it added to the active memtable */
     uint64_t checkpointed, released;
     uint64_t owed_index, owed_term; /* INSTALLING: the snapshot's, of which the mark says them too */
     uint64_t checkpointed_clock_ms; /* of the last committed mark: no entry is applied again with an earlier one */
@@ -80,6 +81,16 @@ struct seen {
     struct seen_walk *walk;            /* on its way through the checkpoint, for `young` */
 };
 
+struct budget {                    /* store_budget.c */
+    uint64_t state_bytes;          /* pages in use in the checkpoint */
+    uint64_t rows, group_rows_max; /* in the active memtable: of all groups, of the busiest one */
+    uint64_t deleted_bytes;        /* since the last cut */
+    uint64_t allowance;            /* during a checkpoint: bytes that the active memtable may have by now */
+    uint64_t cut_ns, paced_ns;
+    uint64_t window_ns, window_bytes; /* applied since then */
+    bool is_idle;
+};
+
 struct store {
     struct store_options o;
     uint64_t id;
@@ -110,6 +121,7 @@ struct store {
     uint32_t job_count;
     struct record_place sweep; /* where the next dedup sweep goes on */
     struct seen seen;
+    struct budget budget;
     uint64_t names; /* numbers of export files */
     struct store_stats stats;
 };
@@ -148,7 +160,17 @@ enum kv_err groups_recover(struct store *s);
 void space_open(struct store *s);
 void space_step(struct store *s);
 
+/* store_budget.c */
+/* The size at which a memtable is checkpointed, once the state has grown by `incoming_bytes`. */
+uint64_t budget_table_bytes(const struct store *s, uint64_t incoming_bytes);
+bool budget_wants_checkpoint(const struct store *s);
+void budget_applied(struct store *s, struct group *g, const struct store_op *op, uint64_t new_rows);
+void budget_cut(struct store *s);
+void budget_measure(struct store *s); /* the view was opened or renewed */
+void budget_step(struct store *s);
+
 /* store_fold.c */
+void retired_drop(struct store *s);
 void fold_step(struct store *s); /* from store_flush() */
 void fold_cut(struct store *s);  /* none is under way: cuts one here and now */
 

@@ -129,6 +129,7 @@ static bool tables_copy(struct scan *s, const struct store *store)
         int order = !active.valid ? 1 : !frozen.valid ? -1 : row_order(&active.row, &frozen.row);
         struct table_part *p = order <= 0 ? &active : &frozen;
         bool hidden = p == &frozen && memtable_range_has(store->active, s->class, p->row.key);
+        if (p->deleted && p == &active) hidden = memtable_range_has(store->active, s->class, p->row.key);
         if (!hidden) {
             if (!scan_add(s, p)) return false;
             if (!p->deleted) {

@@ -1,0 +1,148 @@
+#include "storage/store/store_impl.h"
+
+/* When to checkpoint, and when to slow writers down.
+ *
+ * A checkpoint of random keys rewrites most pages of the state, however few rows it has. So the memtable and the log
+ * may grow in proportion to the state, as far as the memory budget allows, and a small store stays small.
+ *
+ * While a checkpoint runs, the room left in the active memtable is handed out over the time that the checkpoint is
+ * expected to take. The expected end recedes when it takes longer: writers get slower, but do not hit a wall. */
+enum {
+    TABLE_BYTES_MIN = 32 << 20,
+    LOG_BYTES_MIN = 128 << 20,
+    PAGE_BYTES = 4096,
+    DELETED_RANGES_MAX = 8192, /* of one class: adding one is linear in their number */
+    BURST_SHARE = 4,           /* a quarter of the room may be used at once */
+    IDLE_BYTES = 1 << 20,      /* applying less than this in IDLE_NS is idle */
+};
+#define IDLE_NS        UINT64_C(2000000000)
+#define HORIZON_NS_MIN UINT64_C(50000000)
+
+static uint64_t smaller(uint64_t a, uint64_t b)
+{
+    return a < b ? a : b;
+}
+
+static uint64_t larger(uint64_t a, uint64_t b)
+{
+    return a > b ? a : b;
+}
+
+static uint64_t frozen_bytes(const struct store *s)
+{
+    return s->frozen == NULL ? 0 : memtable_bytes(s->frozen);
+}
+
+uint64_t budget_table_bytes(const struct store *s, uint64_t incoming_bytes)
+{
+    return smaller(larger(s->budget.state_bytes + incoming_bytes, TABLE_BYTES_MIN), s->o.memtable_bytes_max / 2);
+}
+
+/* A group's rows commit in one transaction, and each may dirty a page. Returns the size of the active memtable at
+ * which its busiest group would dirty too many. The group's share of the rows stands in for its share of the state. */
+static uint64_t table_bytes_for_transaction(const struct store *s)
+{
+    const struct budget *b = &s->budget;
+    uint64_t pages_max = s->o.transaction_bytes_max / PAGE_BYTES;
+    if (pages_max == 0 || b->rows == 0 || b->state_bytes / PAGE_BYTES * b->group_rows_max / b->rows <= pages_max)
+        return UINT64_MAX;
+    return memtable_bytes(s->active) / b->group_rows_max * pages_max;
+}
+
+static bool has_many_deleted_ranges(const struct store *s)
+{
+    for (int k = 0; k < STORE_CLASSES; k++) {
+        uint32_t count = 0;
+        memtable_ranges(s->active, (enum store_class)k, &count);
+        if (count >= DELETED_RANGES_MAX) return true;
+    }
+    return false;
+}
+
+bool budget_wants_checkpoint(const struct store *s)
+{
+    const struct budget *b = &s->budget;
+    uint64_t used = memtable_bytes(s->active), appended = log_bytes_appended(s->log) - s->log_bytes_cut;
+    if (used >= smaller(budget_table_bytes(s, 0), table_bytes_for_transaction(s)) || has_many_deleted_ranges(s))
+        return true;
+    /* A pause is the time to shorten the next restart, and to free the pages of deleted rows. */
+    if (b->is_idle && larger(used + b->deleted_bytes, appended / 4) >= TABLE_BYTES_MIN) return true;
+    if (appended == 0) return false;
+    if (log_is_full(s->log)) return store_now(s) >= s->retry_ns;
+    uint64_t log_max = s->o.checkpoint_bytes_log;
+    if (log_max == 0) log_max = larger(smaller(3 * b->state_bytes, s->o.memtable_bytes_max / 3 * 2), LOG_BYTES_MIN);
+    return appended >= log_max / 2 && log_bytes_live(s->log) >= log_max;
+}
+
+/* What the active memtable should stay below until the checkpoint ends. */
+static uint64_t ceiling_bytes(const struct store *s)
+{
+    uint64_t max = s->o.memtable_bytes_max, frozen = smaller(frozen_bytes(s), max);
+    uint64_t wanted = smaller(2 * budget_table_bytes(s, frozen), table_bytes_for_transaction(s));
+    return smaller(wanted, smaller(max / 2, (max - frozen) / 16 * 15));
+}
+
+static void allowance_grow(struct store *s, uint64_t now_ns)
+{
+    struct budget *b = &s->budget;
+    uint64_t ceiling = ceiling_bytes(s), used = memtable_bytes(s->active);
+    uint64_t elapsed_ns = now_ns - b->cut_ns, expected_ns = s->stats.checkpoint_ns_last;
+    uint64_t horizon_ns =
+        larger(expected_ns - smaller(elapsed_ns, expected_ns), larger(elapsed_ns / 2, HORIZON_NS_MIN));
+    double share = (double)smaller(now_ns - b->paced_ns, horizon_ns) / (double)horizon_ns;
+    b->paced_ns = now_ns;
+    if (b->allowance < ceiling) b->allowance += (uint64_t)((double)(ceiling - b->allowance) * share);
+    if (used < ceiling) b->allowance = smaller(b->allowance, used + (ceiling - used) / BURST_SHARE);
+}
+
+void budget_applied(struct store *s, struct group *g, const struct store_op *op, uint64_t new_rows)
+{
+    struct budget *b = &s->budget;
+    b->window_bytes += op->row.key.size + op->row.value.size;
+    if (op->row.class == STORE_DEDUP || op->row.class == STORE_FEED) return; /* these share their pages */
+    b->rows += new_rows;
+    g->table_rows += new_rows;
+    b->group_rows_max = larger(b->group_rows_max, g->table_rows);
+}
+
+void budget_cut(struct store *s)
+{
+    struct budget *b = &s->budget;
+    b->rows = b->group_rows_max = b->deleted_bytes = 0;
+    for (uint32_t i = 0; i < s->group_count; i++) s->ordered[i]->table_rows = 0;
+    b->cut_ns = b->paced_ns = store_now(s);
+    b->allowance = ceiling_bytes(s) / BURST_SHARE;
+}
+
+void budget_measure(struct store *s)
+{
+    s->budget.state_bytes = s->o.checkpoint->ops->bytes_used(s->view);
+}
+
+void budget_step(struct store *s)
+{
+    struct budget *b = &s->budget;
+    uint64_t now_ns = store_now(s);
+    if (s->fold != NULL) allowance_grow(s, now_ns);
+    bool is_busy = b->window_bytes >= IDLE_BYTES;
+    if (!is_busy && now_ns - b->window_ns < IDLE_NS) return;
+    b->is_idle = !is_busy;
+    b->window_bytes = 0;
+    b->window_ns = now_ns;
+}
+
+bool store_is_behind(const struct store *s)
+{
+    return s->fold != NULL && s->fold_shortage == KV_OK && memtable_bytes(s->active) > s->budget.allowance;
+}
+
+uint32_t store_pressure(const struct store *s)
+{
+    return (uint32_t)smaller((memtable_bytes(s->active) + frozen_bytes(s)) * 100 / s->o.memtable_bytes_max, UINT32_MAX);
+}
+
+bool store_is_overrun(const struct store *s)
+{
+    uint64_t max = s->o.memtable_bytes_max;
+    return memtable_bytes(s->active) + frozen_bytes(s) > max + smaller(3 * max, larger(max / 4, TABLE_BYTES_MIN));
+}
