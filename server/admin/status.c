@@ -14,6 +14,7 @@
 #include "server/group/group.h"
 #include "server/net/peer.h"
 #include "server/net/siblings.h"
+#include "server/request/state.h"
 
 /* What the node says about itself: KVSTATUS (JSON), KVMAP, INFO. */
 
@@ -315,10 +316,11 @@ void status_info(void *node, bool on_cluster_face, const char *section, struct k
         memory_read(&resident, &own);
         kv_buf_printf(out,
                       "# Memory\r\nused_memory:%llu\r\nused_memory_rss:%llu\r\nkvd_memtable_bytes:%llu\r\n"
-                      "kvd_memtable_bytes_max:%llu\r\n\r\n",
+                      "kvd_memtable_bytes_max:%llu\r\nkvd_memory_budget:%llu\r\nkvd_writes_delayed:%llu\r\n\r\n",
                       (unsigned long long)own, (unsigned long long)resident,
                       (unsigned long long)(st.memtable_bytes + st.frozen_bytes),
-                      (unsigned long long)w->config->storage_memtable);
+                      (unsigned long long)w->config->storage_memtable, (unsigned long long)w->config->memory,
+                      (unsigned long long)w->routing->backpressure.delayed);
     }
     if (section_is(section, "persistence"))
         kv_buf_printf(out,

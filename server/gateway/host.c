@@ -6,22 +6,23 @@
 
 #include "client/base/colored.h"
 #include "client/base/prefetch.h"
-#include "server/gateway/auth.h"
 #include "server/cluster/cluster_face.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/nodes.h"
+#include "server/gateway/auth.h"
 #include "server/net/peer.h"
-#include "server/request/request.h"
 #include "server/net/siblings.h"
+#include "server/request/request.h"
 
 /* Connections. Invariants:
  * (1) A connection's memory lives until its socket is closed and no request points to it.
  * (2) At most one write is under way; what comes meanwhile collects in `out`.
  *     It leaves in steps of WRITE_BYTES_MAX: who takes one now and then is slow, not stuck.
  * (3) Bytes wait in `in` only while the gate refuses to take them; then reading is off,
- *     so a peer can make us hold one read buffer and one unfinished command. */
-enum { WRITE_BYTES_MAX = 1 << 20, PROBATION_MAX = 16 };
+ *     so a peer can make us hold one read buffer and one unfinished command. The exception: reads_ahead(). */
+enum { WRITE_BYTES_MAX = 1 << 20, PROBATION_MAX = 16, STALL_MS = 100 };
 enum { NODE_OUTPUT_FACTOR = 8 }; /* times limit.output: a node reads the replies for all of its clients */
+enum { WINDOW_BYTES = 4 << 20, WINDOW_SMALL_BYTES = 256 }; /* of requests in flight, over all connections */
 struct conn {
     /* One line of memory, up to gate.services: answers of one turn go to many connections, each to another one than the last. */
     _Alignas(REQUEST_LINE_BYTES) struct host *h;
@@ -32,10 +33,12 @@ struct conn {
     struct env_conn socket;
     struct conn *prev, *next; /* all connections */
     struct kv_buf in, out, sending;
+    size_t window_bytes; /* of its requests in flight */
     struct env_write write;
     struct kv_slice part;
     size_t sent;                                  /* of `sending` */
     uint64_t progress_ns;                         /* when output last moved, or began to wait */
+    uint64_t heard_ns;                            /* when input last came while output waited */
     _Alignas(REQUEST_LINE_BYTES) uint8_t state[]; /* the gate's */
 };
 
@@ -60,6 +63,7 @@ struct host {
     /* Native connections accepted beyond limit.connections, until the handshake shows whether they are nodes. */
     struct conn *probation[PROBATION_MAX];
     uint32_t probation_next, probation_count;
+    size_t window_bytes; /* of all connections */
     uint64_t next_id;
     uint64_t commands; /* of connections that are gone */
     bool stopping;
@@ -165,11 +169,27 @@ static bool is_leaving(const struct conn *c)
     return c->h->stopping && c->gate.ops != &gate_native;
 }
 
+/* Many Redis clients send a whole pipeline before they read a reply. If we waited for them to read while they wait for
+ * us, both would be stuck. So while output is stalled, up to limit.output of commands are buffered. */
+static bool reads_ahead(const struct conn *c)
+{
+    const struct worker *w = c->h->w;
+    return c->writing && c->gate.ops->ordered && !c->gate.is_stranger && c->in.size < w->config->output_max &&
+           env_now_ns(w->env) - c->progress_ns > KV_MS(STALL_MS);
+}
+
+static void reading_update(struct conn *c)
+{
+    bool want = (!c->blocked || reads_ahead(c)) && !c->gate.closing && !is_leaving(c);
+    if (want == c->reading || !c->open) return;
+    c->reading = want;
+    c->h->w->env->ops->read(c->h->w->env, &c->socket, want);
+}
+
 /* Feeds the gate; what it leaves waits in `in`. */
 static void conn_feed(struct conn *c, struct kv_slice bytes)
 {
     if (c->dead || c->gate.closing) return;
-    struct env *env = c->h->w->env;
     worker_clock_forget(c->h->w);
     bool buffered = c->in.size > 0;
     if (buffered) {
@@ -186,11 +206,7 @@ static void conn_feed(struct conn *c, struct kv_slice bytes)
     c->blocked = err == KV_BUSY;
     if (err != KV_OK && err != KV_BUSY) c->gate.closing = true;
     if (c->in.failed) c->gate.closing = true;
-    bool want = !c->blocked && !c->gate.closing && !is_leaving(c);
-    if (want != c->reading && c->open) {
-        c->reading = want;
-        env->ops->read(env, &c->socket, want);
-    }
+    reading_update(c);
     host_touch(&c->gate);
 }
 
@@ -198,6 +214,7 @@ static void on_bytes(struct env_conn *s, struct kv_slice bytes)
 {
     struct conn *c = container_of(s, struct conn, socket);
     struct worker *w = c->h->w;
+    if (c->blocked) c->heard_ns = env_now_ns(w->env);
     conn_feed(c, bytes);
     w->host_events->took(w, bytes.size);
 }
@@ -269,6 +286,11 @@ bool host_answered(struct gate *g)
 {
     struct conn *c = conn_of(g);
     assert(g->pending > 0);
+    if (c->h->window_bytes > 0) { /* an average request's worth; the last reply settles the rest */
+        size_t bytes = c->window_bytes / g->pending;
+        c->window_bytes -= bytes;
+        c->h->window_bytes -= bytes;
+    }
     g->pending--;
     host_touch(g);
     return !c->dead;
@@ -288,11 +310,31 @@ static void request_done(struct request *r, const struct kv_reply *reply)
     if (host_answered(&c->gate)) c->gate.ops->reply(&c->gate, reply);
 }
 
+/* What a request counts against WINDOW_BYTES. Small ones are limited by their number alone. */
+static size_t window_cost(const struct kv_request *request)
+{
+    size_t bytes = 0;
+    for (uint32_t i = 0; i < request->arg_count; i++) bytes += request->args[i].size;
+    return bytes < WINDOW_SMALL_BYTES ? 0 : bytes;
+}
+
+/* Flow control for pipelines. A command beyond the window stays in the socket, where it takes no memory and its
+ * deadline has not begun. A connection with nothing in flight may always start one, so none starves. */
+static bool is_beyond_window(const struct conn *c, size_t cost)
+{
+    const struct worker *w = c->h->w;
+    if (c->gate.pending == 0 || !c->gate.ops->ordered) return false;
+    if (cost > 0 && c->h->window_bytes > WINDOW_BYTES) return true;
+    return w->routing->open.count >= w->config->queue_max / 4; /* the rest is for fan-out and other nodes */
+}
+
 static enum kv_err submit(struct gate *g, const struct kv_request *body)
 {
     struct conn *c = conn_of(g);
     struct worker *w = c->h->w;
     if (!g->is_node && g->pending >= w->config->requests_max) return KV_BUSY;
+    size_t cost = g->ops->ordered ? window_cost(body) : 0;
+    if (is_beyond_window(c, cost)) return KV_BUSY;
     struct request *r = request_make(w);
     if (r == NULL) {
         struct kv_reply reply = {.id = body->id, .err = KV_BUSY, .retry_after_ms = 50, .node = w->node_id, .detail = kv_str("the node is over limit.queue")};
@@ -304,6 +346,8 @@ static enum kv_err submit(struct gate *g, const struct kv_request *body)
     r->owner = c;
     r->owner_id = body->id;
     g->pending++;
+    c->window_bytes += cost;
+    c->h->window_bytes += cost;
     request_start(r);
     return KV_OK;
 }
@@ -521,7 +565,9 @@ void host_tick(struct host *h, uint64_t now_ns)
             continue;
         }
         size_t unread = c->out.size + (c->writing ? c->sending.size - c->sent : 0);
-        bool stuck = c->writing && now_ns - c->progress_ns > h->w->config->output_seconds;
+        if (c->blocked) reading_update(c);
+        uint64_t active_ns = c->gate.ops->ordered && c->heard_ns > c->progress_ns ? c->heard_ns : c->progress_ns;
+        bool stuck = c->writing && now_ns - active_ns > h->w->config->output_seconds;
         uint64_t unread_max = h->w->config->output_max * (c->gate.is_node ? NODE_OUTPUT_FACTOR : 1);
         if (c->open && (unread > unread_max || stuck)) {
             JOURNAL(h->w->journal, client, WARN, "slow-reader", "peer=%s:%u unread=%zu reason=%s", c->gate.peer.host,

@@ -9,7 +9,7 @@
 #include "server/request/request.h"
 
 /* Writes: from a request to an entry that the core has taken. */
-enum { FULL_ROOM_BYTES = 256 << 10 };
+enum { FULL_ROOM_BYTES = 256 << 10, COMMIT_MS = 100 };
 
 static uint64_t stamp_now(struct group *g, struct clock_stamp *s)
 {
@@ -165,6 +165,8 @@ void group_write(struct group *g, struct request *r)
     }
     enum kv_err err = propose(g, &c, false, &index);
     kv_buf_free(&chosen);
+    /* The store has no room: the write waits for as long as it could still commit in time. */
+    if (err == KV_BUSY && worker_event_now_ns(g->w) + KV_MS(COMMIT_MS) < r->deadline_ns) err = KV_THROTTLED;
     if (err == KV_NOT_LEADER || err == KV_THROTTLED) {
         request_park(r, err == KV_THROTTLED ? KV_MS(5) : 0);
         return;

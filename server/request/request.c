@@ -58,6 +58,7 @@ void request_finish(struct request *r, struct kv_reply *reply)
 {
     struct worker *w = r->w;
     if (r->is_admitted && pace_hold(r, reply)) return;
+    if (w->routing->backpressure.is_on && backpressure_delay(r, reply)) return;
     request_open_remove(r);
     reply->id = r->owner_id;
     r->done(r, reply);
@@ -221,6 +222,7 @@ void request_tick(struct worker *w, uint64_t now_ns)
 
 void request_drop_all(struct worker *w)
 {
+    backpressure_release_all(w);
     uint64_t place; /* from the first each time: one that ends may begin others */
     for (struct request *r; place = 0, (r = request_open_next(w, &place)) != NULL;) {
         unqueue(r);

@@ -23,6 +23,7 @@ void routing_discard(struct worker *w)
         free(r->memory);
         kv_slab_give(&w->routing->requests, r);
     }
+    backpressure_free(&w->routing->backpressure);
     free(w->routing->open.at);
     w->routing->open = (struct open_requests){0};
 }

@@ -1,6 +1,7 @@
 #ifndef SERVER_REQUEST_STATE_H
 #define SERVER_REQUEST_STATE_H
 #include "server/core/node.h"
+#include "server/request/backpressure.h"
 #include "server/request/pace.h"
 
 /* The state of request/: worker.routing. */
@@ -27,6 +28,7 @@ struct routing {
     bool woken;             /* parked requests are due now */
     uint8_t client_id[KV_CLIENT_BYTES]; /* of this process, for the writes it forwards */
     uint64_t sequence;                  /* of those writes */
+    struct backpressure backpressure;
     struct pace pace; /* limit.service_rate */
     struct scan_cursors *cursors;     /* SCAN handles (fan_walk.c) */
     struct kv_arena turn_memory; /* arguments of collected writes */

@@ -129,6 +129,7 @@ static void turn_run(struct worker *w, bool may_sync)
     bool is_large = w->loop->taken >= LARGE_BYTES;
     w->loop->taken = 0;
     worker_clock_forget(w);
+    backpressure_step(w);
     peers_hear_own(w->peers);
     if (w->map->is_stale) map_settle(w);
     if (w->routing->woken) {

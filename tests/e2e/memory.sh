@@ -1,5 +1,5 @@
 #!/bin/sh
-# Memory of a node alone: a fill that outruns checkpoints is told to come again, loses nothing, and leaves no
+# Memory of a node alone: a fill that outruns checkpoints is slowed down, loses nothing, and leaves no
 # more behind the more keys there are: neither checkpoints' pages nor a log that nobody will ask for.
 # test: soak alone no-sanitizer
 . "$(dirname "$0")/lib.sh"
@@ -33,8 +33,8 @@ for round in 1 2; do
     until_ok 20 calm $((idle + memtable + 32 + ${RSS_SLACK_MB:-0})) || die "RssAnon stays at $(rss) MB"
     echo "ok: RssAnon $idle MB idle, $(rss) MB with $((round * keys)) keys"
 done
-[ "$refused" -gt 0 ] || die "nothing was ever refused: this test has lost its point"
-echo "ok: $refused times told to come again"
+expect "writes refused" 0 "$refused"
+cli info memory | grep -q '^kvd_writes_delayed:[1-9]' || die "no write was ever delayed: this test has lost its point"
 # Of many partitions each has its share of every segment of the log.
 "$B/splits" 127.0.0.1:"$N" "$T/d/client.key" 200 >/dev/null || die "splits"
 bench --keys $((2 * keys)) --fill --depth 16
