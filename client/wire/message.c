@@ -169,6 +169,8 @@ void kv_request_encode(const struct kv_request *r, struct kv_buf *out)
     m.has_line = m.has_round = r->round != 0;
     m.line = r->line;
     m.round = r->round;
+    m.has_stream = r->stream != 0;
+    m.stream = r->stream;
     m.has_read_quorum = r->read_quorum != 0;
     m.read_quorum = r->read_quorum;
     m.has_write_quorum = r->write_quorum != 0;
@@ -209,6 +211,7 @@ enum kv_err kv_request_decode(struct kv_slice bytes, struct kv_arena *arena, str
         .hops = m->hops,
         .line = m->round != 0 ? m->line : 0,
         .round = m->round,
+        .stream = (uint8_t)m->stream,
         .read_quorum = (uint8_t)m->read_quorum,
         .write_quorum = (uint8_t)m->write_quorum,
     };
