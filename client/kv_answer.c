@@ -57,6 +57,8 @@ static const char *next_action(enum kv_op op, enum kv_err err, bool maybe)
         return "look into that node's log, then replace it: kvctl node replace";
     case KV_WRONG_SHARD: return "retry: the partitions are moving";
     case KV_CROSS_SHARD: return "give the keys one {hashtag}";
+    case KV_ROLLED_BACK: return "correct the command that failed";
+    case KV_KEY_REUSED: return "choose a new idempotency key";
     case KV_NO_KEYSPACE: return "kvctl keyspace list";
     case KV_CONDITION:
     case KV_CONFLICT:

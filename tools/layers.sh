@@ -22,7 +22,7 @@ allow() {
     server/*)      echo 'client/|server/|raft/raft\.h|storage/|peer\.pb-c\.h' ;;
     tools/check/*) echo 'client/base/|tools/check/' ;;
     tools/docs/*)  echo 'client/base/|server/gateway/gate_resp.h' ;;
-    tools/*)       echo 'client/|storage/|server/(core/(passwd|users|config)|commands/(exec|exec_directory))\.h|tools/' ;;
+    tools/*)       echo 'client/|storage/|server/(core/(passwd|users|config)|commands/(flush|txn_plan|txn_step|exec|exec_directory))\.h|tools/' ;;
     *)             echo '.*' ;;
     esac
 }

@@ -34,7 +34,9 @@
     X(NO_KEYSPACE, 26, "no such keyspace")                                                                             \
     X(NO_MEMORY, 27, "out of memory")                                                                                  \
     X(NO_FILES, 28, "too many open files")                                                                             \
-    X(MAP_FULL, 29, "the state has reached storage.map")
+    X(MAP_FULL, 29, "the state has reached storage.map")                                                               \
+    X(ROLLED_BACK, 36, "a command failed, so its transaction was undone")                                              \
+    X(KEY_REUSED, 37, "the idempotency key was used for another request")
 enum kv_err {
 #define X(name, code, text) KV_##name = code,
     KV_ERRORS(X)

@@ -143,7 +143,18 @@
     X(KVCOPIED, 140, A, 1, 1, 0, 0, 0)   /* descriptor: whether its new owners have the rows. Within a node only */
 
 /* Transactions: codes 160 to 183. */
-#define KV_OPS_TXN(X)
+#define KV_OPS_TXN(X) \
+    X(TXN, 160, W, 2, 2, 1, 1, 1)       /* first key, an encoded Txn (client/wire/txn.h) */ \
+    X(TXWATCH, 161, R, 1, -1, 1, -1, 1) /* keys; for each a condition: test, version epoch, version index */ \
+    X(TXMARK, 162, W, 1, 1, 1, 1, 1)    /* key; gives it a version if it is missing */ \
+    X(TXLIST, 163, R, 1, 1, 0, 0, 0)    /* cursor or ""; the next one, then [id, key, state, age ms, node].. */ \
+    X(TXLOCK, 164, W, 2, 2, 0, 0, 0)    /* from here on nodes only: server/commands/txn_step.h */ \
+    X(TXCOMMIT, 165, W, 2, 2, 0, 0, 0) \
+    X(TXRESOLVE, 166, W, 2, 2, 0, 0, 0) \
+    X(TXFORGET, 167, W, 2, 2, 0, 0, 0) \
+    X(TXABORT, 168, W, 2, 2, 0, 0, 0) \
+    X(TXSTATUS, 169, R, 2, 2, 0, 0, 0) \
+    X(TXREAD, 170, R, 2, 2, 0, 0, 0)
 
 /* Fault injection: codes 184 to 187. */
 #define KV_OPS_FAULT(X) X(KVFAULT, 184, A, 1, 4, 0, 0, 0) /* server/admin/fault_command.h */

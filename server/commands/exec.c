@@ -13,7 +13,7 @@
 
 static exec_command *const commands[KV_OP_CODE_MAX + 1] = {
 #define X(op, function) [KV_OP_##op] = exec_##function,
-    EXEC_COMMANDS(X)
+    EXEC_COMMANDS(X) EXEC_TXN_COMMANDS(X)
 #undef X
 };
 
@@ -62,14 +62,35 @@ enum kv_err exec_run(struct exec *x, enum kv_op op, const struct kv_slice *args,
     x->is_write = kv_op_info((uint32_t)op)->kind == KV_OP_KIND_W;
     commands[op](x, args, arg_count);
     finish(x);
-
-    const uint8_t *base = x->op_count > 0 ? x->rows->data + x->rows->start : NULL;
-    for (uint32_t i = 0; i < x->op_count; i++) {
-        struct store_row *row = &x->ops[i].row;
-        row->key.data = base + x->op_offsets[i];
-        if (x->ops[i].kind == STORE_PUT) row->value.data = row->key.data + row->key.size;
-    }
+    exec_seal(x);
     return x->failed;
+}
+
+void exec_seal(struct exec *x)
+{
+    for (uint32_t i = 0; i < x->op_count; i++) {
+        struct store_op *op = &x->ops[i];
+        op->row.key.data = x->rows->data + x->rows->start + x->op_offsets[i];
+        op->row.sub.data = op->row.key.data + op->row.key.size;
+        op->row.value.data = op->row.sub.data + op->row.sub.size;
+        if (op->kind != STORE_DELETE_RANGE) continue;
+        op->range.from.data = op->row.value.data + op->row.value.size;
+        op->range.to.data = op->range.from.data + op->range.from.size;
+    }
+}
+
+struct exec exec_nested(const struct exec *x)
+{
+    struct exec nested = {0};
+    memcpy(&nested, x, offsetof(struct exec, ops)); /* the inputs come first */
+    return nested;
+}
+
+bool exec_get_row(struct exec *x, struct store_row *row)
+{
+    enum kv_err err = x->state->get_row(x->state, row);
+    if (err != KV_OK && err != KV_NOT_FOUND) x->failed = err;
+    return err == KV_OK;
 }
 
 enum kv_err exec_check(enum kv_op op, const struct kv_slice *args, uint32_t arg_count,
@@ -127,7 +148,7 @@ bool exec_key(struct exec *x, struct kv_slice user_key, struct kv_key *out)
 
 bool exec_load(struct exec *x, struct kv_slice user_key, struct exec_entry *e)
 {
-    e->live = e->stored = false;
+    e->live = e->stored = e->is_placeholder = false;
     if (x->failed != KV_OK || x->refused != KV_OK) return false;
     if (!exec_key(x, user_key, &e->key)) return false;
     if (x->probing) return false;
@@ -145,7 +166,8 @@ bool exec_load(struct exec *x, struct kv_slice user_key, struct exec_entry *e)
         x->failed = err;
         return false;
     }
-    e->stored = true;
+    e->is_placeholder = (e->value.flags & VALUE_FLAG_PLACEHOLDER) != 0;
+    e->stored = !e->is_placeholder;
     uint64_t deadline = e->value.expire_ms;
     e->live = deadline == 0 || deadline > x->clock_ms;
     if (deadline > x->clock_ms && deadline <= x->wall_ms) x->needs_clock = true; /* R14 */
@@ -156,23 +178,37 @@ bool exec_load(struct exec *x, struct kv_slice user_key, struct exec_entry *e)
     return true;
 }
 
+static bool ops_grow(struct exec *x)
+{
+    uint32_t capacity = x->op_capacity == 0 ? 4 : x->op_capacity * 2;
+    struct store_op *ops = realloc(x->ops, capacity * sizeof *ops);
+    if (ops != NULL) x->ops = ops;
+    size_t *offsets = realloc(x->op_offsets, capacity * sizeof *offsets);
+    if (offsets != NULL) x->op_offsets = offsets;
+    if (ops == NULL || offsets == NULL) {
+        x->failed = KV_IO;
+        return false;
+    }
+    x->op_capacity = capacity;
+    return true;
+}
+
+void exec_emit(struct exec *x, const struct store_op *op)
+{
+    if (x->failed != KV_OK || (x->op_count == x->op_capacity && !ops_grow(x))) return;
+    const struct kv_slice parts[] = {op->row.key, op->row.sub, op->row.value, op->range.from, op->range.to};
+    x->op_offsets[x->op_count] = x->rows->size;
+    for (size_t i = 0; i < sizeof parts / sizeof parts[0]; i++) kv_buf_append_slice(x->rows, parts[i]);
+    if (x->rows->failed) x->failed = KV_IO;
+    else x->ops[x->op_count++] = *op;
+}
+
 /* Room for one more change, and `size` bytes of rows behind the key's copy. */
 static uint8_t *op_add(struct exec *x, enum store_op_kind kind, const struct kv_key *key,
                        size_t size)
 {
     if (x->failed != KV_OK || x->refused != KV_OK || x->probing) return NULL;
-    if (x->op_count == x->op_capacity) {
-        uint32_t capacity = x->op_capacity == 0 ? 4 : x->op_capacity * 2;
-        struct store_op *ops = realloc(x->ops, capacity * sizeof *ops);
-        if (ops != NULL) x->ops = ops;
-        size_t *offsets = realloc(x->op_offsets, capacity * sizeof *offsets);
-        if (offsets != NULL) x->op_offsets = offsets;
-        if (ops == NULL || offsets == NULL) {
-            x->failed = KV_IO;
-            return NULL;
-        }
-        x->op_capacity = capacity;
-    }
+    if (x->op_count == x->op_capacity && !ops_grow(x)) return NULL;
     uint8_t *room = kv_buf_reserve(x->rows, key->size + size);
     if (room == NULL) {
         x->failed = KV_IO;

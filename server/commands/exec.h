@@ -18,6 +18,8 @@ struct exec_state { /* where rows are read; implemented over store_get(), or by 
     /* The live DATA row of an encoded key. KV_NOT_FOUND; KV_CORRUPT, KV_IO. The slices are
      * valid until exec_run() returns. */
     enum kv_err (*get)(struct exec_state *s, struct kv_slice key, struct kv_slice *row);
+    /* The same for any class: sets row->value. */
+    enum kv_err (*get_row)(struct exec_state *s, struct store_row *row);
 };
 
 struct exec_place { /* where new partitions may live: what partition 0's descriptor says */
@@ -40,6 +42,9 @@ struct exec {
     const struct exec_place *place; /* NULL: not partition 0, which alone holds keyspaces */
     struct kv_buf *reply;           /* one RESP3 value is appended */
     struct kv_buf *rows;            /* memory for new rows; cleared by the caller */
+    struct kv_range range;          /* of the partition */
+    uint64_t dedup_retention_ms;
+    const struct deletions *deletions; /* TXREAD only */
     /* out */
     struct store_op *ops; /* writes: changes in order; points into memory owned by this struct */
     uint32_t op_count, op_capacity;
@@ -66,6 +71,14 @@ void exec_free(struct exec *x);
  * is in the reply (a Redis error) and, for KV* operations, in x->err too. Writes with an
  * error reply change nothing. `ops` point into `rows` and stay valid until it is changed. */
 enum kv_err exec_run(struct exec *x, enum kv_op op, const struct kv_slice *args, uint32_t arg_count);
+
+/* A fresh struct with the inputs of `x`, to run commands from inside one. Give it `reply` and `rows` of its own. */
+struct exec exec_nested(const struct exec *x);
+/* Reads a row of any class. False: there is none, or x->failed is set. */
+bool exec_get_row(struct exec *x, struct store_row *row);
+/* Adds a copy of a change of any class to x->ops. Outside exec_run(), call exec_seal() before using the ops. */
+void exec_emit(struct exec *x, const struct store_op *op);
+void exec_seal(struct exec *x);
 
 /* Syntax that can be refused before proposing, so that no bad command enters the log:
  * arity, key and value sizes, option syntax, number ranges, exactly as exec_run() would

@@ -20,6 +20,7 @@ struct exec_entry { /* a key and what the state has under it */
     struct value value; /* legal if `live` */
     bool live;          /* there and not expired */
     bool stored;        /* there, perhaps expired */
+    bool is_placeholder; /* not there, but watched: `value` has a version */
 };
 
 /* False: refused (key too long), failed, or only probing. */
@@ -100,7 +101,13 @@ void exec_check_keyspace(struct exec *x, enum kv_op op, const struct kv_slice *a
                                                         X(KSCREATE, kscreate) X(KSDROP, ksdrop) X(KSALTER, ksalter) X(KSLIST, kslist) X(KSSHOW, ksshow)       \
                                                             X(KSTOKEN, kstoken) X(KSJOIN, ksjoin) X(KSNODE, ksnode) X(KSSEED, ksseed) X(KSWELCOME, kswelcome) \
                                                                 X(JOBOPEN, jobopen) X(JOBCLAIM, jobclaim) X(JOBSTEP, jobstep) X(JOBSET, jobset) X(JOBLIST, joblist) X(JOBSHOW, jobshow)
+/* clang-format off */
+#define EXEC_TXN_COMMANDS(X) \
+    X(TXN, txn) X(TXMARK, txmark) X(TXLOCK, txlock) X(TXCOMMIT, txcommit) X(TXRESOLVE, txresolve) \
+    X(TXFORGET, txforget) X(TXABORT, txabort) X(TXSTATUS, txstatus) X(TXREAD, txread)
+/* clang-format on */
 #define X(op, function) exec_command exec_##function;
 EXEC_COMMANDS(X)
+EXEC_TXN_COMMANDS(X)
 #undef X
 #endif

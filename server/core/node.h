@@ -67,6 +67,7 @@ struct worker {
     struct shard_map *map;       /* cluster/ */
     struct routing *routing;     /* request/ */
     struct group_state *replicas; /* group/ */
+    struct txn_state *txn;        /* txn/ */
     struct control *control;     /* control/ */
     struct host *host;           /* gateway/ */
     struct auth *auth;           /* gateway/ */

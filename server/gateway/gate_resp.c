@@ -1,6 +1,7 @@
 #include "server/gateway/gate_resp.h"
 #include "client/base/hash.h"
 #include "server/commands/exec.h"
+#include "server/gateway/gate_resp_multi.h"
 #include <assert.h>
 #include <ctype.h>
 #include <stdio.h>
@@ -34,6 +35,7 @@ static enum kv_err resp_open_face(struct gate *g)
 static void resp_close(struct gate *g)
 {
     struct resp_conn *c = resp_conn(g);
+    resp_multi_reset(c);
     resp_slots_free(c);
     resp_parser_free(&c->parser);
     kv_buf_free(&c->scratch);
@@ -64,6 +66,7 @@ static void resp_reply(struct gate *g, const struct kv_reply *reply)
         c->read_reply_bytes -= c->read_reply_bytes / 16;
         if (c->read_reply_bytes < reply->value.size) c->read_reply_bytes = reply->value.size;
     }
+    if (c->awaits_multi && resp_multi_reply(g, reply)) return;
     bool is_value = reply->value.size > 0 && (reply->err == KV_OK || reply->value.data[0] == '-');
     if (is_value) {
         resp_slot_answer(g, reply->id, reply->value);
@@ -124,6 +127,9 @@ __attribute__((always_inline)) static inline enum kv_err start(struct gate *g, c
     uint32_t n = request->arg_count;
     uint64_t id;
     if (info->kind != KV_OP_KIND_W && reads_fill_output(g, c)) return KV_BUSY;
+    bool is_barrier =
+        info->key_first != info->key_last && info->kind == KV_OP_KIND_W && resp_is_barrier(g, info, request);
+    if (c->head < (is_barrier ? c->tail : c->barrier)) return KV_BUSY;
     if (is_blocked(c, info, args, n) || resp_slot_open(c, info->kind == KV_OP_KIND_W, &id) != KV_OK)
         return KV_BUSY;
     request->id = id;
@@ -132,6 +138,7 @@ __attribute__((always_inline)) static inline enum kv_err start(struct gate *g, c
         resp_slot_cancel(c, id);
         return KV_BUSY;
     }
+    if (is_barrier) c->barrier = id + 1;
     if (id >= c->head && !resp_slot(c, id)->is_done) track(c, id, info, args, n);
     return KV_OK;
 }
@@ -226,10 +233,12 @@ static bool is_http(struct kv_slice word)
 
 /* Clients send a transaction's commands without waiting for the reply to MULTI, so refusing MULTI alone would run them
  * one by one. True: the command is answered in the scratch buffer. */
-static bool refuse_transaction(struct resp_conn *c, struct kv_slice name)
+static bool refuse_transaction(struct gate *g, struct kv_slice name)
 {
+    struct resp_conn *c = resp_conn(g);
     if (!c->in_refused_multi) {
-        if (!c->is_authenticated || !resp_word(name, "MULTI")) return false;
+        if (!c->is_authenticated || !resp_word(name, "MULTI") || resp_has_transactions(g)) return false;
+        resp_multi_reset(c);
         c->in_refused_multi = true;
         resp_put_error(&c->scratch, "ERR MULTI is not supported; no command runs until EXEC or DISCARD");
     } else if (resp_word(name, "RESET") || resp_word(name, "QUIT")) {
@@ -257,10 +266,11 @@ static enum kv_err dispatch(struct gate *g, const struct kv_slice *args, uint32_
     const struct resp_command *local = info == NULL ? resp_command_find(args[0]) : NULL;
 
     kv_buf_clear(&c->scratch);
-    if ((c->in_refused_multi || info == NULL) && refuse_transaction(c, args[0])) return answer(g, &c->scratch);
+    if ((c->in_refused_multi || info == NULL) && refuse_transaction(g, args[0])) return answer(g, &c->scratch);
     if (info == NULL && local == NULL) {
         if (is_http(args[0])) return KV_MALFORMED;
         unknown_command(&c->scratch, args, n);
+        resp_multi_fail(c);
         return answer(g, &c->scratch);
     }
     const char *name = info != NULL ? info->name : local->name;
@@ -269,6 +279,7 @@ static enum kv_err dispatch(struct gate *g, const struct kv_slice *args, uint32_
     bool is_flush = op == KV_OP_FLUSHALL || op == KV_OP_FLUSHDB; /* Redis counts their words later */
     if (!fits && !is_flush) {
         resp_bad_arity(&c->scratch, name, NULL);
+        resp_multi_fail(c);
         return answer(g, &c->scratch);
     }
     if (!c->is_authenticated &&
@@ -279,6 +290,7 @@ static enum kv_err dispatch(struct gate *g, const struct kv_slice *args, uint32_
     }
     c->command = name;
     g->commands++;
+    if (c->in_multi && resp_multi_queue(g, op, local, args + 1, n - 1)) return answer(g, &c->scratch);
     if (local != NULL) return run_local(g, local, args + 1, n - 1);
     if (!fits) {
         resp_put_error(&c->scratch, "ERR syntax error");
@@ -304,7 +316,7 @@ static enum kv_err resp_feed(struct gate *g, struct kv_slice in, size_t *consume
     c->active_ns = env_now_ns(g->services->env);
     *consumed = 0;
     while (*consumed < in.size && !g->closing) {
-        if (c->auth_pending || output_is_full(g, c)) return KV_BUSY;
+        if (c->auth_pending || c->awaits_multi || output_is_full(g, c)) return KV_BUSY;
         struct resp_limits limits = {!c->is_authenticated, g->services->value_bytes_max};
         size_t dropped = 0;
         enum kv_err err = KV_OK;
@@ -328,6 +340,7 @@ static enum kv_err resp_feed(struct gate *g, struct kv_slice in, size_t *consume
             if (c->mode == RESP_REPLY_SKIP) c->mode = RESP_REPLY_SKIPPING;
             kv_buf_clear(&c->scratch);
             resp_put_error(&c->scratch, "%s", p->error);
+            resp_multi_fail(c);
             answer(g, &c->scratch);
             if (parsed == RESP_BROKEN) {
                 *consumed = in.size;

@@ -113,6 +113,9 @@ struct resp_conn { /* gate->state */
     enum resp_reply_mode mode;
     bool is_authenticated;
     bool in_refused_multi; /* nothing runs until EXEC, DISCARD or RESET */
+    bool in_multi, awaits_multi;
+    struct resp_multi *multi; /* gate_resp_multi.h; NULL: nothing is watched or queued */
+    uint64_t barrier;         /* no request starts before the commands below this id are answered */
     char user[KV_NAME_BYTES_MAX + 1], bound_name[KV_NAME_BYTES_MAX + 1];
     uint64_t user_mark; /* what gate_services.user_is_current() is asked with */
     bool is_face;       /* the cluster face: MOVED instead of proxied */
@@ -173,26 +176,31 @@ typedef enum resp_ran resp_run(struct gate *g, const struct kv_slice *a, uint32_
 
 /*   X(NAME, function, arity_min, arity_max, flags, group, since, summary)
  * arity counts the arguments behind the name. */
-#define RESP_LOCAL_COMMANDS(X)                                                                     \
-    X("PING", ping, 0, 1, "fast", "connection", "1.0.0", "Ping the server")                        \
-    X("ECHO", echo, 1, 1, "fast", "connection", "1.0.0", "Echo the given string")                  \
-    X("HELLO", hello, 0, -1, "fast", "connection", "6.0.0", "Handshake with Redis")                \
-    X("AUTH", auth, 1, -1, "fast", "connection", "1.0.0", "Authenticate to the server")            \
-    X("ACL", acl, 1, -1, "admin", "server", "6.0.0", "Who a connection is")                        \
-    X("SELECT", select, 1, 1, "fast", "connection", "1.0.0", "Change the selected database")       \
-    X("QUIT", quit, 0, -1, "fast", "connection", "1.0.0", "Close the connection")                  \
-    X("RESET", reset, 0, 0, "fast", "connection", "6.2.0", "Reset the connection")                 \
-    X("CLIENT", client, 1, -1, "admin", "connection", "2.4.0", "Inspect and control connections")  \
-    X("COMMAND", command, 0, -1, "loading", "server", "2.8.13", "Details of the commands")         \
-    X("INFO", info, 0, -1, "loading", "server", "1.0.0", "Information and statistics of the node") \
-    X("CONFIG", config, 1, -1, "admin", "server", "2.0.0", "Get or set the node's configuration")  \
-    X("BGSAVE", bgsave, 0, 1, "admin", "server", "1.0.0", "Begins a checkpoint of this node")      \
-    X("TIME", time, 0, 0, "fast", "server", "2.6.0", "The node's wall clock")                      \
-    X("WAIT", wait, 2, 2, "noscript", "generic", "3.0.0", "Followers that hold the writes so far") \
-    X("CLUSTER", cluster, 1, -1, "", "cluster", "3.0.0", "Slots, nodes and which has which")       \
-    X("READONLY", readonly, 0, 0, "loading stale fast", "cluster", "3.0.0",                        \
-      "On the cluster face: reads of this connection may be answered by followers")                \
-    X("READWRITE", readwrite, 0, 0, "loading stale fast", "cluster", "3.0.0", "Ends READONLY")     \
+#define RESP_LOCAL_COMMANDS(X)                                                                                         \
+    X("PING", ping, 0, 1, "fast", "connection", "1.0.0", "Ping the server")                                            \
+    X("ECHO", echo, 1, 1, "fast", "connection", "1.0.0", "Echo the given string")                                      \
+    X("HELLO", hello, 0, -1, "fast", "connection", "6.0.0", "Handshake with Redis")                                    \
+    X("AUTH", auth, 1, -1, "fast", "connection", "1.0.0", "Authenticate to the server")                                \
+    X("ACL", acl, 1, -1, "admin", "server", "6.0.0", "Who a connection is")                                            \
+    X("SELECT", select, 1, 1, "fast", "connection", "1.0.0", "Change the selected database")                           \
+    X("QUIT", quit, 0, -1, "fast", "connection", "1.0.0", "Close the connection")                                      \
+    X("RESET", reset, 0, 0, "fast", "connection", "6.2.0", "Reset the connection")                                     \
+    X("MULTI", multi, 0, 0, "fast", "transactions", "1.2.0", "Begin a transaction")                                    \
+    X("EXEC", exec, 0, 0, "fast", "transactions", "1.2.0", "Run the queued commands atomically")                       \
+    X("DISCARD", discard, 0, 0, "fast", "transactions", "2.0.0", "Drop the queued commands")                           \
+    X("WATCH", watch, 1, -1, "fast", "transactions", "2.2.0", "Make EXEC fail if a key changes")                       \
+    X("UNWATCH", unwatch, 0, 0, "fast", "transactions", "2.2.0", "Forget all watched keys")                            \
+    X("CLIENT", client, 1, -1, "admin", "connection", "2.4.0", "Inspect and control connections")                      \
+    X("COMMAND", command, 0, -1, "loading", "server", "2.8.13", "Details of the commands")                             \
+    X("INFO", info, 0, -1, "loading", "server", "1.0.0", "Information and statistics of the node")                     \
+    X("CONFIG", config, 1, -1, "admin", "server", "2.0.0", "Get or set the node's configuration")                      \
+    X("BGSAVE", bgsave, 0, 1, "admin", "server", "1.0.0", "Begins a checkpoint of this node")                          \
+    X("TIME", time, 0, 0, "fast", "server", "2.6.0", "The node's wall clock")                                          \
+    X("WAIT", wait, 2, 2, "noscript", "generic", "3.0.0", "Followers that hold the writes so far")                     \
+    X("CLUSTER", cluster, 1, -1, "", "cluster", "3.0.0", "Slots, nodes and which has which")                           \
+    X("READONLY", readonly, 0, 0, "loading stale fast", "cluster", "3.0.0",                                            \
+      "On the cluster face: reads of this connection may be answered by followers")                                    \
+    X("READWRITE", readwrite, 0, 0, "loading stale fast", "cluster", "3.0.0", "Ends READONLY")                         \
     X("ASKING", asking, 0, 0, "fast", "cluster", "3.0.0", "Accepted: ASK is never sent")
 #define X(name, function, amin, amax, flags, group, since, summary) resp_run resp_run_##function;
 RESP_LOCAL_COMMANDS(X)

@@ -1,6 +1,7 @@
 #include "client/base/key.h"
 #include "client/base/text.h"
 #include "server/gateway/gate_resp.h"
+#include "server/gateway/gate_resp_multi.h"
 #include <assert.h>
 #include <ctype.h>
 #include <stdio.h>
@@ -152,6 +153,7 @@ enum resp_ran resp_run_reset(struct gate *g, const struct kv_slice *a, uint32_t 
     c->mode = RESP_REPLY_ON;
     c->is_readonly = false;
     c->in_refused_multi = false;
+    resp_multi_reset(c);
     c->name[0] = '\0';
     resp_put_status(out, "RESET");
     return RESP_RAN;

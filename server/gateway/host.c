@@ -9,6 +9,7 @@
 #include "server/cluster/cluster_face.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/nodes.h"
+#include "server/core/feature.h"
 #include "server/gateway/auth.h"
 #include "server/net/peer.h"
 #include "server/net/siblings.h"
@@ -342,6 +343,7 @@ static enum kv_err submit(struct gate *g, const struct kv_request *body)
         return KV_OK;
     }
     r->body = *body;
+    if (!g->is_node) r->body.stream = (uint8_t)(1 + (g->id + (uint64_t)w->node_id * 97) % UINT8_MAX);
     r->done = request_done;
     r->owner = c;
     r->owner_id = body->id;
@@ -458,6 +460,12 @@ static uint32_t keyspace_named(void *node, struct kv_slice name)
     return k == NULL ? 0 : k->id;
 }
 
+static bool has_transactions(void *node, uint32_t keyspace)
+{
+    const struct kv_keyspace *k = keyspaces_find(node, keyspace);
+    return feature_level(node) >= 2 && (k == NULL || k->mode != KV_MODE_AP);
+}
+
 static bool has_keyspace(void *node, uint32_t id)
 {
     return keyspaces_find(node, id) != NULL;
@@ -485,6 +493,7 @@ enum kv_err host_create(struct worker *w, struct host **out)
                                          .replicas_connected = replicas_connected,
                                          .keyspace = keyspace_named,
                                          .has_keyspace = has_keyspace,
+                                         .has_transactions = has_transactions,
                                          .checkpoint = checkpoint,
                                          .owner = cluster_face_owner,
                                          .range_next = cluster_face_range_next,

@@ -2,63 +2,28 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "client/base/endian.h"
 #include "client/base/hash.h"
 #include "client/base/text.h"
 #include "client/wire/resp.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
+#include "server/commands/dedup.h"
 #include "server/commands/exec_directory.h"
 #include "server/commands/flush.h"
 #include "server/core/feature.h"
 #include "server/group/absorb.h"
 #include "server/group/birth.h"
 #include "server/group/group.h"
+#include "server/group/locks.h"
 #include "server/request/request.h"
 
 /* Executing committed entries (R7): a pure function of (state, entry). The idempotency
- * record of a write stands at its first key and commits in the same entry (R10):
- *
- *   sub    16 B client id, 8 B sequence (big-endian: command_sub)
- *   value  8 B stamp (little-endian), 1 B err, 1 B flags, 4 B and 8 B version, 8 B expire_ms, reply
- */
-enum { MEMBERS_TEXT_BYTES = 32 * DESCRIPTOR_REPLICAS_MAX,
-       DEDUP_HEADER = 8 + 2 + 4 + 8 + 8,
-       DEDUP_REPLY_CUT = 1,
-       DIRECTORY_OPS = 3 }; /* a step's row and its idempotency record; more: it changed a keyspace's row, or ended */
-static_assert((int)DEDUP_HEADER < (int)STORE_DEDUP_VALUE_BYTES_MAX, "a reply follows the header");
+ * record of a write stands at its first key and commits in the same entry (commands/dedup.h). */
+enum {
+    MEMBERS_TEXT_BYTES = 32 * DESCRIPTOR_REPLICAS_MAX,
+    DIRECTORY_OPS = 3
+}; /* a step's row and its idempotency record; more: it changed a keyspace's row, or ended */
 static_assert((int)COMMAND_SUB_BYTES == (int)STORE_SUB_BYTES, "as the store keeps them");
-
-static bool dedup_find(struct group *g, const struct apply_ahead *a, struct kv_reply *reply)
-{
-    struct kv_slice v, key = kv_key_slice(&a->key), sub = kv_slice(a->sub, sizeof a->sub);
-    if (MUTANT(dedup_not_asked)) return false;
-    if (store_get(g->w->store, STORE_DEDUP, key, sub, &v) != KV_OK || v.size < DEDUP_HEADER) return false;
-    uint64_t stamp = le64_get(v.data);
-    if (stamp + g->descriptor.dedup_retention_ms < g->clock_ms) return false;
-    reply->err = (enum kv_err)v.data[8];
-    reply->version = (struct kv_version){le32_get(v.data + 10), le64_get(v.data + 14)};
-    reply->expire_ms = le64_get(v.data + 22);
-    reply->value = kv_slice(v.data + DEDUP_HEADER, v.size - DEDUP_HEADER);
-    if (v.data[9] & DEDUP_REPLY_CUT) reply->detail = kv_str("done before; the reply was too long to keep");
-    return true;
-}
-
-static size_t dedup_value(uint64_t stamp_ms, const struct kv_reply *reply, uint8_t out[STORE_DEDUP_VALUE_BYTES_MAX])
-{
-    le64_put(out, stamp_ms);
-    out[8] = (uint8_t)reply->err;
-    out[9] = 0;
-    le32_put(out + 10, reply->version.epoch);
-    le64_put(out + 14, reply->version.index);
-    le64_put(out + 22, reply->expire_ms);
-    if (reply->value.size > STORE_DEDUP_VALUE_BYTES_MAX - DEDUP_HEADER) {
-        out[9] = DEDUP_REPLY_CUT;
-        return DEDUP_HEADER;
-    }
-    if (reply->value.size > 0) memcpy(out + DEDUP_HEADER, reply->value.data, reply->value.size);
-    return DEDUP_HEADER + reply->value.size;
-}
 
 static struct exec *exec_prepare(struct group *g, uint64_t clock_ms)
 {
@@ -81,6 +46,7 @@ static struct exec *exec_prepare(struct group *g, uint64_t clock_ms)
     x->expire_ms = 0;
     x->needs_clock = false;
     x->err = KV_OK;
+    x->failed = KV_OK;
     return x;
 }
 
@@ -211,6 +177,35 @@ static void flush_all(const struct group *g, const struct command *c, struct exe
         (struct store_op){.kind = STORE_DELETE_RANGE, .row = {.class = STORE_ELEMENTS}, .range = range};
 }
 
+/* What only transactions need; it lies in cold parts of the descriptor. */
+static void exec_prepare_more(const struct group *g, struct exec *x)
+{
+    x->range = (struct kv_range){kv_key_slice(&g->descriptor.from), kv_key_slice(&g->descriptor.to)};
+    x->dedup_retention_ms = g->descriptor.dedup_retention_ms;
+}
+
+static struct dedup_id dedup_id_of(const struct apply_ahead *a)
+{
+    return (struct dedup_id){kv_key_slice(&a->key), a->sub};
+}
+
+static void remember(struct exec *x, const struct apply_ahead *a, const struct kv_reply *reply)
+{
+    bool keeps_long = x->feature >= 2 && !kv_op_is_directory(a->command.op);
+    x->clock_ms = a->command.stamp_ms;
+    dedup_record(x, dedup_id_of(a), reply, keeps_long ? DEDUP_LONG_REPLY_BYTES : DEDUP_SHORT_REPLY_BYTES);
+    exec_seal(x);
+}
+
+/* Every change of a row passes here, whatever command or transaction made it. */
+static void observe_effects(struct group *g, const struct store_op *ops, uint32_t count)
+{
+    for (const struct store_op *op = ops; count > 0; op++, count--) {
+        if (op->kind != STORE_PUT || op->row.class == STORE_LOCKS) locks_observe(g, op);
+        else if (op->row.class == STORE_DATA) g->load.written += op->row.key.size + op->row.value.size;
+    }
+}
+
 /* Effects of one command; the reply goes into *reply, the rows into x->ops. */
 static void execute(struct group *g, uint64_t index, const struct command *c, struct exec *x, struct kv_reply *reply)
 {
@@ -218,7 +213,6 @@ static void execute(struct group *g, uint64_t index, const struct command *c, st
     x->version = (struct kv_version){g->descriptor.range_epoch, index};
     enum kv_err err = exec_run(x, c->op, c->args, c->arg_count);
     if (err != KV_OK) {
-        corrupt(g, "apply-failed", index, err);
         reply->err = err;
         return;
     }
@@ -260,25 +254,28 @@ bool apply_entry(struct group *g, uint64_t index, const struct log_entry *e, con
     struct exec *x = exec_prepare(g, clock_ms);
     struct apply_own own;
     own.count = 0; /* not all of it: this is the path of every write */
-    struct store_op *with_dedup = NULL;
     const struct store_op *ops = NULL;
     uint32_t op_count = 0;
-    uint8_t value[STORE_DEDUP_VALUE_BYTES_MAX];
     if (a->has_key) {
         x->known = a->user_key;
         x->known_key = &a->key;
     }
 
     bool has_dedup = c.sequence != 0 && a->has_key;
+    if (has_dedup) x->dedup_retention_ms = g->descriptor.dedup_retention_ms;
+    if (c.op == KV_OP_TXN || txn_is_step(c.op)) exec_prepare_more(g, x);
     /* R12: what was proposed behind a split does nothing, and is asked before the records that went with their keys. */
     bool is_astray = c.op != KV_OP_NOOP && c.op != KV_OP_CLOCK && c.op != KV_OP_DESCRIBE &&
                      ((c.range_epoch != g->descriptor.range_epoch && !MUTANT(write_across_split)) || merge_voids(g, c.op));
+    /* Leaders propose nothing behind a lock, but isolation does not rest on that. */
+    if (!is_astray && !g->is_unlocked) is_astray = locks_block(g, &c);
+    if (c.op == KV_OP_SPLIT || kv_op_is_of_merges(c.op)) locks_park(g);
     uint32_t epoch_before = g->descriptor.range_epoch;
     uint64_t frozen_before = g->descriptor.frozen_merge;
     if (is_astray) {
         reply.err = KV_WRONG_SHARD;
         reply.applied = KV_APPLIED_NO;
-    } else if (has_dedup && dedup_find(g, a, &reply)) {
+    } else if (has_dedup && !MUTANT(dedup_not_asked) && dedup_find(x, dedup_id_of(a), &reply)) {
         /* done before: the original reply, no effect */
         JOURNAL(w->journal, raft, DEBUG, "dedup-hit", "group=%u index=%llu", g->id, (unsigned long long)index);
     } else if (kv_op_is_of_merges(c.op)) {
@@ -293,34 +290,19 @@ bool apply_entry(struct group *g, uint64_t index, const struct log_entry *e, con
         bool clears = c.op == KV_OP_KVCLEAR;
         if (clears) flush_all(g, &c, x, &reply, &own);
         else execute(g, index, &c, x, &reply);
-        ops = clears ? own.ops : x->ops;
-        op_count = clears ? own.count : x->op_count;
-        if (has_dedup && reply.applied == KV_APPLIED_YES) {
-            with_dedup = malloc((op_count + 1) * sizeof *with_dedup);
-            if (with_dedup == NULL) abort(); /* mid-apply: the log replays it exactly */
-            if (op_count > 0) memcpy(with_dedup, ops, op_count * sizeof *ops);
-            size_t size = dedup_value(c.stamp_ms, &reply, value);
-            with_dedup[op_count++] = (struct store_op){.kind = STORE_PUT,
-                                                       .row = {.class = STORE_DEDUP,
-                                                               .key = kv_key_slice(&a->key),
-                                                               .sub = kv_slice(a->sub, sizeof a->sub),
-                                                               .value = kv_slice(value, size)}};
-            ops = with_dedup;
-        }
-    }
-    /* The reply may point into rows that applying frees: an old dedup record. */
-    if (waiting != NULL && reply.value.size > 0 && reply.value.data != kv_buf_slice(x->reply).data) {
-        kv_buf_clear(x->reply);
-        kv_buf_append_slice(x->reply, reply.value);
-        reply.value = kv_buf_slice(x->reply);
+        for (uint32_t i = 0; i < own.count; i++) exec_emit(x, &own.ops[i]);
+        if (has_dedup && reply.applied == KV_APPLIED_YES) remember(x, a, &reply);
+        else if (clears) exec_seal(x);
+        if (x->failed != KV_OK) corrupt(g, "apply-failed", index, x->failed);
+        ops = x->ops;
+        op_count = x->op_count;
     }
     bool applies = !w->poisoned && !g->dead; /* else the state could not be read: it stays as it is */
     bool is_directory = applies && g->id == KV_PARTITION_SYSTEM && kv_op_is_directory(c.op) && op_count > 0;
     for (uint32_t i = 0; is_directory && i < x->born_count; i++) birth_apply(g, &x->born[i]);
-    for (uint32_t i = 0; i < op_count; i++)
-        if (ops[i].kind == STORE_PUT && ops[i].row.class == STORE_DATA) g->load.written += ops[i].row.key.size + ops[i].row.value.size;
+    if (applies) observe_effects(g, ops, op_count);
     if (applies) store_apply(w->store, g->id, index, e->term, g->clock_ms, ops, op_count);
-    free(with_dedup);
+    if (g->descriptor.range_epoch != epoch_before) locks_reload(g);
     bool steps = c.op == KV_OP_JOBOPEN || c.op == KV_OP_JOBCLAIM || (c.op == KV_OP_JOBSTEP && op_count < DIRECTORY_OPS); /* of jobs alone */
     if (is_directory && !steps) keyspaces_load(w);
     if (is_directory) w->observer->catalog_applied(w);
@@ -358,7 +340,13 @@ bool apply_read(struct group *g, struct request *r, struct kv_reply *reply)
     /* One value always fits, and a buffer with a limit is slower. */
     bool is_limited = r->body.op != KV_OP_GET && r->body.op != KV_OP_KVGET && g->id != KV_PARTITION_SYSTEM;
     x->reply->size_max = is_limited ? g->w->config->output_max : 0;
-    enum kv_err err = exec_run(x, r->body.op, r->body.args, r->body.arg_count);
+    if (txn_is_step(r->body.op)) {
+        exec_prepare_more(g, x);
+        x->deletions = &locks_of(g)->deletions;
+    }
+    enum kv_err err = KV_OK;
+    if (r->body.op == KV_OP_TXLIST) locks_list(g, r->body.args[0], x->reply);
+    else err = exec_run(x, r->body.op, r->body.args, r->body.arg_count);
     x->reply->size_max = 0;
     if (err != KV_OK) {
         corrupt(g, "read-failed", g->applied, err);

@@ -2,14 +2,15 @@
 
 #include <stdlib.h>
 
-#include "server/group/birth.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
 #include "server/group/absorb.h"
-#include "server/net/peer.h"
-#include "server/request/request.h"
+#include "server/group/birth.h"
+#include "server/group/locks.h"
 #include "server/group/rest.h"
 #include "server/group/scrub.h"
+#include "server/net/peer.h"
+#include "server/request/request.h"
 
 /* What comes in and how a turn goes on: messages and ticks to the core, and its readies out. */
 
@@ -32,6 +33,7 @@ static void role_changed(struct group *g, const struct raft_ready *rd)
         member_forget(g);
         reads_park(g);
         acks_park(g);
+        locks_park(g);
     }
     if (g->role == RAFT_LEADER && raft_term_now(g->raft) != g->lead_term) {
         g->lead_term = raft_term_now(g->raft);
@@ -143,6 +145,7 @@ void group_settle(struct group *g)
     }
     if (g->clock_index != 0 && g->applied >= g->clock_index) g->clock_index = 0;
     if (g->reads_head != NULL) reads_serve(g);
+    if (!g->is_unlocked) locks_serve(g);
     if (g->acks_head != NULL) acks_serve(g, env_now_ns(g->w->env));
 }
 
@@ -225,6 +228,7 @@ void group_restored(struct group *g, uint64_t index, uint64_t term, uint64_t clo
 {
     if (group_describe(g, d) != KV_OK) abort(); /* the snapshot was refused if it does not decode */
     g->rowless = false;
+    locks_reload(g);
     conf_from_descriptor(d, &g->conf);
     g->applied = g->apply_to = index;
     g->applied_term = term;
@@ -269,6 +273,7 @@ void group_tick(struct group *g, uint64_t now_ns)
         scrub_tick(g, now_ns);
     }
     if (g->acks_head != NULL) acks_serve(g, now_ns);
+    if (!g->is_unlocked) locks_tick(g, now_ns);
     transfer_tick(g, now_ns);
     sends_expire(g, now_ns);
 }

@@ -86,7 +86,8 @@ struct group {
     bool rowless;   /* an install was interrupted: it votes, by the snapshot it owes itself, and waits for another (R11) */
     bool is_asked;  /* the ReadIndex of `read_context` is not yet on its way: later reads share it */
     bool scrubs;    /* its rows are to be hashed once scrub.index is applied */
-    bool was_read;
+    bool was_read : 1;
+    bool is_unlocked : 1;         /* known to have no transaction lock, and nobody waiting for one (locks.h) */
     bool is_to_tell;              /* other nodes are to know of it (map.c) */
     uint32_t appends_open;        /* log_append under way */
     struct group_append *stalled; /* the log had no room yet: nothing goes on before it is taken */
@@ -126,6 +127,7 @@ struct group {
     uint32_t gone_epoch;        /* and the range epoch of who has its keys */
     struct group_fetch *sends;  /* entries read back for peers, at most one run for each */
     struct transfer *transfers; /* snapshots being sent (transfer.c) */
+    struct group_locks *locks;  /* locks.h */
 };
 
 extern const struct replica_ops group_replica_ops;
@@ -173,6 +175,11 @@ void group_release_log(struct group *g, uint64_t index);
 uint32_t group_node_of(const struct group *g, raft_id replica); /* 0: unknown */
 uint32_t group_leader_node(const struct group *g);              /* 0: unknown */
 bool group_leads(const struct group *g);
+/* It leads, and has applied all that earlier leaders logged. */
+static inline bool group_has_caught_up(const struct group *g)
+{
+    return g->lead_index != 0 && g->applied >= g->lead_index;
+}
 /* It hears too few of its voters to decide anything, or for longer than elections take of no leader: other
  * nodes may know better. */
 bool group_is_out_of_touch(const struct group *g, uint64_t now_ns);

@@ -41,6 +41,11 @@ void lead_begin(struct group *g);       /* a leader's first entry; until it is a
 
 /* The read met a key that has expired by the wall clock only: it runs again behind a CLOCK entry (R14). */
 void read_after_clock(struct group *g, struct request *r);
+/* What group_write() and group_read() do once no lock is in the way. */
+enum write_outcome { WRITE_PROPOSED, WRITE_PARKED, WRITE_FAILED };
+enum write_outcome group_propose_write(struct group *g, struct request *r);
+void group_read_unlocked(struct group *g, struct request *r);
+
 void reads_serve(struct group *g); /* those whose index is confirmed and applied, in order */
 void reads_confirm(struct group *g, const struct raft_read *reads, uint32_t count);
 void reads_park(struct group *g); /* leadership is lost */

@@ -8,6 +8,7 @@
 #include "client/base/prefetch.h"
 #include "server/cluster/nodes.h"
 #include "server/core/feature.h"
+#include "server/group/locks.h"
 #include "server/group/rest.h"
 #include "server/net/peer.h"
 
@@ -173,6 +174,7 @@ void group_close(struct group *g)
 {
     rest_forget(g);
     load_end(g);
+    locks_free(g);
     transfer_close(g);
     sends_close(g);
     appends_orphan(g);

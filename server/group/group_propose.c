@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "server/core/feature.h"
+#include "server/group/locks.h"
 #include "server/group/rest.h"
 #include "server/net/peer.h"
 #include "server/net/siblings.h"
@@ -50,15 +51,17 @@ void room_look(struct worker *w)
 }
 
 /* Space and pressure are asked before the core is: what it took must reach the log. */
-static enum kv_err propose_refusal(struct group *g, enum kv_op op)
+static enum kv_err propose_refusal(struct group *g, const struct command *c)
 {
+    enum kv_op op = c->op;
     struct worker *w = g->w;
     if (w->poisoned) return KV_POISONED;
     if (g->stalled != NULL) return KV_THROTTLED;
     bool frees = op == KV_OP_DEL || op == KV_OP_UNLINK || op == KV_OP_KVDEL || op == KV_OP_GETDEL ||
                  op == KV_OP_FLUSHALL || op == KV_OP_FLUSHDB || op == KV_OP_KVFLUSH || op == KV_OP_KVCLEAR;
     if (kv_op_is_maintenance(op)) return KV_OK; /* raft's own: without them nobody could even read (R15) */
-    if (!frees && w->replicas->has_full) {
+    if (txn_step_unlocks(op)) return KV_OK;
+    if (!frees && w->replicas->has_full && !txn_step_may_use_reserve(c)) {
         uint32_t room = g->descriptor.replica_count, full = 0;
         for (uint32_t i = 0; i < room; i++) full += peer_is_full(w->peers, g->descriptor.replicas[i].node);
         if (full > 0 && 2 * (room - full) <= room) return KV_NO_SPACE; /* one more could lose the quorum */
@@ -79,7 +82,7 @@ static void unstage(struct group *g)
 /* Completes the command, which is the caller's. */
 static enum kv_err propose(struct group *g, struct command *c, bool is_conf, uint64_t *index)
 {
-    enum kv_err err = propose_refusal(g, c->op);
+    enum kv_err err = propose_refusal(g, c);
     if (err != KV_OK) return err;
     struct worker *w = g->w;
     c->keyspace = g->descriptor.keyspace;
@@ -141,14 +144,13 @@ static void waiting_add(struct group *g, struct request *r)
     if (is_last) g->waiting_last = r->index;
 }
 
-void group_write(struct group *g, struct request *r)
+enum write_outcome group_propose_write(struct group *g, struct request *r)
 {
     struct command c = {.op = r->body.op,
                         .args = r->body.args,
                         .arg_count = r->body.arg_count,
                         .sequence = r->body.sequence};
     memcpy(c.client, r->body.client, sizeof c.client);
-    r->phase = KV_PHASE_PROPOSE;
     rest_wake(g); /* also for what is refused: member.c may have to find a leader that can take it */
     uint64_t index;
     struct kv_buf chosen = {0};
@@ -156,7 +158,7 @@ void group_write(struct group *g, struct request *r)
     const struct op_handler *handler = &g->w->handlers[c.op];
     if (handler->before_propose != NULL && !handler->before_propose(g, r, &chosen)) {
         kv_buf_free(&chosen);
-        return;
+        return WRITE_FAILED;
     }
     if (chosen.size > 0) {
         args[0] = c.args[0];
@@ -169,12 +171,12 @@ void group_write(struct group *g, struct request *r)
     if (err == KV_BUSY && worker_event_now_ns(g->w) + KV_MS(COMMIT_MS) < r->deadline_ns) err = KV_THROTTLED;
     if (err == KV_NOT_LEADER || err == KV_THROTTLED) {
         request_park(r, err == KV_THROTTLED ? KV_MS(5) : 0);
-        return;
+        return WRITE_PARKED;
     }
     if (err == KV_NO_SPACE && store_is_full(g->w->store)) err = store_shortage(g->w->store);
     if (err != KV_OK) {
         request_fail(r, err, NULL);
-        return;
+        return WRITE_FAILED;
     }
     r->state = REQUEST_PROPOSED;
     r->phase = KV_PHASE_REPLICATE;
@@ -184,6 +186,14 @@ void group_write(struct group *g, struct request *r)
     r->term = raft_term_now(g->raft);
     r->partition = g->id;
     waiting_add(g, r);
+    return WRITE_PROPOSED;
+}
+
+void group_write(struct group *g, struct request *r)
+{
+    r->phase = KV_PHASE_PROPOSE;
+    if (g->is_unlocked && group_has_caught_up(g) && r->body.op != KV_OP_TXLOCK) (void)group_propose_write(g, r);
+    else locks_queue_write(g, r);
 }
 
 enum kv_err group_propose_noop(struct group *g, uint64_t *index)

@@ -1,8 +1,9 @@
 #include "server/group/group_impl.h"
 
 #include "server/group/absorb.h"
-#include "server/request/request.h"
+#include "server/group/locks.h"
 #include "server/group/rest.h"
+#include "server/request/request.h"
 
 /* Reads (docs/consistency.md). What a read rests on:
  *
@@ -12,10 +13,13 @@
  *   nothing  level any
  *
  * In any case the range is asked last (R12), and whoever is being installed, rowless or dead does not come here. */
-enum proof { PROOF_NONE,
-             PROOF_LEASE,
-             PROOF_ROUND,
-             PROOF_RECENT };
+enum proof {
+    PROOF_NONE,
+    PROOF_LEASE,
+    PROOF_ROUND,
+    PROOF_WAITED, /* one of the others held when it began to wait for a lock */
+    PROOF_RECENT
+};
 
 static void read_queue(struct group *g, struct request *r, uint64_t index)
 {
@@ -48,6 +52,7 @@ static bool proof_holds(const struct group *g, const struct request *r, enum pro
     switch (proof) {
     case PROOF_NONE: return true;
     case PROOF_LEASE: return MUTANT(read_without_lease) || raft_lease_held(g->raft, now_ns);
+    case PROOF_WAITED:
     case PROOF_ROUND: *stale_ms = age_ms(r->asked_ns, now_ns); return true;
     case PROOF_RECENT: *stale_ms = age_ms(g->recent_ns, now_ns); return is_recent(g, r, now_ns);
     }
@@ -73,6 +78,14 @@ void read_after_clock(struct group *g, struct request *r)
     else if (request_own(r)) read_queue(g, r, g->clock_index);
 }
 
+/* The transaction that holds a lock may have been acknowledged already. */
+static bool meets_lock(struct group *g, const struct request *r, enum proof proof)
+{
+    if (r->body.op == KV_OP_TXSTATUS) locks_renew(g, r);
+    if (proof == PROOF_NONE || proof == PROOF_WAITED || MUTANT(txn_read_past_lock)) return false;
+    return locks_block(g, &(struct command){.op = r->body.op, .args = r->body.args, .arg_count = r->body.arg_count});
+}
+
 /* Answers from the applied state, or sends the request where it can be answered. False: the proof does not hold (any more). */
 static bool read_now(struct group *g, struct request *r, enum proof proof)
 {
@@ -88,6 +101,13 @@ static bool read_now(struct group *g, struct request *r, enum proof proof)
     }
     if (r->range_epoch != g->descriptor.range_epoch) { /* split since: who leads the other side decides (R12) */
         request_redirect(r);
+        return true;
+    }
+    if (!g->is_unlocked && meets_lock(g, r, proof)) {
+        if (!proof_holds(g, r, proof, &stale_ms)) return false;
+        r->asked_ns = env_now_ns(g->w->env) - KV_MS(stale_ms);
+        if (group_leads(g)) locks_queue_read(g, r);
+        else request_to_leader(r);
         return true;
     }
     if (r->body.op == KV_OP_KVSCAN || r->body.op == KV_OP_KVCOUNT) {
@@ -113,6 +133,11 @@ static bool read_now(struct group *g, struct request *r, enum proof proof)
     reply.node = g->w->node_id;
     request_finish(r, &reply);
     return true;
+}
+
+void group_read_unlocked(struct group *g, struct request *r)
+{
+    (void)read_now(g, r, PROOF_WAITED);
 }
 
 /* One ReadIndex serves every read that came before it left, at the end of this turn: a round of a leader's, or a

@@ -1,6 +1,7 @@
 #include <stdlib.h>
 
 #include "server/group/group.h"
+#include "server/group/locks.h"
 #include "server/request/request.h"
 
 /* Adds Raft groups to a worker and removes them. */
@@ -20,6 +21,7 @@ void worker_remove_group(struct worker *w, struct group *g)
 {
     g->dead = true;
     turn_forget(w, g);
+    locks_park(g);
     uint64_t place = 0;
     for (struct request *r; (r = request_open_next(w, &place)) != NULL;) {
         bool queued = r->state == REQUEST_PROPOSED || r->state == REQUEST_READING || r->state == REQUEST_AWAITING;

@@ -69,6 +69,7 @@ void rest_offer(struct group *g, uint64_t now_ns)
     struct worker *w = g->w;
     if (g->was_read) g->read_ns = now_ns;
     g->was_read = false;
+    if (!g->is_unlocked) return; /* recovery looks only at active groups */
     if (w->stopping || w->config->raft_quiet == 0 || g->lead_index == 0 || g->applied < g->lead_index || !is_idle(g) ||
         now_ns - g->read_ns < w->config->raft_quiet || descriptor_is_joint(&g->descriptor) || member_wants(g))
         return;

@@ -2,6 +2,12 @@
 #define SERVER_REQUEST_HANDLER_H
 #include "server/core/node.h"
 
+enum route {
+    ROUTE_DEFAULT, /* the router goes by the keys */
+    ROUTE_TO,      /* to the partition given; NULL: none is known yet */
+    ROUTE_TAKEN    /* the handler finishes the request sooner or later */
+};
+
 /* How higher folders take part in an operation. worker/wiring.c holds the table, worker.handlers, which is indexed by
  * operation code. Any member may be NULL. */
 struct op_handler {
@@ -9,6 +15,8 @@ struct op_handler {
     void (*start)(struct request *r);
     /* Runs each time the request is routed. True: it has refused and finished the request. */
     bool (*refuse)(struct request *r);
+    /* Chooses the partition, each time the request is routed. That of TXN also gets commands with several keys. */
+    enum route (*route)(struct request *r, const struct kv_key_rule *rule, struct partition **out);
     /* Runs at the leader. Bytes written to `argument` replace the second of two arguments in the log entry (R7).
      * False: it has refused and finished the request. */
     bool (*before_propose)(struct group *g, struct request *r, struct kv_buf *argument);

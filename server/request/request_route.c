@@ -10,6 +10,7 @@
 #include "server/cluster/nodes.h"
 #include "server/cluster/seats.h"
 #include "server/commands/exec.h"
+#include "server/commands/txn_step.h"
 #include "server/core/feature.h"
 #include "server/net/peer.h"
 #include "server/net/siblings.h"
@@ -352,7 +353,11 @@ static void dispatch(struct request *r, const struct kv_op_info *info)
     uint32_t first, step;
     /* Several keys may lie anywhere: by the partition of the first alone, the others would be said not to be there. */
     bool is_named = r->body.pinned && !is_system && kv_op_keys(info, r->body.arg_count, &first, &step) <= 1;
-    if (is_named) {
+    if (handler->route == NULL && info->key_first != info->key_last) handler = &w->handlers[KV_OP_TXN];
+    enum route route = handler->route == NULL || is_system ? ROUTE_DEFAULT : handler->route(r, rule, &p);
+    if (route != ROUTE_DEFAULT) {
+        if (route == ROUTE_TAKEN) return;
+    } else if (is_named) {
         p = map_get(w, r->body.partition);
         if (p != NULL && p->range_epoch == 0) p = NULL;
         /* Keys are encoded by the partition's own rule: those of another keyspace have no business there. */
@@ -433,6 +438,7 @@ void request_start(struct request *r)
     r->is_write = info->kind == KV_OP_KIND_W;
     if (r->body.keyspace == KV_KEYSPACE_SYSTEM && !is_trusted(r)) r->body.keyspace = KV_KEYSPACE_DEFAULT; /* not said */
     r->stands = r->is_write && !kv_op_is_of_merges(r->body.op) && !is_siblings_own(r);
+    if (txn_is_step(r->body.op)) r->stands = false; /* the writes in line may be waiting for its locks */
     if (r->body.arg_count < (uint32_t)info->arity_min ||
         (info->arity_max >= 0 && r->body.arg_count > (uint32_t)info->arity_max)) {
         request_fail(r, KV_BAD_ARGUMENT, "wrong number of arguments");
@@ -448,7 +454,7 @@ void request_start(struct request *r)
         return;
     }
     /* A Redis client knows of no other node: it is served as long as its connection is there. */
-    if (w->stopping && r->is_write && (r->body.roams || r->internal)) {
+    if (w->stopping && r->is_write && (r->body.roams || r->internal) && !txn_is_step(r->body.op)) {
         request_fail(r, KV_UNAVAILABLE, "this node is shutting down; ask another");
         return;
     }

@@ -1,13 +1,14 @@
-#include "server/group/group.h"
-#include "server/gateway/host.h"
-#include "server/group/leave.h"
 #include "server/cluster/map.h"
 #include "server/cluster/nodes.h"
-#include "server/net/peer.h"
-#include "server/request/request.h"
-#include "server/group/rest.h"
 #include "server/cluster/seats.h"
+#include "server/gateway/host.h"
+#include "server/group/group.h"
+#include "server/group/leave.h"
+#include "server/group/rest.h"
+#include "server/net/peer.h"
 #include "server/net/siblings.h"
+#include "server/request/request.h"
+#include "server/txn/txn.h"
 #include "server/worker/loop.h"
 
 #include <assert.h>
@@ -136,12 +137,14 @@ static void turn_run(struct worker *w, bool may_sync)
         w->routing->woken = false;
         request_tick(w, env_now_ns(w->env));
     }
+    txn_run(w);
     if (is_large || !w->is_alone) { /* other members and the disk are at it while what they did before is applied */
         pump_dirty(w);
         peers_flush(w->peers);
         store_flush(w->store, false);
     }
     pump(w);
+    txn_run(w);
     host_flush(w->host); /* feeds who waited, so that their requests join this turn's sync */
     pump(w);
     store_flush(w->store, may_sync);
@@ -151,6 +154,7 @@ static void turn_run(struct worker *w, bool may_sync)
     siblings_flush(w);
     w->in_turn = false;
     worker_clock_forget(w);
+    if (txn_has_work(w)) worker_turn(w);
     if (!line_is_empty(&w->dirty) || w->routing->collecting.count > 0 || w->routing->woken || log_has_queued(store_log(w->store)) || peers_say_own(w->peers)) worker_turn(w);
 }
 

@@ -14,6 +14,7 @@
 #include "server/net/peer_impl.h"
 #include "server/net/siblings.h"
 #include "server/request/request.h"
+#include "server/txn/txn.h"
 #include "server/worker/loop.h"
 
 /* A folder of server/ calls only the folders below it. Calls upward go through these tables. */
@@ -30,6 +31,16 @@ static const struct op_handler handlers[KV_OP_CODE_MAX + 1] = {
     [KV_OP_KVLEFT] = {.start = admin_start},
     [KV_OP_KVSPLIT] = {.start = split_start},
     [KV_OP_KVMERGE] = {.start = merge_start},
+    [KV_OP_TXN] = {.route = txn_route},
+    [KV_OP_TXWATCH] = {.start = txn_watch_start},
+    [KV_OP_TXLIST] = {.route = txn_route_list},
+    [KV_OP_TXLOCK] = {.route = txn_route_step},
+    [KV_OP_TXCOMMIT] = {.route = txn_route_step},
+    [KV_OP_TXRESOLVE] = {.route = txn_route_step},
+    [KV_OP_TXFORGET] = {.route = txn_route_step},
+    [KV_OP_TXABORT] = {.route = txn_route_step},
+    [KV_OP_TXSTATUS] = {.route = txn_route_step},
+    [KV_OP_TXREAD] = {.route = txn_route_step},
     [KV_OP_KSNODE] = {.refuse = jobs_refuse},
     [KV_OP_JOBSET] = {.refuse = jobs_refuse},
     [KV_OP_KSCREATE] = {.before_propose = place_before_create},

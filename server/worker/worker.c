@@ -29,6 +29,7 @@
 #include "server/net/peer.h"
 #include "server/net/siblings.h"
 #include "server/request/request.h"
+#include "server/txn/txn.h"
 #include "server/worker/loop.h"
 
 /* ---- life ---- */
@@ -93,6 +94,7 @@ static enum kv_err open_groups(struct worker *w, char *why, size_t why_size)
 static void free_state(struct worker *w)
 {
     replicas_free(w);
+    txn_free(w);
     routing_free(w);
     map_free(w);
     free(w->lineage);
@@ -115,7 +117,8 @@ enum kv_err worker_create(const struct worker_options *o, struct worker **out, c
     w->loop = calloc(1, sizeof *w->loop);
     w->control = calloc(1, sizeof *w->control);
     w->started_ns = env_now_ns(w->env);
-    if (w->loop == NULL || w->control == NULL || !map_init(w) || !routing_init(w) || !replicas_init(w)) {
+    if (w->loop == NULL || w->control == NULL || !map_init(w) || !routing_init(w) || !txn_init(w) ||
+        !replicas_init(w)) {
         snprintf(why, why_size, "out of memory");
         free_state(w);
         return KV_NO_SPACE;
@@ -293,6 +296,7 @@ static void tick(struct env_timer *t)
     peers_tick(w->peers, now);
     host_tick(w->host, now);
     merge_tick_all(w, now);
+    txn_tick(w, now);
     request_tick(w, now);
     transfer_expire_inbound(w, now);
     keyspaces_tick(w);

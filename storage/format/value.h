@@ -18,6 +18,7 @@
 enum { VALUE_HEADER_BYTES = 28 };
 enum value_type { VALUE_STRING = 1 };
 enum value_flags { VALUE_FLAG_RAW = 1 /* made by APPEND, SETRANGE..: OBJECT ENCODING says raw */ };
+enum { VALUE_FLAG_PLACEHOLDER = 0x80 }; /* no value: the version of a missing key that was watched at expire_ms */
 
 struct value {
     enum value_type type;

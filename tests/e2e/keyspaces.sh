@@ -65,7 +65,7 @@ kvctl --keyspace users put jp/1 ichi -o json | jq .partition >"$T/rest"
 expect "whose partition it is in" "$(kvctl keyspace show users -o json | jq '.ranges[2].id')" "$(cat "$T/rest")"
 refused 2 "label 'q' is in no group of keyspace strict, which has no default group" --keyspace strict put q:1 v
 heard 1 'SELECT strict' 'SET q:1 v' | grep -q "label 'q' is in no group of keyspace strict.*applied: no" || die "RESP: unlisted label"
-heard 1 'SELECT strict' 'MSET x:1 a z:1 b' | grep -q '^CROSSSLOT .*partitions of keyspace strict' || die "RESP: two partitions"
+expect "keys of two partitions" b "$(said 1 'SELECT strict' 'MSET x:1 a z:1 b' 'GET z:1')"
 expect "two keys of one partition" OK "$(said 1 'SELECT strict' 'MSET x:1 a y:1 b')"
 expect "DEL over partitions" 3 "$(said 2 'SELECT strict' 'SET z:1 c' 'DEL x:1 y:1 z:1')"
 

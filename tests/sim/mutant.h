@@ -44,6 +44,10 @@
     X(truncation_dropped, "a follower does not cut off what its leader does not have")                                 \
     X(truncation_not_logged, "a truncation is done in memory and not written to the log")                              \
     X(ttl_by_local_clock, "a replica whose own clock is far ahead applies by that, not by the stamp")                  \
+    X(txn_abort_races_commit, "recovery aborts a lock while its transaction can still commit")                         \
+    X(txn_read_past_lock, "a read does not wait for a lock")                                                           \
+    X(txn_read_unvalidated, "a read across partitions trusts its first round")                                         \
+    X(txn_reply_before_commit, "a transaction is acknowledged before its decision is durable")                         \
     X(vote_for_any_log, "a vote is given to a candidate whose log lacks entries")                                      \
     X(vote_not_persisted, "a vote is answered but never written")                                                      \
     X(write_across_split, "what was proposed before a split takes effect behind it")

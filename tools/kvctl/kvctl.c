@@ -15,10 +15,12 @@ int kvctl_exit(enum kv_err err, enum kv_applied applied)
     case KV_NO_KEYSPACE:
         return EXIT_NOT_FOUND;
     case KV_CONDITION:
+    case KV_ROLLED_BACK:
     case KV_CONFLICT:
     case KV_WRONG_TYPE:
         return EXIT_CONDITION;
     case KV_BAD_ARGUMENT:
+    case KV_KEY_REUSED:
     case KV_TOO_BIG:
     case KV_CROSS_SHARD:
         return EXIT_USAGE;

@@ -166,6 +166,9 @@ static enum kv_err row_stash(void *context, const char *database, struct kv_slic
                                  .key = key,
                                  .sub = kv_slice(value.data, STORE_SUB_BYTES),
                                  .value = kv_slice(value.data + STORE_SUB_BYTES, value.size - STORE_SUB_BYTES)};
+    } else if (strcmp(database, "locks") == 0) {
+        row.class = STORE_LOCKS;
+        return memtable_put(s->newer, &row) ? KV_OK : KV_BUSY;
     } else if (strcmp(database, "data") != 0) {
         return KV_OK;
     }
@@ -280,6 +283,7 @@ int kvlog_salvage(struct kvlog *stores, uint32_t count, const char *keyspace)
     uint32_t at = 0;
     for (uint32_t i = 0; i < count; i++) s[i].k = &stores[i];
     for (uint32_t i = 0; i < count && err == KV_OK; i++) err = salvage_read(&s[at = i]);
+    if (err == KV_OK) err = salvage_txn_complete(s, count);
     if (err == KV_OK) err = salvage_rows_out(s, count, &rows, &at);
     int code = err == KV_OK ? report(s, count, &rows) : failed(&stores[at], err);
     kv_buf_free(&rows.names);

@@ -42,6 +42,13 @@ bool salvage_describe(struct salvage_group *g, struct kv_slice bytes);
  * that is missing in each group. Notes the keys first, so that their rows can be read before. */
 void salvage_keys(struct salvage *s);
 void salvage_replay(struct salvage *s);
+struct store_op;
+bool salvage_apply(struct salvage *s, const struct store_op *ops, uint32_t count); /* to `newer`; false: no memory */
+
+/* salvage_txn.c: notes the keys inside a transaction's entry. After all stores are replayed, applies what committed
+ * transactions had not resolved yet (KV_BUSY: no memory). */
+void salvage_txn_keys(struct salvage *s, const struct kv_key_rule *rule, const struct command *c);
+enum kv_err salvage_txn_complete(struct salvage *stores, uint32_t count);
 
 /* salvage_rows.c: what is there then goes to stdout. On an error `*at` is the store whose it is. */
 struct salvage_rows {

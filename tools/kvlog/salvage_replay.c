@@ -35,6 +35,11 @@ static enum kv_err state_get(struct exec_state *state, struct kv_slice key, stru
     return row_get(container_of(state, struct replay, state)->s, STORE_DATA, key, kv_slice(NULL, 0), row);
 }
 
+static enum kv_err state_get_row(struct exec_state *state, struct store_row *row)
+{
+    return row_get(container_of(state, struct replay, state)->s, row->class, row->key, row->sub, &row->value);
+}
+
 static uint32_t keys_of(const struct command *c, uint32_t *first, uint32_t *step)
 {
     const struct kv_op_info *info = kv_op_info((uint32_t)c->op);
@@ -82,6 +87,7 @@ void salvage_keys(struct salvage *s)
             for (uint32_t n = 0; n < count; n++) want(s, &s->groups[g]->rule, c.args[first + n * step]);
             want_directory(s, &c);
             want_flush_record(s, &c);
+            salvage_txn_keys(s, &s->groups[g]->rule, &c);
         }
     kv_arena_free(&arena);
 }
@@ -108,7 +114,7 @@ static bool done_before(struct replay *r, const struct salvage_group *g, const s
     return false;
 }
 
-static bool ops_apply(struct salvage *s, const struct store_op *ops, uint32_t count)
+bool salvage_apply(struct salvage *s, const struct store_op *ops, uint32_t count)
 {
     bool ok = true;
     for (uint32_t i = 0; i < count && ok; i++) switch (ops[i].kind) {
@@ -149,8 +155,10 @@ static bool command_run(struct replay *r, struct salvage_group *g, uint64_t inde
     x->feature = descriptor_feature(&g->descriptor);
     x->reply = &r->reply;
     x->rows = &r->rows;
+    x->range = (struct kv_range){kv_key_slice(&g->descriptor.from), kv_key_slice(&g->descriptor.to)};
+    x->dedup_retention_ms = g->descriptor.dedup_retention_ms;
     x->version = (struct kv_version){g->descriptor.range_epoch, index};
-    return exec_run(x, c->op, c->args, c->arg_count) == KV_OK && ops_apply(r->s, x->ops, x->op_count);
+    return exec_run(x, c->op, c->args, c->arg_count) == KV_OK && salvage_apply(r->s, x->ops, x->op_count);
 }
 
 static void group_replay(struct replay *r, struct salvage_group *g)
@@ -168,7 +176,7 @@ static void group_replay(struct replay *r, struct salvage_group *g)
 
 void salvage_replay(struct salvage *s)
 {
-    struct replay r = {.state.get = state_get, .s = s};
+    struct replay r = {.state = {.get = state_get, .get_row = state_get_row}, .s = s};
     kv_arena_init(&r.arena, ARENA_BYTES);
     for (size_t g = 0; g < s->group_count; g++)
         if (s->groups[g]->has_mark && !s->groups[g]->installing) group_replay(&r, s->groups[g]);

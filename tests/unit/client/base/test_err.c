@@ -13,7 +13,8 @@ START_TEST(every_code_has_its_own_name_and_a_text)
     };
     size_t count = sizeof all / sizeof all[0];
     for (size_t i = 0; i < count; i++) {
-        ck_assert_uint_eq((unsigned)all[i], i); /* dense: a gap would be a renumbering */
+        if (i <= KV_NO_KEYSPACE) ck_assert_uint_eq((unsigned)all[i], i); /* released: a gap would be a renumbering */
+        else ck_assert_uint_gt(all[i], all[i - 1]);
         ck_assert_uint_gt(strlen(kv_err_text(all[i])), 0);
         for (size_t k = 0; k < i; k++) ck_assert_str_ne(kv_err_name(all[i]), kv_err_name(all[k]));
     }

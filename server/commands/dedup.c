@@ -1,0 +1,100 @@
+#include "server/commands/dedup.h"
+
+#include <sodium.h>
+
+#include "client/base/endian.h"
+
+enum { STAMP_BYTES = 8, PIECE_BYTES = STORE_DEDUP_VALUE_BYTES_MAX - STAMP_BYTES };
+enum { FLAG_CUT = 1, FLAG_LONG = 2 };
+
+static void piece_sub(struct dedup_id id, size_t offset, uint8_t out[STORE_SUB_BYTES])
+{
+    uint8_t name[STORE_SUB_BYTES + 4];
+    memcpy(name, id.sub, STORE_SUB_BYTES);
+    le32_put(name + STORE_SUB_BYTES, (uint32_t)(offset / PIECE_BYTES));
+    crypto_generichash(out, STORE_SUB_BYTES, name, sizeof name, NULL, 0);
+}
+
+static struct store_row row_of(struct dedup_id id)
+{
+    return (struct store_row){.class = STORE_DEDUP, .key = id.key, .sub = kv_slice(id.sub, STORE_SUB_BYTES)};
+}
+
+static bool pieces_read(struct exec *x, struct dedup_id id, size_t size)
+{
+    for (size_t offset = 0; offset < size; offset += PIECE_BYTES) {
+        uint8_t sub[STORE_SUB_BYTES];
+        piece_sub(id, offset, sub);
+        struct store_row row = row_of((struct dedup_id){id.key, sub});
+        if (!exec_get_row(x, &row) || row.value.size < STAMP_BYTES) return false;
+        kv_buf_append(x->reply, row.value.data + STAMP_BYTES, row.value.size - STAMP_BYTES);
+    }
+    return true;
+}
+
+bool dedup_find(struct exec *x, struct dedup_id id, struct kv_reply *out)
+{
+    struct store_row row = row_of(id);
+    if (!exec_get_row(x, &row) || row.value.size < DEDUP_HEADER_BYTES) return false;
+    const uint8_t *v = row.value.data;
+    if (le64_get(v) + x->dedup_retention_ms < x->clock_ms) return false;
+    out->err = (enum kv_err)v[8];
+    out->version = (struct kv_version){le32_get(v + 10), le64_get(v + 14)};
+    out->expire_ms = le64_get(v + 22);
+
+    struct kv_slice rest = kv_slice(v + DEDUP_HEADER_BYTES, row.value.size - DEDUP_HEADER_BYTES);
+    size_t start = x->reply->size;
+    bool is_whole = (v[9] & FLAG_CUT) == 0;
+    if ((v[9] & FLAG_LONG) != 0) is_whole = rest.size == 4 && pieces_read(x, id, le32_get(rest.data));
+    else kv_buf_append_slice(x->reply, rest);
+    if (!is_whole) {
+        x->reply->size = start;
+        out->detail = kv_str("done before; the reply was too long to keep");
+    }
+    struct kv_slice all = kv_buf_slice(x->reply);
+    out->value = all.size == start ? kv_slice(NULL, 0) : kv_slice(all.data + start, all.size - start);
+    return true;
+}
+
+static void put(struct exec *x, struct dedup_id id, struct kv_slice value)
+{
+    struct store_op op = {.kind = STORE_PUT, .row = row_of(id)};
+    op.row.value = value;
+    exec_emit(x, &op);
+}
+
+static void pieces_write(struct exec *x, struct dedup_id id, struct kv_slice reply)
+{
+    uint8_t v[STORE_DEDUP_VALUE_BYTES_MAX], sub[STORE_SUB_BYTES];
+    le64_put(v, x->clock_ms);
+    for (size_t offset = 0; offset < reply.size; offset += PIECE_BYTES) {
+        size_t size = reply.size - offset < PIECE_BYTES ? reply.size - offset : PIECE_BYTES;
+        memcpy(v + STAMP_BYTES, reply.data + offset, size);
+        piece_sub(id, offset, sub);
+        put(x, (struct dedup_id){id.key, sub}, kv_slice(v, STAMP_BYTES + size));
+    }
+}
+
+void dedup_record(struct exec *x, struct dedup_id id, const struct kv_reply *reply, size_t reply_bytes_max)
+{
+    uint8_t v[STORE_DEDUP_VALUE_BYTES_MAX];
+    size_t size = DEDUP_HEADER_BYTES;
+    le64_put(v, x->clock_ms);
+    v[8] = (uint8_t)reply->err;
+    v[9] = 0;
+    le32_put(v + 10, reply->version.epoch);
+    le64_put(v + 14, reply->version.index);
+    le64_put(v + 22, reply->expire_ms);
+    if (reply->value.size > reply_bytes_max) {
+        v[9] = FLAG_CUT;
+    } else if (reply->value.size > DEDUP_SHORT_REPLY_BYTES) {
+        v[9] = FLAG_LONG;
+        le32_put(v + size, (uint32_t)reply->value.size);
+        size += 4;
+        pieces_write(x, id, reply->value);
+    } else if (reply->value.size > 0) {
+        memcpy(v + size, reply->value.data, reply->value.size);
+        size += reply->value.size;
+    }
+    put(x, id, kv_slice(v, size));
+}

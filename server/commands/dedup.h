@@ -1,0 +1,29 @@
+#ifndef SERVER_DEDUP_H
+#define SERVER_DEDUP_H
+#include "server/commands/exec.h"
+
+/* Idempotency records: the reply to a write, committed together with its effects (R10). Rows of STORE_DEDUP,
+ * little-endian:
+ *
+ *   record         8 B stamp, 1 B err, 1 B flags, 4 B and 8 B version, 8 B expire_ms, then the reply
+ *   long record    the same header, then the 4 B size of the reply (feature level 2)
+ *   continuation   8 B stamp, then a piece of a long reply; its sub is a hash of the record's and the piece's number */
+enum {
+    DEDUP_HEADER_BYTES = 8 + 2 + 4 + 8 + 8,
+    DEDUP_SHORT_REPLY_BYTES = STORE_DEDUP_VALUE_BYTES_MAX - DEDUP_HEADER_BYTES, /* all that level 1 keeps */
+    DEDUP_LONG_REPLY_BYTES = 64 << 10, /* kept for a request that is resent under its sequence number */
+    DEDUP_KEYED_REPLY_BYTES = 2 << 20  /* kept under an idempotency key that the caller chose */
+};
+
+struct dedup_id {
+    struct kv_slice key; /* encoded; the record moves with this key */
+    const uint8_t *sub;  /* STORE_SUB_BYTES */
+};
+
+/* Looks for a record that is at most x->dedup_retention_ms old. If there is one, appends its reply to x->reply and
+ * fills in err, version, expire_ms and value of `out`; a reply that was too long to keep leaves value empty and sets
+ * detail. False: none, or x->failed is set. */
+bool dedup_find(struct exec *x, struct dedup_id id, struct kv_reply *out);
+/* Adds the rows of a record to x->ops, as exec_emit() does. `reply` must not point into x->rows. */
+void dedup_record(struct exec *x, struct dedup_id id, const struct kv_reply *reply, size_t reply_bytes_max);
+#endif

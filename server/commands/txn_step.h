@@ -1,0 +1,94 @@
+#ifndef SERVER_TXN_STEP_H
+#define SERVER_TXN_STEP_H
+#include "server/commands/exec.h"
+
+/* The messages of two-phase commit (docs/transactions.md) and the lock rows they leave. A step has two arguments:
+ * an encoded key that routes it, and a header followed by items in key order. A partition handles the leading items
+ * that are in its range and says how many those were, so the sender need not know about splits and merges.
+ *
+ *   step        item.data                      effect
+ *   TXLOCK      subs of idempotency records    locks the keys; returns their rows, those records and the grants
+ *   TXCOMMIT    effects                        the commit point: resolves the keys here, and turns the primary's
+ *                                              lock into the commit record, which holds all other items
+ *   TXRESOLVE   effects                        applies them and unlocks
+ *   TXFORGET                                   deletes the commit record
+ *   TXABORT                                    unlocks; never removes a commit record
+ *   TXSTATUS                                   read: KV_NOT_FOUND unless the primary's lock or the record is there
+ *   TXREAD                                     read: returns live rows, and a token that every write changes
+ *
+ * Every step may be repeated or arrive late. Fields are varints and length-prefixed bytes, in a fixed order. */
+static inline bool txn_is_step(enum kv_op op)
+{
+    return op >= KV_OP_TXLOCK && op <= KV_OP_TXREAD;
+}
+
+/* Exempt from backpressure: other requests wait until these are applied. */
+static inline bool txn_step_unlocks(enum kv_op op)
+{
+    return op >= KV_OP_TXCOMMIT && op <= KV_OP_TXABORT;
+}
+/* A TXLOCK for reads and deletes, which a full disk still admits (R15). */
+bool txn_step_may_use_reserve(const struct command *c);
+
+struct txn_id {
+    uint64_t nonce[2];       /* random, new for each attempt */
+    struct kv_version grant; /* of the primary's lock; zero until it is known. A late TXLOCK gets another one */
+};
+bool txn_id_eq(const struct txn_id *a, const struct txn_id *b);
+
+enum txn_step_flag {
+    TXN_STEP_ADDS_DATA = 1, /* TXLOCK: refuse it on a full disk */
+    TXN_STEP_RENEW = 2,     /* TXSTATUS: the coordinator is alive */
+    TXN_STEP_NO_ROWS = 4,   /* TXREAD: tokens only */
+    TXN_STEP_COMMITTED = 8  /* in a row: it is the commit record */
+};
+
+struct txn_step {
+    struct txn_id id;
+    uint32_t flags;
+    uint32_t node;           /* the coordinator */
+    uint32_t ttl_ms;         /* recovery begins after so long without a renewal */
+    struct kv_slice primary; /* the transaction's lowest key */
+    struct kv_slice held;    /* TXLOCK: the highest key it has locked already; empty: none */
+    struct kv_slice items;
+};
+void txn_step_put(struct kv_buf *out, const struct txn_step *s); /* more items may be appended */
+bool txn_step_parse(struct kv_slice bytes, struct txn_step *out);
+
+struct txn_item {
+    struct kv_slice key;
+    bool needs_value;
+    struct kv_version grant; /* TXREAD: the token */
+    struct kv_slice data;
+};
+void txn_item_put(struct kv_buf *out, const struct txn_item *item);
+/* Takes the first item off `items`. False: none is left, or it does not parse. */
+bool txn_item_next(struct kv_slice *items, struct txn_item *out);
+
+/* Effects and fetched rows are both lists of changes. */
+void txn_change_put(struct kv_buf *out, const struct store_op *op);
+bool txn_change_next(struct kv_slice *changes, struct store_op *out);
+
+/* The value of a step's reply. */
+struct txn_answer {
+    uint32_t count; /* of items handled */
+    uint32_t value_bytes_max;
+    uint64_t clock_ms;
+    struct kv_slice items; /* TXLOCK and TXREAD: one for each, without its key; `data` holds rows */
+};
+void txn_answer_put(struct kv_buf *out, const struct txn_answer *a); /* more items may be appended */
+bool txn_answer_parse(struct kv_slice bytes, struct txn_answer *out);
+
+/* A row of STORE_LOCKS, which ends in a checksum (R21). Only a commit record has items. */
+struct txn_lock {
+    struct kv_version grant; /* the entry that locked this key */
+    uint64_t since_ms;
+    struct txn_step step;
+};
+void txn_lock_encode(struct kv_slice key, const struct txn_lock *lock, struct kv_buf *out); /* replaces the content */
+bool txn_lock_parse(const struct store_row *row, struct txn_lock *out);                     /* false: corrupt */
+static inline bool txn_lock_is_committed(const struct txn_lock *lock)
+{
+    return (lock->step.flags & TXN_STEP_COMMITTED) != 0;
+}
+#endif

@@ -1,0 +1,20 @@
+#ifndef SERVER_GATE_RESP_MULTI_H
+#define SERVER_GATE_RESP_MULTI_H
+#include "server/gateway/gate_resp.h"
+
+/* MULTI, EXEC, DISCARD, WATCH and UNWATCH. Until EXEC a transaction exists only in its connection, so a client that
+ * vanishes leaves nothing behind. While WATCH or EXEC is under way (resp_conn.awaits_multi), the connection takes
+ * no other command. */
+
+bool resp_has_transactions(const struct gate *g); /* in the selected keyspace, at the cluster's feature level */
+/* Inside MULTI: queues a command, or refuses it. `local` is NULL for the operation `op`. True: the answer is in the
+ * scratch buffer; false: the command runs at once. */
+bool resp_multi_queue(struct gate *g, enum kv_op op, const struct resp_command *local, const struct kv_slice *args,
+                      uint32_t count);
+void resp_multi_fail(struct resp_conn *c); /* a command was refused: inside MULTI, EXEC will run nothing */
+/* Takes the reply to WATCH or EXEC. False: it is an error, which the caller sends like any other. */
+bool resp_multi_reply(struct gate *g, const struct kv_reply *reply);
+void resp_multi_reset(struct resp_conn *c); /* forgets commands and watches, and frees their memory */
+/* Whether a write may turn into a transaction across partitions, whose place in a pipeline no single log keeps. */
+bool resp_is_barrier(const struct gate *g, const struct kv_op_info *info, const struct kv_request *request);
+#endif

@@ -1,0 +1,255 @@
+#include "server/txn/driver.h"
+
+#include <stdlib.h>
+
+#include "server/cluster/map.h"
+#include "server/txn/recovery.h"
+#include "server/txn/txn.h"
+
+/* A reply only records its result and marks the driver ready. txn_run() does the rest, because replies arrive in the
+ * middle of applying an entry. */
+enum {
+    RETRY_MS = 10,
+    STEP_MS_MAX = 3000, /* so that the locks which a dead coordinator asked for are not granted much later */
+    CLEANUP_MS = 3000,
+    RENEW_MS = 250
+};
+
+static const enum kv_op step_ops[TXN_PHASES] = {
+    [TXN_READ] = KV_OP_TXREAD,     [TXN_VALIDATE] = KV_OP_TXREAD,   [TXN_LOCK] = KV_OP_TXLOCK,
+    [TXN_COMMIT] = KV_OP_TXCOMMIT, [TXN_RESOLVE] = KV_OP_TXRESOLVE, [TXN_FORGET] = KV_OP_TXFORGET,
+    [TXN_ABORT] = KV_OP_TXABORT,   [TXN_STATUS] = KV_OP_TXSTATUS,
+};
+
+bool txn_init(struct worker *w)
+{
+    w->txn = calloc(1, sizeof *w->txn);
+    if (w->txn != NULL) w->txn->ready_end = &w->txn->ready;
+    return w->txn != NULL;
+}
+
+void txn_free(struct worker *w)
+{
+    if (w->txn == NULL) return;
+    for (struct txn_driver *d = w->txn->all, *next; d != NULL; d = next) {
+        next = d->next;
+        d->ops->destroy(d);
+    }
+    kv_buf_free(&w->txn->message);
+    kv_map_free(&w->txn->recovering);
+    free(w->txn);
+}
+
+static void make_ready(struct txn_driver *d)
+{
+    if (d->is_ready) return;
+    struct txn_state *s = d->w->txn;
+    d->is_ready = true;
+    d->next_ready = NULL;
+    *s->ready_end = d;
+    s->ready_end = &d->next_ready;
+    worker_turn(d->w);
+}
+
+static void mark_due(struct txn_driver *d, uint32_t first, uint32_t end, bool is_due)
+{
+    for (uint32_t i = first; i < end; i++) d->slots[i].is_due = is_due;
+    if (is_due && first < end && first < d->first) d->first = first;
+}
+
+void txn_driver_begin(struct txn_driver *d, enum txn_phase phase, uint32_t first, uint32_t end)
+{
+    assert(d->open == 0 && first <= end && end <= d->slot_count);
+    if (d->link == NULL) {
+        d->link = &d->w->txn->all;
+        d->next = *d->link;
+        if (d->next != NULL) d->next->link = &d->next;
+        *d->link = d;
+        d->renew_ns = worker_event_now_ns(d->w) + KV_MS(RENEW_MS);
+    }
+    d->phase = phase;
+    d->first = d->sent_end = first;
+    d->end = end;
+    d->err = KV_OK;
+    d->retry_ns = 0;
+    d->is_in_doubt = false;
+    d->failure = (struct kv_reply){.err = KV_TIMEOUT};
+    mark_due(d, first, end, true);
+    make_ready(d);
+}
+
+void txn_driver_begin_cleanup(struct txn_driver *d, enum txn_phase phase, uint32_t first, uint32_t end)
+{
+    d->deadline_ns = worker_event_now_ns(d->w) + KV_MS(CLEANUP_MS);
+    d->renews = false;
+    txn_driver_begin(d, phase, first, end);
+}
+
+void txn_driver_end(struct txn_driver *d)
+{
+    assert(d->open == 0 && !d->is_ready);
+    *d->link = d->next;
+    if (d->next != NULL) d->next->link = d->link;
+    d->ops->destroy(d);
+}
+
+/* ---- replies ---- */
+
+static bool is_transient(const struct txn_driver *d, enum kv_err err)
+{
+    if (err == KV_NO_LEADER) return !d->roams;
+    return err == KV_NOT_LEADER || err == KV_WRONG_SHARD || err == KV_BUSY || err == KV_UNAVAILABLE ||
+           err == KV_TIMEOUT || err == KV_THROTTLED || err == KV_LOADING;
+}
+
+static void step_failed(struct txn_driver *d, const struct kv_reply *reply)
+{
+    if (reply->applied == KV_APPLIED_MAYBE) d->is_in_doubt = true;
+    if (d->err != KV_OK) return;
+    size_t size = reply->detail.size < sizeof d->detail ? reply->detail.size : sizeof d->detail;
+    if (size > 0) memcpy(d->detail, reply->detail.data, size);
+    d->failure = *reply;
+    d->failure.value = kv_slice(NULL, 0);
+    d->failure.detail = kv_slice(d->detail, size);
+    d->retry_ns = env_now_ns(d->w->env) + KV_MS(RETRY_MS);
+    /* A retry just before the deadline could only replace this error by a vaguer one. */
+    if (!is_transient(d, reply->err) || d->retry_ns + KV_MS(5 * RETRY_MS) >= d->deadline_ns) d->err = reply->err;
+}
+
+static void step_done(struct request *r, const struct kv_reply *reply)
+{
+    struct txn_driver *d = r->owner;
+    uint32_t first = (uint32_t)(r->owner_id >> 32), end = (uint32_t)r->owner_id;
+    struct txn_answer answer = {0};
+    d->open--;
+    make_ready(d);
+    if (reply->err != KV_OK) {
+        step_failed(d, reply);
+    } else if (!txn_answer_parse(reply->value, &answer) || answer.count == 0 || answer.count > end - first) {
+        step_failed(d, &(struct kv_reply){.err = KV_MALFORMED, .applied = KV_APPLIED_MAYBE});
+        return;
+    } else if (d->ops->answered != NULL && d->err == KV_OK) {
+        d->err = d->ops->answered(d, first, answer, reply->partition);
+    }
+    mark_due(d, first + answer.count, end < d->end ? end : d->end, true);
+}
+
+/* ---- sending ---- */
+
+/* The request borrows `args` and the worker's message buffer until it is started. NULL: over a limit. */
+static struct request *step_make(struct txn_driver *d, enum kv_op op, const struct txn_step *header, uint32_t first,
+                                 uint32_t end, struct kv_slice args[2])
+{
+    struct kv_buf *message = &d->w->txn->message;
+    kv_buf_clear(message);
+    txn_step_put(message, header);
+    for (uint32_t i = first; i < end; i++) {
+        struct txn_item item = d->slots[i].item;
+        if (op != KV_OP_TXLOCK && op != KV_OP_TXCOMMIT && op != KV_OP_TXRESOLVE) item.data.size = 0;
+        txn_item_put(message, &item);
+    }
+    struct request *r = message->failed ? NULL : request_make(d->w);
+    if (r == NULL) return NULL;
+    args[0] = d->slots[first].item.key;
+    args[1] = kv_buf_slice(message);
+    r->body = (struct kv_request){.op = op, .args = args, .arg_count = 2, .keyspace = d->keyspace, .roams = d->roams};
+    r->internal = true;
+    return r;
+}
+
+/* The end of the due keys from d->first on that share a partition, as far as this worker knows. */
+static uint32_t run_end(const struct txn_driver *d)
+{
+    if (d->phase == TXN_COMMIT) return d->slot_count; /* the commit record holds all effects */
+    const struct partition *p = request_partition(d->w, d->slots[d->first].item.key);
+    uint32_t end = d->first + 1;
+    while (end < d->end && d->slots[end].is_due && request_partition(d->w, d->slots[end].item.key) == p) end++;
+    return end;
+}
+
+static void send_next(struct txn_driver *d, uint64_t now_ns)
+{
+    uint32_t first = d->first, end = run_end(d);
+    struct txn_step header = d->header;
+    if (d->phase == TXN_LOCK) header.primary = d->slots[0].item.key;
+    if (d->phase == TXN_LOCK && first > 0) header.held = d->slots[first - 1].item.key;
+    if (d->phase == TXN_VALIDATE) header.flags |= TXN_STEP_NO_ROWS;
+    struct kv_slice args[2];
+    struct request *r = step_make(d, step_ops[d->phase], &header, first, end, args);
+    if (r == NULL) {
+        step_failed(d, &(struct kv_reply){.err = KV_BUSY, .detail = kv_str("the node is over limit.queue")});
+        return;
+    }
+    uint64_t left_ms = (d->deadline_ns - now_ns) / KV_MS(1) + 1;
+    r->body.deadline_ms = left_ms < STEP_MS_MAX ? (uint32_t)left_ms : STEP_MS_MAX;
+    r->done = step_done;
+    r->owner = d;
+    r->owner_id = (uint64_t)first << 32 | end;
+    mark_due(d, first, end, false);
+    if (end > d->sent_end) d->sent_end = end;
+    d->open++;
+    request_start(r);
+}
+
+static bool has_due(struct txn_driver *d)
+{
+    while (d->first < d->end && !d->slots[d->first].is_due) d->first++;
+    return d->first < d->end;
+}
+
+static void advance(struct txn_driver *d)
+{
+    uint64_t now_ns = worker_event_now_ns(d->w);
+    /* Locks are taken in key order, so that no two transactions can wait for each other. */
+    while (d->err == KV_OK && d->retry_ns == 0 && has_due(d) && (d->phase != TXN_LOCK || d->open == 0)) {
+        if (now_ns >= d->deadline_ns) d->err = d->failure.err;
+        else send_next(d, now_ns);
+    }
+    if (d->open == 0 && !d->is_ready && (d->err != KV_OK || !has_due(d))) d->ops->phase_ended(d, d->err);
+}
+
+void txn_run(struct worker *w)
+{
+    struct txn_state *s = w->txn;
+    for (struct txn_driver *d; (d = s->ready) != NULL;) {
+        s->ready = d->next_ready;
+        if (s->ready == NULL) s->ready_end = &s->ready;
+        d->is_ready = false;
+        advance(d);
+    }
+}
+
+bool txn_has_work(const struct worker *w)
+{
+    return w->txn->ready != NULL;
+}
+
+/* A lost renewal costs at most a restart of the transaction, which its commit finds out. */
+static void renewed(struct request *r, const struct kv_reply *reply)
+{
+    (void)r, (void)reply;
+}
+
+static void renew(struct txn_driver *d, uint64_t now_ns)
+{
+    d->renew_ns = now_ns + KV_MS(RENEW_MS);
+    struct kv_slice args[2];
+    struct txn_step header = {.id = d->header.id, .flags = TXN_STEP_RENEW};
+    struct request *r = step_make(d, KV_OP_TXSTATUS, &header, 0, 1, args);
+    if (r == NULL) return;
+    r->body.deadline_ms = 2 * RENEW_MS;
+    r->done = renewed;
+    request_start(r);
+}
+
+void txn_tick(struct worker *w, uint64_t now_ns)
+{
+    for (struct txn_driver *d = w->txn->all; d != NULL; d = d->next) {
+        if (d->renews && d->renew_ns <= now_ns) renew(d, now_ns);
+        if (d->retry_ns == 0 || d->retry_ns > now_ns) continue;
+        d->retry_ns = 0;
+        make_ready(d);
+    }
+    if (w->txn->all == NULL) kv_buf_free(&w->txn->message);
+    recovery_tick(w, now_ns);
+}

@@ -1,0 +1,76 @@
+#ifndef SERVER_TXN_DRIVER_H
+#define SERVER_TXN_DRIVER_H
+#include "server/commands/txn_step.h"
+#include "server/request/request.h"
+
+/* A driver takes a transaction through its phases. In each phase it sends one kind of step for a run of keys: it
+ * groups them by partition, regroups them after splits and merges, and retries until a deadline. The coordinator and
+ * recovery embed a driver, and decide which phase comes next. */
+enum txn_phase {
+    TXN_READ,     /* all keys, without locks */
+    TXN_VALIDATE, /* the same again */
+    TXN_LOCK,     /* all keys, one partition after the other */
+    TXN_COMMIT,   /* the primary */
+    TXN_RESOLVE,  /* the keys that the commit did not reach */
+    TXN_FORGET,   /* the primary */
+    TXN_ABORT,
+    TXN_STATUS, /* the primary */
+    TXN_PHASES
+};
+
+struct txn_driver;
+struct txn_driver_ops {
+    /* The step for the keys from `first` on has succeeded. An error ends the phase. May run while an entry is being
+     * applied, so it must start no request. May be NULL. */
+    enum kv_err (*answered)(struct txn_driver *d, uint32_t first, struct txn_answer answer, uint32_t partition);
+    /* No step of the phase is under way any more. Calls txn_driver_begin() or txn_driver_end(). */
+    void (*phase_ended)(struct txn_driver *d, enum kv_err err);
+    void (*destroy)(struct txn_driver *d);
+};
+
+struct txn_slot {
+    struct txn_item item; /* what is sent for this key; its bytes are the embedder's */
+    bool is_due;          /* private */
+};
+
+struct txn_driver {
+    /* Set by the embedder. */
+    const struct txn_driver_ops *ops;
+    struct worker *w;
+    uint32_t keyspace;
+    struct txn_step header;
+    struct txn_slot *slots; /* in key order; the first is the primary */
+    uint32_t slot_count;
+    uint64_t deadline_ns; /* of the phase; may be moved at any time */
+    bool roams;           /* give up at once when this node is cut off */
+    bool renews;          /* keep the primary lock from expiring */
+
+    /* Of the current phase. */
+    enum txn_phase phase;
+    uint32_t sent_end;       /* no key from here on has been sent */
+    bool is_in_doubt;        /* a failed step may have been applied */
+    struct kv_reply failure; /* the last one; only `detail` of its slices is set */
+
+    /* Private. */
+    char detail[160];
+    enum kv_err err;
+    uint32_t first, end, open;
+    uint64_t retry_ns, renew_ns;
+    bool is_ready;
+    struct txn_driver *next, **link, *next_ready;
+};
+
+struct txn_state { /* worker.txn */
+    struct txn_driver *all;
+    struct txn_driver *ready, **ready_end;
+    struct kv_buf message;
+    struct kv_map recovering; /* recovery.c */
+    uint64_t recover_ns;
+};
+
+/* Begins a phase for the slots [first, end). The first call registers the driver. No callback runs inside it. */
+void txn_driver_begin(struct txn_driver *d, enum txn_phase phase, uint32_t first, uint32_t end);
+void txn_driver_end(struct txn_driver *d); /* destroys it */
+/* The same for a phase that no client waits for. If it fails, recovery starts it again. */
+void txn_driver_begin_cleanup(struct txn_driver *d, enum txn_phase phase, uint32_t first, uint32_t end);
+#endif

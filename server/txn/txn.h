@@ -1,0 +1,20 @@
+#ifndef SERVER_TXN_H
+#define SERVER_TXN_H
+#include "server/request/handler.h"
+
+/* Transactions across partitions (docs/transactions.md). A transaction is submitted like any other request, as the
+ * operation TXN (client/wire/txn.h); this header is only what the worker wires up. */
+bool txn_init(struct worker *w); /* false: out of memory */
+void txn_free(struct worker *w); /* answers nobody */
+
+/* Sends the next steps of transactions whose replies have come. Never call it while an entry is being applied. */
+void txn_run(struct worker *w);
+bool txn_has_work(const struct worker *w);        /* for txn_run() */
+void txn_tick(struct worker *w, uint64_t now_ns); /* retries, renewals and recovery */
+
+/* op_handler.route of TXN and of commands with several keys, of the steps, and of TXLIST. */
+enum route txn_route(struct request *r, const struct kv_key_rule *rule, struct partition **out);
+enum route txn_route_step(struct request *r, const struct kv_key_rule *rule, struct partition **out);
+enum route txn_route_list(struct request *r, const struct kv_key_rule *rule, struct partition **out);
+void txn_watch_start(struct request *r); /* op_handler.start of TXWATCH */
+#endif

@@ -1,0 +1,124 @@
+#include <stdlib.h>
+
+#include "client/wire/resp.h"
+#include "server/txn/coordinator.h"
+#include "server/txn/txn.h"
+
+/* TXWATCH returns for each key a condition that holds until the key is written or expires. That takes a read for a
+ * key that exists, and a log entry (TXMARK) for one that does not. */
+struct watch {
+    struct worker_job job;
+    struct request *request; /* NULL: answered */
+    uint32_t open;
+    struct kv_txn_condition conditions[];
+};
+
+static void discard(struct worker_job *job)
+{
+    free(container_of(job, struct watch, job));
+}
+
+static void abandon(struct request *r)
+{
+    ((struct watch *)r->children)->request = NULL;
+}
+
+static void reply_with(struct watch *watch, struct kv_reply reply)
+{
+    struct request *r = watch->request;
+    watch->request = NULL;
+    request_finish(r, &reply);
+}
+
+static void reply_conditions(struct watch *watch)
+{
+    struct kv_buf value = {0};
+    uint32_t count = watch->request->body.arg_count;
+    resp_put_array(&value, 3 * (size_t)count);
+    for (uint32_t i = 0; i < count; i++) {
+        resp_put_integer(&value, watch->conditions[i].test);
+        resp_put_integer(&value, watch->conditions[i].version.epoch);
+        resp_put_integer(&value, (int64_t)watch->conditions[i].version.index);
+    }
+    reply_with(watch,
+               value.failed ? (struct kv_reply){.err = KV_BUSY} : (struct kv_reply){.value = kv_buf_slice(&value)});
+    kv_buf_free(&value);
+}
+
+static void release(struct watch *watch)
+{
+    if (--watch->open > 0) return;
+    if (watch->request != NULL) reply_conditions(watch);
+    worker_job_end(&watch->job);
+    free(watch);
+}
+
+static void ask(struct watch *watch, enum kv_op op, uint32_t key);
+
+static void take(struct watch *watch, const struct request *asked, struct kv_reply reply)
+{
+    uint32_t key = (uint32_t)asked->owner_id;
+    bool exists = kv_slice_eq(reply.value, kv_str(":1\r\n"));
+    if (reply.err != KV_OK || (!exists && !kv_slice_eq(reply.value, kv_str(":0\r\n")))) {
+        if (reply.err == KV_OK) reply.err = KV_BAD_ARGUMENT; /* the value is a Redis error */
+        reply.applied = KV_APPLIED_NO;
+        reply_with(watch, reply);
+    } else if (!exists && asked->body.op == KV_OP_EXISTS) {
+        ask(watch, KV_OP_TXMARK, key);
+    } else {
+        watch->conditions[key].test = exists ? KV_TXN_VERSION : KV_TXN_PLACEHOLDER;
+        watch->conditions[key].version = reply.version;
+    }
+}
+
+static void answered(struct request *asked, const struct kv_reply *reply)
+{
+    struct watch *watch = asked->owner;
+    if (watch->request != NULL) take(watch, asked, *reply);
+    release(watch);
+}
+
+static void ask(struct watch *watch, enum kv_op op, uint32_t key)
+{
+    const struct kv_request *parent = &watch->request->body;
+    struct request *r = request_make(watch->request->w);
+    if (r == NULL) {
+        reply_with(watch, (struct kv_reply){.err = KV_BUSY, .detail = kv_str("the node is over limit.queue")});
+        return;
+    }
+    r->body = (struct kv_request){.op = op,
+                                  .args = &parent->args[key],
+                                  .arg_count = 1,
+                                  .keyspace = parent->keyspace,
+                                  .deadline_ms = parent->deadline_ms,
+                                  .roams = parent->roams};
+    r->done = answered;
+    r->owner = watch;
+    r->owner_id = key;
+    watch->open++;
+    request_start(r);
+}
+
+void txn_watch_start(struct request *r)
+{
+    uint32_t count = r->body.arg_count;
+    if (count > KV_TXN_KEYS_MAX) {
+        txn_refuse(r, KV_TOO_BIG, "more keys than a transaction can have");
+        return;
+    }
+    if (!request_own(r)) return;
+    struct watch *watch = calloc(1, sizeof *watch + count * sizeof watch->conditions[0]);
+    if (watch == NULL) {
+        request_fail(r, KV_BUSY, "out of memory");
+        return;
+    }
+    watch->job.discard = discard;
+    watch->request = r;
+    watch->open = 1;
+    worker_job_begin(r->w, &watch->job);
+    r->state = REQUEST_FANNED;
+    r->children = watch;
+    r->abandon = abandon;
+    for (uint32_t i = 0; i < count && watch->request != NULL; i++) ask(watch, KV_OP_EXISTS, i);
+    release(watch);
+}

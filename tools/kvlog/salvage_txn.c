@@ -1,0 +1,59 @@
+#include "server/commands/txn_plan.h"
+#include "server/commands/txn_step.h"
+#include "tools/kvlog/salvage.h"
+
+/* Transactions in a salvage. Lock rows are kept in `newer` from the start, so that it holds all that are left. */
+
+static void want(struct salvage *s, struct kv_slice key)
+{
+    if (!memtable_put(s->wanted, &(struct store_row){.class = STORE_DATA, .key = key})) s->out_of_memory = true;
+}
+
+void salvage_txn_keys(struct salvage *s, const struct kv_key_rule *rule, const struct command *c)
+{
+    struct txn_step step;
+    struct txn_item item;
+    if (c->arg_count != 2) return;
+    if (txn_is_step(c->op) && txn_step_parse(c->args[1], &step))
+        while (txn_item_next(&step.items, &item)) want(s, item.key);
+    if (c->op != KV_OP_TXN) return;
+    struct txn_plan plan;
+    if (txn_plan_make(&plan, rule, &(struct kv_txn_command){c->op, c->args, c->arg_count}) == KV_OK)
+        for (uint32_t i = 0; i < plan.key_count; i++) want(s, plan.keys[i].key);
+    txn_plan_free(&plan);
+}
+
+static bool collect_committed(struct salvage *s, struct kv_buf *items)
+{
+    struct memtable_cursor cursor;
+    struct store_row row;
+    struct txn_lock lock;
+    bool is_deleted;
+    if (!memtable_seek(s->newer, STORE_LOCKS, kv_slice(NULL, 0), &cursor)) return false;
+    while (memtable_next(&cursor, &row, &is_deleted))
+        if (!is_deleted && txn_lock_parse(&row, &lock)) kv_buf_append_slice(items, lock.step.items);
+    return !items->failed;
+}
+
+static bool resolve(struct salvage *s, struct txn_item item)
+{
+    struct store_row row = {.class = STORE_LOCKS, .key = item.key};
+    struct txn_lock lock;
+    if (memtable_get(s->newer, row.class, row.key, row.sub, &row.value) != MEMTABLE_VALUE) return true;
+    if (!txn_lock_parse(&row, &lock) || kv_version_cmp(lock.grant, item.grant) != 0) return true;
+    for (struct store_op op; txn_change_next(&item.data, &op);)
+        if (!salvage_apply(s, &op, 1)) return false;
+    return true;
+}
+
+enum kv_err salvage_txn_complete(struct salvage *stores, uint32_t count)
+{
+    struct kv_buf items = {0};
+    struct txn_item item;
+    bool ok = true;
+    for (uint32_t i = 0; i < count && ok; i++) ok = collect_committed(&stores[i], &items);
+    for (struct kv_slice rest = kv_buf_slice(&items); ok && txn_item_next(&rest, &item);)
+        for (uint32_t i = 0; i < count && ok; i++) ok = resolve(&stores[i], item);
+    kv_buf_free(&items);
+    return ok ? KV_OK : KV_BUSY;
+}
