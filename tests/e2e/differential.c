@@ -209,7 +209,7 @@ static bool command_parse(struct command *c, const char *line)
 
 /* ---- exceptions ---- */
 
-enum mode { MODE_SKIP, MODE_ERROR, MODE_CROSSSLOT, MODE_SHAPE, MODE_SET, MODE_NEAR };
+enum mode { MODE_SKIP, MODE_ERROR, MODE_SHAPE, MODE_SET, MODE_NEAR };
 struct exception {
     enum mode mode;
     int64_t tolerance; /* NEAR */
@@ -223,7 +223,7 @@ struct exceptions {
 
 static void exceptions_load(struct exceptions *e, const char *path)
 {
-    static const char *const names[] = {"skip", "error", "crossslot", "shape", "set", "near"};
+    static const char *const names[] = {"skip", "error", "shape", "set", "near"};
     FILE *f = fopen(path, "r");
     char line[1024];
     if (f == NULL) die(path, strerror(errno));
@@ -295,11 +295,6 @@ static bool excused(const struct exception *x, struct kv_slice redis, struct kv_
     switch (x->mode) {
     case MODE_SKIP: return true;
     case MODE_ERROR: return a.type == RESP_ERROR && b.type == RESP_ERROR;
-    case MODE_CROSSSLOT: {
-        static const char word[] = "CROSSSLOT ";
-        return b.type == RESP_ERROR && b.text.size > sizeof word &&
-               memcmp(b.text.data, word, sizeof word - 1) == 0;
-    }
     case MODE_SHAPE: return a.type == b.type && a.is_null == b.is_null;
     case MODE_SET: return same_set(redis, kvd);
     case MODE_NEAR:
@@ -513,6 +508,35 @@ static void run_generated(struct run *r, uint64_t count, uint64_t seed)
     run_flush(r);
 }
 
+/* Inside EXEC's reply no exception can excuse it. */
+static bool may_differ(struct run *r, const struct command *c)
+{
+    struct kv_buf text = {0};
+    command_show(c, &text);
+    bool has_exception = exception_find(r->exceptions, kv_buf_slice(&text)) != NULL;
+    kv_buf_free(&text);
+    return has_exception;
+}
+
+/* Generated commands inside MULTI. Every second transaction also has keys of other partitions. */
+static void run_transactions(struct run *r, uint64_t count, uint64_t seed)
+{
+    uint64_t random = seed;
+    for (uint64_t i = 0; i < count; i++) {
+        run_line(r, "MULTI");
+        if (i % 2 == 0) run_line(r, "COPY foo {t}a REPLACE");
+        for (int k = 0; k < 4; k++) {
+            struct command *c = run_next(r);
+            generate(c, &random);
+            if (may_differ(r, c)) r->batched--;
+        }
+        if (i % 2 == 0) run_line(r, "BITOP OR foo bar {t}b");
+        run_line(r, "EXEC");
+        run_line(r, "MGET foo {t}a {t}b {t}c {t}d {t}e");
+    }
+    run_flush(r);
+}
+
 /* Every spelling of every command with no arguments and with too many. */
 static void run_arity(struct run *r)
 {
@@ -552,6 +576,7 @@ int main(int argc, char **argv)
         run_line(&r, "FLUSHALL");
         run_arity(&r);
         run_generated(&r, generated, seed + (uint64_t)r.protocol);
+        run_transactions(&r, generated / 25, ~seed + (uint64_t)r.protocol);
         server_hang_up(&r.redis);
         server_hang_up(&r.kvd);
     }

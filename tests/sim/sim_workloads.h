@@ -1,7 +1,9 @@
 #ifndef SIM_WORKLOADS_H
 #define SIM_WORKLOADS_H
 /* X(name, percent of seeds that run it, help). A row refers to `const struct workload_plugin workload_<name>`. */
-#define SIM_WORKLOADS(X) \
-    X(multikey, 50, "MSET, DEL, MGET, scans and FLUSHDB in several keyspaces") \
+#define SIM_WORKLOADS(X)                                                                                               \
+    X(multikey, 50, "MSET, DEL, MGET, scans and FLUSHDB in several keyspaces")                                         \
+    X(append, 20, "list-append transactions over MULTI and WATCH; strict serializability")                             \
+    X(bank, 20, "transfers across partitions over libkv, with idempotency keys")                                       \
     /* end of table */
 #endif

@@ -1,0 +1,106 @@
+"""Transactions through redis-py, against three nodes on 127.0.0.1 to 127.0.0.3. usage: multi.py PORT ROUNDS"""
+import random
+import sys
+import unittest
+from concurrent.futures import ThreadPoolExecutor
+from typing import Callable
+
+import redis
+
+PORT, ROUNDS = int(sys.argv[1]), int(sys.argv[2])
+MEBIBYTE = 1 << 20
+
+
+def connect(number: int) -> redis.Redis:
+    return redis.Redis(f"127.0.0.{1 + number % 3}", PORT, socket_timeout=60)
+
+
+class Transactions(unittest.TestCase):
+    def setUp(self) -> None:
+        self.client, self.other = connect(0), connect(1)
+        self.client.flushdb()
+
+    def commits_after(self, key: str, meanwhile: Callable[[], object]) -> bool:
+        with self.client.pipeline() as pipe:
+            pipe.watch(key)
+            meanwhile()
+            pipe.multi()
+            try:
+                return bool(pipe.incr("bar").execute())
+            except redis.WatchError:
+                return False
+
+    def assert_refused(self, pipe: redis.client.Pipeline, why: str) -> None:
+        with self.assertRaisesRegex(redis.ResponseError, why):
+            pipe.execute()
+        self.assertEqual(self.other.dbsize(), 0)
+
+    def test_watch(self) -> None:
+        other = self.other
+        self.assertTrue(self.commits_after("foo", lambda: (other.delete("foo"), other.set("{foo}2", 1))))
+        self.assertTrue(self.commits_after("foo", lambda: other.transaction(lambda pipe: None, "foo")))
+        self.assertEqual(other.keys("foo"), [])
+        self.assertFalse(self.commits_after("foo", lambda: (other.set("foo", 1), other.delete("foo"))))
+        other.set("foo", 1)
+        self.assertTrue(self.commits_after("foo", lambda: other.pipeline().get("foo").incr("a").execute()))
+        self.assertFalse(self.commits_after("foo", lambda: other.mset({"foo": 1, "a": 1})))
+        self.assertEqual(other.get("bar"), b"3")
+
+    def test_hot_keys_make_progress_and_keep_their_total(self) -> None:
+        accounts = [f"account{i}" for i in range(10)]
+
+        def transfer(number: int) -> None:
+            client, draw = connect(number), random.Random(number)
+            for _ in range(ROUNDS):
+                source, target = draw.sample(accounts, 2)
+                client.pipeline().decrby(source, number).incrby(target, number).execute()
+            self.assertEqual(sum(int(balance or 0) for balance in client.mget(accounts)), 0)
+
+        clients = min(100, 10 * ROUNDS)
+        with ThreadPoolExecutor(clients) as pool:
+            list(pool.map(transfer, range(clients)))
+
+    def test_a_pipeline_keeps_its_order(self) -> None:
+        pipe = self.client.pipeline(transaction=False)
+        for i in range(20):
+            pipe.set("foo", "old").mset({"foo": i, "bar": i}).append("foo", "+").rename("foo", "a").get("a")
+        self.assertEqual(pipe.execute()[4::5], [b"%d+" % i for i in range(20)])
+
+    def test_the_most_keys(self) -> None:
+        keys = [f"key{i}" for i in range(20000)]
+        self.assert_refused(self.client.pipeline().mset(dict.fromkeys(keys, 1)).incr("more"), "20001 keys")
+        self.assertTrue(self.client.mset(dict.fromkeys(keys, 1)))
+        self.assertEqual(self.other.delete("more", *keys), 20000)
+
+    def test_the_most_bytes(self) -> None:
+        for prefix in ("", "{tag}"):
+            pipe = self.client.pipeline()
+            for i in range(16):
+                pipe.setrange(f"{prefix}{i}", MEBIBYTE - 1, "x")
+            self.assert_refused(pipe, "writes more than 15 MiB")
+        keys = [str(i) for i in range(16)]
+        for key in keys:
+            pipe.set(key, bytes(MEBIBYTE))
+        self.assert_refused(pipe, "15 MiB")
+        self.assert_refused(pipe.set("foo", 1).set("bar", bytes(MEBIBYTE + 1)), "limit.value")
+        for key in keys:
+            self.client.setrange(key, MEBIBYTE - 1, "x")
+        self.assertEqual([len(value) for value in self.other.mget(keys)], [MEBIBYTE] * 16)
+        self.assertEqual(self.other.pipeline().delete(*keys).execute(), [16])
+
+    def test_refused_commands(self) -> None:
+        pipe = self.client.pipeline()
+        self.assert_refused(pipe.set("foo", 1).execute_command("SELECT", "other").set("bar", 1), "one keyspace")
+        self.assert_refused(pipe.set("foo", 1).keys("*"), "KEYS is not allowed")
+        self.assert_refused(pipe.set("foo", 1).execute_command("NOSUCH"), "unknown command")
+
+    def test_a_vanished_client_blocks_nobody(self) -> None:
+        for end in (b"", b"EXEC\r\n"):
+            connection = redis.Connection("127.0.0.3", PORT)
+            connection.send_packed_command([b"MULTI\r\nINCR foo\r\nINCR bar\r\n" + end])
+            connection.disconnect()
+            foo, bar = self.client.pipeline().incr("foo").incr("bar").execute()
+            self.assertEqual(foo, bar)
+
+
+unittest.main(argv=sys.argv[:1])

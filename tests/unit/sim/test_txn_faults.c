@@ -1,0 +1,156 @@
+/* One fault in each phase of a transaction over three partitions; in a soak run, at every moment of it. */
+#include "tests/unit/sim/transactions.h"
+
+enum fault { KILL_COORDINATOR, KILL_PRIMARY, KILL_SECONDARY, POWER_LOSS, PAUSE_COORDINATOR, RESET_LINKS, SPLIT, MERGE };
+enum { STEP_NS = 400000 }; /* a sync takes 1 ms, so each entry is hit before and after it is durable */
+
+#define TRANSACTION "INCR z;INCR a;INCR b;INCR k"
+
+static void reshape(uint32_t node, enum kv_op op, const char *key)
+{
+    send_reshape(node, op, key, &last);
+    const char *reply = wait_for(&last);
+    ck_assert_msg(last.err == KV_OK, "%s", reply);
+}
+
+/* The coordinator stands still meanwhile, so that its next step meets the new partitions. */
+static void reshape_behind(uint32_t coordinator, enum kv_op op, const char *key)
+{
+    struct worker *w = cluster_worker(cluster, coordinator);
+    struct txn_driver *d = w->txn->all;
+    if (d != NULL) d->retry_ns = env_now_ns(w->env) + KV_MS(700);
+    reshape(coordinator, op, key);
+}
+
+static void strike(enum fault fault, uint32_t coordinator)
+{
+    switch (fault) {
+    case KILL_COORDINATOR: cluster_crash(cluster, coordinator, SIM_KILL); break;
+    case KILL_PRIMARY: cluster_crash(cluster, leader_of("a"), SIM_POWER); break;
+    case KILL_SECONDARY: cluster_crash(cluster, leader_of("k"), SIM_KILL); break;
+    case POWER_LOSS:
+        for (uint32_t node = 1; node <= 3; node++) cluster_crash(cluster, node, SIM_POWER);
+        for (uint32_t node = 1; node <= 3; node++) ck_assert(cluster_start(cluster, node));
+        break;
+    case PAUSE_COORDINATOR: sim_host_pause(cluster_host(cluster, coordinator), KV_MS(2500)); break;
+    case RESET_LINKS: sim_cut_connections(sim, cluster_host(cluster, coordinator), NULL); break;
+    case SPLIT: reshape_behind(coordinator, KV_OP_KVSPLIT, "b"); break;
+    case MERGE: reshape_behind(coordinator, KV_OP_KVMERGE, "h"); break;
+    }
+}
+
+static void restore(enum fault fault)
+{
+    for (uint32_t node = 1; node <= 3; node++)
+        if (!cluster_up(cluster, node)) ck_assert(cluster_start(cluster, node));
+    if (fault == SPLIT) reshape(1, KV_OP_KVMERGE, "b");
+    if (fault == MERGE) reshape(1, KV_OP_KVSPLIT, "h");
+    run_for(KV_MS(300));
+    settle();
+}
+
+static bool all_are(const char *reply, int n, bool as_strings)
+{
+    char one[32], all[160];
+    if (as_strings) (void)snprintf(one, sizeof one, "$3\r\n%d\r\n", n);
+    else (void)snprintf(one, sizeof one, ":%d\r\n", n);
+    (void)snprintf(all, sizeof all, "*4\r\n%s%s%s%s", one, one, one, one);
+    return strcmp(reply, all) == 0;
+}
+
+static void send_numbered(uint32_t node, int number, struct answer *a)
+{
+    defaults.sequence = (uint64_t)number;
+    send_txn(node, TRANSACTION, a);
+    defaults.sequence = 0;
+}
+
+/* Runs up to the moment of that number. False: it is the last one. */
+static bool run_to_moment(uint32_t coordinator, int moment)
+{
+    const char *mode = getenv("TEST_MODE");
+    if (mode != NULL && strcmp(mode, "soak") == 0) {
+        run_for((uint64_t)moment * STEP_NS);
+        return phase_at(coordinator) != TXN_PHASES;
+    }
+    RUN_UNTIL((int)phase_at(coordinator) == TXN_LOCK + moment && lock_rows() > (moment == 0 ? 2 : 0))
+    return phase_at(coordinator) != TXN_FORGET;
+}
+
+static void strike_every_step(enum fault fault, uint32_t workers)
+{
+    start_partitioned(workers);
+    defaults.deadline_ms = 10000;
+    ck_assert_str_eq(ask(1, "MSET a 100 b 100 k 100 z 100"), "+OK\r\n");
+    run_for(KV_MS(100));
+    struct answer answer = {0};
+    bool was_hit[TXN_PHASES + 1] = {false};
+    bool has_more = true;
+    for (int n = 101; has_more; n++) {
+        ck_assert_int_lt(n, 200);
+        uint32_t coordinator = leader_of("a") % 3 + 1;
+        send_numbered(coordinator, n, &answer);
+        has_more = run_to_moment(coordinator, n - 101);
+        was_hit[phase_at(coordinator)] = true;
+        strike(fault, coordinator);
+        run_for(KV_SECONDS(fault == PAUSE_COORDINATOR ? 5 : 3)); /* a node that was killed stays down */
+        ck_assert_uint_eq(lock_rows(), 0);
+        if (fault != POWER_LOSS && cluster_up(cluster, coordinator))
+            ck_assert_msg(answer.done && all_are(wait_for(&answer), n, false), "%d: %s", n, kv_err_name(answer.err));
+        restore(fault);
+
+        const char *values = ask(1, "MGET a b k z");
+        ck_assert_msg(all_are(values, n, true) || (!answer.done && all_are(values, n - 1, true)), "%d: %s", n, values);
+        send_numbered(2, n, &answer); /* the client's retry */
+        ck_assert(all_are(wait_for(&answer), n, false));
+        run_for(KV_MS(100));
+    }
+    ck_assert(was_hit[TXN_LOCK] && was_hit[TXN_COMMIT] && was_hit[TXN_RESOLVE] && was_hit[TXN_FORGET]);
+    char why[256];
+    settle();
+    ck_assert_msg(cluster_same_rows(cluster, why, sizeof why), "%s", why);
+    kv_buf_free(&answer.text);
+    finish();
+}
+
+START_TEST(the_coordinator_dies)
+{
+    strike_every_step(KILL_COORDINATOR, 1);
+    strike_every_step(KILL_COORDINATOR, 2);
+}
+END_TEST
+
+START_TEST(a_participant_dies)
+{
+    strike_every_step(KILL_PRIMARY, 1);
+    strike_every_step(KILL_SECONDARY, 1);
+}
+END_TEST
+
+START_TEST(all_nodes_lose_power)
+{
+    strike_every_step(POWER_LOSS, 1);
+}
+END_TEST
+
+START_TEST(the_coordinator_races_recovery)
+{
+    strike_every_step(PAUSE_COORDINATOR, 1);
+}
+END_TEST
+
+START_TEST(steps_are_sent_twice)
+{
+    strike_every_step(RESET_LINKS, 1);
+}
+END_TEST
+
+START_TEST(partitions_split_and_merge)
+{
+    strike_every_step(SPLIT, 1);
+    strike_every_step(MERGE, 1);
+}
+END_TEST
+
+UNIT_MAIN("txn_faults", the_coordinator_dies, a_participant_dies, all_nodes_lose_power, the_coordinator_races_recovery,
+          steps_are_sent_twice, partitions_split_and_merge)

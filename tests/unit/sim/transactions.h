@@ -1,0 +1,82 @@
+#ifndef UNIT_SIM_TRANSACTIONS_H
+#define UNIT_SIM_TRANSACTIONS_H
+/* Transactions as text, in a range keyspace whose partitions begin at "h" and "p". */
+#include "client/wire/txn.h"
+#include "server/txn/driver.h"
+#include "tests/sim/txn_locks.h"
+#include "tests/unit/sim/commands.h"
+
+static struct kv_txn_body options; /* conditions, flags and idempotency key of the transactions that follow */
+
+static inline void keep_placement(void *context, struct config *c)
+{
+    (void)context;
+    c->coordinator_enabled = false;
+}
+
+static inline void start_partitioned(uint32_t workers)
+{
+    start((struct cluster_options){.nodes = 3, .workers = workers, .tune = keep_placement});
+    struct kv_slice splits[] = {kv_str("h"), kv_str("p")};
+    struct kv_keyspace k = {.name = kv_str("t"), .partitions = 3, .splits = splits, .split_count = 2, .replicas = 3};
+    define_keyspace(KV_OP_KSCREATE, &k);
+    options = (struct kv_txn_body){0};
+}
+
+static inline void send_body(uint32_t node, const struct kv_txn_body *body, struct answer *a)
+{
+    struct kv_buf bytes = {0};
+    kv_txn_encode(body, &bytes);
+    send_args(node, KV_OP_TXN, (struct kv_slice[]){kv_txn_first_key(body), kv_buf_slice(&bytes)}, 2, a);
+    kv_buf_free(&bytes);
+}
+
+/* `text` is like "INCR a;GET z". */
+static inline void send_txn(uint32_t node, const char *text, struct answer *a)
+{
+    struct kv_slice words[32], *name = words, *word = words;
+    struct kv_txn_command commands[8];
+    struct kv_txn_body body = options;
+    body.commands = commands;
+    do {
+        *word = kv_slice(text, strcspn(text, " ;"));
+        text += word++->size;
+        if (*text == ' ') continue;
+        commands[body.command_count++] =
+            (struct kv_txn_command){kv_op_find(*name), name + 1, (uint32_t)(word - name - 1)};
+        name = word;
+    } while (*text++ != '\0');
+    send_body(node, &body, a);
+}
+
+static inline const char *ask_txn(uint32_t node, const char *text)
+{
+    send_txn(node, text, &last);
+    return wait_for(&last);
+}
+
+static inline void run_for(uint64_t duration_ns)
+{
+    sim_run_until(sim, sim_now_ns(sim) + duration_ns);
+}
+
+static inline uint32_t lock_rows(void)
+{
+    return cluster_lock_rows(cluster, defaults.keyspace);
+}
+
+/* Of the newest transaction that the node drives; TXN_PHASES: there is none. */
+static inline enum txn_phase phase_at(uint32_t node)
+{
+    const struct txn_driver *d = cluster_worker(cluster, node)->txn->all;
+    return d == NULL ? TXN_PHASES : d->phase;
+}
+
+/* KVSPLIT or KVMERGE at a key. */
+static inline void send_reshape(uint32_t node, enum kv_op op, const char *key, struct answer *a)
+{
+    struct kv_key at;
+    ck_assert_int_eq(kv_key_range(defaults.keyspace, kv_str(key), &at), KV_OK);
+    send_args(node, op, (struct kv_slice[]){kv_key_slice(&at)}, 1, a);
+}
+#endif
