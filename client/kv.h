@@ -20,7 +20,7 @@
  * often it was sent. When the answer stayed away, `applied` says what is known:
  * KV_APPLIED_MAYBE means that it may have taken effect, or may still, once.
  *
- * Reads are linearizable unless `level` says otherwise.
+ * Reads are linearizable unless `level` says otherwise. AP keyspaces differ in both respects: see kv_quorum.h.
  * Limits: keys KV_USER_KEY_BYTES_MAX (480), values 1 MiB unless the cluster says otherwise.
  * The asynchronous face, for event loops and simulators, is kv_client.h. */
 enum { KV_TEXT_BYTES = 400,
@@ -38,6 +38,8 @@ struct kv_options {
     enum kv_level level;      /* of reads (message.h); those below linearizable ask the replica that answers soonest */
     uint32_t bounded_ms;      /* with KV_LEVEL_BOUNDED: how stale a read may be; none is staler than the time it took itself */
     uint32_t in_flight_max;   /* open requests of one connection; 0: 1024, the node's default limit */
+
+    uint8_t read_quorum, write_quorum; /* see kv_set_quorums() */
 };
 
 /* What came back, and who said so. `value` stays valid until the next call on the handle
@@ -55,6 +57,8 @@ struct kv_result {
     uint32_t stale_ms;               /* at lease and bounded: how old the value may have been when it was read, at most */
     uint32_t tries;                  /* requests sent, the last included */
     uint32_t retry_after_ms;         /* KV_BUSY, KV_THROTTLED */
+    enum kv_mode mode;               /* of the keyspace */
+    struct kv_quorum_receipt quorum; /* the nodes that took part; see kv_set_receipts() */
     char text[KV_TEXT_BYTES];        /* one line: what, node, phase, cause, next action; "" when ok */
 };
 
@@ -66,6 +70,14 @@ struct kv;
 enum kv_err kv_open(const struct kv_options *o, struct kv **out, char why[KV_TEXT_BYTES]);
 void kv_close(struct kv *kv); /* NULL is fine */
 void kv_set_timeout(struct kv *kv, uint32_t timeout_ms);
+/* R and W of the calls that follow: 1 to N, KV_QUORUM_MAJORITY, KV_QUORUM_ALL, or 0 for the keyspace's. With any other
+ * value, or in a CP keyspace, those calls fail with KV_BAD_ARGUMENT. */
+void kv_set_quorums(struct kv *kv, uint8_t read_quorum, uint8_t write_quorum);
+/* Makes CP keyspaces fill kv_result.quorum, as AP keyspaces always do. For a CP write it lists the voters known to have
+ * synced it, for a CP read the replica that served it. Commands that span partitions have none. */
+void kv_set_receipts(struct kv *kv, bool wanted);
+/* Sends the calls that follow through this node only, as if the others were out of reach. 0: the library chooses. */
+void kv_set_node(struct kv *kv, uint32_t node);
 
 /* All return out->err. KV_NOT_FOUND: no such key. */
 enum kv_err kv_get(struct kv *kv, struct kv_slice key, struct kv_result *out);
@@ -116,6 +128,9 @@ enum kv_err kv_scan_next(struct kv_scan *s, struct kv_row *row, struct kv_result
 enum kv_err kv_scan_range(struct kv_scan *s, struct kv_range *range, struct kv_result *out);
 /* Where the next row would be read, as hex text; "" at the end. Valid until the next call. */
 const char *kv_scan_cursor(struct kv_scan *s);
+/* In an AP keyspace each sibling or set member is a row. True while the key of the last row has more of them; a cursor
+ * taken then starts that key again. */
+bool kv_scan_key_has_more(const struct kv_scan *s);
 void kv_scan_close(struct kv_scan *s);
 
 /* Any operation of client/base/op.h with at least one key, and KSCREATE .. KSSHOW, of keyspaces (struct kv_keyspace of

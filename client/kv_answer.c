@@ -94,6 +94,8 @@ static void result_text(enum kv_op op, struct kv_result *r, const char *cause)
         (void)snprintf(facts + used, sizeof facts - used, ", applied: %s", kv_applied_text(r->applied));
     bool has_next = strstr(copy, "; next: ") != NULL && r->applied != KV_APPLIED_MAYBE; /* the node knew better */
     const char *next = has_next ? "" : next_action(op, r->err, r->applied == KV_APPLIED_MAYBE);
+    if (!has_next && r->mode == KV_MODE_AP && r->err == KV_UNAVAILABLE && r->applied != KV_APPLIED_MAYBE)
+        next = "kvctl status shows which nodes are down; or ask for a smaller quorum";
     if (!is_about_keys(op) && strncmp(copy, "ERR ", 4) == 0) memmove(copy, copy + 4, strlen(copy + 4) + 1);
     bool is_plain = speaks_for_itself(op, r->err, copy);
     (void)snprintf(r->text, sizeof r->text, "%s%s%s (%s)%s%s", is_plain ? "" : kv_err_text(r->err),
@@ -201,6 +203,7 @@ void kv_answer_facts(struct kv_result *r, const struct kv_reply *reply)
     r->phase = reply->phase;
     r->level = reply->level;
     r->stale_ms = reply->stale_ms;
+    r->quorum = reply->quorum;
     r->retry_after_ms = reply->retry_after_ms;
 }
 
@@ -212,6 +215,7 @@ static enum kv_applied applied_of(const struct kv_call *call, const struct kv_re
     if (!kv_answer_mutates(call->op)) return KV_APPLIED_NO;
     if (err == KV_OK) return reply->applied;
     bool verdict = reply->phase == KV_PHASE_APPLY || err == KV_CONDITION || err == KV_NOT_FOUND || err == KV_WRONG_TYPE;
+    if (call->attempt.is_ap) verdict = false; /* there is no dedup record */
     if (reply->applied == KV_APPLIED_MAYBE || (call->attempt.maybe && !verdict)) return KV_APPLIED_MAYBE;
     return KV_APPLIED_NO;
 }

@@ -172,6 +172,31 @@ const struct kv_key_rule *kv_client_rule(const struct kv_client *c)
     return k == NULL ? NULL : &k->rule;
 }
 
+const struct kv_keyspace *kv_client_keyspace(const struct kv_client *c)
+{
+    return router_keyspace(c->router, c->options.keyspace, kv_str(c->options.keyspace_name));
+}
+
+/* Sets what depends on the keyspace's mode. False: the call is not allowed there, and result.text says why. */
+static bool call_set_mode(struct kv_call *call)
+{
+    struct kv_request *q = &call->wire.request;
+    bool is_admin = kv_op_is_directory(call->op) || kv_op_is_maintenance(call->op);
+    if (is_admin || kv_op_info((uint32_t)call->op)->kind == KV_OP_KIND_A) return true;
+    q->read_quorum = call->read_quorum;
+    q->write_quorum = call->write_quorum;
+    q->wants_receipt = call->wants_receipt;
+    const struct kv_keyspace *k = q->keyspace == KV_KEYSPACE_DEFAULT ? NULL : kv_client_keyspace(call->client);
+    call->result.mode = k == NULL ? KV_MODE_CP : k->mode;
+    call->attempt.is_ap = call->result.mode == KV_MODE_AP;
+    if (!call->attempt.is_ap || !kv_answer_mutates(call->op)) return true;
+    call->attempt.idempotent = call->may_repeat;
+    if (call->idempotency_client == NULL) return true;
+    snprintf(call->result.text, sizeof call->result.text,
+             "an AP keyspace cannot honour an idempotency key; next: leave it out, or use a CP keyspace");
+    return false;
+}
+
 /* Where the call goes: by its first key, by the start of its scan, or to any or one node. */
 static enum kv_err call_key(struct kv_client *c, struct kv_call *call)
 {
@@ -207,7 +232,9 @@ static bool call_resolve(struct kv_call *call)
     if (call->outdated) call->outdated = false;
     else if (err == KV_OK && !call->unresolved) {
         call->attempt.key = kv_key_slice(&call->key);
-        return true;
+        if (call_set_mode(call)) return true;
+        call_give_up(call, KV_BAD_ARGUMENT);
+        return false;
     }
     if (err == KV_OK && call->attempt.rested && call->attempt.last_err == KV_OK) {
         /* A node may hear of a new keyspace a little later than the one that made it. */
@@ -258,7 +285,7 @@ static void call_failed(struct kv_call *call, enum kv_err err, const char *why)
 /* No node heard it. What one said of the partition before tells more than that another was not reached since. */
 static void call_unheard(struct kv_call *call, enum kv_err err, const char *why)
 {
-    if (!call->is_leaderless || !is_unreached(err)) {
+    if ((!call->is_leaderless && call->attempt.refused == 0) || !is_unreached(err)) {
         call_failed(call, err, why);
         return;
     }
@@ -288,6 +315,7 @@ static void wire_done(struct pool_call *w, enum kv_err err, const struct kv_repl
         bool refused = err == KV_AUTH || err == KV_WRONG_CLUSTER || err == KV_VERSION;
         if (w->sent && !refused && kv_answer_mutates(call->op)) call->attempt.maybe = true;
         if (is_unreached(err)) router_learn_failure(c->router, &call->sent_to, now_ns);
+        if (call->attempt.refused != 0) router_exclude(c->router, &call->attempt, &call->sent_to);
         if (w->sent) call_failed(call, err, why);
         else call_unheard(call, err, why);
         if (c->is_closing || err == KV_TIMEOUT)
@@ -299,7 +327,10 @@ static void wire_done(struct pool_call *w, enum kv_err err, const struct kv_repl
     if (is_unfit(reply->err)) router_learn_failure(c->router, &call->sent_to, now_ns);
     else router_learn_success(c->router, &call->sent_to);
     kv_answer_facts(&call->result, reply);
-    if (reply->err == KV_OK && w->request.pinned && reply->partition == w->request.partition) {
+    if (call->attempt.is_ap) {
+        router_learn_coordinator(c->router, call->attempt.key, reply, now_ns);
+        if (reply->err == KV_UNAVAILABLE) router_exclude(c->router, &call->attempt, &call->sent_to);
+    } else if (reply->err == KV_OK && w->request.pinned && reply->partition == w->request.partition) {
         const struct kv_partition_info *p = router_partition(c->router, kv_key_slice(&call->key));
         if (p != NULL && p->id == reply->partition && reply->node != 0 && p->leader != reply->node &&
             call->level == KV_LEVEL_LINEARIZABLE)
@@ -323,8 +354,8 @@ static void wire_done(struct pool_call *w, enum kv_err err, const struct kv_repl
         router_learn_stale(c->router);
     if (reply->applied != KV_APPLIED_NO && kv_answer_mutates(call->op)) call->attempt.maybe = true;
     call->attempt.retry_after_ns = KV_MS(reply->retry_after_ms);
-    char text[160];
-    snprintf(text, sizeof text, "%.*s", (int)(reply->detail.size < 150 ? reply->detail.size : 150),
+    char text[240];
+    snprintf(text, sizeof text, "%.*s", (int)(reply->detail.size < 230 ? reply->detail.size : 230),
              reply->detail.size > 0 ? (const char *)reply->detail.data : "");
     call_failed(call, reply->err, text);
     call_step(call);
@@ -593,6 +624,7 @@ void kv_client_call(struct kv_client *c, struct kv_call *call)
         call->wire.request.sequence =
             call->idempotency_client != NULL ? call->idempotency_sequence : ++c->sequence;
     }
+    if (err == KV_OK && !call->unresolved && !call_set_mode(call)) call->attempt.last_err = KV_BAD_ARGUMENT;
     if (err != KV_OK || c->is_closing) { /* told from the loop, never inside this call */
         if (err != KV_OK) key_trouble(call, err);
         if (err == KV_NOT_FOUND) call->attempt.last_err = KV_BAD_ARGUMENT;

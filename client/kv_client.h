@@ -41,13 +41,17 @@ struct kv_call { /* embed it; zeroed before first use; reusable inside done() */
     uint32_t timeout_ms; /* 0: the client's */
     enum kv_level level;
     uint32_t bounded_ms;
-    uint32_t node; /* operations of a node (KVSTATUS ..): which; 0: any */
+    uint32_t node; /* the only node to ask; 0: the router chooses */
     /* The idempotency key of a mutation, for callers that must keep it across their own restarts.
      * NULL: the client chooses, as it should. The same pair must never name another mutation. */
     const uint8_t *idempotency_client; /* KV_CLIENT_BYTES */
     uint64_t idempotency_sequence;     /* not 0 */
     void (*done)(struct kv_call *call);
     void *context; /* yours */
+
+    uint8_t read_quorum, write_quorum; /* see kv_set_quorums() */
+    bool wants_receipt;                /* see kv_set_receipts() */
+    bool may_repeat;                   /* AP keyspaces: resend this write even if it may then take effect twice */
     /* out: valid until done() returns */
     struct kv_result result;
     struct kv_key next; /* KVSCAN: where the next page starts; size 0: the end */
@@ -93,6 +97,8 @@ void kv_client_cancel(struct kv_client *c, struct kv_call *call);
 const struct kv_map_info *kv_client_map(const struct kv_client *c);
 /* How the client's keyspace encodes keys; NULL before a map told. Valid until the loop turns. */
 const struct kv_key_rule *kv_client_rule(const struct kv_client *c);
+/* The settings of the client's keyspace; NULL before a map told. Valid until the loop turns. */
+const struct kv_keyspace *kv_client_keyspace(const struct kv_client *c);
 struct env *kv_client_env(struct kv_client *c);
 /* The replica that a read of such a level would ask now for an encoded key, and how long its answers take, as this client
  * has seen; 0: the level's reads go to the leader, or none is known. */

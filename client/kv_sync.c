@@ -19,6 +19,7 @@ struct kv {
     bool is_done, is_closed;
     enum kv_level level;
     uint32_t bounded_ms, timeout_ms;
+    uint32_t node;
 };
 
 /* ---- open and close ---- */
@@ -113,6 +114,7 @@ enum kv_err kv_open(const struct kv_options *o, struct kv **out, char why[KV_TEX
     kv->level = o->level;
     kv->bounded_ms = o->bounded_ms;
     kv->timeout_ms = o->timeout_ms;
+    kv_set_quorums(kv, o->read_quorum, o->write_quorum);
     kv_buf_init(&kv->value, 0);
     err = env_uv_create(&kv->uv);
     if (err == KV_OK) {
@@ -151,6 +153,22 @@ void kv_set_timeout(struct kv *kv, uint32_t timeout_ms)
     kv->timeout_ms = timeout_ms;
 }
 
+void kv_set_quorums(struct kv *kv, uint8_t read_quorum, uint8_t write_quorum)
+{
+    kv->call.read_quorum = read_quorum;
+    kv->call.write_quorum = write_quorum;
+}
+
+void kv_set_receipts(struct kv *kv, bool wanted)
+{
+    kv->call.wants_receipt = wanted;
+}
+
+void kv_set_node(struct kv *kv, uint32_t node)
+{
+    kv->node = node;
+}
+
 struct kv_client *kv_client_of(struct kv *kv)
 {
     return kv->client;
@@ -186,7 +204,7 @@ static void sync_prepare(struct kv *kv)
     call->timeout_ms = kv->timeout_ms;
     call->level = kv->level;
     call->bounded_ms = kv->bounded_ms;
-    call->node = 0;
+    call->node = kv->node;
 }
 
 static enum kv_err sync_wait(struct kv *kv, struct kv_result *out)
@@ -310,6 +328,7 @@ struct kv_scan {
     struct kv_key end;   /* the scan ends before it */
     struct kv_key after; /* just behind the last row read */
     bool begun, bounded;
+    bool is_ap, key_has_more;
     char cursor[2 * KV_KEY_BYTES_MAX + 1];
 };
 
@@ -458,6 +477,7 @@ static enum kv_err scan_page(struct kv_scan *s, struct kv_result *out)
     s->page = kv->value;
     kv->value = swap;
     s->next = kv->call.next;
+    s->is_ap = out->mode == KV_MODE_AP;
     s->begun = true;
     return kv_scan_rows(kv_buf_slice(&s->page), &s->rows, &cursor);
 }
@@ -480,6 +500,17 @@ static void key_successor(struct kv_key *k)
     if (k->size > 0) k->bytes[k->size - 1]++;
 }
 
+static bool first_row_has_key(struct kv_slice rows, struct kv_slice key)
+{
+    struct kv_row row;
+    return kv_scan_row(&rows, &row) == KV_OK && kv_slice_eq(row.key, key);
+}
+
+bool kv_scan_key_has_more(const struct kv_scan *s)
+{
+    return s->key_has_more;
+}
+
 enum kv_err kv_scan_next(struct kv_scan *s, struct kv_row *row, struct kv_result *out)
 {
     memset(out, 0, sizeof *out);
@@ -491,7 +522,8 @@ enum kv_err kv_scan_next(struct kv_scan *s, struct kv_row *row, struct kv_result
             if (rule == NULL || kv_key_encode(rule, row->key, &s->after) != KV_OK) err = KV_MALFORMED;
         }
         if (err == KV_OK) {
-            key_successor(&s->after);
+            s->key_has_more = s->is_ap && first_row_has_key(s->rows, row->key);
+            if (!s->key_has_more) key_successor(&s->after);
             return KV_OK;
         }
         if (err == KV_NOT_FOUND && s->begun && s->next.size == 0) return out->err = KV_NOT_FOUND;

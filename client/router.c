@@ -35,6 +35,7 @@ struct router {
     uint32_t live;
     struct kv_map_info *map;
     bool stale;
+    uint64_t ap_refresh_ns; /* no AP reply makes the map stale before this time */
     uint32_t rotate; /* spreads requests without a known leader */
     uint64_t random;
     uint64_t backoff_base_ns, backoff_max_ns;
@@ -224,6 +225,39 @@ static struct route give_up(enum kv_err err)
     return (struct route){.action = ROUTE_GIVE_UP, .err = err};
 }
 
+static bool is_owner(const struct kv_partition_info *p, uint32_t node)
+{
+    for (uint32_t i = 0; p != NULL && i < p->node_count; i++)
+        if (p->nodes[i] == node) return true;
+    return false;
+}
+
+static uint64_t end_bit(const struct router *r, const struct endpoint *e)
+{
+    static_assert(KV_NODES_MAX <= 64, "only seeds share a bit");
+    return UINT64_C(1) << ((size_t)(e - r->ends) % 64);
+}
+
+void router_exclude(struct router *r, struct route_attempt *a, const struct env_addr *node)
+{
+    const struct endpoint *e = end_by_addr(r, node);
+    if (e != NULL) a->refused |= end_bit(r, e);
+}
+
+static struct route next_coordinator(struct router *r, const struct route_attempt *a, uint64_t now_ns)
+{
+    const struct kv_partition_info *p = router_partition(r, a->key);
+    const struct endpoint *other = NULL;
+    uint32_t start = r->rotate++;
+    for (uint32_t i = 0; i < r->end_count; i++) {
+        const struct endpoint *e = &r->ends[(start + i) % r->end_count];
+        if (!e->takes_clients || is_down(e, now_ns) || (a->refused & end_bit(r, e)) != 0) continue;
+        if (is_owner(p, e->id)) return towards(ROUTE_SEND, e);
+        other = e;
+    }
+    return other != NULL ? towards(ROUTE_SEND, other) : give_up(KV_UNAVAILABLE);
+}
+
 struct route router_next(struct router *r, const struct route_attempt *a, uint64_t now_ns)
 {
     bool failed = a->last_err != KV_OK;
@@ -234,6 +268,8 @@ struct route router_next(struct router *r, const struct route_attempt *a, uint64
     /* A node that has nothing but its deadline to wait for would answer too late, and we could only say
      * "no answer": what it said before is the better word, and a write's outcome stays known. */
     if (failed && !at_once(a->last_err) && left < KV_MS(ROUTER_ANSWER_MS)) return give_up(a->last_err);
+    if (a->refused != 0 && (a->last_err == KV_UNAVAILABLE || a->last_err == KV_CLOSED))
+        return a->node != 0 ? give_up(a->last_err) : next_coordinator(r, a, now_ns);
 
     if (failed && !a->rested && (a->tries > 1 || a->retry_after_ns > 0 || !at_once(a->last_err))) {
         /* A hint beyond the deadline ends the operation now: waiting could not help. */
@@ -446,6 +482,20 @@ void router_learn_leader(struct router *r, uint32_t partition, uint32_t node)
     for (uint32_t i = 0; r->map != NULL && i < r->map->partition_count; i++)
         if (r->map->partitions[i].id == partition)
             if (node == 0 || end_by_id(r, node) != NULL) r->map->partitions[i].leader = node;
+}
+
+void router_learn_coordinator(struct router *r, struct kv_slice key, const struct kv_reply *reply, uint64_t now_ns)
+{
+    const struct kv_partition_info *p = router_partition(r, key);
+    if (p == NULL || key.size == 0) return;
+    bool served = !router_retryable(reply->err), is_stale = reply->range_epoch > p->range_epoch;
+    if (served && p->leader != reply->node && is_owner(p, reply->node)) router_learn_leader(r, p->id, reply->node);
+    if (!served && p->leader == reply->node) router_learn_leader(r, p->id, 0);
+    for (int i = 0; i < reply->quorum.answered - reply->quorum.hints; i++)
+        is_stale |= !is_owner(p, reply->quorum.nodes[i]);
+    if (!is_stale || now_ns < r->ap_refresh_ns) return;
+    r->stale = true;
+    r->ap_refresh_ns = now_ns + KV_SECONDS(1);
 }
 
 void router_learn_stale(struct router *r)

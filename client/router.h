@@ -39,6 +39,8 @@ struct route_attempt {
     bool rested;             /* the WAIT or REFRESH that followed last_err is done */
     enum kv_err last_err;    /* of the last try; KV_OK before the first */
     uint64_t retry_after_ns; /* the node's hint: the least to wait */
+    bool is_ap;              /* in an AP keyspace: any node can coordinate it */
+    uint64_t refused;        /* see router_exclude(); a bit for each node of the map */
 };
 struct router;
 
@@ -63,6 +65,12 @@ bool router_retryable(enum kv_err err);
 enum kv_err router_learn_map(struct router *r, const struct kv_map_info *map);
 /* Node 0: nobody leads. Unknown partitions and nodes are ignored. */
 void router_learn_leader(struct router *r, uint32_t partition, uint32_t node);
+/* A node found no quorum for an AP request. It may be on the wrong side of a split, so the attempt goes to each other
+ * node once, owners first and without backoff, and then gives up. */
+void router_exclude(struct router *r, struct route_attempt *a, const struct env_addr *node);
+/* Any reply for a key of an AP keyspace. An owner that served it stays the first choice for the partition. Nodes do not
+ * refuse a stale route, so a reply that shows one has the map refreshed, at most once a second. */
+void router_learn_coordinator(struct router *r, struct kv_slice key, const struct kv_reply *reply, uint64_t now_ns);
 /* WRONG_SHARD: the next route to this key refreshes the map first. */
 void router_learn_stale(struct router *r);
 /* Could not be reached, or is draining: others are preferred for a while, doubling from 50 ms to 1 s. */

@@ -175,6 +175,7 @@ void kv_request_encode(const struct kv_request *r, struct kv_buf *out)
     m.read_quorum = r->read_quorum;
     m.has_write_quorum = r->write_quorum != 0;
     m.write_quorum = r->write_quorum;
+    m.has_wants_receipt = m.wants_receipt = r->wants_receipt;
     message_pack(&m.base, KV_FRAME_REQUEST, out);
     kv_arena_free(&many);
 }
@@ -214,6 +215,7 @@ enum kv_err kv_request_decode(struct kv_slice bytes, struct kv_arena *arena, str
         .stream = (uint8_t)m->stream,
         .read_quorum = (uint8_t)m->read_quorum,
         .write_quorum = (uint8_t)m->write_quorum,
+        .wants_receipt = m->wants_receipt,
     };
     if (m->has_client) memcpy(out->client, m->client.data, KV_CLIENT_BYTES);
     return KV_OK;

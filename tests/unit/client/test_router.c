@@ -366,6 +366,41 @@ START_TEST(only_gateways_are_asked)
 }
 END_TEST
 
+START_TEST(an_ap_request_without_a_quorum_tries_owners_then_others_then_fails)
+{
+    parts[0].node_count = 2;
+    ck_assert_int_eq(router_learn_map(router, &map), KV_OK);
+    struct route_attempt a = attempt("b");
+    uint32_t asked[4]; /* three nodes and the seed, which has no id */
+    for (uint32_t i = 0; i < 4; i++) {
+        struct route r = router_next(router, &a, 0);
+        ck_assert_int_eq(r.action, ROUTE_SEND);
+        asked[a.tries++] = r.node;
+        a.last_err = KV_UNAVAILABLE;
+        router_exclude(router, &a, &r.to);
+    }
+    ck_assert(asked[0] == 1 && asked[1] == 2 && asked[2] + asked[3] == 3);
+    ck_assert_int_eq(router_next(router, &a, 0).action, ROUTE_GIVE_UP);
+}
+END_TEST
+
+START_TEST(an_owner_that_served_is_kept_and_an_unknown_owner_refreshes_the_map)
+{
+    struct kv_reply reply = {.node = 2, .quorum = {.answered = 2, .hints = 1, .nodes = {2, 4}}};
+    struct route_attempt a = attempt("b");
+    ck_assert_int_eq(router_learn_map(router, &map), KV_OK);
+    router_learn_coordinator(router, a.key, &reply, 0);
+    struct route r = router_next(router, &a, 0);
+    ck_assert(r.action == ROUTE_SEND && r.node == 2);
+    reply.quorum.hints = 0;
+    router_learn_coordinator(router, a.key, &reply, 0);
+    ck_assert_int_eq(router_next(router, &a, 0).action, ROUTE_REFRESH);
+    ck_assert_int_eq(router_learn_map(router, &map), KV_OK);
+    router_learn_coordinator(router, a.key, &reply, KV_MS(500));
+    ck_assert_int_eq(router_next(router, &a, KV_MS(500)).action, ROUTE_SEND);
+}
+END_TEST
+
 START_TEST(a_named_node_and_no_other)
 {
     struct route_attempt a = attempt("");
@@ -505,6 +540,8 @@ int main(void)
     tcase_add_test(t, with_all_its_nodes_down_a_seed_is_tried);
     tcase_add_test(t, a_bad_map_changes_nothing);
     tcase_add_test(t, only_gateways_are_asked);
+    tcase_add_test(t, an_ap_request_without_a_quorum_tries_owners_then_others_then_fails);
+    tcase_add_test(t, an_owner_that_served_is_kept_and_an_unknown_owner_refreshes_the_map);
     tcase_add_test(t, a_named_node_and_no_other);
     tcase_add_test(t, the_map_outlives_the_bytes_it_came_from);
     tcase_add_test(t, a_read_of_any_replica_goes_to_the_one_that_answers_soonest);
