@@ -83,7 +83,7 @@ struct kv_request {
     bool pinned; /* partition and range_epoch are set: refuse with WRONG_SHARD rather than re-route */
     uint8_t read_quorum, write_quorum; /* AP keyspaces (quorum.h) */
     uint8_t stream; /* hash of the client connection, whose writes keep their order behind a lock; 0: none */
-    bool wants_receipt;                /* CP keyspaces fill kv_reply.quorum only on request */
+    bool wants_receipt; /* CP keyspaces fill kv_reply.quorum only on request */
     uint32_t partition, range_epoch;
     uint32_t bounded_ms;
     uint32_t deadline_ms; /* time left; 0 = the node's default */

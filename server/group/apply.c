@@ -15,6 +15,7 @@
 #include "server/group/birth.h"
 #include "server/group/group.h"
 #include "server/group/locks.h"
+#include "server/group/witnesses.h"
 #include "server/request/request.h"
 
 /* Executing committed entries (R7): a pure function of (state, entry). The idempotency
@@ -325,6 +326,7 @@ bool apply_entry(struct group *g, uint64_t index, const struct log_entry *e, con
         reply.index = index;
         reply.range_epoch = g->descriptor.range_epoch;
         reply.node = w->node_id;
+        if (waiting->body.wants_receipt) witnesses_of_write(g, index, &reply.quorum);
         request_finish(waiting, &reply);
     }
     if (g->descriptor.range_epoch != epoch_before || g->descriptor.frozen_merge != frozen_before) birth_settle(g);

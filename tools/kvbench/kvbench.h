@@ -50,6 +50,7 @@ struct options {
     enum kv_level level;  /* of reads; native */
     uint32_t bounded_ms;
     const char *keyspace; /* NULL: default */
+    uint8_t read_quorum, write_quorum;
     const char *prefix;   /* of keys */
     uint32_t clients, depth;
     uint32_t writers; /* the first so many clients only write, the others only read */

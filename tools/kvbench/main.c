@@ -26,6 +26,7 @@ static const char help[] =
     "  --value MIN[-MAX]             bytes, default 100\n"
     "  --mix read=50,write=50        per cent of read, write, insert, scan, modify; default write=100\n"
     "  --ycsb A|B|C|D|E|F            a mix and its distribution, as YCSB has them\n"
+    "  --read-quorum R               native, AP keyspaces: a number, one, quorum or all; likewise --write-quorum W\n"
     "  --level L                     of native reads: linearizable (default), lease, bounded:MS, any\n"
     "  --writers N                   instead of a mix: N clients only write, the others only read\n"
     "  --uniform | --zipf THETA | --latest   which keys, default uniform; YCSB's theta is 0.99\n"
@@ -170,6 +171,8 @@ static bool parse_option(struct options *o, const char *name, const char *value,
     if (strcmp(name, "--prefix") == 0) return strlen(o->prefix = value) <= KEY_BYTES_MAX - 12;
     if (strcmp(name, "--value") == 0) return parse_value(value, &o->value_min, &o->value_max);
     if (strcmp(name, "--mix") == 0) return parse_mix(o, value);
+    if (strcmp(name, "--read-quorum") == 0) return kv_quorum_parse(kv_str(value), &o->read_quorum);
+    if (strcmp(name, "--write-quorum") == 0) return kv_quorum_parse(kv_str(value), &o->write_quorum);
     if (strcmp(name, "--level") == 0) return kv_level_parse(kv_str(value), &o->level, &o->bounded_ms);
     if (strcmp(name, "--ycsb") == 0) return parse_ycsb(o, value);
     if (strcmp(name, "--writers") == 0)
@@ -218,6 +221,8 @@ static int check(struct options *o)
         return usage("%s%s", "scans in key order are not possible over RESP; try --protocol native or etcd", "");
     if (o->protocol == &protocol_native && o->key_file == NULL)
         return usage("%s%s", "--protocol native needs --key FILE", "");
+    if ((o->read_quorum != 0 || o->write_quorum != 0) && o->protocol != &protocol_native)
+        return usage("%s%s", "quorums need --protocol native; over RESP the keyspace's R and W apply", "");
     if (o->level != KV_LEVEL_LINEARIZABLE && o->protocol != &protocol_native)
         return usage("%s%s", "--level needs --protocol native; over RESP a client sends READONLY to the cluster port", "");
     if (o->keyspace != NULL && (strcmp(o->protocol->name, "etcd") == 0 || o->share[OP_SCAN] > 0))

@@ -4,8 +4,10 @@
 
 #include "client/base/text.h"
 #include "client/kv_client.h"
+#include "client/kv_quorum.h"
 #include "tools/kvctl/kvctl.h"
 #include "tools/kvctl/output.h"
+#include "tools/kvctl/quorum.h"
 
 /* The commands on keys: put get del cas incr scan. */
 
@@ -45,6 +47,7 @@ static int emit_done(struct kvctl *k, struct kv_slice key, const struct kv_resul
         kv_buf_printf(&b, "%s%u:%llu\n", k->format == FORMAT_RAW ? "" : "ok version ", r->version.epoch,
                       (unsigned long long)r->version.index);
     }
+    receipt_report(k, r, &b);
     return emit(k, &b) ? EXIT_OK : EXIT_INTERNAL;
 }
 
@@ -68,14 +71,18 @@ int put_run(struct kvctl *k, const struct args *a, const char *const *words, uin
     struct kv_buf in;
     struct kv_slice value;
     struct kv_result r;
+    const char *context = args_get(a, "context");
+    if (context != NULL && o.if_absent) return kvctl_usage(k, "takes --context or --if-absent, not both");
     if (!duration_ms(k, args_get(a, "ttl"), &o.ttl_ms)) return EXIT_USAGE;
     kv_buf_init(&in, 0);
     int code = EXIT_USAGE;
     if (!kvctl_value(k, words[1], &in, &value)) goto done;
-    code = kvctl_open(k);
+    code = quorum_open(k, a);
     if (code != EXIT_OK) goto done;
-    code = kv_put(k->kv, kv_str(words[0]), value, &o, &r) == KV_OK ? emit_done(k, kv_str(words[0]), &r, NULL)
-                                                                   : kvctl_fail(k, &r);
+    struct kv_slice key = kv_str(words[0]);
+    enum kv_err err = context != NULL ? kv_resolve(k->kv, key, value, kv_str(context), o.ttl_ms, &r)
+                                      : kv_put(k->kv, key, value, &o, &r);
+    code = err == KV_OK ? emit_done(k, key, &r, NULL) : kvctl_fail(k, &r);
 done:
     kv_buf_free(&in);
     return code;
@@ -83,13 +90,13 @@ done:
 
 int get_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)
 {
-    (void)a;
     struct kv_result r;
     struct kv_slice key = kv_str(words[0]);
     if (count == 2 && strcmp(words[1], "-") != 0)
         return kvctl_usage(k, "the second word can only be -, for the bytes as they are");
-    int code = kvctl_open(k);
+    int code = quorum_open(k, a);
     if (code != EXIT_OK) return code;
+    if (siblings_get(k, key, count == 2 || k->format == FORMAT_RAW, &code)) return code;
     if (kv_get(k->kv, key, &r) != KV_OK) return kvctl_fail(k, &r);
     struct kv_buf b;
     kv_buf_init(&b, 0);
@@ -107,24 +114,28 @@ int get_run(struct kvctl *k, const struct args *a, const char *const *words, uin
         kv_buf_append_slice(&b, r.value);
         if (k->format == FORMAT_TABLE && count == 1) kv_buf_append_u8(&b, '\n');
     }
+    receipt_report(k, &r, &b);
     return emit(k, &b) ? EXIT_OK : EXIT_INTERNAL;
 }
 
 int del_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)
 {
-    (void)a;
     struct kv_result r;
     int64_t removed = 0;
-    int code = kvctl_open(k);
+    const char *context = args_get(a, "context");
+    if (context != NULL && count > 1) return kvctl_usage(k, "--context belongs to one key, not %u", count);
+    int code = quorum_open(k, a);
     if (code != EXIT_OK) return code;
     for (uint32_t i = 0; i < count; i++) {
-        if (kv_del(k->kv, kv_str(words[i]), NULL, &r) != KV_OK) {
+        struct kv_slice key = kv_str(words[i]);
+        if ((context != NULL ? kv_retract(k->kv, key, kv_str(context), &r) : kv_del(k->kv, key, NULL, &r)) != KV_OK) {
             code = kvctl_fail(k, &r);
             if (i > 0) kvctl_say(k, "%lld of the first %u keys are deleted", (long long)removed, i);
             return code;
         }
         removed += r.number;
-        if (k->format == FORMAT_JSON) code = emit_done(k, kv_str(words[i]), &r, "removed");
+        if (k->format == FORMAT_JSON) code = emit_done(k, key, &r, "removed");
+        else receipt_report(k, &r, NULL);
         if (code != EXIT_OK) return code;
     }
     if (k->format != FORMAT_JSON) printf("%lld\n", (long long)removed);
@@ -147,7 +158,7 @@ int cas_run(struct kvctl *k, const struct args *a, const char *const *words, uin
     kv_buf_init(&in, 0);
     int code = EXIT_USAGE;
     if (!kvctl_value(k, words[1], &in, &value)) goto done;
-    code = kvctl_open(k);
+    code = quorum_open(k, a);
     if (code != EXIT_OK) goto done;
     enum kv_err err = version != NULL ? kv_cas_version(k->kv, key, expected, value, &r)
                                       : kv_cas_value(k->kv, key, kv_str(old), value, &r);
@@ -159,12 +170,11 @@ done:
 
 int incr_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)
 {
-    (void)a;
     int64_t delta = 1;
     struct kv_result r;
     if (count == 2 && !kv_parse_i64(kv_str(words[1]), &delta))
         return kvctl_usage(k, "%s: not a whole number of 64 bits", words[1]);
-    int code = kvctl_open(k);
+    int code = quorum_open(k, a);
     if (code != EXIT_OK) return code;
     if (kv_incr(k->kv, kv_str(words[0]), delta, &r) != KV_OK) return kvctl_fail(k, &r);
     return emit_done(k, kv_str(words[0]), &r, "value");
@@ -203,7 +213,7 @@ int scan_run(struct kvctl *k, const struct args *a, const char *const *words, ui
         return kvctl_usage(k, "takes --prefix or --from and --to, not both");
     if (limit_text != NULL && (!kv_parse_u64(kv_str(limit_text), &limit) || limit == 0))
         return kvctl_usage(k, "--limit %s: not a number from 1 on", limit_text);
-    int code = kvctl_open(k);
+    int code = quorum_open(k, a);
     if (code != EXIT_OK) return code;
     struct kv_scan_options o = {.prefix = kv_str(prefix != NULL ? prefix : empty),
                                 .from = kv_str(from != NULL ? from : empty),
@@ -223,7 +233,8 @@ int scan_run(struct kvctl *k, const struct args *a, const char *const *words, ui
     bool cut = k->format == FORMAT_TABLE && isatty(STDOUT_FILENO);
     kv_buf_init(&b, 0);
     if (k->format == FORMAT_TABLE) kv_buf_printf(&b, "%-32s  %12s:%-8s  %s\n", "KEY", "EPOCH", "INDEX", "VALUE");
-    while (rows < limit && (err = kv_scan_next(scan, &row, &r)) == KV_OK) {
+    while ((rows < limit || kv_scan_key_has_more(scan)) && (err = kv_scan_next(scan, &row, &r)) == KV_OK) {
+        if (r.quorum.replicas != 0) receipt_report(k, &r, NULL); /* the first row of a page */
         struct output_row out = {row.key, row.value, row.version, row.expire_ms};
         if (k->format == FORMAT_JSON) output_json_row(&b, &out, wall_ms());
         else if (k->format == FORMAT_RAW) output_tsv_row(&b, &out, wall_ms());
@@ -238,7 +249,7 @@ int scan_run(struct kvctl *k, const struct args *a, const char *const *words, ui
     }
     if (!emit(k, &b)) code = EXIT_INTERNAL;
     else if (err != KV_OK && err != KV_NOT_FOUND) code = kvctl_fail(k, &r);
-    if (code == EXIT_OK ? rows == limit : code != EXIT_USAGE) { /* what was refused is no place to go on from */
+    if (code == EXIT_OK ? rows >= limit : code != EXIT_USAGE) { /* what was refused is no place to go on from */
         const char *next = kv_scan_cursor(scan);
         if (next[0] != 0) fprintf(stderr, "more: --cursor %s\n", next);
     } else if (k->format == FORMAT_TABLE && !k->quiet && isatty(STDERR_FILENO)) {

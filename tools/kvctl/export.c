@@ -9,6 +9,7 @@
 #include "tools/kvctl/export_format.h"
 #include "tools/kvctl/kvctl.h"
 #include "tools/kvctl/progress.h"
+#include "tools/kvctl/quorum.h"
 
 /* Export: pages of rows to a file, in bounded memory. The file appears under its name only when it
  * is whole and synced; until then it is FILE.part. What exists and is no regular file (a pipe, a
@@ -144,7 +145,7 @@ int export_run(struct kvctl *k, const struct args *a, const char *const *words, 
     if (wrong != NULL) return kvctl_usage(k, "%s", wrong);
     if (prefix != NULL && (from != NULL || to != NULL))
         return kvctl_usage(k, "takes --prefix or --from and --to, not both");
-    int code = kvctl_open(k);
+    int code = quorum_open(k, a);
     if (code != EXIT_OK) return code;
     struct kv_scan_options o = {.prefix = kv_str(prefix != NULL ? prefix : ""),
                                 .from = kv_str(from != NULL ? from : ""),

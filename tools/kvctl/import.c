@@ -9,12 +9,14 @@
 #include "client/base/text.h"
 #include "tools/kvctl/import.h"
 #include "tools/kvctl/progress.h"
+#include "tools/kvctl/quorum.h"
 
 /* Import: a window of open puts over a file read in bounded memory.
  * (1) Rows are acknowledged in any order, but count as done only without a gap: `journey.offset`
  *     lies behind the last row before which all are acknowledged.
  * (2) Two rows of one key are never open at once: the later one must win.
- * (3) Row n goes under the idempotency key (journey.client, n), in every run (journey.h). */
+ * (3) Row n goes under the idempotency key (journey.client, n), in every run (journey.h). AP keyspaces have no
+ *     such keys: there a resumed import writes the rows behind the saved offset again. */
 enum {
     IMPORT_WINDOW_DEFAULT = 256,
     IMPORT_WINDOW_MAX = 1024,
@@ -108,7 +110,10 @@ static bool row_send(struct import *m)
     row->call.args = row->args;
     row->call.arg_count = 3;
     row->call.timeout_ms = m->k->timeout_given ? m->k->timeout_ms : IMPORT_TIMEOUT_MS;
-    row->call.idempotency_client = m->journey.client;
+    row->call.node = m->k->via;
+    row->call.write_quorum = m->k->write_quorum;
+    row->call.may_repeat = m->may_repeat;
+    row->call.idempotency_client = m->is_ap ? NULL : m->journey.client;
     row->call.idempotency_sequence = row->sequence;
     row->call.done = row_done;
     m->open_bytes += row->bytes.size;
@@ -255,7 +260,7 @@ int import_run(struct kvctl *k, const struct args *a, const char *const *words, 
         kvctl_say(k, "out of memory");
         goto done;
     }
-    code = kvctl_open(k);
+    code = quorum_open(k, a);
     if (code == EXIT_OK) code = import_resume(&m, args_get(a, "restart") != NULL);
     if (code != EXIT_OK) goto done;
     import_loop(&m);

@@ -24,6 +24,9 @@ struct import {
     struct kv_buf parked; /* the row read last, while it waits for another of its key, or for room */
     struct lines_row parked_row;
     bool is_parked, at_end;
+    bool is_ap;
+    bool may_repeat;    /* AP: storing a row twice does no harm */
+    bool is_multivalue; /* AP: a row is one of its key's siblings or members */
     int code;
     uint64_t done, resumed, expiring, expired, bytes, tries;
 };

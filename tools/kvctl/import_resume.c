@@ -2,6 +2,7 @@
 #include <unistd.h>
 
 #include "client/base/hash.h"
+#include "client/kv_quorum.h"
 #include "tools/kvctl/import.h"
 #include "tools/kvctl/progress.h"
 
@@ -73,7 +74,12 @@ static void probe_done(struct kv_call *call)
 {
     struct probe *p = container_of(call, struct probe, call);
     p->is_open = false;
-    p->matches = call->result.err == KV_OK && kv_hash64(call->result.value, 0) == p->value_hash;
+    if (call->result.err != KV_OK) return;
+    struct kv_siblings siblings;
+    struct kv_slice value = call->result.value;
+    if (call->op == KV_OP_KVGET) p->matches = kv_hash64(value, 0) == p->value_hash;
+    else if (kv_siblings_parse(value, &siblings) == KV_OK)
+        while (kv_siblings_next(&siblings, &value)) p->matches |= kv_hash64(value, 0) == p->value_hash;
 }
 
 static void probe_start(struct import *m, struct probe *p)
@@ -84,6 +90,8 @@ static void probe_start(struct import *m, struct probe *p)
     if (row->key.size > 0) memcpy(p->key_bytes, row->key.data, row->key.size);
     p->call = (struct kv_call){
         .op = KV_OP_KVGET, .args = &p->key, .arg_count = 1, .timeout_ms = m->k->timeout_ms, .done = probe_done};
+    if (m->is_multivalue) p->call.op = KV_OP_KVSIBLINGS;
+    p->call.node = m->k->via;
     kv_client_call(kv_client_of(m->k->kv), &p->call);
 }
 
@@ -166,6 +174,10 @@ static int journey_target(struct import *m, struct journey *j)
         return EXIT_NOT_FOUND;
     }
     j->keyspace = rule->keyspace;
+    const struct kv_keyspace *k = kv_client_keyspace(kv_client_of(m->k->kv));
+    m->is_ap = k != NULL && k->mode == KV_MODE_AP;
+    m->may_repeat = m->is_ap && (k->conflict == KV_CONFLICT_LWW || k->conflict == KV_CONFLICT_SET);
+    m->is_multivalue = m->is_ap && (k->conflict == KV_CONFLICT_SIBLINGS || k->conflict == KV_CONFLICT_SET);
     (void)kv_client_cluster(kv_client_of(m->k->kv), j->cluster);
     if (memcmp(j->cluster, unnamed, sizeof unnamed) == 0 && map->nodes[0].key.size == 32)
         memcpy(j->cluster, map->nodes[0].key.data, sizeof j->cluster); /* a node without a cluster id has its own key */

@@ -4,6 +4,8 @@
 #include <stdarg.h>
 #include <stdlib.h>
 
+#include "tools/kvctl/quorum.h"
+
 enum { STDIN_BYTES_MAX = 8 << 20 };
 
 int kvctl_exit(enum kv_err err, enum kv_applied applied)
@@ -88,6 +90,7 @@ int kvctl_fail_at(const struct kvctl *k, const char *place, const struct kv_resu
     /* Nobody answered at all: perhaps this is not the cluster that was meant. */
     bool lost = r->node == 0 && (r->err == KV_UNAVAILABLE || r->err == KV_TIMEOUT || r->err == KV_AUTH ||
                                  r->err == KV_WRONG_CLUSTER);
+    if (r->quorum.replicas != 0) receipt_report(k, r, NULL);
     if (lost)
         kvctl_say(k, "%s%s [addresses from %s; tried: %s]", place, r->text, k->target.source, k->target.tried);
     else

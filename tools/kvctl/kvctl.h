@@ -34,6 +34,11 @@ struct kvctl {
     bool timeout_given, quiet;
     bool progress;       /* stderr is a terminal and nobody asked for quiet */
     const char *command; /* for error lines */
+
+    /* Set by quorum_open(): */
+    uint8_t read_quorum, write_quorum;
+    uint32_t via;
+    bool receipt;
 };
 
 struct command {
@@ -77,6 +82,7 @@ int del_run(struct kvctl *k, const struct args *a, const char *const *words, uin
 int cas_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
 int incr_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
 int scan_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
+int repair_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
 int import_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
 int export_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
 int keyspace_create_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);

@@ -13,7 +13,8 @@ static void node_done(struct kv_call *call)
     n->result = call->result;
     n->result.value = kv_slice(NULL, 0);
     if (call->result.err != KV_OK) return;
-    if (call->op == KV_OP_KVSTATUS || call->op == KV_OP_KVHOT || call->op == KV_OP_KVFAULT) {
+    if (call->op == KV_OP_KVSTATUS || call->op == KV_OP_KVHOT || call->op == KV_OP_KVFAULT ||
+        call->op == KV_OP_KVREPAIR) {
         json_error_t at;
         n->json = json_loadb((const char *)call->result.value.data, call->result.value.size, 0, &at);
     } else {
@@ -108,8 +109,8 @@ json_t *nodes_json(const struct node *n)
                           "zone", n->zone, "capacity", (int)n->capacity, "roles", roles, "replicas", (int)n->replicas, "leaders", (int)n->leaders);
     if (o == NULL) return NULL;
     if (n->json == NULL) (void)json_object_set_new(o, "error", json_string(kv_err_name(n->result.err)));
-    static const char *const fields[] = {"store", "cluster", "version", "uptime_ms", "full", "clock_alarm", "served",
-                                         "log_bytes", "disk_bytes", "memtable_bytes"};
+    static const char *const fields[] = {"store",  "cluster",   "version",    "uptime_ms",      "full", "clock_alarm",
+                                         "served", "log_bytes", "disk_bytes", "memtable_bytes", "ap"};
     for (size_t i = 0; i < sizeof fields / sizeof fields[0]; i++) {
         json_t *v = json_object_get(n->json, fields[i]);
         if (v != NULL) (void)json_object_set(o, fields[i], v);

@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "tools/kvctl/kvctl.h"
+#include "tools/kvctl/quorum.h"
 
 /* The prompt: the same commands, one connection, history over sessions, names completed with Tab.
  * Without a terminal it reads commands line by line and stops with the first that fails. */
@@ -60,9 +61,11 @@ static int repl_words(struct kvctl *k, const char *line, char *storage, bool *le
         return kvctl_usage(k, "--cluster, --addr and --key are chosen when kvctl starts");
     struct kvctl before = *k;
     int code = command_run(k, &a);
+    if (strcmp(before.keyspace, k->keyspace) != 0) kvctl_close(k); /* the handle is bound to this line's keyspace */
     before.kv = k->kv; /* a connection that the line opened stays */
     *k = before;
     if (k->kv != NULL) kv_set_timeout(k->kv, k->timeout_ms);
+    if (k->kv != NULL) quorum_apply(k);
     return code;
 }
 

@@ -2,6 +2,7 @@
 
 #include "tools/kvctl/nodes.h"
 #include "tools/kvctl/output.h"
+#include "tools/kvctl/repair.h"
 
 /* kvctl status: groups put together from what every node says of its own replicas. Those of which nobody says anything are in
  * the map: all nodes that have one are down. */
@@ -212,6 +213,7 @@ int status_run(struct kvctl *k, const struct args *a, const char *const *words, 
         nodes_table(nodes, node_count, &out);
         kv_buf_append_u8(&out, '\n');
         groups_table(groups, group_count, &out);
+        repair_status_table(k, nodes, node_count, &out);
         code = nodes_buf_print(k, &out);
     }
     if (code == EXIT_OK && !quorum) {
