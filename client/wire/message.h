@@ -80,10 +80,10 @@ struct kv_request {
     uint32_t hops;
     uint32_t line; /* see `round` */
 
-    bool pinned; /* partition and range_epoch are set: refuse with WRONG_SHARD rather than re-route */
+    bool wants_receipt : 1; /* CP keyspaces fill kv_reply.quorum only on request */
+    bool pinned : 1;        /* partition and range_epoch are set: refuse with WRONG_SHARD rather than re-route */
     uint8_t read_quorum, write_quorum; /* AP keyspaces (quorum.h) */
     uint8_t stream; /* hash of the client connection, whose writes keep their order behind a lock; 0: none */
-    bool wants_receipt; /* CP keyspaces fill kv_reply.quorum only on request */
     uint32_t partition, range_epoch;
     uint32_t bounded_ms;
     uint32_t deadline_ms; /* time left; 0 = the node's default */
