@@ -2,7 +2,7 @@
 #define SERVER_REQUEST_HANDLER_H
 #include "server/core/node.h"
 
-enum route {
+enum route_choice {
     ROUTE_DEFAULT, /* the router goes by the keys */
     ROUTE_TO,      /* to the partition given; NULL: none is known yet */
     ROUTE_TAKEN    /* the handler finishes the request sooner or later */
@@ -16,7 +16,7 @@ struct op_handler {
     /* Runs each time the request is routed. True: it has refused and finished the request. */
     bool (*refuse)(struct request *r);
     /* Chooses the partition, each time the request is routed. That of TXN also gets commands with several keys. */
-    enum route (*route)(struct request *r, const struct kv_key_rule *rule, struct partition **out);
+    enum route_choice (*route)(struct request *r, const struct kv_key_rule *rule, struct partition **out);
     /* Runs at the leader. Bytes written to `argument` replace the second of two arguments in the log entry (R7).
      * False: it has refused and finished the request. */
     bool (*before_propose)(struct group *g, struct request *r, struct kv_buf *argument);

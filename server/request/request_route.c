@@ -354,7 +354,7 @@ static void dispatch(struct request *r, const struct kv_op_info *info)
     /* Several keys may lie anywhere: by the partition of the first alone, the others would be said not to be there. */
     bool is_named = r->body.pinned && !is_system && kv_op_keys(info, r->body.arg_count, &first, &step) <= 1;
     if (handler->route == NULL && info->key_first != info->key_last) handler = &w->handlers[KV_OP_TXN];
-    enum route route = handler->route == NULL || is_system ? ROUTE_DEFAULT : handler->route(r, rule, &p);
+    enum route_choice route = handler->route == NULL || is_system ? ROUTE_DEFAULT : handler->route(r, rule, &p);
     if (route != ROUTE_DEFAULT) {
         if (route == ROUTE_TAKEN) return;
     } else if (is_named) {

@@ -35,7 +35,7 @@ static bool is_one_entry(const struct worker *w, const struct txn_plan *plan, st
     return !plan->is_read_only;
 }
 
-enum route txn_route(struct request *r, const struct kv_key_rule *rule, struct partition **out)
+enum route_choice txn_route(struct request *r, const struct kv_key_rule *rule, struct partition **out)
 {
     if (r->body.op != KV_OP_TXN) {
         if (feature_level(r->w) < 2 || !txn_allows(r->body.op) || runs_key_by_key(r) || !spans_partitions(r, rule))
@@ -44,7 +44,7 @@ enum route txn_route(struct request *r, const struct kv_key_rule *rule, struct p
     }
     struct txn_plan plan;
     enum kv_err err = txn_plan_make(&plan, rule, &(struct kv_txn_command){r->body.op, r->body.args, r->body.arg_count});
-    enum route route = ROUTE_TAKEN;
+    enum route_choice route = ROUTE_TAKEN;
     if (err == KV_IO) {
         request_fail(r, KV_BUSY, "out of memory");
     } else if (err != KV_OK) {
@@ -61,7 +61,7 @@ enum route txn_route(struct request *r, const struct kv_key_rule *rule, struct p
     return route;
 }
 
-static enum route route_by_key(struct request *r, struct kv_slice key, struct partition **out)
+static enum route_choice route_by_key(struct request *r, struct kv_slice key, struct partition **out)
 {
     if (key.size < sizeof(uint32_t) || key.size > KV_KEY_BYTES_MAX || kv_key_keyspace(key) != r->body.keyspace) {
         request_fail(r, KV_BAD_ARGUMENT, "not an encoded key of this keyspace");
@@ -71,7 +71,7 @@ static enum route route_by_key(struct request *r, struct kv_slice key, struct pa
     return ROUTE_TO;
 }
 
-enum route txn_route_step(struct request *r, const struct kv_key_rule *rule, struct partition **out)
+enum route_choice txn_route_step(struct request *r, const struct kv_key_rule *rule, struct partition **out)
 {
     (void)rule;
     if (r->internal || r->body.hops > 0) return route_by_key(r, r->body.args[0], out);
@@ -79,7 +79,7 @@ enum route txn_route_step(struct request *r, const struct kv_key_rule *rule, str
     return ROUTE_TAKEN;
 }
 
-enum route txn_route_list(struct request *r, const struct kv_key_rule *rule, struct partition **out)
+enum route_choice txn_route_list(struct request *r, const struct kv_key_rule *rule, struct partition **out)
 {
     struct kv_key start;
     kv_key_start(rule->kind, rule->keyspace, &start);

@@ -13,8 +13,8 @@ bool txn_has_work(const struct worker *w);        /* for txn_run() */
 void txn_tick(struct worker *w, uint64_t now_ns); /* retries, renewals and recovery */
 
 /* op_handler.route of TXN and of commands with several keys, of the steps, and of TXLIST. */
-enum route txn_route(struct request *r, const struct kv_key_rule *rule, struct partition **out);
-enum route txn_route_step(struct request *r, const struct kv_key_rule *rule, struct partition **out);
-enum route txn_route_list(struct request *r, const struct kv_key_rule *rule, struct partition **out);
+enum route_choice txn_route(struct request *r, const struct kv_key_rule *rule, struct partition **out);
+enum route_choice txn_route_step(struct request *r, const struct kv_key_rule *rule, struct partition **out);
+enum route_choice txn_route_list(struct request *r, const struct kv_key_rule *rule, struct partition **out);
 void txn_watch_start(struct request *r); /* op_handler.start of TXWATCH */
 #endif
