@@ -152,7 +152,7 @@ enum write_outcome group_propose_write(struct group *g, struct request *r)
                         .sequence = r->body.sequence};
     memcpy(c.client, r->body.client, sizeof c.client);
     rest_wake(g); /* also for what is refused: member.c may have to find a leader that can take it */
-    uint64_t index;
+    uint64_t index = 0;
     struct kv_buf chosen = {0};
     struct kv_slice args[2];
     const struct op_handler *handler = &g->w->handlers[c.op];

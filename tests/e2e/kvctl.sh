@@ -196,16 +196,10 @@ for i in 1 2 3 4 5 6 7 8; do # at some moments the last look ends a little befor
 done
 for ready in $asked; do wait "$ready" && die "ready, but for what?"; done
 for reason in "$T"/ready.*; do grep -q 'partition 0 has no leader' "$reason" || die "not what is wrong, but: $(cat "$reason")"; done
-mkfifo "$T/fill"
-nc 127.0.0.1 "$P" <"$T/fill" >/dev/null &
-started="$started $!"
-exec 5>"$T/fill"
-i=0
-while [ $i -lt 16 ]; do
-    printf 'SET k%d v\r\n' $i >&5 # each waits for a leader
-    i=$((i + 1))
+for i in $(seq 16); do # a connection each: one pipeline gets only a share of the queue
+    redis-cli -p "$P" set "k$i" v >/dev/null 2>&1 & # waits for a leader
+    started="$started $!"
 done
 full() { two --timeout 200ms put k v 2>"$T/err"; [ $? = 8 ]; }
 until_ok 5 full || die "a full queue is not told: $(cat "$T/err")"
 echo "ok: throttled is 8"
-exec 5>&-

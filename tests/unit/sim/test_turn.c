@@ -208,7 +208,7 @@ START_TEST(a_loaded_turn_looks_for_more)
 END_TEST
 
 /* Whether there is room is looked at once a turn, so a turn may pass the limit, and no other. */
-START_TEST(writes_are_refused_while_the_log_is_busy)
+START_TEST(writes_wait_while_the_log_is_busy)
 {
     enum { VALUE_BYTES = 1 << 20,
            TRIES = 80 };
@@ -220,11 +220,15 @@ START_TEST(writes_are_refused_while_the_log_is_busy)
         ask(1, KV_OP_SET, "k", value, NULL);
         worker_took(w, 96 << 10);
     }
-    ck_assert_uint_gt(answers, 0);
-    ck_assert_uint_lt(answers, TRIES / 2);
-    ck_assert_int_eq(last, KV_BUSY);
+    uint32_t parked = 0;
+    uint64_t place = 0;
+    for (struct request *r; (r = request_open_next(w, &place)) != NULL;) parked += r->state == REQUEST_PARKED;
+    ck_assert_uint_gt(parked, 0);
+    ck_assert_uint_lt(parked, TRIES / 2);
+    ck_assert_uint_eq(answers, 0);
     run(5000);
     ck_assert_uint_eq(answers, TRIES);
+    ck_assert_int_eq(last, KV_OK);
     ask(1, KV_OP_SET, "k", "1", NULL);
     run(1000);
     ck_assert_int_eq(last, KV_OK);
@@ -235,4 +239,4 @@ END_TEST
 
 UNIT_MAIN("turn", writes_keep_their_order, none_is_collected_behind_one_that_waits, what_is_collected_can_expire, a_new_map_is_for_later_ones,
           a_turn_ends_when_it_has_taken_enough, a_large_turn_writes_first, a_loaded_turn_looks_for_more,
-          writes_are_refused_while_the_log_is_busy)
+          writes_wait_while_the_log_is_busy)

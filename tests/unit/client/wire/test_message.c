@@ -204,8 +204,8 @@ START_TEST(replies_are_checked)
     } rows[] = {
         {"\x08\x01", 2, KV_OK},
         {"", 0, KV_MALFORMED},
-        {"\x08\x01\x10\x1A", 4, KV_OK}, /* NO_KEYSPACE, the last */
-        {"\x08\x01\x10\x1B", 4, KV_BAD_ARGUMENT},
+        {"\x08\x01\x10\x1A", 4, KV_OK},           /* NO_KEYSPACE */
+        {"\x08\x01\x10\x7F", 4, KV_BAD_ARGUMENT}, /* no such error */
         {"\x08\x01\x18\x03", 4, KV_BAD_ARGUMENT}, /* applied */
         {"\x08\x01\x58\x09", 4, KV_BAD_ARGUMENT}, /* phase */
         {"\x08\x01\x70\x04", 4, KV_BAD_ARGUMENT}, /* level */
