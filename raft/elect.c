@@ -41,6 +41,7 @@ static void new_term(struct raft *r, raft_term term)
     r->hard_dirty = true;
     r->role_dirty = true;
     r->verified = r->commit;
+    r->acknowledged = 0;
     r->deferred_term = 0;
 }
 
@@ -72,7 +73,7 @@ static void lead(struct raft *r)
     new_role(r, RAFT_LEADER, r->o.id);
     r->inherited = r->log.last;
     r->busy_ns = r->now;
-    r->lease_forfeited = false;
+    r->lease_forfeited = r->is_restarted = false;
     round_begin(r); /* an older round belongs to an older term */
     for (uint32_t i = 0; i < r->peer_count; i++) {
         struct peer *p = &r->peers[i];
@@ -98,7 +99,7 @@ static void ask_votes(struct raft *r, enum raft_msg_type type, bool transfer)
 
 static void campaign(struct raft *r, bool transfer)
 {
-    new_term(r, r->term + 1);
+    new_term(r, r->role == RAFT_PRECANDIDATE && !transfer ? rollback_next_term(r) : r->term + 1);
     new_role(r, RAFT_CANDIDATE, 0);
     r->vote = r->o.id; /* counted by raft_durable() */
     raft_trace(r, "candidate", r->term, transfer);
@@ -110,6 +111,7 @@ static void campaign(struct raft *r, bool transfer)
 static void campaign_softly(struct raft *r)
 {
     new_role(r, RAFT_PRECANDIDATE, 0);
+    r->skips_terms = r->is_restarted;
     raft_trace(r, "precandidate", r->term, 0);
     elect_timer(r);
     ask_votes(r, RAFT_PREVOTE, false);
@@ -200,7 +202,7 @@ enum raft_verdict elect_asked(struct raft *r, const struct raft_msg *m)
     bool complete = m->index_term > last_term || (m->index_term == last_term && m->index >= last);
     if (MUTANT(vote_for_any_log)) complete = true;
     bool bound = is_bound(r) && !(m->transfer && !soft); /* a term may be learned while bound */
-    bool grant = free && complete && !bound;
+    bool grant = free && complete && !bound && !rollback_shuns(r, m->from);
     if (grant && !soft) {
         if (r->vote != m->from) r->hard_dirty = true;
         r->vote = m->from;
@@ -212,6 +214,7 @@ enum raft_verdict elect_asked(struct raft *r, const struct raft_msg *m)
     /* A refused pre-candidate is told its own term, or it would not hear us. */
     if (soft) reply->term = grant || m->term == r->term ? m->term : m->term - 1;
     reply->reject = !grant;
+    reply->transfer = soft && r->is_restarted;
     reply->index = r->commit;
     reply->index_term = runs_term(&r->log, r->commit);
     return RAFT_OK;
@@ -237,6 +240,7 @@ enum raft_verdict elect_answered(struct raft *r, const struct raft_msg *m)
     if (r->role != (soft ? RAFT_PRECANDIDATE : RAFT_CANDIDATE) || p == NULL ||
         m->term != expected || p->ballot != BALLOT_NONE)
         return RAFT_STALE;
+    if (soft && m->transfer) r->skips_terms = true;
     p->ballot = m->reject ? BALLOT_NO : BALLOT_YES;
     elect_tally(r);
     return RAFT_OK;

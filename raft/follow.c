@@ -102,6 +102,7 @@ enum raft_verdict follow_heartbeat(struct raft *r, const struct raft_msg *m)
     struct raft_msg *reply = raft_reply(r, RAFT_HEARTBEAT_REPLY, m->from);
     reply->context = m->context;
     reply->index = min_index(r->verified, r->durable);
+    reply->index_term = runs_term(&r->log, reply->index);
     reply->commit = r->verified;
     reply->quiet = m->quiet && quiet_agree(r, m);
     return RAFT_OK;

@@ -16,6 +16,7 @@
  *   follow.c     the follower: appends, heartbeats, snapshots
  *   read.c       rounds, the lease, ReadIndex
  *   quiet.c      groups with nothing to do
+ *   rollback.c   replicas restored from an older copy
  *   check.c      the invariants */
 
 enum {
@@ -152,6 +153,15 @@ struct raft {
     raft_index owed_index; /* the snapshot its log was given up for; 0: none */
     raft_term owed_term;
 
+    /* rollback.c */
+    raft_index acknowledged; /* to the leader of this term, as its heartbeats say */
+    enum raft_log_fault log_fault;
+    raft_id shunned; /* led `shunned_term` with another history */
+    raft_term shunned_term;
+    uint64_t shunned_until;
+    bool is_restarted; /* it has neither led nor heard a leader since a start that was not its first */
+    bool skips_terms;  /* a pre-candidate: it is restarted, or one that would vote for it is */
+
     /* leadership */
     uint64_t transfer_until, transfer_again;
     uint64_t round, round_at, read_batch; /* round_at: when `round` began */
@@ -232,6 +242,13 @@ bool follow_is_sane(const struct raft_msg *m);
 enum raft_verdict follow_append(struct raft *r, const struct raft_msg *m);
 enum raft_verdict follow_heartbeat(struct raft *r, const struct raft_msg *m);
 enum raft_verdict follow_snapshot(struct raft *r, const struct raft_msg *m);
+
+/* rollback.c */
+bool rollback_admits(struct raft *r, const struct raft_msg *m); /* from a leader of our term; false: drop it */
+bool rollback_shuns(const struct raft *r, raft_id candidate);
+/* A leader: the reply claims entries that are not ours. It counts for nothing, and a probe shows the sender why. */
+bool rollback_suspects(struct raft *r, struct peer *p, const struct raft_msg *m);
+raft_term rollback_next_term(struct raft *r); /* to campaign in */
 
 /* quiet.c */
 void quiet_end(struct raft *r, bool tell);                  /* `tell`: the leader, who may not know */

@@ -95,6 +95,7 @@ struct raft *raft_init(void *memory, const struct raft_options *o, const struct 
     r->read_batch = raft_random(r); /* answers to questions of an earlier life must not fit */
     r->busy_ns = now_ns;
     if (!b->fresh) r->promise_until = now_ns + o->lease_ns;
+    r->is_restarted = !b->fresh;
     r->role_dirty = true;
     r->stirred = true;
     return r;
@@ -443,10 +444,11 @@ static enum raft_verdict step_outdated(struct raft *r, const struct raft_msg *m)
 }
 
 /* The leader of our term was heard: promise it a lease. */
-static bool heard_leader(struct raft *r, raft_id from)
+static bool heard_leader(struct raft *r, const struct raft_msg *m)
 {
-    if (r->role == RAFT_LEADER || (r->leader != 0 && r->leader != from)) return false;
-    if (r->role != RAFT_FOLLOWER || r->leader != from) elect_follow(r, r->term, from);
+    if (!rollback_admits(r, m)) return false;
+    if (r->role != RAFT_FOLLOWER || r->leader != m->from) elect_follow(r, r->term, m->from);
+    r->is_restarted = false;
     r->elect_at = r->now + r->timeout;
     if (r->now + r->o.lease_ns > r->promise_until) r->promise_until = r->now + r->o.lease_ns;
     return true;
@@ -471,9 +473,9 @@ enum raft_verdict raft_step(struct raft *r, const struct raft_msg *m, uint64_t n
     case RAFT_VOTE: break; /* above */
     case RAFT_PREVOTE_REPLY:
     case RAFT_VOTE_REPLY: return elect_answered(r, m);
-    case RAFT_APPEND: return heard_leader(r, m->from) ? follow_append(r, m) : RAFT_STALE;
-    case RAFT_HEARTBEAT: return heard_leader(r, m->from) ? follow_heartbeat(r, m) : RAFT_STALE;
-    case RAFT_SNAPSHOT: return heard_leader(r, m->from) ? follow_snapshot(r, m) : RAFT_STALE;
+    case RAFT_APPEND: return heard_leader(r, m) ? follow_append(r, m) : RAFT_STALE;
+    case RAFT_HEARTBEAT: return heard_leader(r, m) ? follow_heartbeat(r, m) : RAFT_STALE;
+    case RAFT_SNAPSHOT: return heard_leader(r, m) ? follow_snapshot(r, m) : RAFT_STALE;
     case RAFT_APPEND_REPLY:
     case RAFT_HEARTBEAT_REPLY:
     case RAFT_SNAPSHOT_REPLY: return replicate_answered(r, m);

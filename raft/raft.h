@@ -89,7 +89,8 @@ struct raft_msg {
 };
 /* APPEND_REPLY rejecting: `commit` is the `index` refused. HEARTBEAT_REPLY: `index` is
  * matched and durable, `commit` matched in memory. (PRE)VOTE_REPLY, TIMEOUT_NOW: `index` is what the
- * sender knows to be committed. Carry all fields of all types.
+ * sender knows to be committed. PREVOTE_REPLY: `transfer` says that the sender has heard no leader since its start.
+ * Carry all fields of all types.
  * A ready holds at most one APPEND per peer: raft_sent() between ready and advance is
  * heeded by the next one.
  * SNAPSHOT outbound: the receiver needs one of at least `index`; the caller exports,
@@ -144,6 +145,7 @@ struct raft_options {
     uint32_t batch_entries;     /* entries per append message, at most */
     uint64_t seed;              /* election jitter, ids of reads; different on every node and at every start */
     bool prevote, check_quorum; /* both true in production; false only in transcripts of the bare algorithm */
+    uint32_t restart_skip;      /* about how many terms an election after a restart may skip (rollback.c); 0: none */
     void (*trace)(void *context, const char *event, uint64_t a, uint64_t b);
     void *trace_context; /* trace must not call back into the core */
 };
@@ -191,6 +193,15 @@ bool raft_lease_held(const struct raft *r, uint64_t now_ns); /* ask after the va
 /* The connection to its node is gone. `after_ns`: wait so much longer before campaigning, so that not all groups
  * which that node led do at once. */
 void raft_peer_closed(struct raft *r, raft_id peer, uint64_t after_ns, uint64_t now_ns);
+
+/* What the last APPEND, HEARTBEAT or SNAPSHOT revealed about this replica's log (rollback.c). Asking clears it. */
+enum raft_log_fault {
+    RAFT_LOG_SOUND,
+    RAFT_LOG_REGRESSED,     /* it lacks entries that it acknowledged: the owner must end this replica */
+    RAFT_LOG_DIVERGED,      /* the sender's log contradicts what is committed here; the message was dropped */
+    RAFT_LOG_STILL_DIVERGED /* the same, and it was said before */
+};
+enum raft_log_fault raft_log_fault_take(struct raft *r);
 
 /* Quiet groups (quiet.c). Of a leader: nothing of the owner's needs this group awake; once nothing of the core's does
  * either, for quiet_ns, its followers are asked to be quiet, and when all are it sends nothing any more. The owner sees

@@ -266,7 +266,8 @@ static void heartbeat_answered(struct raft *r, struct peer *p, const struct raft
 enum raft_verdict replicate_answered(struct raft *r, const struct raft_msg *m)
 {
     struct peer *p = conf_peer(r, m->from);
-    if (r->role != RAFT_LEADER || p == NULL || m->index > r->log.last || m->context > r->round)
+    if (r->role != RAFT_LEADER || p == NULL || m->context > r->round || rollback_suspects(r, p, m) ||
+        m->index > r->log.last)
         return RAFT_STALE;
     p->heard_ns = r->now;
     round_acked(r, p, m->context);

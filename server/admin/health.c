@@ -2,13 +2,37 @@
 
 #include "server/cluster/upgrade.h"
 #include "server/core/feature.h"
+#include "server/group/state.h"
+#include "server/net/siblings.h"
 #include "server/request/request.h"
+
+enum stall health_disk_stall(const struct worker *w)
+{
+    enum stall stall = w->replicas->stall.state;
+    for (uint32_t k = 1; k < siblings_count(w) && stall == STALL_NONE; k++)
+        stall = (enum stall)siblings_state(w, k)->stall;
+    return stall;
+}
+
+uint32_t health_replicas_rolled_back(const struct worker *w)
+{
+    uint32_t count = w->replicas->rolled_back;
+    for (uint32_t k = 1; k < siblings_count(w); k++) count += siblings_state(w, k)->rolled_back;
+    return count;
+}
+
+void health_fill_beat(const struct worker *w, struct peer_beat *beat)
+{
+    beat->stopping = beat->stopping || health_disk_stall(w) != STALL_NONE;
+}
 
 void health_json(const struct worker *w, struct kv_buf *out)
 {
     kv_buf_printf(out, ",\"feature_level\":%u,\"feature_floor\":%u,\"feature_supported\":%d,\"bootstrapping\":%s",
                   upgrade_level_settled(w), w->feature_floor, FEATURE_LEVEL_TOP,
                   w->awaits_bootstrap ? "true" : "false");
+    kv_buf_printf(out, ",\"disk_stall\":\"%s\",\"replicas_rolled_back\":%u", stall_text(health_disk_stall(w)),
+                  health_replicas_rolled_back(w));
 }
 
 void health_finalize_start(struct request *r)

@@ -8,6 +8,7 @@
 #include "server/group/birth.h"
 #include "server/group/locks.h"
 #include "server/group/rest.h"
+#include "server/group/rollback.h"
 #include "server/group/scrub.h"
 #include "server/net/peer.h"
 #include "server/request/request.h"
@@ -201,6 +202,7 @@ void group_step(struct group *g, const struct raft_msg *m, const struct log_entr
     } else {
         raft_step(g->raft, m, now);
     }
+    if (!group_leads(g)) rollback_check(g, m);
     group_stirred(g);
 }
 

@@ -18,6 +18,8 @@ enum { PAGE_BYTES = 4096,
        FIRST_BYTES = PAGE_BYTES - offsetof(struct group, descriptor.replicas) / CACHE_LINE_BYTES * CACHE_LINE_BYTES,
        MEMORY_BYTES = 4 * PAGE_BYTES };
 
+enum { RESTART_SKIP_TERMS = 4096 };
+
 /* The life of a replica's object, from what the store recovered to the end. */
 
 void conf_from_descriptor(const struct descriptor *d, struct raft_conf *out)
@@ -132,6 +134,7 @@ enum kv_err group_open(struct worker *w, const struct store_group *sg, bool fres
                              .drift_ppm = (uint32_t)c->raft_drift,
                              .window_entries = RAFT_WINDOW_MAX,
                              .batch_entries = (uint32_t)c->raft_batch,
+                             .restart_skip = RESTART_SKIP_TERMS,
                              .seed = worker_random(w),
                              .prevote = true,
                              .check_quorum = true,

@@ -4,6 +4,7 @@
 #include "server/net/peer.h"
 #include "server/net/peer_codec.h"
 #include "server/group/scrub.h"
+#include "server/group/stall.h"
 
 /*
  * (1) A group that is not on the active list is quiet, and nothing of it waits here. group_touch() puts it there.
@@ -132,6 +133,7 @@ void rest_tick(struct worker *w, uint64_t now_ns)
         if (!g->is_dirty && raft_is_quiet(g->raft) && is_idle(g)) rest_forget(g);
     }
     look(w, now_ns);
+    stall_tick(w, now_ns);
 }
 
 void rest_peer_closed(struct worker *w, uint32_t node)

@@ -3,6 +3,7 @@
 #include "server/commands/exec.h"
 #include "server/core/node.h"
 #include "server/group/load.h"
+#include "server/group/stall.h"
 
 /* The state that the Raft groups of one worker share: worker.replicas. */
 
@@ -39,6 +40,8 @@ struct group_state {
     uint64_t told_ns;       /* when all nodes were last told of all partitions led here */
     bool is_telling; /* some leader here has a descriptor to announce */
     struct catalog_sweep sweep;
+    struct stall_watch stall;
+    uint32_t rolled_back; /* replicas found to have lost or contradicted committed entries (rollback.h) */
 };
 
 bool replicas_init(struct worker *w); /* false: out of memory */

@@ -59,6 +59,7 @@ struct sibling_state {
     bool handed_over;             /* it stops, and leads nothing any more that somebody else could */
     uint64_t birthmark;
     uint32_t store_format, feature_level;
+    uint32_t stall, rolled_back; /* as in group/state.h */
     struct store_stats stats;
     uint64_t reads[KV_LEVEL_ANY + 1], read_rounds, served[2]; /* served: by load_kind */
 };

@@ -198,6 +198,8 @@ static void say_up(struct worker *w)
     now.birthmark = store_birthmark(w->store);
     now.impaired = now.birthmark != STORE_ORIGINAL && now.birthmark != store_id(w->store);
     now.sends = transfer_sends(w);
+    now.stall = w->replicas->stall.state;
+    now.rolled_back = w->replicas->rolled_back;
     now.store_format = store_format(w->store);
     now.feature_level = w->feature_level;
     now.handed_over = w->loop->handed_over;

@@ -20,6 +20,7 @@
  *   sync ERROR [NAME]    fdatasync and fsync fail; what was written stays in the page cache
  *   write ERROR [NAME]   pwrite, pwritev and write fail; nothing is written
  *   slow MS [NAME]       writes and syncs take so much longer
+ *   hang all [NAME]      writes and syncs do not return while this line is there
  *
  * ERROR is eio or enospc; NAME a part of the file's path below the directory ("log-": only the log).
  * The system calls are made directly: no state, hence nothing to initialise and no lock. */
@@ -28,6 +29,7 @@ enum { RULES_BYTES_MAX = 4096 };
 struct fault {
     int error; /* 0: none */
     long slow_ms;
+    bool hangs;
 };
 
 static void rule_apply(char *line, const char *kind, const char *name, struct fault *f)
@@ -37,6 +39,7 @@ static void rule_apply(char *line, const char *kind, const char *name, struct fa
     const char *only = strtok_r(NULL, " \t", &rest);
     if (what == NULL || value == NULL || (only != NULL && strstr(name, only) == NULL)) return;
     if (strcmp(what, "slow") == 0) f->slow_ms = strtol(value, NULL, 10);
+    else if (strcmp(what, "hang") == 0) f->hangs = true;
     else if (strcmp(what, kind) == 0) f->error = strcmp(value, "enospc") == 0 ? ENOSPC : EIO;
 }
 
@@ -70,6 +73,7 @@ static bool fails(int fd, const char *kind)
 {
     int before = errno;
     struct fault f = fault_of(fd, kind);
+    for (; f.hangs; f = fault_of(fd, kind)) nanosleep(&(struct timespec){.tv_nsec = 50000000}, NULL);
     errno = f.error != 0 ? f.error : before;
     return f.error != 0;
 }

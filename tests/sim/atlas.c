@@ -6,7 +6,7 @@
 /* The fault atlas: what destroys synced data strikes no more nodes than replication survives,
  * a minority, and strikes again only when the cluster is whole.
  *     A minority of the replicas that a partition has, since all of them may be on the nodes struck.
- * (1) Lost counts the nodes struck since the cluster was last whole: wiped, rotten, or with a
+ * (1) Lost counts the nodes struck since the cluster was last whole: wiped, rotten, restored, or with a
  *     device that lied or wrote elsewhere.
  * (2) A log can prove that an earlier batch is gone, never that the last one is. So a tainted
  *     node, whose device owes it writes that no later batch testifies to, is given an empty
@@ -16,7 +16,7 @@ bool swarm_may_lose(struct swarm *w, uint32_t node)
 {
     char why[128];
     uint32_t data = cluster_replicas(w->cluster, 1), system = cluster_replicas(w->cluster, KV_PARTITION_SYSTEM), fewest = data < system ? data : system;
-    bool whole = cluster_whole(w->cluster, true, why, sizeof why);
+    bool whole = cluster_whole(w->cluster, true, why, sizeof why) && swarm_restore_is_over(w);
     if (whole)
         for (uint32_t i = 1; i <= w->plan.nodes; i++) whole = whole && !w->tainted[i] && cluster_intact(w->cluster, i, why, sizeof why);
     if (whole) {

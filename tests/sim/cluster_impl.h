@@ -34,6 +34,7 @@ struct node { /* what outlives a process */
     bool is_to_go;     /* somebody was asked to remove it from the cluster */
     bool is_removed;   /* and it is, as a list of nodes says */
     bool is_told;      /* and it knows */
+    bool was_restored; /* from an older copy (cluster_copy.h) */
     enum kv_err join_err;
     bool stop_wanted;
     uint64_t jobs_applied, jobs_life; /* of its replica of partition 0, when jobs were looked at */

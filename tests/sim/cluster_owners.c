@@ -74,6 +74,7 @@ static bool owner_check(const struct desk *n, const struct group *g, const struc
 static bool ended_check(const struct cluster *c, const struct desk *n, const struct group *g, char *why, size_t why_size)
 {
     if (g->descriptor.frozen_merge != 0 || g->rowless) return true;
+    if (n->node->was_restored) return true; /* it may have forgotten the FREEZE; alone it is no quorum */
     const struct annals *a = g->id < GROUPS_MAX ? c->annals[g->id] : NULL;
     if (a != NULL && leave_is_due(&a->frozen, g->replica)) return true; /* it had been moved away, and was not told */
     for (uint32_t i = 1; i <= desks_of(c); i++) {

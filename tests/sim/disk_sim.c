@@ -19,13 +19,15 @@ struct disk_sim {
     struct disk_mem *mem;
     struct operation *first[2], *last[2]; /* by kind */
     uint32_t append_factor, work_factor;
+    bool hangs[2], is_held[2]; /* by kind; held: the oldest waits for the hang to end */
 };
 
 /* The oldest of its kind begins. */
 static void operation_begin(struct disk_sim *d, enum disk_mem_kind kind)
 {
     struct operation *x = d->first[kind];
-    if (x == NULL) return;
+    d->is_held[kind] = x != NULL && d->hangs[kind];
+    if (x == NULL || d->is_held[kind]) return;
     bool syncs = kind == DISK_MEM_APPEND && x->request->sync;
     uint64_t least = syncs ? d->o.sync_min_ns : 1000;
     uint64_t most = kind == DISK_MEM_WORK ? d->o.work_max_ns : syncs ? d->o.sync_max_ns
@@ -118,6 +120,14 @@ void disk_sim_slow(struct disk_sim *d, uint32_t append_factor, uint32_t work_fac
 {
     d->append_factor = append_factor;
     d->work_factor = work_factor;
+}
+
+void disk_sim_hang(struct disk_sim *d, bool appends, bool work)
+{
+    d->hangs[DISK_MEM_APPEND] = appends;
+    d->hangs[DISK_MEM_WORK] = work;
+    if (d->is_held[DISK_MEM_APPEND]) operation_begin(d, DISK_MEM_APPEND);
+    if (d->is_held[DISK_MEM_WORK]) operation_begin(d, DISK_MEM_WORK);
 }
 
 void disk_sim_crash(struct disk_sim *d, enum sim_death how)

@@ -20,6 +20,8 @@ struct disk *disk_sim_disk(struct disk_sim *d);
 struct disk_mem *disk_sim_mem(struct disk_sim *d); /* for faults */
 /* Latencies times so much; 1 = normal. Log and checkpoint may stand on different devices. */
 void disk_sim_slow(struct disk_sim *d, uint32_t append_factor, uint32_t work_factor);
+/* Operations of that kind that have not begun wait until this is called with false. */
+void disk_sim_hang(struct disk_sim *d, bool appends, bool work);
 /* With sim_host_kill(): what waited never happens; SIM_POWER loses what was not synced. */
 void disk_sim_crash(struct disk_sim *d, enum sim_death how);
 void disk_sim_restart(struct disk_sim *d);

@@ -27,6 +27,7 @@ static void fault_note(struct swarm *w, enum swarm_fault f, uint32_t number, uin
 
 void swarm_start_node(struct swarm *w, uint32_t node)
 {
+    swarm_restore_at_start(w, node);
     if (cluster_start(w->cluster, node)) {
         char why[256];
         swarm_untaint(w, node);
@@ -95,6 +96,7 @@ static void calm_fires(struct sim_event *e)
     struct disk_mem *d = disk_sim_mem(cluster_disk(c->w->cluster, c->node));
     for (uint32_t k = 0; k < cluster_workers(c->w->cluster); k++) {
         disk_sim_slow(cluster_disk_of(c->w->cluster, c->node, k), c->w->plan.log_factor[c->node], 1);
+        disk_sim_hang(cluster_disk_of(c->w->cluster, c->node, k), false, false);
         disk_mem_capacity_set(disk_sim_mem(cluster_disk_of(c->w->cluster, c->node, k)), 0);
     }
     c->w->full[c->node] = false;
@@ -203,6 +205,21 @@ static void slow_something(struct swarm *w, enum swarm_fault f, uint32_t node)
         if (swarm_chance(w, 500000)) sim_link_delay(s, cluster_host(w->cluster, other), h, extra);
     }
     calm_later(w, node);
+}
+
+static void disk_hang(struct swarm *w, uint32_t node)
+{
+    uint64_t which = swarm_below(w, 4);
+    for (uint32_t k = 0; k < cluster_workers(w->cluster); k++)
+        disk_sim_hang(cluster_disk_of(w->cluster, node, k), which != 0, which != 1);
+    sim_after(w->sim, NULL, &w->calms[node].event, KV_SECONDS(1) + swarm_below(w, KV_SECONDS(8)));
+}
+
+static bool restore(struct swarm *w, uint32_t node)
+{
+    uint32_t victim = swarm_restore_strike(w, node);
+    if (victim != 0) crash(w, victim, SIM_KILL);
+    return victim != 0;
 }
 
 static void disk_full(struct swarm *w, uint32_t node)
@@ -343,6 +360,8 @@ static bool fault_apply(struct swarm *w, enum swarm_fault f, uint32_t node)
     case SWARM_SLOW:
     case SWARM_DISK_SLOW: slow_something(w, f, node); return true;
     case SWARM_DISK_FULL: disk_full(w, node); return true;
+    case SWARM_DISK_HANG: disk_hang(w, node); return true;
+    case SWARM_RESTORE: return restore(w, node);
     case SWARM_DISK_FAIL:
     case SWARM_DISK_CRASH:
     case SWARM_LIE:

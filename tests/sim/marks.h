@@ -63,6 +63,8 @@
     X(DROP, "drop", NONE)                        \
     X(DAMAGE, "damage", NONE)                    \
     X(UNSOUND, "replica-not-intact", NONE)       \
+    X(ROLLED_BACK, "replica-rolled-back", NONE)  \
+    X(DISK_STALLED, "disk-stalled", HAND_OVER)   \
     X(POISONED, "poisoned", NONE)
 enum sim_topic {
     SIM_TOPIC_ELECTION,

@@ -38,6 +38,7 @@
     X(read_before_own_term, "a new leader reads before an entry of its term is committed")                             \
     X(read_unconfirmed, "a ReadIndex is answered without asking a quorum: a deposed leader reads")                     \
     X(read_without_lease, "a leader reads whether its lease holds or not")                                             \
+    X(rollback_unnoticed, "a follower does not notice that it lacks entries it has acknowledged")                      \
     X(snapshot_wrong_index, "a snapshot says one entry more than it holds")                                            \
     X(split_keeps_right, "a split's parent goes on with its whole range")                                              \
     X(tail_trusted, "what recovery found behind the last proven sync is taken for synced")                             \

@@ -386,6 +386,7 @@ void swarm_run(const struct swarm_options *o, struct swarm_result *out)
     sim_trace_end(w.sim);
     workload_set_destroy(w.plugins);
     workload_destroy(w.workload);
+    swarm_restore_free(&w);
     cluster_destroy(w.cluster);
     sim_destroy(w.sim);
     out->done = true;

@@ -26,6 +26,8 @@
     X(DISK_FAIL, "disk-fail", "one sync or write fails; the node is restarted")  \
     X(DISK_CRASH, "disk-crash", "power loss in the middle of a disk operation")  \
     X(DISK_FULL, "disk-full", "one disk, or all, have hardly any room left")     \
+    X(DISK_HANG, "disk-hang", "one disk completes nothing for some seconds")     \
+    X(RESTORE, "restore", "a node comes back from an older copy of its disk")    \
     X(LIE, "lie", "one disk says synced and does nothing, for a while")          \
     X(MISDIRECT, "misdirect", "one append lands elsewhere in its segment")       \
     X(ROT, "rot", "bits flip in cold log segments of one node")                  \

@@ -66,6 +66,7 @@ struct swarm {
     uint64_t counted; /* bits: nodes whose leaders may have counted an entry as committed since the last event */
     /* the atlas (atlas.c) */
     uint32_t lost;
+    struct restore *restore; /* restore.c; NULL until that fault strikes */
     bool struck[CLUSTER_NODES_MAX + 1]; /* synced data was harmed: its logs may call themselves damaged */
     bool tainted[CLUSTER_NODES_MAX + 1], full[CLUSTER_NODES_MAX + 1], lying[CLUSTER_NODES_MAX + 1];
 };
@@ -82,6 +83,11 @@ void swarm_wipe(struct swarm *w, uint32_t node);     /* of a node that is down *
 void swarm_untaint(struct swarm *w, uint32_t node);
 bool swarm_misdirection_is_proven(struct swarm *w, uint32_t node);
 uint32_t swarm_rot(struct swarm *w, uint32_t node); /* how many bits */
+
+uint32_t swarm_restore_strike(struct swarm *w, uint32_t node); /* the node to kill; 0: none */
+void swarm_restore_at_start(struct swarm *w, uint32_t node);
+bool swarm_restore_is_over(struct swarm *w);
+void swarm_restore_free(struct swarm *w);
 
 void swarm_season_begin(struct swarm *w);
 void swarm_faults_begin(struct swarm *w);

@@ -113,6 +113,18 @@ static void version_text(json_t *status, char out[64])
     else snprintf(out, 64, "%llu", (unsigned long long)nodes_number(status, "version"));
 }
 
+static void remark_cell(struct output_table *t, json_t *status)
+{
+    char stall[64] = "", rollback[64] = "";
+    const char *stalled = json_string_value(json_object_get(status, "disk_stall"));
+    unsigned long long rolled_back = nodes_number(status, "replicas_rolled_back");
+    if (stalled != NULL && strcmp(stalled, "none") != 0)
+        snprintf(stall, sizeof stall, "disk stalled (%s), gives up leadership ", stalled);
+    if (rolled_back > 0) snprintf(rollback, sizeof rollback, "data was rolled back, %llu replicas replaced ", rolled_back);
+    output_table_cell(t, "%s%s%s%s", json_is_true(json_object_get(status, "full")) ? "disk full " : "", stall, rollback,
+                      json_is_true(json_object_get(status, "clock_alarm")) ? "clock is off" : "");
+}
+
 static void nodes_table(struct node *nodes, uint32_t count, struct kv_buf *out)
 {
     struct output_table t;
@@ -136,9 +148,7 @@ static void nodes_table(struct node *nodes, uint32_t count, struct kv_buf *out)
         for (int f = 0; f < 3; f++) output_table_cell(&t, "%s", sizes[f]);
         if (s == NULL && nodes[i].result.err == KV_UNAVAILABLE) output_table_cell(&t, "cannot be reached");
         else if (s == NULL) output_table_cell(&t, "%s", kv_err_text(nodes[i].result.err));
-        else
-            output_table_cell(&t, "%s%s", json_is_true(json_object_get(s, "full")) ? "disk full " : "",
-                              json_is_true(json_object_get(s, "clock_alarm")) ? "clock is off" : "");
+        else remark_cell(&t, s);
     }
     output_table_print(&t, out);
 }

@@ -1,0 +1,65 @@
+#include "server/group/stall.h"
+
+#include "server/group/group.h"
+
+enum {
+    LOG_MS = 2000,
+    CHECKPOINT_MS = 5000,
+    CLEAR_MS = 3000,  /* longer than LOG_MS: a disk that completes one sync now and then stays stalled */
+    TICK_MS_MAX = 100 /* of a longer gap between ticks only this counts: the process stood still, not the disk */
+};
+
+const char *stall_text(enum stall s)
+{
+    static const char *const texts[] = {"none", "log", "checkpoint"};
+    return texts[s];
+}
+
+/* How long work has been waiting without any completing. */
+static uint64_t waited_ns(struct stall_timer *t, bool waits, uint64_t completed, uint64_t step_ns)
+{
+    t->waited_ns = waits && completed == t->completed ? t->waited_ns + step_ns : 0;
+    t->completed = completed;
+    return t->waited_ns;
+}
+
+static enum stall observe(struct worker *w, uint64_t step_ns)
+{
+    struct stall_watch *s = &w->replicas->stall;
+    struct store_stats stats;
+    store_stats(w->store, &stats);
+    bool has_room = !store_is_full(w->store); /* a full disk is handled, and reported, as that */
+    bool appends_wait = has_room && log_bytes_undurable(store_log(w->store)) > 0;
+    bool writers_wait = has_room && (store_is_behind(w->store) || store_pressure(w->store) > 100);
+    bool log = waited_ns(&s->log, appends_wait, log_syncs(store_log(w->store)), step_ns) >= KV_MS(LOG_MS);
+    bool checkpoint = waited_ns(&s->checkpoint, writers_wait, stats.checkpoints, step_ns) >= KV_MS(CHECKPOINT_MS);
+    return log ? STALL_LOG : checkpoint ? STALL_CHECKPOINT : STALL_NONE;
+}
+
+static void hand_over_all(struct worker *w, uint64_t now_ns)
+{
+    uint32_t cursor = 0;
+    uint64_t id;
+    void *g;
+    while (kv_map_next(&w->groups, &cursor, &id, &g))
+        if (group_leads(g)) (void)member_hand_over(g, now_ns);
+}
+
+void stall_tick(struct worker *w, uint64_t now_ns)
+{
+    struct stall_watch *s = &w->replicas->stall;
+    uint64_t gap_ns = now_ns - s->tick_ns;
+    s->tick_ns = now_ns;
+    enum stall seen = observe(w, gap_ns < KV_MS(TICK_MS_MAX) ? gap_ns : KV_MS(TICK_MS_MAX));
+    if (seen != STALL_NONE) {
+        if (s->state == STALL_NONE)
+            JOURNAL(w->journal, store, ERROR, "disk-stalled", "what=%s action=\"%s\"", stall_text(seen),
+                    "hands its leaderships to other nodes; check the disk");
+        s->state = seen;
+        s->clear_ns = now_ns + KV_MS(CLEAR_MS);
+    } else if (s->state != STALL_NONE && now_ns >= s->clear_ns) {
+        JOURNAL(w->journal, store, INFO, "disk-recovered", "what=%s", stall_text(s->state));
+        s->state = STALL_NONE;
+    }
+    if (s->state != STALL_NONE && w->is_beat) hand_over_all(w, now_ns);
+}

@@ -1,0 +1,30 @@
+#!/bin/sh
+# The disk of one node stops answering: the node hands its leaderships over, status says why, and writes through it go
+# on. When the disk returns, so do the leaderships.
+. "$(dirname "$0")/lib.sh"
+[ -e "$B/disk_fault.so" ] || die "no $B/disk_fault.so, run make tests-built"
+led_by_2() { kvctl status -o json | jq '[.groups[] | select(.leader == 2)] | length'; }
+leads() { [ "$(led_by_2)" -gt 0 ]; }
+write_all() { seq 40 | sed "s/.*/SET key& $1/" | redis-cli -h 127.0.0.2 -p "$P" | grep -c '^OK$'; }
+has_handed_over() { [ "$(write_all poke)" = 40 ] && [ "$(led_by_2)" = 0 ]; }
+
+cluster up --nodes 3 --base-port "$P" >/dev/null || die "up"
+cluster kill 2 >/dev/null || die "kill 2"
+env LD_PRELOAD="$(realpath "$B/disk_fault.so")" DISK_FAULT_DIR="$T/c/node-2/data" DISK_FAULT_FILE="$T/fault" \
+    ASAN_OPTIONS="verify_asan_link_order=0:${ASAN_OPTIONS:-}" BUILD="$B" tools/cluster start --dir "$T/c" 2 >/dev/null ||
+    die "node 2 does not start with the library"
+until_ok 30 leads || die "node 2 leads nothing"
+
+echo 'hang all' >"$T/fault"
+until_ok 20 has_handed_over
+handed_over=$?
+kvctl status >"$T/status.log"
+stall=$(kvctl status -o json | jq -r '.nodes[] | select(.id == 2) | .disk_stall')
+rm "$T/fault" # before any check: a node cannot stop while its disk hangs
+expect "node 2 hands over, and writes through it succeed" 0 $handed_over
+expect "status says why" 1 "$(grep -c '^ *2 .*disk stalled (log)' "$T/status.log")"
+expect "also as JSON" log "$stall"
+
+until_ok 30 leads || die "node 2 gets no leadership back"
+expect "the remark is gone" 0 "$(kvctl status | grep -c 'disk stalled')"
+expect "writes succeed" 40 "$(write_all end)"

@@ -1,0 +1,92 @@
+#include "server/admin/health.h"
+#include "tests/unit/sim/commands.h"
+
+static uint32_t groups_led(const struct worker *w)
+{
+    uint32_t cursor = 0, group, count = 0;
+    uint64_t applied, hash;
+    for (bool leads; worker_group_next(w, &cursor, &group, &applied, &hash, &leads);) count += leads;
+    return count;
+}
+
+/* One write to each of `count` keys through node 1; how many failed. */
+static unsigned write_keys(unsigned count, size_t value_bytes)
+{
+    static const char value[4096];
+    unsigned failed = 0;
+    for (unsigned i = 0; i < count; i++) {
+        char key[16];
+        snprintf(key, sizeof key, "key%u", i);
+        ask_args(1, KV_OP_SET, (struct kv_slice[]){kv_str(key), kv_slice(value, value_bytes)}, 2);
+        failed += last.err != KV_OK;
+    }
+    return failed;
+}
+
+/* The last worker of node 2 is struck. */
+static void hands_over(uint32_t workers)
+{
+    start((struct cluster_options){.nodes = 3, .workers = workers});
+    const struct worker *face = cluster_worker(cluster, 2), *struck = node_of(cluster, 2)->desks[workers - 1].worker;
+    ck_assert_uint_gt(groups_led(struck), 0);
+    disk_sim_hang(cluster_disk_of(cluster, 2, workers - 1), true, true);
+    write_keys(32, 1);
+    sim_run_until(sim, sim_now_ns(sim) + KV_SECONDS(3));
+    ck_assert_uint_eq(groups_led(struck), 0);
+    ck_assert_int_eq(health_disk_stall(face), STALL_LOG);
+    uint64_t term = raft_term_now(worker_group(cluster_worker(cluster, 1), 0)->raft);
+    for (unsigned second = 0; second < 20; second++) { /* it is offered no leadership meanwhile */
+        ck_assert_uint_eq(write_keys(32, 1), 0);
+        sim_run_until(sim, sim_now_ns(sim) + KV_SECONDS(1));
+        ck_assert_uint_eq(groups_led(struck), 0);
+    }
+    ck_assert_uint_eq(raft_term_now(worker_group(cluster_worker(cluster, 1), 0)->raft), term);
+    disk_sim_hang(cluster_disk_of(cluster, 2, workers - 1), false, false);
+    RUN_UNTIL(groups_led(struck) > 0)
+    ck_assert_int_eq(health_disk_stall(face), STALL_NONE);
+    settle();
+    finish();
+}
+
+START_TEST(a_leader_whose_log_hangs_hands_over_until_it_recovers)
+{
+    hands_over(1);
+    hands_over(2);
+}
+END_TEST
+
+static void small_memtable(void *context, struct config *c)
+{
+    (void)context;
+    c->storage_memtable = 256 << 10;
+}
+
+START_TEST(a_leader_whose_checkpoint_hangs_hands_over)
+{
+    start((struct cluster_options){.nodes = 3, .tune = small_memtable});
+    disk_sim_hang(cluster_disk(cluster, 2), false, true);
+    ck_assert_uint_le(write_keys(120, 4096), 3);
+    sim_run_until(sim, sim_now_ns(sim) + KV_SECONDS(6));
+    ck_assert_uint_eq(groups_led(cluster_worker(cluster, 2)), 0);
+    ck_assert_int_eq(health_disk_stall(cluster_worker(cluster, 2)), STALL_CHECKPOINT);
+    ck_assert_uint_eq(write_keys(32, 4096), 0);
+    finish();
+}
+END_TEST
+
+START_TEST(a_paused_process_does_not_blame_its_disk)
+{
+    start((struct cluster_options){.nodes = 3});
+    disk_sim_slow(cluster_disk(cluster, 2), 200, 1);
+    write_keys(8, 1);
+    sim_host_pause(cluster_host(cluster, 2), KV_SECONDS(5));
+    for (unsigned step = 0; step < 700; step++) {
+        sim_run_until(sim, sim_now_ns(sim) + KV_MS(10));
+        ck_assert_int_eq(health_disk_stall(cluster_worker(cluster, 2)), STALL_NONE);
+    }
+    finish();
+}
+END_TEST
+
+UNIT_MAIN("hung disk", a_leader_whose_log_hangs_hands_over_until_it_recovers,
+          a_leader_whose_checkpoint_hangs_hands_over, a_paused_process_does_not_blame_its_disk)

@@ -1,0 +1,175 @@
+#include "server/admin/health.h"
+#include "tests/sim/cluster_copy.h"
+#include "tests/unit/sim/commands.h"
+
+/* A node comes back from an older copy of its directory. */
+enum { KEYS = 32 }; /* some in every partition */
+
+static void wait_seconds(uint64_t seconds)
+{
+    sim_run_until(sim, sim_now_ns(sim) + KV_SECONDS(seconds));
+}
+
+static void write_all(uint32_t node, const char *value, unsigned rounds)
+{
+    for (unsigned i = 0; i < rounds * KEYS; i++) {
+        char command[64];
+        snprintf(command, sizeof command, "SET key%u %s", i % KEYS, value);
+        ck_assert_str_eq(ask(node, command), "+OK\r\n");
+    }
+}
+
+static void expect_all(uint32_t node, enum kv_level level, const char *reply)
+{
+    defaults.level = level;
+    for (unsigned i = 0; i < KEYS; i++) {
+        char command[64];
+        snprintf(command, sizeof command, "GET key%u", i);
+        ck_assert_str_eq(ask(node, command), reply);
+    }
+    defaults.level = KV_LEVEL_LINEARIZABLE;
+}
+
+static bool reports_rollback(uint32_t node)
+{
+    return health_replicas_rolled_back(cluster_worker(cluster, node)) > 0;
+}
+
+static void expect_same_rows(void)
+{
+    char why[256];
+    settle();
+    ck_assert_msg(cluster_same_rows(cluster, why, sizeof why), "%s", why);
+}
+
+static void rebuilds(uint32_t workers)
+{
+    start((struct cluster_options){.nodes = 3, .workers = workers});
+    write_all(1, "old", 1);
+    struct cluster_copy *copy = cluster_copy_take(cluster, 3);
+    write_all(1, "new", 2);
+    cluster_crash(cluster, 3, SIM_KILL);
+    cluster_copy_restore(cluster, copy);
+    ck_assert(cluster_start(cluster, 3));
+    wait_seconds(5);
+    expect_same_rows();
+    ck_assert(reports_rollback(3) && !reports_rollback(1));
+    expect_all(3, KV_LEVEL_ANY, "$3\r\nnew\r\n");
+    cluster_crash(cluster, 1, SIM_KILL);
+    wait_seconds(2);
+    write_all(2, "end", 1);
+    cluster_copy_free(copy);
+    finish();
+}
+
+START_TEST(a_replica_whose_log_went_backwards_is_rebuilt)
+{
+    rebuilds(1);
+    rebuilds(2);
+}
+END_TEST
+
+/* Nodes 1 and 3 commit "one" without node 2. Node 3 forgets that, and commits "two" with node 2. */
+static void fork_history(unsigned first_rounds, unsigned second_rounds, unsigned restarts)
+{
+    start((struct cluster_options){.nodes = 3});
+    write_all(1, "old", 1);
+    settle();
+    struct cluster_copy *copy = cluster_copy_take(cluster, 3);
+    cluster_crash(cluster, 2, SIM_KILL);
+    wait_seconds(2);
+    for (unsigned i = 0; i < restarts; i++) { /* each raises the terms */
+        cluster_crash(cluster, 3, SIM_KILL);
+        wait_seconds(1);
+        ck_assert(cluster_start(cluster, 3));
+        wait_seconds(2);
+    }
+    write_all(1, "one", first_rounds);
+    wait_seconds(1);
+    cluster_crash(cluster, 1, SIM_KILL);
+    cluster_crash(cluster, 3, SIM_KILL);
+    cluster_copy_restore(cluster, copy);
+    cluster_copy_free(copy);
+    ck_assert(cluster_start(cluster, 2) && cluster_start(cluster, 3));
+    wait_seconds(2);
+    write_all(2, "two", second_rounds);
+}
+
+START_TEST(the_history_of_the_majority_replaces_a_contradicting_one)
+{
+    static const unsigned rounds[][2] = {{2, 2}, {4, 1}, {1, 4}};
+    for (unsigned i = 0; i < 3; i++) {
+        fork_history(rounds[i][0], rounds[i][1], 0);
+        ck_assert(cluster_start(cluster, 1));
+        for (uint32_t node = 1; node <= 3; node++) expect_all(node, KV_LEVEL_LINEARIZABLE, "$3\r\ntwo\r\n");
+        wait_seconds(10);
+        expect_same_rows();
+        ck_assert(reports_rollback(1));
+        expect_all(1, KV_LEVEL_ANY, "$3\r\ntwo\r\n");
+        finish();
+    }
+}
+END_TEST
+
+START_TEST(a_minority_with_later_terms_does_not_replace_the_majority)
+{
+    fork_history(2, 2, 16);
+    wait_seconds(1);
+    cluster_crash(cluster, 2, SIM_KILL);
+    cluster_crash(cluster, 3, SIM_KILL);
+    for (uint32_t node = 1; node <= 3; node++) ck_assert(cluster_start(cluster, node));
+    wait_seconds(10);
+    expect_same_rows();
+    for (uint32_t node = 1; node <= 3; node++) expect_all(node, KV_LEVEL_ANY, "$3\r\ntwo\r\n");
+    finish();
+}
+END_TEST
+
+/* All nodes restart, so no leader knows what node 3 had, and it replays the merge without the frozen right side. */
+START_TEST(a_node_restored_to_before_a_merge_and_a_split_catches_up)
+{
+    start((struct cluster_options){.nodes = 3});
+    write_all(1, "old", 1);
+    struct cluster_copy *copy = cluster_copy_take(cluster, 3);
+    write_all(1, "new", 1);
+    cluster_unite(cluster, 1, 0, false);
+    cluster_divide(cluster, 1, 9000);
+    wait_seconds(3);
+    ck_assert_ptr_null(worker_group(cluster_worker(cluster, 1), 2));
+    for (uint32_t node = 1; node <= 3; node++) cluster_crash(cluster, node, SIM_KILL);
+    cluster_copy_restore(cluster, copy);
+    cluster_copy_free(copy);
+    for (uint32_t node = 1; node <= 3; node++) ck_assert(cluster_start(cluster, node));
+    wait_seconds(10);
+    expect_same_rows();
+    expect_all(3, KV_LEVEL_ANY, "$3\r\nnew\r\n");
+    finish();
+}
+END_TEST
+
+START_TEST(a_cluster_starts_from_copies_of_different_ages)
+{
+    struct cluster_copy *copies[4];
+    start((struct cluster_options){.nodes = 3});
+    for (uint32_t node = 1; node <= 3; node++) {
+        write_all(1, "old", 1);
+        copies[node] = cluster_copy_take(cluster, node);
+    }
+    write_all(1, "new", 1);
+    for (uint32_t node = 1; node <= 3; node++) cluster_crash(cluster, node, SIM_KILL);
+    for (uint32_t node = 1; node <= 3; node++) {
+        cluster_copy_restore(cluster, copies[node]);
+        cluster_copy_free(copies[node]);
+        ck_assert(cluster_start(cluster, node));
+    }
+    wait_seconds(10);
+    expect_same_rows();
+    expect_all(1, KV_LEVEL_LINEARIZABLE, "$3\r\nold\r\n");
+    finish();
+}
+END_TEST
+
+UNIT_MAIN("restored", a_replica_whose_log_went_backwards_is_rebuilt,
+          the_history_of_the_majority_replaces_a_contradicting_one,
+          a_minority_with_later_terms_does_not_replace_the_majority,
+          a_node_restored_to_before_a_merge_and_a_split_catches_up, a_cluster_starts_from_copies_of_different_ages)
