@@ -86,6 +86,7 @@ static bool is_anywhere(const struct kv_call *call)
 {
     const struct kv_op_info *info = kv_op_info((uint32_t)call->op);
     bool reads = info != NULL && (info->kind == KV_OP_KIND_R || call->op == KV_OP_KVPING);
+    if (call->op == KV_OP_KVWATCH) return false; /* its duration says nothing of the node */
     return reads && call->level != KV_LEVEL_LINEARIZABLE && !kv_answer_mutates(call->op);
 }
 

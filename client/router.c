@@ -101,6 +101,8 @@ bool router_retryable(enum kv_err err)
     case KV_CONDITION:
     case KV_ROLLED_BACK:
     case KV_KEY_REUSED:
+    case KV_NO_FEED:
+    case KV_CURSOR_EXPIRED:
     case KV_WRONG_TYPE:
     case KV_BAD_ARGUMENT:
     case KV_WRONG_CLUSTER:

@@ -156,6 +156,12 @@
     X(TXSTATUS, 169, R, 2, 2, 0, 0, 0) \
     X(TXREAD, 170, R, 2, 2, 0, 0, 0)
 
+/* Change feeds: codes 208 to 210. */
+#define KV_OPS_FEED(X) \
+    X(KVWATCH, 208, R, 4, 4, 0, 0, 0)  /* cursor, prefix, wait ms, flags (client/wire/feed.h) */ \
+    X(FEEDREAD, 209, R, 2, 2, 0, 0, 0) /* nodes only: encoded key, query (server/group/feed_log.h) */ \
+    X(FEEDSYNC, 210, W, 3, 3, 0, 0, 0) /* nodes only: encoded key, version and retention ms of the feed; trims it */
+
 /* Fault injection: codes 184 to 187. */
 #define KV_OPS_FAULT(X) X(KVFAULT, 184, A, 1, 4, 0, 0, 0) /* server/admin/fault_command.h */
 
@@ -163,6 +169,7 @@
     KV_OPS_FAN_OUT(X) \
     KV_OPS_STORAGE(X) \
     KV_OPS_UPGRADE(X) \
+    KV_OPS_FEED(X) \
     KV_OPS_QUORUM(X) \
     KV_OPS_TXN(X) \
     KV_OPS_FAULT(X) \

@@ -415,6 +415,11 @@ static Kv__Wire__Keyspace *keyspace_message(const struct kv_keyspace *k, struct 
         m->write_quorum = k->write_quorum;
         m->strict = k->strict;
     }
+    m->has_feed_ms = k->feed_ms != 0;
+    m->feed_ms = k->feed_ms;
+    m->has_feed_version = k->feed_version != 0;
+    m->feed_version = k->feed_version;
+    m->has_alters_feed = m->alters_feed = k->alters_feed;
     m->has_partitions = k->partitions != 0;
     m->partitions = k->partitions;
     m->has_default_group = k->default_group.size > 0;
@@ -514,6 +519,9 @@ static enum kv_err keyspace_read(const Kv__Wire__Keyspace *m, struct kv_arena *a
                                 .read_quorum = (uint8_t)m->read_quorum,
                                 .write_quorum = (uint8_t)m->write_quorum,
                                 .strict = m->strict,
+                                .feed_ms = m->feed_ms,
+                                .feed_version = m->feed_version,
+                                .alters_feed = m->alters_feed,
                                 .partitions = m->partitions,
                                 .first_partition = m->first_partition,
                                 .split_count = (uint32_t)m->n_splits,

@@ -168,6 +168,8 @@ struct kv_keyspace {
     uint64_t stores[KV_REPLICAS_MAX]; /* has_stores: birthmarks of their directories; they were chosen among all nodes */
     bool has_stores;
     enum kv_mode mode;
+    uint64_t feed_ms, feed_version;    /* retention of the change feed, 0: none; how often that has changed */
+    bool alters_feed;                  /* in KSALTER: feed_ms is taken, and nothing else */
     enum kv_conflict conflict;         /* this and the next three: AP keyspaces only */
     uint8_t read_quorum, write_quorum; /* the cluster stores them as numbers */
     bool strict;                       /* fallback nodes never count towards a quorum */

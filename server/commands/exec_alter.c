@@ -1,4 +1,5 @@
 #include "server/commands/exec_directory_impl.h"
+#include "server/commands/exec_feed.h"
 #include "server/commands/exec_jobs.h"
 #include "server/commands/exec_nodes.h"
 
@@ -17,7 +18,11 @@ bool exec_keyspace_restore(struct exec *x, struct kv_slice name, struct kv_slice
     struct exec_entry e;
     uint8_t key[EXEC_ROW_NAME_BYTES_MAX];
     if (!exec_load(x, exec_keyspace_row(name, key), &e)) return false;
-    return !e.live || (exec_put(x, &e.key, row, 0, 0) && touch_names(x));
+    struct kv_buf next = {0};
+    bool ok = !e.live || (exec_feed_keep(x, e.value.payload, row, &next) &&
+                          exec_put(x, &e.key, kv_buf_slice(&next), 0, 0) && touch_names(x));
+    kv_buf_free(&next);
+    return ok;
 }
 
 static bool check_zones(struct exec *x, const struct kv_keyspace *k)
@@ -137,6 +142,17 @@ static bool load_row(struct exec *x, struct kv_slice name, struct kv_arena *aren
     return x->failed == KV_OK;
 }
 
+/* Needs no job: the leaders see the new setting and log it. */
+static void alter_feed(struct exec *x, const struct kv_key *key, struct kv_keyspace *k, uint64_t feed_ms)
+{
+    struct kv_buf row = {0};
+    if (!exec_feed_set(x, k, feed_ms)) return;
+    kv_keyspace_encode(k, &row);
+    if (row.failed) x->failed = KV_IO;
+    else if (exec_put(x, key, kv_buf_slice(&row), 0, 0) && touch_names(x)) directory_reply(x, k);
+    kv_buf_free(&row);
+}
+
 static void alter(struct exec *x, const struct kv_slice *a, struct kv_arena *arena)
 {
     struct exec_entry e;
@@ -153,6 +169,10 @@ static void alter(struct exec *x, const struct kv_slice *a, struct kv_arena *are
     if (!check_zones(x, &k) || !load_row(x, a[0], arena, &e, &row)) return;
     if (kv_keyspace_decode(row, arena, &old) != KV_OK) {
         x->failed = KV_CORRUPT;
+        return;
+    }
+    if (k.alters_feed && k.id == old.id && x->feature >= 2) {
+        alter_feed(x, &e.key, &old, k.feed_ms);
         return;
     }
     struct kv_job j = {.kind = KV_JOB_ALTER, .keyspace = old.id, .name = old.name, .before = row, .unit = kv_str("partitions"), .reason = kv_str("asked for")};

@@ -1,3 +1,4 @@
+#include "server/commands/exec_feed.h"
 #include "server/commands/exec_directory_impl.h"
 
 #include <assert.h>
@@ -333,6 +334,10 @@ static void create(struct exec *x, const struct kv_slice *a, struct kv_arena *ar
     uint8_t row[EXEC_ROW_NAME_BYTES_MAX];
     uint32_t count = 0, given;
     if (!wanted(x, a, arena, &k) || !exec_load(x, exec_keyspace_row(k.name, row), &e)) return;
+    uint64_t feed_ms = k.feed_ms;
+    k.feed_ms = k.feed_version = 0;
+    k.alters_feed = false;
+    if (!exec_feed_set(x, &k, feed_ms)) return;
     if (!is_place(x) || !check_place(x, &k)) return;
     if (e.live) {
         exec_deny(x, KV_CONDITION, "keyspace '%.*s' is there; next: kvctl keyspace show %.*s, or choose another name", SHOWN(k.name),

@@ -67,6 +67,8 @@ struct worker {
     struct shard_map *map;       /* cluster/ */
     struct routing *routing;     /* request/ */
     struct group_state *replicas; /* group/ */
+    struct wakeups *wakeups;      /* group/ */
+    struct feed_state *feed;      /* feed/ */
     struct txn_state *txn;        /* txn/ */
     struct control *control;     /* control/ */
     struct host *host;           /* gateway/ */

@@ -38,6 +38,8 @@ static const char *word_of(const struct kv_reply *r)
     case KV_CONDITION:
     case KV_ROLLED_BACK:
     case KV_KEY_REUSED:
+    case KV_NO_FEED:
+    case KV_CURSOR_EXPIRED:
     case KV_BAD_ARGUMENT:
     case KV_WRONG_CLUSTER:
     case KV_NO_KEYSPACE:

@@ -34,6 +34,8 @@ void merge_keeps(const struct descriptor *now, struct descriptor *next)
     next->merge_index = now->merge_index;
     next->to_epoch = now->to_epoch;
     next->feature = now->feature;
+    next->feed_ms = now->feed_ms;
+    next->feed_version = now->feed_version;
 }
 
 static bool has_voter_at(const struct descriptor *d, uint32_t node)

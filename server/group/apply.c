@@ -13,8 +13,10 @@
 #include "server/core/feature.h"
 #include "server/group/absorb.h"
 #include "server/group/birth.h"
+#include "server/group/feed_log.h"
 #include "server/group/group.h"
 #include "server/group/locks.h"
+#include "server/group/wakeups.h"
 #include "server/group/witnesses.h"
 #include "server/request/request.h"
 
@@ -210,7 +212,7 @@ static void observe_effects(struct group *g, const struct store_op *ops, uint32_
 /* Effects of one command; the reply goes into *reply, the rows into x->ops. */
 static void execute(struct group *g, uint64_t index, const struct command *c, struct exec *x, struct kv_reply *reply)
 {
-    if (c->op == KV_OP_NOOP || c->op == KV_OP_CLOCK) return;
+    if (c->op == KV_OP_NOOP || c->op == KV_OP_CLOCK || c->op == KV_OP_FEEDSYNC) return;
     x->version = (struct kv_version){g->descriptor.range_epoch, index};
     enum kv_err err = exec_run(x, c->op, c->args, c->arg_count);
     if (err != KV_OK) {
@@ -298,9 +300,16 @@ bool apply_entry(struct group *g, uint64_t index, const struct log_entry *e, con
         ops = x->ops;
         op_count = x->op_count;
     }
+    if (feed_log_is_concerned(g, c.op) && !is_astray && !w->poisoned && !g->dead) {
+        feed_log_apply(g, x, &(struct feed_entry){&c, index, epoch_before, ops, op_count});
+        if (x->failed != KV_OK) corrupt(g, "apply-failed", index, x->failed);
+        ops = x->ops;
+        op_count = x->op_count;
+    }
     bool applies = !w->poisoned && !g->dead; /* else the state could not be read: it stays as it is */
     bool is_directory = applies && g->id == KV_PARTITION_SYSTEM && kv_op_is_directory(c.op) && op_count > 0;
     for (uint32_t i = 0; is_directory && i < x->born_count; i++) birth_apply(g, &x->born[i]);
+    if (applies && w->wakeups != NULL) wakeups_observe(w, ops, op_count);
     if (applies) observe_effects(g, ops, op_count);
     if (applies) store_apply(w->store, g->id, index, e->term, g->clock_ms, ops, op_count);
     if (g->descriptor.range_epoch != epoch_before) locks_reload(g);
@@ -339,6 +348,11 @@ bool apply_read(struct group *g, struct request *r, struct kv_reply *reply)
     bool any = r->body.level == KV_LEVEL_ANY;
     struct exec *x = exec_prepare(g, any && wall_ms > g->clock_ms ? wall_ms : g->clock_ms);
     x->wall_ms = wall_ms;
+    if (r->body.op == KV_OP_FEEDREAD) {
+        feed_log_read(g, x, r->body.args, reply);
+        if (x->failed != KV_OK) corrupt(g, "read-failed", g->applied, x->failed);
+        return true;
+    }
     /* One value always fits, and a buffer with a limit is slower. */
     bool is_limited = r->body.op != KV_OP_GET && r->body.op != KV_OP_KVGET && g->id != KV_PARTITION_SYSTEM;
     x->reply->size_max = is_limited ? g->w->config->output_max : 0;

@@ -61,9 +61,6 @@ struct group {
 
     struct seat_told seat_told;
 
-    /* What was acknowledged before recent_ns lies at or below recent_index: a leader said so since; 0: not known */
-    uint64_t recent_ns, recent_index;
-
     /* membership (member.c), a leader's */
     bool lost[DESCRIPTOR_REPLICAS_MAX];    /* the replica said it is gone, or was told to be replaced */
     bool refused[DESCRIPTOR_REPLICAS_MAX]; /* a learner whose node would not take the snapshot */
@@ -128,6 +125,9 @@ struct group {
     struct group_fetch *sends;  /* entries read back for peers, at most one run for each */
     struct transfer *transfers; /* snapshots being sent (transfer.c) */
     struct group_locks *locks;  /* locks.h */
+
+    /* What was acknowledged before recent_ns lies at or below recent_index: a leader said so since; 0: not known */
+    uint64_t recent_ns, recent_index;
 };
 
 extern const struct replica_ops group_replica_ops;

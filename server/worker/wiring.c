@@ -8,6 +8,7 @@
 #include "server/control/merge.h"
 #include "server/control/place.h"
 #include "server/control/state.h"
+#include "server/feed/feed.h"
 #include "server/gateway/host.h"
 #include "server/group/leave.h"
 #include "server/group/rest.h"
@@ -31,6 +32,9 @@ static const struct op_handler handlers[KV_OP_CODE_MAX + 1] = {
     [KV_OP_KVLEFT] = {.start = admin_start},
     [KV_OP_KVSPLIT] = {.start = split_start},
     [KV_OP_KVMERGE] = {.start = merge_start},
+    [KV_OP_KVWATCH] = {.start = feed_poll_start},
+    [KV_OP_FEEDREAD] = {.route = feed_route},
+    [KV_OP_FEEDSYNC] = {.route = feed_route},
     [KV_OP_TXN] = {.route = txn_route},
     [KV_OP_TXWATCH] = {.start = txn_watch_start},
     [KV_OP_TXLIST] = {.route = txn_route_list},

@@ -18,6 +18,7 @@
 #include "server/control/merge.h"
 #include "server/control/place.h"
 #include "server/control/state.h"
+#include "server/feed/feed.h"
 #include "server/gateway/auth.h"
 #include "server/gateway/host.h"
 #include "server/group/founding.h"
@@ -95,6 +96,7 @@ static void free_state(struct worker *w)
 {
     replicas_free(w);
     txn_free(w);
+    feed_free(w);
     routing_free(w);
     map_free(w);
     free(w->lineage);
@@ -118,7 +120,7 @@ enum kv_err worker_create(const struct worker_options *o, struct worker **out, c
     w->control = calloc(1, sizeof *w->control);
     w->started_ns = env_now_ns(w->env);
     if (w->loop == NULL || w->control == NULL || !map_init(w) || !routing_init(w) || !txn_init(w) ||
-        !replicas_init(w)) {
+        !feed_init(w) || !replicas_init(w)) {
         snprintf(why, why_size, "out of memory");
         free_state(w);
         return KV_NO_SPACE;
@@ -296,6 +298,7 @@ static void tick(struct env_timer *t)
     peers_tick(w->peers, now);
     host_tick(w->host, now);
     merge_tick_all(w, now);
+    feed_tick(w, now);
     txn_tick(w, now);
     request_tick(w, now);
     transfer_expire_inbound(w, now);

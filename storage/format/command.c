@@ -61,6 +61,10 @@ void descriptor_encode(const struct descriptor *d, struct kv_buf *out)
     m.feature = d->feature;
     m.has_to_epoch = d->to_epoch != 0;
     m.to_epoch = d->to_epoch;
+    m.has_feed_ms = d->feed_ms != 0;
+    m.feed_ms = d->feed_ms;
+    m.has_feed_version = d->feed_version != 0;
+    m.feed_version = d->feed_version;
     size_t size = kv__store__descriptor__get_packed_size(&m);
     uint8_t *into = kv_buf_reserve(out, size);
     if (into == NULL) return;
@@ -103,6 +107,8 @@ static enum kv_err descriptor_from(const Kv__Store__Descriptor *m, struct descri
         .merge_index = m->merge_index,
         .feature = m->feature,
         .to_epoch = m->to_epoch,
+        .feed_ms = m->feed_ms,
+        .feed_version = m->feed_version,
     };
     for (uint32_t i = 0; i < out->replica_count; i++) {
         const Kv__Store__Replica *r = m->replicas[i];

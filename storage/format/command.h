@@ -63,6 +63,7 @@ struct descriptor {         /* what each write looks at comes last: what its own
     uint32_t feature; /* the highest level of any entry applied; 0 means 1: descriptor_feature() */
     struct descriptor_replica replicas[DESCRIPTOR_REPLICAS_MAX];
 
+    uint64_t feed_version, feed_ms; /* the keyspace's, as last logged here; feed_ms 0: no change feed */
     uint64_t frozen_merge; /* the right side's; 0: not frozen */
     uint32_t id, keyspace;
     enum descriptor_kind kind;

@@ -4,6 +4,7 @@
 #define SIM_WORKLOADS(X)                                                                                               \
     X(multikey, 50, "MSET, DEL, MGET, scans and FLUSHDB in several keyspaces")                                         \
     X(append, 20, "list-append transactions over MULTI and WATCH; strict serializability")                             \
+    X(feed, 20, "a change feed through splits, merges and moves; no gap and no repeat")                                \
     X(bank, 20, "transfers across partitions over libkv, with idempotency keys")                                       \
     /* end of table */
 #endif

@@ -1,6 +1,7 @@
 #include <stdlib.h>
 
 #include "client/base/text.h"
+#include "tools/kvctl/feed.h"
 #include "tools/kvctl/jobs.h"
 #include "tools/kvctl/keyspace_spec.h"
 #include "tools/kvctl/nodes.h"
@@ -102,11 +103,14 @@ int keyspace_alter_run(struct kvctl *k, const struct args *a, const char *const 
     struct kv_keyspace s = {.id = 0};
     struct kv_job j = {.id = 0};
     struct kv_result r;
-    if (args_get(a, "replicas") == NULL && args_get(a, "zones") == NULL && args_get(a, "partition") == NULL && args_get(a, "group") == NULL)
-        return kvctl_usage(k, "needs what is to change: --replicas N, --zones A,B or --group NAME=LABEL|LABEL");
+    bool is_job = args_get(a, "replicas") != NULL || args_get(a, "zones") != NULL || args_get(a, "partition") != NULL ||
+                  args_get(a, "group") != NULL;
+    if (!is_job && args_get(a, "feed") == NULL)
+        return kvctl_usage(k, "needs what is to change: --replicas N, --zones A,B, --feed RETENTION or --group NAME=LABEL|LABEL");
     int code = kvctl_open(k);
     if (code == EXIT_OK) code = wanted_of(k, a, words[0], &arena, &s);
-    if (code != EXIT_OK) goto done;
+    if (code == EXIT_OK && args_get(a, "feed") != NULL) code = feed_alter(k, a, &s, !is_job);
+    if (code != EXIT_OK || !is_job) goto done;
     kv_keyspace_encode(&s, &bytes);
     struct kv_slice argv[2] = {kv_str(words[0]), kv_buf_slice(&bytes)};
     if (kv_command(k->kv, KV_OP_KSALTER, argv, 2, &r) != KV_OK) {

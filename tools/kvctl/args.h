@@ -28,8 +28,9 @@
     X("prefix", 0, "P", "only keys that begin with P")                                              \
     X("from", 0, "A", "only keys from A on")                                                        \
     X("to", 0, "B", "only keys below B")                                                            \
-    X("limit", 0, "N", "scan: rows, then the cursor to go on from; hot: keys (20); check: seconds") \
-    X("cursor", 0, "C", "go on where an earlier scan stopped")                                      \
+    X("limit", 0, "N", "scan, watch: rows, then the next cursor; hot: keys (20); check: seconds"  ) \
+    X("cursor", 0, "C", "go on where an earlier scan or watch stopped")                             \
+    X("feed", 0, "RETENTION", "keep a change feed for so long, from 1s to 365d; or off")            \
     X("format", 0, "FORMAT", "tsv, csv or jsonl (default: by the file's name, else tsv)")           \
     X("columns", 0, "A,B,..", "import: KEY,VALUE[,TTL] by name or number; export: CSV columns")     \
     X("header", 0, "", "the first row names the columns")                                           \
@@ -50,7 +51,7 @@
     X("user", 0, "NAME", "whose password; its line is one of resp.users, and --keyspace binds it")  \
     X("zones", 0, "Z,..", "where its replicas may be; any: anywhere")                               \
     X("group", 0, "NAME=L|L", "labels that a group of a list keyspace gains; or a new group")       \
-    X("no-wait", 0, "", "return as soon as the job is there")                                       \
+    X("no-wait", 0, "", "return as soon as the job is there; watch: once it has caught up")         \
     X("force", 0, "", "drop: end its jobs too; drain: wait for nodes to come")                      \
     X("yes", 0, "NAME", "the keyspace's name once more, instead of typing it")
 

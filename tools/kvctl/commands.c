@@ -2,6 +2,7 @@
 #include <string.h>
 
 #include "client/base/text.h"
+#include "tools/kvctl/feed.h"
 #include "tools/kvctl/kvctl.h"
 
 /* Every command once: parsing, help, completion and the REPL come from these rows. */
@@ -18,6 +19,8 @@ const struct command commands[] = {
      "kvctl incr visits -5", 1, 2, incr_run, true},
     {"scan", "", "list rows: of a range keyspace in key order, else by slot or label and then by key", "prefix from to limit cursor read-quorum via receipt",
      "kvctl scan --prefix user: --limit 20", 0, 0, scan_run, true},
+    {"watch", "", "print the changes of a keyspace that has a feed, from now or from a cursor on",
+     "prefix cursor limit no-wait", "kvctl watch --prefix user: -o json", 0, 0, watch_run, true},
     {"import", "FILE|-", "store the rows of a TSV, CSV or JSON lines file; an interrupted import goes on",
      "format delimiter columns header no-header skip encoding no-escapes restart in-flight write-quorum via",
      "kvctl import products.csv --columns sku,price", 1, 1, import_run, true},
@@ -25,12 +28,12 @@ const struct command commands[] = {
      "format delimiter columns no-header absolute-expiry prefix from to read-quorum via",
      "kvctl export backup.jsonl", 1, 1, export_run, true},
     {"keyspace create", "NAME", "make a keyspace; returns when every partition of it is led",
-     "partition replicas delimiter default", "kvctl keyspace create users --partition 'list:eu=de|fr,us=us' --replicas 3 --default us",
+     "partition replicas feed delimiter default", "kvctl keyspace create users --partition 'list:eu=de|fr,us=us' --replicas 3 --default us",
      1, 1, keyspace_create_run, true},
     {"keyspace list", "", "the keyspaces there are", "", "kvctl keyspace list", 0, 0, keyspace_list_run, true},
     {"keyspace show", "NAME", "a keyspace and its partitions: ranges, epochs, leaders", "", "kvctl keyspace show users", 1, 1,
      keyspace_show_run, true},
-    {"keyspace alter", "NAME", "change how many replicas it has, in which zones, and add labels; waits until it is so", "replicas zones group partition no-wait",
+    {"keyspace alter", "NAME", "change its replicas, zones or feed, or add labels; waits until it is so", "replicas zones group feed partition no-wait",
      "kvctl keyspace alter users --replicas 5 --zones a,b,c", 1, 1, keyspace_alter_run, true},
     {"keyspace drop", "NAME", "delete a keyspace with all its keys", "yes force", "kvctl keyspace drop users --yes users", 1, 1,
      keyspace_drop_run, true},

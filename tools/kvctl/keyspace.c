@@ -4,6 +4,7 @@
 
 #include "client/base/text.h"
 #include "client/wire/resp.h"
+#include "tools/kvctl/feed.h"
 #include "tools/kvctl/jobs.h"
 #include "tools/kvctl/keyspace_spec.h"
 #include "tools/kvctl/nodes.h"
@@ -33,6 +34,7 @@ static void json_of(struct kv_buf *b, const struct kv_keyspace *k)
         }
         kv_buf_append_u8(b, ']');
     }
+    if (k->feed_ms != 0) kv_buf_printf(b, ",\"feed_ms\":%llu", (unsigned long long)k->feed_ms);
     if (k->zone_count > 0) {
         kv_buf_append_text(b, ",\"zones\":[");
         for (uint32_t i = 0; i < k->zone_count; i++) {
@@ -137,6 +139,13 @@ static int await(struct kvctl *k, const struct kv_keyspace *s, uint64_t director
     return EXIT_NO_QUORUM;
 }
 
+int keyspace_await_catalog(struct kvctl *k, uint64_t directory)
+{
+    int code = await(k, &(struct kv_keyspace){0}, directory, true);
+    if (code == EXIT_NO_QUORUM) kvctl_say(k, "it is changed, but not every node knows yet; next: kvctl status");
+    return code;
+}
+
 int keyspace_create_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)
 {
     (void)count;
@@ -155,6 +164,7 @@ int keyspace_create_run(struct kvctl *k, const struct args *a, const char *const
         kvctl_say(k, "%s", why);
         goto done;
     }
+    if (!feed_option(k, a, &wanted)) goto done;
     kv_keyspace_encode(&wanted, &bytes);
     struct kv_slice argv[2] = {kv_str(words[0]), kv_buf_slice(&bytes)};
     code = kvctl_open(k);
@@ -164,6 +174,7 @@ int keyspace_create_run(struct kvctl *k, const struct args *a, const char *const
         goto done;
     }
     code = decode(k, r.value, &arena, &made);
+    if (code == EXIT_OK && !feed_was_set(k, &wanted, &made)) code = EXIT_INTERNAL;
     if (code != EXIT_OK) goto done;
     code = await(k, &made, r.version.index + 1, false);
     if (code != EXIT_OK) {
@@ -351,6 +362,7 @@ int keyspace_show_run(struct kvctl *k, const struct args *a, const char *const *
         struct kv_slice blocker = kv_buf_slice(&why);
         if (k->format == FORMAT_TABLE) {
             show_table(&s, blocker, map, all, all_count, &out);
+            feed_describe(&s, &out);
         } else {
             const char *comma = "";
             kv_buf_append_u8(&out, '{');

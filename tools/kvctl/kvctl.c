@@ -18,6 +18,8 @@ int kvctl_exit(enum kv_err err, enum kv_applied applied)
         return EXIT_NOT_FOUND;
     case KV_CONDITION:
     case KV_ROLLED_BACK:
+    case KV_NO_FEED:
+    case KV_CURSOR_EXPIRED:
     case KV_CONFLICT:
     case KV_WRONG_TYPE:
         return EXIT_CONDITION;

@@ -1,0 +1,14 @@
+#ifndef SERVER_FEED_FEED_H
+#define SERVER_FEED_FEED_H
+#include "server/request/request.h"
+
+/* What the worker calls of this folder. Readers of a feed use watch.h; group/feed_log.h stores the events. */
+bool feed_init(struct worker *w); /* false: out of memory */
+void feed_free(struct worker *w);
+void feed_run(struct worker *w); /* in each turn, after entries were applied */
+bool feed_has_work(const struct worker *w);
+void feed_tick(struct worker *w, uint64_t now_ns);
+
+enum route_choice feed_route(struct request *r, const struct kv_key_rule *rule, struct partition **out);
+void feed_poll_start(struct request *r); /* KVWATCH */
+#endif

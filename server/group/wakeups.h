@@ -1,0 +1,26 @@
+#ifndef SERVER_GROUP_WAKEUPS_H
+#define SERVER_GROUP_WAKEUPS_H
+#include "server/group/group.h"
+
+/* Long polls at a leader. A request waits for a topic: the feed of a partition, or a key. It is routed again when the
+ * topic changes, when its time is over, or when its group no longer leads that range. Waking early is harmless. */
+struct wakeups;
+
+static inline uint64_t wakeups_topic_of_feed(uint32_t partition)
+{
+    return partition;
+}
+uint64_t wakeups_topic_of_key(struct kv_slice encoded);
+
+/* A request waits at most once, and not while the node stops. */
+bool wakeups_may_wait(const struct request *r);
+void wakeups_wait(struct group *g, struct request *r, uint64_t topic, uint32_t wait_ms); /* takes the request */
+/* Both may be called in the middle of an entry: requests go on in wakeups_run(). */
+void wakeups_wake(struct worker *w, uint64_t topic);
+void wakeups_observe(struct worker *w, const struct store_op *ops, uint32_t count); /* w->wakeups is not NULL */
+
+void wakeups_run(struct worker *w);
+bool wakeups_have_work(const struct worker *w);
+void wakeups_tick(struct worker *w, uint64_t now_ns);
+void wakeups_free(struct worker *w); /* the requests are not answered */
+#endif
