@@ -128,7 +128,9 @@
 #define KV_OPS_FAN_OUT(X) X(KVCLEAR, 54, W, 2, 2, 0, 0, 0)
 
 /* Storage upkeep: codes 124 to 127. */
-#define KV_OPS_STORAGE(X)
+#define KV_OPS_STORAGE(X) \
+    X(KVEXPIRE, 124, W, 1, -1, 1, -1, 1) /* keys: removes the rows of those that have expired */ \
+    X(KVCOMPACT, 125, A, 1, 2, 0, 0, 0)  /* worker, [START]: the state of its compaction, as JSON */
 
 /* Upgrades: codes 128 to 135. */
 #define KV_OPS_UPGRADE(X) \

@@ -106,7 +106,9 @@ void exec_check_keyspace(struct exec *x, enum kv_op op, const struct kv_slice *a
     X(TXN, txn) X(TXMARK, txmark) X(TXLOCK, txlock) X(TXCOMMIT, txcommit) X(TXRESOLVE, txresolve) \
     X(TXFORGET, txforget) X(TXABORT, txabort) X(TXSTATUS, txstatus) X(TXREAD, txread)
 /* clang-format on */
+#define EXEC_STORAGE_COMMANDS(X) X(KVEXPIRE, kvexpire)
 #define X(op, function) exec_command exec_##function;
+EXEC_STORAGE_COMMANDS(X)
 EXEC_COMMANDS(X)
 EXEC_TXN_COMMANDS(X)
 #undef X

@@ -205,7 +205,6 @@ static void observe_effects(struct group *g, const struct store_op *ops, uint32_
 {
     for (const struct store_op *op = ops; count > 0; op++, count--) {
         if (op->kind != STORE_PUT || op->row.class == STORE_LOCKS) locks_observe(g, op);
-        else if (op->row.class == STORE_DATA) g->load.written += op->row.key.size + op->row.value.size;
     }
 }
 
@@ -311,6 +310,7 @@ bool apply_entry(struct group *g, uint64_t index, const struct log_entry *e, con
     for (uint32_t i = 0; is_directory && i < x->born_count; i++) birth_apply(g, &x->born[i]);
     if (applies && w->wakeups != NULL) wakeups_observe(w, ops, op_count);
     if (applies) observe_effects(g, ops, op_count);
+    if (applies && c.op == KV_OP_KVEXPIRE) expiry_count(g, ops, op_count);
     if (applies) store_apply(w->store, g->id, index, e->term, g->clock_ms, ops, op_count);
     if (g->descriptor.range_epoch != epoch_before) locks_reload(g);
     bool steps = c.op == KV_OP_JOBOPEN || c.op == KV_OP_JOBCLAIM || (c.op == KV_OP_JOBSTEP && op_count < DIRECTORY_OPS); /* of jobs alone */

@@ -77,7 +77,7 @@ struct group {
     bool dead;       /* being destroyed */
     bool is_gone;    /* no member any more: leave.c */
     bool installing; /* a snapshot is being installed: nothing else happens */
-    bool fetching;   /* apply waits for log_fetch */
+    bool fetching;   /* apply waits for log_fetch, or for cold rows */
     bool is_dirty, settles;
     bool is_active; /* rest.c: ticks look at it */
     bool rowless;   /* an install was interrupted: it votes, by the snapshot it owes itself, and waits for another (R11) */
@@ -113,6 +113,7 @@ struct group {
 
     struct replica base;
     uint64_t read_context;
+    uint64_t warmed_to; /* the rows of entries up to this index have been fetched (cold.c) */
     uint64_t read_ns; /* a leader's last read, if it was not since the last heartbeat */
     /* Who spoke last, and from where: a replica that is far behind knows no member that came
      * since, and has to answer it all the same. */

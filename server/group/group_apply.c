@@ -222,6 +222,7 @@ static bool apply_run(struct group *g, const struct log_entry *e, struct apply_a
 void apply_fetched(struct group *g, const struct log_entry *e, uint32_t count)
 {
     struct foresight *f = g->w->replicas->foresight;
+    if (store_is_cold(g->w->store) && cold_apply_waits(g, e, count)) return;
     while (request_route_next(g->w)) continue;
     for (uint32_t done = 0, n; done < count; done += n) {
         n = count - done < APPLY_AHEAD_MAX ? count - done : APPLY_AHEAD_MAX;
@@ -232,11 +233,23 @@ void apply_fetched(struct group *g, const struct log_entry *e, uint32_t count)
     }
 }
 
+static bool waits_for_rows(struct group *g)
+{
+    enum { ENTRIES_MAX = 256 };
+    struct log_entry entries[ENTRIES_MAX];
+    uint64_t left = g->apply_to - g->applied;
+    uint32_t count = left < ENTRIES_MAX ? (uint32_t)left : ENTRIES_MAX;
+    const struct log *log = store_log(g->w->store);
+    return log_cached(log, g->id, g->applied + 1, count, GROUP_FETCH_BYTES, entries, &count) == KV_OK &&
+           cold_apply_waits(g, entries, count);
+}
+
 void apply_pump(struct group *g)
 {
     struct foresight *f = g->w->replicas->foresight;
     while (can_apply(g)) {
         const struct foreseen *r = foreseen(g);
+        if (store_is_cold(g->w->store) && waits_for_rows(g)) break;
         enum kv_err err = r == NULL ? foresee(g) : KV_OK;
         if (err == KV_BUSY) {
             g->fetching = fetch_start(g, g->applied + 1, NULL);

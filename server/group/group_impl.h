@@ -46,6 +46,15 @@ enum write_outcome { WRITE_PROPOSED, WRITE_PARKED, WRITE_FAILED };
 enum write_outcome group_propose_write(struct group *g, struct request *r);
 void group_read_unlocked(struct group *g, struct request *r);
 
+/* cold.c, while store_is_cold(). True: the read, or the group's next entries, wait for their rows. */
+bool cold_read_waits(struct group *g, struct request *r);
+bool cold_apply_waits(struct group *g, const struct log_entry *entries, uint32_t count);
+void group_read_warm(struct group *g, struct request *r); /* group_read() after that */
+
+void count_start(struct group *g, struct request *r, uint32_t stale_ms); /* count.c: KVCOUNT, as scan_start() */
+/* Proposes a command for which no request waits. */
+enum kv_err group_propose_own(struct group *g, struct command *c, uint64_t *index);
+
 void reads_serve(struct group *g); /* those whose index is confirmed and applied, in order */
 void reads_confirm(struct group *g, const struct raft_read *reads, uint32_t count);
 void reads_park(struct group *g); /* leadership is lost */

@@ -57,7 +57,7 @@ static enum kv_err propose_refusal(struct group *g, const struct command *c)
     struct worker *w = g->w;
     if (w->poisoned) return KV_POISONED;
     if (g->stalled != NULL) return KV_THROTTLED;
-    bool frees = op == KV_OP_DEL || op == KV_OP_UNLINK || op == KV_OP_KVDEL || op == KV_OP_GETDEL ||
+    bool frees = op == KV_OP_DEL || op == KV_OP_UNLINK || op == KV_OP_KVDEL || op == KV_OP_GETDEL || op == KV_OP_KVEXPIRE ||
                  op == KV_OP_FLUSHALL || op == KV_OP_FLUSHDB || op == KV_OP_KVFLUSH || op == KV_OP_KVCLEAR;
     if (op == KV_OP_FEEDSYNC) frees = true;
     if (kv_op_is_maintenance(op)) return KV_OK; /* raft's own: without them nobody could even read (R15) */
@@ -195,6 +195,11 @@ void group_write(struct group *g, struct request *r)
     r->phase = KV_PHASE_PROPOSE;
     if (g->is_unlocked && group_has_caught_up(g) && r->body.op != KV_OP_TXLOCK) (void)group_propose_write(g, r);
     else locks_queue_write(g, r);
+}
+
+enum kv_err group_propose_own(struct group *g, struct command *c, uint64_t *index)
+{
+    return propose(g, c, false, index);
 }
 
 enum kv_err group_propose_noop(struct group *g, uint64_t *index)

@@ -115,7 +115,8 @@ static bool read_now(struct group *g, struct request *r, enum proof proof)
     if (r->body.op == KV_OP_KVSCAN || r->body.op == KV_OP_KVCOUNT) {
         if (!proof_holds(g, r, proof, &stale_ms)) return false;
         (void)load_count(&g->w->replicas->loads, &g->load, LOAD_READ); /* of no one key */
-        scan_start(g, r, stale_ms);
+        if (r->body.op == KV_OP_KVCOUNT) count_start(g, r, stale_ms);
+        else scan_start(g, r, stale_ms);
         return true;
     }
     bool done = apply_read(g, r, &reply);
@@ -165,6 +166,11 @@ static void ask_index(struct group *g, struct request *r)
 }
 
 void group_read(struct group *g, struct request *r)
+{
+    if (!store_is_cold(g->w->store) || !cold_read_waits(g, r)) group_read_warm(g, r);
+}
+
+void group_read_warm(struct group *g, struct request *r)
 {
     bool is_anywhere = request_is_anywhere(r);
     r->phase = KV_PHASE_READ;

@@ -115,12 +115,12 @@ void load_end(struct group *g)
 
 bool load_is_sized(const struct group *g)
 {
-    return g->load.sized_epoch == g->descriptor.range_epoch;
+    return g->load.sized_epoch == g->descriptor.range_epoch && store_tally_is_known(g->w->store, g->id);
 }
 
 uint64_t load_bytes(const struct group *g)
 {
-    return (load_is_sized(g) ? g->load.bytes : 0) + g->load.written;
+    return store_tally(g->w->store, g->id).bytes + g->load.other_bytes;
 }
 
 double load_rate(const struct load *l)

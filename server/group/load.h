@@ -35,7 +35,7 @@ struct load_hot { /* of a partition in use */
 };
 struct load {                    /* of a replica; zero: nothing served */
     struct load **link;          /* in the worker's list of those that serve something; NULL: not in it */
-    uint64_t written;            /* bytes of keys and values, since `bytes` */
+    uint64_t other_bytes;        /* in its range in the checkpoint, of what store_tally() leaves out */
     uint64_t counts[LOAD_KINDS]; /* ever */
     struct load *next;
     uint64_t seen[LOAD_KINDS]; /* as of the last tick */
@@ -48,7 +48,6 @@ struct load {                    /* of a replica; zero: nothing served */
     struct load_hot *hot; /* NULL: quiet */
 
     uint32_t sized_epoch;  /* the range epoch for which these hold; another one than the partition's: not known */
-    uint64_t bytes;        /* of keys and values in its range in the checkpoint */
     struct kv_key *middle; /* where about half of the bytes end; NULL: not inside, or not worth keeping. Owned */
 };
 struct loads { /* a worker's */
@@ -82,9 +81,8 @@ void load_sample_request(struct group *g, enum load_kind kind, const struct requ
 void load_tick(struct worker *w, uint64_t now_ns);
 void load_end(struct group *g); /* the replica goes */
 double load_rate(const struct load *l);
-/* About; what was written since the last checkpoint counts in full, though it may replace what is there. */
 bool load_is_sized(const struct group *g); /* not soon after its range changed */
-uint64_t load_bytes(const struct group *g);
+uint64_t load_bytes(const struct group *g); /* of keys and values, about */
 
 void load_size(struct worker *w, uint64_t now_ns);
 void load_tell(struct worker *w, uint64_t now_ns);

@@ -9,7 +9,6 @@ enum { SIZE_AGAIN_S = 5 };
 struct sized {
     uint32_t group, range_epoch;
     struct kv_key from, to;
-    uint64_t written; /* when it was asked */
 };
 struct sizing {
     struct worker_job job;
@@ -34,10 +33,9 @@ static void take(struct group *g, const struct sized *s, const struct checkpoint
 {
     struct load *l = &g->load;
     if (g->descriptor.range_epoch != s->range_epoch) return;
-    l->written -= s->written < l->written ? s->written : l->written;
-    l->bytes = size->bytes;
+    l->other_bytes = size->other_bytes;
     l->sized_epoch = s->range_epoch;
-    bool keeps = size->bytes >= worth && size->middle.size > 0;
+    bool keeps = size->bytes + size->other_bytes >= worth && size->middle.size > 0;
     if (keeps && l->middle == NULL) l->middle = malloc(sizeof *l->middle);
     if (keeps && l->middle != NULL) {
         *l->middle = size->middle;
@@ -72,7 +70,7 @@ static bool fill(struct sizing *s, struct worker *w)
         const struct group *g = group_of(p);
         if (g == NULL || g->dead || g->installing || count == w->groups.count) continue;
         struct sized *x = &s->groups[count];
-        *x = (struct sized){.group = g->id, .range_epoch = g->descriptor.range_epoch, .from = g->descriptor.from, .to = g->descriptor.to, .written = g->load.written};
+        *x = (struct sized){.group = g->id, .range_epoch = g->descriptor.range_epoch, .from = g->descriptor.from, .to = g->descriptor.to};
         s->io.of[count++].range = (struct kv_range){kv_key_slice(&x->from), kv_key_slice(&x->to)};
     }
     s->io.count = count;

@@ -2,6 +2,7 @@
 #define SERVER_GROUP_STATE_H
 #include "server/commands/exec.h"
 #include "server/core/node.h"
+#include "server/group/expiry.h"
 #include "server/group/load.h"
 #include "server/group/stall.h"
 
@@ -37,6 +38,7 @@ struct group_state {
     struct kv_arena arena;       /* of the commands being applied */
     struct foresight *foresight; /* decoded into it (group_apply.c) */
     struct loads loads;
+    struct expiry_state expiry;
     uint64_t told_ns;       /* when all nodes were last told of all partitions led here */
     bool is_telling; /* some leader here has a descriptor to announce */
     struct catalog_sweep sweep;

@@ -292,6 +292,8 @@ static void tick(struct env_timer *t)
     if (siblings_is_face(w)) lineage_save(w->lineage);
     map_tick(w, now);
     jobs_tick(w, now);
+    store_upkeep(w->store);
+    expiry_tick(w, now);
     load_tick(w, now);
     coordinator_tick(w, now);
     place_tick(w, now);

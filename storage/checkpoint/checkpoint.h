@@ -15,11 +15,29 @@
 enum { STORE_SUB_BYTES = 24,
        STORE_DEDUP_VALUE_BYTES_MAX = 8 + 400 };
 
+/* Beside the classes a checkpoint has one table of derived rows (store/key_index.h), addressed like a class. */
+#define STORE_INDEX STORE_CLASSES
+enum { STORE_TABLES = STORE_CLASSES + 1, STORE_INDEX_FORMAT = 3 };
+
 struct store_row {
     enum store_class class;
     uint32_t run; /* of STORE_DEDUP, as told behind seek_run(): where it lies, and del() looks there alone; 0: anywhere */
     struct kv_slice key, sub, value;
 };
+
+struct row_key { /* a key of any class, with its own storage */
+    uint16_t size;
+    uint8_t bytes[STORE_KEY_BYTES_MAX];
+};
+static inline struct kv_slice row_key_slice(const struct row_key *k)
+{
+    return kv_slice(k->bytes, k->size);
+}
+static inline void row_key_set(struct row_key *k, struct kv_slice key) /* cuts what does not fit */
+{
+    k->size = (uint16_t)(key.size < sizeof k->bytes ? key.size : sizeof k->bytes);
+    if (k->size > 0) memmove(k->bytes, key.data, k->size);
+}
 
 enum checkpoint_group_state {
     CHECKPOINT_GROUP_LIVE,       /* the mark is the truth as of its index */
@@ -37,9 +55,12 @@ struct checkpoint_mark {               /* R8 */
 
 struct checkpoint_size { /* ranges in order, and disjoint */
     struct kv_range range;
-    uint64_t bytes;       /* of keys and values, about */
+    uint64_t bytes;       /* of keys and values in STORE_DATA, about */
+    uint64_t other_bytes; /* the same in the other classes that are `is_sized` */
     struct kv_key middle; /* inside of the range, about half of the bytes before it; size 0: none */
 };
+
+enum checkpoint_find { CHECKPOINT_AT, CHECKPOINT_AT_OR_AFTER, CHECKPOINT_AFTER, CHECKPOINT_AT_OR_BEFORE };
 
 struct checkpoint;
 struct checkpoint_view;   /* a consistent read view */
@@ -55,6 +76,9 @@ struct checkpoint_ops {
     enum kv_err (*put)(struct checkpoint *c, const struct store_row *row);
     enum kv_err (*del)(struct checkpoint *c, const struct store_row *row); /* absent is fine */
     enum kv_err (*delete_range)(struct checkpoint *c, enum store_class class, struct kv_range range);
+    /* Reads inside the open transaction; not STORE_DEDUP. The row is valid until the next write. KV_NOT_FOUND. */
+    enum kv_err (*find)(struct checkpoint *c, enum store_class class, struct kv_slice key, enum checkpoint_find where,
+                        struct store_row *row);
     enum kv_err (*mark)(struct checkpoint *c, const struct checkpoint_mark *mark);
     /* Raises the state format, and never lowers it. put() does the same for a class that needs a higher format. */
     enum kv_err (*format_raise)(struct checkpoint *c, uint32_t format);
@@ -64,7 +88,7 @@ struct checkpoint_ops {
     enum kv_err (*commit)(struct checkpoint *c);
     void (*abort)(struct checkpoint *c); /* idempotent */
 
-    /* Views: opened and renewed on the loop; used for point reads on the loop
+    /* Views: opened on any thread; used for point reads on the loop
      * or handed to one work() at a time for cursors. Returned slices are valid until
      * the view is renewed or closed. Renewing moves a view to the last commit. */
     enum kv_err (*view_open)(struct checkpoint *c, struct checkpoint_view **out);
@@ -81,6 +105,8 @@ struct checkpoint_ops {
     enum kv_err (*seek_run)(struct checkpoint_view *v, uint32_t run, struct kv_slice from, struct checkpoint_cursor **out);
     enum kv_err (*next)(struct checkpoint_cursor *i, struct store_row *row); /* KV_NOT_FOUND: the end */
     void (*close)(struct checkpoint_cursor *i);
+    void (*touch)(struct kv_slice value);          /* of a row that was read: waits until all of it is in memory */
+    uint64_t (*faults)(struct checkpoint_view *v); /* how often the calling thread has waited for a page so far */
     uint64_t (*rows)(struct checkpoint_view *v, enum store_class class); /* how many */
     uint64_t (*bytes_used)(struct checkpoint_view *v);                   /* of the pages that hold rows */
     enum kv_err (*format)(struct checkpoint_view *v, uint32_t *format);
@@ -94,7 +120,7 @@ struct checkpoint_ops {
     void (*rotten)(const struct checkpoint *c, void (*each)(void *context, struct kv_slice key, const char *where),
                    void *context);
     uint64_t (*bytes)(const struct checkpoint *c); /* on disk */
-    /* About how large ranges of STORE_DATA are, as of the last commit; inside disk work(). KV_CORRUPT, KV_IO: it could not be read,
+    /* About how large ranges are, as of the last commit; inside disk work(). KV_CORRUPT, KV_IO: it could not be read,
      * which says nothing about rows. */
     enum kv_err (*sizes)(struct checkpoint *c, struct checkpoint_size *of, uint32_t count);
     /* Gives back memory that past transactions left behind for reuse. On the loop, with neither

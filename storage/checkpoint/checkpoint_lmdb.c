@@ -6,6 +6,8 @@
 #include <lmdb.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/mman.h>
+#include <sys/resource.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -44,9 +46,9 @@ enum {
 struct checkpoint_lmdb {
     struct checkpoint base;
     MDB_env *env;
-    MDB_dbi classes[STORE_CLASSES], marks, meta;
+    MDB_dbi classes[STORE_TABLES], marks, meta;
     MDB_txn *write;                     /* NULL: none */
-    MDB_cursor *cursors[STORE_CLASSES]; /* of `write`; sorted puts stay on their page */
+    MDB_cursor *cursors[STORE_TABLES]; /* of `write`; sorted puts stay on their page */
     struct lmdb_runs runs;              /* as of `write`; what it puts goes into the last, */
     uint64_t run_records, run_max;      /* which has so many of this process, and gets no more than run_max */
     uint64_t map_bytes, writes;         /* writes, but for records: since the environment was opened, */
@@ -157,7 +159,7 @@ static void lmdb_abort(struct checkpoint *c)
 {
     struct checkpoint_lmdb *l = lmdb(c);
     if (l->write == NULL) return;
-    for (int k = 0; k < STORE_CLASSES; k++)
+    for (int k = 0; k < STORE_TABLES; k++)
         mdb_cursor_close(l->cursors[k]);
     mdb_txn_abort(l->write);
     l->write = NULL;
@@ -186,7 +188,7 @@ static enum kv_err lmdb_begin(struct checkpoint *c)
     MDB_txn *txn;
     int rc = mdb_txn_begin(l->env, NULL, 0, &txn);
     if (rc != 0) return err_of(l, rc);
-    for (int k = 0; k < STORE_CLASSES; k++) {
+    for (int k = 0; k < STORE_TABLES; k++) {
         rc = mdb_cursor_open(txn, l->classes[k], &l->cursors[k]);
         if (rc == 0) continue;
         while (k-- > 0)
@@ -225,7 +227,7 @@ static enum kv_err lmdb_put(struct checkpoint *c, const struct store_row *row)
         l->run_records++;
         return err_of(l, lmdb_runs_put(cursor, l->runs.numbers[l->runs.count - 1], row));
     }
-    enum kv_err err = lmdb_format_raise(c, row_classes[row->class].format);
+    enum kv_err err = lmdb_format_raise(c, row->class == STORE_INDEX ? STORE_INDEX_FORMAT : row_classes[row->class].format);
     if (err != KV_OK) return err;
     l->writes++;
     MDB_val key = to_val(row->key), value = to_val(row->value);
@@ -270,6 +272,23 @@ static enum kv_err lmdb_delete_range(struct checkpoint *c, enum store_class clas
     }
 }
 
+static enum kv_err lmdb_find(struct checkpoint *c, enum store_class class, struct kv_slice key,
+                             enum checkpoint_find where, struct store_row *row)
+{
+    struct checkpoint_lmdb *l = lmdb(c);
+    assert(l->write != NULL && class != STORE_DEDUP);
+    MDB_cursor *cursor = l->cursors[class];
+    MDB_val k = to_val(key), value;
+    MDB_cursor_op op = where == CHECKPOINT_AT ? MDB_SET_KEY : MDB_SET_RANGE;
+    int rc = mdb_cursor_get(cursor, &k, &value, key.size == 0 ? MDB_FIRST : op);
+    bool is_there = rc == 0 && kv_slice_eq(to_slice(k), key);
+    if (where == CHECKPOINT_AFTER && is_there) rc = mdb_cursor_get(cursor, &k, &value, MDB_NEXT);
+    if (where == CHECKPOINT_AT_OR_BEFORE && !is_there && (rc == 0 || rc == MDB_NOTFOUND))
+        rc = mdb_cursor_get(cursor, &k, &value, rc == 0 ? MDB_PREV : MDB_LAST);
+    if (rc == 0) *row = (struct store_row){.class = class, .key = to_slice(k), .value = to_slice(value)};
+    return err_of(l, rc);
+}
+
 static enum kv_err lmdb_mark(struct checkpoint *c, const struct checkpoint_mark *m)
 {
     struct checkpoint_lmdb *l = lmdb(c);
@@ -293,7 +312,7 @@ static bool lmdb_is_large(struct checkpoint *c)
     uint64_t pages = 0, changed = l->writes - l->written, a_page = 1;
     MDB_stat of = {0};
     assert(l->write != NULL);
-    for (int k = 0; k < STORE_CLASSES; k++) {
+    for (int k = 0; k < STORE_TABLES; k++) {
         if (mdb_stat(l->write, l->classes[k], &of) != 0) return true;
         if (k != STORE_DEDUP) pages += of.ms_branch_pages + of.ms_leaf_pages + of.ms_overflow_pages;
         else if (of.ms_entries > of.ms_leaf_pages) a_page = of.ms_entries / of.ms_leaf_pages;
@@ -307,7 +326,7 @@ static enum kv_err lmdb_commit(struct checkpoint *c)
 {
     struct checkpoint_lmdb *l = lmdb(c);
     assert(l->write != NULL);
-    for (int k = 0; k < STORE_CLASSES; k++)
+    for (int k = 0; k < STORE_TABLES; k++)
         mdb_cursor_close(l->cursors[k]);
     MDB_txn *txn = l->write;
     l->write = NULL;
@@ -472,6 +491,22 @@ static enum kv_err lmdb_next(struct checkpoint_cursor *i, struct store_row *row)
     return KV_OK;
 }
 
+/* Read-ahead is off, so a long value would come a page at a time. */
+static void lmdb_touch(struct kv_slice value)
+{
+    size_t page = (size_t)sysconf(_SC_PAGESIZE), skew = (uintptr_t)value.data % page;
+    if (value.size > 2 * page) madvise(to_val(kv_slice(value.data - skew, 0)).mv_data, skew + value.size, MADV_WILLNEED);
+    const volatile uint8_t *bytes = value.data;
+    for (size_t at = 0; at < value.size; at += page - (skew + at) % page) (void)bytes[at];
+}
+
+static uint64_t lmdb_faults(struct checkpoint_view *v)
+{
+    (void)v;
+    struct rusage usage;
+    return getrusage(RUSAGE_THREAD, &usage) == 0 ? (uint64_t)usage.ru_majflt : 0;
+}
+
 static uint64_t lmdb_rows(struct checkpoint_view *v, enum store_class class)
 {
     MDB_stat of;
@@ -482,7 +517,7 @@ static uint64_t lmdb_bytes_used(struct checkpoint_view *v)
 {
     uint64_t bytes = 0;
     MDB_stat of;
-    for (int k = 0; k < STORE_CLASSES && mdb_stat(v->txn, v->owner->classes[k], &of) == 0; k++)
+    for (int k = 0; k < STORE_TABLES && mdb_stat(v->txn, v->owner->classes[k], &of) == 0; k++)
         bytes += (of.ms_branch_pages + of.ms_leaf_pages + of.ms_overflow_pages) * of.ms_psize;
     return bytes;
 }
@@ -540,7 +575,22 @@ static enum kv_err lmdb_sizes(struct checkpoint *c, struct checkpoint_size *of, 
 {
     char file[PATH_BYTES_MAX];
     if (!file_name(lmdb(c), "data.mdb", file)) return KV_BAD_ARGUMENT;
-    return lmdb_size(file, "data", of, count);
+    struct checkpoint_size *other = malloc((count + 1) * sizeof *other);
+    enum kv_err err = other == NULL ? KV_NO_MEMORY : lmdb_size(file, row_classes[STORE_DATA].name, of, count);
+    for (uint32_t i = 0; err == KV_OK && i < count; i++) {
+        of[i].other_bytes = 0;
+        other[i].range = of[i].range;
+    }
+    for (int k = STORE_DATA + 1; err == KV_OK && k < STORE_CLASSES; k++) {
+        if (!row_classes[k].is_sized) continue;
+        err = lmdb_size(file, row_classes[k].name, other, count);
+        for (uint32_t i = 0; err == KV_OK && i < count; i++) {
+            of[i].other_bytes += other[i].bytes;
+            if (k == STORE_AP && of[i].middle.size == 0) of[i].middle = other[i].middle;
+        }
+    }
+    free(other);
+    return err;
 }
 
 static uint64_t lmdb_bytes(const struct checkpoint *c)
@@ -594,6 +644,7 @@ static enum kv_err databases_open(struct checkpoint_lmdb *l)
     if (rc == 0) rc = format_check(l, txn, is_new);
     for (int k = 0; k < STORE_CLASSES && rc == 0; k++)
         rc = mdb_dbi_open(txn, row_classes[k].name, MDB_CREATE | (k == STORE_DEDUP ? MDB_DUPSORT : 0), &l->classes[k]);
+    if (rc == 0) rc = mdb_dbi_open(txn, "index", MDB_CREATE, &l->classes[STORE_INDEX]);
     if (rc == 0) rc = mdb_dbi_open(txn, "marks", MDB_CREATE, &l->marks);
     if (rc != 0) {
         mdb_txn_abort(txn);
@@ -696,6 +747,7 @@ enum kv_err checkpoint_lmdb_create(const struct checkpoint_lmdb_options *o, stru
         .put = lmdb_put,
         .del = lmdb_del,
         .delete_range = lmdb_delete_range,
+        .find = lmdb_find,
         .mark = lmdb_mark,
         .format_raise = lmdb_format_raise,
         .is_large = lmdb_is_large,
@@ -710,6 +762,8 @@ enum kv_err checkpoint_lmdb_create(const struct checkpoint_lmdb_options *o, stru
         .seek_run = lmdb_seek_run,
         .next = lmdb_next,
         .close = lmdb_close,
+        .touch = lmdb_touch,
+        .faults = lmdb_faults,
         .rows = lmdb_rows,
         .bytes_used = lmdb_bytes_used,
         .format = lmdb_format,

@@ -16,7 +16,7 @@ struct mem_mark {
 };
 struct mem_version {
     uint32_t references, format;
-    struct mem_rows classes[STORE_CLASSES];
+    struct mem_rows classes[STORE_TABLES];
     struct mem_mark *marks; /* by group */
     size_t mark_count, mark_room;
 };
@@ -26,6 +26,7 @@ struct checkpoint_mem {
     struct mem_version *current, *open; /* open: of the transaction, or NULL */
     struct checkpoint_view *views;
     uint32_t puts; /* of `open` */
+    uint64_t reads, reads_per_fault;
 };
 struct checkpoint_view {
     struct checkpoint_mem *owner;
@@ -49,7 +50,7 @@ static struct checkpoint_mem *mem(const struct checkpoint *c)
 static void version_release(struct mem_version *v)
 {
     if (v == NULL || --v->references > 0) return;
-    for (int c = 0; c < STORE_CLASSES; c++) mem_rows_free(&v->classes[c]);
+    for (int c = 0; c < STORE_TABLES; c++) mem_rows_free(&v->classes[c]);
     for (size_t i = 0; i < v->mark_count; i++)
         free((void *)(uintptr_t)v->marks[i].mark.descriptor.data);
     free(v->marks);
@@ -73,7 +74,7 @@ static struct mem_version *version_copy(const struct mem_version *from)
     if (v == NULL) return NULL;
     v->references = 1;
     v->format = from->format;
-    for (int c = 0; c < STORE_CLASSES; c++)
+    for (int c = 0; c < STORE_TABLES; c++)
         if (!mem_rows_share(&from->classes[c], &v->classes[c])) goto fail;
     if (from->mark_count > 0) {
         v->marks = calloc(from->mark_count, sizeof *v->marks);
@@ -118,7 +119,7 @@ static enum kv_err mem_put(struct checkpoint *c, const struct store_row *row)
 {
     assert((row->class == STORE_DEDUP) == (row->sub.size == STORE_SUB_BYTES));
     assert(row->key.size > 0 && row->key.size <= STORE_KEY_BYTES_MAX);
-    mem_format_raise(c, row_classes[row->class].format);
+    mem_format_raise(c, row->class == STORE_INDEX ? STORE_INDEX_FORMAT : row_classes[row->class].format);
     mem(c)->puts++;
     return mem_rows_put(&mem(c)->open->classes[row->class], row) ? KV_OK : KV_BUSY;
 }
@@ -139,6 +140,21 @@ static enum kv_err mem_delete_range(struct checkpoint *c, enum store_class class
     struct mem_place from = mem_rows_find(rows, range.from, none), to = {.leaf = rows->count};
     if (range.to.size != 0) to = mem_rows_find(rows, range.to, none);
     return mem_rows_remove(rows, from, to) ? KV_OK : KV_BUSY;
+}
+
+static enum kv_err mem_find(struct checkpoint *c, enum store_class class, struct kv_slice key, enum checkpoint_find where,
+                            struct store_row *row)
+{
+    const struct mem_rows *rows = &mem(c)->open->classes[class];
+    struct mem_place before = mem_rows_find(rows, key, kv_slice(NULL, 0)), after = before;
+    const struct mem_row *r = mem_rows_next(rows, &after);
+    bool is_there = r != NULL && kv_slice_eq(mem_key(r), key);
+    if (where == CHECKPOINT_AT && !is_there) r = NULL;
+    if (where == CHECKPOINT_AFTER && is_there) r = mem_rows_next(rows, &after);
+    if (where == CHECKPOINT_AT_OR_BEFORE && !is_there) r = mem_rows_previous(rows, &before);
+    if (r == NULL) return KV_NOT_FOUND;
+    *row = (struct store_row){.class = class, .key = mem_key(r), .value = mem_value(r)};
+    return KV_OK;
 }
 
 /* As if each were in a page of its own. */
@@ -237,6 +253,7 @@ static void mem_view_close(struct checkpoint_view *v)
 static enum kv_err mem_get(struct checkpoint_view *v, enum store_class class, struct kv_slice key,
                            struct kv_slice sub, struct kv_slice *value)
 {
+    v->owner->reads++;
     const struct mem_row *r = mem_rows_get(&v->version->classes[class], key, sub);
     if (r == NULL) return KV_NOT_FOUND;
     *value = mem_value(r);
@@ -282,6 +299,21 @@ static enum kv_err mem_next(struct checkpoint_cursor *i, struct store_row *row)
     if (r == NULL) return KV_NOT_FOUND;
     *row = (struct store_row){.class = i->class, .key = mem_key(r), .sub = mem_sub(r), .value = mem_value(r)};
     return KV_OK;
+}
+
+static void mem_touch(struct kv_slice value)
+{
+    (void)value;
+}
+
+static uint64_t mem_faults(struct checkpoint_view *v)
+{
+    return v->owner->reads_per_fault == 0 ? 0 : v->owner->reads / v->owner->reads_per_fault;
+}
+
+void checkpoint_mem_chill(struct checkpoint *c, uint64_t reads_per_fault)
+{
+    mem(c)->reads_per_fault = reads_per_fault;
 }
 
 static uint64_t mem_rows_total(struct checkpoint_view *v, enum store_class class)
@@ -342,6 +374,18 @@ static uint64_t mem_bytes(const struct checkpoint *c)
     return bytes;
 }
 
+static uint64_t other_bytes(const struct mem_version *v, struct kv_range range)
+{
+    uint64_t bytes = 0;
+    for (int k = STORE_DATA + 1; k < STORE_CLASSES; k++) {
+        struct mem_place at = mem_rows_find(&v->classes[k], range.from, kv_slice(NULL, 0));
+        const struct mem_row *r;
+        while (row_classes[k].is_sized && (r = mem_rows_next(&v->classes[k], &at)) != NULL && kv_range_has(range, mem_key(r)))
+            bytes += r->key_size + r->value_size;
+    }
+    return bytes;
+}
+
 static enum kv_err mem_sizes(struct checkpoint *c, struct checkpoint_size *of, uint32_t count)
 {
     const struct mem_rows *rows = &mem(c)->current->classes[STORE_DATA];
@@ -349,6 +393,7 @@ static enum kv_err mem_sizes(struct checkpoint *c, struct checkpoint_size *of, u
         const struct mem_row *r;
         uint64_t half = 0;
         of[i].bytes = 0;
+        of[i].other_bytes = other_bytes(mem(c)->current, of[i].range);
         of[i].middle.size = 0;
         for (int pass = 0; pass < 2; pass++) {
             struct mem_place at = mem_rows_find(rows, of[i].range.from, kv_slice(NULL, 0));
@@ -400,6 +445,7 @@ struct checkpoint *checkpoint_mem_create(void)
         .put = mem_put,
         .del = mem_del,
         .delete_range = mem_delete_range,
+        .find = mem_find,
         .mark = mem_mark,
         .format_raise = mem_format_raise,
         .is_large = mem_is_large,
@@ -414,6 +460,8 @@ struct checkpoint *checkpoint_mem_create(void)
         .seek_run = mem_seek_run,
         .next = mem_next,
         .close = mem_close,
+        .touch = mem_touch,
+        .faults = mem_faults,
         .rows = mem_rows_total,
         .bytes_used = mem_bytes_used,
         .format = mem_format,

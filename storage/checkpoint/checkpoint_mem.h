@@ -7,4 +7,6 @@
  * a process death would; the committed state survives for as long as the object. */
 struct checkpoint *checkpoint_mem_create(void);
 void checkpoint_mem_crash(struct checkpoint *c);
+/* Reports a page fault after so many point reads, as a checkpoint larger than memory would; 0: never. */
+void checkpoint_mem_chill(struct checkpoint *c, uint64_t reads_per_fault);
 #endif

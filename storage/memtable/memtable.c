@@ -58,7 +58,7 @@ struct memtable {
         uint64_t rows;
         struct kv_range *ranges;
         uint32_t range_count, range_room;
-    } classes[STORE_CLASSES];
+    } classes[STORE_TABLES];
 };
 
 struct target { /* what is searched for */
@@ -122,7 +122,7 @@ struct memtable *memtable_create(size_t bytes_expected)
 void memtable_destroy(struct memtable *t)
 {
     if (t == NULL) return;
-    for (int c = 0; c < STORE_CLASSES; c++)
+    for (int c = 0; c < STORE_TABLES; c++)
         free(t->classes[c].ranges);
     munmap(t->chains, ((size_t)t->chain_mask + 1) * sizeof *t->chains);
     memtable_arena_free(&t->arena);
@@ -131,7 +131,7 @@ void memtable_destroy(struct memtable *t)
 
 void memtable_reset(struct memtable *t, size_t bytes_kept)
 {
-    for (int c = 0; c < STORE_CLASSES; c++)
+    for (int c = 0; c < STORE_TABLES; c++)
         free(t->classes[c].ranges);
     memset(t->classes, 0, sizeof t->classes);
     memset(t->chains, 0, ((size_t)t->chain_mask + 1) * sizeof *t->chains);
@@ -153,7 +153,7 @@ void memtable_freeze(struct memtable *t)
 
 void memtable_succeed(struct memtable *t, const struct memtable *before)
 {
-    for (int c = 0; c < STORE_CLASSES; c++) t->classes[c].eager = before->classes[c].sought;
+    for (int c = 0; c < STORE_TABLES; c++) t->classes[c].eager = before->classes[c].sought;
 }
 
 /* The tree */
@@ -664,7 +664,7 @@ uint64_t memtable_rows(const struct memtable *t, enum store_class class)
 
 bool memtable_is_empty(const struct memtable *t)
 {
-    for (int c = 0; c < STORE_CLASSES; c++)
+    for (int c = 0; c < STORE_TABLES; c++)
         if (t->classes[c].rows != 0 || t->classes[c].range_count != 0) return false;
     return true;
 }

@@ -88,7 +88,7 @@ static enum kv_err install_check(struct install *i)
     return KV_OK;
 }
 
-static enum kv_err install_rows(struct install *i)
+static enum kv_err install_rows(struct install *i, struct indexer *x)
 {
     struct checkpoint *c = i->checkpoint;
     struct store_row row;
@@ -102,7 +102,7 @@ static enum kv_err install_rows(struct install *i)
             i->mark.state = CHECKPOINT_GROUP_LIVE;
             return c->ops->mark(c, &i->mark);
         }
-        if (err == KV_OK) err = c->ops->put(c, &row);
+        if (err == KV_OK) err = indexer_put(x, &row);
         if (err != KV_OK) return err;
         if (row.class != STORE_DEDUP) continue;
         uint32_t hash = memtable_hash(STORE_DEDUP, row.key, row.sub);
@@ -115,11 +115,11 @@ static enum kv_err install_write(struct install *i)
 {
     struct checkpoint *c = i->checkpoint;
     enum kv_err err = i->reading ? KV_OK : install_open(i);
-    if (err == KV_OK) err = c->ops->begin(c);
-    if (err != KV_OK) return err;
-    err = install_rows(i);
+    struct indexer x;
+    if (err == KV_OK) err = indexer_begin(&x, c);
+    if (err == KV_OK) err = install_rows(i, &x);
     if (err == KV_OK && i->records.failed) err = KV_BUSY;
-    if (err == KV_OK) err = c->ops->commit(c);
+    if (err == KV_OK) err = indexer_commit(&x);
     if (err != KV_OK) c->ops->abort(c);
     return err;
 }
@@ -151,6 +151,7 @@ static void install_finish(struct install *i, enum kv_err err)
     struct store *s = i->job.store;
     struct group *g = group_find(s, i->group);
     if (g != NULL) g->installing = false;
+    if (g != NULL) tally_forget(s, g);
     if (err == KV_IO) store_poison(s, err);
     job_end(&i->job);
     install_discard(&i->job);
@@ -184,7 +185,7 @@ static void install_keep(struct install *i)
     struct group *g = group_find(s, i->group);
     snapshot_finish(&i->reader);
     i->reading = i->at_end = false;
-    if (!group_descriptor_set(g, i->mark.descriptor)) {
+    if (!group_descriptor_set(s, g, i->mark.descriptor)) {
         store_poison(s, KV_NO_MEMORY);
         install_finish(i, KV_POISONED);
         return;
@@ -242,13 +243,14 @@ static void install_written(struct install *i)
     struct store *s = i->job.store;
     struct group *g = group_find(s, i->group);
     enum kv_err err = s->o.checkpoint->ops->view_renew(s->view);
-    if (err != KV_OK || !group_descriptor_set(g, i->mark.descriptor)) {
+    if (err != KV_OK || !group_descriptor_set(s, g, i->mark.descriptor)) {
         store_poison(s, err == KV_OK ? KV_BUSY : err);
         install_finish(i, KV_POISONED);
         return;
     }
     retired_drop(s); /* it still says that the range is empty */
-    budget_measure(s);
+    store_view_changed(s);
+    expiry_forget(s);
     i->phase = INSTALL_DONE;
     i->append = (struct log_append){.done = install_logged, .group = i->group};
     err = log_reset(s->log, i->group, i->mark.index, i->mark.term, &i->append);

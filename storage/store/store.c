@@ -228,7 +228,7 @@ enum kv_err store_open(const struct store_options *o, uint64_t store_id_seed, ui
     kv_map_init(&s->groups);
     kv_slab_init(&s->groups_slab, sizeof(struct group));
     enum kv_err err = store_recover(s, store_id_seed);
-    if (err == KV_OK) budget_measure(s);
+    if (err == KV_OK) store_view_changed(s);
     s->active = memtable_create(budget_table_bytes(s, 0));
     if (err == KV_OK && s->active == NULL) err = KV_NO_MEMORY;
     if (err == KV_OK) seen_begin(s);
@@ -250,6 +250,7 @@ void store_close(struct store *s)
     memtable_destroy(s->frozen);
     memtable_destroy(s->retired);
     seen_free(&s->seen);
+    cold_free(&s->cold);
     if (s->view != NULL) s->o.checkpoint->ops->view_close(s->view);
     groups_free(s);
     free(s);
@@ -317,13 +318,36 @@ bool store_append_with(struct store *s, const struct log_append *a, const struct
 
 void store_flush(struct store *s, bool inline_ok)
 {
+    cold_step(s);
     budget_step(s);
     fold_step(s);
     if (s->o.now_ns != NULL) space_step(s);
     if (!s->poisoned) log_flush(s->log, inline_ok);
 }
 
+void store_upkeep(struct store *s)
+{
+    if (s->poisoned) return;
+    tally_step(s);
+    expiry_step(s);
+}
+
 /* State */
+
+void store_view_changed(struct store *s)
+{
+    s->classes_stored = 0;
+    for (int k = 0; k < STORE_CLASSES; k++)
+        if (s->o.checkpoint->ops->rows(s->view, (enum store_class)k) > 0) s->classes_stored |= 1u << k;
+    budget_measure(s);
+    expiry_look(s);
+}
+
+bool store_may_have(const struct store *s, enum store_class class)
+{
+    return (s->classes_stored >> class & 1) != 0 || memtable_rows(s->active, class) > 0 ||
+           (s->frozen != NULL && memtable_rows(s->frozen, class) > 0);
+}
 
 uint32_t store_hint(const struct store *s, enum store_class class, struct kv_slice key, struct kv_slice sub)
 {
@@ -358,9 +382,10 @@ void store_apply(struct store *s, uint32_t group, uint64_t index, uint64_t term,
     for (uint32_t i = 0; i < op_count && ok; i++) {
         const struct store_op *op = &ops[i];
         uint64_t rows_before = memtable_rows(s->active, op->row.class);
+        if (op->row.class == STORE_DATA) tally_applying(s, g, op);
         switch (op->kind) {
         case STORE_PUT:
-            ok = memtable_put(s->active, &op->row);
+            ok = memtable_put(s->active, &op->row) && (op->row.class != STORE_DATA || expiry_applied(s, &op->row));
             if (op->row.class == STORE_DEDUP) seen_add(&s->seen, memtable_hash(STORE_DEDUP, op->row.key, op->row.sub));
             break;
         case STORE_DELETE: ok = memtable_delete(s->active, &op->row); break;
@@ -380,22 +405,41 @@ void store_apply(struct store *s, uint32_t group, uint64_t index, uint64_t term,
     g->dirty = true;
 }
 
-enum kv_err store_get(struct store *s, enum store_class class, struct kv_slice key,
-                      struct kv_slice sub, struct kv_slice *value)
+enum memtable_found store_tables_get(const struct store *s, enum store_class class, struct kv_slice key,
+                                     struct kv_slice sub, struct kv_slice *value)
 {
-    if (class == STORE_DEDUP && seen_never(&s->seen, memtable_hash(class, key, sub))) return KV_NOT_FOUND;
+    if (class == STORE_DEDUP && seen_never(&s->seen, memtable_hash(class, key, sub))) return MEMTABLE_DELETED;
     const struct memtable *tables[] = {s->active, s->frozen, s->retired};
-    for (size_t i = 0; i < sizeof tables / sizeof *tables; i++) {
-        if (tables[i] == NULL) continue;
-        switch (memtable_get(tables[i], class, key, sub, value)) {
-        case MEMTABLE_VALUE: return KV_OK;
-        case MEMTABLE_DELETED: return KV_NOT_FOUND;
-        case MEMTABLE_NOTHING: break;
-        }
-    }
+    enum memtable_found found = MEMTABLE_NOTHING;
+    for (size_t i = 0; i < sizeof tables / sizeof tables[0] && found == MEMTABLE_NOTHING; i++)
+        if (tables[i] != NULL) found = memtable_get(tables[i], class, key, sub, value);
+    return found;
+}
+
+static enum kv_err checkpoint_get(struct store *s, enum store_class class, struct kv_slice key, struct kv_slice sub,
+                                  struct kv_slice *value)
+{
     if (s->view == NULL) return KV_IO; /* poisoned */
     enum kv_err err = s->o.checkpoint->ops->get(s->view, class, key, sub, value);
     if (err == KV_CORRUPT || err == KV_IO) store_poison(s, err); /* not this row alone: nothing in it is to be trusted */
+    cold_note_read(s, err == KV_OK ? value->size : 0);
+    return err;
+}
+
+enum kv_err store_lookup(struct store *s, enum store_class class, struct kv_slice key, struct kv_slice sub,
+                         struct kv_slice *value)
+{
+    enum memtable_found found = store_tables_get(s, class, key, sub, value);
+    if (found != MEMTABLE_NOTHING) return found == MEMTABLE_VALUE ? KV_OK : KV_NOT_FOUND;
+    return checkpoint_get(s, class, key, sub, value);
+}
+
+enum kv_err store_get(struct store *s, enum store_class class, struct kv_slice key,
+                      struct kv_slice sub, struct kv_slice *value)
+{
+    enum memtable_found found = store_tables_get(s, class, key, sub, value);
+    if (found != MEMTABLE_NOTHING) return found == MEMTABLE_VALUE ? KV_OK : KV_NOT_FOUND;
+    enum kv_err err = checkpoint_get(s, class, key, sub, value);
     /* It says the same as the checkpoint: a row of that may join it. */
     bool joins = err == KV_OK && class == STORE_DATA && s->retired != NULL && value->size <= CACHED_VALUE_MAX;
     if (joins && memtable_bytes(s->retired) < budget_table_bytes(s, 0))

@@ -152,6 +152,54 @@ void store_describe(struct store *s, uint32_t group, struct kv_slice descriptor)
 enum kv_err store_get(struct store *s, enum store_class class, struct kv_slice key,
                       struct kv_slice sub, struct kv_slice *value);
 
+/* False only if the store has no row of that class. */
+bool store_may_have(const struct store *s, enum store_class class);
+
+/* While the store is cold, recent reads have waited for the disk. Callers then have rows brought into the page cache
+ * by other threads before they read them. This changes no result. */
+bool store_is_cold(const struct store *s);
+struct store_warm {                     /* the caller's memory until done, or until store_close() */
+    void (*done)(struct store_warm *w); /* when `pending` has fallen to 0 */
+    uint32_t pending;                   /* stays 0 if all rows were in memtables */
+};
+/* Both copy class, key and sub. The work begins with the next store_flush(). */
+void store_warm_row(struct store *s, struct store_warm *w, const struct store_row *row);
+void store_warm_prefix(struct store *s, struct store_warm *w, const struct store_row *prefix, uint32_t rows_max);
+
+/* Background work: recounts, the key index, compaction. Call it about every 10 ms. */
+void store_upkeep(struct store *s);
+
+struct store_tally { /* of rows of STORE_DATA */
+    uint64_t keys;
+    uint64_t expiring; /* keys with a deadline */
+    uint64_t bytes;    /* of keys and values */
+};
+/* A group's tally, in constant time. It includes expired keys that are not removed yet. It is exact up to about 20,000
+ * writes a second, and estimated from samples above that until a recount. */
+struct store_tally store_tally(const struct store *s, uint32_t group);
+bool store_tally_is_known(const struct store *s, uint32_t group); /* not just after a start or a change of range */
+
+/* Counts the live keys of the first page of a range exactly, as of this call. The cost follows the rows in the
+ * memtables, not those in the checkpoint. */
+struct store_count {
+    void (*done)(struct store_count *n, enum kv_err err);
+    struct kv_range range; /* borrowed until done */
+    uint64_t clock_ms;     /* keys with a deadline up to this are left out; their bytes are not */
+    uint64_t wall_ms;
+    /* out */
+    struct store_tally live;
+    bool is_undecided;   /* a key has a deadline in (clock_ms, wall_ms] */
+    struct row_key next; /* where the next page begins; empty: this was the last */
+};
+enum kv_err store_count(struct store *s, struct store_count *n); /* an error is told at once, and done not called */
+
+/* Reports the next page of keys whose rows may be removed at `now_ms`, later and on the loop. It does nothing while a
+ * page is being read, or if nothing is due. A key is reported again about every 100 ms until its row is gone, and may
+ * have been written since. Needs state format 3. */
+enum { STORE_PLACEHOLDER_MS = 3600 * 1000 }; /* a WATCH placeholder may be removed so long after it was last watched */
+typedef void store_expired_fn(void *context, struct kv_slice *keys, uint32_t count); /* may reorder them */
+void store_find_expired(struct store *s, uint64_t now_ms, store_expired_fn *found, void *context);
+
 /* A scan sees one instant (R6): memtables are copied within the budget on the loop, the
  * checkpoint's part is read in work(), and the merge is done before `done`. */
 struct store_scan {
@@ -269,6 +317,7 @@ void store_sizes(struct store *s, struct store_sizes *x);
 struct store_stats {
     uint64_t memtable_bytes, frozen_bytes, checkpoint_bytes, log_bytes, checkpoints, checkpoint_ns_last;
     uint64_t appends, syncs, rows_folded;
+    uint64_t cold_reads; /* rows fetched off the loop */
 };
 void store_stats(const struct store *s, struct store_stats *out);
 #endif

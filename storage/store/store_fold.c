@@ -32,6 +32,7 @@ struct fold {
     struct job job;
     enum fold_state state;
     struct checkpoint *checkpoint;
+    struct indexer indexer;
     const struct memtable *table; /* the store's frozen one; NULL: only marks */
     struct fold_part {
         struct kv_slice from;        /* in `bytes`; rows up to the next part's are of this group, if of any */
@@ -73,17 +74,16 @@ static struct kv_slice earlier_end(struct kv_slice a, struct kv_slice b)
 
 static enum kv_err fold_class(struct fold *f, enum store_class class, struct kv_range part, struct fold_rows *rows)
 {
-    struct checkpoint *c = f->checkpoint;
     uint32_t count;
     const struct kv_range *ranges = memtable_ranges(f->table, class, &count);
     for (uint32_t i = 0; i < count; i++) { /* beneath the rows: those are newer */
         struct kv_range r = {later(ranges[i].from, part.from), earlier_end(ranges[i].to, part.to)};
         if (r.to.size != 0 && kv_slice_cmp(r.from, r.to) >= 0) continue;
-        enum kv_err err = c->ops->delete_range(c, class, r);
+        enum kv_err err = indexer_delete_range(&f->indexer, class, r);
         if (err != KV_OK) return err;
     }
     for (; rows->valid && (part.to.size == 0 || kv_slice_cmp(rows->row.key, part.to) < 0); rows_next(rows)) {
-        enum kv_err err = rows->deleted ? c->ops->del(c, &rows->row) : c->ops->put(c, &rows->row);
+        enum kv_err err = rows->deleted ? indexer_del(&f->indexer, &rows->row) : indexer_put(&f->indexer, &rows->row);
         if (err != KV_OK) return err;
         f->rows++;
     }
@@ -109,8 +109,8 @@ static enum kv_err fold_parts(struct fold *f, struct fold_rows *rows)
         else if (err == KV_OK && i < f->part_count) err = c->ops->mark(c, &f->parts[i].mark);
         if (err != KV_OK) return err;
         if (last || f->is_whole || !c->ops->is_large(c)) continue;
-        err = c->ops->commit(c);
-        if (err == KV_OK) err = c->ops->begin(c);
+        err = indexer_commit(&f->indexer);
+        if (err == KV_OK) err = indexer_begin(&f->indexer, c);
         if (err != KV_OK) return err;
     }
     return ap_mark == NULL ? KV_OK : c->ops->mark(c, ap_mark);
@@ -128,12 +128,12 @@ static void fold_run(struct job *j)
         if (rows[k].sorted == NULL) err = KV_NO_MEMORY;
         else rows_next(&rows[k]);
     }
-    if (err == KV_OK) err = c->ops->begin(c);
+    if (err == KV_OK) err = indexer_begin(&f->indexer, c);
     if (err == KV_OK) err = c->ops->format_raise(c, f->format);
     if (err == KV_OK) err = sweep_run(&f->sweep, c);
     sweep_free(&f->sweep, c); /* its view would keep the pages that the transactions free from being reused */
     if (err == KV_OK) err = fold_parts(f, rows);
-    if (err == KV_OK) err = c->ops->commit(c);
+    if (err == KV_OK) err = indexer_commit(&f->indexer);
     if (err != KV_OK) c->ops->abort(c);
     for (int k = 0; k < STORE_CLASSES; k++) memtable_sorted_destroy(rows[k].sorted);
     j->err = err;
@@ -252,7 +252,7 @@ static void fold_finish(struct fold *f)
     for (uint32_t i = 0; i < f->part_count; i++)
         group_checkpointed(s, &f->parts[i].mark);
     s->sweep = f->sweep.at;
-    budget_measure(s);
+    store_view_changed(s);
     seen_checkpointed(s);
     s->fold_shortage = KV_OK;
     s->stats.checkpoints++;

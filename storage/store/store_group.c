@@ -71,12 +71,14 @@ void groups_free(struct store *s)
 
 /* Range and retention are all the store wants to know of a descriptor, and only for the
  * dedup sweep: one that does not decode is kept all the same, its records are not swept. */
-bool group_descriptor_set(struct group *g, struct kv_slice descriptor)
+bool group_descriptor_set(struct store *s, struct group *g, struct kv_slice descriptor)
 {
     if (!slice_dup(descriptor, &g->descriptor)) return false;
     struct descriptor d;
     g->has_range = descriptor_decode(descriptor, &d) == KV_OK;
     if (!g->has_range) return true;
+    if (!g->tally.is_known || !kv_slice_eq(kv_key_slice(&d.from), g->from) || !kv_slice_eq(kv_key_slice(&d.to), g->to))
+        tally_forget(s, g);
     if (!slice_dup(kv_key_slice(&d.from), &g->from) || !slice_dup(kv_key_slice(&d.to), &g->to)) return false;
     g->range_epoch = d.range_epoch;
     g->retention_ms = d.dedup_retention_ms;
@@ -176,7 +178,7 @@ void store_describe(struct store *s, uint32_t group, struct kv_slice descriptor)
 {
     struct group *g = group_find(s, group);
     assert(g != NULL && g->state == CHECKPOINT_GROUP_LIVE);
-    if (!group_descriptor_set(g, descriptor)) store_poison(s, KV_NO_MEMORY);
+    if (!group_descriptor_set(s, g, descriptor)) store_poison(s, KV_NO_MEMORY);
     g->dirty = true;
 }
 

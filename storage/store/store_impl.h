@@ -4,6 +4,7 @@
 #include "client/base/map.h"
 #include "client/base/slab.h"
 #include "storage/memtable/memtable.h"
+#include "storage/store/key_index.h"
 #include "storage/store/store.h"
 
 /* What the files of the store share. Reading order: store.c (open, apply, get, flush),
@@ -43,6 +44,11 @@ struct group {
     bool dirty;   /* its mark goes with the next checkpoint */
     uint64_t applied, applied_term, clock_ms;
     uint64_t table_rows; /* that it added to the active memtable */
+    struct {
+        bool is_known, is_exact;
+        struct store_tally sum; /* an estimate may fall below zero, modulo 2^64 */
+        uint64_t generation;    /* changes when a recount under way becomes worthless */
+    } tally;
     uint64_t checkpointed, released;
     uint64_t owed_index, owed_term; /* INSTALLING: the snapshot's, of which the mark says them too */
     uint64_t checkpointed_clock_ms; /* of the last committed mark: no entry is applied again with an earlier one */
@@ -56,15 +62,6 @@ struct group {
     uint32_t absorbed; /* TOMBSTONE: by whom owns its rows, as of that range epoch */
     bool gone;         /* LIVE: absorbed, says another node */
 };
-
-struct row_key { /* a key of any class, with its own storage */
-    uint16_t size;
-    uint8_t bytes[STORE_KEY_BYTES_MAX];
-};
-static inline struct kv_slice row_key_slice(const struct row_key *k)
-{
-    return kv_slice(k->bytes, k->size);
-}
 
 enum { SNAPSHOT_FILE_BYTES = 64 };
 
@@ -89,6 +86,38 @@ struct budget {                    /* store_budget.c */
     uint64_t cut_ns, paced_ns;
     uint64_t window_ns, window_bytes; /* applied since then */
     bool is_idle;
+};
+
+struct tallies { /* store_tally.c */
+    uint32_t lookups_spent, countdown;
+    uint64_t refilled_ms, random, generation;
+    bool has_work, is_counting;
+    bool is_disturbed; /* some tally has become an estimate since the recount began */
+    uint32_t cursor;   /* into store.ordered */
+    uint64_t rest_until_ns;
+    /* The recount under way, and its group as it began. */
+    uint32_t group, pages;
+    uint64_t group_generation, applied, started_ns;
+    struct store_tally before, counted;
+    struct store_count count;
+    struct row_key from, to;
+};
+
+struct expiry {                       /* store_expiry.c */
+    uint64_t floor_ms, next_floor_ms; /* next: as far as the pass under way knows */
+    uint64_t until_ms, rest_until_ns, build_ns;
+    bool is_indexed, is_building, is_in_pass, is_reading;
+    store_expired_fn *found;
+    void *context;
+    struct store_scan scan;
+    struct row_key from;
+};
+
+struct cold {                 /* store_cold.c */
+    uint32_t rows_until_warm; /* 0: warm */
+    uint32_t waiting_count, batches;
+    uint64_t reads_unchecked, loop_faults;
+    struct warm_row *waiting, *waiting_last;
 };
 
 struct store {
@@ -122,6 +151,10 @@ struct store {
     struct record_place sweep; /* where the next dedup sweep goes on */
     struct seen seen;
     struct budget budget;
+    struct cold cold;
+    struct tallies tallies;
+    struct expiry expiry;
+    uint32_t classes_stored; /* a bit for each class with rows in the view */
     uint64_t names; /* numbers of export files */
     struct store_stats stats;
 };
@@ -136,6 +169,29 @@ void store_poison(struct store *s, enum kv_err err);
 void store_damage_set(struct store *s, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 
+/* What the memtables say of a row, and store_get() without its cache fill. */
+enum memtable_found store_tables_get(const struct store *s, enum store_class class, struct kv_slice key,
+                                     struct kv_slice sub, struct kv_slice *value);
+enum kv_err store_lookup(struct store *s, enum store_class class, struct kv_slice key, struct kv_slice sub,
+                         struct kv_slice *value);
+void store_view_changed(struct store *s); /* it was opened, or renewed after a checkpoint or an install */
+
+/* store_cold.c */
+void cold_note_read(struct store *s, size_t bytes); /* of the checkpoint, on the loop */
+void cold_step(struct store *s);
+void cold_free(struct cold *c);
+
+/* store_tally.c */
+void tally_applying(struct store *s, struct group *g, const struct store_op *op); /* of STORE_DATA, before it is */
+void tally_forget(struct store *s, struct group *g); /* its range changed, or its rows did by other means */
+void tally_step(struct store *s);
+
+/* store_expiry.c */
+bool expiry_applied(struct store *s, const struct store_row *row); /* put into STORE_DATA; false: no memory */
+void expiry_forget(struct store *s);                               /* rows went straight into the checkpoint */
+void expiry_look(struct store *s);
+void expiry_step(struct store *s);
+
 /* store_identity.c: {store id, node id} of the directory, or a new one. Blocking. */
 enum kv_err identity_impair(struct store *s); /* blocking */
 enum kv_err identity_load(struct store *s, uint64_t id_seed, bool state_is_empty);
@@ -143,7 +199,7 @@ enum kv_err identity_load(struct store *s, uint64_t id_seed, bool state_is_empty
 /* store_group.c */
 struct group *group_find(const struct store *s, uint32_t group);
 struct group *group_add(struct store *s, uint32_t group); /* NULL: no memory */
-bool group_descriptor_set(struct group *g, struct kv_slice descriptor);
+bool group_descriptor_set(struct store *s, struct group *g, struct kv_slice descriptor);
 void groups_free(struct store *s);
 void group_checkpointed(struct store *s, const struct checkpoint_mark *m);
 /* The mark of a group as of now; borrows the group's memory. */

@@ -92,7 +92,7 @@ enum kv_err store_group_create(struct store *s, uint32_t group, uint32_t replica
     if (c == NULL) return KV_BUSY;
     if (g == NULL) g = group_add(s, group);
     if (g != NULL) g->state = CHECKPOINT_GROUP_LIVE;
-    if (g == NULL || !group_descriptor_set(g, descriptor) || (owed_index != 0 && !owe(g, owed_index, owed_term))) {
+    if (g == NULL || !group_descriptor_set(s, g, descriptor) || (owed_index != 0 && !owe(g, owed_index, owed_term))) {
         free(c);
         if (g != NULL) group_bury(g, tombstone);
         return KV_BUSY;
@@ -137,7 +137,7 @@ bool store_has_room(const struct store *s, uint32_t groups)
 static enum kv_err birth_of_new(struct store *s, uint32_t group, uint32_t replica, struct kv_slice descriptor)
 {
     struct group *g = group_add(s, group);
-    if (g == NULL || !group_descriptor_set(g, descriptor)) return KV_BUSY;
+    if (g == NULL || !group_descriptor_set(s, g, descriptor)) return KV_BUSY;
     g->replica = replica;
     return log_group_create(s->log, group, replica, STORE_BIRTH_INDEX, STORE_BIRTH_TERM);
 }
@@ -150,7 +150,7 @@ enum kv_err store_group_birth(struct store *s, uint32_t group, uint32_t replica,
     if (g != NULL && !(g->unborn && g->replica == replica)) return KV_CONFLICT;
     enum kv_err err = KV_OK;
     if (g == NULL) err = birth_of_new(s, group, replica, descriptor);
-    else if (!group_descriptor_set(g, descriptor)) err = KV_BUSY;
+    else if (!group_descriptor_set(s, g, descriptor)) err = KV_BUSY;
     if (err != KV_OK) { /* half a group is in memory: as in store_apply() */
         store_poison(s, err);
         return err;

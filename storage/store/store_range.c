@@ -47,10 +47,10 @@ static enum kv_err wipe_class(struct checkpoint *c, struct checkpoint_view *v,
         if (err != KV_OK) return err;
         bool last = to.size == 0 || !kv_range_has(range, row_key_slice(&to));
         struct kv_range piece = {row_key_slice(&from), last ? range.to : row_key_slice(&to)};
-        err = c->ops->begin(c);
-        if (err != KV_OK) return err;
-        err = c->ops->delete_range(c, class, piece);
-        if (err == KV_OK) err = c->ops->commit(c);
+        struct indexer x;
+        err = indexer_begin(&x, c);
+        if (err == KV_OK) err = indexer_delete_range(&x, class, piece);
+        if (err == KV_OK) err = indexer_commit(&x);
         if (err != KV_OK) {
             c->ops->abort(c);
             return err;

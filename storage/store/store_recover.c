@@ -42,7 +42,7 @@ static void mark_load(void *context, const struct checkpoint_mark *m)
         g->applied = g->applied_term = g->checkpointed = 0;
         if (!slice_dup(m->descriptor, &g->wipe)) marks->err = KV_NO_MEMORY;
     }
-    if (!group_descriptor_set(g, descriptor)) marks->err = KV_NO_MEMORY;
+    if (!group_descriptor_set(marks->s, g, descriptor)) marks->err = KV_NO_MEMORY;
 }
 
 struct reset {

@@ -30,6 +30,11 @@ static enum kv_err stingy_delete_range(struct checkpoint *c, enum store_class k,
 {
     return stingy_of(c)->inner->ops->delete_range(stingy_of(c)->inner, k, r);
 }
+static enum kv_err stingy_find(struct checkpoint *c, enum store_class k, struct kv_slice key, enum checkpoint_find where,
+                               struct store_row *row)
+{
+    return stingy_of(c)->inner->ops->find(stingy_of(c)->inner, k, key, where, row);
+}
 static enum kv_err stingy_mark(struct checkpoint *c, const struct checkpoint_mark *m)
 {
     return stingy_of(c)->inner->ops->mark(stingy_of(c)->inner, m);
@@ -75,6 +80,7 @@ static void stingy_wrap(struct stingy *s, struct node *n)
     s->ops.put = stingy_put;
     s->ops.del = stingy_del;
     s->ops.delete_range = stingy_delete_range;
+    s->ops.find = stingy_find;
     s->ops.mark = stingy_mark;
     s->ops.format_raise = stingy_format_raise;
     s->ops.is_large = stingy_is_large;

@@ -1,0 +1,137 @@
+#include <stdlib.h>
+
+#include "server/commands/dedup.h"
+#include "server/group/group_impl.h"
+#include "server/request/request.h"
+
+/* While the store is cold, reads and committed entries wait until other threads have fetched their rows (R5). They
+ * then run on the loop as always, so a row that was missed here costs time but changes no result. */
+struct warming {
+    struct worker_job job;
+    struct store_warm io;
+    struct worker *w;
+    uint32_t group, range_epoch;
+    uint64_t life;
+    struct request *request; /* of a read; NULL: it has ended */
+};
+
+static void discard(struct worker_job *j)
+{
+    free(container_of(j, struct warming, job));
+}
+
+static struct warming *warming_make(struct group *g, void (*done)(struct store_warm *))
+{
+    struct warming *x = malloc(sizeof *x);
+    if (x == NULL) return NULL;
+    *x = (struct warming){.job.discard = discard,
+                          .io.done = done,
+                          .w = g->w,
+                          .group = g->id,
+                          .range_epoch = g->descriptor.range_epoch,
+                          .life = g->life};
+    return x;
+}
+
+/* False: nothing has to be fetched, and it is freed. */
+static bool warming_begin(struct warming *x)
+{
+    if (x->io.pending == 0) {
+        free(x);
+        return false;
+    }
+    worker_job_begin(x->w, &x->job);
+    worker_turn(x->w);
+    return true;
+}
+
+/* Frees it, and returns its group if that still exists. */
+static struct group *warming_end(struct warming *x)
+{
+    struct group *g = worker_group(x->w, x->group);
+    if (g != NULL && g->life != x->life) g = NULL;
+    worker_job_end(&x->job);
+    free(x);
+    return g;
+}
+
+static void warm_command(struct group *g, struct warming *x, const struct command *c)
+{
+    uint8_t sub[STORE_SUB_BYTES];
+    struct kv_key key;
+    uint32_t first, step, count = kv_op_keys(kv_op_info(c->op), c->arg_count, &first, &step);
+    for (uint32_t i = 0; i < count; i++) {
+        if (kv_key_encode(&g->rule, c->args[first + i * step], &key) != KV_OK) continue;
+        struct store_row row = {.class = STORE_DATA, .key = kv_key_slice(&key)};
+        store_warm_row(g->w->store, &x->io, &row);
+        if (i > 0 || c->sequence == 0) continue;
+        command_sub(c, sub);
+        store_warm_row(g->w->store, &x->io, &(struct store_row){STORE_DEDUP, .key = row.key, .sub = {sub, sizeof sub}});
+    }
+}
+
+/* ---- reads ---- */
+
+static void abandon(struct request *r)
+{
+    ((struct warming *)r->children)->request = NULL;
+    r->children = NULL;
+}
+
+static void read_warmed(struct store_warm *io)
+{
+    struct warming *x = container_of(io, struct warming, io);
+    struct request *r = x->request;
+    uint32_t range_epoch = x->range_epoch;
+    struct group *g = warming_end(x);
+    if (r == NULL) return;
+    r->state = REQUEST_NEW;
+    r->children = NULL;
+    worker_clock_forget(r->w);
+    if (g == NULL || !group_is_running(g) || g->rowless) request_park(r, 1);
+    else if (g->descriptor.range_epoch != range_epoch) request_redirect(r);
+    else group_read_warm(g, r);
+}
+
+bool cold_read_waits(struct group *g, struct request *r)
+{
+    if (g->id == KV_PARTITION_SYSTEM) return false;
+    if (!request_own(r)) return true;
+    struct warming *x = warming_make(g, read_warmed);
+    if (x == NULL) return false;
+    warm_command(g, x, &(struct command){.op = r->body.op, .args = r->body.args, .arg_count = r->body.arg_count});
+    if (!warming_begin(x)) return false;
+    x->request = r;
+    r->phase = KV_PHASE_READ;
+    r->state = REQUEST_FANNED;
+    r->children = x;
+    r->abandon = abandon;
+    return true;
+}
+
+/* ---- apply ---- */
+
+static void entries_warmed(struct store_warm *io)
+{
+    struct group *g = warming_end(container_of(io, struct warming, io));
+    if (g == NULL) return;
+    g->fetching = false;
+    group_touch(g);
+}
+
+bool cold_apply_waits(struct group *g, const struct log_entry *entries, uint32_t count)
+{
+    if (g->id == KV_PARTITION_SYSTEM || g->applied < g->warmed_to) return false;
+    struct warming *x = warming_make(g, entries_warmed);
+    if (x == NULL) return false;
+    struct kv_arena arena = {0};
+    struct command c;
+    for (uint32_t i = 0; i < count; i++) {
+        if (command_decode(entries[i].bytes, &arena, &c) == KV_OK) warm_command(g, x, &c);
+        kv_arena_reset(&arena);
+    }
+    kv_arena_free(&arena);
+    g->warmed_to = g->applied + count;
+    g->fetching = warming_begin(x);
+    return g->fetching;
+}

@@ -1,0 +1,59 @@
+#ifndef STORAGE_KEY_INDEX_H
+#define STORAGE_KEY_INDEX_H
+#include "storage/store/store.h"
+
+/* The key index: counts and deadlines of the rows of STORE_DATA, in the table STORE_INDEX of a format 3 checkpoint.
+ * It is derived data. It changes in the same transaction as the rows, where their pages are at hand anyway, and it
+ * knows no groups, so splits, merges and snapshots need not carry it. Layout: docs/storage-formats.md.
+ *
+ *   blocks      the key space is cut into runs of at most INDEX_BLOCK_KEYS keys, each with its tally
+ *   deadlines   one row for each key with a TTL, in order of the time at which it may be removed
+ *   watermark   an index is built in key order, and covers the keys below this one */
+enum { INDEX_BLOCK_KEYS = 1024, INDEX_DEADLINE_KEY_BYTES = 1 + 8 + 8 };
+
+struct row_summary {          /* what the index knows of one row; zero: there is no row */
+    struct store_tally tally; /* a WATCH placeholder has bytes, but is no key */
+    uint64_t remove_ms;       /* 0: never */
+};
+struct row_summary row_summary(struct kv_slice key, struct kv_slice value);
+void tally_add(struct store_tally *to, const struct store_tally *t, int64_t times);
+
+/* A row of deadlines. Memtables hold them too, for their own rows, and never checkpoint them. */
+struct deadline_row {
+    struct store_row row;
+    uint8_t key[INDEX_DEADLINE_KEY_BYTES], value[1 + STORE_KEY_BYTES_MAX];
+};
+void deadline_row_make(struct deadline_row *out, struct kv_slice key, const struct row_summary *summary);
+/* The rows of deadlines from `from_ms` on. The range borrows `memory`. */
+struct kv_range deadline_range(uint64_t from_ms, uint8_t memory[INDEX_DEADLINE_KEY_BYTES]);
+struct deadline {
+    uint64_t remove_ms;
+    bool is_key;
+    struct kv_slice key;
+};
+bool deadline_read(const struct store_row *row, struct deadline *out); /* false: it is no such row */
+
+/* Reading, in a view. */
+bool index_is_complete(const struct checkpoint *c, struct checkpoint_view *v);
+/* Sums the blocks that lie wholly inside `range`; *from and *to are the ends of what they cover. KV_NOT_FOUND: there
+ * is no such block, or one is damaged. */
+enum kv_err index_sum(const struct checkpoint *c, struct checkpoint_view *v, struct kv_range range,
+                      struct store_tally *sum, struct row_key *from, struct row_key *to);
+
+/* A write transaction that keeps the index. The calls stand for those of checkpoint_ops, which must not be used for
+ * rows of STORE_DATA otherwise. After an error the caller aborts the transaction. */
+struct indexer {
+    struct checkpoint *c;
+    bool is_complete;
+    struct row_key watermark; /* unless complete; empty: nothing is indexed */
+    bool has_block, is_dirty; /* the block that the last row fell into */
+    struct row_key from, to;
+    struct store_tally tally;
+};
+enum kv_err indexer_begin(struct indexer *x, struct checkpoint *c);
+enum kv_err indexer_put(struct indexer *x, const struct store_row *row);
+enum kv_err indexer_del(struct indexer *x, const struct store_row *row);
+enum kv_err indexer_delete_range(struct indexer *x, enum store_class class, struct kv_range range);
+enum kv_err indexer_build(struct indexer *x, uint32_t rows_max); /* moves the watermark past so many rows */
+enum kv_err indexer_commit(struct indexer *x);
+#endif

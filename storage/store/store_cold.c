@@ -1,0 +1,169 @@
+#include <stdlib.h>
+
+#include "storage/store/store_impl.h"
+
+/* Cold reads. The checkpoint is a memory map, so reading a page that is not in the page cache stops the thread.
+ *
+ * Asking the kernel before each read would cost more than the read. Instead the loop looks at its count of major page
+ * faults after every few reads. Once it rises the store is cold: callers have threads touch their rows first, and read
+ * them on the loop afterwards. The store is warm again when those threads have met no fault for WARM_AFTER_ROWS. */
+enum {
+    CHECK_EVERY_READS = 8,
+    WARM_AFTER_ROWS = 2048,
+    BATCHES_MAX = 16, /* under way, as many as DISK_LANE_READ has threads */
+    BATCH_ROWS_MAX = 16,
+    PAGE_BYTES = 4096,
+};
+
+struct warm_row {
+    struct warm_row *next;
+    struct store_warm *user;
+    enum store_class class;
+    uint16_t key_size, sub_size;
+    uint32_t following; /* rows to touch from the key on; 0: that of the key alone */
+    uint8_t bytes[];
+};
+
+struct warm_batch {
+    struct job job;
+    struct checkpoint *checkpoint;
+    struct warm_row *rows;
+    uint64_t faults;
+};
+
+void cold_note_read(struct store *s, size_t bytes)
+{
+    struct cold *c = &s->cold;
+    c->reads_unchecked += 1 + bytes / PAGE_BYTES;
+    if (c->reads_unchecked < CHECK_EVERY_READS) return;
+    uint64_t faults = s->o.checkpoint->ops->faults(s->view);
+    if (faults != c->loop_faults) c->rows_until_warm = WARM_AFTER_ROWS;
+    c->loop_faults = faults;
+    c->reads_unchecked = 0;
+}
+
+bool store_is_cold(const struct store *s)
+{
+    return s->cold.rows_until_warm > 0;
+}
+
+/* ---- off the loop ---- */
+
+static void touch_following(const struct checkpoint_ops *ops, struct checkpoint_view *view, const struct warm_row *r)
+{
+    struct kv_slice prefix = kv_slice(r->bytes, r->key_size);
+    struct checkpoint_cursor *cursor;
+    struct store_row row;
+    if (ops->seek(view, r->class, prefix, &cursor) != KV_OK) return;
+    for (uint32_t i = 0; i < r->following && ops->next(cursor, &row) == KV_OK; i++) {
+        if (row.key.size < prefix.size || memcmp(row.key.data, prefix.data, prefix.size) != 0) break;
+        ops->touch(row.value);
+    }
+    ops->close(cursor);
+}
+
+/* Errors are left to the read on the loop, which meets them again. */
+static void batch_run(struct job *j)
+{
+    struct warm_batch *b = container_of(j, struct warm_batch, job);
+    const struct checkpoint_ops *ops = b->checkpoint->ops;
+    struct checkpoint_view *view;
+    if (ops->view_open(b->checkpoint, &view) != KV_OK) return;
+    uint64_t faults_before = ops->faults(view);
+    for (const struct warm_row *r = b->rows; r != NULL; r = r->next) {
+        struct kv_slice key = kv_slice(r->bytes, r->key_size), sub = kv_slice(r->bytes + key.size, r->sub_size), value;
+        if (r->following > 0) touch_following(ops, view, r);
+        else if (ops->get(view, r->class, key, sub, &value) == KV_OK) ops->touch(value);
+    }
+    b->faults = ops->faults(view) - faults_before;
+    ops->view_close(view);
+}
+
+/* ---- on the loop ---- */
+
+static void rows_free(struct warm_row *r)
+{
+    for (struct warm_row *next; r != NULL; r = next) {
+        next = r->next;
+        free(r);
+    }
+}
+
+static void batch_discard(struct job *j)
+{
+    struct warm_batch *b = container_of(j, struct warm_batch, job);
+    rows_free(b->rows);
+    free(b);
+}
+
+static void batch_done(struct job *j)
+{
+    struct warm_batch *b = container_of(j, struct warm_batch, job);
+    struct store *s = j->store;
+    job_end(j);
+    s->cold.batches--;
+    cold_step(s);
+    for (struct warm_row *r = b->rows; r != NULL; r = r->next) {
+        if (b->faults > 0) s->cold.rows_until_warm = WARM_AFTER_ROWS;
+        else if (s->cold.rows_until_warm > 0) s->cold.rows_until_warm--;
+        if (--r->user->pending == 0) r->user->done(r->user);
+    }
+    batch_discard(j);
+}
+
+void cold_step(struct store *s)
+{
+    struct cold *c = &s->cold;
+    while (c->waiting_count > 0 && c->batches < BATCHES_MAX) {
+        struct warm_batch *b = malloc(sizeof *b);
+        if (b == NULL) return;
+        *b = (struct warm_batch){.job = {.run = batch_run, .done = batch_done, .discard = batch_discard},
+                                 .checkpoint = s->o.checkpoint,
+                                 .rows = c->waiting};
+        uint32_t share = 1 + (c->waiting_count - 1) / BATCHES_MAX;
+        if (share > BATCH_ROWS_MAX) share = BATCH_ROWS_MAX;
+        struct warm_row *last = c->waiting;
+        for (uint32_t i = 1; i < share; i++) last = last->next;
+        c->waiting = last->next;
+        c->waiting_count -= share;
+        last->next = NULL;
+        c->batches++;
+        job_begin(s, &b->job);
+        job_work_in(&b->job, DISK_LANE_READ);
+    }
+}
+
+static void enqueue(struct store *s, struct store_warm *w, const struct store_row *row, uint32_t following)
+{
+    struct cold *c = &s->cold;
+    struct warm_row *r = malloc(sizeof *r + row->key.size + row->sub.size);
+    if (r == NULL) return; /* it is read on the loop */
+    *r = (struct warm_row){.user = w,
+                           .class = row->class,
+                           .key_size = (uint16_t)row->key.size,
+                           .sub_size = (uint16_t)row->sub.size,
+                           .following = following};
+    memcpy(r->bytes, row->key.data, row->key.size);
+    if (row->sub.size > 0) memcpy(r->bytes + row->key.size, row->sub.data, row->sub.size);
+    if (c->waiting_count++ == 0) c->waiting = r;
+    else c->waiting_last->next = r;
+    c->waiting_last = r;
+    w->pending++;
+    s->stats.cold_reads++;
+}
+
+void store_warm_row(struct store *s, struct store_warm *w, const struct store_row *row)
+{
+    struct kv_slice value;
+    if (store_tables_get(s, row->class, row->key, row->sub, &value) == MEMTABLE_NOTHING) enqueue(s, w, row, 0);
+}
+
+void store_warm_prefix(struct store *s, struct store_warm *w, const struct store_row *prefix, uint32_t rows_max)
+{
+    if (s->view != NULL && s->o.checkpoint->ops->rows(s->view, prefix->class) > 0) enqueue(s, w, prefix, rows_max);
+}
+
+void cold_free(struct cold *c)
+{
+    rows_free(c->waiting);
+}

@@ -1,0 +1,97 @@
+#include "server/group/group.h"
+#include "storage/checkpoint/checkpoint_mem.h"
+#include "tests/unit/sim/commands.h"
+
+/* Background expiry and cold reads, as clients and operators see them. */
+
+static uint64_t keys_stored(uint32_t node)
+{
+    struct worker *w = cluster_worker(cluster, node);
+    uint64_t keys = 0;
+    for (uint32_t group = 1; group <= KV_PARTITIONS_DEFAULT; group++) keys += store_tally(w->store, group).keys;
+    return keys;
+}
+
+static void set_keys(const char *prefix, unsigned count, const char *options)
+{
+    for (unsigned i = 0; i < count; i++) {
+        char command[64];
+        (void)snprintf(command, sizeof command, "SET %s%u 7%s", prefix, i, options);
+        ck_assert_str_eq(ask(1, command), "+OK\r\n");
+    }
+}
+
+/* Twice, so that no memtable has the rows any more. */
+static void checkpoint_all(void)
+{
+    for (int round = 0; round < 2; round++) {
+        set_keys("filler", 1, "");
+        sim_run_until(sim, sim_now_ns(sim) + KV_MS(200));
+        for (uint32_t node = 1; node <= 3; node++) store_checkpoint(cluster_worker(cluster, node)->store, NULL);
+        sim_run_until(sim, sim_now_ns(sim) + KV_MS(200));
+    }
+}
+
+START_TEST(expired_keys_leave_every_replica_without_being_read)
+{
+    start((struct cluster_options){.nodes = 3});
+    set_keys("old", 50, " PX 8000");
+    checkpoint_all();
+    set_keys("new", 50, " PX 8000");
+    set_keys("late", 20, " EX 3600");
+    ck_assert_str_eq(ask(1, "PERSIST old1"), ":1\r\n");
+    ck_assert_str_eq(ask(1, "EXPIRE new1 3600"), ":1\r\n");
+    RUN_UNTIL(keys_stored(1) == 121)
+    cluster_crash(cluster, 2, SIM_KILL);
+    RUN_UNTIL(keys_stored(1) == 23 && keys_stored(3) == 23)
+    ck_assert(cluster_start(cluster, 2));
+    settle();
+    RUN_UNTIL(keys_stored(2) == 23)
+    ck_assert_str_eq(ask(2, "DBSIZE"), ":23\r\n");
+    ck_assert_str_eq(ask(2, "MGET old1 new1 old2"), "*3\r\n$1\r\n7\r\n$1\r\n7\r\n_\r\n");
+    finish();
+}
+END_TEST
+
+START_TEST(an_expiry_entry_spares_live_keys)
+{
+    start((struct cluster_options){.nodes = 3});
+    ck_assert_str_eq(ask(1, "SET a 1 EX 100"), "+OK\r\n");
+    ck_assert_str_eq(ask(1, "KVEXPIRE a"), ":0\r\n");
+    ck_assert_str_eq(ask(1, "EXISTS a"), ":1\r\n");
+    finish();
+}
+END_TEST
+
+static uint64_t cold_reads(uint32_t node)
+{
+    struct store_stats stats;
+    store_stats(cluster_worker(cluster, node)->store, &stats);
+    return stats.cold_reads;
+}
+
+START_TEST(cold_rows_are_fetched_off_the_loop_for_reads_and_for_apply)
+{
+    char command[64];
+    start((struct cluster_options){.nodes = 3, .work_max_ns = KV_MS(2)});
+    set_keys("{a}", 200, "");
+    checkpoint_all();
+    ck_assert_uint_eq(cold_reads(1) + cold_reads(2) + cold_reads(3), 0);
+    for (uint32_t node = 1; node <= 3; node++) checkpoint_mem_chill(cluster_worker(cluster, node)->o.checkpoint, 1);
+    for (unsigned i = 0; i < 100; i++) {
+        (void)snprintf(command, sizeof command, "GET {a}%u", i);
+        ck_assert_str_eq(ask(1, command), "$1\r\n7\r\n");
+    }
+    ck_assert_uint_ge(cold_reads(leader_of("a")), 90);
+    for (unsigned i = 100; i < 200; i++) {
+        (void)snprintf(command, sizeof command, "INCR {a}%u", i);
+        ck_assert_str_eq(ask(1, command), ":8\r\n");
+    }
+    settle();
+    for (uint32_t node = 1; node <= 3; node++) ck_assert_uint_ge(cold_reads(node), 90);
+    finish();
+}
+END_TEST
+
+UNIT_MAIN("upkeep", expired_keys_leave_every_replica_without_being_read, an_expiry_entry_spares_live_keys,
+          cold_rows_are_fetched_off_the_loop_for_reads_and_for_apply)
