@@ -150,7 +150,8 @@ static enum kv_err value_unwrap(struct kv_call *call, char *cause, size_t cause_
         snprintf(cause, cause_size, "%.*s", (int)(v.text.size - word), (const char *)v.text.data + word);
         return redis_error(v.text);
     }
-    bool kvs = call->op >= KV_OP_KVGET && call->op != KV_OP_KVSCAN;
+    enum kv_op op = call->bare_op != KV_OP_NONE ? call->bare_op : call->op;
+    bool kvs = op >= KV_OP_KVGET && op != KV_OP_KVSCAN && !kv_op_is_redis(op);
     if (!kvs) return KV_OK;
     switch (v.type) {
     case RESP_INTEGER:
@@ -239,6 +240,7 @@ void kv_answer_read(struct kv_call *call, const struct kv_reply *reply, bool is_
     r->tries = call->attempt.tries;
     r->text[0] = 0;
     if (r->err != KV_OK) result_text(call->op, r, cause);
+    else if (call->op == KV_OP_TXN) memcpy(r->text, cause, sizeof cause); /* its receipt, if one was asked for */
 }
 
 /* ---- rows of a scan ---- */

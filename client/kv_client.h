@@ -52,6 +52,7 @@ struct kv_call { /* embed it; zeroed before first use; reusable inside done() */
     uint8_t read_quorum, write_quorum; /* see kv_set_quorums() */
     bool wants_receipt;                /* see kv_set_receipts() */
     bool may_repeat;                   /* AP keyspaces: resend this write even if it may then take effect twice */
+    enum kv_op bare_op;                /* TXN with KV_TXN_BARE: read the reply as one to this operation */
     /* out: valid until done() returns */
     struct kv_result result;
     struct kv_key next; /* KVSCAN: where the next page starts; size 0: the end */

@@ -7,6 +7,7 @@
 #include "client/base/text.h"
 #include "client/env/env_uv.h"
 #include "client/kv_client.h"
+#include "client/kv_txn_impl.h"
 
 /* The blocking face: one env on libuv, one asynchronous client, one call at a time, the loop
  * turned until that call is done. Between calls the loop stands still; pool.c knows that a loop
@@ -16,6 +17,7 @@ struct kv {
     struct kv_client *client;
     struct kv_call call;
     struct kv_buf value; /* keeps the last result's bytes */
+    struct kv_keyed keyed;
     bool is_done, is_closed;
     enum kv_level level;
     uint32_t bounded_ms, timeout_ms;
@@ -145,6 +147,7 @@ void kv_close(struct kv *kv)
     }
     if (kv->uv != NULL) env_uv_destroy(kv->uv);
     kv_buf_free(&kv->value);
+    kv_keyed_free(&kv->keyed);
     free(kv);
 }
 
@@ -167,6 +170,11 @@ void kv_set_receipts(struct kv *kv, bool wanted)
 void kv_set_node(struct kv *kv, uint32_t node)
 {
     kv->node = node;
+}
+
+struct kv_keyed *kv_keyed_of(struct kv *kv)
+{
+    return &kv->keyed;
 }
 
 struct kv_client *kv_client_of(struct kv *kv)
@@ -204,6 +212,7 @@ static void sync_prepare(struct kv *kv)
     call->timeout_ms = kv->timeout_ms;
     call->level = kv->level;
     call->bounded_ms = kv->bounded_ms;
+    call->bare_op = KV_OP_NONE;
     call->node = kv->node;
 }
 
@@ -221,6 +230,7 @@ static enum kv_err sync_call(struct kv *kv, enum kv_op op, const struct kv_slice
     kv->call.op = op;
     kv->call.args = args;
     kv->call.arg_count = arg_count;
+    if (kv_keyed_wrap(&kv->keyed, &kv->call, out) != KV_OK) return out->err;
     kv_client_call(kv->client, &kv->call);
     return sync_wait(kv, out);
 }
@@ -236,6 +246,7 @@ enum kv_err kv_put(struct kv *kv, struct kv_slice key, struct kv_slice value,
     char deadline[21];
     struct env *env = env_uv_env(kv->uv);
     bool expires = o != NULL && o->ttl_ms > 0;
+    kv->keyed.ttl_ms = expires ? o->ttl_ms : 0;
     uint64_t now_ms = env_wall_ms(env);
     uint64_t at_ms = !expires ? 0 : o->ttl_ms > INT64_MAX - now_ms ? INT64_MAX
                                                                    : now_ms + o->ttl_ms;

@@ -95,7 +95,7 @@
     X(JOBCLAIM, 91, W, 3, 3, 1, 1, 1) /* id, node, the fence it has: that node runs it, under the next. Asked by nodes only */               \
     X(JOBSTEP, 92, W, 2, 2, 1, 1, 1)  /* id, an encoded Job: how it stands, under its fence. Asked by nodes only */                          \
     X(JOBSET, 93, W, 2, 2, 1, 1, 1)   /* id, pause | resume | cancel */                                                                      \
-    X(JOBLIST, 94, R, 0, 0, 0, 0, 0)  /* encoded Jobs, by id */                                                                              \
+    X(JOBLIST, 94, R, 0, 1, 0, 0, 0)  /* ["saga": those alone]; encoded Jobs */                                                              \
     X(JOBSHOW, 95, R, 1, 1, 1, 1, 1)  /* id */                                                                                               \
     /* in the log only: written by the node itself */                                                                                        \
     X(NOOP, 96, W, 0, 0, 0, 0, 0)      /* a leader's first entry of its term */                                                              \

@@ -6,9 +6,9 @@
 
 #include <assert.h>
 
-static const char *const kinds[] = {NULL, "move", "split", "merge", "drain", "drop", "alter"};
+static const char *const kinds[] = {NULL, "move", "split", "merge", "drain", "drop", "alter", "saga"};
 static const char *const states[] = {"queued", "running", "paused", "cancelling", "done", "failed", "cancelled"};
-static_assert(sizeof kinds / sizeof kinds[0] == KV_JOB_ALTER + 1 && sizeof states / sizeof states[0] == KV_JOB_CANCELLED + 1, "all named");
+static_assert(sizeof kinds / sizeof kinds[0] == KV_JOB_SAGA + 1 && sizeof states / sizeof states[0] == KV_JOB_CANCELLED + 1, "all named");
 
 const char *kv_job_kind_text(enum kv_job_kind kind)
 {
@@ -17,7 +17,7 @@ const char *kv_job_kind_text(enum kv_job_kind kind)
 
 bool kv_job_kind_parse(struct kv_slice text, enum kv_job_kind *out)
 {
-    for (int i = KV_JOB_MOVE; i <= KV_JOB_ALTER; i++)
+    for (int i = KV_JOB_MOVE; i <= KV_JOB_SAGA; i++)
         if (kv_slice_eq(text, kv_str(kinds[i]))) {
             *out = (enum kv_job_kind)i;
             return true;
@@ -52,6 +52,7 @@ void kv_job_encode(const struct kv_job *j, struct kv_buf *out)
     NUMBER(fence), NUMBER(runner), NUMBER(done), NUMBER(total);
     NUMBER(opened_ms), NUMBER(started_ms), NUMBER(updated_ms), NUMBER(ended_ms);
     NUMBER(range_epoch), NUMBER(conf_epoch), NUMBER(result);
+    BYTES(saga, kv_proto_bytes(j->saga)), NUMBER(revision);
     m.has_error = j->error != KV_OK;
     m.error = (uint32_t)j->error;
 #undef NUMBER
@@ -68,7 +69,7 @@ enum kv_err kv_job_decode(struct kv_slice bytes, struct kv_arena *arena, struct 
     if (bytes.size > BYTES_MAX) return KV_TOO_BIG;
     const Kv__Wire__Job *m = (const Kv__Wire__Job *)kv_proto_unpack(&kv__wire__job__descriptor, bytes, arena, &err);
     if (m == NULL) return err;
-    if (m->kind < KV_JOB_MOVE || m->kind > KV_JOB_ALTER || m->state > KV_JOB_CANCELLED || m->error > KV_NO_KEYSPACE) return KV_MALFORMED;
+    if (m->kind < KV_JOB_MOVE || m->kind > KV_JOB_SAGA || m->state > KV_JOB_CANCELLED || m->error > KV_NO_KEYSPACE) return KV_MALFORMED;
     if (m->key.len > KV_KEY_BYTES_MAX || m->name.len > KV_NAME_BYTES_MAX || m->reason.len > KV_JOB_TEXT_BYTES_MAX ||
         m->unit.len > KV_JOB_TEXT_BYTES_MAX || m->note.len > KV_JOB_TEXT_BYTES_MAX)
         return KV_TOO_BIG;
@@ -99,6 +100,8 @@ enum kv_err kv_job_decode(struct kv_slice bytes, struct kv_arena *arena, struct 
                            .range_epoch = m->range_epoch,
                            .conf_epoch = m->conf_epoch,
                            .error = (enum kv_err)m->error,
+                           .saga = kv_proto_slice(m->saga),
+                           .revision = m->revision,
                            .result = m->result};
     return KV_OK;
 }

@@ -9,7 +9,8 @@ enum kv_job_kind { KV_JOB_MOVE = 1, /* partition, from, to: nodes; from 0: one m
                    KV_JOB_MERGE,    /* partition, which begins at key, ends in `other` before it */
                    KV_JOB_DRAIN,    /* node `from` gives its replicas away */
                    KV_JOB_DROP,     /* what is left of a keyspace goes from all nodes */
-                   KV_JOB_ALTER     /* a keyspace's partitions become as its row says */
+                   KV_JOB_ALTER,    /* a keyspace's partitions become as its row says */
+                   KV_JOB_SAGA      /* transactions with compensations (saga.h) */
 };
 enum kv_job_state { KV_JOB_QUEUED,
                     KV_JOB_RUNNING,
@@ -36,6 +37,8 @@ struct kv_job {
     uint32_t range_epoch, conf_epoch;                     /* when it was planned; 0: not said */
     enum kv_err error;                                    /* of one that failed */
     uint32_t result;                                      /* split: the new partition; alter: 1 once `after` is the keyspace's row */
+    struct kv_slice saga;                                 /* its steps */
+    uint64_t revision;                                    /* saga: counts the outcomes recorded */
 };
 static inline bool kv_job_has_ended(const struct kv_job *j)
 {

@@ -434,6 +434,8 @@ static Kv__Wire__Keyspace *keyspace_message(const struct kv_keyspace *k, struct 
     m->value_bytes_max = k->value_bytes_max;
     m->has_dedup_retention_ms = k->dedup_retention_ms != 0;
     m->dedup_retention_ms = k->dedup_retention_ms;
+    m->has_idempotency_retention_ms = k->idempotency_retention_ms != 0;
+    m->idempotency_retention_ms = k->idempotency_retention_ms;
     m->has_first_partition = k->first_partition != 0;
     m->first_partition = k->first_partition;
     m->n_nodes = k->node_count;
@@ -531,6 +533,7 @@ static enum kv_err keyspace_read(const Kv__Wire__Keyspace *m, struct kv_arena *a
                                 .rest = (uint16_t)m->rest,
                                 .replicas = m->replicas,
                                 .value_bytes_max = m->value_bytes_max,
+                                .idempotency_retention_ms = m->idempotency_retention_ms,
                                 .dedup_retention_ms = m->dedup_retention_ms};
     out->splits = kv_arena_alloc(arena, (m->n_splits + 1) * sizeof *out->splits);
     out->groups = kv_arena_alloc(arena, (m->n_groups + 1) * sizeof *out->groups);

@@ -162,6 +162,7 @@ struct kv_keyspace {
     uint16_t rest; /* bucket of unlisted labels, if there is a default group */
     uint32_t replicas, value_bytes_max;
     uint64_t dedup_retention_ms;
+    uint64_t idempotency_retention_ms; /* of keys that callers choose (txn.h); 0: the default, or no change */
     uint32_t nodes[KV_REPLICAS_MAX], node_count; /* those there were at creation */
     struct kv_slice zones[KV_ZONES_MAX];         /* where its replicas may be; none: anywhere */
     uint32_t zone_count;

@@ -51,6 +51,10 @@ static bool body_pack(const struct kv_txn_body *t, struct kv_arena *arena, Kv__W
     m->flags = t->flags;
     m->has_idempotency_key = t->idempotency_key.size > 0;
     m->idempotency_key = kv_proto_bytes(t->idempotency_key);
+    m->has_fingerprint = t->fingerprint.size > 0;
+    m->fingerprint = kv_proto_bytes(t->fingerprint);
+    m->has_retention_ms = t->retention_ms != 0;
+    m->retention_ms = t->retention_ms;
     m->n_conditions = t->condition_count;
     m->conditions = kv_arena_alloc(arena, t->condition_count * sizeof(void *));
     m->n_commands = t->command_count;
@@ -98,7 +102,7 @@ enum kv_err kv_txn_decode(struct kv_slice bytes, struct kv_arena *arena, struct 
     enum kv_err err = KV_OK;
     const Kv__Wire__Txn *m = (const Kv__Wire__Txn *)kv_proto_unpack(&kv__wire__txn__descriptor, bytes, arena, &err);
     if (m == NULL) return err;
-    if (m->flags > KV_TXN_FLAGS_ALL) return KV_BAD_ARGUMENT;
+    if (m->flags > KV_TXN_FLAGS_ALL || m->retention_ms > KV_TXN_RETENTION_MS_MAX) return KV_BAD_ARGUMENT;
     struct kv_txn_condition *conditions = kv_arena_alloc(arena, m->n_conditions * sizeof *conditions);
     struct kv_txn_command *commands = kv_arena_alloc(arena, m->n_commands * sizeof *commands);
     if (conditions == NULL || commands == NULL) return KV_TOO_BIG;
@@ -120,6 +124,8 @@ enum kv_err kv_txn_decode(struct kv_slice bytes, struct kv_arena *arena, struct 
                                 .condition_count = (uint32_t)m->n_conditions,
                                 .command_count = (uint32_t)m->n_commands,
                                 .flags = m->flags,
-                                .idempotency_key = slice_of(m->idempotency_key)};
+                                .idempotency_key = slice_of(m->idempotency_key),
+                                .fingerprint = slice_of(m->fingerprint),
+                                .retention_ms = m->retention_ms};
     return KV_OK;
 }

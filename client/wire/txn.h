@@ -19,6 +19,15 @@ enum {
     KV_TXN_IDEMPOTENCY_KEY_BYTES_MAX = 255
 };
 
+/* How long an idempotency key is kept. */
+#define KV_TXN_RETENTION_MS_MIN     UINT64_C(1000)
+#define KV_TXN_RETENTION_MS_DEFAULT (UINT64_C(24) * 3600 * 1000)
+#define KV_TXN_RETENTION_MS_MAX     (90 * KV_TXN_RETENTION_MS_DEFAULT)
+static inline uint64_t kv_txn_retention_ms(const struct kv_keyspace *k)
+{
+    return k->idempotency_retention_ms != 0 ? k->idempotency_retention_ms : KV_TXN_RETENTION_MS_DEFAULT;
+}
+
 enum kv_txn_test {
     KV_TXN_VERSION,     /* the key has `version`; {0, 0}: it does not exist */
     KV_TXN_PLACEHOLDER, /* it has not existed since TXWATCH returned `version` for it */
@@ -56,6 +65,8 @@ struct kv_txn_body {
     uint32_t condition_count, command_count;
     uint32_t flags;
     struct kv_slice idempotency_key; /* empty: none */
+    struct kv_slice fingerprint;     /* requests under one key are the same if this is; empty: if all else is */
+    uint64_t retention_ms;           /* of the key; 0: as the keyspace says */
 };
 
 /* The key that routes the request: the first one of a command, else of a condition. Empty if there is none. */

@@ -181,6 +181,7 @@ static void alter(struct exec *x, const struct kv_slice *a, struct kv_arena *are
     if (!check_alter(x, &old, &k) || !check_groups(x, &old, &k, arena, &grows) || !exec_board_load(x, &b) || !supersede(x, &b, old.id, arena)) return;
     struct kv_keyspace next = old;
     next.replicas = k.replicas;
+    if (x->feature >= 2 && k.idempotency_retention_ms != 0) next.idempotency_retention_ms = k.idempotency_retention_ms;
     next.zone_count = k.zone_count;
     memcpy(next.zones, k.zones, sizeof next.zones);
     kv_keyspace_encode(&next, &now);

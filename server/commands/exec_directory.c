@@ -322,6 +322,7 @@ static bool check_place(struct exec *x, struct kv_keyspace *k)
         return exec_deny(x, KV_CONDITION, "values of %u bytes are over this cluster's limit of %u (limit.value)", k->value_bytes_max,
                          x->value_bytes_max);
     if (k->dedup_retention_ms == 0) k->dedup_retention_ms = x->place->dedup_retention_ms;
+    if (x->feature < 2) k->idempotency_retention_ms = 0; /* as older replicas do */
     if (!k->has_stores) memcpy(k->nodes, x->place->nodes, nodes * sizeof k->nodes[0]);
     k->node_count = nodes;
     return true;

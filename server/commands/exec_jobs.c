@@ -5,6 +5,7 @@
 
 #include "client/base/endian.h"
 #include "client/base/mutant.h"
+#include "client/wire/saga.h"
 #include "server/commands/exec_directory.h"
 #include "server/commands/exec_impl.h"
 #include "server/commands/exec_nodes.h"
@@ -99,13 +100,22 @@ static bool put(struct exec *x, struct kv_job *j)
     return ok;
 }
 
-static void reply(struct exec *x, const struct kv_job *j)
+static void reply_whole(struct exec *x, const struct kv_job *j)
 {
     struct kv_buf bytes = {0};
     kv_job_encode(j, &bytes);
     if (bytes.failed) x->failed = KV_IO;
     else resp_put_bulk(x->reply, kv_buf_slice(&bytes));
     kv_buf_free(&bytes);
+}
+
+/* Without a saga's steps, so that the reply fits into a dedup record. */
+static void reply(struct exec *x, const struct kv_job *j)
+{
+    struct kv_job brief = *j;
+    brief.saga.size = 0;
+    if (j->kind == KV_JOB_SAGA) brief.key.size = 0;
+    reply_whole(x, &brief);
 }
 
 static bool delete (struct exec *x, struct kv_slice row)
@@ -131,6 +141,7 @@ static uint32_t targets_of(const struct kv_job *j, struct target out[2])
     case KV_JOB_DRAIN: out[0] = (struct target){'n', j->from}; return 1;
     case KV_JOB_DROP:
     case KV_JOB_ALTER: out[0] = (struct target){'k', j->keyspace}; return 1;
+    case KV_JOB_SAGA: break;
     }
     return 0;
 }
@@ -189,16 +200,35 @@ bool exec_job_end(struct exec *x, struct exec_board *b, struct kv_job *j, enum k
 
 /* ---- opening ---- */
 
+static bool wanted_saga(struct exec *x, struct kv_arena *arena, struct kv_job *j)
+{
+    struct kv_saga saga;
+    if (x->feature < 2 || kv_saga_decode(j->saga, arena, &saga) != KV_OK)
+        return exec_deny(x, KV_BAD_ARGUMENT, "a saga has 1 to %d steps, and up to %d KiB", KV_SAGA_STEPS_MAX, KV_SAGA_BYTES_MAX >> 10);
+    if (j->key.size > KV_TXN_IDEMPOTENCY_KEY_BYTES_MAX)
+        return exec_deny(x, KV_TOO_BIG, "idempotency key exceeds %d bytes", KV_TXN_IDEMPOTENCY_KEY_BYTES_MAX);
+    j->total = saga.step_count;
+    j->unit = kv_str("steps");
+    j->reason.size = 0;
+    j->keyspace = j->partition = j->other = 0; /* it goes on whatever becomes of these */
+    j->automatic = false;
+    return true;
+}
+
 static bool wanted(struct exec *x, const struct kv_slice *a, struct kv_arena *arena, struct kv_job *j)
 {
     enum kv_job_kind kind;
-    if (a[1].size > JOB_BYTES_MAX || kv_job_decode(a[1], arena, j) != KV_OK)
+    bool is_saga = kv_slice_eq(a[0], kv_str(kv_job_kind_text(KV_JOB_SAGA)));
+    if (a[1].size > JOB_BYTES_MAX + (is_saga ? KV_SAGA_BYTES_MAX : 0) || kv_job_decode(a[1], arena, j) != KV_OK)
         return exec_deny(x, KV_BAD_ARGUMENT, "the job's description does not parse, or a text of it is over %d bytes", KV_JOB_TEXT_BYTES_MAX);
     if (!kv_job_kind_parse(a[0], &kind) || kind != j->kind) return exec_deny(x, KV_BAD_ARGUMENT, "it is no job of that kind");
     j->unit = j->note = j->before = j->after = kv_slice(NULL, 0);
     j->total = j->result = 0;
     j->error = KV_OK;
+    j->revision = 0;
+    if (!is_saga) j->saga.size = 0;
     switch (j->kind) {
+    case KV_JOB_SAGA: return wanted_saga(x, arena, j);
     case KV_JOB_MOVE:
         if (j->from == j->to) return exec_deny(x, KV_BAD_ARGUMENT, "a move goes from one node to another one");
         return true;
@@ -239,12 +269,26 @@ static bool check_targets(struct exec *x, const struct kv_job *j, struct kv_aren
     return true;
 }
 
+/* A saga's idempotency key holds for as long as the saga is on the board. */
+static bool admit_saga(struct exec *x, const struct exec_board *b, const struct kv_job *j, bool *is_there, struct kv_arena *arena, struct kv_job *there)
+{
+    for (uint32_t i = 0; j->key.size > 0 && i < b->open_count + b->ended_count; i++) {
+        if (!exec_job_load(x, i < b->open_count ? b->open[i] : b->ended[i - b->open_count], arena, there)) return false;
+        if (there->kind != KV_JOB_SAGA || !kv_slice_eq(there->key, j->key)) continue;
+        *is_there = true;
+        return kv_slice_eq(there->saga, j->saga) || exec_deny(x, KV_KEY_REUSED, "saga %" PRIu64 " has that key, and other steps", there->id);
+    }
+    return b->open_count < KV_SAGAS_OPEN_MAX ||
+           exec_deny(x, KV_CONDITION, "%u sagas and other jobs are open, the limit; next: kvctl saga list", b->open_count);
+}
+
 static void open_job(struct exec *x, const struct kv_slice *a, struct kv_arena *arena)
 {
     struct kv_job j, there;
     struct exec_board b;
     bool is_there;
     if (!wanted(x, a, arena, &j) || !exec_board_load(x, &b) || !check_targets(x, &j, arena, &is_there, &there)) return;
+    if (j.kind == KV_JOB_SAGA && !admit_saga(x, &b, &j, &is_there, arena, &there)) return;
     if (is_there) reply(x, &there);
     else if (exec_job_open(x, &b, &j) && exec_board_put(x, &b)) reply(x, &j);
 }
@@ -305,6 +349,21 @@ void exec_jobclaim(struct exec *x, const struct kv_slice *a, uint32_t n)
     kv_arena_free(&arena);
 }
 
+/* A saga's runner records each outcome once and in order, and pauses a saga that is stuck. */
+static bool advance_saga(struct exec *x, struct kv_job *j, const struct kv_job *s)
+{
+    bool is_note = s->revision == j->revision && s->done == j->done && s->result == j->result;
+    if (!is_note && s->revision != j->revision + 1)
+        return exec_deny(x, KV_CONFLICT, "saga %" PRIu64 " is at revision %" PRIu64, j->id, j->revision);
+    bool has_next = s->result == 0 ? s->done < j->total : s->done > 0 && s->done <= j->total;
+    if (s->total != j->total || !(has_next || kv_job_has_ended(s)))
+        return exec_deny(x, KV_BAD_ARGUMENT, "saga %" PRIu64 " has no such step", j->id);
+    j->revision = s->revision;
+    j->reason = s->reason;
+    if (s->state == KV_JOB_PAUSED) j->state = KV_JOB_PAUSED;
+    return true;
+}
+
 /* A step says how far it is, or how it ended; whether it runs, pauses or is to be cancelled is not its runner's to say. */
 static void step(struct exec *x, const struct kv_slice *a, struct kv_arena *arena)
 {
@@ -320,6 +379,7 @@ static void step(struct exec *x, const struct kv_slice *a, struct kv_arena *aren
         else exec_deny(x, KV_CONDITION, "job %" PRIu64 " is %s", j.id, kv_job_state_text(j.state));
         return;
     }
+    if (j.kind == KV_JOB_SAGA && !advance_saga(x, &j, &s)) return;
     bool commits = j.kind == KV_JOB_ALTER && j.after.size > 0 && j.result == 0 && s.result != 0;
     if (commits && !exec_keyspace_restore(x, j.name, j.after)) return;
     j.done = s.done;
@@ -378,6 +438,7 @@ static bool cancel_job(struct exec *x, struct exec_board *b, struct kv_job *j)
     case KV_JOB_MOVE:
     case KV_JOB_SPLIT:
     case KV_JOB_MERGE:
+    case KV_JOB_SAGA:
         if (j->fence == 0) break;
         j->state = KV_JOB_CANCELLING;
         return put(x, j);
@@ -411,24 +472,26 @@ void exec_jobset(struct exec *x, const struct kv_slice *a, uint32_t n)
 
 /* ---- looking ---- */
 
-static void reply_row(struct exec *x, uint64_t id)
-{
-    char row[EXEC_ROW_JOB_BYTES_MAX];
-    struct exec_entry e;
-    if (!exec_load(x, exec_job_row(id, row), &e)) return;
-    if (e.live) resp_put_bulk(x->reply, e.value.payload);
-    else x->failed = KV_CORRUPT;
-}
-
+/* Sagas are listed apart from all other jobs, since older clients cannot decode them. */
 void exec_joblist(struct exec *x, const struct kv_slice *a, uint32_t n)
 {
-    (void)a;
-    (void)n;
     struct exec_board b;
+    if (n > 0 && !kv_slice_eq(a[0], kv_str(kv_job_kind_text(KV_JOB_SAGA)))) {
+        exec_deny(x, KV_BAD_ARGUMENT, "JOBLIST [saga]");
+        return;
+    }
     if (!exec_board_load(x, &b)) return;
-    resp_put_array(x->reply, b.open_count + b.ended_count);
-    for (uint32_t i = 0; i < b.ended_count; i++) reply_row(x, b.ended[i]);
-    for (uint32_t i = 0; i < b.open_count; i++) reply_row(x, b.open[i]);
+    struct kv_arena arena = {0};
+    struct kv_job *listed = kv_arena_alloc(&arena, (b.open_count + b.ended_count + 1) * sizeof *listed);
+    uint32_t count = 0;
+    if (listed == NULL) x->failed = KV_IO;
+    for (uint32_t i = 0; listed != NULL && i < b.ended_count + b.open_count; i++) {
+        if (!exec_job_load(x, i < b.ended_count ? b.ended[i] : b.open[i - b.ended_count], &arena, &listed[count])) break;
+        count += (listed[count].kind == KV_JOB_SAGA) == (n > 0);
+    }
+    resp_put_array(x->reply, count);
+    for (uint32_t i = 0; i < count; i++) reply(x, &listed[i]);
+    kv_arena_free(&arena);
 }
 
 void exec_jobshow(struct exec *x, const struct kv_slice *a, uint32_t n)
@@ -437,6 +500,6 @@ void exec_jobshow(struct exec *x, const struct kv_slice *a, uint32_t n)
     struct kv_arena arena = {0};
     struct exec_board b;
     struct kv_job j;
-    if (find(x, a[0], &arena, &b, &j)) reply(x, &j);
+    if (find(x, a[0], &arena, &b, &j)) reply_whole(x, &j);
     kv_arena_free(&arena);
 }

@@ -197,6 +197,8 @@ static bool request_digest(const struct txn_plan *p, uint8_t out[DIGEST_BYTES])
     struct kv_txn_body body = p->body;
     struct kv_buf bytes = {0};
     body.flags &= ~(uint32_t)KV_TXN_RECEIPT;
+    body.retention_ms = 0;
+    if (body.fingerprint.size > 0) body = (struct kv_txn_body){.fingerprint = body.fingerprint};
     kv_txn_encode(&body, &bytes);
     bool is_whole = !bytes.failed;
     crypto_generichash(out, DIGEST_BYTES, kv_buf_slice(&bytes).data, bytes.size, NULL, 0);
@@ -209,6 +211,14 @@ static void remember_reply(struct run *r, struct dedup_id id, size_t bytes_max)
     r->result->reply.value = kv_buf_slice(&r->result->value);
     dedup_record(&r->x, id, &r->result->reply, bytes_max);
     keep_changes(r);
+}
+
+/* A partition keeps every record for KV_DEDUP_MS from its stamp, so the stamp is shifted to give another retention. */
+static uint64_t keyed_stamp_ms(const struct run *r)
+{
+    uint64_t retention_ms = r->plan->body.retention_ms;
+    uint64_t end_ms = r->x.clock_ms + (retention_ms != 0 ? retention_ms : KV_TXN_RETENTION_MS_DEFAULT);
+    return end_ms > KV_DEDUP_MS ? end_ms - KV_DEDUP_MS : 0;
 }
 
 static void run_once(struct run *r)
@@ -231,8 +241,11 @@ static void run_once(struct run *r)
         return;
     }
     if (!run_body(r) && has_flag(r, KV_TXN_FORGET_CONFLICT)) return;
+    uint64_t clock_ms = r->x.clock_ms;
+    r->x.clock_ms = keyed_stamp_ms(r);
     dedup_record(&r->x, request_id, &request, DIGEST_BYTES);
     remember_reply(r, reply_id, DEDUP_KEYED_REPLY_BYTES);
+    r->x.clock_ms = clock_ms;
 }
 
 enum kv_err txn_execute(const struct txn_plan *p, const struct exec *context, const uint8_t *sequence_sub,

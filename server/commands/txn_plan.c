@@ -7,7 +7,10 @@
 #include "client/base/endian.h"
 #include "client/base/hash.h"
 
-enum { DECODED_BYTES_MAX = 96 << 20 };
+enum {
+    DECODED_BYTES_MAX = 96 << 20,
+    LEADER_BYTES_MAX = 16 /* what the leader adds to a request that the router has admitted */
+};
 
 __attribute__((format(printf, 3, 4))) static enum kv_err refuse(struct txn_plan *p, enum kv_err err, const char *format,
                                                                 ...)
@@ -49,7 +52,7 @@ static enum kv_err decode(struct txn_plan *p, const struct kv_txn_command *reque
         p->body = (struct kv_txn_body){.commands = only, .command_count = 1, .flags = KV_TXN_BARE};
         return KV_OK;
     }
-    if (request->args[1].size > KV_TXN_BYTES_MAX)
+    if (request->args[1].size > KV_TXN_BYTES_MAX + LEADER_BYTES_MAX)
         return refuse(p, KV_TOO_BIG, "transaction exceeds %d MiB", KV_TXN_BYTES_MAX >> 20);
     p->memory.size_max = DECODED_BYTES_MAX;
     enum kv_err err = kv_txn_decode(request->args[1], &p->memory, &p->body);

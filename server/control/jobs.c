@@ -148,6 +148,7 @@ static void answered(struct request *r, const struct kv_reply *reply)
                 kv_err_name(reply->err), run->note);
     } else if (r->body.op == KV_OP_JOBCLAIM) claim_take(jobs, run, reply->value);
     else numbers_take(run, r->body.op, reply->value);
+    if (r->body.op == KV_OP_TXN) jobs_saga_answered(run, reply);
 }
 
 void jobs_ask(struct jobs *jobs, struct run *run, const struct jobs_ask *a)
@@ -187,12 +188,14 @@ static void claim(struct jobs *jobs, struct run *run, const struct kv_job *j)
     jobs_ask(jobs, run, &(struct jobs_ask){.op = KV_OP_JOBCLAIM, .args = args, .arg_count = 3});
 }
 
-static void say(struct jobs *jobs, struct run *run, const struct kv_job *j)
+void jobs_say(struct jobs *jobs, struct run *run, const struct kv_job *j)
 {
     char id[24];
     struct kv_buf bytes = {0};
     (void)snprintf(id, sizeof id, "%" PRIu64, j->id);
-    kv_job_encode(j, &bytes);
+    struct kv_job brief = *j;
+    brief.saga.size = 0;
+    kv_job_encode(&brief, &bytes);
     struct kv_slice args[2] = {kv_str(id), kv_buf_slice(&bytes)};
     if (!bytes.failed) jobs_ask(jobs, run, &(struct jobs_ask){.op = KV_OP_JOBSTEP, .args = args, .arg_count = 2});
     kv_buf_free(&bytes);
@@ -211,7 +214,7 @@ void jobs_step(struct jobs *jobs, struct run *run, const struct kv_job *j, uint6
     s.total = total;
     s.unit = kv_str(unit);
     s.note = kv_str(note);
-    say(jobs, run, &s);
+    jobs_say(jobs, run, &s);
 }
 
 void jobs_end(struct jobs *jobs, struct run *run, const struct kv_job *j, enum kv_job_state state, enum kv_err err, const char *note)
@@ -227,7 +230,7 @@ void jobs_end(struct jobs *jobs, struct run *run, const struct kv_job *j, enum k
     if (s.unit.size == 0) s.unit = kv_str("steps");
     JOURNAL(jobs->w->journal, main, INFO, "job-end", "job=%" PRIu64 " kind=%s state=%s fence=%" PRIu64 " note=\"%s\"", j->id, kv_job_kind_text(j->kind),
             kv_job_state_text(state), s.fence, note);
-    say(jobs, run, &s);
+    jobs_say(jobs, run, &s);
 }
 
 /* ---- looking ---- */

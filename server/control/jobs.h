@@ -21,6 +21,7 @@ bool jobs_is_paused(const struct worker *w, enum kv_job_kind kind, uint32_t numb
 /* JOBSET that would take back what cannot be any more, a drain that could not end. True: it has been refused. */
 struct request;
 bool jobs_refuse(struct request *r);
+bool jobs_refuse_saga(struct request *r); /* JOBOPEN of a saga with a step that could never run */
 /* KVLEFT: replicas of a keyspace that this node still has. */
 uint32_t jobs_left(const struct worker *w, uint32_t keyspace);
 #endif

@@ -477,5 +477,6 @@ void jobs_drive(struct jobs *jobs, struct run *run, const struct kv_job *j, uint
     case KV_JOB_DRAIN: drive_drain(jobs, run, j, now_ns); break;
     case KV_JOB_DROP: drive_drop(jobs, run, j); break;
     case KV_JOB_ALTER: drive_alter(jobs, run, j, now_ns); break;
+    case KV_JOB_SAGA: jobs_drive_saga(jobs, run, j, now_ns); break;
     }
 }

@@ -8,6 +8,14 @@ enum { JOBS_ASK_MS = 3000,  /* for what a runner asks of a partition */
        JOBS_AGAIN_MS = 500, /* before it asks again */
        JOBS_NOTE_BYTES = 160 };
 
+struct saga_run { /* the transaction of one revision */
+    uint64_t revision;
+    enum { SAGA_UNKNOWN, SAGA_APPLIED, SAGA_FAILED } outcome;
+    bool closes;       /* it is not to run any more, unless it has already */
+    uint32_t failures; /* of the same compensation, just before */
+    char failure[JOBS_NOTE_BYTES];
+};
+
 struct run {        /* what this node does about an open job; forgotten with its leadership */
     uint64_t id;    /* 0: free */
     uint64_t fence; /* of this reign's claim; 0: not claimed yet */
@@ -23,6 +31,7 @@ struct run {        /* what this node does about an open job; forgotten with its
     char note[JOBS_NOTE_BYTES]; /* and what came with it */
     uint64_t sent, total;       /* bytes of a move's copy; replicas that a drop has left */
     uint32_t cursor;            /* node that is asked next what a drop has left */
+    struct saga_run saga;
 };
 
 struct jobs {
@@ -48,6 +57,7 @@ struct jobs_ask {
     uint32_t node;                   /* not 0: of that one, nobody else */
 };
 void jobs_ask(struct jobs *jobs, struct run *run, const struct jobs_ask *a);
+void jobs_say(struct jobs *jobs, struct run *run, const struct kv_job *j); /* JOBSTEP */
 /* How it stands, if that is new; an end is final. */
 void jobs_step(struct jobs *jobs, struct run *run, const struct kv_job *j, uint64_t done, uint64_t total, const char *unit, const char *note);
 void jobs_end(struct jobs *jobs, struct run *run, const struct kv_job *j, enum kv_job_state state, enum kv_err err, const char *note);
@@ -55,4 +65,7 @@ void jobs_end(struct jobs *jobs, struct run *run, const struct kv_job *j, enum k
 bool jobs_refuse_drain(struct request *r);
 /* jobs_drive.c: the next thing about a job that is claimed. */
 void jobs_drive(struct jobs *jobs, struct run *run, const struct kv_job *j, uint64_t now_ns);
+/* jobs_saga.c */
+void jobs_drive_saga(struct jobs *jobs, struct run *run, const struct kv_job *j, uint64_t now_ns);
+void jobs_saga_answered(struct run *run, const struct kv_reply *reply);
 #endif

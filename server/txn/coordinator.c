@@ -7,6 +7,7 @@
 #include "server/core/feature.h"
 #include "server/txn/driver.h"
 #include "server/txn/receipt.h"
+#include "server/txn/retention.h"
 
 /* The coordinator of one transaction. It keeps nothing durable: if it dies, recovery.c finishes its work.
  *
@@ -366,6 +367,7 @@ void txn_coordinate(struct request *r, struct txn_plan *plan)
                                     .slot_count = plan->key_count,
                                     .roams = r->body.roams};
     c->started_ns = c->phase_started_ns = worker_event_now_ns(r->w);
+    if (c->plan.body.retention_ms == 0) c->plan.body.retention_ms = txn_retention_ms(r->w, r->body.keyspace);
     c->has_sequence = r->body.sequence != 0 && !plan->is_read_only;
     struct command sequence = {.sequence = r->body.sequence};
     memcpy(sequence.client, r->body.client, sizeof sequence.client);

@@ -1,3 +1,4 @@
+#include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
 #include "server/core/feature.h"
 #include "server/txn/coordinator.h"
@@ -35,12 +36,24 @@ static bool is_one_entry(const struct worker *w, const struct txn_plan *plan, st
     return !plan->is_read_only;
 }
 
+static bool refuse_request(struct request *r)
+{
+    const struct kv_keyspace *k = keyspaces_find(r->w, r->body.keyspace);
+    if (k != NULL && k->mode == KV_MODE_AP)
+        txn_refuse(r, KV_BAD_ARGUMENT, "an AP keyspace has no transactions and no idempotency keys");
+    else if (r->body.args[1].size > KV_TXN_BYTES_MAX) txn_refuse(r, KV_TOO_BIG, "transaction exceeds 15 MiB");
+    else return false;
+    return true;
+}
+
 enum route_choice txn_route(struct request *r, const struct kv_key_rule *rule, struct partition **out)
 {
     if (r->body.op != KV_OP_TXN) {
         if (feature_level(r->w) < 2 || !txn_allows(r->body.op) || runs_key_by_key(r) || !spans_partitions(r, rule))
             return ROUTE_DEFAULT;
         if (!request_own(r)) return ROUTE_TAKEN;
+    } else if (refuse_request(r)) {
+        return ROUTE_TAKEN;
     }
     struct txn_plan plan;
     enum kv_err err = txn_plan_make(&plan, rule, &(struct kv_txn_command){r->body.op, r->body.args, r->body.arg_count});

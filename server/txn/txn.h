@@ -17,4 +17,6 @@ enum route_choice txn_route(struct request *r, const struct kv_key_rule *rule, s
 enum route_choice txn_route_step(struct request *r, const struct kv_key_rule *rule, struct partition **out);
 enum route_choice txn_route_list(struct request *r, const struct kv_key_rule *rule, struct partition **out);
 void txn_watch_start(struct request *r); /* op_handler.start of TXWATCH */
+bool txn_before_propose(struct group *g, struct request *r, struct kv_buf *argument); /* of TXN */
+bool txn_refuse_retention(struct request *r); /* op_handler.refuse of KSCREATE and KSALTER */
 #endif

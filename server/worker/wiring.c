@@ -35,7 +35,7 @@ static const struct op_handler handlers[KV_OP_CODE_MAX + 1] = {
     [KV_OP_KVWATCH] = {.start = feed_poll_start},
     [KV_OP_FEEDREAD] = {.route = feed_route},
     [KV_OP_FEEDSYNC] = {.route = feed_route},
-    [KV_OP_TXN] = {.route = txn_route},
+    [KV_OP_TXN] = {.route = txn_route, .before_propose = txn_before_propose},
     [KV_OP_TXWATCH] = {.start = txn_watch_start},
     [KV_OP_TXLIST] = {.route = txn_route_list},
     [KV_OP_TXLOCK] = {.route = txn_route_step},
@@ -47,8 +47,9 @@ static const struct op_handler handlers[KV_OP_CODE_MAX + 1] = {
     [KV_OP_TXREAD] = {.route = txn_route_step},
     [KV_OP_KSNODE] = {.refuse = jobs_refuse},
     [KV_OP_JOBSET] = {.refuse = jobs_refuse},
-    [KV_OP_KSCREATE] = {.before_propose = place_before_create},
-    [KV_OP_KSALTER] = {.before_propose = place_before_alter},
+    [KV_OP_JOBOPEN] = {.refuse = jobs_refuse_saga},
+    [KV_OP_KSCREATE] = {.refuse = txn_refuse_retention, .before_propose = place_before_create},
+    [KV_OP_KSALTER] = {.refuse = txn_refuse_retention, .before_propose = place_before_alter},
 };
 
 static void link_up(struct peer *peer)

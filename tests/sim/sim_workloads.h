@@ -6,5 +6,6 @@
     X(append, 20, "list-append transactions over MULTI and WATCH; strict serializability")                             \
     X(feed, 20, "a change feed through splits, merges and moves; no gap and no repeat")                                \
     X(bank, 20, "transfers across partitions over libkv, with idempotency keys")                                       \
+    X(saga, 15, "sagas over two keyspaces: all steps done, or all compensated, each once")                             \
     /* end of table */
 #endif

@@ -5,6 +5,7 @@
 #include "tools/kvctl/jobs.h"
 #include "tools/kvctl/keyspace_spec.h"
 #include "tools/kvctl/nodes.h"
+#include "tools/kvctl/txn.h"
 
 /* kvctl keyspace alter. */
 
@@ -92,6 +93,7 @@ static int wanted_of(struct kvctl *k, const struct args *a, const char *name, st
         kvctl_say(k, "%s is a %s keyspace, and stays one; next: create another with --partition %s, export and import", name, kv_key_kind_text(s->kind), kind);
         return EXIT_USAGE;
     }
+    if (!txn_retention_parse(k, a, s)) return EXIT_USAGE;
     return replicas_of(k, args_get(a, "replicas"), s) && zones_of(k, args_get(a, "zones"), s) && group_of(k, args_get(a, "group"), arena, s) ? EXIT_OK : EXIT_USAGE;
 }
 
@@ -104,9 +106,9 @@ int keyspace_alter_run(struct kvctl *k, const struct args *a, const char *const 
     struct kv_job j = {.id = 0};
     struct kv_result r;
     bool is_job = args_get(a, "replicas") != NULL || args_get(a, "zones") != NULL || args_get(a, "partition") != NULL ||
-                  args_get(a, "group") != NULL;
+                  args_get(a, "group") != NULL || args_get(a, "idempotency-retention") != NULL;
     if (!is_job && args_get(a, "feed") == NULL)
-        return kvctl_usage(k, "needs what is to change: --replicas N, --zones A,B, --feed RETENTION or --group NAME=LABEL|LABEL");
+        return kvctl_usage(k, "needs what is to change: --replicas N, --zones A,B, --feed RETENTION, --idempotency-retention TIME or --group NAME=LABEL|LABEL");
     int code = kvctl_open(k);
     if (code == EXIT_OK) code = wanted_of(k, a, words[0], &arena, &s);
     if (code == EXIT_OK && args_get(a, "feed") != NULL) code = feed_alter(k, a, &s, !is_job);

@@ -20,6 +20,8 @@
     X("if-absent", 0, "", "only if the key does not exist (else exit 4)")                           \
     X("version", 0, "EPOCH:INDEX", "the version the key must have")                                 \
     X("old", 0, "VALUE", "the value the key must have")                                             \
+    X("idempotency-key", 0, "TEXT", "a repeat under this key changes nothing and gets the same reply") \
+    X("idempotency-retention", 0, "TIME", "how long idempotency keys are kept: 1s to 90d (24h)")    \
     X("context", 0, "C", "replace the siblings that get showed with this context")                  \
     X("receipt", 0, "", "report the mode, the quorum or level, and the nodes that answered")        \
     X("via", 0, "NODE", "ask only this node, as a client on its side of a split would")             \

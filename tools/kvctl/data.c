@@ -8,6 +8,7 @@
 #include "tools/kvctl/kvctl.h"
 #include "tools/kvctl/output.h"
 #include "tools/kvctl/quorum.h"
+#include "tools/kvctl/txn.h"
 
 /* The commands on keys: put get del cas incr scan. */
 
@@ -124,6 +125,7 @@ int del_run(struct kvctl *k, const struct args *a, const char *const *words, uin
     int64_t removed = 0;
     const char *context = args_get(a, "context");
     if (context != NULL && count > 1) return kvctl_usage(k, "--context belongs to one key, not %u", count);
+    if (count > 1 && args_get(a, "idempotency-key") != NULL) return txn_del_run(k, a, words, count);
     int code = quorum_open(k, a);
     if (code != EXIT_OK) return code;
     for (uint32_t i = 0; i < count; i++) {

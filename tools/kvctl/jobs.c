@@ -28,7 +28,7 @@ static int decode(struct kvctl *k, struct kv_slice bytes, struct kv_arena *arena
     return EXIT_INTERNAL;
 }
 
-static int ask(struct kvctl *k, enum kv_op op, const struct kv_slice *args, uint32_t count, struct kv_arena *arena, struct kv_job *out)
+int jobs_call(struct kvctl *k, enum kv_op op, const struct kv_slice *args, uint32_t count, struct kv_arena *arena, struct kv_job *out)
 {
     struct kv_result r;
     int code = kvctl_open(k);
@@ -41,7 +41,7 @@ static int show(struct kvctl *k, uint64_t id, struct kv_arena *arena, struct kv_
 {
     char digits[21];
     struct kv_slice arg = kv_slice(digits, kv_format_i64((int64_t)id, digits));
-    return ask(k, KV_OP_JOBSHOW, &arg, 1, arena, out);
+    return jobs_call(k, KV_OP_JOBSHOW, &arg, 1, arena, out);
 }
 
 int jobs_begin(struct kvctl *k, const struct kv_job *wanted, struct kv_arena *arena, struct kv_job *out)
@@ -51,7 +51,7 @@ int jobs_begin(struct kvctl *k, const struct kv_job *wanted, struct kv_arena *ar
     if (j.reason.size == 0) j.reason = kv_str("asked for");
     kv_job_encode(&j, &bytes);
     struct kv_slice args[2] = {kv_str(kv_job_kind_text(j.kind)), kv_buf_slice(&bytes)};
-    int code = bytes.failed ? EXIT_INTERNAL : ask(k, KV_OP_JOBOPEN, args, 2, arena, out);
+    int code = bytes.failed ? EXIT_INTERNAL : jobs_call(k, KV_OP_JOBOPEN, args, 2, arena, out);
     kv_buf_free(&bytes);
     return code;
 }
@@ -97,6 +97,7 @@ static void about(const struct kv_job *j, struct kv_buf *out)
     case KV_JOB_SPLIT: kv_buf_printf(out, "partition %u", j->partition); break;
     case KV_JOB_MERGE: kv_buf_printf(out, "partition %u into %u", j->partition, j->other); break;
     case KV_JOB_DRAIN: kv_buf_printf(out, "node %u", j->from); break;
+    case KV_JOB_SAGA: output_escaped(out, j->name); break;
     case KV_JOB_DROP:
     case KV_JOB_ALTER:
         kv_buf_append_text(out, "keyspace ");
@@ -124,7 +125,7 @@ static void json_of(struct kv_buf *b, const struct kv_job *j)
     if (j->kind == KV_JOB_MERGE) kv_buf_printf(b, ",\"into\":%u", j->other);
     if (j->kind == KV_JOB_MOVE) kv_buf_printf(b, ",\"from\":%u,\"to\":%u", j->from, j->to);
     if (j->kind == KV_JOB_DRAIN) kv_buf_printf(b, ",\"node\":%u", j->from);
-    else kv_buf_printf(b, ",\"keyspace\":%u", j->keyspace);
+    else if (j->kind != KV_JOB_SAGA) kv_buf_printf(b, ",\"keyspace\":%u", j->keyspace);
     if (j->name.size > 0) text(b, "name", j->name);
     text(b, "reason", j->reason);
     kv_buf_printf(b, ",\"automatic\":%s,\"fence\":%" PRIu64, j->automatic ? "true" : "false", j->fence);
@@ -268,7 +269,7 @@ static int set(struct kvctl *k, uint64_t id, struct kv_arena *arena, struct kv_j
 {
     char digits[21];
     struct kv_slice args[2] = {kv_slice(digits, kv_format_i64((int64_t)id, digits)), kv_str(strchr(k->command, ' ') + 1)};
-    return ask(k, KV_OP_JOBSET, args, 2, arena, out);
+    return jobs_call(k, KV_OP_JOBSET, args, 2, arena, out);
 }
 
 static int one(struct kvctl *k, const char *word, int (*question)(struct kvctl *k, uint64_t id, struct kv_arena *arena, struct kv_job *out))

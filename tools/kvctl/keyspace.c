@@ -9,6 +9,7 @@
 #include "tools/kvctl/keyspace_spec.h"
 #include "tools/kvctl/nodes.h"
 #include "tools/kvctl/output.h"
+#include "tools/kvctl/txn.h"
 #include "tools/kvctl/zones.h"
 
 /* kvctl keyspace create list show drop. */
@@ -26,6 +27,7 @@ static void json_of(struct kv_buf *b, const struct kv_keyspace *k)
     kv_buf_printf(b, ",\"kind\":\"%s\",\"partitions\":%u,\"replicas\":", kv_key_kind_text(k->kind), k->partitions);
     if (k->replicas == 0) kv_buf_append_text(b, "null"); /* of `default`, as nobody declared it yet */
     else kv_buf_printf(b, "%u", k->replicas);
+    kv_buf_printf(b, ",\"idempotency_retention_ms\":%llu", (unsigned long long)kv_txn_retention_ms(k));
     if (k->kind == KV_KEY_RANGE) {
         kv_buf_append_text(b, ",\"splits\":[");
         for (uint32_t i = 0; i < k->split_count; i++) {
@@ -164,7 +166,7 @@ int keyspace_create_run(struct kvctl *k, const struct args *a, const char *const
         kvctl_say(k, "%s", why);
         goto done;
     }
-    if (!feed_option(k, a, &wanted)) goto done;
+    if (!feed_option(k, a, &wanted) || !txn_retention_parse(k, a, &wanted)) goto done;
     kv_keyspace_encode(&wanted, &bytes);
     struct kv_slice argv[2] = {kv_str(words[0]), kv_buf_slice(&bytes)};
     code = kvctl_open(k);
@@ -317,6 +319,8 @@ static void show_table(const struct kv_keyspace *s, struct kv_slice blocker, con
     table_begin(&t);
     line_of(&t, s);
     output_table_print(&t, out);
+    if (s->idempotency_retention_ms != 0)
+        kv_buf_printf(out, "idempotency retention: %llus\n", (unsigned long long)s->idempotency_retention_ms / 1000);
     if (s->zone_count > 0) kv_buf_append_text(out, "zones:");
     for (uint32_t i = 0; i < s->zone_count; i++) kv_buf_printf(out, " %.*s%s", (int)s->zones[i].size, (const char *)s->zones[i].data, i + 1 == s->zone_count ? "\n" : "");
     if (blocker.size > 0) kv_buf_printf(out, "blocked: %.*s\n", (int)blocker.size, (const char *)blocker.data);

@@ -82,6 +82,12 @@ int del_run(struct kvctl *k, const struct args *a, const char *const *words, uin
 int cas_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
 int incr_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
 int scan_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
+int txn_file_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
+int txn_list_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
+int saga_run_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
+int saga_list_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
+int saga_show_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
+int saga_retry_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
 int repair_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
 int import_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
 int export_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);

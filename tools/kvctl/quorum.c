@@ -5,6 +5,7 @@
 #include "client/kv_quorum.h"
 #include "tools/kvctl/nodes.h"
 #include "tools/kvctl/output.h"
+#include "tools/kvctl/txn.h"
 
 static bool quorum_option(const struct kvctl *k, const struct args *a, const char *name, uint8_t *out)
 {
@@ -41,6 +42,7 @@ int quorum_open(struct kvctl *k, const struct args *a)
     int code = kvctl_open(k);
     if (code == EXIT_OK && via != NULL) code = via_check(k);
     if (code == EXIT_OK) quorum_apply(k);
+    if (code == EXIT_OK) code = txn_key_apply(k, a);
     return code;
 }
 

@@ -1,0 +1,41 @@
+#ifndef KV_WIRE_SAGA_H
+#define KV_WIRE_SAGA_H
+#include "client/wire/job.h"
+#include "client/wire/txn.h"
+
+/* A saga (docs/sagas.md) is a job of the kind KV_JOB_SAGA. JOBOPEN takes its steps in kv_job.saga, and only JOBSHOW
+ * returns them. The other fields of the job mean:
+ *
+ *   name, key     its name; the caller's idempotency key, if any
+ *   done, total   steps that are done and not compensated; all steps
+ *   result        0 while it goes forward; then the number, from 1, of the step that failed
+ *   reason        why that step failed
+ *   error, note   why the next compensation failed, or what the saga waits for */
+enum {
+    KV_SAGA_STEPS_MAX = 100,
+    KV_SAGA_BYTES_MAX = 64 << 10, /* encoded */
+    KV_SAGAS_OPEN_MAX = 96        /* counting all open jobs; the rest of the board stays free for placement */
+};
+
+struct kv_saga_step {
+    struct kv_slice name; /* up to KV_NAME_BYTES_MAX */
+    uint32_t keyspace;
+    struct kv_slice action, compensation; /* by kv_txn_encode(); an empty compensation undoes nothing */
+};
+
+struct kv_saga {
+    struct kv_saga_step steps[KV_SAGA_STEPS_MAX];
+    uint32_t step_count;
+};
+
+void kv_saga_encode(const struct kv_saga *s, struct kv_buf *out);
+/* Slices point into the arena. KV_MALFORMED, also without steps; KV_TOO_BIG: over a limit. */
+enum kv_err kv_saga_decode(struct kv_slice bytes, struct kv_arena *arena, struct kv_saga *out);
+
+static inline bool kv_saga_is_stuck(const struct kv_job *j)
+{
+    return j->state == KV_JOB_PAUSED && j->error != KV_OK;
+}
+/* "running", "paused", "done", "compensating", "stuck" or "compensated" */
+const char *kv_saga_state_text(const struct kv_job *j);
+#endif

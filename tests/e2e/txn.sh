@@ -1,0 +1,86 @@
+#!/bin/sh
+# Transactions, idempotency keys and sagas, through kvctl and libkv.
+# test: quick two-workers
+. "$(dirname "$0")/lib.sh"
+cluster up --nodes 3 --base-port "$P" >/dev/null || die "the cluster does not start"
+k() { kvctl --timeout 30s "$@"; }
+lines() { printf '%s\n' "$@"; }
+fails() { # WHAT EXIT_CODE PATTERN COMMAND..
+    what=$1 code=$2 pattern=$3
+    shift 3
+    "$@" >"$T/out" 2>"$T/err"
+    expect "$what" "$code" $?
+    grep -q "$pattern" "$T/err" "$T/out" || die "$what: $(cat "$T/out" "$T/err")"
+}
+txn() { lines "$@" | k txn; }
+
+expect "operations" '["OK","OK",70,"70",null]' \
+    "$(lines '# comment' 'if alice absent' 'put alice 100' 'put bob "two words" ttl 1h' 'incr alice -30' 'get alice' 'GET nobody' |
+        k txn -o json | jq -c .results)"
+fails "a failed condition" 4 'stdin:2: the condition' txn 'if bob exists' 'if alice > 70' 'del alice'
+fails "a failed operation" 4 'stdin:2: ERR value is not an integer' txn 'incr alice 1' 'incr bob 1'
+fails "a malformed line" 2 'stdin:3: frobnicate is not' txn 'del alice' '' 'frobnicate x'
+fails "bad syntax" 2 'stdin:1: ERR value is not an integer' txn 'incr alice many'
+fails "an open quote" 2 'stdin:1: .* not closed' txn 'put a "b'
+fails "a late condition" 2 'stdin:2: conditions' txn 'del alice' 'if alice exists'
+fails "no file" 2 'No such file' k txn "$T/none"
+seq 20001 | sed 's/.*/put k& v/' >"$T/many"
+fails "too many keys" 2 'exceeds the limit of 20000' k txn "$T/many"
+expect "none of these applied anything" "70 0" "$(txn 'get alice' 'EXISTS k1' | xargs)"
+expect "a receipt" '[2,["commit","lock"]]' \
+    "$(lines 'incr alice 0' 'incr carol 0' | k txn --receipt -o json | jq -c '.receipt | [.participants, (.phases_us | keys)]')"
+lines 'incr {a}1' 'incr {a}2' | k txn --receipt 2>&1 | grep -q '1 participant.*one log entry' || die "a receipt of one entry"
+
+for _ in 1 2; do
+    expect "incr under a key" 75 "$(k incr alice 5 --idempotency-key i1)"
+    expect "put under a key" 1 "$(k put t v --ttl 1h --if-absent --idempotency-key i2 | grep -c ^ok)"
+    expect "del under a key" 2 "$(k del bob carol --idempotency-key i3)"
+    expect "txn under a key" "-1 1" "$(lines 'incr from -1' 'incr to 1' | k txn --idempotency-key i4 | xargs)"
+done
+fails "another request" 2 'idempotency key' k incr alice 6 --idempotency-key i1
+fails "another key" 2 'idempotency key' k incr other 5 --idempotency-key i1
+fails "another ttl" 2 'idempotency key' k put t v --ttl 2h --if-absent --idempotency-key i2
+fails "a bad retention" 2 '1s to 90d' k keyspace create flights --idempotency-retention 1ms
+k keyspace create flights --partition hash:1 --idempotency-retention 1s >/dev/null || die "create"
+k keyspace create hotels --partition hash:2 >/dev/null || die "create"
+k keyspace alter hotels --idempotency-retention 1s >/dev/null || die "alter"
+forgets() { [ "$(k incr "$2" --keyspace "$1" --idempotency-key "brief$2")" -gt 1 ]; }
+for key in a b c; do until_ok 30 forgets hotels $key || die "the retention of hotels"; done
+until_ok 30 forgets flights a || die "the retention of flights"
+expect "default keeps its keys" 75 "$(k incr alice 5 --idempotency-key i1)"
+
+client() { "$B/txn_client" "127.0.0.1:$N" "$T/c/client.key" "$@"; }
+client api || die "libkv"
+racers=
+for seed in 1 2 3 4; do
+    client transfers "$(sized 10 300)" $seed &
+    racers="$racers $!"
+done
+started="$started $racers"
+for racer in $racers; do wait "$racer" || die "a contended transfer"; done
+expect "the total" 0 "$(seq 0 9 | sed 's/^/get hot/' | k txn | awk '{ sum += $1 } END { print sum }')"
+
+stock() { echo "$(k get seats:LH400 --keyspace flights) $(k get rooms:plaza --keyspace hotels) $(k get balance:ada)"; }
+{ k put seats:LH400 5 --keyspace flights && k put rooms:plaza 5 --keyspace hotels && k put balance:ada 1000; } >/dev/null
+for _ in 1 2; do
+    expect "a booking" "done" "$(k saga run docs/examples/booking.saga --idempotency-key b1 -o json | jq -r .state)"
+done
+fails "a booking without money" 4 'step payment: condition 1' k saga run docs/examples/booking.saga
+expect "booked once" "4 4 300" "$(stock)"
+lines 'step a' 'incr s 1' undo 'if mended exists' 'incr s -1' 'step b in hotels' 'if never exists' >"$T/stuck"
+fails "a stuck saga" 4 'is stuck' k saga run "$T/stuck"
+id=$(k saga list -o json | jq 'select(.state == "stuck").id')
+expect "its steps" '["stuck","failed"]' "$(k saga show "$id" -o json | jq -c '[.steps[].state]')"
+k put mended 1 >/dev/null
+fails "a retry" 4 'are compensated' k saga retry "$id"
+expect "compensated once" 0 "$(k get s)"
+fails "a second retry" 4 'not stuck' k saga retry "$id"
+fails "another saga under the key" 2 'other steps' k saga run "$T/stuck" --idempotency-key b1
+saga() { lines "$@" | k saga run -; }
+fails "an unknown keyspace" 3 'stdin:3: there is no keyspace' saga 'step a' 'incr s' 'step b in none' 'incr s'
+fails "an empty step" 2 'stdin:1: no condition' saga 'step a' 'step b' 'incr s'
+k keyspace create listed --partition list:eu=de >/dev/null || die "create"
+fails "a key without a place" 2 'step b: label' saga 'step a' 'incr s' 'step b in listed' 'incr fr/x'
+expect "no step of these ran" 0 "$(k get s)"
+expect "job list leaves sagas out" "" "$(k job list -o json | jq 'select(.kind == "saga")')"
+expect "no lock is left" "" "$(k txn list -o json)"

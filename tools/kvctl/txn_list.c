@@ -1,0 +1,134 @@
+#include <inttypes.h>
+#include <stdlib.h>
+
+#include "client/wire/resp.h"
+#include "tools/kvctl/nodes.h"
+#include "tools/kvctl/output.h"
+
+/* kvctl txn list: collects the locks of a keyspace, partition by partition, and groups them by transaction. */
+enum { KEYS_SHOWN_MAX = 4, KEY_SHOWN_BYTES_MAX = 40 };
+
+struct listed_lock {
+    struct kv_slice id, key;
+    bool is_primary, is_committed;
+    int64_t age_ms, node;
+};
+
+static bool take_lock(struct kv_slice *page, struct kv_buf *locks)
+{
+    struct resp_value v[6]; /* the array, then id, key, role, age, node */
+    for (int i = 0; i < 6; i++)
+        if (resp_next(page, SIZE_MAX, &v[i]) != KV_OK) return false;
+    struct listed_lock lock = {.id = v[1].text,
+                               .key = v[2].text,
+                               .is_primary = kv_slice_eq(v[3].text, kv_str("primary")),
+                               .is_committed = kv_slice_eq(v[3].text, kv_str("committed")),
+                               .age_ms = v[4].number,
+                               .node = v[5].number};
+    kv_buf_append(locks, &lock, sizeof lock);
+    return !locks->failed;
+}
+
+static int collect(struct kvctl *k, struct kv_arena *arena, struct kv_buf *locks)
+{
+    struct resp_value header, cursor = {.text = kv_str("")};
+    do {
+        struct kv_result r;
+        struct kv_slice from = cursor.text;
+        if (kv_admin(k->kv, 0, KV_OP_TXLIST, &from, 1, &r) != KV_OK) return kvctl_fail(k, &r);
+        struct kv_slice page = kv_arena_copy(arena, r.value);
+        bool is_whole = page.data != NULL && resp_next(&page, SIZE_MAX, &header) == KV_OK &&
+                        resp_next(&page, SIZE_MAX, &cursor) == KV_OK;
+        while (is_whole && page.size > 0) is_whole = take_lock(&page, locks);
+        if (!is_whole) {
+            kvctl_say(k, "the node's answer does not parse");
+            return EXIT_INTERNAL;
+        }
+    } while (cursor.text.size > 0);
+    return EXIT_OK;
+}
+
+static int lock_order(const void *left, const void *right)
+{
+    const struct listed_lock *a = left, *b = right;
+    int order = kv_slice_cmp(a->id, b->id);
+    return order != 0 ? order : kv_slice_cmp(a->key, b->key);
+}
+
+/* A transaction whose primary is gone has been decided, and its other locks are being released. */
+static const char *phase_of(const struct listed_lock *locks, size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (locks[i].is_committed) return "committed";
+        if (locks[i].is_primary) return "prepared";
+    }
+    return "releasing";
+}
+
+static void put_keys(const struct listed_lock *locks, size_t count, bool is_json, struct kv_buf *out)
+{
+    for (size_t i = 0; i < count && (is_json || i < KEYS_SHOWN_MAX); i++) {
+        struct kv_slice key = locks[i].key;
+        if (i > 0) kv_buf_append_u8(out, is_json ? ',' : ' ');
+        if (is_json) output_json_bytes(out, key);
+        else output_escaped(out, kv_slice(key.data, key.size < KEY_SHOWN_BYTES_MAX ? key.size : KEY_SHOWN_BYTES_MAX));
+    }
+    if (!is_json && count > KEYS_SHOWN_MAX) kv_buf_printf(out, " and %zu more", count - KEYS_SHOWN_MAX);
+    kv_buf_append_u8(out, 0);
+}
+
+static void put_transaction(const struct kvctl *k, const struct listed_lock *locks, size_t count,
+                            struct output_table *table, struct kv_buf *out)
+{
+    int64_t age_ms = 0;
+    for (size_t i = 0; i < count; i++) age_ms = locks[i].age_ms > age_ms ? locks[i].age_ms : age_ms;
+    struct kv_buf keys = {0};
+    put_keys(locks, count, k->format == FORMAT_JSON, &keys);
+    int id_size = (int)locks->id.size;
+    const char *id = (const char *)locks->id.data, *phase = phase_of(locks, count);
+    if (keys.failed) {
+        out->failed = true;
+    } else if (k->format == FORMAT_JSON) {
+        kv_buf_printf(out,
+                      "{\"id\":\"%.*s\",\"phase\":\"%s\",\"age_ms\":%" PRId64 ",\"node\":%" PRId64 ",\"keys\":[%s]}\n",
+                      id_size, id, phase, age_ms, locks->node, (const char *)keys.data);
+    } else if (k->format == FORMAT_RAW) {
+        kv_buf_printf(out, "%.*s\n", id_size, id);
+    } else {
+        output_table_cell(table, "%.*s", id_size, id);
+        output_table_cell(table, "%s", phase);
+        output_table_cell(table, "%" PRId64 "ms", age_ms);
+        output_table_cell(table, "%" PRId64, locks->node);
+        output_table_cell(table, "%s", (const char *)keys.data);
+    }
+    kv_buf_free(&keys);
+}
+
+static int print_all(struct kvctl *k, struct listed_lock *locks, size_t count)
+{
+    static const char *const heads[] = {"TXN", "PHASE", "AGE", "COORDINATOR", "KEYS"};
+    struct output_table table;
+    struct kv_buf out = {0};
+    output_table_init(&table, 5, "..rr.");
+    for (int i = 0; i < 5 && k->format == FORMAT_TABLE; i++) output_table_cell(&table, "%s", heads[i]);
+    if (count > 0) qsort(locks, count, sizeof *locks, lock_order);
+    for (size_t first = 0, end = 0; first < count; first = end) {
+        while (end < count && kv_slice_eq(locks[end].id, locks[first].id)) end++;
+        put_transaction(k, &locks[first], end - first, &table, &out);
+    }
+    output_table_print(&table, &out);
+    return nodes_buf_print(k, &out);
+}
+
+int txn_list_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)
+{
+    (void)a, (void)words, (void)count;
+    struct kv_arena arena = {0};
+    struct kv_buf locks = {0};
+    int code = kvctl_open(k);
+    if (code == EXIT_OK) code = collect(k, &arena, &locks);
+    if (code == EXIT_OK) code = print_all(k, (void *)locks.data, locks.size / sizeof(struct listed_lock));
+    kv_buf_free(&locks);
+    kv_arena_free(&arena);
+    return code;
+}
