@@ -40,7 +40,7 @@ done
 fails "another request" 2 'idempotency key' k incr alice 6 --idempotency-key i1
 fails "another key" 2 'idempotency key' k incr other 5 --idempotency-key i1
 fails "another ttl" 2 'idempotency key' k put t v --ttl 2h --if-absent --idempotency-key i2
-fails "a bad retention" 2 '1s to 90d' k keyspace create flights --idempotency-retention 1ms
+fails "a bad retention" 2 '1s to 90d' k keyspace create flights --partition hash --idempotency-retention 1ms
 k keyspace create flights --partition hash:1 --idempotency-retention 1s >/dev/null || die "create"
 k keyspace create hotels --partition hash:2 >/dev/null || die "create"
 k keyspace alter hotels --idempotency-retention 1s >/dev/null || die "alter"

@@ -91,6 +91,7 @@ static bool job_check(struct cluster *c, const struct node *n, uint64_t applied,
 
 static bool touch(const struct kv_job *a, const struct kv_job *b)
 {
+    if (a->kind == KV_JOB_SAGA || b->kind == KV_JOB_SAGA) return false;
     bool of_partitions = a->kind <= KV_JOB_MERGE && b->kind <= KV_JOB_MERGE;
     bool a_other = a->kind == KV_JOB_MERGE, b_other = b->kind == KV_JOB_MERGE;
     if (of_partitions)

@@ -214,12 +214,36 @@ static void write_body(struct bench *b, struct stream *s, const struct op *op)
     if (!s->body.failed) be32_put(s->body.data + s->body.start + 1, (uint32_t)s->body.size - PREFIX_BYTES);
 }
 
+/* A TxnRequest without comparisons: field 2 holds the operations, and field 2 of each a PutRequest. */
+static void write_pair(struct bench *b, struct stream *s, const struct op *op)
+{
+    struct kv_buf request = {0}, put = {0};
+    struct op each = *op;
+    for (int i = 0; i < 2 && !s->body.failed; i++, each.key = op->other_key) {
+        write_body(b, s, &each);
+        kv_buf_clear(&put);
+        if (!s->body.failed) put_bytes(&put, 2, s->body.data + PREFIX_BYTES, s->body.size - PREFIX_BYTES);
+        put_bytes(&request, 2, put.data, put.size);
+    }
+    s->body.failed |= request.failed || put.failed;
+    if (!s->body.failed) {
+        s->body.size = PREFIX_BYTES;
+        be32_put(s->body.data + 1, (uint32_t)request.size);
+        kv_buf_append_slice(&s->body, kv_buf_slice(&request));
+    }
+    kv_buf_free(&request);
+    kv_buf_free(&put);
+}
+
 static enum kv_err etcd_send(struct lane *l, struct op *op)
 {
     struct etcd_lane *e = l->state;
     struct stream *s = &e->streams[op - l->ops];
     assert(s->op == NULL);
-    write_body(l->bench, s, op);
+    bool is_pair = op->writes && l->bench->options.pairs;
+    const char *write_path = is_pair ? "/etcdserverpb.KV/Txn" : "/etcdserverpb.KV/Put";
+    if (is_pair) write_pair(l->bench, s, op);
+    else write_body(l->bench, s, op);
     if (s->body.failed) return KV_NO_SPACE;
     kv_buf_clear(&s->reply);
     s->sent = 0;
@@ -229,7 +253,7 @@ static enum kv_err etcd_send(struct lane *l, struct op *op)
     nghttp2_nv headers[] = {
         header(":method", "POST"),
         header(":scheme", "http"),
-        header(":path", op->writes ? "/etcdserverpb.KV/Put" : "/etcdserverpb.KV/Range"),
+        header(":path", op->writes ? write_path : "/etcdserverpb.KV/Range"),
         header(":authority", e->authority),
         header("content-type", "application/grpc"),
         header("te", "trailers"),

@@ -63,6 +63,7 @@ struct options {
     double theta;      /* of the Zipf distribution, 0 < theta < 1 */
     uint32_t scan_max; /* rows, uniform from 1 */
     bool fill;         /* write each key once, in random order, and end; a refusal is no end */
+    bool pairs;        /* a write is a transaction over two keys */
     double rate;       /* operations per second; 0: closed loop */
     bool poisson;      /* exponential gaps between arrivals, else even ones */
     uint64_t warmup_ns, run_ns, timeout_ns;
@@ -76,6 +77,7 @@ struct bench;
 struct op {
     struct lane *lane;
     uint64_t key;        /* its number */
+    uint64_t other_key;  /* with options.pairs */
     uint64_t arrived_ns; /* when it was due */
     uint64_t sent_ns;
     uint32_t value_size; /* of writes; rows of scans */

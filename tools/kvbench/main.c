@@ -30,6 +30,7 @@ static const char help[] =
     "  --level L                     of native reads: linearizable (default), lease, bounded:MS, any\n"
     "  --writers N                   instead of a mix: N clients only write, the others only read\n"
     "  --uniform | --zipf THETA | --latest   which keys, default uniform; YCSB's theta is 0.99\n"
+    "  --pairs                       each write is a transaction over two keys: MULTI, or etcd's Txn\n"
     "  --fill                        write every key once, in random order, and end\n"
     "  --rate R                      open loop: R operations a second, latency from their due time\n"
     "  --poisson                     with --rate: random gaps instead of even ones\n"
@@ -198,6 +199,7 @@ static bool parse_flag(struct options *o, const char *name)
     if (strcmp(name, "--uniform") == 0) o->distribution = KEYS_UNIFORM;
     else if (strcmp(name, "--latest") == 0) o->distribution = KEYS_LATEST;
     else if (strcmp(name, "--fill") == 0) o->fill = true;
+    else if (strcmp(name, "--pairs") == 0) o->pairs = true;
     else if (strcmp(name, "--poisson") == 0) o->poisson = true;
     else if (strcmp(name, "--json") == 0) o->json = true;
     else return false;
@@ -206,6 +208,8 @@ static bool parse_flag(struct options *o, const char *name)
 
 static int check(struct options *o)
 {
+    if (o->pairs && (o->keys < 2 || (o->protocol != &protocol_resp && o->protocol != &protocol_etcd)))
+        return usage("--pairs needs two keys or more, and the protocol resp or etcd%s%s", "", "");
     if (o->split && o->writers > o->clients)
         return usage("%s%s", "--writers: more than --clients", "");
     if (o->split) (void)snprintf(o->mix, sizeof o->mix, "%" PRIu32 " writers", o->writers);

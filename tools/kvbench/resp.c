@@ -12,6 +12,7 @@ struct resp_lane {
     struct kv_buf in; /* the beginning of a reply whose end has not arrived */
     uint32_t first, count;
     uint32_t greetings; /* replies to AUTH and SELECT come first */
+    uint32_t pair_values; /* of the first operation's replies, so far */
     struct op *ring[];
 };
 
@@ -45,12 +46,8 @@ static char *put_number(char *p, size_t number)
     return p;
 }
 
-static enum kv_err resp_send(struct lane *l, struct op *op)
+static enum kv_err put_command(struct lane *l, const struct op *op)
 {
-    struct resp_lane *r = l->state;
-    uint32_t depth = l->bench->options.depth;
-    r->ring[(r->first + r->count++) % depth] = op;
-
     char key[KEY_BYTES_MAX];
     size_t key_size = work_key(l->bench, op->key, key);
     size_t value_size = op->writes ? op->value_size : 0;
@@ -78,6 +75,29 @@ static enum kv_err resp_send(struct lane *l, struct op *op)
     }
     kv_buf_commit(&l->out, (size_t)(p - start));
     return KV_OK;
+}
+
+static enum kv_err resp_send(struct lane *l, struct op *op)
+{
+    struct resp_lane *r = l->state;
+    r->ring[(r->first + r->count++) % l->bench->options.depth] = op;
+    if (!op->writes || !l->bench->options.pairs) return put_command(l, op);
+    struct op other = *op;
+    other.key = op->other_key;
+    kv_buf_append_text(&l->out, "*1\r\n$5\r\nMULTI\r\n");
+    (void)put_command(l, op);
+    (void)put_command(l, &other);
+    kv_buf_append_text(&l->out, "*1\r\n$4\r\nEXEC\r\n");
+    return l->out.failed ? KV_NO_SPACE : KV_OK;
+}
+
+/* A pair gets OK and QUEUED twice, then an error or an array of two replies. */
+static bool ends_pair(struct resp_lane *r, const struct resp_value *v)
+{
+    r->pair_values++;
+    if (r->pair_values < 6 && (r->pair_values != 4 || v->type == RESP_ARRAY)) return false;
+    r->pair_values = 0;
+    return true;
 }
 
 static void answer(struct op *op, const struct resp_value *v)
@@ -110,6 +130,7 @@ static enum kv_err take_replies(struct lane *l, struct kv_slice *in)
         }
         if (r->count == 0) return KV_MALFORMED; /* an answer that nobody asked for */
         struct op *op = r->ring[r->first];
+        if (op->writes && l->bench->options.pairs && !ends_pair(r, &v)) continue;
         r->first = (r->first + 1) % l->bench->options.depth;
         r->count--;
         answer(op, &v);

@@ -116,6 +116,7 @@ void work_choose(struct bench *b, struct op *op)
         op->key = o->keys + b->inserted++;
     else
         op->key = choose_key(b);
+    if (o->pairs) op->other_key = (op->key + 1 + below(b, o->keys - 1)) % o->keys;
     if (op->kind == OP_SCAN)
         op->value_size = (uint32_t)(1 + below(b, o->scan_max));
     else

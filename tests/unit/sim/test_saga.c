@@ -1,0 +1,154 @@
+/* A saga over three partitions, with a crash after every log entry that it writes. */
+#include <inttypes.h>
+
+#include "client/wire/saga.h"
+#include "server/group/group.h"
+#include "tests/unit/sim/transactions.h"
+
+enum { STEPS = 3 };
+
+/* Step i appends its letter to a and z; its compensation appends the capital. */
+static void encode_step(char letter, bool fails, struct kv_buf *out)
+{
+    struct kv_slice a[] = {kv_str("a"), kv_slice(&letter, 1)}, z[] = {kv_str("z"), kv_slice(&letter, 1)};
+    struct kv_txn_command commands[] = {{KV_OP_APPEND, a, 2}, {KV_OP_APPEND, z, 2}};
+    struct kv_txn_condition gate = {.test = KV_TXN_EXISTS, .key = kv_str("never")};
+    kv_txn_encode(
+        &(struct kv_txn_body){.conditions = &gate, .condition_count = fails, .commands = commands, .command_count = 2},
+        out);
+}
+
+static struct kv_job job_answered(void)
+{
+    struct kv_slice value = kv_buf_slice(&last.text);
+    struct resp_value v;
+    struct kv_arena arena = {0};
+    struct kv_job j = {0};
+    if (last.err == KV_OK && resp_next(&value, SIZE_MAX, &v) == KV_OK)
+        ck_assert_int_eq(kv_job_decode(v.text, &arena, &j), KV_OK);
+    kv_arena_free(&arena);
+    return j; /* only its numbers are valid */
+}
+
+static uint64_t open_saga(bool last_step_fails)
+{
+    struct kv_saga saga = {.step_count = STEPS};
+    struct kv_buf actions[STEPS] = {0}, compensations[STEPS] = {0}, steps = {0}, bytes = {0};
+    for (int i = 0; i < STEPS; i++) {
+        encode_step((char)('a' + i), last_step_fails && i == STEPS - 1, &actions[i]);
+        encode_step((char)('A' + i), false, &compensations[i]);
+        saga.steps[i] = (struct kv_saga_step){kv_str("step"), defaults.keyspace, kv_buf_slice(&actions[i]),
+                                              kv_buf_slice(&compensations[i])};
+    }
+    kv_saga_encode(&saga, &steps);
+    kv_job_encode(&(struct kv_job){.kind = KV_JOB_SAGA, .saga = kv_buf_slice(&steps)}, &bytes);
+    ask_args(1, KV_OP_JOBOPEN, (struct kv_slice[]){kv_str("saga"), kv_buf_slice(&bytes)}, 2);
+    ck_assert_int_eq(last.err, KV_OK);
+    for (int i = 0; i < STEPS; i++) {
+        kv_buf_free(&actions[i]);
+        kv_buf_free(&compensations[i]);
+    }
+    kv_buf_free(&steps);
+    kv_buf_free(&bytes);
+    return job_answered().id;
+}
+
+static struct kv_job ask_job(const char *op, uint64_t id, const char *rest)
+{
+    char command[64];
+    (void)snprintf(command, sizeof command, "%s %" PRIu64 "%s", op, id, rest);
+    ask(1, command);
+    return job_answered();
+}
+
+static struct kv_job await_end(uint64_t id)
+{
+    struct kv_job j;
+    RUN_UNTIL((j = ask_job("JOBSHOW", id, "")).state >= KV_JOB_DONE)
+    RUN_UNTIL(lock_rows() == 0)
+    return j;
+}
+
+/* The entries that the partitions' leaders have applied. */
+static uint64_t entries(void)
+{
+    uint64_t sum = 0, id;
+    void *group;
+    for (uint32_t node = 1; node <= 3; node++)
+        for (uint32_t cursor = 0; kv_map_next(&cluster_worker(cluster, node)->groups, &cursor, &id, &group);)
+            if (group_leads(group)) sum += ((struct group *)group)->applied;
+    return sum;
+}
+
+/* False: the saga has stopped writing before that many entries. */
+static bool run_entries(uint64_t count)
+{
+    uint64_t wanted = entries() + count, end_ns = sim_now_ns(sim) + KV_MS(500);
+    while (entries() < wanted && sim_now_ns(sim) < end_ns) ck_assert(sim_step(sim));
+    return entries() >= wanted;
+}
+
+static void expect_journals(const char *letters)
+{
+    char one[32] = "_\r\n", both[80];
+    if (letters[0] != '\0') (void)snprintf(one, sizeof one, "$%zu\r\n%s\r\n", strlen(letters), letters);
+    (void)snprintf(both, sizeof both, "*2\r\n%s%s", one, one);
+    ck_assert_str_eq(ask(1, "MGET a z"), both);
+    ask(1, "DEL a z");
+    run_for(KV_MS(100));
+}
+
+static void crash_after_every_entry(bool fails, bool all_nodes)
+{
+    start_partitioned(1);
+    defaults.deadline_ms = 10000;
+    uint64_t count = 0;
+    for (bool has_more = true; has_more; count++) {
+        uint64_t id = open_saga(fails);
+        has_more = run_entries(count);
+        uint32_t runner = map_leader(map_get(cluster_worker(cluster, 1), KV_PARTITION_SYSTEM));
+        for (uint32_t node = 1; node <= 3; node++)
+            if (all_nodes || node == runner) cluster_crash(cluster, node, SIM_POWER);
+        if (!all_nodes) run_for(KV_SECONDS(2));
+        for (uint32_t node = 1; node <= 3; node++)
+            if (!cluster_up(cluster, node)) ck_assert(cluster_start(cluster, node));
+        ck_assert_int_eq(await_end(id).state, fails ? KV_JOB_FAILED : KV_JOB_DONE);
+        settle();
+        expect_journals(fails ? "abBA" : "abc");
+    }
+    ck_assert_uint_gt(count, 15);
+    finish();
+}
+
+START_TEST(all_steps_are_done_once)
+{
+    crash_after_every_entry(false, false);
+}
+END_TEST
+
+START_TEST(done_steps_are_compensated_once)
+{
+    crash_after_every_entry(true, true);
+}
+END_TEST
+
+START_TEST(a_cancellation_races_each_step)
+{
+    static const char *const journals[] = {"", "aA", "abBA"};
+    start_partitioned(1);
+    uint32_t outcomes = 0;
+    for (uint64_t count = 0; (outcomes & 1U << STEPS) == 0; count++) {
+        uint64_t id = open_saga(false);
+        (void)run_entries(count);
+        (void)ask_job("JOBSET", id, " cancel");
+        struct kv_job j = await_end(id);
+        uint32_t ran = j.state == KV_JOB_DONE ? STEPS : j.result - (j.result > 0);
+        expect_journals(ran == STEPS ? "abc" : journals[ran]);
+        outcomes |= 1U << ran;
+    }
+    ck_assert_uint_eq(outcomes, (2U << STEPS) - 1);
+    finish();
+}
+END_TEST
+
+UNIT_MAIN("saga", all_steps_are_done_once, done_steps_are_compensated_once, a_cancellation_races_each_step)
