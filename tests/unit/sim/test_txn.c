@@ -77,6 +77,7 @@ END_TEST
 START_TEST(an_idempotency_key_returns_the_first_reply_until_it_expires)
 {
     start_partitioned(1);
+    options.retention_ms = 2 * (uint64_t)KV_DEDUP_MS;
     for (size_t i = 0; i < 2; i++) {
         ask(1, "SETRANGE c 5000 x");
         options.idempotency_key = kv_str(near_and_far[i]);
@@ -89,10 +90,14 @@ START_TEST(an_idempotency_key_returns_the_first_reply_until_it_expires)
         ck_assert_int_eq(last.err, KV_KEY_REUSED);
     }
     ck_assert_str_eq(ask(1, "MGET a k"), "*2\r\n$1\r\n2\r\n_\r\n");
-    for (uint32_t node = 1; node <= 3; node++)
-        sim_host_wall_jump(cluster_host(cluster, node), (int64_t)KV_MS(KV_DEDUP_MS));
-    run_for(KV_SECONDS(10));
     options.flags = KV_TXN_BARE;
+    for (int half = 0; half < 2; half++) {
+        ask_txn(2, "INCR k");
+        ck_assert_int_eq(last.err, KV_KEY_REUSED);
+        for (uint32_t node = 1; node <= 3; node++)
+            sim_host_wall_jump(cluster_host(cluster, node), (int64_t)KV_MS(KV_DEDUP_MS));
+        run_for(KV_SECONDS(10));
+    }
     ck_assert_str_eq(ask_txn(2, "INCR k"), ":1\r\n");
     finish();
 }
