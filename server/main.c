@@ -15,6 +15,7 @@
 #include "server/core/node.h"
 #include "server/core/resources.h"
 #include "server/gateway/host.h"
+#include "server/gateway/tls.h"
 #include "server/worker/lanes.h"
 #include "server/worker/worker.h"
 #include "storage/checkpoint/checkpoint_lmdb.h"
@@ -34,6 +35,7 @@ struct process {
     struct channel_identity identity;
     struct keys_allowed clients;
     struct users users;
+    struct tls *tls; /* NULL: tls.cert is not set */
     char clients_path[300];
     struct journal journal;
     struct worker *worker;
@@ -186,6 +188,7 @@ static enum kv_err load_keys(struct process *p, char *why, size_t why_size)
         if (err != KV_OK) return err;
     }
     if (c->resp_users[0] != '\0') err = users_load(c->resp_users, &p->users, why, why_size);
+    if (err == KV_OK && c->tls_cert[0] != '\0') err = tls_load(c->tls_cert, c->tls_key, &p->tls, why, why_size);
     return err == KV_OK ? keys_allowed_load(allowed_path, &p->clients, why, why_size) : err;
 }
 
@@ -250,12 +253,22 @@ static void users_read(struct process *p)
     JOURNAL(&p->journal, main, INFO, "users-read", "file=\"%s\" users=%u", p->config.resp_users, p->users.count);
 }
 
+static void certificate_read(struct process *p)
+{
+    char why[512];
+    if (p->tls == NULL) return;
+    if (tls_reload(p->tls, why, sizeof why) == KV_OK)
+        JOURNAL(&p->journal, main, INFO, "tls-read", "file=\"%s\"", p->config.tls_cert);
+    else JOURNAL(&p->journal, main, ERROR, "tls-kept", "why=\"%s\"", why);
+}
+
 static void on_hangup(void *context, int signum)
 {
     struct process *p = context;
     (void)signum;
     clients_read(p);
     users_read(p);
+    certificate_read(p);
     worker_recheck_clients(p->worker);
 }
 
@@ -395,6 +408,8 @@ static int run(struct process *p)
                                .identity = &p->identity,
                                .clients = &p->clients,
                                .users = &p->users,
+                               .publishes_files = true,
+                               .tls = p->tls,
                                .journal = &p->journal,
                                .stop_wanted = stop_wanted,
                                .context = p};
@@ -436,6 +451,7 @@ close_disk:
     if (p->disk != NULL) disk_uv_destroy(p->disk);
     keys_allowed_free(&p->clients);
     users_free(&p->users);
+    tls_free(p->tls);
 close_env:
     env_uv_destroy(p->uv);
     if (err != KV_OK) fail(why[0] != '\0' ? why : "out of memory");

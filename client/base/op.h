@@ -167,11 +167,19 @@
 /* Fault injection: codes 184 to 187. */
 #define KV_OPS_FAULT(X) X(KVFAULT, 184, A, 1, 4, 0, 0, 0) /* server/admin/fault_command.h */
 
+/* Users, rights and rate limits: codes 224 to 239. The first three go to partition 0 (server/commands/exec_access.h). */
+#define KV_OPS_ACCESS(X) \
+    X(ACCESSEDIT, 224, W, 2, -1, 1, 1, 1) /* verb, words..; the table's new version */ \
+    X(ACCESSFILES, 225, W, 2, 2, 1, 1, 1) /* node id, its keys and users. Asked by nodes only */ \
+    X(ACCESSLIST, 226, R, 0, 0, 0, 0, 0)  /* the table */ \
+    X(KVACCESS, 227, A, 0, 0, 0, 0, 0)    /* the version of the table that this node enforces */
+
 #define KV_OPS(X) \
     KV_OPS_FAN_OUT(X) \
     KV_OPS_STORAGE(X) \
     KV_OPS_UPGRADE(X) \
     KV_OPS_FEED(X) \
+    KV_OPS_ACCESS(X) \
     KV_OPS_QUORUM(X) \
     KV_OPS_TXN(X) \
     KV_OPS_FAULT(X) \
@@ -205,6 +213,7 @@ static inline bool kv_op_is_maintenance(enum kv_op op)
 
 static inline bool kv_op_is_directory(enum kv_op op)
 {
+    if (op >= KV_OP_ACCESSEDIT && op <= KV_OP_ACCESSLIST) return true;
     return op >= KV_OP_KSCREATE && op <= KV_OP_JOBSHOW;
 }
 static inline bool kv_op_is_of_merges(enum kv_op op)

@@ -67,6 +67,19 @@ enum kv_err bootstrap_admit(const struct worker *w, const struct hello *peer, ch
     return KV_WRONG_CLUSTER;
 }
 
+const char *bootstrap_advice(const struct worker *w)
+{
+    if (peer_connected_count(w->peers) == 0)
+        return w->awaits_bootstrap ? "no contact with any other node, so the cluster is not bootstrapped yet; next: "
+                                     "start the other nodes of cluster.nodes with --bootstrap"
+                                   : "no contact with any other node, and this one is empty; next: start the others, "
+                                     "or, if the cluster is new, start every node once with --bootstrap";
+    if (w->awaits_bootstrap)
+        return "the cluster is not bootstrapped yet; next: start a majority of cluster.nodes with --bootstrap";
+    return "the cluster was never bootstrapped: this node and those it reaches are empty; next: if the cluster is "
+           "new, start every node once with --bootstrap";
+}
+
 /* ---- asking ---- */
 
 enum answer { ANSWER_AWAITED, ANSWER_NONE, ANSWER_AGREES, ANSWER_OBJECTS };

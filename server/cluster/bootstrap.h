@@ -16,6 +16,8 @@
 void bootstrap_open(struct worker *w);                  /* blocking, after lineage_open(); sets w->awaits_bootstrap */
 bool bootstrap_tick(struct worker *w, uint64_t now_ns); /* true, once: create the first replicas now */
 void bootstrap_fill_beat(const struct peer *to, struct peer_beat *beat);
+/* Why an empty node that knows no partition cannot serve, and what to do about it. Static. */
+const char *bootstrap_advice(const struct worker *w);
 /* KV_WRONG_CLUSTER, with `why`, by (4). */
 enum kv_err bootstrap_admit(const struct worker *w, const struct hello *peer, char why[HELLO_MISMATCH_BYTES]);
 #endif

@@ -13,6 +13,7 @@
 
 static exec_command *const commands[KV_OP_CODE_MAX + 1] = {
 #define X(op, function) [KV_OP_##op] = exec_##function,
+    EXEC_ACCESS_COMMANDS(X)
     EXEC_STORAGE_COMMANDS(X)
     EXEC_COMMANDS(X) EXEC_TXN_COMMANDS(X)
 #undef X

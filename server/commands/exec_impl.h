@@ -102,12 +102,14 @@ void exec_check_keyspace(struct exec *x, enum kv_op op, const struct kv_slice *a
                                                             X(KSTOKEN, kstoken) X(KSJOIN, ksjoin) X(KSNODE, ksnode) X(KSSEED, ksseed) X(KSWELCOME, kswelcome) \
                                                                 X(JOBOPEN, jobopen) X(JOBCLAIM, jobclaim) X(JOBSTEP, jobstep) X(JOBSET, jobset) X(JOBLIST, joblist) X(JOBSHOW, jobshow)
 /* clang-format off */
+#define EXEC_ACCESS_COMMANDS(X) X(ACCESSEDIT, accessedit) X(ACCESSFILES, accessfiles) X(ACCESSLIST, accesslist)
 #define EXEC_TXN_COMMANDS(X) \
     X(TXN, txn) X(TXMARK, txmark) X(TXLOCK, txlock) X(TXCOMMIT, txcommit) X(TXRESOLVE, txresolve) \
     X(TXFORGET, txforget) X(TXABORT, txabort) X(TXSTATUS, txstatus) X(TXREAD, txread)
 /* clang-format on */
 #define EXEC_STORAGE_COMMANDS(X) X(KVEXPIRE, kvexpire)
 #define X(op, function) exec_command exec_##function;
+EXEC_ACCESS_COMMANDS(X)
 EXEC_STORAGE_COMMANDS(X)
 EXEC_COMMANDS(X)
 EXEC_TXN_COMMANDS(X)

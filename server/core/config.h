@@ -36,12 +36,16 @@
     X(node_data, "node.data", TEXT, "./kvd-data", 1, 255, "directory of all data and, unless node.key says otherwise, of the keys")                                                                                            \
     X(node_key, "node.key", TEXT, "", 0, 255, "file of the node's secret key; empty: node.key in the data directory")                                                                                                          \
     X(native_host, "native.host", TEXT, "127.0.0.1", 1, 63, "address of the native port; also the address peers are dialled from")                                                                                             \
+    X(native_advertise, "native.advertise", TEXT, "", 0, 63, "host name or address at which nodes and clients reach this node; empty: native.host") \
     X(native_port, "native.port", NUMBER, "7401", 0, 65535, "native port, for clients and peers")                                                                                                                              \
     X(resp_host, "resp.host", TEXT, "127.0.0.1", 1, 63, "address of the Redis port")                                                                                                                                           \
     X(resp_port, "resp.port", NUMBER, "7400", 0, 65535, "Redis port; 0 turns it off")                                                                                                                                          \
     X(resp_cluster_port, "resp.cluster_port", NUMBER, "7402", 0, 65535, "Redis port for cluster clients, on resp.host, same users; unless given: resp.port + 2; 0 turns it off")                                               \
     X(resp_password, "resp.password", TEXT, "", 0, 255, "of user default: a line made by `kvctl passwd`; beyond loopback it or resp.users is needed")                                                                          \
     X(resp_users, "resp.users", TEXT, "", 0, 255, "file of other users, mode 600: a line of `kvctl passwd --user` each; read again on SIGHUP")                                                                                 \
+    X(resp_require_auth, "resp.require_auth", BOOL, "false", 0, 1, "refuse anonymous Redis and HTTP clients even while the cluster has no passwords") \
+    X(tls_cert, "tls.cert", TEXT, "", 0, 255, "PEM certificate chain; with it the Redis and HTTP ports speak only TLS; read again on SIGHUP") \
+    X(tls_key, "tls.key", TEXT, "", 0, 255, "PEM private key of tls.cert, not encrypted; read again on SIGHUP") \
     X(resp_deadline, "resp.deadline", DURATION, "2s", 1000000, 3600000000000, "how long a Redis request may wait for a leader or a quorum")                                                                                    \
     X(client_keys, "client.keys", TEXT, "", 0, 255, "file with one public key (64 hex digits) a line, read again on SIGHUP; empty: clients.keys in the data directory")                                                        \
     X(fault_enabled, "fault.enabled", BOOL, "false", 0, 1, "allow `kvctl fault` to cut and delay the links between nodes") \

@@ -4,6 +4,7 @@
 #include <fcntl.h>
 #include <libgen.h>
 #include <limits.h>
+#include <sodium.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -63,6 +64,11 @@ close:
     return err;
 }
 
+void keys_hex(const uint8_t key[CHANNEL_KEY_BYTES], char out[2 * CHANNEL_KEY_BYTES + 1])
+{
+    sodium_bin2hex(out, HEX_BYTES + 1, key, CHANNEL_KEY_BYTES);
+}
+
 static enum kv_err sync_directory_of(const char *path, char *why, size_t why_size)
 {
     char copy[PATH_MAX];
@@ -84,8 +90,7 @@ static enum kv_err key_write(const char *path, const uint8_t key[CHANNEL_KEY_BYT
         (void)snprintf(why, why_size, "%.128s..: the path is too long", path);
         return KV_BAD_ARGUMENT;
     }
-    for (size_t i = 0; i < CHANNEL_KEY_BYTES; i++)
-        (void)snprintf(text + 2 * i, 3, "%02x", key[i]);
+    keys_hex(key, text);
     text[HEX_BYTES] = '\n';
 
     enum kv_err err = KV_IO;

@@ -6,6 +6,7 @@
  * KV_NOT_FOUND; KV_DENIED: the file is readable by others; KV_MALFORMED; KV_IO. */
 enum kv_err keys_load(const char *path, struct channel_identity *out, char *why, size_t why_size);
 enum kv_err keys_make(const char *path, const uint8_t secret[CHANNEL_KEY_BYTES], char *why, size_t why_size); /* KV_CONFLICT: exists */
+void keys_hex(const uint8_t key[CHANNEL_KEY_BYTES], char out[2 * CHANNEL_KEY_BYTES + 1]);
 /* Public keys of clients that may connect: one of 64 hex digits a line, '#' comments. */
 struct keys_allowed {
     uint8_t (*keys)[CHANNEL_KEY_BYTES];

@@ -66,6 +66,7 @@ struct worker {
     struct keyspaces *keyspaces; /* cluster/ */
     struct shard_map *map;       /* cluster/ */
     struct routing *routing;     /* request/ */
+    struct access_state *access; /* access/ */
     struct group_state *replicas; /* group/ */
     struct wakeups *wakeups;      /* group/ */
     struct feed_state *feed;      /* feed/ */

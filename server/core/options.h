@@ -11,6 +11,7 @@
 /* What a worker is given by the program that runs it: the real node, or the simulator. */
 struct worker;
 struct mailbox;
+struct tls;
 
 struct worker_options { /* all outlive the worker */
     const struct config *config;
@@ -20,6 +21,8 @@ struct worker_options { /* all outlive the worker */
     const struct channel_identity *identity;
     const struct keys_allowed *clients;
     const struct users *users; /* of the Redis ports; NULL: nobody but `default` */
+    bool publishes_files;      /* copies both, and resp.password, into partition 0 for nodes that have none */
+    struct tls *tls;           /* of all ports but the native one; NULL: they are not encrypted */
     struct journal *journal;
     void (*stop_wanted)(void *context); /* poisoned or told to stop: call worker_stop() */
     void *context;

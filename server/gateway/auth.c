@@ -110,50 +110,13 @@ static void remember(struct auth *a, const uint8_t d[crypto_generichash_BYTES])
     memcpy(set[0], d, sizeof set[0]);
 }
 
-/* ---- who there is ---- */
-
-bool auth_is_required(const struct worker *w)
-{
-    /* Also with an empty file: taking the last user out opens no door. */
-    return w->config->resp_password[0] != '\0' || w->config->resp_users[0] != '\0';
-}
-
-static const struct user *user_named(const struct worker *w, struct kv_slice name)
-{
-    return w->o.users == NULL ? NULL : users_find(w->o.users, name);
-}
-
-static bool is_default(struct kv_slice name)
-{
-    return name.size == 0 || kv_slice_eq(name, kv_str(USER_DEFAULT));
-}
-
-static uint64_t mark_of(const struct user *u)
-{
-    return kv_hash64(kv_slice(u, sizeof *u), 1);
-}
-
-bool auth_is_current(const struct worker *w, struct kv_slice name, uint64_t mark)
-{
-    if (is_default(name)) return true; /* resp.password is read at start */
-    const struct user *u = user_named(w, name);
-    return u != NULL && mark_of(u) == mark;
-}
-
 /* The line that has to be met, and whose it is: NULL if there is no such user. */
 static const char *line_of(const struct worker *w, struct kv_slice name, struct gate_user *who)
 {
-    const struct user *u = is_default(name) ? NULL : user_named(w, name);
-    *who = u != NULL ? (struct gate_user){u->name, u->keyspace, mark_of(u)} : (struct gate_user){USER_DEFAULT, "", 0};
-    if (u != NULL) return u->line;
-    return is_default(name) && w->config->resp_password[0] != '\0' ? w->config->resp_password : NULL;
-}
-
-/* Any line, for somebody who is not there; NULL: nobody is. */
-static const char *decoy_of(const struct worker *w)
-{
-    if (w->config->resp_password[0] != '\0') return w->config->resp_password;
-    return w->o.users != NULL && w->o.users->count > 0 ? w->o.users->list[0].line : NULL;
+    struct access_login login;
+    if (!access_login(w, name, &login)) return NULL;
+    *who = (struct gate_user){.name = login.name, .keyspace = login.bound, .mark = login.mark};
+    return login.line;
 }
 
 /* ---- checking ---- */
@@ -227,7 +190,7 @@ void auth_start(struct gate *g, struct kv_slice user, struct kv_slice password, 
     uint8_t d[crypto_generichash_BYTES];
     const char *line = line_of(w, user, &who);
     bool is_decoy = line == NULL;
-    if (is_decoy) line = decoy_of(w);
+    if (is_decoy) line = access_any_password(w);
     if (line == NULL || password.size > PASSWORD_BYTES_MAX) {
         call(g, KV_AUTH, NULL);
         return;

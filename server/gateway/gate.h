@@ -4,6 +4,7 @@
 #include "client/base/err.h"
 #include "client/env/env.h"
 #include "client/wire/message.h"
+#include "server/access/access.h"
 #include "server/cluster/cluster_face.h"
 
 /* A gateway translates one client protocol to kv_request and back. It holds no
@@ -33,6 +34,8 @@ struct gate_ops {
     enum kv_err (*feed)(struct gate *g, struct kv_slice in, size_t *consumed);
     void (*reply)(struct gate *g, const struct kv_reply *reply); /* reply->id: as submitted; borrowed for the call */
     void (*close)(struct gate *g);                               /* frees what state owns; later replies are dropped by the host */
+    bool (*is_welcome)(struct gate *g);            /* after users or rights changed; false closes it. May be NULL */
+    void (*tick)(struct gate *g, uint64_t now_ns); /* may be NULL */
 };
 
 struct gate {
@@ -49,7 +52,9 @@ struct gate {
     uint64_t id;       /* of the connection, never reused */
     uint64_t commands; /* taken from the peer, counted by the gate */
     uint64_t opened_ns;
+    struct access_caller caller; /* set by the gate; every request is checked against it */
     struct env_addr peer, local;
+    bool is_tls;
 };
 
 struct gate_user {               /* who has shown a password */
@@ -73,11 +78,16 @@ struct gate_services {
     void (*connections)(void *node, const char *gate_name, bool (*each)(void *context, struct gate *g), void *context);
     void (*kill)(void *node, struct gate *g); /* closes another connection after its output */
     bool (*auth_required)(void *node);
+    bool (*has_passwords)(void *node); /* even if none is required; may be NULL: as auth_required() */
+    /* access_command() for this connection. May be NULL: everything is allowed. */
+    const char *(*authorize)(struct gate *g, uint32_t keyspace, enum access_right right, const struct kv_slice *words,
+                             uint32_t count);
     /* Checks a password off the loop (R25). done may come inside the call; `g` may be gone:
      * then done is not called. KV_OK, KV_AUTH, KV_THROTTLED. */
     void (*auth)(struct gate *g, struct kv_slice user, struct kv_slice password, gate_authenticated *done);
     /* The user is still what it was when done() told its mark: there, with that password and that binding. */
     bool (*user_is_current)(void *node, struct kv_slice user, uint64_t mark);
+    uint32_t (*user_home)(void *node, const char *user); /* the keyspace that it begins in, or 0; may be NULL */
     uint32_t (*replicas_connected)(void *node);
     uint32_t (*keyspace)(void *node, struct kv_slice name); /* id of a keyspace by name; 0: this node knows none */
     bool (*has_keyspace)(void *node, uint32_t id);

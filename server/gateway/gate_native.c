@@ -74,9 +74,10 @@ static enum kv_err judge(void *context, const uint8_t key[CHANNEL_KEY_BYTES], st
     } else if (hello.role == HELLO_JOIN) { /* stays a stranger, with one small question */
         n->joiner = calloc(1, sizeof *n->joiner);
         if (n->joiner == NULL) return KV_BUSY;
+        g->caller.kind = CALLER_NODE;
         channel_limit(n->channel, JOIN_FRAME_BYTES_MAX);
         return KV_OK;
-    } else if (!keys_allowed_has(w->o.clients, key)) {
+    } else if (!access_key_caller(w, key, &g->caller)) {
         *why = "the client's key is not in clients.keys of this node";
         return KV_AUTH;
     }
@@ -88,7 +89,7 @@ bool gate_native_is_welcome(struct gate *g)
 {
     const struct native *n = g->state;
     if (n->node != 0 || n->joiner != NULL || !channel_established(n->channel)) return true; /* a peer; or it will be judged yet */
-    return keys_allowed_has(host_worker(g)->o.clients, channel_peer_key(n->channel));
+    return access_is_current(host_worker(g), &g->caller);
 }
 
 static enum kv_err native_open(struct gate *g)

@@ -290,6 +290,10 @@ static enum kv_err dispatch(struct gate *g, const struct kv_slice *args, uint32_
     }
     c->command = name;
     g->commands++;
+    if (local != NULL && !resp_user_may_run(g, local, args, n, &c->scratch)) {
+        resp_multi_fail(c);
+        return answer(g, &c->scratch);
+    }
     if (c->in_multi && resp_multi_queue(g, op, local, args + 1, n - 1)) return answer(g, &c->scratch);
     if (local != NULL) return run_local(g, local, args + 1, n - 1);
     if (!fits) {
@@ -360,7 +364,7 @@ static enum kv_err resp_feed(struct gate *g, struct kv_slice in, size_t *consume
     {                                                                                                                  \
         .name = "resp", .ordered = true, .state_bytes = sizeof(struct resp_conn), .open = (opens),                     \
         .refusal = "-ERR max number of clients reached\r\n", .feed = resp_feed, .reply = resp_reply,                   \
-        .close = resp_close,                                                                                           \
+        .close = resp_close, .is_welcome = gate_resp_is_welcome,                                                       \
     }
 const struct gate_ops gate_resp = RESP_OPS(resp_open);
 const struct gate_ops gate_resp_cluster = RESP_OPS(resp_open_face);

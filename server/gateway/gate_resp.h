@@ -216,6 +216,11 @@ extern const struct resp_command resp_commands[];
 extern const uint32_t resp_command_count;
 const struct resp_command *resp_command_find(struct kv_slice name); /* NULL: none */
 
+/* Whether the user may run a command that is answered here; `words` begin with its name. False: `out` says why. */
+bool resp_user_may_run(struct gate *g, const struct resp_command *command, const struct kv_slice *words, uint32_t count,
+                       struct kv_buf *out);
+bool resp_has_passwords(struct gate *g);
+
 /* What several of them need. */
 bool resp_word(struct kv_slice text, const char *upper);                              /* case-insensitive equality */
 bool resp_integer(struct kv_slice text, int64_t *out, struct kv_buf *out_error);      /* else a Redis error */

@@ -19,8 +19,8 @@ static const char *word_of(const struct kv_reply *r)
     case KV_NO_SPACE:
     case KV_MAP_FULL:
     case KV_POISONED: return "READONLY";
-    case KV_BUSY:
-    case KV_THROTTLED: return "BUSY";
+    case KV_BUSY: return "BUSY";
+    case KV_THROTTLED: return "THROTTLED";
     case KV_CROSS_SHARD: return "CROSSSLOT";
     case KV_DENIED: return "NOPERM";
     case KV_WRONG_TYPE: return "WRONGTYPE";

@@ -231,7 +231,7 @@ static enum kv_err auth_open_door(struct kv_slice user)
 enum resp_ran resp_run_auth(struct gate *g, const struct kv_slice *a, uint32_t n,
                             struct kv_buf *out)
 {
-    bool is_required = g->services->auth_required(g->services->node);
+    bool is_required = resp_has_passwords(g);
     struct kv_slice user = n == 2 ? a[0] : kv_str("default");
     if (n > 2) {
         resp_put_error(out, "ERR syntax error");
@@ -295,7 +295,7 @@ enum resp_ran resp_run_hello(struct gate *g, const struct kv_slice *a, uint32_t 
     if (!hello_options(c, a, n, &user, &password, out)) return RESP_RAN;
     c->hello_protocol = (uint8_t)protocol;
     if (user.data != NULL) {
-        if (g->services->auth_required(g->services->node))
+        if (resp_has_passwords(g))
             return auth_begin(g, user, password, true);
         if (auth_open_door(user) != KV_OK) {
             auth_error(KV_AUTH, out);

@@ -31,7 +31,11 @@ bool resp_user_enter(struct gate *g, const struct gate_user *who, struct kv_buf 
             return false;
         }
         c->keyspace = id;
+    } else if (g->services->user_home != NULL && !c->is_face) {
+        uint32_t home = g->services->user_home(g->services->node, who->name);
+        if (home != 0) c->keyspace = home;
     }
+    g->caller = access_password_caller(who->name, who->mark);
     c->bound = id;
     memcpy(c->user, who->name, strlen(who->name) + 1);
     memcpy(c->bound_name, who->keyspace, strlen(who->keyspace) + 1);
@@ -50,6 +54,45 @@ void resp_user_leave(struct gate *g)
     memcpy(c->user, USER_DEFAULT, sizeof USER_DEFAULT);
     c->user_mark = 0;
     c->is_authenticated = !g->services->auth_required(g->services->node);
+    g->caller = c->is_authenticated ? access_anonymous() : (struct access_caller){.kind = CALLER_NOBODY};
+}
+
+bool resp_has_passwords(struct gate *g)
+{
+    return (g->services->has_passwords != NULL ? g->services->has_passwords : g->services->auth_required)(g->services->node);
+}
+
+/* Subcommands of administrative commands that client libraries send when they connect, or that concern the
+ * connection alone. */
+static bool is_for_all_users(const char *command, struct kv_slice subcommand)
+{
+    static const char *const own[] = {"ID", "SETNAME", "GETNAME", "SETINFO", "INFO", "REPLY", "NO-EVICT", "NO-TOUCH"};
+    if (resp_word(subcommand, "HELP") || strcmp(command, "ACL") == 0) return true;
+    if (strcmp(command, "CONFIG") == 0) return resp_word(subcommand, "GET");
+    for (size_t i = 0; strcmp(command, "CLIENT") == 0 && i < sizeof own / sizeof own[0]; i++)
+        if (resp_word(subcommand, own[i])) return true;
+    return false;
+}
+
+bool resp_user_may_run(struct gate *g, const struct resp_command *command, const struct kv_slice *words, uint32_t count,
+                       struct kv_buf *out)
+{
+    struct kv_slice subcommand = count > 1 ? words[1] : kv_str("");
+    uint32_t keyspace = ACCESS_CLUSTER;
+    enum access_right right = RIGHT_NONE;
+    if (strstr(command->flags, "admin") != NULL && !is_for_all_users(command->name, subcommand)) {
+        bool looks = resp_word(subcommand, "LIST") || resp_word(subcommand, "GET") || resp_word(subcommand, "LEN") ||
+                     resp_word(subcommand, "LATEST");
+        right = looks ? RIGHT_READ : RIGHT_ADMIN;
+    } else if (strcmp(command->group, "pubsub") == 0) {
+        keyspace = resp_conn(g)->keyspace;
+        right = strstr(command->name, "PUBLISH") != NULL ? RIGHT_WRITE : RIGHT_READ;
+    }
+    if (right == RIGHT_NONE || g->services->authorize == NULL) return true;
+    /* The value of CONFIG SET may be a password. */
+    const char *why = g->services->authorize(g, keyspace, right, words, count < 3 ? count : 3);
+    if (why != NULL) resp_put_error(out, "NOPERM %s", why);
+    return why == NULL;
 }
 
 bool resp_user_may_select(const struct resp_conn *c, uint32_t keyspace, struct kv_buf *out)
@@ -70,7 +113,7 @@ static const char *const help[] = {
     "    Return the user of the current connection.",
     NULL};
 
-/* Users are made in a file of the node (resp.users), not here. */
+/* Users are made with kvctl user add, not here. */
 enum resp_ran resp_run_acl(struct gate *g, const struct kv_slice *a, uint32_t n, struct kv_buf *out)
 {
     bool is_whoami = resp_word(a[0], "WHOAMI"), is_help = resp_word(a[0], "HELP");

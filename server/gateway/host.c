@@ -11,6 +11,7 @@
 #include "server/cluster/nodes.h"
 #include "server/core/feature.h"
 #include "server/gateway/auth.h"
+#include "server/gateway/tls.h"
 #include "server/net/peer.h"
 #include "server/net/siblings.h"
 #include "server/request/request.h"
@@ -33,7 +34,8 @@ struct conn {
 
     struct env_conn socket;
     struct conn *prev, *next; /* all connections */
-    struct kv_buf in, out, sending;
+    struct kv_buf in, out, sending; /* with TLS only `sending` is encrypted */
+    struct tls_session *tls;        /* NULL: none */
     size_t window_bytes; /* of its requests in flight */
     struct env_write write;
     struct kv_slice part;
@@ -45,7 +47,7 @@ struct conn {
 
 static_assert(offsetof(struct conn, gate.id) == REQUEST_LINE_BYTES, "what every answer looks at is one line");
 
-enum { FRONTS = 3 };
+enum { FRONTS = 3, FRONTS_MAX = FRONTS + 1 };
 static const struct gate_ops *const front_ops[FRONTS] = {&gate_native, &gate_resp, &gate_resp_cluster};
 struct front { /* one listening port */
     struct env_listener listener;
@@ -57,7 +59,7 @@ struct front { /* one listening port */
 
 struct host {
     struct worker *w;
-    struct front fronts[FRONTS];
+    struct front fronts[FRONTS_MAX];
     struct gate_services services;
     struct conn *conns, *dirty;
     uint32_t count, node_count; /* of all connections; of those from other nodes */
@@ -65,7 +67,9 @@ struct host {
     struct conn *probation[PROBATION_MAX];
     uint32_t probation_next, probation_count;
     size_t window_bytes; /* of all connections */
+    struct kv_buf plain; /* what one read of a TLS connection held */
     uint64_t next_id;
+    uint64_t access_serial; /* that the connections were last checked against */
     uint64_t commands; /* of connections that are gone */
     bool stopping;
 };
@@ -143,6 +147,7 @@ static void conn_free(struct conn *c)
     kv_buf_free(&c->in);
     kv_buf_free(&c->out);
     kv_buf_free(&c->sending);
+    tls_session_free(c->tls);
     kv_colored_free(c);
 }
 
@@ -211,12 +216,28 @@ static void conn_feed(struct conn *c, struct kv_slice bytes)
     host_touch(&c->gate);
 }
 
+static void feed_encrypted(struct conn *c, struct kv_slice bytes)
+{
+    struct kv_buf *plain = &c->h->plain;
+    const char *why = NULL;
+    if (c->dead || c->gate.closing) return;
+    enum kv_err err = tls_open(c->tls, bytes, plain, &why);
+    conn_feed(c, kv_buf_slice(plain));
+    kv_buf_clear(plain);
+    if (err == KV_MALFORMED)
+        JOURNAL(c->h->w->journal, client, WARN, "tls-refused", "peer=%s:%u why=\"%s\"", c->gate.peer.host,
+                c->gate.peer.port, why);
+    if (err != KV_OK) c->gate.closing = true;
+    reading_update(c);
+}
+
 static void on_bytes(struct env_conn *s, struct kv_slice bytes)
 {
     struct conn *c = container_of(s, struct conn, socket);
     struct worker *w = c->h->w;
     if (c->blocked) c->heard_ns = env_now_ns(w->env);
-    conn_feed(c, bytes);
+    if (c->tls != NULL) feed_encrypted(c, bytes);
+    else conn_feed(c, bytes);
     w->host_events->took(w, bytes.size);
 }
 
@@ -244,8 +265,24 @@ static void write_done(struct env_write *write, enum kv_err err)
     kv_buf_clear(&c->sending);
     kv_buf_shrink(&c->sending, 64 << 10);
     bool more = c->out.size > 0 || c->blocked || c->gate.closing || is_leaving(c); /* else a turn would find nothing to do */
+    if (c->tls != NULL && tls_pending(c->tls) > 0) more = true;
     if (err != KV_OK) conn_close(c);
     else if (!c->dead && more) host_touch(&c->gate);
+}
+
+static void write_begin(struct conn *c, bool is_last)
+{
+    if (c->tls != NULL && !c->out.failed) {
+        tls_seal(c->tls, kv_buf_slice(&c->out), is_last, &c->sending);
+        kv_buf_clear(&c->out);
+        kv_buf_shrink(&c->out, 64 << 10);
+    } else if (c->tls == NULL && c->out.size > 0) {
+        struct kv_buf swap = c->sending;
+        c->sending = c->out;
+        c->out = swap;
+    }
+    c->sent = 0;
+    if (c->sending.size > 0) write_next(c);
 }
 
 static void conn_flush(struct conn *c)
@@ -258,15 +295,9 @@ static void conn_flush(struct conn *c)
     bool node_has_room = c->gate.is_node && c->out.size == 0;
     if (c->blocked && (c->gate.pending == 0 || c->in.size > 0 || node_has_room)) conn_feed(c, kv_slice(NULL, 0));
     if (c->gate.ops == &gate_native) gate_native_seal(&c->gate);
-    if (!c->writing && c->out.size > 0 && c->open) {
-        struct kv_buf swap = c->sending;
-        c->sending = c->out;
-        c->out = swap;
-        c->sent = 0;
-        write_next(c);
-    }
-    if (c->out.failed) conn_close(c);
-    else if ((c->gate.closing || (is_leaving(c) && !c->blocked)) && c->gate.pending == 0 && !c->writing && c->out.size == 0) conn_close(c);
+    bool is_finished = (c->gate.closing || (is_leaving(c) && !c->blocked)) && c->gate.pending == 0;
+    if (!c->writing && c->open) write_begin(c, is_finished);
+    if (c->out.failed || c->sending.failed || (is_finished && !c->writing && c->out.size == 0)) conn_close(c);
 }
 
 void host_flush(struct host *h)
@@ -350,7 +381,8 @@ static enum kv_err submit(struct gate *g, const struct kv_request *body)
     g->pending++;
     c->window_bytes += cost;
     c->h->window_bytes += cost;
-    request_start(r);
+    if (g->is_node) request_start(r);
+    else access_start(r, &g->caller, &g->peer);
     return KV_OK;
 }
 
@@ -396,12 +428,25 @@ static void kill_conn(void *node, struct gate *g)
 
 static bool auth_required(void *node)
 {
-    return auth_is_required(node);
+    return access_needs_password(node);
+}
+
+static bool has_passwords(void *node)
+{
+    return access_has_passwords(node);
+}
+
+static const char *authorize(struct gate *g, uint32_t keyspace, enum access_right right, const struct kv_slice *words,
+                             uint32_t count)
+{
+    return access_command(host_worker(g), &g->caller, &g->peer, keyspace, right, words, count);
 }
 
 static bool user_is_current(void *node, struct kv_slice user, uint64_t mark)
 {
-    return auth_is_current(node, user, mark);
+    struct access_login login;
+    if (mark == 0) return !access_needs_password(node); /* anonymous */
+    return access_login(node, user, &login) && login.mark == mark;
 }
 
 static uint32_t replicas_connected(void *node)
@@ -445,7 +490,9 @@ static struct env_conn *accept_conn(struct env_listener *l, const struct env_add
     h->conns = c;
     h->count++;
     if (is_surplus) probation_begin(c);
-    if (front->ops->open(&c->gate) != KV_OK) {
+    c->gate.is_tls = h->w->o.tls != NULL && front->ops != &gate_native;
+    if (c->gate.is_tls) c->tls = tls_accept(h->w->o.tls);
+    if ((c->gate.is_tls && c->tls == NULL) || front->ops->open(&c->gate) != KV_OK) {
         c->dead = true;
         conn_free(c);
         return NULL;
@@ -460,6 +507,12 @@ static uint32_t keyspace_named(void *node, struct kv_slice name)
     return k == NULL ? 0 : k->id;
 }
 
+static uint32_t user_home(void *node, const char *user)
+{
+    struct access_login login;
+    return access_login(node, kv_str(user), &login) ? keyspace_named(node, kv_str(login.home)) : 0;
+}
+
 static bool has_transactions(void *node, uint32_t keyspace)
 {
     const struct kv_keyspace *k = keyspaces_find(node, keyspace);
@@ -472,6 +525,13 @@ static bool has_keyspace(void *node, uint32_t id)
 }
 
 /* ---- life ---- */
+
+static void front_init(struct host *h, struct front *front, const struct gate_ops *ops)
+{
+    uint32_t silence_ms = (uint32_t)(h->w->config->silence_seconds / 1000000u);
+    *front = (struct front){
+        .h = h, .ops = ops, .listener = {.accept = accept_conn, .silence_ms = silence_ms, .refusal = ops->refusal}};
+}
 
 enum kv_err host_create(struct worker *w, struct host **out)
 {
@@ -488,7 +548,10 @@ enum kv_err host_create(struct worker *w, struct host **out)
                                          .connections = connections,
                                          .kill = kill_conn,
                                          .auth_required = auth_required,
+                                         .has_passwords = has_passwords,
+                                         .authorize = authorize,
                                          .auth = auth_start,
+                                         .user_home = user_home,
                                          .user_is_current = user_is_current,
                                          .replicas_connected = replicas_connected,
                                          .keyspace = keyspace_named,
@@ -500,12 +563,7 @@ enum kv_err host_create(struct worker *w, struct host **out)
                                          .node_next = cluster_face_node_next,
                                          .value_bytes_max = (uint32_t)w->config->value_max,
                                          .output_bytes_max = w->config->output_max};
-    uint32_t silence_ms = (uint32_t)(w->config->silence_seconds / 1000000u);
-    for (int i = 0; i < FRONTS; i++)
-        h->fronts[i] = (struct front){
-            .h = h,
-            .ops = front_ops[i],
-            .listener = {.accept = accept_conn, .silence_ms = silence_ms, .refusal = front_ops[i]->refusal}};
+    for (int i = 0; i < FRONTS; i++) front_init(h, &h->fronts[i], front_ops[i]);
     *out = h;
     return KV_OK;
 }
@@ -558,15 +616,48 @@ enum kv_err host_listen(struct host *h, char *why, size_t why_size)
     return KV_OK;
 }
 
+enum kv_err host_add_front(struct host *h, const struct gate_ops *ops, const char *host, uint64_t port, char *why,
+                           size_t why_size)
+{
+    struct front *front = &h->fronts[FRONTS];
+    assert(!front->listening);
+    front_init(h, front, ops);
+    addr_set(&front->addr, host, port);
+    enum kv_err err = listen_on(h->w->env, &front->listener, &front->addr, why, why_size);
+    front->listening = err == KV_OK;
+    return err;
+}
+
+static bool is_welcome(struct gate *g)
+{
+    if (g->ops == &gate_native) return gate_native_is_welcome(g);
+    return g->ops->is_welcome == NULL || g->ops->is_welcome(g);
+}
+
+static void close_revoked(struct host *h)
+{
+    h->access_serial = access_serial(h->w);
+    for (struct conn *c = h->conns; c != NULL; c = c->next) {
+        if (c->dead || c->gate.closing || is_welcome(&c->gate)) continue;
+        char event[32];
+        (void)snprintf(event, sizeof event, "%s-revoked", c->gate.ops->name);
+        JOURNAL(h->w->journal, client, WARN, event, "peer=%s:%u", c->gate.peer.host, (unsigned)c->gate.peer.port);
+        c->gate.closing = true;
+        host_touch(&c->gate);
+    }
+}
+
 /* Bounded output: a reader that lets too much pile up, or takes nothing for too long, is closed. So
  * is who does not say in time who it is. */
 void host_tick(struct host *h, uint64_t now_ns)
 {
+    if (h->access_serial != access_serial(h->w)) close_revoked(h);
     for (struct conn *c = h->conns, *next; c != NULL; c = next) {
         next = c->next;
+        if (c->gate.ops->tick != NULL && !c->dead) c->gate.ops->tick(&c->gate, now_ns);
         /* One whose password is being checked has said who it is: the check, and the queue before it, is ours. */
-        bool is_late = c->gate.is_stranger && c->gate.pending == 0 &&
-                       now_ns - c->gate.opened_ns > h->w->config->handshake_seconds;
+        bool is_stranger = c->gate.is_stranger || (c->tls != NULL && !tls_is_established(c->tls));
+        bool is_late = is_stranger && c->gate.pending == 0 && now_ns - c->gate.opened_ns > h->w->config->handshake_seconds;
         if (c->open && is_late) {
             JOURNAL(h->w->journal, client, INFO, "stranger-closed", "peer=%s:%u reason=limit.handshake",
                     c->gate.peer.host, c->gate.peer.port);
@@ -574,6 +665,7 @@ void host_tick(struct host *h, uint64_t now_ns)
             continue;
         }
         size_t unread = c->out.size + (c->writing ? c->sending.size - c->sent : 0);
+        if (c->tls != NULL) unread += tls_pending(c->tls);
         if (c->blocked) reading_update(c);
         uint64_t active_ns = c->gate.ops->ordered && c->heard_ns > c->progress_ns ? c->heard_ns : c->progress_ns;
         bool stuck = c->writing && now_ns - active_ns > h->w->config->output_seconds;
@@ -589,7 +681,7 @@ void host_tick(struct host *h, uint64_t now_ns)
 void host_stop(struct host *h)
 {
     h->stopping = true;
-    for (int i = 0; i < FRONTS; i++)
+    for (int i = 0; i < FRONTS_MAX; i++)
         if (h->fronts[i].listening) h->w->env->ops->unlisten(h->w->env, &h->fronts[i].listener);
     for (struct conn *c = h->conns; c != NULL; c = c->next) {
         if (!c->dead && c->gate.ops == &gate_native) gate_native_drain(&c->gate);
@@ -608,13 +700,8 @@ bool host_is_empty(const struct host *h)
 
 void host_recheck_clients(struct host *h)
 {
-    for (struct conn *c = h->conns; c != NULL; c = c->next) {
-        bool is_native = c->gate.ops == &gate_native;
-        if (c->dead || c->gate.closing || (is_native ? gate_native_is_welcome(&c->gate) : gate_resp_is_welcome(&c->gate))) continue;
-        JOURNAL(h->w->journal, client, WARN, is_native ? "native-revoked" : "resp-revoked", "peer=%s:%u", c->gate.peer.host, (unsigned)c->gate.peer.port);
-        c->gate.closing = true;
-        host_touch(&c->gate);
-    }
+    access_files_changed(h->w);
+    close_revoked(h);
 }
 
 uint32_t host_connections(const struct host *h)
@@ -654,5 +741,6 @@ void host_destroy(struct host *h)
         c->gate.pending = 0;
         conn_free(c);
     }
+    kv_buf_free(&h->plain);
     free(h);
 }

@@ -14,6 +14,9 @@ struct host_events {
 };
 enum kv_err host_create(struct worker *w, struct host **out);
 enum kv_err host_listen(struct host *h, char *why, size_t why_size);
+/* Listens for one more protocol, besides native and Redis. */
+enum kv_err host_add_front(struct host *h, const struct gate_ops *ops, const char *host, uint64_t port, char *why,
+                           size_t why_size);
 void host_flush(struct host *h);                 /* end of turn */
 void host_tick(struct host *h, uint64_t now_ns); /* slow readers, strangers */
 void host_stop(struct host *h);                  /* no new connections; drain notice; closes when answered */

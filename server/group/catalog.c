@@ -1,5 +1,6 @@
 #include <stdlib.h>
 
+#include "server/access/access.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/nodes.h"
 #include "server/group/group.h"
@@ -10,7 +11,7 @@
 static void unreadable(struct worker *w, enum kv_err err, const char *what)
 {
     struct group *g = worker_group(w, KV_PARTITION_SYSTEM);
-    if (err == KV_NO_SPACE) abort(); /* out of memory: nothing would be right from here on */
+    if (err == KV_NO_SPACE || err == KV_NO_MEMORY) abort(); /* out of memory: nothing would be right from here on */
     if (g != NULL && !w->poisoned) group_corrupt(g, what, g->applied);
 }
 
@@ -21,6 +22,11 @@ void keyspaces_load(struct worker *w)
     if (err != KV_OK) {
         JOURNAL(w->journal, store, ERROR, "nodes-unread", "err=%s", kv_err_name(err));
         unreadable(w, err, "a row of a node is not what was written");
+    }
+    err = access_load(w);
+    if (err != KV_OK) {
+        JOURNAL(w->journal, store, ERROR, "access-unread", "err=%s", kv_err_name(err));
+        unreadable(w, err, "the row of the users is not what was written");
     }
     err = keyspaces_read(w, g != NULL && g->applied > 0);
     if (err != KV_OK) {

@@ -16,11 +16,12 @@ enum { FIELD_BEAT = 2,
        FIELD_DIRECTORY = 8,
        FIELD_MERGE = 9,
        FIELD_NODES = 12,
+       FIELD_ACCESS = 150,
        FIELD_LOAD = 14 };
 
 static void put_head(struct kv_buf *b, uint32_t field, size_t size)
 {
-    uint8_t head[2 + 10], *end = kv_varint_put(kv_wire_tag_put(head, field, KV_WIRE_BYTES), size);
+    uint8_t head[2 + 10], *end = kv_varint_put(kv_varint_put(head, field << 3 | KV_WIRE_BYTES), size);
     kv_buf_append(b, head, (size_t)(end - head));
 }
 
@@ -144,6 +145,12 @@ void peer_put_load(struct kv_buf *b, const struct peer_load *l)
     put_field(b, FIELD_LOAD, &p.base);
 }
 
+void peer_put_access(struct kv_buf *b, struct kv_slice message)
+{
+    put_head(b, FIELD_ACCESS, message.size);
+    kv_buf_append_slice(b, message);
+}
+
 void peer_put_nodes(struct kv_buf *b, struct kv_slice map)
 {
     put_head(b, FIELD_NODES, map.size);
@@ -247,6 +254,8 @@ static enum kv_err read_rafts(struct kv_slice bytes, struct kv_arena *arena, con
 /* What comes before the raft messages: some may concern them. */
 static enum kv_err read_before(const Kv__Peer__Batch *batch, const struct peer_reader *reader)
 {
+    for (size_t i = 0; i < batch->n_access && reader->access != NULL; i++)
+        reader->access(reader->context, kv_proto_slice(batch->access[i]));
     if (batch->beat != NULL) {
         struct peer_beat beat = {batch->beat->sequence,  batch->beat->answers,   batch->beat->wall_ms,
                                  batch->beat->birthmark, batch->beat->full,      batch->beat->stopping,

@@ -47,6 +47,7 @@ struct peer_load { /* load.h */
 void peer_put_load(struct kv_buf *b, const struct peer_load *l);
 
 void peer_put_nodes(struct kv_buf *b, struct kv_slice map);
+void peer_put_access(struct kv_buf *b, struct kv_slice message);
 
 struct peer_reader { /* what peer_batch_read() calls for each part, in this order */
     void *context;
@@ -61,6 +62,7 @@ struct peer_reader { /* what peer_batch_read() calls for each part, in this orde
     void (*scrub)(void *context, const struct peer_scrub *s);               /* before raft: it may concern an entry there; NULL: ignored */
     void (*nodes)(void *context, struct kv_slice map);                      /* last; NULL: ignored */
     void (*merge)(void *context, const struct peer_merge *m);               /* NULL: ignored */
+    void (*access)(void *context, struct kv_slice message);                 /* first; NULL: ignored */
     void (*load)(void *context, const struct peer_load *l);                 /* behind told; NULL: ignored */
 };
 /* peer_raft_wire.c, of one such field: what it says, as peer_batch_read(); and its group, 0: it does not begin with that. */

@@ -1,3 +1,4 @@
+#include "server/access/access.h"
 #include "server/group/birth.h"
 #include "server/group/founding.h"
 #include "server/group/group.h"
@@ -142,6 +143,12 @@ static void got_nodes(void *context, struct kv_slice map)
     nodes_told(((struct receiver *)context)->p->w, map);
 }
 
+static void got_access(void *context, struct kv_slice message)
+{
+    struct receiver *v = context;
+    access_receive(v->p->w, v->node, message);
+}
+
 static void got_directory(void *context, const struct peer_directory *d)
 {
     struct receiver *v = context;
@@ -198,6 +205,7 @@ enum kv_err peer_receive(struct peers *p, uint32_t node, struct kv_slice bytes, 
     struct receiver v = {p, node, reply};
     if (reply != NULL && peer_find(p, node) == NULL) return KV_AUTH;
     struct peer_reader reader = {.context = &v, .beat = got_beat, .lost = got_lost, .birth = got_birth, .raft = got_raft, .ahead = coming, .snapshot = got_snapshot, .told = got_told, .directory = got_directory, .scrub = got_scrub, .nodes = got_nodes, .merge = got_merge, .load = got_load};
+    reader.access = got_access;
     kv_arena_reset(&p->arena);
     return peer_batch_read(bytes, &p->arena, &reader);
 }

@@ -1,3 +1,4 @@
+#include "server/access/access.h"
 #include "server/admin/fault_command.h"
 #include "server/admin/health.h"
 #include "server/admin/status.h"
@@ -30,6 +31,7 @@ static const struct op_handler handlers[KV_OP_CODE_MAX + 1] = {
     [KV_OP_KVFAULT] = {.start = fault_command_start},
     [KV_OP_KVHOT] = {.start = admin_start},
     [KV_OP_KVLEFT] = {.start = admin_start},
+    [KV_OP_KVACCESS] = {.start = access_version_start},
     [KV_OP_KVSPLIT] = {.start = split_start},
     [KV_OP_KVMERGE] = {.start = merge_start},
     [KV_OP_KVWATCH] = {.start = feed_poll_start},
@@ -55,6 +57,7 @@ static const struct op_handler handlers[KV_OP_CODE_MAX + 1] = {
 static void link_up(struct peer *peer)
 {
     struct worker *w = peer->p->w;
+    access_link_up(w, peer->node.id);
     request_wake(w);
     map_tell_again(w);
     siblings_peer_event(w, peer->node.id, true);

@@ -6,6 +6,7 @@
 
 #include "client/base/endian.h"
 #include "client/base/text.h"
+#include "server/access/access.h"
 #include "server/cluster/bootstrap.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/lineage.h"
@@ -173,6 +174,7 @@ enum kv_err worker_create(const struct worker_options *o, struct worker **out, c
     w->control->placements = jobs_create(w);
     if (w->auth == NULL || w->keyspaces == NULL || w->control->placements == NULL) goto fail;
     err = siblings_create(w);
+    if (err == KV_OK) err = access_create(w, why, why_size);
     if (err == KV_OK) err = peers_create(w, &w->peers);
     if (err == KV_OK) err = host_create(w, &w->host);
     if (err == KV_OK) err = open_groups(w, why, why_size);
@@ -298,6 +300,7 @@ static void tick(struct env_timer *t)
     coordinator_tick(w, now);
     place_tick(w, now);
     peers_tick(w->peers, now);
+    access_tick(w, now);
     host_tick(w->host, now);
     merge_tick_all(w, now);
     feed_tick(w, now);
@@ -372,6 +375,7 @@ void worker_destroy(struct worker *w)
     }
     peers_destroy(w->peers);
     auth_destroy(w->auth);
+    access_destroy(w->access);
     keyspaces_destroy(w->keyspaces);
     jobs_destroy(w->control->placements);
     nodes_destroy(w->nodes);

@@ -50,7 +50,14 @@
     X("delimiter", 0, "C", "CSV: between cells; list keyspace: ends a key's label (default /)")     \
     X("default", 0, "GROUP", "list: where labels go that no group lists (default: refused)")        \
     X("at", 0, "KEY", "where the new partition begins")                                             \
-    X("user", 0, "NAME", "whose password; its line is one of resp.users, and --keyspace binds it")  \
+    X("user", 0, "NAME", "limit: whose requests; passwd: whose line of resp.users")                 \
+    X("password", 0, "", "ask for a password, or read it from stdin")                               \
+    X("no-password", 0, "", "delete the user's password")                                           \
+    X("anonymous", 0, "", "user default only: local clients without a password act as it")          \
+    X("new-key", 0, "FILE", "write a new secret key for the user to FILE")                          \
+    X("public-key", 0, "HEX", "add a key that the user has already")                                \
+    X("remove-key", 0, "HEX", "delete one of the user's keys")                                      \
+    X("burst", 0, "N", "requests allowed at once (default: those of one period)")                   \
     X("zones", 0, "Z,..", "where its replicas may be; any: anywhere")                               \
     X("group", 0, "NAME=L|L", "labels that a group of a list keyspace gains; or a new group")       \
     X("no-wait", 0, "", "return as soon as the job is there; watch: once it has caught up")         \

@@ -121,6 +121,14 @@ int node_replace_run(struct kvctl *k, const struct args *a, const char *const *w
 int upgrade_status_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
 int upgrade_finalize_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
 int log_level_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
+int user_add_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
+int user_alter_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
+int user_right_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
+int user_remove_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
+int user_list_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
+int limit_set_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
+int limit_list_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
+int limit_remove_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
 int passwd_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
 int completion_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
 int history_check_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);

@@ -4,7 +4,7 @@
 #include <unistd.h>
 
 #include "server/core/users.h"
-#include "tools/kvctl/kvctl.h"
+#include "tools/kvctl/access.h"
 
 /* Reads a line without showing it. False: the end of input. */
 static bool secret_read(const char *prompt, char *out, size_t size)
@@ -44,14 +44,10 @@ static bool user_is_good(const struct kvctl *k, const char *user, const char *ke
     return true;
 }
 
-int passwd_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)
+int passwd_ask(const struct kvctl *k, char line[PASSWD_LINE_BYTES])
 {
-    (void)words;
-    (void)count;
-    char first[256], again[256], line[PASSWD_LINE_BYTES];
+    char first[256], again[256];
     int code = EXIT_USAGE;
-    const char *user = args_get(a, "user"), *keyspace = args_get(a, "keyspace");
-    if (!user_is_good(k, user, keyspace)) return EXIT_USAGE;
     if (!secret_read("password: ", first, sizeof first) || first[0] == 0) {
         kvctl_say(k, "an empty password protects nothing");
     } else if (strlen(first) == sizeof first - 1) {
@@ -62,10 +58,22 @@ int passwd_run(struct kvctl *k, const struct args *a, const char *const *words, 
     } else {
         enum kv_err err = passwd_make(kv_str(first), line);
         code = err == KV_OK ? EXIT_OK : EXIT_INTERNAL;
-        if (err == KV_OK && user != NULL) printf("%s %s %s\n", user, keyspace != NULL ? keyspace : "*", line);
-        else if (err == KV_OK) puts(line);
-        else kvctl_say(k, "%s", kv_err_text(err));
+        if (err != KV_OK) kvctl_say(k, "%s", kv_err_text(err));
     }
     explicit_bzero(first, sizeof first);
+    explicit_bzero(again, sizeof again);
+    return code;
+}
+
+int passwd_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)
+{
+    (void)words;
+    (void)count;
+    char line[PASSWD_LINE_BYTES];
+    const char *user = args_get(a, "user"), *keyspace = args_get(a, "keyspace");
+    if (!user_is_good(k, user, keyspace)) return EXIT_USAGE;
+    int code = passwd_ask(k, line);
+    if (code == EXIT_OK && user != NULL) printf("%s %s %s\n", user, keyspace != NULL ? keyspace : "*", line);
+    else if (code == EXIT_OK) puts(line);
     return code;
 }

@@ -1,0 +1,106 @@
+#ifndef SERVER_ACCESS_ACCESS_H
+#define SERVER_ACCESS_ACCESS_H
+#include "client/base/key.h"
+#include "client/env/env.h"
+#include "client/wire/channel.h"
+#include "server/core/access_table.h"
+#include "server/core/users.h"
+
+/* Who may do what, and how often. Every client request of every protocol passes access_start() on the node that it
+ * arrives at; what nodes forward or ask themselves is trusted. All functions are for worker 0, which has the clients.
+ *
+ *   caller.c   who a key or a name is, and its rights       replica.c  this node's copy of the table
+ *   needs.c    the right that each operation needs          publish.c  the node's own files, for the others
+ *   admit.c    the check                                    limits.c   rate limits
+ *   audit.c    the log of administrative actions */
+struct access_state;
+struct request;
+struct limit;
+struct worker;
+
+enum { ACCESS_CLUSTER = KV_KEYSPACE_SYSTEM }; /* as a keyspace: all of them, and the cluster itself */
+enum { ACCESS_LIMITS_PER_REQUEST = 4 };       /* of the user or of all, on the keyspace or on all */
+
+enum caller_kind {
+    CALLER_NOBODY,    /* not authenticated: everything is refused */
+    CALLER_NODE,      /* a node, or one that asks to join: its gate decides what it may ask */
+    CALLER_ANONYMOUS, /* a Redis or HTTP client, while no password is required */
+    CALLER_PASSWORD,
+    CALLER_KEY
+};
+
+/* What a connection has proved. Rights are looked up again after each change, so it may be kept for any time. */
+struct access_caller {
+    enum caller_kind kind;
+    /* The last lookup. */
+    uint32_t keyspace;
+    uint64_t serial; /* 0: none yet */
+    enum access_right right;
+    uint32_t limit_count;
+    struct limit *limits[ACCESS_LIMITS_PER_REQUEST];
+
+    char name[KV_NAME_BYTES_MAX + 1]; /* of a key: its user, or "key:" and its first digits */
+    uint64_t mark;                    /* of the password */
+    uint8_t key[CHANNEL_KEY_BYTES];
+};
+
+/* ---- authentication ---- */
+
+static inline struct access_caller access_anonymous(void)
+{
+    return (struct access_caller){.kind = CALLER_ANONYMOUS, .name = USER_DEFAULT};
+}
+/* After the password has been checked against access_login(). */
+struct access_caller access_password_caller(const char *name, uint64_t mark);
+/* False: no file and no user has this public key. */
+bool access_key_caller(const struct worker *w, const uint8_t key[CHANNEL_KEY_BYTES], struct access_caller *out);
+
+struct access_login { /* valid until the next turn */
+    const char *name;
+    const char *line;  /* Argon2id */
+    const char *bound; /* the only keyspace of a user from a file; "": none */
+    const char *home;  /* where a connection begins; "": in `default` */
+    uint64_t mark;     /* changes with the password or the binding; never 0 */
+    bool is_of_file;
+};
+bool access_login(const struct worker *w, struct kv_slice name, struct access_login *out); /* false: no password */
+const char *access_any_password(const struct worker *w); /* some user's line, or NULL */
+bool access_needs_password(const struct worker *w);      /* anonymous clients are refused */
+bool access_has_passwords(const struct worker *w);       /* or did have, so AUTH means something */
+/* False: its key, password or user is gone, and the connection is to be closed. */
+bool access_is_current(const struct worker *w, const struct access_caller *caller);
+
+/* ---- authorization ---- */
+
+bool access_allows(const struct worker *w, struct access_caller *caller, uint32_t keyspace, enum access_right right);
+/* Status, jobs and metrics: for callers that read all keyspaces or administer one. */
+bool access_may_monitor(const struct worker *w, struct access_caller *caller);
+/* For a command that a gate answers itself. `words` are its name and what may be logged of its arguments. Logs a
+ * refusal or an administrative action. Returns NULL, or why it is refused, valid until the next call. */
+const char *access_command(struct worker *w, struct access_caller *caller, const struct env_addr *peer,
+                           uint32_t keyspace, enum access_right right, const struct kv_slice *words, uint32_t count);
+/* request_start() for a client's request. It may instead finish the request with KV_DENIED, or with KV_THROTTLED and
+ * retry_after_ms. `caller` and `peer` must outlive the request. */
+void access_start(struct request *r, struct access_caller *caller, const struct env_addr *peer);
+
+struct access_quota {
+    uint32_t limit, period_ms; /* requests per period */
+    uint32_t remaining;        /* that would be admitted now */
+    uint32_t reset_ms;         /* until the whole burst is available again */
+};
+/* The tightest rate limit of the caller in that keyspace. False: none applies. */
+bool access_quota(const struct worker *w, struct access_caller *caller, uint32_t keyspace, struct access_quota *out);
+
+/* ---- life ---- */
+
+enum kv_err access_create(struct worker *w, char *why, size_t why_size); /* reads the file `access`; blocking */
+void access_destroy(struct access_state *a);
+void access_tick(struct worker *w, uint64_t now_ns);
+uint64_t access_serial(const struct worker *w); /* changes whenever a caller's rights may have */
+void access_files_changed(struct worker *w);    /* client.keys or resp.users was read again */
+enum kv_err access_load(struct worker *w);      /* the local rows of partition 0 may have changed */
+void access_link_up(struct worker *w, uint32_t node);
+void access_receive(struct worker *w, uint32_t node, struct kv_slice message);
+/* KVACCESS: replies with the version of the table that this node enforces and has on its disk. */
+void access_version_start(struct request *r);
+#endif

@@ -1,0 +1,177 @@
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "server/access/access_impl.h"
+#include "server/cluster/bootstrap.h"
+#include "server/cluster/keyspaces.h"
+#include "server/core/feature.h"
+#include "server/request/request.h"
+
+/* The one place where a client's request is allowed or refused.
+ *
+ * An empty node cannot know whether its cluster has passwords. Peers send the table before their first heartbeat, so
+ * it does know once it has learned the feature level. Until then the requests of anonymous clients wait here. */
+
+struct held {
+    struct held *next;
+    struct request *r; /* NULL: it has ended */
+    const struct env_addr *peer;
+    struct access_caller *caller;
+    void (*done)(struct request *r, const struct kv_reply *reply);
+    uint64_t deadline_ns;
+};
+
+static const char *explain(const struct worker *w, const struct access_caller *caller, const struct need *need)
+{
+    char *why = w->access->why;
+    const char *user = caller->name, *right = access_right_text(need->right);
+    const struct kv_keyspace *k = keyspaces_find(w, need->keyspace);
+    struct kv_slice name = need->scope == NEED_NAMED ? need->name : k != NULL ? k->name : kv_str("");
+    if (!access_is_current(w, caller)) return "the connection is not authenticated, or its user was changed or removed";
+    if (need->scope == NEED_MONITOR)
+        (void)snprintf(why, ACCESS_WHY_BYTES,
+                       "user '%s' may not see the cluster's status; next: kvctl user grant %s read '*'", user, user);
+    else if (!kv_name_is_valid(name))
+        (void)snprintf(why, ACCESS_WHY_BYTES, "user '%s' lacks the right %s on all keyspaces ('*')", user, right);
+    else
+        (void)snprintf(why, ACCESS_WHY_BYTES, "user '%s' lacks the right %s on keyspace '%.*s'", user, right,
+                       (int)name.size, (const char *)name.data);
+    return why;
+}
+
+static bool is_allowed(const struct worker *w, struct access_caller *caller, const struct need *need,
+                       const struct kv_request *q)
+{
+    char name[KV_NAME_BYTES_MAX + 1] = ACCESS_ALL;
+    switch (need->scope) {
+    case NEED_NOTHING: return access_is_current(w, caller);
+    case NEED_MONITOR: return access_may_monitor(w, caller);
+    case NEED_KEYSPACE: return access_allows(w, caller, need->keyspace, need->right);
+    case NEED_DATA:
+        return access_allows(w, caller, need->keyspace, need->right) ||
+               (caller->right == RIGHT_READ && need_is_read_only(q));
+    case NEED_NAMED:
+        if (kv_name_is_valid(need->name))
+            (void)snprintf(name, sizeof name, "%.*s", (int)need->name.size, (const char *)need->name.data);
+        return caller_right_named(w, caller, name) >= need->right;
+    }
+    return false;
+}
+
+static void refuse(struct request *r, enum kv_err err, const char *why)
+{
+    struct kv_reply reply = {.err = err, .applied = KV_APPLIED_NO, .node = r->w->node_id, .detail = kv_str(why)};
+    request_finish(r, &reply);
+}
+
+static void deny(struct request *r, struct audit_actor actor, const struct need *need)
+{
+    struct worker *w = r->w;
+    const struct kv_op_info *info = kv_op_info(r->body.op);
+    bool is_nameless = need->scope == NEED_DATA && keyspaces_find(w, need->keyspace) == NULL;
+    if (is_nameless && keyspaces_is_gone(w, need->keyspace)) {
+        refuse(r, KV_NO_KEYSPACE, "it was dropped");
+    } else if (is_nameless) {
+        refuse(r, KV_LOADING, "this node has not heard of the keyspace yet");
+    } else {
+        const char *why = explain(w, actor.caller, need);
+        audit_denial(w, actor, kv_str(info == NULL ? "?" : info->name), why);
+        refuse(r, KV_DENIED, why);
+    }
+}
+
+static void admit(struct request *r, struct access_caller *caller, const struct env_addr *peer)
+{
+    struct need need = need_of(&r->body);
+    struct audit_actor actor = {caller, peer};
+    if (r->body.op == KV_OP_ACCESSFILES) {
+        refuse(r, KV_DENIED, "only a node asks that, for itself");
+        return;
+    }
+    if (!is_allowed(r->w, caller, &need, &r->body)) {
+        deny(r, actor, &need);
+        return;
+    }
+    if (need.scope == NEED_DATA && caller->limit_count > 0 && !limits_admit(r, caller)) return;
+    if (need.audit != AUDIT_NEVER) audit_request(r, actor, need.audit == AUDIT_SAMPLED);
+    request_start(r);
+}
+
+/* ---- before the node knows its cluster ---- */
+
+/* A stopping node ends the requests that are open. */
+static void held_ended(struct request *r, const struct kv_reply *reply)
+{
+    struct held *h = r->children;
+    h->r = NULL;
+    h->done(r, reply);
+}
+
+static void hold(struct request *r, struct access_caller *caller, const struct env_addr *peer)
+{
+    struct access_state *a = r->w->access;
+    if (!request_own(r)) return;
+    struct held *h = malloc(sizeof *h);
+    if (h == NULL) {
+        request_fail(r, KV_BUSY, "out of memory");
+        return;
+    }
+    uint64_t wait_ns = r->body.deadline_ms != 0 ? KV_MS(r->body.deadline_ms) : r->w->config->resp_deadline;
+    *h = (struct held){.r = r, .caller = caller, .peer = peer, .done = r->done};
+    h->deadline_ns = env_now_ns(r->w->env) + wait_ns;
+    r->deadline_ns = UINT64_MAX;
+    r->done = held_ended;
+    r->children = h;
+    *(a->held == NULL ? &a->held : a->held_end) = h;
+    a->held_end = &h->next;
+}
+
+void admit_tick(struct access_state *a, uint64_t now_ns)
+{
+    bool is_known = feature_is_known(a->w);
+    while (a->held != NULL && (is_known || a->held->r == NULL || a->held->deadline_ns <= now_ns)) {
+        struct held h = *a->held;
+        free(a->held);
+        a->held = h.next;
+        if (h.r == NULL) continue;
+        h.r->done = h.done;
+        h.r->children = NULL;
+        if (is_known) admit(h.r, h.caller, h.peer);
+        else refuse(h.r, KV_NO_LEADER, bootstrap_advice(a->w));
+    }
+}
+
+void admit_free(struct access_state *a)
+{
+    for (struct held *next; a->held != NULL; a->held = next) {
+        next = a->held->next;
+        free(a->held);
+    }
+}
+
+void access_start(struct request *r, struct access_caller *caller, const struct env_addr *peer)
+{
+    struct worker *w = r->w;
+    if (caller->kind == CALLER_NODE) {
+        request_start(r);
+    } else if (caller->kind == CALLER_ANONYMOUS && !feature_is_known(w) && need_of(&r->body).scope != NEED_MONITOR) {
+        hold(r, caller, peer);
+    } else {
+        if (w->access->held != NULL && feature_is_known(w)) admit_tick(w->access, 0); /* they came first */
+        admit(r, caller, peer);
+    }
+}
+
+const char *access_command(struct worker *w, struct access_caller *caller, const struct env_addr *peer,
+                           uint32_t keyspace, enum access_right right, const struct kv_slice *words, uint32_t count)
+{
+    struct audit_actor actor = {caller, peer};
+    /* Users of resp.users may run every Redis command about the node. */
+    if (access_allows(w, caller, keyspace, right) || (keyspace == ACCESS_CLUSTER && caller_is_of_file(w, caller))) {
+        if (right == RIGHT_ADMIN) audit_words(w, actor, words, count);
+        return NULL;
+    }
+    const char *why = explain(w, caller, &(struct need){NEED_KEYSPACE, right, .keyspace = keyspace});
+    audit_denial(w, actor, words[0], why);
+    return why;
+}

@@ -1,0 +1,113 @@
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "server/access/access_impl.h"
+#include "server/cluster/keyspaces.h"
+#include "server/request/request.h"
+
+/* One line of the node's log for each administrative action, with who asked for it and how it ended. These lines are
+ * exempt from the log's rate limit, except for operations that tools repeat many times a second. */
+
+enum { ACTION_BYTES = 400, WORD_BYTES_MAX = 64 };
+
+struct audit {
+    struct audit *next;
+    struct request *r;
+    void (*done)(struct request *r, const struct kv_reply *reply);
+    bool is_sampled;
+    char user[KV_NAME_BYTES_MAX + 1], action[ACTION_BYTES];
+    struct env_addr peer;
+};
+
+static bool is_plain(struct kv_slice word)
+{
+    for (size_t i = 0; i < word.size; i++)
+        if (word.data[i] < ' ' || word.data[i] > '~' || word.data[i] == '"' || word.data[i] == '\\') return false;
+    return word.size <= WORD_BYTES_MAX;
+}
+
+static void append_word(char action[ACTION_BYTES], struct kv_slice word)
+{
+    size_t used = strlen(action);
+    const char *space = used == 0 ? "" : " ";
+    if (word.size > 0 && word.data[0] == '$') (void)snprintf(action + used, ACTION_BYTES - used, "%s(password)", space);
+    else if (word.size == 0 || !is_plain(word))
+        (void)snprintf(action + used, ACTION_BYTES - used, "%s(%zu bytes)", space, word.size);
+    else (void)snprintf(action + used, ACTION_BYTES - used, "%s%.*s", space, (int)word.size, (const char *)word.data);
+}
+
+static void write_line(struct worker *w, const struct audit *a, const char *result)
+{
+    static _Thread_local struct journal_site sampled;
+    struct journal_site unlimited = {0};
+    if (!journal_on(w->journal, JOURNAL_admin, JOURNAL_INFO)) return;
+    journal_line(w->journal, a->is_sampled ? &sampled : &unlimited, JOURNAL_admin, JOURNAL_INFO, "audit",
+                 "user=%s peer=%s:%u action=\"%s\" result=%s", a->user, a->peer.host, a->peer.port, a->action, result);
+}
+
+static struct audit audit_make(struct audit_actor actor)
+{
+    struct audit a = {.peer = *actor.peer};
+    memcpy(a.user, actor.caller->name, sizeof a.user);
+    return a;
+}
+
+static void ended(struct request *r, const struct kv_reply *reply)
+{
+    struct audit **link = &r->w->access->audits;
+    while ((*link)->r != r) link = &(*link)->next;
+    struct audit *a = *link;
+    *link = a->next;
+    /* A client that is sent to the leader asks again there. */
+    bool is_redirect = reply->err == KV_NOT_LEADER || reply->err == KV_WRONG_SHARD;
+    if (!is_redirect || reply->applied != KV_APPLIED_NO)
+        write_line(r->w, a, reply->applied == KV_APPLIED_MAYBE ? "UNCERTAIN" : kv_err_name(reply->err));
+    r->done = a->done;
+    free(a);
+    r->done(r, reply);
+}
+
+void audit_request(struct request *r, struct audit_actor actor, bool is_sampled)
+{
+    const struct kv_request *q = &r->body;
+    struct audit made = audit_make(actor), *a = malloc(sizeof *a);
+    const struct kv_keyspace *k = keyspaces_find(r->w, q->keyspace == 0 ? KV_KEYSPACE_DEFAULT : q->keyspace);
+    made.is_sampled = is_sampled;
+    append_word(made.action, kv_str(kv_op_info(q->op)->name));
+    if (k != NULL && need_of(q).scope == NEED_DATA) append_word(made.action, k->name);
+    for (uint32_t i = 0; i < q->arg_count && i < ACTION_BYTES / 2; i++) append_word(made.action, q->args[i]);
+    if (a == NULL) {
+        write_line(r->w, &made, "STARTED");
+        return;
+    }
+    *a = made;
+    a->r = r;
+    a->done = r->done;
+    a->next = r->w->access->audits;
+    r->w->access->audits = a;
+    r->done = ended;
+}
+
+void audit_words(struct worker *w, struct audit_actor actor, const struct kv_slice *words, uint32_t count)
+{
+    struct audit a = audit_make(actor);
+    for (uint32_t i = 0; i < count; i++) append_word(a.action, words[i]);
+    write_line(w, &a, "STARTED");
+}
+
+void audit_denial(struct worker *w, struct audit_actor actor, struct kv_slice action, const char *why)
+{
+    char name[ACTION_BYTES] = "";
+    append_word(name, action);
+    JOURNAL(w->journal, admin, WARN, "denied", "user=%s peer=%s:%u action=\"%s\" why=\"%s\"",
+            actor.caller->kind == CALLER_NOBODY ? "-" : actor.caller->name, actor.peer->host, actor.peer->port, name,
+            why);
+}
+
+void audit_free(struct access_state *a)
+{
+    for (struct audit *next; a->audits != NULL; a->audits = next) {
+        next = a->audits->next;
+        free(a->audits);
+    }
+}

@@ -1,0 +1,223 @@
+#include <stdio.h>
+
+#include "client/base/hash.h"
+#include "server/access/access_impl.h"
+#include "server/cluster/keyspaces.h"
+
+/* A key or a name is looked up in this order:
+ * (1) the node's own client.keys, resp.password and resp.users;
+ * (2) the users of the table;
+ * (3) the files of other nodes, if this node has no such setting of its own.
+ * A key from a file, and the password of resp.password, have all rights. A user of resp.users may write its keyspace. */
+
+enum { KEY_DIGITS = 2 * CHANNEL_KEY_BYTES };
+
+static const struct access_row *find(const struct worker *w, enum access_kind kind, const char *first,
+                                     const char *second)
+{
+    return access_table_find(&w->access->table, kind, first, second);
+}
+
+static bool has_own_passwords(const struct worker *w)
+{
+    return w->config->resp_password[0] != '\0' || w->config->resp_users[0] != '\0';
+}
+
+/* ---- keys ---- */
+
+/* False: unknown. *user is NULL for a key from a file. */
+static bool key_owner(const struct worker *w, const uint8_t key[CHANNEL_KEY_BYTES], const char **user)
+{
+    char hex[KEY_DIGITS + 1];
+    *user = NULL;
+    if (keys_allowed_has(w->o.clients, key)) return true;
+    keys_hex(key, hex);
+    const struct access_table *t = &w->access->table;
+    const struct access_row *row = find(w, ACCESS_ROW_KEY, hex, NULL);
+    if (row != NULL) {
+        *user = row->words[1];
+        return true;
+    }
+    if (w->config->client_keys[0] != '\0') return false;
+    char self[16];
+    (void)snprintf(self, sizeof self, "%u", w->node_id);
+    for (row = find(w, ACCESS_ROW_FILE_KEY, hex, NULL); row != NULL; row = access_table_next(t, row, hex))
+        if (strcmp(row->words[1], self) != 0) return true; /* what this node published may be out of date */
+    return false;
+}
+
+bool access_key_caller(const struct worker *w, const uint8_t key[CHANNEL_KEY_BYTES], struct access_caller *out)
+{
+    const char *user;
+    char hex[KEY_DIGITS + 1];
+    if (!key_owner(w, key, &user)) return false;
+    *out = (struct access_caller){.kind = CALLER_KEY};
+    memcpy(out->key, key, sizeof out->key);
+    keys_hex(key, hex);
+    if (user != NULL) (void)snprintf(out->name, sizeof out->name, "%s", user);
+    else (void)snprintf(out->name, sizeof out->name, "key:%.16s", hex);
+    return true;
+}
+
+/* ---- passwords ---- */
+
+/* The first keyspace that the user has a grant on, unless it may use `default`. */
+static const char *home_of(const struct worker *w, const char *user)
+{
+    const struct access_row *first = find(w, ACCESS_ROW_GRANT, user, NULL);
+    bool uses_default =
+        find(w, ACCESS_ROW_GRANT, user, ACCESS_ALL) != NULL || find(w, ACCESS_ROW_GRANT, user, "default") != NULL;
+    return first == NULL || uses_default ? "" : first->words[1];
+}
+
+static bool login_make(struct access_login login, struct access_login *out)
+{
+    *out = login;
+    if (login.home == NULL) out->home = login.bound;
+    out->mark = kv_hash64(kv_str(login.line), kv_hash64(kv_str(login.bound), login.is_of_file)) | 1;
+    return true;
+}
+
+static bool file_login(const char *name, const char *line, const char *keyspace, struct access_login *out)
+{
+    const char *bound = strcmp(keyspace, ACCESS_ALL) == 0 ? "" : keyspace;
+    return login_make((struct access_login){.name = name, .line = line, .bound = bound, .is_of_file = true}, out);
+}
+
+bool access_login(const struct worker *w, struct kv_slice name, struct access_login *out)
+{
+    char text[KV_NAME_BYTES_MAX + 1] = {0};
+    if (name.size == 0) name = kv_str(USER_DEFAULT);
+    if (!kv_name_is_valid(name)) return false;
+    memcpy(text, name.data, name.size);
+    if (strcmp(text, USER_DEFAULT) == 0 && w->config->resp_password[0] != '\0')
+        return file_login(USER_DEFAULT, w->config->resp_password, "", out);
+    const struct user *own = w->o.users == NULL ? NULL : users_find(w->o.users, name);
+    if (own != NULL) return file_login(own->name, own->line, own->keyspace, out);
+    const struct access_row *row = find(w, ACCESS_ROW_USER, text, NULL);
+    if (row != NULL) {
+        struct access_login login = {.name = row->words[0], .line = row->words[1], .bound = "", .home = home_of(w, text)};
+        return row->words[1][0] == '$' && login_make(login, out);
+    }
+    row = has_own_passwords(w) ? NULL : find(w, ACCESS_ROW_FILE_USER, text, NULL);
+    return row != NULL && file_login(row->words[0], row->words[3], row->words[2], out);
+}
+
+const char *access_any_password(const struct worker *w)
+{
+    const struct access_table *t = &w->access->table;
+    if (w->config->resp_password[0] != '\0') return w->config->resp_password;
+    if (w->o.users != NULL && w->o.users->count > 0) return w->o.users->list[0].line;
+    const struct access_row *row = find(w, ACCESS_ROW_USER, NULL, NULL);
+    for (; row != NULL; row = access_table_next(t, row, NULL))
+        if (row->words[1][0] == '$') return row->words[1];
+    row = find(w, ACCESS_ROW_FILE_USER, NULL, NULL);
+    return row == NULL ? NULL : row->words[3];
+}
+
+bool access_has_passwords(const struct worker *w)
+{
+    return has_own_passwords(w) || w->config->resp_require_auth || find(w, ACCESS_ROW_FILE_CLOSED, NULL, NULL) != NULL ||
+           find(w, ACCESS_ROW_CLOSED, NULL, NULL) != NULL;
+}
+
+bool access_needs_password(const struct worker *w)
+{
+    /* Also with an empty file: taking the last user out opens no door. */
+    if (has_own_passwords(w) || w->config->resp_require_auth) return true;
+    const struct access_row *anonymous = find(w, ACCESS_ROW_USER, USER_DEFAULT, NULL);
+    return access_has_passwords(w) && (anonymous == NULL || strcmp(anonymous->words[1], ACCESS_NO_PASSWORD) != 0);
+}
+
+struct access_caller access_password_caller(const char *name, uint64_t mark)
+{
+    struct access_caller caller = {.kind = CALLER_PASSWORD, .mark = mark};
+    (void)snprintf(caller.name, sizeof caller.name, "%s", name);
+    return caller;
+}
+
+/* ---- rights ---- */
+
+struct identity {
+    enum { IDENTITY_GONE, IDENTITY_ROOT, IDENTITY_FILE_USER, IDENTITY_USER } kind;
+    const char *bound; /* IDENTITY_FILE_USER */
+};
+
+static struct identity identity_of(const struct worker *w, const struct access_caller *caller)
+{
+    struct access_caller now;
+    struct access_login login;
+    switch (caller->kind) {
+    case CALLER_NOBODY: break;
+    case CALLER_NODE: return (struct identity){.kind = IDENTITY_ROOT};
+    case CALLER_ANONYMOUS:
+        if (access_needs_password(w)) break;
+        return (struct identity){.kind = access_has_passwords(w) ? IDENTITY_USER : IDENTITY_ROOT};
+    case CALLER_KEY:
+        if (!access_key_caller(w, caller->key, &now) || strcmp(now.name, caller->name) != 0) break;
+        return (struct identity){.kind = kv_name_is_valid(kv_str(now.name)) ? IDENTITY_USER : IDENTITY_ROOT};
+    case CALLER_PASSWORD:
+        if (!access_login(w, kv_str(caller->name), &login) || login.mark != caller->mark) break;
+        if (!login.is_of_file) return (struct identity){.kind = IDENTITY_USER};
+        if (strcmp(login.name, USER_DEFAULT) == 0) return (struct identity){.kind = IDENTITY_ROOT};
+        return (struct identity){IDENTITY_FILE_USER, login.bound};
+    }
+    return (struct identity){.kind = IDENTITY_GONE};
+}
+
+bool access_is_current(const struct worker *w, const struct access_caller *caller)
+{
+    return identity_of(w, caller).kind != IDENTITY_GONE;
+}
+
+bool caller_is_of_file(const struct worker *w, const struct access_caller *caller)
+{
+    return identity_of(w, caller).kind == IDENTITY_FILE_USER;
+}
+
+static enum access_right granted(const struct worker *w, const char *user, const char *keyspace)
+{
+    const struct access_row *grant = find(w, ACCESS_ROW_GRANT, user, keyspace);
+    return grant == NULL ? RIGHT_NONE : access_right_parse(grant->words[2]);
+}
+
+enum access_right caller_right_named(const struct worker *w, const struct access_caller *caller, const char *keyspace)
+{
+    struct identity who = identity_of(w, caller);
+    switch (who.kind) {
+    case IDENTITY_GONE: return RIGHT_NONE;
+    case IDENTITY_ROOT: return RIGHT_ADMIN;
+    case IDENTITY_FILE_USER: return who.bound[0] == '\0' || strcmp(who.bound, keyspace) == 0 ? RIGHT_WRITE : RIGHT_NONE;
+    case IDENTITY_USER: break;
+    }
+    enum access_right everywhere = granted(w, caller->name, ACCESS_ALL), here = granted(w, caller->name, keyspace);
+    return here > everywhere ? here : everywhere;
+}
+
+void caller_look_up(const struct worker *w, struct access_caller *caller, uint32_t keyspace)
+{
+    if (caller->serial == w->access->serial && caller->keyspace == keyspace) return;
+    char name[KV_NAME_BYTES_MAX + 1] = ACCESS_ALL;
+    const struct kv_keyspace *k = keyspaces_find(w, keyspace);
+    if (k != NULL) (void)snprintf(name, sizeof name, "%.*s", (int)k->name.size, (const char *)k->name.data);
+    caller->right = caller_right_named(w, caller, name);
+    limits_look_up(w->access, caller, name);
+    caller->keyspace = keyspace;
+    caller->serial = k != NULL || keyspace == ACCESS_CLUSTER ? w->access->serial : 0; /* its name may be learned yet */
+}
+
+bool access_allows(const struct worker *w, struct access_caller *caller, uint32_t keyspace, enum access_right right)
+{
+    caller_look_up(w, caller, keyspace);
+    return caller->right >= right;
+}
+
+bool access_may_monitor(const struct worker *w, struct access_caller *caller)
+{
+    if (access_allows(w, caller, ACCESS_CLUSTER, RIGHT_READ)) return true;
+    if (identity_of(w, caller).kind != IDENTITY_USER) return false;
+    const struct access_row *grant = find(w, ACCESS_ROW_GRANT, caller->name, NULL);
+    for (; grant != NULL; grant = access_table_next(&w->access->table, grant, caller->name))
+        if (access_right_parse(grant->words[2]) == RIGHT_ADMIN) return true;
+    return false;
+}

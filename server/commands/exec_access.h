@@ -1,0 +1,18 @@
+#ifndef SERVER_COMMANDS_EXEC_ACCESS_H
+#define SERVER_COMMANDS_EXEC_ACCESS_H
+
+/* The access table (core/access_table.h) as a row of partition 0. Each command is one atomic change, and replies with
+ * the table's version afterwards. KEYSPACE may be "*", and so may the USER of a limit.
+ *
+ *   ACCESSEDIT add USER PASSWORD [KEY RIGHT KEYSPACE]...   "-" for a PASSWORD, KEY or RIGHT that is not given
+ *   ACCESSEDIT password USER PASSWORD
+ *   ACCESSEDIT add-key | remove-key USER KEY
+ *   ACCESSEDIT grant | revoke USER RIGHT KEYSPACE          revoking a right leaves those below it
+ *   ACCESSEDIT remove USER                                 with its keys, grants and limits
+ *   ACCESSEDIT limit USER KEYSPACE REQUESTS PERIOD_MS BURST
+ *   ACCESSEDIT unlimit USER KEYSPACE
+ *   ACCESSEDIT forget NODE                                 what that node has published
+ *   ACCESSFILES NODE TABLE                                 replaces what that node has published; nodes only
+ *   ACCESSLIST                                             replies with the table */
+#define EXEC_ROW_ACCESS "a/access"
+#endif

@@ -1,0 +1,167 @@
+#include "server/core/access_table.h"
+
+#include <assert.h>
+#include <inttypes.h>
+#include <stdlib.h>
+
+#include "client/base/text.h"
+
+static const struct {
+    const char *word;
+    uint32_t key_words, words;
+} kinds[ACCESS_KIND_COUNT] = {
+#define X(kind, word, key, words) {word, key, words},
+    ACCESS_KINDS(X)
+#undef X
+};
+
+static const char *const rights[] = {"none", "read", "write", "admin"};
+
+const char *access_right_text(enum access_right right)
+{
+    return rights[right];
+}
+
+enum access_right access_right_parse(const char *text)
+{
+    for (int right = RIGHT_READ; right <= RIGHT_ADMIN; right++)
+        if (strcmp(text, rights[right]) == 0) return (enum access_right)right;
+    return RIGHT_NONE;
+}
+
+/* Orders a row against a key, which may end early with a NULL word. */
+static int compare(const struct access_row *row, const struct access_row *key)
+{
+    if (row->kind != key->kind) return row->kind < key->kind ? -1 : 1;
+    for (uint32_t i = 0; i < kinds[row->kind].key_words && key->words[i] != NULL; i++) {
+        int order = strcmp(row->words[i], key->words[i]);
+        if (order != 0) return order;
+    }
+    return 0;
+}
+
+static uint32_t lower_bound(const struct access_table *t, const struct access_row *key)
+{
+    uint32_t low = 0, high = t->count;
+    while (low < high) {
+        uint32_t middle = low + (high - low) / 2;
+        if (compare(&t->rows[middle], key) < 0) low = middle + 1;
+        else high = middle;
+    }
+    return low;
+}
+
+const struct access_row *access_table_find(const struct access_table *t, enum access_kind kind, const char *first,
+                                           const char *second)
+{
+    struct access_row key = {kind, {first, second}};
+    uint32_t at = lower_bound(t, &key);
+    return at < t->count && compare(&t->rows[at], &key) == 0 ? &t->rows[at] : NULL;
+}
+
+const struct access_row *access_table_next(const struct access_table *t, const struct access_row *row,
+                                           const char *first)
+{
+    struct access_row key = {row->kind, {first}};
+    return row + 1 < t->rows + t->count && compare(row + 1, &key) == 0 ? row + 1 : NULL;
+}
+
+bool access_table_put(struct access_table *t, struct access_row row)
+{
+    uint32_t at = lower_bound(t, &row);
+    if (at == t->count || compare(&t->rows[at], &row) != 0) {
+        if (t->count == t->capacity) {
+            uint32_t capacity = t->capacity == 0 ? 16 : 2 * t->capacity;
+            struct access_row *rows = realloc(t->rows, capacity * sizeof *rows);
+            if (rows == NULL) return false;
+            t->rows = rows;
+            t->capacity = capacity;
+        }
+        memmove(&t->rows[at + 1], &t->rows[at], (t->count - at) * sizeof row);
+        t->count++;
+    }
+    t->rows[at] = row;
+    return true;
+}
+
+void access_table_remove(struct access_table *t, const struct access_row *row)
+{
+    size_t at = (size_t)(row - t->rows);
+    assert(at < t->count);
+    t->count--;
+    memmove(&t->rows[at], &t->rows[at + 1], (t->count - at) * sizeof *row);
+}
+
+uint32_t access_table_remove_where(struct access_table *t, enum access_kind kind, uint32_t at, const char *word)
+{
+    uint32_t kept = 0, before = t->count;
+    assert(at < kinds[kind].words);
+    for (uint32_t i = 0; i < before; i++)
+        if (t->rows[i].kind != kind || strcmp(t->rows[i].words[at], word) != 0) t->rows[kept++] = t->rows[i];
+    t->count = kept;
+    return before - kept;
+}
+
+/* Cuts `line` into words in place. */
+static bool row_parse(char *line, struct access_row *out)
+{
+    const char *first = strsep(&line, " ");
+    uint32_t kind = 0;
+    while (kind < ACCESS_KIND_COUNT && strcmp(kinds[kind].word, first) != 0) kind++;
+    if (kind == ACCESS_KIND_COUNT) return false;
+    *out = (struct access_row){.kind = (enum access_kind)kind};
+    for (uint32_t i = 0; i < kinds[kind].words; i++) {
+        out->words[i] = strsep(&line, " ");
+        if (out->words[i] == NULL || out->words[i][0] == '\0') return false;
+    }
+    return line == NULL;
+}
+
+static enum kv_err rows_parse(struct access_table *t)
+{
+    static const char head[] = "version ";
+    char *rest = t->text, *line = strsep(&rest, "\n");
+    if (strncmp(line, head, strlen(head)) != 0 || !kv_parse_u64(kv_str(line + strlen(head)), &t->version))
+        return KV_MALFORMED;
+    while ((line = strsep(&rest, "\n")) != NULL) {
+        struct access_row row;
+        if (!row_parse(line, &row) || (t->count > 0 && compare(&t->rows[t->count - 1], &row) >= 0)) return KV_MALFORMED;
+        if (!access_table_put(t, row)) return KV_NO_MEMORY;
+    }
+    return KV_OK;
+}
+
+enum kv_err access_table_parse(struct kv_slice text, struct access_table *out)
+{
+    *out = (struct access_table){0};
+    if (text.size == 0) return KV_OK;
+    if (text.size > ACCESS_TABLE_BYTES_MAX) return KV_TOO_BIG;
+    if (text.data[text.size - 1] != '\n') return KV_MALFORMED;
+    for (size_t i = 0; i < text.size; i++)
+        if (text.data[i] > '~' || (text.data[i] < ' ' && text.data[i] != '\n')) return KV_MALFORMED;
+    out->text = strndup((const char *)text.data, text.size - 1);
+    enum kv_err err = out->text == NULL ? KV_NO_MEMORY : rows_parse(out);
+    if (err != KV_OK) access_table_free(out);
+    return err;
+}
+
+void access_table_encode(const struct access_table *t, struct kv_buf *out)
+{
+    kv_buf_printf(out, "version %" PRIu64 "\n", t->version);
+    for (uint32_t i = 0; i < t->count; i++) {
+        const struct access_row *row = &t->rows[i];
+        kv_buf_append_text(out, kinds[row->kind].word);
+        for (uint32_t k = 0; k < kinds[row->kind].words; k++) {
+            kv_buf_append_u8(out, ' ');
+            kv_buf_append_text(out, row->words[k]);
+        }
+        kv_buf_append_u8(out, '\n');
+    }
+}
+
+void access_table_free(struct access_table *t)
+{
+    free(t->rows);
+    free(t->text);
+    *t = (struct access_table){0};
+}

@@ -1,0 +1,74 @@
+#ifndef SERVER_CORE_ACCESS_TABLE_H
+#define SERVER_CORE_ACCESS_TABLE_H
+#include "client/base/buf.h"
+#include "client/base/err.h"
+
+/* The cluster's users, keys, grants and rate limits. The table is one row of partition 0, and has the same form on the
+ * wire and in the file `access`: a line "version N", then one line per row, sorted, with single spaces between words.
+ * The first KEY words of a row identify it.
+ *
+ *   X(KIND, "first word", KEY, words) */
+#define ACCESS_KINDS(X)                                                                                                \
+    X(CLOSED, "closed", 0, 0)           /* a password has existed, so anonymous clients are refused */                 \
+    X(USER, "user", 1, 2)               /* NAME, an Argon2id line | ACCESS_NO_LOGIN | ACCESS_NO_PASSWORD */            \
+    X(KEY, "key", 1, 2)                 /* public key in hex, USER */                                                  \
+    X(GRANT, "grant", 2, 3)             /* USER, KEYSPACE | *, right */                                                \
+    X(LIMIT, "limit", 2, 5)             /* USER | *, KEYSPACE | *, requests, period in ms, burst */                    \
+    X(FILE_CLOSED, "file-closed", 1, 1) /* NODE: it has resp.password or resp.users */                                 \
+    X(FILE_KEY, "file-key", 2, 2)       /* public key in hex, NODE: from its client.keys */                            \
+    X(FILE_USER, "file-user", 2, 4)     /* NAME, NODE, KEYSPACE | *, an Argon2id line */
+
+#define ACCESS_ALL         "*"
+#define ACCESS_NO_LOGIN    "-"    /* the user has keys only */
+#define ACCESS_NO_PASSWORD "open" /* of user `default`: anonymous clients act as this user */
+
+enum {
+    ACCESS_WORDS_MAX = 5,
+    ACCESS_TABLE_BYTES_MAX = 1 << 20,
+    ACCESS_LIMITS_MAX = 1024,
+    ACCESS_RATE_MAX = 10000000, /* requests a second */
+    ACCESS_PERIOD_MS_MAX = 24 * 3600 * 1000
+};
+
+/* Each includes those before it. */
+enum access_right { RIGHT_NONE, RIGHT_READ, RIGHT_WRITE, RIGHT_ADMIN };
+const char *access_right_text(enum access_right right);
+enum access_right access_right_parse(const char *text); /* RIGHT_NONE: it names no right */
+
+enum access_kind {
+#define X(kind, word, key, words) ACCESS_ROW_##kind,
+    ACCESS_KINDS(X)
+#undef X
+        ACCESS_KIND_COUNT
+};
+
+struct access_row {
+    enum access_kind kind;
+    const char *words[ACCESS_WORDS_MAX]; /* printable, without spaces */
+};
+
+struct access_table { /* zero: empty */
+    uint64_t version; /* rises with every change */
+    struct access_row *rows;
+    uint32_t count, capacity;
+    char *text; /* owned; the words of parsed rows */
+};
+
+/* Empty text is the empty table. KV_MALFORMED, KV_TOO_BIG, KV_NO_MEMORY: `out` is empty. */
+enum kv_err access_table_parse(struct kv_slice text, struct access_table *out);
+void access_table_encode(const struct access_table *t, struct kv_buf *out);
+void access_table_free(struct access_table *t);
+
+/* The first row of that kind that begins with these words, or NULL. A NULL word matches all. */
+const struct access_row *access_table_find(const struct access_table *t, enum access_kind kind, const char *first,
+                                           const char *second);
+/* The row after `row` if it has the same kind and, unless `first` is NULL, that first word. */
+const struct access_row *access_table_next(const struct access_table *t, const struct access_row *row,
+                                           const char *first);
+
+/* Adds the row, or replaces the one with its key. The words are borrowed until the table is freed. False: no memory. */
+bool access_table_put(struct access_table *t, struct access_row row);
+void access_table_remove(struct access_table *t, const struct access_row *row);
+/* Removes the rows of that kind whose word number `at` is `word`, and returns how many there were. */
+uint32_t access_table_remove_where(struct access_table *t, enum access_kind kind, uint32_t at, const char *word);
+#endif

@@ -1,0 +1,193 @@
+#include "server/gateway/tls.h"
+
+#include <errno.h>
+#include <openssl/err.h>
+#include <openssl/ssl.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+enum { RECORD_BYTES = 16 << 10, RECORD_HANDSHAKE = 22 };
+
+struct tls {
+    SSL_CTX *context; /* each session holds a reference, so it can be replaced at any time */
+    const char *cert_path, *key_path;
+};
+
+struct tls_session {
+    SSL *ssl;
+    const char *refusal; /* for a client that does not speak TLS, in its own protocol; NULL: none, or sent */
+    bool has_input, has_failed;
+};
+
+static const char *last_error(void)
+{
+    const char *reason = ERR_reason_error_string(ERR_peek_error());
+    ERR_clear_error();
+    return reason != NULL ? reason : "unknown error";
+}
+
+/* Without this, OpenSSL would ask for the passphrase on the terminal. */
+static int no_passphrase(char *buffer, int size, int is_writing, void *context)
+{
+    (void)buffer, (void)size, (void)is_writing, (void)context;
+    return 0;
+}
+
+static bool check_file(const char *key, const char *path, char *why, size_t why_size)
+{
+    struct stat st;
+    bool is_readable = stat(path, &st) == 0 && access(path, R_OK) == 0;
+    if (is_readable && S_ISREG(st.st_mode)) return true;
+    (void)snprintf(why, why_size, "%s: %s: %s", key, path, is_readable ? "not a file" : strerror(errno));
+    return false;
+}
+
+static bool use_files(SSL_CTX *context, const struct tls *t, char *why, size_t why_size)
+{
+    if (SSL_CTX_use_certificate_chain_file(context, t->cert_path) != 1) {
+        (void)snprintf(why, why_size, "tls.cert: %s: not a usable PEM certificate (%s)", t->cert_path, last_error());
+        return false;
+    }
+    if (SSL_CTX_use_PrivateKey_file(context, t->key_path, SSL_FILETYPE_PEM) == 1 &&
+        SSL_CTX_check_private_key(context) == 1)
+        return true;
+    (void)snprintf(why, why_size, "tls.key: %s: not the unencrypted PEM key of tls.cert (%s)", t->key_path, last_error());
+    return false;
+}
+
+enum kv_err tls_reload(struct tls *t, char *why, size_t why_size)
+{
+    if (!check_file("tls.cert", t->cert_path, why, why_size) || !check_file("tls.key", t->key_path, why, why_size))
+        return KV_BAD_ARGUMENT;
+    SSL_CTX *context = SSL_CTX_new(TLS_server_method());
+    if (context == NULL) {
+        (void)snprintf(why, why_size, "OpenSSL does not start (%s)", last_error());
+        return KV_NO_MEMORY;
+    }
+    SSL_CTX_set_min_proto_version(context, TLS1_2_VERSION);
+    SSL_CTX_set_options(context, SSL_OP_NO_RENEGOTIATION);
+    SSL_CTX_set_mode(context, SSL_MODE_RELEASE_BUFFERS);
+    SSL_CTX_set_session_cache_mode(context, SSL_SESS_CACHE_OFF); /* tickets resume sessions without memory here */
+    SSL_CTX_set_default_passwd_cb(context, no_passphrase);
+    if (!use_files(context, t, why, why_size)) {
+        SSL_CTX_free(context);
+        return KV_BAD_ARGUMENT;
+    }
+    SSL_CTX_free(t->context);
+    t->context = context;
+    return KV_OK;
+}
+
+enum kv_err tls_load(const char *cert_path, const char *key_path, struct tls **out, char *why, size_t why_size)
+{
+    struct tls *t = calloc(1, sizeof *t);
+    if (t == NULL) return KV_NO_MEMORY;
+    t->cert_path = cert_path;
+    t->key_path = key_path;
+    enum kv_err err = tls_reload(t, why, why_size);
+    if (err == KV_OK) *out = t;
+    else free(t);
+    return err;
+}
+
+void tls_free(struct tls *t)
+{
+    if (t != NULL) SSL_CTX_free(t->context);
+    free(t);
+}
+
+struct tls_session *tls_accept(struct tls *t)
+{
+    struct tls_session *s = calloc(1, sizeof *s);
+    SSL *ssl = SSL_new(t->context);
+    BIO *in = BIO_new(BIO_s_mem()), *out = BIO_new(BIO_s_mem());
+    if (s == NULL || ssl == NULL || in == NULL || out == NULL) {
+        BIO_free(in);
+        BIO_free(out);
+        SSL_free(ssl);
+        free(s);
+        return NULL;
+    }
+    SSL_set_bio(ssl, in, out);
+    SSL_set_accept_state(ssl);
+    s->ssl = ssl;
+    return s;
+}
+
+void tls_session_free(struct tls_session *s)
+{
+    if (s != NULL) SSL_free(s->ssl);
+    free(s);
+}
+
+bool tls_is_established(const struct tls_session *s)
+{
+    return SSL_is_init_finished(s->ssl) == 1;
+}
+
+static const char *refusal_for(struct kv_slice bytes)
+{
+    static const char http[] = " HTTP/1.";
+    if (memmem(bytes.data, bytes.size, http, strlen(http)) != NULL)
+        return "HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\nConnection: close\r\n\r\n"
+               "this port requires TLS; use https://\n";
+    return "-ERR this port requires TLS; use redis-cli --tls, or rediss://\r\n";
+}
+
+enum kv_err tls_open(struct tls_session *s, struct kv_slice bytes, struct kv_buf *plain, const char **why)
+{
+    size_t size;
+    if (bytes.size == 0) return KV_OK;
+    if (!s->has_input && bytes.data[0] != RECORD_HANDSHAKE) {
+        s->refusal = refusal_for(bytes);
+        s->has_failed = true;
+    }
+    s->has_input = true;
+    *why = "the client does not speak TLS";
+    if (s->has_failed) return KV_MALFORMED;
+    ERR_clear_error();
+    bool has_memory = BIO_write_ex(SSL_get_rbio(s->ssl), bytes.data, bytes.size, &size) == 1;
+    for (uint8_t *room; has_memory && (room = kv_buf_reserve(plain, RECORD_BYTES)) != NULL;) {
+        if (SSL_read_ex(s->ssl, room, RECORD_BYTES, &size) == 1) {
+            kv_buf_commit(plain, size);
+            continue;
+        }
+        int error = SSL_get_error(s->ssl, 0);
+        if (error == SSL_ERROR_WANT_READ) return KV_OK;
+        if (error == SSL_ERROR_ZERO_RETURN) return KV_CLOSED;
+        break;
+    }
+    s->has_failed = true;
+    *why = has_memory && !plain->failed ? last_error() : "out of memory";
+    return KV_MALFORMED;
+}
+
+static void drain(struct tls_session *s, struct kv_buf *out)
+{
+    BIO *bio = SSL_get_wbio(s->ssl);
+    size_t size = BIO_ctrl_pending(bio);
+    uint8_t *room = size == 0 ? NULL : kv_buf_reserve(out, size);
+    if (room != NULL && BIO_read_ex(bio, room, size, &size) == 1) kv_buf_commit(out, size);
+}
+
+size_t tls_pending(const struct tls_session *s)
+{
+    return BIO_ctrl_pending(SSL_get_wbio(s->ssl));
+}
+
+void tls_seal(struct tls_session *s, struct kv_slice plain, bool is_last, struct kv_buf *out)
+{
+    if (s->refusal != NULL) kv_buf_append_text(out, s->refusal);
+    s->refusal = NULL;
+    ERR_clear_error();
+    for (size_t at = 0, size = 0; at < plain.size && !s->has_failed && !out->failed; at += size) {
+        size = plain.size - at < RECORD_BYTES ? plain.size - at : RECORD_BYTES;
+        if (SSL_write_ex(s->ssl, plain.data + at, size, &size) != 1) s->has_failed = out->failed = true;
+        drain(s, out);
+    }
+    if (is_last && !s->has_failed && tls_is_established(s) && (SSL_get_shutdown(s->ssl) & SSL_SENT_SHUTDOWN) == 0)
+        (void)SSL_shutdown(s->ssl);
+    drain(s, out);
+}

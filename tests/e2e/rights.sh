@@ -1,0 +1,135 @@
+#!/bin/sh
+# Users of the cluster: their rights on the Redis and native ports of every node, in transactions, on open connections
+# and without partition 0; and the audit log.
+. "$(dirname "$0")/lib.sh"
+told() { # WHAT PATTERN ANSWER
+    printf '%s\n' "$3" | grep -q -- "$2" || die "$1: says '$3'"
+    echo "ok: $1"
+}
+redis() { # NODE USER COMMAND..: one command per argument; the last reply
+    node=$1 user=$2
+    shift 2
+    printf '%s\n' "AUTH $user $user-secret" "$@" | redis-cli -h "127.0.0.$node" -p "$P" | grep . | tail -n 1
+}
+as() { # USER ARGUMENTS..: kvctl with that user's key
+    user=$1
+    shift
+    "$B/kvctl" --addr "127.0.0.2:$N" --key "$T/$user.key" "$@" 2>&1
+}
+denied() { # WHAT USER ARGUMENTS..
+    what=$1
+    shift
+    said=$(as "$@")
+    expect "$what: exit code" 5 $?
+    told "$what" "user '$1' \(lacks\|may not\)" "$said"
+}
+refused() { # WHAT CODE PATTERN ARGUMENTS..
+    what=$1 code=$2 pattern=$3
+    shift 3
+    said=$(echo secret | kvctl "$@" 2>&1)
+    expect "$what: exit code" "$code" $?
+    told "$what" "$pattern" "$said"
+}
+must() { kvctl "$@" >/dev/null || die "kvctl $*"; }
+# A Redis connection that stays open, on descriptor 3.
+open_connection() { # NODE
+    rm -f "$T/in" && mkfifo "$T/in" && : >"$T/out"
+    nc "127.0.0.$1" "$P" <"$T/in" >"$T/out" &
+    started="$started $!"
+    exec 3>"$T/in"
+}
+has_lines() { [ "$(wc -l <"$T/out")" -ge "$1" ]; }
+send() { # COMMAND: prints its one-line reply
+    lines=$(wc -l <"$T/out")
+    printf '%s\r\n' "$1" >&3
+    until_ok 10 has_lines $((lines + 1)) && tail -n 1 "$T/out" | tr -d '\r'
+}
+logged() { cat "$T"/c/node-*/log | grep -q -- "$1"; }
+
+cluster up --base-port "$P" >/dev/null || die "the cluster does not start"
+must keyspace create orders --partition hash:2
+must keyspace create wages --partition range
+must --keyspace wages put boss 100
+open_connection 2
+expect "an anonymous client, while there is no password" +OK "$(send 'SET k v')"
+
+# ---- passwords ----
+echo shop-secret | must user add shop write orders read default
+for n in 1 2 3; do told "node $n now wants a password" NOAUTH "$(redis-cli -h 127.0.0.$n -p "$P" GET k)"; done
+until_ok 10 grep -q resp-revoked "$T/c/node-2/log" || die "the anonymous connection stays open"
+expect "read" v "$(redis 3 shop 'GET k')"
+told "no write" "NOPERM.*user 'shop' lacks the right write on keyspace 'default'" "$(redis 3 shop 'SET k w')"
+expect "write" OK "$(redis 1 shop 'SELECT orders' 'MSET a 1 b 2 c 3')"
+for command in 'GET boss' 'KEYS *' 'SCAN 0' DBSIZE RANDOMKEY FLUSHALL 'WATCH boss'; do
+    told "$command in another keyspace" NOPERM "$(redis 2 shop 'SELECT wages' "$command")"
+done
+expect "a transaction that reads" v "$(redis 2 shop MULTI 'GET k' EXEC)"
+told "a transaction that writes" NOPERM "$(redis 2 shop MULTI 'GET k' 'SET k w' EXEC)"
+for command in 'CONFIG SET log.level error' BGSAVE 'CLIENT KILL USER shop' 'CLIENT LIST'; do
+    told "$command" NOPERM "$(redis 1 shop "$command")"
+done
+expect "what libraries send on connecting" OK "$(redis 1 shop 'CLIENT SETNAME web')"
+expect "nothing was changed" "v 100" "$(kvctl get k) $(kvctl --keyspace wages get boss)"
+echo clerk-secret | must user add clerk read wages --password --new-key "$T/clerk.key"
+expect "a connection begins in the user's keyspace" 100 "$(redis 3 clerk 'GET boss')"
+
+# ---- open connections ----
+open_connection 3
+expect "AUTH" +OK "$(send 'AUTH shop shop-secret')"
+must user grant shop write default
+expect "a grant reaches an open connection" +OK "$(send 'SET k w')"
+must user revoke shop write default
+told "and so does a revocation" NOPERM "$(send 'SET k x')"
+expect "which leaves the lower right" :1 "$(send 'EXISTS k')"
+echo other-secret | must user alter shop --password
+until_ok 10 grep -q resp-revoked "$T/c/node-3/log" || die "a new password leaves the connection open"
+
+# ---- keys ----
+expect "a new key is private" 600 "$(stat -c %a "$T/clerk.key")"
+expect "native read" 100 "$(as clerk --keyspace wages get boss)"
+told "native scan" boss "$(as clerk --keyspace wages scan)"
+denied "native write" clerk --keyspace wages put boss 0
+denied "native scan of another keyspace" clerk --keyspace orders scan
+denied "drop" clerk keyspace drop wages --yes wages
+denied "split" clerk keyspace split wages --at m
+denied "join token" clerk node token
+denied "the list of users" clerk user list
+denied "a grant to oneself" clerk user grant clerk admin '*'
+denied "jobs" clerk job list
+must user add lead admin reports --new-key "$T/lead.key"
+as lead keyspace create reports --partition hash:1 >/dev/null || die "an administrator cannot create its keyspace"
+as lead --keyspace reports put k v >/dev/null || die "admin does not include write"
+denied "another keyspace's administrator" lead keyspace create mine --partition range
+denied "who is no administrator of the cluster" lead node cordon 3
+as lead keyspace drop reports --yes reports >/dev/null || die "an administrator cannot drop its keyspace"
+must user remove lead
+as lead keyspace list --timeout 1s >/dev/null
+expect "a removed user's key" 5 $?
+expect "the list" '{"wages":"read"} 1' \
+    "$(kvctl user list -o json | jq -r '.users[] | select(.name == "clerk") | "\(.rights) \(.keys | length)"')"
+kvctl user list | grep -q argon && die "the list shows a password hash"
+
+# ---- mistakes ----
+refused "a user twice" 4 "user 'shop' exists" user add shop
+refused "an unknown user" 3 "no user 'nobody'" user grant nobody read orders
+refused "an unknown right" 2 "read, write and admin" user grant shop all orders
+refused "a bad name" 2 "is not a name" user add 9lives
+refused "a right that is not held" 3 "does not have" user revoke shop admin orders
+refused "an administrator's key" 4 "client.keys of node" user add thief --public-key "$(head -c 64 "$T/c/clients.keys")"
+refused "a key file that exists" 2 "File exists" user add twin --new-key "$T/clerk.key"
+refused "a key for a user that exists" 4 "exists" user add shop --new-key "$T/left.key"
+[ ! -e "$T/left.key" ] || die "a refused user leaves its key file behind"
+
+# ---- the audit log ----
+logged 'audit user=key:[0-9a-f]* peer=.* action="ACCESSEDIT grant shop write default" result=OK' || die "no grant in the log"
+logged 'audit user=lead .*action="KSDROP reports.* result=OK' || die "no drop in the log"
+logged 'denied user=clerk .*action="KSDROP"' || die "no refusal in the log"
+logged argon2 && die "a password hash in the log"
+
+# ---- one node, restarted without partition 0's quorum ----
+cluster kill 1 >/dev/null && cluster kill 2 >/dev/null && cluster kill 3 >/dev/null || die "kill"
+"$B/kvd" --config "$T/c/node-3/kvd.yaml" 2>"$T/alone.log" &
+started="$started $!"
+until_ok 20 grep -q serving "$T/alone.log" || die "node 3 does not start"
+told "it still wants a password" NOAUTH "$(redis-cli -h 127.0.0.3 -p "$P" GET k)"
+told "and knows the rights" NOPERM "$(redis 3 clerk 'SELECT 0' 'GET k')"

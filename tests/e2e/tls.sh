@@ -1,0 +1,65 @@
+#!/bin/sh
+# TLS on the Redis ports, with redis-cli: large values and pipelines, clients that do not speak it, a certificate that
+# is replaced on SIGHUP, and files that are wrong.
+. "$(dirname "$0")/lib.sh"
+certificate() { # NAME
+    openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -days 2 -subj "/CN=$1" \
+        -addext subjectAltName=IP:127.0.0.1 -keyout "$T/$1.key" -out "$T/$1.pem" 2>/dev/null || die "openssl req"
+}
+install_certificate() { cp "$T/$1.pem" "$T/cert.pem" && cp "$T/$2.key" "$T/key.pem"; }
+redis() { # TRUSTED ARGUMENTS..
+    trusted=$1
+    shift
+    redis-cli --tls --cacert "$T/$trusted.pem" -p "$P" "$@"
+}
+node() { exec "$B/kvd" --node-data "$T/d" --resp-port "$P" --native-port "$N" --limit-handshake 1s "$@"; }
+refused() { # WHAT PATTERN OPTIONS..
+    what=$1 pattern=$2
+    shift 2
+    said=$(node "$@" 2>&1) && die "$what: starts"
+    echo "$said" | grep -q "$pattern" || die "$what: says '$said'"
+    echo "ok: $what"
+}
+certificate first
+certificate second
+refused "a missing file" "tls.cert: .*No such file" --tls-cert "$T/none" --tls-key "$T/first.key"
+refused "a key as certificate" "tls.cert: .*not a usable PEM" --tls-cert "$T/first.key" --tls-key "$T/first.key"
+refused "another certificate's key" "tls.key: .*not the" --tls-cert "$T/first.pem" --tls-key "$T/second.key"
+
+install_certificate first first
+node --tls-cert "$T/cert.pem" --tls-key "$T/key.pem" 2>"$T/node.log" &
+pid=$!
+started="$started $pid"
+until_ok 20 "$B/kvctl" --addr "127.0.0.1:$N" --key "$T/d/client.key" ready --timeout 1s || die "no start"
+expect "SET" OK "$(redis first SET k v)"
+expect "the cluster port" v "$(redis first -c -p $((P + 2)) GET k)"
+head -c 1000000 /dev/urandom >"$T/value"
+expect "a large value goes in" OK "$(redis first -x SET large <"$T/value")"
+redis first -r 20 GET large >"$T/got"
+for _ in $(seq 20); do cat "$T/value" && echo; done | cmp -s - "$T/got" || die "a large value comes back changed"
+expect "a pipeline" "errors: 0, replies: 20000" \
+    "$(seq 20000 | sed 's/.*/INCR n\r/' | redis first --pipe | tail -n 1)"
+expect "a client without TLS is told" "ERR this port requires TLS; use redis-cli --tls, or rediss://" \
+    "$(redis-cli -p "$P" PING | head -n 1)"
+printf '\026\003\001\000\005hello' | timeout 20 nc 127.0.0.1 "$P" >/dev/null || die "a broken handshake is not closed"
+timeout 20 nc -d 127.0.0.1 "$P" || die "a silent client is not closed"
+
+mkfifo "$T/in"
+redis first <"$T/in" >"$T/open.out" 2>&1 &
+started="$started $!"
+exec 3>"$T/in"
+echo 'CLIENT SETNAME kept' >&3
+until_ok 10 grep -q OK "$T/open.out" || die "no connection"
+install_certificate second first
+kill -HUP $pid
+until_ok 10 grep -q tls-kept "$T/node.log" || die "a certificate without its key is not reported"
+expect "the old certificate stays" PONG "$(redis first PING)"
+install_certificate second second
+kill -HUP $pid
+until_ok 10 grep -q tls-read "$T/node.log" || die "the certificate is not read again"
+expect "the new certificate" PONG "$(redis second PING)"
+redis first PING >/dev/null 2>&1 && die "the old certificate is still shown"
+echo 'CLIENT GETNAME' >&3
+until_ok 10 grep -q kept "$T/open.out" || die "the reload has closed a connection"
+kill $pid
+wait $pid || die "the node does not stop cleanly"

@@ -1,0 +1,14 @@
+#ifndef KVCTL_ACCESS_H
+#define KVCTL_ACCESS_H
+#include "server/core/access_table.h"
+#include "server/core/passwd.h"
+#include "tools/kvctl/kvctl.h"
+
+/* What the commands about users and rate limits share. All return an exit code, and have explained a failure. */
+
+int access_read(struct kvctl *k, struct access_table *out);
+/* Sends ACCESSEDIT with these words, then waits until the nodes that answer enforce the change. */
+int access_edit(struct kvctl *k, const char *const *words, uint32_t count);
+/* Asks for a new password, or reads one line of stdin, and hashes it. */
+int passwd_ask(const struct kvctl *k, char line[PASSWD_LINE_BYTES]);
+#endif
