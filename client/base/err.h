@@ -32,13 +32,13 @@
     X(LOADING, 24, "the node is recovering its data")                                                                  \
     X(CROSS_SHARD, 25, "the keys live in different partitions")                                                        \
     X(NO_KEYSPACE, 26, "no such keyspace")                                                                             \
-    X(NO_FEED, 55, "the keyspace has no change feed")                                                                  \
-    X(CURSOR_EXPIRED, 56, "the cursor is older than the feed's retention")                                             \
     X(NO_MEMORY, 27, "out of memory")                                                                                  \
     X(NO_FILES, 28, "too many open files")                                                                             \
     X(MAP_FULL, 29, "the state has reached storage.map")                                                               \
     X(ROLLED_BACK, 36, "a command failed, so its transaction was undone")                                              \
-    X(KEY_REUSED, 37, "the idempotency key was used for another request")
+    X(KEY_REUSED, 37, "the idempotency key was used for another request")                                              \
+    X(NO_FEED, 55, "the keyspace has no change feed")                                                                  \
+    X(CURSOR_EXPIRED, 56, "the cursor is older than the feed's retention")
 enum kv_err {
 #define X(name, code, text) KV_##name = code,
     KV_ERRORS(X)

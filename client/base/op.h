@@ -161,7 +161,7 @@
 /* Change feeds: codes 208 to 210. */
 #define KV_OPS_FEED(X) \
     X(KVWATCH, 208, R, 4, 4, 0, 0, 0)  /* cursor, prefix, wait ms, flags (client/wire/feed.h) */ \
-    X(FEEDREAD, 209, R, 2, 2, 0, 0, 0) /* nodes only: encoded key, query (server/group/feed_log.h) */ \
+    X(FEEDREAD, 209, R, 3, 3, 0, 0, 0) /* nodes only: two encoded keys, query (server/group/feed_log.h) */ \
     X(FEEDSYNC, 210, W, 3, 3, 0, 0, 0) /* nodes only: encoded key, version and retention ms of the feed; trims it */
 
 /* Fault injection: codes 184 to 187. */

@@ -148,8 +148,10 @@ static void send(struct page *p)
     if (r == NULL) {
         rest(p);
     } else {
-        struct kv_slice args[2] = {key, kv_buf_slice(&query)};
-        r->body = (struct kv_request){.op = KV_OP_FEEDREAD, .args = args, .arg_count = 2};
+        /* A transaction is acknowledged before all its partitions have applied it, so catching up waits for locks. */
+        bool catches_up = p->query.epoch != 0 && p->query.wait_ms == 0;
+        struct kv_slice args[3] = {key, catches_up ? kv_slice(NULL, 0) : key, kv_buf_slice(&query)};
+        r->body = (struct kv_request){.op = KV_OP_FEEDREAD, .args = args, .arg_count = 3};
         r->body.keyspace = kv_key_keyspace(key);
         r->body.deadline_ms = DEADLINE_MS;
         r->internal = true;

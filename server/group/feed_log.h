@@ -26,7 +26,9 @@ struct feed_page { /* the reply to FEEDREAD */
 };
 bool feed_page_decode(struct kv_slice bytes, struct feed_page *out);
 
-struct feed_query { /* the second argument of FEEDREAD; the first is the segment's key */
+/* FEEDREAD takes the segment's key, a second key and a query. It first waits for the transaction locks between the
+ * keys, as a scan does. */
+struct feed_query {
     uint32_t epoch; /* 0: where does the feed end now? */
     uint64_t offset;
     uint64_t version; /* of the keyspace's feed setting, as the sender knows it */

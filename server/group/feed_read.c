@@ -118,7 +118,7 @@ void feed_log_read(struct group *g, struct exec *x, const struct kv_slice *args,
     struct feed_query q;
     struct segment s;
     *reply = (struct kv_reply){.phase = KV_PHASE_READ};
-    if (!feed_query_decode(args[1], &q) || q.epoch > d->range_epoch) {
+    if (!feed_query_decode(args[2], &q) || q.epoch > d->range_epoch) {
         refuse(reply, KV_BAD_ARGUMENT, "");
     } else if (!kv_range_has(range, args[0])) {
         refuse(reply, KV_BUSY, "the partition has been split");

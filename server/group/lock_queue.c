@@ -39,7 +39,7 @@ static enum access access_of(enum kv_op op)
     if (op == KV_OP_TXLOCK) return ACCESS_LOCK;
     if (op == KV_OP_TXREAD) return ACCESS_READ;
     if (op == KV_OP_KVFLUSH || op == KV_OP_KVCLEAR) return ACCESS_FLUSH;
-    if (op == KV_OP_KVSCAN || op == KV_OP_KVCOUNT) return ACCESS_SCAN;
+    if (op == KV_OP_KVSCAN || op == KV_OP_KVCOUNT || op == KV_OP_FEEDREAD) return ACCESS_SCAN;
     const struct kv_op_info *info = kv_op_info(op);
     if (info->key_first == 0 || kv_op_is_directory(op)) return ACCESS_NONE;
     return info->kind == KV_OP_KIND_W ? ACCESS_WRITE : ACCESS_READ;
