@@ -1,4 +1,5 @@
 #include "server/access/access.h"
+#include "server/admin/compact.h"
 #include "server/admin/fault_command.h"
 #include "server/admin/health.h"
 #include "server/admin/status.h"
@@ -31,6 +32,7 @@ static const struct op_handler handlers[KV_OP_CODE_MAX + 1] = {
     [KV_OP_KVFAULT] = {.start = fault_command_start},
     [KV_OP_KVHOT] = {.start = admin_start},
     [KV_OP_KVLEFT] = {.start = admin_start},
+    [KV_OP_KVCOMPACT] = {.start = compact_start},
     [KV_OP_KVACCESS] = {.start = access_version_start},
     [KV_OP_KVSPLIT] = {.start = split_start},
     [KV_OP_KVMERGE] = {.start = merge_start},

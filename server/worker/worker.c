@@ -6,6 +6,7 @@
 
 #include "client/base/endian.h"
 #include "client/base/text.h"
+#include "server/admin/compact.h"
 #include "server/access/access.h"
 #include "server/cluster/bootstrap.h"
 #include "server/cluster/keyspaces.h"
@@ -296,6 +297,7 @@ static void tick(struct env_timer *t)
     jobs_tick(w, now);
     store_upkeep(w->store);
     expiry_tick(w, now);
+    compact_tick(w);
     load_tick(w, now);
     coordinator_tick(w, now);
     place_tick(w, now);

@@ -60,6 +60,15 @@ struct checkpoint_size { /* ranges in order, and disjoint */
     struct kv_key middle; /* inside of the range, about half of the bytes before it; size 0: none */
 };
 
+struct checkpoint_compaction { /* one step */
+    uint64_t bytes_max;        /* to copy, about */
+    bool cancel;               /* give up the copy, unless it has replaced the file */
+    /* out */
+    uint64_t copied_bytes; /* in all steps */
+    bool is_replaced;      /* views move to the new file when they are renewed */
+    bool is_over;          /* and the last view of the old one is gone; or it was cancelled */
+};
+
 enum checkpoint_find { CHECKPOINT_AT, CHECKPOINT_AT_OR_AFTER, CHECKPOINT_AFTER, CHECKPOINT_AT_OR_BEFORE };
 
 struct checkpoint;
@@ -126,6 +135,9 @@ struct checkpoint_ops {
     /* Gives back memory that past transactions left behind for reuse. On the loop, with neither
      * view nor transaction open. After an error only destroy() is legal. */
     enum kv_err (*trim)(struct checkpoint *c);
+    /* Begins or continues to copy the state into a file without free pages; inside disk work(), between transactions.
+     * An error ends the compaction, and changes nothing unless is_replaced. NULL: there is no file. */
+    enum kv_err (*compact)(struct checkpoint *c, struct checkpoint_compaction *step);
     void (*destroy)(struct checkpoint *c);
 };
 struct checkpoint {

@@ -169,6 +169,16 @@ void store_warm_prefix(struct store *s, struct store_warm *w, const struct store
 /* Background work: recounts, the key index, compaction. Call it about every 10 ms. */
 void store_upkeep(struct store *s);
 
+/* Begins to give the checkpoint's free pages back to the file system, unless that is under way. */
+void store_compact(struct store *s);
+bool store_wants_compaction(const struct store *s); /* most of the file has been free for a while */
+struct store_compaction {
+    bool is_running;
+    enum kv_err err; /* of the last one */
+    uint64_t copied_bytes, used_bytes;
+};
+void store_compaction(const struct store *s, struct store_compaction *out);
+
 struct store_tally { /* of rows of STORE_DATA */
     uint64_t keys;
     uint64_t expiring; /* keys with a deadline */
@@ -317,6 +327,7 @@ void store_sizes(struct store *s, struct store_sizes *x);
 struct store_stats {
     uint64_t memtable_bytes, frozen_bytes, checkpoint_bytes, log_bytes, checkpoints, checkpoint_ns_last;
     uint64_t appends, syncs, rows_folded;
+    uint64_t compactions;
     uint64_t cold_reads; /* rows fetched off the loop */
 };
 void store_stats(const struct store *s, struct store_stats *out);

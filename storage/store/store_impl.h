@@ -120,6 +120,13 @@ struct cold {                 /* store_cold.c */
     struct warm_row *waiting, *waiting_last;
 };
 
+struct compaction { /* store_compact.c */
+    bool is_running, is_stepping, is_replaced, is_sparse;
+    enum kv_err err;
+    uint64_t copied_bytes, sparse_ns, not_before_ns;
+    struct store_wait wait;
+};
+
 struct store {
     struct store_options o;
     uint64_t id;
@@ -154,6 +161,7 @@ struct store {
     struct cold cold;
     struct tallies tallies;
     struct expiry expiry;
+    struct compaction compaction;
     uint32_t classes_stored; /* a bit for each class with rows in the view */
     uint64_t names; /* numbers of export files */
     struct store_stats stats;
@@ -175,6 +183,9 @@ enum memtable_found store_tables_get(const struct store *s, enum store_class cla
 enum kv_err store_lookup(struct store *s, enum store_class class, struct kv_slice key, struct kv_slice sub,
                          struct kv_slice *value);
 void store_view_changed(struct store *s); /* it was opened, or renewed after a checkpoint or an install */
+
+/* store_compact.c */
+void compaction_step(struct store *s);
 
 /* store_cold.c */
 void cold_note_read(struct store *s, size_t bytes); /* of the checkpoint, on the loop */

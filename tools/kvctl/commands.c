@@ -84,6 +84,8 @@ const struct command commands[] = {
      node_state_run, true},
     {"node replace", "ID", "give a node's replicas new ids, after its data were lost", "",
      "kvctl node replace 2", 1, 1, node_replace_run, true},
+    {"node compact", "[ID]", "give free disk space back, while the node serves; without ID one node after the other", "",
+     "kvctl node compact 2", 0, 1, node_compact_run, true},
     {"upgrade status", "", "the cluster's feature level, and what each node supports", "", "kvctl upgrade status", 0, 0,
      upgrade_status_run, true},
     {"upgrade finalize", "", "enable new features once every node is upgraded; there is no rollback after it", "",

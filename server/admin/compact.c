@@ -1,0 +1,60 @@
+#include "server/admin/compact.h"
+
+#include <inttypes.h>
+
+#include "server/admin/to_worker.h"
+#include "server/core/members.h"
+#include "server/net/siblings.h"
+
+/* Replicas lose their rows at the same time, and would all compact at once. So time is cut into slots by the wall
+ * clock, and each node may begin only in the first half of its own. This needs no coordinator, and if two compactions
+ * overlap after all, that costs only speed: a node serves throughout. */
+enum { SLOT_MS = 10000 };
+
+static bool is_own_slot(const struct worker *w)
+{
+    uint64_t count = 0, rank = 0, now_ms = env_wall_ms(w->env);
+    const struct nodes_entry *n;
+    for (uint32_t i = 0; (n = nodes_at(w, i)) != NULL; i++) {
+        count += n->state != KV_NODE_REMOVED;
+        rank += n->state != KV_NODE_REMOVED && n->id < w->node_id;
+    }
+    return count <= 1 || (now_ms / SLOT_MS % count == rank && now_ms % SLOT_MS < SLOT_MS / 2);
+}
+
+static void begin(struct worker *w, const char *why)
+{
+    struct store_stats stats;
+    store_stats(w->store, &stats);
+    JOURNAL(w->journal, store, INFO, "compaction", "why=%s file_bytes=%" PRIu64, why, stats.checkpoint_bytes);
+    store_compact(w->store);
+    worker_turn(w);
+}
+
+void compact_tick(struct worker *w)
+{
+    if (store_wants_compaction(w->store) && !w->stopping && is_own_slot(w)) begin(w, "mostly-free");
+}
+
+void compact_start(struct request *r)
+{
+    struct worker *w = r->w;
+    if (!request_is_for_this_worker(r)) return;
+    if (r->body.arg_count > 1 && !kv_slice_eq(r->body.args[1], kv_str("START"))) {
+        request_fail(r, KV_BAD_ARGUMENT, "KVCOMPACT worker [START]");
+        return;
+    }
+    if (r->body.arg_count > 1) begin(w, "asked");
+    struct store_stats stats;
+    struct store_compaction c;
+    struct kv_buf json = {0};
+    store_stats(w->store, &stats);
+    store_compaction(w->store, &c);
+    kv_buf_printf(&json,
+                  "{\"workers\":%u,\"running\":%s,\"error\":\"%s\",\"compactions\":%" PRIu64 ",\"file_bytes\":%" PRIu64
+                  ",\"used_bytes\":%" PRIu64 ",\"copied_bytes\":%" PRIu64 "}",
+                  siblings_count(w), c.is_running ? "true" : "false", c.err == KV_OK ? "" : disk_error_text(c.err),
+                  stats.compactions, stats.checkpoint_bytes, c.used_bytes, c.copied_bytes);
+    request_finish_bulk(r, &json);
+    kv_buf_free(&json);
+}
