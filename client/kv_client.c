@@ -154,9 +154,8 @@ static void key_trouble(struct kv_call *call, enum kv_err err)
     if (err == KV_TOO_BIG) {
         snprintf(text, size, "the key");
     } else if (err == KV_NOT_FOUND && rule != NULL) {
-        uint32_t first, step;
-        (void)kv_op_keys(kv_op_info((uint32_t)call->op), call->arg_count, &first, &step);
-        struct kv_slice label = kv_key_label(rule, call->args[first]);
+        struct kv_keys keys = kv_op_key_args(kv_op_info((uint32_t)call->op), call->args, call->arg_count);
+        struct kv_slice label = kv_key_label(rule, kv_keys_at(&keys, 0));
         snprintf(text, size, "label '%.*s' is in no group of keyspace %s, which has no default group",
                  (int)(label.size < 40 ? label.size : 40), label.size == 0 ? "" : (const char *)label.data,
                  c->options.keyspace_name);
@@ -222,6 +221,7 @@ static enum kv_err call_key(struct kv_client *c, struct kv_call *call)
     }
     if (call->op == KV_OP_KSLIST) return kv_key_encode(rule, kv_slice(NULL, 0), &call->key);
     if (kv_op_keys(info, call->arg_count, &first, &step) == 0) return KV_OK;
+    if (info->key_step == 0) first = kv_op_key_args(info, call->args, call->arg_count).first;
     return kv_key_encode(rule, call->args[first], &call->key);
 }
 
@@ -387,8 +387,8 @@ static void call_send(struct kv_call *call, const struct route *to)
         }
         call->scan_args[1] = kv_key_slice(&call->next);
     }
-    uint32_t first, step; /* several keys may lie in other partitions, which the node finds */
-    q->pinned = to->pinned && kv_op_keys(kv_op_info((uint32_t)call->op), call->arg_count, &first, &step) <= 1;
+    /* Several keys may lie in other partitions, which the node finds. */
+    q->pinned = to->pinned && kv_op_key_args(kv_op_info((uint32_t)call->op), call->args, call->arg_count).count <= 1;
     q->partition = to->partition;
     q->range_epoch = to->range_epoch;
     call->sent_to = to->to;

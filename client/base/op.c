@@ -2,8 +2,10 @@
 #include "client/base/op.h"
 
 #include "client/base/endian.h"
+#include "client/base/text.h"
 
 #include <assert.h>
+#include <strings.h>
 
 enum { OP_NAME_BYTES_MAX = 24, OP_SLOT_BITS = 11, OP_SLOTS = 1 << OP_SLOT_BITS };
 static_assert((int)OP_SLOTS > 2 * KV_OP_CODE_MAX, "probing ends at an empty slot");
@@ -68,7 +70,11 @@ uint32_t kv_op_keys(const struct kv_op_info *info, uint32_t arg_count, uint32_t 
     *first = 0;
     *step = 1;
     if (info->key_first == 0) return 0;
-    assert(info->key_first > 0 && info->key_step > 0 && info->key_last != 0);
+    assert(info->key_first > 0 && info->key_last != 0);
+    if (info->key_step == 0) {
+        *first = (uint32_t)info->key_first - 1;
+        return *first < arg_count;
+    }
     int64_t last = info->key_last > 0 ? info->key_last : (int64_t)arg_count + info->key_last + 1;
     if (last > arg_count) last = arg_count;
     if (last < info->key_first) return 0;
@@ -76,4 +82,66 @@ uint32_t kv_op_keys(const struct kv_op_info *info, uint32_t arg_count, uint32_t 
     *step = (uint32_t)info->key_step;
     uint32_t behind = (uint32_t)(last - info->key_first);
     return behind == 0 ? 1 : behind / *step + 1; /* mostly there is one: a division takes longer than all the rest */
+}
+
+static bool is_word(struct kv_slice text, const char *word)
+{
+    return text.size == strlen(word) && strncasecmp((const char *)text.data, word, text.size) == 0;
+}
+
+/* How many keys follow the count at args[at]; 0 if that is no valid count. */
+static uint32_t counted_keys(const struct kv_slice *args, uint32_t arg_count, uint32_t at)
+{
+    int64_t count;
+    bool is_valid = at < arg_count && kv_parse_i64(args[at], &count) && count > 0 && count < arg_count - at;
+    return is_valid ? (uint32_t)count : 0;
+}
+
+static void find_streams(struct kv_keys *keys, uint32_t arg_count)
+{
+    uint32_t at = 0;
+    while (at < arg_count && !is_word(keys->args[at], "STREAMS")) {
+        if (is_word(keys->args[at], "GROUP")) at += 3;
+        else at += is_word(keys->args[at], "NOACK") ? 1 : 2;
+    }
+    if (at + 2 >= arg_count) return;
+    keys->first = at + 1;
+    keys->second = at + 2;
+    keys->count = (arg_count - keys->first) / 2;
+}
+
+static void find_sort_target(struct kv_keys *keys, uint32_t arg_count)
+{
+    for (uint32_t at = 1; at + 1 < arg_count; at++) {
+        struct kv_slice word = keys->args[at];
+        if (is_word(word, "LIMIT")) {
+            at += 2;
+        } else if (is_word(word, "BY") || is_word(word, "GET")) {
+            at++;
+        } else if (is_word(word, "STORE")) {
+            keys->second = ++at;
+            keys->count = 2;
+        }
+    }
+}
+
+struct kv_keys kv_op_key_args(const struct kv_op_info *info, const struct kv_slice *args, uint32_t arg_count)
+{
+    struct kv_keys keys = {.args = args};
+    keys.count = kv_op_keys(info, arg_count, &keys.first, &keys.step);
+    keys.second = keys.first + keys.step;
+    if (info->key_step != 0 || keys.count == 0) return keys;
+    switch ((enum kv_keys_rule)info->key_last) {
+    case KV_KEYS_COUNTED:
+        keys.count = counted_keys(args, arg_count, 0);
+        if (keys.count == 0) keys.count = 1;
+        break;
+    case KV_KEYS_TARGET_COUNTED:
+        keys.count += counted_keys(args, arg_count, 1);
+        keys.second = 2;
+        break;
+    case KV_KEYS_STREAMS: find_streams(&keys, arg_count); break;
+    case KV_KEYS_SORT: find_sort_target(&keys, arg_count); break;
+    }
+    return keys;
 }

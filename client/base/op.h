@@ -1,5 +1,6 @@
 #ifndef KV_OP_H
 #define KV_OP_H
+#include "client/base/op_collections.h"
 #include "client/base/slice.h"
 
 /* Every operation a node can be asked for, once, for all front doors, for the
@@ -182,6 +183,7 @@
     KV_OPS_ACCESS(X) \
     KV_OPS_QUORUM(X) \
     KV_OPS_TXN(X) \
+    KV_OPS_COLLECTIONS(X) \
     KV_OPS_FAULT(X) \
     KV_OPS_FIRST(X)
 /* clang-format on */
@@ -204,6 +206,10 @@ enum { KV_OP_REDIS_MORE = 256 };
 static inline bool kv_op_is_redis(enum kv_op op)
 {
     return op != KV_OP_NONE && op != KV_OP_KVCLEAR && (op < KV_OP_KVGET || (int)op >= KV_OP_REDIS_MORE);
+}
+static inline bool kv_op_is_collection(enum kv_op op)
+{
+    return (int)op >= KV_OP_COLLECTIONS_FIRST && (int)op <= KV_OP_COLLECTIONS_LAST;
 }
 /* Keeps a partition or a node going, so it is exempt from backpressure and rate limits. */
 static inline bool kv_op_is_maintenance(enum kv_op op)
@@ -246,6 +252,18 @@ enum kv_op kv_op_find(struct kv_slice name);
 
 /* The keys among `arg_count` arguments: *first is the 0-based index of the first,
  * the return value how many there are, *step how far apart. 0 keys: whole-keyspace
- * or partition operations. */
+ * or partition operations. Not for a key step of 0, which needs kv_op_key_args(). */
 uint32_t kv_op_keys(const struct kv_op_info *info, uint32_t arg_count, uint32_t *first, uint32_t *step);
+
+/* The keys of any operation. Malformed arguments may give any of them as a key, since the command is refused anyway. */
+struct kv_keys {
+    const struct kv_slice *args;
+    uint32_t count;
+    uint32_t first, second, step; /* indexes into args; the step is from the second key on */
+};
+struct kv_keys kv_op_key_args(const struct kv_op_info *info, const struct kv_slice *args, uint32_t arg_count);
+static inline struct kv_slice kv_keys_at(const struct kv_keys *keys, uint32_t i)
+{
+    return keys->args[i == 0 ? keys->first : keys->second + (i - 1) * keys->step];
+}
 #endif

@@ -5,6 +5,7 @@
 #include "client/base/text.h"
 
 #include <assert.h>
+#include <math.h>
 #include <stdarg.h>
 #include <stdio.h>
 
@@ -189,7 +190,7 @@ enum kv_err resp_next(struct kv_slice *in, size_t bulk_bytes_max, struct resp_va
 }
 
 /* "<type><number>\r\n" into `p`, which has room for NUMBER_BYTES_MAX + 3. */
-static size_t resp_header(uint8_t *p, enum resp_type type, int64_t number)
+static size_t resp_header(uint8_t *p, int type, int64_t number)
 {
     char digits[21];
     size_t size = kv_format_i64(number, digits);
@@ -275,6 +276,65 @@ void resp_put_map(struct kv_buf *b, size_t pairs)
     resp_put_number(b, RESP_MAP, (int64_t)pairs);
 }
 
+void resp_put_set(struct kv_buf *b, size_t count)
+{
+    assert(count <= RESP_COUNT_MAX);
+    resp_put_number(b, RESP_SET, (int64_t)count);
+}
+
+struct kv_slice resp_format_double(double v, char text[RESP_DOUBLE_BYTES])
+{
+    bool is_small_integer = v != 0 && v > -1e15 && v < 1e15 && v == (double)(int64_t)v; /* most scores; much faster */
+    if (is_small_integer) return kv_slice(text, kv_format_i64((int64_t)v, text));
+    if (isinf(v)) return kv_str(v > 0 ? "inf" : "-inf");
+    return kv_slice(text, (size_t)snprintf(text, RESP_DOUBLE_BYTES, "%.17g", v));
+}
+
+void resp_put_double(struct kv_buf *b, double v)
+{
+    char text[RESP_DOUBLE_BYTES];
+    kv_buf_append_u8(b, RESP_DOUBLE);
+    kv_buf_append_slice(b, resp_format_double(v, text));
+    kv_buf_append(b, "\r\n", 2);
+}
+
+void resp_put_null_array(struct kv_buf *b)
+{
+    kv_buf_append(b, "*-1\r\n", 5);
+}
+
+static void resp_insert(struct kv_buf *b, size_t at, const void *bytes, size_t size)
+{
+    assert(at <= b->size);
+    if (size == 0 || kv_buf_reserve(b, size) == NULL) return;
+    uint8_t *values = b->data + b->start + at;
+    memmove(values + size, values, b->size - at);
+    memcpy(values, bytes, size);
+    kv_buf_commit(b, size);
+}
+
+void resp_insert_bulk(struct kv_buf *b, size_t at, struct kv_slice s)
+{
+    uint8_t header[NUMBER_BYTES_MAX + 3];
+    resp_insert(b, at, "\r\n", 2);
+    resp_insert(b, at, s.data, s.size);
+    resp_insert(b, at, header, resp_header(header, RESP_BULK, (int64_t)s.size));
+}
+
+void resp_insert_header(struct kv_buf *b, size_t at, enum resp_shape shape, size_t count)
+{
+    assert(count <= RESP_COUNT_MAX / 2);
+    uint8_t header[NUMBER_BYTES_MAX + 4] = {shape == RESP_SHAPE_PAIRED_MAP ? RESP_MAP : RESP_ARRAY};
+    size_t size = shape == RESP_SHAPE_ARRAY ? resp_header(header, RESP_ARRAY, (int64_t)count)
+                                            : 1 + resp_header(header + 1, '+', (int64_t)count);
+    resp_insert(b, at, header, size);
+}
+
+void resp_put_header(struct kv_buf *b, enum resp_shape shape, size_t count)
+{
+    resp_insert_header(b, b->size, shape, count);
+}
+
 /* How many values follow as the aggregate's own. */
 static uint64_t resp_children(const struct resp_value *v)
 {
@@ -320,9 +380,55 @@ static void resp_put_as_resp2(struct kv_buf *b, const struct resp_value *v, stru
     }
 }
 
+static bool resp_is_reshaped(const struct resp_value *v, struct kv_slice raw)
+{
+    return (v->type == RESP_ARRAY || v->type == RESP_MAP) && raw.data[1] == '+';
+}
+
+void resp_to_resp3(struct kv_slice value, struct kv_buf *out)
+{
+    struct kv_slice plain = value; /* begins at what has not been appended */
+    struct resp_value v;
+    for (struct kv_slice before = value; resp_next(&value, SIZE_MAX, &v) == KV_OK; before = value) {
+        if (!resp_is_reshaped(&v, before) && !(v.type == RESP_ARRAY && v.is_null)) continue;
+        kv_buf_append(out, plain.data, plain.size - before.size);
+        if (v.is_null) resp_put_null(out);
+        else resp_put_number(out, v.type, v.number);
+        plain = value;
+    }
+    kv_buf_append_slice(out, plain);
+}
+
+/* The reshaped aggregate that is being converted. They do not nest. */
+struct resp_pairs {
+    bool is_map;
+    uint64_t pairs_left, values_left; /* pairs not yet begun; values, at any depth, of the pair that has begun */
+};
+
+/* Writes the headers that reshaping changes. True: nothing more is to be written for this value. */
+static bool resp_reshape(struct resp_pairs *p, const struct resp_value *v, struct kv_slice raw, struct kv_buf *out)
+{
+    if (p->values_left == 0 && p->pairs_left > 0) {
+        p->pairs_left--;
+        p->values_left = 2;
+        if (!p->is_map) return true; /* the pair's own header */
+        resp_put_array(out, 2);
+    }
+    if (p->values_left > 0) {
+        p->values_left += resp_children(v);
+        p->values_left--;
+        return false;
+    }
+    if (!resp_is_reshaped(v, raw)) return false;
+    *p = (struct resp_pairs){.is_map = v->type == RESP_MAP, .pairs_left = (uint64_t)v->number};
+    resp_put_number(out, RESP_ARRAY, p->is_map ? v->number : 2 * v->number);
+    return true;
+}
+
 void resp_to_resp2(struct kv_slice value, struct kv_buf *out)
 {
     uint64_t skip = 0; /* values still to drop: they belong to an attribute */
+    struct resp_pairs pairs = {0};
     while (value.size > 0) {
         struct kv_slice before = value;
         struct resp_value v;
@@ -337,6 +443,7 @@ void resp_to_resp2(struct kv_slice value, struct kv_buf *out)
             if (v.type != RESP_ATTRIBUTE) skip--;
             continue;
         }
-        resp_put_as_resp2(out, &v, kv_slice(before.data, before.size - value.size));
+        struct kv_slice raw = kv_slice(before.data, before.size - value.size);
+        if (!resp_reshape(&pairs, &v, raw, out)) resp_put_as_resp2(out, &v, raw);
     }
 }

@@ -35,6 +35,24 @@ void resp_put_bulk(struct kv_buf *b, struct kv_slice s);
 void resp_put_null(struct kv_buf *b);              /* "_" */
 void resp_put_array(struct kv_buf *b, size_t count); /* header; elements follow */
 void resp_put_map(struct kv_buf *b, size_t pairs);
+void resp_put_set(struct kv_buf *b, size_t count);
+void resp_put_double(struct kv_buf *b, double v);
+enum { RESP_DOUBLE_BYTES = 32 };
+struct kv_slice resp_format_double(double v, char text[RESP_DOUBLE_BYTES]); /* 17 significant digits, as Redis 7.0 */
+
+/* Some replies have another shape in RESP2. They say so by an unusual spelling, which resp_next() reads as the usual
+ * value and both functions below remove:
+ *
+ *   *-1    null; in RESP2 a null array
+ *   *+N    an array of N pairs; in RESP2 one flat array
+ *   %+N    a map; in RESP2 an array of N pairs */
+enum resp_shape { RESP_SHAPE_ARRAY, RESP_SHAPE_PAIRS, RESP_SHAPE_PAIRED_MAP };
+void resp_put_null_array(struct kv_buf *b);
+void resp_put_header(struct kv_buf *b, enum resp_shape shape, size_t count);
+/* Puts the header in front of the values that were appended since the buffer had `at` bytes. */
+void resp_insert_header(struct kv_buf *b, size_t at, enum resp_shape shape, size_t count);
+void resp_insert_bulk(struct kv_buf *b, size_t at, struct kv_slice s);
+void resp_to_resp3(struct kv_slice value, struct kv_buf *out);
 /* Appends RESP3 `value` (one or more whole values) to `out` as RESP2: null "$-1",
  * maps flat arrays, doubles and verbatim bulk, booleans integers; attributes are
  * dropped. A value that does not parse sets `failed`. */

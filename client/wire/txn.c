@@ -8,8 +8,8 @@ struct kv_slice kv_txn_first_key(const struct kv_txn_body *t)
     for (uint32_t i = 0; i < t->command_count; i++) {
         const struct kv_txn_command *c = &t->commands[i];
         const struct kv_op_info *info = kv_op_info(c->op);
-        uint32_t first, step;
-        if (info != NULL && kv_op_keys(info, c->arg_count, &first, &step) > 0) return c->args[first];
+        struct kv_keys keys = info == NULL ? (struct kv_keys){0} : kv_op_key_args(info, c->args, c->arg_count);
+        if (keys.count > 0) return kv_keys_at(&keys, 0);
     }
     return t->condition_count > 0 ? t->conditions[0].key : kv_str("");
 }

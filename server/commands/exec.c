@@ -1,3 +1,4 @@
+#include "server/commands/element_key.h"
 #include "server/commands/exec_impl.h"
 #include <assert.h>
 #include <ctype.h>
@@ -11,11 +12,15 @@
  *     are set once at the end, because the buffer moves while it grows.
  * (3) Expiry is judged by clock_ms alone: the wall clock can only ask for a clock entry. */
 
+enum { SCRATCH_KEPT_BYTES = 64 << 10 };
+
 static exec_command *const commands[KV_OP_CODE_MAX + 1] = {
 #define X(op, function) [KV_OP_##op] = exec_##function,
     EXEC_ACCESS_COMMANDS(X)
     EXEC_STORAGE_COMMANDS(X)
-    EXEC_COMMANDS(X) EXEC_TXN_COMMANDS(X)
+    EXEC_COMMANDS(X)
+    EXEC_TXN_COMMANDS(X)
+    EXEC_COLLECTION_COMMANDS(X)
 #undef X
 };
 
@@ -31,6 +36,7 @@ void exec_free(struct exec *x)
     x->ops = NULL;
     x->op_offsets = NULL;
     x->op_count = x->op_capacity = 0;
+    kv_arena_free(&x->scratch);
     kv_arena_free(&x->born_memory);
     x->born = NULL;
     x->born_count = 0;
@@ -42,6 +48,7 @@ static void begin(struct exec *x)
     x->read_version = (struct kv_version){0};
     x->expire_ms = 0;
     x->needs_clock = false;
+    x->work = 0;
     if (x->born != NULL) kv_arena_free(&x->born_memory);
     x->born = NULL;
     x->born_count = 0;
@@ -54,6 +61,17 @@ static void finish(struct exec *x)
 {
     if (x->refused != KV_OK) x->reply->size = x->reply_end;
     if (x->refused != KV_OK || x->failed != KV_OK) x->op_count = x->born_count = 0;
+    x->plain_key = NULL;
+    if (x->scratch.used == 0) return;
+    if (x->probing || x->scratch.size > SCRATCH_KEPT_BYTES) kv_arena_free(&x->scratch);
+    else kv_arena_reset(&x->scratch);
+}
+
+static void run(struct exec *x, enum kv_op op, const struct kv_slice *args, uint32_t arg_count)
+{
+    for (uint32_t i = 0; kv_op_is_collection(op) && x->is_write && i < arg_count; i++)
+        if (args[i].size > x->value_bytes_max) exec_refuse_size(x);
+    if (x->refused == KV_OK) commands[op](x, args, arg_count);
 }
 
 enum kv_err exec_run(struct exec *x, enum kv_op op, const struct kv_slice *args, uint32_t arg_count)
@@ -62,7 +80,7 @@ enum kv_err exec_run(struct exec *x, enum kv_op op, const struct kv_slice *args,
     begin(x);
     x->probing = false;
     x->is_write = kv_op_info((uint32_t)op)->kind == KV_OP_KIND_W;
-    commands[op](x, args, arg_count);
+    run(x, op, args, arg_count);
     finish(x);
     exec_seal(x);
     return x->failed;
@@ -102,7 +120,7 @@ enum kv_err exec_check(enum kv_op op, const struct kv_slice *args, uint32_t arg_
     assert(info != NULL);
     if (arg_count < (uint32_t)info->arity_min ||
         (info->arity_max >= 0 && arg_count > (uint32_t)info->arity_max)) {
-        char name[16];
+        char name[24];
         size_t i = 0;
         for (; info->name[i] != '\0' && i < sizeof name - 1; i++)
             name[i] = (char)tolower((unsigned char)info->name[i]);
@@ -118,7 +136,9 @@ enum kv_err exec_check(enum kv_op op, const struct kv_slice *args, uint32_t arg_
     begin(&x);
     x.probing = true;
     if (exec_runs(op))
-        commands[op](&x, args, arg_count);
+        run(&x, op, args, arg_count);
+    else if (kv_op_is_collection(op))
+        exec_refuse(&x, KV_BAD_ARGUMENT, "ERR %s is not supported", info->name);
     else
         exec_check_keyspace(&x, op, args, arg_count);
     finish(&x);
@@ -129,6 +149,7 @@ enum kv_err exec_check(enum kv_op op, const struct kv_slice *args, uint32_t arg_
 
 bool exec_key(struct exec *x, struct kv_slice user_key, struct kv_key *out)
 {
+    if (x->plain_key == out) x->plain_key = NULL;
     /* A check needs no encoded key: it stops before anybody reads it. */
     if (x->probing && user_key.size <= KV_USER_KEY_BYTES_MAX) return true;
     if (x->known_key != NULL && user_key.data == x->known.data && user_key.size == x->known.size) {
@@ -160,6 +181,7 @@ bool exec_load(struct exec *x, struct kv_slice user_key, struct exec_entry *e)
     if (err == KV_OK)
         err = value_read(kv_key_slice(&e->key), row, &e->value);
     else if (err == KV_NOT_FOUND) {
+        x->plain_key = &e->key;
         x->read_version = (struct kv_version){0};
         x->expire_ms = 0;
         return true;
@@ -168,6 +190,7 @@ bool exec_load(struct exec *x, struct kv_slice user_key, struct exec_entry *e)
         x->failed = err;
         return false;
     }
+    if (e->value.type == VALUE_STRING) x->plain_key = &e->key;
     e->is_placeholder = (e->value.flags & VALUE_FLAG_PLACEHOLDER) != 0;
     e->stored = !e->is_placeholder;
     uint64_t deadline = e->value.expire_ms;
@@ -178,6 +201,11 @@ bool exec_load(struct exec *x, struct kv_slice user_key, struct exec_entry *e)
         x->read_version = (struct kv_version){e->value.version_epoch, e->value.version_index};
     x->expire_ms = e->live ? deadline : 0;
     return true;
+}
+
+bool exec_load_string(struct exec *x, struct kv_slice user_key, struct exec_entry *e)
+{
+    return exec_load(x, user_key, e) && (!e->live || e->value.type == VALUE_STRING || exec_refuse_type(x));
 }
 
 static bool ops_grow(struct exec *x)
@@ -205,25 +233,53 @@ void exec_emit(struct exec *x, const struct store_op *op)
     else x->ops[x->op_count++] = *op;
 }
 
-/* Room for one more change, and `size` bytes of rows behind the key's copy. */
-static uint8_t *op_add(struct exec *x, enum store_op_kind kind, const struct kv_key *key,
-                       size_t size)
+uint8_t *exec_add_change(struct exec *x, enum store_op_kind kind, enum store_class class, struct kv_slice key,
+                         size_t size)
 {
     if (x->failed != KV_OK || x->refused != KV_OK || x->probing) return NULL;
     if (x->op_count == x->op_capacity && !ops_grow(x)) return NULL;
-    uint8_t *room = kv_buf_reserve(x->rows, key->size + size);
+    uint8_t *room = kv_buf_reserve(x->rows, key.size + size);
     if (room == NULL) {
         x->failed = KV_IO;
         return NULL;
     }
-    memcpy(room, key->bytes, key->size);
+    memcpy(room, key.data, key.size);
     x->op_offsets[x->op_count] = x->rows->size;
     x->ops[x->op_count] = (struct store_op){
         .kind = kind,
-        .row = {.class = STORE_DATA, .key = {NULL, key->size}, .value = {NULL, size}}};
+        .row = {.class = class, .key = {NULL, key.size}, .value = {NULL, size}}};
     x->op_count++;
-    kv_buf_commit(x->rows, key->size + size);
-    return room + key->size;
+    kv_buf_commit(x->rows, key.size + size);
+    return room + key.size;
+}
+
+void exec_delete_elements(struct exec *x, const struct kv_key *key)
+{
+    struct element_key from, to;
+    element_prefix(x->rule->kind, kv_key_slice(key), &from);
+    to = from;
+    element_key_successor(&to);
+    struct kv_range range = {element_key_slice(&from), element_key_slice(&to)};
+    exec_emit(x, &(struct store_op){.kind = STORE_DELETE_RANGE, .row.class = STORE_ELEMENTS, .range = range});
+}
+
+/* The key is about to be overwritten or deleted. */
+static void drop_collection(struct exec *x, const struct kv_key *key)
+{
+    if (x->plain_key == key || x->feature < 2 || x->probing || x->refused != KV_OK || x->failed != KV_OK) return;
+    struct kv_slice row;
+    enum kv_err err = x->state->get(x->state, kv_key_slice(key), &row);
+    if (err != KV_OK && err != KV_NOT_FOUND) x->failed = err;
+    if (err != KV_OK || row.size < VALUE_HEADER_BYTES) return;
+    struct value old;
+    value_peek(row, &old);
+    if (old.type != VALUE_STRING) exec_delete_elements(x, key);
+}
+
+static uint8_t *row_begin(struct exec *x, const struct kv_key *key, size_t size)
+{
+    uint8_t *room = exec_add_change(x, STORE_PUT, STORE_DATA, kv_key_slice(key), VALUE_HEADER_BYTES + size);
+    return room == NULL ? NULL : room + VALUE_HEADER_BYTES;
 }
 
 uint8_t *exec_put_begin(struct exec *x, const struct kv_key *key, size_t size)
@@ -232,17 +288,17 @@ uint8_t *exec_put_begin(struct exec *x, const struct kv_key *key, size_t size)
         exec_refuse_size(x);
         return NULL;
     }
-    uint8_t *room = op_add(x, STORE_PUT, key, VALUE_HEADER_BYTES + size);
-    return room == NULL ? NULL : room + VALUE_HEADER_BYTES;
+    drop_collection(x, key);
+    return row_begin(x, key, size);
 }
 
-void exec_put_end(struct exec *x, const struct kv_key *key, uint8_t flags, uint64_t expire_ms)
+static void row_end(struct exec *x, const struct kv_key *key, enum value_type type, uint8_t flags, uint64_t expire_ms)
 {
     assert(x->op_count > 0 && x->ops[x->op_count - 1].kind == STORE_PUT);
     size_t size = x->ops[x->op_count - 1].row.value.size;
     uint8_t *row = x->rows->data + x->rows->start + x->op_offsets[x->op_count - 1] + key->size;
     struct value v = {
-        .type = VALUE_STRING,
+        .type = type,
         .flags = flags,
         .version_epoch = x->version.epoch,
         .version_index = x->version.index,
@@ -252,6 +308,20 @@ void exec_put_end(struct exec *x, const struct kv_key *key, uint8_t flags, uint6
     value_header_write(kv_key_slice(key), &v, row);
     x->read_version = x->version;
     x->expire_ms = expire_ms;
+}
+
+void exec_put_end(struct exec *x, const struct kv_key *key, uint8_t flags, uint64_t expire_ms)
+{
+    row_end(x, key, VALUE_STRING, flags, expire_ms);
+}
+
+bool exec_put_row(struct exec *x, const struct kv_key *key, const struct value *v)
+{
+    uint8_t *room = row_begin(x, key, v->payload.size);
+    if (room == NULL) return false;
+    if (v->payload.size > 0) memcpy(room, v->payload.data, v->payload.size);
+    row_end(x, key, v->type, v->flags, v->expire_ms);
+    return true;
 }
 
 bool exec_put(struct exec *x, const struct kv_key *key, struct kv_slice payload, uint8_t flags,
@@ -266,7 +336,13 @@ bool exec_put(struct exec *x, const struct kv_key *key, struct kv_slice payload,
 
 bool exec_delete(struct exec *x, const struct kv_key *key)
 {
-    if (op_add(x, STORE_DELETE, key, 0) == NULL) return false;
+    drop_collection(x, key);
+    return exec_delete_row(x, key);
+}
+
+bool exec_delete_row(struct exec *x, const struct kv_key *key)
+{
+    if (exec_add_change(x, STORE_DELETE, STORE_DATA, kv_key_slice(key), 0) == NULL) return false;
     x->read_version = (struct kv_version){0};
     x->expire_ms = 0;
     return true;
@@ -297,6 +373,16 @@ bool exec_refuse_syntax(struct exec *x)
 bool exec_refuse_integer(struct exec *x)
 {
     return exec_refuse(x, KV_BAD_ARGUMENT, "ERR value is not an integer or out of range");
+}
+
+bool exec_refuse_type(struct exec *x)
+{
+    return exec_refuse(x, KV_WRONG_TYPE, "WRONGTYPE Operation against a key holding the wrong kind of value");
+}
+
+bool exec_refuse_arity(struct exec *x, const char *command)
+{
+    return exec_refuse(x, KV_BAD_ARGUMENT, "ERR wrong number of arguments for '%s' command", command);
 }
 
 bool exec_refuse_size(struct exec *x)

@@ -14,12 +14,22 @@
  * same bytes everywhere; it runs a read on whoever serves it.
  *
  * Nothing here knows sockets, groups or time. Limits come from the descriptor. */
+struct exec_page { /* the first live rows of STORE_ELEMENTS in a range */
+    struct kv_range range; /* neither bound is empty */
+    bool is_descending;
+    uint32_t rows_max;
+    struct store_row *rows; /* room for rows_max */
+    uint32_t row_count;     /* out; below rows_max only if the range has no more */
+};
+
 struct exec_state { /* where rows are read; implemented over store_get(), or by a test */
     /* The live DATA row of an encoded key. KV_NOT_FOUND; KV_CORRUPT, KV_IO. The slices are
      * valid until exec_run() returns. */
     enum kv_err (*get)(struct exec_state *s, struct kv_slice key, struct kv_slice *row);
     /* The same for any class: sets row->value. */
     enum kv_err (*get_row)(struct exec_state *s, struct store_row *row);
+    /* Fills the page; its slices too are valid until exec_run() returns. */
+    enum kv_err (*get_page)(struct exec_state *s, struct exec_page *page);
 };
 
 struct exec_place { /* where new partitions may live: what partition 0's descriptor says */
@@ -42,7 +52,8 @@ struct exec {
     const struct exec_place *place; /* NULL: not partition 0, which alone holds keyspaces */
     struct kv_buf *reply;           /* one RESP3 value is appended */
     struct kv_buf *rows;            /* memory for new rows; cleared by the caller */
-    struct kv_range range;          /* of the partition */
+    struct kv_range range;          /* of the partition; transactions need it, and collections outside hash keyspaces */
+    uint64_t seed;                  /* of random choices, which advance it; the same on every replica for a write */
     uint64_t dedup_retention_ms;
     const struct deletions *deletions; /* TXREAD only */
     /* out */
@@ -54,6 +65,9 @@ struct exec {
     struct descriptor *born;        /* KSCREATE: the partitions that begin with this entry, in key order */
     uint32_t born_count;
     struct kv_arena born_memory;   /* private: what they borrow; until the next run */
+    struct kv_arena scratch;       /* private: what one command needs while it runs */
+    uint32_t work;                 /* private: element rows read by this run */
+    const struct kv_key *plain_key; /* private: the key loaded last, if it holds no collection; by address */
     bool needs_clock;              /* a read met a deadline past clock_ms but not past wall_ms */
     enum kv_err failed;            /* private: what the state, or memory, refused */
     enum kv_err refused;           /* private: why the command was refused: BAD_ARGUMENT, TOO_BIG, WRONG_TYPE */

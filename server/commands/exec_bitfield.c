@@ -156,7 +156,7 @@ static void bitfield(struct exec *x, const struct kv_slice *a, uint32_t n, bool 
         return;
     }
     struct exec_entry e;
-    if (!exec_load(x, a[0], &e)) return;
+    if (!exec_load_string(x, a[0], &e)) return;
     size_t size = e.live ? e.value.payload.size : 0;
     uint8_t *bytes = NULL;
     if (is_writing) {

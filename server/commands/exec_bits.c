@@ -39,7 +39,7 @@ void exec_setbit(struct exec *x, const struct kv_slice *a, uint32_t n)
         exec_refuse(x, KV_BAD_ARGUMENT, "ERR bit is not an integer or out of range");
         return;
     }
-    if (!exec_load(x, a[0], &e)) return;
+    if (!exec_load_string(x, a[0], &e)) return;
     uint8_t *payload = exec_bits_grow(x, &e, offset);
     if (payload == NULL) return;
     uint8_t mask = (uint8_t)(0x80u >> (offset & 7));
@@ -55,7 +55,7 @@ void exec_getbit(struct exec *x, const struct kv_slice *a, uint32_t n)
     (void)n;
     uint64_t offset = 0;
     struct exec_entry e;
-    if (!exec_bit_offset(x, a[1], 0, &offset) || !exec_load(x, a[0], &e)) return;
+    if (!exec_bit_offset(x, a[1], 0, &offset) || !exec_load_string(x, a[0], &e)) return;
     bool is_set = e.live && offset >> 3 < e.value.payload.size &&
                   (e.value.payload.data[offset >> 3] & (0x80u >> (offset & 7))) != 0;
     resp_put_integer(x->reply, is_set);
@@ -107,7 +107,7 @@ void exec_bitcount(struct exec *x, const struct kv_slice *a, uint32_t n)
     struct exec_entry e;
     struct span s = {0, -1};
     int64_t start = 0, end = 0;
-    if (!exec_load(x, a[0], &e)) return;
+    if (!exec_load_string(x, a[0], &e)) return;
     if (!e.live) {
         resp_put_integer(x->reply, 0);
         return;
@@ -150,7 +150,7 @@ void exec_bitpos(struct exec *x, const struct kv_slice *a, uint32_t n)
         exec_refuse(x, KV_BAD_ARGUMENT, "ERR The bit argument must be 1 or 0.");
         return;
     }
-    if (!exec_load(x, a[0], &e)) return;
+    if (!exec_load_string(x, a[0], &e)) return;
     if (!e.live) { /* an endless run of zeros */
         resp_put_integer(x->reply, bit == 1 ? -1 : 0);
         return;
@@ -200,7 +200,7 @@ void exec_bitop(struct exec *x, const struct kv_slice *a, uint32_t n)
     if (!exec_key(x, a[1], &target)) return;
     size_t size = 0;
     for (uint32_t i = 2; i < n; i++) {
-        if (!exec_load(x, a[i], &e)) return;
+        if (!exec_load_string(x, a[i], &e)) return;
         if (e.live && e.value.payload.size > size) size = e.value.payload.size;
     }
     if (size == 0) {
@@ -212,7 +212,7 @@ void exec_bitop(struct exec *x, const struct kv_slice *a, uint32_t n)
     uint8_t *payload = exec_put_begin(x, &target, size);
     if (payload == NULL) return;
     for (uint32_t i = 2; i < n; i++) {
-        if (!exec_load(x, a[i], &e)) return;
+        if (!exec_load_string(x, a[i], &e)) return;
         struct kv_slice source = e.live ? e.value.payload : kv_slice(NULL, 0);
         if (i == 2 && op != BITOP_NOT) memset(payload, 0, size);
         bits_combine(payload, &source, i == 2 && op != BITOP_NOT ? BITOP_OR : (enum bitop)op, size);

@@ -62,6 +62,13 @@ static bool conditions_hold(unsigned flags, uint64_t old_ms, int64_t new_ms)
     return true;
 }
 
+static bool put_deadline(struct exec *x, struct exec_entry *e, uint64_t expire_ms)
+{
+    if (e->value.type == VALUE_STRING) return exec_put(x, &e->key, e->value.payload, e->value.flags, expire_ms);
+    e->value.expire_ms = expire_ms;
+    return exec_put_row(x, &e->key, &e->value);
+}
+
 struct expire_kind {
     const char *name;
     int64_t unit_ms;
@@ -84,7 +91,7 @@ static void expire(struct exec *x, const struct kv_slice *a, uint32_t n, struct 
     if (is_set && ms <= (int64_t)x->clock_ms)
         is_set = exec_delete(x, &e.key);
     else if (is_set)
-        is_set = exec_put(x, &e.key, e.value.payload, e.value.flags, (uint64_t)ms);
+        is_set = put_deadline(x, &e, (uint64_t)ms);
     resp_put_integer(x->reply, is_set);
 }
 
@@ -114,7 +121,7 @@ void exec_persist(struct exec *x, const struct kv_slice *a, uint32_t n)
     struct exec_entry e;
     if (!exec_load(x, a[0], &e)) return;
     bool had = e.live && e.value.expire_ms != 0;
-    if (had && !exec_put(x, &e.key, e.value.payload, e.value.flags, 0)) return;
+    if (had && !put_deadline(x, &e, 0)) return;
     resp_put_integer(x->reply, had);
 }
 

@@ -1,6 +1,6 @@
 #include "client/base/hash.h"
 #include "client/base/map.h"
-#include "server/commands/exec_impl.h"
+#include "server/commands/collection.h"
 
 /* Commands on keys as such: count, delete, rename, copy, look inside. */
 
@@ -58,7 +58,14 @@ void exec_type(struct exec *x, const struct kv_slice *a, uint32_t n)
 {
     (void)n;
     struct exec_entry e;
-    if (exec_load(x, a[0], &e)) resp_put_status(x->reply, e.live ? "string" : "none");
+    if (exec_load(x, a[0], &e)) resp_put_status(x->reply, e.live ? value_type_name(e.value.type) : "none");
+}
+
+/* Replaces whatever `to` holds with the value and deadline of `from`. */
+static bool copy_value(struct exec *x, const struct exec_entry *from, const struct kv_key *to)
+{
+    if (from->value.type != VALUE_STRING) return collection_copy(x, from, to);
+    return exec_put(x, to, from->value.payload, from->value.flags, from->value.expire_ms);
 }
 
 /* Value and deadline move; the version of the new key is that of this entry. */
@@ -80,8 +87,7 @@ static void rename_key(struct exec *x, const struct kv_slice *a, bool is_new_onl
         exec_reply_ok(x);
         if (is_same) return;
     }
-    if (exec_delete(x, &from.key))
-        exec_put(x, &target, from.value.payload, from.value.flags, from.value.expire_ms);
+    if (exec_delete(x, &from.key)) copy_value(x, &from, &target);
 }
 
 void exec_rename(struct exec *x, const struct kv_slice *a, uint32_t n)
@@ -129,9 +135,7 @@ void exec_copy(struct exec *x, const struct kv_slice *a, uint32_t n)
     if (!exec_key(x, a[1], &target) || !exec_load(x, a[0], &from) || !exec_load(x, a[1], &to))
         return;
     bool is_copied = from.live && (is_replacing || !to.live);
-    if (is_copied &&
-        !exec_put(x, &to.key, from.value.payload, from.value.flags, from.value.expire_ms))
-        return;
+    if (is_copied && !copy_value(x, &from, &to.key)) return;
     resp_put_integer(x->reply, is_copied);
 }
 
@@ -140,6 +144,15 @@ static const char *encoding(const struct value *v)
 {
     enum { EMBEDDED_BYTES_MAX = 44 };
     int64_t number;
+    bool is_compact = (v->flags & COLLECTION_FLAG_LARGE) == 0;
+    switch (v->type) {
+    case VALUE_STRING: break;
+    case VALUE_LIST: return "quicklist";
+    case VALUE_SET: return is_compact ? "intset" : "hashtable";
+    case VALUE_ZSET: return is_compact ? "listpack" : "skiplist";
+    case VALUE_HASH: return is_compact ? "listpack" : "hashtable";
+    case VALUE_STREAM: return "stream";
+    }
     if ((v->flags & VALUE_FLAG_RAW) != 0) return "raw";
     if ((v->flags & EXEC_FLAG_TEXT) == 0 && v->payload.size <= 20 &&
         kv_parse_i64(v->payload, &number))

@@ -2,6 +2,7 @@
 #define SERVER_EXEC_IMPL_H
 #include "client/base/text.h"
 #include "client/wire/resp.h"
+#include "server/commands/collection_commands.h"
 #include "server/commands/exec.h"
 
 /* What the exec_*.c files share. A command is a function that loads keys, replies and
@@ -25,6 +26,8 @@ struct exec_entry { /* a key and what the state has under it */
 
 /* False: refused (key too long), failed, or only probing. */
 bool exec_load(struct exec *x, struct kv_slice user_key, struct exec_entry *e);
+/* Also refuses a key that holds a collection. */
+bool exec_load_string(struct exec *x, struct kv_slice user_key, struct exec_entry *e);
 /* The encoded key alone, for commands that write without reading. */
 bool exec_key(struct exec *x, struct kv_slice user_key, struct kv_key *out);
 
@@ -32,12 +35,20 @@ bool exec_key(struct exec *x, struct kv_slice user_key, struct kv_key *out);
 enum { EXEC_FLAG_TEXT = 2 };
 
 /* Records a change. A row is built in place: exec_put_begin() returns room for `size`
- * bytes of payload (NULL: stop), legal until exec_put_end() writes its header. */
+ * bytes of payload (NULL: stop), legal until exec_put_end() writes its header. If the key
+ * held a collection, these functions delete its elements. */
 bool exec_put(struct exec *x, const struct kv_key *key, struct kv_slice payload, uint8_t flags,
               uint64_t expire_ms);
 uint8_t *exec_put_begin(struct exec *x, const struct kv_key *key, size_t size);
 void exec_put_end(struct exec *x, const struct kv_key *key, uint8_t flags, uint64_t expire_ms);
 bool exec_delete(struct exec *x, const struct kv_key *key);
+/* The same for the key's own row alone, of any type. The version in `v` is ignored. */
+bool exec_put_row(struct exec *x, const struct kv_key *key, const struct value *v);
+bool exec_delete_row(struct exec *x, const struct kv_key *key);
+void exec_delete_elements(struct exec *x, const struct kv_key *key);
+/* Adds a PUT or DELETE of any class and returns room for its value. NULL: stop. */
+uint8_t *exec_add_change(struct exec *x, enum store_op_kind kind, enum store_class class, struct kv_slice key,
+                         size_t size);
 static inline uint64_t exec_expire_of(const struct exec_entry *e)
 {
     return e->live ? e->value.expire_ms : 0;
@@ -51,6 +62,13 @@ bool exec_deny(struct exec *x, enum kv_err why, const char *format, ...) __attri
 bool exec_refuse_syntax(struct exec *x);
 bool exec_refuse_integer(struct exec *x);
 bool exec_refuse_size(struct exec *x);
+bool exec_refuse_type(struct exec *x);
+bool exec_refuse_arity(struct exec *x, const char *command);
+/* Whether the command goes on: it was not refused, nothing failed, and the reply has room. */
+static inline bool exec_is_running(const struct exec *x)
+{
+    return x->refused == KV_OK && x->failed == KV_OK && !x->reply->failed;
+}
 /* KV* operations report what went wrong as an error code as well. */
 void exec_outcome(struct exec *x, enum kv_err err);
 
@@ -97,7 +115,7 @@ void exec_check_keyspace(struct exec *x, enum kv_op op, const struct kv_slice *a
                                         X(RENAME, rename) X(RENAMENX, renamenx) X(COPY, copy) X(OBJECT, object)                                               \
                                             X(SETBIT, setbit) X(GETBIT, getbit) X(BITCOUNT, bitcount) X(BITPOS, bitpos) X(BITOP, bitop)                       \
                                                 X(BITFIELD, bitfield) X(BITFIELD_RO, bitfield_ro) X(LCS, lcs)                                                 \
-                                                    X(KVGET, get) X(KVPUT, kvput) X(KVCAS, kvcas) X(KVDEL, kvdel) X(KVINCR, kvincr)                           \
+                                                    X(KVGET, kvget) X(KVPUT, kvput) X(KVCAS, kvcas) X(KVDEL, kvdel) X(KVINCR, kvincr)                           \
                                                         X(KSCREATE, kscreate) X(KSDROP, ksdrop) X(KSALTER, ksalter) X(KSLIST, kslist) X(KSSHOW, ksshow)       \
                                                             X(KSTOKEN, kstoken) X(KSJOIN, ksjoin) X(KSNODE, ksnode) X(KSSEED, ksseed) X(KSWELCOME, kswelcome) \
                                                                 X(JOBOPEN, jobopen) X(JOBCLAIM, jobclaim) X(JOBSTEP, jobstep) X(JOBSET, jobset) X(JOBLIST, joblist) X(JOBSHOW, jobshow)
@@ -113,5 +131,6 @@ EXEC_ACCESS_COMMANDS(X)
 EXEC_STORAGE_COMMANDS(X)
 EXEC_COMMANDS(X)
 EXEC_TXN_COMMANDS(X)
+EXEC_COLLECTION_COMMANDS(X)
 #undef X
 #endif

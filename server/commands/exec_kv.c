@@ -57,7 +57,7 @@ void exec_kvcas(struct exec *x, const struct kv_slice *a, uint32_t n)
     else if (by_version)
         version_parse(x, a[3], &expected);
     if (a[1].size > x->value_bytes_max) exec_refuse_size(x);
-    if (exec_load(x, a[0], &e)) {
+    if (exec_load_string(x, a[0], &e)) {
         bool holds = by_version ? kv_version_cmp(version_of(&e), expected) == 0
                                 : e.live && kv_slice_eq(e.value.payload, a[3]);
         if (!holds) {

@@ -133,8 +133,12 @@ void exec_lcs(struct exec *x, const struct kv_slice *a, uint32_t n)
     struct exec_entry first, second;
     struct kv_key checked; /* so that a check sees both names */
     if (!exec_key(x, a[1], &checked)) return;
-    if (!options_parse(x, a + 2, n - 2, &o)) return;
     if (!exec_load(x, a[0], &first) || !exec_load(x, a[1], &second)) return;
+    if ((first.live && first.value.type != VALUE_STRING) || (second.live && second.value.type != VALUE_STRING)) {
+        exec_refuse(x, KV_WRONG_TYPE, "ERR The specified keys must contain string values");
+        return;
+    }
+    if (!options_parse(x, a + 2, n - 2, &o)) return;
     struct lcs l = {.a = first.live ? first.value.payload : kv_slice(NULL, 0),
                     .b = second.live ? second.value.payload : kv_slice(NULL, 0)};
     size_t cells = (l.a.size + 1) * (l.b.size + 1); /* both are below 2^32 */

@@ -9,7 +9,7 @@ static void add(struct exec *x, struct kv_slice key, int64_t delta)
 {
     struct exec_entry e;
     int64_t value = 0;
-    if (!exec_load(x, key, &e)) return;
+    if (!exec_load_string(x, key, &e)) return;
     if (e.live && !exec_integer(x, e.value.payload, &value)) return;
     if (__builtin_add_overflow(value, delta, &value)) {
         exec_refuse(x, KV_BAD_ARGUMENT, "ERR increment or decrement would overflow");
@@ -56,7 +56,7 @@ void exec_incrbyfloat(struct exec *x, const struct kv_slice *a, uint32_t n)
     long double delta, value = 0;
     struct exec_entry e;
     bool is_number = float80_parse(a[1], &delta);
-    if (is_number && !exec_load(x, a[0], &e)) return;
+    if (is_number && !exec_load_string(x, a[0], &e)) return;
     if (!is_number || (e.live && !float80_parse(e.value.payload, &value))) {
         exec_refuse(x, KV_BAD_ARGUMENT, "ERR value is not a valid float");
         return;

@@ -75,10 +75,16 @@ void exec_get(struct exec *x, const struct kv_slice *a, uint32_t n)
 {
     (void)n;
     struct exec_entry e;
-    if (exec_load(x, a[0], &e)) exec_reply_value(x, &e);
+    if (exec_load_string(x, a[0], &e)) exec_reply_value(x, &e);
 }
 
-/* SET without options reads nothing: most writes take this path. */
+void exec_kvget(struct exec *x, const struct kv_slice *a, uint32_t n)
+{
+    exec_get(x, a, n);
+    if (x->refused == KV_WRONG_TYPE) exec_outcome(x, x->refused);
+}
+
+/* SET without options needs no old value: most writes take this path. */
 static void set_plain(struct exec *x, struct kv_slice key, struct kv_slice value,
                       uint64_t expire_ms)
 {
@@ -99,7 +105,7 @@ void exec_set(struct exec *x, const struct kv_slice *a, uint32_t n)
         return;
     }
     struct exec_entry e;
-    if (!exec_load(x, a[0], &e)) return;
+    if (!((o.flags & OPTION_GET) != 0 ? exec_load_string : exec_load)(x, a[0], &e)) return;
     bool is_refused = e.live ? (o.flags & OPTION_NX) != 0 : (o.flags & OPTION_XX) != 0;
     if ((o.flags & OPTION_GET) != 0)
         exec_reply_value(x, &e);
@@ -143,7 +149,7 @@ void exec_getset(struct exec *x, const struct kv_slice *a, uint32_t n)
     (void)n;
     struct exec_entry e;
     if (!value_fits(x, a[1])) return;
-    if (!exec_load(x, a[0], &e)) return;
+    if (!exec_load_string(x, a[0], &e)) return;
     exec_reply_value(x, &e);
     exec_put(x, &e.key, a[1], 0, 0);
 }
@@ -152,7 +158,7 @@ void exec_getdel(struct exec *x, const struct kv_slice *a, uint32_t n)
 {
     (void)n;
     struct exec_entry e;
-    if (!exec_load(x, a[0], &e)) return;
+    if (!exec_load_string(x, a[0], &e)) return;
     exec_reply_value(x, &e);
     if (e.stored) exec_delete(x, &e.key);
 }
@@ -163,7 +169,7 @@ void exec_getex(struct exec *x, const struct kv_slice *a, uint32_t n)
     struct exec_entry e;
     uint64_t expire_ms = 0;
     if (!options_parse(x, a + 1, n - 1, false, &o)) return;
-    if (!exec_load(x, a[0], &e)) return;
+    if (!exec_load_string(x, a[0], &e)) return;
     bool has_deadline = (o.flags & OPTIONS_DEADLINE) != 0;
     /* Redis looks the number at only when the key is there. */
     if (e.live && has_deadline && !exec_deadline(x, "getex", &o.deadline, &expire_ms)) return;
@@ -181,15 +187,14 @@ void exec_mget(struct exec *x, const struct kv_slice *a, uint32_t n)
     for (uint32_t i = 0; i < n && !x->reply->failed; i++) {
         struct exec_entry e;
         if (!exec_load(x, a[i], &e)) return;
+        e.live = e.live && e.value.type == VALUE_STRING;
         exec_reply_value(x, &e);
     }
 }
 
 static bool mset_check(struct exec *x, const char *name, const struct kv_slice *a, uint32_t n)
 {
-    if (n % 2 != 0)
-        return exec_refuse(x, KV_BAD_ARGUMENT, "ERR wrong number of arguments for '%s' command",
-                           name);
+    if (n % 2 != 0) return exec_refuse_arity(x, name);
     for (uint32_t i = 0; i < n; i += 2) {
         struct kv_key key;
         if (!exec_key(x, a[i], &key)) return false;
@@ -243,7 +248,7 @@ void exec_append(struct exec *x, const struct kv_slice *a, uint32_t n)
     (void)n;
     struct exec_entry e;
     if (!value_fits(x, a[1])) return;
-    if (!exec_load(x, a[0], &e)) return;
+    if (!exec_load_string(x, a[0], &e)) return;
     size_t old = e.live ? e.value.payload.size : 0;
     uint8_t *payload = put_grown(x, &e, old + a[1].size);
     if (payload == NULL) return;
@@ -256,7 +261,7 @@ void exec_strlen(struct exec *x, const struct kv_slice *a, uint32_t n)
 {
     (void)n;
     struct exec_entry e;
-    if (exec_load(x, a[0], &e))
+    if (exec_load_string(x, a[0], &e))
         resp_put_integer(x->reply, e.live ? (int64_t)e.value.payload.size : 0);
 }
 
@@ -266,7 +271,7 @@ void exec_getrange(struct exec *x, const struct kv_slice *a, uint32_t n)
     int64_t start, end;
     struct exec_entry e;
     if (!exec_integer(x, a[1], &start) || !exec_integer(x, a[2], &end)) return;
-    if (!exec_load(x, a[0], &e)) return;
+    if (!exec_load_string(x, a[0], &e)) return;
     int64_t size = e.live ? (int64_t)e.value.payload.size : 0;
     bool is_empty = size == 0 || (start < 0 && end < 0 && start > end);
     if (start < 0) start = start < -size ? 0 : size + start;
@@ -288,7 +293,7 @@ void exec_setrange(struct exec *x, const struct kv_slice *a, uint32_t n)
         exec_refuse(x, KV_BAD_ARGUMENT, "ERR offset is out of range");
         return;
     }
-    if (!exec_load(x, a[0], &e)) return;
+    if (!exec_load_string(x, a[0], &e)) return;
     size_t old = e.live ? e.value.payload.size : 0;
     size_t size = old;
     if (a[2].size > 0) {

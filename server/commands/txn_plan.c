@@ -79,7 +79,7 @@ static enum kv_err check(struct txn_plan *p, size_t *mentions)
     for (uint32_t i = 0; i < t->command_count; i++) {
         const struct kv_txn_command *c = &t->commands[i];
         const struct kv_op_info *info = kv_op_info(c->op);
-        uint32_t first, step, count = kv_op_keys(info, c->arg_count, &first, &step);
+        uint32_t count = kv_op_key_args(info, c->args, c->arg_count).count;
         if (!txn_allows(c->op))
             return refuse(p, KV_BAD_ARGUMENT, "command %u: %s is not allowed in a transaction", i + 1, info->name);
         bool has_too_many = info->arity_max >= 0 && c->arg_count > (uint32_t)info->arity_max;
@@ -136,9 +136,9 @@ static enum kv_err add_all(struct txn_plan *p, const struct kv_key_rule *rule, s
         err = add(p, rule, t->conditions[i].key, t->conditions[i].test >= KV_TXN_EQUALS);
     for (uint32_t i = 0; i < t->command_count && err == KV_OK; i++) {
         const struct kv_txn_command *c = &t->commands[i];
-        uint32_t first, step, count = kv_op_keys(kv_op_info(c->op), c->arg_count, &first, &step);
-        for (uint32_t k = 0; k < count && err == KV_OK; k++)
-            err = add(p, rule, c->args[first + k * step], needs_value(c));
+        struct kv_keys keys = kv_op_key_args(kv_op_info(c->op), c->args, c->arg_count);
+        for (uint32_t k = 0; k < keys.count && err == KV_OK; k++)
+            err = add(p, rule, kv_keys_at(&keys, k), needs_value(c));
     }
     return err;
 }

@@ -91,8 +91,8 @@ static inline bool is_blocked(const struct resp_conn *c, const struct kv_op_info
 {
     const struct resp_pending *p = info->kind == KV_OP_KIND_W ? &c->reads : &c->writes;
     if (p->total == 0) return false;
-    uint32_t first, step, count = kv_op_keys(info, n, &first, &step);
-    return count != 1 || p->all > 0 || p->buckets[bucket_of(args[first])] > 0;
+    struct kv_keys keys = kv_op_key_args(info, args, n);
+    return keys.count != 1 || p->all > 0 || p->buckets[bucket_of(args[keys.first])] > 0;
 }
 
 /* Only commands that were not answered at once are tracked: nearly no read is. */
@@ -101,13 +101,13 @@ static inline void track(struct resp_conn *c, uint64_t id, const struct kv_op_in
 {
     struct resp_slot *s = resp_slot(c, id);
     struct resp_pending *p = s->is_write ? &c->writes : &c->reads;
-    uint32_t first, step, count = kv_op_keys(info, n, &first, &step);
+    struct kv_keys keys = kv_op_key_args(info, args, n);
     p->total++;
-    s->track = count == 1 ? RESP_TRACK_BUCKET : RESP_TRACK_ALL;
-    if (count != 1)
+    s->track = keys.count == 1 ? RESP_TRACK_BUCKET : RESP_TRACK_ALL;
+    if (keys.count != 1)
         p->all++;
     else
-        p->buckets[s->bucket = bucket_of(args[first])]++;
+        p->buckets[s->bucket = bucket_of(args[keys.first])]++;
 }
 
 /* A read that is answered at once slows its client down through the output buffer. One that is forwarded, or waits for

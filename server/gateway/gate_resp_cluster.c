@@ -24,14 +24,14 @@ static bool find_node(struct gate *g, uint32_t id, struct gate_node *out)
 bool resp_face_admits(struct gate *g, const struct kv_op_info *info, struct kv_request *request)
 {
     struct resp_conn *c = resp_conn(g);
-    uint32_t first, step, count = kv_op_keys(info, request->arg_count, &first, &step);
-    if (count == 0) {
+    struct kv_keys keys = kv_op_key_args(info, request->args, request->arg_count);
+    if (keys.count == 0) {
         request->led_only = true;
         return true;
     }
-    uint16_t slot = kv_slot(request->args[first]);
-    for (uint32_t i = 1; i < count; i++)
-        if (kv_slot(request->args[first + i * step]) != slot) {
+    uint16_t slot = kv_slot(kv_keys_at(&keys, 0));
+    for (uint32_t i = 1; i < keys.count; i++)
+        if (kv_slot(kv_keys_at(&keys, i)) != slot) {
             resp_put_error(&c->scratch, "CROSSSLOT Keys in request don't hash to the same slot");
             return false;
         }

@@ -12,13 +12,22 @@ struct entry { /* either table's row in one shape */
     const char *group, *since, *summary;
 };
 
+static const char *group_of(uint32_t code, const struct kv_op_info *info)
+{
+    if (!kv_op_is_collection((enum kv_op)code)) return info->key_first != 0 ? "string" : "generic";
+    if (code >= KV_OP_SORT) return "generic";
+    if (code >= KV_OP_XADD) return "stream";
+    if (code >= KV_OP_ZADD) return "sorted-set";
+    if (code >= KV_OP_LPUSH) return "list";
+    return code >= KV_OP_HSET ? "hash" : "set";
+}
+
 static bool entry_of_op(uint32_t code, struct entry *out)
 {
     if (!kv_op_is_redis((enum kv_op)code)) return false;
     const struct kv_op_info *info = kv_op_info(code);
     if (info == NULL) return false;
     bool is_write = info->kind == KV_OP_KIND_W;
-    bool has_keys = info->key_first != 0;
     *out = (struct entry){.name = info->name,
                           .arity_min = info->arity_min,
                           .arity_max = info->arity_max,
@@ -26,10 +35,14 @@ static bool entry_of_op(uint32_t code, struct entry *out)
                           .key_last = info->key_last,
                           .key_step = info->key_step,
                           .kind = is_write ? "write" : "readonly",
-                          .group = has_keys ? "string" : "generic",
+                          .group = group_of(code, info),
                           .since = "1.0.0",
                           .summary = is_write ? "Changes keys; arguments as in Redis 7.0"
                                               : "Reads keys; arguments as in Redis 7.0"};
+    if (info->key_first != 0 && info->key_step == 0) { /* clients ask COMMAND GETKEYS for all but a leading key */
+        out->kind = is_write ? "write movablekeys" : "readonly movablekeys";
+        out->key_first = out->key_last = out->key_step = info->key_first == 1;
+    }
     return true;
 }
 
@@ -47,9 +60,9 @@ static struct entry entry_of_local(const struct resp_command *c)
 /* *cursor from 0: all operations, then all local commands. */
 static bool entry_next(uint32_t *cursor, struct entry *out)
 {
-    while (*cursor < KV_OP_KVGET)
+    while (*cursor < KV_OP_CODE_MAX + 1)
         if (entry_of_op((*cursor)++, out)) return true;
-    uint32_t local = *cursor - KV_OP_KVGET;
+    uint32_t local = *cursor - (KV_OP_CODE_MAX + 1);
     if (local >= resp_command_count) return false;
     *out = entry_of_local(&resp_commands[local]);
     (*cursor)++;
@@ -152,17 +165,16 @@ static void get_keys(const struct kv_slice *a, uint32_t n, struct kv_buf *out)
         return;
     }
     enum kv_op op = kv_op_find(a[0]);
-    uint32_t first = 0, step = 1;
     bool fits = (int)n - 1 >= e.arity_min && (e.arity_max < 0 || (int)n - 1 <= e.arity_max);
-    uint32_t count = op == KV_OP_NONE ? 0 : kv_op_keys(kv_op_info(op), n - 1, &first, &step);
-    if (e.key_first == 0)
+    struct kv_keys keys = op == KV_OP_NONE ? (struct kv_keys){0} : kv_op_key_args(kv_op_info(op), a + 1, n - 1);
+    if (op == KV_OP_NONE || kv_op_info(op)->key_first == 0)
         resp_put_error(out, "ERR The command has no key arguments");
-    else if (!fits || count == 0)
+    else if (!fits || keys.count == 0)
         resp_put_error(out, "ERR Invalid number of arguments specified for command");
     else {
-        resp_put_array(out, count);
-        for (uint32_t i = 0; i < count; i++)
-            resp_put_bulk(out, a[1 + first + i * step]);
+        resp_put_array(out, keys.count);
+        for (uint32_t i = 0; i < keys.count; i++)
+            resp_put_bulk(out, kv_keys_at(&keys, i));
     }
 }
 

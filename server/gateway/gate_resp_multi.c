@@ -38,12 +38,12 @@ bool resp_has_transactions(const struct gate *g)
 
 bool resp_is_barrier(const struct gate *g, const struct kv_op_info *info, const struct kv_request *request)
 {
-    uint32_t first, step, count = kv_op_keys(info, request->arg_count, &first, &step);
-    if (count < 2 || !resp_has_transactions(g)) return false;
+    struct kv_keys keys = kv_op_key_args(info, request->args, request->arg_count);
+    if (keys.count < 2 || !resp_has_transactions(g)) return false;
     if (request->keyspace != KV_KEYSPACE_DEFAULT) return true;
-    uint16_t slot = kv_slot(request->args[first]); /* no split divides a slot */
-    for (uint32_t i = 1; i < count; i++)
-        if (kv_slot(request->args[first + i * step]) != slot) return true;
+    uint16_t slot = kv_slot(kv_keys_at(&keys, 0)); /* no split divides a slot */
+    for (uint32_t i = 1; i < keys.count; i++)
+        if (kv_slot(kv_keys_at(&keys, i)) != slot) return true;
     return false;
 }
 
@@ -258,8 +258,7 @@ bool resp_multi_reply(struct gate *g, const struct kv_reply *reply)
     } else {
         resp_multi_reset(c);
         if (reply->err != KV_CONDITION) return false;
-        kv_buf_append_text(&out, c->protocol == 2 ? "*-1\r\n" : "_\r\n");
-        resp_slot(c, reply->id)->protocol = 3; /* sent as it is: a null array is not a null string */
+        resp_put_null_array(&out);
     }
     if (out.failed) g->closing = true;
     resp_slot_answer(g, reply->id, kv_buf_slice(&out));

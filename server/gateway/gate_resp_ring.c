@@ -75,13 +75,15 @@ static void untrack(struct resp_conn *c, struct resp_slot *s)
 static bool is_rendered(struct kv_slice value, uint8_t protocol)
 {
     uint8_t type = value.size > 0 ? value.data[0] : 0;
-    return protocol == 3 || type == '$' || type == ':' || type == '+' || type == '-';
+    return (protocol == 3 && type == '_') || type == '$' || type == ':' || type == '+' || type == '-';
 }
 
 static void render(struct kv_slice value, uint8_t protocol, struct kv_buf *out)
 {
     if (is_rendered(value, protocol))
         kv_buf_append_slice(out, value);
+    else if (protocol == 3)
+        resp_to_resp3(value, out);
     else if (value.size > 0 && value.data[0] == '_')
         kv_buf_append(out, "$-1\r\n", 5);
     else

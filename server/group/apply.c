@@ -145,6 +145,7 @@ static void split(struct group *g, const struct command *c, struct exec *x, stru
     uint64_t id;
     bool parsed = c->arg_count == 2 && kv_parse_u64(c->args[1], &id) && id <= INT32_MAX;
     enum kv_err err = parsed ? split_of(&g->descriptor, c->args[0], (uint32_t)id, &left, &right, &why) : KV_BAD_ARGUMENT;
+    if (err == KV_OK) err = split_keeps_collections(g, c->args[0], &why);
     if (err != KV_OK) {
         refuse(x, reply, err, why);
         return;
@@ -180,7 +181,7 @@ static void flush_all(const struct group *g, const struct command *c, struct exe
         (struct store_op){.kind = STORE_DELETE_RANGE, .row = {.class = STORE_ELEMENTS}, .range = range};
 }
 
-/* What only transactions need; it lies in cold parts of the descriptor. */
+/* What only transactions, and collections outside hash keyspaces, need; it lies in cold parts of the descriptor. */
 static void exec_prepare_more(const struct group *g, struct exec *x)
 {
     x->range = (struct kv_range){kv_key_slice(&g->descriptor.from), kv_key_slice(&g->descriptor.to)};
@@ -213,6 +214,8 @@ static void execute(struct group *g, uint64_t index, const struct command *c, st
 {
     if (c->op == KV_OP_NOOP || c->op == KV_OP_CLOCK || c->op == KV_OP_FEEDSYNC) return;
     x->version = (struct kv_version){g->descriptor.range_epoch, index};
+    x->seed = index ^ c->stamp_ms << 20;
+    if (g->rule.kind != KV_KEY_HASH) exec_prepare_more(g, x);
     enum kv_err err = exec_run(x, c->op, c->args, c->arg_count);
     if (err != KV_OK) {
         reply->err = err;

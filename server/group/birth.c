@@ -9,6 +9,8 @@
 #include "server/request/request.h"
 #include "server/cluster/seats.h"
 #include "server/net/siblings.h"
+#include "server/commands/element_key.h"
+#include "storage/store/store_iterator.h"
 
 /* What a split must not break, beside the rows:
  *
@@ -169,6 +171,24 @@ void birth_tick(struct group *g, uint64_t now_ns)
 bool birth_excuses(const struct group *g)
 {
     return is_young(g, env_now_ns(g->w->env));
+}
+
+enum kv_err split_keeps_collections(struct group *g, struct kv_slice key, const char **why)
+{
+    struct element_key from, to;
+    struct store_row row;
+    if (!element_boundary_cuts(g->rule.kind, key, &from)) return KV_OK;
+    to = from;
+    element_key_successor(&to);
+    struct kv_range anchored = {element_key_slice(&from), element_key_slice(&to)};
+    struct kv_range own = {kv_key_slice(&g->descriptor.from), kv_key_slice(&g->descriptor.to)};
+    /* If a boundary cuts this anchor already, it has no collections; the rows beyond are another partition's. */
+    if (!kv_range_has(own, anchored.from)) return KV_OK;
+    enum kv_err err = store_first(g->w->store, STORE_ELEMENTS, anchored, STORE_ASCENDING, &row);
+    if (err == KV_BUSY) abort(); /* out of memory in the middle of an entry: the log replays it exactly */
+    if (err != KV_OK || !kv_range_has(own, row.key)) return KV_OK;
+    *why = "it would divide a collection; choose a key of at most 128 bytes that does not end in a zero byte";
+    return KV_CONDITION;
 }
 
 enum kv_err split_of(const struct descriptor *whole, struct kv_slice key, uint32_t id, struct descriptor *left,

@@ -33,6 +33,8 @@ bool birth_excuses(const struct group *g);
  * and KV_BAD_ARGUMENT with `why`. */
 enum kv_err split_of(const struct descriptor *whole, struct kv_slice key, uint32_t id, struct descriptor *left,
                      struct descriptor *right, const char **why);
+/* KV_CONDITION, with `why`, if that boundary would separate the elements of a collection from its key. */
+enum kv_err split_keeps_collections(struct group *g, struct kv_slice key, const char **why);
 
 bool birth_has_astray(struct group *g); /* replica_ops.has_misrouted */
 #endif

@@ -45,10 +45,9 @@ struct foresight *foresight_create(void)
 static bool first_key(struct group *g, struct apply_ahead *a)
 {
     const struct command *c = &a->command;
-    uint32_t first, step;
-    uint32_t count = kv_op_keys(kv_op_info(c->op), c->arg_count, &first, &step);
-    if (count == 0 || first >= c->arg_count) return flush_dedup_key(c, &a->key);
-    a->user_key = c->args[first];
+    struct kv_keys keys = kv_op_key_args(kv_op_info(c->op), c->args, c->arg_count);
+    if (keys.count == 0) return flush_dedup_key(c, &a->key);
+    a->user_key = kv_keys_at(&keys, 0);
     return kv_key_encode(&g->rule, a->user_key, &a->key) == KV_OK;
 }
 

@@ -49,9 +49,9 @@ void load_sample(struct group *g, enum load_kind kind, struct kv_slice encoded)
 void load_sample_request(struct group *g, enum load_kind kind, const struct request *r)
 {
     struct kv_key key;
-    uint32_t first, step;
-    if (g->load.hot == NULL || kv_op_keys(kv_op_info(r->body.op), r->body.arg_count, &first, &step) == 0) return;
-    if (kv_key_encode(&g->rule, r->body.args[first], &key) == KV_OK) load_sample(g, kind, kv_key_slice(&key));
+    struct kv_keys keys = kv_op_key_args(kv_op_info(r->body.op), r->body.args, r->body.arg_count);
+    if (g->load.hot == NULL || keys.count == 0) return;
+    if (kv_key_encode(&g->rule, kv_keys_at(&keys, 0), &key) == KV_OK) load_sample(g, kind, kv_key_slice(&key));
 }
 
 static void hot_free(struct load *l)

@@ -1,5 +1,6 @@
 #include <stdlib.h>
 
+#include "server/commands/element_key.h"
 #include "server/group/group.h"
 #include "server/cluster/map.h"
 #include "server/cluster/nodes.h"
@@ -20,8 +21,7 @@ static size_t border_bytes(const struct descriptor *d)
 
 static struct kv_slice border_of(const struct descriptor *d, struct kv_slice key)
 {
-    size_t size = border_bytes(d) != 0 && key.size > border_bytes(d) ? border_bytes(d) : key.size;
-    struct kv_slice border = kv_slice(key.data, size);
+    struct kv_slice border = element_safe_boundary((enum kv_key_kind)d->kind, key);
     return kv_slice_cmp(border, kv_key_slice(&d->from)) > 0 ? border : kv_slice(NULL, 0);
 }
 
@@ -38,7 +38,7 @@ static void report_of(const struct group *g, struct peer_load *out)
         struct kv_range range = {kv_key_slice(&d->from), kv_key_slice(&d->to)};
         double lighter = sample_median(&l->hot->sample, range, border_bytes(d), &out->median);
         out->is_lone = lighter < lighter_side_min;
-        if (out->is_lone) out->median = kv_slice(NULL, 0);
+        out->median = out->is_lone ? kv_slice(NULL, 0) : border_of(d, out->median);
     }
     if (out->has_bytes && out->bytes > c->coordinator_split_bytes && l->middle != NULL) out->middle = border_of(d, kv_key_slice(l->middle));
 }

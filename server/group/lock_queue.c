@@ -89,11 +89,11 @@ static struct lock_waiter *waiter_of(struct group *g, const struct command *c)
 {
     if (c->op == KV_OP_TXN) return waiter_of_txn(g, c);
     if (txn_is_step(c->op)) return waiter_of_step(g, c);
-    uint32_t first, step, count = kv_op_keys(kv_op_info(c->op), c->arg_count, &first, &step);
-    struct lock_waiter *w = waiter_make(g, c->op, count);
+    struct kv_keys keys = kv_op_key_args(kv_op_info(c->op), c->args, c->arg_count);
+    struct lock_waiter *w = waiter_make(g, c->op, keys.count);
     struct kv_key key;
-    for (uint32_t i = 0; i < count; i++)
-        if (kv_key_encode(&g->rule, c->args[first + i * step], &key) == KV_OK)
+    for (uint32_t i = 0; i < keys.count; i++)
+        if (kv_key_encode(&g->rule, kv_keys_at(&keys, i), &key) == KV_OK)
             w->hashes[w->count++] = kv_hash64(kv_key_slice(&key), 0);
     return w;
 }

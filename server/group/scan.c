@@ -51,7 +51,8 @@ static void put_row(struct kv_buf *b, enum kv_key_kind kind, const struct store_
     char version[48];
     int n = snprintf(version, sizeof version, "%u:%llu", v->version_epoch, (unsigned long long)v->version_index);
     resp_put_bulk(b, kv_key_user(kind, row->key));
-    resp_put_bulk(b, v->payload);
+    if (v->type == VALUE_STRING) resp_put_bulk(b, v->payload);
+    else resp_put_status(b, value_type_name(v->type));
     resp_put_bulk(b, kv_slice(version, (size_t)n));
     resp_put_integer(b, (int64_t)v->expire_ms);
 }
@@ -65,6 +66,7 @@ static enum kv_err take_rows(const struct scan *s, struct kv_buf *rows, size_t *
         if (io->keys_only) { /* no payload: the header alone cannot be checked against its sum */
             if (io->rows[i].value.size < VALUE_HEADER_BYTES) continue;
             value_peek(io->rows[i].value, &v);
+            if (value_type_name(v.type) == NULL) v.type = VALUE_STRING;
         } else {
             enum kv_err err = value_read(io->rows[i].key, io->rows[i].value, &v);
             struct group *g = err == KV_OK ? NULL : worker_group(s->w, s->group);

@@ -1,6 +1,7 @@
 #include <stdlib.h>
 
 #include "server/group/group.h"
+#include "storage/store/store_iterator.h"
 
 static enum kv_err exec_get(struct exec_state *s, struct kv_slice key, struct kv_slice *row)
 {
@@ -14,6 +15,22 @@ static enum kv_err exec_get_any(struct exec_state *s, struct store_row *row)
     return store_get(w->store, row->class, row->key, row->sub, &row->value);
 }
 
+static enum kv_err exec_get_page(struct exec_state *s, struct exec_page *page)
+{
+    struct worker *w = container_of(s, struct group_state, exec_state)->w;
+    struct store_iterator it;
+    enum kv_err err = KV_OK;
+    store_iterator_open(&it, w->store, STORE_ELEMENTS, page->range,
+                        page->is_descending ? STORE_DESCENDING : STORE_ASCENDING);
+    for (page->row_count = 0; page->row_count < page->rows_max; page->row_count++) {
+        err = store_iterator_next(&it, &page->rows[page->row_count]);
+        if (err != KV_OK) break;
+    }
+    store_iterator_close(&it);
+    if (err == KV_BUSY) return KV_IO; /* out of memory */
+    return err == KV_NOT_FOUND ? KV_OK : err;
+}
+
 bool replicas_init(struct worker *w)
 {
     w->replicas = calloc(1, sizeof *w->replicas);
@@ -22,6 +39,7 @@ bool replicas_init(struct worker *w)
     appends_init(w);
     w->replicas->exec_state.get = exec_get;
     w->replicas->exec_state.get_row = exec_get_any;
+    w->replicas->exec_state.get_page = exec_get_page;
     kv_arena_init(&w->replicas->arena, 64 << 20);
     w->replicas->foresight = foresight_create();
     return w->replicas->foresight != NULL;

@@ -199,12 +199,11 @@ static enum kv_err partition_of_read(const struct worker *w, const struct kv_key
 static enum kv_err one_partition(struct request *r, const struct kv_key_rule *rule, const struct kv_op_info *info,
                                  struct partition **out, struct kv_slice *at)
 {
-    uint32_t first, step;
-    uint32_t count = kv_op_keys(info, r->body.arg_count, &first, &step);
+    struct kv_keys keys = kv_op_key_args(info, r->body.args, r->body.arg_count);
     struct partition *p = NULL, *of = NULL;
     bool differs = false;
-    for (uint32_t i = 0; i < count; i++) {
-        *at = r->body.args[first + i * step];
+    for (uint32_t i = 0; i < keys.count; i++) {
+        *at = kv_keys_at(&keys, i);
         enum kv_err err = r->is_write ? request_partition_of(r->w, rule, *at, &of) : partition_of_read(r->w, rule, *at, &of);
         if (err != KV_OK) return err;
         differs = differs || (p != NULL && of != p);
@@ -350,9 +349,8 @@ static void dispatch(struct request *r, const struct kv_op_info *info)
     bool is_system = request_is_of_system(r);
     const struct kv_key_rule *rule = is_system ? &kv_key_rule_system : rule_of(r);
     if (rule == NULL) return;
-    uint32_t first, step;
     /* Several keys may lie anywhere: by the partition of the first alone, the others would be said not to be there. */
-    bool is_named = r->body.pinned && !is_system && kv_op_keys(info, r->body.arg_count, &first, &step) <= 1;
+    bool is_named = r->body.pinned && !is_system && kv_op_key_args(info, r->body.args, r->body.arg_count).count <= 1;
     if (handler->route == NULL && info->key_first != info->key_last) handler = &w->handlers[KV_OP_TXN];
     enum route_choice route = handler->route == NULL || is_system ? ROUTE_DEFAULT : handler->route(r, rule, &p);
     if (route != ROUTE_DEFAULT) {

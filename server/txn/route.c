@@ -19,10 +19,10 @@ static bool runs_key_by_key(const struct request *r)
 /* False also if a key is invalid or has no known partition: the router deals with that. */
 static bool spans_partitions(const struct request *r, const struct kv_key_rule *rule)
 {
-    uint32_t first, step, count = kv_op_keys(kv_op_info(r->body.op), r->body.arg_count, &first, &step);
+    struct kv_keys keys = kv_op_key_args(kv_op_info(r->body.op), r->body.args, r->body.arg_count);
     struct partition *previous = NULL, *p = NULL;
-    for (uint32_t i = 0; i < count; i++, previous = p) {
-        if (request_partition_of(r->w, rule, r->body.args[first + i * step], &p) != KV_OK) return false;
+    for (uint32_t i = 0; i < keys.count; i++, previous = p) {
+        if (request_partition_of(r->w, rule, kv_keys_at(&keys, i), &p) != KV_OK) return false;
         if (previous != NULL && p != previous) return true;
     }
     return false;

@@ -35,7 +35,7 @@ enum kv_err value_read(struct kv_slice key, struct kv_slice row, struct value *o
     const uint8_t *header = row.data;
     struct kv_slice payload = kv_slice(header + VALUE_HEADER_BYTES, row.size - VALUE_HEADER_BYTES);
     if (le32_get(header) != value_checksum(key, header, payload)) return KV_CORRUPT;
-    if (header[4] != VALUE_STRING || le16_get(header + 6) != 0) return KV_CORRUPT;
+    if (header[4] < VALUE_STRING || header[4] > VALUE_STREAM || le16_get(header + 6) != 0) return KV_CORRUPT;
     value_peek(row, out);
     return KV_OK;
 }
@@ -45,11 +45,24 @@ void value_peek(struct kv_slice row, struct value *out)
     assert(row.size >= VALUE_HEADER_BYTES);
     const uint8_t *header = row.data;
     *out = (struct value){
-        .type = VALUE_STRING,
+        .type = (enum value_type)header[4],
         .flags = header[5],
         .version_epoch = le32_get(header + 8),
         .version_index = le64_get(header + 12),
         .expire_ms = le64_get(header + 20),
         .payload = kv_slice(header + VALUE_HEADER_BYTES, row.size - VALUE_HEADER_BYTES),
     };
+}
+
+const char *value_type_name(enum value_type type)
+{
+    switch (type) {
+    case VALUE_STRING: return "string";
+    case VALUE_LIST: return "list";
+    case VALUE_SET: return "set";
+    case VALUE_ZSET: return "zset";
+    case VALUE_HASH: return "hash";
+    case VALUE_STREAM: return "stream";
+    }
+    return NULL;
 }

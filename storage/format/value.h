@@ -16,7 +16,9 @@
  *  28  payload
  */
 enum { VALUE_HEADER_BYTES = 28 };
-enum value_type { VALUE_STRING = 1 };
+/* The payload of every type but the first is the head of a collection (server/commands/collection.h). */
+enum value_type { VALUE_STRING = 1, VALUE_LIST, VALUE_SET, VALUE_ZSET, VALUE_HASH, VALUE_STREAM };
+const char *value_type_name(enum value_type type); /* as TYPE replies; NULL: no such type */
 enum value_flags { VALUE_FLAG_RAW = 1 /* made by APPEND, SETRANGE..: OBJECT ENCODING says raw */ };
 enum { VALUE_FLAG_PLACEHOLDER = 0x80 }; /* no value: the version of a missing key that was watched at expire_ms */
 

@@ -209,11 +209,11 @@ static bool command_parse(struct command *c, const char *line)
 
 /* ---- exceptions ---- */
 
-enum mode { MODE_SKIP, MODE_ERROR, MODE_SHAPE, MODE_SET, MODE_NEAR };
+enum mode { MODE_SKIP, MODE_ERROR, MODE_SHAPE, MODE_SET, MODE_MASK, MODE_NEAR };
 struct exception {
     enum mode mode;
     int64_t tolerance; /* NEAR */
-    char pattern[160];
+    char pattern[160], mask[32];
     uint32_t uses;
 };
 struct exceptions {
@@ -223,7 +223,7 @@ struct exceptions {
 
 static void exceptions_load(struct exceptions *e, const char *path)
 {
-    static const char *const names[] = {"skip", "error", "shape", "set", "near"};
+    static const char *const names[] = {"skip", "error", "shape", "set", "mask", "near"};
     FILE *f = fopen(path, "r");
     char line[1024];
     if (f == NULL) die(path, strerror(errno));
@@ -242,6 +242,7 @@ static void exceptions_load(struct exceptions *e, const char *path)
         if (number != NULL) {
             *number = '\0';
             row->tolerance = strtoll(number + 1, NULL, 10);
+            snprintf(row->mask, sizeof row->mask, "%s", number + 1);
         }
         for (unsigned m = 0; m <= MODE_NEAR; m++)
             if (strcmp(line, names[m]) == 0) row->mode = m;
@@ -286,6 +287,20 @@ static bool same_set(struct kv_slice a, struct kv_slice b)
     return same;
 }
 
+/* Whether two replies differ only in timestamps, and in integers behind a value that matches the mask. */
+static bool same_but_masked(struct kv_slice a, struct kv_slice b, const char *mask)
+{
+    const int64_t timestamp_min = INT64_C(1000000000000);
+    struct resp_value left, right, before = {0};
+    for (; resp_next(&a, SIZE_MAX, &left) == KV_OK; before = left) {
+        if (resp_next(&b, SIZE_MAX, &right) != KV_OK || left.type != right.type) return false;
+        bool is_masked = left.type == RESP_INTEGER && (kv_glob_match(kv_str(mask), before.text, false) ||
+                                                       (left.number > timestamp_min && right.number > timestamp_min));
+        if (!is_masked && (left.number != right.number || !kv_slice_eq(left.text, right.text))) return false;
+    }
+    return b.size == 0;
+}
+
 static bool excused(const struct exception *x, struct kv_slice redis, struct kv_slice kvd)
 {
     struct resp_value a, b;
@@ -297,6 +312,7 @@ static bool excused(const struct exception *x, struct kv_slice redis, struct kv_
     case MODE_ERROR: return a.type == RESP_ERROR && b.type == RESP_ERROR;
     case MODE_SHAPE: return a.type == b.type && a.is_null == b.is_null;
     case MODE_SET: return same_set(redis, kvd);
+    case MODE_MASK: return same_but_masked(redis, kvd, x->mask);
     case MODE_NEAR:
         return a.type == RESP_INTEGER && b.type == RESP_INTEGER && a.number > 0 && b.number > 0 &&
                llabs(a.number - b.number) <= x->tolerance;
@@ -540,10 +556,10 @@ static void run_transactions(struct run *r, uint64_t count, uint64_t seed)
 /* Every spelling of every command with no arguments and with too many. */
 static void run_arity(struct run *r)
 {
-    for (uint32_t code = 1; code < KV_OP_KVGET; code++) {
+    for (uint32_t code = 1; code <= KV_OP_COLLECTIONS_LAST; code++) {
         const struct kv_op_info *info = kv_op_info(code);
         if (info == NULL || !kv_op_is_redis((enum kv_op)code)) continue;
-        for (uint32_t n = 0; n <= 4; n++) {
+        for (uint32_t n = 0; n <= 5; n++) {
             bool fits = n >= (uint32_t)info->arity_min &&
                         (info->arity_max < 0 || n <= (uint32_t)info->arity_max);
             if (fits) continue;

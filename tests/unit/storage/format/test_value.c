@@ -74,7 +74,7 @@ END_TEST
 START_TEST(unknown_type)
 {
     struct value later = sample;
-    later.type = (enum value_type)2;
+    later.type = (enum value_type)(VALUE_STREAM + 1);
     uint8_t bytes[64];
     struct value v;
     ck_assert_int_eq(value_read(kv_str("key"), row_make(kv_str("key"), &later, bytes), &v),
