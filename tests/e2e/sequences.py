@@ -32,8 +32,8 @@ TYPES = {
     'set': '''SADD <k> {<m>}; SADD <k> {<m>}; SADD <k> {<int>}; SADD <k> {<int>}; SREM <k> {<m>}; SMEMBERS <k>
         SISMEMBER <k> <m>; SMISMEMBER <k> {<m>}; SCARD <k>; SMOVE <k> <k> <m>; !SPOP <k> 0|1000|-1|x
         SRANDMEMBER <k> [1000|0|-3|2]; SINTER|SUNION|SDIFF {<k>}; SINTERSTORE|SUNIONSTORE|SDIFFSTORE <k> {<k>}
-        SINTERCARD 2 <k> <k> [LIMIT <n>]; !SSCAN <k> 0 [MATCH <glob>] COUNT 1000|1000|0; SORT <k> ALPHA [DESC]
-        !SORT <k> BY none STORE <k>''',
+        SINTERCARD 2 <k> <k> [LIMIT <n>]; !SSCAN <k> 0 [MATCH <glob>] COUNT 1000|1000|0
+        !SORT <k> ALPHA [DESC] STORE sorted; !SORT <k> BY none STORE sorted; LRANGE sorted 0 -1''',
     'hash': '''HSET <k> {<m> <v>}; HSET <k> {<int> <v>}; HMSET <k> {<m> <v>}; HSETNX <k> <m> <v>; HGET <k> <m>
         HMGET <k> {<m>}; HDEL <k> {<m>}; HLEN <k>; HSTRLEN <k> <m>; HEXISTS <k> <m>; HKEYS|HVALS|HGETALL <k>
         HINCRBY <k> <m> <i>; HINCRBYFLOAT <k> <m> <score>; HRANDFIELD <k> [1000|0|-3|2 [WITHVALUES]]
@@ -43,7 +43,7 @@ TYPES = {
         LSET <k> <i> <v>; LRANGE <k> <i> <i>; LRANGE <k> 0 -1; LRANGE <k> 0 -1; LTRIM <k> <i> <i>
         LINSERT <k> BEFORE|AFTER <v> <m>; LREM <k> <i> <v>; LPOS <k> <v> [RANK <i>] [COUNT <n>] [MAXLEN <n>]
         LMOVE <k> <k> LEFT|RIGHT LEFT|RIGHT; RPOPLPUSH <k> <k>; LMPOP 2 <k> <k> LEFT|RIGHT [COUNT <n>]
-        SORT|SORT_RO <k> [BY none] [LIMIT <i> <i>] [DESC] [GET #] [STORE <k>]''',
+        !SORT|SORT_RO <k> [BY none] [LIMIT <i> <i>] [DESC] [GET #] [STORE <k>]''',
     'zset': '''ZADD <k> {<score> <m>}; ZADD <k> {<score> <m>}; ZADD <k> {<score> <int>}; ZINCRBY <k> <score> <m>
         ZADD <k> [NX|XX] [GT|LT] [CH] {<score> <m>}; ZADD <k> [NX|XX|GT|LT] INCR <score> <m>; ZREM <k> {<m>}
         ZCARD <k>; ZSCORE <k> <m>; ZMSCORE <k> {<m>}; ZRANK|ZREVRANK <k> <m>; ZCOUNT <k> <bound> <bound>
@@ -53,7 +53,7 @@ TYPES = {
         ZRANGESTORE <k> <k> <bound> <bound> BYSCORE; ZREMRANGEBYSCORE <k> <bound> <bound>; ZPOPMIN|ZPOPMAX <k> [<n>]
         ZMPOP 2 <k> <k> MIN|MAX [COUNT <n>]; ZRANDMEMBER <k> [1000|0|-3|2 [WITHSCORES]]; !SADD <k> a b 1
         !ZSCAN <k> 0 [MATCH <glob>] COUNT 1000; ZDIFF 2 <k> <k> [WITHSCORES]; ZDIFFSTORE <k> 2 <k> <k>
-        ZUNION|ZINTER 2 <k> <k> [WEIGHTS <int> <int>] [AGGREGATE SUM|MIN|MAX] [WITHSCORES]; SORT <k> ALPHA
+        ZUNION|ZINTER 2 <k> <k> [WEIGHTS <int> <int>] [AGGREGATE SUM|MIN|MAX] [WITHSCORES]; SORT <k>
         ZUNIONSTORE|ZINTERSTORE <k> 3 <k> <k> <k> [WEIGHTS 1 2 0.5] [AGGREGATE SUM|MIN|MAX]
         ZINTERCARD 2 <k> <k> [LIMIT <n>]''',
     'lex': '''!ZADD <k> {0 <m>}; !ZADD <k> {0 <m>}; ZREM <k> <m>; ZLEXCOUNT <k> <lex> <lex>
