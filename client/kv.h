@@ -2,6 +2,7 @@
 #define KV_H
 #include "client/base/err.h"
 #include "client/base/slice.h"
+#include "client/breaker.h"
 #include "client/wire/message.h"
 
 /* libkv: the client library of kvd, blocking face. One handle, one thread at a time.
@@ -78,6 +79,11 @@ void kv_set_quorums(struct kv *kv, uint8_t read_quorum, uint8_t write_quorum);
 void kv_set_receipts(struct kv *kv, bool wanted);
 /* Sends the calls that follow through this node only, as if the others were out of reach. 0: the library chooses. */
 void kv_set_node(struct kv *kv, uint32_t node);
+/* Calls avoid a node whose circuit breaker (breaker.h) is open. If no other is left they try it until their deadline,
+ * or, with this set, fail at once with KV_UNAVAILABLE and `retry_after_ms`. */
+void kv_set_fail_fast(struct kv *kv, bool fails_fast);
+/* The breaker of each node that the handle knows, by an index from 0. False: past the last. */
+bool kv_breaker_read(struct kv *kv, uint32_t index, struct kv_breaker_info *out);
 
 /* All return out->err. KV_NOT_FOUND: no such key. */
 enum kv_err kv_get(struct kv *kv, struct kv_slice key, struct kv_result *out);

@@ -134,6 +134,28 @@ static void call_give_up(struct kv_call *call, enum kv_err err)
     call_done(call);
 }
 
+static void call_unrouted(struct kv_call *call, const struct route *route)
+{
+    if (route->is_open_circuit) {
+        call->result.retry_after_ms = (uint32_t)(route->delay_ns / KV_MS(1)) + 1;
+        call->is_leaderless = false;
+        (void)snprintf(call->result.text, sizeof call->result.text,
+                       "the circuit breaker of %s:%u is open; next: retry in %u ms", route->to.host,
+                       (unsigned)route->to.port, call->result.retry_after_ms);
+    }
+    call_give_up(call, route->err);
+}
+
+/* Only faults of the node itself count against it. An answer about a key, a quota or a partition shows that it works. */
+static void record_outcome(struct kv_client *c, const struct env_addr *node, enum kv_err err,
+                           const struct kv_reply *reply)
+{
+    enum kv_err said = err == KV_OK ? reply->err : KV_OK;
+    bool failed = is_unreached(err) || err == KV_TIMEOUT || said == KV_LOADING || said == KV_POISONED ||
+                  said == KV_CORRUPT || said == KV_IO || said == KV_NO_MEMORY || said == KV_NO_FILES;
+    if (failed || err == KV_OK) router_breaker_record(c->router, node, failed, env_now_ns(c->env));
+}
+
 static void call_settle(struct kv_call *call, const struct kv_reply *reply)
 {
     kv_answer_read(call, reply, call->client->is_closing);
@@ -268,7 +290,7 @@ static bool call_resolve(struct kv_call *call)
         call_enter(call, KV_CALL_RESTING);
         c->env->ops->timer_start(c->env, &call->timer, to.delay_ns);
         break;
-    case ROUTE_GIVE_UP: call_give_up(call, to.err); break;
+    case ROUTE_GIVE_UP: call_unrouted(call, &to); break;
     }
     return false;
 }
@@ -307,6 +329,7 @@ static void wire_done(struct pool_call *w, enum kv_err err, const struct kv_repl
     uint64_t now_ns = env_now_ns(c->env);
     /* Without an answer it took at least until now. */
     read_ended(call, err == KV_OK || w->sent, err != KV_OK || router_retryable(reply->err));
+    record_outcome(c, &call->sent_to, err, reply);
     call->attempt.retry_after_ns = 0;
     if (err == KV_TIMEOUT && !w->sent && call->attempt.last_err != KV_OK) {
         call_give_up(call, call->attempt.last_err); /* the last try was not even sent: the one before tells why */
@@ -397,7 +420,9 @@ static void call_send(struct kv_call *call, const struct route *to)
     call->wire.done = wire_done;
     call->wire.deadline_ns = call->attempt.deadline_ns;
     call_enter(call, KV_CALL_ASKED);
-    read_sent(call, env_now_ns(c->env));
+    uint64_t now_ns = env_now_ns(c->env);
+    read_sent(call, now_ns);
+    router_breaker_sent(c->router, &to->to, now_ns);
     pool_call(c->pool, &to->to, to->key, &call->wire);
 }
 
@@ -420,6 +445,7 @@ static void map_done(struct pool_call *w, enum kv_err err, const struct kv_reply
     char text[160];
     snprintf(text, sizeof text, "%s", why);
     c->map_open = false;
+    record_outcome(c, &c->map_from, err, reply);
     if (is_unreached(err) || err == KV_TIMEOUT)
         router_learn_failure(c->router, &c->map_from, env_now_ns(c->env));
     if (err == KV_OK) {
@@ -458,6 +484,7 @@ static void call_want_map(struct kv_call *call, const struct route *from)
     c->map_call.request = (struct kv_request){.op = KV_OP_KVMAP, .keyspace = c->options.keyspace};
     c->map_call.deadline_ns = now_ns + KV_MS(CLIENT_MAP_TIMEOUT_MS);
     c->map_call.done = map_done;
+    router_breaker_sent(c->router, &from->to, now_ns);
     pool_call(c->pool, &from->to, from->key, &c->map_call);
 }
 
@@ -486,7 +513,7 @@ static void call_step(struct kv_call *call)
         c->env->ops->timer_start(c->env, &call->timer, to.delay_ns);
         break;
     case ROUTE_REFRESH: call_want_map(call, &to); break;
-    case ROUTE_GIVE_UP: call_give_up(call, to.err); break;
+    case ROUTE_GIVE_UP: call_unrouted(call, &to); break;
     }
 }
 
@@ -692,6 +719,16 @@ uint64_t kv_client_latency_ns(struct kv_client *c, uint32_t node)
 {
     const struct kv_choice *choice = router_choice(c->router, node);
     return choice == NULL ? 0 : kv_choice_latency_ns(choice, env_now_ns(c->env));
+}
+
+void kv_client_set_fail_fast(struct kv_client *c, bool fails_fast)
+{
+    router_set_fail_fast(c->router, fails_fast);
+}
+
+bool kv_client_breaker(struct kv_client *c, uint32_t index, struct kv_breaker_info *out)
+{
+    return router_breaker(c->router, index, env_now_ns(c->env), out);
 }
 
 struct env *kv_client_env(struct kv_client *c)

@@ -6,6 +6,8 @@
 
 #include "client/base/text.h"
 #include "client/env/env_uv.h"
+#include "client/kv_answer.h"
+#include "client/kv_cache_impl.h"
 #include "client/kv_client.h"
 #include "client/kv_txn_impl.h"
 
@@ -22,6 +24,7 @@ struct kv {
     enum kv_level level;
     uint32_t bounded_ms, timeout_ms;
     uint32_t node;
+    struct near_cache *cache; /* NULL: none */
 };
 
 /* ---- open and close ---- */
@@ -141,6 +144,7 @@ static void sync_closed(void *context)
 void kv_close(struct kv *kv)
 {
     if (kv == NULL) return;
+    near_cache_close(kv->cache);
     if (kv->client != NULL) {
         kv_client_close(kv->client, sync_closed, kv);
         while (!kv->is_closed) env_uv_run_once(kv->uv);
@@ -180,6 +184,29 @@ struct kv_keyed *kv_keyed_of(struct kv *kv)
 struct kv_client *kv_client_of(struct kv *kv)
 {
     return kv->client;
+}
+
+void kv_set_fail_fast(struct kv *kv, bool fails_fast)
+{
+    kv_client_set_fail_fast(kv->client, fails_fast);
+}
+
+bool kv_breaker_read(struct kv *kv, uint32_t index, struct kv_breaker_info *out)
+{
+    return kv_client_breaker(kv->client, index, out);
+}
+
+enum kv_err kv_set_cache(struct kv *kv, const struct kv_cache_options *o, struct kv_result *out)
+{
+    memset(out, 0, sizeof *out);
+    near_cache_close(kv->cache);
+    kv->cache = NULL;
+    return o == NULL ? KV_OK : near_cache_open(kv, o, &kv->cache, out);
+}
+
+struct kv_cache_stats kv_cache_stats(const struct kv *kv)
+{
+    return kv->cache == NULL ? (struct kv_cache_stats){0} : near_cache_stats(kv->cache);
 }
 
 void kv_turn(struct kv *kv)
@@ -226,6 +253,7 @@ static enum kv_err sync_wait(struct kv *kv, struct kv_result *out)
 static enum kv_err sync_call(struct kv *kv, enum kv_op op, const struct kv_slice *args,
                              uint32_t arg_count, struct kv_result *out)
 {
+    if (kv->cache != NULL && kv_answer_mutates(op)) near_cache_before_write(kv->cache, op, args, arg_count);
     sync_prepare(kv);
     kv->call.op = op;
     kv->call.args = args;
@@ -237,7 +265,12 @@ static enum kv_err sync_call(struct kv *kv, enum kv_op op, const struct kv_slice
 
 enum kv_err kv_get(struct kv *kv, struct kv_slice key, struct kv_result *out)
 {
-    return sync_call(kv, KV_OP_KVGET, &key, 1, out);
+    if (kv->cache == NULL || kv->node != 0) return sync_call(kv, KV_OP_KVGET, &key, 1, out);
+    enum kv_level level = kv->level;
+    kv->level = KV_LEVEL_LINEARIZABLE;
+    enum kv_err err = near_cache_get(kv->cache, key, out);
+    kv->level = level;
+    return err;
 }
 
 enum kv_err kv_put(struct kv *kv, struct kv_slice key, struct kv_slice value,

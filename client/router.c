@@ -24,6 +24,7 @@ struct endpoint {
     uint32_t failures;
     uint64_t down_until_ns;
     struct kv_choice choice;
+    struct kv_breaker breaker;
 };
 
 struct router {
@@ -34,7 +35,7 @@ struct router {
     struct kv_arena arenas[2];
     uint32_t live;
     struct kv_map_info *map;
-    bool stale;
+    bool stale, fails_fast;
     uint64_t ap_refresh_ns; /* no AP reply makes the map stale before this time */
     uint32_t rotate; /* spreads requests without a known leader */
     uint64_t random;
@@ -144,9 +145,15 @@ static struct endpoint *end_by_addr(struct router *r, const struct env_addr *add
     return NULL;
 }
 
+static uint64_t avoided_until(const struct endpoint *e, uint64_t now_ns)
+{
+    uint64_t blocked_ns = e->breaker.is_tripped ? kv_breaker_blocks_until(&e->breaker, now_ns) : 0;
+    return blocked_ns > e->down_until_ns ? blocked_ns : e->down_until_ns;
+}
+
 static bool is_down(const struct endpoint *e, uint64_t now_ns)
 {
-    return e->down_until_ns > now_ns;
+    return avoided_until(e, now_ns) > now_ns;
 }
 
 /* Of two candidates the one that is up, else the one that will be sooner. */
@@ -155,7 +162,7 @@ static struct endpoint *better(struct endpoint *best, struct endpoint *e, uint64
     if (e == NULL) return best;
     if (best == NULL) return e;
     if (!is_down(best, now_ns)) return best;
-    if (!is_down(e, now_ns) || e->down_until_ns < best->down_until_ns) return e;
+    if (!is_down(e, now_ns) || avoided_until(e, now_ns) < avoided_until(best, now_ns)) return e;
     return best;
 }
 
@@ -260,7 +267,7 @@ static struct route next_coordinator(struct router *r, const struct route_attemp
     return other != NULL ? towards(ROUTE_SEND, other) : give_up(KV_UNAVAILABLE);
 }
 
-struct route router_next(struct router *r, const struct route_attempt *a, uint64_t now_ns)
+static struct route choose(struct router *r, const struct route_attempt *a, uint64_t now_ns)
 {
     bool failed = a->last_err != KV_OK;
     if (failed && !router_retryable(a->last_err)) return give_up(a->last_err);
@@ -300,6 +307,53 @@ struct route router_next(struct router *r, const struct route_attempt *a, uint64
     route.partition = p->id;
     route.range_epoch = p->range_epoch;
     return route;
+}
+
+struct route router_next(struct router *r, const struct route_attempt *a, uint64_t now_ns)
+{
+    struct route route = choose(r, a, now_ns);
+    if (!r->fails_fast || (route.action != ROUTE_SEND && route.action != ROUTE_REFRESH)) return route;
+    uint64_t blocked_ns = kv_breaker_blocks_until(&end_by_addr(r, &route.to)->breaker, now_ns);
+    if (blocked_ns <= now_ns) return route;
+    route.action = ROUTE_GIVE_UP;
+    route.err = KV_UNAVAILABLE;
+    route.is_open_circuit = true;
+    route.delay_ns = blocked_ns - now_ns;
+    return route;
+}
+
+/* ---- circuit breakers ---- */
+
+void router_set_fail_fast(struct router *r, bool fails_fast)
+{
+    r->fails_fast = fails_fast;
+}
+
+void router_breaker_sent(struct router *r, const struct env_addr *to, uint64_t now_ns)
+{
+    struct endpoint *e = end_by_addr(r, to);
+    if (e != NULL) kv_breaker_sent(&e->breaker, now_ns);
+}
+
+void router_breaker_record(struct router *r, const struct env_addr *to, bool failed, uint64_t now_ns)
+{
+    struct endpoint *e = end_by_addr(r, to);
+    if (e != NULL) kv_breaker_record(&e->breaker, failed, now_ns);
+}
+
+bool router_breaker(const struct router *r, uint32_t index, uint64_t now_ns, struct kv_breaker_info *out)
+{
+    if (index >= r->end_count) return false;
+    const struct endpoint *e = &r->ends[index];
+    *out = (struct kv_breaker_info){.node = e->id,
+                                    .port = e->addr.port,
+                                    .state = kv_breaker_state(&e->breaker, now_ns),
+                                    .failures = e->breaker.failures,
+                                    .outcomes = e->breaker.outcomes,
+                                    .trips = e->breaker.trips};
+    static_assert(sizeof out->host == sizeof e->addr.host, "copied whole");
+    memcpy(out->host, e->addr.host, sizeof out->host);
+    return true;
 }
 
 /* ---- learning ---- */
@@ -462,6 +516,7 @@ static void ends_rebuild(struct router *r)
         e->failures = old[i].failures;
         e->down_until_ns = old[i].down_until_ns;
         e->choice = old[i].choice;
+        e->breaker = old[i].breaker;
     }
 }
 

@@ -2,6 +2,7 @@
 #define KV_ROUTER_H
 #include "client/base/arena.h"
 #include "client/base/choice.h"
+#include "client/breaker.h"
 #include "client/env/env.h"
 #include "client/wire/message.h"
 
@@ -27,6 +28,7 @@ struct route {
     uint32_t partition, range_epoch;
     uint64_t delay_ns; /* full jitter: uniform in [0, min(cap, base * 2^tries)] */
     enum kv_err err;
+    bool is_open_circuit; /* why it gives up: the breaker of `to` stays open for `delay_ns` */
 };
 struct route_attempt {
     struct kv_slice key; /* encoded; empty: any node will do, or `node` */
@@ -76,6 +78,12 @@ void router_learn_stale(struct router *r);
 /* Could not be reached, or is draining: others are preferred for a while, doubling from 50 ms to 1 s. */
 void router_learn_failure(struct router *r, const struct env_addr *to, uint64_t now_ns);
 void router_learn_success(struct router *r, const struct env_addr *to);
+/* Each node has a circuit breaker. A node whose breaker lets no call pass is avoided like one that failed. If there is
+ * no other, the route leads there all the same, unless the router fails fast. */
+void router_set_fail_fast(struct router *r, bool fails_fast);
+void router_breaker_sent(struct router *r, const struct env_addr *to, uint64_t now_ns);
+void router_breaker_record(struct router *r, const struct env_addr *to, bool failed, uint64_t now_ns);
+bool router_breaker(const struct router *r, uint32_t index, uint64_t now_ns, struct kv_breaker_info *out);
 /* Reads that any replica may serve (choice.h): one left; and was answered, or nobody waits for it any more. `took_ns` 0: it
  * tells nothing of the node's speed, as after a page of rows. */
 void router_read_asked(struct router *r, const struct env_addr *to, uint64_t now_ns);
