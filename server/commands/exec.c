@@ -137,8 +137,6 @@ enum kv_err exec_check(enum kv_op op, const struct kv_slice *args, uint32_t arg_
     x.probing = true;
     if (exec_runs(op))
         run(&x, op, args, arg_count);
-    else if (kv_op_is_collection(op))
-        exec_refuse(&x, KV_BAD_ARGUMENT, "ERR %s is not supported", info->name);
     else
         exec_check_keyspace(&x, op, args, arg_count);
     finish(&x);

@@ -19,9 +19,10 @@ WORDS = {
     'lex': '- - + + [a (a [c (d [ ( [1 "[p" "(pq" "[\\xff"'.split() + ['[' + 'p' * 300, '(' + 'p' * 257, '[' + 'p' * 256],
     'glob': '* a* ? [a-c] p*'.split(),
     'id': [f'{ms}-{seq}' for ms in range(1, 9) for seq in (0, 1)] + ['0', '3', '5', '20'],
+    'next': [],  # rises through a round
     'from': '- - - 0 2 (2-0 4-1 (5 +'.split(),
     'to': '+ + + 9 3 (6-1 5-0 -'.split(),
-    'group': ['g1', 'g1', 'g2', '"g"*400'],
+    'group': ['g1', 'g1', 'g1', 'g2'],
     'who': ['c1', 'c2', 'c3', '"c"*400'],
     'bad': 'x "" 1.5 -1 0 nan 99999999999999999999 -9223372036854775808 9223372036854775807 ( LIMIT COUNT'.split(),
 }
@@ -59,6 +60,18 @@ TYPES = {
     'lex': '''!ZADD <k> {0 <m>}; !ZADD <k> {0 <m>}; ZREM <k> <m>; ZLEXCOUNT <k> <lex> <lex>
         ZRANGEBYLEX|ZREVRANGEBYLEX <k> <lex> <lex> [LIMIT <n> <n>]; ZRANGE <k> <lex> <lex> BYLEX [REV]
         ZREMRANGEBYLEX <k> <lex> <lex>; ZRANGESTORE <k> <k> <lex> <lex> BYLEX; ZRANK <k> <m>; ZPOPMIN|ZPOPMAX <k>''',
+    'stream': '''XADD <k> <next> {<v> <v>}; XADD <k> <next> <m> <v>; XADD <k> <next> f v; XADD <k> <id> f v; XLEN <k>
+        XADD <k> [NOMKSTREAM] MAXLEN [=] 0|3|9|9 <next> f v; XADD <k> MINID <id> <next> f v; XDEL <k> {<id>}
+        XRANGE <k> <from> <to> [COUNT <n>]; XREVRANGE <k> <to> <from> [COUNT <n>]; XTRIM <k> MAXLEN|MINID [=] <int>
+        XSETID <k> <id> [ENTRIESADDED <n>] [MAXDELETEDID <id>]; XREAD [COUNT <n>] STREAMS <k> <k> <id> 0|$
+        XGROUP CREATE <k> <group> 0|0|$|3 [MKSTREAM] [ENTRIESREAD <n>]; XGROUP CREATE <k> g1 0 MKSTREAM
+        XGROUP SETID <k> <group> 0|$|3 [ENTRIESREAD <n>]; XGROUP CREATECONSUMER|DELCONSUMER <k> <group> <who>
+        XGROUP DESTROY <k> g2|g3; XREADGROUP GROUP <group> <who> [COUNT <n>] [NOACK] STREAMS <k> >|>|0|3
+        XREADGROUP GROUP g1 <who> COUNT 2 STREAMS <k> >; XREADGROUP GROUP g1 <who> COUNT 1 STREAMS <k> <k> > >
+        XACK <k> <group> {<id>}; XPENDING <k> <group>; XPENDING <k> <group> [IDLE 0|1000000] <from> <to> <n> [<who>]
+        !XCLAIM <k> <group> <who> 0|0|1000000 {<id>} [IDLE 2000000] [RETRYCOUNT <n>] [FORCE] [JUSTID] [LASTID <id>]
+        !XAUTOCLAIM <k> <group> <who> 0|0|1000000|x <from> [COUNT <n>] [JUSTID]; XINFO GROUPS <k>
+        XINFO CONSUMERS <k> <group>; XINFO STREAM <k> [FULL [COUNT <n>]]''',
 }
 # Inside the reply of EXEC no exception can excuse a difference.
 UNORDERED = re.compile(r'(SMEMBERS|SINTER|SUNION|SDIFF|.SCAN|HGETALL|HKEYS|HVALS|SPOP|.RAND\w+|TTL|XPENDING|XINFO)( |$)')
@@ -86,7 +99,8 @@ def sequence(templates: str, count: int, dice: random.Random) -> None:
     for start in range(0, count, ROUND):
         keys = ['{t}a', '{t}a', '{t}b', '{t}c'] if start // ROUND % 3 else ['foo', 'foo', 'bar', 'baz']
         print('FLUSHALL\nSET {t}string text')
-        for _ in range(ROUND):
+        for step in range(ROUND):
+            WORDS['next'] = [f'{1 + step // 12}-*', str(1 + step // 12)]
             kind = dice.randrange(25)
             if kind == 0:
                 queued = [command(templates, keys, dice, False) for _ in range(5)]
