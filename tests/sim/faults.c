@@ -215,9 +215,9 @@ static void disk_hang(struct swarm *w, uint32_t node)
     sim_after(w->sim, NULL, &w->calms[node].event, KV_SECONDS(1) + swarm_below(w, KV_SECONDS(8)));
 }
 
-static bool restore(struct swarm *w, uint32_t node)
+static bool restore(struct swarm *w)
 {
-    uint32_t victim = swarm_restore_strike(w, node);
+    uint32_t victim = swarm_restore_strike(w);
     if (victim != 0) crash(w, victim, SIM_KILL);
     return victim != 0;
 }
@@ -361,7 +361,7 @@ static bool fault_apply(struct swarm *w, enum swarm_fault f, uint32_t node)
     case SWARM_DISK_SLOW: slow_something(w, f, node); return true;
     case SWARM_DISK_FULL: disk_full(w, node); return true;
     case SWARM_DISK_HANG: disk_hang(w, node); return true;
-    case SWARM_RESTORE: return restore(w, node);
+    case SWARM_RESTORE: return restore(w);
     case SWARM_DISK_FAIL:
     case SWARM_DISK_CRASH:
     case SWARM_LIE:
@@ -426,6 +426,7 @@ static void next_fault_fires(struct sim_event *e)
     if (w->healed || w->plan.fault_kinds == 0) return;
     sim_after(w->sim, NULL, &w->next_fault, KV_MS(1) + swarm_below(w, 2 * w->season.gap_ns));
     uint32_t node = 1 + (uint32_t)swarm_below(w, w->plan.nodes), busy = cluster_busy_node(w->cluster);
+    if (swarm_plan_has(&w->plan, SWARM_RESTORE)) swarm_restore_prepare(w, node);
     if (swarm_chance(w, 400000) && busy != 0) node = busy; /* leaders have more to lose */
     fault_strikes(w, node, w->season.fault_kinds);
 }

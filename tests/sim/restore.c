@@ -6,7 +6,7 @@
 #include "tests/sim/cluster_impl.h"
 #include "tests/sim/swarm_impl.h"
 
-/* The fault `restore`. One strike copies a node's directory. The next kills that node, which restarts from the copy.
+/* The fault `restore`. A node's directory is copied beforehand. A strike kills that node, which restarts from the copy.
  *
  * An entry that only a bare majority holds is lost if one of them forgets it, whatever the others do. So the copy is
  * put back only if, at the restart, every other replica has synced all that the node forgets. Until it has that again
@@ -46,20 +46,25 @@ static bool have_synced(const struct restore *r, const struct cluster *c, bool o
     return true;
 }
 
-uint32_t swarm_restore_strike(struct swarm *w, uint32_t node)
+void swarm_restore_prepare(struct swarm *w, uint32_t node)
 {
     char why[128];
     if (w->restore == NULL) w->restore = calloc(1, sizeof *w->restore);
     struct restore *r = w->restore;
     assert(r != NULL);
-    if (r->step == RESTORE_NONE && !w->tainted[node] && !w->struck[node] && cluster_replicas(w->cluster, 1) >= 3 &&
+    if (r->step == RESTORE_NONE && cluster_up(w->cluster, node) && cluster_is_member(w->cluster, node) &&
+        !w->tainted[node] && !w->struck[node] && cluster_replicas(w->cluster, 1) >= 3 &&
         cluster_replicas(w->cluster, KV_PARTITION_SYSTEM) >= 3 && cluster_whole(w->cluster, true, why, sizeof why)) {
         cluster_copy_free(r->copy);
         *r = (struct restore){.copy = cluster_copy_take(w->cluster, node), .node = node, .step = RESTORE_COPIED};
-        return 0;
     }
-    if (r->step != RESTORE_COPIED || !cluster_up(w->cluster, r->node) || !cluster_is_member(w->cluster, r->node) ||
-        !swarm_may_lose(w, r->node))
+}
+
+uint32_t swarm_restore_strike(struct swarm *w)
+{
+    struct restore *r = w->restore;
+    if (r == NULL || r->step != RESTORE_COPIED || !cluster_up(w->cluster, r->node) ||
+        !cluster_is_member(w->cluster, r->node) || !swarm_may_lose(w, r->node))
         return 0;
     note_positions(r, w->cluster);
     r->step = RESTORE_KILLED;

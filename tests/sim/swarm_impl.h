@@ -84,7 +84,8 @@ void swarm_untaint(struct swarm *w, uint32_t node);
 bool swarm_misdirection_is_proven(struct swarm *w, uint32_t node);
 uint32_t swarm_rot(struct swarm *w, uint32_t node); /* how many bits */
 
-uint32_t swarm_restore_strike(struct swarm *w, uint32_t node); /* the node to kill; 0: none */
+void swarm_restore_prepare(struct swarm *w, uint32_t node); /* copies its directory, unless a copy waits */
+uint32_t swarm_restore_strike(struct swarm *w);             /* the node to kill; 0: none */
 void swarm_restore_at_start(struct swarm *w, uint32_t node);
 bool swarm_restore_is_over(struct swarm *w);
 void swarm_restore_free(struct swarm *w);
