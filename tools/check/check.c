@@ -1,5 +1,6 @@
 #include "tools/check/check.h"
 #include "tools/check/chain.h"
+#include "tools/check/invariants.h"
 #include "tools/check/linear.h"
 #include "tools/check/stale.h"
 #include "tools/check/txn.h"
@@ -8,7 +9,8 @@
 
 /* Splits a history by key, finds each key's model and hands it to its checker. */
 
-static const char *const model_texts[] = {"infer", "register", "counter", "set", "list"};
+static const char *const model_texts[] = {"infer", "register", "counter", "set", "list",
+                                          "bank", "queue", "eventual", "quorum"};
 static const char *const verdict_texts[] = {"valid", "violation", "undecided", "malformed", "unsupported"};
 
 const char *check_verdict_text(enum check_verdict v)
@@ -170,6 +172,10 @@ out:
 
 void check_history(const struct history *h, const struct check_options *o, struct check_result *out)
 {
+    if (o->model >= CHECK_BANK) {
+        invariants_check(h, o->model, out);
+        return;
+    }
     *out = (struct check_result){.verdict = CHECK_VALID};
     /* Operations by key, each key's in order of call: a counting sort. */
     uint32_t *starts = calloc((size_t)h->key_count + 2, sizeof *starts);

@@ -19,6 +19,10 @@ enum check_model { CHECK_INFER,
                    CHECK_COUNTER,
                    CHECK_SET,
                    CHECK_LIST,
+                   CHECK_BANK, /* from here on never inferred: invariants.h */
+                   CHECK_QUEUE,
+                   CHECK_EVENTUAL,
+                   CHECK_QUORUM,
                    CHECK_MODELS };
 enum check_verdict {
     CHECK_VALID,

@@ -329,6 +329,10 @@ static bool key_gather(struct key *k, enum check_model model)
     case CHECK_COUNTER: return counter_gather(k);
     case CHECK_INFER:
     case CHECK_REGISTER:
+    case CHECK_BANK:
+    case CHECK_QUEUE:
+    case CHECK_EVENTUAL:
+    case CHECK_QUORUM:
     case CHECK_MODELS: break;
     }
     return register_gather(k);
@@ -365,6 +369,10 @@ void stale_check(const struct history *h, const uint32_t *ops, uint32_t count, s
         case CHECK_COUNTER: counter_read(&s); break;
         case CHECK_INFER:
         case CHECK_REGISTER:
+        case CHECK_BANK:
+        case CHECK_QUEUE:
+        case CHECK_EVENTUAL:
+        case CHECK_QUORUM:
         case CHECK_MODELS: register_read(&s); break;
         }
     }

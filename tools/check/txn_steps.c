@@ -39,7 +39,8 @@ bool txn_steps_match(const json_t *invoked, const json_t *completed)
     for (size_t i = 0; i < json_array_size(invoked); i++) {
         const json_t *asked = json_array_get(invoked, i), *answered = json_array_get(completed, i);
         if (json_equal(asked, answered) || (omitted && !step_is_read(asked))) continue;
-        if (!step_is_read(asked) || !step_is_read(answered)) return false;
+        bool pops = step_is(asked, "pop") && step_is(answered, "pop");
+        if (!pops && (!step_is_read(asked) || !step_is_read(answered))) return false;
         if (!json_equal(json_array_get(asked, STEP_KEY), json_array_get(answered, STEP_KEY))) return false;
     }
     return true;
