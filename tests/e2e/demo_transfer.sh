@@ -1,0 +1,9 @@
+#!/bin/sh
+# The transfers of `make run`, which check their own balances.
+. "$(dirname "$0")/lib.sh"
+cluster up --nodes 3 --base-port "$P" >/dev/null || die "up"
+BUILD=$B tools/demo-transfer "$T/c" >"$T/demo.log" 2>&1 || die "the demo fails"
+cat "$T/demo.log"
+expect "the accounts are in two partitions" 1 "$(grep -c ' 2 participants' "$T/demo.log")"
+expect "the total, before and after" 2 "$(grep -c 'total 2000$' "$T/demo.log")"
+expect "no lock is left" '' "$(kvctl txn list -o json)"
