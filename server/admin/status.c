@@ -5,6 +5,7 @@
 
 #include "client/base/text.h"
 #include "server/admin/health.h"
+#include "server/quorum/quorum.h"
 #include "server/admin/status.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
@@ -149,6 +150,7 @@ void status_json(struct worker *w, struct kv_buf *out, struct kv_slice others)
     kv_buf_append_text(out, "\",\"cluster\":");
     kv_json_string(out, kv_str(w->config->cluster_name));
     health_json(w, out);
+    quorum_status_json(w, out);
     kv_buf_printf(out,
                   ",\"version\":\"%s\",\"uptime_ms\":%llu,\"full\":%s,\"clock_alarm\":%s,\"clock_ahead_ms\":%lld,\"log_bytes\":%llu,"
                   "\"disk_bytes\":%llu,\"memtable_bytes\":%llu,\"connections\":%u,\"peers\":%u,\"workers\":%u,\"directory\":%llu,\"served\":{\"reads\":%llu,\"writes\":%llu},"

@@ -129,10 +129,10 @@ static bool is_as_ever(const struct kv_keyspace *k)
     return k->replicas == 0 && k->zone_count == 0;
 }
 
-void keyspaces_tell(struct worker *w, uint32_t node)
+/* Appends the list to `out`; if that is NULL, sends it to `node`. */
+static void publish(const struct worker *w, uint32_t node, struct kv_buf *out)
 {
     const struct keyspaces *k = w->keyspaces;
-    if (!keyspaces_are_known(w)) return;
     struct kv_buf *bytes = calloc(k->count, sizeof *bytes);
     struct kv_slice *slices = calloc(k->count, sizeof *slices);
     struct peer_directory d = {.version = k->directory, .next = k->next_id, .keyspaces = slices};
@@ -142,10 +142,36 @@ void keyspaces_tell(struct worker *w, uint32_t node)
         good = !bytes[i].failed;
         slices[d.count++] = kv_buf_slice(&bytes[i]);
     }
-    if (good) peers_send_directory(w->peers, node, &d); /* else again with the next change, or link */
+    if (good && out == NULL) peers_send_directory(w->peers, node, &d); /* else again with the next change, or link */
+    if (good && out != NULL) peer_put_directory(out, &d);
+    if (out != NULL && out->size == 0) out->failed = true;
     for (uint32_t i = 0; bytes != NULL && i < k->count; i++) kv_buf_free(&bytes[i]);
     free(bytes);
     free(slices);
+}
+
+void keyspaces_tell(struct worker *w, uint32_t node)
+{
+    if (keyspaces_are_known(w)) publish(w, node, NULL);
+}
+
+void keyspaces_encode(const struct worker *w, struct kv_buf *out)
+{
+    publish(w, 0, out);
+}
+
+static void recalled(void *w, const struct peer_directory *d)
+{
+    struct peer_directory oldest = *d;
+    oldest.version = 0;
+    keyspaces_learn(w, &oldest);
+}
+
+void keyspaces_recall(struct worker *w, struct kv_slice bytes)
+{
+    struct kv_arena arena = {0};
+    if (!keyspaces_are_known(w)) (void)peer_batch_read(bytes, &arena, &(struct peer_reader){.context = w, .directory = recalled});
+    kv_arena_free(&arena);
 }
 
 void keyspaces_learn(struct worker *w, const struct peer_directory *d)
@@ -194,6 +220,12 @@ const struct kv_keyspace *keyspaces_named(const struct worker *w, struct kv_slic
     for (uint32_t i = 0; i < w->keyspaces->count; i++)
         if (kv_slice_eq(w->keyspaces->list[i].name, name)) return &w->keyspaces->list[i];
     return NULL;
+}
+
+bool keyspaces_is_ap(const struct worker *w, uint32_t id)
+{
+    const struct kv_keyspace *k = keyspaces_find(w, id);
+    return k != NULL && k->mode == KV_MODE_AP;
 }
 
 bool keyspaces_is_gone(const struct worker *w, uint32_t id)

@@ -15,12 +15,16 @@ enum kv_err keyspaces_read(struct worker *w, bool has_applied);
 struct peer_directory;
 void keyspaces_tell(struct worker *w, uint32_t node); /* node 0: all others; this node: its other workers */
 void keyspaces_learn(struct worker *w, const struct peer_directory *d);
+/* The list as bytes, and from them after a restart. Whatever the node knows or hears otherwise replaces a recalled list. */
+void keyspaces_encode(const struct worker *w, struct kv_buf *out);
+void keyspaces_recall(struct worker *w, struct kv_slice bytes);
 /* Its replica of partition 0 is whole and has applied something, or it was told. */
 bool keyspaces_are_known(const struct worker *w);
 
 /* Valid until the next load; NULL: none that this node knows of. */
 const struct kv_keyspace *keyspaces_find(const struct worker *w, uint32_t id);
 const struct kv_keyspace *keyspaces_named(const struct worker *w, struct kv_slice name);
+bool keyspaces_is_ap(const struct worker *w, uint32_t id);   /* false also if it is not known */
 bool keyspaces_is_gone(const struct worker *w, uint32_t id); /* it was there, and was dropped */
 /* All of them, `default` first; and the number of the state of partition 0 they are as of, 0: not known. */
 const struct kv_keyspace *keyspaces_all(const struct worker *w, uint32_t *count, uint64_t *directory);

@@ -380,6 +380,17 @@ void map_learn(struct worker *w, const struct descriptor *d, uint32_t leader, ui
     map_changed(w);
 }
 
+void map_recall(struct worker *w, const struct descriptor *d)
+{
+    struct partition *p = map_make(w, d->id);
+    if (p == NULL || p->replica != NULL || p->seats != NULL || p->has_ended || !is_newer(d, p->told)) return;
+    if (p->told == NULL) p->told = malloc(sizeof *p->told);
+    if (p->told == NULL) return;
+    *p->told = *d;
+    p->told->list = kv_slice(NULL, 0);
+    map_changed(w);
+}
+
 void map_learn_leader(struct worker *w, uint32_t id, uint32_t leader)
 {
     struct partition *p = map_get(w, id);

@@ -105,6 +105,8 @@ void map_inherit_line(struct partition *parent, struct partition *child);
 void map_join_line(struct partition *whole, struct partition *part);
 
 void map_learn(struct worker *w, const struct descriptor *d, uint32_t leader, uint64_t term);
+/* A descriptor that no leader has announced: it only serves to look keys up, where nothing newer is known. */
+void map_recall(struct worker *w, const struct descriptor *d);
 void map_learn_leader(struct worker *w, uint32_t id, uint32_t leader); /* from a refusal; 0: nothing */
 void map_forget(struct worker *w);                                     /* what was told of partitions of dropped keyspaces */
 bool map_init(struct worker *w); /* false: out of memory */

@@ -39,6 +39,9 @@ struct partition_observer {
     void (*tick)(struct group *g, uint64_t now_ns);                /* of a Raft group that is not quiescent */
     void (*learned)(struct worker *w, const struct descriptor *d); /* a leader announced `d` */
     void (*before_remap)(struct worker *w);                        /* the lookup tables are about to change */
+    /* Rows outside Raft: whether the learner, or the voter being removed, on `node` has finished copying them. */
+    bool (*is_copied)(struct worker *w, const struct descriptor *d, uint32_t node);
+    uint64_t (*hints_on)(const struct worker *w, uint32_t node); /* rows that it holds for other nodes */
     void (*leader_changed)(struct worker *w);                      /* on another worker of this node */
 };
 #endif

@@ -6,6 +6,7 @@
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
 #include "server/cluster/nodes.h"
+#include "server/core/feature.h"
 #include "server/net/peer.h"
 #include "server/request/request.h"
 #include "server/control/state.h"
@@ -143,8 +144,20 @@ void place_tick(struct worker *w, uint64_t now_ns)
     if (missing == 0) w->control->placed = directory;
 }
 
+/* True: it is refused. Older replicas would not refuse it alike, so it must stay out of the log. */
+static bool is_ap_too_early(struct request *r)
+{
+    struct kv_arena arena = {0};
+    struct kv_keyspace k;
+    bool is_early = feature_level(r->w) < 2 && kv_keyspace_decode(r->body.args[1], &arena, &k) == KV_OK && k.mode == KV_MODE_AP;
+    kv_arena_free(&arena);
+    if (is_early) request_fail(r, KV_VERSION, FEATURE_REFUSAL);
+    return is_early;
+}
+
 bool place_before_create(struct group *g, struct request *r, struct kv_buf *argument)
 {
+    if (is_ap_too_early(r)) return false;
     if (place_choose(g, r->body.args[1], argument)) return true;
     request_fail(r, KV_UNAVAILABLE,
                  "no node with the role storage is there to hold its partitions; next: kvctl node list");
@@ -153,6 +166,7 @@ bool place_before_create(struct group *g, struct request *r, struct kv_buf *argu
 
 bool place_before_alter(struct group *g, struct request *r, struct kv_buf *argument)
 {
+    if (is_ap_too_early(r)) return false;
     if (place_count(g, r->body.args[1], argument)) return true;
     request_fail(r, KV_NO_SPACE, NULL);
     return false;

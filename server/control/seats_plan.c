@@ -6,6 +6,7 @@
 #include "server/request/request.h"
 #include "server/cluster/seats_impl.h"
 #include "server/control/seats_plan.h"
+#include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
 
 /* Where replicas go: new ones to the worker with the fewest, and later some of those that are there, until each worker has as many. */
@@ -61,6 +62,12 @@ static uint32_t emptiest(struct worker *w, const struct partition *p)
     return best;
 }
 
+/* Worker 0 holds the rows of AP keyspaces, so their groups stay there too. */
+static bool may_be_ap(const struct worker *w, uint32_t keyspace)
+{
+    return keyspaces_find(w, keyspace) == NULL || keyspaces_is_ap(w, keyspace);
+}
+
 uint32_t seats_place(struct worker *w, uint32_t group, raft_id replica, struct kv_slice descriptor)
 {
     struct descriptor d;
@@ -84,6 +91,7 @@ uint32_t seats_place(struct worker *w, uint32_t group, raft_id replica, struct k
     if ((holders & (holders - 1)) != 0) return UINT32_MAX; /* until all but one of them are told of what happened */
     for (uint32_t k = 0; k < siblings_count(w) && at == UINT32_MAX; k++)
         if (holders == 1u << k) at = k;
+    if (at == UINT32_MAX && may_be_ap(w, d.keyspace)) at = 0;
     const struct seat_wish *wish = wish_of(w, group);
     if (at == UINT32_MAX) at = wish != NULL && !seat_is_live(p, wish->to) ? wish->to : emptiest(w, p);
     if (at == UINT32_MAX || seat_is_live(p, at)) return UINT32_MAX; /* until one of those that are there has left */
@@ -201,7 +209,7 @@ static bool may_move(struct worker *w, const struct partition *p, uint32_t from,
     const struct descriptor *d = map_descriptor(p);
     if (p->seats != NULL && p->seats->placed != 0 && now_ns - p->seats->placed_ns < KV_SECONDS(STAY_S)) return false;
     if (p->id == KV_PARTITION_SYSTEM || d == NULL || d->frozen_merge != 0 || map_leader(p) == 0 || wish_of(w, p->id) != NULL ||
-        descriptor_is_changing(d) || only_seat(w, p) != from)
+        descriptor_is_changing(d) || only_seat(w, p) != from || may_be_ap(w, d->keyspace))
         return false;
     bool here = false;
     for (uint32_t i = 0; i < d->replica_count; i++) here = here || d->replicas[i].node == w->node_id;

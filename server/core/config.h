@@ -66,6 +66,8 @@
     X(storage_map, "storage.map", SIZE, "1TiB", 16777216, 70368744177664, "address space for LMDB, no quota")                                                                                                                  \
     X(storage_scrub, "storage.scrub", DURATION, "6h", 0, 31536000000000000, "how often replicas compare their rows; 0 turns it off")                                                                                           \
     X(storage_reserve, "storage.reserve", SIZE, "64MiB", 1048576, 17179869184, "disk claimed for the time when it is full")                                                                                                    \
+    X(ap_hints, "ap.hints", SIZE, "1GiB", 0, 1125899906842624, "rows of AP keyspaces that this node keeps for unreachable owners") \
+    X(ap_repair, "ap.repair", DURATION, "10m", 100000000, 31536000000000000, "how often the owners of an AP partition compare rows and purge tombstones") \
     X(snapshot_rate, "snapshot.rate", SIZE, "64MiB", 65536, 17179869184, "bytes per second of snapshots sent, per node")                                                                                                       \
     X(value_max, "limit.value", SIZE, "1MiB", 1024, 8388608, "largest value; taken into the keyspace when it is created")                                                                                                      \
     X(connections_max, "limit.connections", NUMBER, "10000", 1, 1000000, "client connections, all ports together")                                                                                                             \

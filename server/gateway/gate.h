@@ -92,6 +92,7 @@ struct gate_services {
     uint32_t (*keyspace)(void *node, struct kv_slice name); /* id of a keyspace by name; 0: this node knows none */
     bool (*has_keyspace)(void *node, uint32_t id);
     bool (*has_transactions)(void *node, uint32_t keyspace); /* may be NULL: never */
+    const struct kv_keyspace *(*ap_keyspace)(void *node, uint32_t id); /* NULL: it is no AP keyspace. May be NULL */
     void (*checkpoint)(void *node); /* begins one, or one more behind that under way */
     struct gate_owner (*owner)(void *node, uint16_t slot);
     /* Ranges in ascending order, together all slots; *slot from 0. Nodes by id; *cursor from 0. */

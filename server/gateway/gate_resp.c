@@ -10,7 +10,7 @@
  * (1) Replies leave in the order of the commands.
  * (2) Of two commands of one connection on one key, a read never overtakes a write, nor a
  *     write a read: the later one is left unread until the earlier is answered. Writes
- *     may follow writes, since the log keeps their order.
+ *     may follow writes, since the log keeps their order; an AP keyspace has none, so there they wait too.
  * (3) An unauthenticated peer can have one small command in memory. */
 
 static enum kv_err resp_open(struct gate *g)
@@ -86,10 +86,9 @@ static uint8_t bucket_of(struct kv_slice key)
     return (uint8_t)(kv_hash64(key, 0) % RESP_BUCKETS);
 }
 
-static inline bool is_blocked(const struct resp_conn *c, const struct kv_op_info *info,
+static inline bool is_blocked(const struct resp_pending *p, const struct kv_op_info *info,
                               const struct kv_slice *args, uint32_t n)
 {
-    const struct resp_pending *p = info->kind == KV_OP_KIND_W ? &c->reads : &c->writes;
     if (p->total == 0) return false;
     struct kv_keys keys = kv_op_key_args(info, args, n);
     return keys.count != 1 || p->all > 0 || p->buckets[bucket_of(args[keys.first])] > 0;
@@ -130,7 +129,13 @@ __attribute__((always_inline)) static inline enum kv_err start(struct gate *g, c
     bool is_barrier =
         info->key_first != info->key_last && info->kind == KV_OP_KIND_W && resp_is_barrier(g, info, request);
     if (c->head < (is_barrier ? c->tail : c->barrier)) return KV_BUSY;
-    if (is_blocked(c, info, args, n) || resp_slot_open(c, info->kind == KV_OP_KIND_W, &id) != KV_OK)
+    if (c->keyspace != KV_KEYSPACE_DEFAULT && resp_ap_keyspace(g) != NULL) {
+        if (is_blocked(&c->writes, info, args, n)) return KV_BUSY;
+        request->read_quorum = c->read_quorum;
+        request->write_quorum = c->write_quorum;
+    }
+    if (is_blocked(info->kind == KV_OP_KIND_W ? &c->reads : &c->writes, info, args, n) ||
+        resp_slot_open(c, info->kind == KV_OP_KIND_W, &id) != KV_OK)
         return KV_BUSY;
     request->id = id;
     enum kv_err err = g->services->submit(g, request);
@@ -240,7 +245,8 @@ static bool refuse_transaction(struct gate *g, struct kv_slice name)
         if (!c->is_authenticated || !resp_word(name, "MULTI") || resp_has_transactions(g)) return false;
         resp_multi_reset(c);
         c->in_refused_multi = true;
-        resp_put_error(&c->scratch, "ERR MULTI is not supported; no command runs until EXEC or DISCARD");
+        resp_put_error(&c->scratch, "ERR MULTI %s; no command runs until EXEC or DISCARD",
+                       resp_ap_keyspace(g) != NULL ? "needs consensus, so use a CP keyspace" : "is not supported");
     } else if (resp_word(name, "RESET") || resp_word(name, "QUIT")) {
         return false;
     } else if (resp_word(name, "DISCARD")) {

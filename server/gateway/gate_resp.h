@@ -109,6 +109,7 @@ struct resp_conn { /* gate->state */
     struct kv_buf scratch; /* of a local reply */
     uint8_t protocol;
     uint32_t keyspace; /* SELECT */
+    uint8_t read_quorum, write_quorum; /* KV.QUORUM */
     uint32_t bound;    /* the keyspace that the user is bound to, 0: none; it is `keyspace` then */
     enum resp_reply_mode mode;
     bool is_authenticated;
@@ -158,6 +159,8 @@ enum kv_err resp_submit(struct gate *g, const struct kv_op_info *info, struct kv
  * stands in the connection's scratch. */
 bool resp_face_admits(struct gate *g, const struct kv_op_info *info, struct kv_request *request);
 
+const struct kv_keyspace *resp_ap_keyspace(const struct gate *g); /* the selected one; NULL: it is a CP keyspace */
+
 /* ---- users ---- */
 
 /* The connection becomes this user's, in the keyspace that it is bound to. False: not; `out` says why. */
@@ -183,6 +186,7 @@ typedef enum resp_ran resp_run(struct gate *g, const struct kv_slice *a, uint32_
     X("AUTH", auth, 1, -1, "fast", "connection", "1.0.0", "Authenticate to the server")                                \
     X("ACL", acl, 1, -1, "admin", "server", "6.0.0", "Who a connection is")                                            \
     X("SELECT", select, 1, 1, "fast", "connection", "1.0.0", "Change the selected database")                           \
+    X("KV.QUORUM", quorum, 0, 2, "fast", "connection", "1.0.0", "Set or show R and W in an AP keyspace")               \
     X("QUIT", quit, 0, -1, "fast", "connection", "1.0.0", "Close the connection")                                      \
     X("RESET", reset, 0, 0, "fast", "connection", "6.2.0", "Reset the connection")                                     \
     X("MULTI", multi, 0, 0, "fast", "transactions", "1.2.0", "Begin a transaction")                                    \

@@ -129,6 +129,7 @@ enum resp_ran resp_run_select(struct gate *g, const struct kv_slice *a, uint32_t
         resp_put_error(out, "ERR DB index is out of range");
     } else {
         c->keyspace = id;
+        c->read_quorum = c->write_quorum = KV_QUORUM_DEFAULT;
         resp_put_status(out, "OK");
     }
     return RESP_RAN;

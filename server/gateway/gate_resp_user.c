@@ -49,6 +49,7 @@ void resp_user_leave(struct gate *g)
 {
     struct resp_conn *c = resp_conn(g);
     c->keyspace = KV_KEYSPACE_DEFAULT;
+    c->read_quorum = c->write_quorum = KV_QUORUM_DEFAULT;
     c->bound = 0;
     c->bound_name[0] = '\0';
     memcpy(c->user, USER_DEFAULT, sizeof USER_DEFAULT);

@@ -513,6 +513,11 @@ static uint32_t user_home(void *node, const char *user)
     return access_login(node, kv_str(user), &login) ? keyspace_named(node, kv_str(login.home)) : 0;
 }
 
+static const struct kv_keyspace *ap_keyspace(void *node, uint32_t id)
+{
+    return keyspaces_is_ap(node, id) ? keyspaces_find(node, id) : NULL;
+}
+
 static bool has_transactions(void *node, uint32_t keyspace)
 {
     const struct kv_keyspace *k = keyspaces_find(node, keyspace);
@@ -557,6 +562,7 @@ enum kv_err host_create(struct worker *w, struct host **out)
                                          .keyspace = keyspace_named,
                                          .has_keyspace = has_keyspace,
                                          .has_transactions = has_transactions,
+                                         .ap_keyspace = ap_keyspace,
                                          .checkpoint = checkpoint,
                                          .owner = cluster_face_owner,
                                          .range_next = cluster_face_range_next,

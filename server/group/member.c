@@ -4,6 +4,7 @@
 #include "client/wire/resp.h"
 #include "server/group/birth.h"
 #include "server/group/group.h"
+#include "server/cluster/keyspaces.h"
 #include "server/cluster/nodes.h"
 #include "server/net/peer.h"
 #include "server/request/request.h"
@@ -20,7 +21,7 @@
  *   any says that it has no rows         -> likewise: it never stopped to be a member
  *   learner's node refuses it            -> what stands there under its id is damaged: a new id
  *   learner's node was removed           -> it goes; who asked for the move may be gone, or had no job
- *   learner caught up                    -> joint: the learner comes in, whom it succeeds goes
+ *   learner caught up, AP rows copied    -> joint: the learner comes in, whom it succeeds goes
  *   who is to go leads                   -> it hands over first
  *   joint applied                        -> leave joint
  *
@@ -99,8 +100,21 @@ static void hand_over_to_incoming(struct group *g)
             group_touch(g);
 }
 
+/* A voter that goes without a successor first hands its AP rows to those that stay. */
+static bool awaits_copy(struct group *g)
+{
+    const struct descriptor *d = &g->descriptor;
+    uint32_t outgoing = 0;
+    for (uint32_t i = 0; i < d->replica_count; i++) {
+        if (d->replicas[i].role == DESCRIPTOR_VOTER_INCOMING) return false;
+        if (d->replicas[i].role == DESCRIPTOR_VOTER_OUTGOING) outgoing = d->replicas[i].node;
+    }
+    return !g->w->observer->is_copied(g->w, d, outgoing);
+}
+
 static void leave_joint(struct group *g, const struct raft_status *s)
 {
+    if (awaits_copy(g)) return;
     if (is_outgoing(g) && s->conf.voter_count == 1) {
         hand_over_to_incoming(g);
         return;
@@ -227,6 +241,7 @@ static bool raise_learner(struct group *g, const struct raft_status *s, uint32_t
         return true;
     }
     if (!is_caught_up(s, l->id) && !MUTANT(move_in_one_step)) return false;
+    if (!g->w->observer->is_copied(g->w, &g->descriptor, l->node)) return false;
     int goes = predecessor(&d, l);
     if (goes >= 0 && d.replicas[goes].id == g->replica && s->conf.voter_count > 1) return lead_elsewhere(g); /* alone: once the other votes */
     l->role = DESCRIPTOR_VOTER_INCOMING;
@@ -335,6 +350,8 @@ static enum kv_err move(struct group *g, const struct raft_status *s, uint32_t f
     raft_id succeeds = goes < 0 ? 0 : d->replicas[goes].id;
     *why = "that node has one worker: there is nowhere else on it";
     if (from == to && peer_workers(g->w->peers, to) < 2) return KV_CONDITION;
+    *why = "the partitions of an AP keyspace stay on the first worker";
+    if (from == to && keyspaces_is_ap(g->w, d->keyspace)) return KV_CONDITION;
     *why = "another replica is on its way to that node";
     if (coming >= 0) return d->replicas[coming].succeeds == succeeds ? KV_OK : KV_CONDITION; /* asked before */
     if (!is_as_of(d, as_of, why)) return KV_CONFLICT;

@@ -103,6 +103,8 @@ struct peer_scrub;
 void peer_send_scrub(struct peers *p, uint32_t node, const struct peer_scrub *s);
 void peer_send_snapshot(struct peers *p, uint32_t node, const struct peer_snapshot *s);
 void peer_send_merge(struct peers *p, uint32_t node, const struct peer_merge *m);
+/* One message of server/quorum/message.h, in parts. False: it was dropped. */
+bool peer_send_quorum(struct peers *p, uint32_t node, const struct kv_slice *parts, uint32_t count);
 /* How fast it answers reads that any replica serves; NULL: no link. */
 const struct kv_choice *peer_choice(const struct peers *p, uint32_t node);
 struct peer_load;

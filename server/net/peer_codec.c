@@ -16,6 +16,7 @@ enum { FIELD_BEAT = 2,
        FIELD_DIRECTORY = 8,
        FIELD_MERGE = 9,
        FIELD_NODES = 12,
+       FIELD_QUORUM = 100,
        FIELD_ACCESS = 150,
        FIELD_LOAD = 14 };
 
@@ -143,6 +144,14 @@ void peer_put_load(struct kv_buf *b, const struct peer_load *l)
     p.middle = kv_proto_bytes(l->middle);
     p.has_lone = p.lone = l->is_lone;
     put_field(b, FIELD_LOAD, &p.base);
+}
+
+void peer_put_quorum(struct kv_buf *b, const struct kv_slice *parts, uint32_t count)
+{
+    size_t size = 0;
+    for (uint32_t i = 0; i < count; i++) size += parts[i].size;
+    put_head(b, FIELD_QUORUM, size);
+    for (uint32_t i = 0; i < count; i++) kv_buf_append_slice(b, parts[i]);
 }
 
 void peer_put_access(struct kv_buf *b, struct kv_slice message)
@@ -291,6 +300,8 @@ static enum kv_err read_behind(const Kv__Peer__Batch *batch, struct kv_arena *ar
     }
     for (size_t i = 0; i < batch->n_told && reader->told != NULL; i++)
         reader->told(reader->context, kv_proto_slice(batch->told[i]->descriptor), batch->told[i]->term);
+    for (size_t i = 0; i < batch->n_quorum && reader->quorum != NULL; i++)
+        reader->quorum(reader->context, kv_proto_slice(batch->quorum[i]));
     for (size_t i = 0; i < batch->n_loads && reader->load != NULL; i++) {
         const Kv__Peer__Load *l = batch->loads[i];
         if (l->median.len > KV_KEY_BYTES_MAX || l->middle.len > KV_KEY_BYTES_MAX) return KV_MALFORMED;

@@ -156,6 +156,13 @@ void peer_send_merge(struct peers *p, uint32_t node, const struct peer_merge *m)
     if (batch != NULL) peer_put_merge(batch, m);
 }
 
+bool peer_send_quorum(struct peers *p, uint32_t node, const struct kv_slice *parts, uint32_t count)
+{
+    struct kv_buf *batch = ready_batch(p, node);
+    if (batch != NULL) peer_put_quorum(batch, parts, count);
+    return batch != NULL;
+}
+
 void peer_send_load(struct peers *p, uint32_t node, const struct peer_load *l)
 {
     struct kv_buf *batch = ready_batch(p, node);

@@ -146,6 +146,7 @@ static void part_send(struct fan_part *p)
                              .bounded_ms = f->parent->body.bounded_ms,
                              .sequence = f->parent->body.sequence,
                              .roams = f->parent->body.roams,
+                             .read_quorum = f->parent->body.read_quorum,
                              .deadline_ms = (uint32_t)(left / 1000000u + 1)};
     memcpy(b->client, f->parent->body.client, sizeof b->client);
     if (p->args != NULL) {

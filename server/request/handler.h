@@ -15,7 +15,8 @@ struct op_handler {
     void (*start)(struct request *r);
     /* Runs each time the request is routed. True: it has refused and finished the request. */
     bool (*refuse)(struct request *r);
-    /* Chooses the partition, each time the request is routed. That of TXN also gets commands with several keys. */
+    /* Chooses the partition, each time the request is routed. That of TXN also gets commands with several keys,
+     * and that of KVSIBLINGS all data requests in AP keyspaces. */
     enum route_choice (*route)(struct request *r, const struct kv_key_rule *rule, struct partition **out);
     /* Runs at the leader. Bytes written to `argument` replace the second of two arguments in the log entry (R7).
      * False: it has refused and finished the request. */

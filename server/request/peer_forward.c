@@ -7,8 +7,8 @@
 
 /* Requests that another node is asked for, and what comes back for them. */
 
-/* Forwarded requests carry an idempotency key if they write, so all may be sent again, except KVFLUSH: it leaves no
- * dedup record. */
+/* Forwarded requests carry an idempotency key if they write, so all may be sent again, except KVFLUSH and writes
+ * in AP keyspaces: they leave no dedup record. */
 void peer_forwards_park(struct peer *peer)
 {
     uint32_t cursor = 0;
@@ -22,6 +22,7 @@ void peer_forwards_park(struct peer *peer)
         if (request_is_anywhere(r)) kv_choice_forgotten(&peer->choice);
         request_returned(r, false);
         if (r->body.op == KV_OP_KVFLUSH) request_fail(r, KV_UNAVAILABLE, "the link to the leader broke");
+        else if (r->is_unrepeatable) request_fail(r, KV_UNAVAILABLE, "the link to the coordinating node broke");
         else request_park(r, KV_MS(20));
     }
     kv_map_free(&old);

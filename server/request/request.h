@@ -37,6 +37,7 @@ struct request {
     bool is_in_line;       /* FORWARDED: a write, counted in its partition's line */
     bool wants_leader : 1; /* a read at a level that any replica serves, and the one asked could not */
     bool is_admitted : 1;  /* counted by limit.service_rate: its answer has a turn (pace.h) */
+    bool is_unrepeatable : 1; /* a write without a dedup record: if its link breaks, its outcome stays unknown */
     uint32_t tries;
     enum kv_phase phase;
     enum request_state { REQUEST_NEW,
@@ -92,6 +93,8 @@ void request_to_leader(struct request *r); /* such a read that this replica cann
 struct partition *request_partition(const struct worker *w, struct kv_slice encoded);
 /* The same by user key. KV_TOO_BIG, KV_NOT_FOUND (a label nobody listed), KV_NO_LEADER: none is known. */
 enum kv_err request_partition_of(const struct worker *w, const struct kv_key_rule *rule, struct kv_slice key, struct partition **out);
+void request_refuse_key(struct request *r, const struct kv_key_rule *rule, enum kv_err err, struct kv_slice key); /* as above */
+void request_forward(struct request *r, uint32_t node); /* one that stands in no line, to that node or worker */
 void request_park(struct request *r, uint64_t delay_ns); /* waits for a leader inside its deadline */
 /* Its partition is not that of its keys any more, and nothing was done: routed anew by them, at once; a sender who named
  * the partition, or forwarded it, is told WRONG_SHARD. */

@@ -91,6 +91,12 @@ static void send_to(struct request *r, struct partition *p, uint32_t node)
     }
 }
 
+void request_forward(struct request *r, uint32_t node)
+{
+    assert(!r->stands);
+    send_to(r, NULL, node);
+}
+
 void request_route(struct request *r, struct partition *p)
 {
     struct worker *w = r->w;
@@ -252,7 +258,7 @@ static const struct kv_key_rule *rule_of(struct request *r)
     return NULL;
 }
 
-static void refuse_keys(struct request *r, const struct kv_key_rule *rule, enum kv_err err, struct kv_slice key)
+void request_refuse_key(struct request *r, const struct kv_key_rule *rule, enum kv_err err, struct kv_slice key)
 {
     char text[240];
     const struct kv_keyspace *k = keyspaces_find(r->w, rule->keyspace);
@@ -289,6 +295,23 @@ static const struct kv_keyspace *first_unknown(const struct worker *w)
     return NULL;
 }
 
+/* A node's hints may be the only copies of acknowledged writes. After a drain they are gone in a moment. */
+static bool awaits_hints(struct request *r, uint32_t node)
+{
+    char text[200];
+    uint64_t hints = r->w->observer->hints_on(r->w, node);
+    if (hints == 0) return false;
+    if (r->body.hops == 0 && env_now_ns(r->w->env) + KV_MS(500) < r->deadline_ns) {
+        r->partition = UINT32_MAX;
+        request_park(r, KV_MS(100));
+        return true;
+    }
+    snprintf(text, sizeof text, "node %u still holds %llu hints of AP keyspaces; next: kvctl status, and again when their owners have them",
+             node, (unsigned long long)hints);
+    request_fail(r, KV_CONDITION, text);
+    return true;
+}
+
 /* A node that the map still shows replicas on stays; its partitions would lose a voter each. So it does while who decides, the
  * leader of partition 0, has not heard of all partitions: it may have been started just now. */
 static bool refuse_removal(struct request *r)
@@ -300,7 +323,7 @@ static bool refuse_removal(struct request *r)
     uint32_t count = nodes_replicas(r->w, (uint32_t)id);
     const struct replica *system = map_replica(r->w, KV_PARTITION_SYSTEM);
     const struct kv_keyspace *unknown = count == 0 && system != NULL && system->ops->leads(system) ? first_unknown(r->w) : NULL;
-    if (count == 0 && unknown == NULL) return false;
+    if (count == 0 && unknown == NULL) return awaits_hints(r, (uint32_t)id);
     if (unknown != NULL) {
         snprintf(text, sizeof text, "whether node %u holds a replica of keyspace %.*s is not known yet; next: kvctl status, and again when all its partitions have a leader",
                  (uint32_t)id, (int)(unknown->name.size < 64 ? unknown->name.size : 64), (const char *)unknown->name.data);
@@ -334,6 +357,14 @@ static bool is_elsewhere(struct request *r, const struct partition *p, const str
     return one_partition(r, rule, info, &owner, &at) == KV_OK && owner != NULL && owner != p;
 }
 
+/* It concerns the keys of an AP keyspace, or asks for what only those have. */
+static bool is_for_quorums(const struct request *r)
+{
+    if (r->body.keyspace == KV_KEYSPACE_DEFAULT && (r->body.read_quorum | r->body.write_quorum) == 0) return false;
+    if (kv_op_is_maintenance(r->body.op)) return false;
+    return (r->body.read_quorum | r->body.write_quorum) != 0 || keyspaces_is_ap(r->w, r->body.keyspace);
+}
+
 static void dispatch(struct request *r, const struct kv_op_info *info)
 {
     struct worker *w = r->w;
@@ -351,6 +382,7 @@ static void dispatch(struct request *r, const struct kv_op_info *info)
     if (rule == NULL) return;
     /* Several keys may lie anywhere: by the partition of the first alone, the others would be said not to be there. */
     bool is_named = r->body.pinned && !is_system && kv_op_key_args(info, r->body.args, r->body.arg_count).count <= 1;
+    if (!is_system && is_for_quorums(r)) handler = &w->handlers[KV_OP_KVSIBLINGS];
     if (handler->route == NULL && info->key_first != info->key_last) handler = &w->handlers[KV_OP_TXN];
     enum route_choice route = handler->route == NULL || is_system ? ROUTE_DEFAULT : handler->route(r, rule, &p);
     if (route != ROUTE_DEFAULT) {
@@ -389,7 +421,7 @@ static void dispatch(struct request *r, const struct kv_op_info *info)
         if (fan_start(r, rule)) return;
         enum kv_err err = one_partition(r, rule, info, &p, &key);
         if (err != KV_OK && err != KV_NO_LEADER) {
-            refuse_keys(r, rule, err, key);
+            request_refuse_key(r, rule, err, key);
             return;
         }
     }

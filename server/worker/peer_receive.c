@@ -8,6 +8,7 @@
 #include "server/cluster/map.h"
 #include "server/control/merge.h"
 #include "server/net/peer_impl.h"
+#include "server/quorum/quorum.h"
 #include "server/group/scrub.h"
 #include "server/cluster/seats.h"
 #include "server/net/siblings.h"
@@ -143,6 +144,12 @@ static void got_nodes(void *context, struct kv_slice map)
     nodes_told(((struct receiver *)context)->p->w, map);
 }
 
+static void got_quorum(void *context, struct kv_slice message)
+{
+    struct receiver *v = context;
+    quorum_receive(v->p->w, v->node, message);
+}
+
 static void got_access(void *context, struct kv_slice message)
 {
     struct receiver *v = context;
@@ -206,6 +213,7 @@ enum kv_err peer_receive(struct peers *p, uint32_t node, struct kv_slice bytes, 
     if (reply != NULL && peer_find(p, node) == NULL) return KV_AUTH;
     struct peer_reader reader = {.context = &v, .beat = got_beat, .lost = got_lost, .birth = got_birth, .raft = got_raft, .ahead = coming, .snapshot = got_snapshot, .told = got_told, .directory = got_directory, .scrub = got_scrub, .nodes = got_nodes, .merge = got_merge, .load = got_load};
     reader.access = got_access;
+    reader.quorum = got_quorum;
     kv_arena_reset(&p->arena);
     return peer_batch_read(bytes, &p->arena, &reader);
 }

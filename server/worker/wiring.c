@@ -16,6 +16,7 @@
 #include "server/group/rest.h"
 #include "server/net/peer_impl.h"
 #include "server/net/siblings.h"
+#include "server/quorum/quorum.h"
 #include "server/request/request.h"
 #include "server/txn/txn.h"
 #include "server/worker/loop.h"
@@ -40,6 +41,11 @@ static const struct op_handler handlers[KV_OP_CODE_MAX + 1] = {
     [KV_OP_FEEDREAD] = {.route = feed_route},
     [KV_OP_FEEDSYNC] = {.route = feed_route},
     [KV_OP_TXN] = {.route = txn_route, .before_propose = txn_before_propose},
+    [KV_OP_KVSIBLINGS] = {.route = quorum_route},
+    [KV_OP_KVRESOLVE] = {.route = quorum_route},
+    [KV_OP_KVRETRACT] = {.route = quorum_route},
+    [KV_OP_KVMERGEROW] = {.route = quorum_route},
+    [KV_OP_KVREPAIR] = {.start = quorum_repair_start},
     [KV_OP_TXWATCH] = {.start = txn_watch_start},
     [KV_OP_TXLIST] = {.route = txn_route_list},
     [KV_OP_TXLOCK] = {.route = txn_route_step},
@@ -67,6 +73,12 @@ static void link_up(struct peer *peer)
     keyspaces_tell(w, peer->node.id);
 }
 
+static void link_down(struct worker *w, uint32_t node)
+{
+    rest_peer_closed(w, node);
+    quorum_link_down(w, node);
+}
+
 static enum kv_err link_admit(const struct worker *w, const struct hello *peer, char *why)
 {
     enum kv_err err = upgrade_admit(w, peer, why);
@@ -83,7 +95,7 @@ static void link_fill_beat(const struct peer *to, struct peer_beat *beat)
 static const struct link_events link_events = {
     .up = link_up,
     .dropped = peer_forwards_park,
-    .down = rest_peer_closed,
+    .down = link_down,
     .refused = request_wake,
     .reply = peer_forward_reply,
     .message = peer_receive,
@@ -104,6 +116,8 @@ static const struct partition_observer observer = {
     .tick = merge_tick,
     .learned = leave_told,
     .before_remap = route_collected,
+    .is_copied = quorum_is_copied,
+    .hints_on = quorum_hints_on,
     .leader_changed = request_wake,
 };
 

@@ -31,6 +31,7 @@
 #include "server/group/transfer.h"
 #include "server/net/peer.h"
 #include "server/net/siblings.h"
+#include "server/quorum/quorum.h"
 #include "server/request/request.h"
 #include "server/txn/txn.h"
 #include "server/worker/loop.h"
@@ -70,6 +71,7 @@ static enum kv_err open_groups(struct worker *w, char *why, size_t why_size)
     while (store_group_next(w->store, &cursor, &id)) {
         struct store_group sg;
         if (!store_group_get(w->store, id, &sg) || sg.state == CHECKPOINT_GROUP_TOMBSTONE) continue;
+        if (id == STORE_GROUP_AP) continue; /* no Raft group: quorum/table.h */
         if (sg.unborn) continue; /* until its parent has applied its birth again */
         if (sg.log.damaged) {
             /* Not proven intact: it stays away, says so, and gets a successor (R4). */
@@ -178,6 +180,7 @@ enum kv_err worker_create(const struct worker_options *o, struct worker **out, c
     if (err == KV_OK) err = access_create(w, why, why_size);
     if (err == KV_OK) err = peers_create(w, &w->peers);
     if (err == KV_OK) err = host_create(w, &w->host);
+    if (err == KV_OK && !quorum_init(w)) err = KV_NO_SPACE;
     if (err == KV_OK) err = open_groups(w, why, why_size);
     if (err != KV_OK) goto fail;
     *out = w;
@@ -307,6 +310,7 @@ static void tick(struct env_timer *t)
     merge_tick_all(w, now);
     feed_tick(w, now);
     txn_tick(w, now);
+    quorum_tick(w, now);
     request_tick(w, now);
     transfer_expire_inbound(w, now);
     keyspaces_tick(w);
@@ -365,6 +369,7 @@ void worker_destroy(struct worker *w)
         store_close(w->store);
     }
     transfer_drop_inbound(w); /* what is received too: an install reads from it until then */
+    quorum_free(w);
     scrub_drop(w);
     leave_drop(w);
     merge_drop(w);

@@ -171,7 +171,7 @@ static bool desk_is_intact(const struct worker *w, uint32_t node, char *why, siz
     while (w != NULL && store_group_next(w->store, &cursor, &group)) {
         struct store_group sg;
         if (!store_group_get(w->store, group, &sg) || sg.state != CHECKPOINT_GROUP_LIVE) continue;
-        if (sg.unborn || (!sg.log.damaged && worker_group(w, group) != NULL)) continue;
+        if (sg.unborn || (!sg.log.damaged && (worker_group(w, group) != NULL || group == STORE_GROUP_AP))) continue;
         const char *damage = store_damage(w->store);
         snprintf(why, why_size, "durability: node %u calls its replica of group %u damaged (%s), and nothing harmed its disk",
                  node, group, damage == NULL ? "log and state contradict each other" : damage);

@@ -13,6 +13,12 @@
     X(absorb_without_one, "a merge does not wait for one replica of the right side")                                   \
     X(ack_before_sync, "a follower acknowledges an append that is not on its disk yet")                                \
     X(absorb_own_epoch, "a merge goes on from the left side's range epoch, whatever the right's was")                  \
+    X(ap_ack_before_sync, "an AP replica acknowledges a row that is not on its disk yet")                              \
+    X(ap_actor_reused, "a node writes under its old actor after it lost or handed off the row")                        \
+    X(ap_hint_dropped, "a hint is deleted although some owner did not get it")                                         \
+    X(ap_promoted_empty, "a new AP owner is promoted before it has copied the rows")                                   \
+    X(ap_purge_unconfirmed, "a tombstone is purged while older copies of its row may exist")                           \
+    X(ap_read_one_short, "an AP read returns after R - 1 answers")                                                     \
     X(append_not_synced, "the log is written and not synced before it is acknowledged")                                \
     X(bounded_unconfirmed, "a follower answers bounded reads without asking how far it must be")                       \
     X(checkpoint_ahead_of_log, "a checkpoint does not wait until its entries are durable in the log")                  \

@@ -25,6 +25,9 @@
     X("context", 0, "C", "replace the siblings that get showed with this context")                  \
     X("receipt", 0, "", "report the mode, the quorum or level, and the nodes that answered")        \
     X("via", 0, "NODE", "ask only this node, as a client on its side of a split would")             \
+    X("mode", 0, "MODE", "cp: replicated by Raft (default); ap: leaderless, by quorums")            \
+    X("conflict", 0, "RULE", "AP: lww (default), siblings, counter or set")                         \
+    X("strict", 0, "", "AP: only a key's owners count towards a quorum")                            \
     X("read-quorum", 0, "R", "AP: nodes that must answer a read: a number, one, quorum or all")     \
     X("write-quorum", 0, "W", "AP: nodes that must sync a write: a number, one, quorum or all")     \
     X("prefix", 0, "P", "only keys that begin with P")                                              \

@@ -28,6 +28,9 @@ static void json_of(struct kv_buf *b, const struct kv_keyspace *k)
     if (k->replicas == 0) kv_buf_append_text(b, "null"); /* of `default`, as nobody declared it yet */
     else kv_buf_printf(b, "%u", k->replicas);
     kv_buf_printf(b, ",\"idempotency_retention_ms\":%llu", (unsigned long long)kv_txn_retention_ms(k));
+    if (k->mode == KV_MODE_AP)
+        kv_buf_printf(b, ",\"mode\":\"ap\",\"conflict\":\"%s\",\"read_quorum\":%u,\"write_quorum\":%u,\"strict\":%s",
+                      kv_conflict_text(k->conflict), k->read_quorum, k->write_quorum, k->strict ? "true" : "false");
     if (k->kind == KV_KEY_RANGE) {
         kv_buf_append_text(b, ",\"splits\":[");
         for (uint32_t i = 0; i < k->split_count; i++) {
@@ -73,9 +76,13 @@ static void line_of(struct output_table *t, const struct kv_keyspace *k)
     output_table_cell(t, "%u", k->partitions);
     if (k->replicas == 0) output_table_cell(t, "as begun");
     else output_table_cell(t, "%u", k->replicas);
-    if (k->kind != KV_KEY_LIST) output_table_cell(t, "%s", "");
-    else if (k->default_group.size == 0) output_table_cell(t, "unlisted labels are refused");
-    else output_table_cell(t, "unlisted labels: %.*s", (int)k->default_group.size, (const char *)k->default_group.data);
+    char ap[64] = "";
+    if (k->mode == KV_MODE_AP)
+        snprintf(ap, sizeof ap, "ap, %s, R=%u W=%u, %s%s", kv_conflict_text(k->conflict), k->read_quorum, k->write_quorum,
+                 k->strict ? "strict" : "sloppy", k->kind == KV_KEY_LIST ? "; " : "");
+    if (k->kind != KV_KEY_LIST) output_table_cell(t, "%s", ap);
+    else if (k->default_group.size == 0) output_table_cell(t, "%sunlisted labels are refused", ap);
+    else output_table_cell(t, "%sunlisted labels: %.*s", ap, (int)k->default_group.size, (const char *)k->default_group.data);
 }
 
 static void table_begin(struct output_table *t)
@@ -156,7 +163,12 @@ int keyspace_create_run(struct kvctl *k, const struct args *a, const char *const
                               .partition = args_get(a, "partition"),
                               .replicas = args_get(a, "replicas"),
                               .delimiter = args_get(a, "delimiter"),
-                              .default_group = args_get(a, "default")};
+                              .default_group = args_get(a, "default"),
+                              .mode = args_get(a, "mode"),
+                              .conflict = args_get(a, "conflict"),
+                              .read_quorum = args_get(a, "read-quorum"),
+                              .write_quorum = args_get(a, "write-quorum"),
+                              .strict = args_get(a, "strict") != NULL};
     struct kv_arena arena = {0};
     struct kv_buf bytes = {0};
     struct kv_keyspace wanted, made;

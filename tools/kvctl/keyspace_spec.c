@@ -151,6 +151,38 @@ static bool partition_parse(const char *text, struct kv_arena *arena, struct kv_
     return false;
 }
 
+static bool quorum_parse(const char *option, const char *text, uint8_t *out, char why[SPEC_WHY_BYTES])
+{
+    if (text == NULL || kv_quorum_parse(kv_str(text), out)) return true;
+    snprintf(why, SPEC_WHY_BYTES, "%s %.60s: not one, quorum, all or a number from 1 to the keyspace's replicas", option, text);
+    return false;
+}
+
+bool spec_quorums(const struct spec_words *w, struct kv_keyspace *k, char why[SPEC_WHY_BYTES])
+{
+    if (k->mode == KV_MODE_AP)
+        return quorum_parse("--read-quorum", w->read_quorum, &k->read_quorum, why) &&
+               quorum_parse("--write-quorum", w->write_quorum, &k->write_quorum, why);
+    snprintf(why, SPEC_WHY_BYTES, "quorums, --conflict and --strict are for AP keyspaces; next: create one with --mode ap");
+    return w->read_quorum == NULL && w->write_quorum == NULL && w->conflict == NULL && !w->strict;
+}
+
+static bool mode_parse(const struct spec_words *w, struct kv_keyspace *out, char why[SPEC_WHY_BYTES])
+{
+    if (w->mode != NULL && strcmp(w->mode, "ap") == 0) {
+        out->mode = KV_MODE_AP;
+    } else if (w->mode != NULL && strcmp(w->mode, "cp") != 0) {
+        snprintf(why, SPEC_WHY_BYTES, "--mode %.60s: not cp or ap", w->mode);
+        return false;
+    }
+    if (w->conflict != NULL && !kv_conflict_parse(kv_str(w->conflict), &out->conflict)) {
+        snprintf(why, SPEC_WHY_BYTES, "--conflict %.60s: not lww, siblings, counter or set", w->conflict);
+        return false;
+    }
+    out->strict = w->strict;
+    return spec_quorums(w, out, why);
+}
+
 bool spec_parse(const struct spec_words *w, struct kv_arena *arena, struct kv_keyspace *out, char why[SPEC_WHY_BYTES])
 {
     *out = (struct kv_keyspace){.name = kv_str(w->name)};
@@ -159,11 +191,12 @@ bool spec_parse(const struct spec_words *w, struct kv_arena *arena, struct kv_ke
                  KV_NAME_BYTES_MAX);
         return false;
     }
-    if (w->partition == NULL) {
+    if (!mode_parse(w, out, why)) return false;
+    if (w->partition == NULL && out->mode != KV_MODE_AP) {
         snprintf(why, SPEC_WHY_BYTES, "needs --partition: hash[:P], range[:KEY,KEY,..] or list:GROUP=LABEL|LABEL,..");
         return false;
     }
-    if (!partition_parse(w->partition, arena, out, why)) return false;
+    if (!partition_parse(w->partition != NULL ? w->partition : "hash", arena, out, why)) return false;
     if (w->replicas != NULL && !number_parse("--replicas", w->replicas, KV_REPLICAS_MAX, &out->replicas, why)) return false;
     if ((w->delimiter != NULL || w->default_group != NULL) && out->kind != KV_KEY_LIST) {
         snprintf(why, SPEC_WHY_BYTES, "--delimiter and --default are for list keyspaces");

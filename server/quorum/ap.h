@@ -1,0 +1,113 @@
+#ifndef SERVER_QUORUM_AP_H
+#define SERVER_QUORUM_AP_H
+#include "server/quorum/layout.h"
+#include "server/quorum/message.h"
+#include "server/quorum/quorum.h"
+#include "server/quorum/row.h"
+#include "server/quorum/table.h"
+
+/* What the files of this folder share. Invariants:
+ * (1) Apart from hint handoff and the tombstone purge, a stored row changes only by a merge.
+ * (2) No dot is used twice. Actors are drawn anew by each process, and for each row that has none of this process. So a
+ *     write may leave its node before it is durable there.
+ * (3) A node acknowledges rows only once they are durable, and only under its own epoch of their shard. */
+enum { AP_PASSES_MAX = 4 };
+
+struct ap_peer { /* another node, as of its last AP_STATUS */
+    uint32_t node;
+    bool has_missed; /* it is still to be told that it may lack writes */
+    uint64_t round, saved_round, digest, hints;
+    uint64_t described_ns; /* when it last had the same layout, or was sent ours */
+};
+
+struct ap_gossip { /* gossip.c */
+    struct ap_peer peers[KV_NODES_MAX];
+    uint32_t peer_count;
+    uint64_t sent_ns;
+    uint64_t round, unsettled_round, saved_round;
+    uint32_t open[2];                            /* operations and repair pages, by the parity of their `turnover` */
+    uint8_t turnover;                            /* 0 or 1; changes with the round */
+    uint64_t probe_index, probe_round, probe_ns; /* a checkpoint of that index raises saved_round to that round */
+};
+
+struct ap {
+    struct worker *w;
+    struct ap_table table;
+    struct ap_layout layout;
+    struct ap_gossip gossip;
+    bool is_loaded; /* the stored layout has been read: the node serves */
+    bool has_lost;  /* its log was damaged, and not all shards are filled again */
+    uint64_t followed_ns;
+    uint64_t actor_first, actor_next, stamp, id_next;
+    struct kv_arena scratch;  /* reset by whoever uses it; nothing in it outlives a call out of this folder */
+    struct kv_buf merged;     /* likewise */
+    struct kv_buf held;       /* messages that wait for a sync, oldest first (quorum.c) */
+    struct kv_map operations; /* id -> struct ap_operation */
+    struct ap_pass *passes[AP_PASSES_MAX];
+    struct quorum_stats stats;
+};
+
+/* ---- quorum.c ---- */
+uint64_t ap_now_ms(struct ap *ap);
+uint64_t ap_stamp(struct ap *ap); /* higher at every call */
+bool ap_reaches(const struct ap *ap, uint32_t node);
+/* False: it was dropped. A message to this node itself must be a reply. */
+bool ap_send(struct ap *ap, uint32_t node, const struct ap_message *m);
+/* Sends it once everything in the table is durable; to this node itself never inside the call. */
+void ap_send_synced(struct ap *ap, uint32_t node, const struct ap_message *m);
+void ap_describe(struct ap *ap, uint32_t node, const struct ap_shard *s);
+struct ap_message ap_notice(enum ap_kind kind, const struct ap_shard *s); /* about the whole shard */
+
+/* ---- replica.c: this node's rows ---- */
+struct ap_page { /* rows of a range, from its start */
+    uint32_t rows_max;
+    size_t bytes_max;
+    struct kv_buf pairs; /* of key and row; the caller frees it */
+    struct kv_key next;  /* where the page stopped; the end of the range if it holds all */
+};
+enum kv_err ap_page_read(struct ap *ap, struct kv_range range, struct ap_page *page);
+uint64_t ap_row_hash(struct kv_slice key, struct kv_slice row);
+/* Merges a row into the table, as a hint if this node is no member of `s`. `actor`, unless 0, becomes the row's own.
+ * KV_BUSY, KV_NO_SPACE, KV_THROTTLED: the hint store is full; KV_TOO_BIG, KV_MALFORMED, KV_IO. */
+enum kv_err ap_replica_merge(struct ap *ap, struct ap_shard *s, struct kv_slice key, struct kv_slice row,
+                             uint64_t actor);
+/* Deletes the row if it has that hash and, with `if_dead`, no live value. */
+bool ap_replica_delete(struct ap *ap, struct ap_shard *s, struct kv_slice key, uint64_t hash, bool if_dead);
+/* Answers an AP_GET or AP_SCAN. `reply` points into `page` and the table. */
+void ap_replica_read(struct ap *ap, const struct ap_shard *s, const struct ap_message *m, struct ap_page *page,
+                     struct ap_message *reply);
+void ap_replica_receive(struct ap *ap, uint32_t node, const struct ap_message *m); /* questions and notices */
+
+/* ---- hints.c: how many rows are here for other nodes ---- */
+void ap_hints_changed(struct ap *ap, struct ap_shard *s, struct kv_slice key, size_t old_bytes, size_t new_bytes);
+void ap_hints_recount(struct ap *ap, struct ap_shard *s);
+bool ap_hints_count(struct ap *ap); /* counts some more; true: all are counted */
+
+/* ---- sync.c: which replicas need rows, and which have all ---- */
+void ap_sync_begin(struct ap *ap, struct ap_shard *s, bool was_complete, bool was_behind);
+void ap_sync_want(struct ap *ap, struct ap_shard *s); /* this node may lack rows of it, or should hand its hints over */
+bool ap_sync_is_complete(const struct ap *ap, const struct ap_shard *s); /* its reads count as an owner's */
+void ap_sync_receive(struct ap *ap, struct ap_shard *s, uint32_t node, const struct ap_message *m);
+void ap_sync_served(struct ap *ap, struct ap_shard *s, uint32_t member, uint64_t wish); /* a pass has reached it */
+void ap_sync_tick(struct ap *ap, struct ap_shard *s, uint64_t now_ns);
+uint32_t ap_sync_reachable(const struct ap *ap, const struct ap_shard *s, uint32_t members);
+
+/* ---- repair.c: anti-entropy, hint handoff and the purge ---- */
+void ap_repair_consider(struct ap *ap, struct ap_shard *s, uint64_t now_ns); /* starts a pass if one is due */
+void ap_repair_tick(struct ap *ap, uint64_t now_ns);
+void ap_repair_reply(struct ap *ap, uint32_t node, const struct ap_message *m);
+bool ap_repair_serves(const struct ap_shard *s, uint32_t member, uint64_t wish); /* by the running pass */
+void ap_repair_cancel(struct ap *ap, struct ap_shard *s);
+void ap_repair_free(struct ap *ap);
+
+/* ---- gossip.c ---- */
+void ap_gossip_tick(struct ap *ap, uint64_t now_ns);
+void ap_gossip_receive(struct ap *ap, uint32_t node, const struct ap_message *m);
+void ap_gossip_missed(struct ap *ap, uint32_t node); /* a write was not sent to it */
+void ap_gossip_unsettle(struct ap *ap);              /* this node may hold a hint */
+/* Brackets work that holds copies of rows. */
+uint8_t ap_gossip_enter(struct ap *ap);
+void ap_gossip_leave(struct ap *ap, uint8_t ticket);
+enum ap_verdict { AP_PURGE_NOT_YET, AP_PURGE_SAFE, AP_PURGE_VOID };
+enum ap_verdict ap_gossip_verdict(const struct ap *ap, uint64_t confirmed_round);
+#endif

@@ -1,0 +1,125 @@
+#include <stdlib.h>
+
+#include "client/base/text.h"
+#include "client/wire/resp.h"
+#include "server/quorum/command.h"
+#include "server/quorum/context.h"
+
+int ap_entry_value_order(const void *a, const void *b)
+{
+    return kv_slice_cmp(((const struct ap_entry *)a)->value, ((const struct ap_entry *)b)->value);
+}
+
+static int newest_first(const void *a, const void *b)
+{
+    struct ap_dot x = ((const struct ap_entry *)a)->dot, y = ((const struct ap_entry *)b)->dot;
+    if (x.stamp != y.stamp) return x.stamp > y.stamp ? -1 : 1;
+    return (x.actor < y.actor) - (x.actor > y.actor);
+}
+
+static bool view_counter(struct ap_view *v, struct kv_arena *arena)
+{
+    uint64_t sum = 0;
+    char digits[21];
+    for (uint32_t i = 0; i < v->count; i++) {
+        struct ap_tally tally = ap_tally_read(v->values[i].value);
+        sum += tally.total - tally.reset_total;
+    }
+    v->number = (int64_t)sum;
+    v->count = 1;
+    v->values[0].value = kv_arena_copy(arena, kv_slice(digits, kv_format_i64(v->number, digits)));
+    return v->values[0].value.data != NULL;
+}
+
+static void view_set(struct ap_view *v)
+{
+    uint32_t distinct = 1;
+    qsort(v->values, v->count, sizeof *v->values, ap_entry_value_order);
+    for (uint32_t i = 1; i < v->count; i++)
+        if (!kv_slice_eq(v->values[i].value, v->values[distinct - 1].value)) v->values[distinct++] = v->values[i];
+    v->count = distinct;
+}
+
+bool ap_view(const struct ap_row *row, uint64_t now_ms, struct kv_arena *arena, struct ap_view *out)
+{
+    *out = (struct ap_view){.values = kv_arena_alloc(arena, (row->entry_count + 1) * sizeof *out->values)};
+    if (out->values == NULL) return false;
+    for (uint32_t i = 0; i < row->entry_count; i++) {
+        if (!ap_entry_is_live(row, &row->entries[i], now_ms)) continue;
+        out->values[out->count] = row->entries[i];
+        if (row->expire_ms != 0) out->values[out->count].expire_ms = row->expire_ms;
+        out->count++;
+    }
+    if (out->count == 0) return true;
+    if (row->conflict == KV_CONFLICT_SIBLINGS) qsort(out->values, out->count, sizeof *out->values, newest_first);
+    if (row->conflict == KV_CONFLICT_SET) view_set(out);
+    out->expire_ms = out->values[0].expire_ms;
+    return row->conflict != KV_CONFLICT_COUNTER || view_counter(out, arena);
+}
+
+static void put_first(struct kv_buf *out, const struct ap_view *v)
+{
+    if (v->count == 0) resp_put_null(out);
+    else resp_put_bulk(out, v->values[0].value);
+}
+
+static void put_all(struct kv_buf *out, const struct ap_view *v)
+{
+    for (uint32_t i = 0; i < v->count; i++) resp_put_bulk(out, v->values[i].value);
+}
+
+static void put_siblings(struct ap_command *c, const struct ap_row *row, const struct ap_view *v)
+{
+    struct kv_buf context = {0};
+    ap_context_write(row, c->key, &context);
+    resp_put_array(c->reply, 1 + (size_t)v->count);
+    resp_put_bulk(c->reply, kv_buf_slice(&context));
+    put_all(c->reply, v);
+    c->reply->failed |= context.failed;
+    kv_buf_free(&context);
+}
+
+static int64_t lifetime(const struct ap_command *c, const struct ap_view *v)
+{
+    enum kv_op op = c->request->op;
+    if (v->count == 0) return -2;
+    if (v->expire_ms == 0) return -1;
+    uint64_t ms = v->expire_ms - (op == KV_OP_TTL || op == KV_OP_PTTL ? c->now_ms : 0);
+    return (int64_t)(op == KV_OP_TTL || op == KV_OP_EXPIRETIME ? (ms + 500) / 1000 : ms);
+}
+
+enum kv_err ap_command_read(struct ap_command *c, const struct ap_row *row)
+{
+    struct ap_view v;
+    struct kv_buf *out = c->reply;
+    bool is_set = c->conflict == KV_CONFLICT_SET;
+    if (!ap_view(row, c->now_ms, c->arena, &v)) return KV_NO_MEMORY;
+    c->expire_ms = v.expire_ms;
+    c->value_count = v.count;
+    switch ((int)c->request->op) {
+    case KV_OP_GET:
+    case KV_OP_KVGET: put_first(out, &v); break;
+    case KV_OP_MGET:
+        resp_put_array(out, 1);
+        if (is_set) resp_put_null(out);
+        else put_first(out, &v);
+        break;
+    case KV_OP_KVSIBLINGS: put_siblings(c, row, &v); break;
+    case KV_OP_STRLEN: resp_put_integer(out, v.count == 0 ? 0 : (int64_t)v.values[0].value.size); break;
+    case KV_OP_EXISTS:
+    case KV_OP_TOUCH: resp_put_integer(out, v.count > 0); break;
+    case KV_OP_TYPE: resp_put_status(out, v.count == 0 ? "none" : is_set ? "set" : "string"); break;
+    case KV_OP_SCARD: resp_put_integer(out, v.count); break;
+    case KV_OP_SMEMBERS:
+        kv_buf_printf(out, "~%u\r\n", v.count);
+        put_all(out, &v);
+        break;
+    case KV_OP_SISMEMBER: {
+        struct ap_entry wanted = {.value = c->request->args[1]};
+        resp_put_integer(out, bsearch(&wanted, v.values, v.count, sizeof wanted, ap_entry_value_order) != NULL);
+        break;
+    }
+    default: resp_put_integer(out, lifetime(c, &v)); break;
+    }
+    return KV_OK;
+}

@@ -1,0 +1,164 @@
+#include "client/base/endian.h"
+#include "server/core/members.h"
+#include "server/quorum/ap.h"
+
+/* Every node sends an AP_STATUS to every other, five times a second. It spreads descriptors without leaders, tells a
+ * node that it may have missed writes, and decides when a tombstone may go.
+ *
+ * A tombstone that all owners hold may be purged once no older copy of its row exists anywhere: as a hint, in an
+ * operation, or on a link. That is found out as in epoch-based memory reclamation. A node enters round n + 1 when all
+ * nodes have reached round n and its own operations of round n - 1 have ended. So rounds differ by one at most. If the
+ * owners had the tombstone in round c, then
+ *
+ *   c + 1   no operation that could read the old row begins later
+ *   c + 3   those operations have ended
+ *   c + 4   their messages have arrived, since links keep order
+ *   c + 5   every hint that they made has been reported
+ *
+ * A node that holds a hint, has just started, or knows other descriptors than a peer, marks the round as unsettled,
+ * which voids the confirmation. Every node must also have checkpointed past c, or the loss of its log would bring the old
+ * row back. A node that is down stops the rounds until it is removed from the cluster. */
+enum { STATUS_MS = 200, DESCRIBE_MS = 1000, ROUNDS_TO_PURGE = 5 };
+enum { ROUND, UNSETTLED_ROUND, SAVED_ROUND, DIGEST, HINTS, STATUS_FIELDS }; /* the body: a u64 each */
+
+static struct ap_peer *peer_find(const struct ap_gossip *g, uint32_t node)
+{
+    for (uint32_t i = 0; i < g->peer_count; i++)
+        if (g->peers[i].node == node) return (struct ap_peer *)&g->peers[i];
+    return NULL;
+}
+
+static bool is_peer(const struct worker *w, const struct nodes_entry *n)
+{
+    return n != NULL && n->id != w->node_id && n->state != KV_NODE_REMOVED;
+}
+
+static void peers_follow(struct ap *ap)
+{
+    struct ap_gossip *g = &ap->gossip;
+    const struct nodes_entry *n;
+    for (uint32_t i = g->peer_count; i-- > 0;)
+        if (!is_peer(ap->w, nodes_find(ap->w, g->peers[i].node))) g->peers[i] = g->peers[--g->peer_count];
+    for (uint32_t i = 0; (n = nodes_at(ap->w, i)) != NULL && g->peer_count < KV_NODES_MAX; i++)
+        if (is_peer(ap->w, n) && peer_find(g, n->id) == NULL)
+            g->peers[g->peer_count++] = (struct ap_peer){.node = n->id, .has_missed = true};
+}
+
+void ap_gossip_missed(struct ap *ap, uint32_t node)
+{
+    struct ap_peer *p = peer_find(&ap->gossip, node);
+    if (p == NULL) return;
+    p->has_missed = true;
+    p->digest = 0; /* it may come back empty */
+}
+
+void ap_gossip_unsettle(struct ap *ap)
+{
+    struct ap_gossip *g = &ap->gossip;
+    if (g->unsettled_round <= g->round) g->unsettled_round = g->round + 1;
+}
+
+uint8_t ap_gossip_enter(struct ap *ap)
+{
+    ap->gossip.open[ap->gossip.turnover]++;
+    return ap->gossip.turnover;
+}
+
+void ap_gossip_leave(struct ap *ap, uint8_t ticket)
+{
+    assert(ap->gossip.open[ticket] > 0);
+    ap->gossip.open[ticket]--;
+}
+
+enum ap_verdict ap_gossip_verdict(const struct ap *ap, uint64_t confirmed_round)
+{
+    const struct ap_gossip *g = &ap->gossip;
+    if (g->unsettled_round >= confirmed_round) return AP_PURGE_VOID;
+    bool is_safe = g->round >= confirmed_round + ROUNDS_TO_PURGE && g->saved_round > confirmed_round + 1;
+    for (uint32_t i = 0; i < g->peer_count; i++) is_safe = is_safe && g->peers[i].saved_round > confirmed_round + 1;
+    return is_safe ? AP_PURGE_SAFE : AP_PURGE_NOT_YET;
+}
+
+static void advance(struct ap_gossip *g)
+{
+    for (uint32_t i = 0; i < g->peer_count; i++)
+        if (g->peers[i].round < g->round) return;
+    if (g->open[!g->turnover] > 0) return;
+    g->turnover = !g->turnover;
+    g->round++;
+}
+
+static void follow_checkpoints(struct ap *ap, uint64_t now_ns)
+{
+    struct ap_gossip *g = &ap->gossip;
+    if (ap->table.checkpointed >= g->probe_index) {
+        g->saved_round = g->probe_round;
+        g->probe_index = ap->table.applied;
+        g->probe_round = g->round;
+        g->probe_ns = now_ns;
+    } else if (now_ns - g->probe_ns > ap->w->config->ap_repair / 4) {
+        g->probe_ns = now_ns;
+        store_checkpoint(ap->w->store, NULL);
+    }
+}
+
+static void describe_all(struct ap *ap, struct ap_peer *p, uint64_t now_ns)
+{
+    uint32_t cursor = 0;
+    if (p->digest == ap->layout.digest) p->described_ns = now_ns;
+    if (now_ns - p->described_ns < KV_MS(DESCRIBE_MS)) return;
+    p->described_ns = now_ns;
+    for (const struct ap_shard *s; (s = ap_layout_next(&ap->layout, &cursor)) != NULL;) ap_describe(ap, p->node, s);
+}
+
+void ap_gossip_tick(struct ap *ap, uint64_t now_ns)
+{
+    struct ap_gossip *g = &ap->gossip;
+    if (ap->layout.count == 0 || now_ns - g->sent_ns < KV_MS(STATUS_MS)) return;
+    g->sent_ns = now_ns;
+    peers_follow(ap);
+    advance(g);
+    follow_checkpoints(ap, now_ns);
+    const uint64_t fields[STATUS_FIELDS] = {[ROUND] = g->round,
+                                            [UNSETTLED_ROUND] = g->unsettled_round,
+                                            [SAVED_ROUND] = g->saved_round,
+                                            [DIGEST] = ap->layout.digest,
+                                            [HINTS] = ap->stats.hints};
+    uint8_t body[sizeof fields];
+    for (size_t i = 0; i < STATUS_FIELDS; i++) le64_put(body + i * sizeof fields[0], fields[i]);
+    for (uint32_t i = 0; i < g->peer_count; i++) {
+        struct ap_peer *p = &g->peers[i];
+        struct ap_message m = {.kind = AP_STATUS, .flag = p->has_missed, .body = kv_slice(body, sizeof body)};
+        if (!ap_reaches(ap, p->node) || !ap_send(ap, p->node, &m)) continue;
+        p->has_missed = false;
+        describe_all(ap, p, now_ns);
+    }
+}
+
+void ap_gossip_receive(struct ap *ap, uint32_t node, const struct ap_message *m)
+{
+    struct ap_gossip *g = &ap->gossip;
+    uint64_t fields[STATUS_FIELDS];
+    uint32_t cursor = 0;
+    if (peer_find(g, node) == NULL) peers_follow(ap);
+    struct ap_peer *p = peer_find(g, node);
+    if (p == NULL || m->body.size < sizeof fields) return;
+    for (size_t i = 0; i < STATUS_FIELDS; i++) fields[i] = le64_get(m->body.data + i * sizeof fields[0]);
+    p->round = fields[ROUND];
+    p->saved_round = fields[SAVED_ROUND];
+    p->digest = fields[DIGEST];
+    p->hints = fields[HINTS];
+    if (fields[UNSETTLED_ROUND] > g->unsettled_round) g->unsettled_round = fields[UNSETTLED_ROUND];
+    bool is_new = p->round > g->round + 1; /* this node has started, or joined, since the others began to count */
+    if (is_new) g->round = p->round - 1;
+    if (is_new || p->digest != ap->layout.digest) ap_gossip_unsettle(ap);
+    for (struct ap_shard *s; m->flag && (s = ap_layout_next(&ap->layout, &cursor)) != NULL;)
+        if (s->self >= 0 || ap_shard_member(s, node) >= 0) ap_sync_want(ap, s);
+}
+
+uint64_t quorum_hints_on(const struct worker *w, uint32_t node)
+{
+    if (w->ap == NULL || w->ap->layout.count == 0 || !ap_reaches(w->ap, node)) return 0;
+    const struct ap_peer *p = peer_find(&w->ap->gossip, node);
+    return node == w->node_id ? w->ap->stats.hints : p != NULL ? p->hints : 0;
+}

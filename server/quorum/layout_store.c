@@ -1,0 +1,106 @@
+#include <stdlib.h>
+
+#include "client/base/endian.h"
+#include "server/cluster/keyspaces.h"
+#include "server/quorum/ap.h"
+
+/* Rows of the table under keyspace 0, where no user key lies:
+ *
+ *   'd', partition, range epoch, conf epoch   an encoded descriptor
+ *   'g'                                       u32: the last generation of the log whose losses were made up for
+ *   'k'                                       the list of keyspaces */
+enum { TAG_KEY_BYTES = 5, DESCRIPTOR_KEY_BYTES = TAG_KEY_BYTES + 12 };
+static const uint8_t descriptors_from[TAG_KEY_BYTES] = {0, 0, 0, 0, 'd'};
+static const uint8_t descriptors_to[TAG_KEY_BYTES] = {0, 0, 0, 0, 'e'};
+static const uint8_t generation_key[TAG_KEY_BYTES] = {0, 0, 0, 0, 'g'};
+static const uint8_t catalog_key[TAG_KEY_BYTES] = {0, 0, 0, 0, 'k'};
+
+static struct kv_slice descriptor_key(const struct descriptor *d, uint8_t out[DESCRIPTOR_KEY_BYTES])
+{
+    memcpy(out, descriptors_from, TAG_KEY_BYTES);
+    be32_put(out + TAG_KEY_BYTES, d->id);
+    be32_put(out + TAG_KEY_BYTES + 4, d->range_epoch);
+    be32_put(out + TAG_KEY_BYTES + 8, d->conf_epoch);
+    return kv_slice(out, DESCRIPTOR_KEY_BYTES);
+}
+
+static void load_descriptors(struct ap *ap)
+{
+    struct store_iterator it;
+    struct kv_slice key;
+    struct ap_stored stored;
+    struct descriptor d;
+    struct kv_range range = {kv_slice(descriptors_from, TAG_KEY_BYTES), kv_slice(descriptors_to, TAG_KEY_BYTES)};
+    store_iterator_open(&it, ap->w->store, STORE_AP, range, STORE_ASCENDING);
+    while (ap_table_next(&it, &key, &stored) == KV_OK)
+        if (descriptor_decode(stored.row, &d) == KV_OK) ap_layout_learn(ap, &d);
+    store_iterator_close(&it);
+}
+
+void ap_layout_load(struct ap *ap)
+{
+    struct ap_stored stored;
+    uint32_t generation = 1;
+    (void)ap_table_get(&ap->table, kv_slice(generation_key, TAG_KEY_BYTES), &stored);
+    if (stored.row.size == sizeof generation) generation = le32_get(stored.row.data);
+    ap->has_lost = generation != ap->table.generation;
+    load_descriptors(ap);
+    (void)ap_table_get(&ap->table, kv_slice(catalog_key, TAG_KEY_BYTES), &stored);
+    if (stored.row.size > 0) keyspaces_recall(ap->w, stored.row);
+}
+
+static bool put(struct ap *ap, struct kv_slice key, const struct kv_buf *value)
+{
+    return !value->failed && ap_table_put(&ap->table, key, &(struct ap_stored){.row = kv_buf_slice(value)}) == KV_OK;
+}
+
+/* New descriptors come first, so that a crash in between leaves no gap. */
+static bool save_descriptors(struct ap *ap, struct kv_buf *bytes)
+{
+    struct ap_layout *l = &ap->layout;
+    uint8_t key[DESCRIPTOR_KEY_BYTES];
+    uint32_t cursor = 0;
+    for (struct ap_shard *s; (s = ap_layout_next(l, &cursor)) != NULL;) {
+        if (s->is_saved) continue;
+        kv_buf_clear(bytes);
+        descriptor_encode(&s->descriptor, bytes);
+        if (!put(ap, descriptor_key(&s->descriptor, key), bytes)) return false;
+        s->is_saved = true;
+    }
+    for (struct ap_shard *s; (s = l->retired) != NULL; free(s)) {
+        if (ap_table_delete(&ap->table, descriptor_key(&s->descriptor, key)) != KV_OK) return false;
+        l->retired = s->next;
+    }
+    return true;
+}
+
+static bool is_refilled(const struct ap_layout *l)
+{
+    uint32_t cursor = 0;
+    for (const struct ap_shard *s; (s = ap_layout_next(l, &cursor)) != NULL;)
+        if (s->self >= 0 && !s->is_filled) return false;
+    return l->count > 0;
+}
+
+void ap_layout_save(struct ap *ap)
+{
+    struct ap_layout *l = &ap->layout;
+    struct kv_buf bytes = {0};
+    uint32_t count;
+    uint64_t version;
+    if (ap_table_room(&ap->table, true) != KV_OK) return;
+    (void)keyspaces_all(ap->w, &count, &version);
+    if (version > 1 && version != l->catalog_saved) {
+        keyspaces_encode(ap->w, &bytes);
+        if (put(ap, kv_slice(catalog_key, TAG_KEY_BYTES), &bytes)) l->catalog_saved = version;
+    }
+    if (l->is_dirty) l->is_dirty = !save_descriptors(ap, &bytes);
+    if (ap->has_lost && is_refilled(l)) {
+        uint8_t generation[sizeof(uint32_t)];
+        le32_put(generation, ap->table.generation);
+        kv_buf_clear(&bytes);
+        kv_buf_append(&bytes, generation, sizeof generation);
+        ap->has_lost = !put(ap, kv_slice(generation_key, TAG_KEY_BYTES), &bytes);
+    }
+    kv_buf_free(&bytes);
+}

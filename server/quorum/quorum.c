@@ -1,0 +1,199 @@
+#include <stdlib.h>
+
+#include "server/net/peer.h"
+#include "server/net/siblings.h"
+#include "server/quorum/operation.h"
+
+/* Life, ticks and message dispatch. */
+enum { FOLLOW_MS = 50 };
+
+struct held { /* in ap.held, followed by the message */
+    uint64_t index;
+    uint32_t node, size;
+};
+
+uint64_t ap_now_ms(struct ap *ap)
+{
+    struct worker *w = ap->w;
+    return clock_believed_ms(&w->clock, worker_event_now_ns(w), worker_event_wall_ms(w));
+}
+
+uint64_t ap_stamp(struct ap *ap)
+{
+    uint64_t now = ap_now_ms(ap) << AP_STAMP_SHIFT;
+    ap->stamp = now > ap->stamp ? now : ap->stamp + 1;
+    return ap->stamp;
+}
+
+/* ---- sending ---- */
+
+bool ap_reaches(const struct ap *ap, uint32_t node)
+{
+    return node == ap->w->node_id || peer_is_heard(ap->w->peers, node);
+}
+
+static void reply_receive(struct ap *ap, uint32_t node, const struct ap_message *m)
+{
+    if (!ap_operation_reply(ap, node, m)) ap_repair_reply(ap, node, m);
+}
+
+bool ap_send(struct ap *ap, uint32_t node, const struct ap_message *m)
+{
+    if (node == ap->w->node_id) {
+        assert(m->kind == AP_REPLY);
+        reply_receive(ap, node, m);
+        return true;
+    }
+    uint8_t header[AP_MESSAGE_HEADER_BYTES];
+    struct kv_slice parts[AP_MESSAGE_PARTS];
+    ap_message_parts(m, header, parts);
+    return peer_send_quorum(ap->w->peers, node, parts, AP_MESSAGE_PARTS);
+}
+
+void ap_send_synced(struct ap *ap, uint32_t node, const struct ap_message *m)
+{
+    if (node != ap->w->node_id && (ap->table.durable == ap->table.applied || MUTANT(ap_ack_before_sync))) {
+        (void)ap_send(ap, node, m);
+        return;
+    }
+    uint8_t header[AP_MESSAGE_HEADER_BYTES];
+    struct kv_slice parts[AP_MESSAGE_PARTS];
+    struct held held = {.index = ap->table.applied, .node = node};
+    ap_message_parts(m, header, parts);
+    for (int i = 0; i < AP_MESSAGE_PARTS; i++) held.size += (uint32_t)parts[i].size;
+    if (kv_buf_reserve(&ap->held, sizeof held + held.size) == NULL) {
+        ap->held.failed = false; /* lost, as on a link */
+        return;
+    }
+    kv_buf_append(&ap->held, &held, sizeof held);
+    for (int i = 0; i < AP_MESSAGE_PARTS; i++) kv_buf_append_slice(&ap->held, parts[i]);
+}
+
+static void release_held(struct ap_table *t)
+{
+    struct ap *ap = container_of(t, struct ap, table);
+    struct held held;
+    struct ap_message m;
+    while (ap->held.size > 0 && !ap->w->poisoned) {
+        const uint8_t *first = kv_buf_slice(&ap->held).data;
+        memcpy(&held, first, sizeof held);
+        if (held.index > t->durable) return;
+        /* A reply to this node may hold further messages. It has no slices, so the buffer may move. */
+        if (ap_message_read(kv_slice(first + sizeof held, held.size), &m)) (void)ap_send(ap, held.node, &m);
+        kv_buf_consume(&ap->held, sizeof held + held.size);
+    }
+}
+
+void ap_describe(struct ap *ap, uint32_t node, const struct ap_shard *s)
+{
+    struct kv_buf bytes = {0};
+    descriptor_encode(&s->descriptor, &bytes);
+    if (!bytes.failed) (void)ap_send(ap, node, &(struct ap_message){.kind = AP_DESCRIBE, .body = kv_buf_slice(&bytes)});
+    kv_buf_free(&bytes);
+}
+
+struct ap_message ap_notice(enum ap_kind kind, const struct ap_shard *s)
+{
+    return (struct ap_message){.kind = kind,
+                               .epoch = s->epoch,
+                               .key = kv_key_slice(&s->descriptor.from),
+                               .to = kv_key_slice(&s->descriptor.to)};
+}
+
+/* ---- receiving ---- */
+
+static void learn(struct ap *ap, struct kv_slice descriptor)
+{
+    struct descriptor d;
+    if (descriptor.size > 0 && descriptor_decode(descriptor, &d) == KV_OK) ap_layout_learn(ap, &d);
+}
+
+/* Whichever of the two knows less learns from the other. */
+static void stale_receive(struct ap *ap, uint32_t node, const struct ap_message *m)
+{
+    learn(ap, m->body);
+    const struct ap_shard *s = ap_layout_find(&ap->layout, m->key, NULL);
+    if (s != NULL && s->epoch > m->epoch) ap_describe(ap, node, s);
+    reply_receive(ap, node, m);
+}
+
+void quorum_receive(struct worker *w, uint32_t node, struct kv_slice message)
+{
+    struct ap *ap = w->ap;
+    struct ap_message m;
+    if (ap == NULL || w->poisoned || node == w->node_id || !ap_message_read(message, &m)) return;
+    if (m.kind == AP_REPLY) reply_receive(ap, node, &m);
+    else if (m.kind == AP_STALE) stale_receive(ap, node, &m);
+    else if (m.kind == AP_DESCRIBE) learn(ap, m.body);
+    else if (m.kind == AP_STATUS) ap_gossip_receive(ap, node, &m);
+    else ap_replica_receive(ap, node, &m);
+}
+
+void quorum_link_down(struct worker *w, uint32_t node)
+{
+    if (w->ap == NULL) return;
+    ap_gossip_missed(w->ap, node);
+    ap_operations_forget(w->ap, node);
+}
+
+/* ---- life ---- */
+
+bool quorum_init(struct worker *w)
+{
+    if (!siblings_is_face(w)) return true;
+    struct ap *ap = w->ap = calloc(1, sizeof *ap);
+    if (ap == NULL) return false;
+    ap->w = w;
+    ap->table = (struct ap_table){.w = w, .synced = release_held};
+    ap_table_open(&ap->table);
+    return true;
+}
+
+static void load(struct ap *ap)
+{
+    uint32_t cursor = 0;
+    ap->actor_first = ap->actor_next = (worker_random(ap->w) >> 1) + 1;
+    ap->id_next = (worker_random(ap->w) >> 1) + 1; /* no reply to an earlier process is taken for one to this */
+    ap_layout_load(ap);
+    ap->is_loaded = true;
+    for (struct ap_shard *s; (s = ap_layout_next(&ap->layout, &cursor)) != NULL;) ap_sync_begin(ap, s, false, true);
+}
+
+void quorum_tick(struct worker *w, uint64_t now_ns)
+{
+    struct ap *ap = w->ap;
+    if (ap == NULL || w->poisoned) return;
+    if (now_ns - ap->followed_ns >= KV_MS(FOLLOW_MS)) {
+        ap->followed_ns = now_ns;
+        ap_layout_follow_map(ap);
+    }
+    ap_table_tick(&ap->table, ap->layout.count > 0);
+    if (!ap->is_loaded && ap->table.state == AP_TABLE_READY) load(ap);
+    if (!ap->is_loaded) return;
+    ap_layout_save(ap);
+    release_held(&ap->table);
+    ap_operations_tick(ap, now_ns);
+    if (!ap_hints_count(ap) || ap->stats.hints > 0) ap_gossip_unsettle(ap);
+    ap_repair_tick(ap, now_ns);
+    uint32_t cursor = 0;
+    for (struct ap_shard *s; !w->stopping && (s = ap_layout_next(&ap->layout, &cursor)) != NULL;) {
+        ap_sync_tick(ap, s, now_ns);
+        ap_repair_consider(ap, s, now_ns);
+    }
+    ap_gossip_tick(ap, now_ns);
+}
+
+void quorum_free(struct worker *w)
+{
+    struct ap *ap = w->ap;
+    if (ap == NULL) return;
+    ap_operations_free(ap);
+    ap_repair_free(ap);
+    ap_layout_free(&ap->layout);
+    ap_table_close(&ap->table);
+    kv_arena_free(&ap->scratch);
+    kv_buf_free(&ap->merged);
+    kv_buf_free(&ap->held);
+    free(ap);
+    w->ap = NULL;
+}

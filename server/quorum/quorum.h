@@ -1,0 +1,43 @@
+#ifndef SERVER_QUORUM_QUORUM_H
+#define SERVER_QUORUM_QUORUM_H
+#include "server/request/handler.h"
+
+/* Leaderless (AP) keyspaces: docs/ap-keyspaces.md. Worker 0 holds all their rows and serves all their requests. On other
+ * workers worker.ap is NULL.
+ *
+ *   route.c, multi.c            which node coordinates a request; commands with several keys
+ *   operation.c, targets.c      the coordinator: read R nodes, compute, write W nodes
+ *   scan.c                      the same for a page of a range
+ *   row.h, command.h            rows as CRDTs, and commands on them
+ *   replica.c, table.h          this node's rows
+ *   layout.h                    who owns which keys
+ *   sync.c, repair.c, hints.c   anti-entropy, hinted handoff, moves
+ *   gossip.c                    when a tombstone may go */
+
+bool quorum_init(struct worker *w); /* once the store is open. False: out of memory */
+void quorum_free(struct worker *w); /* after the store is closed */
+void quorum_tick(struct worker *w, uint64_t now_ns);
+void quorum_receive(struct worker *w, uint32_t node, struct kv_slice message);
+void quorum_link_down(struct worker *w, uint32_t node);
+
+/* Takes every data request in an AP keyspace, and refuses in a CP keyspace those that only AP ones have. */
+enum route_choice quorum_route(struct request *r, const struct kv_key_rule *rule, struct partition **out);
+void quorum_repair_start(struct request *r); /* KVREPAIR */
+/* Whether the member on `node`, a learner or a voter that is removed, is done copying. True in a CP keyspace. */
+bool quorum_is_copied(struct worker *w, const struct descriptor *d, uint32_t node);
+uint64_t quorum_hints_on(const struct worker *w, uint32_t node); /* as it last said; 0 if it is out of reach */
+
+struct quorum_stats {
+    uint64_t hints, hint_bytes; /* rows that wait here for their owners */
+    /* Since the start: */
+    uint64_t reads, writes, failures; /* coordinated here; failures: for want of a quorum */
+    uint64_t handed_off;              /* hints delivered */
+    uint64_t repaired;                /* rows that anti-entropy and handoff changed here */
+    uint64_t read_repairs;            /* rows sent to replicas that a read found stale */
+    uint64_t purged;                  /* tombstones and expired rows */
+    uint64_t last_repair_ms;          /* wall clock when a partition was last compared with all owners; 0: never */
+};
+/* NULL if this worker knows no AP partition. */
+const struct quorum_stats *quorum_stats(const struct worker *w);
+void quorum_status_json(const struct worker *w, struct kv_buf *out); /* ,"ap":{..} or nothing */
+#endif

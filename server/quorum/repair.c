@@ -1,0 +1,289 @@
+#include <stdlib.h>
+
+#include "client/base/endian.h"
+#include "server/quorum/ap.h"
+
+/* A pass sends this node's rows of one shard to some of its members, a page at a time:
+ *
+ *   AP_COMPARE   the page's range and the sum of its row hashes; the member answers "equal", or with its own hashes
+ *   AP_PUT_ALL   the rows whose hashes it did not list
+ *
+ * The same pass is anti-entropy between owners, the copy to a learner, and hinted handoff: a node that is no member
+ * deletes a page once all members have it. The first member also purges the tombstones that an earlier pass confirmed. */
+enum { PAGE_ROWS = 1024, PAGE_BYTES = 256 << 10, PAGE_TIMEOUT_MS = 5000, REST_MS = 100 };
+
+struct ap_pass {
+    struct ap_shard *shard;
+    uint32_t members;            /* that have acknowledged every page so far */
+    uint32_t comparing, putting; /* whose answers this page waits for */
+    uint64_t wishes[DESCRIPTOR_REPLICAS_MAX];
+    uint64_t id, page_ns, stamp;
+    bool is_routine;         /* nobody waits for it: one page a tick */
+    bool is_open;            /* a page is under way */
+    bool purges, is_partial; /* is_partial: a row was too large for a member */
+    uint8_t ticket;
+    struct kv_key from;
+    struct ap_page page;
+};
+
+static struct ap_message page_message(const struct ap_pass *p, enum ap_kind kind)
+{
+    return (struct ap_message){.kind = kind,
+                               .id = p->id,
+                               .epoch = p->shard->epoch,
+                               .key = kv_key_slice(&p->from),
+                               .to = kv_key_slice(&p->page.next)};
+}
+
+static bool reaches_all(const struct ap_pass *p)
+{
+    return p->members == ap_shard_others(p->shard) && !p->is_partial;
+}
+
+static void drop_members(struct ap_pass *p, uint32_t members)
+{
+    p->shard->due |= members & p->members;
+    p->members &= ~members;
+    p->comparing &= ~members;
+    p->putting &= ~members;
+}
+
+static void pass_free(struct ap *ap, struct ap_pass *p)
+{
+    for (int i = 0; i < AP_PASSES_MAX; i++)
+        if (ap->passes[i] == p) ap->passes[i] = NULL;
+    if (p->is_open) ap_gossip_leave(ap, p->ticket);
+    uint64_t now_ns = env_now_ns(ap->w->env);
+    p->shard->pass = NULL;
+    p->shard->rest_ns = now_ns + KV_MS(REST_MS);
+    kv_buf_free(&p->page.pairs);
+    free(p);
+}
+
+void ap_repair_cancel(struct ap *ap, struct ap_shard *s)
+{
+    s->confirmed_stamp = 0;
+    if (s->pass == NULL) return;
+    drop_members(s->pass, UINT32_MAX);
+    pass_free(ap, s->pass);
+}
+
+static void pass_finish(struct ap *ap, struct ap_pass *p)
+{
+    struct ap_shard *s = p->shard;
+    for (uint32_t i = 0; i < s->member_count; i++)
+        if ((p->members >> i & 1) != 0) ap_sync_served(ap, s, i, p->wishes[i]);
+    if (s->self >= 0 && reaches_all(p)) {
+        ap->stats.last_repair_ms = ap_now_ms(ap);
+        if (p->purges || s->confirmed_stamp == 0) {
+            s->confirmed_stamp = p->stamp;
+            s->confirmed_round = ap->gossip.round;
+        }
+    }
+    if (s->self >= 0 && ap_sync_reachable(ap, s, s->due) == 0) s->wished_ns = 0; /* it may be ready now */
+    pass_free(ap, p);
+}
+
+/* ---- the purge ---- */
+
+/* An expired counter or set first becomes a tombstone. Otherwise a replica that has not purged it yet would give its
+ * expiry to a new value of the key. */
+static void bury(struct ap *ap, struct ap_shard *s, struct kv_slice key, struct ap_row *row)
+{
+    struct kv_buf bytes = {0};
+    if (ap_row_clear(row, &ap->scratch)) ap_row_encode(row, &bytes);
+    if (!bytes.failed) (void)ap_replica_merge(ap, s, key, kv_buf_slice(&bytes), 0);
+    kv_buf_free(&bytes);
+}
+
+static bool purge_row(struct ap *ap, struct ap_shard *s, struct kv_slice key, struct kv_slice bytes)
+{
+    struct ap_row row;
+    struct ap_stored stored;
+    kv_arena_reset(&ap->scratch);
+    if (ap_row_decode(bytes, &ap->scratch, &row) != KV_OK || ap_row_is_live(&row, ap_now_ms(ap))) return false;
+    if (ap_table_get(&ap->table, key, &stored) != KV_OK) return false;
+    if (stored.stamp > s->confirmed_stamp && !MUTANT(ap_purge_unconfirmed)) return false;
+    if (!ap_row_has_expired(&row, ap_now_ms(ap))) return ap_replica_delete(ap, s, key, ap_row_hash(key, bytes), true);
+    bury(ap, s, key, &row);
+    return false;
+}
+
+/* Takes the purged rows out of the page. */
+static void purge_page(struct ap *ap, struct ap_pass *p)
+{
+    struct kv_buf kept = {0}, purged = {0};
+    for (struct kv_slice pairs = kv_buf_slice(&p->page.pairs), key, row; ap_pair_next(&pairs, &key, &row);) {
+        if (!purge_row(ap, p->shard, key, row)) {
+            ap_pair_put(&kept, key, row);
+            continue;
+        }
+        uint8_t hash[sizeof(uint64_t)];
+        le64_put(hash, ap_row_hash(key, row));
+        ap_pair_put(&purged, key, kv_slice(hash, sizeof hash));
+        ap->stats.purged++;
+    }
+    struct ap_message m = page_message(p, AP_PURGE);
+    m.id = 0;
+    m.body = kv_buf_slice(&purged);
+    for (uint32_t i = 0; m.body.size > 0 && i < p->shard->member_count; i++)
+        if ((p->members >> i & 1) != 0) (void)ap_send(ap, p->shard->members[i].node, &m);
+    kv_buf_free(&purged);
+    kv_buf_free(&p->page.pairs);
+    p->page.pairs = kept;
+}
+
+/* ---- pages ---- */
+
+static void page_begin(struct ap *ap, struct ap_pass *p)
+{
+    struct ap_shard *s = p->shard;
+    struct kv_range range = {kv_key_slice(&p->from), kv_key_slice(&s->descriptor.to)};
+    enum kv_err err = ap_page_read(ap, range, &p->page);
+    p->id = ++ap->id_next;
+    if (err == KV_OK && p->purges) purge_page(ap, p);
+    if (err != KV_OK || p->page.pairs.failed) {
+        ap_repair_cancel(ap, s);
+        return;
+    }
+    p->is_open = true;
+    p->ticket = ap_gossip_enter(ap);
+    p->page_ns = env_now_ns(ap->w->env);
+    struct ap_message m = page_message(p, AP_COMPARE);
+    for (struct kv_slice pairs = kv_buf_slice(&p->page.pairs), key, row; ap_pair_next(&pairs, &key, &row);)
+        m.number += ap_row_hash(key, row);
+    p->comparing = p->page.pairs.size > 0 ? p->members : 0;
+    for (uint32_t i = 0; i < s->member_count; i++)
+        if ((p->comparing >> i & 1) != 0 && !ap_send(ap, s->members[i].node, &m)) drop_members(p, 1u << i);
+}
+
+static void page_end(struct ap *ap, struct ap_pass *p)
+{
+    struct ap_shard *s = p->shard;
+    bool hands_off = s->self < 0 && (reaches_all(p) || MUTANT(ap_hint_dropped));
+    for (struct kv_slice pairs = kv_buf_slice(&p->page.pairs), key, row; hands_off && ap_pair_next(&pairs, &key, &row);)
+        ap->stats.handed_off += ap_replica_delete(ap, s, key, ap_row_hash(key, row), false);
+    ap_gossip_leave(ap, p->ticket);
+    p->is_open = false;
+    p->from = p->page.next;
+    bool is_alone = p->members == 0 && ap_shard_others(s) != 0;
+    if (is_alone || kv_slice_eq(kv_key_slice(&p->from), kv_key_slice(&s->descriptor.to))) pass_finish(ap, p);
+    else if (!p->is_routine) page_begin(ap, p);
+}
+
+static int hash_order(const void *a, const void *b)
+{
+    return memcmp(a, b, sizeof(uint64_t));
+}
+
+static void send_missing(struct ap *ap, struct ap_pass *p, uint32_t member, struct kv_slice hashes)
+{
+    struct kv_buf sorted = {0}, missing = {0};
+    uint8_t hash[sizeof(uint64_t)];
+    kv_buf_append_slice(&sorted, hashes);
+    size_t count = sorted.size / sizeof hash;
+    if (count > 0) qsort(sorted.data, count, sizeof hash, hash_order);
+    for (struct kv_slice pairs = kv_buf_slice(&p->page.pairs), key, row; ap_pair_next(&pairs, &key, &row);) {
+        le64_put(hash, ap_row_hash(key, row));
+        if (count == 0 || bsearch(hash, sorted.data, count, sizeof hash, hash_order) == NULL)
+            ap_pair_put(&missing, key, row);
+    }
+    struct ap_message m = page_message(p, AP_PUT_ALL);
+    m.body = kv_buf_slice(&missing);
+    if (m.body.size > 0) p->putting |= 1u << member;
+    if (missing.failed || (m.body.size > 0 && !ap_send(ap, p->shard->members[member].node, &m)))
+        drop_members(p, 1u << member);
+    kv_buf_free(&sorted);
+    kv_buf_free(&missing);
+}
+
+void ap_repair_reply(struct ap *ap, uint32_t node, const struct ap_message *m)
+{
+    struct ap_pass *p = NULL;
+    for (int i = 0; i < AP_PASSES_MAX; i++)
+        if (ap->passes[i] != NULL && ap->passes[i]->is_open && ap->passes[i]->id == m->id) p = ap->passes[i];
+    int member = p == NULL ? -1 : ap_shard_member(p->shard, node);
+    if (member < 0) return;
+    uint32_t bit = 1u << member;
+    bool has_compared = (p->comparing & bit) != 0;
+    p->comparing &= ~bit;
+    p->putting &= ~bit;
+    if (m->status == KV_TOO_BIG) p->is_partial = true;
+    else if (m->status != KV_OK) drop_members(p, bit);
+    else if (has_compared && !m->flag) send_missing(ap, p, (uint32_t)member, m->body);
+    if ((p->comparing | p->putting) == 0) page_end(ap, p);
+}
+
+void ap_repair_tick(struct ap *ap, uint64_t now_ns)
+{
+    for (int i = 0; i < AP_PASSES_MAX; i++) {
+        struct ap_pass *p = ap->passes[i];
+        if (p == NULL) continue;
+        drop_members(p, p->members & ~ap_sync_reachable(ap, p->shard, p->members));
+        if (p->is_open && now_ns > p->page_ns + KV_MS(PAGE_TIMEOUT_MS)) drop_members(p, p->comparing | p->putting);
+        if (ap_sync_reachable(ap, p->shard, p->shard->due) != 0) p->is_routine = false;
+        if (!p->is_open) page_begin(ap, p);
+        p = ap->passes[i];
+        if (p != NULL && (p->comparing | p->putting) == 0) page_end(ap, p);
+    }
+}
+
+/* ---- starting ---- */
+
+bool ap_repair_serves(const struct ap_shard *s, uint32_t member, uint64_t wish)
+{
+    return s->pass != NULL && (s->pass->members >> member & 1) != 0 && s->pass->wishes[member] == wish;
+}
+
+static bool may_purge(struct ap *ap, const struct ap_pass *p)
+{
+    struct ap_shard *s = p->shard;
+    if (s->self != 0 || s->is_changing) return false;
+    if (MUTANT(ap_purge_unconfirmed)) return true;
+    enum ap_verdict verdict = s->confirmed_stamp == 0 ? AP_PURGE_VOID : ap_gossip_verdict(ap, s->confirmed_round);
+    if (verdict == AP_PURGE_VOID) s->confirmed_stamp = 0;
+    return verdict == AP_PURGE_SAFE && reaches_all(p);
+}
+
+/* Routine passes leave half of the slots to those that somebody waits for. */
+static struct ap_pass **free_slot(struct ap *ap, bool is_routine)
+{
+    for (int i = 0; i < (is_routine ? AP_PASSES_MAX / 2 : AP_PASSES_MAX); i++)
+        if (ap->passes[i] == NULL) return &ap->passes[i];
+    return NULL;
+}
+
+void ap_repair_consider(struct ap *ap, struct ap_shard *s, uint64_t now_ns)
+{
+    uint64_t interval_ns = ap->w->config->ap_repair;
+    if (s->periodic_ns == 0) s->periodic_ns = now_ns + interval_ns / 2 + worker_random(ap->w) % (interval_ns / 2);
+    if (s->pass != NULL || now_ns < s->rest_ns || !s->is_counted) return;
+    if (s->self < 0 && s->hints == 0) s->due = 0;
+    bool is_periodic = now_ns >= s->periodic_ns && (s->self >= 0 || s->hints > 0);
+    if (s->due == 0 && s->hints == 0 && !is_periodic) return;
+    uint32_t others = ap_shard_others(s), reachable = ap_sync_reachable(ap, s, others);
+    bool is_urgent = (s->due & reachable) != 0 || (s->hints > 0 && reachable == others);
+    if ((!is_urgent && !is_periodic) || !ap_shard_is_whole(&ap->layout, s)) return;
+    struct ap_pass **slot = free_slot(ap, !is_urgent), *p = slot == NULL ? NULL : calloc(1, sizeof *p);
+    if (p == NULL) return;
+    if (is_periodic) s->periodic_ns = now_ns + interval_ns;
+    *p = (struct ap_pass){.shard = s,
+                          .members = is_periodic || s->self < 0 ? reachable : s->due & reachable,
+                          .stamp = ap_stamp(ap),
+                          .is_routine = !is_urgent,
+                          .from = s->descriptor.from,
+                          .page = {.rows_max = PAGE_ROWS, .bytes_max = PAGE_BYTES}};
+    for (uint32_t i = 0; i < s->member_count; i++) p->wishes[i] = s->members[i].wish;
+    p->purges = may_purge(ap, p);
+    s->due &= ~p->members;
+    s->pass = *slot = p;
+    page_begin(ap, p);
+}
+
+void ap_repair_free(struct ap *ap)
+{
+    for (int i = 0; i < AP_PASSES_MAX; i++) {
+        if (ap->passes[i] != NULL) kv_buf_free(&ap->passes[i]->page.pairs);
+        free(ap->passes[i]);
+    }
+}

@@ -1,0 +1,147 @@
+#include "server/cluster/keyspaces.h"
+#include "server/net/peer.h"
+#include "server/quorum/ap.h"
+
+/* Which replicas need rows, and which have all.
+ *
+ * A member that may have missed writes sends AP_WANT to the other owners until each has answered AP_DONE, at the end of
+ * a repair pass. The passes run under one epoch. A sender has therefore stopped acknowledging writes of coordinators
+ * that do not know the member, and the others send it their writes themselves.
+ *
+ * A member is *filled* once enough owners are done. A learner is promoted only then, and an owner whose directory lost
+ * data counts for no strict read until then. */
+enum { REPEAT_MS = 250 };
+
+uint32_t ap_sync_reachable(const struct ap *ap, const struct ap_shard *s, uint32_t members)
+{
+    for (uint32_t i = 0; i < s->member_count; i++)
+        if ((members >> i & 1) != 0 && !ap_reaches(ap, s->members[i].node)) members &= ~(1u << i);
+    return members;
+}
+
+bool ap_sync_is_complete(const struct ap *ap, const struct ap_shard *s)
+{
+    if (s->self < 0 || !s->members[s->self].is_current) return false;
+    uint64_t store = s->members[s->self].store;
+    return s->is_filled || (!ap->has_lost && (store == 0 || store == peer_birthmark(ap->w->peers, ap->w->node_id)));
+}
+
+void ap_sync_want(struct ap *ap, struct ap_shard *s)
+{
+    if (s->self < 0) {
+        s->due = ap_shard_others(s);
+        return;
+    }
+    s->needs = ap_shard_other_owners(s);
+    s->wish = ++ap->id_next;
+}
+
+void ap_sync_begin(struct ap *ap, struct ap_shard *s, bool was_complete, bool was_behind)
+{
+    bool is_owner = s->self >= 0 && s->members[s->self].is_current;
+    s->is_filled = is_owner && was_complete;
+    s->first_wish = ap->id_next;
+    if (was_behind || s->self < 0 || s->members[s->self].is_learner || (is_owner && !ap_sync_is_complete(ap, s)))
+        ap_sync_want(ap, s);
+    if (is_owner && !s->members[s->self].is_next && descriptor_is_joint(&s->descriptor)) s->due = ap_shard_others(s);
+}
+
+/* How many owners must be done. In a strict keyspace they must meet every write quorum, to have its rows, and every
+ * read quorum, to turn away readers with an older epoch. Owners that the cluster takes for dead are not waited for. */
+static uint32_t sources_needed(const struct ap *ap, const struct ap_shard *s, uint64_t now_ns)
+{
+    const struct worker *w = ap->w;
+    const struct kv_keyspace *k = keyspaces_find(w, s->descriptor.keyspace);
+    uint32_t needed = s->owner_count / 2 + 1, alive = 0, owners = ap_shard_other_owners(s);
+    if (k == NULL || k->strict) {
+        uint32_t least = k == NULL ? 1 : k->read_quorum < k->write_quorum ? k->read_quorum : k->write_quorum;
+        if (s->owner_count + 1 > needed + least) needed = s->owner_count + 1 - least;
+    }
+    for (uint32_t i = 0; i < s->member_count; i++)
+        alive +=
+            (owners >> i & 1) != 0 && peer_gone_ns(w->peers, s->members[i].node, now_ns) < w->config->coordinator_dead;
+    return needed < alive ? needed : alive > 0 ? alive : owners != 0;
+}
+
+void ap_sync_served(struct ap *ap, struct ap_shard *s, uint32_t member, uint64_t wish)
+{
+    struct ap_member *m = &s->members[member];
+    struct ap_message done = ap_notice(AP_DONE, s);
+    if (wish == 0 || !s->is_saved) return;
+    m->wish_done = done.number = wish;
+    done.flag = ap_sync_is_complete(ap, s);
+    ap_send_synced(ap, m->node, &done); /* so the epoch is durable too */
+}
+
+void ap_sync_receive(struct ap *ap, struct ap_shard *s, uint32_t node, const struct ap_message *m)
+{
+    int at = ap_shard_member(s, node);
+    if (at < 0 || s->self < 0) return;
+    uint32_t member = (uint32_t)at, bit = 1u << member;
+    if (m->kind == AP_READY) {
+        s->ready |= bit;
+    } else if (m->kind == AP_WANT && m->number == s->members[member].wish_done) {
+        ap_sync_served(ap, s, member, m->number);
+    } else if (m->kind == AP_WANT && !ap_repair_serves(s, member, m->number)) {
+        s->members[member].wish = m->number;
+        s->due |= bit;
+    } else if (m->kind == AP_DONE && m->number > s->first_wish && m->number <= s->wish) {
+        if (m->number == s->wish) s->needs &= ~bit;
+        s->filled_by |= bit;
+        s->is_filled |= m->flag && node == s->members[s->self].predecessor;
+        s->wished_ns = 0;
+    }
+}
+
+static void send_to(struct ap *ap, const struct ap_shard *s, uint32_t members, const struct ap_message *m)
+{
+    for (uint32_t i = 0; i < s->member_count; i++)
+        if ((members >> i & 1) != 0) (void)ap_send(ap, s->members[i].node, m);
+}
+
+/* A learner first copies from its predecessor alone, so that the rows travel once. */
+static uint32_t sources(const struct ap *ap, const struct ap_shard *s)
+{
+    uint32_t reachable = ap_sync_reachable(ap, s, s->needs);
+    int predecessor = ap_shard_member(s, s->members[s->self].predecessor);
+    uint32_t first = predecessor < 0 || s->is_filled ? 0 : 1u << predecessor & reachable & ~s->filled_by;
+    return first != 0 ? first : reachable;
+}
+
+static bool is_ready(const struct ap *ap, const struct ap_shard *s)
+{
+    const struct ap_member *self = &s->members[s->self];
+    if (self->is_learner) return s->is_filled || MUTANT(ap_promoted_empty);
+    return !self->is_next && descriptor_is_joint(&s->descriptor) && s->is_saved && s->pass == NULL &&
+           ap_sync_reachable(ap, s, s->due) == 0;
+}
+
+void ap_sync_tick(struct ap *ap, struct ap_shard *s, uint64_t now_ns)
+{
+    if (s->self < 0 || (s->wished_ns != 0 && now_ns - s->wished_ns < KV_MS(REPEAT_MS))) return;
+    if (!s->is_filled && (uint32_t)__builtin_popcount(s->filled_by) >= sources_needed(ap, s, now_ns))
+        s->is_filled = true;
+    s->wished_ns = now_ns;
+    if (s->needs != 0 && ap_table_room(&ap->table, false) == KV_OK) {
+        struct ap_message want = ap_notice(AP_WANT, s);
+        want.number = s->wish;
+        send_to(ap, s, sources(ap, s), &want);
+    }
+    if (is_ready(ap, s)) {
+        struct ap_message ready = ap_notice(AP_READY, s);
+        s->ready |= 1u << s->self;
+        send_to(ap, s, ap_shard_others(s), &ready);
+    }
+}
+
+bool quorum_is_copied(struct worker *w, const struct descriptor *d, uint32_t node)
+{
+    const struct kv_keyspace *k = keyspaces_find(w, d->keyspace);
+    if (w->ap == NULL || d->keyspace <= KV_KEYSPACE_DEFAULT || (k != NULL && k->mode != KV_MODE_AP)) return true;
+    if (k == NULL) return keyspaces_is_gone(w, d->keyspace);
+    ap_layout_learn(w->ap, d);
+    const struct ap_shard *s = ap_layout_find(&w->ap->layout, kv_key_slice(&d->from), NULL);
+    int member = s == NULL || s->epoch != ap_epoch(d) ? -1 : ap_shard_member(s, node);
+    if (member < 0) return false;
+    return (s->ready >> member & 1) != 0 || (!s->members[member].is_learner && !ap_reaches(w->ap, node));
+}
