@@ -168,6 +168,9 @@
 /* Fault injection: codes 184 to 187. */
 #define KV_OPS_FAULT(X) X(KVFAULT, 184, A, 1, 4, 0, 0, 0) /* server/admin/fault_command.h */
 
+/* Monitoring: codes 200 to 207. */
+#define KV_OPS_MONITOR(X) X(KVUSAGE, 200, R, 1, 1, 1, 1, 1) /* key; its stored size in bytes, or null */
+
 /* Users, rights and rate limits: codes 224 to 239. The first three go to partition 0 (server/commands/exec_access.h). */
 #define KV_OPS_ACCESS(X) \
     X(ACCESSEDIT, 224, W, 2, -1, 1, 1, 1) /* verb, words..; the table's new version */ \
@@ -185,6 +188,7 @@
     KV_OPS_TXN(X) \
     KV_OPS_COLLECTIONS(X) \
     KV_OPS_FAULT(X) \
+    KV_OPS_MONITOR(X) \
     KV_OPS_FIRST(X)
 /* clang-format on */
 

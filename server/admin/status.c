@@ -1,23 +1,22 @@
 #include <stdio.h>
 #include <stdlib.h>
-#include <sys/resource.h>
-#include <unistd.h>
 
 #include "client/base/text.h"
 #include "server/admin/health.h"
 #include "server/quorum/quorum.h"
 #include "server/admin/status.h"
+#include "server/admin/usage.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
 #include "server/cluster/nodes.h"
 #include "server/cluster/seats.h"
 #include "server/gateway/host.h"
+#include "server/gateway/traffic.h"
 #include "server/group/group.h"
 #include "server/net/peer.h"
 #include "server/net/siblings.h"
-#include "server/request/state.h"
 
-/* What the node says about itself: KVSTATUS (JSON), KVMAP, INFO. */
+/* What the node says about itself: KVSTATUS (JSON), KVMAP. */
 
 static int id_order(const void *a, const void *b)
 {
@@ -51,37 +50,6 @@ static void replica_json(const struct group *g, const struct raft_status *s, con
         }
     kv_buf_printf(out, "{\"id\":%u,\"node\":%u,\"role\":\"%s\",\"match\":%llu,\"active\":%s}", r->id, r->node,
                   roles[r->role], (unsigned long long)match, active ? "true" : "false");
-}
-
-/* Of all workers together. */
-static void stats_sum(const struct worker *w, struct store_stats *st)
-{
-    store_stats(w->store, st);
-    for (uint32_t k = 1; k < siblings_count(w); k++) {
-        const struct store_stats *x = &siblings_state(w, k)->stats;
-        st->log_bytes += x->log_bytes;
-        st->checkpoint_bytes += x->checkpoint_bytes;
-        st->memtable_bytes += x->memtable_bytes;
-        st->frozen_bytes += x->frozen_bytes;
-        st->checkpoints += x->checkpoints;
-        st->syncs += x->syncs;
-        st->appends += x->appends;
-    }
-}
-
-struct reads {
-    uint64_t of[KV_LEVEL_ANY + 1], rounds, served[2];
-};
-static struct reads reads_sum(const struct worker *w)
-{
-    struct reads r = {.rounds = w->replicas->read_rounds, .served = {w->replicas->loads.served[0], w->replicas->loads.served[1]}};
-    memcpy(r.of, w->replicas->reads, sizeof r.of);
-    for (uint32_t k = 1; k < siblings_count(w); k++) {
-        r.rounds += siblings_state(w, k)->read_rounds;
-        for (int kind = 0; kind < 2; kind++) r.served[kind] += siblings_state(w, k)->served[kind];
-        for (int level = 0; level <= KV_LEVEL_ANY; level++) r.of[level] += siblings_state(w, k)->reads[level];
-    }
-    return r;
 }
 
 static bool is_full(const struct worker *w)
@@ -131,11 +99,23 @@ static void groups_merge(struct worker *w, struct kv_slice others, struct kv_buf
     kv_buf_free(&text);
 }
 
+static void links_json(const struct worker *w, struct kv_buf *out)
+{
+    const struct nodes_entry *n;
+    const char *comma = "";
+    kv_buf_append_text(out, ",\"links\":[");
+    for (uint32_t i = 0; (n = nodes_at(w, i)) != NULL; i++) {
+        if (n->id == w->node_id || n->state == KV_NODE_REMOVED) continue;
+        kv_buf_printf(out, "%s{\"node\":%u,\"up\":%s}", comma, n->id, peer_connected(w->peers, n->id) ? "true" : "false");
+        comma = ",";
+    }
+    kv_buf_append_u8(out, ']');
+}
+
 void status_json(struct worker *w, struct kv_buf *out, struct kv_slice others)
 {
-    struct store_stats st;
-    struct reads reads = reads_sum(w);
-    stats_sum(w, &st);
+    struct store_stats st = node_store_stats(w);
+    struct node_reads reads = node_reads(w);
     uint64_t now = env_now_ns(w->env), id = store_id(w->store);
     uint8_t store[8];
     uint32_t keyspaces;
@@ -151,6 +131,8 @@ void status_json(struct worker *w, struct kv_buf *out, struct kv_slice others)
     kv_json_string(out, kv_str(w->config->cluster_name));
     health_json(w, out);
     quorum_status_json(w, out);
+    links_json(w, out);
+    traffic_json(host_traffic(w->host), out);
     kv_buf_printf(out,
                   ",\"version\":\"%s\",\"uptime_ms\":%llu,\"full\":%s,\"clock_alarm\":%s,\"clock_ahead_ms\":%lld,\"log_bytes\":%llu,"
                   "\"disk_bytes\":%llu,\"memtable_bytes\":%llu,\"connections\":%u,\"peers\":%u,\"workers\":%u,\"directory\":%llu,\"served\":{\"reads\":%llu,\"writes\":%llu},"
@@ -186,7 +168,7 @@ void status_groups(struct worker *w, struct kv_buf *out)
                       s.lease_held ? "true" : "false", s.quiet ? "true" : "false", g->load.rates[LOAD_READ], g->load.rates[LOAD_WRITE]);
         if (load_is_sized(g)) kv_buf_printf(out, "%llu", (unsigned long long)load_bytes(g));
         else kv_buf_append_text(out, "null"); /* soon after it was split or merged */
-        kv_buf_append_text(out, ",\"replicas\":[");
+        kv_buf_printf(out, ",\"keys\":%llu,\"replicas\":[", (unsigned long long)store_tally(w->store, g->id).keys);
         for (uint32_t i = 0; i < g->descriptor.replica_count; i++) {
             if (i > 0) kv_buf_append_u8(out, ',');
             replica_json(g, &s, &g->descriptor.replicas[i], out);
@@ -252,106 +234,4 @@ void status_map(struct worker *w, struct kv_buf *out)
     kv_map_encode(&map, out);
     free(map.partitions);
     free(map.keyspaces);
-}
-
-static bool section_is(const char *asked, const char *name)
-{
-    return asked[0] == '\0' || strcmp(asked, name) == 0 || strcmp(asked, "all") == 0 ||
-           strcmp(asked, "everything") == 0 || strcmp(asked, "default") == 0;
-}
-
-/* Memory of this process in bytes; zero where the system does not tell. */
-static void memory_read(uint64_t *resident, uint64_t *own)
-{
-    char line[128] = "", *at = line; /* "size resident shared ...", in pages */
-    FILE *f = fopen("/proc/self/statm", "re");
-    if (f != NULL && fgets(line, sizeof line, f) == NULL) line[0] = '\0';
-    if (f != NULL) fclose(f);
-    (void)strtoull(line, &at, 10);
-    uint64_t pages = strtoull(at, &at, 10), shared = strtoull(at, &at, 10);
-    uint64_t page = (uint64_t)sysconf(_SC_PAGESIZE);
-    *resident = pages * page;
-    *own = (pages - shared) * page; /* the rest is the state's file, mapped */
-}
-
-/* What redis-cli --stat and monitors for Redis read, with Redis' names. */
-static void info_process(const struct worker *w, const char *section, struct kv_buf *out)
-{
-    struct host_stats stats = host_stats(w->host);
-    struct reads reads = reads_sum(w);
-    if (section_is(section, "stats"))
-        kv_buf_printf(out,
-                      "# Stats\r\ntotal_connections_received:%llu\r\ntotal_commands_processed:%llu\r\n"
-                      "kvd_reads_linearizable:%llu\r\nkvd_reads_lease:%llu\r\nkvd_reads_bounded:%llu\r\nkvd_reads_any:%llu\r\n"
-                      "kvd_read_rounds:%llu\r\nkvd_reads_sent:%llu\r\n\r\n",
-                      (unsigned long long)stats.connections, (unsigned long long)stats.commands,
-                      (unsigned long long)reads.of[KV_LEVEL_LINEARIZABLE], (unsigned long long)reads.of[KV_LEVEL_LEASE],
-                      (unsigned long long)reads.of[KV_LEVEL_BOUNDED], (unsigned long long)reads.of[KV_LEVEL_ANY],
-                      (unsigned long long)reads.rounds, (unsigned long long)w->reads_sent);
-    struct rusage used;
-    if (section_is(section, "cpu") && getrusage(RUSAGE_SELF, &used) == 0)
-        kv_buf_printf(out, "# CPU\r\nused_cpu_sys:%lld.%06ld\r\nused_cpu_user:%lld.%06ld\r\n\r\n",
-                      (long long)used.ru_stime.tv_sec, (long)used.ru_stime.tv_usec, (long long)used.ru_utime.tv_sec,
-                      (long)used.ru_utime.tv_usec);
-}
-
-void status_info(void *node, bool on_cluster_face, const char *section, struct kv_buf *out)
-{
-    struct worker *w = node;
-    struct store_stats st;
-    stats_sum(w, &st);
-    uint64_t uptime = (env_now_ns(w->env) - w->started_ns) / 1000000000u;
-    if (section_is(section, "server"))
-        kv_buf_printf(out,
-                      "# Server\r\nredis_version:7.0.15\r\nkvd_version:%s\r\nredis_mode:%s\r\ntcp_port:%llu\r\n"
-                      "uptime_in_seconds:%llu\r\nuptime_in_days:%llu\r\nkvd_node:%u\r\nkvd_cluster:%s\r\n\r\n",
-                      KVD_VERSION, on_cluster_face ? "cluster" : "standalone",
-                      (unsigned long long)(on_cluster_face ? w->config->resp_cluster_port : w->config->resp_port),
-                      (unsigned long long)uptime,
-                      (unsigned long long)(uptime / 86400), w->node_id, w->config->cluster_name);
-    if (section_is(section, "clients"))
-        kv_buf_printf(out, "# Clients\r\nconnected_clients:%u\r\nmaxclients:%llu\r\nblocked_clients:%u\r\n\r\n",
-                      host_connections(w->host), (unsigned long long)w->config->connections_max,
-                      host_stats(w->host).waiting);
-    if (section_is(section, "memory")) {
-        uint64_t resident, own;
-        memory_read(&resident, &own);
-        kv_buf_printf(out,
-                      "# Memory\r\nused_memory:%llu\r\nused_memory_rss:%llu\r\nkvd_memtable_bytes:%llu\r\n"
-                      "kvd_memtable_bytes_max:%llu\r\nkvd_memory_budget:%llu\r\nkvd_writes_delayed:%llu\r\n\r\n",
-                      (unsigned long long)own, (unsigned long long)resident,
-                      (unsigned long long)(st.memtable_bytes + st.frozen_bytes),
-                      (unsigned long long)w->config->storage_memtable, (unsigned long long)w->config->memory,
-                      (unsigned long long)w->routing->backpressure.delayed);
-    }
-    if (section_is(section, "persistence"))
-        kv_buf_printf(out,
-                      "# Persistence\r\nloading:0\r\nkvd_log_bytes:%llu\r\nkvd_checkpoint_bytes:%llu\r\n"
-                      "kvd_checkpoints:%llu\r\nkvd_log_syncs:%llu\r\nkvd_log_appends:%llu\r\nkvd_disk_full:%d\r\n\r\n",
-                      (unsigned long long)st.log_bytes, (unsigned long long)st.checkpoint_bytes,
-                      (unsigned long long)st.checkpoints, (unsigned long long)st.syncs, (unsigned long long)st.appends,
-                      is_full(w));
-    if (section_is(section, "replication")) {
-        uint32_t led = 0, led_by = 0, cursor = 0, count = w->groups.count;
-        uint64_t id;
-        void *v;
-        while (kv_map_next(&w->groups, &cursor, &id, &v)) {
-            const struct group *g = v;
-            led += group_leads(g);
-            led_by += g->leader != 0;
-        }
-        for (uint32_t k = 1; k < siblings_count(w); k++) {
-            const struct seat_counts *there = seats_counts(w, k);
-            led += there->leads;
-            led_by += there->led_by;
-            count += there->replicas;
-        }
-        kv_buf_printf(out,
-                      "# Replication\r\nrole:master\r\nconnected_slaves:%u\r\nkvd_workers:%u\r\nkvd_groups:%u\r\nkvd_groups_led:%u\r\n"
-                      "kvd_groups_with_leader:%u\r\nkvd_clock_alarm:%d\r\nkvd_clock_ahead_ms:%lld\r\n\r\n",
-                      peer_connected_count(w->peers), siblings_count(w), count, led, led_by, w->clock.alarm,
-                      (long long)w->clock.ahead_ms);
-    }
-    info_process(w, section, out);
-    if (section_is(section, "cluster")) kv_buf_printf(out, "# Cluster\r\ncluster_enabled:%d\r\n\r\n", on_cluster_face);
 }

@@ -280,6 +280,8 @@ enum kv_err config_set(struct config *c, const char *key, const char *text, char
     if (err == KV_OK && row == &rows[CONFIG_ROW_resp_port] &&
         c->places[CONFIG_ROW_resp_cluster_port] == CONFIG_PLACE_DEFAULT)
         c->resp_cluster_port = config_cluster_port(c->resp_port);
+    if (err == KV_OK && row == &rows[CONFIG_ROW_resp_port] && c->places[CONFIG_ROW_http_port] == CONFIG_PLACE_DEFAULT)
+        c->http_port = c->resp_port == 0 || c->resp_port > UINT16_MAX - 3 ? 0 : c->resp_port + 3;
     return err;
 }
 

@@ -47,6 +47,11 @@
     X(tls_cert, "tls.cert", TEXT, "", 0, 255, "PEM certificate chain; with it the Redis and HTTP ports speak only TLS; read again on SIGHUP") \
     X(tls_key, "tls.key", TEXT, "", 0, 255, "PEM private key of tls.cert, not encrypted; read again on SIGHUP") \
     X(resp_deadline, "resp.deadline", DURATION, "2s", 1000000, 3600000000000, "how long a Redis request may wait for a leader or a quorum")                                                                                    \
+    X(http_host, "http.host", TEXT, "", 0, 63, "address of the HTTP port; empty: resp.host") \
+    X(http_port, "http.port", NUMBER, "7403", 0, 65535, "HTTP port; unless given: resp.port + 3, if that is free; 0 turns it off") \
+    X(http_names, "http.names", TEXT, "", 0, 255, "host names, with commas, under which HTTP clients may reach this node, besides addresses and node names") \
+    X(http_origins, "http.origins", TEXT, "", 0, 255, "origins, with commas, of other web pages that may use the HTTP API") \
+    X(slowlog_threshold, "slowlog.threshold", DURATION, "100ms", 0, 3600000000000, "client requests that take this long are kept for SLOWLOG") \
     X(client_keys, "client.keys", TEXT, "", 0, 255, "file with one public key (64 hex digits) a line, read again on SIGHUP; empty: clients.keys in the data directory")                                                        \
     X(fault_enabled, "fault.enabled", BOOL, "false", 0, 1, "allow `kvctl fault` to cut and delay the links between nodes") \
     X(log_level, "log.level", TEXT, "info", 1, 255, "error, warn, info or debug, or module=level,..")                                                                                                                          \

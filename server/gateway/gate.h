@@ -98,6 +98,7 @@ struct gate_services {
     /* Ranges in ascending order, together all slots; *slot from 0. Nodes by id; *cursor from 0. */
     bool (*range_next)(void *node, uint32_t *slot, struct gate_range *out);
     bool (*node_next)(void *node, uint32_t *cursor, struct gate_node *out);
+    struct traffic *traffic; /* traffic.h; may be NULL */
     uint32_t value_bytes_max;
     uint64_t output_bytes_max; /* beyond it feed() returns KV_BUSY until drained */
 };

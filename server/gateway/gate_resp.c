@@ -2,6 +2,7 @@
 #include "client/base/hash.h"
 #include "server/commands/exec.h"
 #include "server/gateway/gate_resp_multi.h"
+#include "server/gateway/traffic.h"
 #include <assert.h>
 #include <ctype.h>
 #include <stdio.h>
@@ -203,7 +204,11 @@ static enum kv_err run_local(struct gate *g, const struct resp_command *command,
                              const struct kv_slice *args, uint32_t n)
 {
     struct resp_conn *c = resp_conn(g);
-    switch (command->run(g, args, n, &c->scratch)) {
+    enum resp_ran ran = command->run(g, args, n, &c->scratch);
+    if (ran != RESP_WAITS)
+        traffic_local(g->services->traffic, (uint32_t)(command - resp_commands),
+                      env_now_ns(g->services->env) - c->active_ns, kv_buf_slice(&c->scratch));
+    switch (ran) {
     case RESP_RAN: return answer(g, &c->scratch);
     case RESP_LATER: return KV_OK;
     case RESP_WAITS: return KV_BUSY;

@@ -199,6 +199,8 @@ typedef enum resp_ran resp_run(struct gate *g, const struct kv_slice *a, uint32_
     X("INFO", info, 0, -1, "loading", "server", "1.0.0", "Information and statistics of the node")                     \
     X("CONFIG", config, 1, -1, "admin", "server", "2.0.0", "Get or set the node's configuration")                      \
     X("BGSAVE", bgsave, 0, 1, "admin", "server", "1.0.0", "Begins a checkpoint of this node")                          \
+    X("SLOWLOG", slowlog, 1, -1, "admin", "server", "2.2.12", "The slowest recent requests to this node")              \
+    X("MEMORY", memory, 1, -1, "readonly", "server", "4.0.0", "The stored size of a key")                              \
     X("TIME", time, 0, 0, "fast", "server", "2.6.0", "The node's wall clock")                                          \
     X("WAIT", wait, 2, 2, "noscript", "generic", "3.0.0", "Followers that hold the writes so far")                     \
     X("CLUSTER", cluster, 1, -1, "", "cluster", "3.0.0", "Slots, nodes and which has which")                           \

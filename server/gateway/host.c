@@ -11,6 +11,7 @@
 #include "server/cluster/nodes.h"
 #include "server/core/feature.h"
 #include "server/gateway/auth.h"
+#include "server/gateway/traffic.h"
 #include "server/gateway/tls.h"
 #include "server/net/peer.h"
 #include "server/net/siblings.h"
@@ -72,6 +73,7 @@ struct host {
     uint64_t access_serial; /* that the connections were last checked against */
     uint64_t commands; /* of connections that are gone */
     bool stopping;
+    struct traffic traffic;
 };
 
 static struct conn *conn_of(struct gate *g)
@@ -339,6 +341,7 @@ void host_prefetch(const struct request *r)
 static void request_done(struct request *r, const struct kv_reply *reply)
 {
     struct conn *c = r->owner;
+    if (!c->gate.is_node) traffic_end(&c->h->traffic, &c->gate, r, reply);
     if (host_answered(&c->gate)) c->gate.ops->reply(&c->gate, reply);
 }
 
@@ -381,6 +384,7 @@ static enum kv_err submit(struct gate *g, const struct kv_request *body)
     g->pending++;
     c->window_bytes += cost;
     c->h->window_bytes += cost;
+    if (!g->is_node) traffic_begin(r);
     if (g->is_node) request_start(r);
     else access_start(r, &g->caller, &g->peer);
     return KV_OK;
@@ -564,6 +568,7 @@ enum kv_err host_create(struct worker *w, struct host **out)
                                          .has_transactions = has_transactions,
                                          .ap_keyspace = ap_keyspace,
                                          .checkpoint = checkpoint,
+                                         .traffic = &h->traffic,
                                          .owner = cluster_face_owner,
                                          .range_next = cluster_face_range_next,
                                          .node_next = cluster_face_node_next,
@@ -708,6 +713,11 @@ void host_recheck_clients(struct host *h)
 {
     access_files_changed(h->w);
     close_revoked(h);
+}
+
+const struct traffic *host_traffic(const struct host *h)
+{
+    return &h->traffic;
 }
 
 uint32_t host_connections(const struct host *h)

@@ -52,6 +52,14 @@ void siblings_say_seat(struct worker *w, const void *seat, size_t size, struct k
 
 /* ---- what worker 0 knows of the others ---- */
 
+enum { CENSUS_KEYSPACES = 16 }; /* by id: as many as Redis has databases */
+struct key_census {             /* for INFO */
+    struct key_count {
+        uint64_t keys, expiring;
+    } held[CENSUS_KEYSPACES], led; /* on all replicas here; on those that lead a partition of `default` */
+    uint64_t expired;
+};
+
 struct sibling_state {
     bool poisoned, full, damaged; /* store_damage() */
     bool impaired;                /* its store may have forgotten replicas that it held: its birthmark is */
@@ -61,6 +69,7 @@ struct sibling_state {
     uint32_t store_format, feature_level;
     uint32_t stall, rolled_back; /* as in group/state.h */
     struct store_stats stats;
+    struct key_census census;
     uint64_t reads[KV_LEVEL_ANY + 1], read_rounds, served[2]; /* served: by load_kind */
 };
 const struct sibling_state *siblings_state(const struct worker *w, uint32_t index);

@@ -53,6 +53,12 @@ struct request {
     uint32_t partition;   /* where it was last sent */
     uint32_t range_epoch; /* READING: of the partition when it was routed there */
     uint64_t scan_wall_ms; /* KVSCAN, KVCOUNT: the time of the first attempt here; 0: none yet */
+    struct { /* of a client's request (gateway/traffic.h); its arguments may be gone when it ends */
+        uint64_t started_ns;
+        uint32_t arg_count, key_size;
+        uint16_t op;
+        uint8_t key[38];
+    } trace;
 };
 /* Thousands are open at a time, so each is met in memory again, not in the processor's cache. */
 enum { REQUEST_LINE_BYTES = 64,

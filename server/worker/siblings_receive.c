@@ -1,3 +1,4 @@
+#include "server/admin/usage.h"
 #include "server/cluster/upgrade.h"
 #include "server/control/seats_plan.h"
 #include "server/group/founding.h"
@@ -204,6 +205,7 @@ static void say_up(struct worker *w)
     now.feature_level = w->feature_level;
     now.handed_over = w->loop->handed_over;
     store_stats(w->store, &now.stats);
+    worker_census(w, &now.census);
     memcpy(now.reads, w->replicas->reads, sizeof now.reads);
     now.read_rounds = w->replicas->read_rounds;
     now.served[LOAD_READ] = w->replicas->loads.served[LOAD_READ];

@@ -1,0 +1,192 @@
+#include <ctype.h>
+#include <inttypes.h>
+#include <unistd.h>
+
+#include "server/admin/status.h"
+#include "server/admin/usage.h"
+#include "server/cluster/seats.h"
+#include "server/gateway/gate_resp.h"
+#include "server/gateway/host.h"
+#include "server/gateway/traffic.h"
+#include "server/group/group.h"
+#include "server/request/state.h"
+
+/* INFO. A field has Redis' name where it means the same; the others begin with kvd_. */
+struct info {
+    const struct worker *w;
+    bool on_cluster_face;
+    struct kv_buf *out;
+};
+
+static void number(const struct info *i, const char *name, uint64_t value)
+{
+    kv_buf_printf(i->out, "%s:%" PRIu64 "\r\n", name, value);
+}
+
+static void text(const struct info *i, const char *name, const char *value)
+{
+    kv_buf_printf(i->out, "%s:%s\r\n", name, value);
+}
+
+static void info_server(const struct info *i)
+{
+    const struct worker *w = i->w;
+    uint64_t uptime = (env_now_ns(w->env) - w->started_ns) / KV_SECONDS(1);
+    text(i, "redis_version", "7.0.15");
+    text(i, "kvd_version", KVD_VERSION);
+    text(i, "redis_mode", i->on_cluster_face ? "cluster" : "standalone");
+    number(i, "process_id", (uint64_t)getpid());
+    number(i, "tcp_port", i->on_cluster_face ? w->config->resp_cluster_port : w->config->resp_port);
+    number(i, "uptime_in_seconds", uptime);
+    number(i, "uptime_in_days", uptime / 86400);
+    number(i, "kvd_node", w->node_id);
+    text(i, "kvd_cluster", w->config->cluster_name);
+}
+
+static void info_clients(const struct info *i)
+{
+    number(i, "connected_clients", host_connections(i->w->host));
+    number(i, "maxclients", i->w->config->connections_max);
+    number(i, "blocked_clients", host_stats(i->w->host).waiting);
+}
+
+static void info_memory(const struct info *i)
+{
+    struct process_usage u = process_usage();
+    struct store_stats st = node_store_stats(i->w);
+    number(i, "used_memory", u.own_bytes);
+    kv_buf_printf(i->out, "used_memory_human:%.2fM\r\n", (double)u.own_bytes / (1 << 20));
+    number(i, "used_memory_rss", u.resident_bytes);
+    number(i, "maxmemory", 0);
+    text(i, "maxmemory_policy", "noeviction");
+    number(i, "kvd_memtable_bytes", st.memtable_bytes + st.frozen_bytes);
+    number(i, "kvd_memtable_bytes_max", i->w->config->storage_memtable);
+    number(i, "kvd_memory_budget", i->w->config->memory);
+    number(i, "kvd_writes_delayed", i->w->routing->backpressure.delayed);
+}
+
+static void info_persistence(const struct info *i)
+{
+    struct store_stats st = node_store_stats(i->w);
+    number(i, "loading", 0);
+    number(i, "kvd_log_bytes", st.log_bytes);
+    number(i, "kvd_checkpoint_bytes", st.checkpoint_bytes);
+    number(i, "kvd_checkpoints", st.checkpoints);
+    number(i, "kvd_log_syncs", st.syncs);
+    number(i, "kvd_log_appends", st.appends);
+    number(i, "kvd_disk_full", siblings_node_is_full(i->w));
+}
+
+static void info_replication(const struct info *i)
+{
+    const struct worker *w = i->w;
+    uint32_t led = 0, led_by = 0, cursor = 0, count = w->groups.count;
+    uint64_t id;
+    void *v;
+    while (kv_map_next(&w->groups, &cursor, &id, &v)) {
+        const struct group *g = v;
+        led += group_leads(g);
+        led_by += g->leader != 0;
+    }
+    for (uint32_t k = 1; k < siblings_count(w); k++) {
+        const struct seat_counts *there = seats_counts(w, k);
+        led += there->leads;
+        led_by += there->led_by;
+        count += there->replicas;
+    }
+    text(i, "role", "master");
+    number(i, "connected_slaves", peer_connected_count(w->peers));
+    number(i, "kvd_workers", siblings_count(w));
+    number(i, "kvd_groups", count);
+    number(i, "kvd_groups_led", led);
+    number(i, "kvd_groups_with_leader", led_by);
+    number(i, "kvd_clock_alarm", w->clock.alarm);
+    kv_buf_printf(i->out, "kvd_clock_ahead_ms:%lld\r\n", (long long)w->clock.ahead_ms);
+}
+
+static void info_stats(const struct info *i)
+{
+    struct host_stats stats = host_stats(i->w->host);
+    struct node_reads reads = node_reads(i->w);
+    const struct traffic *t = host_traffic(i->w->host);
+    number(i, "total_connections_received", stats.connections);
+    number(i, "total_commands_processed", stats.commands);
+    number(i, "keyspace_hits", t->hits);
+    number(i, "keyspace_misses", t->misses);
+    number(i, "expired_keys", node_census(i->w).expired);
+    number(i, "evicted_keys", 0);
+    for (int level = 0; level <= KV_LEVEL_ANY; level++)
+        kv_buf_printf(i->out, "kvd_reads_%s:%" PRIu64 "\r\n", kv_level_text((enum kv_level)level), reads.of[level]);
+    number(i, "kvd_read_rounds", reads.rounds);
+    number(i, "kvd_reads_sent", i->w->reads_sent);
+}
+
+static void info_cpu(const struct info *i)
+{
+    struct process_usage u = process_usage();
+    kv_buf_printf(i->out, "used_cpu_sys:%.6f\r\nused_cpu_user:%.6f\r\n", u.system_seconds, u.user_seconds);
+}
+
+static void command_line(const struct info *i, const char *name, const struct traffic_command *c)
+{
+    kv_buf_append_text(i->out, "cmdstat_");
+    for (; *name != '\0'; name++) kv_buf_append_u8(i->out, (uint8_t)tolower(*name));
+    kv_buf_printf(i->out,
+                  ":calls=%" PRIu64 ",usec=%" PRIu64 ",usec_per_call=%.2f,rejected_calls=%" PRIu64
+                  ",failed_calls=%" PRIu64 "\r\n",
+                  c->calls - c->rejected, c->total_ns / 1000, (double)c->total_ns / 1000 / (double)c->calls,
+                  c->rejected, c->failed);
+}
+
+static void info_commandstats(const struct info *i)
+{
+    const struct traffic *t = host_traffic(i->w->host);
+    for (uint32_t op = 0; op <= KV_OP_CODE_MAX; op++)
+        if (t->commands[op].calls > 0) command_line(i, kv_op_info(op)->name, &t->commands[op]);
+    for (uint32_t k = 0; k < resp_command_count; k++)
+        if (t->local_commands[k].calls > 0) command_line(i, resp_commands[k].name, &t->local_commands[k]);
+}
+
+static void info_cluster(const struct info *i)
+{
+    number(i, "cluster_enabled", i->on_cluster_face);
+}
+
+/* A database's number is what SELECT takes. Cluster clients add up the masters, so they are told the keys led here. */
+static void info_keyspace(const struct info *i)
+{
+    struct key_census census = node_census(i->w);
+    for (uint32_t id = KV_KEYSPACE_DEFAULT; id < (i->on_cluster_face ? KV_KEYSPACE_DEFAULT + 1 : CENSUS_KEYSPACES);
+         id++) {
+        struct key_count count = i->on_cluster_face ? census.led : census.held[id];
+        if (count.keys > 0)
+            kv_buf_printf(i->out, "db%u:keys=%" PRIu64 ",expires=%" PRIu64 ",avg_ttl=0\r\n",
+                          id == KV_KEYSPACE_DEFAULT ? 0 : id, count.keys, count.expiring);
+    }
+}
+
+void status_info(void *node, bool on_cluster_face, const char *section, struct kv_buf *out)
+{
+    static const struct {
+        const char *name, *title;
+        void (*write)(const struct info *i);
+    } sections[] = {{"server", "Server", info_server},
+                    {"clients", "Clients", info_clients},
+                    {"memory", "Memory", info_memory},
+                    {"persistence", "Persistence", info_persistence},
+                    {"replication", "Replication", info_replication},
+                    {"stats", "Stats", info_stats},
+                    {"cpu", "CPU", info_cpu},
+                    {"commandstats", "Commandstats", info_commandstats},
+                    {"cluster", "Cluster", info_cluster},
+                    {"keyspace", "Keyspace", info_keyspace}};
+    bool is_all = strcmp(section, "all") == 0 || strcmp(section, "everything") == 0;
+    bool is_default = section[0] == '\0' || strcmp(section, "default") == 0;
+    for (size_t k = 0; k < sizeof sections / sizeof sections[0]; k++) {
+        bool is_implied = is_all || (is_default && sections[k].write != info_commandstats);
+        if (!is_implied && strcmp(section, sections[k].name) != 0) continue;
+        kv_buf_printf(out, "# %s\r\n", sections[k].title);
+        sections[k].write(&(struct info){node, on_cluster_face, out});
+        kv_buf_append_text(out, "\r\n");
+    }
+}

@@ -1,0 +1,23 @@
+#ifndef SERVER_ADMIN_USAGE_H
+#define SERVER_ADMIN_USAGE_H
+#include "server/net/siblings.h"
+
+/* What a node uses and holds. The node_ functions add up all workers, and are for worker 0. */
+
+struct process_usage { /* zero where the system does not tell */
+    uint64_t resident_bytes;
+    uint64_t own_bytes; /* without mapped files */
+    double user_seconds, system_seconds;
+};
+struct process_usage process_usage(void);
+
+struct store_stats node_store_stats(const struct worker *w);
+
+struct node_reads {
+    uint64_t of[KV_LEVEL_ANY + 1], rounds, served[2];
+};
+struct node_reads node_reads(const struct worker *w);
+
+void worker_census(const struct worker *w, struct key_census *sum); /* adds this worker's keys */
+struct key_census node_census(const struct worker *w);
+#endif
