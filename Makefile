@@ -162,6 +162,7 @@ clean: ## remove build/
 	rm -rf $(BUILD)
 .PHONY: all help deps deps-test deps-dev run test format install uninstall deb clean
 
+include server/http/targets.mk
 include tools/package/libkv.mk
 include tests/targets.mk
 include jepsen/targets.mk

@@ -15,6 +15,7 @@
 #include "server/core/node.h"
 #include "server/core/resources.h"
 #include "server/gateway/host.h"
+#include "server/http/http.h"
 #include "server/gateway/tls.h"
 #include "server/worker/lanes.h"
 #include "server/worker/worker.h"
@@ -429,6 +430,7 @@ static int run(struct process *p)
     env_uv_signal(p->uv, SIGINT, on_signal, p);
     env_uv_signal(p->uv, SIGHUP, on_hangup, p);
     err = worker_start(p->worker, why, sizeof why);
+    if (err == KV_OK) err = http_start(p->worker, why, sizeof why);
     if (err != KV_OK) abandon_start(why);
     if (lanes_run(p->lanes) != KV_OK)
         abandon_start("cannot start a worker's thread; next: raise ulimit -v or ulimit -u");
@@ -441,7 +443,9 @@ static int run(struct process *p)
     lanes_join(p->lanes);
     JOURNAL(&p->journal, main, INFO, "stopped", "clean=%d", !p->failed);
     code = p->failed ? 1 : 0;
+    struct http_server *http = p->worker->http;
     worker_destroy(p->worker);
+    http_destroy(http);
     lanes_destroy(p->lanes);
     crash_watch(-1);
     disk_uv_destroy(p->disk); /* its threads may still use the checkpoint */

@@ -75,6 +75,7 @@ struct worker {
     struct control *control;     /* control/ */
     struct host *host;           /* gateway/ */
     struct auth *auth;           /* gateway/ */
+    struct http_server *http;    /* http/; NULL: off */
     struct loop *loop;           /* worker/ */
 
     /* Calls upward (worker/wiring.c). */

@@ -1,0 +1,280 @@
+#include <inttypes.h>
+
+#include "client/base/text.h"
+#include "client/wire/job.h"
+#include "client/wire/resp.h"
+#include "server/cluster/keyspaces.h"
+#include "server/cluster/map.h"
+#include "server/cluster/nodes.h"
+#include "server/gateway/host.h"
+#include "server/http/exchange.h"
+#include "server/request/request.h"
+
+/* What operators and the dashboard ask: status, the map, hot keys, jobs, new keyspaces and injected faults. */
+enum { RELAY_MS = 1000, HOT_DEFAULT = 20, RECORD_BYTES_MAX = 16 << 20 };
+
+static void respond_bulk_json(struct http_exchange *x, const struct kv_reply *reply)
+{
+    struct kv_buf json = {0};
+    if (http_failed(x, reply)) return;
+    kv_buf_append_slice(&json, http_bulk(reply->value));
+    http_respond_json(x, 200, &json);
+}
+
+static bool refuse_unless(struct http_exchange *x, bool is_allowed)
+{
+    return is_allowed || http_refuse(x, 403, KV_DENIED, "user %s needs the right to read all keyspaces",
+                                     x->connection->gate->caller.name);
+}
+
+/* ---- questions to any node ---- */
+
+static void relay_done(struct request *r, const struct kv_reply *reply)
+{
+    struct gate *g = r->owner;
+    if (host_answered(g)) g->ops->reply(g, reply);
+}
+
+/* Asks the node that the query names. Nodes trust each other, so for another node the caller's right is checked here. */
+static void ask_node(struct http_exchange *x, enum kv_op op, const struct kv_slice *args, uint32_t count, bool may)
+{
+    struct worker *w = x->connection->w;
+    uint64_t node = w->node_id;
+    if (!refuse_unless(x, may) || !http_field_number(x, HTTP_NODE, UINT32_MAX, &node)) return;
+    if (node == w->node_id) {
+        http_submit(x, op, args, count, respond_bulk_json);
+        return;
+    }
+    if (nodes_find(w, (uint32_t)node) == NULL) {
+        http_refuse(x, 404, KV_NOT_FOUND, "there is no node %" PRIu64, node);
+        return;
+    }
+    struct request *r = request_make(w);
+    if (r == NULL) {
+        http_refuse(x, 503, KV_BUSY, "the node is over limit.queue");
+        return;
+    }
+    r->body = (struct kv_request){.op = op, .args = args, .arg_count = count, .keyspace = KV_KEYSPACE_DEFAULT};
+    r->deadline_ns = worker_event_now_ns(w) + KV_MS(RELAY_MS);
+    r->partition = UINT32_MAX;
+    r->done = relay_done;
+    r->owner = x->connection->gate;
+    r->owner_id = x->id;
+    x->on_reply = respond_bulk_json;
+    x->connection->gate->pending++;
+    if (request_own(r) && peer_forward(w->peers, (uint32_t)node, r) != KV_OK)
+        request_fail(r, KV_UNAVAILABLE, "this node has no link to that one");
+    worker_turn(w);
+}
+
+void http_status(struct http_exchange *x)
+{
+    ask_node(x, KV_OP_KVSTATUS, NULL, 0, access_may_monitor(x->connection->w, &x->connection->gate->caller));
+}
+
+void http_hot(struct http_exchange *x)
+{
+    uint64_t limit = HOT_DEFAULT;
+    char digits[21];
+    if (!http_field_number(x, HTTP_LIMIT, REQUEST_HOT_MAX, &limit)) return;
+    struct kv_slice arg = kv_slice(digits, kv_format_i64((int64_t)limit, digits));
+    ask_node(x, KV_OP_KVHOT, &arg, 1,
+             access_allows(x->connection->w, &x->connection->gate->caller, ACCESS_CLUSTER, RIGHT_READ));
+}
+
+/* ---- the map ---- */
+
+static void nodes_json(const struct worker *w, struct kv_buf *out)
+{
+    const struct nodes_entry *n;
+    const char *comma = "";
+    for (uint32_t i = 0; (n = nodes_at(w, i)) != NULL; i++) {
+        char roles[KV_NODE_ROLES_TEXT_BYTES];
+        if (n->state == KV_NODE_REMOVED) continue;
+        kv_node_roles_text(n->roles, roles);
+        kv_buf_printf(out, "%s{\"id\":%u,\"state\":\"%s\",\"roles\":\"%s\",\"native\":%u,\"resp\":%u,\"http\":%u,",
+                      comma, n->id, kv_node_state_text(n->state), roles, n->native, n->resp, http_port_of(w, n));
+        http_json_member(out, "host", kv_str(n->host));
+        kv_buf_append_u8(out, ',');
+        http_json_member(out, "zone", kv_str(n->zone));
+        kv_buf_append_u8(out, '}');
+        comma = ",";
+    }
+}
+
+static void keyspace_json(const struct kv_keyspace *k, struct kv_buf *out)
+{
+    kv_buf_printf(out, "{\"id\":%u,\"kind\":\"%s\",\"mode\":\"%s\",", k->id, kv_key_kind_text(k->kind),
+                  kv_mode_text(k->mode));
+    if (k->mode == KV_MODE_AP) kv_buf_printf(out, "\"conflict\":\"%s\",", kv_conflict_text(k->conflict));
+    http_json_member(out, "name", k->name);
+    kv_buf_append_u8(out, '}');
+}
+
+static void partitions_json(const struct worker *w, struct kv_buf *out)
+{
+    const struct partition *p;
+    for (uint32_t i = 0; (p = map_at(w, i)) != NULL; i++) {
+        const struct descriptor *d = map_descriptor(p);
+        kv_buf_printf(out, "%s{\"id\":%u,\"keyspace\":%u,\"leader\":%u,\"nodes\":[", i > 0 ? "," : "", d->id,
+                      d->keyspace, map_leader(p));
+        for (uint32_t r = 0; r < d->replica_count; r++)
+            kv_buf_printf(out, "%s%u", r > 0 ? "," : "", d->replicas[r].node);
+        kv_buf_append_text(out, "]}");
+    }
+}
+
+void http_cluster(struct http_exchange *x)
+{
+    const struct worker *w = x->connection->w;
+    struct kv_buf json = {0};
+    uint32_t count;
+    uint64_t directory;
+    const struct kv_keyspace *keyspaces = keyspaces_all(w, &count, &directory);
+    kv_buf_printf(&json, "{\"node\":%u,\"faults_enabled\":%s,", w->node_id,
+                  w->config->fault_enabled ? "true" : "false");
+    http_json_member(&json, "name", kv_str(w->config->cluster_name));
+    kv_buf_append_text(&json, ",\"nodes\":[");
+    nodes_json(w, &json);
+    kv_buf_append_text(&json, "],\"keyspaces\":[");
+    for (uint32_t i = 0; i < count; i++) {
+        if (i > 0) kv_buf_append_u8(&json, ',');
+        keyspace_json(&keyspaces[i], &json);
+    }
+    kv_buf_append_text(&json, "],\"partitions\":[");
+    partitions_json(w, &json);
+    kv_buf_append_text(&json, "]}");
+    http_respond_json(x, 200, &json);
+}
+
+/* ---- jobs ---- */
+
+void http_jobs_each(struct kv_slice reply, void (*each)(const struct kv_job *job, void *context), void *context)
+{
+    struct kv_arena arena;
+    struct resp_value v;
+    struct kv_job job;
+    kv_arena_init(&arena, RECORD_BYTES_MAX);
+    while (reply.size > 0 && resp_next(&reply, SIZE_MAX, &v) == KV_OK) {
+        kv_arena_reset(&arena);
+        if (v.type == RESP_BULK && kv_job_decode(v.text, &arena, &job) == KV_OK) each(&job, context);
+    }
+    kv_arena_free(&arena);
+}
+
+static void job_json(const struct kv_job *j, void *context)
+{
+    struct kv_buf *out = context;
+    const struct {
+        const char *name;
+        struct kv_slice text;
+    } texts[] = {{"name", j->name}, {"reason", j->reason}, {"unit", j->unit}, {"note", j->note}};
+    if (out->size > 0 && out->data[out->size - 1] == '}') kv_buf_append_u8(out, ',');
+    kv_buf_printf(out,
+                  "{\"id\":%" PRIu64
+                  ",\"kind\":\"%s\",\"state\":\"%s\",\"automatic\":%s,\"keyspace\":%u,\"partition\":%u,"
+                  "\"from\":%u,\"to\":%u,\"runner\":%u,\"done\":%" PRIu64 ",\"total\":%" PRIu64
+                  ",\"opened_ms\":%" PRIu64 ",\"ended_ms\":%" PRIu64,
+                  j->id, kv_job_kind_text(j->kind), kv_job_state_text(j->state), j->automatic ? "true" : "false",
+                  j->keyspace, j->partition, j->from, j->to, j->runner, j->done, j->total, j->opened_ms, j->ended_ms);
+    for (size_t i = 0; i < sizeof texts / sizeof texts[0]; i++) {
+        kv_buf_printf(out, ",\"%s\":", texts[i].name);
+        http_json_text(out, texts[i].text);
+    }
+    if (j->error != KV_OK) kv_buf_printf(out, ",\"error\":\"%s\"", kv_err_name(j->error));
+    kv_buf_append_u8(out, '}');
+}
+
+static void jobs_arrived(struct http_exchange *x, const struct kv_reply *reply)
+{
+    struct kv_buf json = {0};
+    bool is_list = !http_has(x, HTTP_NAME);
+    if (http_failed(x, reply)) return;
+    if (is_list) kv_buf_append_text(&json, "{\"jobs\":[");
+    http_jobs_each(reply->value, job_json, &json);
+    if (is_list) kv_buf_append_text(&json, "]}");
+    if (json.size > 0) http_respond_json(x, 200, &json);
+    else http_refuse(x, 404, KV_NOT_FOUND, "no such job");
+}
+
+void http_jobs(struct http_exchange *x)
+{
+    struct kv_slice id = http_field(x, HTTP_NAME);
+    uint64_t number;
+    if (!http_has(x, HTTP_NAME)) http_submit(x, KV_OP_JOBLIST, NULL, 0, jobs_arrived);
+    else if (http_field_number(x, HTTP_NAME, INT64_MAX, &number)) http_submit(x, KV_OP_JOBSHOW, &id, 1, jobs_arrived);
+}
+
+/* ---- keyspaces ---- */
+
+static void keyspace_created(struct http_exchange *x, const struct kv_reply *reply)
+{
+    struct kv_arena arena;
+    struct kv_keyspace k;
+    struct kv_buf json = {0};
+    if (http_failed(x, reply)) return;
+    kv_arena_init(&arena, RECORD_BYTES_MAX);
+    if (kv_keyspace_decode(http_bulk(reply->value), &arena, &k) == KV_OK) keyspace_json(&k, &json);
+    else kv_buf_append_text(&json, "{}");
+    kv_arena_free(&arena);
+    http_respond_json(x, 201, &json);
+}
+
+/* These leave `out` alone if the member is absent. False: refused. */
+static bool number_member(struct http_exchange *x, const char *name, uint32_t max, uint32_t *out)
+{
+    const json_t *value = json_object_get(x->json, name);
+    if (value == NULL) return true;
+    *out = (uint32_t)json_integer_value(value);
+    return (json_integer_value(value) >= 1 && json_integer_value(value) <= max) ||
+           http_refuse(x, 400, KV_BAD_ARGUMENT, "%s must be a number from 1 to %u", name, max);
+}
+
+static struct kv_slice text_member(const struct http_exchange *x, const char *name, const char *fallback)
+{
+    const json_t *value = json_object_get(x->json, name);
+    if (value == NULL) return kv_str(fallback);
+    return kv_str(json_is_string(value) ? json_string_value(value) : "");
+}
+
+void http_keyspace_create(struct http_exchange *x)
+{
+    struct kv_keyspace k = {.name = http_field(x, HTTP_NAME), .kind = KV_KEY_HASH, .delimiter = '/'};
+    struct kv_slice mode = text_member(x, "mode", "cp");
+    struct kv_buf encoded = {0};
+    if (!http_json_members(x, x->json, "mode, conflict, partitions, replicas") ||
+        !number_member(x, "partitions", KV_KEYSPACE_PARTITIONS_MAX, &k.partitions) ||
+        !number_member(x, "replicas", KV_REPLICAS_MAX, &k.replicas))
+        return;
+    k.mode = http_equals_nocase(mode, "ap") ? KV_MODE_AP : KV_MODE_CP;
+    bool may_conflict = k.mode == KV_MODE_AP || json_object_get(x->json, "conflict") == NULL;
+    if (!http_list_has(kv_str("cp,ap"), mode) || !may_conflict ||
+        !kv_conflict_parse(text_member(x, "conflict", "lww"), &k.conflict)) {
+        http_refuse(x, 400, KV_BAD_ARGUMENT, "mode is cp or ap; with ap, conflict is lww, siblings, counter or set");
+        return;
+    }
+    kv_keyspace_encode(&k, &encoded);
+    struct kv_slice args[2] = {k.name, kv_buf_slice(&encoded)};
+    http_submit(x, KV_OP_KSCREATE, args, 2, keyspace_created);
+    kv_buf_free(&encoded);
+}
+
+/* ---- faults ---- */
+
+void http_faults(struct http_exchange *x)
+{
+    struct kv_slice verb = kv_str(strcmp(x->route->method, "DELETE") == 0 ? "clear" : "list");
+    http_submit(x, KV_OP_KVFAULT, &verb, 1, respond_bulk_json);
+}
+
+void http_fault_partition(struct http_exchange *x)
+{
+    enum { TTL_MS = 10 * 60 * 1000, TTL_MS_MAX = 24 * 3600 * 1000 };
+    uint64_t ttl_ms = TTL_MS;
+    char digits[21];
+    if (!http_json_members(x, x->json, "groups") || !http_field_duration(x, HTTP_TTL, TTL_MS_MAX, &ttl_ms)) return;
+    struct kv_slice args[3] = {kv_str("partition"), kv_slice(digits, kv_format_i64((int64_t)ttl_ms, digits)),
+                               text_member(x, "groups", "")};
+    if (args[2].size == 0) http_refuse(x, 400, KV_BAD_ARGUMENT, "groups must be a string such as \"1,2 3,4,5\"");
+    else http_submit(x, KV_OP_KVFAULT, args, 3, respond_bulk_json);
+}

@@ -1,0 +1,91 @@
+#include "server/http/exchange.h"
+
+#include <stdlib.h>
+
+#include "server/gateway/host.h"
+
+static void timer_fired(struct env_timer *t)
+{
+    struct http_exchange *x = container_of(t, struct http_exchange, timer);
+    worker_clock_forget(x->connection->w);
+    x->on_timer(x);
+}
+
+struct http_exchange *http_exchange_open(struct http_connection *c)
+{
+    struct http_exchange *x = calloc(1, sizeof *x);
+    if (x == NULL) return NULL;
+    x->connection = c;
+    x->id = ++c->next_id;
+    x->timer.fire = timer_fired;
+    /* `roams`: a node that is cut off answers 503 at once, so that a load balancer can try another. */
+    x->options = (struct kv_request){.keyspace = KV_KEYSPACE_DEFAULT, .wants_receipt = true, .roams = true};
+    x->next = c->exchanges;
+    c->exchanges = x;
+    c->exchange_count++;
+    return x;
+}
+
+void http_exchange_end(struct http_exchange *x)
+{
+    struct http_connection *c = x->connection;
+    struct http_exchange **link = &c->exchanges;
+    while (*link != x) link = &(*link)->next;
+    *link = x->next;
+    c->exchange_count--;
+    if (x->on_end != NULL) x->on_end(x);
+    if (x->idempotency_hash != 0) kv_map_remove(&c->server->idempotency_keys, x->idempotency_hash);
+    c->w->env->ops->timer_stop(c->w->env, &x->timer);
+    json_decref(x->json);
+    json_decref(x->message_id);
+    kv_buf_free(&x->text);
+    kv_buf_free(&x->body);
+    kv_buf_free(&x->headers);
+    free(x->state);
+    free(x);
+}
+
+void http_exchange_after(struct http_exchange *x, uint64_t delay_ns, http_handler *then)
+{
+    struct env *env = x->connection->w->env;
+    x->on_timer = then;
+    env->ops->timer_start(env, &x->timer, delay_ns);
+}
+
+void http_submit(struct http_exchange *x, enum kv_op op, const struct kv_slice *args, uint32_t arg_count,
+                 http_reply_handler *on_reply)
+{
+    struct gate *g = x->connection->gate;
+    struct kv_request request = x->options;
+    assert(x->on_reply == NULL);
+    request.id = x->id;
+    request.op = op;
+    request.args = args;
+    request.arg_count = arg_count;
+    x->on_reply = on_reply;
+    host_touch(g);
+    if (g->services->submit(g, &request) == KV_OK) return;
+    struct kv_reply busy = {
+        .id = x->id, .err = KV_BUSY, .retry_after_ms = 20, .detail = kv_str("too many open requests")};
+    http_deliver(x->connection, &busy);
+}
+
+void http_deliver(struct http_connection *c, const struct kv_reply *reply)
+{
+    struct http_exchange *x = c->exchanges;
+    while (x != NULL && x->id != reply->id) x = x->next;
+    if (x == NULL) return; /* a watch that was cancelled */
+    http_reply_handler *on_reply = x->on_reply;
+    x->on_reply = NULL;
+    on_reply(x, reply);
+}
+
+bool http_buffer_claim(struct http_connection *c, size_t bytes)
+{
+    enum { ALWAYS_BYTES = 16 << 10 }; /* small requests go on while large ones fill the budget */
+    size_t others = c->server->buffered_bytes - c->buffered_bytes;
+    if (bytes > ALWAYS_BYTES && bytes > c->buffered_bytes && others + bytes > HTTP_BUFFERED_BYTES_MAX) return false;
+    c->server->buffered_bytes = others + bytes;
+    c->buffered_bytes = bytes;
+    return true;
+}

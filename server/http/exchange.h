@@ -1,0 +1,247 @@
+#ifndef SERVER_HTTP_EXCHANGE_H
+#define SERVER_HTTP_EXCHANGE_H
+#include <jansson.h>
+
+#include "server/core/node.h"
+#include "server/gateway/gate.h"
+
+/* What the files of server/http/ share. An exchange is one request with its response. It arrives as an HTTP message
+ * (connection.c) or as a WebSocket message (websocket.c), and both kinds run the same handlers (routes.c).
+ *
+ * (1) An exchange ends exactly once: by http_respond() or a function built on it, or when its connection closes.
+ * (2) It has at most one request open in the node. The reply may come inside http_submit(), so a handler does not
+ *     touch the exchange after submitting or responding.
+ * (3) gate_services.submit() enforces rights and rate limits. A handler that goes around it asks access.h first. */
+enum {
+    HTTP_HEAD_BYTES_MAX = 64 << 10,     /* request line and headers; a feed cursor grows with the partitions */
+    HTTP_JSON_BYTES_MAX = 8 << 20,      /* a JSON body or a WebSocket message */
+    HTTP_BUFFERED_BYTES_MAX = 64 << 20, /* incomplete bodies and messages of all connections together */
+    HTTP_EXCHANGES_MAX = 256            /* open on one WebSocket, watches included */
+};
+
+/* The inputs of a request: X(NAME, its query parameter and WebSocket member, its header). */
+#define HTTP_FIELDS(X)                                                                                                 \
+    X(KEYSPACE, "keyspace", NULL)                                                                                      \
+    X(KEY, "key", NULL)                                                                                                \
+    X(TTL, "ttl", NULL)                                                                                                \
+    X(INCR, "incr", NULL)                                                                                              \
+    X(LEVEL, "level", NULL)                                                                                            \
+    X(R, "r", NULL)                                                                                                    \
+    X(W, "w", NULL)                                                                                                    \
+    X(TIMEOUT, "timeout", NULL)                                                                                        \
+    X(FORMAT, "format", NULL)                                                                                          \
+    X(PREFIX, "prefix", NULL)                                                                                          \
+    X(FROM, "from", NULL)                                                                                              \
+    X(TO, "to", NULL)                                                                                                  \
+    X(LIMIT, "limit", NULL)                                                                                            \
+    X(VALUES, "values", NULL)                                                                                          \
+    X(CURSOR, "cursor", NULL)                                                                                          \
+    X(NODE, "node", NULL)                                                                                              \
+    X(EXCLUDE, "exclude", NULL)                                                                                        \
+    X(IF_MATCH, "if_match", "If-Match")                                                                                \
+    X(IF_NONE_MATCH, "if_none_match", "If-None-Match")                                                                 \
+    X(IDEMPOTENCY_KEY, "idempotency_key", "Idempotency-Key")                                                           \
+    X(CONTEXT, "context", "Kv-Context")                                                                                \
+    X(LAST_EVENT_ID, NULL, "Last-Event-ID")                                                                            \
+    X(HOST, NULL, "Host")                                                                                              \
+    X(ORIGIN, NULL, "Origin")                                                                                          \
+    X(AUTHORIZATION, NULL, "Authorization")                                                                            \
+    X(EXPECT, NULL, "Expect")                                                                                          \
+    X(ENCODING, NULL, "Content-Encoding")                                                                              \
+    X(TRANSFER, NULL, "Transfer-Encoding")                                                                             \
+    X(UPGRADE, NULL, "Upgrade")                                                                                        \
+    X(WEBSOCKET_KEY, NULL, "Sec-WebSocket-Key")                                                                        \
+    X(WEBSOCKET_VERSION, NULL, "Sec-WebSocket-Version")                                                                \
+    X(NAME, NULL, NULL) /* the `*` of a route's path */
+
+enum http_field {
+#define X(name, parameter, header) HTTP_##name,
+    HTTP_FIELDS(X)
+#undef X
+        HTTP_FIELD_COUNT
+};
+#define HTTP_BIT(name) (1ull << HTTP_##name)
+static_assert(HTTP_FIELD_COUNT <= 64, "sets of fields are bit masks");
+
+struct http_exchange;
+typedef void http_handler(struct http_exchange *x);
+typedef void http_reply_handler(struct http_exchange *x, const struct kv_reply *reply);
+
+enum http_body { HTTP_BODY_NONE, HTTP_BODY_VALUE, HTTP_BODY_JSON };
+struct http_route {
+    const char *method;
+    const char *path; /* `@` is a keyspace, `#` a key and `*` any other name */
+    http_handler *run;
+    uint64_t parameters; /* HTTP_BIT() of those it accepts */
+    enum http_body body;
+    const char *op; /* its name on a WebSocket; NULL: not offered there */
+    bool is_public; /* needs no password, and answers under any host name */
+};
+
+struct http_server {                /* worker.http */
+    struct kv_map idempotency_keys; /* hashes of the keys of open exchanges */
+    size_t buffered_bytes;
+    uint64_t responses[6]; /* by the first digit of the status */
+    uint32_t websockets, watches;
+    uint64_t slow_consumers;
+    struct kv_map terms; /* partition -> its term at the last scrape */
+    uint64_t elections;
+    uint64_t date_seconds;
+    char date[40];
+};
+
+struct http_connection { /* the part of gate.state that handlers see */
+    struct gate *gate;
+    struct worker *w;
+    struct http_server *server;
+    struct http_exchange *exchanges; /* the open ones */
+    uint32_t exchange_count;
+    uint64_t next_id;
+    struct websocket *websocket; /* NULL: it speaks HTTP */
+    size_t buffered_bytes;       /* its share of the server's */
+};
+
+struct http_exchange {
+    struct http_connection *connection;
+    struct http_exchange *next;
+    uint64_t id;
+    const struct http_route *route;
+    struct kv_buf text; /* holds the fields */
+    struct {
+        uint32_t offset, size;
+    } fields[HTTP_FIELD_COUNT];
+    uint64_t present; /* HTTP_BIT() of the fields that were given */
+    struct kv_buf body;
+    json_t *json;          /* the body of an HTTP_BODY_JSON route */
+    json_t *message_id;    /* of a WebSocket message */
+    struct kv_buf headers; /* further response headers, each with its line end */
+    bool is_head;
+    bool is_in_keyspace; /* options.keyspace is the one that it names */
+    /* Defaults of its requests: keyspace, level, quorums and deadline. */
+    struct kv_request options;
+    http_reply_handler *on_reply;
+    struct env_timer timer; /* stopped when the exchange ends */
+    http_handler *on_timer;
+    uint32_t keyspace_waits;
+    uint64_t idempotency_hash; /* 0: it holds no key */
+    void *state;               /* the handler's; freed when the exchange ends, after on_end */
+    http_handler *on_end;      /* may be NULL */
+};
+
+/* ---- exchange.c ---- */
+struct http_exchange *http_exchange_open(struct http_connection *c); /* NULL: out of memory */
+void http_exchange_end(struct http_exchange *x);                     /* sends nothing */
+void http_exchange_after(struct http_exchange *x, uint64_t delay_ns, http_handler *then);
+void http_submit(struct http_exchange *x, enum kv_op op, const struct kv_slice *args, uint32_t arg_count,
+                 http_reply_handler *on_reply);
+void http_deliver(struct http_connection *c, const struct kv_reply *reply); /* to the exchange that asked */
+/* Sets the connection's share of HTTP_BUFFERED_BYTES_MAX. False: there is no room, and nothing changed. */
+bool http_buffer_claim(struct http_connection *c, size_t bytes);
+
+/* ---- fields.c ---- */
+static inline bool http_has(const struct http_exchange *x, enum http_field f)
+{
+    return (x->present >> f & 1) != 0;
+}
+struct kv_slice http_field(const struct http_exchange *x, enum http_field f); /* empty if absent */
+void http_field_set(struct http_exchange *x, enum http_field f, struct kv_slice value);
+enum http_field http_field_of_header(struct kv_slice name);    /* HTTP_FIELD_COUNT: none */
+enum http_field http_field_of_parameter(struct kv_slice name); /* likewise */
+bool http_equals_nocase(struct kv_slice a, const char *b);
+/* Splits off the text up to `separator`, or all of it. */
+struct kv_slice http_split(struct kv_slice *rest, char separator);
+bool http_list_has(struct kv_slice list, struct kv_slice item); /* comma-separated; case does not matter */
+/* The following return false after refusing the request. The last two leave `out` alone if the field is absent. */
+bool http_field_decode(struct http_exchange *x, enum http_field f, struct kv_slice encoded, bool plus_is_space);
+bool http_parameter_accept(struct http_exchange *x, struct kv_slice name, enum http_field *out);
+bool http_options_parse(struct http_exchange *x);
+bool http_field_number(struct http_exchange *x, enum http_field f, uint64_t max, uint64_t *out); /* from 1 */
+bool http_field_duration(struct http_exchange *x, enum http_field f, uint64_t max_ms, uint64_t *out_ms);
+
+/* ---- routes.c ---- */
+/* Sets x->route and the fields of the path and query. False: refused. */
+bool http_route_find(struct http_exchange *x, const char *method, struct kv_slice target);
+const struct http_route *http_route_of_op(struct kv_slice op); /* NULL: none */
+void http_route_run(struct http_exchange *x);                  /* once the request is complete */
+
+/* ---- guard.c ---- */
+bool http_guard_origin(struct http_exchange *x); /* checks Host and Origin; false: refused */
+/* Checks the credentials and calls `done` with KV_OK, KV_AUTH or KV_THROTTLED, perhaps inside the call. */
+void http_guard_authenticate(struct http_exchange *x, gate_authenticated *done);
+bool http_is_loopback(const char *host);
+struct nodes_entry;
+/* Nodes do not announce their HTTP port, so for others this is the default. 0: none. */
+uint16_t http_port_of(const struct worker *w, const struct nodes_entry *n);
+
+/* ---- response.c: each of these ends the exchange ---- */
+void http_respond(struct http_exchange *x, unsigned status, const char *type, struct kv_slice body);
+void http_respond_json(struct http_exchange *x, unsigned status, struct kv_buf *json); /* frees `json` */
+/* Refuses a request that had no effect. Always false. */
+__attribute__((format(printf, 4, 5))) bool http_refuse(struct http_exchange *x, unsigned status, enum kv_err err,
+                                                       const char *format, ...);
+/* If the reply is an error, responds with it and returns true. */
+bool http_failed(struct http_exchange *x, const struct kv_reply *reply);
+/* These end nothing. */
+unsigned http_status_of(const struct kv_reply *error);
+void http_error_json(struct kv_buf *out, const struct kv_reply *reply, const char *more_members);
+void http_receipt_headers(struct http_exchange *x, const struct kv_reply *reply);
+void http_head_write(struct http_exchange *x, unsigned status); /* all but the empty line */
+
+/* ---- json.c ---- */
+/* As the member NAME, or as NAME_base64 if they are not UTF-8. */
+void http_json_member(struct kv_buf *out, const char *name, struct kv_slice bytes);
+/* Appends either form. KV_NOT_FOUND; KV_MALFORMED: not a string or an integer, or bad base64. */
+enum kv_err http_json_get(const json_t *object, const char *name, struct kv_buf *out);
+/* In an array, bytes that are not UTF-8 are {"base64": TEXT}. */
+void http_json_bytes(struct kv_buf *out, struct kv_slice bytes);
+bool http_json_to_bytes(const json_t *value, struct kv_buf *out);       /* appends; also takes an integer */
+void http_json_text(struct kv_buf *out, struct kv_slice text);          /* always a string */
+bool http_json_resp(struct kv_buf *out, struct kv_slice *resp);         /* converts and consumes one RESP3 value */
+json_t *http_json_parse(struct http_exchange *x, struct kv_slice text); /* an object; NULL: refused */
+/* False: refused, since `object` has a member that is not in the comma-separated `names`. */
+bool http_json_members(struct http_exchange *x, json_t *object, const char *names);
+struct kv_slice http_bulk(struct kv_slice resp); /* the bytes of a bulk string; empty for other values */
+
+/* ---- connection.c ---- */
+extern const struct gate_ops gate_http;
+/* Appends the Connection header, if one is needed, and the empty line. */
+void http_connection_end_head(struct http_connection *c);
+void http_connection_responded(struct http_connection *c);
+void http_connection_stream(struct http_connection *c); /* the response lasts until the connection closes */
+/* Ends the head of such a response, whose body then comes in chunks. An empty chunk ends it. */
+void http_connection_begin_chunks(struct http_connection *c);
+void http_connection_chunk(struct http_connection *c, struct kv_slice bytes);
+void http_connection_linger(struct http_connection *c); /* closes it once the peer has had time to read */
+bool http_output_is_full(const struct http_connection *c);
+
+/* ---- websocket.c ---- */
+enum kv_err websocket_feed(struct http_connection *c, struct kv_slice in, size_t *consumed);
+/* Sends {"id": .., "status": .., members of `json`}. Status 0 is left out. */
+void websocket_send(struct http_exchange *x, unsigned status, struct kv_slice json);
+void websocket_ping(struct http_connection *c);
+void websocket_close(struct http_connection *c, const char *reason); /* as a policy violation; ends all exchanges */
+void websocket_free(struct http_connection *c);
+
+/* ---- handlers ---- */
+http_handler http_key_get, http_key_put, http_key_delete, http_key_incr; /* keys.c */
+http_handler http_scan;                                                  /* scan.c */
+http_handler http_txn;                                                   /* txn.c */
+http_handler http_status, http_cluster, http_hot, http_jobs;             /* admin.c */
+http_handler http_keyspace_create, http_faults, http_fault_partition;    /* admin.c */
+http_handler http_asset;                                                 /* assets.c */
+http_handler http_watch, http_unwatch;                                   /* watch.c */
+http_handler http_metrics;                                               /* metrics.c */
+http_handler http_livez, http_readyz;                                    /* health.c */
+http_handler websocket_open;                                             /* websocket.c */
+
+/* health.c */
+bool http_is_ready(const struct worker *w);
+bool http_partition_is_led(const struct worker *w, const struct partition *p); /* by a node that this one can reach */
+
+/* txn.c: submits a transaction under the request's Idempotency-Key, if it has one. */
+struct kv_txn_body;
+void http_txn_submit(struct http_exchange *x, struct kv_txn_body *t, http_reply_handler *on_reply);
+/* admin.c: the jobs in a reply to JOBLIST or JOBSHOW. */
+struct kv_job;
+void http_jobs_each(struct kv_slice reply, void (*each)(const struct kv_job *job, void *context), void *context);
+#endif

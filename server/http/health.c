@@ -1,0 +1,109 @@
+#include <stdio.h>
+
+#include "server/admin/health.h"
+#include "server/cluster/keyspaces.h"
+#include "server/cluster/map.h"
+#include "server/http/exchange.h"
+#include "server/net/peer.h"
+#include "server/net/siblings.h"
+
+/* /livez: would a restart help? /readyz: should this node get requests? Both answer from memory and need no password,
+ * so their reasons give counts, not names. */
+enum { REASON_BYTES = 120 };
+
+bool http_partition_is_led(const struct worker *w, const struct partition *p)
+{
+    uint32_t leader = map_leader(p);
+    if (leader == 0 || map_is_out_of_touch(w, p, env_now_ns(w->env))) return false;
+    return leader == w->node_id || peer_connected(w->peers, leader);
+}
+
+/* A check returns NULL, or why it fails. */
+static const char *check_storage(const struct worker *w, char reason[REASON_BYTES])
+{
+    (void)reason;
+    return w->poisoned ? "a write to the disk failed, so the node acknowledges nothing" : NULL;
+}
+
+static const char *check_shutdown(const struct worker *w, char reason[REASON_BYTES])
+{
+    (void)reason;
+    return w->stopping ? "the node is stopping" : NULL;
+}
+
+static const char *check_cluster(const struct worker *w, char reason[REASON_BYTES])
+{
+    (void)reason;
+    if (peers_shun(w->peers)) return "the other nodes refuse this one";
+    return keyspaces_are_known(w) ? NULL : "the cluster is not bootstrapped, or this node has not heard from it";
+}
+
+static const char *check_disk(const struct worker *w, char reason[REASON_BYTES])
+{
+    (void)reason;
+    if (health_disk_stall(w) != STALL_NONE) return "the disk does not answer";
+    return siblings_node_is_full(w) ? "the disk is full" : NULL;
+}
+
+/* AP partitions serve without a leader. */
+static const char *check_partitions(const struct worker *w, char reason[REASON_BYTES])
+{
+    const struct partition *p;
+    uint32_t count = 0, leaderless = 0;
+    if (!map_is_whole(w, keyspaces_find(w, KV_KEYSPACE_DEFAULT))) return "some partitions are not known yet";
+    for (uint32_t i = 0; (p = map_at(w, i)) != NULL; i++) {
+        const struct kv_keyspace *k = keyspaces_find(w, map_descriptor(p)->keyspace);
+        if (k == NULL || k->mode == KV_MODE_AP || k->id == KV_KEYSPACE_SYSTEM) continue;
+        count++;
+        leaderless += !http_partition_is_led(w, p);
+    }
+    if (leaderless == 0) return NULL;
+    (void)snprintf(reason, REASON_BYTES, "%u of %u partitions have no leader that this node can reach", leaderless,
+                   count);
+    return reason;
+}
+
+static const struct {
+    const char *name;
+    const char *(*run)(const struct worker *w, char reason[REASON_BYTES]);
+} checks[] = {{"storage", check_storage}, /* liveness is this one alone */
+              {"shutdown", check_shutdown},
+              {"cluster", check_cluster},
+              {"disk", check_disk},
+              {"partitions", check_partitions}};
+enum { CHECKS = sizeof checks / sizeof checks[0] };
+
+bool http_is_ready(const struct worker *w)
+{
+    char reason[REASON_BYTES];
+    for (size_t i = 0; i < CHECKS; i++)
+        if (checks[i].run(w, reason) != NULL) return false;
+    return true;
+}
+
+static void respond_checks(struct http_exchange *x, size_t count)
+{
+    struct kv_buf json = {0};
+    uint32_t failed = 0;
+    kv_buf_append_text(&json, "{\"reasons\":[");
+    for (size_t i = 0; i < count; i++) {
+        char text[REASON_BYTES];
+        if (http_list_has(http_field(x, HTTP_EXCLUDE), kv_str(checks[i].name))) continue;
+        const char *reason = checks[i].run(x->connection->w, text);
+        if (reason != NULL)
+            kv_buf_printf(&json, "%s{\"check\":\"%s\",\"reason\":\"%s\"}", failed++ > 0 ? "," : "", checks[i].name,
+                          reason);
+    }
+    kv_buf_printf(&json, "],\"ok\":%s}", failed == 0 ? "true" : "false");
+    http_respond_json(x, failed == 0 ? 200 : 503, &json);
+}
+
+void http_livez(struct http_exchange *x)
+{
+    respond_checks(x, 1);
+}
+
+void http_readyz(struct http_exchange *x)
+{
+    respond_checks(x, CHECKS);
+}

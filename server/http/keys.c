@@ -1,0 +1,282 @@
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "client/base/text.h"
+#include "client/kv_client.h"
+#include "client/kv_quorum.h"
+#include "client/wire/resp.h"
+#include "client/wire/txn.h"
+#include "server/cluster/keyspaces.h"
+#include "server/http/exchange.h"
+
+/* /v1/kv/KEYSPACE/KEY. A key's ETag is its version. A write with a precondition or an idempotency key is a transaction
+ * of one command. */
+static const uint64_t ttl_ms_max = 100ull * 365 * 24 * 3600 * 1000;
+
+/* Valid during a route's handler. */
+static const struct kv_keyspace *keyspace_of(const struct http_exchange *x)
+{
+    return keyspaces_find(x->connection->w, x->options.keyspace);
+}
+
+static bool keeps_siblings(const struct kv_keyspace *k)
+{
+    return k->mode == KV_MODE_AP && k->conflict == KV_CONFLICT_SIBLINGS;
+}
+
+static bool key_is_given(struct http_exchange *x)
+{
+    return http_has(x, HTTP_KEY) ||
+           http_refuse(x, 400, KV_BAD_ARGUMENT, "the key is missing; a scan is /v1/kv/KEYSPACE, without a last slash");
+}
+
+static bool wants_json(const struct http_exchange *x)
+{
+    return x->connection->websocket != NULL || kv_slice_eq(http_field(x, HTTP_FORMAT), kv_str("json"));
+}
+
+struct etag {
+    char text[40];
+};
+static struct etag etag_of(struct kv_version v)
+{
+    struct etag e;
+    (void)snprintf(e.text, sizeof e.text, "\"%u:%" PRIu64 "\"", v.epoch, v.index);
+    return e;
+}
+
+static bool is_any(const struct http_exchange *x, enum http_field f)
+{
+    return kv_slice_eq(http_field(x, f), kv_str("*"));
+}
+
+/* The receipt, as the last members of an object. */
+static void receipt_json(struct kv_buf *out, const struct kv_reply *reply)
+{
+    kv_buf_printf(out, "\"node\":%u,\"partition\":%u", reply->node, reply->partition);
+    for (uint32_t i = 0; i < reply->quorum.answered && i < KV_RECEIPT_NODES_MAX; i++)
+        kv_buf_printf(out, "%s%u", i == 0 ? ",\"replicas\":[" : ",", reply->quorum.nodes[i]);
+    kv_buf_append_text(out, reply->quorum.answered > 0 ? "]}" : "}");
+}
+
+/* ---- reads ---- */
+
+static void refuse_missing(struct http_exchange *x)
+{
+    http_refuse(x, 404, KV_NOT_FOUND, "no such key");
+}
+
+/* False: it is answered with 304 or 412 (RFC 9110, 13.2.2). */
+static bool read_conditions_hold(struct http_exchange *x, const struct kv_reply *reply, const struct etag *etag)
+{
+    struct kv_slice none = http_field(x, HTTP_IF_NONE_MATCH), tag = kv_str(reply->version.index != 0 ? etag->text : "");
+    if (http_has(x, HTTP_IF_MATCH) && !is_any(x, HTTP_IF_MATCH) && !http_list_has(http_field(x, HTTP_IF_MATCH), tag))
+        return http_refuse(x, 412, KV_CONDITION, "the key has another version than If-Match names");
+    bool has_tag = tag.size > 0 && memmem(none.data, none.size, tag.data, tag.size) != NULL; /* W/ or not */
+    if (!has_tag && !is_any(x, HTTP_IF_NONE_MATCH)) return true;
+    http_respond(x, 304, NULL, kv_str("{}"));
+    return false;
+}
+
+static void respond_value(struct http_exchange *x, const struct kv_reply *reply, struct kv_slice value,
+                          struct kv_slice context)
+{
+    struct etag etag = etag_of(reply->version);
+    struct kv_buf json = {0};
+    if (reply->version.index != 0) kv_buf_printf(&x->headers, "ETag: %s\r\n", etag.text);
+    if (reply->expire_ms != 0) kv_buf_printf(&x->headers, "Kv-Expires-Ms: %" PRIu64 "\r\n", reply->expire_ms);
+    if (!read_conditions_hold(x, reply, &etag)) return;
+    if (!wants_json(x)) {
+        http_respond(x, 200, "application/octet-stream", value);
+        return;
+    }
+    kv_buf_append_u8(&json, '{');
+    http_json_member(&json, "value", value);
+    if (reply->version.index != 0) kv_buf_printf(&json, ",\"version\":%s", etag.text);
+    if (reply->expire_ms != 0) kv_buf_printf(&json, ",\"expire_ms\":%" PRIu64, reply->expire_ms);
+    kv_buf_append_u8(&json, ',');
+    if (context.size > 0) {
+        http_json_member(&json, "context", context);
+        kv_buf_append_u8(&json, ',');
+    }
+    receipt_json(&json, reply);
+    http_respond_json(x, 200, &json);
+}
+
+static void read_receipt(struct http_exchange *x, const struct kv_reply *reply)
+{
+    const struct kv_keyspace *k = keyspace_of(x);
+    http_receipt_headers(x, reply);
+    if (k == NULL || k->mode == KV_MODE_AP) return; /* levels do not apply there */
+    kv_buf_printf(&x->headers, "Kv-Level: %s\r\n", kv_level_text(reply->level));
+    if (reply->level == KV_LEVEL_LEASE || reply->level == KV_LEVEL_BOUNDED)
+        kv_buf_printf(&x->headers, "Kv-Stale-Ms: %u\r\n", reply->stale_ms);
+}
+
+static void got(struct http_exchange *x, const struct kv_reply *reply)
+{
+    if (http_failed(x, reply)) return;
+    read_receipt(x, reply);
+    if (reply->value.size == 0 || reply->value.data[0] != RESP_BULK) refuse_missing(x);
+    else respond_value(x, reply, http_bulk(reply->value), kv_str(""));
+}
+
+static void got_siblings(struct http_exchange *x, const struct kv_reply *reply)
+{
+    struct kv_siblings s;
+    struct kv_slice value;
+    struct kv_buf json = {0};
+    if (http_failed(x, reply)) return;
+    if (kv_siblings_parse(reply->value, &s) != KV_OK) {
+        http_refuse(x, 500, KV_MALFORMED, "node %u sent siblings that do not parse", reply->node);
+        return;
+    }
+    read_receipt(x, reply);
+    if (s.context.size > 0)
+        kv_buf_printf(&x->headers, "Kv-Context: %.*s\r\n", (int)s.context.size, (const char *)s.context.data);
+    if (s.count <= 1) {
+        if (kv_siblings_next(&s, &value)) respond_value(x, reply, value, s.context);
+        else refuse_missing(x);
+        return;
+    }
+    for (const char *before = "{\"siblings\":["; kv_siblings_next(&s, &value); before = ",") {
+        kv_buf_append_text(&json, before);
+        http_json_bytes(&json, value);
+    }
+    kv_buf_append_text(&json, "],");
+    http_json_member(&json, "context", s.context);
+    kv_buf_append_u8(&json, ',');
+    receipt_json(&json, reply);
+    http_respond_json(x, 300, &json);
+}
+
+void http_key_get(struct http_exchange *x)
+{
+    struct kv_slice key = http_field(x, HTTP_KEY);
+    if (!key_is_given(x)) return;
+    if (http_has(x, HTTP_FORMAT) && !http_list_has(kv_str("raw,json"), http_field(x, HTTP_FORMAT)))
+        http_refuse(x, 400, KV_BAD_ARGUMENT, "format must be raw or json");
+    else if (keeps_siblings(keyspace_of(x))) http_submit(x, KV_OP_KVSIBLINGS, &key, 1, got_siblings);
+    else http_submit(x, KV_OP_KVGET, &key, 1, got);
+}
+
+/* ---- writes ---- */
+
+static bool is_conditional(const struct http_exchange *x)
+{
+    return http_has(x, HTTP_IF_MATCH) || http_has(x, HTTP_IF_NONE_MATCH);
+}
+
+static void respond_written(struct http_exchange *x, const struct kv_reply *reply)
+{
+    struct kv_slice value = reply->value;
+    struct resp_value v = {0};
+    struct kv_buf json = {0};
+    bool is_delete = x->route->run == http_key_delete;
+    if (value.size > 0) (void)resp_next(&value, SIZE_MAX, &v);
+    http_receipt_headers(x, reply);
+    if (is_delete && v.type == RESP_INTEGER && v.number == 0) {
+        refuse_missing(x);
+        return;
+    }
+    kv_buf_append_u8(&json, '{');
+    if (x->route->run == http_key_incr) kv_buf_printf(&json, "\"value\":%" PRId64 ",", v.number);
+    if (!is_delete && reply->version.index != 0) {
+        kv_buf_printf(&x->headers, "ETag: %s\r\n", etag_of(reply->version).text);
+        kv_buf_printf(&json, "\"version\":%s,", etag_of(reply->version).text);
+    }
+    receipt_json(&json, reply);
+    http_respond_json(x, 200, &json);
+}
+
+static void written(struct http_exchange *x, const struct kv_reply *reply)
+{
+    if (!http_failed(x, reply)) respond_written(x, reply);
+}
+
+/* The reply is [[the command's reply, its version]], or [0, its error] if it was rolled back. */
+static void transacted(struct http_exchange *x, const struct kv_reply *reply)
+{
+    struct kv_reply own = *reply;
+    struct resp_value v;
+    if (reply->err == KV_CONDITION) {
+        own.detail = kv_str(http_has(x, HTTP_IF_MATCH) ? "the key is missing or has another version than If-Match names"
+                                                       : "the key exists");
+    } else if ((reply->err == KV_OK || reply->err == KV_ROLLED_BACK) && reply->value.size > 0) {
+        (void)resp_next(&own.value, SIZE_MAX, &v);
+        (void)resp_next(&own.value, SIZE_MAX, &v);
+        struct kv_slice rest = own.value;
+        if (resp_next(&rest, SIZE_MAX, &v) == KV_OK) (void)kv_version_parse(http_bulk(rest), &own.version);
+        if (v.type == RESP_ERROR) own.err = KV_OK; /* its text decides the status */
+    }
+    written(x, &own);
+}
+
+/* False: refused. */
+static bool condition_parse(struct http_exchange *x, struct kv_txn_condition *out)
+{
+    struct kv_slice tag = http_field(x, HTTP_IF_MATCH);
+    *out = (struct kv_txn_condition){.test = KV_TXN_VERSION, .key = http_field(x, HTTP_KEY)};
+    if (http_has(x, HTTP_IF_NONE_MATCH))
+        return (is_any(x, HTTP_IF_NONE_MATCH) && !http_has(x, HTTP_IF_MATCH)) ||
+               http_refuse(x, 400, KV_BAD_ARGUMENT, "a write takes If-None-Match only as *, and without If-Match");
+    if (is_any(x, HTTP_IF_MATCH)) {
+        out->test = KV_TXN_EXISTS;
+        return true;
+    }
+    if (memchr(tag.data, ',', tag.size) != NULL)
+        return http_refuse(x, 400, KV_BAD_ARGUMENT, "a write takes one ETag in If-Match");
+    if (tag.size >= 2 && tag.data[0] == '"' && tag.data[tag.size - 1] == '"')
+        tag = kv_slice(tag.data + 1, tag.size - 2);
+    return kv_version_parse(tag, &out->version) ||
+           http_refuse(x, 412, KV_CONDITION, "If-Match is not an ETag of this store, such as \"1:42\"");
+}
+
+static void write_submit(struct http_exchange *x, enum kv_op op, const struct kv_slice *args, uint32_t arg_count)
+{
+    struct kv_txn_condition condition;
+    struct kv_txn_body t = {.commands = &(struct kv_txn_command){op, args, arg_count},
+                            .command_count = 1,
+                            .conditions = &condition,
+                            .condition_count = is_conditional(x),
+                            .flags = KV_TXN_ROLLBACK | KV_TXN_VERSIONS};
+    if (!key_is_given(x)) return;
+    if (http_has(x, HTTP_CONTEXT) && op != KV_OP_KVRESOLVE && op != KV_OP_KVRETRACT)
+        http_refuse(x, 400, KV_BAD_ARGUMENT, "Kv-Context is for PUT and DELETE in keyspaces that keep siblings");
+    else if (!is_conditional(x) && !http_has(x, HTTP_IDEMPOTENCY_KEY)) http_submit(x, op, args, arg_count, written);
+    else if (!is_conditional(x) || condition_parse(x, &condition)) http_txn_submit(x, &t, transacted);
+}
+
+void http_key_put(struct http_exchange *x)
+{
+    uint64_t ttl_ms = 0;
+    char digits[21];
+    struct kv_slice args[4] = {http_field(x, HTTP_KEY), kv_buf_slice(&x->body)};
+    if (!http_field_duration(x, HTTP_TTL, ttl_ms_max, &ttl_ms)) return;
+    if (keeps_siblings(keyspace_of(x))) { /* without a context it adds a sibling */
+        uint64_t expire_ms = ttl_ms == 0 ? 0 : worker_event_wall_ms(x->connection->w) + ttl_ms;
+        args[2] = kv_slice(digits, kv_format_i64((int64_t)expire_ms, digits));
+        args[3] = http_field(x, HTTP_CONTEXT);
+        if (http_has(x, HTTP_CONTEXT)) write_submit(x, KV_OP_KVRESOLVE, args, 4);
+        else write_submit(x, KV_OP_KVPUT, args, 3);
+        return;
+    }
+    args[2] = kv_str("PX");
+    args[3] = kv_slice(digits, kv_format_i64((int64_t)ttl_ms, digits));
+    write_submit(x, KV_OP_SET, args, ttl_ms == 0 ? 2 : 4);
+}
+
+void http_key_delete(struct http_exchange *x)
+{
+    struct kv_slice args[2] = {http_field(x, HTTP_KEY), http_field(x, HTTP_CONTEXT)};
+    if (keeps_siblings(keyspace_of(x)) && http_has(x, HTTP_CONTEXT)) write_submit(x, KV_OP_KVRETRACT, args, 2);
+    else write_submit(x, KV_OP_DEL, args, 1);
+}
+
+void http_key_incr(struct http_exchange *x)
+{
+    struct kv_slice args[2] = {http_field(x, HTTP_KEY), http_field(x, HTTP_INCR)};
+    int64_t delta;
+    if (kv_parse_i64(args[1], &delta)) write_submit(x, KV_OP_INCRBY, args, 2);
+    else http_refuse(x, 400, KV_BAD_ARGUMENT, "POST adds to a number and needs ?incr=INTEGER; PUT stores a value");
+}

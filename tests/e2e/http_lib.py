@@ -1,0 +1,130 @@
+"""What the tests of the HTTP port share: a small client on Python's own, and waiting."""
+import base64
+import http.client
+import json
+import os
+import socket
+import subprocess
+import time
+from urllib.parse import quote
+
+PORT = int(os.environ["P"])
+HTTP = PORT + 3
+QUICK = os.environ.get("TEST_MODE", "quick") == "quick"
+
+
+class Client:
+    def __init__(self, node=1, user=None, tls=None):
+        host = f"127.0.0.{node}"
+        self.connection = (http.client.HTTPSConnection(host, HTTP, timeout=30, context=tls) if tls
+                           else http.client.HTTPConnection(host, HTTP, timeout=30))
+        self.headers = {"Authorization": basic(user)} if user else {}
+
+    def send(self, method, url, body=None, **headers):
+        named = {name.replace("_", "-"): value for name, value in headers.items()}
+        if isinstance(body, dict):
+            body = json.dumps(body)
+        self.connection.request(method, url, body, {**self.headers, **named})
+        return self.connection.getresponse()
+
+    def __call__(self, method, url, body=None, want=200, **headers):
+        """Returns the response with .body and, if it is JSON, .json. `want` None accepts any status."""
+        response = self.send(method, url, body, **headers)
+        response.body = response.read()
+        is_json = response.headers["Content-Type"] == "application/json" and response.body
+        response.json = json.loads(response.body) if is_json else None
+        assert want in (None, response.status), (method, url[:100], response.status, response.body[:300])
+        return response
+
+    def error(self, method, url, body=None, want=400, says="", **headers):
+        error = self(method, url, body, want, **headers).json["error"]
+        assert says in error["message"], error
+        return error
+
+
+def basic(user):
+    return "Basic " + base64.b64encode(user.encode()).decode()
+
+
+def url(key, keyspace="default"):
+    return f"/v1/kv/{keyspace}/{quote(key, safe='')}"
+
+
+def connect(node=1):
+    return socket.create_connection((f"127.0.0.{node}", HTTP), timeout=30)
+
+
+def read_all(sock):
+    data = b""
+    try:
+        while chunk := sock.recv(1 << 16):
+            data += chunk
+    except ConnectionResetError:
+        pass
+    return data
+
+
+def until(what, condition, seconds=40):
+    end = time.monotonic() + seconds
+    while not (result := condition()):
+        assert time.monotonic() < end, f"timed out: {what}"
+        time.sleep(0.05)
+    return result
+
+
+def tool(*words, stdin=None):
+    done = subprocess.run([str(word) for word in words], input=stdin, capture_output=True, text=True, timeout=120)
+    assert done.returncode == 0, (words, done.stdout[-2000:], done.stderr[-2000:])
+    return done.stdout
+
+
+def kvctl(*words, stdin=None):
+    return tool(os.environ["B"] + "/kvctl", "--cluster", os.environ["T"] + "/c/cluster.json", *words, stdin=stdin)
+
+
+def cluster(verb, *words):
+    return tool("tools/cluster", verb, "--dir", os.environ["T"] + "/c", *words)
+
+
+def node_pid(node):
+    with open(f"{os.environ['T']}/c/node-{node}/pid") as file:
+        return int(file.read())
+
+
+def own_memory_mb(node):
+    with open(f"/proc/{node_pid(node)}/status") as file:
+        return next(int(line.split()[1]) for line in file if line.startswith("RssAnon")) // 1024
+
+
+def run(*tests):
+    for test in tests:
+        test()
+        print("ok:", test.__name__.replace("_", " "), flush=True)
+
+
+class Events:
+    """A stream of server-sent events; `last_id` is what a browser would send when it reconnects."""
+
+    def __init__(self, client, path, **headers):
+        self.response = client.send("GET", path, **headers)
+        assert self.response.status == 200, self.response.read()
+        assert self.response.headers["Content-Type"] == "text/event-stream"
+        self.last_id = None
+
+    def next(self):
+        """The name and data of the next event, or None at the end of the stream."""
+        fields = {}
+        while (line := self.response.readline().decode()) != "\n":
+            if not line.endswith("\n"):
+                return None
+            name, value = line[:-1].split(": ", 1)
+            fields[name] = value
+        self.last_id = fields["id"]
+        return fields.get("event", "message"), json.loads(fields["data"])
+
+    def change(self):
+        for _ in range(3):
+            name, data = self.next()
+            if name != "cursor":
+                return data
+        raise AssertionError(f"no change comes after {self.last_id}")

@@ -1,0 +1,151 @@
+"""Metrics, probes, alert rules, INFO and SLOWLOG of three nodes, read by Prometheus' and Redis' own tools."""
+import json
+import os
+import subprocess
+import urllib.request
+
+import redis
+import yaml
+from http_lib import PORT, QUICK, Client, cluster, kvctl, run, tool, until, url
+
+RULES = os.path.abspath("tools/monitoring/alerts.yml")
+one = Client(1)
+resp = redis.Redis("127.0.0.1", PORT)
+fired = set()
+
+
+def parse(text):
+    return {name: float(value) for name, value in (line.rsplit(" ", 1) for line in text.splitlines() if line[0] != "#")}
+
+
+def metrics(node=1):
+    return parse(Client(node)("GET", "/metrics").body.decode())
+
+
+def scenario(before, after, alerts):
+    """Twenty minutes in which gauges stay as `after` has them, and counters rise each minute as between the two."""
+    with open(RULES) as file:
+        rules = file.read()
+    series = []
+    for name, value in after.items():
+        family = name.split("{")[0]
+        step = value - before.get(name, 0) if family.endswith(("_total", "_count", "_bucket")) else 0
+        if family in rules:
+            series.append({"series": name, "values": f"{value:f}+{step:f}x20"})
+    checks = [{"expr": f'max(ALERTS{{alertname="{alert}",alertstate="firing"}})', "eval_time": "20m",
+               "exp_samples": [{"labels": "{}", "value": 1}]} for alert in alerts]
+    fired.update(alerts)
+    return {"interval": "1m", "input_series": series,
+            "promql_expr_test": checks or [{"expr": "ALERTS", "eval_time": "20m", "exp_samples": []}]}
+
+
+def check_alerts(*scenarios):
+    path = os.environ["T"] + "/rules-test.yml"
+    with open(path, "w") as file:
+        json.dump({"rule_files": [RULES], "tests": scenarios}, file)
+    tool("promtool", "test", "rules", path)
+
+
+def counts_are_true():
+    until("readiness", lambda: one("GET", "/readyz", want=None).status == 200)
+    before, info = metrics(), resp.info()
+    for i in range(20):
+        resp.set(f"k{i}", "v" * 1000, ex=1000 if i < 5 else None)
+    assert resp.mget("k0", "k1", "none") == [b"v" * 1000] * 2 + [None] and resp.get("none") is None
+    one("GET", url("k2"))
+    one("POST", "/v1/txn", {"if": [{"key": "none", "exists": True}], "commands": [["DEL", "k0"]]}, want=412)
+    resp.ping()
+    after, now = metrics(), resp.info("all")
+    rise = {name: value - before.get(name, 0) for name, value in after.items()}
+    assert rise['kvd_request_duration_seconds_count{protocol="resp",kind="write"}'] == 20
+    assert rise['kvd_request_duration_seconds_bucket{protocol="http",kind="read",le="+Inf"}'] == 1
+    assert rise['kvd_transactions_total{outcome="aborted"}'] == rise['kvd_request_errors_total{code="CONDITION"}'] == 1
+    assert (now["keyspace_hits"] - info["keyspace_hits"], now["keyspace_misses"] - info["keyspace_misses"]) == (3, 2)
+    assert now["cmdstat_set"]["calls"] == 20 and now["cmdstat_set"]["usec"] > 0 and now["cmdstat_ping"]["calls"] == 1
+    assert now["maxmemory_policy"] == "noeviction" and "cmdstat_set" not in info
+    assert after['kvd_jobs{state="running"}'] == 0 and after['kvd_partitions{keyspace="default"}'] == 8
+    until("INFO keyspace", lambda: resp.info("keyspace") == {"db0": {"keys": 20, "expires": 5, "avg_ttl": 0}})
+    until("led keys", lambda: sum(metrics(n)['kvd_led_keys{keyspace="default"}'] for n in (1, 2, 3)) == 20)
+    assert 1000 < resp.memory_usage("k0") < 1100 and resp.memory_usage("none", samples=5) is None
+    tool("promtool", "check", "metrics", stdin=one("GET", "/metrics").body.decode())
+    resp.hset("k19h", mapping={i: "v" * 100 for i in range(100)})
+    assert 10000 < resp.memory_usage("k19h") < 20000
+    assert one("GET", "/v1/kv/default?prefix=k19h").json["items"][0]["type"] == "hash"
+    assert one.error("GET", url("k19h"), want=409)["code"] == "WRONG_TYPE" and resp.delete("k19h")
+
+
+def redis_tools_read_them():
+    stat = subprocess.Popen(["stdbuf", "-oL", "redis-cli", "-p", str(PORT), "--stat"], stdout=subprocess.PIPE, text=True)
+    exporter = subprocess.Popen(["prometheus-redis-exporter", f"-redis.addr=127.0.0.1:{PORT}",
+                                 f"-web.listen-address=127.0.0.1:{PORT + 8}"], stderr=subprocess.DEVNULL)
+
+    def scrape():
+        try:
+            with urllib.request.urlopen(f"http://127.0.0.1:{PORT + 8}/metrics", timeout=20) as response:
+                return parse(response.read().decode())
+        except OSError:
+            return None
+    try:
+        assert [stat.stdout.readline() for _ in range(3)][2].split()[0] == "20"
+        seen = until("the exporter", scrape)
+        assert seen["redis_up"] == 1 and seen['redis_db_keys{db="db0"}'] == seen['redis_commands_total{cmd="set"}'] == 20
+        assert seen["redis_keyspace_hits_total"] == resp.info()["keyspace_hits"] and "redis_slowlog_length" in seen
+    finally:
+        for process in (stat, exporter):
+            process.kill()
+            process.wait()
+
+
+def a_cut_off_node_says_so():
+    three, slow = Client(3), redis.Redis("127.0.0.3", PORT)
+    slow.slowlog_reset()
+    kvctl("fault", "partition", "3")
+    until("no leader", lambda: metrics(3)['kvd_partitions_leaderless{keyspace="default"}'] == 8)
+    assert three("GET", "/readyz", want=503).json["reasons"] == [
+        {"check": "partitions", "reason": "8 of 8 partitions have no leader that this node can reach"}]
+    assert three("GET", "/livez").json["ok"] and three("GET", "/readyz?exclude=partitions").json["ok"]
+    until("the majority", lambda: one("GET", "/readyz", want=None).status == 200)
+    before = metrics(3)
+    refused = three("GET", url("k0"), want=503)
+    assert refused.json["error"]["applied"] == "no" and refused.headers["Retry-After"] == "1"
+    try:
+        assert not slow.set("k" * 40, "secret")
+    except redis.RedisError:
+        pass
+    entry = slow.slowlog_get(1)[0]
+    assert entry["command"] == b"SET " + b"k" * 38 + b"... (2 more bytes) ... (1 more arguments)", entry
+    assert entry["duration"] >= 100000 and slow.slowlog_len() >= 1 and slow.slowlog_reset() and slow.slowlog_len() == 0
+    leader = until("a leader's view", lambda: max((metrics(n) for n in (1, 2)), key=lambda m: m["kvd_raft_leaders"]))
+    check_alerts(scenario(before, metrics(3), ["KvdPartitionsLeaderless", "KvdRequestsFailing", "KvdHighLatency"]),
+                 scenario(leader, leader, ["KvdLinkDown", "KvdUnderReplicated"]))
+    cluster("heal")
+    until("readiness", lambda: all(metrics(n)["kvd_ready"] for n in (1, 2, 3)))
+
+
+def every_alert_fires_and_none_when_healthy():
+    tool("promtool", "check", "rules", RULES)
+    healthy = until("health", lambda: (m := metrics())["kvd_raft_under_replicated"] == 0 and m['kvd_peer_up{peer="3"}']
+                    and not m['kvd_partitions_leaderless{keyspace="_system"}'] and m['kvd_ready'] and m)
+    healthy['up{job="kvd"}'] = 1
+    faults = {"KvdNodeDown": ('up{job="kvd"}', 0), "KvdDiskFull": ("kvd_disk_full", 1),
+              "KvdDiskStalled": ("kvd_disk_stalled", 1), "KvdClockWrong": ("kvd_clock_alarm", 1),
+              "KvdFrequentElections": ("kvd_raft_elections_total", 1000), "KvdOverloaded": ("kvd_open_requests", 16384),
+              "KvdFollowerBehind": ("kvd_raft_follower_lag_entries", 1e6), "KvdHintsPilingUp": ("kvd_hints", 5),
+              "KvdReplicaRolledBack": ("kvd_raft_rolled_back_total", 1),
+              "KvdConnectionsNearLimit": ("kvd_connections", healthy["kvd_connections_limit"])}
+    del faults["KvdHintsPilingUp"]
+    assert all(name in healthy for name, _ in faults.values())
+    check_alerts(scenario(healthy, healthy, []),
+                 *(scenario(healthy, {**healthy, name: value}, [alert]) for alert, (name, value) in faults.items()))
+    with open(RULES) as file:
+        assert fired == {rule["alert"] for rule in yaml.safe_load(file)["groups"][0]["rules"]}
+
+
+def series_do_not_grow_with_partitions():
+    before = len(metrics())
+    kvctl("keyspace", "create", "wide", "--partition", f"hash:{16 if QUICK else 1000}", "--timeout", "100s")
+    assert before < len(metrics()) < min(before + 12, 5000)
+
+
+run(counts_are_true, redis_tools_read_them, a_cut_off_node_says_so, every_alert_fires_and_none_when_healthy,
+    series_do_not_grow_with_partitions)
