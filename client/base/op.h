@@ -157,7 +157,8 @@
     X(TXFORGET, 167, W, 2, 2, 0, 0, 0) \
     X(TXABORT, 168, W, 2, 2, 0, 0, 0) \
     X(TXSTATUS, 169, R, 2, 2, 0, 0, 0) \
-    X(TXREAD, 170, R, 2, 2, 0, 0, 0)
+    X(TXREAD, 170, R, 2, 2, 0, 0, 0) \
+    X(TXFETCH, 171, R, 2, 2, 0, 0, 0)
 
 /* Change feeds: codes 208 to 210. */
 #define KV_OPS_FEED(X) \

@@ -1,15 +1,15 @@
 #ifndef SERVER_OVERLAY_H
 #define SERVER_OVERLAY_H
-#include "client/base/map.h"
 #include "server/commands/exec.h"
 
 /* Uncommitted changes to rows of any class, laid over a base state. Commands that read through `state` see the
  * changes; applying the list from `first` on to the base gives the same rows. A row that is written twice is kept
- * once. Without a base it is a plain set of rows. */
+ * once, and deleted ranges that overlap are joined. Without a base it is a plain set of rows. */
 struct overlay_change {
     struct store_op op; /* its slices point into `bytes`, the value first */
     struct overlay_change *next, *previous;
-    struct overlay_change *chain; /* private: rows of the same hash, or the range deleted before this one */
+    struct overlay_change *children[2]; /* private */
+    uint64_t priority;                  /* private */
     uint8_t bytes[];
 };
 
@@ -17,15 +17,15 @@ struct overlay {
     struct exec_state state; /* a slice it returns is valid until that row is changed again */
     struct exec_state *base;
     struct overlay_change *first, *last;
-    size_t size_bytes;          /* of the changes in the list */
-    uint64_t touched_bytes;     /* of all rows read and written so far: a measure of work */
-    uint64_t touched_bytes_max; /* beyond it reads find nothing, so that work ends soon; 0: no limit */
-    struct kv_map rows;         /* private */
-    struct overlay_change *ranges;
+    size_t size_bytes;                    /* of the changes in the list */
+    uint64_t touched_bytes;               /* of all rows read and written so far: a measure of work */
+    uint64_t touched_bytes_max;           /* beyond it reads find nothing, so that work ends soon; 0: no limit */
+    uint64_t random;                      /* shapes its trees; seed it where clients choose the keys */
+    struct overlay_change *rows, *ranges; /* private */
 };
 
 void overlay_init(struct overlay *o, struct exec_state *base);
 void overlay_clear(struct overlay *o); /* drops all changes and frees their memory */
-/* Copies the change. NULL: out of memory. */
+/* Copies the change; a range has both bounds. NULL: out of memory. */
 struct overlay_change *overlay_apply(struct overlay *o, const struct store_op *op);
 #endif

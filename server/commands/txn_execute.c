@@ -13,24 +13,23 @@ enum {
     DIGEST_BYTES = 16
 };
 
-struct run {
+struct txn_execution {
     const struct txn_plan *plan;
     struct txn_result *result;
     struct exec x; /* reads through the effects, and replies into result->value */
     struct kv_buf rows;
 };
 
-static bool has_flag(const struct run *r, enum kv_txn_flag flag)
+static bool has_flag(const struct txn_execution *r, enum kv_txn_flag flag)
 {
     return (r->plan->body.flags & flag) != 0;
 }
 
 /* Nothing else writes a key while it is locked, so the entry that locked it can lend its version (R16). */
-static void stamp_with_grant(struct run *r, struct overlay_change *c)
+static void stamp_with_grant(struct txn_execution *r, struct overlay_change *c)
 {
-    const struct txn_key *owner = txn_plan_owner(r->plan, &c->op);
-    assert(owner != NULL);
-    if (owner->grant.index == 0) return;
+    const struct txn_key *owner = txn_plan_find(r->plan, c->op.row.key);
+    if (owner == NULL || owner->grant.index == 0) return;
     struct value v;
     value_peek(c->op.row.value, &v);
     v.version_epoch = owner->grant.epoch;
@@ -40,12 +39,14 @@ static void stamp_with_grant(struct run *r, struct overlay_change *c)
 }
 
 /* Moves what the last command changed into the effects. */
-static void keep_changes(struct run *r)
+static void keep_changes(struct txn_execution *r)
 {
     struct exec *x = &r->x;
     exec_seal(x);
     for (uint32_t i = 0; i < x->op_count && x->failed == KV_OK; i++) {
-        struct overlay_change *c = overlay_apply(&r->result->effects, &x->ops[i]);
+        const struct store_op *op = &x->ops[i];
+        if (op->kind == STORE_DELETE_RANGE && kv_slice_cmp(op->range.from, op->range.to) >= 0) continue;
+        struct overlay_change *c = overlay_apply(&r->result->effects, op);
         if (c == NULL) x->failed = KV_IO;
         else if (c->op.kind == STORE_PUT && c->op.row.class == STORE_DATA) stamp_with_grant(r, c);
     }
@@ -54,7 +55,7 @@ static void keep_changes(struct run *r)
 }
 
 /* Drops all effects and replies so far; the caller appends the value that goes with `err`. */
-static struct kv_buf *roll_back(struct run *r, enum kv_err err)
+static struct kv_buf *roll_back(struct txn_execution *r, enum kv_err err)
 {
     overlay_clear(&r->result->effects);
     kv_buf_clear(&r->result->value);
@@ -64,7 +65,7 @@ static struct kv_buf *roll_back(struct run *r, enum kv_err err)
 
 /* The transaction runs at the latest clock of its partitions. A key that has expired by that clock, but not by its
  * own partition's, is deleted: a later read must not find it alive. */
-static void expire_early(struct run *r)
+static void expire_early(struct txn_execution *r)
 {
     struct exec *x = &r->x;
     for (uint32_t i = 0; i < r->plan->key_count && x->failed == KV_OK; i++) {
@@ -101,7 +102,7 @@ static bool condition_holds(struct exec *x, const struct kv_txn_condition *c)
     return false;
 }
 
-static bool conditions_hold(struct run *r)
+static bool conditions_hold(struct txn_execution *r)
 {
     for (uint32_t i = 0; i < r->plan->body.condition_count; i++) {
         if (condition_holds(&r->x, &r->plan->body.conditions[i])) continue;
@@ -112,7 +113,7 @@ static bool conditions_hold(struct run *r)
     return true;
 }
 
-static bool is_within_limits(struct run *r)
+static bool is_within_limits(struct txn_execution *r)
 {
     const struct txn_result *result = r->result;
     int limit_bytes = KV_TXN_BYTES_MAX;
@@ -131,7 +132,7 @@ static bool is_within_limits(struct run *r)
     return false;
 }
 
-static void roll_back_at(struct run *r, uint32_t command)
+static void roll_back_at(struct txn_execution *r, uint32_t command)
 {
     struct kv_buf replies = r->result->value;
     r->result->value = (struct kv_buf){0};
@@ -143,14 +144,32 @@ static void roll_back_at(struct run *r, uint32_t command)
     kv_buf_free(&replies);
 }
 
-static bool run_command(struct run *r, const struct kv_txn_command *c)
+bool txn_execution_call(struct txn_execution *r, const struct kv_txn_command *c, struct kv_buf *reply)
 {
+    struct exec *x = &r->x;
+    x->reply = reply;
     if (c->op == KV_OP_LCS) r->result->effects.touched_bytes += LCS_COST_BYTES;
-    if (exec_run(&r->x, c->op, c->args, c->arg_count) == KV_OK) keep_changes(r);
-    return r->x.failed == KV_OK && is_within_limits(r);
+    if (exec_run(x, c->op, c->args, c->arg_count) == KV_OK) keep_changes(r);
+    if (x->failed == TXN_NOT_FETCHED && r->plan->scripts != NULL) {
+        x->failed = KV_OK;
+        reply->size = x->reply_start;
+        resp_put_null(reply);
+    }
+    x->reply = &r->result->value;
+    return x->failed == KV_OK && is_within_limits(r);
 }
 
-static void run_commands(struct run *r)
+const struct exec *txn_execution_context(const struct txn_execution *r)
+{
+    return &r->x;
+}
+
+static bool run_command(struct txn_execution *r, const struct kv_txn_command *c)
+{
+    return txn_execution_call(r, c, &r->result->value);
+}
+
+static void run_commands(struct txn_execution *r)
 {
     const struct kv_txn_body *t = &r->plan->body;
     struct exec *x = &r->x;
@@ -175,7 +194,7 @@ static void run_commands(struct run *r)
 }
 
 /* False: a condition failed. */
-static bool run_body(struct run *r)
+static bool run_body(struct txn_execution *r)
 {
     expire_early(r);
     bool holds = conditions_hold(r);
@@ -206,7 +225,7 @@ static bool request_digest(const struct txn_plan *p, uint8_t out[DIGEST_BYTES])
     return is_whole;
 }
 
-static void remember_reply(struct run *r, struct dedup_id id, size_t bytes_max)
+static void remember_reply(struct txn_execution *r, struct dedup_id id, size_t bytes_max)
 {
     r->result->reply.value = kv_buf_slice(&r->result->value);
     dedup_record(&r->x, id, &r->result->reply, bytes_max);
@@ -214,14 +233,14 @@ static void remember_reply(struct run *r, struct dedup_id id, size_t bytes_max)
 }
 
 /* A partition keeps every record for KV_DEDUP_MS from its stamp, so the stamp is shifted to give another retention. */
-static uint64_t keyed_stamp_ms(const struct run *r)
+static uint64_t keyed_stamp_ms(const struct txn_execution *r)
 {
     uint64_t retention_ms = r->plan->body.retention_ms;
     uint64_t end_ms = r->x.clock_ms + (retention_ms != 0 ? retention_ms : KV_TXN_RETENTION_MS_DEFAULT);
     return end_ms > KV_DEDUP_MS ? end_ms - KV_DEDUP_MS : 0;
 }
 
-static void run_once(struct run *r)
+static void run_once(struct txn_execution *r)
 {
     struct txn_record_subs subs;
     txn_record_subs(r->plan, &subs);
@@ -254,8 +273,9 @@ enum kv_err txn_execute(const struct txn_plan *p, const struct exec *context, co
     *out = (struct txn_result){0};
     overlay_init(&out->effects, context->state);
     out->effects.touched_bytes_max = TOUCHED_BYTES_MAX;
+    out->effects.random = context->seed;
     out->value.size_max = 2 * (size_t)KV_TXN_BYTES_MAX; /* one command may return the same value many times */
-    struct run r = {.plan = p, .result = out, .x = exec_nested(context)};
+    struct txn_execution r = {.plan = p, .result = out, .x = exec_nested(context)};
     r.x.state = &out->effects.state;
     r.x.reply = &out->value;
     r.x.rows = &r.rows;

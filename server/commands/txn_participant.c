@@ -4,12 +4,16 @@
 #include "server/commands/dedup.h"
 #include "server/commands/deletions.h"
 #include "server/commands/exec_impl.h"
-#include "server/commands/txn_step.h"
+#include "server/commands/txn_fetch.h"
 
 /* What the steps of two-phase commit do in one partition (txn_step.h). Invariants:
  * (1) A transaction commits only while its primary lock stands, so the log of that partition orders commit and abort.
  * (2) Any other lock is a vote to commit. It goes with its effects, or once the transaction cannot commit any more.
  * (3) Effects are applied only under the grant they were computed for, and a grant is never given twice. */
+enum {
+    AHEAD_BYTES_MAX = 64 << 10, /* an answer of that size gets no more elements that nobody has asked for */
+    FETCH_BYTES_MAX = 4 << 20
+};
 
 struct participant {
     struct exec *x;
@@ -85,7 +89,7 @@ static bool value_get(struct exec *x, struct store_row *row, struct value *out)
     return false;
 }
 
-static void put_value(struct kv_buf *rows, struct store_row row, struct value v, bool needs_value)
+static void put_value(struct exec *x, struct kv_buf *rows, struct store_row row, struct value v, bool needs_value)
 {
     uint8_t header[VALUE_HEADER_BYTES];
     if (!needs_value && v.type == VALUE_STRING) {
@@ -94,6 +98,8 @@ static void put_value(struct kv_buf *rows, struct store_row row, struct value v,
         row.value = kv_slice(header, sizeof header);
     }
     txn_change_put(rows, &(struct store_op){.kind = STORE_PUT, .row = row});
+    if (needs_value && v.type != VALUE_STRING && x->reply->size - x->reply_start < AHEAD_BYTES_MAX)
+        txn_fetch_ahead(x, row.key, &v, rows);
 }
 
 /* Copies the idempotency records that an item asks for, as far as they exist and are still retained. */
@@ -145,7 +151,7 @@ void exec_txlock(struct exec *x, const struct kv_slice *a, uint32_t n)
         }
         struct store_row row = {.class = STORE_DATA, .key = item.key};
         struct value v;
-        if (value_get(x, &row, &v)) put_value(&rows, row, v, item.needs_value);
+        if (value_get(x, &row, &v)) put_value(x, &rows, row, v, item.needs_value);
         if (item.data.size > 0) put_records(x, &item, &rows);
         answer_item(x, lock.grant, &rows);
     }
@@ -197,8 +203,9 @@ void exec_txcommit(struct exec *x, const struct kv_slice *a, uint32_t n)
         remember_commit(x, id);
         lock.step.flags |= TXN_STEP_COMMITTED;
         lock.step.items = p.remote;
-        lock_put(x, primary.key, &lock);
+        if (p.remote.size > 0) lock_put(x, primary.key, &lock);
     }
+    if (p.remote.size == 0) lock_delete(x, primary.key); /* nobody will ask for the record */
     resolve_local(&p); /* also in a repeat: a merge may have brought more of its keys here */
 }
 
@@ -254,8 +261,27 @@ void exec_txread(struct exec *x, const struct kv_slice *a, uint32_t n)
         }
         bool is_live = v.expire_ms == 0 || v.expire_ms > x->clock_ms;
         if (v.expire_ms > x->clock_ms && v.expire_ms <= x->wall_ms) x->needs_clock = true; /* R14 */
-        if (is_live && (p.step.flags & TXN_STEP_NO_ROWS) == 0) put_value(&rows, row, v, item.needs_value);
+        if (is_live && (p.step.flags & TXN_STEP_NO_ROWS) == 0) put_value(x, &rows, row, v, item.needs_value);
         answer_item(x, (struct kv_version){v.version_epoch, 2 * v.version_index + is_live}, &rows);
+    }
+    kv_buf_free(&rows);
+}
+
+void exec_txfetch(struct exec *x, const struct kv_slice *a, uint32_t n)
+{
+    (void)n;
+    struct participant p;
+    struct txn_lock lock;
+    if (!begin(&p, x, a)) return;
+    struct kv_buf rows = {0};
+    for (struct txn_item item; next(&p, &item);) {
+        size_t used = x->reply->size - x->reply_start;
+        if (p.step.id.grant.index != 0 && !lock_get_own(&p, item.key, &lock)) {
+            exec_deny(x, KV_NOT_FOUND, "transaction was aborted");
+            break;
+        }
+        txn_fetch_wanted(x, &item, used < FETCH_BYTES_MAX ? FETCH_BYTES_MAX - used : 0, &rows);
+        answer_item(x, item.grant, &rows);
     }
     kv_buf_free(&rows);
 }

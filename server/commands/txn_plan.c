@@ -6,6 +6,7 @@
 
 #include "client/base/endian.h"
 #include "client/base/hash.h"
+#include "server/commands/txn_step.h"
 
 enum {
     DECODED_BYTES_MAX = 96 << 20,
@@ -95,7 +96,8 @@ static enum kv_err check(struct txn_plan *p, size_t *mentions)
 static enum kv_err add_encoded(struct txn_plan *p, const struct kv_key *key, bool with_value)
 {
     struct kv_slice copy = kv_arena_copy(&p->memory, kv_key_slice(key));
-    p->keys[p->key_count++] = (struct txn_key){.key = copy, .needs_value = with_value};
+    p->keys[p->key_count++] =
+        (struct txn_key){.key = copy, .needs_value = with_value || p->has_scripts, .slot = TXN_NO_SLOT};
     return copy.data == NULL ? KV_IO : KV_OK;
 }
 
@@ -159,6 +161,13 @@ static void sort_distinct(struct txn_plan *p)
     p->key_count = last + 1;
 }
 
+static enum kv_err finish_keys(struct txn_plan *p)
+{
+    if (p->key_count > 0) sort_distinct(p);
+    if (p->key_count <= KV_TXN_KEYS_MAX) return KV_OK;
+    return refuse(p, KV_TOO_BIG, "transaction of %u keys exceeds the limit of %d", p->key_count, KV_TXN_KEYS_MAX);
+}
+
 enum kv_err txn_plan_make(struct txn_plan *p, const struct kv_key_rule *rule, const struct kv_txn_command *request)
 {
     *p = (struct txn_plan){0};
@@ -166,13 +175,28 @@ enum kv_err txn_plan_make(struct txn_plan *p, const struct kv_key_rule *rule, co
     enum kv_err err = decode(p, request);
     if (err == KV_OK) err = check(p, &mentions);
     if (err != KV_OK) return err;
-    p->keys = kv_arena_alloc(&p->memory, (mentions + 2) * sizeof *p->keys); /* first key and idempotency key */
+    p->key_capacity = (uint32_t)mentions + 2; /* first key and idempotency key */
+    p->keys = kv_arena_alloc(&p->memory, p->key_capacity * sizeof *p->keys);
     if (p->keys == NULL) return KV_IO;
+    if (request->op != KV_OP_TXN && mentions == 0) return KV_OK; /* a script that declares no key */
     err = add_all(p, rule, request->op == KV_OP_TXN ? request->args[0] : kv_txn_first_key(&p->body));
-    if (err != KV_OK) return err;
-    sort_distinct(p);
-    if (p->key_count <= KV_TXN_KEYS_MAX) return KV_OK;
-    return refuse(p, KV_TOO_BIG, "transaction of %u keys exceeds the limit of %d", p->key_count, KV_TXN_KEYS_MAX);
+    return err == KV_OK ? finish_keys(p) : err;
+}
+
+enum kv_err txn_plan_extend(struct txn_plan *p, struct kv_slice items)
+{
+    for (struct txn_item item; txn_item_next(&items, &item);) {
+        if (p->key_count == p->key_capacity) {
+            p->key_capacity *= 2;
+            struct txn_key *keys = kv_arena_alloc(&p->memory, p->key_capacity * sizeof *keys);
+            if (keys == NULL) return KV_IO;
+            p->keys = memcpy(keys, p->keys, p->key_count * sizeof *keys);
+        }
+        struct kv_slice copy = kv_arena_copy(&p->memory, item.key);
+        if (copy.data == NULL) return KV_IO;
+        p->keys[p->key_count++] = (struct txn_key){.key = copy, .needs_value = true, .slot = TXN_NO_SLOT};
+    }
+    return finish_keys(p);
 }
 
 void txn_plan_free(struct txn_plan *p)
@@ -180,7 +204,7 @@ void txn_plan_free(struct txn_plan *p)
     kv_arena_free(&p->memory);
 }
 
-struct txn_key *txn_plan_owner(const struct txn_plan *p, const struct store_op *change)
+struct txn_key *txn_plan_find(const struct txn_plan *p, struct kv_slice encoded_key)
 {
-    return bsearch(&(struct txn_key){.key = change->row.key}, p->keys, p->key_count, sizeof *p->keys, key_order);
+    return bsearch(&(struct txn_key){.key = encoded_key}, p->keys, p->key_count, sizeof *p->keys, key_order);
 }

@@ -10,16 +10,19 @@ struct txn_key {
     bool needs_value;        /* false: existence, type and deadline are enough */
     struct kv_version grant; /* of its lock, which is also the version of what is written to it; zero: not locked */
     uint64_t clock_ms;       /* of its partition when it was locked */
+    uint32_t slot;           /* the coordinator's */
 };
 
 struct txn_plan {
     struct kv_txn_body body;
     struct txn_key *keys; /* distinct, in key order */
-    uint32_t key_count;
-    struct kv_slice first_key;       /* encoded; holds the record of the request's sequence number */
+    uint32_t key_count, key_capacity;
+    struct kv_slice first_key;       /* encoded; holds the record of the request's sequence number. Empty: none */
     struct kv_slice idempotency_key; /* encoded; holds the records of the caller's key. Empty: none */
     bool is_read_only;               /* needs neither a lock nor a log entry */
     bool adds_data;                  /* more than reads and deletes, so it is refused on a full disk */
+    struct txn_scripts *scripts;     /* set by a coordinator; nobody else runs scripts */
+    bool has_scripts;
     struct kv_arena memory;
     char error[160];
 };
@@ -29,8 +32,10 @@ struct txn_plan {
 enum kv_err txn_plan_make(struct txn_plan *p, const struct kv_key_rule *rule, const struct kv_txn_command *request);
 void txn_plan_free(struct txn_plan *p);
 bool txn_allows(enum kv_op op); /* as a command of a transaction */
-/* The key whose lock covers a change. NULL: a command wrote outside the keys it declared. */
-struct txn_key *txn_plan_owner(const struct txn_plan *p, const struct store_op *change);
+struct txn_key *txn_plan_find(const struct txn_plan *p, struct kv_slice encoded_key); /* NULL: it has no such key */
+/* Adds the keys of txn_items, which execution has turned up; their slot is TXN_NO_SLOT. Errors as txn_plan_make(). */
+#define TXN_NO_SLOT UINT32_MAX
+enum kv_err txn_plan_extend(struct txn_plan *p, struct kv_slice items);
 
 /* The caller's idempotency key has two records: a digest of the request, and the reply. */
 struct txn_record_subs {
@@ -43,10 +48,26 @@ struct txn_result {
     struct kv_reply reply; /* err, value, version and expire_ms, as client/wire/txn.h describes */
     struct kv_buf value;   /* owns reply.value */
 };
+/* From a state: it lacks rows that a command needs. That command is skipped, and the result is worthless. */
+#define TXN_NOT_FETCHED KV_LOADING
+
 /* Checks the conditions and runs the commands. Of `context` only the inputs of exec_run() are used. With a
  * `sequence_sub`, the record of that name is looked up first, and written last. Errors are those of exec_run().
  * Call txn_result_free() in any case. */
 enum kv_err txn_execute(const struct txn_plan *p, const struct exec *context, const uint8_t *sequence_sub,
                         struct txn_result *out);
 void txn_result_free(struct txn_result *r);
+
+/* How an execution runs EVAL and its relatives. */
+struct txn_execution;
+struct txn_scripts {
+    /* Appends the reply. KV_TOO_BIG: the script broke a limit, which the reply names; the whole transaction is undone.
+     * Another error ends the execution. */
+    enum kv_err (*run)(struct txn_scripts *s, struct txn_execution *e, const struct kv_txn_command *eval,
+                       struct kv_buf *reply);
+};
+/* Runs a script's command, which txn_allows() and whose arity fits, and appends its reply. False: the execution has
+ * failed or broken a limit, and the script must end. */
+bool txn_execution_call(struct txn_execution *e, const struct kv_txn_command *command, struct kv_buf *reply);
+const struct exec *txn_execution_context(const struct txn_execution *e); /* its clock, seed and keyspace */
 #endif

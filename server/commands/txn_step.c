@@ -105,6 +105,25 @@ bool txn_item_next(struct kv_slice *items, struct txn_item *out)
     return get_rest(&c, items);
 }
 
+void txn_want_put(struct kv_buf *out, const struct txn_want *want)
+{
+    put_bytes(out, want->key);
+    put_number(out, want->rows);
+    put_number(out, want->bytes);
+    put_number(out, want->is_descending);
+}
+
+bool txn_want_next(struct kv_slice *wants, struct txn_want *out)
+{
+    if (wants->size == 0) return false;
+    struct kv_wire_cursor c = kv_wire_cursor(*wants);
+    out->key = get_bytes(&c, STORE_KEY_BYTES_MAX);
+    out->rows = get_small(&c, UINT32_MAX);
+    out->bytes = get_small(&c, UINT32_MAX);
+    out->is_descending = get_small(&c, 1) != 0;
+    return get_rest(&c, wants);
+}
+
 void txn_change_put(struct kv_buf *out, const struct store_op *op)
 {
     put_number(out, op->kind);

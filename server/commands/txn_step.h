@@ -3,23 +3,24 @@
 #include "server/commands/exec.h"
 
 /* The messages of two-phase commit (docs/transactions.md) and the lock rows they leave. A step has two arguments:
- * an encoded key that routes it, and a header followed by items in key order. A partition handles the leading items
+ * an encoded key that routes it, and a header followed by items, one for each key. A partition handles the leading items
  * that are in its range and says how many those were, so the sender need not know about splits and merges.
  *
  *   step        item.data                      effect
  *   TXLOCK      subs of idempotency records    locks the keys; returns their rows, those records and the grants
  *   TXCOMMIT    effects                        the commit point: resolves the keys here, and turns the primary's
- *                                              lock into the commit record, which holds all other items
+ *                                              lock into the commit record, which holds all other items, if any
  *   TXRESOLVE   effects                        applies them and unlocks
  *   TXFORGET                                   deletes the commit record
  *   TXABORT                                    unlocks; never removes a commit record
  *   TXSTATUS                                   read: KV_NOT_FOUND unless the primary's lock or the record is there
  *   TXREAD                                     read: returns live rows, and a token that every write changes
+ *   TXFETCH     txn_wants                      read: returns elements; KV_NOT_FOUND if the key's lock is lost
  *
  * Every step may be repeated or arrive late. Fields are varints and length-prefixed bytes, in a fixed order. */
 static inline bool txn_is_step(enum kv_op op)
 {
-    return op >= KV_OP_TXLOCK && op <= KV_OP_TXREAD;
+    return op >= KV_OP_TXLOCK && op <= KV_OP_TXFETCH;
 }
 
 /* Exempt from backpressure: other requests wait until these are applied. */
@@ -40,7 +41,8 @@ enum txn_step_flag {
     TXN_STEP_ADDS_DATA = 1, /* TXLOCK: refuse it on a full disk */
     TXN_STEP_RENEW = 2,     /* TXSTATUS: the coordinator is alive */
     TXN_STEP_NO_ROWS = 4,   /* TXREAD: tokens only */
-    TXN_STEP_COMMITTED = 8  /* in a row: it is the commit record */
+    TXN_STEP_COMMITTED = 8, /* in a row: it is the commit record */
+    TXN_STEP_NO_WAIT = 16   /* TXLOCK out of key order: KV_CONFLICT rather than wait for another transaction */
 };
 
 struct txn_step {
@@ -48,7 +50,7 @@ struct txn_step {
     uint32_t flags;
     uint32_t node;           /* the coordinator */
     uint32_t ttl_ms;         /* recovery begins after so long without a renewal */
-    struct kv_slice primary; /* the transaction's lowest key */
+    struct kv_slice primary; /* the key that the transaction locked first */
     struct kv_slice held;    /* TXLOCK: the highest key it has locked already; empty: none */
     struct kv_slice items;
 };
@@ -65,6 +67,15 @@ void txn_item_put(struct kv_buf *out, const struct txn_item *item);
 /* Takes the first item off `items`. False: none is left, or it does not parse. */
 bool txn_item_next(struct kv_slice *items, struct txn_item *out);
 
+/* Elements that a coordinator lacks: one row, or those from `key` on, or those below it. */
+struct txn_want {
+    struct kv_slice key;
+    uint32_t rows, bytes; /* at least so many of each; no rows: only that key */
+    bool is_descending;
+};
+void txn_want_put(struct kv_buf *out, const struct txn_want *want);
+bool txn_want_next(struct kv_slice *wants, struct txn_want *out);
+
 /* Effects and fetched rows are both lists of changes. */
 void txn_change_put(struct kv_buf *out, const struct store_op *op);
 bool txn_change_next(struct kv_slice *changes, struct store_op *out);
@@ -74,7 +85,7 @@ struct txn_answer {
     uint32_t count; /* of items handled */
     uint32_t value_bytes_max;
     uint64_t clock_ms;
-    struct kv_slice items; /* TXLOCK and TXREAD: one for each, without its key; `data` holds rows */
+    struct kv_slice items; /* TXLOCK, TXREAD, TXFETCH: one for each, without its key; `data` holds rows */
 };
 void txn_answer_put(struct kv_buf *out, const struct txn_answer *a); /* more items may be appended */
 bool txn_answer_parse(struct kv_slice bytes, struct txn_answer *out);

@@ -12,6 +12,7 @@
  *     overtake a waiting one of the same connection.
  * (2) A transaction that holds a lock here never waits behind another waiter, which may be waiting for that lock.
  * (3) A scan waits only for the locks it found when it came.
+ * (4) A lock that is asked for out of key order waits for no undecided transaction, so there is no deadlock.
  * The queue is bounded by limit.queue, and each wait by its request's deadline. */
 enum { ANSWER_MS = 40 }; /* before its deadline, so that a sender on another node learns that nothing was applied */
 
@@ -24,7 +25,7 @@ struct lock_waiter {
     enum access access;
     struct txn_id id; /* ACCESS_LOCK */
     uint32_t node;
-    bool holds_locks;
+    bool holds_locks, never_waits;
     uint8_t stream; /* of a write; claimed like the hash of a key */
     uint32_t range_epoch;
     uint64_t index; /* applied when it came; once proposed, that of its entry */
@@ -70,7 +71,8 @@ static struct lock_waiter *waiter_of_step(struct group *g, const struct command 
     while (w->count < count && txn_item_next(&step.items, &item)) w->hashes[w->count++] = kv_hash64(item.key, 0);
     w->id = step.id;
     w->node = step.node;
-    w->holds_locks = step.held.size > 0 && is_local(g, step.held); /* after a merge */
+    w->never_waits = (step.flags & TXN_STEP_NO_WAIT) != 0;
+    w->holds_locks = w->never_waits || (step.held.size > 0 && is_local(g, step.held)); /* after a merge */
     return w;
 }
 
@@ -154,6 +156,15 @@ static bool is_key_locked(struct lock_waiter *w)
             if (w->access != ACCESS_LOCK || memcmp(lock->id.nonce, w->id.nonce, sizeof w->id.nonce) != 0) return true;
             w->holds_locks = true; /* a repeat */
         }
+    return false;
+}
+
+/* (4). A commit record goes by itself. */
+static bool would_deadlock(const struct lock_waiter *w)
+{
+    for (uint32_t i = 0; i < w->count && w->never_waits; i++)
+        for (const struct lock *lock = kv_map_get(&w->g->locks->table, w->hashes[i]); lock != NULL; lock = lock->chain)
+            if (!lock->is_committed && memcmp(lock->id.nonce, w->id.nonce, sizeof w->id.nonce) != 0) return true;
     return false;
 }
 
@@ -267,8 +278,14 @@ void locks_queue_write(struct group *g, struct request *r)
     }
     const struct group_locks *l = locks_of(g);
     struct lock_waiter *w = waiter_of_request(g, r);
-    if (l->is_serving || must_wait(w)) enqueue(w);
-    else (void)admit(w);
+    if (would_deadlock(w)) {
+        free(w);
+        request_fail(r, KV_CONFLICT, NULL);
+    } else if (l->is_serving || must_wait(w)) {
+        enqueue(w);
+    } else {
+        (void)admit(w);
+    }
 }
 
 void locks_queue_read(struct group *g, struct request *r)
@@ -306,6 +323,7 @@ static bool admit_all(struct group *g)
     for (struct lock_waiter **link = &l->waiting, *w; (w = *link) != NULL;) {
         if (w->range_epoch != g->descriptor.range_epoch) return false;
         if (w->request != NULL && is_orphan(w)) request_fail(detach(w), KV_UNAVAILABLE, "no link to the coordinator");
+        if (w->request != NULL && would_deadlock(w)) request_fail(detach(w), KV_CONFLICT, NULL);
         if (w->request != NULL && must_wait(w)) {
             claim(w);
             link = &w->next;

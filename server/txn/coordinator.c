@@ -5,42 +5,45 @@
 #include "client/wire/resp.h"
 #include "server/cluster/keyspaces.h"
 #include "server/core/feature.h"
-#include "server/txn/driver.h"
 #include "server/txn/receipt.h"
 #include "server/txn/retention.h"
+#include "server/txn/workspace.h"
 
 /* The coordinator of one transaction. It keeps nothing durable: if it dies, recovery.c finishes its work.
  *
- *   READ -> VALIDATE -> reply                                  read-only, and nothing changed in between
- *               |
+ *   READ -> execute -> VALIDATE -> reply                       read-only, and nothing changed in between
+ *               .---------'
  *               v
  *             LOCK -> execute -> COMMIT -> reply -> RESOLVE -> FORGET
  *              ^ |                  |
  *              | v                  | recovery aborted it first
  *             ABORT <---------------+
  *
+ * An execution that lacks elements is repeated after a FETCH. One that meets new keys is repeated after they are read
+ * or locked; such locks are out of order, so on a conflict the coordinator aborts, and starts again with all keys.
  * While the outcome of a commit is unknown, it releases no lock. */
 enum {
     TTL_MS = 1000, /* of the first attempt's locks; it grows with each attempt */
     TTL_MS_MAX = 3000,
-    CONTENTION_MS = 10000, /* how long a request without a deadline of its own may keep waiting for locks */
+    CONTENTION_MS = 10000, /* how long a request without a deadline of its own may keep waiting for locks and rows */
     GRACE_MS = 200,        /* the request outlives its steps, whose errors say more than its own timeout */
-    COMMIT_BYTES_MAX = LOG_ENTRY_BYTES_MAX - (64 << 10),
-    ITEM_OVERHEAD_BYTES = 24
+    BUSY_MS_MAX = 20       /* after executions of that length, the event loop gets time for its other work */
 };
 
 struct coordinator {
     struct txn_driver driver;
     struct request *request; /* NULL: answered. The plan's commands must not be used then */
-    struct txn_plan plan;
-    struct kv_buf *data; /* for each key: what its item carries */
-    struct overlay rows; /* fetched from the partitions */
+    struct txn_workspace space;
     struct txn_result result;
+    struct txn_scripts no_scripts;
     uint8_t sequence_sub[STORE_SUB_BYTES];
     bool has_sequence;
-    uint64_t clock_ms;
+    bool has_executed;            /* in this attempt */
+    uint64_t clock_ms, latest_ms; /* of the execution; of the partitions */
+    uint64_t seed;
     uint32_t value_bytes_max;
-    uint32_t done_count; /* keys locked so far; after the commit, keys resolved by it */
+    uint32_t answer_count; /* that brought rows */
+    uint32_t done_count;   /* keys locked so far; after the commit, keys resolved by it */
     uint64_t started_ns, phase_started_ns, deadline_ns;
     struct txn_receipt receipt;
 };
@@ -92,12 +95,12 @@ static void reply_result(struct coordinator *c)
     if (c->request == NULL) return;
     struct kv_reply reply = c->result.reply;
     struct kv_buf receipt = {0};
-    if ((c->plan.body.flags & KV_TXN_RECEIPT) != 0 && reply.detail.size == 0) {
+    if ((c->space.plan.body.flags & KV_TXN_RECEIPT) != 0 && reply.detail.size == 0) {
         txn_receipt_json(&c->receipt, &c->driver.header.id, &receipt);
         reply.detail = kv_buf_slice(&receipt);
     }
     reply.applied = KV_APPLIED_YES;
-    reply.phase = c->plan.is_read_only ? KV_PHASE_READ : KV_PHASE_APPLY;
+    reply.phase = c->space.plan.is_read_only ? KV_PHASE_READ : KV_PHASE_APPLY;
     reply.node = c->driver.w->node_id;
     request_finish(detach(c), &reply);
     kv_buf_free(&receipt);
@@ -122,12 +125,13 @@ static void reply_failure(struct coordinator *c, enum kv_err err)
     const struct txn_driver *d = &c->driver;
     if (c->request == NULL) return;
     struct request *r = detach(c);
-    bool may_commit = d->phase == TXN_COMMIT && d->is_in_doubt && !c->plan.is_read_only;
+    bool may_commit = d->phase == TXN_COMMIT && d->is_in_doubt && !c->space.plan.is_read_only;
     if (may_commit) r->maybe = true;
     if (err == KV_TOO_BIG && r->body.op == KV_OP_MGET && rule_of(c) != NULL) {
         if (!fan_start(r, rule_of(c))) request_park(r, 1); /* key by key; or its partitions have merged */
-    } else if (err == KV_TOO_BIG) {
-        txn_refuse(r, err, "transaction reads or writes more than 15 MiB");
+    } else if (err == KV_TOO_BIG || c->space.plan.error[0] != 0) {
+        txn_refuse(r, err,
+                   c->space.plan.error[0] != 0 ? c->space.plan.error : "transaction reads or writes more than 15 MiB");
     } else {
         struct kv_reply reply = d->failure.err == err ? d->failure : (struct kv_reply){.err = err};
         reply.applied = r->maybe ? KV_APPLIED_MAYBE : KV_APPLIED_NO;
@@ -138,36 +142,41 @@ static void reply_failure(struct coordinator *c, enum kv_err err)
 
 /* ---- fetching and executing ---- */
 
+static bool is_locking(const struct coordinator *c)
+{
+    return c->receipt.attempts > 0;
+}
+
 static enum kv_err take_item(struct coordinator *c, uint32_t i, struct txn_item item, uint64_t clock_ms)
 {
     struct txn_driver *d = &c->driver;
     if (d->phase == TXN_VALIDATE)
         return kv_version_cmp(item.grant, d->slots[i].item.grant) == 0 || MUTANT(txn_read_unvalidated) ? KV_OK
                                                                                                        : KV_CONFLICT;
-    d->slots[i].item.grant = item.grant;
+    if (d->phase != TXN_FETCH) d->slots[i].item.grant = item.grant;
     if (d->phase == TXN_LOCK) {
-        c->plan.keys[i].grant = item.grant;
-        c->plan.keys[i].clock_ms = clock_ms;
-        d->header.id.grant = c->plan.keys[0].grant;
+        struct txn_key *key = txn_plan_find(&c->space.plan, d->slots[i].item.key);
+        key->grant = item.grant;
+        key->clock_ms = clock_ms;
+        d->header.id.grant = d->slots[0].item.grant;
         d->renews = true;
     }
-    for (struct store_op row; txn_change_next(&item.data, &row);)
-        if (overlay_apply(&c->rows, &row) == NULL) return KV_IO;
-    return c->rows.size_bytes > KV_TXN_BYTES_MAX ? KV_TOO_BIG : KV_OK;
+    return txn_cache_add(&c->space.cache, item.data);
 }
 
 static enum kv_err answered(struct txn_driver *d, uint32_t first, struct txn_answer answer, uint32_t partition)
 {
     struct coordinator *c = coordinator_of(d);
     c->done_count = first + answer.count;
-    if (d->phase > TXN_LOCK) return KV_OK;
-    if (d->phase != TXN_VALIDATE) {
+    if (d->phase > TXN_LOCK && d->phase != TXN_FETCH) return KV_OK;
+    if (d->phase == TXN_READ || d->phase == TXN_LOCK) {
         /* Without locks each partition has judged expiry, and what it returned is alive at the earliest clock. */
-        bool is_later = answer.clock_ms > c->clock_ms;
-        if (c->receipt.partition_count == 0 || is_later == (d->phase == TXN_LOCK)) c->clock_ms = answer.clock_ms;
+        bool is_later = answer.clock_ms > c->latest_ms;
+        if (c->answer_count == 0 || is_later == is_locking(c)) c->latest_ms = answer.clock_ms;
         c->value_bytes_max = answer.value_bytes_max;
         txn_receipt_add(&c->receipt, partition);
     }
+    c->answer_count++;
     extend_deadline(c);
     enum kv_err err = KV_OK;
     struct txn_item item;
@@ -176,133 +185,164 @@ static enum kv_err answered(struct txn_driver *d, uint32_t first, struct txn_ans
     return err;
 }
 
+/* Executions keep their clock unless a key's expiry tells the difference. Otherwise a script that names a key after
+ * the time would need another key in each. */
+static void set_clock(struct coordinator *c)
+{
+    bool may_stay = c->has_executed && c->clock_ms <= c->latest_ms &&
+                    !txn_cache_has_expiry(&c->space.cache, c->clock_ms, c->latest_ms);
+    if (!may_stay) c->clock_ms = c->latest_ms;
+    c->has_executed = true;
+}
+
+static void account_busy(struct worker *w, uint64_t began_ns)
+{
+    uint64_t now_ns = env_now_ns(w->env);
+    w->txn->busy_ns += now_ns - began_ns;
+    if (w->txn->busy_ns < KV_MS(BUSY_MS_MAX)) return;
+    w->txn->rest_until_ns = now_ns + w->txn->busy_ns / 2;
+    w->txn->busy_ns = 0;
+    worker_clock_forget(w);
+}
+
 static enum kv_err execute(struct coordinator *c)
 {
     if (c->request == NULL) return KV_TIMEOUT;
-    struct exec context = {.state = &c->rows.state,
+    set_clock(c);
+    struct exec context = {.state = &c->space.cache.rows.state,
                            .rule = rule_of(c),
                            .feature = feature_level(c->driver.w),
                            .clock_ms = c->clock_ms,
+                           .seed = c->seed,
                            .value_bytes_max = c->value_bytes_max,
                            .dedup_retention_ms = c->clock_ms}; /* the partitions sent only what they retain */
     if (context.rule == NULL) return KV_NO_KEYSPACE;
     txn_result_free(&c->result);
-    enum kv_err err = txn_execute(&c->plan, &context, c->has_sequence ? c->sequence_sub : NULL, &c->result);
-    overlay_clear(&c->rows);
+    txn_cache_forget_misses(&c->space.cache);
+    uint64_t began_ns = env_now_ns(c->driver.w->env);
+    enum kv_err err = txn_execute(&c->space.plan, &context, c->has_sequence ? c->sequence_sub : NULL, &c->result);
+    account_busy(c->driver.w, began_ns);
+    if (c->space.cache.miss_count > 0) return err == KV_IO ? KV_BUSY : KV_OK;
     return err == KV_OK && c->result.reply.err == KV_TOO_BIG && c->request->body.op == KV_OP_MGET ? KV_TOO_BIG : err;
-}
-
-static struct kv_buf *data_of(struct coordinator *c, const struct store_op *change)
-{
-    const struct txn_key *owner = txn_plan_owner(&c->plan, change);
-    assert(owner != NULL);
-    return &c->data[owner - c->plan.keys];
-}
-
-static void data_clear(struct coordinator *c)
-{
-    for (uint32_t i = 0; i < c->plan.key_count; i++) kv_buf_clear(&c->data[i]);
-}
-
-static enum kv_err data_attach(struct coordinator *c)
-{
-    size_t size_bytes = 0;
-    for (uint32_t i = 0; i < c->plan.key_count; i++) {
-        if (c->data[i].failed) return KV_BUSY;
-        c->driver.slots[i].item.data = kv_buf_slice(&c->data[i]);
-        size_bytes += c->data[i].size + c->plan.keys[i].key.size + ITEM_OVERHEAD_BYTES;
-    }
-    return size_bytes > COMMIT_BYTES_MAX ? KV_TOO_BIG : KV_OK;
-}
-
-static enum kv_err attach_effects(struct coordinator *c)
-{
-    data_clear(c);
-    for (const struct overlay_change *change = c->result.effects.first; change != NULL; change = change->next)
-        txn_change_put(data_of(c, &change->op), &change->op);
-    overlay_clear(&c->result.effects);
-    return data_attach(c);
-}
-
-static enum kv_err attach_record_names(struct coordinator *c)
-{
-    data_clear(c);
-    if (c->has_sequence)
-        kv_buf_append(data_of(c, &(struct store_op){.row.key = c->plan.first_key}), c->sequence_sub, STORE_SUB_BYTES);
-    if (c->plan.idempotency_key.size > 0) {
-        struct txn_record_subs subs;
-        txn_record_subs(&c->plan, &subs);
-        kv_buf_append(data_of(c, &(struct store_op){.row.key = c->plan.idempotency_key}), &subs, sizeof subs);
-    }
-    return data_attach(c);
 }
 
 /* ---- phases ---- */
 
-static void give_up(struct coordinator *c, enum kv_err err, uint32_t locked_count)
+static void give_up(struct coordinator *c, enum kv_err err)
 {
-    reply_failure(c, err);
-    txn_driver_begin_cleanup(&c->driver, TXN_ABORT, 0, locked_count);
+    struct txn_driver *d = &c->driver;
+    reply_failure(c, err == KV_IO ? KV_BUSY : err);
+    bool is_in_order = d->phase == TXN_LOCK && (d->header.flags & TXN_STEP_NO_WAIT) == 0;
+    txn_driver_begin_cleanup(d, TXN_ABORT, 0, !is_locking(c) ? 0 : is_in_order ? d->sent_end : d->slot_count);
 }
 
 static void begin_attempt(struct coordinator *c)
 {
     struct txn_driver *d = &c->driver;
     uint32_t ttl_ms = TTL_MS * ++c->receipt.attempts;
-    d->header = (struct txn_step){.flags = c->plan.adds_data ? TXN_STEP_ADDS_DATA : 0,
+    d->header = (struct txn_step){.flags = c->space.plan.adds_data ? TXN_STEP_ADDS_DATA : 0,
                                   .node = d->w->node_id,
                                   .ttl_ms = ttl_ms < TTL_MS_MAX ? ttl_ms : TTL_MS_MAX};
     d->header.id.nonce[0] = worker_random(d->w);
     d->header.id.nonce[1] = worker_random(d->w);
-    c->receipt.partition_count = c->done_count = 0;
-    overlay_clear(&c->rows);
+    c->receipt.partition_count = c->done_count = c->answer_count = 0;
+    c->has_executed = false;
     extend_deadline(c);
-    enum kv_err err = attach_record_names(c);
+    enum kv_err err = txn_workspace_reset(&c->space, c->has_sequence ? c->sequence_sub : NULL);
     if (err == KV_OK) txn_driver_begin(d, TXN_LOCK, 0, d->slot_count);
-    else give_up(c, err, 0);
+    else give_up(c, err);
 }
 
-/* Every key was unlocked and unchanged in both rounds, so the first round saw the state between the two. */
-static void read_ended(struct coordinator *c, enum kv_err err)
+static bool has_time_left(const struct coordinator *c)
+{
+    return c->request != NULL &&
+           (c->request->body.deadline_ms != 0 ||
+            c->deadline_ns < c->started_ns + KV_MS(CONTENTION_MS) + c->driver.w->config->resp_deadline);
+}
+
+/* Asks for what the last execution lacked: new keys if there are any, else elements. */
+static enum kv_err fetch_missed(struct coordinator *c)
 {
     struct txn_driver *d = &c->driver;
-    if (err == KV_OK && d->phase == TXN_READ && c->receipt.partition_count > 1) {
-        txn_driver_begin(d, TXN_VALIDATE, 0, d->slot_count);
-        return;
-    }
-    if (err == KV_CONFLICT && c->request != NULL) {
+    uint32_t known = d->slot_count;
+    txn_result_free(&c->result);
+    if (!has_time_left(c)) return KV_TIMEOUT;
+    bool has_keys = c->space.cache.missed_keys.size > 0;
+    enum kv_err err = has_keys ? txn_workspace_add_missed_keys(&c->space) : txn_workspace_attach_wants(&c->space);
+    if (err != KV_OK) return err;
+    if (!has_keys) {
+        txn_driver_begin(d, TXN_FETCH, 0, d->slot_count);
+    } else if (known == 0 && !c->space.plan.is_read_only) {
         begin_attempt(c);
-        return;
+    } else {
+        if (is_locking(c)) d->header.flags |= TXN_STEP_NO_WAIT;
+        txn_driver_begin(d, is_locking(c) ? TXN_LOCK : TXN_READ, known, d->slot_count);
     }
-    if (err == KV_OK) err = execute(c);
-    if (err == KV_OK) reply_result(c);
-    else reply_failure(c, err);
-    txn_driver_end(d);
+    return KV_OK;
+}
+
+static void finish_unlocked(struct coordinator *c)
+{
+    reply_result(c);
+    txn_driver_end(&c->driver);
+}
+
+static enum kv_err commit(struct coordinator *c)
+{
+    txn_cache_clear(&c->space.cache);
+    enum kv_err err = txn_workspace_attach_effects(&c->space, &c->result.effects);
+    if (err != KV_OK) return err;
+    if (MUTANT(txn_reply_before_commit)) reply_result(c);
+    txn_driver_begin(&c->driver, TXN_COMMIT, 0, 1); /* also without effects: it proves that the locks were still held */
+    return KV_OK;
+}
+
+static enum kv_err go_on_with_rows(struct coordinator *c)
+{
+    struct txn_driver *d = &c->driver;
+    if (d->w->txn->rest_until_ns > c->phase_started_ns) {
+        extend_deadline(c);
+        txn_driver_defer(d, d->w->txn->rest_until_ns);
+        return KV_OK;
+    }
+    enum kv_err err = execute(c);
+    if (err != KV_OK) return err;
+    if (c->space.cache.miss_count > 0) return fetch_missed(c);
+    if (is_locking(c)) return commit(c);
+    txn_cache_clear(&c->space.cache);
+    /* If every key is unlocked and unchanged in a second round, the first saw the state between the two. */
+    if (c->answer_count > 1) txn_driver_begin(d, TXN_VALIDATE, 0, d->slot_count);
+    else finish_unlocked(c);
+    return KV_OK;
 }
 
 static bool may_keep_waiting(const struct coordinator *c)
 {
     return c->request != NULL && c->request->body.deadline_ms == 0 && c->driver.failure.err == KV_BUSY &&
            c->driver.failure.phase == KV_PHASE_PROPOSE && c->deadline_ns < c->started_ns + KV_MS(CONTENTION_MS) &&
-           c->driver.w->config->resp_deadline >= KV_MS(GRACE_MS);
+           c->driver.w->config->resp_deadline >= KV_MS(GRACE_MS) && (c->driver.header.flags & TXN_STEP_NO_WAIT) == 0;
 }
 
-static void lock_ended(struct coordinator *c, enum kv_err err)
+/* After READ, LOCK and FETCH. */
+static void gathering_ended(struct coordinator *c, enum kv_err err)
 {
     struct txn_driver *d = &c->driver;
-    if (err == KV_BUSY && may_keep_waiting(c)) {
+    if (err == KV_BUSY && d->phase == TXN_LOCK && may_keep_waiting(c)) {
         extend_deadline(c);
         txn_driver_begin(d, TXN_LOCK, c->done_count, d->slot_count);
-        return;
+    } else if (err == KV_CONFLICT || err == KV_NOT_FOUND) { /* a new key is locked, or recovery took the locks */
+        txn_driver_begin_cleanup(d, TXN_ABORT, 0, d->slot_count);
+    } else {
+        if (err == KV_OK) err = go_on_with_rows(c);
+        if (err != KV_OK) give_up(c, err);
     }
-    if (err == KV_OK) err = execute(c);
-    if (err == KV_OK) err = attach_effects(c);
-    if (err != KV_OK) {
-        give_up(c, err, d->sent_end);
-        return;
-    }
-    if (MUTANT(txn_reply_before_commit)) reply_result(c);
-    txn_driver_begin(d, TXN_COMMIT, 0, 1); /* also without effects: it proves that the locks were still held */
+}
+
+static void validation_ended(struct coordinator *c, enum kv_err err)
+{
+    if (err == KV_OK) finish_unlocked(c);
+    else if (err == KV_CONFLICT && c->request != NULL) begin_attempt(c);
+    else give_up(c, err);
 }
 
 static void commit_ended(struct coordinator *c, enum kv_err err)
@@ -311,7 +351,8 @@ static void commit_ended(struct coordinator *c, enum kv_err err)
     if (err == KV_OK) {
         reply_result(c);
         txn_result_free(&c->result);
-        txn_driver_begin_cleanup(d, TXN_RESOLVE, c->done_count, d->slot_count);
+        if (c->done_count == d->slot_count) txn_driver_end(d); /* one partition, which keeps no record */
+        else txn_driver_begin_cleanup(d, TXN_RESOLVE, c->done_count, d->slot_count);
     } else if (err == KV_NOT_FOUND) {
         txn_driver_begin_cleanup(d, TXN_ABORT, 1, d->slot_count);
     } else { /* recovery decides from the primary's log */
@@ -326,8 +367,8 @@ static void phase_ended(struct txn_driver *d, enum kv_err err)
     uint64_t now_ns = env_now_ns(d->w->env);
     c->receipt.phase_ns[d->phase] += now_ns - c->phase_started_ns + 1;
     c->phase_started_ns = now_ns;
-    if (d->phase == TXN_READ || d->phase == TXN_VALIDATE) read_ended(c, err);
-    else if (d->phase == TXN_LOCK) lock_ended(c, err);
+    if (d->phase == TXN_READ || d->phase == TXN_LOCK || d->phase == TXN_FETCH) gathering_ended(c, err);
+    else if (d->phase == TXN_VALIDATE) validation_ended(c, err);
     else if (d->phase == TXN_COMMIT) commit_ended(c, err);
     else if (d->phase == TXN_RESOLVE && err == KV_OK) txn_driver_begin_cleanup(d, TXN_FORGET, 0, 1);
     else if (d->phase == TXN_ABORT && c->request != NULL) begin_attempt(c);
@@ -337,47 +378,41 @@ static void phase_ended(struct txn_driver *d, enum kv_err err)
 static void destroy(struct txn_driver *d)
 {
     struct coordinator *c = coordinator_of(d);
-    for (uint32_t i = 0; i < c->plan.key_count; i++) kv_buf_free(&c->data[i]);
-    overlay_clear(&c->rows);
     txn_result_free(&c->result);
-    struct txn_plan plan = c->plan; /* the coordinator itself lives in the plan's memory */
-    txn_plan_free(&plan);
+    txn_workspace_free(&c->space);
+    free(c);
 }
 
-void txn_coordinate(struct request *r, struct txn_plan *plan)
+void txn_coordinate(struct request *r, const struct kv_key_rule *rule, struct txn_plan *plan)
 {
     static const struct txn_driver_ops ops = {.answered = answered, .phase_ended = phase_ended, .destroy = destroy};
-    struct coordinator *c = kv_arena_alloc(&plan->memory, sizeof *c);
-    struct txn_slot *slots = kv_arena_alloc(&plan->memory, plan->key_count * sizeof *slots);
-    struct kv_buf *data = kv_arena_alloc(&plan->memory, plan->key_count * sizeof *data);
-    if (c == NULL || slots == NULL || data == NULL) {
+    struct worker *w = r->w;
+    struct coordinator *c = calloc(1, sizeof *c);
+    if (c == NULL) {
         txn_plan_free(plan);
         request_fail(r, KV_BUSY, "out of memory");
         return;
     }
-    for (uint32_t i = 0; i < plan->key_count; i++) {
-        slots[i] = (struct txn_slot){.item = {.key = plan->keys[i].key, .needs_value = plan->keys[i].needs_value}};
-        data[i] = (struct kv_buf){0};
-    }
-    *c = (struct coordinator){.request = r, .plan = *plan, .data = data, .deadline_ns = r->deadline_ns};
-    c->driver = (struct txn_driver){.ops = &ops,
-                                    .w = r->w,
-                                    .keyspace = r->body.keyspace,
-                                    .slots = slots,
-                                    .slot_count = plan->key_count,
-                                    .roams = r->body.roams};
-    c->started_ns = c->phase_started_ns = worker_event_now_ns(r->w);
-    if (c->plan.body.retention_ms == 0) c->plan.body.retention_ms = txn_retention_ms(r->w, r->body.keyspace);
-    c->has_sequence = r->body.sequence != 0 && !plan->is_read_only;
+    c->request = r;
+    c->driver = (struct txn_driver){.ops = &ops, .w = w, .keyspace = r->body.keyspace, .roams = r->body.roams};
+    if (plan->body.retention_ms == 0) plan->body.retention_ms = txn_retention_ms(w, r->body.keyspace);
+    plan->scripts = &c->no_scripts;
+    txn_workspace_init(&c->space, &c->driver, rule->kind, plan);
+    c->deadline_ns = r->deadline_ns;
+    c->started_ns = c->phase_started_ns = worker_event_now_ns(w);
+    c->latest_ms = worker_event_wall_ms(w); /* these two serve a script that has no key */
+    c->value_bytes_max = (uint32_t)w->config->value_max;
+    c->seed = c->space.cache.rows.random = worker_random(w);
+    c->has_sequence = r->body.sequence != 0 && !plan->is_read_only && plan->first_key.size > 0;
     struct command sequence = {.sequence = r->body.sequence};
     memcpy(sequence.client, r->body.client, sizeof sequence.client);
     command_sub(&sequence, c->sequence_sub);
-    overlay_init(&c->rows, NULL);
 
     r->state = REQUEST_FANNED;
     r->children = c;
     r->abandon = abandon;
     extend_deadline(c);
-    if (plan->is_read_only) txn_driver_begin(&c->driver, TXN_READ, 0, plan->key_count);
-    else begin_attempt(c);
+    if (!plan->is_read_only && plan->key_count > 0) begin_attempt(c);
+    else if (txn_workspace_reset(&c->space, NULL) == KV_OK) txn_driver_begin(&c->driver, TXN_READ, 0, plan->key_count);
+    else give_up(c, KV_BUSY);
 }

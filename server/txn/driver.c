@@ -18,7 +18,7 @@ enum {
 static const enum kv_op step_ops[TXN_PHASES] = {
     [TXN_READ] = KV_OP_TXREAD,     [TXN_VALIDATE] = KV_OP_TXREAD,   [TXN_LOCK] = KV_OP_TXLOCK,
     [TXN_COMMIT] = KV_OP_TXCOMMIT, [TXN_RESOLVE] = KV_OP_TXRESOLVE, [TXN_FORGET] = KV_OP_TXFORGET,
-    [TXN_ABORT] = KV_OP_TXABORT,   [TXN_STATUS] = KV_OP_TXSTATUS,
+    [TXN_ABORT] = KV_OP_TXABORT,   [TXN_STATUS] = KV_OP_TXSTATUS,   [TXN_FETCH] = KV_OP_TXFETCH,
 };
 
 bool txn_init(struct worker *w)
@@ -53,7 +53,8 @@ static void make_ready(struct txn_driver *d)
 
 static void mark_due(struct txn_driver *d, uint32_t first, uint32_t end, bool is_due)
 {
-    for (uint32_t i = first; i < end; i++) d->slots[i].is_due = is_due;
+    for (uint32_t i = first; i < end; i++)
+        d->slots[i].is_due = is_due && (d->phase != TXN_FETCH || d->slots[i].item.data.size > 0);
     if (is_due && first < end && first < d->first) d->first = first;
 }
 
@@ -83,6 +84,12 @@ void txn_driver_begin_cleanup(struct txn_driver *d, enum txn_phase phase, uint32
     d->deadline_ns = worker_event_now_ns(d->w) + KV_MS(CLEANUP_MS);
     d->renews = false;
     txn_driver_begin(d, phase, first, end);
+}
+
+void txn_driver_defer(struct txn_driver *d, uint64_t until_ns)
+{
+    assert(d->open == 0 && until_ns != 0);
+    d->retry_ns = until_ns;
 }
 
 void txn_driver_end(struct txn_driver *d)
@@ -145,7 +152,8 @@ static struct request *step_make(struct txn_driver *d, enum kv_op op, const stru
     txn_step_put(message, header);
     for (uint32_t i = first; i < end; i++) {
         struct txn_item item = d->slots[i].item;
-        if (op != KV_OP_TXLOCK && op != KV_OP_TXCOMMIT && op != KV_OP_TXRESOLVE) item.data.size = 0;
+        if (op != KV_OP_TXLOCK && op != KV_OP_TXCOMMIT && op != KV_OP_TXRESOLVE && op != KV_OP_TXFETCH)
+            item.data.size = 0;
         txn_item_put(message, &item);
     }
     struct request *r = message->failed ? NULL : request_make(d->w);
@@ -201,7 +209,8 @@ static void advance(struct txn_driver *d)
 {
     uint64_t now_ns = worker_event_now_ns(d->w);
     /* Locks are taken in key order, so that no two transactions can wait for each other. */
-    while (d->err == KV_OK && d->retry_ns == 0 && has_due(d) && (d->phase != TXN_LOCK || d->open == 0)) {
+    bool is_serial = d->phase == TXN_LOCK && (d->header.flags & TXN_STEP_NO_WAIT) == 0;
+    while (d->err == KV_OK && d->retry_ns == 0 && has_due(d) && (!is_serial || d->open == 0)) {
         if (now_ns >= d->deadline_ns) d->err = d->failure.err;
         else send_next(d, now_ns);
     }
@@ -250,6 +259,7 @@ void txn_tick(struct worker *w, uint64_t now_ns)
         d->retry_ns = 0;
         make_ready(d);
     }
+    w->txn->busy_ns = 0;
     if (w->txn->all == NULL) kv_buf_free(&w->txn->message);
     recovery_tick(w, now_ns);
 }

@@ -15,6 +15,7 @@ enum txn_phase {
     TXN_FORGET,   /* the primary */
     TXN_ABORT,
     TXN_STATUS, /* the primary */
+    TXN_FETCH,  /* the keys whose items have data */
     TXN_PHASES
 };
 
@@ -23,7 +24,7 @@ struct txn_driver_ops {
     /* The step for the keys from `first` on has succeeded. An error ends the phase. May run while an entry is being
      * applied, so it must start no request. May be NULL. */
     enum kv_err (*answered)(struct txn_driver *d, uint32_t first, struct txn_answer answer, uint32_t partition);
-    /* No step of the phase is under way any more. Calls txn_driver_begin() or txn_driver_end(). */
+    /* No step of the phase is under way any more. Calls txn_driver_begin(), _defer() or _end(). */
     void (*phase_ended)(struct txn_driver *d, enum kv_err err);
     void (*destroy)(struct txn_driver *d);
 };
@@ -39,7 +40,7 @@ struct txn_driver {
     struct worker *w;
     uint32_t keyspace;
     struct txn_step header;
-    struct txn_slot *slots; /* in key order; the first is the primary */
+    struct txn_slot *slots; /* in the order of locking; the first is the primary */
     uint32_t slot_count;
     uint64_t deadline_ns; /* of the phase; may be moved at any time */
     bool roams;           /* give up at once when this node is cut off */
@@ -66,10 +67,13 @@ struct txn_state { /* worker.txn */
     struct kv_buf message;
     struct kv_map recovering; /* recovery.c */
     uint64_t recover_ns;
+    uint64_t busy_ns, rest_until_ns; /* coordinator.c: pace long executions */
 };
 
 /* Begins a phase for the slots [first, end). The first call registers the driver. No callback runs inside it. */
 void txn_driver_begin(struct txn_driver *d, enum txn_phase phase, uint32_t first, uint32_t end);
+/* phase_ended() is called again, with the same result, once that time has come. */
+void txn_driver_defer(struct txn_driver *d, uint64_t until_ns);
 void txn_driver_end(struct txn_driver *d); /* destroys it */
 /* The same for a phase that no client waits for. If it fails, recovery starts it again. */
 void txn_driver_begin_cleanup(struct txn_driver *d, enum txn_phase phase, uint32_t first, uint32_t end);

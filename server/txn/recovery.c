@@ -74,7 +74,7 @@ static bool slots_make(struct recovery *r, struct group *g, const struct lock *l
     if (d->slots == NULL) return false;
     struct kv_slice rest = kv_buf_slice(&r->items);
     for (uint32_t i = 0; i < d->slot_count; i++) (void)txn_item_next(&rest, &d->slots[i].item);
-    qsort(d->slots, d->slot_count, sizeof *d->slots, slot_order);
+    qsort(d->slots + 1, d->slot_count - 1, sizeof *d->slots, slot_order);
     return true;
 }
 

@@ -88,6 +88,41 @@ class Transactions(unittest.TestCase):
         self.assertEqual([len(value) for value in self.other.mget(keys)], [MEBIBYTE] * 16)
         self.assertEqual(self.other.pipeline().delete(*keys).execute(), [16])
 
+    def test_large_collections_across_partitions(self) -> None:
+        client, size = self.client, 2000 * min(ROUNDS, 25)
+        members = [b"%06d" % i for i in range(size)]
+        client.pipeline().sadd("set", *members).rpush("list", *members).execute()
+        client.zadd("ranks", {member: i for i, member in enumerate(members)})
+        client.sadd("few", members[7], members[-1], "none")
+        self.assertEqual(client.sinter("few", "set"), {members[7], members[-1]})
+        self.assertEqual(client.sunionstore("all", "few", "set"), size + 1)
+        self.assertEqual(client.lmove("list", "other", "RIGHT", "LEFT"), members[-1])
+        self.assertTrue(client.rename("list", "renamed") and client.copy("ranks", "copied"))
+        pipe = client.pipeline()
+        for member in members[::7]:
+            pipe.srem("all", member).zincrby("copied", size, member)
+        replies = pipe.zpopmin("copied", 2).zrevrange("copied", 0, 0).lrange("renamed", 0, -1).scard("all").execute()
+        self.assertEqual(replies[-4:], [[(members[1], 1), (members[2], 2)], members[::7][-1:], members[:-1],
+                                        size + 1 - len(members[::7])])
+        reads = self.other.pipeline().zrange("ranks", 0, -1).smembers("set").execute()
+        self.assertEqual(reads, [members, set(members)])
+
+    def test_concurrent_moves_lose_no_element(self) -> None:
+        lists, elements = [f"list{i}" for i in range(4)], [b"%d" % i for i in range(400)]
+        self.client.rpush(lists[0], *elements)
+
+        def move(number: int) -> None:
+            client, draw = connect(number), random.Random(number)
+            for _ in range(5 * ROUNDS):
+                client.lmove(draw.choice(lists), draw.choice(lists))
+                pipe = client.pipeline()
+                for key in lists:
+                    pipe.lrange(key, 0, -1)
+                self.assertCountEqual(sum(pipe.execute(), []), elements)
+
+        with ThreadPoolExecutor(4) as pool:
+            list(pool.map(move, range(4)))
+
     def test_refused_commands(self) -> None:
         pipe = self.client.pipeline()
         self.assert_refused(pipe.set("foo", 1).execute_command("SELECT", "other").set("bar", 1), "one keyspace")

@@ -33,7 +33,9 @@ static enum kv_err step(enum kv_op op, struct txn_id of, const char *key)
     txn_item_put(
         &message,
         &(struct txn_item){.key = kv_str(key), .grant = {1, key[0] == 'a' ? 1 : 2}, .data = kv_buf_slice(&effects)});
+    if (op == KV_OP_TXCOMMIT) txn_item_put(&message, &(struct txn_item){.key = kv_str("z"), .grant = {1, 2}});
     struct exec x = {.state = &rows.state, .reply = &reply, .rows = &memory, .version = {1, ++applied}};
+    if (key[0] == 'a') x.range.to = kv_str("m");
     x.clock_ms = applied; /* with a retention of zero */
     ck_assert_int_eq(exec_run(&x, op, (struct kv_slice[]){kv_str(key), kv_buf_slice(&message)}, 2), KV_OK);
     for (uint32_t i = 0; i < x.op_count; i++) overlay_apply(&rows, &x.ops[i]);
@@ -58,7 +60,8 @@ START_TEST(a_replay_of_all_steps_has_no_effect)
         step(KV_OP_TXRESOLVE, id, "z");
         step(KV_OP_TXFORGET, id, "a");
         ck_assert(has(&rows, STORE_ELEMENTS, "a") == (round == 0) && has(&rows, STORE_ELEMENTS, "z") == (round == 0));
-        overlay_apply(&rows, &(struct store_op){.kind = STORE_DELETE_RANGE, .row.class = STORE_ELEMENTS});
+        overlay_apply(&rows, &(struct store_op){
+                                 .kind = STORE_DELETE_RANGE, .row.class = STORE_ELEMENTS, .range.to = kv_str("zz")});
     }
     ck_assert_int_eq(step(KV_OP_TXSTATUS, id, "a"), KV_NOT_FOUND); /* so recovery removes the late lock on "z" */
 }

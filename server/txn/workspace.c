@@ -1,0 +1,146 @@
+#include "server/txn/workspace.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+
+enum {
+    COMMIT_BYTES_MAX = LOG_ENTRY_BYTES_MAX - (64 << 10),
+    ITEM_OVERHEAD_BYTES = 24,
+    FETCH_BYTES_FIRST = 8 << 10, /* of a range of elements; it grows with each fetch for the same key */
+    FETCH_BYTES_MAX = 2 << 20,
+    RANGES_MAX = 64 /* for one key in one fetch */
+};
+
+struct slot_data {
+    struct kv_buf bytes;
+    uint32_t fetch_bytes, range_count;
+};
+
+void txn_workspace_init(struct txn_workspace *s, struct txn_driver *d, enum kv_key_kind kind,
+                        const struct txn_plan *plan)
+{
+    *s = (struct txn_workspace){.plan = *plan, .driver = d};
+    txn_cache_init(&s->cache, &s->plan, kind);
+}
+
+static void drop_slots(struct txn_workspace *s)
+{
+    for (uint32_t i = 0; i < s->driver->slot_count; i++) kv_buf_free(&s->data[i].bytes);
+    s->driver->slot_count = 0;
+}
+
+void txn_workspace_free(struct txn_workspace *s)
+{
+    drop_slots(s);
+    free(s->data);
+    free(s->driver->slots);
+    txn_cache_clear(&s->cache);
+    txn_plan_free(&s->plan);
+}
+
+static enum kv_err add_slots(struct txn_workspace *s)
+{
+    struct txn_driver *d = s->driver;
+    if (s->plan.key_count == 0) return KV_OK;
+    struct txn_slot *slots = realloc(d->slots, s->plan.key_count * sizeof *slots);
+    if (slots != NULL) d->slots = slots;
+    struct slot_data *data = realloc(s->data, s->plan.key_count * sizeof *data);
+    if (data != NULL) s->data = data;
+    if (slots == NULL || data == NULL) return KV_IO;
+    for (struct txn_key *k = s->plan.keys; k < s->plan.keys + s->plan.key_count; k++) {
+        if (k->slot != TXN_NO_SLOT) continue;
+        k->slot = d->slot_count++;
+        slots[k->slot] = (struct txn_slot){.item = {.key = k->key, .needs_value = k->needs_value}};
+        data[k->slot] = (struct slot_data){.fetch_bytes = FETCH_BYTES_FIRST};
+    }
+    return KV_OK;
+}
+
+static struct slot_data *data_of(struct txn_workspace *s, struct kv_slice key)
+{
+    return &s->data[txn_plan_find(&s->plan, key)->slot];
+}
+
+static void data_clear(struct txn_workspace *s)
+{
+    for (uint32_t i = 0; i < s->driver->slot_count; i++) kv_buf_clear(&s->data[i].bytes);
+}
+
+static enum kv_err data_attach(struct txn_workspace *s)
+{
+    size_t size_bytes = 0;
+    for (uint32_t i = 0; i < s->driver->slot_count; i++) {
+        struct txn_item *item = &s->driver->slots[i].item;
+        if (s->data[i].bytes.failed) return KV_IO;
+        item->data = kv_buf_slice(&s->data[i].bytes);
+        size_bytes += item->data.size + item->key.size + ITEM_OVERHEAD_BYTES;
+    }
+    return size_bytes > COMMIT_BYTES_MAX ? KV_TOO_BIG : KV_OK;
+}
+
+enum kv_err txn_workspace_reset(struct txn_workspace *s, const uint8_t *sequence_sub)
+{
+    txn_cache_clear(&s->cache);
+    drop_slots(s);
+    for (struct txn_key *k = s->plan.keys; k < s->plan.keys + s->plan.key_count; k++)
+        *k = (struct txn_key){.key = k->key, .needs_value = k->needs_value, .slot = TXN_NO_SLOT};
+    enum kv_err err = add_slots(s);
+    if (err != KV_OK) return err;
+    if (sequence_sub != NULL) kv_buf_append(&data_of(s, s->plan.first_key)->bytes, sequence_sub, STORE_SUB_BYTES);
+    if (s->plan.idempotency_key.size > 0) {
+        struct txn_record_subs subs;
+        txn_record_subs(&s->plan, &subs);
+        kv_buf_append(&data_of(s, s->plan.idempotency_key)->bytes, &subs, sizeof subs);
+    }
+    return data_attach(s);
+}
+
+enum kv_err txn_workspace_add_missed_keys(struct txn_workspace *s)
+{
+    enum kv_err err = txn_plan_extend(&s->plan, kv_buf_slice(&s->cache.missed_keys));
+    return err == KV_OK ? add_slots(s) : err;
+}
+
+enum kv_err txn_workspace_attach_wants(struct txn_workspace *s)
+{
+    data_clear(s);
+    struct txn_item item;
+    struct txn_want want;
+    for (struct kv_slice rest = kv_buf_slice(&s->cache.missed_wants); txn_item_next(&rest, &item);) {
+        struct slot_data *data = data_of(s, item.key);
+        if (!txn_want_next(&item.data, &want) || (want.rows > 0 && data->range_count == RANGES_MAX)) continue;
+        want.bytes = data->range_count == 0 ? data->fetch_bytes : 0; /* later ones often repeat the first */
+        data->range_count += want.rows > 0;
+        txn_want_put(&data->bytes, &want);
+    }
+    for (struct slot_data *data = s->data; data < s->data + s->driver->slot_count; data++) {
+        if (data->range_count > 0 && data->fetch_bytes < FETCH_BYTES_MAX) data->fetch_bytes *= 4;
+        data->range_count = 0;
+    }
+    return data_attach(s);
+}
+
+/* A boundary that an earlier release chose can lie between a key and its elements (element_key.h). */
+static bool is_divided(const struct txn_workspace *s, const struct txn_key *owner, const struct store_op *change)
+{
+    if (s->cache.kind == KV_KEY_HASH || change->kind != STORE_PUT || change->row.class != STORE_ELEMENTS) return false;
+    const struct partition *home = request_partition(s->driver->w, owner->key);
+    const struct partition *place = request_partition(s->driver->w, change->row.key);
+    return home != NULL && place != NULL && home != place;
+}
+
+enum kv_err txn_workspace_attach_effects(struct txn_workspace *s, struct overlay *effects)
+{
+    data_clear(s);
+    for (const struct overlay_change *change = effects->first; change != NULL; change = change->next) {
+        const struct txn_key *owner = txn_cache_owner(&s->cache, &change->op);
+        if (owner == NULL) return KV_IO; /* a command reads a key before it writes it, so the plan has them all */
+        if (is_divided(s, owner, &change->op)) {
+            (void)snprintf(s->plan.error, sizeof s->plan.error, "a partition boundary would divide a collection");
+            return KV_BAD_ARGUMENT;
+        }
+        txn_change_put(&s->data[owner->slot].bytes, &change->op);
+    }
+    overlay_clear(effects);
+    return data_attach(s);
+}
