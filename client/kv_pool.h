@@ -27,7 +27,7 @@ void kv_pool_close(struct kv_pool *pool); /* every handle has been released; NUL
 
 /* KV_BUSY: none became free within `wait_ms`. Else errors as kv_open() and `prepare`. */
 enum kv_err kv_pool_acquire(struct kv_pool *pool, uint32_t wait_ms, struct kv **out, char why[KV_TEXT_BYTES]);
-/* Timeout, quorums, receipts and node are set back to those of the pool. Close its scans and watches first. */
+/* Timeout, quorums, receipts, node and idempotency key are reset. Close its scans and watches first. */
 void kv_pool_release(struct kv_pool *pool, struct kv *kv);
 
 struct kv_pool_stats {

@@ -8,6 +8,7 @@
 #include "client/base/list.h"
 #include "client/env/env.h"
 #include "client/kv_pool.h"
+#include "client/kv_txn.h"
 
 /* A thread first gets one of handles_max permits, then an idle handle or a new one. A released permit goes straight to
  * the thread that has waited longest. Handles are opened and closed outside the lock.
@@ -155,6 +156,7 @@ void kv_pool_release(struct kv_pool *pool, struct kv *kv)
     kv_set_quorums(kv, pool->options.read_quorum, pool->options.write_quorum);
     kv_set_receipts(kv, false);
     kv_set_node(kv, 0);
+    (void)kv_set_idempotency_key(kv, kv_slice(NULL, 0));
     struct kv *aged = NULL;
     pthread_mutex_lock(&pool->lock);
     assert(pool->stats.in_use > 0 && pool->stats.idle < pool->pool_options.handles_max);

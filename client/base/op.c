@@ -133,7 +133,7 @@ struct kv_keys kv_op_key_args(const struct kv_op_info *info, const struct kv_sli
     if (info->key_step != 0 || keys.count == 0) return keys;
     switch ((enum kv_keys_rule)info->key_last) {
     case KV_KEYS_COUNTED:
-        keys.count = counted_keys(args, arg_count, 0);
+        keys.count = counted_keys(args, arg_count, keys.first - 1);
         if (keys.count == 0) keys.count = 1;
         break;
     case KV_KEYS_TARGET_COUNTED:

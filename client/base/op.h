@@ -160,6 +160,24 @@
     X(TXREAD, 170, R, 2, 2, 0, 0, 0) \
     X(TXFETCH, 171, R, 2, 2, 0, 0, 0)
 
+/* Blocking commands: codes 496 to 503, and 211. */
+#define KV_OPS_BLOCKING(X) \
+    X(BLPOP, 496, W, 2, -1, 1, -2, 1) \
+    X(BRPOP, 497, W, 2, -1, 1, -2, 1) \
+    X(BLMOVE, 498, W, 5, 5, 1, 2, 1) \
+    X(BRPOPLPUSH, 499, W, 3, 3, 1, 2, 1) \
+    X(BLMPOP, 500, W, 4, -1, 3, KV_KEYS_COUNTED, 0) \
+    X(BZPOPMIN, 501, W, 2, -1, 1, -2, 1) \
+    X(BZPOPMAX, 502, W, 2, -1, 1, -2, 1) \
+    X(BZMPOP, 503, W, 4, -1, 3, KV_KEYS_COUNTED, 0) \
+    X(KEYWAIT, 211, R, 3, 3, 1, 1, 1) /* nodes only: key, epoch, index (server/feed/key_wait.c) */
+
+/* Pub/sub (server/pubsub/pubsub.h), never in the log: codes 212 to 214. */
+#define KV_OPS_PUBSUB(X) \
+    X(KVPUBLISH, 212, W, 4, 4, 0, 0, 0) /* "publish", kind, channel, payload */ \
+    X(KVPUBSUB, 213, R, 3, -1, 0, 0, 0) /* form, kind, scope, ..: asked by the Redis gateway only */ \
+    X(KVRELAY, 214, A, 3, -1, 0, 0, 0)  /* nodes only: either of them, for the subscribers of one node */
+
 /* Change feeds: codes 208 to 210. */
 #define KV_OPS_FEED(X) \
     X(KVWATCH, 208, R, 4, 4, 0, 0, 0)  /* cursor, prefix, wait ms, flags (client/wire/feed.h) */ \
@@ -184,6 +202,8 @@
     KV_OPS_STORAGE(X) \
     KV_OPS_UPGRADE(X) \
     KV_OPS_FEED(X) \
+    KV_OPS_BLOCKING(X) \
+    KV_OPS_PUBSUB(X) \
     KV_OPS_ACCESS(X) \
     KV_OPS_QUORUM(X) \
     KV_OPS_TXN(X) \

@@ -6,6 +6,7 @@
 #include "server/admin/usage.h"
 #include "server/cluster/seats.h"
 #include "server/gateway/gate_resp.h"
+#include "server/gateway/blocking.h"
 #include "server/gateway/host.h"
 #include "server/gateway/traffic.h"
 #include "server/group/group.h"
@@ -47,7 +48,7 @@ static void info_clients(const struct info *i)
 {
     number(i, "connected_clients", host_connections(i->w->host));
     number(i, "maxclients", i->w->config->connections_max);
-    number(i, "blocked_clients", host_stats(i->w->host).waiting);
+    number(i, "blocked_clients", host_stats(i->w->host).waiting + blocking_count(i->w));
 }
 
 static void info_memory(const struct info *i)

@@ -21,6 +21,7 @@ static exec_command *const commands[KV_OP_CODE_MAX + 1] = {
     EXEC_COMMANDS(X)
     EXEC_TXN_COMMANDS(X)
     EXEC_COLLECTION_COMMANDS(X)
+    EXEC_BLOCKING_COMMANDS(X)
 #undef X
 };
 

@@ -4,6 +4,7 @@
 #include "client/wire/resp.h"
 #include "server/commands/collection_commands.h"
 #include "server/commands/exec.h"
+#include "server/commands/exec_blocking.h"
 
 /* What the exec_*.c files share. A command is a function that loads keys, replies and
  * records changes; it returns early whenever a helper says false or NULL, because then
@@ -132,5 +133,6 @@ EXEC_STORAGE_COMMANDS(X)
 EXEC_COMMANDS(X)
 EXEC_TXN_COMMANDS(X)
 EXEC_COLLECTION_COMMANDS(X)
+EXEC_BLOCKING_COMMANDS(X)
 #undef X
 #endif

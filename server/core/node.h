@@ -70,6 +70,8 @@ struct worker {
     struct group_state *replicas; /* group/ */
     struct wakeups *wakeups;      /* group/ */
     struct feed_state *feed;      /* feed/ */
+    struct pubsub *pubsub;        /* pubsub/ */
+    struct blocking *blocking;    /* gateway/ */
     struct ap *ap;                /* quorum/: worker 0 only */
     struct txn_state *txn;        /* txn/ */
     struct control *control;     /* control/ */

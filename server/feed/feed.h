@@ -10,5 +10,6 @@ bool feed_has_work(const struct worker *w);
 void feed_tick(struct worker *w, uint64_t now_ns);
 
 enum route_choice feed_route(struct request *r, const struct kv_key_rule *rule, struct partition **out);
+enum route_choice feed_route_key_wait(struct request *r, const struct kv_key_rule *rule, struct partition **out);
 void feed_poll_start(struct request *r); /* KVWATCH */
 #endif

@@ -55,6 +55,7 @@ struct gate {
     struct access_caller caller; /* set by the gate; every request is checked against it */
     struct env_addr peer, local;
     bool is_tls;
+    bool is_parked; /* set by the gate: a command may wait for long, so the host reads on to notice a disconnect */
 };
 
 struct gate_user {               /* who has shown a password */

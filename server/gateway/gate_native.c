@@ -237,7 +237,7 @@ static enum kv_err frame_take(struct gate *g, struct kv_slice frame)
         }
         if (err != KV_OK) return err;
         bool is_nodes_own = r.op == KV_OP_KSJOIN || r.op == KV_OP_KSSEED || r.op == KV_OP_KSWELCOME || r.op == KV_OP_JOBCLAIM ||
-                            r.op == KV_OP_JOBSTEP || r.op == KV_OP_KVLABELS ||
+                            r.op == KV_OP_JOBSTEP || r.op == KV_OP_KVLABELS || r.op == KV_OP_KVPUBSUB ||
                             (r.op == KV_OP_KSNODE && r.arg_count > 2 && kv_slice_eq(r.args[1], kv_str(EXEC_NODE_SELF)));
         if (n->node == 0 && is_nodes_own) {
             struct kv_reply reply = {.id = r.id, .err = KV_DENIED, .detail = kv_str("only a node asks that, for itself")};

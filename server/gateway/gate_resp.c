@@ -1,7 +1,9 @@
 #include "server/gateway/gate_resp.h"
 #include "client/base/hash.h"
 #include "server/commands/exec.h"
+#include "server/gateway/gate_resp_blocking.h"
 #include "server/gateway/gate_resp_multi.h"
+#include "server/gateway/gate_resp_pubsub.h"
 #include "server/gateway/traffic.h"
 #include <assert.h>
 #include <ctype.h>
@@ -37,6 +39,8 @@ static void resp_close(struct gate *g)
 {
     struct resp_conn *c = resp_conn(g);
     resp_multi_reset(c);
+    resp_blocking_reset(g);
+    resp_pubsub_reset(c);
     resp_slots_free(c);
     resp_parser_free(&c->parser);
     kv_buf_free(&c->scratch);
@@ -68,6 +72,7 @@ static void resp_reply(struct gate *g, const struct kv_reply *reply)
         if (c->read_reply_bytes < reply->value.size) c->read_reply_bytes = reply->value.size;
     }
     if (c->awaits_multi && resp_multi_reply(g, reply)) return;
+    if (c->blocked != NULL && resp_blocking_reply(g, reply)) return;
     bool is_value = reply->value.size > 0 && (reply->err == KV_OK || reply->value.data[0] == '-');
     if (is_value) {
         resp_slot_answer(g, reply->id, reply->value);
@@ -171,7 +176,7 @@ static enum kv_err submit(struct gate *g, enum kv_op op, const struct kv_op_info
     struct resp_conn *c = resp_conn(g);
     struct kv_request request = {.op = op, .args = args, .arg_count = n, .keyspace = c->keyspace};
     if (c->is_face && !resp_face_admits(g, info, &request)) return answer(g, &c->scratch);
-    return start(g, info, &request);
+    return resp_may_block(op) ? resp_blocking_start(g, &request) : start(g, info, &request);
 }
 
 static void unknown_command(struct kv_buf *out, const struct kv_slice *a, uint32_t n)
@@ -301,6 +306,8 @@ static enum kv_err dispatch(struct gate *g, const struct kv_slice *args, uint32_
     }
     c->command = name;
     g->commands++;
+    if (c->subscriber != NULL && resp_pubsub_intercepts(g, name, args + 1, n - 1, &c->scratch))
+        return answer(g, &c->scratch);
     if (local != NULL && !resp_user_may_run(g, local, args, n, &c->scratch)) {
         resp_multi_fail(c);
         return answer(g, &c->scratch);
@@ -331,7 +338,7 @@ static enum kv_err resp_feed(struct gate *g, struct kv_slice in, size_t *consume
     c->active_ns = env_now_ns(g->services->env);
     *consumed = 0;
     while (*consumed < in.size && !g->closing) {
-        if (c->auth_pending || c->awaits_multi || output_is_full(g, c)) return KV_BUSY;
+        if (c->auth_pending || c->awaits_multi || c->blocked != NULL || output_is_full(g, c)) return KV_BUSY;
         struct resp_limits limits = {!c->is_authenticated, g->services->value_bytes_max};
         size_t dropped = 0;
         enum kv_err err = KV_OK;

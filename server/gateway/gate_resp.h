@@ -115,6 +115,10 @@ struct resp_conn { /* gate->state */
     bool is_authenticated;
     bool in_refused_multi; /* nothing runs until EXEC, DISCARD or RESET */
     bool in_multi, awaits_multi;
+    bool in_exec;                       /* EXEC is running the commands that the gateway answers */
+    struct resp_blocked *blocked;       /* gate_resp_blocking.h; NULL: no command waits */
+    struct resp_subscriber *subscriber; /* gate_resp_pubsub.h; NULL: it has no subscription */
+    uint64_t publish_end;               /* the id behind that of the latest PUBLISH */
     struct resp_multi *multi; /* gate_resp_multi.h; NULL: nothing is watched or queued */
     uint64_t barrier;         /* no request starts before the commands below this id are answered */
     char user[KV_NAME_BYTES_MAX + 1], bound_name[KV_NAME_BYTES_MAX + 1];
@@ -194,6 +198,15 @@ typedef enum resp_ran resp_run(struct gate *g, const struct kv_slice *a, uint32_
     X("DISCARD", discard, 0, 0, "fast", "transactions", "2.0.0", "Drop the queued commands")                           \
     X("WATCH", watch, 1, -1, "fast", "transactions", "2.2.0", "Make EXEC fail if a key changes")                       \
     X("UNWATCH", unwatch, 0, 0, "fast", "transactions", "2.2.0", "Forget all watched keys")                            \
+    X("SUBSCRIBE", subscribe, 1, -1, "pubsub noscript", "pubsub", "2.0.0", "Listen to channels")                       \
+    X("PSUBSCRIBE", psubscribe, 1, -1, "pubsub noscript", "pubsub", "2.0.0", "Listen to channels by pattern")          \
+    X("SSUBSCRIBE", ssubscribe, 1, -1, "pubsub noscript", "pubsub", "7.0.0", "Listen to shard channels")               \
+    X("UNSUBSCRIBE", unsubscribe, 0, -1, "pubsub noscript", "pubsub", "2.0.0", "Stop listening to channels")           \
+    X("PUNSUBSCRIBE", punsubscribe, 0, -1, "pubsub noscript", "pubsub", "2.0.0", "Stop listening to patterns")         \
+    X("SUNSUBSCRIBE", sunsubscribe, 0, -1, "pubsub noscript", "pubsub", "7.0.0", "Stop listening to shard channels")   \
+    X("PUBLISH", publish, 2, 2, "pubsub fast", "pubsub", "2.0.0", "Send a message to subscribers on all nodes")        \
+    X("SPUBLISH", spublish, 2, 2, "pubsub fast", "pubsub", "7.0.0", "Send a message to a shard channel")               \
+    X("PUBSUB", pubsub, 1, -1, "pubsub", "pubsub", "2.8.0", "Channels and subscribers of the cluster")                 \
     X("CLIENT", client, 1, -1, "admin", "connection", "2.4.0", "Inspect and control connections")                      \
     X("COMMAND", command, 0, -1, "loading", "server", "2.8.13", "Details of the commands")                             \
     X("INFO", info, 0, -1, "loading", "server", "1.0.0", "Information and statistics of the node")                     \

@@ -1,5 +1,7 @@
 #include "client/base/text.h"
 #include "server/gateway/gate_resp.h"
+#include "server/gateway/gate_resp_blocking.h"
+#include "server/gateway/gate_resp_pubsub.h"
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -23,6 +25,15 @@ static void address(const struct env_addr *a, char out[80])
     snprintf(out, 80, is_v6 ? "[%s]:%u" : "%s:%u", a->host, a->port);
 }
 
+static const char *flags_of(struct gate *g)
+{
+    const struct resp_conn *c = resp_conn(g);
+    if (g->closing) return "c";
+    if (c->blocked != NULL) return "b";
+    if (c->subscriber != NULL) return "P";
+    return c->is_readonly ? "r" : "N";
+}
+
 static void describe(struct gate *self, struct gate *g, struct kv_buf *out)
 {
     const struct resp_conn *c = resp_conn(g);
@@ -37,15 +48,15 @@ static void describe(struct gate *self, struct gate *g, struct kv_buf *out)
     }
     kv_buf_printf(
         out,
-        "id=%llu addr=%s laddr=%s name=%s age=%llu idle=%llu flags=%s db=%u sub=0 psub=0 ssub=0 "
+        "id=%llu addr=%s laddr=%s name=%s age=%llu idle=%llu flags=%s db=%u sub=%u psub=%u ssub=%u "
         "multi=-1 omem=%zu pending=%u cmd=%s user=%s redir=-1 resp=%u lib-name=%s "
         "lib-ver=%s\n",
         (unsigned long long)g->id, peer, local, c->name,
         (unsigned long long)((now - g->opened_ns) / KV_SECONDS(1)),
         (unsigned long long)((now > c->active_ns ? now - c->active_ns : 0) / KV_SECONDS(1)),
-        g->closing ? "c" : c->is_readonly ? "r"
-                                          : "N",
-        c->keyspace == KV_KEYSPACE_DEFAULT ? 0 : c->keyspace, g->out->size + c->held_bytes, g->pending, command, c->user, c->protocol,
+        flags_of(g), c->keyspace == KV_KEYSPACE_DEFAULT ? 0 : c->keyspace, resp_pubsub_count(c, PUBSUB_CHANNEL),
+        resp_pubsub_count(c, PUBSUB_PATTERN), resp_pubsub_count(c, PUBSUB_SHARD_CHANNEL),
+        g->out->size + c->held_bytes, g->pending, command, c->user, c->protocol,
         c->lib_name, c->lib_version);
 }
 
@@ -61,6 +72,7 @@ struct filter {
     struct kv_buf *out;
     int64_t matched;
     bool kills, found_self;
+    bool has_type, is_pubsub;
 };
 
 static bool filter_matches(const struct filter *f, struct gate *g)
@@ -73,6 +85,7 @@ static bool filter_matches(const struct filter *f, struct gate *g)
     }
     if (!is_listed || f->none || (f->has_id && (uint64_t)f->id != g->id)) return false;
     if (f->skips_self && g == f->self) return false;
+    if (f->has_type && f->is_pubsub != (resp_conn(g)->subscriber != NULL)) return false;
     address(&g->peer, text);
     if (f->addr.size > 0 && !kv_slice_eq(f->addr, kv_str(text))) return false;
     address(&g->local, text);
@@ -101,14 +114,14 @@ static void filter_run(struct filter *f)
     if (f->found_self) g->closing = true;
 }
 
-/* Normal is the only type there is here; the others are known and match nobody. */
+/* A connection is normal or a subscriber; the other types are known and match nobody. */
 static bool filter_type(struct filter *f, struct kv_slice word, struct kv_buf *out)
 {
-    if (resp_word(word, "NORMAL")) return true;
+    f->has_type = true;
+    f->is_pubsub = resp_word(word, "PUBSUB");
+    if (f->is_pubsub || resp_word(word, "NORMAL")) return true;
     f->none = true;
-    if (resp_word(word, "MASTER") || resp_word(word, "REPLICA") || resp_word(word, "SLAVE") ||
-        resp_word(word, "PUBSUB"))
-        return true;
+    if (resp_word(word, "MASTER") || resp_word(word, "REPLICA") || resp_word(word, "SLAVE")) return true;
     int shown = (int)(word.size < 128 ? word.size : 128);
     char text[129];
     snprintf(text, sizeof text, "%.*s", shown, shown == 0 ? "" : (const char *)word.data);
@@ -255,6 +268,8 @@ static const char *const help[] = {
     "    Tell which library is at the other end.",
     "SETNAME <name>",
     "    Assign the name <name> to the current connection.",
+    "UNBLOCK <client-id> [TIMEOUT|ERROR]",
+    "    End the blocking command of a connection to this node.",
     NULL};
 
 enum resp_ran resp_run_client(struct gate *g, const struct kv_slice *a, uint32_t n,
@@ -269,6 +284,7 @@ enum resp_ran resp_run_client(struct gate *g, const struct kv_slice *a, uint32_t
                KILL,
                REPLY,
                NO_EVICT,
+               UNBLOCK,
                HELP,
                SUBS };
     static const struct {
@@ -283,6 +299,7 @@ enum resp_ran resp_run_client(struct gate *g, const struct kv_slice *a, uint32_t
                     [KILL] = {"KILL", 1, -1},
                     [REPLY] = {"REPLY", 1, 1},
                     [NO_EVICT] = {"NO-EVICT", 1, 1},
+                    [UNBLOCK] = {"UNBLOCK", 1, 2},
                     [HELP] = {"HELP", 0, 0}};
     struct resp_conn *c = resp_conn(g);
     unsigned sub = 0;
@@ -333,6 +350,7 @@ enum resp_ran resp_run_client(struct gate *g, const struct kv_slice *a, uint32_t
         else
             resp_put_error(out, "ERR syntax error");
         break;
+    case UNBLOCK: resp_blocking_unblock(g, a, n - 1, out); break;
     case HELP: resp_help(out, "CLIENT", help); break;
     case SUBS: break;
     }

@@ -138,6 +138,7 @@ static bool answers_at_once(const struct local_command *local)
                                      resp_run_select, resp_run_unwatch, resp_run_config};
     for (size_t i = 0; i < sizeof runs / sizeof runs[0]; i++)
         if (local->command->run == runs[i]) return true;
+    if (strcmp(local->command->group, "pubsub") == 0) return true;
     return local->command->run == resp_run_client && !resp_word(local->args[0], "REPLY") &&
            !resp_word(local->args[0], "KILL");
 }
@@ -208,6 +209,7 @@ static void finish_exec(struct gate *g, struct kv_slice replies, struct kv_buf *
     (void)resp_next(&replies, SIZE_MAX, &header);
     resp_put_array(out, (size_t)header.number + local_count);
     struct kv_buf value = {0};
+    c->in_exec = true;
     for (size_t i = 0, moved = 0; i < local_count; i++) {
         for (; moved < locals[i].position; moved++) move_value(&replies, out);
         kv_buf_clear(&value);
@@ -215,6 +217,7 @@ static void finish_exec(struct gate *g, struct kv_slice replies, struct kv_buf *
         else (void)locals[i].command->run(g, locals[i].args, locals[i].arg_count, &value);
         kv_buf_append_slice(out, kv_buf_slice(&value));
     }
+    c->in_exec = false;
     kv_buf_append_slice(out, replies);
     kv_buf_free(&value);
     multi_free(m);

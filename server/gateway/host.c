@@ -182,6 +182,7 @@ static bool is_leaving(const struct conn *c)
 static bool reads_ahead(const struct conn *c)
 {
     const struct worker *w = c->h->w;
+    if (c->gate.is_parked && c->in.size < WRITE_BYTES_MAX) return true;
     return c->writing && c->gate.ops->ordered && !c->gate.is_stranger && c->in.size < w->config->output_max &&
            env_now_ns(w->env) - c->progress_ns > KV_MS(STALL_MS);
 }

@@ -2,6 +2,7 @@
 #include "server/cluster/nodes.h"
 #include "server/cluster/seats.h"
 #include "server/feed/feed.h"
+#include "server/gateway/blocking.h"
 #include "server/gateway/host.h"
 #include "server/group/group.h"
 #include "server/group/leave.h"
@@ -151,12 +152,13 @@ static void turn_run(struct worker *w, bool may_sync)
     store_flush(w->store, may_sync);
     pump(w); /* what an inline sync made durable */
     feed_run(w);
+    blocking_run(w);
     host_flush(w->host);
     peers_flush(w->peers);
     siblings_flush(w);
     w->in_turn = false;
     worker_clock_forget(w);
-    if (feed_has_work(w)) worker_turn(w);
+    if (feed_has_work(w) || blocking_has_work(w)) worker_turn(w);
     if (txn_has_work(w)) worker_turn(w);
     if (!line_is_empty(&w->dirty) || w->routing->collecting.count > 0 || w->routing->woken || log_has_queued(store_log(w->store)) || peers_say_own(w->peers)) worker_turn(w);
 }

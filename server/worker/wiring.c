@@ -17,6 +17,7 @@
 #include "server/net/peer_impl.h"
 #include "server/net/siblings.h"
 #include "server/quorum/quorum.h"
+#include "server/pubsub/pubsub.h"
 #include "server/request/request.h"
 #include "server/txn/txn.h"
 #include "server/worker/loop.h"
@@ -40,6 +41,10 @@ static const struct op_handler handlers[KV_OP_CODE_MAX + 1] = {
     [KV_OP_KVWATCH] = {.start = feed_poll_start},
     [KV_OP_FEEDREAD] = {.route = feed_route},
     [KV_OP_FEEDSYNC] = {.route = feed_route},
+    [KV_OP_KEYWAIT] = {.route = feed_route_key_wait},
+    [KV_OP_KVPUBLISH] = {.start = pubsub_publish_start},
+    [KV_OP_KVPUBSUB] = {.start = pubsub_query_start},
+    [KV_OP_KVRELAY] = {.start = pubsub_relay_start},
     [KV_OP_TXN] = {.route = txn_route, .before_propose = txn_before_propose},
     [KV_OP_KVSIBLINGS] = {.route = quorum_route},
     [KV_OP_KVRESOLVE] = {.route = quorum_route},

@@ -22,6 +22,7 @@
 #include "server/control/state.h"
 #include "server/feed/feed.h"
 #include "server/gateway/auth.h"
+#include "server/gateway/blocking.h"
 #include "server/gateway/host.h"
 #include "server/group/founding.h"
 #include "server/group/group.h"
@@ -32,6 +33,7 @@
 #include "server/net/peer.h"
 #include "server/net/siblings.h"
 #include "server/quorum/quorum.h"
+#include "server/pubsub/pubsub.h"
 #include "server/request/request.h"
 #include "server/txn/txn.h"
 #include "server/worker/loop.h"
@@ -101,6 +103,8 @@ static void free_state(struct worker *w)
     replicas_free(w);
     txn_free(w);
     feed_free(w);
+    blocking_free(w);
+    pubsub_free(w);
     routing_free(w);
     map_free(w);
     free(w->lineage);
@@ -309,6 +313,7 @@ static void tick(struct env_timer *t)
     host_tick(w->host, now);
     merge_tick_all(w, now);
     feed_tick(w, now);
+    blocking_tick(w, now);
     txn_tick(w, now);
     quorum_tick(w, now);
     request_tick(w, now);

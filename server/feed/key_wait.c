@@ -1,0 +1,46 @@
+#include "client/base/text.h"
+#include "client/wire/resp.h"
+#include "server/feed/feed.h"
+#include "server/group/wakeups.h"
+
+/* KEYWAIT key epoch index: the leader replies once the key has another version, or after a second. The reply carries
+ * the version and, as an integer, the type. It is only a hint to try a command again, so it needs no lease. */
+enum { WAIT_MS = 1000 };
+
+static struct value peek(struct group *g, struct kv_slice key)
+{
+    struct kv_slice row;
+    struct value v = {0};
+    if (store_get(g->w->store, STORE_DATA, key, kv_slice(NULL, 0), &row) == KV_OK && row.size >= VALUE_HEADER_BYTES)
+        value_peek(row, &v);
+    return v.expire_ms == 0 || v.expire_ms > g->clock_ms ? v : (struct value){0};
+}
+
+enum route_choice feed_route_key_wait(struct request *r, const struct kv_key_rule *rule, struct partition **out)
+{
+    const struct kv_slice *args = r->body.args;
+    uint64_t epoch, index;
+    struct kv_key key;
+    if ((!r->internal && r->body.hops == 0) || r->body.level != KV_LEVEL_LINEARIZABLE ||
+        !kv_parse_u64(args[1], &epoch) || !kv_parse_u64(args[2], &index) ||
+        kv_key_encode(rule, args[0], &key) != KV_OK) {
+        request_fail(r, KV_DENIED, "only a node asks that; next: BLPOP or XREAD");
+        return ROUTE_TAKEN;
+    }
+    *out = request_partition(r->w, kv_key_slice(&key));
+    struct group *g = *out == NULL ? NULL : worker_group(r->w, (*out)->id);
+    if (g == NULL || !group_leads(g)) return ROUTE_TO;
+
+    struct value v = peek(g, kv_key_slice(&key));
+    if (v.version_epoch == epoch && v.version_index == index && wakeups_may_wait(r)) {
+        wakeups_wait(g, r, wakeups_topic_of_key(kv_key_slice(&key)), WAIT_MS);
+        return ROUTE_TAKEN;
+    }
+    struct kv_buf type = {0};
+    resp_put_integer(&type, v.type);
+    struct kv_reply reply = {.value = kv_buf_slice(&type), .version = {v.version_epoch, v.version_index}};
+    reply.node = r->w->node_id;
+    request_finish(r, &reply);
+    kv_buf_free(&type);
+    return ROUTE_TAKEN;
+}

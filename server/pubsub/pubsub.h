@@ -1,0 +1,69 @@
+#ifndef SERVER_PUBSUB_PUBSUB_H
+#define SERVER_PUBSUB_PUBSUB_H
+#include "client/base/list.h"
+#include "server/core/node.h"
+
+/* Publish and subscribe (docs/pubsub.md). A subscription is known only to its node, and a message is relayed once to
+ * every gateway that this node has a link to. Nothing is stored or sent again. All functions are for worker 0. */
+struct pubsub;
+
+enum pubsub_kind { PUBSUB_CHANNEL, PUBSUB_PATTERN, PUBSUB_SHARD_CHANNEL, PUBSUB_KINDS };
+
+struct pubsub_message {
+    uint32_t keyspace; /* the publisher's. It decides who may hear the message, and is no part of the channel */
+    bool is_sharded;
+    struct kv_slice channel, payload;
+};
+
+struct subscriber {    /* embed it; subscriber_init() first */
+    uint32_t keyspace; /* PUBSUB lists its subscriptions to the users of this one */
+    bool (*may_hear)(struct subscriber *s, uint32_t keyspace);
+    /* `pattern` is NULL unless it matched by one. Must not subscribe or unsubscribe. */
+    void (*deliver)(struct subscriber *s, const struct pubsub_message *m, const struct kv_slice *pattern);
+    uint32_t counts[PUBSUB_KINDS];
+    /* private */
+    struct worker *w;
+    struct kv_list subscriptions[PUBSUB_KINDS];
+    struct kv_map by_topic;
+    size_t size_bytes;
+};
+enum { SUBSCRIBER_BYTES_MAX = 32 << 20 }; /* of its subscriptions: their names, and about 200 bytes each */
+
+void subscriber_init(struct subscriber *s, struct worker *w);
+void subscriber_free(struct subscriber *s); /* ends all its subscriptions */
+/* Both do nothing if it is so already. KV_TOO_BIG, KV_NO_MEMORY. */
+enum kv_err subscriber_add(struct subscriber *s, enum pubsub_kind kind, struct kv_slice name);
+void subscriber_remove(struct subscriber *s, enum pubsub_kind kind, struct kv_slice name);
+/* The name of its oldest subscription of that kind, valid until that is removed. False: it has none. */
+bool subscriber_first(const struct subscriber *s, enum pubsub_kind kind, struct kv_slice *name);
+
+/* ---- this node alone (topics.c) ---- */
+
+int64_t pubsub_deliver(struct worker *w, const struct pubsub_message *m);   /* returns the number of receivers */
+int64_t pubsub_receivers(struct worker *w, const struct pubsub_message *m); /* only counts them */
+/* The next two see the subscribers in keyspace `scope`, or all if that is 0. */
+int64_t pubsub_count(const struct worker *w, uint32_t scope, enum pubsub_kind kind, struct kv_slice name);
+/* Appends a bulk string for each name that has a subscriber and matches the pattern. */
+void pubsub_names(const struct worker *w, uint32_t scope, enum pubsub_kind kind, struct kv_slice pattern,
+                  struct kv_buf *out);
+uint32_t pubsub_topics(const struct worker *w, enum pubsub_kind kind);
+void pubsub_free(struct worker *w); /* once no subscriber is left */
+
+/* ---- the cluster (relay.c) ---- */
+
+/* Delivers and relays without waiting, so it counts only this node's receivers. Starts no other work, and may be
+ * called in the middle of an entry. */
+int64_t pubsub_publish(struct worker *w, const struct pubsub_message *m);
+
+/* The first argument of KVPUBSUB and KVRELAY is a form, the second a pubsub_kind as a digit. */
+#define PUBSUB_FORM_PUBLISH "publish" /* channel, payload: the receivers. Not in KVPUBSUB */
+#define PUBSUB_FORM_NAMES   "names"   /* scope, pattern: an array of names */
+#define PUBSUB_FORM_UNIQUE  "unique"  /* scope, pattern: how many those are */
+#define PUBSUB_FORM_COUNTS  "counts"  /* scope, name..: an array of each name and its subscribers */
+/* KVPUBLISH and KVPUBSUB ask every gateway and sum up; one that does not answer soon is left out. */
+void pubsub_publish_start(struct request *r);
+void pubsub_query_start(struct request *r);
+void pubsub_relay_start(struct request *r);
+/* The reply that KVPUBSUB would give if this node were the only one. */
+void pubsub_query_here(struct worker *w, const struct kv_slice *args, uint32_t arg_count, struct kv_buf *out);
+#endif

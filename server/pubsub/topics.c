@@ -1,0 +1,240 @@
+#include <stdlib.h>
+
+#include "client/base/hash.h"
+#include "client/base/text.h"
+#include "client/wire/resp.h"
+#include "server/pubsub/pubsub.h"
+
+/* The subscriptions of this node. A topic is a channel or a pattern, and exists while it has a subscription. */
+enum { SUBSCRIPTION_OVERHEAD_BYTES = 200 };
+
+struct topic {
+    struct topic *chain; /* of the same hash */
+    struct kv_list in_kind, subscriptions;
+    uint64_t hash, id;
+    enum pubsub_kind kind;
+    struct kv_slice name;
+    uint8_t bytes[];
+};
+
+struct subscription {
+    struct kv_list in_topic, in_subscriber;
+    struct topic *topic;
+    struct subscriber *subscriber;
+};
+
+struct pubsub { /* worker.pubsub; made by the first subscription */
+    struct kv_map by_hash;
+    struct kv_list topics[PUBSUB_KINDS];
+    uint32_t counts[PUBSUB_KINDS];
+    uint64_t seed, last_id;
+};
+
+/* ---- topics ---- */
+
+static uint64_t hash_of(const struct pubsub *p, enum pubsub_kind kind, struct kv_slice name)
+{
+    return kv_hash64(name, p->seed + kind);
+}
+
+static struct topic *topic_find(const struct pubsub *p, enum pubsub_kind kind, struct kv_slice name)
+{
+    struct topic *t = p == NULL || p->counts[kind] == 0 ? NULL : kv_map_get(&p->by_hash, hash_of(p, kind, name));
+    while (t != NULL && (t->kind != kind || !kv_slice_eq(t->name, name))) t = t->chain;
+    return t;
+}
+
+static struct pubsub *pubsub_of(struct worker *w)
+{
+    if (w->pubsub != NULL) return w->pubsub;
+    w->pubsub = calloc(1, sizeof *w->pubsub);
+    if (w->pubsub == NULL) return NULL;
+    for (int kind = 0; kind < PUBSUB_KINDS; kind++) kv_list_init(&w->pubsub->topics[kind]);
+    w->pubsub->seed = worker_random(w);
+    return w->pubsub;
+}
+
+static struct topic *topic_make(struct pubsub *p, enum pubsub_kind kind, struct kv_slice name)
+{
+    struct topic *t = malloc(sizeof *t + name.size);
+    if (t == NULL) return NULL;
+    *t = (struct topic){.hash = hash_of(p, kind, name), .id = ++p->last_id, .kind = kind};
+    struct topic *first = kv_map_get(&p->by_hash, t->hash);
+    if (first != NULL) {
+        t->chain = first->chain;
+        first->chain = t;
+    } else if (!kv_map_put(&p->by_hash, t->hash, t)) {
+        free(t);
+        return NULL;
+    }
+    if (name.size > 0) memcpy(t->bytes, name.data, name.size);
+    t->name = kv_slice(t->bytes, name.size);
+    kv_list_init(&t->subscriptions);
+    kv_list_append(&p->topics[kind], &t->in_kind);
+    p->counts[kind]++;
+    return t;
+}
+
+static void topic_release(struct pubsub *p, struct topic *t)
+{
+    if (!kv_list_is_empty(&t->subscriptions)) return;
+    struct topic *before = kv_map_get(&p->by_hash, t->hash);
+    if (before == t) {
+        kv_map_remove(&p->by_hash, t->hash);
+        if (t->chain != NULL && !kv_map_put(&p->by_hash, t->hash, t->chain)) abort(); /* its place is free */
+    } else {
+        while (before->chain != t) before = before->chain;
+        before->chain = t->chain;
+    }
+    kv_list_remove(&t->in_kind);
+    p->counts[t->kind]--;
+    free(t);
+}
+
+void pubsub_free(struct worker *w)
+{
+    if (w->pubsub == NULL) return;
+    assert(w->pubsub->by_hash.count == 0);
+    kv_map_free(&w->pubsub->by_hash);
+    free(w->pubsub);
+}
+
+/* ---- subscribers ---- */
+
+void subscriber_init(struct subscriber *s, struct worker *w)
+{
+    *s = (struct subscriber){.w = w};
+    for (int kind = 0; kind < PUBSUB_KINDS; kind++) kv_list_init(&s->subscriptions[kind]);
+}
+
+enum kv_err subscriber_add(struct subscriber *s, enum pubsub_kind kind, struct kv_slice name)
+{
+    struct pubsub *p = pubsub_of(s->w);
+    if (p == NULL) return KV_NO_MEMORY;
+    struct topic *t = topic_find(p, kind, name);
+    if (t != NULL && kv_map_get(&s->by_topic, t->id) != NULL) return KV_OK;
+    if (s->size_bytes + name.size + SUBSCRIPTION_OVERHEAD_BYTES > SUBSCRIBER_BYTES_MAX) return KV_TOO_BIG;
+    if (t == NULL) t = topic_make(p, kind, name);
+    if (t == NULL) return KV_NO_MEMORY;
+    struct subscription *made = malloc(sizeof *made);
+    if (made == NULL || !kv_map_put(&s->by_topic, t->id, made)) {
+        free(made);
+        topic_release(p, t);
+        return KV_NO_MEMORY;
+    }
+    *made = (struct subscription){.topic = t, .subscriber = s};
+    kv_list_append(&t->subscriptions, &made->in_topic);
+    kv_list_append(&s->subscriptions[kind], &made->in_subscriber);
+    s->counts[kind]++;
+    s->size_bytes += name.size + SUBSCRIPTION_OVERHEAD_BYTES;
+    return KV_OK;
+}
+
+static void subscription_end(struct subscription *ended)
+{
+    struct subscriber *s = ended->subscriber;
+    struct topic *t = ended->topic;
+    kv_map_remove(&s->by_topic, t->id);
+    kv_list_remove(&ended->in_topic);
+    kv_list_remove(&ended->in_subscriber);
+    free(ended);
+    s->counts[t->kind]--;
+    s->size_bytes -= t->name.size + SUBSCRIPTION_OVERHEAD_BYTES;
+    topic_release(s->w->pubsub, t);
+}
+
+void subscriber_remove(struct subscriber *s, enum pubsub_kind kind, struct kv_slice name)
+{
+    const struct topic *t = topic_find(s->w->pubsub, kind, name);
+    struct subscription *found = t == NULL ? NULL : kv_map_get(&s->by_topic, t->id);
+    if (found != NULL) subscription_end(found);
+}
+
+bool subscriber_first(const struct subscriber *s, enum pubsub_kind kind, struct kv_slice *name)
+{
+    if (s->counts[kind] == 0) return false;
+    *name = container_of(s->subscriptions[kind].next, struct subscription, in_subscriber)->topic->name;
+    return true;
+}
+
+void subscriber_free(struct subscriber *s)
+{
+    for (int kind = 0; kind < PUBSUB_KINDS; kind++)
+        kv_list_each(at, &s->subscriptions[kind])
+            subscription_end(container_of(at, struct subscription, in_subscriber));
+    kv_map_free(&s->by_topic);
+}
+
+/* ---- messages ---- */
+
+static int64_t reach_topic(struct topic *t, const struct pubsub_message *m, bool delivers)
+{
+    int64_t receivers = 0;
+    kv_list_each(at, &t->subscriptions)
+    {
+        struct subscriber *s = container_of(at, struct subscription, in_topic)->subscriber;
+        if (!s->may_hear(s, m->keyspace)) continue;
+        if (delivers) s->deliver(s, m, t->kind == PUBSUB_PATTERN ? &t->name : NULL);
+        receivers++;
+    }
+    return receivers;
+}
+
+static int64_t reach(struct worker *w, const struct pubsub_message *m, bool delivers)
+{
+    struct topic *t = topic_find(w->pubsub, m->is_sharded ? PUBSUB_SHARD_CHANNEL : PUBSUB_CHANNEL, m->channel);
+    int64_t receivers = t == NULL ? 0 : reach_topic(t, m, delivers);
+    if (w->pubsub == NULL || m->is_sharded) return receivers;
+    kv_list_each(at, &w->pubsub->topics[PUBSUB_PATTERN])
+    {
+        t = container_of(at, struct topic, in_kind);
+        if (kv_glob_match(t->name, m->channel, false)) receivers += reach_topic(t, m, delivers);
+    }
+    return receivers;
+}
+
+int64_t pubsub_deliver(struct worker *w, const struct pubsub_message *m)
+{
+    return reach(w, m, true);
+}
+
+int64_t pubsub_receivers(struct worker *w, const struct pubsub_message *m)
+{
+    return reach(w, m, false);
+}
+
+/* ---- introspection ---- */
+
+static int64_t count_in_scope(const struct topic *t, uint32_t scope)
+{
+    int64_t count = 0;
+    kv_list_each(at, &t->subscriptions)
+    {
+        count += scope == 0 || container_of(at, struct subscription, in_topic)->subscriber->keyspace == scope;
+    }
+    return count;
+}
+
+int64_t pubsub_count(const struct worker *w, uint32_t scope, enum pubsub_kind kind, struct kv_slice name)
+{
+    const struct topic *t = topic_find(w->pubsub, kind, name);
+    return t == NULL ? 0 : count_in_scope(t, scope);
+}
+
+void pubsub_names(const struct worker *w, uint32_t scope, enum pubsub_kind kind, struct kv_slice pattern,
+                  struct kv_buf *out)
+{
+    if (w->pubsub == NULL) return;
+    bool takes_all = kv_slice_eq(pattern, kv_str("*")); /* even the empty name */
+    kv_list_each(at, &w->pubsub->topics[kind])
+    {
+        const struct topic *t = container_of(at, struct topic, in_kind);
+        if ((takes_all || kv_glob_match(pattern, t->name, false)) && count_in_scope(t, scope) > 0)
+            resp_put_bulk(out, t->name);
+    }
+}
+
+uint32_t pubsub_topics(const struct worker *w, enum pubsub_kind kind)
+{
+    return w->pubsub == NULL ? 0 : w->pubsub->counts[kind];
+}
