@@ -144,6 +144,10 @@ run: deps ## build, start three nodes, load the package catalogue, kill the lead
 	@$(MAKE) --no-print-directory -s -j$(JOBS) all
 	@sh tools/demo
 
+demo-cap: deps ## split five nodes 2/3 under traffic, and compare CP and AP keyspaces
+	@$(MAKE) --no-print-directory -s -j$(JOBS) all
+	@BUILD=$(BUILD) tools/demo-cap/main.py
+
 test: deps-test ## unit tests, fixed simulator seeds, end-to-end tests; T=name runs one, MODE=soak the long ones too
 	@echo "building programs and tests"
 	+@$(call run_tests,$(MODE),$(T))
@@ -160,7 +164,7 @@ deb: all ## build a Debian package into build/
 	@$(package_env) sh tools/package/deb
 clean: ## remove build/
 	rm -rf $(BUILD)
-.PHONY: all help deps deps-test deps-dev run test format install uninstall deb clean
+.PHONY: all help deps deps-test deps-dev run demo-cap test format install uninstall deb clean
 
 include server/http/targets.mk
 include tools/package/libkv.mk

@@ -1,5 +1,6 @@
 #!/bin/sh
 # The transfers of `make run`, which check their own balances.
+# test: soak
 . "$(dirname "$0")/lib.sh"
 cluster up --nodes 3 --base-port "$P" >/dev/null || die "up"
 BUILD=$B tools/demo-transfer "$T/c" >"$T/demo.log" 2>&1 || die "the demo fails"

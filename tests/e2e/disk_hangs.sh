@@ -25,6 +25,7 @@ expect "node 2 hands over, and writes through it succeed" 0 $handed_over
 expect "status says why" 1 "$(grep -c '^ *2 .*disk stalled (log)' "$T/status.log")"
 expect "also as JSON" log "$stall"
 
+[ "$(sized no yes)" = yes ] || exit 0
 until_ok 30 leads || die "node 2 gets no leadership back"
 expect "the remark is gone" 0 "$(kvctl status | grep -c 'disk stalled')"
 expect "writes succeed" 40 "$(write_all end)"
