@@ -33,12 +33,23 @@ static bool is_peer(const struct worker *w, const struct nodes_entry *n)
     return n != NULL && n->id != w->node_id && n->state != KV_NODE_REMOVED;
 }
 
+/* The node may have sent writes to other owners and not to this one. */
+static void want_all(struct ap *ap, uint32_t node)
+{
+    uint32_t cursor = 0;
+    for (struct ap_shard *s; (s = ap_layout_next(&ap->layout, &cursor)) != NULL;)
+        if (s->self >= 0 || ap_shard_member(s, node) >= 0) ap_sync_want(ap, s);
+}
+
 static void peers_follow(struct ap *ap)
 {
     struct ap_gossip *g = &ap->gossip;
     const struct nodes_entry *n;
-    for (uint32_t i = g->peer_count; i-- > 0;)
-        if (!is_peer(ap->w, nodes_find(ap->w, g->peers[i].node))) g->peers[i] = g->peers[--g->peer_count];
+    for (uint32_t i = g->peer_count; i-- > 0;) {
+        if (is_peer(ap->w, nodes_find(ap->w, g->peers[i].node))) continue;
+        want_all(ap, g->peers[i].node);
+        g->peers[i] = g->peers[--g->peer_count];
+    }
     for (uint32_t i = 0; (n = nodes_at(ap->w, i)) != NULL && g->peer_count < KV_NODES_MAX; i++)
         if (is_peer(ap->w, n) && peer_find(g, n->id) == NULL)
             g->peers[g->peer_count++] = (struct ap_peer){.node = n->id, .has_missed = true};
@@ -139,7 +150,6 @@ void ap_gossip_receive(struct ap *ap, uint32_t node, const struct ap_message *m)
 {
     struct ap_gossip *g = &ap->gossip;
     uint64_t fields[STATUS_FIELDS];
-    uint32_t cursor = 0;
     if (peer_find(g, node) == NULL) peers_follow(ap);
     struct ap_peer *p = peer_find(g, node);
     if (p == NULL || m->body.size < sizeof fields) return;
@@ -152,8 +162,7 @@ void ap_gossip_receive(struct ap *ap, uint32_t node, const struct ap_message *m)
     bool is_new = p->round > g->round + 1; /* this node has started, or joined, since the others began to count */
     if (is_new) g->round = p->round - 1;
     if (is_new || p->digest != ap->layout.digest) ap_gossip_unsettle(ap);
-    for (struct ap_shard *s; m->flag && (s = ap_layout_next(&ap->layout, &cursor)) != NULL;)
-        if (s->self >= 0 || ap_shard_member(s, node) >= 0) ap_sync_want(ap, s);
+    if (m->flag && !MUTANT(ap_missed_ignored)) want_all(ap, node);
 }
 
 uint64_t quorum_hints_on(const struct worker *w, uint32_t node)

@@ -73,6 +73,8 @@ static void pass_finish(struct ap *ap, struct ap_pass *p)
     struct ap_shard *s = p->shard;
     for (uint32_t i = 0; i < s->member_count; i++)
         if ((p->members >> i & 1) != 0) ap_sync_served(ap, s, i, p->wishes[i]);
+    if (s->self < 0 && reaches_all(p))
+        JOURNAL(ap->w->journal, store, DEBUG, "ap-handoff", "group=%u", s->descriptor.id);
     if (s->self >= 0 && reaches_all(p)) {
         ap->stats.last_repair_ms = ap_now_ms(ap);
         if (p->purges || s->confirmed_stamp == 0) {
@@ -128,6 +130,7 @@ static void purge_page(struct ap *ap, struct ap_pass *p)
     m.body = kv_buf_slice(&purged);
     for (uint32_t i = 0; m.body.size > 0 && i < p->shard->member_count; i++)
         if ((p->members >> i & 1) != 0) (void)ap_send(ap, p->shard->members[i].node, &m);
+    if (m.body.size > 0) JOURNAL(ap->w->journal, store, DEBUG, "ap-purge", "group=%u", p->shard->descriptor.id);
     kv_buf_free(&purged);
     kv_buf_free(&p->page.pairs);
     p->page.pairs = kept;

@@ -46,21 +46,21 @@ void ap_sync_begin(struct ap *ap, struct ap_shard *s, bool was_complete, bool wa
     if (is_owner && !s->members[s->self].is_next && descriptor_is_joint(&s->descriptor)) s->due = ap_shard_others(s);
 }
 
-/* How many owners must be done. In a strict keyspace they must meet every write quorum, to have its rows, and every
- * read quorum, to turn away readers with an older epoch. Owners that the cluster takes for dead are not waited for. */
+/* How many other owners must be done: a majority of all. In a strict keyspace they must also meet every write quorum, to
+ * have its rows, and every read quorum, to turn away readers with an older epoch; but for that no owner is waited for
+ * that the cluster takes for dead. */
 static uint32_t sources_needed(const struct ap *ap, const struct ap_shard *s, uint64_t now_ns)
 {
     const struct worker *w = ap->w;
     const struct kv_keyspace *k = keyspaces_find(w, s->descriptor.keyspace);
-    uint32_t needed = s->owner_count / 2 + 1, alive = 0, owners = ap_shard_other_owners(s);
-    if (k == NULL || k->strict) {
-        uint32_t least = k == NULL ? 1 : k->read_quorum < k->write_quorum ? k->read_quorum : k->write_quorum;
-        if (s->owner_count + 1 > needed + least) needed = s->owner_count + 1 - least;
-    }
+    uint32_t owners = ap_shard_other_owners(s), count = (uint32_t)__builtin_popcount(owners), alive = 0;
+    uint32_t needed = s->owner_count / 2 + 1;
+    uint32_t quorum = k == NULL ? 1 : k->read_quorum < k->write_quorum ? k->read_quorum : k->write_quorum;
     for (uint32_t i = 0; i < s->member_count; i++)
-        alive +=
-            (owners >> i & 1) != 0 && peer_gone_ns(w->peers, s->members[i].node, now_ns) < w->config->coordinator_dead;
-    return needed < alive ? needed : alive > 0 ? alive : owners != 0;
+        if ((owners >> i & 1) != 0)
+            alive += peer_gone_ns(w->peers, s->members[i].node, now_ns) < w->config->coordinator_dead;
+    while ((k == NULL || k->strict) && needed + quorum <= s->owner_count && needed < alive) needed++;
+    return needed < count ? needed : count;
 }
 
 void ap_sync_served(struct ap *ap, struct ap_shard *s, uint32_t member, uint64_t wish)

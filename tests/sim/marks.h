@@ -65,6 +65,8 @@
     X(UNSOUND, "replica-not-intact", NONE)       \
     X(ROLLED_BACK, "replica-rolled-back", NONE)  \
     X(DISK_STALLED, "disk-stalled", HAND_OVER)   \
+    X(AP_HANDOFF, "ap-handoff", LOG)             \
+    X(AP_PURGE, "ap-purge", LOG)                 \
     X(POISONED, "poisoned", NONE)
 enum sim_topic {
     SIM_TOPIC_ELECTION,

@@ -101,6 +101,7 @@ static void tune(void *context, struct config *c)
     c->coordinator_balance_load = p->balance_load;
     c->service_rate = p->service_rate;
     c->coordinator_dead = p->dead_ns;
+    c->ap_repair = p->ap_repair_ns;
 }
 
 /* A number that is small more often than large: 2^k, k uniform. */
@@ -189,6 +190,7 @@ static void plan_draw(struct swarm *w)
     p->workers = w->o.workers != 0 ? w->o.workers : many < 8 ? 1
                                                 : many < 11  ? 2
                                                              : 3;
+    p->ap_repair_ns = w->o.seed % 2 == 0 ? KV_MS(800) : KV_SECONDS(600);
     p->service_rate = w->o.seed % 8 == 7 ? (uint64_t)100 << (w->o.seed / 8 % 5) : 0;
 }
 
