@@ -103,7 +103,7 @@ $(BUILD)/kvctl: $(call obj,$(call src,tools/kvctl)) $(call libs,tools)
 	$(link) -ledit -lcsv
 $(BUILD)/kvbench: $(call obj,$(call src,tools/kvbench)) $(call libs,client)
 	$(link) -lnghttp2
-$(BUILD)/kvlog: $(call obj,$(call src,tools/kvlog) tools/kvctl/output.c) $(call libs,tools)
+$(BUILD)/kvlog: $(call obj,$(call src,tools/kvlog) tools/kvctl/output.c tools/kvctl/backup_dir.c) $(call libs,tools)
 	$(link)
 $(BUILD)/kvsim: $(call obj,tests/sim/main.c) $(call libs,sim)
 	$(link)

@@ -3,7 +3,7 @@
 set -u
 cd "$(dirname "$0")/.." || exit 1
 # Subfolders from the top down: each may include itself and those after it.
-server="worker http admin gateway control feed txn pubsub quorum group access request cluster net commands core"
+server="worker http backup admin gateway control feed txn pubsub quorum group access request cluster net commands core"
 storage="store checkpoint memtable log disk format"
 below() { # FILE ORDER: its subfolder and the later ones, as alternatives; nothing for an unlisted subfolder
     folder=${1#*/} && folder=${folder%%/*} order=" $2 "
@@ -22,7 +22,7 @@ allow() {
     server/*)      echo 'client/|server/|raft/raft\.h|storage/|peer\.pb-c\.h' ;;
     tools/check/*) echo 'client/base/|tools/check/' ;;
     tools/docs/*)  echo 'client/base/|server/gateway/gate_resp.h' ;;
-    tools/*)       echo 'client/|storage/|server/(core/(passwd|users|config|access_table|keys)|commands/(flush|txn_plan|txn_step|exec|exec_directory))\.h|tools/' ;;
+    tools/*)       echo 'client/|storage/|server/(core/(passwd|users|config|access_table|keys)|commands/(element_key|flush|txn_plan|txn_step|exec|exec_directory))\.h|tools/' ;;
     *)             echo '.*' ;;
     esac
 }

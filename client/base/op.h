@@ -131,6 +131,8 @@
 /* Storage upkeep: codes 124 to 127. */
 #define KV_OPS_STORAGE(X) \
     X(KVEXPIRE, 124, W, 1, -1, 1, -1, 1) /* keys: removes the rows of those that have expired */ \
+    X(KVBACKUP, 126, A, 3, 7, 0, 0, 0)   /* worker, step, id, ..: server/backup/backup.h */ \
+    X(KVRESTORE, 127, W, 2, -1, 1, -1, 2) /* key, the data of a backup record, .. */ \
     X(KVCOMPACT, 125, A, 1, 2, 0, 0, 0)  /* worker, [START]: the state of its compaction, as JSON */
 
 /* Upgrades: codes 128 to 135. */

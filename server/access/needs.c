@@ -47,6 +47,9 @@ static const uint8_t rules[KV_OP_CODE_MAX + 1] = {
 
     [KV_OP_ACCESSLIST] = RULE_ADMIN_READ,
     [KV_OP_TXLIST] = RULE_ADMIN_READ,
+    /* Sent thousands of times, so only the start of a backup and the flush before a restore are logged. */
+    [KV_OP_KVBACKUP] = RULE_ADMIN_READ,
+    [KV_OP_KVRESTORE] = RULE_ADMIN_READ,
 
     [KV_OP_KVFINALIZE] = RULE_ADMIN_WRITE,
     [KV_OP_KVLOGLEVEL] = RULE_ADMIN_WRITE,

@@ -126,7 +126,7 @@ void exec_check_keyspace(struct exec *x, enum kv_op op, const struct kv_slice *a
     X(TXN, txn) X(TXMARK, txmark) X(TXLOCK, txlock) X(TXCOMMIT, txcommit) X(TXRESOLVE, txresolve) \
     X(TXFORGET, txforget) X(TXABORT, txabort) X(TXSTATUS, txstatus) X(TXREAD, txread) X(TXFETCH, txfetch)
 /* clang-format on */
-#define EXEC_STORAGE_COMMANDS(X) X(KVEXPIRE, kvexpire) X(KVUSAGE, kvusage)
+#define EXEC_STORAGE_COMMANDS(X) X(KVEXPIRE, kvexpire) X(KVRESTORE, kvrestore) X(KVUSAGE, kvusage)
 #define X(op, function) exec_command exec_##function;
 EXEC_ACCESS_COMMANDS(X)
 EXEC_STORAGE_COMMANDS(X)

@@ -26,7 +26,7 @@ __attribute__((format(printf, 3, 4))) static enum kv_err refuse(struct txn_plan 
 bool txn_allows(enum kv_op op)
 {
     return exec_runs(op) && kv_op_info(op)->key_first != 0 && !kv_op_is_directory(op) && op != KV_OP_TXN &&
-           op != KV_OP_TXMARK;
+           op != KV_OP_TXMARK && op != KV_OP_KVRESTORE;
 }
 
 static bool needs_value(const struct kv_txn_command *c)

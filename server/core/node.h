@@ -78,6 +78,7 @@ struct worker {
     struct host *host;           /* gateway/ */
     struct auth *auth;           /* gateway/ */
     struct http_server *http;    /* http/; NULL: off */
+    struct backup *backup;       /* backup/: the one under way; NULL: none */
     struct loop *loop;           /* worker/ */
 
     /* Calls upward (worker/wiring.c). */

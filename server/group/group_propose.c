@@ -61,6 +61,8 @@ static enum kv_err propose_refusal(struct group *g, const struct command *c)
                  op == KV_OP_FLUSHALL || op == KV_OP_FLUSHDB || op == KV_OP_KVFLUSH || op == KV_OP_KVCLEAR;
     if (op == KV_OP_FEEDSYNC) frees = true;
     if (kv_op_is_maintenance(op)) return KV_OK; /* raft's own: without them nobody could even read (R15) */
+    bool pauses = w->replicas->is_fenced && g->id != KV_PARTITION_SYSTEM;
+    if (pauses && (op == KV_OP_TXCOMMIT || !txn_step_unlocks(op))) return KV_THROTTLED;
     if (txn_step_unlocks(op)) return KV_OK;
     if (!frees && w->replicas->has_full && !txn_step_may_use_reserve(c)) {
         uint32_t room = g->descriptor.replica_count, full = 0;

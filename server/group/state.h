@@ -22,6 +22,7 @@ struct group_state {
     uint32_t founded_beside;                         /* partitions whose replica of this node another worker founds, a bit each (founding.c) */
     uint32_t look_cursor;                 /* over `groups`: which quiet ones are looked at next */
     enum kv_err room;    /* for another write here, as of the beginning of the turn: room_look() */
+    bool is_fenced;      /* a backup pauses writes (backup/backup.h) */
     bool has_full;       /* some node's disk is, this one's included, as of the last tick */
     struct scrub_job *scrubs;           /* hashes under way (scrub.c) */
     struct leaving *leaving;            /* replicas on their way out (leave.c) */

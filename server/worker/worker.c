@@ -7,6 +7,7 @@
 #include "client/base/endian.h"
 #include "client/base/text.h"
 #include "server/admin/compact.h"
+#include "server/backup/backup.h"
 #include "server/access/access.h"
 #include "server/cluster/bootstrap.h"
 #include "server/cluster/keyspaces.h"
@@ -102,6 +103,7 @@ static void free_state(struct worker *w)
 {
     replicas_free(w);
     txn_free(w);
+    backup_free(w);
     feed_free(w);
     blocking_free(w);
     pubsub_free(w);
@@ -305,6 +307,7 @@ static void tick(struct env_timer *t)
     store_upkeep(w->store);
     expiry_tick(w, now);
     compact_tick(w);
+    backup_tick(w, now);
     load_tick(w, now);
     coordinator_tick(w, now);
     place_tick(w, now);

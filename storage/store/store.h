@@ -312,6 +312,20 @@ struct store_hash {
 /* An error is told at once, and done not called. KV_BUSY: a checkpoint is under way. */
 enum kv_err store_hash(struct store *s, struct store_hash *h);
 
+/* For backups: a lasting view of the whole store as it is at this call, once that is checkpointed. While it exists the
+ * file grows by what checkpoints rewrite. store_close() frees it. KV_BUSY: a checkpoint is under way. */
+struct store_pin;
+enum kv_err store_pin(struct store *s, struct store_pin **out);
+void store_pin_release(struct store_pin *p); /* NULL is fine; a read under way still ends */
+/* Starts no checkpoint by itself for so long, memory permitting, or until store_pin(). True: none is under way. */
+bool store_defer_checkpoints(struct store *s, uint64_t for_ns);
+struct store_pin_read {
+    enum kv_err (*run)(struct store_pin_read *r, const struct checkpoint_ops *ops, struct checkpoint_view *view);
+    void (*done)(struct store_pin_read *r, enum kv_err err); /* on the loop, with what run() returned off it */
+};
+/* An error is told at once. KV_BUSY: the checkpoint is not written yet, or another read is under way. */
+enum kv_err store_pin_read(struct store_pin *p, struct store_pin_read *r);
+
 /* About how large ranges are, in order and disjoint, as of the last checkpoint; off the loop. The caller's memory until done, or
  * until store_close(). KV_CORRUPT, KV_IO: not known. */
 struct store_sizes {

@@ -448,7 +448,7 @@ void fold_step(struct store *s)
         return;
     }
     retired_bound(s);
-    if (f == NULL && (s->fold_asked || budget_wants_checkpoint(s))) fold_cut(s);
+    if (f == NULL && (s->fold_asked || (budget_wants_checkpoint(s) && !checkpoints_are_deferred(s)))) fold_cut(s);
     f = s->fold;
     if (f == NULL) {
         fold_trim(s);

@@ -83,7 +83,7 @@ struct budget {                    /* store_budget.c */
     uint64_t rows, group_rows_max; /* in the active memtable: of all groups, of the busiest one */
     uint64_t deleted_bytes;        /* since the last cut */
     uint64_t allowance;            /* during a checkpoint: bytes that the active memtable may have by now */
-    uint64_t cut_ns, paced_ns;
+    uint64_t cut_ns, paced_ns, deferred_until_ns;
     uint64_t window_ns, window_bytes; /* applied since then */
     bool is_idle;
 };
@@ -183,6 +183,9 @@ enum memtable_found store_tables_get(const struct store *s, enum store_class cla
 enum kv_err store_lookup(struct store *s, enum store_class class, struct kv_slice key, struct kv_slice sub,
                          struct kv_slice *value);
 void store_view_changed(struct store *s); /* it was opened, or renewed after a checkpoint or an install */
+
+/* store_pin.c */
+bool checkpoints_are_deferred(const struct store *s);
 
 /* store_compact.c */
 void compaction_step(struct store *s);

@@ -2,6 +2,7 @@
 #include <string.h>
 
 #include "client/base/text.h"
+#include "tools/kvctl/backup.h"
 #include "tools/kvctl/feed.h"
 #include "tools/kvctl/kvctl.h"
 
@@ -38,6 +39,14 @@ const struct command commands[] = {
     {"export", "FILE|-", "write rows to a TSV, CSV or JSON lines file",
      "format delimiter columns no-header absolute-expiry prefix from to read-quorum via",
      "kvctl export backup.jsonl", 1, 1, export_run, true},
+    {"backup create", "DIR", "save all keyspaces as of one instant into a new directory", "",
+     "kvctl backup create /backups/monday", 1, 1, backup_create_run, true},
+    {"backup verify", "DIR", "read a backup and compare its checksums; exits 4 if it is damaged", "",
+     "kvctl backup verify /backups/monday", 1, 1, backup_verify_run, false},
+    {"backup restore", "DIR", "verify a backup, then load it into an empty cluster of any size", "force",
+     "kvctl backup restore /backups/monday", 1, 1, backup_restore_run, true},
+    {"backup rebuild", "DATA DIR", "save a stopped survivor's data directory as backup DIR, and restore that", "force",
+     "kvctl backup rebuild /var/lib/kvd /backups/survivor", 2, 2, backup_rebuild_run, true},
     {"keyspace create", "NAME", "make a keyspace; returns when every partition of it is led",
      "partition replicas mode read-quorum write-quorum conflict strict idempotency-retention feed delimiter default", "kvctl keyspace create users --partition 'list:eu=de|fr,us=us' --replicas 3 --default us",
      1, 1, keyspace_create_run, true},

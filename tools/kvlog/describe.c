@@ -1,6 +1,8 @@
+#include "client/base/endian.h"
 #include "client/base/arena.h"
 #include "client/base/op.h"
 #include "storage/format/command.h"
+#include "storage/store/store.h"
 #include "tools/kvlog/kvlog.h"
 #include <inttypes.h>
 #include <stdio.h>
@@ -81,7 +83,29 @@ static void put_command(struct text *t, const struct command *c)
     put(t, rest, (size_t)size);
 }
 
-enum kv_err kvlog_describe(struct kv_slice bytes, char *out, size_t size)
+bool kvlog_ap_change(struct kv_slice entry, struct store_op *out)
+{
+    enum { HEADER_BYTES = 3 };
+    if (entry.size < HEADER_BYTES || entry.data[0] > STORE_DELETE_RANGE) return false;
+    struct kv_slice key = kv_slice(entry.data + HEADER_BYTES, le16_get(entry.data + 1));
+    if (key.size > entry.size - HEADER_BYTES) return false;
+    struct kv_slice rest = kv_slice(key.data + key.size, entry.size - HEADER_BYTES - key.size);
+    *out = (struct store_op){(enum store_op_kind)entry.data[0], {STORE_AP, .key = key, .value = rest}, {key, rest}};
+    return true;
+}
+
+static enum kv_err describe_ap(struct kv_slice entry, char *out, size_t size)
+{
+    static const char *const kinds[] = {"put", "delete", "delete from"};
+    struct store_op op;
+    char key[270];
+    if (!kvlog_ap_change(entry, &op)) return KV_MALFORMED;
+    kvlog_key_text(op.row.key, key, sizeof key);
+    (void)snprintf(out, size, "AP %s %s", kinds[op.kind], key);
+    return KV_OK;
+}
+
+static enum kv_err describe_command(struct kv_slice bytes, char *out, size_t size)
 {
     struct text t = {.out = out, .size = size};
     struct kv_arena arena;
@@ -92,4 +116,9 @@ enum kv_err kvlog_describe(struct kv_slice bytes, char *out, size_t size)
     if (err == KV_OK) put_command(&t, &c);
     kv_arena_free(&arena);
     return err;
+}
+
+enum kv_err kvlog_describe(uint32_t group, struct kv_slice entry, char *out, size_t size)
+{
+    return group == STORE_GROUP_AP ? describe_ap(entry, out, size) : describe_command(entry, out, size);
 }

@@ -37,9 +37,13 @@ void kvlog_damage_print(FILE *to, const struct kvlog *k, const struct lmdb_damag
 /* salvage.c: every row that can be read in any of the stores, the log behind the checkpoint included, as JSON lines to
  * stdout in the format of kvctl export; on stderr what is lost, and where. `keyspace`: name or id; NULL: default. */
 int kvlog_salvage(struct kvlog *stores, uint32_t count, const char *keyspace);
+/* The same rows, of all keyspaces, as a backup in the directory `path`. */
+int kvlog_backup(struct kvlog *stores, uint32_t count, const char *path);
 /* Printable bytes as they are, others as \xNN, at most 64 of them; `size` 270 holds any. */
 void kvlog_key_text(struct kv_slice key, char *out, size_t size);
 
 /* describe.c: "SET user:1 (2 arguments)"; KV_MALFORMED or KV_VERSION if it cannot be read. */
-enum kv_err kvlog_describe(struct kv_slice command, char *out, size_t size);
+enum kv_err kvlog_describe(uint32_t group, struct kv_slice entry, char *out, size_t size);
+struct store_op;
+bool kvlog_ap_change(struct kv_slice entry, struct store_op *out); /* of STORE_GROUP_AP; false: it does not parse */
 #endif

@@ -17,6 +17,7 @@ static const char usage[] =
     "       kvlog pages DIR          every page of the state, one line each\n"
     "       kvlog salvage DIR [KEYSPACE]   what can be read, as JSON lines for kvctl import; on stderr what is\n"
     "                                lost, and which other keyspaces there are\n"
+    "       kvlog backup DIR BACKUP  what can be read, of all keyspaces, as a backup for kvctl backup restore\n"
     "\n"
     "DIR is the data directory (node.data) of a stopped node, with those of its workers, or one of those. Nothing in it is changed.\n"
     "exit codes: 0 ok, 1 cannot look, 2 usage, 4 damaged\n";
@@ -27,6 +28,7 @@ enum what { DUMP,
             VERIFY,
             PAGES,
             SALVAGE,
+            BACKUP,
             NOTHING };
 #define MAP_BYTES_MIN (UINT64_C(64) << 30)
 
@@ -152,11 +154,12 @@ static int worse(int a, int b)
     return a > b ? a : b;
 }
 
-static int run(const char *directory, struct kvlog *stores, enum what what, const uint32_t *group, const char *keyspace)
+static int run(const char *directory, struct kvlog *stores, enum what what, const uint32_t *group, const char *operand)
 {
     uint32_t count = 0;
     int code = stores_open(directory, stores, &count);
-    if (code != KVLOG_FAILED && what == SALVAGE) code = worse(code, kvlog_salvage(stores, count, keyspace));
+    if (code != KVLOG_FAILED && what == SALVAGE) code = worse(code, kvlog_salvage(stores, count, operand));
+    else if (code != KVLOG_FAILED && what == BACKUP) code = worse(code, kvlog_backup(stores, count, operand));
     else if (code != KVLOG_FAILED)
         for (uint32_t i = 0; i < count; i++) code = worse(code, look(&stores[i], what, group));
     for (uint32_t i = 0; i < KVLOG_STORES_MAX; i++) {
@@ -169,16 +172,17 @@ static int run(const char *directory, struct kvlog *stores, enum what what, cons
 int main(int argc, char **argv)
 {
     uint64_t group = 0;
-    static const char *const verbs[] = {"dump", "verify", "pages", "salvage"};
+    static const char *const verbs[] = {"dump", "verify", "pages", "salvage", "backup"};
     enum what what = DUMP;
     while (what < NOTHING && (argc < 2 || strcmp(argv[1], verbs[what]) != 0)) what++;
     if (argc == 2 && (strcmp(argv[1], "--help") == 0 || strcmp(argv[1], "-h") == 0)) {
         fputs(usage, stdout);
         return KVLOG_OK;
     }
-    bool has_group = what == DUMP && argc == 4, has_keyspace = what == SALVAGE && argc == 4;
+    bool has_group = what == DUMP && argc == 4, has_operand = (what == SALVAGE || what == BACKUP) && argc == 4;
+    if (what == BACKUP && !has_operand) what = NOTHING;
     if (has_group && (!kv_parse_u64(kv_str(argv[3]), &group) || group > UINT32_MAX)) what = NOTHING;
-    if (what == NOTHING || (argc != 3 && !has_group && !has_keyspace)) {
+    if (what == NOTHING || (argc != 3 && !has_group && !has_operand)) {
         fputs(usage, stderr);
         return KVLOG_USAGE;
     }
@@ -188,7 +192,7 @@ int main(int argc, char **argv)
         fprintf(stderr, "kvlog: out of memory\n");
         return KVLOG_FAILED;
     }
-    int code = run(argv[2], stores, what, has_group ? &only : NULL, has_keyspace ? argv[3] : NULL);
+    int code = run(argv[2], stores, what, has_group ? &only : NULL, has_operand ? argv[3] : NULL);
     free(stores);
     return code;
 }

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "server/commands/element_key.h"
 #include "storage/checkpoint/lmdb_check.h"
 #include "storage/checkpoint/lmdb_runs.h"
 #include "storage/disk/mark.h"
@@ -75,7 +76,7 @@ static enum kv_err mark_note(void *context, const char *database, struct kv_slic
     g->mark.descriptor = kv_slice(NULL, 0);
     g->first = m.index + 1;
     g->installing = m.state == CHECKPOINT_GROUP_INSTALLING;
-    g->has_mark = g->installing || salvage_describe(g, m.descriptor);
+    g->has_mark = g->installing || m.group == STORE_GROUP_AP || salvage_describe(g, m.descriptor);
     return KV_OK;
 }
 
@@ -153,6 +154,18 @@ static void on_problem(void *context, const struct log_damage *d, bool is_tail)
 
 /* Pass 3 */
 
+static bool is_element_wanted(const struct salvage *s, struct kv_slice key)
+{
+    struct kv_slice none = {0}, value;
+    for (int kind = KV_KEY_RANGE; kind <= KV_KEY_LIST; kind++) {
+        struct kv_slice prefix = kv_slice(key.data, element_prefix_size((enum kv_key_kind)kind));
+        if (prefix.size <= key.size && memtable_get(s->wanted, STORE_ELEMENTS, prefix, none, &value) == MEMTABLE_VALUE)
+            return true;
+    }
+    return false;
+}
+
+/* Elements go into `newer` at once, so that the replay can list them in one table. */
 static enum kv_err row_stash(void *context, const char *database, struct kv_slice key, struct kv_slice value, uint64_t page)
 {
     struct salvage *s = context;
@@ -169,6 +182,9 @@ static enum kv_err row_stash(void *context, const char *database, struct kv_slic
     } else if (strcmp(database, "locks") == 0) {
         row.class = STORE_LOCKS;
         return memtable_put(s->newer, &row) ? KV_OK : KV_BUSY;
+    } else if (strcmp(database, "elements") == 0) {
+        row.class = STORE_ELEMENTS;
+        return !is_element_wanted(s, key) || memtable_put(s->newer, &row) ? KV_OK : KV_BUSY;
     } else if (strcmp(database, "data") != 0) {
         return KV_OK;
     }
@@ -211,7 +227,7 @@ static void group_report(struct salvage *s, const struct salvage_group *g)
         s->lost++;
         fprintf(stderr, "%sgroup %" PRIu32 ": entries %" PRIu64 " to %" PRIu64 " were committed and are lost\n", place, g->group,
                 g->applied + 1, g->commit);
-    } else if (g->applied > g->commit && g->commit > 0) {
+    } else if (g->applied > g->commit && g->commit > 0 && g->group != STORE_GROUP_AP) {
         fprintf(stderr, "%sgroup %" PRIu32 ": entries %" PRIu64 " to %" PRIu64 " are exported; whether they were committed is not known here\n",
                 place, g->group, g->commit + 1, g->applied);
     }
@@ -254,16 +270,25 @@ static int failed(const struct kvlog *k, enum kv_err err)
     return KVLOG_FAILED;
 }
 
-static int report(struct salvage *stores, uint32_t count, const struct salvage_rows *o)
+/* Returns how many things are lost. */
+static uint64_t groups_report(struct salvage *stores, uint32_t count)
 {
-    const char *directory = stores[0].k->directory;
-    uint64_t lost = o->rotten;
+    uint64_t lost = 0;
     for (uint32_t i = 0; i < count; i++) {
         struct salvage *s = &stores[i];
         for (size_t n = 0; n < s->group_count; n++)
             if (!is_behind(stores, count, s, s->groups[n])) group_report(s, s->groups[n]);
         lost += s->lost;
     }
+    return lost;
+}
+
+static int report(struct salvage *stores, uint32_t count, const struct salvage_rows *o)
+{
+    const char *directory = stores[0].k->directory;
+    uint64_t lost = o->rotten + o->skipped + groups_report(stores, count);
+    if (o->skipped > 0)
+        fprintf(stderr, "collections and AP keyspaces are not exported; next: kvlog backup %s BACKUP\n", directory);
     if (o->others > 0)
         fprintf(stderr, "%" PRIu64 " rows of other keyspaces are not exported; next: kvlog salvage %s NAME, for each of:%.*s\n", o->others,
                 directory, (int)o->names.size, o->names.size == 0 ? "" : (const char *)kv_buf_slice(&o->names).data);
@@ -275,15 +300,33 @@ static int report(struct salvage *stores, uint32_t count, const struct salvage_r
     return lost == 0 ? KVLOG_OK : KVLOG_DAMAGED;
 }
 
+static enum kv_err replay_all(struct salvage *s, struct kvlog *stores, uint32_t count, uint32_t *at)
+{
+    enum kv_err err = KV_OK;
+    for (uint32_t i = 0; i < count; i++) s[i].k = &stores[i];
+    for (uint32_t i = 0; i < count && err == KV_OK; i++) err = salvage_read(&s[*at = i]);
+    return err == KV_OK ? salvage_txn_complete(s, count) : err;
+}
+
+int kvlog_backup(struct kvlog *stores, uint32_t count, const char *path)
+{
+    struct salvage s[KVLOG_STORES_MAX] = {0};
+    uint32_t at = 0;
+    int code = KVLOG_FAILED;
+    enum kv_err err = replay_all(s, stores, count, &at);
+    if (err != KV_OK) code = failed(&stores[at], err);
+    else if (stores[0].store_id == 0 && s[0].group_count == 0) fprintf(stderr, "kvlog: %s: not a data directory\n", stores[0].directory);
+    else code = salvage_backup(s, count, groups_report(s, count), path);
+    for (uint32_t i = 0; i < count; i++) salvage_free(&s[i]);
+    return code;
+}
+
 int kvlog_salvage(struct kvlog *stores, uint32_t count, const char *keyspace)
 {
     struct salvage s[KVLOG_STORES_MAX] = {0};
     struct salvage_rows rows = {.wanted = keyspace == NULL ? "default" : keyspace};
-    enum kv_err err = KV_OK;
     uint32_t at = 0;
-    for (uint32_t i = 0; i < count; i++) s[i].k = &stores[i];
-    for (uint32_t i = 0; i < count && err == KV_OK; i++) err = salvage_read(&s[at = i]);
-    if (err == KV_OK) err = salvage_txn_complete(s, count);
+    enum kv_err err = replay_all(s, stores, count, &at);
     if (err == KV_OK) err = salvage_rows_out(s, count, &rows, &at);
     int code = err == KV_OK ? report(s, count, &rows) : failed(&stores[at], err);
     kv_buf_free(&rows.names);

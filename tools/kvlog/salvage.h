@@ -2,6 +2,7 @@
 #define TOOLS_KVLOG_SALVAGE_H
 #include "storage/format/command.h"
 #include "storage/memtable/memtable.h"
+#include "storage/store/store.h"
 #include "tools/kvlog/kvlog.h"
 
 /* One group of a damaged directory: its mark in the state, and its log behind that mark. */
@@ -42,7 +43,7 @@ bool salvage_describe(struct salvage_group *g, struct kv_slice bytes);
  * that is missing in each group. Notes the keys first, so that their rows can be read before. */
 void salvage_keys(struct salvage *s);
 void salvage_replay(struct salvage *s);
-struct store_op;
+void salvage_want(struct salvage *s, enum kv_key_kind kind, struct kv_slice encoded_key); /* and its elements */
 bool salvage_apply(struct salvage *s, const struct store_op *ops, uint32_t count); /* to `newer`; false: no memory */
 
 /* salvage_txn.c: notes the keys inside a transaction's entry. After all stores are replayed, applies what committed
@@ -50,11 +51,34 @@ bool salvage_apply(struct salvage *s, const struct store_op *ops, uint32_t count
 void salvage_txn_keys(struct salvage *s, const struct kv_key_rule *rule, const struct command *c);
 enum kv_err salvage_txn_complete(struct salvage *stores, uint32_t count);
 
+/* salvage_merge.c: the rows of one class after the replay, in order. KV_IO: row() returned false. */
+struct salvage_visit {
+    enum store_class class;
+    void *context;
+    bool (*row)(void *context, struct kv_slice key, struct kv_slice value);
+    void (*gap)(void *context, struct kv_range range); /* rows in it were on a damaged page; may be NULL */
+};
+enum kv_err salvage_visit(const struct salvage *s, struct salvage_visit *visit);
+/* Two stores may have rows of one key, of a replica that was moving from one worker to another. Those count whose
+ * replica is ahead. */
+struct salvage_owners {
+    const struct salvage *stores;
+    uint32_t count;
+    const struct salvage_group *near[KVLOG_STORES_MAX]; /* the group that was met last in each: keys come in order */
+};
+/* NULL, and *store unchanged: no whole replica has the key. */
+const struct salvage_group *salvage_owner(struct salvage_owners *o, struct kv_slice key, const struct salvage **store);
+bool salvage_is_anothers(struct salvage_owners *o, const struct salvage *s, struct kv_slice key);
+
+/* salvage_backup.c: returns an exit code. `damages`: how many the passes before have told of. */
+int salvage_backup(const struct salvage *stores, uint32_t count, uint64_t damages, const char *path);
+
 /* salvage_rows.c: what is there then goes to stdout. On an error `*at` is the store whose it is. */
 struct salvage_rows {
     const char *wanted; /* the keyspace: name or id */
     uint32_t keyspace;  /* its id; 0: it was not met */
     uint64_t rows, rotten;
+    uint64_t skipped;    /* collections and AP rows, which JSON lines cannot hold */
     uint64_t others;     /* rows of other keyspaces, */
     struct kv_buf names; /* and what those are called */
 };

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "client/base/endian.h"
+#include "server/commands/element_key.h"
 #include "server/commands/exec.h"
 #include "server/commands/exec_directory.h"
 #include "server/commands/flush.h"
@@ -40,18 +41,41 @@ static enum kv_err state_get_row(struct exec_state *state, struct store_row *row
     return row_get(container_of(state, struct replay, state)->s, row->class, row->key, row->sub, &row->value);
 }
 
-static uint32_t keys_of(const struct command *c, uint32_t *first, uint32_t *step)
+static enum kv_err state_get_page(struct exec_state *state, struct exec_page *page)
+{
+    struct memtable *rows = container_of(state, struct replay, state)->s->newer;
+    bool (*step)(struct memtable_cursor *, struct store_row *, bool *) = page->is_descending ? memtable_previous : memtable_next;
+    struct memtable_cursor at;
+    struct store_row row;
+    bool deleted;
+    if (page->is_descending ? !memtable_seek_before(rows, STORE_ELEMENTS, page->range.to, &at)
+                            : !memtable_seek(rows, STORE_ELEMENTS, page->range.from, &at))
+        return KV_IO;
+    page->row_count = 0;
+    while (page->row_count < page->rows_max && step(&at, &row, &deleted) && kv_range_has(page->range, row.key))
+        if (!deleted) page->rows[page->row_count++] = row;
+    return KV_OK;
+}
+
+static struct kv_keys keys_of(const struct command *c)
 {
     const struct kv_op_info *info = kv_op_info((uint32_t)c->op);
-    return info == NULL ? 0 : kv_op_keys(info, c->arg_count, first, step);
+    return info == NULL ? (struct kv_keys){0} : kv_op_key_args(info, c->args, c->arg_count);
+}
+
+void salvage_want(struct salvage *s, enum kv_key_kind kind, struct kv_slice encoded_key)
+{
+    struct element_key prefix;
+    element_prefix(kind, encoded_key, &prefix);
+    if (!memtable_put(s->wanted, &(struct store_row){.class = STORE_DATA, .key = encoded_key}) ||
+        !memtable_put(s->wanted, &(struct store_row){.class = STORE_ELEMENTS, .key = element_key_slice(&prefix)}))
+        s->out_of_memory = true;
 }
 
 static void want(struct salvage *s, const struct kv_key_rule *rule, struct kv_slice user_key)
 {
     struct kv_key key;
-    if (kv_key_encode(rule, user_key, &key) != KV_OK) return;
-    struct store_row row = {.class = STORE_DATA, .key = kv_key_slice(&key)};
-    if (!memtable_put(s->wanted, &row)) s->out_of_memory = true;
+    if (kv_key_encode(rule, user_key, &key) == KV_OK) salvage_want(s, rule->kind, kv_key_slice(&key));
 }
 
 /* Rows that a command on keyspaces looks at, beside the one of its argument. */
@@ -79,12 +103,12 @@ void salvage_keys(struct salvage *s)
     struct command c;
     kv_arena_init(&arena, ARENA_BYTES);
     for (size_t g = 0; g < s->group_count; g++)
-        for (size_t i = 0; i < s->groups[g]->count; i++) {
+        for (size_t i = 0; i < s->groups[g]->count && s->groups[g]->group != STORE_GROUP_AP; i++) {
             const struct salvage_entry *e = &s->groups[g]->entries[i];
             kv_arena_reset(&arena);
             if (e->bytes == NULL || command_decode(kv_slice(e->bytes, e->size), &arena, &c) != KV_OK) continue;
-            uint32_t first, step, count = keys_of(&c, &first, &step);
-            for (uint32_t n = 0; n < count; n++) want(s, &s->groups[g]->rule, c.args[first + n * step]);
+            struct kv_keys keys = keys_of(&c);
+            for (uint32_t n = 0; n < keys.count; n++) want(s, &s->groups[g]->rule, kv_keys_at(&keys, n));
             want_directory(s, &c);
             want_flush_record(s, &c);
             salvage_txn_keys(s, &s->groups[g]->rule, &c);
@@ -97,9 +121,9 @@ static bool done_before(struct replay *r, const struct salvage_group *g, const s
 {
     uint8_t sub[STORE_SUB_BYTES], stamp[8];
     struct kv_slice old;
-    uint32_t first, step;
+    struct kv_keys keys = keys_of(c);
     if (c->sequence == 0) return false;
-    bool has_key = keys_of(c, &first, &step) > 0 && kv_key_encode(&g->rule, c->args[first], key) == KV_OK;
+    bool has_key = keys.count > 0 && kv_key_encode(&g->rule, kv_keys_at(&keys, 0), key) == KV_OK;
     if (!has_key && !flush_dedup_key(c, key)) return false;
     command_sub(c, sub);
     if (row_get(r->s, STORE_DEDUP, kv_key_slice(key), kv_slice(sub, sizeof sub), &old) == KV_OK && old.size >= 8 &&
@@ -136,10 +160,13 @@ static bool command_run(struct replay *r, struct salvage_group *g, uint64_t inde
             return salvage_describe(g, c->args[0]);
         return true;
     }
+    if (c->range_epoch > g->descriptor.range_epoch) return false; /* behind a split or merge that has no checkpoint */
     if (c->range_epoch != g->descriptor.range_epoch || done_before(r, g, c, &key)) return true;
     if (c->op == KV_OP_KVFLUSH || c->op == KV_OP_KVCLEAR) {
         struct kv_range range;
-        return !flush_range(&g->descriptor, c, &range) || memtable_delete_range(r->s->newer, STORE_DATA, range);
+        return !flush_range(&g->descriptor, c, &range) ||
+               (memtable_delete_range(r->s->newer, STORE_DATA, range) &&
+                memtable_delete_range(r->s->newer, STORE_ELEMENTS, range));
     }
     bool is_of_nodes = kv_op_is_directory(c->op) && !kv_op_is_of_keyspaces(c->op); /* of a cluster that is no more */
     if (!exec_runs(c->op) || is_of_nodes) return true;
@@ -161,22 +188,28 @@ static bool command_run(struct replay *r, struct salvage_group *g, uint64_t inde
     return exec_run(x, c->op, c->args, c->arg_count) == KV_OK && salvage_apply(r->s, x->ops, x->op_count);
 }
 
+static bool entry_run(struct replay *r, struct salvage_group *g, uint64_t index, struct kv_slice entry)
+{
+    struct store_op op;
+    struct command c;
+    if (g->group == STORE_GROUP_AP) return kvlog_ap_change(entry, &op) && salvage_apply(r->s, &op, 1);
+    kv_arena_reset(&r->arena);
+    return command_decode(entry, &r->arena, &c) == KV_OK && command_run(r, g, index, &c);
+}
+
 static void group_replay(struct replay *r, struct salvage_group *g)
 {
     g->applied = g->mark.index;
     for (size_t i = 0; i < g->count; i++) {
         const struct salvage_entry *e = &g->entries[i];
-        struct command c;
-        kv_arena_reset(&r->arena);
-        if (e->bytes == NULL || command_decode(kv_slice(e->bytes, e->size), &r->arena, &c) != KV_OK) return;
-        if (!command_run(r, g, g->first + i, &c)) return;
+        if (e->bytes == NULL || !entry_run(r, g, g->first + i, kv_slice(e->bytes, e->size))) return;
         g->applied = g->first + i;
     }
 }
 
 void salvage_replay(struct salvage *s)
 {
-    struct replay r = {.state = {.get = state_get, .get_row = state_get_row}, .s = s};
+    struct replay r = {.state = {.get = state_get, .get_row = state_get_row, .get_page = state_get_page}, .s = s};
     kv_arena_init(&r.arena, ARENA_BYTES);
     for (size_t g = 0; g < s->group_count; g++)
         if (s->groups[g]->has_mark && !s->groups[g]->installing) group_replay(&r, s->groups[g]);

@@ -10,63 +10,18 @@
 #include "tools/kvctl/output.h"
 #include "tools/kvlog/salvage.h"
 
-/* Pass 5: the rows of one keyspace, of one store behind the other, in each those that its log made in place of those of its
- * state. Two stores may have rows of one key: of a replica that was moving from one worker to another. Those count whose replica is
- * ahead. */
+/* Pass 5: the strings of one keyspace, of one store behind the other. */
 enum { OUT_BYTES = 256 << 10 };
 
 struct out {
     struct salvage_rows *rows;
-    const struct salvage *stores, *s;  /* s: the one whose rows these are */
-    const struct salvage_group **near; /* of each store the group that was met last: keys come in order */
-    uint32_t count;
+    struct salvage_owners owners;
+    const struct salvage *s; /* whose rows these are */
     struct kv_buf text;
-    struct memtable_cursor at;
-    struct store_row next; /* of the newer rows */
-    bool has_next, deleted, failed;
+    bool failed;
     enum kv_key_kind kind;
     uint64_t wall_ms;
 };
-
-static bool is_whole(const struct salvage_group *g)
-{
-    return g->has_mark && !g->installing;
-}
-
-bool salvage_is_ahead(const struct salvage_group *a, const struct salvage_group *b)
-{
-    if (!is_whole(a) || !is_whole(b)) return is_whole(a);
-    if (a->descriptor.range_epoch != b->descriptor.range_epoch) return a->descriptor.range_epoch > b->descriptor.range_epoch;
-    return a->applied > b->applied;
-}
-
-static bool holds(const struct salvage_group *g, struct kv_slice key)
-{
-    struct kv_range range = {kv_key_slice(&g->descriptor.from), kv_key_slice(&g->descriptor.to)};
-    return is_whole(g) && kv_range_has(range, key);
-}
-
-/* Whose key it is in that store; NULL: nobody's. */
-static const struct salvage_group *group_at(struct out *o, uint32_t store, struct kv_slice key)
-{
-    const struct salvage *s = &o->stores[store];
-    if (o->near[store] != NULL && holds(o->near[store], key)) return o->near[store];
-    const struct salvage_group *best = NULL;
-    for (size_t i = 0; i < s->group_count; i++)
-        if (holds(s->groups[i], key) && (best == NULL || salvage_is_ahead(s->groups[i], best))) best = s->groups[i];
-    return o->near[store] = best;
-}
-
-static bool is_anothers(struct out *o, struct kv_slice key)
-{
-    uint32_t own_at = (uint32_t)(o->s - o->stores);
-    const struct salvage_group *own = o->count == 1 ? NULL : group_at(o, own_at, key);
-    for (uint32_t i = 0; o->count > 1 && i < o->count; i++) {
-        const struct salvage_group *g = i == own_at ? NULL : group_at(o, i, key);
-        if (g != NULL && (own == NULL || salvage_is_ahead(g, own) || (i < own_at && !salvage_is_ahead(own, g)))) return true;
-    }
-    return false;
-}
 
 /* Rows of partition 0 come before all others, in the store of worker 0, and say what the keyspaces are called. */
 static void keyspace_note(struct out *o, struct kv_slice key, struct kv_slice row)
@@ -85,6 +40,7 @@ static void keyspace_note(struct out *o, struct kv_slice key, struct kv_slice ro
     bool is_id = kv_parse_u64(kv_str(rows->wanted), &id) && id == k.id;
     if (is_id || kv_slice_eq(k.name, kv_str(rows->wanted))) {
         rows->keyspace = k.id;
+        rows->skipped += k.mode == KV_MODE_AP;
         o->kind = k.kind;
     } else {
         kv_buf_printf(&rows->names, " %.*s", (int)k.name.size, (const char *)k.name.data);
@@ -100,11 +56,12 @@ static bool text_flush(struct out *o)
     return !o->failed;
 }
 
-static bool row_put(struct out *o, struct kv_slice key, struct kv_slice row)
+static bool row_put(void *context, struct kv_slice key, struct kv_slice row)
 {
+    struct out *o = context;
     struct value v;
     char name[270];
-    if (key.size < 4 || is_anothers(o, key)) return true;
+    if (key.size < 4 || salvage_is_anothers(&o->owners, o->s, key)) return true;
     uint32_t keyspace = be32_get(key.data);
     if (keyspace == KV_KEYSPACE_SYSTEM) {
         keyspace_note(o, key, row);
@@ -121,6 +78,8 @@ static bool row_put(struct out *o, struct kv_slice key, struct kv_slice row)
         return true;
     }
     if (v.expire_ms != 0 && v.expire_ms <= o->wall_ms) return true;
+    o->rows->skipped += v.type != VALUE_STRING;
+    if (v.type != VALUE_STRING) return true;
     struct output_row out = {.key = kv_key_user(o->kind, key),
                              .value = v.payload,
                              .version = {v.version_epoch, v.version_index},
@@ -130,44 +89,16 @@ static bool row_put(struct out *o, struct kv_slice key, struct kv_slice row)
     return o->text.size < OUT_BYTES || text_flush(o);
 }
 
-static void next_newer(struct out *o)
-{
-    o->has_next = memtable_next(&o->at, &o->next, &o->deleted);
-}
-
-/* The newer rows before `key`, or all of them. */
-static bool newer_until(struct out *o, const struct kv_slice *key)
-{
-    for (; o->has_next && (key == NULL || kv_slice_cmp(o->next.key, *key) < 0); next_newer(o))
-        if (!o->deleted && !row_put(o, o->next.key, o->next.value)) return false;
-    return true;
-}
-
-static enum kv_err on_row(void *context, const char *database, struct kv_slice key, struct kv_slice value, uint64_t page)
-{
-    struct out *o = context;
-    (void)page;
-    if (strcmp(database, "data") != 0) return KV_OK;
-    if (!newer_until(o, &key)) return KV_IO;
-    if (o->has_next && kv_slice_eq(o->next.key, key)) return KV_OK; /* it comes with the next */
-    if (memtable_range_has(o->s->newer, STORE_DATA, key)) return KV_OK;
-    return row_put(o, key, value) ? KV_OK : KV_IO;
-}
-
 static enum kv_err store_out(struct out *o)
 {
-    struct lmdb_walk w = {.context = o, .row = on_row};
-    if (!memtable_seek(o->s->newer, STORE_DATA, kv_slice(NULL, 0), &o->at)) return KV_BUSY;
-    next_newer(o);
-    enum kv_err err = salvage_walk(o->s, &w);
-    if (err == KV_OK && (!newer_until(o, NULL) || !text_flush(o) || fflush(stdout) != 0)) err = KV_IO;
+    enum kv_err err = salvage_visit(o->s, &(struct salvage_visit){STORE_DATA, o, row_put, NULL});
+    if (err == KV_OK && (!text_flush(o) || fflush(stdout) != 0)) err = KV_IO;
     return err;
 }
 
 enum kv_err salvage_rows_out(const struct salvage *stores, uint32_t count, struct salvage_rows *rows, uint32_t *at)
 {
-    const struct salvage_group *near[KVLOG_STORES_MAX] = {0};
-    struct out o = {.rows = rows, .stores = stores, .near = near, .count = count, .kind = KV_KEY_HASH, .wall_ms = (uint64_t)time(NULL) * 1000};
+    struct out o = {.rows = rows, .owners = {.stores = stores, .count = count}, .kind = KV_KEY_HASH, .wall_ms = (uint64_t)time(NULL) * 1000};
     enum kv_err err = KV_OK;
     if (strcmp(rows->wanted, "default") == 0) rows->keyspace = KV_KEYSPACE_DEFAULT;
     else kv_buf_append_text(&rows->names, " default");

@@ -4,22 +4,17 @@
 
 /* Transactions in a salvage. Lock rows are kept in `newer` from the start, so that it holds all that are left. */
 
-static void want(struct salvage *s, struct kv_slice key)
-{
-    if (!memtable_put(s->wanted, &(struct store_row){.class = STORE_DATA, .key = key})) s->out_of_memory = true;
-}
-
 void salvage_txn_keys(struct salvage *s, const struct kv_key_rule *rule, const struct command *c)
 {
     struct txn_step step;
     struct txn_item item;
     if (c->arg_count != 2) return;
     if (txn_is_step(c->op) && txn_step_parse(c->args[1], &step))
-        while (txn_item_next(&step.items, &item)) want(s, item.key);
+        while (txn_item_next(&step.items, &item)) salvage_want(s, rule->kind, item.key);
     if (c->op != KV_OP_TXN) return;
     struct txn_plan plan;
     if (txn_plan_make(&plan, rule, &(struct kv_txn_command){c->op, c->args, c->arg_count}) == KV_OK)
-        for (uint32_t i = 0; i < plan.key_count; i++) want(s, plan.keys[i].key);
+        for (uint32_t i = 0; i < plan.key_count; i++) salvage_want(s, rule->kind, plan.keys[i].key);
     txn_plan_free(&plan);
 }
 

@@ -15,7 +15,7 @@ static void on_record(void *context, const struct log_record *r)
     v->records++;
     if (r->kind != LOG_RECORD_ENTRY) return;
     v->entries++;
-    enum kv_err err = kvlog_describe(r->bytes, text, sizeof text);
+    enum kv_err err = kvlog_describe(r->group, r->bytes, text, sizeof text);
     if (err == KV_OK) return;
     v->damages++;
     printf("%s%s: offset %" PRIu64 ": entry %" PRIu64 " of group %" PRIu32 ": %s\n", v->k->place, r->file, r->offset, r->index, r->group,

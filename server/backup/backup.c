@@ -1,0 +1,239 @@
+#include "server/backup/backup.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+
+#include "client/base/text.h"
+#include "server/admin/to_worker.h"
+#include "server/backup/page.h"
+#include "server/group/locks.h"
+#include "server/group/rest.h"
+#include "server/net/siblings.h"
+
+/* Why the views form one cut. Let T be the moment when the last worker reports its fence ready. No worker is pinned
+ * before T, and none is unfenced before all are pinned. A listed partition had one leader with a valid lease from
+ * before T until after all pins, and that leader proposed nothing that changes a row, except to resolve transactions.
+ * No transaction commits under a fence, and every earlier one had lost its commit record, so it was resolved by T. */
+enum { FENCE_MS = 800, DEFER_MS = 2000, SILENCE_MS = 30000, UNPINNED_SILENCE_MS = 3000 };
+
+struct led {
+    uint32_t group, range_epoch;
+    uint64_t term;
+};
+
+struct backup {
+    uint64_t id, heard_ns;
+    enum { BACKUP_PREPARED, BACKUP_FENCED, BACKUP_DRAINED, BACKUP_PINNED, BACKUP_UNFENCED, BACKUP_LAPSED } state;
+    uint64_t fenced_ns;
+    struct led *led; /* as of BACKUP_DRAINED */
+    uint32_t led_count;
+    struct kv_buf ranges; /* the reply to UNFENCE */
+    struct store_pin *pin;
+};
+
+static void unfence(struct worker *w)
+{
+    if (!w->replicas->is_fenced) return;
+    w->replicas->is_fenced = false;
+    request_wake(w);
+}
+
+void backup_free(struct worker *w)
+{
+    if (w->backup == NULL) return;
+    free(w->backup->led);
+    kv_buf_free(&w->backup->ranges);
+    free(w->backup);
+    w->backup = NULL;
+}
+
+static void end(struct worker *w, const char *why)
+{
+    if (w->backup->state == BACKUP_UNFENCED) JOURNAL(w->journal, store, INFO, "backup-ended", "why=%s", why);
+    unfence(w);
+    store_pin_release(w->backup->pin);
+    backup_free(w);
+}
+
+void backup_tick(struct worker *w, uint64_t now_ns)
+{
+    struct backup *b = w->backup;
+    if (b == NULL) return;
+    if (w->replicas->is_fenced && now_ns - b->fenced_ns > KV_MS(FENCE_MS)) {
+        b->state = BACKUP_LAPSED;
+        unfence(w);
+    }
+    if (now_ns - b->heard_ns > KV_MS(b->state == BACKUP_UNFENCED ? SILENCE_MS : UNPINNED_SILENCE_MS))
+        end(w, "abandoned");
+    else if (b->pin != NULL && store_is_full(w->store)) end(w, "disk-full"); /* the view keeps pages from reuse */
+}
+
+/* ---- the partitions led here ---- */
+
+static struct group *led_next(const struct worker *w, uint32_t *cursor)
+{
+    uint64_t id;
+    void *g;
+    while (kv_map_next(&w->groups, cursor, &id, &g))
+        if (id != KV_PARTITION_SYSTEM && group_leads(g)) return g;
+    return NULL;
+}
+
+static bool has_lease(struct group *g)
+{
+    g->was_read = true;
+    rest_wake(g);
+    return !g->dead && group_has_caught_up(g) && raft_lease_held(g->raft, env_now_ns(g->w->env));
+}
+
+static bool is_drained(struct group *g)
+{
+    uint32_t cursor = 0;
+    if (g->staged != NULL || g->stalled != NULL || g->applied < log_last(store_log(g->w->store), g->id)) return false;
+    for (const struct lock *lock = NULL; !g->is_unlocked && (lock = locks_next(g, &cursor, lock)) != NULL;)
+        if (lock->is_committed) return false;
+    return true;
+}
+
+static bool note_if_drained(struct worker *w, struct backup *b)
+{
+    uint32_t cursor = 0;
+    free(b->led);
+    b->led = malloc((w->groups.count + 1) * sizeof *b->led);
+    b->led_count = 0;
+    for (struct group *g; b->led != NULL && (g = led_next(w, &cursor)) != NULL;) {
+        if (!has_lease(g) || !is_drained(g)) return false;
+        b->led[b->led_count++] = (struct led){g->id, g->descriptor.range_epoch, raft_term_now(g->raft)};
+    }
+    return b->led != NULL;
+}
+
+static void ranges_list(const struct worker *w, struct backup *b)
+{
+    const char *separator = "";
+    kv_buf_append_text(&b->ranges, "{\"ready\":true,\"ranges\":[");
+    for (const struct led *l = b->led; l < b->led + b->led_count; l++) {
+        struct group *g = worker_group(w, l->group);
+        if (g == NULL || !group_leads(g) || raft_term_now(g->raft) != l->term) continue;
+        if (g->descriptor.range_epoch != l->range_epoch || g->descriptor.frozen_merge != 0 || !has_lease(g)) continue;
+        kv_buf_printf(&b->ranges, "%s{\"partition\":%u,\"from\":\"", separator, g->id);
+        kv_hex_encode(&b->ranges, kv_key_slice(&g->descriptor.from));
+        kv_buf_append_text(&b->ranges, "\",\"to\":\"");
+        kv_hex_encode(&b->ranges, kv_key_slice(&g->descriptor.to));
+        kv_buf_printf(&b->ranges, "\",\"bytes\":%" PRIu64 "}", load_bytes(g));
+        separator = ",";
+    }
+    kv_buf_append_text(&b->ranges, "]}");
+}
+
+/* ---- steps ---- */
+
+static void answer(struct request *r, bool is_ready)
+{
+    struct kv_buf json = {0};
+    kv_buf_printf(&json, "{\"ready\":%s,\"workers\":%u}", is_ready ? "true" : "false", siblings_count(r->w));
+    request_finish_bulk(r, &json);
+    kv_buf_free(&json);
+}
+
+static void refuse_lapsed(struct request *r)
+{
+    request_fail(r, KV_CONDITION, "writes could not be paused for long enough");
+}
+
+static void step_prepare(struct request *r, struct backup *b)
+{
+    (void)b;
+    uint32_t cursor = 0;
+    bool is_ready = store_defer_checkpoints(r->w->store, KV_MS(DEFER_MS));
+    for (struct group *g; (g = led_next(r->w, &cursor)) != NULL;) is_ready &= has_lease(g);
+    answer(r, is_ready);
+}
+
+static void step_fence(struct request *r, struct backup *b)
+{
+    struct worker *w = r->w;
+    if (b->state == BACKUP_PREPARED) {
+        b->state = BACKUP_FENCED;
+        b->fenced_ns = env_now_ns(w->env);
+        w->replicas->is_fenced = true;
+    }
+    if (b->state == BACKUP_FENCED && store_defer_checkpoints(w->store, KV_MS(DEFER_MS)) && note_if_drained(w, b))
+        b->state = BACKUP_DRAINED;
+    if (b->state == BACKUP_LAPSED) refuse_lapsed(r);
+    else answer(r, b->state != BACKUP_FENCED);
+}
+
+static void step_pin(struct request *r, struct backup *b)
+{
+    if (b->state == BACKUP_DRAINED && store_pin(r->w->store, &b->pin) == KV_OK) b->state = BACKUP_PINNED;
+    worker_turn(r->w);
+    if (b->state == BACKUP_DRAINED || b->state == BACKUP_PINNED) answer(r, b->state == BACKUP_PINNED);
+    else refuse_lapsed(r);
+}
+
+static void step_unfence(struct request *r, struct backup *b)
+{
+    struct worker *w = r->w;
+    if (b->state == BACKUP_PINNED) {
+        b->state = BACKUP_UNFENCED;
+        ranges_list(w, b);
+        unfence(w);
+        JOURNAL(w->journal, store, INFO, "backup-pinned", "paused_ms=%" PRIu64,
+                (env_now_ns(w->env) - b->fenced_ns) / KV_MS(1));
+    }
+    if (b->state == BACKUP_UNFENCED) request_finish_bulk(r, &b->ranges);
+    else refuse_lapsed(r);
+}
+
+static void step_read(struct request *r, struct backup *b)
+{
+    if (b->state == BACKUP_UNFENCED) page_start(r, b->pin);
+    else refuse_lapsed(r);
+}
+
+static void step_end(struct request *r, struct backup *b)
+{
+    (void)b;
+    end(r->w, "asked");
+    answer(r, true);
+}
+
+static const struct step {
+    const char *name;
+    uint32_t arg_count;
+    void (*run)(struct request *r, struct backup *b);
+} steps[] = {{"PREPARE", 3, step_prepare}, {"FENCE", 3, step_fence}, {"PIN", 3, step_pin},
+             {"UNFENCE", 3, step_unfence}, {"READ", 7, step_read},   {"END", 3, step_end}};
+
+static const struct step *step_of(const struct request *r)
+{
+    for (size_t i = 0; i < sizeof steps / sizeof steps[0]; i++)
+        if (kv_slice_eq(r->body.args[1], kv_str(steps[i].name)) && r->body.arg_count == steps[i].arg_count)
+            return &steps[i];
+    return NULL;
+}
+
+void backup_start(struct request *r)
+{
+    struct worker *w = r->w;
+    uint64_t id;
+    if (!request_is_for_this_worker(r)) return;
+    const struct step *step = step_of(r);
+    if (step == NULL || !kv_parse_u64(r->body.args[2], &id)) {
+        request_fail(r, KV_BAD_ARGUMENT, "KVBACKUP worker PREPARE|FENCE|PIN|UNFENCE|READ|END id ..");
+        return;
+    }
+    if (w->backup == NULL && step->run == step_prepare) {
+        w->backup = calloc(1, sizeof *w->backup);
+        if (w->backup != NULL) w->backup->id = id;
+    }
+    if (w->backup != NULL && w->backup->id == id) {
+        w->backup->heard_ns = env_now_ns(w->env);
+        step->run(r, w->backup);
+    } else if (step->run == step_prepare && w->backup != NULL) {
+        request_fail(r, KV_CONDITION, "another backup is running; next: wait until it ends, or 30 s if it was killed");
+    } else {
+        request_fail(r, KV_CONDITION, "the node has given up this backup: it restarted, or its disk is full");
+    }
+}

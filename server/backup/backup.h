@@ -1,0 +1,19 @@
+#ifndef SERVER_BACKUP_H
+#define SERVER_BACKUP_H
+#include "server/core/node.h"
+
+/* One worker's part in a backup (docs/backup.md). kvctl takes all workers through these steps together, each a
+ * KVBACKUP with the arguments: worker, step, id of the backup. Every step may be repeated. Replies are JSON.
+ *
+ *   PREPARE   defers checkpoints, and wakes leaders. "ready": none is under way
+ *   FENCE     stops proposals. "ready": all earlier ones are applied, and no transaction is committed but unresolved
+ *   PIN       cuts a checkpoint, and keeps a view of it
+ *   UNFENCE   lets writes go on. "ranges": the partitions that this worker has led since it was ready
+ *   READ      keyspace id, from, to, element: a page of records (page.h)
+ *   END       releases the view
+ *
+ * None of this is logged. A fence lapses by itself, and so does a backup whose kvctl has gone silent. */
+void backup_start(struct request *r);
+void backup_tick(struct worker *w, uint64_t now_ns);
+void backup_free(struct worker *w); /* after store_close() */
+#endif

@@ -1,0 +1,173 @@
+#include "server/backup/page.h"
+
+#include <stdlib.h>
+
+#include "client/base/endian.h"
+#include "client/base/text.h"
+#include "server/admin/to_worker.h"
+#include "server/cluster/keyspaces.h"
+#include "server/commands/element_key.h"
+#include "storage/format/backup_record.h"
+
+enum { PAGE_BYTES = 1 << 20, ELEMENTS_RECORD_BYTES = 64 << 10 };
+
+struct page {
+    struct worker_job job;
+    struct store_pin_read io;
+    struct request *request; /* NULL: it has ended */
+    enum kv_key_kind kind;
+    enum store_class class;
+    struct row_key from, to, element; /* `from` and `element` move on */
+    bool is_full;
+    struct kv_buf records;
+};
+
+/* ---- off the loop ---- */
+
+static enum kv_err put_elements(struct page *p, const struct checkpoint_ops *ops, struct checkpoint_view *view,
+                                struct kv_slice key)
+{
+    struct element_key prefix, end;
+    struct checkpoint_cursor *cursor;
+    struct store_row row;
+    struct kv_slice payload;
+    element_prefix(p->kind, key, &prefix);
+    element_key_set(&end, element_key_slice(&prefix));
+    element_key_successor(&end);
+    struct kv_range range = {element_key_slice(&prefix), element_key_slice(&end)};
+    bool resumes = kv_range_has(range, row_key_slice(&p->element));
+    enum kv_err err = ops->seek(view, STORE_ELEMENTS, resumes ? row_key_slice(&p->element) : range.from, &cursor);
+    if (err != KV_OK) return err;
+    size_t start = backup_record_begin(&p->records, BACKUP_ELEMENTS, kv_key_user(p->kind, key));
+    while ((err = ops->next(cursor, &row)) == KV_OK && kv_range_has(range, row.key)) {
+        if (p->records.size - start >= ELEMENTS_RECORD_BYTES) {
+            p->is_full = p->records.size >= PAGE_BYTES;
+            if (p->is_full) break;
+            backup_record_end(&p->records, start);
+            start = backup_record_begin(&p->records, BACKUP_ELEMENTS, kv_key_user(p->kind, key));
+        }
+        err = row_unseal(row.key, row.value, &payload);
+        if (err != KV_OK) break;
+        backup_put_element(&p->records, kv_slice(row.key.data + prefix.size, row.key.size - prefix.size), payload);
+    }
+    backup_record_end(&p->records, start);
+    row_key_set(&p->element, p->is_full ? row.key : kv_slice(NULL, 0));
+    ops->close(cursor);
+    return err == KV_NOT_FOUND ? KV_OK : err;
+}
+
+static enum kv_err put_row(struct page *p, const struct checkpoint_ops *ops, struct checkpoint_view *view,
+                           const struct store_row *row)
+{
+    struct kv_slice key = kv_key_user(p->kind, row->key), payload;
+    struct value v;
+    if (p->class == STORE_AP) {
+        backup_put_ap(&p->records, key, row->value);
+        return row_unseal(row->key, row->value, &payload);
+    }
+    enum kv_err err = value_read(row->key, row->value, &v);
+    if (err != KV_OK || (v.flags & VALUE_FLAG_PLACEHOLDER) != 0) return err;
+    if (v.type != VALUE_STRING) err = put_elements(p, ops, view, row->key);
+    if (!p->is_full) backup_put_value(&p->records, key, &v);
+    return err;
+}
+
+static enum kv_err page_read(struct store_pin_read *io, const struct checkpoint_ops *ops, struct checkpoint_view *view)
+{
+    struct page *p = container_of(io, struct page, io);
+    struct checkpoint_cursor *cursor;
+    struct store_row row;
+    enum kv_err err = ops->seek(view, p->class, row_key_slice(&p->from), &cursor);
+    if (err != KV_OK) return err;
+    while ((err = ops->next(cursor, &row)) == KV_OK && kv_slice_cmp(row.key, row_key_slice(&p->to)) < 0) {
+        p->is_full = p->records.size >= PAGE_BYTES;
+        if (!p->is_full) err = put_row(p, ops, view, &row);
+        if (p->is_full || err != KV_OK) break;
+    }
+    row_key_set(&p->from, p->is_full ? row.key : kv_slice(NULL, 0));
+    ops->close(cursor);
+    return err == KV_NOT_FOUND ? KV_OK : err;
+}
+
+/* ---- on the loop ---- */
+
+static void discard(struct worker_job *j)
+{
+    struct page *p = container_of(j, struct page, job);
+    kv_buf_free(&p->records);
+    free(p);
+}
+
+static void abandon(struct request *r)
+{
+    ((struct page *)r->children)->request = NULL;
+}
+
+static void put_key(struct kv_buf *out, const struct row_key *key)
+{
+    uint8_t size[2];
+    le16_put(size, key->size);
+    kv_buf_append(out, size, sizeof size);
+    kv_buf_append_slice(out, row_key_slice(key));
+}
+
+static void reply_page(const struct page *p)
+{
+    struct kv_buf out = {0};
+    put_key(&out, &p->from);
+    put_key(&out, &p->element);
+    kv_buf_append_slice(&out, kv_buf_slice(&p->records));
+    out.failed |= p->records.failed;
+    request_finish_bulk(p->request, &out);
+    kv_buf_free(&out);
+}
+
+static void page_done(struct store_pin_read *io, enum kv_err err)
+{
+    struct page *p = container_of(io, struct page, io);
+    if (p->request != NULL && err == KV_OK) reply_page(p);
+    else if (p->request != NULL) request_fail(p->request, err, "a row cannot be read");
+    worker_job_end(&p->job);
+    discard(&p->job);
+}
+
+static bool is_of_keyspace(struct kv_slice from, struct kv_slice to, const struct kv_keyspace *k)
+{
+    struct kv_key start, end;
+    kv_key_start(k->kind, k->id, &start);
+    kv_key_end(k->kind, k->id, &end);
+    return kv_slice_cmp(from, kv_key_slice(&start)) >= 0 && kv_slice_cmp(to, kv_key_slice(&end)) <= 0;
+}
+
+void page_start(struct request *r, struct store_pin *pin)
+{
+    const struct kv_slice *args = r->body.args + 3;
+    uint64_t id = 0;
+    const struct kv_keyspace *k =
+        kv_parse_u64(args[0], &id) && id <= UINT32_MAX ? keyspaces_find(r->w, (uint32_t)id) : NULL;
+    if (k == NULL || !is_of_keyspace(args[1], args[2], k)) {
+        request_fail(r, KV_CONDITION, "a keyspace was dropped during the backup");
+        return;
+    }
+    struct page *p = malloc(sizeof *p);
+    if (p != NULL) {
+        *p = (struct page){.job.discard = discard,
+                           .io = {.run = page_read, .done = page_done},
+                           .request = r,
+                           .kind = k->kind,
+                           .class = k->mode == KV_MODE_AP ? STORE_AP : STORE_DATA};
+        row_key_set(&p->from, args[1]);
+        row_key_set(&p->to, args[2]);
+        row_key_set(&p->element, args[3]);
+    }
+    enum kv_err err = p == NULL ? KV_BUSY : store_pin_read(pin, &p->io);
+    if (err != KV_OK) {
+        free(p);
+        request_fail(r, err, NULL);
+        return;
+    }
+    worker_job_begin(r->w, &p->job);
+    r->state = REQUEST_FANNED;
+    r->children = p;
+    r->abandon = abandon;
+}

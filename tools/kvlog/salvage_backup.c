@@ -1,0 +1,331 @@
+#include <inttypes.h>
+#include <stdarg.h>
+#include <time.h>
+
+#include "server/commands/element_key.h"
+#include "server/commands/exec_directory.h"
+#include "tools/kvctl/backup_dir.h"
+#include "tools/kvlog/salvage.h"
+
+/* Pass 5 for `kvlog backup`: all keyspaces, as a backup. Elements do not name their key, so the heads of collections
+ * are kept in memory. A collection that has lost an element is left out whole. */
+enum { KEYSPACES_MAX = KV_KEYSPACES_MAX + 1, HEADS_BYTES = 16 << 20 };
+
+struct saving {
+    struct backup_dir dir;
+    struct salvage_owners owners;
+    const struct salvage *s; /* whose rows these are */
+    struct kv_arena arena;
+    struct kv_keyspace keyspaces[KEYSPACES_MAX];
+    enum kv_key_kind kinds[KEYSPACES_MAX]; /* by which their stored keys are encoded */
+    uint32_t keyspace_count;
+    struct memtable *heads; /* STORE_DATA: their rows; STORE_ELEMENTS: prefix -> encoded key */
+    struct kv_buf record;
+    uint64_t lost;
+    bool has_catalog;
+};
+
+__attribute__((format(printf, 2, 3))) static void warn(struct saving *x, const char *format, ...)
+{
+    char text[800];
+    va_list args;
+    va_start(args, format);
+    (void)vsnprintf(text, sizeof text, format, args);
+    va_end(args);
+    backup_dir_add_warning(&x->dir, text);
+}
+
+/* ---- keyspaces ---- */
+
+static const struct kv_keyspace *keyspace_of(const struct saving *x, uint32_t id)
+{
+    for (uint32_t i = 0; i < x->keyspace_count; i++)
+        if (x->keyspaces[i].id == id) return &x->keyspaces[i];
+    return NULL;
+}
+
+static void keyspace_add(struct saving *x, const struct kv_keyspace *k, enum kv_key_kind kind)
+{
+    uint32_t at = k->id == KV_KEYSPACE_DEFAULT ? 0 : x->keyspace_count;
+    if (at == KEYSPACES_MAX) return;
+    x->keyspaces[at] = *k;
+    x->kinds[at] = kind;
+    x->keyspace_count += at == x->keyspace_count;
+}
+
+static bool catalog_row(void *context, struct kv_slice key, struct kv_slice row)
+{
+    static const uint8_t prefix[] = {0, 0, 0, KV_KEYSPACE_SYSTEM, 'k', '/'};
+    struct saving *x = context;
+    struct kv_keyspace k;
+    struct value v;
+    if (kv_slice_cmp(key, kv_slice(prefix, sizeof prefix)) < 0) return true;
+    if (key.size < sizeof prefix || memcmp(key.data, prefix, sizeof prefix) != 0) return false;
+    if (value_read(key, row, &v) != KV_OK || salvage_is_anothers(&x->owners, x->s, key)) return true;
+    struct kv_slice own = kv_arena_copy(&x->arena, v.payload);
+    if (own.data != NULL && kv_keyspace_decode(own, &x->arena, &k) == KV_OK) keyspace_add(x, &k, k.kind);
+    return true;
+}
+
+/* A node without partition 0 has only its partitions' descriptors to go by. */
+static void keyspace_invent(struct saving *x, const struct salvage_group *g)
+{
+    uint32_t id = g->descriptor.keyspace;
+    if (!g->has_mark || g->installing || id == KV_KEYSPACE_SYSTEM || keyspace_of(x, id) != NULL) return;
+    char name[32];
+    (void)snprintf(name, sizeof name, "keyspace-%" PRIu32, id);
+    struct kv_keyspace k = {.id = id,
+                            .name = kv_arena_copy(&x->arena, kv_str(name)),
+                            .kind = g->rule.kind == KV_KEY_HASH ? KV_KEY_HASH : KV_KEY_RANGE};
+    if (k.name.data != NULL) keyspace_add(x, &k, g->rule.kind);
+}
+
+static void keyspaces_find(struct saving *x)
+{
+    const struct salvage *stores = x->owners.stores;
+    keyspace_add(x, &exec_keyspace_default, KV_KEY_HASH);
+    x->has_catalog = salvage_owner(&x->owners, kv_slice("\0\0\0\0k/", 6), &x->s) != NULL;
+    if (x->has_catalog) (void)salvage_visit(x->s, &(struct salvage_visit){STORE_DATA, x, catalog_row, NULL});
+    else
+        warn(x, "the survivor has no replica of partition 0: keyspaces are called keyspace-ID, those it has no replica "
+                "of are missing, and AP keyspaces are empty");
+    for (const struct salvage *s = stores; !x->has_catalog && s < stores + x->owners.count; s++)
+        for (size_t i = 0; i < s->group_count; i++) keyspace_invent(x, s->groups[i]);
+    x->lost += !x->has_catalog;
+}
+
+/* ---- what may be missing ---- */
+
+static struct kv_key next_start(const struct saving *x, const struct kv_key *after, struct kv_key end)
+{
+    for (const struct salvage *s = x->owners.stores; s < x->owners.stores + x->owners.count; s++)
+        for (size_t i = 0; i < s->group_count; i++) {
+            const struct kv_key *from = &s->groups[i]->descriptor.from;
+            if (kv_slice_cmp(kv_key_slice(from), kv_key_slice(after)) > 0 &&
+                kv_slice_cmp(kv_key_slice(from), kv_key_slice(&end)) < 0)
+                end = *from;
+        }
+    return end;
+}
+
+static void warn_of_gap(struct saving *x, const struct kv_keyspace *k, const struct kv_key *from,
+                        const struct kv_key *to)
+{
+    char a[270], b[270];
+    x->lost++;
+    if (k->kind == KV_KEY_HASH) {
+        warn(x, "keyspace %.*s: slots %u to %u are lost: the survivor has no replica of them", (int)k->name.size,
+             (const char *)k->name.data, kv_key_slot(kv_key_slice(from)), kv_key_slot(kv_key_slice(to)) - 1u);
+        return;
+    }
+    kvlog_key_text(kv_key_user(KV_KEY_RANGE, kv_key_slice(from)), a, sizeof a);
+    kvlog_key_text(kv_key_user(KV_KEY_RANGE, kv_key_slice(to)), b, sizeof b);
+    warn(x, "keyspace %.*s: keys from '%s' up to '%s' are lost: the survivor has no replica of them", (int)k->name.size,
+         (const char *)k->name.data, a, b);
+}
+
+static void warn_of_keyspace(struct saving *x, const struct kv_keyspace *k, enum kv_key_kind kind)
+{
+    struct kv_key at, end;
+    uint64_t oldest_ms = UINT64_MAX;
+    const struct salvage *store;
+    if (k->mode == KV_MODE_AP) {
+        warn(x, "AP keyspace %.*s has only the writes that reached the survivor", (int)k->name.size,
+             (const char *)k->name.data);
+        return;
+    }
+    kv_key_start(kind, k->id, &at);
+    kv_key_end(kind, k->id, &end);
+    while (kv_slice_cmp(kv_key_slice(&at), kv_key_slice(&end)) < 0) {
+        const struct salvage_group *g = salvage_owner(&x->owners, kv_key_slice(&at), &store);
+        struct kv_key next = g != NULL ? g->descriptor.to : next_start(x, &at, end);
+        if (g == NULL) warn_of_gap(x, k, &at, &next);
+        else if (g->mark.clock_ms < oldest_ms) oldest_ms = g->mark.clock_ms;
+        at = next.size == 0 ? end : next;
+    }
+    char when[32];
+    struct tm utc;
+    if (oldest_ms == UINT64_MAX) return;
+    (void)strftime(when, sizeof when, "%F %T UTC", gmtime_r(&(time_t){(time_t)(oldest_ms / 1000)}, &utc));
+    warn(x, "keyspace %.*s: writes after %s may be missing, if they did not reach the survivor", (int)k->name.size,
+         (const char *)k->name.data, when);
+}
+
+/* ---- rows ---- */
+
+/* NULL: the row is not to be saved. */
+static const struct kv_keyspace *row_keyspace(struct saving *x, struct kv_slice key, enum kv_key_kind *kind)
+{
+    const struct kv_keyspace *k = key.size < 4 ? NULL : keyspace_of(x, kv_key_keyspace(key));
+    if (k == NULL) return NULL;
+    *kind = x->kinds[k - x->keyspaces];
+    return k->mode == KV_MODE_AP || !salvage_is_anothers(&x->owners, x->s, key) ? k : NULL;
+}
+
+static bool record_write(struct saving *x, const struct kv_keyspace *k)
+{
+    bool ok = !x->record.failed && backup_dir_write(&x->dir, k, kv_buf_slice(&x->record));
+    kv_buf_clear(&x->record);
+    return ok;
+}
+
+static void lose(struct saving *x, struct kv_slice key)
+{
+    char name[270];
+    kvlog_key_text(key, name, sizeof name);
+    (void)fprintf(stderr, "%skey %s: the value is not what was written: lost\n", x->s->k->place, name);
+    x->lost++;
+}
+
+static bool data_row(void *context, struct kv_slice key, struct kv_slice row)
+{
+    struct saving *x = context;
+    struct element_key prefix;
+    struct value v = {.flags = VALUE_FLAG_PLACEHOLDER};
+    enum kv_key_kind kind;
+    const struct kv_keyspace *k = row_keyspace(x, key, &kind);
+    if (k != NULL && value_read(key, row, &v) != KV_OK) lose(x, key);
+    if (k == NULL || (v.flags & VALUE_FLAG_PLACEHOLDER) != 0) return true;
+    if (v.type == VALUE_STRING) {
+        backup_put_value(&x->record, kv_key_user(kind, key), &v);
+        return record_write(x, k);
+    }
+    element_prefix(kind, key, &prefix);
+    return memtable_put(x->heads, &(struct store_row){STORE_DATA, .key = key, .value = row}) &&
+           memtable_put(x->heads, &(struct store_row){STORE_ELEMENTS, .key = element_key_slice(&prefix), .value = key});
+}
+
+/* The encoded key of the element's collection. False: it is not to be saved. */
+static bool head_of(struct saving *x, struct kv_slice element, struct kv_slice *key)
+{
+    enum kv_key_kind kind;
+    struct kv_slice none = {0}, row;
+    if (row_keyspace(x, element, &kind) == NULL || element.size < element_prefix_size(kind)) return false;
+    struct kv_slice prefix = kv_slice(element.data, element_prefix_size(kind));
+    return memtable_get(x->heads, STORE_ELEMENTS, prefix, none, key) == MEMTABLE_VALUE &&
+           memtable_get(x->heads, STORE_DATA, *key, none, &row) == MEMTABLE_VALUE;
+}
+
+static void collection_lose(struct saving *x, struct kv_slice element)
+{
+    struct kv_slice key;
+    if (!head_of(x, element, &key)) return;
+    lose(x, key);
+    (void)memtable_delete(x->heads, &(struct store_row){STORE_DATA, .key = key}); /* in place */
+}
+
+static bool element_check(void *context, struct kv_slice key, struct kv_slice row)
+{
+    if (!row_is_intact(STORE_ELEMENTS, key, row)) collection_lose(context, key);
+    return true;
+}
+
+static void elements_gap(void *context, struct kv_range gap)
+{
+    struct saving *x = context;
+    struct memtable_cursor at;
+    struct store_row prefix;
+    bool deleted;
+    collection_lose(x, gap.from);
+    if (!memtable_seek(x->heads, STORE_ELEMENTS, gap.from, &at)) abort();
+    while (memtable_next(&at, &prefix, &deleted) && kv_range_has(gap, prefix.key)) collection_lose(x, prefix.key);
+}
+
+static bool element_row(void *context, struct kv_slice element, struct kv_slice row)
+{
+    struct saving *x = context;
+    struct kv_slice key, payload;
+    enum kv_key_kind kind = KV_KEY_HASH;
+    if (!head_of(x, element, &key) || row_unseal(element, row, &payload) != KV_OK) return true;
+    const struct kv_keyspace *k = row_keyspace(x, element, &kind);
+    size_t start = backup_record_begin(&x->record, BACKUP_ELEMENTS, kv_key_user(kind, key));
+    size_t skipped = element_prefix_size(kind);
+    backup_put_element(&x->record, kv_slice(element.data + skipped, element.size - skipped), payload);
+    backup_record_end(&x->record, start);
+    return record_write(x, k);
+}
+
+static bool ap_row(void *context, struct kv_slice key, struct kv_slice row)
+{
+    struct saving *x = context;
+    struct kv_slice payload;
+    enum kv_key_kind kind;
+    const struct kv_keyspace *k = row_keyspace(x, key, &kind);
+    if (k == NULL || k->mode != KV_MODE_AP) return true;
+    if (row_unseal(key, row, &payload) == KV_OK) backup_put_ap(&x->record, kv_key_user(kind, key), row);
+    else lose(x, key);
+    return record_write(x, k);
+}
+
+static enum kv_err heads_write(struct saving *x)
+{
+    struct memtable_cursor at;
+    struct store_row row;
+    struct value v;
+    enum kv_key_kind kind;
+    bool deleted, ok = backup_dir_end_file(&x->dir) && memtable_seek(x->heads, STORE_DATA, kv_slice(NULL, 0), &at);
+    while (ok && memtable_next(&at, &row, &deleted)) {
+        const struct kv_keyspace *k = row_keyspace(x, row.key, &kind);
+        if (deleted || k == NULL) continue;
+        value_peek(row.value, &v);
+        backup_put_value(&x->record, kv_key_user(kind, row.key), &v);
+        ok = record_write(x, k);
+    }
+    return ok ? KV_OK : KV_IO;
+}
+
+static enum kv_err store_save(struct saving *x)
+{
+    struct salvage_visit visits[] = {{STORE_DATA, x, data_row, NULL},
+                                     {STORE_ELEMENTS, x, element_check, elements_gap},
+                                     {STORE_ELEMENTS, x, element_row, NULL},
+                                     {STORE_AP, x, ap_row, NULL}};
+    x->heads = memtable_create(HEADS_BYTES);
+    enum kv_err err = x->heads == NULL ? KV_BUSY : KV_OK;
+    for (size_t i = 0; err == KV_OK && i < sizeof visits / sizeof visits[0]; i++)
+        if (visits[i].class != STORE_ELEMENTS || !memtable_is_empty(x->heads)) err = salvage_visit(x->s, &visits[i]);
+    if (err == KV_OK) err = heads_write(x);
+    memtable_destroy(x->heads);
+    return err;
+}
+
+static enum kv_err save(struct saving *x, uint64_t damages)
+{
+    enum kv_err err = KV_OK;
+    keyspaces_find(x);
+    for (uint32_t i = 0; i < x->keyspace_count; i++) {
+        backup_dir_add_keyspace(&x->dir, &x->keyspaces[i]);
+        warn_of_keyspace(x, &x->keyspaces[i], x->kinds[i]);
+    }
+    uint64_t lost_ranges = x->lost;
+    for (x->s = x->owners.stores; err == KV_OK && x->s < x->owners.stores + x->owners.count; x->s++)
+        err = store_save(x);
+    damages += x->lost - lost_ranges;
+    if (damages > 0)
+        warn(x, "the survivor's files were damaged in %" PRIu64 " places; kvlog verify names them", damages);
+    return err == KV_OK && !backup_dir_finish(&x->dir) ? KV_IO : err;
+}
+
+int salvage_backup(const struct salvage *stores, uint32_t count, uint64_t damages, const char *path)
+{
+    static struct saving x; /* too large for the stack, and needed once */
+    x = (struct saving){.owners = {.stores = stores, .count = count}};
+    if (!backup_dir_create(&x.dir, path)) {
+        (void)fprintf(stderr, "kvlog: %s\n", x.dir.why);
+        return KVLOG_FAILED;
+    }
+    enum kv_err err = save(&x, damages);
+    int code = x.lost + damages > 0 ? KVLOG_DAMAGED : KVLOG_OK;
+    if (err == KV_OK) {
+        (void)fprintf(stderr, "%s: %" PRIu64 " keys saved; kvctl backup verify says what may be missing\n", path,
+                      backup_dir_total(&x.dir, "keys"));
+    } else {
+        (void)fprintf(stderr, "kvlog: %s\n", x.dir.why[0] != '\0' ? x.dir.why : kv_err_text(err));
+        backup_dir_remove(&x.dir);
+        code = KVLOG_FAILED;
+    }
+    backup_dir_close(&x.dir);
+    kv_buf_free(&x.record);
+    kv_arena_free(&x.arena);
+    return code;
+}
