@@ -266,6 +266,7 @@ void exec_delete_elements(struct exec *x, const struct kv_key *key)
 static void drop_collection(struct exec *x, const struct kv_key *key)
 {
     if (x->plain_key == key || x->feature < 2 || x->probing || x->refused != KV_OK || x->failed != KV_OK) return;
+    if (x->state->may_have_elements != NULL && !x->state->may_have_elements(x->state)) return;
     struct kv_slice row;
     enum kv_err err = x->state->get(x->state, kv_key_slice(key), &row);
     if (err != KV_OK && err != KV_NOT_FOUND) x->failed = err;

@@ -30,6 +30,8 @@ struct exec_state { /* where rows are read; implemented over store_get(), or by 
     enum kv_err (*get_row)(struct exec_state *s, struct store_row *row);
     /* Fills the page; its slices too are valid until exec_run() returns. */
     enum kv_err (*get_page)(struct exec_state *s, struct exec_page *page);
+    /* False only if no collection has an element. NULL: not known. */
+    bool (*may_have_elements)(struct exec_state *s);
 };
 
 struct exec_place { /* where new partitions may live: what partition 0's descriptor says */

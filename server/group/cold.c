@@ -2,6 +2,7 @@
 
 #include "server/commands/dedup.h"
 #include "server/group/group_impl.h"
+#include "server/group/rehearsal.h"
 #include "server/request/request.h"
 
 /* While the store is cold, reads and committed entries wait until other threads have fetched their rows (R5). They
@@ -59,11 +60,14 @@ static void warm_command(struct group *g, struct warming *x, const struct comman
 {
     uint8_t sub[STORE_SUB_BYTES];
     struct kv_key key;
-    uint32_t first, step, count = kv_op_keys(kv_op_info(c->op), c->arg_count, &first, &step);
-    for (uint32_t i = 0; i < count; i++) {
-        if (kv_key_encode(&g->rule, c->args[first + i * step], &key) != KV_OK) continue;
+    const struct kv_op_info *info = kv_op_info(c->op);
+    struct kv_keys keys = info == NULL ? (struct kv_keys){0} : kv_op_key_args(info, c->args, c->arg_count);
+    bool rehearses = kv_op_is_collection(c->op) && exec_runs(c->op) && store_may_have(g->w->store, STORE_ELEMENTS);
+    for (uint32_t i = 0; i < keys.count; i++) {
+        if (kv_key_encode(&g->rule, kv_keys_at(&keys, i), &key) != KV_OK) continue;
         struct store_row row = {.class = STORE_DATA, .key = kv_key_slice(&key)};
-        store_warm_row(g->w->store, &x->io, &row);
+        if (!rehearses) store_warm_row(g->w->store, &x->io, &row);
+        else if (i == 0) rehearsal_start(g, &x->io, c, &key);
         if (i > 0 || c->sequence == 0) continue;
         command_sub(c, sub);
         store_warm_row(g->w->store, &x->io, &(struct store_row){STORE_DEDUP, .key = row.key, .sub = {sub, sizeof sub}});

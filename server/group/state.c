@@ -31,6 +31,11 @@ static enum kv_err exec_get_page(struct exec_state *s, struct exec_page *page)
     return err == KV_NOT_FOUND ? KV_OK : err;
 }
 
+static bool exec_may_have_elements(struct exec_state *s)
+{
+    return store_may_have(container_of(s, struct group_state, exec_state)->w->store, STORE_ELEMENTS);
+}
+
 bool replicas_init(struct worker *w)
 {
     w->replicas = calloc(1, sizeof *w->replicas);
@@ -40,6 +45,7 @@ bool replicas_init(struct worker *w)
     w->replicas->exec_state.get = exec_get;
     w->replicas->exec_state.get_row = exec_get_any;
     w->replicas->exec_state.get_page = exec_get_page;
+    w->replicas->exec_state.may_have_elements = exec_may_have_elements;
     kv_arena_init(&w->replicas->arena, 64 << 20);
     w->replicas->foresight = foresight_create();
     return w->replicas->foresight != NULL;

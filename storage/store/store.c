@@ -423,7 +423,7 @@ static enum kv_err checkpoint_get(struct store *s, enum store_class class, struc
     if (s->view == NULL) return KV_IO; /* poisoned */
     enum kv_err err = s->o.checkpoint->ops->get(s->view, class, key, sub, value);
     if (err == KV_CORRUPT || err == KV_IO) store_poison(s, err); /* not this row alone: nothing in it is to be trusted */
-    cold_note_read(s, err == KV_OK ? value->size : 0);
+    cold_note_read(s, err == KV_OK ? value->size : 0, COLD_SEARCH_STEPS);
     return err;
 }
 

@@ -162,9 +162,10 @@ struct store_warm {                     /* the caller's memory until done, or un
     void (*done)(struct store_warm *w); /* when `pending` has fallen to 0 */
     uint32_t pending;                   /* stays 0 if all rows were in memtables */
 };
-/* Both copy class, key and sub. The work begins with the next store_flush(). */
+/* Both copy what they are given. The work begins with the next store_flush(). */
 void store_warm_row(struct store *s, struct store_warm *w, const struct store_row *row);
-void store_warm_prefix(struct store *s, struct store_warm *w, const struct store_row *prefix, uint32_t rows_max);
+typedef void store_warm_fn(struct kv_slice input, const struct checkpoint_ops *ops, struct checkpoint_view *view);
+void store_warm_run(struct store *s, struct store_warm *w, store_warm_fn *read, struct kv_slice input); /* off the loop */
 
 /* Background work: recounts, the key index, compaction. Call it about every 10 ms. */
 void store_upkeep(struct store *s);

@@ -19,8 +19,8 @@ struct warm_row {
     struct warm_row *next;
     struct store_warm *user;
     enum store_class class;
-    uint16_t key_size, sub_size;
-    uint32_t following; /* rows to touch from the key on; 0: that of the key alone */
+    size_t key_size, sub_size;
+    store_warm_fn *read; /* takes the key as its input; NULL: the row itself is read */
     uint8_t bytes[];
 };
 
@@ -31,11 +31,11 @@ struct warm_batch {
     uint64_t faults;
 };
 
-void cold_note_read(struct store *s, size_t bytes)
+void cold_note_read(struct store *s, size_t bytes, uint32_t steps)
 {
     struct cold *c = &s->cold;
-    c->reads_unchecked += 1 + bytes / PAGE_BYTES;
-    if (c->reads_unchecked < CHECK_EVERY_READS) return;
+    c->reads_unchecked += steps + bytes / PAGE_BYTES * COLD_SEARCH_STEPS;
+    if (c->reads_unchecked < CHECK_EVERY_READS * COLD_SEARCH_STEPS) return;
     uint64_t faults = s->o.checkpoint->ops->faults(s->view);
     if (faults != c->loop_faults) c->rows_until_warm = WARM_AFTER_ROWS;
     c->loop_faults = faults;
@@ -49,19 +49,6 @@ bool store_is_cold(const struct store *s)
 
 /* ---- off the loop ---- */
 
-static void touch_following(const struct checkpoint_ops *ops, struct checkpoint_view *view, const struct warm_row *r)
-{
-    struct kv_slice prefix = kv_slice(r->bytes, r->key_size);
-    struct checkpoint_cursor *cursor;
-    struct store_row row;
-    if (ops->seek(view, r->class, prefix, &cursor) != KV_OK) return;
-    for (uint32_t i = 0; i < r->following && ops->next(cursor, &row) == KV_OK; i++) {
-        if (row.key.size < prefix.size || memcmp(row.key.data, prefix.data, prefix.size) != 0) break;
-        ops->touch(row.value);
-    }
-    ops->close(cursor);
-}
-
 /* Errors are left to the read on the loop, which meets them again. */
 static void batch_run(struct job *j)
 {
@@ -72,7 +59,7 @@ static void batch_run(struct job *j)
     uint64_t faults_before = ops->faults(view);
     for (const struct warm_row *r = b->rows; r != NULL; r = r->next) {
         struct kv_slice key = kv_slice(r->bytes, r->key_size), sub = kv_slice(r->bytes + key.size, r->sub_size), value;
-        if (r->following > 0) touch_following(ops, view, r);
+        if (r->read != NULL) r->read(key, ops, view);
         else if (ops->get(view, r->class, key, sub, &value) == KV_OK) ops->touch(value);
     }
     b->faults = ops->faults(view) - faults_before;
@@ -133,16 +120,13 @@ void cold_step(struct store *s)
     }
 }
 
-static void enqueue(struct store *s, struct store_warm *w, const struct store_row *row, uint32_t following)
+static void enqueue(struct store *s, struct store_warm *w, const struct store_row *row, store_warm_fn *read)
 {
     struct cold *c = &s->cold;
     struct warm_row *r = malloc(sizeof *r + row->key.size + row->sub.size);
     if (r == NULL) return; /* it is read on the loop */
-    *r = (struct warm_row){.user = w,
-                           .class = row->class,
-                           .key_size = (uint16_t)row->key.size,
-                           .sub_size = (uint16_t)row->sub.size,
-                           .following = following};
+    *r = (struct warm_row){
+        .user = w, .class = row->class, .key_size = row->key.size, .sub_size = row->sub.size, .read = read};
     memcpy(r->bytes, row->key.data, row->key.size);
     if (row->sub.size > 0) memcpy(r->bytes + row->key.size, row->sub.data, row->sub.size);
     if (c->waiting_count++ == 0) c->waiting = r;
@@ -155,12 +139,12 @@ static void enqueue(struct store *s, struct store_warm *w, const struct store_ro
 void store_warm_row(struct store *s, struct store_warm *w, const struct store_row *row)
 {
     struct kv_slice value;
-    if (store_tables_get(s, row->class, row->key, row->sub, &value) == MEMTABLE_NOTHING) enqueue(s, w, row, 0);
+    if (store_tables_get(s, row->class, row->key, row->sub, &value) == MEMTABLE_NOTHING) enqueue(s, w, row, NULL);
 }
 
-void store_warm_prefix(struct store *s, struct store_warm *w, const struct store_row *prefix, uint32_t rows_max)
+void store_warm_run(struct store *s, struct store_warm *w, store_warm_fn *read, struct kv_slice input)
 {
-    if (s->view != NULL && s->o.checkpoint->ops->rows(s->view, prefix->class) > 0) enqueue(s, w, prefix, rows_max);
+    enqueue(s, w, &(struct store_row){.key = input}, read);
 }
 
 void cold_free(struct cold *c)

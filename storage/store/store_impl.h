@@ -191,7 +191,8 @@ bool checkpoints_are_deferred(const struct store *s);
 void compaction_step(struct store *s);
 
 /* store_cold.c */
-void cold_note_read(struct store *s, size_t bytes); /* of the checkpoint, on the loop */
+enum { COLD_SEARCH_STEPS = 16 }; /* a search is about as likely to meet a new page as so many steps of a cursor */
+void cold_note_read(struct store *s, size_t bytes, uint32_t steps); /* of the checkpoint, on the loop */
 void cold_step(struct store *s);
 void cold_free(struct cold *c);
 

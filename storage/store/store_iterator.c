@@ -21,6 +21,7 @@ static void layer_step(struct store_iterator *it, struct store_layer *l)
         enum kv_err err = it->store->o.checkpoint->ops->next(l->cursor, &l->row);
         if (err != KV_OK && err != KV_NOT_FOUND) fail(it, err);
         l->has_row = err == KV_OK;
+        cold_note_read(it->store, 0, 1);
     } else if (it->order == STORE_ASCENDING) {
         l->has_row = memtable_next(&l->position, &l->row, &l->deleted);
     } else {
@@ -43,6 +44,7 @@ static void layer_seek(struct store_iterator *it, struct store_layer *l, struct 
     } else {
         ops->close(l->cursor);
         l->cursor = NULL;
+        cold_note_read(it->store, 0, COLD_SEARCH_STEPS);
         err = (ascends ? ops->seek : ops->seek_before)(it->store->view, it->class, bound, &l->cursor);
     }
     if (err == KV_OK) layer_step(it, l);

@@ -36,17 +36,21 @@ START_TEST(expired_keys_leave_every_replica_without_being_read)
 {
     start((struct cluster_options){.nodes = 3});
     set_keys("old", 50, " PX 8000");
+    ck_assert_str_eq(ask(1, "SADD oldset x y"), ":2\r\n");
+    ck_assert_str_eq(ask(1, "EXPIRE oldset 8"), ":1\r\n");
     checkpoint_all();
     set_keys("new", 50, " PX 8000");
     set_keys("late", 20, " EX 3600");
     ck_assert_str_eq(ask(1, "PERSIST old1"), ":1\r\n");
     ck_assert_str_eq(ask(1, "EXPIRE new1 3600"), ":1\r\n");
-    RUN_UNTIL(keys_stored(1) == 121)
+    RUN_UNTIL(keys_stored(1) == 122)
     cluster_crash(cluster, 2, SIM_KILL);
     RUN_UNTIL(keys_stored(1) == 23 && keys_stored(3) == 23)
     ck_assert(cluster_start(cluster, 2));
     settle();
     RUN_UNTIL(keys_stored(2) == 23)
+    checkpoint_all();
+    ck_assert(!store_may_have(cluster_worker(cluster, 2)->store, STORE_ELEMENTS));
     ck_assert_str_eq(ask(2, "DBSIZE"), ":23\r\n");
     ck_assert_str_eq(ask(2, "MGET old1 new1 old2"), "*3\r\n$1\r\n7\r\n$1\r\n7\r\n_\r\n");
     finish();
@@ -75,6 +79,7 @@ START_TEST(cold_rows_are_fetched_off_the_loop_for_reads_and_for_apply)
     char command[64];
     start((struct cluster_options){.nodes = 3, .work_max_ns = KV_MS(2)});
     set_keys("{a}", 200, "");
+    ck_assert_str_eq(ask(1, "RPUSH {a}list x y z"), ":3\r\n");
     checkpoint_all();
     ck_assert_uint_eq(cold_reads(1) + cold_reads(2) + cold_reads(3), 0);
     for (uint32_t node = 1; node <= 3; node++) checkpoint_mem_chill(cluster_worker(cluster, node)->o.checkpoint, 1);
@@ -89,6 +94,10 @@ START_TEST(cold_rows_are_fetched_off_the_loop_for_reads_and_for_apply)
     }
     settle();
     for (uint32_t node = 1; node <= 3; node++) ck_assert_uint_ge(cold_reads(node), 90);
+    uint64_t before = cold_reads(leader_of("a"));
+    ck_assert_str_eq(ask(1, "RPOP {a}list"), "$1\r\nz\r\n");
+    ck_assert_str_eq(ask(1, "LRANGE {a}list 1 -1"), "*1\r\n$1\r\ny\r\n");
+    ck_assert_uint_ge(cold_reads(leader_of("a")), before + 2);
     finish();
 }
 END_TEST

@@ -1,0 +1,85 @@
+#include "server/group/rehearsal.h"
+
+enum { REPLY_BYTES_MAX = 1 << 20 };
+
+struct script { /* followed by the encoded command */
+    struct kv_key_rule rule;
+    uint64_t clock_ms;
+    uint32_t value_bytes_max;
+};
+
+struct stage {
+    struct exec_state state;
+    const struct checkpoint_ops *ops;
+    struct checkpoint_view *view;
+};
+
+static enum kv_err get_row(struct exec_state *state, struct store_row *row)
+{
+    struct stage *s = container_of(state, struct stage, state);
+    enum kv_err err = s->ops->get(s->view, row->class, row->key, row->sub, &row->value);
+    if (err == KV_OK) s->ops->touch(row->value);
+    return err;
+}
+
+static enum kv_err get(struct exec_state *state, struct kv_slice key, struct kv_slice *value)
+{
+    struct store_row row = {.class = STORE_DATA, .key = key};
+    enum kv_err err = get_row(state, &row);
+    *value = row.value;
+    return err;
+}
+
+static enum kv_err get_page(struct exec_state *state, struct exec_page *page)
+{
+    struct stage *s = container_of(state, struct stage, state);
+    struct checkpoint_cursor *cursor;
+    enum kv_err err = page->is_descending ? s->ops->seek_before(s->view, STORE_ELEMENTS, page->range.to, &cursor)
+                                          : s->ops->seek(s->view, STORE_ELEMENTS, page->range.from, &cursor);
+    if (err != KV_OK) return err;
+    for (page->row_count = 0; page->row_count < page->rows_max; page->row_count++) {
+        struct store_row *row = &page->rows[page->row_count];
+        err = s->ops->next(cursor, row);
+        if (err != KV_OK || !kv_range_has(page->range, row->key)) break;
+    }
+    s->ops->close(cursor);
+    return err == KV_NOT_FOUND ? KV_OK : err;
+}
+
+static void rehearse(struct kv_slice bytes, const struct checkpoint_ops *ops, struct checkpoint_view *view)
+{
+    struct script script;
+    memcpy(&script, bytes.data, sizeof script);
+    struct stage stage = {{.get = get, .get_row = get_row, .get_page = get_page}, ops, view};
+    struct kv_buf reply = {.size_max = REPLY_BYTES_MAX}, rows = {0};
+    struct exec x = {.state = &stage.state,
+                     .rule = &script.rule,
+                     .clock_ms = script.clock_ms,
+                     .value_bytes_max = script.value_bytes_max,
+                     .feature = COMMAND_FEATURE,
+                     .reply = &reply,
+                     .rows = &rows};
+    struct kv_arena arena = {0};
+    struct command c;
+    if (command_decode(kv_slice(bytes.data + sizeof script, bytes.size - sizeof script), &arena, &c) == KV_OK)
+        (void)exec_run(&x, c.op, c.args, c.arg_count);
+    exec_free(&x);
+    kv_arena_free(&arena);
+    kv_buf_free(&reply);
+    kv_buf_free(&rows);
+}
+
+void rehearsal_start(struct group *g, struct store_warm *warm, const struct command *c, const struct kv_key *first)
+{
+    /* The labels of a list keyspace may be freed meanwhile, so all keys are taken to lie in the first one's bucket. */
+    struct script script = {.rule = {.keyspace = g->rule.keyspace, .kind = g->rule.kind, .has_rest = true},
+                            .clock_ms = g->clock_ms,
+                            .value_bytes_max = g->descriptor.value_bytes_max};
+    if (g->rule.kind == KV_KEY_LIST) script.rule.rest = kv_key_slot(kv_key_slice(first));
+    struct kv_buf bytes = {0};
+    kv_buf_append(&bytes, &script, sizeof script);
+    command_encode(
+        &(struct command){.op = c->op, .args = c->args, .arg_count = c->arg_count, .feature = COMMAND_FEATURE}, &bytes);
+    if (!bytes.failed) store_warm_run(g->w->store, warm, rehearse, kv_buf_slice(&bytes));
+    kv_buf_free(&bytes);
+}
