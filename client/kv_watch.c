@@ -88,6 +88,11 @@ const char *kv_watch_cursor(struct kv_watch *watch)
     return watch->text.failed ? NULL : (const char *)watch->text.data;
 }
 
+bool kv_watch_has_caught_up(const struct kv_watch *watch)
+{
+    return watch->batch.has_caught_up && watch->batch.unread.size == 0;
+}
+
 enum kv_key_kind kv_watch_kind(const struct kv_watch *watch)
 {
     return watch->batch.cursor.kind;

@@ -118,7 +118,7 @@ static int follow(struct kvctl *k, struct kv_watch *watch, uint64_t limit, bool 
         int kind = kvctl_exit(err, KV_APPLIED_NO);
         bool is_outage = waits && (kind == EXIT_NO_QUORUM || kind == EXIT_TIMEOUT || kind == EXIT_THROTTLED);
         if (err == KV_OK) {
-            limit--;
+            limit = !waits && kv_watch_has_caught_up(watch) ? 0 : limit - 1;
             if (!event_print(k, watch, &e, &line)) {
                 kvctl_say(k, "cannot write to stdout");
                 code = EXIT_INTERNAL;
