@@ -149,7 +149,7 @@ static void send(struct page *p)
         rest(p);
     } else {
         /* A transaction is acknowledged before all its partitions have applied it, so catching up waits for locks. */
-        bool catches_up = p->query.epoch != 0 && p->query.wait_ms == 0;
+        bool catches_up = p->query.epoch != 0 && p->query.wait_ms == 0 && !MUTANT(feed_read_past_lock);
         struct kv_slice args[3] = {key, catches_up ? kv_slice(NULL, 0) : key, kv_buf_slice(&query)};
         r->body = (struct kv_request){.op = KV_OP_FEEDREAD, .args = args, .arg_count = 3};
         r->body.keyspace = kv_key_keyspace(key);

@@ -175,7 +175,7 @@ static bool is_wanted(const struct feed_watch *watch, struct kv_range span, stru
     struct kv_slice prefix = watch->options.prefix;
     if (e->type != KV_EVENT_FLUSH)
         return e->key.size >= prefix.size && kv_slice_eq(kv_slice(e->key.data, prefix.size), prefix) &&
-               kv_range_has(span, e->range.from);
+               (kv_range_has(span, e->range.from) || MUTANT(feed_span_ignored));
     if (kv_slice_cmp(e->range.from, span.from) < 0) e->range.from = span.from;
     if (e->range.to.size == 0 || kv_slice_cmp(span.to, e->range.to) < 0) e->range.to = span.to;
     return kv_slice_cmp(e->range.from, e->range.to) < 0;

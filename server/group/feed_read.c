@@ -101,6 +101,7 @@ static void segment_read(const struct segment *s, uint64_t offset, struct kv_rep
         refuse(reply, KV_BUSY, "out of memory");
     } else {
         struct feed_page page = {.is_last = offset == s->head, .events = kv_buf_slice(&events)};
+        if (page.is_last && MUTANT(feed_tail_skipped) && s->next_epoch != 0) page.events.size = 0;
         if (page.is_last) {
             page.epoch = s->next_epoch;
             page.from = s->next_from;

@@ -29,6 +29,9 @@
     X(conf_half_applied, "a descriptor is applied and the core not told of its members")                               \
     X(credit_across_truncation, "a sync that is late counts for entries put in place since (ABA)")                     \
     X(dedup_not_asked, "a retried write is executed once more")                                                        \
+    X(feed_read_past_lock, "a feed reader says it has caught up while a committed transaction is unresolved")          \
+    X(feed_span_ignored, "after a merge, both spans of a cursor report the events of the whole segment")               \
+    X(feed_tail_skipped, "the last page of a closed feed segment is not delivered")                                    \
     X(hard_state_recycled, "a log segment is recycled with the only copy of a vote")                                   \
     X(id_given_twice, "the next node that joins gets the id of the one before")                                        \
     X(install_forgets_term, "an installed snapshot's term is not written with it")                                     \
