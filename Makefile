@@ -26,6 +26,7 @@ CFLAGS = -std=c11 -D_GNU_SOURCE -g $(OPT) $(MEMSET) $(WARN) $(DEFINES) -I. -isys
          $(if $(SANITIZE),-fsanitize=$(SANITIZE) -fno-sanitize-recover=undefined -fno-omit-frame-pointer $(WARN_SANITIZE))
 LDFLAGS = -g -pthread -fno-lto $(if $(SANITIZE),-fsanitize=$(SANITIZE))
 LIBS    = -luv -llmdb -lprotobuf-c -lsodium -lxxhash -ljansson -lyaml -lssl -lcrypto -lm
+LIBS   += -llua5.1-cjson -llua5.1-bitop -llua5.1 -lmsgpackc
 
 # Each layer is one static library; a program links the layers at or below its own.
 protos   = client/wire/kv.proto server/peer.proto storage/command.proto

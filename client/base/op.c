@@ -141,6 +141,7 @@ struct kv_keys kv_op_key_args(const struct kv_op_info *info, const struct kv_sli
         keys.second = 2;
         break;
     case KV_KEYS_STREAMS: find_streams(&keys, arg_count); break;
+    case KV_KEYS_SCRIPT: keys.count = counted_keys(args, arg_count, 1); break;
     case KV_KEYS_SORT: find_sort_target(&keys, arg_count); break;
     }
     return keys;

@@ -160,7 +160,16 @@
     X(TXABORT, 168, W, 2, 2, 0, 0, 0) \
     X(TXSTATUS, 169, R, 2, 2, 0, 0, 0) \
     X(TXREAD, 170, R, 2, 2, 0, 0, 0) \
-    X(TXFETCH, 171, R, 2, 2, 0, 0, 0)
+    X(TXFETCH, 171, R, 2, 2, 0, 0, 0) \
+    X(SCRIPTRELAY, 172, A, 1, 2, 0, 0, 0) /* SCRIPT, for this node alone */
+
+/* Scripts: codes 480 to 495. */
+#define KV_OPS_SCRIPT(X) \
+    X(EVAL, 480, W, 2, -1, 3, KV_KEYS_SCRIPT, 0) \
+    X(EVALSHA, 481, W, 2, -1, 3, KV_KEYS_SCRIPT, 0) \
+    X(EVAL_RO, 482, R, 2, -1, 3, KV_KEYS_SCRIPT, 0) \
+    X(EVALSHA_RO, 483, R, 2, -1, 3, KV_KEYS_SCRIPT, 0) \
+    X(SCRIPT, 484, R, 1, -1, 0, 0, 0)
 
 /* Blocking commands: codes 496 to 503, and 211. */
 #define KV_OPS_BLOCKING(X) \
@@ -209,6 +218,7 @@
     KV_OPS_ACCESS(X) \
     KV_OPS_QUORUM(X) \
     KV_OPS_TXN(X) \
+    KV_OPS_SCRIPT(X) \
     KV_OPS_COLLECTIONS(X) \
     KV_OPS_FAULT(X) \
     KV_OPS_MONITOR(X) \
@@ -233,6 +243,10 @@ enum { KV_OP_REDIS_MORE = 256 };
 static inline bool kv_op_is_redis(enum kv_op op)
 {
     return op != KV_OP_NONE && op != KV_OP_KVCLEAR && (op < KV_OP_KVGET || (int)op >= KV_OP_REDIS_MORE);
+}
+static inline bool kv_op_is_script(enum kv_op op)
+{
+    return op >= KV_OP_EVAL && op <= KV_OP_EVALSHA_RO;
 }
 static inline bool kv_op_is_collection(enum kv_op op)
 {

@@ -6,6 +6,7 @@
  * A key step of 0 says that the arguments decide which of them are keys. `last` then names the rule that
  * kv_op_key_args() follows, and `first` is the lowest position that a key can have. */
 enum kv_keys_rule {
+    KV_KEYS_SCRIPT = -16,        /* script numkeys [key ..] */
     KV_KEYS_COUNTED = -1,        /* numkeys key [key ..] */
     KV_KEYS_TARGET_COUNTED = -2, /* destination numkeys key [key ..] */
     KV_KEYS_STREAMS = -3,        /* [option ..] STREAMS key [key ..] id [id ..] */

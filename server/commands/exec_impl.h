@@ -124,6 +124,7 @@ void exec_check_keyspace(struct exec *x, enum kv_op op, const struct kv_slice *a
 #define EXEC_ACCESS_COMMANDS(X) X(ACCESSEDIT, accessedit) X(ACCESSFILES, accessfiles) X(ACCESSLIST, accesslist)
 #define EXEC_TXN_COMMANDS(X) \
     X(TXN, txn) X(TXMARK, txmark) X(TXLOCK, txlock) X(TXCOMMIT, txcommit) X(TXRESOLVE, txresolve) \
+    X(EVAL, eval) X(EVALSHA, eval) X(EVAL_RO, eval) X(EVALSHA_RO, eval) \
     X(TXFORGET, txforget) X(TXABORT, txabort) X(TXSTATUS, txstatus) X(TXREAD, txread) X(TXFETCH, txfetch)
 /* clang-format on */
 #define EXEC_STORAGE_COMMANDS(X) X(KVEXPIRE, kvexpire) X(KVRESTORE, kvrestore) X(KVUSAGE, kvusage)

@@ -164,9 +164,27 @@ const struct exec *txn_execution_context(const struct txn_execution *r)
     return &r->x;
 }
 
+static bool run_script(struct txn_execution *r, const struct kv_txn_command *c)
+{
+    struct exec *x = &r->x;
+    struct kv_buf reply = {0};
+    enum kv_err err = r->plan->scripts->run(r->plan->scripts, r, c, &reply);
+    if (reply.failed) x->failed = KV_IO;
+    struct kv_buf *value = err == KV_TOO_BIG ? roll_back(r, err) : &r->result->value;
+    x->reply_start = value->size;
+    x->refused = reply.size > 0 && reply.data[0] == RESP_ERROR ? KV_BAD_ARGUMENT : KV_OK;
+    x->err = KV_OK;
+    x->read_version = (struct kv_version){0};
+    x->expire_ms = 0;
+    kv_buf_append_slice(value, kv_buf_slice(&reply));
+    kv_buf_free(&reply);
+    return err == KV_OK && x->failed == KV_OK && is_within_limits(r);
+}
+
 static bool run_command(struct txn_execution *r, const struct kv_txn_command *c)
 {
-    return txn_execution_call(r, c, &r->result->value);
+    if (!txn_execution_call(r, c, &r->result->value)) return false; /* of a script it only checks the arguments */
+    return !kv_op_is_script(c->op) || r->x.refused != KV_OK || run_script(r, c);
 }
 
 static void run_commands(struct txn_execution *r)
@@ -307,6 +325,10 @@ void exec_txn(struct exec *x, const struct kv_slice *a, uint32_t n)
     struct txn_plan plan;
     struct txn_result result = {0};
     enum kv_err err = txn_plan_make(&plan, x->rule, &(struct kv_txn_command){KV_OP_TXN, a, n});
+    if (err == KV_OK && plan.has_scripts) {
+        (void)snprintf(plan.error, sizeof plan.error, "only a coordinator runs scripts");
+        err = KV_BAD_ARGUMENT;
+    }
     /* Its size was accepted before it was logged, so KV_TOO_BIG can only mean that this replica is out of memory. */
     if (err == KV_BAD_ARGUMENT) exec_deny(x, err, "%s (applied: no)", plan.error);
     else x->failed = err == KV_OK ? txn_execute(&plan, x, NULL, &result) : KV_IO;

@@ -84,7 +84,8 @@ static enum kv_err check(struct txn_plan *p, size_t *mentions)
         if (!txn_allows(c->op))
             return refuse(p, KV_BAD_ARGUMENT, "command %u: %s is not allowed in a transaction", i + 1, info->name);
         bool has_too_many = info->arity_max >= 0 && c->arg_count > (uint32_t)info->arity_max;
-        if (count == 0 || c->arg_count < (uint32_t)info->arity_min || has_too_many)
+        if (kv_op_is_script(c->op)) p->has_scripts = true;
+        if ((count == 0 && !kv_op_is_script(c->op)) || c->arg_count < (uint32_t)info->arity_min || has_too_many)
             return refuse(p, KV_BAD_ARGUMENT, "command %u: wrong number of arguments for %s", i + 1, info->name);
         *mentions += count;
         if (info->kind == KV_OP_KIND_W) p->is_read_only = false;

@@ -62,7 +62,7 @@ void txn_result_free(struct txn_result *r);
 struct txn_execution;
 struct txn_scripts {
     /* Appends the reply. KV_TOO_BIG: the script broke a limit, which the reply names; the whole transaction is undone.
-     * Another error ends the execution. */
+     * KV_CLOSED: txn_execution_call() returned false, and nothing is appended. */
     enum kv_err (*run)(struct txn_scripts *s, struct txn_execution *e, const struct kv_txn_command *eval,
                        struct kv_buf *reply);
 };

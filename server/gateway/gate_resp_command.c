@@ -15,6 +15,7 @@ struct entry { /* either table's row in one shape */
 static const char *group_of(uint32_t code, const struct kv_op_info *info)
 {
     if (code >= KV_OP_BLPOP && code <= KV_OP_BZMPOP) return code >= KV_OP_BZPOPMIN ? "sorted-set" : "list";
+    if (code >= KV_OP_EVAL && code <= KV_OP_SCRIPT) return "scripting";
     if (!kv_op_is_collection((enum kv_op)code)) return info->key_first != 0 ? "string" : "generic";
     if (code >= KV_OP_SORT) return "generic";
     if (code >= KV_OP_XADD) return "stream";

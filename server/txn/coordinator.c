@@ -5,6 +5,7 @@
 #include "client/wire/resp.h"
 #include "server/cluster/keyspaces.h"
 #include "server/core/feature.h"
+#include "server/script/script.h"
 #include "server/txn/receipt.h"
 #include "server/txn/retention.h"
 #include "server/txn/workspace.h"
@@ -35,7 +36,7 @@ struct coordinator {
     struct request *request; /* NULL: answered. The plan's commands must not be used then */
     struct txn_workspace space;
     struct txn_result result;
-    struct txn_scripts no_scripts;
+    struct script_session scripts;
     uint8_t sequence_sub[STORE_SUB_BYTES];
     bool has_sequence;
     bool has_executed;            /* in this attempt */
@@ -92,6 +93,7 @@ static void extend_deadline(struct coordinator *c)
 
 static void reply_result(struct coordinator *c)
 {
+    if (c->result.reply.err == KV_OK) script_session_publish(&c->scripts);
     if (c->request == NULL) return;
     struct kv_reply reply = c->result.reply;
     struct kv_buf receipt = {0};
@@ -219,6 +221,7 @@ static enum kv_err execute(struct coordinator *c)
     if (context.rule == NULL) return KV_NO_KEYSPACE;
     txn_result_free(&c->result);
     txn_cache_forget_misses(&c->space.cache);
+    script_session_restart(&c->scripts);
     uint64_t began_ns = env_now_ns(c->driver.w->env);
     enum kv_err err = txn_execute(&c->space.plan, &context, c->has_sequence ? c->sequence_sub : NULL, &c->result);
     account_busy(c->driver.w, began_ns);
@@ -380,6 +383,7 @@ static void destroy(struct txn_driver *d)
     struct coordinator *c = coordinator_of(d);
     txn_result_free(&c->result);
     txn_workspace_free(&c->space);
+    script_session_free(&c->scripts);
     free(c);
 }
 
@@ -396,7 +400,8 @@ void txn_coordinate(struct request *r, const struct kv_key_rule *rule, struct tx
     c->request = r;
     c->driver = (struct txn_driver){.ops = &ops, .w = w, .keyspace = r->body.keyspace, .roams = r->body.roams};
     if (plan->body.retention_ms == 0) plan->body.retention_ms = txn_retention_ms(w, r->body.keyspace);
-    plan->scripts = &c->no_scripts;
+    script_session_init(&c->scripts, w->txn->scripts, r->body.keyspace);
+    plan->scripts = &c->scripts.runner;
     txn_workspace_init(&c->space, &c->driver, rule->kind, plan);
     c->deadline_ns = r->deadline_ns;
     c->started_ns = c->phase_started_ns = worker_event_now_ns(w);

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "server/cluster/map.h"
+#include "server/script/script.h"
 #include "server/txn/recovery.h"
 #include "server/txn/txn.h"
 
@@ -24,8 +25,10 @@ static const enum kv_op step_ops[TXN_PHASES] = {
 bool txn_init(struct worker *w)
 {
     w->txn = calloc(1, sizeof *w->txn);
-    if (w->txn != NULL) w->txn->ready_end = &w->txn->ready;
-    return w->txn != NULL;
+    if (w->txn == NULL) return false;
+    w->txn->ready_end = &w->txn->ready;
+    w->txn->scripts = scripts_create(w);
+    return w->txn->scripts != NULL;
 }
 
 void txn_free(struct worker *w)
@@ -37,6 +40,7 @@ void txn_free(struct worker *w)
     }
     kv_buf_free(&w->txn->message);
     kv_map_free(&w->txn->recovering);
+    scripts_destroy(w->txn->scripts);
     free(w->txn);
 }
 

@@ -65,6 +65,7 @@ struct txn_state { /* worker.txn */
     struct txn_driver *all;
     struct txn_driver *ready, **ready_end;
     struct kv_buf message;
+    struct scripts *scripts;
     struct kv_map recovering; /* recovery.c */
     uint64_t recover_ns;
     uint64_t busy_ns, rest_until_ns; /* coordinator.c: pace long executions */

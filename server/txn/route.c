@@ -1,7 +1,9 @@
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
 #include "server/core/feature.h"
+#include "server/script/script.h"
 #include "server/txn/coordinator.h"
+#include "server/txn/driver.h"
 #include "server/txn/txn.h"
 
 /* Decides how a request with several keys runs: as one entry of one partition, coordinated from this node, or key by
@@ -30,6 +32,7 @@ static bool spans_partitions(const struct request *r, const struct kv_key_rule *
 
 static bool is_one_entry(const struct worker *w, const struct txn_plan *plan, struct partition **out)
 {
+    if (plan->has_scripts) return false;
     *out = request_partition(w, plan->keys[0].key);
     for (uint32_t i = 1; i < plan->key_count; i++)
         if (request_partition(w, plan->keys[i].key) != *out) return false;
@@ -40,15 +43,18 @@ static bool refuse_request(struct request *r)
 {
     const struct kv_keyspace *k = keyspaces_find(r->w, r->body.keyspace);
     if (k != NULL && k->mode == KV_MODE_AP)
-        txn_refuse(r, KV_BAD_ARGUMENT, "an AP keyspace has no transactions and no idempotency keys");
-    else if (r->body.args[1].size > KV_TXN_BYTES_MAX) txn_refuse(r, KV_TOO_BIG, "transaction exceeds 15 MiB");
+        txn_refuse(r, KV_BAD_ARGUMENT, "an AP keyspace has no transactions, scripts or idempotency keys");
+    else if (r->body.op == KV_OP_TXN && r->body.args[1].size > KV_TXN_BYTES_MAX)
+        txn_refuse(r, KV_TOO_BIG, "transaction exceeds 15 MiB");
     else return false;
     return true;
 }
 
 enum route_choice txn_route(struct request *r, const struct kv_key_rule *rule, struct partition **out)
 {
-    if (r->body.op != KV_OP_TXN) {
+    if (kv_op_is_script(r->body.op)) {
+        if (refuse_request(r) || !request_own(r)) return ROUTE_TAKEN;
+    } else if (r->body.op != KV_OP_TXN) {
         if (feature_level(r->w) < 2 || !txn_allows(r->body.op) || runs_key_by_key(r) || !spans_partitions(r, rule))
             return ROUTE_DEFAULT;
         if (!request_own(r)) return ROUTE_TAKEN;
@@ -62,6 +68,8 @@ enum route_choice txn_route(struct request *r, const struct kv_key_rule *rule, s
         request_fail(r, KV_BUSY, "out of memory");
     } else if (err != KV_OK) {
         txn_refuse(r, err, plan.error);
+    } else if (plan.key_count == 0 && r->body.sequence != 0 && !plan.is_read_only) {
+        txn_refuse(r, KV_BAD_ARGUMENT, "a script that may be retried must declare a key, which holds its dedup record");
     } else if (is_one_entry(r->w, &plan, out)) {
         route = ROUTE_TO;
     } else if (r->body.hops > 0) { /* the sender coordinates, once it has heard of the split */
@@ -90,6 +98,11 @@ enum route_choice txn_route_step(struct request *r, const struct kv_key_rule *ru
     if (r->internal || r->body.hops > 0) return route_by_key(r, r->body.args[0], out);
     request_fail(r, KV_DENIED, "only a node sends the steps of a transaction");
     return ROUTE_TAKEN;
+}
+
+void txn_script_start(struct request *r)
+{
+    script_command_start(r->w->txn->scripts, r);
 }
 
 enum route_choice txn_route_list(struct request *r, const struct kv_key_rule *rule, struct partition **out)

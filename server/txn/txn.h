@@ -12,11 +12,12 @@ void txn_run(struct worker *w);
 bool txn_has_work(const struct worker *w);        /* for txn_run() */
 void txn_tick(struct worker *w, uint64_t now_ns); /* retries, renewals and recovery */
 
-/* op_handler.route of TXN and of commands with several keys, of the steps, and of TXLIST. */
+/* op_handler.route of TXN, of scripts and of commands with several keys, of the steps, and of TXLIST. */
 enum route_choice txn_route(struct request *r, const struct kv_key_rule *rule, struct partition **out);
 enum route_choice txn_route_step(struct request *r, const struct kv_key_rule *rule, struct partition **out);
 enum route_choice txn_route_list(struct request *r, const struct kv_key_rule *rule, struct partition **out);
 void txn_watch_start(struct request *r); /* op_handler.start of TXWATCH */
+void txn_script_start(struct request *r); /* of SCRIPT and SCRIPTRELAY */
 bool txn_before_propose(struct group *g, struct request *r, struct kv_buf *argument); /* of TXN */
 bool txn_refuse_retention(struct request *r); /* op_handler.refuse of KSCREATE and KSALTER */
 #endif

@@ -63,6 +63,8 @@ static const struct op_handler handlers[KV_OP_CODE_MAX + 1] = {
     [KV_OP_TXSTATUS] = {.route = txn_route_step},
     [KV_OP_TXREAD] = {.route = txn_route_step},
     [KV_OP_TXFETCH] = {.route = txn_route_step},
+    [KV_OP_SCRIPT] = {.start = txn_script_start},
+    [KV_OP_SCRIPTRELAY] = {.start = txn_script_start},
     [KV_OP_KSNODE] = {.refuse = jobs_refuse},
     [KV_OP_JOBSET] = {.refuse = jobs_refuse},
     [KV_OP_JOBOPEN] = {.refuse = jobs_refuse_saga},

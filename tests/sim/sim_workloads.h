@@ -7,6 +7,7 @@
     X(feed, 20, "a change feed through splits, merges and moves; no gap and no repeat")                                \
     X(bank, 20, "transfers across partitions over libkv, with idempotency keys")                                       \
     X(saga, 15, "sagas over two keyspaces: all steps done, or all compensated, each once")                             \
+    X(scripts, 15, "Lua scripts with undeclared keys, and LMOVE, over long lists in several partitions")               \
     X(quorum, 20, "a strict AP keyspace with R + W > N; a read sees every completed write")                            \
     X(crdt, 25, "siblings, counters, sets, last-write-wins; convergence, no loss, no resurrection")                    \
     /* end of table */

@@ -1,0 +1,221 @@
+#include <inttypes.h>
+#include <stdlib.h>
+
+#include "client/base/hash.h"
+#include "client/wire/resp.h"
+#include "server/pubsub/pubsub.h"
+#include "server/script/script_impl.h"
+
+/* EVAL and its relatives. A compiled script is kept in Lua's registry under its SHA-1. */
+enum { ELECTION_SHARE = 3 }; /* scripts hold up the event loop for at most this part of raft.election */
+static const char CHUNK_NAME[] = "@user_script";
+
+struct scripts *scripts_create(struct worker *w)
+{
+    struct scripts *s = calloc(1, sizeof *s);
+    if (s != NULL) s->w = w;
+    return s;
+}
+
+void scripts_destroy(struct scripts *s)
+{
+    if (s == NULL) return;
+    if (s->has_sandbox) sandbox_free(&s->sandbox);
+    script_sources_clear(&s->sources);
+    kv_buf_free(&s->args);
+    kv_buf_free(&s->reply);
+    free(s);
+}
+
+static uint64_t time_limit_ns(const struct scripts *s)
+{
+    return s->w->config->raft_election / ELECTION_SHARE;
+}
+
+/* ---- inside the sandbox ---- */
+
+/* Replies with the text on top, as an error. */
+static void reply_error(lua_State *L, struct script_run *r)
+{
+    struct kv_slice text = convert_text(L, -1);
+    watchdog_shield(&sandbox_of(L)->watchdog);
+    convert_put_line(&r->scripts->reply, RESP_ERROR, text);
+    watchdog_unshield(&sandbox_of(L)->watchdog);
+}
+
+/* The message handler: makes the text of an error, with the line of the script that caused it. */
+static int describe_error(lua_State *L)
+{
+    const struct script_run *r = sandbox_of(L)->context;
+    bool has_code = lua_istable(L, 1);
+    if (has_code) {
+        lua_pushliteral(L, "err");
+        lua_rawget(L, 1);
+    }
+    const char *text = lua_tostring(L, -1);
+    lua_Debug frame = {.currentline = 0};
+    for (int level = 1; frame.currentline <= 0 && lua_getstack(L, level, &frame) != 0; level++)
+        lua_getinfo(L, "l", &frame);
+    lua_pushfstring(L, "%s%s script: %s, on %s:%d.", has_code && text != NULL ? "" : "ERR ",
+                    text != NULL ? text : "unknown error", r->sha.text, CHUNK_NAME, frame.currentline);
+    return 1;
+}
+
+static void set_arguments(lua_State *L, const char *name, const struct kv_slice *args, uint32_t count)
+{
+    lua_createtable(L, (int)count, 0);
+    for (uint32_t i = 0; i < count; i++) {
+        lua_pushlstring(L, (const char *)args[i].data, args[i].size);
+        lua_rawseti(L, -2, (int)i + 1);
+    }
+    sandbox_set_global(L, name);
+}
+
+static bool push_compiled(lua_State *L, struct script_run *r)
+{
+    lua_getfield(L, LUA_REGISTRYINDEX, r->sha.text);
+    if (!lua_isnil(L, -1)) return true;
+    lua_pop(L, 1);
+    if (sandbox_load(L, r->source, CHUNK_NAME) != 0) {
+        lua_pushfstring(L, "ERR Error compiling script (new function): %s", lua_tostring(L, -1));
+        reply_error(L, r);
+        return false;
+    }
+    lua_pushvalue(L, -1);
+    lua_setfield(L, LUA_REGISTRYINDEX, r->sha.text);
+    return true;
+}
+
+static int compile_and_call(lua_State *L)
+{
+    struct sandbox *box = sandbox_of(L);
+    struct script_run *r = box->context;
+    lua_pushcfunction(L, describe_error);
+    r->is_compiled = push_compiled(L, r);
+    if (!r->is_compiled || r->session == NULL) return 0;
+    const struct kv_txn_command *c = r->eval;
+    uint32_t key_count = kv_op_key_args(kv_op_info(c->op), c->args, c->arg_count).count;
+    set_arguments(L, "KEYS", c->args + 2, key_count);
+    set_arguments(L, "ARGV", c->args + 2 + key_count, c->arg_count - 2 - key_count);
+    if (lua_pcall(L, 0, 1, 1) != 0) {
+        reply_error(L, r);
+        return 0;
+    }
+    watchdog_shield(&box->watchdog);
+    bool fits = convert_to_reply(L, r->protocol, &r->scripts->reply);
+    watchdog_unshield(&box->watchdog);
+    if (fits || sandbox_is_ending(L)) return 0;
+    r->limit = "returns more than 15 MiB, or more than 64 levels of tables";
+    return sandbox_halt(L);
+}
+
+/* ---- running ---- */
+
+/* "#!lua flags=no-writes,.." on the first line. The line break stays, so that lines keep their numbers. */
+static const char *take_shebang(struct script_run *r)
+{
+    struct kv_slice s = r->source;
+    if (s.size < 2 || memcmp(s.data, "#!", 2) != 0) return NULL;
+    const uint8_t *end = memchr(s.data, '\n', s.size);
+    if (end == NULL) return "ERR Invalid script shebang";
+    size_t size = (size_t)(end - s.data);
+    if (size < 5 || memcmp(s.data, "#!lua", 5) != 0 || s.data[5] > ' ')
+        return "ERR Unexpected engine in script shebang";
+    if (memmem(s.data, size, "no-writes", strlen("no-writes")) != NULL) r->is_read_only = true;
+    r->source = kv_slice(end, s.size - size);
+    return NULL;
+}
+
+/* Appends the script's reply. KV_TOO_BIG: that names a limit. KV_CLOSED: the execution has ended, and there is none. */
+static enum kv_err run_source(struct script_run *r, uint64_t seed, uint64_t *left_ns, struct kv_buf *out)
+{
+    struct scripts *s = r->scripts;
+    struct kv_slice whole = r->source;
+    const char *error = take_shebang(r);
+    if (!s->has_sandbox) s->has_sandbox = sandbox_init(&s->sandbox, script_open_redis);
+    if (!s->has_sandbox) error = "ERR the node cannot create the timer that scripts need";
+    if (error != NULL) {
+        resp_put_error(out, "%s", error);
+        return KV_OK;
+    }
+    kv_buf_clear(&s->reply);
+    s->sandbox.random = seed;
+    enum sandbox_outcome outcome = sandbox_run(&s->sandbox, compile_and_call, r, left_ns);
+    if (r->is_compiled && !script_sources_add(&s->sources, &r->sha, whole)) outcome = SANDBOX_NO_MEMORY;
+    if (outcome == SANDBOX_RETURNED && !s->reply.failed) kv_buf_append_slice(out, kv_buf_slice(&s->reply));
+    else if (outcome == SANDBOX_NO_TIME)
+        resp_put_error(out, "ERR script ran for more than %" PRIu64 " ms, a third of raft.election (applied: no)",
+                       time_limit_ns(s) / KV_MS(1));
+    else if (outcome != SANDBOX_HALTED)
+        resp_put_error(out, "ERR script needs more than %d MiB of memory (applied: no)",
+                       SANDBOX_MEMORY_BYTES_MAX >> 20);
+    else if (r->limit != NULL) resp_put_error(out, "ERR script %s (applied: no)", r->limit);
+    else return KV_CLOSED;
+    bool is_whole = outcome == SANDBOX_RETURNED && !s->reply.failed;
+    kv_buf_clear(&s->reply);
+    kv_buf_shrink(&s->reply, 64 << 10);
+    return is_whole ? KV_OK : KV_TOO_BIG;
+}
+
+bool script_load(struct scripts *s, struct kv_slice source, struct script_sha *sha, struct kv_buf *out)
+{
+    struct script_run r = {.scripts = s, .sha = script_sha_of(source), .source = source};
+    uint64_t left_ns = time_limit_ns(s);
+    *sha = r.sha;
+    return run_source(&r, 0, &left_ns, out) == KV_OK && r.is_compiled;
+}
+
+static enum kv_err evaluate(struct txn_scripts *runner, struct txn_execution *e, const struct kv_txn_command *eval,
+                            struct kv_buf *reply)
+{
+    struct script_session *session = container_of(runner, struct script_session, runner);
+    struct script_run r = {.scripts = session->scripts,
+                           .session = session,
+                           .execution = e,
+                           .eval = eval,
+                           .source = eval->args[0],
+                           .is_read_only = kv_op_info(eval->op)->kind == KV_OP_KIND_R,
+                           .protocol = 2};
+    if (eval->op == KV_OP_EVAL || eval->op == KV_OP_EVAL_RO) {
+        r.sha = script_sha_of(r.source);
+    } else if (!script_sha_parse(eval->args[0], &r.sha) ||
+               !script_sources_find(&r.scripts->sources, &r.sha, &r.source)) {
+        resp_put_error(reply, "NOSCRIPT No matching script. Please use EVAL.");
+        return KV_OK;
+    }
+    session->script_count++;
+    uint64_t seed =
+        kv_hash64(kv_slice(&session->script_count, sizeof session->script_count), txn_execution_context(e)->seed);
+    return run_source(&r, seed, &session->left_ns, reply);
+}
+
+/* ---- sessions ---- */
+
+void script_session_init(struct script_session *s, struct scripts *scripts, uint32_t keyspace)
+{
+    *s = (struct script_session){.runner.run = evaluate, .scripts = scripts, .keyspace = keyspace};
+}
+
+void script_session_restart(struct script_session *s)
+{
+    s->left_ns = time_limit_ns(s->scripts);
+    s->script_count = 0;
+    kv_buf_clear(&s->messages);
+}
+
+void script_session_publish(struct script_session *s)
+{
+    struct kv_slice rest = kv_buf_slice(&s->messages);
+    struct resp_value v[3]; /* is_sharded, channel, payload */
+    while (rest.size > 0) {
+        for (int i = 0; i < 3; i++) (void)resp_next(&rest, SIZE_MAX, &v[i]);
+        (void)pubsub_publish(s->scripts->w,
+                             &(struct pubsub_message){s->keyspace, v[0].number != 0, v[1].text, v[2].text});
+    }
+    kv_buf_clear(&s->messages);
+}
+
+void script_session_free(struct script_session *s)
+{
+    kv_buf_free(&s->messages);
+}

@@ -1,0 +1,30 @@
+#ifndef SERVER_SCRIPT_H
+#define SERVER_SCRIPT_H
+#include "server/commands/txn_plan.h"
+#include "server/core/node.h"
+
+/* Lua scripts (docs/scripting.md). A script runs at the coordinator of its transaction, perhaps several times, and
+ * only its effects are logged: Lua's table order and its limits would differ between replicas. */
+struct scripts;                                   /* a worker's interpreter and the scripts it knows */
+struct scripts *scripts_create(struct worker *w); /* NULL: out of memory */
+void scripts_destroy(struct scripts *s);
+
+/* The scripts of one transaction. */
+struct script_session {
+    struct txn_scripts runner; /* for txn_plan.scripts */
+    /* private */
+    struct scripts *scripts;
+    uint32_t keyspace;
+    uint64_t left_ns;       /* of processor time, in this execution */
+    uint32_t script_count;  /* run in this execution */
+    struct kv_buf messages; /* published in this execution: whether it is sharded, channel and payload, as RESP */
+};
+void script_session_init(struct script_session *s, struct scripts *scripts, uint32_t keyspace);
+void script_session_restart(struct script_session *s); /* before each execution */
+void script_session_publish(struct script_session *s); /* once the last execution has committed */
+void script_session_free(struct script_session *s);
+
+/* SCRIPT, and SCRIPTRELAY, by which it reaches the other nodes. Finishes the request sooner or later. */
+struct request;
+void script_command_start(struct scripts *s, struct request *r);
+#endif

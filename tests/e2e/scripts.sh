@@ -1,0 +1,16 @@
+#!/bin/sh
+# Lua scripts through redis-py: replies compared with redis-server, atomicity, limits and the sandbox.
+# test: quick two-workers
+. "$(dirname "$0")/lib.sh"
+/usr/bin/python3 -c 'import redis' 2>/dev/null || { echo "skipped: no redis-py here"; exit 0; }
+redis-server --port $((P + 9)) --bind 127.0.0.1 --save '' --dir "$T" >"$T/redis.log" &
+started="$started $!"
+cluster up --nodes 3 --base-port "$P" >/dev/null || die "the cluster does not start"
+until_ok 10 redis-cli -p $((P + 9)) ping || die "redis-server does not start"
+timeout 200 /usr/bin/python3 tests/e2e/scripts.py "$P" $((P + 9)) "$(sized 5 100)" || die "redis-py"
+printf 'EVAL "return redis.call(\\"incr\\", KEYS[1] .. 1)" 1 file\n' >"$T/txn"
+for _ in 1 2; do
+    expect "a script under an idempotency key" 1 "$(kvctl --timeout 30s txn "$T/txn" --idempotency-key once)"
+done
+is_unlocked() { [ "$(kvctl txn list | wc -l)" = 1 ]; }
+until_ok 10 is_unlocked || die "a lock is left"
