@@ -22,7 +22,7 @@
  * KV_APPLIED_MAYBE means that it may have taken effect, or may still, once.
  *
  * Reads are linearizable unless `level` says otherwise. AP keyspaces differ in both respects: see kv_quorum.h.
- * Limits: keys KV_USER_KEY_BYTES_MAX (480), values 1 MiB unless the cluster says otherwise.
+ * Limits: keys KV_USER_KEY_BYTES_MAX (65535), values 1 MiB unless the cluster says otherwise.
  * The asynchronous face, for event loops and simulators, is kv_client.h. */
 enum { KV_TEXT_BYTES = 400,
        KV_ADDRESSES_MAX = 16,
@@ -117,6 +117,7 @@ struct kv_row {
     struct kv_slice key, value; /* valid until the next call on the handle */
     struct kv_version version;
     uint64_t expire_ms;
+    struct kv_slice type; /* empty for a string; else "hash", "list", "set", "zset" or "stream", and no value */
 };
 struct kv_scan_options {
     struct kv_slice prefix;   /* only keys that begin with it; empty: all */

@@ -50,7 +50,7 @@ static const char *next_action(enum kv_op op, enum kv_err err, bool maybe)
     case KV_DENIED: return "ask for a key with the role this needs";
     case KV_WRONG_CLUSTER: return "check the addresses and the cluster's name and id";
     case KV_VERSION: return "use a client of the cluster's version";
-    case KV_TOO_BIG: return "keys end at 480 bytes, values at the keyspace's limit (1 MiB by default)";
+    case KV_TOO_BIG: return "keys end at 65535 bytes, values at the keyspace's limit (1 MiB by default)";
     case KV_CORRUPT:
     case KV_IO:
     case KV_POISONED:
@@ -275,6 +275,8 @@ enum kv_err kv_scan_row(struct kv_slice *rows, struct kv_row *out)
     if (rows->size == 0) return KV_NOT_FOUND;
     for (int i = 0; i < 4; i++)
         if (resp_next(rows, SIZE_MAX, &v[i]) != KV_OK) return KV_MALFORMED;
+    out->type = v[1].type == RESP_STATUS ? v[1].text : kv_str("");
+    if (out->type.size > 0) v[1] = (struct resp_value){.type = RESP_BULK, .text = kv_str("")};
     for (int i = 0; i < 3; i++)
         if (v[i].type != RESP_BULK || v[i].is_null) return KV_MALFORMED;
     if (v[3].type != RESP_INTEGER || v[3].number < 0) return KV_MALFORMED;

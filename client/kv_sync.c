@@ -416,9 +416,10 @@ void kv_scan_close(struct kv_scan *s)
     free(s);
 }
 
+/* As much of it as encoded keys are ordered by. */
 static void key_append(struct kv_key *k, struct kv_slice user)
 {
-    size_t room = sizeof k->bytes - k->size, size = user.size < room ? user.size : room;
+    size_t size = user.size < KV_SHORT_KEY_BYTES_MAX ? user.size : KV_SHORT_KEY_BYTES_MAX;
     if (size > 0) memcpy(k->bytes + k->size, user.data, size);
     k->size = (uint16_t)(k->size + size);
 }
@@ -448,7 +449,8 @@ static void scan_bounds(const struct kv_scan *s, const struct kv_key_rule *rule,
         key_append(from, s->from.size > 0 ? s->from : s->prefix);
         if (s->to.size > 0) {
             key_append(&k, s->to);
-            *end = k;
+            if (s->to.size > KV_SHORT_KEY_BYTES_MAX) prefix_end(&k, KEYSPACE_BYTES, end);
+            else *end = k;
         } else if (s->prefix.size > 0) {
             prefix_end(from, KEYSPACE_BYTES, end);
         }
@@ -465,6 +467,7 @@ static void scan_bounds(const struct kv_scan *s, const struct kv_key_rule *rule,
         return;
     }
     *from = k;
+    if (s->prefix.size > KV_SHORT_KEY_BYTES_MAX) from->size -= KV_KEY_DIGEST_BYTES;
     prefix_end(from, 0, end);
 }
 

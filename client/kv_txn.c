@@ -141,9 +141,9 @@ enum kv_err kv_txn_command(struct kv_txn *t, enum kv_op op, const struct kv_slic
     if (info == NULL && t->err == KV_OK) t->err = KV_BAD_ARGUMENT;
     const struct kv_slice *kept = add_command(t, op, args, arg_count);
     if (kept == NULL || info == NULL || info->kind != KV_OP_KIND_W) return t->err;
-    uint32_t first, step, count = kv_op_keys(info, arg_count, &first, &step);
-    for (uint32_t i = 0; i < count; i++)
-        learn(t, (struct known){.key = kept[first + i * step], .state = KNOWN_AT_COMMIT});
+    struct kv_keys keys = kv_op_key_args(info, kept, arg_count);
+    for (uint32_t i = 0; i < keys.count; i++)
+        learn(t, (struct known){.key = kv_keys_at(&keys, i), .state = KNOWN_AT_COMMIT});
     return t->err;
 }
 

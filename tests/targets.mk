@@ -19,6 +19,8 @@ soak: ## the long tests with fresh seeds; PARTS="tests clang lint sanitize seeds
 compat: deps-test ## upgrade from the last release, built from git history, and run its clients
 	@JOBS=$(JOBS) sh tests/release.sh $(RELEASE) $(RELEASE_BUILD)
 	+@$(call run_tests,compat,$(T))
+apps: deps-test ## redis-py, Celery, RQ, ioredis and BullMQ on three nodes, also while leaders are killed
+	+@$(call run_tests,soak,apps)
 check: layers ## layers, and both compilers without a warning
 	@$(MAKE) --no-print-directory -s -j$(JOBS) BUILD=$(BUILD)/clang CC=clang WERROR=1 all
 layers: ## fail if a file reaches above its layer
@@ -70,4 +72,4 @@ $(e2e_shims): $(BUILD)/%.so: tests/shim/%.c
 	$(CC) -std=c11 -D_GNU_SOURCE -g -O2 $(WARN) -fPIC -shared -o $@ $<
 
 .PHONY: e2e-built tests-built unit soak compat check layers sanitize sanitize-quick tsan bench bench-bounds
-.PHONY: lint tidy fuzz fuzz-built sim mutants
+.PHONY: apps lint tidy fuzz fuzz-built sim mutants

@@ -1,8 +1,10 @@
 #include "client/base/key.h"
 
 #include "client/base/endian.h"
+#include "client/base/text.h"
 
 #include <assert.h>
+#include <sodium.h>
 #include <stdlib.h>
 
 static_assert(KV_SLOTS == 16384, "as Redis Cluster; the mask below needs a power of two");
@@ -61,13 +63,22 @@ uint16_t kv_slot(struct kv_slice user_key)
     return crc16(key_hashtag(user_key)) & (KV_SLOTS - 1);
 }
 
+static void put_user_key(struct kv_key *out, size_t at, struct kv_slice user_key)
+{
+    size_t size = user_key.size < KV_SHORT_KEY_BYTES_MAX ? user_key.size : KV_SHORT_KEY_BYTES_MAX;
+    if (size > 0) memcpy(out->bytes + at, user_key.data, size);
+    out->size = (uint16_t)(at + size);
+    if (size == user_key.size) return;
+    crypto_generichash(out->bytes + out->size, KV_KEY_DIGEST_BYTES, user_key.data, user_key.size, NULL, 0);
+    out->size += KV_KEY_DIGEST_BYTES;
+}
+
 enum kv_err kv_key_hash(uint32_t keyspace, struct kv_slice user_key, struct kv_key *out)
 {
     if (user_key.size > KV_USER_KEY_BYTES_MAX) return KV_TOO_BIG;
     be32_put(out->bytes, keyspace);
     be16_put(out->bytes + 4, kv_slot(user_key));
-    if (user_key.size > 0) memcpy(out->bytes + 6, user_key.data, user_key.size);
-    out->size = (uint16_t)(6 + user_key.size);
+    put_user_key(out, 6, user_key);
     return KV_OK;
 }
 
@@ -75,8 +86,7 @@ enum kv_err kv_key_range(uint32_t keyspace, struct kv_slice user_key, struct kv_
 {
     if (user_key.size > KV_USER_KEY_BYTES_MAX) return KV_TOO_BIG;
     be32_put(out->bytes, keyspace);
-    if (user_key.size > 0) memcpy(out->bytes + 4, user_key.data, user_key.size);
-    out->size = (uint16_t)(4 + user_key.size);
+    put_user_key(out, 4, user_key);
     return KV_OK;
 }
 
@@ -146,8 +156,7 @@ enum kv_err kv_key_encode(const struct kv_key_rule *rule, struct kv_slice user_k
     if (user_key.size > KV_USER_KEY_BYTES_MAX) return KV_TOO_BIG;
     if (!bucket_of(rule, user_key, &bucket)) return KV_NOT_FOUND;
     kv_key_bucket_start(rule->keyspace, bucket, out);
-    if (user_key.size > 0) memcpy(out->bytes + 6, user_key.data, user_key.size);
-    out->size = (uint16_t)(6 + user_key.size);
+    put_user_key(out, 6, user_key);
     return KV_OK;
 }
 
@@ -202,4 +211,11 @@ bool kv_name_is_valid(struct kv_slice name)
         if (!letter && (i == 0 || !other)) return false;
     }
     return true;
+}
+
+uint32_t kv_database_number(struct kv_slice name)
+{
+    uint64_t number;
+    if (name.size < 3 || memcmp(name.data, "db", 2) != 0) return 0;
+    return kv_parse_u64(kv_slice(name.data + 2, name.size - 2), &number) && number <= KV_DATABASE_MAX ? (uint32_t)number : 0;
 }

@@ -6,11 +6,16 @@
 /* Encoded keys (DESIGN 3): keyspace id (4 B, big-endian), then for hash
  * keyspaces the slot (2 B, big-endian), for list keyspaces the bucket (2 B,
  * big-endian), for range keyspaces nothing, then the user key. Every partition
- * of every kind is one contiguous range of encoded keys. */
+ * of every kind is one contiguous range of encoded keys.
+ *
+ * LMDB limits the size of a key, so a user key over KV_SHORT_KEY_BYTES_MAX is encoded as that many bytes and a digest
+ * of all of it. Its row holds the whole key (value.h). Such long keys need feature level 2 and a CP keyspace. */
 enum {
-    KV_USER_KEY_BYTES_MAX = 480,
+    KV_USER_KEY_BYTES_MAX = 65535,
+    KV_SHORT_KEY_BYTES_MAX = 480, /* also the limit of a partition boundary */
+    KV_KEY_DIGEST_BYTES = 20,     /* BLAKE2b */
     KV_KEY_PREFIX_BYTES_MAX = 6,
-    KV_KEY_BYTES_MAX = KV_USER_KEY_BYTES_MAX + KV_KEY_PREFIX_BYTES_MAX,
+    KV_KEY_BYTES_MAX = KV_KEY_PREFIX_BYTES_MAX + KV_SHORT_KEY_BYTES_MAX + KV_KEY_DIGEST_BYTES,
     KV_SLOTS = 16384,
     KV_KEYSPACE_SYSTEM = 0,  /* partition 0; range partitioned, never addressed by users */
     KV_KEYSPACE_DEFAULT = 1, /* "default": hash, 16384 slots */
@@ -63,7 +68,7 @@ struct kv_key_rule {
 };
 /* KV_TOO_BIG: the user key; KV_NOT_FOUND: a label nobody listed. `out` is untouched then. */
 enum kv_err kv_key_encode(const struct kv_key_rule *rule, struct kv_slice user_key, struct kv_key *out);
-struct kv_slice kv_key_user(enum kv_key_kind kind, struct kv_slice encoded); /* the user key inside */
+struct kv_slice kv_key_user(enum kv_key_kind kind, struct kv_slice encoded); /* the user key inside, as encoded */
 struct kv_slice kv_key_label(const struct kv_key_rule *rule, struct kv_slice user_key);
 /* All keys of the keyspace lie in [start, end). */
 void kv_key_start(enum kv_key_kind kind, uint32_t keyspace, struct kv_key *out);
@@ -72,6 +77,9 @@ void kv_key_bucket_start(uint32_t keyspace, uint16_t bucket, struct kv_key *out)
 void kv_labels_sort(struct kv_label *labels, uint32_t count);
 /* A name: a letter, then letters, digits, '-', '_', '.'; so it is no number and needs no quotes. */
 bool kv_name_is_valid(struct kv_slice name);
+/* Redis's databases 1 to 15 are the keyspaces db1 to db15. Returns 0 for any other name. */
+enum { KV_DATABASE_MAX = 15 };
+uint32_t kv_database_number(struct kv_slice name);
 extern const struct kv_key_rule kv_key_rule_system, kv_key_rule_default;
 
 static inline struct kv_slice kv_key_slice(const struct kv_key *k)

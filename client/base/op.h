@@ -195,6 +195,9 @@
     X(FEEDREAD, 209, R, 3, 3, 0, 0, 0) /* nodes only: two encoded keys, query (server/group/feed_log.h) */ \
     X(FEEDSYNC, 210, W, 3, 3, 0, 0, 0) /* nodes only: encoded key, version and retention ms of the feed; trims it */
 
+/* Numbered databases. */
+#define KV_OPS_DATABASES(X) X(KVDATABASE, 240, R, 1, 1, 0, 0, 0) /* server/control/databases.h */
+
 /* Fault injection: codes 184 to 187. */
 #define KV_OPS_FAULT(X) X(KVFAULT, 184, A, 1, 4, 0, 0, 0) /* server/admin/fault_command.h */
 
@@ -219,6 +222,7 @@
     KV_OPS_QUORUM(X) \
     KV_OPS_TXN(X) \
     KV_OPS_SCRIPT(X) \
+    KV_OPS_DATABASES(X) \
     KV_OPS_COLLECTIONS(X) \
     KV_OPS_FAULT(X) \
     KV_OPS_MONITOR(X) \

@@ -546,7 +546,7 @@ static enum kv_err keyspace_read(const Kv__Wire__Keyspace *m, struct kv_arena *a
     out->has_stores = m->n_stores > 0 && m->n_stores == m->n_nodes;
     for (uint32_t i = 0; out->has_stores && i < out->node_count; i++) out->stores[i] = m->stores[i];
     for (uint32_t i = 0; i < out->split_count; i++) {
-        if (m->splits[i].len > KV_USER_KEY_BYTES_MAX) return KV_TOO_BIG;
+        if (m->splits[i].len > KV_SHORT_KEY_BYTES_MAX) return KV_TOO_BIG;
         out->splits[i] = kv_proto_slice(m->splits[i]);
     }
     for (uint32_t i = 0; i < out->group_count; i++) {

@@ -109,6 +109,7 @@ struct need need_of(const struct kv_request *q)
     case RULE_ADMIN_WRITE: cluster.audit = AUDIT_ALWAYS; return cluster;
     case RULE_DEFAULT: break;
     }
+    if (q->op == KV_OP_KVDATABASE) cluster.right = RIGHT_WRITE; /* whoever may write every keyspace */
     if (q->op == KV_OP_KVHOT) return (struct need){NEED_KEYSPACE, RIGHT_READ, .keyspace = keyspace_of_number(q, 1)};
     if (q->op == KV_OP_KVREPAIR) cluster.keyspace = keyspace_of_number(q, 0);
     bool is_polling = q->op == KV_OP_KVREPAIR && q->arg_count == 1;

@@ -13,7 +13,7 @@
  * can then separate elements from their key only if its user part is longer than that or ends in a zero byte. */
 enum {
     ELEMENT_ANCHOR_BYTES = 128,
-    ELEMENT_DIGEST_BYTES = 20, /* BLAKE2b */
+    ELEMENT_DIGEST_BYTES = KV_KEY_DIGEST_BYTES,
     ELEMENT_PREFIX_BYTES_MAX = KV_KEY_PREFIX_BYTES_MAX + ELEMENT_ANCHOR_BYTES + ELEMENT_DIGEST_BYTES,
     ELEMENT_NAME_BYTES = 256 /* a longer name is stored in a key as that many bytes and its digest */
 };

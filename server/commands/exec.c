@@ -30,6 +30,15 @@ bool exec_runs(enum kv_op op)
     return (unsigned)op <= KV_OP_CODE_MAX && commands[op] != NULL;
 }
 
+bool exec_removes_elements(enum kv_op op)
+{
+    static const enum kv_op ops[] = {KV_OP_SREM,  KV_OP_SPOP, KV_OP_HDEL, KV_OP_LPOP, KV_OP_RPOP,  KV_OP_LMPOP,
+                                     KV_OP_LTRIM, KV_OP_ZREM, KV_OP_XDEL, KV_OP_XACK, KV_OP_XTRIM};
+    for (size_t i = 0; i < sizeof ops / sizeof ops[0]; i++)
+        if (op == ops[i]) return true;
+    return op >= KV_OP_ZREMRANGEBYRANK && op <= KV_OP_ZMPOP;
+}
+
 void exec_free(struct exec *x)
 {
     free(x->ops);
@@ -63,6 +72,7 @@ static void finish(struct exec *x)
     if (x->refused != KV_OK) x->reply->size = x->reply_end;
     if (x->refused != KV_OK || x->failed != KV_OK) x->op_count = x->born_count = 0;
     x->plain_key = NULL;
+    x->long_keys = NULL;
     if (x->scratch.used == 0) return;
     if (x->probing || x->scratch.size > SCRATCH_KEPT_BYTES) kv_arena_free(&x->scratch);
     else kv_arena_reset(&x->scratch);
@@ -146,18 +156,54 @@ enum kv_err exec_check(enum kv_op op, const struct kv_slice *args, uint32_t arg_
     return x.refused;
 }
 
+struct exec_long_key {
+    struct exec_long_key *older;
+    struct kv_slice user_key;
+    uint8_t digest[KV_KEY_DIGEST_BYTES];
+};
+
+static const uint8_t *digest_of(const struct kv_key *key)
+{
+    return key->bytes + key->size - KV_KEY_DIGEST_BYTES;
+}
+
+/* Rows are written by their encoded key, and must hold what that leaves out. */
+static bool long_key_keep(struct exec *x, struct kv_slice user_key, const struct kv_key *key)
+{
+    struct exec_long_key *kept = kv_arena_alloc(&x->scratch, sizeof *kept);
+    if (kept == NULL) {
+        x->failed = KV_IO;
+        return false;
+    }
+    *kept = (struct exec_long_key){.older = x->long_keys, .user_key = user_key};
+    memcpy(kept->digest, digest_of(key), sizeof kept->digest);
+    x->long_keys = kept;
+    return true;
+}
+
+static struct kv_slice long_key_of(const struct exec *x, const struct kv_key *key)
+{
+    if (key->size <= KV_KEY_PREFIX_BYTES_MAX + KV_SHORT_KEY_BYTES_MAX) return kv_slice(NULL, 0);
+    const struct exec_long_key *kept = x->long_keys;
+    while (kept != NULL && memcmp(kept->digest, digest_of(key), sizeof kept->digest) != 0) kept = kept->older;
+    assert(kept != NULL); /* exec_key() encoded it */
+    return kept->user_key;
+}
+
 bool exec_key(struct exec *x, struct kv_slice user_key, struct kv_key *out)
 {
     if (x->plain_key == out) x->plain_key = NULL;
+    bool is_long = user_key.size > KV_SHORT_KEY_BYTES_MAX;
+    int bytes_max = x->feature < 2 ? KV_SHORT_KEY_BYTES_MAX : KV_USER_KEY_BYTES_MAX;
     /* A check needs no encoded key: it stops before anybody reads it. */
-    if (x->probing && user_key.size <= KV_USER_KEY_BYTES_MAX) return true;
-    if (x->known_key != NULL && user_key.data == x->known.data && user_key.size == x->known.size) {
+    if (x->probing && user_key.size <= (size_t)bytes_max) return true;
+    if (!is_long && x->known_key != NULL && user_key.data == x->known.data && user_key.size == x->known.size) {
         memcpy(out->bytes, x->known_key->bytes, x->known_key->size);
         out->size = x->known_key->size;
         return true;
     }
-    enum kv_err err = kv_key_encode(x->rule, user_key, out);
-    if (err == KV_OK) return true;
+    enum kv_err err = user_key.size > (size_t)bytes_max ? KV_TOO_BIG : kv_key_encode(x->rule, user_key, out);
+    if (err == KV_OK) return !is_long || long_key_keep(x, user_key, out);
     if (err == KV_NOT_FOUND) { /* routed by another list of labels than this partition's */
         struct kv_slice label = kv_key_label(x->rule, user_key);
         return exec_refuse(x, KV_BAD_ARGUMENT, "ERR label '%.*s' is not listed in this partition%s",
@@ -165,7 +211,7 @@ bool exec_key(struct exec *x, struct kv_slice user_key, struct kv_key *out)
                            label.size == 0 ? "" : (const char *)label.data, x->is_write ? " (applied: no)" : "");
     }
     return exec_refuse(x, KV_TOO_BIG, "ERR key exceeds maximum allowed size of %d bytes%s",
-                       KV_USER_KEY_BYTES_MAX, x->is_write ? " (applied: no)" : "");
+                       bytes_max, x->is_write ? " (applied: no)" : "");
 }
 
 bool exec_load(struct exec *x, struct kv_slice user_key, struct exec_entry *e)
@@ -278,8 +324,12 @@ static void drop_collection(struct exec *x, const struct kv_key *key)
 
 static uint8_t *row_begin(struct exec *x, const struct kv_key *key, size_t size)
 {
-    uint8_t *room = exec_add_change(x, STORE_PUT, STORE_DATA, kv_key_slice(key), VALUE_HEADER_BYTES + size);
-    return room == NULL ? NULL : room + VALUE_HEADER_BYTES;
+    if (x->probing) return NULL;
+    struct kv_slice long_key = long_key_of(x, key);
+    size_t offset = VALUE_HEADER_BYTES + long_key.size;
+    uint8_t *room = exec_add_change(x, STORE_PUT, STORE_DATA, kv_key_slice(key), offset + size);
+    if (room != NULL && long_key.size > 0) memcpy(room + VALUE_HEADER_BYTES, long_key.data, long_key.size);
+    return room == NULL ? NULL : room + offset;
 }
 
 uint8_t *exec_put_begin(struct exec *x, const struct kv_key *key, size_t size)
@@ -297,13 +347,16 @@ static void row_end(struct exec *x, const struct kv_key *key, enum value_type ty
     assert(x->op_count > 0 && x->ops[x->op_count - 1].kind == STORE_PUT);
     size_t size = x->ops[x->op_count - 1].row.value.size;
     uint8_t *row = x->rows->data + x->rows->start + x->op_offsets[x->op_count - 1] + key->size;
+    struct kv_slice long_key = long_key_of(x, key);
+    size_t offset = VALUE_HEADER_BYTES + long_key.size;
     struct value v = {
         .type = type,
         .flags = flags,
         .version_epoch = x->version.epoch,
         .version_index = x->version.index,
         .expire_ms = expire_ms,
-        .payload = kv_slice(row + VALUE_HEADER_BYTES, size - VALUE_HEADER_BYTES),
+        .payload = kv_slice(row + offset, size - offset),
+        .long_key = long_key,
     };
     value_header_write(kv_key_slice(key), &v, row);
     x->read_version = x->version;

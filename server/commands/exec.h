@@ -69,6 +69,7 @@ struct exec {
     struct kv_arena born_memory;   /* private: what they borrow; until the next run */
     struct kv_arena scratch;       /* private: what one command needs while it runs */
     uint32_t work;                 /* private: element rows read by this run */
+    struct exec_long_key *long_keys; /* private: those this run has encoded, newest first */
     const struct kv_key *plain_key; /* private: the key loaded last, if it holds no collection; by address */
     bool needs_clock;              /* a read met a deadline past clock_ms but not past wall_ms */
     enum kv_err failed;            /* private: what the state, or memory, refused */
@@ -103,6 +104,8 @@ void exec_seal(struct exec *x);
  * entry's stamp (R14). */
 enum kv_err exec_check(enum kv_op op, const struct kv_slice *args, uint32_t arg_count,
                        uint32_t value_bytes_max, struct kv_buf *reply);
+/* Whether it only takes elements out of a collection, so that a full disk still admits it. */
+bool exec_removes_elements(enum kv_op op);
 /* Whether exec_run() knows the operation; the others concern whole partitions or the node. */
 bool exec_runs(enum kv_op op);
 #endif

@@ -75,7 +75,7 @@ static void expire_early(struct txn_execution *r)
         if (k->grant.index == 0 || k->clock_ms == x->clock_ms || !exec_get_row(x, &row)) continue;
         value_peek(row.value, &v);
         if (v.expire_ms <= k->clock_ms || v.expire_ms > x->clock_ms) continue;
-        struct kv_slice user_key = kv_key_user(x->rule->kind, k->key);
+        struct kv_slice user_key = value_user_key(x->rule->kind, k->key, &v);
         if (exec_run(x, KV_OP_DEL, &user_key, 1) == KV_OK) keep_changes(r);
     }
     kv_buf_clear(x->reply);

@@ -92,7 +92,7 @@ static bool value_get(struct exec *x, struct store_row *row, struct value *out)
 static void put_value(struct exec *x, struct kv_buf *rows, struct store_row row, struct value v, bool needs_value)
 {
     uint8_t header[VALUE_HEADER_BYTES];
-    if (!needs_value && v.type == VALUE_STRING) {
+    if (!needs_value && v.type == VALUE_STRING && v.long_key.size == 0) {
         v.payload.size = 0;
         value_header_write(row.key, &v, header);
         row.value = kv_slice(header, sizeof header);

@@ -2,8 +2,10 @@
 #include "client/base/hash.h"
 #include "server/commands/exec.h"
 #include "server/gateway/gate_resp_blocking.h"
+#include "server/gateway/gate_resp_database.h"
 #include "server/gateway/gate_resp_multi.h"
 #include "server/gateway/gate_resp_pubsub.h"
+#include "server/gateway/gate_resp_unsupported.h"
 #include "server/gateway/traffic.h"
 #include <assert.h>
 #include <ctype.h>
@@ -71,6 +73,7 @@ static void resp_reply(struct gate *g, const struct kv_reply *reply)
         c->read_reply_bytes -= c->read_reply_bytes / 16;
         if (c->read_reply_bytes < reply->value.size) c->read_reply_bytes = reply->value.size;
     }
+    if (c->awaits_database && resp_database_reply(g, reply)) return;
     if (c->awaits_multi && resp_multi_reply(g, reply)) return;
     if (c->blocked != NULL && resp_blocking_reply(g, reply)) return;
     bool is_value = reply->value.size > 0 && (reply->err == KV_OK || reply->value.data[0] == '-');
@@ -284,7 +287,7 @@ static enum kv_err dispatch(struct gate *g, const struct kv_slice *args, uint32_
     if ((c->in_refused_multi || info == NULL) && refuse_transaction(g, args[0])) return answer(g, &c->scratch);
     if (info == NULL && local == NULL) {
         if (is_http(args[0])) return KV_MALFORMED;
-        unknown_command(&c->scratch, args, n);
+        if (!resp_refuse_unsupported(args[0], &c->scratch)) unknown_command(&c->scratch, args, n);
         resp_multi_fail(c);
         return answer(g, &c->scratch);
     }
@@ -317,6 +320,7 @@ static enum kv_err dispatch(struct gate *g, const struct kv_slice *args, uint32_
         resp_put_error(&c->scratch, "ERR syntax error");
         return answer(g, &c->scratch);
     }
+    if (n == 2 && resp_stream_help(op, args + 1, n - 1, &c->scratch)) return answer(g, &c->scratch);
     if (op == KV_OP_OBJECT && n == 2) {
         object_alone(&c->scratch, args + 1, n - 1);
         return answer(g, &c->scratch);
@@ -338,6 +342,7 @@ static enum kv_err resp_feed(struct gate *g, struct kv_slice in, size_t *consume
     *consumed = 0;
     while (*consumed < in.size && !g->closing) {
         if (c->auth_pending || c->awaits_multi || c->blocked != NULL || output_is_full(g, c)) return KV_BUSY;
+        if (c->awaits_database) return KV_BUSY;
         struct resp_limits limits = {!c->is_authenticated, g->services->value_bytes_max};
         size_t dropped = 0;
         enum kv_err err = KV_OK;

@@ -115,6 +115,7 @@ struct resp_conn { /* gate->state */
     bool is_authenticated;
     bool in_refused_multi; /* nothing runs until EXEC, DISCARD or RESET */
     bool in_multi, awaits_multi;
+    bool awaits_database;               /* gate_resp_database.h */
     bool in_exec;                       /* EXEC is running the commands that the gateway answers */
     struct resp_blocked *blocked;       /* gate_resp_blocking.h; NULL: no command waits */
     struct resp_subscriber *subscriber; /* gate_resp_pubsub.h; NULL: it has no subscription */
@@ -246,5 +247,7 @@ bool resp_integer(struct kv_slice text, int64_t *out, struct kv_buf *out_error);
 void resp_bad_arity(struct kv_buf *out, const char *command, const char *subcommand); /* upper case; NULL: none */
 void resp_bad_subcommand(struct kv_buf *out, const char *command, struct kv_slice word);
 void resp_help(struct kv_buf *out, const char *command, const char *const *lines); /* NULL-terminated */
+/* Answers XGROUP HELP and XINFO HELP, which have no key to route by. False: it is another command. */
+bool resp_stream_help(enum kv_op op, const struct kv_slice *args, uint32_t count, struct kv_buf *out);
 bool resp_name_set(char name[RESP_NAME_BYTES], struct kv_slice text);
 #endif

@@ -1,6 +1,7 @@
 #include "client/base/text.h"
 #include "server/gateway/gate_resp.h"
 #include "server/gateway/gate_resp_blocking.h"
+#include "server/gateway/gate_resp_database.h"
 #include "server/gateway/gate_resp_pubsub.h"
 #include <stdio.h>
 #include <stdlib.h>
@@ -49,12 +50,13 @@ static void describe(struct gate *self, struct gate *g, struct kv_buf *out)
     kv_buf_printf(
         out,
         "id=%llu addr=%s laddr=%s name=%s age=%llu idle=%llu flags=%s db=%u sub=%u psub=%u ssub=%u "
-        "multi=-1 omem=%zu pending=%u cmd=%s user=%s redir=-1 resp=%u lib-name=%s "
+        "multi=-1 qbuf=0 qbuf-free=0 argv-mem=0 obl=0 oll=0 tot-mem=0 "
+        "omem=%zu pending=%u cmd=%s user=%s redir=-1 resp=%u lib-name=%s "
         "lib-ver=%s\n",
         (unsigned long long)g->id, peer, local, c->name,
         (unsigned long long)((now - g->opened_ns) / KV_SECONDS(1)),
         (unsigned long long)((now > c->active_ns ? now - c->active_ns : 0) / KV_SECONDS(1)),
-        flags_of(g), c->keyspace == KV_KEYSPACE_DEFAULT ? 0 : c->keyspace, resp_pubsub_count(c, PUBSUB_CHANNEL),
+        flags_of(g), resp_database_of(g, c->keyspace), resp_pubsub_count(c, PUBSUB_CHANNEL),
         resp_pubsub_count(c, PUBSUB_PATTERN), resp_pubsub_count(c, PUBSUB_SHARD_CHANNEL),
         g->out->size + c->held_bytes, g->pending, command, c->user, c->protocol,
         c->lib_name, c->lib_version);

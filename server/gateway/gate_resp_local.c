@@ -1,6 +1,7 @@
 #include "client/base/key.h"
 #include "client/base/text.h"
 #include "server/gateway/gate_resp.h"
+#include "server/gateway/gate_resp_database.h"
 #include "server/gateway/gate_resp_multi.h"
 #include <assert.h>
 #include <ctype.h>
@@ -97,7 +98,6 @@ enum resp_ran resp_run_echo(struct gate *g, const struct kv_slice *a, uint32_t n
     return RESP_RAN;
 }
 
-/* 0 is `default`, whose own id a client of Redis would take for another database. Else a keyspace's id or name. */
 enum resp_ran resp_run_select(struct gate *g, const struct kv_slice *a, uint32_t n,
                               struct kv_buf *out)
 {
@@ -113,8 +113,7 @@ enum resp_ran resp_run_select(struct gate *g, const struct kv_slice *a, uint32_t
         return RESP_RAN;
     }
     if (is_name) id = g->services->keyspace(g->services->node, a[0]);
-    else if (index == 0) id = KV_KEYSPACE_DEFAULT;
-    else if (index > KV_KEYSPACE_DEFAULT && g->services->has_keyspace(g->services->node, (uint32_t)index)) id = (uint32_t)index;
+    else if (index >= 0) id = resp_database_find(g, (uint32_t)index);
     if (c->is_face && id != KV_KEYSPACE_DEFAULT) { /* that face is of `default` alone: its slots are what clients know */
         resp_put_error(out, "ERR SELECT is not allowed in cluster mode");
         return RESP_RAN;
@@ -122,6 +121,7 @@ enum resp_ran resp_run_select(struct gate *g, const struct kv_slice *a, uint32_t
     /* Its own by name: it may have been dropped and made again since. */
     if (is_name && id != 0 && c->bound != 0 && kv_slice_eq(a[0], kv_str(c->bound_name))) c->bound = id;
     if (!resp_user_may_select(c, id, out)) return RESP_RAN;
+    if (id == 0 && resp_database_can_create(g, index)) return resp_database_create(g, a[0], out);
     if (id == 0 && is_name) {
         resp_put_error(out, "ERR no such keyspace: '%.*s' is not known to this node; next: kvctl keyspace list",
                        (int)a[0].size, (const char *)a[0].data);

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "server/commands/txn_plan.h"
+#include "server/gateway/gate_resp_database.h"
 #include "server/request/copy_db.h"
 
 enum {
@@ -127,7 +128,8 @@ static bool queue_data(struct gate *g, struct kv_txn_command command, struct kv_
     kv_buf_clear(out);
     struct kv_slice *args = keep_args(m, command.args, command.arg_count, out);
     if (args == NULL) return false;
-    const char *error = command.op == KV_OP_COPY ? copy_db_resolve(m->keyspace, args, command.arg_count) : NULL;
+    const char *error = NULL;
+    if (command.op == KV_OP_COPY) error = copy_db_resolve(resp_database_of(g, m->keyspace), args, command.arg_count);
     command.args = args;
     if (error != NULL) resp_put_error(out, "%s", error);
     else kv_buf_append(&m->commands, &command, sizeof command);

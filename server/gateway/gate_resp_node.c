@@ -16,7 +16,7 @@ static const struct {
     {"appendfsync", "always"},
     {"appendonly", "yes"},
     {cluster_enabled, NULL},
-    {"databases", "1"},
+    {"databases", "16"},
     {"maxmemory", "0"},
     {"maxmemory-policy", "noeviction"},
     {"proto-max-bulk-len", NULL},

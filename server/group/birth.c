@@ -198,7 +198,7 @@ enum kv_err split_of(const struct descriptor *whole, struct kv_slice key, uint32
         *why = "not an id that partition 0 gave out";
         return KV_BAD_ARGUMENT;
     }
-    if (key.size > KV_KEY_BYTES_MAX ||
+    if (key.size > KV_KEY_PREFIX_BYTES_MAX + KV_SHORT_KEY_BYTES_MAX ||
         !kv_range_has((struct kv_range){kv_key_slice(&whole->from), kv_key_slice(&whole->to)}, key)) {
         *why = "the key is not in the partition any more; ask again";
         return KV_CONDITION;

@@ -29,6 +29,16 @@ static struct group *leader_of(struct worker *w, struct kv_slice key)
     return group_has_caught_up(g) && !merge_holds(g, KV_OP_KVEXPIRE) ? g : NULL;
 }
 
+static struct kv_slice user_key_of(struct group *g, struct kv_slice key)
+{
+    struct value v = {0};
+    struct kv_slice row;
+    bool is_long = key.size > KV_KEY_PREFIX_BYTES_MAX + KV_SHORT_KEY_BYTES_MAX;
+    if (is_long && store_get(g->w->store, STORE_DATA, key, kv_slice(NULL, 0), &row) == KV_OK)
+        (void)value_read(key, row, &v);
+    return value_user_key(g->rule.kind, key, &v);
+}
+
 /* Proposes one entry for the first of the sorted keys, and returns how many it has dealt with. Whatever is not removed
  * is found again. */
 static uint32_t propose(struct group *g, const struct kv_slice *keys, uint32_t count)
@@ -38,9 +48,12 @@ static uint32_t propose(struct group *g, const struct kv_slice *keys, uint32_t c
     struct kv_slice args[ENTRY_KEYS_MAX];
     struct command c = {.op = KV_OP_KVEXPIRE, .args = args};
     uint32_t taken = 0;
-    for (; taken < count && c.arg_count < ENTRY_KEYS_MAX && kv_range_has(range, keys[taken]); taken++)
-        if (g->is_unlocked || locks_find(g, keys[taken]) == NULL)
-            args[c.arg_count++] = kv_key_user(g->rule.kind, keys[taken]);
+    for (size_t bytes = 0; taken < count && c.arg_count < ENTRY_KEYS_MAX && bytes < 1 << 20; taken++) {
+        if (!kv_range_has(range, keys[taken])) break;
+        if (!g->is_unlocked && locks_find(g, keys[taken]) != NULL) continue;
+        args[c.arg_count] = user_key_of(g, keys[taken]);
+        bytes += args[c.arg_count++].size;
+    }
     uint64_t index;
     rest_wake(g);
     if (c.arg_count > 0 && group_propose_own(g, &c, &index) == KV_OK) {

@@ -24,6 +24,7 @@ static bool removal_event(struct group *g, struct exec *x, const struct store_op
     e->type = KV_EVENT_DELETE;
     if (!exec_get_row(x, &row)) return op->kind == STORE_DELETE; /* this entry may have put it */
     value_peek(row.value, &old);
+    e->key = value_user_key(g->rule.kind, row.key, &old);
     if (old.expire_ms != 0 && old.expire_ms <= g->clock_ms) e->type = KV_EVENT_EXPIRE;
     return (old.flags & VALUE_FLAG_PLACEHOLDER) == 0;
 }
@@ -46,7 +47,8 @@ static bool event_of(struct group *g, struct exec *x, const struct store_op *op,
     e->version = (struct kv_version){v.version_epoch, v.version_index};
     e->expire_ms = v.expire_ms;
     e->has_value = v.type == VALUE_STRING;
-    e->value = kv_slice(op->row.value.data + VALUE_HEADER_BYTES, op->row.value.size - VALUE_HEADER_BYTES);
+    e->key = value_user_key(g->rule.kind, op->row.key, &v);
+    e->value = v.payload;
     return true;
 }
 

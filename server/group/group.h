@@ -65,6 +65,7 @@ struct group {
     bool lost[DESCRIPTOR_REPLICAS_MAX];    /* the replica said it is gone, or was told to be replaced */
     bool refused[DESCRIPTOR_REPLICAS_MAX]; /* a learner whose node would not take the snapshot */
 
+    uint8_t padding[24];          /* puts the end of the descriptor at the start of a cache line */
     struct descriptor descriptor; /* its end is looked at; its list lies in rule_memory */
     struct kv_key_rule rule;      /* how its keys are encoded, from the descriptor */
 

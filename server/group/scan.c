@@ -3,10 +3,11 @@
 
 #include "client/base/text.h"
 #include "client/wire/resp.h"
+#include "server/core/feature.h"
 #include "server/group/group_impl.h"
 #include "server/request/request.h"
 
-/* KVSCAN and KVCOUNT: one page of one partition, as of one instant of the applied state (R6).
+/* KVSCAN: one page of one partition, as of one instant of the applied state (R6).
  * The page ends at the row or byte budget; the reply's first element is the encoded key to go
  * on from, the end of the partition where that lies before the end of what was asked, and else empty.
  *
@@ -14,6 +15,7 @@
  * is read again behind a CLOCK entry. The wall clock is that of the first attempt: otherwise a steady stream of expiring
  * keys would keep the page from ever being answered. */
 enum { ROWS_MAX = 4096,
+       SHORT_BYTES_MAX = KV_KEY_PREFIX_BYTES_MAX + KV_SHORT_KEY_BYTES_MAX,
        PAGE_BYTES_MAX = 4 << 20 };
 
 struct scan {
@@ -23,7 +25,8 @@ struct scan {
     uint32_t group;
     uint64_t life, clock_ms, deadline_ns;
     uint32_t range_epoch, stale_ms;
-    bool count_only, is_cut; /* is_cut: the partition ends before the asked range does */
+    uint32_t taken; /* of io.rows, for this page */
+    bool is_cut; /* the partition ends before the asked range does */
     enum kv_key_kind kind;
     struct kv_key from, to;
 };
@@ -34,11 +37,11 @@ static void key_set(struct kv_key *k, struct kv_slice s)
     if (k->size > 0) memcpy(k->bytes, s.data, k->size);
 }
 
-/* The least key behind it. No key is longer than the limit, so behind one of full length comes
+/* The least key behind it. No key is longer than `size_max`, so behind one of that length comes
  * whatever is larger in its last byte that can grow. */
-static void key_advance(struct kv_key *k)
+static void key_advance(struct kv_key *k, size_t size_max)
 {
-    if (k->size < sizeof k->bytes) {
+    if (k->size < size_max) {
         k->bytes[k->size++] = 0;
         return;
     }
@@ -50,7 +53,7 @@ static void put_row(struct kv_buf *b, enum kv_key_kind kind, const struct store_
 {
     char version[48];
     int n = snprintf(version, sizeof version, "%u:%llu", v->version_epoch, (unsigned long long)v->version_index);
-    resp_put_bulk(b, kv_key_user(kind, row->key));
+    resp_put_bulk(b, value_user_key(kind, row->key, v));
     if (v->type == VALUE_STRING) resp_put_bulk(b, v->payload);
     else resp_put_status(b, value_type_name(v->type));
     resp_put_bulk(b, kv_slice(version, (size_t)n));
@@ -61,7 +64,7 @@ static void put_row(struct kv_buf *b, enum kv_key_kind kind, const struct store_
 static enum kv_err take_rows(const struct scan *s, struct kv_buf *rows, size_t *live)
 {
     const struct store_scan *io = &s->io;
-    for (uint32_t i = 0; i < io->row_count; i++) {
+    for (uint32_t i = 0; i < s->taken; i++) {
         struct value v;
         if (io->keys_only) { /* no payload: the header alone cannot be checked against its sum */
             if (io->rows[i].value.size < VALUE_HEADER_BYTES) continue;
@@ -76,7 +79,7 @@ static enum kv_err take_rows(const struct scan *s, struct kv_buf *rows, size_t *
         if (v.expire_ms != 0 && v.expire_ms <= s->clock_ms) continue;
         if (v.expire_ms != 0 && v.expire_ms <= s->request->scan_wall_ms) return KV_CONDITION;
         ++*live;
-        if (!s->count_only) put_row(rows, s->kind, &io->rows[i], &v);
+        put_row(rows, s->kind, &io->rows[i], &v);
     }
     return KV_OK;
 }
@@ -86,15 +89,16 @@ static void reply_page(const struct scan *s, const struct kv_buf *rows, size_t l
     const struct store_scan *io = &s->io;
     struct kv_buf out = {0};
     struct kv_key next = {0};
-    if (io->more && io->row_count > 0) {
+    if (s->taken < io->row_count) {
+        key_set(&next, io->rows[s->taken].key);
+    } else if (io->more && io->row_count > 0) {
         key_set(&next, io->rows[io->row_count - 1].key);
-        key_advance(&next);
+        key_advance(&next, feature_level(s->w) < 2 ? SHORT_BYTES_MAX : sizeof next.bytes);
     } else if (s->is_cut) {
         next = s->to;
     }
-    resp_put_array(&out, s->count_only ? 2 : 1 + 4 * live);
+    resp_put_array(&out, 1 + 4 * live);
     resp_put_bulk(&out, kv_key_slice(&next));
-    if (s->count_only) resp_put_integer(&out, (int64_t)live);
     kv_buf_append_slice(&out, kv_buf_slice(rows));
     struct kv_reply reply = {.applied = KV_APPLIED_YES,
                              .value = kv_buf_slice(&out),
@@ -128,6 +132,9 @@ static void answer(const struct scan *s, enum kv_err err)
 static void scan_done(struct store_scan *io, enum kv_err err)
 {
     struct scan *s = container_of(io, struct scan, io);
+    /* Earlier clients take no cursor above SHORT_BYTES_MAX, so a page rather ends before a key of that size. */
+    s->taken = io->row_count;
+    if (err == KV_OK && io->more && s->taken > 1 && io->rows[s->taken - 1].key.size == SHORT_BYTES_MAX) s->taken--;
     if (s->request != NULL) answer(s, err);
     store_scan_free(io);
     free(s);
@@ -144,9 +151,8 @@ void scan_start(struct group *g, struct request *r, uint32_t stale_ms)
 {
     struct worker *w = g->w;
     int64_t rows_max = ROWS_MAX, bytes_max = PAGE_BYTES_MAX;
-    bool count = r->body.op == KV_OP_KVCOUNT;
-    if (!count && (!kv_parse_i64(r->body.args[2], &rows_max) || !kv_parse_i64(r->body.args[3], &bytes_max) ||
-                   rows_max < 1 || bytes_max < 0)) {
+    if (!kv_parse_i64(r->body.args[2], &rows_max) || !kv_parse_i64(r->body.args[3], &bytes_max) || rows_max < 1 ||
+        bytes_max < 0) {
         request_fail(r, KV_BAD_ARGUMENT, "rows and bytes are numbers: rows >= 1, bytes >= 0 (0: keys only)");
         return;
     }
@@ -170,7 +176,6 @@ void scan_start(struct group *g, struct request *r, uint32_t stale_ms)
     s->life = g->life;
     if (r->scan_wall_ms == 0 || r->scan_wall_ms > wall) r->scan_wall_ms = wall;
     s->clock_ms = r->body.level == KV_LEVEL_ANY && wall > g->clock_ms ? wall : g->clock_ms;
-    s->count_only = count;
     s->kind = g->rule.kind;
     s->io = (struct store_scan){.done = scan_done,
                                 .class = STORE_DATA,
@@ -178,7 +183,7 @@ void scan_start(struct group *g, struct request *r, uint32_t stale_ms)
                                 .rows_max = rows_max < ROWS_MAX ? (uint32_t)rows_max : ROWS_MAX,
                                 .bytes_max = bytes_max > 0 && bytes_max < PAGE_BYTES_MAX ? (size_t)bytes_max
                                                                                          : PAGE_BYTES_MAX,
-                                .keys_only = count || bytes_max == 0};
+                                .keys_only = bytes_max == 0};
     s->deadline_ns = r->deadline_ns;
     r->deadline_ns = UINT64_MAX; /* the page is bounded; it always answers */
     r->state = REQUEST_FANNED;

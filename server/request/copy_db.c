@@ -5,14 +5,14 @@
 #include "client/base/key.h"
 #include "client/base/text.h"
 
-const char *copy_db_resolve(uint32_t keyspace, struct kv_slice *args, uint32_t count)
+const char *copy_db_resolve(uint32_t database, struct kv_slice *args, uint32_t count)
 {
-    if (keyspace == KV_KEYSPACE_DEFAULT) return NULL; /* its number is 0, so both forms agree */
+    if (database == 0) return NULL; /* both forms agree */
     for (uint32_t i = 2; i + 1 < count; i++) {
         int64_t db;
         if (args[i].size != 2 || strncasecmp((const char *)args[i].data, "DB", 2) != 0) continue;
         if (!kv_parse_i64(args[++i], &db)) return NULL; /* the syntax check reports it */
-        if (db != (int64_t)keyspace) return "ERR COPY to another keyspace is not supported (applied: no)";
+        if (db != (int64_t)database) return "ERR COPY to another keyspace is not supported (applied: no)";
         args[i] = kv_str("0");
     }
     return NULL;

@@ -41,7 +41,8 @@ struct fan {
     bool has_pattern;
     uint64_t patience_ns; /* for a page; 0: the asker's own deadline holds for all of it */
     uint64_t want;        /* SCAN: rows; KVAWAIT: ms */
-    bool type_none;       /* SCAN TYPE of something else than string */
+    struct kv_slice type; /* SCAN TYPE, if has_type */
+    bool has_type;
     bool led_only;        /* only partitions that this node leads */
     uint32_t keys_max;    /* KEYS: 0 for all */
     uint32_t wrapped;

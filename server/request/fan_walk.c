@@ -2,6 +2,7 @@
 
 #include <stdio.h>
 #include <stdlib.h>
+#include <strings.h>
 
 #include "client/base/text.h"
 #include "client/wire/resp.h"
@@ -80,9 +81,14 @@ static void advance(struct fan *f, struct fan_part *p)
     else p->to = map_descriptor(next)->to;
 }
 
-static bool row_matches(struct fan *f, struct kv_slice key)
+/* In a page, the value of a collection is a status that names its type. */
+static bool row_matches(struct fan *f, struct kv_slice key, const struct resp_value *value)
 {
-    return !f->type_none && (!f->has_pattern || kv_glob_match(f->pattern, key, false));
+    struct kv_slice type = value->type == RESP_STATUS ? value->text : kv_str("string");
+    if (f->has_type &&
+        (type.size != f->type.size || strncasecmp((const char *)type.data, (const char *)f->type.data, type.size) != 0))
+        return false;
+    return !f->has_pattern || kv_glob_match(f->pattern, key, false);
 }
 
 static bool is_full(const struct fan *f)
@@ -108,12 +114,11 @@ bool fan_page_take(struct fan_part *p, struct kv_slice value)
         f->sum += (uint64_t)v.number;
     } else {
         for (; rest >= 4 && !is_full(f); rest -= 4) {
-            struct resp_value key;
-            if (resp_next(&value, SIZE_MAX, &key) != KV_OK) goto malformed;
-            for (int skip = 0; skip < 3; skip++)
-                if (resp_next(&value, SIZE_MAX, &v) != KV_OK) goto malformed;
-            if (!row_matches(f, key.text)) continue;
-            resp_put_bulk(rows, key.text);
+            struct resp_value row[4];
+            for (int i = 0; i < 4; i++)
+                if (resp_next(&value, SIZE_MAX, &row[i]) != KV_OK) goto malformed;
+            if (!row_matches(f, row[0].text, &row[1])) continue;
+            resp_put_bulk(rows, row[0].text);
             f->row_count++;
         }
     }
@@ -151,7 +156,7 @@ static bool slots_take(struct fan_part *p, struct kv_slice value)
             if (resp_next(&value, SIZE_MAX, &row[i]) != KV_OK) goto malformed;
         uint32_t slot = kv_slot(row[0].text);
         if (slot != f->slots.slot && !enter_slot(f, slot)) return false;
-        if (row_matches(f, row[0].text)) slot_scan_add(&f->slots, row[0].text);
+        if (row_matches(f, row[0].text, &row[1])) slot_scan_add(&f->slots, row[0].text);
     }
     p->from.size = (uint16_t)next.text.size;
     if (p->from.size > 0) memcpy(p->from.bytes, next.text.data, p->from.size);
@@ -342,8 +347,8 @@ void fan_scan(struct request *r, const struct kv_key_rule *rule)
         return;
     }
     int64_t count = 10;
-    struct kv_slice pattern = {0};
-    bool none = false, has_pattern = false;
+    struct kv_slice pattern = {0}, type = {0};
+    bool has_type = false, has_pattern = false;
     if (!request_own(r)) return;
     for (uint32_t i = 1; i < r->body.arg_count; i += 2) {
         struct kv_slice name = r->body.args[i];
@@ -365,7 +370,8 @@ void fan_scan(struct request *r, const struct kv_key_rule *rule)
             pattern = v;
             has_pattern = true;
         } else if (word_is(name, "TYPE")) {
-            none = !word_is(v, "STRING");
+            type = v;
+            has_type = true;
         } else {
             resp_refuse(r, "ERR syntax error");
             return;
@@ -390,7 +396,8 @@ void fan_scan(struct request *r, const struct kv_key_rule *rule)
     f->slots = slots;
     f->pattern = pattern;
     f->has_pattern = has_pattern;
-    f->type_none = none;
+    f->type = type;
+    f->has_type = has_type;
     f->parts[0].from = from;
     if (begins_led) begin_led(&f->parts[0], 0);
     else if (p != NULL) f->parts[0].to = map_descriptor(p)->to;

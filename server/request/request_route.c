@@ -264,7 +264,7 @@ void request_refuse_key(struct request *r, const struct kv_key_rule *rule, enum 
     const struct kv_keyspace *k = keyspaces_find(r->w, rule->keyspace);
     struct kv_slice name = k == NULL ? kv_str("?") : k->name;
     if (err == KV_TOO_BIG) {
-        request_fail(r, err, "key over 480 bytes");
+        request_fail(r, err, "key over 65535 bytes");
         return;
     }
     if (err == KV_NOT_FOUND) {
@@ -365,6 +365,21 @@ static bool is_for_quorums(const struct request *r)
     return (r->body.read_quorum | r->body.write_quorum) != 0 || keyspaces_is_ap(r->w, r->body.keyspace);
 }
 
+/* Older nodes and AP rows have no place for the part of a key that its encoding leaves out (key.h). */
+static bool refuse_long_keys(struct request *r, const struct kv_op_info *info)
+{
+    if (r->body.keyspace == KV_KEYSPACE_DEFAULT && feature_level(r->w) >= 2) return false;
+    struct kv_keys keys = kv_op_key_args(info, r->body.args, r->body.arg_count);
+    uint32_t i = 0;
+    while (i < keys.count && kv_keys_at(&keys, i).size <= KV_SHORT_KEY_BYTES_MAX) i++;
+    if (i == keys.count) return false;
+    const struct kv_keyspace *k = keyspaces_find(r->w, r->body.keyspace);
+    if (feature_level(r->w) < 2) request_fail(r, KV_TOO_BIG, "key over 480 bytes; " FEATURE_REFUSAL);
+    else if (k != NULL && k->mode == KV_MODE_AP) request_fail(r, KV_TOO_BIG, "key over 480 bytes in an AP keyspace");
+    else return false;
+    return true;
+}
+
 static void dispatch(struct request *r, const struct kv_op_info *info)
 {
     struct worker *w = r->w;
@@ -379,7 +394,7 @@ static void dispatch(struct request *r, const struct kv_op_info *info)
     }
     bool is_system = request_is_of_system(r);
     const struct kv_key_rule *rule = is_system ? &kv_key_rule_system : rule_of(r);
-    if (rule == NULL) return;
+    if (rule == NULL || (!is_system && refuse_long_keys(r, info))) return;
     /* Several keys may lie anywhere: by the partition of the first alone, the others would be said not to be there. */
     bool is_named = r->body.pinned && !is_system && kv_op_key_args(info, r->body.args, r->body.arg_count).count <= 1;
     if (!is_system && is_for_quorums(r)) handler = &w->handlers[KV_OP_KVSIBLINGS];
@@ -435,7 +450,10 @@ static void dispatch(struct request *r, const struct kv_op_info *info)
 static bool resolve_copy(struct request *r)
 {
     if (!request_own(r)) return false;
-    const char *error = copy_db_resolve(r->body.keyspace, r->memory, r->body.arg_count);
+    const struct kv_keyspace *k = keyspaces_find(r->w, r->body.keyspace);
+    uint32_t database = k == NULL ? 0 : kv_database_number(k->name);
+    if (database == 0 && r->body.keyspace != KV_KEYSPACE_DEFAULT) database = r->body.keyspace;
+    const char *error = copy_db_resolve(database, r->memory, r->body.arg_count);
     if (error == NULL) return true;
     struct kv_buf *text = &r->w->routing->check_reply;
     kv_buf_clear(text);

@@ -7,6 +7,7 @@
 #include "server/cluster/bootstrap.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/upgrade.h"
+#include "server/control/databases.h"
 #include "server/control/jobs.h"
 #include "server/control/merge.h"
 #include "server/control/place.h"
@@ -38,6 +39,7 @@ static const struct op_handler handlers[KV_OP_CODE_MAX + 1] = {
     [KV_OP_KVCOMPACT] = {.start = compact_start},
     [KV_OP_KVBACKUP] = {.start = backup_start},
     [KV_OP_KVACCESS] = {.start = access_version_start},
+    [KV_OP_KVDATABASE] = {.route = databases_route},
     [KV_OP_KVSPLIT] = {.start = split_start},
     [KV_OP_KVMERGE] = {.start = merge_start},
     [KV_OP_KVWATCH] = {.start = feed_poll_start},

@@ -1,19 +1,20 @@
 #ifndef STORAGE_VALUE_H
 #define STORAGE_VALUE_H
 #include "client/base/err.h"
-#include "client/base/slice.h"
+#include "client/base/key.h"
 
 /* What stands in a STORE_DATA row, little-endian (format 1):
  *
  *   0  u32 checksum   low half of XXH3-64 over the payload, seeded with that over bytes
- *                     4..27, seeded with that over the key, seeded with 0 (R21)
+ *                     4..27, seeded with that over the long key if there is one, seeded
+ *                     with that over the key, seeded with 0 (R21)
  *   4  u8  type       enum value_type
  *   5  u8  flags      enum value_flags
- *   6  u16 reserved   0
+ *   6  u16 size of the long key; 0 unless the encoded key has a digest (key.h)
  *   8  u32 version epoch   R16: the range epoch and log index of the last write
  *  12  u64 version index
  *  20  u64 expire_ms  absolute deadline, 0 = none
- *  28  payload
+ *  28  long key, then payload
  */
 enum { VALUE_HEADER_BYTES = 28 };
 /* The payload of every type but the first is the head of a collection (server/commands/collection.h). */
@@ -29,10 +30,18 @@ struct value {
     uint64_t version_index;
     uint64_t expire_ms;
     struct kv_slice payload; /* points into the row */
+    struct kv_slice long_key; /* likewise: the user key, if the encoded key does not hold all of it */
 };
 void value_header_write(struct kv_slice key, const struct value *v, uint8_t header[VALUE_HEADER_BYTES]);
 /* KV_CORRUPT: checksum, size or type. */
 enum kv_err value_read(struct kv_slice key, struct kv_slice row, struct value *out);
 /* The header alone, unchecked, of a row read with keys_only; row.size >= VALUE_HEADER_BYTES. */
 void value_peek(struct kv_slice row, struct value *out);
+/* How many bytes of a row come before its payload. */
+size_t value_payload_offset(struct kv_slice row);
+
+static inline struct kv_slice value_user_key(enum kv_key_kind kind, struct kv_slice encoded, const struct value *v)
+{
+    return v->long_key.size > 0 ? v->long_key : kv_key_user(kind, encoded);
+}
 #endif

@@ -219,7 +219,7 @@ struct store_scan {
     struct kv_range range; /* borrowed until done */
     uint32_t rows_max;     /* budgets: stops after either; at least one row */
     size_t bytes_max;
-    bool keys_only; /* values are returned without their payload: VALUE_HEADER_BYTES at most */
+    bool keys_only; /* values are returned without their payload: value_payload_offset() */
     /* out, owned by the scan until store_scan_free() */
     struct store_row *rows;
     uint32_t row_count;

@@ -23,7 +23,8 @@ struct scan {
     enum store_class class;
     struct kv_range range;
     uint32_t rows_max;
-    size_t bytes_max, value_max;
+    size_t bytes_max;
+    bool keys_only;
     struct kv_arena copies; /* of the memtables; dies with the scan */
     struct scan_row *rows;
     size_t row_count, row_room;
@@ -102,7 +103,7 @@ static bool scan_add(struct scan *s, const struct table_part *p)
     }
     struct scan_row *r = &s->rows[s->row_count];
     *r = (struct scan_row){p->row, p->deleted};
-    if (r->row.value.size > s->value_max) r->row.value.size = s->value_max;
+    if (s->keys_only) r->row.value.size = value_payload_offset(r->row.value);
     if (!row_copy(&s->copies, &r->row)) return false;
     s->row_count++;
     return true;
@@ -160,7 +161,7 @@ static bool ranges_pass(const struct scan *s, int which, uint32_t *at, struct kv
 static bool out_take(struct scan_out *out, const struct scan *s, struct store_row row,
                      enum kv_err *err)
 {
-    if (row.value.size > s->value_max) row.value.size = s->value_max;
+    if (s->keys_only) row.value.size = value_payload_offset(row.value);
     size_t bytes = row_bytes(&row);
     if (out->count > 0 && (out->count >= s->rows_max || out->bytes + bytes > s->bytes_max)) {
         out->more = true;
@@ -304,7 +305,7 @@ void store_scan(struct store *store, struct store_scan *user)
     s->range = user->range;
     s->rows_max = user->rows_max == 0 ? 1 : user->rows_max;
     s->bytes_max = user->bytes_max;
-    s->value_max = user->keys_only ? VALUE_HEADER_BYTES : SIZE_MAX;
+    s->keys_only = user->keys_only;
     kv_arena_init(&s->copies, 0);
     job_begin(store, &s->job);
     s->refused = scan_prepare(s, store);

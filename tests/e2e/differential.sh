@@ -6,9 +6,9 @@
 command -v redis-server >/dev/null || { echo "skipped: no redis-server here"; exit 0; }
 redis_port=$P kvd_port=$N seed=${TEST_SEED:-1}
 mkdir "$T/redis"
-# One database and values of at most 1 MiB, as kvd has; nothing saved but its log, as kvd's.
+# Values of at most 1 MiB, as kvd has; nothing saved but its log, as kvd's.
 (cd "$T/redis" && exec redis-server --bind 127.0.0.1 --port "$redis_port" --save "" --appendonly yes \
-    --databases 1 --proto-max-bulk-len 1mb >"$T/redis.log" 2>&1) &
+    --proto-max-bulk-len 1mb >"$T/redis.log" 2>&1) &
 started="$started $!"
 "$B/kvd" --node-data "$T/d" --resp-port "$kvd_port" --native-port $((kvd_port + 1)) 2>"$T/kvd.log" &
 started="$started $!"

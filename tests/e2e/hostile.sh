@@ -49,7 +49,7 @@ lives "binary key and value" '+OK $4 ' '*3\r\n$3\r\nSET\r\n$3\r\n\001\377\r\r\n$
 lives "key of 0 bytes" '+OK $1 x ' '*3\r\n$3\r\nSET\r\n$0\r\n\r\n$1\r\nx\r\n*2\r\n$3\r\nGET\r\n$0\r\n\r\n'
 k480=$(head -c 480 /dev/zero | tr '\0' k)
 lives "key of 480 bytes" '+OK $1 x ' "SET $k480 x\\r\\nGET $k480\\r\\n"
-lives "key of 481 bytes" '-ERR' "SET ${k480}k x\\r\\n"
+lives "key of 481 bytes" '+OK $1 y ' "SET ${k480}k y\\r\\nGET ${k480}k\\r\\n"
 {
     printf '*3\r\n$3\r\nSET\r\n$3\r\nbig\r\n$209715200\r\n'
     head -c 209715200 /dev/zero

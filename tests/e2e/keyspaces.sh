@@ -53,7 +53,7 @@ expect "which default does not have" "" "$(said 1 'GET only-1')"
 id=$(kvctl keyspace show log -o json | jq .id)
 expect "SELECT by id" 3 "$(said 2 "SELECT $id" DBSIZE)"
 expect "SELECT 0 is default" 0 "$(said 2 'SELECT log' 'SELECT 0' DBSIZE)"
-heard 1 'SELECT 1' | grep -q 'out of range' || die "SELECT 1 is no other database than 0"
+heard 1 'SELECT 1000' | grep -q 'out of range' || die "SELECT 1000 is neither a database nor an id"
 heard 1 'SELECT nope' | grep -q "no such keyspace: 'nope'" || die "SELECT of nothing"
 heard 1 'SELECT log' 'CLIENT LIST' | grep -q " db=$id " || die "CLIENT LIST tells no keyspace"
 

@@ -29,7 +29,7 @@ codes "unknown command" 2 ctl frobnicate
 codes "unknown option" 2 ctl get k --colour
 codes "missing word" 2 ctl put k
 codes "bad duration" 2 ctl put k v --ttl soon
-codes "key of 481 bytes" 2 ctl put "$(printf '%0481d' 0)" v
+codes "key of 65536 bytes" 2 ctl put "$(printf '%065536d' 0)" v
 codes "key of 480 bytes" 0 ctl put "$(printf '%0480d' 0)" v
 codes "empty key" 0 ctl put '' empty
 codes "del of nothing" 3 ctl del nothing

@@ -102,13 +102,13 @@ echo "ok: a replica that the quorum needs"
 cluster start 3 >/dev/null || die "node 3 does not come back"
 
 # Keys, cursors, explain.
-refused 2 "keys end at 480 bytes" put "$(long 481)" v
+refused 2 "keys end at 65535 bytes" put "$(long 65536)" v
 kvctl put "$(long 480)" v >/dev/null || die "a key of 480 bytes"
 refused 2 "not one that scan printed" scan --cursor garbage
 refused 2 "nonsense: can be explained: get, scan, put, del, cas, incr" explain nonsense
 refused 2 "get takes one key" explain get
 refused 2 "scan takes no key" explain scan k
-refused 2 "the key has 481 bytes, the limit is 480" explain get "$(long 481)"
+refused 2 "the key has 65536 bytes, the limit is 65535" explain get "$(long 65536)"
 refused 2 "takes --prefix or --from and --to, not both" explain scan --prefix a --from b
 refused 3 "no group of keyspace lst lists that key's label; next: kvctl keyspace show lst" --keyspace lst explain get q/1
 refused 3 "no such keyspace: nope; next: kvctl keyspace list" --keyspace nope explain get k

@@ -1,8 +1,9 @@
-/* Prints one Markdown table row for each Redis command that a node accepts. Used by tools/docs/generate. */
+/* Prints one Markdown table row for each Redis command that a node accepts or refuses by name. Used by tools/docs/generate. */
 #include <stdio.h>
 
 #include "client/base/op.h"
 #include "server/gateway/gate_resp.h"
+#include "server/gateway/gate_resp_unsupported.h"
 
 static void print_row(const char *name, int arity_min, int arity_max, const char *kind)
 {
@@ -21,6 +22,9 @@ int main(void)
     }
 #define X(name, function, arity_min, arity_max, flags, group, ...) print_row(name, arity_min, arity_max, group);
     RESP_LOCAL_COMMANDS(X)
+#undef X
+#define X(name, feature) printf("| `%s` | | not supported: %s |\n", name, feature);
+    RESP_UNSUPPORTED_COMMANDS(X)
 #undef X
     return fflush(stdout) != 0;
 }

@@ -237,10 +237,17 @@ int scan_run(struct kvctl *k, const struct args *a, const char *const *words, ui
     if (k->format == FORMAT_TABLE) kv_buf_printf(&b, "%-32s  %12s:%-8s  %s\n", "KEY", "EPOCH", "INDEX", "VALUE");
     while ((rows < limit || kv_scan_key_has_more(scan)) && (err = kv_scan_next(scan, &row, &r)) == KV_OK) {
         if (r.quorum.replicas != 0) receipt_report(k, &r, NULL); /* the first row of a page */
+        char type[16];
+        snprintf(type, sizeof type, "(%.*s)", (int)row.type.size, (const char *)row.type.data);
+        if (row.type.size > 0 && k->format != FORMAT_JSON) row.value = kv_str(type);
         struct output_row out = {row.key, row.value, row.version, row.expire_ms};
         if (k->format == FORMAT_JSON) output_json_row(&b, &out, wall_ms());
         else if (k->format == FORMAT_RAW) output_tsv_row(&b, &out, wall_ms());
         else table_row(&b, &row, cut);
+        if (row.type.size > 0 && k->format == FORMAT_JSON && !b.failed) {
+            b.size -= strlen("}\n");
+            kv_buf_printf(&b, ",\"type\":\"%.*s\"}\n", (int)row.type.size, (const char *)row.type.data);
+        }
         rows++;
         if (b.size < 64 << 10 && !b.failed) continue;
         if (!emit(k, &b)) {

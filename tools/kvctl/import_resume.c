@@ -65,7 +65,7 @@ static void client_renew(struct import *m)
 struct probe {
     struct kv_call call;
     struct kv_slice key;
-    uint8_t key_bytes[KV_USER_KEY_BYTES_MAX];
+    struct kv_buf key_bytes;
     uint64_t value_hash;
     bool is_open, matches;
 };
@@ -85,9 +85,9 @@ static void probe_done(struct kv_call *call)
 static void probe_start(struct import *m, struct probe *p)
 {
     const struct lines_row *row = &m->parked_row;
-    *p = (struct probe){
-        .key = kv_slice(p->key_bytes, row->key.size), .value_hash = kv_hash64(row->value, 0), .is_open = true};
-    if (row->key.size > 0) memcpy(p->key_bytes, row->key.data, row->key.size);
+    *p = (struct probe){.value_hash = kv_hash64(row->value, 0), .is_open = true};
+    kv_buf_append_slice(&p->key_bytes, row->key);
+    p->key = kv_buf_slice(&p->key_bytes);
     p->call = (struct kv_call){
         .op = KV_OP_KVGET, .args = &p->key, .arg_count = 1, .timeout_ms = m->k->timeout_ms, .done = probe_done};
     if (m->is_multivalue) p->call.op = KV_OP_KVSIBLINGS;
@@ -112,7 +112,8 @@ static bool is_all_stored(struct import *m)
         }
         for (uint32_t i = 0; i < count; i++) {
             while (probes[i].is_open) kv_turn(m->k->kv);
-            stored = stored && probes[i].matches;
+            stored = stored && probes[i].matches && !probes[i].key_bytes.failed;
+            kv_buf_free(&probes[i].key_bytes);
         }
         rows += count;
         progress_show(&bar, (double)rows / (double)(m->journey.sequence + 1), rows);

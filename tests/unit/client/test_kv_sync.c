@@ -323,15 +323,15 @@ END_TEST
 
 START_TEST(the_longest_keys_scan_too)
 {
-    char key[KV_USER_KEY_BYTES_MAX + 1], names[600];
+    char key[KV_SHORT_KEY_BYTES_MAX + 1], names[600];
     memset(key, 'k', sizeof key);
-    key[KV_USER_KEY_BYTES_MAX] = 0;
+    key[KV_SHORT_KEY_BYTES_MAX] = 0;
     memcpy(key, "{tag}", 5); /* all in one slot, next to each other */
     for (int i = 0; i < 3; i++) {
-        key[KV_USER_KEY_BYTES_MAX - 1] = (char)('a' + i);
+        key[KV_SHORT_KEY_BYTES_MAX - 1] = (char)('a' + i);
         put(key, "v");
     }
-    key[KV_USER_KEY_BYTES_MAX - 1] = (char)0xFF;
+    key[KV_SHORT_KEY_BYTES_MAX - 1] = (char)0xFF;
     put(key, "v");
     ck_assert_uint_eq(scan_in_steps((struct kv_scan_options){.page_rows = 10}, 1, names, sizeof names), 4);
     ck_assert_uint_eq(scan_in_steps((struct kv_scan_options){.page_rows = 1}, 1, names, sizeof names), 4);

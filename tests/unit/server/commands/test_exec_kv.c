@@ -140,9 +140,18 @@ START_TEST(limits_are_named)
     ck_assert_str_eq(mem_line(&m, "APPEND k x"),
                      "-ERR string exceeds maximum allowed size of 1024 bytes (limit.value) (applied: no)\r\n");
     ck_assert_str_eq(mem_line(&m, "STRLEN k"), ":1024\r\n");
-    args[0] = kv_slice(bytes, KV_USER_KEY_BYTES_MAX);
+    args[0] = kv_slice(bytes, KV_SHORT_KEY_BYTES_MAX);
     args[1].size = 1;
     ck_assert_int_eq(mem_run(&m, KV_OP_SET, args, 2), KV_OK);
+    args[0].size++;
+    ck_assert_int_eq(mem_run(&m, KV_OP_SET, args, 2), KV_OK);
+    ck_assert_int_eq(m.exec.refused, KV_TOO_BIG); /* below feature level 2 */
+    static const uint8_t longest[KV_USER_KEY_BYTES_MAX + 1];
+    m.exec.feature = 2;
+    args[0] = kv_slice(longest, KV_USER_KEY_BYTES_MAX);
+    ck_assert_int_eq(mem_run(&m, KV_OP_SET, args, 2), KV_OK);
+    ck_assert_int_eq(mem_run(&m, KV_OP_STRLEN, args, 1), KV_OK);
+    ck_assert(kv_slice_eq(kv_buf_slice(&m.reply), kv_str(":1\r\n")));
     args[0].size++;
     ck_assert_int_eq(mem_run(&m, KV_OP_SET, args, 2), KV_TOO_BIG);
     ck_assert_int_eq(mem_run(&m, KV_OP_GET, args, 1), KV_TOO_BIG);

@@ -1,0 +1,21 @@
+#ifndef SERVER_GATE_RESP_UNSUPPORTED_H
+#define SERVER_GATE_RESP_UNSUPPORTED_H
+#include "client/base/buf.h"
+
+/* Commands of Redis 7.0 that kvd refuses by name: X(command, the feature it belongs to). */
+/* clang-format off */
+#define RESP_UNSUPPORTED_COMMANDS(X) \
+    X("FUNCTION", "functions") X("FCALL", "functions") X("FCALL_RO", "functions") \
+    X("GEOADD", "geospatial indexes") X("GEODIST", "geospatial indexes") X("GEOHASH", "geospatial indexes") \
+    X("GEOPOS", "geospatial indexes") X("GEORADIUS", "geospatial indexes") X("GEORADIUS_RO", "geospatial indexes") \
+    X("GEORADIUSBYMEMBER", "geospatial indexes") X("GEORADIUSBYMEMBER_RO", "geospatial indexes") \
+    X("GEOSEARCH", "geospatial indexes") X("GEOSEARCHSTORE", "geospatial indexes") \
+    X("PFADD", "HyperLogLog") X("PFCOUNT", "HyperLogLog") X("PFMERGE", "HyperLogLog") \
+    X("MODULE", "modules") \
+    X("DUMP", "RDB payloads") X("RESTORE", "RDB payloads") X("MIGRATE", "RDB payloads") \
+    X("MOVE", "moves between databases")
+/* clang-format on */
+
+/* Appends the error for one of them, or for a command of a well-known module. False: it is neither. */
+bool resp_refuse_unsupported(struct kv_slice name, struct kv_buf *out);
+#endif
