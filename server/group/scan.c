@@ -55,7 +55,7 @@ static void put_row(struct kv_buf *b, enum kv_key_kind kind, const struct store_
     int n = snprintf(version, sizeof version, "%u:%llu", v->version_epoch, (unsigned long long)v->version_index);
     resp_put_bulk(b, value_user_key(kind, row->key, v));
     if (v->type == VALUE_STRING) resp_put_bulk(b, v->payload);
-    else resp_put_status(b, value_type_name(v->type));
+    else resp_put_status_as_bulk(b, value_type_name(v->type));
     resp_put_bulk(b, kv_slice(version, (size_t)n));
     resp_put_integer(b, (int64_t)v->expire_ms);
 }

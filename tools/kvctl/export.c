@@ -39,6 +39,50 @@ static bool chunk_write(struct export *e, struct kv_buf *b)
     return true;
 }
 
+struct collection_job {
+    struct collection_exporter exporter;
+    struct export *export;
+    struct kv_buf *out;
+    struct collection_row row;
+    uint64_t wall_ms;
+    struct kv_result result; /* of the last call */
+};
+
+static enum kv_err collection_call(struct collection_exporter *exporter, enum kv_op op, const struct kv_slice *args,
+                                   uint32_t count, struct kv_slice *reply)
+{
+    struct collection_job *job = container_of(exporter, struct collection_job, exporter);
+    enum kv_err err = kv_command(job->export->k->kv, op, args, count, &job->result);
+    *reply = job->result.value;
+    return err;
+}
+
+static bool collection_row(struct collection_exporter *exporter, const char *type, struct kv_slice items)
+{
+    struct collection_job *job = container_of(exporter, struct collection_job, exporter);
+    job->row.type = kv_str(type);
+    job->row.items = items;
+    export_format_collection(&job->export->format, &job->row, job->wall_ms, job->out);
+    return job->out->size <= EXPORT_CHUNK_BYTES || chunk_write(job->export, job->out);
+}
+
+static int export_collection(struct export *e, const struct kv_row *row, uint64_t wall_ms, struct kv_buf *out)
+{
+    if (e->format.format == LINES_CSV)
+        return kvctl_usage(e->k, "the keyspace holds a %.*s, which CSV cannot; next: --format jsonl or tsv",
+                           (int)row->type.size, (const char *)row->type.data);
+    struct collection_job job = {.exporter = {collection_call, collection_row},
+                                 .export = e,
+                                 .out = out,
+                                 .row = {.key = row->key, .expire_ms = row->expire_ms},
+                                 .wall_ms = wall_ms};
+    enum kv_err err = collection_export(&job.exporter, row->key, row->type);
+    if (err == KV_OK) return EXIT_OK;
+    if (job.result.err != KV_OK) return kvctl_fail(e->k, &job.result);
+    if (err != KV_IO) kvctl_say(e->k, "a collection: %s", kv_err_text(err));
+    return EXIT_INTERNAL;
+}
+
 static int export_rows(struct export *e, struct kv_scan *scan)
 {
     struct progress bar;
@@ -56,7 +100,9 @@ static int export_rows(struct export *e, struct kv_scan *scan)
         struct output_row out = {row.key, row.value, row.version, row.expire_ms};
         clock_gettime(CLOCK_REALTIME, &t);
         uint64_t wall_ms = (uint64_t)t.tv_sec * 1000u + (uint64_t)t.tv_nsec / 1000000u;
-        export_format_row(&e->format, &out, wall_ms, &b);
+        if (row.type.size == 0) export_format_row(&e->format, &out, wall_ms, &b);
+        else code = export_collection(e, &row, wall_ms, &b);
+        if (code != EXIT_OK) break;
         e->rows++;
         if ((b.size > EXPORT_CHUNK_BYTES || b.failed) && !chunk_write(e, &b)) {
             code = EXIT_INTERNAL;

@@ -111,6 +111,20 @@ static void json_row(const struct export_format *f, const struct output_row *row
     kv_buf_printf(out, ",\"expires_at_ms\":%" PRIu64 "}\n", row->expire_ms);
 }
 
+void export_format_collection(const struct export_format *f, const struct collection_row *row, uint64_t wall_ms,
+                              struct kv_buf *out)
+{
+    assert(f->format != LINES_CSV);
+    if (f->format == LINES_JSONL) {
+        collection_json_row(out, row, wall_ms, f->absolute_expiry);
+        return;
+    }
+    tsv_row(f, &(struct output_row){.key = row->key, .value = row->items, .expire_ms = row->expire_ms}, wall_ms, out);
+    if (out->failed) return;
+    out->size -= strlen("\n");
+    kv_buf_printf(out, "%s\t%.*s\n", row->expire_ms == 0 ? "\t" : "", (int)row->type.size, (const char *)row->type.data);
+}
+
 void export_format_row(const struct export_format *f, const struct output_row *row, uint64_t wall_ms,
                        struct kv_buf *out)
 {

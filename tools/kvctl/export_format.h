@@ -1,6 +1,7 @@
 #ifndef KVCTL_EXPORT_FORMAT_H
 #define KVCTL_EXPORT_FORMAT_H
 #include "tools/kvctl/args.h"
+#include "tools/kvctl/collection_rows.h"
 #include "tools/kvctl/lines.h"
 #include "tools/kvctl/output.h"
 
@@ -23,4 +24,7 @@ const char *export_format_parse(struct export_format *f, const struct args *a, c
 void export_format_header(const struct export_format *f, struct kv_buf *out);
 void export_format_row(const struct export_format *f, const struct output_row *row, uint64_t wall_ms,
                        struct kv_buf *out);
+/* Not for CSV. */
+void export_format_collection(const struct export_format *f, const struct collection_row *row, uint64_t wall_ms,
+                              struct kv_buf *out);
 #endif

@@ -7,6 +7,8 @@
 
 #include "client/base/hash.h"
 #include "client/base/text.h"
+#include "client/wire/resp.h"
+#include "tools/kvctl/collection_rows.h"
 #include "tools/kvctl/import.h"
 #include "tools/kvctl/progress.h"
 #include "tools/kvctl/quorum.h"
@@ -28,7 +30,7 @@ enum {
 struct import_row {
     struct kv_call call;
     struct import *import;
-    struct kv_buf bytes;
+    struct kv_buf bytes, transaction; /* the latter for a row of a collection */
     struct kv_slice args[3];
     char deadline[21];
     uint64_t key_hash, end_offset, sequence, line, digest;
@@ -45,6 +47,18 @@ static void journey_advance(struct import *m)
     }
 }
 
+/* `reply` is the index of the command that failed, and its error. */
+static int row_refused(struct import *m, const char *place, struct kv_slice reply)
+{
+    struct resp_value v = {0};
+    struct kv_buf text = {0};
+    while (v.type != RESP_ERROR && resp_next(&reply, SIZE_MAX, &v) == KV_OK) continue;
+    output_escaped(&text, v.text);
+    kvctl_say(m->k, "%s%.*s", place, (int)text.size, text.size == 0 ? "" : (const char *)text.data);
+    kv_buf_free(&text);
+    return EXIT_USAGE;
+}
+
 static void row_done(struct kv_call *call)
 {
     struct import_row *row = container_of(call, struct import_row, call);
@@ -52,6 +66,7 @@ static void row_done(struct kv_call *call)
     row->is_open = false;
     m->open_bytes -= row->bytes.size;
     m->tries += call->result.tries;
+    kv_buf_free(&row->transaction);
     if (call->result.err == KV_OK) {
         row->is_done = true;
         m->done++;
@@ -60,7 +75,8 @@ static void row_done(struct kv_call *call)
     } else if (m->code == EXIT_OK) {
         char place[1200];
         snprintf(place, sizeof place, "%.1100s:%llu: ", m->path, (unsigned long long)row->line);
-        m->code = kvctl_fail_at(m->k, place, &call->result);
+        if (call->result.err == KV_ROLLED_BACK) m->code = row_refused(m, place, call->result.value);
+        else m->code = kvctl_fail_at(m->k, place, &call->result);
     }
     journey_advance(m);
 }
@@ -72,6 +88,15 @@ static bool key_is_open(const struct import *m, uint64_t hash)
         if (row->is_open && row->key_hash == hash) return true;
     }
     return false;
+}
+
+static void row_as_transaction(struct import_row *row, const struct lines_row *parsed, uint64_t expire_ms)
+{
+    collection_row_encode(&(struct collection_row){parsed->key, kv_str(parsed->type), parsed->value, expire_ms},
+                          &row->transaction);
+    row->args[1] = row->transaction.failed ? kv_str("?") : kv_buf_slice(&row->transaction); /* which is refused */
+    row->call.op = KV_OP_TXN;
+    row->call.arg_count = 2;
 }
 
 /* Sends the parked row if the window, the memory and its key allow. */
@@ -109,6 +134,7 @@ static bool row_send(struct import *m)
     row->call.op = KV_OP_KVPUT;
     row->call.args = row->args;
     row->call.arg_count = 3;
+    if (m->parked_row.type[0] != '\0') row_as_transaction(row, &m->parked_row, expire);
     row->call.timeout_ms = m->k->timeout_given ? m->k->timeout_ms : IMPORT_TIMEOUT_MS;
     row->call.node = m->k->via;
     row->call.write_quorum = m->k->write_quorum;

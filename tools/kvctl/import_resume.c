@@ -13,6 +13,7 @@ enum { VERIFY_WINDOW = 128, VERIFY_BYTES_MAX = 16 << 20 };
 static uint64_t row_digest(const struct lines_row *row, uint64_t before)
 {
     const uint64_t expiry[] = {row->ttl_ms, row->expires_at_ms};
+    if (row->type[0] != '\0') before = kv_hash64(kv_str(row->type), before);
     return kv_hash64(kv_slice(expiry, sizeof expiry), kv_hash64(row->value, kv_hash64(row->key, before)));
 }
 
@@ -107,7 +108,8 @@ static bool is_all_stored(struct import *m)
         uint32_t count = 0;
         for (size_t bytes = 0; count < VERIFY_WINDOW && bytes < VERIFY_BYTES_MAX; bytes += m->parked.size) {
             import_read(m);
-            if (m->at_end) break;
+            stored = stored && (m->at_end || m->parked_row.type[0] == '\0'); /* collections are not compared */
+            if (m->at_end || !stored) break;
             probe_start(m, &probes[count++]);
         }
         for (uint32_t i = 0; i < count; i++) {

@@ -41,6 +41,7 @@ void lines_free(struct lines_reader *r);   /* does not close the file */
 struct lines_row {
     struct kv_slice key, value;     /* inside `storage` */
     uint64_t ttl_ms, expires_at_ms; /* 0: none; at most one is set */
+    char type[24];                  /* empty for a string; else `value` holds items (collection_rows.h) */
     bool has_unknown_field;         /* JSON */
 };
 /* One line of TSV or JSON. KV_MALFORMED: `why` says what is wrong; KV_NO_SPACE. `storage` is cleared first. */

@@ -5,6 +5,8 @@
 #include <strings.h>
 
 #include "client/base/text.h"
+#include "client/wire/resp.h"
+#include "tools/kvctl/collection_rows.h"
 
 /* One row of TSV or JSON lines. A function that returns text returns NULL, or what is wrong. */
 
@@ -93,6 +95,48 @@ static const char *cells_parse(const struct lines_cells *cells, struct kv_buf *s
 #undef ESCAPES
 }
 
+/* False: it is neither a string nor valid {"base64":..}. */
+static bool json_text(json_t *v, struct kv_buf *out)
+{
+    json_t *base64 = json_object_get(v, "base64");
+    if (json_is_string(v)) kv_buf_append(out, json_string_value(v), json_string_length(v));
+    if (json_is_string(v)) return true;
+    return json_is_string(base64) && json_object_size(v) == 1 &&
+           kv_base64_decode(out, kv_slice(json_string_value(base64), json_string_length(base64)));
+}
+
+/* The value of a collection's row. */
+static const char *items_parse(json_t *items, struct kv_slice type, struct kv_buf *storage, struct lines_row *out)
+{
+    struct kv_buf item = {0};
+    bool is_valid = json_is_array(items);
+    for (size_t i = 0; i < json_array_size(items) && is_valid; i++) {
+        kv_buf_clear(&item);
+        is_valid = json_text(json_array_get(items, i), &item);
+        resp_put_bulk(storage, kv_buf_slice(&item));
+        storage->failed |= item.failed;
+    }
+    kv_buf_free(&item);
+    if (!is_valid) return "the value of a collection must be a JSON array of strings or {\"base64\":..}";
+    if (storage->failed) return NULL;
+    snprintf(out->type, sizeof out->type, "%.*s", (int)type.size, (const char *)type.data);
+    struct kv_slice all = kv_buf_slice(storage);
+    struct kv_slice value = all.size == 0 ? all : kv_slice(all.data + out->key.size, all.size - out->key.size);
+    return collection_row_check(&(struct collection_row){.type = type, .items = value});
+}
+
+/* The cells are in `storage`; its value, a JSON array, is replaced by the items. */
+static const char *tsv_items_parse(struct kv_slice type, struct kv_buf *storage, struct lines_row *out)
+{
+    size_t size = storage->size - out->key.size;
+    const char *text = size == 0 ? "" : (const char *)kv_buf_slice(storage).data + out->key.size;
+    json_t *items = json_loadb(text, size, JSON_ALLOW_NUL, NULL);
+    storage->size = out->key.size;
+    const char *wrong = items_parse(items, type, storage, out);
+    json_decref(items);
+    return wrong;
+}
+
 static const char *tsv_parse(struct kv_slice line, struct kv_buf *storage, struct lines_row *out)
 {
     bool more;
@@ -102,22 +146,19 @@ static const char *tsv_parse(struct kv_slice line, struct kv_buf *storage, struc
                "title";
     cells.value = lines_cut(&line, '\t', &more);
     cells.expiry = lines_cut(&line, '\t', &more);
-    if (lines_trim(line).size > 0) return "more than three columns; choose with --columns KEY,VALUE[,TTL]";
-    return cells_parse(&cells, storage, out);
+    struct kv_slice type = lines_trim(line);
+    if (type.size > 0 && !lines_starts_with(cells.value, "["))
+        return "more than three columns; choose with --columns KEY,VALUE[,TTL]";
+    const char *wrong = cells_parse(&cells, storage, out);
+    return wrong != NULL || type.size == 0 ? wrong : tsv_items_parse(type, storage, out);
 }
 
 static const char *json_bytes(json_t *row, const char *name, struct kv_buf *storage, char *why)
 {
     json_t *v = json_object_get(row, name), *base64 = json_object_get(v, "base64");
     if (v == NULL) return "lacks \"key\" or \"value\"";
-    if (json_is_string(v)) {
-        kv_buf_append(storage, json_string_value(v), json_string_length(v));
-        return NULL;
-    }
-    if (json_is_string(base64) && json_object_size(v) == 1)
-        return kv_base64_decode(storage, kv_slice(json_string_value(base64), json_string_length(base64)))
-                   ? NULL
-                   : "bad base64";
+    if (json_text(v, storage)) return NULL;
+    if (json_is_string(base64) && json_object_size(v) == 1) return "bad base64";
     snprintf(
         why, LINES_WHY_BYTES,
         "\"%s\" is %sneither a string nor {\"base64\":..}; write it in quotes, or convert with jq -c '.%s |= tostring'",
@@ -145,7 +186,7 @@ static const char *json_other_fields(json_t *row, struct lines_row *out, char *w
     static const char *const known[] = {"key", "value", "version", "ttl_ms", "expires_at_ms"};
     for (void *at = json_object_iter(row); at != NULL; at = json_object_iter_next(row, at)) {
         const char *name = json_object_iter_key(at);
-        bool is_known = false;
+        bool is_known = out->type[0] != '\0' && strcmp(name, "type") == 0;
         for (size_t i = 0; i < sizeof known / sizeof known[0]; i++) is_known |= strcmp(name, known[i]) == 0;
         if (is_known) continue;
         out->has_unknown_field = true;
@@ -171,7 +212,10 @@ static const char *json_parse(struct kv_slice line, struct kv_buf *storage, stru
     }
     const char *wrong = json_bytes(row, "key", storage, why);
     out->key.size = storage->size;
-    if (wrong == NULL) wrong = json_bytes(row, "value", storage, why);
+    json_t *value = json_object_get(row, "value"), *type = json_object_get(row, "type");
+    if (wrong == NULL && json_is_array(value) && json_is_string(type))
+        wrong = items_parse(value, kv_str(json_string_value(type)), storage, out);
+    else if (wrong == NULL) wrong = json_bytes(row, "value", storage, why);
     if (wrong == NULL) wrong = json_time(row, "ttl_ms", &out->ttl_ms, why);
     if (wrong == NULL) wrong = json_time(row, "expires_at_ms", &out->expires_at_ms, why);
     if (wrong == NULL) wrong = json_other_fields(row, out, why);

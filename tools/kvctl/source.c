@@ -188,7 +188,7 @@ static enum kv_err row_from_line(struct source *s, struct kv_buf *storage, struc
     struct kv_slice line;
     enum kv_err err = row_line_read(s, &line);
     if (err == KV_OK) err = lines_parse(s->options.format, line, storage, row, s->why);
-    if (err != KV_OK || s->options.format != LINES_TSV) return err;
+    if (err != KV_OK || s->options.format != LINES_TSV || row->type[0] != '\0') return err;
     bool more;
     struct kv_slice key = lines_cut(&line, '\t', &more);
     cells_inspect(s, key, lines_cut(&line, '\t', &more));

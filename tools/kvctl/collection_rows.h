@@ -1,0 +1,31 @@
+#ifndef KVCTL_COLLECTION_ROWS_H
+#define KVCTL_COLLECTION_ROWS_H
+#include "client/base/buf.h"
+#include "client/base/err.h"
+#include "client/base/op.h"
+
+/* Collections in export files (docs/import-export.md). A collection is a series of rows of bounded size, each with a
+ * type and a flat array of items. The first row replaces the key; the types of the others end in "+" and add to it. */
+
+struct collection_exporter {
+    /* Runs a read. The reply is valid until the next call. KV_TOO_BIG: it should ask for less. */
+    enum kv_err (*call)(struct collection_exporter *e, enum kv_op op, const struct kv_slice *args, uint32_t count,
+                        struct kv_slice *reply);
+    /* Takes one row; `items` is a JSON array. False: stop, with KV_IO. */
+    bool (*row)(struct collection_exporter *e, const char *type, struct kv_slice items);
+};
+/* `type` as a scan reports it. Like a scan, this is no snapshot, and a key that vanishes meanwhile is no error. */
+enum kv_err collection_export(struct collection_exporter *e, struct kv_slice key, struct kv_slice type);
+
+struct collection_row {
+    struct kv_slice key, type;
+    struct kv_slice items; /* to import: RESP bulk strings; to export: a JSON array */
+    uint64_t expire_ms;
+};
+void collection_json_row(struct kv_buf *out, const struct collection_row *row, uint64_t wall_ms, bool with_deadline);
+
+/* NULL, or what is wrong with the row. */
+const char *collection_row_check(const struct collection_row *row);
+/* Appends the transaction (client/wire/txn.h) that imports a checked row. */
+void collection_row_encode(const struct collection_row *row, struct kv_buf *out);
+#endif
