@@ -10,6 +10,7 @@
 #include "client/wire/resp.h"
 #include "tools/kvctl/collection_rows.h"
 #include "tools/kvctl/import.h"
+#include "tools/kvctl/output.h"
 #include "tools/kvctl/progress.h"
 #include "tools/kvctl/quorum.h"
 

@@ -1,0 +1,53 @@
+#!/bin/sh
+# Collections beyond what differential.sh compares: size, limits, splits, restarts, export and import.
+. "$(dirname "$0")/lib.sh"
+start() {
+    "$B/kvd" --node-data "$T/d" --resp-port "$P" --native-port "$N" 2>>"$T/kvd.log" &
+    started=$!
+    until_ok 30 ctl ready || die "the node does not start"
+}
+crash() {
+    kill -9 "$started"
+    wait "$started" 2>/dev/null
+    started=
+}
+ctl() { "$B/kvctl" --addr "127.0.0.1:$N" --key "$T/d/client.key" "$@"; }
+py() { /usr/bin/python3 tests/e2e/collections_check.py "$P" "$@"; }
+same() { expect "$1" "$want" "$(py digest "$2")"; }
+
+start
+py check || die "collections_check.py"
+
+ctl keyspace create ranged --partition range >/dev/null || die "keyspace create"
+py fill ranged || die "fill"
+want=$(py digest ranged)
+long=$(printf '%0200d' 0)
+for at in a ab hash zset; do ctl keyspace split ranged --at "$at" >/dev/null || die "split at $at"; done
+ctl keyspace split ranged --at "${long}1" >"$T/err" 2>&1 && die "a split divided a collection"
+grep -q 'divide a collection' "$T/err" || die "split: $(cat "$T/err")"
+same "splits keep elements with their keys" ranged
+ctl keyspace split ranged --at "x$long" >/dev/null || die "a long split key that divides nothing"
+printf 'SELECT ranged\nRPUSH x%s1 v\n' "$long" | redis-cli -p "$P" | grep -q 'cannot hold a collection' ||
+    die "a collection was made across a boundary"
+
+for format in tsv jsonl; do
+    ctl keyspace create "$format" --partition hash:2 >/dev/null || die "keyspace create"
+    ctl --keyspace ranged export "$T/all.$format" -q || die "export"
+    for _ in 1 2; do ctl --keyspace "$format" import "$T/all.$format" -q || die "import"; done
+    same "export and import as $format, twice" "$format"
+done
+ctl --keyspace ranged export "$T/all.csv" 2>&1 | grep -q 'which CSV cannot' || die "CSV drops collections"
+ctl --keyspace ranged -o json scan --prefix hash | grep -q '"type":"hash"' || die "scan names no type"
+for row in '"zset","value":["x","m"]' '"hash","value":["odd"]' '"tree","value":["a"]' '"list","value":[1]'; do
+    echo "{\"key\":\"hash\",\"type\":$row}" | ctl --keyspace tsv import - -q 2>"$T/err"
+    expect "a bad row is refused: $(head -n 1 "$T/err")" 2 $?
+done
+same "and changes nothing" tsv
+
+# Half of the changes are in the checkpoint and half in the log.
+redis-cli -p "$P" BGSAVE >/dev/null
+py fill ranged || die "fill again"
+want=$(py digest ranged)
+crash
+start
+same "after a crash" ranged
