@@ -29,7 +29,7 @@ START_TEST(every_name_is_found_in_any_case)
         }
         ck_assert_int_eq(kv_op_find(kv_str(name)), rows[i].op);
         ck_assert_int_eq(kv_op_find(kv_slice(name, size + 1)), KV_OP_NONE); /* NUL behind */
-        name[size] = 'x';
+        name[size] = 'q';
         ck_assert_int_eq(kv_op_find(kv_slice(name, size + 1)), KV_OP_NONE);
         name[size - 1] = (char)(name[size - 1] ^ 0x80);
         ck_assert_int_eq(kv_op_find(kv_slice(name, size)), KV_OP_NONE);
@@ -111,5 +111,35 @@ START_TEST(keys_are_found_among_the_arguments)
 }
 END_TEST
 
+/* `line` and `expected` are words between single spaces. */
+static void key_args_are(enum kv_op op, const char *line, const char *expected)
+{
+    struct kv_slice args[16];
+    uint32_t count = 0;
+    char found[64] = "";
+    for (; *line != '\0'; line += args[count].size + (line[args[count].size] == ' '), count++)
+        args[count] = kv_slice(line, strcspn(line, " "));
+    struct kv_keys keys = kv_op_key_args(kv_op_info(op), args, count);
+    for (uint32_t i = 0; i < keys.count; i++) {
+        if (i > 0) strcat(found, " ");
+        strncat(found, (const char *)kv_keys_at(&keys, i).data, kv_keys_at(&keys, i).size);
+    }
+    ck_assert_str_eq(found, expected);
+}
+
+START_TEST(arguments_decide_some_keys)
+{
+    key_args_are(KV_OP_MSET, "a 1 b 2", "a b");
+    key_args_are(KV_OP_LMPOP, "2 a b LEFT COUNT 3", "a b");
+    key_args_are(KV_OP_LMPOP, "9 a LEFT", "a"); /* refused later, by the partition of that key */
+    key_args_are(KV_OP_ZUNIONSTORE, "to 2 a b WEIGHTS 1 2", "to a b");
+    key_args_are(KV_OP_ZUNIONSTORE, "to 3 a b", "to");
+    key_args_are(KV_OP_XREAD, "COUNT 1 streams a STREAMS 0 0", "a STREAMS");
+    key_args_are(KV_OP_XREADGROUP, "GROUP STREAMS STREAMS NOACK STREAMS a >", "a");
+    key_args_are(KV_OP_SORT, "a BY STORE LIMIT 0 1 STORE b STORE c", "a c");
+    key_args_are(KV_OP_XINFO, "HELP", "");
+}
+END_TEST
+
 UNIT_MAIN("op", every_name_is_found_in_any_case, other_names_are_unknown, info_follows_the_code,
-          keys_are_found_among_the_arguments)
+          keys_are_found_among_the_arguments, arguments_decide_some_keys)
