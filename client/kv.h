@@ -41,6 +41,8 @@ struct kv_options {
     uint32_t in_flight_max;   /* open requests of one connection; 0: 1024, the node's default limit */
 
     uint8_t read_quorum, write_quorum; /* see kv_set_quorums() */
+    /* "HEX,HEX": public keys, one of which each node of `addresses` must have, else KV_WRONG_CLUSTER; NULL: any. */
+    const char *server_keys;
 };
 
 /* What came back, and who said so. `value` stays valid until the next call on the handle

@@ -46,8 +46,8 @@ static const char *next_action(enum kv_op op, enum kv_err err, bool maybe)
     case KV_NO_MEMORY: return "give the node more memory, or lower its memory setting";
     case KV_NO_FILES: return "raise the node's limit on open files";
     case KV_MAP_FULL: return "restart the node with a larger storage.map";
-    case KV_AUTH: return "add this client's public key to the node's client.keys file and send the node SIGHUP";
-    case KV_DENIED: return "ask for a key with the role this needs";
+    case KV_AUTH: return "add this client's public key with kvctl user add, or to the node's client.keys file";
+    case KV_DENIED: return "ask an administrator for the right: kvctl user grant";
     case KV_WRONG_CLUSTER: return "check the addresses and the cluster's name and id";
     case KV_VERSION: return "use a client of the cluster's version";
     case KV_TOO_BIG: return "keys end at 65535 bytes, values at the keyspace's limit (1 MiB by default)";
@@ -82,9 +82,14 @@ static bool speaks_for_itself(enum kv_op op, enum kv_err err, const char *cause)
     return cause[0] != 0 && !is_about_keys(op) && (err == KV_NOT_FOUND || err == KV_CONDITION || err == KV_BAD_ARGUMENT);
 }
 
+static const char *headline(const struct kv_result *r)
+{
+    return r->err == KV_UNAVAILABLE && r->node == 0 ? "no node answers" : kv_err_text(r->err);
+}
+
 static void result_text(enum kv_op op, struct kv_result *r, const char *cause)
 {
-    char facts[96] = "", copy[240];
+    char facts[96] = "", copy[296];
     size_t used = 0;
     snprintf(copy, sizeof copy, "%s", cause);
     char *said = strstr(copy, " (applied: "); /* a node's error for Redis clients ends so; the facts say it below */
@@ -101,7 +106,7 @@ static void result_text(enum kv_op op, struct kv_result *r, const char *cause)
         next = "kvctl status shows which nodes are down; or ask for a smaller quorum";
     if (!is_about_keys(op) && strncmp(copy, "ERR ", 4) == 0) memmove(copy, copy + 4, strlen(copy + 4) + 1);
     bool is_plain = speaks_for_itself(op, r->err, copy);
-    (void)snprintf(r->text, sizeof r->text, "%s%s%s (%s)%s%s", is_plain ? "" : kv_err_text(r->err),
+    (void)snprintf(r->text, sizeof r->text, "%s%s%s (%s)%s%s", is_plain ? "" : headline(r),
                    copy[0] != 0 && !is_plain ? ": " : "", copy, facts, next[0] != 0 ? "; next: " : "", next);
 }
 

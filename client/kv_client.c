@@ -35,6 +35,7 @@ struct kv_client {
     struct env_task task;
     bool task_posted, is_closing, pool_gone;
     struct pool_call map_call;
+    uint32_t map_node; /* that gave the last map */
     struct env_addr map_from;
     bool map_open;
     struct kv_arena arena;
@@ -442,7 +443,7 @@ static enum kv_err map_read(struct kv_client *c, const struct kv_reply *reply)
 static void map_done(struct pool_call *w, enum kv_err err, const struct kv_reply *reply, const char *why)
 {
     struct kv_client *c = container_of(w, struct kv_client, map_call);
-    char text[160];
+    char text[320];
     snprintf(text, sizeof text, "%s", why);
     c->map_open = false;
     record_outcome(c, &c->map_from, err, reply);
@@ -451,6 +452,7 @@ static void map_done(struct pool_call *w, enum kv_err err, const struct kv_reply
     if (err == KV_OK) {
         err = reply->err;
         if (err == KV_OK) err = map_read(c, reply);
+        if (err == KV_OK) c->map_node = reply->node;
         if (err != KV_OK)
             snprintf(text, sizeof text, "%s:%u gave no partitions (%s)", c->map_from.host,
                      (unsigned)c->map_from.port, kv_err_text(err));
@@ -497,6 +499,7 @@ static void call_step(struct kv_call *call)
         return;
     }
     if (call->op == KV_OP_KVMAP && call->attempt.rested && call->attempt.last_err == KV_OK) {
+        call->result.node = c->map_node;
         call_settle(call, &(struct kv_reply){.err = KV_OK});
         return;
     }
@@ -571,6 +574,7 @@ enum kv_err kv_client_create(const struct kv_client_options *o, struct kv_client
         .env = o->env,
         .from = o->from,
         .identity = o->identity,
+        .pins = o->pins,
         .hello = {.role = HELLO_CLIENT, .name = kv_str(o->cluster_name)},
         .connections_max = o->connections_max != 0 ? o->connections_max : 1,
         .calls_max = o->in_flight_max != 0 ? o->in_flight_max : 1024,

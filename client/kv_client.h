@@ -19,6 +19,7 @@ struct kv_client_options {
     uint32_t seed_count;  /* at least 1 */
     struct env_addr from; /* local address to dial from; host empty: any */
     struct channel_identity identity;
+    struct channel_pins pins;                    /* of the seeds; other nodes are checked against the map */
     uint8_t cluster_id[16];                      /* all zero: any cluster */
     char cluster_name[HELLO_NAME_BYTES_MAX + 1]; /* "": any */
     uint32_t keyspace;                           /* 0: KV_KEYSPACE_DEFAULT */

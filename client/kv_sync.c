@@ -85,8 +85,13 @@ enum kv_err kv_open(const struct kv_options *o, struct kv **out, char why[KV_TEX
     why[0] = 0;
     memcpy(c.cluster_id, o->cluster_id, sizeof c.cluster_id);
     if (!addresses_parse(o->addresses != NULL ? o->addresses : "127.0.0.1:7401", &c)) {
-        snprintf(why, KV_TEXT_BYTES, "%s: not a list of up to %d HOST:PORT with literal addresses or localhost",
+        snprintf(why, KV_TEXT_BYTES, "%s: not a list of up to %d HOST:PORT, such as db1:7401,[::1]:7401",
                  o->addresses, KV_ADDRESSES_MAX);
+        return KV_BAD_ARGUMENT;
+    }
+    if (o->server_keys != NULL && !channel_pins_parse(o->server_keys, &c.pins)) {
+        snprintf(why, KV_TEXT_BYTES, "the server keys are not a list of up to %d public keys of 64 hex digits",
+                 CHANNEL_PINS_MAX);
         return KV_BAD_ARGUMENT;
     }
     if (o->cluster_name != NULL) {

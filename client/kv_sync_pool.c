@@ -67,7 +67,8 @@ enum kv_err kv_pool_open(const struct kv_options *o, const struct kv_pool_option
     pool->pool_options = wanted;
     pool->lock = (pthread_mutex_t)PTHREAD_MUTEX_INITIALIZER;
     kv_list_init(&pool->line);
-    const char **texts[] = {&pool->options.addresses, &pool->options.cluster_name, &pool->options.keyspace};
+    const char **texts[] = {&pool->options.addresses, &pool->options.cluster_name, &pool->options.keyspace,
+                            &pool->options.server_keys};
     for (size_t i = 0; i < sizeof texts / sizeof texts[0]; i++)
         if (!own(texts[i])) err = KV_NO_SPACE;
     if (err == KV_OK) why[0] = 0;
@@ -85,6 +86,7 @@ void kv_pool_close(struct kv_pool *pool)
     free((void *)pool->options.addresses);
     free((void *)pool->options.cluster_name);
     free((void *)pool->options.keyspace);
+    free((void *)pool->options.server_keys);
     sodium_memzero(pool->options.key, sizeof pool->options.key);
     pthread_mutex_destroy(&pool->lock);
     free(pool);

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "client/base/endian.h"
+#include "client/base/host.h"
 #include "client/base/map.h"
 #include "client/base/text.h"
 
@@ -20,7 +21,7 @@
 enum {
     POOL_OUT_BYTES_MAX = 4 << 20, /* sealed and not taken by the socket: stop encoding beyond */
     POOL_REPLY_BYTES_MAX = 64 << 20,
-    POOL_WHY_BYTES = 192
+    POOL_WHY_BYTES = 320
 };
 
 struct call_list {
@@ -94,12 +95,7 @@ bool pool_addr_parse(struct kv_slice text, struct env_addr *out)
         host = kv_slice(host.data + 1, host.size - 2);
     else if (memchr(host.data, ':', host.size) != NULL)
         return false; /* an IPv6 address without brackets is ambiguous */
-    if (host.size >= sizeof out->host) return false;
-    for (size_t i = 0; i < host.size; i++) {
-        uint8_t b = host.data[i];
-        bool hex = (b >= '0' && b <= '9') || (b >= 'a' && b <= 'f') || (b >= 'A' && b <= 'F');
-        if (!hex && b != '.' && b != ':') return false;
-    }
+    if (kv_host_kind(host) == KV_HOST_INVALID) return false;
     memset(out, 0, sizeof *out);
     memcpy(out->host, host.data, host.size);
     out->port = (uint16_t)port;
@@ -449,11 +445,8 @@ static void conn_opened(struct env_conn *c, enum kv_err err)
     struct pool_conn *k = container_of(c, struct pool_conn, conn);
     if (k->state == CONN_CLOSING) return;
     if (err != KV_OK) { /* on_close follows */
-        if (err == KV_CLOSED)
-            conn_fail(k, KV_UNAVAILABLE, "%s:%u cannot be reached", k->addr.host, (unsigned)k->addr.port);
-        else
-            conn_fail(k, KV_UNAVAILABLE, "%s:%u cannot be reached (%s)", k->addr.host,
-                      (unsigned)k->addr.port, kv_err_text(err));
+        conn_fail(k, KV_UNAVAILABLE, "cannot connect to %s:%u: %s", k->addr.host, (unsigned)k->addr.port,
+                  c->why != NULL ? c->why : kv_err_text(err));
         return;
     }
     k->state = CONN_SHAKING;
@@ -504,6 +497,10 @@ static enum kv_err conn_judge(void *context, const uint8_t peer_key[CHANNEL_KEY_
     if (k->key_known && memcmp(k->key, peer_key, CHANNEL_KEY_BYTES) != 0) {
         *why = "the node has another key than the cluster's map says";
         return KV_AUTH;
+    }
+    if (!k->key_known && !channel_pins_allow(&k->pool->options.pins, peer_key)) {
+        *why = "the node's key is not one of the pinned server keys; next: compare them with kvd --show-key there";
+        return KV_WRONG_CLUSTER;
     }
     err = hello_match(&k->pool->options.hello, &peer, why);
     if (err != KV_OK) return err;

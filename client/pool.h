@@ -42,6 +42,7 @@ struct pool_options {
     struct env *env;
     struct env_addr from; /* local address to dial from; host empty: any */
     struct channel_identity identity;
+    struct channel_pins pins;    /* for calls that give no key */
     struct hello hello;          /* role, cluster, name of ours; name is copied */
     uint32_t connections_max;    /* per node, at least 1 */
     uint32_t calls_max;          /* open calls of one connection */
@@ -69,6 +70,6 @@ struct pool_stats pool_stats(const struct pool *p);
 const uint8_t *pool_cluster(const struct pool *p);
 
 bool pool_addr_eq(const struct env_addr *a, const struct env_addr *b);
-/* "host:port", "[v6]:port"; the host must be a literal address or "localhost". */
+/* "host:port", "[v6]:port"; the host is a literal address or a name of up to 63 bytes. */
 bool pool_addr_parse(struct kv_slice text, struct env_addr *out);
 #endif

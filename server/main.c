@@ -7,10 +7,13 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "client/base/host.h"
 #include "client/base/text.h"
 #include "client/env/env_uv.h"
 #include "server/cluster/join.h"
 #include "server/cluster/nodes.h"
+#include "server/core/address.h"
+#include "server/core/config_paths.h"
 #include "server/core/crash.h"
 #include "server/core/node.h"
 #include "server/core/resources.h"
@@ -72,12 +75,13 @@ static int usage(void)
 {
     return fputs("usage: kvd [--config FILE] [--bootstrap] [--KEY VALUE ...]\n"
                  "       kvd --check-config [--config FILE] ...\n"
-                 "       kvd --help | --help-config | --make-key FILE | --version\n"
+                 "       kvd --help | --help-config | --make-key FILE | --show-key FILE | --version\n"
                  "\n"
                  "Without a configuration kvd is a single durable node: Redis protocol on 127.0.0.1:7400,\n"
                  "native on 127.0.0.1:7401, data and keys in ./kvd-data. Key log.level of the file is also\n"
                  "--log-level and KVD_LOG_LEVEL. --bootstrap: the first start of a new cluster.\n"
-                 "--join HOST:PORT --token TOKEN: become one more node of a cluster (`kvctl node token`);\n"
+                 "--advertise HOST: serve other machines, which reach this one by that name or address.\n"
+                 "--join HOST:PORT --token TOKEN: become one more node of a cluster (`kvctl node add`);\n"
                  "needed once. Exit code 5: it was refused, and asking again would not help.\n"
                  "--role storage,coordinator,gateway: what the node is for, any of these (all): to hold data, to\n"
                  "hold the cluster's own partition 0, to take clients. --zone NAME: where it stands; replicas\n"
@@ -119,6 +123,7 @@ static enum kv_err option_set(struct config *c, const char *option, const char *
     size_t size = strcspn(option, "=");
     const char *key = option_is(option, "--join")    ? "cluster.join"
                       : option_is(option, "--token") ? "cluster.token"
+                      : option_is(option, "--advertise") ? "native.advertise"
                       : option_is(option, "--role")  ? "node.roles"
                       : option_is(option, "--zone")  ? "node.zone"
                                                      : NULL;
@@ -136,20 +141,24 @@ static enum kv_err option_set(struct config *c, const char *option, const char *
     return KV_BAD_ARGUMENT;
 }
 
+static int show_key(const char *path)
+{
+    char why[512], hex[2 * CHANNEL_KEY_BYTES + 1];
+    struct channel_identity id;
+    if (keys_load(path, &id, why, sizeof why) != KV_OK) return fail(why);
+    keys_hex(id.public_key, hex);
+    sodium_memzero(&id, sizeof id);
+    return puts(hex) < 0;
+}
+
 static int make_key(const char *path)
 {
     uint8_t secret[CHANNEL_KEY_BYTES];
     char why[256];
-    struct channel_identity id;
     randombytes_buf(secret, sizeof secret);
-    if (keys_make(path, secret, why, sizeof why) != KV_OK) return fail(why);
-    channel_identity_make(&id, secret);
-    struct kv_buf hex = {0};
-    kv_hex_encode(&hex, kv_slice(id.public_key, sizeof id.public_key));
-    printf("%.*s\n", (int)hex.size, (const char *)kv_buf_slice(&hex).data);
-    kv_buf_free(&hex);
+    enum kv_err err = keys_make(path, secret, why, sizeof why);
     sodium_memzero(secret, sizeof secret);
-    return 0;
+    return err == KV_OK ? show_key(path) : fail(why);
 }
 
 static bool exists(const char *path)
@@ -181,7 +190,11 @@ static enum kv_err load_keys(struct process *p, char *why, size_t why_size)
     if (c->client_keys[0] != '\0') snprintf(allowed_path, sizeof p->clients_path, "%s", c->client_keys);
     enum kv_err err = key_of(node_path, &p->identity, why, why_size);
     if (err != KV_OK) return err;
-    if (!exists(allowed_path) && c->client_keys[0] == '\0') {
+    bool has_list = exists(allowed_path) || c->client_keys[0] != '\0';
+    if (!has_list && c->cluster_join[0] != '\0') { /* its clients are the cluster's */
+        err = keys_allowed_make_empty(allowed_path, why, why_size);
+        if (err != KV_OK) return err;
+    } else if (!has_list) {
         struct channel_identity client;
         err = key_of(client_path, &client, why, why_size);
         if (err != KV_OK) return err;
@@ -285,6 +298,20 @@ static void joined(void *context, enum kv_err err)
     struct process *p = context;
     p->join_err = err;
     env_uv_stop(p->uv);
+}
+
+static enum kv_err find_address(struct process *p, char *why, size_t why_size)
+{
+    const struct nodes_entry *self = NULL;
+    struct membership *m = malloc(sizeof *m);
+    if (m == NULL) return KV_NO_MEMORY;
+    bool has_others = membership_read(disk_uv_disk(p->disk), m, why, why_size) == KV_OK && m->count > 1;
+    for (uint32_t i = 0; has_others && i < m->count; i++)
+        if (m->list[i].id == m->node) self = &m->list[i];
+    why[0] = '\0'; /* find_place() reports a damaged list */
+    bool found = address_discover(&p->config, self, why, why_size);
+    free(m);
+    return found ? KV_OK : KV_UNAVAILABLE;
 }
 
 /* Who this node is: what its directory says, or the cluster that it asks to join. */
@@ -392,6 +419,7 @@ static int run(struct process *p)
         goto close_env;
     }
     err = load_keys(p, why, sizeof why);
+    if (err == KV_OK) err = find_address(p, why, sizeof why);
     if (err == KV_OK) err = probe_ports(p, why, sizeof why);
     if (err != KV_OK) goto close_disk;
     err = find_place(p, why, sizeof why);
@@ -435,9 +463,14 @@ static int run(struct process *p)
     if (lanes_run(p->lanes) != KV_OK)
         abandon_start("cannot start a worker's thread; next: raise ulimit -v or ulimit -u");
     JOURNAL(&p->journal, main, INFO, "serving",
-            "version=%s node=%llu native=%s:%llu resp=%s:%llu cluster=%llu data=\"%s\"", KVD_VERSION,
+            "version=%s node=%llu native=%s:%llu resp=%s:%llu cluster=%llu data=\"%s\" advertise=%s", KVD_VERSION,
             (unsigned long long)c->node_id, c->native_host, (unsigned long long)c->native_port, c->resp_host,
-            (unsigned long long)c->resp_port, (unsigned long long)c->resp_cluster_port, c->node_data);
+            (unsigned long long)c->resp_port, (unsigned long long)c->resp_cluster_port, c->node_data,
+            address_advertised(c).host);
+    bool listens_locally = kv_host_kind(kv_str(c->native_host)) == KV_HOST_LOOPBACK;
+    if (listens_locally && kv_host_kind(kv_str(address_advertised(c).host)) != KV_HOST_LOOPBACK)
+        JOURNAL(&p->journal, main, WARN, "unreachable", "advertise=%s native.host=%s next=\"%s\"", address_advertised(c).host,
+                c->native_host, "other machines cannot reach loopback; set native.host to :: or to this machine's address");
     if (p->failed) stop(p);
     env_uv_run(p->uv);
     lanes_join(p->lanes);
@@ -462,11 +495,39 @@ close_env:
     return code;
 }
 
+/* Sets the configuration from all its sources. `problems` gets one line for each error. */
+static void configure(struct config *c, const char *file, char **argv, bool is_check, char *problems, size_t size)
+{
+    char why[4096] = "";
+    int argc = 0;
+    while (argv[argc] != NULL) argc++;
+    if (file != NULL) (void)(is_check ? config_file_check : config_file)(c, file, problems, size);
+    for (char **variable = environ; *variable != NULL; variable++)
+        if (config_environment(c, (char *[]){*variable, NULL}, why, sizeof why) != KV_OK)
+            config_problem(problems, size, "%s", why);
+    for (int i = 1; i < argc; i++) {
+        const char *option = argv[i];
+        if (option_is_flag(option)) continue;
+        const char *value = option_value(argc, argv, &i);
+        if (!option_is(option, "--config") && option_set(c, option, value, why, sizeof why) != KV_OK)
+            config_problem(problems, size, "%s", why);
+    }
+    (void)config_paths_expand(c, getenv("HOME"), problems, size);
+    address_defaults(c);
+    if (config_check(c, why, sizeof why) != KV_OK) config_problem(problems, size, "%s", why);
+    if (!is_check) return;
+    struct tls *tls = NULL;
+    (void)config_paths_check(c, problems, size);
+    if (c->tls_cert[0] != '\0' && c->tls_key[0] != '\0' && tls_load(c->tls_cert, c->tls_key, &tls, why, sizeof why) != KV_OK)
+        config_problem(problems, size, "%s", why);
+    tls_free(tls);
+}
+
 int main(int argc, char **argv)
 {
     static struct process p;
     struct config *c = &p.config;
-    char why[512] = "";
+    static char problems[16 << 10];
     const char *file = NULL;
     bool check_only = false;
     signal(SIGPIPE, SIG_IGN);
@@ -491,19 +552,14 @@ int main(int argc, char **argv)
         const char *value = option_value(argc, argv, &i);
         if (value == NULL) return usage_error(option, "needs a value");
         if (option_is(option, "--make-key")) return make_key(value);
+        if (option_is(option, "--show-key")) return show_key(value);
         if (option_is(option, "--config")) file = value;
     }
-    enum kv_err err = file != NULL ? config_file(c, file, why, sizeof why) : KV_OK;
-    if (err == KV_OK) err = config_environment(c, environ, why, sizeof why);
-    for (int i = 1; i < argc && err == KV_OK; i++) {
-        const char *option = argv[i];
-        if (option_is_flag(option)) continue;
-        const char *value = option_value(argc, argv, &i);
-        if (!option_is(option, "--config")) err = option_set(c, option, value, why, sizeof why);
-    }
-    if (err == KV_OK) err = config_check(c, why, sizeof why);
-    if (err != KV_OK) {
-        fail(why);
+    configure(c, file, argv, check_only, problems, sizeof problems);
+    if (problems[0] != '\0') {
+        char *rest = problems;
+        do fail(strsep(&rest, "\n"));
+        while (check_only && rest != NULL);
         return 2;
     }
     if (check_only) return puts("configuration ok") < 0;

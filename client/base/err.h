@@ -18,10 +18,10 @@
     X(CORRUPT, 10, "checksum or invariant on disk broken")                                                             \
     X(IO, 11, "the device refused")                                                                                    \
     X(NO_SPACE, 12, "the device is full")                                                                              \
-    X(AUTH, 13, "peer is not who it claims")                                                                           \
-    X(CLOSED, 14, "the other side, or we, closed it")                                                                  \
-    X(THROTTLED, 15, "over the rate agreed; see retry_after_ms")                                                       \
-    X(DENIED, 16, "the caller's role does not allow it")                                                               \
+    X(AUTH, 13, "authentication failed")                                                                               \
+    X(CLOSED, 14, "the connection was closed")                                                                         \
+    X(THROTTLED, 15, "rate limit reached")                                                                             \
+    X(DENIED, 16, "permission denied")                                                                                 \
     X(CONDITION, 17, "a condition of the request did not hold")                                                        \
     X(WRONG_TYPE, 18, "the value is of another type")                                                                  \
     X(BAD_ARGUMENT, 19, "an argument is out of its range")                                                             \

@@ -25,7 +25,7 @@ struct env_work { /* CPU-heavy work off the loop, on a small shared pool */
 };
 
 struct env_addr {
-    char host[64]; /* a literal IPv4 or IPv6 address; empty = any */
+    char host[64]; /* an IPv4 or IPv6 address; empty = any; connect() also takes a DNS name */
     uint16_t port;
 };
 
@@ -35,7 +35,9 @@ struct env_conn { /* embed it; memory is yours again inside on_close */
     void (*on_close)(struct env_conn *c, enum kv_err err);       /* exactly once, last */
     struct env_addr peer; /* set before on_open or inside accept */
     void *impl;
+    const char *why; /* static: the cause of a failed dial, such as "connection refused"; may be NULL */
 };
+#define ENV_UNKNOWN_NAME "the host name does not resolve"
 
 struct env_write { /* embed it; bytes stay borrowed until done */
     void (*done)(struct env_write *w, enum kv_err err);

@@ -49,6 +49,7 @@ enum kv_err env_uv_err(int uv)
     case UV_ENOTCONN:
     case UV_EPIPE: return KV_CLOSED;
     case UV_ETIMEDOUT: return KV_TIMEOUT;
+    case UV_EAI_NONAME:
     case UV_EHOSTUNREACH:
     case UV_ENETUNREACH:
     case UV_ENETDOWN:
@@ -527,6 +528,7 @@ void env_uv_destroy(struct env_uv *e)
     close(e->wake_fd);
     int failed = uv_loop_close(&e->loop);
     assert(failed == 0);
+    env_uv_names_free(e);
     free(e->timers);
     free(e);
 }

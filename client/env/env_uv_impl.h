@@ -1,7 +1,7 @@
 #ifndef KV_ENV_UV_IMPL_H
 #define KV_ENV_UV_IMPL_H
 /* Private to env_uv*.c. env_uv.c: the loop's turn, tasks, timers, work, signals;
- * env_uv_net.c: listeners and connections. */
+ * env_uv_net.c: listeners and connections; env_uv_dns.c: host names. */
 #include "client/env/env_uv.h"
 
 #include <uv.h>
@@ -14,6 +14,7 @@ struct env_uv_tasks { /* first in, first out */
 };
 
 struct uv_conn;
+struct uv_name;
 struct uv_server;
 struct uv_watch;
 
@@ -43,6 +44,7 @@ struct env_uv {
     struct uv_conn *conns; /* everything that is open or closing, for destroy */
     struct uv_server *servers;
     struct uv_watch *watches;
+    struct uv_name *names;
     char read_buffer[ENV_UV_READ_BYTES]; /* on_bytes never nests: one is enough */
 };
 
@@ -66,4 +68,11 @@ void env_uv_write(struct env *e, struct env_conn *c, struct env_write *w);
 void env_uv_read(struct env *e, struct env_conn *c, bool on);
 void env_uv_close(struct env *e, struct env_conn *c);
 void env_uv_net_close(struct env_uv *e); /* starts closing every listener and connection */
+
+/* An address of the name, without a port; `family` may be AF_UNSPEC. Returns 0, UV_EAI_NONAME, or UV_EALREADY: ask again
+ * when env_uv_resolved() is called. */
+int env_uv_resolve(struct env_uv *e, const char *host, int family, struct sockaddr_storage *out);
+void env_uv_resolved(struct env_uv *e, const char *host);
+void env_uv_dial_missed(struct env_uv *e, const char *host);
+void env_uv_names_free(struct env_uv *e);
 #endif

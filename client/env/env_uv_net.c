@@ -13,6 +13,8 @@
 #include <stdlib.h>
 #include <sys/socket.h>
 
+#include "client/base/host.h"
+
 enum { BACKLOG = 1024, KEEPALIVE_SECONDS = 60, PARTS_ON_STACK = 64 };
 
 struct uv_conn {
@@ -27,6 +29,8 @@ struct uv_conn {
     struct env_task failed;   /* tells on_open() of a dial that failed at once */
     enum kv_err err;          /* `failed`: why; `closing`: for on_close */
     bool open, closing, paused;
+    bool resolving;               /* it waits for the address of c->peer */
+    struct sockaddr_storage from; /* AF_UNSPEC: any */
     struct uv_conn *next, *previous;
 };
 
@@ -120,6 +124,7 @@ static void conn_close(struct uv_conn *x, enum kv_err err)
     if (x->closing) return;
     x->closing = true;
     x->err = err;
+    if (x->c != NULL && !x->open && !x->resolving) env_uv_dial_missed(x->e, x->c->peer.host);
     env_uv_unpost(x->e, &x->failed);
     /* In the middle of a write the stream is cut: a reset says so, and does not wait for a reader who never reads. */
     bool cut = x->write != NULL && !x->written.queued;
@@ -194,6 +199,7 @@ static void on_connect(uv_connect_t *request, int status)
     if (x->closing) return; /* cancelled by close: on_close is all there is to say */
     x->e->ran = true;
     if (status != 0) {
+        x->c->why = uv_strerror(status);
         conn_dial_failed(x, env_uv_err(status));
         return;
     }
@@ -203,35 +209,51 @@ static void on_connect(uv_connect_t *request, int status)
 
 /* Many connections from one address to one port: choose the local port as late as the
  * remote end is known, else 28,000 of them use up the address. */
-static int conn_bind(struct uv_conn *x, const struct sockaddr_storage *from)
+static int conn_bind(struct uv_conn *x)
 {
     uv_os_fd_t fd;
     int failed = uv_fileno((uv_handle_t *)&x->tcp, &fd);
     if (failed != 0) return failed;
     int on = 1;
     (void)setsockopt(fd, IPPROTO_IP, IP_BIND_ADDRESS_NO_PORT, &on, sizeof on); /* a courtesy */
-    return uv_tcp_bind(&x->tcp, (const struct sockaddr *)from, 0);
+    return uv_tcp_bind(&x->tcp, (const struct sockaddr *)&x->from, 0);
 }
 
-static int conn_dial(struct uv_conn *x, const struct env_addr *to, const struct env_addr *from)
+static int remote_address(struct uv_conn *x, struct sockaddr_storage *out)
 {
-    struct sockaddr_storage remote, local;
-    bool legal = to->host[0] != 0 && addr_parse(to, "", &remote);
-    int failed = legal ? uv_tcp_init_ex(&x->e->loop, &x->tcp, remote.ss_family) : UV_EINVAL;
-    if (failed != 0) {
-        uv_tcp_init(&x->e->loop, &x->tcp); /* without a socket: so that closing is one path */
-        return failed;
-    }
-    if (from != NULL && from->host[0] != 0) {
-        struct env_addr any_port = *from;
-        any_port.port = 0;
-        if (!addr_parse(&any_port, "", &local) || local.ss_family != remote.ss_family) {
-            return UV_EINVAL;
-        }
-        failed = conn_bind(x, &local);
-        if (failed != 0) return failed;
-    }
-    return uv_tcp_connect(&x->connecting, &x->tcp, (const struct sockaddr *)&remote, on_connect);
+    const struct env_addr *to = &x->c->peer;
+    if (kv_host_kind(kv_str(to->host)) == KV_HOST_INVALID) return UV_EINVAL;
+    if (addr_parse(to, "", out)) return 0;
+    int failed = env_uv_resolve(x->e, to->host, x->from.ss_family, out);
+    if (failed == 0 && out->ss_family == AF_INET) ((struct sockaddr_in *)out)->sin_port = htons(to->port);
+    else if (failed == 0) ((struct sockaddr_in6 *)out)->sin6_port = htons(to->port);
+    return failed;
+}
+
+static int conn_dial(struct uv_conn *x)
+{
+    struct sockaddr_storage remote;
+    int failed = remote_address(x, &remote);
+    x->resolving = failed == UV_EALREADY;
+    if (failed != 0) return x->resolving ? 0 : failed;
+    if (x->from.ss_family != AF_UNSPEC && x->from.ss_family != remote.ss_family) return UV_EINVAL;
+    if (x->from.ss_family != AF_UNSPEC) failed = conn_bind(x);
+    return failed != 0 ? failed : uv_tcp_connect(&x->connecting, &x->tcp, (const struct sockaddr *)&remote, on_connect);
+}
+
+static void conn_dial_result(struct uv_conn *x, int failed)
+{
+    if (failed == 0) return;
+    x->c->why = failed == UV_EAI_NONAME ? ENV_UNKNOWN_NAME : uv_strerror(failed);
+    x->err = env_uv_err(failed);
+    x->failed.run = on_dial_failed;
+    env_uv_post(&x->e->env, &x->failed);
+}
+
+void env_uv_resolved(struct env_uv *e, const char *host)
+{
+    for (struct uv_conn *x = e->conns; x != NULL; x = x->next)
+        if (x->resolving && !x->closing && strcmp(x->c->peer.host, host) == 0) conn_dial_result(x, conn_dial(x));
 }
 
 void env_uv_connect(struct env *env, struct env_conn *c, const struct env_addr *to,
@@ -239,15 +261,17 @@ void env_uv_connect(struct env *env, struct env_conn *c, const struct env_addr *
 {
     struct env_uv *e = env_uv_of(env);
     struct uv_conn *x = conn_new(e);
+    struct env_addr any_port = from == NULL ? (struct env_addr){.port = 0} : *from;
+    any_port.port = 0;
     x->c = c;
     c->impl = x;
     c->peer = *to;
-    int failed = conn_dial(x, to, from);
+    c->why = NULL;
+    bool is_legal = any_port.host[0] == 0 || addr_parse(&any_port, "", &x->from);
+    int failed = is_legal ? uv_tcp_init_ex(&e->loop, &x->tcp, x->from.ss_family) : UV_EINVAL;
+    if (failed != 0) uv_tcp_init(&e->loop, &x->tcp); /* without a socket: so that closing is one path */
     x->tcp.data = x;
-    if (failed == 0) return;
-    x->err = env_uv_err(failed);
-    x->failed.run = on_dial_failed;
-    env_uv_post(env, &x->failed);
+    conn_dial_result(x, failed != 0 ? failed : conn_dial(x));
 }
 
 /* --- writing --- */
@@ -420,8 +444,9 @@ enum kv_err env_uv_listen(struct env *env, struct env_listener *l, const struct 
     struct env_uv *e = env_uv_of(env);
     int failed = server_open(e, l, a, "::"); /* both families */
     /* A machine without IPv6. */
-    if (a->host[0] == 0 && (failed == UV_EAFNOSUPPORT || failed == UV_EADDRNOTAVAIL)) {
-        failed = server_open(e, l, a, "0.0.0.0");
+    bool is_any = a->host[0] == 0 || strcmp(a->host, "::") == 0;
+    if (is_any && (failed == UV_EAFNOSUPPORT || failed == UV_EADDRNOTAVAIL)) {
+        failed = server_open(e, l, &(struct env_addr){.port = a->port}, "0.0.0.0");
     }
     /* "not ours to bind": another machine's address or a privileged port */
     return failed == UV_EADDRNOTAVAIL ? KV_DENIED : env_uv_err(failed);

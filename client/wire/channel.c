@@ -12,6 +12,7 @@
 #include "client/wire/channel.h"
 
 #include "client/base/endian.h"
+#include "client/base/text.h"
 #include "client/wire/noise.h"
 
 #include <assert.h>
@@ -441,4 +442,22 @@ void channel_flush(struct channel *c, struct kv_buf *out)
     }
     kv_buf_clear(&c->pending);
     kv_buf_shrink(&c->pending, BUFFER_KEPT_BYTES);
+}
+
+bool channel_pins_parse(const char *text, struct channel_pins *out)
+{
+    for (out->count = 0; out->count < CHANNEL_PINS_MAX; text++) {
+        size_t size = strcspn(text, ",");
+        if (!kv_hex_decode(kv_slice(text, size), out->keys[out->count++], CHANNEL_KEY_BYTES)) return false;
+        text += size;
+        if (*text == '\0') return true;
+    }
+    return false;
+}
+
+bool channel_pins_allow(const struct channel_pins *pins, const uint8_t key[CHANNEL_KEY_BYTES])
+{
+    for (uint32_t i = 0; i < pins->count; i++)
+        if (memcmp(pins->keys[i], key, CHANNEL_KEY_BYTES) == 0) return true;
+    return pins->count == 0;
 }

@@ -77,4 +77,13 @@ void channel_wipe(struct channel *c); /* zeroes every key, frees buffers; idempo
 
 /* A fresh key pair from a 32-byte secret. */
 void channel_identity_make(struct channel_identity *out, const uint8_t secret[CHANNEL_KEY_BYTES]);
+
+/* Public keys that a client expects of the nodes that it dials first. None: it accepts any. */
+enum { CHANNEL_PINS_MAX = 16 };
+struct channel_pins {
+    uint32_t count;
+    uint8_t keys[CHANNEL_PINS_MAX][CHANNEL_KEY_BYTES];
+};
+bool channel_pins_parse(const char *text, struct channel_pins *out); /* "HEX,HEX,.." */
+bool channel_pins_allow(const struct channel_pins *pins, const uint8_t key[CHANNEL_KEY_BYTES]);
 #endif

@@ -55,6 +55,6 @@ enum kv_err hello_decode(struct kv_slice payload, struct hello *out);
  * static text. */
 enum kv_err hello_match(const struct hello *self, const struct hello *peer, const char **why);
 /* The same said by name: "cluster 'theirs' (0102..) is not 'ours' (0304..)". */
-enum { HELLO_MISMATCH_BYTES = 192 };
+enum { HELLO_MISMATCH_BYTES = 200 };
 void hello_mismatch(const struct hello *self, const struct hello *peer, char out[HELLO_MISMATCH_BYTES]);
 #endif

@@ -1,6 +1,7 @@
 #include <stdio.h>
 
 #include "client/base/hash.h"
+#include "client/base/host.h"
 #include "server/access/access_impl.h"
 #include "server/cluster/keyspaces.h"
 
@@ -121,12 +122,19 @@ bool access_has_passwords(const struct worker *w)
            find(w, ACCESS_ROW_CLOSED, NULL, NULL) != NULL;
 }
 
+static bool is_local_only(const struct config *c)
+{
+    return kv_host_kind(kv_str(c->resp_host)) == KV_HOST_LOOPBACK &&
+           (c->http_host[0] == '\0' || kv_host_kind(kv_str(c->http_host)) == KV_HOST_LOOPBACK);
+}
+
 bool access_needs_password(const struct worker *w)
 {
     /* Also with an empty file: taking the last user out opens no door. */
     if (has_own_passwords(w) || w->config->resp_require_auth) return true;
     const struct access_row *anonymous = find(w, ACCESS_ROW_USER, USER_DEFAULT, NULL);
-    return access_has_passwords(w) && (anonymous == NULL || strcmp(anonymous->words[1], ACCESS_NO_PASSWORD) != 0);
+    bool is_open = anonymous != NULL && strcmp(anonymous->words[1], ACCESS_NO_PASSWORD) == 0 && is_local_only(w->config);
+    return access_has_passwords(w) && !is_open;
 }
 
 struct access_caller access_password_caller(const char *name, uint64_t mark)

@@ -11,6 +11,7 @@
 #include "client/wire/message.h"
 #include "client/wire/resp.h"
 #include "server/cluster/nodes.h"
+#include "server/core/address.h"
 #include "server/core/feature.h"
 
 enum { TRY_MS = 3000, /* from dialling to the answer */
@@ -186,9 +187,10 @@ static void ask(struct dialled *d)
     const struct config *c = j->o.config;
     struct kv_buf node = {0}, frame = {0};
     uint32_t roles = config_roles(c);
-    bool opens = kv_node_has(roles, KV_NODE_GATEWAY);
+    bool opens = kv_node_has(roles, KV_NODE_GATEWAY) && address_reaches_redis(c);
+    struct env_addr address = address_advertised(c);
     struct kv_node_info self = {.id = UINT32_MAX, /* not known yet */
-                                .host = kv_str(c->native_host),
+                                .host = kv_str(address.host),
                                 .port = (uint16_t)c->native_port,
                                 .resp = opens ? (uint16_t)c->resp_port : 0,
                                 .resp_cluster = opens ? (uint16_t)c->resp_cluster_port : 0,
@@ -274,7 +276,7 @@ static void on_close(struct env_conn *s, enum kv_err err)
     struct join *j = d->j;
     if (j != NULL) {
         j->dialled = NULL;
-        again(j, err == KV_OK ? "the connection was closed" : kv_err_text(err));
+        again(j, s->why != NULL ? s->why : kv_err_text(err == KV_OK ? KV_CLOSED : err));
     }
     dialled_free(d);
 }
@@ -308,7 +310,7 @@ enum kv_err join_start(const struct join_options *o, struct join **out)
     bool parsed = pool_addr_parse(kv_str(o->config->cluster_join), &j->to) && join_token_parse(o->config->cluster_token, &j->token);
     assert(parsed); /* config_set() and config_check() saw to it */
     (void)parsed;
-    (void)snprintf(j->from.host, sizeof j->from.host, "%.63s", o->config->native_host);
+    j->from = address_dialled_from(o->config);
     j->give_up_ns = env_now_ns(o->env) + o->config->cluster_join_time;
     *out = j;
     o->env->ops->timer_start(o->env, &j->timer, 0);

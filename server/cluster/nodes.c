@@ -9,6 +9,7 @@
 #include "server/commands/exec_nodes.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
+#include "server/core/address.h"
 #include "server/net/peer.h"
 #include "server/net/siblings.h"
 
@@ -229,7 +230,7 @@ static void from_config(struct worker *w, struct membership *m)
     struct nodes_entry *self = &m->list[m->count++];
     *self = (struct nodes_entry){.id = w->node_id, .native = (uint16_t)c->native_port, .roles = config_roles(c), .capacity = config_capacity(c)};
     nodes_ports_set(self, (uint16_t)c->resp_port, (uint16_t)c->resp_cluster_port);
-    memcpy(self->host, c->native_host, sizeof self->host - 1);
+    memcpy(self->host, address_advertised(c).host, sizeof self->host);
     memcpy(self->zone, c->node_zone, KV_NAME_BYTES_MAX);
     memcpy(self->key, w->o.identity->public_key, sizeof self->key);
 }

@@ -1,10 +1,10 @@
 #include "server/commands/exec_nodes.h"
 
-#include <arpa/inet.h>
 #include <inttypes.h>
 #include <stdio.h>
 
 #include "client/base/endian.h"
+#include "client/base/host.h"
 #include "client/base/mutant.h"
 #include "server/commands/exec_impl.h"
 #include "server/commands/exec_jobs.h"
@@ -43,17 +43,12 @@ bool exec_node_ids(struct kv_slice row, uint32_t *next, uint32_t ids[KV_NODES_MA
     return *next != 0;
 }
 
-const char *exec_host_fault(struct kv_slice host)
+const char *exec_host_fault(struct kv_slice host, uint32_t feature)
 {
-    char text[64];
-    struct in_addr v4;
-    struct in6_addr v6;
-    if (host.size == 0 || host.size >= sizeof text) return "is not a literal IPv4 or IPv6 address";
-    memcpy(text, host.data, host.size);
-    text[host.size] = '\0';
-    if (inet_pton(AF_INET, text, &v4) == 1) return v4.s_addr == 0 ? "stands for all addresses" : NULL;
-    if (inet_pton(AF_INET6, text, &v6) == 1) return IN6_IS_ADDR_UNSPECIFIED(&v6) ? "stands for all addresses" : NULL;
-    return "is not a literal IPv4 or IPv6 address";
+    enum kv_host_kind kind = kv_host_kind(host);
+    if (kind == KV_HOST_INVALID) return "is neither a host name nor a literal IPv4 or IPv6 address";
+    if (feature < 2 && !kv_host_is_literal(host)) return "is not a literal address, and names need feature level 2";
+    return kind == KV_HOST_WILDCARD ? "stands for all addresses" : NULL;
 }
 
 /* ---- rows ---- */
@@ -235,9 +230,9 @@ static bool check_joiner(struct exec *x, struct kv_slice bytes, struct kv_arena 
 {
     if (kv_node_decode(bytes, arena, j) != KV_OK || j->key.size == 0 || j->state != KV_NODE_UP)
         return exec_deny(x, KV_BAD_ARGUMENT, "what the node says of itself does not parse");
-    const char *fault = exec_host_fault(j->host);
+    const char *fault = exec_host_fault(j->host, x->feature);
     if (fault != NULL)
-        return exec_deny(x, KV_BAD_ARGUMENT, "address '%.*s' %s; next: set native.host to one that all nodes can reach",
+        return exec_deny(x, KV_BAD_ARGUMENT, "address '%.*s' %s; next: set native.host or --advertise to one that all nodes can reach",
                          (int)j->host.size, j->host.size == 0 ? "" : (const char *)j->host.data, fault);
     if (j->roles > KV_NODE_ROLES_ALL) return exec_deny(x, KV_BAD_ARGUMENT, "roles %u are not known to this cluster; next: a program of its version", j->roles);
     if (j->port == 0) return exec_deny(x, KV_BAD_ARGUMENT, "native port 0 cannot be dialled; next: set native.port");
@@ -254,6 +249,12 @@ static bool check_token(struct exec *x, const struct token *t, struct kv_slice k
     return exec_now(x) < t->until_ms || exec_deny(x, KV_AUTH, "the token has expired; next: kvctl node token makes another");
 }
 
+static bool is_local(struct kv_slice host)
+{
+    enum kv_host_kind kind = kv_host_kind(host);
+    return kind == KV_HOST_LOOPBACK || kind == KV_HOST_WILDCARD;
+}
+
 /* Neither key nor address are another node's. */
 static bool check_place_of(struct exec *x, const struct roll *r, const struct kv_node_info *j, uint32_t self)
 {
@@ -263,6 +264,11 @@ static bool check_place_of(struct exec *x, const struct roll *r, const struct kv
         if (kv_slice_eq(o->key, j->key))
             return exec_deny(x, KV_CONFLICT, "its key is that of node %u, which is %s; next: start with a fresh key (node.key)", o->id,
                              kv_node_state_text(o->state));
+        if (x->feature >= 2 && o->state != KV_NODE_REMOVED && is_local(o->host) && !is_local(j->host))
+            return exec_deny(x, KV_CONDITION,
+                             "node %u advertises %.*s, which other machines cannot dial; next: restart that node with "
+                             "--advertise HOST",
+                             o->id, (int)o->host.size, (const char *)o->host.data);
         if (o->state != KV_NODE_REMOVED && o->port == j->port && kv_slice_eq(o->host, j->host))
             return exec_deny(x, KV_CONFLICT, "its address %.*s:%u is that of node %u; next: another native.host or native.port",
                              (int)j->host.size, (const char *)j->host.data, j->port, o->id);
@@ -410,6 +416,10 @@ static bool set_self(struct exec *x, const struct roll *r, struct kv_node_info *
     if (role != NULL)
         return exec_deny(x, KV_CONDITION, "no node but %u has the role %s, so it keeps that; next: give it to another first", node->id, role);
     if (!check_zone(x, said->zone)) return false;
+    if (x->feature >= 2 && said->port != 0 && kv_host_kind(said->host) != KV_HOST_INVALID) {
+        node->host = said->host; /* not checked against the others': two nodes may be swapping addresses */
+        node->port = said->port;
+    }
     node->zone = said->zone;
     if (said->capacity != 0) node->capacity = said->capacity;
     node->roles = said->roles;

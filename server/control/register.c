@@ -4,11 +4,13 @@
 #include "server/cluster/nodes.h"
 #include "server/commands/exec_nodes.h"
 #include "server/control/state.h"
+#include "server/core/address.h"
+#include "server/core/feature.h"
 #include "server/group/group.h"
 #include "server/net/siblings.h"
 #include "server/request/request.h"
 
-/* Registers nodes in partition 0: the first members, and this node's own roles, zone and capacity. */
+/* Registers nodes in partition 0: the first members, and this node's own roles, zone, capacity and address. */
 
 enum { SEED_RETRY_MS = 1000,
        ROLES_RETRY_S = 10 };
@@ -76,7 +78,15 @@ static bool is_otherwise(const struct worker *w, const struct nodes_entry *self,
     if (has_others) nodes_ports_set(now, (uint16_t)c->resp_port, (uint16_t)c->resp_cluster_port);
     if (c->places[CONFIG_ROW_node_zone] != CONFIG_PLACE_DEFAULT) memcpy(now->zone, c->node_zone, KV_NAME_BYTES_MAX);
     if (config_capacity(c) != 0) now->capacity = config_capacity(c);
-    return has_others || strcmp(now->zone, self->zone) != 0 || now->capacity != self->capacity;
+    struct env_addr address;
+    bool has_moved = feature_level(w) >= 2 && address_has_moved(w, &address);
+    if (has_moved) {
+        bool has_redis = address_reaches_redis(c) || nodes_are_one(w);
+        memcpy(now->host, address.host, sizeof now->host);
+        now->native = address.port;
+        nodes_ports_set(now, has_redis ? (uint16_t)c->resp_port : 0, has_redis ? (uint16_t)c->resp_cluster_port : 0);
+    }
+    return has_others || has_moved || strcmp(now->zone, self->zone) != 0 || now->capacity != self->capacity;
 }
 
 /* The rows are what counts for its replicas; it goes on asking until they say what it was started with. Only one of the nodes that

@@ -8,10 +8,12 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "client/base/host.h"
 #include "client/base/text.h"
 #include "client/pool.h"
 #include "client/wire/join_token.h"
 #include "client/wire/message.h"
+#include "server/core/config_paths.h"
 #include "server/core/journal.h"
 #include "server/core/passwd.h"
 
@@ -120,7 +122,8 @@ static enum kv_err refuse_at(const struct config *c, enum config_row_index key, 
         spell_place(rows[key].key, at == CONFIG_PLACE_ENVIRONMENT, place, sizeof place);
     else if (at != CONFIG_PLACE_DEFAULT)
         (void)snprintf(place, sizeof place, "%.300s:%" PRId32 ": ", c->file, at);
-    return refuse(why, why_size, "%s%s", place, reason);
+    config_problem(why, why_size, "%s%s", place, reason);
+    return KV_BAD_ARGUMENT;
 }
 
 /* The largest unit that holds the value without rest, as kv_parse_size() reads it. */
@@ -180,7 +183,11 @@ static const char *text_fault(const char *key, const char *text)
         if (text[0] != '\0' && !kv_hex_decode(kv_str(text), id, sizeof id))
             return "is not 32 hex digits";
     } else if (strcmp(key, "native.host") == 0 || strcmp(key, "resp.host") == 0) {
-        if (!is_address(text)) return "is not a literal IPv4 or IPv6 address";
+        if (!is_address(text)) return "is not a literal IPv4 or IPv6 address to listen on; give a name to --advertise";
+    } else if (strcmp(key, "native.advertise") == 0) {
+        enum kv_host_kind kind = kv_host_kind(kv_str(text));
+        if (text[0] != '\0' && (kind == KV_HOST_INVALID || kind == KV_HOST_WILDCARD))
+            return "is not a host name or an address that others can dial (no port: that is native.port)";
     } else if (strcmp(key, "log.format") == 0) {
         if (strcmp(text, "text") != 0 && strcmp(text, "json") != 0)
             return "is neither text nor json";
@@ -192,7 +199,7 @@ static const char *text_fault(const char *key, const char *text)
     } else if (strcmp(key, "cluster.token") == 0) {
         if (text[0] != '\0' && !join_token_parse(text, &(struct join_token){0})) return "is not a token; make one with `kvctl node token`";
     } else if (strcmp(key, "cluster.join") == 0) {
-        if (text[0] != '\0' && !pool_addr_parse(kv_str(text), &(struct env_addr){0})) return "is not HOST:PORT with a literal address";
+        if (text[0] != '\0' && !pool_addr_parse(kv_str(text), &(struct env_addr){0})) return "is not HOST:PORT, such as db1:7401 or [fd00::1]:7401";
     } else if (strcmp(key, "node.zone") == 0) {
         if (text[0] != '\0' && !kv_name_is_valid(kv_str(text))) return "is not a letter and then letters, digits, - _ .";
     } else if (strcmp(key, "node.roles") == 0) {
@@ -481,42 +488,46 @@ static enum kv_err check_nodes(const struct config *c, char *why, size_t why_siz
 
 enum kv_err config_check(const struct config *c, char *why, size_t why_size)
 {
+    why[0] = '\0';
+    if ((c->tls_cert[0] == '\0') != (c->tls_key[0] == '\0'))
+        (void)refuse_at(c, CONFIG_ROW_tls_cert, CONFIG_ROW_tls_key, why, why_size, "tls.cert and tls.key: give both or neither");
     /* A lease must outlive some heartbeats, and no one may stand for election before the
      * promise to the old leader has run out (R2, R13). */
     if (c->raft_lease < 2 * c->raft_heartbeat)
-        return refuse_at(c, CONFIG_ROW_raft_lease, CONFIG_ROW_raft_heartbeat, why, why_size,
+        (void)refuse_at(c, CONFIG_ROW_raft_lease, CONFIG_ROW_raft_heartbeat, why, why_size,
                          "raft.lease: at least twice raft.heartbeat, or every lost message costs it");
     if (c->raft_election < c->raft_lease)
-        return refuse_at(c, CONFIG_ROW_raft_election, CONFIG_ROW_raft_lease, why, why_size,
+        (void)refuse_at(c, CONFIG_ROW_raft_election, CONFIG_ROW_raft_lease, why, why_size,
                          "raft.election: at least raft.lease");
     if (c->storage_segment_max < c->storage_segment)
-        return refuse_at(c, CONFIG_ROW_storage_segment_max, CONFIG_ROW_storage_segment, why, why_size,
+        (void)refuse_at(c, CONFIG_ROW_storage_segment_max, CONFIG_ROW_storage_segment, why, why_size,
                          "storage.segment_max: at least storage.segment");
     if (c->storage_segment < 2 * c->value_max)
-        return refuse_at(c, CONFIG_ROW_storage_segment, CONFIG_ROW_value_max, why, why_size,
+        (void)refuse_at(c, CONFIG_ROW_storage_segment, CONFIG_ROW_value_max, why, why_size,
                          "storage.segment: at least twice limit.value");
     if (c->output_max < 2 * c->value_max)
-        return refuse_at(c, CONFIG_ROW_output_max, CONFIG_ROW_value_max, why, why_size,
+        (void)refuse_at(c, CONFIG_ROW_output_max, CONFIG_ROW_value_max, why, why_size,
                          "limit.output: at least twice limit.value");
     if (c->queue_max < c->requests_max)
-        return refuse_at(c, CONFIG_ROW_queue_max, CONFIG_ROW_requests_max, why, why_size,
+        (void)refuse_at(c, CONFIG_ROW_queue_max, CONFIG_ROW_requests_max, why, why_size,
                          "limit.queue: at least limit.requests");
     if (c->resp_port != 0 && c->resp_port == c->native_port && strcmp(c->resp_host, c->native_host) == 0)
-        return refuse_at(c, CONFIG_ROW_resp_port, CONFIG_ROW_native_port, why, why_size,
+        (void)refuse_at(c, CONFIG_ROW_resp_port, CONFIG_ROW_native_port, why, why_size,
                          "resp.port: the same as native.port");
     if (c->resp_cluster_port != 0 && c->resp_cluster_port == c->resp_port)
-        return refuse_at(c, CONFIG_ROW_resp_cluster_port, CONFIG_ROW_resp_port, why, why_size,
+        (void)refuse_at(c, CONFIG_ROW_resp_cluster_port, CONFIG_ROW_resp_port, why, why_size,
                          "resp.cluster_port: the same as resp.port");
     if (c->resp_cluster_port != 0 && c->resp_cluster_port == c->native_port && strcmp(c->resp_host, c->native_host) == 0)
-        return refuse_at(c, CONFIG_ROW_resp_cluster_port, CONFIG_ROW_native_port, why, why_size,
+        (void)refuse_at(c, CONFIG_ROW_resp_cluster_port, CONFIG_ROW_native_port, why, why_size,
                          "resp.cluster_port: the same as native.port; unless given it is resp.port + 2, 0 turns it off");
     if ((c->resp_port != 0 || c->resp_cluster_port != 0) && c->resp_password[0] == '\0' && c->resp_users[0] == '\0' &&
         !c->resp_require_auth && !is_loopback(c->resp_host))
-        return refuse_at(c, CONFIG_ROW_resp_host, CONFIG_ROW_resp_host, why, why_size,
+        (void)refuse_at(c, CONFIG_ROW_resp_host, CONFIG_ROW_resp_host, why, why_size,
                          "resp.host: %s is beyond loopback and neither resp.password nor resp.users is set; make a line of either with `kvctl passwd`, or set resp.require_auth",
                          c->resp_host);
-    enum kv_err err = check_join(c, why, why_size);
-    return err == KV_OK ? check_nodes(c, why, why_size) : err;
+    (void)check_join(c, why, why_size);
+    (void)check_nodes(c, why, why_size);
+    return why[0] == '\0' ? KV_OK : KV_BAD_ARGUMENT;
 }
 
 void config_help(struct kv_buf *out)

@@ -36,7 +36,7 @@
     X(node_data, "node.data", TEXT, "./kvd-data", 1, 255, "directory of all data and, unless node.key says otherwise, of the keys")                                                                                            \
     X(node_key, "node.key", TEXT, "", 0, 255, "file of the node's secret key; empty: node.key in the data directory")                                                                                                          \
     X(native_host, "native.host", TEXT, "127.0.0.1", 1, 63, "address of the native port; also the address peers are dialled from")                                                                                             \
-    X(native_advertise, "native.advertise", TEXT, "", 0, 63, "host name or address at which nodes and clients reach this node; empty: native.host") \
+    X(native_advertise, "native.advertise", TEXT, "", 0, 63, "also --advertise; name or address at which others reach this node; with it, hosts not given are all interfaces; empty: native.host") \
     X(native_port, "native.port", NUMBER, "7401", 0, 65535, "native port, for clients and peers")                                                                                                                              \
     X(resp_host, "resp.host", TEXT, "127.0.0.1", 1, 63, "address of the Redis port")                                                                                                                                           \
     X(resp_port, "resp.port", NUMBER, "7400", 0, 65535, "Redis port; 0 turns it off")                                                                                                                                          \
@@ -129,7 +129,8 @@ enum kv_err config_set(struct config *c, const char *key, const char *text, char
 const char *config_option(const char *option);
 enum kv_err config_get(const struct config *c, const char *key, char text[CONFIG_TEXT_BYTES]);
 /* Rules between keys: lease <= election, RESP beyond loopback without a password, nodes unique ..
- * `why` begins with the place of the key at fault: "FILE:LINE: ", "KVD_RAFT_LEASE: ", "--raft-lease: ". */
+ * `why` begins with the place of the key at fault: "FILE:LINE: ", "KVD_RAFT_LEASE: ", "--raft-lease: ".
+ * It has one line for each broken rule. */
 enum kv_err config_check(const struct config *c, char *why, size_t why_size);
 /* The cluster face of a node whose Redis port is `resp`, unless it is said: two above, 0 without one. */
 uint16_t config_cluster_port(uint64_t resp);

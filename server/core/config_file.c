@@ -6,9 +6,10 @@
 #include <string.h>
 #include <yaml.h>
 
+#include "client/base/host.h"
 #include "client/base/text.h"
 #include "client/wire/message.h"
-#include "server/core/config.h"
+#include "server/core/config_paths.h"
 
 /* The configuration file: one YAML document, a mapping of keys. `log: {level: debug}` and
  * `log.level: debug` are the same key; giving a key twice, in either spelling, is an error, as
@@ -17,7 +18,8 @@
 enum { FILE_BYTES_MAX = 1 << 20,
        DEPTH_MAX = 4,
        KEY_BYTES = 128,
-       SEEN_MAX = 256 };
+       SEEN_MAX = 256,
+       FAULTS_MAX = 50 };
 
 struct reader {
     struct config *config;
@@ -30,6 +32,7 @@ struct reader {
         size_t line;
     } seen[SEEN_MAX];
     size_t seen_count;
+    uint32_t fault_count, faults_max; /* reading stops after so many */
 };
 
 static enum kv_err fault(struct reader *r, const yaml_node_t *node, const char *format, ...)
@@ -41,7 +44,8 @@ static enum kv_err fault(struct reader *r, const yaml_node_t *node, const char *
     va_start(args, format);
     (void)vsnprintf(reason, sizeof reason, format, args);
     va_end(args);
-    (void)snprintf(r->why, r->why_size, "%s:%zu: %s", r->path, node->start_mark.line + 1, reason);
+    config_problem(r->why, r->why_size, "%s:%zu: %s", r->path, node->start_mark.line + 1, reason);
+    r->fault_count++;
     return KV_BAD_ARGUMENT;
 }
 
@@ -98,14 +102,9 @@ static enum kv_err node_field(struct reader *r, struct config_node *out, uint32_
     uint64_t number = 0;
     bool may_be_off = field == RESP || field == RESP_CLUSTER;
     if (field == HOST) {
-        /* The table's own rule for addresses, tried on a scratch configuration. */
-        struct config *scratch = calloc(1, sizeof *scratch);
-        char reason[512];
-        if (scratch == NULL) return fault(r, value, "out of memory");
-        enum kv_err err = config_set(scratch, "native.host", text, reason, sizeof reason);
-        free(scratch);
-        if (err != KV_OK)
-            return fault(r, value, "cluster.nodes: host \"%.64s\" is not a literal address", text);
+        if (kv_host_kind(kv_str(text)) == KV_HOST_INVALID)
+            return fault(r, value, "cluster.nodes: host \"%.64s\" is not a host name or address of at most %d bytes", text,
+                         KV_HOST_BYTES_MAX);
         (void)snprintf(out->host, sizeof out->host, "%s", text);
     } else if (field == KEY) {
         if (!kv_hex_decode(kv_str(text), out->key, sizeof out->key))
@@ -163,40 +162,42 @@ static enum kv_err note_key(struct reader *r, const char *key, const yaml_node_t
     return KV_OK;
 }
 
+static enum kv_err read_mapping(struct reader *r, yaml_node_t *mapping, const char *prefix, int depth);
+
 /* The depth limit also bounds what aliases can make us walk: beyond it stand only unknown keys. */
-static enum kv_err read_mapping(struct reader *r, yaml_node_t *mapping, const char *prefix,
-                                int depth)
+static enum kv_err read_pair(struct reader *r, const yaml_node_pair_t *p, const char *prefix, int depth)
 {
-    for (yaml_node_pair_t *p = mapping->data.mapping.pairs.start;
-         p < mapping->data.mapping.pairs.top; p++) {
-        yaml_node_t *name = yaml_document_get_node(&r->document, p->key);
-        yaml_node_t *value = yaml_document_get_node(&r->document, p->value);
-        if (scalar(name) == NULL) return fault(r, name, "a key must be a word");
-        char key[KEY_BYTES], reason[512];
-        int size = snprintf(key, sizeof key, "%s%s%s", prefix, prefix[0] == '\0' ? "" : ".",
-                            scalar(name));
-        if (size < 0 || size >= KEY_BYTES)
-            return fault(r, name, "%.64s..: unknown key, see kvd --help-config", key);
-        enum kv_err err;
-        if (value->type == YAML_MAPPING_NODE) {
-            if (depth == DEPTH_MAX) return fault(r, value, "%s: nested too deep", key);
-            if ((err = read_mapping(r, value, key, depth + 1)) != KV_OK) return err;
-            continue;
-        }
-        if ((err = note_key(r, key, name)) != KV_OK) return err;
-        if (strcmp(key, "cluster.nodes") == 0) {
-            if ((err = read_nodes(r, value)) != KV_OK) return err;
-            config_place(r->config, key, (int32_t)name->start_mark.line + 1);
-            continue;
-        }
+    yaml_node_t *name = yaml_document_get_node(&r->document, p->key);
+    yaml_node_t *value = yaml_document_get_node(&r->document, p->value);
+    if (scalar(name) == NULL) return fault(r, name, "a key must be a word");
+    char key[KEY_BYTES], reason[512];
+    int size = snprintf(key, sizeof key, "%s%s%s", prefix, prefix[0] == '\0' ? "" : ".", scalar(name));
+    if (size < 0 || size >= KEY_BYTES) return fault(r, name, "%.64s..: unknown key, see kvd --help-config", key);
+    if (value->type == YAML_MAPPING_NODE)
+        return depth == DEPTH_MAX ? fault(r, value, "%s: nested too deep", key) : read_mapping(r, value, key, depth + 1);
+    enum kv_err err = note_key(r, key, name);
+    if (err != KV_OK) return err;
+    if (strcmp(key, "cluster.nodes") == 0) {
+        err = read_nodes(r, value);
+        if (err != KV_OK) r->config->node_count = 0; /* half a list would break rules that the whole one keeps */
+    } else {
         const char *text = scalar(value);
         /* An unknown key is the better complaint, whatever its value. */
         if (config_set(r->config, key, text == NULL ? "" : text, reason, sizeof reason) != KV_OK)
             return fault(r, name, "%s", reason);
         if (text == NULL) return fault(r, value, "%s: must be one value", key);
-        config_place(r->config, key, (int32_t)name->start_mark.line + 1);
     }
-    return KV_OK;
+    config_place(r->config, key, (int32_t)name->start_mark.line + 1);
+    return err;
+}
+
+static enum kv_err read_mapping(struct reader *r, yaml_node_t *mapping, const char *prefix, int depth)
+{
+    enum kv_err err = KV_OK;
+    for (yaml_node_pair_t *p = mapping->data.mapping.pairs.start;
+         p < mapping->data.mapping.pairs.top && r->fault_count < r->faults_max; p++)
+        if (read_pair(r, p, prefix, depth) != KV_OK) err = KV_BAD_ARGUMENT;
+    return err;
 }
 
 static enum kv_err parse(struct reader *r, FILE *file)
@@ -237,8 +238,9 @@ parser:
     return err;
 }
 
-enum kv_err config_file(struct config *c, const char *path, char *why, size_t why_size)
+static enum kv_err file_read(struct config *c, const char *path, uint32_t faults_max, char *why, size_t why_size)
 {
+    why[0] = '\0';
     FILE *file = fopen(path, "rb");
     if (file == NULL) {
         enum kv_err err = errno == ENOENT ? KV_NOT_FOUND : KV_IO;
@@ -267,13 +269,24 @@ enum kv_err config_file(struct config *c, const char *path, char *why, size_t wh
     r->config = next;
     r->path = path;
     r->why = why;
+    r->faults_max = faults_max;
     r->why_size = why_size;
     err = parse(r, file);
     if (err == KV_NO_SPACE) (void)snprintf(why, why_size, "%s: out of memory", path);
-    if (err == KV_OK) *c = *next;
+    if (err == KV_OK || faults_max > 1) *c = *next;
 done:
     free(next);
     free(r);
     fclose(file);
     return err;
+}
+
+enum kv_err config_file(struct config *c, const char *path, char *why, size_t why_size)
+{
+    return file_read(c, path, 1, why, why_size);
+}
+
+enum kv_err config_file_check(struct config *c, const char *path, char *why, size_t why_size)
+{
+    return file_read(c, path, FAULTS_MAX, why, why_size);
 }

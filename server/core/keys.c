@@ -122,6 +122,14 @@ enum kv_err keys_allowed_make(const char *path, const uint8_t key[CHANNEL_KEY_BY
     return key_write(path, key, why, why_size);
 }
 
+enum kv_err keys_allowed_make_empty(const char *path, char *why, size_t why_size)
+{
+    int fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+    if (fd < 0) return system_fault(path, why, why_size);
+    close(fd);
+    return sync_directory_of(path, why, why_size);
+}
+
 static int key_order(const void *a, const void *b)
 {
     return memcmp(a, b, CHANNEL_KEY_BYTES);

@@ -13,6 +13,7 @@ struct keys_allowed {
     uint32_t count;
 };
 enum kv_err keys_allowed_make(const char *path, const uint8_t key[CHANNEL_KEY_BYTES], char *why, size_t why_size); /* with one; KV_CONFLICT: exists */
+enum kv_err keys_allowed_make_empty(const char *path, char *why, size_t why_size);
 enum kv_err keys_allowed_load(const char *path, struct keys_allowed *out, char *why, size_t why_size);
 bool keys_allowed_has(const struct keys_allowed *a, const uint8_t key[CHANNEL_KEY_BYTES]);
 void keys_allowed_free(struct keys_allowed *a);

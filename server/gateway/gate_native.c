@@ -78,7 +78,13 @@ static enum kv_err judge(void *context, const uint8_t key[CHANNEL_KEY_BYTES], st
         channel_limit(n->channel, JOIN_FRAME_BYTES_MAX);
         return KV_OK;
     } else if (!access_key_caller(w, key, &g->caller)) {
-        *why = "the client's key is not in clients.keys of this node";
+        char hex[2 * CHANNEL_KEY_BYTES + 1];
+        keys_hex(key, hex);
+        (void)snprintf(n->mismatch, sizeof n->mismatch,
+                       "node %u is up but does not accept your key; next: kvctl user add NAME --public-key %s, or put "
+                       "it in client.keys and send SIGHUP",
+                       w->node_id, hex);
+        *why = n->mismatch;
         return KV_AUTH;
     }
     g->is_stranger = !host_admit(g);

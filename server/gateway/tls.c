@@ -35,13 +35,14 @@ static int no_passphrase(char *buffer, int size, int is_writing, void *context)
     return 0;
 }
 
-static bool check_file(const char *key, const char *path, char *why, size_t why_size)
+static void check_file(const char *key, const char *path, char *why, size_t why_size)
 {
     struct stat st;
     bool is_readable = stat(path, &st) == 0 && access(path, R_OK) == 0;
-    if (is_readable && S_ISREG(st.st_mode)) return true;
-    (void)snprintf(why, why_size, "%s: %s: %s", key, path, is_readable ? "not a file" : strerror(errno));
-    return false;
+    if (is_readable && S_ISREG(st.st_mode)) return;
+    size_t used = strlen(why);
+    (void)snprintf(why + used, why_size - used, "%s%s: %s: %s", used == 0 ? "" : "; ", key, path,
+                   is_readable ? "not a file" : strerror(errno));
 }
 
 static bool use_files(SSL_CTX *context, const struct tls *t, char *why, size_t why_size)
@@ -59,8 +60,10 @@ static bool use_files(SSL_CTX *context, const struct tls *t, char *why, size_t w
 
 enum kv_err tls_reload(struct tls *t, char *why, size_t why_size)
 {
-    if (!check_file("tls.cert", t->cert_path, why, why_size) || !check_file("tls.key", t->key_path, why, why_size))
-        return KV_BAD_ARGUMENT;
+    why[0] = '\0';
+    check_file("tls.cert", t->cert_path, why, why_size);
+    check_file("tls.key", t->key_path, why, why_size);
+    if (why[0] != '\0') return KV_BAD_ARGUMENT;
     SSL_CTX *context = SSL_CTX_new(TLS_server_method());
     if (context == NULL) {
         (void)snprintf(why, why_size, "OpenSSL does not start (%s)", last_error());

@@ -294,6 +294,7 @@ void peer_inbound_opened(struct peers *p, const struct hello *hello, struct gate
     peer->inbound = g;
     peer->supported_level = hello_level(hello);
     peer->store = hello->store;
+    peer->moved.port = 0;
     peer->beat = (struct peer_beat){0};
 }
 

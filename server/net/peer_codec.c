@@ -18,6 +18,7 @@ enum { FIELD_BEAT = 2,
        FIELD_NODES = 12,
        FIELD_QUORUM = 100,
        FIELD_ACCESS = 150,
+       FIELD_ADDRESS = 151,
        FIELD_LOAD = 14 };
 
 static void put_head(struct kv_buf *b, uint32_t field, size_t size)
@@ -154,6 +155,12 @@ void peer_put_quorum(struct kv_buf *b, const struct kv_slice *parts, uint32_t co
     for (uint32_t i = 0; i < count; i++) kv_buf_append_slice(b, parts[i]);
 }
 
+void peer_put_address(struct kv_buf *b, struct kv_slice address)
+{
+    put_head(b, FIELD_ADDRESS, address.size);
+    kv_buf_append_slice(b, address);
+}
+
 void peer_put_access(struct kv_buf *b, struct kv_slice message)
 {
     put_head(b, FIELD_ACCESS, message.size);
@@ -263,6 +270,7 @@ static enum kv_err read_rafts(struct kv_slice bytes, struct kv_arena *arena, con
 /* What comes before the raft messages: some may concern them. */
 static enum kv_err read_before(const Kv__Peer__Batch *batch, const struct peer_reader *reader)
 {
+    if (batch->has_address && reader->address != NULL) reader->address(reader->context, kv_proto_slice(batch->address));
     for (size_t i = 0; i < batch->n_access && reader->access != NULL; i++)
         reader->access(reader->context, kv_proto_slice(batch->access[i]));
     if (batch->beat != NULL) {

@@ -34,6 +34,8 @@ struct peer {
     uint64_t forward_next;
     struct kv_choice choice; /* of reads that other nodes could answer as well */
     uint64_t beat_sent, beat_answered, beat_ns, beat_sent_ns[PEER_BEATS];
+    struct env_addr moved;       /* its new address, as it said on `inbound`; port 0: none */
+    uint32_t dials;              /* since the link was up */
     uint64_t dial_ns;            /* not before this */
     uint64_t clock_ns, clock_ms; /* its wall clock, and when it said so; 0: never */
     struct gate *inbound;        /* the connection it dialled, on which it sends; NULL: none */
@@ -78,6 +80,7 @@ void peers_closed(struct worker *w, uint32_t node);             /* a connection 
 
 /* peer_link.c */
 void link_dial(struct peer *peer);
+void link_moved(struct peer *peer, struct kv_slice address); /* it says where to dial it: HOST:PORT */
 void link_receive(struct peer *peer, struct kv_slice bytes);
 void link_drop(struct peer *peer, const char *why); /* closed, and dialled anew after a while */
 void link_tick(struct peer *peer, uint64_t now_ns); /* dials, beats, gives up on what stays silent */

@@ -1,9 +1,12 @@
 #include "server/net/peer_impl.h"
 
 #include <assert.h>
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "client/base/endian.h"
+#include "client/pool.h"
+#include "server/core/address.h"
 #include "server/core/feature.h"
 #include "server/net/fault.h"
 #include "server/net/siblings.h"
@@ -77,10 +80,19 @@ void link_drop(struct peer *peer, const char *why)
     if (was_up && !peer->p->stopping) peers_closed(w, peer->node.id);
 }
 
+static void dial_failed(struct peer *peer, const char *cause)
+{
+    const struct env_addr *to = &peer->socket->peer;
+    char why[192];
+    (void)snprintf(why, sizeof why, "cannot connect to %s:%u: %s", to->host, to->port, cause);
+    link_drop(peer, why);
+}
+
 static void on_close(struct env_conn *s, enum kv_err err)
 {
     struct link *l = container_of(s, struct link, socket);
-    if (l->peer != NULL) link_drop(l->peer, kv_err_text(err));
+    if (l->peer != NULL && l->peer->state == LINK_DIALLING) dial_failed(l->peer, s->why != NULL ? s->why : kv_err_text(err));
+    else if (l->peer != NULL) link_drop(l->peer, kv_err_text(err));
     kv_buf_free(&l->sending);
     free(l);
 }
@@ -170,12 +182,31 @@ static void snapshot_ignored(void *context, const struct peer_snapshot *s)
     (void)context, (void)s;
 }
 
+/* The list of nodes can change only through partition 0, whose leader may have to dial this node first. */
+static void tell_address(struct peer *peer)
+{
+    struct env_addr now;
+    char text[sizeof now.host + 16];
+    if (feature_level(peer->p->w) < 2 || !address_has_moved(peer->p->w, &now)) return;
+    (void)snprintf(text, sizeof text, "[%s]:%u", now.host, now.port);
+    peer_put_address(&peer->batch, kv_str(text));
+}
+
+void link_moved(struct peer *peer, struct kv_slice address)
+{
+    if (peer == NULL || !pool_addr_parse(address, &peer->moved)) return;
+    JOURNAL(peer->p->w->journal, peer, INFO, "node-moved", "node=%u address=%s:%u", peer->node.id, peer->moved.host,
+            peer->moved.port);
+}
+
 static void link_up(struct peer *peer)
 {
     struct worker *w = peer->p->w;
     peer->state = LINK_UP;
     peer->reported = peer->refusal_reported = peer->shuns = false;
     peer->beat_ns = 0;
+    peer->dials = 0;
+    tell_address(peer);
     JOURNAL(w->journal, peer, INFO, "link-up", "node=%u", peer->node.id);
     w->link_events->up(peer);
 }
@@ -238,6 +269,17 @@ void link_receive(struct peer *peer, struct kv_slice bytes)
     }
 }
 
+/* If all nodes have moved, none can tell another, so every second attempt follows cluster.nodes. */
+static struct env_addr dial_address(struct peer *peer)
+{
+    const struct config_node *listed = config_node(peer->p->w->config, peer->node.id);
+    if (peer->moved.port != 0) return peer->moved;
+    bool follows_list = peer->dials++ % 2 == 1 && listed != NULL && feature_level(peer->p->w) >= 2;
+    struct env_addr to = {.port = follows_list ? listed->native : peer->node.native};
+    memcpy(to.host, follows_list ? listed->host : peer->node.host, sizeof to.host);
+    return to;
+}
+
 void link_dial(struct peer *peer)
 {
     struct worker *w = peer->p->w;
@@ -251,10 +293,7 @@ void link_dial(struct peer *peer)
     peer->state = LINK_DIALLING;
     peer->beat_ns = env_now_ns(w->env);
     kv_buf_clear(&peer->out);
-    struct env_addr to = {.port = peer->node.native}, from = {.port = 0};
-    memcpy(to.host, peer->node.host, sizeof to.host);
-    size_t n = strlen(w->config->native_host);
-    memcpy(from.host, w->config->native_host, n < sizeof from.host ? n : sizeof from.host - 1);
+    struct env_addr to = dial_address(peer), from = address_dialled_from(w->config);
     w->env->ops->connect(w->env, &l->socket, &to, &from);
 }
 
@@ -305,7 +344,7 @@ void link_tick(struct peer *peer, uint64_t now_ns)
         if (now_ns >= peer->dial_ns) link_dial(peer);
         break;
     case LINK_DIALLING: /* one SYN a dial: the kernel repeats it only after 1 s */
-        if (now_ns - peer->beat_ns >= KV_MS(150)) link_drop(peer, "no answer to dialling");
+        if (now_ns - peer->beat_ns >= KV_MS(150)) dial_failed(peer, "no answer to dialling");
         break;
     case LINK_HANDSHAKE:
         if (now_ns - peer->beat_ns > 2 * c->raft_election) link_drop(peer, "no answer to the handshake");

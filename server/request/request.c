@@ -2,8 +2,10 @@
 
 #include <stdlib.h>
 
+#include "server/cluster/bootstrap.h"
 #include "server/cluster/map.h"
 #include "server/cluster/nodes.h"
+#include "server/core/feature.h"
 #include "server/request/pace.h"
 #include "server/net/peer.h"
 
@@ -101,6 +103,7 @@ static bool is_stranded(const struct request *r, uint64_t now_ns)
 /* What it was for says what to do; NULL: the partition is like any other. */
 static const char *leaderless(const struct request *r)
 {
+    if (!feature_is_known(r->w)) return bootstrap_advice(r->w);
     return request_is_of_system(r) ? "it is partition 0, of nodes, keyspaces and ids; next: start the nodes that hold it (role coordinator)" : NULL;
 }
 
@@ -202,7 +205,7 @@ void request_tick(struct worker *w, uint64_t now_ns)
             const struct partition *p = map_get(w, r->partition);
             if (state == REQUEST_PARKED)
                 request_fail(r, p != NULL && map_leader(p) != 0 ? KV_UNAVAILABLE : KV_NO_LEADER,
-                             peer_connected_count(w->peers) == 0 && !nodes_are_one(w)
+                             peer_connected_count(w->peers) == 0 && !nodes_are_one(w) && feature_is_known(w)
                                  ? "no contact with any other node"
                                  : leaderless(r));
             else request_fail(r, KV_UNAVAILABLE, NULL);

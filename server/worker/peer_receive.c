@@ -150,6 +150,12 @@ static void got_quorum(void *context, struct kv_slice message)
     quorum_receive(v->p->w, v->node, message);
 }
 
+static void got_address(void *context, struct kv_slice address)
+{
+    struct receiver *v = context;
+    link_moved(peer_find(v->p, v->node), address);
+}
+
 static void got_access(void *context, struct kv_slice message)
 {
     struct receiver *v = context;
@@ -214,6 +220,7 @@ enum kv_err peer_receive(struct peers *p, uint32_t node, struct kv_slice bytes, 
     struct peer_reader reader = {.context = &v, .beat = got_beat, .lost = got_lost, .birth = got_birth, .raft = got_raft, .ahead = coming, .snapshot = got_snapshot, .told = got_told, .directory = got_directory, .scrub = got_scrub, .nodes = got_nodes, .merge = got_merge, .load = got_load};
     reader.access = got_access;
     reader.quorum = got_quorum;
+    reader.address = got_address;
     kv_arena_reset(&p->arena);
     return peer_batch_read(bytes, &p->arena, &reader);
 }

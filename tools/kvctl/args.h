@@ -10,6 +10,7 @@
     X("cluster", 0, "FILE", "cluster.json that names nodes and key (KVD_CLUSTER)")                  \
     X("addr", 0, "HOST:PORT,..", "native addresses of some nodes (KVD_ADDR)")                       \
     X("key", 0, "FILE", "file of the client's secret key (KVD_KEY)")                                \
+    X("server-key", 0, "HEX,..", "trust only nodes with these public keys at first (KVD_SERVER_KEY)") \
     X("timeout", 0, "DURATION", "deadline of each call, as 500ms or 5s (default 5s)")               \
     X("output", 'o', "FORMAT", "table, json or raw (default table)")                                \
     X("level", 0, "LEVEL", "of reads: linearizable, lease, bounded:MS or any")                      \

@@ -6,7 +6,7 @@
 
 #include "client/base/text.h"
 #include "client/kv_client.h"
-#include "tools/kvctl/kvctl.h"
+#include "tools/kvctl/nodes.h"
 
 /* ready: whether nodes really serve. For every node named by the target, through that node
  * alone: its map tiles the whole keyspace, each partition takes a write and reads it back, and the
@@ -192,6 +192,15 @@ static void check_held(struct check *c, const struct kv_map_info *map, json_t *g
     }
 }
 
+static void check_bootstrap(struct check *c)
+{
+    struct kv_result r;
+    if (kv_admin(c->kvctl->kv, c->node, KV_OP_KVSTATUS, NULL, 0, &r) != KV_OK) return;
+    json_t *root = json_loadb((const char *)r.value.data, r.value.size, 0, NULL);
+    if (nodes_status_is_empty(root)) fail(c, "%s", NODES_BOOTSTRAP_ADVICE);
+    json_decref(root);
+}
+
 static void check_status(struct check *c, const struct kv_map_info *map)
 {
     struct kv_result r;
@@ -233,7 +242,7 @@ static bool takes_clients(const struct kv_map_info *map, uint32_t node)
 }
 
 /* One look at one node. Its address is the handle's only seed, so the map is its own. */
-static enum kv_err look(struct kvctl *k, const struct env_addr *address, uint32_t timeout_ms,
+static enum kv_err look(struct kvctl *k, const struct env_addr *address, uint32_t timeout_ms, uint32_t *node,
                         char why[WHY_BYTES])
 {
     struct check c = {.kvctl = k, .timeout_ms = timeout_ms, .why = why};
@@ -245,8 +254,13 @@ static enum kv_err look(struct kvctl *k, const struct env_addr *address, uint32_
         fail(&c, "%s", r.text);
         return r.err;
     }
-    c.node = node_at(map, address);
+    if (*node == 0) *node = r.node; /* the first answer is the seed's, which may be listed under another name */
+    c.node = node_at(map, address) != 0 ? node_at(map, address) : *node;
     if (c.node == 0) fail(&c, "is not in the cluster's list of nodes");
+    if (map->partition_count == 0) {
+        check_bootstrap(&c);
+        map = kv_client_map(kv_client_of(k->kv));
+    }
     check_map(&c, map);
     if (c.why[0] == '\0' && takes_clients(map, c.node)) {
         c.probes = calloc(c.count, sizeof *c.probes);
@@ -273,7 +287,8 @@ static int await(struct kvctl *k, const char *address_text, uint64_t deadline_ms
     char why[WHY_BYTES], latest[WHY_BYTES];
     (void)pool_addr_parse(kv_str(address_text), &address);
     /* A handle of its own, so that no other node can answer. */
-    struct kv_options o = {.addresses = address_text, .key_file = k->target.key_file};
+    struct kv_options o = {.addresses = address_text, .key_file = k->target.key_file, .server_keys = k->target.server_keys};
+    uint32_t node = 0;
     struct kv *before = k->kv;
     int code = EXIT_NO_QUORUM;
     if (kv_open(&o, &k->kv, why) != KV_OK) {
@@ -284,7 +299,7 @@ static int await(struct kvctl *k, const char *address_text, uint64_t deadline_ms
     why[0] = '\0';
     for (;;) {
         uint64_t now = now_ms(), left = deadline_ms > now ? deadline_ms - now : 1;
-        enum kv_err err = look(k, &address, left < LOOK_MS ? (uint32_t)left : LOOK_MS, latest);
+        enum kv_err err = look(k, &address, left < LOOK_MS ? (uint32_t)left : LOOK_MS, &node, latest);
         if (err == KV_OK) {
             code = EXIT_OK;
             break;

@@ -5,6 +5,7 @@
 #include "tools/kvctl/backup.h"
 #include "tools/kvctl/feed.h"
 #include "tools/kvctl/kvctl.h"
+#include "tools/kvctl/terminal.h"
 
 /* Every command once: parsing, help, completion and the REPL come from these rows. */
 const struct command commands[] = {
@@ -284,7 +285,7 @@ int command_run(struct kvctl *k, const struct args *a)
         return kvctl_usage(k, "takes %s, not %u words; as: %s", c->operands[0] != 0 ? c->operands : "no words", count,
                            c->example);
     if (!command_globals(k, a)) return EXIT_USAGE;
-    return c->run(k, a, a->words + name_words, count);
+    return terminal_run(c, k, a, a->words + name_words, count);
 }
 
 int version_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)

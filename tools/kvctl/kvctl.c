@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "tools/kvctl/quorum.h"
+#include "tools/kvctl/terminal.h"
 
 enum { STDIN_BYTES_MAX = 8 << 20 };
 
@@ -61,7 +62,7 @@ static void say(const struct kvctl *k, const char *format, va_list args)
 {
     fflush(stdout);
     fprintf(stderr, "kvctl: %s%s", k->command != NULL ? k->command : "", k->command != NULL ? ": " : "");
-    (void)vfprintf(stderr, format, args);
+    terminal_say(format, args);
     fputc('\n', stderr);
 }
 
@@ -105,6 +106,7 @@ int kvctl_open(struct kvctl *k)
     char why[KV_TEXT_BYTES];
     if (k->kv != NULL) return EXIT_OK;
     struct kv_options o = {.addresses = k->target.addresses,
+                           .server_keys = k->target.server_keys,
                            .key_file = k->target.key_file,
                            .keyspace = k->keyspace[0] != 0 ? k->keyspace : NULL,
                            .timeout_ms = k->timeout_ms,

@@ -51,7 +51,7 @@ struct command {
     int (*run)(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
     bool online; /* asks a cluster */
 };
-#define GLOBAL_OPTIONS "cluster addr key keyspace timeout output level quiet help"
+#define GLOBAL_OPTIONS "cluster addr key server-key keyspace timeout output level quiet help"
 /* The table of commands.c, ended by a NULL name. */
 extern const struct command commands[];
 const struct command *command_find(const struct args *a, uint32_t *name_words); /* NULL: none */

@@ -28,6 +28,7 @@ int main(int argc, char **argv)
     const struct command *c = command_find(&a, &name_words);
     bool offline = args_get(&a, "help") != NULL || (a.word_count > 0 && (c == NULL || !c->online));
     if (!offline && !target_find(&k.target, &hints, why, sizeof why)) return kvctl_usage(&k, "%s", why);
+    k.target.server_keys = args_get(&a, "server-key") != NULL ? args_get(&a, "server-key") : getenv("KVD_SERVER_KEY");
     int code;
     if (a.word_count == 0 && args_get(&a, "help") == NULL)
         code = command_globals(&k, &a) ? repl_run(&k) : EXIT_USAGE;

@@ -1,6 +1,7 @@
 #include <sodium.h>
 #include <stdlib.h>
 
+#include "client/base/host.h"
 #include "client/base/text.h"
 #include "client/wire/join_token.h"
 #include "tools/kvctl/jobs.h"
@@ -71,6 +72,16 @@ static void add_plan(struct kvctl *k, const struct node *nodes, uint32_t count)
     else printf("%u nodes would be %u, and %u of %u replicas go there; nothing was changed\n", count, count + 1, share, replicas);
 }
 
+static void add_advice(const struct node *contact, uint64_t ttl_ms)
+{
+    enum kv_host_kind kind = kv_host_kind(kv_str(contact->addr.host));
+    fprintf(stderr, "run this on the new machine within %llu s; add --advertise HOST to give the node a name\n",
+            (unsigned long long)(ttl_ms / 1000u));
+    if (kind == KV_HOST_LOOPBACK || kind == KV_HOST_WILDCARD)
+        fprintf(stderr, "node %u advertises %s; for nodes on other machines, first restart it with --advertise HOST\n",
+                contact->id, contact->addr.host);
+}
+
 /* A node is started where it is to run: what is done from here is to let it in, and to say how. */
 int node_add_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)
 {
@@ -97,7 +108,7 @@ int node_add_run(struct kvctl *k, const struct args *a, const char *const *words
             printf("{\"join\":\"%s%s%s:%u\",\"token\":\"%s\",\"ttl_ms\":%llu}\n", open, host, close, port, token, (unsigned long long)ttl_ms);
         else if (code == EXIT_OK) printf("kvd --join %s%s%s:%u --token %s\n", open, host, close, port, token);
         if (code == EXIT_OK && !k->quiet && k->format == FORMAT_TABLE)
-            fprintf(stderr, "starts one more node, within %llu s; beside that it needs --native-host, its own address\n", (unsigned long long)(ttl_ms / 1000u));
+            add_advice(&nodes[at], ttl_ms);
         sodium_memzero(token, sizeof token);
     }
     nodes_free(nodes, node_count);

@@ -88,6 +88,21 @@ void nodes_ask(struct kvctl *k, struct node *nodes, uint32_t count, enum kv_op o
     }
 }
 
+bool nodes_status_is_empty(json_t *status)
+{
+    return json_is_false(json_object_get(status, "bootstrapping")) && nodes_number(status, "feature_floor") == 0;
+}
+
+bool nodes_are_empty(const struct node *nodes, uint32_t count)
+{
+    uint32_t answered = 0, empty = 0;
+    for (uint32_t i = 0; i < count; i++) {
+        answered += nodes[i].json != NULL;
+        empty += nodes_status_is_empty(nodes[i].json);
+    }
+    return answered > 0 && empty == answered;
+}
+
 uint64_t nodes_number(json_t *object, const char *name)
 {
     json_int_t v = json_integer_value(json_object_get(object, name));

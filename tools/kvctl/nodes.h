@@ -30,6 +30,13 @@ void nodes_ask(struct kvctl *k, struct node *nodes, uint32_t count, enum kv_op o
                uint32_t except);
 void nodes_keyspace(const struct kv_map_info *map, uint64_t id, char out[KV_NAME_BYTES_MAX + 1]); /* its name; the id if the map has none */
 
+/* Whether a node's status shows that it is empty, has heard of no cluster, and was not told to found one. */
+bool nodes_status_is_empty(json_t *status);
+bool nodes_are_empty(const struct node *nodes, uint32_t count); /* all that answered */
+#define NODES_BOOTSTRAP_ADVICE                                                                                         \
+    "the cluster was never bootstrapped, or only empty nodes are up; next: if it is new, start every node once with "  \
+    "--bootstrap"
+
 bool nodes_id(struct kvctl *k, const char *word, uint32_t *id); /* false: said why */
 int nodes_unknown(struct kvctl *k, uint32_t id);                /* says so, returns the exit code */
 

@@ -227,7 +227,8 @@ int status_run(struct kvctl *k, const struct args *a, const char *const *words, 
         code = nodes_buf_print(k, &out);
     }
     if (code == EXIT_OK && !quorum) {
-        kvctl_say(k, "%u of %u groups lack a quorum; next: start the nodes that are down", without, group_count);
+        if (nodes_are_empty(nodes, node_count)) kvctl_say(k, "%s", NODES_BOOTSTRAP_ADVICE);
+        else kvctl_say(k, "%u of %u groups lack a quorum; next: start the nodes that are down", without, group_count);
         code = EXIT_NO_QUORUM;
     }
     free(groups);

@@ -68,8 +68,9 @@ bool target_cluster(struct target *t, const char *path, char *why, size_t why_si
             snprintf(why, why_size, "%s: node %zu lacks \"host\" or \"native\"", path, index + 1);
             goto done;
         }
-        int n = snprintf(t->addresses + used, sizeof t->addresses - used, "%s%s:%d", used > 0 ? "," : "", host,
-                         (int)port);
+        bool is_ipv6 = host[0] != '[' && strchr(host, ':') != NULL;
+        int n = snprintf(t->addresses + used, sizeof t->addresses - used, is_ipv6 ? "%s[%s]:%d" : "%s%s:%d",
+                         used > 0 ? "," : "", host, (int)port);
         if (n < 0 || (size_t)n >= sizeof t->addresses - used) break; /* some are enough */
         used += (size_t)n;
         if (index + 1 == 16) break; /* KV_ADDRESSES_MAX */

@@ -6,13 +6,14 @@ node:
 
 # kvctl, libkv and the other nodes
 native:
-  host: 127.0.0.1
+  # advertise: db1.example.org # serve other machines; they reach this one by that name
   port: 7401
 
-# Redis clients. An address other than loopback needs a password: see `kvctl passwd`.
+# Redis clients. With native.advertise they need a password: see `kvctl user add`.
 resp:
-  host: 127.0.0.1
   port: 7400
+
+# tls: {cert: /etc/kvd/cert.pem, key: /etc/kvd/key.pem}
 
 # Threads that serve partitions. The first start fixes the number for this data directory.
 workers: 1

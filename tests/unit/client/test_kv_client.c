@@ -455,7 +455,8 @@ START_TEST(without_any_node_the_text_says_so)
     RUN_UNTIL(uv, a.ended == 1);
     ck_assert_int_eq(a.result.err, KV_UNAVAILABLE);
     ck_assert_int_eq(a.result.applied, KV_APPLIED_NO);
-    ck_assert_ptr_nonnull(strstr(a.result.text, "cannot be reached"));
+    ck_assert_ptr_nonnull(strstr(a.result.text, "cannot connect to 127.0.0.1:"));
+    ck_assert_ptr_nonnull(strstr(a.result.text, "connection refused"));
     ck_assert_ptr_nonnull(strstr(a.result.text, "next:"));
 }
 END_TEST

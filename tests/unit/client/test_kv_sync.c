@@ -366,9 +366,9 @@ START_TEST(opening_says_what_is_wrong)
 {
     char why[KV_TEXT_BYTES];
     struct kv *other;
-    struct kv_options o = {.addresses = "example.org:1", .key_file = key_path};
+    struct kv_options o = {.addresses = "example/org:1", .key_file = key_path};
     ck_assert_int_eq(kv_open(&o, &other, why), KV_BAD_ARGUMENT);
-    ck_assert_ptr_nonnull(strstr(why, "example.org:1"));
+    ck_assert_ptr_nonnull(strstr(why, "example/org:1"));
     o.addresses = "127.0.0.1:1";
     o.key_file = "/nowhere/key";
     ck_assert_int_eq(kv_open(&o, &other, why), KV_NOT_FOUND);

@@ -463,7 +463,7 @@ START_TEST(a_large_value_arrives_whole)
 }
 END_TEST
 
-START_TEST(addresses_are_literal)
+START_TEST(addresses_are_names_or_literal)
 {
     struct env_addr a;
     ck_assert(pool_addr_parse(kv_str("127.0.0.1:7401"), &a));
@@ -473,8 +473,10 @@ START_TEST(addresses_are_literal)
     ck_assert_str_eq(a.host, "::1");
     ck_assert(pool_addr_parse(kv_str("localhost:9"), &a));
     ck_assert_str_eq(a.host, "127.0.0.1");
+    ck_assert(pool_addr_parse(kv_str("db-1.example.org:7401"), &a));
+    ck_assert_str_eq(a.host, "db-1.example.org");
     static const char *const bad[] = {"", ":", "127.0.0.1", "127.0.0.1:", "127.0.0.1:0", "127.0.0.1:65536", ":7401",
-                                      "::1:7401", "example.org:7401", "127.0.0.1:07401", "127.0.0.1: 1"};
+                                      "::1:7401", "db 1:7401", "10.0.0:7401", "a..b:1", "127.0.0.1:07401", "127.0.0.1: 1"};
     for (size_t i = 0; i < sizeof bad / sizeof bad[0]; i++) ck_assert_msg(!pool_addr_parse(kv_str(bad[i]), &a), "%s", bad[i]);
 }
 END_TEST
@@ -507,7 +509,7 @@ int main(void)
     tcase_add_test(t, a_handshake_that_never_ends_is_cut_off);
     tcase_add_test(t, closing_ends_every_call);
     tcase_add_test(t, a_large_value_arrives_whole);
-    tcase_add_test(t, addresses_are_literal);
+    tcase_add_test(t, addresses_are_names_or_literal);
     suite_add_tcase(suite, t);
     return unit_finish(suite);
 }

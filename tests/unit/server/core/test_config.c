@@ -150,7 +150,7 @@ START_TEST(nodes_are_read_and_judged)
     }
     refused(NODES("id: 2, host: 127.0.0.2"), 5, "needs id, host and key");
     refused(NODES("id: 0, host: 127.0.0.2, key: " KEY2), 5, "not a number from 1");
-    refused(NODES("id: 2, host: kv2, key: " KEY2), 5, "not a literal address");
+    refused(NODES("id: 2, host: kv/2, key: " KEY2), 5, "not a host name or address");
     refused(NODES("id: 2, id: 3, host: 127.0.0.2, key: " KEY2), 5, "id is given twice");
     refused(NODES("id: 2, port: 7, host: 127.0.0.2, key: " KEY2), 5, "unknown field port");
     refused(NODES("id: 2, host: 127.0.0.2, key: 12"), 5, "64 hex digits");
