@@ -50,7 +50,7 @@ alice() { on db3 kvctl --addr db3:7401 --key alice.key --timeout 20s "$@"; }
 
 # ---- a machine keeps its name and changes its address, to IPv6 ----
 node_stop db2
-machine_move db2 fd00::22
+machine_move db2 22
 node_start db2 kvd
 node_kill db1
 expect "db2 and db3 are a majority" 31 "$(alice incr key30)"
@@ -59,10 +59,10 @@ told "a refused connection" "cannot connect to db1:7401: connection refused" \
 
 # ---- a node changes what it advertises, while the cluster needs it for a majority ----
 node_stop db2
-machine_move db2 fd00::23
+machine_move db2 23
 sed '/db2/d' "$T/hosts" >"$T/hosts.new" && cat "$T/hosts.new" >"$T/hosts"
 node_start db2 kvd --advertise fd00::23
-advertises() { alice node list -o json | jq -e "select(.id == $1 and .host == \"$2\" and .up)"; }
+advertises() { alice node list -o json | jq -es "any(.id == $1 and .host == \"$2\" and .up)"; }
 until_ok 30 advertises 2 fd00::23 || die "the new address is not taken: $(alice node list)"
 expect "the majority is back" 32 "$(alice incr key30)"
 

@@ -28,10 +28,10 @@ machine_make() { # NAME NUMBER
         "$2" "$2" | nsenter -t $! -n ip -batch - || die "addresses of $1"
     echo "10.77.0.$2 $1" >>"$T/hosts"
 }
-machine_move() { # NAME IPV6: its only address from now on
-    printf 'addr flush dev eth0 scope global\naddr add %s/64 dev eth0 nodad\n' "$2" |
+machine_move() { # NAME NUMBER: other addresses; its name now stands for the IPv6 one
+    printf 'addr flush dev eth0 scope global\naddr add 10.77.0.%s/24 dev eth0\naddr add fd00::%s/64 dev eth0 nodad\n' "$2" "$2" |
         nsenter -t "$(cat "$T/$1.machine")" -n ip -batch - || die "addresses of $1"
-    sed "s/.* $1\$/$2 $1/" "$T/hosts" >"$T/hosts.new" && cat "$T/hosts.new" >"$T/hosts"
+    sed "s/.* $1\$/fd00::$2 $1/" "$T/hosts" >"$T/hosts.new" && cat "$T/hosts.new" >"$T/hosts"
 }
 become() { # NAME COMMAND..: replaces the shell by the command line, run there as user 1000 without capabilities
     cd "$T/$1" || exit 1
