@@ -1,7 +1,9 @@
 #include "client/base/hash.h"
 #include "client/kv_client.h"
 #include "client/wire/resp.h"
+#include "client/wire/txn.h"
 #include "jepsen/run.h"
+#include "jepsen/steps.h"
 #include <stdlib.h>
 
 /* The native door: a libkv client per worker, so that each has connections of its own. libkv
@@ -12,6 +14,8 @@ struct native {
     struct kv_call call;
     struct kv_slice args[4];
     char texts[3][48];
+    struct step_command commands[STEPS_MAX];
+    struct kv_buf txn;
     bool is_closed;
 };
 
@@ -21,6 +25,7 @@ static bool native_open(struct worker *w)
     struct native *n = calloc(1, sizeof *n);
     if (n == NULL) return false;
     struct kv_client_options o = {.env = r->env, .from = w->from, .timeout_ms = WORKER_TIMEOUT_MS};
+    if (r->options.workload->ap != NULL) strcpy(o.keyspace_name, WORKLOAD_KEYSPACE);
     channel_identity_make(&o.identity, r->nodes.client_key);
     for (uint32_t i = 0; i < r->nodes.count && i < KV_ADDRESSES_MAX; i++)
         o.seeds[o.seed_count++] = nodes_native(&r->nodes.node[(i + w->number) % r->nodes.count]);
@@ -53,7 +58,10 @@ static void native_done(struct kv_call *call)
         a.outcome = k->applied == KV_APPLIED_MAYBE ? HISTORY_INFO : HISTORY_FAIL;
         a.error = refused && a.outcome == HISTORY_FAIL ? NULL : kv_err_name(k->err);
     }
-    if (call->op == KV_OP_GET && k->err == KV_OK) {
+    if (w->op.f == HISTORY_TXN) {
+        if (k->err != KV_OK && a.outcome == HISTORY_OK) a.outcome = HISTORY_INFO; /* applied, and its reply is lost */
+        if (call->op == KV_OP_KVRESOLVE) a.bytes = kv_str("+OK\r\n");              /* libkv has unwrapped it */
+    } else if (call->op == KV_OP_GET && k->err == KV_OK) {
         struct kv_slice in = k->value;
         struct resp_value v;
         bool good = resp_next(&in, SIZE_MAX, &v) == KV_OK;
@@ -91,6 +99,27 @@ static void fill_cas(struct native *n, const struct op *op)
         n->args[3] = by_version ? kv_str(n->texts[2]) : number(n, 1, op->old, "");
     }
     c->arg_count = 4;
+}
+
+static void fill_steps(struct native *n, const struct worker *w)
+{
+    struct kv_txn_command commands[STEPS_MAX];
+    for (uint32_t i = 0; i < w->op.step_count; i++) {
+        const struct step_command *c = &n->commands[i];
+        step_command(&w->op.steps[i], &w->chooser, &n->commands[i]);
+        commands[i] = (struct kv_txn_command){.op = c->op, .args = c->args, .arg_count = c->arg_count};
+    }
+    if (w->op.step_count == 1) {
+        n->call.op = n->commands[0].op;
+        n->call.args = n->commands[0].args;
+        n->call.arg_count = n->commands[0].arg_count;
+        return;
+    }
+    kv_buf_clear(&n->txn);
+    kv_txn_encode(&(struct kv_txn_body){.commands = commands, .command_count = w->op.step_count}, &n->txn);
+    n->call.op = KV_OP_TXN;
+    n->args[1] = kv_buf_slice(&n->txn);
+    n->call.arg_count = 2;
 }
 
 static void native_ask(struct worker *w)
@@ -134,7 +163,7 @@ static void native_ask(struct worker *w)
         n->args[1] = number(n, 0, op->value, ",");
         n->call.arg_count = 2;
         break;
-    case HISTORY_TXN: break; /* no workload has it */
+    case HISTORY_TXN: fill_steps(n, w); break;
     }
     kv_client_call(n->client, &n->call);
 }
@@ -150,6 +179,7 @@ static void native_close(struct worker *w)
     kv_client_cancel(n->client, &n->call);
     kv_client_close(n->client, native_closed, &n->is_closed);
     while (!n->is_closed) env_uv_run_once(w->run->uv);
+    kv_buf_free(&n->txn);
     free(n);
     w->state = NULL;
 }

@@ -1,5 +1,7 @@
+#include "client/base/op.h"
 #include "client/wire/resp.h"
 #include "jepsen/run.h"
+#include "jepsen/steps.h"
 #include <stdlib.h>
 
 /* The RESP door: one connection, as a plain Redis client has it. It goes to the next node when one
@@ -17,6 +19,8 @@ struct resp {
     struct kv_buf in, out;
     enum resp_state state;
     uint32_t node; /* index */
+    uint32_t replies; /* to what was asked; all but the last acknowledge MULTI or a queued command */
+    bool is_selecting; /* no operation is sent before that is answered: it might run in `default` */
     bool is_asked, is_writing, is_ending;
     const char *lost; /* why the connection was given up */
 };
@@ -47,9 +51,20 @@ static void on_close(struct env_conn *c, enum kv_err err)
     if (!s->is_ending) timer_set(s, REDIAL_NS);
     if (!s->is_asked) return;
     s->is_asked = false;
-    struct answer a = {.outcome = w->op.f == HISTORY_READ ? HISTORY_FAIL : HISTORY_INFO,
+    struct answer a = {.outcome = op_only_reads(&w->op) ? HISTORY_FAIL : HISTORY_INFO,
                        .error = s->lost != NULL ? s->lost : "connection closed by the node"};
     if (!s->is_ending) worker_answer(w, &a);
+}
+
+static void send_out(struct resp *s)
+{
+    struct env *env = s->worker->run->env;
+    s->is_writing = true;
+    s->part = kv_buf_slice(&s->out);
+    s->write.parts = &s->part;
+    s->write.part_count = 1;
+    timer_set(s, KV_MS(WORKER_TIMEOUT_MS));
+    env->ops->write(env, &s->conn, &s->write);
 }
 
 static void on_open(struct env_conn *c, enum kv_err err)
@@ -58,6 +73,12 @@ static void on_open(struct env_conn *c, enum kv_err err)
     if (err != KV_OK || s->state != RESP_DIALLING) return; /* on_close follows */
     s->state = RESP_OPEN;
     s->worker->run->env->ops->timer_stop(s->worker->run->env, &s->timer);
+    s->is_selecting = s->worker->run->options.workload->ap != NULL;
+    if (!s->is_selecting) return;
+    kv_buf_clear(&s->out);
+    kv_buf_append_text(&s->out, "SELECT " WORKLOAD_KEYSPACE "\r\n");
+    s->replies = 1;
+    send_out(s);
 }
 
 static bool contains(struct kv_slice text, const char *part)
@@ -70,7 +91,7 @@ static void answer_error(struct worker *w, struct kv_slice text, struct answer *
     snprintf(words, RECORDER_ERROR_BYTES, "%.*s", (int)text.size, (const char *)text.data);
     a->error = words;
     a->outcome = HISTORY_FAIL;
-    if (w->op.f == HISTORY_READ) return;
+    if (op_only_reads(&w->op)) return;
     bool no = contains(text, "(applied: no)"), maybe = contains(text, "(applied: maybe)");
     if (!no) a->outcome = HISTORY_INFO;
     if (no == maybe)
@@ -78,7 +99,7 @@ static void answer_error(struct worker *w, struct kv_slice text, struct answer *
                  (const char *)text.data);
 }
 
-static void answer(struct resp *s, const struct resp_value *v)
+static void answer(struct resp *s, const struct resp_value *v, struct kv_slice whole)
 {
     struct worker *w = s->worker;
     struct answer a = {.outcome = HISTORY_OK};
@@ -87,6 +108,8 @@ static void answer(struct resp *s, const struct resp_value *v)
     w->run->env->ops->timer_stop(w->run->env, &s->timer);
     if (v->type == RESP_ERROR) {
         answer_error(w, v->text, &a, words);
+    } else if (w->op.f == HISTORY_TXN) {
+        a.bytes = whole;
     } else if (w->op.f == HISTORY_READ) {
         a.is_null = v->is_null;
         a.bytes = v->text;
@@ -99,21 +122,47 @@ static void answer(struct resp *s, const struct resp_value *v)
     worker_answer(w, &a);
 }
 
+/* Steps over one reply with all its elements; `v` gets its head. */
+static enum kv_err reply_next(struct kv_slice *in, struct resp_value *v)
+{
+    struct resp_value element;
+    enum kv_err err = resp_next(in, REPLY_BYTES_MAX, v);
+    for (int64_t left = err == KV_OK && v->type == RESP_ARRAY ? v->number : 0; left > 0 && err == KV_OK; left--)
+        err = resp_next(in, REPLY_BYTES_MAX, &element);
+    return err;
+}
+
 static void on_bytes(struct env_conn *c, struct kv_slice bytes)
 {
     struct resp *s = container_of(c, struct resp, conn);
     if (s->state != RESP_OPEN) return;
     kv_buf_append_slice(&s->in, bytes);
-    struct kv_slice in = kv_buf_slice(&s->in);
+    struct kv_slice in = kv_buf_slice(&s->in), last;
     struct resp_value v;
-    enum kv_err err = resp_next(&in, REPLY_BYTES_MAX, &v);
+    enum kv_err err;
+    uint32_t replies = 0;
+    do {
+        last = in;
+        err = reply_next(&in, &v);
+    } while (err == KV_OK && ++replies < s->replies && v.type == RESP_STATUS);
     if (err == KV_BUSY && !s->in.failed) return;
-    if (err != KV_OK || !s->is_asked || in.size != 0) { /* one request is open, so one reply and no more */
+    if (err == KV_OK && s->is_selecting) {
+        s->is_selecting = false;
+        s->worker->run->env->ops->timer_stop(s->worker->run->env, &s->timer);
+        if (v.type != RESP_STATUS) give_up(s, "SELECT was refused");
+        kv_buf_clear(&s->in);
+        return;
+    }
+    if (err == KV_OK && replies < s->replies) {
+        give_up(s, "MULTI or a queued command was refused");
+        return;
+    }
+    if (err != KV_OK || !s->is_asked || in.size != 0) { /* one operation is open, so its replies and no more */
         run_fail(s->worker->run, "worker %u: node %u sent what is no reply", s->worker->number, s->node + 1);
         give_up(s, "malformed reply");
         return;
     }
-    answer(s, &v); /* v points into s->in */
+    answer(s, &v, last); /* v points into s->in */
     kv_buf_clear(&s->in);
 }
 
@@ -161,14 +210,28 @@ static bool resp_open(struct worker *w)
 static bool resp_is_ready(const struct worker *w)
 {
     const struct resp *s = w->state;
-    return s->state == RESP_OPEN && !s->is_writing;
+    return s->state == RESP_OPEN && !s->is_writing && !s->is_selecting;
 }
 
 static void put_command(struct kv_buf *out, uint32_t count, const char *const words[])
 {
-    kv_buf_clear(out);
     kv_buf_printf(out, "*%u\r\n", count);
     for (uint32_t i = 0; i < count; i++) kv_buf_printf(out, "$%zu\r\n%s\r\n", strlen(words[i]), words[i]);
+}
+
+static void put_steps(struct resp *s, const struct op *op)
+{
+    if (op->step_count > 1) put_command(&s->out, 1, (const char *[]){"MULTI"});
+    for (uint32_t i = 0; i < op->step_count; i++) {
+        struct step_command c;
+        step_command(&op->steps[i], &s->worker->chooser, &c);
+        resp_put_array(&s->out, 1 + c.arg_count);
+        resp_put_bulk(&s->out, kv_str(kv_op_info(c.op)->name));
+        for (uint32_t k = 0; k < c.arg_count; k++) resp_put_bulk(&s->out, c.args[k]);
+    }
+    if (op->step_count == 1) return;
+    put_command(&s->out, 1, (const char *[]){"EXEC"});
+    s->replies += 1 + op->step_count;
 }
 
 static void resp_ask(struct worker *w)
@@ -178,6 +241,8 @@ static void resp_ask(struct worker *w)
     char value[48], ttl[24];
     snprintf(value, sizeof value, "%lld%s", (long long)op->value, op->f == HISTORY_APPEND ? "," : "");
     snprintf(ttl, sizeof ttl, "%u", op->ttl_ms);
+    kv_buf_clear(&s->out);
+    s->replies = 1;
     switch (op->f) {
     case HISTORY_READ: put_command(&s->out, 2, (const char *[]){"GET", op->key}); break;
     case HISTORY_WRITE:
@@ -187,15 +252,10 @@ static void resp_ask(struct worker *w)
     case HISTORY_ADD: put_command(&s->out, 4, (const char *[]){"SETBIT", op->key, value, "1"}); break;
     case HISTORY_INCR: put_command(&s->out, 3, (const char *[]){"INCRBY", op->key, value}); break;
     case HISTORY_APPEND: put_command(&s->out, 3, (const char *[]){"APPEND", op->key, value}); break;
-    case HISTORY_TXN: break; /* no workload has it */
+    case HISTORY_TXN: put_steps(s, op); break;
     }
     s->is_asked = true;
-    s->is_writing = true;
-    s->part = kv_buf_slice(&s->out);
-    s->write.parts = &s->part;
-    s->write.part_count = 1;
-    timer_set(s, KV_MS(WORKER_TIMEOUT_MS));
-    w->run->env->ops->write(w->run->env, &s->conn, &s->write);
+    send_out(s);
 }
 
 static void resp_close(struct worker *w)

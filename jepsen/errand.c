@@ -25,6 +25,16 @@ static const struct kv_partition_info *partition_of(const struct kv_map_info *ma
     return NULL;
 }
 
+/* The id of the keyspace that the clients use; 0: the map does not have it yet. */
+static uint32_t keyspace_of(const struct errand *e)
+{
+    const struct kv_map_info *map = map_of(e);
+    if (e->nemesis->run->options.workload->ap == NULL) return KV_KEYSPACE_DEFAULT;
+    for (uint32_t i = 0; i < map->keyspace_count; i++)
+        if (kv_slice_eq(map->keyspaces[i].name, kv_str(WORKLOAD_KEYSPACE))) return map->keyspaces[i].id;
+    return 0;
+}
+
 static bool has_node(const struct kv_partition_info *p, uint32_t node)
 {
     for (uint32_t i = 0; i < p->node_count; i++)
@@ -61,7 +71,7 @@ static bool ask_divide(struct errand *e)
     uint32_t slot = (uint32_t)nemesis_below(n, KV_SLOTS);
     snprintf(tag, sizeof tag, "t%u", n->run->plan.lanes[nemesis_below(n, LANES)].tag);
     if (nemesis_below(n, 10) < 7) slot = (kv_slot(kv_str(tag)) + (uint32_t)nemesis_below(n, 2)) % KV_SLOTS;
-    kv_key_slot_start(KV_KEYSPACE_DEFAULT, (uint16_t)slot, &e->key);
+    kv_key_slot_start(keyspace_of(e), (uint16_t)slot, &e->key);
     e->args[0] = kv_key_slice(&e->key);
     snprintf(e->what, sizeof e->what, "split at slot %u", slot);
     return ask(e, KV_OP_KVSPLIT, 1);
@@ -83,7 +93,7 @@ static bool ask_unite(struct errand *e)
     for (uint32_t i = 0; i < map->partition_count; i++)
         for (uint32_t k = 0; k < map->partition_count && count < PAIRS_MAX; k++) {
             const struct kv_partition_info *l = &map->partitions[i], *r = &map->partitions[k];
-            if (l->keyspace == KV_KEYSPACE_DEFAULT && r->keyspace == l->keyspace && kv_slice_eq(l->to, r->from) && have_same_nodes(l, r))
+            if (l->keyspace == keyspace_of(e) && r->keyspace == l->keyspace && kv_slice_eq(l->to, r->from) && have_same_nodes(l, r))
                 rights[count++] = r;
         }
     if (count == 0) {
@@ -146,7 +156,7 @@ static bool ask_state(struct errand *e, enum kv_node_state state)
 static bool attempt(struct errand *e)
 {
     const struct kv_map_info *map = map_of(e);
-    if (map == NULL || map->partition_count == 0) return false;
+    if (map == NULL || map->partition_count == 0 || keyspace_of(e) == 0) return false;
     if (e->gives_up) e->kind = ERRAND_SET_UP;
     e->gives_up = false;
     e->tries++;

@@ -1,4 +1,5 @@
 #include "client/base/text.h"
+#include "jepsen/convergence.h"
 #include "jepsen/ownership.h"
 #include "jepsen/report.h"
 #include "jepsen/run.h"
@@ -120,6 +121,18 @@ close:
     return WIFEXITED(status) && WEXITSTATUS(status) == 0;
 }
 
+bool run_kvctl(const struct run *r, const char *const words[], char *out, size_t size)
+{
+    enum { OPTIONS = 8, WORDS_MAX = 16 };
+    char program[NODES_PATH_BYTES + 8], address[32], key[NODES_PATH_BYTES + 16];
+    snprintf(program, sizeof program, "%s/kvctl", r->options.build);
+    snprintf(address, sizeof address, "127.0.0.%u:%d", 1 + (uint32_t)(r->options.seed % r->nodes.count), NODES_NATIVE_PORT);
+    snprintf(key, sizeof key, "%s/client.key", r->options.dir);
+    const char *argv[OPTIONS + WORDS_MAX + 1] = {program, "--addr", address, "--key", key, "-q", "-o", "json"};
+    for (size_t i = 0; i < WORDS_MAX && words[i] != NULL; i++) argv[OPTIONS + i] = words[i];
+    return run_program(argv, NULL, out, size);
+}
+
 /* ---- the phases of a run ---- */
 
 static bool ready_or_failed(struct run *r)
@@ -138,7 +151,7 @@ static bool cluster_up(struct run *r)
         if (!node_start(&r->nodes, &r->nodes.node[i], true)) return false;
     nodes_ask_ready(&r->nodes);
     run_until(r, ready_or_failed, KV_SECONDS(READY_S));
-    if (nodes_are_ready(r)) return true;
+    if (nodes_are_ready(r)) return r->options.workload->ap == NULL || convergence_keyspace_create(r);
     run_fail(r, "the cluster does not serve %d s after its start", READY_S);
     return false;
 }
@@ -176,6 +189,7 @@ static void final_reads(struct run *r)
         errands_tell(r);
         return;
     }
+    if (r->options.workload->ap != NULL && !convergence_judge(r)) return;
     r->finals = calloc(plan_keys(&r->plan) + 1u, sizeof *r->finals);
     if (r->finals == NULL) return;
     workers_read_final(r);
@@ -336,6 +350,7 @@ int main(int argc, char **argv)
         usage();
         goto out;
     }
+    if (o->workload->is_native) r->options.doors = DOORS_NATIVE;
     if (o->nodes < o->nemesis->nodes_min) {
         fprintf(stderr, "kvjepsen: nemesis %s needs %u nodes, so that a replica has somewhere to go\n", o->nemesis->name, o->nemesis->nodes_min);
         goto out;

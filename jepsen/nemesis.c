@@ -284,6 +284,7 @@ void nemesis_begin(struct nemesis *n)
 {
     struct run *r = n->run;
     struct kv_client_options o = {.env = r->env, .from = {.host = "127.0.1.200"}, .seed_count = r->nodes.count};
+    if (r->options.workload->ap != NULL) strcpy(o.keyspace_name, WORKLOAD_KEYSPACE); /* for splits and merges */
     channel_identity_make(&o.identity, r->nodes.client_key);
     for (uint32_t i = 0; i < r->nodes.count; i++) o.seeds[i] = nodes_native(&r->nodes.node[i]);
     if (kv_client_create(&o, &n->watch) != KV_OK) {

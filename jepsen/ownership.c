@@ -106,11 +106,7 @@ static uint32_t times_in(const char *text, const char *key)
 
 static bool kvctl(struct run *r, const char *verb, const char *arg, const char *value, char *out, size_t size)
 {
-    char program[NODES_PATH_BYTES + 8], address[32], key[NODES_PATH_BYTES + 16];
-    snprintf(program, sizeof program, "%s/kvctl", r->options.build);
-    snprintf(address, sizeof address, "127.0.0.%u:%d", 1 + (uint32_t)(r->options.seed % r->nodes.count), NODES_NATIVE_PORT);
-    snprintf(key, sizeof key, "%s/client.key", r->options.dir);
-    return run_program((const char *const[]){program, "--addr", address, "--key", key, "-q", "-o", "json", verb, arg, value, NULL}, NULL, out, size);
+    return run_kvctl(r, (const char *const[]){verb, arg, value, NULL}, out, size);
 }
 
 /* The harness tests itself: the first key that is there goes. */
@@ -153,5 +149,5 @@ void ownership_judge(struct run *r)
         }
         run_until(r, run_never, KV_MS(LOOK_MS));
     }
-    keys_judge(r);
+    if (r->options.workload->ap == NULL) keys_judge(r); /* else convergence.c has compared them */
 }

@@ -75,6 +75,8 @@ bool run_never(struct run *r); /* for run_until(): only time passes */
 /* Starts a program and waits for its end; its stdin is `input` (may be NULL), its output goes to
  * `out` (cut at size - 1, NUL-ended). Blocks the loop for the milliseconds it takes. True: exit 0. */
 bool run_program(const char *const argv[], const char *input, char *out, size_t size);
+/* Runs kvctl with these words, NULL-ended, against one of the nodes; as run_program(). */
+bool run_kvctl(const struct run *r, const char *const words[], char *out, size_t size);
 
 /* verdict.c: judges DIR/history.jsonl, writes DIR/result.json, history.edn, timeline.svg and one
  * line to stdout. Returns the exit code: 0 passed, 4 violation, 7 undecided, 1 anything else. */

@@ -194,7 +194,7 @@ int run_judge(struct run *r)
     if (h == NULL || history_load(h, path, why, sizeof why) != KV_OK) {
         run_fail(r, "%s", why);
     } else {
-        check_history(h, &(struct check_options){.model = CHECK_INFER}, &result);
+        check_history(h, &(struct check_options){.model = r->options.workload->model}, &result);
         if (!summarize(r, h, &s)) run_fail(r, "out of memory");
         if (s.ok == 0) run_fail(r, "not one operation succeeded");
     }

@@ -1,6 +1,7 @@
 #include "jepsen/worker.h"
 #include "client/base/hash.h"
 #include "jepsen/run.h"
+#include "jepsen/steps.h"
 #include <assert.h>
 #include <stdlib.h>
 
@@ -163,8 +164,7 @@ static uint32_t door_sharers(const struct run *r, const struct door *d)
 static void final_ask(struct worker *w)
 {
     if (w->final_next >= plan_keys(&w->run->plan)) return; /* done */
-    w->op = (struct op){.f = HISTORY_READ};
-    plan_key(&w->run->plan, w->final_next, w->op.key);
+    plan_final_read(&w->run->plan, w->final_next, &w->op);
     ask(w);
 }
 
@@ -185,12 +185,28 @@ static void worker_fire(struct env_timer *t)
     ask(w);
 }
 
+/* Also corrects the answer by what the replies of the steps say. */
+static json_t *steps_value(struct worker *w, struct answer *a)
+{
+    bool is_applied = true;
+    json_t *steps = steps_completed(&w->op, w->run->plan.workload->shape, a->bytes, &w->chooser, &is_applied);
+    json_t *first = json_array_get(steps, 0), *result = json_array_get(first, 2);
+    if (!is_applied) a->outcome = HISTORY_FAIL;
+    a->is_null = json_is_null(result) || (json_is_array(result) && json_array_size(result) == 0);
+    if (w->run->options.sabotage.read && w->is_reading_final && w->final_next == 0)
+        json_array_set_new(first, 2, json_is_array(result) ? json_pack("[i]", -1) : json_integer(INT32_MIN));
+    return steps;
+}
+
 /* The value of the completion's event; NULL with `why` set: the reply makes no sense. */
-static json_t *completion_value(const struct worker *w, const struct answer *a)
+static json_t *completion_value(struct worker *w, struct answer *a)
 {
     const struct op *op = &w->op;
     if (a->outcome != HISTORY_OK) return op_value(op);
-    if (w->run->options.sabotage.read && w->is_reading_final && w->final_next == 0) return json_integer(-1);
+    if (op->f == HISTORY_TXN) return steps_value(w, a);
+    bool is_list = w->run->plan.workload->shape != SHAPE_NUMBER;
+    if (w->run->options.sabotage.read && w->is_reading_final && w->final_next == 0)
+        return is_list ? json_pack("[i]", -1) : json_integer(-1);
     bool was_empty = a->is_null || (w->run->options.sabotage.stale && op->level == KV_LEVEL_BOUNDED);
     if (op->f == HISTORY_READ) return shape_value(w->run->plan.workload->shape, a->bytes, was_empty);
     if (op->f == HISTORY_INCR && op->wants_result && a->has_result)
@@ -212,9 +228,10 @@ static void learn(struct worker *w, const struct answer *a)
     }
 }
 
-void worker_answer(struct worker *w, const struct answer *a)
+void worker_answer(struct worker *w, const struct answer *given)
 {
     struct run *r = w->run;
+    struct answer judged = *given, *a = &judged;
     assert(w->is_asking);
     w->is_asking = false;
     expiries_begin_due(r);

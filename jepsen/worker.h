@@ -16,7 +16,7 @@ enum { WORKER_TIMEOUT_MS = 3000 };
 struct answer {                /* what a door made of a reply */
     enum history_type outcome; /* OK, FAIL: surely not applied, INFO */
     bool is_null;
-    struct kv_slice bytes; /* READ: the value */
+    struct kv_slice bytes; /* READ: the value. TXN: the reply, in RESP */
     bool has_result;       /* INCR: */
     int64_t result;
     struct kv_version version; /* native */

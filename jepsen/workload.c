@@ -1,7 +1,8 @@
-#include "jepsen/workload.h"
+#include "jepsen/workload_impl.h"
 #include "client/base/hash.h"
 #include "client/base/key.h"
 #include "client/base/text.h"
+#include "jepsen/steps.h"
 #include <stdio.h>
 
 enum { TTL_MS_MIN = 300,
@@ -9,20 +10,19 @@ enum { TTL_MS_MIN = 300,
        TTL_WATCH_MS = 1500,
        ID_BLOCK = 10 };
 
-static uint64_t below(struct chooser *ch, uint64_t n)
+uint64_t below(struct chooser *ch, uint64_t n)
 {
     return kv_random_next(&ch->random) % n;
 }
 
-static void key_make(const struct plan *p, uint32_t lane, uint32_t generation, const char *part, char key[KEY_BYTES])
+void key_make(const struct plan *p, uint32_t lane, uint32_t generation, const char *part, char key[KEY_BYTES])
 {
     snprintf(key, KEY_BYTES, "{t%u}%s-%u%s", p->lanes[lane].tag, p->workload->name, generation, part);
 }
 
 /* ---- choosing ---- */
 
-/* A lane, with a fresh key if its last one has had enough. */
-static uint32_t lane_choose(struct plan *p, struct chooser *ch)
+uint32_t lane_choose(struct plan *p, struct chooser *ch)
 {
     uint32_t i = (uint32_t)below(ch, LANES);
     struct lane *l = &p->lanes[i];
@@ -148,15 +148,36 @@ static void choose_ids(struct plan *p, struct chooser *ch)
 }
 
 static const struct workload workloads[] = {
-    {"register", "reads, of libkv at all levels, and writes", SHAPE_NUMBER, 400, choose_register},
-    {"cas", "reads, writes, compare-and-set, put if absent, delete by version", SHAPE_NUMBER, 120, choose_cas},
-    {"set", "SETBIT of elements, each once; reads of the whole, of libkv at all levels", SHAPE_BITS, 300, choose_set},
-    {"counter", "increments and reads", SHAPE_NUMBER, 250, choose_counter},
-    {"append", "appends to a list, reads of the whole", SHAPE_LIST, 250, choose_append},
+    {"register", "reads, of libkv at all levels, and writes", SHAPE_NUMBER, 400,
+     .choose = choose_register},
+    {"cas", "reads, writes, compare-and-set, put if absent, delete by version", SHAPE_NUMBER, 120,
+     .choose = choose_cas},
+    {"set", "SETBIT of elements, each once; reads of the whole, of libkv at all levels", SHAPE_BITS, 300,
+     .choose = choose_set},
+    {"counter", "increments and reads", SHAPE_NUMBER, 250,
+     .choose = choose_counter},
+    {"append", "appends to a list, reads of the whole", SHAPE_LIST, 250,
+     .choose = choose_append},
     {"sequential", "pairs over two partitions, written in order and read in reverse", SHAPE_NUMBER, 200,
-     choose_sequential},
-    {"ttl", "keys that expire: not early, not late, never back", SHAPE_NUMBER, 0, choose_ttl},
-    {"ids", "blocks of unique ids by increments", SHAPE_NUMBER, 250, choose_ids},
+     .choose = choose_sequential},
+    {"ttl", "keys that expire: not early, not late, never back", SHAPE_NUMBER, 0,
+     .choose = choose_ttl},
+    {"ids", "blocks of unique ids by increments", SHAPE_NUMBER, 250,
+     .choose = choose_ids},
+    {"txn", "transactions that append to and read lists in several partitions", SHAPE_LIST, 100, .choose = choose_txn},
+    {"bank", "transfers between accounts in different partitions, and reads of all", SHAPE_NUMBER, UINT32_MAX,
+     .choose = choose_bank, .model = CHECK_BANK},
+    {"queue", "RPUSH and LPOP: each element is delivered once, in order", SHAPE_NUMBER, 250, .choose = choose_queue,
+     .model = CHECK_QUEUE, .final_read = STEP_LRANGE},
+    {"ap-set", "AP, R=W=1: adds and removes; none is lost or undone", SHAPE_NUMBER, 200, .choose = choose_ap_set,
+     .model = CHECK_EVENTUAL, .final_read = STEP_SMEMBERS, .ap = &(const struct ap_keyspace){"set", "1", false}},
+    {"ap-counter", "AP, R=W=1: increments; none is lost or doubled", SHAPE_NUMBER, 400, .choose = choose_ap_counter,
+     .model = CHECK_EVENTUAL, .ap = &(const struct ap_keyspace){"counter", "1", false}},
+    {"ap-cart", "AP, sloppy R=W=2: siblings are merged and resolved; none is lost", SHAPE_NUMBER, CART_ELEMENTS_MAX,
+     .choose = choose_ap_cart, .model = CHECK_EVENTUAL, .final_read = STEP_SIBLINGS,
+     .ap = &(const struct ap_keyspace){"siblings", "2", false}, .is_native = true},
+    {"ap-strict", "AP, strict R=W=2: a read sees every completed write and delete", SHAPE_NUMBER, 200,
+     .choose = choose_ap_register, .model = CHECK_QUORUM, .ap = &(const struct ap_keyspace){"lww", "2", true}},
 };
 enum { WORKLOADS = sizeof workloads / sizeof workloads[0] };
 
@@ -197,7 +218,9 @@ const struct op *plan_next(struct plan *p, struct chooser *ch)
         ch->script_next = ch->script_count = 0;
         p->workload->choose(p, ch);
     }
-    return &ch->script[ch->script_next++];
+    const struct op *op = &ch->script[ch->script_next++];
+    if (op->step_count > 0 && op->steps[0].kind == STEP_RESOLVE) cart_add(ch, op->steps[0].number);
+    return op;
 }
 
 void plan_saw(struct plan *p, struct chooser *ch, const struct op *op, bool is_null, int64_t value,
@@ -238,13 +261,31 @@ void plan_key(const struct plan *p, uint32_t i, char key[KEY_BYTES])
              key);
 }
 
+void plan_final_read(const struct plan *p, uint32_t i, struct op *out)
+{
+    *out = (struct op){.f = HISTORY_READ};
+    plan_key(p, i, out->key);
+    if (p->workload->model == CHECK_INFER) return;
+    out->f = HISTORY_TXN;
+    out->steps[out->step_count++].kind = p->workload->final_read;
+    memcpy(out->steps[0].key, out->key, sizeof out->key);
+}
+
+bool op_only_reads(const struct op *op)
+{
+    bool reads = op->f == HISTORY_READ || op->f == HISTORY_TXN;
+    for (const struct step *s = op->steps; s < op->steps + op->step_count; s++)
+        reads = reads && (s->kind == STEP_GET || s->kind == STEP_SMEMBERS || s->kind == STEP_SIBLINGS || s->kind == STEP_LRANGE);
+    return reads;
+}
+
 /* ---- values ---- */
 
 json_t *op_value(const struct op *op)
 {
     switch (op->f) {
-    case HISTORY_READ:
-    case HISTORY_TXN: return json_null();
+    case HISTORY_READ: return json_null();
+    case HISTORY_TXN: return steps_invoked(op);
     case HISTORY_CAS:
         return json_pack("[o,o]", op->old_is_null ? json_null() : json_integer(op->old),
                          op->new_is_null ? json_null() : json_integer(op->value));

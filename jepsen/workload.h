@@ -2,7 +2,7 @@
 #define JEPSEN_WORKLOAD_H
 #include "client/env/env.h"
 #include "client/wire/message.h"
-#include "tools/check/history.h"
+#include "tools/check/check.h"
 
 /* What the clients do. A workload works on a few lanes at a time, each pinned by a hashtag to a
  * partition of its own; a lane's key is replaced after some hundred operations, which keeps the
@@ -11,10 +11,34 @@
  * The values a history shows are those of tools/check: numbers, lists of numbers, null. */
 enum { LANES = 4,
        KEY_BYTES = 40,
-       SCRIPT_MAX = 2 };
+       SCRIPT_MAX = 2,
+       STEPS_MAX = 4,
+       CART_ELEMENTS_MAX = 100 };
+#define WORKLOAD_KEYSPACE "ap" /* of workloads in an AP keyspace; the others use `default` */
 enum shape { SHAPE_NUMBER,
              SHAPE_BITS,
              SHAPE_LIST }; /* how a value's bytes are read */
+
+enum step_kind { /* named after the commands; see steps.h */
+    STEP_GET,
+    STEP_APPEND,
+    STEP_INCR,
+    STEP_SET,
+    STEP_DEL,
+    STEP_SADD,
+    STEP_SREM,
+    STEP_SMEMBERS,
+    STEP_SIBLINGS,
+    STEP_RESOLVE,
+    STEP_RPUSH,
+    STEP_LPOP,
+    STEP_LRANGE
+};
+struct step {
+    enum step_kind kind;
+    char key[KEY_BYTES];
+    int64_t number;
+};
 
 struct op {
     enum history_f f;
@@ -28,6 +52,8 @@ struct op {
     uint32_t ttl_ms;               /* WRITE: 0 = none */
     bool wants_result;             /* INCR: the history shows the result too */
     bool ends_script;              /* SEQUENTIAL: the next operation of the script only if this one is ok */
+    struct step steps[STEPS_MAX];  /* TXN; `key` is that of the first */
+    uint32_t step_count;
 };
 
 struct known { /* what a worker last saw of a lane's key */
@@ -43,6 +69,13 @@ struct chooser { /* a worker's side of it */
     struct known known[LANES];
     struct op script[SCRIPT_MAX];
     uint32_t script_next, script_count;
+    char cart[4 * (CART_ELEMENTS_MAX + 2)], context[4096]; /* of the last STEP_SIBLINGS, for STEP_RESOLVE */
+};
+void cart_add(struct chooser *ch, int64_t element);
+
+struct ap_keyspace { /* N is 3 */
+    const char *conflict, *quorum; /* R and W alike */
+    bool is_strict;
 };
 
 struct plan {
@@ -63,6 +96,10 @@ struct workload {
     uint32_t ops_per_key;
     /* Fills ch->script with one to SCRIPT_MAX operations. */
     void (*choose)(struct plan *p, struct chooser *ch);
+    enum check_model model;       /* that judges its history */
+    enum step_kind final_read;    /* with a model of its own */
+    const struct ap_keyspace *ap; /* NULL: it runs in `default` */
+    bool is_native;               /* Redis clients have no such commands */
 };
 
 const struct workload *workload_find(const char *name);
@@ -77,6 +114,8 @@ void plan_saw(struct plan *p, struct chooser *ch, const struct op *op, bool is_n
 /* All keys ever chosen, 0..plan_keys() - 1: for the final reads. */
 uint32_t plan_keys(const struct plan *p);
 void plan_key(const struct plan *p, uint32_t i, char key[KEY_BYTES]);
+void plan_final_read(const struct plan *p, uint32_t i, struct op *out);
+bool op_only_reads(const struct op *op);
 
 /* The value in the invoke's event, and of an ok read: `bytes` as the workload's shape. NULL: it
  * does not parse, or memory. */

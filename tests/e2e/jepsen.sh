@@ -42,6 +42,14 @@ jepsen --nemesis unite --sabotage lost >"$T/lost.log" && die "a key that is gone
 grep -q "ownership: key .* 0 times" "$T/lost.log" || die "a key that is gone goes unnoticed: $(cat "$T/lost.log")"
 echo "ok: a key that was read and is gone fails the run"
 
+# In the workloads with checkers of their own, a spoilt final read is found, and nothing else.
+for workload in txn bank queue ap-set ap-counter ap-cart ap-strict; do
+    jepsen --workload $workload --nemesis kill --sabotage read >"$T/$workload.log"
+    expect "a spoilt $workload run exits as a violation" 4 $?
+    expect "and for no other reason" 0 "$(jq '.failures | length' "$T/run/result.json")"
+    grep -q -- '-2147483648\|\[-1\]' "$T/$workload.log" || die "another read is blamed: $(cat "$T/$workload.log")"
+done
+
 # What administrators do, beside deaths and cuts; each of it is done in the end.
 jepsen --nemesis churn --nodes 5 --seconds 8 >"$T/churn.log" || die "a sound run under churn fails: $(cat "$T/churn.log")"
 expect "nothing that was asked for is left" 0 "$(jq "[.faults[].proof | select(. == \"not done yet\")] | length" "$T/run/result.json")"
