@@ -182,7 +182,14 @@ static struct node **node_children(struct node *n)
 /* How many of rows[from..] are not after the target. */
 static uint32_t node_upper(const struct node *n, uint32_t from, const struct target *target)
 {
-    uint32_t low = from, high = n->count;
+    uint32_t low = from, high = from;
+    kv_prefetch(&n->rows[FANOUT / 4]);
+    kv_prefetch(&n->rows[FANOUT * 3 / 4]);
+    for (uint32_t i = from; i < n->count; i++) {
+        low += n->prefix[i] < target->prefix;
+        high += n->prefix[i] <= target->prefix;
+    }
+    for (uint32_t i = low; i < high; i++) kv_prefetch(n->rows[i]->bytes); /* ties: all at once, not one by one */
     while (low < high) {
         uint32_t mid = (low + high) / 2;
         if (target_cmp(target, n->prefix[mid], n->rows[mid]) >= 0)
