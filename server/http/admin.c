@@ -35,7 +35,7 @@ static void relay_done(struct request *r, const struct kv_reply *reply)
     if (host_answered(g)) g->ops->reply(g, reply);
 }
 
-/* Asks the node that the query names. Nodes trust each other, so for another node the caller's right is checked here. */
+/* Asks the node that the query names. Another node trusts this one, so the caller's right is checked here. */
 static void ask_node(struct http_exchange *x, enum kv_op op, const struct kv_slice *args, uint32_t count, bool may)
 {
     struct worker *w = x->connection->w;
@@ -212,7 +212,9 @@ static void keyspace_created(struct http_exchange *x, const struct kv_reply *rep
     struct kv_arena arena;
     struct kv_keyspace k;
     struct kv_buf json = {0};
-    if (http_failed(x, reply)) return;
+    struct kv_reply own = *reply;
+    if (own.err == KV_CONDITION) own.err = KV_CONFLICT; /* it exists */
+    if (http_failed(x, &own)) return;
     kv_arena_init(&arena, RECORD_BYTES_MAX);
     if (kv_keyspace_decode(http_bulk(reply->value), &arena, &k) == KV_OK) keyspace_json(&k, &json);
     else kv_buf_append_text(&json, "{}");

@@ -1,7 +1,15 @@
 #include "server/http/exchange.h"
 
-/* Files that are embedded in the program: X(symbol, URL, file, media type). */
-#define ASSETS(X) X(openapi, "/v1/openapi.json", "openapi.json", "application/json")
+/* Files that are embedded in the program: X(symbol, URL or name under /dashboard/, file, media type). */
+#define SCRIPT(X, name) X(name, #name ".js", "dashboard/" #name ".js", "text/javascript; charset=utf-8")
+/* clang-format off */
+#define ASSETS(X)                                                       \
+    X(openapi, "/v1/openapi.json", "openapi.json", "application/json")  \
+    X(index, "/", "dashboard/index.html", "text/html; charset=utf-8")   \
+    X(style, "style.css", "dashboard/style.css", "text/css")            \
+    X(icon, "icon.svg", "dashboard/icon.svg", "image/svg+xml")          \
+    SCRIPT(X, main) SCRIPT(X, common) SCRIPT(X, charts) SCRIPT(X, overview) SCRIPT(X, keys) SCRIPT(X, cap)
+/* clang-format on */
 
 #define X(symbol, url, file, type)                                                                                     \
     __asm__(".pushsection .rodata\nhttp_asset_" #symbol ":\n.incbin \"server/http/" file "\"\n.byte 0\n.popsection");  \

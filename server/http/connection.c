@@ -243,8 +243,9 @@ static void request_admit(struct connection *c)
     } else if (http_has(x, HTTP_TRANSFER) && !http_equals_nocase(http_field(x, HTTP_TRANSFER), "chunked")) {
         c->has_body = true;
         http_refuse(x, 400, KV_MALFORMED, "the only Transfer-Encoding supported is chunked");
-    } else if (http_route_find(x, x->is_head ? "GET" : llhttp_method_name(method), kv_buf_slice(&c->target)) &&
-               http_guard_origin(x)) {
+    } else if (http_guard_origin(x) &&
+               http_route_find(x, x->is_head ? "GET" : llhttp_method_name(method), kv_buf_slice(&c->target)) &&
+               http_guard_host(x)) {
         http_guard_authenticate(x, authenticated);
     }
 }

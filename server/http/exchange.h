@@ -165,7 +165,9 @@ const struct http_route *http_route_of_op(struct kv_slice op); /* NULL: none */
 void http_route_run(struct http_exchange *x);                  /* once the request is complete */
 
 /* ---- guard.c ---- */
-bool http_guard_origin(struct http_exchange *x); /* checks Host and Origin; false: refused */
+/* False: refused. Origin comes first, so that a page that may call can also read its errors. */
+bool http_guard_origin(struct http_exchange *x);
+bool http_guard_host(struct http_exchange *x); /* needs the route */
 /* Checks the credentials and calls `done` with KV_OK, KV_AUTH or KV_THROTTLED, perhaps inside the call. */
 void http_guard_authenticate(struct http_exchange *x, gate_authenticated *done);
 bool http_is_loopback(const char *host);

@@ -69,13 +69,18 @@ static int shown(struct kv_slice s)
     return (int)(s.size < 100 ? s.size : 100);
 }
 
+bool http_guard_host(struct http_exchange *x)
+{
+    struct kv_slice host = http_field(x, HTTP_HOST);
+    return x->route->is_public || !http_has(x, HTTP_HOST) || host_is_ours(x->connection->w, host) ||
+           http_refuse(x, 403, KV_DENIED, "Host '%.*s' is not a name of this node; add it to http.names", shown(host),
+                       (const char *)host.data);
+}
+
 bool http_guard_origin(struct http_exchange *x)
 {
     const struct worker *w = x->connection->w;
     struct kv_slice host = http_field(x, HTTP_HOST), origin = http_field(x, HTTP_ORIGIN), authority = origin;
-    if (!x->route->is_public && http_has(x, HTTP_HOST) && !host_is_ours(w, host))
-        return http_refuse(x, 403, KV_DENIED, "Host '%.*s' is not a name of this node; add it to http.names",
-                           shown(host), (const char *)host.data);
     if (!http_has(x, HTTP_ORIGIN)) return true;
     (void)http_split(&authority, '/'); /* the scheme may be a proxy's */
     (void)http_split(&authority, '/');

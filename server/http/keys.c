@@ -13,7 +13,7 @@
  * of one command. */
 static const uint64_t ttl_ms_max = 100ull * 365 * 24 * 3600 * 1000;
 
-/* Valid during a route's handler. */
+/* Never NULL in a route's handler; when a reply comes, the keyspace may have been dropped. */
 static const struct kv_keyspace *keyspace_of(const struct http_exchange *x)
 {
     return keyspaces_find(x->connection->w, x->options.keyspace);
@@ -45,6 +45,13 @@ static struct etag etag_of(struct kv_version v)
     return e;
 }
 
+/* A counter, a set or siblings can change by a merge that leaves the highest version as it is. */
+static bool has_etag(const struct http_exchange *x, const struct kv_reply *reply)
+{
+    const struct kv_keyspace *k = keyspace_of(x);
+    return reply->version.index != 0 && k != NULL && (k->mode == KV_MODE_CP || k->conflict == KV_CONFLICT_LWW);
+}
+
 static bool is_any(const struct http_exchange *x, enum http_field f)
 {
     return kv_slice_eq(http_field(x, f), kv_str("*"));
@@ -69,7 +76,7 @@ static void refuse_missing(struct http_exchange *x)
 /* False: it is answered with 304 or 412 (RFC 9110, 13.2.2). */
 static bool read_conditions_hold(struct http_exchange *x, const struct kv_reply *reply, const struct etag *etag)
 {
-    struct kv_slice none = http_field(x, HTTP_IF_NONE_MATCH), tag = kv_str(reply->version.index != 0 ? etag->text : "");
+    struct kv_slice none = http_field(x, HTTP_IF_NONE_MATCH), tag = kv_str(has_etag(x, reply) ? etag->text : "");
     if (http_has(x, HTTP_IF_MATCH) && !is_any(x, HTTP_IF_MATCH) && !http_list_has(http_field(x, HTTP_IF_MATCH), tag))
         return http_refuse(x, 412, KV_CONDITION, "the key has another version than If-Match names");
     bool has_tag = tag.size > 0 && memmem(none.data, none.size, tag.data, tag.size) != NULL; /* W/ or not */
@@ -83,7 +90,7 @@ static void respond_value(struct http_exchange *x, const struct kv_reply *reply,
 {
     struct etag etag = etag_of(reply->version);
     struct kv_buf json = {0};
-    if (reply->version.index != 0) kv_buf_printf(&x->headers, "ETag: %s\r\n", etag.text);
+    if (has_etag(x, reply)) kv_buf_printf(&x->headers, "ETag: %s\r\n", etag.text);
     if (reply->expire_ms != 0) kv_buf_printf(&x->headers, "Kv-Expires-Ms: %" PRIu64 "\r\n", reply->expire_ms);
     if (!read_conditions_hold(x, reply, &etag)) return;
     if (!wants_json(x)) {
@@ -182,7 +189,7 @@ static void respond_written(struct http_exchange *x, const struct kv_reply *repl
     kv_buf_append_u8(&json, '{');
     if (x->route->run == http_key_incr) kv_buf_printf(&json, "\"value\":%" PRId64 ",", v.number);
     if (!is_delete && reply->version.index != 0) {
-        kv_buf_printf(&x->headers, "ETag: %s\r\n", etag_of(reply->version).text);
+        if (has_etag(x, reply)) kv_buf_printf(&x->headers, "ETag: %s\r\n", etag_of(reply->version).text);
         kv_buf_printf(&json, "\"version\":%s,", etag_of(reply->version).text);
     }
     receipt_json(&json, reply);

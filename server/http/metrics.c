@@ -11,6 +11,7 @@
 #include "server/gateway/traffic.h"
 #include "server/http/exchange.h"
 #include "server/net/peer.h"
+#include "server/quorum/quorum.h"
 #include "server/request/state.h"
 
 /* /metrics, in Prometheus' text format. No series is per partition, so their number does not grow with the data. What
@@ -200,12 +201,23 @@ static void write_raft(struct page *p, const struct worker *w, const json_t *sta
     }
 }
 
+static void write_ap(struct page *p, const struct worker *w)
+{
+    const struct quorum_stats none = {0}, *s = quorum_stats(w) != NULL ? quorum_stats(w) : &none;
+    single(p, "kvd_ap_hints", (double)s->hints, "Rows that wait here for their owners.");
+    single(p, "kvd_ap_hint_bytes", (double)s->hint_bytes, "The size of those rows.");
+    single(p, "kvd_ap_hints_delivered_total", (double)s->handed_off, "Hints handed to their owners.");
+    single(p, "kvd_ap_repaired_rows_total", (double)s->repaired, "Rows that anti-entropy and handoff changed here.");
+    single(p, "kvd_ap_read_repairs_total", (double)s->read_repairs, "Rows sent to replicas that a read found stale.");
+    single(p, "kvd_ap_quorum_failures_total", (double)s->failures, "Requests that did not reach their quorum.");
+}
+
 static void write_keyspaces(struct page *p, const struct worker *w, const json_t *status)
 {
     enum { PARTITIONS, LEADERLESS, KEYS, BYTES, FIGURES, ROWS_MAX = KV_KEYSPACES_MAX + 2 };
     static const char *const families[FIGURES][2] = {
         {"kvd_partitions", "Partitions that this node knows of."},
-        {"kvd_partitions_leaderless", "Those of them without a leader that this node can reach."},
+        {"kvd_partitions_leaderless", "Those that need a leader and have none in reach."},
         {"kvd_led_keys", "Keys in the partitions led here; the sum over all nodes counts each once."},
         {"kvd_led_bytes", "Size of the keys and values in the partitions led here."}};
     double figures[ROWS_MAX][FIGURES] = {{0}};
@@ -220,7 +232,7 @@ static void write_keyspaces(struct page *p, const struct worker *w, const json_t
         k = is_system ? all + count : keyspaces_find(w, map_descriptor(partition)->keyspace);
         if (k == NULL) continue;
         figures[k - all][PARTITIONS]++;
-        figures[k - all][LEADERLESS] += !http_partition_is_led(w, partition);
+        figures[k - all][LEADERLESS] += (is_system || k->mode != KV_MODE_AP) && !http_partition_is_led(w, partition);
     }
     for (size_t i = 0; i < json_array_size(groups); i++) {
         const json_t *g = json_array_get(groups, i);
@@ -282,6 +294,7 @@ static void status_arrived(struct http_exchange *x, const struct kv_reply *reply
     write_http(p, w->http);
     write_resources(p, w, status);
     write_raft(p, w, status);
+    write_ap(p, w);
     write_keyspaces(p, w, status);
     x->options.level = KV_LEVEL_ANY;
     x->options.deadline_ms = JOBS_WAIT_MS;

@@ -43,6 +43,8 @@ static const struct http_route routes[] = {
     {"GET", "/metrics", .run = http_metrics},
     {"GET", "/livez", http_livez, .is_public = true},
     {"GET", "/readyz", http_readyz, HTTP_BIT(EXCLUDE), .is_public = true},
+    {"GET", "/", .run = http_asset},
+    {"GET", "/dashboard/*", .run = http_asset},
 };
 enum { ROUTES = sizeof routes / sizeof routes[0] };
 

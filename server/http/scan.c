@@ -6,8 +6,8 @@
 #include "server/cluster/keyspaces.h"
 #include "server/http/exchange.h"
 
-/* GET /v1/kv/KEYSPACE: a page of keys, gathered from pages of one partition each (KVSCAN). The cursor is the encoded key
- * to go on from, in hex, as in kvctl; so it stays valid on any node and across splits and merges. */
+/* GET /v1/kv/KEYSPACE: a page of keys, gathered from pages of one partition each (KVSCAN). The cursor is the encoded
+ * key to go on from, in hex, so it stays valid on any node and across splits and merges. */
 enum {
     LIMIT_DEFAULT = 100,
     LIMIT_MAX = 10000,

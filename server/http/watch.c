@@ -126,7 +126,7 @@ static void pump(struct http_exchange *x)
     stall(x);
 }
 
-/* The cursor moves over events that the prefix hides, so passing it on keeps a quiet consumer's cursor from expiring. */
+/* The cursor moves over events that the prefix hides. Passing it on keeps a quiet consumer's from expiring. */
 static void heartbeat(struct http_exchange *x)
 {
     http_exchange_after(x, KV_SECONDS(HEARTBEAT_SECONDS), heartbeat);

@@ -8,6 +8,8 @@
 
 /* /v1/ws. wslay does the framing. Each text message is a JSON object that becomes an exchange: `op` selects the route,
  * and the other members are its fields. Responses carry the message's `id` and may come in any order. */
+enum { SMALL_READ_BYTES = 128 };
+
 struct websocket {
     wslay_event_context_ptr frames;
     struct kv_slice input; /* being fed */
@@ -24,6 +26,8 @@ static ssize_t input_read(wslay_event_context_ptr frames, uint8_t *to, size_t si
         wslay_event_set_error(frames, WSLAY_ERR_WOULDBLOCK);
         return -1;
     }
+    /* wslay runs every message in what it is given, and each may have a large response. */
+    if (size > SMALL_READ_BYTES && c->websocket->message_bytes < size) size = SMALL_READ_BYTES;
     if (size > input->size) size = input->size;
     memcpy(to, input->data, size);
     *input = kv_slice(input->data + size, input->size - size);

@@ -155,6 +155,26 @@ def transactions():
         one.error("POST", "/v1/txn", body, says=says)
 
 
+def ap_keyspaces():
+    one("PUT", "/v1/keyspaces/carts", {"mode": "ap", "conflict": "siblings", "partitions": 1}, want=201)
+    cart = url("cart", "carts")
+    put = until("the keyspace", lambda: (r := two("PUT", cart + "?w=all", "milk", want=None)).status != 503 and r)
+    assert put.headers["Kv-Quorum"] == "n=3, required=3, answered=3, hints=0", put.body
+    one("PUT", cart + "?w=3", "eggs")
+    both = two("GET", cart + "?r=1", want=300)
+    assert set(both.json["siblings"]) == {"milk", "eggs"}
+    assert {item["value"] for item in one("GET", "/v1/kv/carts?limit=1").json["items"]} == {"milk", "eggs"}
+    two("PUT", cart, "milk, eggs", Kv_Context=both.headers["Kv-Context"])
+    resolved = one("GET", cart)
+    assert resolved.body == b"milk, eggs" and "ETag" not in resolved.headers
+    one("DELETE", cart, Kv_Context=resolved.headers["Kv-Context"])
+    two("GET", cart, want=404)
+    one("PUT", cart, "v", want=400, Kv_Context="forged")
+    one.error("PUT", cart, "v", says="CP keyspace", If_None_Match="*")
+    one("PUT", url("k") + "?w=1", "v", want=400)
+    one("PUT", "/v1/keyspaces/carts", {}, want=409)
+
+
 def status_and_jobs():
     assert one("GET", "/v1/status").json["node"] == 1 and one("GET", "/v1/status?node=3").json["node"] == 3
     assert one("GET", "/v1/hot?node=2&limit=1").json["node"] == 2
@@ -173,10 +193,12 @@ def pipelining_and_old_clients():
     assert sock.recv(100) == b"HTTP/1.1 100 Continue\r\n\r\n"
     sock.sendall(b"one" + b"GET" + head + b"\r\n" +
                  b"PUT" + head + b"Connection: Upgrade\r\nUpgrade: h2c\r\nContent-Length: 3\r\n\r\ntwo" +
-                 b"GET" + head + b"\r\nPUT" + head + b"Transfer-Encoding: chunked\r\n\r\n5\r\nthree\r\n0\r\nA: b\r\n\r\n"
+                 b"GET" + head + b"\r\nPUT" + head + b"Transfer-Encoding: chunked\r\n\r\n"
+                 b"5\r\nthree\r\n0\r\nA: b\r\n\r\n"
                  b"GET http://localhost/v1/kv/default/p HTTP/1.0\r\n\r\n")
     text = read_all(sock)
-    assert text.count(b"HTTP/1.1 200") == 6 and re.findall(rb"\r\n\r\n([a-z]+)", text) == [b"one", b"two", b"three"], text
+    assert text.count(b"HTTP/1.1 200") == 6, text
+    assert re.findall(rb"\r\n\r\n([a-z]+)", text) == [b"one", b"two", b"three"], text
 
 
 def hosts_and_origins():
@@ -188,6 +210,7 @@ def hosts_and_origins():
     assert one("GET", url("p"), Origin=f"http://127.0.0.1:{PORT + 3}").body == b"three"
     allowed = one("OPTIONS", url("p"), want=204, Origin="https://app.example").headers
     assert allowed["Access-Control-Allow-Origin"] == "https://app.example" and "PUT" in str(allowed)
+    assert one("GET", url("p") + "?bad", want=400, Origin="https://app.example").headers["Access-Control-Allow-Origin"]
 
 
 def openapi_lists_every_route():
@@ -201,5 +224,5 @@ def openapi_lists_every_route():
         assert name in document["components"][group], name
 
 
-run(keys_and_values_are_bytes, preconditions, parameters, scans, transactions, status_and_jobs,
+run(keys_and_values_are_bytes, preconditions, parameters, scans, transactions, ap_keyspaces, status_and_jobs,
     pipelining_and_old_clients, hosts_and_origins, openapi_lists_every_route, idempotency_keys)

@@ -27,7 +27,7 @@ def malformed_requests_change_nothing():
     for want, request in [
             (400, b"\x16\x03\x01\x02\x00\x01"), (400, b"SET k v\r\n"), (400, b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"),
             (400, b"GET / HTTP/1.1\r\n\r\n"), (400, PUT + b"Host: localhost\r\n\r\n"), (400, PUT + b"No colon\r\n\r\n"),
-            (400, PUT + b"Content-Length: -1\r\n\r\n"), (400, PUT + b"Content-Length: 1\r\nContent-Length: 2\r\n\r\nab"),
+            (400, PUT + b"Content-Length: -1\r\n\r\n"), (400, PUT + b"Content-Length: 1\r\nContent-Length: 2\r\n\r\n"),
             (400, chunked + b"Content-Length: 3\r\n\r\n0\r\n\r\n"), (400, chunked + b"\r\nzz\r\n"),
             (400, PUT + b"Transfer-Encoding: gzip\r\n\r\nabc"), (426, UPGRADE.replace(b": 13", b": 8")),
             (400, PUT + b"Transfer-Encoding: gzip, chunked\r\n\r\n1\r\na\r\n0\r\n\r\n"),
@@ -60,7 +60,8 @@ def frame(first_byte, payload, size=None):
 
 def malformed_frames_close():
     for code, data in [(1002, b"\x81\x02hi"), (1002, frame(0xC1, b"{}")), (1007, frame(0x81, b"\xff")),
-                       (1003, frame(0x82, b"{}")), (1009, frame(0x81, b"", 1 << 40) + b"x"), (1002, frame(0x80, b"{}"))]:
+                       (1003, frame(0x82, b"{}")), (1009, frame(0x81, b"", 1 << 40) + b"x"),
+                       (1002, frame(0x80, b"{}"))]:
         with connect() as sock:
             sock.sendall(UPGRADE)
             assert b"s3pPLMBiTxaQ9kYGzzhZRbK+xOo=" in sock.recv(4096)
@@ -132,7 +133,8 @@ def rate_limits():
 
 def certificate():
     tool("openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes", "-days", "2",
-         "-subj", "/CN=kvd", "-addext", "subjectAltName=IP:127.0.0.1", "-keyout", f"{T}/key.pem", "-out", f"{T}/cert.pem")
+         "-subj", "/CN=kvd", "-addext", "subjectAltName=IP:127.0.0.1",
+         "-keyout", f"{T}/key.pem", "-out", f"{T}/cert.pem")
     return ssl.create_default_context(cafile=f"{T}/cert.pem")
 
 
@@ -155,7 +157,8 @@ def tls_with_reload():
     os.kill(node_pid(1), signal.SIGHUP)
     until("the new certificate", lambda: is_trusted(new))
     assert not is_trusted(old) and app("GET", url("big", "shop")).body == value  # open connections go on
-    tool("curl", "-sf", "--cacert", f"{T}/cert.pem", "-u", "app:p:w", "-XPUT", "-dv", f"https://127.0.0.1:{HTTP}/v1/kv/shop/c")
+    tool("curl", "-sf", "--cacert", f"{T}/cert.pem", "-u", "app:p:w", "-XPUT", "-dv",
+         f"https://127.0.0.1:{HTTP}/v1/kv/shop/c")
     assert events.change()["key"] == "c"
 
 

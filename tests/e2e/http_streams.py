@@ -96,6 +96,12 @@ async def talk():
         for bad in ({"op": "get"}, {"id": 1, "op": "fly"}, {"id": 1, "op": "put", "key": "k"},
                     {"id": 1, "op": "get", "key": []}, {"id": 1, "op": "get", "kee": "k"}):
             assert (await ask(**bad))[0]["status"] == 400, bad
+        leader = Client(1)("PUT", url("large"), "v" * 500000).json["node"]
+        async with websockets.connect(f"ws://127.0.0.{leader}:{HTTP}/v1/ws") as bulk:  # more than limit.output in all
+            for i in range(200):
+                await bulk.send(json.dumps({"id": i, "op": "get", "key": "large"}))
+            for _ in range(200):
+                assert len(await bulk.recv()) > 500000
         await ws.send(['{"id":', ' nonsense'])
         assert "bad JSON" in (await receive())[0]["error"]["message"]
         await (await ws.ping())

@@ -75,7 +75,8 @@ def counts_are_true():
 
 
 def redis_tools_read_them():
-    stat = subprocess.Popen(["stdbuf", "-oL", "redis-cli", "-p", str(PORT), "--stat"], stdout=subprocess.PIPE, text=True)
+    stat = subprocess.Popen(["stdbuf", "-oL", "redis-cli", "-p", str(PORT), "--stat"],
+                            stdout=subprocess.PIPE, text=True)
     exporter = subprocess.Popen(["prometheus-redis-exporter", f"-redis.addr=127.0.0.1:{PORT}",
                                  f"-web.listen-address=127.0.0.1:{PORT + 8}"], stderr=subprocess.DEVNULL)
 
@@ -88,7 +89,8 @@ def redis_tools_read_them():
     try:
         assert [stat.stdout.readline() for _ in range(3)][2].split()[0] == "20"
         seen = until("the exporter", scrape)
-        assert seen["redis_up"] == 1 and seen['redis_db_keys{db="db0"}'] == seen['redis_commands_total{cmd="set"}'] == 20
+        assert seen["redis_up"] == 1
+        assert seen['redis_db_keys{db="db0"}'] == seen['redis_commands_total{cmd="set"}'] == 20
         assert seen["redis_keyspace_hits_total"] == resp.info()["keyspace_hits"] and "redis_slowlog_length" in seen
     finally:
         for process in (stat, exporter):
@@ -130,10 +132,9 @@ def every_alert_fires_and_none_when_healthy():
     faults = {"KvdNodeDown": ('up{job="kvd"}', 0), "KvdDiskFull": ("kvd_disk_full", 1),
               "KvdDiskStalled": ("kvd_disk_stalled", 1), "KvdClockWrong": ("kvd_clock_alarm", 1),
               "KvdFrequentElections": ("kvd_raft_elections_total", 1000), "KvdOverloaded": ("kvd_open_requests", 16384),
-              "KvdFollowerBehind": ("kvd_raft_follower_lag_entries", 1e6), "KvdHintsPilingUp": ("kvd_hints", 5),
+              "KvdFollowerBehind": ("kvd_raft_follower_lag_entries", 1e6), "KvdHintsUndelivered": ("kvd_ap_hints", 5),
               "KvdReplicaRolledBack": ("kvd_raft_rolled_back_total", 1),
               "KvdConnectionsNearLimit": ("kvd_connections", healthy["kvd_connections_limit"])}
-    del faults["KvdHintsPilingUp"]
     assert all(name in healthy for name, _ in faults.values())
     check_alerts(scenario(healthy, healthy, []),
                  *(scenario(healthy, {**healthy, name: value}, [alert]) for alert, (name, value) in faults.items()))

@@ -43,6 +43,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} found a replica that had lost committed entries. Was a directory restored?"
+      - alert: KvdHintsUndelivered
+        expr: kvd_ap_hints > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} holds {{ $value }} rows for owners that it cannot reach."
       - alert: KvdRequestsFailing
         expr: >
           rate(kvd_request_failures_total[5m])

@@ -1,0 +1,87 @@
+// The two kinds of drawing: a line chart over time, and the nodes with their links.
+import {colour, html, labelled, short, svg} from './common.js';
+
+const WIDTH = 400, HEIGHT = 170, LEFT = 42, TOP = 8, BOTTOM = 18;
+
+/** The next of 1, 2, 4, 10, 20 and so on. @param {number} value */
+function roundUp(value) {
+  const power = 10 ** Math.floor(Math.log10(value));
+  return power * ([1, 2, 4].find((step) => value <= step * power) ?? 10);
+}
+
+export class Chart {
+  /** @param {HTMLElement} element @param {string[]} names of the series
+   * @param {{width?: number, mayCoincide?: boolean}} [options] mayCoincide: earlier lines are drawn wider */
+  constructor(element, names, {width = WIDTH, mayCoincide = false} = {}) {
+    this.mayCoincide = mayCoincide;
+    this.element = element;
+    this.names = names;
+    this.width = width;
+    this.seconds = 60;
+    /** @type {{time: number, values: (number | null)[]}[]} */
+    this.points = [];
+    this.draw();
+  }
+
+  /** @param {(number | null)[]} values one for each series; null leaves a gap */
+  add(values) {
+    const time = performance.now() / 1000;
+    this.points = [...this.points.filter((point) => point.time > time - this.seconds), {time, values}];
+    this.draw();
+  }
+
+  draw() {
+    const last = this.points.at(-1), now = last?.time ?? 0;
+    const max = roundUp(Math.max(...this.points.flatMap((point) => point.values.map((value) => value ?? 0)), 0) || 1);
+    const span = Math.min(this.seconds, Math.max(10, Math.ceil((now - (this.points[0]?.time ?? 0)) / 5) * 5));
+    /** @param {number} time */
+    const x = (time) => this.width - 2 - ((now - time) / span) * (this.width - 2 - LEFT);
+    /** @param {number} value */
+    const y = (value) => TOP + (1 - value / max) * (HEIGHT - TOP - BOTTOM);
+    const grid = [0, max / 2, max].flatMap((value) => [
+      svg('line', {class: 'axis', x1: LEFT, x2: this.width, y1: y(value), y2: y(value)}),
+      svg('text', {x: LEFT - 6, y: y(value) + 4, 'text-anchor': 'end'}, short(value)),
+    ]);
+    const lines = this.names.map((_, series) => {
+      const steps = this.points.map(({time, values}, i) => {
+        const value = values[series], isJoined = typeof this.points[i - 1]?.values[series] === 'number';
+        return value === null ? '' : `${isJoined ? 'L' : 'M'}${x(time).toFixed(1)},${y(value).toFixed(1)}`;
+      });
+      const width = this.mayCoincide ? 3 * (this.names.length - series) - 1.5 : 2;
+      return svg('path', {class: 'series', stroke: colour(series), 'stroke-width': width, d: steps.join('')});
+    });
+    const legend = this.names.map((name, series) => {
+      const value = last?.values[series];
+      return labelled(series, `${name} ${typeof value === 'number' ? short(value) : '–'}`);
+    });
+    this.element.replaceChildren(
+      svg('svg', {viewBox: `0 0 ${this.width} ${HEIGHT}`, 'aria-hidden': 'true'}, ...grid, ...lines,
+        svg('text', {x: LEFT, y: HEIGHT - 3}, `${span} s ago`),
+        svg('text', {x: this.width, y: HEIGHT - 3, 'text-anchor': 'end'}, 'now')),
+      html('div', 'legend', ...legend));
+  }
+}
+
+/** A link is down if either end says so, and unknown if neither end answers.
+ * @param {Element} element @param {import('./common.js').Snapshot} snapshot */
+export function drawTopology(element, {cluster: {nodes}, statuses}) {
+  const radius = Math.min(18, 230 / nodes.length), height = 196;
+  const places = nodes.map((_, i) => {
+    const angle = (2 * Math.PI * i) / nodes.length, reach = nodes.length === 1 ? 0 : 1;
+    return {x: WIDTH / 2 + reach * 115 * Math.sin(angle), y: height / 2 - reach * 76 * Math.cos(angle)};
+  });
+  /** @param {number} from @param {number} to */
+  const isUp = (from, to) => statuses.get(from)?.links?.find((link) => link.node === to)?.up;
+  const links = nodes.flatMap((a, i) => nodes.slice(0, i).map((b, k) => {
+    const views = [isUp(a.id, b.id), isUp(b.id, a.id)];
+    const state = views.includes(false) ? 'down' : views.includes(true) ? 'up' : 'unknown';
+    return svg('line', {class: `link ${state}`, x1: places[i].x, y1: places[i].y, x2: places[k].x, y2: places[k].y},
+      svg('title', {}, `link ${b.id}–${a.id}: ${state}`));
+  }));
+  const circles = nodes.map((node, i) => svg('g', {class: statuses.has(node.id) ? 'node' : 'node down'},
+    svg('circle', {cx: places[i].x, cy: places[i].y, r: radius, fill: colour(node.id - 1)}),
+    svg('text', places[i], String(node.id)),
+    svg('title', {}, `node ${node.id} at ${node.host}${statuses.has(node.id) ? '' : ', out of reach'}`)));
+  element.setAttribute('viewBox', `0 0 ${WIDTH} ${height}`);
+  element.replaceChildren(...links, ...circles);
+}

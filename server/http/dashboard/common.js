@@ -1,0 +1,114 @@
+// Requests, formatting and DOM construction. Text reaches the page only as text nodes, never as markup.
+
+/**
+ * @typedef {{id: number, host: string, http: number, zone: string, state: string, roles: string}} NodeInfo
+ * @typedef {{id: number, name: string, kind: string, mode: string, conflict?: string}} Keyspace
+ * @typedef {{id: number, keyspace: number, leader: number, nodes: number[]}} Partition
+ * @typedef {{node: number, name: string, faults_enabled: boolean, nodes: NodeInfo[], keyspaces: Keyspace[],
+ *     partitions: Partition[]}} Cluster
+ * @typedef {{id: number, role: string, reads: number, writes: number, keys: number, bytes: ?number}} Group
+ * @typedef {{failures: number, bounds_us: number[], reads: number[], writes: number[]}} Traffic
+ * @typedef {{uptime_ms: number, disk_bytes: number, connections: number, full: boolean, clock_alarm: boolean,
+ *     groups: Group[], links?: {node: number, up: boolean}[], traffic?: Traffic, ap?: {hints: number}}} Status
+ * @typedef {{cluster: Cluster, statuses: Map<number, Status>}} Snapshot  a node that did not answer has no status
+ * @typedef {Node | string} Child
+ */
+
+export class ApiError extends Error {
+  /** @param {number} status @param {string} message */
+  constructor(status, message) {
+    super(message);
+    this.status = status;
+  }
+}
+
+/**
+ * @param {string} url
+ * @param {string} [method]
+ * @param {object} [body]
+ * @returns {Promise<any>} the JSON response
+ */
+export async function api(url, method = 'GET', body = undefined) {
+  // A page opened as user:password@host may not fetch URLs that inherit these.
+  const target = new URL(url, location.origin + location.pathname);
+  const signal = AbortSignal.timeout(8000);
+  const response = await fetch(target, {method, body: body && JSON.stringify(body), cache: 'no-store', signal});
+  const json = await response.json();
+  if (response.status >= 400) throw new ApiError(response.status, json.error?.message ?? response.statusText);
+  return json;
+}
+
+/** @param {unknown} error */
+export const messageOf = (error) => (error instanceof Error ? error.message : String(error));
+/** @param {number} ms */
+export const sleep = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
+/** @param {number[]} numbers */
+export const sum = (numbers) => numbers.reduce((a, b) => a + b, 0);
+/** @param {number} index of a series, or a node's id minus one */
+export const colour = (index) => `var(--c${index % 7})`;
+
+/** @param {string} selector @returns {HTMLElement} */
+export function find(selector) {
+  const element = document.querySelector(selector);
+  if (!element) throw new Error(`the page has no ${selector}`);
+  return /** @type {HTMLElement} */ (element);
+}
+
+/** @param {string} tag @param {string} className @param {Child[]} children */
+export function html(tag, className, ...children) {
+  const element = document.createElement(tag);
+  element.className = className;
+  element.append(...children);
+  return element;
+}
+
+/** @param {string} tag @param {Record<string, string | number>} attributes @param {Child[]} children */
+export function svg(tag, attributes, ...children) {
+  const element = document.createElementNS('http://www.w3.org/2000/svg', tag);
+  for (const [name, value] of Object.entries(attributes)) element.setAttribute(name, String(value));
+  element.append(...children);
+  return element;
+}
+
+/** @param {number} index @param {string} text */
+export function labelled(index, text) {
+  const dot = html('span', '', '● ');
+  dot.style.color = colour(index);
+  return html('span', '', dot, text);
+}
+
+/** @param {string[]} heads @param {Child[][]} rows @param {string} whenEmpty */
+export function table(heads, rows, whenEmpty) {
+  if (rows.length === 0) return html('p', 'muted', whenEmpty);
+  /** @param {string} tag @param {Child[]} cells */
+  const row = (tag, cells) => html('tr', '', ...cells.map((cell) => html(tag, '', cell)));
+  return html('table', '', row('th', heads), ...rows.map((cells) => row('td', cells)));
+}
+
+/** @param {HTMLElement} badge @param {'good' | 'warn' | 'bad'} mood @param {string} text */
+export function setBadge(badge, mood, text) {
+  badge.classList.remove('good', 'warn', 'bad');
+  badge.classList.add(mood);
+  badge.textContent = text;
+}
+
+/** Three significant digits: 0.25, 1.23K, 45M. */
+export const short = new Intl.NumberFormat('en', {notation: 'compact', maximumSignificantDigits: 3}).format;
+
+/** @param {number} bytes */
+export function size(bytes) {
+  const power = Math.min(4, Math.floor(Math.log2(Math.max(1, bytes)) / 10));
+  return `${(bytes / 1024 ** power).toFixed(power === 0 ? 0 : 1)} ${['B', 'KiB', 'MiB', 'GiB', 'TiB'][power]}`;
+}
+
+/** Bytes as text; what is not UTF-8, and control characters other than tab and newline, as \xNN.
+ * @param {Uint8Array} bytes */
+export function printable(bytes) {
+  /** @param {string} character */
+  const escape = (character) => `\\x${character.charCodeAt(0).toString(16).padStart(2, '0')}`;
+  try {
+    return new TextDecoder('utf-8', {fatal: true, ignoreBOM: true}).decode(bytes).replace(/[^\P{Cc}\t\n]/gu, escape);
+  } catch {
+    return Array.from(bytes, (byte) => String.fromCharCode(byte)).join('').replace(/[^ -~]/g, escape);
+  }
+}

@@ -1,0 +1,188 @@
+"""The dashboard of five nodes in headless Chromium, driven over its DevTools pipe.
+
+With SCREENSHOTS=DIRECTORY it saves a picture of each page there."""
+import base64
+import fcntl
+import json
+import os
+import random
+import subprocess
+import threading
+import time
+
+import redis
+from http_lib import HTTP, PORT, Client, cluster, kvctl, run, until, url
+
+MARKUP = '<img src=x onerror="document.title=1">'
+
+
+class Browser:
+    def __init__(self):
+        its_input, self.output = os.pipe()
+        own_input, its_output = os.pipe()
+        self.input = os.fdopen(own_input, "rb")
+
+        def pass_pipes():
+            for target, source in enumerate([fcntl.fcntl(fd, fcntl.F_DUPFD, 100) for fd in (its_input, its_output)], 3):
+                os.dup2(source, target)
+        sandbox = ["--no-sandbox"] if os.geteuid() == 0 else []  # Chromium has none for root
+        self.process = subprocess.Popen(
+            ["chromium", "--headless", "--disable-gpu", "--remote-debugging-pipe", "--no-first-run",
+             "--disable-background-networking", "--disable-component-update", "--disable-sync", "--no-proxy-server",
+             "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.*", "--disable-lcd-text", "--hide-scrollbars",
+             f"--user-data-dir={os.environ['T']}/browser", *sandbox, "about:blank"],
+            close_fds=False, preexec_fn=pass_pipes, stderr=subprocess.DEVNULL)
+        os.close(its_input)
+        os.close(its_output)
+        self.sequence, self.session, self.unread, self.problems, self.urls = 0, {}, b"", [], set()
+        target = self.call("Target.createTarget", url="about:blank")
+        self.session = self.call("Target.attachToTarget", flatten=True, **target)
+        for domain in ("Runtime", "Network", "Log"):
+            self.call(domain + ".enable")
+
+    def call(self, method, **params):
+        self.sequence += 1
+        request = {"id": self.sequence, "method": method, "params": params, **self.session}
+        os.write(self.output, json.dumps(request).encode() + b"\0")
+        while True:
+            while b"\0" not in self.unread:
+                chunk = self.input.read1(1 << 20)
+                assert chunk, "Chromium has ended"
+                self.unread += chunk
+            text, self.unread = self.unread.split(b"\0", 1)
+            message = json.loads(text)
+            if message.get("id") == self.sequence:
+                return message["result"]
+            event, facts = message.get("method"), message.get("params")
+            if event == "Network.requestWillBeSent":
+                self.urls.add(facts["request"]["url"])
+            is_logged = event == "Log.entryAdded" and facts["entry"]["source"] != "network"
+            if is_logged or event == "Runtime.exceptionThrown":
+                self.problems.append(facts)
+
+    def evaluate(self, expression):
+        return self.call("Runtime.evaluate", expression=expression, returnByValue=True)["result"].get("value")
+
+    def texts(self, selector):
+        return self.evaluate(f"[...document.querySelectorAll({selector!r})].map(e => e.textContent)") or []
+
+    def shows(self, selector, text):
+        until(f"{selector} shows {text}", lambda: any(text in found for found in self.texts(selector)))
+
+    def click(self, selector):
+        until(selector, lambda: self.evaluate(f"document.querySelector({selector!r})?.checkVisibility()"))
+        self.evaluate(f"document.querySelector({selector!r}).click()")
+
+    def resize(self, width, height):
+        self.call("Emulation.setDeviceMetricsOverride", width=width, height=height, deviceScaleFactor=1, mobile=False)
+
+    def screenshot(self, name, after_seconds=0):
+        if "SCREENSHOTS" in os.environ:
+            time.sleep(after_seconds)  # for the charts to fill
+            with open(f"{os.environ['SCREENSHOTS']}/{name}.png", "wb") as file:
+                file.write(base64.b64decode(self.call("Page.captureScreenshot")["data"]))
+
+
+def load(stop):
+    dice, client = random.Random(1), redis.Redis("127.0.0.2", PORT)
+    while not stop.wait(0.005):
+        pipeline = client.pipeline(transaction=False)
+        for _ in range(20):
+            key = f"user:{int(dice.paretovariate(0.4))}"
+            pipeline.set(key, "x" * 100) if dice.random() < 0.25 else pipeline.get(key)
+        pipeline.execute()
+
+
+def overview():
+    stop = threading.Event()
+    threading.Thread(target=load, args=(stop,), daemon=True).start()
+    kvctl("keyspace", "create", "orders", "--partition", "range:g,p")
+    kvctl("keyspace", "split", "orders", "--at", "t")
+    browser.resize(1280, 1035)
+    browser.call("Page.navigate", url=f"http://127.0.0.1:{HTTP}/")
+    browser.shows("#health", "5 of 5 nodes")
+    browser.shows("#hot", "user:1")
+    browser.shows("#jobs", "split")
+    until("12 led partitions", lambda: len(browser.texts(".cell:not(.leaderless)")) == 12)
+    until("ten links", lambda: len(browser.texts("#topology .link.up")) == 10)
+    until("rates", lambda: all(text.split()[-1] not in "0–" for text in browser.texts("#rate .legend > span")[:2]))
+    assert not browser.texts("#latency .legend")[0].endswith("–")
+    browser.screenshot("overview", 22)
+    stop.set()
+
+
+def keys_stay_text():
+    redis.Redis("127.0.0.1", PORT).mset({f"filler{i}": i for i in range(100)})
+    Client()("PUT", url(MARKUP), MARKUP + "<script>document.title=2</script>\x1b")
+    Client()("PUT", url(b"bin\xff"), b"\0\xfe")
+    redis.Redis("127.0.0.1", PORT).hset("profile", "name", MARKUP)
+    browser.click('a[href="#keys"]')
+    until("a full page", lambda: len(browser.texts("#key-list button")) == 50)
+    first = browser.texts("#key-list button")
+    browser.click("#key-more")
+    until("the next page", lambda: not set(first) & set(browser.texts("#key-list button")))
+    for prefix, key, value in [("bin", r"bin\xff", r"\x00\xfe"), ("prof", "profile", "name"),
+                               ("<", MARKUP, r"</script>\x1b")]:
+        browser.evaluate(f"document.querySelector('#prefix').value = {prefix!r}")
+        browser.click("#key-search button")
+        until(key, lambda: browser.texts("#key-list button") == [key])
+        browser.click("#key-list button")
+        browser.shows("#key-value", value)
+    assert browser.evaluate("document.title") == "kvd" and not browser.texts("main img, main script")
+    browser.screenshot("keys")
+
+
+def counts(mode):
+    return browser.texts(f"#cap-{mode} .count")
+
+
+def cp_refuses_and_ap_converges():
+    browser.resize(1280, 682)
+    browser.click('a[href="#cap"]')
+    browser.click("#cap-start")
+    for mode in ("cp", "ap"):
+        browser.shows(f"#cap-{mode} .verdict", "agree")
+    browser.screenshot("cap-before", 5)
+    browser.click("#cap-cut")
+    browser.shows("#cap-cp .verdict", "the minority is refused")
+    browser.shows("#cap-ap .verdict", "diverged")
+    until("six links are cut", lambda: len(browser.texts("#cap-topology .link.down")) == 6)
+    cp, ap = until("a CP majority", lambda: counts("cp")[0].isdigit() and (counts("cp"), counts("ap")))
+    until("progress", lambda: counts("cp")[0] not in (cp[0], "refused") and all(
+        int(now) > int(then) for now, then in zip(counts("ap"), ap)))
+    until("different counts", lambda: len(set(counts("ap"))) == 2)
+    browser.screenshot("cap-cut", 6)
+    browser.click("#cap-start")  # stops the writes
+    browser.click("#cap-heal")
+    for mode in ("cp", "ap"):
+        browser.shows(f"#cap-{mode} .verdict", "agree")
+    until("every accepted increment counts", lambda: f"= {counts('ap')[1]}" in browser.texts("#cap-ap .ledger")[0])
+    browser.screenshot("cap-healed", 2)
+    assert browser.texts("#cap-error") == [""]
+
+
+def a_dead_node_shows():
+    cluster("kill", "5")
+    browser.resize(420, 900)
+    browser.click('a[href="#overview"]')
+    browser.shows("#nodes", "out of reach")
+    assert browser.evaluate("document.documentElement.scrollWidth") <= 420
+    browser.screenshot("narrow")
+    cluster("kill", "1")
+    browser.shows("#health", "does not answer")
+
+
+def nothing_else_is_loaded():
+    assert not browser.problems, browser.problems
+    assert all(address.startswith("http://127.0.0.") for address in browser.urls), browser.urls
+
+
+browser = Browser()
+try:
+    run(overview, keys_stay_text, cp_refuses_and_ap_converges, a_dead_node_shows, nothing_else_is_loaded)
+except AssertionError:
+    print(browser.problems, browser.evaluate("document.body.innerText"))
+    raise
+finally:
+    browser.process.terminate()
+    browser.process.wait()
