@@ -174,7 +174,7 @@ START_TEST(requests_are_checked)
     ck_assert_int_eq(REQUEST_ERR("\x08\x01"), KV_MALFORMED);            /* no operation */
     ck_assert_int_eq(REQUEST_ERR("\x10\x01"), KV_MALFORMED);            /* no id */
     ck_assert_int_eq(REQUEST_ERR("\x08\x01\x10\x00"), KV_BAD_ARGUMENT); /* no such operation */
-    ck_assert_int_eq(REQUEST_ERR("\x08\x01\x10\x7F"), KV_BAD_ARGUMENT);
+    ck_assert_int_eq(REQUEST_ERR("\x08\x01\x10\x3F"), KV_BAD_ARGUMENT);
     ck_assert_int_eq(REQUEST_ERR("\x08\x01\x10\xFF\xFF\xFF\xFF\x0F"), KV_BAD_ARGUMENT);
     ck_assert_int_eq(REQUEST_ERR("\x08\x01\x10\x01\x48\x04"), KV_BAD_ARGUMENT); /* level */
     ck_assert_int_eq(REQUEST_ERR("\x08\x01\x10\x01\x28\x04"), KV_MALFORMED);    /* partition alone */
