@@ -106,8 +106,9 @@ static void result_text(enum kv_op op, struct kv_result *r, const char *cause)
         next = "kvctl status shows which nodes are down; or ask for a smaller quorum";
     if (!is_about_keys(op) && strncmp(copy, "ERR ", 4) == 0) memmove(copy, copy + 4, strlen(copy + 4) + 1);
     bool is_plain = speaks_for_itself(op, r->err, copy);
-    (void)snprintf(r->text, sizeof r->text, "%s%s%s (%s)%s%s", is_plain ? "" : headline(r),
-                   copy[0] != 0 && !is_plain ? ": " : "", copy, facts, next[0] != 0 ? "; next: " : "", next);
+    int size = snprintf(r->text, sizeof r->text, "%s%s%s (%s)%s%s", is_plain ? "" : headline(r),
+                        copy[0] != 0 && !is_plain ? ": " : "", copy, facts, next[0] != 0 ? "; next: " : "", next);
+    if (size < 0) r->text[0] = 0; /* a text that is too long is cut */
 }
 
 /* What callers need not tell apart. */

@@ -5,11 +5,15 @@
 /* Cold reads. The checkpoint is a memory map, so reading a page that is not in the page cache stops the thread.
  *
  * Asking the kernel before each read would cost more than the read. Instead the loop looks at its count of major page
- * faults after every few reads. Once it rises the store is cold: callers have threads touch their rows first, and read
- * them on the loop afterwards. The store is warm again when those threads have met no fault for WARM_AFTER_ROWS. */
+ * faults after every few reads. A fault adds its duration to a debt, and each read pays off what handing it to a thread
+ * would have cost. So rare faults are tolerated, and frequent or slow ones make the store cold: callers then have
+ * threads touch their rows first, and read them on the loop afterwards. It is warm again when the debt is paid. */
 enum {
     CHECK_EVERY_READS = 8,
-    WARM_AFTER_ROWS = 2048,
+    HAND_OVER_NS = 4000,
+    FAULT_NS_MIN = 100 * 1000,
+    DEBT_COLD_NS = 1000 * 1000,
+    DEBT_NS_MAX = 20 * 1000 * 1000,
     BATCHES_MAX = 16, /* under way, as many as DISK_LANE_READ has threads */
     BATCH_ROWS_MAX = 16,
     PAGE_BYTES = 4096,
@@ -28,23 +32,34 @@ struct warm_batch {
     struct job job;
     struct checkpoint *checkpoint;
     struct warm_row *rows;
-    uint64_t faults;
+    uint64_t count, faults;
 };
+
+static void account(struct cold *c, uint64_t stalled_ns, uint64_t reads)
+{
+    uint64_t debt_ns = c->debt_ns + stalled_ns, paid_ns = reads * HAND_OVER_NS;
+    debt_ns = debt_ns > paid_ns ? debt_ns - paid_ns : 0;
+    c->debt_ns = debt_ns < DEBT_NS_MAX ? debt_ns : DEBT_NS_MAX;
+    c->is_cold = c->debt_ns >= (c->is_cold ? 1 : DEBT_COLD_NS);
+}
 
 void cold_note_read(struct store *s, size_t bytes, uint32_t steps)
 {
     struct cold *c = &s->cold;
     c->reads_unchecked += steps + bytes / PAGE_BYTES * COLD_SEARCH_STEPS;
-    if (c->reads_unchecked < CHECK_EVERY_READS * COLD_SEARCH_STEPS) return;
-    uint64_t faults = s->o.checkpoint->ops->faults(s->view);
-    if (faults != c->loop_faults) c->rows_until_warm = WARM_AFTER_ROWS;
-    c->loop_faults = faults;
+    if (c->reads_unchecked < (uint64_t)CHECK_EVERY_READS * COLD_SEARCH_STEPS) return;
+    uint64_t now_ns = store_now(s), faults = s->o.checkpoint->ops->faults(s->view) - c->loop_faults;
+    if (faults > 0 && c->checked_ns != 0) c->fault_ns += (now_ns - c->checked_ns) / faults / 4 - c->fault_ns / 4;
+    if (c->fault_ns < FAULT_NS_MIN) c->fault_ns = FAULT_NS_MIN;
+    account(c, faults * c->fault_ns, c->is_cold ? 0 : CHECK_EVERY_READS);
+    c->loop_faults += faults;
+    c->checked_ns = now_ns;
     c->reads_unchecked = 0;
 }
 
 bool store_is_cold(const struct store *s)
 {
-    return s->cold.rows_until_warm > 0;
+    return s->cold.is_cold;
 }
 
 /* ---- off the loop ---- */
@@ -90,17 +105,16 @@ static void batch_done(struct job *j)
     job_end(j);
     s->cold.batches--;
     cold_step(s);
-    for (struct warm_row *r = b->rows; r != NULL; r = r->next) {
-        if (b->faults > 0) s->cold.rows_until_warm = WARM_AFTER_ROWS;
-        else if (s->cold.rows_until_warm > 0) s->cold.rows_until_warm--;
+    account(&s->cold, b->faults * s->cold.fault_ns, b->count);
+    for (struct warm_row *r = b->rows; r != NULL; r = r->next)
         if (--r->user->pending == 0) r->user->done(r->user);
-    }
     batch_discard(j);
 }
 
 void cold_step(struct store *s)
 {
     struct cold *c = &s->cold;
+    c->checked_ns = 0; /* the loop may sleep before the next check */
     while (c->waiting_count > 0 && c->batches < BATCHES_MAX) {
         struct warm_batch *b = malloc(sizeof *b);
         if (b == NULL) return;
@@ -114,6 +128,7 @@ void cold_step(struct store *s)
         c->waiting = last->next;
         c->waiting_count -= share;
         last->next = NULL;
+        b->count = share;
         c->batches++;
         job_begin(s, &b->job);
         job_work_in(&b->job, DISK_LANE_READ);

@@ -113,8 +113,10 @@ struct expiry {                       /* store_expiry.c */
     struct row_key from;
 };
 
-struct cold {                 /* store_cold.c */
-    uint32_t rows_until_warm; /* 0: warm */
+struct cold { /* store_cold.c */
+    bool is_cold;
+    uint64_t debt_ns, fault_ns; /* fault_ns: how long one takes, a moving average */
+    uint64_t checked_ns;        /* 0: not in this turn */
     uint32_t waiting_count, batches;
     uint64_t reads_unchecked, loop_faults;
     struct warm_row *waiting, *waiting_last;

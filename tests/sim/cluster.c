@@ -60,7 +60,7 @@ static bool media_make(struct cluster *c, struct node *n, uint64_t seed)
     for (uint32_t k = 0; k < workers_of(c); k++) {
         struct desk *d = &n->desks[k];
         d->checkpoint = checkpoint_mem_create();
-        if (d->checkpoint != NULL && c->o.seed % 3 == 2) checkpoint_mem_chill(d->checkpoint, 50);
+        if (d->checkpoint != NULL && c->o.seed % 3 == 2) checkpoint_mem_chill(d->checkpoint, 8);
         d->disk = disk_sim_create(&(struct disk_sim_options){.sim = c->o.sim,
                                                              .host = n->host,
                                                              .seed = seed + k,

@@ -87,13 +87,13 @@ START_TEST(cold_rows_are_fetched_off_the_loop_for_reads_and_for_apply)
         (void)snprintf(command, sizeof command, "GET {a}%u", i);
         ck_assert_str_eq(ask(1, command), "$1\r\n7\r\n");
     }
-    ck_assert_uint_ge(cold_reads(leader_of("a")), 90);
+    ck_assert_uint_ge(cold_reads(leader_of("a")), 80);
     for (unsigned i = 100; i < 200; i++) {
         (void)snprintf(command, sizeof command, "INCR {a}%u", i);
         ck_assert_str_eq(ask(1, command), ":8\r\n");
     }
     settle();
-    for (uint32_t node = 1; node <= 3; node++) ck_assert_uint_ge(cold_reads(node), 90);
+    for (uint32_t node = 1; node <= 3; node++) ck_assert_uint_ge(cold_reads(node), 80);
     uint64_t before = cold_reads(leader_of("a"));
     ck_assert_str_eq(ask(1, "RPOP {a}list"), "$1\r\nz\r\n");
     ck_assert_str_eq(ask(1, "LRANGE {a}list 1 -1"), "*1\r\n$1\r\ny\r\n");
@@ -102,5 +102,22 @@ START_TEST(cold_rows_are_fetched_off_the_loop_for_reads_and_for_apply)
 }
 END_TEST
 
+START_TEST(rare_page_faults_do_not_slow_all_reads_down)
+{
+    char command[64];
+    start((struct cluster_options){.nodes = 3});
+    set_keys("{a}", 600, "");
+    checkpoint_all();
+    checkpoint_mem_chill(cluster_worker(cluster, leader_of("a"))->o.checkpoint, 100);
+    for (unsigned i = 0; i < 600; i++) {
+        (void)snprintf(command, sizeof command, "GET {a}%u", i);
+        ck_assert_str_eq(ask(1, command), "$1\r\n7\r\n");
+    }
+    ck_assert_uint_lt(cold_reads(leader_of("a")), 300);
+    finish();
+}
+END_TEST
+
 UNIT_MAIN("upkeep", expired_keys_leave_every_replica_without_being_read, an_expiry_entry_spares_live_keys,
+          rare_page_faults_do_not_slow_all_reads_down,
           cold_rows_are_fetched_off_the_loop_for_reads_and_for_apply)
