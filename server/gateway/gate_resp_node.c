@@ -222,6 +222,8 @@ enum resp_ran resp_run_wait(struct gate *g, const struct kv_slice *a, uint32_t n
         resp_put_error(out, "ERR timeout is not an integer or out of range");
     else if (timeout < 0)
         resp_put_error(out, "ERR timeout is negative");
+    else if (resp_ap_keyspace(g) != NULL)
+        resp_put_error(out, "ERR an AP write already waits for W nodes; next: KV.QUORUM r w");
     if (out->size > 0) return RESP_RAN;
     if (c->writes.total > 0) return RESP_WAITS;
     if (c->marks.count == 0 && !c->marks.all) {

@@ -192,6 +192,7 @@ static enum kv_err refuse_others(struct ap_command *c)
     case KV_OP_TXN:
     case KV_OP_TXMARK:
     case KV_OP_TXREAD: return needs_consensus(c, "a transaction");
+    case KV_OP_EVAL: return needs_consensus(c, "a script");
     case KV_OP_SETNX:
     case KV_OP_MSETNX:
     case KV_OP_GETSET:
@@ -208,9 +209,7 @@ static enum kv_err refuse_others(struct ap_command *c)
                                  "an AP keyspace cannot be flushed; next: kvctl keyspace drop, and create it again");
     default:
         return ap_command_refuse(c, KV_BAD_ARGUMENT,
-                                 "%s is not available in an AP keyspace, whose replicas must merge every write; "
-                                 "next: use a CP keyspace",
-                                 name_of(c));
+                                 "%s is not among the commands of an AP keyspace; next: use a CP keyspace", name_of(c));
     }
 }
 

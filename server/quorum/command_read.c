@@ -111,7 +111,7 @@ enum kv_err ap_command_read(struct ap_command *c, const struct ap_row *row)
     case KV_OP_TYPE: resp_put_status(out, v.count == 0 ? "none" : is_set ? "set" : "string"); break;
     case KV_OP_SCARD: resp_put_integer(out, v.count); break;
     case KV_OP_SMEMBERS:
-        kv_buf_printf(out, "~%u\r\n", v.count);
+        resp_put_set(out, v.count);
         put_all(out, &v);
         break;
     case KV_OP_SISMEMBER: {

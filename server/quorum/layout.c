@@ -216,12 +216,21 @@ static void forget_dropped(struct ap *ap)
     if (has_changed) coalesce(l);
 }
 
+static bool has_ap_keyspaces(const struct worker *w)
+{
+    uint32_t count;
+    uint64_t version;
+    const struct kv_keyspace *all = keyspaces_all(w, &count, &version);
+    while (count > 0 && all[count - 1].mode != KV_MODE_AP) count--;
+    return count > 0;
+}
+
 void ap_layout_follow_map(struct ap *ap)
 {
     const struct partition *p;
-    for (uint32_t i = 0; (p = map_at(ap->w, i)) != NULL; i++) {
-        const struct kv_keyspace *k = keyspaces_find(ap->w, p->keyspace);
-        if (k == NULL || k->mode != KV_MODE_AP) continue;
+    bool has_any = has_ap_keyspaces(ap->w);
+    for (uint32_t i = 0; has_any && (p = map_at(ap->w, i)) != NULL; i++) {
+        if (!keyspaces_is_ap(ap->w, p->keyspace)) continue;
         if (p->replica != NULL) ap_layout_learn(ap, p->replica->descriptor);
         if (p->told != NULL) ap_layout_learn(ap, p->told);
     }

@@ -86,16 +86,17 @@ enum kv_err ap_scan_absorb(struct ap_operation *op, const struct ap_message *m)
     return err;
 }
 
-/* A key with several siblings or members becomes as many rows. */
-static uint32_t put_rows(struct kv_buf *out, struct kv_slice key, const struct ap_view *v, uint64_t stamp,
+/* A key with several siblings or members becomes as many rows. Without values it is one, and a set says its type. */
+static uint32_t put_rows(struct kv_buf *out, struct kv_slice key, const struct ap_row *row, const struct ap_view *v,
                          bool keys_only)
 {
     char version[24];
     uint32_t count = keys_only ? 1 : v->count;
-    (void)snprintf(version, sizeof version, "0:%" PRIu64, stamp);
+    (void)snprintf(version, sizeof version, "0:%" PRIu64, ap_row_stamp(row));
     for (uint32_t i = 0; i < count; i++) {
         resp_put_bulk(out, key);
-        resp_put_bulk(out, keys_only ? kv_slice(NULL, 0) : v->values[i].value);
+        if (keys_only && row->conflict == KV_CONFLICT_SET) resp_put_status_as_bulk(out, "set");
+        else resp_put_bulk(out, keys_only ? kv_slice(NULL, 0) : v->values[i].value);
         resp_put_bulk(out, kv_str(version));
         resp_put_integer(out, (int64_t)v->values[i].expire_ms);
     }
@@ -123,7 +124,7 @@ enum kv_err ap_scan_reply(struct ap_operation *op, const struct kv_keyspace *k)
         if (err == KV_OK && !ap_view(&row, now_ms, &ap->scratch, &v)) err = KV_BUSY;
         if (err != KV_OK || v.count == 0) continue;
         keys++;
-        if (!is_count) count += put_rows(&rows, kv_key_user(k->kind, r.key), &v, ap_row_stamp(&row), scan->keys_only);
+        if (!is_count) count += put_rows(&rows, kv_key_user(k->kind, r.key), &row, &v, scan->keys_only);
     }
     bool is_last = kv_slice_eq(kv_key_slice(&scan->end), kv_key_slice(&scan->to));
     resp_put_array(&op->reply, is_count ? 2 : 1 + 4 * count);

@@ -111,7 +111,7 @@ static uint32_t sources(const struct ap *ap, const struct ap_shard *s)
 static bool is_ready(const struct ap *ap, const struct ap_shard *s)
 {
     const struct ap_member *self = &s->members[s->self];
-    if (self->is_learner) return s->is_filled || MUTANT(ap_promoted_empty);
+    if (self->is_learner) return s->is_filled;
     return !self->is_next && descriptor_is_joint(&s->descriptor) && s->is_saved && s->pass == NULL &&
            ap_sync_reachable(ap, s, s->due) == 0;
 }

@@ -58,6 +58,8 @@ refused 'for AP keyspaces' kvctl put a 1 --write-quorum 1
 refused 'needs consensus' redis 1 lww 'SET a 1 NX'
 refused 'needs consensus' redis 1 lww MULTI
 refused 'needs consensus' k lww cas a 2 --old 1
+refused 'KV.QUORUM' redis 1 lww 'SET a 1' 'WAIT 1 10'
+expect "SCAN knows a set" "1 0 s 0" "$(redis 1 tags 'SADD s m' 'SCAN 0 TYPE set' 'SCAN 0 TYPE string')"
 refused 'conflict counter' redis 1 lww 'INCR a'
 refused 'context is malformed' k carts put de/a v --context 00ff
 seq 64 | sed 's|^|put de/many |' | k carts >/dev/null
@@ -109,4 +111,13 @@ refused 'another key' k carts put de/other v --context "$(jq -r .context "$T/car
 k carts put de/cart late >/dev/null
 k carts put de/cart both --context "$(jq -r .context "$T/cart")" >/dev/null || die "resolve"
 expect "a context replaces what it saw" '["both","late"]' "$(k carts get de/cart -o json | jq -c .siblings)"
+
+# The hint is gone from the node that wrote it, so its next write must not claim to have seen the first.
+cluster partition "$owners" "$rest" >/dev/null || die "partition"
+until_ok 10 sees "$b" 1 || die "no split"
+k carts put de/again 1 --via "$b" >/dev/null && cluster heal >/dev/null && until_ok 30 kvctl repair carts || die "handoff"
+cluster partition "$owners" "$rest" >/dev/null || die "partition"
+until_ok 10 sees "$b" 1 || die "no split"
+k carts put de/again 2 --via "$b" >/dev/null && cluster heal >/dev/null && until_ok 30 kvctl repair carts || die "handoff"
+expect "writes before and after a handoff" '["2","1"]' "$(k carts get de/again -o json | jq -c .siblings)"
 kvctl status | grep -q 'HINTS.*LAST REPAIR' || die "status has no table of hints"

@@ -11,7 +11,7 @@
  * (1) A read returns only elements whose add may have taken effect.
  * (2) In the end every acknowledged element is there, unless a remove may have taken it.
  * (3) In the end no element is there that an acknowledged remove had seen. */
-enum { KEYS_MAX = 1 << 11, ELEMENTS_MAX = 8, KEYS_IN_USE = 6 };
+enum { KEYS_MAX = 1 << 11, ELEMENTS_MAX = 30, KEYS_IN_USE = 6 };
 
 struct key {
     uint32_t count;
@@ -25,7 +25,7 @@ struct key {
 struct crdt {
     struct ap_clients all;
     struct key keys[KEYS_MAX];
-    uint32_t key_count;
+    uint32_t key_count, pace; /* pace: operations for each new key */
     struct turn {
         uint32_t key, added; /* added: the element, or ELEMENTS_MAX */
         uint32_t removed;    /* bits: the elements that the call removes */
@@ -64,7 +64,7 @@ static void plan(struct ap_client *c)
     struct crdt *m = (struct crdt *)c->all;
     struct turn *t = &m->turns[c->number];
     enum kv_conflict conflict = m->all.wanted.conflict;
-    if (m->key_count < KEYS_MAX && workload_below(m->all.x, (uint64_t)3 * elements_max(m)) == 0) m->key_count++;
+    if (m->key_count < KEYS_MAX && workload_below(m->all.x, m->pace) == 0) m->key_count++;
     uint32_t age = (uint32_t)workload_below(m->all.x, KEYS_IN_USE);
     t->key = m->key_count - 1 - age;
     t->added = ELEMENTS_MAX;
@@ -172,6 +172,7 @@ static void *start(struct workload_context *x)
     *k = (struct kv_keyspace){.name = kv_str("crdt"), .partitions = 2, .replicas = replicas, .mode = KV_MODE_AP};
     k->kind = KV_KEY_HASH;
     k->conflict = (enum kv_conflict)workload_below(x, KV_CONFLICT_SET + 1);
+    m->pace = k->conflict == KV_CONFLICT_LWW ? 3 : 12u << workload_below(x, 4);
     k->strict = workload_below(x, 4) == 0;
     k->read_quorum = (uint8_t)(1 + workload_below(x, replicas / 2 + 1));
     k->write_quorum = (uint8_t)(1 + workload_below(x, replicas / 2 + 1));

@@ -17,7 +17,6 @@
     X(ap_actor_reused, "a node writes under its old actor after it lost or handed off the row")                        \
     X(ap_hint_dropped, "a hint is deleted although some owner did not get it")                                         \
     X(ap_missed_ignored, "an AP owner that was cut off does not ask for the writes it missed")                         \
-    X(ap_promoted_empty, "a new AP owner is promoted before it has copied the rows")                                   \
     X(ap_purge_unconfirmed, "a tombstone is purged while older copies of its row may exist")                           \
     X(ap_read_one_short, "an AP read returns after R - 1 answers")                                                     \
     X(append_not_synced, "the log is written and not synced before it is acknowledged")                                \

@@ -24,10 +24,25 @@ static void ping_replicas(struct kvctl *k, const struct kv_map_info *map)
     kv_set_timeout(k->kv, k->timeout_ms);
 }
 
+static bool is_ap(struct kvctl *k)
+{
+    const struct kv_keyspace *keyspace = kv_client_keyspace(kv_client_of(k->kv));
+    return keyspace != NULL && keyspace->mode == KV_MODE_AP;
+}
+
+static const char *asked_as(struct kvctl *k, bool writes)
+{
+    return writes ? "write" : is_ap(k) ? "quorum" : kv_level_text(k->level);
+}
+
 /* The node that would be asked, 0 for none known, and why. */
 static uint32_t asked_node(struct kvctl *k, bool writes, const struct kv_partition_info *p, char why[WHY_BYTES])
 {
     struct kv_client *c = kv_client_of(k->kv);
+    if (is_ap(k)) {
+        snprintf(why, WHY_BYTES, "any node can coordinate; an owner is tried first");
+        return p->leader;
+    }
     if (writes || k->level == KV_LEVEL_LINEARIZABLE) {
         snprintf(why, WHY_BYTES, p->leader == 0 ? "no leader is known: any replica forwards" : "leads");
         return p->leader;
@@ -55,7 +70,7 @@ static void json_print(struct kvctl *k, const char *op, bool writes, const struc
 {
     const char *comma = "", *pruned_comma = "";
     struct kv_buf pruned = {0};
-    kv_buf_printf(out, "{\"op\":\"%s\",\"keyspace\":%u,\"level\":\"%s\",\"asked\":[", op, keyspace, writes ? "write" : kv_level_text(k->level));
+    kv_buf_printf(out, "{\"op\":\"%s\",\"keyspace\":%u,\"level\":\"%s\",\"asked\":[", op, keyspace, asked_as(k, writes));
     for (uint32_t i = 0; i < map->partition_count; i++) {
         const struct kv_partition_info *p = &map->partitions[i];
         if (p->keyspace != keyspace) continue;
@@ -110,7 +125,7 @@ static void table_print(struct kvctl *k, bool writes, const struct kv_map_info *
         if (p->leader == 0) output_table_cell(&t, "-");
         else output_table_cell(&t, "%u", p->leader);
         output_table_cell(&t, "%s", nodes);
-        output_table_cell(&t, "%s", writes ? "write" : kv_level_text(k->level));
+        output_table_cell(&t, "%s", asked_as(k, writes));
         char why[WHY_BYTES];
         uint32_t node = asked_node(k, writes, p, why);
         if (node == 0) output_table_cell(&t, "-");
