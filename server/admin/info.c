@@ -153,16 +153,15 @@ static void info_cluster(const struct info *i)
     number(i, "cluster_enabled", i->on_cluster_face);
 }
 
-/* A database's number is what SELECT takes. Cluster clients add up the masters, so they are told the keys led here. */
+/* Cluster clients add up the masters, so they are told the keys led here. */
 static void info_keyspace(const struct info *i)
 {
     struct key_census census = node_census(i->w);
-    for (uint32_t id = KV_KEYSPACE_DEFAULT; id < (i->on_cluster_face ? KV_KEYSPACE_DEFAULT + 1 : CENSUS_KEYSPACES);
-         id++) {
-        struct key_count count = i->on_cluster_face ? census.led : census.held[id];
+    for (uint32_t db = 0; db <= (i->on_cluster_face ? 0 : KV_DATABASE_MAX); db++) {
+        struct key_count count = i->on_cluster_face ? census.led : census.held[db];
         if (count.keys > 0)
-            kv_buf_printf(i->out, "db%u:keys=%" PRIu64 ",expires=%" PRIu64 ",avg_ttl=0\r\n",
-                          id == KV_KEYSPACE_DEFAULT ? 0 : id, count.keys, count.expiring);
+            kv_buf_printf(i->out, "db%u:keys=%" PRIu64 ",expires=%" PRIu64 ",avg_ttl=0\r\n", db, count.keys,
+                          count.expiring);
     }
 }
 

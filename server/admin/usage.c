@@ -5,6 +5,7 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
+#include "server/cluster/keyspaces.h"
 #include "server/group/group.h"
 
 struct process_usage process_usage(void)
@@ -68,11 +69,12 @@ void worker_census(const struct worker *w, struct key_census *sum)
     sum->expired += w->replicas->expiry.expired_keys;
     while (kv_map_next(&w->groups, &cursor, &id, &v)) {
         const struct group *g = v;
-        uint32_t keyspace = g->descriptor.keyspace;
-        if (keyspace == KV_KEYSPACE_SYSTEM || keyspace >= CENSUS_KEYSPACES) continue;
+        const struct kv_keyspace *k = keyspaces_find(w, g->descriptor.keyspace);
+        uint32_t database = k == NULL ? 0 : kv_database_number(k->name);
+        if (database == 0 && g->descriptor.keyspace != KV_KEYSPACE_DEFAULT) continue;
         struct store_tally t = store_tally(w->store, g->id);
-        count_add(&sum->held[keyspace], t.keys, t.expiring);
-        if (keyspace == KV_KEYSPACE_DEFAULT && group_leads(g)) count_add(&sum->led, t.keys, t.expiring);
+        count_add(&sum->held[database], t.keys, t.expiring);
+        if (database == 0 && group_leads(g)) count_add(&sum->led, t.keys, t.expiring);
     }
 }
 
@@ -84,7 +86,7 @@ struct key_census node_census(const struct worker *w)
         const struct key_census *x = &siblings_state(w, k)->census;
         sum.expired += x->expired;
         count_add(&sum.led, x->led.keys, x->led.expiring);
-        for (int i = 0; i < CENSUS_KEYSPACES; i++) count_add(&sum.held[i], x->held[i].keys, x->held[i].expiring);
+        for (int i = 0; i < KV_DATABASE_MAX + 1; i++) count_add(&sum.held[i], x->held[i].keys, x->held[i].expiring);
     }
     return sum;
 }

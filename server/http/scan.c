@@ -49,16 +49,22 @@ static bool prefix_is_contiguous(const struct kv_key_rule *rule, struct kv_slice
     return prefix.size > 0 && prefix.data[0] != '}' && memchr(prefix.data, '}', prefix.size) != NULL;
 }
 
+/* Beyond these bytes, keys are ordered by a digest. */
+static struct kv_slice ordered_part(struct kv_slice key)
+{
+    return kv_slice(key.data, key.size < KV_SHORT_KEY_BYTES_MAX ? key.size : KV_SHORT_KEY_BYTES_MAX);
+}
+
 /* Narrows the scan to the partitions that can hold its keys. */
 static void bounds_set(struct scan *s, const struct http_exchange *x, const struct kv_key_rule *rule)
 {
-    struct kv_slice prefix = http_field(x, HTTP_PREFIX), to = http_field(x, HTTP_TO);
+    struct kv_slice prefix = ordered_part(http_field(x, HTTP_PREFIX)), to = http_field(x, HTTP_TO);
     struct kv_key k;
     kv_key_start(rule->kind, rule->keyspace, &s->next);
     kv_key_end(rule->kind, rule->keyspace, &s->end);
     if (rule->kind == KV_KEY_RANGE) {
-        if (kv_key_encode(rule, http_field(x, HTTP_FROM), &k) == KV_OK) raise_start(s, &k);
-        if (to.size > 0 && kv_key_encode(rule, to, &k) == KV_OK) lower_end(s, &k);
+        if (kv_key_encode(rule, ordered_part(http_field(x, HTTP_FROM)), &k) == KV_OK) raise_start(s, &k);
+        if (to.size > 0 && to.size <= KV_SHORT_KEY_BYTES_MAX && kv_key_encode(rule, to, &k) == KV_OK) lower_end(s, &k);
     }
     if (prefix.size == 0 || !prefix_is_contiguous(rule, prefix) || kv_key_encode(rule, prefix, &k) != KV_OK) return;
     raise_start(s, &k);

@@ -52,11 +52,10 @@ void siblings_say_seat(struct worker *w, const void *seat, size_t size, struct k
 
 /* ---- what worker 0 knows of the others ---- */
 
-enum { CENSUS_KEYSPACES = 16 }; /* by id: as many as Redis has databases */
-struct key_census {             /* for INFO */
+struct key_census { /* for INFO */
     struct key_count {
         uint64_t keys, expiring;
-    } held[CENSUS_KEYSPACES], led; /* on all replicas here; on those that lead a partition of `default` */
+    } held[KV_DATABASE_MAX + 1], led; /* by database, on all replicas here; on those that lead a part of `default` */
     uint64_t expired;
 };
 

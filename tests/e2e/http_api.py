@@ -127,6 +127,10 @@ def scans():
     assert scan("from=s00095&to=s00105&limit=3", "sorted") == names[95:105]
     assert sorted(scan("prefix=s0001&limit=3", "hashed")) == names[10:20]
     assert scan("prefix=%7Btag%7D", "hashed") == ["{tag}1", "{tag}2"]
+    long = [f"{'t' * 600}{i}" for i in range(8)]  # stored under a digest, so not in their order
+    one("POST", "/v1/txn", {"keyspace": "sorted", "commands": [["SET", key, "v"] for key in long]})
+    assert sorted(scan(f"prefix={'t' * 599}&limit=3", "sorted")) == long
+    assert sorted(scan(f"from={long[2]}&to={long[6]}&limit=3", "sorted")) == long[2:6]
     page = one("GET", "/v1/kv/sorted?limit=1").json
     assert page["items"][0]["value"] == "s00000" and re.fullmatch(r"\d+:\d+", page["items"][0]["version"])
     for cursor in (page["cursor"], "zz", "0", "00000000", "00" * 2000):

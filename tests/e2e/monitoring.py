@@ -98,6 +98,12 @@ def redis_tools_read_them():
             process.wait()
 
 
+def databases_have_their_numbers():
+    redis.Redis("127.0.0.1", PORT, db=7).set("k", "v")
+    until("db7", lambda: {name: db["keys"] for name, db in resp.info("keyspace").items()} == {"db0": 20, "db7": 1})
+    kvctl("keyspace", "drop", "db7", "--yes", "db7")
+
+
 def a_cut_off_node_says_so():
     three, slow = Client(3), redis.Redis("127.0.0.3", PORT)
     slow.slowlog_reset()
@@ -148,5 +154,5 @@ def series_do_not_grow_with_partitions():
     assert before < len(metrics()) < min(before + 12, 5000)
 
 
-run(counts_are_true, redis_tools_read_them, a_cut_off_node_says_so, every_alert_fires_and_none_when_healthy,
-    series_do_not_grow_with_partitions)
+run(counts_are_true, redis_tools_read_them, databases_have_their_numbers, a_cut_off_node_says_so,
+    every_alert_fires_and_none_when_healthy, series_do_not_grow_with_partitions)
