@@ -12,7 +12,7 @@
  *   caller.c   who a key or a name is, and its rights       replica.c  this node's copy of the table
  *   needs.c    the right that each operation needs          publish.c  the node's own files, for the others
  *   admit.c    the check                                    limits.c   rate limits
- *   audit.c    the log of administrative actions */
+ *   audit.c    the audit log                                sagas.c    rights in the steps of a saga */
 struct access_state;
 struct request;
 struct limit;

@@ -35,9 +35,10 @@ struct access_state {
     uint32_t limit_count;
     uint64_t gossip_ns;
 
-    /* admit.c, audit.c */
+    /* admit.c, audit.c, sagas.c */
     struct held *held, **held_end;
     struct audit *audits;
+    struct job_view *job_views;
 };
 
 /* caller.c */
@@ -47,7 +48,7 @@ bool caller_is_of_file(const struct worker *w, const struct access_caller *calle
 
 /* needs.c */
 struct need {
-    enum need_scope { NEED_NOTHING, NEED_MONITOR, NEED_DATA, NEED_KEYSPACE, NEED_NAMED } scope;
+    enum need_scope { NEED_NOTHING, NEED_MONITOR, NEED_DATA, NEED_KEYSPACE, NEED_NAMED, NEED_SAGA, NEED_JOB } scope;
     enum access_right right;
     uint32_t keyspace;    /* NEED_DATA, NEED_KEYSPACE */
     struct kv_slice name; /* NEED_NAMED */
@@ -70,11 +71,17 @@ void audit_words(struct worker *w, struct audit_actor actor, const struct kv_sli
 void audit_denial(struct worker *w, struct audit_actor actor, struct kv_slice action, const char *why);
 void audit_free(struct access_state *a);
 
+/* sagas.c */
+struct need saga_need(const struct worker *w, struct access_caller *caller, const struct kv_request *request);
+bool job_view_begin(struct request *r, struct access_caller *caller); /* judges the reply; false: it has been refused */
+void job_views_free(struct access_state *a);
+
 /* publish.c */
 void publish_tick(struct access_state *a, uint64_t now_ns);
 
 /* limits.c */
-bool limits_rebuild(struct access_state *a, const struct access_table *table); /* false: out of memory, nothing changed */
+bool limits_rebuild(struct access_state *a,
+                    const struct access_table *table); /* false: out of memory, nothing changed */
 void limits_look_up(const struct access_state *a, struct access_caller *caller, const char *keyspace);
 /* Charges one request to the limits of the caller's last lookup. False: the request has been refused. */
 bool limits_admit(struct request *r, const struct access_caller *caller);

@@ -44,6 +44,8 @@ static bool is_allowed(const struct worker *w, struct access_caller *caller, con
 {
     char name[KV_NAME_BYTES_MAX + 1] = ACCESS_ALL;
     switch (need->scope) {
+    case NEED_SAGA: return false; /* saga_need() has replaced it */
+    case NEED_JOB:
     case NEED_NOTHING: return access_is_current(w, caller);
     case NEED_MONITOR: return access_may_monitor(w, caller);
     case NEED_KEYSPACE: return access_allows(w, caller, need->keyspace, need->right);
@@ -88,11 +90,13 @@ static void admit(struct request *r, struct access_caller *caller, const struct 
         refuse(r, KV_DENIED, "only a node asks that, for itself");
         return;
     }
+    if (need.scope == NEED_SAGA) need = saga_need(r->w, caller, &r->body);
     if (!is_allowed(r->w, caller, &need, &r->body)) {
         deny(r, actor, &need);
         return;
     }
     if (need.scope == NEED_DATA && caller->limit_count > 0 && !limits_admit(r, caller)) return;
+    if (need.scope == NEED_JOB && !job_view_begin(r, caller)) return;
     if (need.audit != AUDIT_NEVER) audit_request(r, actor, need.audit == AUDIT_SAMPLED);
     request_start(r);
 }

@@ -97,7 +97,8 @@ bool access_login(const struct worker *w, struct kv_slice name, struct access_lo
     if (own != NULL) return file_login(own->name, own->line, own->keyspace, out);
     const struct access_row *row = find(w, ACCESS_ROW_USER, text, NULL);
     if (row != NULL) {
-        struct access_login login = {.name = row->words[0], .line = row->words[1], .bound = "", .home = home_of(w, text)};
+        struct access_login login = {
+            .name = row->words[0], .line = row->words[1], .bound = "", .home = home_of(w, text)};
         return row->words[1][0] == '$' && login_make(login, out);
     }
     row = has_own_passwords(w) ? NULL : find(w, ACCESS_ROW_FILE_USER, text, NULL);
@@ -118,8 +119,8 @@ const char *access_any_password(const struct worker *w)
 
 bool access_has_passwords(const struct worker *w)
 {
-    return has_own_passwords(w) || w->config->resp_require_auth || find(w, ACCESS_ROW_FILE_CLOSED, NULL, NULL) != NULL ||
-           find(w, ACCESS_ROW_CLOSED, NULL, NULL) != NULL;
+    return has_own_passwords(w) || w->config->resp_require_auth ||
+           find(w, ACCESS_ROW_FILE_CLOSED, NULL, NULL) != NULL || find(w, ACCESS_ROW_CLOSED, NULL, NULL) != NULL;
 }
 
 static bool is_local_only(const struct config *c)
@@ -133,7 +134,8 @@ bool access_needs_password(const struct worker *w)
     /* Also with an empty file: taking the last user out opens no door. */
     if (has_own_passwords(w) || w->config->resp_require_auth) return true;
     const struct access_row *anonymous = find(w, ACCESS_ROW_USER, USER_DEFAULT, NULL);
-    bool is_open = anonymous != NULL && strcmp(anonymous->words[1], ACCESS_NO_PASSWORD) == 0 && is_local_only(w->config);
+    bool is_open =
+        anonymous != NULL && strcmp(anonymous->words[1], ACCESS_NO_PASSWORD) == 0 && is_local_only(w->config);
     return access_has_passwords(w) && !is_open;
 }
 

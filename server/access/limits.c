@@ -83,8 +83,8 @@ static uint32_t ms_rounded_up(uint64_t ns)
 static void throttle(struct request *r, const struct limit *l, uint64_t wait_ns)
 {
     char why[ACCESS_WHY_BYTES];
-    (void)snprintf(why, sizeof why, "user '%s' and keyspace '%s' are limited to %u requests per %u ms", l->row->words[0],
-                   l->row->words[1], l->requests, l->period_ms);
+    (void)snprintf(why, sizeof why, "user '%s' and keyspace '%s' are limited to %u requests per %u ms",
+                   l->row->words[0], l->row->words[1], l->requests, l->period_ms);
     struct kv_reply reply = {.err = KV_THROTTLED,
                              .applied = KV_APPLIED_NO,
                              .node = r->w->node_id,

@@ -1,5 +1,7 @@
+#include <strings.h>
+
 #include "client/base/text.h"
-#include "client/wire/txn.h"
+#include "client/wire/saga.h"
 #include "server/access/access_impl.h"
 
 /* The right that an operation needs follows from its row in the table of operations: a data command reads or writes
@@ -29,7 +31,6 @@ static const uint8_t rules[KV_OP_CODE_MAX + 1] = {
     [KV_OP_KVSTATUS] = RULE_MONITOR,
     [KV_OP_KVLEFT] = RULE_MONITOR,
     [KV_OP_JOBLIST] = RULE_MONITOR,
-    [KV_OP_JOBSHOW] = RULE_MONITOR,
 
     [KV_OP_KVWATCH] = RULE_DATA,
     [KV_OP_KVPUBLISH] = RULE_DATA,
@@ -50,6 +51,7 @@ static const uint8_t rules[KV_OP_CODE_MAX + 1] = {
     /* Sent thousands of times, so only the start of a backup and the flush before a restore are logged. */
     [KV_OP_KVBACKUP] = RULE_ADMIN_READ,
     [KV_OP_KVRESTORE] = RULE_ADMIN_READ,
+    [KV_OP_KVMERGEROW] = RULE_ADMIN_READ,
 
     [KV_OP_KVFINALIZE] = RULE_ADMIN_WRITE,
     [KV_OP_KVLOGLEVEL] = RULE_ADMIN_WRITE,
@@ -80,6 +82,12 @@ static uint32_t keyspace_of_number(const struct kv_request *q, uint32_t at)
     return at < q->arg_count && kv_parse_u64(q->args[at], &id) && id <= UINT32_MAX ? (uint32_t)id : ACCESS_CLUSTER;
 }
 
+static bool begins_with(const struct kv_request *q, const char *word)
+{
+    return q->arg_count > 0 && q->args[0].size == strlen(word) &&
+           strncasecmp((const char *)q->args[0].data, word, q->args[0].size) == 0;
+}
+
 struct need need_of(const struct kv_request *q)
 {
     const struct kv_op_info *info = kv_op_info(q->op);
@@ -89,6 +97,12 @@ struct need need_of(const struct kv_request *q)
                         .right = info->kind == KV_OP_KIND_W ? RIGHT_WRITE : RIGHT_READ,
                         .keyspace = q->keyspace == KV_KEYSPACE_SYSTEM ? KV_KEYSPACE_DEFAULT : q->keyspace,
                         .audit = is_flush(q->op) ? AUDIT_ALWAYS : AUDIT_NEVER};
+    if (q->op == KV_OP_JOBSHOW) return (struct need){.scope = NEED_JOB};
+    if (q->op == KV_OP_JOBOPEN && q->arg_count == 2 && begins_with(q, kv_job_kind_text(KV_JOB_SAGA)))
+        return (struct need){.scope = NEED_SAGA};
+    if (q->op == KV_OP_JOBLIST && q->arg_count > 0)
+        return (struct need){NEED_KEYSPACE, RIGHT_READ, .keyspace = ACCESS_CLUSTER};
+    if (q->op == KV_OP_SCRIPT && begins_with(q, "flush")) data.right = RIGHT_WRITE;
     switch (rule_of(q->op, info)) {
     case RULE_DATA: return data;
     case RULE_ANY_USER: return (struct need){.scope = NEED_NOTHING};
@@ -112,7 +126,7 @@ struct need need_of(const struct kv_request *q)
     if (q->op == KV_OP_KVDATABASE) cluster.right = RIGHT_WRITE; /* whoever may write every keyspace */
     if (q->op == KV_OP_KVHOT) return (struct need){NEED_KEYSPACE, RIGHT_READ, .keyspace = keyspace_of_number(q, 1)};
     if (q->op == KV_OP_KVREPAIR) cluster.keyspace = keyspace_of_number(q, 0);
-    bool is_polling = q->op == KV_OP_KVREPAIR && q->arg_count == 1;
+    bool is_polling = (q->op == KV_OP_KVREPAIR || q->op == KV_OP_KVCOMPACT) && q->arg_count == 1;
     cluster.audit = is_polling ? AUDIT_NEVER : AUDIT_SAMPLED;
     return cluster;
 }

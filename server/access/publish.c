@@ -25,7 +25,8 @@ static bool files_describe(const struct access_state *a, const char *self, char 
         good = access_table_put(out, (struct access_row){ACCESS_ROW_FILE_KEY, {hex, self}});
     }
     if (good && password[0] != '\0')
-        good = access_table_put(out, (struct access_row){ACCESS_ROW_FILE_USER, {USER_DEFAULT, self, ACCESS_ALL, password}});
+        good = access_table_put(out,
+                                (struct access_row){ACCESS_ROW_FILE_USER, {USER_DEFAULT, self, ACCESS_ALL, password}});
     for (uint32_t i = 0; good && w->o.users != NULL && i < w->o.users->count; i++) {
         const struct user *u = &w->o.users->list[i];
         const char *keyspace = u->keyspace[0] == '\0' ? ACCESS_ALL : u->keyspace;
@@ -75,7 +76,8 @@ static void publish(struct access_state *a, const char *self, struct kv_slice fi
     r->done = published;
     r->owner = a;
     r->internal = true;
-    r->body = (struct kv_request){.op = KV_OP_ACCESSFILES, .args = args, .arg_count = 2, .keyspace = KV_KEYSPACE_SYSTEM};
+    r->body =
+        (struct kv_request){.op = KV_OP_ACCESSFILES, .args = args, .arg_count = 2, .keyspace = KV_KEYSPACE_SYSTEM};
     a->is_publishing = true;
     request_start(r);
 }

@@ -52,8 +52,9 @@ static uint32_t count_rows(const struct edit *e, enum access_kind kind)
 static bool check_name(struct edit *e, const char *what, const char *name)
 {
     return kv_name_is_valid(kv_str(name)) ||
-           exec_deny(e->x, KV_BAD_ARGUMENT, "%s '%s' is not a name: a letter, then letters, digits, - _ . up to %d bytes",
-                     what, name, KV_NAME_BYTES_MAX);
+           exec_deny(e->x, KV_BAD_ARGUMENT,
+                     "%s '%s' is not a name: a letter, then letters, digits, - _ . up to %d bytes", what, name,
+                     KV_NAME_BYTES_MAX);
 }
 
 static bool check_keyspace(struct edit *e, const char *name)
@@ -70,9 +71,9 @@ static bool check_right(struct edit *e, const char *right)
 static bool check_not_in_file(struct edit *e, const char *name)
 {
     const struct access_row *file = find(e, ACCESS_ROW_FILE_USER, name, NULL);
-    return file == NULL ||
-           exec_deny(e->x, KV_CONDITION, "user '%s' comes from %s of node %s; next: change it there, or use another name",
-                     name, is(name, USER_DEFAULT) ? "resp.password" : "resp.users", file->words[1]);
+    return file == NULL || exec_deny(e->x, KV_CONDITION,
+                                     "user '%s' comes from %s of node %s; next: change it there, or use another name",
+                                     name, is(name, USER_DEFAULT) ? "resp.password" : "resp.users", file->words[1]);
 }
 
 static bool check_user(struct edit *e, const char *name)
@@ -182,8 +183,8 @@ static bool edit_revoke(struct edit *e)
     enum access_right right = access_right_parse(e->words[1]);
     bool is_all = is(keyspace, ACCESS_ALL), found = false;
     if (!is_all && granted(find(e, ACCESS_ROW_GRANT, user, ACCESS_ALL)) >= right)
-        return exec_deny(e->x, KV_CONDITION, "user '%s' has the right %s on all keyspaces; next: revoke it on '*'", user,
-                         e->words[1]);
+        return exec_deny(e->x, KV_CONDITION, "user '%s' has the right %s on all keyspaces; next: revoke it on '*'",
+                         user, e->words[1]);
     for (uint32_t i = e->table.count; i-- > 0;) {
         const struct access_row *row = &e->table.rows[i];
         if (row->kind != ACCESS_ROW_GRANT || !is(row->words[0], user) || granted(row) < right) continue;
@@ -234,8 +235,9 @@ static bool edit_unlimit(struct edit *e)
 {
     const struct access_row *limit = find(e, ACCESS_ROW_LIMIT, e->words[0], e->words[1]);
     if (limit == NULL)
-        return exec_deny(e->x, KV_NOT_FOUND, "there is no limit for user '%s' and keyspace '%s'; next: kvctl limit list",
-                         e->words[0], e->words[1]);
+        return exec_deny(e->x, KV_NOT_FOUND,
+                         "there is no limit for user '%s' and keyspace '%s'; next: kvctl limit list", e->words[0],
+                         e->words[1]);
     access_table_remove(&e->table, limit);
     return true;
 }

@@ -42,9 +42,10 @@ static const char *route_source(const struct env_addr *to, char out[KV_HOST_BYTE
         struct sockaddr_storage local;
         socklen_t size = sizeof local;
         int fd = socket(a->ai_family, SOCK_DGRAM | SOCK_CLOEXEC, 0);
-        bool found = fd >= 0 && connect(fd, a->ai_addr, a->ai_addrlen) == 0 &&
-                     getsockname(fd, (struct sockaddr *)&local, &size) == 0 &&
-                     getnameinfo((struct sockaddr *)&local, size, out, KV_HOST_BYTES_MAX + 1, NULL, 0, NI_NUMERICHOST) == 0;
+        bool found =
+            fd >= 0 && connect(fd, a->ai_addr, a->ai_addrlen) == 0 &&
+            getsockname(fd, (struct sockaddr *)&local, &size) == 0 &&
+            getnameinfo((struct sockaddr *)&local, size, out, KV_HOST_BYTES_MAX + 1, NULL, 0, NI_NUMERICHOST) == 0;
         fault = found ? NULL : strerror(errno);
         if (fd >= 0) close(fd);
     }
@@ -60,13 +61,15 @@ bool address_discover(struct config *c, const struct nodes_entry *stored, char *
     struct env_addr join;
     char host[KV_HOST_BYTES_MAX + 1] = "";
     const char *fault = NULL;
-    if (before != KV_HOST_NAME && pool_addr_parse(kv_str(c->cluster_join), &join) && kind_of(join.host) != KV_HOST_LOOPBACK)
+    if (before != KV_HOST_NAME && pool_addr_parse(kv_str(c->cluster_join), &join) &&
+        kind_of(join.host) != KV_HOST_LOOPBACK)
         fault = route_source(&join, host);
     if (fault != NULL && stored == NULL) {
         (void)snprintf(why, why_size, "cluster.join: cannot connect to %s: %s", c->cluster_join, fault);
         return false;
     }
-    if (host[0] == '\0' && (before == KV_HOST_NAME || before == KV_HOST_ADDRESS)) memcpy(host, stored->host, sizeof host);
+    if (host[0] == '\0' && (before == KV_HOST_NAME || before == KV_HOST_ADDRESS))
+        memcpy(host, stored->host, sizeof host);
     memcpy(c->native_advertise, host, sizeof host);
     address_defaults(c);
     return true;

@@ -34,7 +34,8 @@ static const char *expand(char path[CONFIG_TEXT_BYTES], bool is_from_file, const
     if (path[1] != '/') return "is expanded only as ~/NAME; next: write the full path";
     if (home == NULL || home[0] == '\0') return "cannot be expanded, because HOME is not set";
     char full[CONFIG_TEXT_BYTES];
-    if (snprintf(full, sizeof full, "%s%s", home, path + 1) >= (int)sizeof full) return "is too long once it is expanded";
+    if (snprintf(full, sizeof full, "%s%s", home, path + 1) >= (int)sizeof full)
+        return "is too long once it is expanded";
     memcpy(path, full, sizeof full);
     return NULL;
 }
@@ -93,7 +94,8 @@ enum kv_err config_paths_check(const struct config *c, char *why, size_t why_siz
     struct keys_allowed clients = {0};
     struct users users = {0};
     check_data(c->node_data, why, why_size);
-    if (c->node_key[0] != '\0' && !exists(c->node_key)) check_parent("node.key", c->node_key, c->node_data, why, why_size);
+    if (c->node_key[0] != '\0' && !exists(c->node_key))
+        check_parent("node.key", c->node_key, c->node_data, why, why_size);
     else if (c->node_key[0] != '\0' && keys_load(c->node_key, &identity, reason, sizeof reason) != KV_OK)
         config_problem(why, why_size, "node.key: %s", reason);
     if (c->client_keys[0] != '\0' && keys_allowed_load(c->client_keys, &clients, reason, sizeof reason) != KV_OK)

@@ -54,7 +54,8 @@ static bool use_files(SSL_CTX *context, const struct tls *t, char *why, size_t w
     if (SSL_CTX_use_PrivateKey_file(context, t->key_path, SSL_FILETYPE_PEM) == 1 &&
         SSL_CTX_check_private_key(context) == 1)
         return true;
-    (void)snprintf(why, why_size, "tls.key: %s: not the unencrypted PEM key of tls.cert (%s)", t->key_path, last_error());
+    (void)snprintf(why, why_size, "tls.key: %s: not the unencrypted PEM key of tls.cert (%s)", t->key_path,
+                   last_error());
     return false;
 }
 

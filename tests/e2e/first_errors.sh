@@ -47,7 +47,7 @@ told "node.data: ~" 'no value.* in YAML' "$("$B/kvd" --native-port "$N" --resp-p
 mkdir home
 echo 'node.data: ~/data' >tilde.yaml
 start first --config tilde.yaml --resp-password "$(echo secret | "$B/kvctl" passwd)"
-[ -e home/data/node.key ] && [ ! -e ./~ ] || die "~/data is not in the home directory"
+[ -e home/data/node.key ] && [ ! -e ./~ ] || die "the data is not in the home directory"
 ctl() { "$B/kvctl" --addr "127.0.0.1:$N" --key home/data/client.key --timeout 20s "$@"; }
 
 # ---- control characters ----

@@ -81,7 +81,7 @@ expect "a grant reaches an open connection" +OK "$(send 'SET k w')"
 must user revoke shop write default
 told "and so does a revocation" NOPERM "$(send 'SET k x')"
 expect "which leaves the lower right" :1 "$(send 'EXISTS k')"
-echo other-secret | must user alter shop --password
+echo shop-secret | must user alter shop --password
 until_ok 10 grep -q resp-revoked "$T/c/node-3/log" || die "a new password leaves the connection open"
 
 # ---- keys ----
@@ -108,6 +108,35 @@ expect "a removed user's key" 5 $?
 expect "the list" '{"wages":"read"} 1' \
     "$(kvctl user list -o json | jq -r '.users[] | select(.name == "clerk") | "\(.rights) \(.keys | length)"')"
 kvctl user list | grep -q argon && die "the list shows a password hash"
+
+# ---- scripts, channels, blocking pops, sagas, HTTP ----
+must user grant clerk write orders
+orders() { redis 2 clerk 'SELECT orders' "$@"; }
+expect "a script that reads" 100 "$(redis 2 clerk 'SELECT wages' "EVAL_RO \"return redis.call('GET', KEYS[1])\" 1 boss")"
+told "a script that may write" NOPERM "$(redis 2 clerk 'SELECT wages' "EVAL \"return 1\" 0")"
+told "SCRIPT FLUSH" NOPERM "$(redis 2 clerk 'SELECT wages' 'SCRIPT FLUSH')"
+orders "EVAL \"redis.pcall('SELECT', 'wages'); return redis.call('SET', 'boss', 0)\" 0" >/dev/null
+orders 'SET boss 0' "COPY boss boss DB $(kvctl keyspace show wages -o json | jq .id) REPLACE" FLUSHALL >/dev/null
+expect "neither a script, COPY nor FLUSHALL leaves its keyspace" 100 "$(kvctl --keyspace wages get boss)"
+expect "PUBLISH" 0 "$(orders 'PUBLISH news hello')"
+told "PUBLISH by a reader" NOPERM "$(redis 2 clerk 'SELECT wages' 'PUBLISH news hello')"
+http() { curl -s -o /dev/null -w '%{http_code}' --user clerk:clerk-secret "$@"; }
+url=http://127.0.0.1:$((P + 3))
+expect "HTTP" "200 403 403" \
+    "$(http "$url/v1/kv/wages/boss") $(http -X PUT -d 0 "$url/v1/kv/wages/boss") $(http "$url/v1/kv/default/k")"
+saga() { printf 'step one in %s\nput secret 1\n' "$1" >"$T/$1.saga"; }
+saga orders && saga wages && saga default
+as clerk saga run "$T/orders.saga" >/dev/null || die "a writer cannot run a saga: $(as clerk saga run "$T/orders.saga")"
+denied "a saga in a keyspace that it only reads" clerk saga run "$T/wages.saga"
+must saga run "$T/default.saga"
+as clerk saga show "$(kvctl saga list -o json | jq -s 'flatten | map(.id) | max')" >"$T/said"
+expect "another keyspace's saga is not shown" 5 $?
+open_connection 1
+send 'AUTH clerk clerk-secret' >/dev/null && send 'SELECT orders' >/dev/null
+printf 'BLPOP queue 0\r\n' >&3
+must user revoke clerk read orders
+expect "a push" 1 "$(redis 1 shop 'SELECT orders' 'RPUSH queue job')"
+until_ok 10 grep -q NOPERM "$T/out" || die "a blocked pop outlives its right: $(cat "$T/out")"
 
 # ---- mistakes ----
 refused "a user twice" 4 "user 'shop' exists" user add shop

@@ -28,7 +28,8 @@ static struct worker *member(struct workload_context *x, uint32_t node)
 static uint32_t rows_of(const struct access_table *t, enum access_kind kind, uint32_t word, const char *user)
 {
     uint32_t count = 0;
-    for (uint32_t i = 0; i < t->count; i++) count += t->rows[i].kind == kind && strcmp(t->rows[i].words[word], user) == 0;
+    for (uint32_t i = 0; i < t->count; i++)
+        count += t->rows[i].kind == kind && strcmp(t->rows[i].words[word], user) == 0;
     return count;
 }
 

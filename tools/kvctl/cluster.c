@@ -42,7 +42,7 @@ int node_list_run(struct kvctl *k, const struct args *a, const char *const *word
         for (uint32_t i = 0; i < 10; i++) output_table_cell(&t, "%s", heads[i]);
         for (uint32_t i = 0; i < node_count; i++) {
             output_table_cell(&t, "%u", nodes[i].id);
-            output_table_cell(&t, "%s:%u", nodes[i].addr.host, (unsigned)nodes[i].addr.port);
+            output_table_address(&t, nodes[i].addr.host, nodes[i].addr.port);
             output_table_cell(&t, "%u", (unsigned)nodes[i].resp);
             const char *state = nodes[i].state == KV_NODE_UP ? "" : kv_node_state_text(nodes[i].state);
             output_table_cell(&t, "%s%s%s", state, state[0] != '\0' ? ", " : "", nodes[i].json != NULL ? "up" : "down");

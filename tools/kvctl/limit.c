@@ -37,8 +37,8 @@ int limit_set_run(struct kvctl *k, const struct args *a, const char *const *word
     (void)snprintf(requests_text, sizeof requests_text, "%llu", (unsigned long long)requests);
     (void)snprintf(period_text, sizeof period_text, "%llu", (unsigned long long)period_ms);
     const char *burst = args_get(a, "burst") != NULL ? args_get(a, "burst") : requests_text;
-    const char *edit[] = {
-        "limit", option_or_all(a, "user"), option_or_all(a, "keyspace"), requests_text, period_text, burst};
+    const char *edit[] = {"limit", option_or_all(a, "user"), option_or_all(a, "keyspace"), requests_text, period_text,
+                          burst};
     return access_edit(k, edit, 6);
 }
 
@@ -65,9 +65,10 @@ static int print_json(struct kvctl *k, const struct access_table *t, const struc
 {
     json_t *list = json_array();
     for (; row != NULL; row = access_table_next(t, row, NULL))
-        json_array_append_new(list, json_pack("{s:s, s:s, s:I, s:I, s:I}", "user", row->words[0], "keyspace",
-                                              row->words[1], "requests", strtoll(row->words[2], NULL, 10), "period_ms",
-                                              strtoll(row->words[3], NULL, 10), "burst", strtoll(row->words[4], NULL, 10)));
+        json_array_append_new(list,
+                              json_pack("{s:s, s:s, s:I, s:I, s:I}", "user", row->words[0], "keyspace", row->words[1],
+                                        "requests", strtoll(row->words[2], NULL, 10), "period_ms",
+                                        strtoll(row->words[3], NULL, 10), "burst", strtoll(row->words[4], NULL, 10)));
     return nodes_json_print(k, json_pack("{s:o}", "limits", list), JSON_COMPACT);
 }
 

@@ -85,6 +85,11 @@ void output_table_cell(struct output_table *t, const char *format, ...)
     t->count++;
 }
 
+void output_table_address(struct output_table *t, const char *host, uint16_t port)
+{
+    output_table_cell(t, strchr(host, ':') != NULL ? "[%s]:%u" : "%s:%u", host, port);
+}
+
 static uint32_t width_of(const char *text)
 {
     uint32_t width = 0;

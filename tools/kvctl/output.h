@@ -27,5 +27,6 @@ struct output_table {
 };
 void output_table_init(struct output_table *t, uint32_t columns, const char *right); /* "..r.": r = right */
 void output_table_cell(struct output_table *t, const char *format, ...) __attribute__((format(printf, 2, 3)));
+void output_table_address(struct output_table *t, const char *host, uint16_t port);
 void output_table_print(struct output_table *t, struct kv_buf *out); /* and frees it */
 #endif

@@ -141,7 +141,7 @@ static void nodes_table(struct node *nodes, uint32_t count, struct kv_buf *out)
             for (int f = 0; f < 3; f++) nodes_size_text(nodes_number(s, fields[f]), sizes[f]);
         }
         output_table_cell(&t, "%u", nodes[i].id);
-        output_table_cell(&t, "%s:%u", nodes[i].addr.host, (unsigned)nodes[i].addr.port);
+        output_table_address(&t, nodes[i].addr.host, nodes[i].addr.port);
         output_table_cell(&t, "%s", s != NULL ? "up" : "down");
         output_table_cell(&t, "%s", version);
         output_table_cell(&t, "%s", uptime);

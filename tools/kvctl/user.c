@@ -17,7 +17,8 @@ enum { KEY_TEXT_BYTES = 2 * CHANNEL_KEY_BYTES + 1, GRANTS_MAX = 63 };
 static int key_parse(struct kvctl *k, const char *text, char hex[KEY_TEXT_BYTES])
 {
     if (strlen(text) != KEY_TEXT_BYTES - 1 || text[strspn(text, "0123456789abcdefABCDEF")] != '\0')
-        return kvctl_usage(k, "a public key has 64 hex digits, as kvd --make-key prints them and kvctl user list shows");
+        return kvctl_usage(k,
+                           "a public key has 64 hex digits, as kvd --make-key prints them and kvctl user list shows");
     for (size_t i = 0; i < KEY_TEXT_BYTES; i++) hex[i] = (char)tolower((unsigned char)text[i]);
     return EXIT_OK;
 }
@@ -92,7 +93,8 @@ int user_add_run(struct kvctl *k, const struct args *a, const char *const *words
 int user_alter_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)
 {
     (void)count;
-    static const char *const changes[] = {"password", "no-password", "anonymous", "public-key", "new-key", "remove-key"};
+    static const char *const changes[] = {"password",   "no-password", "anonymous",
+                                          "public-key", "new-key",     "remove-key"};
     char value[PASSWD_LINE_BYTES];
     uint32_t given = 0;
     for (size_t i = 0; i < sizeof changes / sizeof changes[0]; i++) given += args_get(a, changes[i]) != NULL;

@@ -69,7 +69,8 @@ static bool is_denied(struct access_caller *caller, enum kv_op op, uint32_t keys
     static struct tally t; /* an admitted request may end later */
     struct kv_slice args[8] = {first, first, first, first, first, first, first, first};
     uint32_t before = t.denied, arity = (uint32_t)kv_op_info(op)->arity_min;
-    submit(2, caller, (struct kv_request){.op = op, .args = args, .arg_count = arity < 8 ? arity : 8, .keyspace = keyspace}, &t);
+    submit(2, caller,
+           (struct kv_request){.op = op, .args = args, .arg_count = arity < 8 ? arity : 8, .keyspace = keyspace}, &t);
     return t.denied > before;
 }
 
@@ -79,7 +80,7 @@ START_TEST(a_user_without_rights_may_only_find_its_way)
     for (enum kv_op op = 1; op <= KV_OP_CODE_MAX; op++) {
         if (kv_op_info(op) == NULL) continue;
         bool is_open = op == KV_OP_KVMAP || op == KV_OP_KVPING || op == KV_OP_KVAWAIT || op == KV_OP_KSLIST ||
-                       op == KV_OP_KSSHOW || op == KV_OP_KVACCESS;
+                       op == KV_OP_KSSHOW || op == KV_OP_KVACCESS || op == KV_OP_JOBSHOW; /* judged by its reply */
         ck_assert_msg(is_denied(&nobody, op, 1, kv_str("1")), "%s without authentication", kv_op_info(op)->name);
         if (!is_open) ck_assert_msg(is_denied(&guest, op, 1, kv_str("1")), "%s without rights", kv_op_info(op)->name);
     }
@@ -102,7 +103,8 @@ END_TEST
 
 START_TEST(an_encoded_key_does_not_reach_another_keyspace)
 {
-    define_keyspace(KV_OP_KSCREATE, &(struct kv_keyspace){.name = kv_str("mine"), .kind = KV_KEY_HASH, .partitions = 1});
+    define_keyspace(KV_OP_KSCREATE,
+                    &(struct kv_keyspace){.name = kv_str("mine"), .kind = KV_KEY_HASH, .partitions = 1});
     struct access_caller owner = add_user("owner", '3', "admin mine");
     struct kv_key own, other, system;
     kv_key_slot_start(defaults.keyspace, 0, &own);
@@ -124,21 +126,22 @@ static const uint32_t loads[][3] = {{3, 0, 0}, {2, 2, 2}, {5, 1, 0}};
 
 START_TEST(a_limit_holds_over_all_gateways)
 {
-    enum { SECONDS = 60, RATE = 1000 };
+    enum { RATE = 1000, BURST = 1000 };
+    uint32_t seconds = (uint32_t)unit_sized(15, 60);
     struct access_caller greedy[3], modest = add_user("modest", '4', "read default");
     greedy[0] = greedy[1] = greedy[2] = add_user("greedy", '5', "read default");
     edit("limit greedy * 1000 1000 1000");
     edit("limit * default 1200 1000 5000");
     struct tally all = {0}, other = {0};
-    for (uint32_t ms = 0; ms < SECONDS * 1000; ms++) {
+    for (uint32_t ms = 0; ms < seconds * 1000; ms++) {
         for (uint32_t node = 0; node < 3; node++)
             for (uint32_t i = 0; i < loads[_i][node]; i++) get(node + 1, &greedy[node], &all);
         if (ms % 10 == 0) get(1, &modest, &other);
         sim_run_until(sim, sim_now_ns(sim) + KV_MS(1));
     }
-    ck_assert_uint_ge(all.served, SECONDS * RATE * 97 / 100);
-    ck_assert_uint_le(all.served, SECONDS * RATE * 103 / 100);
-    ck_assert_uint_eq(other.served, SECONDS * 100); /* the refused requests took nothing from the keyspace's limit */
+    ck_assert_uint_ge(all.served, seconds * RATE * 98 / 100);
+    ck_assert_uint_le(all.served, seconds * RATE * 102 / 100 + BURST);
+    ck_assert_uint_eq(other.served, seconds * 100); /* the refused requests took nothing from the keyspace's limit */
 }
 END_TEST
 
