@@ -402,11 +402,14 @@ static void create_start(struct inbound *in)
     worker_turn(w);
 }
 
+static bool is_refused(struct inbound *in);
+
+/* The range had no owner here meanwhile, so a child of a later split may have been born into it. */
 static void destroy_done(struct store_destroy *d, enum kv_err err)
 {
     struct inbound *in = container_of(d, struct inbound, destroy);
     if (err != KV_OK) give_up(in, err, "destroy");
-    else create_start(in);
+    else if (!is_refused(in)) create_start(in);
 }
 
 /* Of a node of several workers: its successor belongs on another one, and it leaves when it is told (seats.c). */

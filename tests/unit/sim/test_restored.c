@@ -147,6 +147,43 @@ START_TEST(a_node_restored_to_before_a_merge_and_a_split_catches_up)
 }
 END_TEST
 
+/* A data partition whose replica on node 3 is being destroyed; 0: none. */
+static uint32_t being_destroyed(void)
+{
+    struct store_group sg;
+    for (uint32_t id = 1; id <= KV_PARTITIONS_DEFAULT; id++)
+        if (store_group_get(cluster_worker(cluster, 3)->store, id, &sg) && sg.state == CHECKPOINT_GROUP_TOMBSTONE)
+            return id;
+    return 0;
+}
+
+/* Node 3 has received a snapshot, and destroys the old replica to make room for it. Then that partition is split. */
+START_TEST(a_snapshot_is_not_installed_over_a_child_born_meanwhile)
+{
+    char why[256];
+    start((struct cluster_options){.nodes = 3, .work_max_ns = KV_MS(1)});
+    struct cluster_copy *copy = cluster_copy_take(cluster, 3);
+    write_all(1, "new", 1);
+    cluster_crash(cluster, 3, SIM_KILL);
+    cluster_copy_restore(cluster, copy);
+    cluster_copy_free(copy);
+    ck_assert(cluster_start(cluster, 3));
+    for (uint64_t end_ns = sim_now_ns(sim) + KV_SECONDS(10); being_destroyed() == 0;)
+        ck_assert(sim_step(sim) && sim_now_ns(sim) < end_ns);
+    disk_sim_hang(cluster_disk(cluster, 3), false, true);
+    cluster_divide(cluster, 1, (uint16_t)(being_destroyed() * (KV_SLOTS / KV_PARTITIONS_DEFAULT) - 2));
+    wait_seconds(1);
+    disk_sim_hang(cluster_disk(cluster, 3), false, false);
+    for (unsigned step = 0; step < 400; step++) {
+        sim_run_until(sim, sim_now_ns(sim) + KV_MS(5));
+        ck_assert_msg(cluster_check(cluster, why, sizeof why), "%s", why);
+    }
+    expect_same_rows();
+    expect_all(3, KV_LEVEL_ANY, "$3\r\nnew\r\n");
+    finish();
+}
+END_TEST
+
 START_TEST(a_cluster_starts_from_copies_of_different_ages)
 {
     struct cluster_copy *copies[4];
@@ -172,4 +209,5 @@ END_TEST
 UNIT_MAIN("restored", a_replica_whose_log_went_backwards_is_rebuilt,
           the_history_of_the_majority_replaces_a_contradicting_one,
           a_minority_with_later_terms_does_not_replace_the_majority,
-          a_node_restored_to_before_a_merge_and_a_split_catches_up, a_cluster_starts_from_copies_of_different_ages)
+          a_node_restored_to_before_a_merge_and_a_split_catches_up,
+          a_snapshot_is_not_installed_over_a_child_born_meanwhile, a_cluster_starts_from_copies_of_different_ages)
