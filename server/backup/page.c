@@ -25,7 +25,7 @@ struct page {
 /* ---- off the loop ---- */
 
 static enum kv_err put_elements(struct page *p, const struct checkpoint_ops *ops, struct checkpoint_view *view,
-                                struct kv_slice key)
+                                struct kv_slice key, struct kv_slice user_key)
 {
     struct element_key prefix, end;
     struct checkpoint_cursor *cursor;
@@ -38,13 +38,13 @@ static enum kv_err put_elements(struct page *p, const struct checkpoint_ops *ops
     bool resumes = kv_range_has(range, row_key_slice(&p->element));
     enum kv_err err = ops->seek(view, STORE_ELEMENTS, resumes ? row_key_slice(&p->element) : range.from, &cursor);
     if (err != KV_OK) return err;
-    size_t start = backup_record_begin(&p->records, BACKUP_ELEMENTS, kv_key_user(p->kind, key));
+    size_t start = backup_record_begin(&p->records, BACKUP_ELEMENTS, user_key);
     while ((err = ops->next(cursor, &row)) == KV_OK && kv_range_has(range, row.key)) {
-        if (p->records.size - start >= ELEMENTS_RECORD_BYTES) {
+        if (p->records.size - start >= ELEMENTS_RECORD_BYTES + user_key.size) {
             p->is_full = p->records.size >= PAGE_BYTES;
             if (p->is_full) break;
             backup_record_end(&p->records, start);
-            start = backup_record_begin(&p->records, BACKUP_ELEMENTS, kv_key_user(p->kind, key));
+            start = backup_record_begin(&p->records, BACKUP_ELEMENTS, user_key);
         }
         err = row_unseal(row.key, row.value, &payload);
         if (err != KV_OK) break;
@@ -67,7 +67,8 @@ static enum kv_err put_row(struct page *p, const struct checkpoint_ops *ops, str
     }
     enum kv_err err = value_read(row->key, row->value, &v);
     if (err != KV_OK || (v.flags & VALUE_FLAG_PLACEHOLDER) != 0) return err;
-    if (v.type != VALUE_STRING) err = put_elements(p, ops, view, row->key);
+    key = value_user_key(p->kind, row->key, &v);
+    if (v.type != VALUE_STRING) err = put_elements(p, ops, view, row->key, key);
     if (!p->is_full) backup_put_value(&p->records, key, &v);
     return err;
 }

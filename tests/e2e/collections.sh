@@ -1,5 +1,5 @@
 #!/bin/sh
-# Collections beyond what differential.sh compares: size, limits, splits, restarts, export and import.
+# Collections beyond what differential.sh compares: size, limits, splits, restarts, export, import and backup.
 . "$(dirname "$0")/lib.sh"
 start() {
     "$B/kvd" --node-data "$T/d" --resp-port "$P" --native-port "$N" 2>>"$T/kvd.log" &
@@ -49,5 +49,15 @@ redis-cli -p "$P" BGSAVE >/dev/null
 py fill ranged || die "fill again"
 want=$(py digest ranged)
 crash
+"$B/kvlog" backup "$T/d" "$T/salvaged" 2>"$T/salvage.log" || die "kvlog backup"
 start
 same "after a crash" ranged
+ctl backup create "$T/backup" 2>"$T/backup.log" || die "backup"
+crash
+for backup in backup salvaged; do
+    rm -rf "$T/d"
+    start
+    ctl backup restore "$T/$backup" 2>"$T/restore.log" || die "restore of $backup"
+    same "restored from $backup" ranged
+    crash
+done

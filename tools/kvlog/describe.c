@@ -77,8 +77,9 @@ static void put_command(struct text *t, const struct command *c)
         put_descriptor(t, c->args[0]);
         return;
     }
-    uint32_t first, step, count = kv_op_keys(info, c->arg_count, &first, &step);
-    for (uint32_t i = 0; i < count && i < KEYS_SHOWN; i++) put_key(t, c->args[first + i * step]);
+    struct kv_keys keys = kv_op_key_args(info, c->args, c->arg_count);
+    uint32_t count = keys.count;
+    for (uint32_t i = 0; i < count && i < KEYS_SHOWN; i++) put_key(t, kv_keys_at(&keys, i));
     int size = count > KEYS_SHOWN ? snprintf(rest, sizeof rest, " and %" PRIu32 " more keys", count - KEYS_SHOWN) : 0;
     put(t, rest, (size_t)size);
 }

@@ -187,7 +187,7 @@ static bool data_row(void *context, struct kv_slice key, struct kv_slice row)
     if (k != NULL && value_read(key, row, &v) != KV_OK) lose(x, key);
     if (k == NULL || (v.flags & VALUE_FLAG_PLACEHOLDER) != 0) return true;
     if (v.type == VALUE_STRING) {
-        backup_put_value(&x->record, kv_key_user(kind, key), &v);
+        backup_put_value(&x->record, value_user_key(kind, key, &v), &v);
         return record_write(x, k);
     }
     element_prefix(kind, key, &prefix);
@@ -238,7 +238,11 @@ static bool element_row(void *context, struct kv_slice element, struct kv_slice 
     enum kv_key_kind kind = KV_KEY_HASH;
     if (!head_of(x, element, &key) || row_unseal(element, row, &payload) != KV_OK) return true;
     const struct kv_keyspace *k = row_keyspace(x, element, &kind);
-    size_t start = backup_record_begin(&x->record, BACKUP_ELEMENTS, kv_key_user(kind, key));
+    struct kv_slice head_row;
+    struct value head = {0};
+    if (memtable_get(x->heads, STORE_DATA, key, kv_slice(NULL, 0), &head_row) == MEMTABLE_VALUE)
+        value_peek(head_row, &head);
+    size_t start = backup_record_begin(&x->record, BACKUP_ELEMENTS, value_user_key(kind, key, &head));
     size_t skipped = element_prefix_size(kind);
     backup_put_element(&x->record, kv_slice(element.data + skipped, element.size - skipped), payload);
     backup_record_end(&x->record, start);
@@ -268,7 +272,7 @@ static enum kv_err heads_write(struct saving *x)
         const struct kv_keyspace *k = row_keyspace(x, row.key, &kind);
         if (deleted || k == NULL) continue;
         value_peek(row.value, &v);
-        backup_put_value(&x->record, kv_key_user(kind, row.key), &v);
+        backup_put_value(&x->record, value_user_key(kind, row.key, &v), &v);
         ok = record_write(x, k);
     }
     return ok ? KV_OK : KV_IO;

@@ -80,7 +80,7 @@ static bool row_put(void *context, struct kv_slice key, struct kv_slice row)
     if (v.expire_ms != 0 && v.expire_ms <= o->wall_ms) return true;
     o->rows->skipped += v.type != VALUE_STRING;
     if (v.type != VALUE_STRING) return true;
-    struct output_row out = {.key = kv_key_user(o->kind, key),
+    struct output_row out = {.key = value_user_key(o->kind, key, &v),
                              .value = v.payload,
                              .version = {v.version_epoch, v.version_index},
                              .expire_ms = v.expire_ms};
