@@ -130,7 +130,7 @@ static bool begin_write(struct collection *c)
     if (x->rule->kind != KV_KEY_HASH && (is_cut_by(c, x->range.from) || is_cut_by(c, x->range.to)))
         return exec_refuse(x, KV_BAD_ARGUMENT,
                            "ERR a partition boundary shares its first %d bytes with this key, so it cannot hold a "
-                           "collection; next: kvctl partition merge (applied: no)",
+                           "collection; next: kvctl keyspace merge (applied: no)",
                            ELEMENT_ANCHOR_BYTES);
     if (!c->exists && c->entry.stored && c->entry.value.type != VALUE_STRING) exec_delete_elements(x, &c->entry.key);
     c->is_writable = c->is_changed = true;

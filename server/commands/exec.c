@@ -194,7 +194,8 @@ bool exec_key(struct exec *x, struct kv_slice user_key, struct kv_key *out)
 {
     if (x->plain_key == out) x->plain_key = NULL;
     bool is_long = user_key.size > KV_SHORT_KEY_BYTES_MAX;
-    int bytes_max = x->feature < 2 ? KV_SHORT_KEY_BYTES_MAX : KV_USER_KEY_BYTES_MAX;
+    /* A partition learns the cluster's level from its next write, so a read must not go by it. */
+    int bytes_max = x->feature < 2 && x->is_write ? KV_SHORT_KEY_BYTES_MAX : KV_USER_KEY_BYTES_MAX;
     /* A check needs no encoded key: it stops before anybody reads it. */
     if (x->probing && user_key.size <= (size_t)bytes_max) return true;
     if (!is_long && x->known_key != NULL && user_key.data == x->known.data && user_key.size == x->known.size) {

@@ -89,6 +89,11 @@ void exec_free(struct exec *x);
  * error reply change nothing. `ops` point into `rows` and stay valid until it is changed. */
 enum kv_err exec_run(struct exec *x, enum kv_op op, const struct kv_slice *args, uint32_t arg_count);
 
+static inline uint64_t exec_seed_of_entry(uint64_t index, uint64_t stamp_ms)
+{
+    return index ^ stamp_ms << 20;
+}
+
 /* A fresh struct with the inputs of `x`, to run commands from inside one. Give it `reply` and `rows` of its own. */
 struct exec exec_nested(const struct exec *x);
 /* Reads a row of any class. False: there is none, or x->failed is set. */

@@ -214,7 +214,7 @@ static void execute(struct group *g, uint64_t index, const struct command *c, st
 {
     if (c->op == KV_OP_NOOP || c->op == KV_OP_CLOCK || c->op == KV_OP_FEEDSYNC) return;
     x->version = (struct kv_version){g->descriptor.range_epoch, index};
-    x->seed = index ^ c->stamp_ms << 20;
+    x->seed = exec_seed_of_entry(index, c->stamp_ms);
     if (g->rule.kind != KV_KEY_HASH) exec_prepare_more(g, x);
     enum kv_err err = exec_run(x, c->op, c->args, c->arg_count);
     if (err != KV_OK) {

@@ -16,7 +16,7 @@ WORDS = {
     'int': '1 2 3 4 5 6 -7 100'.split(),
     'score': '0 1 1 2 3 -1 1.5 0.1 1e20 -1e-5 inf -inf +inf'.split(),
     'bound': '-inf -inf +inf +inf 0 1 (1 2 (3 -1 (0 1.5 (inf (-inf -0'.split(),
-    'lex': '- - + + [a (a [c (d [ ( [1 "[p" "(pq" "[\\xff"'.split() + ['[' + 'p' * 300, '(' + 'p' * 257, '[' + 'p' * 256],
+    'lex': '- - + + [a (a [c (d [ ( [1 "[p" "(pq" "[\\xff"'.split() + ['[' + 'p' * n for n in (256, 257, 300)],
     'glob': '* a* ? [a-c] p*'.split(),
     'id': [f'{ms}-{seq}' for ms in range(1, 9) for seq in (0, 1)] + ['0', '3', '5', '20'],
     'next': [],  # rises through a round
@@ -74,7 +74,7 @@ TYPES = {
         XINFO CONSUMERS <k> <group>; XINFO STREAM <k> [FULL [COUNT <n>]]''',
 }
 # Inside the reply of EXEC no exception can excuse a difference.
-UNORDERED = re.compile(r'(SMEMBERS|SINTER|SUNION|SDIFF|.SCAN|HGETALL|HKEYS|HVALS|SPOP|.RAND\w+|TTL|XPENDING|XINFO)( |$)')
+UNORDERED = re.compile(r'(SMEMBERS|SINTER|SUNION|SDIFF|.SCAN|HGETALL|HKEYS|HVALS|SPOP|.RAND\w+|XPENDING|XINFO)( |$)')
 ROUND = 200
 
 

@@ -185,6 +185,7 @@ static bool command_run(struct replay *r, struct salvage_group *g, uint64_t inde
     x->range = (struct kv_range){kv_key_slice(&g->descriptor.from), kv_key_slice(&g->descriptor.to)};
     x->dedup_retention_ms = g->descriptor.dedup_retention_ms;
     x->version = (struct kv_version){g->descriptor.range_epoch, index};
+    x->seed = exec_seed_of_entry(index, c->stamp_ms);
     return exec_run(x, c->op, c->args, c->arg_count) == KV_OK && salvage_apply(r->s, x->ops, x->op_count);
 }
 
