@@ -27,9 +27,9 @@ void scripts_destroy(struct scripts *s)
     free(s);
 }
 
-static uint64_t time_limit_ns(const struct scripts *s)
+static struct watchdog_budget time_from_now(const struct scripts *s)
 {
-    return s->w->config->raft_election / ELECTION_SHARE;
+    return (struct watchdog_budget){s->w->config->raft_election / ELECTION_SHARE, env_now_ns(s->w->env), 0};
 }
 
 /* ---- inside the sandbox ---- */
@@ -127,12 +127,12 @@ static const char *take_shebang(struct script_run *r)
 }
 
 /* Appends the script's reply. KV_TOO_BIG: that names a limit. KV_CLOSED: the execution has ended, and there is none. */
-static enum kv_err run_source(struct script_run *r, uint64_t seed, uint64_t *left_ns, struct kv_buf *out)
+static enum kv_err run_source(struct script_run *r, uint64_t seed, struct watchdog_budget *time, struct kv_buf *out)
 {
     struct scripts *s = r->scripts;
     struct kv_slice whole = r->source;
     const char *error = take_shebang(r);
-    if (!s->has_sandbox) s->has_sandbox = sandbox_init(&s->sandbox, script_open_redis);
+    if (!s->has_sandbox) s->has_sandbox = sandbox_init(&s->sandbox, s->w->env, script_open_redis);
     if (!s->has_sandbox) error = "ERR the node cannot create the timer that scripts need";
     if (error != NULL) {
         resp_put_error(out, "%s", error);
@@ -140,12 +140,12 @@ static enum kv_err run_source(struct script_run *r, uint64_t seed, uint64_t *lef
     }
     kv_buf_clear(&s->reply);
     s->sandbox.random = seed;
-    enum sandbox_outcome outcome = sandbox_run(&s->sandbox, compile_and_call, r, left_ns);
+    enum sandbox_outcome outcome = sandbox_run(&s->sandbox, compile_and_call, r, time);
     if (r->is_compiled && !script_sources_add(&s->sources, &r->sha, whole)) outcome = SANDBOX_NO_MEMORY;
     if (outcome == SANDBOX_RETURNED && !s->reply.failed) kv_buf_append_slice(out, kv_buf_slice(&s->reply));
     else if (outcome == SANDBOX_NO_TIME)
         resp_put_error(out, "ERR script ran for more than %" PRIu64 " ms, a third of raft.election (applied: no)",
-                       time_limit_ns(s) / KV_MS(1));
+                       time->limit_ns / KV_MS(1));
     else if (outcome != SANDBOX_HALTED)
         resp_put_error(out, "ERR script needs more than %d MiB of memory (applied: no)",
                        SANDBOX_MEMORY_BYTES_MAX >> 20);
@@ -160,9 +160,9 @@ static enum kv_err run_source(struct script_run *r, uint64_t seed, uint64_t *lef
 bool script_load(struct scripts *s, struct kv_slice source, struct script_sha *sha, struct kv_buf *out)
 {
     struct script_run r = {.scripts = s, .sha = script_sha_of(source), .source = source};
-    uint64_t left_ns = time_limit_ns(s);
+    struct watchdog_budget time = time_from_now(s);
     *sha = r.sha;
-    return run_source(&r, 0, &left_ns, out) == KV_OK && r.is_compiled;
+    return run_source(&r, 0, &time, out) == KV_OK && r.is_compiled;
 }
 
 static enum kv_err evaluate(struct txn_scripts *runner, struct txn_execution *e, const struct kv_txn_command *eval,
@@ -183,10 +183,10 @@ static enum kv_err evaluate(struct txn_scripts *runner, struct txn_execution *e,
         resp_put_error(reply, "NOSCRIPT No matching script. Please use EVAL.");
         return KV_OK;
     }
-    session->script_count++;
+    if (session->script_count++ == 0) session->time = time_from_now(r.scripts);
     uint64_t seed =
         kv_hash64(kv_slice(&session->script_count, sizeof session->script_count), txn_execution_context(e)->seed);
-    return run_source(&r, seed, &session->left_ns, reply);
+    return run_source(&r, seed, &session->time, reply);
 }
 
 /* ---- sessions ---- */
@@ -198,7 +198,6 @@ void script_session_init(struct script_session *s, struct scripts *scripts, uint
 
 void script_session_restart(struct script_session *s)
 {
-    s->left_ns = time_limit_ns(s->scripts);
     s->script_count = 0;
     kv_buf_clear(&s->messages);
 }

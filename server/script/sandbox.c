@@ -207,11 +207,11 @@ static int open_state(lua_State *L)
 
 /* ---- running ---- */
 
-bool sandbox_init(struct sandbox *s, lua_CFunction open_more)
+bool sandbox_init(struct sandbox *s, struct env *env, lua_CFunction open_more)
 {
     *s = (struct sandbox){.open_more = open_more};
     msgpack_unpacked_init(&s->unpacked);
-    return watchdog_init(&s->watchdog, expire);
+    return watchdog_init(&s->watchdog, env, expire);
 }
 
 void sandbox_free(struct sandbox *s)
@@ -242,12 +242,12 @@ static void run_watched(struct watchdog *w)
     if (s->outcome == SANDBOX_RETURNED && lua_cpcall(s->lua, run_and_inspect, NULL) != 0) fail(s, SANDBOX_BROKEN);
 }
 
-enum sandbox_outcome sandbox_run(struct sandbox *s, lua_CFunction function, void *context, uint64_t *left_ns)
+enum sandbox_outcome sandbox_run(struct sandbox *s, lua_CFunction function, void *context, struct watchdog_budget *time)
 {
     s->function = function;
     s->context = context;
     s->outcome = SANDBOX_RETURNED;
-    bool is_late = watchdog_run(&s->watchdog, left_ns, run_watched) != WATCHDOG_RETURNED;
+    bool is_late = !watchdog_run(&s->watchdog, time, run_watched);
     if (is_late && s->outcome != SANDBOX_HALTED && s->outcome != SANDBOX_NO_MEMORY) s->outcome = SANDBOX_NO_TIME;
     bool is_spoiled = s->outcome != SANDBOX_RETURNED || !s->is_clean;
     if (is_spoiled || s->heap_bytes > KEPT_BYTES_MAX) drop_state(s);

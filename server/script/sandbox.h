@@ -24,7 +24,7 @@ enum sandbox_outcome {
 
 struct sandbox {
     struct watchdog watchdog;
-    uint64_t random; /* of math.random() */
+    uint64_t random; /* of math.random */
     void *context;   /* of the current sandbox_run() */
     /* Memory outside Lua's heap lives here, so that neither an error nor a jump leaks it. Change it under a shield. */
     struct kv_buf scratch[2];
@@ -39,10 +39,11 @@ struct sandbox {
 };
 
 /* open_more() adds libraries with sandbox_add_library() whenever the state is made. False: no timer can be had. */
-bool sandbox_init(struct sandbox *s, lua_CFunction open_more);
+bool sandbox_init(struct sandbox *s, struct env *env, lua_CFunction open_more);
 void sandbox_free(struct sandbox *s);
-/* Calls `function` in protected mode, and subtracts its processor time from *left_ns. */
-enum sandbox_outcome sandbox_run(struct sandbox *s, lua_CFunction function, void *context, uint64_t *left_ns);
+/* Calls `function` in protected mode. */
+enum sandbox_outcome sandbox_run(struct sandbox *s, lua_CFunction function, void *context,
+                                 struct watchdog_budget *time);
 
 /* ---- inside a run ---- */
 

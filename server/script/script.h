@@ -2,6 +2,7 @@
 #define SERVER_SCRIPT_H
 #include "server/commands/txn_plan.h"
 #include "server/core/node.h"
+#include "server/script/watchdog.h"
 
 /* Lua scripts (docs/scripting.md). A script runs at the coordinator of its transaction, perhaps several times, and
  * only its effects are logged: Lua's table order and its limits would differ between replicas. */
@@ -15,9 +16,9 @@ struct script_session {
     /* private */
     struct scripts *scripts;
     uint32_t keyspace;
-    uint64_t left_ns;       /* of processor time, in this execution */
-    uint32_t script_count;  /* run in this execution */
-    struct kv_buf messages; /* published in this execution: whether it is sharded, channel and payload, as RESP */
+    struct watchdog_budget time; /* of this execution */
+    uint32_t script_count;       /* run in this execution */
+    struct kv_buf messages;      /* published in this execution: whether it is sharded, channel and payload, as RESP */
 };
 void script_session_init(struct script_session *s, struct scripts *scripts, uint32_t keyspace);
 void script_session_restart(struct script_session *s); /* before each execution */

@@ -8,25 +8,35 @@
 #define sigev_notify_thread_id _sigev_un._tid /* glibc lacks the documented name */
 #endif
 
-enum { SECOND_NS = 1000000000, GRACE_NS = 10000000 };
+enum { TICK_NS = 5000000, FAIR_SHARE = 5 };
 
 static _Thread_local struct watchdog *volatile running;
 
-static void on_timer(int signal_number)
+static bool is_spent(const struct watchdog *w)
 {
-    (void)signal_number;
+    const struct watchdog_budget *b = w->budget;
+    uint64_t used_ns = b->used_ns + (uint64_t)w->ticks * TICK_NS;
+    if (used_ns < b->limit_ns / FAIR_SHARE) return false;
+    return used_ns >= b->limit_ns || env_now_ns(w->env) - b->began_ns >= b->limit_ns;
+}
+
+static void on_tick(int signal_number, siginfo_t *info, void *context)
+{
+    (void)signal_number, (void)context;
     struct watchdog *w = running;
     if (w == NULL) return;
     if (w->has_expired && w->shields == 0) siglongjmp(w->escape, 1);
+    w->ticks += 1 + info->si_overrun;
+    if (!is_spent(w)) return;
     w->has_expired = true;
     w->expire(w);
 }
 
-bool watchdog_init(struct watchdog *w, void (*expire)(struct watchdog *w))
+bool watchdog_init(struct watchdog *w, struct env *env, void (*expire)(struct watchdog *w))
 {
-    *w = (struct watchdog){.expire = expire};
+    *w = (struct watchdog){.expire = expire, .env = env};
     /* With SA_NODEFER a jump out of the handler leaves the signal mask as it was. */
-    struct sigaction action = {.sa_handler = on_timer, .sa_flags = SA_RESTART | SA_NODEFER};
+    struct sigaction action = {.sa_sigaction = on_tick, .sa_flags = SA_SIGINFO | SA_RESTART | SA_NODEFER};
     struct sigevent event = {.sigev_notify = SIGEV_THREAD_ID, .sigev_signo = SIGVTALRM};
     event.sigev_notify_thread_id = gettid();
     sigset_t own;
@@ -41,30 +51,22 @@ void watchdog_free(struct watchdog *w)
     (void)timer_delete(w->timer);
 }
 
-static uint64_t disarm(struct watchdog *w)
-{
-    struct itimerspec left = {0};
-    running = NULL;
-    (void)timer_settime(w->timer, 0, &(struct itimerspec){0}, &left);
-    return w->has_expired ? 0 : (uint64_t)left.it_value.tv_sec * SECOND_NS + (uint64_t)left.it_value.tv_nsec;
-}
-
-enum watchdog_outcome watchdog_run(struct watchdog *w, uint64_t *left_ns, void (*function)(struct watchdog *w))
+bool watchdog_run(struct watchdog *w, struct watchdog_budget *budget, void (*function)(struct watchdog *w))
 {
     assert(running == NULL);
-    if (*left_ns == 0) return WATCHDOG_EXPIRED;
-    w->has_expired = w->shields = 0;
-    if (sigsetjmp(w->escape, 0) != 0) {
-        *left_ns = disarm(w);
-        return WATCHDOG_ABANDONED;
+    w->budget = budget;
+    w->has_expired = w->shields = w->ticks = 0;
+    if (is_spent(w)) return false;
+    if (sigsetjmp(w->escape, 0) == 0) {
+        running = w;
+        (void)timer_settime(w->timer, 0, &(struct itimerspec){{0, TICK_NS}, {0, TICK_NS}}, NULL);
+        function(w);
     }
-    struct itimerspec limit = {.it_value = {(time_t)(*left_ns / SECOND_NS), (long)(*left_ns % SECOND_NS)},
-                               .it_interval.tv_nsec = GRACE_NS};
-    running = w;
-    (void)timer_settime(w->timer, 0, &limit, NULL);
-    function(w);
-    *left_ns = disarm(w);
-    return w->has_expired ? WATCHDOG_EXPIRED : WATCHDOG_RETURNED;
+    running = NULL;
+    struct itimerspec left = {0};
+    (void)timer_settime(w->timer, 0, &(struct itimerspec){0}, &left);
+    budget->used_ns += ((uint64_t)w->ticks + 1) * TICK_NS - (uint64_t)left.it_value.tv_nsec;
+    return !w->has_expired;
 }
 
 void watchdog_shield(struct watchdog *w)

@@ -2,30 +2,38 @@
 #define SERVER_SCRIPT_WATCHDOG_H
 #include <setjmp.h>
 #include <signal.h>
-#include <stdbool.h>
-#include <stdint.h>
 #include <time.h>
 
-/* Bounds the processor time of a function on the calling thread. When the time is up, `expire` asks the function to
- * return. Lua cannot ask that of its own C functions, such as a pattern match that backtracks, so one that has not
- * returned a little later is left by a jump. It must therefore own nothing but memory that the caller can drop, and
- * shield all other work, calls of malloc() above all.
+#include "client/env/env.h"
+
+/* Bounds the time of a function on the calling thread. When the time is up, `expire` asks the function to return. Lua
+ * cannot ask that of its own C functions, such as a pattern match that backtracks, so one that has not returned a
+ * little later is left by a jump. It must therefore own nothing but memory that the caller can drop, and shield all
+ * other work, calls of malloc() above all.
  *
- * This is the node's only clock outside client/env/env.h: simulated time stands still in an endless script. */
+ * It measures processor time itself, outside client/env/env.h: simulated time stands still in an endless script. */
 struct watchdog {
     void (*expire)(struct watchdog *w);         /* runs in a signal handler */
     volatile sig_atomic_t has_expired, shields; /* read only */
     /* private */
+    struct env *env;
+    struct watchdog_budget *budget;
     timer_t timer;
     sigjmp_buf escape;
+    volatile sig_atomic_t ticks;
 };
 
-enum watchdog_outcome { WATCHDOG_RETURNED, WATCHDOG_EXPIRED, WATCHDOG_ABANDONED };
+/* Time for one or several runs. It is up after `limit_ns` on the processor. On a crowded machine it is also up after
+ * `limit_ns` on the clock, provided that the runs had the processor for a fifth of that. */
+struct watchdog_budget {
+    uint64_t limit_ns, began_ns;
+    uint64_t used_ns; /* of the processor */
+};
 
-bool watchdog_init(struct watchdog *w, void (*expire)(struct watchdog *w)); /* false: no timer can be had */
+bool watchdog_init(struct watchdog *w, struct env *env, void (*expire)(struct watchdog *w)); /* false: no timer */
 void watchdog_free(struct watchdog *w);
-/* Runs function(w), and subtracts the time that it took from *left_ns. */
-enum watchdog_outcome watchdog_run(struct watchdog *w, uint64_t *left_ns, void (*function)(struct watchdog *w));
+/* Runs function(w). False: the time was up, and it may not have returned. */
+bool watchdog_run(struct watchdog *w, struct watchdog_budget *budget, void (*function)(struct watchdog *w));
 void watchdog_shield(struct watchdog *w); /* no jump until the matching watchdog_unshield() */
 void watchdog_unshield(struct watchdog *w);
 #endif

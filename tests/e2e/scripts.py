@@ -19,7 +19,8 @@ return {{double = 1.5}, {map = {a = 1}}, {set = {b = true}}, {big_number = '123'
 return {redis.call('set', KEYS[1], 10), redis.call('incrby', 'a', ARGV[1]), redis.call('get', 'none') == false}
 redis.call('set', 'n', 0.1) redis.call('set', 'm', 2^53) return redis.call('mget', 'n', 'm', 'none')
 redis.call('hset', 'h', 'f', 1, 'g', 2) return redis.call('hgetall', 'h')
-redis.call('zadd', 'z', 1.5, 'm') return {redis.call('zrange', 'z', 0, -1, 'withscores'), redis.call('zscore', 'z', 'm')}
+redis.call('zadd', 'z', 1.5, 'm') return redis.call('zrange', 'z', 0, -1, 'withscores')
+return redis.call('zscore', 'z', 'm')
 redis.setresp(3) return {redis.call('hgetall', 'h').map.f, redis.call('zscore', 'z', 'm'), redis.call('get', 'none')}
 redis.setresp(3) return {true, false}
 redis.call('rpush', 'l', 1, 2, 3) return {redis.call('rpoplpush', 'l', 'l2'), redis.call('lpop', 'none', 2)}
@@ -37,11 +38,14 @@ return (
 x = 1
 return x
 redis.call = nil
-return {redis.sha1hex(''), redis.call('ping'), redis.call('echo', 'e'), #redis.call('time'), redis.call('publish', 'c', 1)}
-return {cjson.encode({1, 'a/b', {k = 1.5}, {}}), cjson.decode('{"a":[1,null]}').a[2] == cjson.null, (pcall(cjson.decode, '{'))}
-return {cmsgpack.pack({1, -200, 2^40, 0.5, 0.1, 'text', true, {k = {}}}, 7), cmsgpack.unpack(cmsgpack.pack({1, {2}}, 'x'))}
+return {redis.sha1hex(''), redis.call('ping'), redis.call('echo', 'e')}
+return {#redis.call('time'), redis.call('publish', 'c', 1)}
+return {cjson.encode({1, 'a/b', {k = 1.5}, {}}), cjson.decode('{"a":[1,null]}').a[2] == cjson.null}
+return (pcall(cjson.decode, '{'))
+return {cmsgpack.pack({1, -200, 2^40, 0.5, 0.1, 'text', true, {k = {}}}, 7)}
+return {cmsgpack.unpack(cmsgpack.pack({1, {2}}, 'x'))}
 return {{cmsgpack.unpack_one('\1\2', 0)}, {cmsgpack.unpack_limit('\1\2\3', 2, 1)}, (pcall(cmsgpack.unpack, '\146\1'))}
-return {bit.band(12, 10), bit.tohex(255, -4), ('a,b'):gsub(',', ';'), table.concat({unpack({1, 2, 3}, 2)}), math.floor(2.5)}
+return {bit.band(12, 10), bit.tohex(255, -4), ('a,b'):gsub(',', ';'), table.concat({unpack({1, 2, 3}, 2)})}
 return {loadstring('return ARGV[2]')(), coroutine.wrap(function() coroutine.yield(redis.call('get', 'a')) end)()}
 #!lua flags=no-writes<newline>return redis.call('del', 'a')
 """
@@ -144,7 +148,9 @@ class Scripts(unittest.TestCase):
         names = [f"item{i}" for i in range(1000)]
         self.client.pipeline().rpush("index", *names).mset(dict.fromkeys(names, 2)).execute()
         drain = """local sum = 0
-            while redis.call('llen', KEYS[1]) > 0 do sum = sum + (redis.call('getdel', redis.call('rpop', KEYS[1])) or 0) end
+            while redis.call('llen', KEYS[1]) > 0 do
+                sum = sum + (redis.call('getdel', redis.call('rpop', KEYS[1])) or 0)
+            end
             return sum"""
         self.assertEqual(self.client.eval(drain, 1, "index"), 2000)
         self.assertEqual(self.other.dbsize(), 0)

@@ -45,6 +45,7 @@ k keyspace create flights --partition hash:1 --idempotency-retention 1s >/dev/nu
 k keyspace create hotels --partition hash:2 >/dev/null || die "create"
 k keyspace alter hotels --idempotency-retention 1s >/dev/null || die "alter"
 forgets() { [ "$(k incr "$2" --keyspace "$1" --idempotency-key "brief$2")" -gt 1 ]; }
+for key in a b c; do forgets hotels $key || forgets flights $key; done # the first use
 for key in a b c; do until_ok 30 forgets hotels $key || die "the retention of hotels"; done
 until_ok 30 forgets flights a || die "the retention of flights"
 expect "default keeps its keys" 75 "$(k incr alice 5 --idempotency-key i1)"
@@ -84,3 +85,15 @@ fails "a key without a place" 2 'step b: label' saga 'step a' 'incr s' 'step b i
 expect "no step of these ran" 0 "$(k get s)"
 expect "job list leaves sagas out" "" "$(k job list -o json | jq 'select(.kind == "saga")')"
 expect "no lock is left" "" "$(k txn list -o json)"
+
+# A transaction holds its first lock while the only replica of its second key is down.
+k keyspace create single --partition range:m --replicas 1 >/dev/null || die "create"
+leader() { k explain put "$1" --keyspace single -o json | jq '.asked[0].leader'; }
+near=$(leader a) far=$(leader z)
+[ "$near" != "$far" ] || die "both partitions are on node $near"
+cluster kill "$far"
+lines 'put a 1' 'put z 1' >"$T/blocked"
+k txn "$T/blocked" --keyspace single --via "$near" >/dev/null 2>&1 &
+started="$started $!"
+is_listed() { kvctl txn list --keyspace single --timeout 300ms -o json | grep -q '"prepared".*"keys":\["a"\]'; }
+until_ok 10 is_listed || die "txn list"

@@ -1,6 +1,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "client/kv_client.h"
 #include "client/wire/resp.h"
 #include "tools/kvctl/nodes.h"
 #include "tools/kvctl/output.h"
@@ -29,13 +30,36 @@ static bool take_lock(struct kv_slice *page, struct kv_buf *locks)
     return !locks->failed;
 }
 
+/* Where the partition after the cursor's begins. Empty: there is none, or it is not known. */
+static struct kv_slice next_partition(struct kvctl *k, struct kv_slice cursor, struct kv_arena *arena)
+{
+    const struct kv_map_info *map = kv_client_map(kv_client_of(k->kv));
+    const struct kv_key_rule *rule = kv_client_rule(kv_client_of(k->kv));
+    struct kv_key start, end;
+    if (map == NULL || rule == NULL) return kv_str("");
+    kv_key_start(rule->kind, rule->keyspace, &start);
+    kv_key_end(rule->kind, rule->keyspace, &end);
+    for (const struct kv_partition_info *p = map->partitions; p < map->partitions + map->partition_count; p++)
+        if (kv_range_has((struct kv_range){p->from, p->to}, cursor.size > 0 ? cursor : kv_key_slice(&start)) &&
+            kv_slice_cmp(p->to, kv_key_slice(&end)) < 0)
+            return kv_arena_copy(arena, p->to);
+    return kv_str("");
+}
+
+/* Goes on past a partition that does not answer, since locks elsewhere may be waiting for it. */
 static int collect(struct kvctl *k, struct kv_arena *arena, struct kv_buf *locks)
 {
     struct resp_value header, cursor = {.text = kv_str("")};
+    struct kv_result r;
+    int code = EXIT_OK;
     do {
-        struct kv_result r;
         struct kv_slice from = cursor.text;
-        if (kv_admin(k->kv, 0, KV_OP_TXLIST, &from, 1, &r) != KV_OK) return kvctl_fail(k, &r);
+        if (kv_admin(k->kv, 0, KV_OP_TXLIST, &from, 1, &r) != KV_OK) {
+            code = kvctl_fail(k, &r);
+            if (code != EXIT_NO_QUORUM && code != EXIT_TIMEOUT) break;
+            cursor.text = next_partition(k, from, arena);
+            continue;
+        }
         struct kv_slice page = kv_arena_copy(arena, r.value);
         bool is_whole = page.data != NULL && resp_next(&page, SIZE_MAX, &header) == KV_OK &&
                         resp_next(&page, SIZE_MAX, &cursor) == KV_OK;
@@ -44,8 +68,8 @@ static int collect(struct kvctl *k, struct kv_arena *arena, struct kv_buf *locks
             kvctl_say(k, "the node's answer does not parse");
             return EXIT_INTERNAL;
         }
-    } while (cursor.text.size > 0);
-    return EXIT_OK;
+    } while (cursor.text.size > 0 && cursor.text.data != NULL);
+    return code;
 }
 
 static int lock_order(const void *left, const void *right)
@@ -126,8 +150,14 @@ int txn_list_run(struct kvctl *k, const struct args *a, const char *const *words
     struct kv_arena arena = {0};
     struct kv_buf locks = {0};
     int code = kvctl_open(k);
+    const struct kv_map_info *map;
+    struct kv_result r;
+    if (code == EXIT_OK && kv_map_read(k->kv, false, &map, &r) != KV_OK) code = kvctl_fail(k, &r);
     if (code == EXIT_OK) code = collect(k, &arena, &locks);
-    if (code == EXIT_OK) code = print_all(k, (void *)locks.data, locks.size / sizeof(struct listed_lock));
+    if (code == EXIT_OK || locks.size > 0) {
+        int printed = print_all(k, (void *)locks.data, locks.size / sizeof(struct listed_lock));
+        if (code == EXIT_OK) code = printed;
+    }
     kv_buf_free(&locks);
     kv_arena_free(&arena);
     return code;
