@@ -1,5 +1,6 @@
 #include "server/txn/coordinator.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "client/wire/resp.h"
@@ -269,7 +270,12 @@ static enum kv_err fetch_missed(struct coordinator *c)
     struct txn_driver *d = &c->driver;
     uint32_t known = d->slot_count;
     txn_result_free(&c->result);
-    if (!has_time_left(c)) return KV_TIMEOUT;
+    if (!has_time_left(c)) {
+        (void)snprintf(c->space.plan.error, sizeof c->space.plan.error,
+                       "transaction still lacks keys or elements after %d s; next: declare its keys",
+                       CONTENTION_MS / 1000);
+        return KV_TIMEOUT;
+    }
     bool has_keys = c->space.cache.missed_keys.size > 0;
     enum kv_err err = has_keys ? txn_workspace_add_missed_keys(&c->space) : txn_workspace_attach_wants(&c->space);
     if (err != KV_OK) return err;

@@ -8,7 +8,8 @@ enum {
     ITEM_OVERHEAD_BYTES = 24,
     FETCH_BYTES_FIRST = 8 << 10, /* of a range of elements; it grows with each fetch for the same key */
     FETCH_BYTES_MAX = 2 << 20,
-    RANGES_MAX = 64 /* for one key in one fetch */
+    GUESSED_BYTES_MAX = 4 << 20, /* a cache of that size gets no more rows that nothing has missed */
+    RANGES_MAX = 64              /* for one key in one fetch */
 };
 
 struct slot_data {
@@ -101,6 +102,16 @@ enum kv_err txn_workspace_add_missed_keys(struct txn_workspace *s)
     return err == KV_OK ? add_slots(s) : err;
 }
 
+/* An execution that keeps missing single rows of a collection, as a loop of pops does, gets their neighbours too. */
+static void want_neighbours(const struct txn_workspace *s, struct slot_data *data, struct kv_slice key)
+{
+    if (data->fetch_bytes == FETCH_BYTES_FIRST || s->cache.rows.size_bytes > GUESSED_BYTES_MAX) return;
+    struct txn_want want = {.key = key, .rows = 1, .bytes = data->fetch_bytes / 4};
+    txn_want_put(&data->bytes, &want);
+    want.is_descending = true;
+    txn_want_put(&data->bytes, &want);
+}
+
 enum kv_err txn_workspace_attach_wants(struct txn_workspace *s)
 {
     data_clear(s);
@@ -109,12 +120,14 @@ enum kv_err txn_workspace_attach_wants(struct txn_workspace *s)
     for (struct kv_slice rest = kv_buf_slice(&s->cache.missed_wants); txn_item_next(&rest, &item);) {
         struct slot_data *data = data_of(s, item.key);
         if (!txn_want_next(&item.data, &want) || (want.rows > 0 && data->range_count == RANGES_MAX)) continue;
+        bool is_first = data->bytes.size == 0;
         want.bytes = data->range_count == 0 ? data->fetch_bytes : 0; /* later ones often repeat the first */
         data->range_count += want.rows > 0;
         txn_want_put(&data->bytes, &want);
+        if (is_first && want.rows == 0) want_neighbours(s, data, want.key);
     }
     for (struct slot_data *data = s->data; data < s->data + s->driver->slot_count; data++) {
-        if (data->range_count > 0 && data->fetch_bytes < FETCH_BYTES_MAX) data->fetch_bytes *= 4;
+        if (data->bytes.size > 0 && data->fetch_bytes < FETCH_BYTES_MAX) data->fetch_bytes *= 4;
         data->range_count = 0;
     }
     return data_attach(s);

@@ -92,8 +92,8 @@ leader() { k explain put "$1" --keyspace single -o json | jq '.asked[0].leader';
 near=$(leader a) far=$(leader z)
 [ "$near" != "$far" ] || die "both partitions are on node $near"
 cluster kill "$far"
-lines 'put a 1' 'put z 1' >"$T/blocked"
-k txn "$T/blocked" --keyspace single --via "$near" >/dev/null 2>&1 &
+{ echo SELECT single && seq 10 | sed 's/.*/MSET a 1 z 1/'; } >"$T/blocked"
+redis-cli -h "127.0.0.$near" -p "$P" <"$T/blocked" >/dev/null 2>&1 &
 started="$started $!"
 is_listed() { kvctl txn list --keyspace single --timeout 300ms -o json | grep -q '"prepared".*"keys":\["a"\]'; }
 until_ok 10 is_listed || die "txn list"
