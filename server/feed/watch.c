@@ -302,19 +302,20 @@ enum kv_err feed_watch_open(struct worker *w, const struct feed_watch_options *o
     const struct kv_keyspace *k = keyspaces_find(w, o->keyspace);
     enum kv_err err = admit(w, k);
     struct feed_watch *watch = err == KV_OK ? calloc(1, sizeof *watch + o->prefix.size) : NULL;
-    *why = NULL;
-    if (watch != NULL) {
-        watch->w = w;
-        watch->options = *o;
-        watch->options.prefix.data = watch->prefix;
-        if (o->prefix.size > 0) memcpy(watch->prefix, o->prefix.data, o->prefix.size);
-        watch->starter = (struct tap){.reader.arrived = page_arrived, .watch = watch};
-        kv_list_append(&w->feed->watches, &watch->in_watches);
-        w->feed->watch_count++;
-        err = place(watch, k, o->cursor, why);
-    } else if (err == KV_OK) {
-        err = KV_BUSY;
+    if (watch == NULL) {
+        if (err == KV_OK) err = KV_BUSY;
+        *why = explain(err);
+        return err;
     }
+    watch->w = w;
+    watch->options = *o;
+    watch->options.prefix.data = watch->prefix;
+    if (o->prefix.size > 0) memcpy(watch->prefix, o->prefix.data, o->prefix.size);
+    watch->starter = (struct tap){.reader.arrived = page_arrived, .watch = watch};
+    kv_list_append(&w->feed->watches, &watch->in_watches);
+    w->feed->watch_count++;
+    *why = NULL;
+    err = place(watch, k, o->cursor, why);
     if (err != KV_OK) {
         if (*why == NULL) *why = explain(err);
         feed_watch_close(watch);

@@ -22,7 +22,7 @@ static bool removal_event(struct group *g, struct exec *x, const struct store_op
     struct store_row row = {.class = STORE_DATA, .key = op->row.key};
     struct value old;
     e->type = KV_EVENT_DELETE;
-    if (!exec_get_row(x, &row)) return op->kind == STORE_DELETE; /* this entry may have put it */
+    if (!exec_get_row(x, &row)) return false; /* a transaction created and deleted it; only its last change is here */
     value_peek(row.value, &old);
     e->key = value_user_key(g->rule.kind, row.key, &old);
     if (old.expire_ms != 0 && old.expire_ms <= g->clock_ms) e->type = KV_EVENT_EXPIRE;

@@ -99,8 +99,8 @@ def pubsub():
     a.expect("*3", "message", "sport", "committed")
     assert nodes[2].get("score") == "final"
 
-    a.send("UNSUBSCRIBE", "UNSUBSCRIBE", "PING").expect(
-        "*3", "unsubscribe", "news", ":1", "*3", "unsubscribe", "sport", ":0", "*3", "unsubscribe", "$-1", ":0", "+PONG")
+    a.send("UNSUBSCRIBE").expect("*3", "unsubscribe", "news", ":1", "*3", "unsubscribe", "sport", ":0")
+    a.send("UNSUBSCRIBE", "PING").expect("*3", "unsubscribe", "$-1", ":0", "+PONG")
     b.send("RESET").expect("+RESET")
     assert nodes[1].publish("news", "nobody") == 0
 
@@ -112,7 +112,8 @@ def pubsub():
 def blocking():
     Raw(1, "BLPOP a x", "BLPOP a -1", "BLPOP a 0.01", "BRPOPLPUSH a b 0.01", "XREAD BLOCK 10 STREAMS s $").expect(
         "-ERR timeout is not a float or out of range", "-ERR timeout is negative", "*-1", "*-1", "*-1")
-    Raw(1, "MULTI", "BLPOP a 0", "BLMOVE a b LEFT LEFT 0", "EXEC").expect("+OK", "+QUEUED", "+QUEUED", "*2", "*-1", "$-1")
+    Raw(1, "MULTI", "BLPOP a 0", "BLMOVE a b LEFT LEFT 0", "EXEC").expect(
+        "+OK", "+QUEUED", "+QUEUED", "*2", "*-1", "$-1")
     Raw(1, "SET text 1", "BZPOPMIN text 0").expect(
         "+OK", "-WRONGTYPE Operation against a key holding the wrong kind of value")
 

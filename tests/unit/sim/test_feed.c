@@ -118,6 +118,8 @@ START_TEST(only_changes_are_events)
     ask(1, "TXWATCH c");
     options.flags = KV_TXN_ROLLBACK;
     ask_txn(1, "SET z x;INCR z;SET a lost");
+    ask_txn(1, "SET d unseen;DEL d");
+    ask_txn(1, "SET d unseen;DEL d;GET z");
     ask(1, "RPUSH b x y");
     ask(1, "DEL b");
     ask(1, "SET c brief PX 50");
@@ -126,6 +128,12 @@ START_TEST(only_changes_are_events)
 
     ask_txn(1, "SET a 2;SET z 3");
     ck_assert_str_eq(read_all(3), "put a=2;put z=3;");
+    char name[601] = "", want[1300];
+    memset(name, 'n', sizeof name - 1);
+    ask_args(1, KV_OP_INCR, (struct kv_slice[]){kv_str(name)}, 1);
+    ask_args(1, KV_OP_DEL, (struct kv_slice[]){kv_str(name), kv_str(name)}, 2);
+    (void)snprintf(want, sizeof want, "put %s=1;delete %s;", name, name);
+    ck_assert_str_eq(read_all(2), want);
     ask(1, "FLUSHDB");
     ck_assert_str_eq(read_all(1), "flush ;flush ;flush ;");
     finish_feed();
