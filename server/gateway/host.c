@@ -731,7 +731,7 @@ struct host_stats host_stats(const struct host *h)
     struct host_stats s = {.connections = h->next_id, .commands = h->commands};
     for (const struct conn *c = h->conns; c != NULL; c = c->next) {
         s.commands += c->gate.commands;
-        s.waiting += c->gate.pending > 0;
+        s.waiting += c->gate.pending > 0 && !c->gate.is_node;
     }
     return s;
 }

@@ -153,7 +153,7 @@ def blocking():
     assert nodes[1].lrange("fair", 0, -1) == ["3"]
 
     waiter = block(2, "BLPOP nothing 0")
-    assert nodes[2].info("clients")["blocked_clients"] == 1
+    until(lambda: [nodes[n].info("clients")["blocked_clients"] for n in nodes] == [0, 1, 0])
     assert nodes[2].client_unblock([c["id"] for c in nodes[2].client_list() if c["flags"] == "b"][0], error=True)
     waiter.expect("-UNBLOCKED client unblocked via CLIENT UNBLOCK")
 
