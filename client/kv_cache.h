@@ -11,7 +11,7 @@ struct kv_cache_options {
     size_t bytes_max;      /* keys, values and overhead; the least recently used go first. 0: 16 MiB */
     uint32_t staleness_ms; /* 0: 100 */
 };
-/* Replaces the handle's cache; NULL turns it off. KV_NO_FEED: the keyspace has none. After an error there is no cache. */
+/* Replaces the handle's cache; NULL turns it off. KV_NO_FEED: the keyspace has none. An error leaves no cache. */
 enum kv_err kv_set_cache(struct kv *kv, const struct kv_cache_options *o, struct kv_result *out);
 
 struct kv_cache_stats {

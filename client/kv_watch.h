@@ -29,8 +29,8 @@ enum kv_err kv_watch_open(struct kv *kv, const struct kv_watch_options *o, struc
  * acknowledged before the call have been returned. KV_CURSOR_EXPIRED and KV_NO_FEED are final. After any other error
  * calling again goes on, without a gap or a repeat. */
 enum kv_err kv_watch_next(struct kv_watch *watch, uint32_t wait_ms, struct kv_event *event, struct kv_result *out);
-/* The last event returned ended a batch in which a call with `wait_ms` 0 reached the end of the feed. A reader that only
- * wants to catch up stops here, since under steady writes the next call always finds more. */
+/* The last event returned ended a batch in which a call with `wait_ms` 0 reached the end of the feed. A reader that
+ * only wants to catch up stops here, since under steady writes the next call always finds more. */
 bool kv_watch_has_caught_up(const struct kv_watch *watch);
 /* The position behind the last event returned, as text; valid until the next call on the watch. NULL: out of memory. */
 const char *kv_watch_cursor(struct kv_watch *watch);

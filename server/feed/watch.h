@@ -27,9 +27,10 @@ enum kv_err feed_watch_open(struct worker *w, const struct feed_watch_options *o
                             const char **why);
 void feed_watch_close(struct feed_watch *watch); /* NULL is fine */
 
-/* KV_OK: *out is the next event, valid until the next call or turn. KV_BUSY: none for now; wait for ready(). An unreachable
- * partition is retried for ever. Any other result is final, and feed_watch_why() explains it: KV_CURSOR_EXPIRED,
- * KV_NO_FEED, KV_NO_KEYSPACE, KV_BAD_ARGUMENT (a forged cursor), KV_CLOSED (the node stops), KV_NO_MEMORY. */
+/* KV_OK: *out is the next event, valid until the next call or turn. KV_BUSY: none for now; wait for ready(). An
+ * unreachable partition is retried for ever. Any other result is final, and feed_watch_why() explains it:
+ * KV_CURSOR_EXPIRED, KV_NO_FEED, KV_NO_KEYSPACE, KV_BAD_ARGUMENT (a forged cursor), KV_CLOSED (the node stops),
+ * KV_NO_MEMORY. */
 enum kv_err feed_watch_next(struct feed_watch *watch, struct kv_event *out);
 const char *feed_watch_why(const struct feed_watch *watch);
 /* Appends the cursor behind the last event returned. It also moves over events that the prefix hides, so pass it on

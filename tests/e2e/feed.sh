@@ -22,7 +22,8 @@ expect "show" 3600000 "$(kvctl keyspace show default -o json | jq .feed_ms)"
 kvctl watch --no-wait 2>"$T/start" || die "a cursor: $(cat "$T/start")"
 start=$(cursor_in "$T/start")
 
-printf '%s\n' 'SET {u}a 1' 'SET other x' 'DEL {u}missing' 'SET {u}a 2 NX' 'SET {u}b "\xff\x1b"' 'DEL {u}a' | redis >/dev/null
+printf '%s\n' 'SET {u}a 1' 'SET other x' 'DEL {u}missing' 'SET {u}a 2 NX' 'SET {u}b "\xff\x1b"' 'DEL {u}a' |
+    redis >/dev/null
 expect "puts and deletes, but not what changed nothing" 'put {u}a 1|put {u}b /xs=|delete {u}a |' \
     "$(kvctl watch --cursor "$start" --prefix '{u}' --no-wait -o json 2>"$T/more" |
         jq -j '"\(.type) \(.key) \(.value // .value_base64 // "")|"')"

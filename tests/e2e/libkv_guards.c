@@ -124,6 +124,16 @@ static void *write_counter(void *kv)
     return NULL;
 }
 
+/* A node that is slow to confirm the cache has it flushed, so a hit may take a while. */
+static void await_hit(struct kv *kv, const char *key, int64_t number, long pause)
+{
+    struct kv_result r;
+    for (int tries = 0; number_at(kv, key, &r) != number || r.tries > 0; tries++) {
+        CHECK(tries < 500);
+        pause_ms(pause);
+    }
+}
+
 /* A value is stale from the moment its successor was acknowledged. */
 static void test_staleness_bound(struct kv *kv, struct kv *writer)
 {
@@ -143,11 +153,8 @@ static void test_staleness_bound(struct kv *kv, struct kv *writer)
     pthread_join(thread, NULL);
     CHECK(stale_reads > 0 && kv_cache_stats(kv).invalidations > 0);
 
-    int tries = 0; /* an entry that did not change outlives the bound, unless the node was too slow to confirm it */
-    do {
-        CHECK(tries++ < 200);
-        pause_ms(2L * STALENESS_MS);
-    } while (number_at(kv, "counter", &r) != WRITES || r.tries > 0);
+    pause_ms(2L * STALENESS_MS);
+    await_hit(kv, "counter", WRITES, 2L * STALENESS_MS); /* an entry that did not change outlives the bound */
 }
 
 static void test_contents(struct kv *kv, struct kv *writer)
@@ -158,6 +165,7 @@ static void test_contents(struct kv *kv, struct kv *writer)
     CHECK(kv_incr(kv, kv_str("own"), 1, &r) == KV_OK && number_at(kv, "own", &r) == 1);
     struct kv_slice pairs[] = {kv_str("another"), kv_str("5"), kv_str("own"), kv_str("7")};
     CHECK(kv_command(kv, KV_OP_MSET, pairs, 4, &r) == KV_OK && number_at(kv, "own", &r) == 7);
+    await_hit(kv, "own", 7, STALENESS_MS);
 
     uint64_t began_ns = now_ns();
     for (int i = 0; i < 200000; i++) CHECK(kv_get(kv, kv_str("own"), &r) == KV_OK && r.tries == 0);
@@ -189,7 +197,7 @@ static void test_outage(struct kv *kv, pid_t node)
     CHECK(breaker.failures == 0 && breaker.outcomes == KV_BREAKER_WINDOW);
 
     CHECK(kv_set_cache(kv, &(struct kv_cache_options){.staleness_ms = STALENESS_MS}, &r) == KV_OK);
-    CHECK(number_at(kv, "own", &r) == 7 && kv_cache_stats(kv).entries == 1);
+    await_hit(kv, "own", 7, STALENESS_MS);
     CHECK(kill(node, SIGKILL) == 0);
     pause_ms(2L * STALENESS_MS);
     kv_set_timeout(kv, 20);

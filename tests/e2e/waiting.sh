@@ -5,5 +5,6 @@
 /usr/bin/python3 -c 'import redis' 2>/dev/null || { echo "skipped: no redis-py here"; exit 0; }
 cluster up --nodes 3 --base-port "$P" >/dev/null || die "the cluster does not start"
 for part in pubsub blocking failover; do
-    BUILD=$B timeout 200 /usr/bin/python3 tests/e2e/waiting.py "$P" "$(sized 24 500)" $part "$T/c" "$B/kvctl" || die $part
+    BUILD=$B timeout 200 /usr/bin/python3 tests/e2e/waiting.py "$P" "$(sized 24 500)" $part "$T/c" "$B/kvctl" ||
+        die $part
 done
