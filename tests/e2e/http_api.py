@@ -92,15 +92,14 @@ def idempotency_keys():
     one.error("POST", url("n") + "?incr=1", says="1 to 255", Idempotency_Key="k" * 256)
     for client in (one, two):  # the repeat must not fail on the key that the first one made
         client("PUT", url("once") + "?ttl=1h", "v", If_None_Match="*", Idempotency_Key="b")
-    kvctl("fault", "delay", "100ms")
-    sockets = [connect(), connect()]
-    for sock in sockets:
-        sock.sendall(b"POST /v1/kv/default/n?incr=1&timeout=30s HTTP/1.0\r\nIdempotency-Key: c\r\n\r\n")
-    statuses = sorted(read_all(sock)[9:12] for sock in sockets)
-    kvctl("fault", "clear")
-    assert b"409" in statuses, statuses
-    until("the repeat", lambda: one("POST", url("n") + "?incr=1", want=None, Idempotency_Key="c").status == 200)
-    assert resp.get("n") == b"6"
+    for attempt in range(1, 200):  # until a duplicate arrives while the first is running
+        sockets = [connect(), connect()]
+        for sock in sockets:
+            sock.sendall(b"POST /v1/kv/default/n?incr=1&timeout=30s HTTP/1.0\r\nIdempotency-Key: %d\r\n\r\n" % attempt)
+        statuses = sorted(read_all(sock)[9:12] for sock in sockets)
+        if statuses != [b"200", b"200"]:
+            break
+    assert statuses == [b"200", b"409"] and int(resp.get("n")) == 5 + attempt, statuses
 
 
 def scan(query, keyspace):
