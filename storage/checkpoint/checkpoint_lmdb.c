@@ -173,7 +173,8 @@ static enum kv_err lmdb_put(struct checkpoint *c, const struct store_row *row)
         l->run_records++;
         return lmdb_error_of(l, lmdb_runs_put(cursor, l->runs.numbers[l->runs.count - 1], row));
     }
-    enum kv_err err = lmdb_format_raise(c, row->class == STORE_INDEX ? STORE_INDEX_FORMAT : row_classes[row->class].format);
+    enum kv_err err =
+        lmdb_format_raise(c, row->class == STORE_INDEX ? STORE_INDEX_FORMAT : row_classes[row->class].format);
     if (err != KV_OK) return err;
     l->writes++;
     MDB_val key = to_val(row->key), value = to_val(row->value);
@@ -476,7 +477,8 @@ static enum kv_err lmdb_next(struct checkpoint_cursor *i, struct store_row *row)
 static void lmdb_touch(struct kv_slice value)
 {
     size_t page = (size_t)sysconf(_SC_PAGESIZE), skew = (uintptr_t)value.data % page;
-    if (value.size > 2 * page) madvise(to_val(kv_slice(value.data - skew, 0)).mv_data, skew + value.size, MADV_WILLNEED);
+    if (value.size > 2 * page)
+        madvise(to_val(kv_slice(value.data - skew, 0)).mv_data, skew + value.size, MADV_WILLNEED);
     const volatile uint8_t *bytes = value.data;
     for (size_t at = 0; at < value.size; at += page - (skew + at) % page) (void)bytes[at];
 }

@@ -142,8 +142,8 @@ static enum kv_err mem_delete_range(struct checkpoint *c, enum store_class class
     return mem_rows_remove(rows, from, to) ? KV_OK : KV_BUSY;
 }
 
-static enum kv_err mem_find(struct checkpoint *c, enum store_class class, struct kv_slice key, enum checkpoint_find where,
-                            struct store_row *row)
+static enum kv_err mem_find(struct checkpoint *c, enum store_class class, struct kv_slice key,
+                            enum checkpoint_find where, struct store_row *row)
 {
     const struct mem_rows *rows = &mem(c)->open->classes[class];
     struct mem_place before = mem_rows_find(rows, key, kv_slice(NULL, 0)), after = before;
@@ -380,7 +380,8 @@ static uint64_t other_bytes(const struct mem_version *v, struct kv_range range)
     for (int k = STORE_DATA + 1; k < STORE_CLASSES; k++) {
         struct mem_place at = mem_rows_find(&v->classes[k], range.from, kv_slice(NULL, 0));
         const struct mem_row *r;
-        while (row_classes[k].is_sized && (r = mem_rows_next(&v->classes[k], &at)) != NULL && kv_range_has(range, mem_key(r)))
+        while (row_classes[k].is_sized && (r = mem_rows_next(&v->classes[k], &at)) != NULL &&
+               kv_range_has(range, mem_key(r)))
             bytes += r->key_size + r->value_size;
     }
     return bytes;

@@ -165,7 +165,7 @@ struct store_warm {                     /* the caller's memory until done, or un
 /* Both copy what they are given. The work begins with the next store_flush(). */
 void store_warm_row(struct store *s, struct store_warm *w, const struct store_row *row);
 typedef void store_warm_fn(struct kv_slice input, const struct checkpoint_ops *ops, struct checkpoint_view *view);
-void store_warm_run(struct store *s, struct store_warm *w, store_warm_fn *read, struct kv_slice input); /* off the loop */
+void store_warm_run(struct store *s, struct store_warm *w, store_warm_fn *read, struct kv_slice input);
 
 /* Background work: recounts, the key index, compaction. Call it about every 10 ms. */
 void store_upkeep(struct store *s);

@@ -3,7 +3,7 @@
 #include "storage/store/store_impl.h"
 
 /* Compaction: LMDB reuses free pages but never returns them, so the checkpoint is copied into a new file. Steps of the
- * copy take turns with checkpoints in their lane. A checkpoint that lacks room ends the compaction, which frees some. */
+ * copy take turns with checkpoints in their lane. A checkpoint that lacks room ends the compaction, to free some. */
 enum { STEP_BYTES = 64 << 20, FREE_BYTES_MIN = 32 << 20 };
 #define SPARSE_NS UINT64_C(10000000000) /* the file has to stay mostly free for so long */
 #define RETRY_NS  UINT64_C(60000000000) /* after a failure */

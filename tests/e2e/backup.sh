@@ -27,7 +27,8 @@ has_stepped() { [ "$(kvctl get step --keyspace sorted)" -gt 20 ]; }
 
 cluster up --base-port "$P" >/dev/null || die "the cluster does not start"
 {
-    kvctl keyspace create dropped --partition hash:1 && kvctl keyspace drop dropped --yes dropped && # so that ids differ after a restore
+    kvctl keyspace create dropped --partition hash:1 &&
+        kvctl keyspace drop dropped --yes dropped && # so that ids differ after a restore
         kvctl keyspace create sorted --partition range:k --feed 1h &&
         kvctl keyspace create regions --partition 'list:eu=de,us=us' &&
         kvctl keyspace alter regions --group eu=jp --timeout 30s && # so that buckets do

@@ -7,16 +7,19 @@
 state_bytes() { find "$T/d" -name data.mdb -printf '%s\n' | awk '{ n += $1 } END { print n }'; }
 state_is_over() { [ "$(state_bytes)" -gt "$1" ]; }
 state_is_under() { [ "$(state_bytes)" -lt "$1" ]; }
-stores_under() { [ "$(ctl node show 1 | jq '[.groups[].bytes | numbers] | if length < 8 then 1e12 else add end')" -lt "$1" ]; }
+stores_under() {
+    [ "$(ctl node show 1 | jq '[.groups[].bytes | numbers] | if length < 8 then 1e12 else add end')" -lt "$1" ]
+}
 
 node_start
 pipe_sets kept 3000 100
 for _ in 1 2 3 4 5 6; do pipe_sets rewritten 1000 2000; done
 until_ok 20 stores_under 3000000 || die "overwritten values count towards the size of a partition"
 
-pipe_sets brief 5000 3000 'PX 2000'
+pipe_sets brief 5000 3000 'EX 3600'
 cli bgsave >/dev/null
-until_ok 20 state_is_over 10000000 || die "the keys expired before a checkpoint had them"
+until_ok 30 state_is_over 15000000 || die "no checkpoint"
+seq 0 4999 | sed 's/.*/PEXPIRE brief& 200\r/' | cli --pipe >/dev/null || die "PEXPIRE"
 until_ok 30 stores_under 3000000 || die "expired keys stay"
 expect "DBSIZE" 4000 "$(cli dbsize)"
 

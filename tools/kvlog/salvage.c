@@ -315,7 +315,8 @@ int kvlog_backup(struct kvlog *stores, uint32_t count, const char *path)
     int code = KVLOG_FAILED;
     enum kv_err err = replay_all(s, stores, count, &at);
     if (err != KV_OK) code = failed(&stores[at], err);
-    else if (stores[0].store_id == 0 && s[0].group_count == 0) fprintf(stderr, "kvlog: %s: not a data directory\n", stores[0].directory);
+    else if (stores[0].store_id == 0 && s[0].group_count == 0)
+        fprintf(stderr, "kvlog: %s: not a data directory\n", stores[0].directory);
     else code = salvage_backup(s, count, groups_report(s, count), path);
     for (uint32_t i = 0; i < count; i++) salvage_free(&s[i]);
     return code;

@@ -44,7 +44,8 @@ static enum kv_err state_get_row(struct exec_state *state, struct store_row *row
 static enum kv_err state_get_page(struct exec_state *state, struct exec_page *page)
 {
     struct memtable *rows = container_of(state, struct replay, state)->s->newer;
-    bool (*step)(struct memtable_cursor *, struct store_row *, bool *) = page->is_descending ? memtable_previous : memtable_next;
+    bool (*step)(struct memtable_cursor *, struct store_row *, bool *) =
+        page->is_descending ? memtable_previous : memtable_next;
     struct memtable_cursor at;
     struct store_row row;
     bool deleted;

@@ -98,7 +98,10 @@ static enum kv_err store_out(struct out *o)
 
 enum kv_err salvage_rows_out(const struct salvage *stores, uint32_t count, struct salvage_rows *rows, uint32_t *at)
 {
-    struct out o = {.rows = rows, .owners = {.stores = stores, .count = count}, .kind = KV_KEY_HASH, .wall_ms = (uint64_t)time(NULL) * 1000};
+    struct out o = {.rows = rows,
+                    .owners = {.stores = stores, .count = count},
+                    .kind = KV_KEY_HASH,
+                    .wall_ms = (uint64_t)time(NULL) * 1000};
     enum kv_err err = KV_OK;
     if (strcmp(rows->wanted, "default") == 0) rows->keyspace = KV_KEYSPACE_DEFAULT;
     else kv_buf_append_text(&rows->names, " default");

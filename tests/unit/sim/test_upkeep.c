@@ -119,5 +119,4 @@ START_TEST(rare_page_faults_do_not_slow_all_reads_down)
 END_TEST
 
 UNIT_MAIN("upkeep", expired_keys_leave_every_replica_without_being_read, an_expiry_entry_spares_live_keys,
-          rare_page_faults_do_not_slow_all_reads_down,
-          cold_rows_are_fetched_off_the_loop_for_reads_and_for_apply)
+          rare_page_faults_do_not_slow_all_reads_down, cold_rows_are_fetched_off_the_loop_for_reads_and_for_apply)
