@@ -14,5 +14,5 @@ kvctl keyspace create plain --partition hash:8 >/dev/null || die "create"
 for keyspace in plain default plain default; do
     "$B/kvbench" --addr 127.0.0.1:"$P" --keyspace $keyspace --clients 50 --depth 16 --seconds 4 --json >"$T/rate" ||
         die "kvbench"
-    echo "$keyspace: $(jq -c . "$T/rate")"
+    echo "$keyspace: $(jq '.kinds.write.rate | round' "$T/rate") writes a second"
 done
