@@ -469,8 +469,9 @@ static int run(struct process *p)
             address_advertised(c).host);
     bool listens_locally = kv_host_kind(kv_str(c->native_host)) == KV_HOST_LOOPBACK;
     if (listens_locally && kv_host_kind(kv_str(address_advertised(c).host)) != KV_HOST_LOOPBACK)
-        JOURNAL(&p->journal, main, WARN, "unreachable", "advertise=%s native.host=%s next=\"%s\"", address_advertised(c).host,
-                c->native_host, "other machines cannot reach loopback; set native.host to :: or to this machine's address");
+        JOURNAL(&p->journal, main, WARN, "unreachable", "advertise=%s native.host=%s next=\"%s\"",
+                address_advertised(c).host, c->native_host,
+                "other machines cannot reach loopback; set native.host to :: or to this machine's address");
     if (p->failed) stop(p);
     env_uv_run(p->uv);
     lanes_join(p->lanes);
@@ -518,7 +519,8 @@ static void configure(struct config *c, const char *file, char **argv, bool is_c
     if (!is_check) return;
     struct tls *tls = NULL;
     (void)config_paths_check(c, problems, size);
-    if (c->tls_cert[0] != '\0' && c->tls_key[0] != '\0' && tls_load(c->tls_cert, c->tls_key, &tls, why, sizeof why) != KV_OK)
+    bool has_tls = c->tls_cert[0] != '\0' && c->tls_key[0] != '\0';
+    if (has_tls && tls_load(c->tls_cert, c->tls_key, &tls, why, sizeof why) != KV_OK)
         config_problem(problems, size, "%s", why);
     tls_free(tls);
 }

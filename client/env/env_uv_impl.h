@@ -69,8 +69,8 @@ void env_uv_read(struct env *e, struct env_conn *c, bool on);
 void env_uv_close(struct env *e, struct env_conn *c);
 void env_uv_net_close(struct env_uv *e); /* starts closing every listener and connection */
 
-/* An address of the name, without a port; `family` may be AF_UNSPEC. Returns 0, UV_EAI_NONAME, or UV_EALREADY: ask again
- * when env_uv_resolved() is called. */
+/* An address of the name, without a port; `family` may be AF_UNSPEC. Returns 0, UV_EAI_NONAME, or UV_EALREADY: ask
+ * again when env_uv_resolved() is called. */
 int env_uv_resolve(struct env_uv *e, const char *host, int family, struct sockaddr_storage *out);
 void env_uv_resolved(struct env_uv *e, const char *host);
 void env_uv_dial_missed(struct env_uv *e, const char *host);

@@ -9,7 +9,7 @@
  * (1) the node's own client.keys, resp.password and resp.users;
  * (2) the users of the table;
  * (3) the files of other nodes, if this node has no such setting of its own.
- * A key from a file, and the password of resp.password, have all rights. A user of resp.users may write its keyspace. */
+ * A key from a file and resp.password have all rights. A user of resp.users may write its keyspace. */
 
 enum { KEY_DIGITS = 2 * CHANNEL_KEY_BYTES };
 

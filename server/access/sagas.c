@@ -15,7 +15,7 @@ struct job_view {
     void (*done)(struct request *r, const struct kv_reply *reply);
 };
 
-/* False: it is no saga. Else *keyspace is the first one on which the caller lacks the right, or that of the last step. */
+/* False: it is no saga. Else *keyspace is the first one on which the caller lacks the right, or the last step's. */
 static bool saga_keyspace(const struct worker *w, struct access_caller *caller, struct kv_slice encoded,
                           enum access_right right, uint32_t *keyspace)
 {

@@ -88,7 +88,8 @@ bool cluster_face_node_next(void *node, uint32_t *cursor, struct gate_node *out)
     while (n != NULL && (n->state == KV_NODE_REMOVED || (n->resp_cluster == 0 && n->id != w->node_id)));
     if (n == NULL) return false;
     *out = (struct gate_node){.id = n->id, .host = n->host, .native = n->native, .cluster = n->resp_cluster};
-    if (nodes_are_one(w) && c->native_advertise[0] == '\0') out->host = is_wildcard(c->resp_host) ? c->native_host : c->resp_host; /* nobody else was told another */
+    if (nodes_are_one(w) && c->native_advertise[0] == '\0') /* nobody else was told another */
+        out->host = is_wildcard(c->resp_host) ? c->native_host : c->resp_host;
     name_of(n->key, out->name);
     out->is_self = out->id == w->node_id;
     out->is_connected = out->is_self || peer_connected(w->peers, out->id);

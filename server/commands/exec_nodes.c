@@ -232,7 +232,8 @@ static bool check_joiner(struct exec *x, struct kv_slice bytes, struct kv_arena 
         return exec_deny(x, KV_BAD_ARGUMENT, "what the node says of itself does not parse");
     const char *fault = exec_host_fault(j->host, x->feature);
     if (fault != NULL)
-        return exec_deny(x, KV_BAD_ARGUMENT, "address '%.*s' %s; next: set native.host or --advertise to one that all nodes can reach",
+        return exec_deny(x, KV_BAD_ARGUMENT,
+                         "address '%.*s' %s; next: set native.host or --advertise to one that all nodes can reach",
                          (int)j->host.size, j->host.size == 0 ? "" : (const char *)j->host.data, fault);
     if (j->roles > KV_NODE_ROLES_ALL) return exec_deny(x, KV_BAD_ARGUMENT, "roles %u are not known to this cluster; next: a program of its version", j->roles);
     if (j->port == 0) return exec_deny(x, KV_BAD_ARGUMENT, "native port 0 cannot be dialled; next: set native.port");

@@ -490,7 +490,8 @@ enum kv_err config_check(const struct config *c, char *why, size_t why_size)
 {
     why[0] = '\0';
     if ((c->tls_cert[0] == '\0') != (c->tls_key[0] == '\0'))
-        (void)refuse_at(c, CONFIG_ROW_tls_cert, CONFIG_ROW_tls_key, why, why_size, "tls.cert and tls.key: give both or neither");
+        (void)refuse_at(c, CONFIG_ROW_tls_cert, CONFIG_ROW_tls_key, why, why_size,
+                        "tls.cert and tls.key: give both or neither");
     /* A lease must outlive some heartbeats, and no one may stand for election before the
      * promise to the old leader has run out (R2, R13). */
     if (c->raft_lease < 2 * c->raft_heartbeat)

@@ -103,8 +103,8 @@ static enum kv_err node_field(struct reader *r, struct config_node *out, uint32_
     bool may_be_off = field == RESP || field == RESP_CLUSTER;
     if (field == HOST) {
         if (kv_host_kind(kv_str(text)) == KV_HOST_INVALID)
-            return fault(r, value, "cluster.nodes: host \"%.64s\" is not a host name or address of at most %d bytes", text,
-                         KV_HOST_BYTES_MAX);
+            return fault(r, value, "cluster.nodes: host \"%.64s\" is not a host name or address of at most %d bytes",
+                         text, KV_HOST_BYTES_MAX);
         (void)snprintf(out->host, sizeof out->host, "%s", text);
     } else if (field == KEY) {
         if (!kv_hex_decode(kv_str(text), out->key, sizeof out->key))
@@ -173,8 +173,8 @@ static enum kv_err read_pair(struct reader *r, const yaml_node_pair_t *p, const 
     char key[KEY_BYTES], reason[512];
     int size = snprintf(key, sizeof key, "%s%s%s", prefix, prefix[0] == '\0' ? "" : ".", scalar(name));
     if (size < 0 || size >= KEY_BYTES) return fault(r, name, "%.64s..: unknown key, see kvd --help-config", key);
-    if (value->type == YAML_MAPPING_NODE)
-        return depth == DEPTH_MAX ? fault(r, value, "%s: nested too deep", key) : read_mapping(r, value, key, depth + 1);
+    if (value->type == YAML_MAPPING_NODE && depth == DEPTH_MAX) return fault(r, value, "%s: nested too deep", key);
+    if (value->type == YAML_MAPPING_NODE) return read_mapping(r, value, key, depth + 1);
     enum kv_err err = note_key(r, key, name);
     if (err != KV_OK) return err;
     if (strcmp(key, "cluster.nodes") == 0) {

@@ -2,8 +2,8 @@
 #define SERVER_CORE_CONFIG_PATHS_H
 #include "server/core/config.h"
 
-/* The keys that name files. The next two functions append one line per problem to `why`, and return KV_BAD_ARGUMENT if there
- * is any. */
+/* The keys that name files. The next two functions append one line per problem to `why`, and return KV_BAD_ARGUMENT if
+ * there is any. */
 
 /* Replaces a leading "~/" by `home` (may be NULL), and refuses other paths that begin with '~', and YAML's null. A path
  * that exists as it is written stays. */

@@ -60,7 +60,8 @@ void resp_user_leave(struct gate *g)
 
 bool resp_has_passwords(struct gate *g)
 {
-    return (g->services->has_passwords != NULL ? g->services->has_passwords : g->services->auth_required)(g->services->node);
+    const struct gate_services *s = g->services;
+    return s->has_passwords != NULL ? s->has_passwords(s->node) : s->auth_required(s->node);
 }
 
 /* Subcommands of administrative commands that client libraries send when they connect, or that concern the

@@ -669,7 +669,8 @@ void host_tick(struct host *h, uint64_t now_ns)
         if (c->gate.ops->tick != NULL && !c->dead) c->gate.ops->tick(&c->gate, now_ns);
         /* One whose password is being checked has said who it is: the check, and the queue before it, is ours. */
         bool is_stranger = c->gate.is_stranger || (c->tls != NULL && !tls_is_established(c->tls));
-        bool is_late = is_stranger && c->gate.pending == 0 && now_ns - c->gate.opened_ns > h->w->config->handshake_seconds;
+        bool is_late = is_stranger && c->gate.pending == 0 &&
+                       now_ns - c->gate.opened_ns > h->w->config->handshake_seconds;
         if (c->open && is_late) {
             JOURNAL(h->w->journal, client, INFO, "stranger-closed", "peer=%s:%u reason=limit.handshake",
                     c->gate.peer.host, c->gate.peer.port);

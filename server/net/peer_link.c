@@ -91,7 +91,8 @@ static void dial_failed(struct peer *peer, const char *cause)
 static void on_close(struct env_conn *s, enum kv_err err)
 {
     struct link *l = container_of(s, struct link, socket);
-    if (l->peer != NULL && l->peer->state == LINK_DIALLING) dial_failed(l->peer, s->why != NULL ? s->why : kv_err_text(err));
+    if (l->peer != NULL && l->peer->state == LINK_DIALLING)
+        dial_failed(l->peer, s->why != NULL ? s->why : kv_err_text(err));
     else if (l->peer != NULL) link_drop(l->peer, kv_err_text(err));
     kv_buf_free(&l->sending);
     free(l);

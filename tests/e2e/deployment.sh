@@ -70,5 +70,6 @@ expect "the majority is back" 32 "$(alice incr key30)"
 machine_make db4 4
 node_start db4 "$(alice node add -q)"
 until_ok 30 advertises 4 fd00::4 || die "no node 4: $(alice node list)"
-expect "it knows the users" paid "$(on db3 redis-cli -p 7400 -h db4 --no-auth-warning --user shop -a secret GET order:1)"
+expect "it knows the users" paid \
+    "$(on db3 redis-cli -p 7400 -h db4 --no-auth-warning --user shop -a secret GET order:1)"
 grep -q 'audit user=alice .*action="KSTOKEN' "$T"/db*.log || die "the audit log does not name alice"

@@ -52,13 +52,17 @@ ctl() { "$B/kvctl" --addr "127.0.0.1:$N" --key home/data/client.key --timeout 20
 
 # ---- control characters ----
 ctl put "$(printf 'k\033[2J')" "$(printf 'a\033]0;title\007\302\233b\177\\é')" >/dev/null || die "put"
-on_terminal() { script -qec "'$B/kvctl' --addr 127.0.0.1:$N --key home/data/client.key $*" /dev/null </dev/null | tr -d '\r'; }
+on_terminal() {
+    script -qec "'$B/kvctl' --addr 127.0.0.1:$N --key home/data/client.key $*" /dev/null </dev/null | tr -d '\r'
+}
 key='"$(printf "k\033[2J")"'
 expect "get on a terminal" 'a\x1b]0;title\x07\xc2\x9bb\x7f\é' "$(on_terminal get "$key")"
 for command in scan 'scan -o json' 'export - -q --format csv' 'export - -q' hot "keyspace show $key" "$key"; do
-    on_terminal "$command" | LC_ALL=C grep -q "$(printf '[\033\007\177\233]')" && die "$command prints control characters"
+    on_terminal "$command" | LC_ALL=C grep -q "$(printf '[\033\007\177\233]')" &&
+        die "$command prints control characters"
 done
-expect "JSON on a terminal keeps its meaning" "$(ctl scan -o json | jq -c .value)" "$(on_terminal scan -o json | jq -c .value)"
+expect "JSON on a terminal keeps its meaning" "$(ctl scan -o json | jq -c .value)" \
+    "$(on_terminal scan -o json | jq -c .value)"
 expect "-o raw is raw" "$(ctl get "$(printf 'k\033[2J')")" "$(on_terminal get "$key" -o raw)"
 
 # ---- a node that joins with nothing but the printed command and its own address ----
@@ -67,7 +71,8 @@ start second --node-data second --advertise 127.0.0.2 $(ctl node add -q | cut -d
 told "it serves no data without AUTH" 'NOAUTH\|NOPERM\|closed' "$(redis-cli -h 127.0.0.2 -p "$P" DBSIZE 2>&1)"
 knows_password() { [ "$(redis-cli -h 127.0.0.2 -p "$P" --no-auth-warning -a secret DBSIZE 2>&1)" = 1 ]; }
 until_ok 20 knows_password || die "it does not take the cluster's password"
-"$B/kvctl" --addr "127.0.0.2:$N" --key home/data/client.key put k v >/dev/null || die "it does not take the cluster's key"
+"$B/kvctl" --addr "127.0.0.2:$N" --key home/data/client.key put k v >/dev/null ||
+    die "it does not take the cluster's key"
 told "the list shows where they come from" 'default *files of node 1' "$(ctl user list)"
 stop_all
 
@@ -78,10 +83,12 @@ start_listed() { # NETWORK OPTIONS..
     network=$1
     shift
     printf 'cluster:\n  id: %032d\n  nodes:\n' 7 >listed.yaml
-    for n in 1 2; do echo "    - {id: $n, host: $network.$n, native: $N, resp: $P, key: $(cat $n.public)}"; done >>listed.yaml
     for n in 1 2; do
-        start listed$n --config listed.yaml --node-id $n --node-data listed$n --node-key $n.key --client-keys clients.keys \
-            --native-host "$network.$n" --resp-host "$network.$n" --resp-deadline 300ms "$@"
+        echo "    - {id: $n, host: $network.$n, native: $N, resp: $P, key: $(cat $n.public)}"
+    done >>listed.yaml
+    for n in 1 2; do
+        start listed$n --config listed.yaml --node-id $n --node-data listed$n --node-key $n.key \
+            --client-keys clients.keys --native-host "$network.$n" --resp-host "$network.$n" --resp-deadline 300ms "$@"
     done
 }
 start_listed 127.0.0
@@ -90,7 +97,8 @@ advice='never bootstrapped.*start every node once with --bootstrap'
 told "Redis clients hear of the bootstrap" "$advice" "$(redis-cli -p "$P" SET k v)"
 for command in 'put k v' status ready; do
     # shellcheck disable=SC2086 # words
-    told "and so does kvctl $command" "$advice" "$("$B/kvctl" --addr "127.0.0.1:$N" --key client.key --timeout 1s $command 2>&1)"
+    told "and so does kvctl $command" "$advice" \
+        "$("$B/kvctl" --addr "127.0.0.1:$N" --key client.key --timeout 1s $command 2>&1)"
 done
 stop_all
 start_listed 127.0.0 --bootstrap
@@ -99,7 +107,8 @@ until_ok 20 test -e listed1/access -a -e listed2/access || die "the nodes are no
 stop_all
 start_listed 127.0.5
 has_moved() {
-    [ "$("$B/kvctl" --addr "127.0.5.1:$N" --key client.key node list -o json | jq -r .host | xargs)" = "127.0.5.1 127.0.5.2" ]
+    [ "$("$B/kvctl" --addr "127.0.5.1:$N" --key client.key node list -o json | jq -r .host | xargs)" = \
+        "127.0.5.1 127.0.5.2" ]
 }
 until_ok 30 has_moved || die "nodes that all moved do not find each other"
 expect "their data" v "$("$B/kvctl" --addr "127.0.5.1:$N" --key client.key --timeout 20s get k)"

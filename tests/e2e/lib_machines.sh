@@ -29,8 +29,8 @@ machine_make() { # NAME NUMBER
     echo "10.77.0.$2 $1" >>"$T/hosts"
 }
 machine_move() { # NAME NUMBER: other addresses; its name now stands for the IPv6 one
-    printf 'addr flush dev eth0 scope global\naddr add 10.77.0.%s/24 dev eth0\naddr add fd00::%s/64 dev eth0 nodad\n' "$2" "$2" |
-        nsenter -t "$(cat "$T/$1.machine")" -n ip -batch - || die "addresses of $1"
+    printf 'addr flush dev eth0 scope global\naddr add 10.77.0.%s/24 dev eth0\naddr add fd00::%s/64 dev eth0 nodad\n' \
+        "$2" "$2" | nsenter -t "$(cat "$T/$1.machine")" -n ip -batch - || die "addresses of $1"
     sed "s/.* $1\$/fd00::$2 $1/" "$T/hosts" >"$T/hosts.new" && cat "$T/hosts.new" >"$T/hosts"
 }
 become() { # NAME COMMAND..: replaces the shell by the command line, run there as user 1000 without capabilities

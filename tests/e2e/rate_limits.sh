@@ -26,7 +26,7 @@ for n in 2 3; do
     until is_throttled $n; do
         tries=$((tries + 1))
         [ $tries -lt 4 ] || die "node $n has a budget of its own"
-        sleep 1 # reports between gateways are not acknowledged
+        sleep $((tries * tries)) # each look uses up a request, so there are few
     done
 done
 said=$(native --timeout 1s incr n)

@@ -96,6 +96,8 @@ denied "join token" clerk node token
 denied "the list of users" clerk user list
 denied "a grant to oneself" clerk user grant clerk admin '*'
 denied "jobs" clerk job list
+denied "status" clerk status
+denied "nodes" clerk node list
 must user add lead admin reports --new-key "$T/lead.key"
 as lead keyspace create reports --partition hash:1 >/dev/null || die "an administrator cannot create its keyspace"
 as lead --keyspace reports put k v >/dev/null || die "admin does not include write"
@@ -112,7 +114,8 @@ kvctl user list | grep -q argon && die "the list shows a password hash"
 # ---- scripts, channels, blocking pops, sagas, HTTP ----
 must user grant clerk write orders
 orders() { redis 2 clerk 'SELECT orders' "$@"; }
-expect "a script that reads" 100 "$(redis 2 clerk 'SELECT wages' "EVAL_RO \"return redis.call('GET', KEYS[1])\" 1 boss")"
+expect "a script that reads" 100 \
+    "$(redis 2 clerk 'SELECT wages' "EVAL_RO \"return redis.call('GET', KEYS[1])\" 1 boss")"
 told "a script that may write" NOPERM "$(redis 2 clerk 'SELECT wages' "EVAL \"return 1\" 0")"
 told "SCRIPT FLUSH" NOPERM "$(redis 2 clerk 'SELECT wages' 'SCRIPT FLUSH')"
 orders "EVAL \"redis.pcall('SELECT', 'wages'); return redis.call('SET', 'boss', 0)\" 0" >/dev/null
@@ -150,7 +153,8 @@ refused "a key for a user that exists" 4 "exists" user add shop --new-key "$T/le
 [ ! -e "$T/left.key" ] || die "a refused user leaves its key file behind"
 
 # ---- the audit log ----
-logged 'audit user=key:[0-9a-f]* peer=.* action="ACCESSEDIT grant shop write default" result=OK' || die "no grant in the log"
+logged 'audit user=key:[0-9a-f]* peer=.* action="ACCESSEDIT grant shop write default" result=OK' ||
+    die "no grant in the log"
 logged 'audit user=lead .*action="KSDROP reports.* result=OK' || die "no drop in the log"
 logged 'denied user=clerk .*action="KSDROP"' || die "no refusal in the log"
 logged argon2 && die "a password hash in the log"

@@ -56,8 +56,10 @@ cluster start 3 >/dev/null || die "node 3 does not come back"
 
 "$B/kvctl" --addr 127.0.0.2:"$N" --key "$T/s/client.key" --timeout 2s get k 2>"$T/err"
 expect "a client nobody knows" 5 $?
-grep -q "node 2 is up but does not accept your key.*kvctl user add NAME --public-key $(head -c 64 "$T/s/clients.keys")" "$T/err" || die "it is not told why: $(cat "$T/err")"
-grep -q "native-refused.*err=AUTH why=\"node 2 is up but does not accept your key" "$T/c/node-2/log" || die "no line in the journal"
+grep -q "node 2 is up but does not accept your key.*user add NAME --public-key $(head -c 64 "$T/s/clients.keys")" \
+    "$T/err" || die "it is not told why: $(cat "$T/err")"
+grep -q "native-refused.*err=AUTH why=\"node 2 is up but does not accept your key" "$T/c/node-2/log" ||
+    die "no line in the journal"
 
 # Its key is added while the nodes run, then taken away again: SIGHUP makes a node read the file.
 stranger() { "$B/kvctl" --addr 127.0.0.2:"$N" --key "$T/s/client.key" --timeout 2s get k >/dev/null 2>"$T/err"; [ $? = "$1" ]; }

@@ -142,6 +142,7 @@ refused "a file that others may read" "$U: mode 640 lets others read"
 chmod 600 "$U"
 rm "$U"
 refused "no file" "$U: No such file"
+( umask 077 && : >"$U" )
 expect "beyond loopback with users" "configuration ok" "$("$B/kvd" --resp-host 0.0.0.0 --resp-users "$U" --check-config)"
 printf 'x\n' | "$B/kvctl" passwd --user default 2>"$T/err"
 expect "a user named default" 2 $?

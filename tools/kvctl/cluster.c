@@ -28,9 +28,8 @@ int node_list_run(struct kvctl *k, const struct args *a, const char *const *word
     (void)count;
     int code;
     uint32_t node_count;
-    struct node *nodes = nodes_read(k, &node_count, &code);
+    struct node *nodes = nodes_read_status(k, &node_count, &code);
     if (nodes == NULL) return code;
-    nodes_ask(k, nodes, node_count, KV_OP_KVSTATUS, NULL, 0, 0);
     if (k->format == FORMAT_JSON) {
         for (uint32_t i = 0; i < node_count && code == EXIT_OK; i++)
             code = nodes_json_print(k, nodes_json(&nodes[i]), JSON_COMPACT);

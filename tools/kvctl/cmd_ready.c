@@ -287,7 +287,8 @@ static int await(struct kvctl *k, const char *address_text, uint64_t deadline_ms
     char why[WHY_BYTES], latest[WHY_BYTES];
     (void)pool_addr_parse(kv_str(address_text), &address);
     /* A handle of its own, so that no other node can answer. */
-    struct kv_options o = {.addresses = address_text, .key_file = k->target.key_file, .server_keys = k->target.server_keys};
+    struct kv_options o = {
+        .addresses = address_text, .key_file = k->target.key_file, .server_keys = k->target.server_keys};
     uint32_t node = 0;
     struct kv *before = k->kv;
     int code = EXIT_NO_QUORUM;

@@ -88,6 +88,20 @@ void nodes_ask(struct kvctl *k, struct node *nodes, uint32_t count, enum kv_op o
     }
 }
 
+struct node *nodes_read_status(struct kvctl *k, uint32_t *count, int *code)
+{
+    struct node *nodes = nodes_read(k, count, code);
+    if (nodes == NULL) return NULL;
+    nodes_ask(k, nodes, *count, KV_OP_KVSTATUS, NULL, 0, 0);
+    for (uint32_t i = 0; i < *count; i++) {
+        if (nodes[i].result.err != KV_DENIED) continue;
+        *code = kvctl_fail(k, &nodes[i].result);
+        nodes_free(nodes, *count);
+        return NULL;
+    }
+    return nodes;
+}
+
 bool nodes_status_is_empty(json_t *status)
 {
     return json_is_false(json_object_get(status, "bootstrapping")) && nodes_number(status, "feature_floor") == 0;

@@ -30,6 +30,8 @@ void nodes_ask(struct kvctl *k, struct node *nodes, uint32_t count, enum kv_op o
                uint32_t except);
 void nodes_keyspace(const struct kv_map_info *map, uint64_t id, char out[KV_NAME_BYTES_MAX + 1]); /* its name; the id if the map has none */
 
+/* nodes_read(), then the status of each. A user who may not see it is told so, not that the nodes are down. */
+struct node *nodes_read_status(struct kvctl *k, uint32_t *count, int *code);
 /* Whether a node's status shows that it is empty, has heard of no cluster, and was not told to found one. */
 bool nodes_status_is_empty(json_t *status);
 bool nodes_are_empty(const struct node *nodes, uint32_t count); /* all that answered */

@@ -203,7 +203,7 @@ int status_run(struct kvctl *k, const struct args *a, const char *const *words, 
     (void)count;
     int code;
     uint32_t node_count, without = 0;
-    struct node *nodes = nodes_read(k, &node_count, &code);
+    struct node *nodes = nodes_read_status(k, &node_count, &code);
     if (nodes == NULL) return code;
     struct group *groups = calloc(GROUPS_MAX, sizeof *groups);
     if (groups == NULL) {
@@ -211,7 +211,6 @@ int status_run(struct kvctl *k, const struct args *a, const char *const *words, 
         nodes_free(nodes, node_count);
         return EXIT_INTERNAL;
     }
-    nodes_ask(k, nodes, node_count, KV_OP_KVSTATUS, NULL, 0, 0);
     uint32_t group_count = groups_collect(kv_client_map(kv_client_of(k->kv)), nodes, node_count, groups);
     for (uint32_t i = 0; i < group_count; i++) without += !has_quorum(&groups[i]);
     bool quorum = group_count > 0 && without == 0;

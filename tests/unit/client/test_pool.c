@@ -476,7 +476,8 @@ START_TEST(addresses_are_names_or_literal)
     ck_assert(pool_addr_parse(kv_str("db-1.example.org:7401"), &a));
     ck_assert_str_eq(a.host, "db-1.example.org");
     static const char *const bad[] = {"", ":", "127.0.0.1", "127.0.0.1:", "127.0.0.1:0", "127.0.0.1:65536", ":7401",
-                                      "::1:7401", "db 1:7401", "10.0.0:7401", "a..b:1", "127.0.0.1:07401", "127.0.0.1: 1"};
+                                      "::1:7401", "db 1:7401", "10.0.0:7401", "a..b:1", "127.0.0.1:07401",
+                                      "127.0.0.1: 1"};
     for (size_t i = 0; i < sizeof bad / sizeof bad[0]; i++) ck_assert_msg(!pool_addr_parse(kv_str(bad[i]), &a), "%s", bad[i]);
 }
 END_TEST
