@@ -106,7 +106,8 @@ static void links_json(const struct worker *w, struct kv_buf *out)
     kv_buf_append_text(out, ",\"links\":[");
     for (uint32_t i = 0; (n = nodes_at(w, i)) != NULL; i++) {
         if (n->id == w->node_id || n->state == KV_NODE_REMOVED) continue;
-        kv_buf_printf(out, "%s{\"node\":%u,\"up\":%s}", comma, n->id, peer_connected(w->peers, n->id) ? "true" : "false");
+        kv_buf_printf(out, "%s{\"node\":%u,\"up\":%s}", comma, n->id,
+                      peer_connected(w->peers, n->id) ? "true" : "false");
         comma = ",";
     }
     kv_buf_append_u8(out, ']');

@@ -87,10 +87,11 @@ def redis_tools_read_them():
         except OSError:
             return None
     try:
-        assert [stat.stdout.readline() for _ in range(3)][2].split()[0] == "20"
-        seen = until("the exporter", scrape)
+        # A count lags on a follower, and includes both copies of a replica that moves between workers.
+        until("redis-cli --stat", lambda: stat.stdout.readline().split()[:1] == ["20"])
+        seen = until("the exporter", lambda: (page := scrape()) and page.get('redis_db_keys{db="db0"}') == 20 and page)
         assert seen["redis_up"] == 1
-        assert seen['redis_db_keys{db="db0"}'] == seen['redis_commands_total{cmd="set"}'] == 20
+        assert seen['redis_commands_total{cmd="set"}'] == 20
         assert seen["redis_keyspace_hits_total"] == resp.info()["keyspace_hits"] and "redis_slowlog_length" in seen
     finally:
         for process in (stat, exporter):

@@ -116,7 +116,7 @@ function showError(text) {
 
 async function start() {
   const here = cluster.nodes.find(({id}) => id === cluster.node), there = minority().find(({http}) => http !== 0);
-  if (cluster.nodes.length < 3 || !here || !there) throw new Error('This needs at least three nodes that take clients.');
+  if (cluster.nodes.length < 3 || !here || !there) throw new Error('This needs three nodes that take clients.');
   const shape = {partitions: 1, replicas: Math.min(cluster.nodes.length, 16)};
   const specs = {'cap-cp': shape, 'cap-ap': {...shape, mode: 'ap', conflict: 'counter'}};
   for (const [name, spec] of Object.entries(specs)) {
