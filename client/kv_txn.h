@@ -36,7 +36,7 @@ enum kv_err kv_txn_command(struct kv_txn *t, enum kv_op op, const struct kv_slic
 enum kv_err kv_txn_require(struct kv_txn *t, const struct kv_txn_condition *condition);
 
 /* Makes the transaction take effect at most once, also across processes: a later commit under the same key gets the
- * first one's reply. KV_CONFLICT and KV_CONDITION leave the key unused. A different request under the key gets KV_KEY_REUSED.
+ * first one's reply. KV_CONFLICT and KV_CONDITION leave the key unused. A different request gets KV_KEY_REUSED.
  * `request` is any text that identifies the request. If it is empty, all conditions and commands do; or, in a
  * transaction that called kv_txn_get(), the keys that it writes, because a repeat reads other values. */
 enum kv_err kv_txn_set_idempotency_key(struct kv_txn *t, struct kv_slice key, struct kv_slice request);

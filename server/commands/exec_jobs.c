@@ -204,7 +204,8 @@ static bool wanted_saga(struct exec *x, struct kv_arena *arena, struct kv_job *j
 {
     struct kv_saga saga;
     if (x->feature < 2 || kv_saga_decode(j->saga, arena, &saga) != KV_OK)
-        return exec_deny(x, KV_BAD_ARGUMENT, "a saga has 1 to %d steps, and up to %d KiB", KV_SAGA_STEPS_MAX, KV_SAGA_BYTES_MAX >> 10);
+        return exec_deny(x, KV_BAD_ARGUMENT, "a saga has 1 to %d steps, and up to %d KiB", KV_SAGA_STEPS_MAX,
+                         KV_SAGA_BYTES_MAX >> 10);
     if (j->key.size > KV_TXN_IDEMPOTENCY_KEY_BYTES_MAX)
         return exec_deny(x, KV_TOO_BIG, "idempotency key exceeds %d bytes", KV_TXN_IDEMPOTENCY_KEY_BYTES_MAX);
     j->total = saga.step_count;
@@ -270,16 +271,19 @@ static bool check_targets(struct exec *x, const struct kv_job *j, struct kv_aren
 }
 
 /* A saga's idempotency key holds for as long as the saga is on the board. */
-static bool admit_saga(struct exec *x, const struct exec_board *b, const struct kv_job *j, bool *is_there, struct kv_arena *arena, struct kv_job *there)
+static bool admit_saga(struct exec *x, const struct exec_board *b, const struct kv_job *j, bool *is_there,
+                       struct kv_arena *arena, struct kv_job *there)
 {
     for (uint32_t i = 0; j->key.size > 0 && i < b->open_count + b->ended_count; i++) {
         if (!exec_job_load(x, i < b->open_count ? b->open[i] : b->ended[i - b->open_count], arena, there)) return false;
         if (there->kind != KV_JOB_SAGA || !kv_slice_eq(there->key, j->key)) continue;
         *is_there = true;
-        return kv_slice_eq(there->saga, j->saga) || exec_deny(x, KV_KEY_REUSED, "saga %" PRIu64 " has that key, and other steps", there->id);
+        return kv_slice_eq(there->saga, j->saga) ||
+               exec_deny(x, KV_KEY_REUSED, "saga %" PRIu64 " has that key, and other steps", there->id);
     }
     return b->open_count < KV_SAGAS_OPEN_MAX ||
-           exec_deny(x, KV_CONDITION, "%u sagas and other jobs are open, the limit; next: kvctl saga list", b->open_count);
+           exec_deny(x, KV_CONDITION, "%u sagas and other jobs are open, the limit; next: kvctl saga list",
+                     b->open_count);
 }
 
 static void open_job(struct exec *x, const struct kv_slice *a, struct kv_arena *arena)
@@ -486,7 +490,8 @@ void exec_joblist(struct exec *x, const struct kv_slice *a, uint32_t n)
     uint32_t count = 0;
     if (listed == NULL) x->failed = KV_IO;
     for (uint32_t i = 0; listed != NULL && i < b.ended_count + b.open_count; i++) {
-        if (!exec_job_load(x, i < b.ended_count ? b.ended[i] : b.open[i - b.ended_count], &arena, &listed[count])) break;
+        uint64_t id = i < b.ended_count ? b.ended[i] : b.open[i - b.ended_count];
+        if (!exec_job_load(x, id, &arena, &listed[count])) break;
         count += (listed[count].kind == KV_JOB_SAGA) == (n > 0);
     }
     resp_put_array(x->reply, count);

@@ -15,8 +15,8 @@ fails() { # WHAT EXIT_CODE PATTERN COMMAND..
 txn() { lines "$@" | k txn; }
 
 expect "operations" '["OK","OK",70,"70",null]' \
-    "$(lines '# comment' 'if alice absent' 'put alice 100' 'put bob "two words" ttl 1h' 'incr alice -30' 'get alice' 'GET nobody' |
-        k txn -o json | jq -c .results)"
+    "$(lines '# comment' 'if alice absent' 'put alice 100' 'put bob "two words" ttl 1h' 'incr alice -30' \
+        'get alice' 'GET nobody' | k txn -o json | jq -c .results)"
 fails "a failed condition" 4 'stdin:2: the condition' txn 'if bob exists' 'if alice > 70' 'del alice'
 fails "a failed operation" 4 'stdin:2: ERR value is not an integer' txn 'incr alice 1' 'incr bob 1'
 fails "a malformed line" 2 'stdin:3: frobnicate is not' txn 'del alice' '' 'frobnicate x'
@@ -28,8 +28,9 @@ seq 20001 | sed 's/.*/put k& v/' >"$T/many"
 fails "too many keys" 2 'exceeds the limit of 20000' k txn "$T/many"
 expect "none of these applied anything" "70 0" "$(txn 'get alice' 'EXISTS k1' | xargs)"
 expect "a receipt" '[2,["commit","lock"]]' \
-    "$(lines 'incr alice 0' 'incr carol 0' | k txn --receipt -o json | jq -c '.receipt | [.participants, (.phases_us | keys)]')"
-lines 'incr {a}1' 'incr {a}2' | k txn --receipt 2>&1 | grep -q '1 participant.*one log entry' || die "a receipt of one entry"
+    "$(lines 'incr alice 0' 'incr carol 0' | k txn --receipt -o json |
+        jq -c '.receipt | [.participants, (.phases_us | keys)]')"
+lines 'incr {a}1' 'incr {a}2' | k txn --receipt 2>&1 | grep -q '1 participant.*one log entry' || die "one entry"
 
 for _ in 1 2; do
     expect "incr under a key" 75 "$(k incr alice 5 --idempotency-key i1)"
@@ -62,7 +63,7 @@ for racer in $racers; do wait "$racer" || die "a contended transfer"; done
 expect "the total" 0 "$(seq 0 9 | sed 's/^/get hot/' | k txn | awk '{ sum += $1 } END { print sum }')"
 
 stock() { echo "$(k get seats:LH400 --keyspace flights) $(k get rooms:plaza --keyspace hotels) $(k get balance:ada)"; }
-{ k put seats:LH400 5 --keyspace flights && k put rooms:plaza 5 --keyspace hotels && k put balance:ada 1000; } >/dev/null
+k put seats:LH400 5 --keyspace flights && k put rooms:plaza 5 --keyspace hotels && k put balance:ada 1000
 for _ in 1 2; do
     expect "a booking" "done" "$(k saga run docs/examples/booking.saga --idempotency-key b1 -o json | jq -r .state)"
 done
@@ -77,11 +78,16 @@ fails "a retry" 4 'are compensated' k saga retry "$id"
 expect "compensated once" 0 "$(k get s)"
 fails "a second retry" 4 'not stuck' k saga retry "$id"
 fails "another saga under the key" 2 'other steps' k saga run "$T/stuck" --idempotency-key b1
+lines 'put x 1' >"$T/one"
 saga() { lines "$@" | k saga run -; }
 fails "an unknown keyspace" 3 'stdin:3: there is no keyspace' saga 'step a' 'incr s' 'step b in none' 'incr s'
 fails "an empty step" 2 'stdin:1: no condition' saga 'step a' 'step b' 'incr s'
 k keyspace create listed --partition list:eu=de >/dev/null || die "create"
 fails "a key without a place" 2 'step b: label' saga 'step a' 'incr s' 'step b in listed' 'incr fr/x'
+k keyspace create loose --partition hash:1 --mode ap >/dev/null || die "create"
+fails "a step in an AP keyspace" 2 'step b: an AP keyspace' saga 'step a' 'incr s' 'step b in loose' 'put x 1'
+fails "a transaction there" 2 'AP keyspace' k txn "$T/one" --keyspace loose
+fails "an idempotency key there" 2 'AP keyspace' k put x 1 --keyspace loose --idempotency-key i5
 expect "no step of these ran" 0 "$(k get s)"
 expect "job list leaves sagas out" "" "$(k job list -o json | jq 'select(.kind == "saga")')"
 expect "no lock is left" "" "$(k txn list -o json)"

@@ -28,7 +28,8 @@ static int decode(struct kvctl *k, struct kv_slice bytes, struct kv_arena *arena
     return EXIT_INTERNAL;
 }
 
-int jobs_call(struct kvctl *k, enum kv_op op, const struct kv_slice *args, uint32_t count, struct kv_arena *arena, struct kv_job *out)
+int jobs_call(struct kvctl *k, enum kv_op op, const struct kv_slice *args, uint32_t count, struct kv_arena *arena,
+              struct kv_job *out)
 {
     struct kv_result r;
     int code = kvctl_open(k);

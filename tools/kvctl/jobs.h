@@ -11,6 +11,7 @@ int jobs_wait(struct kvctl *k, uint64_t id, struct kv_arena *arena, struct kv_jo
 /* The job of that kind on a keyspace or a node (drop, alter, drain) that is open or ended last; id 0: none. */
 int jobs_find(struct kvctl *k, enum kv_job_kind kind, uint32_t number, struct kv_arena *arena, struct kv_job *out);
 /* Any operation whose reply is a job. */
-int jobs_call(struct kvctl *k, enum kv_op op, const struct kv_slice *args, uint32_t count, struct kv_arena *arena, struct kv_job *out);
+int jobs_call(struct kvctl *k, enum kv_op op, const struct kv_slice *args, uint32_t count, struct kv_arena *arena,
+              struct kv_job *out);
 int jobs_print(struct kvctl *k, const struct kv_job *j); /* one, as `job show` does */
 #endif
