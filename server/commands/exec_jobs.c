@@ -371,7 +371,7 @@ static bool advance_saga(struct exec *x, struct kv_job *j, const struct kv_job *
 /* A step says how far it is, or how it ended; whether it runs, pauses or is to be cancelled is not its runner's to say. */
 static void step(struct exec *x, const struct kv_slice *a, struct kv_arena *arena)
 {
-    struct exec_board b;
+    struct exec_board b = {0};
     struct kv_job j = {.id = 0}, s;
     if (a[1].size > JOB_BYTES_MAX || kv_job_decode(a[1], arena, &s) != KV_OK) {
         exec_deny(x, KV_BAD_ARGUMENT, "the step does not parse");
@@ -453,7 +453,7 @@ static bool cancel_job(struct exec *x, struct exec_board *b, struct kv_job *j)
 
 static void set(struct exec *x, const struct kv_slice *a, struct kv_arena *arena)
 {
-    struct exec_board b;
+    struct exec_board b = {0};
     struct kv_job j;
     bool pauses = kv_slice_eq(a[1], kv_str("pause")), resumes = kv_slice_eq(a[1], kv_str("resume"));
     if (!pauses && !resumes && !kv_slice_eq(a[1], kv_str("cancel"))) {

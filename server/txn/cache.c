@@ -17,7 +17,7 @@ static int digest_order(const void *a, const void *b)
 
 static bool index_digests(struct txn_cache *c)
 {
-    if (c->digest_count == c->plan->key_count) return c->digests != NULL;
+    if (c->plan->key_count == 0 || c->digest_count == c->plan->key_count) return c->digests != NULL;
     struct key_digest *digests = realloc(c->digests, c->plan->key_count * sizeof *digests);
     if (digests == NULL) return false;
     for (uint32_t i = 0; i < c->plan->key_count; i++) {
