@@ -217,5 +217,6 @@ uint32_t kv_database_number(struct kv_slice name)
 {
     uint64_t number;
     if (name.size < 3 || memcmp(name.data, "db", 2) != 0) return 0;
-    return kv_parse_u64(kv_slice(name.data + 2, name.size - 2), &number) && number <= KV_DATABASE_MAX ? (uint32_t)number : 0;
+    if (!kv_parse_u64(kv_slice(name.data + 2, name.size - 2), &number)) return 0;
+    return number <= KV_DATABASE_MAX ? (uint32_t)number : 0;
 }

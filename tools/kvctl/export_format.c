@@ -122,7 +122,8 @@ void export_format_collection(const struct export_format *f, const struct collec
     tsv_row(f, &(struct output_row){.key = row->key, .value = row->items, .expire_ms = row->expire_ms}, wall_ms, out);
     if (out->failed) return;
     out->size -= strlen("\n");
-    kv_buf_printf(out, "%s\t%.*s\n", row->expire_ms == 0 ? "\t" : "", (int)row->type.size, (const char *)row->type.data);
+    kv_buf_printf(out, "%s\t%.*s\n", row->expire_ms == 0 ? "\t" : "", (int)row->type.size,
+                  (const char *)row->type.data);
 }
 
 void export_format_row(const struct export_format *f, const struct output_row *row, uint64_t wall_ms,
