@@ -191,7 +191,7 @@ enum kv_err resp_next(struct kv_slice *in, size_t bulk_bytes_max, struct resp_va
 }
 
 /* "<type><number>\r\n" into `p`, which has room for NUMBER_BYTES_MAX + 3. */
-static size_t resp_header(uint8_t *p, int type, int64_t number)
+static size_t resp_header(uint8_t *p, enum resp_type type, int64_t number)
 {
     char digits[21];
     size_t size = kv_format_i64(number, digits);
@@ -332,7 +332,7 @@ void resp_insert_header(struct kv_buf *b, size_t at, enum resp_shape shape, size
     assert(count <= RESP_COUNT_MAX / 2);
     uint8_t header[NUMBER_BYTES_MAX + 4] = {shape == RESP_SHAPE_PAIRED_MAP ? RESP_MAP : RESP_ARRAY};
     size_t size = shape == RESP_SHAPE_ARRAY ? resp_header(header, RESP_ARRAY, (int64_t)count)
-                                            : 1 + resp_header(header + 1, '+', (int64_t)count);
+                                            : 1 + resp_header(header + 1, (enum resp_type)'+', (int64_t)count);
     resp_insert(b, at, header, size);
 }
 

@@ -506,6 +506,8 @@ static void generate(struct command *c, uint64_t *random)
         if (!is_key && is_lifetime(info->name, i + 1, before) && kv_parse_i64(word, &number) &&
             number > 0 && number < 10000)
             word = kv_str("100000");
+        if (strcmp(before, "DB") == 0 && kv_parse_i64(word, &number) && number > 0)
+            word = kv_str("16"); /* only Redis copies to another database */
         command_word(c, word);
         before = is_option ? option : "";
     }

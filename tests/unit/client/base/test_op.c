@@ -24,7 +24,7 @@ START_TEST(every_name_is_found_in_any_case)
         char name[32] = {0};
         size_t size = strlen(rows[i].name);
         for (size_t k = 0; k < size; k++) {
-            int c = rows[i].name[k];
+            int c = (unsigned char)rows[i].name[k];
             name[k] = (char)(k % 2 == 0 ? tolower(c) : c);
         }
         ck_assert_int_eq(kv_op_find(kv_str(name)), rows[i].op);
