@@ -25,7 +25,7 @@ static struct group *leader_of(struct worker *w, struct kv_slice key)
 {
     const struct partition *p = request_partition(w, key);
     struct group *g = p == NULL ? NULL : group_of(p);
-    if (g == NULL || g->id == KV_PARTITION_SYSTEM || !group_is_running(g) || !group_leads(g)) return NULL;
+    if (g == NULL || !group_is_running(g) || !group_leads(g)) return NULL;
     return group_has_caught_up(g) && !merge_holds(g, KV_OP_KVEXPIRE) ? g : NULL;
 }
 

@@ -57,6 +57,24 @@ START_TEST(expired_keys_leave_every_replica_without_being_read)
 }
 END_TEST
 
+/* One that stayed would be found again by every pass. */
+START_TEST(an_expired_row_of_partition_0_is_removed_too)
+{
+    start((struct cluster_options){.nodes = 3});
+    struct store *store = cluster_worker(cluster, 1)->store;
+    struct request *r = request_make(cluster_worker(cluster, 1));
+    const struct kv_slice args[] = {kv_str("brief"), kv_str("v"), kv_str("PX"), kv_str("1000")};
+    r->body = (struct kv_request){.op = KV_OP_SET, .args = args, .arg_count = 4, .keyspace = KV_KEYSPACE_SYSTEM};
+    r->internal = true;
+    r->done = keep_answer;
+    r->owner = &last;
+    request_start(r);
+    RUN_UNTIL(store_tally(store, KV_PARTITION_SYSTEM).expiring == 1)
+    RUN_UNTIL(store_tally(store, KV_PARTITION_SYSTEM).expiring == 0)
+    finish();
+}
+END_TEST
+
 START_TEST(an_expiry_entry_spares_live_keys)
 {
     start((struct cluster_options){.nodes = 3});
@@ -118,5 +136,6 @@ START_TEST(rare_page_faults_do_not_slow_all_reads_down)
 }
 END_TEST
 
-UNIT_MAIN("upkeep", expired_keys_leave_every_replica_without_being_read, an_expiry_entry_spares_live_keys,
-          rare_page_faults_do_not_slow_all_reads_down, cold_rows_are_fetched_off_the_loop_for_reads_and_for_apply)
+UNIT_MAIN("upkeep", an_expired_row_of_partition_0_is_removed_too, expired_keys_leave_every_replica_without_being_read,
+          an_expiry_entry_spares_live_keys, rare_page_faults_do_not_slow_all_reads_down,
+          cold_rows_are_fetched_off_the_loop_for_reads_and_for_apply)
