@@ -25,8 +25,8 @@ void ap_message_parts(const struct ap_message *m, uint8_t header[AP_MESSAGE_HEAD
 bool ap_message_read(struct kv_slice bytes, struct ap_message *out)
 {
     if (bytes.size < AP_MESSAGE_HEADER_BYTES || bytes.data[0] >= AP_KINDS) return false;
-    struct kv_wire_cursor c = kv_wire_cursor(bytes);
-    const uint8_t *header = kv_wire_bytes_get(&c, AP_MESSAGE_HEADER_BYTES).data;
+    const uint8_t *header = bytes.data;
+    struct kv_wire_cursor c = {header + AP_MESSAGE_HEADER_BYTES, header + bytes.size, false};
     *out = (struct ap_message){.kind = (enum ap_kind)header[0],
                                .status = (enum kv_err)header[1],
                                .flag = header[2] != 0,
@@ -52,8 +52,8 @@ void ap_pair_put(struct kv_buf *out, struct kv_slice key, struct kv_slice value)
 bool ap_pair_next(struct kv_slice *pairs, struct kv_slice *key, struct kv_slice *value)
 {
     if (pairs->size < PAIR_HEADER_BYTES) return false;
-    struct kv_wire_cursor c = kv_wire_cursor(*pairs);
-    const uint8_t *header = kv_wire_bytes_get(&c, PAIR_HEADER_BYTES).data;
+    const uint8_t *header = pairs->data;
+    struct kv_wire_cursor c = {header + PAIR_HEADER_BYTES, header + pairs->size, false};
     *key = kv_wire_bytes_get(&c, le16_get(header));
     *value = kv_wire_bytes_get(&c, le32_get(header + 2));
     if (c.failed || key->size > KV_KEY_BYTES_MAX) return false;

@@ -162,11 +162,14 @@ static void serve_compare(struct ap *ap, uint32_t node, const struct ap_message 
     kv_buf_free(&page.pairs);
 }
 
+/* A row that stays here goes back to the first member, which has deleted it. */
 static void serve_purge(struct ap *ap, struct ap_shard *s, const struct ap_message *m)
 {
-    for (struct kv_slice pairs = m->body, key, hash; ap_pair_next(&pairs, &key, &hash);)
-        if (hash.size == sizeof(uint64_t) && kv_range_has((struct kv_range){m->key, m->to}, key))
-            ap->stats.purged += ap_replica_delete(ap, s, key, le64_get(hash.data), true);
+    for (struct kv_slice pairs = m->body, key, hash; ap_pair_next(&pairs, &key, &hash);) {
+        if (hash.size != sizeof(uint64_t) || !kv_range_has((struct kv_range){m->key, m->to}, key)) return;
+        if (ap_replica_delete(ap, s, key, le64_get(hash.data), true)) ap->stats.purged++;
+        else s->due |= 1 & ap_shard_others(s);
+    }
 }
 
 static void send_stale(struct ap *ap, uint32_t node, const struct ap_message *m, struct kv_slice key)
