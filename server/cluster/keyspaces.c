@@ -170,7 +170,8 @@ static void recalled(void *w, const struct peer_directory *d)
 void keyspaces_recall(struct worker *w, struct kv_slice bytes)
 {
     struct kv_arena arena = {0};
-    if (!keyspaces_are_known(w)) (void)peer_batch_read(bytes, &arena, &(struct peer_reader){.context = w, .directory = recalled});
+    if (!keyspaces_are_known(w))
+        (void)peer_batch_read(bytes, &arena, &(struct peer_reader){.context = w, .directory = recalled});
     kv_arena_free(&arena);
 }
 

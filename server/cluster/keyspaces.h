@@ -15,7 +15,8 @@ enum kv_err keyspaces_read(struct worker *w, bool has_applied);
 struct peer_directory;
 void keyspaces_tell(struct worker *w, uint32_t node); /* node 0: all others; this node: its other workers */
 void keyspaces_learn(struct worker *w, const struct peer_directory *d);
-/* The list as bytes, and from them after a restart. Whatever the node knows or hears otherwise replaces a recalled list. */
+/* The list as bytes, and from them after a restart. Whatever the node knows or hears otherwise replaces a recalled
+ * list. */
 void keyspaces_encode(const struct worker *w, struct kv_buf *out);
 void keyspaces_recall(struct worker *w, struct kv_slice bytes);
 /* Its replica of partition 0 is whole and has applied something, or it was told. */

@@ -102,7 +102,8 @@ static bool check_quorum(struct exec *x, const struct kv_keyspace *k, const char
 {
     uint32_t count = kv_quorum_count(*quorum, k->replicas);
     if (count > k->replicas)
-        return exec_deny(x, KV_BAD_ARGUMENT, "--%s %u is outside 1..%u, the number of replicas; next: a smaller quorum, or more --replicas",
+        return exec_deny(x, KV_BAD_ARGUMENT,
+                         "--%s %u is outside 1..%u, the number of replicas; next: a smaller quorum, or more --replicas",
                          name, count, k->replicas);
     *quorum = (uint8_t)count;
     return true;
@@ -123,8 +124,10 @@ static bool check_alter(struct exec *x, const struct kv_keyspace *old, const str
         return exec_deny(x, KV_BAD_ARGUMENT, "'%.*s' is a %s keyspace and cannot become a %s one; next: create another, export and import",
                          SHOWN(old->name), kv_key_kind_text(old->kind), kv_key_kind_text(k->kind));
     if (old->mode != k->mode || (old->mode == KV_MODE_AP && (old->conflict != k->conflict || old->strict != k->strict)))
-        return exec_deny(x, KV_BAD_ARGUMENT, "mode, conflict rule and strictness of '%.*s' cannot change; next: create another, export and import",
-                         SHOWN(old->name));
+        return exec_deny(
+            x, KV_BAD_ARGUMENT,
+            "mode, conflict rule and strictness of '%.*s' cannot change; next: create another, export and import",
+            SHOWN(old->name));
     if (old->id != k->id) return exec_deny(x, KV_CONDITION, "'%.*s' is another keyspace by now; next: kvctl keyspace show it", SHOWN(old->name));
     if (k->replicas == 0) return exec_deny(x, KV_BAD_ARGUMENT, "a keyspace has at least one replica");
     if (!exec_nodes_in(x, k->zones, k->zone_count, &nodes)) return false;
@@ -199,7 +202,9 @@ static void alter(struct exec *x, const struct kv_slice *a, struct kv_arena *are
     struct kv_job j = {.kind = KV_JOB_ALTER, .keyspace = old.id, .name = old.name, .before = row, .unit = kv_str("partitions"), .reason = kv_str("asked for")};
     struct kv_buf now = {0}, then = {0};
     bool grows;
-    if (!check_alter(x, &old, &k) || !directory_check_quorums(x, &k) || !check_groups(x, &old, &k, arena, &grows) || !exec_board_load(x, &b) || !supersede(x, &b, old.id, arena)) return;
+    if (!check_alter(x, &old, &k) || !directory_check_quorums(x, &k) || !check_groups(x, &old, &k, arena, &grows) ||
+        !exec_board_load(x, &b) || !supersede(x, &b, old.id, arena))
+        return;
     struct kv_keyspace next = old;
     next.replicas = k.replicas;
     next.read_quorum = k.read_quorum;

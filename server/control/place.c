@@ -149,7 +149,8 @@ static bool is_ap_too_early(struct request *r)
 {
     struct kv_arena arena = {0};
     struct kv_keyspace k;
-    bool is_early = feature_level(r->w) < 2 && kv_keyspace_decode(r->body.args[1], &arena, &k) == KV_OK && k.mode == KV_MODE_AP;
+    bool is_early =
+        feature_level(r->w) < 2 && kv_keyspace_decode(r->body.args[1], &arena, &k) == KV_OK && k.mode == KV_MODE_AP;
     kv_arena_free(&arena);
     if (is_early) request_fail(r, KV_VERSION, FEATURE_REFUSAL);
     return is_early;

@@ -16,8 +16,8 @@
  *   c + 5   every hint that they made has been reported
  *
  * A node that holds a hint, has just started, or knows other descriptors than a peer, marks the round as unsettled,
- * which voids the confirmation. Every node must also have checkpointed past c, or the loss of its log would bring the old
- * row back. A node that is down stops the rounds until it is removed from the cluster. */
+ * which voids the confirmation. Every node must also have checkpointed past c, or the loss of its log would bring the
+ * old row back. A node that is down stops the rounds until it is removed from the cluster. */
 enum { STATUS_MS = 200, DESCRIBE_MS = 1000, ROUNDS_TO_PURGE = 5 };
 enum { ROUND, UNSETTLED_ROUND, SAVED_ROUND, DIGEST, HINTS, STATUS_FIELDS }; /* the body: a u64 each */
 

@@ -1,8 +1,8 @@
 #include "server/quorum/ap.h"
 
 /* A hint is a row in a shard of which this node is no member: one that a sloppy write left here, or that stayed behind
- * after a move. Hints lie in the table like other rows, so they take no memory. Their number is not stored. A scan counts
- * them after a start and when a shard changes, and writes behind its cursor keep the count exact. */
+ * after a move. Hints lie in the table like other rows, so they take no memory. Their number is not stored. A scan
+ * counts them after a start and when a shard changes, and writes behind its cursor keep the count exact. */
 enum { COUNT_ROWS_PER_TICK = 4096 };
 
 static void add(struct ap *ap, struct ap_shard *s, uint64_t rows, uint64_t bytes) /* modulo 2^64 */

@@ -2,9 +2,9 @@
 #define SERVER_QUORUM_LAYOUT_H
 #include "server/core/node.h"
 
-/* Who owns which keys of the AP keyspaces. A partition's Raft group decides its descriptor and holds no rows. The layout
- * has, for every key, the descriptor with the highest epoch that this node ever saw. Unlike the shard map it is durable
- * and never goes back, so a node serves from it without a leader and after a restart. */
+/* Who owns which keys of the AP keyspaces. A partition's Raft group decides its descriptor and holds no rows. The
+ * layout has, for every key, the descriptor with the highest epoch that this node ever saw. Unlike the shard map it is
+ * durable and never goes back, so a node serves from it without a leader and after a restart. */
 struct ap;
 
 struct ap_member { /* a node with a replica of the partition. Masks in a shard have bit i for members[i] */

@@ -9,7 +9,8 @@
  *   AP_PUT_ALL   the rows whose hashes it did not list
  *
  * The same pass is anti-entropy between owners, the copy to a learner, and hinted handoff: a node that is no member
- * deletes a page once all members have it. The first member also purges the tombstones that an earlier pass confirmed. */
+ * deletes a page once all members have it. The first member also purges the tombstones that an earlier pass
+ * confirmed. */
 enum { PAGE_ROWS = 1024, PAGE_BYTES = 256 << 10, PAGE_TIMEOUT_MS = 5000, REST_MS = 100 };
 
 struct ap_pass {

@@ -7,7 +7,8 @@
 #include "server/quorum/operation.h"
 
 /* A page of a scan is read from R nodes and merged key by key. It ends where the shortest answer ends, so that every
- * key in it has been read from all of them. Tombstones count towards its budget: a page may be empty and still go on. */
+ * key in it has been read from all of them. Tombstones count towards its budget: a page may be empty and still go
+ * on. */
 enum { ROWS_MAX = 4096, PAGE_BYTES_MAX = 1 << 20 };
 
 struct ap_scan *ap_scan_make(struct request *r)

@@ -46,9 +46,9 @@ void ap_sync_begin(struct ap *ap, struct ap_shard *s, bool was_complete, bool wa
     if (is_owner && !s->members[s->self].is_next && descriptor_is_joint(&s->descriptor)) s->due = ap_shard_others(s);
 }
 
-/* How many other owners must be done: a majority of all. In a strict keyspace they must also meet every write quorum, to
- * have its rows, and every read quorum, to turn away readers with an older epoch; but for that no owner is waited for
- * that the cluster takes for dead. */
+/* How many other owners must be done: a majority of all. In a strict keyspace they must also meet every write quorum,
+ * to have its rows, and every read quorum, to turn away readers with an older epoch; but for that no owner is waited
+ * for that the cluster takes for dead. */
 static uint32_t sources_needed(const struct ap *ap, const struct ap_shard *s, uint64_t now_ns)
 {
     const struct worker *w = ap->w;

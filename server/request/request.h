@@ -99,7 +99,8 @@ void request_to_leader(struct request *r); /* such a read that this replica cann
 struct partition *request_partition(const struct worker *w, struct kv_slice encoded);
 /* The same by user key. KV_TOO_BIG, KV_NOT_FOUND (a label nobody listed), KV_NO_LEADER: none is known. */
 enum kv_err request_partition_of(const struct worker *w, const struct kv_key_rule *rule, struct kv_slice key, struct partition **out);
-void request_refuse_key(struct request *r, const struct kv_key_rule *rule, enum kv_err err, struct kv_slice key); /* as above */
+void request_refuse_key(struct request *r, const struct kv_key_rule *rule, enum kv_err err,
+                        struct kv_slice key);           /* as above */
 void request_forward(struct request *r, uint32_t node); /* one that stands in no line, to that node or worker */
 void request_park(struct request *r, uint64_t delay_ns); /* waits for a leader inside its deadline */
 /* Its partition is not that of its keys any more, and nothing was done: routed anew by them, at once; a sender who named

@@ -306,8 +306,10 @@ static bool awaits_hints(struct request *r, uint32_t node)
         request_park(r, KV_MS(100));
         return true;
     }
-    snprintf(text, sizeof text, "node %u still holds %llu hints of AP keyspaces; next: kvctl status, and again when their owners have them",
-             node, (unsigned long long)hints);
+    snprintf(
+        text, sizeof text,
+        "node %u still holds %llu hints of AP keyspaces; next: kvctl status, and again when their owners have them",
+        node, (unsigned long long)hints);
     request_fail(r, KV_CONDITION, text);
     return true;
 }

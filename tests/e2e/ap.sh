@@ -33,7 +33,8 @@ create tags --partition hash:1 --conflict set
 
 expect "a write's receipt" '["ap",3,3,3,0]' "$(k lww put a 1 --write-quorum all --receipt -o json |
     jq -c '.receipt | [.mode, .replicas, .asked, .achieved, .hints]')"
-expect "a read's receipt" '["1",1]' "$(k lww get a --read-quorum one --receipt -o json | jq -c '[.value, .receipt.achieved]')"
+expect "a read's receipt" '["1",1]' "$(k lww get a --read-quorum one --receipt -o json |
+    jq -c '[.value, .receipt.achieved]')"
 expect "strings" "OK 1 2 OK 100 1 -1 2 OK 3 3 0" \
     "$(redis 4 lww 'MSET b 1 c 1 c 2' 'MGET b c' 'SET b 1 EX 100' 'TTL b' 'PERSIST b' 'TTL b' 'DEL b c b x' \
         'KV.QUORUM all 3' KV.QUORUM 'EXISTS b')"
@@ -113,11 +114,11 @@ k carts put de/cart both --context "$(jq -r .context "$T/cart")" >/dev/null || d
 expect "a context replaces what it saw" '["both","late"]' "$(k carts get de/cart -o json | jq -c .siblings)"
 
 # The hint is gone from the node that wrote it, so its next write must not claim to have seen the first.
-cluster partition "$owners" "$rest" >/dev/null || die "partition"
-until_ok 10 sees "$b" 1 || die "no split"
-k carts put de/again 1 --via "$b" >/dev/null && cluster heal >/dev/null && until_ok 30 kvctl repair carts || die "handoff"
-cluster partition "$owners" "$rest" >/dev/null || die "partition"
-until_ok 10 sees "$b" 1 || die "no split"
-k carts put de/again 2 --via "$b" >/dev/null && cluster heal >/dev/null && until_ok 30 kvctl repair carts || die "handoff"
+for value in 1 2; do
+    cluster partition "$owners" "$rest" >/dev/null || die "partition"
+    until_ok 10 sees "$b" 1 || die "no split"
+    k carts put de/again $value --via "$b" >/dev/null || die "put"
+    cluster heal >/dev/null && until_ok 30 kvctl repair carts || die "handoff"
+done
 expect "writes before and after a handoff" '["2","1"]' "$(k carts get de/again -o json | jq -c .siblings)"
 kvctl status | grep -q 'HINTS.*LAST REPAIR' || die "status has no table of hints"

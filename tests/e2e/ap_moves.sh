@@ -7,7 +7,9 @@ export KVD_COORDINATOR_SETTLE=500ms KVD_AP_REPAIR=1s
 cluster up --nodes 5 --base-port "$P" >/dev/null || die "up"
 k() { kvctl --timeout 60s "$@" >/dev/null || die "$*"; }
 total() { for node in 1 2 3 4; do kvctl node show $node; done | jq -s "map(.ap.$1) | add"; }
-owners() { kvctl keyspace show rows -o json | jq -r '[.. | objects | select(has("nodes"))][0] | .id, .nodes[]' | paste -sd ' '; }
+owners() { # the id of the first partition, then its nodes
+    kvctl keyspace show rows -o json | jq -r '[.. | objects | select(has("nodes"))][0] | .id, .nodes[]' | paste -sd ' '
+}
 same_rows() { # WHEN: a single replica answers each page
     kvctl --timeout 20s --keyspace rows export - --read-quorum 1 -q | cmp - "$T/rows.tsv" || die "rows differ $1"
     echo "ok: all rows $1"

@@ -95,11 +95,15 @@ static int wanted_of(struct kvctl *k, const struct args *a, const char *name, st
     }
     if (!txn_retention_parse(k, a, s)) return EXIT_USAGE;
     if (args_get(a, "mode") != NULL || args_get(a, "conflict") != NULL || args_get(a, "strict") != NULL) {
-        kvctl_say(k, "mode, conflict rule and strictness of %s cannot change; next: create another keyspace, export and import", name);
+        kvctl_say(
+            k,
+            "mode, conflict rule and strictness of %s cannot change; next: create another keyspace, export and import",
+            name);
         return EXIT_USAGE;
     }
     char why[SPEC_WHY_BYTES];
-    struct spec_words quorums = {.read_quorum = args_get(a, "read-quorum"), .write_quorum = args_get(a, "write-quorum")};
+    struct spec_words quorums = {.read_quorum = args_get(a, "read-quorum"),
+                                 .write_quorum = args_get(a, "write-quorum")};
     if (!spec_quorums(&quorums, s, why)) return kvctl_usage(k, "%s", why);
     return replicas_of(k, args_get(a, "replicas"), s) && zones_of(k, args_get(a, "zones"), s) && group_of(k, args_get(a, "group"), arena, s) ? EXIT_OK : EXIT_USAGE;
 }
@@ -117,7 +121,8 @@ int keyspace_alter_run(struct kvctl *k, const struct args *a, const char *const 
     static const char *const ap_options[] = {"read-quorum", "write-quorum", "mode", "conflict", "strict"};
     for (size_t i = 0; i < sizeof ap_options / sizeof ap_options[0]; i++) is_job |= args_get(a, ap_options[i]) != NULL;
     if (!is_job && args_get(a, "feed") == NULL)
-        return kvctl_usage(k, "needs what is to change: --replicas N, --zones A,B, --read-quorum R, --write-quorum W, --feed RETENTION, --idempotency-retention TIME or --group NAME=LABEL|LABEL");
+        return kvctl_usage(k, "needs what is to change: --replicas N, --zones A,B, --read-quorum R, --write-quorum W, "
+                              "--feed RETENTION, --idempotency-retention TIME or --group NAME=LABEL|LABEL");
     int code = kvctl_open(k);
     if (code == EXIT_OK) code = wanted_of(k, a, words[0], &arena, &s);
     if (code == EXIT_OK && args_get(a, "feed") != NULL) code = feed_alter(k, a, &s, !is_job);

@@ -78,11 +78,13 @@ static void line_of(struct output_table *t, const struct kv_keyspace *k)
     else output_table_cell(t, "%u", k->replicas);
     char ap[64] = "";
     if (k->mode == KV_MODE_AP)
-        snprintf(ap, sizeof ap, "ap, %s, R=%u W=%u, %s%s", kv_conflict_text(k->conflict), k->read_quorum, k->write_quorum,
-                 k->strict ? "strict" : "sloppy", k->kind == KV_KEY_LIST ? "; " : "");
+        snprintf(ap, sizeof ap, "ap, %s, R=%u W=%u, %s%s", kv_conflict_text(k->conflict), k->read_quorum,
+                 k->write_quorum, k->strict ? "strict" : "sloppy", k->kind == KV_KEY_LIST ? "; " : "");
     if (k->kind != KV_KEY_LIST) output_table_cell(t, "%s", ap);
     else if (k->default_group.size == 0) output_table_cell(t, "%sunlisted labels are refused", ap);
-    else output_table_cell(t, "%sunlisted labels: %.*s", ap, (int)k->default_group.size, (const char *)k->default_group.data);
+    else
+        output_table_cell(t, "%sunlisted labels: %.*s", ap, (int)k->default_group.size,
+                          (const char *)k->default_group.data);
 }
 
 static void table_begin(struct output_table *t)

@@ -154,7 +154,8 @@ static bool partition_parse(const char *text, struct kv_arena *arena, struct kv_
 static bool quorum_parse(const char *option, const char *text, uint8_t *out, char why[SPEC_WHY_BYTES])
 {
     if (text == NULL || kv_quorum_parse(kv_str(text), out)) return true;
-    snprintf(why, SPEC_WHY_BYTES, "%s %.60s: not one, quorum, all or a number from 1 to the keyspace's replicas", option, text);
+    snprintf(why, SPEC_WHY_BYTES, "%s %.60s: not one, quorum, all or a number from 1 to the keyspace's replicas",
+             option, text);
     return false;
 }
 
@@ -163,7 +164,8 @@ bool spec_quorums(const struct spec_words *w, struct kv_keyspace *k, char why[SP
     if (k->mode == KV_MODE_AP)
         return quorum_parse("--read-quorum", w->read_quorum, &k->read_quorum, why) &&
                quorum_parse("--write-quorum", w->write_quorum, &k->write_quorum, why);
-    snprintf(why, SPEC_WHY_BYTES, "quorums, --conflict and --strict are for AP keyspaces; next: create one with --mode ap");
+    snprintf(why, SPEC_WHY_BYTES,
+             "quorums, --conflict and --strict are for AP keyspaces; next: create one with --mode ap");
     return w->read_quorum == NULL && w->write_quorum == NULL && w->conflict == NULL && !w->strict;
 }
 
