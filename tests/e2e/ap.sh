@@ -35,9 +35,9 @@ expect "a write's receipt" '["ap",3,3,3,0]' "$(k lww put a 1 --write-quorum all 
     jq -c '.receipt | [.mode, .replicas, .asked, .achieved, .hints]')"
 expect "a read's receipt" '["1",1]' "$(k lww get a --read-quorum one --receipt -o json |
     jq -c '[.value, .receipt.achieved]')"
-expect "strings" "OK 1 2 OK 100 1 -1 2 OK 3 3 0" \
-    "$(redis 4 lww 'MSET b 1 c 1 c 2' 'MGET b c' 'SET b 1 EX 100' 'TTL b' 'PERSIST b' 'TTL b' 'DEL b c b x' \
-        'KV.QUORUM all 3' KV.QUORUM 'EXISTS b')"
+expect "strings" "OK 1 2 OK 9000000000 1 -1 2 OK 3 3 0" \
+    "$(redis 4 lww 'MSET b 1 c 1 c 2' 'MGET b c' 'SET b 1 EXAT 9000000000' 'EXPIRETIME b' 'PERSIST b' 'TTL b' \
+        'DEL b c b x' 'KV.QUORUM all 3' KV.QUORUM 'EXISTS b')"
 expect "a pipeline keeps its order" 200 "$({ echo 'SELECT carts' && seq 200 | sed 's|^|SET de/p |'; } |
     redis-cli -h 127.0.0.5 -p "$P" --pipe >/dev/null && redis 1 carts 'GET de/p')"
 k lww put brief v --ttl 50ms >/dev/null
