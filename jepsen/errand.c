@@ -93,7 +93,8 @@ static bool ask_unite(struct errand *e)
     for (uint32_t i = 0; i < map->partition_count; i++)
         for (uint32_t k = 0; k < map->partition_count && count < PAIRS_MAX; k++) {
             const struct kv_partition_info *l = &map->partitions[i], *r = &map->partitions[k];
-            if (l->keyspace == keyspace_of(e) && r->keyspace == l->keyspace && kv_slice_eq(l->to, r->from) && have_same_nodes(l, r))
+            if (l->keyspace == keyspace_of(e) && r->keyspace == l->keyspace && kv_slice_eq(l->to, r->from) &&
+                have_same_nodes(l, r))
                 rights[count++] = r;
         }
     if (count == 0) {

@@ -126,7 +126,8 @@ bool run_kvctl(const struct run *r, const char *const words[], char *out, size_t
     enum { OPTIONS = 8, WORDS_MAX = 16 };
     char program[NODES_PATH_BYTES + 8], address[32], key[NODES_PATH_BYTES + 16];
     snprintf(program, sizeof program, "%s/kvctl", r->options.build);
-    snprintf(address, sizeof address, "127.0.0.%u:%d", 1 + (uint32_t)(r->options.seed % r->nodes.count), NODES_NATIVE_PORT);
+    snprintf(address, sizeof address, "127.0.0.%u:%d", 1 + (uint32_t)(r->options.seed % r->nodes.count),
+             NODES_NATIVE_PORT);
     snprintf(key, sizeof key, "%s/client.key", r->options.dir);
     const char *argv[OPTIONS + WORDS_MAX + 1] = {program, "--addr", address, "--key", key, "-q", "-o", "json"};
     for (size_t i = 0; i < WORDS_MAX && words[i] != NULL; i++) argv[OPTIONS + i] = words[i];

@@ -275,7 +275,8 @@ bool op_only_reads(const struct op *op)
 {
     bool reads = op->f == HISTORY_READ || op->f == HISTORY_TXN;
     for (const struct step *s = op->steps; s < op->steps + op->step_count; s++)
-        reads = reads && (s->kind == STEP_GET || s->kind == STEP_SMEMBERS || s->kind == STEP_SIBLINGS || s->kind == STEP_LRANGE);
+        reads = reads && (s->kind == STEP_GET || s->kind == STEP_SMEMBERS || s->kind == STEP_SIBLINGS ||
+                          s->kind == STEP_LRANGE);
     return reads;
 }
 

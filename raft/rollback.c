@@ -2,7 +2,7 @@
  *
  * (1) Its log has regressed: it lacks entries that it acknowledged to this leader, which never sends them again. A
  *     heartbeat's commit index is at most what the follower acknowledged, so the follower can tell.
- * (2) It helped to elect a leader that lacks committed entries. Replicas that hold those have diverged from that leader.
+ * (2) It helped to elect a leader that lacks committed entries. Replicas that hold those have diverged from it.
  *     They ignore it for its term and refuse it their vote for a while, so the history of a majority prevails.
  * (3) It may vote twice in a term, and two leaders of one term would write different entries that look alike. So an
  *     election whose voters include one that has heard no leader since its start skips a random number of terms. */

@@ -26,7 +26,8 @@ expect "no acknowledged write is lost" 40 "$(kvctl --timeout 20s export - --pref
 cluster kill 1 >/dev/null && cluster wipe 2 3 >/dev/null || die "wipe"
 start_with_flag 2
 start_with_flag 3
-until_ok 30 "$B/kvctl" --addr "127.0.0.2:$N" --key "$T/c/client.key" put other history || die "no new cluster is founded"
+until_ok 30 "$B/kvctl" --addr "127.0.0.2:$N" --key "$T/c/client.key" put other history ||
+    die "no new cluster is founded"
 start_with_flag 1
 until_ok 20 logs 1 'founded this cluster a second time' || die "node 1 does not refuse the second cluster"
 cluster kill 1 >/dev/null || die "kill"

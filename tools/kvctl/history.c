@@ -68,7 +68,8 @@ int history_check_run(struct kvctl *k, const struct args *a, const char *const *
     uint64_t deadline_ns = (uint64_t)CHECK_SECONDS_DEFAULT * 1000000000u;
     struct check_options o = {.stop = deadline_passed, .stop_arg = &deadline_ns};
     if (model != NULL && !check_model_find(model, &o.model))
-        return kvctl_usage(k, "--model %.40s: not register, counter, set, list, bank, queue, eventual or quorum", model);
+        return kvctl_usage(k, "--model %.40s: not register, counter, set, list, bank, queue, eventual or quorum",
+                           model);
     if (limit != NULL && !limit_parse(limit, &deadline_ns))
         return kvctl_usage(k, "--limit %.40s: not a duration, as 60s", limit);
     if (__builtin_add_overflow(deadline_ns, now_ns(), &deadline_ns)) deadline_ns = UINT64_MAX;

@@ -120,7 +120,8 @@ static void remark_cell(struct output_table *t, json_t *status)
     unsigned long long rolled_back = nodes_number(status, "replicas_rolled_back");
     if (stalled != NULL && strcmp(stalled, "none") != 0)
         snprintf(stall, sizeof stall, "disk stalled (%s), gives up leadership ", stalled);
-    if (rolled_back > 0) snprintf(rollback, sizeof rollback, "data was rolled back, %llu replicas replaced ", rolled_back);
+    if (rolled_back > 0)
+        snprintf(rollback, sizeof rollback, "data was rolled back, %llu replicas replaced ", rolled_back);
     output_table_cell(t, "%s%s%s%s", json_is_true(json_object_get(status, "full")) ? "disk full " : "", stall, rollback,
                       json_is_true(json_object_get(status, "clock_alarm")) ? "clock is off" : "");
 }
