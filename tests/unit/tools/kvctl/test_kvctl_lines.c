@@ -1,6 +1,7 @@
 /* Rows outside: JSON and TSV written by kvctl, read back by it, and held against the schema that
  * docs/kvctl.md prints. */
 #include "tests/unit/unit.h"
+#include "tools/kvctl/collection_import.c"
 #include "tools/kvctl/journey.c"
 #include "tools/kvctl/lines.c"
 #include "tools/kvctl/lines_parse.c"
