@@ -119,7 +119,10 @@ struct need need_of(const struct kv_request *q)
         cluster.keyspace = keyspace_of_key(q);
         cluster.audit = AUDIT_ALWAYS;
         return cluster;
-    case RULE_ADMIN_READ: return cluster;
+    case RULE_ADMIN_READ:
+        if (q->op == KV_OP_KVBACKUP && q->arg_count > 1 && kv_slice_eq(q->args[1], kv_str("PIN")))
+            cluster.audit = AUDIT_SAMPLED;
+        return cluster;
     case RULE_ADMIN_WRITE: cluster.audit = AUDIT_ALWAYS; return cluster;
     case RULE_DEFAULT: break;
     }

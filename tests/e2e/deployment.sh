@@ -73,3 +73,4 @@ until_ok 30 advertises 4 fd00::4 || die "no node 4: $(alice node list)"
 expect "it knows the users" paid \
     "$(on db3 redis-cli -p 7400 -h db4 --no-auth-warning --user shop -a secret GET order:1)"
 grep -q 'audit user=alice .*action="KSTOKEN' "$T"/db*.log || die "the audit log does not name alice"
+grep -q 'audit user=alice .*action="KVBACKUP 0 PIN' "$T/db3.log" || die "the audit log lacks the backup"
