@@ -1,5 +1,6 @@
 #include "server/gateway/blocking.h"
 
+#include <assert.h>
 #include <stdlib.h>
 
 #include "client/base/hash.h"
@@ -159,6 +160,7 @@ static bool blocking_make(struct worker *w)
 
 bool blocked_begin(struct blocked *b, uint32_t keyspace, const struct kv_keys *keys)
 {
+    assert(b->link_count == 0);
     b->links = blocking_make(b->w) ? calloc(keys->count, sizeof *b->links) : NULL;
     if (b->links == NULL) return false;
     for (; b->link_count < keys->count; b->link_count++) {
