@@ -26,6 +26,7 @@ bool ap_message_read(struct kv_slice bytes, struct ap_message *out)
 {
     if (bytes.size < AP_MESSAGE_HEADER_BYTES || bytes.data[0] >= AP_KINDS) return false;
     const uint8_t *header = bytes.data;
+    assert(header != NULL);
     struct kv_wire_cursor c = {header + AP_MESSAGE_HEADER_BYTES, header + bytes.size, false};
     *out = (struct ap_message){.kind = (enum ap_kind)header[0],
                                .status = (enum kv_err)header[1],
@@ -53,6 +54,7 @@ bool ap_pair_next(struct kv_slice *pairs, struct kv_slice *key, struct kv_slice 
 {
     if (pairs->size < PAIR_HEADER_BYTES) return false;
     const uint8_t *header = pairs->data;
+    assert(header != NULL);
     struct kv_wire_cursor c = {header + PAIR_HEADER_BYTES, header + pairs->size, false};
     *key = kv_wire_bytes_get(&c, le16_get(header));
     *value = kv_wire_bytes_get(&c, le32_get(header + 2));

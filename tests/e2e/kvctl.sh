@@ -200,6 +200,8 @@ for i in $(seq 16); do # a connection each: one pipeline gets only a share of th
     redis-cli -p "$P" set "k$i" v >/dev/null 2>&1 & # waits for a leader
     started="$started $!"
 done
+all_wait() { redis-cli -p "$P" info clients | grep -q '^blocked_clients:16'; }
+until_ok 20 all_wait || die "the writes do not wait: $(redis-cli -p "$P" info clients)"
 full() { two --timeout 200ms put k v 2>"$T/err"; [ $? = 8 ]; }
 until_ok 5 full || die "a full queue is not told: $(cat "$T/err")"
 echo "ok: throttled is 8"

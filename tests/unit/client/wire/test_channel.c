@@ -240,7 +240,7 @@ START_TEST(an_acceptor_refuses_by_name)
         {KV_AUTH, KV_AUTH, "unknown key", "refused by the peer: unknown key"},
         {KV_WRONG_CLUSTER, KV_WRONG_CLUSTER, "we are \"b\"", "refused by the peer: we are \"b\""},
         {KV_VERSION, KV_VERSION, "speak 2\r\n\x1B[31m", "refused by the peer: speak 2???[31m"},
-        {KV_DENIED, KV_AUTH, NULL, "refused by the peer: the caller's role does not allow it"},
+        {KV_DENIED, KV_AUTH, NULL, "refused by the peer: permission denied"},
     };
     for (size_t i = 0; i < sizeof rows / sizeof rows[0]; i++) {
         both_open();

@@ -143,7 +143,7 @@ START_TEST(an_option_is_not_mixed_with_another_cluster_of_the_environment)
     file_write("other.json", "{\"version\":1,\"client_key\":\"/o.key\",\"nodes\":[{\"host\":\"::1\",\"native\":9}]}");
     path_of(other, "other.json");
     ck_assert(find((struct target_hints){.cluster = other, .env_addr = "127.0.0.7:1", .env_key = "/e"}));
-    ck_assert_str_eq(target.addresses, "::1:9");
+    ck_assert_str_eq(target.addresses, "[::1]:9");
     ck_assert_str_eq(target.key_file, "/o.key");
     ck_assert(find((struct target_hints){.addr = "127.0.0.8:1", .key = "/k", .env_cluster = "/nowhere.json"}));
     ck_assert_str_eq(target.addresses, "127.0.0.8:1");
