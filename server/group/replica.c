@@ -51,7 +51,11 @@ static bool replica_leads(const struct replica *replica)
 
 static uint32_t replica_leader(const struct replica *replica)
 {
-    return group_leader_node(group(replica));
+    const struct group *g = group(replica);
+    if (g->leader != 0 || g->w->replicas->stall.state == STALL_NONE) return group_leader_node(g);
+    /* A candidate that cannot sync its vote learns of no leader by Raft, so the announced one serves. */
+    const struct partition *p = map_get(g->w, g->id);
+    return p == NULL || p->leader == g->w->node_id ? 0 : p->leader;
 }
 
 static uint64_t replica_term(const struct replica *replica)

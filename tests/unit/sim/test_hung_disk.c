@@ -1,4 +1,5 @@
 #include "server/admin/health.h"
+#include "server/group/rest.h"
 #include "tests/unit/sim/commands.h"
 
 static uint32_t groups_led(const struct worker *w)
@@ -55,6 +56,33 @@ START_TEST(a_leader_whose_log_hangs_hands_over_until_it_recovers)
 }
 END_TEST
 
+/* A candidate whose vote is never synced asks for no votes, and ignores the leader of the older term. */
+START_TEST(a_candidate_whose_log_hangs_still_forwards_writes)
+{
+    start((struct cluster_options){.nodes = 3});
+    struct worker *w = cluster_worker(cluster, 2);
+    struct group *g = NULL;
+    char key[16];
+    for (unsigned i = 0; g == NULL || group_leads(g); i++) {
+        snprintf(key, sizeof key, "key%u", i);
+        g = worker_group(w, map_slot(w, kv_slot(kv_str(key)))->id);
+    }
+    disk_sim_hang(cluster_disk(cluster, 2), true, true);
+    struct worker *other = cluster_worker(cluster, group_leader_node(g));
+    struct group *leader = worker_group(other, g->id);
+    rest_wake(leader);
+    ck_assert_int_eq(raft_transfer(leader->raft, g->replica, env_now_ns(other->env)), RAFT_OK);
+    group_touch(leader);
+    RUN_UNTIL(g->role == RAFT_CANDIDATE)
+    RUN_UNTIL(health_disk_stall(w) == STALL_LOG)
+    ask_args(2, KV_OP_SET, (struct kv_slice[]){kv_str(key), kv_str("1")}, 2);
+    ck_assert_int_eq(last.err, KV_OK);
+    disk_sim_hang(cluster_disk(cluster, 2), false, false);
+    settle();
+    finish();
+}
+END_TEST
+
 static void small_memtable(void *context, struct config *c)
 {
     (void)context;
@@ -89,4 +117,5 @@ START_TEST(a_paused_process_does_not_blame_its_disk)
 END_TEST
 
 UNIT_MAIN("hung disk", a_leader_whose_log_hangs_hands_over_until_it_recovers,
-          a_leader_whose_checkpoint_hangs_hands_over, a_paused_process_does_not_blame_its_disk)
+          a_candidate_whose_log_hangs_still_forwards_writes, a_leader_whose_checkpoint_hangs_hands_over,
+          a_paused_process_does_not_blame_its_disk)
