@@ -45,6 +45,7 @@ struct ap_shard { /* one descriptor, and this node's work on its range */
     uint64_t rest_ns, periodic_ns; /* no pass starts before; the next routine one */
     /* All members had every row that was here at that stamp, in that gossip round. 0: not known. */
     uint64_t confirmed_stamp, confirmed_round;
+    uint64_t purged_ns; /* when a tombstone was last purged here; 0: never */
 };
 
 struct ap_span { /* keys from `from` up to the next span's */

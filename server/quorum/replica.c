@@ -46,6 +46,15 @@ static enum kv_err room_for(struct ap *ap, const struct ap_shard *s, struct kv_s
     return ap_table_room(&ap->table, !grows);
 }
 
+/* A repair that was under way during a purge may bring a tombstone back to one member alone. */
+static bool undoes_purge(struct ap *ap, const struct ap_shard *s, struct kv_slice bytes)
+{
+    enum { IN_FLIGHT_S = 10 };
+    struct ap_row row;
+    if (s->purged_ns == 0 || env_now_ns(ap->w->env) - s->purged_ns > KV_SECONDS(IN_FLIGHT_S)) return false;
+    return ap_row_decode(bytes, &ap->scratch, &row) == KV_OK && !ap_row_is_live(&row, ap_now_ms(ap));
+}
+
 enum kv_err ap_replica_merge(struct ap *ap, struct ap_shard *s, struct kv_slice key, struct kv_slice row,
                              uint64_t actor)
 {
@@ -63,6 +72,7 @@ enum kv_err ap_replica_merge(struct ap *ap, struct ap_shard *s, struct kv_slice 
     if (err == KV_OK) err = ap_table_put(&ap->table, key, &merged);
     if (err != KV_OK) return err;
     ap_hints_changed(ap, s, key, old.row.size, merged.row.size);
+    if (old.row.size == 0 && undoes_purge(ap, s, merged.row)) s->due |= ap_shard_others(s);
     count_load(ap, s, LOAD_WRITE, key);
     return KV_OK;
 }
@@ -78,6 +88,7 @@ bool ap_replica_delete(struct ap *ap, struct ap_shard *s, struct kv_slice key, u
         return false;
     if (ap_table_room(&ap->table, true) != KV_OK || ap_table_delete(&ap->table, key) != KV_OK) return false;
     ap_hints_changed(ap, s, key, old.row.size, 0);
+    if (if_dead) s->purged_ns = env_now_ns(ap->w->env);
     return true;
 }
 
