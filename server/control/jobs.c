@@ -135,8 +135,9 @@ static void claim_take(struct jobs *jobs, struct run *run, struct kv_slice value
 static void answered(struct request *r, const struct kv_reply *reply)
 {
     struct jobs *jobs = r->owner;
-    struct run *run = run_find(jobs, r->owner_id);
-    if (run == NULL || run->id != r->owner_id) return; /* of an earlier reign */
+    struct run *run = jobs->runs, *end = jobs->runs + KV_JOBS_OPEN_MAX;
+    while (run < end && run->request_id != r->owner_id) run++;
+    if (run == end) return; /* of an earlier term, in which the same job may have been at another step */
     run->asks = false;
     run->err = reply->err;
     run->note[0] = '\0';
@@ -159,7 +160,7 @@ void jobs_ask(struct jobs *jobs, struct run *run, const struct jobs_ask *a)
     run->asks = true;
     r->done = answered;
     r->owner = jobs;
-    r->owner_id = run->id;
+    r->owner_id = run->request_id = ++jobs->requests;
     r->internal = true;
     r->body = (struct kv_request){.op = a->op,
                                   .args = a->args,

@@ -19,6 +19,7 @@ struct saga_run { /* the transaction of one revision */
 struct run {        /* what this node does about an open job; forgotten with its leadership */
     uint64_t id;    /* 0: free */
     uint64_t fence; /* of this reign's claim; 0: not claimed yet */
+    uint64_t request_id; /* of its latest request */
     uint64_t claimed_ns, again_ns, stepped_ns;
     enum kv_job_state state;    /* as last seen: a change of it, or in calm times of its partition, is acted on at once */
     uint64_t epochs;
@@ -37,6 +38,7 @@ struct run {        /* what this node does about an open job; forgotten with its
 struct jobs {
     struct worker *w;
     uint64_t term, look_ns; /* the reign that `runs` are of */
+    uint64_t requests;      /* made so far, in all terms */
     bool is_changed;
     uint64_t parted_ns; /* when a split was last asked for, for the sake of labels */
     uint32_t moves;     /* under way, as of this look */
