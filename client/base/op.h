@@ -204,7 +204,8 @@
 /* Monitoring: codes 200 to 207. */
 #define KV_OPS_MONITOR(X) X(KVUSAGE, 200, R, 1, 1, 1, 1, 1) /* key; its stored size in bytes, or null */
 
-/* Users, rights and rate limits: codes 224 to 239. The first three go to partition 0 (server/commands/exec_access.h). */
+/* Users, rights and rate limits: codes 224 to 239.
+ * The first three go to partition 0 (server/commands/exec_access.h). */
 #define KV_OPS_ACCESS(X) \
     X(ACCESSEDIT, 224, W, 2, -1, 1, 1, 1) /* verb, words..; the table's new version */ \
     X(ACCESSFILES, 225, W, 2, 2, 1, 1, 1) /* node id, its keys and users. Asked by nodes only */ \

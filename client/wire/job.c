@@ -8,7 +8,9 @@
 
 static const char *const kinds[] = {NULL, "move", "split", "merge", "drain", "drop", "alter", "saga"};
 static const char *const states[] = {"queued", "running", "paused", "cancelling", "done", "failed", "cancelled"};
-static_assert(sizeof kinds / sizeof kinds[0] == KV_JOB_SAGA + 1 && sizeof states / sizeof states[0] == KV_JOB_CANCELLED + 1, "all named");
+static_assert(sizeof kinds / sizeof kinds[0] == KV_JOB_SAGA + 1 &&
+                  sizeof states / sizeof states[0] == KV_JOB_CANCELLED + 1,
+              "all named");
 
 const char *kv_job_kind_text(enum kv_job_kind kind)
 {
@@ -69,7 +71,8 @@ enum kv_err kv_job_decode(struct kv_slice bytes, struct kv_arena *arena, struct 
     if (bytes.size > BYTES_MAX) return KV_TOO_BIG;
     const Kv__Wire__Job *m = (const Kv__Wire__Job *)kv_proto_unpack(&kv__wire__job__descriptor, bytes, arena, &err);
     if (m == NULL) return err;
-    if (m->kind < KV_JOB_MOVE || m->kind > KV_JOB_SAGA || m->state > KV_JOB_CANCELLED || m->error > KV_NO_KEYSPACE) return KV_MALFORMED;
+    if (m->kind < KV_JOB_MOVE || m->kind > KV_JOB_SAGA || m->state > KV_JOB_CANCELLED || m->error > KV_NO_KEYSPACE)
+        return KV_MALFORMED;
     if (m->key.len > KV_KEY_BYTES_MAX || m->name.len > KV_NAME_BYTES_MAX || m->reason.len > KV_JOB_TEXT_BYTES_MAX ||
         m->unit.len > KV_JOB_TEXT_BYTES_MAX || m->note.len > KV_JOB_TEXT_BYTES_MAX)
         return KV_TOO_BIG;

@@ -132,8 +132,9 @@ static bool wanted(struct exec *x, const struct kv_slice *a, struct kv_arena *ar
     enum kv_err err = a[1].size > DIRECTORY_WANTED_BYTES_MAX ? KV_TOO_BIG : kv_keyspace_decode(a[1], arena, k);
     if (err == KV_CONFLICT) return directory_refuse_twice(x, k);
     if (err == KV_TOO_BIG)
-        return exec_deny(x, KV_BAD_ARGUMENT, "over a limit: %d partitions, %d labels, %d bytes a label, %d a name, %d a split key",
-                         KV_KEYSPACE_PARTITIONS_MAX, KV_LABELS_MAX, KV_LABEL_BYTES_MAX, KV_NAME_BYTES_MAX, KV_SHORT_KEY_BYTES_MAX);
+        return exec_deny(
+            x, KV_BAD_ARGUMENT, "over a limit: %d partitions, %d labels, %d bytes a label, %d a name, %d a split key",
+            KV_KEYSPACE_PARTITIONS_MAX, KV_LABELS_MAX, KV_LABEL_BYTES_MAX, KV_NAME_BYTES_MAX, KV_SHORT_KEY_BYTES_MAX);
     if (err != KV_OK) return exec_deny(x, KV_BAD_ARGUMENT, "the keyspace's description does not parse");
     k->name = a[0];
     if (kv_slice_eq(k->name, exec_keyspace_default.name) || kv_slice_eq(k->name, kv_str("system")))

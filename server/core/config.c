@@ -199,7 +199,8 @@ static const char *text_fault(const char *key, const char *text)
     } else if (strcmp(key, "cluster.token") == 0) {
         if (text[0] != '\0' && !join_token_parse(text, &(struct join_token){0})) return "is not a token; make one with `kvctl node token`";
     } else if (strcmp(key, "cluster.join") == 0) {
-        if (text[0] != '\0' && !pool_addr_parse(kv_str(text), &(struct env_addr){0})) return "is not HOST:PORT, such as db1:7401 or [fd00::1]:7401";
+        if (text[0] != '\0' && !pool_addr_parse(kv_str(text), &(struct env_addr){0}))
+            return "is not HOST:PORT, such as db1:7401 or [fd00::1]:7401";
     } else if (strcmp(key, "node.zone") == 0) {
         if (text[0] != '\0' && !kv_name_is_valid(kv_str(text))) return "is not a letter and then letters, digits, - _ .";
     } else if (strcmp(key, "node.roles") == 0) {
@@ -524,8 +525,9 @@ enum kv_err config_check(const struct config *c, char *why, size_t why_size)
     if ((c->resp_port != 0 || c->resp_cluster_port != 0) && c->resp_password[0] == '\0' && c->resp_users[0] == '\0' &&
         !c->resp_require_auth && !is_loopback(c->resp_host))
         (void)refuse_at(c, CONFIG_ROW_resp_host, CONFIG_ROW_resp_host, why, why_size,
-                         "resp.host: %s is beyond loopback and neither resp.password nor resp.users is set; make a line of either with `kvctl passwd`, or set resp.require_auth",
-                         c->resp_host);
+                        "resp.host: %s is beyond loopback and neither resp.password nor resp.users is set; make a line "
+                        "of either with `kvctl passwd`, or set resp.require_auth",
+                        c->resp_host);
     (void)check_join(c, why, why_size);
     (void)check_nodes(c, why, why_size);
     return why[0] == '\0' ? KV_OK : KV_BAD_ARGUMENT;

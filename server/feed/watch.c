@@ -249,7 +249,8 @@ static const char *explain(enum kv_err err)
 {
     if (err == KV_CURSOR_EXPIRED)
         return "events behind the cursor are no longer kept; next: take a new cursor, then scan the keyspace";
-    if (err == KV_NO_FEED) return "the keyspace has no change feed; next: kvctl keyspace alter NAME --feed 1h (CP only)";
+    if (err == KV_NO_FEED)
+        return "the keyspace has no change feed; next: kvctl keyspace alter NAME --feed 1h (CP only)";
     if (err == KV_CONDITION)
         return "a partition boundary is over 128 bytes or ends in a zero byte; next: kvctl keyspace merge there";
     if (err == KV_BAD_ARGUMENT) return "the cursor is damaged, or was not given out by this feed";

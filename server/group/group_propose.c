@@ -57,8 +57,9 @@ static enum kv_err propose_refusal(struct group *g, const struct command *c)
     struct worker *w = g->w;
     if (w->poisoned) return KV_POISONED;
     if (g->stalled != NULL) return KV_THROTTLED;
-    bool frees = op == KV_OP_DEL || op == KV_OP_UNLINK || op == KV_OP_KVDEL || op == KV_OP_GETDEL || op == KV_OP_KVEXPIRE ||
-                 op == KV_OP_FLUSHALL || op == KV_OP_FLUSHDB || op == KV_OP_KVFLUSH || op == KV_OP_KVCLEAR;
+    bool frees = op == KV_OP_DEL || op == KV_OP_UNLINK || op == KV_OP_KVDEL || op == KV_OP_GETDEL ||
+                 op == KV_OP_KVEXPIRE || op == KV_OP_FLUSHALL || op == KV_OP_FLUSHDB || op == KV_OP_KVFLUSH ||
+                 op == KV_OP_KVCLEAR;
     if (op == KV_OP_FEEDSYNC) frees = true;
     if (w->replicas->has_full && exec_removes_elements(op)) frees = true;
     if (kv_op_is_maintenance(op)) return KV_OK; /* raft's own: without them nobody could even read (R15) */

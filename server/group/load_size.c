@@ -70,7 +70,10 @@ static bool fill(struct sizing *s, struct worker *w)
         const struct group *g = group_of(p);
         if (g == NULL || g->dead || g->installing || count == w->groups.count) continue;
         struct sized *x = &s->groups[count];
-        *x = (struct sized){.group = g->id, .range_epoch = g->descriptor.range_epoch, .from = g->descriptor.from, .to = g->descriptor.to};
+        *x = (struct sized){.group = g->id,
+                            .range_epoch = g->descriptor.range_epoch,
+                            .from = g->descriptor.from,
+                            .to = g->descriptor.to};
         s->io.of[count++].range = (struct kv_range){kv_key_slice(&x->from), kv_key_slice(&x->to)};
     }
     s->io.count = count;

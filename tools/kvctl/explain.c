@@ -70,7 +70,8 @@ static void json_print(struct kvctl *k, const char *op, bool writes, const struc
 {
     const char *comma = "", *pruned_comma = "";
     struct kv_buf pruned = {0};
-    kv_buf_printf(out, "{\"op\":\"%s\",\"keyspace\":%u,\"level\":\"%s\",\"asked\":[", op, keyspace, asked_as(k, writes));
+    kv_buf_printf(out, "{\"op\":\"%s\",\"keyspace\":%u,\"level\":\"%s\",\"asked\":[", op, keyspace,
+                  asked_as(k, writes));
     for (uint32_t i = 0; i < map->partition_count; i++) {
         const struct kv_partition_info *p = &map->partitions[i];
         if (p->keyspace != keyspace) continue;

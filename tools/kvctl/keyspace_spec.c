@@ -61,7 +61,8 @@ static bool range_parse(const char *text, struct kv_arena *arena, struct kv_keys
         struct kv_slice *s = &out->splits[out->split_count++];
         if (!word_read(&text, ",", arena, s, why)) return false;
         if (s->size > KV_SHORT_KEY_BYTES_MAX) {
-            snprintf(why, SPEC_WHY_BYTES, "--partition range: split key %u has %zu bytes, the limit is %d", out->split_count, s->size, KV_SHORT_KEY_BYTES_MAX);
+            snprintf(why, SPEC_WHY_BYTES, "--partition range: split key %u has %zu bytes, the limit is %d",
+                     out->split_count, s->size, KV_SHORT_KEY_BYTES_MAX);
             return false;
         }
         if (out->split_count == KV_KEYSPACE_PARTITIONS_MAX) {

@@ -30,8 +30,8 @@ static enum kv_err stingy_delete_range(struct checkpoint *c, enum store_class k,
 {
     return stingy_of(c)->inner->ops->delete_range(stingy_of(c)->inner, k, r);
 }
-static enum kv_err stingy_find(struct checkpoint *c, enum store_class k, struct kv_slice key, enum checkpoint_find where,
-                               struct store_row *row)
+static enum kv_err stingy_find(struct checkpoint *c, enum store_class k, struct kv_slice key,
+                               enum checkpoint_find where, struct store_row *row)
 {
     return stingy_of(c)->inner->ops->find(stingy_of(c)->inner, k, key, where, row);
 }
