@@ -427,8 +427,11 @@ static bool has_left_side(const struct group *g)
     uint32_t cursor = 0;
     uint64_t id;
     void *v;
-    while (kv_map_next(&g->w->groups, &cursor, &id, &v))
-        if (kv_slice_eq(kv_key_slice(&((struct group *)v)->descriptor.to), kv_key_slice(&g->descriptor.from))) return true;
+    while (kv_map_next(&g->w->groups, &cursor, &id, &v)) {
+        const struct descriptor *left = &((struct group *)v)->descriptor;
+        if (left->range_epoch >= g->gone_epoch) continue; /* past the merge: a later split made this boundary */
+        if (kv_slice_eq(kv_key_slice(&left->to), kv_key_slice(&g->descriptor.from))) return true;
+    }
     return false;
 }
 
