@@ -23,8 +23,9 @@
 enum { WAIT_GRACE_MS = 500, /* for the answer of a KVAWAIT to come back */
        PAGE_ROWS = 1000 };
 
-void fan_free(struct fan *f)
+static void discard(struct worker_job *job)
 {
+    struct fan *f = container_of(job, struct fan, job);
     for (uint32_t i = 0; i < f->part_count; i++) {
         free(f->parts[i].args);
         free(f->parts[i].positions);
@@ -35,6 +36,12 @@ void fan_free(struct fan *f)
     kv_buf_free(&f->rows);
     kv_buf_free(&f->slots.keys);
     free(f);
+}
+
+void fan_free(struct fan *f)
+{
+    worker_job_end(&f->job);
+    discard(&f->job);
 }
 
 static void abandon(struct request *r)
@@ -200,6 +207,8 @@ struct fan *fan_make(struct request *r, const struct kv_key_rule *rule, uint32_t
         return NULL;
     }
     f->w = r->w;
+    f->job.discard = discard;
+    worker_job_begin(f->w, &f->job);
     f->parent = r;
     f->op = r->body.op;
     f->kind = rule->kind;

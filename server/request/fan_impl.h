@@ -21,6 +21,7 @@ struct fan_part {
 };
 
 struct fan {
+    struct worker_job job; /* frees it if the worker is destroyed first */
     struct worker *w;
     struct request *parent; /* NULL: abandoned */
     enum kv_op op;
