@@ -147,7 +147,8 @@ static void call_unrouted(struct kv_call *call, const struct route *route)
     call_give_up(call, route->err);
 }
 
-/* Only faults of the node itself count against it. An answer about a key, a quota or a partition shows that it works. */
+/* Only faults of the node itself count against it. An answer about a key, a quota or a partition shows that it
+ * works. */
 static void record_outcome(struct kv_client *c, const struct env_addr *node, enum kv_err err,
                            const struct kv_reply *reply)
 {
