@@ -46,7 +46,9 @@ def wakeups():
     waiter, latencies = socket.create_connection(("127.0.0.2", PORT), timeout=30), []
     for i in range(WRITES):
         waiter.sendall(f"BLPOP queue{i} 0\r\n".encode())
+        end = time.monotonic() + 30
         while gateway.info("clients")["blocked_clients"] == 0:
+            assert time.monotonic() < end, "BLPOP never blocked"
             time.sleep(0.001)
         time.sleep(0.01)
         began = time.monotonic()
