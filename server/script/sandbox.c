@@ -193,6 +193,8 @@ static int open_state(lua_State *L)
     sandbox_add_library(L, "cjson");
     sandbox_open_msgpack(L);
     sandbox_add_library(L, "cmsgpack");
+    sandbox_open_struct(L);
+    sandbox_add_library(L, "struct");
 
     lua_newtable(L);
     lua_pushcfunction(L, refuse_unknown_global);

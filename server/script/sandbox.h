@@ -56,8 +56,9 @@ void sandbox_add_library(lua_State *L, const char *name);
 /* As luaL_loadbuffer(), but refuses bytecode. */
 int sandbox_load(lua_State *L, struct kv_slice source, const char *name);
 
-/* These push the table of globals (stdlib.c), and the libraries cjson and cmsgpack. */
+/* These push the table of globals (stdlib.c), and the libraries cjson, cmsgpack and struct. */
 void sandbox_open_stdlib(lua_State *L);
 void sandbox_open_json(lua_State *L);
 void sandbox_open_msgpack(lua_State *L);
+void sandbox_open_struct(lua_State *L);
 #endif
