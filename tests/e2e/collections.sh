@@ -30,13 +30,17 @@ ctl keyspace split ranged --at "x$long" >/dev/null || die "a long split key that
 printf 'SELECT ranged\nRPUSH x%s1 v\n' "$long" | redis-cli -p "$P" | grep -q 'cannot hold a collection' ||
     die "a collection was made across a boundary"
 
-for format in tsv jsonl; do
+for format in tsv jsonl csv; do
+    columns=
+    [ $format != csv ] || columns=--columns=key,value,ttl_ms,type
     ctl keyspace create "$format" --partition hash:2 >/dev/null || die "keyspace create"
-    ctl --keyspace ranged export "$T/all.$format" -q || die "export"
+    ctl --keyspace ranged export "$T/all.$format" $columns -q || die "export"
     for _ in 1 2; do ctl --keyspace "$format" import "$T/all.$format" -q || die "import"; done
     same "export and import as $format, twice" "$format"
 done
-ctl --keyspace ranged export "$T/all.csv" 2>&1 | grep -q 'which CSV cannot' || die "CSV drops collections"
+ctl --keyspace ranged export "$T/all.csv" 2>&1 | grep -q 'next: --columns' || die "CSV drops collections"
+printf 'key,value,type\nhash,apple,fruit\n' | ctl --keyspace csv import - --format csv -q 2>"$T/err"
+expect "a type that is none is refused: $(head -n 1 "$T/err")" 2 $?
 ctl --keyspace ranged -o json scan --prefix hash | grep -q '"type":"hash"' || die "scan names no type"
 for row in '"zset","value":["x","m"]' '"hash","value":["odd"]' '"tree","value":["a"]' '"list","value":[1]'; do
     echo "{\"key\":\"hash\",\"type\":$row}" | ctl --keyspace tsv import - -q 2>"$T/err"

@@ -3,6 +3,7 @@
 #include "client/base/buf.h"
 #include "client/base/err.h"
 #include "client/base/op.h"
+#include "client/wire/message.h"
 
 /* Collections in export files (docs/import-export.md). A collection is a series of rows of bounded size, each with a
  * type and a flat array of items. The first row replaces the key; the types of the others end in "+" and add to it. */
@@ -21,6 +22,7 @@ struct collection_row {
     struct kv_slice key, type;
     struct kv_slice items; /* to import: RESP bulk strings; to export: a JSON array */
     uint64_t expire_ms;
+    struct kv_version version; /* to export */
 };
 void collection_json_row(struct kv_buf *out, const struct collection_row *row, uint64_t wall_ms, bool with_deadline);
 

@@ -121,12 +121,13 @@ static const char *choose_named(struct columns *c, const struct record *header)
 {
     c->key = column_named(header, kv_str("key"), 0);
     c->value = column_named(header, kv_str("value"), 0);
+    c->type = column_named(header, kv_str("type"), 0);
     c->expiry = column_named(header, kv_str("expires_at_ms"), 0);
     if (c->expiry == COLUMN_NONE) c->expiry = column_named(header, kv_str("ttl_ms"), 0);
     c->width_max = record_width(header);
     for (uint32_t i = 0; i < header->count; i++) {
         struct kv_slice name = record_cell(header, i);
-        if (i == c->key || i == c->value || i == c->expiry) continue;
+        if (i == c->key || i == c->value || i == c->expiry || i == c->type) continue;
         if (name.size > 0 && !lines_same_name(name, kv_str("version")))
             return "the header has more columns than key, value and ttl_ms; choose with --columns KEY,VALUE[,TTL]";
     }
@@ -138,7 +139,7 @@ const char *columns_choose(struct columns *c, const struct record *first, const 
 {
     bool is_named =
         column_named(first, kv_str("key"), 0) != COLUMN_NONE && column_named(first, kv_str("value"), 0) != COLUMN_NONE;
-    *c = (struct columns){.key = 0, .value = 1, .expiry = COLUMN_NONE, .width_max = 2};
+    *c = (struct columns){.key = 0, .value = 1, .expiry = COLUMN_NONE, .type = COLUMN_NONE, .width_max = 2};
     c->has_header = header == HEADER_PRESENT || (header == HEADER_DETECT && first->is_csv && is_named);
     const char *wrong = NULL;
     if (list != NULL) {
@@ -166,6 +167,7 @@ const char *columns_pick(const struct columns *c, const struct record *r, struct
     *out = (struct lines_cells){.key = record_cell(r, c->key),
                                 .value = record_cell(r, c->value),
                                 .expiry = record_cell(r, c->expiry),
+                                .type = record_cell(r, c->type),
                                 .is_absolute = c->is_absolute};
     return NULL;
 }

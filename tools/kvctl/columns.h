@@ -27,7 +27,7 @@ uint32_t record_width(const struct record *r);                       /* without 
 
 enum header { HEADER_DETECT, HEADER_PRESENT, HEADER_ABSENT };
 struct columns {
-    uint32_t key, value, expiry; /* from 0; expiry RECORD_CELLS_MAX: none */
+    uint32_t key, value, expiry, type; /* from 0; RECORD_CELLS_MAX: none */
     uint32_t width_max;
     bool is_absolute; /* the expiry column is expires_at_ms */
     bool has_header;

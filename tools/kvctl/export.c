@@ -68,13 +68,13 @@ static bool collection_row(struct collection_exporter *exporter, const char *typ
 
 static int export_collection(struct export *e, const struct kv_row *row, uint64_t wall_ms, struct kv_buf *out)
 {
-    if (e->format.format == LINES_CSV)
-        return kvctl_usage(e->k, "the keyspace holds a %.*s, which CSV cannot; next: --format jsonl or tsv",
+    if (!export_format_holds_collections(&e->format))
+        return kvctl_usage(e->k, "the keyspace holds a %.*s; next: --columns key,value,ttl_ms,type",
                            (int)row->type.size, (const char *)row->type.data);
     struct collection_job job = {.exporter = {collection_call, collection_row},
                                  .export = e,
                                  .out = out,
-                                 .row = {.key = row->key, .expire_ms = row->expire_ms},
+                                 .row = {.key = row->key, .expire_ms = row->expire_ms, .version = row->version},
                                  .wall_ms = wall_ms};
     enum kv_err err = collection_export(&job.exporter, row->key, row->type);
     if (err == KV_OK) return EXIT_OK;

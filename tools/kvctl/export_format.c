@@ -3,7 +3,7 @@
 #include <csv.h>
 #include <inttypes.h>
 
-static const char *const column_names[EXPORT_COLUMNS] = {"key", "value", "ttl_ms", "expires_at_ms", "version"};
+static const char *const column_names[EXPORT_COLUMNS] = {"key", "value", "ttl_ms", "expires_at_ms", "version", "type"};
 
 static bool columns_parse(struct export_format *f, struct kv_slice list)
 {
@@ -31,7 +31,7 @@ const char *export_format_parse(struct export_format *f, const struct args *a, c
     if (delimiter != NULL && !lines_delimiter_find(delimiter, &f->delimiter))
         return "--delimiter takes , ; | : a space or tab";
     if (!columns_parse(f, kv_str(columns != NULL ? columns : "key,value,ttl_ms")))
-        return "--columns takes a list of key, value, ttl_ms, expires_at_ms and version";
+        return "--columns takes a list of key, value, ttl_ms, expires_at_ms, version and type";
     return NULL;
 }
 
@@ -69,7 +69,8 @@ static bool needs_expiry(const struct output_row *row)
     return row->expire_ms != 0 || row->key.size + row->value.size == 0;
 }
 
-static void csv_row(const struct export_format *f, const struct output_row *row, uint64_t wall_ms, struct kv_buf *out)
+static void csv_row(const struct export_format *f, const struct output_row *row, struct kv_slice type, uint64_t wall_ms,
+                    struct kv_buf *out)
 {
     for (uint32_t i = 0; i < f->column_count; i++) {
         switch (f->columns[i]) {
@@ -82,6 +83,7 @@ static void csv_row(const struct export_format *f, const struct output_row *row,
             if (needs_expiry(row)) kv_buf_printf(out, "%s%" PRIu64, f->has_header ? "" : "@", row->expire_ms);
             break;
         case EXPORT_VERSION: kv_buf_printf(out, "\"%u:%" PRIu64 "\"", row->version.epoch, row->version.index); break;
+        case EXPORT_TYPE: kv_buf_append_slice(out, type); break;
         case EXPORT_COLUMNS: break;
         }
         cell_end(f, i, out);
@@ -111,15 +113,27 @@ static void json_row(const struct export_format *f, const struct output_row *row
     kv_buf_printf(out, ",\"expires_at_ms\":%" PRIu64 "}\n", row->expire_ms);
 }
 
+bool export_format_holds_collections(const struct export_format *f)
+{
+    for (uint32_t i = 0; i < f->column_count; i++)
+        if (f->columns[i] == EXPORT_TYPE) return true;
+    return f->format != LINES_CSV;
+}
+
 void export_format_collection(const struct export_format *f, const struct collection_row *row, uint64_t wall_ms,
                               struct kv_buf *out)
 {
-    assert(f->format != LINES_CSV);
+    assert(export_format_holds_collections(f));
     if (f->format == LINES_JSONL) {
         collection_json_row(out, row, wall_ms, f->absolute_expiry);
         return;
     }
-    tsv_row(f, &(struct output_row){.key = row->key, .value = row->items, .expire_ms = row->expire_ms}, wall_ms, out);
+    struct output_row cells = {row->key, row->items, row->version, row->expire_ms};
+    if (f->format == LINES_CSV) {
+        csv_row(f, &cells, row->type, wall_ms, out);
+        return;
+    }
+    tsv_row(f, &cells, wall_ms, out);
     if (out->failed) return;
     out->size -= strlen("\n");
     kv_buf_printf(out, "%s\t%.*s\n", row->expire_ms == 0 ? "\t" : "", (int)row->type.size,
@@ -131,7 +145,7 @@ void export_format_row(const struct export_format *f, const struct output_row *r
 {
     switch (f->format) {
     case LINES_TSV: tsv_row(f, row, wall_ms, out); break;
-    case LINES_CSV: csv_row(f, row, wall_ms, out); break;
+    case LINES_CSV: csv_row(f, row, kv_str("string"), wall_ms, out); break;
     case LINES_JSONL: json_row(f, row, wall_ms, out); break;
     }
 }

@@ -6,7 +6,15 @@
 #include "tools/kvctl/output.h"
 
 /* How `kvctl export` spells its rows. */
-enum export_column { EXPORT_KEY, EXPORT_VALUE, EXPORT_TTL, EXPORT_EXPIRES_AT, EXPORT_VERSION, EXPORT_COLUMNS };
+enum export_column {
+    EXPORT_KEY,
+    EXPORT_VALUE,
+    EXPORT_TTL,
+    EXPORT_EXPIRES_AT,
+    EXPORT_VERSION,
+    EXPORT_TYPE,
+    EXPORT_COLUMNS
+};
 
 struct export_format {
     enum lines_format format;
@@ -24,7 +32,7 @@ const char *export_format_parse(struct export_format *f, const struct args *a, c
 void export_format_header(const struct export_format *f, struct kv_buf *out);
 void export_format_row(const struct export_format *f, const struct output_row *row, uint64_t wall_ms,
                        struct kv_buf *out);
-/* Not for CSV. */
+bool export_format_holds_collections(const struct export_format *f); /* CSV does with the column `type` */
 void export_format_collection(const struct export_format *f, const struct collection_row *row, uint64_t wall_ms,
                               struct kv_buf *out);
 #endif

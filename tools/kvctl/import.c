@@ -93,7 +93,7 @@ static bool key_is_open(const struct import *m, uint64_t hash)
 
 static void row_as_transaction(struct import_row *row, const struct lines_row *parsed, uint64_t expire_ms)
 {
-    collection_row_encode(&(struct collection_row){parsed->key, kv_str(parsed->type), parsed->value, expire_ms},
+    collection_row_encode(&(struct collection_row){parsed->key, kv_str(parsed->type), parsed->value, expire_ms, {0}},
                           &row->transaction);
     row->args[1] = row->transaction.failed ? kv_str("?") : kv_buf_slice(&row->transaction); /* which is refused */
     row->call.op = KV_OP_TXN;

@@ -51,6 +51,7 @@ enum kv_err lines_parse(enum lines_format format, struct kv_slice line, struct k
 struct lines_cells {
     struct kv_slice key, value;
     struct kv_slice expiry; /* empty, a TTL in ms, or @ and Unix time in ms */
+    struct kv_slice type;   /* empty, "string", or that of a collection's row */
     bool is_absolute;       /* `expiry` is Unix time even without the @ */
     bool is_escaped;        /* key and value use the escapes of TSV */
 };

@@ -126,7 +126,7 @@ static const char *items_parse(json_t *items, struct kv_slice type, struct kv_bu
 }
 
 /* The cells are in `storage`; its value, a JSON array, is replaced by the items. */
-static const char *tsv_items_parse(struct kv_slice type, struct kv_buf *storage, struct lines_row *out)
+static const char *cell_items_parse(struct kv_slice type, struct kv_buf *storage, struct lines_row *out)
 {
     size_t size = storage->size - out->key.size;
     const char *text = size == 0 ? "" : (const char *)kv_buf_slice(storage).data + out->key.size;
@@ -150,7 +150,7 @@ static const char *tsv_parse(struct kv_slice line, struct kv_buf *storage, struc
     if (type.size > 0 && !lines_starts_with(cells.value, "["))
         return "more than three columns; choose with --columns KEY,VALUE[,TTL]";
     const char *wrong = cells_parse(&cells, storage, out);
-    return wrong != NULL || type.size == 0 ? wrong : tsv_items_parse(type, storage, out);
+    return wrong != NULL || type.size == 0 ? wrong : cell_items_parse(type, storage, out);
 }
 
 static const char *json_bytes(json_t *row, const char *name, struct kv_buf *storage, char *why)
@@ -245,7 +245,14 @@ enum kv_err lines_parse_cells(const struct lines_cells *cells, struct kv_buf *st
 {
     kv_buf_clear(storage);
     *out = (struct lines_row){0};
-    return row_finish(cells_parse(cells, storage, out), storage, out, why);
+    const char *wrong = cells_parse(cells, storage, out);
+    struct kv_slice type = lines_trim(cells->type);
+    if (wrong != NULL || type.size == 0 || kv_slice_eq(type, kv_str("string")))
+        return row_finish(wrong, storage, out, why);
+    wrong = lines_starts_with(cells->value, "[")
+                ? cell_items_parse(type, storage, out)
+                : "the column type is not \"string\", and the value is no collection; --columns key,value ignores it";
+    return row_finish(wrong, storage, out, why);
 }
 
 enum kv_err lines_parse(enum lines_format format, struct kv_slice line, struct kv_buf *storage, struct lines_row *out,

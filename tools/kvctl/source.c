@@ -179,7 +179,7 @@ static enum kv_err row_from_columns(struct source *s, struct kv_buf *storage, st
     if (wrong != NULL) return refuse(s, wrong);
     cells.is_escaped = o->format == LINES_TSV && !o->no_escapes;
     enum kv_err err = lines_parse_cells(&cells, storage, row, s->why);
-    if (err == KV_OK) cells_inspect(s, cells.key, cells.value);
+    if (err == KV_OK && row->type[0] == '\0') cells_inspect(s, cells.key, cells.value);
     return err;
 }
 
