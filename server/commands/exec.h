@@ -58,6 +58,7 @@ struct exec {
     uint64_t seed;                  /* of random choices, which advance it; the same on every replica for a write */
     uint64_t dedup_retention_ms;
     const struct deletions *deletions; /* TXREAD only */
+    bool reaches_all_keys;             /* the state is a coordinator's, and not one partition's */
     /* out */
     struct store_op *ops; /* writes: changes in order; points into memory owned by this struct */
     uint32_t op_count, op_capacity;
@@ -109,6 +110,8 @@ void exec_seal(struct exec *x);
  * entry's stamp (R14). */
 enum kv_err exec_check(enum kv_op op, const struct kv_slice *args, uint32_t arg_count,
                        uint32_t value_bytes_max, struct kv_buf *reply);
+/* Whether it may read keys that its arguments do not name: a script, or SORT with a pattern. */
+bool exec_finds_keys(enum kv_op op, const struct kv_slice *args, uint32_t arg_count);
 /* Whether it only takes elements out of a collection, so that a full disk still admits it. */
 bool exec_removes_elements(enum kv_op op);
 /* Whether exec_run() knows the operation; the others concern whole partitions or the node. */

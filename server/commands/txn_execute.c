@@ -325,8 +325,8 @@ void exec_txn(struct exec *x, const struct kv_slice *a, uint32_t n)
     struct txn_plan plan;
     struct txn_result result = {0};
     enum kv_err err = txn_plan_make(&plan, x->rule, &(struct kv_txn_command){KV_OP_TXN, a, n});
-    if (err == KV_OK && plan.has_scripts) {
-        (void)snprintf(plan.error, sizeof plan.error, "only a coordinator runs scripts");
+    if (err == KV_OK && plan.finds_keys) {
+        (void)snprintf(plan.error, sizeof plan.error, "only a coordinator runs scripts, or SORT with patterns");
         err = KV_BAD_ARGUMENT;
     }
     /* Its size was accepted before it was logged, so KV_TOO_BIG can only mean that this replica is out of memory. */

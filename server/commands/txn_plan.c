@@ -84,7 +84,7 @@ static enum kv_err check(struct txn_plan *p, size_t *mentions)
         if (!txn_allows(c->op))
             return refuse(p, KV_BAD_ARGUMENT, "command %u: %s is not allowed in a transaction", i + 1, info->name);
         bool has_too_many = info->arity_max >= 0 && c->arg_count > (uint32_t)info->arity_max;
-        if (kv_op_is_script(c->op)) p->has_scripts = true;
+        if (exec_finds_keys(c->op, c->args, c->arg_count)) p->finds_keys = true;
         if ((count == 0 && !kv_op_is_script(c->op)) || c->arg_count < (uint32_t)info->arity_min || has_too_many)
             return refuse(p, KV_BAD_ARGUMENT, "command %u: wrong number of arguments for %s", i + 1, info->name);
         *mentions += count;
@@ -98,7 +98,7 @@ static enum kv_err add_encoded(struct txn_plan *p, const struct kv_key *key, boo
 {
     struct kv_slice copy = kv_arena_copy(&p->memory, kv_key_slice(key));
     p->keys[p->key_count++] =
-        (struct txn_key){.key = copy, .needs_value = with_value || p->has_scripts, .slot = TXN_NO_SLOT};
+        (struct txn_key){.key = copy, .needs_value = with_value || p->finds_keys, .slot = TXN_NO_SLOT};
     return copy.data == NULL ? KV_IO : KV_OK;
 }
 

@@ -22,7 +22,7 @@ struct txn_plan {
     bool is_read_only;               /* needs neither a lock nor a log entry */
     bool adds_data;                  /* more than reads and deletes, so it is refused on a full disk */
     struct txn_scripts *scripts;     /* set by a coordinator; nobody else runs scripts */
-    bool has_scripts;
+    bool finds_keys;                 /* some command does (exec_finds_keys()), so it needs a coordinator */
     struct kv_arena memory;
     char error[160];
 };

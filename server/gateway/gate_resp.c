@@ -135,7 +135,8 @@ __attribute__((always_inline)) static inline enum kv_err start(struct gate *g, c
     uint32_t n = request->arg_count;
     uint64_t id;
     if (info->kind != KV_OP_KIND_W && reads_fill_output(g, c)) return KV_BUSY;
-    bool is_barrier = info->key_first != info->key_last && resp_is_barrier(g, info, request);
+    bool may_span = info->key_first != info->key_last || request->op == KV_OP_SORT_RO;
+    bool is_barrier = may_span && resp_is_barrier(g, info, request);
     if (c->head < (is_barrier ? c->tail : c->barrier)) return KV_BUSY;
     if (c->keyspace != KV_KEYSPACE_DEFAULT && resp_ap_keyspace(g) != NULL) {
         if (is_blocked(&c->writes, info, args, n)) return KV_BUSY;

@@ -217,6 +217,7 @@ static enum kv_err execute(struct coordinator *c)
                            .feature = feature_level(c->driver.w),
                            .clock_ms = c->clock_ms,
                            .seed = c->seed,
+                           .reaches_all_keys = true,
                            .value_bytes_max = c->value_bytes_max,
                            .dedup_retention_ms = c->clock_ms}; /* the partitions sent only what they retain */
     if (context.rule == NULL) return KV_NO_KEYSPACE;

@@ -32,7 +32,7 @@ static bool spans_partitions(const struct request *r, const struct kv_key_rule *
 
 static bool is_one_entry(const struct worker *w, const struct txn_plan *plan, struct partition **out)
 {
-    if (plan->has_scripts) return false;
+    if (plan->finds_keys) return false;
     *out = request_partition(w, plan->keys[0].key);
     for (uint32_t i = 1; i < plan->key_count; i++)
         if (request_partition(w, plan->keys[i].key) != *out) return false;
@@ -52,7 +52,7 @@ static bool refuse_request(struct request *r)
 
 enum route_choice txn_route(struct request *r, const struct kv_key_rule *rule, struct partition **out)
 {
-    if (kv_op_is_script(r->body.op)) {
+    if (exec_finds_keys(r->body.op, r->body.args, r->body.arg_count)) {
         if (refuse_request(r) || !request_own(r)) return ROUTE_TAKEN;
     } else if (r->body.op != KV_OP_TXN) {
         if (feature_level(r->w) < 2 || !txn_allows(r->body.op) || runs_key_by_key(r) || !spans_partitions(r, rule))

@@ -50,6 +50,7 @@ static const struct op_handler handlers[KV_OP_CODE_MAX + 1] = {
     [KV_OP_KVPUBSUB] = {.start = pubsub_query_start},
     [KV_OP_KVRELAY] = {.start = pubsub_relay_start},
     [KV_OP_TXN] = {.route = txn_route, .before_propose = txn_before_propose},
+    [KV_OP_SORT_RO] = {.route = txn_route},
     [KV_OP_KVSIBLINGS] = {.route = quorum_route},
     [KV_OP_KVRESOLVE] = {.route = quorum_route},
     [KV_OP_KVRETRACT] = {.route = quorum_route},

@@ -45,6 +45,19 @@ return (pcall(cjson.decode, '{'))
 return {cmsgpack.pack({1, -200, 2^40, 0.5, 0.1, 'text', true, {k = {}}}, 7)}
 return {cmsgpack.unpack(cmsgpack.pack({1, {2}}, 'x'))}
 return {{cmsgpack.unpack_one('\1\2', 0)}, {cmsgpack.unpack_limit('\1\2\3', 2, 1)}, (pcall(cmsgpack.unpack, '\146\1'))}
+return struct.pack('>bBhHiIlLT', -2, 200, -300, 60000, -7, 4e9, -2^40, 2^63, 5)
+return struct.pack('<i3I10 x>f d', -2, 3, 0.1, 0.1)
+return {struct.pack('!4bi2bdc2c0s!bh', 1, 2, 3, 4, 'abc', 'de', 'f', 5, 6), struct.size('!bdi3c5x'), struct.size('')}
+return {struct.unpack('>bBhHi3I3l', struct.pack('>bBhHi3I3l', -2, 200, -300, 60000, -7, 2^23, -2^40))}
+return {struct.unpack('dLc0s!4xf', struct.pack('dLc0s!4xf', 2, 3, 'abc', 'de', 7))}
+return {{struct.unpack('<H', 'abc', 2)}, select(2, pcall(struct.unpack, 'c0', 'a'))}
+return struct.unpack('Bc0', 'ab')
+return {select(2, pcall(struct.unpack, 's', 'a')), select(2, pcall(struct.pack, '!3')), (pcall(struct.size, 's'))}
+return {(pcall(struct.pack, 'c2', 'a')), (pcall(struct.pack, 'i')), (pcall(struct.unpack, 'b', 'a', 0))}
+return struct.pack('i33', 1)
+return struct.pack('q')
+return struct.unpack('i', 'abc')
+redis.call('mset', 'w2', 9, 'w1', 5) return redis.call('sort', 'l', 'by', 'w*', 'desc', 'get', 'w*', 'get', '#')
 return {bit.band(12, 10), bit.tohex(255, -4), ('a,b'):gsub(',', ';'), table.concat({unpack({1, 2, 3}, 2)})}
 return {loadstring('return ARGV[2]')(), coroutine.wrap(function() coroutine.yield(redis.call('get', 'a')) end)()}
 #!lua flags=no-writes<newline>return redis.call('del', 'a')

@@ -45,6 +45,11 @@ TYPES = {
         LINSERT <k> BEFORE|AFTER <v> <m>; LREM <k> <i> <v>; LPOS <k> <v> [RANK <i>] [COUNT <n>] [MAXLEN <n>]
         LMOVE <k> <k> LEFT|RIGHT LEFT|RIGHT; RPOPLPUSH <k> <k>; LMPOP 2 <k> <k> LEFT|RIGHT [COUNT <n>]
         !SORT|SORT_RO <k> [BY none] [LIMIT <i> <i>] [DESC] [GET #] [STORE <k>]''',
+    'sort': '''!RPUSH <k> {<int>}; !RPUSH <k> {<int>}; LPOP <k> 3; !ZADD z <score> <int>; DEL w<int> h<int>
+        !SET w<int> <score>; !SET w<int> <int>; !SET v<int> <v>; !HSET h<int> n <score> t <v>; !SET w<int>-> 1
+        !SORT|SORT_RO <k> BY w*|h*->n|v*|h*|w*-> [LIMIT <i> <n>] [DESC] {GET #|v*|h*->t|h*->|w*->n|plain}
+        !SORT|SORT_RO <k> BY v*|h*->t ALPHA [DESC] [GET v*]; !SORT z [BY w*|none] [DESC] [GET h*->t] STORE sorted
+        !SORT <k> BY w* GET w* STORE w1|sorted; LRANGE sorted 0 -1''',
     'zset': '''ZADD <k> {<score> <m>}; ZADD <k> {<score> <m>}; ZADD <k> {<score> <int>}; ZINCRBY <k> <score> <m>
         ZADD <k> [NX|XX] [GT|LT] [CH] {<score> <m>}; ZADD <k> [NX|XX|GT|LT] INCR <score> <m>; ZREM <k> {<m>}
         ZCARD <k>; ZSCORE <k> <m>; ZMSCORE <k> {<m>}; ZRANK|ZREVRANK <k> <m>; ZCOUNT <k> <bound> <bound>
@@ -83,7 +88,7 @@ def expand(template: str, keys: list[str], dice: random.Random) -> list[str]:
         template = re.sub(r'\[([^][]*)\]', lambda m: dice.choice(['', m[1]]), template)
     template = re.sub(r'\{(.*?)\}', lambda m: ' '.join([m[1]] * dice.randint(1, 4)), template)
     words = [dice.choice(word.split('|')) for word in template.split()]
-    return [dice.choice(keys if w == '<k>' else WORDS[w[1:-1]]) if w[0] == '<' else w for w in words]
+    return [re.sub(r'<(\w+)>', lambda m: dice.choice(keys if m[1] == 'k' else WORDS[m[1]]), w) for w in words]
 
 
 def command(templates: str, keys: list[str], dice: random.Random, may_err: bool) -> str:
