@@ -86,9 +86,10 @@ uint64_t peer_lease(const struct raft *r, const struct peer *p)
     return p->id == r->o.id ? RAFT_NEVER : p->lease_from_ns;
 }
 
-uint64_t peer_heard(const struct raft *r, const struct peer *p)
+uint64_t peer_silent_since(const struct raft *r, const struct peer *p)
 {
-    return p->id == r->o.id ? RAFT_NEVER : p->heard_ns;
+    if (p->id == r->o.id) return RAFT_NEVER;
+    return p->excused_ns > p->heard_ns ? p->excused_ns : p->heard_ns;
 }
 
 static uint64_t majority(const struct raft *r, const raft_id *ids, uint32_t count,

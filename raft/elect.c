@@ -24,6 +24,7 @@ uint64_t raft_random(struct raft *r) /* splitmix64 */
 void elect_timer(struct raft *r)
 {
     r->timeout = r->o.election_ns + raft_random(r) % r->o.election_ns;
+    r->timer_ns = r->now;
     r->elect_at = conf_is_sole(&r->conf, r->o.id) ? r->now : r->now + r->timeout;
 }
 
@@ -145,7 +146,7 @@ void elect_tally(struct raft *r)
 /* A leader that a quorum has not answered for an election timeout leads nobody. */
 static void check_quorum(struct raft *r)
 {
-    uint64_t heard = conf_quorum(r, peer_heard);
+    uint64_t heard = conf_quorum(r, peer_silent_since);
     if (!r->o.check_quorum || heard == RAFT_NEVER || r->now < heard + r->o.election_ns) return;
     raft_trace(r, "no-quorum", r->term, heard);
     elect_follow(r, r->term, 0);
@@ -343,7 +344,11 @@ void raft_peer_closed(struct raft *r, raft_id peer, uint64_t after_ns, uint64_t 
 {
     raft_at(r, now_ns);
     if (r->role == RAFT_LEADER) {
-        if (conf_peer(r, peer) != NULL) quiet_end(r, false);
+        struct peer *p = conf_peer(r, peer);
+        if (p != NULL) {
+            p->excused_ns = 0;
+            quiet_end(r, false);
+        }
         raft_unreachable(r, peer);
         return;
     }
@@ -355,4 +360,24 @@ void raft_peer_closed(struct raft *r, raft_id peer, uint64_t after_ns, uint64_t 
     uint64_t from = (r->promise_until > r->now ? r->promise_until : r->now) + after_ns;
     if (from + k * r->o.stagger_ns < r->elect_at) r->elect_at = from + k * r->o.stagger_ns;
     raft_trace(r, "peer-closed", peer, k);
+}
+
+/* Moves the start of a silence ahead, but not beyond now or `latest_ns`. */
+static uint64_t excuse(const struct raft *r, uint64_t since_ns, uint64_t silence_ns, uint64_t latest_ns)
+{
+    if (latest_ns > r->now) latest_ns = r->now;
+    if (since_ns >= latest_ns) return since_ns;
+    return latest_ns - since_ns > silence_ns ? since_ns + silence_ns : latest_ns;
+}
+
+void raft_excuse(struct raft *r, raft_id peer, uint64_t silence_ns, uint64_t total_ns, uint64_t now_ns)
+{
+    raft_at(r, now_ns);
+    struct peer *p = conf_peer(r, peer);
+    if (p == NULL || peer == r->o.id || r->quiet) return;
+    bool is_hastened = r->elect_at < r->timer_ns + r->timeout; /* by raft_peer_closed() */
+    if (r->role == RAFT_LEADER)
+        p->excused_ns = excuse(r, peer_silent_since(r, p), silence_ns, p->heard_ns + total_ns);
+    else if (r->role == RAFT_FOLLOWER && r->leader == peer && !is_hastened)
+        r->elect_at = excuse(r, r->elect_at - r->timeout, silence_ns, r->timer_ns + total_ns) + r->timeout;
 }

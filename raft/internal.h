@@ -95,6 +95,7 @@ struct peer { /* one member, this replica included */
     uint64_t acked_round;   /* latest round answered in this term; 0 = none */
     uint64_t lease_from_ns; /* when that round began, by our clock; 0 = none */
     uint64_t heard_ns, sent_ns;
+    uint64_t excused_ns; /* its silence counts from here, if that is after heard_ns */
 };
 struct unsynced { /* a ready handed out whose raft_durable() is awaited */
     uint64_t sequence;
@@ -146,6 +147,7 @@ struct raft {
     /* elections */
     uint64_t random; /* state of the jitter */
     uint64_t elect_at, timeout;
+    uint64_t timer_ns;       /* when that timeout began */
     uint64_t promise_until;  /* no vote before; also the silence after a restart (R2) */
     raft_term deferred_term; /* a TIMEOUT_NOW that waits for a configuration to be applied */
     bool yielded;
@@ -201,7 +203,7 @@ void raft_log_appended(struct raft *r, raft_index first); /* first .. last are n
 /* conf.c */
 typedef uint64_t peer_value(const struct raft *r, const struct peer *p);
 raft_index own_match(const struct raft *r);
-peer_value peer_match, peer_round, peer_lease, peer_heard;
+peer_value peer_match, peer_round, peer_lease, peer_silent_since;
 struct peer *conf_peer(struct raft *r, raft_id id);
 const struct peer *conf_peer_const(const struct raft *r, raft_id id);
 bool conf_is_voter(const struct raft_conf *c, raft_id id);

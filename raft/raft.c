@@ -449,6 +449,7 @@ static bool heard_leader(struct raft *r, const struct raft_msg *m)
     if (!rollback_admits(r, m)) return false;
     if (r->role != RAFT_FOLLOWER || r->leader != m->from) elect_follow(r, r->term, m->from);
     r->is_restarted = false;
+    r->timer_ns = r->now;
     r->elect_at = r->now + r->timeout;
     if (r->now + r->o.lease_ns > r->promise_until) r->promise_until = r->now + r->o.lease_ns;
     return true;

@@ -193,6 +193,9 @@ bool raft_lease_held(const struct raft *r, uint64_t now_ns); /* ask after the va
 /* The connection to its node is gone. `after_ns`: wait so much longer before campaigning, so that not all groups
  * which that node led do at once. */
 void raft_peer_closed(struct raft *r, raft_id peer, uint64_t after_ns, uint64_t now_ns);
+/* So much of the peer's silence is no sign of failure: it was busy, or we were. A follower waits that much longer for
+ * its leader, and a leader for its quorum, up to `total_ns` for one silence. Promises and leases are not lengthened. */
+void raft_excuse(struct raft *r, raft_id peer, uint64_t silence_ns, uint64_t total_ns, uint64_t now_ns);
 
 /* What the last APPEND, HEARTBEAT or SNAPSHOT revealed about this replica's log (rollback.c). Asking clears it. */
 enum raft_log_fault {

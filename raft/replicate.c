@@ -65,7 +65,7 @@ uint64_t replicate_deadline(const struct raft *r)
         if (r->peers[i].id != r->o.id && beat < at) at = beat;
     }
     if (r->transferee != 0 && r->transfer_until < at) at = r->transfer_until;
-    uint64_t heard = conf_quorum(r, peer_heard);
+    uint64_t heard = conf_quorum(r, peer_silent_since);
     if (r->o.check_quorum && heard != RAFT_NEVER && heard + r->o.election_ns < at)
         at = heard + r->o.election_ns;
     return at;

@@ -20,6 +20,7 @@
 #include "server/gateway/host.h"
 #include "server/http/http.h"
 #include "server/gateway/tls.h"
+#include "server/worker/keepalive_thread.h"
 #include "server/worker/lanes.h"
 #include "server/worker/worker.h"
 #include "storage/checkpoint/checkpoint_lmdb.h"
@@ -43,6 +44,7 @@ struct process {
     char clients_path[300];
     struct journal journal;
     struct worker *worker;
+    struct keepalive_thread keepalive;
     struct lanes *lanes; /* NULL: of one worker */
     bool has_others;     /* the directory knows of other nodes */
     struct join *join;
@@ -430,6 +432,8 @@ static int run(struct process *p)
     err = lane_state_open(c, c->node_data, p->has_others, &p->journal, &p->checkpoint, why, sizeof why);
     if (err != KV_OK) goto close_disk;
     crash_watch(checkpoint_lmdb_suspect_fd(p->checkpoint));
+    if (!keepalive_thread_start(&p->keepalive, c, &p->identity))
+        abandon_start("cannot start the keepalive's thread; next: raise ulimit -v or ulimit -u");
     struct worker_options o = {.config = c,
                                .env = env,
                                .disk = disk_uv_disk(p->disk),
@@ -440,6 +444,7 @@ static int run(struct process *p)
                                .publishes_files = true,
                                .tls = p->tls,
                                .journal = &p->journal,
+                               .keepalive = p->keepalive.keepalive,
                                .stop_wanted = stop_wanted,
                                .context = p};
     struct lanes_options lanes = {.config = c,
@@ -481,6 +486,7 @@ static int run(struct process *p)
     worker_destroy(p->worker);
     http_destroy(http);
     lanes_destroy(p->lanes);
+    keepalive_thread_stop(&p->keepalive);
     crash_watch(-1);
     disk_uv_destroy(p->disk); /* its threads may still use the checkpoint */
     p->checkpoint->ops->destroy(p->checkpoint);

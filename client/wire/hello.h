@@ -7,7 +7,8 @@
  * stranger is refused by name before any frame is admitted. Little-endian:
  *
  *   0  version    u8   HELLO_VERSION
- *   1  role       u8   1 client, 2 node, 3 one that wants to become a node: it may ask to join, and nothing else
+ *   1  role       u8   1 client, 2 node, 3 one that wants to become a node: it may ask to join, and nothing else;
+ *                      4 a node's keepalive, which dials only nodes that support level 2
  *   2  level      u8   the highest feature level that a node supports; 0 means 1
  *   3  flags      u8   1: the node founded the cluster with this store; other bits are ignored
  *   4  cluster id 16 B all zero: "any cluster" (a client), or not yet known
@@ -27,7 +28,8 @@ enum {
 };
 enum hello_role { HELLO_CLIENT = 1,
                   HELLO_NODE = 2,
-                  HELLO_JOIN = 3 };
+                  HELLO_JOIN = 3,
+                  HELLO_KEEPALIVE = 4 };
 
 struct hello {
     enum hello_role role;

@@ -3,7 +3,7 @@
 
 /* The longest common subsequence of two values, by the textbook table. It is quadratic, so
  * the table is bounded: this runs on the loop of a node that serves others too. */
-enum { LCS_TABLE_BYTES_MAX = 64 << 20 };
+enum { LCS_TABLE_BYTES_MAX = 64 << 20, CELLS_PER_WORK = 32 };
 
 struct lcs_options {
     bool is_length, is_index, with_length;
@@ -154,6 +154,7 @@ void exec_lcs(struct exec *x, const struct kv_slice *a, uint32_t n)
         return;
     }
     table_fill(&l);
+    x->work = (uint32_t)(cells / CELLS_PER_WORK);
     if (o.is_length)
         resp_put_integer(x->reply, *cell(&l, l.a.size, l.b.size));
     else

@@ -10,6 +10,7 @@
 enum {
     TOUCHED_BYTES_MAX = 256 << 20, /* bounds how long one transaction can occupy the event loop */
     LCS_COST_BYTES = 16 << 20,     /* its work is quadratic, so it is charged its worst case */
+    BYTES_PER_WORK = 64,           /* of exec.work */
     DIGEST_BYTES = 16
 };
 
@@ -57,6 +58,7 @@ static void keep_changes(struct txn_execution *r)
 /* Drops all effects and replies so far; the caller appends the value that goes with `err`. */
 static struct kv_buf *roll_back(struct txn_execution *r, enum kv_err err)
 {
+    r->result->undone_bytes += r->result->effects.touched_bytes;
     overlay_clear(&r->result->effects);
     kv_buf_clear(&r->result->value);
     r->result->reply = (struct kv_reply){.err = err};
@@ -339,6 +341,7 @@ void exec_txn(struct exec *x, const struct kv_slice *a, uint32_t n)
         x->read_version = result.reply.version;
         x->expire_ms = result.reply.expire_ms;
     }
+    x->work = (uint32_t)((result.undone_bytes + result.effects.touched_bytes) / BYTES_PER_WORK);
     txn_result_free(&result);
     txn_plan_free(&plan);
 }

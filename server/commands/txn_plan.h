@@ -45,6 +45,7 @@ void txn_record_subs(const struct txn_plan *p, struct txn_record_subs *out);
 
 struct txn_result {
     struct overlay effects;
+    uint64_t undone_bytes; /* touched by what was rolled back */
     struct kv_reply reply; /* err, value, version and expire_ms, as client/wire/txn.h describes */
     struct kv_buf value;   /* owns reply.value */
 };

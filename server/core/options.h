@@ -10,6 +10,7 @@
 
 /* What a worker is given by the program that runs it: the real node, or the simulator. */
 struct worker;
+struct keepalive;
 struct mailbox;
 struct tls;
 
@@ -24,6 +25,7 @@ struct worker_options { /* all outlive the worker */
     bool publishes_files;      /* copies both, and resp.password, into partition 0 for nodes that have none */
     struct tls *tls;           /* of all ports but the native one; NULL: they are not encrypted */
     struct journal *journal;
+    struct keepalive *keepalive; /* one for all workers of the node; NULL: lag excuses nothing */
     void (*stop_wanted)(void *context); /* poisoned or told to stop: call worker_stop() */
     void *context;
     bool keeps_history; /* for worker_group_next(): a hash over every applied entry costs as much as its checksum */

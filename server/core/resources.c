@@ -11,7 +11,7 @@
 enum {
     FILES_PER_PROCESS = 48,   /* standard streams, listeners, key files, connections on probation */
     FILES_PER_WORKER = 40,    /* event loop, LMDB, snapshots, spare log segments */
-    FILES_PER_PEER = 3,       /* a link each way, and one that is being replaced */
+    FILES_PER_PEER = 5,       /* a link and a keepalive each way, and one that is being replaced */
     MEMORY_DEFAULT_SHARE = 4, /* a quarter; the page cache needs the rest */
 };
 #define MIB(n)             ((uint64_t)(n) << 20)

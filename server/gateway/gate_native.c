@@ -10,6 +10,7 @@
 #include "server/gateway/gate.h"
 #include "server/gateway/host.h"
 #include "server/net/fault.h"
+#include "server/net/keepalive.h"
 #include "server/net/lines.h"
 #include "server/cluster/nodes.h"
 #include "server/net/peer.h"
@@ -34,6 +35,7 @@ struct native {
     struct kv_buf frame;   /* being encoded */
     uint32_t node;         /* of a peer node; 0 = a client */
     struct joiner *joiner; /* NULL: not one that asks to join */
+    bool is_keepalive;     /* of `node`, and not its link */
     bool draining;
     struct kv_map lines;
     char mismatch[HELLO_MISMATCH_BYTES];
@@ -55,7 +57,7 @@ static enum kv_err judge(void *context, const uint8_t key[CHANNEL_KEY_BYTES], st
         *why = n->mismatch;
         return err;
     }
-    if (hello.role == HELLO_NODE) {
+    if (hello.role == HELLO_NODE || hello.role == HELLO_KEEPALIVE) {
         const struct nodes_entry *node = nodes_find(w, hello.node);
         if (node == NULL || memcmp(node->key, key, CHANNEL_KEY_BYTES) != 0) {
             *why = "no node of this cluster has that id and key";
@@ -70,7 +72,8 @@ static enum kv_err judge(void *context, const uint8_t key[CHANNEL_KEY_BYTES], st
         n->node = hello.node;
         g->is_node = true;
         n->arena.size_max = KV_REQUEST_ARENA_BYTES; /* it forwards whatever its Redis port accepts */
-        peer_inbound_opened(w->peers, &hello, g);
+        n->is_keepalive = hello.role == HELLO_KEEPALIVE;
+        if (!n->is_keepalive) peer_inbound_opened(w->peers, &hello, g);
     } else if (hello.role == HELLO_JOIN) { /* stays a stranger, with one small question */
         n->joiner = calloc(1, sizeof *n->joiner);
         if (n->joiner == NULL) return KV_BUSY;
@@ -223,12 +226,23 @@ static bool refuse_surplus(struct gate *g, const struct kv_request *r)
     return true;
 }
 
+static enum kv_err keepalive_take(struct gate *g, uint8_t kind, struct kv_slice body)
+{
+    const struct native *n = g->state;
+    struct worker *w = host_worker(g);
+    uint64_t busy_ns;
+    if (kind != KV_FRAME_BUSY || !keepalive_decode(body, &busy_ns)) return KV_MALFORMED;
+    if (peer_is_heard(w->peers, n->node)) w->link_events->busy(w, n->node, busy_ns);
+    return KV_OK;
+}
+
 static enum kv_err frame_take(struct gate *g, struct kv_slice frame)
 {
     struct native *n = g->state;
     if (frame.size == 0) return KV_MALFORMED;
     struct kv_slice body = kv_slice(frame.data + 1, frame.size - 1);
     if (n->joiner != NULL) return frame.data[0] == KV_FRAME_REQUEST ? join_take(g, body) : KV_DENIED;
+    if (n->is_keepalive) return keepalive_take(g, frame.data[0], body);
     if (n->node != 0 && frame.data[0] == KV_FRAME_FAULT) return fault_receive(host_worker(g)->peers, body);
     if (n->node != 0 && fault_cuts(host_worker(g)->peers, n->node)) return KV_CLOSED;
     switch (frame.data[0]) {

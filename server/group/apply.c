@@ -18,6 +18,7 @@
 #include "server/group/locks.h"
 #include "server/group/wakeups.h"
 #include "server/group/witnesses.h"
+#include "server/group/work_limit.h"
 #include "server/request/request.h"
 
 /* Executing committed entries (R7): a pure function of (state, entry). The idempotency
@@ -217,6 +218,7 @@ static void execute(struct group *g, uint64_t index, const struct command *c, st
     x->seed = exec_seed_of_entry(index, c->stamp_ms);
     if (g->rule.kind != KV_KEY_HASH) exec_prepare_more(g, x);
     enum kv_err err = exec_run(x, c->op, c->args, c->arg_count);
+    work_charge(g, x);
     if (err != KV_OK) {
         reply->err = err;
         return;
@@ -366,6 +368,7 @@ bool apply_read(struct group *g, struct request *r, struct kv_reply *reply)
     enum kv_err err = KV_OK;
     if (r->body.op == KV_OP_TXLIST) locks_list(g, r->body.args[0], x->reply);
     else err = exec_run(x, r->body.op, r->body.args, r->body.arg_count);
+    work_charge(g, x);
     x->reply->size_max = 0;
     if (err != KV_OK) {
         corrupt(g, "read-failed", g->applied, err);

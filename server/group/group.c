@@ -10,6 +10,7 @@
 #include "server/group/rest.h"
 #include "server/group/rollback.h"
 #include "server/group/scrub.h"
+#include "server/group/work_limit.h"
 #include "server/net/peer.h"
 #include "server/request/request.h"
 
@@ -253,6 +254,7 @@ void group_release_log(struct group *g, uint64_t index)
 
 void group_tick(struct group *g, uint64_t now_ns)
 {
+    work_tick(g);
     if (g->installing || g->dead) return;
     if (g->stalled != NULL || (g->applied < g->apply_to && !g->fetching)) group_touch(g); /* they waited for room in the log */
     birth_tick(g, now_ns);

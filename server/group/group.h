@@ -85,6 +85,7 @@ struct group {
     bool is_asked;  /* the ReadIndex of `read_context` is not yet on its way: later reads share it */
     bool scrubs;    /* its rows are to be hashed once scrub.index is applied */
     bool was_read : 1;
+    bool is_spent : 1;            /* until the next tick (work_limit.h) */
     bool is_unlocked : 1;         /* known to have no transaction lock, and nobody waiting for one (locks.h) */
     bool is_to_tell;              /* other nodes are to know of it (map.c) */
     uint32_t appends_open;        /* log_append under way */
@@ -122,6 +123,7 @@ struct group {
     uint32_t heard_node;
     /* looked at by every tick */
     bool is_to_lead;            /* a new partition, and the first of its replicas (birth.c) */
+    uint32_t work;              /* since the last tick (work_limit.h) */
     uint64_t gone_ns;           /* 0, or when another node said that the group does not exist any more, */
     uint32_t gone_epoch;        /* and the range epoch of who has its keys */
     struct group_fetch *sends;  /* entries read back for peers, at most one run for each */

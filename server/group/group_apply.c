@@ -95,7 +95,7 @@ static void fetch_rows(const struct worker *w)
 
 static bool can_apply(const struct group *g)
 {
-    return g->applied < g->apply_to && !g->fetching && g->stalled == NULL && !g->dead && !g->installing;
+    return g->applied < g->apply_to && !g->fetching && g->stalled == NULL && !g->dead && !g->installing && !g->is_spent;
 }
 
 static void fetch_entry(const struct log_entry *e)
@@ -204,11 +204,12 @@ static void encode_keys_again(struct group *g, struct apply_ahead *ahead, uint32
 }
 
 /* False: not all could be applied; the group is dead, or the node poisoned, or the log has no room for a birth, or
- * the right side of a merge is not far enough. */
+ * the right side of a merge is not far enough, or the group has done its work for this tick. */
 static bool apply_run(struct group *g, const struct log_entry *e, struct apply_ahead *ahead, uint32_t count)
 {
     for (uint32_t i = 0; i < count; i++) {
-        if (!births_fit(g, &ahead[i])) return false;
+        if (g->is_spent) raft_applied(g->raft, g->applied);
+        if (g->is_spent || !births_fit(g, &ahead[i])) return false;
         if (ahead[i].err == KV_OK && ahead[i].command.op == KV_OP_ABSORB && merge_must_wait(g, &ahead[i].command)) return false;
         if (!apply_one(g, &e[i], &ahead[i])) return false;
         enum kv_op op = ahead[i].command.op;

@@ -8,7 +8,7 @@
 
 /* Reads (docs/consistency.md). What a read rests on:
  *
- *   lease    a leader that holds it, asked after the value was copied out (R1, R6)
+ *   lease    a leader that holds it, asked after the value was copied out, or before a long read (R1, R6)
  *   round    an index that the leader named after the read was asked, by its lease or by ReadIndex; on any replica
  *   recent   the last such index, young enough for the read's bound; its age is asked after the value was copied out
  *   nothing  level any
@@ -92,7 +92,7 @@ static bool meets_lock(struct group *g, const struct request *r, enum proof proo
 static bool read_now(struct group *g, struct request *r, enum proof proof)
 {
     struct kv_reply reply = {0};
-    uint32_t stale_ms;
+    uint32_t stale_ms = 0;
     if (g->dead) {
         request_park(r, KV_MS(20));
         return true;
@@ -119,6 +119,9 @@ static bool read_now(struct group *g, struct request *r, enum proof proof)
         else scan_start(g, r, stale_ms);
         return true;
     }
+    /* A long read outlasts the lease. Nothing is applied meanwhile, so the lease is asked first, as for a scan. */
+    bool is_proven = proof == PROOF_LEASE && (kv_op_is_collection(r->body.op) || r->body.op == KV_OP_LCS);
+    if (is_proven && !proof_holds(g, r, proof, &stale_ms)) return false;
     bool done = apply_read(g, r, &reply);
     if (g->dead) { /* its successor, or another leader, answers */
         request_park(r, KV_MS(20));
@@ -128,7 +131,7 @@ static bool read_now(struct group *g, struct request *r, enum proof proof)
         read_after_clock(g, r);
         return true;
     }
-    if (!proof_holds(g, r, proof, &stale_ms)) return false;
+    if (!is_proven && !proof_holds(g, r, proof, &stale_ms)) return false;
     read_account(r, stale_ms, &reply);
     if (load_count(&g->w->replicas->loads, &g->load, LOAD_READ)) load_sample_request(g, LOAD_READ, r);
     reply.partition = g->id;
@@ -179,7 +182,8 @@ void group_read_warm(struct group *g, struct request *r)
     r->range_epoch = g->descriptor.range_epoch;
     g->w->read_turn = g->w->turns;
     if (is_anywhere && (r->body.level == KV_LEVEL_ANY || (r->body.level == KV_LEVEL_BOUNDED && MUTANT(bounded_unconfirmed)))) {
-        (void)read_now(g, r, PROOF_NONE);
+        if (!g->is_spent) (void)read_now(g, r, PROOF_NONE);
+        else if (request_own(r)) read_queue(g, r, 0);
         return;
     }
     if (g->role == RAFT_LEADER) {
@@ -196,6 +200,10 @@ void group_read_warm(struct group *g, struct request *r)
     }
     /* Not by the lease while a committed split may be unapplied: who was born by it may lead elsewhere. */
     bool current = g->role == RAFT_LEADER && g->lead_index != 0 && g->applied >= g->lead_index && g->applied == g->apply_to;
+    if (g->is_spent && (g->role == RAFT_LEADER || is_anywhere)) { /* it waits in the queue, where a lease may not last */
+        ask_index(g, r);
+        return;
+    }
     if (current && read_now(g, r, PROOF_LEASE)) return;
     if (current) JOURNAL(g->w->journal, raft, DEBUG, "lease-missed", "group=%u", g->id);
     if (r->body.level == KV_LEVEL_BOUNDED && is_recent(g, r, env_now_ns(g->w->env)) && read_now(g, r, PROOF_RECENT)) return;
@@ -204,6 +212,12 @@ void group_read_warm(struct group *g, struct request *r)
         return;
     }
     ask_index(g, r);
+}
+
+static enum proof queued_proof(const struct request *r)
+{
+    if (r->body.level == KV_LEVEL_ANY && request_is_anywhere(r)) return PROOF_NONE;
+    return r->context != 0 || r->index == 0 ? PROOF_ROUND : PROOF_LEASE;
 }
 
 /* Reads whose index is confirmed and applied, in order. */
@@ -215,9 +229,9 @@ void reads_serve(struct group *g)
     while (r != NULL) {
         struct request *next = r->queue_next;
         r->queue_next = NULL;
-        if (r->index <= g->applied) {
+        if (r->index <= g->applied && !g->is_spent) {
             /* May queue it again behind a clock entry; and the lease may be over by now. */
-            if (!read_now(g, r, r->context != 0 || r->index == 0 ? PROOF_ROUND : PROOF_LEASE)) request_park(r, KV_MS(2));
+            if (!read_now(g, r, queued_proof(r))) request_park(r, KV_MS(2));
         } else {
             if (kept_tail != NULL) kept_tail->queue_next = r;
             else kept_head = r;

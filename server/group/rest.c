@@ -149,6 +149,18 @@ void rest_peer_closed(struct worker *w, uint32_t node)
     }
 }
 
+void rest_excuse(struct worker *w, uint32_t node, uint64_t silence_ns, uint64_t now_ns)
+{
+    for (uint32_t i = 0; i < w->active.count; i++) {
+        struct group *g = w->active.at[i];
+        for (uint32_t k = 0; k < g->descriptor.replica_count && !g->dead; k++) {
+            const struct descriptor_replica *r = &g->descriptor.replicas[k];
+            if ((node == 0 || r->node == node) && peer_is_heard(w->peers, r->node))
+                raft_excuse(g->raft, r->id, silence_ns, w->config->raft_busy_max, now_ns);
+        }
+    }
+}
+
 void rest_lost(struct group *g)
 {
     uint32_t leader = group_leader_node(g);

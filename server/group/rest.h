@@ -14,6 +14,8 @@ void rest_wake(struct group *g);
 bool rest_is_sound(const struct group *g); /* ticks look at it, or need not */
 /* No connection to the node any more: groups it led elect, some with each tick, and those led here see who is left. */
 void rest_peer_closed(struct worker *w, uint32_t node);
+/* raft_excuse() for the replicas on a connected node; node 0: on all. */
+void rest_excuse(struct worker *w, uint32_t node, uint64_t silence_ns, uint64_t now_ns);
 /* A dead replica here that is quiet: its leader would not ask for it, so it is told. */
 void rest_lost(struct group *g);
 #endif

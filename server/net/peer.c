@@ -121,9 +121,10 @@ void peers_destroy(struct peers *p)
 }
 
 /* R14: our wall clock beside those of the others, as they were told within the last second. */
-static void clocks_compare(struct peers *p, uint64_t now_ns)
+static void clocks_compare(struct peers *p)
 {
     struct worker *w = p->w;
+    uint64_t now_ns = env_now_ns(w->env); /* not the tick's: what ran since would look like a jump of the wall clock */
     uint64_t others[CLOCK_NODES_MAX];
     uint32_t count = 0;
     for (uint32_t i = 0; i < p->count; i++) {
@@ -144,9 +145,16 @@ void peers_tick(struct peers *p, uint64_t now_ns)
 {
     if (p->stopping) return;
     (void)peers_sync(p); /* short of memory: again with the next tick */
-    clocks_compare(p, now_ns);
+    clocks_compare(p);
     fault_expire(p, now_ns);
     for (uint32_t i = 0; i < p->count; i++) link_tick(p->list[i], now_ns);
+    if (p->w->o.keepalive != NULL && p->w->is_beat) links_tell_keepalive(p);
+}
+
+void peers_excuse(struct peers *p, uint32_t node, uint64_t silence_ns, uint64_t now_ns)
+{
+    for (uint32_t i = 0; i < p->count; i++)
+        if (node == 0 || p->list[i]->node.id == node) link_excuse(p->list[i], silence_ns, now_ns);
 }
 
 void peers_beat_soon(struct peers *p)

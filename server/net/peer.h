@@ -52,6 +52,7 @@ struct link_events {
     void (*dropped)(struct peer *peer);            /* that connection ended: no reply will come on it */
     void (*down)(struct worker *w, uint32_t node); /* an established connection in either direction ended */
     void (*refused)(struct worker *w);             /* a node refused this one, or was refused */
+    void (*busy)(struct worker *w, uint32_t node, uint64_t busy_ns); /* its keepalive says so */
     void (*reply)(struct peer *peer, struct kv_slice body); /* to a forwarded request */
     /* A Batch of peer.proto. `reply` gets the answer frame, if any, and may be NULL. */
     enum kv_err (*message)(struct peers *p, uint32_t node, struct kv_slice bytes, struct kv_buf *reply);
@@ -75,6 +76,8 @@ void peers_destroy(struct peers *p);
 void peers_tick(struct peers *p, uint64_t now_ns);
 void peers_flush(struct peers *p); /* end of turn */
 void peers_beat_soon(struct peers *p); /* with the next tick: the heartbeat has news */
+/* So much of a node's silence does not count against its link, up to raft.busy_max; node 0: of all nodes. */
+void peers_excuse(struct peers *p, uint32_t node, uint64_t silence_ns, uint64_t now_ns);
 /* What replicas of this node said to each other since: they are on several workers. False: nothing. */
 bool peers_hear_own(struct peers *p);
 bool peers_say_own(const struct peers *p);                                       /* something of that waits */

@@ -34,6 +34,9 @@ struct peer {
     uint64_t forward_next;
     struct kv_choice choice; /* of reads that other nodes could answer as well */
     uint64_t beat_sent, beat_answered, beat_ns, beat_sent_ns[PEER_BEATS];
+    uint64_t excused_ns;         /* a heartbeat sent before this is waited for from here on */
+    uint32_t link;               /* peers.links when the link last came up */
+    uint32_t keepalive_link;     /* the one that the keepalive was last told of; 0: none */
     struct env_addr moved;       /* its new address, as it said on `inbound`; port 0: none */
     uint32_t dials;              /* since the link was up */
     uint64_t dial_ns;            /* not before this */
@@ -67,6 +70,8 @@ struct peers {
     struct kv_arena arena;
     uint32_t count;
     uint64_t serial; /* of the list of nodes they are made after */
+    uint32_t links;           /* how many have come up */
+    uint32_t keepalive_count; /* of peers that the keepalive was last told of */
     bool stopping;
     struct faults *faults; /* fault.c; NULL until one is set */
     struct kv_buf own, hearing; /* parts of replicas here for others here: of this turn, and those being read */
@@ -85,6 +90,8 @@ void link_receive(struct peer *peer, struct kv_slice bytes);
 void link_drop(struct peer *peer, const char *why); /* closed, and dialled anew after a while */
 void link_tick(struct peer *peer, uint64_t now_ns); /* dials, beats, gives up on what stays silent */
 void link_write(struct peer *peer);                 /* what is sealed, if the socket takes it */
+void link_excuse(struct peer *peer, uint64_t silence_ns, uint64_t now_ns);
+void links_tell_keepalive(struct peers *p); /* which are up, if that has changed */
 void link_seal(struct peer *peer);                  /* the batch becomes a frame; may drop the link */
 void link_free(struct peer *peer);                  /* the loop runs no more, and will not close it */
 

@@ -9,6 +9,7 @@
 #include "server/core/address.h"
 #include "server/core/feature.h"
 #include "server/net/fault.h"
+#include "server/net/keepalive.h"
 #include "server/net/siblings.h"
 
 /* One connection to another node: who both sides are, dialling, heartbeats, and what is left of it when it ends. */
@@ -207,6 +208,7 @@ static void link_up(struct peer *peer)
     peer->reported = peer->refusal_reported = peer->shuns = false;
     peer->beat_ns = 0;
     peer->dials = 0;
+    peer->link = ++peer->p->links;
     tell_address(peer);
     JOURNAL(w->journal, peer, INFO, "link-up", "node=%u", peer->node.id);
     w->link_events->up(peer);
@@ -335,11 +337,60 @@ static void link_beat(struct peer *peer, uint64_t now_ns)
     worker_turn(w);
 }
 
+static uint64_t oldest_beat_ns(const struct peer *peer)
+{
+    return peer->beat_sent_ns[(peer->beat_answered + 1) % PEER_BEATS];
+}
+
+void link_excuse(struct peer *peer, uint64_t silence_ns, uint64_t now_ns)
+{
+    if (peer->state != LINK_UP || peer->beat_answered == peer->beat_sent) return;
+    if (peer->excused_ns < oldest_beat_ns(peer)) peer->excused_ns = oldest_beat_ns(peer);
+    peer->excused_ns = now_ns - peer->excused_ns > silence_ns ? peer->excused_ns + silence_ns : now_ns;
+}
+
+static bool is_unanswered(const struct peer *peer, uint64_t now_ns)
+{
+    const struct config *c = peer->p->w->config;
+    if (peer->beat_answered == peer->beat_sent) return false;
+    if (now_ns - peer->piece_ns <= c->raft_election) return false; /* the answers may be queued behind a large reply */
+    uint64_t due_ns = oldest_beat_ns(peer) + c->raft_election;
+    return now_ns > due_ns && (now_ns > peer->excused_ns + c->raft_election || now_ns > due_ns + c->raft_busy_max);
+}
+
+static uint32_t keepalive_link(const struct peer *peer)
+{
+    return peer->state == LINK_UP && peer->supported_level >= 2 ? peer->link : 0;
+}
+
+void links_tell_keepalive(struct peers *p)
+{
+    struct keepalive_peer list[KV_NODES_MAX];
+    uint32_t count = 0;
+    bool has_changed = false;
+    for (uint32_t i = 0; i < p->count; i++) {
+        const struct peer *peer = p->list[i];
+        has_changed = has_changed || keepalive_link(peer) != peer->keepalive_link;
+        if (keepalive_link(peer) == 0) continue;
+        list[count] = (struct keepalive_peer){.node = peer->node.id, .link = peer->link, .address = peer->socket->peer};
+        memcpy(list[count++].key, peer->node.key, CHANNEL_KEY_BYTES);
+    }
+    if (!has_changed && count == p->keepalive_count) return;
+    struct hello h = self(p->w);
+    struct kv_buf hello = {0};
+    h.role = HELLO_KEEPALIVE;
+    hello_encode(&h, &hello);
+    if (!hello.failed && keepalive_set_peers(p->w->o.keepalive, kv_buf_slice(&hello), list, count)) {
+        for (uint32_t i = 0; i < p->count; i++) p->list[i]->keepalive_link = keepalive_link(p->list[i]);
+        p->keepalive_count = count;
+    }
+    kv_buf_free(&hello);
+}
+
 void link_tick(struct peer *peer, uint64_t now_ns)
 {
     const struct worker *w = peer->p->w;
     const struct config *c = w->config;
-    uint64_t oldest = peer->beat_answered + 1;
     switch (peer->state) {
     case LINK_DOWN:
         if (now_ns >= peer->dial_ns) link_dial(peer);
@@ -355,9 +406,7 @@ void link_tick(struct peer *peer, uint64_t now_ns)
         break;
     case LINK_UP:
         if (fault_cuts(peer->p, peer->node.id)) link_drop(peer, "injected partition");
-        else if (oldest <= peer->beat_sent && now_ns - peer->beat_sent_ns[oldest % PEER_BEATS] > c->raft_election &&
-            now_ns - peer->piece_ns > c->raft_election) /* the answers may be queued behind a large reply */
-            link_drop(peer, "heartbeats stayed unanswered");
+        else if (is_unanswered(peer, now_ns)) link_drop(peer, "heartbeats stayed unanswered");
         else if ((w->is_beat || peer->beat_ns == 0) && peer->beat_sent - peer->beat_answered < PEER_BEATS - 1)
             link_beat(peer, now_ns);
         break;

@@ -147,6 +147,13 @@ void siblings_peer_event(struct worker *w, uint32_t node, bool is_up)
         way_frame_say(&w->siblings->ways[k], FRAME_LINK, is_up ? FLAG_UP : 0, node, NULL, 0);
 }
 
+void siblings_peer_busy(struct worker *w, uint32_t node, uint64_t busy_ns)
+{
+    for (uint32_t k = 1; siblings_is_face(w) && k < siblings_count(w); k++)
+        if (way_has_room(&w->siblings->ways[k]))
+            way_frame_say(&w->siblings->ways[k], FRAME_BUSY, 0, node, &busy_ns, sizeof busy_ns);
+}
+
 void siblings_order_levels(struct worker *w, const char *levels)
 {
     for (uint32_t k = 1; siblings_is_face(w) && k < siblings_count(w); k++)

@@ -76,6 +76,7 @@ bool siblings_handed_over(const struct worker *w);     /* all of them */
 bool siblings_node_is_damaged(const struct worker *w); /* its own store, or that of one of them */
 
 void siblings_peer_event(struct worker *w, uint32_t node, bool is_up); /* a link came up, or ended */
+void siblings_peer_busy(struct worker *w, uint32_t node, uint64_t busy_ns);
 void siblings_order_levels(struct worker *w, const char *levels);
 void siblings_order_checkpoint(struct worker *w);
 void siblings_end(struct worker *w); /* worker 0 is stopped: they end too */

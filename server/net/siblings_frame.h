@@ -19,6 +19,7 @@ enum frame_kind { FRAME_REQUEST = 1,
                   FRAME_SEAT,   /* up: struct seat, then its descriptor */
                   FRAME_STATE,  /* up: struct sibling_state; down: struct node_state */
                   FRAME_LINK,   /* down: the link to the node came up (flag), or ended */
+                  FRAME_BUSY,   /* down: the node was busy for so many nanoseconds */
                   FRAME_LEVELS, /* down: log levels, as text */
                   FRAME_CHECKPOINT,
                   FRAME_END };

@@ -10,6 +10,7 @@ struct loop { /* worker.loop */
     size_t taken_before; /* when the sockets were last looked at again (turn.c) */
     bool looks;          /* and they are about to be */
     struct env_timer tick;
+    uint64_t tick_ns, excused_ns;         /* the last tick; up to when its own lag has been excused (lag.c) */
     uint64_t beat_ns;                     /* the last heartbeat of all groups led here */
     uint64_t checkpoints_seen;
     uint64_t stop_deadline_ns;
@@ -21,6 +22,8 @@ struct loop { /* worker.loop */
 void worker_wire(struct worker *w); /* sets the interfaces through which lower folders call upward */
 void turn_init(struct worker *w);
 void turn_free(struct worker *w);
+void lag_tick(struct worker *w, uint64_t now_ns);                  /* before any timeout is looked at */
+void lag_excuse(struct worker *w, uint32_t node, uint64_t lag_ns); /* node 0: this worker's own lag */
 void worker_took(struct worker *w, size_t bytes); /* of a connection, which may be gone behind this: the turn may end in it */
 void siblings_receive(struct worker *w); /* what came in the mailboxes */
 void siblings_tick(struct worker *w, uint64_t now_ns);

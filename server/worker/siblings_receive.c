@@ -138,6 +138,13 @@ static void frame_came(struct way *y, const struct frame_head *head, struct kv_s
         }
         break;
     case FRAME_LINK: link_came(w, head->node, (head->flags & FLAG_UP) != 0); break;
+    case FRAME_BUSY: {
+        uint64_t busy_ns;
+        assert(body.size == sizeof busy_ns);
+        memcpy(&busy_ns, body.data, sizeof busy_ns);
+        lag_excuse(w, head->node, busy_ns);
+        break;
+    }
     case FRAME_LEVELS: levels_came(w, body); break;
     case FRAME_CHECKPOINT: store_checkpoint(w->store, NULL); break;
     case FRAME_END: worker_end(w); break;

@@ -110,6 +110,7 @@ static const struct link_events link_events = {
     .dropped = peer_forwards_park,
     .down = link_down,
     .refused = request_wake,
+    .busy = lag_excuse,
     .reply = peer_forward_reply,
     .message = peer_receive,
     .drop_inbound = host_drop,

@@ -297,6 +297,7 @@ static void tick(struct env_timer *t)
     w->env->ops->timer_start(w->env, &w->loop->tick, KV_MS(NODE_TICK_MS));
     w->is_beat = now + KV_MS(NODE_TICK_MS) / 2 - w->loop->beat_ns >= w->config->raft_heartbeat;
     if (w->is_beat) w->loop->beat_ns = now;
+    lag_tick(w, now);
     if (!w->poisoned) rest_tick(w, now);
     bool yields = poison_step(w, now);
     upgrade_tick(w);

@@ -3,6 +3,7 @@
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
 #include "server/cluster/nodes.h"
+#include "server/net/keepalive.h"
 #include "server/request/request.h"
 #include "storage/checkpoint/checkpoint_mem.h"
 #include "tests/sim/cluster_impl.h"
@@ -267,6 +268,9 @@ static enum kv_err workers_start(struct node *n)
     struct worker *workers[CLUSTER_WORKERS_MAX] = {NULL};
     enum kv_err err = KV_OK;
     mail_make(n);
+    if (n->config.raft_busy_max > 0)
+        n->keepalive = keepalive_create(&(struct keepalive_options){
+            .config = &n->config, .identity = &n->identity, .env = sim_host_thread_env(n->host)});
     for (uint32_t k = 0; k < workers_of(c) && err == KV_OK; k++) {
         struct desk *d = &n->desks[k];
         struct worker_options w = {.config = &n->config,
@@ -276,6 +280,7 @@ static enum kv_err workers_start(struct node *n)
                                    .identity = &n->identity,
                                    .clients = &c->allowed,
                                    .journal = &n->journal,
+                                   .keepalive = n->keepalive,
                                    .stop_wanted = k == 0 ? stop_wanted : NULL,
                                    .context = n,
                                    .keeps_history = true,
@@ -325,6 +330,8 @@ void cluster_crash(struct cluster *c, uint32_t node, enum sim_death how)
         checkpoint_mem_crash(n->desks[k].checkpoint);
     }
     mail_end(n);
+    keepalive_destroy(n->keepalive);
+    n->keepalive = NULL;
     n->stop_wanted = false;
 }
 

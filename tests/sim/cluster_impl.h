@@ -27,6 +27,7 @@ struct node { /* what outlives a process */
     struct channel_identity identity;
     struct config config;
     struct journal journal;
+    struct keepalive *keepalive;
     struct join *join; /* it asks to join; cluster_reap() goes on when it is over */
     bool is_joined;    /* and it is: with join_err, how it ended */
     bool is_invited;   /* of those that come late: it has a token, and was started */

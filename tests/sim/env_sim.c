@@ -205,7 +205,7 @@ static uint64_t sim_env_now_ns(struct env *e)
 {
     struct env_sim *p = container_of(e, struct env_sim, env);
     struct sim_host *h = p->host;
-    if (p->alive && h->sim->running == p) {
+    if (p->alive && h->sim->running == p && !p->is_thread) {
         h->lag += SIM_READ_COST_NS;
         if (sim_chance(h->sim, h->stutter_ppm)) h->lag += sim_below(h->sim, h->stutter_max_ns + 1);
     }
@@ -337,7 +337,7 @@ static void dispatch(struct sim *s, struct sim_entry *x)
     sim_mix_words(s, x->time, x->sequence, (uint64_t)x->kind << 32 | (p == NULL ? 0 : p->host->id));
     s->dispatched++;
     s->running = p;
-    if (p != NULL) p->host->lag = p->host->cost_ns;
+    if (p != NULL && !p->is_thread) p->host->lag = p->host->cost_ns;
     switch (x->kind) {
     case SIM_TIMER: {
         struct env_timer *t = x->what;
@@ -351,7 +351,7 @@ static void dispatch(struct sim *s, struct sim_entry *x)
     }
     }
     s->running = NULL;
-    if (p == NULL) return;
+    if (p == NULL || p->is_thread) return;
     struct sim_host *h = p->host;
     if (s->now + h->lag > h->busy_until) h->busy_until = s->now + h->lag;
     h->lag = 0;
@@ -366,10 +366,11 @@ static bool step(struct sim *s, uint64_t limit)
         struct sim_entry x = s->heap[1];
         assert(x.time >= s->now);
         struct env_sim *p = x.process;
-        if (p != NULL && p->host->busy_until > x.time) {
+        uint64_t held_until = p == NULL ? 0 : p->is_thread ? p->host->paused_until : p->host->busy_until;
+        if (p != NULL && held_until > x.time) {
             heap_remove(s, 1);
             /* A loop that was stopped while it waited for the network finds that first. */
-            x.time = p->host->busy_until + (x.kind == SIM_TIMER ? p->host->timers_late_ns : 0);
+            x.time = held_until + (x.kind == SIM_TIMER ? p->host->timers_late_ns : 0);
             heap_insert(s, x);
             continue;
         }
@@ -406,7 +407,7 @@ void sim_run_until(struct sim *s, uint64_t time_ns)
 
 /* Hosts and processes. */
 
-static void process_start(struct sim_host *h)
+static struct env_sim *env_make(struct sim_host *h)
 {
     struct env_sim *p = calloc(1, sizeof *p);
     assert(p != NULL);
@@ -417,9 +418,15 @@ static void process_start(struct sim_host *h)
     p->task_last = &p->task_first;
     p->turn.fire = run_tasks;
     p->wake.fire = wake_run;
+    return p;
+}
+
+static void process_start(struct sim_host *h)
+{
+    struct env_sim *p = env_make(h);
     p->next = h->process;
     h->process = p;
-    h->busy_until = 0;
+    h->busy_until = h->paused_until = 0;
 }
 
 struct sim_host *sim_host_add(struct sim *s, const char *address)
@@ -453,13 +460,18 @@ struct env *sim_host_env(struct sim_host *h)
     return h->process->alive ? &h->process->env : NULL;
 }
 
-void sim_host_kill(struct sim_host *h, enum sim_death how)
+struct env *sim_host_thread_env(struct sim_host *h)
 {
-    struct sim *s = h->sim;
     struct env_sim *p = h->process;
-    assert(s->running == NULL); /* a callback cannot outlive its process */
-    if (!p->alive) return;
-    sim_note(s, h, how == SIM_KILL ? "killed" : "power lost");
+    assert(p->alive && p->thread == NULL);
+    p->thread = env_make(h);
+    p->thread->is_thread = true;
+    return &p->thread->env;
+}
+
+static void env_kill(struct env_sim *p, enum sim_death how)
+{
+    struct sim *s = p->host->sim;
     sim_net_killed(p, how);
     p->alive = false;
     uint32_t kept = 0;
@@ -479,6 +491,15 @@ void sim_host_kill(struct sim_host *h, enum sim_death how)
     for (struct env_task *t = p->task_first; t != NULL; t = t->next) t->queued = false;
     p->task_first = NULL;
     p->task_last = &p->task_first;
+}
+
+void sim_host_kill(struct sim_host *h, enum sim_death how)
+{
+    assert(h->sim->running == NULL); /* a callback cannot outlive its process */
+    if (!h->process->alive) return;
+    sim_note(h->sim, h, how == SIM_KILL ? "killed" : "power lost");
+    env_kill(h->process, how);
+    if (h->process->thread != NULL) env_kill(h->process->thread, how);
 }
 
 void sim_host_start(struct sim_host *h)
@@ -503,12 +524,23 @@ void sim_reap(struct env *dead)
     p->orphan_count = p->orphan_capacity = 0;
 }
 
-void sim_host_pause(struct sim_host *h, uint64_t duration_ns)
+static void hold(struct sim_host *h, uint64_t duration_ns, const char *what)
 {
     uint64_t until = h->sim->now + duration_ns;
     h->timers_late_ns = sim_chance(h->sim, 500000) ? sim_below(h->sim, SIM_TIMERS_LATE_NS_MAX) : 0;
     if (until > h->busy_until) h->busy_until = until;
-    sim_note(h->sim, h, "paused for %llu ms", (unsigned long long)(duration_ns / 1000000));
+    sim_note(h->sim, h, "%s for %llu ms", what, (unsigned long long)(duration_ns / 1000000));
+}
+
+void sim_host_pause(struct sim_host *h, uint64_t duration_ns)
+{
+    hold(h, duration_ns, "paused");
+    if (h->sim->now + duration_ns > h->paused_until) h->paused_until = h->sim->now + duration_ns;
+}
+
+void sim_host_stall(struct sim_host *h, uint64_t duration_ns)
+{
+    hold(h, duration_ns, "stalled");
 }
 
 void sim_host_stutter(struct sim_host *h, uint32_t ppm, uint64_t max_ns)
@@ -596,6 +628,8 @@ void sim_destroy(struct sim *s)
         struct env_sim *p = s->hosts[id]->process;
         while (p != NULL) {
             struct env_sim *next = p->next;
+            if (p->thread != NULL) free(p->thread->orphans);
+            free(p->thread);
             free(p->orphans);
             free(p);
             p = next;

@@ -80,6 +80,7 @@ void sim_cancel(struct sim *s, struct sim_event *e);
 struct sim_host *sim_host_add(struct sim *s, const char *address);
 uint32_t sim_host_id(const struct sim_host *h); /* from 1, in order of adding */
 struct env *sim_host_env(struct sim_host *h);   /* of the running process; NULL while down */
+struct env *sim_host_thread_env(struct sim_host *h); /* of a second thread in it, which is never slow or stalled */
 bool sim_host_up(const struct sim_host *h);
 enum sim_death {
     SIM_KILL, /* kill -9: the kernel lives and resets the connections */
@@ -93,6 +94,7 @@ void sim_host_start(struct sim_host *h);
 
 /* Faults of one host. */
 void sim_host_pause(struct sim_host *h, uint64_t duration_ns);            /* SIGSTOP .. SIGCONT */
+void sim_host_stall(struct sim_host *h, uint64_t duration_ns);            /* the same, but its second thread runs on */
 void sim_host_stutter(struct sim_host *h, uint32_t ppm, uint64_t max_ns); /* pauses between clock reads */
 void sim_host_slow(struct sim_host *h, uint64_t cost_ns);                 /* each callback takes so long */
 void sim_host_wall_jump(struct sim_host *h, int64_t delta_ns);

@@ -27,6 +27,8 @@ struct env_sim { /* one process */
     struct env_task *task_first, **task_last;
     struct sim_event turn, wake;
     struct env_sim *next; /* earlier process of the host */
+    struct env_sim *thread; /* its second thread; NULL: none */
+    bool is_thread;         /* it is one: only a pause of the whole process holds it back */
     struct sim_orphan *orphans;
     uint32_t orphan_count, orphan_capacity;
 };
@@ -40,6 +42,7 @@ struct sim_host {
     int64_t wall_offset;
     int32_t drift_ppm;
     uint64_t busy_until; /* true time */
+    uint64_t paused_until;
     uint64_t timers_late_ns;
     uint64_t lag; /* true time spent inside the current callback */
     uint64_t cost_ns;

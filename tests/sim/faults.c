@@ -207,6 +207,13 @@ static void slow_something(struct swarm *w, enum swarm_fault f, uint32_t node)
     calm_later(w, node);
 }
 
+static void pause_node(struct swarm *w, struct sim_host *h)
+{
+    uint64_t duration_ns = KV_MS(10) + swarm_below(w, swarm_chance(w, 500000) ? KV_MS(400) : KV_SECONDS(4));
+    if (swarm_chance(w, 300000)) sim_host_stall(h, duration_ns);
+    else sim_host_pause(h, duration_ns);
+}
+
 static void disk_hang(struct swarm *w, uint32_t node)
 {
     uint64_t which = swarm_below(w, 4);
@@ -347,7 +354,7 @@ static bool fault_apply(struct swarm *w, enum swarm_fault f, uint32_t node)
     case SWARM_STOP: cluster_stop(w->cluster, node); return true;
     case SWARM_TRANSFER: cluster_transfer(w->cluster, node); return true;
     case SWARM_PAUSE:
-        sim_host_pause(h, KV_MS(10) + swarm_below(w, swarm_chance(w, 500000) ? KV_MS(400) : KV_SECONDS(4)));
+        pause_node(w, h);
         return true;
     case SWARM_SPLIT:
     case SWARM_ISOLATE:

@@ -93,6 +93,7 @@ static void tune(void *context, struct config *c)
     c->raft_lease = c->raft_lease * p->pace_percent / 100;
     c->raft_election = c->raft_election * p->pace_percent / 100;
     c->raft_quiet = p->quiet_ns;
+    c->raft_busy_max = p->busy_max_ns;
     c->coordinator_settle = p->settle_ns;
     c->coordinator_split_load = p->split_load;
     c->coordinator_split_bytes = p->split_bytes;
@@ -190,6 +191,7 @@ static void plan_draw(struct swarm *w)
     p->workers = w->o.workers != 0 ? w->o.workers : many < 8 ? 1
                                                 : many < 11  ? 2
                                                              : 3;
+    p->busy_max_ns = w->o.seed % 5 < 2 ? 0 : w->o.seed % 5 < 4 ? KV_MS(500) : KV_SECONDS(5);
     p->ap_repair_ns = w->o.seed % 2 == 0 ? KV_MS(800) : KV_SECONDS(600);
     p->service_rate = w->o.seed % 8 == 7 ? (uint64_t)100 << (w->o.seed / 8 % 5) : 0;
 }

@@ -13,7 +13,7 @@
     X(POWER, "power", "power loss: unsynced pages lost, torn or kept at will")   \
     X(STOP, "stop", "SIGTERM: a node hands over, stops and is started again")    \
     X(TRANSFER, "transfer", "a node gives its leaderships away and stays")       \
-    X(PAUSE, "pause", "a node stands still, also past its lease")                \
+    X(PAUSE, "pause", "a node or only its loops stand still, past a lease")      \
     X(STUTTER, "stutter", "pauses between any two clock reads of a node")        \
     X(SPLIT, "split", "two halves that do not hear each other")                  \
     X(ISOLATE, "isolate", "one node cut off, both ways or one way")              \

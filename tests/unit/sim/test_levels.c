@@ -145,6 +145,7 @@ START_TEST(what_has_expired_is_for_the_leader_to_say)
     struct kv_slice key = kv_str("k");
     world_make(&w, 3);
     put(&w, "other", 0); /* and all are led */
+    sim_run_until(w.sim, KV_SECONDS(10)); /* by whom they will stay with */
     put(&w, "k", 100);
     uint32_t leader = w.result.node, partition = w.result.partition, asked = other_node(&w, partition, true);
     ck_assert_int_eq(ask(&w, asked, KV_OP_KVGET, &key, 1, KV_LEVEL_BOUNDED), KV_OK);

@@ -1,0 +1,39 @@
+#ifndef SERVER_NET_KEEPALIVE_H
+#define SERVER_NET_KEEPALIVE_H
+#include "server/core/options.h"
+
+/* Tells a busy node from a dead one. An event loop that runs a long command, or waits for a page of the disk, sends no
+ * heartbeats. The keepalive runs on a thread and connections of its own, watches the loops tick, and reports to the
+ * other nodes for how long one has not. They leave that time out of their timeouts, up to raft.busy_max.
+ *
+ * Only liveness rests on it: leases run out by the clock as ever. It is silent while all loops tick. */
+struct keepalive;
+
+struct keepalive_options { /* all outlive it */
+    const struct config *config;
+    const struct channel_identity *identity;
+    struct env *env;              /* of its thread; it takes `owner` and `on_wake` */
+    void (*ended)(void *context); /* on that thread, after keepalive_end(); may be NULL */
+    void *context;
+};
+struct keepalive *keepalive_create(const struct keepalive_options *o); /* NULL: out of memory */
+void keepalive_end(struct keepalive *k);                               /* from any thread */
+void keepalive_destroy(struct keepalive *k);                           /* once its env runs no callbacks any more */
+
+/* From the workers' threads. */
+void keepalive_note_tick(struct keepalive *k, uint32_t worker, uint64_t now_ns);
+uint64_t keepalive_last_tick_ns(const struct keepalive *k, uint32_t worker); /* 0: none yet */
+
+struct keepalive_peer {
+    uint32_t node;
+    uint32_t link; /* changes when the node's link is dialled anew; so is this connection then */
+    struct env_addr address;
+    uint8_t key[CHANNEL_KEY_BYTES];
+};
+/* From worker 0: replaces the nodes to report to, and the handshake's payload. False: try again later. */
+bool keepalive_set_peers(struct keepalive *k, struct kv_slice hello, const struct keepalive_peer *peers,
+                         uint32_t count);
+
+/* The body of a KV_FRAME_BUSY: milliseconds as 32 bits, little-endian. False: it is malformed. */
+bool keepalive_decode(struct kv_slice body, uint64_t *busy_ns);
+#endif

@@ -1,0 +1,35 @@
+#include "server/group/rest.h"
+#include "server/net/keepalive.h"
+#include "server/net/siblings.h"
+#include "server/worker/loop.h"
+
+/* Event-loop lag. Silence is a sign of failure only for the time in which the other node could speak and this one could
+ * listen. The other's lag is reported by its keepalive; ours shows as a late tick. */
+enum { LOGGED_MS = 500 };
+
+void lag_excuse(struct worker *w, uint32_t node, uint64_t lag_ns)
+{
+    uint64_t now_ns = env_now_ns(w->env);
+    peers_excuse(w->peers, node, lag_ns, now_ns);
+    rest_excuse(w, node, lag_ns, now_ns);
+    if (node != 0) siblings_peer_busy(w, node, lag_ns);
+}
+
+void lag_tick(struct worker *w, uint64_t now_ns)
+{
+    struct loop *l = w->loop;
+    uint64_t listened_ns = l->tick_ns != 0 ? l->tick_ns : now_ns;
+    if (now_ns - listened_ns >= KV_MS(LOGGED_MS))
+        JOURNAL(w->journal, main, WARN, "loop-stalled", "worker=%u ms=%llu", w->o.index,
+                (unsigned long long)((now_ns - listened_ns) / KV_MS(1)));
+    l->tick_ns = now_ns;
+    if (w->o.keepalive == NULL) return;
+    keepalive_note_tick(w->o.keepalive, w->o.index, now_ns);
+    uint64_t links_ns = keepalive_last_tick_ns(w->o.keepalive, 0); /* all that is heard comes through worker 0 */
+    if (links_ns != 0 && links_ns < listened_ns) listened_ns = links_ns;
+    uint64_t from_ns = listened_ns + w->config->raft_heartbeat + KV_MS(NODE_TICK_MS);
+    if (from_ns < l->excused_ns) from_ns = l->excused_ns;
+    if (from_ns >= now_ns) return;
+    l->excused_ns = now_ns;
+    lag_excuse(w, 0, now_ns - from_ns);
+}

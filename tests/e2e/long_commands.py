@@ -1,0 +1,71 @@
+"""Long commands on one list, through three nodes on 127.0.0.1 to 127.0.0.3. usage: long_commands.py PORT ELEMENTS"""
+import sys
+import time
+import unittest
+
+import redis
+
+PORT, ELEMENTS = map(int, sys.argv[1:3])
+BATCH, READ_MAX = 20000, 4 << 20
+SEARCHED = min(ELEMENTS, READ_MAX - 1)
+CLIENTS = [redis.Redis(f"127.0.0.{node}", PORT, socket_timeout=120) for node in (1, 2, 3)]
+
+
+class LongCommands(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls):
+        for _ in range(ELEMENTS // BATCH):
+            CLIENTS[0].rpush("list", *[b"x" * 20] * BATCH)
+        CLIENTS[0].rpush("large", *[b"x" * 1000000] * 10)
+
+    def setUp(self):
+        self.began = time.monotonic()
+
+    def tearDown(self):
+        self.assertEqual(CLIENTS[1].llen("list"), ELEMENTS)
+        print(f"{self._testMethodName}: {time.monotonic() - self.began:.1f} s")
+
+    def test_a_long_reply(self):
+        self.assertEqual(len(CLIENTS[1].lrange("list", 0, 999999)), 1000000)
+
+    def test_pipelines_of_searches(self):
+        for client in CLIENTS:
+            pipe = client.pipeline(transaction=False)
+            for _ in range(5):
+                pipe.lpos("list", "y", maxlen=SEARCHED)
+            self.assertEqual(pipe.execute(), [None] * 5)
+
+    def test_a_pipeline_of_writes_that_search(self):
+        pipe = CLIENTS[2].pipeline(transaction=False)
+        for _ in range(5):
+            pipe.lrem("list", 0, "y")
+        for reply in pipe.execute(raise_on_error=False):
+            self.assertRegex(str(reply), "^0$" if ELEMENTS < READ_MAX else "reads more than.*applied: no")
+
+    def test_a_transaction_over_its_limit(self):
+        pipe = CLIENTS[0].pipeline().lpop("list")
+        for _ in range(1000):
+            pipe.lpos("list", "y", maxlen=1000000)
+        with self.assertRaisesRegex(redis.ResponseError, "processes more than.*applied: no"):
+            pipe.execute()
+
+    def test_effects_over_the_limit(self):
+        for command in (("COPY", "list", "{list}copy"), ("RENAME", "list", "a"), ("LPOP", "list", ELEMENTS),
+                        ("SORT", "list", "ALPHA", "STORE", "{list}copy")):
+            with self.subTest(command), self.assertRaisesRegex(redis.ResponseError, "more than.*applied: no"):
+                CLIENTS[2].execute_command(*command)
+        self.assertEqual(CLIENTS[0].exists("{list}copy", "a"), 0)
+
+    def test_a_reply_over_the_limit(self):
+        with self.assertRaisesRegex(redis.ResponseError, "limit.output"):
+            CLIENTS[1].execute_command("SORT_RO", "large", "BY", "none", *["GET", "#"] * 10)
+
+    def test_endless_scripts(self):
+        pipe = CLIENTS[0].pipeline(transaction=False)
+        for _ in range(12):
+            pipe.eval("redis.call('lpop', KEYS[1]) while true do end", 1, "list")
+        for reply in pipe.execute(raise_on_error=False):
+            self.assertRegex(str(reply), "more than.*applied: no")
+
+
+unittest.main(argv=sys.argv[:1])

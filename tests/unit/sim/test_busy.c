@@ -1,0 +1,155 @@
+#include "server/group/work_limit.h"
+#include "tests/unit/sim/commands.h"
+
+/* A node whose event loop stands still is busy, not dead: it keeps its leaderships and links, for a bounded time. */
+
+static void run_ms(uint64_t ms)
+{
+    sim_run_until(sim, sim_now_ns(sim) + KV_MS(ms));
+}
+
+/* Over the replicas of node 1. It rises with every election. */
+static uint64_t term_sum(void)
+{
+    uint64_t sum = 0, id;
+    void *g;
+    for (uint32_t k = 0; k < workers_of(cluster); k++)
+        for (uint32_t cursor = 0; kv_map_next(&node_of(cluster, 1)->desks[k].worker->groups, &cursor, &id, &g);)
+            sum += raft_term_now(((struct group *)g)->raft);
+    return sum;
+}
+
+static void never_quiet(void *context, struct config *c)
+{
+    (void)context;
+    c->raft_quiet = 0;
+}
+
+static void never_busy(void *context, struct config *c)
+{
+    never_quiet(context, c);
+    c->raft_busy_max = 0;
+}
+
+static void stall(uint32_t first, uint32_t last_node, uint64_t ms)
+{
+    for (uint32_t node = first; node <= last_node; node++) sim_host_stall(cluster_host(cluster, node), KV_MS(ms));
+}
+
+START_TEST(stalls_cost_no_election_and_no_link)
+{
+    for (uint32_t variant = 0; variant < 3; variant++) {
+        start(
+            (struct cluster_options){.nodes = 3, .workers = 1 + variant % 2, .tune = variant < 2 ? never_quiet : NULL});
+        uint64_t terms = term_sum();
+        for (uint32_t count = 1; count <= 3; count++) { /* a leader; the followers of one; all */
+            stall(4 - count, 3, 4000);
+            run_ms(4500);
+            ck_assert_str_eq(ask(1, "SET a 1"), "+OK\r\n");
+        }
+        ck_assert_uint_eq(term_sum(), terms);
+        ck_assert_uint_eq(links_dropped, 0);
+        finish();
+    }
+}
+END_TEST
+
+START_TEST(a_freeze_of_all_machines_costs_no_election)
+{
+    start((struct cluster_options){.nodes = 3, .tune = never_quiet});
+    uint64_t terms = term_sum();
+    for (uint32_t node = 1; node <= 3; node++) sim_host_pause(cluster_host(cluster, node), KV_SECONDS(2));
+    run_ms(4000);
+    ck_assert_uint_eq(term_sum(), terms);
+    finish();
+}
+END_TEST
+
+/* How long node 1 goes on taking node 2 for the leader of a partition. */
+static uint64_t failover_ms(void)
+{
+    uint64_t began_ns = sim_now_ns(sim);
+    for (uint32_t id = 0; id <= KV_PARTITIONS_DEFAULT; id++) {
+        const struct group *g = worker_group(cluster_worker(cluster, 1), id);
+        RUN_UNTIL(group_leader_node(g) != 2 && group_leader_node(g) != 0)
+    }
+    ck_assert_uint_gt(sim_now_ns(sim), began_ns);
+    return (sim_now_ns(sim) - began_ns) / KV_MS(1);
+}
+
+START_TEST(a_stall_is_excused_for_raft_busy_max)
+{
+    start((struct cluster_options){.nodes = 3, .tune = never_quiet});
+    stall(2, 2, 20000);
+    uint64_t ms = failover_ms();
+    ck_assert_msg(ms > 5000 && ms < 6000, "after %u ms", (unsigned)ms);
+    finish();
+
+    start((struct cluster_options){.nodes = 3, .tune = never_busy});
+    stall(2, 2, 20000);
+    ck_assert_uint_lt(failover_ms(), 700);
+    finish();
+}
+END_TEST
+
+START_TEST(a_node_that_stops_or_dies_is_not_waited_for)
+{
+    for (uint32_t way = 0; way < 3; way++) {
+        start((struct cluster_options){.nodes = 3, .tune = never_quiet});
+        stall(2, 2, 20000);
+        run_ms(1000);
+        if (way == 0) sim_host_pause(cluster_host(cluster, 2), KV_SECONDS(10));
+        else cluster_crash(cluster, 2, way == 1 ? SIM_POWER : SIM_KILL);
+        ck_assert_uint_lt(failover_ms(), 700);
+        finish();
+    }
+}
+END_TEST
+
+START_TEST(a_stall_lengthens_no_lease)
+{
+    start((struct cluster_options){.nodes = 3, .tune = never_quiet});
+    ask(1, "SET a 1");
+    uint32_t leader = leader_of("a");
+    struct worker *w = cluster_worker(cluster, leader);
+    const struct group *g = worker_group(w, map_slot(w, kv_slot(kv_str("a")))->id);
+    for (uint32_t node = 1; node <= 3; node++)
+        if (node != leader) stall(node, node, 2000);
+    run_ms(1000);
+    ck_assert(group_leads(g));
+    ck_assert(!raft_lease_held(g->raft, env_now_ns(w->env)));
+    finish();
+}
+END_TEST
+
+/* Each command reads a tick's worth of elements, so no two may end in the same tick. */
+static void takes_turns(enum kv_op op, const struct kv_slice *args, uint32_t count, const char *reply)
+{
+    enum { COMMANDS = 6 };
+    struct answer answers[COMMANDS] = {0};
+    uint64_t began_ns = sim_now_ns(sim);
+    for (uint32_t i = 0; i < COMMANDS; i++) send_args(leader_of("list"), op, args, count, &answers[i]);
+    for (uint32_t i = 0; i < COMMANDS; i++) {
+        ck_assert_str_eq(wait_for(&answers[i]), reply);
+        kv_buf_free(&answers[i].text);
+    }
+    ck_assert_uint_ge(sim_now_ns(sim) - began_ns, (COMMANDS - 2) * KV_MS(NODE_TICK_MS));
+}
+
+START_TEST(a_pipeline_of_long_commands_lets_ticks_through)
+{
+    enum { BATCH = 16 << 10 };
+    static struct kv_slice push[1 + BATCH];
+    start((struct cluster_options){.nodes = 3});
+    for (uint32_t i = 0; i <= BATCH; i++) push[i] = kv_str(i == 0 ? "list" : "x");
+    for (uint32_t i = 0; i < GROUP_WORK_PER_TICK / BATCH; i++) ask_args(1, KV_OP_RPUSH, push, 1 + BATCH);
+    takes_turns(KV_OP_LREM, (struct kv_slice[]){kv_str("list"), kv_str("0"), kv_str("y")}, 3, ":0\r\n");
+    for (defaults.level = KV_LEVEL_LINEARIZABLE; defaults.level <= KV_LEVEL_ANY; defaults.level++)
+        takes_turns(KV_OP_LPOS, (struct kv_slice[]){kv_str("list"), kv_str("y")}, 2, "_\r\n");
+    finish();
+}
+END_TEST
+
+UNIT_MAIN("busy", stalls_cost_no_election_and_no_link, a_freeze_of_all_machines_costs_no_election,
+          a_stall_is_excused_for_raft_busy_max, a_node_that_stops_or_dies_is_not_waited_for, a_stall_lengthens_no_lease,
+          a_pipeline_of_long_commands_lets_ticks_through)
