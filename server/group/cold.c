@@ -1,6 +1,8 @@
 #include <stdlib.h>
 
 #include "server/commands/dedup.h"
+#include "server/commands/txn_plan.h"
+#include "server/commands/txn_step.h"
 #include "server/group/group_impl.h"
 #include "server/group/rehearsal.h"
 #include "server/request/request.h"
@@ -56,13 +58,42 @@ static struct group *warming_end(struct warming *x)
     return g;
 }
 
+static void warm_key(struct group *g, struct warming *x, struct kv_slice key)
+{
+    store_warm_row(g->w->store, &x->io, &(struct store_row){.class = STORE_DATA, .key = key});
+}
+
+/* The steps that come later touch the rows that TXLOCK has read. */
+static void warm_step(struct group *g, struct warming *x, const struct command *c)
+{
+    struct kv_range range = {kv_key_slice(&g->descriptor.from), kv_key_slice(&g->descriptor.to)};
+    struct txn_step step;
+    struct txn_item item;
+    bool reads = c->op == KV_OP_TXLOCK || c->op == KV_OP_TXREAD || c->op == KV_OP_TXFETCH;
+    if (!reads || c->arg_count != 2 || !txn_step_parse(c->args[1], &step)) return;
+    if (store_may_have(g->w->store, STORE_ELEMENTS)) rehearsal_start_step(g, &x->io, c->op, step);
+    while (txn_item_next(&step.items, &item) && kv_range_has(range, item.key)) warm_key(g, x, item.key);
+}
+
+static void warm_transaction(struct group *g, struct warming *x, const struct command *c)
+{
+    struct txn_plan plan;
+    if (c->arg_count != 2) return;
+    enum kv_err err = txn_plan_make(&plan, &g->rule, &(struct kv_txn_command){c->op, c->args, c->arg_count});
+    for (uint32_t i = 0; err == KV_OK && i < plan.key_count; i++) warm_key(g, x, plan.keys[i].key);
+    txn_plan_free(&plan);
+}
+
 static void warm_command(struct group *g, struct warming *x, const struct command *c)
 {
     uint8_t sub[STORE_SUB_BYTES];
     struct kv_key key;
     const struct kv_op_info *info = kv_op_info(c->op);
     struct kv_keys keys = info == NULL ? (struct kv_keys){0} : kv_op_key_args(info, c->args, c->arg_count);
-    bool rehearses = kv_op_is_collection(c->op) && exec_runs(c->op) && store_may_have(g->w->store, STORE_ELEMENTS);
+    bool has_elements = (kv_op_is_collection(c->op) && exec_runs(c->op)) || c->op == KV_OP_TXN;
+    bool rehearses = has_elements && store_may_have(g->w->store, STORE_ELEMENTS);
+    if (txn_is_step(c->op)) warm_step(g, x, c);
+    if (c->op == KV_OP_TXN) warm_transaction(g, x, c);
     for (uint32_t i = 0; i < keys.count; i++) {
         if (kv_key_encode(&g->rule, kv_keys_at(&keys, i), &key) != KV_OK) continue;
         struct store_row row = {.class = STORE_DATA, .key = kv_key_slice(&key)};

@@ -1,11 +1,14 @@
 #include "server/group/rehearsal.h"
 
+#include "server/commands/deletions.h"
+
 enum { REPLY_BYTES_MAX = 1 << 20 };
 
 struct script { /* followed by the encoded command */
     struct kv_key_rule rule;
     uint64_t clock_ms;
     uint32_t value_bytes_max;
+    struct kv_key from, to;
 };
 
 struct stage {
@@ -17,9 +20,10 @@ struct stage {
 static enum kv_err get_row(struct exec_state *state, struct store_row *row)
 {
     struct stage *s = container_of(state, struct stage, state);
+    if (row->class == STORE_DEDUP) return KV_NOT_FOUND; /* the loop asks a filter first, and rarely the checkpoint */
     enum kv_err err = s->ops->get(s->view, row->class, row->key, row->sub, &row->value);
     if (err == KV_OK) s->ops->touch(row->value);
-    return err;
+    return row->class == STORE_LOCKS ? KV_NOT_FOUND : err; /* a checkpointed lock is mostly gone by now */
 }
 
 static enum kv_err get(struct exec_state *state, struct kv_slice key, struct kv_slice *value)
@@ -57,6 +61,8 @@ static void rehearse(struct kv_slice bytes, const struct checkpoint_ops *ops, st
                      .clock_ms = script.clock_ms,
                      .value_bytes_max = script.value_bytes_max,
                      .feature = COMMAND_FEATURE,
+                     .range = {kv_key_slice(&script.from), kv_key_slice(&script.to)},
+                     .deletions = &(struct deletions){0},
                      .reply = &reply,
                      .rows = &rows};
     struct kv_arena arena = {0};
@@ -74,12 +80,25 @@ void rehearsal_start(struct group *g, struct store_warm *warm, const struct comm
     /* The labels of a list keyspace may be freed meanwhile, so all keys are taken to lie in the first one's bucket. */
     struct script script = {.rule = {.keyspace = g->rule.keyspace, .kind = g->rule.kind, .has_rest = true},
                             .clock_ms = g->clock_ms,
-                            .value_bytes_max = g->descriptor.value_bytes_max};
+                            .value_bytes_max = g->descriptor.value_bytes_max,
+                            .from = g->descriptor.from,
+                            .to = g->descriptor.to};
     if (g->rule.kind == KV_KEY_LIST) script.rule.rest = kv_key_slot(kv_key_slice(first));
     struct kv_buf bytes = {0};
     kv_buf_append(&bytes, &script, sizeof script);
     command_encode(
         &(struct command){.op = c->op, .args = c->args, .arg_count = c->arg_count, .feature = COMMAND_FEATURE}, &bytes);
     if (!bytes.failed) store_warm_run(g->w->store, warm, rehearse, kv_buf_slice(&bytes));
+    kv_buf_free(&bytes);
+}
+
+void rehearsal_start_step(struct group *g, struct store_warm *warm, enum kv_op op, struct txn_step step)
+{
+    struct kv_buf bytes = {0};
+    step.id.grant = (struct kv_version){0}; /* else it would look for its locks, which only the memtable has */
+    txn_step_put(&bytes, &step);
+    struct kv_slice args[] = {kv_key_slice(&g->descriptor.from), kv_buf_slice(&bytes)};
+    if (!bytes.failed)
+        rehearsal_start(g, warm, &(struct command){.op = op, .args = args, .arg_count = 2}, &g->descriptor.from);
     kv_buf_free(&bytes);
 }

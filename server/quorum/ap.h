@@ -44,6 +44,8 @@ struct ap {
     struct kv_buf held;       /* messages that wait for a sync, oldest first (quorum.c) */
     struct kv_map operations; /* id -> struct ap_operation */
     struct ap_pass *passes[AP_PASSES_MAX];
+    struct ap_waiting *waiting_first, *waiting_last; /* messages that wait for cold rows, or behind such (cold.c) */
+    size_t waiting_bytes;
     struct quorum_stats stats;
 };
 
@@ -57,6 +59,15 @@ bool ap_send(struct ap *ap, uint32_t node, const struct ap_message *m);
 void ap_send_synced(struct ap *ap, uint32_t node, const struct ap_message *m);
 void ap_describe(struct ap *ap, uint32_t node, const struct ap_shard *s);
 struct ap_message ap_notice(enum ap_kind kind, const struct ap_shard *s); /* about the whole shard */
+void ap_receive(struct ap *ap, uint32_t node, const struct ap_message *m);
+void ap_link_ended(struct ap *ap, uint32_t node);
+
+/* ---- cold.c: rows that may not be in the page cache ---- */
+/* True: the request is routed again once the row of `key`, or a page from there on, is fetched; or it has failed. */
+bool ap_cold_request_waits(struct ap *ap, struct request *r, struct kv_slice key, bool is_scan);
+/* True: a copy of `bytes`, which `m` was read from, goes to ap_receive() in its turn. */
+bool ap_cold_message_waits(struct ap *ap, uint32_t node, const struct ap_message *m, struct kv_slice bytes);
+void ap_cold_link_ended(struct ap *ap, uint32_t node); /* repeats ap_link_ended() behind the messages that wait */
 
 /* ---- replica.c: this node's rows ---- */
 struct ap_page { /* rows of a range, from its start */

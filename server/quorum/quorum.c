@@ -117,23 +117,34 @@ static void stale_receive(struct ap *ap, uint32_t node, const struct ap_message 
     reply_receive(ap, node, m);
 }
 
+void ap_receive(struct ap *ap, uint32_t node, const struct ap_message *m)
+{
+    if (m->kind == AP_REPLY) reply_receive(ap, node, m);
+    else if (m->kind == AP_STALE) stale_receive(ap, node, m);
+    else if (m->kind == AP_DESCRIBE) learn(ap, m->body);
+    else if (m->kind == AP_STATUS) ap_gossip_receive(ap, node, m);
+    else ap_replica_receive(ap, node, m);
+}
+
 void quorum_receive(struct worker *w, uint32_t node, struct kv_slice message)
 {
     struct ap *ap = w->ap;
     struct ap_message m;
     if (ap == NULL || w->poisoned || node == w->node_id || !ap_message_read(message, &m)) return;
-    if (m.kind == AP_REPLY) reply_receive(ap, node, &m);
-    else if (m.kind == AP_STALE) stale_receive(ap, node, &m);
-    else if (m.kind == AP_DESCRIBE) learn(ap, m.body);
-    else if (m.kind == AP_STATUS) ap_gossip_receive(ap, node, &m);
-    else ap_replica_receive(ap, node, &m);
+    if (!ap_cold_message_waits(ap, node, &m, message)) ap_receive(ap, node, &m);
+}
+
+void ap_link_ended(struct ap *ap, uint32_t node)
+{
+    ap_gossip_missed(ap, node);
+    ap_operations_forget(ap, node);
 }
 
 void quorum_link_down(struct worker *w, uint32_t node)
 {
     if (w->ap == NULL) return;
-    ap_gossip_missed(w->ap, node);
-    ap_operations_forget(w->ap, node);
+    ap_link_ended(w->ap, node);
+    ap_cold_link_ended(w->ap, node);
 }
 
 /* ---- life ---- */

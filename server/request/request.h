@@ -38,6 +38,7 @@ struct request {
     bool wants_leader : 1; /* a read at a level that any replica serves, and the one asked could not */
     bool is_admitted : 1;  /* counted by limit.service_rate: its answer has a turn (pace.h) */
     bool is_unrepeatable : 1; /* a write without a dedup record: if its link breaks, its outcome stays unknown */
+    bool is_warmed : 1;       /* it has waited for its cold rows (quorum/cold.c) */
     uint32_t tries;
     enum kv_phase phase;
     enum request_state { REQUEST_NEW,
@@ -103,6 +104,7 @@ void request_refuse_key(struct request *r, const struct kv_key_rule *rule, enum 
                         struct kv_slice key);           /* as above */
 void request_forward(struct request *r, uint32_t node); /* one that stands in no line, to that node or worker */
 void request_park(struct request *r, uint64_t delay_ns); /* waits for a leader inside its deadline */
+void request_reroute(struct request *r);                 /* after a wait, by its keys */
 /* Its partition is not that of its keys any more, and nothing was done: routed anew by them, at once; a sender who named
  * the partition, or forwarded it, is told WRONG_SHARD. */
 void request_redirect(struct request *r);

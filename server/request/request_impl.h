@@ -7,7 +7,6 @@
 bool request_open_add(struct worker *w, struct request *r); /* false: out of memory */
 void request_open_remove(struct request *r);
 bool request_is_of_system(const struct request *r); /* of partition 0 */
-void request_reroute(struct request *r);            /* by its keys again: their partition may be another one by now */
 void request_route(struct request *r, struct partition *p);
 bool request_collect(struct request *r, struct partition *p); /* false: it must be routed at once */
 void request_uncollect(struct request *r);                    /* it is routed no more */
