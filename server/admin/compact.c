@@ -7,15 +7,16 @@
 #include "server/net/siblings.h"
 
 /* Replicas lose their rows at the same time, and would all compact at once. So time is cut into slots by the wall
- * clock, and each node may begin only in the first half of its own. This needs no coordinator, and if two compactions
- * overlap after all, that costs only speed: a node serves throughout. */
+ * clock, and each node may begin only in the first half of its own, and only while no heartbeat tells of another
+ * compaction. This needs no coordinator. If two overlap after all, that costs only speed: a node serves throughout. */
 enum { SLOT_MS = 10000 };
 
-static bool is_own_slot(const struct worker *w)
+bool compact_is_own_turn(const struct worker *w)
 {
     uint64_t count = 0, rank = 0, now_ms = env_wall_ms(w->env);
     const struct nodes_entry *n;
     for (uint32_t i = 0; (n = nodes_at(w, i)) != NULL; i++) {
+        if (peer_is_compacting(w->peers, n->id)) return false;
         count += n->state != KV_NODE_REMOVED;
         rank += n->state != KV_NODE_REMOVED && n->id < w->node_id;
     }
@@ -33,7 +34,16 @@ static void begin(struct worker *w, const char *why)
 
 void compact_tick(struct worker *w)
 {
-    if (store_wants_compaction(w->store) && !w->stopping && is_own_slot(w)) begin(w, "mostly-free");
+    if (store_wants_compaction(w->store) && !w->stopping && compact_is_own_turn(w)) begin(w, "mostly-free");
+}
+
+void compact_fill_beat(const struct worker *w, struct peer_beat *beat)
+{
+    struct store_compaction c;
+    store_compaction(w->store, &c);
+    beat->compacting = c.is_running;
+    for (uint32_t k = 1; k < siblings_count(w); k++)
+        beat->compacting = beat->compacting || siblings_state(w, k)->stats.compactions_running > 0;
 }
 
 void compact_start(struct request *r)

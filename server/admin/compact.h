@@ -1,7 +1,10 @@
 #ifndef SERVER_ADMIN_COMPACT_H
 #define SERVER_ADMIN_COMPACT_H
 #include "server/core/node.h"
+#include "server/net/peer_codec.h"
 
 void compact_start(struct request *r); /* KVCOMPACT */
 void compact_tick(struct worker *w);   /* begins a compaction when the store wants one and it is this node's turn */
+bool compact_is_own_turn(const struct worker *w); /* to begin one by itself */
+void compact_fill_beat(const struct worker *w, struct peer_beat *beat);
 #endif

@@ -182,6 +182,7 @@ static void facts_of(const struct peer *peer, struct peer_facts *out)
                                .is_heard = peer->state == LINK_UP && peer->inbound != NULL,
                                .is_full = peer->is_full,
                                .is_stopping = peer->is_stopping,
+                               .is_compacting = peer_is_compacting(peer->p, peer->node.id),
                                .workers = peer->workers,
                                .birthmark = peer->birthmark,
                                .seen_ns = peer->seen_ns,
@@ -279,6 +280,13 @@ bool peer_is_stopping(const struct peers *p, uint32_t node)
     const struct peer_facts *f = siblings_facts(p->w, node);
     if (peer != NULL || f != NULL) return peer != NULL ? peer->is_stopping : f->is_stopping;
     return node == p->w->node_id && p->w->stopping;
+}
+
+bool peer_is_compacting(const struct peers *p, uint32_t node)
+{
+    const struct peer *peer = peer_find(p, node);
+    const struct peer_facts *f = siblings_facts(p->w, node);
+    return peer != NULL ? peer_is_heard(p, node) && peer->beat.compacting : f != NULL && f->is_compacting;
 }
 
 uint32_t peer_workers(const struct peers *p, uint32_t node)

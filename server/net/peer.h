@@ -63,7 +63,7 @@ struct link_events {
 
 struct peer_facts { /* of a node, as its link and its heartbeats say */
     uint32_t node;
-    bool is_up, is_heard, is_full, is_stopping;
+    bool is_up, is_heard, is_full, is_stopping, is_compacting;
     uint32_t workers; /* 0: not said yet */
     uint64_t birthmark, seen_ns, backlog;
 };
@@ -122,6 +122,7 @@ uint64_t peer_backlog(const struct peers *p, uint32_t node); /* bytes not yet ta
 bool peer_is_full(const struct peers *p, uint32_t node);     /* its disk (R15) */
 bool peers_any_full(const struct peers *p);                  /* that of any node, this one included */
 bool peer_is_stopping(const struct peers *p, uint32_t node); /* or has stopped: until it says otherwise */
+bool peer_is_compacting(const struct peers *p, uint32_t node); /* another node, which is heard */
 uint32_t peer_workers(const struct peers *p, uint32_t node); /* how many it has, as far as is known: at least one */
 
 void peer_inbound_closed(struct peers *p, uint32_t node, const struct gate *g);

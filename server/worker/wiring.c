@@ -103,6 +103,7 @@ static void link_fill_beat(const struct peer *to, struct peer_beat *beat)
     upgrade_fill_beat(to->p->w, beat);
     bootstrap_fill_beat(to, beat);
     health_fill_beat(to->p->w, beat);
+    compact_fill_beat(to->p->w, beat);
 }
 
 static const struct link_events link_events = {

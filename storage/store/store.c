@@ -470,4 +470,5 @@ void store_stats(const struct store *s, struct store_stats *out)
     out->checkpoint_bytes = s->o.checkpoint->ops->bytes(s->o.checkpoint);
     out->log_bytes = log_bytes(s->log);
     out->syncs = log_syncs(s->log);
+    out->compactions_running = s->compaction.is_running;
 }

@@ -343,6 +343,7 @@ struct store_stats {
     uint64_t memtable_bytes, frozen_bytes, checkpoint_bytes, log_bytes, checkpoints, checkpoint_ns_last;
     uint64_t appends, syncs, rows_folded;
     uint64_t compactions;
+    uint64_t compactions_running; /* 0 or 1 */
     uint64_t cold_reads; /* rows fetched off the loop */
 };
 void store_stats(const struct store *s, struct store_stats *out);

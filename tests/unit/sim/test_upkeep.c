@@ -1,3 +1,4 @@
+#include "server/admin/compact.h"
 #include "server/group/group.h"
 #include "storage/checkpoint/checkpoint_mem.h"
 #include "tests/unit/sim/commands.h"
@@ -120,6 +121,115 @@ START_TEST(cold_rows_are_fetched_off_the_loop_for_reads_and_for_apply)
 }
 END_TEST
 
+static void make_cold(void)
+{
+    checkpoint_all();
+    for (uint32_t node = 1; node <= 3; node++) checkpoint_mem_chill(cluster_worker(cluster, node)->o.checkpoint, 1);
+}
+
+/* Runs a command with each number from 100 to 199 between its parts. Returns the rows fetched off the loop. */
+static uint64_t fetched_for(const char *first, const char *second, const char *reply)
+{
+    char command[96];
+    uint64_t before = cold_reads(1) + cold_reads(2) + cold_reads(3);
+    for (unsigned i = 100; i < 200; i++) {
+        (void)snprintf(command, sizeof command, "%s%u%s", first, i, second);
+        ck_assert_str_eq(ask(1 + i % 3, command), reply);
+    }
+    settle();
+    return cold_reads(1) + cold_reads(2) + cold_reads(3) - before;
+}
+
+START_TEST(cold_rows_are_fetched_off_the_loop_for_transactions)
+{
+    start((struct cluster_options){.nodes = 3, .work_max_ns = KV_MS(2)});
+    set_keys("{a}", 200, "");
+    set_keys("{b}", 200, "");
+    make_cold();
+    ck_assert_uint_ge(fetched_for("MGET {a}", " {b}missing", "*2\r\n$1\r\n7\r\n_\r\n"), 160);
+    ck_assert_uint_ge(fetched_for("RENAME {b}", " {a}target", "+OK\r\n"), UINT64_C(3) * 80);
+    finish();
+}
+END_TEST
+
+START_TEST(cold_rows_are_fetched_off_the_loop_in_an_ap_keyspace)
+{
+    start((struct cluster_options){.nodes = 3, .work_max_ns = KV_MS(2)});
+    define_keyspace(KV_OP_KSCREATE, &(struct kv_keyspace){.name = kv_str("ap"),
+                                                          .kind = KV_KEY_HASH,
+                                                          .partitions = 2,
+                                                          .replicas = 3,
+                                                          .mode = KV_MODE_AP,
+                                                          .read_quorum = 3,
+                                                          .write_quorum = 3});
+    make_cold();
+    ck_assert_uint_ge(fetched_for("GET a", "", "_\r\n"), UINT64_C(3) * 80);
+    ck_assert_uint_ge(fetched_for("SET b", " 1", "+OK\r\n"), UINT64_C(3) * 80);
+    (void)fetched_for("GET b", "", "$1\r\n1\r\n");
+    finish();
+}
+END_TEST
+
+static void splits_early(void *context, struct config *c)
+{
+    (void)context;
+    c->coordinator_split_load = 10;
+}
+
+START_TEST(load_that_names_no_key_is_no_hot_key)
+{
+    start((struct cluster_options){.nodes = 3, .tune = splits_early});
+    struct worker *w = cluster_worker(cluster, cluster_coordinator(cluster));
+    const struct partition *p = map_slot(w, 0);
+    struct kv_key from = map_descriptor(p)->from, to = map_descriptor(p)->to;
+    for (unsigned i = 0; i < 400; i++) {
+        ask_args(1, KV_OP_KVCOUNT, (struct kv_slice[]){kv_key_slice(&from), kv_key_slice(&to)}, 2);
+        sim_run_until(sim, sim_now_ns(sim) + KV_MS(30));
+    }
+    const struct load_report *report = load_report_of(w, p, env_now_ns(w->env));
+    ck_assert(report != NULL && report->rate > 10 && !report->is_lone);
+    finish();
+}
+END_TEST
+
+static bool is_compaction_over;
+
+static enum kv_err compact_slowly(struct checkpoint *c, struct checkpoint_compaction *step)
+{
+    (void)c;
+    step->is_over = is_compaction_over;
+    return KV_OK;
+}
+
+/* In how many of the next 60 seconds the worker may begin. */
+static uint32_t turns_to_compact(const struct worker *w)
+{
+    uint32_t count = 0;
+    for (uint32_t second = 0; second < 60; second++) {
+        sim_run_until(sim, sim_now_ns(sim) + KV_SECONDS(1));
+        count += compact_is_own_turn(w);
+    }
+    return count;
+}
+
+START_TEST(no_compaction_begins_while_another_node_compacts)
+{
+    for (uint32_t k = 0; k < 2; k++) {
+        start((struct cluster_options){.nodes = 3, .workers = 2});
+        const struct worker *slow = node_of(cluster, 2)->desks[k].worker, *other = node_of(cluster, 3)->desks[k].worker;
+        struct checkpoint_ops ops = *slow->o.checkpoint->ops;
+        ops.compact = compact_slowly;
+        slow->o.checkpoint->ops = &ops;
+        is_compaction_over = false;
+        store_compact(slow->store);
+        ck_assert_uint_eq(turns_to_compact(other), 0);
+        is_compaction_over = true;
+        ck_assert_uint_gt(turns_to_compact(other), 0);
+        finish();
+    }
+}
+END_TEST
+
 START_TEST(rare_page_faults_do_not_slow_all_reads_down)
 {
     char command[64];
@@ -138,4 +248,6 @@ END_TEST
 
 UNIT_MAIN("upkeep", an_expired_row_of_partition_0_is_removed_too, expired_keys_leave_every_replica_without_being_read,
           an_expiry_entry_spares_live_keys, rare_page_faults_do_not_slow_all_reads_down,
-          cold_rows_are_fetched_off_the_loop_for_reads_and_for_apply)
+          cold_rows_are_fetched_off_the_loop_for_reads_and_for_apply,
+          cold_rows_are_fetched_off_the_loop_for_transactions, cold_rows_are_fetched_off_the_loop_in_an_ap_keyspace,
+          no_compaction_begins_while_another_node_compacts, load_that_names_no_key_is_no_hot_key)
