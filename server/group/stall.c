@@ -1,6 +1,8 @@
 #include "server/group/stall.h"
 
+#include "server/core/members.h"
 #include "server/group/group.h"
+#include "server/net/peer.h"
 
 enum {
     LOG_MS = 2000,
@@ -45,6 +47,19 @@ static void hand_over_all(struct worker *w, uint64_t now_ns)
         if (group_leads(g)) (void)member_hand_over(g, now_ns);
 }
 
+/* Their heartbeats say so, as they do of a node that stops. */
+static bool are_all_others_stalled(const struct worker *w)
+{
+    const struct nodes_entry *n;
+    uint32_t count = 0;
+    for (uint32_t i = 0; (n = nodes_at(w, i)) != NULL; i++) {
+        if (n->id == w->node_id || !peer_is_heard(w->peers, n->id)) continue;
+        if (!peer_is_stopping(w->peers, n->id)) return false;
+        count++;
+    }
+    return count > 0;
+}
+
 void stall_tick(struct worker *w, uint64_t now_ns)
 {
     struct stall_watch *s = &w->replicas->stall;
@@ -52,14 +67,18 @@ void stall_tick(struct worker *w, uint64_t now_ns)
     s->tick_ns = now_ns;
     enum stall seen = observe(w, gap_ns < KV_MS(TICK_MS_MAX) ? gap_ns : KV_MS(TICK_MS_MAX));
     if (seen != STALL_NONE) {
-        if (s->state == STALL_NONE)
+        if (s->state == STALL_NONE) {
             JOURNAL(w->journal, store, ERROR, "disk-stalled", "what=%s action=\"%s\"", stall_text(seen),
                     "hands its leaderships to other nodes; check the disk");
+            s->hand_over_ns = now_ns + w->config->raft_election;
+        }
         s->state = seen;
         s->clear_ns = now_ns + KV_MS(CLEAR_MS);
     } else if (s->state != STALL_NONE && now_ns >= s->clear_ns) {
         JOURNAL(w->journal, store, INFO, "disk-recovered", "what=%s", stall_text(s->state));
         s->state = STALL_NONE;
     }
-    if (s->state != STALL_NONE && w->is_beat) hand_over_all(w, now_ns);
+    if (s->state == STALL_NONE || !w->is_beat) return;
+    if (are_all_others_stalled(w)) s->hand_over_ns = now_ns + KV_MS(CLEAR_MS);
+    if (now_ns >= s->hand_over_ns) hand_over_all(w, now_ns);
 }

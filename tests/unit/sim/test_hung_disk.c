@@ -83,6 +83,27 @@ START_TEST(a_candidate_whose_log_hangs_still_forwards_writes)
 }
 END_TEST
 
+START_TEST(nodes_whose_disks_hang_together_keep_their_leaderships)
+{
+    start((struct cluster_options){.nodes = 3});
+    uint64_t terms[1 + KV_PARTITIONS_DEFAULT];
+    for (uint32_t id = 0; id <= KV_PARTITIONS_DEFAULT; id++)
+        terms[id] = raft_term_now(worker_group(cluster_worker(cluster, 1), id)->raft);
+    for (uint32_t node = 1; node <= 3; node++) disk_sim_hang(cluster_disk(cluster, node), true, true);
+    ck_assert_uint_eq(write_keys(4, 1), 4);
+    for (uint32_t node = 1; node <= 3; node++) {
+        ck_assert_int_eq(health_disk_stall(cluster_worker(cluster, node)), STALL_LOG);
+        disk_sim_hang(cluster_disk(cluster, node), false, false);
+        sim_run_until(sim, sim_now_ns(sim) + KV_MS(500));
+    }
+    sim_run_until(sim, sim_now_ns(sim) + KV_SECONDS(8));
+    ck_assert_uint_eq(write_keys(32, 1), 0);
+    for (uint32_t id = 0; id <= KV_PARTITIONS_DEFAULT; id++)
+        ck_assert_uint_eq(raft_term_now(worker_group(cluster_worker(cluster, 1), id)->raft), terms[id]);
+    finish();
+}
+END_TEST
+
 static void small_memtable(void *context, struct config *c)
 {
     (void)context;
@@ -118,4 +139,4 @@ END_TEST
 
 UNIT_MAIN("hung disk", a_leader_whose_log_hangs_hands_over_until_it_recovers,
           a_candidate_whose_log_hangs_still_forwards_writes, a_leader_whose_checkpoint_hangs_hands_over,
-          a_paused_process_does_not_blame_its_disk)
+          a_paused_process_does_not_blame_its_disk, nodes_whose_disks_hang_together_keep_their_leaderships)
