@@ -207,8 +207,8 @@ void group_read_warm(struct group *g, struct request *r)
     if (current && read_now(g, r, PROOF_LEASE)) return;
     if (current) JOURNAL(g->w->journal, raft, DEBUG, "lease-missed", "group=%u", g->id);
     if (r->body.level == KV_LEVEL_BOUNDED && is_recent(g, r, env_now_ns(g->w->env)) && read_now(g, r, PROOF_RECENT)) return;
-    if (g->role != RAFT_LEADER && !is_anywhere) {
-        request_park(r, 0);
+    if (g->role != RAFT_LEADER && !is_anywhere) { /* the next leader may be known already, if it waited for cold rows */
+        request_park(r, 1);
         return;
     }
     ask_index(g, r);

@@ -12,6 +12,7 @@
 /* Lives of requests: each is open from request_make() until it ends, once, and meanwhile it may be parked, until a leader
  * appears or its deadline passes. Where it goes: request_route.c. */
 enum { DEADLINES_MS = 50 }; /* how often all open requests are walked if none of them is parked */
+enum { UNWOKEN_MS = 500 };  /* one that waits for request_wake() looks for itself after this */
 
 struct request *request_make(struct worker *w)
 {
@@ -134,7 +135,7 @@ void request_park(struct request *r, uint64_t delay_ns)
     r->state = REQUEST_PARKED;
     r->w->routing->has_parked = true;
     r->phase = KV_PHASE_WAIT_LEADER;
-    r->retry_ns = env_now_ns(r->w->env) + (delay_ns == 0 ? KV_SECONDS(3600) : delay_ns);
+    r->retry_ns = env_now_ns(r->w->env) + (delay_ns == 0 ? KV_MS(UNWOKEN_MS) : delay_ns);
 }
 
 void request_returned(struct request *r, bool refused)

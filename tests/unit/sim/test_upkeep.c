@@ -121,6 +121,29 @@ START_TEST(cold_rows_are_fetched_off_the_loop_for_reads_and_for_apply)
 }
 END_TEST
 
+START_TEST(a_cold_read_follows_a_leader_that_moved_meanwhile)
+{
+    start((struct cluster_options){.nodes = 3});
+    set_keys("{a}", 200, "");
+    checkpoint_all();
+    uint32_t old = leader_of("a");
+    struct worker *w = cluster_worker(cluster, old);
+    checkpoint_mem_chill(w->o.checkpoint, 1);
+    for (unsigned i = 0; i < 100; i++) ask(old, "GET {a}missing");
+    struct answer answer = {0};
+    disk_sim_hang(cluster_disk(cluster, old), false, true);
+    send_args(old, KV_OP_GET, (struct kv_slice[]){kv_str("{a}missing")}, 1, &answer);
+    cluster_transfer(cluster, old);
+    sim_run_until(sim, sim_now_ns(sim) + KV_MS(100));
+    ck_assert(!answer.done && leader_of("a") != old);
+    disk_sim_hang(cluster_disk(cluster, old), false, false);
+    sim_run_until(sim, sim_now_ns(sim) + KV_MS(50));
+    ck_assert(answer.done && answer.err == KV_OK);
+    kv_buf_free(&answer.text);
+    finish();
+}
+END_TEST
+
 static void make_cold(void)
 {
     checkpoint_all();
@@ -250,4 +273,5 @@ UNIT_MAIN("upkeep", an_expired_row_of_partition_0_is_removed_too, expired_keys_l
           an_expiry_entry_spares_live_keys, rare_page_faults_do_not_slow_all_reads_down,
           cold_rows_are_fetched_off_the_loop_for_reads_and_for_apply,
           cold_rows_are_fetched_off_the_loop_for_transactions, cold_rows_are_fetched_off_the_loop_in_an_ap_keyspace,
-          no_compaction_begins_while_another_node_compacts, load_that_names_no_key_is_no_hot_key)
+          no_compaction_begins_while_another_node_compacts, load_that_names_no_key_is_no_hot_key,
+          a_cold_read_follows_a_leader_that_moved_meanwhile)
