@@ -164,11 +164,13 @@ enum kv_err resp_submit(struct gate *g, const struct kv_op_info *info, struct kv
 
 static enum kv_err answer(struct gate *g, const struct kv_buf *value)
 {
+    struct resp_conn *c = resp_conn(g);
     uint64_t id;
-    if (value->failed || resp_slot_open(resp_conn(g), false, &id) != KV_OK) {
+    if (value->failed || resp_slot_open(c, false, &id) != KV_OK) {
         g->closing = true;
         return KV_BUSY;
     }
+    if (c->is_pushing) resp_slot(c, id)->is_silent = c->is_pushing = false;
     resp_slot_answer(g, id, kv_buf_slice(value));
     return KV_OK;
 }

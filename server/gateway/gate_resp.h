@@ -117,6 +117,7 @@ struct resp_conn { /* gate->state */
     bool in_multi, awaits_multi;
     bool awaits_database;               /* gate_resp_database.h */
     bool in_exec;                       /* EXEC is running the commands that the gateway answers */
+    bool is_pushing;                    /* the next answer confirms subscriptions, even under CLIENT REPLY OFF */
     struct resp_blocked *blocked;       /* gate_resp_blocking.h; NULL: no command waits */
     struct resp_subscriber *subscriber; /* gate_resp_pubsub.h; NULL: it has no subscription */
     uint64_t publish_end;               /* the id behind that of the latest PUBLISH */

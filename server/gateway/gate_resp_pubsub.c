@@ -133,6 +133,7 @@ static enum resp_ran subscribe(struct gate *g, enum pubsub_kind kind, const stru
 {
     struct resp_conn *c = resp_conn(g);
     if (must_wait(c)) return RESP_WAITS;
+    c->is_pushing = !c->in_exec;
     for (uint32_t i = 0; i < count; i++) {
         enum kv_err err = become_subscriber(g) ? subscriber_add(&c->subscriber->base, kind, names[i]) : KV_NO_MEMORY;
         if (err == KV_OK) {
@@ -163,6 +164,7 @@ static enum resp_ran unsubscribe(struct gate *g, enum pubsub_kind kind, const st
 {
     struct resp_conn *c = resp_conn(g);
     if (must_wait(c)) return RESP_WAITS;
+    c->is_pushing = !c->in_exec;
     if (count == 0 && resp_pubsub_count(c, kind) == 0) unsubscribe_one(c, kind, NULL, out);
     for (uint32_t i = 0; i < count; i++) unsubscribe_one(c, kind, &names[i], out);
     for (struct kv_slice name;

@@ -62,6 +62,8 @@ def block(node, *commands):
 
 
 def pubsub():
+    Raw(1, "CLIENT REPLY OFF", "SUBSCRIBE quiet", "PING", "UNSUBSCRIBE", "ECHO no", "CLIENT REPLY ON").expect(
+        "*3", "subscribe", "quiet", ":1", "*3", "unsubscribe", "quiet", ":0", "+OK").close()
     a = Raw(1, "SUBSCRIBE news news sport").expect("*3", "subscribe", "news", ":1", "*3", "subscribe", "news", ":1",
                                                    "*3", "subscribe", "sport", ":2")
     b = Raw(2).use_resp3().send("PSUBSCRIBE n*", "SSUBSCRIBE news")
