@@ -2,6 +2,7 @@
 #include <sodium.h>
 #include <stdio.h>
 
+#include "client/base/mutant.h"
 #include "server/commands/dedup.h"
 #include "server/commands/exec_impl.h"
 #include "server/commands/txn_plan.h"
@@ -301,7 +302,7 @@ enum kv_err txn_execute(const struct txn_plan *p, const struct exec *context, co
     r.x.rows = &r.rows;
 
     struct dedup_id sequence_id = {p->first_key, sequence_sub};
-    if (sequence_sub == NULL || !dedup_find(&r.x, sequence_id, &out->reply)) {
+    if (sequence_sub == NULL || MUTANT(txn_retry_runs_again) || !dedup_find(&r.x, sequence_id, &out->reply)) {
         if (p->idempotency_key.size > 0) run_once(&r);
         else (void)run_body(&r);
         if (sequence_sub != NULL) remember_reply(&r, sequence_id, DEDUP_LONG_REPLY_BYTES);

@@ -181,7 +181,8 @@ void group_read_warm(struct group *g, struct request *r)
     r->partition = g->id;
     r->range_epoch = g->descriptor.range_epoch;
     g->w->read_turn = g->w->turns;
-    if (is_anywhere && (r->body.level == KV_LEVEL_ANY || (r->body.level == KV_LEVEL_BOUNDED && MUTANT(bounded_unconfirmed)))) {
+    bool is_unconfirmed = MUTANT(bounded_unconfirmed) && r->body.level == KV_LEVEL_BOUNDED && g->leader == 0;
+    if (is_anywhere && (r->body.level == KV_LEVEL_ANY || is_unconfirmed)) {
         if (!g->is_spent) (void)read_now(g, r, PROOF_NONE);
         else if (request_own(r)) read_queue(g, r, 0);
         return;

@@ -20,7 +20,7 @@
     X(ap_purge_unconfirmed, "a tombstone is purged while older copies of its row may exist")                           \
     X(ap_read_one_short, "an AP read returns after R - 1 answers")                                                     \
     X(append_not_synced, "the log is written and not synced before it is acknowledged")                                \
-    X(bounded_unconfirmed, "a follower answers bounded reads without asking how far it must be")                       \
+    X(bounded_unconfirmed, "a follower that has lost its leader goes on answering bounded reads")                      \
     X(checkpoint_ahead_of_log, "a checkpoint does not wait until its entries are durable in the log")                  \
     X(checksum_skipped, "recovery believes a batch whose checksum is wrong")                                           \
     X(commit_before_own_sync, "a leader counts itself before its own entry is durable")                                \
@@ -58,6 +58,7 @@
     X(txn_read_past_lock, "a read does not wait for a lock")                                                           \
     X(txn_read_unvalidated, "a read across partitions trusts its first round")                                         \
     X(txn_reply_before_commit, "a transaction is acknowledged before its decision is durable")                         \
+    X(txn_retry_runs_again, "a coordinator does not look for the record of a retried transaction")                     \
     X(vote_for_any_log, "a vote is given to a candidate whose log lacks entries")                                      \
     X(vote_not_persisted, "a vote is answered but never written")                                                      \
     X(write_across_split, "what was proposed before a split takes effect behind it")

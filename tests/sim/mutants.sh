@@ -12,11 +12,19 @@ table=${TABLE:-tests/sim/mutants.txt}
 seconds=15 seeds_max=${SEEDS:-2000}
 all=$(sed -n 's/^    X(\([a-z_]*\), ".*/\1/p' tests/sim/mutant.h)
 
-sweep() { # MUTANT FIRST LAST SECONDS: the last lines of kvsim
-    KVD_MUTANT=$1 timeout "$4" nice "$build/kvsim" --seeds "$2..$3" --seconds $seconds --jobs "${JOBS:-1}" --trace 0 2>/dev/null
+options() { # MUTANT: narrows the swarm, where one checker is to find it or its window is too rare otherwise
+    case $1 in
+    rollback_unnoticed) echo --faults restore --workloads none ;;
+    txn_retry_runs_again) echo --workloads queue ;;
+    esac
 }
-one() { # MUTANT SEED: its exit code
-    KVD_MUTANT=$1 nice "$build/kvsim" --seed "$2" --seconds $seconds --trace 0 >/dev/null 2>&1
+# shellcheck disable=SC2046 # a list of words
+sweep() { # MUTANT FIRST LAST SECONDS: the last lines of kvsim
+    KVD_MUTANT=$1 timeout "$4" nice "$build/kvsim" --seeds "$2..$3" --seconds $seconds --jobs "${JOBS:-1}" --trace 0 $(options "$1") 2>/dev/null
+}
+# shellcheck disable=SC2046
+one() { # MUTANT SEED: its exit code. Without a mutant, it has the options of $m
+    KVD_MUTANT=$1 nice "$build/kvsim" --seed "$2" --seconds $seconds --trace 0 $(options "$m") >/dev/null 2>&1
 }
 verdict() { # of a failure: "SEED WHY"
     sed -n 's/^seed \([0-9]*\) failed\( (signal [0-9]*)\)\{0,1\}: \(.*\)/\1 \3/p' | head -1 | cut -c1-100
