@@ -142,9 +142,10 @@ static struct members sorted(struct collection *c, const struct sort_options *o)
 {
     struct members all = read_all(c);
     bool is_unordered = o->keeps_order && c->type == VALUE_SET;
-    if (is_unordered && o->target != NULL) members_sort_by_name(all);
+    bool needs_order = o->target != NULL || c->x->reaches_all_keys; /* Redis gives one to scripts too */
+    if (is_unordered && needs_order) members_sort_by_name(all);
     if (!o->keeps_order) sort_members(c->x, all, o);
-    else if (o->is_descending && (!is_unordered || o->target != NULL)) members_reverse(all);
+    else if (o->is_descending && (!is_unordered || needs_order)) members_reverse(all);
     size_t first = o->offset < 0 ? 0 : (size_t)o->offset;
     if (first >= all.count) return (struct members){0};
     return (struct members){all.at + first,

@@ -120,6 +120,7 @@ static bool push_reply(lua_State *L)
     }
     if (reply.size == 0) return sandbox_halt(L);
     bool is_error = reply.data[0] == RESP_ERROR;
+    lua_settop(L, 0); /* the arguments may have filled the stack */
     convert_to_lua(L, &reply, r->protocol);
     return is_error;
 }

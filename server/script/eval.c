@@ -7,7 +7,6 @@
 #include "server/script/script_impl.h"
 
 /* EVAL and its relatives. A compiled script is kept in Lua's registry under its SHA-1. */
-enum { ELECTION_SHARE = 3 }; /* scripts hold up the event loop for at most this part of raft.election */
 static const char CHUNK_NAME[] = "@user_script";
 
 struct scripts *scripts_create(struct worker *w)
@@ -29,7 +28,7 @@ void scripts_destroy(struct scripts *s)
 
 static struct watchdog_budget time_from_now(const struct scripts *s)
 {
-    return (struct watchdog_budget){s->w->config->raft_election / ELECTION_SHARE, env_now_ns(s->w->env), 0};
+    return (struct watchdog_budget){s->w->config->script_time, env_now_ns(s->w->env), 0};
 }
 
 /* ---- inside the sandbox ---- */
@@ -111,19 +110,61 @@ static int compile_and_call(lua_State *L)
 
 /* ---- running ---- */
 
-/* "#!lua flags=no-writes,.." on the first line. The line break stays, so that lines keep their numbers. */
-static const char *take_shebang(struct script_run *r)
+/* Takes the text up to the first of the delimiters off `rest`, and that delimiter too. */
+static struct kv_slice take_word(struct kv_slice *rest, const char *delimiters)
 {
+    struct kv_slice word = kv_slice(rest->data, 0);
+    while (word.size < rest->size && memchr(delimiters, rest->data[word.size], strlen(delimiters)) == NULL) word.size++;
+    size_t taken = word.size + (word.size < rest->size);
+    *rest = kv_slice(rest->data + taken, rest->size - taken);
+    return word;
+}
+
+static bool refuse_shebang(struct kv_buf *out, const char *why, struct kv_slice word)
+{
+    struct kv_buf text = {0};
+    kv_buf_append_text(&text, why);
+    kv_buf_append_slice(&text, word);
+    convert_put_line(out, RESP_ERROR, kv_buf_slice(&text));
+    kv_buf_free(&text);
+    return false;
+}
+
+static bool take_flags(struct script_run *r, struct kv_slice flags, struct kv_buf *out)
+{
+    static const char *const known[] = {"no-writes", "allow-oom", "allow-stale", "no-cluster", "allow-cross-slot-keys"};
+    while (flags.size > 0) {
+        struct kv_slice flag = take_word(&flags, ",");
+        size_t i = 0;
+        while (i < sizeof known / sizeof known[0] && !kv_slice_eq(flag, kv_str(known[i]))) i++;
+        if (i == sizeof known / sizeof known[0])
+            return refuse_shebang(out, "ERR Unexpected flag in script shebang: ", flag);
+        if (i == 0) r->is_read_only = true;
+    }
+    return true;
+}
+
+/* "#!lua flags=no-writes,.." on the first line. The line break stays, so that lines keep their numbers.
+ * False: an error is appended to `out`. */
+static bool take_shebang(struct script_run *r, struct kv_buf *out)
+{
+    static const char spaces[] = " \t\r";
     struct kv_slice s = r->source;
-    if (s.size < 2 || memcmp(s.data, "#!", 2) != 0) return NULL;
+    if (s.size < 2 || memcmp(s.data, "#!", 2) != 0) return true;
     const uint8_t *end = memchr(s.data, '\n', s.size);
-    if (end == NULL) return "ERR Invalid script shebang";
-    size_t size = (size_t)(end - s.data);
-    if (size < 5 || memcmp(s.data, "#!lua", 5) != 0 || s.data[5] > ' ')
-        return "ERR Unexpected engine in script shebang";
-    if (memmem(s.data, size, "no-writes", strlen("no-writes")) != NULL) r->is_read_only = true;
-    r->source = kv_slice(end, s.size - size);
-    return NULL;
+    if (end == NULL) return refuse_shebang(out, "ERR Invalid script shebang", kv_str(""));
+    struct kv_slice line = kv_slice(s.data, (size_t)(end - s.data)), engine = take_word(&line, spaces);
+    if (!kv_slice_eq(engine, kv_str("#!lua")))
+        return refuse_shebang(out, "ERR Unexpected engine in script shebang: ", engine);
+    while (line.size > 0) {
+        struct kv_slice option = take_word(&line, spaces), flags = option;
+        if (option.size == 0) continue;
+        if (!kv_slice_eq(take_word(&flags, "="), kv_str("flags")) || option.size == strlen("flags"))
+            return refuse_shebang(out, "ERR Unknown lua shebang option: ", option);
+        if (!take_flags(r, flags, out)) return false;
+    }
+    r->source = kv_slice(end, s.size - (size_t)(end - s.data));
+    return true;
 }
 
 /* Appends the script's reply. KV_TOO_BIG: that names a limit. KV_CLOSED: the execution has ended, and there is none. */
@@ -131,11 +172,10 @@ static enum kv_err run_source(struct script_run *r, uint64_t seed, struct watchd
 {
     struct scripts *s = r->scripts;
     struct kv_slice whole = r->source;
-    const char *error = take_shebang(r);
+    if (!take_shebang(r, out)) return KV_OK;
     if (!s->has_sandbox) s->has_sandbox = sandbox_init(&s->sandbox, s->w->env, script_open_redis);
-    if (!s->has_sandbox) error = "ERR the node cannot create the timer that scripts need";
-    if (error != NULL) {
-        resp_put_error(out, "%s", error);
+    if (!s->has_sandbox) {
+        resp_put_error(out, "ERR the node cannot create the timer that scripts need");
         return KV_OK;
     }
     kv_buf_clear(&s->reply);
@@ -144,7 +184,7 @@ static enum kv_err run_source(struct script_run *r, uint64_t seed, struct watchd
     if (r->is_compiled && !script_sources_add(&s->sources, &r->sha, whole)) outcome = SANDBOX_NO_MEMORY;
     if (outcome == SANDBOX_RETURNED && !s->reply.failed) kv_buf_append_slice(out, kv_buf_slice(&s->reply));
     else if (outcome == SANDBOX_NO_TIME)
-        resp_put_error(out, "ERR script ran for more than %" PRIu64 " ms, a third of raft.election (applied: no)",
+        resp_put_error(out, "ERR script ran for more than %" PRIu64 " ms (limit.script_time) (applied: no)",
                        time->limit_ns / KV_MS(1));
     else if (outcome != SANDBOX_HALTED)
         resp_put_error(out, "ERR script needs more than %d MiB of memory (applied: no)",

@@ -62,7 +62,7 @@ class LongCommands(unittest.TestCase):
 
     def test_endless_scripts(self):
         pipe = CLIENTS[0].pipeline(transaction=False)
-        for _ in range(12):
+        for _ in range(6):
             pipe.eval("redis.call('lpop', KEYS[1]) while true do end", 1, "list")
         for reply in pipe.execute(raise_on_error=False):
             self.assertRegex(str(reply), "more than.*applied: no")

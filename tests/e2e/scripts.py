@@ -61,6 +61,13 @@ redis.call('mset', 'w2', 9, 'w1', 5) return redis.call('sort', 'l', 'by', 'w*', 
 return {bit.band(12, 10), bit.tohex(255, -4), ('a,b'):gsub(',', ';'), table.concat({unpack({1, 2, 3}, 2)})}
 return {loadstring('return ARGV[2]')(), coroutine.wrap(function() coroutine.yield(redis.call('get', 'a')) end)()}
 #!lua flags=no-writes<newline>return redis.call('del', 'a')
+#!lua flags=allow-oom,no-writes  flags=<newline>return redis.call('del', 'a')
+#!lua flags=no-write<newline>return 1
+#!lua name=no-writes<newline>return 1
+#!luajit<newline>return 1
+#!lua
+local many = {} for i = 1, 7997 do many[i] = i end return redis.call('rpush', 'many', unpack(many))
+redis.call('sadd', 'set', 'b', 'c', 'a', 'e', 'd') return redis.call('sort', 'set', 'by', 'none')
 """
 
 ENDLESS = [
