@@ -39,6 +39,7 @@ struct blocking { /* worker.blocking; made when the first client waits */
 };
 
 static const struct kv_version no_version = {UINT32_MAX, UINT64_MAX};
+static const struct kv_version some_version = {0, 1}; /* of a key that was seen to exist: no row has it */
 
 /* ---- keys ---- */
 
@@ -168,6 +169,7 @@ bool blocked_begin(struct blocked *b, uint32_t keyspace, const struct kv_keys *k
         if (k == NULL) return false;
         struct blocked_link *link = &b->links[b->link_count];
         *link = (struct blocked_link){.client = b, .key = k};
+        if (b->hears_removal && k->version.index == 0) link->tried = k->version = some_version;
         kv_list_append(&k->links, &link->in_key);
     }
     blocked_rest(b, false);

@@ -142,6 +142,13 @@ def blocking():
     waiter = block(2, "XREADGROUP GROUP g me BLOCK 0 STREAMS t >")
     nodes[1].delete("t")
     assert waiter.file.readline().startswith(b"-NOGROUP")
+    remover = Raw(1)
+    for number in range(60):  # the stream goes between the command's first attempt and its first poll
+        nodes[1].xgroup_create(f"gone{number}", "g", mkstream=True)
+        waiter = Raw(1, "PING").expect("+PONG").send(f"XREADGROUP GROUP g me BLOCK 0 STREAMS gone{number} >")
+        remover.send(f"DEL gone{number}").expect(":1")
+        assert waiter.file.readline().startswith(b"-NOGROUP")
+        waiter.close()
 
     # The longest waiting is served first; one that has left takes nothing, nor does a key of another type wake any.
     line = [block(2, "BLPOP fair 0", "PING") for _ in range(4)]
