@@ -56,6 +56,19 @@ cluster start 1 || die "start 1"
 
 cluster down || die "down"
 cluster down || die "down again"
+
+# A large process loses its command line first and its locks last, with the release of its memory in between.
+/usr/bin/python3 -c 'import fcntl, sys, time
+lock = open(sys.argv[2], "w")
+fcntl.flock(lock, fcntl.LOCK_EX)
+memory = b"x" * (512 << 20)
+print("ready", file=lock, flush=True)
+time.sleep(30)' "$T/c/node-1/kvd.yaml" "$T/lock" &
+echo $! >"$T/c/node-1/pid"
+until_ok 20 grep -qs ready "$T/lock" || die "the stand-in for a large node does not start"
+cluster kill 1 || die "kill a large node"
+flock -n "$T/lock" true || die "kill returns while the process holds its files"
+
 cluster up || die "up after down"
 expect 'the data is still there' wipe "$(kvctl get before)"
 cluster wipe all || die "wipe all"
