@@ -118,7 +118,7 @@ static int text_order(const void *a, const void *b)
 {
     const struct sort_item *first = a, *second = b;
     int order = (first->text.data != NULL) - (second->text.data != NULL);
-    if (order == 0) order = kv_slice_cmp(first->text, second->text);
+    if (first->text.data != NULL && second->text.data != NULL) order = kv_slice_cmp(first->text, second->text);
     if (order == 0) return (first->position > second->position) - (first->position < second->position);
     return first->is_descending ? -order : order;
 }
