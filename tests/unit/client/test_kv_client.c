@@ -393,10 +393,12 @@ START_TEST(maybe_is_not_washed_off_by_a_later_no)
 {
     struct ask a;
     cut_after = true; /* the first try's outcome stays unknown */
-    ask_start(&a, KV_OP_KVPUT, "{3}k", 600);
+    ask_start(&a, KV_OP_KVPUT, "{3}k", 5000);
     RUN_UNTIL(uv, data_requests == 1);
     cut_after = false;
-    leader[0] = 99; /* from then on nobody leads: surely not applied, says each answer */
+    failures[0] = KV_NO_LEADER; /* the second is surely not applied, and its hint beyond the deadline ends the call */
+    failure_count = 1;
+    retry_after_ms = 60000;
     RUN_UNTIL(uv, a.ended == 1);
     ck_assert_int_eq(a.result.err, KV_NO_LEADER);
     ck_assert_int_eq(a.result.applied, KV_APPLIED_MAYBE);
