@@ -96,6 +96,7 @@ struct http_connection { /* the part of gate.state that handlers see */
     struct http_server *server;
     struct http_exchange *exchanges; /* the open ones */
     uint32_t exchange_count;
+    uint32_t watch_count; /* among them */
     uint64_t next_id;
     struct websocket *websocket; /* NULL: it speaks HTTP */
     size_t buffered_bytes;       /* its share of the server's */

@@ -22,6 +22,7 @@ struct watch {
 static void watch_free(struct http_exchange *x)
 {
     feed_watch_close(((struct watch *)x->state)->feed);
+    x->connection->watch_count--;
     x->connection->server->watches--;
 }
 
@@ -238,6 +239,7 @@ void http_watch(struct http_exchange *x)
     }
     x->state = s;
     x->on_end = watch_free;
+    c->watch_count++;
     c->server->watches++;
     if (feed_open(x, cursor_of(x).size > 0)) http_exchange_after(x, KV_SECONDS(START_SECONDS), start_timed_out);
 }

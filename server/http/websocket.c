@@ -8,7 +8,10 @@
 
 /* /v1/ws. wslay does the framing. Each text message is a JSON object that becomes an exchange: `op` selects the route,
  * and the other members are its fields. Responses carry the message's `id` and may come in any order. */
-enum { SMALL_READ_BYTES = 128 };
+enum {
+    SMALL_READ_BYTES = 128,
+    RUNNING_MAX = 32 /* requests without a response; further messages wait in the socket */
+};
 
 struct websocket {
     wslay_event_context_ptr frames;
@@ -17,12 +20,19 @@ struct websocket {
     bool is_over_budget;
 };
 
+/* The responses of running requests may arrive all at once, and must then fit into limit.output. */
+static bool is_backlogged(const struct http_connection *c)
+{
+    assert(c->watch_count <= c->exchange_count);
+    return http_output_is_full(c) || c->exchange_count - c->watch_count >= RUNNING_MAX;
+}
+
 static ssize_t input_read(wslay_event_context_ptr frames, uint8_t *to, size_t size, int flags, void *context)
 {
     struct http_connection *c = context;
     struct kv_slice *input = &c->websocket->input;
     (void)flags;
-    if (input->size == 0 || http_output_is_full(c) || c->websocket->is_over_budget) {
+    if (input->size == 0 || is_backlogged(c) || c->websocket->is_over_budget) {
         wslay_event_set_error(frames, WSLAY_ERR_WOULDBLOCK);
         return -1;
     }

@@ -3,9 +3,11 @@ import asyncio
 import json
 import socket
 import threading
+import time
 
 import redis
 import websockets
+from websockets.frames import Frame, Opcode
 from http_lib import HTTP, PORT, QUICK, Client, Events, cluster, kvctl, own_memory_mb, run, until, url
 
 one = Client(1)
@@ -97,11 +99,13 @@ async def talk():
                     {"id": 1, "op": "get", "key": []}, {"id": 1, "op": "get", "kee": "k"}):
             assert (await ask(**bad))[0]["status"] == 400, bad
         leader = Client(1)("PUT", url("large"), "v" * 500000).json["node"]
-        async with websockets.connect(f"ws://127.0.0.{leader}:{HTTP}/v1/ws") as bulk:  # more than limit.output in all
-            for i in range(200):
-                await bulk.send(json.dumps({"id": i, "op": "get", "key": "large"}))
-            for _ in range(200):
-                assert len(await bulk.recv()) > 500000
+        for node in leader, leader % 3 + 1:  # more than limit.output in all; the second node's replies come later
+            async with websockets.connect(f"ws://127.0.0.{node}:{HTTP}/v1/ws") as bulk:
+                requests = (json.dumps({"id": i, "op": "get", "key": "large"}).encode() for i in range(250))
+                bulk.transport.write(b"".join(Frame(Opcode.TEXT, r).serialize(mask=True) for r in requests))  # at once
+                time.sleep(2)  # reads nothing while the node looks for slow readers
+                for _ in range(250):
+                    assert len(await bulk.recv()) > 500000
         await ws.send(['{"id":', ' nonsense'])
         assert "bad JSON" in (await receive())[0]["error"]["message"]
         await (await ws.ping())
