@@ -257,7 +257,7 @@ bool apply_entry(struct group *g, uint64_t index, const struct log_entry *e, con
 
     struct kv_reply reply = {.applied = KV_APPLIED_YES, .phase = KV_PHASE_APPLY};
     uint64_t clock_ms = g->clock_ms;
-    if (MUTANT(ttl_by_local_clock) && env_wall_ms(w->env) > clock_ms + 1000) clock_ms = env_wall_ms(w->env);
+    if (MUTANT(ttl_by_local_clock) && env_wall_ms(w->env) > clock_ms + 4000) clock_ms = env_wall_ms(w->env);
     struct exec *x = exec_prepare(g, clock_ms);
     struct apply_own own;
     own.count = 0; /* not all of it: this is the path of every write */
