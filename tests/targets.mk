@@ -34,7 +34,7 @@ sanitize-quick: ## the quick unit tests and fixed simulator seeds under ASan and
 sanitize: ## unit tests, end-to-end tests and 40 seeds under ASan and UBSan
 	+@$(asan_test) MODE=soak
 	@seed=$$(($${TEST_SEED:-1} % 1000000)) && $(BUILD)/asan/kvsim --seconds 30 --seeds $$seed..$$((seed + 39)) --jobs $(JOBS)
-tsan: ## the end-to-end tests under ThreadSanitizer; not in CI, it takes ten minutes
+tsan: ## the end-to-end tests under ThreadSanitizer; not in CI, it takes 45 minutes
 	@$(MAKE) --no-print-directory -s -j$(JOBS) BUILD=$(BUILD)/tsan SANITIZE=thread OPT=-O1 all tests-built
 	@sh tests/tsan.sh $(BUILD)/tsan $(TESTS)
 bench: ## ratios against redis and etcd, then bench-bounds; ROW=name ROUNDS=n for one row

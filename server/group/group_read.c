@@ -201,7 +201,7 @@ void group_read_warm(struct group *g, struct request *r)
     }
     /* Not by the lease while a committed split may be unapplied: who was born by it may lead elsewhere. */
     bool current = g->role == RAFT_LEADER && g->lead_index != 0 && g->applied >= g->lead_index && g->applied == g->apply_to;
-    if (g->is_spent && (g->role == RAFT_LEADER || is_anywhere)) { /* it waits in the queue, where a lease may not last */
+    if (g->is_spent && (g->role == RAFT_LEADER || is_anywhere)) { /* its lease may end while it is queued */
         ask_index(g, r);
         return;
     }
