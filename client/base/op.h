@@ -139,7 +139,7 @@
 #define KV_OPS_UPGRADE(X) \
     X(KVFINALIZE, 128, A, 0, 0, 0, 0, 0) /* begins to raise the cluster to the highest feature level */
 
-/* AP keyspaces: codes 136 to 159. */
+/* AP keyspaces: codes 136 to 140. */
 #define KV_OPS_QUORUM(X) \
     X(KVSIBLINGS, 136, R, 1, 1, 1, 1, 1) /* key; an array of the causal context and all values, newest first */ \
     X(KVRESOLVE, 137, W, 4, 4, 1, 1, 1)  /* key, value, deadline ms or "0", context: replaces what that covers */ \
@@ -239,8 +239,10 @@ enum kv_op {
 };
 
 /* The feature level that introduced the operation. */
+enum { KV_OP_LEVEL_3_FIRST = 141, KV_OP_LEVEL_3_LAST = 159 };
 static inline uint32_t kv_op_feature(enum kv_op op)
 {
+    if ((int)op >= KV_OP_LEVEL_3_FIRST && (int)op <= KV_OP_LEVEL_3_LAST) return 3;
     return op > KV_OP_KVLABELS || (op > KV_OP_FLUSHDB && op < KV_OP_KVGET) ? 2 : 1;
 }
 /* A Redis command. Codes from KV_OP_REDIS_MORE on are reserved for further ones. */

@@ -15,7 +15,7 @@
     X(cluster_name, "cluster.name", TEXT, "kvd", 1, 64, "peers of another name are refused")                                                                                                                                   \
     X(cluster_id, "cluster.id", TEXT, "", 0, 32, "32 hex digits shared by all nodes; empty on a single node: made on first start")                                                                                             \
     X(cluster_replicas, "cluster.replicas", NUMBER, "3", 1, 16, "replicas of each partition that a new cluster begins with, nodes permitting")                                                                                 \
-    X(cluster_feature_level, "cluster.feature_level", NUMBER, "2", 1, 2, "feature level that a new cluster begins with; 1 admits older nodes") \
+    X(cluster_feature_level, "cluster.feature_level", NUMBER, "3", 1, 3, "feature level that a new cluster begins with; a lower one admits older nodes") \
     X(coordinator_enabled, "coordinator.enabled", BOOL, "true", 0, 1, "replicas and leaders are moved to where they should be, partitions split and merged, while this node leads partition 0")                                \
     X(coordinator_dead, "coordinator.dead_after", DURATION, "10m", 1000000000, 31536000000000000, "a node that was gone for so long is taken for dead, its replicas are made anew elsewhere")                                  \
     X(coordinator_moves, "coordinator.moves", NUMBER, "2", 1, 1024, "partitions whose replicas may be changing at once")                                                                                                       \

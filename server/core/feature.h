@@ -7,7 +7,9 @@
  * because nodes learn the cluster's level at different times. */
 enum { FEATURE_LEVEL_FIRST = 1, FEATURE_LEVEL_TOP = COMMAND_FEATURE };
 
-#define FEATURE_REFUSAL "this needs feature level 2; next: upgrade every node, then run kvctl upgrade finalize"
+#define FEATURE_REFUSAL_AT(level) \
+    "this needs feature level " #level "; next: upgrade every node, then run kvctl upgrade finalize"
+#define FEATURE_REFUSAL FEATURE_REFUSAL_AT(2)
 
 /* A lower bound of the cluster's level. */
 static inline uint32_t feature_level(const struct worker *w)
