@@ -22,8 +22,9 @@ static const char *applied_no(const struct exec *x)
 void *collection_alloc(struct exec *x, size_t count, size_t size)
 {
     if (!exec_is_running(x)) return NULL;
-    if (count > COLLECTION_SCRATCH_BYTES_MAX / size || x->scratch.used + count * size > COLLECTION_SCRATCH_BYTES_MAX) {
-        exec_refuse(x, KV_TOO_BIG, "ERR command needs more than %d MiB of memory%s", COLLECTION_SCRATCH_BYTES_MAX >> 20,
+    uint32_t bytes_max = server_limits.command_scratch_bytes;
+    if (count > bytes_max / size || x->scratch.used + count * size > bytes_max) {
+        exec_refuse(x, KV_TOO_BIG, "ERR command needs more than %s of memory%s", limit_text(bytes_max).text,
                     applied_no(x));
         return NULL;
     }
@@ -35,16 +36,16 @@ void *collection_alloc(struct exec *x, size_t count, size_t size)
 
 static bool reply_fits(struct exec *x)
 {
-    if (!x->is_write || x->reply->size - x->reply_start <= COLLECTION_REPLY_BYTES_MAX) return true;
-    return exec_refuse(x, KV_TOO_BIG, "ERR command returns more than %d MiB (applied: no)",
-                       COLLECTION_REPLY_BYTES_MAX >> 20);
+    if (!x->is_write || x->reply->size - x->reply_start <= server_limits.command_reply_bytes) return true;
+    return exec_refuse(x, KV_TOO_BIG, "ERR command returns more than %s (applied: no)",
+                       limit_text(server_limits.command_reply_bytes).text);
 }
 
 bool collection_work(struct exec *x)
 {
     if (!exec_is_running(x) || !reply_fits(x)) return false;
-    if (++x->work <= COLLECTION_READ_ROWS_MAX) return true;
-    return exec_refuse(x, KV_TOO_BIG, "ERR command reads more than %d elements%s", COLLECTION_READ_ROWS_MAX,
+    if (++x->work <= server_limits.command_rows) return true;
+    return exec_refuse(x, KV_TOO_BIG, "ERR command reads more than %u elements%s", server_limits.command_rows,
                        applied_no(x));
 }
 
@@ -122,9 +123,9 @@ static bool is_cut_by(struct collection *c, struct kv_slice boundary)
 static bool begin_write(struct collection *c)
 {
     struct exec *x = c->x;
-    if (x->rows->size > COLLECTION_WRITE_BYTES_MAX)
-        exec_refuse(x, KV_TOO_BIG, "ERR command writes more than %d MiB (applied: no)",
-                    COLLECTION_WRITE_BYTES_MAX >> 20);
+    if (x->rows->size > server_limits.command_write_bytes)
+        exec_refuse(x, KV_TOO_BIG, "ERR command writes more than %s (applied: no)",
+                    limit_text(server_limits.command_write_bytes).text);
     if (!exec_is_running(x)) return false;
     if (c->is_writable) return true;
     if (x->rule->kind != KV_KEY_HASH && (is_cut_by(c, x->range.from) || is_cut_by(c, x->range.to)))
@@ -321,8 +322,9 @@ static bool fetch_page(struct element_cursor *cursor)
     struct exec *x = cursor->c->x;
     struct exec_page page = {.range = {element_key_slice(&cursor->from), element_key_slice(&cursor->to)},
                              .is_descending = cursor->is_descending,
-                             .rows_max = ELEMENT_PAGE_ROWS,
+                             .rows_max = server_limits.element_page_rows,
                              .rows = cursor->rows};
+    assert(page.rows_max <= ELEMENT_PAGE_ROWS);
     if (cursor->expected > 0 && cursor->expected < page.rows_max) page.rows_max = (uint32_t)cursor->expected;
     if (!cursor->has_more || kv_slice_cmp(page.range.from, page.range.to) >= 0) return false;
     if (x->state->get_page == NULL) return exec_refuse(x, KV_BAD_ARGUMENT, "ERR elements cannot be listed here");

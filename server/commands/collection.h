@@ -17,14 +17,6 @@
  *
  * After a refusal or failure all functions here do nothing and find nothing, so a command need not check each call. */
 
-/* Limits of one command, which bound how long it occupies the event loop. */
-enum {
-    COLLECTION_READ_ROWS_MAX = 4 << 20,
-    COLLECTION_WRITE_BYTES_MAX = 16 << 20,
-    COLLECTION_REPLY_BYTES_MAX = 15 << 20, /* of a write; limit.output bounds the reply of a read */
-    COLLECTION_SCRATCH_BYTES_MAX = 256 << 20
-};
-
 /* In the head's flags: Redis would have left its compact encoding. Until then members are listed in Redis's order. */
 enum { COLLECTION_FLAG_LARGE = 4 };
 
@@ -83,7 +75,7 @@ uint64_t collection_bytes(struct exec *x, const struct exec_entry *e);
 
 /* Memory until the command ends. NULL: refused or failed. */
 void *collection_alloc(struct exec *x, size_t count, size_t size);
-/* Counts one step against COLLECTION_READ_ROWS_MAX. False: the command is to stop. */
+/* Counts one step against server_limits.command_rows. False: the command is to stop. */
 bool collection_work(struct exec *x);
 
 /* ---- elements ---- */

@@ -4,9 +4,10 @@
 #include "client/base/key.h"
 #include "client/base/op.h"
 #include "client/wire/message.h"
+#include "server/core/limits.h"
 #include "storage/format/command.h"
-#include "storage/store/store.h"
 #include "storage/format/value.h"
+#include "storage/store/store.h"
 
 /* Commands as pure functions (R7): exec_run() is a function of (state, clock, arguments)
  * and produces a RESP3 reply and, for writes, the rows to change. It runs a write at

@@ -9,9 +9,8 @@
 
 /* Runs a transaction over an overlay. Nothing reaches the state here: the caller commits the effects or drops them. */
 enum {
-    TOUCHED_BYTES_MAX = 256 << 20, /* bounds how long one transaction can occupy the event loop */
-    LCS_COST_BYTES = 16 << 20,     /* its work is quadratic, so it is charged its worst case */
-    BYTES_PER_WORK = 64,           /* of exec.work */
+    LCS_COST_BYTES = 16 << 20, /* its work is quadratic, so it is charged its worst case */
+    BYTES_PER_WORK = 64,       /* of exec.work */
     DIGEST_BYTES = 16
 };
 
@@ -119,19 +118,21 @@ static bool conditions_hold(struct txn_execution *r)
 static bool is_within_limits(struct txn_execution *r)
 {
     const struct txn_result *result = r->result;
-    int limit_bytes = KV_TXN_BYTES_MAX;
+    uint32_t limit_bytes = 0;
     const char *what = NULL;
-    if (result->effects.size_bytes > KV_TXN_BYTES_MAX) {
+    if (result->effects.size_bytes > server_limits.txn_write_bytes) {
         what = "writes";
-    } else if (result->value.size > KV_TXN_BYTES_MAX) {
+        limit_bytes = server_limits.txn_write_bytes;
+    } else if (result->value.size > server_limits.txn_reply_bytes) {
         what = "returns";
-    } else if (result->effects.touched_bytes > TOUCHED_BYTES_MAX) {
+        limit_bytes = server_limits.txn_reply_bytes;
+    } else if (result->effects.touched_bytes > server_limits.txn_work_bytes) {
         what = "processes";
-        limit_bytes = TOUCHED_BYTES_MAX;
+        limit_bytes = server_limits.txn_work_bytes;
     }
     if (what == NULL) return true;
-    resp_put_error(roll_back(r, KV_TOO_BIG), "ERR transaction %s more than %d MiB (applied: no)", what,
-                   limit_bytes >> 20);
+    resp_put_error(roll_back(r, KV_TOO_BIG), "ERR transaction %s more than %s (applied: no)", what,
+                   limit_text(limit_bytes).text);
     return false;
 }
 
@@ -293,9 +294,9 @@ enum kv_err txn_execute(const struct txn_plan *p, const struct exec *context, co
 {
     *out = (struct txn_result){0};
     overlay_init(&out->effects, context->state);
-    out->effects.touched_bytes_max = TOUCHED_BYTES_MAX;
+    out->effects.touched_bytes_max = server_limits.txn_work_bytes;
     out->effects.random = context->seed;
-    out->value.size_max = 2 * (size_t)KV_TXN_BYTES_MAX; /* one command may return the same value many times */
+    out->value.size_max = 2 * (size_t)server_limits.txn_reply_bytes; /* a command may return a value many times */
     struct txn_execution r = {.plan = p, .result = out, .x = exec_nested(context)};
     r.x.state = &out->effects.state;
     r.x.reply = &out->value;

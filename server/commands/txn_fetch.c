@@ -3,7 +3,7 @@
 #include "client/base/endian.h"
 #include "server/commands/element_key.h"
 
-enum { PAGE_ROWS = 64, AHEAD_ELEMENTS_MAX = 48, AHEAD_BYTES = 16 << 10 };
+enum { PAGE_ROWS = 64 };
 
 struct walk {
     struct element_key from, to; /* what is left of the collection */
@@ -69,10 +69,11 @@ static void put_range(struct exec *x, struct walk *w, struct kv_buf *changes)
 void txn_fetch_ahead(struct exec *x, struct kv_slice key, const struct value *head, struct kv_buf *changes)
 {
     /* Every head begins with its number of elements. */
-    if (head->payload.size < sizeof(uint64_t) || le64_get(head->payload.data) > AHEAD_ELEMENTS_MAX) return;
+    if (head->payload.size < sizeof(uint64_t) || le64_get(head->payload.data) > server_limits.fetch_ahead_elements)
+        return;
     struct walk w;
     walk_open(&w, x, key);
-    w.bytes_min = w.bytes_max = AHEAD_BYTES;
+    w.bytes_min = w.bytes_max = server_limits.fetch_ahead_bytes;
     put_range(x, &w, changes);
 }
 

@@ -10,10 +10,7 @@
  * (1) A transaction commits only while its primary lock stands, so the log of that partition orders commit and abort.
  * (2) Any other lock is a vote to commit. It goes with its effects, or once the transaction cannot commit any more.
  * (3) Effects are applied only under the grant they were computed for, and a grant is never given twice. */
-enum {
-    AHEAD_BYTES_MAX = 64 << 10, /* an answer of that size gets no more elements that nobody has asked for */
-    FETCH_BYTES_MAX = 4 << 20
-};
+enum { AHEAD_BYTES_MAX = 64 << 10 }; /* an answer of that size gets no more elements that nobody has asked for */
 
 struct participant {
     struct exec *x;
@@ -126,7 +123,8 @@ static void answer_item(struct exec *x, struct kv_version grant, struct kv_buf *
 {
     txn_item_put(x->reply, &(struct txn_item){.grant = grant, .data = kv_buf_slice(rows)});
     if (rows->failed || (x->reply->failed && x->is_write)) x->failed = KV_IO;
-    if (x->reply->size - x->reply_start > KV_TXN_BYTES_MAX) exec_deny(x, KV_TOO_BIG, "transaction reads too much");
+    if (x->reply->size - x->reply_start > server_limits.txn_read_bytes)
+        exec_deny(x, KV_TOO_BIG, "transaction reads too much");
     kv_buf_clear(rows);
 }
 
@@ -275,12 +273,12 @@ void exec_txfetch(struct exec *x, const struct kv_slice *a, uint32_t n)
     if (!begin(&p, x, a)) return;
     struct kv_buf rows = {0};
     for (struct txn_item item; next(&p, &item);) {
-        size_t used = x->reply->size - x->reply_start;
+        size_t used = x->reply->size - x->reply_start, bytes_max = server_limits.fetch_answer_bytes;
         if (p.step.id.grant.index != 0 && !lock_get_own(&p, item.key, &lock)) {
             exec_deny(x, KV_NOT_FOUND, "transaction was aborted");
             break;
         }
-        txn_fetch_wanted(x, &item, used < FETCH_BYTES_MAX ? FETCH_BYTES_MAX - used : 0, &rows);
+        txn_fetch_wanted(x, &item, used < bytes_max ? bytes_max - used : 0, &rows);
         answer_item(x, item.grant, &rows);
     }
     kv_buf_free(&rows);

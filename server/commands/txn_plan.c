@@ -53,8 +53,8 @@ static enum kv_err decode(struct txn_plan *p, const struct kv_txn_command *reque
         p->body = (struct kv_txn_body){.commands = only, .command_count = 1, .flags = KV_TXN_BARE};
         return KV_OK;
     }
-    if (request->args[1].size > KV_TXN_BYTES_MAX + LEADER_BYTES_MAX)
-        return refuse(p, KV_TOO_BIG, "transaction exceeds %d MiB", KV_TXN_BYTES_MAX >> 20);
+    if (request->args[1].size > server_limits.txn_request_bytes + LEADER_BYTES_MAX)
+        return refuse(p, KV_TOO_BIG, "transaction exceeds %s", limit_text(server_limits.txn_request_bytes).text);
     p->memory.size_max = DECODED_BYTES_MAX;
     enum kv_err err = kv_txn_decode(request->args[1], &p->memory, &p->body);
     p->memory.size_max = 0;
@@ -67,8 +67,8 @@ static enum kv_err decode(struct txn_plan *p, const struct kv_txn_command *reque
 static enum kv_err check(struct txn_plan *p, size_t *mentions)
 {
     const struct kv_txn_body *t = &p->body;
-    if (t->condition_count + t->command_count > KV_TXN_ITEMS_MAX)
-        return refuse(p, KV_TOO_BIG, "transaction exceeds %d commands and conditions", KV_TXN_ITEMS_MAX);
+    if (t->condition_count + t->command_count > server_limits.txn_items)
+        return refuse(p, KV_TOO_BIG, "transaction exceeds %u commands and conditions", server_limits.txn_items);
     if (t->idempotency_key.size > KV_TXN_IDEMPOTENCY_KEY_BYTES_MAX)
         return refuse(p, KV_TOO_BIG, "idempotency key exceeds %d bytes", KV_TXN_IDEMPOTENCY_KEY_BYTES_MAX);
     if ((t->flags & KV_TXN_BARE) != 0 && (t->command_count != 1 || t->condition_count != 0))
@@ -165,8 +165,9 @@ static void sort_distinct(struct txn_plan *p)
 static enum kv_err finish_keys(struct txn_plan *p)
 {
     if (p->key_count > 0) sort_distinct(p);
-    if (p->key_count <= KV_TXN_KEYS_MAX) return KV_OK;
-    return refuse(p, KV_TOO_BIG, "transaction of %u keys exceeds the limit of %d", p->key_count, KV_TXN_KEYS_MAX);
+    if (p->key_count <= server_limits.txn_keys) return KV_OK;
+    return refuse(p, KV_TOO_BIG, "transaction of %u keys exceeds the limit of %u", p->key_count,
+                  server_limits.txn_keys);
 }
 
 enum kv_err txn_plan_make(struct txn_plan *p, const struct kv_key_rule *rule, const struct kv_txn_command *request)

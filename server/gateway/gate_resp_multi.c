@@ -86,8 +86,9 @@ static struct resp_multi *multi_of(struct gate *g, struct kv_buf *out)
 static struct kv_slice *keep_args(struct resp_multi *m, const struct kv_slice *args, uint32_t count, struct kv_buf *out)
 {
     for (uint32_t i = 0; i < count; i++) m->size_bytes += args[i].size + ARGUMENT_OVERHEAD_BYTES;
-    if (m->item_count > KV_TXN_ITEMS_MAX || m->size_bytes > KV_TXN_BYTES_MAX) {
-        resp_put_error(out, "ERR transaction exceeds %d commands or %d MiB", KV_TXN_ITEMS_MAX, KV_TXN_BYTES_MAX >> 20);
+    if (m->item_count > server_limits.txn_items || m->size_bytes > server_limits.txn_request_bytes) {
+        resp_put_error(out, "ERR transaction exceeds %u commands or %s", server_limits.txn_items,
+                       limit_text(server_limits.txn_request_bytes).text);
         return NULL;
     }
     struct kv_slice *copies = kv_arena_alloc(&m->memory, count * sizeof *copies);
@@ -217,7 +218,8 @@ static void finish_exec(struct gate *g, struct kv_slice replies, struct kv_buf *
     for (size_t i = 0, moved = 0; i < local_count; i++) {
         for (; moved < locals[i].position; moved++) move_value(&replies, out);
         kv_buf_clear(&value);
-        if (out->size > 2 * (size_t)KV_TXN_BYTES_MAX) resp_put_error(&value, "ERR not run: the reply is too large");
+        if (out->size > 2 * (size_t)server_limits.txn_reply_bytes)
+            resp_put_error(&value, "ERR not run: the reply is too large");
         else (void)locals[i].command->run(g, locals[i].args, locals[i].arg_count, &value);
         kv_buf_append_slice(out, kv_buf_slice(&value));
     }

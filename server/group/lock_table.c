@@ -9,7 +9,6 @@
 
 /* Every replica keeps the table, because apply refuses writes to locked keys. Running out of memory here aborts the
  * process, as it does elsewhere in the middle of an entry: the log replays exactly. */
-enum { LIST_ROWS_MAX = 1000 };
 
 static struct kv_range range_of(const struct group *g)
 {
@@ -176,7 +175,7 @@ void locks_list(struct group *g, struct kv_slice from, struct kv_buf *out)
     size_t count = 0;
     store_iterator_open(&rows, g->w->store, STORE_LOCKS, range, STORE_ASCENDING);
     for (; store_iterator_next(&rows, &row) == KV_OK && row_parse(g, &row, &lock); count++) {
-        if (count == LIST_ROWS_MAX) {
+        if (count == server_limits.lock_list_rows) {
             next = row.key;
             break;
         }

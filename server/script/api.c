@@ -35,7 +35,7 @@ static bool queue_message(struct script_run *r, const struct kv_slice *words, st
     resp_put_bulk(queue, m.channel);
     resp_put_bulk(queue, m.payload);
     resp_put_integer(reply, pubsub_receivers(r->scripts->w, &m));
-    if (queue->failed || queue->size > KV_TXN_BYTES_MAX) r->limit = "publishes more than 15 MiB";
+    if (queue->failed || queue->size > server_limits.txn_reply_bytes) r->limit = "publishes more than 15 MiB";
     return r->limit == NULL;
 }
 
@@ -94,7 +94,7 @@ static struct kv_slice call_shielded(lua_State *L, struct script_run *r)
     kv_buf_clear(shaped);
     struct kv_slice *words = (void *)kv_buf_reserve(args, count * sizeof *words);
     for (uint32_t i = 0; i < count && words != NULL; i++) words[i] = convert_text(L, (int)i + 1);
-    reply->size_max = KV_TXN_BYTES_MAX;
+    reply->size_max = server_limits.txn_reply_bytes;
     bool goes_on = words != NULL && run_command(r, words, count, reply);
     reply->size_max = 0;
     if (goes_on && !reply->failed) (r->protocol == 2 ? resp_to_resp2 : resp_to_resp3)(kv_buf_slice(reply), shaped);

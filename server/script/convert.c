@@ -3,7 +3,7 @@
 #include <math.h>
 
 #include "client/wire/resp.h"
-#include "client/wire/txn.h"
+#include "server/core/limits.h"
 
 enum { DEPTH_MAX = 64, LINE_BYTES_MAX = 32 << 10 };
 
@@ -167,7 +167,7 @@ static bool put_value(struct writer *w) // NOLINT(misc-no-recursion)
         resp_put_null(w->out);
     }
     lua_pop(L, 1);
-    return !w->out->failed && w->out->size <= KV_TXN_BYTES_MAX && !sandbox_is_ending(L);
+    return !w->out->failed && w->out->size <= server_limits.txn_reply_bytes && !sandbox_is_ending(L);
 }
 
 bool convert_to_reply(lua_State *L, int protocol, struct kv_buf *out)

@@ -72,7 +72,7 @@ static enum kv_err miss_elements(struct txn_cache *c, struct kv_slice element, c
     const struct txn_key *owner = element_owner(c, element);
     struct value head;
     if (owner == NULL || !peek(c, owner, &head) || head.type == VALUE_STRING) return KV_NOT_FOUND;
-    if (++c->miss_count > TXN_MISSES_MAX) return KV_TOO_BIG;
+    if (++c->miss_count > server_limits.txn_misses) return KV_TOO_BIG;
     struct kv_buf bytes = {0};
     txn_want_put(&bytes, want);
     txn_item_put(&c->missed_wants, &(struct txn_item){.key = owner->key, .data = kv_buf_slice(&bytes)});
@@ -89,7 +89,7 @@ static enum kv_err miss_row(struct exec_state *s, struct store_row *row)
         return err == KV_OK ? KV_NOT_FOUND : err;
     }
     if (row->class != STORE_DATA || txn_plan_find(c->plan, row->key) != NULL) return KV_NOT_FOUND;
-    if (++c->miss_count > TXN_MISSES_MAX) return KV_TOO_BIG;
+    if (++c->miss_count > server_limits.txn_misses) return KV_TOO_BIG;
     txn_item_put(&c->missed_keys, &(struct txn_item){.key = row->key});
     return c->missed_keys.failed ? KV_IO : KV_NOT_FOUND;
 }
@@ -132,5 +132,5 @@ enum kv_err txn_cache_add(struct txn_cache *c, struct kv_slice changes)
 {
     for (struct store_op change; txn_change_next(&changes, &change);)
         if (overlay_apply(&c->rows, &change) == NULL) return KV_IO;
-    return c->rows.size_bytes > KV_TXN_BYTES_MAX ? KV_TOO_BIG : KV_OK;
+    return c->rows.size_bytes > server_limits.txn_read_bytes ? KV_TOO_BIG : KV_OK;
 }

@@ -6,8 +6,6 @@
 /* The rows that a coordinator has fetched. Partitions send them as changes: a deleted row or range stands for what is
  * known to be absent. A read of anything else is a miss, which is noted and finds nothing. The execution goes on, to
  * meet as many misses as it can, and its result is dropped. */
-enum { TXN_MISSES_MAX = 32768 }; /* in one execution */
-
 struct txn_cache {
     struct overlay rows; /* execute over rows.state */
     struct exec_state below;
@@ -24,7 +22,7 @@ struct txn_cache {
 void txn_cache_init(struct txn_cache *c, const struct txn_plan *plan, enum kv_key_kind kind);
 void txn_cache_clear(struct txn_cache *c); /* and frees its memory */
 void txn_cache_forget_misses(struct txn_cache *c);
-/* Takes the rows of a step's answer. KV_TOO_BIG: over KV_TXN_BYTES_MAX in all; KV_IO: out of memory. */
+/* Takes the rows of a step's answer. KV_TOO_BIG: over txn_read_bytes in all; KV_IO: out of memory. */
 enum kv_err txn_cache_add(struct txn_cache *c, struct kv_slice changes);
 /* The key whose lock covers a change, of whatever class. NULL: none of the plan, or out of memory. */
 const struct txn_key *txn_cache_owner(struct txn_cache *c, const struct store_op *change);

@@ -44,7 +44,7 @@ static bool refuse_request(struct request *r)
     const struct kv_keyspace *k = keyspaces_find(r->w, r->body.keyspace);
     if (k != NULL && k->mode == KV_MODE_AP)
         txn_refuse(r, KV_BAD_ARGUMENT, "an AP keyspace has no transactions, scripts or idempotency keys");
-    else if (r->body.op == KV_OP_TXN && r->body.args[1].size > KV_TXN_BYTES_MAX)
+    else if (r->body.op == KV_OP_TXN && r->body.args[1].size > server_limits.txn_request_bytes)
         txn_refuse(r, KV_TOO_BIG, "transaction exceeds 15 MiB");
     else return false;
     return true;

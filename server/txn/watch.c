@@ -1,6 +1,7 @@
 #include <stdlib.h>
 
 #include "client/wire/resp.h"
+#include "server/core/limits.h"
 #include "server/txn/coordinator.h"
 #include "server/txn/txn.h"
 
@@ -102,7 +103,7 @@ static void ask(struct watch *watch, enum kv_op op, uint32_t key)
 void txn_watch_start(struct request *r)
 {
     uint32_t count = r->body.arg_count;
-    if (count > KV_TXN_KEYS_MAX) {
+    if (count > server_limits.txn_keys) {
         txn_refuse(r, KV_TOO_BIG, "more keys than a transaction can have");
         return;
     }

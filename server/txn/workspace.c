@@ -6,7 +6,6 @@
 enum {
     COMMIT_BYTES_MAX = LOG_ENTRY_BYTES_MAX - (64 << 10),
     ITEM_OVERHEAD_BYTES = 24,
-    FETCH_BYTES_FIRST = 8 << 10, /* of a range of elements; it grows with each fetch for the same key */
     FETCH_BYTES_MAX = 2 << 20,
     GUESSED_BYTES_MAX = 4 << 20, /* a cache of that size gets no more rows that nothing has missed */
     RANGES_MAX = 64              /* for one key in one fetch */
@@ -52,7 +51,7 @@ static enum kv_err add_slots(struct txn_workspace *s)
         if (k->slot != TXN_NO_SLOT) continue;
         k->slot = d->slot_count++;
         slots[k->slot] = (struct txn_slot){.item = {.key = k->key, .needs_value = k->needs_value}};
-        data[k->slot] = (struct slot_data){.fetch_bytes = FETCH_BYTES_FIRST};
+        data[k->slot] = (struct slot_data){.fetch_bytes = server_limits.fetch_first_bytes};
     }
     return KV_OK;
 }
@@ -105,7 +104,7 @@ enum kv_err txn_workspace_add_missed_keys(struct txn_workspace *s)
 /* An execution that keeps missing single rows of a collection, as a loop of pops does, gets their neighbours too. */
 static void want_neighbours(const struct txn_workspace *s, struct slot_data *data, struct kv_slice key)
 {
-    if (data->fetch_bytes == FETCH_BYTES_FIRST || s->cache.rows.size_bytes > GUESSED_BYTES_MAX) return;
+    if (data->fetch_bytes == server_limits.fetch_first_bytes || s->cache.rows.size_bytes > GUESSED_BYTES_MAX) return;
     struct txn_want want = {.key = key, .rows = 1, .bytes = data->fetch_bytes / 4};
     txn_want_put(&data->bytes, &want);
     want.is_descending = true;

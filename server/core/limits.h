@@ -1,0 +1,50 @@
+#ifndef SERVER_CORE_LIMITS_H
+#define SERVER_CORE_LIMITS_H
+#include <stdint.h>
+
+#include "client/wire/txn.h"
+
+enum { GROUP_WORK_PER_TICK = 256 << 10 };
+
+/* The limits of commands and transactions, and the sizes of their pages. A node always runs with the defaults.
+ * Tests and the simulator shrink them, so that small inputs reach them. Some decide what a log entry does, so all nodes
+ * must use the same values, from before the first entry is applied. Any value from `least` to the default is legal,
+ * whatever the others are. The queues of lock waiters and blocked clients are bounded by the setting limit.queue.
+ *
+ * X(name, default, least, what it bounds) */
+#define SERVER_LIMITS(X)                                                                                               \
+    X(command_rows, 4 << 20, 4, "elements that one command reads")                                                     \
+    X(command_write_bytes, 16 << 20, 256, "rows that one command writes to collections")                               \
+    X(command_reply_bytes, 15 << 20, 64, "the reply of a write to a collection; limit.output bounds that of a read")   \
+    X(command_scratch_bytes, 256 << 20, 1024, "working memory of one command")                                         \
+    X(txn_keys, KV_TXN_KEYS_MAX, 4, "distinct keys of a transaction")                                                  \
+    X(txn_items, KV_TXN_ITEMS_MAX, 4, "conditions and commands of a transaction")                                      \
+    X(txn_request_bytes, KV_TXN_BYTES_MAX, 512, "an encoded transaction")                                              \
+    X(txn_write_bytes, KV_TXN_BYTES_MAX, 256, "the effects of a transaction")                                          \
+    X(txn_reply_bytes, KV_TXN_BYTES_MAX, 128, "the reply of a transaction, of a script, or of a script's command")     \
+    X(txn_read_bytes, KV_TXN_BYTES_MAX, 512, "rows that a coordinator fetches")                                        \
+    X(txn_work_bytes, 256 << 20, 256, "rows that a transaction reads and writes, counted at each access")              \
+    X(txn_misses, 32768, 4, "reads of rows not yet fetched, in one execution at a coordinator")                        \
+    X(element_page_rows, 64, 1, "elements that a cursor reads at a time")                                              \
+    X(fetch_ahead_elements, 48, 0, "a collection whose elements are sent with its head")                               \
+    X(fetch_ahead_bytes, 16 << 10, 1, "elements that are sent with a head")                                            \
+    X(fetch_first_bytes, 8 << 10, 4, "the first fetch of a range of elements; later ones grow")                        \
+    X(fetch_answer_bytes, 4 << 20, 64, "elements in the answer to one fetch")                                          \
+    X(lock_list_rows, 1000, 1, "locks in one page of a listing")                                                       \
+    X(group_work_per_tick, GROUP_WORK_PER_TICK, 16, "elements that a replica processes between two ticks")
+
+struct server_limits {
+#define X(name, standard, least, text) uint32_t name;
+    SERVER_LIMITS(X)
+#undef X
+};
+
+extern struct server_limits server_limits;
+extern const struct server_limits server_limits_default, server_limits_least;
+
+/* A limit in bytes as an error message states it: "15 MiB" or "300 bytes". */
+struct limit_text {
+    char text[24];
+};
+struct limit_text limit_text(uint32_t bytes);
+#endif
