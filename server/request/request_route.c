@@ -97,6 +97,24 @@ void request_forward(struct request *r, uint32_t node)
     send_to(r, NULL, node);
 }
 
+/* A read at level any needs one replica and no leader. Without a majority nobody announces the partition, and the
+ * nodes that its descriptor names may be empty, so the read is offered to a connected node drawn at random, again
+ * after each refusal. False: it is no such read, or no node is connected. */
+static bool offer_to_any_node(struct request *r)
+{
+    struct worker *w = r->w;
+    if (r->body.level != KV_LEVEL_ANY || !request_is_anywhere(r) || r->body.hops > 0 || !siblings_is_face(w))
+        return false;
+    uint32_t chosen = 0, connected = 0;
+    const struct nodes_entry *n;
+    for (uint32_t i = 0; (n = nodes_at(w, i)) != NULL; i++) {
+        if (n->id == w->node_id || !peer_connected(w->peers, n->id)) continue;
+        if (worker_random(w) % ++connected == 0) chosen = n->id;
+    }
+    if (chosen != 0) send_to(r, NULL, chosen);
+    return chosen != 0;
+}
+
 void request_route(struct request *r, struct partition *p)
 {
     struct worker *w = r->w;
@@ -138,6 +156,7 @@ void request_route(struct request *r, struct partition *p)
         return;
     }
     if (is_anywhere && siblings_is_face(w) && map_nearest(w, p) != 0) way = map_nearest(w, p);
+    else if (r->body.level == KV_LEVEL_ANY && !sibling_is_way(way) && offer_to_any_node(r)) return;
     /* Worker 0 hands over what it was sent; the others send back what was sent to them. */
     bool is_far = r->body.hops >= NODE_FORWARD_HOPS_MAX && !(sibling_is_way(way) && siblings_is_face(w));
     if (is_far || way == 0 || way == w->node_id) {
@@ -443,9 +462,16 @@ static void dispatch(struct request *r, const struct kv_op_info *info)
         }
     }
     if (p != NULL && request_collect(r, p)) return;
-    if (p != NULL) request_route(r, p);
-    else if (is_siblings_own(r)) send_to(r, NULL, sibling_way(0)); /* which knows all partitions */
-    else request_absent(r);
+    if (p != NULL) {
+        request_route(r, p);
+        return;
+    }
+    if (is_siblings_own(r)) {
+        send_to(r, NULL, sibling_way(0)); /* which knows all partitions */
+        return;
+    }
+    r->partition = UINT32_MAX;
+    if (!offer_to_any_node(r)) request_absent(r);
 }
 
 /* False: the request has been answered. */

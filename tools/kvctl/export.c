@@ -178,6 +178,8 @@ static int export_close(struct export *e, int code)
     if (!e->k->quiet)
         fprintf(stderr, "exported %llu rows, %llu bytes in %.1f s\n", (unsigned long long)e->rows,
                 (unsigned long long)e->bytes, e->seconds);
+    if (!e->k->quiet && e->k->level == KV_LEVEL_ANY)
+        kvctl_say(e->k, "note: at level any, the replicas that answered may lack the latest writes");
     return EXIT_OK;
 }
 
