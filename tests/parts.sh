@@ -1,7 +1,8 @@
 # Sourced by .ci/run and tests/soak.sh, with TEST_SEED set: runs commands as named parts. A part fails if its command
-# fails, exceeds its time limit, or leaves a process or a temporary file behind.
+# fails, exceeds its time limit, or leaves a process or a temporary file behind. The closing line counts the tests of
+# the parts that end with such a line themselves, and each other part as one test.
 # shellcheck shell=bash
-passed=0 failed=0
+passed=0 failed=0 skipped=0
 work=$(mktemp -d "${TMPDIR:-/tmp}/kvd-ci.XXXXXX") && mkdir "$work/tmp" || exit 1
 # What a part starts inherits the mark, what it writes aside goes to TMPDIR: so nothing is left unseen.
 export TEST_SEED TMPDIR=$work/tmp CI_MARK=$work
@@ -29,7 +30,7 @@ left_behind() { # tells what it was, and removes it
 trap 'left_behind; wait; rm -rf "$work"' EXIT
 trap 'exit 130' INT TERM
 part() { # NAME SECONDS COMMAND...
-    local name=$1 limit=$2 start=$SECONDS log=$work/$1.log result code
+    local name=$1 limit=$2 start=$SECONDS log=$work/$1.log result code ok bad left_out
     shift 2
     echo "== $name"
     {
@@ -47,16 +48,18 @@ part() { # NAME SECONDS COMMAND...
     esac
     [ ! -s "$work/left" ] || [ "$result" != ok ] || result="FAILED: left something behind"
     echo "== $name: $result, $((SECONDS - start)) s"
+    read -r ok bad left_out < <(tac "$log" | grep -am 1 -Ex '[0-9]+ passed, [0-9]+ failed, [0-9]+ skipped' | tr -d a-z,)
+    skipped=$((skipped + ${left_out:-0}))
     if [ "$result" = ok ]; then
-        passed=$((passed + 1))
+        passed=$((passed + ${ok:-1}))
     else
-        failed=$((failed + 1))
+        passed=$((passed + ${ok:-0})) failed=$((failed + (${bad:-0} > 0 ? ${bad:-0} : 1)))
         { printf '\n== %s: %s\n' "$name" "$result" && tail -n 100 "$log" && echo "again: TEST_SEED=$TEST_SEED $*"; } >>"$work/failures"
     fi
 }
-report_parts() { # prints each failure with the command that repeats it, then "N passed, N failed"
+report_parts() { # prints each failure with the command that repeats it, then the counts
     echo "all parts: $SECONDS s"
     [ "$failed" -eq 0 ] || cat "$work/failures"
-    echo "$passed passed, $failed failed"
+    echo "$passed passed, $failed failed, $skipped skipped"
     [ "$failed" -eq 0 ]
 }

@@ -1,6 +1,7 @@
 #!/bin/bash
 # The test runner. Prints a line for each test, then the output of each failure with the command that repeats it,
-# then "N passed, N failed". A test declares how it runs in a comment of its own file, such as "# test: soak alone".
+# then "N passed, N failed, N skipped". A test declares how it runs in a comment of its own file, such as
+# "# test: soak alone". One that leaves out any of its checks prints a line "skipped: WHY", and counts as skipped.
 set -u
 cd "$(dirname "$0")/.." || exit 1
 
@@ -35,8 +36,10 @@ run_one() { # NAME OUT SECONDS COMMAND..: writes the output to OUT and the exit 
     start=$(date +%s%3N)
     timeout --foreground --kill-after=20 "$limit" "$@" >"$out" 2>&1
     status=$?
+    if [ $status = 0 ] && grep -aq '^skipped' "$out"; then status=skipped; fi
     case $status in
     0) result=ok ;;
+    skipped) result=skipped ;;
     124 | 137) result="FAILED (not finished in $limit s)" ;;
     *) result="FAILED (exit $status)" ;;
     esac
@@ -116,16 +119,17 @@ run_queue() { # QUEUE JOBS: in a process group of its own, so that a signal can 
 }
 
 report() { # [interrupted]; otherwise a test without a result has failed
-    local name out command status passed=0 failed=0
+    local name out command status passed=0 failed=0 skipped=0
     while read -r name out _ command; do
         status=$(cat "$out.status" 2>/dev/null) || [ $# -eq 0 ] || continue
         [ "$status" != 0 ] || { passed=$((passed + 1)) && continue; }
+        [ "$status" != skipped ] || { skipped=$((skipped + 1)) && continue; }
         failed=$((failed + 1))
         printf '\n== %s: exit %s\n' "$name" "${status:-unknown}"
         { grep -a -m 1 -B 4 '^FAILED: ' "$out"; tail -n 40 "$out"; } | sed 's/^/    /'
         echo "again: TEST_MODE=$mode TEST_SEED=$TEST_SEED BUILD=$BUILD $command"
     done <"$work/started"
-    echo "${1:+$1: }$passed passed, $failed failed"
+    echo "${1:+$1: }$passed passed, $failed failed, $skipped skipped"
     [ $failed -eq 0 ]
 }
 

@@ -14,7 +14,7 @@ export BUILD KVD_STORAGE_MAP=4GiB TSAN_OPTIONS="log_path=$logs/report suppressio
 export LD_PRELOAD=$PWD/$BUILD/tsan_openat.so # how files are opened so that it sees it
 export TEST_MODE=soak RSS_SLACK_MB=${RSS_SLACK_MB:-1000} # for shadow memory
 export E2E_SKIP="make_install make_deb float_arm64" # they compile without the sanitizer
-passed=0 failed=0
+passed=0 failed=0 skipped=0
 # shellcheck disable=SC2046 # a list
 [ $# -gt 0 ] || set -- $(bash tests/run.sh --mode soak --list e2e | awk '{ print "tests/" $1 ".sh" }')
 for t in "$@"; do
@@ -22,7 +22,9 @@ for t in "$@"; do
     timeout 600 sh "$t" >"$logs/$(basename "$t").out" 2>&1
     status=$?
     reports=$(($(find "$logs" -name 'report.*' | wc -l) - before))
-    if [ $status -eq 0 ] && [ $reports -eq 0 ]; then
+    if [ $status -eq 0 ] && [ $reports -eq 0 ] && grep -aq '^skipped' "$logs/$(basename "$t").out"; then
+        skipped=$((skipped + 1)) result=skipped
+    elif [ $status -eq 0 ] && [ $reports -eq 0 ]; then
         passed=$((passed + 1)) result=ok
     else
         failed=$((failed + 1)) result="FAILED (exit $status, $reports reports)"
@@ -31,5 +33,5 @@ for t in "$@"; do
     [ $status -eq 0 ] || tail -n 30 "$logs/$(basename "$t").out" | sed 's/^/    /'
 done
 cat "$logs"/report.* 2>/dev/null
-echo "$passed passed, $failed failed"
+echo "$passed passed, $failed failed, $skipped skipped"
 [ $failed -eq 0 ]

@@ -1,0 +1,20 @@
+#!/bin/sh
+# The test runner and the parts of CI count passed, failed and skipped tests apart. They run on a tree of three tests.
+. "$(dirname "$0")/lib.sh"
+mkdir -p "$T/tree/tests/e2e" "$T/tree/tests/unit" "$T/tree/tests/sim" "$T/tree/tools"
+cp tests/run.sh tests/parts.sh "$T/tree/tests"
+cd "$T/tree" || die "cd"
+: >tools/layers.sh
+: >tests/sim/seeds.sh
+echo 'echo fine' >tests/e2e/passes.sh
+echo 'echo "skipped: nothing to run it with"' >tests/e2e/skips.sh
+echo 'echo "skipped: a part"; exit 1' >tests/e2e/fails.sh
+run() { env -u E2E_SKIP bash tests/run.sh "$@" >"$T/out"; }
+
+run passes skips || die "a skipped test fails the run"
+expect "a skip is no pass" '1 passed, 0 failed, 1 skipped' "$(tail -n 1 "$T/out")"
+run e2e && die "a failure goes unnoticed"
+expect "a failure is no skip" '1 passed, 1 failed, 1 skipped' "$(tail -n 1 "$T/out")"
+
+TEST_SEED=1 bash -c '. tests/parts.sh; part tests 60 bash tests/run.sh e2e; part other 60 true; report_parts' >"$T/out"
+expect "parts add up" '2 passed, 1 failed, 1 skipped' "$(tail -n 1 "$T/out")"
