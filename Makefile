@@ -12,7 +12,9 @@ WARN   = -Wall -Wextra -Wpedantic -Wconversion -Wshadow $(if $(WERROR),-Werror)
 # Replicas must compute alike on every processor: `char` is signed and multiply-add is not fused, as on x86.
 ARCH_FLAGS := $(if $(filter x86_64%,$(shell $(CC) -dumpmachine 2>/dev/null)),,-fsigned-char -ffp-contract=off)
 # Where the libraries are, if not in the compiler's own directories.
-PKG_PATHS := $(shell $(PKG_CONFIG) --cflags-only-I --libs-only-L $$(sh tools/deps modules) 2>/dev/null)
+modules    = $$(PKG_CONFIG='$(PKG_CONFIG)' sh tools/deps modules $(1))
+pkg_libs   = $(shell $(PKG_CONFIG) --libs-only-l $(1) 2>/dev/null)
+PKG_PATHS := $(shell $(PKG_CONFIG) --cflags-only-I --libs-only-L $(call modules) 2>/dev/null)
 INCLUDES   = $(patsubst -I%,-isystem %,$(filter-out %/editline,$(filter -I%,$(PKG_PATHS)))) $(CPPFLAGS)
 # Flow warnings that guess wrong once the sanitizers have rewritten the code; plain builds keep them.
 WARN_SANITIZE = $(if $(findstring clang,$(CC)),,-Wno-maybe-uninitialized -Wno-format-truncation)
@@ -25,8 +27,8 @@ CFLAGS = -std=c11 -D_GNU_SOURCE -g $(OPT) $(MEMSET) $(WARN) $(DEFINES) -I. -isys
          $(ARCH_FLAGS) $(INCLUDES) \
          $(if $(SANITIZE),-fsanitize=$(SANITIZE) -fno-sanitize-recover=undefined -fno-omit-frame-pointer $(WARN_SANITIZE))
 LDFLAGS = -g -pthread -fno-lto $(if $(SANITIZE),-fsanitize=$(SANITIZE))
-LIBS    = -luv -llmdb -lprotobuf-c -lsodium -lxxhash -ljansson -lyaml -lssl -lcrypto -lm
-LIBS   += -llua5.1-cjson -llua5.1-bitop -llua5.1 -lmsgpackc
+# Empty until the libraries are installed; `make run` and `make test` build in a second make for that reason.
+LIBS   := $(call pkg_libs,$(call modules,node)) -lm
 
 # Each layer is one static library; a program links the layers at or below its own.
 protos   = client/wire/kv.proto server/peer.proto storage/command.proto
@@ -101,9 +103,9 @@ programs = $(addprefix $(BUILD)/,kvd kvctl kvbench kvlog kvsim)
 $(BUILD)/kvd: $(call obj,server/main.c) $(call libs,server)
 	$(link) $(if $(LTO),$(OPT) $(MEMSET) $(LTO) -flto=$(JOBS))
 $(BUILD)/kvctl: $(call obj,$(call src,tools/kvctl)) $(call libs,tools)
-	$(link) -ledit -lcsv
+	$(link) $(call pkg_libs,libedit) -lcsv
 $(BUILD)/kvbench: $(call obj,$(call src,tools/kvbench)) $(call libs,client)
-	$(link) -lnghttp2
+	$(link) $(call pkg_libs,libnghttp2)
 $(BUILD)/kvlog: $(call obj,$(call src,tools/kvlog) tools/kvctl/output.c tools/kvctl/backup_dir.c) $(call libs,tools)
 	$(link)
 $(BUILD)/kvsim: $(call obj,tests/sim/main.c) $(call libs,sim)
@@ -116,7 +118,7 @@ unit_bin  = $(patsubst tests/unit/%.c,$(BUILD)/unit/%,$(unit_src))
 define unit_rule
 $$(BUILD)/unit/$(1)/%: $$(BUILD)/obj/tests/unit/$(1)/%.o $$(call libs,$(notdir $(1)))
 	@mkdir -p $$(@D)
-	$$(link) -lcheck -lsubunit -lrt -lm
+	$$(link) $$(call pkg_libs,check)
 endef
 $(foreach d,$(unit_dirs),$(eval $(call unit_rule,$(d))))
 

@@ -14,7 +14,7 @@ $(BUILD)/obj/llhttp/%.o: $(LLHTTP_SOURCE)/%.c | $(BUILD)/gen/llhttp.h
 	@mkdir -p $(@D)
 	$(CC) -g $(OPT) -w -I$(BUILD)/gen -c -o $@ $<
 endif
-LIBS += -lwslay -lcrypto
+LIBS += -lwslay
 
 # assets.c embeds these with .incbin, which the compiler's dependency files do not list.
 $(BUILD)/obj/server/http/assets.o: server/http/openapi.json $(wildcard server/http/dashboard/*)
