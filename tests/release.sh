@@ -15,6 +15,8 @@ mkdir -p "$dir/src"
 git archive "$commit" | tar -x -C "$dir/src"
 set -- build/kvd build/kvctl build/kvlog build/example build/counts
 cd "$dir/src"
+# Release cbd3178 links msgpack by its name before version 6.
+if pkg-config --exists msgpack-c; then sed -i 's/-lmsgpackc/-lmsgpack-c/' Makefile; fi
 MAKEFLAGS='' make -s -j"${JOBS:-2}" BUILD=build OPT='-O0 -g0' LTO= WARN=-w SANITIZE= DEFINES= "$@"
 cp "$@" ..
 echo "$commit" >../commit

@@ -14,7 +14,8 @@ usage: tests/run.sh [--mode quick|soak|bench|compat] [--list | --targets] [NAME.
 tags:
   quick         runs in `make test` and `make soak`; the default
   soak          runs in `make soak` only
-  compat        runs in `make compat` only; $RELEASE_BUILD holds the programs of the last release
+  compat        runs in `make compat` only; $RELEASE_BUILDS/COMMIT holds the programs of a release
+  each-release  runs once for each commit of $RELEASES, which it finds in $RELEASE
   timed         also runs in `make bench`, where its bounds on rates and latencies apply
   alone         no other test runs beside it
   long          starts first, so that it does not finish last
@@ -84,7 +85,7 @@ select_tests() { # prints "NAME FILE TAGS.."
     while read -r name file; do
         tags=$(sed -nE '\@^(#|/\*) test: @{s@@@; s@ \*/$@@; p; q}' "$file")
         for tag in $tags; do
-            [[ $tag =~ ^(quick|soak|compat|timed|alone|long|two-workers|no-sanitizer|seconds=[0-9]+)$ ]] ||
+            [[ $tag =~ ^(quick|soak|compat|each-release|timed|alone|long|two-workers|no-sanitizer|seconds=[0-9]+)$ ]] ||
                 die "$file: unknown tag '$tag', see --help"
         done
         is_selected "$name" "$tags" || continue
@@ -97,8 +98,13 @@ select_tests() { # prints "NAME FILE TAGS.."
     done
 }
 
-enqueue() { # NAME FILE TAGS
-    local queue=e2e command="sh $2" limit=${TEST_SECONDS:-300} out=$work/${1//\//.}
+enqueue() { # NAME FILE TAGS [RELEASE]
+    local release
+    if has "$3" each-release && [ $# -eq 3 ]; then
+        for release in ${RELEASES:?run make compat}; do enqueue "$1,$release" "$2" "$3" "$release"; done
+        return
+    fi
+    local queue=e2e command="${4:+env RELEASE=$4 }sh $2" limit=${TEST_SECONDS:-300} out=$work/${1//\//.}
     [[ $1 == e2e/* ]] || queue=cpu
     [[ $1 != unit/* ]] || command=$BUILD/$1
     [[ ! $3 =~ seconds=([0-9]+) ]] || limit=${BASH_REMATCH[1]}

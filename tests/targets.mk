@@ -1,6 +1,6 @@
 # Test, lint and benchmark targets other than `make test`.
-RELEASE = 49b23b1
-export RELEASE_BUILD ?= $(BUILD)/release
+export RELEASES = 49b23b1 cbd3178
+export RELEASE_BUILDS ?= $(BUILD)/release
 SEEDS ?= 1..20
 SIM_SECONDS ?= 60
 FUZZ_SECONDS ?= 60
@@ -16,8 +16,8 @@ unit: ## all unit tests
 soak: ## the long tests with fresh seeds; PARTS="tests clang lint sanitize seeds mutants jepsen fuzz compat"
 	@sh tools/deps soak
 	@bash tests/soak.sh $(PARTS)
-compat: deps-test ## upgrade from the last release, built from git history, and run its clients
-	@JOBS=$(JOBS) sh tests/release.sh $(RELEASE) $(RELEASE_BUILD)
+compat: deps-test ## upgrade from each release, built from git history, and run its clients
+	@for r in $(RELEASES); do JOBS=$(JOBS) sh tests/release.sh $$r $(RELEASE_BUILDS)/$$r || exit; done
 	+@$(call run_tests,compat,$(T))
 apps: deps-test ## redis-py, Celery, RQ, ioredis and BullMQ on three nodes, also while leaders are killed
 	+@$(call run_tests,soak,apps)
@@ -44,9 +44,9 @@ bench: ## ratios against redis and etcd, then bench-bounds; ROW=name ROUNDS=n fo
 bench-bounds: deps-test ## the tests that bound a rate or a latency, one at a time; T=name runs one
 	+@$(call run_tests,bench,$(T))
 lint: $(gen) ## the linters; clang-tidy only on files changed since the last release
-	@BUILD=$(BUILD) JOBS=$(JOBS) bash tools/lint --since $(RELEASE)
+	@BUILD=$(BUILD) JOBS=$(JOBS) bash tools/lint --since $(lastword $(RELEASES))
 tidy: $(gen) ## the linters on all files
-	@BUILD=$(BUILD) JOBS=$(JOBS) bash tools/lint --all $(RELEASE)
+	@BUILD=$(BUILD) JOBS=$(JOBS) bash tools/lint --all $(firstword $(RELEASES))
 
 fuzz_src = $(wildcard tests/fuzz/fuzz_*.c)
 fuzz_bin = $(patsubst tests/fuzz/%.c,$(BUILD)/fuzz/bin/%,$(fuzz_src))

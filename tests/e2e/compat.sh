@@ -1,14 +1,11 @@
 #!/bin/sh
-# A cluster of the last release is filled, killed with -9 and upgraded node by node. At each step the release's kvctl
+# A cluster of a release is filled, killed with -9 and upgraded node by node. At each step the release's kvctl
 # and this one read everything back, and the release's libkv programs keep working.
-# test: compat two-workers
+# test: compat each-release two-workers
 . "$(dirname "$0")/lib.sh"
-old=${RELEASE_BUILD:-$B/release}
-[ -x "$old/kvd" ] || die "no release in $old; run make compat"
+. "$(dirname "$0")/lib_release.sh"
 keyspaces="default hashed ranged listed"
 addresses=127.0.0.1:$N,127.0.0.2:$N,127.0.0.3:$N
-old_cluster() { BUILD=$(realpath "$old") "$old/src/tools/cluster" "$@" --dir "$T/c"; }
-old_kvctl() { "$old/kvctl" --cluster "$T/c/cluster.json" "$@"; }
 redis() { redis-cli -h 127.0.0."$1" -p "$P"; } # NODE; commands on stdin
 
 write_batch() { # NAME: new rows in every keyspace, of which one is deleted again
@@ -42,8 +39,6 @@ check_floats() { # WHO
         sed '/^OK$/d; /^$/d; s/.*not a valid float.*/invalid/; s/.*NaN or Infinity.*/infinite/' >"$T/sums"
     cut -d ' ' -f 3 "$T/floats" | cmp - "$T/sums" || die "INCRBYFLOAT of $1 gives other bytes"
 }
-checkpoints() { echo INFO persistence | redis "$1" | tr -d '\r' | sed -n 's/^kvd_checkpoints://p'; } # NODE
-checkpoints_beyond() { echo BGSAVE | redis "$1" && [ "$(checkpoints "$1")" -gt "$2" ]; }             # NODE COUNT
 upgrade() { # NODE
     cluster kill "$1" && cluster start "$1" || die "node $1 does not start on the release's data"
     expect "node $1 runs" "$(realpath "$B/kvd")" "$(readlink "/proc/$(cat "$T/c/node-$1/pid")/exe")"
@@ -60,9 +55,7 @@ expires=$(($(date +%s%3N) + 86400000)) runs=0
 expect "TTLs" 'OK OK' "$(printf 'SET lasting x PXAT %s\nSET brief x PX 1\n' $expires | redis 1 | xargs)"
 version=$(old_kvctl get lasting -o json | jq -ce .version) || die "no version"
 check_floats "the release"
-for node in 1 2 3; do
-    until_ok 30 checkpoints_beyond $node "$(checkpoints $node)" || die "node $node writes no checkpoint"
-done
+for node in 1 2 3; do checkpoint $node; done
 write_batch log
 
 # Node 1 recovers from the release's crash together with two nodes of the release.

@@ -1,25 +1,16 @@
 #!/bin/sh
-# A cluster of the last release is upgraded node by node under load, rolled back, upgraded again and finalized. New
+# A cluster of a release is upgraded node by node under load, rolled back, upgraded again and finalized. New
 # features are refused until then, and the release is refused afterwards.
-# test: compat two-workers
+# test: compat each-release two-workers
 . "$(dirname "$0")/lib.sh"
-old=${RELEASE_BUILD:-$B/release}
-[ -x "$old/kvd" ] || die "no release in $old; run make compat"
-old_cluster() { BUILD=$(realpath "$old") "$old/src/tools/cluster" "$@" --dir "$T/c"; }
-stop() { # NODE
-    pid=$(cat "$T/c/node-$1/pid")
-    kill -TERM "$pid" && until_ok 20 ended "$pid" || die "node $1 does not stop"
-}
-replace() { # cluster|old_cluster NODE
-    stop "$2"
-    "$1" start "$2" >/dev/null || die "node $2 does not start by $1"
-}
+. "$(dirname "$0")/lib_release.sh"
 redis() { redis-cli -h 127.0.0.1 -p "$P" "$@"; }
 refused() { # COMMAND..
     "$@" 2>&1 | grep -q 'kvctl upgrade finalize' || die "not refused with the advice to finalize: $*"
 }
 transfer() { printf 'incr alice -1\nincr bob 1\n' | kvctl txn; }
 new_features_are_refused() {
+    [ "$level" = 1 ] || return 0
     refused transfer
     refused redis HSET hash field value
     refused kvctl keyspace create carts --mode ap
@@ -27,6 +18,7 @@ new_features_are_refused() {
 }
 
 old_cluster up --nodes 3 --base-port "$P" >/dev/null || die "up"
+level=$(kvctl upgrade status -o json | jq .level)
 "$old/counts" "127.0.0.1:$N,127.0.0.2:$N,127.0.0.3:$N" "$T/c/client.key" 2 >"$T/counts" 2>"$T/counts.log" &
 counter=$!
 started="$started $counter"
@@ -34,7 +26,7 @@ started="$started $counter"
 replace cluster 1
 kvctl upgrade finalize 2>"$T/err" && die "a cluster with old nodes is finalized"
 grep -q 'node [23]' "$T/err" || die "the old node is not named: $(cat "$T/err")"
-refused redis HSET hash field value
+[ "$level" != 1 ] || refused redis HSET hash field value
 replace cluster 2
 replace cluster 3
 new_features_are_refused
@@ -49,6 +41,7 @@ stop 3
 kvctl upgrade finalize 2>/dev/null && die "finalized although node 3 is down"
 cluster start 3 >/dev/null || die "start"
 until_ok 20 kvctl upgrade finalize || die "finalize: $(kvctl upgrade finalize 2>&1)"
+expect "the level" 3 "$(kvctl upgrade status -o json | jq .level)"
 expect "a transaction" '-1 1' "$(transfer | xargs)"
 expect "a hash" 1 "$(redis HSET hash field value)"
 kvctl keyspace create carts --mode ap >/dev/null && kvctl --keyspace carts put a b >/dev/null || die "an AP keyspace"

@@ -1,0 +1,112 @@
+"""The Redis side of compat_data.sh: compat_client.py fill|dump|churn|hold|audit PORT [ARGUMENT]."""
+import random
+import sys
+import threading
+
+import redis
+
+ACCOUNTS, BALANCE, FAR = 40, 100, 4000000000
+AP_KEYSPACES = "lww", "siblings", "counter", "set"
+verb, port = sys.argv[1:3]
+
+
+def connect(keyspace="default", node=1):
+    client = redis.Redis(f"127.0.0.{node}", int(port), single_connection_client=True, socket_timeout=30)
+    client.response_callbacks.clear()
+    client.execute_command("SELECT", keyspace)
+    return client
+
+
+def fill():
+    """Keys of every type, with the prefix that the argument gives."""
+    name = sys.argv[3]
+    for keyspace in "default", "ranged":
+        run = connect(keyspace).execute_command
+        run("SET", f"{name}/timed", "t", "EXAT", FAR)
+        run("SET", f"{name}/" + "long" * 200, "string")
+        run("HSET", f"{name}/hash", *(word for i in range(600) for word in (f"field{i}", "v" * 100)))
+        run("RPUSH", f"{name}/list", *range(600))
+        run("SADD", f"{name}/set", "a", "b" * 600)
+        run("ZADD", f"{name}/zset", *(word for i in range(300) for word in (i / 4, f"member{i}")))
+        run("EXPIREAT", f"{name}/zset", FAR)
+        for entry in range(1, 6):
+            run("XADD", f"{name}/stream", f"{entry}-0", "n", entry)
+        run("XGROUP", "CREATE", f"{name}/stream", "group", "0")
+        run("XREADGROUP", "GROUP", "group", "worker", "COUNT", 2, "STREAMS", f"{name}/stream", ">")
+    for keyspace in AP_KEYSPACES:
+        run = connect(keyspace).execute_command
+        write = {"counter": "INCRBY", "set": "SADD"}.get(keyspace, "SET")
+        for key in "plain", "timed", "lasting", "deleted":
+            run(write, f"{name}/{key}", 7)
+        run("DEL", f"{name}/deleted")
+        if keyspace != "siblings":
+            run("EXPIREAT", f"{name}/timed", FAR)
+            run("EXPIREAT", f"{name}/lasting", FAR)
+            run("PERSIST", f"{name}/lasting")
+
+
+def dump():
+    for keyspace in ("default", "ranged") + AP_KEYSPACES:
+        run = connect(keyspace, int(sys.argv[3])).execute_command
+        read = {
+            b"string": lambda key: run("GET", key),
+            b"hash": lambda key: sorted(run("HGETALL", key)),
+            b"list": lambda key: run("LRANGE", key, 0, -1),
+            b"set": lambda key: sorted(run("SMEMBERS", key)),
+            b"zset": lambda key: run("ZRANGE", key, 0, -1, "WITHSCORES"),
+            b"stream": lambda key: (run("XRANGE", key, "-", "+"), run("XPENDING", key, "group")),
+        }
+        for key in sorted(run("KEYS", "*/*")):
+            print(keyspace, key, run("EXPIRETIME", key), read[run("TYPE", key)](key))
+
+
+def churn():
+    """Commands on few keys of changing types through every node: plain, in MULTI and in scripts. Many are refused."""
+    draw = random.Random(int(sys.argv[3]))
+    templates = ("SET K V", "SET K V PX 30", "APPEND K V", "SETBIT K 4000 1", "INCR K", "DEL K", "PEXPIRE K 40",
+                 "PERSIST K", "RENAME K K", "COPY K K REPLACE", "HSET K V V", "HDEL K V", "RPUSH K V V", "LREM K 0 V",
+                 "LMOVE K K LEFT RIGHT", "SADD K V V", "SPOP K", "SUNIONSTORE K K K", "ZADD K 1 V 2 V", "ZPOPMIN K 2",
+                 "ZUNIONSTORE K 2 K K", "SORT K ALPHA STORE K", "XADD K MAXLEN 3 * V V", "MSET K V K V")
+    words = {"K": lambda: draw.choice(("{c}1", "{c}2", "{c}3", "c4", "x5")), "V": lambda: draw.randrange(4)}
+
+    def command():
+        return [words[word]() if word in words else word for word in draw.choice(templates).split()]
+
+    clients = [connect(keyspace, node) for keyspace in ("default", "ranged") for node in (1, 2, 3)]
+    done = 0
+    for _ in range(300):
+        client = draw.choice(clients)
+        steps = draw.choice(([command()], [["MULTI"], command(), command(), ["EXEC"]],
+                             [["EVAL", "return redis.call(unpack(ARGV))", 0, *command()]]))
+        for step in steps:
+            try:
+                client.execute_command(*step)
+                done += 1
+            except redis.ResponseError:
+                pass
+    assert done > 200, done
+
+
+def hold():
+    """Transfers between accounts of different partitions, until the nodes are killed."""
+    connect().execute_command("MSETNX", *(word for i in range(ACCOUNTS) for word in (f"account{i}", BALANCE)))
+
+    def teller(seed):
+        client, draw = redis.Redis(f"127.0.0.{1 + seed % 3}", int(port), socket_timeout=30), random.Random(seed)
+        try:
+            for _ in range(20000):
+                source, target = draw.sample(range(ACCOUNTS), 2)
+                client.pipeline().decrby(f"account{source}", 3).incrby(f"account{target}", 3).execute()
+        except redis.RedisError:
+            pass
+
+    for seed in range(9):
+        threading.Thread(target=teller, args=(seed,)).start()
+
+
+def audit():
+    balances = [int(text) for text in connect().execute_command("MGET", *(f"account{i}" for i in range(ACCOUNTS)))]
+    assert sum(balances) == ACCOUNTS * BALANCE and set(balances) != {BALANCE}, balances
+
+
+{"fill": fill, "dump": dump, "churn": churn, "hold": hold, "audit": audit}[verb]()
