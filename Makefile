@@ -7,6 +7,7 @@ DEFINES  ?=
 PREFIX   ?= /usr/local
 JOBS     ?= 2
 PKG_CONFIG ?= pkg-config
+PROTOC   ?= $(if $(shell command -v protoc),protoc,protoc-c)
 
 WARN   = -Wall -Wextra -Wpedantic -Wconversion -Wshadow $(if $(WERROR),-Werror)
 # Replicas must compute alike on every processor: `char` is signed and multiply-add is not fused, as on x86.
@@ -75,13 +76,13 @@ $(BUILD)/deps.ok: tools/deps
 
 $(BUILD)/gen/%.pb-c.c $(BUILD)/gen/%.pb-c.h: client/wire/%.proto
 	@mkdir -p $(@D)
-	protoc-c -Iclient/wire --c_out=$(BUILD)/gen $<
+	$(PROTOC) -Iclient/wire --c_out=$(BUILD)/gen $<
 $(BUILD)/gen/%.pb-c.c $(BUILD)/gen/%.pb-c.h: server/%.proto
 	@mkdir -p $(@D)
-	protoc-c -Iserver --c_out=$(BUILD)/gen $<
+	$(PROTOC) -Iserver --c_out=$(BUILD)/gen $<
 $(BUILD)/gen/%.pb-c.c $(BUILD)/gen/%.pb-c.h: storage/%.proto
 	@mkdir -p $(@D)
-	protoc-c -Istorage --c_out=$(BUILD)/gen $<
+	$(PROTOC) -Istorage --c_out=$(BUILD)/gen $<
 $(BUILD)/obj/gen/%.pb-c.o: $(BUILD)/gen/%.pb-c.c
 	@mkdir -p $(@D)
 	$(CC) -std=c11 -g $(OPT) -w $(if $(SANITIZE),-fsanitize=$(SANITIZE)) $(INCLUDES) -I$(BUILD)/gen -c -o $@ $<
