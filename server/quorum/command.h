@@ -32,6 +32,7 @@ struct ap_command {
     uint32_t value_bytes_max;
     struct kv_slice key; /* encoded */
     uint64_t now_ms;
+    bool may_extend; /* the cluster is at feature level 3, and reads extended rows */
     struct kv_arena *arena;
     struct kv_buf *reply; /* one RESP3 value is appended; after an error, the error */
     /* from ap_command_parse() */
@@ -55,12 +56,13 @@ enum kv_err ap_command_read(struct ap_command *c, const struct ap_row *row);
  * KV_CONDITION: there is nothing to write, and the reply is no error. KV_TOO_BIG, KV_BAD_ARGUMENT, KV_NO_MEMORY. */
 enum kv_err ap_command_write(struct ap_command *c, struct ap_row *row, struct ap_dot dot);
 
-/* What a reader sees of a row: siblings newest first, distinct members in byte order, or a counter as decimal text. */
+/* What a reader sees of a row: siblings newest first, distinct members in byte order, or a counter as decimal text.
+ * Each value's `expire_ms` is the deadline that applies to it. */
 struct ap_view {
     struct ap_entry *values;
     uint32_t count;
     int64_t number;     /* of a counter */
-    uint64_t expire_ms; /* of the first value */
+    uint64_t expire_ms; /* of the newest sibling; else when the last of the key expires */
 };
 bool ap_view(const struct ap_row *row, uint64_t now_ms, struct kv_arena *arena,
              struct ap_view *out);                      /* false: memory */

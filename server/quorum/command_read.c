@@ -17,14 +17,15 @@ static int newest_first(const void *a, const void *b)
     return (x.actor < y.actor) - (x.actor > y.actor);
 }
 
-static bool view_counter(struct ap_view *v, struct kv_arena *arena)
+static bool outlasts(uint64_t expire_ms, uint64_t other_ms)
 {
-    uint64_t sum = 0;
+    return other_ms != 0 && (expire_ms == 0 || expire_ms > other_ms);
+}
+
+static bool view_counter(struct ap_view *v, uint64_t sum, struct kv_arena *arena)
+{
     char digits[21];
-    for (uint32_t i = 0; i < v->count; i++) {
-        struct ap_tally tally = ap_tally_read(v->values[i].value);
-        sum += tally.total - tally.reset_total;
-    }
+    v->values[0].expire_ms = v->expire_ms;
     v->number = (int64_t)sum;
     v->count = 1;
     v->values[0].value = kv_arena_copy(arena, kv_slice(digits, kv_format_i64(v->number, digits)));
@@ -37,6 +38,8 @@ static void view_set(struct ap_view *v)
     qsort(v->values, v->count, sizeof *v->values, ap_entry_value_order);
     for (uint32_t i = 1; i < v->count; i++)
         if (!kv_slice_eq(v->values[i].value, v->values[distinct - 1].value)) v->values[distinct++] = v->values[i];
+        else if (outlasts(v->values[i].expire_ms, v->values[distinct - 1].expire_ms))
+            v->values[distinct - 1] = v->values[i];
     v->count = distinct;
 }
 
@@ -44,17 +47,22 @@ bool ap_view(const struct ap_row *row, uint64_t now_ms, struct kv_arena *arena, 
 {
     *out = (struct ap_view){.values = kv_arena_alloc(arena, (row->entry_count + 1) * sizeof *out->values)};
     if (out->values == NULL) return false;
+    uint64_t sum = 0;
     for (uint32_t i = 0; i < row->entry_count; i++) {
         if (!ap_entry_is_live(row, &row->entries[i], now_ms)) continue;
-        out->values[out->count] = row->entries[i];
-        if (row->expire_ms != 0) out->values[out->count].expire_ms = row->expire_ms;
-        out->count++;
+        struct ap_entry *e = &out->values[out->count++];
+        *e = row->entries[i];
+        e->expire_ms = ap_entry_deadline(row, e).ms;
+        if (out->count == 1 || outlasts(e->expire_ms, out->expire_ms)) out->expire_ms = e->expire_ms;
+        if (row->conflict != KV_CONFLICT_COUNTER) continue;
+        struct ap_tally tally = ap_entry_tally(row, &row->entries[i], now_ms);
+        sum += tally.total - tally.reset_total;
     }
     if (out->count == 0) return true;
     if (row->conflict == KV_CONFLICT_SIBLINGS) qsort(out->values, out->count, sizeof *out->values, newest_first);
     if (row->conflict == KV_CONFLICT_SET) view_set(out);
-    out->expire_ms = out->values[0].expire_ms;
-    return row->conflict != KV_CONFLICT_COUNTER || view_counter(out, arena);
+    if (row->conflict == KV_CONFLICT_SIBLINGS) out->expire_ms = out->values[0].expire_ms;
+    return row->conflict != KV_CONFLICT_COUNTER || view_counter(out, sum, arena);
 }
 
 static void put_first(struct kv_buf *out, const struct ap_view *v)

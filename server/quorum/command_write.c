@@ -1,9 +1,11 @@
 #include <stdlib.h>
 
+#include "client/base/mutant.h"
 #include "client/wire/resp.h"
 #include "server/quorum/command.h"
 
 /* A write removes entries in place, and adds them by joining the row with a delta that holds only the new dots. */
+enum { EXPIRED_BYTES_KEPT = 16 << 10 };
 
 static enum kv_err join(struct ap_command *c, struct ap_row *row, const struct ap_row *other)
 {
@@ -37,11 +39,72 @@ static size_t values_bytes(const struct ap_row *row)
     return bytes;
 }
 
-static void set_expiry(struct ap_row *row, uint64_t expire_ms, struct ap_dot dot)
+/* ---- deadlines ---- */
+
+static void entry_set_deadline(struct ap_entry *e, struct ap_deadline deadline)
 {
-    row->expire_stamp = dot.stamp;
-    row->expire_ms = expire_ms;
+    e->expire_stamp = deadline.stamp;
+    e->expire_ms = deadline.ms;
 }
+
+/* Turns expiry into deletion, which no concurrent EXPIRE undoes. False: out of memory. */
+static bool entry_settle(struct ap_command *c, const struct ap_row *row, struct ap_entry *e)
+{
+    e->value = ap_tally_write(ap_entry_tally(row, e, c->now_ms), c->arena);
+    return e->value.data != NULL;
+}
+
+static bool delete_expired(struct ap_command *c, struct ap_row *row)
+{
+    uint32_t kept = 0;
+    for (uint32_t i = 0; i < row->entry_count; i++) {
+        struct ap_entry *e = &row->entries[i];
+        if (row->conflict == KV_CONFLICT_COUNTER && !entry_settle(c, row, e)) return false;
+        if (row->conflict == KV_CONFLICT_COUNTER || ap_entry_is_live(row, e, c->now_ms)) row->entries[kept++] = *e;
+    }
+    row->entry_count = kept;
+    return true;
+}
+
+/* Gives the key and its live entries a new deadline. The others keep the one that ended them. */
+static bool set_deadline(struct ap_command *c, struct ap_row *row, struct ap_dot dot)
+{
+    for (uint32_t i = 0; c->may_extend && i < row->entry_count; i++) {
+        struct ap_entry *e = &row->entries[i];
+        if (!ap_entry_is_live(row, e, c->now_ms)) {
+            struct ap_deadline ended = ap_entry_deadline(row, e);
+            if (ended.stamp > e->expire_stamp) entry_set_deadline(e, ended);
+            continue;
+        }
+        if (row->conflict == KV_CONFLICT_COUNTER && e->dot.actor != AP_ACTOR_SET) {
+            if (!entry_settle(c, row, e)) return false;
+            e->seen_stamp = e->dot.stamp;
+            e->seen_total = ap_tally_read(e->value).total;
+        }
+        entry_set_deadline(e, (struct ap_deadline){dot.stamp, c->expire_ms});
+    }
+    row->expire_stamp = dot.stamp;
+    row->expire_ms = c->expire_ms;
+    row->expire_actor = c->may_extend ? dot.actor : 0;
+    return true;
+}
+
+/* The deadline of a write that keeps the key's. It has the stamp of the latest one that the write has read, so that any
+ * concurrent EXPIRE wins. It may take the stamp of `dot`, which then moves on. */
+static struct ap_deadline inherit_deadline(const struct ap_command *c, const struct ap_row *row,
+                                           const struct ap_view *before, struct ap_dot *dot, uint32_t dots)
+{
+    struct ap_deadline deadline = {row->expire_stamp, before->expire_ms};
+    if (!c->may_extend || ap_row_stamp(row) == 0) return (struct ap_deadline){0};
+    if (before->count == 0) return (struct ap_deadline){dot->stamp++, 0}; /* the key begins again */
+    for (uint32_t i = 0; i < row->entry_count; i++)
+        if (row->entries[i].expire_stamp > deadline.stamp) deadline.stamp = row->entries[i].expire_stamp;
+    /* A fast clock elsewhere may have raised stamps beyond a deadline that has not passed. */
+    if (deadline.ms != 0 && (dot->stamp + dots) >> AP_STAMP_SHIFT >= deadline.ms) deadline.stamp = dot->stamp + dots;
+    return deadline;
+}
+
+/* ---- the conflict rules ---- */
 
 /* Replies to a write that has no more to say. */
 static enum kv_err done(struct ap_command *c, enum kv_err err, const struct ap_view *before)
@@ -53,16 +116,28 @@ static enum kv_err done(struct ap_command *c, enum kv_err err, const struct ap_v
     return KV_OK;
 }
 
+/* Without extended rows an EXPIRE must write the value again. It takes the lowest stamp that beats what it has read, so
+ * that concurrent writes of values win. */
 static enum kv_err write_lww(struct ap_command *c, struct ap_row *row, const struct ap_view *before, struct ap_dot dot)
 {
-    struct ap_entry entry = {.dot = dot, .expire_ms = c->expire_ms};
-    if (c->action != AP_DELETE) entry.value = c->action == AP_EXPIRE ? before->values[0].value : c->values[0];
-    *row = (struct ap_row){.conflict = KV_CONFLICT_LWW,
-                           .clock = kv_arena_alloc(c->arena, sizeof dot),
-                           .entries = kv_arena_alloc(c->arena, sizeof entry),
-                           .clock_count = 1,
-                           .entry_count = c->action != AP_DELETE};
+    bool is_expire = c->action == AP_EXPIRE, rewrites = MUTANT(ap_expire_rewrites);
+    if (is_expire && c->may_extend && !rewrites)
+        return done(c, set_deadline(c, row, dot) ? KV_OK : KV_NO_MEMORY, before);
+    if (is_expire && !rewrites) dot.stamp = ap_row_stamp(row) + 1;
+    struct ap_entry entry = {.dot = dot, .expire_stamp = dot.stamp, .expire_ms = c->expire_ms};
+    if (c->action != AP_DELETE) entry.value = is_expire ? before->values[0].value : c->values[0];
+    if (c->keeps_expiry && c->may_extend && before->count > 0) {
+        entry_set_deadline(&entry, inherit_deadline(c, row, before, &dot, 0));
+    } else {
+        row->expire_stamp = dot.stamp;
+        row->expire_actor = dot.actor;
+        row->expire_ms = c->expire_ms;
+    }
+    row->clock = kv_arena_alloc(c->arena, sizeof dot);
+    row->entries = kv_arena_alloc(c->arena, sizeof entry);
     if (row->clock == NULL || row->entries == NULL) return KV_NO_MEMORY;
+    row->clock_count = 1;
+    row->entry_count = c->action != AP_DELETE;
     row->clock[0] = dot;
     row->entries[0] = entry;
     return done(c, KV_OK, before);
@@ -90,30 +165,44 @@ static enum kv_err write_siblings(struct ap_command *c, struct ap_row *row, cons
 }
 
 static enum kv_err write_counter(struct ap_command *c, struct ap_row *row, const struct ap_view *before,
-                                 struct ap_dot dot)
+                                 struct ap_dot dot, struct ap_deadline deadline)
 {
     int64_t sum = c->number;
     if (c->action == AP_INCREMENT && __builtin_add_overflow(before->number, c->number, &sum))
         return ap_command_refuse(c, KV_BAD_ARGUMENT, "increment or decrement would overflow");
     struct ap_tally tally = {0};
-    for (uint32_t i = 0; i < row->entry_count; i++)
-        if (row->entries[i].dot.actor == dot.actor) tally = ap_tally_read(row->entries[i].value);
+    if (c->action == AP_ASSIGN && c->may_extend && !MUTANT(ap_counter_set_adds)) dot.actor = AP_ACTOR_SET;
+    for (uint32_t i = 0; dot.actor != AP_ACTOR_SET && i < row->entry_count; i++)
+        if (row->entries[i].dot.actor == dot.actor) tally = ap_entry_tally(row, &row->entries[i], c->now_ms);
     tally.total += (uint64_t)c->number;
     struct ap_entry entry = {.dot = dot, .value = ap_tally_write(tally, c->arena)};
     if (entry.value.data == NULL) return KV_NO_MEMORY;
+    entry_set_deadline(&entry, deadline);
     enum kv_err err = join(c, row, &(struct ap_row){.conflict = row->conflict, .entries = &entry, .entry_count = 1});
     if (err != KV_OK || c->action != AP_INCREMENT) return done(c, err, before);
     resp_put_integer(c->reply, sum);
     return KV_OK;
 }
 
+/* Expired members stay while they take little room: another node may have extended their deadline in time. */
+static bool trim_set(struct ap_command *c, struct ap_row *row)
+{
+    size_t expired = 0;
+    for (uint32_t i = 0; i < row->entry_count; i++)
+        if (!ap_entry_is_live(row, &row->entries[i], c->now_ms))
+            expired += sizeof(struct ap_dot) + row->entries[i].value.size;
+    return (expired <= EXPIRED_BYTES_KEPT && values_bytes(row) <= AP_VALUES_BYTES_MAX) || delete_expired(c, row);
+}
+
 /* An add gives a member a new dot even if it is there, so that it wins over a concurrent remove. */
-static enum kv_err write_set(struct ap_command *c, struct ap_row *row, const struct ap_view *before, struct ap_dot dot)
+static enum kv_err write_set(struct ap_command *c, struct ap_row *row, const struct ap_view *before, struct ap_dot dot,
+                             struct ap_deadline deadline)
 {
     struct ap_entry *members = kv_arena_alloc(c->arena, c->value_count * sizeof *members);
     uint32_t count = 0, present = 0, kept = 0;
     if (members == NULL) return KV_NO_MEMORY;
-    for (uint32_t i = 0; i < c->value_count; i++) members[i] = (struct ap_entry){.value = c->values[i]};
+    for (uint32_t i = 0; i < c->value_count; i++)
+        members[i] = (struct ap_entry){.expire_stamp = deadline.stamp, .expire_ms = deadline.ms, .value = c->values[i]};
     qsort(members, c->value_count, sizeof *members, ap_entry_value_order);
     for (uint32_t i = 0; i < c->value_count; i++) {
         if (count > 0 && kv_slice_eq(members[i].value, members[count - 1].value)) continue;
@@ -125,12 +214,38 @@ static enum kv_err write_set(struct ap_command *c, struct ap_row *row, const str
             row->entries[kept++] = row->entries[i];
     row->entry_count = kept;
     enum kv_err err = c->action == AP_ADD ? add_entries(c, row, members, count, dot) : KV_OK;
+    if (err == KV_OK && !trim_set(c, row)) err = KV_NO_MEMORY;
+    if (row->entry_count == 0) ap_row_clear_deadline(row);
     if (err == KV_OK && c->action == AP_ADD && values_bytes(row) > AP_VALUES_BYTES_MAX)
         return ap_command_refuse(c, KV_TOO_BIG, "a set in an AP keyspace holds %d MiB at most; next: use several keys",
                                  AP_VALUES_BYTES_MAX >> 20);
     if (err != KV_OK || c->request->op == KV_OP_KVPUT) return done(c, err, before);
     resp_put_integer(c->reply, c->action == AP_ADD ? count - present : present);
     return KV_OK;
+}
+
+/* Counters and sets. A key that has become empty loses its deadline, as in Redis. */
+static enum kv_err write_parts(struct ap_command *c, struct ap_row *row, const struct ap_view *before,
+                               struct ap_dot dot)
+{
+    if (c->action == AP_DELETE) return done(c, ap_row_clear(row, c->arena) ? KV_OK : KV_NO_MEMORY, before);
+    if (!c->may_extend && (before->count == 0 || ap_row_has_expired(row, c->now_ms))) {
+        if (!delete_expired(c, row)) return KV_NO_MEMORY;
+        ap_row_clear_deadline(row);
+    }
+    bool names_deadline = c->action == AP_EXPIRE || (!c->keeps_expiry && (c->action == AP_ASSIGN || c->expire_ms != 0));
+    struct ap_deadline deadline = {0};
+    if (!names_deadline) {
+        deadline = inherit_deadline(c, row, before, &dot, c->value_count);
+        c->expire_ms = before->expire_ms;
+    } else if (c->may_extend) {
+        deadline = (struct ap_deadline){dot.stamp, c->expire_ms};
+    }
+    if (c->action == AP_ASSIGN && !ap_row_clear_values(row, c->arena)) return KV_NO_MEMORY;
+    if (names_deadline && !set_deadline(c, row, dot)) return KV_NO_MEMORY;
+    if (c->action == AP_EXPIRE) return done(c, KV_OK, before);
+    if (c->conflict == KV_CONFLICT_COUNTER) return write_counter(c, row, before, dot, deadline);
+    return write_set(c, row, before, dot, deadline);
 }
 
 enum kv_err ap_command_write(struct ap_command *c, struct ap_row *row, struct ap_dot dot)
@@ -142,14 +257,9 @@ enum kv_err ap_command_write(struct ap_command *c, struct ap_row *row, struct ap
         resp_put_integer(c->reply, 0);
         return KV_CONDITION;
     }
+    c->may_extend = c->may_extend || ap_row_is_extended(row); /* another node has heard of the level first */
     if (c->keeps_expiry) c->expire_ms = before.expire_ms;
     if (c->conflict == KV_CONFLICT_LWW) return write_lww(c, row, &before, dot);
     if (c->conflict == KV_CONFLICT_SIBLINGS) return write_siblings(c, row, &before, dot);
-    /* A counter or set that has become empty loses its lifetime, as in Redis. */
-    bool clears = c->action == AP_ASSIGN || c->action == AP_DELETE || before.count == 0;
-    if (clears && !ap_row_clear(row, c->arena)) return KV_NO_MEMORY;
-    if (c->expire_ms != 0 || c->action == AP_EXPIRE) set_expiry(row, c->expire_ms, dot);
-    c->expire_ms = row->expire_ms;
-    if (c->action == AP_DELETE || c->action == AP_EXPIRE) return done(c, KV_OK, &before);
-    return c->conflict == KV_CONFLICT_COUNTER ? write_counter(c, row, &before, dot) : write_set(c, row, &before, dot);
+    return write_parts(c, row, &before, dot);
 }

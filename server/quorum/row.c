@@ -1,8 +1,9 @@
 #include "server/quorum/row.h"
 
+#include "client/base/mutant.h"
 #include "client/base/proto_wire.h"
 
-enum { DOT_BYTES = 16, VARINT_BYTES_MAX = 10 };
+enum { DOT_BYTES = 16, VARINT_BYTES_MAX = 10, EXTENDED = 4 /* added to the conflict rule */ };
 
 static bool has_register(enum kv_conflict conflict)
 {
@@ -52,6 +53,53 @@ static struct ap_dot dot_get(struct kv_wire_cursor *c)
     return dot;
 }
 
+static bool is_extended_lww(const struct ap_row *row)
+{
+    if (row->clock_count == 0) return false;
+    struct ap_dot dot = row->clock[0];
+    if (row->expire_stamp != dot.stamp || row->expire_actor != dot.actor) return true;
+    if (row->entry_count == 0) return row->expire_ms != 0;
+    return row->entries[0].expire_stamp != dot.stamp || row->entries[0].expire_ms != row->expire_ms;
+}
+
+bool ap_row_is_extended(const struct ap_row *row)
+{
+    if (row->conflict == KV_CONFLICT_LWW) return is_extended_lww(row);
+    if (!has_register(row->conflict)) return false;
+    for (uint32_t i = 0; i < row->entry_count; i++) {
+        const struct ap_entry *e = &row->entries[i];
+        if (e->expire_stamp != 0 || e->seen_stamp != 0 || e->dot.actor == AP_ACTOR_SET) return true;
+    }
+    return row->expire_actor != 0;
+}
+
+/* Most entries have the row's deadline, so an extended row holds the bits that differ. */
+static void entry_get(struct kv_wire_cursor *c, const struct ap_row *row, bool is_extended, struct ap_entry *e)
+{
+    *e = (struct ap_entry){.dot = dot_get(c)};
+    e->expire_ms = kv_varint_get(c);
+    if (is_extended) {
+        e->expire_ms ^= row->expire_ms;
+        e->expire_stamp = kv_varint_get(c) ^ row->expire_stamp;
+    }
+    if (is_extended && row->conflict == KV_CONFLICT_COUNTER) {
+        e->seen_stamp = kv_varint_get(c);
+        e->seen_total = kv_varint_get(c);
+    }
+    e->value = kv_wire_bytes_get(c, kv_varint_get(c));
+    c->failed |= e->expire_stamp >= AP_STAMP_MAX || e->seen_stamp > e->dot.stamp;
+}
+
+/* The write of a plain lww row has set both deadlines. */
+static void imply_deadlines(struct ap_row *row)
+{
+    row->expire_stamp = row->clock[0].stamp;
+    row->expire_actor = row->clock[0].actor;
+    if (row->entry_count == 0) return;
+    row->entries[0].expire_stamp = row->expire_stamp;
+    row->expire_ms = row->entries[0].expire_ms;
+}
+
 static bool entry_is_valid(const struct ap_row *row, uint32_t at)
 {
     const struct ap_entry *e = &row->entries[at];
@@ -66,12 +114,15 @@ enum kv_err ap_row_decode(struct kv_slice bytes, struct kv_arena *arena, struct 
     if (bytes.size == 0) return KV_OK;
     struct kv_wire_cursor c = kv_wire_cursor(bytes);
     uint64_t conflict = kv_varint_get(&c), dots = kv_varint_get(&c), entries = kv_varint_get(&c);
+    bool is_extended = conflict >= EXTENDED;
+    if (is_extended) conflict -= EXTENDED;
     if (c.failed || conflict > KV_CONFLICT_SET || dots > bytes.size / DOT_BYTES || entries > bytes.size / DOT_BYTES)
         return KV_MALFORMED;
     if (conflict == KV_CONFLICT_LWW && (dots != 1 || entries > 1)) return KV_MALFORMED;
     if (!row_reserve(out, dots, entries, arena)) return KV_NO_MEMORY;
     out->conflict = (enum kv_conflict)conflict;
-    if (has_register(out->conflict)) {
+    if (is_extended) out->expire_actor = kv_varint_get(&c);
+    if (is_extended || has_register(out->conflict)) {
         out->expire_stamp = kv_varint_get(&c);
         out->expire_ms = kv_varint_get(&c);
         c.failed |= out->expire_stamp >= AP_STAMP_MAX;
@@ -81,13 +132,12 @@ enum kv_err ap_row_decode(struct kv_slice bytes, struct kv_arena *arena, struct 
         c.failed |= i > 0 && out->clock[i - 1].actor >= out->clock[i].actor;
     }
     for (uint32_t i = 0; i < entries && !c.failed; i++) {
-        struct ap_entry *e = &out->entries[out->entry_count++];
-        e->dot = dot_get(&c);
-        e->expire_ms = kv_varint_get(&c);
-        e->value = kv_wire_bytes_get(&c, kv_varint_get(&c));
+        entry_get(&c, out, is_extended, &out->entries[out->entry_count++]);
         c.failed |= !entry_is_valid(out, i);
     }
-    return c.failed || c.at != c.end ? KV_MALFORMED : KV_OK;
+    if (c.failed || c.at != c.end) return KV_MALFORMED;
+    if (!is_extended && conflict == KV_CONFLICT_LWW) imply_deadlines(out);
+    return is_extended && !ap_row_is_extended(out) ? KV_MALFORMED : KV_OK;
 }
 
 static void number_put(struct kv_buf *out, uint64_t number)
@@ -106,10 +156,12 @@ static void dot_put(struct kv_buf *out, struct ap_dot dot)
 
 void ap_row_encode(const struct ap_row *row, struct kv_buf *out)
 {
-    number_put(out, row->conflict);
+    bool is_extended = ap_row_is_extended(row);
+    number_put(out, row->conflict + (is_extended ? EXTENDED : 0));
     number_put(out, row->clock_count);
     number_put(out, row->entry_count);
-    if (has_register(row->conflict)) {
+    if (is_extended) number_put(out, row->expire_actor);
+    if (is_extended || has_register(row->conflict)) {
         number_put(out, row->expire_stamp);
         number_put(out, row->expire_ms);
     }
@@ -117,7 +169,12 @@ void ap_row_encode(const struct ap_row *row, struct kv_buf *out)
     for (uint32_t i = 0; i < row->entry_count; i++) {
         const struct ap_entry *e = &row->entries[i];
         dot_put(out, e->dot);
-        number_put(out, e->expire_ms);
+        number_put(out, e->expire_ms ^ (is_extended ? row->expire_ms : 0));
+        if (is_extended) number_put(out, e->expire_stamp ^ row->expire_stamp);
+        if (is_extended && row->conflict == KV_CONFLICT_COUNTER) {
+            number_put(out, e->seen_stamp);
+            number_put(out, e->seen_total);
+        }
         number_put(out, e->value.size);
         kv_buf_append_slice(out, e->value);
     }
@@ -142,6 +199,32 @@ static const struct ap_row *last_writer(const struct ap_row *a, const struct ap_
     if (a->clock_count == 0 || b->clock_count == 0) return a->clock_count == 0 ? b : a;
     struct ap_dot x = a->clock[0], y = b->clock[0];
     return (x.stamp != y.stamp ? x.stamp > y.stamp : x.actor > y.actor) ? a : b;
+}
+
+static const struct ap_row *last_deadline(const struct ap_row *a, const struct ap_row *b)
+{
+    if (a->expire_stamp != b->expire_stamp) return a->expire_stamp > b->expire_stamp ? a : b;
+    if (a->expire_actor != b->expire_actor) return a->expire_actor > b->expire_actor ? a : b;
+    return a->expire_ms > b->expire_ms ? a : b;
+}
+
+/* Of two deadlines with one stamp the later wins, and none is later than any. */
+static void join_deadline(struct ap_entry *e, const struct ap_entry *other)
+{
+    int order = number_order(other->expire_stamp, e->expire_stamp);
+    if (order < 0 || (order == 0 && other->expire_ms - 1 <= e->expire_ms - 1)) return;
+    e->expire_stamp = other->expire_stamp;
+    e->expire_ms = other->expire_ms;
+}
+
+static void join_lww(const struct ap_row *a, const struct ap_row *b, struct ap_row *out)
+{
+    const struct ap_row *last = last_writer(a, b), *other = last == a ? b : a;
+    if (last->clock_count > 0) out->clock[out->clock_count++] = last->clock[0];
+    if (last->entry_count == 0) return;
+    out->entries[out->entry_count++] = last->entries[0];
+    if (other->entry_count > 0 && dot_order(other->clock[0], last->clock[0]) == 0)
+        join_deadline(&out->entries[0], &other->entries[0]);
 }
 
 static void join_clocks(const struct ap_row *a, const struct ap_row *b, struct ap_row *out)
@@ -169,9 +252,29 @@ static void join_dotted(const struct ap_row *a, const struct ap_row *b, struct a
         int order = next_order(a, i, b, k);
         const struct ap_entry *e = order <= 0 ? &a->entries[i] : &b->entries[k];
         if (order == 0 || !ap_row_covers(order < 0 ? b : a, e->dot)) out->entries[out->entry_count++] = *e;
+        if (order == 0) join_deadline(&out->entries[out->entry_count - 1], &b->entries[k]);
         i += order <= 0;
         k += order >= 0;
     }
+}
+
+/* Only SETs can differ under one stamp. A SET that loses takes its deadline with it. */
+static bool join_tally(struct ap_entry *e, struct ap_entry other, struct kv_arena *arena)
+{
+    struct ap_tally x = ap_tally_read(e->value), y = ap_tally_read(other.value);
+    struct ap_tally joined = x.reset_stamp >= y.reset_stamp ? x : y;
+    int order = number_order(other.dot.stamp, e->dot.stamp);
+    if (order == 0) order = number_order(y.total, x.total);
+    joined.total = order > 0 ? y.total : x.total;
+    if (e->dot.actor != AP_ACTOR_SET || order == 0) join_deadline(e, &other);
+    else if (order > 0) *e = other;
+    if (order > 0) e->dot = other.dot;
+    if (other.seen_stamp > e->seen_stamp) {
+        e->seen_stamp = other.seen_stamp;
+        e->seen_total = other.seen_total;
+    }
+    e->value = ap_tally_write(joined, arena);
+    return e->value.data != NULL;
 }
 
 static bool join_tallies(const struct ap_row *a, const struct ap_row *b, struct kv_arena *arena, struct ap_row *out)
@@ -179,15 +282,7 @@ static bool join_tallies(const struct ap_row *a, const struct ap_row *b, struct 
     for (uint32_t i = 0, k = 0; i < a->entry_count || k < b->entry_count;) {
         int order = next_order(a, i, b, k);
         struct ap_entry e = order <= 0 ? a->entries[i] : b->entries[k];
-        if (order == 0) {
-            struct ap_tally x = ap_tally_read(e.value), y = ap_tally_read(b->entries[k].value);
-            struct ap_tally joined = x.reset_stamp >= y.reset_stamp ? x : y;
-            bool is_newer = b->entries[k].dot.stamp > e.dot.stamp;
-            joined.total = is_newer ? y.total : x.total;
-            if (is_newer) e.dot = b->entries[k].dot;
-            e.value = ap_tally_write(joined, arena);
-            if (e.value.data == NULL) return false;
-        }
+        if (order == 0 && !join_tally(&e, b->entries[k], arena)) return false;
         out->entries[out->entry_count++] = e;
         i += order <= 0;
         k += order >= 0;
@@ -198,17 +293,16 @@ static bool join_tallies(const struct ap_row *a, const struct ap_row *b, struct 
 enum kv_err ap_row_join(const struct ap_row *a, const struct ap_row *b, struct kv_arena *arena, struct ap_row *out)
 {
     assert(a->conflict == b->conflict && out != a && out != b);
-    if (a->conflict == KV_CONFLICT_LWW) {
-        *out = *last_writer(a, b);
-        return KV_OK;
-    }
-    bool is_a = a->expire_stamp != b->expire_stamp ? a->expire_stamp > b->expire_stamp : a->expire_ms > b->expire_ms;
-    *out = (struct ap_row){
-        .conflict = a->conflict, .expire_stamp = (is_a ? a : b)->expire_stamp, .expire_ms = (is_a ? a : b)->expire_ms};
+    const struct ap_row *last = last_deadline(a, b);
+    *out = (struct ap_row){.conflict = a->conflict,
+                           .expire_stamp = last->expire_stamp,
+                           .expire_ms = last->expire_ms,
+                           .expire_actor = last->expire_actor};
     if (!row_reserve(out, (size_t)a->clock_count + b->clock_count, (size_t)a->entry_count + b->entry_count, arena))
         return KV_NO_MEMORY;
     if (a->conflict == KV_CONFLICT_COUNTER) return join_tallies(a, b, arena, out) ? KV_OK : KV_NO_MEMORY;
-    join_dotted(a, b, out);
+    if (a->conflict == KV_CONFLICT_LWW) join_lww(a, b, out);
+    else join_dotted(a, b, out);
     return KV_OK;
 }
 
@@ -234,19 +328,66 @@ uint64_t ap_row_stamp(const struct ap_row *row)
     uint64_t stamp = row->expire_stamp;
     for (uint32_t i = 0; i < row->clock_count; i++)
         if (row->clock[i].stamp > stamp) stamp = row->clock[i].stamp;
-    for (uint32_t i = 0; row->conflict == KV_CONFLICT_COUNTER && i < row->entry_count; i++)
+    for (uint32_t i = 0; i < row->entry_count; i++) {
         if (row->entries[i].dot.stamp > stamp) stamp = row->entries[i].dot.stamp;
+        if (row->entries[i].expire_stamp > stamp) stamp = row->entries[i].expire_stamp;
+    }
     return stamp;
+}
+
+static bool has_passed(uint64_t expire_ms, uint64_t now_ms)
+{
+    return expire_ms != 0 && expire_ms <= now_ms;
+}
+
+static struct ap_deadline as_it_covers(uint64_t set_stamp, uint64_t expire_ms, uint64_t write_stamp)
+{
+    bool covers = write_stamp <= set_stamp || write_stamp >> AP_STAMP_SHIFT < expire_ms;
+    return (struct ap_deadline){set_stamp, covers ? expire_ms : 0};
+}
+
+/* For the write to `e` that had this stamp. */
+static struct ap_deadline deadline_at(const struct ap_row *row, const struct ap_entry *e, uint64_t stamp)
+{
+    if (row->conflict == KV_CONFLICT_SIBLINGS) return (struct ap_deadline){stamp, e->expire_ms};
+    struct ap_deadline own = as_it_covers(e->expire_stamp, e->expire_ms, stamp);
+    if (MUTANT(ap_deadline_covers_all) && row->conflict != KV_CONFLICT_LWW)
+        return (struct ap_deadline){row->expire_stamp, row->expire_ms};
+    if (row->expire_ms == 0 && row->expire_actor == 0) return own; /* a delete is no PERSIST for what it did not see */
+    if (own.stamp == stamp || own.stamp >= row->expire_stamp || has_passed(own.ms, row->expire_stamp >> AP_STAMP_SHIFT))
+        return own;
+    return as_it_covers(row->expire_stamp, row->expire_ms, stamp);
+}
+
+struct ap_deadline ap_entry_deadline(const struct ap_row *row, const struct ap_entry *e)
+{
+    return deadline_at(row, e, e->dot.stamp);
 }
 
 bool ap_row_has_expired(const struct ap_row *row, uint64_t now_ms)
 {
-    return row->expire_ms != 0 && row->expire_ms <= now_ms;
+    return has_register(row->conflict) && has_passed(row->expire_ms, now_ms);
+}
+
+static struct ap_tally deleted(const struct ap_entry *e)
+{
+    uint64_t total = ap_tally_read(e->value).total;
+    return (struct ap_tally){total, e->dot.stamp, e->dot.actor == AP_ACTOR_SET ? 0 : total};
+}
+
+/* An actor that missed an EXPIRE goes on adding to its tally. What the EXPIRE saw of it expires all the same. */
+struct ap_tally ap_entry_tally(const struct ap_row *row, const struct ap_entry *e, uint64_t now_ms)
+{
+    struct ap_tally tally = ap_tally_read(e->value);
+    if (has_passed(ap_entry_deadline(row, e).ms, now_ms)) return deleted(e);
+    if (e->seen_stamp > tally.reset_stamp && has_passed(deadline_at(row, e, e->seen_stamp).ms, now_ms))
+        return (struct ap_tally){tally.total, e->seen_stamp, e->seen_total};
+    return tally;
 }
 
 bool ap_entry_is_live(const struct ap_row *row, const struct ap_entry *e, uint64_t now_ms)
 {
-    if (ap_row_has_expired(row, now_ms) || (e->expire_ms != 0 && e->expire_ms <= now_ms)) return false;
+    if (has_passed(ap_entry_deadline(row, e).ms, now_ms)) return false;
     return row->conflict != KV_CONFLICT_COUNTER || e->dot.stamp > ap_tally_read(e->value).reset_stamp;
 }
 
@@ -257,17 +398,30 @@ bool ap_row_is_live(const struct ap_row *row, uint64_t now_ms)
     return false;
 }
 
-bool ap_row_clear(struct ap_row *row, struct kv_arena *arena)
+/* ---- deleting ---- */
+
+/* The stamp rises by the least, so that a concurrent EXPIRE wins. */
+void ap_row_clear_deadline(struct ap_row *row)
 {
     assert(row->conflict != KV_CONFLICT_LWW);
-    row->expire_stamp += row->expire_ms != 0;
-    row->expire_ms = 0;
+    if (row->expire_ms == 0) return;
+    row->expire_stamp++;
+    row->expire_ms = row->expire_actor = 0;
+}
+
+bool ap_row_clear_values(struct ap_row *row, struct kv_arena *arena)
+{
+    assert(row->conflict != KV_CONFLICT_LWW);
     if (row->conflict != KV_CONFLICT_COUNTER) row->entry_count = 0;
     for (uint32_t i = 0; i < row->entry_count; i++) {
-        struct ap_entry *e = &row->entries[i];
-        uint64_t total = ap_tally_read(e->value).total;
-        e->value = ap_tally_write((struct ap_tally){total, e->dot.stamp, total}, arena);
-        if (e->value.data == NULL) return false;
+        row->entries[i].value = ap_tally_write(deleted(&row->entries[i]), arena);
+        if (row->entries[i].value.data == NULL) return false;
     }
     return true;
+}
+
+bool ap_row_clear(struct ap_row *row, struct kv_arena *arena)
+{
+    ap_row_clear_deadline(row);
+    return ap_row_clear_values(row, arena);
 }

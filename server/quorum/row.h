@@ -12,12 +12,19 @@
  *   siblings  A dotted version vector set. An entry survives a merge unless the other side's clock covers its dot
  *             and the other side does not have it.
  *   set       The same, with one entry for each add: an add-wins observed-remove set.
- *   counter   One entry per actor, holding a struct ap_tally. There is no clock.
+ *   counter   One entry per actor, holding a struct ap_tally. There is no clock. SET writes the entry of AP_ACTOR_SET,
+ *             so that the last of several wins.
  *
+ * Deadlines are last-write-wins registers beside the values. Each entry has one, which its write sets or inherits, and
+ * which an EXPIRE that sees the entry replaces. The row has one for the entries that an EXPIRE did not see.
+ * ap_entry_deadline() chooses between the two. A sibling's deadline never changes.
+ *
+ * A row is *extended* if it holds more than feature level 2 can encode. Merging two others never gives one.
  * The encoding is in docs/storage-formats.md. No bytes at all stand for a key of which nothing is known. */
 enum {
     AP_STAMP_SHIFT = 16, /* a stamp is a hybrid clock: milliseconds << 16, plus a count */
     AP_TALLY_BYTES = 24,
+    AP_ACTOR_SET = 0,           /* no node writes under it */
     AP_ROW_BYTES_MAX = 14 << 20 /* a row fits into one frame and one log entry */
 };
 #define AP_STAMP_MAX (UINT64_C(1) << 62)
@@ -27,12 +34,14 @@ struct ap_dot { /* names one write; an actor's stamps on one key increase */
 };
 struct ap_entry {
     struct ap_dot dot;
-    uint64_t expire_ms; /* lww and siblings; 0: never */
+    uint64_t expire_stamp, expire_ms; /* its own deadline; 0 ms: never */
+    uint64_t seen_stamp, seen_total;  /* counter: the tally as the last EXPIRE saw it */
     struct kv_slice value;
 };
 struct ap_row {
     enum kv_conflict conflict;
-    uint64_t expire_stamp, expire_ms; /* counter and set: a last-write-wins register for the whole key */
+    uint64_t expire_stamp, expire_ms; /* the key's latest deadline; not in siblings */
+    uint64_t expire_actor;            /* who set it; 0: a delete, or a write below feature level 3 */
     struct ap_dot *clock;             /* by actor */
     struct ap_entry *entries;         /* by actor, then stamp */
     uint32_t clock_count, entry_count;
@@ -54,11 +63,25 @@ enum kv_err ap_row_join(const struct ap_row *a, const struct ap_row *b, struct k
 /* Appends the join of two encoded rows to `out`, which holds neither. KV_MALFORMED, KV_NO_MEMORY. */
 enum kv_err ap_row_merge(struct kv_slice a, struct kv_slice b, struct kv_arena *arena, struct kv_buf *out);
 
+bool ap_row_is_extended(const struct ap_row *row);
 bool ap_row_covers(const struct ap_row *row, struct ap_dot dot);
-uint64_t ap_row_stamp(const struct ap_row *row);                    /* the highest in it */
-bool ap_row_has_expired(const struct ap_row *row, uint64_t now_ms); /* a counter or set as a whole */
+uint64_t ap_row_stamp(const struct ap_row *row); /* the highest in it */
+
+struct ap_deadline {
+    uint64_t stamp, ms; /* when it was set, and when it passes; 0 ms: never */
+};
+/* The deadline that applies to an entry. A deadline covers only writes stamped before it was set or before it passes.
+ * The row's does not apply to an entry that had expired when it was set, or whose write named its own. */
+struct ap_deadline ap_entry_deadline(const struct ap_row *row, const struct ap_entry *e);
 bool ap_entry_is_live(const struct ap_row *row, const struct ap_entry *e, uint64_t now_ms);
+/* A counter entry's tally, with the increments that have expired counted as deleted. */
+struct ap_tally ap_entry_tally(const struct ap_row *row, const struct ap_entry *e, uint64_t now_ms);
 bool ap_row_is_live(const struct ap_row *row, uint64_t now_ms);
-/* Deletes everything in a row that is not `lww`, and its expiry. False: out of memory. */
-bool ap_row_clear(struct ap_row *row, struct kv_arena *arena);
+/* The deadline of a counter or set has passed. Later writes may still be live. */
+bool ap_row_has_expired(const struct ap_row *row, uint64_t now_ms);
+
+/* These change a row that is not `lww`, and extend none. False: out of memory. */
+void ap_row_clear_deadline(struct ap_row *row);
+bool ap_row_clear_values(struct ap_row *row, struct kv_arena *arena);
+bool ap_row_clear(struct ap_row *row, struct kv_arena *arena); /* both */
 #endif

@@ -15,6 +15,9 @@
     X(absorb_own_epoch, "a merge goes on from the left side's range epoch, whatever the right's was")                  \
     X(ap_ack_before_sync, "an AP replica acknowledges a row that is not on its disk yet")                              \
     X(ap_actor_reused, "a node writes under its old actor after it lost or handed off the row")                        \
+    X(ap_counter_set_adds, "concurrent SETs of an AP counter add up")                                                  \
+    X(ap_deadline_covers_all, "the deadline of an AP counter or set also ends writes made after it has passed")        \
+    X(ap_expire_rewrites, "an EXPIRE in an AP keyspace writes the value that it read again")                           \
     X(ap_hint_dropped, "a hint is deleted although some owner did not get it")                                         \
     X(ap_missed_ignored, "an AP owner that was cut off does not ask for the writes it missed")                         \
     X(ap_purge_unconfirmed, "a tombstone is purged while older copies of its row may exist")                           \

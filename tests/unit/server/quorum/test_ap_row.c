@@ -1,3 +1,6 @@
+#include <stdio.h>
+#include <stdlib.h>
+
 #include "client/base/hash.h"
 #include "server/quorum/command.h"
 #include "server/quorum/context.h"
@@ -12,6 +15,7 @@ struct replica {
 
 static struct kv_arena arena;
 static uint64_t now_ms = 1000;
+static bool may_extend = true;
 
 static struct kv_slice keep(struct kv_buf *b)
 {
@@ -46,40 +50,193 @@ static const char *run(struct replica *r, const char *line)
                            .value_bytes_max = 64,
                            .key = args[0],
                            .now_ms = now_ms,
+                           .may_extend = may_extend,
                            .arena = &arena,
                            .reply = &reply};
     struct ap_row row;
     ck_assert_int_eq(ap_row_decode(r->row, &arena, &row), KV_OK);
     row.conflict = r->conflict;
     if (ap_command_parse(&c) != KV_OK) return (const char *)keep(&reply).data;
+    struct ap_dot dot = {r->actor, now_ms << AP_STAMP_SHIFT};
+    if (dot.stamp <= ap_row_stamp(&row)) dot.stamp = ap_row_stamp(&row) + 1;
     if (c.action == AP_READ) {
         ck_assert_int_eq(ap_command_read(&c, &row), KV_OK);
-    } else if (ap_command_write(&c, &row, (struct ap_dot){r->actor, ap_row_stamp(&row) + 1}) == KV_OK) {
+    } else if (ap_command_write(&c, &row, dot) == KV_OK) {
         ap_row_encode(&row, &written);
-        r->row = merged(r->row, keep(&written));
+        struct kv_slice bytes = keep(&written);
+        ck_assert_msg(kv_slice_eq(merged(r->row, bytes), bytes), "a write is not above the row that it read");
+        r->row = bytes;
     }
     return (const char *)keep(&reply).data;
 }
 
+static bool is_extended(struct kv_slice bytes)
+{
+    struct ap_row row;
+    ck_assert_int_eq(ap_row_decode(bytes, &arena, &row), KV_OK);
+    return ap_row_is_extended(&row);
+}
+
+/* Each story begins at feature level 2 and passes to level 3, so plain and extended rows meet. Clocks disagree. */
+static void check_merge_laws(enum kv_conflict conflict, uint64_t random)
+{
+    enum { LINES = 8, STEPS = 60 };
+    static const char *const lines[][LINES] = {
+        [KV_CONFLICT_LWW] = {"SET a", "SET b PX 3", "DEL", "PEXPIRE 2", "PERSIST", "SET c KEEPTTL", "PEXPIRE 9",
+                             "PEXPIREAT 5"},
+        [KV_CONFLICT_SIBLINGS] = {"KVPUT a 0", "KVPUT b 0", "SET c PX 3", "DEL", "KVPUT c 1010", "SET d KEEPTTL",
+                                  "SET e", "KVPUT f 5"},
+        [KV_CONFLICT_COUNTER] = {"INCR", "DECRBY 7", "SET 5", "DEL", "PEXPIRE 3", "SET 6 PX 4", "SET 7 KEEPTTL",
+                                 "PERSIST"},
+        [KV_CONFLICT_SET] = {"SADD a b", "SADD c", "SREM a c", "DEL", "PEXPIRE 3", "PERSIST", "KVPUT d 1010",
+                             "PEXPIRE 9"}};
+    struct replica r[3] = {{conflict, 1, {0}}, {conflict, 2, {0}}, {conflict, 3, {0}}};
+    uint64_t upgrade = kv_random_next(&random) % STEPS;
+    for (uint64_t step = 0; step < STEPS; step++) {
+        struct replica *one = &r[kv_random_next(&random) % 3];
+        now_ms = 1000 + step / 2 + kv_random_next(&random) % 4;
+        may_extend = step >= upgrade && kv_random_next(&random) % 8 != 0;
+        if (conflict == KV_CONFLICT_LWW) one->actor = kv_random_next(&random) | 1;
+        (void)run(one, lines[conflict][kv_random_next(&random) % LINES]);
+        if (kv_random_next(&random) % 3 == 0) one->row = merged(one->row, r[kv_random_next(&random) % 3].row);
+        struct kv_slice ab = merged(r[0].row, r[1].row), all = merged(ab, r[2].row);
+        ck_assert(kv_slice_eq(ab, merged(r[1].row, r[0].row)));
+        ck_assert(kv_slice_eq(all, merged(r[0].row, merged(r[1].row, r[2].row))));
+        ck_assert(kv_slice_eq(all, merged(r[1].row, merged(r[2].row, r[0].row))));
+        ck_assert(kv_slice_eq(all, merged(all, one->row)) && kv_slice_eq(all, merged(all, all)));
+        ck_assert(step >= upgrade || !is_extended(all));
+    }
+}
+
 START_TEST(merging_is_commutative_associative_and_idempotent)
 {
-    static const char *const lines[][5] = {
-        [KV_CONFLICT_LWW] = {"SET a", "SET b PX 3", "DEL", "PEXPIRE 2", "PERSIST"},
-        [KV_CONFLICT_SIBLINGS] = {"KVPUT a 0", "KVPUT b 0", "SET c PX 3", "DEL", "KVPUT c 1100"},
-        [KV_CONFLICT_COUNTER] = {"INCR", "DECRBY 7", "SET 5", "DEL", "PEXPIRE 3"},
-        [KV_CONFLICT_SET] = {"SADD a b", "SADD c", "SREM a c", "DEL", "PEXPIRE 3"}};
-    uint64_t random = 1;
-    for (enum kv_conflict conflict = KV_CONFLICT_LWW; conflict <= KV_CONFLICT_SET; conflict++) {
-        struct replica r[3] = {{conflict, 1, {0}}, {conflict, 2, {0}}, {conflict, 3, {0}}};
-        for (now_ms = 1000; now_ms < 1500; now_ms++) {
-            struct replica *one = &r[kv_random_next(&random) % 3];
-            (void)run(one, lines[conflict][kv_random_next(&random) % 5]);
-            if (kv_random_next(&random) % 3 == 0) one->row = merged(one->row, r[kv_random_next(&random) % 3].row);
-            struct kv_slice ab = merged(r[0].row, r[1].row), all = merged(ab, r[2].row);
-            ck_assert(kv_slice_eq(ab, merged(r[1].row, r[0].row)));
-            ck_assert(kv_slice_eq(all, merged(r[0].row, merged(r[1].row, r[2].row))));
-            ck_assert(kv_slice_eq(all, merged(all, one->row)));
-        }
+    for (uint64_t seed = 0; seed < 400; seed++) {
+        check_merge_laws((enum kv_conflict)(seed % 4), seed);
+        kv_arena_reset(&arena);
+    }
+    may_extend = true;
+}
+END_TEST
+
+/* Steps end with ';'. "a COMMAND" and "b COMMAND" run on two replicas, and "c" on a third that takes part in no
+ * exchange but the last. "=" is an exchange, and "+N" lets N ms pass. Returns the reply to `read` in the end. */
+static const char *story(enum kv_conflict conflict, const char *steps, const char *read)
+{
+    struct replica r[3] = {{conflict, 1, {0}}, {conflict, 2, {0}}, {conflict, 3, {0}}};
+    now_ms = 1000;
+    for (size_t size; *steps != 0; steps += size + 1) {
+        char step[40];
+        size = strcspn(steps, ";");
+        (void)snprintf(step, sizeof step, "%.*s", (int)size, steps);
+        if (step[0] == '=') exchange(&r[0], &r[1]);
+        else if (step[0] == '+') now_ms += strtoul(step + 1, NULL, 10);
+        else ck_assert_msg(run(&r[step[0] - 'a'], step + 2)[0] != '-', "%s is refused", step);
+    }
+    r[0].row = merged(r[0].row, merged(r[1].row, r[2].row));
+    return run(&r[0], read);
+}
+#define STORY(conflict, steps, read, reply) ck_assert_str_eq(story(KV_CONFLICT_##conflict, steps, read), reply "\r\n")
+
+START_TEST(an_expire_undoes_no_set_or_delete)
+{
+    for (int level = 2; level <= 3; level++) {
+        may_extend = level == 3;
+        STORY(LWW, "a SET old PX 50;=;+1;a SET new;+1;b PEXPIRE 5;+9;", "GET", "$3\r\nnew");
+        STORY(LWW, "a SET old PX 50;=;+1;a DEL;+1;b PEXPIRE 50;", "GET", "_");
+        STORY(LWW, "a SET old PX 50;=;+1;a DEL;+1;b PERSIST;", "GET", "_");
+        STORY(LWW, "a SET old;=;+1;a SET new;+1;b PEXPIRE 0;", "GET", "$3\r\nnew");
+        STORY(LWW, "a SET old;=;+1;b PEXPIRE 7;", "PTTL", ":7");
+        STORY(COUNTER, "a INCR;=;+1;a DEL;+1;b PEXPIRE 50;", "GET", "_");
+        STORY(SET, "a SADD x;=;+1;a DEL;+1;b PEXPIRE 50;", "SCARD", ":0");
+    }
+}
+END_TEST
+
+START_TEST(a_write_that_keeps_the_deadline_takes_a_concurrent_one)
+{
+    STORY(LWW, "a SET old PX 5;=;+1;a PERSIST;+1;b SET new KEEPTTL;+9;", "GET", "$3\r\nnew");
+    STORY(LWW, "a SET old PX 5;=;+1;b SET new KEEPTTL;+1;a PEXPIRE 50;+9;", "PTTL", ":41");
+    STORY(LWW, "a SET old PX 5;=;+1;a SET mid;+1;b SET new KEEPTTL;", "PTTL", ":-1");
+    STORY(COUNTER, "a SET 1 PX 5;=;+1;a PEXPIRE 50;+1;b SET 7 KEEPTTL;b INCR;+9;", "GET", "$1\r\n8");
+    STORY(SET, "a SADD x;a PEXPIRE 5;=;+1;a PEXPIRE 50;+1;b SADD y;+9;", "SCARD", ":2");
+    STORY(SET, "a SADD x;=;+1;a PEXPIRE 5;+1;b SADD y;c SADD z;+9;", "SCARD", ":0");
+}
+END_TEST
+
+START_TEST(a_deadline_covers_no_later_write)
+{
+    STORY(COUNTER, "a INCRBY 5;a PEXPIRE 5;+9;c INCR;", "GET", "$1\r\n1");
+    STORY(COUNTER, "a INCRBY 5;a PEXPIRE 5;+9;c INCR;", "PTTL", ":-1");
+    STORY(COUNTER, "a INCRBY 5;=;b PEXPIRE 5;+9;a INCR;", "GET", "$1\r\n1");
+    STORY(COUNTER, "a INCRBY 5;=;b PEXPIRE 5;+9;a INCR;=;b PEXPIRE 5;a INCR;", "GET", "$1\r\n2");
+    STORY(SET, "a SADD x;a PEXPIRE 5;+9;c SADD y;", "SMEMBERS", "~1\r\n$1\r\ny");
+    STORY(LWW, "a SET old;=;a PEXPIRE 5;+9;b SET new KEEPTTL;", "PTTL", ":-1");
+    STORY(SET, "a SADD x;=;+1;b PEXPIRE 5;+1;a DEL;a SADD y;+9;", "SCARD", ":1");
+}
+END_TEST
+
+START_TEST(a_later_deadline_revives_nothing)
+{
+    STORY(COUNTER, "a INCRBY 5;a PEXPIRE 5;+9;c INCR;c PEXPIRE 50;", "GET", "$1\r\n1");
+    STORY(SET, "a SADD x;a PEXPIRE 5;+9;c SADD y;c PEXPIRE 50;c PERSIST;", "SMEMBERS", "~1\r\n$1\r\ny");
+    STORY(SET, "a SADD x;a PEXPIRE 5;=;b SADD y;+9;a DEL;", "SCARD", ":0");
+    STORY(SET, "a SADD x;a PEXPIRE 5;+9;a SADD y;a PEXPIRE 50;", "SCARD", ":1");
+}
+END_TEST
+
+START_TEST(a_node_that_missed_an_extension_deletes_no_member)
+{
+    STORY(SET, "a SADD x;a PEXPIRE 5;=;+1;a PEXPIRE 50;+9;b SADD y;", "SCARD", ":2");
+    STORY(COUNTER, "a INCRBY 5;a PEXPIRE 5;=;+1;a PEXPIRE 50;+9;b INCR;", "GET", "$1\r\n6");
+}
+END_TEST
+
+START_TEST(concurrent_sets_of_a_counter_leave_one_value)
+{
+    STORY(COUNTER, "a SET 100;b SET 100;c SET 100;", "GET", "$3\r\n100");
+    STORY(COUNTER, "a INCRBY 5;=;a SET 100;+1;b SET 7;c INCR;", "GET", "$1\r\n8");
+    STORY(COUNTER, "a SET 1 PX 5;b SET 2;+9;", "GET", "$1\r\n2");
+    STORY(COUNTER, "a SET 5;=;a DEL;+1;b SET 7;", "GET", "$1\r\n7");
+    STORY(COUNTER, "a SET 5;a DEL;a INCR;a SET 3;a INCR;", "GET", "$1\r\n4");
+}
+END_TEST
+
+START_TEST(a_deadline_ends_writes_whose_stamps_a_fast_clock_has_raised)
+{
+    struct replica a = {KV_CONFLICT_SET, 1, {0}};
+    now_ms = 9000;
+    (void)run(&a, "SADD x");
+    now_ms = 1000;
+    (void)run(&a, "PEXPIRE 5");
+    (void)run(&a, "SADD y z");
+    now_ms += 5;
+    ck_assert_str_eq(run(&a, "SCARD"), ":0\r\n");
+}
+END_TEST
+
+/* The bytes are those of feature level 2, with actor 7 and stamp 1000 << 16. */
+START_TEST(plain_rows_are_read_and_extended)
+{
+#define DOT  "\7\0\0\0\0\0\0\0\0\0\xe8\3\0\0\0\0"
+#define ZERO "\0\0\0\0\0\0\0\0"
+    static const char lww[] = "\0\1\1" DOT DOT "\xd0\x0f\1v";
+    static const char set[] = "\3\1\1\x81\x80\xa0\x1f\xd0\x0f" DOT DOT "\0\1v";
+    static const char counter[] = "\2\0\1\x81\x80\xa0\x1f\xd0\x0f" DOT "\0\x18\5\0\0\0\0\0\0\0" ZERO ZERO;
+    const struct replica old[] = {{KV_CONFLICT_LWW, 1, kv_slice(lww, sizeof lww - 1)},
+                                  {KV_CONFLICT_SET, 1, kv_slice(set, sizeof set - 1)},
+                                  {KV_CONFLICT_COUNTER, 1, kv_slice(counter, sizeof counter - 1)}};
+    for (size_t i = 0; i < sizeof old / sizeof old[0]; i++) {
+        struct replica r = old[i];
+        now_ms = 1500;
+        ck_assert(kv_slice_eq(merged(r.row, r.row), r.row));
+        ck_assert_str_eq(run(&r, "PTTL"), ":500\r\n");
+        ck_assert_str_eq(run(&r, "PEXPIRE 900"), ":1\r\n");
+        ck_assert(is_extended(r.row));
+        for (size_t size = 1; size < r.row.size; size++)
+            ck_assert_int_eq(ap_row_decode(kv_slice(r.row.data, size), &arena, &(struct ap_row){0}), KV_MALFORMED);
+        r.row = merged(old[i].row, r.row);
+        now_ms = 2100;
+        ck_assert_str_eq(run(&r, "PTTL"), ":300\r\n");
     }
 }
 END_TEST
@@ -151,6 +308,10 @@ START_TEST(damaged_rows_and_contexts_are_refused)
 }
 END_TEST
 
-UNIT_MAIN("ap_row", merging_is_commutative_associative_and_idempotent,
-          a_deleted_count_does_not_return_with_a_concurrent_increment, an_add_wins_over_a_concurrent_remove,
-          an_expired_counter_begins_again_without_a_lifetime, damaged_rows_and_contexts_are_refused)
+UNIT_MAIN("ap_row", merging_is_commutative_associative_and_idempotent, an_expire_undoes_no_set_or_delete,
+          a_write_that_keeps_the_deadline_takes_a_concurrent_one, a_deadline_covers_no_later_write,
+          a_later_deadline_revives_nothing, a_node_that_missed_an_extension_deletes_no_member,
+          concurrent_sets_of_a_counter_leave_one_value, a_deadline_ends_writes_whose_stamps_a_fast_clock_has_raised,
+          plain_rows_are_read_and_extended, a_deleted_count_does_not_return_with_a_concurrent_increment,
+          an_add_wins_over_a_concurrent_remove, an_expired_counter_begins_again_without_a_lifetime,
+          damaged_rows_and_contexts_are_refused)
