@@ -4,17 +4,27 @@
 TMPDIR=$T BUILD=$B tools/demo-cap/main.py --seconds 2 --port "$P" --svg "$T/timeline.svg" >"$T/demo.log" 2>&1 ||
     die "the demo fails"
 cat "$T/demo.log"
-# Rows: CP, AP and strict, each with the minority first. Columns: served, refused, stale, conflicts, overwritten.
+# Rows: CP, R=W=1, default, strict and counter, each with the minority first.
 sed -n 's/.*nodes [0-9]*,[0-9,]* *//p' "$T/demo.log" >"$T/rows"
 holds() { # WHAT ROW CONDITION
-    awk -v row="$2" "NR == row { ok = $3 } END { exit !ok }" "$T/rows" || die "not shown: $1"
+    awk -v row="$2" "NR == row { sent = \$1; served = \$2; refused = \$3; held = \$4; unknown = \$5; stale = \$6
+        conflicts = \$7; lost = \$8; ok = $3 } END { exit !ok }" "$T/rows" || die "not shown in row $2: $1"
 }
-holds "the CP minority refuses" 1 '$2 > $1 && $3 + $4 + $5 == 0'
-holds "the CP majority serves" 2 '$1 > 0 && $3 + $4 + $5 == 0'
-for row in 3 4; do holds "both AP sides serve, with conflicts" $row '$1 > 0 && $3 > 0 && $4 > 0'; done
-for row in 5 6; do holds "a strict side serves the keys it owns" $row '$1 > 0 && $2 > 0 && $3 + $4 + $5 == 0'; done
-expect "each conflict has one loser" "$(awk 'NR == 3 { print $4 }' "$T/rows")" \
-    "$(awk '{ n += $5 } END { print n }' "$T/rows")"
+for row in $(seq 10); do
+    holds "every request counts" "$row" 'sent > 0 && sent == served + refused + held + unknown'
+done
+holds "the CP minority serves little" 1 '2 * served < sent && stale + conflicts + lost == 0'
+holds "the CP majority serves" 2 'served > 0 && stale + conflicts + lost == 0'
+for row in 3 4 5 6; do holds "both sloppy sides serve" $row 'served > 0 && stale > 0 && conflicts > 0'; done
+for row in 7 8; do
+    holds "a strict side serves the keys it owns" $row 'served > 0 && refused > 0 && stale + conflicts + lost == 0'
+done
+for row in 9 10; do holds "a counter loses nothing" $row 'conflicts > 0 && lost == 0'; done
+for row in 3 5; do
+    awk -v row=$row 'NR == row || NR == row + 1 { conflicts = $7; lost += $8 } END { exit 2 * lost < conflicts }' \
+        "$T/rows" || die "not shown in row $row: last-write-wins loses writes in conflicts"
+done
+grep -q '^The CP minority served' "$T/demo.log" || die "what the CP minority serves is not explained"
 /usr/bin/python3 -c 'import sys, xml.dom.minidom; xml.dom.minidom.parse(sys.argv[1])' "$T/timeline.svg" || die "the SVG"
 redis-cli -p "$P" ping 2>/dev/null && die "a node still runs"
 expect "its directory is gone" '' "$(find "$T" -name 'kvd-demo-cap.*')"

@@ -1,5 +1,5 @@
 #!/usr/bin/python3 -B
-"""Splits five nodes two against three under the same traffic on a CP and two AP keyspaces, and measures the result.
+"""Splits five nodes two against three under the same traffic on a CP and four AP keyspaces, and measures the result.
 
 It runs a cluster of its own in a temporary directory. The exit code is 1 if a keyspace broke its promise.
 """
@@ -16,17 +16,21 @@ from pathlib import Path
 
 import measures
 import timeline
-from measures import SIDES, Keyspace, Run
-from traffic import FIRST_VALUE, KEYS, NODES, RATE, Pool, Traffic
+from measures import Keyspace, Run
+from traffic import FIRST_VALUE, KEYS, NODES, RATE, SIDES, Pool, Traffic
 
 ROOT = Path(__file__).resolve().parents[2]
 BUILD = ROOT / os.environ.get("BUILD", "build")
 PATIENCE = 30  # seconds to wait for a keyspace to serve, or to converge
 AP = "--mode ap --replicas 3"
 LEGEND = f"""\
-Requests during the split, over {KEYS} keys. Refused: an error, or no answer in 1 s. Stale: the value read had been
-replaced by an acknowledged write. Conflicts: keys that both sides wrote. Overwritten: of those, the keys where
-last-write-wins dropped this side's writes. Converged: from healing until all nodes agree on all keys."""
+Sent: requests begun during the split, over {KEYS} keys. Each was served, refused, held until the healing and then
+served, or left unknown (no answer in 1 s, or UNCERTAIN). Stale: reads that missed an acknowledged write.
+Conflicts: keys that both sides wrote. Lost: acknowledged writes that are gone although no later write saw them.
+Converged: from the healing until all nodes agree on all keys."""
+LESSON = """\
+R + W > N prevents stale reads only with --strict. The default is sloppy: any two nodes make a quorum, so each side has
+its own. Last-write-wins then drops one write of each conflict, while a counter adds up the writes of both sides."""
 
 
 class Failure(Exception):
@@ -81,15 +85,36 @@ async def await_convergence(port: int, keyspace: Keyspace) -> None:
     while time.monotonic() < give_up:
         first, *others = await asyncio.gather(*(pool.ask(*(f"GET {key}" for key in keys)) for pool in pools))
         if first is not None and all(other == first for other in others):
-            keyspace.converged, keyspace.final = time.monotonic(), dict(zip(keys, first))
+            keyspace.converged = time.monotonic()
             return
+        await asyncio.sleep(0.1)
+
+
+async def read_final(port: int, keyspace: Keyspace) -> None:
+    """What the keys hold once the last request has ended and every hint has reached its owner."""
+    pool, give_up = Pool(port, keyspace.name, 1, *["KV.QUORUM all all"] * keyspace.is_ap), time.monotonic() + PATIENCE
+    keys = [f"key{i}" for i in range(KEYS)]
+    while (values := await pool.ask(*(f"GET {key}" for key in keys))) is None:
+        if time.monotonic() > give_up:
+            raise Failure(f"the keyspace {keyspace.name} cannot be read after the healing")
+        await asyncio.sleep(0.1)
+    keyspace.final = dict(zip(keys, values))
+
+
+async def await_hints(directory: str) -> None:
+    give_up = time.monotonic() + PATIENCE
+    while any([json.loads(await asyncio.to_thread(kvctl, directory, "node", "show", str(node)))["ap"]["hints"]
+               for node in NODES]):
+        if time.monotonic() > give_up:
+            raise Failure("hints do not reach their owners after the healing")
         await asyncio.sleep(0.1)
 
 
 async def experiment(directory: str, port: int, keyspaces: list[Keyspace], seconds: float) -> Run:
     await asyncio.gather(*(create(directory, keyspace) for keyspace in keyspaces))
     await asyncio.gather(*(fill(port, keyspace) for keyspace in keyspaces))
-    traffic, start = Traffic(port, [keyspace.name for keyspace in keyspaces]), time.monotonic()
+    traffic = Traffic(port, [k.name for k in keyspaces], counters=[k.name for k in keyspaces if k.is_counter])
+    start = time.monotonic()
     clients = asyncio.create_task(traffic.run())
     await asyncio.sleep(seconds / 3)
     sides = [",".join(map(str, side)) for side in SIDES]
@@ -104,6 +129,8 @@ async def experiment(directory: str, port: int, keyspaces: list[Keyspace], secon
     await asyncio.sleep(seconds / 3)
     end, traffic.is_over = time.monotonic(), True
     await clients
+    await await_hints(directory)
+    await asyncio.gather(*(read_final(port, keyspace) for keyspace in keyspaces))
     return Run(keyspaces, traffic.requests, start, split, heal, end)
 
 
@@ -111,8 +138,11 @@ def measure(port: int, seconds: float) -> Run:
     keyspaces = [
         Keyspace("cp", "CP, 5 replicas", "--replicas 5", is_ap=False, may_be_stale=False),
         Keyspace("ap", "AP, N=3 R=W=1", f"{AP} --read-quorum 1 --write-quorum 1", is_ap=True, may_be_stale=True),
+        Keyspace("sloppy", "AP, N=3 R=W=2 (default)", "--mode ap", is_ap=True, may_be_stale=True),
         Keyspace("strict", "AP, N=3 R=W=2 strict", f"{AP} --read-quorum 2 --write-quorum 2 --strict", is_ap=True,
                  may_be_stale=False),
+        Keyspace("counter", "AP, N=3 R=W=2 counter", "--mode ap --conflict counter", is_ap=True, may_be_stale=True,
+                 is_counter=True),
     ]
     with tempfile.TemporaryDirectory(prefix="kvd-demo-cap.") as parent:
         directory = f"{parent}/cluster"
@@ -137,8 +167,9 @@ def main() -> int:
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that the nodes are stopped
     try:
         run = measure(options.port, options.seconds)
-        stale = measures.stale_reads(run.requests)
-        print(f"\n{measures.table(run, stale)}\n\n{LEGEND}")
+        stale = measures.stale_reads(run)
+        print(f"\n{measures.table(run, stale)}\n\n{LEGEND}\n{measures.outside_split_text(run)}\n")
+        print(f"{measures.cp_minority_text(run, run.keyspaces[0])}\n{LESSON}\n")
         options.svg.write_text(timeline.svg(run, stale))
     except (Failure, OSError) as failure:
         print(f"demo-cap: {failure}", file=sys.stderr)

@@ -2,15 +2,15 @@
 import math
 from collections import Counter
 
-from measures import SIDES, Keyspace, Run, converged_text, row, side_text
-from traffic import Request
+from measures import Keyspace, Run, converged_text, row, side_text
+from traffic import SIDES, Request
 
-WIDTH, LEFT, RIGHT, TOP = 900, 100, 735, 76
+WIDTH, LEFT, RIGHT, TOP = 900, 100, 690, 76
 BAND, GAP, HEADING = 30, 4, 30
 BLOCK = HEADING + len(SIDES) * (BAND + GAP)  # the height of one keyspace
 BUCKET = 0.25  # seconds
 LATE = 0.1  # seconds
-COLORS = {"served": "#2a7ab8", "served late": "#a9c9e2", "stale read": "#f0b429", "refused": "#c8372d"}
+COLORS = {"served": "#2a7ab8", "served late": "#a9c9e2", "stale read": "#f0b429", "not served": "#c8372d"}
 
 
 def text(x: float, y: float, words: str, attributes: str = "") -> str:
@@ -27,7 +27,7 @@ def x_of(run: Run, moment: float) -> float:
 
 def outcome_of(r: Request, stale: set[int]) -> str:
     if not r.served:
-        return "refused"
+        return "not served"
     return "stale read" if id(r) in stale else "served late" if r.ended - r.began > LATE else "served"
 
 
@@ -46,8 +46,9 @@ def band(run: Run, keyspace: Keyspace, side: tuple[int, ...], stale: set[int], t
             y -= height
             parts.append(box(LEFT + i * width, y, width - 1, height, COLORS[outcome]))
     counts = row(run, keyspace, side, stale)
-    share = 100 * counts.served / max(1, counts.served + counts.refused)
-    return parts + [text(RIGHT + 8, top + BAND / 2 + 4, f"{share:.0f} % served, {counts.stale} stale")]
+    share = 100 * counts.served / max(1, counts.sent)
+    summary = f"{share:.0f} % served, {counts.stale} stale, {counts.lost} lost"
+    return parts + [text(RIGHT + 8, top + BAND / 2 + 4, summary)]
 
 
 def block(run: Run, keyspace: Keyspace, stale: set[int], top: float) -> list[str]:
@@ -66,7 +67,7 @@ def svg(run: Run, stale: set[int]) -> str:
     split, heal, height = x_of(run, run.split), x_of(run, run.heal), bottom + 30
     parts = [f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {WIDTH} {height}" width="{WIDTH}" '
              f'height="{height}" font-family="sans-serif" font-size="12" fill="#222">',
-             "<title>The same traffic on three keyspaces while five nodes are split two against three</title>",
+             "<title>The same traffic on five keyspaces while five nodes are split two against three</title>",
              box(0, 0, WIDTH, height, "#fff"), box(split, TOP - 18, heal - split, bottom - TOP + 20, "#ebebeb"),
              text(16, 26, "Five nodes, split 2 | 3: the share of requests by outcome", 'font-size="16"'),
              text((split + heal) / 2, TOP - 3, "network split", 'text-anchor="middle"'),

@@ -6,10 +6,12 @@ import time
 from dataclasses import dataclass
 
 NODES = (1, 2, 3, 4, 5)
+SIDES = ((1, 2), (3, 4, 5))
 KEYS = 100
 RATE = 200  # requests a second to each keyspace, half of them writes
-DEADLINE = 1.0  # seconds; a request without an answer by then counts as refused
+DEADLINE = 1.0  # seconds that a client waits for an answer
 FIRST_VALUE = "0"
+MILLION = 1_000_000  # the majority adds this to a counter and the minority 1, so that a sum shows each side's share
 
 
 @dataclass
@@ -22,6 +24,7 @@ class Request:
     began: float
     ended: float = math.inf
     served: bool = False
+    refused: bool = False  # by an error that says nothing was done; with neither, the outcome is unknown
 
 
 class Refused(Exception):
@@ -58,8 +61,15 @@ class Pool:
     async def ask(self, *commands: str, deadline: float = DEADLINE) -> list[str | None] | None:
         """The replies' values, or None if a command was refused or not answered in time."""
         try:
+            return await self.ask_or_raise(*commands, deadline=deadline)
+        except Refused:
+            return None
+
+    async def ask_or_raise(self, *commands: str, deadline: float = DEADLINE) -> list[str | None] | None:
+        """The same, but an error reply is raised."""
+        try:
             return await asyncio.wait_for(self._ask(commands), deadline)
-        except (Refused, asyncio.TimeoutError, OSError, EOFError):
+        except (asyncio.TimeoutError, OSError, EOFError):
             return None
 
     async def _ask(self, commands: tuple[str, ...]) -> list[str | None]:
@@ -84,7 +94,8 @@ class Pool:
 
 
 class Traffic:
-    def __init__(self, port: int, keyspaces: list[str]) -> None:
+    def __init__(self, port: int, keyspaces: list[str], counters: list[str]) -> None:
+        self.counters = counters  # the keyspaces whose writes are increments
         self.pools = {node: [Pool(port, keyspace, node) for keyspace in keyspaces] for node in NODES}
         self.requests: list[Request] = []
         self.write_prefix = "key"  # changed at the healing, so that only the cluster can make `key...` converge
@@ -105,7 +116,13 @@ class Traffic:
 
     async def _send(self, pool: Pool, r: Request) -> None:
         self.requests.append(r)
-        values = await pool.ask(f"SET {r.key} {r.value}" if r.is_write else f"GET {r.key}")
+        command = f"SET {r.key} {r.value}" if r.is_write else f"GET {r.key}"
+        if r.is_write and r.keyspace in self.counters:
+            command = f"INCRBY {r.key} {1 if r.node in SIDES[0] else MILLION}"
+        try:
+            values = await pool.ask_or_raise(command)
+        except Refused as error:
+            values, r.refused = None, not str(error).startswith("UNCERTAIN")
         r.ended, r.served = time.monotonic(), values is not None
         if not r.is_write:
             r.value = values[0] if values else None
