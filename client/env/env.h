@@ -79,6 +79,8 @@ struct env_ops {
     void (*write)(struct env *e, struct env_conn *c, struct env_write *w); /* one at a time per connection */
     void (*read)(struct env *e, struct env_conn *c, bool on); /* back-pressure; on at start */
     void (*close)(struct env *e, struct env_conn *c);         /* idempotent; pending write is done(CLOSED) first, and the peer sees a reset */
+    /* The peer's close or reset has arrived, perhaps behind bytes that are not read yet. May be NULL in a client. */
+    bool (*is_hung_up)(struct env *e, struct env_conn *c);
 };
 struct env {
     const struct env_ops *ops;

@@ -414,6 +414,7 @@ static const struct env_ops env_uv_ops = {
     .write = env_uv_write,
     .read = env_uv_read,
     .close = env_uv_close,
+    .is_hung_up = env_uv_is_hung_up,
 };
 
 /* libuv writes without MSG_NOSIGNAL. Whoever has a handler of his own keeps it. */

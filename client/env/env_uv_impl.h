@@ -67,6 +67,7 @@ void env_uv_connect(struct env *e, struct env_conn *c, const struct env_addr *to
 void env_uv_write(struct env *e, struct env_conn *c, struct env_write *w);
 void env_uv_read(struct env *e, struct env_conn *c, bool on);
 void env_uv_close(struct env *e, struct env_conn *c);
+bool env_uv_is_hung_up(struct env *e, struct env_conn *c);
 void env_uv_net_close(struct env_uv *e); /* starts closing every listener and connection */
 
 /* An address of the name, without a port; `family` may be AF_UNSPEC. Returns 0, UV_EAI_NONAME, or UV_EALREADY: ask

@@ -9,6 +9,7 @@
 #include <assert.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
+#include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/socket.h>
@@ -354,6 +355,15 @@ void env_uv_close(struct env *env, struct env_conn *c)
     (void)env;
     struct uv_conn *x = c->impl;
     if (x != NULL) conn_close(x, KV_CLOSED);
+}
+
+bool env_uv_is_hung_up(struct env *env, struct env_conn *c)
+{
+    (void)env;
+    struct uv_conn *x = c->impl;
+    struct pollfd p = {.events = POLLRDHUP};
+    if (x == NULL || x->closing) return true;
+    return uv_fileno((uv_handle_t *)&x->tcp, &p.fd) == 0 && poll(&p, 1, 0) > 0;
 }
 
 /* --- listeners --- */

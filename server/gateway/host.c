@@ -346,6 +346,12 @@ static void request_done(struct request *r, const struct kv_reply *reply)
     if (host_answered(&c->gate)) c->gate.ops->reply(&c->gate, reply);
 }
 
+static bool owner_is_gone(const struct request *r)
+{
+    struct conn *c = r->owner;
+    return c->dead || c->gate.closing || r->w->env->ops->is_hung_up(r->w->env, &c->socket);
+}
+
 /* What a request counts against WINDOW_BYTES. Small ones are limited by their number alone. */
 static size_t window_cost(const struct kv_request *request)
 {
@@ -382,6 +388,7 @@ static enum kv_err submit(struct gate *g, const struct kv_request *body)
     r->done = request_done;
     r->owner = c;
     r->owner_id = body->id;
+    r->needs_client = g->is_parked && !MUTANT(closed_client_pops);
     g->pending++;
     c->window_bytes += cost;
     c->h->window_bytes += cost;
@@ -549,6 +556,7 @@ enum kv_err host_create(struct worker *w, struct host **out)
     if (h == NULL) return KV_NO_SPACE;
     h->w = w;
     w->routing->prefetch_owner = host_prefetch;
+    w->routing->owner_is_gone = owner_is_gone;
     h->services = (struct gate_services){.env = w->env,
                                          .node = w,
                                          .submit = submit,

@@ -157,6 +157,10 @@ enum write_outcome group_propose_write(struct group *g, struct request *r)
                         .sequence = r->body.sequence};
     memcpy(c.client, r->body.client, sizeof c.client);
     rest_wake(g); /* also for what is refused: member.c may have to find a leader that can take it */
+    if (request_is_orphan(r)) { /* it may have waited for a lock */
+        request_fail(r, KV_CLOSED, "the connection is closing");
+        return WRITE_FAILED;
+    }
     uint64_t index = 0;
     struct kv_buf chosen = {0};
     struct kv_slice args[2];

@@ -13,7 +13,7 @@ enum route_choice {
 struct op_handler {
     /* Takes the request instead of the router, once its arity is checked, and finishes it sooner or later. */
     void (*start)(struct request *r);
-    /* Runs each time the request is routed. True: it has refused and finished the request. */
+    /* Runs each time the request is routed. True: it has taken the request, mostly to refuse it. */
     bool (*refuse)(struct request *r);
     /* Chooses the partition, each time the request is routed. That of TXN also gets commands with several keys,
      * and that of KVSIBLINGS all data requests in AP keyspaces. */

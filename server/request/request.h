@@ -39,6 +39,8 @@ struct request {
     bool is_admitted : 1;  /* counted by limit.service_rate: its answer has a turn (pace.h) */
     bool is_unrepeatable : 1; /* a write without a dedup record: if its link breaks, its outcome stays unknown */
     bool is_warmed : 1;       /* it has waited for its cold rows (quorum/cold.c) */
+    bool needs_client : 1;    /* an attempt of a blocking command: it starts no write once its client is gone */
+    bool is_probed : 1;       /* gateway/blocking_probe.h */
     uint32_t tries;
     enum kv_phase phase;
     enum request_state { REQUEST_NEW,
@@ -92,6 +94,10 @@ static inline bool request_is_anywhere(const struct request *r)
 {
     return r->body.level != KV_LEVEL_LINEARIZABLE && !r->is_write && r->body.op != KV_OP_KVAWAIT && r->body.op != KV_OP_KVMOVE &&
            r->body.op != KV_OP_KVLEAD;
+}
+static inline bool request_is_orphan(const struct request *r)
+{
+    return r->needs_client && r->w->routing->owner_is_gone(r);
 }
 /* True: the cluster has not reached that feature level, and the request has been refused. */
 bool request_needs_feature(struct request *r, uint32_t level);

@@ -33,6 +33,7 @@ struct routing {
     struct scan_cursors *cursors;     /* SCAN handles (fan_walk.c) */
     struct kv_arena turn_memory; /* arguments of collected writes */
     void (*prefetch_owner)(const struct request *r); /* cache hint before a reply; set by the connection host */
+    bool (*owner_is_gone)(const struct request *r);  /* its connection is closed or closing; likewise */
     struct kv_buf check_reply; /* the error text of exec_check() */
 };
 

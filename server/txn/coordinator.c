@@ -211,6 +211,7 @@ static void account_busy(struct worker *w, uint64_t began_ns)
 static enum kv_err execute(struct coordinator *c)
 {
     if (c->request == NULL) return KV_TIMEOUT;
+    if (request_is_orphan(c->request)) return KV_CLOSED;
     set_clock(c);
     struct exec context = {.state = &c->space.cache.rows.state,
                            .rule = rule_of(c),

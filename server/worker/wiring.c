@@ -13,6 +13,7 @@
 #include "server/control/place.h"
 #include "server/control/state.h"
 #include "server/feed/feed.h"
+#include "server/gateway/blocking_probe.h"
 #include "server/gateway/host.h"
 #include "server/group/leave.h"
 #include "server/group/rest.h"
@@ -46,6 +47,15 @@ static const struct op_handler handlers[KV_OP_CODE_MAX + 1] = {
     [KV_OP_FEEDREAD] = {.route = feed_route},
     [KV_OP_FEEDSYNC] = {.route = feed_route},
     [KV_OP_KEYWAIT] = {.route = feed_route_key_wait},
+    [KV_OP_BLPOP] = {.refuse = blocking_probe},
+    [KV_OP_BRPOP] = {.refuse = blocking_probe},
+    [KV_OP_BLMOVE] = {.refuse = blocking_probe},
+    [KV_OP_BRPOPLPUSH] = {.refuse = blocking_probe},
+    [KV_OP_BLMPOP] = {.refuse = blocking_probe},
+    [KV_OP_BZPOPMIN] = {.refuse = blocking_probe},
+    [KV_OP_BZPOPMAX] = {.refuse = blocking_probe},
+    [KV_OP_BZMPOP] = {.refuse = blocking_probe},
+    [KV_OP_XREADGROUP] = {.refuse = blocking_probe},
     [KV_OP_KVPUBLISH] = {.start = pubsub_publish_start},
     [KV_OP_KVPUBSUB] = {.start = pubsub_query_start},
     [KV_OP_KVRELAY] = {.start = pubsub_relay_start},

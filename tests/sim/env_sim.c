@@ -327,6 +327,7 @@ static const struct env_ops sim_env_ops = {
     .write = sim_net_write,
     .read = sim_net_read,
     .close = sim_net_close,
+    .is_hung_up = sim_net_is_hung_up,
 };
 
 /* One entry at a time. */

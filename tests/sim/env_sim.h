@@ -104,5 +104,7 @@ void sim_link_block(struct sim *s, struct sim_host *from, struct sim_host *to);
 void sim_link_open(struct sim *s, struct sim_host *from, struct sim_host *to);
 bool sim_link_blocked(const struct sim *s, const struct sim_host *from, const struct sim_host *to);
 void sim_link_delay(struct sim *s, struct sim_host *from, struct sim_host *to, uint64_t extra_ns);
+/* Some connection that `dialler` has closed looks open at its other end. */
+bool sim_close_is_under_way(struct sim *s, const struct sim_host *dialler);
 uint32_t sim_cut_connections(struct sim *s, struct sim_host *a, struct sim_host *b); /* b NULL: all of a; how many */
 #endif

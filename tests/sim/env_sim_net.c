@@ -507,6 +507,27 @@ void sim_net_close(struct env *e, struct env_conn *c)
     end_closes(x, KV_CLOSED);
 }
 
+static bool end_is_hung_up(struct end *x)
+{
+    const struct pipe *in = inbound(x);
+    return x->closing || (in->fin && in->fin_arrival <= x->tcp->sim->now && !in->stalled && !path_blocked(peer_of(x)));
+}
+
+bool sim_net_is_hung_up(struct env *e, struct env_conn *c)
+{
+    (void)e;
+    return c->impl == NULL || end_is_hung_up(c->impl);
+}
+
+bool sim_close_is_under_way(struct sim *s, const struct sim_host *dialler)
+{
+    for (struct sim_tcp *t = s->tcp_first; t != NULL; t = t->next) {
+        struct end *a = &t->ends[0], *b = &t->ends[1];
+        if (a->host == dialler && (a->closing || a->gone) && !b->gone && !end_is_hung_up(b)) return true;
+    }
+    return false;
+}
+
 /* Listeners. */
 
 enum kv_err sim_net_listen(struct env *e, struct env_listener *l, const struct env_addr *a)

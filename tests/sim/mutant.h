@@ -26,6 +26,7 @@
     X(bounded_unconfirmed, "a follower that has lost its leader goes on answering bounded reads")                      \
     X(checkpoint_ahead_of_log, "a checkpoint does not wait until its entries are durable in the log")                  \
     X(checksum_skipped, "recovery believes a batch whose checksum is wrong")                                           \
+    X(closed_client_pops, "a blocking pop goes on after its client has closed")                                        \
     X(commit_before_own_sync, "a leader counts itself before its own entry is durable")                                \
     X(commit_old_term, "entries of an earlier term are committed by counting (figure 8)")                              \
     X(conf_half_applied, "a descriptor is applied and the core not told of its members")                               \
