@@ -1,0 +1,132 @@
+#include "tests/sim/row_check.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "client/base/endian.h"
+#include "server/commands/collection.h"
+
+enum { WORD_BYTES = 8, GROUP_PENDING_WORD = 4, GROUP_CONSUMERS_WORD = 5, SHOWN_BYTES = 16 };
+
+/* The kinds of element rows, by their tags (docs/storage-formats.md). */
+#define ROW_KINDS(X)                                                                                                   \
+    X(POSITION, "list")                                                                                                \
+    X(MEMBER, "member")                                                                                                \
+    X(SCORE, "score")                                                                                                  \
+    X(ENTRY, "entry")                                                                                                  \
+    X(GROUP, "group")                                                                                                  \
+    X(CONSUMER, "consumer")                                                                                            \
+    X(PENDING, "pending")                                                                                              \
+    X(OWNED, "pending index")                                                                                          \
+    X(UNKNOWN, "unknown")
+#define X(name, text) ROW_##name,
+enum row_kind { ROW_KINDS(X) ROW_KIND_COUNT };
+#undef X
+#define X(name, text) text,
+static const char *const row_kind_names[] = {ROW_KINDS(X)};
+#undef X
+
+struct row_check_head {
+    struct element_key prefix;
+    char name[SHOWN_BYTES + 16];
+    uint64_t first; /* of a list */
+    uint64_t expected[ROW_KIND_COUNT], found[ROW_KIND_COUNT];
+};
+
+#define VIOLATION(c, ...) ((c)->why[0] == '\0' ? (void)snprintf((c)->why, sizeof(c)->why, __VA_ARGS__) : (void)0)
+
+static uint64_t word_at(struct kv_slice payload, size_t index)
+{
+    return payload.size < (index + 1) * WORD_BYTES ? 0 : le64_get(payload.data + index * WORD_BYTES);
+}
+
+static bool is_cut(const struct row_check *c, const struct row_check_head *h, struct kv_slice boundary)
+{
+    struct element_key anchor;
+    return c->kind != KV_KEY_HASH && element_boundary_cuts(c->kind, boundary, &anchor) &&
+           memcmp(anchor.bytes, h->prefix.bytes, anchor.size) == 0;
+}
+
+static void add_head(struct row_check *c, struct kv_slice key, const struct value *v)
+{
+    c->heads = realloc(c->heads, (c->head_count + 1) * sizeof *c->heads);
+    assert(c->heads != NULL);
+    struct row_check_head *h = &c->heads[c->head_count++];
+    union collection_head head;
+    for (size_t i = 0; i < sizeof head.words / sizeof head.words[0]; i++) head.words[i] = word_at(v->payload, i);
+    *h = (struct row_check_head){.first = head.first};
+    element_prefix(c->kind, key, &h->prefix);
+    struct kv_slice user_key = value_user_key(c->kind, key, v);
+    size_t shown = user_key.size < SHOWN_BYTES ? user_key.size : SHOWN_BYTES;
+    (void)snprintf(h->name, sizeof h->name, "%s %s%.*s", value_type_name(v->type), shown < user_key.size ? ".." : "",
+                   (int)shown, (const char *)user_key.data + user_key.size - shown);
+    h->expected[v->type == VALUE_LIST ? ROW_POSITION : v->type == VALUE_STREAM ? ROW_ENTRY : ROW_MEMBER] = head.count;
+    if (v->type == VALUE_ZSET) h->expected[ROW_SCORE] = head.count;
+    if (v->type == VALUE_STREAM) h->expected[ROW_GROUP] = head.group_count;
+    else if (head.count == 0) VIOLATION(c, "%s is empty", h->name);
+    if (is_cut(c, h, c->range.from) || is_cut(c, h, c->range.to))
+        VIOLATION(c, "a partition boundary can divide %s", h->name);
+}
+
+static enum row_kind kind_of(struct kv_slice tail)
+{
+    uint8_t tag = tail.data[0], part = tail.size > 1 + WORD_BYTES ? tail.data[1 + WORD_BYTES] : 0;
+    if (tag == 'G')
+        return part == 'c' ? ROW_CONSUMER : part == 'p' ? ROW_PENDING : part == 'o' ? ROW_OWNED : ROW_UNKNOWN;
+    static const char tags[] = {
+        [ROW_POSITION] = 'l', [ROW_MEMBER] = 'm', [ROW_SCORE] = 's', [ROW_ENTRY] = 'e', [ROW_GROUP] = 'g'};
+    const char *found = memchr(tags, tag, sizeof tags);
+    return found == NULL ? ROW_UNKNOWN : (enum row_kind)(found - tags);
+}
+
+static void add_element(struct row_check *c, struct row_check_head *h, struct kv_slice tail, struct kv_slice payload)
+{
+    enum row_kind kind = kind_of(tail);
+    h->found[kind]++;
+    if (kind == ROW_POSITION) {
+        uint64_t position = (uint64_t)be32_get(tail.data + 1) << 32 | be32_get(tail.data + 1 + sizeof(uint32_t));
+        if (position - h->first >= h->expected[ROW_POSITION]) VIOLATION(c, "%s has a row beyond its ends", h->name);
+    } else if (kind == ROW_GROUP) {
+        size_t name_bytes = tail.size - 1 > ELEMENT_NAME_BYTES ? sizeof(uint32_t) + le32_get(payload.data) : 0;
+        payload = kv_slice(payload.data + name_bytes, payload.size - name_bytes);
+        h->expected[ROW_CONSUMER] += word_at(payload, GROUP_CONSUMERS_WORD);
+        h->expected[ROW_PENDING] += word_at(payload, GROUP_PENDING_WORD);
+        h->expected[ROW_OWNED] += word_at(payload, GROUP_PENDING_WORD);
+    }
+}
+
+void row_check_add(struct row_check *c, const struct store_row *row)
+{
+    struct value v;
+    struct kv_slice payload;
+    enum kv_err err =
+        row->class == STORE_DATA ? value_read(row->key, row->value, &v) : row_unseal(row->key, row->value, &payload);
+    if (err != KV_OK) {
+        VIOLATION(c, "a row fails its checksum");
+    } else if (row->class == STORE_DATA) {
+        if (v.type != VALUE_STRING) add_head(c, row->key, &v);
+    } else {
+        size_t size = element_prefix_size(c->kind);
+        for (uint32_t i = 0; i < c->head_count && row->key.size > size; i++) {
+            if (memcmp(row->key.data, c->heads[i].prefix.bytes, size) != 0) continue;
+            add_element(c, &c->heads[i], kv_slice(row->key.data + size, row->key.size - size), payload);
+            return;
+        }
+        VIOLATION(c, "an element row has outlived its key");
+    }
+}
+
+bool row_check_end(struct row_check *c)
+{
+    for (uint32_t i = 0; i < c->head_count; i++) {
+        const struct row_check_head *h = &c->heads[i];
+        for (uint32_t k = 0; k < ROW_KIND_COUNT; k++)
+            if (h->found[k] != h->expected[k])
+                VIOLATION(c, "%s has %llu %s rows, and counts %llu", h->name, (unsigned long long)h->found[k],
+                          row_kind_names[k], (unsigned long long)h->expected[k]);
+    }
+    free(c->heads);
+    c->heads = NULL;
+    c->head_count = 0;
+    return c->why[0] == '\0';
+}

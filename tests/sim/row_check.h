@@ -1,0 +1,22 @@
+#ifndef SIM_ROW_CHECK_H
+#define SIM_ROW_CHECK_H
+#include "server/commands/exec.h"
+
+/* Checks the rows of one CP partition against the layout of collections, without running a command:
+ * (1) Every element row belongs to a key of this partition that holds a collection.
+ * (2) Every collection has the rows that its head counts, and no others.
+ * (3) No boundary of the partition can separate a collection from its elements. */
+struct row_check { /* set `kind` and `range`, and zero the rest */
+    enum kv_key_kind kind;
+    struct kv_range range;
+    char why[200]; /* the first violation */
+    /* private */
+    struct row_check_head *heads;
+    uint32_t head_count;
+};
+
+/* Give it all rows of STORE_DATA, then all of STORE_ELEMENTS. */
+void row_check_add(struct row_check *c, const struct store_row *row);
+/* Frees its memory. False: `why` names a violation. */
+bool row_check_end(struct row_check *c);
+#endif
