@@ -230,7 +230,7 @@ static void waiting_overtaken(struct group *g, uint64_t index)
 void group_restored(struct group *g, uint64_t index, uint64_t term, uint64_t clock_ms, const struct descriptor *d)
 {
     if (group_describe(g, d) != KV_OK) abort(); /* the snapshot was refused if it does not decode */
-    g->rowless = false;
+    g->rowless = g->awaits_memory = false;
     locks_reload(g);
     conf_from_descriptor(d, &g->conf);
     g->applied = g->apply_to = index;
@@ -256,7 +256,9 @@ void group_tick(struct group *g, uint64_t now_ns)
 {
     work_tick(g);
     if (g->installing || g->dead) return;
-    if (g->stalled != NULL || (g->applied < g->apply_to && !g->fetching)) group_touch(g); /* they waited for room in the log */
+    if (g->awaits_memory) g->awaits_memory = store_apply_must_wait(g->w->store);
+    bool may_apply = g->applied < g->apply_to && !g->fetching && !g->awaits_memory;
+    if (g->stalled != NULL || may_apply) group_touch(g); /* they waited for room in the log, or in memory */
     birth_tick(g, now_ns);
     g->w->observer->tick(g, now_ns);
     if (g->dead) return;

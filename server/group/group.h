@@ -87,6 +87,7 @@ struct group {
     bool was_read : 1;
     bool is_spent : 1;            /* until the next tick (work_limit.h) */
     bool is_unlocked : 1;         /* known to have no transaction lock, and nobody waiting for one (locks.h) */
+    bool awaits_memory : 1;       /* apply waits for a checkpoint (store_apply_must_wait()) */
     bool is_to_tell;              /* other nodes are to know of it (map.c) */
     uint32_t appends_open;        /* log_append under way */
     struct group_append *stalled; /* the log had no room yet: nothing goes on before it is taken */

@@ -95,7 +95,8 @@ static void fetch_rows(const struct worker *w)
 
 static bool can_apply(const struct group *g)
 {
-    return g->applied < g->apply_to && !g->fetching && g->stalled == NULL && !g->dead && !g->installing && !g->is_spent;
+    bool waits = g->fetching || g->stalled != NULL || g->is_spent || g->awaits_memory;
+    return g->applied < g->apply_to && !waits && !g->dead && !g->installing;
 }
 
 static void fetch_entry(const struct log_entry *e)
@@ -194,6 +195,16 @@ static bool births_fit(const struct group *g, const struct apply_ahead *a)
     return birth_has_room(g, c->op == KV_OP_SPLIT ? 1 : exec_births_max(c->op, c->args, c->arg_count));
 }
 
+/* A small entry can write large rows, so the size of the log says nothing about the memory that apply needs. The
+ * catalog and the entries that keep a partition going write little, and never wait. */
+static bool rows_fit(struct group *g, const struct apply_ahead *a)
+{
+    if (!store_apply_must_wait(g->w->store) || MUTANT(apply_ignores_budget)) return true;
+    if (g->id == KV_PARTITION_SYSTEM || a->err != KV_OK || kv_op_is_maintenance(a->command.op)) return true;
+    g->awaits_memory = true;
+    return false;
+}
+
 /* The keys were encoded ahead by a list of labels that an entry before them may have replaced. */
 static void encode_keys_again(struct group *g, struct apply_ahead *ahead, uint32_t count)
 {
@@ -204,12 +215,13 @@ static void encode_keys_again(struct group *g, struct apply_ahead *ahead, uint32
 }
 
 /* False: not all could be applied; the group is dead, or the node poisoned, or the log has no room for a birth, or
- * the right side of a merge is not far enough, or the group has done its work for this tick. */
+ * the right side of a merge is not far enough, or the group has done its work for this tick, or memory is full. */
 static bool apply_run(struct group *g, const struct log_entry *e, struct apply_ahead *ahead, uint32_t count)
 {
     for (uint32_t i = 0; i < count; i++) {
-        if (g->is_spent) raft_applied(g->raft, g->applied);
-        if (g->is_spent || !births_fit(g, &ahead[i])) return false;
+        bool pauses = g->is_spent || !rows_fit(g, &ahead[i]);
+        if (pauses) raft_applied(g->raft, g->applied);
+        if (pauses || !births_fit(g, &ahead[i])) return false;
         if (ahead[i].err == KV_OK && ahead[i].command.op == KV_OP_ABSORB && merge_must_wait(g, &ahead[i].command)) return false;
         if (!apply_one(g, &e[i], &ahead[i])) return false;
         enum kv_op op = ahead[i].command.op;

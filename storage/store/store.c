@@ -380,6 +380,7 @@ void store_apply(struct store *s, uint32_t group, uint64_t index, uint64_t term,
     assert(g != NULL && g->state == CHECKPOINT_GROUP_LIVE && !g->creating && !g->installing);
     assert(index == g->applied + 1 && term >= g->applied_term);
     bool ok = true;
+    uint64_t bytes_before = memtable_bytes(s->active);
     for (uint32_t i = 0; i < op_count && ok; i++) {
         const struct store_op *op = &ops[i];
         uint64_t rows_before = memtable_rows(s->active, op->row.class);
@@ -400,6 +401,8 @@ void store_apply(struct store *s, uint32_t group, uint64_t index, uint64_t term,
         store_poison(s, KV_NO_MEMORY);
         return;
     }
+    uint64_t added_bytes = memtable_bytes(s->active) - bytes_before;
+    if (added_bytes > s->stats.entry_bytes_max) s->stats.entry_bytes_max = added_bytes;
     g->applied = index;
     g->applied_term = term;
     if (clock_ms > g->clock_ms) g->clock_ms = clock_ms;

@@ -246,6 +246,8 @@ void store_format_raise(struct store *s, uint32_t format, struct store_wait *w);
 bool store_is_behind(const struct store *s);
 uint32_t store_pressure(const struct store *s);
 bool store_is_overrun(const struct store *s);
+/* The memtables are full: apply no entry that adds rows. It ends by itself, also if checkpoints find no disk space. */
+bool store_apply_must_wait(const struct store *s);
 bool store_is_full(const struct store *s); /* the disk is: refuse writes with KV_NO_SPACE (R15) */
 /* What ran out: KV_NO_SPACE, KV_MAP_FULL, KV_NO_FILES or KV_NO_MEMORY. KV_OK unless store_is_full(). */
 enum kv_err store_shortage(const struct store *s);
@@ -342,6 +344,8 @@ void store_sizes(struct store *s, struct store_sizes *x);
 struct store_stats {
     uint64_t memtable_bytes, frozen_bytes, checkpoint_bytes, log_bytes, checkpoints, checkpoint_ns_last;
     uint64_t appends, syncs, rows_folded;
+    uint64_t entry_bytes_max;     /* the most that one entry added to the memtable */
+    uint64_t overdraft_bytes_max; /* the most that apply was allowed to fill while checkpoints failed */
     uint64_t compactions;
     uint64_t compactions_running; /* 0 or 1 */
     uint64_t cold_reads; /* rows fetched off the loop */

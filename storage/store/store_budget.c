@@ -16,6 +16,7 @@ enum {
     IDLE_BYTES = 1 << 20,      /* applying less than this in IDLE_NS is idle */
 };
 #define IDLE_NS        UINT64_C(2000000000)
+#define OVERDRAFT_NS   UINT64_C(1000000000)
 #define HORIZON_NS_MIN UINT64_C(50000000)
 
 static uint64_t smaller(uint64_t a, uint64_t b)
@@ -31,6 +32,11 @@ static uint64_t larger(uint64_t a, uint64_t b)
 static uint64_t frozen_bytes(const struct store *s)
 {
     return s->frozen == NULL ? 0 : memtable_bytes(s->frozen);
+}
+
+static uint64_t held_bytes(const struct store *s)
+{
+    return memtable_bytes(s->active) + frozen_bytes(s);
 }
 
 uint64_t budget_table_bytes(const struct store *s, uint64_t incoming_bytes)
@@ -119,10 +125,26 @@ void budget_measure(struct store *s)
     s->budget.state_bytes = s->o.checkpoint->ops->bytes_used(s->view);
 }
 
+/* A checkpoint that finds no room on the disk may succeed only after a deletion, and that lies behind the entries which
+ * wait for the checkpoint. So apply goes on beyond the budget. It does so slowly, because room may come by other means.
+ * Writes that add data are refused meanwhile, so only those that are committed already take memory. */
+static void overdraft_step(struct store *s, uint64_t now_ns)
+{
+    struct budget *b = &s->budget;
+    if (s->fold_shortage != KV_NO_SPACE && s->fold_shortage != KV_MAP_FULL) {
+        b->overdraft_bytes = 0;
+    } else if (now_ns >= b->overdraft_ns) {
+        b->overdraft_bytes = held_bytes(s) + smaller(s->o.memtable_bytes_max, TABLE_BYTES_MIN);
+        b->overdraft_ns = now_ns + OVERDRAFT_NS;
+        s->stats.overdraft_bytes_max = larger(s->stats.overdraft_bytes_max, b->overdraft_bytes);
+    }
+}
+
 void budget_step(struct store *s)
 {
     struct budget *b = &s->budget;
     uint64_t now_ns = store_now(s);
+    overdraft_step(s, now_ns);
     if (s->fold != NULL) allowance_grow(s, now_ns);
     bool is_busy = b->window_bytes >= IDLE_BYTES;
     if (!is_busy && now_ns - b->window_ns < IDLE_NS) return;
@@ -138,11 +160,17 @@ bool store_is_behind(const struct store *s)
 
 uint32_t store_pressure(const struct store *s)
 {
-    return (uint32_t)smaller((memtable_bytes(s->active) + frozen_bytes(s)) * 100 / s->o.memtable_bytes_max, UINT32_MAX);
+    return (uint32_t)smaller(held_bytes(s) * 100 / s->o.memtable_bytes_max, UINT32_MAX);
 }
 
 bool store_is_overrun(const struct store *s)
 {
     uint64_t max = s->o.memtable_bytes_max;
-    return memtable_bytes(s->active) + frozen_bytes(s) > max + smaller(3 * max, larger(max / 4, TABLE_BYTES_MIN));
+    return held_bytes(s) > max + smaller(3 * max, larger(max / 4, TABLE_BYTES_MIN));
+}
+
+bool store_apply_must_wait(const struct store *s)
+{
+    bool is_full = memtable_bytes(s->active) > s->o.memtable_bytes_max || store_is_overrun(s);
+    return is_full && held_bytes(s) >= s->budget.overdraft_bytes;
 }

@@ -84,6 +84,7 @@ struct budget {                    /* store_budget.c */
     uint64_t deleted_bytes;        /* since the last cut */
     uint64_t allowance;            /* during a checkpoint: bytes that the active memtable may have by now */
     uint64_t cut_ns, paced_ns, deferred_until_ns;
+    uint64_t overdraft_bytes, overdraft_ns; /* while checkpoints fail: what apply may fill; when that rises next */
     uint64_t window_ns, window_bytes; /* applied since then */
     bool is_idle;
 };

@@ -118,6 +118,8 @@ bool reach_check(struct cluster *c, const struct descriptor *d, char *why, size_
 bool owners_tile(const struct cluster *c, char *why, size_t why_size); /* of a cluster at rest */
 /* The descriptor of a group that most was done to, of all that are open anywhere; NULL: none is. */
 const struct descriptor *descriptor_newest(const struct cluster *c, uint32_t group);
+/* cluster_memory.c */
+bool memory_check(const struct desk *n, char *why, size_t why_size);
 /* cluster_promises.c */
 bool promises_check(struct cluster *c, const struct desk *n, const struct group *g, char *why, size_t why_size);
 

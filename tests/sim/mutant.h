@@ -22,6 +22,7 @@
     X(ap_missed_ignored, "an AP owner that was cut off does not ask for the writes it missed")                         \
     X(ap_purge_unconfirmed, "a tombstone is purged while older copies of its row may exist")                           \
     X(ap_read_one_short, "an AP read returns after R - 1 answers")                                                     \
+    X(apply_ignores_budget, "apply and replay go on although the memtables are full")                                  \
     X(append_not_synced, "the log is written and not synced before it is acknowledged")                                \
     X(bounded_unconfirmed, "a follower that has lost its leader goes on answering bounded reads")                      \
     X(checkpoint_ahead_of_log, "a checkpoint does not wait until its entries are durable in the log")                  \

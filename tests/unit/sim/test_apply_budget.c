@@ -1,0 +1,142 @@
+#include <sodium.h>
+#include <stdio.h>
+
+#include "server/cluster/map.h"
+#include "server/request/request.h"
+#include "tests/sim/cluster_impl.h"
+#include "tests/unit/unit.h"
+
+/* A pipeline of small entries that write 40 times the memtable's budget. memory_check() judges every step. */
+enum { KEYS = 100, MEMTABLE_BYTES = 256 << 10 };
+static struct cluster *cluster;
+static struct sim *sim;
+static uint32_t nodes, succeeded;
+
+static void tune(void *context, struct config *c)
+{
+    (void)context;
+    c->storage_memtable = MEMTABLE_BYTES;
+}
+
+static void on_answer(struct request *r, const struct kv_reply *reply)
+{
+    (void)r;
+    succeeded += reply->err == KV_OK && kv_slice_eq(reply->value, kv_str(r->owner));
+}
+
+static void run(uint64_t ms)
+{
+    char why[256];
+    for (uint64_t end = sim_now_ns(sim) + KV_MS(ms); sim_now_ns(sim) < end && sim_step(sim);)
+        for (uint32_t node = 1; node <= nodes; node++)
+            if (!memory_check(desk_of(cluster, node), why, sizeof why)) ck_abort_msg("%s", why);
+}
+
+static void send_to_all_keys(enum kv_op op, uint32_t arg_count, const char *expected)
+{
+    for (uint32_t i = 0; i < KEYS; i++) {
+        char key[32];
+        (void)snprintf(key, sizeof key, "{bits}%u", i);
+        struct kv_slice args[] = {kv_str(key), kv_str("800000"), kv_str("1")};
+        struct request *r = request_make(cluster_worker(cluster, 1));
+        ck_assert_ptr_nonnull(r);
+        r->body = (struct kv_request){.op = op, .args = args, .arg_count = arg_count, .deadline_ms = 20000};
+        r->done = on_answer;
+        r->owner = (void *)(uintptr_t)expected;
+        request_start(r);
+    }
+}
+
+static void begin(uint32_t count)
+{
+    nodes = count;
+    succeeded = 0;
+    sim = sim_create(&(struct sim_options){
+        .seed = 1, .wall_start_ms = 1767225600000, .net = {.delay_min_ns = 100000, .delay_max_ns = 300000}});
+    cluster = cluster_create(&(struct cluster_options){
+        .sim = sim, .nodes = nodes, .seed = 1, .tune = tune, .sync_min_ns = 100000, .sync_max_ns = 200000});
+    for (uint32_t node = 1; node <= nodes; node++) ck_assert(cluster_start(cluster, node));
+    run(6000);
+}
+
+static void end(void)
+{
+    char why[256];
+    ck_assert_msg(cluster_settled(cluster, why, sizeof why), "%s", why);
+    ck_assert_msg(cluster_same_rows(cluster, why, sizeof why), "%s", why);
+    cluster_destroy(cluster);
+    sim_destroy(sim);
+}
+
+START_TEST(leaders_and_followers_wait_for_checkpoints)
+{
+    begin(_i == 0 ? 1 : 3);
+    send_to_all_keys(KV_OP_SETBIT, 3, ":0\r\n");
+    run(3000);
+    ck_assert_uint_eq(succeeded, KEYS);
+    end();
+}
+END_TEST
+
+START_TEST(replay_waits_for_checkpoints)
+{
+    begin(_i == 0 ? 1 : 3);
+    for (uint32_t node = 1; node <= nodes; node++) disk_sim_hang(cluster_disk(cluster, node), false, true);
+    send_to_all_keys(KV_OP_SETBIT, 3, ":0\r\n");
+    run(500);
+    ck_assert_uint_lt(succeeded, KEYS);
+    for (uint32_t node = 1; node <= nodes; node++) cluster_crash(cluster, node, SIM_KILL);
+    for (uint32_t node = 1; node <= nodes; node++) {
+        disk_sim_hang(cluster_disk(cluster, node), false, false);
+        ck_assert(cluster_start(cluster, node));
+    }
+    run(6000);
+    succeeded = 0;
+    send_to_all_keys(KV_OP_GETBIT, 2, ":1\r\n");
+    run(1000);
+    ck_assert_uint_eq(succeeded, KEYS);
+    end();
+}
+END_TEST
+
+static enum kv_err refuse_commit(struct checkpoint *c)
+{
+    (void)c;
+    return KV_NO_SPACE;
+}
+
+/* The deletions are committed behind entries that do not fit, and no checkpoint succeeds. */
+START_TEST(deletions_are_applied_on_a_full_disk)
+{
+    begin(1);
+    struct checkpoint *c = desk_of(cluster, 1)->checkpoint;
+    const struct checkpoint_ops *sound = c->ops;
+    struct checkpoint_ops full = *sound;
+    full.commit = refuse_commit;
+    c->ops = &full;
+    const struct group *g = group_of(map_slot(cluster_worker(cluster, 1), kv_slot(kv_str("bits"))));
+    uint64_t before = g->applied;
+    send_to_all_keys(KV_OP_SETBIT, 3, ":0\r\n");
+    send_to_all_keys(KV_OP_DEL, 1, ":1\r\n");
+    run(1000);
+    ck_assert_uint_lt(g->applied, before + KEYS / 2);
+    run(45000);
+    ck_assert_uint_ge(g->applied, before + UINT64_C(2) * KEYS);
+    c->ops = sound;
+    run(3000);
+    end();
+}
+END_TEST
+
+int main(void)
+{
+    if (sodium_init() < 0) return 1;
+    Suite *suite = suite_create("apply_budget");
+    TCase *c = tcase_create("apply_budget");
+    tcase_add_loop_test(c, leaders_and_followers_wait_for_checkpoints, 0, 2);
+    tcase_add_loop_test(c, replay_waits_for_checkpoints, 0, 2);
+    tcase_add_test(c, deletions_are_applied_on_a_full_disk);
+    tcase_set_timeout(c, 60);
+    suite_add_tcase(suite, c);
+    return unit_finish(suite);
+}
