@@ -77,7 +77,7 @@ START_TEST(what_is_collected_can_expire)
     for (uint32_t late = 0; late < 1u << WRITES; late++) {
         begin_tuned(1, 1, NULL);
         struct worker *w = cluster_worker(cluster, 1);
-        char expected[16] = "", value[WRITES + 1] = "";
+        char expected[24] = "", value[WRITES + 1] = "";
         uint32_t expired = 0, size = 0;
         for (uint32_t i = 0; i < WRITES; i++) ask(1, KV_OP_APPEND, "k", texts[i], NULL);
         uint64_t place = 0;

@@ -78,7 +78,7 @@ END_TEST
 static void set_some(uint32_t count) /* in all partitions */
 {
     for (uint32_t i = 0; i < count; i++) {
-        char key[8];
+        char key[16];
         snprintf(key, sizeof key, "k%u", i);
         ask(1, KV_OP_SET, key, "1", NULL);
     }
