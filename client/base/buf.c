@@ -75,7 +75,7 @@ uint8_t *kv_buf_reserve_slowly(struct kv_buf *b, size_t size)
     if (b->failed) return NULL;
     bool fits = size <= SIZE_MAX - b->size && (b->size_max == 0 || b->size + size <= b->size_max);
     if (!fits) {
-        b->failed = true;
+        b->failed = b->is_over_limit = true;
         return NULL;
     }
     if (b->data == NULL || size > b->capacity - b->start - b->size) {

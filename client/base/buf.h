@@ -14,6 +14,7 @@ struct kv_buf {
     size_t capacity; /* bytes allocated */
     size_t size_max; /* bytes of content allowed; 0 = no limit */
     bool failed;
+    bool is_over_limit; /* it failed at size_max, and not for lack of memory */
 };
 
 void kv_buf_init(struct kv_buf *b, size_t size_max);
@@ -36,7 +37,7 @@ static inline void kv_buf_clear(struct kv_buf *b) /* keeps memory, clears `faile
 {
     b->start = 0;
     b->size = 0;
-    b->failed = false;
+    b->failed = b->is_over_limit = false;
 }
 
 static inline uint8_t *kv_buf_reserve(struct kv_buf *b, size_t size) /* room for `size` bytes, NULL if failed */

@@ -4,10 +4,11 @@
 
 #include "client/base/endian.h"
 #include "client/base/hash.h"
+#include "client/base/mutant.h"
 
 /* The value of an element row is its checksum (row_seal()), then the name that its key had to shorten, if any, behind
  * a 32-bit size, then the payload. */
-enum { NAME_SIZE_BYTES = 4, WORD_BYTES = 8 };
+enum { NAME_SIZE_BYTES = ELEMENT_NAME_SIZE_BYTES, WORD_BYTES = 8 };
 
 struct written_row {
     struct written_row *chain;
@@ -39,6 +40,11 @@ static bool reply_fits(struct exec *x)
     if (!x->is_write || x->reply->size - x->reply_start <= server_limits.command_reply_bytes) return true;
     return exec_refuse(x, KV_TOO_BIG, "ERR command returns more than %s (applied: no)",
                        limit_text(server_limits.command_reply_bytes).text);
+}
+
+bool collection_may_reply(struct exec *x)
+{
+    return exec_is_running(x) && (x->reply->size_max != 0 || reply_fits(x));
 }
 
 bool collection_work(struct exec *x)
@@ -112,11 +118,12 @@ static struct kv_slice prefix_of(struct collection *c)
     return kv_slice(c->prefix, c->prefix_size);
 }
 
-static bool is_cut_by(struct collection *c, struct kv_slice boundary)
+static bool is_cut(const struct collection *c)
 {
-    struct element_key anchor;
-    return element_boundary_cuts(c->x->rule->kind, boundary, &anchor) &&
-           memcmp(anchor.bytes, prefix_of(c).data, anchor.size) == 0;
+    const struct exec *x = c->x;
+    struct kv_slice key = kv_key_slice(&c->entry.key);
+    if (x->rule->kind == KV_KEY_HASH) return false;
+    return x->is_cut != NULL ? x->is_cut(x, key) : element_range_cuts(x->rule->kind, x->range, key);
 }
 
 /* Called before each change; the first deletes the elements of an expired or replaced collection. */
@@ -128,11 +135,7 @@ static bool begin_write(struct collection *c)
                     limit_text(server_limits.command_write_bytes).text);
     if (!exec_is_running(x)) return false;
     if (c->is_writable) return true;
-    if (x->rule->kind != KV_KEY_HASH && (is_cut_by(c, x->range.from) || is_cut_by(c, x->range.to)))
-        return exec_refuse(x, KV_BAD_ARGUMENT,
-                           "ERR a partition boundary shares its first %d bytes with this key, so it cannot hold a "
-                           "collection; next: kvctl keyspace merge (applied: no)",
-                           ELEMENT_ANCHOR_BYTES);
+    if (is_cut(c)) return exec_refuse_boundary(x);
     if (!c->exists && c->entry.stored && c->entry.value.type != VALUE_STRING) exec_delete_elements(x, &c->entry.key);
     c->is_writable = c->is_changed = true;
     return true;
@@ -232,6 +235,14 @@ static bool unseal(struct exec *x, const struct store_row *row, struct kv_slice 
     return false;
 }
 
+/* Whatever decodes a row relies on this check. */
+static bool check_shape(struct collection *c, struct kv_slice key, struct kv_slice value)
+{
+    struct kv_slice suffix = kv_slice(key.data + c->prefix_size, key.size - c->prefix_size);
+    if (element_is_well_formed(c->type, suffix, value) || MUTANT(fetch_unversioned)) return true;
+    return exec_refuse(c->x, KV_WRONG_TYPE, "ERR an element of this collection is not of its type%s", applied_no(c->x));
+}
+
 static struct kv_slice take_long_name(struct kv_slice *payload)
 {
     assert(payload->size >= NAME_SIZE_BYTES && le32_get(payload->data) <= payload->size - NAME_SIZE_BYTES);
@@ -252,16 +263,17 @@ bool element_get(struct collection *c, const struct element_key *key, struct kv_
     struct store_row row = {.class = STORE_ELEMENTS, .key = element_key_slice(key)};
     struct kv_slice found;
     if (!collection_work(c->x) || !find_row(c, &row) || !unseal(c->x, &row, &found)) return false;
+    if (payload == NULL) return true;
+    if (!check_shape(c, row.key, found)) return false;
     if (key->long_name.size > 0) (void)take_long_name(&found);
-    if (payload != NULL) *payload = found;
+    *payload = found;
     return true;
 }
 
-/* No sign of damage: a transaction that has passed its limits finds no rows any more. */
+/* No sign of damage: a coordinator finds no row that it has not fetched yet. */
 bool element_missing(struct collection *c)
 {
-    if (!exec_is_running(c->x)) return false;
-    return exec_refuse(c->x, KV_NOT_FOUND, "ERR an element of this collection is missing%s", applied_no(c->x));
+    return exec_is_running(c->x) && exec_refuse_missing(c->x);
 }
 
 static uint8_t *append(uint8_t *to, struct kv_slice bytes)
@@ -298,7 +310,7 @@ void element_delete_range(struct collection *c, const struct element_key *from, 
 {
     struct store_op op = {.kind = STORE_DELETE_RANGE, .row.class = STORE_ELEMENTS};
     op.range = (struct kv_range){element_key_slice(from), element_key_slice(to)};
-    if (begin_write(c)) exec_emit(c->x, &op);
+    if (begin_write(c) && kv_slice_cmp(op.range.from, op.range.to) < 0) exec_emit(c->x, &op);
 }
 
 /* ---- cursors ---- */
@@ -312,6 +324,7 @@ void element_cursor_open(struct element_cursor *cursor, struct collection *c, co
     cursor->c = c;
     cursor->is_descending = is_descending;
     cursor->has_more = c->exists;
+    cursor->is_opaque = false;
     cursor->expected = expected;
     cursor->row_count = cursor->row_next = 0;
 }
@@ -328,14 +341,13 @@ static bool fetch_page(struct element_cursor *cursor)
     if (cursor->expected > 0 && cursor->expected < page.rows_max) page.rows_max = (uint32_t)cursor->expected;
     if (!cursor->has_more || kv_slice_cmp(page.range.from, page.range.to) >= 0) return false;
     if (x->state->get_page == NULL) return exec_refuse(x, KV_BAD_ARGUMENT, "ERR elements cannot be listed here");
-    x->failed = x->state->get_page(x->state, &page);
-    if (x->failed != KV_OK || page.row_count == 0) return cursor->has_more = false;
+    if (!exec_found(x, x->state->get_page(x->state, &page)) || page.row_count == 0) return cursor->has_more = false;
     cursor->has_more = page.row_count == page.rows_max;
     if (cursor->expected > 0) cursor->expected -= page.row_count;
     cursor->row_count = page.row_count;
     cursor->row_next = 0;
     element_key_set(cursor->is_descending ? &cursor->to : &cursor->from, page.rows[page.row_count - 1].key);
-    if (!cursor->is_descending) element_key_add_u8(&cursor->from, 0);
+    if (!cursor->is_descending) element_key_advance(&cursor->from);
     return true;
 }
 
@@ -345,8 +357,10 @@ bool element_next(struct element_cursor *cursor, struct element *out)
     if (!collection_work(c->x) || (cursor->row_next == cursor->row_count && !fetch_page(cursor))) return false;
     const struct store_row *row = &cursor->rows[cursor->row_next++];
     size_t skipped = c->prefix_size + 1u;
+    if (!unseal(c->x, row, &out->payload)) return false;
+    if ((!cursor->is_opaque || row->key.size < skipped) && !check_shape(c, row->key, out->payload)) return false;
     out->subkey = kv_slice(row->key.data + skipped, row->key.size - skipped);
-    return unseal(c->x, row, &out->payload);
+    return true;
 }
 
 /* ---- whole collections ---- */
@@ -359,6 +373,7 @@ static void open_all_rows(struct exec *x, const struct exec_entry *e, struct col
     init(c, x, e->value.type, true);
     element_key_set(&prefix, prefix_of(c));
     element_cursor_open(cursor, c, &prefix, false, 0);
+    cursor->is_opaque = true;
 }
 
 bool collection_copy(struct exec *x, const struct exec_entry *from, const struct kv_key *to)

@@ -1,6 +1,7 @@
 #ifndef SERVER_COLLECTION_H
 #define SERVER_COLLECTION_H
 #include "server/commands/element_key.h"
+#include "server/commands/element_shape.h"
 #include "server/commands/exec_impl.h"
 
 /* A collection is a head and one row for each element. The head is the key's DATA row, so it has the type, the version
@@ -78,6 +79,9 @@ void *collection_alloc(struct exec *x, size_t count, size_t size);
 /* Counts one step against server_limits.command_rows. False: the command is to stop. */
 bool collection_work(struct exec *x);
 
+/* Whether a command may go on building its reply, which for a write is bounded before it takes the node's memory. */
+bool collection_may_reply(struct exec *x);
+
 /* ---- elements ---- */
 
 /* Begins the key of an element: prefix and tag. */
@@ -108,6 +112,7 @@ struct element_cursor {
     /* private */
     struct collection *c;
     bool is_descending, has_more;
+    bool is_opaque; /* its rows are not decoded */
     uint64_t expected;
     uint32_t row_count, row_next;
     struct store_row rows[ELEMENT_PAGE_ROWS];

@@ -94,6 +94,12 @@ void element_key_successor(struct element_key *k)
     k->bytes[k->size - 1]++;
 }
 
+void element_key_advance(struct element_key *k)
+{
+    if (k->size < sizeof k->bytes) element_key_add_u8(k, 0);
+    else element_key_successor(k);
+}
+
 struct kv_slice element_safe_boundary(enum kv_key_kind kind, struct kv_slice encoded_key)
 {
     size_t size = encoded_key.size < anchor_size(kind) ? encoded_key.size : anchor_size(kind);
@@ -106,4 +112,16 @@ bool element_boundary_cuts(enum kv_key_kind kind, struct kv_slice boundary, stru
     if (element_safe_boundary(kind, boundary).size == boundary.size) return false;
     set_anchor(anchor, kind, boundary);
     return true;
+}
+
+bool element_range_cuts(enum kv_key_kind kind, struct kv_range range, struct kv_slice encoded_key)
+{
+    const struct kv_slice bounds[] = {range.from, range.to};
+    for (size_t i = 0; i < sizeof bounds / sizeof bounds[0] && kind != KV_KEY_HASH; i++) {
+        struct element_key cut, own;
+        if (!element_boundary_cuts(kind, bounds[i], &cut)) continue;
+        set_anchor(&own, kind, encoded_key);
+        if (kv_slice_eq(element_key_slice(&cut), element_key_slice(&own))) return true;
+    }
+    return false;
 }

@@ -40,9 +40,13 @@ void element_key_add_u64(struct element_key *k, uint64_t number);
 void element_key_add_name(struct element_key *k, struct kv_slice name); /* the last part of a key */
 /* Makes it the least key above all that begin with it. */
 void element_key_successor(struct element_key *k);
+/* Makes it the least key above it. */
+void element_key_advance(struct element_key *k);
 
 /* The longest start of an encoded key that, as a boundary, separates no elements from their key. */
 struct kv_slice element_safe_boundary(enum kv_key_kind kind, struct kv_slice encoded_key);
 /* Whether the boundary can separate elements from their key; if so, all such elements begin with *anchor. */
 bool element_boundary_cuts(enum kv_key_kind kind, struct kv_slice boundary, struct element_key *anchor);
+/* Whether a bound of the partition's range cuts the anchor of this key, which then cannot hold a collection. */
+bool element_range_cuts(enum kv_key_kind kind, struct kv_range range, struct kv_slice encoded_key);
 #endif

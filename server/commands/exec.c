@@ -66,6 +66,14 @@ static void begin(struct exec *x)
     x->reply_start = x->reply->size;
 }
 
+/* A reply that is not whole must not go with changes. */
+static void check_reply(struct exec *x)
+{
+    if (!x->reply->failed || x->failed != KV_OK) return;
+    if (x->reply->is_over_limit) x->op_count = x->born_count = 0;
+    else if (x->is_write) x->failed = KV_IO;
+}
+
 /* Keeps (1): a command may well go on replying after it was refused. */
 static void finish(struct exec *x)
 {
@@ -92,6 +100,7 @@ enum kv_err exec_run(struct exec *x, enum kv_op op, const struct kv_slice *args,
     x->probing = false;
     x->is_write = kv_op_info((uint32_t)op)->kind == KV_OP_KIND_W;
     run(x, op, args, arg_count);
+    check_reply(x);
     finish(x);
     exec_seal(x);
     return x->failed;
@@ -117,11 +126,16 @@ struct exec exec_nested(const struct exec *x)
     return nested;
 }
 
-bool exec_get_row(struct exec *x, struct store_row *row)
+bool exec_found(struct exec *x, enum kv_err err)
 {
-    enum kv_err err = x->state->get_row(x->state, row);
+    if (err == EXEC_EXHAUSTED) return exec_refuse(x, KV_TOO_BIG, "ERR work limit exceeded (applied: no)");
     if (err != KV_OK && err != KV_NOT_FOUND) x->failed = err;
     return err == KV_OK;
+}
+
+bool exec_get_row(struct exec *x, struct store_row *row)
+{
+    return exec_found(x, x->state->get_row(x->state, row));
 }
 
 enum kv_err exec_check(enum kv_op op, const struct kv_slice *args, uint32_t arg_count,
@@ -232,10 +246,7 @@ bool exec_load(struct exec *x, struct kv_slice user_key, struct exec_entry *e)
         x->expire_ms = 0;
         return true;
     }
-    if (err != KV_OK) {
-        x->failed = err;
-        return false;
-    }
+    if (!exec_found(x, err)) return false;
     if (e->value.type == VALUE_STRING) x->plain_key = &e->key;
     e->is_placeholder = (e->value.flags & VALUE_FLAG_PLACEHOLDER) != 0;
     e->stored = !e->is_placeholder;
@@ -279,10 +290,21 @@ void exec_emit(struct exec *x, const struct store_op *op)
     else x->ops[x->op_count++] = *op;
 }
 
+/* A restore may write a collection whose key a boundary cuts, but no command may write into another partition. */
+static bool is_stray_element(const struct exec *x, enum store_class class, struct kv_slice key)
+{
+    return class == STORE_ELEMENTS && x->rule->kind != KV_KEY_HASH && x->feature >= 3 && !kv_range_has(x->range, key);
+}
+
 uint8_t *exec_add_change(struct exec *x, enum store_op_kind kind, enum store_class class, struct kv_slice key,
                          size_t size)
 {
     if (x->failed != KV_OK || x->refused != KV_OK || x->probing) return NULL;
+    if (is_stray_element(x, class, key)) {
+        exec_refuse_boundary(x);
+        exec_outcome(x, KV_BAD_ARGUMENT);
+        return NULL;
+    }
     if (x->op_count == x->op_capacity && !ops_grow(x)) return NULL;
     uint8_t *room = kv_buf_reserve(x->rows, key.size + size);
     if (room == NULL) {
@@ -315,9 +337,7 @@ static void drop_collection(struct exec *x, const struct kv_key *key)
     if (x->plain_key == key || x->feature < 2 || x->probing || x->refused != KV_OK || x->failed != KV_OK) return;
     if (x->state->may_have_elements != NULL && !x->state->may_have_elements(x->state)) return;
     struct kv_slice row;
-    enum kv_err err = x->state->get(x->state, kv_key_slice(key), &row);
-    if (err != KV_OK && err != KV_NOT_FOUND) x->failed = err;
-    if (err != KV_OK || row.size < VALUE_HEADER_BYTES) return;
+    if (!exec_found(x, x->state->get(x->state, kv_key_slice(key), &row)) || row.size < VALUE_HEADER_BYTES) return;
     struct value old;
     value_peek(row, &old);
     if (old.type != VALUE_STRING) exec_delete_elements(x, key);
@@ -432,6 +452,20 @@ bool exec_refuse_integer(struct exec *x)
 bool exec_refuse_type(struct exec *x)
 {
     return exec_refuse(x, KV_WRONG_TYPE, "WRONGTYPE Operation against a key holding the wrong kind of value");
+}
+
+bool exec_refuse_boundary(struct exec *x)
+{
+    return exec_refuse(x, KV_BAD_ARGUMENT,
+                       "ERR a partition boundary shares its first %d bytes with this key, so it cannot hold a "
+                       "collection; next: kvctl keyspace merge (applied: no)",
+                       ELEMENT_ANCHOR_BYTES);
+}
+
+bool exec_refuse_missing(struct exec *x)
+{
+    return exec_refuse(x, KV_NOT_FOUND, "ERR an element of this collection is missing%s",
+                       x->is_write ? " (applied: no)" : "");
 }
 
 bool exec_refuse_arity(struct exec *x, const char *command)

@@ -14,7 +14,15 @@
  * apply on every replica with the entry's stamp as clock, so the same entry gives the
  * same bytes everywhere; it runs a read on whoever serves it.
  *
- * Nothing here knows sockets, groups or time. Limits come from the descriptor. */
+ * Nothing here knows sockets, groups or time. Limits come from the descriptor and from core/limits.h.
+ *
+ * A command can end early in two ways, and both discard all its changes:
+ * - A refusal depends only on the arguments and the state, so every replica makes it. It becomes the reply.
+ * - A fault is local: I/O, memory, corruption. exec_run() returns it, and the reply must not be used. */
+
+/* From a state: its reader has used up a limit. The command is refused. Any other error but KV_NOT_FOUND is a fault. */
+#define EXEC_EXHAUSTED KV_TOO_BIG
+
 struct exec_page { /* the first live rows of STORE_ELEMENTS in a range */
     struct kv_range range; /* neither bound is empty */
     bool is_descending;
@@ -59,6 +67,9 @@ struct exec {
     uint64_t seed;                  /* of random choices, which advance it; the same on every replica for a write */
     uint64_t dedup_retention_ms;
     const struct deletions *deletions; /* TXREAD only */
+    /* A coordinator has no range. It says whether a boundary of the key's partition cuts the key (element_key.h). */
+    bool (*is_cut)(const struct exec *x, struct kv_slice key);
+    const void *is_cut_context;
     bool reaches_all_keys;             /* the state is a coordinator's, and not one partition's */
     /* out */
     struct store_op *ops; /* writes: changes in order; points into memory owned by this struct */
@@ -74,7 +85,7 @@ struct exec {
     struct exec_long_key *long_keys; /* private: those this run has encoded, newest first */
     const struct kv_key *plain_key; /* private: the key loaded last, if it holds no collection; by address */
     bool needs_clock;              /* a read met a deadline past clock_ms but not past wall_ms */
-    enum kv_err failed;            /* private: what the state, or memory, refused */
+    enum kv_err failed;            /* private: the fault */
     enum kv_err refused;           /* private: why the command was refused: BAD_ARGUMENT, TOO_BIG, WRONG_TYPE */
     size_t reply_start, reply_end; /* private: where the reply begins; where a refusal ends */
     bool probing;                  /* private: exec_check() runs the command up to its first read */
@@ -88,7 +99,9 @@ void exec_free(struct exec *x);
  * failure of the state only (KV_CORRUPT, KV_IO; KV_IO also when memory ran out, since a
  * replica that skips a write for want of memory would diverge); what the caller did wrong
  * is in the reply (a Redis error) and, for KV* operations, in x->err too. Writes with an
- * error reply change nothing. `ops` point into `rows` and stay valid until it is changed. */
+ * error reply change nothing. Nor does a command whose reply passes the buffer's size_max: the
+ * caller sees that in reply->is_over_limit, and replaces the reply. A read that runs out of
+ * memory for its reply only leaves reply->failed. `ops` point into `rows` and stay valid until it is changed. */
 enum kv_err exec_run(struct exec *x, enum kv_op op, const struct kv_slice *args, uint32_t arg_count);
 
 static inline uint64_t exec_seed_of_entry(uint64_t index, uint64_t stamp_ms)
@@ -98,7 +111,9 @@ static inline uint64_t exec_seed_of_entry(uint64_t index, uint64_t stamp_ms)
 
 /* A fresh struct with the inputs of `x`, to run commands from inside one. Give it `reply` and `rows` of its own. */
 struct exec exec_nested(const struct exec *x);
-/* Reads a row of any class. False: there is none, or x->failed is set. */
+/* Takes what a function of the state returned. True: KV_OK. An error but KV_NOT_FOUND becomes a refusal or a fault. */
+bool exec_found(struct exec *x, enum kv_err err);
+/* Reads a row of any class. False: there is none, or the command has ended. */
 bool exec_get_row(struct exec *x, struct store_row *row);
 /* Adds a copy of a change of any class to x->ops. Outside exec_run(), call exec_seal() before using the ops. */
 void exec_emit(struct exec *x, const struct store_op *op);

@@ -2,6 +2,7 @@
 
 #include <math.h>
 
+#include "client/base/mutant.h"
 #include "server/commands/collection_args.h"
 
 const char *blocking_timeout_parse(struct kv_slice text, uint64_t *ms)
@@ -60,9 +61,13 @@ static void pop_zset(struct exec *x, const struct kv_slice *key, exec_command *p
     size_t at = x->reply->size;
     if (key == NULL) return;
     pop(x, key, 1);
-    if (!exec_is_running(x) || x->reply->failed) return;
+    if (!exec_is_running(x)) return;
     uint8_t *header = x->reply->data + x->reply->start + at;
-    assert(memcmp(header, pair, sizeof pair - 1) == 0);
+    if (memcmp(header, pair, sizeof pair - 1) != 0) { /* the head promises a member that no row holds */
+        assert(!MUTANT(work_limit_hides_rows));
+        exec_refuse_missing(x);
+        return;
+    }
     header[1] = '3';
     resp_insert_bulk(x->reply, at + sizeof pair - 1, *key);
 }

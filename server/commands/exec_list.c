@@ -3,7 +3,7 @@
 #include "server/commands/collection_args.h"
 #include "server/commands/list.h"
 
-enum { TAG_POSITION = 'l', SINGLE_DELETES_MAX = 64 }; /* more rows are deleted as a range */
+enum { SINGLE_DELETES_MAX = 64 }; /* more rows are deleted as a range */
 
 /* The index may be -1 or the count: the positions next to the ends. */
 static void key_at(struct collection *c, uint64_t index, struct element_key *out)

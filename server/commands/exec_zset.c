@@ -228,7 +228,7 @@ void exec_zmpop(struct exec *x, const struct kv_slice *a, uint32_t n)
         resp_put_array(x->reply, 2);
         resp_put_bulk(x->reply, a[i]);
         resp_put_array(x->reply, popped.count);
-        for (size_t k = 0; k < popped.count && exec_is_running(x); k++) reply_flat(x, popped.at[k]);
+        for (size_t k = 0; k < popped.count && collection_may_reply(x); k++) reply_flat(x, popped.at[k]);
         collection_save(&c);
         return;
     }

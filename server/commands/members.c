@@ -9,7 +9,6 @@
 #include "server/commands/collection_args.h"
 
 enum {
-    TAG_MEMBER = 'm',
     HASH_BYTES = 4,
     /* Redis's defaults for its compact encodings. */
     COMPACT_COUNT_MAX = 512,

@@ -19,10 +19,15 @@ struct overlay {
     struct overlay_change *first, *last;
     size_t size_bytes;                    /* of the changes in the list */
     uint64_t touched_bytes;               /* of all rows read and written so far: a measure of work */
-    uint64_t touched_bytes_max;           /* beyond it reads find nothing, so that work ends soon; 0: no limit */
+    uint64_t touched_bytes_max;           /* beyond it reads return EXEC_EXHAUSTED; 0: no limit */
     uint64_t random;                      /* shapes its trees; seed it where clients choose the keys */
     struct overlay_change *rows, *ranges; /* private */
 };
+
+static inline bool overlay_is_exhausted(const struct overlay *o)
+{
+    return o->touched_bytes_max != 0 && o->touched_bytes > o->touched_bytes_max;
+}
 
 void overlay_init(struct overlay *o, struct exec_state *base);
 void overlay_clear(struct overlay *o); /* drops all changes and frees their memory */

@@ -7,8 +7,6 @@
 #include "client/base/endian.h"
 #include "server/commands/collection_args.h"
 
-enum { TAG_ENTRY = 'e' };
-
 int stream_id_cmp(struct stream_id a, struct stream_id b)
 {
     if (a.ms != b.ms) return a.ms < b.ms ? -1 : 1;

@@ -5,16 +5,7 @@
 #include "client/base/endian.h"
 #include "server/commands/collection_args.h"
 
-enum {
-    TAG_GROUP = 'g',
-    TAG_OF_GROUP = 'G',
-    PART_CONSUMER = 'c',
-    PART_PENDING = 'p',
-    PART_OWNED = 'o',
-    WORD_BYTES = 8,
-    WORDS_MAX = 7,
-    CONSUMER_NAME_AT = WORD_BYTES + 1
-};
+enum { WORD_BYTES = 8, WORDS_MAX = 7, CONSUMER_NAME_AT = WORD_BYTES + 1 };
 
 static void put_words(struct collection *c, const struct element_key *key, const uint64_t *words, size_t count,
                       struct kv_slice rest)

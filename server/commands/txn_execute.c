@@ -79,14 +79,19 @@ static void expire_early(struct txn_execution *r)
         if (v.expire_ms <= k->clock_ms || v.expire_ms > x->clock_ms) continue;
         struct kv_slice user_key = value_user_key(x->rule->kind, k->key, &v);
         if (exec_run(x, KV_OP_DEL, &user_key, 1) == KV_OK) keep_changes(r);
+        kv_buf_clear(x->reply);
     }
-    kv_buf_clear(x->reply);
 }
 
-static bool condition_holds(struct exec *x, const struct kv_txn_condition *c)
+static bool condition_holds(struct exec *x, const struct overlay *effects, const struct kv_txn_condition *c)
 {
     struct exec_entry e;
-    if (!exec_load(x, c->key, &e)) return false;
+    if (!exec_load(x, c->key, &e)) {
+        /* Past the work limit the transaction is refused in any case, but the conditions decide whether that is
+         * recorded under its idempotency key. Below level 3 they are judged as if the key were missing. */
+        if (x->feature >= 3 || x->failed != KV_OK || !overlay_is_exhausted(effects)) return false;
+        x->read_version = (struct kv_version){0};
+    }
     bool is_string = e.live && e.value.type == VALUE_STRING;
     int64_t number = 0;
     switch (c->test) {
@@ -107,7 +112,7 @@ static bool condition_holds(struct exec *x, const struct kv_txn_condition *c)
 static bool conditions_hold(struct txn_execution *r)
 {
     for (uint32_t i = 0; i < r->plan->body.condition_count; i++) {
-        if (condition_holds(&r->x, &r->plan->body.conditions[i])) continue;
+        if (condition_holds(&r->x, &r->result->effects, &r->plan->body.conditions[i])) continue;
         r->result->reply.err = KV_CONDITION;
         resp_put_integer(&r->result->value, i);
         return false;
@@ -115,15 +120,19 @@ static bool conditions_hold(struct txn_execution *r)
     return true;
 }
 
+/* False: the transaction is refused as a whole, or has met a fault. */
 static bool is_within_limits(struct txn_execution *r)
 {
     const struct txn_result *result = r->result;
+    if (result->value.failed && !result->value.is_over_limit) r->x.failed = KV_IO;
+    if (r->x.failed != KV_OK) return false;
+    bool is_reply_cut = result->value.is_over_limit && !MUTANT(reply_overflow_sticks);
     uint32_t limit_bytes = 0;
     const char *what = NULL;
     if (result->effects.size_bytes > server_limits.txn_write_bytes) {
         what = "writes";
         limit_bytes = server_limits.txn_write_bytes;
-    } else if (result->value.size > server_limits.txn_reply_bytes) {
+    } else if (result->value.size > server_limits.txn_reply_bytes || is_reply_cut) {
         what = "returns";
         limit_bytes = server_limits.txn_reply_bytes;
     } else if (result->effects.touched_bytes > server_limits.txn_work_bytes) {
@@ -160,7 +169,7 @@ bool txn_execution_call(struct txn_execution *r, const struct kv_txn_command *c,
         resp_put_null(reply);
     }
     x->reply = &r->result->value;
-    return x->failed == KV_OK && is_within_limits(r);
+    return is_within_limits(r);
 }
 
 const struct exec *txn_execution_context(const struct txn_execution *r)
@@ -182,7 +191,7 @@ static bool run_script(struct txn_execution *r, const struct kv_txn_command *c)
     x->expire_ms = 0;
     kv_buf_append_slice(value, kv_buf_slice(&reply));
     kv_buf_free(&reply);
-    return err == KV_OK && x->failed == KV_OK && is_within_limits(r);
+    return err == KV_OK && is_within_limits(r);
 }
 
 static bool run_command(struct txn_execution *r, const struct kv_txn_command *c)
@@ -333,8 +342,9 @@ void exec_txn(struct exec *x, const struct kv_slice *a, uint32_t n)
         (void)snprintf(plan.error, sizeof plan.error, "only a coordinator runs scripts, or SORT with patterns");
         err = KV_BAD_ARGUMENT;
     }
-    /* Its size was accepted before it was logged, so KV_TOO_BIG can only mean that this replica is out of memory. */
-    if (err == KV_BAD_ARGUMENT) exec_deny(x, err, "%s (applied: no)", plan.error);
+    /* It was decoded before it was logged, so a failure to do that now is a fault of this replica. */
+    if (err == KV_BAD_ARGUMENT || (err == KV_TOO_BIG && !plan.is_undecoded))
+        exec_deny(x, err, "%s (applied: no)", plan.error);
     else x->failed = err == KV_OK ? txn_execute(&plan, x, NULL, &result) : KV_IO;
     if (err == KV_OK && x->failed == KV_OK) {
         for (const struct overlay_change *c = result.effects.first; c != NULL; c = c->next) exec_emit(x, &c->op);

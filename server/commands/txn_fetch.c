@@ -36,15 +36,13 @@ static bool read_rows(struct exec *x, struct walk *w, struct kv_buf *out)
     struct store_row rows[PAGE_ROWS];
     for (uint32_t count = 0; wants_more(w, count, out->size);) {
         struct exec_page page = {range_of(w), w->is_descending, PAGE_ROWS, rows, 0};
-        enum kv_err err = x->state->get_page(x->state, &page);
-        if (err != KV_OK) x->failed = err;
-        if (err != KV_OK || out->failed) return false;
+        if (!exec_found(x, x->state->get_page(x->state, &page)) || out->failed) return false;
         for (uint32_t i = 0; i < page.row_count; i++, count++) {
             if (!wants_more(w, count, out->size)) return false;
             rows[i].class = STORE_ELEMENTS;
             txn_change_put(out, &(struct store_op){.kind = STORE_PUT, .row = rows[i]});
             element_key_set(w->is_descending ? &w->to : &w->from, rows[i].key);
-            if (!w->is_descending) element_key_add_u8(&w->from, 0);
+            if (!w->is_descending) element_key_advance(&w->from);
         }
         if (page.row_count < PAGE_ROWS) return true;
     }

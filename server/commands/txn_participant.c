@@ -3,6 +3,7 @@
 #include "client/wire/txn.h"
 #include "server/commands/dedup.h"
 #include "server/commands/deletions.h"
+#include "server/commands/element_key.h"
 #include "server/commands/exec_impl.h"
 #include "server/commands/txn_fetch.h"
 
@@ -119,10 +120,11 @@ static void put_records(struct exec *x, const struct txn_item *item, struct kv_b
     kv_buf_free(&memory);
 }
 
-static void answer_item(struct exec *x, struct kv_version grant, struct kv_buf *rows)
+static void answer_item(struct exec *x, struct txn_item item, struct kv_buf *rows)
 {
-    txn_item_put(x->reply, &(struct txn_item){.grant = grant, .data = kv_buf_slice(rows)});
-    if (rows->failed || (x->reply->failed && x->is_write)) x->failed = KV_IO;
+    item.data = kv_buf_slice(rows);
+    txn_item_put(x->reply, &item);
+    if (rows->failed) x->failed = KV_IO;
     if (x->reply->size - x->reply_start > server_limits.txn_read_bytes)
         exec_deny(x, KV_TOO_BIG, "transaction reads too much");
     kv_buf_clear(rows);
@@ -151,7 +153,8 @@ void exec_txlock(struct exec *x, const struct kv_slice *a, uint32_t n)
         struct value v;
         if (value_get(x, &row, &v)) put_value(x, &rows, row, v, item.needs_value);
         if (item.data.size > 0) put_records(x, &item, &rows);
-        answer_item(x, lock.grant, &rows);
+        bool is_cut = element_range_cuts(x->rule->kind, x->range, item.key);
+        answer_item(x, (struct txn_item){.grant = lock.grant, .is_cut = is_cut}, &rows);
     }
     kv_buf_free(&rows);
 }
@@ -244,6 +247,11 @@ void exec_txstatus(struct exec *x, const struct kv_slice *a, uint32_t n)
         exec_deny(x, KV_NOT_FOUND, "transaction has ended");
 }
 
+static struct kv_version token_of(const struct value *v, bool is_live)
+{
+    return (struct kv_version){v->version_epoch, 2 * v->version_index + is_live};
+}
+
 void exec_txread(struct exec *x, const struct kv_slice *a, uint32_t n)
 {
     (void)n;
@@ -254,32 +262,41 @@ void exec_txread(struct exec *x, const struct kv_slice *a, uint32_t n)
         struct store_row row = {.class = STORE_DATA, .key = item.key};
         struct value v;
         if (!value_get(x, &row, &v)) {
-            answer_item(x, (struct kv_version){0, deletions_token(x->deletions, item.key)}, &rows);
+            answer_item(x, (struct txn_item){.grant = {0, deletions_token(x->deletions, item.key)}}, &rows);
             continue;
         }
         bool is_live = v.expire_ms == 0 || v.expire_ms > x->clock_ms;
         if (v.expire_ms > x->clock_ms && v.expire_ms <= x->wall_ms) x->needs_clock = true; /* R14 */
         if (is_live && (p.step.flags & TXN_STEP_NO_ROWS) == 0) put_value(x, &rows, row, v, item.needs_value);
-        answer_item(x, (struct kv_version){v.version_epoch, 2 * v.version_index + is_live}, &rows);
+        answer_item(x, (struct txn_item){.grant = token_of(&v, is_live)}, &rows);
     }
     kv_buf_free(&rows);
+}
+
+/* Whether the key's elements still go with the head that the coordinator has. Every change rewrites the head. */
+static bool check_unchanged(struct participant *p, const struct txn_item *item)
+{
+    struct txn_lock lock;
+    struct store_row row = {.class = STORE_DATA, .key = item->key};
+    struct value v;
+    if ((p->step.flags & TXN_STEP_REHEARSAL) != 0) return true;
+    if (p->step.id.grant.index != 0)
+        return lock_get_own(p, item->key, &lock) || exec_deny(p->x, KV_NOT_FOUND, "transaction was aborted");
+    if (MUTANT(fetch_unversioned)) return true;
+    return (value_get(p->x, &row, &v) && kv_version_cmp(token_of(&v, true), item->grant) == 0) ||
+           exec_deny(p->x, KV_CONFLICT, "key has changed since it was read");
 }
 
 void exec_txfetch(struct exec *x, const struct kv_slice *a, uint32_t n)
 {
     (void)n;
     struct participant p;
-    struct txn_lock lock;
     if (!begin(&p, x, a)) return;
     struct kv_buf rows = {0};
-    for (struct txn_item item; next(&p, &item);) {
+    for (struct txn_item item; next(&p, &item) && check_unchanged(&p, &item);) {
         size_t used = x->reply->size - x->reply_start, bytes_max = server_limits.fetch_answer_bytes;
-        if (p.step.id.grant.index != 0 && !lock_get_own(&p, item.key, &lock)) {
-            exec_deny(x, KV_NOT_FOUND, "transaction was aborted");
-            break;
-        }
         txn_fetch_wanted(x, &item, used < bytes_max ? bytes_max - used : 0, &rows);
-        answer_item(x, item.grant, &rows);
+        answer_item(x, (struct txn_item){.grant = item.grant}, &rows);
     }
     kv_buf_free(&rows);
 }

@@ -58,6 +58,7 @@ static enum kv_err decode(struct txn_plan *p, const struct kv_txn_command *reque
     p->memory.size_max = DECODED_BYTES_MAX;
     enum kv_err err = kv_txn_decode(request->args[1], &p->memory, &p->body);
     p->memory.size_max = 0;
+    p->is_undecoded = err == KV_TOO_BIG;
     if (err == KV_TOO_BIG) return refuse(p, err, "transaction has too many commands or arguments");
     if (err == KV_BAD_ARGUMENT) return refuse(p, err, "transaction has an unknown operation, condition or flag");
     return err == KV_OK ? KV_OK : refuse(p, KV_BAD_ARGUMENT, "transaction does not parse");
@@ -170,7 +171,8 @@ static enum kv_err finish_keys(struct txn_plan *p)
                   server_limits.txn_keys);
 }
 
-enum kv_err txn_plan_make(struct txn_plan *p, const struct kv_key_rule *rule, const struct kv_txn_command *request)
+static enum kv_err make(struct txn_plan *p, const struct kv_key_rule *rule, const struct kv_txn_command *request,
+                        bool needs_first_key)
 {
     *p = (struct txn_plan){0};
     size_t mentions = 0;
@@ -180,9 +182,22 @@ enum kv_err txn_plan_make(struct txn_plan *p, const struct kv_key_rule *rule, co
     p->key_capacity = (uint32_t)mentions + 2; /* first key and idempotency key */
     p->keys = kv_arena_alloc(&p->memory, p->key_capacity * sizeof *p->keys);
     if (p->keys == NULL) return KV_IO;
-    if (request->op != KV_OP_TXN && mentions == 0) return KV_OK; /* a script that declares no key */
+    bool is_keyless =
+        mentions == 0 && p->finds_keys && p->body.idempotency_key.size == 0; /* scripts that declare none */
+    if (is_keyless && !needs_first_key) return KV_OK;
     err = add_all(p, rule, request->op == KV_OP_TXN ? request->args[0] : kv_txn_first_key(&p->body));
     return err == KV_OK ? finish_keys(p) : err;
+}
+
+enum kv_err txn_plan_make(struct txn_plan *p, const struct kv_key_rule *rule, const struct kv_txn_command *request)
+{
+    return make(p, rule, request, request->op == KV_OP_TXN);
+}
+
+enum kv_err txn_plan_make_unsequenced(struct txn_plan *p, const struct kv_key_rule *rule,
+                                      const struct kv_txn_command *request)
+{
+    return make(p, rule, request, false);
 }
 
 enum kv_err txn_plan_extend(struct txn_plan *p, struct kv_slice items)

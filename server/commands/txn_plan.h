@@ -10,6 +10,7 @@ struct txn_key {
     bool needs_value;        /* false: existence, type and deadline are enough */
     struct kv_version grant; /* of its lock, which is also the version of what is written to it; zero: not locked */
     uint64_t clock_ms;       /* of its partition when it was locked */
+    bool is_cut;             /* by a boundary of its partition, so it cannot hold a collection (element_key.h) */
     uint32_t slot;           /* the coordinator's */
 };
 
@@ -23,6 +24,7 @@ struct txn_plan {
     bool adds_data;                  /* more than reads and deletes, so it is refused on a full disk */
     struct txn_scripts *scripts;     /* set by a coordinator; nobody else runs scripts */
     bool finds_keys;                 /* some command does (exec_finds_keys()), so it needs a coordinator */
+    bool is_undecoded;               /* KV_TOO_BIG came from decoding, where it may also be a lack of memory */
     struct kv_arena memory;
     char error[160];
 };
@@ -30,6 +32,9 @@ struct txn_plan {
 /* Plans the operation TXN, or any other command as a transaction of its own, which then borrows `args`.
  * KV_BAD_ARGUMENT and KV_TOO_BIG come with p->error; KV_IO: out of memory. Call txn_plan_free() in any case. */
 enum kv_err txn_plan_make(struct txn_plan *p, const struct kv_key_rule *rule, const struct kv_txn_command *request);
+/* The same for a request without a sequence number. It has no dedup record, so it needs no key that it does not name. */
+enum kv_err txn_plan_make_unsequenced(struct txn_plan *p, const struct kv_key_rule *rule,
+                                      const struct kv_txn_command *request);
 void txn_plan_free(struct txn_plan *p);
 bool txn_allows(enum kv_op op); /* as a command of a transaction */
 struct txn_key *txn_plan_find(const struct txn_plan *p, struct kv_slice encoded_key); /* NULL: it has no such key */

@@ -15,7 +15,8 @@
  *   TXABORT                                    unlocks; never removes a commit record
  *   TXSTATUS                                   read: KV_NOT_FOUND unless the primary's lock or the record is there
  *   TXREAD                                     read: returns live rows, and a token that every write changes
- *   TXFETCH     txn_wants                      read: returns elements; KV_NOT_FOUND if the key's lock is lost
+ *   TXFETCH     txn_wants                      read: returns elements; KV_NOT_FOUND if the key's lock is lost, and
+ *                                              without a lock KV_CONFLICT if the key has changed since TXREAD
  *
  * Every step may be repeated or arrive late. Fields are varints and length-prefixed bytes, in a fixed order. */
 static inline bool txn_is_step(enum kv_op op)
@@ -42,7 +43,8 @@ enum txn_step_flag {
     TXN_STEP_RENEW = 2,     /* TXSTATUS: the coordinator is alive */
     TXN_STEP_NO_ROWS = 4,   /* TXREAD: tokens only */
     TXN_STEP_COMMITTED = 8, /* in a row: it is the commit record */
-    TXN_STEP_NO_WAIT = 16   /* TXLOCK out of key order: KV_CONFLICT rather than wait for another transaction */
+    TXN_STEP_NO_WAIT = 16,  /* TXLOCK out of key order: KV_CONFLICT rather than wait for another transaction */
+    TXN_STEP_REHEARSAL = 32 /* TXFETCH, never sent: check neither locks nor versions */
 };
 
 struct txn_step {
@@ -59,7 +61,10 @@ bool txn_step_parse(struct kv_slice bytes, struct txn_step *out);
 
 struct txn_item {
     struct kv_slice key;
-    bool needs_value;
+    union {
+        bool needs_value;
+        bool is_cut; /* in the answer to TXLOCK: as in txn_key. Nodes of feature level 2 never set it */
+    };
     struct kv_version grant; /* TXREAD: the token */
     struct kv_slice data;
 };

@@ -4,7 +4,7 @@
 
 #include "client/base/endian.h"
 
-enum { TAG_SCORE = 's', SORTABLE_BYTES = 8 };
+enum { SORTABLE_BYTES = 8 };
 
 static uint64_t bits_of(double score)
 {
@@ -155,7 +155,7 @@ struct members zset_by_rank(struct collection *c, uint64_t first, uint64_t count
 void zset_reply(struct exec *x, struct members m, bool with_scores)
 {
     resp_put_header(x->reply, with_scores ? RESP_SHAPE_PAIRS : RESP_SHAPE_ARRAY, m.count);
-    for (size_t i = 0; i < m.count && exec_is_running(x); i++) {
+    for (size_t i = 0; i < m.count && collection_may_reply(x); i++) {
         if (with_scores) resp_put_array(x->reply, 2);
         resp_put_bulk(x->reply, m.at[i].name);
         if (with_scores) resp_put_double(x->reply, member_score(m.at[i].payload));

@@ -337,7 +337,7 @@ static bool output_is_full(const struct gate *g, const struct resp_conn *c)
     return g->out->size + c->held_bytes > g->services->output_bytes_max / 4;
 }
 
-static enum kv_err resp_feed(struct gate *g, struct kv_slice in, size_t *consumed)
+static enum kv_err feed_commands(struct gate *g, struct kv_slice in, size_t *consumed)
 {
     struct resp_conn *c = resp_conn(g);
     struct resp_parser *p = &c->parser;
@@ -383,6 +383,15 @@ static enum kv_err resp_feed(struct gate *g, struct kv_slice in, size_t *consume
     }
     if (g->closing) *consumed = in.size;
     return KV_OK;
+}
+
+static enum kv_err resp_feed(struct gate *g, struct kv_slice in, size_t *consumed)
+{
+    struct resp_conn *c = resp_conn(g);
+    if (c->multi != NULL) resp_multi_input_begins(c);
+    enum kv_err err = feed_commands(g, in, consumed);
+    if (c->multi != NULL) resp_multi_input_ends(c, *consumed < in.size);
+    return err;
 }
 
 #define RESP_OPS(opens)                                                                                                \

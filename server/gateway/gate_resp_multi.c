@@ -27,6 +27,7 @@ struct resp_multi {
     uint32_t keyspace; /* of its keys; 0: it has none yet */
     uint32_t selected; /* after the SELECTs that are queued */
     bool has_failed;
+    bool has_backlog;                /* the connection's last input has not been used up */
     const struct kv_slice *watching; /* the keys of the WATCH under way; NULL during EXEC */
     uint32_t watching_count;
 };
@@ -70,6 +71,20 @@ void resp_multi_reset(struct resp_conn *c)
 void resp_multi_fail(struct resp_conn *c)
 {
     if (c->in_multi) c->multi->has_failed = true;
+}
+
+/* A client whose only WATCH was refused believes that it watches nothing, and sends no UNWATCH before it returns the
+ * connection to a pool. So the refusal aborts only a transaction that was sent before the client could read it. */
+void resp_multi_input_begins(struct resp_conn *c)
+{
+    const struct resp_multi *m = c->multi;
+    bool is_idle = !m->has_backlog && !c->in_multi && !c->awaits_multi;
+    if (m->has_failed && is_idle && m->conditions.size == 0) resp_multi_reset(c);
+}
+
+void resp_multi_input_ends(struct resp_conn *c, bool has_backlog)
+{
+    c->multi->has_backlog = has_backlog;
 }
 
 /* NULL: out of memory. The connection ends then, or the commands behind a MULTI would run one by one. */

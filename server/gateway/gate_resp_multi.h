@@ -18,4 +18,7 @@ void resp_multi_reset(struct resp_conn *c); /* forgets commands and watches, and
 /* Whether it finds its keys as it runs, or is a write that may span partitions: no single log keeps its place in a
  * pipeline. */
 bool resp_is_barrier(const struct gate *g, const struct kv_op_info *info, const struct kv_request *request);
+/* Around each piece of input, if c->multi is set. `has_backlog`: some of it is left for later. */
+void resp_multi_input_begins(struct resp_conn *c);
+void resp_multi_input_ends(struct resp_conn *c, bool has_backlog);
 #endif

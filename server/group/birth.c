@@ -173,7 +173,7 @@ bool birth_excuses(const struct group *g)
     return is_young(g, env_now_ns(g->w->env));
 }
 
-enum kv_err split_keeps_collections(struct group *g, struct kv_slice key, const char **why)
+static enum kv_err check_collections(struct group *g, struct kv_slice key, bool checks_cut_anchor, const char **why)
 {
     struct element_key from, to;
     struct store_row row;
@@ -182,13 +182,30 @@ enum kv_err split_keeps_collections(struct group *g, struct kv_slice key, const 
     element_key_successor(&to);
     struct kv_range anchored = {element_key_slice(&from), element_key_slice(&to)};
     struct kv_range own = {kv_key_slice(&g->descriptor.from), kv_key_slice(&g->descriptor.to)};
-    /* If a boundary cuts this anchor already, it has no collections; the rows beyond are another partition's. */
-    if (!kv_range_has(own, anchored.from)) return KV_OK;
+    if (!kv_range_has(own, anchored.from)) { /* a boundary cuts this anchor already */
+        if (!checks_cut_anchor || !kv_range_has(anchored, own.from)) return KV_OK;
+        anchored.from = own.from; /* the rows before are another partition's */
+    }
     enum kv_err err = store_first(g->w->store, STORE_ELEMENTS, anchored, STORE_ASCENDING, &row);
     if (err == KV_BUSY) abort(); /* out of memory in the middle of an entry: the log replays it exactly */
     if (err != KV_OK || !kv_range_has(own, row.key)) return KV_OK;
     *why = "it would divide a collection; choose a key of at most 128 bytes that does not end in a zero byte";
     return KV_CONDITION;
+}
+
+enum kv_err split_keeps_collections(struct group *g, struct kv_slice key, const char **why)
+{
+    return check_collections(g, key, descriptor_feature(&g->descriptor) >= 3, why);
+}
+
+bool split_before_propose(struct group *g, struct request *r, struct kv_buf *argument)
+{
+    (void)argument;
+    const char *why = NULL;
+    if (descriptor_feature(&g->descriptor) >= 3 || check_collections(g, r->body.args[0], true, &why) == KV_OK)
+        return true;
+    request_fail(r, KV_CONDITION, why);
+    return false;
 }
 
 enum kv_err split_of(const struct descriptor *whole, struct kv_slice key, uint32_t id, struct descriptor *left,

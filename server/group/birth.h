@@ -35,6 +35,8 @@ enum kv_err split_of(const struct descriptor *whole, struct kv_slice key, uint32
                      struct descriptor *right, const char **why);
 /* KV_CONDITION, with `why`, if that boundary would separate the elements of a collection from its key. */
 enum kv_err split_keeps_collections(struct group *g, struct kv_slice key, const char **why);
+/* op_handler.before_propose. Below level 3, apply overlooks the collections of keys that a boundary cuts already. */
+bool split_before_propose(struct group *g, struct request *r, struct kv_buf *argument);
 
 bool birth_has_astray(struct group *g); /* replica_ops.has_misrouted */
 #endif

@@ -1,5 +1,6 @@
 #include <stdlib.h>
 
+#include "server/commands/element_key.h"
 #include "server/commands/txn_plan.h"
 #include "server/group/group_impl.h"
 #include "server/group/locks.h"
@@ -13,6 +14,7 @@
  * (2) A transaction that holds a lock here never waits behind another waiter, which may be waiting for that lock.
  * (3) A scan waits only for the locks it found when it came.
  * (4) A lock that is asked for out of key order waits for no undecided transaction, so there is no deadlock.
+ * (5) A split that cuts keys (element_key.h) waits as a flush does: a commit cannot be refused for a new boundary.
  * The queue is bounded by limit.queue, and each wait by its request's deadline. */
 enum { ANSWER_MS = 40 }; /* before its deadline, so that a sender on another node learns that nothing was applied */
 
@@ -100,10 +102,17 @@ static struct lock_waiter *waiter_of(struct group *g, const struct command *c)
     return w;
 }
 
+static bool is_cutting_split(const struct group *g, const struct request *r)
+{
+    struct element_key anchor;
+    return r->body.op == KV_OP_SPLIT && element_boundary_cuts(g->rule.kind, r->body.args[0], &anchor);
+}
+
 static struct lock_waiter *waiter_of_request(struct group *g, struct request *r)
 {
     struct command c = {.op = r->body.op, .args = r->body.args, .arg_count = r->body.arg_count};
     struct lock_waiter *w = waiter_of(g, &c);
+    if (is_cutting_split(g, r)) w->access = ACCESS_FLUSH; /* (5) */
     w->request = r;
     w->stream = r->is_write ? r->body.stream : 0;
     return w;
@@ -272,7 +281,7 @@ static bool admit(struct lock_waiter *w)
 
 void locks_queue_write(struct group *g, struct request *r)
 {
-    if (access_of(r->body.op) == ACCESS_NONE) {
+    if (access_of(r->body.op) == ACCESS_NONE && !is_cutting_split(g, r)) {
         (void)group_propose_write(g, r);
         return;
     }

@@ -96,6 +96,7 @@ void rehearsal_start_step(struct group *g, struct store_warm *warm, enum kv_op o
 {
     struct kv_buf bytes = {0};
     step.id.grant = (struct kv_version){0}; /* else it would look for its locks, which only the memtable has */
+    step.flags |= TXN_STEP_REHEARSAL;
     txn_step_put(&bytes, &step);
     struct kv_slice args[] = {kv_key_slice(&g->descriptor.from), kv_buf_slice(&bytes)};
     if (!bytes.failed)

@@ -4,6 +4,9 @@
 
 #include "server/commands/element_key.h"
 
+/* Ends the execution, whose result is dropped anyway; EXEC_EXHAUSTED would only refuse one command. */
+#define TOO_MANY_MISSES KV_THROTTLED
+
 /* Element rows name their key only by its digest. */
 struct key_digest {
     uint8_t bytes[ELEMENT_DIGEST_BYTES];
@@ -72,7 +75,7 @@ static enum kv_err miss_elements(struct txn_cache *c, struct kv_slice element, c
     const struct txn_key *owner = element_owner(c, element);
     struct value head;
     if (owner == NULL || !peek(c, owner, &head) || head.type == VALUE_STRING) return KV_NOT_FOUND;
-    if (++c->miss_count > server_limits.txn_misses) return KV_TOO_BIG;
+    if (++c->miss_count > server_limits.txn_misses) return TOO_MANY_MISSES;
     struct kv_buf bytes = {0};
     txn_want_put(&bytes, want);
     txn_item_put(&c->missed_wants, &(struct txn_item){.key = owner->key, .data = kv_buf_slice(&bytes)});
@@ -89,7 +92,7 @@ static enum kv_err miss_row(struct exec_state *s, struct store_row *row)
         return err == KV_OK ? KV_NOT_FOUND : err;
     }
     if (row->class != STORE_DATA || txn_plan_find(c->plan, row->key) != NULL) return KV_NOT_FOUND;
-    if (++c->miss_count > server_limits.txn_misses) return KV_TOO_BIG;
+    if (++c->miss_count > server_limits.txn_misses) return TOO_MANY_MISSES;
     txn_item_put(&c->missed_keys, &(struct txn_item){.key = row->key});
     return c->missed_keys.failed ? KV_IO : KV_NOT_FOUND;
 }

@@ -5,6 +5,8 @@
 
 #include "client/wire/resp.h"
 #include "server/cluster/keyspaces.h"
+#include "server/cluster/map.h"
+#include "server/commands/element_key.h"
 #include "server/core/feature.h"
 #include "server/script/script.h"
 #include "server/txn/receipt.h"
@@ -150,6 +152,24 @@ static bool is_locking(const struct coordinator *c)
     return c->receipt.attempts > 0;
 }
 
+/* A participant of an earlier release does not say so itself. */
+static bool is_cut_in_map(const struct coordinator *c, struct kv_slice key)
+{
+    if (c->space.cache.kind == KV_KEY_HASH || feature_level(c->driver.w) >= 3) return false;
+    const struct partition *p = request_partition(c->driver.w, key);
+    const struct descriptor *d = p == NULL ? NULL : map_descriptor(p);
+    if (d == NULL) return false;
+    struct kv_range range = {kv_key_slice(&d->from), kv_key_slice(&d->to)};
+    return element_range_cuts(c->space.cache.kind, range, key);
+}
+
+/* The answer holds until the commit, since a split that would cut a key waits for all locks (group/lock_queue.c). */
+static bool is_cut(const struct exec *x, struct kv_slice key)
+{
+    const struct txn_key *k = txn_plan_find(x->is_cut_context, key);
+    return k != NULL && k->is_cut && !MUTANT(script_ignores_boundary);
+}
+
 static enum kv_err take_item(struct coordinator *c, uint32_t i, struct txn_item item, uint64_t clock_ms)
 {
     struct txn_driver *d = &c->driver;
@@ -161,6 +181,7 @@ static enum kv_err take_item(struct coordinator *c, uint32_t i, struct txn_item 
         struct txn_key *key = txn_plan_find(&c->space.plan, d->slots[i].item.key);
         key->grant = item.grant;
         key->clock_ms = clock_ms;
+        key->is_cut = item.is_cut || is_cut_in_map(c, key->key);
         d->header.id.grant = d->slots[0].item.grant;
         d->renews = true;
     }
@@ -218,6 +239,8 @@ static enum kv_err execute(struct coordinator *c)
                            .feature = feature_level(c->driver.w),
                            .clock_ms = c->clock_ms,
                            .seed = c->seed,
+                           .is_cut = is_cut,
+                           .is_cut_context = &c->space.plan,
                            .reaches_all_keys = true,
                            .value_bytes_max = c->value_bytes_max,
                            .dedup_retention_ms = c->clock_ms}; /* the partitions sent only what they retain */
@@ -341,6 +364,9 @@ static void gathering_ended(struct coordinator *c, enum kv_err err)
     if (err == KV_BUSY && d->phase == TXN_LOCK && may_keep_waiting(c)) {
         extend_deadline(c);
         txn_driver_begin(d, TXN_LOCK, c->done_count, d->slot_count);
+    } else if (err == KV_CONFLICT && !is_locking(c)) { /* a key has changed since it was read */
+        if (c->request != NULL) begin_attempt(c);
+        else give_up(c, err);
     } else if (err == KV_CONFLICT || err == KV_NOT_FOUND) { /* a new key is locked, or recovery took the locks */
         txn_driver_begin_cleanup(d, TXN_ABORT, 0, d->slot_count);
     } else {

@@ -62,7 +62,8 @@ enum route_choice txn_route(struct request *r, const struct kv_key_rule *rule, s
         return ROUTE_TAKEN;
     }
     struct txn_plan plan;
-    enum kv_err err = txn_plan_make(&plan, rule, &(struct kv_txn_command){r->body.op, r->body.args, r->body.arg_count});
+    const struct kv_txn_command request = {r->body.op, r->body.args, r->body.arg_count};
+    enum kv_err err = (r->body.sequence != 0 ? txn_plan_make : txn_plan_make_unsequenced)(&plan, rule, &request);
     enum route_choice route = ROUTE_TAKEN;
     if (err == KV_IO) {
         request_fail(r, KV_BUSY, "out of memory");

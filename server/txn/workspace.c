@@ -1,6 +1,5 @@
 #include "server/txn/workspace.h"
 
-#include <stdio.h>
 #include <stdlib.h>
 
 enum {
@@ -132,25 +131,12 @@ enum kv_err txn_workspace_attach_wants(struct txn_workspace *s)
     return data_attach(s);
 }
 
-/* A boundary that an earlier release chose can lie between a key and its elements (element_key.h). */
-static bool is_divided(const struct txn_workspace *s, const struct txn_key *owner, const struct store_op *change)
-{
-    if (s->cache.kind == KV_KEY_HASH || change->kind != STORE_PUT || change->row.class != STORE_ELEMENTS) return false;
-    const struct partition *home = request_partition(s->driver->w, owner->key);
-    const struct partition *place = request_partition(s->driver->w, change->row.key);
-    return home != NULL && place != NULL && home != place;
-}
-
 enum kv_err txn_workspace_attach_effects(struct txn_workspace *s, struct overlay *effects)
 {
     data_clear(s);
     for (const struct overlay_change *change = effects->first; change != NULL; change = change->next) {
         const struct txn_key *owner = txn_cache_owner(&s->cache, &change->op);
         if (owner == NULL) return KV_IO; /* a command reads a key before it writes it, so the plan has them all */
-        if (is_divided(s, owner, &change->op)) {
-            (void)snprintf(s->plan.error, sizeof s->plan.error, "a partition boundary would divide a collection");
-            return KV_BAD_ARGUMENT;
-        }
         txn_change_put(&s->data[owner->slot].bytes, &change->op);
     }
     overlay_clear(effects);

@@ -15,12 +15,13 @@
 #include "server/feed/feed.h"
 #include "server/gateway/blocking_probe.h"
 #include "server/gateway/host.h"
+#include "server/group/birth.h"
 #include "server/group/leave.h"
 #include "server/group/rest.h"
 #include "server/net/peer_impl.h"
 #include "server/net/siblings.h"
-#include "server/quorum/quorum.h"
 #include "server/pubsub/pubsub.h"
+#include "server/quorum/quorum.h"
 #include "server/request/request.h"
 #include "server/txn/txn.h"
 #include "server/worker/loop.h"
@@ -42,6 +43,7 @@ static const struct op_handler handlers[KV_OP_CODE_MAX + 1] = {
     [KV_OP_KVACCESS] = {.start = access_version_start},
     [KV_OP_KVDATABASE] = {.route = databases_route},
     [KV_OP_KVSPLIT] = {.start = split_start},
+    [KV_OP_SPLIT] = {.before_propose = split_before_propose},
     [KV_OP_KVMERGE] = {.start = merge_start},
     [KV_OP_KVWATCH] = {.start = feed_poll_start},
     [KV_OP_FEEDREAD] = {.route = feed_route},

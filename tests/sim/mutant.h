@@ -36,6 +36,7 @@
     X(feed_read_past_lock, "a feed reader says it has caught up while a committed transaction is unresolved")          \
     X(feed_span_ignored, "after a merge, both spans of a cursor report the events of the whole segment")               \
     X(feed_tail_skipped, "the last page of a closed feed segment is not delivered")                                    \
+    X(fetch_unversioned, "a fetch without a lock returns the elements of a later version of the key")                  \
     X(hard_state_recycled, "a log segment is recycled with the only copy of a vote")                                   \
     X(id_given_twice, "the next node that joins gets the id of the one before")                                        \
     X(install_forgets_term, "an installed snapshot's term is not written with it")                                     \
@@ -52,7 +53,9 @@
     X(read_before_own_term, "a new leader reads before an entry of its term is committed")                             \
     X(read_unconfirmed, "a ReadIndex is answered without asking a quorum: a deposed leader reads")                     \
     X(read_without_lease, "a leader reads whether its lease holds or not")                                             \
+    X(reply_overflow_sticks, "a transaction's reply buffer that is full counts as a lack of memory")                   \
     X(rollback_unnoticed, "a follower does not notice that it lacks entries it has acknowledged")                      \
+    X(script_ignores_boundary, "a coordinator writes a collection that a partition boundary can divide")               \
     X(snapshot_wrong_index, "a snapshot says one entry more than it holds")                                            \
     X(split_keeps_right, "a split's parent goes on with its whole range")                                              \
     X(tail_trusted, "what recovery found behind the last proven sync is taken for synced")                             \
@@ -66,6 +69,7 @@
     X(txn_retry_runs_again, "a coordinator does not look for the record of a retried transaction")                     \
     X(vote_for_any_log, "a vote is given to a candidate whose log lacks entries")                                      \
     X(vote_not_persisted, "a vote is answered but never written")                                                      \
+    X(work_limit_hides_rows, "a transaction past its work limit finds no rows, and its command goes on")               \
     X(write_across_split, "what was proposed before a split takes effect behind it")
 
 enum mutant {

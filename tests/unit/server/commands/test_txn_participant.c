@@ -35,6 +35,7 @@ static enum kv_err step(enum kv_op op, struct txn_id of, const char *key)
         &(struct txn_item){.key = kv_str(key), .grant = {1, key[0] == 'a' ? 1 : 2}, .data = kv_buf_slice(&effects)});
     if (op == KV_OP_TXCOMMIT) txn_item_put(&message, &(struct txn_item){.key = kv_str("z"), .grant = {1, 2}});
     struct exec x = {.state = &rows.state, .reply = &reply, .rows = &memory, .version = {1, ++applied}};
+    x.rule = &kv_key_rule_default;
     if (key[0] == 'a') x.range.to = kv_str("m");
     x.clock_ms = applied; /* with a retention of zero */
     ck_assert_int_eq(exec_run(&x, op, (struct kv_slice[]){kv_str(key), kv_buf_slice(&message)}, 2), KV_OK);
