@@ -3,16 +3,17 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "server/control/jobs.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
 #include "server/cluster/nodes.h"
-#include "server/net/peer.h"
+#include "server/cluster/owners.h"
+#include "server/control/jobs.h"
 #include "server/control/placement.h"
-#include "server/request/request.h"
 #include "server/control/shape.h"
-#include "server/group/group.h"
 #include "server/control/state.h"
+#include "server/group/group.h"
+#include "server/net/peer.h"
+#include "server/request/request.h"
 
 enum { SLACK = 2,
        STEPS_MAX = 16,
@@ -208,7 +209,9 @@ static void look(struct worker *w, uint64_t now_ns, bool in_between)
         if (!is_quiet) p[i].load = s.partitions[i].load;
         bool is_system = p[i].id == KV_PARTITION_SYSTEM; /* its leader is who knows all loads */
         p[i].keeps_lead = is_system ? !is_quiet || s.known == 0 : !s.partitions[i].is_known;
-        busy += p[i].is_busy;
+        /* One without a majority can make no move, and must not use up those of the others. */
+        if (owners_have_quorum(w, map_descriptor(map_at(w, i)))) busy += p[i].is_busy;
+        else p[i].is_busy = true;
     }
     uint32_t room = w->config->coordinator_moves > busy ? (uint32_t)w->config->coordinator_moves - busy : 0;
     if (room > STEPS_MAX) room = STEPS_MAX;

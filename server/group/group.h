@@ -238,6 +238,8 @@ void worker_add_group(struct worker *w, struct group *g);
 /* Begins a replica, not amid an entry: from its first, or, `owed_index` not 0, with a snapshot to come. False: refused. */
 bool worker_create_replica(struct worker *w, const struct descriptor *d, uint32_t replica, uint64_t owed_index,
                            uint64_t owed_term);
+/* Likewise the only replica of a group that begins again, with an empty log, at `term`. */
+bool worker_restart_group(struct worker *w, const struct descriptor *d, uint32_t replica, uint64_t term);
 void worker_remove_group(struct worker *w, struct group *g); /* frees it; its requests are answered */
 
 /* announce.c */

@@ -67,8 +67,8 @@ static void created(struct log_append *a, enum kv_err err)
     free(c);
 }
 
-bool worker_create_replica(struct worker *w, const struct descriptor *d, uint32_t replica, uint64_t owed_index,
-                           uint64_t owed_term)
+static bool create(struct worker *w, const struct descriptor *d, uint32_t replica, uint64_t owed_index,
+                   uint64_t owed_term, uint64_t term)
 {
     struct creation *c = calloc(1, sizeof *c);
     struct kv_buf bytes = {0};
@@ -76,6 +76,7 @@ bool worker_create_replica(struct worker *w, const struct descriptor *d, uint32_
     bool begins = c != NULL && !bytes.failed;
     if (begins) {
         *c = (struct creation){.append.done = created, .job.discard = discard_creation, .w = w, .partition = d->id, .is_first = owed_index == 0};
+        c->append.term = term;
         worker_job_begin(w, &c->job); /* before it can be over */
         begins = store_group_create(w->store, d->id, replica, kv_buf_slice(&bytes), owed_index, owed_term, &c->append) == KV_OK;
         if (!begins) worker_job_end(&c->job);
@@ -84,4 +85,15 @@ bool worker_create_replica(struct worker *w, const struct descriptor *d, uint32_
     if (begins) worker_turn(w);
     else free(c);
     return begins;
+}
+
+bool worker_create_replica(struct worker *w, const struct descriptor *d, uint32_t replica, uint64_t owed_index,
+                           uint64_t owed_term)
+{
+    return create(w, d, replica, owed_index, owed_term, 0);
+}
+
+bool worker_restart_group(struct worker *w, const struct descriptor *d, uint32_t replica, uint64_t term)
+{
+    return create(w, d, replica, 0, 0, term);
 }

@@ -11,12 +11,13 @@
  * (2) No dot is used twice. Actors are drawn anew by each process, and for each row that has none of this process. So a
  *     write may leave its node before it is durable there.
  * (3) A node acknowledges rows only once they are durable, and only under its own epoch of their shard. */
-enum { AP_PASSES_MAX = 4 };
+enum { AP_PASSES_MAX = 4, AP_KEYSPACE_CLASSES = 32 };
 
 struct ap_peer { /* another node, as of its last AP_STATUS */
     uint32_t node;
     bool has_missed; /* it is still to be told that it may lack writes */
     uint64_t round, saved_round, digest, hints;
+    uint64_t saved_ns;     /* when saved_round last changed */
     uint64_t described_ns; /* when it last had the same layout, or was sent ours */
 };
 
@@ -25,6 +26,8 @@ struct ap_gossip { /* gossip.c */
     uint32_t peer_count;
     uint64_t sent_ns;
     uint64_t round, unsettled_round, saved_round;
+    uint64_t hinted_rounds[AP_KEYSPACE_CLASSES]; /* like unsettled_round, by keyspace id modulo their number */
+    uint64_t saved_ns, held_ns;                  /* when saved_round last changed; since when purging is held up */
     uint32_t open[2];                            /* operations and repair pages, by the parity of their `turnover` */
     uint8_t turnover;                            /* 0 or 1; changes with the round */
     uint64_t probe_index, probe_round, probe_ns; /* a checkpoint of that index raises saved_round to that round */
@@ -92,7 +95,7 @@ void ap_replica_receive(struct ap *ap, uint32_t node, const struct ap_message *m
 /* ---- hints.c: how many rows are here for other nodes ---- */
 void ap_hints_changed(struct ap *ap, struct ap_shard *s, struct kv_slice key, size_t old_bytes, size_t new_bytes);
 void ap_hints_recount(struct ap *ap, struct ap_shard *s);
-bool ap_hints_count(struct ap *ap); /* counts some more; true: all are counted */
+void ap_hints_tick(struct ap *ap); /* counts some more, and holds up the purge where there are hints */
 
 /* ---- sync.c: which replicas need rows, and which have all ---- */
 void ap_sync_begin(struct ap *ap, struct ap_shard *s, bool was_complete, bool was_behind);
@@ -111,7 +114,12 @@ bool ap_repair_serves(const struct ap_shard *s, uint32_t member, uint64_t wish);
 void ap_repair_cancel(struct ap *ap, struct ap_shard *s);
 void ap_repair_free(struct ap *ap);
 
+/* ---- recovery.c: a partition whose majority was removed ---- */
+void ap_recovery_consider(struct ap *ap, struct ap_shard *s, uint64_t now_ns);
+
 /* ---- gossip.c ---- */
+bool ap_gossip_is_agreed(const struct ap *ap);           /* all nodes are in reach, and have this node's layout */
+void ap_gossip_hinted(struct ap *ap, uint32_t keyspace); /* this node holds a hint of it */
 void ap_gossip_tick(struct ap *ap, uint64_t now_ns);
 void ap_gossip_receive(struct ap *ap, uint32_t node, const struct ap_message *m);
 void ap_gossip_missed(struct ap *ap, uint32_t node); /* a write was not sent to it */
@@ -120,5 +128,5 @@ void ap_gossip_unsettle(struct ap *ap);              /* this node may hold a hin
 uint8_t ap_gossip_enter(struct ap *ap);
 void ap_gossip_leave(struct ap *ap, uint8_t ticket);
 enum ap_verdict { AP_PURGE_NOT_YET, AP_PURGE_SAFE, AP_PURGE_VOID };
-enum ap_verdict ap_gossip_verdict(const struct ap *ap, uint64_t confirmed_round);
+enum ap_verdict ap_gossip_verdict(const struct ap *ap, uint32_t keyspace, uint64_t confirmed_round);
 #endif

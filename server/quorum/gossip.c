@@ -1,4 +1,5 @@
 #include "client/base/endian.h"
+#include "server/core/feature.h"
 #include "server/core/members.h"
 #include "server/quorum/ap.h"
 
@@ -15,11 +16,14 @@
  *   c + 4   their messages have arrived, since links keep order
  *   c + 5   every hint that they made has been reported
  *
- * A node that holds a hint, has just started, or knows other descriptors than a peer, marks the round as unsettled,
- * which voids the confirmation. Every node must also have checkpointed past c, or the loss of its log would bring the
- * old row back. A node that is down stops the rounds until it is removed from the cluster. */
+ * A node that has just started, or knows other descriptors than a peer, marks the round as unsettled, which voids the
+ * confirmation. One that holds a hint does so for that keyspace; below feature level 3, for all. Every node must also
+ * have checkpointed past c, or the loss of its log would bring the old row back. A node that is down may hold any old
+ * row, so it stops the rounds until it is removed from the cluster. */
 enum { STATUS_MS = 200, DESCRIBE_MS = 1000, ROUNDS_TO_PURGE = 5 };
-enum { ROUND, UNSETTLED_ROUND, SAVED_ROUND, DIGEST, HINTS, STATUS_FIELDS }; /* the body: a u64 each */
+/* The body: a u64 each. Below feature level 3 it ends before HINTED_ROUNDS. */
+enum { ROUND, UNSETTLED_ROUND, SAVED_ROUND, DIGEST, HINTS, HINTED_ROUNDS };
+enum { STATUS_FIELDS = HINTED_ROUNDS + AP_KEYSPACE_CLASSES };
 
 static struct ap_peer *peer_find(const struct ap_gossip *g, uint32_t node)
 {
@@ -52,7 +56,8 @@ static void peers_follow(struct ap *ap)
     }
     for (uint32_t i = 0; (n = nodes_at(ap->w, i)) != NULL && g->peer_count < KV_NODES_MAX; i++)
         if (is_peer(ap->w, n) && peer_find(g, n->id) == NULL)
-            g->peers[g->peer_count++] = (struct ap_peer){.node = n->id, .has_missed = true};
+            g->peers[g->peer_count++] =
+                (struct ap_peer){.node = n->id, .has_missed = true, .saved_ns = env_now_ns(ap->w->env)};
 }
 
 void ap_gossip_missed(struct ap *ap, uint32_t node)
@@ -69,6 +74,14 @@ void ap_gossip_unsettle(struct ap *ap)
     if (g->unsettled_round <= g->round) g->unsettled_round = g->round + 1;
 }
 
+void ap_gossip_hinted(struct ap *ap, uint32_t keyspace)
+{
+    struct ap_gossip *g = &ap->gossip;
+    uint64_t *round = &g->hinted_rounds[keyspace % AP_KEYSPACE_CLASSES];
+    if (*round <= g->round) *round = g->round + 1;
+    if (feature_level(ap->w) < 3) ap_gossip_unsettle(ap);
+}
+
 uint8_t ap_gossip_enter(struct ap *ap)
 {
     ap->gossip.open[ap->gossip.turnover]++;
@@ -81,10 +94,11 @@ void ap_gossip_leave(struct ap *ap, uint8_t ticket)
     ap->gossip.open[ticket]--;
 }
 
-enum ap_verdict ap_gossip_verdict(const struct ap *ap, uint64_t confirmed_round)
+enum ap_verdict ap_gossip_verdict(const struct ap *ap, uint32_t keyspace, uint64_t confirmed_round)
 {
     const struct ap_gossip *g = &ap->gossip;
     if (g->unsettled_round >= confirmed_round) return AP_PURGE_VOID;
+    if (g->hinted_rounds[keyspace % AP_KEYSPACE_CLASSES] >= confirmed_round) return AP_PURGE_VOID;
     bool is_safe = g->round >= confirmed_round + ROUNDS_TO_PURGE && g->saved_round > confirmed_round + 1;
     for (uint32_t i = 0; i < g->peer_count; i++) is_safe = is_safe && g->peers[i].saved_round > confirmed_round + 1;
     return is_safe ? AP_PURGE_SAFE : AP_PURGE_NOT_YET;
@@ -104,6 +118,7 @@ static void follow_checkpoints(struct ap *ap, uint64_t now_ns)
     struct ap_gossip *g = &ap->gossip;
     if (ap->table.checkpointed >= g->probe_index) {
         g->saved_round = g->probe_round;
+        g->saved_ns = now_ns;
         g->probe_index = ap->table.applied;
         g->probe_round = g->round;
         g->probe_ns = now_ns;
@@ -122,24 +137,83 @@ static void describe_all(struct ap *ap, struct ap_peer *p, uint64_t now_ns)
     for (const struct ap_shard *s; (s = ap_layout_next(&ap->layout, &cursor)) != NULL;) ap_describe(ap, p->node, s);
 }
 
+bool ap_gossip_is_agreed(const struct ap *ap)
+{
+    const struct nodes_entry *n;
+    for (uint32_t i = 0; (n = nodes_at(ap->w, i)) != NULL; i++) {
+        if (!is_peer(ap->w, n)) continue;
+        const struct ap_peer *p = peer_find(&ap->gossip, n->id);
+        if (p == NULL || !ap_reaches(ap, n->id) || p->digest != ap->layout.digest) return false;
+    }
+    return true;
+}
+
+/* ---- what holds up the purge, for the operator ---- */
+
+enum hold {
+    HOLD_NONE,
+    HOLD_HINTS,
+    HOLD_CHECKPOINT,
+    HOLD_LAYOUT,
+    HOLD_UNREACHABLE
+}; /* the later often causes the earlier */
+
+static enum hold hold_of(const struct ap *ap, const struct ap_peer *p, uint64_t now_ns)
+{
+    enum { CHECKPOINT_GRACE_S = 10 };
+    if (!ap_reaches(ap, p->node)) return HOLD_UNREACHABLE;
+    if (p->digest != ap->layout.digest) return HOLD_LAYOUT;
+    if (now_ns - p->saved_ns > ap->w->config->ap_repair / 2 + KV_SECONDS(CHECKPOINT_GRACE_S)) return HOLD_CHECKPOINT;
+    return p->hints > 0 ? HOLD_HINTS : HOLD_NONE;
+}
+
+static void note_hold(struct ap *ap, uint64_t now_ns)
+{
+    static const char *const names[] = {[HOLD_HINTS] = "hints",
+                                        [HOLD_CHECKPOINT] = "checkpoint",
+                                        [HOLD_LAYOUT] = "layout",
+                                        [HOLD_UNREACHABLE] = "unreachable"};
+    struct ap_gossip *g = &ap->gossip;
+    const struct ap_peer self = {
+        .node = ap->w->node_id, .digest = ap->layout.digest, .hints = ap->stats.hints, .saved_ns = g->saved_ns};
+    enum hold worst = HOLD_NONE;
+    ap->stats.purge_hold_node = 0;
+    for (uint32_t i = 0; i <= g->peer_count; i++) {
+        const struct ap_peer *p = i < g->peer_count ? &g->peers[i] : &self;
+        enum hold hold = hold_of(ap, p, now_ns);
+        if (hold <= worst) continue;
+        worst = hold;
+        ap->stats.purge_hold_node = p->node;
+    }
+    if (worst == HOLD_NONE || ap->stats.purge_hold == NULL) g->held_ns = now_ns;
+    ap->stats.purge_hold = names[worst];
+    ap->stats.purge_held_ms = (now_ns - g->held_ns) / KV_MS(1);
+}
+
+/* ---- status messages ---- */
+
 void ap_gossip_tick(struct ap *ap, uint64_t now_ns)
 {
     struct ap_gossip *g = &ap->gossip;
     if (ap->layout.count == 0 || now_ns - g->sent_ns < KV_MS(STATUS_MS)) return;
+    if (g->sent_ns == 0) g->saved_ns = now_ns;
     g->sent_ns = now_ns;
     peers_follow(ap);
     advance(g);
     follow_checkpoints(ap, now_ns);
-    const uint64_t fields[STATUS_FIELDS] = {[ROUND] = g->round,
-                                            [UNSETTLED_ROUND] = g->unsettled_round,
-                                            [SAVED_ROUND] = g->saved_round,
-                                            [DIGEST] = ap->layout.digest,
-                                            [HINTS] = ap->stats.hints};
+    note_hold(ap, now_ns);
+    uint64_t fields[STATUS_FIELDS] = {[ROUND] = g->round,
+                                      [UNSETTLED_ROUND] = g->unsettled_round,
+                                      [SAVED_ROUND] = g->saved_round,
+                                      [DIGEST] = ap->layout.digest,
+                                      [HINTS] = ap->stats.hints + ap->stats.is_counting};
+    memcpy(fields + HINTED_ROUNDS, g->hinted_rounds, sizeof g->hinted_rounds);
+    size_t size = (feature_level(ap->w) < 3 ? HINTED_ROUNDS : STATUS_FIELDS) * sizeof fields[0];
     uint8_t body[sizeof fields];
     for (size_t i = 0; i < STATUS_FIELDS; i++) le64_put(body + i * sizeof fields[0], fields[i]);
     for (uint32_t i = 0; i < g->peer_count; i++) {
         struct ap_peer *p = &g->peers[i];
-        struct ap_message m = {.kind = AP_STATUS, .flag = p->has_missed, .body = kv_slice(body, sizeof body)};
+        struct ap_message m = {.kind = AP_STATUS, .flag = p->has_missed, .body = kv_slice(body, size)};
         if (!ap_reaches(ap, p->node) || !ap_send(ap, p->node, &m)) continue;
         p->has_missed = false;
         describe_all(ap, p, now_ns);
@@ -149,11 +223,15 @@ void ap_gossip_tick(struct ap *ap, uint64_t now_ns)
 void ap_gossip_receive(struct ap *ap, uint32_t node, const struct ap_message *m)
 {
     struct ap_gossip *g = &ap->gossip;
-    uint64_t fields[STATUS_FIELDS];
+    uint64_t fields[STATUS_FIELDS] = {0};
+    size_t count = m->body.size / sizeof fields[0];
     if (peer_find(g, node) == NULL) peers_follow(ap);
     struct ap_peer *p = peer_find(g, node);
-    if (p == NULL || m->body.size < sizeof fields) return;
-    for (size_t i = 0; i < STATUS_FIELDS; i++) fields[i] = le64_get(m->body.data + i * sizeof fields[0]);
+    if (p == NULL || count < HINTED_ROUNDS) return;
+    for (size_t i = 0; i < count && i < STATUS_FIELDS; i++) fields[i] = le64_get(m->body.data + i * sizeof fields[0]);
+    for (size_t i = 0; i < AP_KEYSPACE_CLASSES; i++)
+        if (fields[HINTED_ROUNDS + i] > g->hinted_rounds[i]) g->hinted_rounds[i] = fields[HINTED_ROUNDS + i];
+    if (p->saved_round != fields[SAVED_ROUND]) p->saved_ns = env_now_ns(ap->w->env);
     p->round = fields[ROUND];
     p->saved_round = fields[SAVED_ROUND];
     p->digest = fields[DIGEST];
@@ -167,7 +245,7 @@ void ap_gossip_receive(struct ap *ap, uint32_t node, const struct ap_message *m)
 
 uint64_t quorum_hints_on(const struct worker *w, uint32_t node)
 {
-    if (w->ap == NULL || w->ap->layout.count == 0 || !ap_reaches(w->ap, node)) return 0;
+    if (w->ap == NULL || w->ap->layout.count == 0) return 0;
     const struct ap_peer *p = peer_find(&w->ap->gossip, node);
     return node == w->node_id ? w->ap->stats.hints : p != NULL ? p->hints : 0;
 }

@@ -16,7 +16,7 @@ static void add(struct ap *ap, struct ap_shard *s, uint64_t rows, uint64_t bytes
 void ap_hints_changed(struct ap *ap, struct ap_shard *s, struct kv_slice key, size_t old_bytes, size_t new_bytes)
 {
     if (s->self >= 0) return;
-    ap_gossip_unsettle(ap);
+    ap_gossip_hinted(ap, s->descriptor.keyspace);
     if (!s->is_counted && kv_slice_cmp(key, kv_key_slice(&s->counted_to)) >= 0) return;
     if (old_bytes > 0) add(ap, s, -UINT64_C(1), -(uint64_t)(key.size + old_bytes));
     if (new_bytes > 0) add(ap, s, 1, key.size + new_bytes);
@@ -53,12 +53,13 @@ static void count_shard(struct ap *ap, struct ap_shard *s, uint32_t *budget)
     s->is_counted = kv_slice_cmp(kv_key_slice(&s->counted_to), kv_key_slice(&s->descriptor.to)) >= 0;
 }
 
-bool ap_hints_count(struct ap *ap)
+void ap_hints_tick(struct ap *ap)
 {
     uint32_t cursor = 0, budget = COUNT_ROWS_PER_TICK;
+    ap->stats.is_counting = false;
     for (struct ap_shard *s; (s = ap_layout_next(&ap->layout, &cursor)) != NULL;) {
         while (!s->is_counted && budget > 0) count_shard(ap, s, &budget);
-        if (!s->is_counted) return false;
+        ap->stats.is_counting |= !s->is_counted;
+        if (!s->is_counted || s->hints > 0) ap_gossip_hinted(ap, s->descriptor.keyspace);
     }
-    return true;
 }

@@ -46,6 +46,8 @@ struct ap_shard { /* one descriptor, and this node's work on its range */
     /* All members had every row that was here at that stamp, in that gossip round. 0: not known. */
     uint64_t confirmed_stamp, confirmed_round;
     uint64_t purged_ns; /* when a tombstone was last purged here; 0: never */
+
+    uint64_t recover_ns; /* recovery.c: its group begins again no earlier; 0: there is no need */
 };
 
 struct ap_span { /* keys from `from` up to the next span's */

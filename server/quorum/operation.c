@@ -74,6 +74,7 @@ static void fail(struct ap_operation *op, const struct ap_shard *s, const struct
     else
         (void)snprintf(text, sizeof text, "%c=%u of %u, and only %u answered%s", t->is_write ? 'W' : 'R', t->quorum,
                        k->replicas, receipt.answered, why);
+    if (op->scan != NULL) ap_scan_explain(op, s, text, sizeof text);
     op->ap->stats.failures++;
     finish(op, s, k, &(struct kv_reply){.err = err, .detail = kv_str(text)});
 }
@@ -162,6 +163,7 @@ static void phase_begin(struct ap_operation *op, const struct ap_shard *s, const
     op->retry_ns = worker_event_now_ns(ap->w) + KV_MS(RETRY_MS);
     op->request->phase = is_write ? KV_PHASE_REPLICATE : KV_PHASE_READ;
     ap_targets_begin(&op->targets, ap, s, k, is_write ? op->write_quorum : op->read_quorum, is_write);
+    op->targets.is_strict |= op->scan != NULL;
 }
 
 /* A write with W below R is meant to succeed with fewer nodes, so it goes on with what those have told. */

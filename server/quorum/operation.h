@@ -89,6 +89,8 @@ struct ap_scan {
 struct ap_scan *ap_scan_make(struct request *r); /* NULL: the request has been answered */
 void ap_scan_ask(struct ap_operation *op, struct ap_message *m);
 enum kv_err ap_scan_absorb(struct ap_operation *op, const struct ap_message *m);
+/* Why the page has no quorum. */
+void ap_scan_explain(const struct ap_operation *op, const struct ap_shard *s, char *text, size_t size);
 enum kv_err ap_scan_reply(struct ap_operation *op, const struct kv_keyspace *k);
 
 /* ---- multi.c ---- */

@@ -184,7 +184,7 @@ void quorum_tick(struct worker *w, uint64_t now_ns)
     ap_layout_save(ap);
     release_held(&ap->table);
     ap_operations_tick(ap, now_ns);
-    if (!ap_hints_count(ap) || ap->stats.hints > 0) ap_gossip_unsettle(ap);
+    ap_hints_tick(ap);
     ap_repair_tick(ap, now_ns);
     uint32_t cursor = 0;
     for (struct ap_shard *s; !w->stopping && (s = ap_layout_next(&ap->layout, &cursor)) != NULL;) {

@@ -12,6 +12,7 @@
  *   replica.c, table.h          this node's rows
  *   layout.h                    who owns which keys
  *   sync.c, repair.c, hints.c   anti-entropy, hinted handoff, moves
+ *   recovery.c                  partitions whose majority was removed
  *   gossip.c                    when a tombstone may go */
 
 bool quorum_init(struct worker *w); /* once the store is open. False: out of memory */
@@ -25,7 +26,7 @@ enum route_choice quorum_route(struct request *r, const struct kv_key_rule *rule
 void quorum_repair_start(struct request *r); /* KVREPAIR */
 /* Whether the member on `node`, a learner or a voter that is removed, is done copying. True in a CP keyspace. */
 bool quorum_is_copied(struct worker *w, const struct descriptor *d, uint32_t node);
-uint64_t quorum_hints_on(const struct worker *w, uint32_t node); /* as it last said; 0 if it is out of reach */
+uint64_t quorum_hints_on(const struct worker *w, uint32_t node); /* as it last said */
 
 struct quorum_stats {
     uint64_t hints, hint_bytes; /* rows that wait here for their owners */
@@ -36,6 +37,11 @@ struct quorum_stats {
     uint64_t read_repairs;            /* rows sent to replicas that a read found stale */
     uint64_t purged;                  /* tombstones and expired rows */
     uint64_t last_repair_ms;          /* wall clock when a partition was last compared with all owners; 0: never */
+    bool is_counting;                 /* `hints` may be too low for now */
+    /* Why tombstones are not purged: "unreachable", "layout", "checkpoint" or "hints"; NULL: nothing is in the way. */
+    const char *purge_hold;
+    uint32_t purge_hold_node;
+    uint64_t purge_held_ms;
 };
 /* NULL if this worker knows no AP partition. */
 const struct quorum_stats *quorum_stats(const struct worker *w);

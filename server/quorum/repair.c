@@ -244,7 +244,8 @@ static bool may_purge(struct ap *ap, const struct ap_pass *p)
     struct ap_shard *s = p->shard;
     if (s->self != 0 || s->is_changing) return false;
     if (MUTANT(ap_purge_unconfirmed)) return p->members == ap_sync_reachable(ap, s, ap_shard_others(s));
-    enum ap_verdict verdict = s->confirmed_stamp == 0 ? AP_PURGE_VOID : ap_gossip_verdict(ap, s->confirmed_round);
+    enum ap_verdict verdict =
+        s->confirmed_stamp == 0 ? AP_PURGE_VOID : ap_gossip_verdict(ap, s->descriptor.keyspace, s->confirmed_round);
     if (verdict == AP_PURGE_VOID) s->confirmed_stamp = 0;
     return verdict == AP_PURGE_SAFE && reaches_all(p);
 }

@@ -6,9 +6,11 @@
 #include "client/wire/resp.h"
 #include "server/quorum/operation.h"
 
-/* A page of a scan is read from R nodes and merged key by key. It ends where the shortest answer ends, so that every
- * key in it has been read from all of them. Tombstones count towards its budget: a page may be empty and still go
- * on. */
+/* A page of a scan is read from R owners and merged key by key. It ends where the shortest answer ends, so that every
+ * key in it has been read from all of them. Tombstones count towards its budget: a page may be empty and still go on.
+ *
+ * The quorum is strict in every keyspace. A fallback node, or an owner that is still copying, would answer with a part
+ * of the keys, and the caller could not tell that from all of them. */
 enum { ROWS_MAX = 4096, PAGE_BYTES_MAX = 1 << 20 };
 
 struct ap_scan *ap_scan_make(struct request *r)
@@ -46,6 +48,31 @@ void ap_scan_ask(struct ap_operation *op, struct ap_message *m)
     m->kind = AP_SCAN;
     m->to = kv_key_slice(&op->scan->end);
     m->number = (uint64_t)op->scan->rows_max << 32 | op->scan->bytes_max;
+}
+
+void ap_scan_explain(const struct ap_operation *op, const struct ap_shard *s, char *text, size_t size)
+{
+    const struct ap_targets *t = &op->targets;
+    const char *cause = "";
+    uint32_t usable = 0, node = 0;
+    bool is_late = op->request->deadline_ns <= env_now_ns(op->ap->w->env);
+    for (uint32_t i = 0; i < t->count; i++) {
+        const struct ap_target *x = &t->list[i];
+        if (!x->is_current) continue;
+        if (x->state == AP_TARGET_ANSWERED || (x->state == AP_TARGET_ASKED && !is_late)) {
+            usable++;
+        } else if (!ap_reaches(op->ap, x->node)) {
+            node = x->node;
+            cause = "is out of reach";
+        } else if (node == 0) {
+            node = x->node;
+            cause = x->state == AP_TARGET_REFUSED ? "cannot read its rows" : "is slow, copying, or has a corrupt row";
+        }
+    }
+    char owner[64] = "";
+    if (node != 0) (void)snprintf(owner, sizeof owner, ": node %u %s", node, cause);
+    (void)snprintf(text, size, "a scan needs %u owners of partition %u, and has %u%s; next: %s", t->quorum,
+                   s->descriptor.id, usable, owner, usable > 0 ? "wait, or a smaller read quorum" : "kvctl status");
 }
 
 struct reader {

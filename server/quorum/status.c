@@ -15,6 +15,7 @@ const struct quorum_stats *quorum_stats(const struct worker *w)
 struct progress {
     uint64_t pending, blocked; /* partitions with repair work; of those, the ones that wait for an unreachable node */
     uint64_t hints;
+    uint64_t owned; /* partitions of which this node takes itself for a member */
 };
 
 static struct progress progress_of(const struct ap *ap, uint32_t keyspace) /* 0: all */
@@ -28,6 +29,7 @@ static struct progress progress_of(const struct ap *ap, uint32_t keyspace) /* 0:
         p.pending += is_active || waits_for != 0;
         p.blocked += !is_active && waits_for != 0;
         p.hints += s->hints;
+        p.owned += s->self >= 0;
     }
     return p;
 }
@@ -36,13 +38,19 @@ void quorum_status_json(const struct worker *w, struct kv_buf *out)
 {
     const struct quorum_stats *s = quorum_stats(w);
     if (s == NULL) return;
+    struct progress p = progress_of(w->ap, 0);
     kv_buf_printf(out,
                   ",\"ap\":{\"hints\":%" PRIu64 ",\"hint_bytes\":%" PRIu64 ",\"handed_off\":%" PRIu64
                   ",\"repaired\":%" PRIu64 ",\"read_repairs\":%" PRIu64 ",\"purged\":%" PRIu64 ",\"pending\":%" PRIu64
-                  ",\"last_repair_ms\":%" PRIu64 ",\"reads\":%" PRIu64 ",\"writes\":%" PRIu64 ",\"failures\":%" PRIu64
-                  "}",
-                  s->hints, s->hint_bytes, s->handed_off, s->repaired, s->read_repairs, s->purged,
-                  progress_of(w->ap, 0).pending, s->last_repair_ms, s->reads, s->writes, s->failures);
+                  ",\"last_repair_ms\":%" PRIu64 ",\"reads\":%" PRIu64 ",\"writes\":%" PRIu64 ",\"failures\":%" PRIu64,
+                  s->hints, s->hint_bytes, s->handed_off, s->repaired, s->read_repairs, s->purged, p.pending,
+                  s->last_repair_ms, s->reads, s->writes, s->failures);
+    kv_buf_printf(out, ",\"owned\":%" PRIu64 ",\"counting_hints\":%s", p.owned,
+                  s->is_counting || !w->ap->is_loaded ? "true" : "false");
+    if (s->purge_hold != NULL)
+        kv_buf_printf(out, ",\"purge_held\":{\"reason\":\"%s\",\"node\":%u,\"for_ms\":%" PRIu64 "}", s->purge_hold,
+                      s->purge_hold_node, s->purge_held_ms);
+    kv_buf_append_u8(out, '}');
 }
 
 static void repair_now(struct ap *ap, uint32_t keyspace)

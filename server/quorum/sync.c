@@ -122,6 +122,7 @@ void ap_sync_tick(struct ap *ap, struct ap_shard *s, uint64_t now_ns)
     if (!s->is_filled && (uint32_t)__builtin_popcount(s->filled_by) >= sources_needed(ap, s, now_ns))
         s->is_filled = true;
     s->wished_ns = now_ns;
+    ap_recovery_consider(ap, s, now_ns);
     if (s->needs != 0 && ap_table_room(&ap->table, false) == KV_OK) {
         struct ap_message want = ap_notice(AP_WANT, s);
         want.number = s->wish;

@@ -8,6 +8,7 @@
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
 #include "server/cluster/nodes.h"
+#include "server/cluster/owners.h"
 #include "server/cluster/seats.h"
 #include "server/commands/exec.h"
 #include "server/commands/txn_step.h"
@@ -325,10 +326,10 @@ static bool awaits_hints(struct request *r, uint32_t node)
         request_park(r, KV_MS(100));
         return true;
     }
-    snprintf(
-        text, sizeof text,
-        "node %u still holds %llu hints of AP keyspaces; next: kvctl status, and again when their owners have them",
-        node, (unsigned long long)hints);
+    snprintf(text, sizeof text,
+             "node %u held %llu hints of AP keyspaces when last heard; next: again when their owners have them, or "
+             "--force discards them",
+             node, (unsigned long long)hints);
     request_fail(r, KV_CONDITION, text);
     return true;
 }
@@ -341,18 +342,27 @@ static bool refuse_removal(struct request *r)
     char text[256];
     if (r->body.op != KV_OP_KSNODE || !kv_slice_eq(r->body.args[1], kv_str("removed"))) return false;
     if (!kv_parse_u64(r->body.args[0], &id) || id > UINT32_MAX) return false;
-    uint32_t count = nodes_replicas(r->w, (uint32_t)id);
+    bool is_forced = r->body.arg_count == 3 && kv_slice_eq(r->body.args[2], kv_str("FORCE"));
+    uint32_t count = nodes_replicas(r->w, (uint32_t)id), stranded = owners_stranded_on(r->w, (uint32_t)id);
+    if (is_forced) count -= stranded;
     const struct replica *system = map_replica(r->w, KV_PARTITION_SYSTEM);
     const struct kv_keyspace *unknown = count == 0 && system != NULL && system->ops->leads(system) ? first_unknown(r->w) : NULL;
-    if (count == 0 && unknown == NULL) return awaits_hints(r, (uint32_t)id);
+    if (count == 0 && unknown == NULL) return !is_forced && awaits_hints(r, (uint32_t)id);
     if (unknown != NULL) {
         snprintf(text, sizeof text, "whether node %u holds a replica of keyspace %.*s is not known yet; next: kvctl status, and again when all its partitions have a leader",
                  (uint32_t)id, (int)(unknown->name.size < 64 ? unknown->name.size : 64), (const char *)unknown->name.data);
         request_fail(r, KV_UNAVAILABLE, text);
         return true;
     }
-    snprintf(text, sizeof text, "node %u still holds %u replica%s; next: kvctl node drain %u, and remove it when they are gone", (uint32_t)id,
-             count, count == 1 ? "" : "s", (uint32_t)id);
+    if (!is_forced && count == stranded)
+        snprintf(text, sizeof text,
+                 "node %u holds %u replicas of AP partitions that have no majority to move them; next: start it again, "
+                 "or kvctl node remove %u --force gives up the writes that only dead nodes have",
+                 (uint32_t)id, count, (uint32_t)id);
+    else
+        snprintf(text, sizeof text,
+                 "node %u still holds %u replica%s; next: kvctl node drain %u, and remove it when they are gone",
+                 (uint32_t)id, count, count == 1 ? "" : "s", (uint32_t)id);
     request_fail(r, KV_CONDITION, text);
     return true;
 }

@@ -65,7 +65,8 @@
     X("zones", 0, "Z,..", "where its replicas may be; any: anywhere")                               \
     X("group", 0, "NAME=L|L", "labels that a group of a list keyspace gains; or a new group")       \
     X("no-wait", 0, "", "return as soon as the job is there; watch: once it has caught up")         \
-    X("force", 0, "", "drop: end its jobs; drain: wait for nodes; restore: delete keys first")      \
+    X("force", 0, "", "drop: end its jobs; drain: wait for nodes; restore: delete keys first; "     \
+                      "remove: give up AP writes")                                                  \
     X("yes", 0, "NAME", "the keyspace's name once more, instead of typing it")
 
 enum { ARGS_WORDS_MAX = 1024,

@@ -1,5 +1,6 @@
 #include <sodium.h>
 #include <stdlib.h>
+#include <unistd.h>
 
 #include "client/base/host.h"
 #include "client/base/text.h"
@@ -153,6 +154,67 @@ static int blockers(struct kvctl *k, const struct node *nodes, uint32_t count, u
     return code;
 }
 
+struct removal { /* what the node to be removed says itself, and what the map says of it */
+    bool answers, has_ap;
+    uint64_t hints, owned;
+    bool is_counting;
+    uint32_t ap_replicas;
+};
+
+static bool removal_loses_rows(const struct removal *r)
+{
+    return r->hints > 0 || r->owned > 0 || r->is_counting;
+}
+
+/* The other nodes do not know what a node has acknowledged since it was cut off, so it is asked directly. Hints that a
+ * drain has left get a moment to reach their owners. */
+static struct removal removal_ask(struct kvctl *k, struct node *n, bool waits)
+{
+    enum { POLL_MS = 100 };
+    struct removal r = {0};
+    for (uint64_t waited_ms = 0;; waited_ms += POLL_MS) {
+        json_decref(n->json);
+        n->json = NULL;
+        nodes_ask(k, n, 1, KV_OP_KVSTATUS, NULL, 0, 0);
+        json_t *ap = json_object_get(n->json, "ap");
+        if (n->json != NULL)
+            r = (struct removal){.answers = true,
+                                 .hints = nodes_number(ap, "hints"),
+                                 .owned = nodes_number(ap, "owned"),
+                                 .is_counting = json_is_true(json_object_get(ap, "counting_hints"))};
+        if (!waits || n->json == NULL || !removal_loses_rows(&r) || waited_ms + POLL_MS >= k->timeout_ms) break;
+        usleep(POLL_MS * 1000);
+    }
+    const struct kv_map_info *map = kv_client_map(kv_client_of(k->kv));
+    for (uint32_t i = 0; i < map->keyspace_count; i++) {
+        if (map->keyspaces[i].mode != KV_MODE_AP) continue;
+        r.has_ap = true;
+        for (uint32_t p = 0; p < map->partition_count; p++)
+            if (map->partitions[p].keyspace == map->keyspaces[i].id)
+                r.ap_replicas += zones_replicas_on(&map->partitions[p], n->id);
+    }
+    return r;
+}
+
+static void removal_explain(struct kvctl *k, const struct removal *r, uint32_t id, uint32_t replicas, bool is_blocked)
+{
+    if (is_blocked && replicas > 0) {
+        kvctl_say(k, "node %u still holds %u replicas; next: kvctl node drain %u, and again when they are gone", id,
+                  replicas, id);
+        if (!r->answers && r->ap_replicas > 0)
+            kvctl_say(k, "AP partitions that have lost their majority cannot move; when only those are left, "
+                         "--force recovers them from a surviving owner");
+    } else if (removal_loses_rows(r)) {
+        kvctl_say(k,
+                  "node %u may have the only copy of acknowledged writes, in %llu hints and %llu AP partitions that "
+                  "it has not handed over; %s",
+                  id, (unsigned long long)r->hints, (unsigned long long)r->owned,
+                  is_blocked ? "next: reconnect it and try again, or --force discards them" : "removal discards them");
+    } else if (!r->answers && r->has_ap) {
+        kvctl_say(k, "node %u does not answer; removal discards any hints and AP writes that only it holds", id);
+    }
+}
+
 int node_state_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)
 {
     (void)count;
@@ -172,14 +234,21 @@ int node_state_run(struct kvctl *k, const struct args *a, const char *const *wor
     }
     const char *before = kv_node_state_text(nodes[at].state);
     code = to == KV_NODE_DRAINING || to == KV_NODE_REMOVED ? blockers(k, nodes, node_count, id, &replicas, &stuck, &list) : EXIT_OK;
+    bool is_forced = args_get(a, "force") != NULL;
+    struct removal removal = {.answers = true};
+    if (code == EXIT_OK && to == KV_NODE_REMOVED && nodes[at].state != KV_NODE_REMOVED)
+        removal = removal_ask(k, &nodes[at], replicas == 0 && !is_forced && !is_dry);
     nodes_free(nodes, node_count);
     if (code != EXIT_OK) {
         kv_buf_free(&list);
         return code;
     }
-    struct kv_slice args[3] = {kv_str(words[0]), kv_str(kv_node_state_text(to)), kv_str(args_get(a, "force") != NULL ? "FORCE" : "JOB")};
-    bool is_blocked = to == KV_NODE_REMOVED ? replicas > 0 : stuck > 0 && args_get(a, "force") == NULL; /* a drain that cannot end does not begin */
-    if (!is_dry && !is_blocked && kv_command(k->kv, KV_OP_KSNODE, args, to == KV_NODE_DRAINING ? 3 : 2, &r) != KV_OK) {
+    struct kv_slice args[3] = {kv_str(words[0]), kv_str(kv_node_state_text(to)), kv_str(is_forced ? "FORCE" : "JOB")};
+    bool is_blocked = stuck > 0 && !is_forced; /* a drain that cannot end does not begin */
+    if (to == KV_NODE_REMOVED)                 /* which AP replicas may be given up is the coordinator's decision */
+        is_blocked = is_forced ? replicas > removal.ap_replicas : replicas > 0 || removal_loses_rows(&removal);
+    if (!is_dry && !is_blocked &&
+        kv_command(k->kv, KV_OP_KSNODE, args, to == KV_NODE_DRAINING || is_forced ? 3 : 2, &r) != KV_OK) {
         kv_buf_free(&list);
         return kvctl_fail(k, &r);
     }
@@ -206,7 +275,7 @@ int node_state_run(struct kvctl *k, const struct args *a, const char *const *wor
     }
     kv_buf_free(&list);
     code = nodes_buf_print(k, &out);
-    if (to == KV_NODE_REMOVED && is_blocked) kvctl_say(k, "node %u still holds %u replicas; next: kvctl node drain %u, and again when they are gone", id, replicas, id);
+    if (to == KV_NODE_REMOVED) removal_explain(k, &removal, id, replicas, is_blocked);
     else if (stuck > 0) kvctl_say(k, "%u replicas of node %u have nowhere to go; next: add a node with the role (kvctl node add), or kvctl node uncordon another, then again", stuck, id);
     return code != EXIT_OK ? code : is_blocked ? EXIT_CONDITION
                                                : EXIT_OK;

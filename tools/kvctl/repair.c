@@ -130,6 +130,27 @@ int repair_run(struct kvctl *k, const struct args *a, const char *const *words, 
     return code;
 }
 
+/* One line, from the node that has been held up longest. */
+static void purge_status(const struct node *nodes, uint32_t count, struct kv_buf *out)
+{
+    enum { WORTH_SAYING_MS = 1000 };
+    static const char *const causes[][2] = {
+        {"unreachable", "is out of reach, and may hold older rows; next: start it, or kvctl node remove"},
+        {"layout", "knows other owners of some partition"},
+        {"checkpoint", "writes no checkpoint; next: check its disk"},
+        {"hints", "holds hints, which concerns only their keyspaces; next: kvctl repair"}};
+    json_t *longest = NULL;
+    for (uint32_t i = 0; i < count; i++) {
+        json_t *held = json_object_get(json_object_get(nodes[i].json, "ap"), "purge_held");
+        if (nodes_number(held, "for_ms") > nodes_number(longest, "for_ms")) longest = held;
+    }
+    uint64_t for_ms = nodes_number(longest, "for_ms");
+    for (size_t i = 0; for_ms >= WORTH_SAYING_MS && i < sizeof causes / sizeof causes[0]; i++)
+        if (strcmp(nodes_text(longest, "reason"), causes[i][0]) == 0)
+            kv_buf_printf(out, "purging of tombstones has been held up for %" PRIu64 "s: node %" PRIu64 " %s\n",
+                          for_ms / 1000, nodes_number(longest, "node"), causes[i][1]);
+}
+
 void repair_status_table(struct kvctl *k, const struct node *nodes, uint32_t count, struct kv_buf *out)
 {
     static const char *const heads[] = {"NODE", "HINTS", "HINT SIZE", "HANDED OFF", "REPAIRED", "LAST REPAIR"};
@@ -157,4 +178,5 @@ void repair_status_table(struct kvctl *k, const struct node *nodes, uint32_t cou
     }
     kv_buf_append_u8(out, '\n');
     output_table_print(&t, out);
+    purge_status(nodes, count, out);
 }

@@ -1,0 +1,86 @@
+#include "server/cluster/keyspaces.h"
+#include "server/cluster/owners.h"
+#include "server/cluster/seats.h"
+#include "server/core/feature.h"
+#include "server/group/leave.h"
+#include "server/net/peer.h"
+#include "server/quorum/ap.h"
+
+/* Recovery of a partition whose Raft group has lost its majority to `kvctl node remove --force`. The group holds only
+ * the descriptor, so the first surviving owner ends its replica and starts the group again as its only voter. Its rows
+ * stay. Those of other survivors become hints, and the coordinator adds replicas as usual.
+ *
+ * (1) The old group decides nothing any more: a removed node is never admitted again.
+ * (2) One node recovers it, from the newest descriptor: all remaining nodes have had the same layout for SETTLE_MS.
+ * (3) Replica id, conf epoch and term leap past any that the old group can have used. Its other replicas therefore take
+ *     the new descriptor for their removal, and every map prefers the new leader.
+ * (4) Each step follows from the layout and the store, so it goes on after a restart. */
+enum { SETTLE_MS = 2000, EPOCH_LEAP = 1024, TERM_LEAP = 1 << 24 };
+
+static bool is_inside(const struct descriptor *inner, const struct descriptor *outer)
+{
+    return kv_slice_cmp(kv_key_slice(&inner->from), kv_key_slice(&outer->from)) >= 0 && inner->to.size > 0 &&
+           kv_slice_cmp(kv_key_slice(&inner->to), kv_key_slice(&outer->to)) <= 0;
+}
+
+/* Ends the old replica, and those that have yet to apply their merge into it. True: none is left. */
+static bool end_old_replicas(struct worker *w, const struct descriptor *d)
+{
+    uint32_t cursor = 0, id;
+    bool is_clear = w->replicas->leaving == NULL;
+    while (is_clear && store_group_next(w->store, &cursor, &id)) {
+        struct store_group stored;
+        struct descriptor old;
+        if (id == STORE_GROUP_AP || !store_group_get(w->store, id, &stored) ||
+            descriptor_decode(stored.descriptor, &old) != KV_OK)
+            continue;
+        if (id != d->id && (old.range_epoch >= d->range_epoch || !is_inside(&old, d))) continue;
+        is_clear = false;
+        if (stored.replica >= d->replica_next && id == d->id)
+            break; /* the new one, which the layout is about to learn */
+        struct group *g = worker_group(w, id);
+        if (g == NULL) leave_begin(w, &old);
+        else if (!g->installing) leave_group(g);
+    }
+    return is_clear;
+}
+
+static void start_group(struct worker *w, const struct descriptor *old, const struct kv_keyspace *k)
+{
+    struct descriptor d = *old;
+    struct kv_buf labels = {0};
+    const struct partition *p = map_get(w, d.id);
+    uint32_t replica = d.replica_next + EPOCH_LEAP;
+    d.replicas[0] = (struct descriptor_replica){
+        .id = replica, .node = w->node_id, .role = DESCRIPTOR_VOTER, .store = peer_birthmark(w->peers, w->node_id)};
+    d.replica_count = 1;
+    d.replica_next = replica + 1;
+    d.conf_epoch += EPOCH_LEAP;
+    d.merge_index = d.merge_void = d.merge_done = 0; /* indexes of the old log */
+    d.frozen_merge = d.frozen_index = d.frozen_ms = 0;
+    d.frozen_left = d.frozen_epoch = 0;
+    if (d.kind == DESCRIPTOR_LIST) descriptor_list_encode(&k->rule, 0, UINT16_MAX + 1, &labels);
+    d.list = kv_buf_slice(&labels);
+    /* After a restart the map has forgotten the old term; the conf epoch tells of earlier recoveries. */
+    uint64_t term = (p == NULL ? 0 : p->term) + (uint64_t)(d.conf_epoch / EPOCH_LEAP) * TERM_LEAP;
+    if (!labels.failed && worker_restart_group(w, &d, replica, term)) {
+        seats_placed_here(w, d.id, replica);
+        JOURNAL(w->journal, raft, WARN, "ap-partition-recovered", "group=%u replica=%u conf_epoch=%u", d.id, replica,
+                d.conf_epoch);
+    }
+    kv_buf_free(&labels);
+}
+
+void ap_recovery_consider(struct ap *ap, struct ap_shard *s, uint64_t now_ns)
+{
+    struct worker *w = ap->w;
+    const struct descriptor *d = &s->descriptor;
+    if (s->self < 0 || feature_level(w) < 3 || !owners_lost_quorum(w, d) || owners_survivor(w, d) != w->node_id) return;
+    if (s->recover_ns == 0 || !ap_gossip_is_agreed(ap)) s->recover_ns = now_ns + KV_MS(SETTLE_MS);
+    const struct kv_keyspace *k = keyspaces_find(w, d->keyspace);
+    if (now_ns < s->recover_ns || k == NULL || !s->is_saved || !ap_shard_is_whole(&ap->layout, s)) return;
+    struct kv_range range = {kv_key_slice(&d->from), kv_key_slice(&d->to)};
+    if (!store_group_is_coming(w->store, d->id) && end_old_replicas(w, d) &&
+        store_overlap(w->store, range, 0, d->id) == UINT32_MAX)
+        start_group(w, d, k);
+}
