@@ -63,6 +63,9 @@ struct kv_result {
     enum kv_mode mode;               /* of the keyspace */
     struct kv_quorum_receipt quorum; /* the nodes that took part; see kv_set_receipts() */
     char text[KV_TEXT_BYTES];        /* one line: what, node, phase, cause, next action; "" when ok */
+    /* An AP read counted a fallback, or an owner that is still copying, for an owner out of reach. It may have missed
+     * completed writes. The member lies in what was padding, so the size of the struct is that of libkv.so.0. */
+    bool is_unsure;
 };
 
 struct kv;

@@ -214,6 +214,7 @@ void kv_answer_facts(struct kv_result *r, const struct kv_reply *reply)
     r->level = reply->level;
     r->stale_ms = reply->stale_ms;
     r->quorum = reply->quorum;
+    r->is_unsure = reply->is_unsure;
     r->retry_after_ms = reply->retry_after_ms;
 }
 

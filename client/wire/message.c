@@ -286,6 +286,7 @@ void kv_reply_encode(const struct kv_reply *r, struct kv_buf *out)
     m.detail = kv_proto_bytes(r->detail);
     Kv__Wire__Receipt receipt;
     if (r->quorum.replicas != 0) m.receipt = receipt_message(&r->quorum, &receipt);
+    if (m.receipt != NULL) receipt.has_unsure = receipt.unsure = r->is_unsure;
     message_pack(&m.base, KV_FRAME_REPLY, out);
 }
 
@@ -316,6 +317,7 @@ enum kv_err kv_reply_decode(struct kv_slice bytes, struct kv_arena *arena, struc
         .stale_ms = m->stale_ms,
         .detail = kv_proto_slice(m->detail),
     };
+    out->is_unsure = m->receipt != NULL && m->receipt->unsure;
     return m->receipt == NULL ? KV_OK : receipt_read(m->receipt, &out->quorum);
 }
 
@@ -414,6 +416,9 @@ static Kv__Wire__Keyspace *keyspace_message(const struct kv_keyspace *k, struct 
         m->read_quorum = k->read_quorum;
         m->write_quorum = k->write_quorum;
         m->strict = k->strict;
+        m->has_read_rule = m->has_write_rule = (k->read_rule | k->write_rule) != 0;
+        m->read_rule = k->read_rule;
+        m->write_rule = k->write_rule;
     }
     m->has_feed_ms = k->feed_ms != 0;
     m->feed_ms = k->feed_ms;
@@ -521,6 +526,8 @@ static enum kv_err keyspace_read(const Kv__Wire__Keyspace *m, struct kv_arena *a
                                 .read_quorum = (uint8_t)m->read_quorum,
                                 .write_quorum = (uint8_t)m->write_quorum,
                                 .strict = m->strict,
+                                .read_rule = (uint8_t)m->read_rule,
+                                .write_rule = (uint8_t)m->write_rule,
                                 .feed_ms = m->feed_ms,
                                 .feed_version = m->feed_version,
                                 .alters_feed = m->alters_feed,

@@ -113,6 +113,7 @@ struct kv_reply {
     uint32_t retry_after_ms;
     struct kv_slice detail;
     struct kv_quorum_receipt quorum;
+    bool is_unsure; /* as in struct kv_result */
 };
 
 /* What becomes of a node's replicas; as on disk and on the wire. A removed node's row stays, so that it is refused by name. */
@@ -175,6 +176,7 @@ struct kv_keyspace {
     enum kv_conflict conflict;         /* this and the next three: AP keyspaces only */
     uint8_t read_quorum, write_quorum; /* the cluster stores them as numbers */
     bool strict;                       /* fallback nodes never count towards a quorum */
+    uint8_t read_rule, write_rule;     /* how the quorums were given (quorum.h) */
     struct kv_key_rule rule; /* made of the above by the decoder and by kv_keyspace_rule() */
 };
 struct kv_map_info {

@@ -23,6 +23,16 @@ enum {
     KV_QUORUM_ALL = 255,
 };
 
+/* How a keyspace's R or W was given: KV_QUORUM_MAJORITY, KV_QUORUM_ALL, or one of these. */
+enum {
+    KV_QUORUM_RULE_UNKNOWN = 0, /* before feature level 3, or by a client that does not say */
+    KV_QUORUM_RULE_NUMBER = 1,
+};
+static inline bool kv_quorum_is_word(uint32_t quorum) /* it follows N */
+{
+    return quorum == KV_QUORUM_MAJORITY || quorum == KV_QUORUM_ALL;
+}
+
 enum { KV_RECEIPT_NODES_MAX = 16 };
 /* Who served a request in an AP keyspace. It comes with quorum errors too. */
 struct kv_quorum_receipt {

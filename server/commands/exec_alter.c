@@ -109,10 +109,36 @@ static bool check_quorum(struct exec *x, const struct kv_keyspace *k, const char
     return true;
 }
 
-bool directory_check_quorums(struct exec *x, struct kv_keyspace *k)
+/* Settles how a quorum was given, and puts a word in the place of its number. Clients send back what they were shown,
+ * so a number that only repeats the keyspace's leaves its word in force. */
+static void settle_rule(uint8_t *quorum, uint8_t *rule, uint8_t old_quorum, uint8_t old_rule, uint32_t replicas)
+{
+    if (*quorum == KV_QUORUM_DEFAULT) *quorum = KV_QUORUM_MAJORITY;
+    bool repeats = *quorum == old_quorum || *quorum == kv_quorum_count(old_rule, replicas);
+    if (kv_quorum_is_word(*quorum)) *rule = *quorum;
+    else if (*rule != KV_QUORUM_RULE_NUMBER) *rule = repeats ? old_rule : KV_QUORUM_RULE_NUMBER;
+    if (kv_quorum_is_word(*rule)) *quorum = *rule;
+    else if (*rule != KV_QUORUM_RULE_UNKNOWN) *rule = KV_QUORUM_RULE_NUMBER;
+}
+
+/* Two majorities of unknown origin are taken for the default. */
+static void settle_rules(const struct kv_keyspace *old, struct kv_keyspace *k)
+{
+    struct kv_keyspace was = old != NULL ? *old : *k;
+    uint32_t majority = kv_quorum_count(KV_QUORUM_MAJORITY, was.replicas);
+    if (old != NULL && (was.read_rule | was.write_rule) == KV_QUORUM_RULE_UNKNOWN && was.read_quorum == majority &&
+        was.write_quorum == majority)
+        was.read_rule = was.write_rule = KV_QUORUM_MAJORITY;
+    settle_rule(&k->read_quorum, &k->read_rule, was.read_quorum, was.read_rule, k->replicas);
+    settle_rule(&k->write_quorum, &k->write_rule, was.write_quorum, was.write_rule, k->replicas);
+}
+
+bool directory_check_quorums(struct exec *x, const struct kv_keyspace *old, struct kv_keyspace *k)
 {
     if (k->mode != KV_MODE_AP) return true;
     if (x->feature < 2) return exec_deny(x, KV_VERSION, FEATURE_REFUSAL);
+    if (x->feature >= 3) settle_rules(old, k);
+    else k->read_rule = k->write_rule = KV_QUORUM_RULE_UNKNOWN;
     return check_quorum(x, k, "read-quorum", &k->read_quorum) && check_quorum(x, k, "write-quorum", &k->write_quorum);
 }
 
@@ -202,13 +228,15 @@ static void alter(struct exec *x, const struct kv_slice *a, struct kv_arena *are
     struct kv_job j = {.kind = KV_JOB_ALTER, .keyspace = old.id, .name = old.name, .before = row, .unit = kv_str("partitions"), .reason = kv_str("asked for")};
     struct kv_buf now = {0}, then = {0};
     bool grows;
-    if (!check_alter(x, &old, &k) || !directory_check_quorums(x, &k) || !check_groups(x, &old, &k, arena, &grows) ||
-        !exec_board_load(x, &b) || !supersede(x, &b, old.id, arena))
+    if (!check_alter(x, &old, &k) || !directory_check_quorums(x, &old, &k) ||
+        !check_groups(x, &old, &k, arena, &grows) || !exec_board_load(x, &b) || !supersede(x, &b, old.id, arena))
         return;
     struct kv_keyspace next = old;
     next.replicas = k.replicas;
     next.read_quorum = k.read_quorum;
     next.write_quorum = k.write_quorum;
+    next.read_rule = k.read_rule;
+    next.write_rule = k.write_rule;
     if (x->feature >= 2 && k.idempotency_retention_ms != 0) next.idempotency_retention_ms = k.idempotency_retention_ms;
     next.zone_count = k.zone_count;
     memcpy(next.zones, k.zones, sizeof next.zones);

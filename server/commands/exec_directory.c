@@ -340,7 +340,7 @@ static void create(struct exec *x, const struct kv_slice *a, struct kv_arena *ar
     k.feed_ms = k.feed_version = 0;
     k.alters_feed = false;
     if (!exec_feed_set(x, &k, feed_ms)) return;
-    if (!is_place(x) || !check_place(x, &k) || !directory_check_quorums(x, &k)) return;
+    if (!is_place(x) || !check_place(x, &k) || !directory_check_quorums(x, NULL, &k)) return;
     if (e.live) {
         exec_deny(x, KV_CONDITION, "keyspace '%.*s' is there; next: kvctl keyspace show %.*s, or choose another name", SHOWN(k.name),
                   SHOWN(k.name));

@@ -13,7 +13,8 @@ static inline int directory_shown(struct kv_slice s)
 
 bool directory_check_name(struct exec *x, const char *what, struct kv_slice name);
 bool directory_check_list(struct exec *x, struct kv_keyspace *k);                /* delimiter, groups and the labels in them */
-bool directory_check_quorums(struct exec *x, struct kv_keyspace *k); /* of an AP keyspace; makes them numbers */
+/* Of an AP keyspace: makes them numbers, and notes the words that they follow. `old` is NULL at creation. */
+bool directory_check_quorums(struct exec *x, const struct kv_keyspace *old, struct kv_keyspace *k);
 bool directory_refuse_twice(struct exec *x, const struct kv_keyspace *k);        /* a label that is listed twice, by name */
 bool directory_load(struct exec *x, struct kv_slice name, struct exec_entry *e); /* the live row of a keyspace */
 /* The names, as they are to be: without `leave`, and with `add`; size 0 for none. */

@@ -47,6 +47,7 @@ static void finish(struct ap_operation *op, const struct ap_shard *s, const stru
     if (reply->err != KV_OK) reply->applied = r->is_write && r->maybe ? KV_APPLIED_MAYBE : KV_APPLIED_NO;
     if (reply->err != KV_OK && r->is_admitted) pace_excuse(r);
     ap_targets_receipt(&op->targets, k, &reply->quorum);
+    reply->is_unsure = reply->err == KV_OK && ap_targets_are_unsure(&op->targets);
     detach(op);
     request_finish(r, reply);
     operation_free(op);
@@ -169,7 +170,7 @@ static void phase_begin(struct ap_operation *op, const struct ap_shard *s, const
 /* A write with W below R is meant to succeed with fewer nodes, so it goes on with what those have told. */
 static bool reads_what_it_can(const struct ap_operation *op)
 {
-    if (!op->request->is_write || op->targets.is_write || op->write_quorum >= op->read_quorum) return false;
+    if (!op->request->is_write || op->targets.is_write || !op->reads_more) return false;
     for (uint32_t i = 0; i < op->targets.count; i++)
         if (op->targets.list[i].state == AP_TARGET_ASKED) return false;
     return true;
@@ -180,7 +181,7 @@ static enum ap_count phase_run(struct ap_operation *op, struct ap_shard *s, cons
     for (struct ap_target *target; (target = ap_targets_next(&op->targets, op->ap, s, k)) != NULL;) ask(op, s, target);
     enum ap_count count = ap_targets_count(&op->targets, s, k);
     if (count == AP_REACHED || reads_what_it_can(op)) return AP_REACHED;
-    bool is_optional = op->request->is_write && !op->targets.is_write && op->write_quorum < op->read_quorum;
+    bool is_optional = op->request->is_write && !op->targets.is_write && op->reads_more;
     return is_optional ? AP_WAITING : count;
 }
 
@@ -204,6 +205,11 @@ static void advance(struct ap_operation *op, bool is_late)
             fail(op, s, k);
             return;
         }
+        if (err == KV_NO_SPACE && ap_route_elsewhere(op->ap, r, s, k) != 0) { /* the disk filled during the read */
+            abandon(r);
+            request_reroute(r);
+            return;
+        }
         if (err != KV_OK) {
             finish_unwritten(op, s, k, err);
             return;
@@ -221,6 +227,11 @@ static void advance(struct ap_operation *op, bool is_late)
     }
 }
 
+static uint8_t quorum_of(uint8_t asked, uint8_t rule, uint8_t number)
+{
+    return asked != KV_QUORUM_DEFAULT ? asked : kv_quorum_is_word(rule) ? rule : number;
+}
+
 void ap_operation_start(struct ap *ap, struct request *r, const struct kv_keyspace *k, const struct kv_key *key,
                         struct ap_scan *scan)
 {
@@ -236,16 +247,17 @@ void ap_operation_start(struct ap *ap, struct request *r, const struct kv_keyspa
     op->request = r;
     op->scan = scan;
     op->ticket = ap_gossip_enter(ap);
-    op->read_quorum = (uint8_t)kv_quorum_count(r->body.read_quorum ? r->body.read_quorum : k->read_quorum, k->replicas);
-    op->write_quorum =
-        (uint8_t)kv_quorum_count(r->body.write_quorum ? r->body.write_quorum : k->write_quorum, k->replicas);
+    op->read_quorum = quorum_of(r->body.read_quorum, k->read_rule, k->read_quorum);
+    op->write_quorum = quorum_of(r->body.write_quorum, k->write_rule, k->write_quorum);
     ap_key_set(&op->key, kv_key_slice(key));
     r->state = REQUEST_FANNED;
     r->children = op;
     r->abandon = abandon;
     *(r->is_write ? &ap->stats.writes : &ap->stats.reads) += 1;
     const struct ap_shard *s = ap_layout_find(&ap->layout, kv_key_slice(key), NULL);
-    if (!r->is_write || ap_targets_reachable(ap, s, k, op->write_quorum) >= op->write_quorum) {
+    uint32_t writers = ap_quorum_among(op->write_quorum, s->owner_count, k);
+    op->reads_more = ap_quorum_among(op->read_quorum, s->owner_count, k) > writers;
+    if (!r->is_write || ap_targets_reachable(ap, s, k, writers) >= writers) {
         advance(op, false);
         return;
     }

@@ -23,7 +23,7 @@ struct ap_target {
 };
 
 struct ap_targets {
-    uint32_t quorum; /* R or W */
+    uint32_t rule, quorum; /* R or W: a number or a word, and what it means among the current owners */
     bool is_write, is_strict, is_hedged;
     uint32_t count, fallback_cursor;
     struct ap_target list[AP_TARGETS_MAX];
@@ -34,7 +34,9 @@ struct ap_operation {
     struct request *request;
     uint64_t id, epoch; /* of this phase's messages */
     uint64_t retry_ns;
-    uint8_t ticket, read_quorum, write_quorum, retries;
+    uint8_t ticket, retries;
+    uint8_t read_quorum, write_quorum; /* numbers or words */
+    bool reads_more;                   /* R is above W */
     enum kv_err refusal;       /* the last that a target gave */
     struct kv_buf row;         /* read phase: all answers merged, of a scan as pairs; write phase: the new row */
     struct kv_buf reply;       /* write phase */
@@ -65,6 +67,8 @@ enum kv_err ap_outcome_read(struct ap_operation *op, struct ap_shard *s, const s
 void ap_refuse(struct request *r, enum kv_err err, const struct kv_buf *error); /* finishes it; nothing was applied */
 
 /* ---- targets.c: the preference list, and counting ---- */
+/* The number of nodes that a quorum means. While a keyspace grows, a word counts the owners that there are. */
+uint32_t ap_quorum_among(uint32_t quorum, uint32_t owners, const struct kv_keyspace *k);
 void ap_targets_begin(struct ap_targets *t, struct ap *ap, const struct ap_shard *s, const struct kv_keyspace *k,
                       uint32_t quorum, bool is_write);
 /* The next target to ask, now marked as asked; NULL: enough are asked, or none is left. */
@@ -75,8 +79,10 @@ enum ap_count { AP_WAITING, AP_REACHED, AP_UNREACHABLE };
 enum ap_count ap_targets_count(const struct ap_targets *t, const struct ap_shard *s, const struct kv_keyspace *k);
 /* How many nodes within reach could count towards a quorum; it stops counting at `enough`. */
 uint32_t ap_targets_reachable(struct ap *ap, const struct ap_shard *s, const struct kv_keyspace *k, uint32_t enough);
-uint32_t ap_targets_first(struct ap *ap, const struct ap_shard *s,
-                          const struct kv_keyspace *k); /* within reach; 0: none */
+/* Who is to coordinate a write that makes a dot: the first within reach, and if possible with room. 0: none. */
+uint32_t ap_targets_first(struct ap *ap, const struct ap_shard *s, const struct kv_keyspace *k);
+/* A read has counted nodes that may lack completed writes. */
+bool ap_targets_are_unsure(const struct ap_targets *t);
 void ap_targets_receipt(const struct ap_targets *t, const struct kv_keyspace *k, struct kv_quorum_receipt *out);
 
 /* ---- scan.c: KVSCAN and KVCOUNT ---- */
@@ -92,6 +98,10 @@ enum kv_err ap_scan_absorb(struct ap_operation *op, const struct ap_message *m);
 /* Why the page has no quorum. */
 void ap_scan_explain(const struct ap_operation *op, const struct ap_shard *s, char *text, size_t size);
 enum kv_err ap_scan_reply(struct ap_operation *op, const struct kv_keyspace *k);
+
+/* ---- route.c ---- */
+uint32_t ap_route_elsewhere(struct ap *ap, const struct request *r, const struct ap_shard *s,
+                            const struct kv_keyspace *k); /* the node to forward it to; 0: it is served here */
 
 /* ---- multi.c ---- */
 bool ap_multi_start(struct request *r); /* false: it is no command with several keys */

@@ -5,7 +5,7 @@
 #include "server/quorum/operation.h"
 
 /* Any node coordinates reads and last-write-wins writes. A write that makes a dot needs the stored row of its actor, so
- * it goes to the first node of the preference list that is within reach. */
+ * it goes to the first node of the preference list that is within reach and has room. */
 enum { WAIT_MS = 10, LINKS_UP_MS = 1000 };
 
 static bool refuse_quorum(struct request *r, const struct kv_keyspace *k, char letter, uint32_t quorum)
@@ -71,6 +71,15 @@ static bool is_starting(struct ap *ap, const struct ap_shard *s)
            ap_sync_reachable(ap, s, others) != others;
 }
 
+/* The sender may not have heard yet that this node's disk is full, so a request may be forwarded a second time. */
+uint32_t ap_route_elsewhere(struct ap *ap, const struct request *r, const struct ap_shard *s,
+                            const struct kv_keyspace *k)
+{
+    bool may_leave = r->body.hops == 0 || (r->body.hops == 1 && store_is_full(ap->w->store));
+    uint32_t node = r->is_write && k->conflict != KV_CONFLICT_LWW && may_leave ? ap_targets_first(ap, s, k) : 0;
+    return node == ap->w->node_id ? 0 : node;
+}
+
 static void route(struct ap *ap, struct request *r, const struct kv_keyspace *k)
 {
     struct kv_key key;
@@ -81,8 +90,8 @@ static void route(struct ap *ap, struct request *r, const struct kv_keyspace *k)
         request_park(r, KV_MS(WAIT_MS));
         return;
     }
-    uint32_t node = r->is_write && k->conflict != KV_CONFLICT_LWW && r->body.hops == 0 ? ap_targets_first(ap, s, k) : 0;
-    if (node != 0 && node != ap->w->node_id) {
+    uint32_t node = ap_route_elsewhere(ap, r, s, k);
+    if (node != 0) {
         r->partition = UINT32_MAX;
         request_forward(r, node);
         return;

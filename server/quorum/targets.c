@@ -1,4 +1,5 @@
 #include "server/core/members.h"
+#include "server/net/peer.h"
 #include "server/quorum/operation.h"
 
 /* The preference list of a shard is its members, then the other storage nodes as a ring. Every node computes the same
@@ -33,20 +34,41 @@ uint32_t ap_targets_reachable(struct ap *ap, const struct ap_shard *s, const str
     return count;
 }
 
+static bool has_room(const struct ap *ap, uint32_t node)
+{
+    return node == ap->w->node_id ? !store_is_full(ap->w->store) : !peer_is_full(ap->w->peers, node);
+}
+
+static uint32_t first_of(struct ap *ap, const struct ap_shard *s, const struct kv_keyspace *k, bool needs_room)
+{
+    uint32_t cursor = 0, node = ap->w->node_id;
+    if (s->self >= 0 && (!needs_room || has_room(ap, node))) return node;
+    for (uint32_t i = 0; i < s->member_count; i++) {
+        node = s->members[i].node;
+        if (ap_reaches(ap, node) && (!needs_room || has_room(ap, node))) return node;
+    }
+    do node = next_fallback(ap, s, k, &cursor);
+    while (node != 0 && needs_room && !has_room(ap, node));
+    return node;
+}
+
 uint32_t ap_targets_first(struct ap *ap, const struct ap_shard *s, const struct kv_keyspace *k)
 {
-    uint32_t cursor = 0;
-    if (s->self >= 0) return ap->w->node_id;
-    for (uint32_t i = 0; i < s->member_count; i++)
-        if (ap_reaches(ap, s->members[i].node)) return s->members[i].node;
-    return next_fallback(ap, s, k, &cursor);
+    uint32_t node = first_of(ap, s, k, true);
+    return node != 0 ? node : first_of(ap, s, k, false);
+}
+
+uint32_t ap_quorum_among(uint32_t quorum, uint32_t owners, const struct kv_keyspace *k)
+{
+    return kv_quorum_count(quorum, owners > 0 && owners < k->replicas ? owners : k->replicas);
 }
 
 /* This node comes first. The others take turns, which spreads reads. */
 void ap_targets_begin(struct ap_targets *t, struct ap *ap, const struct ap_shard *s, const struct kv_keyspace *k,
                       uint32_t quorum, bool is_write)
 {
-    t->quorum = quorum;
+    t->rule = quorum;
+    t->quorum = ap_quorum_among(quorum, s->owner_count, k);
     t->is_write = is_write;
     t->is_strict = k->strict;
     t->is_hedged = false;
@@ -106,7 +128,7 @@ static struct tally tally_of(const struct ap_targets *t)
 /* With more owners than N, as between adding a replica and removing another, a strict quorum grows by as many. */
 static uint32_t needed(const struct ap_targets *t, uint32_t owners, const struct kv_keyspace *k)
 {
-    return t->quorum + (t->is_strict && owners > k->replicas ? owners - k->replicas : 0);
+    return ap_quorum_among(t->rule, owners, k) + (t->is_strict && owners > k->replicas ? owners - k->replicas : 0);
 }
 
 struct ap_target *ap_targets_next(struct ap_targets *t, struct ap *ap, const struct ap_shard *s,
@@ -131,7 +153,8 @@ struct ap_target *ap_targets_next(struct ap_targets *t, struct ap *ap, const str
 }
 
 /* While members change, a quorum is needed both among the current owners and among the next. A sloppy quorum waits for
- * that only as long as it can still come. */
+ * that only as long as it can still come. A sloppy read counts a node that may lack writes only once every owner within
+ * reach has answered. */
 enum ap_count ap_targets_count(const struct ap_targets *t, const struct ap_shard *s, const struct kv_keyspace *k)
 {
     struct tally n = tally_of(t);
@@ -145,8 +168,14 @@ enum ap_count ap_targets_count(const struct ap_targets *t, const struct ap_shard
     }
     uint32_t answers = n.owners + n.incomplete + n.others;
     bool may_improve = (n.owners < need && n.owners_asked > 0) || (n.next < need_next && n.next_asked > 0);
+    if (!t->is_write && n.owners < need && n.owners_asked > 0) return AP_WAITING;
     if (answers >= need && (!may_improve || t->is_hedged)) return AP_REACHED;
     return answers + n.owners_asked + n.others_asked >= need ? AP_WAITING : AP_UNREACHABLE;
+}
+
+bool ap_targets_are_unsure(const struct ap_targets *t)
+{
+    return !t->is_write && tally_of(t).owners < t->quorum;
 }
 
 void ap_targets_receipt(const struct ap_targets *t, const struct kv_keyspace *k, struct kv_quorum_receipt *out)

@@ -24,7 +24,7 @@ refused() { # PATTERN COMMAND..
 ap() { kvctl node show "$1" | jq ".ap.$2"; }
 sees() { [ "$(kvctl node show "$1" | jq .peers)" = "$2" ]; } # NODE PEERS
 create() { kvctl --timeout 20s keyspace create "$@" --mode ap --replicas 3 >/dev/null || die "create $1"; }
-create lww --partition hash:2
+create lww --partition hash:2 --write-quorum 2
 create lone --partition hash:1 --read-quorum 1 --write-quorum one
 create firm --partition range:m --strict
 create carts --partition 'list:eu=de|fr' --conflict siblings
@@ -67,6 +67,14 @@ seq 64 | sed 's|^|put de/many |' | k carts >/dev/null
 refused 'has 64 siblings' k carts put de/many 65
 kvctl --timeout 20s keyspace alter firm --read-quorum all --write-quorum 1 >/dev/null || die "alter"
 expect "altered" '[3,1]' "$(kvctl keyspace show firm -o json | jq -c '[.read_quorum, .write_quorum]')"
+quorums() { kvctl keyspace show "$1" -o json | jq -c '[.replicas, .read_quorum, .write_quorum]'; }
+create grows --partition hash:1 --strict --write-quorum all
+k grows put a 1 >/dev/null
+kvctl --timeout 20s keyspace alter grows --replicas 5 --no-wait >/dev/null 2>&1 || die "alter"
+expect "words follow N" '[5,3,5]' "$(quorums grows)"
+expect "and count the owners that there are" "1 OK" "$(redis 2 grows 'GET a' 'SET a 2')"
+refused 'R=1 + W=2 <= N=5' kvctl --timeout 20s keyspace alter grows --read-quorum 1 --write-quorum 2 --no-wait
+kvctl --timeout 20s keyspace drop grows --force >/dev/null || die "drop"
 
 # The minority is two nodes that own nothing of `lone`.
 owners=$(kvctl keyspace show lone -o json | jq -r '[.. | .nodes? | arrays][0] | join(",")')

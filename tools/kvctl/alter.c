@@ -5,6 +5,7 @@
 #include "tools/kvctl/jobs.h"
 #include "tools/kvctl/keyspace_spec.h"
 #include "tools/kvctl/nodes.h"
+#include "tools/kvctl/quorum.h"
 #include "tools/kvctl/txn.h"
 
 /* kvctl keyspace alter. */
@@ -108,6 +109,18 @@ static int wanted_of(struct kvctl *k, const struct args *a, const char *name, st
     return replicas_of(k, args_get(a, "replicas"), s) && zones_of(k, args_get(a, "zones"), s) && group_of(k, args_get(a, "group"), arena, s) ? EXIT_OK : EXIT_USAGE;
 }
 
+/* `answer` is the keyspace as the cluster has altered it. */
+static void report_quorums(struct kvctl *k, const struct args *a, struct kv_slice answer, struct kv_arena *arena)
+{
+    struct kv_keyspace now;
+    struct kv_slice own = kv_arena_copy(arena, answer);
+    if (args_get(a, "replicas") == NULL && args_get(a, "read-quorum") == NULL && args_get(a, "write-quorum") == NULL)
+        return;
+    if (own.data == NULL || kv_keyspace_decode(own, arena, &now) != KV_OK || now.mode != KV_MODE_AP) return;
+    if (!quorum_warn(k, &now) && !k->quiet && k->format != FORMAT_JSON)
+        kvctl_say(k, "now R=%u and W=%u of N=%u", now.read_quorum, now.write_quorum, now.replicas);
+}
+
 int keyspace_alter_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)
 {
     (void)count;
@@ -133,6 +146,7 @@ int keyspace_alter_run(struct kvctl *k, const struct args *a, const char *const 
         code = kvctl_fail(k, &r);
         goto done;
     }
+    report_quorums(k, a, r.value, &arena);
     code = jobs_find(k, KV_JOB_ALTER, s.id, &arena, &j);
     if (code == EXIT_OK && args_get(a, "no-wait") == NULL && j.id != 0) code = jobs_wait(k, j.id, &arena, &j);
     if (code == EXIT_OK) code = jobs_print(k, &j);

@@ -9,6 +9,7 @@
 #include "tools/kvctl/keyspace_spec.h"
 #include "tools/kvctl/nodes.h"
 #include "tools/kvctl/output.h"
+#include "tools/kvctl/quorum.h"
 #include "tools/kvctl/txn.h"
 #include "tools/kvctl/zones.h"
 
@@ -17,6 +18,12 @@
 static void put_text(struct kv_buf *b, struct kv_slice s)
 {
     output_json_bytes(b, s);
+}
+
+static const char *rule_json(uint8_t rule)
+{
+    if (rule == KV_QUORUM_RULE_UNKNOWN) return "null";
+    return rule == KV_QUORUM_MAJORITY ? "\"quorum\"" : rule == KV_QUORUM_ALL ? "\"all\"" : "\"number\"";
 }
 
 /* The members of a keyspace's object, without the braces. */
@@ -31,6 +38,8 @@ static void json_of(struct kv_buf *b, const struct kv_keyspace *k)
     if (k->mode == KV_MODE_AP)
         kv_buf_printf(b, ",\"mode\":\"ap\",\"conflict\":\"%s\",\"read_quorum\":%u,\"write_quorum\":%u,\"strict\":%s",
                       kv_conflict_text(k->conflict), k->read_quorum, k->write_quorum, k->strict ? "true" : "false");
+    if (k->mode == KV_MODE_AP)
+        kv_buf_printf(b, ",\"read_rule\":%s,\"write_rule\":%s", rule_json(k->read_rule), rule_json(k->write_rule));
     if (k->kind == KV_KEY_RANGE) {
         kv_buf_append_text(b, ",\"splits\":[");
         for (uint32_t i = 0; i < k->split_count; i++) {
@@ -192,6 +201,7 @@ int keyspace_create_run(struct kvctl *k, const struct args *a, const char *const
     code = decode(k, r.value, &arena, &made);
     if (code == EXIT_OK && !feed_was_set(k, &wanted, &made)) code = EXIT_INTERNAL;
     if (code != EXIT_OK) goto done;
+    if (made.strict) quorum_warn(k, &made);
     code = await(k, &made, r.version.index + 1, false);
     if (code != EXIT_OK) {
         kvctl_say(k, "keyspace %s is created, but not every partition of it has a leader yet; next: kvctl status", words[0]);

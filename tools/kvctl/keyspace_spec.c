@@ -162,6 +162,8 @@ static bool quorum_parse(const char *option, const char *text, uint8_t *out, cha
 
 bool spec_quorums(const struct spec_words *w, struct kv_keyspace *k, char why[SPEC_WHY_BYTES])
 {
+    if (w->read_quorum != NULL) k->read_rule = KV_QUORUM_RULE_NUMBER; /* the cluster sees if it is a word */
+    if (w->write_quorum != NULL) k->write_rule = KV_QUORUM_RULE_NUMBER;
     if (k->mode == KV_MODE_AP)
         return quorum_parse("--read-quorum", w->read_quorum, &k->read_quorum, why) &&
                quorum_parse("--write-quorum", w->write_quorum, &k->write_quorum, why);

@@ -46,6 +46,16 @@ int quorum_open(struct kvctl *k, const struct args *a)
     return code;
 }
 
+bool quorum_warn(const struct kvctl *k, const struct kv_keyspace *s)
+{
+    if (s->mode != KV_MODE_AP || (uint32_t)s->read_quorum + s->write_quorum > s->replicas) return false;
+    kvctl_say(k,
+              "warning: R=%u + W=%u <= N=%u, so a read may miss a completed write; next, unless that is meant: "
+              "kvctl keyspace alter %.*s --read-quorum quorum --write-quorum quorum",
+              s->read_quorum, s->write_quorum, s->replicas, (int)s->name.size, (const char *)s->name.data);
+    return true;
+}
+
 /* ---- receipts ---- */
 
 /* Reopens the JSON object that ends the buffer's last line. */
@@ -75,6 +85,7 @@ static void receipt_json(const struct kvctl *k, const struct kv_result *r, struc
                   q->replicas, q->asked, q->answered);
     node_list(b, q);
     kv_buf_printf(b, "],\"hints\":%u", q->hints);
+    if (r->mode == KV_MODE_AP && is_read(k)) kv_buf_printf(b, ",\"unsure\":%s", r->is_unsure ? "true" : "false");
     if (r->mode == KV_MODE_CP && is_read(k))
         kv_buf_printf(b, ",\"level_asked\":\"%s\",\"level\":\"%s\"", kv_level_text(k->level), kv_level_text(r->level));
     kv_buf_printf(b, ",\"node\":%u,\"partition\":%u,\"version\":\"%u:%" PRIu64 "\"}", r->node, r->partition,
@@ -97,6 +108,7 @@ static void receipt_text(const struct kvctl *k, const struct kv_result *r, struc
     if (q->answered > 0) kv_buf_append_text(b, q->answered == 1 ? ", node " : ", nodes ");
     node_list(b, q);
     if (r->mode == KV_MODE_AP) kv_buf_printf(b, ", hints %u", q->hints);
+    if (r->is_unsure) kv_buf_append_text(b, ", unsure (too few owners with all data are in reach)");
     if (r->version.index != 0) kv_buf_printf(b, ", version %u:%" PRIu64, r->version.epoch, r->version.index);
     kv_buf_append_u8(b, '\n');
 }

@@ -8,6 +8,7 @@
 int quorum_open(struct kvctl *k, const struct args *a);
 /* Applies those options of `k` to its open handle. */
 void quorum_apply(struct kvctl *k);
+bool quorum_warn(const struct kvctl *k, const struct kv_keyspace *s); /* true: R + W <= N, and it has said so */
 
 /* With --receipt, reports how the request was served. With -o json the receipt becomes a member of the line that
  * `record` ends with. Otherwise, or if `record` is NULL, it goes to stderr. */

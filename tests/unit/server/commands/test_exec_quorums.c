@@ -1,0 +1,93 @@
+#include "tests/unit/server/commands/exec_system.h"
+
+/* R and W of an AP keyspace through KSCREATE and KSALTER. */
+enum { NODES = 5, MAJORITY = KV_QUORUM_MAJORITY, ALL = KV_QUORUM_ALL, NUMBER = KV_QUORUM_RULE_NUMBER };
+
+static void begin(uint32_t feature)
+{
+    uint8_t keys[NODES][32];
+    struct kv_node_info nodes[NODES];
+    struct kv_buf bytes = {0};
+    system_setup(&(struct exec_place){.nodes = {1, 2, 3, 4, 5}, .node_count = NODES, .dedup_retention_ms = 300000});
+    m.exec.feature = feature;
+    for (uint8_t i = 0; i < NODES; i++) {
+        memset(keys[i], i + 1, sizeof keys[i]);
+        nodes[i] = (struct kv_node_info){
+            .id = i + 1u, .host = kv_str("10.0.0.1"), .port = (uint16_t)(7401 + i), .key = kv_slice(keys[i], 32)};
+    }
+    kv_map_encode(&(struct kv_map_info){.nodes = nodes, .node_count = NODES}, &bytes);
+    struct kv_slice arg = kv_buf_slice(&bytes);
+    ck_assert_int_eq(system_run(KV_OP_KSSEED, &arg, 1), KV_OK);
+    kv_buf_free(&bytes);
+}
+
+static struct kv_keyspace define(enum kv_op op, struct kv_keyspace k, uint32_t replicas)
+{
+    struct kv_buf bytes = {0};
+    struct resp_value v;
+    k.replicas = replicas;
+    kv_keyspace_encode(&k, &bytes);
+    ck_assert_msg(system_run(op, (struct kv_slice[]){k.name, kv_buf_slice(&bytes)}, 2) == KV_OK, "%s", reply());
+    kv_buf_free(&bytes);
+    struct kv_slice in = kv_buf_slice(&m.reply);
+    ck_assert_int_eq(resp_next(&in, SIZE_MAX, &v), KV_OK);
+    ck_assert_int_eq(kv_keyspace_decode(kv_arena_copy(&arena, v.text), &arena, &k), KV_OK);
+    return k;
+}
+
+static struct kv_keyspace create(uint8_t read_quorum, uint8_t write_quorum, uint8_t rule)
+{
+    return define(KV_OP_KSCREATE,
+                  (struct kv_keyspace){.name = kv_str("ap"),
+                                       .kind = KV_KEY_HASH,
+                                       .partitions = 1,
+                                       .mode = KV_MODE_AP,
+                                       .read_quorum = read_quorum,
+                                       .write_quorum = write_quorum,
+                                       .read_rule = rule,
+                                       .write_rule = rule},
+                  3);
+}
+
+START_TEST(words_follow_the_replicas)
+{
+    begin(3);
+    struct kv_keyspace k = create(KV_QUORUM_DEFAULT, ALL, NUMBER);
+    ck_assert(k.read_quorum == 2 && k.write_quorum == 3 && k.read_rule == MAJORITY && k.write_rule == ALL);
+    k = define(KV_OP_KSALTER, k, 5);
+    ck_assert(k.read_quorum == 3 && k.write_quorum == 5);
+    k.read_rule = k.write_rule = KV_QUORUM_RULE_UNKNOWN; /* as an older client sends it back */
+    k = define(KV_OP_KSALTER, k, 1);
+    ck_assert(k.read_quorum == 1 && k.write_quorum == 1 && k.read_rule == MAJORITY && k.write_rule == ALL);
+    k.write_quorum = 2;
+    k = define(KV_OP_KSALTER, k, 4);
+    ck_assert(k.read_quorum == 3 && k.write_quorum == 2 && k.write_rule == NUMBER);
+    system_teardown();
+}
+END_TEST
+
+START_TEST(numbers_stay)
+{
+    begin(3);
+    struct kv_keyspace k = define(KV_OP_KSALTER, create(2, 2, NUMBER), 5);
+    ck_assert(k.read_quorum == 2 && k.write_quorum == 2);
+    system_teardown();
+}
+END_TEST
+
+START_TEST(majorities_of_level_2_follow_from_level_3_on)
+{
+    begin(2);
+    struct kv_keyspace k = create(KV_QUORUM_DEFAULT, MAJORITY, NUMBER);
+    ck_assert(k.read_quorum == 2 && k.write_quorum == 2 && k.read_rule == 0 && k.write_rule == 0);
+    k = define(KV_OP_KSALTER, k, 5);
+    ck_assert(k.read_quorum == 2 && k.write_quorum == 2 && k.read_rule == 0 && k.write_rule == 0);
+    k = define(KV_OP_KSALTER, k, 3);
+    m.exec.feature = 3;
+    k = define(KV_OP_KSALTER, k, 5);
+    ck_assert(k.read_quorum == 3 && k.write_quorum == 3 && k.read_rule == MAJORITY);
+    system_teardown();
+}
+END_TEST
+
+UNIT_MAIN("exec_quorums", words_follow_the_replicas, numbers_stay, majorities_of_level_2_follow_from_level_3_on)
