@@ -33,13 +33,18 @@ enum kv_err lane_state_open(const struct config *c, const char *directory, bool 
                             struct checkpoint **out, char *why, size_t why_size)
 {
     char what[256] = "";
-    struct checkpoint_lmdb_options o = {.directory = directory, .map_bytes = c->storage_map, .is_intact = row_is_intact};
+    struct checkpoint_lmdb_findings found = {0};
+    struct checkpoint_lmdb_options o = {
+        .directory = directory, .map_bytes = c->storage_map, .is_intact = row_is_intact, .findings = &found};
     enum kv_err err = checkpoint_lmdb_create(&o, out, what, sizeof what);
-    if (err == KV_CORRUPT && (c->node_count > 1 || has_others)) {
+    if (found.was_mended)
+        JOURNAL(j, store, WARN, "state-mended", "what=\"%s/state: the list of free pages was damaged\"", directory);
+    if (err == KV_CORRUPT && (c->node_count > 1 || has_others) && !found.has_only_copy) {
+        char name[CHECKPOINT_ASIDE_NAME_BYTES] = "";
+        err = checkpoint_lmdb_set_aside(directory, name);
         JOURNAL(j, store, ERROR, "state-damaged",
-                "what=\"%s\" action=\"all replicas are rebuilt from other nodes; the files are kept in %s/state.damaged\"", what,
-                directory);
-        err = checkpoint_lmdb_set_aside(directory);
+                "what=\"%s\" action=\"all replicas are rebuilt from other nodes; the files are kept in %s/%s\"", what,
+                directory, err == KV_OK ? name : "state");
         if (err == KV_OK) err = checkpoint_lmdb_create(&o, out, what, sizeof what);
     }
     if (err == KV_CORRUPT)

@@ -2,25 +2,31 @@
 #define STORAGE_CHECKPOINT_LMDB_H
 #include "storage/checkpoint/checkpoint.h"
 
+struct checkpoint_lmdb_findings {
+    bool was_mended;    /* the list of free pages was damaged, and has been replaced */
+    bool has_only_copy; /* of some partition, as far as the marks can be read */
+};
 struct checkpoint_lmdb_options {
     const char *directory;
     uint64_t map_bytes;   /* address space claimed; 0 = 1 TiB, which costs nothing */
     uint64_t run_records; /* of idempotency records, about (lmdb_runs.h); 0 = 128 Ki */
     /* Whether a row is what was written, from what stands in it; NULL: any is. */
     bool (*is_intact)(enum store_class class, struct kv_slice key, struct kv_slice value);
+    struct checkpoint_lmdb_findings *findings; /* out, also after KV_CORRUPT. NULL: nothing is mended */
 };
 /* The checkpoint in one LMDB environment: `DIRECTORY/state/` (data.mdb, lock.mdb), flags
  * MDB_NOTLS | MDB_NORDAHEAD | MDB_NOMEMINIT, synced at commit. KV_CORRUPT,
  * KV_VERSION, KV_IO, KV_NO_SPACE.
  * The file is walked first, so that LMDB meets no damaged page (R21): KV_CORRUPT says in `why`
  * (may be NULL) what is wrong where. A few rows that are not intact do not fail it: see
- * checkpoint_ops.rotten. */
+ * checkpoint_ops.rotten. Nor does damage to the list of free pages alone, which is mended. */
 enum kv_err checkpoint_lmdb_create(const struct checkpoint_lmdb_options *o, struct checkpoint **out, char *why,
                                    size_t why_size);
 /* A byte written here (and synced) makes the next start read everything: for the handler of a
  * crash, which may have happened inside LMDB. Open as long as the checkpoint. */
 int checkpoint_lmdb_suspect_fd(const struct checkpoint *c);
-/* Renames a damaged `state` to `state.damaged`, in place of an earlier one, for kvlog salvage; the
- * next create begins with an empty one, and every replica of this node is rebuilt. */
-enum kv_err checkpoint_lmdb_set_aside(const char *directory);
+/* Renames a damaged `state` to the first unused `name` of state.damaged, state.damaged.2, and so on. The next create
+ * begins with an empty one, and every replica of this node is rebuilt. */
+enum { CHECKPOINT_ASIDE_NAME_BYTES = 32 };
+enum kv_err checkpoint_lmdb_set_aside(const char *directory, char name[CHECKPOINT_ASIDE_NAME_BYTES]);
 #endif

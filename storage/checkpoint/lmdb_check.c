@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "storage/disk/mark.h"
+#include "storage/format/command.h"
 
 struct check {
     struct lmdb_check *out;
@@ -30,12 +31,26 @@ static void row_damaged(struct check *k, const char *database, uint64_t page, co
     on_damage(k, &d);
 }
 
+static bool is_only_copy(const struct checkpoint_mark *m)
+{
+    struct descriptor d;
+    if (m->state != CHECKPOINT_GROUP_LIVE || descriptor_decode(m->descriptor, &d) != KV_OK) return false;
+    bool is_member = false, has_other_voter = false;
+    for (uint32_t i = 0; i < d.replica_count; i++) {
+        if (d.replicas[i].id == m->replica) is_member = true;
+        else if (d.replicas[i].role != DESCRIPTOR_LEARNER) has_other_voter = true;
+    }
+    return is_member && !has_other_voter;
+}
+
 static enum kv_err on_row(void *context, const char *database, struct kv_slice key, struct kv_slice value, uint64_t page)
 {
     struct check *k = context;
     struct checkpoint_mark m;
-    if (strcmp(database, "marks") == 0 && !mark_read(key, value, &m))
-        row_damaged(k, database, page, "a mark's checksum does not match");
+    if (strcmp(database, "marks") == 0) {
+        if (mark_read(key, value, &m)) k->out->has_only_copy |= is_only_copy(&m);
+        else row_damaged(k, database, page, "a mark's checksum does not match");
+    }
     enum store_class class = row_class_named(database);
     if (class == STORE_CLASSES || row_classes[class].checksum == ROW_CHECKSUM_NONE) return KV_OK;
     if (k->is_intact == NULL || k->is_intact(class, key, value)) return KV_OK;
@@ -62,5 +77,6 @@ enum kv_err lmdb_check(const char *path, uint64_t pages_max,
     *out = (struct lmdb_check){0};
     enum kv_err err = lmdb_walk(path, &k.walk);
     out->inner_only = k.walk.inner_only;
+    out->free_list_only = err == KV_CORRUPT && !k.too_many && out->damages == k.walk.free_list_damages;
     return err == KV_OK && (out->damages > 0 || k.too_many) ? KV_CORRUPT : err;
 }

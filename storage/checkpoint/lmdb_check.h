@@ -12,6 +12,8 @@ struct lmdb_check {
     uint32_t rotten_count;
     uint64_t damages;
     bool inner_only; /* larger than pages_max: rows were not read */
+    bool free_list_only; /* KV_CORRUPT, but every page of rows and every mark that was read is intact */
+    bool has_only_copy;  /* a readable mark is that of a partition without another voter */
     char why[200];   /* the first thing wrong: file, offset, page, what; "" if nothing is */
 };
 /* KV_OK, also with rotten rows; KV_CORRUPT: pages, marks, or more rotten rows than are counted;

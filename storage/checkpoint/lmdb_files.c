@@ -17,6 +17,7 @@ enum {
     READERS_MAX = 512,
     TRIM_WRITES_MIN = 4096, /* each may have left a page behind */
     RUN_RECORDS = 128 << 10,
+    RECOVER_STEP_BYTES = 64 << 20,
     RECORDS_A_PAGE = 16, /* at least, of a run */
     TABLE_COUNT = STORE_TABLES + 2
 };
@@ -191,11 +192,24 @@ static enum kv_err file_check(struct checkpoint_lmdb *l, char *why, size_t why_s
     l->suspect = open(file, O_RDWR | O_CREAT | O_CLOEXEC, 0600);
     if (l->suspect < 0 || fstat(l->suspect, &st) != 0) return errno_explain(why, why_size);
     if (!file_name(l, "data.mdb", file)) return KV_BAD_ARGUMENT;
-    enum kv_err err = lmdb_check(file, st.st_size > 0 ? 0 : CHECK_PAGES_MAX, l->is_intact, &l->check);
+    uint64_t pages_max = st.st_size > 0 ? 0 : CHECK_PAGES_MAX;
+    if (stat(file, &st) == 0 && st.st_size == 0) return KV_OK; /* LMDB creates the file before it writes to it */
+    enum kv_err err = lmdb_check(file, pages_max, l->is_intact, &l->check);
+    if (err == KV_CORRUPT && l->check.inner_only) err = lmdb_check(file, 0, l->is_intact, &l->check);
     if (err == KV_NOT_FOUND) return KV_OK;
+    if (l->check.free_list_only && l->may_mend) err = lmdb_free_list_drop(file);
     if (err != KV_OK && why != NULL)
         snprintf(why, why_size, "%s", l->check.why[0] != '\0' ? l->check.why : disk_error_text(err));
     return err;
+}
+
+/* Recovers the pages of a dropped free list. Without room for a copy they wait for a later compaction. */
+static enum kv_err free_pages_recover(struct checkpoint_lmdb *l)
+{
+    struct checkpoint_compaction step = {.bytes_max = RECOVER_STEP_BYTES};
+    enum kv_err err = KV_OK;
+    while (err == KV_OK && !step.is_over) err = lmdb_compact(&l->base, &step);
+    return disk_error_is_shortage(err) || (err == KV_IO && !l->is_broken) ? KV_OK : err; /* a short write is EIO */
 }
 
 static enum kv_err directories_open(struct checkpoint_lmdb *l, const char *directory, char *why, size_t why_size)
@@ -211,25 +225,26 @@ static enum kv_err directories_open(struct checkpoint_lmdb *l, const char *direc
     if (err == KV_NO_MEMORY && why != NULL)
         snprintf(why, why_size, "cannot map %llu MiB of address space; next: lower storage.map, or raise ulimit -v",
                  (unsigned long long)(l->map_bytes >> 20));
+    if (err == KV_OK && l->check.free_list_only) err = free_pages_recover(l);
     if (err == KV_OK) err = directory_sync(l->path);
     if (err == KV_OK) err = directory_sync(directory);
     if (err == KV_OK && ftruncate(l->suspect, 0) != 0) err = lmdb_error(errno); /* walked, and opened */
     return err;
 }
 
-enum kv_err checkpoint_lmdb_set_aside(const char *directory)
+enum kv_err checkpoint_lmdb_set_aside(const char *directory, char name[CHECKPOINT_ASIDE_NAME_BYTES])
 {
-    static const char *const files[] = {"data.mdb", "lock.mdb", "suspect", "compact.mdb", "compact.mdb-lock"};
-    char from[PATH_BYTES_MAX], to[PATH_BYTES_MAX], file[PATH_BYTES_MAX + 16];
-    int n = snprintf(from, sizeof from, "%s/state", directory);
-    int m = snprintf(to, sizeof to, "%s/state.damaged", directory);
-    if (n < 0 || m < 0 || (size_t)n >= sizeof from || (size_t)m >= sizeof to) return KV_BAD_ARGUMENT;
-    for (size_t i = 0; i < sizeof files / sizeof *files; i++) { /* of an earlier time */
-        snprintf(file, sizeof file, "%s/%s", to, files[i]);
-        if (unlink(file) != 0 && errno != ENOENT) return lmdb_error(errno);
+    char from[PATH_BYTES_MAX], to[PATH_BYTES_MAX];
+    struct stat st;
+    if (strlen(directory) + 1 + CHECKPOINT_ASIDE_NAME_BYTES > PATH_BYTES_MAX) return KV_BAD_ARGUMENT;
+    (void)snprintf(from, sizeof from, "%s/state", directory);
+    (void)snprintf(name, CHECKPOINT_ASIDE_NAME_BYTES, "state.damaged");
+    for (unsigned number = 2;; number++) {
+        (void)snprintf(to, sizeof to, "%s/%s", directory, name);
+        if (lstat(to, &st) != 0) break;
+        (void)snprintf(name, CHECKPOINT_ASIDE_NAME_BYTES, "state.damaged.%u", number);
     }
-    if (rmdir(to) != 0 && errno != ENOENT) return lmdb_error(errno);
-    if (rename(from, to) != 0) return lmdb_error(errno);
+    if (errno != ENOENT || rename(from, to) != 0) return lmdb_error(errno);
     return directory_sync(directory);
 }
 
@@ -327,9 +342,13 @@ enum kv_err checkpoint_lmdb_create(const struct checkpoint_lmdb_options *o, stru
     l->run_max = o->run_records == 0 ? RUN_RECORDS : o->run_records;
     l->run_records = UINT32_MAX; /* how many the newest has is not known: another begins */
     l->is_intact = o->is_intact;
+    l->may_mend = o->findings != NULL;
     l->suspect = -1;
     pthread_mutex_init(&l->mutex, NULL);
     enum kv_err err = directories_open(l, o->directory, why, why_size);
+    if (o->findings != NULL)
+        *o->findings = (struct checkpoint_lmdb_findings){.was_mended = err == KV_OK && l->check.free_list_only,
+                                                         .has_only_copy = l->check.has_only_copy};
     if (err != KV_OK) {
         lmdb_destroy(&l->base);
         return err;

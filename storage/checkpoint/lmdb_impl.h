@@ -32,6 +32,7 @@ struct checkpoint_lmdb {
     bool (*is_intact)(enum store_class class, struct kv_slice key, struct kv_slice value);
     int suspect;             /* file descriptor of `suspect`; -1: none */
     struct lmdb_check check; /* what the start found */
+    bool may_mend;
 };
 
 static inline struct checkpoint_lmdb *lmdb(const struct checkpoint *c)

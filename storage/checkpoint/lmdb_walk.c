@@ -61,6 +61,7 @@ struct state {
     struct lmdb_walk *w;
     int fd;
     uint64_t file_bytes, last;
+    uint64_t meta_page; /* the one that counts */
     uint32_t page_bytes;
     uint8_t *seen; /* a bit a page */
     uint8_t *buffers[BUFFERS];
@@ -245,7 +246,8 @@ static void row(struct state *s, struct tree *t, struct kv_slice key, struct kv_
     if (err != KV_OK) s->failed = err;
 }
 
-/* A value in pages of its own. */
+/* A value in overflow pages. It may own more of them than it needs: mdb_cursor_put() keeps the pages of a value that
+ * shrinks within a transaction, as records of the free list do. */
 static bool big_read(struct state *s, struct tree *t, const struct node *n, struct kv_slice *value)
 {
     uint64_t first = le64_get(n->data.data), size = n->data_size;
@@ -253,8 +255,6 @@ static bool big_read(struct state *s, struct tree *t, const struct node *n, stru
     struct bounds one = {.from = n->key, .to = n->key, .has_from = true, .has_to = true};
     if (first < 2 || first > s->last || pages > s->last - first + 1)
         return tree_damaged(s, t, first, "no such page", &one);
-    for (uint64_t i = 0; i < pages; i++)
-        if (!page_take(s, first + i)) return tree_damaged(s, t, first + i, "used twice", &one);
     size_t bytes = (size_t)pages * s->page_bytes;
     if (bytes > s->big_bytes) {
         uint8_t *grown = realloc(s->big, bytes);
@@ -268,8 +268,12 @@ static bool big_read(struct state *s, struct tree *t, const struct node *n, stru
     const char *fault = bytes_read(s, first * s->page_bytes, s->big, bytes);
     if (fault != NULL) return tree_damaged(s, t, first, fault, &one);
     s->w->pages += pages;
-    if (le64_get(s->big) != first || le16_get(s->big + 10) != PAGE_OVERFLOW || le32_get(s->big + 12) != pages)
+    uint64_t owned = le32_get(s->big + 12);
+    if (le64_get(s->big) != first || le16_get(s->big + 10) != PAGE_OVERFLOW || owned < pages ||
+        owned > s->last - first + 1)
         return tree_damaged(s, t, first, "its header is damaged", &one);
+    for (uint64_t i = 0; i < owned; i++)
+        if (!page_take(s, first + i)) return tree_damaged(s, t, first + i, "used twice", &one);
     *value = kv_slice(s->big + PAGE_HEADER, (size_t)size);
     return true;
 }
@@ -327,7 +331,7 @@ static void names_leaf(struct state *s, struct tree *t, const struct node *n, ui
 static void free_pages(struct state *s, struct tree *t, struct kv_slice list, uint64_t number)
 {
     uint64_t count = list.size >= 8 ? le64_get(list.data) : no_page;
-    if (list.size % 8 != 0 || count > list.size / 8 - 1) {
+    if (list.size % 8 != 0 || count >= list.size / 8) {
         tree_damaged(s, t, number, "the list of free pages is damaged", NULL);
         return;
     }
@@ -433,7 +437,8 @@ static enum kv_err metas_read(struct state *s, struct db *free_db, struct db *na
         return KV_CORRUPT;
     }
     if (err != KV_OK) return err;
-    const uint8_t *meta = (le64_get(second + 144) > le64_get(first + 144) ? second : first) + PAGE_HEADER;
+    s->meta_page = le64_get(second + 144) > le64_get(first + 144);
+    const uint8_t *meta = (s->meta_page == 1 ? second : first) + PAGE_HEADER;
     s->last = le64_get(meta + 120);
     db_read(kv_slice(meta + 24, DB_BYTES), free_db);
     db_read(kv_slice(meta + 24 + DB_BYTES, DB_BYTES), names);
@@ -452,7 +457,9 @@ static enum kv_err file_walk(struct state *s)
     if (s->seen == NULL) return KV_NO_MEMORY;
     s->w->inner_only = s->w->pages_max != 0 && s->last + 1 > s->w->pages_max;
     tree_walk(s, &names);
+    uint64_t damages = s->w->damages;
     if (s->failed == KV_OK) tree_walk(s, &unused); /* last: it must name none of the others' pages */
+    s->w->free_list_damages = s->w->damages - damages;
     return s->failed != KV_OK ? s->failed : s->w->damages > 0 ? KV_CORRUPT : KV_OK;
 }
 
@@ -460,7 +467,7 @@ enum kv_err lmdb_walk(const char *path, struct lmdb_walk *w)
 {
     struct stat st;
     struct state s = {.w = w};
-    w->pages = w->rows = w->damages = w->page_bytes = 0;
+    w->pages = w->rows = w->damages = w->free_list_damages = w->page_bytes = 0;
     w->inner_only = false;
     s.fd = open(path, O_RDONLY | O_CLOEXEC);
     if (s.fd < 0) return disk_error(errno);
@@ -472,6 +479,30 @@ enum kv_err lmdb_walk(const char *path, struct lmdb_walk *w)
     for (int i = 0; i < BUFFERS; i++) free(s.buffers[i]);
     free(s.big);
     free(s.seen);
+    close(s.fd);
+    return err;
+}
+
+/* One write within a sector, as LMDB's own of a meta page. The first six bytes of the database are the page size and
+ * the flags of the environment. */
+enum kv_err lmdb_free_list_drop(const char *path)
+{
+    enum { KEPT_BYTES = 6 };
+    struct stat st;
+    struct db free_db, names;
+    uint8_t empty[DB_BYTES] = {0};
+    le64_put(empty + 40, no_page);
+    struct state s = {.w = &(struct lmdb_walk){0}, .fd = open(path, O_RDWR | O_CLOEXEC)};
+    if (s.fd < 0) return disk_error(errno);
+    enum kv_err err = fstat(s.fd, &st) == 0 ? KV_OK : KV_IO;
+    if (err == KV_OK) {
+        s.file_bytes = (uint64_t)st.st_size;
+        err = metas_read(&s, &free_db, &names);
+    }
+    off_t at = (off_t)(s.meta_page * s.page_bytes + PAGE_HEADER + 24 + KEPT_BYTES);
+    if (err == KV_OK && pwrite(s.fd, empty + KEPT_BYTES, DB_BYTES - KEPT_BYTES, at) != DB_BYTES - KEPT_BYTES)
+        err = KV_IO;
+    if (err == KV_OK && fsync(s.fd) != 0) err = disk_error(errno);
     close(s.fd);
     return err;
 }

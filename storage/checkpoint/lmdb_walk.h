@@ -29,8 +29,11 @@ struct lmdb_walk {
     /* out */
     bool inner_only; /* pages_max was too small */
     uint64_t page_bytes, pages, rows, damages;
+    uint64_t free_list_damages; /* those of `damages` that concern no row */
 };
 /* KV_CORRUPT: damage was told; KV_NOT_FOUND: no file; KV_VERSION: another format; KV_IO; KV_NO_MEMORY;
  * or what row() returned. */
 enum kv_err lmdb_walk(const char *path, struct lmdb_walk *w);
+/* Empties the list of free pages, durably. They stay unused until a compaction. LMDB must not have the file open. */
+enum kv_err lmdb_free_list_drop(const char *path);
 #endif
