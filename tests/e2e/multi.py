@@ -46,6 +46,20 @@ class Transactions(unittest.TestCase):
         self.assertFalse(self.commits_after("foo", lambda: other.mset({"foo": 1, "a": 1})))
         self.assertEqual(other.get("bar"), b"3")
 
+    def test_a_refused_watch_aborts_only_what_was_pipelined_behind_it(self) -> None:
+        for keys in (["k" * 100000], [f"key{i}" for i in range(20001)]):
+            with self.assertRaises(redis.ResponseError), self.client.pipeline() as pipe:
+                pipe.watch(*keys)
+            self.assertEqual(self.client.pipeline().set("foo", 1).execute(), [True])
+        connection = redis.Connection("127.0.0.1", PORT)
+        connection.send_packed_command([b"WATCH a\r\nSELECT other\r\nWATCH b\r\nMULTI\r\nEXEC\r\n"
+                                        b"WATCH " + b" a" * 20001 + b"\r\nMULTI\r\nEXEC\r\n"])
+        for error in (None, None, "one keyspace", None, "discarded", "more keys", None, "discarded"):
+            if error is None:
+                connection.read_response()
+            else:
+                self.assertRaisesRegex(redis.ResponseError, error, connection.read_response)
+
     def test_hot_keys_make_progress_and_keep_their_total(self) -> None:
         accounts = [f"account{i}" for i in range(10)]
 
