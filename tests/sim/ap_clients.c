@@ -2,6 +2,7 @@
 
 #include <stdio.h>
 
+#include "server/cluster/keyspaces.h"
 #include "server/quorum/ap.h"
 #include "tests/sim/cluster_impl.h"
 #include "tests/sim/swarm_impl.h"
@@ -31,7 +32,8 @@ struct ap_write ap_write_of(const struct ap_client *c, const struct kv_result *r
     write.applied = result->err == KV_OK ? KV_APPLIED_YES : result->applied;
     if (write.applied == KV_APPLIED_MAYBE) write.ended_ns = UINT64_MAX;
     for (uint32_t i = 0; i < result->quorum.answered; i++) write.nodes |= 1u << result->quorum.nodes[i];
-    if (result->err == KV_OK && result->quorum.answered < c->all->wanted.write_quorum)
+    uint32_t quorum = c->all->wanted.write_quorum;
+    if (result->err == KV_OK && result->quorum.answered < (kv_quorum_is_word(quorum) ? result->quorum.asked : quorum))
         workload_fail(c->all->x, "a write of %s was acknowledged by %u nodes", c->key, result->quorum.answered);
     return write;
 }
@@ -48,6 +50,42 @@ bool ap_clients_saw_restore(const struct ap_clients *all)
     for (uint32_t node = 1; node <= cluster_size(all->x->cluster); node++)
         if (node_of(all->x->cluster, node)->was_restored) return true;
     return false;
+}
+
+bool ap_clients_were_harmed(const struct ap_clients *all, uint64_t since_ns)
+{
+    for (uint32_t node = 1; node <= CLUSTER_NODES_MAX; node++)
+        if (all->fates[node].harmed_ns >= since_ns) return true;
+    return ap_clients_saw_restore(all);
+}
+
+uint64_t ap_clients_wall_ms(const struct ap_clients *all)
+{
+    return env_wall_ms(sim_host_env(all->x->host));
+}
+
+/* ---- alterations ---- */
+
+/* The cluster's checks expect the usual number of replicas in the end, and its faults never fewer. */
+static void alter(struct sim_event *event)
+{
+    struct ap_clients *all = container_of(event, struct ap_clients, alteration);
+    struct workload_context *x = all->x;
+    bool is_over = x->swarm->healed || all->is_stopped;
+    uint32_t node = 1 + (uint32_t)workload_below(x, cluster_size(x->cluster));
+    const struct worker *w = cluster_is_member(x->cluster, node) ? cluster_worker(x->cluster, node) : NULL;
+    const struct kv_keyspace *known = w == NULL || all->keyspace == 0 ? NULL : keyspaces_find(w, all->keyspace);
+    uint32_t replicas = cluster_replicas(x->cluster, 1) + (is_over ? 0 : (uint32_t)workload_below(x, 3));
+    sim_after(x->sim, x->host, event, KV_MS(is_over ? 300 : 500 + workload_below(x, 3000)));
+    if (known == NULL || known->replicas == replicas || !cluster_up(x->cluster, node)) return;
+    struct kv_keyspace k = *known;
+    struct kv_buf bytes = {0};
+    k.replicas = replicas;
+    kv_keyspace_encode(&k, &bytes);
+    sim_note(x->sim, x->host, "%s: asks for %u replicas", x->name, replicas);
+    node_ask(node_of(x->cluster, node), KV_OP_KSALTER, KV_KEYSPACE_DEFAULT,
+             (struct kv_slice[]){all->wanted.name, kv_buf_slice(&bytes)}, 2);
+    kv_buf_free(&bytes);
 }
 
 /* ---- clients ---- */
@@ -113,6 +151,8 @@ void ap_clients_start(struct ap_clients *all)
         all->clients[i] = (struct ap_client){.all = all, .number = i, .next.fire = client_next};
         pause_client(&all->clients[i], 100 * (uint64_t)i);
     }
+    all->alteration.fire = alter;
+    if (all->alters) sim_after(all->x->sim, all->x->host, &all->alteration, KV_SECONDS(2));
 }
 
 void ap_clients_stop(void *state)
@@ -127,6 +167,7 @@ static void client_closed(void *context)
 
 void ap_clients_close(struct ap_clients *all)
 {
+    sim_cancel(all->x->sim, &all->alteration);
     for (uint32_t i = 0; i < AP_CLIENTS; i++) {
         sim_cancel(all->x->sim, &all->clients[i].next);
         if (all->clients[i].is_busy) kv_client_cancel(all->client, &all->clients[i].call);
@@ -217,6 +258,6 @@ void ap_clients_view(struct ap_clients *all, const char *key, struct kv_arena *a
         if (ap_of(all, node) != NULL) s = ap_layout_find(&ap_of(all, node)->layout, kv_key_slice(&encoded), NULL);
     struct ap *owner = s == NULL ? NULL : ap_of(all, s->members[0].node);
     if (owner == NULL || ap_table_get(&owner->table, kv_key_slice(&encoded), &stored) != KV_OK ||
-        ap_row_decode(stored.row, arena, &row) != KV_OK || !ap_view(&row, 0, arena, out))
+        ap_row_decode(stored.row, arena, &row) != KV_OK || !ap_view(&row, ap_clients_wall_ms(all), arena, out))
         workload_fail(all->x, "no owner has a readable row of %s", key);
 }

@@ -25,7 +25,9 @@ struct ap_clients { /* a workload's state begins with it */
     struct kv_keyspace wanted;
     void (*plan)(struct ap_client *c); /* sets the key, and calls ap_client_call() */
     void (*done)(struct ap_client *c, const struct kv_result *result);
+    bool alters; /* the keyspace gains replicas and loses them again, until the faults end */
 
+    struct sim_event alteration;
     uint32_t keyspace;
     struct kv_client *client;
     struct ap_client clients[AP_CLIENTS];
@@ -48,6 +50,8 @@ bool ap_write_must_last(const struct ap_clients *all, const struct ap_write *wri
 /* A node came back from an older copy of its directory. Nothing tells it so: it answers stale reads until it is
  * repaired, and brings back rows whose tombstones were purged. */
 bool ap_clients_saw_restore(const struct ap_clients *all);
+bool ap_clients_were_harmed(const struct ap_clients *all, uint64_t since_ns); /* any node's disk, or by a restore */
+uint64_t ap_clients_wall_ms(const struct ap_clients *all);
 
 void ap_clients_start(struct ap_clients *all);
 void ap_client_call(struct ap_client *c, enum kv_op op, uint32_t arg_count); /* args[0] is the key */

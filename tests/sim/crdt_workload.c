@@ -9,9 +9,10 @@
  * bit of a counter, or the only value that a last-write-wins key ever gets. Clients move on to new keys, and empty most
  * of the old ones, so that there are tombstones to purge. Checked:
  * (1) A read returns only elements whose add may have taken effect.
- * (2) In the end every acknowledged element is there, unless a remove may have taken it.
+ * (2) In the end every acknowledged element is there, unless a remove or a deadline may have taken it.
+ *     A deadline takes no element that was added after it had passed.
  * (3) In the end no element is there that an acknowledged remove had seen. */
-enum { KEYS_MAX = 1 << 11, ELEMENTS_MAX = 30, KEYS_IN_USE = 6 };
+enum { KEYS_MAX = 1 << 11, ELEMENTS_MAX = 30, KEYS_IN_USE = 6, CLOCKS_APART_MS = 200 };
 
 struct key {
     uint32_t count;
@@ -19,7 +20,7 @@ struct key {
         struct ap_write add, remove; /* remove: an acknowledged one that surely saw it */
         bool may_be_removed;
     } elements[ELEMENTS_MAX];
-    uint64_t deleted_until_ns; /* a delete of the whole key may take adds that start before this */
+    uint64_t deleted_until_ns; /* a delete or the expiry of the whole key may take adds that start before this */
 };
 
 struct crdt {
@@ -59,6 +60,23 @@ static void begin_add(struct crdt *m, struct ap_client *c)
     c->args[2] = kv_str("0");
 }
 
+static void begin_expire(struct crdt *m, struct ap_client *c)
+{
+    struct key *k = &m->keys[m->turns[c->number].key];
+    uint64_t ms = workload_below(m->all.x, 200), until_ns = sim_now_ns(m->all.x->sim) + KV_MS(ms + CLOCKS_APART_MS);
+    if (until_ns > k->deleted_until_ns) k->deleted_until_ns = until_ns;
+    c->args[1] = kv_slice(c->value, kv_format_i64((int64_t)(ap_clients_wall_ms(&m->all) + ms), c->value));
+    ap_client_call(c, KV_OP_PEXPIREAT, 2);
+}
+
+/* A key expires early in its life, so that most adds come after its deadline. */
+static bool may_expire(const struct crdt *m, uint32_t key)
+{
+    const struct key *k = &m->keys[key];
+    return m->all.x->wall_is_sane && m->all.wanted.conflict != KV_CONFLICT_SIBLINGS && key % 2 == 0 && k->count > 0 &&
+           k->count < 4;
+}
+
 static void plan(struct ap_client *c)
 {
     struct crdt *m = (struct crdt *)c->all;
@@ -70,6 +88,10 @@ static void plan(struct ap_client *c)
     t->added = ELEMENTS_MAX;
     t->removed = 0;
     name_key(c->key, sizeof c->key, t->key);
+    if (may_expire(m, t->key) && workload_below(m->all.x, 3) == 0) {
+        begin_expire(m, c);
+        return;
+    }
     if (age >= KEYS_IN_USE / 2 || m->keys[t->key].count == elements_max(m) || workload_below(m->all.x, 4) == 0) {
         ap_client_call(c, KV_OP_KVSIBLINGS, 1);
         return;
@@ -153,9 +175,14 @@ static void done(struct ap_client *c, const struct kv_result *result)
         read_done(m, c, result);
         return;
     }
+    bool is_expire = c->call.op == KV_OP_PEXPIREAT;
+    if (is_expire && result->err == KV_OK && kv_slice_eq(result->value, kv_str(":0\r\n")))
+        return; /* it wrote nothing */
     struct ap_write write = ap_write_of(c, result);
     if (t->added < ELEMENTS_MAX) k->elements[t->added].add = write;
-    if (c->call.op == KV_OP_KVDEL && write.applied != KV_APPLIED_NO && write.ended_ns > k->deleted_until_ns)
+    if (is_expire && write.ended_ns != UINT64_MAX) write.ended_ns += KV_MS(CLOCKS_APART_MS);
+    if ((is_expire || c->call.op == KV_OP_KVDEL) && write.applied != KV_APPLIED_NO &&
+        write.ended_ns > k->deleted_until_ns)
         k->deleted_until_ns = write.ended_ns;
     for (uint32_t i = 0; i < k->count && result->err == KV_OK; i++)
         if ((t->removed >> i & 1) != 0 && has_seen(m, c, result, &k->elements[i])) k->elements[i].remove = write;
@@ -174,6 +201,8 @@ static void *start(struct workload_context *x)
     k->conflict = (enum kv_conflict)workload_below(x, KV_CONFLICT_SET + 1);
     m->pace = k->conflict == KV_CONFLICT_LWW ? 3 : 12u << workload_below(x, 4);
     k->strict = workload_below(x, 4) == 0;
+    m->all.alters = !k->strict && workload_below(x, 3) == 0;
+    k->read_rule = k->write_rule = KV_QUORUM_RULE_NUMBER;
     k->read_quorum = (uint8_t)(1 + workload_below(x, replicas / 2 + 1));
     k->write_quorum = (uint8_t)(1 + workload_below(x, replicas / 2 + 1));
     sim_note(x->sim, x->host, "crdt: %s R=%u W=%u", kv_conflict_text(k->conflict), k->read_quorum, k->write_quorum);

@@ -5,9 +5,11 @@
 #include "tests/sim/ap_clients.h"
 #include "tests/sim/swarm_impl.h"
 
-/* Puts, deletes and gets in a strict last-write-wins keyspace with R + W > N. Every key must be a regular register: a
- * read returns a write that was not overwritten by one that completed before the read began. */
+/* Puts, deletes and gets in a strict keyspace with R + W > N, whose N may change. Every key must be a regular register:
+ * a read returns a write that was not overwritten by one that completed before the read began. That holds for counters
+ * as for last-write-wins values, and while clients set and clear deadlines that never pass. */
 enum { KEYS = 6, WRITES_MAX = 1 << 12 };
+#define FAR_MS "4000000000000"
 
 struct register_write {
     struct ap_write write;
@@ -32,7 +34,14 @@ static void plan(struct ap_client *c)
     struct registers *r = (struct registers *)c->all;
     uint32_t key = r->keys[c->number] = (uint32_t)workload_below(r->all.x, KEYS);
     name_key(c->key, sizeof c->key, key);
-    if (r->count == WRITES_MAX || workload_below(r->all.x, 4) != 0) {
+    uint64_t drawn = workload_below(r->all.x, 8);
+    if (drawn == 0) {
+        bool persists = workload_below(r->all.x, 3) == 0;
+        c->args[1] = kv_str(FAR_MS);
+        ap_client_call(c, persists ? KV_OP_PERSIST : KV_OP_PEXPIREAT, persists ? 1 : 2);
+        return;
+    }
+    if (r->count == WRITES_MAX || drawn > 2) {
         ap_client_call(c, KV_OP_KVGET, 1);
         return;
     }
@@ -42,8 +51,9 @@ static void plan(struct ap_client *c)
                                  .is_delete = workload_below(r->all.x, 8) == 0};
     r->open[c->number] = r->count;
     c->args[1] = kv_slice(c->value, kv_format_i64(r->count++, c->value));
-    c->args[2] = kv_str("0");
-    ap_client_call(c, w->is_delete ? KV_OP_KVDEL : KV_OP_KVPUT, w->is_delete ? 1 : 3);
+    bool keeps = workload_below(r->all.x, 4) == 0;
+    c->args[2] = kv_str(keeps ? "KEEPTTL" : workload_below(r->all.x, 2) == 0 ? FAR_MS : "0");
+    ap_client_call(c, w->is_delete ? KV_OP_KVDEL : keeps ? KV_OP_SET : KV_OP_KVPUT, w->is_delete ? 1 : 3);
 }
 
 /* `value` is NULL if the key was absent. */
@@ -77,6 +87,7 @@ static void check_read(struct registers *r, uint32_t key, const struct kv_slice 
 static void done(struct ap_client *c, const struct kv_result *result)
 {
     struct registers *r = (struct registers *)c->all;
+    if (c->call.op == KV_OP_PERSIST || c->call.op == KV_OP_PEXPIREAT) return;
     if (c->call.op != KV_OP_KVGET) r->writes[r->open[c->number]].write = ap_write_of(c, result);
     else if (result->err == KV_OK) check_read(r, r->keys[c->number], &result->value, c->started_ns);
     else if (result->err == KV_NOT_FOUND && result->quorum.answered > 0) /* else libkv did not know the node */
@@ -88,18 +99,18 @@ static void *start(struct workload_context *x)
     static struct kv_slice split = {(const uint8_t *)"d", 1};
     struct registers *r = calloc(1, sizeof *r);
     assert(r != NULL);
-    uint32_t replicas = cluster_replicas(x->cluster, 1);
     /* R = 1 holds only while no owner is replaced for being out of reach: it would go on serving reads. */
     bool reads_one = x->swarm->plan.dead_ns > KV_SECONDS(100) && workload_below(x, 3) == 0;
-    r->all = (struct ap_clients){.x = x, .plan = plan, .done = done};
+    r->all = (struct ap_clients){.x = x, .plan = plan, .done = done, .alters = workload_below(x, 2) == 0};
     r->all.wanted = (struct kv_keyspace){.name = kv_str("quorum"),
                                          .kind = KV_KEY_RANGE,
                                          .splits = &split,
                                          .split_count = 1,
                                          .mode = KV_MODE_AP,
+                                         .conflict = workload_below(x, 3) == 0 ? KV_CONFLICT_COUNTER : KV_CONFLICT_LWW,
                                          .strict = true,
-                                         .read_quorum = (uint8_t)(reads_one ? 1 : replicas / 2 + 1),
-                                         .write_quorum = (uint8_t)(reads_one ? replicas : replicas / 2 + 1)};
+                                         .read_quorum = reads_one ? 1 : KV_QUORUM_MAJORITY,
+                                         .write_quorum = reads_one ? KV_QUORUM_ALL : KV_QUORUM_MAJORITY};
     ap_clients_start(&r->all);
     return r;
 }

@@ -12,6 +12,7 @@
     X(scripts, 15, "Lua scripts with undeclared keys, and LMOVE, over long lists in several partitions")               \
     X(quorum, 20, "a strict AP keyspace with R + W > N; a read sees every completed write")                            \
     X(crdt, 25, "siblings, counters, sets, last-write-wins; convergence, no loss, no resurrection")                    \
+    X(ap_commands, 15, "every command of an AP keyspace, with deadlines, against a model of Redis")                    \
     X(access, 15, "changes of users and rights; every node's copy is whole and catches up")                            \
     /* end of table */
 #endif
