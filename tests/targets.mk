@@ -54,7 +54,7 @@ fuzz: ## every fuzzer for FUZZ_SECONDS, with the stored corpus
 	@$(MAKE) --no-print-directory -s -j$(JOBS) BUILD=$(BUILD)/fuzz CC=clang OPT=-O1 SANITIZE=fuzzer-no-link,address,undefined fuzz-built
 	@JOBS=$(JOBS) sh tests/fuzz/run.sh $(BUILD)/fuzz $(FUZZ_SECONDS)
 fuzz-built: $(patsubst tests/fuzz/%.c,$(BUILD)/bin/%,$(fuzz_src))
-$(BUILD)/bin/fuzz_%: $(BUILD)/obj/tests/fuzz/fuzz_%.o $(call libs,tools)
+$(BUILD)/bin/fuzz_%: $(BUILD)/obj/tests/fuzz/fuzz_%.o $(call libs,sim)
 	@mkdir -p $(@D)
 	clang -g -pthread -fsanitize=fuzzer,address,undefined -o $@ $(filter %.o,$^) $(filter %.a,$^) $(LIBS)
 
@@ -64,6 +64,7 @@ mutants: ## search for every planted bug (NAMES="a b", SEEDS=n), record where; R
 	@$(MAKE) --no-print-directory -s -j$(JOBS) BUILD=$(BUILD)/mutants DEFINES='-include tests/sim/mutant.h' $(BUILD)/mutants/kvsim
 	@$(if $(filter command environment,$(origin SEEDS)),SEEDS=$(SEEDS)) JOBS=$(JOBS) sh tests/sim/mutants.sh $(BUILD)/mutants $(if $(REPLAY),replay,search $(NAMES))
 
+$(BUILD)/differential: $(call obj,tests/sim/grammar.c tests/sim/grammar_table.c)
 $(e2e_programs): $(BUILD)/%: $(BUILD)/obj/tests/e2e/%.o $(call libs,tools)
 	$(link)
 # Loaded into any build, so never instrumented itself.

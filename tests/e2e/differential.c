@@ -2,6 +2,7 @@
 #include "client/base/op.h"
 #include "client/base/text.h"
 #include "client/wire/resp.h"
+#include "tests/sim/grammar.h"
 #include <arpa/inet.h>
 #include <assert.h>
 #include <errno.h>
@@ -22,7 +23,7 @@
  * `mode | pattern | reason` lines, see that file. An exception that no command needed is a
  * failure too, so that the table cannot rot. Prints the differences and `N passed, N failed`;
  * exits 1 if any failed, 2 if it could not run. */
-enum { BATCH = 50, WORDS_MAX = 64, EXCEPTIONS_MAX = 128, SHOWN_MAX = 30, RESYNC_EVERY = 250 };
+enum { BATCH = 50, WORDS_MAX = 1 + GRAMMAR_ARGS_MAX, EXCEPTIONS_MAX = 128, SHOWN_MAX = 30, RESYNC_EVERY = 250 };
 
 static void die(const char *what, const char *detail)
 {
@@ -415,7 +416,7 @@ static void run_file(struct run *r, const char *path)
     run_flush(r);
 }
 
-/* ---- generated commands ---- */
+/* ---- commands on strings with random words as arguments, which no grammar would give ---- */
 
 static const char *const keys[] = {"{t}a", "{t}b", "{t}c", "{t}d", "{t}e", "{t}missing", "{t}"};
 #define TEXT(literal)                                                                              \
@@ -555,6 +556,52 @@ static void run_transactions(struct run *r, uint64_t count, uint64_t seed)
     run_flush(r);
 }
 
+/* ---- commands from the grammar ---- */
+
+static void take_from_grammar(struct grammar *g, struct command *c)
+{
+    static struct grammar_command generated;
+    grammar_next(g, &generated);
+    command_word(c, kv_str(kv_op_info(generated.op)->name));
+    for (uint32_t i = 0; i < generated.arg_count; i++) command_word(c, generated.args[i]);
+    kv_buf_free(&generated.bytes);
+}
+
+static void run_grammar_transaction(struct run *r, struct grammar *g)
+{
+    run_line(r, "MULTI");
+    for (int i = 0; i < 5; i++) {
+        struct command *c = run_next(r);
+        take_from_grammar(g, c);
+        if (may_differ(r, c)) r->batched--;
+    }
+    run_line(r, "EXEC");
+}
+
+/* `count` commands of each family, in rounds that begin without keys. In every third the keys span partitions. */
+static void run_grammar(struct run *r, uint64_t count, uint64_t seed)
+{
+    enum { KEYS = 4, ROUND = 200 };
+    const struct kv_slice pools[][KEYS] = {{TEXT("{t}a"), TEXT("{t}a"), TEXT("{t}b"), TEXT("{t}c")},
+                                           {TEXT("foo"), TEXT("foo"), TEXT("bar"), TEXT("baz")}};
+    for (uint64_t round = 0; round < count / ROUND * GRAMMAR_FAMILY_COUNT; round++) {
+        struct grammar g = {.random = kv_random_next(&seed),
+                            .keys = pools[round % 3 == 0],
+                            .key_count = KEYS,
+                            .family = (enum grammar_family)(round % GRAMMAR_FAMILY_COUNT),
+                            .is_repeatable = true};
+        run_line(r, "FLUSHALL");
+        run_line(r, "MSET {t}as text foos text");
+        for (int i = 0; i < ROUND; i++) {
+            bool is_transaction = grammar_below(&g, 25) == 0;
+            g.mistake_percent = is_transaction ? 0 : 12;
+            if (is_transaction) run_grammar_transaction(r, &g);
+            else take_from_grammar(&g, run_next(r));
+        }
+    }
+    run_flush(r);
+}
+
 /* Every spelling of every command with no arguments and with too many. */
 static void run_arity(struct run *r)
 {
@@ -591,6 +638,7 @@ int main(int argc, char **argv)
         run_line(&r, "FLUSHALL");
         run_flush(&r);
         run_file(&r, argv[3]);
+        run_grammar(&r, generated * 2 / 5, seed << 2 | (uint64_t)r.protocol);
         run_line(&r, "FLUSHALL");
         run_arity(&r);
         run_generated(&r, generated, seed + (uint64_t)r.protocol);

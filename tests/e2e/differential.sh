@@ -1,7 +1,7 @@
 #!/bin/sh
 # The same commands to redis-server and to kvd, byte for byte: differential.c over commands.txt and
-# GENERATED (5,000) made ones, and sequences for each collection type (sequences.py), with the exceptions
-# of exceptions.txt. TEST_SEED=n repeats a run.
+# generated ones (tests/sim/grammar.h), with the exceptions of exceptions.txt. GENERATED scales their
+# number. TEST_SEED=n repeats a run.
 . "$(dirname "$0")/lib.sh"
 command -v redis-server >/dev/null || { echo "skipped: no redis-server here"; exit 0; }
 redis_port=$P kvd_port=$N seed=${TEST_SEED:-1}
@@ -14,7 +14,5 @@ started="$started $!"
 started="$started $!"
 until_ok 10 redis-cli -p "$redis_port" ping || die "redis-server does not answer"
 until_ok 10 sh -c "redis-cli -p $kvd_port set ready yes | grep -q OK" || die "kvd does not serve within 10 s"
-cp tests/e2e/commands.txt "$T/commands"
-/usr/bin/python3 tests/e2e/sequences.py "${GENERATED:-$(sized 2000 20000)}" "$seed" >>"$T/commands" || die "sequences.py failed"
-"$B/differential" "127.0.0.1:$redis_port" "127.0.0.1:$kvd_port" "$T/commands" \
-    tests/e2e/exceptions.txt "${GENERATED:-5000}" "$seed"
+"$B/differential" "127.0.0.1:$redis_port" "127.0.0.1:$kvd_port" tests/e2e/commands.txt \
+    tests/e2e/exceptions.txt "${GENERATED:-$(sized 5000 50000)}" "$seed"
