@@ -26,7 +26,7 @@ struct teller {
     struct kv_buf transfer;
     struct kv_slice args[2];
     int64_t started, acknowledged, uncertain;
-    bool is_busy;
+    bool is_busy, audits;
     bool repeats, is_counted; /* of the current transfer */
 };
 
@@ -87,6 +87,11 @@ static void transferred(struct teller *t, const struct kv_result *result)
         for (int skipped = 0; skipped < 3; skipped++) (void)next_number(&replies);
         check_count(t, next_number(&replies));
     }
+    if (result->err == KV_TOO_BIG) { /* repeating it cannot tell what became of an earlier try */
+        t->uncertain += !t->is_counted && (t->repeats || result->applied != KV_APPLIED_NO);
+        t->repeats = false;
+        return;
+    }
     if (is_final) t->is_counted = true;
     if (uses_keys(t)) t->repeats = !is_final || workload_below(t->bank->x, 8) == 0;
     else if (!is_final && result->applied != KV_APPLIED_NO) t->uncertain++;
@@ -101,7 +106,7 @@ static void call_done(struct kv_call *call)
 {
     struct teller *t = call->context;
     t->is_busy = false;
-    if (call->op == KV_OP_TXN) transferred(t, &call->result);
+    if (!t->audits) transferred(t, &call->result);
     else if (call->result.err == KV_OK) audited(t->bank, call->result.value);
     pause_teller(t, 1 + workload_below(t->bank->x, 80));
 }
@@ -131,6 +136,19 @@ static void plan_transfer(struct teller *t)
     t->is_counted = false;
 }
 
+static void plan_audit(struct teller *t)
+{
+    struct kv_txn_command read = {KV_OP_MGET, t->bank->keys, ACCOUNTS + TELLERS};
+    struct kv_txn_body body = {.commands = &read, .command_count = 1, .flags = KV_TXN_BARE};
+    t->call = (struct kv_call){.op = read.op, .args = read.args, .arg_count = read.arg_count};
+    if (workload_mget_is_atomic()) return;
+    kv_buf_clear(&t->transfer);
+    kv_txn_encode(&body, &t->transfer);
+    t->args[0] = kv_txn_first_key(&body);
+    t->args[1] = kv_buf_slice(&t->transfer);
+    t->call = (struct kv_call){.op = KV_OP_TXN, .args = t->args, .arg_count = 2};
+}
+
 static bool open_bank(struct bank *b)
 {
     struct kv_slice splits[] = {kv_str("d"), kv_str("g")};
@@ -157,8 +175,9 @@ static void teller_next(struct sim_event *event)
         return;
     }
     if (workload_below(b->x, 40) == 0) workload_reshape(b->x, b->keyspace, b->keys[workload_below(b->x, ACCOUNTS)]);
-    if (!t->repeats && (b->is_stopped || workload_below(b->x, 3) == 0)) {
-        t->call = (struct kv_call){.op = KV_OP_MGET, .args = b->keys, .arg_count = ACCOUNTS + TELLERS};
+    t->audits = !t->repeats && (b->is_stopped || workload_below(b->x, 3) == 0);
+    if (t->audits) {
+        plan_audit(t);
     } else {
         if (!t->repeats) plan_transfer(t);
         t->call = (struct kv_call){.op = KV_OP_TXN, .args = t->args, .arg_count = 2};

@@ -38,6 +38,7 @@ static int usage(FILE *out)
           "  --nodes N       1, 3 or 5 .. (drawn from the seed)\n"
           "  --workers N     of each node, up to 4 (drawn: one seed in three has 2 or 3)\n"
           "  --roles         no node need have all roles (else in some of the seeds)\n"
+          "  --keep-limits   no seed shrinks limits\n"
           "  --clients N     at most so many clients (8)\n"
           "  --faults A,B    only these kinds may happen; none: no faults\n"
           "  --workloads A,B run these beside the single-key clients; all, none (drawn from the seed)\n"
@@ -145,6 +146,7 @@ static bool args_parse(struct args *a, int argc, char **argv)
             takes = false;
             if (strcmp(name, "--twice") == 0) a->run.twice = true;
             else if (strcmp(name, "--roles") == 0) a->run.swarm.roles = true;
+            else if (strcmp(name, "--keep-limits") == 0) a->run.swarm.keeps_limits = true;
             else if (strcmp(name, "--minimize") == 0) a->minimize = true;
             else if (strcmp(name, "--keep-going") == 0) a->keep_going = true;
             else if (strcmp(name, "--no-fork") == 0) a->no_fork = true;

@@ -112,6 +112,7 @@ void replay_print(const struct run_options *o, uint64_t seed, FILE *out)
     if (o->swarm.nodes != 0) fprintf(out, " --nodes %u", o->swarm.nodes);
     if (o->swarm.workers != 0) fprintf(out, " --workers %u", o->swarm.workers);
     if (o->swarm.roles) fputs(" --roles", out);
+    if (o->swarm.keeps_limits) fputs(" --keep-limits", out);
     if (o->swarm.workloads != NULL) fprintf(out, " --workloads %s", o->swarm.workloads);
     if (o->only != NULL) fprintf(out, " --faults %s", o->only);
     skips_print(" --skip-faults ", o->skips.faults, SWARM_FAULTS_MAX, out);

@@ -16,8 +16,10 @@ enum { MOVERS = 3, LISTS = 4, TOKENS = 300 };
 static const char *const lists[LISTS] = {"b", "e", "h", "j"}, *const counters[MOVERS] = {"a#", "f#", "k#"};
 
 #define LIST_NAMES "local lists = {'b', 'e', 'h', 'j'} "
-static const char MOVE[] = LIST_NAMES "if redis.call('setnx', 'filled', 1) == 1 then"
-                                      "  for i = 1, 300 do redis.call('rpush', lists[i % 4 + 1], i) end "
+/* A script that fails keeps its writes. Under a small limit the first push fails, so none may come before it. */
+static const char MOVE[] = LIST_NAMES "if redis.call('exists', 'filled') == 0 then"
+                                      "  for i = 1, 300 do redis.call('rpush', lists[i % 4 + 1], i) end"
+                                      "  redis.call('set', 'filled', 1) "
                                       "end "
                                       "local count = redis.call('incr', KEYS[1]) "
                                       "local token = redis.call('lpop', lists[math.random(4)]) "
@@ -85,7 +87,9 @@ static void call_done(struct kv_call *call)
     struct mover *m = call->context;
     struct kv_result result = call->result;
     m->is_busy = false;
-    if (result.err == KV_BAD_ARGUMENT || result.err == KV_WRONG_TYPE) workload_fail(m->all->x, "%s", result.text);
+    bool is_over_limit = strstr(result.text, " more than ") != NULL;
+    if ((result.err == KV_BAD_ARGUMENT && !is_over_limit) || result.err == KV_WRONG_TYPE)
+        workload_fail(m->all->x, "%s", result.text);
     if (call->op == KV_OP_EVAL_RO && result.err == KV_OK) audited(m, result.value);
     if (call->op == KV_OP_EVAL && result.err == KV_OK) {
         m->acknowledged++;

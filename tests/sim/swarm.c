@@ -103,6 +103,7 @@ static void tune(void *context, struct config *c)
     c->service_rate = p->service_rate;
     c->coordinator_dead = p->dead_ns;
     c->ap_repair = p->ap_repair_ns;
+    swarm_limits_tune(p, c);
 }
 
 /* A number that is small more often than large: 2^k, k uniform. */
@@ -301,6 +302,7 @@ static void convergence(struct swarm *w)
     swarm_restart_all(w);
     if (!come_to_rest(w, true)) return;
     cluster_coordinate(w->cluster, false);
+    swarm_limits_restore(); /* for the final reads; no entry is applied again from here on */
     workload_read_all(w->workload);
     workload_set_read_back(w->plugins);
     if (!come_to_rest(w, false)) return;
@@ -349,6 +351,7 @@ void swarm_run(const struct swarm_options *o, struct swarm_result *out)
         return;
     }
     plan_draw(&w);
+    swarm_limits_shrink(&w);
     out->nodes = w.plan.nodes;
     out->workers = w.plan.workers;
     if (world_make(&w)) {
@@ -393,5 +396,6 @@ void swarm_run(const struct swarm_options *o, struct swarm_result *out)
     swarm_restore_free(&w);
     cluster_destroy(w.cluster);
     sim_destroy(w.sim);
+    swarm_limits_restore();
     out->done = true;
 }

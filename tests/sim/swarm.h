@@ -67,6 +67,7 @@ struct swarm_options {
     const struct swarm_skips *skips; /* NULL: none (kvsim --minimize) */
     uint32_t clients_max;            /* WORKLOAD_CLIENTS_MAX or fewer */
     const char *workloads;           /* as workload_set_parse() reads it; NULL: drawn */
+    bool keeps_limits;               /* no seed shrinks them */
     const char *log_levels;
     const char *history_path; /* NULL, or where the history goes */
     struct sim_trace *trace;

@@ -24,6 +24,7 @@ struct swarm_plan {                             /* drawn once, at the start */
     uint32_t log_factor[CLUSTER_NODES_MAX + 1]; /* by node: a minority syncs so much slower than the others */
     enum swarm_fault faults[SWARM_FAULT_COUNT];
     uint32_t fault_kinds;
+    uint64_t queue_max, requests_max, value_max, output_max, hints_max, snapshot_rate; /* 0: the default */
 };
 
 struct swarm_season {                           /* drawn anew every few seconds (season.c) */
@@ -91,6 +92,11 @@ uint32_t swarm_restore_strike(struct swarm *w);             /* the node to kill;
 void swarm_restore_at_start(struct swarm *w, uint32_t node);
 bool swarm_restore_is_over(struct swarm *w);
 void swarm_restore_free(struct swarm *w);
+
+/* swarm_limits.c */
+void swarm_limits_shrink(struct swarm *w); /* sets server_limits, and the plan's limits, before any node starts */
+void swarm_limits_tune(const struct swarm_plan *p, struct config *c);
+void swarm_limits_restore(void);
 
 void swarm_season_begin(struct swarm *w);
 void swarm_faults_begin(struct swarm *w);

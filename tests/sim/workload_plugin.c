@@ -5,7 +5,10 @@
 #include "client/base/hash.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
+#include "server/core/limits.h"
+#include "storage/store/store_iterator.h"
 #include "tests/sim/cluster_impl.h"
+#include "tests/sim/row_check.h"
 #include "tests/sim/swarm_impl.h"
 
 enum { CHECK_STATES_MAX = 200000 };
@@ -25,6 +28,13 @@ uint64_t workload_below(struct workload_context *x, uint64_t n)
 {
     assert(n > 0);
     return kv_random_next(&x->random) % n;
+}
+
+bool workload_mget_is_atomic(void)
+{
+    const struct server_limits *now = &server_limits, *usual = &server_limits_default;
+    return now->txn_reply_bytes == usual->txn_reply_bytes && now->txn_read_bytes == usual->txn_read_bytes &&
+           now->txn_work_bytes == usual->txn_work_bytes;
 }
 
 /* NULL: the node that was drawn is down. */
@@ -68,11 +78,49 @@ void workload_reshape(struct workload_context *x, uint32_t keyspace, struct kv_s
     node_ask(n, splits ? KV_OP_KVSPLIT : KV_OP_KVMERGE, keyspace, &arg, 1);
 }
 
-void workload_drop_keyspace(struct workload_context *x, struct kv_slice name)
+void workload_ask(struct workload_context *x, enum kv_op op, const struct kv_slice *args, uint32_t count)
 {
     struct node *n = random_node(x);
-    struct kv_slice args[2] = {name, kv_str("FORCE")};
-    if (n != NULL) node_ask(n, KV_OP_KSDROP, KV_KEYSPACE_DEFAULT, args, 2);
+    if (n != NULL) node_ask(n, op, KV_KEYSPACE_DEFAULT, args, count);
+}
+
+void workload_drop_keyspace(struct workload_context *x, struct kv_slice name)
+{
+    workload_ask(x, KV_OP_KSDROP, (struct kv_slice[]){name, kv_str("FORCE")}, 2);
+}
+
+static void check_partition_rows(struct workload_context *x, const struct desk *d, const struct group *g)
+{
+    struct kv_range range = {kv_key_slice(&g->descriptor.from), kv_key_slice(&g->descriptor.to)};
+    struct row_check check = {.kind = g->rule.kind, .range = range};
+    const enum store_class classes[] = {STORE_DATA, STORE_ELEMENTS};
+    enum kv_err err = KV_NOT_FOUND;
+    for (size_t i = 0; i < sizeof classes / sizeof classes[0] && err == KV_NOT_FOUND; i++) {
+        struct store_iterator rows;
+        store_iterator_open(&rows, d->worker->store, classes[i], range, STORE_ASCENDING);
+        for (struct store_row row; (err = store_iterator_next(&rows, &row)) == KV_OK;) {
+            row.class = classes[i];
+            row_check_add(&check, &row);
+        }
+        store_iterator_close(&rows);
+    }
+    if (!row_check_end(&check) && err == KV_NOT_FOUND)
+        workload_fail(x, "node %u, partition %u: %s", d->id, g->id, check.why);
+    x->checked++;
+}
+
+void workload_check_rows(struct workload_context *x, uint32_t keyspace)
+{
+    for (uint32_t i = 1; i <= desks_of(x->cluster); i++) {
+        const struct desk *d = desk_of(x->cluster, i);
+        uint32_t cursor = 0;
+        uint64_t id;
+        for (void *value; d->worker != NULL && kv_map_next(&d->worker->groups, &cursor, &id, &value);) {
+            const struct group *g = value;
+            if (g->descriptor.keyspace == keyspace && group_leads(g) && !g->installing && !g->rowless)
+                check_partition_rows(x, d, g);
+        }
+    }
 }
 
 void workload_check_history(struct workload_context *x, const struct history *h)

@@ -39,6 +39,8 @@ struct workload_plugin {
 /* Fails the seed, at any time. The first failure is the one reported. */
 void workload_fail(struct workload_context *x, const char *format, ...) __attribute__((format(printf, 2, 3)));
 uint64_t workload_below(struct workload_context *x, uint64_t n); /* uniform in [0, n) */
+/* False while the seed has shrunk limits of transactions: an MGET that exceeds one runs key by key. */
+bool workload_mget_is_atomic(void);
 /* Returns the id of the keyspace with that name. If a random node does not know it, asks that node to create it and
  * returns 0: call again after 200 ms or so. `replicas` 0 means as many as `default` has. */
 uint32_t workload_keyspace(struct workload_context *x, const struct kv_keyspace *wanted);
@@ -46,7 +48,11 @@ uint32_t workload_keyspace(struct workload_context *x, const struct kv_keyspace 
  * The swarm itself splits and merges only `default`; it moves the replicas of every keyspace. */
 void workload_reshape(struct workload_context *x, uint32_t keyspace, struct kv_slice key);
 void workload_drop_keyspace(struct workload_context *x, struct kv_slice name); /* asks once; it may not happen */
+/* Sends a request through a random node, unless that is down. The answer goes only into the trace. */
+void workload_ask(struct workload_context *x, enum kv_op op, const struct kv_slice *args, uint32_t count);
 
+/* At any time. Fails the seed unless the rows of the keyspace's leaders pass row_check.h. */
+void workload_check_rows(struct workload_context *x, uint32_t keyspace);
 /* For check(). Fails the seed unless the history (tools/check/history.h) is linearizable. */
 struct history;
 void workload_check_history(struct workload_context *x, const struct history *h);

@@ -156,11 +156,17 @@ struct sim_redis *sim_redis_create(struct workload_context *x, const char *keysp
 
 void sim_redis_call(struct sim_redis *c, const char *commands)
 {
-    assert(c->command_count == 0);
-    for (const char *at = commands; *at != '\0'; at++) c->command_count += *at == '\n';
-    assert(c->command_count > 0);
+    uint32_t count = 0;
+    for (const char *at = commands; *at != '\0'; at++) count += *at == '\n';
+    sim_redis_call_encoded(c, kv_str(commands), count);
+}
+
+void sim_redis_call_encoded(struct sim_redis *c, struct kv_slice commands, uint32_t count)
+{
+    assert(c->command_count == 0 && count > 0);
+    c->command_count = count;
     kv_buf_clear(&c->commands);
-    kv_buf_append_text(&c->commands, commands);
+    kv_buf_append_slice(&c->commands, commands);
     sim_after(c->x->sim, c->x->host, &c->timeout, KV_MS(TIMEOUT_MS));
     if (c->connection == NULL) dial(c);
     else send_bytes(c, kv_buf_slice(&c->commands));
