@@ -113,8 +113,8 @@ async def talk():
     try:
         await websockets.connect(f"ws://127.0.0.2:{HTTP}/v1/ws", origin="http://other.example")
         raise AssertionError("a page of another site got a WebSocket")
-    except websockets.InvalidStatusCode as refusal:
-        assert refusal.status_code == 403
+    except websockets.InvalidHandshake as refusal:
+        assert getattr(refusal, "response", refusal).status_code == 403
 
 
 def a_websocket_multiplexes():
