@@ -4,6 +4,7 @@
 # number. TEST_SEED=n repeats a run.
 . "$(dirname "$0")/lib.sh"
 command -v redis-server >/dev/null || { echo "skipped: no redis-server here"; exit 0; }
+redis-server --version | grep -qF ' v=7.0.' || { echo "skipped: the reference is Redis 7.0"; exit 0; }
 redis_port=$P kvd_port=$N seed=${TEST_SEED:-1}
 mkdir "$T/redis"
 # Values of at most 1 MiB, as kvd has; nothing saved but its log, as kvd's.

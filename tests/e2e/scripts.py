@@ -123,6 +123,8 @@ class Scripts(unittest.TestCase):
                      ("SCRIPT", "LOAD", "return 1"), ("SCRIPT", "KILL"), ("SCRIPT", "FLUSH", "X"),
                      ("EVALSHA_RO", "E0E1F9FABFC9D4800C877A703B823AC0578FF8DB", 0), ("SCRIPT", "FLUSH"),
                      ("SCRIPT", "EXISTS", "e0e1f9fabfc9d4800c877a703b823ac0578ff8db", "x")]
+        if not redis.Redis(port=REDIS_PORT).info()["redis_version"].startswith("7.0."):
+            commands = [command for command in commands if "'n', 0.1" not in command[1]]  # 7.2 writes fewer digits
         for command in commands:
             with self.subTest(command):
                 self.assertEqual(raw_reply(PORT, *command), raw_reply(REDIS_PORT, *command))
