@@ -195,6 +195,11 @@
     X(FEEDREAD, 209, R, 3, 3, 0, 0, 0) /* nodes only: two encoded keys, query (server/group/feed_log.h) */ \
     X(FEEDSYNC, 210, W, 3, 3, 0, 0, 0) /* nodes only: encoded key, version and retention ms of the feed; trims it */
 
+/* Setting time back (server/group/clock_reset.h): codes 147 to 150. */
+#define KV_OPS_CLOCK(X) \
+    X(KVCLOCK, 147, R, 1, 2, 0, 0, 0)    /* partition, [RESET]; how many ms its clock is ahead, or 0 */ \
+    X(CLOCKSTEP, 148, W, 2, -1, 0, 0, 0) /* in the log only: server/commands/clock_step.h */
+
 /* Numbered databases. */
 #define KV_OPS_DATABASES(X) X(KVDATABASE, 240, R, 1, 1, 0, 0, 0) /* server/control/databases.h */
 
@@ -224,6 +229,7 @@
     KV_OPS_TXN(X) \
     KV_OPS_SCRIPT(X) \
     KV_OPS_DATABASES(X) \
+    KV_OPS_CLOCK(X) \
     KV_OPS_COLLECTIONS(X) \
     KV_OPS_FAULT(X) \
     KV_OPS_MONITOR(X) \

@@ -31,6 +31,7 @@ void health_json(const struct worker *w, struct kv_buf *out)
     kv_buf_printf(out, ",\"feature_level\":%u,\"feature_floor\":%u,\"feature_supported\":%d,\"bootstrapping\":%s",
                   upgrade_level_settled(w), w->feature_floor, FEATURE_LEVEL_TOP,
                   w->awaits_bootstrap ? "true" : "false");
+    kv_buf_printf(out, ",\"partition_clock_ahead_s\":%u", clock_reset_lead_s(w));
     kv_buf_printf(out, ",\"disk_stall\":\"%s\",\"replicas_rolled_back\":%u", stall_text(health_disk_stall(w)),
                   health_replicas_rolled_back(w));
 }

@@ -20,43 +20,112 @@ static uint64_t passed_ms(uint64_t from_ns, uint64_t now_ns)
     return now_ns > from_ns ? (now_ns - from_ns) / NS_PER_MS : 0;
 }
 
-uint64_t clock_believed_ms(struct clock *c, uint64_t now_ns, uint64_t wall_ms)
+static uint64_t steady_ms(const struct clock *c, uint64_t now_ns)
 {
-    if (c->steady_ns == 0) return wall_ms; /* never compared: there is nothing better */
-    uint64_t steady_ms = c->steady_ms + passed_ms(c->steady_ns, now_ns);
-    if (is_off(ahead(wall_ms, steady_ms))) c->jumped = true;
-    return c->alarm || c->jumped ? steady_ms : wall_ms;
+    return c->steady_ms + passed_ms(c->steady_ns, now_ns);
 }
 
-/* How far the median is ahead of us; of an even number, the mean of the middle two. */
-static int64_t median_ahead(const uint64_t *others_ms, uint32_t count, uint64_t wall_ms)
+uint64_t clock_believed_ms(const struct clock *c, uint64_t now_ns, uint64_t wall_ms)
 {
-    int64_t sorted[CLOCK_NODES_MAX] = {0}; /* ourselves are 0 ahead of us */
-    assert(count < CLOCK_NODES_MAX);
-    for (uint32_t i = 0; i < count; i++) {
-        int64_t a = ahead(others_ms[i], wall_ms);
-        uint32_t at = i + 1;
-        for (; at > 0 && sorted[at - 1] > a; at--) sorted[at] = sorted[at - 1];
-        sorted[at] = a;
+    if (c->trust == CLOCK_UNKNOWN) return wall_ms;
+    uint64_t steady = steady_ms(c, now_ns);
+    return is_off(ahead(wall_ms, steady)) ? steady : wall_ms;
+}
+
+void clock_accept(struct clock *c, uint64_t now_ns, uint64_t wall_ms)
+{
+    c->steady_ns = now_ns;
+    c->steady_ms = wall_ms;
+}
+
+/* How many wall clocks, ours included, are close to that time. */
+static uint32_t support(struct clock_survey s, uint64_t wall_ms, uint64_t time_ms)
+{
+    uint32_t count = !is_off(ahead(wall_ms, time_ms));
+    for (uint32_t i = 0; i < s.count; i++)
+        count += !s.others[i].is_vague && !is_off(ahead(s.others[i].wall_ms, time_ms));
+    return count;
+}
+
+/* 0: no majority agrees. */
+static uint64_t majority_ms(struct clock_survey s, uint64_t wall_ms)
+{
+    if (s.members == 1) return 0; /* a lone node would confirm its own jumps */
+    if (2 * support(s, wall_ms, wall_ms) > s.members) return wall_ms;
+    for (uint32_t i = 0; i < s.count; i++)
+        if (!s.others[i].is_vague && 2 * support(s, wall_ms, s.others[i].wall_ms) > s.members)
+            return s.others[i].wall_ms;
+    return 0;
+}
+
+/* 0: none of the others has a confirmed time. */
+static uint64_t confirmed_elsewhere_ms(struct clock_survey s)
+{
+    uint64_t earliest = 0;
+    for (uint32_t i = 0; i < s.count; i++) {
+        uint64_t ms = s.others[i].confirmed_ms;
+        if (ms != 0 && (earliest == 0 || ms < earliest)) earliest = ms;
     }
-    uint32_t n = count + 1;
-    return n % 2 == 1 ? sorted[n / 2] : sorted[n / 2 - 1] + (sorted[n / 2] - sorted[n / 2 - 1]) / 2;
+    return earliest;
 }
 
-bool clock_judge(struct clock *c, const uint64_t *others_ms, uint32_t count, uint64_t now_ns, uint64_t wall_ms)
+/* The lower median, since a time too late deletes keys. Clocks before `floor_ms` do not count; 0: all are. */
+static uint64_t median_ms(struct clock_survey s, uint64_t wall_ms, uint64_t floor_ms)
 {
-    int64_t median = median_ahead(others_ms, count, wall_ms);
+    uint64_t sorted[CLOCK_NODES_MAX];
+    uint32_t count = 0;
+    for (uint32_t i = 0; i <= s.count; i++) {
+        uint64_t ms = i < s.count ? s.others[i].wall_ms : wall_ms;
+        bool is_vague = i < s.count && s.others[i].is_vague;
+        if (!is_vague && ms + CLOCK_SKEW_MS_MAX < floor_ms) continue;
+        uint32_t at = count++;
+        for (; at > 0 && sorted[at - 1] > ms; at--) sorted[at] = sorted[at - 1];
+        sorted[at] = ms;
+    }
+    return count == 0 ? 0 : sorted[(count - 1) / 2];
+}
+
+/* A clock counts as wrong if it is further before the group clocks than any other is after them. */
+static uint64_t estimate_ms(const struct clock *c, struct clock_survey s, uint64_t wall_ms)
+{
+    uint64_t ms = confirmed_elsewhere_ms(s), latest_ms = wall_ms > c->floor_ms ? wall_ms : c->floor_ms;
+    for (uint32_t i = 0; i < s.count; i++)
+        if (s.others[i].wall_ms > latest_ms) latest_ms = s.others[i].wall_ms;
+    if (ms == 0 && 2 * c->floor_ms > latest_ms) ms = median_ms(s, wall_ms, 2 * c->floor_ms - latest_ms);
+    return ms != 0 ? ms : median_ms(s, wall_ms, 0);
+}
+
+/* If nothing backs our wall clock and another contradicts it, either may be the wrong one. 0: no dispute. */
+static int64_t dispute_ms(struct clock_survey s, uint64_t wall_ms)
+{
+    if (support(s, wall_ms, wall_ms) > 1 || confirmed_elsewhere_ms(s) != 0) return 0;
+    for (uint32_t i = 0; i < s.count; i++)
+        if (!s.others[i].is_vague) return ahead(wall_ms, s.others[i].wall_ms);
+    return 0;
+}
+
+bool clock_judge(struct clock *c, struct clock_survey survey, uint64_t now_ns, uint64_t wall_ms)
+{
+    assert(survey.count < survey.members && survey.members <= CLOCK_NODES_MAX);
+    uint64_t time_ms = majority_ms(survey, wall_ms);
+    if (time_ms != 0) {
+        c->trust = CLOCK_CONFIRMED;
+    } else if (c->trust != CLOCK_CONFIRMED && survey.count > 0) {
+        time_ms = estimate_ms(c, survey, wall_ms);
+        c->trust = CLOCK_ESTIMATED;
+    } else if (c->trust != CLOCK_UNKNOWN || survey.members == 1) {
+        time_ms = clock_believed_ms(c, now_ns, wall_ms);
+        if (c->trust == CLOCK_UNKNOWN) c->trust = CLOCK_ESTIMATED;
+    } else {
+        return false;
+    }
+    c->ahead_ms = ahead(wall_ms, time_ms);
+    /* The steady time has whole milliseconds, so setting it to itself at every tick would slow it down. */
+    if (c->steady_ns == 0 || time_ms != steady_ms(c, now_ns)) clock_accept(c, now_ns, time_ms);
+    if (c->trust == CLOCK_ESTIMATED && !is_off(c->ahead_ms)) c->ahead_ms = dispute_ms(survey, wall_ms);
+    if (c->trust == CLOCK_CONFIRMED && c->ahead_ms == 0) c->ahead_ms = ahead(wall_ms, median_ms(survey, wall_ms, 0));
     bool was = c->alarm;
-    c->ahead_ms = -median;
-    c->alarm = is_off(median);
-    if (!c->alarm) {
-        c->jumped = false;
-        c->steady_ns = now_ns;
-        c->steady_ms = wall_ms;
-    } else if (c->steady_ns == 0) { /* wrong from the start: the others know better */
-        c->steady_ns = now_ns;
-        c->steady_ms = wall_ms + (uint64_t)median;
-    }
+    c->alarm = is_off(c->trust == CLOCK_ESTIMATED ? c->ahead_ms : ahead(wall_ms, time_ms));
     return c->alarm != was;
 }
 

@@ -5,21 +5,41 @@
 
 /* Wall time as far as a node believes its own clock (R14). Pure: times come in, times go out.
  *
- * A node compares its wall clock with those of the other nodes, which travel in the answers to
- * heartbeats. Within CLOCK_SKEW_MS_MAX of their median it is followed. Otherwise an alarm
- * stands, and believed time goes on by the monotonic clock alone from where it was; likewise
- * for the moment between a jump and the next comparison. */
+ * A group clock only goes back on an administrator's order, so time must not leap on one node's word. A node keeps a
+ * steady time, which runs by the monotonic clock, and follows its wall clock only while that is within
+ * CLOCK_SKEW_MS_MAX of it. Only a majority of the cluster's wall clocks moves the steady time further. Until a
+ * restarted node has met such a majority, it estimates the time from the nodes that it hears. */
 enum { CLOCK_SKEW_MS_MAX = 500, CLOCK_NODES_MAX = 64 };
 
-struct clock {
-    uint64_t steady_ns, steady_ms; /* when the wall clock was last believed, and what it said; 0: never */
-    int64_t ahead_ms;              /* our wall clock less the median, as last judged */
-    bool alarm, jumped;
+enum clock_trust {
+    CLOCK_UNKNOWN,   /* no other node has been heard since the start */
+    CLOCK_ESTIMATED, /* also the time of a lone node */
+    CLOCK_CONFIRMED  /* a majority has agreed on it since the start */
 };
-uint64_t clock_believed_ms(struct clock *c, uint64_t now_ns, uint64_t wall_ms);
-/* `others_ms`: what the wall clocks of other nodes say now; a majority with our own, or the old
- * verdict stands (not called). Returns whether the alarm changed. count < CLOCK_NODES_MAX. */
-bool clock_judge(struct clock *c, const uint64_t *others_ms, uint32_t count, uint64_t now_ns, uint64_t wall_ms);
+
+struct clock {
+    uint64_t steady_ns, steady_ms; /* a moment, and the time that was believed then */
+    uint64_t floor_ms;             /* the latest group clock here */
+    int64_t ahead_ms;              /* our wall clock less the steady time, or else less the others' */
+    enum clock_trust trust;
+    bool alarm;
+};
+
+struct clock_reading { /* of another node, as of now */
+    uint64_t wall_ms;
+    uint64_t confirmed_ms; /* its believed time; 0: that is not CLOCK_CONFIRMED */
+    bool is_vague;         /* the answer took long, so both are lower bounds */
+};
+
+/* While the time is CLOCK_UNKNOWN this is the wall clock, which must not reach a group clock. */
+uint64_t clock_believed_ms(const struct clock *c, uint64_t now_ns, uint64_t wall_ms);
+/* `members` counts all nodes of the cluster; count < members <= CLOCK_NODES_MAX. */
+struct clock_survey {
+    const struct clock_reading *others;
+    uint32_t count, members;
+};
+bool clock_judge(struct clock *c, struct clock_survey survey, uint64_t now_ns, uint64_t wall_ms); /* alarm changed? */
+void clock_accept(struct clock *c, uint64_t now_ns, uint64_t wall_ms); /* an administrator vouches for it */
 
 /* The stamps of one group's entries: they never go back. R14 asks for max(previous, wall); where
  * all clocks were set back, or a single node's, that would stand still for as long and make every

@@ -217,7 +217,7 @@ static void execute(struct group *g, uint64_t index, const struct command *c, st
     x->version = (struct kv_version){g->descriptor.range_epoch, index};
     x->seed = exec_seed_of_entry(index, c->stamp_ms);
     if (g->rule.kind != KV_KEY_HASH) exec_prepare_more(g, x);
-    enum kv_err err = exec_run(x, c->op, c->args, c->arg_count);
+    enum kv_err err = c->op == KV_OP_CLOCKSTEP ? clock_reset_apply(g, c, x) : exec_run(x, c->op, c->args, c->arg_count);
     work_charge(g, x);
     if (err != KV_OK) {
         reply->err = err;

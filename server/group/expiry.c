@@ -29,7 +29,7 @@ static struct group *leader_of(struct worker *w, struct kv_slice key)
     return group_has_caught_up(g) && !merge_holds(g, KV_OP_KVEXPIRE) ? g : NULL;
 }
 
-static struct kv_slice user_key_of(struct group *g, struct kv_slice key)
+struct kv_slice expiry_user_key(struct group *g, struct kv_slice key)
 {
     struct value v = {0};
     struct kv_slice row;
@@ -51,7 +51,7 @@ static uint32_t propose(struct group *g, const struct kv_slice *keys, uint32_t c
     for (size_t bytes = 0; taken < count && c.arg_count < ENTRY_KEYS_MAX && bytes < 1 << 20; taken++) {
         if (!kv_range_has(range, keys[taken])) break;
         if (!g->is_unlocked && locks_find(g, keys[taken]) != NULL) continue;
-        args[c.arg_count] = user_key_of(g, keys[taken]);
+        args[c.arg_count] = expiry_user_key(g, keys[taken]);
         bytes += args[c.arg_count++].size;
     }
     uint64_t index;
@@ -90,7 +90,8 @@ static bool last_page_is_applied(const struct worker *w)
 void expiry_tick(struct worker *w, uint64_t now_ns)
 {
     struct expiry_state *e = &w->replicas->expiry;
-    if (feature_level(w) < kv_op_feature(KV_OP_KVEXPIRE)) return;
+    clock_reset_tick(w, now_ns);
+    if (feature_level(w) < kv_op_feature(KV_OP_KVEXPIRE) || w->clock.trust == CLOCK_UNKNOWN) return;
     if (now_ns < e->wait_until_ns && !last_page_is_applied(w)) return;
     e->proposals = 0;
     store_find_expired(w->store, clock_believed_ms(&w->clock, now_ns, env_wall_ms(w->env)) - GRACE_MS, found, w);

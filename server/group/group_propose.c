@@ -6,23 +6,36 @@
 #include "server/group/locks.h"
 #include "server/group/rest.h"
 #include "server/net/peer.h"
+#include "server/net/peer_clock.h"
 #include "server/net/siblings.h"
 #include "server/request/request.h"
 
 /* Writes: from a request to an entry that the core has taken. */
 enum { FULL_ROOM_BYTES = 256 << 10, COMMIT_MS = 100 };
 
+/* 0 while the time is unknown: stamps then go on from the group clock. */
+static uint64_t known_time_ms(struct worker *w)
+{
+    return w->clock.trust == CLOCK_UNKNOWN ? 0 : peer_clock_now_ms(w);
+}
+
 static uint64_t stamp_now(struct group *g, struct clock_stamp *s)
 {
-    struct worker *w = g->w;
-    uint64_t now = worker_event_now_ns(w), wall_ms = worker_event_wall_ms(w);
-    return clock_stamp_now(s, g->clock_ms, clock_believed_ms(&w->clock, now, wall_ms), now);
+    if (clock_reset_fences(g)) return g->clock_ms;
+    return clock_stamp_now(s, g->clock_ms, known_time_ms(g->w), worker_event_now_ns(g->w));
 }
 
 uint64_t group_time_ms(struct group *g)
 {
-    struct clock_stamp s = g->stamp; /* looking at the clock leaves no trace */
+    struct clock_stamp s = g->role == RAFT_LEADER ? g->stamp : (struct clock_stamp){0}; /* a copy leaves no trace */
     return stamp_now(g, &s);
+}
+
+/* The group clock is ahead, and an entry that is not applied yet may set it back. A stamp taken from it would undo that. */
+static bool may_be_set_back(struct group *g)
+{
+    if (group_has_caught_up(g)) return clock_reset_is_committing(g);
+    return g->clock_ms > known_time_ms(g->w) + CLOCK_SKEW_MS_MAX;
 }
 
 static enum kv_err verdict_err(enum raft_verdict v)
@@ -63,6 +76,7 @@ static enum kv_err propose_refusal(struct group *g, const struct command *c)
     if (op == KV_OP_FEEDSYNC) frees = true;
     if (w->replicas->has_full && exec_removes_elements(op)) frees = true;
     if (kv_op_is_maintenance(op)) return KV_OK; /* raft's own: without them nobody could even read (R15) */
+    if (peer_clock_is_awaited(w) || may_be_set_back(g) || clock_reset_holds(g, op)) return KV_THROTTLED;
     bool pauses = w->replicas->is_fenced && g->id != KV_PARTITION_SYSTEM;
     if (pauses && (op == KV_OP_TXCOMMIT || !txn_step_unlocks(op))) return KV_THROTTLED;
     if (txn_step_unlocks(op)) return KV_OK;
@@ -92,7 +106,7 @@ static enum kv_err propose(struct group *g, struct command *c, bool is_conf, uin
     struct worker *w = g->w;
     c->keyspace = g->descriptor.keyspace;
     c->range_epoch = g->descriptor.range_epoch;
-    c->stamp_ms = stamp_now(g, &g->stamp);
+    c->stamp_ms = may_be_set_back(g) ? known_time_ms(w) : stamp_now(g, &g->stamp);
     c->feature = feature_level(w);
     if (g->staged == NULL) g->staged = staged_make(w);
     struct group_staged *staged = g->staged;
@@ -219,5 +233,6 @@ enum kv_err group_propose_noop(struct group *g, uint64_t *index)
 void lead_begin(struct group *g)
 {
     uint64_t index;
+    g->stamp = (struct clock_stamp){0}; /* a snapshot may have set the group clock back since */
     if (propose(g, &(struct command){.op = KV_OP_NOOP}, false, &index) == KV_OK) g->lead_index = index;
 }

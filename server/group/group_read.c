@@ -4,6 +4,7 @@
 #include "server/group/locks.h"
 #include "server/group/rest.h"
 #include "server/group/witnesses.h"
+#include "server/net/peer_clock.h"
 #include "server/request/request.h"
 
 /* Reads (docs/consistency.md). What a read rests on:
@@ -185,6 +186,10 @@ void group_read_warm(struct group *g, struct request *r)
     if (is_anywhere && (r->body.level == KV_LEVEL_ANY || is_unconfirmed)) {
         if (!g->is_spent) (void)read_now(g, r, PROOF_NONE);
         else if (request_own(r)) read_queue(g, r, 0);
+        return;
+    }
+    if (peer_clock_is_awaited(g->w)) { /* a key may have expired while the cluster was down */
+        request_park(r, KV_MS(5));
         return;
     }
     if (g->role == RAFT_LEADER) {

@@ -8,6 +8,7 @@
 #include "client/wire/txn.h"
 #include "server/cluster/keyspaces.h"
 #include "server/http/exchange.h"
+#include "server/net/peer_clock.h"
 
 /* /v1/kv/KEYSPACE/KEY. A key's ETag is its version. A write with a precondition or an idempotency key is a transaction
  * of one command. */
@@ -261,7 +262,7 @@ void http_key_put(struct http_exchange *x)
     struct kv_slice args[4] = {http_field(x, HTTP_KEY), kv_buf_slice(&x->body)};
     if (!http_field_duration(x, HTTP_TTL, ttl_ms_max, &ttl_ms)) return;
     if (keeps_siblings(keyspace_of(x))) { /* without a context it adds a sibling */
-        uint64_t expire_ms = ttl_ms == 0 ? 0 : worker_event_wall_ms(x->connection->w) + ttl_ms;
+        uint64_t expire_ms = ttl_ms == 0 ? 0 : peer_clock_now_ms(x->connection->w) + ttl_ms;
         args[2] = kv_slice(digits, kv_format_i64((int64_t)expire_ms, digits));
         args[3] = http_field(x, HTTP_CONTEXT);
         if (http_has(x, HTTP_CONTEXT)) write_submit(x, KV_OP_KVRESOLVE, args, 4);

@@ -131,6 +131,8 @@ static void write_resources(struct page *p, const struct worker *w, const json_t
     single(p, "kvd_log_syncs_total", (double)st.syncs, "Calls of fdatasync on the log.");
     single(p, "kvd_checkpoints_total", (double)st.checkpoints, "Checkpoints written.");
     single(p, "kvd_clock_alarm", number(status, "clock_alarm"), "1 while the wall clock disagrees with the peers.");
+    single(p, "kvd_partition_clock_ahead_seconds", number(status, "partition_clock_ahead_s"),
+           "How far the clock of a partition on this node is ahead of time; 0 below five seconds.");
     single(p, "process_cpu_seconds_total", u.user_seconds + u.system_seconds, "Processor time, user and system.");
     single(p, "process_resident_memory_bytes", (double)u.resident_bytes, "Resident memory, mapped files included.");
     single(p, "process_start_time_seconds",

@@ -1,5 +1,6 @@
 #include <stdlib.h>
 
+#include "server/net/peer_clock.h"
 #include "server/net/fault.h"
 #include "server/net/peer_impl.h"
 #include "server/net/siblings.h"
@@ -96,6 +97,7 @@ enum kv_err peers_create(struct worker *w, struct peers **out)
 
 void peers_start(struct peers *p)
 {
+    peer_clock_compare(p);
     for (uint32_t i = 0; i < p->count; i++) link_dial(p->list[i]);
 }
 
@@ -120,32 +122,11 @@ void peers_destroy(struct peers *p)
     free(p);
 }
 
-/* R14: our wall clock beside those of the others, as they were told within the last second. */
-static void clocks_compare(struct peers *p)
-{
-    struct worker *w = p->w;
-    uint64_t now_ns = env_now_ns(w->env); /* not the tick's: what ran since would look like a jump of the wall clock */
-    uint64_t others[CLOCK_NODES_MAX];
-    uint32_t count = 0;
-    for (uint32_t i = 0; i < p->count; i++) {
-        const struct peer *peer = p->list[i];
-        if (peer->clock_ns == 0 || now_ns - peer->clock_ns > KV_SECONDS(1)) continue;
-        others[count++] = peer->clock_ms + (now_ns - peer->clock_ns) / 1000000u;
-    }
-    if (2 * (count + 1) <= p->count + 1) return; /* a minority tells nothing */
-    if (!clock_judge(&w->clock, others, count, now_ns, env_wall_ms(w->env))) return;
-    if (w->clock.alarm)
-        JOURNAL(w->journal, main, ERROR, "clock-alarm", "ahead_ms=%lld action=\"set this machine's clock; until then "
-                                                        "TTLs go by the monotonic one\"",
-                (long long)w->clock.ahead_ms);
-    else JOURNAL(w->journal, main, INFO, "clock-alarm-over", "ahead_ms=%lld", (long long)w->clock.ahead_ms);
-}
-
 void peers_tick(struct peers *p, uint64_t now_ns)
 {
     if (p->stopping) return;
     (void)peers_sync(p); /* short of memory: again with the next tick */
-    clocks_compare(p);
+    peer_clock_compare(p);
     fault_expire(p, now_ns);
     for (uint32_t i = 0; i < p->count; i++) link_tick(p->list[i], now_ns);
     if (p->w->o.keepalive != NULL && p->w->is_beat) links_tell_keepalive(p);

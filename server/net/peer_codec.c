@@ -60,6 +60,8 @@ void peer_put_beat(struct kv_buf *b, const struct peer_beat *beat)
     p.has_founded_as = beat->founded_as != 0;
     p.founded_as = beat->founded_as;
     p.has_compacting = p.compacting = beat->compacting;
+    p.has_confirmed_ms = beat->confirmed_ms != 0;
+    p.confirmed_ms = beat->confirmed_ms;
     put_field(b, FIELD_BEAT, &p.base);
 }
 
@@ -278,7 +280,8 @@ static enum kv_err read_before(const Kv__Peer__Batch *batch, const struct peer_r
         struct peer_beat beat = {batch->beat->sequence,  batch->beat->answers,   batch->beat->wall_ms,
                                  batch->beat->birthmark, batch->beat->full,      batch->beat->stopping,
                                  batch->beat->workers,   batch->beat->level,     batch->beat->prepared,
-                                 batch->beat->bootstrap, batch->beat->founded_as, batch->beat->compacting};
+                                 batch->beat->bootstrap, batch->beat->founded_as, batch->beat->compacting,
+                                 batch->beat->confirmed_ms};
         reader->beat(reader->context, &beat);
     }
     for (size_t i = 0; i < batch->n_lost; i++)

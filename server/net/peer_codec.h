@@ -13,6 +13,7 @@ struct peer_beat {
     uint32_t level, prepared, bootstrap;
     uint64_t founded_as;
     bool compacting;
+    uint64_t confirmed_ms;
 };
 enum { PEER_FIELD_RAFT = 1 }; /* of a batch */
 void peer_put_raft(struct kv_buf *b, uint32_t group, const struct raft_msg *m, const struct log_entry *entries,

@@ -40,7 +40,8 @@ struct peer {
     struct env_addr moved;       /* its new address, as it said on `inbound`; port 0: none */
     uint32_t dials;              /* since the link was up */
     uint64_t dial_ns;            /* not before this */
-    uint64_t clock_ns, clock_ms; /* its wall clock, and when it said so; 0: never */
+    struct clock_reading clock;  /* as of clock_ns; 0: never */
+    uint64_t clock_ns;
     struct gate *inbound;        /* the connection it dialled, on which it sends; NULL: none */
     char mismatch[HELLO_MISMATCH_BYTES];
     bool is_full, is_stopping;

@@ -6,6 +6,7 @@
 
 #include "client/base/endian.h"
 #include "client/pool.h"
+#include "server/net/peer_clock.h"
 #include "server/core/address.h"
 #include "server/core/feature.h"
 #include "server/net/fault.h"
@@ -166,10 +167,7 @@ static void beat_answered(void *context, const struct peer_beat *beat)
     struct peer *peer = context;
     if (beat->answers <= peer->beat_answered || beat->answers > peer->beat_sent) return;
     peer->beat_answered = beat->answers;
-    uint64_t now = env_now_ns(peer->p->w->env), took = now - peer->beat_sent_ns[beat->answers % PEER_BEATS];
-    if (took > KV_MS(CLOCK_SKEW_MS_MAX / 2)) return; /* too vague: its clock was read at some moment in between */
-    peer->clock_ns = now;
-    peer->clock_ms = beat->wall_ms + took / 2 / 1000000u;
+    peer_clock_answered(peer, beat, peer->beat_sent_ns[beat->answers % PEER_BEATS]);
 }
 static void lost_ignored(void *context, const struct peer_lost *l)
 {

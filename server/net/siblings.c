@@ -119,7 +119,7 @@ void siblings_say_down(struct worker *w)
     now.clock.steady_ms = w->clock.steady_ms;
     now.clock.ahead_ms = w->clock.ahead_ms;
     now.clock.alarm = w->clock.alarm;
-    now.clock.jumped = w->clock.jumped;
+    now.clock.trust = w->clock.trust;
     now.birthmark = peer_birthmark(w->peers, w->node_id);
     now.stopping = w->stopping;
     now.bootstraps = w->bootstraps;

@@ -14,6 +14,7 @@
 #include "server/commands/txn_step.h"
 #include "server/core/feature.h"
 #include "server/net/peer.h"
+#include "server/net/peer_clock.h"
 #include "server/net/siblings.h"
 #include "server/request/copy_db.h"
 #include "server/request/pace.h"
@@ -428,6 +429,11 @@ static void dispatch(struct request *r, const struct kv_op_info *info)
     if (rule == NULL || (!is_system && refuse_long_keys(r, info))) return;
     /* Several keys may lie anywhere: by the partition of the first alone, the others would be said not to be there. */
     bool is_named = r->body.pinned && !is_system && kv_op_key_args(info, r->body.args, r->body.arg_count).count <= 1;
+    if (!is_system && peer_clock_is_awaited(w) && is_for_quorums(r)) { /* its stamp would be one node's word */
+        r->partition = UINT32_MAX;
+        request_park(r, KV_MS(5));
+        return;
+    }
     if (!is_system && is_for_quorums(r)) handler = &w->handlers[KV_OP_KVSIBLINGS];
     if (handler->route == NULL && info->key_first != info->key_last) handler = &w->handlers[KV_OP_TXN];
     enum route_choice route = handler->route == NULL || is_system ? ROUTE_DEFAULT : handler->route(r, rule, &p);

@@ -7,6 +7,7 @@
 #include "server/group/load.h"
 #include "server/cluster/map.h"
 #include "server/control/merge.h"
+#include "server/net/peer_clock.h"
 #include "server/net/peer_impl.h"
 #include "server/quorum/quorum.h"
 #include "server/group/scrub.h"
@@ -50,7 +51,8 @@ static void got_beat(void *context, const struct peer_beat *beat)
     peer->is_stopping = beat->stopping;
     peer->workers = beat->workers;
     peer->birthmark = beat->birthmark;
-    struct peer_beat answer = {.answers = beat->sequence, .wall_ms = env_wall_ms(v->p->w->env)};
+    struct peer_beat answer = {.answers = beat->sequence};
+    peer_clock_fill(v->p->w, &answer);
     kv_buf_append_u8(v->reply, KV_FRAME_PEER);
     peer_put_beat(v->reply, &answer);
 }

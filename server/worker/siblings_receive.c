@@ -208,6 +208,7 @@ static void say_up(struct worker *w)
     now.sends = transfer_sends(w);
     now.stall = w->replicas->stall.state;
     now.rolled_back = w->replicas->rolled_back;
+    now.clock_lead_s = w->replicas->expiry.reset.lead_s;
     now.store_format = store_format(w->store);
     now.feature_level = w->feature_level;
     now.handed_over = w->loop->handed_over;

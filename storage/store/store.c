@@ -405,7 +405,7 @@ void store_apply(struct store *s, uint32_t group, uint64_t index, uint64_t term,
     if (added_bytes > s->stats.entry_bytes_max) s->stats.entry_bytes_max = added_bytes;
     g->applied = index;
     g->applied_term = term;
-    if (clock_ms > g->clock_ms) g->clock_ms = clock_ms;
+    g->clock_ms = clock_ms; /* an administrator can set it back */
     g->dirty = true;
 }
 

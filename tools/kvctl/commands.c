@@ -88,6 +88,8 @@ const struct command commands[] = {
      true},
     {"job resume", "ID", "resume a paused job", "", "kvctl job resume 12", 1, 1, job_set_run, true},
     {"job cancel", "ID", "cancel a job and undo what it has done", "", "kvctl job cancel 12", 1, 1, job_set_run, true},
+    {"clock reset", "", "set back the clocks of partitions that a wrong wall clock has pushed ahead", "dry-run",
+     "kvctl clock reset --dry-run", 0, 0, clock_reset_run, true},
     {"hot", "", "the hottest keys: requests a second, and by how much that may be too high", "limit", "kvctl hot --keyspace users --limit 10", 0, 0, hot_run,
      true},
     {"status", "", "nodes and groups; exits 6 if a group lacks a quorum", "", "kvctl status", 0, 0, status_run, true},

@@ -109,6 +109,7 @@ int fault_partition_run(struct kvctl *k, const struct args *a, const char *const
 int fault_delay_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
 int fault_list_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
 int fault_clear_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
+int clock_reset_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
 int hot_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
 int status_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
 int ready_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);

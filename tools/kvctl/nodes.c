@@ -139,7 +139,7 @@ json_t *nodes_json(const struct node *n)
     if (o == NULL) return NULL;
     if (n->json == NULL) (void)json_object_set_new(o, "error", json_string(kv_err_name(n->result.err)));
     static const char *const fields[] = {"store",  "cluster",   "version",    "uptime_ms",      "full", "clock_alarm",
-                                         "disk_stall", "replicas_rolled_back",
+                                         "disk_stall", "replicas_rolled_back", "partition_clock_ahead_s",
                                          "served", "log_bytes", "disk_bytes", "memtable_bytes", "ap"};
     for (size_t i = 0; i < sizeof fields / sizeof fields[0]; i++) {
         json_t *v = json_object_get(n->json, fields[i]);

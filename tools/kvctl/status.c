@@ -122,7 +122,9 @@ static void remark_cell(struct output_table *t, json_t *status)
         snprintf(stall, sizeof stall, "disk stalled (%s), gives up leadership ", stalled);
     if (rolled_back > 0)
         snprintf(rollback, sizeof rollback, "data was rolled back, %llu replicas replaced ", rolled_back);
-    output_table_cell(t, "%s%s%s%s", json_is_true(json_object_get(status, "full")) ? "disk full " : "", stall, rollback,
+    bool is_ahead = nodes_number(status, "partition_clock_ahead_s") > 0;
+    output_table_cell(t, "%s%s%s%s%s", json_is_true(json_object_get(status, "full")) ? "disk full " : "", stall,
+                      rollback, is_ahead ? "partition clocks are ahead, see kvctl clock reset " : "",
                       json_is_true(json_object_get(status, "clock_alarm")) ? "clock is off" : "");
 }
 

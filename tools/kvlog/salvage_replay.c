@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "client/base/endian.h"
+#include "server/commands/clock_step.h"
 #include "server/commands/element_key.h"
 #include "server/commands/exec.h"
 #include "server/commands/exec_directory.h"
@@ -170,7 +171,7 @@ static bool command_run(struct replay *r, struct salvage_group *g, uint64_t inde
                 memtable_delete_range(r->s->newer, STORE_ELEMENTS, range));
     }
     bool is_of_nodes = kv_op_is_directory(c->op) && !kv_op_is_of_keyspaces(c->op); /* of a cluster that is no more */
-    if (!exec_runs(c->op) || is_of_nodes) return true;
+    if ((!exec_runs(c->op) && c->op != KV_OP_CLOCKSTEP) || is_of_nodes) return true;
     struct exec *x = &r->exec;
     kv_buf_clear(&r->reply);
     kv_buf_clear(&r->rows);
@@ -187,6 +188,8 @@ static bool command_run(struct replay *r, struct salvage_group *g, uint64_t inde
     x->dedup_retention_ms = g->descriptor.dedup_retention_ms;
     x->version = (struct kv_version){g->descriptor.range_epoch, index};
     x->seed = exec_seed_of_entry(index, c->stamp_ms);
+    if (c->op == KV_OP_CLOCKSTEP)
+        return clock_step_run(x, c, &g->mark.clock_ms) == KV_OK && salvage_apply(r->s, x->ops, x->op_count);
     return exec_run(x, c->op, c->args, c->arg_count) == KV_OK && salvage_apply(r->s, x->ops, x->op_count);
 }
 

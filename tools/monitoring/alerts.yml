@@ -82,6 +82,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The wall clock of {{ $labels.instance }} disagrees with the other nodes. Check its time service."
+      - alert: KvdPartitionClockAhead
+        expr: kvd_partition_clock_ahead_seconds > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "A partition on {{ $labels.instance }} expires keys early. Run kvctl clock reset."
       - alert: KvdConnectionsNearLimit
         expr: kvd_connections > 0.9 * kvd_connections_limit
         for: 5m

@@ -12,8 +12,13 @@ static uint64_t believed(struct clock *c, uint64_t now_ms, uint64_t wall_ms)
 
 static bool judge(struct clock *c, uint64_t now_ms, uint64_t wall_ms, uint64_t other_ms, uint64_t third_ms)
 {
-    uint64_t others[2] = {other_ms, third_ms};
-    return clock_judge(c, others, third_ms == 0 ? 1 : 2, now_ms * 1000000, wall_ms);
+    struct clock_reading others[2] = {{.wall_ms = other_ms}, {.wall_ms = third_ms}};
+    return clock_judge(c, (struct clock_survey){others, third_ms == 0 ? 1 : 2, 3}, now_ms * 1000000, wall_ms);
+}
+
+static bool judge_alone(struct clock *c, uint32_t members, uint64_t now_ms, uint64_t wall_ms)
+{
+    return clock_judge(c, (struct clock_survey){.members = members}, now_ms * 1000000, wall_ms);
 }
 
 START_TEST(a_clock_among_its_voters_is_followed)
@@ -72,13 +77,40 @@ START_TEST(wrong_from_the_start_the_median_is_taken)
 }
 END_TEST
 
-START_TEST(of_two_who_disagree_neither_is_believed)
+START_TEST(of_two_who_disagree_the_one_that_jumped_is_alarmed)
 {
-    struct clock c = {0};
-    judge(&c, 1, day, day, 0);
-    ck_assert(judge(&c, 101, day + 100, day + 100 + HOUR, 0));
-    ck_assert_int_eq((int)c.ahead_ms, -HOUR / 2);
-    ck_assert_uint_eq(believed(&c, 201, day + 200), day + 200);
+    struct clock right = {0}, wrong = {0};
+    judge(&right, 1, day, day, 0);
+    judge(&wrong, 1, day, day, 0);
+    ck_assert(!judge(&right, 101, day + 100, day + 100 + HOUR, 0));
+    ck_assert(judge(&wrong, 101, day + 100 + HOUR, day + 100, 0));
+    ck_assert_uint_eq(believed(&right, 201, day + 200), day + 200);
+    ck_assert_uint_eq(believed(&wrong, 201, day + 200 + HOUR), day + 200);
+}
+END_TEST
+
+START_TEST(a_restarted_node_takes_a_confirmed_time)
+{
+    for (int sign = -1; sign <= 1; sign += 2) {
+        struct clock c = {0};
+        uint64_t wall_ms = day + (uint64_t)(sign * HOUR);
+        struct clock_reading other = {.wall_ms = day, .confirmed_ms = day};
+        judge_alone(&c, 3, 1, wall_ms);
+        ck_assert_int_eq(c.trust, CLOCK_UNKNOWN);
+        ck_assert(clock_judge(&c, (struct clock_survey){&other, 1, 3}, 1000000, wall_ms));
+        ck_assert_uint_eq(believed(&c, 101, wall_ms + 100), day + 100);
+    }
+}
+END_TEST
+
+START_TEST(two_restarted_nodes_take_the_earlier_plausible_time)
+{
+    struct clock c = {.floor_ms = day + 2000};
+    ck_assert(judge(&c, 1, day + HOUR, day, 0));
+    ck_assert_uint_eq(believed(&c, 1, day + HOUR), day);
+    c = (struct clock){.floor_ms = day - 60000};
+    ck_assert(judge(&c, 1, day - HOUR, day, 0));
+    ck_assert_uint_eq(believed(&c, 1, day - HOUR), day);
 }
 END_TEST
 
@@ -94,10 +126,23 @@ END_TEST
 START_TEST(all_clocks_jump_and_are_followed)
 {
     struct clock c = {0};
-    clock_judge(&c, NULL, 0, 1000000, day); /* a single node is its own median */
-    ck_assert_uint_eq(believed(&c, 2, day + HOUR), day + 1);
-    clock_judge(&c, NULL, 0, 3000000, day + HOUR);
+    judge(&c, 1, day, day, day);
+    ck_assert(!judge(&c, 3, day + HOUR, day + HOUR, day + HOUR));
     ck_assert_uint_eq(believed(&c, 3, day + HOUR), day + HOUR);
+}
+END_TEST
+
+START_TEST(a_lone_node_keeps_its_monotonic_time)
+{
+    struct clock c = {0};
+    judge_alone(&c, 1, 1, day);
+    ck_assert(judge_alone(&c, 1, 3, day + HOUR));
+    for (uint64_t ns = 3000000; ns < 1000000000; ns += 1900000)
+        clock_judge(&c, (struct clock_survey){.members = 1}, ns, day + HOUR + ns / 1000000);
+    ck_assert_uint_eq(believed(&c, 1001, day + HOUR + 1000), day + 1000);
+    clock_accept(&c, 1001000000, day + HOUR);
+    ck_assert(judge_alone(&c, 1, 1001, day + HOUR));
+    ck_assert_uint_eq(believed(&c, 1001, day + HOUR), day + HOUR);
 }
 END_TEST
 
@@ -117,5 +162,7 @@ START_TEST(stamps_never_go_back_nor_stand_still)
 END_TEST
 
 UNIT_MAIN("clock", a_clock_among_its_voters_is_followed, an_hour_back_is_an_alarm_and_time_goes_on, an_hour_ahead_likewise,
-          wrong_from_the_start_the_median_is_taken, of_two_who_disagree_neither_is_believed, one_of_the_others_is_no_alarm,
+          wrong_from_the_start_the_median_is_taken, of_two_who_disagree_the_one_that_jumped_is_alarmed,
+          a_restarted_node_takes_a_confirmed_time, two_restarted_nodes_take_the_earlier_plausible_time,
+          a_lone_node_keeps_its_monotonic_time, one_of_the_others_is_no_alarm,
           all_clocks_jump_and_are_followed, stamps_never_go_back_nor_stand_still, a_monotonic_clock_that_goes_back_does_no_harm)

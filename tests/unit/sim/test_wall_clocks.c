@@ -1,0 +1,185 @@
+/* Wall clocks that are a day off, and setting time back. */
+#include <inttypes.h>
+
+#include "server/group/group.h"
+#include "tests/unit/sim/commands.h"
+
+enum { KEYS = 24, DAY_S = 86400, HOUR_S = 3600 };
+
+static void run_ms(uint64_t ms)
+{
+    sim_run_until(sim, sim_now_ns(sim) + KV_MS(ms));
+}
+
+static void jump(uint32_t first, uint32_t last_node, int64_t seconds)
+{
+    for (uint32_t node = first; node <= last_node; node++)
+        sim_host_wall_jump(cluster_host(cluster, node), seconds * 1000000000);
+}
+
+static void restart(uint32_t first, uint32_t last_node)
+{
+    for (uint32_t node = first; node <= last_node; node++)
+        if (cluster_up(cluster, node)) cluster_crash(cluster, node, SIM_KILL);
+    for (uint32_t node = first; node <= last_node; node++) ck_assert(cluster_start(cluster, node));
+    run_ms(4000);
+}
+
+/* Runs "VERB PREFIX<i>REST" in all partitions, and counts the replies that are `wanted`. */
+static uint32_t each(const char *verb_and_prefix, const char *rest, const char *wanted)
+{
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < KEYS; i++) {
+        char command[96];
+        (void)snprintf(command, sizeof command, "%s%u%s", verb_and_prefix, i, rest);
+        count += strcmp(ask(1, command), wanted) == 0;
+    }
+    return count;
+}
+
+static uint32_t set_until_next_hour(void)
+{
+    char rest[48];
+    (void)snprintf(rest, sizeof rest, " v EXAT %" PRIu64, UINT64_C(1767225600) + HOUR_S);
+    ck_assert_uint_eq(each("SET absolute", rest, "+OK\r\n"), KEYS);
+    return each("EXISTS absolute", "", ":1\r\n");
+}
+
+static void begin(uint32_t nodes, uint32_t workers)
+{
+    start((struct cluster_options){.nodes = nodes, .workers = workers});
+    ck_assert_uint_eq(each("SET old", " v EX 3600", "+OK\r\n"), KEYS);
+}
+
+static void end(void)
+{
+    char why[256];
+    settle();
+    ck_assert_msg(cluster_check(cluster, why, sizeof why), "%s", why);
+    finish();
+}
+
+static void reset_clocks(void)
+{
+    for (uint32_t id = 0; id <= KV_PARTITIONS_DEFAULT; id++) {
+        char command[32];
+        (void)snprintf(command, sizeof command, "KVCLOCK %u RESET", id);
+        RUN_UNTIL(strcmp(ask(1, command), ":0\r\n") == 0)
+    }
+}
+
+START_TEST(one_wrong_clock_with_a_node_down_deletes_nothing)
+{
+    for (uint32_t i = 0; i < 4; i++) {
+        int64_t error_s = i % 2 == 0 ? DAY_S : -DAY_S;
+        begin(3, 1 + i % 2);
+        cluster_crash(cluster, 3, SIM_KILL);
+        jump(2, 2, error_s);
+        restart(i < 2 ? 2 : 1, 2);
+        ck_assert(cluster_worker(cluster, 2)->clock.alarm);
+        ck_assert_uint_eq(each("SET new", " v EX 60", "+OK\r\n"), KEYS);
+        jump(2, 2, -error_s);
+        restart(2, 3);
+        ck_assert_uint_eq(each("EXISTS old", "", ":1\r\n") + each("EXISTS new", "", ":1\r\n"), KEYS + KEYS);
+        ck_assert_uint_eq(set_until_next_hour(), KEYS);
+        end();
+    }
+}
+END_TEST
+
+START_TEST(keys_expire_during_a_long_stop)
+{
+    for (uint32_t nodes = 1; nodes <= 3; nodes += 2) {
+        begin(nodes, 1);
+        for (uint32_t node = 1; node <= nodes; node++) cluster_crash(cluster, node, SIM_KILL);
+        jump(1, nodes, DAY_S);
+        for (uint32_t node = 1; node <= nodes; node++) ck_assert(cluster_start(cluster, node));
+        RUN_UNTIL(cluster_up(cluster, 1))
+        ck_assert_uint_eq(each("SET new", " v EX 60", "+OK\r\n"), KEYS);
+        ck_assert_uint_eq(each("EXISTS old", "", ":0\r\n"), KEYS);
+        run_ms(3000);
+        ck_assert_uint_eq(each("EXISTS new", "", ":1\r\n"), KEYS);
+        end();
+    }
+}
+END_TEST
+
+START_TEST(a_lone_node_survives_a_jump_and_is_reset_after_a_wrong_start)
+{
+    begin(1, 2);
+    jump(1, 1, DAY_S);
+    run_ms(2000);
+    ck_assert(cluster_worker(cluster, 1)->clock.alarm);
+    ck_assert_uint_eq(each("EXISTS old", "", ":1\r\n"), KEYS);
+    restart(1, 1);
+    jump(1, 1, -DAY_S);
+    ck_assert_uint_eq(set_until_next_hour(), 0);
+    reset_clocks();
+    ck_assert(!cluster_worker(cluster, 1)->clock.alarm);
+    ck_assert_uint_eq(set_until_next_hour(), KEYS);
+    end();
+}
+END_TEST
+
+static const char *increment(uint64_t sequence)
+{
+    defaults.client[0] = 1;
+    defaults.sequence = sequence;
+    const char *reply = ask(1, "INCR counter");
+    defaults.sequence = 0;
+    return reply;
+}
+
+START_TEST(a_reset_revives_no_key_and_no_dedup_record)
+{
+    begin(3, 1);
+    ck_assert_str_eq(increment(1), ":1\r\n");
+    jump(1, 3, DAY_S);
+    run_ms(2000);
+    ck_assert_uint_eq(each("SET brief", " v EX 2", "+OK\r\n"), KEYS);
+    ck_assert_uint_eq(each("SET lasting", " v EX 600", "+OK\r\n"), KEYS);
+    ck_assert_str_eq(increment(2), ":2\r\n");
+    jump(1, 3, -DAY_S); /* background expiry finds nothing from here on */
+    run_ms(4000);
+    ck_assert_uint_gt(clock_reset_lead_s(cluster_worker(cluster, 1)), DAY_S - 10);
+    ck_assert_uint_eq(each("EXISTS brief", "", ":0\r\n"), KEYS);
+    cluster_crash(cluster, 3, SIM_POWER);
+    run_ms(3000);
+    reset_clocks();
+    restart(1, 3);
+    ck_assert_uint_eq(each("EXISTS brief", "", ":0\r\n") + each("EXISTS old", "", ":0\r\n"), KEYS + KEYS);
+    ck_assert_uint_eq(each("EXISTS lasting", "", ":1\r\n"), KEYS);
+    ck_assert_uint_eq(set_until_next_hour(), KEYS);
+    ck_assert_str_eq(increment(2), ":2\r\n");
+    ck_assert_str_eq(increment(1), ":3\r\n");
+    for (uint32_t node = 1; node <= 3; node++) ck_assert_uint_eq(clock_reset_lead_s(cluster_worker(cluster, node)), 0);
+    ask(1, "CLOCKSTEP set 1");
+    ck_assert_int_eq(last.err, KV_BAD_ARGUMENT);
+    end();
+}
+END_TEST
+
+/* The next leader proposes its first entry before it has applied the reset. */
+START_TEST(a_reset_outlives_its_leader)
+{
+    begin(3, 1);
+    jump(1, 3, DAY_S);
+    run_ms(2000);
+    ck_assert_uint_eq(each("SET other", " v", "+OK\r\n"), KEYS);
+    jump(1, 3, -DAY_S);
+    run_ms(2000);
+    uint32_t leader = map_leader(map_get(cluster_worker(cluster, 1), 1)), survivor = leader % 3 + 1;
+    ask(leader, "KVCLOCK 1 RESET");
+    const struct group *g = worker_group(cluster_worker(cluster, leader), 1);
+    for (uint64_t ahead_ms = g->clock_ms; g->clock_ms >= ahead_ms;) ck_assert(sim_step(sim));
+    cluster_crash(cluster, leader, SIM_POWER);
+    run_ms(5000);
+    ck_assert_str_eq(ask(survivor, "KVCLOCK 1"), ":0\r\n");
+    restart(leader, leader);
+    end();
+}
+END_TEST
+
+UNIT_MAIN("wall_clocks", one_wrong_clock_with_a_node_down_deletes_nothing, keys_expire_during_a_long_stop,
+          a_lone_node_survives_a_jump_and_is_reset_after_a_wrong_start, a_reset_revives_no_key_and_no_dedup_record,
+          a_reset_outlives_its_leader)

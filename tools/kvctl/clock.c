@@ -1,0 +1,79 @@
+#include <inttypes.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+#include "client/base/text.h"
+#include "client/wire/resp.h"
+#include "tools/kvctl/kvctl.h"
+
+/* kvctl clock reset. A split or merge can hand a wrong clock on, so it goes over all partitions until none is ahead. */
+enum { POLL_US = 20 * 1000, PASSES_MAX = 20 };
+
+struct outcome {
+    uint32_t partitions; /* that were ahead */
+    int64_t lead_ms;     /* the largest */
+    bool is_settled;     /* the last pass found all partitions, and none ahead */
+};
+
+static int reset_partition(struct kvctl *k, uint32_t id, bool is_dry, struct outcome *out)
+{
+    char digits[21], place[32];
+    struct kv_slice args[] = {kv_slice(digits, kv_format_i64(id, digits)), kv_str("RESET")};
+    (void)snprintf(place, sizeof place, "partition %u: ", id);
+    for (bool is_first = true;; is_first = false) {
+        struct kv_result r;
+        enum kv_err err = kv_command(k->kv, KV_OP_KVCLOCK, args, is_dry ? 1 : 2, &r);
+        if (err != KV_OK && err != KV_NOT_FOUND) return kvctl_fail_at(k, place, &r);
+        struct resp_value lead = {0};
+        if (err == KV_OK && (resp_next(&r.value, 0, &lead) != KV_OK || lead.type != RESP_INTEGER)) {
+            kvctl_say(k, "%sthe node's answer does not parse", place);
+            return EXIT_INTERNAL;
+        }
+        if (err == KV_OK && lead.number == 0) return EXIT_OK;
+        out->is_settled = false;
+        if (err == KV_NOT_FOUND) return EXIT_OK; /* merged meanwhile */
+        out->partitions += is_first;
+        if (lead.number > out->lead_ms) out->lead_ms = lead.number;
+        if (is_dry) return EXIT_OK;
+        usleep(POLL_US);
+    }
+}
+
+static int pass(struct kvctl *k, bool is_dry, struct outcome *out)
+{
+    const struct kv_map_info *map;
+    struct kv_result r;
+    if (kv_map_read(k->kv, true, &map, &r) != KV_OK) return kvctl_fail(k, &r);
+    uint32_t count = 1, *ids = malloc((map->partition_count + 1) * sizeof *ids); /* a request may replace the map */
+    if (ids == NULL) return EXIT_INTERNAL;
+    ids[0] = 0;
+    for (uint32_t i = 0; i < map->partition_count; i++)
+        if (map->partitions[i].id != 0) ids[count++] = map->partitions[i].id;
+    int code = EXIT_OK;
+    out->is_settled = true;
+    for (uint32_t i = 0; i < count && code == EXIT_OK; i++) code = reset_partition(k, ids[i], is_dry, out);
+    free(ids);
+    return code;
+}
+
+int clock_reset_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)
+{
+    (void)words, (void)count;
+    struct outcome out = {0};
+    bool is_dry = args_get(a, "dry-run") != NULL;
+    int code = kvctl_open(k);
+    for (uint32_t i = 0; code == EXIT_OK && !out.is_settled && i < (is_dry ? 1 : PASSES_MAX); i++)
+        code = pass(k, is_dry, &out);
+    if (code != EXIT_OK) return code;
+    if (!is_dry && !out.is_settled) {
+        kvctl_say(k, "partitions keep moving ahead; next: kvctl status, and set the wall clocks right");
+        return EXIT_CONDITION;
+    }
+    if (k->format == FORMAT_JSON)
+        printf("{\"partitions\":%u,\"ahead_ms\":%" PRId64 ",\"reset\":%s}\n", out.partitions, out.lead_ms,
+               is_dry ? "false" : "true");
+    else if (out.partitions == 0) printf("no partition's clock is ahead\n");
+    else printf("%s %u partitions, by up to %" PRId64 " s\n", is_dry ? "would set back" : "set back", out.partitions,
+                (out.lead_ms + 999) / 1000);
+    return fflush(stdout) == 0 ? EXIT_OK : EXIT_INTERNAL;
+}
