@@ -46,6 +46,7 @@ enum kv_err kv_saga_decode(struct kv_slice bytes, struct kv_arena *arena, struct
 
 const char *kv_saga_state_text(const struct kv_job *j)
 {
+    if (kv_saga_is_abandoned(j)) return "abandoned";
     if (kv_job_has_ended(j)) return j->state == KV_JOB_DONE ? "done" : "compensated";
     if (j->state == KV_JOB_PAUSED) return kv_saga_is_stuck(j) ? "stuck" : "paused";
     return j->result != 0 || j->state == KV_JOB_CANCELLING ? "compensating" : "running";

@@ -36,6 +36,11 @@ static inline bool kv_saga_is_stuck(const struct kv_job *j)
 {
     return j->state == KV_JOB_PAUSED && j->error != KV_OK;
 }
-/* "running", "paused", "done", "compensating", "stuck" or "compensated" */
+/* It was cancelled while stuck: its first j->done steps stay done. */
+static inline bool kv_saga_is_abandoned(const struct kv_job *j)
+{
+    return j->state == KV_JOB_CANCELLED && j->result != 0 && j->done > 0;
+}
+/* "running", "paused", "done", "compensating", "stuck", "compensated" or "abandoned" */
 const char *kv_saga_state_text(const struct kv_job *j);
 #endif

@@ -427,9 +427,16 @@ static bool resume_job(struct exec *x, struct kv_job *j)
     return put(x, j);
 }
 
+bool exec_job_cancel_abandons(const struct kv_job *j)
+{
+    return j->kind == KV_JOB_SAGA && j->result != 0 && kv_saga_is_stuck(j);
+}
+
 /* What nobody began, and what is a row alone, is over at once. */
 static bool cancel_job(struct exec *x, struct exec_board *b, struct kv_job *j)
 {
+    if (x->feature >= 3 && exec_job_cancel_abandons(j)) /* its note keeps the cause */
+        return exec_job_end(x, b, j, KV_JOB_CANCELLED) && exec_board_put(x, b);
     switch (j->kind) {
     case KV_JOB_DROP: return exec_deny(x, KV_CONDITION, "a drop has taken effect, its keys are gone; it cannot be cancelled");
     case KV_JOB_DRAIN:

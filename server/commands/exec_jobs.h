@@ -36,4 +36,5 @@ bool exec_job_on(struct exec *x, char what, uint32_t number, uint64_t *id);
 bool exec_job_open(struct exec *x, struct exec_board *b, struct kv_job *j); /* gives it its id */
 /* `j->note`, `error` and the rest of it as they are to be. */
 bool exec_job_end(struct exec *x, struct exec_board *b, struct kv_job *j, enum kv_job_state state);
+bool exec_job_cancel_abandons(const struct kv_job *j); /* a saga whose compensation is stuck; feature level 3 */
 #endif

@@ -19,5 +19,5 @@ struct expiry_state {
 
 void expiry_tick(struct worker *w, uint64_t now_ns);
 void expiry_count(struct group *g, const struct store_op *ops, uint32_t count); /* the effects of a KVEXPIRE */
-struct kv_slice expiry_user_key(struct group *g, struct kv_slice encoded);        /* of a stored row */
+struct kv_slice expiry_user_key(struct group *g, struct kv_slice encoded);      /* of a stored row */
 #endif

@@ -1,7 +1,7 @@
 #include <stdlib.h>
 
-#include "server/net/peer_clock.h"
 #include "server/net/fault.h"
+#include "server/net/peer_clock.h"
 #include "server/net/peer_impl.h"
 #include "server/net/siblings.h"
 

@@ -39,7 +39,8 @@ void peer_clock_answered(struct peer *peer, const struct peer_beat *answer, uint
     bool is_vague = took_ns > KV_MS(CLOCK_SKEW_MS_MAX / 2); /* its clock was read at some moment in between */
     if (answer->wall_ms == 0 || (is_vague && w->clock.trust != CLOCK_UNKNOWN)) return;
     peer->clock_ns = now_ns;
-    peer->clock = later((struct clock_reading){answer->wall_ms, answer->confirmed_ms, is_vague}, is_vague ? 0 : took_ns / 2);
+    peer->clock =
+        later((struct clock_reading){answer->wall_ms, answer->confirmed_ms, is_vague}, is_vague ? 0 : took_ns / 2);
     if (w->clock.trust == CLOCK_UNKNOWN) peer_clock_compare(peer->p);
 }
 
@@ -51,7 +52,8 @@ void peer_clock_compare(struct peers *p)
     uint64_t now_ns, wall_ms;
     if (!siblings_is_face(w) || !read_clocks(w, &now_ns, &wall_ms)) return;
     for (uint32_t i = 0; i < p->count; i++)
-        if (is_fresh(p->list[i], now_ns)) others[survey.count++] = later(p->list[i]->clock, now_ns - p->list[i]->clock_ns);
+        if (is_fresh(p->list[i], now_ns))
+            others[survey.count++] = later(p->list[i]->clock, now_ns - p->list[i]->clock_ns);
     if (!clock_judge(&w->clock, survey, now_ns, wall_ms)) return;
     if (w->clock.alarm)
         JOURNAL(w->journal, main, ERROR, "clock-alarm", "ahead_ms=%lld action=\"%s\"", (long long)w->clock.ahead_ms,

@@ -1,6 +1,7 @@
 #!/bin/sh
 # Wall clocks that are set back an hour while nodes run: one node's, then all, then all over a restart.
 # TTLs go on by the monotonic clock, the odd node raises the alarm, nothing is lost and nobody crashes.
+# In the end kvctl clock reset sets the partitions' clocks back too.
 # test: quick timed no-sanitizer long
 . "$(dirname "$0")/lib.sh"
 command -v redis-cli >/dev/null || { echo "skipped: redis-cli is not installed"; exit 0; }
@@ -87,5 +88,11 @@ expect "nobody crashed" "$(cat "$T/pids")" "$(cat "$T"/c/node-*/pid)"
 cluster kill all || die "kill"
 cluster start all >/dev/null || die "start"
 ttls_right "and over a restart" again 2000
+kvctl status | grep -q 'partition clocks are ahead' || die "kvctl status does not show the partitions' clocks"
+kvctl clock reset --dry-run | grep -q 'would set back 9 partitions' || die "clock reset --dry-run"
+kvctl clock reset | grep -q '^set back 9 partitions' || die "clock reset"
+expect "time is set back" "no partition's clock is ahead" "$(kvctl clock reset)"
+each "SET soon%d x EXAT $(($(date +%s) - 1800))" | resp 1 >/dev/null
+expect "deadlines in half an hour hold again" 24 "$(each 'EXISTS soon%d' | resp 2 | grep -c 1)"
 expect "nothing is lost" 24 "$(each 'GET keep%d' | resp 3 | grep -c forever)"
 cluster down || die "down"

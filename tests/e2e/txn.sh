@@ -73,6 +73,12 @@ lines 'step a' 'incr s 1' undo 'if mended exists' 'incr s -1' 'step b in hotels'
 fails "a stuck saga" 4 'is stuck' k saga run "$T/stuck"
 id=$(k saga list -o json | jq 'select(.state == "stuck").id')
 expect "its steps" '["stuck","failed"]' "$(k saga show "$id" -o json | jq -c '[.steps[].state]')"
+lines 'step a' 'incr kept 1' undo 'if never exists' 'incr kept -1' 'step b' 'if never exists' >"$T/hopeless"
+fails "another stuck saga" 4 'is stuck' k saga run "$T/hopeless"
+hopeless=$(k saga list -o json | jq "select(.state == \"stuck\" and .id != $id).id")
+k job cancel "$hopeless" >/dev/null 2>&1 || die "job cancel"
+expect "is abandoned" '["abandoned","done","failed"] 1' \
+    "$(k saga show "$hopeless" -o json | jq -c '[.state, .steps[].state]') $(k get kept)"
 k put mended 1 >/dev/null
 fails "a retry" 4 'are compensated' k saga retry "$id"
 expect "compensated once" 0 "$(k get s)"

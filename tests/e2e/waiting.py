@@ -1,6 +1,8 @@
 """Pub/sub and blocking commands across three nodes.
 
-Usage: waiting.py PORT ROUNDS pubsub|blocking|failover CLUSTER_DIRECTORY KVCTL"""
+Usage: waiting.py PORT ROUNDS pubsub|blocking|closed|failover CLUSTER_DIRECTORY KVCTL"""
+import os
+import signal
 import socket
 import subprocess
 import sys
@@ -167,6 +169,37 @@ def blocking():
     waiter.expect("-UNBLOCKED client unblocked via CLIENT UNBLOCK")
 
 
+def closed():
+    """Consumers close or are killed while node 2, their gateway or their leader, stands still for a moment."""
+    pops = ["BLPOP {} 0", "BRPOP {} other 0", "BLMOVE {} active LEFT LEFT 0", "BLMPOP 0 1 {} LEFT"]
+    keys = [f"orphan{i}" for i in range(36)]
+    consumers = [Raw(1 + i % 3 // 2, f"CLIENT SETNAME {key}").expect("+OK") for i, key in enumerate(keys)]
+    ids = {c["name"]: c["id"] for c in nodes[1].client_list()}
+    producers = [Raw(3) for _ in keys]
+    with open(DIRECTORY + "/node-2/pid") as file:
+        pid = int(file.read())
+    os.kill(pid, signal.SIGSTOP)
+    try:
+        for i, key in enumerate(keys):
+            consumers[i].send(pops[i % len(pops)].format(key))
+        time.sleep(0.05)
+        for i, key in enumerate(keys):
+            if i % 3 == 0:
+                nodes[1].client_kill_filter(_id=ids[key])
+            else:
+                consumers[i].close()
+        for producer, key in zip(producers, keys):
+            producer.send(f"LPUSH {key} job")
+        time.sleep(0.05)
+    finally:
+        os.kill(pid, signal.SIGCONT)
+    for producer in producers:
+        producer.expect(":1")
+    until(lambda: not any(c["name"] in keys for n in (1, 2) for c in nodes[n].client_list()))
+    time.sleep(0.2)
+    assert [key for key in keys if nodes[3].llen(key) != 1] == []
+
+
 def failover():
     """Consumers on two nodes wait on keys of many partitions while these split and the third node dies."""
     keys, popped, pushed = [f"queue{i}" for i in range(12)], [], []
@@ -198,5 +231,5 @@ def failover():
         assert not consumer.is_alive()
 
 
-{"pubsub": pubsub, "blocking": blocking, "failover": failover}[PART]()
+{"pubsub": pubsub, "blocking": blocking, "closed": closed, "failover": failover}[PART]()
 print("ok:", PART)

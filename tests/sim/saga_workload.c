@@ -17,6 +17,7 @@ struct saga {
     uint32_t failing;     /* the step that fails; STEPS: none */
     uint32_t done_before; /* once it has ended: the steps that ran */
     bool sticks, cancels, has_ended;
+    bool gives_up, is_abandoned; /* it is cancelled when stuck; its first step stays done */
 };
 
 struct client {
@@ -102,10 +103,14 @@ static void take_job(struct client *c, const struct kv_job *j)
     s->id = j->id;
     if (kv_saga_is_stuck(j)) {
         if (!s->sticks) workload_fail(c->all->x, "saga %" PRIu64 " is stuck without a cause", j->id);
-        c->wants = MENDS;
+        if (s->gives_up) s->cancels = true;
+        else c->wants = MENDS;
     }
     if (!kv_job_has_ended(j)) return;
     s->has_ended = true;
+    s->is_abandoned = kv_saga_is_abandoned(j);
+    if (s->is_abandoned && (!s->sticks || j->done != 1))
+        workload_fail(c->all->x, "saga %" PRIu64 " was abandoned with %" PRIu64 " steps done", j->id, j->done);
     s->done_before = j->state == KV_JOB_DONE ? STEPS : j->result - (j->result > 0);
     bool was_cancelled = j->state == KV_JOB_CANCELLED || kv_slice_eq(j->reason, kv_str("step step: cancelled"));
     if (was_cancelled ? s->done_before > s->failing : s->done_before != s->failing)
@@ -127,6 +132,7 @@ static void call_done(struct kv_call *call)
     c->wants = call->op == KV_OP_SET && call->result.err == KV_OK ? RETRIES : SHOWS;
     if (call->op != KV_OP_SET && call->result.err == KV_OK && kv_job_decode(call->result.value, &arena, &j) == KV_OK)
         take_job(c, &j);
+    if (call->result.err == KV_VERSION && c->saga != NULL) c->saga->gives_up = false; /* below feature level 3 */
     if (call->result.err == KV_KEY_REUSED) workload_fail(c->all->x, "the same saga was taken for another");
     kv_arena_free(&arena);
     pause_client(c, 1 + workload_below(c->all->x, 150));
@@ -165,6 +171,7 @@ static void client_next(struct sim_event *event)
         c->saga = &all->sagas[all->count++];
         c->saga->failing = workload_below(all->x, 3) == 0 ? STEPS : (uint32_t)workload_below(all->x, STEPS);
         c->saga->sticks = workload_below(all->x, 5) == 0;
+        c->saga->gives_up = workload_below(all->x, 2) == 0;
         c->saga->cancels = workload_below(all->x, 5) == 0;
     }
     if (workload_below(all->x, 40) == 0) workload_reshape(all->x, all->keyspaces[1], kv_str("z"));
@@ -207,7 +214,9 @@ static void check_journals(struct sagas *all, const struct saga *s, uint32_t key
     char expected[2 * STEPS + 1] = "", key[NAME_BYTES];
     size_t size = 0;
     for (uint32_t i = keyspace; i < s->done_before; i += KEYSPACES) expected[size++] = (char)('a' + i);
-    for (size_t i = size; i > 0 && s->done_before < STEPS; i--) expected[size++] = (char)(expected[i - 1] - 'a' + 'A');
+    size_t kept = s->is_abandoned && keyspace == 0;
+    for (size_t i = size; i > kept && s->done_before < STEPS; i--)
+        expected[size++] = (char)(expected[i - 1] - 'a' + 'A');
     for (const char *prefix = "az"; *prefix != '\0'; prefix++) {
         (void)key_of(all, s, *prefix, key);
         workload_check_replicas(all->x, all->keyspaces[keyspace], key, size == 0 ? NULL : expected);

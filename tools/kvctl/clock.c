@@ -73,7 +73,8 @@ int clock_reset_run(struct kvctl *k, const struct args *a, const char *const *wo
         printf("{\"partitions\":%u,\"ahead_ms\":%" PRId64 ",\"reset\":%s}\n", out.partitions, out.lead_ms,
                is_dry ? "false" : "true");
     else if (out.partitions == 0) printf("no partition's clock is ahead\n");
-    else printf("%s %u partitions, by up to %" PRId64 " s\n", is_dry ? "would set back" : "set back", out.partitions,
-                (out.lead_ms + 999) / 1000);
+    else
+        printf("%s %u partitions, by up to %" PRId64 " s\n", is_dry ? "would set back" : "set back", out.partitions,
+               (out.lead_ms + 999) / 1000);
     return fflush(stdout) == 0 ? EXIT_OK : EXIT_INTERNAL;
 }

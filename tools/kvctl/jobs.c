@@ -7,6 +7,7 @@
 
 #include "client/base/text.h"
 #include "client/wire/resp.h"
+#include "client/wire/saga.h"
 #include "tools/kvctl/nodes.h"
 #include "tools/kvctl/output.h"
 
@@ -270,7 +271,10 @@ static int set(struct kvctl *k, uint64_t id, struct kv_arena *arena, struct kv_j
 {
     char digits[21];
     struct kv_slice args[2] = {kv_slice(digits, kv_format_i64((int64_t)id, digits)), kv_str(strchr(k->command, ' ') + 1)};
-    return jobs_call(k, KV_OP_JOBSET, args, 2, arena, out);
+    int code = jobs_call(k, KV_OP_JOBSET, args, 2, arena, out);
+    if (code == EXIT_OK && out->kind == KV_JOB_SAGA && kv_saga_is_abandoned(out))
+        kvctl_say(k, "saga %" PRIu64 " was stuck, so its done steps stay done; next: kvctl saga show %" PRIu64, id, id);
+    return code;
 }
 
 static int one(struct kvctl *k, const char *word, int (*question)(struct kvctl *k, uint64_t id, struct kv_arena *arena, struct kv_job *out))

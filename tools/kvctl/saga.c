@@ -47,7 +47,7 @@ static const char *step_state(const struct kv_job *j, uint32_t i)
     if (j->result == 0) return i < j->done ? "done" : i == j->done && !kv_job_has_ended(j) ? "running" : "pending";
     if (i + 1 >= j->result) return i + 1 == j->result ? "failed" : "skipped";
     if (i >= j->done) return "compensated";
-    return i + 1 < j->done ? "done" : kv_saga_is_stuck(j) ? "stuck" : "compensating";
+    return i + 1 < j->done || kv_saga_is_abandoned(j) ? "done" : kv_saga_is_stuck(j) ? "stuck" : "compensating";
 }
 
 /* Without the closing brace. */
@@ -150,7 +150,8 @@ static int follow(struct kvctl *k, const struct args *a, uint64_t id, struct kv_
     if (code == EXIT_OK) code = print_saga(k, &j, arena);
     else kvctl_say(k, "saga %" PRIu64 " was accepted; next: kvctl saga show %" PRIu64, id, id);
     if (code != EXIT_OK || !waits || j.state == KV_JOB_DONE) return code;
-    if (kv_job_has_ended(&j)) kvctl_say(k, "saga %" PRIu64 " failed, and its steps are compensated", id);
+    if (kv_saga_is_abandoned(&j)) kvctl_say(k, "saga %" PRIu64 " was abandoned; its done steps stay done", id);
+    else if (kv_job_has_ended(&j)) kvctl_say(k, "saga %" PRIu64 " failed, and its steps are compensated", id);
     else if (kv_saga_is_stuck(&j))
         kvctl_say(k, "saga %" PRIu64 " is stuck; next: mend the cause, then kvctl saga retry %" PRIu64, id, id);
     else kvctl_say(k, "saga %" PRIu64 " goes on by itself; next: kvctl saga show %" PRIu64, id, id);

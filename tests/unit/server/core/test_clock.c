@@ -161,8 +161,9 @@ START_TEST(stamps_never_go_back_nor_stand_still)
 }
 END_TEST
 
-UNIT_MAIN("clock", a_clock_among_its_voters_is_followed, an_hour_back_is_an_alarm_and_time_goes_on, an_hour_ahead_likewise,
-          wrong_from_the_start_the_median_is_taken, of_two_who_disagree_the_one_that_jumped_is_alarmed,
-          a_restarted_node_takes_a_confirmed_time, two_restarted_nodes_take_the_earlier_plausible_time,
-          a_lone_node_keeps_its_monotonic_time, one_of_the_others_is_no_alarm,
-          all_clocks_jump_and_are_followed, stamps_never_go_back_nor_stand_still, a_monotonic_clock_that_goes_back_does_no_harm)
+UNIT_MAIN("clock", a_clock_among_its_voters_is_followed, an_hour_back_is_an_alarm_and_time_goes_on,
+          an_hour_ahead_likewise, wrong_from_the_start_the_median_is_taken,
+          of_two_who_disagree_the_one_that_jumped_is_alarmed, a_restarted_node_takes_a_confirmed_time,
+          two_restarted_nodes_take_the_earlier_plausible_time, a_lone_node_keeps_its_monotonic_time,
+          one_of_the_others_is_no_alarm, all_clocks_jump_and_are_followed, stamps_never_go_back_nor_stand_still,
+          a_monotonic_clock_that_goes_back_does_no_harm)
