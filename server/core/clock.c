@@ -2,6 +2,8 @@
 
 #include <assert.h>
 
+#include "client/base/mutant.h"
+
 enum { NS_PER_MS = 1000000, PACE_PARTS = 16 }; /* ahead of time, one part in 16 is held back */
 
 static int64_t ahead(uint64_t a_ms, uint64_t b_ms)
@@ -111,7 +113,7 @@ bool clock_judge(struct clock *c, struct clock_survey survey, uint64_t now_ns, u
     if (time_ms != 0) {
         c->trust = CLOCK_CONFIRMED;
     } else if (c->trust != CLOCK_CONFIRMED && survey.count > 0) {
-        time_ms = estimate_ms(c, survey, wall_ms);
+        time_ms = MUTANT(clock_own_word) ? wall_ms : estimate_ms(c, survey, wall_ms);
         c->trust = CLOCK_ESTIMATED;
     } else if (c->trust != CLOCK_UNKNOWN || survey.members == 1) {
         time_ms = clock_believed_ms(c, now_ns, wall_ms);

@@ -104,7 +104,7 @@ static enum kv_err delete_expired(struct group *g, const struct page *p, uint32_
     for (size_t bytes = 0; at < *end && count <= ENTRY_KEYS_MAX && bytes < ENTRY_BYTES; at++) {
         struct value v = {0};
         if (p->io.rows[at].value.size >= VALUE_HEADER_BYTES) value_peek(p->io.rows[at].value, &v);
-        if (v.expire_ms == 0 || v.expire_ms > g->clock_ms) continue;
+        if (v.expire_ms == 0 || v.expire_ms > g->clock_ms || MUTANT(clock_reset_revives)) continue;
         args[count] = expiry_user_key(g, p->io.rows[at].key);
         bytes += args[count++].size;
     }

@@ -27,6 +27,8 @@
     X(bounded_unconfirmed, "a follower that has lost its leader goes on answering bounded reads")                      \
     X(checkpoint_ahead_of_log, "a checkpoint does not wait until its entries are durable in the log")                  \
     X(checksum_skipped, "recovery believes a batch whose checksum is wrong")                                           \
+    X(clock_own_word, "a restarted node believes its own wall clock until a majority contradicts it")                  \
+    X(clock_reset_revives, "a group clock is set back over keys that have expired")                                    \
     X(closed_client_pops, "a blocking pop goes on after its client has closed")                                        \
     X(commit_before_own_sync, "a leader counts itself before its own entry is durable")                                \
     X(commit_old_term, "entries of an earlier term are committed by counting (figure 8)")                              \

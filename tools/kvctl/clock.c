@@ -3,7 +3,6 @@
 #include <unistd.h>
 
 #include "client/base/text.h"
-#include "client/wire/resp.h"
 #include "tools/kvctl/kvctl.h"
 
 /* kvctl clock reset. A split or merge can hand a wrong clock on, so it goes over all partitions until none is ahead. */
@@ -24,16 +23,11 @@ static int reset_partition(struct kvctl *k, uint32_t id, bool is_dry, struct out
         struct kv_result r;
         enum kv_err err = kv_command(k->kv, KV_OP_KVCLOCK, args, is_dry ? 1 : 2, &r);
         if (err != KV_OK && err != KV_NOT_FOUND) return kvctl_fail_at(k, place, &r);
-        struct resp_value lead = {0};
-        if (err == KV_OK && (resp_next(&r.value, 0, &lead) != KV_OK || lead.type != RESP_INTEGER)) {
-            kvctl_say(k, "%sthe node's answer does not parse", place);
-            return EXIT_INTERNAL;
-        }
-        if (err == KV_OK && lead.number == 0) return EXIT_OK;
+        if (err == KV_OK && r.number == 0) return EXIT_OK;
         out->is_settled = false;
         if (err == KV_NOT_FOUND) return EXIT_OK; /* merged meanwhile */
         out->partitions += is_first;
-        if (lead.number > out->lead_ms) out->lead_ms = lead.number;
+        if (r.number > out->lead_ms) out->lead_ms = r.number;
         if (is_dry) return EXIT_OK;
         usleep(POLL_US);
     }
