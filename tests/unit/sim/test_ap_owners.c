@@ -1,125 +1,205 @@
-#include "tests/unit/sim/commands.h"
+#include "server/cluster/nodes.h"
+#include "tests/unit/sim/ap_cluster.h"
 
-/* Owners of an AP keyspace that cannot serve as usual: one has lost its disk, or has filled it. */
-static bool is_unsure;
+/* AP keyspaces whose owners are away, empty or dead. Partition 0 and `default` are on nodes 1 to 3. */
+enum { KEYS = 40, NODES_1_2_3 = 0x0E, NODES_1_4_5 = 0x32, NODES_4_5 = 0x30 };
 
-static void keep_receipt(struct request *r, const struct kv_reply *reply)
+static void tune(void *context, struct config *c)
 {
-    is_unsure = reply->is_unsure;
-    keep_answer(r, reply);
+    (void)context;
+    c->coordinator_enabled = false;
+    c->ap_repair = KV_SECONDS(2);
 }
 
-static const char *get(uint32_t node, const char *key)
+static void begin(uint32_t owners, enum kv_key_kind kind, uint32_t workers)
 {
-    static struct kv_slice arg;
-    struct request *r = request_make(cluster_worker(cluster, node));
-    ck_assert_ptr_nonnull(r);
-    worker_clock_forget(r->w);
-    arg = kv_str(key);
-    r->body = (struct kv_request){.op = KV_OP_GET, .keyspace = defaults.keyspace, .args = &arg, .arg_count = 1};
-    r->done = keep_receipt;
-    r->owner = &last;
-    last.done = false;
-    request_start(r);
-    return wait_for(&last);
-}
-
-static void create(struct kv_keyspace k)
-{
-    k.name = kv_str("ap");
-    k.kind = KV_KEY_HASH;
-    k.partitions = 1;
-    k.replicas = 3;
-    k.mode = KV_MODE_AP;
-    define_keyspace(KV_OP_KSCREATE, &k);
-}
-
-static void pass(uint64_t ms)
-{
-    sim_run_until(sim, sim_now_ns(sim) + KV_MS(ms));
-}
-
-START_TEST(a_wiped_owner_waits_for_slow_owners)
-{
-    start((struct cluster_options){.nodes = 3});
-    create((struct kv_keyspace){.read_quorum = 1, .write_quorum = KV_QUORUM_ALL});
-    ck_assert_str_eq(ask(1, "SET k v"), "+OK\r\n");
-    cluster_crash(cluster, 3, SIM_KILL);
-    cluster_wipe(cluster, 3);
-    for (uint32_t node = 1; node <= 2; node++)
-        sim_link_delay(sim, cluster_host(cluster, node), cluster_host(cluster, 3), KV_MS(120));
-    ck_assert(cluster_start(cluster, 3));
-    RUN_UNTIL(cluster_worker(cluster, 3) != NULL && keyspaces_find(cluster_worker(cluster, 3), defaults.keyspace))
-    for (int i = 0; i < 100; i++) {
-        ck_assert_str_eq(get(3, "k"), "$1\r\nv\r\n");
-        ck_assert(!is_unsure);
-        pass(10);
-    }
-    finish();
-}
-END_TEST
-
-static uint32_t an_owner(bool wanted)
-{
-    struct worker *w = cluster_worker(cluster, 1);
-    struct partition *p = NULL;
-    ck_assert_int_eq(request_partition_of(w, &keyspaces_find(w, defaults.keyspace)->rule, kv_str("k"), &p), KV_OK);
-    const struct descriptor *d = map_descriptor(p);
-    uint32_t other = 1 + 2 + 3 + 4;
-    for (uint32_t i = 0; i < d->replica_count; i++) other -= d->replicas[i].node;
-    return wanted ? d->replicas[0].node : other;
-}
-
-START_TEST(a_read_without_owners_says_that_it_is_unsure)
-{
-    start((struct cluster_options){.nodes = 4, .replicas = 3});
-    create((struct kv_keyspace){.read_quorum = 1, .write_quorum = KV_QUORUM_ALL});
-    uint32_t other = an_owner(false);
-    ck_assert_str_eq(ask(1, "SET k v"), "+OK\r\n");
-    ck_assert_str_eq(get(other, "k"), "$1\r\nv\r\n");
-    ck_assert(!is_unsure);
-    for (uint32_t node = 1; node <= 4; node++)
-        if (node != other) cluster_crash(cluster, node, SIM_KILL);
-    pass(1000);
-    ck_assert_str_eq(get(other, "k"), "_\r\n");
-    ck_assert(is_unsure);
-    finish();
-}
-END_TEST
-
-/* Every write is tried through every node from before the disk fills, so also before the others have heard of it. */
-START_TEST(one_full_disk_stops_no_write)
-{
-    static char value[32 << 10];
-    for (enum kv_conflict conflict = KV_CONFLICT_SIBLINGS; conflict <= KV_CONFLICT_SET; conflict++) {
-        start((struct cluster_options){.nodes = 4, .replicas = 3});
-        create((struct kv_keyspace){.conflict = conflict, .strict = conflict == KV_CONFLICT_SET});
-        uint32_t full = an_owner(true);
-        struct disk_mem *d = disk_sim_mem(cluster_disk(cluster, full));
-        disk_mem_capacity_set(d, disk_mem_bytes(d) + 1);
-        for (uint32_t round = 0, rounds_full = 0; rounds_full < 20; round++) {
-            char key[16];
-            struct answer filler = {0};
-            ck_assert_uint_lt(round, 2000);
-            (void)snprintf(key, sizeof key, "k%u", round);
-            struct kv_slice args[] = {kv_str(key), kv_slice(value, sizeof value)};
-            uint32_t keyspace = defaults.keyspace;
-            defaults.keyspace = KV_KEYSPACE_DEFAULT;
-            send_args(1, KV_OP_SET, args, 2, &filler);
-            defaults.keyspace = keyspace;
-            for (uint32_t node = 1; node <= 4; node++) {
-                const char *reply =
-                    ask_args(node, KV_OP_KVPUT, (struct kv_slice[]){args[0], kv_str("1"), kv_str("0")}, 3);
-                ck_assert_msg(last.err == KV_OK, "through node %u: %s %s", node, kv_err_name(last.err), reply);
-            }
-            (void)wait_for(&filler);
-            kv_buf_free(&filler.text);
-            rounds_full += store_is_full(cluster_worker(cluster, full)->store);
+    static const uint32_t roles[] = {0, 0, 0, 0, KV_NODE_STORAGE | KV_NODE_GATEWAY, KV_NODE_STORAGE | KV_NODE_GATEWAY};
+    start((struct cluster_options){.nodes = 5, .replicas = 3, .workers = workers, .roles_of = roles, .tune = tune});
+    for (uint32_t id = 1; id <= KV_PARTITIONS_DEFAULT; id++)
+        for (uint32_t from = 4; from <= 5; from++) {
+            const struct partition *p = map_get(cluster_worker(cluster, 1), id);
+            uint32_t held = 0, to = 1;
+            for (uint32_t i = 0; i < map_descriptor(p)->replica_count; i++)
+                held |= 1u << map_descriptor(p)->replicas[i].node;
+            if ((held >> from & 1) == 0) continue;
+            while ((held >> to & 1) != 0) to++;
+            RUN_UNTIL((askf(1, "KVMOVE %u %u %u", id, from, to), last.err == KV_OK))
+            run_ms(2000);
         }
-        finish();
+    create_ap("a", kind);
+    place_on(owners);
+    fill(1, KEYS);
+}
+
+static void assert_refused(enum kv_err err, const char *cause)
+{
+    const char *text = (const char *)last.text.data;
+    ck_assert_msg(last.err == err && strstr(text, cause) != NULL, "%s: %s", kv_err_name(last.err), text);
+}
+
+static const char *remove_node(uint32_t node, const char *option)
+{
+    uint32_t keyspace = defaults.keyspace;
+    defaults.keyspace = KV_KEYSPACE_DEFAULT;
+    const char *reply = askf(1, "KSNODE %u removed%s", node, option);
+    defaults.keyspace = keyspace;
+    return reply;
+}
+
+START_TEST(a_scan_fails_without_owners)
+{
+    static const char *const scans[] = {"DBSIZE", "KEYS *", "SCAN 0", "RANDOMKEY"};
+    begin(NODES_1_2_3, KV_KEY_HASH, 1);
+    cut_off(NODES_4_5);
+    run_ms(2000);
+    for (size_t i = 0; i < sizeof scans / sizeof scans[0]; i++) {
+        ask(4, scans[i]);
+        assert_refused(KV_UNAVAILABLE, "is out of reach");
     }
+    ck_assert_str_eq(ask(1, "DBSIZE"), ":40\r\n");
+    cut_off(NODES_1_4_5);
+    run_ms(3000);
+    ask(4, "DBSIZE");
+    assert_refused(KV_UNAVAILABLE, "smaller read quorum");
+    defaults.read_quorum = 1;
+    ck_assert_str_eq(ask(4, "DBSIZE"), ":40\r\n");
+    finish();
 }
 END_TEST
 
-UNIT_MAIN("ap_owners", a_wiped_owner_waits_for_slow_owners, a_read_without_owners_says_that_it_is_unsure,
-          one_full_disk_stops_no_write)
+START_TEST(a_scan_does_not_trust_a_wiped_owner)
+{
+    begin(NODES_1_4_5, KV_KEY_HASH, 1);
+    cluster_crash(cluster, 1, SIM_KILL);
+    cluster_crash(cluster, 4, SIM_KILL);
+    cluster_wipe(cluster, 4);
+    cluster_crash(cluster, 5, SIM_KILL);
+    ck_assert(cluster_start(cluster, 4));
+    run_ms(5000);
+    defaults.read_quorum = 1;
+    ask(2, "DBSIZE");
+    ck_assert_msg(last.err != KV_OK, "%s", last.text.data);
+    ck_assert(cluster_start(cluster, 1) && cluster_start(cluster, 5));
+    run_ms(5000);
+    ck_assert_str_eq(ask(4, "DBSIZE"), ":40\r\n");
+    finish();
+}
+END_TEST
+
+START_TEST(known_hints_keep_a_node_that_is_away)
+{
+    begin(NODES_1_2_3, KV_KEY_HASH, 1);
+    cluster_crash(cluster, 3, SIM_KILL);
+    run_ms(2000);
+    ck_assert_str_eq(ask(1, "SET hinted 1"), "+OK\r\n");
+    run_ms(1000);
+    uint32_t holder = ap_at(4)->stats.hints > 0 ? 4 : 5;
+    cut_off(1u << holder);
+    run_ms(2000);
+    remove_node(holder, "");
+    assert_refused(KV_CONDITION, "1 hints");
+    remove_node(holder, " FORCE");
+    ck_assert_int_eq(last.err, KV_OK);
+    finish();
+}
+END_TEST
+
+/* The loop varies the kind of keyspace, the workers, and when the survivor loses power. */
+START_TEST(a_partition_recovers_from_its_last_owner)
+{
+    begin(NODES_1_4_5, _i % 2 == 0 ? KV_KEY_HASH : KV_KEY_RANGE, _i % 3 == 1 ? 2 : 1);
+    uint32_t id = shard_at(1)->descriptor.id, keyspace = defaults.keyspace;
+    cluster_crash(cluster, 4, SIM_POWER);
+    cluster_crash(cluster, 5, SIM_POWER);
+    run_ms(3000);
+    ck_assert_str_eq(quorum_stats(cluster_worker(cluster, 2))->purge_hold, "unreachable");
+    remove_node(4, "");
+    assert_refused(KV_CONDITION, "--force");
+    for (uint32_t node = 4; node <= 5; node++) {
+        const char *reply = remove_node(node, " FORCE");
+        ck_assert_msg(last.err == KV_OK, "%s", reply);
+    }
+    if (_i > 0) {
+        const struct worker *w = cluster_worker(cluster, 1);
+        RUN_UNTIL(map_replica(w, id) == NULL)
+        run_ms((uint64_t)(_i - 1) * 65);
+        cluster_crash(cluster, 1, SIM_POWER);
+        ck_assert(cluster_start(cluster, 1));
+    }
+    RUN_UNTIL(shard_at(2)->member_count == 1 && map_leader(map_get(cluster_worker(cluster, 2), id)) == 1)
+    for (uint32_t to = 2; to <= 3; to++) {
+        defaults.keyspace = KV_KEYSPACE_DEFAULT;
+        RUN_UNTIL((askf(2, "KVMOVE %u 0 %u", id, to), last.err == KV_OK))
+        defaults.keyspace = keyspace;
+        RUN_UNTIL(shard_at(2)->owner_count == to && !descriptor_is_changing(&shard_at(2)->descriptor))
+    }
+    (void)cluster_start(cluster, 4); /* the old majority returns, and must change nothing */
+    (void)cluster_start(cluster, 5);
+    ck_assert_str_eq(ask(2, "DEL k0"), ":1\r\n");
+    RUN_UNTIL(ap_at(3)->stats.purged == 1)
+    ck_assert_ptr_null(quorum_stats(cluster_worker(cluster, 2))->purge_hold);
+    cluster_crash(cluster, 1, SIM_POWER);
+    run_ms(2000);
+    ck_assert_str_eq(ask(3, "DBSIZE"), ":39\r\n");
+    ck_assert_str_eq(ask(3, "GET k7"), "$2\r\nv7\r\n");
+    finish();
+}
+END_TEST
+
+START_TEST(force_does_not_remove_a_replica_that_can_move)
+{
+    begin(NODES_1_4_5, KV_KEY_HASH, 1);
+    remove_node(4, " FORCE");
+    assert_refused(KV_CONDITION, "drain");
+    cluster_crash(cluster, 4, SIM_POWER);
+    run_ms(3000);
+    remove_node(4, " FORCE");
+    assert_refused(KV_CONDITION, "drain");
+    finish();
+}
+END_TEST
+
+/* A hint is planted again at every step, as by an owner that cannot take it. */
+START_TEST(hints_hold_up_the_purge_of_their_keyspace_only)
+{
+    struct kv_key key;
+    struct ap_stored stored;
+    struct kv_buf row = {0};
+    begin(NODES_1_2_3, KV_KEY_HASH, 1);
+    uint32_t hinted = defaults.keyspace;
+    ck_assert_int_eq(kv_key_hash(hinted, kv_str("k1"), &key), KV_OK);
+    ck_assert_int_eq(ap_table_get(&ap_at(1)->table, kv_key_slice(&key), &stored), KV_OK);
+    kv_buf_append_slice(&row, stored.row);
+    struct ap_shard *s = shard_at(4);
+    create_ap("b", KV_KEY_HASH);
+    place_on(NODES_1_2_3);
+    fill(1, 1);
+    ck_assert_str_eq(ask(1, "DEL k0"), ":1\r\n");
+    defaults.keyspace = hinted;
+    ck_assert_str_eq(ask(1, "DEL k1 k2"), ":2\r\n");
+    for (uint32_t step = 0; step < 400; step++) {
+        ck_assert_int_eq(ap_replica_merge(ap_at(4), s, kv_key_slice(&key), kv_buf_slice(&row), 0), KV_OK);
+        run_ms(50);
+    }
+    ck_assert_uint_eq(ap_at(1)->stats.purged, 1);
+    RUN_UNTIL(ap_at(1)->stats.purged == 3)
+    ck_assert_str_eq(ask(1, "EXISTS k1"), ":0\r\n");
+    kv_buf_free(&row);
+    finish();
+}
+END_TEST
+
+int main(void)
+{
+    Suite *suite = suite_create("ap_owners");
+    TCase *tc = tcase_create("ap_owners");
+    tcase_set_timeout(tc, 120);
+    tcase_add_test(tc, a_scan_fails_without_owners);
+    tcase_add_test(tc, a_scan_does_not_trust_a_wiped_owner);
+    tcase_add_test(tc, known_hints_keep_a_node_that_is_away);
+    tcase_add_loop_test(tc, a_partition_recovers_from_its_last_owner, 0, unit_sized(4, 8));
+    tcase_add_test(tc, force_does_not_remove_a_replica_that_can_move);
+    tcase_add_test(tc, hints_hold_up_the_purge_of_their_keyspace_only);
+    suite_add_tcase(suite, tc);
+    return unit_finish(suite);
+}
