@@ -1,0 +1,156 @@
+/* Refusals and faults of single commands, and fetches of a key that has changed. */
+#include "client/wire/resp.h"
+#include "server/commands/deletions.h"
+#include "server/commands/overlay.h"
+#include "server/commands/txn_step.h"
+#include "tests/unit/unit.h"
+
+static struct overlay rows;
+static struct kv_buf reply, memory;
+static struct exec x;
+
+static void begin(void)
+{
+    static const struct deletions deletions;
+    server_limits = server_limits_default;
+    overlay_init(&rows, NULL);
+    x = (struct exec){.state = &rows.state,
+                      .rule = &kv_key_rule_default,
+                      .value_bytes_max = 1 << 20,
+                      .feature = COMMAND_FEATURE,
+                      .deletions = &deletions,
+                      .reply = &reply,
+                      .rows = &memory};
+}
+
+static void end(void)
+{
+    exec_free(&x);
+    overlay_clear(&rows);
+    kv_buf_free(&reply);
+    kv_buf_free(&memory);
+    reply.size_max = 0;
+    server_limits = server_limits_default;
+}
+
+static enum kv_err run_args(enum kv_op op, const struct kv_slice *args, uint32_t count)
+{
+    kv_buf_clear(&memory);
+    x.version.index++;
+    enum kv_err err = exec_run(&x, op, args, count);
+    for (uint32_t i = 0; i < x.op_count; i++) ck_assert_ptr_nonnull(overlay_apply(&rows, &x.ops[i]));
+    return err;
+}
+
+/* Appends to `reply`. */
+static enum kv_err run(const char *line)
+{
+    struct kv_slice words[8];
+    uint32_t count = 0;
+    do {
+        words[count] = kv_slice(line, strcspn(line, " "));
+        line += words[count++].size;
+    } while (*line++ == ' ' && count < 8);
+    return run_args(kv_op_find(words[0]), words + 1, count - 1);
+}
+
+START_TEST(a_write_whose_reply_lacks_memory_is_a_fault)
+{
+    begin();
+    ck_assert_int_eq(run("SET s 1"), KV_OK);
+    reply.failed = true; /* as a failed allocation leaves it */
+    const char *const writes[] = {"INCR s", "GETDEL s", "RPUSH l a b", "MSET a 1 b 2"};
+    for (size_t i = 0; i < sizeof writes / sizeof writes[0]; i++) {
+        ck_assert_int_eq(run(writes[i]), KV_IO);
+        ck_assert_uint_eq(x.op_count, 0);
+    }
+    ck_assert_int_eq(run("GET s"), KV_OK); /* its caller can answer with an error */
+    end();
+}
+END_TEST
+
+START_TEST(a_write_whose_reply_passes_the_buffer_changes_nothing)
+{
+    begin();
+    run("SET s 0123456789");
+    reply.size_max = reply.size + 8;
+    ck_assert_int_eq(run("GETDEL s"), KV_OK);
+    ck_assert(reply.is_over_limit);
+    ck_assert_uint_eq(x.op_count, 0);
+    end();
+}
+END_TEST
+
+START_TEST(a_pop_stops_building_a_reply_that_it_will_refuse)
+{
+    begin();
+    static uint8_t member[1000];
+    for (int i = 0; i < 200; i++) {
+        member[0] = (uint8_t)i;
+        run_args(KV_OP_ZADD, (struct kv_slice[]){kv_str("z"), kv_str("1"), kv_slice(member, sizeof member)}, 3);
+    }
+    server_limits.command_reply_bytes = sizeof member;
+    const char *const pops[] = {"ZPOPMIN z 200", "ZMPOP 1 z MAX COUNT 200"};
+    for (size_t i = 0; i < sizeof pops / sizeof pops[0]; i++) {
+        kv_buf_free(&reply);
+        ck_assert_int_eq(run(pops[i]), KV_OK);
+        ck_assert(reply.data[0] == RESP_ERROR && x.op_count == 0);
+        ck_assert_uint_lt(reply.capacity, 8 * sizeof member);
+    }
+    end();
+}
+END_TEST
+
+START_TEST(an_exhausted_state_refuses_and_hides_nothing)
+{
+    begin();
+    run("SADD k m");
+    rows.touched_bytes_max = 1;
+    const char *const lines[] = {"EXISTS k", "SETNX k v", "SET k v", "SMEMBERS k"};
+    for (size_t i = 0; i < sizeof lines / sizeof lines[0]; i++) {
+        kv_buf_clear(&reply);
+        ck_assert_int_eq(run(lines[i]), KV_OK);
+        ck_assert(reply.data[0] == RESP_ERROR && x.op_count == 0);
+    }
+    end();
+}
+END_TEST
+
+/* A step without locks for the key "k". Returns its outcome, and leaves the answer's token in *token. */
+static enum kv_err read_step(enum kv_op op, struct kv_version *token)
+{
+    struct kv_key key;
+    struct kv_buf message = {0};
+    ck_assert_int_eq(kv_key_encode(x.rule, kv_str("k"), &key), KV_OK);
+    txn_step_put(&message, &(struct txn_step){0});
+    txn_item_put(&message, &(struct txn_item){.key = kv_key_slice(&key), .grant = *token});
+    kv_buf_clear(&reply);
+    ck_assert_int_eq(run_args(op, (struct kv_slice[]){kv_key_slice(&key), kv_buf_slice(&message)}, 2), KV_OK);
+    kv_buf_free(&message);
+    if (x.err != KV_OK) return x.err;
+    struct txn_answer answer;
+    struct txn_item item;
+    ck_assert(txn_answer_parse(kv_buf_slice(&reply), &answer) && txn_item_next(&answer.items, &item));
+    *token = item.grant;
+    return KV_OK;
+}
+
+START_TEST(a_fetch_without_a_lock_notices_every_change)
+{
+    begin();
+    const char *const changes[] = {"SADD k n", "SUNIONSTORE k k", "ZUNIONSTORE k 1 k", "DEL k"};
+    run("SADD k m");
+    for (size_t i = 0; i < sizeof changes / sizeof changes[0]; i++) {
+        struct kv_version token = {0};
+        ck_assert_int_eq(read_step(KV_OP_TXREAD, &token), KV_OK);
+        ck_assert_int_eq(read_step(KV_OP_TXFETCH, &token), KV_OK);
+        run(changes[i]);
+        ck_assert_int_eq(read_step(KV_OP_TXFETCH, &token), KV_CONFLICT);
+    }
+    end();
+}
+END_TEST
+
+UNIT_MAIN("exec_outcomes", a_write_whose_reply_lacks_memory_is_a_fault,
+          a_write_whose_reply_passes_the_buffer_changes_nothing, a_pop_stops_building_a_reply_that_it_will_refuse,
+          an_exhausted_state_refuses_and_hides_nothing, a_fetch_without_a_lock_notices_every_change)
