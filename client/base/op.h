@@ -144,7 +144,7 @@
     X(KVSIBLINGS, 136, R, 1, 1, 1, 1, 1) /* key; an array of the causal context and all values, newest first */ \
     X(KVRESOLVE, 137, W, 4, 4, 1, 1, 1)  /* key, value, deadline ms or "0", context: replaces what that covers */ \
     X(KVRETRACT, 138, W, 2, 2, 1, 1, 1)  /* key, context: deletes what that covers */ \
-    X(KVREPAIR, 139, A, 1, 2, 0, 0, 0)   /* keyspace id, [START]: this node's repair progress, as JSON */ \
+    X(KVREPAIR, 139, A, 1, 2, 0, 0, 0)   /* keyspace id, [START | FULL]: this node's repair progress, as JSON */ \
     X(KVMERGEROW, 140, W, 2, 2, 1, 1, 1) /* key, the value of a STORE_AP row: merges it into the key's replicas */
 
 /* Transactions: codes 160 to 183. */

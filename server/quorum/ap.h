@@ -111,6 +111,9 @@ void ap_repair_consider(struct ap *ap, struct ap_shard *s, uint64_t now_ns); /* 
 void ap_repair_tick(struct ap *ap, uint64_t now_ns);
 void ap_repair_reply(struct ap *ap, uint32_t node, const struct ap_message *m);
 bool ap_repair_serves(const struct ap_shard *s, uint32_t member, uint64_t wish); /* by the running pass */
+void ap_repair_serve_summary(struct ap *ap, uint32_t node, const struct ap_message *m);
+bool ap_repair_awaits_summary(const struct ap *ap,
+                              uint64_t now_ns); /* just after a start: passes would read all rows */
 void ap_repair_cancel(struct ap *ap, struct ap_shard *s);
 void ap_repair_free(struct ap *ap);
 

@@ -38,7 +38,7 @@ static void count_shard(struct ap *ap, struct ap_shard *s, uint32_t *budget)
         enum kv_err err;
         store_iterator_open(&it, ap->w->store, STORE_AP, (struct kv_range){kv_key_slice(&s->counted_to), end},
                             STORE_ASCENDING);
-        for (; (err = ap_table_next(&it, &key, &stored)) == KV_OK && *budget > 1; --*budget)
+        for (; (err = ap_table_next(&ap->table, &it, &key, &stored)) == KV_OK && *budget > 1; --*budget)
             add(ap, s, 1, key.size + stored.row.size);
         store_iterator_close(&it);
         if (err == KV_OK) end = key;

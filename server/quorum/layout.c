@@ -184,7 +184,7 @@ void ap_layout_learn(struct ap *ap, const struct descriptor *d)
     struct ap_layout *l = &ap->layout;
     if (d->keyspace <= KV_KEYSPACE_DEFAULT || !is_news(l, d) || keyspaces_is_gone(ap->w, d->keyspace)) return;
     struct ap_shard *s = shard_make(ap, d);
-    bool is_complete = true, is_behind = false;
+    bool is_complete = true, is_behind = false, is_due = false;
     uint32_t first = cut(l, &d->from), end = cut(l, &d->to);
     for (uint32_t i = first; i < end; i++) {
         const struct ap_shard *old = l->spans[i].shard;
@@ -193,11 +193,15 @@ void ap_layout_learn(struct ap *ap, const struct descriptor *d)
         is_behind = is_behind || old == NULL || old->self < 0 || old->needs != 0;
         if (old != NULL && (s->periodic_ns == 0 || old->periodic_ns < s->periodic_ns))
             s->periodic_ns = old->periodic_ns;
+        is_due |= old != NULL && (old->due != 0 || old->pass != NULL);
+        if (old != NULL && old->full_due_stamp != 0) s->full_due_stamp = old->full_due_stamp;
         span_set(ap, &l->spans[i], s);
     }
     coalesce(l);
     ap_hints_recount(ap, s);
     ap_sync_begin(ap, s, is_complete, is_behind);
+    /* A learner gets its rows from its predecessor, and asks the others afterwards. */
+    if (is_due) s->due |= ap_shard_other_owners(s);
     map_recall(ap->w, d);
 }
 

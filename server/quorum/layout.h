@@ -37,10 +37,14 @@ struct ap_shard { /* one descriptor, and this node's work on its range */
     uint32_t filled_by; /* members that have sent all their rows since `first_wish` */
     uint32_t ready;     /* members that a change need not wait for */
     uint64_t wish, first_wish, wished_ns;
+    uint64_t rotten_found; /* of the table's summary, when last looked at */
     bool is_filled; /* it has every completed write, whatever its directory has lost */
 
     /* repair.c */
     uint32_t due; /* members that this node is to send its rows to */
+    uint64_t full_due_stamp; /* not 0: passes read every row, until a later one has reached all members */
+    enum kv_err refusal;     /* why the member on `refused_by` did not take the rows of the last pass to it */
+    uint32_t refused_by;
     struct ap_pass *pass;
     uint64_t rest_ns, periodic_ns; /* no pass starts before; the next routine one */
     /* All members had every row that was here at that stamp, in that gossip round. 0: not known. */
@@ -75,6 +79,10 @@ int ap_shard_member(const struct ap_shard *s, uint32_t node); /* -1: none */
 uint32_t ap_shard_others(const struct ap_shard *s);           /* all members but this node */
 uint32_t ap_shard_other_owners(const struct ap_shard *s);
 bool ap_shard_is_whole(const struct ap_layout *l, const struct ap_shard *s); /* no newer one has a part of its range */
+static inline struct kv_range ap_shard_range(const struct ap_shard *s)
+{
+    return (struct kv_range){kv_key_slice(&s->descriptor.from), kv_key_slice(&s->descriptor.to)};
+}
 static inline uint64_t ap_epoch(const struct descriptor *d)
 {
     return (uint64_t)d->range_epoch << 32 | d->conf_epoch;

@@ -32,7 +32,7 @@ static void load_descriptors(struct ap *ap)
     struct descriptor d;
     struct kv_range range = {kv_slice(descriptors_from, TAG_KEY_BYTES), kv_slice(descriptors_to, TAG_KEY_BYTES)};
     store_iterator_open(&it, ap->w->store, STORE_AP, range, STORE_ASCENDING);
-    while (ap_table_next(&it, &key, &stored) == KV_OK)
+    while (ap_table_next(&ap->table, &it, &key, &stored) == KV_OK)
         if (descriptor_decode(stored.row, &d) == KV_OK) ap_layout_learn(ap, &d);
     store_iterator_close(&it);
 }

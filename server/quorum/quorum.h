@@ -12,6 +12,7 @@
  *   replica.c, table.h          this node's rows
  *   layout.h                    who owns which keys
  *   sync.c, repair.c, hints.c   anti-entropy, hinted handoff, moves
+ *   summary.h                   hashes of key ranges, which repair compares first
  *   recovery.c                  partitions whose majority was removed
  *   gossip.c                    when a tombstone may go */
 
@@ -34,6 +35,7 @@ struct quorum_stats {
     uint64_t reads, writes, failures; /* coordinated here; failures: for want of a quorum */
     uint64_t handed_off;              /* hints delivered */
     uint64_t repaired;                /* rows that anti-entropy and handoff changed here */
+    uint64_t compared;                /* rows that this node's repair passes have read */
     uint64_t read_repairs;            /* rows sent to replicas that a read found stale */
     uint64_t purged;                  /* tombstones and expired rows */
     uint64_t last_repair_ms;          /* wall clock when a partition was last compared with all owners; 0: never */

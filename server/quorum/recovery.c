@@ -79,8 +79,7 @@ void ap_recovery_consider(struct ap *ap, struct ap_shard *s, uint64_t now_ns)
     if (s->recover_ns == 0 || !ap_gossip_is_agreed(ap)) s->recover_ns = now_ns + KV_MS(SETTLE_MS);
     const struct kv_keyspace *k = keyspaces_find(w, d->keyspace);
     if (now_ns < s->recover_ns || k == NULL || !s->is_saved || !ap_shard_is_whole(&ap->layout, s)) return;
-    struct kv_range range = {kv_key_slice(&d->from), kv_key_slice(&d->to)};
     if (!store_group_is_coming(w->store, d->id) && end_old_replicas(w, d) &&
-        store_overlap(w->store, range, 0, d->id) == UINT32_MAX)
+        store_overlap(w->store, ap_shard_range(s), 0, d->id) == UINT32_MAX)
         start_group(w, d, k);
 }

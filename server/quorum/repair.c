@@ -1,6 +1,7 @@
 #include <stdlib.h>
 
 #include "client/base/endian.h"
+#include "server/core/feature.h"
 #include "server/quorum/ap.h"
 
 /* A pass sends this node's rows of one shard to some of its members, a page at a time:
@@ -8,10 +9,22 @@
  *   AP_COMPARE   the page's range and the sum of its row hashes; the member answers "equal", or with its own hashes
  *   AP_PUT_ALL   the rows whose hashes it did not list
  *
+ * A quick pass first sends AP_SUMMARY, the kept hashes of the next RANGES_MAX ranges, and reads pages only in those that
+ * differ on some member. A full pass reads every row, and so finds corrupt ones and tombstones.
+ *
  * The same pass is anti-entropy between owners, the copy to a learner, and hinted handoff: a node that is no member
  * deletes a page once all members have it. The first member also purges the tombstones that an earlier pass
  * confirmed. */
 enum { PAGE_ROWS = 1024, PAGE_BYTES = 256 << 10, PAGE_TIMEOUT_MS = 5000, REST_MS = 100 };
+enum { RANGES_MAX = 512, SUMMARY_WAIT_S = 10 };
+
+struct ranges { /* of the last AP_SUMMARY */
+    struct kv_buf pairs;
+    struct kv_slice rest; /* of `pairs`: those that the pass has not come to */
+    uint32_t count, next;
+    uint32_t bits; /* the most that any member has */
+    bool differs[RANGES_MAX];
+};
 
 struct ap_pass {
     struct ap_shard *shard;
@@ -22,8 +35,12 @@ struct ap_pass {
     bool is_routine;         /* nobody waits for it: one page a tick */
     bool is_open;            /* a page is under way */
     bool purges, is_partial; /* is_partial: a row was too large for a member */
+    bool is_quick, is_summary; /* is_summary: the open page is an AP_SUMMARY */
     uint8_t ticket;
-    struct kv_key from;
+    enum kv_err refusal;
+    uint32_t refused_by;
+    struct kv_key from, to; /* what is left of the rows to be read next */
+    struct ranges ranges;
     struct ap_page page;
 };
 
@@ -58,6 +75,7 @@ static void pass_free(struct ap *ap, struct ap_pass *p)
     p->shard->pass = NULL;
     p->shard->rest_ns = now_ns + KV_MS(REST_MS);
     kv_buf_free(&p->page.pairs);
+    kv_buf_free(&p->ranges.pairs);
     free(p);
 }
 
@@ -74,6 +92,12 @@ static void pass_finish(struct ap *ap, struct ap_pass *p)
     struct ap_shard *s = p->shard;
     for (uint32_t i = 0; i < s->member_count; i++)
         if ((p->members >> i & 1) != 0) ap_sync_served(ap, s, i, p->wishes[i]);
+    int refuser = ap_shard_member(s, s->refused_by);
+    if (p->refusal != KV_OK || (refuser >= 0 && (p->members >> refuser & 1) != 0)) {
+        s->refusal = p->refusal;
+        s->refused_by = p->refused_by;
+    }
+    if (!p->is_quick && reaches_all(p) && p->stamp > s->full_due_stamp) s->full_due_stamp = 0;
     if (s->self < 0 && reaches_all(p))
         JOURNAL(ap->w->journal, store, DEBUG, "ap-handoff", "group=%u", s->descriptor.id);
     if (s->self >= 0 && reaches_all(p)) {
@@ -137,26 +161,108 @@ static void purge_page(struct ap *ap, struct ap_pass *p)
     p->page.pairs = kept;
 }
 
+/* ---- summaries ---- */
+
+static struct ap_message summary_make(struct ap *ap, struct ap_pass *p)
+{
+    const struct ap_summary *summary = &ap->table.summary;
+    struct ranges *r = &p->ranges;
+    struct kv_slice at = kv_key_slice(&p->from), end = kv_key_slice(&p->shard->descriptor.to);
+    if (r->bits < summary->bits) r->bits = summary->bits;
+    kv_buf_clear(&r->pairs);
+    for (r->count = r->next = 0; r->count < RANGES_MAX && !kv_slice_eq(at, end); r->count++) {
+        struct kv_range range = {at, ap_summary_boundary(summary, (struct kv_range){at, end}, r->bits)};
+        uint64_t hash;
+        uint8_t bytes[sizeof hash];
+        bool is_known = ap_summary_hash(summary, range, &hash);
+        le64_put(bytes, hash);
+        ap_pair_put(&r->pairs, range.to, kv_slice(bytes, is_known ? sizeof bytes : 0));
+        r->differs[r->count] = !is_known;
+        at = range.to;
+    }
+    r->rest = kv_buf_slice(&r->pairs);
+    ap_key_set(&p->page.next, at);
+    struct ap_message m = page_message(p, AP_SUMMARY);
+    m.number = r->bits;
+    m.body = r->rest;
+    return m;
+}
+
+/* Like the answer to AP_COMPARE, it vouches for rows, and so waits until they are durable. */
+void ap_repair_serve_summary(struct ap *ap, uint32_t node, const struct ap_message *m)
+{
+    uint8_t equal[RANGES_MAX];
+    uint32_t count = 0;
+    struct kv_range range = {.from = m->key};
+    for (struct kv_slice pairs = m->body, theirs; count < RANGES_MAX && ap_pair_next(&pairs, &range.to, &theirs);) {
+        uint64_t hash;
+        equal[count++] = theirs.size == sizeof hash && ap_summary_hash(&ap->table.summary, range, &hash) &&
+                         hash == le64_get(theirs.data);
+        range.from = range.to;
+    }
+    struct ap_message reply = {
+        .kind = AP_REPLY, .id = m->id, .number = ap->table.summary.bits, .body = kv_slice(equal, count)};
+    ap_send_synced(ap, node, &reply);
+}
+
+static void summary_absorb(struct ranges *r, const struct ap_message *m)
+{
+    if (m->number > r->bits && m->number < 64) { /* it lacks some of these boundaries: ask again with fewer */
+        r->bits = (uint32_t)m->number;
+        r->count = 0;
+    }
+    for (uint32_t i = 0; i < r->count; i++) r->differs[i] |= i >= m->body.size || m->body.data[i] != 1;
+}
+
+/* Skips the ranges that are equal, and makes [from, to) the run of those after them that differ. It may be empty. */
+static void next_difference(struct ap_pass *p)
+{
+    struct ranges *r = &p->ranges;
+    struct kv_slice end, hash;
+    for (; r->next < r->count && !r->differs[r->next] && ap_pair_next(&r->rest, &end, &hash); r->next++)
+        ap_key_set(&p->from, end);
+    p->to = p->from;
+    for (; r->next < r->count && r->differs[r->next] && ap_pair_next(&r->rest, &end, &hash); r->next++)
+        ap_key_set(&p->to, end);
+}
+
+bool ap_repair_awaits_summary(const struct ap *ap, uint64_t now_ns)
+{
+    return !ap->table.summary.is_built && feature_level(ap->w) >= 3 &&
+           now_ns - ap->w->started_ns < KV_SECONDS(SUMMARY_WAIT_S);
+}
+
 /* ---- pages ---- */
+
+static enum kv_err compare_make(struct ap *ap, struct ap_pass *p, struct ap_message *m)
+{
+    enum kv_err err = ap_page_read(ap, (struct kv_range){kv_key_slice(&p->from), kv_key_slice(&p->to)}, &p->page);
+    if (err == KV_OK && p->purges) purge_page(ap, p);
+    *m = page_message(p, AP_COMPARE);
+    for (struct kv_slice pairs = kv_buf_slice(&p->page.pairs), key, row; ap_pair_next(&pairs, &key, &row);) {
+        m->number += ap_row_hash(key, row);
+        ap->stats.compared++;
+    }
+    return err;
+}
 
 static void page_begin(struct ap *ap, struct ap_pass *p)
 {
     struct ap_shard *s = p->shard;
-    struct kv_range range = {kv_key_slice(&p->from), kv_key_slice(&s->descriptor.to)};
-    enum kv_err err = ap_page_read(ap, range, &p->page);
+    struct ap_message m;
+    enum kv_err err = KV_OK;
     p->id = ++ap->id_next;
-    if (err == KV_OK && p->purges) purge_page(ap, p);
-    if (err != KV_OK || p->page.pairs.failed) {
+    p->is_summary = kv_slice_eq(kv_key_slice(&p->from), kv_key_slice(&p->to));
+    if (p->is_summary) m = summary_make(ap, p);
+    else err = compare_make(ap, p, &m);
+    if (err != KV_OK || p->page.pairs.failed || p->ranges.pairs.failed) {
         ap_repair_cancel(ap, s);
         return;
     }
     p->is_open = true;
     p->ticket = ap_gossip_enter(ap);
     p->page_ns = env_now_ns(ap->w->env);
-    struct ap_message m = page_message(p, AP_COMPARE);
-    for (struct kv_slice pairs = kv_buf_slice(&p->page.pairs), key, row; ap_pair_next(&pairs, &key, &row);)
-        m.number += ap_row_hash(key, row);
-    p->comparing = p->page.pairs.size > 0 ? p->members : 0;
+    p->comparing = p->is_summary || p->page.pairs.size > 0 ? p->members : 0;
     for (uint32_t i = 0; i < s->member_count; i++)
         if ((p->comparing >> i & 1) != 0 && !ap_send(ap, s->members[i].node, &m)) drop_members(p, 1u << i);
 }
@@ -169,7 +275,8 @@ static void page_end(struct ap *ap, struct ap_pass *p)
         ap->stats.handed_off += ap_replica_delete(ap, s, key, ap_row_hash(key, row), false);
     ap_gossip_leave(ap, p->ticket);
     p->is_open = false;
-    p->from = p->page.next;
+    if (!p->is_summary) p->from = p->page.next;
+    if (p->is_quick && kv_slice_eq(kv_key_slice(&p->from), kv_key_slice(&p->to))) next_difference(p);
     bool is_alone = p->members == 0 && ap_shard_others(s) != 0;
     if (is_alone || kv_slice_eq(kv_key_slice(&p->from), kv_key_slice(&s->descriptor.to))) pass_finish(ap, p);
     else if (!p->is_routine) page_begin(ap, p);
@@ -212,8 +319,13 @@ void ap_repair_reply(struct ap *ap, uint32_t node, const struct ap_message *m)
     bool has_compared = (p->comparing & bit) != 0;
     p->comparing &= ~bit;
     p->putting &= ~bit;
+    if (m->status != KV_OK && m->status != KV_BUSY && m->status != KV_WRONG_SHARD) {
+        p->refusal = m->status;
+        p->refused_by = node;
+    }
     if (m->status == KV_TOO_BIG) p->is_partial = true;
     else if (m->status != KV_OK) drop_members(p, bit);
+    else if (has_compared && p->is_summary) summary_absorb(&p->ranges, m);
     else if (has_compared && !m->flag) send_missing(ap, p, (uint32_t)member, m->body);
     if ((p->comparing | p->putting) == 0) page_end(ap, p);
 }
@@ -269,17 +381,22 @@ void ap_repair_consider(struct ap *ap, struct ap_shard *s, uint64_t now_ns)
     uint32_t others = ap_shard_others(s), reachable = ap_sync_reachable(ap, s, others);
     bool is_urgent = (s->due & reachable) != 0 || (s->hints > 0 && reachable == others);
     if ((!is_urgent && !is_periodic) || !ap_shard_is_whole(&ap->layout, s)) return;
+    bool is_full = is_periodic || s->full_due_stamp != 0;
+    bool is_quick = !is_full && s->self >= 0 && feature_level(ap->w) >= 3;
+    if (is_quick && ap_repair_awaits_summary(ap, now_ns)) return;
     struct ap_pass **slot = free_slot(ap, !is_urgent), *p = slot == NULL ? NULL : calloc(1, sizeof *p);
     if (p == NULL) return;
     if (is_periodic) s->periodic_ns = now_ns + interval_ns;
     *p = (struct ap_pass){.shard = s,
-                          .members = is_periodic || s->self < 0 ? reachable : s->due & reachable,
+                          .members = is_full || s->self < 0 ? reachable : s->due & reachable,
                           .stamp = ap_stamp(ap),
                           .is_routine = !is_urgent,
+                          .is_quick = is_quick,
                           .from = s->descriptor.from,
+                          .to = is_quick ? s->descriptor.from : s->descriptor.to,
                           .page = {.rows_max = PAGE_ROWS, .bytes_max = PAGE_BYTES}};
     for (uint32_t i = 0; i < s->member_count; i++) p->wishes[i] = s->members[i].wish;
-    p->purges = may_purge(ap, p);
+    p->purges = may_purge(ap, p) && !is_quick;
     s->due &= ~p->members;
     s->pass = *slot = p;
     page_begin(ap, p);
@@ -288,7 +405,9 @@ void ap_repair_consider(struct ap *ap, struct ap_shard *s, uint64_t now_ns)
 void ap_repair_free(struct ap *ap)
 {
     for (int i = 0; i < AP_PASSES_MAX; i++) {
-        if (ap->passes[i] != NULL) kv_buf_free(&ap->passes[i]->page.pairs);
+        if (ap->passes[i] == NULL) continue;
+        kv_buf_free(&ap->passes[i]->page.pairs);
+        kv_buf_free(&ap->passes[i]->ranges.pairs);
         free(ap->passes[i]);
     }
 }

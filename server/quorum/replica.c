@@ -27,7 +27,7 @@ enum kv_err ap_page_read(struct ap *ap, struct kv_range range, struct ap_page *p
     enum kv_err err;
     kv_buf_clear(&page->pairs);
     store_iterator_open(&it, ap->w->store, STORE_AP, range, STORE_ASCENDING);
-    for (uint32_t rows = 0; (err = ap_table_next(&it, &key, &stored)) == KV_OK; rows++) {
+    for (uint32_t rows = 0; (err = ap_table_next(&ap->table, &it, &key, &stored)) == KV_OK; rows++) {
         if (rows > 0 && (rows >= page->rows_max || page->pairs.size + stored.row.size > page->bytes_max)) break;
         ap_pair_put(&page->pairs, key, stored.row);
     }
@@ -99,7 +99,9 @@ void ap_replica_read(struct ap *ap, const struct ap_shard *s, const struct ap_me
     if (m->kind == AP_SCAN) {
         page->rows_max = (uint32_t)(m->number >> 32);
         page->bytes_max = (uint32_t)m->number;
+        uint64_t rotten_reads = ap->table.rotten_reads;
         reply->status = ap_page_read(ap, (struct kv_range){m->key, m->to}, page);
+        reply->flag &= ap->table.rotten_reads == rotten_reads; /* the page lacks such rows */
         reply->key = kv_key_slice(&page->next);
         reply->body = kv_buf_slice(&page->pairs);
         return;

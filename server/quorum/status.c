@@ -2,6 +2,8 @@
 
 #include "client/base/text.h"
 #include "client/wire/resp.h"
+#include "server/cluster/keyspaces.h"
+#include "server/core/feature.h"
 #include "server/quorum/ap.h"
 #include "server/request/request.h"
 
@@ -13,23 +15,62 @@ const struct quorum_stats *quorum_stats(const struct worker *w)
 }
 
 struct progress {
-    uint64_t pending, blocked; /* partitions with repair work; of those, the ones that wait for an unreachable node */
+    uint64_t pending, blocked; /* partitions with repair work; of those, the ones that cannot go on */
     uint64_t hints;
     uint64_t owned; /* partitions of which this node takes itself for a member */
+    const char *failure; /* of one blocked partition, unless all wait for an unreachable node */
+    uint32_t failed_node;
 };
+
+/* What more passes would not mend; NULL: nothing. */
+static const char *failure_of(const struct ap *ap, const struct ap_shard *s, uint32_t *node)
+{
+    *node = s->refusal != KV_OK ? s->refused_by : ap->w->node_id;
+    if (s->refusal == KV_TOO_BIG) return "cannot merge a row that would be too large";
+    if (s->refusal == KV_NO_SPACE) return "has a full disk";
+    if (s->refusal != KV_OK) return "cannot store rows";
+    if (s->needs != 0 && ap_table_room(&ap->table, false) == KV_NO_SPACE) return "has a full disk";
+    if (s->needs == 0 && ap_summary_has_rot(&ap->table.summary, ap_shard_range(s)))
+        return "has a corrupt row that no other owner has replaced";
+    return ap_shard_is_whole(&ap->layout, s) ? NULL : "knows only a part of a split";
+}
+
+static bool knows_all_partitions(const struct ap *ap, uint32_t keyspace)
+{
+    const struct kv_keyspace *k = keyspaces_find(ap->w, keyspace);
+    struct kv_key start, end;
+    if (k == NULL) return false;
+    kv_key_start(k->kind, k->id, &start);
+    kv_key_end(k->kind, k->id, &end);
+    for (struct kv_slice at = kv_key_slice(&start); kv_slice_cmp(at, kv_key_slice(&end)) < 0;)
+        if (ap_layout_find(&ap->layout, at, &at) == NULL) return false;
+    return true;
+}
 
 static struct progress progress_of(const struct ap *ap, uint32_t keyspace) /* 0: all */
 {
     struct progress p = {.pending = !ap->is_loaded && ap->layout.count > 0};
-    uint32_t cursor = 0;
+    uint32_t cursor = 0, node;
+    if (keyspace != 0 && !knows_all_partitions(ap, keyspace)) {
+        p.pending++;
+        p.blocked++;
+        p.failure = "does not know all partitions of the keyspace";
+        p.failed_node = ap->w->node_id;
+    }
     for (const struct ap_shard *s; (s = ap_layout_next(&ap->layout, &cursor)) != NULL;) {
         if (keyspace != 0 && s->descriptor.keyspace != keyspace) continue;
         uint32_t waits_for = s->needs | s->due;
-        bool is_active = s->pass != NULL || !s->is_counted || ap_sync_reachable(ap, s, waits_for) != 0;
-        p.pending += is_active || waits_for != 0;
-        p.blocked += !is_active && waits_for != 0;
+        const char *failure = failure_of(ap, s, &node);
+        bool is_active = s->pass != NULL || (s->periodic_ns == 1 && s->self >= 0) || !s->is_counted ||
+                         ap_sync_reachable(ap, s, waits_for) != 0;
+        bool is_blocked = failure != NULL || (!is_active && waits_for != 0);
+        p.pending += is_active || is_blocked;
+        p.blocked += is_blocked;
         p.hints += s->hints;
         p.owned += s->self >= 0;
+        if (failure == NULL) continue;
+        p.failure = failure;
+        p.failed_node = node;
     }
     return p;
 }
@@ -45,7 +86,7 @@ void quorum_status_json(const struct worker *w, struct kv_buf *out)
                   ",\"last_repair_ms\":%" PRIu64 ",\"reads\":%" PRIu64 ",\"writes\":%" PRIu64 ",\"failures\":%" PRIu64,
                   s->hints, s->hint_bytes, s->handed_off, s->repaired, s->read_repairs, s->purged, p.pending,
                   s->last_repair_ms, s->reads, s->writes, s->failures);
-    kv_buf_printf(out, ",\"owned\":%" PRIu64 ",\"counting_hints\":%s", p.owned,
+    kv_buf_printf(out, ",\"compared\":%" PRIu64 ",\"owned\":%" PRIu64 ",\"counting_hints\":%s", s->compared, p.owned,
                   s->is_counting || !w->ap->is_loaded ? "true" : "false");
     if (s->purge_hold != NULL)
         kv_buf_printf(out, ",\"purge_held\":{\"reason\":\"%s\",\"node\":%u,\"for_ms\":%" PRIu64 "}", s->purge_hold,
@@ -53,12 +94,15 @@ void quorum_status_json(const struct worker *w, struct kv_buf *out)
     kv_buf_append_u8(out, '}');
 }
 
-static void repair_now(struct ap *ap, uint32_t keyspace)
+static void repair_now(struct ap *ap, uint32_t keyspace, bool is_full)
 {
     uint32_t cursor = 0;
     for (struct ap_shard *s; (s = ap_layout_next(&ap->layout, &cursor)) != NULL;) {
         if (s->descriptor.keyspace != keyspace) continue;
         s->due = ap_shard_others(s);
+        s->refusal = KV_OK;
+        if (!is_full) continue;
+        s->full_due_stamp = ap_stamp(ap);
         s->periodic_ns = 1; /* also a shard without other members has tombstones */
     }
 }
@@ -67,19 +111,21 @@ void quorum_repair_start(struct request *r)
 {
     struct ap *ap = r->w->ap;
     uint64_t keyspace;
-    bool starts = r->body.arg_count > 1;
+    bool starts = r->body.arg_count > 1, is_full = starts && kv_slice_eq(r->body.args[1], kv_str("FULL"));
     if (ap == NULL || !kv_parse_u64(r->body.args[0], &keyspace) || keyspace == 0 || keyspace > UINT32_MAX ||
-        (starts && !kv_slice_eq(r->body.args[1], kv_str("START")))) {
-        request_fail(r, KV_BAD_ARGUMENT, "KVREPAIR keyspace-id [START]");
+        (starts && !is_full && !kv_slice_eq(r->body.args[1], kv_str("START")))) {
+        request_fail(r, KV_BAD_ARGUMENT, "KVREPAIR keyspace-id [START | FULL]");
         return;
     }
-    if (starts) repair_now(ap, (uint32_t)keyspace);
+    if (starts) repair_now(ap, (uint32_t)keyspace, is_full || feature_level(r->w) < 3);
     struct progress p = progress_of(ap, (uint32_t)keyspace);
     struct kv_buf json = {0}, value = {0};
     kv_buf_printf(&json,
                   "{\"pending\":%" PRIu64 ",\"blocked\":%" PRIu64 ",\"hints\":%" PRIu64 ",\"repaired\":%" PRIu64
-                  ",\"handed_off\":%" PRIu64 "}",
+                  ",\"handed_off\":%" PRIu64,
                   p.pending, p.blocked, p.hints, ap->stats.repaired, ap->stats.handed_off);
+    if (p.failure != NULL) kv_buf_printf(&json, ",\"failure\":\"node %u %s\"", p.failed_node, p.failure);
+    kv_buf_append_u8(&json, '}');
     resp_put_bulk(&value, kv_buf_slice(&json));
     request_finish(r,
                    &(struct kv_reply){.applied = KV_APPLIED_YES, .node = r->w->node_id, .value = kv_buf_slice(&value)});

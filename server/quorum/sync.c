@@ -76,6 +76,10 @@ void ap_sync_served(struct ap *ap, struct ap_shard *s, uint32_t member, uint64_t
 void ap_sync_receive(struct ap *ap, struct ap_shard *s, uint32_t node, const struct ap_message *m)
 {
     int at = ap_shard_member(s, node);
+    if (m->kind == AP_SUMMARY) {
+        ap_repair_serve_summary(ap, node, m);
+        return;
+    }
     if (at < 0 || s->self < 0) return;
     uint32_t member = (uint32_t)at, bit = 1u << member;
     if (m->kind == AP_READY) {
@@ -116,6 +120,14 @@ static bool is_ready(const struct ap *ap, const struct ap_shard *s)
            ap_sync_reachable(ap, s, s->due) == 0;
 }
 
+static void replace_rotten_rows(struct ap *ap, struct ap_shard *s)
+{
+    const struct ap_summary *summary = &ap->table.summary;
+    if (s->rotten_found == summary->rotten_found) return;
+    s->rotten_found = summary->rotten_found;
+    if (ap_summary_has_rot(summary, ap_shard_range(s))) ap_sync_want(ap, s);
+}
+
 void ap_sync_tick(struct ap *ap, struct ap_shard *s, uint64_t now_ns)
 {
     if (s->self < 0 || (s->wished_ns != 0 && now_ns - s->wished_ns < KV_MS(REPEAT_MS))) return;
@@ -123,7 +135,8 @@ void ap_sync_tick(struct ap *ap, struct ap_shard *s, uint64_t now_ns)
         s->is_filled = true;
     s->wished_ns = now_ns;
     ap_recovery_consider(ap, s, now_ns);
-    if (s->needs != 0 && ap_table_room(&ap->table, false) == KV_OK) {
+    replace_rotten_rows(ap, s);
+    if (s->needs != 0 && ap_table_room(&ap->table, false) == KV_OK && !ap_repair_awaits_summary(ap, now_ns)) {
         struct ap_message want = ap_notice(AP_WANT, s);
         want.number = s->wish;
         send_to(ap, s, sources(ap, s), &want);

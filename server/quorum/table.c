@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "client/base/endian.h"
+#include "server/quorum/ap.h"
 
 /* A log entry: u8 enum store_op_kind, u16 key size, the key, then the value or the end of the range. */
 enum { RECORD_HEADER_BYTES = 3, LOG_TERM = 1, FETCH_BYTES = 4 << 20, FREEING_ROOM_BYTES = 256 << 10 };
@@ -16,10 +17,14 @@ struct ap_batch { /* entries that share one sync */
 
 /* ---- rows ---- */
 
-static enum kv_err stored_read(struct kv_slice key, struct kv_slice value, struct ap_stored *out)
+static enum kv_err stored_read(struct ap_table *t, struct kv_slice key, struct kv_slice value, struct ap_stored *out)
 {
     struct kv_slice payload;
-    if (value.size < AP_STORED_HEADER_BYTES || row_unseal(key, value, &payload) != KV_OK) return KV_CORRUPT;
+    if (value.size < AP_STORED_HEADER_BYTES || row_unseal(key, value, &payload) != KV_OK) {
+        t->rotten_reads++;
+        ap_summary_rotten(&t->summary, key);
+        return KV_CORRUPT;
+    }
     *out =
         (struct ap_stored){.actor = le64_get(payload.data),
                            .stamp = le64_get(payload.data + 8),
@@ -33,17 +38,17 @@ enum kv_err ap_table_get(struct ap_table *t, struct kv_slice key, struct ap_stor
     *out = (struct ap_stored){0};
     enum kv_err err = store_get(t->w->store, STORE_AP, key, kv_slice(NULL, 0), &value);
     if (err != KV_OK) return err == KV_NOT_FOUND ? KV_OK : KV_IO;
-    err = stored_read(key, value, out);
+    err = stored_read(t, key, value, out);
     if (err != KV_OK) JOURNAL(t->w->journal, store, WARN, "ap-row-rotten", "keyspace=%u", kv_key_keyspace(key));
     return err;
 }
 
-enum kv_err ap_table_next(struct store_iterator *it, struct kv_slice *key, struct ap_stored *out)
+enum kv_err ap_table_next(struct ap_table *t, struct store_iterator *it, struct kv_slice *key, struct ap_stored *out)
 {
     struct store_row row;
     enum kv_err err;
     do err = store_iterator_next(it, &row);
-    while (err == KV_OK && stored_read(row.key, row.value, out) != KV_OK);
+    while (err == KV_OK && stored_read(t, row.key, row.value, out) != KV_OK);
     if (err == KV_OK) *key = row.key;
     return err;
 }
@@ -115,6 +120,18 @@ static enum kv_err record_commit(struct ap_table *t)
     return record_apply(t, entry.bytes) && !t->w->poisoned ? KV_OK : KV_POISONED;
 }
 
+/* Commits the change of one row. `row` is empty for a delete. */
+static enum kv_err row_commit(struct ap_table *t, struct kv_slice key, struct kv_slice row)
+{
+    struct ap_stored old;
+    if (ap_table_get(t, key, &old) == KV_IO) return KV_POISONED;
+    uint64_t old_hash = old.row.size == 0 ? 0 : ap_row_hash(key, old.row);
+    uint64_t new_hash = row.size == 0 ? 0 : ap_row_hash(key, row);
+    enum kv_err err = record_commit(t);
+    if (err == KV_OK) ap_summary_changed(&t->summary, key, old_hash, new_hash);
+    return err;
+}
+
 enum kv_err ap_table_put(struct ap_table *t, struct kv_slice key, const struct ap_stored *stored)
 {
     uint8_t header[AP_STORED_HEADER_BYTES] = {0};
@@ -125,20 +142,22 @@ enum kv_err ap_table_put(struct ap_table *t, struct kv_slice key, const struct a
     kv_buf_append(&t->record, header, sizeof header);
     kv_buf_append_slice(&t->record, stored->row);
     if (!t->record.failed) row_seal(key, t->record.data + start, t->record.size - start);
-    return record_commit(t);
+    return row_commit(t, key, stored->row);
 }
 
 enum kv_err ap_table_delete(struct ap_table *t, struct kv_slice key)
 {
     record_begin(t, STORE_DELETE, key);
-    return record_commit(t);
+    return row_commit(t, key, kv_slice(NULL, 0));
 }
 
 enum kv_err ap_table_delete_range(struct ap_table *t, struct kv_range range)
 {
     record_begin(t, STORE_DELETE_RANGE, range.from);
     kv_buf_append_slice(&t->record, range.to);
-    return record_commit(t);
+    enum kv_err err = record_commit(t);
+    if (err == KV_OK) ap_summary_cleared(&t->summary, range);
+    return err;
 }
 
 enum kv_err ap_table_room(const struct ap_table *t, bool frees)
@@ -237,6 +256,7 @@ void ap_table_tick(struct ap_table *t, bool is_wanted)
     case AP_TABLE_READY:
         t->checkpointed = g.checkpointed;
         store_release(s, STORE_GROUP_AP, t->applied);
+        ap_summary_tick(t);
         break;
     }
 }
@@ -249,4 +269,5 @@ void ap_table_close(struct ap_table *t)
     }
     if (t->is_fetching) log_fetch_free(&t->fetch);
     kv_buf_free(&t->record);
+    ap_summary_free(&t->summary);
 }

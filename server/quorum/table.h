@@ -1,6 +1,7 @@
 #ifndef SERVER_QUORUM_TABLE_H
 #define SERVER_QUORUM_TABLE_H
 #include "server/core/node.h"
+#include "server/quorum/summary.h"
 #include "storage/store/store_iterator.h"
 
 /* The rows of class STORE_AP on this node. Each change is one entry of the reserved log group STORE_GROUP_AP, without
@@ -20,6 +21,8 @@ struct ap_table {
     enum { AP_TABLE_ABSENT, AP_TABLE_WAITING, AP_TABLE_REPLAYING, AP_TABLE_READY } state;
     uint32_t generation; /* of the log group; above 1, an earlier one was damaged and its last changes are lost */
     uint64_t applied, durable, checkpointed;
+    uint64_t rotten_reads; /* how often a row has failed its checksum */
+    struct ap_summary summary;
     /* private */
     struct ap_batch *batches, *newest;
     struct kv_buf record;
@@ -39,7 +42,7 @@ enum kv_err ap_table_room(const struct ap_table *t, bool frees);
 /* `out` is all zero if there is no row, and valid until the next change. KV_CORRUPT: the row is rotten; KV_IO. */
 enum kv_err ap_table_get(struct ap_table *t, struct kv_slice key, struct ap_stored *out);
 /* The next intact row. Errors as store_iterator_next(). */
-enum kv_err ap_table_next(struct store_iterator *it, struct kv_slice *key, struct ap_stored *out);
+enum kv_err ap_table_next(struct ap_table *t, struct store_iterator *it, struct kv_slice *key, struct ap_stored *out);
 /* Errors as store_append(); nothing has changed then. */
 enum kv_err ap_table_put(struct ap_table *t, struct kv_slice key, const struct ap_stored *stored);
 enum kv_err ap_table_delete(struct ap_table *t, struct kv_slice key);

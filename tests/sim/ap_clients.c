@@ -4,6 +4,7 @@
 
 #include "server/cluster/keyspaces.h"
 #include "server/quorum/ap.h"
+#include "tests/sim/ap_summary_check.h"
 #include "tests/sim/cluster_impl.h"
 #include "tests/sim/swarm_impl.h"
 
@@ -136,11 +137,23 @@ static bool open_client(struct ap_clients *all)
     return kv_client_create(&o, &all->client) == KV_OK;
 }
 
+/* Nodes get different, small numbers of buckets, so that they join them and must agree on their boundaries. */
+static void check_summary(struct ap_clients *all)
+{
+    uint32_t node = 1 + (uint32_t)workload_below(all->x, cluster_size(all->x->cluster));
+    const struct worker *w = cluster_worker(all->x->cluster, node);
+    if (w == NULL || !w->ap->is_loaded) return;
+    w->ap->table.summary.buckets_max = 4 * node;
+    if (!ap_summary_check(w->ap, &all->x->checked))
+        workload_fail(all->x, "a hash that node %u keeps for repair is not that of its rows", node);
+}
+
 static void client_next(struct sim_event *event)
 {
     struct ap_client *c = container_of(event, struct ap_client, next);
     follow_fates(c->all);
     if (c->all->is_stopped) return;
+    if (c->number == 0) check_summary(c->all);
     if (c->all->client != NULL || open_client(c->all)) c->all->plan(c);
     if (!c->is_busy) pause_client(c, c->all->client == NULL ? 400 : 20);
 }

@@ -67,6 +67,7 @@
     X("no-wait", 0, "", "return as soon as the job is there; watch: once it has caught up")         \
     X("force", 0, "", "drop: end its jobs; drain: wait for nodes; restore: delete keys first; "     \
                       "remove: give up AP writes")                                                  \
+    X("full", 0, "", "read every row, which also finds corrupt ones")                               \
     X("yes", 0, "NAME", "the keyspace's name once more, instead of typing it")
 
 enum { ARGS_WORDS_MAX = 1024,

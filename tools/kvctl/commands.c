@@ -69,7 +69,7 @@ const struct command commands[] = {
      "kvctl keyspace split users --at de/m", 1, 1, keyspace_split_run, true},
     {"keyspace merge", "NAME", "merge the partition that begins at a key into the one before it", "at no-wait",
      "kvctl keyspace merge users --at de/m", 1, 1, keyspace_merge_run, true},
-    {"repair", "NAME", "make the replicas of an AP keyspace equal now; exits 6 if an owner is out of reach", "",
+    {"repair", "NAME", "make the replicas of an AP keyspace equal now; exits 6 if an owner is out of reach or full", "full",
      "kvctl repair carts", 1, 1, repair_run, true},
     {"explain", "OP [KEY]", "which partitions an operation asks and which are pruned; OP: get scan put del cas incr", "prefix from to",
      "kvctl explain scan --prefix '{user:4711}'", 1, 2, explain_run, true},

@@ -19,6 +19,8 @@ struct repair {
     struct node *nodes;
     uint32_t node_count;
     char keyspace_id[24];
+    bool is_full;
+    char failure[128]; /* what a node said at the last poll about work that it cannot do */
     struct repair_node {
         bool is_started;
         uint64_t repaired, handed_off; /* the node's counters at its last answer */
@@ -38,7 +40,8 @@ static uint64_t growth(uint64_t *last, uint64_t now)
 
 static void repair_poll(struct repair *r)
 {
-    const struct kv_slice args[] = {kv_str(r->keyspace_id), kv_str("START")};
+    const struct kv_slice args[] = {kv_str(r->keyspace_id), kv_str(r->is_full ? "FULL" : "START")};
+    r->failure[0] = '\0';
     r->pending = r->blocked = r->hints = 0;
     r->silent = NULL;
     for (uint32_t i = 0; i < r->node_count; i++) {
@@ -48,6 +51,10 @@ static void repair_poll(struct repair *r)
         json_decref(n->json);
         n->json = NULL;
         nodes_ask(r->k, n, 1, KV_OP_KVREPAIR, args, seen->is_started ? 1 : 2, 0);
+        if (r->is_full && n->result.err == KV_BAD_ARGUMENT) /* an earlier release, whose every pass is full */
+            nodes_ask(r->k, n, 1, KV_OP_KVREPAIR, (struct kv_slice[]){args[0], kv_str("START")}, 2, 0);
+        const char *failure = nodes_text(n->json, "failure");
+        if (failure[0] != '\0') (void)snprintf(r->failure, sizeof r->failure, "%s", failure);
         uint64_t repaired = growth(&seen->repaired, nodes_number(n->json, "repaired"));
         uint64_t handed_off = growth(&seen->handed_off, nodes_number(n->json, "handed_off"));
         r->repaired += seen->is_started ? repaired : 0;
@@ -90,6 +97,7 @@ static void repair_report(const struct repair *r, const char *name, int code, do
         printf("%s is repaired: %" PRIu64 " rows updated, %" PRIu64 " hints delivered, %.1f s\n", name, r->repaired,
                r->handed_off, seconds);
     if (r->silent != NULL) kvctl_say(r->k, "incomplete: node %u: %s", r->silent->id, r->silent->result.text);
+    else if (r->failure[0] != '\0') kvctl_say(r->k, "incomplete: %s; next: kvctl status", r->failure);
     else if (code != EXIT_OK)
         kvctl_say(r->k, "incomplete: %" PRIu64 " ranges and %" PRIu64 " hints %s; next: kvctl status", r->pending,
                   r->hints, code == EXIT_TIMEOUT ? "are left, and the nodes go on" : "wait for an unreachable owner");
@@ -112,10 +120,9 @@ static int keyspace_find(struct repair *r, const char *name)
 
 int repair_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)
 {
-    (void)a;
     (void)count;
     int code;
-    struct repair r = {.k = k};
+    struct repair r = {.k = k, .is_full = args_get(a, "full") != NULL};
     r.nodes = nodes_read(k, &r.node_count, &code);
     if (r.nodes == NULL) return code;
     code = keyspace_find(&r, words[0]);
