@@ -47,6 +47,12 @@ static void entry_set_deadline(struct ap_entry *e, struct ap_deadline deadline)
     e->expire_ms = deadline.ms;
 }
 
+/* An EXPIRE whose time has already passed is a delete, as in Redis. */
+static bool expires_at_once(const struct ap_command *c)
+{
+    return c->action == AP_EXPIRE && c->expire_ms != 0 && c->expire_ms <= c->now_ms;
+}
+
 /* Turns expiry into deletion, which no concurrent EXPIRE undoes. False: out of memory. */
 static bool entry_settle(struct ap_command *c, const struct ap_row *row, struct ap_entry *e)
 {
@@ -117,11 +123,11 @@ static enum kv_err done(struct ap_command *c, enum kv_err err, const struct ap_v
 }
 
 /* Without extended rows an EXPIRE must write the value again. It takes the lowest stamp that beats what it has read, so
- * that concurrent writes of values win. */
+ * that concurrent writes of values win. One that deletes does the same, so that no concurrent EXPIRE undoes it. */
 static enum kv_err write_lww(struct ap_command *c, struct ap_row *row, const struct ap_view *before, struct ap_dot dot)
 {
     bool is_expire = c->action == AP_EXPIRE, rewrites = MUTANT(ap_expire_rewrites);
-    if (is_expire && c->may_extend && !rewrites)
+    if (is_expire && c->may_extend && !expires_at_once(c) && !rewrites)
         return done(c, set_deadline(c, row, dot) ? KV_OK : KV_NO_MEMORY, before);
     if (is_expire && !rewrites) dot.stamp = ap_row_stamp(row) + 1;
     struct ap_entry entry = {.dot = dot, .expire_stamp = dot.stamp, .expire_ms = c->expire_ms};
@@ -228,7 +234,8 @@ static enum kv_err write_set(struct ap_command *c, struct ap_row *row, const str
 static enum kv_err write_parts(struct ap_command *c, struct ap_row *row, const struct ap_view *before,
                                struct ap_dot dot)
 {
-    if (c->action == AP_DELETE) return done(c, ap_row_clear(row, c->arena) ? KV_OK : KV_NO_MEMORY, before);
+    if (c->action == AP_DELETE || expires_at_once(c))
+        return done(c, ap_row_clear(row, c->arena) ? KV_OK : KV_NO_MEMORY, before);
     if (!c->may_extend && (before->count == 0 || ap_row_has_expired(row, c->now_ms))) {
         if (!delete_expired(c, row)) return KV_NO_MEMORY;
         ap_row_clear_deadline(row);

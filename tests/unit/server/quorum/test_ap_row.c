@@ -177,6 +177,9 @@ END_TEST
 
 START_TEST(a_later_deadline_revives_nothing)
 {
+    STORY(LWW, "a SET old PX 50;=;+1;a PEXPIRE 0;+1;b PERSIST;", "GET", "_");
+    STORY(COUNTER, "a INCR;=;+1;a PEXPIRE -1;+1;b PEXPIRE 50;", "GET", "_");
+    STORY(SET, "a SADD x;=;+1;a PEXPIREAT 1;+1;b PEXPIRE 50;", "SCARD", ":0");
     STORY(COUNTER, "a INCRBY 5;a PEXPIRE 5;+9;c INCR;c PEXPIRE 50;", "GET", "$1\r\n1");
     STORY(SET, "a SADD x;a PEXPIRE 5;+9;c SADD y;c PEXPIRE 50;c PERSIST;", "SMEMBERS", "~1\r\n$1\r\ny");
     STORY(SET, "a SADD x;a PEXPIRE 5;=;b SADD y;+9;a DEL;", "SCARD", ":0");
