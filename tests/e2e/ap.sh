@@ -74,7 +74,7 @@ kvctl --timeout 20s keyspace alter grows --replicas 5 --no-wait >/dev/null 2>&1 
 expect "words follow N" '[5,3,5]' "$(quorums grows)"
 expect "and count the owners that there are" "1 OK" "$(redis 2 grows 'GET a' 'SET a 2')"
 refused 'R=1 + W=2 <= N=5' kvctl --timeout 20s keyspace alter grows --read-quorum 1 --write-quorum 2 --no-wait
-kvctl --timeout 20s keyspace drop grows --force >/dev/null || die "drop"
+kvctl --timeout 20s keyspace drop grows --yes grows --force >/dev/null || die "drop"
 
 # The minority is two nodes that own nothing of `lone`.
 owners=$(kvctl keyspace show lone -o json | jq -r '[.. | .nodes? | arrays][0] | join(",")')
