@@ -166,7 +166,7 @@ enum kv_err ap_table_room(const struct ap_table *t, bool frees)
     const struct log *l = store_log(s);
     if (t->state != AP_TABLE_READY) return KV_BUSY;
     if (store_is_full(s) && (!frees || log_bytes_claimed(l) < FREEING_ROOM_BYTES)) return KV_NO_SPACE;
-    return store_pressure(s) > 100 || log_is_busy(l) ? KV_BUSY : KV_OK;
+    return store_writes_must_wait(s) || log_is_busy(l) ? KV_BUSY : KV_OK;
 }
 
 /* ---- the log group ---- */

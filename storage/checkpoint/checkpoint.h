@@ -69,6 +69,12 @@ struct checkpoint_compaction { /* one step */
     bool is_over;          /* and the last view of the old one is gone; or it was cancelled */
 };
 
+struct checkpoint_reclaim {    /* one step */
+    uint64_t repack_bytes_max; /* of pages to look at, and to rewrite if they are sparse; 0: none */
+    uint32_t table;            /* in and out: where repacking goes on; zero at first, STORE_TABLES at the end */
+    struct row_key next;
+};
+
 enum checkpoint_find { CHECKPOINT_AT, CHECKPOINT_AT_OR_AFTER, CHECKPOINT_AFTER, CHECKPOINT_AT_OR_BEFORE };
 
 struct checkpoint;
@@ -138,6 +144,9 @@ struct checkpoint_ops {
     /* Begins or continues to copy the state into a file without free pages; inside disk work(), between transactions.
      * An error ends the compaction, and changes nothing unless is_replaced. NULL: there is no file. */
     enum kv_err (*compact)(struct checkpoint *c, struct checkpoint_compaction *step);
+    /* Returns the pages that no view can see to the file system, without needing room for a copy; inside disk work(),
+     * between transactions. It changes no row. Errors as commit(). NULL: there is no file. */
+    enum kv_err (*reclaim)(struct checkpoint *c, struct checkpoint_reclaim *step);
     void (*destroy)(struct checkpoint *c);
 };
 struct checkpoint {

@@ -272,6 +272,15 @@ static bool lmdb_is_large(struct checkpoint *c)
     return (changed + (l->put < of_run ? l->put : of_run) + l->deleted / a_page) * of.ms_psize >= LARGE_BYTES;
 }
 
+/* LMDB says EIO, too, of a write that a full file system cut short, though no call failed with it. The pages it was
+ * about to write belong to nobody yet. */
+int lmdb_transaction_commit(MDB_txn *txn)
+{
+    errno = 0;
+    int rc = lmdb_sync_commit(txn);
+    return rc == EIO && errno != EIO ? ENOSPC : rc;
+}
+
 static enum kv_err lmdb_commit(struct checkpoint *c)
 {
     struct checkpoint_lmdb *l = lmdb(c);
@@ -280,11 +289,7 @@ static enum kv_err lmdb_commit(struct checkpoint *c)
         mdb_cursor_close(l->cursors[k]);
     MDB_txn *txn = l->write;
     l->write = NULL;
-    /* LMDB says EIO, too, of a write that a full file system cut short, though no call failed with it. The
-     * pages it was about to write belong to nobody yet. */
-    errno = 0;
-    int rc = lmdb_sync_commit(txn); /* the transaction is gone either way */
-    if (rc == EIO && errno != EIO) rc = ENOSPC;
+    int rc = lmdb_transaction_commit(txn);
     if (rc == 0) lmdb_copy_commit(l->copy);
     else lmdb_copy_abort(l->copy);
     return lmdb_error_of(l, rc);
@@ -564,5 +569,6 @@ const struct checkpoint_ops lmdb_ops = {
     .sizes = lmdb_sizes,
     .trim = lmdb_trim,
     .compact = lmdb_compact,
+    .reclaim = lmdb_reclaim,
     .destroy = lmdb_destroy,
 };

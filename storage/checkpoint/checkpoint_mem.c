@@ -5,6 +5,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "storage/disk/disk_mem.h"
+
 /* The model of a checkpoint:
  * (1) A version is the whole state: per class its rows in order, and the marks.
  * (2) A committed version is never written again; views share it by counting.
@@ -27,6 +29,7 @@ struct checkpoint_mem {
     struct checkpoint_view *views;
     uint32_t puts; /* of `open` */
     uint64_t reads, reads_per_fault;
+    struct disk_mem *disk; /* NULL: its rows take no room */
 };
 struct checkpoint_view {
     struct checkpoint_mem *owner;
@@ -192,10 +195,21 @@ static enum kv_err mem_mark(struct checkpoint *c, const struct checkpoint_mark *
     return KV_OK;
 }
 
+void checkpoint_mem_place(struct checkpoint *c, struct disk_mem *disk)
+{
+    mem(c)->disk = disk;
+}
+
 static enum kv_err mem_commit(struct checkpoint *c)
 {
     struct checkpoint_mem *m = mem(c);
     assert(m->open != NULL);
+    uint64_t bytes = 0;
+    for (int k = 0; k < STORE_TABLES; k++) bytes += m->open->classes[k].bytes;
+    if (m->disk != NULL && !disk_mem_charge(m->disk, bytes)) {
+        c->ops->abort(c);
+        return KV_NO_SPACE;
+    }
     version_release(m->current);
     m->current = m->open;
     m->open = NULL;

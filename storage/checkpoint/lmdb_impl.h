@@ -54,6 +54,7 @@ static inline struct kv_slice to_slice(MDB_val v)
 extern const struct checkpoint_ops lmdb_ops;
 enum kv_err lmdb_error(int rc);
 enum kv_err lmdb_error_of(const struct checkpoint_lmdb *l, int rc); /* also makes the file suspect if it is corrupt */
+int lmdb_transaction_commit(MDB_txn *txn); /* it is gone either way; ENOSPC also for a short write */
 int lmdb_format_get(const struct checkpoint_lmdb *l, MDB_txn *txn, uint32_t *format);
 int lmdb_format_put(const struct checkpoint_lmdb *l, MDB_txn *txn, uint32_t format);
 
@@ -66,4 +67,7 @@ uint64_t lmdb_bytes(const struct checkpoint *c);
 enum kv_err lmdb_trim(struct checkpoint *c);
 enum kv_err lmdb_compact(struct checkpoint *c, struct checkpoint_compaction *step);
 void lmdb_destroy(struct checkpoint *c);
+
+/* lmdb_reclaim.c: see checkpoint_ops */
+enum kv_err lmdb_reclaim(struct checkpoint *c, struct checkpoint_reclaim *step);
 #endif

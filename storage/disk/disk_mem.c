@@ -12,6 +12,7 @@ struct disk_mem {
     struct disk_mem_faults faults;
     uint64_t random, operations, fault_base, writes, syncs, appends, since_misdirected;
     uint64_t claimed; /* counts as used */
+    uint64_t charged; /* likewise */
     struct medium medium;
     struct mem_file **handles; /* NULL: free */
     size_t handle_count;
@@ -95,7 +96,7 @@ static bool operation_crashes(struct disk_mem *d)
 
 static uint64_t bytes_used(const struct disk_mem *d)
 {
-    uint64_t bytes = d->claimed;
+    uint64_t bytes = d->claimed + d->charged;
     for (size_t i = 0; i < d->medium.now.count; i++) bytes += d->medium.now.names[i].file->size;
     return bytes;
 }
@@ -397,6 +398,14 @@ uint64_t disk_mem_bytes(const struct disk_mem *d)
 uint64_t disk_mem_since_misdirected(const struct disk_mem *d)
 {
     return d->since_misdirected;
+}
+
+bool disk_mem_charge(struct disk_mem *d, uint64_t bytes)
+{
+    uint64_t capacity = d->options.capacity;
+    if (bytes > d->charged && capacity != 0 && bytes_used(d) - d->charged + bytes > capacity) return false;
+    d->charged = bytes;
+    return true;
 }
 
 void disk_mem_capacity_set(struct disk_mem *d, uint64_t bytes)

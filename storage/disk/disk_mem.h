@@ -44,6 +44,8 @@ void disk_mem_destroy(struct disk_mem *d);
 struct disk *disk_mem_disk(struct disk_mem *d);
 
 void disk_mem_faults_set(struct disk_mem *d, const struct disk_mem_faults *f);
+/* Counts so many bytes outside of its files as used, in place of those before. False: they do not fit. */
+bool disk_mem_charge(struct disk_mem *d, uint64_t bytes);
 void disk_mem_capacity_set(struct disk_mem *d, uint64_t bytes);
 void disk_mem_sync_ns_set(struct disk_mem *d, uint64_t ns);
 /* Everything written reaches the medium after all: a device that lied writes its cache out. */

@@ -647,6 +647,22 @@ bool memtable_delete_range(struct memtable *t, enum store_class class, struct kv
     return ranges_add(t, &t->classes[class], range);
 }
 
+bool memtable_merge(struct memtable *t, struct memtable *newer)
+{
+    bool ok = true, deleted = false;
+    t->frozen = false;
+    for (int c = 0; c < STORE_TABLES && ok; c++) {
+        const struct table_class *tc = &newer->classes[c];
+        struct memtable_cursor i;
+        struct store_row row;
+        for (uint32_t k = 0; k < tc->range_count && ok; k++)
+            ok = memtable_delete_range(t, (enum store_class)c, tc->ranges[k]);
+        ok = ok && memtable_seek(newer, (enum store_class)c, kv_slice(NULL, 0), &i);
+        while (ok && memtable_next(&i, &row, &deleted)) ok = deleted ? memtable_delete(t, &row) : memtable_put(t, &row);
+    }
+    return ok;
+}
+
 const struct kv_range *memtable_ranges(const struct memtable *t, enum store_class class,
                                        uint32_t *count)
 {

@@ -25,6 +25,9 @@ void memtable_destroy(struct memtable *t);                  /* NULL is fine */
 void memtable_reset(struct memtable *t, size_t bytes_kept); /* as created; keeps so much of its memory */
 void memtable_freeze(struct memtable *t);                   /* never written again */
 void memtable_thaw(struct memtable *t); /* no other thread reads it any more; it is a cache now, never sought */
+/* Applies all changes of `newer` to a frozen table that no other thread reads, which is then no longer frozen.
+ * False: no memory; it has some of them, and the call may be repeated. */
+bool memtable_merge(struct memtable *t, struct memtable *newer);
 /* Where the table before was read in order, this one keeps its order with every row, so that
  * the first seek has not to make up for all of them. */
 void memtable_succeed(struct memtable *t, const struct memtable *before);

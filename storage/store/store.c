@@ -331,6 +331,7 @@ void store_upkeep(struct store *s)
     tally_step(s);
     expiry_step(s);
     compaction_step(s);
+    reclaim_step(s);
 }
 
 /* State */
@@ -456,6 +457,12 @@ enum kv_err store_get(struct store *s, enum store_class class, struct kv_slice k
 bool store_is_full(const struct store *s)
 {
     return store_shortage(s) != KV_OK;
+}
+
+/* On a full disk only deletions get this far, and they must not wait for a checkpoint that waits for them. */
+bool store_writes_must_wait(const struct store *s)
+{
+    return store_apply_must_wait(s) || (store_pressure(s) > 100 && s->fold_shortage == KV_OK);
 }
 
 enum kv_err store_shortage(const struct store *s)

@@ -235,6 +235,7 @@ void store_scan_free(struct store_scan *scan);
 struct store_wait {
     void (*done)(struct store_wait *w, enum kv_err err);
     struct store_wait *next;
+    bool is_exact; /* it needs the state as of the next cut, and gets KV_NO_SPACE if that has to be cut again */
 };
 void store_checkpoint(struct store *s, struct store_wait *w); /* waits for one that covers all applied now */
 /* The durable state format. A store stays at STORE_FORMAT_BASE, which earlier releases open, until it is raised. */
@@ -248,6 +249,7 @@ uint32_t store_pressure(const struct store *s);
 bool store_is_overrun(const struct store *s);
 /* The memtables are full: apply no entry that adds rows. It ends by itself, also if checkpoints find no disk space. */
 bool store_apply_must_wait(const struct store *s);
+bool store_writes_must_wait(const struct store *s); /* for a checkpoint: propose none now */
 bool store_is_full(const struct store *s); /* the disk is: refuse writes with KV_NO_SPACE (R15) */
 /* What ran out: KV_NO_SPACE, KV_MAP_FULL, KV_NO_FILES or KV_NO_MEMORY. KV_OK unless store_is_full(). */
 enum kv_err store_shortage(const struct store *s);

@@ -172,5 +172,5 @@ bool store_is_overrun(const struct store *s)
 bool store_apply_must_wait(const struct store *s)
 {
     bool is_full = memtable_bytes(s->active) > s->o.memtable_bytes_max || store_is_overrun(s);
-    return is_full && held_bytes(s) >= s->budget.overdraft_bytes;
+    return (is_full && held_bytes(s) >= s->budget.overdraft_bytes) || space_is_overdrawn(s);
 }

@@ -15,7 +15,9 @@
  *            a table of random keys touches nearly every page; so large tables take several
  *            transactions, each with all of one or more groups. A crash in between leaves some
  *            groups further on than others, as replay knows them anyway
- *   retry    no space: the frozen table stays, and so does everything it shadows
+ *   retry    no space: the frozen table stays, and so does everything it shadows. The active table
+ *            is merged into it and the fold is cut again, so that deletions cancel its rows. Each
+ *            group then has a transaction of its own, and one that fails holds up no other
  *
  * and back on the loop: the view is renewed, only then the table dropped (R6). Its
  * memory is given back off the loop, as unmapping takes milliseconds. */
@@ -41,6 +43,7 @@ struct fold {
     uint32_t part_count, format;
     uint8_t *bytes;
     bool is_whole; /* parts may not be told apart: one transaction */
+    bool is_short; /* an attempt before has found no room */
     struct sweep sweep;
     struct store_wait *waiters;
     struct log_append barrier;
@@ -72,6 +75,25 @@ static struct kv_slice earlier_end(struct kv_slice a, struct kv_slice b)
     return kv_slice_cmp(a, b) <= 0 ? a : b;
 }
 
+static bool is_out_of_room(enum kv_err err)
+{
+    return err == KV_NO_SPACE || err == KV_MAP_FULL;
+}
+
+/* An earlier attempt has committed the row. To write it again would take room. */
+static bool is_written(const struct fold *f, const struct store_row *row)
+{
+    struct checkpoint *c = f->checkpoint;
+    struct store_row old;
+    return f->is_short && row->class != STORE_DEDUP &&
+           c->ops->find(c, row->class, row->key, CHECKPOINT_AT, &old) == KV_OK && kv_slice_eq(old.value, row->value);
+}
+
+static bool rows_are_before(const struct fold_rows *rows, struct kv_slice end)
+{
+    return rows->valid && (end.size == 0 || kv_slice_cmp(rows->row.key, end) < 0);
+}
+
 static enum kv_err fold_class(struct fold *f, enum store_class class, struct kv_range part, struct fold_rows *rows)
 {
     uint32_t count;
@@ -82,7 +104,8 @@ static enum kv_err fold_class(struct fold *f, enum store_class class, struct kv_
         enum kv_err err = indexer_delete_range(&f->indexer, class, r);
         if (err != KV_OK) return err;
     }
-    for (; rows->valid && (part.to.size == 0 || kv_slice_cmp(rows->row.key, part.to) < 0); rows_next(rows)) {
+    for (; rows_are_before(rows, part.to); rows_next(rows)) {
+        if (!rows->deleted && is_written(f, &rows->row)) continue;
         enum kv_err err = rows->deleted ? indexer_del(&f->indexer, &rows->row) : indexer_put(&f->indexer, &rows->row);
         if (err != KV_OK) return err;
         f->rows++;
@@ -95,6 +118,7 @@ static enum kv_err fold_parts(struct fold *f, struct fold_rows *rows)
 {
     struct checkpoint *c = f->checkpoint;
     const struct checkpoint_mark *ap_mark = NULL;
+    enum kv_err skipped = KV_OK; /* why some part did not commit */
     for (uint32_t i = 0; i == 0 || i < f->part_count; i++) {
         bool last = i + 1 >= f->part_count;
         struct kv_range part = {i == 0 ? kv_slice(NULL, 0) : f->parts[i].from,
@@ -107,12 +131,20 @@ static enum kv_err fold_parts(struct fold *f, struct fold_rows *rows)
             err = fold_class(f, (enum store_class)k, part, &rows[k]);
         if (i < f->part_count && f->parts[i].mark.group == STORE_GROUP_AP) ap_mark = &f->parts[i].mark;
         else if (err == KV_OK && i < f->part_count) err = c->ops->mark(c, &f->parts[i].mark);
-        if (err != KV_OK) return err;
-        if (last || f->is_whole || !c->ops->is_large(c)) continue;
-        err = indexer_commit(&f->indexer);
-        if (err == KV_OK) err = indexer_begin(&f->indexer, c);
+        bool ends = !f->is_whole && (last ? skipped != KV_OK : f->is_short || (err == KV_OK && c->ops->is_large(c)));
+        if (err == KV_OK && ends) err = indexer_commit(&f->indexer);
+        if (is_out_of_room(err) && f->is_short && ends) {
+            c->ops->abort(c);
+            for (int k = 0; k < STORE_CLASSES && !is_empty; k++)
+                while (rows_are_before(&rows[k], part.to)) rows_next(&rows[k]);
+            skipped = err;
+            err = KV_OK;
+        }
+        if (err == KV_OK && ends) err = indexer_begin(&f->indexer, c);
+        if (err == KV_OK && ends) err = c->ops->format_raise(c, f->format);
         if (err != KV_OK) return err;
     }
+    if (skipped != KV_OK) return skipped;
     return ap_mark == NULL ? KV_OK : c->ops->mark(c, ap_mark);
 }
 
@@ -271,6 +303,7 @@ static void fold_done(struct job *j)
     struct fold *f = container_of(j, struct fold, job);
     struct store *s = j->store;
     assert(f == s->fold && f->state == FOLD_RUNNING);
+    space_checkpointed(s);
     if (j->err == KV_OK) {
         fold_finish(f);
         return;
@@ -353,6 +386,7 @@ void fold_cut(struct store *s)
     f->format = s->format_wanted;
     f->started_ns = store_now(s);
     uint64_t dedup_rows = 0;
+    space_cut(s);
     if (has_table) {
         assert(s->frozen == NULL);
         if (fresh == NULL) { /* its pages are warm, and need no zeroing */
@@ -381,7 +415,43 @@ void fold_cut(struct store *s)
 static void fold_start(struct fold *f)
 {
     f->state = FOLD_RUNNING;
+    f->is_short = is_out_of_room(f->job.store->fold_shortage);
     job_work(&f->job);
+}
+
+/* Gives the frozen table, the marks and the waiters back to the store. False: no memory; the fold must not run. */
+static bool fold_undo(struct store *s, struct fold *f)
+{
+    if (f->table != NULL) {
+        if (!memtable_merge(s->frozen, s->active)) return false;
+        memtable_destroy(s->active);
+        s->active = s->frozen;
+        s->frozen = NULL;
+    }
+    for (uint32_t i = 0; i < f->part_count; i++) group_find(s, f->parts[i].mark.group)->dirty = true;
+    struct store_wait *exact = NULL, *later_waiters = s->waiting;
+    s->waiting = NULL;
+    s->waiting_end = &s->waiting;
+    struct store_wait *lists[] = {f->waiters, later_waiters};
+    for (size_t i = 0; i < 2; i++)
+        for (struct store_wait *w = lists[i], *next; w != NULL; w = next) {
+            next = w->next;
+            w->next = exact;
+            if (w->is_exact) exact = w;
+            else store_checkpoint(s, w);
+        }
+    s->fold_asked = true;
+    s->fold = NULL;
+    job_end(&f->job);
+    fold_discard(&f->job);
+    waiters_finish(exact, KV_NO_SPACE);
+    return true;
+}
+
+static void fold_retry(struct store *s, struct fold *f)
+{
+    if (!is_out_of_room(s->fold_shortage) || memtable_is_empty(s->active)) fold_start(f);
+    else if (!fold_undo(s, f)) s->retry_ns = store_now(s) + FOLD_RETRY_NS;
 }
 
 static void barrier_done(struct log_append *a, enum kv_err err)
@@ -448,7 +518,10 @@ void fold_step(struct store *s)
         return;
     }
     retired_bound(s);
-    if (f == NULL && (s->fold_asked || (budget_wants_checkpoint(s) && !checkpoints_are_deferred(s)))) fold_cut(s);
+    if (f != NULL && f->state == FOLD_RETRY && store_now(s) >= s->retry_ns) fold_retry(s, f);
+    if (s->fold == NULL &&
+        (s->fold_asked || space_wants_checkpoint(s) || (budget_wants_checkpoint(s) && !checkpoints_are_deferred(s))))
+        fold_cut(s);
     f = s->fold;
     if (f == NULL) {
         fold_trim(s);
@@ -456,10 +529,8 @@ void fold_step(struct store *s)
     }
     switch (f->state) {
     case FOLD_CUT: fold_barrier(s, f); break;
-    case FOLD_RETRY:
-        if (store_now(s) >= s->retry_ns) fold_start(f);
-        break;
     case FOLD_RUNNING: fold_follow(s, f); break;
+    case FOLD_RETRY:
     case FOLD_BARRIER: break;
     }
 }

@@ -95,6 +95,7 @@ static void hash_done(struct job *j)
 static void hash_go(struct store_wait *w, enum kv_err err)
 {
     struct hashing *h = container_of(w, struct hashing, wait);
+    if (err == KV_NO_SPACE) err = KV_BUSY;
     h->refused = err == KV_OK ? h->checkpoint->ops->view_open(h->checkpoint, &h->view) : err;
     job_work_in(&h->job, DISK_LANE_BULK);
 }
@@ -108,7 +109,7 @@ enum kv_err store_hash(struct store *s, struct store_hash *user)
     struct hashing *h = calloc(1, sizeof *h);
     if (h == NULL) return KV_BUSY;
     h->job = (struct job){.run = hash_run, .done = hash_done, .discard = hash_discard};
-    h->wait.done = hash_go;
+    h->wait = (struct store_wait){.done = hash_go, .is_exact = true};
     h->user = user;
     h->checkpoint = s->o.checkpoint;
     h->class = STORE_DATA;

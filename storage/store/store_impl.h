@@ -130,6 +130,18 @@ struct compaction { /* store_compact.c */
     struct store_wait wait;
 };
 
+struct space {             /* store_space.c */
+    uint64_t free_bytes;   /* at the last look, less what checkpoints may have taken since */
+    uint64_t frozen_bytes; /* that the checkpoint under way may take */
+};
+
+struct reclaim { /* store_reclaim.c */
+    bool is_stepping, is_repacking;
+    bool has_free_pages, has_changed_rows; /* perhaps, since the last step; since the last pass began */
+    uint64_t not_before_ns;
+    struct checkpoint_reclaim at;
+};
+
 struct store {
     struct store_options o;
     uint64_t id;
@@ -165,6 +177,8 @@ struct store {
     struct tallies tallies;
     struct expiry expiry;
     struct compaction compaction;
+    struct space space;
+    struct reclaim reclaim;
     uint32_t classes_stored; /* a bit for each class with rows in the view */
     uint64_t names; /* numbers of export files */
     struct store_stats stats;
@@ -233,6 +247,15 @@ enum kv_err groups_recover(struct store *s);
 /* store_space.c: claims the reserve, blocking; looks after it once a second. */
 void space_open(struct store *s);
 void space_step(struct store *s);
+void space_look_soon(struct store *s);
+bool space_is_tight(const struct store *s);
+bool space_wants_checkpoint(const struct store *s);
+bool space_is_overdrawn(const struct store *s); /* the memtables hold all that their checkpoints have room for */
+void space_cut(struct store *s);                /* before the active table is frozen */
+void space_checkpointed(struct store *s);       /* or the checkpoint has failed */
+
+/* store_reclaim.c */
+void reclaim_step(struct store *s);
 
 /* store_budget.c */
 /* The size at which a memtable is checkpointed, once the state has grown by `incoming_bytes`. */

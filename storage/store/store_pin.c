@@ -70,7 +70,7 @@ enum kv_err store_pin(struct store *s, struct store_pin **out)
     struct store_pin *p = s->fold != NULL ? NULL : malloc(sizeof *p);
     if (p == NULL) return KV_BUSY;
     *p = (struct store_pin){.job = {.run = read_run, .done = read_done, .discard = pin_discard},
-                            .wait.done = checkpointed,
+                            .wait = {.done = checkpointed, .is_exact = true},
                             .is_waiting = true};
     job_begin(s, &p->job);
     store_checkpoint(s, &p->wait);

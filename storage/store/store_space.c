@@ -9,7 +9,12 @@
  *   claimed -> given back   less than an eighth of it is free, or a checkpoint found no room
  *   given back -> claimed   it is free, and a quarter more, so that it does not flicker
  *
- * Where claiming fails for another reason than space, what is free counts as if it were claimed. */
+ * Where claiming fails for another reason than space, what is free counts as if it were claimed.
+ *
+ * A checkpoint needs room before it frees any, also one that only deletes. So the memtables never hold more than
+ * half of the free space could take, and checkpoints get smaller as the disk fills. */
+enum { PAGE_BYTES = 4096, ROOM_BYTES_MIN = 1 << 20, TIGHT_RESERVES = 4 };
+
 struct space_job {
     struct job job;
     struct disk *disk;
@@ -28,6 +33,7 @@ static void space_run(struct job *j)
         j->err = ops->claim(p->disk, 0);
     } else if (!p->claimed && !p->give && p->free_bytes >= p->reserve + p->reserve / 4) {
         p->claimed = ops->claim(p->disk, p->reserve) == KV_OK;
+        if (p->claimed) p->free_bytes -= p->reserve;
     }
 }
 
@@ -35,7 +41,9 @@ static void space_done(struct job *j)
 {
     struct space_job *p = container_of(j, struct space_job, job);
     struct store *s = j->store;
+    if (s->reserve_claimed && !p->claimed) space_look_soon(s);
     s->reserve_claimed = p->claimed;
+    if (j->err == KV_OK) s->space.free_bytes = p->free_bytes;
     if (j->err == KV_OK) s->space_low = !p->claimed && p->free_bytes < p->reserve + p->reserve / 4;
     s->space_asked = false;
     job_end(j);
@@ -50,6 +58,63 @@ static void space_discard(struct job *j)
 void space_open(struct store *s)
 {
     s->reserve_claimed = s->o.disk->ops->claim(s->o.disk, s->o.reserve_bytes) == KV_OK;
+    if (s->o.disk->ops->space(s->o.disk, &s->space.free_bytes) != KV_OK) s->space.free_bytes = UINT64_MAX;
+    s->reclaim.has_free_pages = s->reclaim.has_changed_rows = true;
+}
+
+void space_look_soon(struct store *s)
+{
+    s->space_ns = 0;
+}
+
+bool space_is_tight(const struct store *s)
+{
+    return store_is_full(s) || s->space.free_bytes / TIGHT_RESERVES < s->o.reserve_bytes;
+}
+
+static uint64_t room_bytes(const struct store *s)
+{
+    return s->space.free_bytes / 2 > ROOM_BYTES_MIN ? s->space.free_bytes / 2 : ROOM_BYTES_MIN;
+}
+
+/* What a checkpoint of the active table may take: new pages are half full, and each row copies a page of its table
+ * and one of the key index. */
+static uint64_t active_bytes(const struct store *s)
+{
+    uint64_t copied = 2 * s->budget.rows * PAGE_BYTES;
+    return 2 * memtable_bytes(s->active) + (copied < s->budget.state_bytes ? copied : s->budget.state_bytes);
+}
+
+static bool has_its_share(const struct store *s)
+{
+    return active_bytes(s) >= room_bytes(s) / 2 && !memtable_is_empty(s->active);
+}
+
+/* A deletion frees nothing before it is checkpointed, and takes too little memory to start a checkpoint. */
+bool space_wants_checkpoint(const struct store *s)
+{
+    bool is_due = store_is_full(s) && store_now(s) >= s->budget.cut_ns + STORE_SPACE_INTERVAL_NS;
+    return has_its_share(s) || (is_due && !memtable_is_empty(s->active));
+}
+
+/* A failed checkpoint may be waiting for deletions, so it holds nothing up. */
+bool space_is_overdrawn(const struct store *s)
+{
+    return active_bytes(s) + s->space.frozen_bytes >= room_bytes(s) && s->fold_shortage == KV_OK && has_its_share(s);
+}
+
+void space_cut(struct store *s)
+{
+    s->space.frozen_bytes = active_bytes(s);
+}
+
+void space_checkpointed(struct store *s)
+{
+    struct space *p = &s->space;
+    p->free_bytes -= p->frozen_bytes < p->free_bytes ? p->frozen_bytes : p->free_bytes;
+    if (p->frozen_bytes >= p->free_bytes / 16 || space_is_tight(s)) space_look_soon(s);
+    p->frozen_bytes = 0;
+    s->reclaim.has_free_pages = s->reclaim.has_changed_rows = true;
 }
 
 void space_step(struct store *s)

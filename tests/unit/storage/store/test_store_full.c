@@ -105,4 +105,62 @@ START_TEST(checkpoint_without_room)
 }
 END_TEST
 
-UNIT_MAIN("store full", full_disk, start_without_room, checkpoint_without_room)
+static void turns(struct node *n)
+{
+    for (int i = 0; i < 8; i++) {
+        n->now_ns += 600000000;
+        store_flush(n->store, false);
+        while (node_step(n)) {
+        }
+    }
+}
+
+static void note_checkpointed(struct store_wait *w, enum kv_err err)
+{
+    ck_assert_int_eq(err, KV_OK);
+    w->done = NULL;
+}
+
+/* Rows that are deleted after a checkpoint has failed need no room any more. */
+START_TEST(deletions_cancel_a_failed_checkpoint)
+{
+    enum { ROWS = 200 };
+    struct node n;
+    struct store_wait wait = {.done = note_checkpointed};
+    struct kv_key half, kept;
+    struct kv_slice value;
+    char name[8];
+    one_group(&n, 13);
+    for (uint32_t i = 0; i < ROWS / 8 + 1; i++) node_append(&n, 0, 8);
+    node_settle(&n);
+    checkpoint_mem_place(n.checkpoint, n.disk);
+    ck_assert_int_eq(n.options.disk->ops->claim(n.options.disk, 0), KV_OK);
+    disk_mem_capacity_set(n.disk, disk_mem_bytes(n.disk) + ROWS * (VALUE_HEADER_BYTES + 8) * 3 / 4);
+    for (uint32_t i = 1; i <= ROWS; i++) {
+        snprintf(name, sizeof name, "%03u", i);
+        node_put(&n, 0, i, name);
+    }
+    store_checkpoint(n.store, &wait);
+    turns(&n);
+    ck_assert(wait.done != NULL);
+    ck_assert(!store_writes_must_wait(n.store));
+
+    kv_key_range(1, kv_str("150"), &half);
+    kv_key_range(1, kv_str("151"), &kept);
+    struct store_op op = {.kind = STORE_DELETE_RANGE, .row.class = STORE_DATA, .range.to = kv_key_slice(&half)};
+    store_apply(n.store, 0, ROWS + 1, 1, 9999, &op, 1);
+    turns(&n);
+    ck_assert(wait.done == NULL);
+    node_stop(&n);
+    disk_mem_capacity_set(n.disk, 0);
+    ck_assert_int_eq(node_open(&n), KV_OK);
+    struct store_group g;
+    ck_assert(store_group_get(n.store, 0, &g));
+    ck_assert_uint_eq(g.checkpointed, ROWS + 1);
+    ck_assert_uint_eq(n.checkpoint->ops->bytes(n.checkpoint) % 51, 0); /* rows 150 to 200, all of one size */
+    ck_assert_int_eq(store_get(n.store, STORE_DATA, kv_key_slice(&kept), kv_slice(NULL, 0), &value), KV_OK);
+    node_free(&n);
+}
+END_TEST
+
+UNIT_MAIN("store full", full_disk, start_without_room, checkpoint_without_room, deletions_cancel_a_failed_checkpoint)
