@@ -7,8 +7,7 @@
 #include "server/cluster/keyspaces.h"
 #include "server/net/siblings.h"
 
-enum { CHUNK_BYTES = 512 << 10,
-       BUSY_MS = 250 };
+enum { CHUNK_BYTES = 512 << 10, BUSY_MS = 250, CAUGHT_UP_ENTRIES = 64 };
 
 /* ---- sending ---- */
 
@@ -23,6 +22,8 @@ struct transfer {
     uint64_t moved_ns, asked_ns, due_ns; /* last answer, last message, earliest next chunk */
     uint64_t over_ns;                    /* not 0: it has to wait over there, and here for as long before another is made */
     bool exported, busy, waiting;        /* busy: a disk call is under way; waiting: for an answer */
+    bool is_installed;                   /* it remains only to keep the log until the receiver has caught up */
+    uint64_t receiver_index;             /* the receiver needs the entries after this one */
     struct store_export export;
     struct store_chunk chunk;
     uint8_t *bytes;
@@ -53,20 +54,55 @@ void transfer_drop_outbound(struct worker *w)
     }
 }
 
-static void transfer_end(struct transfer *t, bool ok)
+static void transfer_remove(struct transfer *t)
 {
-    struct group *g = t->g;
-    for (struct transfer **link = &g->transfers; *link != NULL; link = &(*link)->next)
+    for (struct transfer **link = &t->g->transfers; *link != NULL; link = &(*link)->next)
         if (*link == t) {
             *link = t->next;
             break;
         }
+    t->g = NULL;
+    if (!t->busy) transfer_free(t);
+}
+
+static void transfer_end(struct transfer *t, bool ok)
+{
+    struct group *g = t->g;
     raft_snapshot_done(g->raft, t->to, ok);
     JOURNAL(g->w->journal, raft, INFO, "snapshot-sent", "group=%u to=%u node=%u bytes=%llu ok=%d", g->id, t->to, t->node,
             (unsigned long long)t->offset, ok);
     group_touch(g);
-    t->g = NULL;
-    if (!t->busy) transfer_free(t);
+    if (!ok) {
+        transfer_remove(t);
+        return;
+    }
+    store_export_free(t->w->store, &t->export);
+    free(t->bytes);
+    t->bytes = NULL;
+    t->exported = false;
+    t->is_installed = true;
+}
+
+/* Follows the receiver through the log behind its snapshot, for as long as it advances and is behind the checkpoint. */
+static void catch_up_tick(struct transfer *t, uint64_t now_ns)
+{
+    struct raft_status s;
+    raft_status(t->g->raft, now_ns, &s);
+    for (uint32_t i = 0; i < s.peer_count; i++) {
+        if (s.peers[i].id != t->to || s.peers[i].match <= t->receiver_index) continue;
+        t->receiver_index = s.peers[i].match;
+        t->moved_ns = now_ns;
+    }
+    bool has_caught_up = t->receiver_index >= t->g->checkpointed && t->receiver_index + CAUGHT_UP_ENTRIES >= s.commit;
+    if (has_caught_up || !group_leads(t->g) || now_ns > t->moved_ns + KV_SECONDS(10)) transfer_remove(t);
+}
+
+uint64_t transfer_log_floor(const struct group *g)
+{
+    uint64_t index = UINT64_MAX;
+    for (const struct transfer *t = g->transfers; t != NULL; t = t->next)
+        if (t->receiver_index < index) index = t->receiver_index;
+    return index;
 }
 
 static void chunk_read_done(struct store_chunk *c, enum kv_err err)
@@ -126,6 +162,7 @@ static void export_done(struct store_export *e, enum kv_err err)
         transfer_end(t, false);
     } else {
         t->moved_ns = env_now_ns(t->w->env);
+        t->receiver_index = e->out.index;
         send_chunk(t);
     }
 }
@@ -133,7 +170,7 @@ static void export_done(struct store_export *e, enum kv_err err)
 bool transfer_active(const struct group *g, raft_id to)
 {
     for (const struct transfer *t = g->transfers; t != NULL; t = t->next)
-        if (t->to == to) return true;
+        if (t->to == to && !t->is_installed) return true;
     return false;
 }
 
@@ -175,6 +212,7 @@ void transfer_send(struct group *g, raft_id to)
     t->g = g;
     t->to = to;
     t->node = node;
+    t->receiver_index = g->checkpointed;
     t->id = worker_random(g->w) >> 1;
     t->moved_ns = env_now_ns(g->w->env);
     t->next = g->transfers;
@@ -188,6 +226,10 @@ void transfer_tick(struct group *g, uint64_t now_ns)
 {
     for (struct transfer *t = g->transfers, *next; t != NULL; t = next) {
         next = t->next;
+        if (t->is_installed) {
+            catch_up_tick(t, now_ns);
+            continue;
+        }
         bool leads = group_leads(g) && group_node_of(g, t->to) != 0; /* a learner that was dropped: the next one there has another id */
         bool is_over = t->over_ns != 0 && now_ns > t->over_ns;
         if (!leads || (!t->busy && (is_over || now_ns - t->moved_ns > KV_SECONDS(10)))) transfer_end(t, false);
@@ -212,7 +254,7 @@ static void got_answer(struct worker *w, const struct peer_snapshot *s)
     struct group *g = worker_group(w, s->group);
     struct transfer *t = g == NULL ? NULL : g->transfers;
     while (t != NULL && t->id != s->id) t = t->next;
-    if (t == NULL || t->busy || t->over_ns != 0) return;
+    if (t == NULL || t->busy || t->over_ns != 0 || t->is_installed) return;
     t->moved_ns = env_now_ns(w->env);
     if (s->err != KV_OK || s->installed || s->offset > t->export.out.bytes) {
         if (s->err == KV_BUSY) {

@@ -11,4 +11,6 @@ void transfer_expire_inbound(struct worker *w, uint64_t now_ns);  /* those nobod
 bool transfer_is_inbound(const struct worker *w, uint32_t group); /* one of the group's is being received */
 void transfer_drop_outbound(struct worker *w);                    /* at the end, once the disk is drained and before the store closes */
 void transfer_drop_inbound(struct worker *w);                     /* at the end: files and memory of unfinished ones */
+/* Receivers of the group's snapshots need its entries after this index; UINT64_MAX: there is no receiver. */
+uint64_t transfer_log_floor(const struct group *g);
 #endif

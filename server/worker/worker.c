@@ -6,9 +6,9 @@
 
 #include "client/base/endian.h"
 #include "client/base/text.h"
+#include "server/access/access.h"
 #include "server/admin/compact.h"
 #include "server/backup/backup.h"
-#include "server/access/access.h"
 #include "server/cluster/bootstrap.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/lineage.h"
@@ -28,13 +28,14 @@
 #include "server/group/founding.h"
 #include "server/group/group.h"
 #include "server/group/leave.h"
+#include "server/group/log_retention.h"
 #include "server/group/rest.h"
 #include "server/group/scrub.h"
 #include "server/group/transfer.h"
 #include "server/net/peer.h"
 #include "server/net/siblings.h"
-#include "server/quorum/quorum.h"
 #include "server/pubsub/pubsub.h"
+#include "server/quorum/quorum.h"
 #include "server/request/request.h"
 #include "server/txn/txn.h"
 #include "server/worker/loop.h"
@@ -212,7 +213,7 @@ enum kv_err worker_start(struct worker *w, char *why, size_t why_size)
     return KV_OK;
 }
 
-/* After a checkpoint the log may shrink; it keeps raft.log_keep for slow followers, where there are any. */
+/* After a checkpoint the log may shrink. */
 static void release_log(struct worker *w)
 {
     struct store_stats st;
@@ -228,14 +229,7 @@ static void release_log(struct worker *w)
         if (store_group_get(w->store, g->id, &sg)) g->checkpointed = sg.checkpointed;
         if (!siblings_is_face(w)) seats_tell(g);
     }
-    struct log *l = store_log(w->store);
-    uint64_t keep = !nodes_are_one(w) ? w->config->raft_log_keep / siblings_count(w) : 0, segment = 0;
-    while (log_bytes_live(l) > keep && log_live_next(l, &segment))
-        for (cursor = 0; kv_map_next(&w->groups, &cursor, &id, &v);) {
-            struct group *g = v;
-            uint64_t index = log_index_in(l, g->id, segment);
-            if (index != 0 && index <= g->checkpointed) group_release_log(g, index);
-        }
+    log_retention_apply(w);
 }
 
 /* Gives away what it leads, again where that failed; false: it leads nothing any more that somebody else could. */
