@@ -30,15 +30,6 @@ bool exec_runs(enum kv_op op)
     return (unsigned)op <= KV_OP_CODE_MAX && commands[op] != NULL;
 }
 
-bool exec_removes_elements(enum kv_op op)
-{
-    static const enum kv_op ops[] = {KV_OP_SREM,  KV_OP_SPOP, KV_OP_HDEL, KV_OP_LPOP, KV_OP_RPOP,  KV_OP_LMPOP,
-                                     KV_OP_LTRIM, KV_OP_ZREM, KV_OP_XDEL, KV_OP_XACK, KV_OP_XTRIM};
-    for (size_t i = 0; i < sizeof ops / sizeof ops[0]; i++)
-        if (op == ops[i]) return true;
-    return op >= KV_OP_ZREMRANGEBYRANK && op <= KV_OP_ZMPOP;
-}
-
 void exec_free(struct exec *x)
 {
     free(x->ops);

@@ -128,8 +128,6 @@ enum kv_err exec_check(enum kv_op op, const struct kv_slice *args, uint32_t arg_
                        uint32_t value_bytes_max, struct kv_buf *reply);
 /* Whether it may read keys that its arguments do not name: a script, or SORT with a pattern. */
 bool exec_finds_keys(enum kv_op op, const struct kv_slice *args, uint32_t arg_count);
-/* Whether it only takes elements out of a collection, so that a full disk still admits it. */
-bool exec_removes_elements(enum kv_op op);
 /* Whether exec_run() knows the operation; the others concern whole partitions or the node. */
 bool exec_runs(enum kv_op op);
 #endif

@@ -5,6 +5,7 @@
 #include "client/base/mutant.h"
 #include "server/commands/dedup.h"
 #include "server/commands/exec_impl.h"
+#include "server/commands/full_disk.h"
 #include "server/commands/txn_plan.h"
 
 /* Runs a transaction over an overlay. Nothing reaches the state here: the caller commits the effects or drops them. */
@@ -161,6 +162,8 @@ bool txn_execution_call(struct txn_execution *r, const struct kv_txn_command *c,
 {
     struct exec *x = &r->x;
     x->reply = reply;
+    if (r->plan->script_may_add_data && !kv_op_is_script(c->op) && command_adds_data(c->op, c->args, c->arg_count))
+        r->result->script_added_data = true;
     if (c->op == KV_OP_LCS) r->result->effects.touched_bytes += LCS_COST_BYTES;
     if (exec_run(x, c->op, c->args, c->arg_count) == KV_OK) keep_changes(r);
     if (x->failed == TXN_NOT_FETCHED && r->plan->scripts != NULL) {

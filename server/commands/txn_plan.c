@@ -6,6 +6,7 @@
 
 #include "client/base/endian.h"
 #include "client/base/hash.h"
+#include "server/commands/full_disk.h"
 #include "server/commands/txn_step.h"
 
 enum {
@@ -37,11 +38,6 @@ static bool needs_value(const struct kv_txn_command *c)
     for (size_t i = 0; i < sizeof blind / sizeof blind[0]; i++)
         if (c->op == blind[i]) return false;
     return c->op != KV_OP_SET || c->arg_count > 2;
-}
-
-static bool only_deletes(enum kv_op op)
-{
-    return op == KV_OP_DEL || op == KV_OP_UNLINK || op == KV_OP_KVDEL || op == KV_OP_GETDEL;
 }
 
 static enum kv_err decode(struct txn_plan *p, const struct kv_txn_command *request)
@@ -90,7 +86,10 @@ static enum kv_err check(struct txn_plan *p, size_t *mentions)
             return refuse(p, KV_BAD_ARGUMENT, "command %u: wrong number of arguments for %s", i + 1, info->name);
         *mentions += count;
         if (info->kind == KV_OP_KIND_W) p->is_read_only = false;
-        if (info->kind == KV_OP_KIND_W && !only_deletes(c->op)) p->adds_data = true;
+        if (command_adds_data(c->op, c->args, c->arg_count)) {
+            if (kv_op_is_script(c->op)) p->script_may_add_data = true;
+            else p->adds_data = true;
+        }
     }
     return KV_OK;
 }

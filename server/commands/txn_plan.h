@@ -21,7 +21,8 @@ struct txn_plan {
     struct kv_slice first_key;       /* encoded; holds the record of the request's sequence number. Empty: none */
     struct kv_slice idempotency_key; /* encoded; holds the records of the caller's key. Empty: none */
     bool is_read_only;               /* needs neither a lock nor a log entry */
-    bool adds_data;                  /* more than reads and deletes, so it is refused on a full disk */
+    bool adds_data;                  /* apart from its scripts (full_disk.h) */
+    bool script_may_add_data;        /* txn_result.script_added_data tells whether it did */
     struct txn_scripts *scripts;     /* set by a coordinator; nobody else runs scripts */
     bool finds_keys;                 /* some command does (exec_finds_keys()), so it needs a coordinator */
     bool is_undecoded;               /* KV_TOO_BIG came from decoding, where it may also be a lack of memory */
@@ -51,6 +52,7 @@ void txn_record_subs(const struct txn_plan *p, struct txn_record_subs *out);
 struct txn_result {
     struct overlay effects;
     uint64_t undone_bytes; /* touched by what was rolled back */
+    bool script_added_data;
     struct kv_reply reply; /* err, value, version and expire_ms, as client/wire/txn.h describes */
     struct kv_buf value;   /* owns reply.value */
 };

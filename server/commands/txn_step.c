@@ -80,12 +80,6 @@ bool txn_step_parse(struct kv_slice bytes, struct txn_step *out)
     return get_rest(&c, &out->items);
 }
 
-bool txn_step_may_use_reserve(const struct command *c)
-{
-    struct txn_step step;
-    return c->op == KV_OP_TXLOCK && txn_step_parse(c->args[1], &step) && (step.flags & TXN_STEP_ADDS_DATA) == 0;
-}
-
 void txn_item_put(struct kv_buf *out, const struct txn_item *item)
 {
     put_bytes(out, item->key);

@@ -29,8 +29,6 @@ static inline bool txn_step_unlocks(enum kv_op op)
 {
     return op >= KV_OP_TXCOMMIT && op <= KV_OP_TXABORT;
 }
-/* A TXLOCK for reads and deletes, which a full disk still admits (R15). */
-bool txn_step_may_use_reserve(const struct command *c);
 
 struct txn_id {
     uint64_t nonce[2];       /* random, new for each attempt */

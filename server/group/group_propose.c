@@ -2,6 +2,7 @@
 
 #include <stdlib.h>
 
+#include "server/commands/full_disk.h"
 #include "server/core/feature.h"
 #include "server/group/locks.h"
 #include "server/group/rest.h"
@@ -59,7 +60,7 @@ bool log_is_short(const struct log *l)
 void room_look(struct worker *w)
 {
     const struct log *l = store_log(w->store);
-    if (store_pressure(w->store) > 100 || log_is_busy(l)) w->replicas->room = KV_BUSY;
+    if (store_writes_must_wait(w->store) || log_is_busy(l)) w->replicas->room = KV_BUSY;
     else w->replicas->room = log_is_short(l) ? KV_NO_SPACE : KV_OK;
 }
 
@@ -70,17 +71,12 @@ static enum kv_err propose_refusal(struct group *g, const struct command *c)
     struct worker *w = g->w;
     if (w->poisoned) return KV_POISONED;
     if (g->stalled != NULL) return KV_THROTTLED;
-    bool frees = op == KV_OP_DEL || op == KV_OP_UNLINK || op == KV_OP_KVDEL || op == KV_OP_GETDEL ||
-                 op == KV_OP_KVEXPIRE || op == KV_OP_FLUSHALL || op == KV_OP_FLUSHDB || op == KV_OP_KVFLUSH ||
-                 op == KV_OP_KVCLEAR;
-    if (op == KV_OP_FEEDSYNC) frees = true;
-    if (w->replicas->has_full && exec_removes_elements(op)) frees = true;
     if (kv_op_is_maintenance(op)) return KV_OK; /* raft's own: without them nobody could even read (R15) */
     if (peer_clock_is_awaited(w) || may_be_set_back(g) || clock_reset_holds(g, op)) return KV_THROTTLED;
     bool pauses = w->replicas->is_fenced && g->id != KV_PARTITION_SYSTEM;
     if (pauses && (op == KV_OP_TXCOMMIT || !txn_step_unlocks(op))) return KV_THROTTLED;
     if (txn_step_unlocks(op)) return KV_OK;
-    if (!frees && w->replicas->has_full && !txn_step_may_use_reserve(c)) {
+    if (w->replicas->has_full && command_adds_data(op, c->args, c->arg_count)) {
         uint32_t room = g->descriptor.replica_count, full = 0;
         for (uint32_t i = 0; i < room; i++) full += peer_is_full(w->peers, g->descriptor.replicas[i].node);
         if (full > 0 && 2 * (room - full) <= room) return KV_NO_SPACE; /* one more could lose the quorum */

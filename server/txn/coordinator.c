@@ -42,6 +42,7 @@ struct coordinator {
     struct script_session scripts;
     uint8_t sequence_sub[STORE_SUB_BYTES];
     bool has_sequence;
+    bool is_disk_full;            /* it locks as one that adds no data, and commits only if its scripts add none */
     bool has_executed;            /* in this attempt */
     uint64_t clock_ms, latest_ms; /* of the execution; of the partitions */
     uint64_t seed;
@@ -269,7 +270,8 @@ static void begin_attempt(struct coordinator *c)
 {
     struct txn_driver *d = &c->driver;
     uint32_t ttl_ms = TTL_MS * ++c->receipt.attempts;
-    d->header = (struct txn_step){.flags = c->space.plan.adds_data ? TXN_STEP_ADDS_DATA : 0,
+    bool adds_data = c->space.plan.adds_data || (c->space.plan.script_may_add_data && !c->is_disk_full);
+    d->header = (struct txn_step){.flags = adds_data ? TXN_STEP_ADDS_DATA : 0,
                                   .node = d->w->node_id,
                                   .ttl_ms = ttl_ms < TTL_MS_MAX ? ttl_ms : TTL_MS_MAX};
     d->header.id.nonce[0] = worker_random(d->w);
@@ -342,6 +344,7 @@ static enum kv_err go_on_with_rows(struct coordinator *c)
     enum kv_err err = execute(c);
     if (err != KV_OK) return err;
     if (c->space.cache.miss_count > 0) return fetch_missed(c);
+    if (c->is_disk_full && c->result.script_added_data) return KV_NO_SPACE;
     if (is_locking(c)) return commit(c);
     txn_cache_clear(&c->space.cache);
     /* If every key is unlocked and unchanged in a second round, the first saw the state between the two. */
@@ -367,6 +370,10 @@ static void gathering_ended(struct coordinator *c, enum kv_err err)
     } else if (err == KV_CONFLICT && !is_locking(c)) { /* a key has changed since it was read */
         if (c->request != NULL) begin_attempt(c);
         else give_up(c, err);
+    } else if (disk_error_is_shortage(err) && c->space.plan.script_may_add_data && !c->space.plan.adds_data &&
+               d->phase == TXN_LOCK && !c->is_disk_full) {
+        c->is_disk_full = true;
+        txn_driver_begin_cleanup(d, TXN_ABORT, 0, d->slot_count);
     } else if (err == KV_CONFLICT || err == KV_NOT_FOUND) { /* a new key is locked, or recovery took the locks */
         txn_driver_begin_cleanup(d, TXN_ABORT, 0, d->slot_count);
     } else {

@@ -1,0 +1,10 @@
+#ifndef SERVER_COMMANDS_FULL_DISK_H
+#define SERVER_COMMANDS_FULL_DISK_H
+#include "client/base/op.h"
+
+/* The one rule of a full disk (R15): a command is refused exactly if it may add data. Reads do not, nor do commands
+ * that delete, trim, move elements or set deadlines, nor changes of the catalog other than new keyspaces and sagas.
+ * A transaction adds data if one of its commands does. A script always may; its coordinator judges what it calls.
+ * The arity has been checked. */
+bool command_adds_data(enum kv_op op, const struct kv_slice *args, uint32_t arg_count);
+#endif
