@@ -156,6 +156,7 @@ uint64_t log_bytes_undurable(const struct log *l);
 uint64_t log_bytes_appended(const struct log *l);             /* of entries, since log_create() */
 void log_prefetch_group(const struct log *l, uint32_t group); /* something is appended soon */
 bool log_is_poisoned(const struct log *l);
+void log_spare_shed(struct log *l);              /* replaces a large spare segment by a small one, to free space */
 bool log_is_full(const struct log *l);           /* no segment can be claimed now: refuse users' writes */
 enum kv_err log_shortage(const struct log *l);   /* why it is full: KV_NO_SPACE or KV_NO_FILES */
 bool log_is_busy(const struct log *l);           /* a quarter of append_bytes_max waits: refuse them with KV_BUSY */

@@ -281,17 +281,39 @@ static bool job_choose(struct log *l, struct log_segment **s, struct log_segment
     return *s != NULL;
 }
 
+static void job_start(struct log *l, struct log_segment *s, struct log_segment *dead)
+{
+    job_begin(l, s, dead);
+    l->job.busy = true;
+    l->job.io.run = job_run;
+    l->job.io.done = job_done;
+    job_submit(l);
+}
+
 void log_segments_tend(struct log *l)
 {
     struct log_segment *s, *dead;
     if (l->job.busy || l->poisoned || !l->started || !job_choose(l, &s, &dead)) return;
     if (dead != NULL) log_segments_take_first(&l->dead);
     if (s != NULL && dead == NULL) l->flushes_since_full = 0;
-    job_begin(l, s, dead);
-    l->job.busy = true;
-    l->job.io.run = job_run;
-    l->job.io.done = job_done;
-    job_submit(l);
+    job_start(l, s, dead);
+}
+
+/* A spare holds no batch, so it may go out of order. A log that is full claims small ones next. */
+void log_spare_shed(struct log *l)
+{
+    if (l->job.busy || l->poisoned || !l->started) return;
+    for (size_t i = l->spares.count; i-- > 0;) {
+        struct log_segment *spare = l->spares.at[i];
+        if (spare->bytes <= 2 * l->o.segment_bytes) continue;
+        l->spares.count--;
+        memmove(l->spares.at + i, l->spares.at + i + 1, (l->spares.count - i) * sizeof(struct log_segment *));
+        l->full = true;
+        l->shortage = KV_NO_SPACE;
+        l->flushes_since_full = LOG_CLAIM_RETRY_FLUSHES;
+        job_start(l, NULL, spare);
+        return;
+    }
 }
 
 static enum kv_err job_now(struct log *l, struct log_segment *s, struct log_segment *dead)

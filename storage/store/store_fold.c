@@ -312,6 +312,7 @@ static void fold_done(struct job *j)
     if (disk_error_is_shortage(j->err) || j->err == KV_BUSY) {
         s->fold_shortage = j->err == KV_BUSY ? KV_OK : j->err;
         s->retry_ns = store_now(s) + FOLD_RETRY_NS;
+        if (j->err == KV_NO_SPACE && f->is_short) log_spare_shed(s->log); /* the reserve was not enough */
     } else {
         store_poison(s, j->err);
     }

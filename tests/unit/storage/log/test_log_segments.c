@@ -257,4 +257,31 @@ START_TEST(test_a_copied_tail_overrules_the_original)
 }
 END_TEST
 
-UNIT_MAIN("log segments", test_full, test_full_and_killed, test_an_entry_larger_than_a_segment, test_recycled_segments_do_not_resurrect, test_a_claim_takes_its_time, test_a_slow_group_does_not_pin_the_log, test_a_copied_tail_overrules_the_original)
+/* Large spares go for small ones, and the gap in the ids of segments harms no restart. */
+START_TEST(test_spares_are_shed)
+{
+    enum { APPENDS = 600 };
+    struct fixture f;
+    char text[1024] = "";
+    memset(text, 's', sizeof text - 1);
+    fixture_init(&f, 1, 16 << 10);
+    f.options.segment_bytes_max = 128 << 10;
+    ck_assert_int_eq(fixture_open(&f), KV_OK);
+    ck_assert_int_eq(log_group_create(f.log, 5, 1, 0, 0), KV_OK);
+    for (uint32_t i = 0; i < APPENDS / 2; i++) put_now(&f, 5, 1, text);
+    uint64_t before = log_bytes(f.log);
+    for (int i = 0; i < 3; i++) {
+        log_spare_shed(f.log);
+        fixture_settle(&f);
+    }
+    ck_assert_uint_lt(log_bytes(f.log), before - (128 << 10));
+    ck_assert(!log_is_full(f.log));
+    for (uint32_t i = 0; i < APPENDS / 2; i++) put_now(&f, 5, 1, text);
+    ck_assert_int_eq(fixture_restart(&f, DISK_MEM_POWER_LOSS), KV_OK);
+    ck_assert_uint_eq(log_last(f.log, 5), APPENDS);
+    for (uint32_t i = 1; i <= APPENDS; i++) expect_text(&f, 5, i, text);
+    fixture_free(&f);
+}
+END_TEST
+
+UNIT_MAIN("log segments", test_spares_are_shed, test_full, test_full_and_killed, test_an_entry_larger_than_a_segment, test_recycled_segments_do_not_resurrect, test_a_claim_takes_its_time, test_a_slow_group_does_not_pin_the_log, test_a_copied_tail_overrules_the_original)
