@@ -138,6 +138,7 @@ struct space {             /* store_space.c */
 struct reclaim { /* store_reclaim.c */
     bool is_stepping, is_repacking;
     bool has_free_pages, has_changed_rows; /* perhaps, since the last step; since the last pass began */
+    uint64_t rows_peak;                    /* since then, while space was tight */
     uint64_t not_before_ns;
     struct checkpoint_reclaim at;
 };

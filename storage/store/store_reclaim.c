@@ -2,9 +2,9 @@
 
 #include "storage/store/store_impl.h"
 
-/* While disk space is tight, the pages that each checkpoint frees go back to the file system. Once the disk is full,
- * a pass over the state also repacks the pages that deletions have left sparse. Steps take turns with checkpoints in
- * their lane, and use at most half of its time. */
+/* While disk space is tight, the pages that each checkpoint frees go back to the file system. After an eighth of the
+ * rows has gone, or once the disk is full, a pass over the state also repacks the pages that deletions have left
+ * sparse. Steps take turns with checkpoints in their lane, and use at most half of its time. */
 enum { REPACK_BYTES_MIN = 256 << 10, REPACK_BYTES_MAX = 8 << 20 };
 #define RETRY_NS UINT64_C(1000000000)
 
@@ -49,15 +49,25 @@ static void step_done(struct job *j)
     step_discard(j);
 }
 
+static void pass_begin_if_due(struct store *s)
+{
+    struct reclaim *r = &s->reclaim;
+    uint64_t rows = 0;
+    for (int k = 0; k < STORE_CLASSES; k++)
+        if (k != STORE_DEDUP) rows += s->o.checkpoint->ops->rows(s->view, (enum store_class)k);
+    if (rows > r->rows_peak) r->rows_peak = rows;
+    if (!store_is_full(s) && rows >= r->rows_peak - r->rows_peak / 8) return;
+    r->at = (struct checkpoint_reclaim){0};
+    r->rows_peak = rows;
+    r->is_repacking = true;
+    r->has_changed_rows = false;
+}
+
 void reclaim_step(struct store *s)
 {
     struct reclaim *r = &s->reclaim;
     if (s->o.checkpoint->ops->reclaim == NULL || r->is_stepping || store_now(s) < r->not_before_ns) return;
-    if (!r->is_repacking && r->has_changed_rows && store_is_full(s)) {
-        r->at = (struct checkpoint_reclaim){0};
-        r->is_repacking = true;
-        r->has_changed_rows = false;
-    }
+    if (!r->is_repacking && r->has_changed_rows && space_is_tight(s)) pass_begin_if_due(s);
     if (!r->is_repacking && !(r->has_free_pages && space_is_tight(s))) return;
     struct reclaim_step *x = malloc(sizeof *x);
     if (x == NULL) return;

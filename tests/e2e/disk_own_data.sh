@@ -65,8 +65,8 @@ one_rule() {
     expect "a script that pops" 3 "$(cli eval "return redis.call('lpop', KEYS[1])" 1 queue)"
     expect "MULTI; LPOP; EXEC" 4 "$(printf 'multi\nlpop queue\nexec\n' | cli | tail -n 1)"
     expect "MULTI; DEL; EXEC" 1 "$(printf 'multi\ndel queue other\nexec\n' | cli | tail -n 1)"
-    cli eval "return redis.call('lpush', KEYS[1], 1)" 1 queue | grep -q 'device is full' || die "a script adds data"
-    printf 'multi\ndel a\nset a b\nexec\n' | cli | grep -q 'device is full' || die "a transaction adds data"
+    said=$(cli eval "return redis.call('lpush', KEYS[1], 1)" 1 queue; printf 'multi\ndel a\nset a b\nexec\n' | cli)
+    [ "$(echo "$said" | grep -c 'device is full')" = 2 ] || die "a script or transaction adds data: $said; $(cli set a b)"
 }
 delete_a_third() { # HOW
     case $1 in
