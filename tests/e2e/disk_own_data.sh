@@ -59,14 +59,14 @@ fill() { # VALUE_BYTES; sets `keys`
     done
     grep -q 'the device is full' "$T/pipe" || die "another refusal: $(head -n 1 "$T/pipe")"
 }
-one_rule() {
+one_rule() { # the refusals come first: any deletion may bring writes back
+    said=$(cli eval "return redis.call('lpush', KEYS[1], 1)" 1 queue; printf 'multi\ndel a\nset a b\nexec\n' | cli)
+    [ "$(echo "$said" | grep -c 'device is full')" = 2 ] || die "a script or transaction adds data: $said; $(cli set a b)"
     expect BLPOP "queue 1" "$(cli blpop other queue 1 | xargs)"
     expect LREM 1 "$(cli lrem queue 0 2)"
     expect "a script that pops" 3 "$(cli eval "return redis.call('lpop', KEYS[1])" 1 queue)"
     expect "MULTI; LPOP; EXEC" 4 "$(printf 'multi\nlpop queue\nexec\n' | cli | tail -n 1)"
     expect "MULTI; DEL; EXEC" 1 "$(printf 'multi\ndel queue other\nexec\n' | cli | tail -n 1)"
-    said=$(cli eval "return redis.call('lpush', KEYS[1], 1)" 1 queue; printf 'multi\ndel a\nset a b\nexec\n' | cli)
-    [ "$(echo "$said" | grep -c 'device is full')" = 2 ] || die "a script or transaction adds data: $said; $(cli set a b)"
 }
 delete_a_third() { # HOW
     case $1 in
