@@ -56,6 +56,8 @@ static const char *next_action(enum kv_op op, enum kv_err err, bool maybe)
     case KV_POISONED:
         return "look into that node's log, then replace it: kvctl node replace";
     case KV_WRONG_SHARD: return "retry: the partitions are moving";
+    case KV_QUARANTINED: return "ask an administrator: kvctl partition quarantine";
+    case KV_VOIDED: return "do not send this write again";
     case KV_CROSS_SHARD: return "give the keys one {hashtag}";
     case KV_ROLLED_BACK: return "correct the command that failed";
     case KV_KEY_REUSED: return "choose a new idempotency key";

@@ -37,6 +37,8 @@
     X(MAP_FULL, 29, "the state has reached storage.map")                                                               \
     X(ROLLED_BACK, 36, "a command failed, so its transaction was undone")                                              \
     X(KEY_REUSED, 37, "the idempotency key was used for another request")                                              \
+    X(QUARANTINED, 45, "the partition is quarantined")                                                                 \
+    X(VOIDED, 46, "an administrator voided the write")                                                                 \
     X(NO_FEED, 55, "the keyspace has no change feed")                                                                  \
     X(CURSOR_EXPIRED, 56, "the cursor is older than the feed's retention")
 enum kv_err {

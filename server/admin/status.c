@@ -3,7 +3,6 @@
 
 #include "client/base/text.h"
 #include "server/admin/health.h"
-#include "server/quorum/quorum.h"
 #include "server/admin/status.h"
 #include "server/admin/usage.h"
 #include "server/cluster/keyspaces.h"
@@ -12,9 +11,10 @@
 #include "server/cluster/seats.h"
 #include "server/gateway/host.h"
 #include "server/gateway/traffic.h"
-#include "server/group/group.h"
+#include "server/group/quarantine.h"
 #include "server/net/peer.h"
 #include "server/net/siblings.h"
+#include "server/quorum/quorum.h"
 
 /* What the node says about itself: KVSTATUS (JSON), KVMAP. */
 
@@ -169,6 +169,7 @@ void status_groups(struct worker *w, struct kv_buf *out)
                       s.lease_held ? "true" : "false", s.quiet ? "true" : "false", g->load.rates[LOAD_READ], g->load.rates[LOAD_WRITE]);
         if (load_is_sized(g)) kv_buf_printf(out, "%llu", (unsigned long long)load_bytes(g));
         else kv_buf_append_text(out, "null"); /* soon after it was split or merged */
+        if (g->is_quarantined) quarantine_json(g, out);
         kv_buf_printf(out, ",\"keys\":%llu,\"replicas\":[", (unsigned long long)store_tally(w->store, g->id).keys);
         for (uint32_t i = 0; i < g->descriptor.replica_count; i++) {
             if (i > 0) kv_buf_append_u8(out, ',');

@@ -27,6 +27,7 @@ struct replica_ops {
     bool (*has_misrouted)(struct replica *replica);
     bool (*is_out_of_touch)(const struct replica *replica, uint64_t now_ns); /* with a quorum or a leader */
 
+    bool (*refuse_leaderless)(struct replica *replica, struct request *r);  /* true: none will come; it is finished */
     void (*wake)(struct replica *replica);                                  /* ends quiescence */
     void (*described)(struct replica *replica, const struct descriptor *d); /* its leader announced `d` */
     void (*prefetch)(const struct worker *w, const struct replica *replica);

@@ -11,9 +11,18 @@ enum { SIGNALS = sizeof signals / sizeof *signals,
 /* The program's only variables that hang from nothing: a signal handler is given nothing else. */
 static volatile sig_atomic_t watched[WATCHED_MAX], watched_count;
 static struct sigaction before[SIGNALS];
+static _Thread_local struct crash_hook *volatile thread_hook;
+
+void crash_hook_set(struct crash_hook *hook)
+{
+    thread_hook = hook;
+}
 
 static void crashed(int signum)
 {
+    struct crash_hook *hook = thread_hook;
+    thread_hook = NULL;
+    if (hook != NULL) hook->run(hook);
     for (int i = 0; i < watched_count; i++)
         if (pwrite(watched[i], "!", 1, 0) == 1) fsync(watched[i]);
     for (int i = 0; i < SIGNALS; i++)

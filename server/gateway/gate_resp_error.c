@@ -24,6 +24,8 @@ static const char *word_of(const struct kv_reply *r)
     case KV_CROSS_SHARD: return "CROSSSLOT";
     case KV_DENIED: return "NOPERM";
     case KV_WRONG_TYPE: return "WRONGTYPE";
+    case KV_QUARANTINED: return "QUARANTINED";
+    case KV_VOIDED:
     case KV_OK:
     case KV_NOT_FOUND:
     case KV_CONFLICT:

@@ -229,6 +229,18 @@ static void execute(struct group *g, uint64_t index, const struct command *c, st
     reply->value = kv_buf_slice(x->reply);
 }
 
+static void refuse_voided(const struct group *g, uint64_t index, struct exec *x, struct kv_reply *reply)
+{
+    static const char why[] = "an administrator voided this write, because it stopped the nodes";
+    resp_put_error(x->reply, "ERR %s (applied: no)", why);
+    reply->err = KV_VOIDED;
+    reply->applied = KV_APPLIED_NO;
+    reply->value = kv_buf_slice(x->reply);
+    reply->detail = kv_str(why);
+    JOURNAL(g->w->journal, raft, WARN, "entry-voided", "group=%u index=%llu", g->id, (unsigned long long)index);
+    store_checkpoint(g->w->store, NULL);
+}
+
 /* The partition keeps the level, so it does not fall under a leader that has not yet heard of the upgrade. */
 static void raise_feature(struct group *g, uint32_t level)
 {
@@ -275,7 +287,7 @@ bool apply_entry(struct group *g, uint64_t index, const struct log_entry *e, con
     bool is_astray = c.op != KV_OP_NOOP && c.op != KV_OP_CLOCK && c.op != KV_OP_DESCRIBE &&
                      ((c.range_epoch != g->descriptor.range_epoch && !MUTANT(write_across_split)) || merge_voids(g, c.op));
     /* Leaders propose nothing behind a lock, but isolation does not rest on that. */
-    if (!is_astray && !g->is_unlocked) is_astray = locks_block(g, &c);
+    if (!is_astray && !g->is_unlocked && !a->is_voided) is_astray = locks_block(g, &c);
     if (c.op == KV_OP_SPLIT || kv_op_is_of_merges(c.op)) locks_park(g);
     uint32_t epoch_before = g->descriptor.range_epoch;
     uint64_t frozen_before = g->descriptor.frozen_merge;
@@ -285,6 +297,13 @@ bool apply_entry(struct group *g, uint64_t index, const struct log_entry *e, con
     } else if (has_dedup && !MUTANT(dedup_not_asked) && dedup_find(x, dedup_id_of(a), &reply)) {
         /* done before: the original reply, no effect */
         JOURNAL(w->journal, raft, DEBUG, "dedup-hit", "group=%u index=%llu", g->id, (unsigned long long)index);
+        if (reply.err == KV_VOIDED) reply.applied = KV_APPLIED_NO;
+    } else if (a->is_voided) {
+        refuse_voided(g, index, x, &reply);
+        if (has_dedup) remember(x, a, &reply);
+        if (x->failed != KV_OK) corrupt(g, "apply-failed", index, x->failed);
+        ops = x->ops;
+        op_count = x->op_count;
     } else if (kv_op_is_of_merges(c.op)) {
         merge_apply(g, index, &c, x, &reply);
     } else if (c.op == KV_OP_KVFLUSH || c.op == KV_OP_DESCRIBE || c.op == KV_OP_SPLIT) {
@@ -304,14 +323,15 @@ bool apply_entry(struct group *g, uint64_t index, const struct log_entry *e, con
         ops = x->ops;
         op_count = x->op_count;
     }
-    if (feed_log_is_concerned(g, c.op) && !is_astray && !w->poisoned && !g->dead) {
+    if (feed_log_is_concerned(g, c.op) && !is_astray && !a->is_voided && !w->poisoned && !g->dead) {
         feed_log_apply(g, x, &(struct feed_entry){&c, index, epoch_before, ops, op_count});
         if (x->failed != KV_OK) corrupt(g, "apply-failed", index, x->failed);
         ops = x->ops;
         op_count = x->op_count;
     }
     bool applies = !w->poisoned && !g->dead; /* else the state could not be read: it stays as it is */
-    bool is_directory = applies && g->id == KV_PARTITION_SYSTEM && kv_op_is_directory(c.op) && op_count > 0;
+    bool is_directory =
+        applies && !a->is_voided && g->id == KV_PARTITION_SYSTEM && kv_op_is_directory(c.op) && op_count > 0;
     for (uint32_t i = 0; is_directory && i < x->born_count; i++) birth_apply(g, &x->born[i]);
     if (applies && w->wakeups != NULL) wakeups_observe(w, ops, op_count);
     if (applies) observe_effects(g, ops, op_count);

@@ -7,6 +7,7 @@
 #include "server/group/absorb.h"
 #include "server/group/birth.h"
 #include "server/group/locks.h"
+#include "server/group/quarantine.h"
 #include "server/group/rest.h"
 #include "server/group/rollback.h"
 #include "server/group/scrub.h"
@@ -230,7 +231,7 @@ static void waiting_overtaken(struct group *g, uint64_t index)
 void group_restored(struct group *g, uint64_t index, uint64_t term, uint64_t clock_ms, const struct descriptor *d)
 {
     if (group_describe(g, d) != KV_OK) abort(); /* the snapshot was refused if it does not decode */
-    g->rowless = g->awaits_memory = false;
+    g->rowless = g->awaits_memory = g->is_quarantined = false;
     locks_reload(g);
     conf_from_descriptor(d, &g->conf);
     g->applied = g->apply_to = index;
@@ -252,16 +253,27 @@ void group_release_log(struct group *g, uint64_t index)
     raft_compacted(g->raft, index);
 }
 
+/* A checkpoint has made room. Committed writes wait for neither a leader nor a quorum, so resp.deadline begins anew for
+ * them as long as checkpoints succeed. A deadline that the client chose stays. */
+static void apply_resume(struct group *g, uint64_t now_ns)
+{
+    g->awaits_memory = false;
+    if (store_is_full(g->w->store)) return;
+    for (struct request *r = g->waiting_head; r != NULL && r->index <= g->apply_to; r = r->queue_next)
+        if (r->body.deadline_ms == 0 && !r->internal) r->deadline_ns = now_ns + g->w->config->resp_deadline;
+}
+
 void group_tick(struct group *g, uint64_t now_ns)
 {
     work_tick(g);
     if (g->installing || g->dead) return;
-    if (g->awaits_memory) g->awaits_memory = store_apply_must_wait(g->w->store);
-    bool may_apply = g->applied < g->apply_to && !g->fetching && !g->awaits_memory;
+    if (g->awaits_memory && !store_apply_must_wait(g->w->store)) apply_resume(g, now_ns);
+    bool may_apply = g->applied < g->apply_to && !g->fetching && !g->awaits_memory && !g->is_quarantined;
     if (g->stalled != NULL || may_apply) group_touch(g); /* they waited for room in the log, or in memory */
     birth_tick(g, now_ns);
     g->w->observer->tick(g, now_ns);
     if (g->dead) return;
+    if (g->w->is_beat) quarantine_tick_group(g, now_ns);
     if (g->w->is_beat && g->role == RAFT_LEADER) {
         rest_offer(g, now_ns);
         if (raft_beat(g->raft, now_ns)) group_touch(g);

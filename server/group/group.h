@@ -37,6 +37,11 @@ struct seat_told { /* what a sibling has told worker 0 of its replica (seats.h) 
     uint64_t term;
 };
 
+struct group_report {            /* a member has told its leader that it is quarantined (quarantine.h) */
+    uint8_t beats : 7;           /* until that is forgotten */
+    uint8_t is_checkpointed : 1; /* a snapshot of the leader would cover the entry */
+};
+
 /* A node has thousands of these, and each write meets another one: what it looks at are the four lines of memory from `w` on, and the one
  * before. With other members those of the replicas and of who spoke last as well (group_prefetch()). */
 struct group {
@@ -65,7 +70,10 @@ struct group {
     bool lost[DESCRIPTOR_REPLICAS_MAX];    /* the replica said it is gone, or was told to be replaced */
     bool refused[DESCRIPTOR_REPLICAS_MAX]; /* a learner whose node would not take the snapshot */
 
-    uint8_t padding[24];          /* puts the end of the descriptor at the start of a cache line */
+    struct group_report reports[DESCRIPTOR_REPLICAS_MAX];
+
+    uint16_t quarantined_op;      /* of the entry before which it is quarantined */
+    uint8_t padding[6];           /* puts the end of the descriptor at the start of a cache line */
     struct descriptor descriptor; /* its end is looked at; its list lies in rule_memory */
     struct kv_key_rule rule;      /* how its keys are encoded, from the descriptor */
 
@@ -88,6 +96,7 @@ struct group {
     bool is_spent : 1;            /* until the next tick (work_limit.h) */
     bool is_unlocked : 1;         /* known to have no transaction lock, and nobody waiting for one (locks.h) */
     bool awaits_memory : 1;       /* apply waits for a checkpoint (store_apply_must_wait()) */
+    bool is_quarantined : 1;      /* apply has stopped before the next entry (quarantine.h) */
     bool is_to_tell;              /* other nodes are to know of it (map.c) */
     uint32_t appends_open;        /* log_append under way */
     struct group_append *stalled; /* the log had no room yet: nothing goes on before it is taken */
@@ -198,6 +207,7 @@ struct apply_ahead {
     struct command command; /* in the worker's arena until the next look ahead */
     enum kv_err err;        /* of decoding it */
     bool has_key;
+    bool is_voided;           /* it is refused, not executed (quarantine.h) */
     struct kv_slice user_key; /* its first key, and that encoded */
     struct kv_key key;
     uint8_t sub[STORE_SUB_BYTES]; /* of its idempotency record, if it has a sequence */

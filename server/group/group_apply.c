@@ -4,12 +4,13 @@
 #include <stdlib.h>
 
 #include "client/base/prefetch.h"
-#include "server/group/birth.h"
 #include "server/commands/exec_directory.h"
 #include "server/commands/flush.h"
 #include "server/group/absorb.h"
-#include "server/request/request.h"
+#include "server/group/birth.h"
+#include "server/group/quarantine.h"
 #include "server/group/scrub.h"
+#include "server/request/request.h"
 
 enum { CACHE_LINE_BYTES = 64 };
 /* No further group joins a look-ahead of this size. Decoding takes up to 8 times an entry's bytes from one arena, which
@@ -95,7 +96,7 @@ static void fetch_rows(const struct worker *w)
 
 static bool can_apply(const struct group *g)
 {
-    bool waits = g->fetching || g->stalled != NULL || g->is_spent || g->awaits_memory;
+    bool waits = g->fetching || g->stalled != NULL || g->is_spent || g->awaits_memory || g->is_quarantined;
     return g->applied < g->apply_to && !waits && !g->dead && !g->installing;
 }
 
@@ -214,27 +215,42 @@ static void encode_keys_again(struct group *g, struct apply_ahead *ahead, uint32
     }
 }
 
-/* False: not all could be applied; the group is dead, or the node poisoned, or the log has no room for a birth, or
- * the right side of a merge is not far enough, or the group has done its work for this tick, or memory is full. */
+/* The log has room for its births, the right side of a merge is far enough, there is memory for its rows, and the group
+ * has not done its work for this tick. */
+static bool is_ready(struct group *g, const struct apply_ahead *a)
+{
+    if (g->is_spent || !rows_fit(g, a) || !births_fit(g, a)) return false;
+    return a->err != KV_OK || a->command.op != KV_OP_ABSORB || !merge_must_wait(g, &a->command);
+}
+
+/* False: not all could be applied; one has to wait, or the group is dead, or the node poisoned. */
 static bool apply_run(struct group *g, const struct log_entry *e, struct apply_ahead *ahead, uint32_t count)
 {
-    for (uint32_t i = 0; i < count; i++) {
-        bool pauses = g->is_spent || !rows_fit(g, &ahead[i]);
-        if (pauses) raft_applied(g->raft, g->applied);
-        if (pauses || !births_fit(g, &ahead[i])) return false;
-        if (ahead[i].err == KV_OK && ahead[i].command.op == KV_OP_ABSORB && merge_must_wait(g, &ahead[i].command)) return false;
-        if (!apply_one(g, &e[i], &ahead[i])) return false;
+    struct quarantine_batch batch;
+    uint32_t i = 0;
+    if (g->w->poisoned || g->is_quarantined) return false;
+    quarantine_batch_begin(&batch, g, count);
+    for (; i < count && !g->w->poisoned; i++) {
+        enum quarantine_verdict verdict = quarantine_batch_next(&batch, &ahead[i]);
+        ahead[i].is_voided = verdict == QUARANTINE_VOID;
+        if (verdict == QUARANTINE_WAIT || !is_ready(g, &ahead[i]) || !apply_one(g, &e[i], &ahead[i])) break;
         enum kv_op op = ahead[i].command.op;
         if (op == KV_OP_DESCRIBE || op == KV_OP_ABSORB) encode_keys_again(g, ahead + i + 1, count - i - 1);
     }
+    quarantine_batch_end(&batch);
     raft_applied(g->raft, g->applied);
-    return true;
+    return i == count;
+}
+
+static bool awaits_cold_rows(struct group *g, const struct log_entry *e, uint32_t count)
+{
+    return quarantine_allows_rehearsal(g, count) && cold_apply_waits(g, e, count);
 }
 
 void apply_fetched(struct group *g, const struct log_entry *e, uint32_t count)
 {
     struct foresight *f = g->w->replicas->foresight;
-    if (store_is_cold(g->w->store) && cold_apply_waits(g, e, count)) return;
+    if (store_is_cold(g->w->store) && awaits_cold_rows(g, e, count)) return;
     while (request_route_next(g->w)) continue;
     for (uint32_t done = 0, n; done < count; done += n) {
         n = count - done < APPLY_AHEAD_MAX ? count - done : APPLY_AHEAD_MAX;
@@ -253,7 +269,7 @@ static bool waits_for_rows(struct group *g)
     uint32_t count = left < ENTRIES_MAX ? (uint32_t)left : ENTRIES_MAX;
     const struct log *log = store_log(g->w->store);
     return log_cached(log, g->id, g->applied + 1, count, GROUP_FETCH_BYTES, entries, &count) == KV_OK &&
-           cold_apply_waits(g, entries, count);
+           awaits_cold_rows(g, entries, count);
 }
 
 void apply_pump(struct group *g)

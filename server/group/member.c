@@ -8,6 +8,7 @@
 #include "server/cluster/nodes.h"
 #include "server/net/peer.h"
 #include "server/request/request.h"
+#include "server/group/quarantine.h"
 #include "server/group/rest.h"
 #include "server/net/siblings.h"
 
@@ -39,6 +40,7 @@ void member_forget(struct group *g)
 {
     memset(g->lost, 0, sizeof g->lost);
     memset(g->refused, 0, sizeof g->refused);
+    memset(g->reports, 0, sizeof g->reports);
 }
 
 void member_lost(struct group *g, raft_id replica)
@@ -198,6 +200,7 @@ bool member_hand_over(struct group *g, uint64_t now_ns)
     for (uint8_t i = 0; i < s.conf.voter_count; i++) {
         const struct raft_peer_status *p = peer_of(&s, s.conf.voters[i]);
         if (p == NULL || p->id == g->replica || peer_is_stopping(g->w->peers, group_node_of(g, p->id))) continue;
+        if (quarantine_has_member(g, p->id)) continue;
         any = true;
         if (p->active && p->match != 0 && (best == NULL || p->match > best->match)) best = p; /* 0: not heard in this term */
     }
@@ -282,9 +285,9 @@ static bool step(struct group *g, const struct raft_status *s)
 {
     for (uint32_t i = 0; i < g->descriptor.replica_count; i++) {
         const struct descriptor_replica *r = &g->descriptor.replicas[i];
-        bool done = false;
+        bool done = false, is_lost = g->lost[i] || quarantine_wants_successor(g, i);
         if (r->role == DESCRIPTOR_LEARNER) done = raise_learner(g, s, i);
-        else if (r->role == DESCRIPTOR_VOTER && g->lost[i] && r->id != g->replica && successor(&g->descriptor, i) < 0 &&
+        else if (r->role == DESCRIPTOR_VOTER && is_lost && r->id != g->replica && successor(&g->descriptor, i) < 0 &&
                  quorum_without(g, s, i))
             done = add_learner(g, r->node, r->id);
         if (done) return true;
@@ -458,6 +461,7 @@ static bool give_away(struct group *g, const struct raft_status *s, uint64_t now
         const struct raft_peer_status *p = peer_of(s, r->id);
         if (r->role != DESCRIPTOR_VOTER || r->id == g->replica || p == NULL || !p->active || p->match + 64 < s->last || !may_lead(g, r->node))
             continue;
+        if (quarantine_has_member(g, r->id)) continue;
         raft_transfer(g->raft, r->id, now_ns);
         group_touch(g);
         return true;
@@ -471,7 +475,7 @@ static const struct descriptor_replica *preferred(const struct group *g)
     const struct descriptor_replica *first = NULL;
     for (uint32_t i = 0; i < g->descriptor.replica_count && first == NULL; i++)
         if (g->descriptor.replicas[i].role == DESCRIPTOR_VOTER) first = &g->descriptor.replicas[i];
-    bool can = first != NULL && first->id != g->replica &&
+    bool can = first != NULL && first->id != g->replica && !quarantine_has_member(g, first->id) &&
                successor(&g->descriptor, (uint32_t)(first - g->descriptor.replicas)) < 0 && may_lead(g, first->node);
     return can ? first : NULL;
 }

@@ -1,6 +1,7 @@
 #include "server/group/absorb.h"
 #include "server/group/birth.h"
 #include "server/group/leave.h"
+#include "server/group/quarantine.h"
 #include "server/group/rest.h"
 #include "server/request/request.h"
 
@@ -13,12 +14,14 @@ static struct group *group(const struct replica *replica)
 
 static void replica_write(struct replica *replica, struct request *r)
 {
-    group_write(group(replica), r);
+    struct group *g = group(replica);
+    if (!g->is_quarantined || !quarantine_diverts(g, r)) group_write(g, r);
 }
 
 static void replica_read(struct replica *replica, struct request *r)
 {
-    group_read(group(replica), r);
+    struct group *g = group(replica);
+    if (!g->is_quarantined || !quarantine_diverts(g, r)) group_read(g, r);
 }
 
 static void replica_cancel(struct replica *replica, struct request *r)
@@ -90,6 +93,11 @@ static bool replica_is_out_of_touch(const struct replica *replica, uint64_t now_
     return group_is_out_of_touch(group(replica), now_ns);
 }
 
+static bool replica_refuse_leaderless(struct replica *replica, struct request *r)
+{
+    return quarantine_refuse_leaderless(group(replica), r);
+}
+
 static void replica_wake(struct replica *replica)
 {
     rest_wake(group(replica));
@@ -118,6 +126,7 @@ const struct replica_ops group_replica_ops = {
     .must_wait = replica_must_wait,
     .has_misrouted = replica_has_misrouted,
     .is_out_of_touch = replica_is_out_of_touch,
+    .refuse_leaderless = replica_refuse_leaderless,
     .wake = replica_wake,
     .described = replica_described,
     .prefetch = replica_prefetch,

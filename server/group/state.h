@@ -38,6 +38,7 @@ struct group_state {
     struct kv_buf exec_reply, exec_rows;
     struct kv_arena arena;       /* of the commands being applied */
     struct foresight *foresight; /* decoded into it (group_apply.c) */
+    struct quarantine *quarantine;
     struct loads loads;
     struct expiry_state expiry;
     uint64_t told_ns;       /* when all nodes were last told of all partitions led here */

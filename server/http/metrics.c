@@ -166,7 +166,7 @@ static void count_elections(struct http_server *s, const json_t *groups)
 static void write_raft(struct page *p, const struct worker *w, const json_t *status)
 {
     const json_t *groups = json_object_get(status, "groups"), *links = json_object_get(status, "links");
-    double led = 0, degraded = 0, apply_lag = 0, follower_lag = 0;
+    double led = 0, degraded = 0, apply_lag = 0, follower_lag = 0, quarantined = 0;
     for (size_t i = 0; i < json_array_size(groups); i++) {
         const json_t *g = json_array_get(groups, i), *replicas = json_object_get(g, "replicas");
         bool leads = text_is(g, "role", "leader"), is_degraded = false;
@@ -181,6 +181,7 @@ static void write_raft(struct page *p, const struct worker *w, const json_t *sta
                 follower_lag = number(g, "commit") - number(r, "match");
         }
         led += leads;
+        quarantined += json_object_get(g, "quarantine") != NULL;
         degraded += is_degraded;
     }
     count_elections(w->http, groups);
@@ -193,6 +194,7 @@ static void write_raft(struct page *p, const struct worker *w, const json_t *sta
            "The most committed entries that a replica here has yet to apply.");
     single(p, "kvd_raft_follower_lag_entries", follower_lag,
            "The most committed entries that a connected voter lacks.");
+    single(p, "kvd_raft_quarantined", quarantined, "Replicas here that have stopped applying before a fatal entry.");
     single(p, "kvd_raft_rolled_back_total", health_replicas_rolled_back(w),
            "Replicas found to have lost committed entries.");
     family(p, "kvd_peer_up", "1 while this node has a link to the other one.");

@@ -74,6 +74,8 @@ void peer_put_lost(struct kv_buf *b, const struct peer_lost *l)
     p.owed = l->owed;
     p.has_unborn = p.unborn = l->unborn;
     p.has_gone = p.gone = l->gone;
+    p.has_quarantined = l->quarantined != 0;
+    p.quarantined = l->quarantined;
     put_field(b, FIELD_LOST, &p.base);
 }
 
@@ -285,8 +287,9 @@ static enum kv_err read_before(const Kv__Peer__Batch *batch, const struct peer_r
         reader->beat(reader->context, &beat);
     }
     for (size_t i = 0; i < batch->n_lost; i++)
-        reader->lost(reader->context, &(struct peer_lost){batch->lost[i]->group, batch->lost[i]->replica,
-                                                          batch->lost[i]->owed, batch->lost[i]->unborn, batch->lost[i]->gone});
+        reader->lost(reader->context,
+                     &(struct peer_lost){batch->lost[i]->group, batch->lost[i]->replica, batch->lost[i]->owed,
+                                         batch->lost[i]->unborn, batch->lost[i]->gone, batch->lost[i]->quarantined});
     for (size_t i = 0; i < batch->n_births && reader->birth != NULL; i++)
         reader->birth(reader->context, kv_proto_slice(batch->births[i]->descriptor), batch->births[i]->replica, batch->births[i]->founds);
     for (size_t i = 0; i < batch->n_scrubs; i++) {

@@ -24,6 +24,7 @@ struct peer_lost {
     raft_id replica;
     uint64_t owed;
     bool unborn, gone;
+    uint64_t quarantined;
 };
 void peer_put_lost(struct kv_buf *b, const struct peer_lost *l);
 struct peer_directory {

@@ -152,6 +152,7 @@ void request_route(struct request *r, struct partition *p)
         else replica->ops->read(replica, r);
         return;
     }
+    if (replica != NULL && replica->ops->refuse_leaderless(replica, r)) return;
     uint32_t way = map_way(w, p);
     if (replica == NULL && nodes_are_one(w) && !sibling_is_way(way)) {
         request_absent(r);
@@ -536,7 +537,8 @@ void request_start(struct request *r)
         request_fail(r, KV_BAD_ARGUMENT, "wrong number of arguments");
         return;
     }
-    if (r->body.op != KV_OP_KVFINALIZE && request_needs_feature(r, kv_op_feature(r->body.op))) return;
+    bool is_of_any_level = r->body.op == KV_OP_KVFINALIZE || r->body.op == KV_OP_KVQUARANTINE;
+    if (!is_of_any_level && request_needs_feature(r, kv_op_feature(r->body.op))) return;
     if (w->handlers[r->body.op].start != NULL) {
         w->handlers[r->body.op].start(r);
         return;

@@ -10,6 +10,7 @@
 #include "server/net/peer_clock.h"
 #include "server/net/peer_impl.h"
 #include "server/quorum/quorum.h"
+#include "server/group/quarantine.h"
 #include "server/group/scrub.h"
 #include "server/cluster/seats.h"
 #include "server/net/siblings.h"
@@ -67,7 +68,8 @@ static void got_lost(void *context, const struct peer_lost *l)
         if (seats_is_live(v->p->w, k, l->group) && (batch = passed_on(v, k, &lost)) != NULL) peer_put_lost(batch, l);
     if (g != NULL && l->gone && g->replica == l->replica) leave_group(g);
     if (g == NULL || l->gone || group_node_of(g, l->replica) != v->node) return;
-    if (l->owed != 0) member_rowless(g, l->replica, l->owed);
+    if (l->quarantined != 0) quarantine_reported(g, l->replica, l->quarantined);
+    else if (l->owed != 0) member_rowless(g, l->replica, l->owed);
     else if (l->unborn && birth_is_due(g, l->replica, peer_birthmark(v->p, v->node))) birth_send(g, l->replica);
     else member_lost(g, l->replica);
 }

@@ -2,6 +2,7 @@
 #include "server/admin/compact.h"
 #include "server/admin/fault_command.h"
 #include "server/admin/health.h"
+#include "server/admin/quarantine_command.h"
 #include "server/admin/status.h"
 #include "server/backup/backup.h"
 #include "server/cluster/bootstrap.h"
@@ -39,6 +40,7 @@ static const struct op_handler handlers[KV_OP_CODE_MAX + 1] = {
     [KV_OP_KVHOT] = {.start = admin_start},
     [KV_OP_KVLEFT] = {.start = admin_start},
     [KV_OP_KVCOMPACT] = {.start = compact_start},
+    [KV_OP_KVQUARANTINE] = {.start = quarantine_command_start},
     [KV_OP_KVBACKUP] = {.start = backup_start},
     [KV_OP_KVACCESS] = {.start = access_version_start},
     [KV_OP_KVDATABASE] = {.route = databases_route},

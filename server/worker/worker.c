@@ -28,6 +28,7 @@
 #include "server/group/founding.h"
 #include "server/group/group.h"
 #include "server/group/leave.h"
+#include "server/group/quarantine.h"
 #include "server/group/log_retention.h"
 #include "server/group/rest.h"
 #include "server/group/scrub.h"
@@ -188,6 +189,7 @@ enum kv_err worker_create(const struct worker_options *o, struct worker **out, c
     if (err == KV_OK) err = peers_create(w, &w->peers);
     if (err == KV_OK) err = host_create(w, &w->host);
     if (err == KV_OK && !quorum_init(w)) err = KV_NO_SPACE;
+    if (err == KV_OK) err = quarantine_open(w, why, why_size);
     if (err == KV_OK) err = open_groups(w, why, why_size);
     if (err != KV_OK) goto fail;
     *out = w;
@@ -300,6 +302,7 @@ static void tick(struct env_timer *t)
     map_tick(w, now);
     jobs_tick(w, now);
     store_upkeep(w->store);
+    quarantine_tick(w, now);
     expiry_tick(w, now);
     compact_tick(w);
     backup_tick(w, now);
@@ -372,6 +375,7 @@ void worker_destroy(struct worker *w)
         store_close(w->store);
     }
     transfer_drop_inbound(w); /* what is received too: an install reads from it until then */
+    quarantine_close(w);
     quorum_free(w);
     scrub_drop(w);
     leave_drop(w);

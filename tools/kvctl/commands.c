@@ -5,6 +5,7 @@
 #include "tools/kvctl/backup.h"
 #include "tools/kvctl/feed.h"
 #include "tools/kvctl/kvctl.h"
+#include "tools/kvctl/quarantine.h"
 #include "tools/kvctl/terminal.h"
 
 /* Every command once: parsing, help, completion and the REPL come from these rows. */
@@ -78,6 +79,12 @@ const struct command commands[] = {
     {"partition lead", "ID NODE", "make that node the preferred leader of a partition", "", "kvctl partition lead 4 5",
      2,
      2, partition_lead_run, true},
+    {"partition quarantine", "", "list the replicas that stopped applying before an entry that is fatal to their node",
+     "", "kvctl partition quarantine", 0, 0, partition_quarantine_run, true},
+    {"partition retry", "ID [NODE]", "let quarantined replicas apply their entry again, one node after the other", "",
+     "kvctl partition retry 4", 1, 2, partition_retry_run, true},
+    {"partition void", "ID INDEX", "discard the client's write at which all replicas of a partition are quarantined",
+     "", "kvctl partition void 4 1207", 2, 2, partition_void_run, true},
     {"job list", "", "list the open jobs and the most recent finished ones", "", "kvctl job list", 0, 0, job_list_run,
      true},
     {"job show", "ID", "how a job stands: progress, fence, runner, what it waits for", "", "kvctl job show 12 -o json", 1, 1, job_show_run, true},

@@ -19,6 +19,7 @@ int kvctl_exit(enum kv_err err, enum kv_applied applied)
         return EXIT_NOT_FOUND;
     case KV_CONDITION:
     case KV_ROLLED_BACK:
+    case KV_VOIDED:
     case KV_NO_FEED:
     case KV_CURSOR_EXPIRED:
     case KV_CONFLICT:
@@ -39,7 +40,7 @@ int kvctl_exit(enum kv_err err, enum kv_applied applied)
     case KV_CLOSED:
     case KV_NO_LEADER:
     case KV_LOADING:
-        return EXIT_NO_QUORUM;
+    case KV_QUARANTINED: return EXIT_NO_QUORUM;
     case KV_TIMEOUT: return EXIT_TIMEOUT;
     case KV_BUSY:
     case KV_THROTTLED:

@@ -1,6 +1,7 @@
 #include <stdlib.h>
 
 #include "tools/kvctl/nodes.h"
+#include "tools/kvctl/quarantine.h"
 #include "tools/kvctl/output.h"
 #include "tools/kvctl/repair.h"
 
@@ -123,7 +124,11 @@ static void remark_cell(struct output_table *t, json_t *status)
     if (rolled_back > 0)
         snprintf(rollback, sizeof rollback, "data was rolled back, %llu replicas replaced ", rolled_back);
     bool is_ahead = nodes_number(status, "partition_clock_ahead_s") > 0;
-    output_table_cell(t, "%s%s%s%s%s", json_is_true(json_object_get(status, "full")) ? "disk full " : "", stall,
+    char quarantine[64] = "";
+    if (quarantine_count(status) > 0)
+        (void)snprintf(quarantine, sizeof quarantine, "%u replicas quarantined ", quarantine_count(status));
+    output_table_cell(t, "%s%s%s%s%s%s", quarantine,
+                      json_is_true(json_object_get(status, "full")) ? "disk full " : "", stall,
                       rollback, is_ahead ? "partition clocks are ahead, see kvctl clock reset " : "",
                       json_is_true(json_object_get(status, "clock_alarm")) ? "clock is off" : "");
 }

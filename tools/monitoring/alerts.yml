@@ -38,6 +38,11 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A follower of {{ $labels.instance }} is {{ $value }} entries behind."
+      - alert: KvdReplicaQuarantined
+        expr: kvd_raft_quarantined > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} died twice at one log entry. Run kvctl partition quarantine."
       - alert: KvdReplicaRolledBack
         expr: kvd_raft_rolled_back_total > 0
         labels: {severity: warning}

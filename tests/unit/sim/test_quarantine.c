@@ -1,0 +1,341 @@
+#include <inttypes.h>
+#include <sodium.h>
+#include <stdio.h>
+
+#include "server/cluster/map.h"
+#include "server/group/quarantine.h"
+#include "server/request/request.h"
+#include "tests/sim/cluster_impl.h"
+#include "tests/unit/unit.h"
+
+/* A planted bug ends a node that reads the key FATAL while it applies, and a supervisor starts the node again. The
+ * cluster's invariants are checked throughout, and the replicas are compared at the end. */
+#define FATAL "{k}fatal"
+#define KEPT  "{k}kept"
+#define OTHER "{other}"
+enum { NODES_MAX = 3 };
+enum bug { SOUND, CRASHES, IS_KILLED };
+
+static struct cluster *cluster;
+static struct sim *sim;
+static uint32_t nodes, partition, deaths[NODES_MAX + 1];
+static enum bug bugs[NODES_MAX + 1];
+static bool is_dead[NODES_MAX + 1];
+static enum kv_err (*sound_get)(struct exec_state *, struct kv_slice, struct kv_slice *);
+static struct {
+    bool is_open;
+    enum kv_err err;
+    enum kv_applied applied;
+    char value[128];
+} answer;
+
+static enum kv_err buggy_get(struct exec_state *s, struct kv_slice key, struct kv_slice *row)
+{
+    const struct worker *w = container_of(s, struct group_state, exec_state)->w;
+    uint32_t node = w->node_id;
+    if (bugs[node] == SOUND || memmem(key.data, key.size, FATAL, strlen(FATAL)) == NULL) return sound_get(s, key, row);
+    deaths[node] += !is_dead[node];
+    is_dead[node] = true;
+    if (bugs[node] == IS_KILLED)
+        disk_mem_crash(disk_sim_mem(node_of(cluster, node)->desks[w->o.index].disk), DISK_MEM_KILL);
+    return KV_IO;
+}
+
+static void start(uint32_t node)
+{
+    is_dead[node] = false;
+    ck_assert(cluster_start(cluster, node));
+    for (uint32_t k = 0; k < workers_of(cluster); k++) {
+        struct exec_state *s = &node_of(cluster, node)->desks[k].worker->replicas->exec_state;
+        sound_get = s->get;
+        s->get = buggy_get;
+    }
+}
+
+static void restart(uint32_t node, enum sim_death how)
+{
+    cluster_crash(cluster, node, how);
+    start(node);
+}
+
+static void step(void)
+{
+    static uint32_t steps;
+    char why[256];
+    ck_assert(sim_step(sim));
+    for (uint32_t node = 1; node <= nodes; node++)
+        if (is_dead[node]) restart(node, SIM_KILL);
+    if (++steps % 64 == 0) ck_assert_msg(cluster_check(cluster, why, sizeof why), "%s", why);
+}
+
+static void run(uint64_t ms)
+{
+    for (uint64_t end = sim_now_ns(sim) + KV_MS(ms); sim_now_ns(sim) < end;) step();
+}
+
+static void on_answer(struct request *r, const struct kv_reply *reply)
+{
+    (void)r;
+    answer.is_open = false;
+    answer.err = reply->err;
+    answer.applied = reply->applied;
+    (void)snprintf(answer.value, sizeof answer.value, "%.*s", (int)reply->value.size,
+                   reply->value.size == 0 ? "" : (const char *)reply->value.data);
+}
+
+/* KV_CLOSED: the node died meanwhile. */
+static enum kv_err ask(uint32_t node, struct kv_request body)
+{
+    struct request *r = request_make(cluster_worker(cluster, node));
+    uint32_t deaths_before = deaths[node];
+    ck_assert_ptr_nonnull(r);
+    r->body = body;
+    r->done = on_answer;
+    answer.is_open = true;
+    request_start(r);
+    while (answer.is_open && deaths[node] == deaths_before) step();
+    return answer.is_open ? KV_CLOSED : answer.err;
+}
+
+static enum kv_err on_key(uint32_t node, enum kv_op op, const char *key, uint64_t sequence)
+{
+    struct kv_slice arg = kv_str(key);
+    return ask(node, (struct kv_request){.op = op, .args = &arg, .arg_count = 1, .client = {7}, .sequence = sequence});
+}
+
+static void expect_value(const char *key, const char *value)
+{
+    ck_assert_int_eq(on_key(1, KV_OP_GET, key, 0), KV_OK);
+    ck_assert_str_eq(answer.value, value);
+}
+
+static struct group *replica(uint32_t node)
+{
+    for (uint32_t k = 0; k < workers_of(cluster); k++) {
+        struct group *g = worker_group(node_of(cluster, node)->desks[k].worker, partition);
+        if (g != NULL) return g;
+    }
+    return NULL;
+}
+
+static enum kv_err order_worker(uint32_t node, uint32_t worker, const char *what, uint64_t index)
+{
+    char texts[3][24];
+    (void)snprintf(texts[0], sizeof texts[0], "%u", worker);
+    (void)snprintf(texts[1], sizeof texts[1], "%u", partition);
+    (void)snprintf(texts[2], sizeof texts[2], "%" PRIu64, index);
+    struct kv_slice args[] = {kv_str(texts[0]), kv_str(what), kv_str(texts[1]), kv_str(texts[2])};
+    return ask(node, (struct kv_request){.op = KV_OP_KVQUARANTINE, .args = args, .arg_count = 4});
+}
+
+static enum kv_err order(uint32_t node, const char *what, uint64_t index)
+{
+    enum kv_err err = KV_OK;
+    for (uint32_t k = 0; k < workers_of(cluster) && err == KV_OK; k++) err = order_worker(node, k, what, index);
+    return err;
+}
+
+static enum kv_err retry(uint32_t node, uint64_t index)
+{
+    return order_worker(node, replica(node)->w->o.index, "RETRY", index);
+}
+
+static void begin(uint32_t count, int seed)
+{
+    nodes = count;
+    sim = sim_create(&(struct sim_options){.seed = (uint64_t)seed,
+                                           .wall_start_ms = 1767225600000,
+                                           .net = {.delay_min_ns = 100000, .delay_max_ns = 300000}});
+    cluster = cluster_create(&(struct cluster_options){.sim = sim,
+                                                       .nodes = nodes,
+                                                       .workers = 1 + (uint32_t)seed % 2,
+                                                       .seed = (uint64_t)seed,
+                                                       .sync_min_ns = 100000,
+                                                       .sync_max_ns = 200000});
+    for (uint32_t node = 1; node <= nodes; node++) {
+        bugs[node] = SOUND;
+        deaths[node] = 0;
+        start(node);
+    }
+    run(6000);
+    partition = map_slot(cluster_worker(cluster, 1), kv_slot(kv_str(FATAL)))->id;
+    ck_assert_uint_ne(partition, map_slot(cluster_worker(cluster, 1), kv_slot(kv_str(OTHER)))->id);
+    ck_assert_int_eq(on_key(1, KV_OP_INCR, KEPT, 0), KV_OK);
+}
+
+static void end(void)
+{
+    char why[256];
+    for (int i = 0; i < 200 && !cluster_settled(cluster, why, sizeof why); i++) run(100);
+    ck_assert_msg(cluster_settled(cluster, why, sizeof why), "%s", why);
+    ck_assert_msg(cluster_same_rows(cluster, why, sizeof why), "%s", why);
+    cluster_destroy(cluster);
+    sim_destroy(sim);
+}
+
+/* Returns the index of the fatal entry. */
+static uint64_t quarantine_all(enum bug bug)
+{
+    for (uint32_t node = 1; node <= nodes; node++) bugs[node] = bug;
+    (void)on_key(1, KV_OP_INCR, FATAL, 1);
+    run(nodes == 1 ? 2000 : 9000);
+    uint64_t index = quarantine_index(replica(1));
+    ck_assert_uint_ne(index, 0);
+    for (uint32_t node = 1; node <= nodes; node++) ck_assert_uint_eq(quarantine_index(replica(node)), index);
+    return index;
+}
+
+START_TEST(other_partitions_are_served)
+{
+    begin(_i < 2 ? 1 : 3, _i);
+    uint64_t index = quarantine_all(CRASHES);
+    run(20000);
+    for (uint32_t node = 1; node <= nodes; node++) {
+        uint64_t asked_ns = sim_now_ns(sim);
+        ck_assert_uint_eq(deaths[node], 2);
+        ck_assert_int_eq(on_key(node, KV_OP_GET, KEPT, 0), KV_QUARANTINED);
+        ck_assert_int_eq(on_key(node, KV_OP_INCR, KEPT, 0), KV_QUARANTINED);
+        ck_assert_int_eq(answer.applied, KV_APPLIED_NO);
+        ck_assert_uint_lt(sim_now_ns(sim) - asked_ns, KV_MS(200));
+        ck_assert_int_eq(on_key(node, KV_OP_INCR, OTHER, 0), KV_OK);
+    }
+    (void)retry(1, index);
+    run(5000);
+    ck_assert_uint_eq(deaths[1], 3);
+    for (uint32_t node = 1; node <= nodes; node++) bugs[node] = SOUND;
+    for (uint32_t node = 1; node <= nodes; node++) ck_assert_int_eq(retry(node, index), KV_OK);
+    run(3000);
+    expect_value(FATAL, "$1\r\n1\r\n");
+    end();
+}
+END_TEST
+
+/* One or two of three, the leader among them or not. */
+START_TEST(a_sound_replica_mends_the_others)
+{
+    begin(3, _i);
+    uint32_t sound = 1 + (uint32_t)_i % 3, next = sound % 3 + 1;
+    bugs[next] = CRASHES;
+    if (_i >= 3) bugs[next % 3 + 1] = CRASHES;
+    (void)on_key(sound, KV_OP_INCR, FATAL, 1);
+    run(25000);
+    for (uint32_t node = 1; node <= nodes; node++) {
+        ck_assert_uint_eq(deaths[node], bugs[node] == SOUND ? 0 : 2);
+        ck_assert(!replica(node)->is_quarantined);
+        bugs[node] = SOUND;
+    }
+    expect_value(FATAL, "$1\r\n1\r\n");
+    expect_value(KEPT, "$1\r\n1\r\n");
+    end();
+}
+END_TEST
+
+START_TEST(a_quarantined_replica_keeps_the_quorum)
+{
+    begin(3, _i);
+    uint32_t buggy = group_leader_node(replica(1)), sound = buggy % 3 + 1, down = sound % 3 + 1;
+    cluster_crash(cluster, down, SIM_KILL);
+    bugs[buggy] = CRASHES;
+    (void)on_key(sound, KV_OP_INCR, FATAL, 1);
+    run(10000);
+    uint64_t index = quarantine_index(replica(buggy));
+    ck_assert_uint_ne(index, 0);
+    for (int i = 0; i < 20; i++, run(300)) {
+        ck_assert(group_leads(replica(sound)));
+        ck_assert_int_eq(on_key(buggy, KV_OP_INCR, KEPT, 0), KV_OK);
+    }
+    ck_assert_int_eq(order(sound, "PROMISE", index), KV_CONFLICT);
+    start(down);
+    end();
+    ck_assert_uint_eq(deaths[buggy], 2);
+}
+END_TEST
+
+/* Nodes restart and lose power between the steps, with and without the bug. No replica may ever execute the entry. */
+static void disturb(void)
+{
+    if (sim_below(sim, 3) != 0) return;
+    restart(1 + (uint32_t)sim_below(sim, nodes), sim_below(sim, 2) == 0 ? SIM_KILL : SIM_POWER);
+    run(sim_below(sim, 1500));
+}
+
+START_TEST(a_voided_entry_is_refused_everywhere)
+{
+    begin(_i < 2 ? 1 : 3, _i);
+    uint64_t index = quarantine_all(CRASHES);
+    ck_assert_int_eq(order(1, "VOID", index), KV_CONFLICT);
+    for (uint32_t node = 1; node <= nodes; node++, disturb())
+        while (order(node, "PROMISE", index) != KV_OK) run(100);
+    for (uint32_t node = 1; node <= nodes; node++) bugs[node] = SOUND;
+    run(3000);
+    ck_assert_int_eq(retry(1, index), KV_CONFLICT);
+    uint32_t told = _i % 4 == 3 ? 1 : nodes; /* the administrator is interrupted, and snapshots do the rest */
+    for (uint32_t node = 1; node <= told; node++, disturb())
+        while (order(node, "VOID", index) != KV_OK) run(100);
+    for (uint32_t node = 1; node <= nodes; node++) restart(node, SIM_POWER);
+    run(15000);
+    ck_assert_int_eq(on_key(1, KV_OP_INCR, FATAL, 1), KV_VOIDED);
+    ck_assert_int_eq(answer.applied, KV_APPLIED_NO);
+    expect_value(FATAL, "_\r\n");
+    expect_value(KEPT, "$1\r\n1\r\n");
+    end();
+}
+END_TEST
+
+START_TEST(a_wiped_member_promises_too)
+{
+    begin(3, _i);
+    uint64_t index = quarantine_all(CRASHES);
+    cluster_crash(cluster, 3, SIM_KILL);
+    cluster_wipe(cluster, 3);
+    start(3);
+    run(5000);
+    for (uint32_t node = 1; node <= nodes; node++) ck_assert_int_eq(order(node, "PROMISE", index), KV_OK);
+    for (uint32_t node = 1; node <= nodes; node++) ck_assert_int_eq(order(node, "VOID", index), KV_OK);
+    for (uint32_t node = 1; node <= nodes; node++) bugs[node] = SOUND;
+    run(10000);
+    expect_value(FATAL, "_\r\n");
+    end();
+}
+END_TEST
+
+/* The first kill leaves no note, the second names a batch, the third the entry. */
+START_TEST(kills_from_outside_end_by_themselves)
+{
+    begin(1, _i);
+    (void)quarantine_all(IS_KILLED);
+    ck_assert_uint_eq(deaths[1], 3);
+    run(30000);
+    ck_assert_uint_eq(deaths[1], 4);
+    bugs[1] = SOUND;
+    run(25000);
+    expect_value(FATAL, "$1\r\n1\r\n");
+    end();
+}
+END_TEST
+
+START_TEST(entries_that_others_depend_on_cannot_be_voided)
+{
+    static const enum kv_op never[] = {KV_OP_TXCOMMIT, KV_OP_TXRESOLVE, KV_OP_SPLIT,    KV_OP_FREEZE, KV_OP_UNFREEZE,
+                                       KV_OP_ABSORB,   KV_OP_VOID,      KV_OP_DESCRIBE, KV_OP_KSJOIN, KV_OP_KSNODE};
+    for (size_t i = 0; i < sizeof never / sizeof never[0]; i++) ck_assert(!quarantine_may_void(never[i]));
+    ck_assert(quarantine_may_void(KV_OP_TXN) && quarantine_may_void(KV_OP_TXLOCK));
+}
+END_TEST
+
+int main(void)
+{
+    if (sodium_init() < 0) return 1;
+    Suite *suite = suite_create("quarantine");
+    TCase *c = tcase_create("quarantine");
+    tcase_add_loop_test(c, other_partitions_are_served, 0, 4);
+    tcase_add_loop_test(c, a_sound_replica_mends_the_others, 0, 6);
+    tcase_add_loop_test(c, a_quarantined_replica_keeps_the_quorum, 0, 2);
+    tcase_add_loop_test(c, a_voided_entry_is_refused_everywhere, 0, 12);
+    tcase_add_loop_test(c, a_wiped_member_promises_too, 0, 2);
+    tcase_add_loop_test(c, kills_from_outside_end_by_themselves, 0, 2);
+    tcase_add_test(c, entries_that_others_depend_on_cannot_be_voided);
+    tcase_set_timeout(c, 60);
+    suite_add_tcase(suite, c);
+    return unit_finish(suite);
+}
