@@ -435,6 +435,10 @@ static Kv__Wire__Keyspace *keyspace_message(const struct kv_keyspace *k, struct 
     m->rest = k->rest;
     m->has_replicas = k->replicas != 0;
     m->replicas = k->replicas;
+    m->has_target_replicas = m->has_target_read_quorum = m->has_target_write_quorum = k->target.replicas != 0;
+    m->target_replicas = k->target.replicas;
+    m->target_read_quorum = k->target.read_quorum;
+    m->target_write_quorum = k->target.write_quorum;
     m->has_value_bytes_max = k->value_bytes_max != 0;
     m->value_bytes_max = k->value_bytes_max;
     m->has_dedup_retention_ms = k->dedup_retention_ms != 0;
@@ -542,6 +546,9 @@ static enum kv_err keyspace_read(const Kv__Wire__Keyspace *m, struct kv_arena *a
                                 .value_bytes_max = m->value_bytes_max,
                                 .idempotency_retention_ms = m->idempotency_retention_ms,
                                 .dedup_retention_ms = m->dedup_retention_ms};
+    if (m->target_replicas != 0 && m->target_replicas <= KV_REPLICAS_MAX)
+        out->target = (struct kv_replication){m->target_replicas, (uint8_t)m->target_read_quorum,
+                                              (uint8_t)m->target_write_quorum};
     out->splits = kv_arena_alloc(arena, (m->n_splits + 1) * sizeof *out->splits);
     out->groups = kv_arena_alloc(arena, (m->n_groups + 1) * sizeof *out->groups);
     if (out->splits == NULL || out->groups == NULL) return KV_TOO_BIG;

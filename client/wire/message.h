@@ -150,6 +150,10 @@ struct kv_label_group {
     struct kv_label *labels;
     uint32_t label_count;
 };
+struct kv_replication {
+    uint32_t replicas;                 /* 0: none is set */
+    uint8_t read_quorum, write_quorum; /* numbers or words */
+};
 struct kv_keyspace {
     uint32_t id;
     struct kv_slice name;
@@ -163,6 +167,7 @@ struct kv_keyspace {
     uint8_t delimiter;
     uint16_t rest; /* bucket of unlisted labels, if there is a default group */
     uint32_t replicas, value_bytes_max;
+    struct kv_replication target; /* what it grows back to after a restore onto too few nodes */
     uint64_t dedup_retention_ms;
     uint64_t idempotency_retention_ms; /* of keys that callers choose (txn.h); 0: the default, or no change */
     uint32_t nodes[KV_REPLICAS_MAX], node_count; /* those there were at creation */

@@ -9,6 +9,7 @@
 #include "server/group/locks.h"
 #include "server/group/rest.h"
 #include "server/net/siblings.h"
+#include "server/quorum/ap.h"
 
 /* Why the views form one cut. Let T be the moment when the last worker reports its fence ready. No worker is pinned
  * before T, and none is unfenced before all are pinned. A listed partition had one leader with a valid lease from
@@ -27,7 +28,7 @@ struct backup {
     uint64_t fenced_ns;
     struct led *led; /* as of BACKUP_DRAINED */
     uint32_t led_count;
-    struct kv_buf ranges; /* the reply to UNFENCE */
+    struct kv_buf ranges; /* the reply to UNFENCE, begun at PIN */
     struct store_pin *pin;
 };
 
@@ -108,19 +109,59 @@ static bool note_if_drained(struct worker *w, struct backup *b)
     return b->led != NULL;
 }
 
+/* ---- what the view holds ---- */
+
+static void range_put(struct kv_buf *json, const struct kv_key *from, const struct kv_key *to)
+{
+    kv_buf_append_text(json, "\"from\":\"");
+    kv_hex_encode(json, kv_key_slice(from));
+    kv_buf_append_text(json, "\",\"to\":\"");
+    kv_hex_encode(json, kv_key_slice(to));
+    kv_buf_append_u8(json, '"');
+}
+
+/* Replicas that have applied the same index hold the same rows, so one can stand in for a leader with a rotten row. */
+static void copies_list(const struct worker *w, struct kv_buf *json)
+{
+    const char *separator = "";
+    uint32_t cursor = 0;
+    uint64_t id;
+    kv_buf_append_text(json, "\"copies\":{");
+    for (void *v; kv_map_next(&w->groups, &cursor, &id, &v);) {
+        const struct group *g = v;
+        if (g->dead || g->is_gone || g->installing || g->rowless || g->evicting) continue;
+        kv_buf_printf(json, "%s\"%u\":%" PRIu64, separator, g->id, g->applied);
+        separator = ",";
+    }
+    kv_buf_append_text(json, "},");
+}
+
+static void ap_ranges_list(const struct ap *ap, struct kv_buf *json)
+{
+    const char *separator = "";
+    kv_buf_append_text(json, "\"ap\":[");
+    for (uint32_t i = 0; ap != NULL && ap->is_loaded && i + 1 < ap->layout.count; i++) {
+        const struct ap_span *span = &ap->layout.spans[i];
+        if (span->shard == NULL || !ap_sync_is_complete(ap, span->shard)) continue;
+        kv_buf_printf(json, "%s{", separator);
+        range_put(json, &span->from, &span[1].from);
+        kv_buf_append_u8(json, '}');
+        separator = ",";
+    }
+    kv_buf_append_text(json, "],");
+}
+
 static void ranges_list(const struct worker *w, struct backup *b)
 {
     const char *separator = "";
-    kv_buf_append_text(&b->ranges, "{\"ready\":true,\"ranges\":[");
+    kv_buf_append_text(&b->ranges, "\"ready\":true,\"ranges\":[");
     for (const struct led *l = b->led; l < b->led + b->led_count; l++) {
         struct group *g = worker_group(w, l->group);
         if (g == NULL || !group_leads(g) || raft_term_now(g->raft) != l->term) continue;
         if (g->descriptor.range_epoch != l->range_epoch || g->descriptor.frozen_merge != 0 || !has_lease(g)) continue;
-        kv_buf_printf(&b->ranges, "%s{\"partition\":%u,\"from\":\"", separator, g->id);
-        kv_hex_encode(&b->ranges, kv_key_slice(&g->descriptor.from));
-        kv_buf_append_text(&b->ranges, "\",\"to\":\"");
-        kv_hex_encode(&b->ranges, kv_key_slice(&g->descriptor.to));
-        kv_buf_printf(&b->ranges, "\",\"bytes\":%" PRIu64 "}", load_bytes(g));
+        kv_buf_printf(&b->ranges, "%s{\"partition\":%u,", separator, g->id);
+        range_put(&b->ranges, &g->descriptor.from, &g->descriptor.to);
+        kv_buf_printf(&b->ranges, ",\"bytes\":%" PRIu64 "}", load_bytes(g));
         separator = ",";
     }
     kv_buf_append_text(&b->ranges, "]}");
@@ -166,7 +207,12 @@ static void step_fence(struct request *r, struct backup *b)
 
 static void step_pin(struct request *r, struct backup *b)
 {
-    if (b->state == BACKUP_DRAINED && store_pin(r->w->store, &b->pin) == KV_OK) b->state = BACKUP_PINNED;
+    if (b->state == BACKUP_DRAINED && store_pin(r->w->store, &b->pin) == KV_OK) {
+        b->state = BACKUP_PINNED;
+        kv_buf_append_u8(&b->ranges, '{');
+        copies_list(r->w, &b->ranges);
+        ap_ranges_list(r->w->ap, &b->ranges);
+    }
     worker_turn(r->w);
     if (b->state == BACKUP_DRAINED || b->state == BACKUP_PINNED) answer(r, b->state == BACKUP_PINNED);
     else refuse_lapsed(r);
@@ -188,7 +234,7 @@ static void step_unfence(struct request *r, struct backup *b)
 
 static void step_read(struct request *r, struct backup *b)
 {
-    if (b->state == BACKUP_UNFENCED) page_start(r, b->pin);
+    if (b->state == BACKUP_UNFENCED) page_start(r, b->pin, kv_slice_eq(r->body.args[1], kv_str("SALVAGE")));
     else refuse_lapsed(r);
 }
 
@@ -204,7 +250,8 @@ static const struct step {
     uint32_t arg_count;
     void (*run)(struct request *r, struct backup *b);
 } steps[] = {{"PREPARE", 3, step_prepare}, {"FENCE", 3, step_fence}, {"PIN", 3, step_pin},
-             {"UNFENCE", 3, step_unfence}, {"READ", 7, step_read},   {"END", 3, step_end}};
+             {"UNFENCE", 3, step_unfence}, {"READ", 7, step_read},   {"SALVAGE", 7, step_read},
+             {"END", 3, step_end}};
 
 static const struct step *step_of(const struct request *r)
 {
@@ -221,7 +268,7 @@ void backup_start(struct request *r)
     if (!request_is_for_this_worker(r)) return;
     const struct step *step = step_of(r);
     if (step == NULL || !kv_parse_u64(r->body.args[2], &id)) {
-        request_fail(r, KV_BAD_ARGUMENT, "KVBACKUP worker PREPARE|FENCE|PIN|UNFENCE|READ|END id ..");
+        request_fail(r, KV_BAD_ARGUMENT, "KVBACKUP worker PREPARE|FENCE|PIN|UNFENCE|READ|SALVAGE|END id ..");
         return;
     }
     if (w->backup == NULL && step->run == step_prepare) {

@@ -238,6 +238,7 @@ static void alter(struct exec *x, const struct kv_slice *a, struct kv_arena *are
     next.read_rule = k.read_rule;
     next.write_rule = k.write_rule;
     if (x->feature >= 2 && k.idempotency_retention_ms != 0) next.idempotency_retention_ms = k.idempotency_retention_ms;
+    if (x->feature >= 3) next.target = k.target;
     next.zone_count = k.zone_count;
     memcpy(next.zones, k.zones, sizeof next.zones);
     kv_keyspace_encode(&next, &now);

@@ -339,6 +339,7 @@ static void create(struct exec *x, const struct kv_slice *a, struct kv_arena *ar
     uint64_t feed_ms = k.feed_ms;
     k.feed_ms = k.feed_version = 0;
     k.alters_feed = false;
+    if (x->feature < 3) k.target = (struct kv_replication){0}; /* as older replicas do */
     if (!exec_feed_set(x, &k, feed_ms)) return;
     if (!is_place(x) || !check_place(x, &k) || !directory_check_quorums(x, NULL, &k)) return;
     if (e.live) {

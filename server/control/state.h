@@ -11,6 +11,10 @@ struct control {
     uint64_t place_ns;      /* likewise (place.c) */
     uint64_t placed;        /* all partitions of keyspaces are there as of this state of partition 0; 0: to be looked at */
 
+    /* regrow.c */
+    uint64_t regrow_ns; /* no look before this */
+    uint32_t regrowing; /* open requests */
+
     /* register.c */
     uint64_t seed_ns; /* not asked for the first rows before this */
     bool seeding;

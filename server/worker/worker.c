@@ -20,6 +20,7 @@
 #include "server/control/jobs.h"
 #include "server/control/merge.h"
 #include "server/control/place.h"
+#include "server/control/regrow.h"
 #include "server/control/state.h"
 #include "server/feed/feed.h"
 #include "server/gateway/auth.h"
@@ -309,6 +310,7 @@ static void tick(struct env_timer *t)
     load_tick(w, now);
     coordinator_tick(w, now);
     place_tick(w, now);
+    regrow_tick(w, now);
     peers_tick(w->peers, now);
     access_tick(w, now);
     host_tick(w->host, now);

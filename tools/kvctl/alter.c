@@ -102,6 +102,8 @@ static int wanted_of(struct kvctl *k, const struct args *a, const char *name, st
             name);
         return EXIT_USAGE;
     }
+    if (args_get(a, "replicas") != NULL || args_get(a, "read-quorum") != NULL || args_get(a, "write-quorum") != NULL)
+        s->target = (struct kv_replication){0};
     char why[SPEC_WHY_BYTES];
     struct spec_words quorums = {.read_quorum = args_get(a, "read-quorum"),
                                  .write_quorum = args_get(a, "write-quorum")};

@@ -68,6 +68,8 @@
     X("force", 0, "", "drop: end its jobs; drain: wait for nodes; restore: delete keys first; "     \
                       "remove: give up AP writes")                                                  \
     X("full", 0, "", "read every row, which also finds corrupt ones")                               \
+    X("as", 0, "NAME", "restore the keyspace under this name")                                      \
+    X("no-users", 0, "", "leave out users, rights and rate limits")                                 \
     X("yes", 0, "NAME", "the keyspace's name once more, instead of typing it")
 
 enum { ARGS_WORDS_MAX = 1024,

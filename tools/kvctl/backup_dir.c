@@ -53,10 +53,10 @@ static void hash_add(struct backup_dir *d, struct kv_slice bytes)
     d->bytes += bytes.size;
 }
 
-static const char *hash_end(struct backup_dir *d, char out[HASH_TEXT_BYTES])
+static const char *hash_end(crypto_generichash_state *state, char out[HASH_TEXT_BYTES])
 {
     uint8_t hash[HASH_BYTES];
-    crypto_generichash_final(&d->hash, hash, sizeof hash);
+    crypto_generichash_final(state, hash, sizeof hash);
     return sodium_bin2hex(out, HASH_TEXT_BYTES, hash, sizeof hash);
 }
 
@@ -72,7 +72,7 @@ static const char *manifest_hash(struct backup_dir *d, char out[HASH_TEXT_BYTES]
     json_object_del(d->manifest, "blake2b");
     hash_begin(d);
     json_dump_callback(d->manifest, hash_text, d, JSON_COMPACT | JSON_SORT_KEYS);
-    return hash_end(d, out);
+    return hash_end(&d->hash, out);
 }
 
 static const char *text_of(json_t *object, const char *field)
@@ -158,6 +158,21 @@ void backup_dir_add_warning(struct backup_dir *d, const char *text)
     (void)append(d, "warnings", json_string(text));
 }
 
+void backup_dir_set_access(struct backup_dir *d, const struct access_table *t)
+{
+    struct access_table own = *t;
+    struct kv_buf text = {0};
+    while (own.count > 0 && own.rows[own.count - 1].kind >= ACCESS_ROW_FILE_CLOSED) own.count--; /* sorted by kind */
+    if (own.count == 0) return;
+    access_table_encode(&own, &text);
+    json_t *string = text.failed ? NULL : json_stringn((const char *)kv_buf_slice(&text).data, text.size);
+    if (json_object_set_new(d->manifest, "access", string) != 0) {
+        backup_dir_close(d);
+        (void)fail(d, "", "out of memory");
+    }
+    kv_buf_free(&text);
+}
+
 static bool file_create(struct backup_dir *d, const char *name)
 {
     char path[PATH_MAX];
@@ -182,7 +197,7 @@ bool backup_dir_end_file(struct backup_dir *d)
     char hash[HASH_TEXT_BYTES];
     if (d->file == NULL) return true;
     json_t *totals = json_pack("{s:I,s:I,s:s}", "bytes", (json_int_t)d->bytes, "keys", (json_int_t)d->keys, "blake2b",
-                               hash_end(d, hash));
+                               hash_end(&d->hash, hash));
     return file_close(d, text_of(d->entry, "name")) &&
            (json_object_update_new(d->entry, totals) == 0 || fail(d, "", "out of memory"));
 }
@@ -267,6 +282,17 @@ bool backup_dir_keyspace(struct backup_dir *d, size_t index, struct kv_arena *ar
     return ok || damaged(d, manifest_name, "a keyspace does not parse");
 }
 
+bool backup_dir_access(struct backup_dir *d, struct access_table *out)
+{
+    return access_table_parse(kv_str(text_of(d->manifest, "access")), out) == KV_OK ||
+           damaged(d, manifest_name, "its users do not parse");
+}
+
+bool backup_dir_is_of(const struct backup_dir *d, size_t index, struct kv_slice keyspace)
+{
+    return kv_slice_eq(kv_str(text_of(backup_dir_item(d, "files", index), "keyspace")), keyspace);
+}
+
 /* Reads the next record into `buffer`. Returns its size, or 0 if what follows is none. */
 static size_t record_read(FILE *file, uint8_t *buffer)
 {
@@ -276,29 +302,51 @@ static size_t record_read(FILE *file, uint8_t *buffer)
     return backup_record_next(&(struct kv_slice){buffer, size}, &record) ? size : 0;
 }
 
+bool backup_file_open(struct backup_file *f, struct backup_dir *d, size_t index)
+{
+    char name[NAME_BYTES], path[PATH_MAX];
+    struct stat st;
+    *f = (struct backup_file){.dir = d, .index = index};
+    file_name(index, name);
+    f->file = fopen(path_of(d, name, path), "rbe");
+    if (f->file == NULL)
+        return errno == ENOENT ? damaged(d, name, "it is missing") : fail(d, name, "%s", strerror(errno));
+    if (fstat(fileno(f->file), &st) == 0 &&
+        (uint64_t)st.st_size != number_of(backup_dir_item(d, "files", index), "bytes"))
+        return damaged(d, name, "its size is not the one in the manifest");
+    crypto_generichash_init(&f->hash, NULL, 0, HASH_BYTES);
+    f->buffer = malloc(BACKUP_RECORD_BYTES_MAX);
+    return f->buffer != NULL || fail(d, name, "out of memory");
+}
+
+enum kv_err backup_file_next(struct backup_file *f, struct kv_slice *record)
+{
+    char name[NAME_BYTES], hash[HASH_TEXT_BYTES];
+    *record = kv_slice(f->buffer, record_read(f->file, f->buffer));
+    crypto_generichash_update(&f->hash, record->data, record->size);
+    if (record->size > 0) return KV_OK;
+    file_name(f->index, name);
+    if (ferror(f->file)) (void)fail(f->dir, name, "%s", strerror(errno));
+    else if (strcmp(hash_end(&f->hash, hash), text_of(backup_dir_item(f->dir, "files", f->index), "blake2b")) != 0)
+        (void)damaged(f->dir, name, "its checksum does not match");
+    else return KV_NOT_FOUND;
+    return KV_IO;
+}
+
+void backup_file_close(struct backup_file *f)
+{
+    free(f->buffer);
+    if (f->file != NULL) (void)fclose(f->file);
+}
+
 bool backup_dir_read(struct backup_dir *d, size_t index, bool (*each)(void *context, struct kv_slice record),
                      void *context)
 {
-    char name[NAME_BYTES], path[PATH_MAX], hash[HASH_TEXT_BYTES];
-    json_t *entry = backup_dir_item(d, "files", index);
-    struct stat st;
-    file_name(index, name);
+    struct backup_file f;
+    struct kv_slice record;
     d->why[0] = '\0';
-    FILE *file = fopen(path_of(d, name, path), "rbe");
-    if (file == NULL) return errno == ENOENT ? damaged(d, name, "it is missing") : fail(d, name, "%s", strerror(errno));
-    uint8_t *buffer = malloc(BACKUP_RECORD_BYTES_MAX);
-    bool ok = buffer != NULL || fail(d, name, "out of memory");
-    if (fstat(fileno(file), &st) == 0 && (uint64_t)st.st_size != number_of(entry, "bytes"))
-        ok = damaged(d, name, "its size is not the one in the manifest");
-    hash_begin(d);
-    for (size_t size; ok && (size = record_read(file, buffer)) > 0;) {
-        hash_add(d, kv_slice(buffer, size));
-        ok = each(context, kv_slice(buffer, size));
-    }
-    if (ok && ferror(file)) ok = fail(d, name, "%s", strerror(errno));
-    if (ok && strcmp(hash_end(d, hash), text_of(entry, "blake2b")) != 0)
-        ok = damaged(d, name, "its checksum does not match");
-    free(buffer);
-    (void)fclose(file);
-    return ok;
+    enum kv_err err = backup_file_open(&f, d, index) ? KV_OK : KV_IO;
+    while (err == KV_OK && (err = backup_file_next(&f, &record)) == KV_OK && each(context, record)) continue;
+    backup_file_close(&f);
+    return err == KV_NOT_FOUND;
 }

@@ -1,11 +1,11 @@
 #include <stdlib.h>
 
 #include "tools/kvctl/backup.h"
-#include "tools/kvctl/progress.h"
 
 /* Records go in batches of one partition each, several at a time. Batches may be applied in any order, so one that
  * continues a collection, or begins a file, waits for all earlier ones. */
-enum { BATCH_RECORDS_MAX = 512, BATCH_BYTES = 128 << 10, BATCHES = 16, AP_BATCHES = 128, TIMEOUT_MS = 30000 };
+enum { OPEN_BYTES_MAX = 32 << 20 };
+enum { BATCH_RECORDS_MAX = 512, BATCH_BYTES = 128 << 10, BATCHES = 16, AP_BATCHES = 512, TIMEOUT_MS = 30000 };
 
 struct batch {
     struct kv_call call;
@@ -13,13 +13,15 @@ struct batch {
     struct kv_result result;
     struct kv_buf records;
     uint32_t count;
-    struct kv_slice args[2 * BATCH_RECORDS_MAX];
+    struct kv_slice *args; /* two for each record */
 };
 
 struct load {
     struct kvctl *k;
     struct progress *bar;
-    uint64_t *bytes, bytes_total, records;
+    struct backup_totals *sent;
+    uint64_t bytes_total;
+    size_t open_bytes; /* of the batches that are not finished */
     int code;
     bool is_ap;
     struct batch *batches, *filling;
@@ -41,6 +43,7 @@ static void send_args(struct load *l, struct batch *b, uint32_t first, uint32_t 
                                .args = b->args + 2 * (size_t)first,
                                .arg_count = 2 * count,
                                .timeout_ms = l->k->timeout_given ? 0 : TIMEOUT_MS,
+                               .read_quorum = l->is_ap ? 1 : KV_QUORUM_DEFAULT, /* a merge needs no old row */
                                .write_quorum = l->is_ap ? KV_QUORUM_ALL : KV_QUORUM_DEFAULT,
                                .may_repeat = true,
                                .done = answered};
@@ -68,7 +71,9 @@ static void finish(struct load *l, struct batch *b)
     }
     b->result.err = KV_OK;
     b->count = 0;
-    kv_buf_clear(&b->records);
+    l->open_bytes -= b->records.size;
+    if (b->records.size > BATCH_BYTES) kv_buf_free(&b->records);
+    else kv_buf_clear(&b->records);
 }
 
 static void flush(struct load *l)
@@ -85,7 +90,7 @@ static void flush(struct load *l)
     else if (l->code == EXIT_OK) send_args(l, b, 0, b->count);
     l->filling = b + 1 < l->batches + (l->is_ap ? AP_BATCHES : BATCHES) ? b + 1 : l->batches;
     finish(l, l->filling);
-    progress_show(l->bar, (double)*l->bytes / (double)l->bytes_total, l->records);
+    progress_show(l->bar, (double)l->sent->bytes / (double)l->bytes_total, l->sent->keys);
 }
 
 static void drain(struct load *l)
@@ -113,6 +118,10 @@ static void partition_find(struct load *l, struct kv_slice encoded)
 static bool record_add(void *context, struct kv_slice bytes)
 {
     struct load *l = context;
+    if (bytes.size == 0) {
+        drain(l);
+        return l->code == EXIT_OK;
+    }
     struct backup_record record;
     struct kv_key key = {0};
     const struct kv_key_rule *rule = kv_client_rule(kv_client_of(l->k->kv));
@@ -123,37 +132,39 @@ static bool record_add(void *context, struct kv_slice bytes)
         kv_range_has((struct kv_range){kv_key_slice(&l->from), kv_key_slice(&l->to)}, kv_key_slice(&key));
     const struct batch *b = l->filling;
     if (l->is_ap || !is_same_partition || b->count == BATCH_RECORDS_MAX || b->records.size + bytes.size > BATCH_BYTES) {
-        if (l->ends_in_elements) drain(l);
+        if (l->ends_in_elements || l->open_bytes > OPEN_BYTES_MAX) drain(l);
         else flush(l);
         if (!l->is_ap) partition_find(l, kv_key_slice(&key));
     }
     kv_buf_append_slice(&l->filling->records, bytes);
+    l->open_bytes += l->filling->records.failed ? 0 : bytes.size;
     l->filling->count++;
     l->ends_in_elements = record.data.data[0] == BACKUP_ELEMENTS;
-    l->records += !l->ends_in_elements;
-    *l->bytes += bytes.size;
+    l->sent->keys += !l->ends_in_elements;
+    l->sent->bytes += bytes.size;
     return l->code == EXIT_OK;
 }
 
-int backup_load(struct kvctl *k, struct backup_dir *d, struct progress *bar, uint64_t *bytes)
+int backup_load(struct kvctl *k, struct backup_dir *d, const struct kv_keyspace *saved, struct progress *bar,
+                struct backup_totals *sent)
 {
     struct kv_result map;
     if (kv_command(k->kv, KV_OP_KVMAP, NULL, 0, &map) != KV_OK) return kvctl_fail(k, &map);
-    const struct kv_keyspace *keyspace = kv_client_keyspace(kv_client_of(k->kv));
-    struct load l = {.k = k, .bar = bar, .bytes_total = backup_dir_total(d, "bytes") + 1};
-    l.bytes = bytes;
-    l.is_ap = keyspace != NULL && keyspace->mode == KV_MODE_AP;
+    struct load l = {.k = k, .bar = bar, .sent = sent, .bytes_total = backup_dir_total(d, "bytes") + 1};
+    l.is_ap = saved->mode == KV_MODE_AP;
+    size_t batch_args = l.is_ap ? 2 : 2 * BATCH_RECORDS_MAX, batches = l.is_ap ? AP_BATCHES : BATCHES;
+    struct kv_slice *args = calloc(batches * batch_args, sizeof *args);
     l.filling = l.batches = calloc(AP_BATCHES, sizeof *l.batches);
-    if (l.batches == NULL) {
+    if (l.batches == NULL || args == NULL) {
         kvctl_say(k, "out of memory");
-        return EXIT_INTERNAL;
-    }
-    for (size_t i = 0; i < backup_dir_count(d, "files") && l.code == EXIT_OK; i++) {
-        if (strcmp(nodes_text(backup_dir_item(d, "files", i), "keyspace"), k->keyspace) != 0) continue;
-        if (!backup_dir_read(d, i, record_add, &l) && l.code == EXIT_OK) l.code = backup_fail(k, d);
+        l.code = EXIT_INTERNAL;
+    } else {
+        for (size_t i = 0; i < batches; i++) l.batches[i].args = args + i * batch_args;
+        if (!backup_records(d, saved, record_add, &l) && l.code == EXIT_OK) l.code = backup_fail(k, d);
         drain(&l);
+        for (size_t i = 0; i < batches; i++) kv_buf_free(&l.batches[i].records);
     }
-    for (uint32_t i = 0; i < AP_BATCHES; i++) kv_buf_free(&l.batches[i].records);
     free(l.batches);
+    free(args);
     return l.code;
 }

@@ -34,6 +34,7 @@ static void json_of(struct kv_buf *b, const struct kv_keyspace *k)
     kv_buf_printf(b, ",\"kind\":\"%s\",\"partitions\":%u,\"replicas\":", kv_key_kind_text(k->kind), k->partitions);
     if (k->replicas == 0) kv_buf_append_text(b, "null"); /* of `default`, as nobody declared it yet */
     else kv_buf_printf(b, "%u", k->replicas);
+    if (k->target.replicas != 0) kv_buf_printf(b, ",\"target_replicas\":%u", k->target.replicas);
     kv_buf_printf(b, ",\"idempotency_retention_ms\":%llu", (unsigned long long)kv_txn_retention_ms(k));
     if (k->mode == KV_MODE_AP)
         kv_buf_printf(b, ",\"mode\":\"ap\",\"conflict\":\"%s\",\"read_quorum\":%u,\"write_quorum\":%u,\"strict\":%s",
@@ -84,6 +85,7 @@ static void line_of(struct output_table *t, const struct kv_keyspace *k)
     output_table_cell(t, "%s", kv_key_kind_text(k->kind));
     output_table_cell(t, "%u", k->partitions);
     if (k->replicas == 0) output_table_cell(t, "as begun");
+    else if (k->target.replicas != 0) output_table_cell(t, "%u of %u", k->replicas, k->target.replicas);
     else output_table_cell(t, "%u", k->replicas);
     char ap[64] = "";
     if (k->mode == KV_MODE_AP)

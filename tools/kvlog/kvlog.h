@@ -7,21 +7,25 @@
 #include "storage/checkpoint/lmdb_walk.h"
 #include "storage/log/log.h"
 
-enum { KVLOG_OK = 0,
-       KVLOG_FAILED = 1,
-       KVLOG_USAGE = 2,
-       KVLOG_DAMAGED = 4,
-       KVLOG_STORES_MAX = 16,
-       KVLOG_PATH_BYTES = 4096 };
+enum {
+    KVLOG_OK = 0,
+    KVLOG_FAILED = 1,
+    KVLOG_USAGE = 2,
+    KVLOG_DAMAGED = 4,
+    KVLOG_STORES_MAX = 16, /* of one node */
+    KVLOG_PATH_BYTES = 4096
+};
 
 struct kvlog { /* one worker's store, opened for looking */
     char directory[KVLOG_PATH_BYTES];
-    char place[24]; /* in front of the names of its files: "", or "worker-1/" */
+    char place[KVLOG_PATH_BYTES]; /* in front of the names of its files: "", "worker-1/"; of several nodes, the path */
     struct disk_uv *uv;
     struct disk *disk;
     struct checkpoint *checkpoint; /* NULL: none was ever made */
     uint64_t store_id;             /* 0: the identity file does not say */
     uint32_t node_id;
+    bool is_worker;         /* it lies inside the data directory that was named */
+    uint8_t cluster_id[16]; /* all zero: the directory does not say */
 };
 
 /* Every record of the log and every mark of the checkpoint, one line each. group NULL: of all. */
@@ -37,8 +41,10 @@ void kvlog_damage_print(FILE *to, const struct kvlog *k, const struct lmdb_damag
 /* salvage.c: every row that can be read in any of the stores, the log behind the checkpoint included, as JSON lines to
  * stdout in the format of kvctl export; on stderr what is lost, and where. `keyspace`: name or id; NULL: default. */
 int kvlog_salvage(struct kvlog *stores, uint32_t count, const char *keyspace);
-/* The same rows, of all keyspaces, as a backup in the directory `path`. */
+/* The same rows, of all keyspaces, as a backup in the directory `path`. The stores may be of several nodes. */
 int kvlog_backup(struct kvlog *stores, uint32_t count, const char *path);
+/* Up to `room` bytes of a file of the store; 0: it cannot be read. */
+size_t kvlog_file_read(const struct kvlog *k, const char *name, uint8_t *bytes, size_t room);
 /* Printable bytes as they are, others as \xNN, at most 64 of them; `size` 270 holds any. */
 void kvlog_key_text(struct kv_slice key, char *out, size_t size);
 

@@ -1,6 +1,7 @@
 #include "client/base/endian.h"
 #include "client/base/hash.h"
 #include "client/base/text.h"
+#include "client/wire/message.h"
 #include "storage/checkpoint/checkpoint_lmdb.h"
 #include "storage/disk/disk_uv.h"
 #include "tools/kvlog/kvlog.h"
@@ -17,9 +18,11 @@ static const char usage[] =
     "       kvlog pages DIR          every page of the state, one line each\n"
     "       kvlog salvage DIR [KEYSPACE]   what can be read, as JSON lines for kvctl import; on stderr what is\n"
     "                                lost, and which other keyspaces there are\n"
-    "       kvlog backup DIR BACKUP  what can be read, of all keyspaces, as a backup for kvctl backup restore\n"
+    "       kvlog backup DIR.. BACKUP   what can be read, of all keyspaces and of one or more nodes of a cluster,\n"
+    "                                as a backup for kvctl backup restore\n"
     "\n"
-    "DIR is the data directory (node.data) of a stopped node, with those of its workers, or one of those. Nothing in it is changed.\n"
+    "DIR is the data directory (node.data) of a stopped node, with those of its workers, or one of those. Nothing in "
+    "it is changed.\n"
     "exit codes: 0 ok, 1 cannot look, 2 usage, 4 damaged\n";
 
 enum { IDENTITY_BYTES = 40,
@@ -47,8 +50,7 @@ static bool exists(const char *directory, const char *name, uint64_t *bytes)
     return true;
 }
 
-/* Up to `room` bytes of a file; 0: it cannot be read. */
-static size_t file_read(struct kvlog *k, const char *name, uint8_t *bytes, size_t room)
+size_t kvlog_file_read(const struct kvlog *k, const char *name, uint8_t *bytes, size_t room)
 {
     struct disk_file f;
     size_t got = 0;
@@ -62,10 +64,21 @@ static size_t file_read(struct kvlog *k, const char *name, uint8_t *bytes, size_
 static void identity_read(struct kvlog *k)
 {
     uint8_t b[IDENTITY_BYTES];
-    if (file_read(k, "identity", b, sizeof b) != sizeof b || memcmp(b, "kvstore\n", 8) != 0) return;
+    if (kvlog_file_read(k, "identity", b, sizeof b) != sizeof b || memcmp(b, "kvstore\n", 8) != 0) return;
     if (le64_get(b + 32) != kv_hash64(kv_slice(b, 32), 0)) return;
     k->node_id = le32_get(b + 12);
     k->store_id = le64_get(b + 16);
+}
+
+/* The layout is in server/cluster/nodes.h. */
+static void cluster_read(struct kvlog *k)
+{
+    enum { ID_AT = 16, BYTES_MAX = 1 << 20 };
+    uint8_t *b = malloc(BYTES_MAX);
+    size_t size = b == NULL ? 0 : kvlog_file_read(k, "membership", b, BYTES_MAX);
+    if (size >= ID_AT + sizeof k->cluster_id + 8 && le64_get(b + size - 8) == kv_hash64(kv_slice(b, size - 8), 0))
+        memcpy(k->cluster_id, b + ID_AT, sizeof k->cluster_id);
+    free(b);
 }
 
 /* Of how many workers the directory is, as server/worker/workers.c writes it; 0: the file is damaged. */
@@ -74,7 +87,7 @@ static uint32_t workers_read(struct kvlog *k)
     uint8_t b[WORKERS_HEAD_BYTES + 8 * KVLOG_STORES_MAX + 8];
     uint64_t there;
     if (!exists(k->directory, "workers", &there)) return 1;
-    size_t size = file_read(k, "workers", b, sizeof b);
+    size_t size = kvlog_file_read(k, "workers", b, sizeof b);
     if (size < WORKERS_HEAD_BYTES + 8 || memcmp(b, "kvworks\n", 8) != 0) return 0;
     uint32_t count = le32_get(b + 12);
     if (count == 0 || size != WORKERS_HEAD_BYTES + 8 * (size_t)count + 8) return 0;
@@ -103,6 +116,7 @@ static enum kv_err store_open(struct kvlog *k)
     }
     k->disk = disk_uv_disk(k->uv);
     identity_read(k);
+    cluster_read(k);
     return KV_OK;
 }
 
@@ -129,6 +143,7 @@ static int stores_open(const char *directory, struct kvlog *stores, uint32_t *co
         snprintf(k->place, sizeof k->place, "worker-%" PRIu32 "/", i);
         if (size > 0 && (size_t)size < sizeof k->directory && exists(k->directory, "", &bytes)) {
             if (store_open(k) != KV_OK) return KVLOG_FAILED;
+            k->is_worker = true;
             ++*count;
         } else if (workers != 0) {
             fprintf(stderr, "%s: no such directory, though the node was of %" PRIu32 " workers: what they held is lost\n", k->place, workers);
@@ -154,18 +169,50 @@ static int worse(int a, int b)
     return a > b ? a : b;
 }
 
+static void stores_close(struct kvlog *stores, size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (stores[i].checkpoint != NULL) stores[i].checkpoint->ops->destroy(stores[i].checkpoint);
+        if (stores[i].uv != NULL) disk_uv_destroy(stores[i].uv);
+    }
+}
+
 static int run(const char *directory, struct kvlog *stores, enum what what, const uint32_t *group, const char *operand)
 {
     uint32_t count = 0;
     int code = stores_open(directory, stores, &count);
     if (code != KVLOG_FAILED && what == SALVAGE) code = worse(code, kvlog_salvage(stores, count, operand));
-    else if (code != KVLOG_FAILED && what == BACKUP) code = worse(code, kvlog_backup(stores, count, operand));
     else if (code != KVLOG_FAILED)
         for (uint32_t i = 0; i < count; i++) code = worse(code, look(&stores[i], what, group));
-    for (uint32_t i = 0; i < KVLOG_STORES_MAX; i++) {
-        if (stores[i].checkpoint != NULL) stores[i].checkpoint->ops->destroy(stores[i].checkpoint);
-        if (stores[i].uv != NULL) disk_uv_destroy(stores[i].uv);
+    stores_close(stores, KVLOG_STORES_MAX);
+    return code;
+}
+
+static bool are_of_one_cluster(const struct kvlog *stores, uint32_t count)
+{
+    static const uint8_t unknown[sizeof stores->cluster_id];
+    const struct kvlog *first = NULL;
+    for (const struct kvlog *k = stores; k < stores + count; k++) {
+        if (memcmp(k->cluster_id, unknown, sizeof unknown) == 0) continue;
+        if (first == NULL) first = k;
+        if (memcmp(k->cluster_id, first->cluster_id, sizeof unknown) == 0) continue;
+        (void)fprintf(stderr, "kvlog: %s and %s are of different clusters\n", first->directory, k->directory);
+        return false;
     }
+    return true;
+}
+
+static int run_backup(char *const *directories, uint32_t nodes, struct kvlog *stores, const char *path)
+{
+    uint32_t total = 0;
+    int code = KVLOG_OK;
+    for (uint32_t i = 0, count = 0; i < nodes && code != KVLOG_FAILED; i++, total += count)
+        code = worse(code, stores_open(directories[i], stores + total, &count));
+    for (struct kvlog *k = stores; code != KVLOG_FAILED && nodes > 1 && k < stores + total; k++)
+        (void)snprintf(k->place, sizeof k->place, "%.*s/", (int)sizeof k->place - 2, k->directory);
+    if (code != KVLOG_FAILED && !are_of_one_cluster(stores, total)) code = KVLOG_FAILED;
+    if (code != KVLOG_FAILED) code = worse(code, kvlog_backup(stores, total, path));
+    stores_close(stores, (size_t)nodes * KVLOG_STORES_MAX);
     return code;
 }
 
@@ -179,7 +226,8 @@ int main(int argc, char **argv)
         fputs(usage, stdout);
         return KVLOG_OK;
     }
-    bool has_group = what == DUMP && argc == 4, has_operand = (what == SALVAGE || what == BACKUP) && argc == 4;
+    bool has_group = what == DUMP && argc == 4, has_operand = what == SALVAGE && argc == 4;
+    if (what == BACKUP) has_operand = argc >= 4 && argc <= 3 + KV_NODES_MAX;
     if (what == BACKUP && !has_operand) what = NOTHING;
     if (has_group && (!kv_parse_u64(kv_str(argv[3]), &group) || group > UINT32_MAX)) what = NOTHING;
     if (what == NOTHING || (argc != 3 && !has_group && !has_operand)) {
@@ -187,12 +235,14 @@ int main(int argc, char **argv)
         return KVLOG_USAGE;
     }
     uint32_t only = (uint32_t)group;
-    struct kvlog *stores = calloc(KVLOG_STORES_MAX, sizeof *stores);
+    uint32_t nodes = what == BACKUP ? (uint32_t)argc - 3 : 1;
+    struct kvlog *stores = calloc((size_t)nodes * KVLOG_STORES_MAX, sizeof *stores);
     if (stores == NULL) {
         fprintf(stderr, "kvlog: out of memory\n");
         return KVLOG_FAILED;
     }
-    int code = run(argv[2], stores, what, has_group ? &only : NULL, has_operand ? argv[3] : NULL);
+    int code = what == BACKUP ? run_backup(argv + 2, nodes, stores, argv[argc - 1])
+                              : run(argv[2], stores, what, has_group ? &only : NULL, has_operand ? argv[3] : NULL);
     free(stores);
     return code;
 }

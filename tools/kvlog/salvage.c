@@ -194,10 +194,10 @@ static enum kv_err row_stash(void *context, const char *database, struct kv_slic
 
 /* The report */
 
-/* Another worker has this partition too, and more of it: a replica that was moving from one to the other. */
+/* Another store has this partition too, and more of it. The AP rows of all stores count. */
 static bool is_behind(const struct salvage *stores, uint32_t count, const struct salvage *s, const struct salvage_group *g)
 {
-    for (uint32_t i = 0; i < count; i++)
+    for (uint32_t i = 0; i < count && g->group != STORE_GROUP_AP; i++)
         for (size_t n = 0; &stores[i] != s && n < stores[i].group_count; n++)
             if (stores[i].groups[n]->group == g->group && salvage_is_ahead(stores[i].groups[n], g)) return true;
     return false;
@@ -310,15 +310,18 @@ static enum kv_err replay_all(struct salvage *s, struct kvlog *stores, uint32_t 
 
 int kvlog_backup(struct kvlog *stores, uint32_t count, const char *path)
 {
-    struct salvage s[KVLOG_STORES_MAX] = {0};
-    uint32_t at = 0;
+    struct salvage *s = calloc(count, sizeof *s);
+    if (s == NULL) return failed(stores, KV_BUSY);
+    uint32_t at = 0, empty = 0;
     int code = KVLOG_FAILED;
     enum kv_err err = replay_all(s, stores, count, &at);
+    while (empty < count && (stores[empty].is_worker || stores[empty].store_id != 0 || s[empty].group_count > 0))
+        empty++;
     if (err != KV_OK) code = failed(&stores[at], err);
-    else if (stores[0].store_id == 0 && s[0].group_count == 0)
-        fprintf(stderr, "kvlog: %s: not a data directory\n", stores[0].directory);
+    else if (empty < count) fprintf(stderr, "kvlog: %s: not a data directory\n", stores[empty].directory);
     else code = salvage_backup(s, count, groups_report(s, count), path);
     for (uint32_t i = 0; i < count; i++) salvage_free(&s[i]);
+    free(s);
     return code;
 }
 

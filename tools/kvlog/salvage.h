@@ -1,5 +1,6 @@
 #ifndef TOOLS_KVLOG_SALVAGE_H
 #define TOOLS_KVLOG_SALVAGE_H
+#include "client/wire/message.h"
 #include "storage/format/command.h"
 #include "storage/memtable/memtable.h"
 #include "storage/store/store.h"
@@ -22,7 +23,7 @@ struct salvage_group {
     uint64_t first;  /* index of entries[0] */
     struct salvage_entry *entries;
     size_t count, capacity;
-    uint64_t applied; /* how far the log was replayed */
+    uint64_t applied, applied_term; /* how far the log was replayed */
 };
 struct salvage { /* of one store */
     struct kvlog *k;
@@ -59,12 +60,12 @@ struct salvage_visit {
     void (*gap)(void *context, struct kv_range range); /* rows in it were on a damaged page; may be NULL */
 };
 enum kv_err salvage_visit(const struct salvage *s, struct salvage_visit *visit);
-/* Two stores may have rows of one key, of a replica that was moving from one worker to another. Those count whose
- * replica is ahead. */
+/* Two stores may have rows of one key, if they are of two nodes, or a replica was moving between workers. Those count
+ * whose replica is ahead. */
 struct salvage_owners {
     const struct salvage *stores;
     uint32_t count;
-    const struct salvage_group *near[KVLOG_STORES_MAX]; /* the group that was met last in each: keys come in order */
+    const struct salvage_group *near[KVLOG_STORES_MAX * KV_NODES_MAX]; /* the last met in each: keys come in order */
 };
 /* NULL, and *store unchanged: no whole replica has the key. */
 const struct salvage_group *salvage_owner(struct salvage_owners *o, struct kv_slice key, const struct salvage **store);

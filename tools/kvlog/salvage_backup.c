@@ -1,14 +1,19 @@
 #include <inttypes.h>
 #include <stdarg.h>
+#include <stdlib.h>
 #include <time.h>
 
+#include "client/base/endian.h"
+#include "client/base/hash.h"
+#include "server/backup/ap_catalog.h"
 #include "server/commands/element_key.h"
 #include "server/commands/exec_directory.h"
 #include "tools/kvctl/backup_dir.h"
 #include "tools/kvlog/salvage.h"
 
 /* Pass 5 for `kvlog backup`: all keyspaces, as a backup. Elements do not name their key, so the heads of collections
- * are kept in memory. A collection that has lost an element is left out whole. */
+ * are kept in memory. A collection that has lost an element is left out whole. Each node's AP rows get files of their
+ * own, which a restore merges. */
 enum { KEYSPACES_MAX = KV_KEYSPACES_MAX + 1, HEADS_BYTES = 16 << 20 };
 
 struct saving {
@@ -22,7 +27,7 @@ struct saving {
     struct memtable *heads; /* STORE_DATA: their rows; STORE_ELEMENTS: prefix -> encoded key */
     struct kv_buf record;
     uint64_t lost;
-    bool has_catalog;
+    struct ap_catalog recalled; /* the latest list among AP rows */
 };
 
 __attribute__((format(printf, 2, 3))) static void warn(struct saving *x, const char *format, ...)
@@ -67,7 +72,15 @@ static bool catalog_row(void *context, struct kv_slice key, struct kv_slice row)
     return true;
 }
 
-/* A node without partition 0 has only its partitions' descriptors to go by. */
+static bool recalled_row(void *context, struct kv_slice key, struct kv_slice row)
+{
+    struct saving *x = context;
+    struct ap_catalog list;
+    if (ap_catalog_read(key, row, &x->arena, &list) && list.version >= x->recalled.version) x->recalled = list;
+    return key.size < sizeof(uint32_t) || kv_key_keyspace(key) == KV_KEYSPACE_SYSTEM;
+}
+
+/* For a keyspace that no list names there are only its partitions' descriptors to go by. */
 static void keyspace_invent(struct saving *x, const struct salvage_group *g)
 {
     uint32_t id = g->descriptor.keyspace;
@@ -78,20 +91,56 @@ static void keyspace_invent(struct saving *x, const struct salvage_group *g)
                             .name = kv_arena_copy(&x->arena, kv_str(name)),
                             .kind = g->rule.kind == KV_KEY_HASH ? KV_KEY_HASH : KV_KEY_RANGE};
     if (k.name.data != NULL) keyspace_add(x, &k, g->rule.kind);
+    warn(x, "no survivor has the definition of keyspace %" PRIu32 ": it is called %s, and is empty if it was AP", id,
+         name);
 }
 
 static void keyspaces_find(struct saving *x)
 {
     const struct salvage *stores = x->owners.stores;
     keyspace_add(x, &exec_keyspace_default, KV_KEY_HASH);
-    x->has_catalog = salvage_owner(&x->owners, kv_slice("\0\0\0\0k/", 6), &x->s) != NULL;
-    if (x->has_catalog) (void)salvage_visit(x->s, &(struct salvage_visit){STORE_DATA, x, catalog_row, NULL});
-    else
-        warn(x, "the survivor has no replica of partition 0: keyspaces are called keyspace-ID, those it has no replica "
-                "of are missing, and AP keyspaces are empty");
-    for (const struct salvage *s = stores; !x->has_catalog && s < stores + x->owners.count; s++)
+    if (salvage_owner(&x->owners, kv_slice("\0\0\0\0k/", 6), &x->s) != NULL) {
+        (void)salvage_visit(x->s, &(struct salvage_visit){STORE_DATA, x, catalog_row, NULL});
+        return;
+    }
+    for (const struct salvage *s = stores; s < stores + x->owners.count; s++)
+        (void)salvage_visit(s, &(struct salvage_visit){STORE_AP, x, recalled_row, NULL});
+    for (const struct kv_keyspace *k = x->recalled.keyspaces;
+         k != NULL && k < x->recalled.keyspaces + x->recalled.count; k++)
+        keyspace_add(x, k, k->kind);
+    warn(x, x->recalled.keyspaces != NULL
+                ? "the survivor has no replica of partition 0: keyspaces are as it last heard of them"
+                : "the survivor has no replica of partition 0: keyspaces that it has no replica of are missing");
+    for (const struct salvage *s = stores; s < stores + x->owners.count; s++)
         for (size_t i = 0; i < s->group_count; i++) keyspace_invent(x, s->groups[i]);
-    x->lost += !x->has_catalog;
+    x->lost += x->recalled.keyspaces == NULL;
+}
+
+/* Every node keeps the table in its file `access`, followed by a checksum. */
+static enum kv_err users_save(struct saving *x)
+{
+    enum { CHECKSUM_BYTES = 8, ROOM = ACCESS_TABLE_BYTES_MAX + CHECKSUM_BYTES };
+    struct access_table latest = {0}, table;
+    uint8_t *b = malloc(ROOM);
+    if (b == NULL) return KV_BUSY;
+    for (const struct salvage *s = x->owners.stores; s < x->owners.stores + x->owners.count; s++) {
+        size_t size = kvlog_file_read(s->k, "access", b, ROOM);
+        if (size == 0) continue;
+        struct kv_slice text = kv_slice(b, size < CHECKSUM_BYTES ? 0 : size - CHECKSUM_BYTES);
+        if (text.size == 0 || le64_get(b + text.size) != kv_hash64(text, 0) ||
+            access_table_parse(text, &table) != KV_OK) {
+            warn(x, "the file of users and rights of node %" PRIu32 " is damaged, and is left out", s->k->node_id);
+        } else if (table.version < latest.version) {
+            access_table_free(&table);
+        } else {
+            access_table_free(&latest);
+            latest = table;
+        }
+    }
+    backup_dir_set_access(&x->dir, &latest);
+    access_table_free(&latest);
+    free(b);
+    return KV_OK;
 }
 
 /* ---- what may be missing ---- */
@@ -129,11 +178,9 @@ static void warn_of_keyspace(struct saving *x, const struct kv_keyspace *k, enum
     struct kv_key at, end;
     uint64_t oldest_ms = UINT64_MAX;
     const struct salvage *store;
-    if (k->mode == KV_MODE_AP) {
+    if (k->mode == KV_MODE_AP)
         warn(x, "AP keyspace %.*s has only the writes that reached the survivor", (int)k->name.size,
              (const char *)k->name.data);
-        return;
-    }
     kv_key_start(kind, k->id, &at);
     kv_key_end(kind, k->id, &end);
     while (kv_slice_cmp(kv_key_slice(&at), kv_key_slice(&end)) < 0) {
@@ -145,7 +192,7 @@ static void warn_of_keyspace(struct saving *x, const struct kv_keyspace *k, enum
     }
     char when[32];
     struct tm utc;
-    if (oldest_ms == UINT64_MAX) return;
+    if (oldest_ms == UINT64_MAX || k->mode == KV_MODE_AP) return;
     (void)strftime(when, sizeof when, "%F %T UTC", gmtime_r(&(time_t){(time_t)(oldest_ms / 1000)}, &utc));
     warn(x, "keyspace %.*s: writes after %s may be missing, if they did not reach the survivor", (int)k->name.size,
          (const char *)k->name.data, when);
@@ -295,7 +342,7 @@ static enum kv_err store_save(struct saving *x)
 
 static enum kv_err save(struct saving *x, uint64_t damages)
 {
-    enum kv_err err = KV_OK;
+    enum kv_err err = users_save(x);
     keyspaces_find(x);
     for (uint32_t i = 0; i < x->keyspace_count; i++) {
         backup_dir_add_keyspace(&x->dir, &x->keyspaces[i]);

@@ -60,6 +60,8 @@ bool salvage_is_ahead(const struct salvage_group *a, const struct salvage_group 
     if (!is_whole(a) || !is_whole(b)) return is_whole(a);
     if (a->descriptor.range_epoch != b->descriptor.range_epoch)
         return a->descriptor.range_epoch > b->descriptor.range_epoch;
+    /* A longer log of an earlier term may end in entries that were replaced (Raft 5.4.1). */
+    if (a->group == b->group && a->applied_term != b->applied_term) return a->applied_term > b->applied_term;
     return a->applied > b->applied;
 }
 

@@ -205,10 +205,12 @@ static bool entry_run(struct replay *r, struct salvage_group *g, uint64_t index,
 static void group_replay(struct replay *r, struct salvage_group *g)
 {
     g->applied = g->mark.index;
+    g->applied_term = g->mark.term;
     for (size_t i = 0; i < g->count; i++) {
         const struct salvage_entry *e = &g->entries[i];
         if (e->bytes == NULL || !entry_run(r, g, g->first + i, kv_slice(e->bytes, e->size))) return;
         g->applied = g->first + i;
+        g->applied_term = e->term;
     }
 }
 

@@ -1,0 +1,121 @@
+#include "server/backup/ap_merge.h"
+
+#include <stdlib.h>
+
+#include "server/quorum/row.h"
+#include "server/quorum/table.h"
+
+struct head { /* the first row of a copy that is not merged yet */
+    bool has_row;
+    struct kv_key key;
+    struct kv_slice user_key, row;
+};
+
+struct merging {
+    const struct ap_merge *m;
+    struct head *heads;
+    struct kv_arena arena;
+    struct kv_buf user_key, row, joined, record;
+};
+
+static enum kv_err head_advance(struct merging *x, uint32_t copy)
+{
+    struct head *h = &x->heads[copy];
+    struct backup_record record;
+    struct kv_key key;
+    enum kv_err err = x->m->next(x->m->context, copy, &record);
+    h->has_row = err == KV_OK;
+    if (err != KV_OK) return err == KV_NOT_FOUND ? KV_OK : err;
+    struct kv_slice stored = backup_body(record.data);
+    if (record.data.data[0] != BACKUP_AP || stored.size <= AP_STORED_HEADER_BYTES ||
+        kv_key_encode(&x->m->keyspace->rule, record.key, &key) != KV_OK ||
+        kv_slice_cmp(kv_key_slice(&key), kv_key_slice(&h->key)) <= 0)
+        return KV_MALFORMED;
+    h->key = key;
+    h->user_key = record.key;
+    h->row = kv_slice(stored.data + AP_STORED_HEADER_BYTES, stored.size - AP_STORED_HEADER_BYTES);
+    return KV_OK;
+}
+
+static const struct head *head_least(const struct merging *x)
+{
+    const struct head *least = NULL;
+    for (const struct head *h = x->heads; h < x->heads + x->m->copies; h++)
+        if (h->has_row && (least == NULL || kv_slice_cmp(kv_key_slice(&h->key), kv_key_slice(&least->key)) < 0))
+            least = h;
+    return least;
+}
+
+static enum kv_err row_absorb(struct merging *x, struct kv_slice row)
+{
+    if (kv_slice_eq(row, kv_buf_slice(&x->row))) return KV_OK;
+    kv_arena_reset(&x->arena);
+    kv_buf_clear(&x->joined);
+    enum kv_err err = ap_row_merge(kv_buf_slice(&x->row), row, &x->arena, &x->joined);
+    struct kv_buf spare = x->row;
+    x->row = x->joined;
+    x->joined = spare;
+    return err;
+}
+
+/* Expired rows are kept, so that no clock but the cluster's decides on them. */
+static enum kv_err row_emit(struct merging *x)
+{
+    static const uint8_t header[AP_STORED_HEADER_BYTES]; /* means nothing outside the node that stored the row */
+    struct ap_row row;
+    kv_arena_reset(&x->arena);
+    enum kv_err err = ap_row_decode(kv_buf_slice(&x->row), &x->arena, &row);
+    if (err != KV_OK) return err;
+    if (row.conflict != x->m->keyspace->conflict) return KV_MALFORMED;
+    if (!ap_row_is_live(&row, 0)) return KV_OK;
+    if (x->row.size > AP_ROW_BYTES_MAX) return KV_TOO_BIG;
+    kv_buf_clear(&x->record);
+    size_t start = backup_record_begin(&x->record, BACKUP_AP, kv_buf_slice(&x->user_key));
+    kv_buf_append(&x->record, header, sizeof header);
+    kv_buf_append_slice(&x->record, kv_buf_slice(&x->row));
+    backup_record_end(&x->record, start);
+    return x->record.failed || x->user_key.failed ? KV_NO_MEMORY : x->m->each(x->m->context, kv_buf_slice(&x->record));
+}
+
+static enum kv_err key_merge(struct merging *x, const struct head *least)
+{
+    struct kv_key key = least->key;
+    enum kv_err err = KV_OK;
+    kv_buf_clear(&x->user_key);
+    kv_buf_append_slice(&x->user_key, least->user_key);
+    kv_buf_clear(&x->row);
+    for (uint32_t i = 0; err == KV_OK && i < x->m->copies; i++) {
+        if (!x->heads[i].has_row || !kv_slice_eq(kv_key_slice(&x->heads[i].key), kv_key_slice(&key))) continue;
+        err = row_absorb(x, x->heads[i].row);
+        if (err == KV_OK) err = head_advance(x, i);
+    }
+    return err == KV_OK ? row_emit(x) : err;
+}
+
+enum kv_err ap_merge_run(const struct ap_merge *m)
+{
+    struct merging x = {.m = m, .heads = calloc(m->copies + 1, sizeof *x.heads)};
+    if (x.heads == NULL) return KV_NO_MEMORY;
+    enum kv_err err = KV_OK;
+    for (uint32_t i = 0; err == KV_OK && i < m->copies; i++) err = head_advance(&x, i);
+    for (const struct head *least; err == KV_OK && (least = head_least(&x)) != NULL;) err = key_merge(&x, least);
+    kv_buf_free(&x.record);
+    kv_buf_free(&x.joined);
+    kv_buf_free(&x.row);
+    kv_buf_free(&x.user_key);
+    kv_arena_free(&x.arena);
+    free(x.heads);
+    return err;
+}
+
+bool ap_merged_is_extended(const struct backup_record *merged)
+{
+    struct kv_slice stored = backup_body(merged->data);
+    struct kv_arena arena = {0};
+    struct ap_row row;
+    assert(stored.size > AP_STORED_HEADER_BYTES);
+    struct kv_slice bytes = kv_slice(stored.data + AP_STORED_HEADER_BYTES, stored.size - AP_STORED_HEADER_BYTES);
+    bool is_extended = ap_row_decode(bytes, &arena, &row) != KV_OK || ap_row_is_extended(&row);
+    kv_arena_free(&arena);
+    return is_extended;
+}

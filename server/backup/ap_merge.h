@@ -1,0 +1,24 @@
+#ifndef SERVER_BACKUP_AP_MERGE_H
+#define SERVER_BACKUP_AP_MERGE_H
+#include "client/wire/message.h"
+#include "storage/format/backup_record.h"
+
+/* Merges several copies of an AP keyspace into one record a key, and leaves deleted keys out. A restore must not send
+ * copies one after the other: the cluster may purge a tombstone before the stale copy that it covers arrives.
+ * It does no I/O, and holds one row of each copy. */
+struct ap_merge {
+    const struct kv_keyspace *keyspace; /* as it was when the copies were made */
+    uint32_t copies;
+    void *context;
+    /* The next record of that copy, in the order of encoded keys; valid until the next call for the same copy.
+     * KV_NOT_FOUND: it has no more. Any other error ends the merge. */
+    enum kv_err (*next)(void *context, uint32_t copy, struct backup_record *out);
+    /* Takes one encoded record. An error ends the merge. */
+    enum kv_err (*each)(void *context, struct kv_slice record);
+};
+/* Errors of the callbacks; KV_MALFORMED: a record is out of order, or no row of this keyspace; KV_TOO_BIG: a merged
+ * row is over the limit; KV_NO_MEMORY. */
+enum kv_err ap_merge_run(const struct ap_merge *m);
+
+bool ap_merged_is_extended(const struct backup_record *merged); /* a cluster below feature level 3 refuses its row */
+#endif

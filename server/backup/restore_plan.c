@@ -1,0 +1,52 @@
+#include "server/backup/restore_plan.h"
+
+#include "client/base/mutant.h"
+#include "server/control/regrow.h"
+
+enum { REPLICAS_DEFAULT = 3 };
+
+enum restore_step restore_step_for(const struct kv_keyspace *present)
+{
+    if (present == NULL) return RESTORE_CREATE;
+    return present->mode == KV_MODE_AP && !MUTANT(restore_over_tombstones) ? RESTORE_RECREATE : RESTORE_KEEP;
+}
+
+/* Two majorities of unknown origin are taken for the default, as an alteration does. */
+static struct kv_replication replication_of(const struct kv_keyspace *k)
+{
+    uint32_t majority = kv_quorum_count(KV_QUORUM_MAJORITY, k->replicas);
+    if ((k->read_rule | k->write_rule) == KV_QUORUM_RULE_UNKNOWN && k->read_quorum == majority &&
+        k->write_quorum == majority)
+        return (struct kv_replication){k->replicas, KV_QUORUM_MAJORITY, KV_QUORUM_MAJORITY};
+    return (struct kv_replication){k->replicas, kv_quorum_is_word(k->read_rule) ? k->read_rule : k->read_quorum,
+                                   kv_quorum_is_word(k->write_rule) ? k->write_rule : k->write_quorum};
+}
+
+struct kv_keyspace restore_definition(const struct kv_keyspace *saved, uint32_t nodes)
+{
+    struct kv_keyspace k = *saved;
+    k.id = k.first_partition = k.node_count = 0;
+    k.has_stores = false;
+    k.feed_ms = k.feed_version = 0;
+    if (k.replicas == 0) k.replicas = REPLICAS_DEFAULT;
+    if (k.target.replicas == 0) k.target = replication_of(&k);
+    regrow_fit(&k, nodes);
+    return k;
+}
+
+bool backup_ranges_cover(const struct kv_keyspace *k, const struct kv_range *ranges, uint32_t count, struct kv_key *gap)
+{
+    struct kv_key end;
+    kv_key_start(k->kind, k->id, gap);
+    kv_key_end(k->kind, k->id, &end);
+    for (bool has_advanced = true; has_advanced;) {
+        has_advanced = false;
+        for (const struct kv_range *r = ranges; r < ranges + count; r++) {
+            if (r->to.size == 0 || r->to.size > sizeof gap->bytes || !kv_range_has(*r, kv_key_slice(gap))) continue;
+            memcpy(gap->bytes, r->to.data, r->to.size);
+            gap->size = (uint16_t)r->to.size;
+            has_advanced = true;
+        }
+    }
+    return kv_slice_cmp(kv_key_slice(gap), kv_key_slice(&end)) >= 0;
+}

@@ -1,0 +1,12 @@
+#ifndef SERVER_CONTROL_REGROW_H
+#define SERVER_CONTROL_REGROW_H
+#include "client/wire/message.h"
+
+/* A keyspace that was restored onto too few nodes has a target: the replicas and quorums that it had before. The
+ * coordinator alters it towards that whenever more nodes can take replicas. Needs feature level 3. */
+struct worker;
+void regrow_tick(struct worker *w, uint64_t now_ns);
+
+/* Sets replicas and quorums as near to k->target as so many nodes allow, and clears the target if that reaches it. */
+void regrow_fit(struct kv_keyspace *k, uint32_t nodes);
+#endif
