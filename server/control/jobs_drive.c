@@ -6,6 +6,7 @@
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
 #include "server/cluster/nodes.h"
+#include "server/cluster/owners.h"
 #include "server/net/peer.h"
 #include "server/request/request.h"
 
@@ -106,6 +107,15 @@ static void move_note(const struct worker *w, const struct run *run, const struc
     else if (!r->joint && run->err != KV_OK) (void)snprintf(note, JOBS_NOTE_BYTES, "%s", run->note);
 }
 
+/* Replaces the note if no replica of an AP partition can move. */
+static void quorum_note(const struct worker *w, const struct descriptor *d, char note[JOBS_NOTE_BYTES])
+{
+    if (!keyspaces_is_ap(w, d->keyspace) || owners_have_quorum(w, d)) return;
+    (void)snprintf(note, JOBS_NOTE_BYTES,
+                   "partition %u has no majority; next: start its owners, or kvctl node remove --force the dead ones",
+                   d->id);
+}
+
 static void move_back(struct jobs *jobs, struct run *run, const struct kv_job *j, const struct descriptor *d, const struct replicas *r, uint64_t now_ns)
 {
     if (r->learner) ask_move(jobs, run, j, j->to, 0, d->conf_epoch);
@@ -153,6 +163,7 @@ static void drive_move(struct jobs *jobs, struct run *run, const struct kv_job *
         return;
     }
     move_note(w, run, j, &r, now_ns, note);
+    quorum_note(w, d, note);
     if (run->total > 0) jobs_step(jobs, run, j, run->sent, run->total, "bytes", note);
     else jobs_step(jobs, run, j, r.joint ? 2 : r.learner, 3, "steps", note);
     if (!run->asks && !r.joint) ask_move(jobs, run, j, j->from, j->to, d->conf_epoch);
@@ -315,6 +326,7 @@ static void drive_drain(struct jobs *jobs, struct run *run, const struct kv_job 
         const struct descriptor *d = map_descriptor(p);
         if (!holds(d, j->from)) continue;
         left++;
+        if (stuck == 0) quorum_note(w, d, note);
         if (has_place(w, d)) continue;
         if (stuck++ == 0) (void)snprintf(note, sizeof note, "partition %u has no other node %sto go to; next: add a node, or kvctl node uncordon another", d->id, is_zoned(w, d) ? "of its zones " : "");
     }

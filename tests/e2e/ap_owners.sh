@@ -12,7 +12,7 @@ k keyspace create listed --mode ap --replicas 3 --partition 'list:eu=de|fr,rest=
 seq 200 | awk '{ printf "de:%03d\tvalue %d\n", $1, $1 }' >"$T/rows.tsv"
 for keyspace in hashed listed; do
     k keyspace alter $keyspace --zones far
-    k --keyspace $keyspace import "$T/rows.tsv" -q --write-quorum all
+    k --keyspace $keyspace import "$T/rows.tsv" -q --restart --write-quorum all
 done
 has_rows() { kvctl --keyspace "$1" export - -q --read-quorum "$2" | sort | cmp - "$T/rows.tsv"; }
 says() { # TEXT COMMAND..
