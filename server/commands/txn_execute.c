@@ -267,10 +267,10 @@ static void remember_reply(struct txn_execution *r, struct dedup_id id, size_t b
 }
 
 /* A partition keeps every record for KV_DEDUP_MS from its stamp, so the stamp is shifted to give another retention. */
-static uint64_t keyed_stamp_ms(const struct txn_execution *r)
+static uint64_t keyed_stamp_ms(const struct txn_plan *p, uint64_t clock_ms)
 {
-    uint64_t retention_ms = r->plan->body.retention_ms;
-    uint64_t end_ms = r->x.clock_ms + (retention_ms != 0 ? retention_ms : KV_TXN_RETENTION_MS_DEFAULT);
+    uint64_t retention_ms = p->body.retention_ms;
+    uint64_t end_ms = clock_ms + (retention_ms != 0 ? retention_ms : KV_TXN_RETENTION_MS_DEFAULT);
     return end_ms > KV_DEDUP_MS ? end_ms - KV_DEDUP_MS : 0;
 }
 
@@ -295,10 +295,33 @@ static void run_once(struct txn_execution *r)
     }
     if (!run_body(r) && has_flag(r, KV_TXN_FORGET_CONFLICT)) return;
     uint64_t clock_ms = r->x.clock_ms;
-    r->x.clock_ms = keyed_stamp_ms(r);
+    r->x.clock_ms = keyed_stamp_ms(r->plan, clock_ms);
     dedup_record(&r->x, request_id, &request, DIGEST_BYTES);
     remember_reply(r, reply_id, DEDUP_KEYED_REPLY_BYTES);
     r->x.clock_ms = clock_ms;
+}
+
+void txn_record_refusal(struct exec *x, const struct kv_txn_command *txn, const struct kv_reply *refusal)
+{
+    struct txn_plan plan;
+    struct txn_record_subs subs;
+    uint8_t digest[DIGEST_BYTES];
+    struct kv_reply request = {.value = kv_slice(digest, sizeof digest)}, earlier = {0};
+    uint64_t clock_ms = x->clock_ms;
+    enum kv_err err = txn_plan_make(&plan, x->rule, txn);
+    if (err == KV_IO || (err == KV_OK && !request_digest(&plan, digest))) {
+        x->failed = KV_IO;
+    } else if (err == KV_OK && plan.idempotency_key.size > 0) {
+        txn_record_subs(&plan, &subs);
+        if (!dedup_find(x, (struct dedup_id){plan.idempotency_key, subs.request}, &earlier)) {
+            x->clock_ms = keyed_stamp_ms(&plan, clock_ms);
+            dedup_record(x, (struct dedup_id){plan.idempotency_key, subs.request}, &request, DIGEST_BYTES);
+            dedup_record(x, (struct dedup_id){plan.idempotency_key, subs.reply}, refusal, DEDUP_KEYED_REPLY_BYTES);
+            x->clock_ms = clock_ms;
+        }
+    }
+    exec_seal(x);
+    txn_plan_free(&plan);
 }
 
 enum kv_err txn_execute(const struct txn_plan *p, const struct exec *context, const uint8_t *sequence_sub,

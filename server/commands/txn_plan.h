@@ -64,6 +64,9 @@ struct txn_result {
  * Call txn_result_free() in any case. */
 enum kv_err txn_execute(const struct txn_plan *p, const struct exec *context, const uint8_t *sequence_sub,
                         struct txn_result *out);
+/* Adds to x->ops the records that make `refusal` the outcome under the transaction's idempotency key, if it has one
+ * that is unused. Runs none of its commands. It may append to x->reply, into which `refusal` must not point. */
+void txn_record_refusal(struct exec *x, const struct kv_txn_command *txn, const struct kv_reply *refusal);
 void txn_result_free(struct txn_result *r);
 
 /* How an execution runs EVAL and its relatives. */

@@ -36,7 +36,8 @@ static void put_failure(struct kv_slice value, enum kv_err err, char *out, size_
 void jobs_saga_answered(struct run *run, const struct kv_reply *reply)
 {
     struct saga_run *s = &run->saga;
-    bool is_refused = reply->err == KV_TOO_BIG || reply->err == KV_BAD_ARGUMENT || reply->err == KV_KEY_REUSED;
+    bool is_refused = reply->err == KV_TOO_BIG || reply->err == KV_BAD_ARGUMENT || reply->err == KV_KEY_REUSED ||
+                      reply->err == KV_VOIDED;
     if (reply->err == KV_OK) {
         s->outcome = SAGA_APPLIED;
     } else if (reply->err == KV_CONDITION || reply->err == KV_ROLLED_BACK) {

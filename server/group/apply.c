@@ -10,6 +10,7 @@
 #include "server/commands/dedup.h"
 #include "server/commands/exec_directory.h"
 #include "server/commands/flush.h"
+#include "server/commands/txn_plan.h"
 #include "server/core/feature.h"
 #include "server/group/absorb.h"
 #include "server/group/birth.h"
@@ -229,14 +230,14 @@ static void execute(struct group *g, uint64_t index, const struct command *c, st
     reply->value = kv_buf_slice(x->reply);
 }
 
-static void refuse_voided(const struct group *g, uint64_t index, struct exec *x, struct kv_reply *reply)
+#define VOIDED_WHY "an administrator voided this write, because it stopped the nodes"
+static void refuse_voided(const struct group *g, uint64_t index, const struct command *c, struct exec *x,
+                          struct kv_reply *reply)
 {
-    static const char why[] = "an administrator voided this write, because it stopped the nodes";
-    resp_put_error(x->reply, "ERR %s (applied: no)", why);
     reply->err = KV_VOIDED;
-    reply->applied = KV_APPLIED_NO;
-    reply->value = kv_buf_slice(x->reply);
-    reply->detail = kv_str(why);
+    reply->value = kv_str("-ERR " VOIDED_WHY " (applied: no)\r\n");
+    reply->detail = kv_str(VOIDED_WHY);
+    if (c->op == KV_OP_TXN) txn_record_refusal(x, &(struct kv_txn_command){c->op, c->args, c->arg_count}, reply);
     JOURNAL(g->w->journal, raft, WARN, "entry-voided", "group=%u index=%llu", g->id, (unsigned long long)index);
     store_checkpoint(g->w->store, NULL);
 }
@@ -297,9 +298,8 @@ bool apply_entry(struct group *g, uint64_t index, const struct log_entry *e, con
     } else if (has_dedup && !MUTANT(dedup_not_asked) && dedup_find(x, dedup_id_of(a), &reply)) {
         /* done before: the original reply, no effect */
         JOURNAL(w->journal, raft, DEBUG, "dedup-hit", "group=%u index=%llu", g->id, (unsigned long long)index);
-        if (reply.err == KV_VOIDED) reply.applied = KV_APPLIED_NO;
     } else if (a->is_voided) {
-        refuse_voided(g, index, x, &reply);
+        refuse_voided(g, index, &c, x, &reply);
         if (has_dedup) remember(x, a, &reply);
         if (x->failed != KV_OK) corrupt(g, "apply-failed", index, x->failed);
         ops = x->ops;
@@ -323,6 +323,7 @@ bool apply_entry(struct group *g, uint64_t index, const struct log_entry *e, con
         ops = x->ops;
         op_count = x->op_count;
     }
+    if (reply.err == KV_VOIDED) reply.applied = KV_APPLIED_NO; /* also where a record said so */
     if (feed_log_is_concerned(g, c.op) && !is_astray && !a->is_voided && !w->poisoned && !g->dead) {
         feed_log_apply(g, x, &(struct feed_entry){&c, index, epoch_before, ops, op_count});
         if (x->failed != KV_OK) corrupt(g, "apply-failed", index, x->failed);

@@ -9,8 +9,8 @@
  *
  * (1) Only apply stops. The replica votes and appends, so it counts in every quorum. It may be elected, because its log
  *     may be the longest; it then hands over to a voter that does not report quarantine.
- * (2) It reports to its leader. A leader that has checkpointed the entry replaces it like a lost replica, one at a time.
- *     A snapshot in place would discard entries that the replica has acknowledged.
+ * (2) It reports to its leader. A leader that has checkpointed the entry replaces it like a lost replica, one at a
+ *     time. A snapshot in place would discard entries that the replica has acknowledged.
  * (3) It goes on with a retry, or when the entry is voided. After kills from outside it retries by itself. */
 struct quarantine { /* of a worker */
     struct suspects suspects;

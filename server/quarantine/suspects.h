@@ -5,8 +5,8 @@
 /* The log entries that a worker was applying when its process died. They are kept in the file `applying`.
  *
  * While a worker replays, it notes which entries it is about to apply, and withdraws the note afterwards. A note that
- * the next start finds makes its entries suspects. A note covers a batch, so that it costs little; inside a suspect batch
- * each entry gets its own. A fatal signal or a failure of apply is noted at any time, with the exact entry.
+ * the next start finds makes its entries suspects. A note covers a batch, so that it costs little; inside a suspect
+ * batch each entry gets its own. A fatal signal or a failure of apply is noted at any time, with the exact entry.
  *
  * The file is never synced. It has to outlive the process, not the machine, and losing it only costs further deaths.
  * For the same reason errors are ignored. Writes go to the page cache, on the worker's loop. */

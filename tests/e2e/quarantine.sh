@@ -1,6 +1,7 @@
 #!/bin/sh
 # A write aborts every node that applies it (tests/shim/fatal_key.c). After the second death the nodes stay up and serve
 # the other partitions. The write is voided; a second one is applied by a corrected program.
+# test: soak
 . "$(dirname "$0")/lib.sh"
 [ -e "$B/fatal_key.so" ] || die "no $B/fatal_key.so, run make tests-built"
 # shellcheck disable=SC3045 # dash and bash have it

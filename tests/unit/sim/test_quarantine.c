@@ -2,6 +2,7 @@
 #include <sodium.h>
 #include <stdio.h>
 
+#include "client/wire/txn.h"
 #include "server/cluster/map.h"
 #include "server/group/quarantine.h"
 #include "server/request/request.h"
@@ -282,6 +283,36 @@ START_TEST(a_voided_entry_is_refused_everywhere)
 }
 END_TEST
 
+static enum kv_err send_keyed_transaction(void)
+{
+    struct kv_slice key = kv_str(FATAL);
+    struct kv_txn_command incr = {KV_OP_INCR, &key, 1};
+    struct kv_buf bytes = {0};
+    kv_txn_encode(&(struct kv_txn_body){.commands = &incr, .command_count = 1, .idempotency_key = kv_str("{k}once")},
+                  &bytes);
+    struct kv_slice args[] = {key, kv_buf_slice(&bytes)};
+    enum kv_err err = ask(1, (struct kv_request){.op = KV_OP_TXN, .args = args, .arg_count = 2});
+    kv_buf_free(&bytes);
+    return err;
+}
+
+START_TEST(an_idempotency_key_remembers_the_refusal)
+{
+    begin(1, _i);
+    bugs[1] = CRASHES;
+    (void)send_keyed_transaction();
+    run(2000);
+    uint64_t index = quarantine_index(replica(1));
+    ck_assert_int_eq(order(1, "PROMISE", index), KV_OK);
+    ck_assert_int_eq(order(1, "VOID", index), KV_OK);
+    run(1000);
+    ck_assert_int_eq(send_keyed_transaction(), KV_VOIDED);
+    ck_assert_int_eq(answer.applied, KV_APPLIED_NO);
+    ck_assert_uint_eq(deaths[1], 2);
+    end();
+}
+END_TEST
+
 START_TEST(a_wiped_member_promises_too)
 {
     begin(3, _i);
@@ -332,6 +363,7 @@ int main(void)
     tcase_add_loop_test(c, a_sound_replica_mends_the_others, 0, 6);
     tcase_add_loop_test(c, a_quarantined_replica_keeps_the_quorum, 0, 2);
     tcase_add_loop_test(c, a_voided_entry_is_refused_everywhere, 0, 12);
+    tcase_add_loop_test(c, an_idempotency_key_remembers_the_refusal, 0, 2);
     tcase_add_loop_test(c, a_wiped_member_promises_too, 0, 2);
     tcase_add_loop_test(c, kills_from_outside_end_by_themselves, 0, 2);
     tcase_add_test(c, entries_that_others_depend_on_cannot_be_voided);
