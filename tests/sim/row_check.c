@@ -64,7 +64,9 @@ static void add_head(struct row_check *c, struct kv_slice key, const struct valu
     if (v->type == VALUE_ZSET) h->expected[ROW_SCORE] = head.count;
     if (v->type == VALUE_STREAM) h->expected[ROW_GROUP] = head.group_count;
     else if (head.count == 0) VIOLATION(c, "%s is empty", h->name);
-    if (is_cut(c, h, c->range.from) || is_cut(c, h, c->range.to))
+    bool has_rows =
+        head.count > 0 || head.group_count > 0; /* a split may cut an empty stream, as it may a missing key */
+    if (has_rows && (is_cut(c, h, c->range.from) || is_cut(c, h, c->range.to)))
         VIOLATION(c, "a partition boundary can divide %s", h->name);
 }
 
