@@ -1,12 +1,13 @@
 #include <stdio.h>
 
 #include "client/base/text.h"
-#include "server/group/group.h"
-#include "server/control/jobs_impl.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
 #include "server/cluster/nodes.h"
 #include "server/cluster/owners.h"
+#include "server/commands/element_key.h"
+#include "server/control/jobs_impl.h"
+#include "server/group/group.h"
 #include "server/net/peer.h"
 #include "server/request/request.h"
 
@@ -207,6 +208,14 @@ static void cancel_at_rest(struct jobs *jobs, struct run *run, const struct kv_j
     if (j->state == KV_JOB_CANCELLING && is_quiet(run, now_ns)) jobs_end(jobs, run, j, KV_JOB_CANCELLED, KV_OK, "");
 }
 
+/* A key that may divide a collection is refused for as long as that exists, so the job does not ask again. */
+static bool would_divide(const struct run *run, const struct kv_job *j, const struct descriptor *d)
+{
+    struct element_key anchor;
+    return run->err == KV_CONDITION && d->range_epoch == j->range_epoch && d->frozen_merge == 0 &&
+           element_boundary_cuts((enum kv_key_kind)d->kind, j->key, &anchor);
+}
+
 static void drive_split(struct jobs *jobs, struct run *run, const struct kv_job *j, uint64_t now_ns)
 {
     const struct partition *p = map_find(jobs->w, j->key);
@@ -221,7 +230,8 @@ static void drive_split(struct jobs *jobs, struct run *run, const struct kv_job 
         else jobs_end(jobs, run, &s, KV_JOB_DONE, KV_OK, "");
     } else if (is_undone(j)) {
         cancel_at_rest(jobs, run, j, now_ns);
-    } else if (is_final(run) || (j->automatic && run->err != KV_OK && now_ns - run->claimed_ns > KV_SECONDS(FRUITLESS_S))) {
+    } else if (is_final(run) || would_divide(run, j, d) ||
+               (j->automatic && run->err != KV_OK && now_ns - run->claimed_ns > KV_SECONDS(FRUITLESS_S))) {
         jobs_end(jobs, run, j, j->automatic ? KV_JOB_CANCELLED : KV_JOB_FAILED, run->err, run->note);
     } else {
         jobs_step(jobs, run, j, 0, 1, "steps", run->err == KV_OK ? "" : run->note);

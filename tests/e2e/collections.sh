@@ -25,6 +25,7 @@ long=$(printf '%0200d' 0)
 for at in a ab hash zset; do ctl keyspace split ranged --at "$at" >/dev/null || die "split at $at"; done
 ctl keyspace split ranged --at "${long}1" >"$T/err" 2>&1 && die "a split divided a collection"
 grep -q 'divide a collection' "$T/err" || die "split: $(cat "$T/err")"
+grep -q 'is running' "$T/err" && die "the refused split goes on: $(cat "$T/err")"
 same "splits keep elements with their keys" ranged
 ctl keyspace split ranged --at "x$long" >/dev/null || die "a long split key that divides nothing"
 printf 'SELECT ranged\nRPUSH x%s1 v\n' "$long" | redis-cli -p "$P" | grep -q 'cannot hold a collection' ||
