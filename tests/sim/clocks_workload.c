@@ -6,11 +6,12 @@
 #include "tests/sim/workload_redis.h"
 
 /* Wrong wall clocks. In seeds whose wall clocks jump by seconds anyway, one node's is also a day ahead or behind for a
- * while, through its restarts. Partitions that the small jumps have pushed ahead are reset. Checked:
+ * while, through its restarts. At times all clocks are set together, to true time or a few seconds ahead, and
+ * partitions are reset. Checked:
  * (1) No group clock is ever far ahead of true time.
  * (2) A key with an hour to live stays, whether its deadline is relative or absolute.
  * (3) A key that was seen to have expired never returns. */
-enum { KEYS_MAX = 1024, RECENT_KEYS = 48, HOUR_MS = 3600 * 1000, LEAD_MS_MAX = 10 * 60 * 1000 };
+enum { KEYS_MAX = 1024, RECENT_KEYS = 48, AHEAD_MS = 8000, HOUR_MS = 3600 * 1000, LEAD_MS_MAX = 10 * 60 * 1000 };
 static const int64_t DAY_NS = INT64_C(86400000000000);
 
 enum key_state { KEY_UNSURE, KEY_LASTING, KEY_BRIEF, KEY_EXPIRED };
@@ -41,13 +42,22 @@ static void set_error(struct clocks *c, int64_t error_ns)
     c->error_ns = error_ns;
 }
 
+static void set_all_clocks(struct clocks *c, uint64_t ahead_ms)
+{
+    for (uint32_t node = 1; node <= cluster_size(c->x->cluster); node++) {
+        struct sim_host *host = cluster_host(c->x->cluster, node);
+        int64_t error_ns = node == c->wrong_node ? c->error_ns : 0;
+        sim_host_wall_set(host, (int64_t)KV_MS(ahead_ms) + error_ns);
+    }
+}
+
 static void visit_group(struct clocks *c, uint32_t node, const struct group *g, bool may_reset)
 {
     char id[16];
     if (g->clock_ms > true_ms(c) + LEAD_MS_MAX)
         workload_fail(c->x, "node %u: the clock of partition %u is %" PRIu64 " s ahead", node, g->id,
                       (g->clock_ms - true_ms(c)) / 1000);
-    if (!may_reset || !group_leads(g) || workload_below(c->x, 8) != 0) return;
+    if (!may_reset || !group_leads(g) || workload_below(c->x, 4) != 0) return;
     struct kv_slice args[] = {kv_slice(id, (size_t)snprintf(id, sizeof id, "%u", g->id)), kv_str("RESET")};
     node_ask(node_of(c->x->cluster, node), KV_OP_KVCLOCK, KV_KEYSPACE_DEFAULT, args, 2);
 }
@@ -67,6 +77,7 @@ static void strike(struct sim_event *event)
 {
     struct clocks *c = container_of(event, struct clocks, next_fault);
     if (workload_below(c->x, 8) == 0) set_error(c, ((int64_t)workload_below(c->x, 3) - 1) * DAY_NS);
+    if (workload_below(c->x, 6) == 0) set_all_clocks(c, workload_below(c->x, 2) * AHEAD_MS);
     visit_groups(c, true);
     sim_after(c->x->sim, c->x->host, &c->next_fault, KV_MS(1 + workload_below(c->x, 400)));
 }

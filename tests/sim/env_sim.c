@@ -555,6 +555,12 @@ void sim_host_slow(struct sim_host *h, uint64_t cost_ns)
     h->cost_ns = cost_ns;
 }
 
+void sim_host_wall_set(struct sim_host *h, int64_t error_ns)
+{
+    uint64_t now = sim_host_now(h);
+    sim_host_wall_jump(h, (int64_t)(h->sim->wall_start_ns + now - mono_at(h, now)) + error_ns - h->wall_offset);
+}
+
 void sim_host_wall_jump(struct sim_host *h, int64_t delta_ns)
 {
     h->wall_offset += delta_ns;

@@ -98,6 +98,7 @@ void sim_host_stall(struct sim_host *h, uint64_t duration_ns);            /* the
 void sim_host_stutter(struct sim_host *h, uint32_t ppm, uint64_t max_ns); /* pauses between clock reads */
 void sim_host_slow(struct sim_host *h, uint64_t cost_ns);                 /* each callback takes so long */
 void sim_host_wall_jump(struct sim_host *h, int64_t delta_ns);
+void sim_host_wall_set(struct sim_host *h, int64_t error_ns); /* to true time plus that */
 void sim_host_drift(struct sim_host *h, int32_t ppm); /* of the monotonic clock, from now on */
 /* Faults of the links, directed. A host is never cut from itself. */
 void sim_link_block(struct sim *s, struct sim_host *from, struct sim_host *to);
