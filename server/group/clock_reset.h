@@ -8,7 +8,7 @@
  *   DRAINING -> KEYS -> RECORDS -> SETTING -> COMMITTING
  *
  * (1) No key that has expired returns: all are deleted first.
- * (2) Replicas drop old dedup records each at its own time. Those that the earlier clock would revive are deleted first.
+ * (2) Replicas drop old dedup records at different times, so those that would revive are deleted first.
  * (3) No entry behind the last step has a stamp of the old clock (group_propose.c).
  * A change of leader or range ends it. Each step is harmless by itself, so it can begin again. A worker resets one
  * partition at a time. */

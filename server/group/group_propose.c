@@ -32,7 +32,7 @@ uint64_t group_time_ms(struct group *g)
     return stamp_now(g, &s);
 }
 
-/* The group clock is ahead, and an entry that is not applied yet may set it back. A stamp taken from it would undo that. */
+/* The group clock is ahead, and an unapplied entry may set it back. A stamp taken from it would undo that. */
 static bool may_be_set_back(struct group *g)
 {
     if (group_has_caught_up(g)) return clock_reset_is_committing(g);

@@ -91,7 +91,7 @@ static void consumer_done(void *context, enum sim_redis_outcome outcome, struct 
     else if (contains(p, reply, "job#.")) p->fate = FATE_TAKEN;
     else if (kv_slice_eq(reply, kv_str("*-1\r\n")) || contains(p, reply, "(applied: no)")) p->fate = FATE_LEFT;
     else if (reply.data[0] == '-') p->fate = FATE_UNKNOWN;
-    else workload_fail(p->all->x, "round %u: the consumer got %.*s", p->round, (int)reply.size, (const char *)reply.data);
+    else workload_fail(p->all->x, "round %u: reply %.*s", p->round, (int)reply.size, (const char *)reply.data);
 }
 
 static void audited(const struct pair *p, struct kv_slice reply)
