@@ -24,6 +24,7 @@ struct transfer {
     bool exported, busy, waiting;        /* busy: a disk call is under way; waiting: for an answer */
     bool is_installed;                   /* it remains only to keep the log until the receiver has caught up */
     uint64_t receiver_index;             /* the receiver needs the entries after this one */
+    uint64_t catch_up_index;             /* what was applied here at the install */
     struct store_export export;
     struct store_chunk chunk;
     uint8_t *bytes;
@@ -81,6 +82,7 @@ static void transfer_end(struct transfer *t, bool ok)
     t->bytes = NULL;
     t->exported = false;
     t->is_installed = true;
+    t->catch_up_index = g->applied;
 }
 
 /* Follows the receiver through the log behind its snapshot, for as long as it advances and is behind the checkpoint. */
@@ -93,7 +95,8 @@ static void catch_up_tick(struct transfer *t, uint64_t now_ns)
         t->receiver_index = s.peers[i].match;
         t->moved_ns = now_ns;
     }
-    bool has_caught_up = t->receiver_index >= t->g->checkpointed && t->receiver_index + CAUGHT_UP_ENTRIES >= s.commit;
+    bool has_caught_up = t->receiver_index >= t->catch_up_index && t->receiver_index >= t->g->checkpointed &&
+                         t->receiver_index + CAUGHT_UP_ENTRIES >= s.commit;
     if (has_caught_up || !group_leads(t->g) || now_ns > t->moved_ns + KV_SECONDS(10)) transfer_remove(t);
 }
 
