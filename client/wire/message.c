@@ -439,6 +439,8 @@ static Kv__Wire__Keyspace *keyspace_message(const struct kv_keyspace *k, struct 
     m->target_replicas = k->target.replicas;
     m->target_read_quorum = k->target.read_quorum;
     m->target_write_quorum = k->target.write_quorum;
+    m->has_first_replicas = k->first_replicas != 0;
+    m->first_replicas = k->first_replicas;
     m->has_value_bytes_max = k->value_bytes_max != 0;
     m->value_bytes_max = k->value_bytes_max;
     m->has_dedup_retention_ms = k->dedup_retention_ms != 0;
@@ -530,6 +532,7 @@ static enum kv_err keyspace_read(const Kv__Wire__Keyspace *m, struct kv_arena *a
                                 .read_quorum = (uint8_t)m->read_quorum,
                                 .write_quorum = (uint8_t)m->write_quorum,
                                 .strict = m->strict,
+                                .first_replicas = (uint8_t)m->first_replicas,
                                 .read_rule = (uint8_t)m->read_rule,
                                 .write_rule = (uint8_t)m->write_rule,
                                 .feed_ms = m->feed_ms,

@@ -182,6 +182,7 @@ struct kv_keyspace {
     uint8_t read_quorum, write_quorum; /* the cluster stores them as numbers */
     bool strict;                       /* fallback nodes never count towards a quorum */
     uint8_t read_rule, write_rule;     /* how the quorums were given (quorum.h) */
+    uint8_t first_replicas;            /* that its partitions began with; 0: not recorded */
     struct kv_key_rule rule; /* made of the above by the decoder and by kv_keyspace_rule() */
 };
 struct kv_map_info {

@@ -357,6 +357,7 @@ static void create(struct exec *x, const struct kv_slice *a, struct kv_arena *ar
         exec_deny(x, KV_CONDITION, "there are %u keyspaces, the limit; next: kvctl keyspace drop one", count);
         return;
     }
+    k.first_replicas = x->feature >= 3 && k.has_stores ? (uint8_t)k.replicas : 0;
     k.first_partition = given + KV_PARTITIONS_DEFAULT + 1;
     if (!number_buckets(x, &k, arena) || (!k.has_stores && !bear(x, &k))) return; /* place.c */
     struct kv_buf bytes = {0};

@@ -107,17 +107,27 @@ static void tell(struct worker *w, const struct descriptor *d)
     kv_buf_free(&bytes);
 }
 
+/* Replicas that began with other members could elect a leader of their own. An alteration below feature level 3 leaves
+ * no record of how many there were. */
+static bool has_other_members(const struct descriptor *known, const struct descriptor *first)
+{
+    return known != NULL && (known->conf_epoch > first->conf_epoch || known->replica_count != first->replica_count);
+}
+
 /* How many partitions of it have no leader as far as this node knows: a majority may not be born yet. Who is told again
  * knows what it has. What another partition holds by now, after a merge, is there. */
 static uint32_t begin(struct worker *w, const struct kv_keyspace *k, uint32_t room)
 {
     uint32_t missing = 0;
+    struct kv_keyspace first = *k;
+    if (k->first_replicas != 0) first.replicas = k->first_replicas;
     for (uint32_t i = 0; k->has_stores && i < k->partitions && missing < room; i++) {
         struct descriptor d;
         struct kv_buf list = {0};
-        exec_partition(k, i, &d);
+        exec_partition(&first, i, &d);
         const struct partition *p = map_find(w, kv_key_slice(&d.from));
         if (p != NULL && map_leader(p) != 0) continue;
+        if (p != NULL && has_other_members(map_descriptor(p), &d)) continue;
         missing++;
         if (exec_partition_list(k, i, &list)) {
             d.list = kv_buf_slice(&list);
