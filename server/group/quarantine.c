@@ -78,7 +78,8 @@ void quarantine_tick(struct worker *w, uint64_t now_ns)
 bool quarantine_may_void(enum kv_op op)
 {
     bool is_of_nodes = op >= KV_OP_KSTOKEN && op <= KV_OP_KSSEED;
-    return op != KV_OP_NONE && op != KV_OP_CLOCKSTEP && !kv_op_is_maintenance(op) && !txn_step_unlocks(op) && !is_of_nodes;
+    bool is_of_partition = op == KV_OP_CLOCKSTEP || kv_op_is_maintenance(op);
+    return op != KV_OP_NONE && !is_of_partition && !is_of_nodes && !txn_step_unlocks(op);
 }
 
 static bool is_special(const struct group *g, uint32_t count)

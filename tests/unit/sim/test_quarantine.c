@@ -22,7 +22,7 @@ static struct sim *sim;
 static uint32_t nodes, partition, deaths[NODES_MAX + 1];
 static enum bug bugs[NODES_MAX + 1];
 static bool is_dead[NODES_MAX + 1];
-static enum kv_err (*sound_get)(struct exec_state *, struct kv_slice, struct kv_slice *);
+static struct exec_state sound_state;
 static struct {
     bool is_open;
     enum kv_err err;
@@ -30,16 +30,26 @@ static struct {
     char value[128];
 } answer;
 
-static enum kv_err buggy_get(struct exec_state *s, struct kv_slice key, struct kv_slice *row)
+static bool dies(struct exec_state *s, struct kv_slice key)
 {
     const struct worker *w = container_of(s, struct group_state, exec_state)->w;
     uint32_t node = w->node_id;
-    if (bugs[node] == SOUND || memmem(key.data, key.size, FATAL, strlen(FATAL)) == NULL) return sound_get(s, key, row);
+    if (bugs[node] == SOUND || memmem(key.data, key.size, FATAL, strlen(FATAL)) == NULL) return false;
     deaths[node] += !is_dead[node];
     is_dead[node] = true;
     if (bugs[node] == IS_KILLED)
         disk_mem_crash(disk_sim_mem(node_of(cluster, node)->desks[w->o.index].disk), DISK_MEM_KILL);
-    return KV_IO;
+    return true;
+}
+
+static enum kv_err buggy_get(struct exec_state *s, struct kv_slice key, struct kv_slice *row)
+{
+    return dies(s, key) ? KV_IO : sound_state.get(s, key, row);
+}
+
+static enum kv_err buggy_get_row(struct exec_state *s, struct store_row *row)
+{
+    return row->class == STORE_DATA && dies(s, row->key) ? KV_IO : sound_state.get_row(s, row);
 }
 
 static void start(uint32_t node)
@@ -48,7 +58,8 @@ static void start(uint32_t node)
     ck_assert(cluster_start(cluster, node));
     for (uint32_t k = 0; k < workers_of(cluster); k++) {
         struct exec_state *s = &node_of(cluster, node)->desks[k].worker->replicas->exec_state;
-        sound_get = s->get;
+        sound_state = *s;
+        s->get_row = buggy_get_row;
         s->get = buggy_get;
     }
 }
