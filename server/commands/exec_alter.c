@@ -232,7 +232,6 @@ static void alter(struct exec *x, const struct kv_slice *a, struct kv_arena *are
         !check_groups(x, &old, &k, arena, &grows) || !exec_board_load(x, &b) || !supersede(x, &b, old.id, arena))
         return;
     struct kv_keyspace next = old;
-    if (x->feature >= 3 && old.has_stores && old.first_replicas == 0) next.first_replicas = (uint8_t)old.replicas;
     next.replicas = k.replicas;
     next.read_quorum = k.read_quorum;
     next.write_quorum = k.write_quorum;

@@ -114,6 +114,13 @@ static bool has_other_members(const struct descriptor *known, const struct descr
     return known != NULL && (known->conf_epoch > first->conf_epoch || known->replica_count != first->replica_count);
 }
 
+/* Finalizing needs every node, so the partitions of a keyspace from before feature level 3 have begun by then. */
+static bool may_have_to_begin(const struct worker *w, const struct kv_keyspace *k)
+{
+    const struct group *system = worker_group(w, KV_PARTITION_SYSTEM);
+    return k->has_stores && (k->first_replicas != 0 || descriptor_feature(&system->descriptor) < 3);
+}
+
 /* How many partitions of it have no leader as far as this node knows: a majority may not be born yet. Who is told again
  * knows what it has. What another partition holds by now, after a merge, is there. */
 static uint32_t begin(struct worker *w, const struct kv_keyspace *k, uint32_t room)
@@ -121,7 +128,7 @@ static uint32_t begin(struct worker *w, const struct kv_keyspace *k, uint32_t ro
     uint32_t missing = 0;
     struct kv_keyspace first = *k;
     if (k->first_replicas != 0) first.replicas = k->first_replicas;
-    for (uint32_t i = 0; k->has_stores && i < k->partitions && missing < room; i++) {
+    for (uint32_t i = 0; may_have_to_begin(w, k) && i < k->partitions && missing < room; i++) {
         struct descriptor d;
         struct kv_buf list = {0};
         exec_partition(&first, i, &d);
