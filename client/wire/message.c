@@ -550,7 +550,7 @@ static enum kv_err keyspace_read(const Kv__Wire__Keyspace *m, struct kv_arena *a
                                 .idempotency_retention_ms = m->idempotency_retention_ms,
                                 .dedup_retention_ms = m->dedup_retention_ms};
     if (m->target_replicas != 0 && m->target_replicas <= KV_REPLICAS_MAX)
-        out->target = (struct kv_replication){m->target_replicas, (uint8_t)m->target_read_quorum,
+        out->target = (struct kv_replication){(uint8_t)m->target_replicas, (uint8_t)m->target_read_quorum,
                                               (uint8_t)m->target_write_quorum};
     out->splits = kv_arena_alloc(arena, (m->n_splits + 1) * sizeof *out->splits);
     out->groups = kv_arena_alloc(arena, (m->n_groups + 1) * sizeof *out->groups);

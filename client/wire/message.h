@@ -151,7 +151,7 @@ struct kv_label_group {
     uint32_t label_count;
 };
 struct kv_replication {
-    uint32_t replicas;                 /* 0: none is set */
+    uint8_t replicas;                  /* 0: none is set */
     uint8_t read_quorum, write_quorum; /* numbers or words */
 };
 struct kv_keyspace {
@@ -167,7 +167,6 @@ struct kv_keyspace {
     uint8_t delimiter;
     uint16_t rest; /* bucket of unlisted labels, if there is a default group */
     uint32_t replicas, value_bytes_max;
-    struct kv_replication target; /* what it grows back to after a restore onto too few nodes */
     uint64_t dedup_retention_ms;
     uint64_t idempotency_retention_ms; /* of keys that callers choose (txn.h); 0: the default, or no change */
     uint32_t nodes[KV_REPLICAS_MAX], node_count; /* those there were at creation */
@@ -178,6 +177,7 @@ struct kv_keyspace {
     enum kv_mode mode;
     uint64_t feed_ms, feed_version;    /* retention of the change feed, 0: none; how often that has changed */
     bool alters_feed;                  /* in KSALTER: feed_ms is taken, and nothing else */
+    struct kv_replication target;      /* what it grows back to after a restore onto too few nodes */
     enum kv_conflict conflict;         /* this and the next three: AP keyspaces only */
     uint8_t read_quorum, write_quorum; /* the cluster stores them as numbers */
     bool strict;                       /* fallback nodes never count towards a quorum */

@@ -15,10 +15,11 @@ enum restore_step restore_step_for(const struct kv_keyspace *present)
 static struct kv_replication replication_of(const struct kv_keyspace *k)
 {
     uint32_t majority = kv_quorum_count(KV_QUORUM_MAJORITY, k->replicas);
+    uint8_t replicas = (uint8_t)k->replicas;
     if ((k->read_rule | k->write_rule) == KV_QUORUM_RULE_UNKNOWN && k->read_quorum == majority &&
         k->write_quorum == majority)
-        return (struct kv_replication){k->replicas, KV_QUORUM_MAJORITY, KV_QUORUM_MAJORITY};
-    return (struct kv_replication){k->replicas, kv_quorum_is_word(k->read_rule) ? k->read_rule : k->read_quorum,
+        return (struct kv_replication){replicas, KV_QUORUM_MAJORITY, KV_QUORUM_MAJORITY};
+    return (struct kv_replication){replicas, kv_quorum_is_word(k->read_rule) ? k->read_rule : k->read_quorum,
                                    kv_quorum_is_word(k->write_rule) ? k->write_rule : k->write_quorum};
 }
 
