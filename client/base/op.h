@@ -128,11 +128,12 @@
  * key where it stopped. Unlike KVFLUSH it has a dedup record, at `from`. */
 #define KV_OPS_FAN_OUT(X) X(KVCLEAR, 54, W, 2, 2, 0, 0, 0)
 
-/* Storage upkeep: codes 124 to 127, and 143. */
+/* Storage upkeep: codes 124 to 127, 143 and 156. */
 #define KV_OPS_STORAGE(X) \
     X(KVEXPIRE, 124, W, 1, -1, 1, -1, 1) /* keys: removes the rows of those that have expired */ \
     X(KVQUARANTINE, 143, A, 4, 4, 0, 0, 0) /* worker, step, partition, index: server/admin/quarantine_command.h */ \
     X(KVBACKUP, 126, A, 3, 7, 0, 0, 0)   /* worker, step, id, ..: server/backup/backup.h */ \
+    X(KVLOADROWS, 156, A, 3, 3, 0, 0, 0) /* keyspace id, epoch, records: server/backup/ap_load.h */ \
     X(KVRESTORE, 127, W, 2, -1, 1, -1, 2) /* key, the data of a backup record, .. */ \
     X(KVCOMPACT, 125, A, 1, 2, 0, 0, 0)  /* worker, [START]: the state of its compaction, as JSON */
 

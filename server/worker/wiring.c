@@ -4,6 +4,7 @@
 #include "server/admin/health.h"
 #include "server/admin/quarantine_command.h"
 #include "server/admin/status.h"
+#include "server/backup/ap_load.h"
 #include "server/backup/backup.h"
 #include "server/cluster/bootstrap.h"
 #include "server/cluster/keyspaces.h"
@@ -42,6 +43,7 @@ static const struct op_handler handlers[KV_OP_CODE_MAX + 1] = {
     [KV_OP_KVCOMPACT] = {.start = compact_start},
     [KV_OP_KVQUARANTINE] = {.start = quarantine_command_start},
     [KV_OP_KVBACKUP] = {.start = backup_start},
+    [KV_OP_KVLOADROWS] = {.start = ap_load_start},
     [KV_OP_KVACCESS] = {.start = access_version_start},
     [KV_OP_KVDATABASE] = {.route = databases_route},
     [KV_OP_KVCLOCK] = {.route = clock_reset_route},

@@ -17,7 +17,7 @@
  *
  * Each phase is one batch of calls. A write with an unknown outcome may take effect at any later time, so the keyspace
  * is then given up for a new one. */
-enum { KEYS = 8, CALLS_MAX = CLUSTER_NODES_MAX * CLUSTER_WORKERS_MAX, KEYSPACES_MAX = 8, ARGS_MAX = 7 };
+enum { KEYS = 8, CALLS_MAX = KEYS * CLUSTER_NODES_MAX, KEYSPACES_MAX = 8, ARGS_MAX = 7 };
 enum { RETRY_MS = 300, FINISH_S = 10, CUT_POLLS_MAX = 100 };
 
 struct errand {
@@ -60,7 +60,8 @@ struct rounds {
     struct kv_buf backup;
 };
 
-static phase keyspace_begin, writes_send, cut_begin, cut_send, pages_send, restore_begin, load_send, reads_send;
+static phase keyspace_begin, writes_send, cut_begin, cut_send, pages_send;
+static phase restore_begin, map_send, load_send, reads_send;
 
 /* ---- batches ---- */
 
@@ -169,7 +170,7 @@ static void created(struct rounds *r)
         return;
     }
     client_open(r, r->keyspace.id);
-    later(r, r->has_backup ? load_send : writes_send, RETRY_MS);
+    later(r, r->has_backup ? map_send : writes_send, RETRY_MS);
 }
 
 static void create_send(struct rounds *r, const struct kv_keyspace *wanted)
@@ -429,6 +430,55 @@ static void loaded(struct rounds *r)
 {
     if (batch_is_uncertain(r)) give_up(r);
     else later(r, batch_is_ok(r) ? reads_send : load_send, batch_is_ok(r) ? 1 : RETRY_MS);
+}
+
+static void owners_loaded(struct rounds *r)
+{
+    if (batch_is_ok(r)) reads_send(r);
+    else if (batch_has(r, KV_BAD_ARGUMENT)) workload_fail(r->x, "an owner refuses the rows of %s", r->name);
+    else if (batch_has(r, KV_CONDITION)) load_send(r);
+    else give_up(r);
+}
+
+/* False: the map lacks a partition. */
+static bool owners_add(struct rounds *r, const struct backup_record *record, struct kv_slice bytes)
+{
+    const struct kv_map_info *map = kv_client_map(data_client(r));
+    struct kv_key key;
+    if (map == NULL || kv_key_encode(&r->keyspace.rule, record->key, &key) != KV_OK) return false;
+    for (const struct kv_partition_info *p = map->partitions; p < map->partitions + map->partition_count; p++) {
+        if (!kv_range_has((struct kv_range){p->from, p->to}, kv_key_slice(&key))) continue;
+        for (uint32_t i = 0; i < p->node_count; i++) {
+            struct errand *e = errand_add(r, KV_OP_KVLOADROWS, 3);
+            int64_t epoch = (int64_t)((uint64_t)p->range_epoch << 32 | p->conf_epoch);
+            e->call.node = p->nodes[i];
+            e->args[0] = kv_slice(e->text[0], kv_format_i64(r->keyspace.id, e->text[0]));
+            e->args[1] = kv_slice(e->text[1], kv_format_i64(epoch, e->text[1]));
+            e->args[2] = bytes;
+        }
+        return p->node_count > 0;
+    }
+    return false;
+}
+
+static void owners_send(struct rounds *r)
+{
+    struct backup_record record;
+    struct kv_slice rest = kv_buf_slice(&r->backup);
+    r->count = 0;
+    for (const uint8_t *at = rest.data; backup_record_next(&rest, &record); at = rest.data) {
+        if (owners_add(r, &record, kv_slice(at, (size_t)(rest.data - at)))) continue;
+        load_send(r);
+        return;
+    }
+    batch_send(r, data_client(r), owners_loaded);
+}
+
+static void map_send(struct rounds *r)
+{
+    r->count = 0;
+    (void)errand_add(r, KV_OP_KVMAP, 0);
+    batch_send(r, data_client(r), owners_send);
 }
 
 static void load_send(struct rounds *r)

@@ -74,9 +74,6 @@ bool cut_can_salvage(const struct cut *c, const struct worker_call *w); /* it kn
  * An empty record says that those after it depend on those before. AP rows come merged, one for each live key. */
 bool backup_records(struct backup_dir *d, const struct kv_keyspace *saved,
                     bool (*each)(void *context, struct kv_slice record), void *context);
-/* Loads them into the keyspace that `k` is open for, and adds their keys and bytes to *sent. */
-int backup_load(struct kvctl *k, struct backup_dir *d, const struct kv_keyspace *saved, struct progress *bar,
-                struct backup_totals *sent);
 
 struct restore_item { /* one keyspace */
     struct kv_keyspace saved;
@@ -93,8 +90,11 @@ struct restore {
     struct kv_arena arena;
     struct restore_item *items;
     uint32_t item_count;
+    bool is_below_level_3; /* some node says so */
 };
 int restore_plan(struct restore *r, const char *path); /* changes nothing in the cluster */
 int restore_users_check(struct restore *r);            /* likewise */
+/* Loads the records of `saved` into the keyspace that r->k is open for, and adds their keys and bytes to *sent. */
+int restore_load(struct restore *r, const struct kv_keyspace *saved, struct progress *bar, struct backup_totals *sent);
 int restore_users(struct restore *r);
 #endif

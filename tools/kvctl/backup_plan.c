@@ -144,7 +144,6 @@ struct survey {
     struct border *borders;
     uint32_t border_count;
     size_t value_bytes_max;
-    bool is_below_level_3;
     int code;
 };
 
@@ -189,7 +188,7 @@ static bool record_check(void *context, struct kv_slice bytes)
     else if ((kind == BACKUP_AP) != (wanted->mode == KV_MODE_AP) ||
              (kind == BACKUP_VALUE && !backup_value_read(backup_body(record.data), &v)))
         s->code = refuse(s->r, s->item, "has a record that this version of kvd does not know");
-    else if (kind == BACKUP_AP && s->is_below_level_3 && ap_merged_is_extended(&record))
+    else if (kind == BACKUP_AP && s->r->is_below_level_3 && ap_merged_is_extended(&record))
         s->code = refuse(s->r, s->item, "has rows that need feature level 3; next: kvctl upgrade finalize");
     if (s->code != EXIT_OK || kind != BACKUP_VALUE) return s->code == EXIT_OK;
     if (v.type == VALUE_STRING && v.payload.size > s->value_bytes_max) s->value_bytes_max = v.payload.size;
@@ -218,12 +217,9 @@ static int borders_settle(const struct survey *s, struct restore_item *item)
     return EXIT_OK;
 }
 
-static int records_check(const struct plan *p, struct restore_item *item)
+static int records_check(struct restore *r, struct restore_item *item)
 {
-    struct restore *r = p->r;
     struct survey s = {.r = r, .item = item};
-    for (const struct node *n = p->nodes; n < p->nodes + p->node_count; n++)
-        s.is_below_level_3 |= n->json != NULL && nodes_number(n->json, "feature_level") < 3;
     s.code = borders_find(&s);
     if (s.code == EXIT_OK && !backup_records(&r->dir, &item->saved, record_check, &s) && s.code == EXIT_OK)
         s.code = backup_fail(r->k, &r->dir);
@@ -269,7 +265,7 @@ static int items_check(struct plan *p)
         code = nodes_check(p, item);
         if (code == EXIT_OK && item->present != NULL) code = present_check(r, item);
         if (code == EXIT_OK) code = definition_fit(p, item);
-        if (code == EXIT_OK) code = records_check(p, item);
+        if (code == EXIT_OK) code = records_check(r, item);
     }
     return code;
 }
@@ -286,6 +282,8 @@ int restore_plan(struct restore *r, const char *path)
     if (code == EXIT_OK) code = backup_keyspaces(r->k, &r->arena, &p.present, &p.present_count);
     if (code == EXIT_OK) p.nodes = nodes_read_status(r->k, &p.node_count, &code);
     if (p.nodes == NULL) return code;
+    for (const struct node *n = p.nodes; n < p.nodes + p.node_count; n++)
+        r->is_below_level_3 |= n->json != NULL && nodes_number(n->json, "feature_level") < 3;
     code = items_check(&p);
     nodes_free(p.nodes, p.node_count);
     return code == EXIT_OK && r->has_users ? restore_users_check(r) : code;

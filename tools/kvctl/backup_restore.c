@@ -80,7 +80,7 @@ static int carry_out(struct restore *r, struct progress *bar, struct backup_tota
     }
     for (const struct restore_item *item = r->items; code == EXIT_OK && item < end; item++) {
         code = keyspace_empty(r->k, item);
-        if (code == EXIT_OK) code = backup_load(r->k, &r->dir, &item->saved, bar, sent);
+        if (code == EXIT_OK) code = restore_load(r, &item->saved, bar, sent);
         if (code == EXIT_OK) code = feed_restore(r->k, item);
     }
     progress_end(bar);
