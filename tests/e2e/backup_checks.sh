@@ -1,6 +1,6 @@
 #!/bin/sh
 # One keyspace is saved and restored under another name. Users, rights and limits come back, and the administrator who
-# restores stays one. What a cluster cannot take is refused before a key is deleted.
+# restores stays one. What a cluster cannot take is refused before a key is deleted. kvlog skips a voided entry.
 . "$(dirname "$0")/lib.sh"
 long=$(printf 'x%.0s' $(seq 140))
 start() { # DIRECTORY [OPTION..]
@@ -81,3 +81,21 @@ must user revoke shop read sorted
 must backup restore "$T/all" --force
 expect "--force replaces a changed user" v \
     "$(redis-cli -p "$P" --no-auth-warning --user shop --pass secret hget "${long}z" f)"
+
+# The file `voided` is as server/quarantine/voids.c writes it.
+start voiding
+must put kept 1
+must put poison 1
+must put later 1
+{ kill -9 "$pid" && wait "$pid"; } 2>/dev/null
+"$B/kvlog" dump "$data" | grep ' entry .* poison' | /usr/bin/python3 -c '
+import ctypes, re, struct, sys
+line = sys.stdin.read()
+group, index = (int(re.search(name + r"[ =](\d+)", line)[1]) for name in ("group", "(?:entry|index)"))
+record = struct.pack("<IIQ", group, 2, index)
+checksum = ctypes.CDLL("libxxhash.so.0").XXH3_64bits
+checksum.restype = ctypes.c_uint64
+sys.stdout.buffer.write(struct.pack("<Q", checksum(record, ctypes.c_size_t(len(record)))) + record)' >"$T/voided"
+mv "$T/voided" "$data/voided"
+"$B/kvlog" backup "$data" "$T/salvaged" 2>/dev/null || die "kvlog backup"
+expect "a voided entry is not replayed" "kept later" "$(cat "$T"/salvaged/*.rows | grep -aoE 'kept|poison|later' | sort | xargs)"

@@ -8,6 +8,7 @@
 #include "server/commands/exec.h"
 #include "server/commands/exec_directory.h"
 #include "server/commands/flush.h"
+#include "server/quarantine/voids.h"
 #include "tools/kvlog/salvage.h"
 
 enum { ARENA_BYTES = 64 << 20 };
@@ -19,6 +20,7 @@ struct replay {
     struct exec_place place;
     struct kv_buf reply, rows;
     struct kv_arena arena;
+    struct voids voids;
 };
 
 static enum kv_err row_get(struct salvage *s, enum store_class class, struct kv_slice key, struct kv_slice sub,
@@ -99,6 +101,12 @@ static void want_flush_record(struct salvage *s, const struct command *c)
     if (!memtable_put(s->wanted, &row)) s->out_of_memory = true;
 }
 
+static void want_clock_step(struct salvage *s, const struct kv_key_rule *rule, const struct command *c)
+{
+    if (c->op != KV_OP_CLOCKSTEP || c->arg_count == 0 || !kv_slice_eq(c->args[0], kv_str(CLOCK_STEP_KEYS))) return;
+    for (uint32_t i = 1; i < c->arg_count; i++) want(s, rule, c->args[i]);
+}
+
 void salvage_keys(struct salvage *s)
 {
     struct kv_arena arena;
@@ -113,6 +121,7 @@ void salvage_keys(struct salvage *s)
             for (uint32_t n = 0; n < keys.count; n++) want(s, &s->groups[g]->rule, kv_keys_at(&keys, n));
             want_directory(s, &c);
             want_flush_record(s, &c);
+            want_clock_step(s, &s->groups[g]->rule, &c);
             salvage_txn_keys(s, &s->groups[g]->rule, &c);
         }
     kv_arena_free(&arena);
@@ -151,6 +160,17 @@ bool salvage_apply(struct salvage *s, const struct store_op *ops, uint32_t count
     return ok;
 }
 
+/* An entry that was only promised to be voided may have been executed by another member. */
+static bool is_voided(struct replay *r, const struct salvage_group *g, uint64_t index)
+{
+    enum void_state state = voids_state(&r->voids, g->group, index);
+    if (state != VOID_PROMISED) return state == VOID_VOIDED;
+    (void)fprintf(stderr, "%sgroup %" PRIu32 ": entry %" PRIu64 " was about to be voided, and is left out\n",
+                  r->s->k->place, g->group, index);
+    r->s->lost++;
+    return true;
+}
+
 static bool command_run(struct replay *r, struct salvage_group *g, uint64_t index, const struct command *c)
 {
     struct descriptor d;
@@ -164,6 +184,7 @@ static bool command_run(struct replay *r, struct salvage_group *g, uint64_t inde
     }
     if (c->range_epoch > g->descriptor.range_epoch) return false; /* behind a split or merge that has no checkpoint */
     if (c->range_epoch != g->descriptor.range_epoch || done_before(r, g, c, &key)) return true;
+    if (is_voided(r, g, index)) return true;
     if (c->op == KV_OP_KVFLUSH || c->op == KV_OP_KVCLEAR) {
         struct kv_range range;
         return !flush_range(&g->descriptor, c, &range) ||
@@ -218,6 +239,10 @@ void salvage_replay(struct salvage *s)
 {
     struct replay r = {.state = {.get = state_get, .get_row = state_get_row, .get_page = state_get_page}, .s = s};
     kv_arena_init(&r.arena, ARENA_BYTES);
+    if (voids_read(&r.voids, s->k->disk) != KV_OK) {
+        (void)fprintf(stderr, "%svoided: damaged: entries that were voided may be executed\n", s->k->place);
+        s->lost++;
+    }
     for (size_t g = 0; g < s->group_count; g++)
         if (s->groups[g]->has_mark && !s->groups[g]->installing) group_replay(&r, s->groups[g]);
     exec_free(&r.exec);

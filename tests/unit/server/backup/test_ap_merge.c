@@ -1,0 +1,101 @@
+#include "server/backup/ap_merge.h"
+#include "server/backup/restore_plan.h"
+#include "server/control/regrow.h"
+#include "server/quorum/row.h"
+#include "server/quorum/table.h"
+#include "tests/unit/unit.h"
+
+static const struct kv_keyspace keyspace = {
+    .id = 2, .kind = KV_KEY_RANGE, .mode = KV_MODE_AP, .rule = {.keyspace = 2, .kind = KV_KEY_RANGE}};
+
+struct copies {
+    struct kv_buf bytes[2], merged;
+    size_t taken[2];
+};
+
+/* `value` NULL: a tombstone. */
+static void row_add(struct kv_buf *copy, const char *key, uint64_t stamp, const char *value)
+{
+    static const uint8_t header[AP_STORED_HEADER_BYTES];
+    struct ap_dot dot = {1, stamp};
+    struct ap_entry entry = {.dot = dot, .value = kv_str(value == NULL ? "" : value)};
+    size_t start = backup_record_begin(copy, BACKUP_AP, kv_str(key));
+    kv_buf_append(copy, header, sizeof header);
+    ap_row_encode(&(struct ap_row){.clock = &dot, .clock_count = 1, .entries = &entry, .entry_count = value != NULL},
+                  copy);
+    backup_record_end(copy, start);
+}
+
+static enum kv_err next(void *context, uint32_t copy, struct backup_record *out)
+{
+    struct copies *c = context;
+    struct kv_slice rest = kv_slice(c->bytes[copy].data + c->taken[copy], c->bytes[copy].size - c->taken[copy]);
+    if (!backup_record_next(&rest, out)) return KV_NOT_FOUND;
+    c->taken[copy] = c->bytes[copy].size - rest.size;
+    return KV_OK;
+}
+
+static enum kv_err each(void *context, struct kv_slice record)
+{
+    kv_buf_append_slice(&((struct copies *)context)->merged, record);
+    return KV_OK;
+}
+
+static void copies_free(struct copies *c)
+{
+    kv_buf_free(&c->bytes[0]);
+    kv_buf_free(&c->bytes[1]);
+    kv_buf_free(&c->merged);
+}
+
+START_TEST(each_live_key_comes_once_and_no_deleted_one)
+{
+    struct copies c = {0};
+    struct kv_buf expected = {0};
+    row_add(&c.bytes[0], "a", 1, "old");
+    row_add(&c.bytes[1], "a", 2, "new");
+    row_add(&c.bytes[0], "b", 3, "stale");
+    row_add(&c.bytes[1], "b", 4, NULL);
+    row_add(&c.bytes[0], "c", 5, NULL);
+    row_add(&c.bytes[1], "c", 6, "again");
+    row_add(&c.bytes[1], "d", 7, "hint");
+    row_add(&expected, "a", 2, "new");
+    row_add(&expected, "c", 6, "again");
+    row_add(&expected, "d", 7, "hint");
+    ck_assert_int_eq(ap_merge_run(&(struct ap_merge){&keyspace, 2, &c, next, each}), KV_OK);
+    ck_assert(kv_slice_eq(kv_buf_slice(&c.merged), kv_buf_slice(&expected)));
+    kv_buf_free(&expected);
+    copies_free(&c);
+}
+END_TEST
+
+START_TEST(a_copy_out_of_order_is_refused)
+{
+    struct copies c = {0};
+    row_add(&c.bytes[0], "b", 1, "x");
+    row_add(&c.bytes[0], "a", 2, "y");
+    ck_assert_int_eq(ap_merge_run(&(struct ap_merge){&keyspace, 1, &c, next, each}), KV_MALFORMED);
+    copies_free(&c);
+}
+END_TEST
+
+START_TEST(quorums_overlap_while_a_keyspace_grows_back)
+{
+    struct kv_keyspace saved = keyspace;
+    saved.replicas = 5;
+    saved.read_quorum = 2;
+    saved.write_quorum = 4;
+    struct kv_keyspace k = restore_definition(&saved, 1);
+    for (uint32_t nodes = 2; nodes <= 5; nodes++) {
+        ck_assert_uint_eq(k.target.replicas, 5);
+        regrow_fit(&k, nodes);
+        ck_assert_uint_eq(k.replicas, nodes);
+        ck_assert_uint_le(k.write_quorum, nodes);
+        ck_assert_uint_gt(k.read_quorum + k.write_quorum, nodes);
+    }
+    ck_assert(k.target.replicas == 0 && k.read_quorum == 2 && k.write_quorum == 4);
+}
+END_TEST
+
+UNIT_MAIN("ap_merge", each_live_key_comes_once_and_no_deleted_one, a_copy_out_of_order_is_refused,
+          quorums_overlap_while_a_keyspace_grows_back)
