@@ -58,7 +58,7 @@ static void put_words(const struct grammar_command *c, struct kv_buf *out)
     for (uint32_t i = 0; i < c->arg_count; i++) resp_put_bulk(out, c->args[i]);
 }
 
-void command_encode_resp(const struct grammar_command *c, struct kv_buf *out)
+static void put_command(const struct grammar_command *c, struct kv_buf *out)
 {
     resp_put_array(out, 1 + c->arg_count);
     put_words(c, out);
@@ -106,10 +106,11 @@ static uint32_t encode_commands(const struct command_batch *b, struct kv_buf *ou
         resp_put_bulk(out, kv_keys_at(&keys, 0));
     }
     if (b->way != BATCH_PLAIN) kv_buf_append_text(out, "MULTI\r\n");
-    for (uint32_t i = 0; i < b->count; i++) command_encode_resp(&b->commands[i], out);
-    if (b->way == BATCH_PLAIN) return b->count;
+    uint32_t count = b->count * (1 + b->repeats);
+    for (uint32_t i = 0; i < count; i++) put_command(&b->commands[i % b->count], out);
+    if (b->way == BATCH_PLAIN) return count;
     kv_buf_append_text(out, "EXEC\r\n");
-    return (keys.count > 0) + b->count + 2;
+    return (keys.count > 0) + count + 2;
 }
 
 static void trace(const struct command_batch *b, struct workload_context *x)
@@ -121,6 +122,7 @@ static void trace(const struct command_batch *b, struct workload_context *x)
         grammar_show(&b->commands[i], &text);
         sim_note(x->sim, x->host, "%s %u: %.*s", ways[b->way], i + 1, (int)text.size, (const char *)text.data);
     }
+    if (b->repeats > 0) sim_note(x->sim, x->host, "and %u times more", b->repeats);
     kv_buf_free(&text);
 }
 

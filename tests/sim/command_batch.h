@@ -22,6 +22,7 @@ struct command_batch { /* zero it once */
     enum batch_way way;
     struct grammar_command commands[BATCH_COMMANDS_MAX];
     uint32_t count;
+    uint32_t repeats; /* in MULTI: how many more times the commands are sent */
 };
 
 /* Not for a saga. In a transaction or script the last reply is an array with one for each command, or says why not. */
@@ -31,5 +32,4 @@ void command_batch_send(const struct command_batch *b, struct workload_context *
 void command_batch_open_saga(const struct command_batch *b, struct workload_context *x, uint32_t keyspace,
                              struct kv_slice marker);
 void command_batch_free(struct command_batch *b);
-void command_encode_resp(const struct grammar_command *c, struct kv_buf *out);
 #endif

@@ -1,6 +1,7 @@
 #include <stdlib.h>
 
 #include "server/commands/txn_plan.h"
+#include "server/core/limits.h"
 #include "tests/sim/ap_clients.h"
 #include "tests/sim/command_batch.h"
 #include "tests/sim/model.h"
@@ -13,7 +14,8 @@
  * (3) No lock is left at the end, and the owners of an AP keyspace converge. */
 enum {
     CLIENTS = 3,
-    THINK_MS_MAX = 200,
+    THINK_MS_MAX = 150,
+    REPEATS_MAX = 24,
     ROW_CHECK_MS = 500,
     SAGAS_MAX = 12,
     RACE_ROUNDS = 24,
@@ -82,6 +84,7 @@ static void send_race(struct client *c)
     struct clients *all = c->all;
     struct command_batch *b = &all->batch;
     b->way = BATCH_MULTI;
+    b->repeats = 0;
     if (c == all->clients) {
         uint64_t type = all->race_rounds_left-- % 2 == 0 ? 0 : 1 + workload_below(all->x, TYPES - 1);
         grammar_expand(&all->grammar, KV_OP_DEL, "<base>", &b->commands[0]);
@@ -91,6 +94,29 @@ static void send_race(struct client *c)
         for (b->count = 0; b->count < TYPES; b->count++)
             grammar_expand(&all->grammar, types[b->count].read, types[b->count].read_form, &b->commands[b->count]);
     }
+    command_batch_send(b, all->x, c->redis);
+}
+
+/* A transaction that keeps adding an element and taking it out. Its effects stay small while its work grows, so it
+ * passes the work limit at any step of a pop. */
+static void send_churn(struct client *c)
+{
+    static const struct {
+        enum kv_op add, pop;
+        const char *add_form, *pop_form;
+    } pairs[] = {{KV_OP_ZADD, KV_OP_BZPOPMIN, "<base>z 1 <m>", "<base>z 0"},
+                 {KV_OP_ZADD, KV_OP_BZPOPMAX, "<base>z 1 <m>", "<base>z 0"},
+                 {KV_OP_ZADD, KV_OP_BZMPOP, "<base>z 1 <m>", "0 1 <base>z MIN|MAX"},
+                 {KV_OP_RPUSH, KV_OP_BLPOP, "<base>l <m>", "<base>l 0"},
+                 {KV_OP_SADD, KV_OP_SPOP, "<base>s <m>", "<base>s"}};
+    struct clients *all = c->all;
+    struct command_batch *b = &all->batch;
+    uint64_t pair = workload_below(all->x, sizeof pairs / sizeof pairs[0]);
+    b->way = BATCH_MULTI;
+    b->count = 2;
+    b->repeats = (uint32_t)workload_below(all->x, REPEATS_MAX);
+    grammar_expand(&all->grammar, pairs[pair].add, pairs[pair].add_form, &b->commands[0]);
+    grammar_expand(&all->grammar, pairs[pair].pop, pairs[pair].pop_form, &b->commands[1]);
     command_batch_send(b, all->x, c->redis);
 }
 
@@ -121,6 +147,7 @@ static void send_generated(struct client *c)
     struct command_batch *b = &all->batch;
     b->way = draw_way(all);
     b->count = 1 + (uint32_t)workload_below(all->x, BATCH_COMMANDS_MAX);
+    b->repeats = b->way == BATCH_MULTI && workload_below(all->x, 8) == 0 ? (uint32_t)workload_below(all->x, 8) : 0;
     if (b->way == BATCH_SAGA) all->grammar.accepts = txn_allows;
     else if (b->way == BATCH_PLAIN || workload_below(all->x, 20) == 0) all->grammar.accepts = kv_op_is_redis;
     else all->grammar.accepts = workload_below(all->x, 5) == 0 ? is_read : is_redis_and_in_transactions;
@@ -158,6 +185,8 @@ static void client_next(struct sim_event *event)
     if (all->bursts < BURSTS_MAX && workload_below(x, 400) == 0) {
         all->bursts++;
         send_burst(c);
+    } else if (server_limits.txn_work_bytes < server_limits_default.txn_work_bytes && workload_below(x, 3) == 0) {
+        send_churn(c);
     } else {
         send_generated(c);
     }
