@@ -162,7 +162,8 @@ static bool has_own_keys(const struct agreement *a, const struct grammar_command
 static void plan_commands(struct agreement *a)
 {
     struct command_batch *b = &a->batch;
-    b->way = a->sagas < SAGAS_MAX && workload_below(a->x, 25) == 0 ? BATCH_SAGA : workload_below(a->x, BATCH_SAGA);
+    bool is_saga = a->sagas < SAGAS_MAX && workload_below(a->x, 25) == 0;
+    b->way = is_saga ? BATCH_SAGA : (enum batch_way)workload_below(a->x, BATCH_SAGA);
     b->count = 1 + (uint32_t)workload_below(a->x, BATCH_COMMANDS_MAX);
     for (struct grammar_command *c = b->commands; c < b->commands + b->count; c++) {
         do grammar_next(&a->grammar, c);

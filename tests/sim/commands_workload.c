@@ -1,3 +1,4 @@
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "server/commands/txn_plan.h"
@@ -20,13 +21,14 @@ enum {
     SAGAS_MAX = 12,
     RACE_ROUNDS = 24,
     BURSTS_MAX = 2,
-    BURST_KEYS = 48
+    BURST_KEYS = 24
 };
 
 struct client {
     struct clients *all;
     struct sim_event next;
     struct sim_redis *redis;
+    bool has_burst; /* its rows are yet to be deleted */
 };
 
 struct clients {
@@ -104,31 +106,49 @@ static void send_churn(struct client *c)
     static const struct {
         enum kv_op add, pop;
         const char *add_form, *pop_form;
-    } pairs[] = {{KV_OP_ZADD, KV_OP_BZPOPMIN, "<base>z 1 <m>", "<base>z 0"},
-                 {KV_OP_ZADD, KV_OP_BZPOPMAX, "<base>z 1 <m>", "<base>z 0"},
-                 {KV_OP_ZADD, KV_OP_BZMPOP, "<base>z 1 <m>", "0 1 <base>z MIN|MAX"},
-                 {KV_OP_RPUSH, KV_OP_BLPOP, "<base>l <m>", "<base>l 0"},
-                 {KV_OP_SADD, KV_OP_SPOP, "<base>s <m>", "<base>s"}};
+    } pairs[] = {{KV_OP_ZADD, KV_OP_BZPOPMIN, "<base>z 1", "<base>z 0"},
+                 {KV_OP_ZADD, KV_OP_BZPOPMAX, "<base>z 1", "<base>z 0"},
+                 {KV_OP_ZADD, KV_OP_BZMPOP, "<base>z 1", "0 1 <base>z MIN|MAX"},
+                 {KV_OP_RPUSH, KV_OP_BLPOP, "<base>l", "<base>l 0"},
+                 {KV_OP_SADD, KV_OP_SPOP, "<base>s", "<base>s"}};
     struct clients *all = c->all;
     struct command_batch *b = &all->batch;
     uint64_t pair = workload_below(all->x, sizeof pairs / sizeof pairs[0]);
     b->way = BATCH_MULTI;
     b->count = 2;
     b->repeats = (uint32_t)workload_below(all->x, REPEATS_MAX);
-    grammar_expand(&all->grammar, pairs[pair].add, pairs[pair].add_form, &b->commands[0]);
+    char form[32]; /* the element's size decides at which step the limit is passed */
+    (void)snprintf(form, sizeof form, "%s m^%u", pairs[pair].add_form, 1 + (unsigned)workload_below(all->x, 200));
+    grammar_expand(&all->grammar, pairs[pair].add, form, &b->commands[0]);
     grammar_expand(&all->grammar, pairs[pair].pop, pairs[pair].pop_form, &b->commands[1]);
     command_batch_send(b, all->x, c->redis);
 }
 
-/* A pipeline of small commands that write large rows, and then deletes them. */
+/* A transaction in one partition whose last command returns much at once. */
+static void send_drain(struct client *c)
+{
+    struct clients *all = c->all;
+    struct command_batch *b = &all->batch;
+    b->way = BATCH_MULTI;
+    b->count = 2;
+    b->repeats = 0;
+    grammar_expand(&all->grammar, KV_OP_ZADD, "<base>d (1 <seq><pad>)", &b->commands[0]);
+    grammar_expand(&all->grammar, KV_OP_ZPOPMIN, "<base>d 5000", &b->commands[1]);
+    command_batch_send(b, all->x, c->redis);
+}
+
+/* A pipeline of small commands that write large rows. The client's next call deletes them. */
 static void send_burst(struct client *c)
 {
-    uint64_t bytes = cluster_config(c->all->x->cluster, 1)->value_max / 8;
+    unsigned long long bits = 8 * cluster_config(c->all->x->cluster, 1)->value_max / 3;
     struct kv_buf text = {0};
-    for (uint32_t i = 0; i < BURST_KEYS; i++)
-        kv_buf_printf(&text, "SETBIT {t}burst%u %llu 1\n", i, 8 * (unsigned long long)bytes);
-    for (uint32_t i = 0; i < BURST_KEYS; i++) kv_buf_printf(&text, "DEL {t}burst%u\n", i);
-    sim_redis_call_encoded(c->redis, kv_buf_slice(&text), 2 * BURST_KEYS);
+    for (uint32_t i = 0; i < BURST_KEYS; i++) {
+        if (c->has_burst) kv_buf_printf(&text, "DEL {t}burst%u\n", i);
+        else kv_buf_printf(&text, "SETBIT {t}burst%u %llu 1\n", i, bits);
+    }
+    c->all->bursts += !c->has_burst;
+    c->has_burst = !c->has_burst;
+    sim_redis_call_encoded(c->redis, kv_buf_slice(&text), BURST_KEYS);
     kv_buf_free(&text);
 }
 
@@ -182,11 +202,12 @@ static void client_next(struct sim_event *event)
             workload_reshape(x, all->keyspace, all->pool.keys[workload_below(x, all->pool.count)]);
         if (workload_below(x, 200) == 0) all->race_rounds_left = RACE_ROUNDS;
     }
-    if (all->bursts < BURSTS_MAX && workload_below(x, 400) == 0) {
-        all->bursts++;
+    if (c->has_burst || (all->bursts < BURSTS_MAX && workload_below(x, 150) == 0)) {
         send_burst(c);
     } else if (server_limits.txn_work_bytes < server_limits_default.txn_work_bytes && workload_below(x, 3) == 0) {
         send_churn(c);
+    } else if (server_limits.txn_reply_bytes < server_limits_default.txn_reply_bytes && workload_below(x, 20) == 0) {
+        send_drain(c);
     } else {
         send_generated(c);
     }
@@ -221,7 +242,8 @@ static void *clients_start(struct workload_context *x)
                                     .family_length = 20U << workload_below(x, 3),
                                     .mistake_percent = 3};
     for (struct client *c = all->clients; c < all->clients + CLIENTS; c++) {
-        *c = (struct client){all, {.fire = client_next}, sim_redis_create(x, "commands", on_reply, c)};
+        *c = (struct client){.all = all, .next.fire = client_next};
+        c->redis = sim_redis_create(x, "commands", on_reply, c);
         pause_client(c, 100);
     }
     all->row_check.fire = row_check_due;

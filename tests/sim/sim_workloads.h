@@ -15,7 +15,7 @@
     X(crdt, 25, "siblings, counters, sets, last-write-wins; convergence, no loss, no resurrection")                    \
     X(ap_commands, 15, "every command of an AP keyspace, with deadlines, against a model of Redis")                    \
     X(access, 15, "changes of users and rights; every node's copy is whole and catches up")                            \
-    X(commands, 35, "every data command, run in every way on shared keys; no node stops, no row is lost or left")      \
+    X(commands, 45, "every data command, run in every way on shared keys; no node stops, no row is lost or left")      \
     X(agreement, 25, "every way to run a command agrees with a model; a refusal changes nothing")                      \
     X(backup, 15, "backups and restores of CP and AP keyspaces; exactly the saved keys come back")                     \
     /* end of table */

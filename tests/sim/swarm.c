@@ -74,6 +74,7 @@ static void on_step(void *context)
 static void on_event(void *context, uint32_t node, const char *event)
 {
     struct swarm *w = context;
+    if (strcmp(event, "apply-failed") == 0) swarm_fail(w, "node %u stops: an entry could not be applied", node);
     enum sim_mark m = sim_mark_find(event);
     if (m == SIM_MARK_COUNT) return;
     w->out->marks[m]++;
