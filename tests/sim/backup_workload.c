@@ -361,8 +361,8 @@ static void cut_stepped(struct rounds *r)
 {
     bool are_ready = true;
     for (const struct errand *e = r->errands; e < r->errands + r->count; e++)
-        are_ready &=
-            e->err == KV_OK && memmem(kv_buf_slice(&e->value).data, e->value.size, "\"ready\":true", 12) != NULL;
+        are_ready &= e->err == KV_OK && e->value.size > 0 &&
+                     memmem(kv_buf_slice(&e->value).data, e->value.size, "\"ready\":true", 12) != NULL;
     if (r->step == STEP_END) {
         later(r, r->has_backup ? writes_send : cut_begin, r->has_backup ? 1 : 3 * (uint64_t)RETRY_MS);
     } else if (!batch_is_ok(r) || ++r->polls == CUT_POLLS_MAX) {

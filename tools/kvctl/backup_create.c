@@ -129,7 +129,7 @@ static int range_save(struct creation *c, const struct kv_keyspace *keyspace, co
                       other->node, p.source->node, p.source->result.text);
         else if ((err == KV_CORRUPT || err == KV_IO) && c->cuts < CUTS_MAX) code = ROTTEN;
         else code = worker_call_fail(c->cut.k, p.source);
-        p.source = other;
+        if (other != NULL) p.source = other;
     }
     pager_free(&p);
     return code != EXIT_OK || backup_dir_end_file(&c->dir) ? code : backup_fail(c->cut.k, &c->dir);

@@ -112,7 +112,7 @@ static int definition_fit(const struct plan *p, struct restore_item *item)
     struct restore *r = p->r;
     struct kv_slice name = item->wanted.name;
     bool fits = true;
-    if (restore_step_for(item->present) == RESTORE_KEEP) {
+    if (item->present != NULL && restore_step_for(item->present) == RESTORE_KEEP) {
         item->wanted = *item->present;
         return EXIT_OK;
     }

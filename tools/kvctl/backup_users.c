@@ -144,7 +144,7 @@ static void user_restore(struct walk *w, const char *user)
     }
 }
 
-/* A cluster that has had a password refuses anonymous clients, also when no user is left. Adding `default` sets that. */
+/* A cluster that has had a password refuses anonymous clients, even without users. Adding `default` sets that. */
 static void closed_restore(struct walk *w)
 {
     if (access_table_find(&w->saved, ACCESS_ROW_CLOSED, NULL, NULL) == NULL) return;
