@@ -10,6 +10,7 @@ refused() { # COMMAND..
 }
 transfer() { printf 'incr alice -1\nincr bob 1\n' | kvctl txn; }
 new_features_are_refused() {
+    refused kvctl clock reset
     [ "$level" = 1 ] || return 0
     refused transfer
     refused redis HSET hash field value
