@@ -107,7 +107,7 @@ static void send_churn(struct client *c)
         enum kv_op add, pop;
         const char *add_form, *pop_form;
     } pairs[] = {{KV_OP_ZADD, KV_OP_BZPOPMIN, "<base>z 1", "<base>z 0"},
-                 {KV_OP_ZADD, KV_OP_BZPOPMAX, "<base>z 1", "<base>z 0"},
+                 {KV_OP_ZADD, KV_OP_BZPOPMAX, "<base>z^90 1", "<base>z^90 0"}, /* a long key, so a large head */
                  {KV_OP_ZADD, KV_OP_BZMPOP, "<base>z 1", "0 1 <base>z MIN|MAX"},
                  {KV_OP_RPUSH, KV_OP_BLPOP, "<base>l", "<base>l 0"},
                  {KV_OP_SADD, KV_OP_SPOP, "<base>s", "<base>s"}};
@@ -132,7 +132,10 @@ static void send_drain(struct client *c)
     b->way = BATCH_MULTI;
     b->count = 2;
     b->repeats = 0;
-    grammar_expand(&all->grammar, KV_OP_ZADD, "<base>d (1 <seq><pad>)", &b->commands[0]);
+    char form[48];
+    (void)snprintf(form, sizeof form, "<base>d {1 <seq>^%u}",
+                   1 + (unsigned)workload_below(all->x, 3 * (uint64_t)server_limits.txn_reply_bytes));
+    grammar_expand(&all->grammar, KV_OP_ZADD, form, &b->commands[0]);
     grammar_expand(&all->grammar, KV_OP_ZPOPMIN, "<base>d 5000", &b->commands[1]);
     command_batch_send(b, all->x, c->redis);
 }
