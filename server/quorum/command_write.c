@@ -72,14 +72,23 @@ static bool delete_expired(struct ap_command *c, struct ap_row *row)
     return true;
 }
 
+/* The command changes the deadline of a key that lives on. */
+static bool extends_life(const struct ap_command *c, const struct ap_row *row)
+{
+    return c->may_extend && row->expire_actor != 0 && (row->expire_ms == 0 || row->expire_ms > c->now_ms) &&
+           ap_row_is_live(row, c->now_ms);
+}
+
 /* Gives the key and its live entries a new deadline. The others keep the one that ended them. */
 static bool set_deadline(struct ap_command *c, struct ap_row *row, struct ap_dot dot)
 {
+    uint64_t set_ms = dot.stamp >> AP_STAMP_SHIFT, since_ms = extends_life(c, row) ? ap_row_since_ms(row) : set_ms;
     for (uint32_t i = 0; c->may_extend && i < row->entry_count; i++) {
         struct ap_entry *e = &row->entries[i];
         if (!ap_entry_is_live(row, e, c->now_ms)) {
             struct ap_deadline ended = ap_entry_deadline(row, e);
             if (ended.stamp > e->expire_stamp) entry_set_deadline(e, ended);
+            if (ended.ms > since_ms && ended.ms <= c->now_ms) since_ms = ended.ms;
             continue;
         }
         if (row->conflict == KV_CONFLICT_COUNTER && e->dot.actor != AP_ACTOR_SET) {
@@ -92,6 +101,7 @@ static bool set_deadline(struct ap_command *c, struct ap_row *row, struct ap_dot
     row->expire_stamp = dot.stamp;
     row->expire_ms = c->expire_ms;
     row->expire_actor = c->may_extend ? dot.actor : 0;
+    row->expire_age_ms = since_ms < set_ms ? set_ms - since_ms : 0;
     return true;
 }
 
@@ -137,6 +147,7 @@ static enum kv_err write_lww(struct ap_command *c, struct ap_row *row, const str
     } else {
         row->expire_stamp = dot.stamp;
         row->expire_actor = dot.actor;
+        row->expire_age_ms = 0;
         row->expire_ms = c->expire_ms;
     }
     row->clock = kv_arena_alloc(c->arena, sizeof dot);

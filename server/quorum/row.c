@@ -64,6 +64,7 @@ static bool is_extended_lww(const struct ap_row *row)
 
 bool ap_row_is_extended(const struct ap_row *row)
 {
+    if (row->expire_age_ms != 0) return true;
     if (row->conflict == KV_CONFLICT_LWW) return is_extended_lww(row);
     if (!has_register(row->conflict)) return false;
     for (uint32_t i = 0; i < row->entry_count; i++) {
@@ -121,11 +122,13 @@ enum kv_err ap_row_decode(struct kv_slice bytes, struct kv_arena *arena, struct 
     if (conflict == KV_CONFLICT_LWW && (dots != 1 || entries > 1)) return KV_MALFORMED;
     if (!row_reserve(out, dots, entries, arena)) return KV_NO_MEMORY;
     out->conflict = (enum kv_conflict)conflict;
+    if (is_extended && conflict == KV_CONFLICT_SIBLINGS) return KV_MALFORMED;
     if (is_extended) out->expire_actor = kv_varint_get(&c);
+    if (is_extended) out->expire_age_ms = kv_varint_get(&c);
     if (is_extended || has_register(out->conflict)) {
         out->expire_stamp = kv_varint_get(&c);
         out->expire_ms = kv_varint_get(&c);
-        c.failed |= out->expire_stamp >= AP_STAMP_MAX;
+        c.failed |= out->expire_stamp >= AP_STAMP_MAX || out->expire_age_ms > out->expire_stamp >> AP_STAMP_SHIFT;
     }
     for (uint32_t i = 0; i < dots && !c.failed; i++) {
         out->clock[out->clock_count++] = dot_get(&c);
@@ -161,6 +164,7 @@ void ap_row_encode(const struct ap_row *row, struct kv_buf *out)
     number_put(out, row->clock_count);
     number_put(out, row->entry_count);
     if (is_extended) number_put(out, row->expire_actor);
+    if (is_extended) number_put(out, row->expire_age_ms);
     if (is_extended || has_register(row->conflict)) {
         number_put(out, row->expire_stamp);
         number_put(out, row->expire_ms);
@@ -205,7 +209,8 @@ static const struct ap_row *last_deadline(const struct ap_row *a, const struct a
 {
     if (a->expire_stamp != b->expire_stamp) return a->expire_stamp > b->expire_stamp ? a : b;
     if (a->expire_actor != b->expire_actor) return a->expire_actor > b->expire_actor ? a : b;
-    return a->expire_ms > b->expire_ms ? a : b;
+    if (a->expire_ms != b->expire_ms) return a->expire_ms > b->expire_ms ? a : b;
+    return a->expire_age_ms > b->expire_age_ms ? a : b;
 }
 
 /* Of two deadlines with one stamp the later wins, and none is later than any. */
@@ -297,7 +302,8 @@ enum kv_err ap_row_join(const struct ap_row *a, const struct ap_row *b, struct k
     *out = (struct ap_row){.conflict = a->conflict,
                            .expire_stamp = last->expire_stamp,
                            .expire_ms = last->expire_ms,
-                           .expire_actor = last->expire_actor};
+                           .expire_actor = last->expire_actor,
+                           .expire_age_ms = last->expire_age_ms};
     if (!row_reserve(out, (size_t)a->clock_count + b->clock_count, (size_t)a->entry_count + b->entry_count, arena))
         return KV_NO_MEMORY;
     if (a->conflict == KV_CONFLICT_COUNTER) return join_tallies(a, b, arena, out) ? KV_OK : KV_NO_MEMORY;
@@ -335,6 +341,11 @@ uint64_t ap_row_stamp(const struct ap_row *row)
     return stamp;
 }
 
+uint64_t ap_row_since_ms(const struct ap_row *row)
+{
+    return (row->expire_stamp >> AP_STAMP_SHIFT) - row->expire_age_ms;
+}
+
 static bool has_passed(uint64_t expire_ms, uint64_t now_ms)
 {
     return expire_ms != 0 && expire_ms <= now_ms;
@@ -354,8 +365,7 @@ static struct ap_deadline deadline_at(const struct ap_row *row, const struct ap_
     if (MUTANT(ap_deadline_covers_all) && row->conflict != KV_CONFLICT_LWW)
         return (struct ap_deadline){row->expire_stamp, row->expire_ms};
     if (row->expire_ms == 0 && row->expire_actor == 0) return own; /* a delete is no PERSIST for what it did not see */
-    if (own.stamp == stamp || own.stamp >= row->expire_stamp || has_passed(own.ms, row->expire_stamp >> AP_STAMP_SHIFT))
-        return own;
+    if (own.stamp == stamp || own.stamp >= row->expire_stamp || has_passed(own.ms, ap_row_since_ms(row))) return own;
     return as_it_covers(row->expire_stamp, row->expire_ms, stamp);
 }
 
@@ -406,7 +416,7 @@ void ap_row_clear_deadline(struct ap_row *row)
     assert(row->conflict != KV_CONFLICT_LWW);
     if (row->expire_ms == 0) return;
     row->expire_stamp++;
-    row->expire_ms = row->expire_actor = 0;
+    row->expire_ms = row->expire_actor = row->expire_age_ms = 0;
 }
 
 bool ap_row_clear_values(struct ap_row *row, struct kv_arena *arena)

@@ -42,6 +42,7 @@ struct ap_row {
     enum kv_conflict conflict;
     uint64_t expire_stamp, expire_ms; /* the key's latest deadline; not in siblings */
     uint64_t expire_actor;            /* who set it; 0: a delete, or a write below feature level 3 */
+    uint64_t expire_age_ms;           /* for how long the key had lived without a break when it was set */
     struct ap_dot *clock;             /* by actor */
     struct ap_entry *entries;         /* by actor, then stamp */
     uint32_t clock_count, entry_count;
@@ -66,12 +67,14 @@ enum kv_err ap_row_merge(struct kv_slice a, struct kv_slice b, struct kv_arena *
 bool ap_row_is_extended(const struct ap_row *row);
 bool ap_row_covers(const struct ap_row *row, struct ap_dot dot);
 uint64_t ap_row_stamp(const struct ap_row *row); /* the highest in it */
+/* Since when the key's deadline has been extended in time, however often. */
+uint64_t ap_row_since_ms(const struct ap_row *row);
 
 struct ap_deadline {
     uint64_t stamp, ms; /* when it was set, and when it passes; 0 ms: never */
 };
 /* The deadline that applies to an entry. A deadline covers only writes stamped before it was set or before it passes.
- * The row's does not apply to an entry that had expired when it was set, or whose write named its own. */
+ * The row's does not apply to an entry that had expired by ap_row_since_ms(), or whose write named its own. */
 struct ap_deadline ap_entry_deadline(const struct ap_row *row, const struct ap_entry *e);
 bool ap_entry_is_live(const struct ap_row *row, const struct ap_entry *e, uint64_t now_ms);
 /* A counter entry's tally, with the increments that have expired counted as deleted. */

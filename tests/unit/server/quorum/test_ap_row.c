@@ -194,6 +194,23 @@ START_TEST(a_node_that_missed_an_extension_deletes_no_member)
 }
 END_TEST
 
+/* The last extension comes after the deadline that the write has inherited. */
+START_TEST(a_sliding_deadline_keeps_writes_that_it_has_not_seen)
+{
+#define SLIDES "+3;a PEXPIRE 5;+3;a PEXPIRE 5;+3;a PEXPIRE 5;"
+    STORY(LWW, "a SET old PX 5;=;+1;b SET new KEEPTTL;" SLIDES, "GET", "$3\r\nnew");
+    STORY(LWW, "a SET old PX 5;=;+1;b SET new KEEPTTL;a PERSIST;" SLIDES, "PTTL", ":5");
+    STORY(COUNTER, "a INCR;a PEXPIRE 5;=;+1;b INCRBY 5;" SLIDES, "GET", "$1\r\n6");
+    STORY(SET, "a SADD x;a PEXPIRE 5;=;+1;b SADD y;" SLIDES, "SCARD", ":2");
+    STORY(SET, "a KVPUT x 1005;=;+1;b SADD y;+3;a KVPUT x 1009;+3;a KVPUT x 1012;", "SCARD", ":2");
+    STORY(SET, "a SADD x;a PEXPIRE 5;=;+1;b SADD y;" SLIDES "+5;", "SCARD", ":0");
+    /* A key that begins again does not take them over. */
+    STORY(LWW, "a SET old PX 5;=;+1;b SET new KEEPTTL;+9;a SET last PX 5;" SLIDES, "GET", "$4\r\nlast");
+    STORY(COUNTER, "a INCR;a PEXPIRE 5;=;+1;b INCRBY 5;+9;a INCR;" SLIDES, "GET", "$1\r\n1");
+    STORY(SET, "a SADD x;a PEXPIRE 5;=;+1;b SADD y;+9;a SADD z;" SLIDES, "SCARD", ":1");
+}
+END_TEST
+
 START_TEST(concurrent_sets_of_a_counter_leave_one_value)
 {
     STORY(COUNTER, "a SET 100;b SET 100;c SET 100;", "GET", "$3\r\n100");
@@ -314,7 +331,7 @@ END_TEST
 UNIT_MAIN("ap_row", merging_is_commutative_associative_and_idempotent, an_expire_undoes_no_set_or_delete,
           a_write_that_keeps_the_deadline_takes_a_concurrent_one, a_deadline_covers_no_later_write,
           a_later_deadline_revives_nothing, a_node_that_missed_an_extension_deletes_no_member,
-          concurrent_sets_of_a_counter_leave_one_value, a_deadline_ends_writes_whose_stamps_a_fast_clock_has_raised,
-          plain_rows_are_read_and_extended, a_deleted_count_does_not_return_with_a_concurrent_increment,
-          an_add_wins_over_a_concurrent_remove, an_expired_counter_begins_again_without_a_lifetime,
-          damaged_rows_and_contexts_are_refused)
+          a_sliding_deadline_keeps_writes_that_it_has_not_seen, concurrent_sets_of_a_counter_leave_one_value,
+          a_deadline_ends_writes_whose_stamps_a_fast_clock_has_raised, plain_rows_are_read_and_extended,
+          a_deleted_count_does_not_return_with_a_concurrent_increment, an_add_wins_over_a_concurrent_remove,
+          an_expired_counter_begins_again_without_a_lifetime, damaged_rows_and_contexts_are_refused)
