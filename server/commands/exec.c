@@ -57,12 +57,12 @@ static void begin(struct exec *x)
     x->reply_start = x->reply->size;
 }
 
-/* A reply that is not whole must not go with changes. */
+/* A reply that is not whole must not go with changes. Below level 3 their size decides how a transaction is refused. */
 static void check_reply(struct exec *x)
 {
     if (!x->reply->failed || x->failed != KV_OK) return;
-    if (x->reply->is_over_limit) x->op_count = x->born_count = 0;
-    else if (x->is_write) x->failed = KV_IO;
+    if (x->reply->is_over_limit && x->feature >= 3) x->op_count = x->born_count = 0;
+    if (!x->reply->is_over_limit && x->is_write) x->failed = KV_IO;
 }
 
 /* Keeps (1): a command may well go on replying after it was refused. */

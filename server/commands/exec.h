@@ -99,8 +99,8 @@ void exec_free(struct exec *x);
  * failure of the state only (KV_CORRUPT, KV_IO; KV_IO also when memory ran out, since a
  * replica that skips a write for want of memory would diverge); what the caller did wrong
  * is in the reply (a Redis error) and, for KV* operations, in x->err too. Writes with an
- * error reply change nothing. Nor does a command whose reply passes the buffer's size_max: the
- * caller sees that in reply->is_over_limit, and replaces the reply. A read that runs out of
+ * error reply change nothing. If the reply passes the buffer's size_max, the caller sees
+ * that in reply->is_over_limit, replaces the reply and applies nothing. A read that runs out of
  * memory for its reply only leaves reply->failed. `ops` point into `rows` and stay valid until it is changed. */
 enum kv_err exec_run(struct exec *x, enum kv_op op, const struct kv_slice *args, uint32_t arg_count);
 

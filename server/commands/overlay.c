@@ -3,7 +3,6 @@
 #include <stdlib.h>
 
 #include "client/base/hash.h"
-#include "client/base/mutant.h"
 
 /* Changed rows and deleted ranges are each kept in a treap (Seidel and Aragon, 1996), ordered by class, key and sub.
  * Invariants:
@@ -94,6 +93,11 @@ static struct overlay_change *first_in(struct overlay_change *tree, enum store_c
 
 /* ---- reading ---- */
 
+static bool is_exhausted(const struct overlay *o)
+{
+    return o->touched_bytes_max != 0 && o->touched_bytes > o->touched_bytes_max;
+}
+
 static enum kv_err lookup(const struct overlay *o, struct store_row *row)
 {
     const struct overlay_change *c = find(o->rows, row);
@@ -109,7 +113,7 @@ static enum kv_err lookup(const struct overlay *o, struct store_row *row)
 static enum kv_err get_row(struct exec_state *s, struct store_row *row)
 {
     struct overlay *o = container_of(s, struct overlay, state);
-    if (overlay_is_exhausted(o)) return MUTANT(work_limit_hides_rows) ? KV_NOT_FOUND : EXEC_EXHAUSTED;
+    if (is_exhausted(o)) return o->hides_rows ? KV_NOT_FOUND : EXEC_EXHAUSTED;
     enum kv_err err = lookup(o, row);
     /* Replicas sweep old idempotency records at different times, so those must not count toward a limit. */
     if (err == KV_OK && row->class != STORE_DEDUP) o->touched_bytes += row->value.size;
@@ -159,7 +163,7 @@ static enum kv_err get_page(struct exec_state *s, struct exec_page *page)
     struct kv_range rest = page->range;
     page->row_count = 0;
     while (page->row_count < page->rows_max && !is_empty(rest)) {
-        if (overlay_is_exhausted(o)) return MUTANT(work_limit_hides_rows) ? KV_OK : EXEC_EXHAUSTED;
+        if (is_exhausted(o)) return o->hides_rows ? KV_OK : EXEC_EXHAUSTED;
         const struct overlay_change *c = first_in(o->rows, STORE_ELEMENTS, rest, page->is_descending);
         struct kv_range before = rest;
         if (c != NULL) { /* a zero byte follows its key, which gives the next possible key */

@@ -20,14 +20,10 @@ struct overlay {
     size_t size_bytes;                    /* of the changes in the list */
     uint64_t touched_bytes;               /* of all rows read and written so far: a measure of work */
     uint64_t touched_bytes_max;           /* beyond it reads return EXEC_EXHAUSTED; 0: no limit */
+    bool hides_rows;                      /* beyond that limit reads find nothing instead */
     uint64_t random;                      /* shapes its trees; seed it where clients choose the keys */
     struct overlay_change *rows, *ranges; /* private */
 };
-
-static inline bool overlay_is_exhausted(const struct overlay *o)
-{
-    return o->touched_bytes_max != 0 && o->touched_bytes > o->touched_bytes_max;
-}
 
 void overlay_init(struct overlay *o, struct exec_state *base);
 void overlay_clear(struct overlay *o); /* drops all changes and frees their memory */

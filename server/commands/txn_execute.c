@@ -84,15 +84,10 @@ static void expire_early(struct txn_execution *r)
     }
 }
 
-static bool condition_holds(struct exec *x, const struct overlay *effects, const struct kv_txn_condition *c)
+static bool condition_holds(struct exec *x, const struct kv_txn_condition *c)
 {
     struct exec_entry e;
-    if (!exec_load(x, c->key, &e)) {
-        /* Past the work limit the transaction is refused in any case, but the conditions decide whether that is
-         * recorded under its idempotency key. Below level 3 they are judged as if the key were missing. */
-        if (x->feature >= 3 || x->failed != KV_OK || !overlay_is_exhausted(effects)) return false;
-        x->read_version = (struct kv_version){0};
-    }
+    if (!exec_load(x, c->key, &e)) return false;
     bool is_string = e.live && e.value.type == VALUE_STRING;
     int64_t number = 0;
     switch (c->test) {
@@ -113,12 +108,30 @@ static bool condition_holds(struct exec *x, const struct overlay *effects, const
 static bool conditions_hold(struct txn_execution *r)
 {
     for (uint32_t i = 0; i < r->plan->body.condition_count; i++) {
-        if (condition_holds(&r->x, &r->result->effects, &r->plan->body.conditions[i])) continue;
+        if (condition_holds(&r->x, &r->plan->body.conditions[i])) continue;
         r->result->reply.err = KV_CONDITION;
         resp_put_integer(&r->result->value, i);
         return false;
     }
     return true;
+}
+
+/* Below level 3 a log entry must give the reply that replicas of that level record. There a command past the work limit
+ * goes on and finds no rows, and a transaction goes on after its reply was cut. Nothing is applied either way. */
+static bool stops_late(const struct exec *x)
+{
+    return x->feature < 3 && !x->reaches_all_keys;
+}
+
+static void refuse_over_limit(struct txn_execution *r, const char *what, uint32_t limit_bytes)
+{
+    resp_put_error(roll_back(r, KV_TOO_BIG), "ERR transaction %s more than %s (applied: no)", what,
+                   limit_text(limit_bytes).text);
+}
+
+static bool is_reply_cut(const struct txn_execution *r)
+{
+    return r->result->value.is_over_limit && !MUTANT(reply_overflow_sticks);
 }
 
 /* False: the transaction is refused as a whole, or has met a fault. */
@@ -127,22 +140,13 @@ static bool is_within_limits(struct txn_execution *r)
     const struct txn_result *result = r->result;
     if (result->value.failed && !result->value.is_over_limit) r->x.failed = KV_IO;
     if (r->x.failed != KV_OK) return false;
-    bool is_reply_cut = result->value.is_over_limit && !MUTANT(reply_overflow_sticks);
-    uint32_t limit_bytes = 0;
-    const char *what = NULL;
-    if (result->effects.size_bytes > server_limits.txn_write_bytes) {
-        what = "writes";
-        limit_bytes = server_limits.txn_write_bytes;
-    } else if (result->value.size > server_limits.txn_reply_bytes || is_reply_cut) {
-        what = "returns";
-        limit_bytes = server_limits.txn_reply_bytes;
-    } else if (result->effects.touched_bytes > server_limits.txn_work_bytes) {
-        what = "processes";
-        limit_bytes = server_limits.txn_work_bytes;
-    }
-    if (what == NULL) return true;
-    resp_put_error(roll_back(r, KV_TOO_BIG), "ERR transaction %s more than %s (applied: no)", what,
-                   limit_text(limit_bytes).text);
+    if (result->effects.size_bytes > server_limits.txn_write_bytes)
+        refuse_over_limit(r, "writes", server_limits.txn_write_bytes);
+    else if (result->value.size > server_limits.txn_reply_bytes || (is_reply_cut(r) && !stops_late(&r->x)))
+        refuse_over_limit(r, "returns", server_limits.txn_reply_bytes);
+    else if (result->effects.touched_bytes > server_limits.txn_work_bytes)
+        refuse_over_limit(r, "processes", server_limits.txn_work_bytes);
+    else return true;
     return false;
 }
 
@@ -233,6 +237,7 @@ static bool run_body(struct txn_execution *r)
     expire_early(r);
     bool holds = conditions_hold(r);
     if (is_within_limits(r) && holds) run_commands(r);
+    if (is_reply_cut(r)) refuse_over_limit(r, "returns", server_limits.txn_reply_bytes);
     return holds;
 }
 
@@ -330,6 +335,7 @@ enum kv_err txn_execute(const struct txn_plan *p, const struct exec *context, co
     *out = (struct txn_result){0};
     overlay_init(&out->effects, context->state);
     out->effects.touched_bytes_max = server_limits.txn_work_bytes;
+    out->effects.hides_rows = stops_late(context) || MUTANT(work_limit_hides_rows);
     out->effects.random = context->seed;
     out->value.size_max = 2 * (size_t)server_limits.txn_reply_bytes; /* a command may return a value many times */
     struct txn_execution r = {.plan = p, .result = out, .x = exec_nested(context)};

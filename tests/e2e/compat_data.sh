@@ -40,6 +40,12 @@ stays_equal() { # SEED
     compared='scrub .*answers=3'
     until_ok 60 logged_beyond "$compared" $(($(logged "$compared") + 30)) || die "replicas are not compared"
 }
+# Scrubs leave out dedup rows, so the refusals that those keep are compared here. This one passes two limits at once.
+refusal() {
+    redis-cli -p "$P" SETRANGE '{r}big' 999999 x >/dev/null
+    { echo 'put {r}small 1' && yes 'strlen {r}big' | head -n 250 && echo mget "$(yes '{r}big' | head -n 25 | xargs)"; } |
+        kvctl txn - 2>&1 | grep -o 'transaction [a-z]* more than'
+}
 
 old_cluster up --nodes 3 --base-port "$P" >/dev/null || die "up"
 {
@@ -61,6 +67,7 @@ events old_kvctl >"$T/events"
 { old_kvctl user list -o json && old_kvctl limit list -o json; } >"$T/access"
 old_kvctl backup create "$T/backup" >/dev/null || die "the release's backup"
 cp "$T/want" "$T/saved"
+refused=$(refusal) || die "the release takes a transaction over its limits"
 
 # The release dies amid transactions, and this build ends them. A kill may fall between two, so it is repeated.
 for _ in 1 2 3 4 5; do
@@ -78,6 +85,7 @@ for _ in 1 2 3 4 5; do
 done
 logged_beyond txn-recovery "$recoveries" || die "no kill left a transaction open"
 is_whole "after the release's crash"
+expect "the refusal of a transaction at level 2" "$refused" "$(refusal)"
 fill upgraded
 
 for node in 1 2 3; do

@@ -1,5 +1,6 @@
 /* Refusals and faults of single commands, and fetches of a key that has changed. */
 #include "client/wire/resp.h"
+#include "client/wire/txn.h"
 #include "server/commands/deletions.h"
 #include "server/commands/overlay.h"
 #include "server/commands/txn_step.h"
@@ -116,6 +117,59 @@ START_TEST(an_exhausted_state_refuses_and_hides_nothing)
 }
 END_TEST
 
+/* Runs commands like "INCR a;GET z" as one log entry, and returns the reply. */
+static const char *run_txn(uint32_t flags, const char *text)
+{
+    struct kv_slice words[32], *name = words, *word = words;
+    struct kv_txn_command commands[8];
+    struct kv_txn_body body = {.commands = commands, .flags = flags};
+    do {
+        *word = kv_slice(text, strcspn(text, " ;"));
+        text += word++->size;
+        if (*text == ' ') continue;
+        commands[body.command_count++] =
+            (struct kv_txn_command){kv_op_find(*name), name + 1, (uint32_t)(word - name - 1)};
+        name = word;
+    } while (*text++ != '\0');
+    struct kv_buf bytes = {0};
+    kv_txn_encode(&body, &bytes);
+    kv_buf_clear(&reply);
+    ck_assert_int_eq(run_args(KV_OP_TXN, (struct kv_slice[]){kv_txn_first_key(&body), kv_buf_slice(&bytes)}, 2), KV_OK);
+    ck_assert_uint_eq(x.op_count, 0);
+    kv_buf_free(&bytes);
+    kv_buf_append_u8(&reply, 0);
+    return (const char *)reply.data;
+}
+
+/* Replies are kept in dedup rows, so they must be those of the replicas that have only level 2. */
+START_TEST(level_2_notices_limits_as_its_release_does)
+{
+    begin();
+    x.feature = 2;
+    run("SETRANGE s 999 x");
+    for (uint8_t i = 0; i < 9; i++) {
+        const uint8_t member[100] = {i};
+        run_args(KV_OP_ZADD, (struct kv_slice[]){kv_str("z"), kv_str("1"), kv_slice(member, sizeof member)}, 3);
+    }
+    server_limits.txn_work_bytes = 1500;
+    server_limits.txn_reply_bytes = 1600;
+    ck_assert_ptr_nonnull(strstr(run_txn(0, "SET a 1;MGET s s s"), "transaction returns more"));
+
+    server_limits.txn_work_bytes = 8000;
+    server_limits.command_reply_bytes = server_limits.txn_reply_bytes = 128;
+    ck_assert_ptr_nonnull(strstr(run_txn(0, "ZPOPMIN z 9;EXISTS s s s s s s s s"), "transaction processes more"));
+    ck_assert_str_eq(run_txn(KV_TXN_ROLLBACK, "ZPOPMIN z 9"), "*2\r\n:0\r\n");
+    ck_assert_int_eq(x.err, KV_ROLLED_BACK);
+
+    /* These two stopped the release. */
+    ck_assert_ptr_nonnull(strstr(run_txn(0, "SET a 1;ZPOPMIN z 9"), "transaction returns more"));
+    server_limits.txn_reply_bytes = server_limits.command_reply_bytes = 1000;
+    for (server_limits.txn_work_bytes = 1000; server_limits.txn_work_bytes < 1400; server_limits.txn_work_bytes += 8)
+        ck_assert_ptr_nonnull(strstr(run_txn(0, "EXISTS s;BZPOPMIN z 0"), "transaction processes more"));
+    end();
+}
+END_TEST
+
 /* A step without locks for the key "k". Returns its outcome, and leaves the answer's token in *token. */
 static enum kv_err read_step(enum kv_op op, struct kv_version *token)
 {
@@ -153,4 +207,5 @@ END_TEST
 
 UNIT_MAIN("exec_outcomes", a_write_whose_reply_lacks_memory_is_a_fault,
           a_write_whose_reply_passes_the_buffer_changes_nothing, a_pop_stops_building_a_reply_that_it_will_refuse,
-          an_exhausted_state_refuses_and_hides_nothing, a_fetch_without_a_lock_notices_every_change)
+          an_exhausted_state_refuses_and_hides_nothing, level_2_notices_limits_as_its_release_does,
+          a_fetch_without_a_lock_notices_every_change)
