@@ -391,6 +391,10 @@ bool apply_read(struct group *g, struct request *r, struct kv_reply *reply)
     else err = exec_run(x, r->body.op, r->body.args, r->body.arg_count);
     work_charge(g, x);
     x->reply->size_max = 0;
+    if (err == KV_IO && !g->w->poisoned) { /* a failure of the disk would have poisoned the store */
+        *reply = (struct kv_reply){.err = KV_BUSY, .phase = KV_PHASE_READ, .detail = kv_str("out of memory")};
+        return true;
+    }
     if (err != KV_OK) {
         corrupt(g, "read-failed", g->applied, err);
         *reply = (struct kv_reply){.err = err, .phase = KV_PHASE_READ};

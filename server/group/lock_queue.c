@@ -48,10 +48,11 @@ static enum access access_of(enum kv_op op)
     return info->kind == KV_OP_KIND_W ? ACCESS_WRITE : ACCESS_READ;
 }
 
+/* NULL, here and below: out of memory. */
 static struct lock_waiter *waiter_make(struct group *g, enum kv_op op, uint32_t keys_max)
 {
     struct lock_waiter *w = malloc(sizeof *w + keys_max * sizeof w->hashes[0]);
-    if (w == NULL) abort(); /* also runs in the middle of an entry */
+    if (w == NULL) return NULL;
     *w = (struct lock_waiter){.g = g, .access = access_of(op), .index = g->applied};
     w->range_epoch = g->descriptor.range_epoch;
     return w;
@@ -70,6 +71,7 @@ static struct lock_waiter *waiter_of_step(struct group *g, const struct command 
     if (!txn_step_parse(c->args[1], &step)) return waiter_make(g, c->op, 0);
     for (struct kv_slice rest = step.items; txn_item_next(&rest, &item) && is_local(g, item.key);) count++;
     struct lock_waiter *w = waiter_make(g, c->op, count);
+    if (w == NULL) return NULL;
     while (w->count < count && txn_item_next(&step.items, &item)) w->hashes[w->count++] = kv_hash64(item.key, 0);
     w->id = step.id;
     w->node = step.node;
@@ -82,9 +84,9 @@ static struct lock_waiter *waiter_of_txn(struct group *g, const struct command *
 {
     struct txn_plan plan;
     enum kv_err err = txn_plan_make(&plan, &g->rule, &(struct kv_txn_command){c->op, c->args, c->arg_count});
-    if (err == KV_IO) abort();
-    struct lock_waiter *w = waiter_make(g, c->op, plan.key_count);
-    for (; w->count < plan.key_count; w->count++) w->hashes[w->count] = kv_hash64(plan.keys[w->count].key, 0);
+    struct lock_waiter *w = err == KV_IO || plan.is_undecoded ? NULL : waiter_make(g, c->op, plan.key_count);
+    for (; w != NULL && w->count < plan.key_count; w->count++)
+        w->hashes[w->count] = kv_hash64(plan.keys[w->count].key, 0);
     txn_plan_free(&plan);
     return w;
 }
@@ -96,7 +98,7 @@ static struct lock_waiter *waiter_of(struct group *g, const struct command *c)
     struct kv_keys keys = kv_op_key_args(kv_op_info(c->op), c->args, c->arg_count);
     struct lock_waiter *w = waiter_make(g, c->op, keys.count);
     struct kv_key key;
-    for (uint32_t i = 0; i < keys.count; i++)
+    for (uint32_t i = 0; w != NULL && i < keys.count; i++)
         if (kv_key_encode(&g->rule, kv_keys_at(&keys, i), &key) == KV_OK)
             w->hashes[w->count++] = kv_hash64(kv_key_slice(&key), 0);
     return w;
@@ -108,10 +110,15 @@ static bool is_cutting_split(const struct group *g, const struct request *r)
     return r->body.op == KV_OP_SPLIT && element_boundary_cuts(g->rule.kind, r->body.args[0], &anchor);
 }
 
+/* NULL: the request has failed. */
 static struct lock_waiter *waiter_of_request(struct group *g, struct request *r)
 {
     struct command c = {.op = r->body.op, .args = r->body.args, .arg_count = r->body.arg_count};
     struct lock_waiter *w = waiter_of(g, &c);
+    if (w == NULL) {
+        request_fail(r, KV_BUSY, "out of memory");
+        return NULL;
+    }
     if (is_cutting_split(g, r)) w->access = ACCESS_FLUSH; /* (5) */
     w->request = r;
     w->stream = r->is_write ? r->body.stream : 0;
@@ -188,10 +195,9 @@ static bool is_claimed(const struct lock_waiter *w)
 static void claim(struct lock_waiter *w)
 {
     struct group_locks *l = w->g->locks;
-    if (w->access == ACCESS_FLUSH) l->is_all_claimed = true;
-    if (w->stream != 0 && !kv_map_put(&l->claims, w->stream, l)) abort();
-    for (uint32_t i = 0; i < w->count; i++)
-        if (!kv_map_put(&l->claims, w->hashes[i], l)) abort();
+    bool is_noted = w->stream == 0 || kv_map_put(&l->claims, w->stream, l);
+    for (uint32_t i = 0; is_noted && i < w->count; i++) is_noted = kv_map_put(&l->claims, w->hashes[i], l);
+    if (w->access == ACCESS_FLUSH || !is_noted) l->is_all_claimed = true; /* without memory, until the next pass */
 }
 
 static bool must_wait(struct lock_waiter *w)
@@ -203,7 +209,7 @@ static bool must_wait(struct lock_waiter *w)
     case ACCESS_READ: return is_key_locked(w);
     case ACCESS_SCAN: return is_range_locked(g, (struct kv_range){args[0], args[1]}, w->index); /* (3) */
     case ACCESS_FLUSH:
-        return !knows_all_locks(g) || g->locks->claims.count > 0 ||
+        return !knows_all_locks(g) || g->locks->claims.count > 0 || g->locks->is_all_claimed ||
                is_range_locked(g, (struct kv_range){0}, UINT64_MAX);
     case ACCESS_WRITE:
     case ACCESS_LOCK: return !knows_all_locks(g) || is_key_locked(w) || (!w->holds_locks && is_claimed(w));
@@ -218,7 +224,8 @@ bool locks_block(struct group *g, const struct command *c)
     if (access == ACCESS_FLUSH) return is_range_locked(g, (struct kv_range){0}, UINT64_MAX);
     if (access == ACCESS_SCAN) return is_range_locked(g, (struct kv_range){c->args[0], c->args[1]}, UINT64_MAX);
     struct lock_waiter *w = waiter_of(g, c);
-    bool is_locked = is_key_locked(w);
+    if (w == NULL && access == ACCESS_WRITE) abort(); /* mid-apply: the log replays it exactly */
+    bool is_locked = w == NULL || is_key_locked(w);
     free(w);
     return is_locked;
 }
@@ -287,6 +294,7 @@ void locks_queue_write(struct group *g, struct request *r)
     }
     const struct group_locks *l = locks_of(g);
     struct lock_waiter *w = waiter_of_request(g, r);
+    if (w == NULL) return;
     if (would_deadlock(w)) {
         free(w);
         request_fail(r, KV_CONFLICT, NULL);
@@ -299,7 +307,8 @@ void locks_queue_write(struct group *g, struct request *r)
 
 void locks_queue_read(struct group *g, struct request *r)
 {
-    enqueue(waiter_of_request(g, r));
+    struct lock_waiter *w = waiter_of_request(g, r);
+    if (w != NULL) enqueue(w);
 }
 
 static void forget_applied(struct group_locks *l, uint64_t applied)

@@ -28,7 +28,7 @@ struct group_locks {
     struct lock_waiter *waiting, **waiting_end; /* in order of arrival */
     struct lock_waiter *proposed;               /* TXLOCK entries that are not applied yet */
     struct kv_map claims;                       /* hashes of the keys of both lists */
-    bool is_all_claimed;                        /* a flush waits */
+    bool is_all_claimed;                        /* a flush waits, or `claims` had no memory */
     bool has_changed, is_serving;
     bool may_inherit; /* unapplied locks, as of the beginning of inherited_term */
     raft_term inherited_term;
