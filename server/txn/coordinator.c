@@ -220,6 +220,23 @@ static void set_clock(struct coordinator *c)
     c->has_executed = true;
 }
 
+/* Amid a clock reset, the latest clock may be far ahead of a key's own, and would delete it while it is alive. */
+static bool would_expire_live_key(struct coordinator *c)
+{
+    enum { CLOCKS_APART_MS = 60000 }; /* more than a transaction waits between two locks */
+    struct exec_state *state = &c->space.cache.rows.state;
+    for (uint32_t i = 0; i < c->space.plan.key_count; i++) {
+        const struct txn_key *k = &c->space.plan.keys[i];
+        struct kv_slice row;
+        struct value v;
+        if (k->grant.index == 0 || k->clock_ms + CLOCKS_APART_MS >= c->clock_ms) continue;
+        if (state->get(state, k->key, &row) != KV_OK) continue;
+        value_peek(row, &v);
+        if (v.expire_ms > k->clock_ms && v.expire_ms <= c->clock_ms) return true;
+    }
+    return false;
+}
+
 static void account_busy(struct worker *w, uint64_t began_ns)
 {
     uint64_t now_ns = env_now_ns(w->env);
@@ -235,6 +252,11 @@ static enum kv_err execute(struct coordinator *c)
     if (c->request == NULL) return KV_TIMEOUT;
     if (request_is_orphan(c->request)) return KV_CLOSED;
     set_clock(c);
+    if (would_expire_live_key(c)) {
+        c->driver.failure = (struct kv_reply){
+            .err = KV_BUSY, .detail = kv_str("the clocks of its partitions differ; next: kvctl clock reset")};
+        return KV_BUSY;
+    }
     struct exec context = {.state = &c->space.cache.rows.state,
                            .rule = rule_of(c),
                            .feature = feature_level(c->driver.w),

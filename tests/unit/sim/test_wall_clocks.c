@@ -2,14 +2,9 @@
 #include <inttypes.h>
 
 #include "server/group/group.h"
-#include "tests/unit/sim/commands.h"
+#include "tests/unit/sim/ap_cluster.h"
 
 enum { KEYS = 24, DAY_S = 86400, HOUR_S = 3600 };
-
-static void run_ms(uint64_t ms)
-{
-    sim_run_until(sim, sim_now_ns(sim) + KV_MS(ms));
-}
 
 static void jump(uint32_t first, uint32_t last_node, int64_t seconds)
 {
@@ -180,6 +175,28 @@ START_TEST(a_reset_outlives_its_leader)
 }
 END_TEST
 
+START_TEST(a_transaction_amid_a_reset_deletes_no_live_key)
+{
+    begin(3, 1);
+    jump(1, 3, DAY_S);
+    run_ms(2000);
+    ck_assert_uint_eq(each("SET other", " v", "+OK\r\n"), KEYS);
+    jump(1, 3, -DAY_S);
+    run_ms(2000);
+    RUN_UNTIL(strcmp(ask(1, "KVCLOCK 1 RESET"), ":0\r\n") == 0)
+    ck_assert_uint_eq(each("SET lock", " v EX 600", "+OK\r\n"), KEYS);
+    uint32_t refused = 0;
+    for (uint32_t i = 0; i < KEYS; i++) {
+        ck_assert_str_ne(askf(1, "MSETNX lock%u w new%u w", i, i), ":1\r\n");
+        refused += last.err == KV_BUSY;
+    }
+    ck_assert_uint_gt(refused, 0);
+    reset_clocks();
+    for (uint32_t i = 0; i < KEYS; i++) ck_assert_str_eq(askf(1, "MSETNX lock%u w new%u w", i, i), ":0\r\n");
+    end();
+}
+END_TEST
+
 UNIT_MAIN("wall_clocks", one_wrong_clock_with_a_node_down_deletes_nothing, keys_expire_during_a_long_stop,
           a_lone_node_survives_a_jump_and_is_reset_after_a_wrong_start, a_reset_revives_no_key_and_no_dedup_record,
-          a_reset_outlives_its_leader)
+          a_reset_outlives_its_leader, a_transaction_amid_a_reset_deletes_no_live_key)
