@@ -42,6 +42,7 @@ struct ap {
     bool has_lost;  /* its log was damaged, and not all shards are filled again */
     uint64_t followed_ns;
     uint64_t actor_first, actor_next, stamp, id_next;
+    uint64_t unchecked_stamp; /* of the last write before this node heard another's clock */
     struct kv_arena scratch;  /* reset by whoever uses it; nothing in it outlives a call out of this folder */
     struct kv_buf merged;     /* likewise */
     struct kv_buf held;       /* messages that wait for a sync, oldest first (quorum.c) */
@@ -55,6 +56,7 @@ struct ap {
 /* ---- quorum.c ---- */
 uint64_t ap_now_ms(struct ap *ap);
 uint64_t ap_stamp(struct ap *ap); /* higher at every call */
+uint64_t ap_write_stamp(struct ap *ap);
 bool ap_reaches(const struct ap *ap, uint32_t node);
 /* False: it was dropped. A message to this node itself must be a reply. */
 bool ap_send(struct ap *ap, uint32_t node, const struct ap_message *m);

@@ -52,7 +52,7 @@ enum kv_err ap_outcome_write(struct ap_operation *op, struct ap_shard *s, const 
     if (err == KV_OK) err = row_decode(&c, stored.row, &local);
     if (err == KV_OK) err = ap_row_join(&read, &local, c.arena, &row);
     if (err != KV_OK) return err;
-    struct ap_dot dot = {actor_for(ap, &stored), ap_stamp(ap)};
+    struct ap_dot dot = {actor_for(ap, &stored), ap_write_stamp(ap)};
     if (dot.stamp <= ap_row_stamp(&row)) dot.stamp = ap_row_stamp(&row) + 1;
     err = ap_command_write(&c, &row, dot);
     if (err != KV_OK) return err;

@@ -18,11 +18,22 @@ uint64_t ap_now_ms(struct ap *ap)
     return clock_believed_ms(&w->clock, worker_event_now_ns(w), worker_event_wall_ms(w));
 }
 
+static uint64_t advance(uint64_t *stamp, uint64_t now_ms)
+{
+    uint64_t now = now_ms << AP_STAMP_SHIFT;
+    *stamp = now > *stamp ? now : *stamp + 1;
+    return *stamp;
+}
+
+/* An unchecked wall clock stays out of it: if that were ahead, all later stamps would be. */
 uint64_t ap_stamp(struct ap *ap)
 {
-    uint64_t now = ap_now_ms(ap) << AP_STAMP_SHIFT;
-    ap->stamp = now > ap->stamp ? now : ap->stamp + 1;
-    return ap->stamp;
+    return advance(&ap->stamp, ap->w->clock.trust == CLOCK_UNKNOWN ? 0 : ap_now_ms(ap));
+}
+
+uint64_t ap_write_stamp(struct ap *ap)
+{
+    return ap->w->clock.trust == CLOCK_UNKNOWN ? advance(&ap->unchecked_stamp, ap_now_ms(ap)) : ap_stamp(ap);
 }
 
 /* ---- sending ---- */

@@ -354,7 +354,7 @@ bool ap_repair_serves(const struct ap_shard *s, uint32_t member, uint64_t wish)
 static bool may_purge(struct ap *ap, const struct ap_pass *p)
 {
     struct ap_shard *s = p->shard;
-    if (s->self != 0 || s->is_changing) return false;
+    if (s->self != 0 || s->is_changing || ap->w->clock.trust == CLOCK_UNKNOWN) return false;
     if (MUTANT(ap_purge_unconfirmed)) return p->members == ap_sync_reachable(ap, s, ap_shard_others(s));
     enum ap_verdict verdict =
         s->confirmed_stamp == 0 ? AP_PURGE_VOID : ap_gossip_verdict(ap, s->descriptor.keyspace, s->confirmed_round);

@@ -99,6 +99,33 @@ START_TEST(keys_expire_during_a_long_stop)
 }
 END_TEST
 
+/* Its repair begins, and the others send it rows, before it has heard their clocks. */
+START_TEST(a_wrong_start_leaves_no_trace_in_later_ap_writes)
+{
+    begin(3, 1);
+    create_ap("a", KV_KEY_HASH);
+    cut_off(1 << 2);
+    jump(2, 2, DAY_S);
+    restart(2, 2);
+    defaults.read_quorum = defaults.write_quorum = 1;
+    ck_assert_str_eq(ask(2, "SET other v"), "+OK\r\n");
+    cut_off(0);
+    jump(2, 2, -DAY_S);
+    run_ms(4000);
+
+    cut_off(1 << 2);
+    run_ms(3000);
+    ck_assert_str_eq(ask(2, "SET k first"), "+OK\r\n");
+    run_ms(1000);
+    ck_assert_str_eq(ask(1, "SET k second"), "+OK\r\n");
+    cut_off(0);
+    run_ms(5000);
+    defaults.read_quorum = KV_QUORUM_ALL;
+    ck_assert_str_eq(ask(1, "GET k"), "$6\r\nsecond\r\n");
+    end();
+}
+END_TEST
+
 START_TEST(a_lone_node_survives_a_jump_and_is_reset_after_a_wrong_start)
 {
     begin(1, 2);
@@ -198,5 +225,6 @@ START_TEST(a_transaction_amid_a_reset_deletes_no_live_key)
 END_TEST
 
 UNIT_MAIN("wall_clocks", one_wrong_clock_with_a_node_down_deletes_nothing, keys_expire_during_a_long_stop,
+          a_wrong_start_leaves_no_trace_in_later_ap_writes,
           a_lone_node_survives_a_jump_and_is_reset_after_a_wrong_start, a_reset_revives_no_key_and_no_dedup_record,
           a_reset_outlives_its_leader, a_transaction_amid_a_reset_deletes_no_live_key)
