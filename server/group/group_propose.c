@@ -28,6 +28,9 @@ static uint64_t stamp_now(struct group *g, struct clock_stamp *s)
 
 uint64_t group_time_ms(struct group *g)
 {
+    /* A follower stamps nothing, so an unchecked wall clock only decides what its reads at level any hide. */
+    if (g->role != RAFT_LEADER && g->w->clock.trust == CLOCK_UNKNOWN && peer_clock_now_ms(g->w) > g->clock_ms)
+        return peer_clock_now_ms(g->w);
     struct clock_stamp s = g->role == RAFT_LEADER ? g->stamp : (struct clock_stamp){0}; /* a copy leaves no trace */
     return stamp_now(g, &s);
 }

@@ -99,6 +99,21 @@ START_TEST(keys_expire_during_a_long_stop)
 }
 END_TEST
 
+START_TEST(keys_expire_on_a_node_that_restarts_cut_off)
+{
+    begin(3, 1);
+    ck_assert_uint_eq(each("SET brief", " v EX 3", "+OK\r\n"), KEYS);
+    run_ms(1000);
+    cut_off(1 << 1);
+    restart(1, 1);
+    defaults.level = KV_LEVEL_ANY;
+    ck_assert_uint_eq(each("EXISTS brief", "", ":0\r\n"), KEYS);
+    ck_assert_uint_gt(each("EXISTS old", "", ":1\r\n"), KEYS / 2); /* it may not know its last entries as committed */
+    cut_off(0);
+    end();
+}
+END_TEST
+
 /* Its repair begins, and the others send it rows, before it has heard their clocks. */
 START_TEST(a_wrong_start_leaves_no_trace_in_later_ap_writes)
 {
@@ -225,6 +240,6 @@ START_TEST(a_transaction_amid_a_reset_deletes_no_live_key)
 END_TEST
 
 UNIT_MAIN("wall_clocks", one_wrong_clock_with_a_node_down_deletes_nothing, keys_expire_during_a_long_stop,
-          a_wrong_start_leaves_no_trace_in_later_ap_writes,
+          keys_expire_on_a_node_that_restarts_cut_off, a_wrong_start_leaves_no_trace_in_later_ap_writes,
           a_lone_node_survives_a_jump_and_is_reset_after_a_wrong_start, a_reset_revives_no_key_and_no_dedup_record,
           a_reset_outlives_its_leader, a_transaction_amid_a_reset_deletes_no_live_key)
