@@ -275,7 +275,9 @@ static void answer(struct group *g, struct request *r, bool resets)
 {
     struct clock_reset *s = state_of(g->w);
     bool is_idle = group_in_reset(g->w) == NULL;
-    int64_t lead_ms = (int64_t)(group_time_ms(g) - peer_clock_now_ms(g->w));
+    /* A reset would make a lone node accept its wall clock first. */
+    uint64_t now_ms = !resets && nodes_are_one(g->w) ? worker_event_wall_ms(g->w) : peer_clock_now_ms(g->w);
+    int64_t lead_ms = (int64_t)(group_time_ms(g) - now_ms);
     if (lead_ms <= CLOCK_SKEW_MS_MAX) lead_ms = 0;
     if (resets && lead_ms > 0 && is_idle && s->failure != NULL && s->group == g->id) {
         const char *why = s->failure;

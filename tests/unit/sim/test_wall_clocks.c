@@ -151,6 +151,7 @@ START_TEST(a_lone_node_survives_a_jump_and_is_reset_after_a_wrong_start)
     restart(1, 1);
     jump(1, 1, -DAY_S);
     ck_assert_uint_eq(set_until_next_hour(), 0);
+    ck_assert_str_ne(ask(1, "KVCLOCK 1"), ":0\r\n"); /* a dry run tells what the reset will do */
     reset_clocks();
     ck_assert(!cluster_worker(cluster, 1)->clock.alarm);
     ck_assert_uint_eq(set_until_next_hour(), KEYS);
