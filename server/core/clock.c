@@ -115,6 +115,8 @@ bool clock_judge(struct clock *c, struct clock_survey survey, uint64_t now_ns, u
     } else if (c->trust != CLOCK_CONFIRMED && survey.count > 0) {
         time_ms = MUTANT(clock_own_word) ? wall_ms : estimate_ms(c, survey, wall_ms);
         c->trust = CLOCK_ESTIMATED;
+    } else if (survey.count > 0) { /* we are contradicted, so our small steps must not add up */
+        time_ms = steady_ms(c, now_ns);
     } else if (c->trust != CLOCK_UNKNOWN || survey.members == 1) {
         time_ms = clock_believed_ms(c, now_ns, wall_ms);
         if (c->trust == CLOCK_UNKNOWN) c->trust = CLOCK_ESTIMATED;

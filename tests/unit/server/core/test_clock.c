@@ -146,6 +146,16 @@ START_TEST(a_lone_node_keeps_its_monotonic_time)
 }
 END_TEST
 
+START_TEST(small_steps_without_a_majority_do_not_add_up)
+{
+    struct clock c = {0};
+    judge(&c, 1000, day, day, day);
+    for (uint64_t ms = 1; ms <= 100; ms++) judge(&c, 1000 + ms, day + 400 * ms, day + ms, 0);
+    ck_assert_uint_le(believed(&c, 1100, day + 40000), day + 100 + UINT64_C(2) * CLOCK_SKEW_MS_MAX);
+    ck_assert(c.alarm);
+}
+END_TEST
+
 START_TEST(stamps_never_go_back_nor_stand_still)
 {
     struct clock_stamp s = {0};
@@ -166,4 +176,4 @@ UNIT_MAIN("clock", a_clock_among_its_voters_is_followed, an_hour_back_is_an_alar
           of_two_who_disagree_the_one_that_jumped_is_alarmed, a_restarted_node_takes_a_confirmed_time,
           two_restarted_nodes_take_the_earlier_plausible_time, a_lone_node_keeps_its_monotonic_time,
           one_of_the_others_is_no_alarm, all_clocks_jump_and_are_followed, stamps_never_go_back_nor_stand_still,
-          a_monotonic_clock_that_goes_back_does_no_harm)
+          a_monotonic_clock_that_goes_back_does_no_harm, small_steps_without_a_majority_do_not_add_up)
