@@ -215,6 +215,7 @@ void ap_gossip_tick(struct ap *ap, uint64_t now_ns)
         struct ap_peer *p = &g->peers[i];
         struct ap_message m = {.kind = AP_STATUS, .flag = p->has_missed, .body = kv_slice(body, size)};
         if (!ap_reaches(ap, p->node) || !ap_send(ap, p->node, &m)) continue;
+        if (p->has_missed) ap_repair_repeat(ap, p->node);
         p->has_missed = false;
         describe_all(ap, p, now_ns);
     }
@@ -240,6 +241,7 @@ void ap_gossip_receive(struct ap *ap, uint32_t node, const struct ap_message *m)
     bool is_new = p->round > g->round + 1; /* this node has started, or joined, since the others began to count */
     if (is_new) g->round = p->round - 1;
     if (is_new || p->digest != ap->layout.digest) ap_gossip_unsettle(ap);
+    if (m->flag) ap_repair_repeat(ap, node);
     if (m->flag && !MUTANT(ap_missed_ignored)) want_all(ap, node);
 }
 

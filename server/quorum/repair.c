@@ -15,7 +15,7 @@
  * The same pass is anti-entropy between owners, the copy to a learner, and hinted handoff: a node that is no member
  * deletes a page once all members have it. The first member also purges the tombstones that an earlier pass
  * confirmed. */
-enum { PAGE_ROWS = 1024, PAGE_BYTES = 256 << 10, PAGE_TIMEOUT_MS = 5000, REST_MS = 100 };
+enum { PAGE_ROWS = 1024, PAGE_BYTES = 256 << 10, PAGE_TIMEOUT_MS = 5000, PAGE_REPEATS_MAX = 3, REST_MS = 100 };
 enum { RANGES_MAX = 512, SUMMARY_WAIT_S = 10 };
 
 struct ranges { /* of the last AP_SUMMARY */
@@ -37,6 +37,7 @@ struct ap_pass {
     bool purges, is_partial; /* is_partial: a row was too large for a member */
     bool is_quick, is_summary; /* is_summary: the open page is an AP_SUMMARY */
     uint8_t ticket;
+    uint8_t repeats; /* of the current page */
     enum kv_err refusal;
     uint32_t refused_by;
     struct kv_key from, to; /* what is left of the rows to be read next */
@@ -275,6 +276,7 @@ static void page_end(struct ap *ap, struct ap_pass *p)
         ap->stats.handed_off += ap_replica_delete(ap, s, key, ap_row_hash(key, row), false);
     ap_gossip_leave(ap, p->ticket);
     p->is_open = false;
+    p->repeats = 0;
     if (!p->is_summary) p->from = p->page.next;
     if (p->is_quick && kv_slice_eq(kv_key_slice(&p->from), kv_key_slice(&p->to))) next_difference(p);
     bool is_alone = p->members == 0 && ap_shard_others(s) != 0;
@@ -328,6 +330,21 @@ void ap_repair_reply(struct ap *ap, uint32_t node, const struct ap_message *m)
     else if (has_compared && p->is_summary) summary_absorb(&p->ranges, m);
     else if (has_compared && !m->flag) send_missing(ap, p, (uint32_t)member, m->body);
     if ((p->comparing | p->putting) == 0) page_end(ap, p);
+}
+
+/* The next tick sends the page again under a new id, so no late answer is taken for another. A congested link reports
+ * losses all the time; there a page is left to its timeout. */
+void ap_repair_repeat(struct ap *ap, uint32_t node)
+{
+    for (int i = 0; i < AP_PASSES_MAX; i++) {
+        struct ap_pass *p = ap->passes[i];
+        int member = p == NULL || !p->is_open ? -1 : ap_shard_member(p->shard, node);
+        if (member < 0 || ((p->comparing | p->putting) >> member & 1) == 0 || p->repeats == PAGE_REPEATS_MAX) continue;
+        p->repeats++;
+        p->comparing = p->putting = 0;
+        p->is_open = false;
+        ap_gossip_leave(ap, p->ticket);
+    }
 }
 
 void ap_repair_tick(struct ap *ap, uint64_t now_ns)
