@@ -69,7 +69,7 @@ enum kv_err ap_replica_merge(struct ap *ap, struct ap_shard *s, struct kv_slice 
     if (kv_slice_eq(merged.row, old.row)) return KV_OK;
     err = room_for(ap, s, old.row, merged.row);
     merged.stamp = ap_stamp(ap);
-    if (err == KV_OK) err = ap_table_put(&ap->table, key, &merged);
+    if (err == KV_OK) err = ap_table_replace(&ap->table, key, old.row, &merged);
     if (err != KV_OK) return err;
     ap_hints_changed(ap, s, key, old.row.size, merged.row.size);
     if (old.row.size == 0 && undoes_purge(ap, s, merged.row)) s->due |= ap_shard_others(s);

@@ -6,6 +6,9 @@
 enum { BITS_MIN = 2, RANK_MAX = 63, ROTTEN_BYTES_MAX = 16 << 10 };
 /* What one tick reads on the event loop. A cold store waits for the disk, and reads less. */
 enum { TICK_BYTES = 1 << 20, COLD_TICK_BYTES = 64 << 10, ROW_COST_BYTES = 128 };
+/* Dividing buckets at once costs about two row reads for each new key. During a bulk load, from about 3,000 new keys a
+ * second, they wait, so that one reading makes many divisions. */
+enum { NEW_KEYS_DECAY = 16, BULK_NEW_KEYS = 512, BULK_TICK_BYTES = 2 << 10 };
 
 struct ap_bucket { /* keys from `from` up to the next bucket's */
     uint64_t hash;
@@ -147,6 +150,7 @@ void ap_summary_changed(struct ap_summary *s, struct kv_slice key, uint64_t old_
     uint32_t next = buckets_up_to(s, key);
     if (next == 0) return;
     struct ap_bucket *b = s->buckets[next - 1];
+    s->new_keys += old_hash == 0;
     rotten_remove(s, (struct kv_range){.from = key}, true);
     if (is_hashed(s, b, key)) {
         b->hash ^= old_hash ^ new_hash;
@@ -212,6 +216,12 @@ static size_t read_on(struct ap_table *t, size_t budget)
     return err == KV_NOT_FOUND && budget > ROW_COST_BYTES ? budget - ROW_COST_BYTES : 0;
 }
 
+static size_t tick_budget(const struct ap_table *t)
+{
+    if (t->summary.is_built && t->summary.new_keys >= BULK_NEW_KEYS) return BULK_TICK_BYTES;
+    return store_is_cold(t->w->store) ? COLD_TICK_BYTES : TICK_BYTES;
+}
+
 void ap_summary_tick(struct ap_table *t)
 {
     struct ap_summary *s = &t->summary;
@@ -220,7 +230,7 @@ void ap_summary_tick(struct ap_table *t)
         s->buckets_max = AP_SUMMARY_BUCKETS_MAX;
         if (!insert(s, 0, kv_slice(first_key, sizeof first_key), RANK_MAX)) return;
     }
-    for (size_t budget = store_is_cold(t->w->store) ? COLD_TICK_BYTES : TICK_BYTES; s->unknown > 0 && budget > 0;) {
+    for (size_t budget = tick_budget(t); s->unknown > 0 && budget > 0;) {
         while (s->reading == NULL) {
             s->sweep = (s->sweep + 1) % s->count;
             if (!s->buckets[s->sweep]->is_known) reading_begin(s, s->buckets[s->sweep]);
@@ -228,6 +238,7 @@ void ap_summary_tick(struct ap_table *t)
         budget = read_on(t, budget);
     }
     while (s->count > s->buckets_max && s->bits < RANK_MAX) coarsen(s);
+    s->new_keys -= s->new_keys / NEW_KEYS_DECAY;
     s->is_built |= s->unknown == 0;
 }
 

@@ -22,6 +22,7 @@ struct ap_summary {
     /* private */
     struct ap_bucket **buckets; /* in key order */
     uint32_t count, capacity, unknown, sweep;
+    uint32_t new_keys;         /* of late: it decays with every tick */
     struct ap_bucket *reading; /* unknown; its hash covers the rows below `read_to` */
     struct kv_key read_to;
     struct kv_buf rotten; /* pairs: keys of corrupt rows, as far as there is room */

@@ -120,19 +120,18 @@ static enum kv_err record_commit(struct ap_table *t)
     return record_apply(t, entry.bytes) && !t->w->poisoned ? KV_OK : KV_POISONED;
 }
 
-/* Commits the change of one row. `row` is empty for a delete. */
-static enum kv_err row_commit(struct ap_table *t, struct kv_slice key, struct kv_slice row)
+/* Commits the change of one row. An empty row stands for none. */
+static enum kv_err row_commit(struct ap_table *t, struct kv_slice key, struct kv_slice old_row, struct kv_slice row)
 {
-    struct ap_stored old;
-    if (ap_table_get(t, key, &old) == KV_IO) return KV_POISONED;
-    uint64_t old_hash = old.row.size == 0 ? 0 : ap_row_hash(key, old.row);
+    uint64_t old_hash = old_row.size == 0 ? 0 : ap_row_hash(key, old_row);
     uint64_t new_hash = row.size == 0 ? 0 : ap_row_hash(key, row);
     enum kv_err err = record_commit(t);
     if (err == KV_OK) ap_summary_changed(&t->summary, key, old_hash, new_hash);
     return err;
 }
 
-enum kv_err ap_table_put(struct ap_table *t, struct kv_slice key, const struct ap_stored *stored)
+enum kv_err ap_table_replace(struct ap_table *t, struct kv_slice key, struct kv_slice old_row,
+                             const struct ap_stored *stored)
 {
     uint8_t header[AP_STORED_HEADER_BYTES] = {0};
     le64_put(header + ROW_CHECKSUM_BYTES, stored->actor);
@@ -142,13 +141,21 @@ enum kv_err ap_table_put(struct ap_table *t, struct kv_slice key, const struct a
     kv_buf_append(&t->record, header, sizeof header);
     kv_buf_append_slice(&t->record, stored->row);
     if (!t->record.failed) row_seal(key, t->record.data + start, t->record.size - start);
-    return row_commit(t, key, stored->row);
+    return row_commit(t, key, old_row, stored->row);
+}
+
+enum kv_err ap_table_put(struct ap_table *t, struct kv_slice key, const struct ap_stored *stored)
+{
+    struct ap_stored old;
+    return ap_table_get(t, key, &old) == KV_IO ? KV_POISONED : ap_table_replace(t, key, old.row, stored);
 }
 
 enum kv_err ap_table_delete(struct ap_table *t, struct kv_slice key)
 {
+    struct ap_stored old;
+    if (ap_table_get(t, key, &old) == KV_IO) return KV_POISONED;
     record_begin(t, STORE_DELETE, key);
-    return row_commit(t, key, kv_slice(NULL, 0));
+    return row_commit(t, key, old.row, kv_slice(NULL, 0));
 }
 
 enum kv_err ap_table_delete_range(struct ap_table *t, struct kv_range range)

@@ -45,6 +45,9 @@ enum kv_err ap_table_get(struct ap_table *t, struct kv_slice key, struct ap_stor
 enum kv_err ap_table_next(struct ap_table *t, struct store_iterator *it, struct kv_slice *key, struct ap_stored *out);
 /* Errors as store_append(); nothing has changed then. */
 enum kv_err ap_table_put(struct ap_table *t, struct kv_slice key, const struct ap_stored *stored);
+/* A put without its lookup. `old_row` is what ap_table_get() has just given for the key. */
+enum kv_err ap_table_replace(struct ap_table *t, struct kv_slice key, struct kv_slice old_row,
+                             const struct ap_stored *stored);
 enum kv_err ap_table_delete(struct ap_table *t, struct kv_slice key);
 enum kv_err ap_table_delete_range(struct ap_table *t, struct kv_range range);
 #endif

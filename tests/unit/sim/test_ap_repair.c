@@ -145,6 +145,47 @@ START_TEST(kept_hashes_follow_every_change)
 }
 END_TEST
 
+START_TEST(buckets_are_divided_after_a_bulk_load)
+{
+    begin(KV_KEY_RANGE, 0);
+    struct ap_table *t = &ap_at(1)->table;
+    uint64_t checked = 0;
+    for (uint32_t i = 1; i <= KEYS; i++) {
+        char name[16];
+        (void)snprintf(name, sizeof name, "%u", i * 7919 % KEYS);
+        struct kv_key key = encoded(name);
+        ck_assert_int_eq(ap_table_put(t, kv_key_slice(&key), &(struct ap_stored){.row = kv_str("row")}), KV_OK);
+        if (i % 100 == 0) ap_summary_tick(t);
+    }
+    uint32_t during = t->summary.count;
+    ck_assert(ap_summary_check(ap_at(1), &checked));
+    run_ms(1000);
+    ck_assert_uint_eq(t->summary.unknown, 0);
+    ck_assert_uint_gt(t->summary.count, 2 * during);
+    assert_summaries();
+    finish();
+}
+END_TEST
+
+/* Links come up one way after the other, so a page or its answer is easily lost. */
+START_TEST(a_lost_page_is_sent_again_at_once)
+{
+    begin(KV_KEY_HASH, 20);
+    struct ap_shard *s = shard_at(1);
+    struct ap *silent = ap_at(3);
+    struct worker *w = cluster_worker(cluster, 3);
+    s->due = 1u << ap_shard_member(s, 3);
+    w->ap = NULL; /* it drops what it receives */
+    run_ms(300);
+    w->ap = silent;
+    ck_assert_ptr_nonnull(s->pass);
+    ap_link_ended(ap_at(_i == 0 ? 3 : 1), _i == 0 ? 1 : 3);
+    run_ms(1500);
+    ck_assert(is_repaired());
+    finish();
+}
+END_TEST
+
 START_TEST(a_full_pass_finds_a_corrupt_row)
 {
     begin(KV_KEY_HASH, 200);
@@ -202,6 +243,8 @@ int main(void)
     tcase_set_timeout(tc, 120);
     tcase_add_loop_test(tc, the_cost_follows_the_differences, 0, 4);
     tcase_add_loop_test(tc, kept_hashes_follow_every_change, 0, 4);
+    tcase_add_test(tc, buckets_are_divided_after_a_bulk_load);
+    tcase_add_loop_test(tc, a_lost_page_is_sent_again_at_once, 0, 2);
     tcase_add_test(tc, a_full_pass_finds_a_corrupt_row);
     tcase_add_test(tc, a_scan_does_not_skip_a_corrupt_row);
     tcase_add_test(tc, repair_reports_a_row_without_a_good_copy);
