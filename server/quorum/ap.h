@@ -25,6 +25,8 @@ struct ap_gossip { /* gossip.c */
     struct ap_peer peers[KV_NODES_MAX];
     uint32_t peer_count;
     uint64_t sent_ns;
+    uint64_t shunned_until_ns;
+    bool is_outcast; /* this node was removed: no write that it takes would reach the cluster */
     uint64_t round, unsettled_round, saved_round;
     uint64_t hinted_rounds[AP_KEYSPACE_CLASSES]; /* like unsettled_round, by keyspace id modulo their number */
     uint64_t saved_ns, held_ns;                  /* when saved_round last changed; since when purging is held up */

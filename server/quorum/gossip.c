@@ -1,6 +1,7 @@
 #include "client/base/endian.h"
 #include "server/core/feature.h"
 #include "server/core/members.h"
+#include "server/net/peer.h"
 #include "server/quorum/ap.h"
 
 /* Every node sends an AP_STATUS to every other, five times a second. It spreads descriptors without leaders, tells a
@@ -148,6 +149,16 @@ bool ap_gossip_is_agreed(const struct ap *ap)
     return true;
 }
 
+/* A node that was removed while it was cut off never gets the new list of nodes. It only finds that it is refused. */
+static void follow_membership(struct ap *ap, uint64_t now_ns)
+{
+    enum { SHUNNED_MS = 500 }; /* each new link is up for a moment before it is refused */
+    struct ap_gossip *g = &ap->gossip;
+    const struct nodes_entry *self = nodes_find(ap->w, ap->w->node_id);
+    if (peers_shun(ap->w->peers)) g->shunned_until_ns = now_ns + KV_MS(SHUNNED_MS);
+    g->is_outcast = now_ns < g->shunned_until_ns || (self != NULL && self->state == KV_NODE_REMOVED);
+}
+
 /* ---- what holds up the purge, for the operator ---- */
 
 enum hold {
@@ -195,6 +206,7 @@ static void note_hold(struct ap *ap, uint64_t now_ns)
 void ap_gossip_tick(struct ap *ap, uint64_t now_ns)
 {
     struct ap_gossip *g = &ap->gossip;
+    follow_membership(ap, now_ns);
     if (ap->layout.count == 0 || now_ns - g->sent_ns < KV_MS(STATUS_MS)) return;
     if (g->sent_ns == 0) g->saved_ns = now_ns;
     g->sent_ns = now_ns;

@@ -126,6 +126,9 @@ enum route_choice quorum_route(struct request *r, const struct kv_key_rule *rule
         request_fail(r, KV_POISONED, "this node's disk failed; ask another node");
     } else if (w->ap == NULL) {
         request_forward(r, sibling_way(0));
+    } else if (w->ap->gossip.is_outcast) {
+        request_fail(r, KV_UNAVAILABLE,
+                     "the other nodes refuse this one, as if it had been removed; next: ask another node");
     } else if (refuse_quorum(r, k, 'R', r->body.read_quorum) || refuse_quorum(r, k, 'W', r->body.write_quorum)) {
         return ROUTE_TAKEN;
     } else if (op == KV_OP_SCAN || op == KV_OP_KEYS || op == KV_OP_DBSIZE || op == KV_OP_RANDOMKEY) {
