@@ -14,7 +14,8 @@
  * (2) One node recovers it, from the newest descriptor: all remaining nodes have had the same layout for SETTLE_MS.
  * (3) Replica id, conf epoch and term leap past any that the old group can have used. Its other replicas therefore take
  *     the new descriptor for their removal, and every map prefers the new leader.
- * (4) Each step follows from the layout and the store, so it goes on after a restart. */
+ * (4) Each step follows from the layout and the store, so it goes on after a restart.
+ * (5) It first has the rows of all other survivors, because from then on it is a read quorum by itself. */
 enum { SETTLE_MS = 2000, EPOCH_LEAP = 1024, TERM_LEAP = 1 << 24 };
 
 static bool is_inside(const struct descriptor *inner, const struct descriptor *outer)
@@ -79,6 +80,7 @@ void ap_recovery_consider(struct ap *ap, struct ap_shard *s, uint64_t now_ns)
     if (s->recover_ns == 0 || !ap_gossip_is_agreed(ap)) s->recover_ns = now_ns + KV_MS(SETTLE_MS);
     const struct kv_keyspace *k = keyspaces_find(w, d->keyspace);
     if (now_ns < s->recover_ns || k == NULL || !s->is_saved || !ap_shard_is_whole(&ap->layout, s)) return;
+    if (ap_sync_reachable(ap, s, s->needs) != 0) return;
     if (!store_group_is_coming(w->store, d->id) && end_old_replicas(w, d) &&
         store_overlap(w->store, ap_shard_range(s), 0, d->id) == UINT32_MAX)
         start_group(w, d, k);

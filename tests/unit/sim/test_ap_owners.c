@@ -146,6 +146,51 @@ START_TEST(a_partition_recovers_from_its_last_owner)
 }
 END_TEST
 
+/* Of four owners, nodes 1 and 2 survive. Only node 2 has the last write, and the passes that bring it are slow. */
+START_TEST(recovery_waits_for_the_rows_of_other_survivors)
+{
+    begin(NODES_1_4_5, KV_KEY_HASH, 1);
+    uint32_t id = shard_at(1)->descriptor.id, keyspace = defaults.keyspace;
+    defaults.keyspace = KV_KEYSPACE_DEFAULT;
+    RUN_UNTIL((askf(1, "KVMOVE %u 0 2", id), last.err == KV_OK))
+    defaults.keyspace = keyspace;
+    RUN_UNTIL(shard_at(1)->owner_count == 4 && !descriptor_is_changing(&shard_at(1)->descriptor))
+    run_ms(2000);
+    cut_off(1 << 1 | 1 << 3);
+    run_ms(3000);
+    ck_assert_str_eq(ask(2, "SET late 1"), "+OK\r\n");
+    cluster_crash(cluster, 4, SIM_POWER);
+    cluster_crash(cluster, 5, SIM_POWER);
+    run_ms(500);
+    shard_at(2)->rest_ns = env_now_ns(cluster_worker(cluster, 2)->env) + KV_SECONDS(15);
+    cut_off(0);
+    run_ms(3000);
+    for (uint32_t node = 4; node <= 5; node++) RUN_UNTIL((remove_node(node, " FORCE"), last.err == KV_OK))
+    RUN_UNTIL(shard_at(1)->member_count == 1)
+    ck_assert_str_eq(ask(1, "DBSIZE"), ":41\r\n");
+    finish();
+}
+END_TEST
+
+/* They never learn of their removal, and have a write quorum between them. */
+START_TEST(removed_owners_that_still_run_take_no_writes)
+{
+    begin(NODES_1_4_5, KV_KEY_HASH, 1);
+    cut_off(NODES_4_5);
+    run_ms(3000);
+    for (uint32_t node = 4; node <= 5; node++) RUN_UNTIL((remove_node(node, " FORCE"), last.err == KV_OK))
+    RUN_UNTIL(shard_at(1)->member_count == 1)
+    cut_off(0);
+    run_ms(5000);
+    ask(4, "SET lost 1");
+    assert_refused(KV_UNAVAILABLE, "removed");
+    ask(5, "GET k1");
+    assert_refused(KV_UNAVAILABLE, "removed");
+    ck_assert_str_eq(ask(2, "DBSIZE"), ":40\r\n");
+    finish();
+}
+END_TEST
+
 START_TEST(force_does_not_remove_a_replica_that_can_move)
 {
     begin(NODES_1_4_5, KV_KEY_HASH, 1);
@@ -198,6 +243,8 @@ int main(void)
     tcase_add_test(tc, a_scan_does_not_trust_a_wiped_owner);
     tcase_add_test(tc, known_hints_keep_a_node_that_is_away);
     tcase_add_loop_test(tc, a_partition_recovers_from_its_last_owner, 0, unit_sized(4, 8));
+    tcase_add_test(tc, recovery_waits_for_the_rows_of_other_survivors);
+    tcase_add_test(tc, removed_owners_that_still_run_take_no_writes);
     tcase_add_test(tc, force_does_not_remove_a_replica_that_can_move);
     tcase_add_test(tc, hints_hold_up_the_purge_of_their_keyspace_only);
     suite_add_tcase(suite, tc);
