@@ -71,12 +71,13 @@ void backup_tick(struct worker *w, uint64_t now_ns)
 
 /* ---- the partitions led here ---- */
 
+/* A quarantined leader never catches up. Its range is missing from the cut, which other keyspaces do not mind. */
 static struct group *led_next(const struct worker *w, uint32_t *cursor)
 {
     uint64_t id;
     void *g;
     while (kv_map_next(&w->groups, cursor, &id, &g))
-        if (id != KV_PARTITION_SYSTEM && group_leads(g)) return g;
+        if (id != KV_PARTITION_SYSTEM && group_leads(g) && !((struct group *)g)->is_quarantined) return g;
     return NULL;
 }
 

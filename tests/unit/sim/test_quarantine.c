@@ -356,10 +356,31 @@ START_TEST(kills_from_outside_end_by_themselves)
 }
 END_TEST
 
+static bool is_ready_after(const char *backup_step)
+{
+    struct kv_slice args[] = {kv_str("0"), kv_str(backup_step), kv_str("1")};
+    ck_assert_int_eq(ask(1, (struct kv_request){.op = KV_OP_KVBACKUP, .args = args, .arg_count = 3}), KV_OK);
+    return strstr(answer.value, "\"ready\":true") != NULL;
+}
+
+START_TEST(a_backup_does_not_wait_for_a_quarantined_leader)
+{
+    begin(1, 0);
+    uint64_t index = quarantine_all(CRASHES);
+    for (int i = 0; i < 20 && !is_ready_after("PREPARE"); i++) run(50);
+    ck_assert(is_ready_after("PREPARE"));
+    ck_assert(is_ready_after("END"));
+    bugs[1] = SOUND;
+    ck_assert_int_eq(retry(1, index), KV_OK);
+    end();
+}
+END_TEST
+
 START_TEST(entries_that_others_depend_on_cannot_be_voided)
 {
-    static const enum kv_op never[] = {KV_OP_TXCOMMIT, KV_OP_TXRESOLVE, KV_OP_SPLIT,    KV_OP_FREEZE, KV_OP_UNFREEZE,
-                                       KV_OP_ABSORB,   KV_OP_VOID,      KV_OP_DESCRIBE, KV_OP_KSJOIN, KV_OP_KSNODE};
+    static const enum kv_op never[] = {KV_OP_TXCOMMIT, KV_OP_TXRESOLVE, KV_OP_SPLIT,   KV_OP_FREEZE,
+                                       KV_OP_UNFREEZE, KV_OP_ABSORB,    KV_OP_VOID,    KV_OP_DESCRIBE,
+                                       KV_OP_KSJOIN,   KV_OP_KSNODE,    KV_OP_TXABORT, KV_OP_CLOCKSTEP};
     for (size_t i = 0; i < sizeof never / sizeof never[0]; i++) ck_assert(!quarantine_may_void(never[i]));
     ck_assert(quarantine_may_void(KV_OP_TXN) && quarantine_may_void(KV_OP_TXLOCK));
 }
@@ -377,6 +398,7 @@ int main(void)
     tcase_add_loop_test(c, an_idempotency_key_remembers_the_refusal, 0, 2);
     tcase_add_loop_test(c, a_wiped_member_promises_too, 0, 2);
     tcase_add_loop_test(c, kills_from_outside_end_by_themselves, 0, 2);
+    tcase_add_test(c, a_backup_does_not_wait_for_a_quarantined_leader);
     tcase_add_test(c, entries_that_others_depend_on_cannot_be_voided);
     tcase_set_timeout(c, 60);
     suite_add_tcase(suite, c);
