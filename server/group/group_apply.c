@@ -6,6 +6,7 @@
 #include "client/base/prefetch.h"
 #include "server/commands/exec_directory.h"
 #include "server/commands/flush.h"
+#include "server/commands/full_disk.h"
 #include "server/group/absorb.h"
 #include "server/group/birth.h"
 #include "server/group/quarantine.h"
@@ -200,8 +201,11 @@ static bool births_fit(const struct group *g, const struct apply_ahead *a)
  * catalog and the entries that keep a partition going write little, and never wait. */
 static bool rows_fit(struct group *g, const struct apply_ahead *a)
 {
-    if (!store_apply_must_wait(g->w->store) || MUTANT(apply_ignores_budget)) return true;
-    if (g->id == KV_PARTITION_SYSTEM || a->err != KV_OK || kv_op_is_maintenance(a->command.op)) return true;
+    const struct command *c = &a->command;
+    bool must_wait = store_apply_must_wait(g->w->store);
+    if ((!must_wait && !store_is_exhausted(g->w->store)) || MUTANT(apply_ignores_budget)) return true;
+    if (g->id == KV_PARTITION_SYSTEM || a->err != KV_OK || kv_op_is_maintenance(c->op)) return true;
+    if (!must_wait && !command_adds_data(c->op, c->args, c->arg_count)) return true;
     g->awaits_memory = true;
     return false;
 }

@@ -243,12 +243,14 @@ uint32_t store_format(const struct store *s);
 /* Raises the format for good with the next checkpoint; `w` as in store_checkpoint(). */
 void store_format_raise(struct store *s, uint32_t format, struct store_wait *w);
 /* Three stages of writes outrunning checkpoints. Behind: slow writers down. Pressure, in percent of
- * memtable_bytes_max, beyond 100: propose no more writes. Overrun: take no entries from leaders either. */
+ * memtable_bytes_max, beyond 100: propose no more writes. Overrun: take no entries from leaders either, unless the
+ * disk is full. */
 bool store_is_behind(const struct store *s);
 uint32_t store_pressure(const struct store *s);
 bool store_is_overrun(const struct store *s);
 /* The memtables are full: apply no entry that adds rows. It ends by itself, also if checkpoints find no disk space. */
 bool store_apply_must_wait(const struct store *s);
+bool store_is_exhausted(const struct store *s);     /* even on a full disk, apply only entries that add no data */
 bool store_writes_must_wait(const struct store *s); /* for a checkpoint: propose none now */
 bool store_is_full(const struct store *s); /* the disk is: refuse writes with KV_NO_SPACE (R15) */
 /* What ran out: KV_NO_SPACE, KV_MAP_FULL, KV_NO_FILES or KV_NO_MEMORY. KV_OK unless store_is_full(). */

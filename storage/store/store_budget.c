@@ -10,6 +10,7 @@
 enum {
     TABLE_BYTES_MIN = 32 << 20,
     LOG_BYTES_MIN = 128 << 20,
+    EXHAUSTED_BYTES = 64 << 20, /* beyond twice the budget */
     PAGE_BYTES = 4096,
     DELETED_RANGES_MAX = 8192, /* of one class: adding one is linear in their number */
     BURST_SHARE = 4,           /* a quarter of the room may be used at once */
@@ -127,7 +128,8 @@ void budget_measure(struct store *s)
 
 /* A checkpoint that finds no room on the disk may succeed only after a deletion, and that lies behind the entries which
  * wait for the checkpoint. So apply goes on beyond the budget. It does so slowly, because room may come by other means.
- * Writes that add data are refused meanwhile, so only those that are committed already take memory. */
+ * Writes that add data are refused meanwhile, so only those that are committed already take memory, until
+ * store_is_exhausted(). */
 static void overdraft_step(struct store *s, uint64_t now_ns)
 {
     struct budget *b = &s->budget;
@@ -167,6 +169,11 @@ bool store_is_overrun(const struct store *s)
 {
     uint64_t max = s->o.memtable_bytes_max;
     return held_bytes(s) > max + smaller(3 * max, larger(max / 4, TABLE_BYTES_MIN));
+}
+
+bool store_is_exhausted(const struct store *s)
+{
+    return held_bytes(s) > 2 * s->o.memtable_bytes_max + EXHAUSTED_BYTES;
 }
 
 bool store_apply_must_wait(const struct store *s)

@@ -11,11 +11,13 @@ enum { KEYS = 100, MEMTABLE_BYTES = 256 << 10 };
 static struct cluster *cluster;
 static struct sim *sim;
 static uint32_t nodes, succeeded;
+static uint64_t memtable_bytes;
+static const char *bit;
 
 static void tune(void *context, struct config *c)
 {
     (void)context;
-    c->storage_memtable = MEMTABLE_BYTES;
+    c->storage_memtable = memtable_bytes;
 }
 
 static void on_answer(struct request *r, const struct kv_reply *reply)
@@ -37,7 +39,7 @@ static void send_to_all_keys(enum kv_op op, uint32_t arg_count, const char *expe
     for (uint32_t i = 0; i < KEYS; i++) {
         char key[32];
         (void)snprintf(key, sizeof key, "{bits}%u", i);
-        struct kv_slice args[] = {kv_str(key), kv_str("800000"), kv_str("1")};
+        struct kv_slice args[] = {kv_str(key), kv_str(bit), kv_str("1")};
         struct request *r = request_make(cluster_worker(cluster, 1));
         ck_assert_ptr_nonnull(r);
         r->body = (struct kv_request){.op = op, .args = args, .arg_count = arg_count, .deadline_ms = 20000};
@@ -47,8 +49,10 @@ static void send_to_all_keys(enum kv_op op, uint32_t arg_count, const char *expe
     }
 }
 
-static void begin(uint32_t count)
+static void begin_sized(uint32_t count, uint64_t budget_bytes, const char *last_bit)
 {
+    memtable_bytes = budget_bytes;
+    bit = last_bit;
     nodes = count;
     succeeded = 0;
     sim = sim_create(&(struct sim_options){
@@ -57,6 +61,11 @@ static void begin(uint32_t count)
         .sim = sim, .nodes = nodes, .seed = 1, .tune = tune, .sync_min_ns = 100000, .sync_max_ns = 200000});
     for (uint32_t node = 1; node <= nodes; node++) ck_assert(cluster_start(cluster, node));
     run(6000);
+}
+
+static void begin(uint32_t count)
+{
+    begin_sized(count, MEMTABLE_BYTES, "800000");
 }
 
 static void end(void)
@@ -105,16 +114,43 @@ static enum kv_err refuse_commit(struct checkpoint *c)
     return KV_NO_SPACE;
 }
 
+static void set_disks_full(bool are_full)
+{
+    static const struct checkpoint_ops *sound;
+    static struct checkpoint_ops full;
+    if (are_full) {
+        sound = desk_of(cluster, 1)->checkpoint->ops;
+        full = *sound;
+        full.commit = refuse_commit;
+    }
+    for (uint32_t node = 1; node <= nodes; node++) desk_of(cluster, node)->checkpoint->ops = are_full ? &full : sound;
+}
+
+static const struct group *group_of_keys(void)
+{
+    return group_of(map_slot(cluster_worker(cluster, 1), kv_slot(kv_str("bits"))));
+}
+
+static void delete_key(const char *name)
+{
+    struct kv_slice key = kv_str(name);
+    struct request *r = request_make(cluster_worker(cluster, 1));
+    ck_assert_ptr_nonnull(r);
+    r->body = (struct kv_request){.op = KV_OP_DEL, .args = &key, .arg_count = 1, .deadline_ms = 4000};
+    r->done = on_answer;
+    r->owner = (void *)(uintptr_t) ":0\r\n";
+    succeeded = 0;
+    request_start(r);
+    run(5000);
+    ck_assert_uint_eq(succeeded, 1);
+}
+
 /* The deletions are committed behind entries that do not fit, and no checkpoint succeeds. */
 START_TEST(deletions_are_applied_on_a_full_disk)
 {
     begin(1);
-    struct checkpoint *c = desk_of(cluster, 1)->checkpoint;
-    const struct checkpoint_ops *sound = c->ops;
-    struct checkpoint_ops full = *sound;
-    full.commit = refuse_commit;
-    c->ops = &full;
-    const struct group *g = group_of(map_slot(cluster_worker(cluster, 1), kv_slot(kv_str("bits"))));
+    set_disks_full(true);
+    const struct group *g = group_of_keys();
     uint64_t before = g->applied;
     send_to_all_keys(KV_OP_SETBIT, 3, ":0\r\n");
     send_to_all_keys(KV_OP_DEL, 1, ":1\r\n");
@@ -122,8 +158,43 @@ START_TEST(deletions_are_applied_on_a_full_disk)
     ck_assert_uint_lt(g->applied, before + KEYS / 2);
     run(45000);
     ck_assert_uint_ge(g->applied, before + UINT64_C(2) * KEYS);
-    c->ops = sound;
+    set_disks_full(false);
     run(3000);
+    end();
+}
+END_TEST
+
+/* 100 MB of rows wait. Another partition still takes deletions, which may make room. */
+START_TEST(a_full_disk_does_not_lift_the_budget)
+{
+    struct store_stats stats;
+    begin_sized(1, 8 << 20, "8000000");
+    set_disks_full(true);
+    send_to_all_keys(KV_OP_SETBIT, 3, ":0\r\n");
+    run(25000);
+    store_stats(cluster_worker(cluster, 1)->store, &stats);
+    ck_assert_uint_le(stats.memtable_bytes + stats.frozen_bytes, 2 * memtable_bytes + (66 << 20));
+    ck_assert_ptr_ne(group_of_keys(), group_of(map_slot(cluster_worker(cluster, 1), kv_slot(kv_str("other")))));
+    delete_key("other");
+    set_disks_full(false);
+    run(5000);
+    succeeded = 0;
+    send_to_all_keys(KV_OP_GETBIT, 2, ":1\r\n");
+    run(1000);
+    ck_assert_uint_eq(succeeded, KEYS);
+    end();
+}
+END_TEST
+
+START_TEST(followers_over_their_budget_take_deletions)
+{
+    begin(3);
+    set_disks_full(true);
+    send_to_all_keys(KV_OP_SETBIT, 3, ":0\r\n");
+    run(45000);
+    delete_key("{bits}none");
+    set_disks_full(false);
+    run(5000);
     end();
 }
 END_TEST
@@ -136,6 +207,8 @@ int main(void)
     tcase_add_loop_test(c, leaders_and_followers_wait_for_checkpoints, 0, 2);
     tcase_add_loop_test(c, replay_waits_for_checkpoints, 0, 2);
     tcase_add_test(c, deletions_are_applied_on_a_full_disk);
+    tcase_add_test(c, a_full_disk_does_not_lift_the_budget);
+    tcase_add_test(c, followers_over_their_budget_take_deletions);
     tcase_set_timeout(c, 60);
     suite_add_tcase(suite, c);
     return unit_finish(suite);
