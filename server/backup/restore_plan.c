@@ -35,19 +35,31 @@ struct kv_keyspace restore_definition(const struct kv_keyspace *saved, uint32_t 
     return k;
 }
 
-bool backup_ranges_cover(const struct kv_keyspace *k, const struct kv_range *ranges, uint32_t count, struct kv_key *gap)
+static uint32_t copies_of(const struct kv_range *ranges, uint32_t count, struct kv_slice key)
 {
-    struct kv_key end;
-    kv_key_start(k->kind, k->id, gap);
+    uint32_t copies = 0;
+    for (uint32_t i = 0; i < count; i++) copies += kv_range_has(ranges[i], key);
+    return copies;
+}
+
+/* The number of copies falls only where a range ends. */
+uint32_t backup_copies_min(const struct kv_keyspace *k, const struct kv_range *ranges, uint32_t count,
+                           struct kv_key *where)
+{
+    struct kv_key start, end;
+    kv_key_start(k->kind, k->id, &start);
     kv_key_end(k->kind, k->id, &end);
-    for (bool has_advanced = true; has_advanced;) {
-        has_advanced = false;
-        for (const struct kv_range *r = ranges; r < ranges + count; r++) {
-            if (r->to.size == 0 || r->to.size > sizeof gap->bytes || !kv_range_has(*r, kv_key_slice(gap))) continue;
-            memcpy(gap->bytes, r->to.data, r->to.size);
-            gap->size = (uint16_t)r->to.size;
-            has_advanced = true;
-        }
+    *where = start;
+    uint32_t fewest = copies_of(ranges, count, kv_key_slice(&start));
+    for (uint32_t i = 0; i < count; i++) {
+        struct kv_slice to = ranges[i].to;
+        if (to.size > sizeof where->bytes) return 0;
+        if (!kv_range_has((struct kv_range){kv_key_slice(&start), kv_key_slice(&end)}, to)) continue;
+        uint32_t copies = copies_of(ranges, count, to);
+        if (copies >= fewest) continue;
+        fewest = copies;
+        memcpy(where->bytes, to.data, to.size);
+        where->size = (uint16_t)to.size;
     }
-    return kv_slice_cmp(kv_key_slice(gap), kv_key_slice(&end)) >= 0;
+    return fewest;
 }

@@ -16,8 +16,8 @@ enum restore_step restore_step_for(const struct kv_keyspace *present); /* NULL: 
  * feed is off, to begin after the load. The result borrows from `saved`. */
 struct kv_keyspace restore_definition(const struct kv_keyspace *saved, uint32_t nodes);
 
-/* Whether these ranges of encoded keys, which may overlap and come in any order, hold all keys of the keyspace. If
- * not, the first key that they lack is in *gap. */
-bool backup_ranges_cover(const struct kv_keyspace *k, const struct kv_range *ranges, uint32_t count,
-                         struct kv_key *gap);
+/* The fewest of these ranges of encoded keys, which may overlap and come in any order, that hold any one key of the
+ * keyspace. Such a key is in *where. */
+uint32_t backup_copies_min(const struct kv_keyspace *k, const struct kv_range *ranges, uint32_t count,
+                           struct kv_key *where);
 #endif

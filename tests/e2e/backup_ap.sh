@@ -59,7 +59,16 @@ expect "in the AP keyspace too" value-carts-7. "$(kvctl get k7 --keyspace carts 
 place carts 4
 place copy 4
 
+for quorum in 1 2; do
+    kvctl keyspace create "w$quorum" --mode ap --partition hash:1 --write-quorum $quorum >/dev/null || die "keyspace"
+    place "w$quorum" 5
+done
 cluster kill 5 >/dev/null
+kvctl backup create "$T/w2" --keyspace w2 >/dev/null 2>&1
+expect "two of three owners have all writes of W = 2" 0 $?
+kvctl backup create "$T/w1" --keyspace w1 >/dev/null 2>&1
+expect "but not those of W = 1" 6 $?
+kvctl backup verify "$T/w1" 2>&1 | grep -q 'w1 is incomplete' || die "an incomplete backup is not kept and marked"
 kvctl backup restore "$T/b" --force 2>"$T/why"
 expect "a restore without an owner is refused" "6 50 50" "$? $(found carts) $(found copy)"
 kvctl backup create "$T/short" --timeout 1s 2>"$T/why"

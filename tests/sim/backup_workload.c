@@ -344,7 +344,7 @@ static void views_choose(struct rounds *r)
         }
         json_decref(reply);
     }
-    if (!backup_ranges_cover(&r->keyspace, ranges, count, &gap)) {
+    if (backup_copies_min(&r->keyspace, ranges, count, &gap) == 0) {
         cut_finish(r);
         return;
     }

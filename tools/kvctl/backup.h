@@ -54,6 +54,7 @@ struct cut {
     uint32_t worker_count;
     json_t *views;                               /* each one's reply to UNFENCE */
     uint32_t absent[KV_NODES_MAX], absent_count; /* the other nodes */
+    uint32_t absent_storage_count;               /* those of them that have the role storage */
     struct cut_range *ranges;                    /* in key order; they cover the CP keyspaces */
     uint32_t range_count;
     struct kv_arena arena;
@@ -66,8 +67,8 @@ void cut_renew(struct cut *c); /* often: keeps the workers from giving up while 
 void cut_end(struct cut *c);   /* also after a failure */
 /* Another worker whose view has the same rows of the range, or NULL. `after` is its source at first. */
 struct worker_call *cut_next_copy(const struct cut *c, const struct cut_range *r, const struct worker_call *after);
-/* Whether each partition of an AP keyspace has an owner with all its rows. `is_excluded`: by worker, or NULL. */
-bool cut_has_owners(const struct cut *c, const struct kv_keyspace *k, const bool *is_excluded);
+/* The fewest owners with all its rows that any partition of an AP keyspace has. `is_excluded`: by worker, or NULL. */
+uint32_t cut_owners_min(const struct cut *c, const struct kv_keyspace *k, const bool *is_excluded);
 bool cut_can_salvage(const struct cut *c, const struct worker_call *w); /* it knows that step */
 
 /* Calls `each` with the encoded records of a keyspace of the backup until it returns false, which leaves d->why empty.

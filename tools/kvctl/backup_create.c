@@ -19,6 +19,7 @@ struct creation {
     struct progress bar;
     uint64_t bytes, bytes_expected;
     uint32_t cuts;
+    bool is_incomplete; /* it is kept, but is no success */
 };
 
 struct pager { /* reads a range from one worker */
@@ -143,6 +144,7 @@ struct ap_saving {
     const struct kv_keyspace *keyspace;
     struct pager *pagers; /* by worker */
     bool *has_failed;     /* likewise: it no longer counts as an owner */
+    bool *is_unread;      /* likewise: it stopped answering */
 };
 
 static enum kv_err copy_fail(struct ap_saving *s, uint32_t copy, const char *why)
@@ -151,7 +153,7 @@ static enum kv_err copy_fail(struct ap_saving *s, uint32_t copy, const char *why
     uint32_t node = s->pagers[copy].source->node;
     if (s->has_failed[copy]) return KV_OK;
     s->has_failed[copy] = true;
-    if (cut_has_owners(&s->c->cut, s->keyspace, s->has_failed)) {
+    if (cut_owners_min(&s->c->cut, s->keyspace, s->has_failed) > 0) {
         warn(s->c, "AP keyspace %.*s may lack writes that only node %u had: %s", (int)name.size,
              (const char *)name.data, node, why);
         return KV_OK;
@@ -177,6 +179,7 @@ static enum kv_err copy_next(void *context, uint32_t copy, struct backup_record 
         } else if (page_fetch(s->c, p) != KV_OK) {
             p->records = kv_slice(NULL, 0);
             kv_buf_clear(&p->from);
+            s->is_unread[copy] = p->source->result.err != KV_CORRUPT;
             err = is_interrupted ? KV_CLOSED : copy_fail(s, copy, p->source->result.text);
         }
     }
@@ -189,13 +192,25 @@ static enum kv_err merged(void *context, struct kv_slice record)
     return records_write(s->c, s->keyspace, record) ? KV_OK : KV_IO;
 }
 
+/* Whether each write that W nodes acknowledged is on a node that was read. Any storage node may be a fallback. */
+static bool meets_write_quorums(const struct ap_saving *s)
+{
+    const struct kv_keyspace *k = s->keyspace;
+    const struct cut *cut = &s->c->cut;
+    uint32_t unread = cut->absent_storage_count, quorum = kv_quorum_count(k->write_quorum, k->replicas);
+    for (uint32_t i = 0; i < cut->worker_count; i++) unread += s->is_unread[i];
+    if (unread == 0) return true;
+    return (k->strict || unread < quorum) && cut_owners_min(cut, k, s->is_unread) + quorum > k->replicas;
+}
+
 static int ap_save(struct creation *c, const struct kv_keyspace *keyspace)
 {
     struct kv_slice name = keyspace->name;
     uint32_t count = c->cut.worker_count;
-    struct ap_saving s = {c, keyspace, calloc(count, sizeof *s.pagers), calloc(count, sizeof *s.has_failed)};
+    struct ap_saving s = {c, keyspace, calloc(count, sizeof *s.pagers), calloc(count, sizeof *s.has_failed),
+                          calloc(count, sizeof *s.is_unread)};
     struct kv_key from;
-    enum kv_err err = s.pagers == NULL || s.has_failed == NULL ? KV_NO_MEMORY : KV_OK;
+    enum kv_err err = s.pagers == NULL || s.has_failed == NULL || s.is_unread == NULL ? KV_NO_MEMORY : KV_OK;
     for (uint32_t i = 0; i < c->cut.absent_count; i++)
         warn(c, "AP keyspace %.*s may lack writes that only node %u had, which did not answer", (int)name.size,
              (const char *)name.data, c->cut.absent[i]);
@@ -208,6 +223,12 @@ static int ap_save(struct creation *c, const struct kv_keyspace *keyspace)
         if (p->from.failed) err = KV_NO_MEMORY;
     }
     if (err == KV_OK) err = ap_merge_run(&(struct ap_merge){keyspace, count, &s, copy_next, merged});
+    if (err == KV_OK && !meets_write_quorums(&s)) {
+        warn(c, "AP keyspace %.*s is incomplete: the nodes that were not read may alone have acknowledged writes",
+             (int)name.size, (const char *)name.data);
+        c->is_incomplete = true;
+    }
+    free(s.is_unread);
     for (uint32_t i = 0; s.pagers != NULL && i < count; i++) pager_free(&s.pagers[i]);
     free(s.has_failed);
     free(s.pagers);
@@ -250,6 +271,7 @@ static int cut_save(struct creation *c, const char *path, bool has_users)
     is_interrupted = false;
     sigaction(SIGINT, &handler, &on_int);
     sigaction(SIGTERM, &handler, &on_term);
+    c->is_incomplete = false;
     c->bytes = 0;
     c->bytes_expected = 1;
     for (uint32_t i = 0; i < c->cut.range_count; i++) c->bytes_expected += c->cut.ranges[i].bytes;
@@ -276,7 +298,9 @@ static int create(struct kvctl *k, const struct args *a, const char *path)
         c.cut.awaits_followers = c.cuts++ > 0;
         code = cut_save(&c, path, c.cut.only == NULL && args_get(a, "no-users") == NULL);
     }
-    return code;
+    if (code != EXIT_OK || !c.is_incomplete) return code;
+    kvctl_say(k, "%s is kept, but is incomplete; next: start or remove those nodes, and back up again", path);
+    return EXIT_NO_QUORUM;
 }
 
 int backup_create_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)

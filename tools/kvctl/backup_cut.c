@@ -69,6 +69,7 @@ static int workers_find(struct cut *c)
     for (uint32_t i = 0; i < count && c->workers != NULL; i++) {
         if (nodes[i].state == KV_NODE_REMOVED) continue;
         if (nodes[i].json == NULL) c->absent[c->absent_count++] = nodes[i].id;
+        c->absent_storage_count += nodes[i].json == NULL && kv_node_has(nodes[i].roles, KV_NODE_STORAGE);
         uint64_t workers = nodes[i].json == NULL ? 0 : nodes_number(nodes[i].json, "workers");
         for (uint32_t w = 0; w < workers && w < WORKERS_MAX; w++)
             c->workers[c->worker_count++] = (struct worker_call){.node = nodes[i].id, .worker = w};
@@ -169,18 +170,18 @@ static void owned_ranges_add(const struct cut *c, const struct worker_call *w, s
                 range_add(ranges, arena, map->partitions[i].from, map->partitions[i].to);
 }
 
-bool cut_has_owners(const struct cut *c, const struct kv_keyspace *k, const bool *is_excluded)
+uint32_t cut_owners_min(const struct cut *c, const struct kv_keyspace *k, const bool *is_excluded)
 {
     struct kv_buf ranges = {0};
     struct kv_arena arena = {0};
-    struct kv_key gap;
+    struct kv_key where;
     for (uint32_t i = 0; i < c->worker_count; i++)
         if (is_excluded == NULL || !is_excluded[i]) owned_ranges_add(c, &c->workers[i], &ranges, &arena);
-    bool covers = ranges.size > 0 && backup_ranges_cover(k, (const struct kv_range *)(const void *)ranges.data,
-                                                         (uint32_t)(ranges.size / sizeof(struct kv_range)), &gap);
+    uint32_t fewest = backup_copies_min(k, (const struct kv_range *)(const void *)ranges.data,
+                                        (uint32_t)(ranges.size / sizeof(struct kv_range)), &where);
     kv_arena_free(&arena);
     kv_buf_free(&ranges);
-    return covers;
+    return fewest;
 }
 
 static int keyspaces_choose(struct cut *c)
@@ -216,7 +217,7 @@ static int attempt(struct cut *c, char why[KV_TEXT_BYTES + 32])
     ranges_collect(c);
     c->renewed = now(c);
     for (const struct kv_keyspace *k = c->keyspaces; k < c->keyspaces + c->keyspace_count; k++) {
-        if (k->mode == KV_MODE_AP ? cut_has_owners(c, k, NULL) : is_covered(c, k)) continue;
+        if (k->mode == KV_MODE_AP ? cut_owners_min(c, k, NULL) > 0 : is_covered(c, k)) continue;
         (void)snprintf(why, KV_TEXT_BYTES + 32, "a partition of keyspace %.*s has no %s", (int)k->name.size,
                        (const char *)k->name.data,
                        k->mode == KV_MODE_AP ? "owner that answers and has all its rows" : "steady leader");
