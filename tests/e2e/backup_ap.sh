@@ -82,7 +82,9 @@ mv "$T/c/node-5/data" "$T/five"
 cluster wipe all >/dev/null
 unset KVD_COORDINATOR_ENABLED
 cluster up --nodes 1 --base-port "$P" >/dev/null || die "the new cluster does not start"
-kvctl backup rebuild "$T/four" "$T/five" "$T/survivors" >/dev/null 2>"$T/why" || die "rebuild: $(cat "$T/why")"
+kvctl backup rebuild "$T/four" "$T/five" "$T/survivors" >/dev/null 2>"$T/why"
+expect "a rebuild that lost slots is no success" 4 $?
+grep -q 'slots .* are lost' "$T/why" || die "rebuild: $(cat "$T/why")"
 expect "each survivor gives its keys" "50 50 50" "$(found carts) $(found copy) $(found lone)"
 for _ in 2 3; do cluster add >/dev/null || die "add"; done
 has_three() { [ "$(nodes_of "$1" | wc -l)" = 3 ]; }

@@ -139,5 +139,7 @@ int backup_rebuild_run(struct kvctl *k, const struct args *a, const char *const 
     if (salvaged != 0 && salvaged != KVLOG_DAMAGED) return EXIT_INTERNAL;
     int code = backup_restore_run(k, a, words + count - 1, 1);
     if (code != EXIT_OK) kvctl_say(k, "the data is saved; next: kvctl backup restore %s", words[count - 1]);
-    return code;
+    if (code != EXIT_OK || salvaged == 0) return code;
+    kvctl_say(k, "what could be read is restored, but data is lost as told above");
+    return EXIT_CONDITION;
 }
