@@ -60,6 +60,12 @@ static void skip(const struct walk *w, const char *what, const char *user, const
     if (w->sends) kvctl_say(w->r->k, "%s '%s' is not restored: %s", what, user, why);
 }
 
+/* A removed user or an old password may come back, so each is named, even with --quiet. */
+static void announce(const struct walk *w, const char *user, const char *how)
+{
+    if (w->sends) kvctl_say(w->r->k, "user '%s' is %s, with the credentials and rights of the backup", user, how);
+}
+
 static const struct access_row *find(const struct walk *w, enum access_kind kind, const char *first)
 {
     return access_table_find(&w->table, kind, first, NULL);
@@ -131,6 +137,7 @@ static void user_restore(struct walk *w, const char *user)
     if (find(w, ACCESS_ROW_FILE_USER, user) != NULL) {
         skip(w, "user", user, "a node's file has that name");
     } else if (find(w, ACCESS_ROW_USER, user) == NULL) {
+        announce(w, user, "added");
         user_add(w, user);
     } else if (has_rows_of(&w->table, &w->saved, user) && has_rows_of(&w->saved, &w->table, user)) {
         return;
@@ -139,6 +146,7 @@ static void user_restore(struct walk *w, const char *user)
     } else if (!w->r->replaces) {
         skip(w, "user", user, "it exists with other credentials or rights; --force replaces it");
     } else {
+        announce(w, user, "replaced");
         user_remove(w, user);
         user_add(w, user);
     }
