@@ -5,6 +5,7 @@
 
 #include "client/base/endian.h"
 #include "client/base/hash.h"
+#include "client/base/text.h"
 #include "server/backup/ap_catalog.h"
 #include "server/commands/element_key.h"
 #include "server/commands/exec_directory.h"
@@ -27,6 +28,7 @@ struct saving {
     struct memtable *heads; /* STORE_DATA: their rows; STORE_ELEMENTS: prefix -> encoded key */
     struct kv_buf record;
     uint64_t lost;
+    uint64_t next_id;           /* of keyspaces, by partition 0: it knows nothing of this one or later ones */
     struct ap_catalog recalled; /* the latest list among AP rows */
 };
 
@@ -61,9 +63,13 @@ static void keyspace_add(struct saving *x, const struct kv_keyspace *k, enum kv_
 static bool catalog_row(void *context, struct kv_slice key, struct kv_slice row)
 {
     static const uint8_t prefix[] = {0, 0, 0, KV_KEYSPACE_SYSTEM, 'k', '/'};
+    static const char next_id[] = "\0\0\0\0" EXEC_ROW_KEYSPACE;
     struct saving *x = context;
     struct kv_keyspace k;
     struct value v;
+    if (kv_slice_eq(key, kv_slice(next_id, sizeof next_id - 1)) &&
+        (value_read(key, row, &v) != KV_OK || !kv_parse_u64(v.payload, &x->next_id)))
+        x->next_id = UINT32_MAX;
     if (kv_slice_cmp(key, kv_slice(prefix, sizeof prefix)) < 0) return true;
     if (key.size < sizeof prefix || memcmp(key.data, prefix, sizeof prefix) != 0) return false;
     if (value_read(key, row, &v) != KV_OK || salvage_is_anothers(&x->owners, x->s, key)) return true;
@@ -85,6 +91,7 @@ static void keyspace_invent(struct saving *x, const struct salvage_group *g)
 {
     uint32_t id = g->descriptor.keyspace;
     if (!g->has_mark || g->installing || id == KV_KEYSPACE_SYSTEM || keyspace_of(x, id) != NULL) return;
+    if (id < x->next_id) return; /* it was dropped */
     char name[32];
     (void)snprintf(name, sizeof name, "keyspace-%" PRIu32, id);
     struct kv_keyspace k = {.id = id,
@@ -95,25 +102,35 @@ static void keyspace_invent(struct saving *x, const struct salvage_group *g)
          name);
 }
 
+static bool recalls_later_keyspace(const struct saving *x)
+{
+    for (uint32_t i = 0; i < x->recalled.count; i++)
+        if (x->recalled.keyspaces[i].id >= x->next_id) return true;
+    return false;
+}
+
+/* A replica of partition 0 may be behind what other survivors, or other partitions, have seen. */
 static void keyspaces_find(struct saving *x)
 {
     const struct salvage *stores = x->owners.stores;
+    bool has_catalog = salvage_owner(&x->owners, kv_slice("\0\0\0\0k/", 6), &x->s) != NULL;
     keyspace_add(x, &exec_keyspace_default, KV_KEY_HASH);
-    if (salvage_owner(&x->owners, kv_slice("\0\0\0\0k/", 6), &x->s) != NULL) {
-        (void)salvage_visit(x->s, &(struct salvage_visit){STORE_DATA, x, catalog_row, NULL});
-        return;
-    }
+    x->next_id = EXEC_KEYSPACE_FIRST;
+    if (has_catalog) (void)salvage_visit(x->s, &(struct salvage_visit){STORE_DATA, x, catalog_row, NULL});
     for (const struct salvage *s = stores; s < stores + x->owners.count; s++)
         (void)salvage_visit(s, &(struct salvage_visit){STORE_AP, x, recalled_row, NULL});
-    for (const struct kv_keyspace *k = x->recalled.keyspaces;
-         k != NULL && k < x->recalled.keyspaces + x->recalled.count; k++)
-        keyspace_add(x, k, k->kind);
-    warn(x, x->recalled.keyspaces != NULL
-                ? "the survivor has no replica of partition 0: keyspaces are as it last heard of them"
-                : "the survivor has no replica of partition 0: keyspaces that it has no replica of are missing");
+    if (has_catalog ? recalls_later_keyspace(x) : x->recalled.keyspaces != NULL) {
+        x->keyspace_count = 1;
+        for (uint32_t i = 0; i < x->recalled.count; i++)
+            keyspace_add(x, &x->recalled.keyspaces[i], x->recalled.keyspaces[i].kind);
+        warn(x, "the survivor has %s replica of partition 0: keyspaces are as it last heard of them",
+             has_catalog ? "an outdated" : "no");
+    } else if (!has_catalog) {
+        warn(x, "the survivor has no replica of partition 0: keyspaces that it has no replica of are missing");
+        x->lost++;
+    }
     for (const struct salvage *s = stores; s < stores + x->owners.count; s++)
         for (size_t i = 0; i < s->group_count; i++) keyspace_invent(x, s->groups[i]);
-    x->lost += x->recalled.keyspaces == NULL;
 }
 
 /* Every node keeps the table in its file `access`, followed by a checksum. */
