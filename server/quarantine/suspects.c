@@ -63,10 +63,25 @@ static void count_death(struct suspects *s, const struct suspect *note)
     x->deaths = deaths + 1;
 }
 
+static void table_read(struct suspects *s)
+{
+    struct suspect note;
+    while (s->count < SUSPECTS_MAX && slot_read(s, 1 + s->count, &s->at[s->count])) s->count++;
+    if (slot_read(s, 0, &note)) count_death(s, &note);
+}
+
+void suspects_read(struct suspects *s, struct disk *disk)
+{
+    s->disk = disk;
+    if (disk->ops->open(disk, FILE_NAME, false, &s->file) != KV_OK) return;
+    table_read(s);
+    (void)disk->ops->close(disk, s->file);
+    s->file.handle = -1;
+}
+
 void suspects_open(struct suspects *s, struct disk *disk, bool replays)
 {
     static const uint8_t zeros[FIRST_PAGE_BYTES];
-    struct suspect note;
     uint64_t size = 0;
     s->disk = disk;
     s->is_replaying = replays;
@@ -76,8 +91,7 @@ void suspects_open(struct suspects *s, struct disk *disk, bool replays)
     }
     if (disk->ops->size(disk, s->file, &size) == KV_OK && size < sizeof zeros)
         (void)disk->ops->write(disk, s->file, size, kv_slice(zeros, sizeof zeros - size));
-    while (replays && s->count < SUSPECTS_MAX && slot_read(s, 1 + s->count, &s->at[s->count])) s->count++;
-    if (replays && slot_read(s, 0, &note)) count_death(s, &note);
+    if (replays) table_read(s);
     note_clear(s); /* first: a death in between must not be counted twice */
     table_write(s);
 }

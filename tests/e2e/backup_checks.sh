@@ -84,20 +84,30 @@ grep -q "user 'shop' is replaced" "$T/why" || die "a replaced user is not named:
 expect "--force replaces a changed user" v \
     "$(redis-cli -p "$P" --no-auth-warning --user shop --pass secret hget "${long}z" f)"
 
-# The file `voided` is as server/quarantine/voids.c writes it.
+# The files `applying` and `voided` are as server/quarantine writes them.
 start voiding
 must put kept 1
 must put poison 1
 must put later 1
 { kill -9 "$pid" && wait "$pid"; } 2>/dev/null
-"$B/kvlog" dump "$data" | grep ' entry .* poison' | /usr/bin/python3 -c '
+poison_file() { # NAME
+    "$B/kvlog" dump "$data" | grep ' entry .* poison' | /usr/bin/python3 -c '
 import ctypes, re, struct, sys
 line = sys.stdin.read()
 group, index = (int(re.search(name + r"[ =](\d+)", line)[1]) for name in ("group", "(?:entry|index)"))
-record = struct.pack("<IIQ", group, 2, index)
+empty, record = b"", struct.pack("<IIQ", group, 2, index)
+if sys.argv[1] == "applying":
+    empty, record = bytes(32), struct.pack("<IIQII", group, 0, index, 2, 1)
 checksum = ctypes.CDLL("libxxhash.so.0").XXH3_64bits
 checksum.restype = ctypes.c_uint64
-sys.stdout.buffer.write(struct.pack("<Q", checksum(record, ctypes.c_size_t(len(record)))) + record)' >"$T/voided"
-mv "$T/voided" "$data/voided"
-"$B/kvlog" backup "$data" "$T/salvaged" 2>/dev/null || die "kvlog backup"
-expect "a voided entry is not replayed" "kept later" "$(cat "$T"/salvaged/*.rows | grep -aoE 'kept|poison|later' | sort | xargs)"
+sys.stdout.buffer.write(empty + struct.pack("<Q", checksum(record, ctypes.c_size_t(len(record)))) + record)' "$1" >"$T/$1"
+    mv "$T/$1" "$data/$1"
+}
+salvaged() { # BACKUP: the exit code and the keys
+    "$B/kvlog" backup "$data" "$1" 2>/dev/null
+    echo "$? $(cat "$1"/*.rows | grep -aoE 'kept|poison|later' | sort | xargs)"
+}
+poison_file applying
+expect "a quarantined entry is not replayed, and is a loss" "4 kept later" "$(salvaged "$T/quarantined")"
+poison_file voided
+expect "a voided entry is not replayed" "0 kept later" "$(salvaged "$T/salvaged")"

@@ -8,6 +8,7 @@
 #include "server/commands/exec.h"
 #include "server/commands/exec_directory.h"
 #include "server/commands/flush.h"
+#include "server/quarantine/suspects.h"
 #include "server/quarantine/voids.h"
 #include "tools/kvlog/salvage.h"
 
@@ -21,6 +22,7 @@ struct replay {
     struct kv_buf reply, rows;
     struct kv_arena arena;
     struct voids voids;
+    struct suspects suspects;
 };
 
 static enum kv_err row_get(struct salvage *s, enum store_class class, struct kv_slice key, struct kv_slice sub,
@@ -160,13 +162,16 @@ bool salvage_apply(struct salvage *s, const struct store_op *ops, uint32_t count
     return ok;
 }
 
-/* An entry that was only promised to be voided may have been executed by another member. */
-static bool is_voided(struct replay *r, const struct salvage_group *g, uint64_t index)
+/* An entry that is quarantined would end this program too. Another member may have executed it, or one that was only
+ * promised to be voided, so these count as lost. */
+static bool is_left_out(struct replay *r, const struct salvage_group *g, uint64_t index)
 {
     enum void_state state = voids_state(&r->voids, g->group, index);
-    if (state != VOID_PROMISED) return state == VOID_VOIDED;
-    (void)fprintf(stderr, "%sgroup %" PRIu32 ": entry %" PRIu64 " was about to be voided, and is left out\n",
-                  r->s->k->place, g->group, index);
+    const struct suspect *suspect = suspects_find(&r->suspects, g->group, index, index);
+    if (state == VOID_VOIDED) return true;
+    if (state == VOID_NONE && (suspect == NULL || !suspect_is_quarantined(suspect))) return false;
+    (void)fprintf(stderr, "%sgroup %" PRIu32 ": entry %" PRIu64 " %s, and is left out\n", r->s->k->place, g->group,
+                  index, state == VOID_PROMISED ? "was about to be voided" : "is quarantined");
     r->s->lost++;
     return true;
 }
@@ -184,7 +189,7 @@ static bool command_run(struct replay *r, struct salvage_group *g, uint64_t inde
     }
     if (c->range_epoch > g->descriptor.range_epoch) return false; /* behind a split or merge that has no checkpoint */
     if (c->range_epoch != g->descriptor.range_epoch || done_before(r, g, c, &key)) return true;
-    if (is_voided(r, g, index)) return true;
+    if (is_left_out(r, g, index)) return true;
     if (c->op == KV_OP_KVFLUSH || c->op == KV_OP_KVCLEAR) {
         struct kv_range range;
         return !flush_range(&g->descriptor, c, &range) ||
@@ -239,6 +244,7 @@ void salvage_replay(struct salvage *s)
 {
     struct replay r = {.state = {.get = state_get, .get_row = state_get_row, .get_page = state_get_page}, .s = s};
     kv_arena_init(&r.arena, ARENA_BYTES);
+    suspects_read(&r.suspects, s->k->disk);
     if (voids_read(&r.voids, s->k->disk) != KV_OK) {
         (void)fprintf(stderr, "%svoided: damaged: entries that were voided may be executed\n", s->k->place);
         s->lost++;
