@@ -130,6 +130,7 @@ void status_json(struct worker *w, struct kv_buf *out, struct kv_slice others)
     kv_hex_encode(out, kv_slice(store, sizeof store));
     kv_buf_append_text(out, "\",\"cluster\":");
     kv_json_string(out, kv_str(w->config->cluster_name));
+    if (st.free_bytes <= INT64_MAX) kv_buf_printf(out, ",\"free_bytes\":%llu", (unsigned long long)st.free_bytes);
     health_json(w, out);
     quorum_status_json(w, out);
     links_json(w, out);

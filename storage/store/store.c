@@ -479,6 +479,7 @@ void store_stats(const struct store *s, struct store_stats *out)
     out->frozen_bytes = s->frozen == NULL ? 0 : memtable_bytes(s->frozen);
     out->checkpoint_bytes = s->o.checkpoint->ops->bytes(s->o.checkpoint);
     out->log_bytes = log_bytes(s->log);
+    out->free_bytes = s->space.free_bytes;
     out->syncs = log_syncs(s->log);
     out->compactions_running = s->compaction.is_running;
 }

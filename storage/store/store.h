@@ -353,6 +353,7 @@ struct store_stats {
     uint64_t compactions;
     uint64_t compactions_running; /* 0 or 1 */
     uint64_t cold_reads; /* rows fetched off the loop */
+    uint64_t free_bytes; /* of the file system, at the last look; UINT64_MAX: unknown */
 };
 void store_stats(const struct store *s, struct store_stats *out);
 #endif

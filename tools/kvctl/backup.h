@@ -80,6 +80,7 @@ struct restore_item { /* one keyspace */
     struct kv_keyspace saved;
     const struct kv_keyspace *present; /* under the name that it is to have; NULL: none */
     struct kv_keyspace wanted;         /* that name, and the definition if it is to be created */
+    uint64_t bytes;                    /* of its records */
 };
 struct restore {
     /* set before restore_plan() */

@@ -144,6 +144,7 @@ struct survey {
     struct border *borders;
     uint32_t border_count;
     size_t value_bytes_max;
+    uint64_t bytes;
     int code;
 };
 
@@ -180,6 +181,7 @@ static bool record_check(void *context, struct kv_slice bytes)
     struct element_key prefix;
     struct kv_key key;
     struct value v = {0};
+    s->bytes += bytes.size;
     if (!backup_record_next(&bytes, &record)) return true;
     uint8_t kind = record.data.data[0];
     if (kv_key_encode(&wanted->rule, record.key, &key) != KV_OK)
@@ -225,6 +227,7 @@ static int records_check(struct restore *r, struct restore_item *item)
         s.code = backup_fail(r->k, &r->dir);
     if (s.code == EXIT_OK) s.code = borders_settle(&s, item);
     free(s.borders);
+    item->bytes = s.bytes;
     bool fits = s.value_bytes_max <= item->wanted.value_bytes_max;
     if (s.code == EXIT_OK && item->wanted.value_bytes_max == 0)
         s.code = value_probe(r->k, kv_str("key"), s.value_bytes_max, &fits);
@@ -233,6 +236,59 @@ static int records_check(struct restore *r, struct restore_item *item)
                   "has a value of %zu bytes, which is over the limit here; next: restore into a cluster that was "
                   "started with a higher limit.value",
                   s.value_bytes_max);
+}
+
+/* ---- room ---- */
+
+static bool is_emptied(const struct restore *r, uint64_t keyspace)
+{
+    for (const struct restore_item *item = r->items; item < r->items + r->item_count; item++)
+        if (item->present != NULL && item->present->id == keyspace) return true;
+    return false;
+}
+
+/* At most: the free space, and what the node's files take beside the keys that stay. UINT64_MAX: it does not say. */
+static uint64_t room_of(const struct restore *r, const struct node *n)
+{
+    if (json_object_get(n->json, "free_bytes") == NULL) return UINT64_MAX;
+    json_t *groups = json_object_get(n->json, "groups");
+    uint64_t used = nodes_number(n->json, "disk_bytes"), kept = 0;
+    for (size_t i = 0; i < json_array_size(groups); i++) {
+        json_t *g = json_array_get(groups, i);
+        if (!is_emptied(r, nodes_number(g, "keyspace"))) kept += nodes_number(g, "bytes");
+    }
+    return nodes_number(n->json, "free_bytes") + (used > kept ? used - kept : 0);
+}
+
+/* Until it is altered, `default` has no number of replicas in its definition. */
+static uint32_t default_replicas(const struct plan *p)
+{
+    const struct kv_map_info *map = kv_client_map(kv_client_of(p->r->k->kv));
+    for (uint32_t i = 0; map != NULL && i < map->partition_count; i++)
+        if (map->partitions[i].keyspace == KV_KEYSPACE_DEFAULT) return map->partitions[i].node_count;
+    return 1;
+}
+
+/* Refuses only what cannot fit under any placement. No node needs room for more than one copy. */
+static int room_check(const struct plan *p)
+{
+    const struct restore *r = p->r;
+    uint32_t nodes = storage_nodes(p, &(struct kv_keyspace){0});
+    uint64_t copy = 0, needed = 0, room = 0;
+    for (const struct restore_item *item = r->items; item < r->items + r->item_count; item++) {
+        uint32_t replicas = item->wanted.replicas != 0 ? item->wanted.replicas : default_replicas(p);
+        copy += item->bytes;
+        needed += item->bytes * (replicas < nodes ? replicas : nodes);
+    }
+    for (const struct node *n = p->nodes; n < p->nodes + p->node_count; n++) {
+        uint64_t own = stores(n) ? room_of(r, n) : 0;
+        room += own < copy ? own : copy;
+    }
+    if (room >= needed) return EXIT_OK;
+    char lacking[24];
+    nodes_size_text(needed - room, lacking);
+    kvctl_say(r->k, "nothing is restored: the disks lack room for at least %s; next: free some, or add nodes", lacking);
+    return EXIT_CONDITION;
 }
 
 /* ---- the whole ---- */
@@ -285,6 +341,7 @@ int restore_plan(struct restore *r, const char *path)
     for (const struct node *n = p.nodes; n < p.nodes + p.node_count; n++)
         r->is_below_level_3 |= n->json != NULL && nodes_number(n->json, "feature_level") < 3;
     code = items_check(&p);
+    if (code == EXIT_OK) code = room_check(&p);
     nodes_free(p.nodes, p.node_count);
     return code == EXIT_OK && r->has_users ? restore_users_check(r) : code;
 }
