@@ -39,6 +39,20 @@ static uint64_t actor_for(struct ap *ap, const struct ap_stored *stored)
     return is_own ? stored->actor : ap->actor_next++;
 }
 
+/* An increment gives up its actor's expired tally for good. Owners that are out of reach may have extended its deadline,
+ * so a fresh actor leaves it alone. Each one stays in the row, hence the limit. */
+static bool spares_tally(struct ap *ap, const struct ap_shard *s, const struct ap_command *c, const struct ap_row *row,
+                         uint64_t actor)
+{
+    enum { TALLIES_MAX = 32 };
+    uint32_t others = ap_shard_others(s);
+    if (c->action != AP_INCREMENT || !c->may_extend || row->entry_count >= TALLIES_MAX) return false;
+    for (const struct ap_entry *e = row->entries; e < row->entries + row->entry_count; e++)
+        if (e->dot.actor == actor && ap_entry_is_live(row, e, 0) && !ap_entry_is_live(row, e, c->now_ms))
+            return ap_sync_reachable(ap, s, others) != others;
+    return false;
+}
+
 enum kv_err ap_outcome_write(struct ap_operation *op, struct ap_shard *s, const struct kv_keyspace *k)
 {
     struct ap *ap = op->ap;
@@ -53,6 +67,7 @@ enum kv_err ap_outcome_write(struct ap_operation *op, struct ap_shard *s, const 
     if (err == KV_OK) err = ap_row_join(&read, &local, c.arena, &row);
     if (err != KV_OK) return err;
     struct ap_dot dot = {actor_for(ap, &stored), ap_write_stamp(ap)};
+    if (spares_tally(ap, s, &c, &row, dot.actor)) dot.actor = ap->actor_next++;
     if (dot.stamp <= ap_row_stamp(&row)) dot.stamp = ap_row_stamp(&row) + 1;
     err = ap_command_write(&c, &row, dot);
     if (err != KV_OK) return err;

@@ -1,22 +1,23 @@
-#include "tests/unit/sim/commands.h"
+#include "tests/unit/sim/ap_cluster.h"
 
-/* Owners of an AP keyspace that cannot serve as usual: one has lost its disk, or has filled it. */
+/* Owners of an AP keyspace that cannot serve as usual: one has lost its disk, has filled it, or is cut off. */
 static bool is_unsure;
 
 static void keep_receipt(struct request *r, const struct kv_reply *reply)
 {
-    is_unsure = reply->is_unsure;
+    is_unsure = reply->is_unsure && reply->quorum.replicas != 0; /* it travels in the receipt */
     keep_answer(r, reply);
 }
 
-static const char *get(uint32_t node, const char *key)
+/* Names the key "k" `count` times. */
+static const char *read_keys(uint32_t node, enum kv_op op, uint32_t count)
 {
-    static struct kv_slice arg;
+    static struct kv_slice args[2];
     struct request *r = request_make(cluster_worker(cluster, node));
     ck_assert_ptr_nonnull(r);
     worker_clock_forget(r->w);
-    arg = kv_str(key);
-    r->body = (struct kv_request){.op = KV_OP_GET, .keyspace = defaults.keyspace, .args = &arg, .arg_count = 1};
+    args[0] = args[1] = kv_str("k");
+    r->body = (struct kv_request){.op = op, .keyspace = defaults.keyspace, .args = args, .arg_count = count};
     r->done = keep_receipt;
     r->owner = &last;
     last.done = false;
@@ -51,7 +52,7 @@ START_TEST(a_wiped_owner_waits_for_slow_owners)
     ck_assert(cluster_start(cluster, 3));
     RUN_UNTIL(cluster_worker(cluster, 3) != NULL && keyspaces_find(cluster_worker(cluster, 3), defaults.keyspace))
     for (int i = 0; i < 100; i++) {
-        ck_assert_str_eq(get(3, "k"), "$1\r\nv\r\n");
+        ck_assert_str_eq(read_keys(3, KV_OP_GET, 1), "$1\r\nv\r\n");
         ck_assert(!is_unsure);
         pass(10);
     }
@@ -76,12 +77,12 @@ START_TEST(a_read_without_owners_says_that_it_is_unsure)
     create((struct kv_keyspace){.read_quorum = 1, .write_quorum = KV_QUORUM_ALL});
     uint32_t other = an_owner(false);
     ck_assert_str_eq(ask(1, "SET k v"), "+OK\r\n");
-    ck_assert_str_eq(get(other, "k"), "$1\r\nv\r\n");
+    ck_assert_str_eq(read_keys(other, KV_OP_GET, 1), "$1\r\nv\r\n");
     ck_assert(!is_unsure);
     for (uint32_t node = 1; node <= 4; node++)
         if (node != other) cluster_crash(cluster, node, SIM_KILL);
     pass(1000);
-    ck_assert_str_eq(get(other, "k"), "_\r\n");
+    ck_assert_str_eq(read_keys(other, KV_OP_GET, 1), "_\r\n");
     ck_assert(is_unsure);
     finish();
 }
@@ -121,5 +122,25 @@ START_TEST(one_full_disk_stops_no_write)
 }
 END_TEST
 
+START_TEST(a_cut_off_owner_keeps_increments_whose_deadline_was_extended)
+{
+    start((struct cluster_options){.nodes = 3});
+    create((struct kv_keyspace){.conflict = KV_CONFLICT_COUNTER, .read_quorum = 1, .write_quorum = 1});
+    ck_assert_str_eq(ask(1, "INCRBY k 100"), ":100\r\n");
+    ck_assert_str_eq(ask(1, "EXPIRE k 4"), ":1\r\n");
+    pass(500);
+    cut_off(1u << 1);
+    pass(2000);
+    ck_assert_str_eq(ask(1, "INCRBY k 10"), ":110\r\n");
+    ck_assert_str_eq(ask(2, "EXPIRE k 100"), ":1\r\n");
+    pass(2000);
+    ck_assert_str_eq(ask(1, "INCR k"), ":1\r\n");
+    cut_off(0);
+    pass(5000);
+    ck_assert_str_eq(ask(3, "GET k"), "$3\r\n111\r\n");
+    finish();
+}
+END_TEST
+
 UNIT_MAIN("ap_unfit", a_wiped_owner_waits_for_slow_owners, a_read_without_owners_says_that_it_is_unsure,
-          one_full_disk_stops_no_write)
+          one_full_disk_stops_no_write, a_cut_off_owner_keeps_increments_whose_deadline_was_extended)
