@@ -79,10 +79,16 @@ START_TEST(a_read_without_owners_says_that_it_is_unsure)
     ck_assert_str_eq(ask(1, "SET k v"), "+OK\r\n");
     ck_assert_str_eq(read_keys(other, KV_OP_GET, 1), "$1\r\nv\r\n");
     ck_assert(!is_unsure);
+    ck_assert_str_eq(read_keys(other, KV_OP_EXISTS, 2), ":2\r\n");
+    ck_assert(!is_unsure);
     for (uint32_t node = 1; node <= 4; node++)
         if (node != other) cluster_crash(cluster, node, SIM_KILL);
     pass(1000);
     ck_assert_str_eq(read_keys(other, KV_OP_GET, 1), "_\r\n");
+    ck_assert(is_unsure);
+    ck_assert_str_eq(read_keys(other, KV_OP_MGET, 2), "*2\r\n_\r\n_\r\n");
+    ck_assert(is_unsure);
+    ck_assert_str_eq(read_keys(other, KV_OP_EXISTS, 2), ":0\r\n");
     ck_assert(is_unsure);
     finish();
 }
