@@ -1,14 +1,15 @@
 #include <stdlib.h>
 
+#include "client/base/endian.h"
 #include "client/base/hash.h"
 #include "server/quorum/ap.h"
 
 enum { BITS_MIN = 2, RANK_MAX = 63, ROTTEN_BYTES_MAX = 16 << 10 };
 /* What one tick reads on the event loop. A cold store waits for the disk, and reads less. */
 enum { TICK_BYTES = 1 << 20, COLD_TICK_BYTES = 64 << 10, ROW_COST_BYTES = 128 };
-/* Dividing buckets at once costs about two row reads for each new key. During a bulk load, from about 3,000 new keys a
- * second, they wait, so that one reading makes many divisions. */
-enum { NEW_KEYS_DECAY = 16, BULK_NEW_KEYS = 512, BULK_TICK_BYTES = 2 << 10 };
+/* Dividing buckets at once costs about two row reads for each new key, and makes the memtable keep its rows in order.
+ * During a bulk load, from about 3,000 new keys a second, they wait, so that one reading makes many divisions. */
+enum { NEW_KEYS_DECAY = 16, BULK_NEW_KEYS = 512 };
 
 struct ap_bucket { /* keys from `from` up to the next bucket's */
     uint64_t hash;
@@ -30,12 +31,22 @@ static uint8_t rank_of(struct kv_slice key)
     return (uint8_t)__builtin_ctzll(kv_hash64(key, 0) | UINT64_C(1) << RANK_MAX);
 }
 
+static uint64_t key_prefix(struct kv_slice key) /* its first bytes, as a number of the same order */
+{
+    uint8_t bytes[sizeof(uint64_t)] = {0};
+    if (key.size > 0) memcpy(bytes, key.data, key.size < sizeof bytes ? key.size : sizeof bytes);
+    return be64_get(bytes);
+}
+
 static uint32_t buckets_up_to(const struct ap_summary *s, struct kv_slice key) /* that begin at or before it */
 {
     uint32_t low = 0, high = s->count;
+    uint64_t prefix = key_prefix(key);
     while (low < high) {
         uint32_t middle = low + (high - low) / 2;
-        if (kv_slice_cmp(start_of(s->buckets[middle]), key) <= 0) low = middle + 1;
+        bool is_tie = s->prefixes[middle] == prefix;
+        if (is_tie ? kv_slice_cmp(start_of(s->buckets[middle]), key) <= 0 : s->prefixes[middle] < prefix)
+            low = middle + 1;
         else high = middle;
     }
     return low;
@@ -43,20 +54,33 @@ static uint32_t buckets_up_to(const struct ap_summary *s, struct kv_slice key) /
 
 /* ---- boundaries ---- */
 
+/* Moves the buckets from `first` on, so that they stand from `to` on. */
+static void shift(struct ap_summary *s, uint32_t first, uint32_t to)
+{
+    memmove(s->buckets + to, s->buckets + first, (s->count - first) * sizeof(struct ap_bucket *));
+    memmove(s->prefixes + to, s->prefixes + first, (s->count - first) * sizeof *s->prefixes);
+    s->count = s->count - first + to;
+}
+
 /* An unknown bucket. False: out of memory. */
 static bool insert(struct ap_summary *s, uint32_t at, struct kv_slice from, uint8_t rank)
 {
     if (s->count == s->capacity) {
-        struct ap_bucket **more = realloc(s->buckets, (2 * (size_t)s->capacity + 16) * sizeof(struct ap_bucket *));
+        uint32_t capacity = 2 * s->capacity + 16;
+        struct ap_bucket **more = realloc(s->buckets, capacity * sizeof(struct ap_bucket *));
         if (more == NULL) return false;
         s->buckets = more;
-        s->capacity = 2 * s->capacity + 16;
+        uint64_t *prefixes = realloc(s->prefixes, capacity * sizeof *prefixes);
+        if (prefixes == NULL) return false;
+        s->prefixes = prefixes;
+        s->capacity = capacity;
     }
     struct ap_bucket *b = malloc(sizeof *b + from.size);
     if (b == NULL) return false;
     *b = (struct ap_bucket){.rank = rank, .size = (uint16_t)from.size};
     memcpy(b->from, from.data, from.size);
-    memmove(s->buckets + at + 1, s->buckets + at, (s->count++ - at) * sizeof(struct ap_bucket *));
+    shift(s, at, at + 1);
+    s->prefixes[at] = key_prefix(from);
     s->buckets[at] = b;
     s->unknown++;
     return true;
@@ -83,8 +107,7 @@ static void join_with_left(struct ap_summary *s, uint32_t first, uint32_t end)
 {
     assert(first > 0 && first <= end && end <= s->count);
     for (uint32_t i = first; i < end; i++) join(s, s->buckets[first - 1], s->buckets[i]);
-    memmove(s->buckets + first, s->buckets + end, (s->count - end) * sizeof(struct ap_bucket *));
-    s->count -= end - first;
+    shift(s, end, first);
 }
 
 static void coarsen(struct ap_summary *s)
@@ -92,8 +115,12 @@ static void coarsen(struct ap_summary *s)
     uint32_t kept = 1;
     s->bits++;
     for (uint32_t i = 1; i < s->count; i++) {
-        if (s->buckets[i]->rank >= s->bits) s->buckets[kept++] = s->buckets[i];
-        else join(s, s->buckets[kept - 1], s->buckets[i]);
+        if (s->buckets[i]->rank < s->bits) {
+            join(s, s->buckets[kept - 1], s->buckets[i]);
+            continue;
+        }
+        s->prefixes[kept] = s->prefixes[i];
+        s->buckets[kept++] = s->buckets[i];
     }
     s->count = kept;
 }
@@ -218,7 +245,7 @@ static size_t read_on(struct ap_table *t, size_t budget)
 
 static size_t tick_budget(const struct ap_table *t)
 {
-    if (t->summary.is_built && t->summary.new_keys >= BULK_NEW_KEYS) return BULK_TICK_BYTES;
+    if (t->summary.is_built && t->summary.new_keys >= BULK_NEW_KEYS) return 0;
     return store_is_cold(t->w->store) ? COLD_TICK_BYTES : TICK_BYTES;
 }
 
@@ -246,6 +273,7 @@ void ap_summary_free(struct ap_summary *s)
 {
     for (uint32_t i = 0; i < s->count; i++) free(s->buckets[i]);
     free(s->buckets);
+    free(s->prefixes);
     kv_buf_free(&s->rotten);
 }
 

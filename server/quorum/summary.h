@@ -21,6 +21,7 @@ struct ap_summary {
     uint64_t rotten_found; /* grows with each key that is added to `rotten` */
     /* private */
     struct ap_bucket **buckets; /* in key order */
+    uint64_t *prefixes;         /* the first 8 bytes of where each begins, so that a search seldom looks at a bucket */
     uint32_t count, capacity, unknown, sweep;
     uint32_t new_keys;         /* of late: it decays with every tick */
     struct ap_bucket *reading; /* unknown; its hash covers the rows below `read_to` */
