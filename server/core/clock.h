@@ -10,6 +10,8 @@
  * CLOCK_SKEW_MS_MAX of it. Only a majority of the cluster's wall clocks moves the steady time further. Until a
  * restarted node has met such a majority, it estimates the time from the nodes that it hears. */
 enum { CLOCK_SKEW_MS_MAX = 500, CLOCK_NODES_MAX = 64 };
+/* Group clocks further apart were not just read at different moments. The later must not judge the other's keys. */
+enum { CLOCK_GROUPS_APART_MS = 60000 };
 
 enum clock_trust {
     CLOCK_UNKNOWN,   /* no other node has been heard since the start */

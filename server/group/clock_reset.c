@@ -217,6 +217,19 @@ enum kv_err clock_reset_apply(struct group *g, const struct command *c, struct e
     return err;
 }
 
+bool clock_reset_before_absorb(struct group *g, struct request *r, struct kv_buf *argument)
+{
+    (void)argument;
+    struct descriptor right;
+    if (r->body.arg_count < 2 || descriptor_decode(r->body.args[1], &right) != KV_OK) return true;
+    uint64_t now_ms = peer_clock_now_ms(g->w);
+    uint64_t left_ms = g->clock_ms > now_ms ? g->clock_ms : now_ms;
+    uint64_t right_ms = right.frozen_ms > now_ms ? right.frozen_ms : now_ms;
+    if ((left_ms > right_ms ? left_ms - right_ms : right_ms - left_ms) <= CLOCK_GROUPS_APART_MS) return true;
+    request_fail(r, KV_CONDITION, "the clocks of the two partitions differ; next: kvctl clock reset");
+    return false;
+}
+
 /* ---- the alarm ---- */
 
 static void watch(struct worker *w)

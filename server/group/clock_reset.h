@@ -39,6 +39,8 @@ void clock_reset_refuse_step(struct request *r); /* nobody may send a CLOCKSTEP 
 void clock_reset_tick(struct worker *w, uint64_t now_ns);
 uint32_t clock_reset_lead_s(const struct worker *w); /* over all workers of the node */
 enum kv_err clock_reset_apply(struct group *g, const struct command *c, struct exec *x); /* as exec_run() */
+/* op_handler.before_propose. A merge takes the later clock, so it is refused if only one side's is far ahead. */
+bool clock_reset_before_absorb(struct group *g, struct request *r, struct kv_buf *argument);
 
 bool clock_reset_fences(const struct group *g);
 bool clock_reset_holds(const struct group *g, enum kv_op op); /* such an entry must wait */

@@ -223,13 +223,12 @@ static void set_clock(struct coordinator *c)
 /* Amid a clock reset, the latest clock may be far ahead of a key's own, and would delete it while it is alive. */
 static bool would_expire_live_key(struct coordinator *c)
 {
-    enum { CLOCKS_APART_MS = 60000 }; /* more than a transaction waits between two locks */
     struct exec_state *state = &c->space.cache.rows.state;
     for (uint32_t i = 0; i < c->space.plan.key_count; i++) {
         const struct txn_key *k = &c->space.plan.keys[i];
         struct kv_slice row;
         struct value v;
-        if (k->grant.index == 0 || k->clock_ms + CLOCKS_APART_MS >= c->clock_ms) continue;
+        if (k->grant.index == 0 || k->clock_ms + CLOCK_GROUPS_APART_MS >= c->clock_ms) continue;
         if (state->get(state, k->key, &row) != KV_OK) continue;
         value_peek(row, &v);
         if (v.expire_ms > k->clock_ms && v.expire_ms <= c->clock_ms) return true;

@@ -240,7 +240,37 @@ START_TEST(a_transaction_amid_a_reset_deletes_no_live_key)
 }
 END_TEST
 
+static enum kv_err merge_first_two(void)
+{
+    struct kv_key at = map_descriptor(map_get(cluster_worker(cluster, 1), 1))->to;
+    ask_args(1, KV_OP_KVMERGE, (struct kv_slice[]){kv_key_slice(&at)}, 1);
+    run_ms(1000);
+    return last.err;
+}
+
+START_TEST(a_merge_amid_a_reset_deletes_no_live_key)
+{
+    for (uint32_t first_reset = 1; first_reset <= 2; first_reset++) {
+        begin(3, 1);
+        jump(1, 3, DAY_S);
+        run_ms(2000);
+        ck_assert_uint_eq(each("SET other", " v", "+OK\r\n"), KEYS);
+        jump(1, 3, -DAY_S);
+        run_ms(2000);
+        RUN_UNTIL(strcmp(askf(1, "KVCLOCK %u RESET", first_reset), ":0\r\n") == 0)
+        ck_assert_uint_eq(each("SET lock", " v EX 600", "+OK\r\n"), KEYS);
+        enum kv_err err = merge_first_two();
+        ck_assert_uint_eq(each("EXISTS lock", "", ":1\r\n"), KEYS);
+        ck_assert_int_eq(err, KV_CONDITION);
+        reset_clocks();
+        ck_assert_int_eq(merge_first_two(), KV_OK);
+        end();
+    }
+}
+END_TEST
+
 UNIT_MAIN("wall_clocks", one_wrong_clock_with_a_node_down_deletes_nothing, keys_expire_during_a_long_stop,
           keys_expire_on_a_node_that_restarts_cut_off, a_wrong_start_leaves_no_trace_in_later_ap_writes,
           a_lone_node_survives_a_jump_and_is_reset_after_a_wrong_start, a_reset_revives_no_key_and_no_dedup_record,
-          a_reset_outlives_its_leader, a_transaction_amid_a_reset_deletes_no_live_key)
+          a_reset_outlives_its_leader, a_transaction_amid_a_reset_deletes_no_live_key,
+          a_merge_amid_a_reset_deletes_no_live_key)
