@@ -110,12 +110,14 @@ left=$(($(plain DBSIZE) - $(on "$lead" DBSIZE)))
 expect "FLUSHALL" OK "$(on "$lead" FLUSHALL)"
 expect "takes what is led there" "0 $left" "$(on "$lead" DBSIZE) $(plain DBSIZE)"
 
-command -v redis-benchmark >/dev/null && {
+if command -v redis-benchmark >/dev/null; then
     redis-benchmark --cluster -h 127.0.0.1 -p "$C" -n 20000 -t set,get -P 4 -q >"$T/bench" 2>&1 || die "redis-benchmark: $(tail -n 3 "$T/bench")"
     grep -qi 'error' "$T/bench" && die "redis-benchmark: $(grep -i error "$T/bench" | head -n 3)"
     [ "$(tr '\r' '\n' <"$T/bench" | grep -c 'requests per second')" = 2 ] || die "redis-benchmark: $(cat "$T/bench")"
     echo "ok: redis-benchmark --cluster"
-}
+else
+    echo "skipped: redis-benchmark is not installed"
+fi
 
 modules=$T/npm
 mkdir "$modules" && cp tests/e2e/package.json tests/e2e/package-lock.json "$modules"

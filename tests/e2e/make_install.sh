@@ -20,6 +20,8 @@ expect "everybody can read the files" '' "$(find "$prefix/bin" "$prefix/lib" "$p
 bash -c '. "$0" && complete -p kvctl' "$prefix/share/bash-completion/completions/kvctl" || die "completions"
 if command -v systemd-analyze >/dev/null; then
     expect "systemd's complaints" '' "$(systemd-analyze verify "$prefix/lib/systemd/system/kvd.service" 2>&1 | grep kvd)"
+else
+    echo "skipped: the check of the unit, no systemd-analyze here"
 fi
 { nm -D --defined-only "$prefix/lib/libkv.so" && nm -g --defined-only "$prefix/lib/libkv.a"; } >"$T/symbols" || die "nm"
 expect "symbols other than kv_*" '' "$(awk 'NF == 3 && $3 !~ /^kv_[a-z]/' "$T/symbols")"
