@@ -135,7 +135,11 @@ static bool begin_write(struct collection *c)
                     limit_text(server_limits.command_write_bytes).text);
     if (!exec_is_running(x)) return false;
     if (c->is_writable) return true;
-    if (is_cut(c)) return exec_refuse_boundary(x);
+    if (is_cut(c))
+        return exec_refuse(x, KV_BAD_ARGUMENT,
+                           "ERR a partition boundary shares its first %d bytes with this key, so it cannot hold a "
+                           "collection; next: kvctl keyspace merge (applied: no)",
+                           ELEMENT_ANCHOR_BYTES);
     if (!c->exists && c->entry.stored && c->entry.value.type != VALUE_STRING) exec_delete_elements(x, &c->entry.key);
     c->is_writable = c->is_changed = true;
     return true;

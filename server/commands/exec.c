@@ -281,21 +281,10 @@ void exec_emit(struct exec *x, const struct store_op *op)
     else x->ops[x->op_count++] = *op;
 }
 
-/* A restore may write a collection whose key a boundary cuts, but no command may write into another partition. */
-static bool is_stray_element(const struct exec *x, enum store_class class, struct kv_slice key)
-{
-    return class == STORE_ELEMENTS && x->rule->kind != KV_KEY_HASH && x->feature >= 3 && !kv_range_has(x->range, key);
-}
-
 uint8_t *exec_add_change(struct exec *x, enum store_op_kind kind, enum store_class class, struct kv_slice key,
                          size_t size)
 {
     if (x->failed != KV_OK || x->refused != KV_OK || x->probing) return NULL;
-    if (is_stray_element(x, class, key)) {
-        exec_refuse_boundary(x);
-        exec_outcome(x, KV_BAD_ARGUMENT);
-        return NULL;
-    }
     if (x->op_count == x->op_capacity && !ops_grow(x)) return NULL;
     uint8_t *room = kv_buf_reserve(x->rows, key.size + size);
     if (room == NULL) {
@@ -443,14 +432,6 @@ bool exec_refuse_integer(struct exec *x)
 bool exec_refuse_type(struct exec *x)
 {
     return exec_refuse(x, KV_WRONG_TYPE, "WRONGTYPE Operation against a key holding the wrong kind of value");
-}
-
-bool exec_refuse_boundary(struct exec *x)
-{
-    return exec_refuse(x, KV_BAD_ARGUMENT,
-                       "ERR a partition boundary shares its first %d bytes with this key, so it cannot hold a "
-                       "collection; next: kvctl keyspace merge (applied: no)",
-                       ELEMENT_ANCHOR_BYTES);
 }
 
 bool exec_refuse_missing(struct exec *x)

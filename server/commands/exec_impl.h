@@ -64,7 +64,6 @@ bool exec_refuse_syntax(struct exec *x);
 bool exec_refuse_integer(struct exec *x);
 bool exec_refuse_size(struct exec *x);
 bool exec_refuse_type(struct exec *x);
-bool exec_refuse_boundary(struct exec *x);
 bool exec_refuse_missing(struct exec *x); /* an element that the head promises */
 bool exec_refuse_arity(struct exec *x, const char *command);
 /* Whether the command goes on: it was not refused, nothing failed, and the reply has room. */

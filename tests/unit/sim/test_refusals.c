@@ -165,19 +165,34 @@ START_TEST(no_path_makes_a_collection_of_a_key_that_a_boundary_cuts)
 }
 END_TEST
 
-START_TEST(restored_elements_stay_in_the_partition_of_their_key)
+static void restore_at_cut_keys(const char *answer)
+{
+    ck_assert_int_eq(split_at(ANCHORED("\x80")), KV_OK);
+    for (char last_byte = 'a'; last_byte < 'q'; last_byte++)
+        assert_has(restore_element(ANCHORED(TEXT_OF("\xF0%c", last_byte)), kv_slice("m\0\0\0\0x", 6)), answer);
+}
+
+START_TEST(a_restore_writes_no_elements_of_a_key_that_a_boundary_cuts)
 {
     begin();
-    ck_assert_int_eq(split_at(ANCHORED("\x80")), KV_OK);
-    uint32_t restored = 0, refused = 0;
-    for (char last_byte = 'a'; last_byte < 'q'; last_byte++) {
-        const char *reply = restore_element(ANCHORED(TEXT_OF("\xF0%c", last_byte)), kv_slice("m\0\0\0\0x", 6));
-        bool is_restored = strcmp(reply, "+OK\r\n") == 0;
-        if (!is_restored) assert_has(reply, "partition boundary");
-        restored += is_restored;
-        refused += !is_restored;
-    }
-    ck_assert(restored > 0 && refused > 0);
+    restore_at_cut_keys("partition boundary");
+    end();
+}
+END_TEST
+
+static void stay_at_level_2(void *context, struct config *c)
+{
+    keep_placement(context, c);
+    c->cluster_feature_level = 2;
+}
+
+START_TEST(a_split_sees_collections_at_keys_that_are_cut_already)
+{
+    start((struct cluster_options){.nodes = 3, .workers = 1, .tune = stay_at_level_2});
+    struct kv_slice split = kv_str("h");
+    struct kv_keyspace k = {.name = kv_str("t"), .partitions = 2, .splits = &split, .split_count = 1, .replicas = 3};
+    define_keyspace(KV_OP_KSCREATE, &k);
+    restore_at_cut_keys("+OK");
     ck_assert_int_eq(split_at(ANCHORED("\xEF")), KV_CONDITION);
     end();
 }
@@ -218,5 +233,6 @@ END_TEST
 UNIT_MAIN("refusals", a_reply_that_overflows_refuses_the_whole_transaction, the_work_limit_may_be_passed_at_any_read,
           a_read_without_locks_survives_a_change_of_type, an_element_of_another_type_is_refused,
           no_path_makes_a_collection_of_a_key_that_a_boundary_cuts,
-          restored_elements_stay_in_the_partition_of_their_key, a_split_does_not_cut_a_locked_key,
+          a_restore_writes_no_elements_of_a_key_that_a_boundary_cuts,
+          a_split_sees_collections_at_keys_that_are_cut_already, a_split_does_not_cut_a_locked_key,
           scripts_without_keys_take_no_lock)
