@@ -150,7 +150,7 @@ START_TEST(no_path_makes_a_collection_of_a_key_that_a_boundary_cuts)
     begin();
     ck_assert_int_eq(split_at(ANCHORED("A")), KV_OK);
     ask(1, "SADD a m");
-    for (char last_byte = 'a'; last_byte < 'i'; last_byte++) {
+    for (int last_byte = 'a'; last_byte < 'i'; last_byte++) {
         const char *key = ANCHORED(TEXT_OF("%c", last_byte));
         assert_has(ask(1, TEXT_OF("HSET %s f v", key)), "partition boundary");
         assert_has(ask(2, TEXT_OF("EVAL %s 1 %s", HSET_SCRIPT, key)), "partition boundary");
@@ -168,7 +168,7 @@ END_TEST
 static void restore_at_cut_keys(const char *answer)
 {
     ck_assert_int_eq(split_at(ANCHORED("\x80")), KV_OK);
-    for (char last_byte = 'a'; last_byte < 'q'; last_byte++)
+    for (int last_byte = 'a'; last_byte < 'q'; last_byte++)
         assert_has(restore_element(ANCHORED(TEXT_OF("\xF0%c", last_byte)), kv_slice("m\0\0\0\0x", 6)), answer);
 }
 
