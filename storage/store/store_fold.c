@@ -15,9 +15,9 @@
  *            a table of random keys touches nearly every page; so large tables take several
  *            transactions, each with all of one or more groups. A crash in between leaves some
  *            groups further on than others, as replay knows them anyway
- *   retry    no space: the frozen table stays, and so does everything it shadows. The active table
- *            is merged into it and the fold is cut again, so that deletions cancel its rows. Each
- *            group then has a transaction of its own, and one that fails holds up no other
+ *   retry    no space: the frozen table stays, and so does everything it shadows. Each group then has
+ *            a transaction of its own, and one that fails holds up no other. If the shortage lasts,
+ *            the active table is merged in and the fold is cut again, so that deletions cancel its rows
  *
  * and back on the loop: the view is renewed, only then the table dropped (R6). Its
  * memory is given back off the loop, as unmapping takes milliseconds. */
@@ -287,6 +287,7 @@ static void fold_finish(struct fold *f)
     store_view_changed(s);
     seen_checkpointed(s);
     s->fold_shortage = KV_OK;
+    s->space.failures = 0;
     s->stats.checkpoints++;
     s->stats.checkpoint_ns_last = store_now(s) - f->started_ns;
     s->stats.rows_folded += f->rows;
@@ -311,7 +312,9 @@ static void fold_done(struct job *j)
     f->state = FOLD_RETRY;
     if (disk_error_is_shortage(j->err) || j->err == KV_BUSY) {
         s->fold_shortage = j->err == KV_BUSY ? KV_OK : j->err;
-        s->retry_ns = store_now(s) + FOLD_RETRY_NS;
+        s->space.failures += is_out_of_room(j->err);
+        bool is_first = is_out_of_room(j->err) && s->space.failures == 1; /* the reserve is free in a moment */
+        s->retry_ns = store_now(s) + (is_first ? FOLD_RETRY_NS / 4 : FOLD_RETRY_NS);
         if (j->err == KV_NO_SPACE && f->is_short) log_spare_shed(s->log); /* the reserve was not enough */
     } else {
         store_poison(s, j->err);
@@ -451,7 +454,7 @@ static bool fold_undo(struct store *s, struct fold *f)
 
 static void fold_retry(struct store *s, struct fold *f)
 {
-    if (!is_out_of_room(s->fold_shortage) || memtable_is_empty(s->active)) fold_start(f);
+    if (!space_shortage_lasts(s) || memtable_is_empty(s->active)) fold_start(f);
     else if (!fold_undo(s, f)) s->retry_ns = store_now(s) + FOLD_RETRY_NS;
 }
 

@@ -133,6 +133,7 @@ struct compaction { /* store_compact.c */
 struct space {             /* store_space.c */
     uint64_t free_bytes;   /* at the last look, less what checkpoints may have taken since */
     uint64_t frozen_bytes; /* that the checkpoint under way may take */
+    uint32_t failures;     /* checkpoints that found no room, since the last that did */
 };
 
 struct reclaim { /* store_reclaim.c */
@@ -250,6 +251,7 @@ void space_open(struct store *s);
 void space_step(struct store *s);
 void space_look_soon(struct store *s);
 bool space_is_tight(const struct store *s);
+bool space_shortage_lasts(const struct store *s); /* what the store can free by itself has not been enough */
 bool space_wants_checkpoint(const struct store *s);
 bool space_is_overdrawn(const struct store *s); /* the memtables hold all that their checkpoints have room for */
 void space_cut(struct store *s);                /* before the active table is frozen */

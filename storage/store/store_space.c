@@ -13,7 +13,7 @@
  *
  * A checkpoint needs room before it frees any, also one that only deletes. So the memtables never hold more than
  * half of the free space could take, and checkpoints get smaller as the disk fills. */
-enum { PAGE_BYTES = 4096, ROOM_BYTES_MIN = 1 << 20, TIGHT_RESERVES = 4 };
+enum { PAGE_BYTES = 4096, ROOM_BYTES_MIN = 1 << 20, TIGHT_RESERVES = 4, PASSING_FAILURES_MAX = 5 };
 
 struct space_job {
     struct job job;
@@ -97,10 +97,16 @@ bool space_wants_checkpoint(const struct store *s)
     return has_its_share(s) || (is_due && !memtable_is_empty(s->active));
 }
 
-/* A failed checkpoint may be waiting for deletions, so it holds nothing up. */
+bool space_shortage_lasts(const struct store *s)
+{
+    return s->space.failures > PASSING_FAILURES_MAX;
+}
+
+/* Most failures end when the reserve is given back. Scattered deletions applied meanwhile without a bound would need
+ * room for a copy of their whole group. In a lasting shortage the checkpoint may wait for one, and holds nothing up. */
 bool space_is_overdrawn(const struct store *s)
 {
-    return active_bytes(s) + s->space.frozen_bytes >= room_bytes(s) && s->fold_shortage == KV_OK && has_its_share(s);
+    return active_bytes(s) + s->space.frozen_bytes >= room_bytes(s) && !space_shortage_lasts(s) && has_its_share(s);
 }
 
 void space_cut(struct store *s)

@@ -1,7 +1,8 @@
 #!/bin/sh
 # kvd's own data fills its disk. Whatever frees space is accepted, and after a third of the keys has gone writes come
 # back by themselves.
-# ROUNDS lists NODES:VALUE_BYTES:HOW, where HOW is del, restart (and then del), expire, flush or drop.
+# ROUNDS lists NODES:VALUE_BYTES:HOW, where HOW is del, restart (and then del), expire, flush, drop, or whole (del,
+# with all keys in one partition).
 # test: soak
 if [ -z "${KVD_TEST_NAMESPACE:-}" ]; then
     unshare -rm mount -t tmpfs none /mnt 2>/dev/null || {
@@ -40,7 +41,8 @@ cluster_on_small_disks() { # NODES
 }
 # Runs COMMAND KEY ARGUMENT for every STEP-th key of a range. With a database, one key in three goes there.
 each() { # COMMAND FIRST END STEP [ARGUMENT]
-    awk -v c="$1" -v i="$2" -v end="$3" -v step="$4" -v arg="${5:-}" -v db="$db" 'BEGIN {
+    awk -v c="$1" -v i="$2" -v end="$3" -v step="$4" -v arg="${5:-}" -v db="$db" -v home="$home" 'BEGIN {
+        if (home) printf "SELECT %d\r\n", home
         for (; i < end; i += step) {
             if (db) printf "SELECT %d\r\n", (i % 3 == 0 ? db : 0)
             printf "%s k%d %s\r\n", c, i, arg
@@ -70,17 +72,22 @@ one_rule() { # the refusals come first: any deletion may bring writes back
 }
 delete_a_third() { # HOW
     case $1 in
-    del | restart) each DEL 0 "$keys" 3 ;;
+    del | restart | whole) each DEL 0 "$keys" 3 ;;
     expire) each PEXPIRE 0 "$keys" 3 500 ;;
     flush) [ "$(cli flushall)" = OK ] ;;
     drop) kvctl keyspace drop db1 --yes db1 >"$T/pipe" 2>&1 ;;
     esac || die "$1 on a full disk: $(head -n 2 "$T/pipe")"
 }
 
-for round in ${ROUNDS:-1:200:restart 1:3000:expire 1:200:drop 1:16000:flush 3:16000:restart 3:500:del 3:3000:drop}; do
-    nodes=${round%%:*} how=${round##*:} bytes=${round#*:} db=0
+for round in ${ROUNDS:-1:200:restart 1:3000:expire 1:200:drop 1:16000:flush 1:1000:whole \
+    3:16000:restart 3:500:del 3:3000:drop}; do
+    nodes=${round%%:*} how=${round##*:} bytes=${round#*:} db=0 home=0
     [ "$how" != drop ] || db=1
     cluster_on_small_disks "$nodes"
+    if [ "$how" = whole ]; then
+        kvctl keyspace create db2 --partition hash:1 >/dev/null || die "create"
+        home=2
+    fi
     cli rpush queue 1 2 3 4 5 >/dev/null
     fill "${bytes%:*}"
     one_rule
@@ -94,7 +101,7 @@ for round in ${ROUNDS:-1:200:restart 1:3000:expire 1:200:drop 1:16000:flush 3:16
     until_ok 30 each SET $((keys + batch)) $((keys + batch + keys / 12)) 1 "$value" ||
         die "$round: no writes after deleting: $(head -n 1 "$T/pipe"); $(df -k "$T/c/node-1/data" | tail -n 1)"
     if [ "$how" != flush ]; then
-        awk -v n="$keys" 'BEGIN { for (i = 0; i < n; i += 37) print "STRLEN k" i }' | cli >"$T/got"
+        awk -v n="$keys" 'BEGIN { for (i = 0; i < n; i += 37) print "STRLEN k" i }' | cli -n "$home" >"$T/got"
         awk -v n="$keys" -v b=${#value} 'BEGIN { for (i = 0; i < n; i += 37) print (i % 3 ? b : 0) }' |
             cmp - "$T/got" || die "$round: keys are missing, or back"
     fi

@@ -163,4 +163,41 @@ START_TEST(deletions_cancel_a_failed_checkpoint)
 }
 END_TEST
 
-UNIT_MAIN("store full", full_disk, start_without_room, checkpoint_without_room, deletions_cancel_a_failed_checkpoint)
+/* Deletions that pile up behind a checkpoint would make the next one too large for the disk, for good. */
+START_TEST(a_passing_shortage_holds_apply_back)
+{
+    enum { ROWS_MAX = 100000 };
+    struct node n;
+    struct stingy s;
+    node_init(&n, 14);
+    n.options.memtable_bytes_max = 256 << 20;
+    stingy_wrap(&s, &n);
+    ck_assert_int_eq(node_open(&n), KV_OK);
+    ck_assert_int_eq(node_create_group(&n, 0, 1), KV_OK);
+    node_settle(&n);
+    disk_mem_capacity_set(n.disk, disk_mem_bytes(n.disk) + (1 << 20));
+    turns(&n);
+    node_put(&n, 0, 1, "first");
+    s.commit_err = KV_NO_SPACE;
+    store_checkpoint(n.store, NULL);
+    store_flush(n.store, false);
+    while (node_step(&n)) {
+    }
+    ck_assert_int_eq(store_shortage(n.store), KV_NO_SPACE);
+    for (uint32_t i = 2; i < ROWS_MAX && !store_apply_must_wait(n.store); i++) {
+        struct kv_key key;
+        kv_key_range(1, kv_slice(&i, sizeof i), &key);
+        struct store_op op = {.kind = STORE_DELETE, .row = {.class = STORE_DATA, .key = kv_key_slice(&key)}};
+        store_apply(n.store, 0, i, 1, 9999, &op, 1);
+    }
+    ck_assert(store_apply_must_wait(n.store));
+
+    turns(&n); /* the shortage lasts, so only a deletion further on can end it */
+    turns(&n);
+    ck_assert(!store_apply_must_wait(n.store));
+    node_free(&n);
+}
+END_TEST
+
+UNIT_MAIN("store full", full_disk, start_without_room, checkpoint_without_room, deletions_cancel_a_failed_checkpoint,
+          a_passing_shortage_holds_apply_back)
