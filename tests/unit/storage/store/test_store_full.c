@@ -171,6 +171,7 @@ START_TEST(a_passing_shortage_holds_apply_back)
     struct stingy s;
     node_init(&n, 14);
     n.options.memtable_bytes_max = 256 << 20;
+    n.options.reserve_bytes = 256 << 10;
     stingy_wrap(&s, &n);
     ck_assert_int_eq(node_open(&n), KV_OK);
     ck_assert_int_eq(node_create_group(&n, 0, 1), KV_OK);
