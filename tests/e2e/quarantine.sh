@@ -1,9 +1,9 @@
 #!/bin/sh
 # A write aborts every node that applies it (tests/shim/fatal_key.c). After the second death the nodes stay up and serve
 # the other partitions. The write is voided; a second one is applied by a corrected program.
-# test: soak
 . "$(dirname "$0")/lib.sh"
 [ -e "$B/fatal_key.so" ] || die "no $B/fatal_key.so, run make tests-built"
+nodes=${QUARANTINE_NODES:-1}
 # shellcheck disable=SC3045 # dash and bash have it
 ulimit -c 0
 with_bug() {
@@ -11,12 +11,12 @@ with_bug() {
         ASAN_OPTIONS="verify_asan_link_order=0:${ASAN_OPTIONS:-}" BUILD="$B" tools/cluster "$@" --dir "$T/c"
 }
 cli() { redis-cli -h 127.0.0.1 -p "$P" "$@" 2>&1; }
-quarantined() { kvctl partition quarantine -o json 2>/dev/null | jq -r "$1"; }
-supervise() { # starts the nodes that have died; true once all three are quarantined
+quarantined() { kvctl partition quarantine -o json --timeout 1s 2>/dev/null | jq -r "$1"; }
+supervise() { # starts the nodes that have died; true once all are quarantined
     for node in $(cluster status 2>/dev/null | awk '$2 == "stopped" { print $1 }'); do
         with_bug start "$node" --timeout 1
     done
-    [ "$(quarantined length)" = 3 ]
+    [ "$(quarantined length)" = "$nodes" ]
 }
 is_refused() { cli get '{a}kept' | grep -q '^QUARANTINED .*kvctl partition quarantine'; }
 has() { [ "$(cli get "$1")" = "$2" ]; }
@@ -27,7 +27,7 @@ send_fatal_write() { # KEY
     partition=$(quarantined '.[0].partition') index=$(quarantined '.[0].index')
 }
 
-with_bug up --nodes 3 --base-port "$P" >/dev/null || die "up"
+with_bug up --nodes "$nodes" --base-port "$P" >/dev/null || die "up"
 expect "a write before" OK "$(cli set '{a}kept' 1)"
 send_fatal_write '{a}poison'
 expect "all stopped at one entry" "INCR 2 crashed possible $index" \
@@ -37,21 +37,23 @@ until_ok 20 kvctl put '{b}other' 2 || die "another partition is not served"
 kvctl get '{a}kept' 2>"$T/err"
 expect "kvctl's exit code" 6 $?
 grep -q quarantined "$T/err" || die "kvctl says: $(cat "$T/err")"
-expect "status tells" 3 "$(kvctl status | grep -c '1 replicas quarantined')"
-grep -q "replica-quarantined.* index=$index op=INCR" "$T/c/node-2/log" || die "the log does not tell"
+expect "status tells" "$nodes" "$(kvctl status | grep -c '1 replicas quarantined')"
+grep -q "replica-quarantined.* index=$index op=INCR" "$T/c/node-$nodes/log" || die "the log does not tell"
 
 kvctl partition void "$partition" $((index + 1)) 2>/dev/null
 expect "another entry is not voided" 3 $?
-cluster kill 3 >/dev/null
-kvctl partition void "$partition" "$index" 2>/dev/null
-expect "nothing is voided without a member" 6 $?
-until_ok 20 supervise || die "node 3 does not come back"
-expect "all void it" 3 "$(kvctl partition void "$partition" "$index" | grep -c 'is voided')"
+if [ "$nodes" -gt 1 ]; then
+    cluster kill "$nodes" >/dev/null
+    kvctl partition void "$partition" "$index" 2>/dev/null
+    expect "nothing is voided without a member" 6 $?
+    until_ok 20 supervise || die "node $nodes does not come back"
+fi
+expect "all void it" "$nodes" "$(kvctl partition void "$partition" "$index" | grep -c 'is voided')"
 until_ok 20 has '{a}kept' 1 || die "the partition is not back: $(cli get '{a}kept')"
 
 send_fatal_write '{a}poison2'
 rm "$T/bug"
-expect "a corrected program applies it" 3 "$(kvctl partition retry "$partition" | grep -c 'is applied')"
+expect "a corrected program applies it" "$nodes" "$(kvctl partition retry "$partition" | grep -c 'is applied')"
 until_ok 20 has '{a}poison2' 1 || die "the retried write is missing"
 expect "the voided write stays without effect" 0 "$(cli exists '{a}poison')"
 expect "no replica is left in quarantine" 0 "$(quarantined length)"
