@@ -125,10 +125,22 @@ static struct tally tally_of(const struct ap_targets *t)
     return n;
 }
 
-/* With more owners than N, as between adding a replica and removing another, a strict quorum grows by as many. */
+/* There are more owners than N between adding a replica and removing another, and while a keyspace shrinks. */
+static uint32_t surplus(uint32_t owners, const struct kv_keyspace *k)
+{
+    return owners > k->replicas ? owners - k->replicas : 0;
+}
+
+/* A strict quorum grows by the surplus. */
 static uint32_t needed(const struct ap_targets *t, uint32_t owners, const struct kv_keyspace *k)
 {
-    return ap_quorum_among(t->rule, owners, k) + (t->is_strict && owners > k->replicas ? owners - k->replicas : 0);
+    return ap_quorum_among(t->rule, owners, k) + (t->is_strict ? surplus(owners, k) : 0);
+}
+
+/* A sloppy read hears as many owners as a strict one, if they are in reach. */
+static uint32_t wanted_by_read(const struct ap_targets *t, const struct ap_shard *s, const struct kv_keyspace *k)
+{
+    return ap_quorum_among(t->rule, s->owner_count, k) + surplus(s->owner_count, k);
 }
 
 struct ap_target *ap_targets_next(struct ap_targets *t, struct ap *ap, const struct ap_shard *s,
@@ -137,7 +149,7 @@ struct ap_target *ap_targets_next(struct ap_targets *t, struct ap *ap, const str
     struct tally n = tally_of(t);
     uint32_t need = needed(t, s->owner_count, k);
     bool asks_all = t->is_write || t->is_hedged || s->is_changing;
-    for (uint32_t i = 0; i < t->count && (asks_all || n.owners + n.owners_asked < need); i++) {
+    for (uint32_t i = 0; i < t->count && (asks_all || n.owners + n.owners_asked < wanted_by_read(t, s, k)); i++) {
         struct ap_target *x = &t->list[i];
         if (x->state != AP_TARGET_IDLE) continue;
         x->state = ap_reaches(ap, x->node) ? AP_TARGET_ASKED : AP_TARGET_DOWN;
@@ -161,6 +173,7 @@ enum ap_count ap_targets_count(const struct ap_targets *t, const struct ap_shard
     uint32_t need = needed(t, s->owner_count, k), need_next = s->is_changing ? needed(t, n.next_count, k) : 0;
     if (need_next > n.next_count) need_next = n.next_count;
     if (MUTANT(ap_read_one_short) && !t->is_write && need > 1) need--;
+    if (!t->is_write && !t->is_strict && n.owners < wanted_by_read(t, s, k) && n.owners_asked > 0) return AP_WAITING;
     if (n.owners >= need && n.next >= need_next) return AP_REACHED;
     if (t->is_strict) {
         bool may_come = n.owners + n.owners_asked + n.incomplete >= need && n.next + n.next_asked >= need_next;
@@ -168,7 +181,6 @@ enum ap_count ap_targets_count(const struct ap_targets *t, const struct ap_shard
     }
     uint32_t answers = n.owners + n.incomplete + n.others;
     bool may_improve = (n.owners < need && n.owners_asked > 0) || (n.next < need_next && n.next_asked > 0);
-    if (!t->is_write && n.owners < need && n.owners_asked > 0) return AP_WAITING;
     if (answers >= need && (!may_improve || t->is_hedged)) return AP_REACHED;
     return answers + n.owners_asked + n.others_asked >= need ? AP_WAITING : AP_UNREACHABLE;
 }

@@ -30,7 +30,7 @@ static void create(struct kv_keyspace k)
     k.name = kv_str("ap");
     k.kind = KV_KEY_HASH;
     k.partitions = 1;
-    k.replicas = 3;
+    if (k.replicas == 0) k.replicas = 3;
     k.mode = KV_MODE_AP;
     define_keyspace(KV_OP_KSCREATE, &k);
 }
@@ -148,5 +148,34 @@ START_TEST(a_cut_off_owner_keeps_increments_whose_deadline_was_extended)
 }
 END_TEST
 
+static void keep_owners(void *context, struct config *c)
+{
+    (void)context;
+    c->coordinator_enabled = false;
+}
+
+/* W follows N at once, and the surplus owners leave later. */
+START_TEST(a_sloppy_read_misses_no_write_while_a_keyspace_shrinks)
+{
+    start((struct cluster_options){.nodes = 5, .replicas = 3, .tune = keep_owners});
+    create((struct kv_keyspace){.replicas = 5, .read_quorum = 1, .write_quorum = KV_QUORUM_ALL});
+    ck_assert_str_eq(ask(1, "SET k old"), "+OK\r\n");
+    struct kv_keyspace fewer = *keyspaces_find(cluster_worker(cluster, 1), defaults.keyspace);
+    fewer.name = kv_str("ap");
+    fewer.replicas = 3;
+    define_keyspace(KV_OP_KSALTER, &fewer);
+    pass(1000);
+    sim_link_delay(sim, cluster_host(cluster, 1), cluster_host(cluster, 5), KV_MS(120));
+    ck_assert_str_eq(ask(1, "SET k new"), "+OK\r\n");
+    ck_assert_str_eq(ask(5, "GET k"), "$3\r\nnew\r\n");
+    pass(500);
+    cut_off(1u << 5);
+    pass(2000);
+    ck_assert_str_eq(read_keys(5, KV_OP_GET, 1), "$3\r\nnew\r\n");
+    finish();
+}
+END_TEST
+
 UNIT_MAIN("ap_unfit", a_wiped_owner_waits_for_slow_owners, a_read_without_owners_says_that_it_is_unsure,
-          one_full_disk_stops_no_write, a_cut_off_owner_keeps_increments_whose_deadline_was_extended)
+          one_full_disk_stops_no_write, a_cut_off_owner_keeps_increments_whose_deadline_was_extended,
+          a_sloppy_read_misses_no_write_while_a_keyspace_shrinks)
