@@ -100,7 +100,8 @@ if sys.argv[1] == "applying":
     empty, record = bytes(32), struct.pack("<IIQII", group, 0, index, 2, 1)
 checksum = ctypes.CDLL("libxxhash.so.0").XXH3_64bits
 checksum.restype = ctypes.c_uint64
-sys.stdout.buffer.write(empty + struct.pack("<Q", checksum(record, ctypes.c_size_t(len(record)))) + record)' "$1" >"$T/$1"
+seal = struct.pack("<Q", checksum(record, ctypes.c_size_t(len(record))))
+sys.stdout.buffer.write(empty + seal + record)' "$1" >"$T/$1"
     mv "$T/$1" "$data/$1"
 }
 salvaged() { # BACKUP: the exit code and the keys
