@@ -463,6 +463,19 @@ static bool stays(const struct group *g, raft_id successor)
     return g->replica < successor && g->w->siblings != NULL;
 }
 
+/* The replica was given to a directory that this node has lost. Made anew under its old id, it would have forgotten its
+ * vote and what it acknowledged (R4). */
+static bool is_of_lost_directory(const struct inbound *in, const struct group *g)
+{
+    uint64_t birthmark = peer_birthmark(in->w->peers, in->w->node_id);
+    if (birthmark == 0 || (g != NULL && g->replica == in->to)) return false;
+    for (uint32_t i = 0; i < in->descriptor.replica_count; i++) {
+        const struct descriptor_replica *r = &in->descriptor.replicas[i];
+        if (r->id == in->to) return r->store != 0 && r->store != birthmark;
+    }
+    return false;
+}
+
 /* KV_BUSY: another replica here still holds a part of that range: it has a split to apply, or to go. Until then its rows are its
  * own (R9). Those that it takes the place of go in the step that begins the install. KV_CONFLICT: it was given this worker before
  * the one that it is to succeed was born here; under another id it gets another one. */
@@ -471,6 +484,7 @@ static enum kv_err what_is_in_the_way(const struct inbound *in)
     struct kv_range range = {kv_key_slice(&in->descriptor.from), kv_key_slice(&in->descriptor.to)};
     uint32_t other = store_overlap(in->w->store, range, in->descriptor.range_epoch, in->group);
     const struct group *g = worker_group(in->w, in->group);
+    if (is_of_lost_directory(in, g)) return KV_CONFLICT;
     if (g != NULL && (g->installing || stays(g, in->to))) other = in->group;
     if (other == UINT32_MAX) return KV_OK;
     JOURNAL(in->w->journal, raft, INFO, "snapshot-waits", "group=%u replica=%u for=%u", in->group, in->to, other);
