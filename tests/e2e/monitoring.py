@@ -141,6 +141,7 @@ def every_alert_fires_and_none_when_healthy():
               "KvdFrequentElections": ("kvd_raft_elections_total", 1000), "KvdOverloaded": ("kvd_open_requests", 16384),
               "KvdFollowerBehind": ("kvd_raft_follower_lag_entries", 1e6), "KvdHintsUndelivered": ("kvd_ap_hints", 5),
               "KvdReplicaQuarantined": ("kvd_raft_quarantined", 1),
+              "KvdPartitionClockAhead": ("kvd_partition_clock_ahead_seconds", 60),
               "KvdReplicaRolledBack": ("kvd_raft_rolled_back_total", 1),
               "KvdConnectionsNearLimit": ("kvd_connections", healthy["kvd_connections_limit"])}
     assert all(name in healthy for name, _ in faults.values())
