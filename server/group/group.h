@@ -126,6 +126,7 @@ struct group {
     struct replica base;
     uint64_t read_context;
     uint64_t warmed_to; /* the rows of entries up to this index have been fetched (cold.c) */
+    uint64_t replay_to; /* the last entry of its log when it was opened */
     uint64_t read_ns; /* a leader's last read, if it was not since the last heartbeat */
     /* Who spoke last, and from where: a replica that is far behind knows no member that came
      * since, and has to answer it all the same. */

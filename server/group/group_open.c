@@ -121,6 +121,7 @@ enum kv_err group_open(struct worker *w, const struct store_group *sg, bool fres
     g->clock_ms = sg->clock_ms;
     g->stamp.ms = sg->clock_ms;
     g->checkpointed = sg->checkpointed;
+    g->replay_to = sg->log.last;
     g->commit_synced = sg->log.commit;
     g->apply_to = g->applied;
     g->leaderless_ns = env_now_ns(w->env);

@@ -63,7 +63,7 @@ static bool has_backlog(const struct worker *w)
 void quarantine_tick(struct worker *w, uint64_t now_ns)
 {
     struct suspects *s = &of(w)->suspects;
-    if (w->poisoned || !w->is_beat) return;
+    if (w->poisoned || !w->is_beat || w->replicas->stall.state != STALL_NONE) return;
     if (s->is_replaying && now_ns - w->started_ns > KV_SECONDS(REPLAY_SECONDS) && !has_backlog(w))
         suspects_end_replay(s);
     for (uint32_t i = 0; i < s->count; i++) { /* one that is skipped now is seen at the next beat */
@@ -105,7 +105,9 @@ void quarantine_batch_begin(struct quarantine_batch *b, struct group *g, uint32_
 {
     struct suspects *s = &of(g->w)->suspects;
     *b = (struct quarantine_batch){{batch_crashed}, g, g->applied + 1, is_special(g, count)};
-    if (s->is_replaying && !b->is_special) suspects_note(s, g->id, g->applied + 1, g->applied + count);
+    /* A note is written on the loop, which a hung disk would stop. Later entries are replay at the next start. */
+    if (s->is_replaying && !b->is_special && g->applied < g->replay_to)
+        suspects_note(s, g->id, g->applied + 1, g->applied + count);
     crash_hook_set(&b->hook);
 }
 

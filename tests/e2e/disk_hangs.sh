@@ -5,7 +5,7 @@
 [ -e "$B/disk_fault.so" ] || die "no $B/disk_fault.so, run make tests-built"
 led_by_2() { kvctl status -o json | jq '[.groups[] | select(.leader == 2)] | length'; }
 leads() { [ "$(led_by_2)" -gt 0 ]; }
-write_all() { seq 40 | sed "s/.*/SET key& $1/" | redis-cli -h 127.0.0.2 -p "$P" | grep -c '^OK$'; }
+write_all() { seq 40 | sed "s/.*/SET key& $1/" | timeout 10 redis-cli -h 127.0.0.2 -p "$P" | grep -c '^OK$'; }
 has_handed_over() { [ "$(write_all poke)" = 40 ] && [ "$(led_by_2)" = 0 ]; }
 
 cluster up --nodes 3 --base-port "$P" >/dev/null || die "up"
