@@ -234,7 +234,7 @@ static bool find_row(struct collection *c, struct store_row *row)
 
 static bool unseal(struct exec *x, const struct store_row *row, struct kv_slice *payload)
 {
-    if (row_unseal(row->key, row->value, payload) == KV_OK) return true;
+    if (row_unseal(row->key, row->value, payload) == KV_OK) return exec_charge(x, row->value.size);
     x->failed = KV_CORRUPT;
     return false;
 }

@@ -50,6 +50,7 @@ static void begin(struct exec *x)
     x->expire_ms = 0;
     x->needs_clock = false;
     x->work = 0;
+    x->read_bytes = 0;
     if (x->born != NULL) kv_arena_free(&x->born_memory);
     x->born = NULL;
     x->born_count = 0;
@@ -90,7 +91,9 @@ enum kv_err exec_run(struct exec *x, enum kv_op op, const struct kv_slice *args,
     begin(x);
     x->probing = false;
     x->is_write = kv_op_info((uint32_t)op)->kind == KV_OP_KIND_W;
+    x->is_metered = kv_op_is_redis(op) && x->feature >= 3;
     run(x, op, args, arg_count);
+    x->is_metered = false;
     check_reply(x);
     finish(x);
     exec_seal(x);
@@ -122,6 +125,14 @@ bool exec_found(struct exec *x, enum kv_err err)
     if (err == EXEC_EXHAUSTED) return exec_refuse(x, KV_TOO_BIG, "ERR work limit exceeded (applied: no)");
     if (err != KV_OK && err != KV_NOT_FOUND) x->failed = err;
     return err == KV_OK;
+}
+
+bool exec_charge(struct exec *x, uint64_t bytes)
+{
+    x->read_bytes += bytes;
+    if (!x->is_metered || x->read_bytes <= server_limits.command_read_bytes) return true;
+    return exec_refuse(x, KV_TOO_BIG, "ERR the command reads more than %s (applied: no)",
+                       limit_text(server_limits.command_read_bytes).text);
 }
 
 bool exec_get_row(struct exec *x, struct store_row *row)
@@ -237,7 +248,7 @@ bool exec_load(struct exec *x, struct kv_slice user_key, struct exec_entry *e)
         x->expire_ms = 0;
         return true;
     }
-    if (!exec_found(x, err)) return false;
+    if (!exec_found(x, err) || !exec_charge(x, row.size)) return false;
     if (e->value.type == VALUE_STRING) x->plain_key = &e->key;
     e->is_placeholder = (e->value.flags & VALUE_FLAG_PLACEHOLDER) != 0;
     e->stored = !e->is_placeholder;

@@ -82,6 +82,8 @@ struct exec {
     struct kv_arena born_memory;   /* private: what they borrow; until the next run */
     struct kv_arena scratch;       /* private: what one command needs while it runs */
     uint32_t work;                 /* of this run: elements read, or what takes as long */
+    uint64_t read_bytes;           /* private: exec_charge() */
+    bool is_metered;               /* private: read_bytes has a limit */
     struct exec_long_key *long_keys; /* private: those this run has encoded, newest first */
     const struct kv_key *plain_key; /* private: the key loaded last, if it holds no collection; by address */
     bool needs_clock;              /* a read met a deadline past clock_ms but not past wall_ms */

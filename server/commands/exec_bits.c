@@ -209,6 +209,7 @@ void exec_bitop(struct exec *x, const struct kv_slice *a, uint32_t n)
         resp_put_integer(x->reply, 0);
         return;
     }
+    if (!exec_charge(x, (uint64_t)size * (n - 2))) return; /* a shorter source counts as padded */
     uint8_t *payload = exec_put_begin(x, &target, size);
     if (payload == NULL) return;
     for (uint32_t i = 2; i < n; i++) {

@@ -25,6 +25,8 @@ struct exec_entry { /* a key and what the state has under it */
     bool is_placeholder; /* not there, but watched: `value` has a version */
 };
 
+/* Counts bytes read towards command_read_bytes, which bounds the time of a command. False: refused. */
+bool exec_charge(struct exec *x, uint64_t bytes);
 /* False: refused (key too long), failed, or only probing. */
 bool exec_load(struct exec *x, struct kv_slice user_key, struct exec_entry *e);
 /* Also refuses a key that holds a collection. */

@@ -14,6 +14,7 @@ enum { GROUP_WORK_PER_TICK = 256 << 10 };
  * X(name, default, least, what it bounds) */
 #define SERVER_LIMITS(X)                                                                                               \
     X(command_rows, 4 << 20, 4, "elements that one command reads")                                                     \
+    X(command_read_bytes, 2047 << 20, 4 << 20, "rows that one Redis command reads, counted at each access")            \
     X(command_write_bytes, 16 << 20, 256, "rows that one command writes to collections")                               \
     X(command_reply_bytes, 15 << 20, 64, "the reply of a write to a collection; limit.output bounds that of a read")   \
     X(command_scratch_bytes, 256 << 20, 1024, "working memory of one command")                                         \

@@ -205,7 +205,31 @@ START_TEST(a_fetch_without_a_lock_notices_every_change)
 }
 END_TEST
 
-UNIT_MAIN("exec_outcomes", a_write_whose_reply_lacks_memory_is_a_fault,
+START_TEST(a_command_that_reads_one_row_over_and_over_is_refused)
+{
+    static const enum kv_op ops[] = {KV_OP_EXISTS, KV_OP_SUNION, KV_OP_BITOP};
+    static const char *const keys[] = {"string", "set", "missing"};
+    static uint8_t large[100000];
+    struct kv_slice args[100];
+    begin();
+    server_limits.command_read_bytes = server_limits_least.command_read_bytes;
+    run_args(KV_OP_SET, (struct kv_slice[]){kv_str("string"), kv_slice(large, sizeof large)}, 2);
+    run_args(KV_OP_SADD, (struct kv_slice[]){kv_str("set"), kv_slice(large, sizeof large)}, 2);
+    for (size_t kind = 0; kind < 3; kind++) {
+        for (size_t i = 0; i < 100; i++) args[i] = kv_str(keys[kind]);
+        if (ops[kind] == KV_OP_BITOP) args[0] = kv_str("OR"), args[1] = kv_str("sum"), args[2] = kv_str("string");
+        ck_assert_int_eq(run_args(ops[kind], args, 10), KV_OK);
+        ck_assert_int_eq(x.refused, KV_OK);
+        ck_assert_int_eq(run_args(ops[kind], args, 100), KV_OK);
+        ck_assert_int_eq(x.refused, KV_TOO_BIG);
+        ck_assert_uint_eq(x.op_count, 0);
+    }
+    end();
+}
+END_TEST
+
+UNIT_MAIN("exec_outcomes", a_command_that_reads_one_row_over_and_over_is_refused,
+          a_write_whose_reply_lacks_memory_is_a_fault,
           a_write_whose_reply_passes_the_buffer_changes_nothing, a_pop_stops_building_a_reply_that_it_will_refuse,
           an_exhausted_state_refuses_and_hides_nothing, level_2_notices_limits_as_its_release_does,
           a_fetch_without_a_lock_notices_every_change)
