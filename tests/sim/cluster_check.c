@@ -347,6 +347,10 @@ bool cluster_settled(struct cluster *c, char *why, size_t why_size)
                 snprintf(why, why_size, "group %u is frozen on node %u", g->id, desk_of(c, i)->id);
                 return false;
             }
+            if (group_leads(g) && !g->is_quarantined && (g->lead_index == 0 || g->applied < g->lead_index)) {
+                snprintf(why, why_size, "group %u: its leader has not replayed its log", g->id);
+                return false;
+            }
             if (first[g->id] == 0) first[g->id] = g->applied;
             if (g->applied == first[g->id]) continue;
             snprintf(why, why_size, "group %u: node %u applied up to %llu, another up to %llu", g->id, desk_of(c, i)->id,
