@@ -230,6 +230,13 @@ bool peers_shun(const struct peers *p)
     return count > p->count / 2;
 }
 
+bool peers_expel(const struct peers *p)
+{
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < p->count; i++) count += p->list[i]->expels;
+    return count > p->count / 2;
+}
+
 uint64_t peer_backlog(const struct peers *p, uint32_t node)
 {
     const struct peer *peer = peer_find(p, node);

@@ -118,6 +118,7 @@ uint32_t peer_connected_count(const struct peers *p);
 /* Most of the other nodes refuse this one, or it them, since a link was up last: it was removed, or its directory is of another
  * cluster. Links are worker 0's: others know of none. */
 bool peers_shun(const struct peers *p);
+bool peers_expel(const struct peers *p); /* likewise, but only refusals by nodes that this one accepts count */
 uint64_t peer_backlog(const struct peers *p, uint32_t node); /* bytes not yet taken by the socket */
 bool peer_is_full(const struct peers *p, uint32_t node);     /* its disk (R15) */
 bool peers_any_full(const struct peers *p);                  /* that of any node, this one included */

@@ -54,6 +54,7 @@ struct peer {
     bool reported, refusal_reported; /* since the link was up: said once is enough */
     bool stranger;                   /* refused, by us or by it: no hurry to ask again */
     bool shuns;                      /* it refused us, or we it, and the link was not up since */
+    bool expels;                     /* likewise, but it refused us after it had proved who it is */
     bool has_requests;               /* frames pending in the channel */
 };
 

@@ -203,7 +203,7 @@ static void link_up(struct peer *peer)
 {
     struct worker *w = peer->p->w;
     peer->state = LINK_UP;
-    peer->reported = peer->refusal_reported = peer->shuns = false;
+    peer->reported = peer->refusal_reported = peer->shuns = peer->expels = false;
     peer->beat_ns = 0;
     peer->dials = 0;
     peer->link = ++peer->p->links;
@@ -265,6 +265,7 @@ void link_receive(struct peer *peer, struct kv_slice bytes)
         peer->stranger = err == KV_AUTH || err == KV_WRONG_CLUSTER || err == KV_VERSION;
         bool is_news = peer->stranger && !peer->shuns;
         peer->shuns |= peer->stranger;
+        peer->expels |= peer->stranger && peer->state != LINK_HANDSHAKE;
         link_drop(peer, why[0] != '\0' ? why : kv_err_text(err));
         if (is_news) w->link_events->refused(w); /* who waited for it need not any more */
     }

@@ -155,7 +155,7 @@ static void follow_membership(struct ap *ap, uint64_t now_ns)
     enum { SHUNNED_MS = 500 }; /* each new link is up for a moment before it is refused */
     struct ap_gossip *g = &ap->gossip;
     const struct nodes_entry *self = nodes_find(ap->w, ap->w->node_id);
-    if (peers_shun(ap->w->peers)) g->shunned_until_ns = now_ns + KV_MS(SHUNNED_MS);
+    if (peers_expel(ap->w->peers)) g->shunned_until_ns = now_ns + KV_MS(SHUNNED_MS);
     g->is_outcast = now_ns < g->shunned_until_ns || (self != NULL && self->state == KV_NODE_REMOVED);
 }
 

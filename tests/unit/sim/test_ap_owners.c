@@ -191,6 +191,27 @@ START_TEST(removed_owners_that_still_run_take_no_writes)
 }
 END_TEST
 
+/* The other machines were set up anew at their old addresses, with other keys, and then stopped. */
+START_TEST(a_node_that_refuses_the_others_still_serves)
+{
+    static struct channel_identity other;
+    start((struct cluster_options){.nodes = 3, .replicas = 3, .tune = tune});
+    create_ap("a", KV_KEY_HASH);
+    fill(1, KEYS);
+    cluster_client_identity(cluster, &other);
+    for (uint32_t node = 2; node <= 3; node++) cluster_worker(cluster, node)->o.identity = &other;
+    cut_off(1 << 1);
+    cut_off(0);
+    run_ms(3000);
+    defaults.read_quorum = defaults.write_quorum = 1;
+    ck_assert_str_eq(ask(1, "GET k1"), "$2\r\nv1\r\n");
+    for (uint32_t node = 2; node <= 3; node++) cluster_crash(cluster, node, SIM_KILL);
+    run_ms(3000);
+    ck_assert_str_eq(ask(1, "SET alone 1"), "+OK\r\n");
+    finish();
+}
+END_TEST
+
 START_TEST(force_does_not_remove_a_replica_that_can_move)
 {
     begin(NODES_1_4_5, KV_KEY_HASH, 1);
@@ -245,6 +266,7 @@ int main(void)
     tcase_add_loop_test(tc, a_partition_recovers_from_its_last_owner, 0, unit_sized(4, 8));
     tcase_add_test(tc, recovery_waits_for_the_rows_of_other_survivors);
     tcase_add_test(tc, removed_owners_that_still_run_take_no_writes);
+    tcase_add_test(tc, a_node_that_refuses_the_others_still_serves);
     tcase_add_test(tc, force_does_not_remove_a_replica_that_can_move);
     tcase_add_test(tc, hints_hold_up_the_purge_of_their_keyspace_only);
     suite_add_tcase(suite, tc);
