@@ -33,7 +33,7 @@ struct txn_plan {
 /* Plans the operation TXN, or any other command as a transaction of its own, which then borrows `args`.
  * KV_BAD_ARGUMENT and KV_TOO_BIG come with p->error; KV_IO: out of memory. Call txn_plan_free() in any case. */
 enum kv_err txn_plan_make(struct txn_plan *p, const struct kv_key_rule *rule, const struct kv_txn_command *request);
-/* The same for a request without a sequence number. It has no dedup record, so it needs no key that it does not name. */
+/* The same for a request without a sequence number. It has no dedup record, so it needs only the keys it names. */
 enum kv_err txn_plan_make_unsequenced(struct txn_plan *p, const struct kv_key_rule *rule,
                                       const struct kv_txn_command *request);
 void txn_plan_free(struct txn_plan *p);

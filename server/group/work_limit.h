@@ -4,7 +4,7 @@
 #include "server/group/rest.h"
 
 /* A command cannot be interrupted, but a pipeline can. A group that has done group_work_per_tick since the last tick
- * runs no further read or entry before the next, so heartbeats and other groups get in between. The unit is exec.work. */
+ * runs no further read or entry before the next, so heartbeats and other groups get in between. Unit: exec.work. */
 
 static inline void work_charge(struct group *g, struct exec *x)
 {

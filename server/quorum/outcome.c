@@ -39,7 +39,7 @@ static uint64_t actor_for(struct ap *ap, const struct ap_stored *stored)
     return is_own ? stored->actor : ap->actor_next++;
 }
 
-/* An increment gives up its actor's expired tally for good. Owners that are out of reach may have extended its deadline,
+/* An increment gives up its actor's expired tally for good. Owners out of reach may have extended its deadline,
  * so a fresh actor leaves it alone. Each one stays in the row, hence the limit. */
 static bool spares_tally(struct ap *ap, const struct ap_shard *s, const struct ap_command *c, const struct ap_row *row,
                          uint64_t actor)

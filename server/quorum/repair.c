@@ -9,8 +9,8 @@
  *   AP_COMPARE   the page's range and the sum of its row hashes; the member answers "equal", or with its own hashes
  *   AP_PUT_ALL   the rows whose hashes it did not list
  *
- * A quick pass first sends AP_SUMMARY, the kept hashes of the next RANGES_MAX ranges, and reads pages only in those that
- * differ on some member. A full pass reads every row, and so finds corrupt ones and tombstones.
+ * A quick pass first sends AP_SUMMARY, the kept hashes of the next RANGES_MAX ranges, and reads pages only in those
+ * that differ on some member. A full pass reads every row, and so finds corrupt ones and tombstones.
  *
  * The same pass is anti-entropy between owners, the copy to a learner, and hinted handoff: a node that is no member
  * deletes a page once all members have it. The first member also purges the tombstones that an earlier pass

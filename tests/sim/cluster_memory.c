@@ -3,7 +3,7 @@
 
 #include "tests/sim/cluster_impl.h"
 
-/* The memtables of a worker stay within its budget, whatever entries write. The limit may be passed by one entry, and by
+/* The memtables of a worker stay within its budget, whatever entries write. It may be passed by one entry, and by
  * what does not wait for memory: the catalog, AP rows on their way into the log, and the ordered index. */
 enum { UNCHECKED_BYTES = 512 << 10, OVERRUN_BYTES_MAX = 32 << 20 };
 

@@ -284,4 +284,6 @@ START_TEST(test_spares_are_shed)
 }
 END_TEST
 
-UNIT_MAIN("log segments", test_spares_are_shed, test_full, test_full_and_killed, test_an_entry_larger_than_a_segment, test_recycled_segments_do_not_resurrect, test_a_claim_takes_its_time, test_a_slow_group_does_not_pin_the_log, test_a_copied_tail_overrules_the_original)
+UNIT_MAIN("log segments", test_spares_are_shed, test_full, test_full_and_killed,
+          test_an_entry_larger_than_a_segment, test_recycled_segments_do_not_resurrect, test_a_claim_takes_its_time,
+          test_a_slow_group_does_not_pin_the_log, test_a_copied_tail_overrules_the_original)
