@@ -10,7 +10,7 @@ static void begin(uint32_t feature)
     struct kv_buf bytes = {0};
     system_setup(&(struct exec_place){.nodes = {1, 2, 3, 4, 5}, .node_count = NODES, .dedup_retention_ms = 300000});
     m.exec.feature = feature;
-    for (uint8_t i = 0; i < NODES; i++) {
+    for (uint8_t i = 0; i < (uint8_t)NODES; i++) {
         memset(keys[i], i + 1, sizeof keys[i]);
         nodes[i] = (struct kv_node_info){
             .id = i + 1u, .host = kv_str("10.0.0.1"), .port = (uint16_t)(7401 + i), .key = kv_slice(keys[i], 32)};
