@@ -100,6 +100,9 @@ struct checkpoint_ops {
     /* What the open transaction has changed, and keeps in memory, is so much that it had better end: a memtable of random keys changes nearly
      * every page. */
     bool (*is_large)(struct checkpoint *c);
+    /* KV_NO_SPACE if the open transaction makes the state larger and would leave less than `floor_bytes` of the disk,
+     * counting the free pages of the file. NULL: there is no file. */
+    enum kv_err (*floor_check)(struct checkpoint *c, uint64_t floor_bytes);
     enum kv_err (*commit)(struct checkpoint *c);
     void (*abort)(struct checkpoint *c); /* idempotent */
 

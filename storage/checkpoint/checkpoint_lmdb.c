@@ -146,6 +146,7 @@ static enum kv_err lmdb_begin(struct checkpoint *c)
     l->format = STORE_FORMAT_BASE;
     l->written = l->writes;
     l->put = l->deleted = 0;
+    l->used_bytes = lmdb_pages_bytes(l, txn);
     rc = run_choose(l);
     if (rc != 0) lmdb_abort(c);
     return lmdb_error_of(l, rc);
@@ -501,13 +502,18 @@ static uint64_t lmdb_rows(struct checkpoint_view *v, enum store_class class)
     return mdb_stat(v->txn, v->owner->classes[class], &of) == 0 ? of.ms_entries : 0;
 }
 
-static uint64_t lmdb_bytes_used(struct checkpoint_view *v)
+uint64_t lmdb_pages_bytes(const struct checkpoint_lmdb *l, MDB_txn *txn)
 {
     uint64_t bytes = 0;
     MDB_stat of;
-    for (int k = 0; k < STORE_TABLES && mdb_stat(v->txn, v->owner->classes[k], &of) == 0; k++)
+    for (int k = 0; k < STORE_TABLES && mdb_stat(txn, l->classes[k], &of) == 0; k++)
         bytes += (of.ms_branch_pages + of.ms_leaf_pages + of.ms_overflow_pages) * of.ms_psize;
     return bytes;
+}
+
+static uint64_t lmdb_bytes_used(struct checkpoint_view *v)
+{
+    return lmdb_pages_bytes(v->owner, v->txn);
 }
 
 static enum kv_err lmdb_format(struct checkpoint_view *v, uint32_t *format)
@@ -546,6 +552,7 @@ const struct checkpoint_ops lmdb_ops = {
     .mark = lmdb_mark,
     .format_raise = lmdb_format_raise,
     .is_large = lmdb_is_large,
+    .floor_check = lmdb_floor_check,
     .commit = lmdb_commit,
     .abort = lmdb_abort,
     .view_open = lmdb_view_open,

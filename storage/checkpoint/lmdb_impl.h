@@ -27,6 +27,7 @@ struct checkpoint_lmdb {
     uint64_t written;                  /* and as `write` began */
     uint64_t records;                  /* put or deleted since the environment was opened, */
     uint64_t put, deleted;             /* and by `write` */
+    uint64_t used_bytes;               /* lmdb_pages_bytes() as `write` began */
     uint32_t format;                   /* `write` is known to have at least this one */
     char path[PATH_BYTES_MAX];
     bool (*is_intact)(enum store_class class, struct kv_slice key, struct kv_slice value);
@@ -55,6 +56,7 @@ extern const struct checkpoint_ops lmdb_ops;
 enum kv_err lmdb_error(int rc);
 enum kv_err lmdb_error_of(const struct checkpoint_lmdb *l, int rc); /* also makes the file suspect if it is corrupt */
 int lmdb_transaction_commit(MDB_txn *txn); /* it is gone either way; ENOSPC also for a short write */
+uint64_t lmdb_pages_bytes(const struct checkpoint_lmdb *l, MDB_txn *txn); /* of the pages that hold rows */
 int lmdb_format_get(const struct checkpoint_lmdb *l, MDB_txn *txn, uint32_t *format);
 int lmdb_format_put(const struct checkpoint_lmdb *l, MDB_txn *txn, uint32_t format);
 
@@ -70,4 +72,5 @@ void lmdb_destroy(struct checkpoint *c);
 
 /* lmdb_reclaim.c: see checkpoint_ops */
 enum kv_err lmdb_reclaim(struct checkpoint *c, struct checkpoint_reclaim *step);
+enum kv_err lmdb_floor_check(struct checkpoint *c, uint64_t floor_bytes);
 #endif

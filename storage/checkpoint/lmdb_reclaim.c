@@ -3,6 +3,7 @@
 #include <fcntl.h>
 #include <stdlib.h>
 #include <sys/stat.h>
+#include <sys/statvfs.h>
 #include <unistd.h>
 
 #include "client/base/buf.h"
@@ -176,4 +177,24 @@ enum kv_err lmdb_reclaim(struct checkpoint *c, struct checkpoint_reclaim *step)
     if (rc == 0) rc = holes_punch(l, of.ms_psize);
     if (rc == 0 && step->repack_bytes_max > 0 && step->table < STORE_TABLES) rc = repack(l, step, of.ms_psize);
     return lmdb_error_of(l, rc);
+}
+
+/* Blocks of the file that held no rows as the transaction began count as free: it has spilled into them, or they can be
+ * reused or punched. A file system that compresses has fewer blocks than the rows have pages. */
+enum kv_err lmdb_floor_check(struct checkpoint *c, uint64_t floor_bytes)
+{
+    enum { STAT_BLOCK_BYTES = 512 };
+    struct checkpoint_lmdb *l = lmdb(c);
+    assert(l->write != NULL);
+    uint64_t used_bytes = lmdb_pages_bytes(l, l->write);
+    if (used_bytes <= l->used_bytes) return KV_OK;
+    struct stat st;
+    struct statvfs disk;
+    int file = -1, rc = mdb_env_get_fd(l->env, &file);
+    if (rc != 0) return lmdb_error_of(l, rc);
+    if (fstat(file, &st) != 0 || fstatvfs(file, &disk) != 0) return lmdb_error_of(l, errno);
+    uint64_t free_bytes = (uint64_t)disk.f_bavail * disk.f_frsize;
+    uint64_t file_bytes = (uint64_t)st.st_blocks * STAT_BLOCK_BYTES;
+    if (file_bytes > l->used_bytes) free_bytes += file_bytes - l->used_bytes;
+    return free_bytes < used_bytes - l->used_bytes + floor_bytes ? KV_NO_SPACE : KV_OK;
 }

@@ -44,6 +44,7 @@ struct fold {
     uint8_t *bytes;
     bool is_whole; /* parts may not be told apart: one transaction */
     bool is_short; /* an attempt before has found no room */
+    uint64_t floor_bytes; /* space_floor_bytes() */
     struct sweep sweep;
     struct store_wait *waiters;
     struct log_append barrier;
@@ -113,6 +114,14 @@ static enum kv_err fold_class(struct fold *f, enum store_class class, struct kv_
     return KV_OK;
 }
 
+static enum kv_err fold_commit(struct fold *f)
+{
+    struct checkpoint *c = f->checkpoint;
+    enum kv_err err = KV_OK;
+    if (f->floor_bytes > 0 && c->ops->floor_check != NULL) err = c->ops->floor_check(c, f->floor_bytes);
+    return err == KV_OK ? indexer_commit(&f->indexer) : err;
+}
+
 /* A mark and all rows of its group stand in one transaction; so do all of a fold that is whole. */
 static enum kv_err fold_parts(struct fold *f, struct fold_rows *rows)
 {
@@ -132,7 +141,7 @@ static enum kv_err fold_parts(struct fold *f, struct fold_rows *rows)
         if (i < f->part_count && f->parts[i].mark.group == STORE_GROUP_AP) ap_mark = &f->parts[i].mark;
         else if (err == KV_OK && i < f->part_count) err = c->ops->mark(c, &f->parts[i].mark);
         bool ends = !f->is_whole && (last ? skipped != KV_OK : f->is_short || (err == KV_OK && c->ops->is_large(c)));
-        if (err == KV_OK && ends) err = indexer_commit(&f->indexer);
+        if (err == KV_OK && ends) err = fold_commit(f);
         if (is_out_of_room(err) && f->is_short && ends) {
             c->ops->abort(c);
             for (int k = 0; k < STORE_CLASSES && !is_empty; k++)
@@ -165,7 +174,7 @@ static void fold_run(struct job *j)
     if (err == KV_OK) err = sweep_run(&f->sweep, c);
     sweep_free(&f->sweep, c); /* its view would keep the pages that the transactions free from being reused */
     if (err == KV_OK) err = fold_parts(f, rows);
-    if (err == KV_OK) err = indexer_commit(&f->indexer);
+    if (err == KV_OK) err = fold_commit(f);
     if (err != KV_OK) c->ops->abort(c);
     for (int k = 0; k < STORE_CLASSES; k++) memtable_sorted_destroy(rows[k].sorted);
     j->err = err;
@@ -420,6 +429,7 @@ static void fold_start(struct fold *f)
 {
     f->state = FOLD_RUNNING;
     f->is_short = is_out_of_room(f->job.store->fold_shortage);
+    f->floor_bytes = space_floor_bytes(f->job.store);
     job_work(&f->job);
 }
 

@@ -252,6 +252,7 @@ void space_step(struct store *s);
 void space_look_soon(struct store *s);
 bool space_is_tight(const struct store *s);
 bool space_shortage_lasts(const struct store *s); /* what the store can free by itself has not been enough */
+uint64_t space_floor_bytes(const struct store *s); /* that a checkpoint which adds to the state must leave free */
 bool space_wants_checkpoint(const struct store *s);
 bool space_is_overdrawn(const struct store *s); /* the memtables hold all that their checkpoints have room for */
 void space_cut(struct store *s);                /* before the active table is frozen */

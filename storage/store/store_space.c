@@ -72,6 +72,13 @@ bool space_is_tight(const struct store *s)
     return store_is_full(s) || s->space.free_bytes / TIGHT_RESERVES < s->o.reserve_bytes;
 }
 
+/* Entries that were committed before the disk was full may write more than the reserve holds. A checkpoint that deletes
+ * their rows needs room for the list of the freed pages. The floor is half of what the log leaves to checkpoints. */
+uint64_t space_floor_bytes(const struct store *s)
+{
+    return s->reserve_claimed ? 0 : s->o.reserve_bytes / 8;
+}
+
 static uint64_t room_bytes(const struct store *s)
 {
     return s->space.free_bytes / 2 > ROOM_BYTES_MIN ? s->space.free_bytes / 2 : ROOM_BYTES_MIN;
