@@ -126,14 +126,29 @@ static void show_reply(struct kv_buf *out, const char *label, struct kv_slice re
             kv_buf_append_u8(out, reply.data[i] < ' ' || reply.data[i] > '~' ? ' ' : reply.data[i]);
 }
 
+/* As in Redis, SORT of a set by a pattern without a star promises no order, and a script gets another. */
+static bool is_unordered_sort(struct model *m, const struct grammar_command *c)
+{
+    struct kv_buf type = {0};
+    bool skips_sorting = false;
+    if (c->op != KV_OP_SORT && c->op != KV_OP_SORT_RO) return false;
+    for (uint32_t i = 2; i < c->arg_count; i++)
+        if (kv_slice_eq(c->args[i - 1], kv_str("BY")))
+            skips_sorting |= c->args[i].size == 0 || memchr(c->args[i].data, '*', c->args[i].size) == NULL;
+    if (skips_sorting) (void)model_run(m, KV_OP_TYPE, c->args, 1, &type);
+    bool is_set = kv_slice_eq(kv_buf_slice(&type), kv_str("+set\r\n"));
+    kv_buf_free(&type);
+    return is_set;
+}
+
 bool model_follow(struct model *m, const struct grammar_command *c, struct kv_slice reply)
 {
     if (is_refusal(reply)) return true;
     struct kv_buf expected = {0}, text = {0};
+    bool varies = grammar_reply_varies(c->op) || is_unordered_sort(m, c);
     bool is_sound = model_run_unlimited(m, c, &expected);
-    bool agree = grammar_reply_varies(c->op)
-                     ? reply_is_error_with(reply, "") == reply_is_error_with(kv_buf_slice(&expected), "")
-                     : replies_agree(kv_buf_slice(&expected), reply);
+    bool agree = varies ? reply_is_error_with(reply, "") == reply_is_error_with(kv_buf_slice(&expected), "")
+                        : replies_agree(kv_buf_slice(&expected), reply);
     if (is_sound && !agree) {
         show_reply(&text, "got ", reply);
         show_reply(&text, "instead of ", kv_buf_slice(&expected));
