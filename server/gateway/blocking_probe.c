@@ -17,6 +17,7 @@ enum verdict {
 };
 
 struct probe {
+    struct worker_job job;
     struct request *pop; /* NULL: it has ended */
     struct kv_keys keys;
     uint32_t next;  /* of the keys */
@@ -26,6 +27,11 @@ struct probe {
 };
 
 static void probe_run(struct probe *p);
+
+static void discard(struct worker_job *j)
+{
+    free(container_of(j, struct probe, job));
+}
 
 static struct request *detach(struct probe *p)
 {
@@ -130,6 +136,7 @@ static void probe_run(struct probe *p)
     if (p->is_open) return;
     if (p->pop != NULL && p->verdict == PROBE_POP) request_reroute(detach(p));
     else if (p->pop != NULL) request_finish(detach(p), &(struct kv_reply){.value = kv_str("*-1\r\n")});
+    worker_job_end(&p->job);
     free(p);
 }
 
@@ -154,7 +161,8 @@ static bool probe_start(struct request *r)
         request_fail(r, KV_BUSY, "out of memory");
         return true;
     }
-    *p = (struct probe){.pop = r, .keys = keys};
+    *p = (struct probe){.job.discard = discard, .pop = r, .keys = keys};
+    worker_job_begin(r->w, &p->job);
     r->state = REQUEST_FANNED;
     r->children = p;
     r->abandon = abandon;
