@@ -227,9 +227,13 @@ static bool is_ready(struct group *g, const struct apply_ahead *a)
     return a->err != KV_OK || a->command.op != KV_OP_ABSORB || !merge_must_wait(g, &a->command);
 }
 
-/* False: not all could be applied; one has to wait, or the group is dead, or the node poisoned. */
-static bool apply_run(struct group *g, const struct log_entry *e, struct apply_ahead *ahead, uint32_t count)
+/* False: one has to wait, or the group is dead, or the node poisoned. A run of cached entries also ends early, but with
+ * true, once the log has given memory back: a birth appends to it, and the entries that follow may have lain there. */
+static bool apply_run(struct group *g, const struct log_entry *e, struct apply_ahead *ahead, uint32_t count,
+                      bool is_cached)
 {
+    const struct log *log = store_log(g->w->store);
+    uint64_t dropped = log_dropped(log);
     struct quarantine_batch batch;
     uint32_t i = 0;
     if (g->w->poisoned || g->is_quarantined) return false;
@@ -238,6 +242,7 @@ static bool apply_run(struct group *g, const struct log_entry *e, struct apply_a
         enum quarantine_verdict verdict = quarantine_batch_next(&batch, &ahead[i]);
         ahead[i].is_voided = verdict == QUARANTINE_VOID;
         if (verdict == QUARANTINE_WAIT || !is_ready(g, &ahead[i]) || !apply_one(g, &e[i], &ahead[i])) break;
+        if (is_cached && log_dropped(log) != dropped) count = i + 1;
         enum kv_op op = ahead[i].command.op;
         if (op == KV_OP_DESCRIBE || op == KV_OP_ABSORB) encode_keys_again(g, ahead + i + 1, count - i - 1);
     }
@@ -261,7 +266,7 @@ void apply_fetched(struct group *g, const struct log_entry *e, uint32_t count)
         forget(g->w);
         decode(g, e + done, f->ahead, n);
         fetch_rows(g->w);
-        if (!apply_run(g, e + done, f->ahead, n)) return;
+        if (!apply_run(g, e + done, f->ahead, n, false)) return;
     }
 }
 
@@ -290,6 +295,6 @@ void apply_pump(struct group *g)
         if (g->w->poisoned) return;
         if (r == NULL) r = foreseen(g);
         assert(err == KV_OK && r != NULL); /* a committed entry is in the log */
-        if (!apply_run(g, f->entries + r->from, f->ahead + r->from, r->count)) return;
+        if (!apply_run(g, f->entries + r->from, f->ahead + r->from, r->count, true)) return;
     }
 }
