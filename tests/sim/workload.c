@@ -1,5 +1,6 @@
 #include "client/base/hash.h"
 #include "client/base/text.h"
+#include "server/core/node.h"
 #include "tests/sim/workload_impl.h"
 #include <assert.h>
 #include <stdio.h>
@@ -76,6 +77,16 @@ static struct mortal *mortal_make(struct workload *w, const struct client_op *op
     return m;
 }
 
+/* Such a node goes on from its group clocks, so its time lacks the time for which it was down. */
+static bool has_unchecked_clock(const struct workload *w)
+{
+    for (uint32_t node = 1; node <= cluster_size(w->o.cluster); node++) {
+        const struct worker *worker = cluster_worker(w->o.cluster, node);
+        if (worker != NULL && worker->clock.trust == CLOCK_UNKNOWN) return true;
+    }
+    return false;
+}
+
 /* A read that began long after a value had to be gone. */
 static void mortal_read(struct client *c, json_t *value)
 {
@@ -85,7 +96,7 @@ static void mortal_read(struct client *c, json_t *value)
         const struct mortal *m = &w->mortals[i];
         if (m->value != json_integer_value(value) || m->ok_ns == 0) continue;
         uint64_t gone = m->ok_ns + m->ttl_ns + CLOCKS_APART_NS;
-        if (c->op.asked_ns <= gone || w->wrong[0] != '\0') return;
+        if (c->op.asked_ns <= gone || w->wrong[0] != '\0' || has_unchecked_clock(w)) return;
         snprintf(w->wrong, sizeof w->wrong, "TTL: %s still reads %lld %llu ms after it had to expire", m->key,
                  (long long)m->value, (unsigned long long)((c->op.asked_ns - gone) / 1000000));
     }
