@@ -22,7 +22,7 @@ allow() {
     server/*)      echo 'client/|server/|raft/raft\.h|storage/|peer\.pb-c\.h' ;;
     tools/check/*) echo 'client/base/|tools/check/' ;;
     tools/docs/*)  echo 'client/base/|server/gateway/gate_resp(_unsupported)?.h' ;;
-    tools/*)       echo 'client/|storage/|server/(backup/(ap_catalog|ap_merge|restore_plan)|quarantine/voids|core/(passwd|users|config|access_table|keys)|commands/(clock_step|element_key|flush|txn_plan|txn_step|exec|exec_directory))\.h|tools/' ;;
+    tools/*)       echo 'client/|storage/|server/(backup/(ap_catalog|ap_merge|restore_plan)|quarantine/(suspects|voids)|core/(passwd|users|config|access_table|keys)|commands/(clock_step|element_key|flush|txn_plan|txn_step|exec|exec_directory))\.h|tools/' ;;
     *)             echo '.*' ;;
     esac
 }
