@@ -1,5 +1,6 @@
 #ifndef CHECKPOINT_FIXTURE_H
 #define CHECKPOINT_FIXTURE_H
+#include <ftw.h>
 #include <stdio.h>
 #include <unistd.h>
 
@@ -44,19 +45,16 @@ static inline void fixture_reopen(struct fixture *f)
     fixture_open(f, f->kind, 1 << 30);
 }
 
+static inline int fixture_remove(const char *path, const struct stat *st, int type, struct FTW *walk)
+{
+    (void)st, (void)type, (void)walk;
+    return remove(path);
+}
+
 static inline void fixture_free(struct fixture *f)
 {
     if (f->c != NULL) f->c->ops->destroy(f->c);
     if (f->directory[0] == '\0') return;
-    char path[128];
-    snprintf(path, sizeof path, "%s/state/data.mdb", f->directory);
-    unlink(path);
-    snprintf(path, sizeof path, "%s/state/lock.mdb", f->directory);
-    unlink(path);
-    snprintf(path, sizeof path, "%s/state/suspect", f->directory);
-    unlink(path);
-    snprintf(path, sizeof path, "%s/state", f->directory);
-    rmdir(path);
-    rmdir(f->directory);
+    (void)nftw(f->directory, fixture_remove, 8, FTW_DEPTH | FTW_PHYS);
 }
 #endif
