@@ -3,7 +3,7 @@
 set -u
 cd "$(dirname "$0")/.." || exit 1
 # Subfolders from the top down: each may include itself and those after it.
-server="worker http backup admin gateway control feed txn script pubsub quorum group quarantine access request cluster net commands core"
+server="worker http backup admin gateway control feed expiry txn script pubsub quorum snapshot reshape group quarantine access request cluster net commands core"
 storage="store checkpoint memtable log disk format"
 below() { # FILE ORDER: its subfolder and the later ones, as alternatives; nothing for an unlisted subfolder
     folder=${1#*/} && folder=${folder%%/*} order=" $2 "
@@ -21,8 +21,8 @@ allow() {
     server/*/*)    echo "client/|server/($(below "$1" "$server"))/|raft/raft.h|storage/|peer.pb-c.h" ;;
     server/*)      echo 'client/|server/|raft/raft\.h|storage/|peer\.pb-c\.h' ;;
     tools/check/*) echo 'client/base/|tools/check/' ;;
-    tools/docs/*)  echo 'client/base/|server/gateway/gate_resp(_unsupported)?.h' ;;
-    tools/*)       echo 'client/|storage/|server/(backup/(ap_catalog|ap_merge|restore_plan)|quarantine/(suspects|voids)|core/(passwd|users|config|access_table|keys)|commands/(clock_step|element_key|flush|txn_plan|txn_step|exec|exec_directory))\.h|tools/' ;;
+    tools/docs/*)  echo 'client/base/|server/gateway/resp/gate_resp(_unsupported)?.h' ;;
+    tools/*)       echo 'client/|storage/|server/(backup/(ap_catalog|ap_merge|restore_plan)|quarantine/(suspects|voids)|core/(passwd|users|config|access_table|keys)|commands/(clock_step|collection/element_key|flush|txn/txn_plan|txn/txn_step|exec|catalog/exec_directory))\.h|tools/' ;;
     *)             echo '.*' ;;
     esac
 }
@@ -35,7 +35,7 @@ for f in $(find raft client storage server tools tests jepsen -name '*.[ch]' | s
 done
 # Time, randomness, threads and the loop come only through the seams (R24). The simulator does not run LMDB.
 if grep -nwE 'clock_gettime|gettimeofday|getrandom|randombytes_[a-z]+|rand|random\(\)|pthread_[a-z_]+|uv_[a-z_]+|time\(NULL\)' \
-    raft/*.[ch] client/base/*.[ch] client/wire/*.[ch] client/*.[ch] storage/*/*.[ch] server/*.[ch] server/*/*.[ch] 2>/dev/null |
+    raft/*.[ch] client/base/*.[ch] client/wire/*.[ch] client/*.[ch] storage/*/*.[ch] server/*.[ch] server/*/*.[ch] server/*/*/*.[ch] 2>/dev/null |
     grep -vE '^storage/checkpoint/[a-z_]*lmdb[a-z_]*\.[ch]:.*pthread_mutex_' |
     grep -vE '^(client/env/env_uv|storage/disk/disk_uv|server/main|server/core/passwd|client/kv_sync)[a-z_]*\.[ch]:' | grep -vE ':[0-9]+: *(/\*|\*)'; then
     echo '  ^ goes around the env or disk seam'

@@ -84,14 +84,14 @@
     X(KSALTER, 82, W, 2, 2, 1, 1, 1)  /* name, an encoded Keyspace as it is to be: its replicas and zones are taken */                       \
     X(KSLIST, 83, R, 0, 0, 0, 0, 0)   /* encoded Keyspaces, `default` first */                                                               \
     X(KSSHOW, 84, R, 1, 1, 1, 1, 1)   /* name; an encoded Keyspace */                                                                        \
-    /* nodes: likewise (server/commands/exec_nodes.h) */                                                                                              \
+    /* nodes: likewise (server/commands/catalog/exec_nodes.h) */                                                                                              \
     X(KSTOKEN, 85, W, 2, 2, 1, 1, 1) /* hash of a join token, how long it is good in ms; until when it is */                                 \
     X(KSJOIN, 86, W, 2, 2, 1, 1, 1)  /* hash of a join token, an encoded Node: asked by nodes only; an encoded Map of nodes */               \
     X(KSNODE, 87, W, 2, 3, 1, 1, 1)  /* node id, its new state, [JOB: a drain is one | FORCE: also with nowhere to go]; the state before. */ \
     /* Or node id, "self", an encoded Node: nodes only */                                                                                    \
     X(KSSEED, 88, W, 1, 1, 0, 0, 0)    /* an encoded Map of the nodes a cluster begins with: asked by nodes only */                          \
     X(KSWELCOME, 89, R, 2, 2, 0, 0, 0) /* as KSJOIN, and only says what that would */                                                        \
-    /* jobs: likewise (server/commands/exec_jobs.h); the reply is the encoded Job */                                                                  \
+    /* jobs: likewise (server/commands/catalog/exec_jobs.h); the reply is the encoded Job */                                                                  \
     X(JOBOPEN, 90, W, 2, 2, 1, 1, 1)  /* kind, an encoded Job: what is wanted; or the same one that is there */                              \
     X(JOBCLAIM, 91, W, 3, 3, 1, 1, 1) /* id, node, the fence it has: that node runs it, under the next. Asked by nodes only */               \
     X(JOBSTEP, 92, W, 2, 2, 1, 1, 1)  /* id, an encoded Job: how it stands, under its fence. Asked by nodes only */                          \
@@ -155,7 +155,7 @@
     X(TXWATCH, 161, R, 1, -1, 1, -1, 1) /* keys; for each a condition: test, version epoch, version index */ \
     X(TXMARK, 162, W, 1, 1, 1, 1, 1)    /* key; gives it a version if it is missing */ \
     X(TXLIST, 163, R, 1, 1, 0, 0, 0)    /* cursor or ""; the next one, then [id, key, state, age ms, node].. */ \
-    X(TXLOCK, 164, W, 2, 2, 0, 0, 0)    /* from here on nodes only: server/commands/txn_step.h */ \
+    X(TXLOCK, 164, W, 2, 2, 0, 0, 0)    /* from here on nodes only: server/commands/txn/txn_step.h */ \
     X(TXCOMMIT, 165, W, 2, 2, 0, 0, 0) \
     X(TXRESOLVE, 166, W, 2, 2, 0, 0, 0) \
     X(TXFORGET, 167, W, 2, 2, 0, 0, 0) \
@@ -194,10 +194,10 @@
 /* Change feeds: codes 208 to 210. */
 #define KV_OPS_FEED(X) \
     X(KVWATCH, 208, R, 4, 4, 0, 0, 0)  /* cursor, prefix, wait ms, flags (client/wire/feed.h) */ \
-    X(FEEDREAD, 209, R, 3, 3, 0, 0, 0) /* nodes only: two encoded keys, query (server/group/feed_log.h) */ \
+    X(FEEDREAD, 209, R, 3, 3, 0, 0, 0) /* nodes only: two encoded keys, query (server/feed/feed_log.h) */ \
     X(FEEDSYNC, 210, W, 3, 3, 0, 0, 0) /* nodes only: encoded key, version and retention ms of the feed; trims it */
 
-/* Setting time back (server/group/clock_reset.h): codes 147 to 150. */
+/* Setting time back (server/expiry/clock_reset.h): codes 147 to 150. */
 #define KV_OPS_CLOCK(X) \
     X(KVCLOCK, 147, R, 1, 2, 0, 0, 0)    /* partition, [RESET]; how many ms its clock is ahead, or 0 */ \
     X(CLOCKSTEP, 148, W, 2, -1, 0, 0, 0) /* in the log only: server/commands/clock_step.h */
@@ -212,7 +212,7 @@
 #define KV_OPS_MONITOR(X) X(KVUSAGE, 200, R, 1, 1, 1, 1, 1) /* key; its stored size in bytes, or null */
 
 /* Users, rights and rate limits: codes 224 to 239.
- * The first three go to partition 0 (server/commands/exec_access.h). */
+ * The first three go to partition 0 (server/commands/catalog/exec_access.h). */
 #define KV_OPS_ACCESS(X) \
     X(ACCESSEDIT, 224, W, 2, -1, 1, 1, 1) /* verb, words..; the table's new version */ \
     X(ACCESSFILES, 225, W, 2, 2, 1, 1, 1) /* node id, its keys and users. Asked by nodes only */ \

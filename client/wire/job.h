@@ -2,7 +2,7 @@
 #define KV_JOB_H
 #include "client/wire/message.h"
 
-/* A job: one change of placement that somebody asked for, as a row of partition 0 (server/commands/exec_jobs.h). It is run by
+/* A job: one change of placement that somebody asked for, as a row of partition 0 (server/commands/catalog/exec_jobs.h). It is run by
  * whoever coordinates; its fence rises with each runner, and only the last one may say how it stands. */
 enum kv_job_kind { KV_JOB_MOVE = 1, /* partition, from, to: nodes; from 0: one more replica, to 0: one less */
                    KV_JOB_SPLIT,    /* partition, at key */

@@ -5,7 +5,7 @@
 #include "client/base/hash.h"
 #include "client/wire/resp.h"
 #include "server/access/access_impl.h"
-#include "server/commands/exec_access.h"
+#include "server/commands/catalog/exec_access.h"
 #include "server/net/peer_impl.h"
 #include "server/net/siblings.h"
 #include "server/request/request.h"

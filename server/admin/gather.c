@@ -6,7 +6,7 @@
 #include "server/request/request.h"
 #include "server/net/siblings.h"
 #include "server/admin/status.h"
-#include "server/group/load.h"
+#include "server/group/load/load.h"
 
 /* Questions to a node that all of its workers answer together: worker 0 asks the others as it would ask nodes, and puts its own answer to theirs.
  *

@@ -5,7 +5,7 @@
 #include "server/admin/status.h"
 #include "server/admin/usage.h"
 #include "server/cluster/seats.h"
-#include "server/gateway/gate_resp.h"
+#include "server/gateway/resp/gate_resp.h"
 #include "server/gateway/blocking.h"
 #include "server/gateway/host.h"
 #include "server/gateway/traffic.h"

@@ -6,7 +6,7 @@
 #include "client/wire/resp.h"
 #include "server/group/group.h"
 #include "server/control/jobs.h"
-#include "server/group/load.h"
+#include "server/group/load/load.h"
 #include "server/net/siblings.h"
 #include "server/admin/status.h"
 

@@ -6,7 +6,7 @@
 #include "client/base/text.h"
 #include "server/admin/to_worker.h"
 #include "server/backup/page.h"
-#include "server/group/locks.h"
+#include "server/txn/locks.h"
 #include "server/group/rest.h"
 #include "server/net/siblings.h"
 #include "server/quorum/ap.h"

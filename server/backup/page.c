@@ -6,7 +6,7 @@
 #include "client/base/text.h"
 #include "server/admin/to_worker.h"
 #include "server/cluster/keyspaces.h"
-#include "server/commands/element_key.h"
+#include "server/commands/collection/element_key.h"
 #include "storage/format/backup_record.h"
 
 enum { PAGE_BYTES = 1 << 20, ELEMENTS_RECORD_BYTES = 64 << 10 };

@@ -3,7 +3,7 @@
 #include <stdlib.h>
 
 #include "client/base/text.h"
-#include "server/commands/exec_directory.h"
+#include "server/commands/catalog/exec_directory.h"
 #include "server/cluster/map.h"
 #include "server/cluster/nodes.h"
 #include "server/net/peer_codec.h"

@@ -6,7 +6,7 @@
 #include "client/base/endian.h"
 #include "client/base/hash.h"
 #include "client/base/text.h"
-#include "server/commands/exec_nodes.h"
+#include "server/commands/catalog/exec_nodes.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
 #include "server/core/address.h"

@@ -3,7 +3,7 @@
 #include "server/commands/exec.h"
 #include "storage/format/command.h"
 
-/* The entries by which a leader sets its group clock back (group/clock_reset.h). Nothing else is written between the
+/* The entries by which a leader sets its group clock back (expiry/clock_reset.h). Nothing else is written between the
  * leader's scan and the entry that it makes from it.
  *
  *   CLOCKSTEP keys key..                      deletes these expired keys and WATCH placeholders

@@ -1,4 +1,4 @@
-#include "server/commands/element_key.h"
+#include "server/commands/collection/element_key.h"
 #include "server/commands/exec_impl.h"
 #include <assert.h>
 #include <ctype.h>

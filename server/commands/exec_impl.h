@@ -2,9 +2,9 @@
 #define SERVER_EXEC_IMPL_H
 #include "client/base/text.h"
 #include "client/wire/resp.h"
-#include "server/commands/collection_commands.h"
+#include "server/commands/collection/collection_commands.h"
 #include "server/commands/exec.h"
-#include "server/commands/exec_blocking.h"
+#include "server/commands/types/exec_blocking.h"
 
 /* What the exec_*.c files share. A command is a function that loads keys, replies and
  * records changes; it returns early whenever a helper says false or NULL, because then

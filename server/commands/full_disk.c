@@ -4,7 +4,7 @@
 
 #include "client/wire/job.h"
 #include "client/wire/txn.h"
-#include "server/commands/txn_step.h"
+#include "server/commands/txn/txn_step.h"
 
 static const bool frees_space[KV_OP_CODE_MAX + 1] = {
 #define X(name) [KV_OP_##name] = true,

@@ -5,7 +5,7 @@
 #include "server/cluster/map.h"
 #include "server/cluster/nodes.h"
 #include "server/cluster/owners.h"
-#include "server/commands/element_key.h"
+#include "server/commands/collection/element_key.h"
 #include "server/control/jobs_impl.h"
 #include "server/group/group.h"
 #include "server/net/peer.h"

@@ -1,6 +1,6 @@
 #ifndef SERVER_JOBS_IMPL_H
 #define SERVER_JOBS_IMPL_H
-#include "server/commands/exec_jobs.h"
+#include "server/commands/catalog/exec_jobs.h"
 #include "server/control/jobs.h"
 
 /* What jobs.c (rows, claims, steps) and jobs_drive.c (what each kind does) share. */

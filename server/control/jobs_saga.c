@@ -4,7 +4,7 @@
 #include "client/wire/resp.h"
 #include "client/wire/saga.h"
 #include "server/cluster/keyspaces.h"
-#include "server/commands/txn_plan.h"
+#include "server/commands/txn/txn_plan.h"
 #include "server/control/jobs_impl.h"
 #include "server/group/group.h"
 #include "server/request/request.h"

@@ -6,7 +6,7 @@
 #include "client/base/mutant.h"
 #include "client/base/text.h"
 #include "client/wire/resp.h"
-#include "server/group/birth.h"
+#include "server/reshape/birth.h"
 #include "server/cluster/map.h"
 #include "server/request/request.h"
 #include "server/cluster/seats.h"

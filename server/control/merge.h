@@ -1,6 +1,6 @@
 #ifndef SERVER_MERGE_H
 #define SERVER_MERGE_H
-#include "server/group/absorb.h"
+#include "server/reshape/absorb.h"
 
 /* merge.c: KVMERGE key, driven by the node that was asked; what is left of a driver that died; who hears of the end. */
 void merge_start(struct request *r);

@@ -1,8 +1,8 @@
 #include "server/control/place.h"
 
-#include "server/group/birth.h"
+#include "server/reshape/birth.h"
 #include "server/control/coordinator.h"
-#include "server/commands/exec_directory.h"
+#include "server/commands/catalog/exec_directory.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
 #include "server/cluster/nodes.h"

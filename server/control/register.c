@@ -2,7 +2,7 @@
 
 #include "client/wire/resp.h"
 #include "server/cluster/nodes.h"
-#include "server/commands/exec_nodes.h"
+#include "server/commands/catalog/exec_nodes.h"
 #include "server/control/state.h"
 #include "server/core/address.h"
 #include "server/core/feature.h"

@@ -1,7 +1,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "server/group/leave.h"
+#include "server/reshape/leave.h"
 #include "server/net/peer_codec.h"
 #include "server/request/request.h"
 #include "server/cluster/seats_impl.h"

@@ -3,7 +3,7 @@
 
 #include "client/base/text.h"
 #include "client/wire/resp.h"
-#include "server/group/birth.h"
+#include "server/reshape/birth.h"
 #include "server/request/request.h"
 #include "server/control/state.h"
 

@@ -5,7 +5,7 @@
 #include "client/base/text.h"
 #include "server/cluster/keyspaces.h"
 #include "server/feed/pages.h"
-#include "server/group/wakeups.h"
+#include "server/feed/wakeups.h"
 
 /* The folder's place in the worker's loop, and what leaders do for feeds: they log the catalog's setting in their
  * partitions, and trim. Both are a FEEDSYNC entry. */

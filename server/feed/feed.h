@@ -2,7 +2,7 @@
 #define SERVER_FEED_FEED_H
 #include "server/request/request.h"
 
-/* What the worker calls of this folder. Readers of a feed use watch.h; group/feed_log.h stores the events. */
+/* What the worker calls of this folder. Readers of a feed use watch.h; feed/feed_log.h stores the events. */
 bool feed_init(struct worker *w); /* false: out of memory */
 void feed_free(struct worker *w);
 void feed_run(struct worker *w); /* in each turn, after entries were applied */

@@ -1,7 +1,7 @@
 #include "client/base/text.h"
 #include "client/wire/resp.h"
 #include "server/feed/feed.h"
-#include "server/group/wakeups.h"
+#include "server/feed/wakeups.h"
 
 /* KEYWAIT key epoch index: the leader replies once the key has another version, or after a second. The reply carries
  * the version and, as an integer, the type. It is only a hint to try a command again, so it needs no lease. */

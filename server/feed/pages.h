@@ -1,7 +1,7 @@
 #ifndef SERVER_FEED_PAGES_H
 #define SERVER_FEED_PAGES_H
 #include "server/feed/state.h"
-#include "server/group/feed_log.h"
+#include "server/feed/feed_log.h"
 
 /* Fetches pages of segments from their leaders, and caches them for a moment. All readers at one offset of a segment
  * share a page, so a thousand watches that keep up cost a partition what one does. */

@@ -5,7 +5,7 @@
 
 #include "client/wire/resp.h"
 #include "server/cluster/keyspaces.h"
-#include "server/gateway/gate_resp.h"
+#include "server/gateway/resp/gate_resp.h"
 
 /* Keys are read one at a time, which takes no locks. An element that arrives behind the probe wakes the client. */
 enum { SINGLE_KEYS_MAX = 16 }; /* more lists or sorted sets are probed by one EXISTS */

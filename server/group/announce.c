@@ -2,7 +2,7 @@
 #include "server/cluster/nodes.h"
 #include "server/cluster/seats.h"
 #include "server/group/group.h"
-#include "server/group/leave.h"
+#include "server/reshape/leave.h"
 #include "server/net/siblings.h"
 
 /* Announces local replicas: leaders send their descriptors to all nodes, and every worker reports to worker 0. */

@@ -1,8 +1,8 @@
 #include <stdlib.h>
 
 #include "server/commands/dedup.h"
-#include "server/commands/txn_plan.h"
-#include "server/commands/txn_step.h"
+#include "server/commands/txn/txn_plan.h"
+#include "server/commands/txn/txn_step.h"
 #include "server/group/group_impl.h"
 #include "server/group/rehearsal.h"
 #include "server/request/request.h"

@@ -4,13 +4,13 @@
 #include <stdlib.h>
 
 #include "client/base/prefetch.h"
-#include "server/commands/exec_directory.h"
+#include "server/commands/catalog/exec_directory.h"
 #include "server/commands/flush.h"
 #include "server/commands/full_disk.h"
-#include "server/group/absorb.h"
-#include "server/group/birth.h"
+#include "server/reshape/absorb.h"
+#include "server/reshape/birth.h"
 #include "server/group/quarantine.h"
-#include "server/group/scrub.h"
+#include "server/snapshot/scrub.h"
 #include "server/request/request.h"
 
 enum { CACHE_LINE_BYTES = 64 };

@@ -8,7 +8,7 @@
 #include "client/base/prefetch.h"
 #include "server/cluster/nodes.h"
 #include "server/core/feature.h"
-#include "server/group/locks.h"
+#include "server/txn/locks.h"
 #include "server/group/rest.h"
 #include "server/net/peer.h"
 

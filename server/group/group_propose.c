@@ -4,7 +4,7 @@
 
 #include "server/commands/full_disk.h"
 #include "server/core/feature.h"
-#include "server/group/locks.h"
+#include "server/txn/locks.h"
 #include "server/group/rest.h"
 #include "server/net/peer.h"
 #include "server/net/peer_clock.h"

@@ -1,7 +1,7 @@
 #include "server/group/group_impl.h"
 
-#include "server/group/absorb.h"
-#include "server/group/locks.h"
+#include "server/reshape/absorb.h"
+#include "server/txn/locks.h"
 #include "server/group/rest.h"
 #include "server/group/witnesses.h"
 #include "server/net/peer_clock.h"

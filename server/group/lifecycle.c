@@ -1,7 +1,7 @@
 #include <stdlib.h>
 
 #include "server/group/group.h"
-#include "server/group/locks.h"
+#include "server/txn/locks.h"
 #include "server/request/request.h"
 
 /* Adds Raft groups to a worker and removes them. */

@@ -2,7 +2,7 @@
 
 #include "server/cluster/nodes.h"
 #include "server/group/group.h"
-#include "server/group/transfer.h"
+#include "server/snapshot/transfer.h"
 #include "server/net/siblings.h"
 
 static bool is_needed_by_transfer(struct worker *w, uint64_t segment)

@@ -5,7 +5,7 @@
 #include <stdlib.h>
 
 #include "server/group/group_impl.h"
-#include "server/group/locks.h"
+#include "server/txn/locks.h"
 #include "server/group/rest.h"
 #include "server/net/peer_codec.h"
 #include "server/request/request.h"

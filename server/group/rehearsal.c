@@ -1,6 +1,6 @@
 #include "server/group/rehearsal.h"
 
-#include "server/commands/deletions.h"
+#include "server/commands/txn/deletions.h"
 
 enum { REPLY_BYTES_MAX = 1 << 20 };
 

@@ -1,6 +1,6 @@
 #ifndef SERVER_GROUP_REHEARSAL_H
 #define SERVER_GROUP_REHEARSAL_H
-#include "server/commands/txn_step.h"
+#include "server/commands/txn/txn_step.h"
 #include "server/group/group.h"
 
 /* Which elements a command on a collection reads depends on what it finds. So another thread runs the command against

@@ -3,7 +3,7 @@
 #include "client/base/prefetch.h"
 #include "server/net/peer.h"
 #include "server/net/peer_codec.h"
-#include "server/group/scrub.h"
+#include "server/snapshot/scrub.h"
 #include "server/group/stall.h"
 
 /*

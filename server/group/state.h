@@ -2,8 +2,8 @@
 #define SERVER_GROUP_STATE_H
 #include "server/commands/exec.h"
 #include "server/core/node.h"
-#include "server/group/expiry.h"
-#include "server/group/load.h"
+#include "server/expiry/expiry.h"
+#include "server/group/load/load.h"
 #include "server/group/stall.h"
 
 /* The state that the Raft groups of one worker share: worker.replicas. */

@@ -66,7 +66,7 @@ struct sibling_state {
     bool handed_over;             /* it stops, and leads nothing any more that somebody else could */
     uint64_t birthmark;
     uint32_t store_format, feature_level;
-    uint32_t clock_lead_s;       /* group/clock_reset.h */
+    uint32_t clock_lead_s;       /* expiry/clock_reset.h */
     uint32_t stall, rolled_back; /* as in group/state.h */
     struct store_stats stats;
     struct key_census census;

@@ -2,7 +2,7 @@
 #include "server/cluster/owners.h"
 #include "server/cluster/seats.h"
 #include "server/core/feature.h"
-#include "server/group/leave.h"
+#include "server/reshape/leave.h"
 #include "server/net/peer.h"
 #include "server/quorum/ap.h"
 

@@ -11,7 +11,7 @@
 #include "server/cluster/owners.h"
 #include "server/cluster/seats.h"
 #include "server/commands/exec.h"
-#include "server/commands/txn_step.h"
+#include "server/commands/txn/txn_step.h"
 #include "server/core/feature.h"
 #include "server/net/peer.h"
 #include "server/net/peer_clock.h"

@@ -1,6 +1,6 @@
 #ifndef SERVER_SCRIPT_H
 #define SERVER_SCRIPT_H
-#include "server/commands/txn_plan.h"
+#include "server/commands/txn/txn_plan.h"
 #include "server/core/node.h"
 #include "server/script/watchdog.h"
 

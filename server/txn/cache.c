@@ -2,7 +2,7 @@
 
 #include <stdlib.h>
 
-#include "server/commands/element_key.h"
+#include "server/commands/collection/element_key.h"
 
 /* Ends the execution, whose result is dropped anyway; EXEC_EXHAUSTED would only refuse one command. */
 #define TOO_MANY_MISSES KV_THROTTLED

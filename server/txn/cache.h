@@ -1,7 +1,7 @@
 #ifndef SERVER_TXN_CACHE_H
 #define SERVER_TXN_CACHE_H
-#include "server/commands/txn_plan.h"
-#include "server/commands/txn_step.h"
+#include "server/commands/txn/txn_plan.h"
+#include "server/commands/txn/txn_step.h"
 
 /* The rows that a coordinator has fetched. Partitions send them as changes: a deleted row or range stands for what is
  * known to be absent. A read of anything else is a miss, which is noted and finds nothing. The execution goes on, to

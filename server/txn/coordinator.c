@@ -6,7 +6,7 @@
 #include "client/wire/resp.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
-#include "server/commands/element_key.h"
+#include "server/commands/collection/element_key.h"
 #include "server/core/feature.h"
 #include "server/script/script.h"
 #include "server/txn/receipt.h"
@@ -164,7 +164,7 @@ static bool is_cut_in_map(const struct coordinator *c, struct kv_slice key)
     return element_range_cuts(c->space.cache.kind, range, key);
 }
 
-/* The answer holds until the commit, since a split that would cut a key waits for all locks (group/lock_queue.c). */
+/* The answer holds until the commit, since a split that would cut a key waits for all locks (txn/lock_queue.c). */
 static bool is_cut(const struct exec *x, struct kv_slice key)
 {
     const struct txn_key *k = txn_plan_find(x->is_cut_context, key);

@@ -1,6 +1,6 @@
 #ifndef SERVER_TXN_COORDINATOR_H
 #define SERVER_TXN_COORDINATOR_H
-#include "server/commands/txn_plan.h"
+#include "server/commands/txn/txn_plan.h"
 #include "server/request/request.h"
 
 /* Runs the transaction from this node and finishes the request. Takes over the plan, which may borrow only from

@@ -1,6 +1,6 @@
 #ifndef SERVER_TXN_DRIVER_H
 #define SERVER_TXN_DRIVER_H
-#include "server/commands/txn_step.h"
+#include "server/commands/txn/txn_step.h"
 #include "server/request/request.h"
 
 /* A driver takes a transaction through its phases. In each phase it sends one kind of step for a run of keys: it

@@ -3,7 +3,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
-#include "server/group/locks.h"
+#include "server/txn/locks.h"
 #include "server/txn/driver.h"
 
 /* Recovery needs nothing from the coordinator, and is safe while that is still running:

@@ -1,7 +1,7 @@
 #include "server/admin/usage.h"
 #include "server/cluster/upgrade.h"
 #include "server/control/seats_plan.h"
-#include "server/group/founding.h"
+#include "server/reshape/founding.h"
 #include "server/group/group.h"
 #include "server/group/rest.h"
 #include "server/net/lines.h"

@@ -5,7 +5,7 @@
 #include "server/gateway/blocking.h"
 #include "server/gateway/host.h"
 #include "server/group/group.h"
-#include "server/group/leave.h"
+#include "server/reshape/leave.h"
 #include "server/group/rest.h"
 #include "server/net/peer.h"
 #include "server/net/siblings.h"

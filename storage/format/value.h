@@ -17,7 +17,7 @@
  *  28  long key, then payload
  */
 enum { VALUE_HEADER_BYTES = 28 };
-/* The payload of every type but the first is the head of a collection (server/commands/collection.h). */
+/* The payload of every type but the first is the head of a collection (server/commands/collection/collection.h). */
 enum value_type { VALUE_STRING = 1, VALUE_LIST, VALUE_SET, VALUE_ZSET, VALUE_HASH, VALUE_STREAM };
 const char *value_type_name(enum value_type type); /* as TYPE replies; NULL: no such type */
 enum value_flags { VALUE_FLAG_RAW = 1 /* made by APPEND, SETRANGE..: OBJECT ENCODING says raw */ };

@@ -7,7 +7,7 @@ for tool in aarch64-linux-gnu-gcc qemu-aarch64; do
 done
 cases=20000
 aarch64-linux-gnu-gcc -std=c11 -O2 -Wall -Wextra -Wpedantic -Wconversion -Werror -static -I. -o "$T/cases" \
-    tests/e2e/float_cases.c server/commands/float80.c -lm || die "cross-compile"
+    tests/e2e/float_cases.c server/commands/types/float80.c -lm || die "cross-compile"
 "$B/float_cases" $cases >"$T/here" && qemu-aarch64 "$T/cases" $cases >"$T/arm64" || die "float_cases"
 expect "cases" $cases "$(wc -l <"$T/arm64")"
 expect "differences" '' "$(diff "$T/here" "$T/arm64" | head -n 8 | cut -c 1-200)"

@@ -6,7 +6,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "server/commands/float80.h"
+#include "server/commands/types/float80.h"
 
 enum { OPERAND_BYTES = 128 };
 #define PICK(array) ((array)[draw() % (sizeof(array) / sizeof *(array))])

@@ -1,7 +1,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "server/commands/txn_plan.h"
+#include "server/commands/txn/txn_plan.h"
 #include "tests/sim/command_batch.h"
 #include "tests/sim/model.h"
 #include "tests/sim/txn_locks.h"

@@ -1,5 +1,5 @@
 #include "client/base/text.h"
-#include "server/commands/exec_jobs.h"
+#include "server/commands/catalog/exec_jobs.h"
 #include "server/cluster/map.h"
 #include "tests/sim/cluster_impl.h"
 #include "server/group/group.h"

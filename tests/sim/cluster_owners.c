@@ -1,6 +1,6 @@
 #include "client/base/hash.h"
 #include "server/cluster/keyspaces.h"
-#include "server/group/leave.h"
+#include "server/reshape/leave.h"
 #include "server/cluster/map.h"
 #include "tests/sim/cluster_impl.h"
 #include <assert.h>

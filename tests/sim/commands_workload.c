@@ -1,7 +1,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "server/commands/txn_plan.h"
+#include "server/commands/txn/txn_plan.h"
 #include "server/core/limits.h"
 #include "tests/sim/ap_clients.h"
 #include "tests/sim/command_batch.h"

@@ -3,7 +3,7 @@
 #include <stdlib.h>
 
 #include "client/wire/resp.h"
-#include "server/commands/txn_fetch.h"
+#include "server/commands/txn/txn_fetch.h"
 #include "server/core/limits.h"
 #include "server/txn/cache.h"
 #include "tests/sim/model.h"

@@ -1,6 +1,6 @@
 #ifndef SIM_MODEL_H
 #define SIM_MODEL_H
-#include "server/commands/overlay.h"
+#include "server/commands/txn/overlay.h"
 #include "tests/sim/grammar.h"
 
 /* One partition in memory, on which commands run one at a time under the default limits. It is the reference for every

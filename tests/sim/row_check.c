@@ -4,7 +4,7 @@
 #include <stdlib.h>
 
 #include "client/base/endian.h"
-#include "server/commands/collection.h"
+#include "server/commands/collection/collection.h"
 
 enum { WORD_BYTES = 8, GROUP_PENDING_WORD = 4, GROUP_CONSUMERS_WORD = 5, SHOWN_BYTES = 16 };
 

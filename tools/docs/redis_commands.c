@@ -2,8 +2,8 @@
 #include <stdio.h>
 
 #include "client/base/op.h"
-#include "server/gateway/gate_resp.h"
-#include "server/gateway/gate_resp_unsupported.h"
+#include "server/gateway/resp/gate_resp.h"
+#include "server/gateway/resp/gate_resp_unsupported.h"
 
 static void print_row(const char *name, int arity_min, int arity_max, const char *kind)
 {

@@ -4,7 +4,7 @@
 #include "client/wire/resp.h"
 #include "server/backup/ap_merge.h"
 #include "server/backup/restore_plan.h"
-#include "server/commands/element_key.h"
+#include "server/commands/collection/element_key.h"
 #include "tools/kvctl/backup.h"
 
 /* Everything that a restore needs of the backup and of the cluster is checked here, before anything is changed. */

@@ -3,7 +3,7 @@
 #include <stdio.h>
 
 #include "client/wire/resp.h"
-#include "server/commands/txn_plan.h"
+#include "server/commands/txn/txn_plan.h"
 
 bool txn_syntax_allows(enum kv_op op)
 {

@@ -4,7 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "server/commands/element_key.h"
+#include "server/commands/collection/element_key.h"
 #include "storage/checkpoint/lmdb_check.h"
 #include "storage/checkpoint/lmdb_runs.h"
 #include "storage/disk/mark.h"

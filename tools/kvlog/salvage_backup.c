@@ -7,8 +7,8 @@
 #include "client/base/hash.h"
 #include "client/base/text.h"
 #include "server/backup/ap_catalog.h"
-#include "server/commands/element_key.h"
-#include "server/commands/exec_directory.h"
+#include "server/commands/collection/element_key.h"
+#include "server/commands/catalog/exec_directory.h"
 #include "tools/kvctl/backup_dir.h"
 #include "tools/kvlog/salvage.h"
 

@@ -4,9 +4,9 @@
 
 #include "client/base/endian.h"
 #include "server/commands/clock_step.h"
-#include "server/commands/element_key.h"
+#include "server/commands/collection/element_key.h"
 #include "server/commands/exec.h"
-#include "server/commands/exec_directory.h"
+#include "server/commands/catalog/exec_directory.h"
 #include "server/commands/flush.h"
 #include "server/quarantine/suspects.h"
 #include "server/quarantine/voids.h"

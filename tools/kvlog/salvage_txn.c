@@ -1,5 +1,5 @@
-#include "server/commands/txn_plan.h"
-#include "server/commands/txn_step.h"
+#include "server/commands/txn/txn_plan.h"
+#include "server/commands/txn/txn_step.h"
 #include "tools/kvlog/salvage.h"
 
 /* Transactions in a salvage. Lock rows are kept in `newer` from the start, so that it holds all that are left. */

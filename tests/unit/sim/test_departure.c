@@ -1,4 +1,4 @@
-#include "server/group/leave.h"
+#include "server/reshape/leave.h"
 #include "server/cluster/map.h"
 #include "tests/unit/sim/workers.h"
 #include "server/admin/status.h"

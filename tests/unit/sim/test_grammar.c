@@ -1,6 +1,6 @@
 #include <sodium.h>
 
-#include "server/commands/txn_plan.h"
+#include "server/commands/txn/txn_plan.h"
 #include "tests/sim/exec_trial.h"
 #include "tests/sim/model.h"
 #include "tests/sim/row_check.h"

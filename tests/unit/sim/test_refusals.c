@@ -1,7 +1,7 @@
 /* Limits, concurrent writes and partition boundaries refuse a transaction or repeat it. They stop no node. */
 #include <stdarg.h>
 
-#include "server/commands/element_key.h"
+#include "server/commands/collection/element_key.h"
 #include "storage/format/backup_record.h"
 #include "tests/unit/sim/transactions.h"
 

@@ -1,5 +1,5 @@
 #include "server/control/coordinator.h"
-#include "server/group/load.h"
+#include "server/group/load/load.h"
 #include "server/cluster/map.h"
 #include "server/net/peer_codec.h"
 #include "server/control/shape.h"

@@ -1,6 +1,6 @@
 /* A snapshot that was under way when its receiver lost its disk does not bring the old replica back. */
 #include "server/group/group.h"
-#include "server/group/transfer.h"
+#include "server/snapshot/transfer.h"
 #include "tests/unit/sim/commands.h"
 
 START_TEST(a_wiped_node_refuses_a_snapshot_for_its_former_replica)

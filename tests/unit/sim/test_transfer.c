@@ -1,6 +1,6 @@
 #include "server/cluster/map.h"
 #include "server/request/request.h"
-#include "server/group/transfer.h"
+#include "server/snapshot/transfer.h"
 #include "tests/sim/cluster.h"
 #include "tests/unit/unit.h"
 #include "server/group/group.h"

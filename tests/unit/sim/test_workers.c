@@ -1,4 +1,4 @@
-#include "server/group/birth.h"
+#include "server/reshape/birth.h"
 #include "server/cluster/map.h"
 #include "server/net/peer_impl.h"
 #include "server/cluster/seats.h"

@@ -1,4 +1,4 @@
-#include "server/commands/exec_directory.h"
+#include "server/commands/catalog/exec_directory.h"
 
 #include "tools/kvctl/keyspace_spec.c" /* first: its parameters share a name with what the next one has */
 

@@ -1,6 +1,6 @@
-#include "server/commands/exec_jobs.h"
+#include "server/commands/catalog/exec_jobs.h"
 
-#include "server/commands/exec_nodes.h"
+#include "server/commands/catalog/exec_nodes.h"
 #include "tests/unit/server/commands/exec_system.h"
 
 static uint8_t keys[8][32];

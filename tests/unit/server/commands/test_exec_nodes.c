@@ -1,4 +1,4 @@
-#include "server/commands/exec_nodes.h"
+#include "server/commands/catalog/exec_nodes.h"
 
 #include "tests/unit/server/commands/exec_system.h"
 

@@ -1,9 +1,9 @@
 /* Refusals and faults of single commands, and fetches of a key that has changed. */
 #include "client/wire/resp.h"
 #include "client/wire/txn.h"
-#include "server/commands/deletions.h"
-#include "server/commands/overlay.h"
-#include "server/commands/txn_step.h"
+#include "server/commands/txn/deletions.h"
+#include "server/commands/txn/overlay.h"
+#include "server/commands/txn/txn_step.h"
 #include "tests/unit/unit.h"
 
 static struct overlay rows;

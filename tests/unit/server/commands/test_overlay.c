@@ -1,6 +1,6 @@
 /* An overlay over another one, against a plain array. */
 #include "client/base/hash.h"
-#include "server/commands/overlay.h"
+#include "server/commands/txn/overlay.h"
 #include "tests/unit/unit.h"
 
 enum { KEYS = 40, PAGE_ROWS = 8 };

@@ -1,6 +1,6 @@
 /* The steps of two-phase commit, repeated and out of order, on two partitions that share one overlay. */
-#include "server/commands/overlay.h"
-#include "server/commands/txn_step.h"
+#include "server/commands/txn/overlay.h"
+#include "server/commands/txn/txn_step.h"
 #include "tests/unit/unit.h"
 
 static struct overlay rows;

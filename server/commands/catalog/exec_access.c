@@ -1,0 +1,372 @@
+#include "server/commands/catalog/exec_access.h"
+
+#include <assert.h>
+
+#include "client/wire/channel.h"
+#include "server/commands/exec_impl.h"
+#include "server/core/access_table.h"
+#include "server/core/users.h"
+
+/* Every change parses the table, edits it and writes it whole.
+ * (1) A key or a grant belongs to a user of the table.
+ * (2) Names and keys in the nodes' files take precedence, so the table does not accept them for a user.
+ * (3) Removing the last password does not admit anonymous clients: the row `closed` stays. */
+
+enum {
+    EDIT_WORDS_MAX = 3 + 3 * 64,
+    WORD_BYTES_MAX = PASSWD_LINE_BYTES - 1,
+    FILES_BYTES_MAX = ACCESS_TABLE_BYTES_MAX / 4 * 3 /* the rest stays free for administrators */
+};
+
+struct edit {
+    struct exec *x;
+    struct access_table table;
+    const char *const *words; /* after the verb */
+    uint32_t count;
+};
+
+static bool is(const char *a, const char *b)
+{
+    return strcmp(a, b) == 0;
+}
+
+static const struct access_row *find(const struct edit *e, enum access_kind kind, const char *first, const char *second)
+{
+    return access_table_find(&e->table, kind, first, second);
+}
+
+static bool put(struct edit *e, struct access_row row)
+{
+    if (access_table_put(&e->table, row)) return true;
+    e->x->failed = KV_IO;
+    return false;
+}
+
+static uint32_t count_rows(const struct edit *e, enum access_kind kind)
+{
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < e->table.count; i++) count += e->table.rows[i].kind == kind;
+    return count;
+}
+
+static bool check_name(struct edit *e, const char *what, const char *name)
+{
+    return kv_name_is_valid(kv_str(name)) ||
+           exec_deny(e->x, KV_BAD_ARGUMENT,
+                     "%s '%s' is not a name: a letter, then letters, digits, - _ . up to %d bytes", what, name,
+                     KV_NAME_BYTES_MAX);
+}
+
+static bool check_keyspace(struct edit *e, const char *name)
+{
+    return is(name, ACCESS_ALL) || check_name(e, "keyspace", name);
+}
+
+static bool check_right(struct edit *e, const char *right)
+{
+    return access_right_parse(right) != RIGHT_NONE ||
+           exec_deny(e->x, KV_BAD_ARGUMENT, "'%s' is not a right; the rights are read, write and admin", right);
+}
+
+static bool check_not_in_file(struct edit *e, const char *name)
+{
+    const struct access_row *file = find(e, ACCESS_ROW_FILE_USER, name, NULL);
+    return file == NULL || exec_deny(e->x, KV_CONDITION,
+                                     "user '%s' comes from %s of node %s; next: change it there, or use another name",
+                                     name, is(name, USER_DEFAULT) ? "resp.password" : "resp.users", file->words[1]);
+}
+
+static bool check_user(struct edit *e, const char *name)
+{
+    if (find(e, ACCESS_ROW_USER, name, NULL) != NULL) return true;
+    return check_not_in_file(e, name) &&
+           exec_deny(e->x, KV_NOT_FOUND, "there is no user '%s'; next: kvctl user list", name);
+}
+
+/* ---- users ---- */
+
+static bool set_password(struct edit *e, const char *user, const char *password)
+{
+    static const char argon2id[] = "$argon2id$";
+    bool is_line = strncmp(password, argon2id, strlen(argon2id)) == 0;
+    if (is(password, ACCESS_NO_PASSWORD) && !is(user, USER_DEFAULT))
+        return exec_deny(e->x, KV_BAD_ARGUMENT, "only user 'default' can stand for clients without a password");
+    if (!is_line && !is(password, ACCESS_NO_PASSWORD) && !is(password, ACCESS_NO_LOGIN))
+        return exec_deny(e->x, KV_BAD_ARGUMENT, "the password is not an Argon2id line; next: kvctl passwd");
+    bool closes = is_line || is(user, USER_DEFAULT);
+    return (!closes || put(e, (struct access_row){.kind = ACCESS_ROW_CLOSED})) &&
+           put(e, (struct access_row){ACCESS_ROW_USER, {user, password}});
+}
+
+static bool put_key(struct edit *e, const char *user, const char *key)
+{
+    if (strlen(key) != (size_t)2 * CHANNEL_KEY_BYTES || key[strspn(key, "0123456789abcdef")] != '\0')
+        return exec_deny(e->x, KV_BAD_ARGUMENT, "a public key has 64 hex digits, as kvd --make-key prints them");
+    const struct access_row *other = find(e, ACCESS_ROW_KEY, key, NULL);
+    if (other != NULL && !is(other->words[1], user))
+        return exec_deny(e->x, KV_CONDITION, "that key belongs to user '%s'", other->words[1]);
+    other = find(e, ACCESS_ROW_FILE_KEY, key, NULL);
+    if (other != NULL)
+        return exec_deny(e->x, KV_CONDITION,
+                         "that key has full rights, because it is in client.keys of node %s; next: remove it there and "
+                         "send SIGHUP, or use a new key",
+                         other->words[1]);
+    return put(e, (struct access_row){ACCESS_ROW_KEY, {key, user}});
+}
+
+static bool put_grant(struct edit *e, const char *user, const char *right, const char *keyspace)
+{
+    if (!check_right(e, right) || !check_keyspace(e, keyspace)) return false;
+    const struct access_row *held = find(e, ACCESS_ROW_GRANT, user, keyspace);
+    if (held != NULL && access_right_parse(held->words[2]) >= access_right_parse(right)) return true;
+    return put(e, (struct access_row){ACCESS_ROW_GRANT, {user, keyspace, right}});
+}
+
+static bool edit_add(struct edit *e)
+{
+    const char *user = e->words[0];
+    if (!check_name(e, "user", user) || !check_not_in_file(e, user)) return false;
+    if (find(e, ACCESS_ROW_USER, user, NULL) != NULL)
+        return exec_deny(e->x, KV_CONDITION, "user '%s' exists; next: kvctl user alter or kvctl user grant", user);
+    if (count_rows(e, ACCESS_ROW_USER) >= USERS_MAX)
+        return exec_deny(e->x, KV_CONDITION, "there are %d users, the limit; next: kvctl user remove", USERS_MAX);
+    if (!set_password(e, user, e->words[1])) return false;
+    for (const char *const *more = e->words + 2; more + 3 <= e->words + e->count; more += 3) {
+        if (!is(more[0], "-") && !put_key(e, user, more[0])) return false;
+        if (!is(more[1], "-") && !put_grant(e, user, more[1], more[2])) return false;
+    }
+    return true;
+}
+
+static bool edit_password(struct edit *e)
+{
+    return check_user(e, e->words[0]) && set_password(e, e->words[0], e->words[1]);
+}
+
+static bool edit_add_key(struct edit *e)
+{
+    return check_user(e, e->words[0]) && put_key(e, e->words[0], e->words[1]);
+}
+
+static bool edit_remove_key(struct edit *e)
+{
+    if (!check_user(e, e->words[0])) return false;
+    const struct access_row *key = find(e, ACCESS_ROW_KEY, e->words[1], NULL);
+    if (key == NULL || !is(key->words[1], e->words[0]))
+        return exec_deny(e->x, KV_NOT_FOUND, "user '%s' has no such key; next: kvctl user list", e->words[0]);
+    access_table_remove(&e->table, key);
+    return true;
+}
+
+static bool edit_grant(struct edit *e)
+{
+    return check_user(e, e->words[0]) && put_grant(e, e->words[0], e->words[1], e->words[2]);
+}
+
+static enum access_right granted(const struct access_row *grant)
+{
+    return grant == NULL ? RIGHT_NONE : access_right_parse(grant->words[2]);
+}
+
+static void lower_grant(struct edit *e, const struct access_row *grant, enum access_right revoked)
+{
+    assert(revoked != RIGHT_NONE && granted(grant) >= revoked);
+    if (revoked == RIGHT_READ) access_table_remove(&e->table, grant);
+    else e->table.rows[grant - e->table.rows].words[2] = access_right_text((enum access_right)(revoked - 1));
+}
+
+/* Succeeds only if the user is left without the right there, whichever grant gave it. */
+static bool edit_revoke(struct edit *e)
+{
+    const char *user = e->words[0], *keyspace = e->words[2];
+    if (!check_user(e, user) || !check_right(e, e->words[1]) || !check_keyspace(e, keyspace)) return false;
+    enum access_right right = access_right_parse(e->words[1]);
+    bool is_all = is(keyspace, ACCESS_ALL), found = false;
+    if (!is_all && granted(find(e, ACCESS_ROW_GRANT, user, ACCESS_ALL)) >= right)
+        return exec_deny(e->x, KV_CONDITION, "user '%s' has the right %s on all keyspaces; next: revoke it on '*'",
+                         user, e->words[1]);
+    for (uint32_t i = e->table.count; i-- > 0;) {
+        const struct access_row *row = &e->table.rows[i];
+        if (row->kind != ACCESS_ROW_GRANT || !is(row->words[0], user) || granted(row) < right) continue;
+        if (!is_all && !is(row->words[1], keyspace)) continue;
+        lower_grant(e, row, right);
+        found = true;
+    }
+    return found || exec_deny(e->x, KV_NOT_FOUND, "user '%s' does not have the right %s on '%s'; next: kvctl user list",
+                              user, e->words[1], keyspace);
+}
+
+static bool edit_remove(struct edit *e)
+{
+    const char *user = e->words[0];
+    if (!check_user(e, user)) return false;
+    access_table_remove_where(&e->table, ACCESS_ROW_USER, 0, user);
+    access_table_remove_where(&e->table, ACCESS_ROW_KEY, 1, user);
+    access_table_remove_where(&e->table, ACCESS_ROW_GRANT, 0, user);
+    access_table_remove_where(&e->table, ACCESS_ROW_LIMIT, 0, user);
+    return true;
+}
+
+/* ---- rate limits ---- */
+
+static bool is_number(const char *text, uint64_t max, uint64_t *out)
+{
+    return kv_parse_u64(kv_str(text), out) && *out >= 1 && *out <= max;
+}
+
+static bool edit_limit(struct edit *e)
+{
+    const char *const *w = e->words;
+    uint64_t requests, period_ms, burst;
+    bool is_known = is(w[0], ACCESS_ALL) || is(w[0], USER_DEFAULT) || find(e, ACCESS_ROW_FILE_USER, w[0], NULL) != NULL;
+    if ((!is_known && !check_user(e, w[0])) || !check_keyspace(e, w[1])) return false;
+    if (!is_number(w[2], UINT32_MAX, &requests) || !is_number(w[3], ACCESS_PERIOD_MS_MAX, &period_ms) ||
+        requests * 1000 > period_ms * ACCESS_RATE_MAX)
+        return exec_deny(e->x, KV_BAD_ARGUMENT, "a rate lies between 1 request a day and %d a second", ACCESS_RATE_MAX);
+    if (!is_number(w[4], UINT32_MAX, &burst) || burst * period_ms > requests * ACCESS_PERIOD_MS_MAX)
+        return exec_deny(e->x, KV_BAD_ARGUMENT, "a burst lies between 1 request and what the rate allows in a day");
+    if (find(e, ACCESS_ROW_LIMIT, w[0], w[1]) == NULL && count_rows(e, ACCESS_ROW_LIMIT) >= ACCESS_LIMITS_MAX)
+        return exec_deny(e->x, KV_CONDITION, "there are %d limits, the maximum; next: kvctl limit remove",
+                         ACCESS_LIMITS_MAX);
+    return put(e, (struct access_row){ACCESS_ROW_LIMIT, {w[0], w[1], w[2], w[3], w[4]}});
+}
+
+static bool edit_unlimit(struct edit *e)
+{
+    const struct access_row *limit = find(e, ACCESS_ROW_LIMIT, e->words[0], e->words[1]);
+    if (limit == NULL)
+        return exec_deny(e->x, KV_NOT_FOUND,
+                         "there is no limit for user '%s' and keyspace '%s'; next: kvctl limit list", e->words[0],
+                         e->words[1]);
+    access_table_remove(&e->table, limit);
+    return true;
+}
+
+/* ---- what nodes publish ---- */
+
+static uint32_t remove_files(struct edit *e, const char *node)
+{
+    return access_table_remove_where(&e->table, ACCESS_ROW_FILE_CLOSED, 0, node) +
+           access_table_remove_where(&e->table, ACCESS_ROW_FILE_KEY, 1, node) +
+           access_table_remove_where(&e->table, ACCESS_ROW_FILE_USER, 1, node);
+}
+
+static bool edit_forget(struct edit *e)
+{
+    const char *node = e->words[0];
+    if (find(e, ACCESS_ROW_FILE_CLOSED, node, NULL) != NULL && !put(e, (struct access_row){.kind = ACCESS_ROW_CLOSED}))
+        return false;
+    return remove_files(e, node) > 0 ||
+           exec_deny(e->x, KV_NOT_FOUND, "node %s has published no keys or users; next: kvctl user list", node);
+}
+
+/* ---- the row ---- */
+
+static bool load(struct edit *e, struct exec_entry *entry)
+{
+    if (!exec_load(e->x, kv_str(EXEC_ROW_ACCESS), entry)) return false;
+    if (e->x->place == NULL) return exec_deny(e->x, KV_BAD_ARGUMENT, "users belong to partition 0");
+    enum kv_err err = entry->live ? access_table_parse(entry->value.payload, &e->table) : KV_OK;
+    if (err != KV_OK) e->x->failed = err == KV_NO_MEMORY ? KV_IO : KV_CORRUPT;
+    return err == KV_OK;
+}
+
+/* The version follows the clock, so it also rises in a cluster that was rebuilt from an older copy. */
+static void store(struct edit *e, const struct exec_entry *entry, uint32_t bytes_max)
+{
+    struct exec *x = e->x;
+    struct kv_buf text = {0};
+    e->table.version = e->table.version < x->clock_ms ? x->clock_ms : e->table.version + 1;
+    access_table_encode(&e->table, &text);
+    if (text.failed) {
+        x->failed = KV_IO;
+    } else if (text.size > bytes_max && (!entry->live || text.size > entry->value.payload.size)) {
+        exec_deny(x, KV_TOO_BIG, "users, keys, grants and limits would take more than %u KiB; next: remove some",
+                  bytes_max >> 10);
+    } else {
+        uint32_t value_bytes_max = x->value_bytes_max; /* limit.value is for users' values */
+        x->value_bytes_max = ACCESS_TABLE_BYTES_MAX;
+        if (exec_put(x, &entry->key, kv_buf_slice(&text), 0, 0)) resp_put_integer(x->reply, (int64_t)e->table.version);
+        x->value_bytes_max = value_bytes_max;
+    }
+    kv_buf_free(&text);
+}
+
+static bool word_copy(struct exec *x, struct kv_slice from, char to[WORD_BYTES_MAX + 1])
+{
+    bool is_word = from.size > 0 && from.size <= WORD_BYTES_MAX;
+    for (size_t i = 0; is_word && i < from.size; i++) is_word = from.data[i] > ' ' && from.data[i] <= '~';
+    if (!is_word)
+        return exec_deny(x, KV_BAD_ARGUMENT, "names, keys and rights are 1 to %d printable characters without spaces",
+                         WORD_BYTES_MAX);
+    memcpy(to, from.data, from.size);
+    to[from.size] = '\0';
+    return true;
+}
+
+void exec_accessedit(struct exec *x, const struct kv_slice *a, uint32_t n)
+{
+    static const struct verb {
+        const char *name;
+        uint32_t words;
+        bool (*run)(struct edit *e);
+    } verbs[] = {{"add", 2, edit_add},         {"password", 2, edit_password},
+                 {"add-key", 2, edit_add_key}, {"remove-key", 2, edit_remove_key},
+                 {"grant", 3, edit_grant},     {"revoke", 3, edit_revoke},
+                 {"remove", 1, edit_remove},   {"limit", 5, edit_limit},
+                 {"unlimit", 2, edit_unlimit}, {"forget", 1, edit_forget}};
+    const struct verb *verb = NULL;
+    for (size_t i = 0; i < sizeof verbs / sizeof verbs[0]; i++)
+        if (kv_slice_eq(a[0], kv_str(verbs[i].name))) verb = &verbs[i];
+    bool has_triples = verb != NULL && verb->run == edit_add && n > 3 && n % 3 == 0 && n <= EDIT_WORDS_MAX;
+    if (verb == NULL || (n != verb->words + 1 && !has_triples)) {
+        exec_deny(x, KV_BAD_ARGUMENT, "not a change of users or limits, or the wrong number of arguments for it");
+        return;
+    }
+    char text[EDIT_WORDS_MAX][WORD_BYTES_MAX + 1];
+    const char *words[EDIT_WORDS_MAX];
+    for (uint32_t i = 1; i < n; i++) {
+        if (!word_copy(x, a[i], text[i])) return;
+        words[i - 1] = text[i];
+    }
+    struct edit e = {.x = x, .words = words, .count = n - 1};
+    struct exec_entry entry;
+    if (load(&e, &entry) && verb->run(&e)) store(&e, &entry, ACCESS_TABLE_BYTES_MAX);
+    access_table_free(&e.table);
+}
+
+static bool replace_files(struct edit *e, const char *node, const struct access_table *files)
+{
+    remove_files(e, node);
+    for (uint32_t i = 0; i < files->count; i++) {
+        const struct access_row *row = &files->rows[i];
+        if (row->kind < ACCESS_ROW_FILE_CLOSED || !is(row->words[row->kind != ACCESS_ROW_FILE_CLOSED], node))
+            return exec_deny(e->x, KV_BAD_ARGUMENT, "a node publishes only its own files");
+        if (!put(e, *row)) return false;
+    }
+    return true;
+}
+
+void exec_accessfiles(struct exec *x, const struct kv_slice *a, uint32_t n)
+{
+    (void)n;
+    char node[WORD_BYTES_MAX + 1];
+    struct access_table files;
+    struct edit e = {.x = x};
+    struct exec_entry entry;
+    if (!word_copy(x, a[0], node)) return;
+    enum kv_err err = access_table_parse(a[1], &files);
+    if (err == KV_NO_MEMORY && !x->probing) x->failed = KV_IO;
+    else if (err != KV_OK) exec_deny(x, err, "the files' keys and users are too many, or do not parse");
+    else if (load(&e, &entry) && replace_files(&e, node, &files)) store(&e, &entry, FILES_BYTES_MAX);
+    access_table_free(&e.table);
+    access_table_free(&files);
+}
+
+void exec_accesslist(struct exec *x, const struct kv_slice *a, uint32_t n)
+{
+    (void)a, (void)n;
+    struct exec_entry entry;
+    if (exec_load(x, kv_str(EXEC_ROW_ACCESS), &entry))
+        resp_put_bulk(x->reply, entry.live ? entry.value.payload : kv_str(""));
+}

@@ -1,0 +1,410 @@
+#include "server/commands/collection/collection.h"
+
+#include <assert.h>
+
+#include "client/base/endian.h"
+#include "client/base/hash.h"
+#include "client/base/mutant.h"
+
+/* The value of an element row is its checksum (row_seal()), then the name that its key had to shorten, if any, behind
+ * a 32-bit size, then the payload. */
+enum { NAME_SIZE_BYTES = ELEMENT_NAME_SIZE_BYTES, WORD_BYTES = 8 };
+
+struct written_row {
+    struct written_row *chain;
+    struct kv_slice key, value; /* an empty value: deleted */
+};
+
+static const char *applied_no(const struct exec *x)
+{
+    return x->is_write ? " (applied: no)" : "";
+}
+
+void *collection_alloc(struct exec *x, size_t count, size_t size)
+{
+    if (!exec_is_running(x)) return NULL;
+    uint32_t bytes_max = server_limits.command_scratch_bytes;
+    if (count > bytes_max / size || x->scratch.used + count * size > bytes_max) {
+        exec_refuse(x, KV_TOO_BIG, "ERR command needs more than %s of memory%s", limit_text(bytes_max).text,
+                    applied_no(x));
+        return NULL;
+    }
+    void *memory = kv_arena_alloc(&x->scratch, count * size);
+    if (memory == NULL && x->probing) exec_refuse(x, KV_BUSY, "BUSY out of memory%s", applied_no(x));
+    else if (memory == NULL) x->failed = KV_IO;
+    return memory;
+}
+
+static bool reply_fits(struct exec *x)
+{
+    if (!x->is_write || x->reply->size - x->reply_start <= server_limits.command_reply_bytes) return true;
+    return exec_refuse(x, KV_TOO_BIG, "ERR command returns more than %s (applied: no)",
+                       limit_text(server_limits.command_reply_bytes).text);
+}
+
+bool collection_may_reply(struct exec *x)
+{
+    return exec_is_running(x) && (x->reply->size_max != 0 || reply_fits(x));
+}
+
+bool collection_work(struct exec *x)
+{
+    if (!exec_is_running(x) || !reply_fits(x)) return false;
+    if (++x->work <= server_limits.command_rows) return true;
+    return exec_refuse(x, KV_TOO_BIG, "ERR command reads more than %u elements%s", server_limits.command_rows,
+                       applied_no(x));
+}
+
+/* ---- heads ---- */
+
+static size_t head_words(enum value_type type)
+{
+    switch (type) {
+    case VALUE_STRING: return 0;
+    case VALUE_SET: return 1;
+    case VALUE_HASH:
+    case VALUE_LIST: return 2;
+    case VALUE_ZSET: return 3;
+    case VALUE_STREAM: break;
+    }
+    return sizeof(union collection_head) / WORD_BYTES;
+}
+
+/* c->entry is set. */
+static void init(struct collection *c, struct exec *x, enum value_type type, bool exists)
+{
+    memset(c, 0, offsetof(struct collection, entry));
+    c->x = x;
+    c->type = type;
+    c->exists = exists;
+    c->is_writable = false;
+    c->written = NULL;
+    c->prefix_size = 0;
+    if (!exists) return;
+    struct kv_slice payload = c->entry.value.payload;
+    c->flags = c->entry.value.flags;
+    for (size_t i = 0; i < head_words(type) && (i + 1) * WORD_BYTES <= payload.size; i++)
+        c->head.words[i] = le64_get(payload.data + i * WORD_BYTES);
+}
+
+bool collection_open_any(struct exec *x, struct kv_slice user_key, enum value_type fallback, struct collection *c)
+{
+    if (!exec_load(x, user_key, &c->entry)) return false;
+    init(c, x, c->entry.live ? c->entry.value.type : fallback, c->entry.live);
+    return true;
+}
+
+bool collection_open(struct exec *x, struct kv_slice user_key, enum value_type type, struct collection *c)
+{
+    return collection_open_any(x, user_key, type, c) && (c->type == type || exec_refuse_type(x));
+}
+
+bool collection_replace(struct exec *x, struct kv_slice user_key, enum value_type type, struct collection *c)
+{
+    if (!exec_load(x, user_key, &c->entry)) return false;
+    init(c, x, type, false);
+    c->is_changed = c->entry.stored;
+    return true;
+}
+
+static struct kv_slice prefix_of(struct collection *c)
+{
+    if (c->prefix_size == 0) {
+        struct element_key prefix;
+        element_prefix(c->x->rule->kind, kv_key_slice(&c->entry.key), &prefix);
+        memcpy(c->prefix, prefix.bytes, prefix.size);
+        c->prefix_size = prefix.size;
+    }
+    return kv_slice(c->prefix, c->prefix_size);
+}
+
+static bool is_cut(const struct collection *c)
+{
+    const struct exec *x = c->x;
+    struct kv_slice key = kv_key_slice(&c->entry.key);
+    if (x->rule->kind == KV_KEY_HASH) return false;
+    return x->is_cut != NULL ? x->is_cut(x, key) : element_range_cuts(x->rule->kind, x->range, key);
+}
+
+/* Called before each change; the first deletes the elements of an expired or replaced collection. */
+static bool begin_write(struct collection *c)
+{
+    struct exec *x = c->x;
+    if (x->rows->size > server_limits.command_write_bytes)
+        exec_refuse(x, KV_TOO_BIG, "ERR command writes more than %s (applied: no)",
+                    limit_text(server_limits.command_write_bytes).text);
+    if (!exec_is_running(x)) return false;
+    if (c->is_writable) return true;
+    if (is_cut(c))
+        return exec_refuse(x, KV_BAD_ARGUMENT,
+                           "ERR a partition boundary shares its first %d bytes with this key, so it cannot hold a "
+                           "collection; next: kvctl keyspace merge (applied: no)",
+                           ELEMENT_ANCHOR_BYTES);
+    if (!c->exists && c->entry.stored && c->entry.value.type != VALUE_STRING) exec_delete_elements(x, &c->entry.key);
+    c->is_writable = c->is_changed = true;
+    return true;
+}
+
+void collection_save(struct collection *c)
+{
+    if (!c->is_changed || !reply_fits(c->x) || !begin_write(c)) return;
+    if (c->head.count == 0 && c->type != VALUE_STREAM) {
+        exec_delete_row(c->x, &c->entry.key);
+        return;
+    }
+    uint8_t bytes[sizeof c->head];
+    size_t count = head_words(c->type);
+    for (size_t i = 0; i < count; i++) le64_put(bytes + i * WORD_BYTES, c->head.words[i]);
+    struct value head = {.type = c->type, .flags = c->flags, .payload = kv_slice(bytes, count * WORD_BYTES)};
+    if (c->exists) head.expire_ms = c->entry.value.expire_ms;
+    exec_put_row(c->x, &c->entry.key, &head);
+}
+
+void collection_delete(struct collection *c)
+{
+    assert(c->exists);
+    if (!reply_fits(c->x)) return;
+    exec_delete_elements(c->x, &c->entry.key);
+    exec_delete_row(c->x, &c->entry.key);
+}
+
+/* ---- single elements ---- */
+
+void element_key_of(struct collection *c, uint8_t tag, struct element_key *out)
+{
+    element_key_set(out, prefix_of(c));
+    element_key_add_u8(out, tag);
+}
+
+static struct written_row **written_bucket(const struct collection *c, struct kv_slice key)
+{
+    return &c->written[kv_hash32(key, 0) & (c->written_buckets - 1)];
+}
+
+/* A chain holds the newest change of a row first, and keeps that order. */
+static void written_resize(struct collection *c, uint32_t buckets)
+{
+    struct written_row **old = c->written, **table = collection_alloc(c->x, buckets, sizeof *table);
+    uint32_t old_buckets = old == NULL ? 0 : c->written_buckets;
+    if (table == NULL) return;
+    memset(table, 0, buckets * sizeof *table);
+    c->written = table;
+    c->written_buckets = buckets;
+    for (uint32_t i = 0; i < old_buckets; i++) {
+        for (struct written_row *row = old[i], *next; row != NULL; row = next) {
+            struct written_row **end = written_bucket(c, row->key);
+            while (*end != NULL && !kv_slice_eq((*end)->key, row->key)) end = &(*end)->chain;
+            next = row->chain;
+            if (*end != NULL) continue;
+            row->chain = NULL;
+            *end = row;
+        }
+    }
+}
+
+void collection_read_own_writes(struct collection *c)
+{
+    enum { FIRST_BUCKETS = 8 };
+    c->written_count = 0;
+    if (c->written == NULL) written_resize(c, FIRST_BUCKETS);
+}
+
+static void remember(struct collection *c, struct kv_slice key, struct kv_slice value)
+{
+    struct written_row *row =
+        c->written == NULL ? NULL : collection_alloc(c->x, 1, sizeof *row + key.size + value.size);
+    if (row == NULL) return;
+    uint8_t *bytes = (uint8_t *)(row + 1);
+    memcpy(bytes, key.data, key.size);
+    if (value.size > 0) memcpy(bytes + key.size, value.data, value.size);
+    struct written_row **bucket = written_bucket(c, key);
+    *row = (struct written_row){*bucket, kv_slice(bytes, key.size), kv_slice(bytes + key.size, value.size)};
+    *bucket = row;
+    if (++c->written_count > c->written_buckets) written_resize(c, 4 * c->written_buckets);
+}
+
+static bool find_row(struct collection *c, struct store_row *row)
+{
+    const struct written_row *own = c->written == NULL ? NULL : *written_bucket(c, row->key);
+    while (own != NULL && !kv_slice_eq(own->key, row->key)) own = own->chain;
+    if (own == NULL) return c->exists && exec_get_row(c->x, row);
+    row->value = own->value;
+    return own->value.size > 0;
+}
+
+static bool unseal(struct exec *x, const struct store_row *row, struct kv_slice *payload)
+{
+    if (row_unseal(row->key, row->value, payload) == KV_OK) return exec_charge(x, row->value.size);
+    x->failed = KV_CORRUPT;
+    return false;
+}
+
+/* Whatever decodes a row relies on this check. */
+static bool check_shape(struct collection *c, struct kv_slice key, struct kv_slice value)
+{
+    struct kv_slice suffix = kv_slice(key.data + c->prefix_size, key.size - c->prefix_size);
+    if (element_is_well_formed(c->type, suffix, value) || MUTANT(fetch_unversioned)) return true;
+    return exec_refuse(c->x, KV_WRONG_TYPE, "ERR an element of this collection is not of its type%s", applied_no(c->x));
+}
+
+static struct kv_slice take_long_name(struct kv_slice *payload)
+{
+    assert(payload->size >= NAME_SIZE_BYTES && le32_get(payload->data) <= payload->size - NAME_SIZE_BYTES);
+    struct kv_slice name = kv_slice(payload->data + NAME_SIZE_BYTES, le32_get(payload->data));
+    *payload = kv_slice(name.data + name.size, payload->size - NAME_SIZE_BYTES - name.size);
+    return name;
+}
+
+struct kv_slice element_take_name(struct element *e, size_t offset)
+{
+    assert(offset <= e->subkey.size);
+    struct kv_slice name = kv_slice(e->subkey.data + offset, e->subkey.size - offset);
+    return name.size <= ELEMENT_NAME_BYTES ? name : take_long_name(&e->payload);
+}
+
+bool element_get(struct collection *c, const struct element_key *key, struct kv_slice *payload)
+{
+    struct store_row row = {.class = STORE_ELEMENTS, .key = element_key_slice(key)};
+    struct kv_slice found;
+    if (!collection_work(c->x) || !find_row(c, &row) || !unseal(c->x, &row, &found)) return false;
+    if (payload == NULL) return true;
+    if (!check_shape(c, row.key, found)) return false;
+    if (key->long_name.size > 0) (void)take_long_name(&found);
+    *payload = found;
+    return true;
+}
+
+/* No sign of damage: a coordinator finds no row that it has not fetched yet. */
+bool element_missing(struct collection *c)
+{
+    return exec_is_running(c->x) && exec_refuse_missing(c->x);
+}
+
+static uint8_t *append(uint8_t *to, struct kv_slice bytes)
+{
+    if (bytes.size > 0) memcpy(to, bytes.data, bytes.size);
+    return to + bytes.size;
+}
+
+void element_put(struct collection *c, const struct element_key *key, struct kv_slice first, struct kv_slice second)
+{
+    size_t name_bytes = key->long_name.size == 0 ? 0 : NAME_SIZE_BYTES + key->long_name.size;
+    size_t size = ROW_CHECKSUM_BYTES + name_bytes + first.size + second.size;
+    struct kv_slice row_key = element_key_slice(key);
+    uint8_t *value = begin_write(c) ? exec_add_change(c->x, STORE_PUT, STORE_ELEMENTS, row_key, size) : NULL;
+    if (value == NULL) return;
+    uint8_t *at = value + ROW_CHECKSUM_BYTES;
+    if (name_bytes > 0) {
+        le32_put(at, (uint32_t)key->long_name.size);
+        at = append(at + NAME_SIZE_BYTES, key->long_name);
+    }
+    append(append(at, first), second);
+    row_seal(row_key, value, size);
+    remember(c, row_key, kv_slice(value, size));
+}
+
+void element_delete(struct collection *c, const struct element_key *key)
+{
+    if (!begin_write(c)) return;
+    exec_add_change(c->x, STORE_DELETE, STORE_ELEMENTS, element_key_slice(key), 0);
+    remember(c, element_key_slice(key), kv_slice(NULL, 0));
+}
+
+void element_delete_range(struct collection *c, const struct element_key *from, const struct element_key *to)
+{
+    struct store_op op = {.kind = STORE_DELETE_RANGE, .row.class = STORE_ELEMENTS};
+    op.range = (struct kv_range){element_key_slice(from), element_key_slice(to)};
+    if (begin_write(c) && kv_slice_cmp(op.range.from, op.range.to) < 0) exec_emit(c->x, &op);
+}
+
+/* ---- cursors ---- */
+
+void element_cursor_open(struct element_cursor *cursor, struct collection *c, const struct element_key *start,
+                         bool is_descending, uint64_t expected)
+{
+    element_key_set(&cursor->from, element_key_slice(start));
+    element_key_set(&cursor->to, element_key_slice(start));
+    element_key_successor(&cursor->to);
+    cursor->c = c;
+    cursor->is_descending = is_descending;
+    cursor->has_more = c->exists;
+    cursor->is_opaque = false;
+    cursor->expected = expected;
+    cursor->row_count = cursor->row_next = 0;
+}
+
+/* A page ends with the last expected row, since looking for one more may pass over many deleted ones. */
+static bool fetch_page(struct element_cursor *cursor)
+{
+    struct exec *x = cursor->c->x;
+    struct exec_page page = {.range = {element_key_slice(&cursor->from), element_key_slice(&cursor->to)},
+                             .is_descending = cursor->is_descending,
+                             .rows_max = server_limits.element_page_rows,
+                             .rows = cursor->rows};
+    assert(page.rows_max <= ELEMENT_PAGE_ROWS);
+    if (cursor->expected > 0 && cursor->expected < page.rows_max) page.rows_max = (uint32_t)cursor->expected;
+    if (!cursor->has_more || kv_slice_cmp(page.range.from, page.range.to) >= 0) return false;
+    if (x->state->get_page == NULL) return exec_refuse(x, KV_BAD_ARGUMENT, "ERR elements cannot be listed here");
+    if (!exec_found(x, x->state->get_page(x->state, &page)) || page.row_count == 0) return cursor->has_more = false;
+    cursor->has_more = page.row_count == page.rows_max;
+    if (cursor->expected > 0) cursor->expected -= page.row_count;
+    cursor->row_count = page.row_count;
+    cursor->row_next = 0;
+    element_key_set(cursor->is_descending ? &cursor->to : &cursor->from, page.rows[page.row_count - 1].key);
+    if (!cursor->is_descending) element_key_advance(&cursor->from);
+    return true;
+}
+
+bool element_next(struct element_cursor *cursor, struct element *out)
+{
+    struct collection *c = cursor->c;
+    if (!collection_work(c->x) || (cursor->row_next == cursor->row_count && !fetch_page(cursor))) return false;
+    const struct store_row *row = &cursor->rows[cursor->row_next++];
+    size_t skipped = c->prefix_size + 1u;
+    if (!unseal(c->x, row, &out->payload)) return false;
+    if ((!cursor->is_opaque || row->key.size < skipped) && !check_shape(c, row->key, out->payload)) return false;
+    out->subkey = kv_slice(row->key.data + skipped, row->key.size - skipped);
+    return true;
+}
+
+/* ---- whole collections ---- */
+
+static void open_all_rows(struct exec *x, const struct exec_entry *e, struct collection *c,
+                          struct element_cursor *cursor)
+{
+    struct element_key prefix;
+    c->entry = *e;
+    init(c, x, e->value.type, true);
+    element_key_set(&prefix, prefix_of(c));
+    element_cursor_open(cursor, c, &prefix, false, 0);
+    cursor->is_opaque = true;
+}
+
+bool collection_copy(struct exec *x, const struct exec_entry *from, const struct kv_key *to)
+{
+    struct collection source, target = {.entry.key = *to};
+    struct element_cursor cursor;
+    open_all_rows(x, from, &source, &cursor);
+    init(&target, x, source.type, false);
+    if (!exec_delete(x, to) || !begin_write(&target)) return false;
+    for (struct element e; element_next(&cursor, &e);) {
+        struct element_key key;
+        element_key_of(&target, e.subkey.data[-1], &key); /* the tag precedes the subkey */
+        element_key_add(&key, e.subkey);
+        element_put(&target, &key, e.payload, kv_slice(NULL, 0));
+    }
+    return exec_put_row(x, to, &from->value);
+}
+
+uint64_t collection_bytes(struct exec *x, const struct exec_entry *e)
+{
+    struct collection c;
+    struct element_cursor cursor;
+    open_all_rows(x, e, &c, &cursor);
+    uint64_t bytes = 0, rows = 0;
+    for (struct element row; rows < ELEMENT_PAGE_ROWS && element_next(&cursor, &row); rows++)
+        bytes += c.prefix_size + 1u + row.subkey.size + ROW_CHECKSUM_BYTES + row.payload.size;
+    uint64_t rows_in_all = c.type == VALUE_ZSET ? 2 * c.head.count : c.head.count;
+    if (rows == ELEMENT_PAGE_ROWS && rows_in_all > rows) bytes = bytes * rows_in_all / rows;
+    return bytes + e->key.size + VALUE_HEADER_BYTES + e->value.payload.size;
+}

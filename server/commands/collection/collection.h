@@ -1,0 +1,124 @@
+#ifndef SERVER_COLLECTION_H
+#define SERVER_COLLECTION_H
+#include "server/commands/collection/element_key.h"
+#include "server/commands/collection/element_shape.h"
+#include "server/commands/exec_impl.h"
+
+/* A collection is a head and one row for each element. The head is the key's DATA row, so it has the type, the version
+ * and the deadline. A command opens the collection, reads and changes elements, and saves it:
+ *
+ *     struct collection c;
+ *     if (!collection_open(x, a[0], VALUE_SET, &c)) return;
+ *     ...
+ *     collection_save(&c);
+ *
+ * (1) A command that changes an element rewrites the head.
+ * (2) Only a stream exists without elements.
+ * (3) No element outlives its head. An expired head hides its elements until a write deletes them.
+ *
+ * After a refusal or failure all functions here do nothing and find nothing, so a command need not check each call. */
+
+/* In the head's flags: Redis would have left its compact encoding. Until then members are listed in Redis's order. */
+enum { COLLECTION_FLAG_LARGE = 4 };
+
+struct stream_id {
+    uint64_t ms, sequence;
+};
+
+/* Stored as little-endian 64-bit words, as many as the type uses. */
+union collection_head {
+    uint64_t words[10];
+    struct {
+        uint64_t count;
+        union {
+            uint64_t next_sequence; /* hash: numbers the fields in the order they were added */
+            uint64_t first;         /* list: the position of the first element */
+            struct {
+                uint64_t low, high; /* sorted set: no sortable score lies outside, so seeks skip deleted rows */
+            };
+            struct {
+                struct stream_id last_id, first_id, max_deleted_id;
+                uint64_t entries_added, group_count, next_group;
+            };
+        };
+    };
+};
+
+struct collection {
+    struct exec *x;
+    enum value_type type;
+    bool exists;     /* it did when it was opened */
+    bool is_changed; /* set by every write of an element; set it after a change to the head alone */
+    uint8_t flags;
+    union collection_head head; /* zero if it does not exist */
+    /* private */
+    struct exec_entry entry;
+    bool is_writable;
+    struct written_row **written;
+    uint32_t written_count, written_buckets;
+    uint16_t prefix_size; /* 0: not computed yet */
+    uint8_t prefix[ELEMENT_PREFIX_BYTES_MAX];
+};
+
+/* False: refused (another type), failed, or only probing. */
+bool collection_open(struct exec *x, struct kv_slice user_key, enum value_type type, struct collection *c);
+/* Opens a key of whatever type it has, for the caller to check. A missing key counts as `fallback`. */
+bool collection_open_any(struct exec *x, struct kv_slice user_key, enum value_type fallback, struct collection *c);
+/* An empty collection without a deadline, which replaces whatever the key holds when it is saved. */
+bool collection_replace(struct exec *x, struct kv_slice user_key, enum value_type type, struct collection *c);
+/* If anything changed, writes the head, or deletes it with the last element. */
+void collection_save(struct collection *c);
+/* Deletes the key with all its elements, instead of collection_save(). */
+void collection_delete(struct collection *c);
+bool collection_copy(struct exec *x, const struct exec_entry *from, const struct kv_key *to);
+/* The approximate size of a live collection's rows, from a sample. */
+uint64_t collection_bytes(struct exec *x, const struct exec_entry *e);
+
+/* Memory until the command ends. NULL: refused or failed. */
+void *collection_alloc(struct exec *x, size_t count, size_t size);
+/* Counts one step against server_limits.command_rows. False: the command is to stop. */
+bool collection_work(struct exec *x);
+
+/* Whether a command may go on building its reply, which for a write is bounded before it takes the node's memory. */
+bool collection_may_reply(struct exec *x);
+
+/* ---- elements ---- */
+
+/* Begins the key of an element: prefix and tag. */
+void element_key_of(struct collection *c, uint8_t tag, struct element_key *out);
+
+/* A command reads the state as it was before. After this call element_get(), but no cursor, also sees the command's
+ * own puts and deletes. */
+void collection_read_own_writes(struct collection *c);
+
+/* `payload` may be NULL. */
+bool element_get(struct collection *c, const struct element_key *key, struct kv_slice *payload);
+/* Refuses the command because a row that the head promises is missing. Always returns false. */
+bool element_missing(struct collection *c);
+/* The payload is `first` followed by `second`. */
+void element_put(struct collection *c, const struct element_key *key, struct kv_slice first, struct kv_slice second);
+void element_delete(struct collection *c, const struct element_key *key);
+void element_delete_range(struct collection *c, const struct element_key *from, const struct element_key *to);
+
+struct element {
+    struct kv_slice subkey, payload; /* valid until the command ends */
+};
+/* The name that element_key_add_name() put at `offset` of the subkey. Call it once, before using the payload. */
+struct kv_slice element_take_name(struct element *e, size_t offset);
+
+enum { ELEMENT_PAGE_ROWS = 64 };
+struct element_cursor {
+    struct element_key from, to; /* what is left to read; the caller may narrow it before the first element_next() */
+    /* private */
+    struct collection *c;
+    bool is_descending, has_more;
+    bool is_opaque; /* its rows are not decoded */
+    uint64_t expected;
+    uint32_t row_count, row_next;
+    struct store_row rows[ELEMENT_PAGE_ROWS];
+};
+/* Over all rows whose key begins with `start`. `expected` is how many the caller will probably take. */
+void element_cursor_open(struct element_cursor *cursor, struct collection *c, const struct element_key *start,
+                         bool is_descending, uint64_t expected);
+bool element_next(struct element_cursor *cursor, struct element *out);
+#endif

@@ -1,0 +1,63 @@
+#include "server/commands/collection/element_shape.h"
+
+#include "client/base/endian.h"
+#include "server/commands/collection/members.h"
+#include "server/commands/collection/stream.h"
+
+enum { WORD_BYTES = 8, HASH_BYTES = 4, GROUP_WORDS = 7, CONSUMER_WORDS = 3, PENDING_WORDS = 2 };
+enum { PART_AT = 1 + WORD_BYTES }; /* behind the tag and the group's number */
+
+struct shape {
+    size_t fixed_bytes; /* of the suffix, before the name if it has one */
+    bool has_name;
+    size_t payload_bytes_min, payload_bytes_max;
+};
+
+static const struct shape unknown = {.fixed_bytes = SIZE_MAX};
+
+static struct shape shape_of_member(enum value_type type)
+{
+    if (type == VALUE_ZSET) return (struct shape){1 + HASH_BYTES, true, MEMBER_SCORE_BYTES, MEMBER_SCORE_BYTES};
+    return (struct shape){1 + HASH_BYTES, true, type == VALUE_HASH ? MEMBER_SEQUENCE_BYTES : 0, SIZE_MAX};
+}
+
+static struct shape shape_of_part(enum group_part part)
+{
+    const size_t word = WORD_BYTES;
+    switch (part) {
+    case PART_CONSUMER: return (struct shape){PART_AT + 1, true, CONSUMER_WORDS * word, SIZE_MAX};
+    case PART_PENDING: return (struct shape){PART_AT + 1 + STREAM_ID_BYTES, false, PENDING_WORDS * word, SIZE_MAX};
+    case PART_OWNED: return (struct shape){PART_AT + 1 + WORD_BYTES + STREAM_ID_BYTES, false, 0, SIZE_MAX};
+    }
+    return unknown;
+}
+
+static struct shape shape_of(enum value_type type, struct kv_slice suffix)
+{
+    if (suffix.size == 0) return unknown;
+    switch ((enum element_tag)suffix.data[0]) {
+    case TAG_MEMBER: return shape_of_member(type);
+    case TAG_SCORE: return (struct shape){1 + WORD_BYTES, true, MEMBER_SCORE_BYTES, MEMBER_SCORE_BYTES};
+    case TAG_POSITION: return (struct shape){1 + WORD_BYTES, false, 0, SIZE_MAX};
+    case TAG_ENTRY: return (struct shape){1 + STREAM_ID_BYTES, false, 0, SIZE_MAX};
+    case TAG_GROUP: return (struct shape){1, true, (size_t)GROUP_WORDS * WORD_BYTES, SIZE_MAX};
+    case TAG_OF_GROUP: return suffix.size > PART_AT ? shape_of_part((enum group_part)suffix.data[PART_AT]) : unknown;
+    }
+    return unknown;
+}
+
+bool element_is_well_formed(enum value_type type, struct kv_slice suffix, struct kv_slice value)
+{
+    struct shape shape = shape_of(type, suffix);
+    if (suffix.size < shape.fixed_bytes) return false;
+    size_t name_bytes = suffix.size - shape.fixed_bytes, payload_bytes = value.size;
+    if (name_bytes > 0 && !shape.has_name) return false;
+    if (name_bytes > ELEMENT_NAME_BYTES) {
+        if (name_bytes != ELEMENT_NAME_BYTES + ELEMENT_DIGEST_BYTES || value.size < ELEMENT_NAME_SIZE_BYTES)
+            return false;
+        payload_bytes -= ELEMENT_NAME_SIZE_BYTES;
+        if (le32_get(value.data) > payload_bytes) return false;
+        payload_bytes -= le32_get(value.data);
+    }
+    return payload_bytes >= shape.payload_bytes_min && payload_bytes <= shape.payload_bytes_max;
+}

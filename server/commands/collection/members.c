@@ -1,0 +1,325 @@
+#include "server/commands/collection/members.h"
+
+#include <assert.h>
+#include <stdlib.h>
+
+#include "client/base/endian.h"
+#include "client/base/hash.h"
+#include "client/base/map.h"
+#include "server/commands/collection/collection_args.h"
+
+enum {
+    HASH_BYTES = 4,
+    /* Redis's defaults for its compact encodings. */
+    COMPACT_COUNT_MAX = 512,
+    COMPACT_ZSET_COUNT_MAX = 128,
+    COMPACT_BYTES_MAX = 64,
+    SAMPLE_ROWS = 16, /* a random member is one of so many neighbours, which evens out the gaps between hashes */
+    FEW_MEMBERS = 64  /* are all read to choose among them */
+};
+
+void member_key(struct collection *c, struct kv_slice name, struct element_key *out)
+{
+    element_key_of(c, TAG_MEMBER, out);
+    element_key_add_u32(out, kv_hash32(name, 0));
+    element_key_add_name(out, name);
+}
+
+bool member_get(struct collection *c, struct kv_slice name, struct kv_slice *payload)
+{
+    struct element_key key;
+    member_key(c, name, &key);
+    return element_get(c, &key, payload);
+}
+
+bool member_remove(struct collection *c, struct kv_slice name)
+{
+    struct element_key key;
+    member_key(c, name, &key);
+    if (!element_get(c, &key, NULL)) return false;
+    element_delete(c, &key);
+    c->head.count--;
+    return true;
+}
+
+void member_weigh(struct collection *c, struct kv_slice name, struct kv_slice value)
+{
+    int64_t number;
+    bool fits = c->type == VALUE_SET ? kv_parse_i64(name, &number)
+                                     : name.size <= COMPACT_BYTES_MAX && value.size <= COMPACT_BYTES_MAX;
+    if (!fits || c->head.count > (c->type == VALUE_ZSET ? COMPACT_ZSET_COUNT_MAX : COMPACT_COUNT_MAX))
+        c->flags |= COLLECTION_FLAG_LARGE;
+}
+
+struct kv_slice member_value(struct kv_slice payload)
+{
+    assert(payload.size >= MEMBER_SEQUENCE_BYTES);
+    return kv_slice(payload.data + MEMBER_SEQUENCE_BYTES, payload.size - MEMBER_SEQUENCE_BYTES);
+}
+
+double member_score(struct kv_slice payload)
+{
+    assert(payload.size == MEMBER_SCORE_BYTES);
+    uint64_t bits = le64_get(payload.data);
+    double score;
+    memcpy(&score, &bits, sizeof score);
+    return score;
+}
+
+/* ---- listing ---- */
+
+static void open_at(struct element_cursor *cursor, struct collection *c, uint32_t hash, uint64_t expected)
+{
+    struct element_key start;
+    element_key_of(c, TAG_MEMBER, &start);
+    element_cursor_open(cursor, c, &start, false, expected);
+    element_key_add_u32(&cursor->from, hash);
+}
+
+static struct member member_of(struct element e)
+{
+    struct kv_slice name = element_take_name(&e, HASH_BYTES);
+    return (struct member){name, e.payload};
+}
+
+static int integer_order(const void *a, const void *b)
+{
+    int64_t first = 0, second = 0;
+    (void)kv_parse_i64(((const struct member *)a)->name, &first);
+    (void)kv_parse_i64(((const struct member *)b)->name, &second);
+    return (first > second) - (first < second);
+}
+
+static int sequence_order(const void *a, const void *b)
+{
+    uint32_t first = le32_get(((const struct member *)a)->payload.data);
+    uint32_t second = le32_get(((const struct member *)b)->payload.data);
+    return (first > second) - (first < second);
+}
+
+static int score_order(const void *a, const void *b)
+{
+    const struct member *first = a, *second = b;
+    double left = member_score(first->payload), right = member_score(second->payload);
+    if (left != right) return left < right ? -1 : 1;
+    return kv_slice_cmp(first->name, second->name);
+}
+
+void members_sort_integers(struct members m)
+{
+    int64_t number;
+    if (m.count < 2 || m.count > COMPACT_COUNT_MAX) return;
+    for (size_t i = 0; i < m.count; i++)
+        if (!kv_parse_i64(m.at[i].name, &number)) return;
+    qsort(m.at, m.count, sizeof *m.at, integer_order);
+}
+
+static int name_order(const void *a, const void *b)
+{
+    return kv_slice_cmp(((const struct member *)a)->name, ((const struct member *)b)->name);
+}
+
+void members_sort_by_name(struct members m)
+{
+    if (m.count > 1) qsort(m.at, m.count, sizeof *m.at, name_order);
+}
+
+void members_reverse(struct members m)
+{
+    for (size_t i = 0; i < m.count / 2; i++) {
+        struct member swapped = m.at[i];
+        m.at[i] = m.at[m.count - 1 - i];
+        m.at[m.count - 1 - i] = swapped;
+    }
+}
+
+/* The array is full whenever its count is a power of two. */
+void members_append(struct exec *x, struct members *m, struct member added)
+{
+    if ((m->count & (m->count - 1)) == 0) {
+        struct member *grown = collection_alloc(x, m->count == 0 ? 1 : 2 * m->count, sizeof *grown);
+        if (grown == NULL) return;
+        if (m->count > 0) memcpy(grown, m->at, m->count * sizeof *grown);
+        m->at = grown;
+    }
+    m->at[m->count++] = added;
+}
+
+struct members members_all(struct collection *c)
+{
+    struct members all = {.at = collection_alloc(c->x, c->head.count, sizeof *all.at)};
+    struct element_cursor cursor;
+    open_at(&cursor, c, 0, c->head.count);
+    for (struct element e; all.at != NULL && all.count < c->head.count && element_next(&cursor, &e);)
+        all.at[all.count++] = member_of(e);
+    if (all.count < c->head.count) element_missing(c);
+    if (!exec_is_running(c->x)) return (struct members){0};
+    if ((c->flags & COLLECTION_FLAG_LARGE) != 0 || all.count < 2) return all;
+    if (c->type == VALUE_SET) members_sort_integers(all);
+    else qsort(all.at, all.count, sizeof *all.at, c->type == VALUE_HASH ? sequence_order : score_order);
+    return all;
+}
+
+/* ---- random members ---- */
+
+static bool sample_one(struct collection *c, struct member *out)
+{
+    uint64_t dice = kv_random_next(&c->x->seed), left = 1 + (dice >> 32) % SAMPLE_ROWS;
+    struct element_cursor cursor;
+    struct element e = {0};
+    for (int lap = 0; lap < 2 && left > 0; lap++) { /* behind the highest hash comes the lowest */
+        open_at(&cursor, c, lap == 0 ? (uint32_t)dice : 0, left);
+        while (left > 0 && element_next(&cursor, &e)) left--;
+    }
+    if (left > 0) return element_missing(c);
+    *out = member_of(e);
+    return true;
+}
+
+/* Names of the same 64-bit hash count as equal, which only makes it draw again. */
+static void sample_many(struct collection *c, struct members chosen, bool is_distinct)
+{
+    struct kv_map seen = {0};
+    for (size_t i = 0; i < chosen.count && sample_one(c, &chosen.at[i]);) {
+        uint64_t hash = kv_hash64(chosen.at[i].name, 0);
+        if (is_distinct && kv_map_get(&seen, hash) != NULL) continue;
+        if (is_distinct && !kv_map_put(&seen, hash, c)) c->x->failed = KV_IO;
+        i++;
+    }
+    kv_map_free(&seen);
+}
+
+static void choose_among_all(struct collection *c, struct members chosen, bool is_distinct)
+{
+    struct members all = members_all(c);
+    for (size_t i = 0; i < chosen.count && all.count > 0 && collection_work(c->x); i++) {
+        size_t at = kv_random_next(&c->x->seed) % all.count;
+        chosen.at[i] = all.at[at];
+        if (is_distinct) all.at[at] = all.at[--all.count];
+    }
+}
+
+struct members members_random(struct collection *c, int64_t count)
+{
+    bool is_distinct = count >= 0;
+    struct members chosen = {.count = (size_t)llabs(count)};
+    if (!c->exists || count == 0) return (struct members){0};
+    if (is_distinct && chosen.count >= c->head.count) return members_all(c);
+    chosen.at = collection_alloc(c->x, chosen.count, sizeof *chosen.at);
+    if (chosen.at == NULL) return (struct members){0};
+    if (c->head.count <= FEW_MEMBERS || chosen.count >= c->head.count / SAMPLE_ROWS)
+        choose_among_all(c, chosen, is_distinct);
+    else sample_many(c, chosen, is_distinct);
+    return exec_is_running(c->x) ? chosen : (struct members){0};
+}
+
+/* ---- commands ---- */
+
+void members_reply_count(struct exec *x, struct kv_slice key, enum value_type type)
+{
+    struct collection c;
+    if (collection_open(x, key, type, &c)) resp_put_integer(x->reply, (int64_t)c.head.count);
+}
+
+void members_reply_removed(struct exec *x, const struct kv_slice *a, uint32_t n, enum value_type type)
+{
+    struct collection c;
+    if (!collection_open(x, a[0], type, &c)) return;
+    if (n > 2) collection_read_own_writes(&c);
+    int64_t removed = 0;
+    for (uint32_t i = 1; i < n; i++) removed += member_remove(&c, a[i]);
+    resp_put_integer(x->reply, removed);
+    collection_save(&c);
+}
+
+void members_reply_random(struct exec *x, const struct kv_slice *a, uint32_t n, enum value_type type)
+{
+    struct collection c;
+    int64_t count = 1;
+    if (n > 2 && type == VALUE_SET) exec_refuse_syntax(x);
+    else if (n > 1) args_random_count(x, a + 1, n - 1, type == VALUE_HASH ? "WITHVALUES" : "WITHSCORES", &count);
+    if (!collection_open(x, a[0], type, &c)) return;
+    struct members chosen = members_random(&c, count);
+    if (n > 1) resp_put_header(x->reply, n > 2 ? RESP_SHAPE_PAIRS : RESP_SHAPE_ARRAY, chosen.count);
+    else if (chosen.count == 0) resp_put_null(x->reply);
+    for (size_t i = 0; i < chosen.count && exec_is_running(x); i++) {
+        if (n > 2) resp_put_array(x->reply, 2);
+        resp_put_bulk(x->reply, chosen.at[i].name);
+        if (n > 2 && type == VALUE_HASH) resp_put_bulk(x->reply, member_value(chosen.at[i].payload));
+        if (n > 2 && type == VALUE_ZSET) resp_put_double(x->reply, member_score(chosen.at[i].payload));
+    }
+}
+
+struct scan {
+    struct collection c;
+    int64_t count;
+    struct kv_slice pattern;
+    bool has_pattern;
+    size_t value_count; /* replied so far */
+};
+
+static bool scan_options(struct exec *x, const struct kv_slice *a, uint32_t n, struct scan *s)
+{
+    for (uint32_t i = 0; i < n; i += 2) {
+        if (i + 1 < n && exec_word(a[i], "MATCH")) {
+            s->pattern = a[i + 1];
+            s->has_pattern = !kv_slice_eq(s->pattern, kv_str("*"));
+        } else if (i + 1 < n && exec_word(a[i], "COUNT")) {
+            if (!exec_integer(x, a[i + 1], &s->count)) return false;
+            if (s->count < 1) return exec_refuse_syntax(x);
+        } else {
+            return exec_refuse_syntax(x);
+        }
+    }
+    return true;
+}
+
+static void scan_put(struct scan *s, struct member m)
+{
+    struct kv_buf *reply = s->c.x->reply;
+    char text[RESP_DOUBLE_BYTES];
+    if (s->has_pattern && !kv_glob_match(s->pattern, m.name, false)) return;
+    resp_put_bulk(reply, m.name);
+    if (s->c.type == VALUE_HASH) resp_put_bulk(reply, member_value(m.payload));
+    if (s->c.type == VALUE_ZSET) resp_put_bulk(reply, resp_format_double(member_score(m.payload), text));
+    s->value_count += s->c.type == VALUE_SET ? 1 : 2;
+}
+
+/* Returns the next cursor. A page never ends between members of one hash. */
+static uint32_t scan_page(struct scan *s, uint32_t hash)
+{
+    enum { PAGE_BYTES = 4 << 20, PAGE_ROWS = 100000 };
+    if (s->count > PAGE_ROWS) s->count = PAGE_ROWS;
+    struct element_cursor cursor;
+    open_at(&cursor, &s->c, hash, (uint64_t)s->count + 1);
+    size_t bytes = 0;
+    for (struct element e; element_next(&cursor, &e); s->count--) {
+        uint32_t next = be32_get(e.subkey.data);
+        if (next != hash && (s->count <= 0 || bytes >= PAGE_BYTES)) return next;
+        hash = next;
+        bytes += e.subkey.size + e.payload.size;
+        scan_put(s, member_of(e));
+    }
+    return 0;
+}
+
+void members_reply_scan(struct exec *x, const struct kv_slice *a, uint32_t n, enum value_type type)
+{
+    struct scan s = {.count = 10};
+    uint64_t cursor = 0;
+    if (!kv_parse_u64(a[1], &cursor)) args_refuse(x, "invalid cursor");
+    if (!collection_open(x, a[0], type, &s.c) || (s.c.exists && !scan_options(x, a + 2, n - 2, &s))) return;
+    struct kv_buf *reply = x->reply;
+    size_t start = reply->size;
+    uint32_t next = 0;
+    if ((s.c.flags & COLLECTION_FLAG_LARGE) == 0) {
+        struct members all = members_all(&s.c);
+        for (size_t i = 0; i < all.count; i++) scan_put(&s, all.at[i]);
+    } else if (cursor <= UINT32_MAX) {
+        next = scan_page(&s, (uint32_t)cursor);
+    }
+    exec_reply_header(x, start, RESP_SHAPE_ARRAY, s.value_count);
+    char text[21];
+    if (exec_is_running(x)) resp_insert_bulk(reply, start, kv_slice(text, kv_format_i64(next, text)));
+    exec_reply_header(x, start, RESP_SHAPE_ARRAY, 2);
+}

@@ -1,0 +1,79 @@
+#ifndef SERVER_STREAM_GROUP_H
+#define SERVER_STREAM_GROUP_H
+#include "server/commands/collection/stream.h"
+
+/* The rows of consumer groups. Groups and consumers are numbered, so that a subkey has at most one name and a group's
+ * rows form one range. Payloads are little-endian 64-bit words, in the order of the structs below.
+ *
+ *   tag   subkey                            row
+ *   g     name                              group
+ *   G     group, 'c', name                  consumer
+ *   G     group, 'p', id                    pending entry; its consumer's name follows the words
+ *   G     group, 'o', consumer, id          empty: the index of a consumer's pending entries
+ *
+ * A command that changes pending entries must call collection_read_own_writes(), and stream_group_save() at the end. */
+enum { STREAM_READ_UNKNOWN = -1 };
+
+struct stream_group {
+    struct collection *c;
+    struct kv_slice name;
+    uint64_t number;
+    struct stream_id last_id; /* delivered */
+    int64_t entries_read;     /* up to last_id, since the stream began; or STREAM_READ_UNKNOWN */
+    uint64_t pending_count, consumer_count, next_consumer;
+};
+
+struct stream_consumer {
+    struct kv_slice name;
+    uint64_t number, seen_ms, pending_count;
+};
+
+struct stream_pending {
+    struct stream_id id;
+    uint64_t delivered_ms, deliveries;
+    struct kv_slice consumer;
+};
+
+bool stream_group_get(struct collection *c, struct kv_slice name, struct stream_group *out);
+/* Refuses with NOGROUP; `suffix` ends the text. */
+bool stream_group_open(struct collection *c, struct kv_slice key, struct kv_slice name, const char *suffix,
+                       struct stream_group *out);
+bool stream_group_refuse_missing(struct exec *x, struct kv_slice key, struct kv_slice name); /* of XGROUP and XINFO */
+void stream_group_save(const struct stream_group *g);
+void stream_group_delete(const struct stream_group *g);
+void stream_groups_open(struct element_cursor *cursor, struct collection *c);
+bool stream_groups_next(struct element_cursor *cursor, struct stream_group *out);
+
+/* Moves last_id to an entry that is being delivered. */
+void stream_group_advance(struct stream_group *g, struct stream_id id);
+/* How many entries it has not been given yet. False: that is not known. */
+bool stream_group_lag(const struct stream_group *g, int64_t *out);
+
+bool stream_consumer_get(const struct stream_group *g, struct kv_slice name, struct stream_consumer *out);
+/* Creates the consumer if need be, and notes that it was seen now. */
+void stream_consumer_touch(struct stream_group *g, struct kv_slice name);
+void stream_consumer_delete(struct stream_group *g, const struct stream_consumer *consumer);
+void stream_consumers_open(struct element_cursor *cursor, const struct stream_group *g);
+bool stream_consumers_next(struct element_cursor *cursor, struct stream_consumer *out);
+
+bool stream_pending_get(const struct stream_group *g, struct stream_id id, struct stream_pending *out);
+/* Makes the entry pending for p->consumer, which exists. `old`: as it is pending now; NULL: it is not. */
+void stream_pending_put(struct stream_group *g, const struct stream_pending *p, const struct stream_pending *old);
+void stream_pending_delete(struct stream_group *g, const struct stream_pending *p);
+
+struct pending_cursor {
+    struct element_cursor rows;
+    const struct stream_group *group;
+    bool is_of_consumer;
+};
+/* Over the pending entries of one consumer, or of all if that is NULL. */
+void stream_pendings_open(struct pending_cursor *cursor, const struct stream_group *g,
+                          const struct stream_consumer *consumer, struct stream_range range, uint64_t expected);
+bool stream_pendings_next(struct pending_cursor *cursor, struct stream_pending *out);
+bool stream_pending_end(const struct stream_group *g, bool is_last, struct stream_id *out);
+
+static inline int64_t stream_idle_ms(const struct exec *x, uint64_t since_ms)
+{
+    return exec_now(x) > since_ms ? (int64_t)(exec_now(x) - since_ms) : 0;
+}
+#endif

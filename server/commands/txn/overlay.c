@@ -1,0 +1,268 @@
+#include "server/commands/txn/overlay.h"
+
+#include <stdlib.h>
+
+#include "client/base/hash.h"
+
+/* Changed rows and deleted ranges are each kept in a treap (Seidel and Aragon, 1996), ordered by class, key and sub.
+ * Invariants:
+ * (1) Deleted ranges do not overlap.
+ * (2) A row change inside a deleted range is newer than that deletion, so the list has all ranges before all rows. */
+enum side { BELOW, ABOVE };
+enum { VISIT_COST_BYTES = 32 }; /* charged for each row that a page passes, beside its size */
+
+/* ---- the treaps ---- */
+
+static int compare(const struct store_row *place, const struct overlay_change *c)
+{
+    if (place->class != c->op.row.class) return place->class < c->op.row.class ? -1 : 1;
+    int order = kv_slice_cmp(place->key, c->op.kind == STORE_DELETE_RANGE ? c->op.range.from : c->op.row.key);
+    return order != 0 ? order : kv_slice_cmp(place->sub, c->op.row.sub);
+}
+
+static struct store_row place_of(const struct store_op *op)
+{
+    return op->kind == STORE_DELETE_RANGE ? (struct store_row){.class = op->row.class, .key = op->range.from} : op->row;
+}
+
+/* The nearest change of the same class on one side of a place, or at it if `is_inclusive`. */
+static struct overlay_change *nearest(struct overlay_change *c, struct store_row place, enum side side,
+                                      bool is_inclusive)
+{
+    struct overlay_change *best = NULL;
+    while (c != NULL) {
+        int order = compare(&place, c);
+        if (order == 0 && is_inclusive) return c;
+        bool is_on_side = side == ABOVE ? order < 0 : order > 0;
+        if (is_on_side) best = c;
+        c = c->children[is_on_side ? !side : side];
+    }
+    return best != NULL && best->op.row.class == place.class ? best : NULL;
+}
+
+static struct overlay_change *find(struct overlay_change *c, const struct store_row *place)
+{
+    for (int order; c != NULL && (order = compare(place, c)) != 0;) c = c->children[order > 0];
+    return c;
+}
+
+static void tree_insert(struct overlay_change **link, struct overlay_change *c)
+{
+    struct store_row place = place_of(&c->op);
+    while (*link != NULL && (*link)->priority > c->priority) link = &(*link)->children[compare(&place, *link) > 0];
+    struct overlay_change *rest = *link, **ends[] = {&c->children[BELOW], &c->children[ABOVE]};
+    *link = c;
+    while (rest != NULL) { /* splits the subtree that it displaced */
+        enum side side = compare(&place, rest) > 0 ? BELOW : ABOVE;
+        *ends[side] = rest;
+        ends[side] = &rest->children[!side];
+        rest = *ends[side];
+    }
+    *ends[BELOW] = *ends[ABOVE] = NULL;
+}
+
+static void tree_remove(struct overlay_change **link, const struct overlay_change *c)
+{
+    struct store_row place = place_of(&c->op);
+    while (*link != NULL && *link != c) link = &(*link)->children[compare(&place, *link) > 0];
+    struct overlay_change *parts[] = {c->children[BELOW], c->children[ABOVE]};
+    while (parts[BELOW] != NULL && parts[ABOVE] != NULL) { /* joins its subtrees */
+        enum side side = parts[BELOW]->priority > parts[ABOVE]->priority ? BELOW : ABOVE;
+        *link = parts[side];
+        link = &parts[side]->children[!side];
+        parts[side] = *link;
+    }
+    *link = parts[BELOW] != NULL ? parts[BELOW] : parts[ABOVE];
+}
+
+static bool is_empty(struct kv_range range)
+{
+    return kv_slice_cmp(range.from, range.to) >= 0;
+}
+
+/* The lowest change that meets a range, or the highest. */
+static struct overlay_change *first_in(struct overlay_change *tree, enum store_class class, struct kv_range range,
+                                       bool is_descending)
+{
+    struct store_row start = {.class = class, .key = is_descending ? range.to : range.from};
+    struct overlay_change *c = nearest(tree, start, BELOW, false);
+    if (c != NULL && c->op.kind == STORE_DELETE_RANGE && kv_range_meets(c->op.range, range)) return c;
+    if (!is_descending) c = nearest(tree, start, ABOVE, true);
+    return c != NULL && kv_range_has(range, place_of(&c->op).key) ? c : NULL;
+}
+
+/* ---- reading ---- */
+
+static bool is_exhausted(const struct overlay *o)
+{
+    return o->touched_bytes_max != 0 && o->touched_bytes > o->touched_bytes_max;
+}
+
+static enum kv_err lookup(const struct overlay *o, struct store_row *row)
+{
+    const struct overlay_change *c = find(o->rows, row);
+    if (c != NULL) {
+        row->value = c->op.row.value;
+        return c->op.kind == STORE_PUT ? KV_OK : KV_NOT_FOUND;
+    }
+    c = nearest(o->ranges, *row, BELOW, true);
+    if (c != NULL && kv_range_has(c->op.range, row->key)) return KV_NOT_FOUND;
+    return o->base == NULL ? KV_NOT_FOUND : o->base->get_row(o->base, row);
+}
+
+static enum kv_err get_row(struct exec_state *s, struct store_row *row)
+{
+    struct overlay *o = container_of(s, struct overlay, state);
+    if (is_exhausted(o)) return o->hides_rows ? KV_NOT_FOUND : EXEC_EXHAUSTED;
+    enum kv_err err = lookup(o, row);
+    /* Replicas sweep old idempotency records at different times, so those must not count toward a limit. */
+    if (err == KV_OK && row->class != STORE_DEDUP) o->touched_bytes += row->value.size;
+    if (row->class == STORE_ELEMENTS) o->touched_bytes += VISIT_COST_BYTES;
+    return err;
+}
+
+static enum kv_err get(struct exec_state *s, struct kv_slice key, struct kv_slice *value)
+{
+    struct store_row row = {.class = STORE_DATA, .key = key};
+    enum kv_err err = get_row(s, &row);
+    *value = row.value;
+    return err;
+}
+
+/* Splits a range at an obstacle. Returns the part that a page meets first, and leaves the part beyond in *range. */
+static struct kv_range cut(struct kv_range *range, struct kv_range obstacle, bool is_descending)
+{
+    struct kv_range low = {range->from, obstacle.from}, high = {obstacle.to, range->to};
+    *range = is_descending ? low : high;
+    return is_descending ? high : low;
+}
+
+/* Adds the base's rows of a range without changed rows, skipping what is deleted. */
+static enum kv_err add_base_rows(struct overlay *o, struct exec_page *page, struct kv_range rest)
+{
+    while (o->base != NULL && page->row_count < page->rows_max && !is_empty(rest)) {
+        const struct overlay_change *deleted = first_in(o->ranges, STORE_ELEMENTS, rest, page->is_descending);
+        struct exec_page part = {
+            .range = cut(&rest, deleted != NULL ? deleted->op.range : (struct kv_range){rest.to, rest.from},
+                         page->is_descending),
+            .is_descending = page->is_descending,
+            .rows_max = page->rows_max - page->row_count,
+            .rows = page->rows + page->row_count};
+        enum kv_err err = is_empty(part.range) ? KV_OK : o->base->get_page(o->base, &part);
+        if (err != KV_OK) return err;
+        page->row_count += part.row_count;
+        o->touched_bytes += VISIT_COST_BYTES;
+        if (deleted == NULL) break;
+    }
+    return KV_OK;
+}
+
+static enum kv_err get_page(struct exec_state *s, struct exec_page *page)
+{
+    struct overlay *o = container_of(s, struct overlay, state);
+    struct kv_range rest = page->range;
+    page->row_count = 0;
+    while (page->row_count < page->rows_max && !is_empty(rest)) {
+        if (is_exhausted(o)) return o->hides_rows ? KV_OK : EXEC_EXHAUSTED;
+        const struct overlay_change *c = first_in(o->rows, STORE_ELEMENTS, rest, page->is_descending);
+        struct kv_range before = rest;
+        if (c != NULL) { /* a zero byte follows its key, which gives the next possible key */
+            struct kv_slice key = c->op.row.key;
+            before = cut(&rest, (struct kv_range){key, {key.data, key.size + 1}}, page->is_descending);
+        }
+        enum kv_err err = add_base_rows(o, page, before);
+        if (err != KV_OK) return err;
+        if (c == NULL) break;
+        if (c->op.kind == STORE_PUT && page->row_count < page->rows_max) page->rows[page->row_count++] = c->op.row;
+        o->touched_bytes += VISIT_COST_BYTES;
+    }
+    for (uint32_t i = 0; i < page->row_count; i++) o->touched_bytes += VISIT_COST_BYTES + page->rows[i].value.size;
+    return KV_OK;
+}
+
+/* ---- changing ---- */
+
+void overlay_init(struct overlay *o, struct exec_state *base)
+{
+    *o = (struct overlay){.state = {.get = get, .get_row = get_row, .get_page = get_page}, .base = base};
+}
+
+void overlay_clear(struct overlay *o)
+{
+    for (struct overlay_change *c = o->first, *next; c != NULL; c = next) {
+        next = c->next;
+        free(c);
+    }
+    uint64_t random = o->random;
+    overlay_init(o, o->base);
+    o->random = random;
+}
+
+static size_t op_bytes(const struct store_op *op)
+{
+    return op->row.key.size + op->row.sub.size + op->row.value.size + op->range.from.size + op->range.to.size;
+}
+
+static struct overlay_change *change_copy(const struct store_op *op)
+{
+    struct overlay_change *c = malloc(sizeof *c + op_bytes(op) + 1);
+    if (c == NULL) return NULL;
+    *c = (struct overlay_change){.op = *op};
+    struct kv_slice *parts[] = {&c->op.row.value, &c->op.row.sub, &c->op.range.from, &c->op.range.to, &c->op.row.key};
+    uint8_t *to = c->bytes;
+    for (size_t i = 0; i < sizeof parts / sizeof parts[0]; i++) {
+        if (parts[i]->size > 0) memcpy(to, parts[i]->data, parts[i]->size);
+        parts[i]->data = to;
+        to += parts[i]->size;
+    }
+    *to = 0; /* for get_page() */
+    return c;
+}
+
+static void drop(struct overlay *o, struct overlay_change *c)
+{
+    tree_remove(c->op.kind == STORE_DELETE_RANGE ? &o->ranges : &o->rows, c);
+    *(c->previous != NULL ? &c->previous->next : &o->first) = c->next;
+    *(c->next != NULL ? &c->next->previous : &o->last) = c->previous;
+    o->size_bytes -= op_bytes(&c->op);
+    free(c);
+}
+
+static void add(struct overlay *o, struct overlay_change *c)
+{
+    bool is_range = c->op.kind == STORE_DELETE_RANGE;
+    c->priority = kv_random_next(&o->random);
+    tree_insert(is_range ? &o->ranges : &o->rows, c);
+    c->previous = is_range ? NULL : o->last; /* (2) */
+    c->next = is_range ? o->first : NULL;
+    *(c->previous != NULL ? &c->previous->next : &o->first) = c;
+    *(c->next != NULL ? &c->next->previous : &o->last) = c;
+    o->size_bytes += op_bytes(&c->op);
+    o->touched_bytes += op_bytes(&c->op);
+}
+
+static struct overlay_change *delete_range(struct overlay *o, enum store_class class, struct kv_range range)
+{
+    assert(!is_empty(range));
+    struct store_op joined = {.kind = STORE_DELETE_RANGE, .row.class = class, .range = range};
+    const struct overlay_change *low = first_in(o->ranges, class, range, false);
+    const struct overlay_change *high = first_in(o->ranges, class, range, true);
+    if (low != NULL && kv_slice_cmp(low->op.range.from, range.from) < 0) joined.range.from = low->op.range.from;
+    if (high != NULL && kv_slice_cmp(high->op.range.to, range.to) > 0) joined.range.to = high->op.range.to;
+    struct overlay_change *c = change_copy(&joined), *old;
+    if (c == NULL) return NULL;
+    while ((old = first_in(o->ranges, class, range, false)) != NULL) drop(o, old);
+    while ((old = first_in(o->rows, class, range, false)) != NULL) drop(o, old);
+    add(o, c);
+    return c;
+}
+
+struct overlay_change *overlay_apply(struct overlay *o, const struct store_op *op)
+{
+    if (op->kind == STORE_DELETE_RANGE) return delete_range(o, op->row.class, op->range);
+    struct overlay_change *c = change_copy(op), *old = find(o->rows, &op->row);
+    if (c == NULL) return NULL;
+    if (old != NULL) drop(o, old);
+    add(o, c);
+    return c;
+}

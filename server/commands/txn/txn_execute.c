@@ -1,0 +1,408 @@
+#include <inttypes.h>
+#include <sodium.h>
+#include <stdio.h>
+
+#include "client/base/mutant.h"
+#include "server/commands/dedup.h"
+#include "server/commands/exec_impl.h"
+#include "server/commands/full_disk.h"
+#include "server/commands/txn/txn_plan.h"
+
+/* Runs a transaction over an overlay. Nothing reaches the state here: the caller commits the effects or drops them. */
+enum {
+    LCS_COST_BYTES = 16 << 20, /* its work is quadratic, so it is charged its worst case */
+    BYTES_PER_WORK = 64,       /* of exec.work */
+    DIGEST_BYTES = 16
+};
+
+struct txn_execution {
+    const struct txn_plan *plan;
+    struct txn_result *result;
+    struct exec x; /* reads through the effects, and replies into result->value */
+    struct kv_buf rows;
+};
+
+static bool has_flag(const struct txn_execution *r, enum kv_txn_flag flag)
+{
+    return (r->plan->body.flags & flag) != 0;
+}
+
+/* Nothing else writes a key while it is locked, so the entry that locked it can lend its version (R16). */
+static void stamp_with_grant(struct txn_execution *r, struct overlay_change *c)
+{
+    const struct txn_key *owner = txn_plan_find(r->plan, c->op.row.key);
+    if (owner == NULL || owner->grant.index == 0) return;
+    struct value v;
+    value_peek(c->op.row.value, &v);
+    v.version_epoch = owner->grant.epoch;
+    v.version_index = owner->grant.index;
+    value_header_write(c->op.row.key, &v, c->bytes);
+    r->x.read_version = owner->grant;
+}
+
+/* Moves what the last command changed into the effects. */
+static void keep_changes(struct txn_execution *r)
+{
+    struct exec *x = &r->x;
+    exec_seal(x);
+    for (uint32_t i = 0; i < x->op_count && x->failed == KV_OK; i++) {
+        const struct store_op *op = &x->ops[i];
+        if (op->kind == STORE_DELETE_RANGE && kv_slice_cmp(op->range.from, op->range.to) >= 0) continue;
+        struct overlay_change *c = overlay_apply(&r->result->effects, op);
+        if (c == NULL) x->failed = KV_IO;
+        else if (c->op.kind == STORE_PUT && c->op.row.class == STORE_DATA) stamp_with_grant(r, c);
+    }
+    x->op_count = 0;
+    kv_buf_clear(&r->rows);
+}
+
+/* Drops all effects and replies so far; the caller appends the value that goes with `err`. */
+static struct kv_buf *roll_back(struct txn_execution *r, enum kv_err err)
+{
+    r->result->undone_bytes += r->result->effects.touched_bytes;
+    overlay_clear(&r->result->effects);
+    kv_buf_clear(&r->result->value);
+    r->result->reply = (struct kv_reply){.err = err};
+    return &r->result->value;
+}
+
+/* The transaction runs at the latest clock of its partitions. A key that has expired by that clock, but not by its
+ * own partition's, is deleted: a later read must not find it alive. */
+static void expire_early(struct txn_execution *r)
+{
+    struct exec *x = &r->x;
+    for (uint32_t i = 0; i < r->plan->key_count && x->failed == KV_OK; i++) {
+        const struct txn_key *k = &r->plan->keys[i];
+        struct store_row row = {.class = STORE_DATA, .key = k->key};
+        struct value v;
+        if (k->grant.index == 0 || k->clock_ms == x->clock_ms || !exec_get_row(x, &row)) continue;
+        value_peek(row.value, &v);
+        if (v.expire_ms <= k->clock_ms || v.expire_ms > x->clock_ms) continue;
+        struct kv_slice user_key = value_user_key(x->rule->kind, k->key, &v);
+        if (exec_run(x, KV_OP_DEL, &user_key, 1) == KV_OK) keep_changes(r);
+        kv_buf_clear(x->reply);
+    }
+}
+
+static bool condition_holds(struct exec *x, const struct kv_txn_condition *c)
+{
+    struct exec_entry e;
+    if (!exec_load(x, c->key, &e)) return false;
+    bool is_string = e.live && e.value.type == VALUE_STRING;
+    int64_t number = 0;
+    switch (c->test) {
+    case KV_TXN_VERSION: return kv_version_cmp(x->read_version, c->version) == 0;
+    case KV_TXN_PLACEHOLDER:
+        return e.is_placeholder && e.value.version_epoch == c->version.epoch &&
+               e.value.version_index == c->version.index;
+    case KV_TXN_EXISTS: return e.live;
+    case KV_TXN_EQUALS: return is_string && kv_slice_eq(e.value.payload, c->value);
+    case KV_TXN_AT_LEAST:
+    case KV_TXN_AT_MOST:
+        if (e.live && !(is_string && kv_parse_i64(e.value.payload, &number))) return false;
+        return c->test == KV_TXN_AT_LEAST ? number >= c->number : number <= c->number;
+    }
+    return false;
+}
+
+static bool conditions_hold(struct txn_execution *r)
+{
+    for (uint32_t i = 0; i < r->plan->body.condition_count; i++) {
+        if (condition_holds(&r->x, &r->plan->body.conditions[i])) continue;
+        r->result->reply.err = KV_CONDITION;
+        resp_put_integer(&r->result->value, i);
+        return false;
+    }
+    return true;
+}
+
+/* Below level 3 a log entry must give the reply that replicas of that level record. There a command past the work limit
+ * goes on and finds no rows, and a transaction goes on after its reply was cut. Nothing is applied either way. */
+static bool stops_late(const struct exec *x)
+{
+    return x->feature < 3 && !x->reaches_all_keys;
+}
+
+static void refuse_over_limit(struct txn_execution *r, const char *what, uint32_t limit_bytes)
+{
+    resp_put_error(roll_back(r, KV_TOO_BIG), "ERR transaction %s more than %s (applied: no)", what,
+                   limit_text(limit_bytes).text);
+}
+
+static bool is_reply_cut(const struct txn_execution *r)
+{
+    return r->result->value.is_over_limit && !MUTANT(reply_overflow_sticks);
+}
+
+/* False: the transaction is refused as a whole, or has met a fault. */
+static bool is_within_limits(struct txn_execution *r)
+{
+    const struct txn_result *result = r->result;
+    if (result->value.failed && !result->value.is_over_limit) r->x.failed = KV_IO;
+    if (r->x.failed != KV_OK) return false;
+    if (result->effects.size_bytes > server_limits.txn_write_bytes)
+        refuse_over_limit(r, "writes", server_limits.txn_write_bytes);
+    else if (result->value.size > server_limits.txn_reply_bytes || (is_reply_cut(r) && !stops_late(&r->x)))
+        refuse_over_limit(r, "returns", server_limits.txn_reply_bytes);
+    else if (result->effects.touched_bytes > server_limits.txn_work_bytes)
+        refuse_over_limit(r, "processes", server_limits.txn_work_bytes);
+    else return true;
+    return false;
+}
+
+static void roll_back_at(struct txn_execution *r, uint32_t command)
+{
+    struct kv_buf replies = r->result->value;
+    r->result->value = (struct kv_buf){0};
+    kv_buf_consume(&replies, r->x.reply_start);
+    struct kv_buf *value = roll_back(r, KV_ROLLED_BACK);
+    resp_put_array(value, 2);
+    resp_put_integer(value, command);
+    kv_buf_append_slice(value, kv_buf_slice(&replies));
+    kv_buf_free(&replies);
+}
+
+bool txn_execution_call(struct txn_execution *r, const struct kv_txn_command *c, struct kv_buf *reply)
+{
+    struct exec *x = &r->x;
+    x->reply = reply;
+    if (r->plan->script_may_add_data && !kv_op_is_script(c->op) && command_adds_data(c->op, c->args, c->arg_count))
+        r->result->script_added_data = true;
+    if (c->op == KV_OP_LCS) r->result->effects.touched_bytes += LCS_COST_BYTES;
+    if (exec_run(x, c->op, c->args, c->arg_count) == KV_OK) keep_changes(r);
+    if (x->failed == TXN_NOT_FETCHED && r->plan->scripts != NULL) {
+        x->failed = KV_OK;
+        reply->size = x->reply_start;
+        resp_put_null(reply);
+    }
+    x->reply = &r->result->value;
+    return is_within_limits(r);
+}
+
+const struct exec *txn_execution_context(const struct txn_execution *r)
+{
+    return &r->x;
+}
+
+static bool run_script(struct txn_execution *r, const struct kv_txn_command *c)
+{
+    struct exec *x = &r->x;
+    struct kv_buf reply = {0};
+    enum kv_err err = r->plan->scripts->run(r->plan->scripts, r, c, &reply);
+    if (reply.failed) x->failed = KV_IO;
+    struct kv_buf *value = err == KV_TOO_BIG ? roll_back(r, err) : &r->result->value;
+    x->reply_start = value->size;
+    x->refused = reply.size > 0 && reply.data[0] == RESP_ERROR ? KV_BAD_ARGUMENT : KV_OK;
+    x->err = KV_OK;
+    x->read_version = (struct kv_version){0};
+    x->expire_ms = 0;
+    kv_buf_append_slice(value, kv_buf_slice(&reply));
+    kv_buf_free(&reply);
+    return err == KV_OK && is_within_limits(r);
+}
+
+static bool run_command(struct txn_execution *r, const struct kv_txn_command *c)
+{
+    if (!txn_execution_call(r, c, &r->result->value)) return false; /* of a script it only checks the arguments */
+    return !kv_op_is_script(c->op) || r->x.refused != KV_OK || run_script(r, c);
+}
+
+static void run_commands(struct txn_execution *r)
+{
+    const struct kv_txn_body *t = &r->plan->body;
+    struct exec *x = &r->x;
+    if (has_flag(r, KV_TXN_BARE)) {
+        if (run_command(r, &t->commands[0]))
+            r->result->reply = (struct kv_reply){.err = x->err, .version = x->read_version, .expire_ms = x->expire_ms};
+        return;
+    }
+    resp_put_array(x->reply, t->command_count);
+    for (uint32_t i = 0; i < t->command_count; i++) {
+        if (has_flag(r, KV_TXN_VERSIONS)) resp_put_array(x->reply, 2);
+        if (!run_command(r, &t->commands[i])) return;
+        if (has_flag(r, KV_TXN_ROLLBACK) && (x->refused != KV_OK || x->err != KV_OK)) {
+            roll_back_at(r, i);
+            return;
+        }
+        if (!has_flag(r, KV_TXN_VERSIONS)) continue;
+        char text[32];
+        (void)snprintf(text, sizeof text, "%u:%" PRIu64, x->read_version.epoch, x->read_version.index);
+        resp_put_bulk(x->reply, kv_str(text));
+    }
+}
+
+/* False: a condition failed. */
+static bool run_body(struct txn_execution *r)
+{
+    expire_early(r);
+    bool holds = conditions_hold(r);
+    if (is_within_limits(r) && holds) run_commands(r);
+    if (is_reply_cut(r)) refuse_over_limit(r, "returns", server_limits.txn_reply_bytes);
+    return holds;
+}
+
+/* ---- idempotency ---- */
+
+void txn_record_subs(const struct txn_plan *p, struct txn_record_subs *out)
+{
+    static_assert(sizeof *out <= crypto_generichash_BYTES_MAX, "one hash fills both");
+    struct kv_slice key = p->body.idempotency_key;
+    crypto_generichash((uint8_t *)out, sizeof *out, key.data, key.size, NULL, 0);
+}
+
+static bool request_digest(const struct txn_plan *p, uint8_t out[DIGEST_BYTES])
+{
+    struct kv_txn_body body = p->body;
+    struct kv_buf bytes = {0};
+    body.flags &= ~(uint32_t)KV_TXN_RECEIPT;
+    body.retention_ms = 0;
+    if (body.fingerprint.size > 0) body = (struct kv_txn_body){.fingerprint = body.fingerprint};
+    kv_txn_encode(&body, &bytes);
+    bool is_whole = !bytes.failed;
+    crypto_generichash(out, DIGEST_BYTES, kv_buf_slice(&bytes).data, bytes.size, NULL, 0);
+    kv_buf_free(&bytes);
+    return is_whole;
+}
+
+static void remember_reply(struct txn_execution *r, struct dedup_id id, size_t bytes_max)
+{
+    r->result->reply.value = kv_buf_slice(&r->result->value);
+    dedup_record(&r->x, id, &r->result->reply, bytes_max);
+    keep_changes(r);
+}
+
+/* A partition keeps every record for KV_DEDUP_MS from its stamp, so the stamp is shifted to give another retention. */
+static uint64_t keyed_stamp_ms(const struct txn_plan *p, uint64_t clock_ms)
+{
+    uint64_t retention_ms = p->body.retention_ms;
+    uint64_t end_ms = clock_ms + (retention_ms != 0 ? retention_ms : KV_TXN_RETENTION_MS_DEFAULT);
+    return end_ms > KV_DEDUP_MS ? end_ms - KV_DEDUP_MS : 0;
+}
+
+static void run_once(struct txn_execution *r)
+{
+    struct txn_record_subs subs;
+    txn_record_subs(r->plan, &subs);
+    struct dedup_id request_id = {r->plan->idempotency_key, subs.request};
+    struct dedup_id reply_id = {r->plan->idempotency_key, subs.reply};
+    uint8_t digest[DIGEST_BYTES];
+    struct kv_reply request = {.value = kv_slice(digest, sizeof digest)}, earlier = {0};
+    if (!request_digest(r->plan, digest)) {
+        r->x.failed = KV_IO;
+        return;
+    }
+    if (dedup_find(&r->x, request_id, &earlier)) {
+        bool is_same = kv_slice_eq(earlier.value, request.value);
+        struct kv_buf *value = roll_back(r, is_same ? KV_OK : KV_KEY_REUSED);
+        if (is_same) (void)dedup_find(&r->x, reply_id, &r->result->reply);
+        else resp_put_error(value, "ERR idempotency key was used for a different request (applied: no)");
+        return;
+    }
+    if (!run_body(r) && has_flag(r, KV_TXN_FORGET_CONFLICT)) return;
+    uint64_t clock_ms = r->x.clock_ms;
+    r->x.clock_ms = keyed_stamp_ms(r->plan, clock_ms);
+    dedup_record(&r->x, request_id, &request, DIGEST_BYTES);
+    remember_reply(r, reply_id, DEDUP_KEYED_REPLY_BYTES);
+    r->x.clock_ms = clock_ms;
+}
+
+void txn_record_refusal(struct exec *x, const struct kv_txn_command *txn, const struct kv_reply *refusal)
+{
+    struct txn_plan plan;
+    struct txn_record_subs subs;
+    uint8_t digest[DIGEST_BYTES];
+    struct kv_reply request = {.value = kv_slice(digest, sizeof digest)}, earlier = {0};
+    uint64_t clock_ms = x->clock_ms;
+    enum kv_err err = txn_plan_make(&plan, x->rule, txn);
+    if (err == KV_IO || (err == KV_OK && !request_digest(&plan, digest))) {
+        x->failed = KV_IO;
+    } else if (err == KV_OK && plan.idempotency_key.size > 0) {
+        txn_record_subs(&plan, &subs);
+        if (!dedup_find(x, (struct dedup_id){plan.idempotency_key, subs.request}, &earlier)) {
+            x->clock_ms = keyed_stamp_ms(&plan, clock_ms);
+            dedup_record(x, (struct dedup_id){plan.idempotency_key, subs.request}, &request, DIGEST_BYTES);
+            dedup_record(x, (struct dedup_id){plan.idempotency_key, subs.reply}, refusal, DEDUP_KEYED_REPLY_BYTES);
+            x->clock_ms = clock_ms;
+        }
+    }
+    exec_seal(x);
+    txn_plan_free(&plan);
+}
+
+enum kv_err txn_execute(const struct txn_plan *p, const struct exec *context, const uint8_t *sequence_sub,
+                        struct txn_result *out)
+{
+    *out = (struct txn_result){0};
+    overlay_init(&out->effects, context->state);
+    out->effects.touched_bytes_max = server_limits.txn_work_bytes;
+    out->effects.hides_rows = stops_late(context) || MUTANT(work_limit_hides_rows);
+    out->effects.random = context->seed;
+    out->value.size_max = 2 * (size_t)server_limits.txn_reply_bytes; /* a command may return a value many times */
+    struct txn_execution r = {.plan = p, .result = out, .x = exec_nested(context)};
+    r.x.state = &out->effects.state;
+    r.x.reply = &out->value;
+    r.x.rows = &r.rows;
+
+    struct dedup_id sequence_id = {p->first_key, sequence_sub};
+    if (sequence_sub == NULL || MUTANT(txn_retry_runs_again) || !dedup_find(&r.x, sequence_id, &out->reply)) {
+        if (p->idempotency_key.size > 0) run_once(&r);
+        else (void)run_body(&r);
+        if (sequence_sub != NULL) remember_reply(&r, sequence_id, DEDUP_LONG_REPLY_BYTES);
+    }
+    out->reply.value = kv_buf_slice(&out->value);
+    exec_free(&r.x);
+    kv_buf_free(&r.rows);
+    return out->value.failed ? KV_IO : r.x.failed;
+}
+
+void txn_result_free(struct txn_result *r)
+{
+    overlay_clear(&r->effects);
+    kv_buf_free(&r->value);
+}
+
+/* ---- commands ---- */
+
+/* A transaction whose keys are all in this partition. */
+void exec_txn(struct exec *x, const struct kv_slice *a, uint32_t n)
+{
+    if (x->probing) return; /* routing checks it, as that needs the plan anyway */
+    struct txn_plan plan;
+    struct txn_result result = {0};
+    enum kv_err err = txn_plan_make(&plan, x->rule, &(struct kv_txn_command){KV_OP_TXN, a, n});
+    if (err == KV_OK && plan.finds_keys) {
+        (void)snprintf(plan.error, sizeof plan.error, "only a coordinator runs scripts, or SORT with patterns");
+        err = KV_BAD_ARGUMENT;
+    }
+    /* It was decoded before it was logged, so a failure to do that now is a fault of this replica. */
+    if (err == KV_BAD_ARGUMENT || (err == KV_TOO_BIG && !plan.is_undecoded))
+        exec_deny(x, err, "%s (applied: no)", plan.error);
+    else x->failed = err == KV_OK ? txn_execute(&plan, x, NULL, &result) : KV_IO;
+    if (err == KV_OK && x->failed == KV_OK) {
+        for (const struct overlay_change *c = result.effects.first; c != NULL; c = c->next) exec_emit(x, &c->op);
+        kv_buf_append_slice(x->reply, result.reply.value);
+        x->err = result.reply.err;
+        x->read_version = result.reply.version;
+        x->expire_ms = result.reply.expire_ms;
+    }
+    x->work = (uint32_t)((result.undone_bytes + result.effects.touched_bytes) / BYTES_PER_WORK);
+    txn_result_free(&result);
+    txn_plan_free(&plan);
+}
+
+/* Gives a missing key a version, in a placeholder row that is expired from the start. Any write replaces the row,
+ * so a key that was created and deleted again does not look untouched. Replies as EXISTS does, with the version. */
+void exec_txmark(struct exec *x, const struct kv_slice *a, uint32_t n)
+{
+    struct exec_entry e;
+    if (!exec_load(x, a[0], &e)) return;
+    if (e.live) {
+        resp_put_integer(x->reply, 1);
+        return;
+    }
+    exec_del(x, a, n); /* clears an expired value, and replies 0 */
+    struct kv_version own = x->version;
+    if (e.is_placeholder) x->version = (struct kv_version){e.value.version_epoch, e.value.version_index};
+    exec_put(x, &e.key, kv_str(""), VALUE_FLAG_PLACEHOLDER, x->clock_ms);
+    x->version = own;
+}

@@ -1,0 +1,302 @@
+#include "client/base/endian.h"
+#include "client/base/mutant.h"
+#include "client/wire/txn.h"
+#include "server/commands/dedup.h"
+#include "server/commands/txn/deletions.h"
+#include "server/commands/collection/element_key.h"
+#include "server/commands/exec_impl.h"
+#include "server/commands/txn/txn_fetch.h"
+
+/* What the steps of two-phase commit do in one partition (txn_step.h). Invariants:
+ * (1) A transaction commits only while its primary lock stands, so the log of that partition orders commit and abort.
+ * (2) Any other lock is a vote to commit. It goes with its effects, or once the transaction cannot commit any more.
+ * (3) Effects are applied only under the grant they were computed for, and a grant is never given twice. */
+enum { AHEAD_BYTES_MAX = 64 << 10 }; /* an answer of that size gets no more elements that nobody has asked for */
+
+struct participant {
+    struct exec *x;
+    struct txn_step step;
+    struct kv_slice local, remote; /* the items in this partition's range, and those after them */
+};
+
+/* Parses the step and begins the answer. */
+static bool begin(struct participant *p, struct exec *x, const struct kv_slice *a)
+{
+    *p = (struct participant){.x = x};
+    if (x->probing) return false;
+    if (!txn_step_parse(a[1], &p->step)) return exec_deny(x, KV_MALFORMED, "transaction step does not parse");
+    struct txn_answer answer = {.value_bytes_max = x->value_bytes_max, .clock_ms = exec_now(x)};
+    struct txn_item item;
+    p->remote = p->step.items;
+    for (struct kv_slice rest = p->remote; txn_item_next(&rest, &item) && kv_range_has(x->range, item.key);) {
+        p->remote = rest;
+        answer.count++;
+    }
+    if (answer.count == 0) return exec_deny(x, KV_WRONG_SHARD, "transaction step has no key of this partition");
+    p->local = kv_slice(p->step.items.data, p->step.items.size - p->remote.size);
+    txn_answer_put(x->reply, &answer);
+    return true;
+}
+
+static bool next(struct participant *p, struct txn_item *item)
+{
+    return p->x->failed == KV_OK && p->x->refused == KV_OK && txn_item_next(&p->local, item);
+}
+
+/* ---- lock rows ---- */
+
+static bool lock_get(struct exec *x, struct kv_slice key, struct txn_lock *out)
+{
+    struct store_row row = {.class = STORE_LOCKS, .key = key};
+    if (!exec_get_row(x, &row)) return false;
+    if (txn_lock_parse(&row, out)) return true;
+    x->failed = KV_CORRUPT;
+    return false;
+}
+
+static bool lock_get_own(struct participant *p, struct kv_slice key, struct txn_lock *out)
+{
+    if (!lock_get(p->x, key, out)) return false;
+    struct txn_id id = p->step.id;
+    if (id.grant.index == 0) id.grant = out->step.id.grant; /* the sender has not heard the primary's grant */
+    return txn_id_eq(&id, &out->step.id);
+}
+
+static void lock_put(struct exec *x, struct kv_slice key, const struct txn_lock *lock)
+{
+    struct kv_buf bytes = {0};
+    txn_lock_encode(key, lock, &bytes);
+    if (bytes.failed) x->failed = KV_IO;
+    struct store_row row = {.class = STORE_LOCKS, .key = key, .value = kv_buf_slice(&bytes)};
+    exec_emit(x, &(struct store_op){.kind = STORE_PUT, .row = row});
+    kv_buf_free(&bytes);
+}
+
+static void lock_delete(struct exec *x, struct kv_slice key)
+{
+    exec_emit(x, &(struct store_op){.kind = STORE_DELETE, .row = {.class = STORE_LOCKS, .key = key}});
+}
+
+/* ---- returning rows ---- */
+
+static bool value_get(struct exec *x, struct store_row *row, struct value *out)
+{
+    if (!exec_get_row(x, row)) return false;
+    if (value_read(row->key, row->value, out) == KV_OK) return true;
+    x->failed = KV_CORRUPT;
+    return false;
+}
+
+static void put_value(struct exec *x, struct kv_buf *rows, struct store_row row, struct value v, bool needs_value)
+{
+    uint8_t header[VALUE_HEADER_BYTES];
+    if (!needs_value && v.type == VALUE_STRING && v.long_key.size == 0) {
+        v.payload.size = 0;
+        value_header_write(row.key, &v, header);
+        row.value = kv_slice(header, sizeof header);
+    }
+    txn_change_put(rows, &(struct store_op){.kind = STORE_PUT, .row = row});
+    if (needs_value && v.type != VALUE_STRING && x->reply->size - x->reply_start < AHEAD_BYTES_MAX)
+        txn_fetch_ahead(x, row.key, &v, rows);
+}
+
+/* Copies the idempotency records that an item asks for, as far as they exist and are still retained. */
+static void put_records(struct exec *x, const struct txn_item *item, struct kv_buf *rows)
+{
+    struct kv_buf reply = {0}, memory = {0};
+    struct exec copy = exec_nested(x);
+    copy.reply = &reply;
+    copy.rows = &memory;
+    for (size_t at = 0; at + STORE_SUB_BYTES <= item->data.size; at += STORE_SUB_BYTES) {
+        struct dedup_id id = {item->key, item->data.data + at};
+        struct kv_reply found = {0};
+        if (dedup_find(&copy, id, &found)) dedup_record(&copy, id, &found, SIZE_MAX);
+    }
+    exec_seal(&copy);
+    for (uint32_t i = 0; i < copy.op_count; i++) txn_change_put(rows, &copy.ops[i]);
+    if (copy.failed != KV_OK) x->failed = copy.failed;
+    exec_free(&copy);
+    kv_buf_free(&reply);
+    kv_buf_free(&memory);
+}
+
+static void answer_item(struct exec *x, struct txn_item item, struct kv_buf *rows)
+{
+    item.data = kv_buf_slice(rows);
+    txn_item_put(x->reply, &item);
+    if (rows->failed) x->failed = KV_IO;
+    if (x->reply->size - x->reply_start > server_limits.txn_read_bytes)
+        exec_deny(x, KV_TOO_BIG, "transaction reads too much");
+    kv_buf_clear(rows);
+}
+
+/* ---- steps ---- */
+
+void exec_txlock(struct exec *x, const struct kv_slice *a, uint32_t n)
+{
+    (void)n;
+    struct participant p;
+    struct txn_lock lock;
+    if (!begin(&p, x, a)) return;
+    if (p.step.id.grant.index == 0) p.step.id.grant = lock_get_own(&p, p.step.primary, &lock) ? lock.grant : x->version;
+    struct txn_step holder = {.id = p.step.id, .node = p.step.node, .ttl_ms = p.step.ttl_ms, .primary = p.step.primary};
+    struct kv_buf rows = {0};
+    for (struct txn_item item; next(&p, &item);) {
+        if (!lock_get(x, item.key, &lock)) {
+            lock = (struct txn_lock){.grant = x->version, .since_ms = x->clock_ms, .step = holder};
+            lock_put(x, item.key, &lock);
+        } else if (!txn_id_eq(&lock.step.id, &p.step.id) || txn_lock_is_committed(&lock)) {
+            exec_deny(x, KV_BUSY, "key is locked by another transaction");
+            break;
+        }
+        struct store_row row = {.class = STORE_DATA, .key = item.key};
+        struct value v;
+        if (value_get(x, &row, &v)) put_value(x, &rows, row, v, item.needs_value);
+        if (item.data.size > 0) put_records(x, &item, &rows);
+        bool is_cut = element_range_cuts(x->rule->kind, x->range, item.key);
+        answer_item(x, (struct txn_item){.grant = lock.grant, .is_cut = is_cut}, &rows);
+    }
+    kv_buf_free(&rows);
+}
+
+static void apply_effects(struct exec *x, struct kv_slice effects)
+{
+    for (struct store_op op; txn_change_next(&effects, &op);) exec_emit(x, &op);
+}
+
+static void resolve_local(struct participant *p)
+{
+    struct txn_lock lock;
+    for (struct txn_item item; next(p, &item);) {
+        if (!lock_get_own(p, item.key, &lock) || kv_version_cmp(lock.grant, item.grant) != 0) continue; /* (3) */
+        apply_effects(p->x, item.data);
+        lock_delete(p->x, item.key);
+    }
+}
+
+/* Recovery may finish a transaction and delete its record before a repeated TXCOMMIT arrives. An idempotency record
+ * tells that from an abort. It is dated ahead, so that it outlasts all repeats whatever the keyspace's retention. */
+static void remember_commit(struct exec *x, struct dedup_id id)
+{
+    x->clock_ms += KV_DEDUP_MS;
+    dedup_record(x, id, &(struct kv_reply){0}, 0);
+    x->clock_ms -= KV_DEDUP_MS;
+}
+
+void exec_txcommit(struct exec *x, const struct kv_slice *a, uint32_t n)
+{
+    (void)n;
+    struct participant p;
+    struct txn_item primary;
+    struct txn_lock lock;
+    if (!begin(&p, x, a) || !next(&p, &primary)) return;
+    uint8_t sub[STORE_SUB_BYTES] = {0}; /* sequence 0, which no client uses */
+    le64_put(sub, p.step.id.nonce[0]);
+    le64_put(sub + 8, p.step.id.nonce[1]);
+    struct dedup_id id = {primary.key, sub};
+
+    if (!lock_get_own(&p, primary.key, &lock)) {
+        if (!dedup_find(x, id, &(struct kv_reply){0})) exec_deny(x, KV_NOT_FOUND, "transaction was aborted");
+        return;
+    }
+    if (!txn_lock_is_committed(&lock)) {
+        apply_effects(x, primary.data);
+        remember_commit(x, id);
+        lock.step.flags |= TXN_STEP_COMMITTED;
+        lock.step.items = p.remote;
+        if (p.remote.size > 0) lock_put(x, primary.key, &lock);
+    }
+    if (p.remote.size == 0) lock_delete(x, primary.key); /* nobody will ask for the record */
+    resolve_local(&p); /* also in a repeat: a merge may have brought more of its keys here */
+}
+
+void exec_txresolve(struct exec *x, const struct kv_slice *a, uint32_t n)
+{
+    (void)n;
+    struct participant p;
+    if (begin(&p, x, a)) resolve_local(&p);
+}
+
+void exec_txforget(struct exec *x, const struct kv_slice *a, uint32_t n)
+{
+    (void)n;
+    struct participant p;
+    struct txn_lock lock;
+    if (begin(&p, x, a) && lock_get_own(&p, a[0], &lock) && txn_lock_is_committed(&lock)) lock_delete(x, a[0]);
+}
+
+void exec_txabort(struct exec *x, const struct kv_slice *a, uint32_t n)
+{
+    (void)n;
+    struct participant p;
+    struct txn_lock lock;
+    if (!begin(&p, x, a)) return;
+    for (struct txn_item item; next(&p, &item);) {
+        if (!lock_get_own(&p, item.key, &lock)) continue;
+        if (!txn_lock_is_committed(&lock)) lock_delete(x, item.key); /* (1) */
+    }
+}
+
+void exec_txstatus(struct exec *x, const struct kv_slice *a, uint32_t n)
+{
+    (void)n;
+    struct participant p;
+    struct txn_lock lock;
+    if (!begin(&p, x, a)) return;
+    if (!lock_get_own(&p, a[0], &lock) || (MUTANT(txn_abort_races_commit) && !txn_lock_is_committed(&lock)))
+        exec_deny(x, KV_NOT_FOUND, "transaction has ended");
+}
+
+static struct kv_version token_of(const struct value *v, bool is_live)
+{
+    return (struct kv_version){v->version_epoch, 2 * v->version_index + is_live};
+}
+
+void exec_txread(struct exec *x, const struct kv_slice *a, uint32_t n)
+{
+    (void)n;
+    struct participant p;
+    if (!begin(&p, x, a)) return;
+    struct kv_buf rows = {0};
+    for (struct txn_item item; next(&p, &item);) {
+        struct store_row row = {.class = STORE_DATA, .key = item.key};
+        struct value v;
+        if (!value_get(x, &row, &v)) {
+            answer_item(x, (struct txn_item){.grant = {0, deletions_token(x->deletions, item.key)}}, &rows);
+            continue;
+        }
+        bool is_live = v.expire_ms == 0 || v.expire_ms > x->clock_ms;
+        if (v.expire_ms > x->clock_ms && v.expire_ms <= x->wall_ms) x->needs_clock = true; /* R14 */
+        if (is_live && (p.step.flags & TXN_STEP_NO_ROWS) == 0) put_value(x, &rows, row, v, item.needs_value);
+        answer_item(x, (struct txn_item){.grant = token_of(&v, is_live)}, &rows);
+    }
+    kv_buf_free(&rows);
+}
+
+/* Whether the key's elements still go with the head that the coordinator has. Every change rewrites the head. */
+static bool check_unchanged(struct participant *p, const struct txn_item *item)
+{
+    struct txn_lock lock;
+    struct store_row row = {.class = STORE_DATA, .key = item->key};
+    struct value v;
+    if ((p->step.flags & TXN_STEP_REHEARSAL) != 0) return true;
+    if (p->step.id.grant.index != 0)
+        return lock_get_own(p, item->key, &lock) || exec_deny(p->x, KV_NOT_FOUND, "transaction was aborted");
+    if (MUTANT(fetch_unversioned)) return true;
+    return (value_get(p->x, &row, &v) && kv_version_cmp(token_of(&v, true), item->grant) == 0) ||
+           exec_deny(p->x, KV_CONFLICT, "key has changed since it was read");
+}
+
+void exec_txfetch(struct exec *x, const struct kv_slice *a, uint32_t n)
+{
+    (void)n;
+    struct participant p;
+    if (!begin(&p, x, a)) return;
+    struct kv_buf rows = {0};
+    for (struct txn_item item; next(&p, &item) && check_unchanged(&p, &item);) {
+        size_t used = x->reply->size - x->reply_start, bytes_max = server_limits.fetch_answer_bytes;
+        txn_fetch_wanted(x, &item, used < bytes_max ? bytes_max - used : 0, &rows);
+        answer_item(x, (struct txn_item){.grant = item.grant}, &rows);
+    }
+    kv_buf_free(&rows);
+}

@@ -1,0 +1,84 @@
+#ifndef SERVER_TXN_PLAN_H
+#define SERVER_TXN_PLAN_H
+#include "client/wire/txn.h"
+#include "server/commands/txn/overlay.h"
+
+/* A transaction's keys, and its execution as a pure function of their rows. The same code runs at apply for a
+ * transaction inside one partition, and at the coordinator for all others. */
+struct txn_key {
+    struct kv_slice key;     /* encoded */
+    bool needs_value;        /* false: existence, type and deadline are enough */
+    struct kv_version grant; /* of its lock, which is also the version of what is written to it; zero: not locked */
+    uint64_t clock_ms;       /* of its partition when it was locked */
+    bool is_cut;             /* by a boundary of its partition, so it cannot hold a collection (element_key.h) */
+    uint32_t slot;           /* the coordinator's */
+};
+
+struct txn_plan {
+    struct kv_txn_body body;
+    struct txn_key *keys; /* distinct, in key order */
+    uint32_t key_count, key_capacity;
+    struct kv_slice first_key;       /* encoded; holds the record of the request's sequence number. Empty: none */
+    struct kv_slice idempotency_key; /* encoded; holds the records of the caller's key. Empty: none */
+    bool is_read_only;               /* needs neither a lock nor a log entry */
+    bool adds_data;                  /* apart from its scripts (full_disk.h) */
+    bool script_may_add_data;        /* txn_result.script_added_data tells whether it did */
+    struct txn_scripts *scripts;     /* set by a coordinator; nobody else runs scripts */
+    bool finds_keys;                 /* some command does (exec_finds_keys()), so it needs a coordinator */
+    bool is_undecoded;               /* KV_TOO_BIG came from decoding, where it may also be a lack of memory */
+    struct kv_arena memory;
+    char error[160];
+};
+
+/* Plans the operation TXN, or any other command as a transaction of its own, which then borrows `args`.
+ * KV_BAD_ARGUMENT and KV_TOO_BIG come with p->error; KV_IO: out of memory. Call txn_plan_free() in any case. */
+enum kv_err txn_plan_make(struct txn_plan *p, const struct kv_key_rule *rule, const struct kv_txn_command *request);
+/* The same for a request without a sequence number. It has no dedup record, so it needs only the keys it names. */
+enum kv_err txn_plan_make_unsequenced(struct txn_plan *p, const struct kv_key_rule *rule,
+                                      const struct kv_txn_command *request);
+void txn_plan_free(struct txn_plan *p);
+bool txn_allows(enum kv_op op); /* as a command of a transaction */
+struct txn_key *txn_plan_find(const struct txn_plan *p, struct kv_slice encoded_key); /* NULL: it has no such key */
+/* Adds the keys of txn_items, which execution has turned up; their slot is TXN_NO_SLOT. Errors as txn_plan_make(). */
+#define TXN_NO_SLOT UINT32_MAX
+enum kv_err txn_plan_extend(struct txn_plan *p, struct kv_slice items);
+
+/* The caller's idempotency key has two records: a digest of the request, and the reply. */
+struct txn_record_subs {
+    uint8_t request[STORE_SUB_BYTES], reply[STORE_SUB_BYTES];
+};
+void txn_record_subs(const struct txn_plan *p, struct txn_record_subs *out);
+
+struct txn_result {
+    struct overlay effects;
+    uint64_t undone_bytes; /* touched by what was rolled back */
+    bool script_added_data;
+    struct kv_reply reply; /* err, value, version and expire_ms, as client/wire/txn.h describes */
+    struct kv_buf value;   /* owns reply.value */
+};
+/* From a state: it lacks rows that a command needs. That command is skipped, and the result is worthless. */
+#define TXN_NOT_FETCHED KV_LOADING
+
+/* Checks the conditions and runs the commands. Of `context` only the inputs of exec_run() are used. With a
+ * `sequence_sub`, the record of that name is looked up first, and written last. Errors are those of exec_run().
+ * Call txn_result_free() in any case. */
+enum kv_err txn_execute(const struct txn_plan *p, const struct exec *context, const uint8_t *sequence_sub,
+                        struct txn_result *out);
+/* Adds to x->ops the records that make `refusal` the outcome under the transaction's idempotency key, if it has one
+ * that is unused. Runs none of its commands. It may append to x->reply, into which `refusal` must not point. */
+void txn_record_refusal(struct exec *x, const struct kv_txn_command *txn, const struct kv_reply *refusal);
+void txn_result_free(struct txn_result *r);
+
+/* How an execution runs EVAL and its relatives. */
+struct txn_execution;
+struct txn_scripts {
+    /* Appends the reply. KV_TOO_BIG: the script broke a limit, which the reply names; the whole transaction is undone.
+     * KV_CLOSED: txn_execution_call() returned false, and nothing is appended. */
+    enum kv_err (*run)(struct txn_scripts *s, struct txn_execution *e, const struct kv_txn_command *eval,
+                       struct kv_buf *reply);
+};
+/* Runs a script's command, which txn_allows() and whose arity fits, and appends its reply. False: the execution has
+ * failed or broken a limit, and the script must end. */
+bool txn_execution_call(struct txn_execution *e, const struct kv_txn_command *command, struct kv_buf *reply);
+const struct exec *txn_execution_context(const struct txn_execution *e); /* its clock, seed and keyspace */
+#endif

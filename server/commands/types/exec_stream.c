@@ -1,0 +1,305 @@
+#include "server/commands/collection/collection_args.h"
+#include "server/commands/collection/stream.h"
+
+/* Streams: adding, trimming, deleting and listing entries. */
+
+enum {
+    TRIM_BATCH = 100, /* with "~" entries go in multiples of this, as in Redis, where it is the size of a node */
+    TRIM_LIMIT_DEFAULT = 100 * TRIM_BATCH,
+    SINGLE_DELETES_MAX = 16 /* more entries are deleted as a range */
+};
+
+enum trim_kind { TRIM_NONE, TRIM_MAXLEN, TRIM_MINID };
+enum id_kind { ID_AUTOMATIC, ID_AUTOMATIC_SEQUENCE, ID_GIVEN };
+
+struct add_options {
+    enum trim_kind trim;
+    bool is_approximate, has_limit, only_if_exists;
+    int64_t length_max, limit; /* limit 0: none */
+    struct stream_id id_min;
+    enum id_kind id_kind;
+    struct stream_id id;
+    uint32_t first_field;
+};
+
+/* MAXLEN or MINID at a[*at], which moves to the last of its words. */
+static bool parse_threshold(struct exec *x, const struct kv_slice *a, uint32_t n, uint32_t *at, struct add_options *o)
+{
+    if (o->trim != TRIM_NONE)
+        return args_refuse(x, "syntax error, MAXLEN and MINID options at the same time are not compatible");
+    o->trim = exec_word(a[(*at)++], "MAXLEN") ? TRIM_MAXLEN : TRIM_MINID;
+    o->is_approximate = *at + 1 < n && exec_word(a[*at], "~");
+    if (o->is_approximate || (*at + 1 < n && exec_word(a[*at], "="))) ++*at;
+    if (o->trim == TRIM_MINID) return stream_id_parse(x, a[*at], &o->id_min);
+    return exec_integer(x, a[*at], &o->length_max) &&
+           (o->length_max >= 0 || args_refuse(x, "The MAXLEN argument must be >= 0."));
+}
+
+static bool parse_new_id(struct exec *x, struct kv_slice text, struct add_options *o)
+{
+    if (exec_word(text, "*")) return true;
+    bool has_star = text.size > 2 && exec_word(kv_slice(text.data + text.size - 2, 2), "-*");
+    o->id_kind = has_star ? ID_AUTOMATIC_SEQUENCE : ID_GIVEN;
+    if (!has_star) return stream_id_parse(x, text, &o->id);
+    return kv_parse_u64(kv_slice(text.data, text.size - 2), &o->id.ms) || stream_id_refuse(x);
+}
+
+static bool parse_options(struct exec *x, const struct kv_slice *a, uint32_t n, bool adds, struct add_options *o)
+{
+    *o = (struct add_options){0};
+    for (uint32_t i = 1; i < n && o->first_field == 0; i++) {
+        if (i + 1 < n && (exec_word(a[i], "MAXLEN") || exec_word(a[i], "MINID"))) {
+            if (!parse_threshold(x, a, n, &i, o)) return false;
+        } else if (i + 1 < n && exec_word(a[i], "LIMIT")) {
+            if (!exec_integer(x, a[++i], &o->limit)) return false;
+            if (o->limit < 0) return args_refuse(x, "The LIMIT argument must be >= 0.");
+            o->has_limit = true;
+        } else if (!adds) {
+            return exec_refuse_syntax(x);
+        } else if (exec_word(a[i], "NOMKSTREAM")) {
+            o->only_if_exists = true;
+        } else {
+            if (!parse_new_id(x, a[i], o)) return false;
+            o->first_field = i + 1;
+        }
+    }
+    if (o->limit != 0 && o->trim == TRIM_NONE)
+        return args_refuse(x, "syntax error, LIMIT cannot be used without specifying a trimming strategy");
+    if (!adds && o->trim == TRIM_NONE)
+        return args_refuse(x, "syntax error, XTRIM must be called with a trimming strategy");
+    if (o->has_limit && !o->is_approximate)
+        return args_refuse(x, "syntax error, LIMIT cannot be used without the special ~ option");
+    if (!o->has_limit && o->is_approximate) o->limit = TRIM_LIMIT_DEFAULT;
+    return true;
+}
+
+/* The ids of a stream from its first on, followed by the one that the running command has added, if any. */
+struct ids {
+    struct element_cursor stored;
+    const struct stream_id *added;
+};
+
+static void ids_open(struct ids *ids, struct collection *c, const struct stream_id *added, uint64_t expected)
+{
+    stream_cursor_open(&ids->stored, c, (struct stream_range){STREAM_ID_MIN, STREAM_ID_MAX}, false, expected);
+    ids->added = added;
+}
+
+static bool ids_next(struct ids *ids, struct stream_id *out)
+{
+    struct stream_entry e;
+    if (stream_next(&ids->stored, &e)) {
+        *out = e.id;
+        return true;
+    }
+    if (ids->added == NULL) return false;
+    *out = *ids->added;
+    ids->added = NULL;
+    return true;
+}
+
+static uint64_t count_excess(struct collection *c, const struct add_options *o, const struct stream_id *added)
+{
+    uint64_t limit = o->limit == 0 ? UINT64_MAX : (uint64_t)o->limit, excess = 0;
+    if (o->trim == TRIM_MAXLEN && c->head.count > (uint64_t)o->length_max) {
+        excess = c->head.count - (uint64_t)o->length_max;
+    } else if (o->trim == TRIM_MINID && stream_id_cmp(c->head.first_id, o->id_min) < 0) {
+        struct ids ids;
+        ids_open(&ids, c, added, 0);
+        for (struct stream_id id; excess < limit && ids_next(&ids, &id) && stream_id_cmp(id, o->id_min) < 0;) excess++;
+    }
+    if (excess > limit) excess = limit;
+    return o->is_approximate && excess < c->head.count ? excess - excess % TRIM_BATCH : excess;
+}
+
+static uint64_t trim(struct collection *c, const struct add_options *o, const struct stream_id *added)
+{
+    uint64_t excess = count_excess(c, o, added);
+    if (excess == 0) return 0;
+    struct ids ids;
+    struct element_key first, last;
+    struct stream_id id = c->head.last_id;
+    bool is_all = excess == c->head.count;
+    stream_entry_key(c, c->head.first_id, &first);
+    ids_open(&ids, c, added, excess + 1);
+    for (uint64_t i = 0; (excess <= SINGLE_DELETES_MAX || !is_all) && i < excess && ids_next(&ids, &id); i++) {
+        if (excess > SINGLE_DELETES_MAX) continue;
+        stream_entry_key(c, id, &last);
+        element_delete(c, &last);
+    }
+    if (excess > SINGLE_DELETES_MAX) {
+        stream_entry_key(c, id, &last);
+        element_key_add_u8(&last, 0);
+        element_delete_range(c, &first, &last);
+    }
+    if (is_all || !ids_next(&ids, &c->head.first_id)) c->head.first_id = STREAM_ID_MIN;
+    c->head.count -= excess;
+    return excess;
+}
+
+static bool choose_id(struct collection *c, const struct add_options *o, struct stream_id *id)
+{
+    struct stream_id last = c->head.last_id, next = last;
+    if (!stream_id_next(&next))
+        return args_refuse(c->x, "The stream has exhausted the last possible ID, unable to add more items");
+    *id = o->id;
+    if (o->id_kind == ID_AUTOMATIC) *id = c->x->clock_ms > last.ms ? (struct stream_id){c->x->clock_ms, 0} : next;
+    if (o->id_kind == ID_AUTOMATIC_SEQUENCE && id->ms == last.ms) id->sequence = next.sequence;
+    return stream_id_cmp(*id, last) > 0 ||
+           args_refuse(c->x, "The ID specified in XADD is equal or smaller than the target stream top item");
+}
+
+static void put_entry(struct collection *c, struct stream_id id, const struct kv_slice *fields, uint32_t count)
+{
+    struct element_key key;
+    struct kv_buf payload = {0};
+    resp_put_array(&payload, count);
+    for (uint32_t i = 0; i < count; i++) resp_put_bulk(&payload, fields[i]);
+    if (payload.failed) c->x->failed = KV_IO;
+    stream_entry_key(c, id, &key);
+    element_put(c, &key, kv_buf_slice(&payload), kv_slice(NULL, 0));
+    kv_buf_free(&payload);
+    if (c->head.count++ == 0) c->head.first_id = id;
+    c->head.last_id = id;
+    c->head.entries_added++;
+}
+
+void exec_xadd(struct exec *x, const struct kv_slice *a, uint32_t n)
+{
+    struct collection c;
+    struct add_options o;
+    struct stream_id id;
+    if (!parse_options(x, a, n, true, &o)) return;
+    if (o.first_field == 0 || o.first_field == n || (n - o.first_field) % 2 != 0) exec_refuse_arity(x, "xadd");
+    else if (o.id_kind == ID_GIVEN && stream_id_cmp(o.id, STREAM_ID_MIN) == 0)
+        args_refuse(x, "The ID specified in XADD must be greater than 0-0");
+    if (!collection_open(x, a[0], VALUE_STREAM, &c)) return;
+    if (!c.exists && o.only_if_exists) {
+        resp_put_null(x->reply);
+        return;
+    }
+    if (!choose_id(&c, &o, &id)) return;
+    put_entry(&c, id, a + o.first_field, n - o.first_field);
+    trim(&c, &o, &id);
+    stream_id_reply(x, id);
+    collection_save(&c);
+}
+
+void exec_xtrim(struct exec *x, const struct kv_slice *a, uint32_t n)
+{
+    struct collection c;
+    struct add_options o;
+    if (!parse_options(x, a, n, false, &o) || !collection_open(x, a[0], VALUE_STREAM, &c)) return;
+    resp_put_integer(x->reply, (int64_t)trim(&c, &o, NULL));
+    collection_save(&c);
+}
+
+void exec_xlen(struct exec *x, const struct kv_slice *a, uint32_t n)
+{
+    (void)n;
+    struct collection c;
+    if (collection_open(x, a[0], VALUE_STREAM, &c)) resp_put_integer(x->reply, (int64_t)c.head.count);
+}
+
+static void reply_range(struct exec *x, const struct kv_slice *a, uint32_t n, bool is_descending)
+{
+    struct collection c;
+    struct stream_range range;
+    int64_t count = INT64_MAX;
+    if (!stream_id_parse_start(x, a[1 + is_descending], &range.start) ||
+        !stream_id_parse_end(x, a[2 - is_descending], &range.end))
+        return;
+    for (uint32_t i = 3; i < n; i += 2) {
+        if (i + 1 == n || !exec_word(a[i], "COUNT")) exec_refuse_syntax(x);
+        else exec_integer(x, a[i + 1], &count);
+    }
+    if (!collection_open(x, a[0], VALUE_STREAM, &c)) return;
+    if (c.exists && count <= 0) resp_put_null_array(x->reply);
+    else stream_reply_range(&c, range, is_descending, (uint64_t)count);
+}
+
+void exec_xrange(struct exec *x, const struct kv_slice *a, uint32_t n)
+{
+    reply_range(x, a, n, false);
+}
+
+void exec_xrevrange(struct exec *x, const struct kv_slice *a, uint32_t n)
+{
+    reply_range(x, a, n, true);
+}
+
+static struct stream_id first_remaining(struct collection *c, uint64_t deleted)
+{
+    struct element_cursor cursor;
+    stream_cursor_open(&cursor, c, (struct stream_range){STREAM_ID_MIN, STREAM_ID_MAX}, false, deleted + 1);
+    for (struct stream_entry e; stream_next(&cursor, &e);)
+        if (stream_entry_get(c, e.id, &e)) return e.id;
+    return STREAM_ID_MIN;
+}
+
+void exec_xdel(struct exec *x, const struct kv_slice *a, uint32_t n)
+{
+    struct collection c;
+    if (!collection_open(x, a[0], VALUE_STREAM, &c)) return;
+    collection_read_own_writes(&c);
+    uint64_t deleted = 0;
+    bool took_first = false;
+    for (uint32_t i = 1; i < n && c.exists; i++) {
+        struct stream_id id;
+        struct element_key key;
+        if (!stream_id_parse(x, a[i], &id)) return;
+        stream_entry_key(&c, id, &key);
+        if (!element_get(&c, &key, NULL)) continue;
+        element_delete(&c, &key);
+        deleted++;
+        took_first = took_first || stream_id_cmp(id, c.head.first_id) == 0;
+        if (stream_id_cmp(id, c.head.max_deleted_id) > 0) c.head.max_deleted_id = id;
+    }
+    c.head.count -= deleted;
+    if (took_first) c.head.first_id = first_remaining(&c, deleted);
+    resp_put_integer(x->reply, (int64_t)deleted);
+    collection_save(&c);
+}
+
+struct set_id_options {
+    struct stream_id id, max_deleted_id;
+    int64_t entries_added; /* -1: not given */
+};
+
+static bool parse_set_id(struct exec *x, const struct kv_slice *a, uint32_t n, struct set_id_options *o)
+{
+    *o = (struct set_id_options){.entries_added = -1};
+    if (!stream_id_parse(x, a[1], &o->id)) return false;
+    for (uint32_t i = 2; i < n; i += 2) {
+        if (i + 1 < n && exec_word(a[i], "ENTRIESADDED")) {
+            if (!exec_integer(x, a[i + 1], &o->entries_added)) return false;
+            if (o->entries_added < 0) return args_refuse(x, "entries_added must be positive");
+        } else if (i + 1 < n && exec_word(a[i], "MAXDELETEDID")) {
+            if (!stream_id_parse(x, a[i + 1], &o->max_deleted_id)) return false;
+            if (stream_id_cmp(o->id, o->max_deleted_id) < 0)
+                return args_refuse(x, "The ID specified in XSETID is smaller than the provided max_deleted_entry_id");
+        } else {
+            return exec_refuse_syntax(x);
+        }
+    }
+    return true;
+}
+
+void exec_xsetid(struct exec *x, const struct kv_slice *a, uint32_t n)
+{
+    struct collection c;
+    struct set_id_options o;
+    struct stream_entry last;
+    if (!parse_set_id(x, a, n, &o) || !collection_open(x, a[0], VALUE_STREAM, &c)) return;
+    if (!c.exists) exec_refuse(x, KV_NOT_FOUND, "ERR no such key");
+    else if (stream_end_entry(&c, true, &last) && stream_id_cmp(o.id, last.id) < 0)
+        args_refuse(x, "The ID specified in XSETID is smaller than the target stream top item");
+    else if (o.entries_added >= 0 && c.head.count > (uint64_t)o.entries_added)
+        args_refuse(x, "The entries_added specified in XSETID is smaller than the target stream length");
+    c.head.last_id = o.id;
+    if (o.entries_added >= 0) c.head.entries_added = (uint64_t)o.entries_added;
+    if (stream_id_cmp(o.max_deleted_id, STREAM_ID_MIN) != 0) c.head.max_deleted_id = o.max_deleted_id;
+    c.is_changed = true;
+    exec_reply_ok(x);
+    collection_save(&c);
+}

@@ -1,0 +1,182 @@
+#include "server/commands/collection/collection_args.h"
+#include "server/commands/collection/stream_group.h"
+
+/* XREAD and XREADGROUP. Waiting is the gateway's job, so BLOCK is only checked here. */
+
+struct read_options {
+    int64_t count; /* 0: all */
+    bool has_group, skips_ack;
+    struct kv_slice group, consumer;
+    const struct kv_slice *keys, *ids;
+    uint32_t key_count;
+};
+
+struct source {
+    struct collection *c; /* shared by all mentions of a key, so that each sees what the one before did */
+    struct stream_id after;
+    bool wants_new; /* ">" */
+};
+
+static bool parse_timeout(struct exec *x, struct kv_slice text)
+{
+    int64_t ms;
+    if (!kv_parse_i64(text, &ms)) return args_refuse(x, "timeout is not an integer or out of range");
+    return ms >= 0 || args_refuse(x, "timeout is negative");
+}
+
+static bool refuse_option(struct exec *x, const char *option)
+{
+    return args_refuse(x, "The %s option is only supported by XREADGROUP. You called XREAD instead.", option);
+}
+
+static bool parse_options(struct exec *x, const struct kv_slice *a, uint32_t n, struct read_options *o)
+{
+    *o = (struct read_options){0};
+    for (uint32_t i = 0; i < n && o->keys == NULL; i++) {
+        uint32_t left = n - i - 1;
+        if (left > 0 && exec_word(a[i], "BLOCK")) {
+            if (!parse_timeout(x, a[++i])) return false;
+        } else if (left > 0 && exec_word(a[i], "COUNT")) {
+            if (!exec_integer(x, a[++i], &o->count)) return false;
+            if (o->count < 0) o->count = 0;
+        } else if (left > 0 && exec_word(a[i], "STREAMS")) {
+            if (left % 2 != 0)
+                return args_refuse(x, "Unbalanced XREAD list of streams: for each stream key an ID or '$' must be "
+                                      "specified.");
+            o->key_count = left / 2;
+            o->keys = a + i + 1;
+            o->ids = o->keys + o->key_count;
+        } else if (left > 1 && exec_word(a[i], "GROUP")) {
+            if (!x->is_write) return refuse_option(x, "GROUP");
+            o->has_group = true;
+            o->group = a[++i];
+            o->consumer = a[++i];
+        } else if (exec_word(a[i], "NOACK")) {
+            if (!x->is_write) return refuse_option(x, "NOACK");
+            o->skips_ack = true;
+        } else {
+            return exec_refuse_syntax(x);
+        }
+    }
+    if (o->keys == NULL) return exec_refuse_syntax(x);
+    return o->has_group || !x->is_write || args_refuse(x, "Missing GROUP option for XREADGROUP");
+}
+
+static bool parse_position(struct exec *x, const struct read_options *o, struct kv_slice text, struct source *s)
+{
+    s->wants_new = exec_word(text, ">");
+    s->after = s->c->head.last_id;
+    if (s->wants_new)
+        return o->has_group || args_refuse(x, "The > ID can be specified only when calling XREADGROUP using the GROUP "
+                                              "<group> <consumer> option.");
+    if (!exec_word(text, "$")) return stream_id_parse(x, text, &s->after);
+    return !o->has_group ||
+           args_refuse(x, "The $ ID is meaningless in the context of XREADGROUP: you want to read the history of this "
+                          "consumer by specifying a proper ID, or use the > ID to get new messages. The $ ID would "
+                          "just return an empty result set.");
+}
+
+static bool open_source(struct exec *x, const struct read_options *o, struct source *sources, uint32_t at)
+{
+    struct source *s = &sources[at];
+    struct stream_group g;
+    s->c = NULL;
+    for (uint32_t i = 0; o->has_group && i < at && s->c == NULL && collection_work(x); i++)
+        if (kv_slice_eq(o->keys[i], o->keys[at])) s->c = sources[i].c;
+    if (s->c == NULL) {
+        s->c = collection_alloc(x, 1, sizeof *s->c);
+        if (s->c == NULL || !collection_open(x, o->keys[at], VALUE_STREAM, s->c)) return false;
+        if (o->has_group) collection_read_own_writes(s->c);
+    }
+    if (o->has_group && !stream_group_open(s->c, o->keys[at], o->group, " in XREADGROUP with GROUP option", &g))
+        return false;
+    return parse_position(x, o, o->ids[at], s);
+}
+
+static struct stream_range range_after(struct stream_id id)
+{
+    if (stream_id_next(&id)) return (struct stream_range){id, STREAM_ID_MAX};
+    return (struct stream_range){STREAM_ID_MAX, STREAM_ID_MIN};
+}
+
+static bool has_room(const struct read_options *o, size_t count)
+{
+    return o->count == 0 || count < (size_t)o->count;
+}
+
+static size_t deliver_new(struct stream_group *g, const struct read_options *o)
+{
+    struct exec *x = g->c->x;
+    struct element_cursor cursor;
+    size_t count = 0;
+    stream_cursor_open(&cursor, g->c, range_after(g->last_id), false, (uint64_t)o->count);
+    for (struct stream_entry e; has_room(o, count) && stream_next(&cursor, &e); count++) {
+        if (count == 0) stream_consumer_touch(g, o->consumer);
+        stream_group_advance(g, e.id);
+        stream_reply_entry(x, &e);
+        struct stream_pending old, p = {e.id, x->clock_ms, 1, o->consumer};
+        if (!o->skips_ack) stream_pending_put(g, &p, stream_pending_get(g, e.id, &old) ? &old : NULL);
+    }
+    return count;
+}
+
+static size_t deliver_again(struct stream_group *g, const struct read_options *o, struct stream_id after)
+{
+    struct exec *x = g->c->x;
+    struct stream_consumer consumer;
+    struct pending_cursor cursor;
+    size_t count = 0;
+    stream_consumer_touch(g, o->consumer);
+    if (!stream_consumer_get(g, o->consumer, &consumer)) return 0;
+    stream_pendings_open(&cursor, g, &consumer, range_after(after), (uint64_t)o->count);
+    for (struct stream_pending p; has_room(o, count) && stream_pendings_next(&cursor, &p); count++) {
+        struct stream_entry e;
+        if (stream_entry_get(g->c, p.id, &e)) {
+            p.delivered_ms = x->clock_ms;
+            p.deliveries++;
+            stream_pending_put(g, &p, &p);
+        } else {
+            e.fields = kv_str("*-1\r\n");
+        }
+        stream_reply_entry(x, &e);
+    }
+    return count;
+}
+
+/* Appends the stream's array of entries. False: the stream is to be left out of the reply. */
+static bool serve(const struct source *s, const struct read_options *o)
+{
+    struct stream_group g;
+    if (!o->has_group) return stream_reply_range(s->c, range_after(s->after), false, (uint64_t)o->count) > 0;
+    if (!stream_group_get(s->c, o->group, &g)) return false;
+    size_t start = s->c->x->reply->size;
+    size_t count = s->wants_new ? deliver_new(&g, o) : deliver_again(&g, o, s->after);
+    if (s->wants_new && count == 0) return false;
+    exec_reply_header(s->c->x, start, RESP_SHAPE_ARRAY, count);
+    stream_group_save(&g);
+    collection_save(s->c);
+    return true;
+}
+
+void exec_xread(struct exec *x, const struct kv_slice *a, uint32_t n)
+{
+    struct read_options o;
+    if (!parse_options(x, a, n, &o) || x->probing) return;
+    struct source *sources = collection_alloc(x, o.key_count, sizeof *sources);
+    for (uint32_t i = 0; i < o.key_count; i++)
+        if (sources == NULL || !open_source(x, &o, sources, i)) return;
+    size_t start = x->reply->size, served = 0;
+    for (uint32_t i = 0; i < o.key_count && exec_is_running(x); i++) {
+        size_t before = x->reply->size;
+        resp_put_bulk(x->reply, o.keys[i]);
+        if (serve(&sources[i], &o)) served++;
+        else if (exec_is_running(x)) x->reply->size = before;
+    }
+    if (served == 0) resp_put_null_array(x->reply);
+    else exec_reply_header(x, start, RESP_SHAPE_PAIRED_MAP, served);
+}
+
+void exec_xreadgroup(struct exec *x, const struct kv_slice *a, uint32_t n)
+{
+    exec_xread(x, a, n);
+}

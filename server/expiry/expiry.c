@@ -1,0 +1,104 @@
+#include "server/expiry/expiry.h"
+
+#include <stdlib.h>
+
+#include "server/core/feature.h"
+#include "server/reshape/absorb.h"
+#include "server/group/group_impl.h"
+#include "server/txn/locks.h"
+#include "server/group/rest.h"
+#include "server/request/request.h"
+
+enum {
+    ENTRY_KEYS_MAX = 256,
+    WAIT_MS_MAX = 1000,
+    GRACE_MS = 250, /* a lock or a counter that is written again right after it expires needs no entry */
+};
+
+static int key_cmp(const void *a, const void *b)
+{
+    return kv_slice_cmp(*(const struct kv_slice *)a, *(const struct kv_slice *)b);
+}
+
+/* The group that this worker may expire the key in; NULL: none. */
+static struct group *leader_of(struct worker *w, struct kv_slice key)
+{
+    const struct partition *p = request_partition(w, key);
+    struct group *g = p == NULL ? NULL : group_of(p);
+    if (g == NULL || !group_is_running(g) || !group_leads(g)) return NULL;
+    return group_has_caught_up(g) && !merge_holds(g, KV_OP_KVEXPIRE) ? g : NULL;
+}
+
+struct kv_slice expiry_user_key(struct group *g, struct kv_slice key)
+{
+    struct value v = {0};
+    struct kv_slice row;
+    bool is_long = key.size > KV_KEY_PREFIX_BYTES_MAX + KV_SHORT_KEY_BYTES_MAX;
+    if (is_long && store_get(g->w->store, STORE_DATA, key, kv_slice(NULL, 0), &row) == KV_OK)
+        (void)value_read(key, row, &v);
+    return value_user_key(g->rule.kind, key, &v);
+}
+
+/* Proposes one entry for the first of the sorted keys, and returns how many it has dealt with. Whatever is not removed
+ * is found again. */
+static uint32_t propose(struct group *g, const struct kv_slice *keys, uint32_t count)
+{
+    struct expiry_state *e = &g->w->replicas->expiry;
+    struct kv_range range = {kv_key_slice(&g->descriptor.from), kv_key_slice(&g->descriptor.to)};
+    struct kv_slice args[ENTRY_KEYS_MAX];
+    struct command c = {.op = KV_OP_KVEXPIRE, .args = args};
+    uint32_t taken = 0;
+    for (size_t bytes = 0; taken < count && c.arg_count < ENTRY_KEYS_MAX && bytes < 1 << 20; taken++) {
+        if (!kv_range_has(range, keys[taken])) break;
+        if (!g->is_unlocked && locks_find(g, keys[taken]) != NULL) continue;
+        args[c.arg_count] = expiry_user_key(g, keys[taken]);
+        bytes += args[c.arg_count++].size;
+    }
+    uint64_t index;
+    rest_wake(g);
+    if (c.arg_count > 0 && group_propose_own(g, &c, &index) == KV_OK) {
+        e->waits[e->proposals % EXPIRY_WAITS_MAX].group = g->id;
+        e->waits[e->proposals++ % EXPIRY_WAITS_MAX].index = index;
+    }
+    return taken > 0 ? taken : 1;
+}
+
+static void found(void *context, struct kv_slice *keys, uint32_t count)
+{
+    struct worker *w = context;
+    if (w->stopping || w->poisoned) return;
+    worker_clock_forget(w);
+    if (w->map->is_stale) map_settle(w);
+    qsort(keys, count, sizeof *keys, key_cmp);
+    w->replicas->expiry.wait_until_ns = env_now_ns(w->env) + KV_MS(WAIT_MS_MAX);
+    for (uint32_t i = 0; i < count;) {
+        struct group *g = leader_of(w, keys[i]);
+        i += g == NULL ? 1 : propose(g, keys + i, count - i);
+    }
+}
+
+static bool last_page_is_applied(const struct worker *w)
+{
+    const struct expiry_state *e = &w->replicas->expiry;
+    for (uint32_t i = 0; i < e->proposals && i < EXPIRY_WAITS_MAX; i++) {
+        const struct group *g = worker_group(w, e->waits[i].group);
+        if (g != NULL && group_leads(g) && g->applied < e->waits[i].index) return false;
+    }
+    return true;
+}
+
+void expiry_tick(struct worker *w, uint64_t now_ns)
+{
+    struct expiry_state *e = &w->replicas->expiry;
+    clock_reset_tick(w, now_ns);
+    if (feature_level(w) < kv_op_feature(KV_OP_KVEXPIRE) || w->clock.trust == CLOCK_UNKNOWN) return;
+    if (now_ns < e->wait_until_ns && !last_page_is_applied(w)) return;
+    e->proposals = 0;
+    store_find_expired(w->store, clock_believed_ms(&w->clock, now_ns, env_wall_ms(w->env)) - GRACE_MS, found, w);
+}
+
+void expiry_count(struct group *g, const struct store_op *ops, uint32_t count)
+{
+    for (uint32_t i = 0; i < count && group_leads(g); i++)
+        g->w->replicas->expiry.expired_keys += ops[i].kind == STORE_DELETE && ops[i].row.class == STORE_DATA;
+}

@@ -1,0 +1,253 @@
+#include "server/gateway/resp/gate_resp_blocking.h"
+
+#include <stdlib.h>
+
+#include "client/base/text.h"
+#include "server/commands/exec.h"
+#include "server/commands/types/exec_blocking.h"
+#include "server/gateway/blocking.h"
+#include "server/gateway/host.h"
+
+/* Every attempt is an ordinary request, with the client's rights and an idempotency key of its own. A timeout never
+ * interrupts one, so an element that was popped is always sent. */
+enum { KEYS_MAX = 1024 };
+#define TIMEOUT_MS_MAX (UINT64_C(100) * 365 * 24 * 3600 * 1000) /* longer is for ever */
+#define NULL_ARRAY     "*-1\r\n"
+#define OUT_OF_MEMORY  "-BUSY out of memory (applied: no)\r\n"
+
+struct resp_blocked {
+    struct blocked base;
+    struct gate *gate;
+    struct kv_request request; /* its id is that of the slot */
+    struct kv_arena memory;
+    struct kv_slice *args;
+    struct kv_keys keys; /* those that it waits for */
+    uint32_t unresolved; /* XREAD: the streams before this one have an id in place of "$" */
+    bool is_resolving, is_submitting;
+};
+
+void resp_blocking_reset(struct gate *g)
+{
+    struct resp_blocked *b = resp_conn(g)->blocked;
+    if (b == NULL) return;
+    resp_conn(g)->blocked = NULL;
+    g->is_parked = false;
+    blocked_end(&b->base);
+    if (b->is_submitting) return; /* submit() frees it: the request still borrows its arguments */
+    kv_arena_free(&b->memory);
+    free(b);
+}
+
+static void finish(struct resp_blocked *b, const char *reply)
+{
+    struct gate *g = b->gate;
+    uint64_t id = b->request.id;
+    resp_blocking_reset(g);
+    resp_slot_answer(g, id, kv_str(reply));
+    host_touch(g);
+}
+
+/* ---- attempts ---- */
+
+static void submit(struct resp_blocked *b, const struct kv_request *request)
+{
+    struct gate *g = b->gate;
+    b->is_submitting = true;
+    if (g->services->submit(g, request) != KV_OK) finish(b, "-BUSY too many requests (applied: no)\r\n");
+    b->is_submitting = false;
+    if (resp_conn(g)->blocked == b) return;
+    kv_arena_free(&b->memory);
+    free(b);
+}
+
+static struct kv_slice *stream_id(struct resp_blocked *b, uint32_t stream)
+{
+    return &b->args[b->keys.first + b->keys.count + stream];
+}
+
+/* "$" means the last entry at the time of the command, so it is looked up once before the first attempt. */
+static void attempt(struct resp_blocked *b)
+{
+    bool is_xread = b->request.op == KV_OP_XREAD;
+    while (is_xread && b->unresolved < b->keys.count && !kv_slice_eq(*stream_id(b, b->unresolved), kv_str("$")))
+        b->unresolved++;
+    b->is_resolving = is_xread && b->unresolved < b->keys.count;
+    if (!b->is_resolving) {
+        submit(b, &b->request);
+        return;
+    }
+    struct kv_slice args[] = {kv_keys_at(&b->keys, b->unresolved), kv_str("+"), kv_str("-"), kv_str("COUNT"),
+                              kv_str("1")};
+    struct kv_request last_entry = b->request;
+    last_entry.op = KV_OP_XREVRANGE;
+    last_entry.args = args;
+    last_entry.arg_count = 5;
+    submit(b, &last_entry);
+}
+
+/* A stopping node closes the connection without a reply, as Redis does, so that the client connects again. */
+static void expire(struct blocked *base)
+{
+    struct resp_blocked *b = container_of(base, struct resp_blocked, base);
+    if (base->w->stopping) b->gate->closing = true;
+    finish(b, base->w->stopping ? "" : NULL_ARRAY);
+}
+
+/* A connection that is closing would take an element with it. */
+static void retry(struct blocked *base)
+{
+    struct resp_blocked *b = container_of(base, struct resp_blocked, base);
+    bool is_late = !b->is_resolving && base->until_ns != 0 && base->until_ns <= env_now_ns(base->w->env);
+    if (is_late || b->gate->closing) expire(base);
+    else attempt(b);
+}
+
+static bool is_registered(struct resp_blocked *b)
+{
+    return b->base.links != NULL || blocked_begin(&b->base, b->request.keyspace, &b->keys);
+}
+
+/* The reply of XREVRANGE is [[id, fields]] or []. */
+static bool resolved(struct resp_blocked *b, struct kv_slice reply)
+{
+    struct resp_value v = {0};
+    while (resp_next(&reply, SIZE_MAX, &v) == KV_OK && v.type == RESP_ARRAY) continue;
+    if (v.type == RESP_ERROR) return false;
+    struct kv_slice id = kv_arena_copy(&b->memory, v.type == RESP_BULK ? v.text : kv_str("0-0"));
+    if (id.data == NULL || !is_registered(b)) {
+        finish(b, OUT_OF_MEMORY);
+        return true;
+    }
+    *stream_id(b, b->unresolved) = id;
+    blocked_hurry(&b->base); /* this may be the middle of an entry */
+    return true;
+}
+
+static bool is_transient(const struct kv_reply *reply)
+{
+    return reply->applied == KV_APPLIED_NO && (reply->err == KV_NO_LEADER || reply->err == KV_NOT_LEADER ||
+                                               reply->err == KV_UNAVAILABLE || reply->err == KV_BUSY);
+}
+
+bool resp_blocking_reply(struct gate *g, const struct kv_reply *reply)
+{
+    struct resp_blocked *b = resp_conn(g)->blocked;
+    if (b->is_resolving) {
+        if (reply->err == KV_OK && resolved(b, reply->value)) return true;
+    } else if (reply->err == KV_OK) {
+        if (kv_slice_eq(reply->value, kv_str(NULL_ARRAY)) || kv_slice_eq(reply->value, kv_str("_\r\n"))) {
+            if (is_registered(b)) blocked_rest(&b->base, false);
+            else finish(b, OUT_OF_MEMORY);
+            return true;
+        }
+    } else if (b->base.links != NULL && is_transient(reply)) { /* a client that waits already outlasts an outage */
+        blocked_rest(&b->base, true);
+        return true;
+    }
+    resp_blocking_reset(g);
+    return false;
+}
+
+/* ---- the command ---- */
+
+/* False: it does not wait. The arguments are well-formed. */
+static bool timeout_of(const struct kv_request *q, const struct kv_keys *keys, uint64_t *ms)
+{
+    if (q->op != KV_OP_XREAD && q->op != KV_OP_XREADGROUP) {
+        bool comes_first = q->op == KV_OP_BLMPOP || q->op == KV_OP_BZMPOP;
+        return blocking_timeout_parse(q->args[comes_first ? 0 : q->arg_count - 1], ms) == NULL;
+    }
+    bool blocks = false;
+    for (uint32_t at = 0; at + 1 < keys->first;) {
+        if (resp_word(q->args[at], "BLOCK")) blocks = kv_parse_u64(q->args[at + 1], ms);
+        if (resp_word(q->args[at], "GROUP")) at += 3;
+        else at += resp_word(q->args[at], "NOACK") ? 1 : 2;
+    }
+    return blocks;
+}
+
+static struct resp_blocked *blocked_make(struct gate *g, const struct kv_request *q, struct kv_keys keys)
+{
+    struct resp_blocked *b = calloc(1, sizeof *b);
+    if (b == NULL) return NULL;
+    b->args = kv_arena_alloc(&b->memory, q->arg_count * sizeof *b->args);
+    for (uint32_t i = 0; i < q->arg_count && b->args != NULL; i++) {
+        b->args[i] = kv_arena_copy(&b->memory, q->args[i]);
+        if (b->args[i].data == NULL) b->args = NULL;
+    }
+    if (b->args == NULL) {
+        kv_arena_free(&b->memory);
+        free(b);
+        return NULL;
+    }
+    b->gate = g;
+    b->request = *q;
+    b->keys = keys;
+    b->request.args = b->keys.args = b->args;
+    if (q->op == KV_OP_BLMOVE || q->op == KV_OP_BRPOPLPUSH) b->keys.count = 1;
+    bool is_stream = q->op == KV_OP_XREAD || q->op == KV_OP_XREADGROUP;
+    b->base = (struct blocked){.w = g->services->node, .type = VALUE_LIST, .retry = retry, .expire = expire};
+    if (q->op == KV_OP_BZPOPMIN || q->op == KV_OP_BZPOPMAX || q->op == KV_OP_BZMPOP) b->base.type = VALUE_ZSET;
+    if (is_stream) b->base.type = VALUE_STREAM;
+    b->base.takes_turns = !is_stream;
+    b->base.hears_removal = q->op == KV_OP_XREADGROUP;
+    return b;
+}
+
+enum kv_err resp_blocking_start(struct gate *g, struct kv_request *request)
+{
+    struct resp_conn *c = resp_conn(g);
+    const struct kv_op_info *info = kv_op_info(request->op);
+    struct kv_keys keys = kv_op_key_args(info, request->args, request->arg_count);
+    uint64_t timeout_ms = 0;
+    if (exec_check(request->op, request->args, request->arg_count, g->services->value_bytes_max, &c->scratch) !=
+            KV_OK ||
+        !timeout_of(request, &keys, &timeout_ms))
+        return resp_submit(g, info, request);
+    if (c->head != c->tail || resp_slot_open(c, info->kind == KV_OP_KIND_W, &request->id) != KV_OK) return KV_BUSY;
+    struct resp_blocked *b = keys.count <= KEYS_MAX ? blocked_make(g, request, keys) : NULL;
+    if (b == NULL) {
+        if (keys.count <= KEYS_MAX) resp_put_error(&c->scratch, "BUSY out of memory");
+        else resp_put_error(&c->scratch, "ERR a command can wait for at most %d keys", KEYS_MAX);
+        resp_slot_answer(g, request->id, kv_buf_slice(&c->scratch));
+        return KV_OK;
+    }
+    if (timeout_ms != 0 && timeout_ms < TIMEOUT_MS_MAX)
+        b->base.until_ns = env_now_ns(g->services->env) + KV_MS(timeout_ms);
+    c->blocked = b;
+    g->is_parked = true;
+    attempt(b);
+    return KV_OK;
+}
+
+/* ---- CLIENT UNBLOCK ---- */
+
+struct unblocking {
+    int64_t id;
+    const char *reply;
+    bool is_done;
+};
+
+static bool unblock_one(void *context, struct gate *g)
+{
+    struct unblocking *u = context;
+    struct resp_blocked *b = resp_conn(g)->blocked;
+    if (g->id != (uint64_t)u->id) return true;
+    u->is_done = b != NULL && blocked_is_waiting(&b->base);
+    if (u->is_done) finish(b, u->reply);
+    return false;
+}
+
+void resp_blocking_unblock(struct gate *g, const struct kv_slice *args, uint32_t count, struct kv_buf *out)
+{
+    struct unblocking u = {.reply = NULL_ARRAY};
+    if (count == 2 && resp_word(args[1], "ERROR")) {
+        u.reply = "-UNBLOCKED client unblocked via CLIENT UNBLOCK\r\n";
+    } else if (count == 2 && !resp_word(args[1], "TIMEOUT")) {
+        resp_put_error(out, "ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR");
+        return;
+    }
+    if (!resp_integer(args[0], &u.id, out)) return;
+    g->services->connections(g->services->node, "resp", unblock_one, &u);
+    resp_put_integer(out, u.is_done);
+}

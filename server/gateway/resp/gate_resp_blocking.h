@@ -1,0 +1,19 @@
+#ifndef SERVER_GATE_RESP_BLOCKING_H
+#define SERVER_GATE_RESP_BLOCKING_H
+#include "server/gateway/resp/gate_resp.h"
+
+/* BLPOP and its kin, and XREAD and XREADGROUP with BLOCK, as a loop over attempts that never wait. While
+ * resp_conn.blocked is set, that command is the only one open on the connection. */
+
+static inline bool resp_may_block(enum kv_op op)
+{
+    return (op >= KV_OP_BLPOP && op <= KV_OP_BZMPOP) || op == KV_OP_XREAD || op == KV_OP_XREADGROUP;
+}
+/* As resp_submit(). */
+enum kv_err resp_blocking_start(struct gate *g, struct kv_request *request);
+/* False: the reply ends the command, and is the caller's to send. */
+bool resp_blocking_reply(struct gate *g, const struct kv_reply *reply);
+void resp_blocking_reset(struct gate *g); /* forgets the command */
+/* CLIENT UNBLOCK id [TIMEOUT | ERROR] */
+void resp_blocking_unblock(struct gate *g, const struct kv_slice *args, uint32_t count, struct kv_buf *out);
+#endif

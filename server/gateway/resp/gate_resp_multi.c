@@ -1,0 +1,383 @@
+#include "server/gateway/resp/gate_resp_multi.h"
+
+#include <stdlib.h>
+
+#include "server/commands/txn/txn_plan.h"
+#include "server/gateway/resp/gate_resp_database.h"
+#include "server/request/copy_db.h"
+
+enum {
+    ARGUMENT_OVERHEAD_BYTES = 16, /* charged against the limit, for its slice here and its framing later */
+    WATCH_OVERHEAD_BYTES = 32
+};
+
+/* A command that the gateway answers itself. It runs after the commit, and its reply is spliced in. */
+struct local_command {
+    const struct resp_command *command;
+    const struct kv_slice *args;
+    uint32_t arg_count;
+    uint32_t position; /* how many data commands come before it */
+};
+
+struct resp_multi {
+    struct kv_arena memory;                     /* of all arguments */
+    struct kv_buf conditions, commands, locals; /* arrays of kv_txn_condition, kv_txn_command, local_command */
+    uint32_t item_count;
+    size_t size_bytes;
+    uint32_t keyspace; /* of its keys; 0: it has none yet */
+    uint32_t selected; /* after the SELECTs that are queued */
+    bool has_failed;
+    bool has_backlog;                /* the connection's last input has not been used up */
+    const struct kv_slice *watching; /* the keys of the WATCH under way; NULL during EXEC */
+    uint32_t watching_count;
+};
+
+bool resp_has_transactions(const struct gate *g)
+{
+    const struct resp_conn *c = g->state;
+    return g->services->has_transactions != NULL && g->services->has_transactions(g->services->node, c->keyspace);
+}
+
+bool resp_is_barrier(const struct gate *g, const struct kv_op_info *info, const struct kv_request *request)
+{
+    if (exec_finds_keys(request->op, request->args, request->arg_count)) return true;
+    if (info->kind != KV_OP_KIND_W) return false;
+    struct kv_keys keys = kv_op_key_args(info, request->args, request->arg_count);
+    if (keys.count < 2 || !resp_has_transactions(g)) return false;
+    if (request->keyspace != KV_KEYSPACE_DEFAULT) return true;
+    uint16_t slot = kv_slot(kv_keys_at(&keys, 0)); /* no split divides a slot */
+    for (uint32_t i = 1; i < keys.count; i++)
+        if (kv_slot(kv_keys_at(&keys, i)) != slot) return true;
+    return false;
+}
+
+static void multi_free(struct resp_multi *m)
+{
+    if (m == NULL) return;
+    kv_arena_free(&m->memory);
+    kv_buf_free(&m->conditions);
+    kv_buf_free(&m->commands);
+    kv_buf_free(&m->locals);
+    free(m);
+}
+
+void resp_multi_reset(struct resp_conn *c)
+{
+    multi_free(c->multi);
+    c->multi = NULL;
+    c->in_multi = false;
+}
+
+void resp_multi_fail(struct resp_conn *c)
+{
+    if (c->in_multi) c->multi->has_failed = true;
+}
+
+/* A client whose only WATCH was refused believes that it watches nothing, and sends no UNWATCH before it returns the
+ * connection to a pool. So the refusal aborts only a transaction that was sent before the client could read it. */
+void resp_multi_input_begins(struct resp_conn *c)
+{
+    const struct resp_multi *m = c->multi;
+    bool is_idle = !m->has_backlog && !c->in_multi && !c->awaits_multi;
+    if (m->has_failed && is_idle && m->conditions.size == 0) resp_multi_reset(c);
+}
+
+void resp_multi_input_ends(struct resp_conn *c, bool has_backlog)
+{
+    c->multi->has_backlog = has_backlog;
+}
+
+/* NULL: out of memory. The connection ends then, or the commands behind a MULTI would run one by one. */
+static struct resp_multi *multi_of(struct gate *g, struct kv_buf *out)
+{
+    struct resp_conn *c = resp_conn(g);
+    if (c->multi == NULL) c->multi = calloc(1, sizeof *c->multi);
+    if (c->multi == NULL) out->failed = true;
+    return c->multi;
+}
+
+/* ---- collecting. Whatever returns false or NULL has put an error into `out`. ---- */
+
+static struct kv_slice *keep_args(struct resp_multi *m, const struct kv_slice *args, uint32_t count, struct kv_buf *out)
+{
+    for (uint32_t i = 0; i < count; i++) m->size_bytes += args[i].size + ARGUMENT_OVERHEAD_BYTES;
+    if (m->item_count > server_limits.txn_items || m->size_bytes > server_limits.txn_request_bytes) {
+        resp_put_error(out, "ERR transaction exceeds %u commands or %s", server_limits.txn_items,
+                       limit_text(server_limits.txn_request_bytes).text);
+        return NULL;
+    }
+    struct kv_slice *copies = kv_arena_alloc(&m->memory, count * sizeof *copies);
+    for (uint32_t i = 0; i < count && copies != NULL; i++) {
+        copies[i] = kv_arena_copy(&m->memory, args[i]);
+        if (copies[i].data == NULL) copies = NULL;
+    }
+    if (copies == NULL) resp_put_error(out, "BUSY out of memory");
+    return copies;
+}
+
+static bool admit_keys(struct gate *g, uint32_t keyspace, const struct kv_txn_command *command, struct kv_buf *out)
+{
+    struct resp_conn *c = resp_conn(g);
+    struct kv_request request = {.op = command->op, .args = command->args, .arg_count = command->arg_count};
+    if (c->is_face && !resp_face_admits(g, kv_op_info(command->op), &request)) return false;
+    if (c->multi->keyspace == 0) c->multi->keyspace = keyspace;
+    if (c->multi->keyspace == keyspace) return true;
+    resp_put_error(out, "ERR the keys of a transaction must be in one keyspace");
+    return false;
+}
+
+static bool refuse_command(const char *name, struct kv_buf *out)
+{
+    resp_put_error(out, "ERR %s is not allowed inside a transaction", name);
+    return false;
+}
+
+static bool queue_data(struct gate *g, struct kv_txn_command command, struct kv_buf *out)
+{
+    struct resp_multi *m = resp_conn(g)->multi;
+    if (!txn_allows(command.op)) return refuse_command(kv_op_info(command.op)->name, out);
+    if (!admit_keys(g, m->selected, &command, out)) return false;
+    /* As in Redis, bad syntax fails only its own command at EXEC, but a bad subcommand refuses all. So does a key or
+     * value over the limit. */
+    enum kv_err err = exec_check(command.op, command.args, command.arg_count, g->services->value_bytes_max, out);
+    if (err == KV_TOO_BIG || (err != KV_OK && command.op == KV_OP_OBJECT)) return false;
+    kv_buf_clear(out);
+    struct kv_slice *args = keep_args(m, command.args, command.arg_count, out);
+    if (args == NULL) return false;
+    const char *error = NULL;
+    if (command.op == KV_OP_COPY) error = copy_db_resolve(resp_database_of(g, m->keyspace), args, command.arg_count);
+    command.args = args;
+    if (error != NULL) resp_put_error(out, "%s", error);
+    else kv_buf_append(&m->commands, &command, sizeof command);
+    return error == NULL;
+}
+
+static bool answers_at_once(const struct local_command *local)
+{
+    static resp_run *const runs[] = {resp_run_ping,   resp_run_echo,    resp_run_time,  resp_run_info,
+                                     resp_run_select, resp_run_unwatch, resp_run_config};
+    for (size_t i = 0; i < sizeof runs / sizeof runs[0]; i++)
+        if (local->command->run == runs[i]) return true;
+    if (strcmp(local->command->group, "pubsub") == 0) return true;
+    return local->command->run == resp_run_client && !resp_word(local->args[0], "REPLY") &&
+           !resp_word(local->args[0], "KILL");
+}
+
+/* Finds the keyspace that later commands mean, without leaving the current one before EXEC. */
+static bool preview_select(struct gate *g, const struct kv_slice *args, struct kv_buf *out)
+{
+    struct resp_conn *c = resp_conn(g);
+    uint32_t current = c->keyspace;
+    (void)resp_run_select(g, args, 1, out);
+    c->multi->selected = c->keyspace;
+    c->keyspace = current;
+    if (!kv_slice_eq(kv_buf_slice(out), kv_str("+OK\r\n"))) return false;
+    kv_buf_clear(out);
+    return true;
+}
+
+static bool queue_local(struct gate *g, struct local_command local, struct kv_buf *out)
+{
+    struct resp_multi *m = resp_conn(g)->multi;
+    if (!answers_at_once(&local)) return refuse_command(local.command->name, out);
+    if (local.command->run == resp_run_select && !preview_select(g, local.args, out)) return false;
+    local.position = (uint32_t)(m->commands.size / sizeof(struct kv_txn_command));
+    local.args = keep_args(m, local.args, local.arg_count, out);
+    if (local.args != NULL) kv_buf_append(&m->locals, &local, sizeof local);
+    return local.args != NULL;
+}
+
+bool resp_multi_queue(struct gate *g, enum kv_op op, const struct resp_command *local, const struct kv_slice *args,
+                      uint32_t count)
+{
+    static resp_run *const never_queued[] = {resp_run_multi, resp_run_exec, resp_run_discard,
+                                             resp_run_watch, resp_run_quit, resp_run_reset};
+    for (size_t i = 0; local != NULL && i < sizeof never_queued / sizeof never_queued[0]; i++)
+        if (local->run == never_queued[i]) return false;
+    struct resp_conn *c = resp_conn(g);
+    c->multi->item_count++;
+    bool is_queued = local != NULL ? queue_local(g, (struct local_command){local, args, count, 0}, &c->scratch)
+                                   : queue_data(g, (struct kv_txn_command){op, args, count}, &c->scratch);
+    if (is_queued) resp_put_status(&c->scratch, "QUEUED");
+    else resp_multi_fail(c);
+    return true;
+}
+
+/* ---- replies ---- */
+
+static void move_value(struct kv_slice *from, struct kv_buf *to)
+{
+    const uint8_t *start = from->data;
+    struct resp_value v;
+    for (int64_t left = 1; left > 0 && resp_next(from, SIZE_MAX, &v) == KV_OK; left--) {
+        if ((v.type == RESP_ARRAY || v.type == RESP_SET) && !v.is_null) left += v.number;
+        if (v.type == RESP_MAP) left += 2 * v.number;
+    }
+    kv_buf_append(to, start, (size_t)(from->data - start));
+}
+
+/* Ends a transaction that has committed. `replies` is the array of its data commands. */
+static void finish_exec(struct gate *g, struct kv_slice replies, struct kv_buf *out)
+{
+    struct resp_conn *c = resp_conn(g);
+    struct resp_multi *m = c->multi;
+    c->multi = NULL;
+    c->in_multi = false;
+    const struct local_command *locals = (const void *)m->locals.data;
+    size_t local_count = m->locals.size / sizeof *locals;
+    struct resp_value header = {0};
+    (void)resp_next(&replies, SIZE_MAX, &header);
+    resp_put_array(out, (size_t)header.number + local_count);
+    struct kv_buf value = {0};
+    c->in_exec = true;
+    for (size_t i = 0, moved = 0; i < local_count; i++) {
+        for (; moved < locals[i].position; moved++) move_value(&replies, out);
+        kv_buf_clear(&value);
+        if (out->size > 2 * (size_t)server_limits.txn_reply_bytes)
+            resp_put_error(&value, "ERR not run: the reply is too large");
+        else (void)locals[i].command->run(g, locals[i].args, locals[i].arg_count, &value);
+        kv_buf_append_slice(out, kv_buf_slice(&value));
+    }
+    c->in_exec = false;
+    kv_buf_append_slice(out, replies);
+    kv_buf_free(&value);
+    multi_free(m);
+}
+
+static int64_t next_number(struct kv_slice *from)
+{
+    struct resp_value v = {0};
+    (void)resp_next(from, 0, &v);
+    return v.number;
+}
+
+static bool finish_watch(struct resp_multi *m, const struct kv_reply *reply, struct kv_buf *out)
+{
+    const struct kv_slice *keys = m->watching;
+    struct kv_slice value = reply->value;
+    m->watching = NULL;
+    if (reply->err != KV_OK || next_number(&value) != 3 * (int64_t)m->watching_count) {
+        m->has_failed = true; /* a pipelined EXEC must not run unguarded */
+        return false;
+    }
+    for (uint32_t i = 0; i < m->watching_count; i++) {
+        struct kv_txn_condition condition = {.key = keys[i], .test = (enum kv_txn_test)next_number(&value)};
+        condition.version.epoch = (uint32_t)next_number(&value);
+        condition.version.index = (uint64_t)next_number(&value);
+        kv_buf_append(&m->conditions, &condition, sizeof condition);
+    }
+    resp_put_status(out, "OK");
+    return true;
+}
+
+bool resp_multi_reply(struct gate *g, const struct kv_reply *reply)
+{
+    struct resp_conn *c = resp_conn(g);
+    struct kv_buf out = {0};
+    c->awaits_multi = false;
+    if (c->multi->watching != NULL) {
+        if (!finish_watch(c->multi, reply, &out)) return false;
+    } else if (reply->err == KV_OK && reply->value.size > 0 && reply->value.data[0] == RESP_ARRAY) {
+        finish_exec(g, reply->value, &out);
+    } else {
+        resp_multi_reset(c);
+        if (reply->err != KV_CONDITION) return false;
+        resp_put_null_array(&out);
+    }
+    if (out.failed) g->closing = true;
+    resp_slot_answer(g, reply->id, kv_buf_slice(&out));
+    kv_buf_free(&out);
+    return true;
+}
+
+/* ---- commands ---- */
+
+static enum resp_ran say(struct kv_buf *out, const char *line)
+{
+    kv_buf_append_text(out, line);
+    kv_buf_append_text(out, "\r\n");
+    return RESP_RAN;
+}
+
+/* Nothing else is open on the connection, so only a lack of memory can refuse it. */
+static enum resp_ran submit(struct gate *g, const struct kv_txn_command *command, struct kv_buf *out)
+{
+    struct resp_conn *c = resp_conn(g);
+    struct kv_request request = {.op = command->op, .args = command->args, .arg_count = command->arg_count};
+    request.keyspace = c->multi->keyspace;
+    c->awaits_multi = true;
+    if (resp_submit(g, kv_op_info(request.op), &request) == KV_OK) return RESP_LATER;
+    out->failed = true;
+    return RESP_RAN;
+}
+
+enum resp_ran resp_run_multi(struct gate *g, const struct kv_slice *a, uint32_t n, struct kv_buf *out)
+{
+    (void)a, (void)n;
+    struct resp_conn *c = resp_conn(g);
+    if (c->in_multi) return say(out, "-ERR MULTI calls can not be nested");
+    if (multi_of(g, out) == NULL) return RESP_RAN;
+    c->in_multi = true;
+    c->multi->selected = c->keyspace;
+    return say(out, "+OK");
+}
+
+enum resp_ran resp_run_exec(struct gate *g, const struct kv_slice *a, uint32_t n, struct kv_buf *out)
+{
+    (void)a, (void)n;
+    struct resp_conn *c = resp_conn(g);
+    const struct resp_multi *m = c->multi;
+    if (!c->in_multi) return say(out, "-ERR EXEC without MULTI");
+    if (c->head != c->tail) return RESP_WAITS;
+    struct kv_txn_body body = {.conditions = (const void *)m->conditions.data,
+                               .condition_count = (uint32_t)(m->conditions.size / sizeof *body.conditions),
+                               .commands = (const void *)m->commands.data,
+                               .command_count = (uint32_t)(m->commands.size / sizeof *body.commands)};
+    struct kv_buf bytes = {0};
+    enum resp_ran ran = RESP_RAN;
+    kv_txn_encode(&body, &bytes);
+    if (m->has_failed || m->conditions.failed || m->commands.failed || m->locals.failed || bytes.failed) {
+        resp_multi_reset(c);
+        say(out, "-EXECABORT Transaction discarded because of previous errors.");
+    } else if (m->keyspace == 0) {
+        finish_exec(g, kv_str("*0\r\n"), out);
+    } else {
+        /* The reply may come inside the call and free the queue, so the key is copied too. */
+        size_t body_bytes = bytes.size;
+        kv_buf_append_slice(&bytes, kv_txn_first_key(&body));
+        struct kv_slice args[] = {{bytes.data + body_bytes, bytes.size - body_bytes}, {bytes.data, body_bytes}};
+        ran = submit(g, &(struct kv_txn_command){KV_OP_TXN, args, 2}, out);
+    }
+    kv_buf_free(&bytes);
+    return ran;
+}
+
+enum resp_ran resp_run_discard(struct gate *g, const struct kv_slice *a, uint32_t n, struct kv_buf *out)
+{
+    return resp_conn(g)->in_multi ? resp_run_unwatch(g, a, n, out) : say(out, "-ERR DISCARD without MULTI");
+}
+
+enum resp_ran resp_run_watch(struct gate *g, const struct kv_slice *a, uint32_t n, struct kv_buf *out)
+{
+    struct resp_conn *c = resp_conn(g);
+    if (c->in_multi) return say(out, "-ERR WATCH inside MULTI is not allowed");
+    if (!resp_has_transactions(g)) return say(out, "-ERR WATCH needs a cp keyspace and feature level 2");
+    if (c->head != c->tail) return RESP_WAITS;
+    struct resp_multi *m = multi_of(g, out);
+    if (m == NULL) return RESP_RAN;
+    struct kv_txn_command watch = {KV_OP_TXWATCH, a, n};
+    m->item_count += n;
+    m->size_bytes += (size_t)n * WATCH_OVERHEAD_BYTES;
+    m->watching = admit_keys(g, c->keyspace, &watch, out) ? keep_args(m, a, n, out) : NULL;
+    m->watching_count = n;
+    if (m->watching != NULL) return submit(g, &watch, out);
+    m->has_failed = true;
+    return RESP_RAN;
+}
+
+enum resp_ran resp_run_unwatch(struct gate *g, const struct kv_slice *a, uint32_t n, struct kv_buf *out)
+{
+    (void)a, (void)n;
+    resp_multi_reset(resp_conn(g));
+    return say(out, "+OK");
+}

@@ -1,0 +1,24 @@
+#ifndef SERVER_GATE_RESP_MULTI_H
+#define SERVER_GATE_RESP_MULTI_H
+#include "server/gateway/resp/gate_resp.h"
+
+/* MULTI, EXEC, DISCARD, WATCH and UNWATCH. Until EXEC a transaction exists only in its connection, so a client that
+ * vanishes leaves nothing behind. While WATCH or EXEC is under way (resp_conn.awaits_multi), the connection takes
+ * no other command. */
+
+bool resp_has_transactions(const struct gate *g); /* in the selected keyspace, at the cluster's feature level */
+/* Inside MULTI: queues a command, or refuses it. `local` is NULL for the operation `op`. True: the answer is in the
+ * scratch buffer; false: the command runs at once. */
+bool resp_multi_queue(struct gate *g, enum kv_op op, const struct resp_command *local, const struct kv_slice *args,
+                      uint32_t count);
+void resp_multi_fail(struct resp_conn *c); /* a command was refused: inside MULTI, EXEC will run nothing */
+/* Takes the reply to WATCH or EXEC. False: it is an error, which the caller sends like any other. */
+bool resp_multi_reply(struct gate *g, const struct kv_reply *reply);
+void resp_multi_reset(struct resp_conn *c); /* forgets commands and watches, and frees their memory */
+/* Whether it finds its keys as it runs, or is a write that may span partitions: no single log keeps its place in a
+ * pipeline. */
+bool resp_is_barrier(const struct gate *g, const struct kv_op_info *info, const struct kv_request *request);
+/* Around each piece of input, if c->multi is set. `has_backlog`: some of it is left for later. */
+void resp_multi_input_begins(struct resp_conn *c);
+void resp_multi_input_ends(struct resp_conn *c, bool has_backlog);
+#endif

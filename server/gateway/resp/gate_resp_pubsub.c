@@ -1,0 +1,283 @@
+#include "server/gateway/resp/gate_resp_pubsub.h"
+
+#include <ctype.h>
+#include <stdlib.h>
+
+#include "client/base/text.h"
+#include "server/gateway/host.h"
+
+/* Messages go straight to the connection's output, between whole replies. Invariants:
+ * (1) A subscription changes only when all earlier replies are out, so no message overtakes its confirmation.
+ * (2) PUBLISH starts only when all earlier commands but other PUBLISHes are answered, so a subscriber that it wakes
+ *     finds their writes.
+ * (3) A subscriber gets every message that reaches this node, or is disconnected. */
+
+struct resp_subscriber {
+    struct subscriber base;
+    struct gate *gate;
+    bool is_dropped;
+};
+
+static const struct {
+    const char *digit, *subscribe, *unsubscribe;
+} kinds[PUBSUB_KINDS] = {[PUBSUB_CHANNEL] = {"0", "subscribe", "unsubscribe"},
+                         [PUBSUB_PATTERN] = {"1", "psubscribe", "punsubscribe"},
+                         [PUBSUB_SHARD_CHANNEL] = {"2", "ssubscribe", "sunsubscribe"}};
+
+static bool must_wait(const struct resp_conn *c)
+{
+    return c->head != c->tail && !c->in_exec;
+}
+
+/* ---- receiving ---- */
+
+static bool may_hear(struct subscriber *s, uint32_t keyspace)
+{
+    struct resp_subscriber *self = container_of(s, struct resp_subscriber, base);
+    return !self->is_dropped && !self->gate->closing && access_allows(s->w, &self->gate->caller, keyspace, RIGHT_READ);
+}
+
+static void put_push(const struct resp_conn *c, struct kv_buf *out, int count, const char *what)
+{
+    const char header[] = {c->protocol == 3 ? RESP_PUSH : RESP_ARRAY, (char)('0' + count), '\r', '\n'};
+    kv_buf_append(out, header, sizeof header);
+    resp_put_bulk(out, kv_str(what));
+}
+
+static void deliver(struct subscriber *s, const struct pubsub_message *m, const struct kv_slice *pattern)
+{
+    struct resp_subscriber *self = container_of(s, struct resp_subscriber, base);
+    struct gate *g = self->gate;
+    if (g->out->size > g->services->output_bytes_max / 2) { /* as much again may be on its way */
+        JOURNAL(s->w->journal, client, WARN, "slow-subscriber", "peer=%s:%u unread=%zu reason=limit.output",
+                g->peer.host, g->peer.port, g->out->size);
+        self->is_dropped = true;
+        host_drop(g);
+        return;
+    }
+    if (pattern != NULL) {
+        put_push(resp_conn(g), g->out, 4, "pmessage");
+        resp_put_bulk(g->out, *pattern);
+    } else {
+        put_push(resp_conn(g), g->out, 3, m->is_sharded ? "smessage" : "message");
+    }
+    resp_put_bulk(g->out, m->channel);
+    resp_put_bulk(g->out, m->payload);
+    host_touch(g);
+}
+
+uint32_t resp_pubsub_count(const struct resp_conn *c, enum pubsub_kind kind)
+{
+    return c->subscriber == NULL ? 0 : c->subscriber->base.counts[kind];
+}
+
+void resp_pubsub_reset(struct resp_conn *c)
+{
+    if (c->subscriber != NULL) subscriber_free(&c->subscriber->base);
+    free(c->subscriber);
+    c->subscriber = NULL;
+}
+
+bool resp_pubsub_intercepts(struct gate *g, const char *name, const struct kv_slice *args, uint32_t count,
+                            struct kv_buf *out)
+{
+    struct resp_conn *c = resp_conn(g);
+    if (strcmp(name, "RESET") == 0) resp_pubsub_reset(c);
+    if (c->subscriber == NULL || c->protocol == 3 || strstr(name, "SUBSCRIBE") != NULL || strcmp(name, "QUIT") == 0)
+        return false;
+    if (strcmp(name, "PING") == 0) {
+        put_push(c, out, 2, "pong");
+        resp_put_bulk(out, count > 0 ? args[0] : kv_str(""));
+        return true;
+    }
+    char lower[32] = "";
+    for (size_t i = 0; name[i] != '\0' && i < sizeof lower - 1; i++) lower[i] = (char)tolower((unsigned char)name[i]);
+    resp_put_error(out,
+                   "ERR Can't execute '%s': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed "
+                   "in this context",
+                   lower);
+    return true;
+}
+
+/* ---- subscribing ---- */
+
+static void put_count(const struct resp_conn *c, enum pubsub_kind kind, struct kv_buf *out)
+{
+    uint32_t unsharded = resp_pubsub_count(c, PUBSUB_CHANNEL) + resp_pubsub_count(c, PUBSUB_PATTERN);
+    resp_put_integer(out, kind == PUBSUB_SHARD_CHANNEL ? resp_pubsub_count(c, kind) : unsharded);
+}
+
+static void leave_if_idle(struct resp_conn *c)
+{
+    for (int kind = 0; kind < PUBSUB_KINDS; kind++)
+        if (resp_pubsub_count(c, (enum pubsub_kind)kind) > 0) return;
+    resp_pubsub_reset(c);
+}
+
+static bool become_subscriber(struct gate *g)
+{
+    struct resp_conn *c = resp_conn(g);
+    if (c->subscriber != NULL) return true;
+    c->subscriber = calloc(1, sizeof *c->subscriber);
+    if (c->subscriber == NULL) return false;
+    c->subscriber->gate = g;
+    subscriber_init(&c->subscriber->base, g->services->node);
+    c->subscriber->base.keyspace = c->keyspace;
+    c->subscriber->base.may_hear = may_hear;
+    c->subscriber->base.deliver = deliver;
+    return true;
+}
+
+static enum resp_ran subscribe(struct gate *g, enum pubsub_kind kind, const struct kv_slice *names, uint32_t count,
+                               struct kv_buf *out)
+{
+    struct resp_conn *c = resp_conn(g);
+    if (must_wait(c)) return RESP_WAITS;
+    c->is_pushing = !c->in_exec;
+    for (uint32_t i = 0; i < count; i++) {
+        enum kv_err err = become_subscriber(g) ? subscriber_add(&c->subscriber->base, kind, names[i]) : KV_NO_MEMORY;
+        if (err == KV_OK) {
+            put_push(c, out, 3, kinds[kind].subscribe);
+            resp_put_bulk(out, names[i]);
+            put_count(c, kind, out);
+            continue;
+        }
+        if (err != KV_TOO_BIG) resp_put_error(out, "BUSY out of memory");
+        else resp_put_error(out, "ERR the subscriptions of a connection exceed %d MiB", SUBSCRIBER_BYTES_MAX >> 20);
+        break;
+    }
+    leave_if_idle(c);
+    return RESP_RAN;
+}
+
+static void unsubscribe_one(struct resp_conn *c, enum pubsub_kind kind, const struct kv_slice *name, struct kv_buf *out)
+{
+    put_push(c, out, 3, kinds[kind].unsubscribe);
+    if (name == NULL) resp_put_null(out);
+    else resp_put_bulk(out, *name);
+    if (name != NULL && c->subscriber != NULL) subscriber_remove(&c->subscriber->base, kind, *name);
+    put_count(c, kind, out);
+}
+
+static enum resp_ran unsubscribe(struct gate *g, enum pubsub_kind kind, const struct kv_slice *names, uint32_t count,
+                                 struct kv_buf *out)
+{
+    struct resp_conn *c = resp_conn(g);
+    if (must_wait(c)) return RESP_WAITS;
+    c->is_pushing = !c->in_exec;
+    if (count == 0 && resp_pubsub_count(c, kind) == 0) unsubscribe_one(c, kind, NULL, out);
+    for (uint32_t i = 0; i < count; i++) unsubscribe_one(c, kind, &names[i], out);
+    for (struct kv_slice name;
+         count == 0 && c->subscriber != NULL && subscriber_first(&c->subscriber->base, kind, &name);)
+        unsubscribe_one(c, kind, &name, out);
+    leave_if_idle(c);
+    return RESP_RAN;
+}
+
+#define SUBSCRIPTION_COMMAND(name, function, kind)                                                                     \
+    enum resp_ran resp_run_##name(struct gate *g, const struct kv_slice *a, uint32_t n, struct kv_buf *out)            \
+    {                                                                                                                  \
+        return function(g, kind, a, n, out);                                                                           \
+    }
+SUBSCRIPTION_COMMAND(subscribe, subscribe, PUBSUB_CHANNEL)
+SUBSCRIPTION_COMMAND(psubscribe, subscribe, PUBSUB_PATTERN)
+SUBSCRIPTION_COMMAND(ssubscribe, subscribe, PUBSUB_SHARD_CHANNEL)
+SUBSCRIPTION_COMMAND(unsubscribe, unsubscribe, PUBSUB_CHANNEL)
+SUBSCRIPTION_COMMAND(punsubscribe, unsubscribe, PUBSUB_PATTERN)
+SUBSCRIPTION_COMMAND(sunsubscribe, unsubscribe, PUBSUB_SHARD_CHANNEL)
+
+/* ---- publishing ---- */
+
+static enum resp_ran submit(struct gate *g, enum kv_op op, const struct kv_slice *args, uint32_t count)
+{
+    struct kv_request request = {.op = op, .args = args, .arg_count = count, .keyspace = resp_conn(g)->keyspace};
+    return resp_submit(g, kv_op_info(op), &request) == KV_OK ? RESP_LATER : RESP_WAITS;
+}
+
+static enum resp_ran publish(struct gate *g, enum pubsub_kind kind, const struct kv_slice *a, struct kv_buf *out)
+{
+    struct resp_conn *c = resp_conn(g);
+    if (c->in_exec) {
+        struct pubsub_message m = {c->keyspace, kind == PUBSUB_SHARD_CHANNEL, a[0], a[1]};
+        resp_put_integer(out, pubsub_publish(g->services->node, &m));
+        return RESP_RAN;
+    }
+    if (must_wait(c) && c->publish_end != c->tail) return RESP_WAITS;
+    struct kv_slice args[] = {kv_str(PUBSUB_FORM_PUBLISH), kv_str(kinds[kind].digit), a[0], a[1]};
+    enum resp_ran ran = submit(g, KV_OP_KVPUBLISH, args, 4);
+    if (ran == RESP_LATER) c->publish_end = c->tail;
+    return ran;
+}
+
+enum resp_ran resp_run_publish(struct gate *g, const struct kv_slice *a, uint32_t n, struct kv_buf *out)
+{
+    (void)n;
+    return publish(g, PUBSUB_CHANNEL, a, out);
+}
+
+enum resp_ran resp_run_spublish(struct gate *g, const struct kv_slice *a, uint32_t n, struct kv_buf *out)
+{
+    (void)n;
+    return publish(g, PUBSUB_SHARD_CHANNEL, a, out);
+}
+
+/* ---- PUBSUB ---- */
+
+static const struct subcommand {
+    const char *name, *form;
+    enum pubsub_kind kind;
+    uint32_t args_max;
+} subcommands[] = {{"CHANNELS", PUBSUB_FORM_NAMES, PUBSUB_CHANNEL, 1},
+                   {"SHARDCHANNELS", PUBSUB_FORM_NAMES, PUBSUB_SHARD_CHANNEL, 1},
+                   {"NUMPAT", PUBSUB_FORM_UNIQUE, PUBSUB_PATTERN, 0},
+                   {"NUMSUB", PUBSUB_FORM_COUNTS, PUBSUB_CHANNEL, UINT32_MAX},
+                   {"SHARDNUMSUB", PUBSUB_FORM_COUNTS, PUBSUB_SHARD_CHANNEL, UINT32_MAX}};
+
+static const char *const help[] = {"CHANNELS [<pattern>]",
+                                   "    List the channels that have a subscriber on any node.",
+                                   "NUMPAT",
+                                   "    Count the distinct patterns.",
+                                   "NUMSUB [<channel> ...]",
+                                   "    Count the subscribers of each channel, without those by pattern.",
+                                   "SHARDCHANNELS [<pattern>]",
+                                   "    As CHANNELS, for shard channels.",
+                                   "SHARDNUMSUB [<shardchannel> ...]",
+                                   "    As NUMSUB, for shard channels.",
+                                   NULL};
+
+static enum resp_ran query(struct gate *g, const struct subcommand *sub, const struct kv_slice *words, uint32_t count,
+                           struct kv_buf *out)
+{
+    struct resp_conn *c = resp_conn(g);
+    bool sees_all = access_allows(g->services->node, &g->caller, ACCESS_CLUSTER, RIGHT_READ);
+    char scope[21];
+    struct kv_slice *args = malloc((count + 4) * sizeof *args);
+    if (args == NULL) {
+        resp_put_error(out, "BUSY out of memory");
+        return RESP_RAN;
+    }
+    args[0] = kv_str(sub->form);
+    args[1] = kv_str(kinds[sub->kind].digit);
+    args[2] = kv_slice(scope, kv_format_i64(sees_all ? 0 : c->keyspace, scope));
+    args[3] = kv_str("*");
+    memcpy(args + 3, words, count * sizeof *args);
+    uint32_t arg_count = sub->args_max == UINT32_MAX ? 3 + count : 4;
+    enum resp_ran ran = RESP_RAN;
+    if (c->in_exec) pubsub_query_here(g->services->node, args, arg_count, out);
+    else ran = submit(g, KV_OP_KVPUBSUB, args, arg_count);
+    free(args);
+    return ran;
+}
+
+enum resp_ran resp_run_pubsub(struct gate *g, const struct kv_slice *a, uint32_t n, struct kv_buf *out)
+{
+    for (size_t i = 0; i < sizeof subcommands / sizeof subcommands[0]; i++) {
+        if (!resp_word(a[0], subcommands[i].name)) continue;
+        if (n - 1 <= subcommands[i].args_max) return query(g, &subcommands[i], a + 1, n - 1, out);
+        resp_bad_arity(out, "PUBSUB", subcommands[i].name);
+        return RESP_RAN;
+    }
+    if (resp_word(a[0], "HELP")) resp_help(out, "PUBSUB", help);
+    else resp_bad_subcommand(out, "PUBSUB", a[0]);
+    return RESP_RAN;
+}

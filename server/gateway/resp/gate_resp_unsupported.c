@@ -1,0 +1,31 @@
+#include "server/gateway/resp/gate_resp_unsupported.h"
+
+#include "server/gateway/resp/gate_resp.h"
+
+static bool is_of_module(struct kv_slice name)
+{
+    static const char *const prefixes[] = {"JSON.", "FT.", "TS.", "BF.", "CF.", "CMS.", "TOPK.", "TDIGEST.", "GRAPH."};
+    for (size_t i = 0; i < sizeof prefixes / sizeof prefixes[0]; i++)
+        if (name.size > strlen(prefixes[i]) && resp_word(kv_slice(name.data, strlen(prefixes[i])), prefixes[i]))
+            return true;
+    return false;
+}
+
+bool resp_refuse_unsupported(struct kv_slice name, struct kv_buf *out)
+{
+    static const struct {
+        const char *name, *feature;
+    } commands[] = {
+#define X(command, feature) {command, feature},
+        RESP_UNSUPPORTED_COMMANDS(X)
+#undef X
+    };
+    const char *feature = is_of_module(name) ? "modules" : NULL;
+    for (size_t i = 0; i < sizeof commands / sizeof commands[0]; i++)
+        if (resp_word(name, commands[i].name)) feature = commands[i].feature;
+    if (feature == NULL) return false;
+    /* Libraries that probe for a feature look for the first two words. */
+    resp_put_error(out, "ERR unknown command '%.*s': kvd does not support %s", (int)(name.size < 64 ? name.size : 64),
+                   (const char *)name.data, feature);
+    return true;
+}

@@ -1,0 +1,407 @@
+#include <stdlib.h>
+
+#include "server/commands/collection/element_key.h"
+#include "server/commands/txn/txn_plan.h"
+#include "server/group/group_impl.h"
+#include "server/txn/locks.h"
+#include "server/net/peer.h"
+#include "server/request/request.h"
+
+/* Requests wait here for locks, first come first served for each key. Invariants:
+ * (1) No ordinary write is proposed behind a lock on one of its keys, whether that is applied or only proposed. It
+ *     would be refused at apply, and a later write of the same client could overtake its retry. Nor does a write
+ *     overtake a waiting one of the same connection.
+ * (2) A transaction that holds a lock here never waits behind another waiter, which may be waiting for that lock.
+ * (3) A scan waits only for the locks it found when it came.
+ * (4) A lock that is asked for out of key order waits for no undecided transaction, so there is no deadlock.
+ * (5) A split that cuts keys (element_key.h) waits as a flush does: a commit cannot be refused for a new boundary.
+ * The queue is bounded by limit.queue, and each wait by its request's deadline. */
+enum { ANSWER_MS = 40 }; /* before its deadline, so that a sender on another node learns that nothing was applied */
+
+enum access { ACCESS_NONE, ACCESS_READ, ACCESS_WRITE, ACCESS_LOCK, ACCESS_SCAN, ACCESS_FLUSH };
+
+struct lock_waiter {
+    struct lock_waiter *next;
+    struct group *g;
+    struct request *request; /* NULL: it has ended, or has been proposed */
+    enum access access;
+    struct txn_id id; /* ACCESS_LOCK */
+    uint32_t node;
+    bool holds_locks, never_waits;
+    uint8_t stream; /* of a write; claimed like the hash of a key */
+    uint32_t range_epoch;
+    uint64_t index; /* applied when it came; once proposed, that of its entry */
+    uint32_t count;
+    uint64_t hashes[]; /* of its keys. A collision makes it wait needlessly, on every replica alike */
+};
+
+/* ---- which keys a command needs ---- */
+
+static enum access access_of(enum kv_op op)
+{
+    if (op == KV_OP_TXLOCK) return ACCESS_LOCK;
+    if (op == KV_OP_TXREAD) return ACCESS_READ;
+    if (op == KV_OP_KVFLUSH || op == KV_OP_KVCLEAR) return ACCESS_FLUSH;
+    if (op == KV_OP_KVSCAN || op == KV_OP_KVCOUNT || op == KV_OP_FEEDREAD) return ACCESS_SCAN;
+    const struct kv_op_info *info = kv_op_info(op);
+    if (info->key_first == 0 || kv_op_is_directory(op)) return ACCESS_NONE;
+    return info->kind == KV_OP_KIND_W ? ACCESS_WRITE : ACCESS_READ;
+}
+
+/* NULL, here and below: out of memory. */
+static struct lock_waiter *waiter_make(struct group *g, enum kv_op op, uint32_t keys_max)
+{
+    struct lock_waiter *w = malloc(sizeof *w + keys_max * sizeof w->hashes[0]);
+    if (w == NULL) return NULL;
+    *w = (struct lock_waiter){.g = g, .access = access_of(op), .index = g->applied};
+    w->range_epoch = g->descriptor.range_epoch;
+    return w;
+}
+
+static bool is_local(const struct group *g, struct kv_slice key)
+{
+    return kv_range_has((struct kv_range){kv_key_slice(&g->descriptor.from), kv_key_slice(&g->descriptor.to)}, key);
+}
+
+static struct lock_waiter *waiter_of_step(struct group *g, const struct command *c)
+{
+    struct txn_step step;
+    struct txn_item item;
+    uint32_t count = 0;
+    if (!txn_step_parse(c->args[1], &step)) return waiter_make(g, c->op, 0);
+    for (struct kv_slice rest = step.items; txn_item_next(&rest, &item) && is_local(g, item.key);) count++;
+    struct lock_waiter *w = waiter_make(g, c->op, count);
+    if (w == NULL) return NULL;
+    while (w->count < count && txn_item_next(&step.items, &item)) w->hashes[w->count++] = kv_hash64(item.key, 0);
+    w->id = step.id;
+    w->node = step.node;
+    w->never_waits = (step.flags & TXN_STEP_NO_WAIT) != 0;
+    w->holds_locks = w->never_waits || (step.held.size > 0 && is_local(g, step.held)); /* after a merge */
+    return w;
+}
+
+static struct lock_waiter *waiter_of_txn(struct group *g, const struct command *c)
+{
+    struct txn_plan plan;
+    enum kv_err err = txn_plan_make(&plan, &g->rule, &(struct kv_txn_command){c->op, c->args, c->arg_count});
+    struct lock_waiter *w = err == KV_IO || plan.is_undecoded ? NULL : waiter_make(g, c->op, plan.key_count);
+    for (; w != NULL && w->count < plan.key_count; w->count++)
+        w->hashes[w->count] = kv_hash64(plan.keys[w->count].key, 0);
+    txn_plan_free(&plan);
+    return w;
+}
+
+static struct lock_waiter *waiter_of(struct group *g, const struct command *c)
+{
+    if (c->op == KV_OP_TXN) return waiter_of_txn(g, c);
+    if (txn_is_step(c->op)) return waiter_of_step(g, c);
+    struct kv_keys keys = kv_op_key_args(kv_op_info(c->op), c->args, c->arg_count);
+    struct lock_waiter *w = waiter_make(g, c->op, keys.count);
+    struct kv_key key;
+    for (uint32_t i = 0; w != NULL && i < keys.count; i++)
+        if (kv_key_encode(&g->rule, kv_keys_at(&keys, i), &key) == KV_OK)
+            w->hashes[w->count++] = kv_hash64(kv_key_slice(&key), 0);
+    return w;
+}
+
+static bool is_cutting_split(const struct group *g, const struct request *r)
+{
+    struct element_key anchor;
+    return r->body.op == KV_OP_SPLIT && element_boundary_cuts(g->rule.kind, r->body.args[0], &anchor);
+}
+
+/* NULL: the request has failed. */
+static struct lock_waiter *waiter_of_request(struct group *g, struct request *r)
+{
+    struct command c = {.op = r->body.op, .args = r->body.args, .arg_count = r->body.arg_count};
+    struct lock_waiter *w = waiter_of(g, &c);
+    if (w == NULL) {
+        request_fail(r, KV_BUSY, "out of memory");
+        return NULL;
+    }
+    if (is_cutting_split(g, r)) w->access = ACCESS_FLUSH; /* (5) */
+    w->request = r;
+    w->stream = r->is_write ? r->body.stream : 0;
+    return w;
+}
+
+/* ---- who has to wait ---- */
+
+static bool may_inherit_locks(const struct group *g)
+{
+    enum { ENTRIES_MAX = 256 };
+    const struct log *log = store_log(g->w->store);
+    struct log_entry entries[ENTRIES_MAX];
+    uint64_t unapplied = log_last(log, g->id) - g->applied;
+    uint32_t count = 0;
+    if (unapplied == 0) return false;
+    if (log_cached(log, g->id, g->applied + 1, ENTRIES_MAX, GROUP_FETCH_BYTES, entries, &count) != KV_OK) return true;
+    bool may = count < unapplied;
+    struct kv_arena arena = {0};
+    struct command c;
+    for (uint32_t i = 0; i < count && !may; i++)
+        may = command_decode(entries[i].bytes, &arena, &c) != KV_OK || c.op == KV_OP_TXLOCK;
+    kv_arena_free(&arena);
+    return may;
+}
+
+/* A new leader holds writes back while the log of earlier terms may have locks that it has not applied. */
+static bool knows_all_locks(const struct group *g)
+{
+    struct group_locks *l = g->locks;
+    if (group_has_caught_up(g)) return true;
+    if (l->inherited_term != g->lead_term) l->may_inherit = may_inherit_locks(g);
+    l->inherited_term = g->lead_term;
+    return !l->may_inherit;
+}
+
+static bool is_range_locked(struct group *g, struct kv_range range, uint64_t index_max)
+{
+    uint32_t cursor = 0;
+    for (const struct lock *lock = NULL; (lock = locks_next(g, &cursor, lock)) != NULL;)
+        if (!lock->is_committed && lock->index <= index_max && kv_range_has(range, lock->key)) return true;
+    return false;
+}
+
+static bool is_key_locked(struct lock_waiter *w)
+{
+    for (uint32_t i = 0; i < w->count; i++)
+        for (const struct lock *lock = kv_map_get(&w->g->locks->table, w->hashes[i]); lock != NULL;
+             lock = lock->chain) {
+            if (w->access != ACCESS_LOCK && lock->is_committed) continue;
+            if (w->access != ACCESS_LOCK || memcmp(lock->id.nonce, w->id.nonce, sizeof w->id.nonce) != 0) return true;
+            w->holds_locks = true; /* a repeat */
+        }
+    return false;
+}
+
+/* (4). A commit record goes by itself. */
+static bool would_deadlock(const struct lock_waiter *w)
+{
+    for (uint32_t i = 0; i < w->count && w->never_waits; i++)
+        for (const struct lock *lock = kv_map_get(&w->g->locks->table, w->hashes[i]); lock != NULL; lock = lock->chain)
+            if (!lock->is_committed && memcmp(lock->id.nonce, w->id.nonce, sizeof w->id.nonce) != 0) return true;
+    return false;
+}
+
+static bool is_claimed(const struct lock_waiter *w)
+{
+    const struct group_locks *l = w->g->locks;
+    for (uint32_t i = 0; i < w->count; i++)
+        if (kv_map_get(&l->claims, w->hashes[i]) != NULL) return true;
+    return l->is_all_claimed || (w->stream != 0 && kv_map_get(&l->claims, w->stream) != NULL);
+}
+
+static void claim(struct lock_waiter *w)
+{
+    struct group_locks *l = w->g->locks;
+    bool is_noted = w->stream == 0 || kv_map_put(&l->claims, w->stream, l);
+    for (uint32_t i = 0; is_noted && i < w->count; i++) is_noted = kv_map_put(&l->claims, w->hashes[i], l);
+    if (w->access == ACCESS_FLUSH || !is_noted) l->is_all_claimed = true; /* without memory, until the next pass */
+}
+
+static bool must_wait(struct lock_waiter *w)
+{
+    struct group *g = w->g;
+    const struct kv_slice *args = w->request->body.args;
+    switch (w->access) {
+    case ACCESS_NONE: return false;
+    case ACCESS_READ: return is_key_locked(w);
+    case ACCESS_SCAN: return is_range_locked(g, (struct kv_range){args[0], args[1]}, w->index); /* (3) */
+    case ACCESS_FLUSH:
+        return !knows_all_locks(g) || g->locks->claims.count > 0 || g->locks->is_all_claimed ||
+               is_range_locked(g, (struct kv_range){0}, UINT64_MAX);
+    case ACCESS_WRITE:
+    case ACCESS_LOCK: return !knows_all_locks(g) || is_key_locked(w) || (!w->holds_locks && is_claimed(w));
+    }
+    return false;
+}
+
+bool locks_block(struct group *g, const struct command *c)
+{
+    enum access access = access_of(c->op);
+    if (access == ACCESS_NONE || access == ACCESS_LOCK || locks_of(g)->table.count == 0) return false;
+    if (access == ACCESS_FLUSH) return is_range_locked(g, (struct kv_range){0}, UINT64_MAX);
+    if (access == ACCESS_SCAN) return is_range_locked(g, (struct kv_range){c->args[0], c->args[1]}, UINT64_MAX);
+    struct lock_waiter *w = waiter_of(g, c);
+    if (w == NULL && access == ACCESS_WRITE) abort(); /* mid-apply: the log replays it exactly */
+    bool is_locked = w == NULL || is_key_locked(w);
+    free(w);
+    return is_locked;
+}
+
+/* ---- the queue ---- */
+
+static struct request *detach(struct lock_waiter *w)
+{
+    struct request *r = w->request;
+    w->request = NULL;
+    r->children = NULL;
+    r->state = REQUEST_NEW;
+    return r;
+}
+
+static void abandon(struct request *r)
+{
+    struct lock_waiter *w = r->children;
+    w->g->locks->has_changed = true;
+    (void)detach(w);
+}
+
+static void enqueue(struct lock_waiter *w)
+{
+    struct group_locks *l = w->g->locks;
+    struct request *r = w->request;
+    if (!request_own(r)) {
+        free(w);
+        return;
+    }
+    r->state = REQUEST_FANNED;
+    r->children = w;
+    r->abandon = abandon;
+    *l->waiting_end = w;
+    l->waiting_end = &w->next;
+    w->g->is_unlocked = false;
+    if (!l->is_serving) claim(w); /* else the pass under way gets to it */
+    if (!knows_all_locks(w->g)) l->has_changed = true;
+}
+
+/* Lets a waiter that is in no list go on. False: its request was parked, so later ones must not go on either. */
+static bool admit(struct lock_waiter *w)
+{
+    struct group *g = w->g;
+    struct request *r = detach(w);
+    enum write_outcome outcome = WRITE_FAILED;
+    if (r->is_write) outcome = group_propose_write(g, r);
+    else group_read_unlocked(g, r);
+    if (outcome != WRITE_PROPOSED || w->access != ACCESS_LOCK) {
+        free(w);
+        return outcome != WRITE_PARKED;
+    }
+    w->index = r->index;
+    w->next = g->locks->proposed;
+    g->locks->proposed = w;
+    g->is_unlocked = false;
+    claim(w);
+    return true;
+}
+
+void locks_queue_write(struct group *g, struct request *r)
+{
+    if (access_of(r->body.op) == ACCESS_NONE && !is_cutting_split(g, r)) {
+        (void)group_propose_write(g, r);
+        return;
+    }
+    const struct group_locks *l = locks_of(g);
+    struct lock_waiter *w = waiter_of_request(g, r);
+    if (w == NULL) return;
+    if (would_deadlock(w)) {
+        free(w);
+        request_fail(r, KV_CONFLICT, NULL);
+    } else if (l->is_serving || must_wait(w)) {
+        enqueue(w);
+    } else {
+        (void)admit(w);
+    }
+}
+
+void locks_queue_read(struct group *g, struct request *r)
+{
+    struct lock_waiter *w = waiter_of_request(g, r);
+    if (w != NULL) enqueue(w);
+}
+
+static void forget_applied(struct group_locks *l, uint64_t applied)
+{
+    for (struct lock_waiter **link = &l->proposed, *w; (w = *link) != NULL;) {
+        if (w->index > applied) {
+            link = &w->next;
+            continue;
+        }
+        *link = w->next;
+        free(w);
+        l->has_changed = true;
+    }
+}
+
+/* Each lock granted to a dead coordinator would block the key for a whole timeout. */
+static bool is_orphan(const struct lock_waiter *w)
+{
+    const struct worker *worker = w->g->w;
+    return w->access == ACCESS_LOCK && w->node != worker->node_id && !peer_is_heard(worker->peers, w->node);
+}
+
+/* One pass in order of arrival, which also rebuilds the claims. False: the rest has to be parked. */
+static bool admit_all(struct group *g)
+{
+    struct group_locks *l = g->locks;
+    kv_map_free(&l->claims);
+    l->is_all_claimed = false;
+    for (struct lock_waiter *w = l->proposed; w != NULL; w = w->next) claim(w);
+    for (struct lock_waiter **link = &l->waiting, *w; (w = *link) != NULL;) {
+        if (w->range_epoch != g->descriptor.range_epoch) return false;
+        if (w->request != NULL && is_orphan(w)) request_fail(detach(w), KV_UNAVAILABLE, "no link to the coordinator");
+        if (w->request != NULL && would_deadlock(w)) request_fail(detach(w), KV_CONFLICT, NULL);
+        if (w->request != NULL && must_wait(w)) {
+            claim(w);
+            link = &w->next;
+            continue;
+        }
+        *link = w->next;
+        if (*link == NULL) l->waiting_end = link;
+        if (w->request == NULL) free(w);
+        else if (!admit(w)) return false;
+    }
+    return true;
+}
+
+void locks_serve(struct group *g)
+{
+    struct group_locks *l = locks_of(g);
+    forget_applied(l, g->applied);
+    if (l->has_changed && (l->waiting == NULL || knows_all_locks(g))) {
+        l->has_changed = false;
+        l->is_serving = true;
+        bool is_in_order = admit_all(g);
+        l->is_serving = false;
+        if (!is_in_order) locks_park(g);
+    }
+    g->is_unlocked = l->table.count == 0 && l->waiting == NULL && l->proposed == NULL && !l->has_changed;
+}
+
+void locks_tick(struct group *g, uint64_t now_ns)
+{
+    struct group_locks *l = locks_of(g);
+    for (struct lock_waiter *w = l->waiting; w != NULL && knows_all_locks(g); w = w->next) {
+        if (w->request == NULL || w->request->deadline_ns > now_ns + KV_MS(ANSWER_MS)) continue;
+        l->has_changed = true;
+        request_fail(detach(w), KV_BUSY, "a key stayed locked by a transaction; next: kvctl txn list");
+    }
+    locks_serve(g);
+}
+
+void locks_park(struct group *g)
+{
+    struct group_locks *l = g->locks;
+    if (l == NULL || g->is_unlocked) return;
+    struct lock_waiter *w = l->waiting;
+    l->waiting = NULL;
+    l->waiting_end = &l->waiting;
+    l->has_changed = true;
+    if (!group_leads(g)) forget_applied(l, UINT64_MAX);
+    for (struct lock_waiter *next; w != NULL; w = next) {
+        next = w->next;
+        if (w->request != NULL) request_park(detach(w), 1);
+        free(w);
+    }
+}
+
+void locks_queue_free(struct group_locks *l)
+{
+    forget_applied(l, UINT64_MAX);
+    for (struct lock_waiter *w = l->waiting, *next; w != NULL; w = next) {
+        next = w->next;
+        free(w);
+    }
+    kv_map_free(&l->claims);
+}

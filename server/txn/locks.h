@@ -1,0 +1,63 @@
+#ifndef SERVER_LOCKS_H
+#define SERVER_LOCKS_H
+#include "server/commands/txn/deletions.h"
+#include "server/commands/txn/txn_step.h"
+#include "server/group/group.h"
+
+/* The transaction locks of one replica. The rows of STORE_LOCKS are the truth. The lock table is an index of them in
+ * memory, and the lock queue is where requests wait for them at the leader. While both are empty, group.is_unlocked
+ * is set and ordinary requests look at nothing else. */
+struct lock {
+    struct lock *chain; /* of the same hash */
+    struct txn_id id;
+    uint64_t index;  /* applied index when it entered the table */
+    uint64_t due_ns; /* recovery looks at it from then on */
+    uint32_t ttl_ms;
+    bool is_primary;
+    bool is_committed; /* a commit record: the key's own effects are applied, so only TXLOCK has to wait */
+    struct kv_slice key;
+    uint8_t bytes[];
+};
+
+struct lock_waiter;
+struct group_locks {
+    bool is_loaded;
+    struct kv_map table; /* hash of the key -> struct lock */
+    struct deletions deletions;
+
+    struct lock_waiter *waiting, **waiting_end; /* in order of arrival */
+    struct lock_waiter *proposed;               /* TXLOCK entries that are not applied yet */
+    struct kv_map claims;                       /* hashes of the keys of both lists */
+    bool is_all_claimed;                        /* a flush waits, or `claims` had no memory */
+    bool has_changed, is_serving;
+    bool may_inherit; /* unapplied locks, as of the beginning of inherited_term */
+    raft_term inherited_term;
+};
+
+/* ---- lock_table.c ---- */
+
+struct group_locks *locks_of(struct group *g);                  /* loads the table if necessary */
+void locks_reload(struct group *g);                             /* the range changed, or a snapshot replaced the rows */
+void locks_free(struct group *g);                               /* waiting requests are not answered */
+void locks_observe(struct group *g, const struct store_op *op); /* every applied lock row and deletion */
+struct lock *locks_find(struct group *g, struct kv_slice key);
+/* All locks, in no order: start with *cursor 0 and `previous` NULL. NULL at the end. */
+struct lock *locks_next(struct group *g, uint32_t *cursor, const struct lock *previous);
+/* The row of a lock, valid until the next entry is applied. False: the replica is damaged, and has been stopped. */
+bool locks_read_row(struct group *g, const struct lock *lock, struct txn_lock *out);
+void locks_renew(struct group *g, const struct request *r);                 /* TXSTATUS */
+void locks_list(struct group *g, struct kv_slice from, struct kv_buf *out); /* the value of TXLIST */
+
+/* ---- lock_queue.c ---- */
+
+/* Whether the command touches a key that is locked in the applied state: the same on every replica. */
+bool locks_block(struct group *g, const struct command *c);
+/* At the leader. Both take the request, and pass it on to group_propose_write() or group_read_unlocked(). */
+void locks_queue_write(struct group *g, struct request *r);
+void locks_queue_read(struct group *g, struct request *r);
+void locks_serve(struct group *g); /* after entries were applied */
+void locks_tick(struct group *g, uint64_t now_ns);
+/* Sends all waiting requests back to the router: leadership is lost, or the range is about to change. */
+void locks_park(struct group *g);
+void locks_queue_free(struct group_locks *l);
+#endif
