@@ -99,27 +99,10 @@ static void note_take(struct run *run, const struct kv_reply *reply)
     (void)snprintf(run->note, sizeof run->note, "%.*s", (int)text.size, (const char *)text.data);
 }
 
-/* How much of a move's copy is there, or what a drop has left on a node. */
-static void numbers_take(struct run *run, enum kv_op op, struct kv_slice value)
+static void claim_take(struct jobs *jobs, struct run *run, const struct kv_reply *reply)
 {
-    struct resp_value v;
-    if (resp_next(&value, SIZE_MAX, &v) != KV_OK) return;
-    run->has_listed = run->has_listed || op == KV_OP_KVLABELS;
-    if (op == KV_OP_KVLEFT && v.type == RESP_BULK) {
-        uint64_t left;
-        if (!kv_parse_u64(v.text, &left)) return;
-        run->sent += left;
-        run->cursor++;
-    } else if (op == KV_OP_KVMOVE && v.type == RESP_ARRAY && v.number == 2) {
-        struct resp_value sent, total;
-        if (resp_next(&value, SIZE_MAX, &sent) != KV_OK || resp_next(&value, SIZE_MAX, &total) != KV_OK) return;
-        run->sent = (uint64_t)sent.number;
-        run->total = (uint64_t)total.number;
-    }
-}
-
-static void claim_take(struct jobs *jobs, struct run *run, struct kv_slice value)
-{
+    if (reply->err != KV_OK) return;
+    struct kv_slice value = reply->value;
     struct resp_value v;
     struct kv_arena arena = {0};
     struct kv_job j;
@@ -147,9 +130,8 @@ static void answered(struct request *r, const struct kv_reply *reply)
         run->again_ns = env_now_ns(jobs->w->env) + KV_MS(JOBS_AGAIN_MS);
         JOURNAL(jobs->w->journal, main, DEBUG, "job-refused", "job=%" PRIu64 " op=%s err=%s why=\"%s\"", run->id, kv_op_info(r->body.op)->name,
                 kv_err_name(reply->err), run->note);
-    } else if (r->body.op == KV_OP_JOBCLAIM) claim_take(jobs, run, reply->value);
-    else numbers_take(run, r->body.op, reply->value);
-    if (r->body.op == KV_OP_TXN) jobs_saga_answered(run, reply);
+    }
+    if (run->take != NULL) run->take(jobs, run, reply);
 }
 
 void jobs_ask(struct jobs *jobs, struct run *run, const struct jobs_ask *a)
@@ -158,6 +140,7 @@ void jobs_ask(struct jobs *jobs, struct run *run, const struct jobs_ask *a)
     struct request *r = request_make(w);
     if (r == NULL) return; /* with the next look */
     run->asks = true;
+    run->take = a->take;
     r->done = answered;
     r->owner = jobs;
     r->owner_id = run->request_id = ++jobs->requests;
@@ -186,7 +169,7 @@ static void claim(struct jobs *jobs, struct run *run, const struct kv_job *j)
     (void)snprintf(text[1], sizeof text[1], "%u", jobs->w->node_id);
     (void)snprintf(text[2], sizeof text[2], "%" PRIu64, j->fence);
     struct kv_slice args[3] = {kv_str(text[0]), kv_str(text[1]), kv_str(text[2])};
-    jobs_ask(jobs, run, &(struct jobs_ask){.op = KV_OP_JOBCLAIM, .args = args, .arg_count = 3});
+    jobs_ask(jobs, run, &(struct jobs_ask){.op = KV_OP_JOBCLAIM, .args = args, .arg_count = 3, .take = claim_take});
 }
 
 void jobs_say(struct jobs *jobs, struct run *run, const struct kv_job *j)
@@ -372,8 +355,7 @@ bool jobs_is_paused(const struct worker *w, enum kv_job_kind kind, uint32_t numb
 /* Between the two configurations of a move there is no way back, and what one waits for is milliseconds. */
 bool jobs_refuse(struct request *r)
 {
-    if (r->body.op == KV_OP_KSNODE) return jobs_refuse_drain(r);
-    if (r->body.op != KV_OP_JOBSET || kv_slice_eq(r->body.args[1], kv_str("resume"))) return false;
+    if (kv_slice_eq(r->body.args[1], kv_str("resume"))) return false;
     struct worker *w = r->w;
     const struct group *g = worker_group(w, KV_PARTITION_SYSTEM);
     uint64_t id;

@@ -1,6 +1,7 @@
 #include <stdio.h>
 
 #include "client/base/text.h"
+#include "client/wire/resp.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
 #include "server/cluster/nodes.h"
@@ -73,6 +74,19 @@ static struct replicas replicas_of(const struct descriptor *d, const struct kv_j
     return r;
 }
 
+/* How much of the copy is there. */
+static void progress_take(struct jobs *jobs, struct run *run, const struct kv_reply *reply)
+{
+    (void)jobs;
+    struct kv_slice value = reply->value;
+    struct resp_value v, sent, total;
+    if (reply->err != KV_OK || resp_next(&value, SIZE_MAX, &v) != KV_OK) return;
+    if (v.type != RESP_ARRAY || v.number != 2) return;
+    if (resp_next(&value, SIZE_MAX, &sent) != KV_OK || resp_next(&value, SIZE_MAX, &total) != KV_OK) return;
+    run->sent = (uint64_t)sent.number;
+    run->total = (uint64_t)total.number;
+}
+
 static void ask_move(struct jobs *jobs, struct run *run, const struct kv_job *j, uint32_t from, uint32_t to, uint32_t conf_epoch)
 {
     char text[4][24];
@@ -82,7 +96,9 @@ static void ask_move(struct jobs *jobs, struct run *run, const struct kv_job *j,
         (void)snprintf(text[i], sizeof text[i], "%u", numbers[i]);
         args[i] = kv_str(text[i]);
     }
-    jobs_ask(jobs, run, &(struct jobs_ask){.op = KV_OP_KVMOVE, .args = args, .arg_count = 4, .keyspace = KV_KEYSPACE_DEFAULT});
+    struct jobs_ask ask = {
+        .op = KV_OP_KVMOVE, .args = args, .arg_count = 4, .keyspace = KV_KEYSPACE_DEFAULT, .take = progress_take};
+    jobs_ask(jobs, run, &ask);
     run->has_asked = true;
     run->again_ns = env_now_ns(jobs->w->env) + KV_MS(POLL_MS);
 }
@@ -355,6 +371,14 @@ static const struct partition *last_of(const struct worker *w, uint32_t keyspace
     return p != NULL && map_descriptor(p)->keyspace == keyspace ? p : NULL;
 }
 
+static void labels_take(struct jobs *jobs, struct run *run, const struct kv_reply *reply)
+{
+    (void)jobs;
+    struct kv_slice value = reply->value;
+    struct resp_value v;
+    if (reply->err == KV_OK && resp_next(&value, SIZE_MAX, &v) == KV_OK) run->has_listed = true;
+}
+
 /* First its partition knows them, then everybody. */
 static void teach(struct jobs *jobs, struct run *run, const struct kv_job *j, const struct kv_keyspace *after)
 {
@@ -372,7 +396,9 @@ static void teach(struct jobs *jobs, struct run *run, const struct kv_job *j, co
     uint32_t first = d->from.size < KV_KEY_PREFIX_BYTES_MAX ? 0 : kv_key_slot(kv_key_slice(&d->from));
     descriptor_list_encode(&after->rule, first, UINT16_MAX + 1, &list);
     struct kv_slice args[2] = {kv_slice(id, (size_t)snprintf(id, sizeof id, "%u", d->id)), kv_buf_slice(&list)};
-    if (!list.failed) jobs_ask(jobs, run, &(struct jobs_ask){.op = KV_OP_KVLABELS, .args = args, .arg_count = 2, .keyspace = KV_KEYSPACE_DEFAULT});
+    struct jobs_ask ask = {
+        .op = KV_OP_KVLABELS, .args = args, .arg_count = 2, .keyspace = KV_KEYSPACE_DEFAULT, .take = labels_take};
+    if (!list.failed) jobs_ask(jobs, run, &ask);
     kv_buf_free(&list);
 }
 
@@ -465,6 +491,19 @@ static void drive_alter(struct jobs *jobs, struct run *run, const struct kv_job 
     else jobs_step(jobs, run, j, good, total, "partitions", note);
 }
 
+/* How many replicas a drop has left on the node that was asked. */
+static void left_take(struct jobs *jobs, struct run *run, const struct kv_reply *reply)
+{
+    (void)jobs;
+    struct kv_slice value = reply->value;
+    struct resp_value v;
+    uint64_t left;
+    if (reply->err != KV_OK || resp_next(&value, SIZE_MAX, &v) != KV_OK) return;
+    if (v.type != RESP_BULK || !kv_parse_u64(v.text, &left)) return;
+    run->sent += left;
+    run->cursor++;
+}
+
 /* Each node is asked in turn; over when a round found nothing. */
 static void drive_drop(struct jobs *jobs, struct run *run, const struct kv_job *j)
 {
@@ -487,7 +526,8 @@ static void drive_drop(struct jobs *jobs, struct run *run, const struct kv_job *
         return;
     }
     struct kv_slice arg = kv_slice(id, (size_t)snprintf(id, sizeof id, "%u", j->keyspace));
-    jobs_ask(jobs, run, &(struct jobs_ask){.op = KV_OP_KVLEFT, .args = &arg, .arg_count = 1, .node = n->id});
+    struct jobs_ask ask = {.op = KV_OP_KVLEFT, .args = &arg, .arg_count = 1, .node = n->id, .take = left_take};
+    jobs_ask(jobs, run, &ask);
 }
 
 void jobs_drive(struct jobs *jobs, struct run *run, const struct kv_job *j, uint64_t now_ns)

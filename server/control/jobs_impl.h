@@ -16,10 +16,15 @@ struct saga_run { /* the transaction of one revision */
     char failure[JOBS_NOTE_BYTES];
 };
 
+struct run;
+/* Takes the reply to what a run asked for, also a failed one. */
+typedef void jobs_take_fn(struct jobs *jobs, struct run *run, const struct kv_reply *reply);
+
 struct run {        /* what this node does about an open job; forgotten with its leadership */
     uint64_t id;    /* 0: free */
     uint64_t fence; /* of this reign's claim; 0: not claimed yet */
     uint64_t request_id; /* of its latest request */
+    jobs_take_fn *take;  /* likewise */
     uint64_t claimed_ns, again_ns, stepped_ns;
     enum kv_job_state state;    /* as last seen: a change of it, or in calm times of its partition, is acted on at once */
     uint64_t epochs;
@@ -57,6 +62,7 @@ struct jobs_ask {
     uint32_t keyspace;
     uint32_t partition, range_epoch; /* range_epoch not 0: only as of it */
     uint32_t node;                   /* not 0: of that one, nobody else */
+    jobs_take_fn *take;              /* may be NULL */
 };
 void jobs_ask(struct jobs *jobs, struct run *run, const struct jobs_ask *a);
 void jobs_say(struct jobs *jobs, struct run *run, const struct kv_job *j); /* JOBSTEP */
@@ -69,5 +75,4 @@ bool jobs_refuse_drain(struct request *r);
 void jobs_drive(struct jobs *jobs, struct run *run, const struct kv_job *j, uint64_t now_ns);
 /* jobs_saga.c */
 void jobs_drive_saga(struct jobs *jobs, struct run *run, const struct kv_job *j, uint64_t now_ns);
-void jobs_saga_answered(struct run *run, const struct kv_reply *reply);
 #endif

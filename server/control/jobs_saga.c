@@ -33,8 +33,9 @@ static void put_failure(struct kv_slice value, enum kv_err err, char *out, size_
     else (void)snprintf(out, size, "operation %" PRId64 ": %.*s", number, (int)v.text.size, (const char *)v.text.data);
 }
 
-void jobs_saga_answered(struct run *run, const struct kv_reply *reply)
+static void outcome_take(struct jobs *jobs, struct run *run, const struct kv_reply *reply)
 {
+    (void)jobs;
     struct saga_run *s = &run->saga;
     bool is_refused = reply->err == KV_TOO_BIG || reply->err == KV_BAD_ARGUMENT || reply->err == KV_KEY_REUSED ||
                       reply->err == KV_VOIDED;
@@ -72,7 +73,9 @@ static void send_transaction(struct jobs *jobs, struct run *run, const struct kv
     kv_txn_encode(&body, &bytes);
     struct kv_slice args[] = {never.key, kv_buf_slice(&bytes)};
     if (!bytes.failed)
-        jobs_ask(jobs, run, &(struct jobs_ask){.op = KV_OP_TXN, .args = args, .arg_count = 2, .keyspace = keyspace});
+        jobs_ask(jobs, run,
+                 &(struct jobs_ask){
+                     .op = KV_OP_TXN, .args = args, .arg_count = 2, .keyspace = keyspace, .take = outcome_take});
     kv_buf_free(&bytes);
 }
 

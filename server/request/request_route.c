@@ -8,7 +8,6 @@
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
 #include "server/cluster/nodes.h"
-#include "server/cluster/owners.h"
 #include "server/cluster/seats.h"
 #include "server/commands/exec.h"
 #include "server/commands/txn/txn_step.h"
@@ -306,69 +305,6 @@ void request_refuse_key(struct request *r, const struct kv_key_rule *rule, enum 
     request_fail(r, err, text);
 }
 
-/* Of all keyspaces some partitions are not known here; the first of them, or NULL. */
-static const struct kv_keyspace *first_unknown(const struct worker *w)
-{
-    uint32_t count;
-    uint64_t directory;
-    const struct kv_keyspace *all = keyspaces_all(w, &count, &directory);
-    for (uint32_t i = 0; i < count; i++)
-        if (!map_is_whole(w, &all[i])) return &all[i];
-    return NULL;
-}
-
-/* A node's hints may be the only copies of acknowledged writes. After a drain they are gone in a moment. */
-static bool awaits_hints(struct request *r, uint32_t node)
-{
-    char text[200];
-    uint64_t hints = r->w->observer->hints_on(r->w, node);
-    if (hints == 0) return false;
-    if (r->body.hops == 0 && env_now_ns(r->w->env) + KV_MS(500) < r->deadline_ns) {
-        r->partition = UINT32_MAX;
-        request_park(r, KV_MS(100));
-        return true;
-    }
-    snprintf(text, sizeof text,
-             "node %u held %llu hints of AP keyspaces when last heard; next: again when their owners have them, or "
-             "--force discards them",
-             node, (unsigned long long)hints);
-    request_fail(r, KV_CONDITION, text);
-    return true;
-}
-
-/* A node that the map still shows replicas on stays; its partitions would lose a voter each. So it does while who decides, the
- * leader of partition 0, has not heard of all partitions: it may have been started just now. */
-static bool refuse_removal(struct request *r)
-{
-    uint64_t id;
-    char text[256];
-    if (r->body.op != KV_OP_KSNODE || !kv_slice_eq(r->body.args[1], kv_str("removed"))) return false;
-    if (!kv_parse_u64(r->body.args[0], &id) || id > UINT32_MAX) return false;
-    bool is_forced = r->body.arg_count == 3 && kv_slice_eq(r->body.args[2], kv_str("FORCE"));
-    uint32_t count = nodes_replicas(r->w, (uint32_t)id), stranded = owners_stranded_on(r->w, (uint32_t)id);
-    if (is_forced) count -= stranded;
-    const struct replica *system = map_replica(r->w, KV_PARTITION_SYSTEM);
-    const struct kv_keyspace *unknown = count == 0 && system != NULL && system->ops->leads(system) ? first_unknown(r->w) : NULL;
-    if (count == 0 && unknown == NULL) return !is_forced && awaits_hints(r, (uint32_t)id);
-    if (unknown != NULL) {
-        snprintf(text, sizeof text, "whether node %u holds a replica of keyspace %.*s is not known yet; next: kvctl status, and again when all its partitions have a leader",
-                 (uint32_t)id, (int)(unknown->name.size < 64 ? unknown->name.size : 64), (const char *)unknown->name.data);
-        request_fail(r, KV_UNAVAILABLE, text);
-        return true;
-    }
-    if (!is_forced && count == stranded)
-        snprintf(text, sizeof text,
-                 "node %u holds %u replicas of AP partitions that have no majority to move them; next: start it again, "
-                 "or kvctl node remove %u --force gives up the writes that only dead nodes have",
-                 (uint32_t)id, count, (uint32_t)id);
-    else
-        snprintf(text, sizeof text,
-                 "node %u still holds %u replica%s; next: kvctl node drain %u, and remove it when they are gone",
-                 (uint32_t)id, count, count == 1 ? "" : "s", (uint32_t)id);
-    request_fail(r, KV_CONDITION, text);
-    return true;
-}
-
 /* Entries by which partitions begin and end, routed by a key in them or, of merges, where they meet. */
 static bool is_partitions_own(enum kv_op op)
 {
@@ -420,7 +356,7 @@ static void dispatch(struct request *r, const struct kv_op_info *info)
     struct kv_slice key = {0};
     if (w->map->is_stale) map_settle(w);
     const struct op_handler *handler = &w->handlers[r->body.op];
-    if (refuse_removal(r) || (handler->refuse != NULL && handler->refuse(r))) return;
+    if (handler->refuse != NULL && handler->refuse(r)) return;
     if (info->kind == KV_OP_KIND_A) { /* was for another node, whose link broke */
         request_fail(r, KV_UNAVAILABLE, NULL);
         return;

@@ -13,18 +13,19 @@
 #include "server/control/jobs.h"
 #include "server/control/merge.h"
 #include "server/control/place.h"
+#include "server/control/removal.h"
 #include "server/control/state.h"
 #include "server/feed/feed.h"
 #include "server/gateway/blocking_probe.h"
 #include "server/gateway/host.h"
-#include "server/reshape/birth.h"
-#include "server/reshape/leave.h"
 #include "server/group/rest.h"
 #include "server/net/peer_impl.h"
 #include "server/net/siblings.h"
 #include "server/pubsub/pubsub.h"
 #include "server/quorum/quorum.h"
 #include "server/request/request.h"
+#include "server/reshape/birth.h"
+#include "server/reshape/leave.h"
 #include "server/txn/txn.h"
 #include "server/worker/loop.h"
 
@@ -87,7 +88,7 @@ static const struct op_handler handlers[KV_OP_CODE_MAX + 1] = {
     [KV_OP_TXFETCH] = {.route = txn_route_step},
     [KV_OP_SCRIPT] = {.start = txn_script_start},
     [KV_OP_SCRIPTRELAY] = {.start = txn_script_start},
-    [KV_OP_KSNODE] = {.refuse = jobs_refuse},
+    [KV_OP_KSNODE] = {.refuse = removal_refuse},
     [KV_OP_JOBSET] = {.refuse = jobs_refuse},
     [KV_OP_JOBOPEN] = {.refuse = jobs_refuse_saga},
     [KV_OP_KSCREATE] = {.refuse = txn_refuse_retention, .before_propose = place_before_create},

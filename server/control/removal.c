@@ -1,0 +1,87 @@
+#include "server/control/removal.h"
+
+#include <stdio.h>
+
+#include "client/base/text.h"
+#include "server/cluster/keyspaces.h"
+#include "server/cluster/map.h"
+#include "server/cluster/nodes.h"
+#include "server/cluster/owners.h"
+#include "server/control/jobs_impl.h"
+#include "server/request/request.h"
+
+/* A node is removed only when nothing is lost with it.
+ * (1) The map shows no replica on it: each would be a voter less. FORCE excuses AP replicas that cannot be moved.
+ * (2) The leader of partition 0, which decides, knows all partitions. It may have been started just now.
+ * (3) It holds no hints, which may be the only copies of acknowledged writes. FORCE discards them. */
+enum { HINTS_POLL_MS = 100, HINTS_ANSWER_MS = 500 /* kept of the deadline, to say why the node stays */ };
+
+static void refuse_for_replicas(struct request *r, uint32_t node, uint32_t count, bool force_would_help)
+{
+    char text[256];
+    assert(count > 0);
+    if (force_would_help)
+        snprintf(text, sizeof text,
+                 "node %u holds %u replicas of AP partitions that have no majority to move them; next: start it again, "
+                 "or kvctl node remove %u --force gives up the writes that only dead nodes have",
+                 node, count, node);
+    else
+        snprintf(text, sizeof text,
+                 "node %u still holds %u replica%s; next: kvctl node drain %u, and remove it when they are gone", node,
+                 count, count == 1 ? "" : "s", node);
+    request_fail(r, KV_CONDITION, text);
+}
+
+static bool refuse_for_unknown_partitions(struct request *r, uint32_t node)
+{
+    const struct replica *system = map_replica(r->w, KV_PARTITION_SYSTEM);
+    if (system == NULL || !system->ops->leads(system)) return false;
+    uint32_t count;
+    uint64_t directory;
+    const struct kv_keyspace *all = keyspaces_all(r->w, &count, &directory);
+    for (uint32_t i = 0; i < count; i++) {
+        if (map_is_whole(r->w, &all[i])) continue;
+        char text[256];
+        snprintf(text, sizeof text,
+                 "whether node %u holds a replica of keyspace %.*s is not known yet; next: kvctl status, and again "
+                 "when all its partitions have a leader",
+                 node, (int)(all[i].name.size < 64 ? all[i].name.size : 64), (const char *)all[i].name.data);
+        request_fail(r, KV_UNAVAILABLE, text);
+        return true;
+    }
+    return false;
+}
+
+/* After a drain the hints are gone in a moment, so the request waits for that. */
+static bool refuse_for_hints(struct request *r, uint32_t node)
+{
+    char text[200];
+    uint64_t hints = r->w->observer->hints_on(r->w, node);
+    if (hints == 0) return false;
+    if (r->body.hops == 0 && env_now_ns(r->w->env) + KV_MS(HINTS_ANSWER_MS) < r->deadline_ns) {
+        r->partition = UINT32_MAX;
+        request_park(r, KV_MS(HINTS_POLL_MS));
+        return true;
+    }
+    snprintf(text, sizeof text,
+             "node %u held %llu hints of AP keyspaces when last heard; next: again when their owners have them, or "
+             "--force discards them",
+             node, (unsigned long long)hints);
+    request_fail(r, KV_CONDITION, text);
+    return true;
+}
+
+bool removal_refuse(struct request *r)
+{
+    uint64_t id;
+    assert(r->body.arg_count >= 2); /* request_start() checks the arity */
+    if (!kv_slice_eq(r->body.args[1], kv_str("removed"))) return jobs_refuse_drain(r);
+    if (!kv_parse_u64(r->body.args[0], &id) || id > UINT32_MAX) return false;
+    uint32_t node = (uint32_t)id;
+    bool is_forced = r->body.arg_count == 3 && kv_slice_eq(r->body.args[2], kv_str("FORCE"));
+    uint32_t count = nodes_replicas(r->w, node), stranded = owners_stranded_on(r->w, node);
+    if (is_forced) count -= stranded;
+    if (count == 0) return refuse_for_unknown_partitions(r, node) || (!is_forced && refuse_for_hints(r, node));
+    refuse_for_replicas(r, node, count, !is_forced && count == stranded);
+    return true;
+}
