@@ -46,8 +46,9 @@ static uint32_t words_args(const struct merge_words *w, enum kv_op op, const str
     args[2] = kv_str(w->left);
     args[3] = kv_str(w->epoch);
     args[4] = kv_str(w->right_epoch);
-    return op == KV_OP_UNFREEZE ? 2 : op == KV_OP_VOID ? 5
-                                                       : 4;
+    uint32_t count = (uint32_t)kv_op_info(op)->arity_max; /* each step takes as many of them as it has arguments */
+    assert(count <= 5);
+    return count;
 }
 
 struct merge {

@@ -36,7 +36,8 @@ static void finish(struct split *s, const struct kv_reply *reply)
     free(s);
 }
 
-static void step(struct split *s, enum kv_op op, uint32_t keyspace, void (*done)(struct request *r, const struct kv_reply *reply))
+static void step(struct split *s, enum kv_op op, uint32_t keyspace, bool is_pinned,
+                 void (*done)(struct request *r, const struct kv_reply *reply))
 {
     struct request *r = request_make(s->w);
     if (r == NULL) {
@@ -47,15 +48,16 @@ static void step(struct split *s, enum kv_op op, uint32_t keyspace, void (*done)
     r->done = done;
     r->owner = s;
     r->internal = true;
-    r->body = (struct kv_request){.op = op,
-                                  .args = s->args,
-                                  .arg_count = 2,
-                                  .keyspace = keyspace,
-                                  .pinned = op == KV_OP_SPLIT && s->range_epoch != 0,
-                                  .partition = s->partition,
-                                  .range_epoch = s->range_epoch,
-                                  .roams = true, /* told at once that there is no leader, rather than when the asker has given up */
-                                  .deadline_ms = (uint32_t)(deadline > now ? (deadline - now) / 1000000u + 1 : 1)};
+    r->body = (struct kv_request){
+        .op = op,
+        .args = s->args,
+        .arg_count = 2,
+        .keyspace = keyspace,
+        .pinned = is_pinned,
+        .partition = s->partition,
+        .range_epoch = s->range_epoch,
+        .roams = true, /* told at once that there is no leader, rather than when the asker has given up */
+        .deadline_ms = (uint32_t)(deadline > now ? (deadline - now) / 1000000u + 1 : 1)};
     request_start(r);
 }
 
@@ -81,7 +83,7 @@ static void id_done(struct request *r, const struct kv_reply *reply)
     int n = snprintf(s->id, sizeof s->id, "%lld", (long long)v.number + KV_PARTITIONS_DEFAULT);
     s->args[0] = kv_key_slice(&s->key);
     s->args[1] = kv_slice(s->id, (size_t)n);
-    step(s, KV_OP_SPLIT, s->key.size < 4 ? 0 : kv_key_keyspace(kv_key_slice(&s->key)), split_done);
+    step(s, KV_OP_SPLIT, s->key.size < 4 ? 0 : kv_key_keyspace(kv_key_slice(&s->key)), s->range_epoch != 0, split_done);
 }
 
 void split_start(struct request *r)
@@ -106,5 +108,5 @@ void split_start(struct request *r)
     r->abandon = abandon;
     s->args[0] = kv_str("a/partition");
     s->args[1] = kv_str("1");
-    step(s, KV_OP_KVINCR, KV_KEYSPACE_SYSTEM, id_done);
+    step(s, KV_OP_KVINCR, KV_KEYSPACE_SYSTEM, false, id_done);
 }

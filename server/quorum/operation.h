@@ -91,8 +91,9 @@ struct ap_scan {
     struct kv_key end; /* of the rows that every answer so far has covered */
     uint32_t rows_max, bytes_max;
     bool keys_only;
+    bool is_count; /* the reply is the number of keys */
 };
-struct ap_scan *ap_scan_make(struct request *r); /* NULL: the request has been answered */
+struct ap_scan *ap_scan_make(struct request *r, bool is_count); /* NULL: the request has been answered */
 void ap_scan_ask(struct ap_operation *op, struct ap_message *m);
 enum kv_err ap_scan_absorb(struct ap_operation *op, const struct ap_message *m);
 /* Why the page has no quorum. */

@@ -99,7 +99,7 @@ static void route(struct ap *ap, struct request *r, const struct kv_keyspace *k)
     r->partition = s->descriptor.id;
     if (s->self >= 0 && ap_cold_request_waits(ap, r, kv_key_slice(&key), is_scan(r))) return;
     if (!pace_admit(r)) return;
-    struct ap_scan *scan = is_scan(r) ? ap_scan_make(r) : NULL;
+    struct ap_scan *scan = is_scan(r) ? ap_scan_make(r, r->body.op == KV_OP_KVCOUNT) : NULL;
     if (scan != NULL || !is_scan(r)) ap_operation_start(ap, r, k, &key, scan);
 }
 

@@ -13,10 +13,11 @@
  * of the keys, and the caller could not tell that from all of them. */
 enum { ROWS_MAX = 4096, PAGE_BYTES_MAX = 1 << 20 };
 
-struct ap_scan *ap_scan_make(struct request *r)
+struct ap_scan *ap_scan_make(struct request *r, bool is_count)
 {
+    assert(r->body.arg_count == (is_count ? 2 : 4));
     int64_t rows = ROWS_MAX, bytes = 0;
-    if (r->body.op == KV_OP_KVSCAN &&
+    if (!is_count &&
         (!kv_parse_i64(r->body.args[2], &rows) || !kv_parse_i64(r->body.args[3], &bytes) || rows < 1 || bytes < 0)) {
         request_fail(r, KV_BAD_ARGUMENT, "rows and bytes are numbers: rows >= 1, bytes >= 0 (0: keys only)");
         return NULL;
@@ -31,6 +32,7 @@ struct ap_scan *ap_scan_make(struct request *r)
     scan->rows_max = rows < ROWS_MAX ? (uint32_t)rows : ROWS_MAX;
     scan->bytes_max = bytes > 0 && bytes < PAGE_BYTES_MAX ? (uint32_t)bytes : PAGE_BYTES_MAX;
     scan->keys_only = bytes == 0;
+    scan->is_count = is_count;
     return scan;
 }
 
@@ -137,7 +139,7 @@ enum kv_err ap_scan_reply(struct ap_operation *op, const struct kv_keyspace *k)
     struct ap_scan *scan = op->scan;
     struct reader r = {.pairs = kv_buf_slice(&op->row)};
     struct kv_buf rows = {0};
-    bool is_count = op->request->body.op == KV_OP_KVCOUNT;
+    bool is_count = scan->is_count;
     uint64_t keys = 0, count = 0, now_ms = ap_now_ms(ap);
     enum kv_err err = KV_OK;
     for (reader_next(&r, scan); r.has_row && err == KV_OK; reader_next(&r, scan)) {

@@ -241,21 +241,24 @@ void fan_part_set(struct fan_part *p, const struct descriptor *d)
     p->mark = kv_str("0"); /* KVAWAIT: whatever is committed when it arrives */
 }
 
+static void walk_keys(struct request *r, const struct kv_key_rule *rule, enum fan_walk walk)
+{
+    if (r->body.in_slot != 0) fan_slot(r, rule, walk);
+    else fan_partitions(r, rule, walk);
+}
+
 bool fan_start(struct request *r, const struct kv_key_rule *rule)
 {
     switch (r->body.op) {
-    case KV_OP_MGET:
+    case KV_OP_MGET: return fan_keys(r, rule, true);
     case KV_OP_EXISTS:
     case KV_OP_TOUCH:
     case KV_OP_DEL:
-    case KV_OP_UNLINK: return fan_keys(r, rule);
-    case KV_OP_KEYS:
-    case KV_OP_DBSIZE:
-        if (r->body.in_slot != 0) fan_slot(r, rule);
-        else fan_partitions(r, rule);
-        return true;
+    case KV_OP_UNLINK: return fan_keys(r, rule, false);
+    case KV_OP_KEYS: walk_keys(r, rule, FAN_WALK_NAMES); return true;
+    case KV_OP_DBSIZE: walk_keys(r, rule, FAN_WALK_COUNT); return true;
     case KV_OP_FLUSHALL:
-    case KV_OP_FLUSHDB: fan_partitions(r, rule); return true;
+    case KV_OP_FLUSHDB: fan_partitions(r, rule, FAN_WALK_FLUSH); return true;
     case KV_OP_KVAWAIT: fan_wait(r, rule); return true;
     case KV_OP_SCAN: fan_scan(r, rule); return true;
     case KV_OP_RANDOMKEY: fan_random(r, rule); return true;

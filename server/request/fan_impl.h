@@ -20,11 +20,19 @@ struct fan_part {
     struct kv_key from, to;
 };
 
+enum fan_walk {
+    FAN_WALK_IN_TURN, /* one partition after the other, or no walk at all */
+    FAN_WALK_NAMES,   /* all partitions at once: their keys are listed, */
+    FAN_WALK_COUNT,   /* counted, */
+    FAN_WALK_FLUSH    /* or deleted */
+};
+
 struct fan {
     struct worker_job job; /* frees it if the worker is destroyed first */
     struct worker *w;
     struct request *parent; /* NULL: abandoned */
     enum kv_op op;
+    enum fan_walk walk;
     enum kv_key_kind kind;
     uint32_t keyspace;
     struct kv_buf rows; /* KEYS, SCAN: bulk strings */
@@ -61,15 +69,16 @@ void fan_free(struct fan *f);
 void fan_part_set(struct fan_part *p, const struct descriptor *d);
 
 /* fan_keys.c. False: all keys live in one partition, no fan is needed. */
-bool fan_keys(struct request *r, const struct kv_key_rule *rule);
+bool fan_keys(struct request *r, const struct kv_key_rule *rule, bool gathers_values); /* else it adds up counts */
 /* Derives the part's idempotency key from its keys. With the parent's own key, a retry that a merge has put into one
  * partition would find the record of the first part and skip the other keys. */
 void fan_part_identify(const struct fan_part *p, uint8_t client[KV_CLIENT_BYTES]);
 void fan_value_take(struct fan_part *p, struct kv_slice value);
 
 /* fan_walk.c */
-void fan_partitions(struct request *r, const struct kv_key_rule *rule); /* one part per partition of the keyspace, in key order */
-void fan_slot(struct request *r, const struct kv_key_rule *rule);       /* the keys of one slot, counted or named */
+/* One part per partition of the keyspace, in key order; and the keys of one slot, counted or named. */
+void fan_partitions(struct request *r, const struct kv_key_rule *rule, enum fan_walk walk);
+void fan_slot(struct request *r, const struct kv_key_rule *rule, enum fan_walk walk);
 void fan_scan(struct request *r, const struct kv_key_rule *rule);
 void fan_random(struct request *r, const struct kv_key_rule *rule);
 void fan_scan_reply(struct fan *f, struct kv_buf *out);

@@ -11,7 +11,7 @@
 /* MGET EXISTS TOUCH DEL UNLINK: one part for the keys of each partition. */
 
 /* The keys of each partition together; false: they all live in one, no fan is needed. */
-bool fan_keys(struct request *r, const struct kv_key_rule *rule)
+bool fan_keys(struct request *r, const struct kv_key_rule *rule, bool gathers_values)
 {
     struct worker *w = r->w;
     uint32_t n = r->body.arg_count, parts = 0;
@@ -36,7 +36,7 @@ bool fan_keys(struct request *r, const struct kv_key_rule *rule)
     }
     struct fan *f = fan_make(r, rule, parts);
     if (f == NULL) goto taken;
-    if (f->op == KV_OP_MGET) {
+    if (gathers_values) {
         f->values = calloc(n, sizeof *f->values);
         if (f->values == NULL) goto no_fan;
         f->value_count = n;
@@ -81,7 +81,7 @@ void fan_value_take(struct fan_part *p, struct kv_slice value)
     struct fan *f = p->fan;
     struct resp_value v;
     struct kv_slice at = value;
-    if (f->op == KV_OP_MGET) {
+    if (f->values != NULL) {
         f->bytes += value.size;
         if (f->bytes > f->w->config->output_max) {
             f->err = KV_TOO_BIG;

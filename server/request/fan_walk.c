@@ -101,7 +101,7 @@ bool fan_page_take(struct fan_part *p, struct kv_slice value)
 {
     struct fan *f = p->fan;
     struct resp_value v;
-    struct kv_buf *rows = f->op == KV_OP_KEYS ? &p->rows : &f->rows;
+    struct kv_buf *rows = f->walk == FAN_WALK_NAMES ? &p->rows : &f->rows;
     size_t before = rows->size;
     if (resp_next(&value, SIZE_MAX, &v) != KV_OK || v.type != RESP_ARRAY) goto malformed;
     int64_t rest = v.number - 1;
@@ -109,7 +109,7 @@ bool fan_page_take(struct fan_part *p, struct kv_slice value)
     struct kv_key next = {0};
     next.size = (uint16_t)(v.text.size < sizeof next.bytes ? v.text.size : sizeof next.bytes);
     if (next.size > 0) memcpy(next.bytes, v.text.data, next.size);
-    if (f->op == KV_OP_DBSIZE) {
+    if (f->walk == FAN_WALK_COUNT) {
         if (resp_next(&value, SIZE_MAX, &v) != KV_OK) goto malformed;
         f->sum += (uint64_t)v.number;
     } else {
@@ -255,14 +255,16 @@ static void flush_in_order(struct request *r, const struct kv_key_rule *rule)
 {
     struct fan *f = fan_make(r, rule, 1);
     if (f == NULL) return;
+    f->walk = FAN_WALK_FLUSH;
     kv_key_start(rule->kind, rule->keyspace, &f->parts[0].from);
     kv_key_end(rule->kind, rule->keyspace, &f->parts[0].to);
     fan_send(f);
 }
 
 /* One part per partition of the keyspace, in key order. */
-void fan_partitions(struct request *r, const struct kv_key_rule *rule)
+void fan_partitions(struct request *r, const struct kv_key_rule *rule, enum fan_walk walk)
 {
+    assert(r->is_write == (walk == FAN_WALK_FLUSH));
     struct worker *w = r->w;
     if (r->is_write && r->body.sequence != 0 && !r->body.led_only) {
         flush_in_order(r, rule);
@@ -278,7 +280,8 @@ void fan_partitions(struct request *r, const struct kv_key_rule *rule)
     }
     struct fan *f = fan_make(r, rule, count);
     if (f == NULL) return;
-    f->has_pattern = f->op == KV_OP_KEYS;
+    f->walk = walk;
+    f->has_pattern = walk == FAN_WALK_NAMES;
     if (f->has_pattern) f->pattern = r->body.args[0];
     kv_key_start(f->kind, f->keyspace, &at);
     for (uint32_t i = 0; i < count;) {
@@ -289,8 +292,9 @@ void fan_partitions(struct request *r, const struct kv_key_rule *rule)
 }
 
 /* The keys of one slot, counted or named. */
-void fan_slot(struct request *r, const struct kv_key_rule *rule)
+void fan_slot(struct request *r, const struct kv_key_rule *rule, enum fan_walk walk)
 {
+    assert(walk == FAN_WALK_NAMES || walk == FAN_WALK_COUNT);
     uint16_t slot = (uint16_t)(r->body.in_slot - 1);
     if (map_slot(r->w, slot) == NULL) {
         request_absent(r);
@@ -298,6 +302,7 @@ void fan_slot(struct request *r, const struct kv_key_rule *rule)
     }
     struct fan *f = fan_make(r, rule, 1);
     if (f == NULL) return;
+    f->walk = walk;
     kv_key_slot_start(KV_KEYSPACE_DEFAULT, slot, &f->parts[0].from);
     kv_key_slot_start(KV_KEYSPACE_DEFAULT, (uint16_t)(slot + 1), &f->parts[0].to);
     fan_send(f);

@@ -16,10 +16,16 @@ enum {
     RENEW_MS = 250
 };
 
-static const enum kv_op step_ops[TXN_PHASES] = {
-    [TXN_READ] = KV_OP_TXREAD,     [TXN_VALIDATE] = KV_OP_TXREAD,   [TXN_LOCK] = KV_OP_TXLOCK,
-    [TXN_COMMIT] = KV_OP_TXCOMMIT, [TXN_RESOLVE] = KV_OP_TXRESOLVE, [TXN_FORGET] = KV_OP_TXFORGET,
-    [TXN_ABORT] = KV_OP_TXABORT,   [TXN_STATUS] = KV_OP_TXSTATUS,   [TXN_FETCH] = KV_OP_TXFETCH,
+/* What each phase sends (txn_step.h). */
+static const struct {
+    enum kv_op op;
+    bool sends_data; /* item.data */
+} steps[TXN_PHASES] = {
+    [TXN_READ] = {KV_OP_TXREAD, false},      [TXN_VALIDATE] = {KV_OP_TXREAD, false},
+    [TXN_LOCK] = {KV_OP_TXLOCK, true},       [TXN_COMMIT] = {KV_OP_TXCOMMIT, true},
+    [TXN_RESOLVE] = {KV_OP_TXRESOLVE, true}, [TXN_FORGET] = {KV_OP_TXFORGET, false},
+    [TXN_ABORT] = {KV_OP_TXABORT, false},    [TXN_STATUS] = {KV_OP_TXSTATUS, false},
+    [TXN_FETCH] = {KV_OP_TXFETCH, true},
 };
 
 bool txn_init(struct worker *w)
@@ -148,16 +154,18 @@ static void step_done(struct request *r, const struct kv_reply *reply)
 /* ---- sending ---- */
 
 /* The request borrows `args` and the worker's message buffer until it is started. NULL: over a limit. */
-static struct request *step_make(struct txn_driver *d, enum kv_op op, const struct txn_step *header, uint32_t first,
-                                 uint32_t end, struct kv_slice args[2])
+static struct request *step_make(struct txn_driver *d, enum txn_phase phase, const struct txn_step *header,
+                                 uint32_t first, uint32_t end, struct kv_slice args[2])
 {
+    enum kv_op op = steps[phase].op;
+    assert(txn_is_step(op));
+    assert(first < end);
     struct kv_buf *message = &d->w->txn->message;
     kv_buf_clear(message);
     txn_step_put(message, header);
     for (uint32_t i = first; i < end; i++) {
         struct txn_item item = d->slots[i].item;
-        if (op != KV_OP_TXLOCK && op != KV_OP_TXCOMMIT && op != KV_OP_TXRESOLVE && op != KV_OP_TXFETCH)
-            item.data.size = 0;
+        if (!steps[phase].sends_data) item.data.size = 0;
         txn_item_put(message, &item);
     }
     struct request *r = message->failed ? NULL : request_make(d->w);
@@ -187,7 +195,7 @@ static void send_next(struct txn_driver *d, uint64_t now_ns)
     if (d->phase == TXN_LOCK && first > 0) header.held = d->slots[first - 1].item.key;
     if (d->phase == TXN_VALIDATE) header.flags |= TXN_STEP_NO_ROWS;
     struct kv_slice args[2];
-    struct request *r = step_make(d, step_ops[d->phase], &header, first, end, args);
+    struct request *r = step_make(d, d->phase, &header, first, end, args);
     if (r == NULL) {
         step_failed(d, &(struct kv_reply){.err = KV_BUSY, .detail = kv_str("the node is over limit.queue")});
         return;
@@ -248,7 +256,7 @@ static void renew(struct txn_driver *d, uint64_t now_ns)
     d->renew_ns = now_ns + KV_MS(RENEW_MS);
     struct kv_slice args[2];
     struct txn_step header = {.id = d->header.id, .flags = TXN_STEP_RENEW};
-    struct request *r = step_make(d, KV_OP_TXSTATUS, &header, 0, 1, args);
+    struct request *r = step_make(d, TXN_STATUS, &header, 0, 1, args);
     if (r == NULL) return;
     r->body.deadline_ms = 2 * RENEW_MS;
     r->done = renewed;

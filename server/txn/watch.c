@@ -64,7 +64,7 @@ static void take(struct watch *watch, const struct request *asked, struct kv_rep
         if (reply.err == KV_OK) reply.err = KV_BAD_ARGUMENT; /* the value is a Redis error */
         reply.applied = KV_APPLIED_NO;
         reply_with(watch, reply);
-    } else if (!exists && asked->body.op == KV_OP_EXISTS) {
+    } else if (!exists && !asked->is_write) {
         ask(watch, KV_OP_TXMARK, key);
     } else {
         watch->conditions[key].test = exists ? KV_TXN_VERSION : KV_TXN_PLACEHOLDER;
