@@ -5,7 +5,7 @@
 
 #include "client/wire/resp.h"
 #include "server/cluster/keyspaces.h"
-#include "server/gateway/resp/gate_resp.h"
+#include "server/gateway/blocking_command.h"
 
 /* Keys are read one at a time, which takes no locks. An element that arrives behind the probe wakes the client. */
 enum { SINGLE_KEYS_MAX = 16 }; /* more lists or sorted sets are probed by one EXISTS */
@@ -19,7 +19,7 @@ enum verdict {
 struct probe {
     struct worker_job job;
     struct request *pop; /* NULL: it has ended */
-    struct kv_keys keys;
+    struct blocking_command command;
     uint32_t next;  /* of the keys */
     char after[48]; /* "(id": the last entry that the group got of that stream; "": not read yet */
     enum verdict verdict;
@@ -50,30 +50,17 @@ static void abandon(struct request *r)
 
 static uint32_t batch_size(const struct probe *p)
 {
-    return p->pop->body.op != KV_OP_XREADGROUP && p->keys.count > SINGLE_KEYS_MAX ? p->keys.count : 1;
-}
-
-/* Of XREADGROUP. The last GROUP counts, as in the command. */
-static struct kv_slice group_name(const struct probe *p)
-{
-    const struct kv_slice *args = p->pop->body.args;
-    struct kv_slice name = {0};
-    for (uint32_t at = 0; at + 1 < p->keys.first;) {
-        if (resp_word(args[at], "GROUP")) name = args[at + 1];
-        at += resp_word(args[at], "GROUP") ? 3 : resp_word(args[at], "NOACK") ? 1 : 2;
-    }
-    return name;
+    return !p->command.in_group && p->command.keys.count > SINGLE_KEYS_MAX ? p->command.keys.count : 1;
 }
 
 /* The reply of XINFO GROUPS is an array of flat maps. False: the group is not in it. */
 static bool take_last_delivered(struct probe *p, struct kv_slice reply)
 {
-    struct kv_slice name = group_name(p);
     struct resp_value label, value;
     bool is_ours = false;
     while (resp_next(&reply, SIZE_MAX, &label) == KV_OK) {
         if (label.type != RESP_BULK || resp_next(&reply, SIZE_MAX, &value) != KV_OK) continue;
-        if (kv_slice_eq(label.text, kv_str("name"))) is_ours = kv_slice_eq(value.text, name);
+        if (kv_slice_eq(label.text, kv_str("name"))) is_ours = kv_slice_eq(value.text, p->command.group);
         if (!is_ours || !kv_slice_eq(label.text, kv_str("last-delivered-id"))) continue;
         (void)snprintf(p->after, sizeof p->after, "(%.*s", (int)value.text.size, (const char *)value.text.data);
         return true;
@@ -84,12 +71,11 @@ static bool take_last_delivered(struct probe *p, struct kv_slice reply)
 static enum verdict judge(struct probe *p, struct kv_slice reply)
 {
     struct resp_value count;
-    if (p->pop->body.op == KV_OP_XREADGROUP && p->after[0] == '\0')
-        return take_last_delivered(p, reply) ? PROBE_GOES_ON : PROBE_POP;
+    if (p->command.in_group && p->after[0] == '\0') return take_last_delivered(p, reply) ? PROBE_GOES_ON : PROBE_POP;
     if (resp_next(&reply, SIZE_MAX, &count) != KV_OK || count.type == RESP_ERROR || count.number > 0) return PROBE_POP;
     p->after[0] = '\0';
     p->next += batch_size(p);
-    return p->next < p->keys.count ? PROBE_GOES_ON : PROBE_EMPTY;
+    return p->next < p->command.keys.count ? PROBE_GOES_ON : PROBE_EMPTY;
 }
 
 static void read_done(struct request *read, const struct kv_reply *reply)
@@ -113,10 +99,10 @@ static void read_start(struct probe *p)
         request_fail(detach(p), KV_BUSY, "the node is over limit.queue");
         return;
     }
-    const struct kv_slice *key = &p->pop->body.args[p->keys.first + p->next];
+    const struct kv_slice *key = &p->pop->body.args[p->command.keys.first + p->next];
     struct kv_slice groups[] = {kv_str("GROUPS"), *key};
     struct kv_slice range[] = {*key, kv_str(p->after), kv_str("+"), kv_str("COUNT"), kv_str("1")};
-    if (p->pop->body.op != KV_OP_XREADGROUP)
+    if (!p->command.in_group)
         read->body = (struct kv_request){.op = KV_OP_EXISTS, .args = key, .arg_count = batch_size(p)};
     else if (p->after[0] == '\0') read->body = (struct kv_request){.op = KV_OP_XINFO, .args = groups, .arg_count = 2};
     else read->body = (struct kv_request){.op = KV_OP_XRANGE, .args = range, .arg_count = 5};
@@ -141,9 +127,10 @@ static void probe_run(struct probe *p)
 }
 
 /* XREADGROUP with an id does not wait, and an AP keyspace refuses all of these commands. */
-static bool answers_at_once(const struct request *r, const struct kv_keys *keys)
+static bool answers_at_once(const struct request *r, const struct blocking_command *command)
 {
-    for (uint32_t i = 0; r->body.op == KV_OP_XREADGROUP && i < keys->count; i++)
+    const struct kv_keys *keys = &command->keys;
+    for (uint32_t i = 0; command->in_group && i < keys->count; i++)
         if (!kv_slice_eq(r->body.args[keys->first + keys->count + i], kv_str(">"))) return true;
     return keyspaces_is_ap(r->w, r->body.keyspace);
 }
@@ -153,15 +140,14 @@ static bool probe_start(struct request *r)
 {
     r->is_probed = true;
     if (!request_own(r)) return true;
-    struct kv_keys keys = kv_op_key_args(kv_op_info(r->body.op), r->body.args, r->body.arg_count);
-    if (answers_at_once(r, &keys)) return false;
-    if (r->body.op == KV_OP_BLMOVE || r->body.op == KV_OP_BRPOPLPUSH) keys.count = 1;
+    struct blocking_command command = blocking_command_parse(&r->body);
+    if (answers_at_once(r, &command)) return false;
     struct probe *p = malloc(sizeof *p);
     if (p == NULL) {
         request_fail(r, KV_BUSY, "out of memory");
         return true;
     }
-    *p = (struct probe){.job.discard = discard, .pop = r, .keys = keys};
+    *p = (struct probe){.job.discard = discard, .pop = r, .command = command};
     worker_job_begin(r->w, &p->job);
     r->state = REQUEST_FANNED;
     r->children = p;

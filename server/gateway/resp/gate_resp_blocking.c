@@ -2,10 +2,9 @@
 
 #include <stdlib.h>
 
-#include "client/base/text.h"
 #include "server/commands/exec.h"
-#include "server/commands/types/exec_blocking.h"
 #include "server/gateway/blocking.h"
+#include "server/gateway/blocking_command.h"
 #include "server/gateway/host.h"
 
 /* Every attempt is an ordinary request, with the client's rights and an idempotency key of its own. A timeout never
@@ -22,7 +21,7 @@ struct resp_blocked {
     struct kv_arena memory;
     struct kv_slice *args;
     struct kv_keys keys; /* those that it waits for */
-    uint32_t unresolved; /* XREAD: the streams before this one have an id in place of "$" */
+    uint32_t unresolved; /* the keys before this one have no "$" in place of a stream id */
     bool is_resolving, is_submitting;
 };
 
@@ -68,10 +67,8 @@ static struct kv_slice *stream_id(struct resp_blocked *b, uint32_t stream)
 /* "$" means the last entry at the time of the command, so it is looked up once before the first attempt. */
 static void attempt(struct resp_blocked *b)
 {
-    bool is_xread = b->request.op == KV_OP_XREAD;
-    while (is_xread && b->unresolved < b->keys.count && !kv_slice_eq(*stream_id(b, b->unresolved), kv_str("$")))
-        b->unresolved++;
-    b->is_resolving = is_xread && b->unresolved < b->keys.count;
+    while (b->unresolved < b->keys.count && !kv_slice_eq(*stream_id(b, b->unresolved), kv_str("$"))) b->unresolved++;
+    b->is_resolving = b->unresolved < b->keys.count;
     if (!b->is_resolving) {
         submit(b, &b->request);
         return;
@@ -150,23 +147,8 @@ bool resp_blocking_reply(struct gate *g, const struct kv_reply *reply)
 
 /* ---- the command ---- */
 
-/* False: it does not wait. The arguments are well-formed. */
-static bool timeout_of(const struct kv_request *q, const struct kv_keys *keys, uint64_t *ms)
-{
-    if (q->op != KV_OP_XREAD && q->op != KV_OP_XREADGROUP) {
-        bool comes_first = q->op == KV_OP_BLMPOP || q->op == KV_OP_BZMPOP;
-        return blocking_timeout_parse(q->args[comes_first ? 0 : q->arg_count - 1], ms) == NULL;
-    }
-    bool blocks = false;
-    for (uint32_t at = 0; at + 1 < keys->first;) {
-        if (resp_word(q->args[at], "BLOCK")) blocks = kv_parse_u64(q->args[at + 1], ms);
-        if (resp_word(q->args[at], "GROUP")) at += 3;
-        else at += resp_word(q->args[at], "NOACK") ? 1 : 2;
-    }
-    return blocks;
-}
-
-static struct resp_blocked *blocked_make(struct gate *g, const struct kv_request *q, struct kv_keys keys)
+static struct resp_blocked *blocked_make(struct gate *g, const struct kv_request *q,
+                                         const struct blocking_command *command)
 {
     struct resp_blocked *b = calloc(1, sizeof *b);
     if (b == NULL) return NULL;
@@ -182,15 +164,16 @@ static struct resp_blocked *blocked_make(struct gate *g, const struct kv_request
     }
     b->gate = g;
     b->request = *q;
-    b->keys = keys;
+    b->keys = command->keys;
     b->request.args = b->keys.args = b->args;
-    if (q->op == KV_OP_BLMOVE || q->op == KV_OP_BRPOPLPUSH) b->keys.count = 1;
-    bool is_stream = q->op == KV_OP_XREAD || q->op == KV_OP_XREADGROUP;
-    b->base = (struct blocked){.w = g->services->node, .type = VALUE_LIST, .retry = retry, .expire = expire};
-    if (q->op == KV_OP_BZPOPMIN || q->op == KV_OP_BZPOPMAX || q->op == KV_OP_BZMPOP) b->base.type = VALUE_ZSET;
-    if (is_stream) b->base.type = VALUE_STREAM;
-    b->base.takes_turns = !is_stream;
-    b->base.hears_removal = q->op == KV_OP_XREADGROUP;
+    bool is_stream = command->type == VALUE_STREAM;
+    b->unresolved = is_stream && !command->in_group ? 0 : b->keys.count;
+    b->base = (struct blocked){.w = g->services->node,
+                               .type = command->type,
+                               .takes_turns = !is_stream,
+                               .hears_removal = command->in_group,
+                               .retry = retry,
+                               .expire = expire};
     return b;
 }
 
@@ -198,22 +181,20 @@ enum kv_err resp_blocking_start(struct gate *g, struct kv_request *request)
 {
     struct resp_conn *c = resp_conn(g);
     const struct kv_op_info *info = kv_op_info(request->op);
-    struct kv_keys keys = kv_op_key_args(info, request->args, request->arg_count);
-    uint64_t timeout_ms = 0;
-    if (exec_check(request->op, request->args, request->arg_count, g->services->value_bytes_max, &c->scratch) !=
-            KV_OK ||
-        !timeout_of(request, &keys, &timeout_ms))
+    if (exec_check(request->op, request->args, request->arg_count, g->services->value_bytes_max, &c->scratch) != KV_OK)
         return resp_submit(g, info, request);
+    struct blocking_command command = blocking_command_parse(request);
+    if (!command.has_timeout) return resp_submit(g, info, request);
     if (c->head != c->tail || resp_slot_open(c, info->kind == KV_OP_KIND_W, &request->id) != KV_OK) return KV_BUSY;
-    struct resp_blocked *b = keys.count <= KEYS_MAX ? blocked_make(g, request, keys) : NULL;
+    struct resp_blocked *b = command.keys.count <= KEYS_MAX ? blocked_make(g, request, &command) : NULL;
     if (b == NULL) {
-        if (keys.count <= KEYS_MAX) resp_put_error(&c->scratch, "BUSY out of memory");
+        if (command.keys.count <= KEYS_MAX) resp_put_error(&c->scratch, "BUSY out of memory");
         else resp_put_error(&c->scratch, "ERR a command can wait for at most %d keys", KEYS_MAX);
         resp_slot_answer(g, request->id, kv_buf_slice(&c->scratch));
         return KV_OK;
     }
-    if (timeout_ms != 0 && timeout_ms < TIMEOUT_MS_MAX)
-        b->base.until_ns = env_now_ns(g->services->env) + KV_MS(timeout_ms);
+    if (command.timeout_ms != 0 && command.timeout_ms < TIMEOUT_MS_MAX)
+        b->base.until_ns = env_now_ns(g->services->env) + KV_MS(command.timeout_ms);
     c->blocked = b;
     g->is_parked = true;
     attempt(b);
