@@ -25,6 +25,9 @@ struct gate_ops {
     const char *name; /* "native", "resp" */
     const char *refusal; /* sent to a connection beyond limit.connections; may be NULL */
     bool ordered;
+    /* Other nodes connect here too. So every node listens, and accepts beyond limit.connections until host_admit(). */
+    bool serves_nodes;
+    bool is_encrypted;  /* by the protocol itself: the host adds no TLS */
     size_t state_bytes; /* zeroed memory the host gives to each connection */
     enum kv_err (*open)(struct gate *g);
     /* Takes what it can from `in` and sets *consumed. KV_OK: all whole commands taken;
@@ -36,6 +39,10 @@ struct gate_ops {
     void (*close)(struct gate *g);                               /* frees what state owns; later replies are dropped by the host */
     bool (*is_welcome)(struct gate *g);            /* after users or rights changed; false closes it. May be NULL */
     void (*tick)(struct gate *g, uint64_t now_ns); /* may be NULL */
+    void (*seal)(struct gate *g); /* end of turn: moves what it has held back into `out`. May be NULL */
+    /* The node is stopping: tells the client to go elsewhere, and the host reads on. NULL: the host stops reading,
+     * and closes once everything is answered. */
+    void (*drain)(struct gate *g);
 };
 
 struct gate {
@@ -106,8 +113,5 @@ struct gate_services {
 
 extern const struct gate_ops gate_native, gate_resp;
 extern const struct gate_ops gate_resp_cluster; /* RESP too, and foreign keys are moved, not fetched */
-void gate_native_seal(struct gate *g);          /* end of turn: what was replied is sealed together */
-bool gate_native_is_welcome(struct gate *g);    /* the client's key is still one of client.keys */
-void gate_native_drain(struct gate *g);         /* tells the client to go elsewhere; closes once it is answered */
 bool gate_resp_is_welcome(struct gate *g);      /* the user it has authenticated as is still the same */
 #endif

@@ -94,7 +94,7 @@ static enum kv_err judge(void *context, const uint8_t key[CHANNEL_KEY_BYTES], st
     return KV_OK;
 }
 
-bool gate_native_is_welcome(struct gate *g)
+static bool native_is_welcome(struct gate *g)
 {
     const struct native *n = g->state;
     if (n->node != 0 || n->joiner != NULL || !channel_established(n->channel)) return true; /* a peer; or it will be judged yet */
@@ -330,14 +330,13 @@ static enum kv_err native_feed(struct gate *g, struct kv_slice in, size_t *consu
 }
 
 /* Replies of one turn are sealed together. */
-void gate_native_seal(struct gate *g)
+static void native_seal(struct gate *g)
 {
     struct native *n = g->state;
-    if (g->ops == &gate_native && n->channel != NULL && channel_pending(n->channel) > 0)
-        channel_flush(n->channel, g->out);
+    if (n->channel != NULL && channel_pending(n->channel) > 0) channel_flush(n->channel, g->out);
 }
 
-void gate_native_drain(struct gate *g)
+static void native_drain(struct gate *g)
 {
     struct native *n = g->state;
     if (n->node == 0 && !n->draining && channel_established(n->channel)) {
@@ -364,9 +363,14 @@ static void native_close(struct gate *g)
 const struct gate_ops gate_native = {
     .name = "native",
     .ordered = false,
+    .serves_nodes = true,
+    .is_encrypted = true,
     .state_bytes = sizeof(struct native),
     .open = native_open,
     .feed = native_feed,
     .reply = native_reply,
     .close = native_close,
+    .is_welcome = native_is_welcome,
+    .seal = native_seal,
+    .drain = native_drain,
 };

@@ -1,0 +1,154 @@
+#include <assert.h>
+
+#include "client/base/colored.h"
+#include "server/gateway/host_impl.h"
+#include "server/gateway/tls.h"
+
+enum { NODE_OUTPUT_FACTOR = 8 }; /* times limit.output: a node reads the replies for all of its clients */
+
+struct worker *host_worker(struct gate *g)
+{
+    return conn_of(g)->h->w;
+}
+
+/* ---- its end ---- */
+
+static void conn_free(struct conn *c)
+{
+    struct host *h = c->h;
+    assert(c->dead && c->gate.pending == 0 && !c->is_dirty);
+    assert(c->window_bytes == 0 && h->count > 0);
+    if (c->prev != NULL) c->prev->next = c->next;
+    else h->conns = c->next;
+    if (c->next != NULL) c->next->prev = c->prev;
+    host_probation_end(c);
+    h->node_count -= c->gate.is_node;
+    h->count--;
+    h->commands += c->gate.commands;
+    kv_buf_free(&c->in);
+    kv_buf_free(&c->out);
+    kv_buf_free(&c->sending);
+    tls_session_free(c->tls);
+    kv_colored_free(c);
+}
+
+void host_conn_reap(struct conn *c)
+{
+    if (c->dead && c->gate.pending == 0 && !c->is_dirty) conn_free(c);
+}
+
+void host_conn_close(struct conn *c)
+{
+    if (c->open) c->h->w->env->ops->close(c->h->w->env, &c->socket);
+}
+
+void host_drop(struct gate *g)
+{
+    host_conn_close(conn_of(g));
+}
+
+static void on_close(struct env_conn *s, enum kv_err err)
+{
+    struct conn *c = container_of(s, struct conn, socket);
+    assert(c->open && !c->dead);
+    if (err != KV_OK && err != KV_CLOSED)
+        JOURNAL(c->h->w->journal, client, INFO, "client-lost", "peer=%s:%u why=\"%s\"", c->gate.peer.host,
+                c->gate.peer.port,
+                err == KV_TIMEOUT ? "its machine acknowledges nothing (limit.silence)" : kv_err_text(err));
+    c->open = false;
+    c->gate.ops->close(&c->gate);
+    c->dead = true;
+    host_conn_reap(c);
+}
+
+void host_conn_destroy(struct conn *c)
+{
+    if (!c->dead) c->gate.ops->close(&c->gate);
+    c->dead = true;
+    c->is_dirty = false;
+    c->gate.pending = 0;
+    c->h->window_bytes -= c->window_bytes;
+    c->window_bytes = 0;
+    conn_free(c);
+}
+
+/* ---- its beginning ---- */
+
+struct conn *host_conn_make(const struct front *front, const struct env_addr *peer)
+{
+    struct host *h = front->h;
+    /* All that an answer looks at is in one page: each of a turn mostly goes to another connection. */
+    struct conn *c = kv_colored_make(0, sizeof *c + front->ops->state_bytes, h->next_id);
+    if (c == NULL) return NULL;
+    c->h = h;
+    c->open = c->reading = true;
+    c->socket.on_bytes = host_io_on_bytes;
+    c->socket.on_close = on_close;
+    c->out.size_max = 0;
+    c->progress_ns = env_now_ns(h->w->env);
+    c->gate = (struct gate){.ops = front->ops,
+                            .services = &h->services,
+                            .out = &c->out,
+                            .state = c->state,
+                            .id = ++h->next_id,
+                            .opened_ns = c->progress_ns};
+    c->gate.peer = *peer;
+    c->gate.local = front->addr;
+    c->next = h->conns;
+    if (h->conns != NULL) h->conns->prev = c;
+    h->conns = c;
+    h->count++;
+    return c;
+}
+
+bool host_conn_open(struct conn *c)
+{
+    struct tls *tls = c->h->w->o.tls;
+    c->gate.is_tls = tls != NULL && !c->gate.ops->is_encrypted;
+    if (c->gate.is_tls) c->tls = tls_accept(tls);
+    if ((c->gate.is_tls && c->tls == NULL) || c->gate.ops->open(&c->gate) != KV_OK) {
+        c->dead = true;
+        conn_free(c);
+        return false;
+    }
+    host_touch(&c->gate);
+    return true;
+}
+
+/* ---- limits ---- */
+
+/* limit.handshake. One whose password is being checked has said who it is: the check, and its queue, is ours. */
+static bool is_late_stranger(const struct conn *c, uint64_t now_ns)
+{
+    bool is_stranger = c->gate.is_stranger || (c->tls != NULL && !tls_is_established(c->tls));
+    return is_stranger && c->gate.pending == 0 && now_ns - c->gate.opened_ns > c->h->w->config->handshake_seconds;
+}
+
+/* Bounded output: a reader that lets too much pile up, or takes nothing for too long, is closed. */
+static void close_if_slow(struct conn *c, uint64_t now_ns)
+{
+    struct worker *w = c->h->w;
+    size_t unread = host_io_unsent_bytes(c);
+    uint64_t active_ns = c->gate.ops->ordered && c->heard_ns > c->progress_ns ? c->heard_ns : c->progress_ns;
+    bool stuck = c->writing && now_ns - active_ns > w->config->output_seconds;
+    uint64_t unread_max = w->config->output_max * (c->gate.is_node ? NODE_OUTPUT_FACTOR : 1);
+    if (unread <= unread_max && !stuck) return;
+    JOURNAL(w->journal, client, WARN, "slow-reader", "peer=%s:%u unread=%zu reason=%s", c->gate.peer.host,
+            c->gate.peer.port, unread, stuck ? "limit.output_time" : "limit.output");
+    host_conn_close(c);
+}
+
+void host_conn_tick(struct conn *c, uint64_t now_ns)
+{
+    if (c->dead) return;
+    assert(c->open);
+    if (c->gate.ops->tick != NULL) c->gate.ops->tick(&c->gate, now_ns);
+    if (is_late_stranger(c, now_ns)) {
+        JOURNAL(c->h->w->journal, client, INFO, "stranger-closed", "peer=%s:%u reason=limit.handshake",
+                c->gate.peer.host, c->gate.peer.port);
+        host_conn_close(c);
+        return;
+    }
+    if (c->blocked) host_io_update_reading(c);
+    close_if_slow(c, now_ns);
+}

@@ -1,0 +1,120 @@
+#ifndef SERVER_GATEWAY_HOST_IMPL_H
+#define SERVER_GATEWAY_HOST_IMPL_H
+#include "server/gateway/host.h"
+#include "server/gateway/traffic.h"
+#include "server/request/request.h"
+
+/* Private to the files of the connection host. It knows a protocol only by its gate_ops.
+ *
+ *   host.c           the host's life, and what it does to all connections
+ *   host_listen.c    ports, accepting, limit.connections
+ *   host_conn.c      a connection's life, and the limits that end it
+ *   host_io.c        its input and output
+ *   host_requests.c  its requests in flight, and their flow control
+ *   host_services.c  what a gate may ask of the node
+ *
+ * A connection is
+ *
+ *   open --gate.closing--> finishing --nothing pending, all sent--> closing --on_close()--> dead --> freed
+ *
+ * and host_conn_close() takes it to closing from any state before. Invariants:
+ * (1) It is freed only when it is dead, no request points to it and it is not dirty. The gate is closed exactly once,
+ *     when the connection becomes dead, and is not called afterwards.
+ * (2) At most one write is under way, from `sending`; what comes meanwhile collects in `out`.
+ * (3) `in` holds an unfinished command, or what the gate refuses to take. In the second case reading is off, so a peer
+ *     can make us hold one read buffer and one unfinished command. The exception: reads_ahead().
+ * (4) host.window_bytes is the sum over the connections, and a connection with nothing pending has none.
+ * (5) A connection counts as a client, as a node or as on probation: node_count + probation_count <= count.
+ * (6) is_dirty is set exactly while it is in host.dirty, or in the part of it that host_flush() has yet to visit. */
+struct conn {
+    /* One cache line, up to gate.services: consecutive replies of a turn mostly go to different connections. */
+    _Alignas(REQUEST_LINE_BYTES) struct host *h;
+    struct conn *dirty_next;
+    bool is_dirty; /* it is visited at the end of the turn */
+    bool open;     /* the socket has not reported its close */
+    bool dead;     /* the gate is closed, and its state is gone */
+    bool writing, reading;
+    bool blocked; /* the gate's last feed() returned KV_BUSY */
+    struct gate gate;
+
+    struct env_conn socket;
+    struct conn *prev, *next;       /* all connections */
+    struct kv_buf in, out, sending; /* with TLS only `sending` is encrypted */
+    struct tls_session *tls;        /* NULL: none */
+    size_t window_bytes;            /* of its requests in flight */
+    struct env_write write;
+    struct kv_slice part;
+    size_t sent;                                  /* of `sending` */
+    uint64_t progress_ns;                         /* when output last moved, or began to wait */
+    uint64_t heard_ns;                            /* when input last came while output waited */
+    _Alignas(REQUEST_LINE_BYTES) uint8_t state[]; /* the gate's */
+};
+
+static_assert(offsetof(struct conn, gate.id) == REQUEST_LINE_BYTES, "what every answer looks at is one line");
+
+enum { FRONT_NATIVE, FRONT_RESP, FRONT_RESP_CLUSTER, FRONT_ADDED, FRONTS_MAX };
+enum { PROBATION_MAX = 16 };
+struct front { /* one listening port */
+    struct env_listener listener;
+    struct host *h;
+    const struct gate_ops *ops;
+    struct env_addr addr;
+    bool listening;
+};
+
+struct host {
+    struct worker *w;
+    struct front fronts[FRONTS_MAX];
+    struct gate_services services;
+    struct conn *conns, *dirty;
+    uint32_t count, node_count; /* of all connections; of those from other nodes */
+    /* Connections accepted beyond limit.connections, until the handshake shows whether they are nodes. */
+    struct conn *probation[PROBATION_MAX];
+    uint32_t probation_next, probation_count;
+    size_t window_bytes; /* of all connections */
+    struct kv_buf plain; /* what one read of a TLS connection held */
+    uint64_t next_id;
+    uint64_t access_serial; /* that the connections were last checked against */
+    uint64_t commands;      /* of connections that are gone */
+    bool stopping;
+    struct traffic traffic;
+};
+
+static inline struct conn *conn_of(struct gate *g)
+{
+    return container_of(g, struct conn, gate);
+}
+
+/* Its protocol cannot send a client elsewhere, so a stopping node answers what it has read, and then closes. */
+static inline bool conn_is_leaving(const struct conn *c)
+{
+    return c->h->stopping && c->gate.ops->drain == NULL;
+}
+
+/* host_listen.c */
+void host_unlisten(struct host *h);
+void host_probation_end(struct conn *c); /* also fine if it is not on probation */
+
+/* host_conn.c */
+/* A connection that counts, and whose gate is not open yet. NULL: out of memory. */
+struct conn *host_conn_make(const struct front *front, const struct env_addr *peer);
+bool host_conn_open(struct conn *c);  /* false: it has been freed */
+void host_conn_close(struct conn *c); /* drops its output; it becomes dead in a later callback */
+void host_conn_reap(struct conn *c);  /* frees it if (1) allows */
+void host_conn_tick(struct conn *c, uint64_t now_ns);
+void host_conn_destroy(struct conn *c); /* when the loop has ended: frees it in any state */
+
+/* host_io.c */
+void host_io_on_bytes(struct env_conn *s, struct kv_slice bytes);
+void host_io_update_reading(struct conn *c); /* after anything that (3) depends on has changed */
+void host_io_stop_reading(struct conn *c);
+void host_io_flush(struct conn *c); /* at the end of a turn: resumes input, sends output, closes if it has finished */
+size_t host_io_unsent_bytes(const struct conn *c);
+
+/* host_requests.c */
+enum kv_err host_submit(struct gate *g, const struct kv_request *body); /* gate_services.submit */
+bool host_owner_is_gone(const struct request *r);
+
+/* host_services.c */
+void host_services_init(struct host *h);
+#endif

@@ -1,0 +1,95 @@
+#include <assert.h>
+
+#include "client/base/prefetch.h"
+#include "server/gateway/host_impl.h"
+
+/* Requests between gate_services.submit() and gate_ops.reply(). Replies reach the gate as they come; a gate that must
+ * send them in order keeps that queue itself. */
+enum { WINDOW_BYTES = 4 << 20, WINDOW_SMALL_BYTES = 256 }; /* of requests in flight, over all connections */
+
+bool host_answered(struct gate *g)
+{
+    struct conn *c = conn_of(g);
+    assert(g->pending > 0 && c->window_bytes <= c->h->window_bytes);
+    if (c->h->window_bytes > 0) { /* an average request's worth; the last reply settles the rest */
+        size_t bytes = c->window_bytes / g->pending;
+        c->window_bytes -= bytes;
+        c->h->window_bytes -= bytes;
+    }
+    g->pending--;
+    assert(g->pending > 0 || c->window_bytes == 0);
+    host_touch(g);
+    return !c->dead;
+}
+
+void host_prefetch(const struct request *r)
+{
+    /* Numbers, not pointers: the owner may be none, or no connection. */
+    uintptr_t c = (uintptr_t)r->owner, state = c + offsetof(struct conn, state);
+    kv_prefetch((const void *)c);
+    kv_prefetch((const void *)state);
+    kv_prefetch((const void *)(state + GATE_SLOTS_AT + r->owner_id % GATE_SLOTS * GATE_SLOT_BYTES));
+}
+
+static void request_done(struct request *r, const struct kv_reply *reply)
+{
+    struct conn *c = r->owner;
+    if (!c->gate.is_node) traffic_end(&c->h->traffic, &c->gate, r, reply);
+    if (host_answered(&c->gate)) c->gate.ops->reply(&c->gate, reply);
+}
+
+bool host_owner_is_gone(const struct request *r)
+{
+    struct conn *c = r->owner;
+    return c->dead || c->gate.closing || r->w->env->ops->is_hung_up(r->w->env, &c->socket);
+}
+
+/* What a request counts against WINDOW_BYTES. Small ones are limited by their number alone. */
+static size_t window_cost(const struct kv_request *request)
+{
+    size_t bytes = 0;
+    for (uint32_t i = 0; i < request->arg_count; i++) bytes += request->args[i].size;
+    return bytes < WINDOW_SMALL_BYTES ? 0 : bytes;
+}
+
+/* Flow control for pipelines. A command beyond the window stays in the socket, where it takes no memory and its
+ * deadline has not begun. A connection with nothing in flight may always start one, so none starves. */
+static bool is_beyond_window(const struct conn *c, size_t cost)
+{
+    const struct worker *w = c->h->w;
+    if (c->gate.pending == 0 || !c->gate.ops->ordered) return false;
+    if (cost > 0 && c->h->window_bytes > WINDOW_BYTES) return true;
+    return w->routing->open.count >= w->config->queue_max / 4; /* the rest is for fan-out and other nodes */
+}
+
+enum kv_err host_submit(struct gate *g, const struct kv_request *body)
+{
+    struct conn *c = conn_of(g);
+    struct worker *w = c->h->w;
+    if (!g->is_node && g->pending >= w->config->requests_max) return KV_BUSY;
+    size_t cost = g->ops->ordered ? window_cost(body) : 0;
+    if (is_beyond_window(c, cost)) return KV_BUSY;
+    struct request *r = request_make(w);
+    if (r == NULL) {
+        struct kv_reply reply = {.id = body->id,
+                                 .err = KV_BUSY,
+                                 .retry_after_ms = 50,
+                                 .node = w->node_id,
+                                 .detail = kv_str("the node is over limit.queue")};
+        g->ops->reply(g, &reply);
+        return KV_OK;
+    }
+    r->body = *body;
+    if (!g->is_node) r->body.stream = (uint8_t)(1 + (g->id + (uint64_t)w->node_id * 97) % UINT8_MAX);
+    r->done = request_done;
+    r->owner = c;
+    r->owner_id = body->id;
+    r->needs_client = g->is_parked && !MUTANT(closed_client_pops);
+    g->pending++;
+    c->window_bytes += cost;
+    c->h->window_bytes += cost;
+    if (!g->is_node) traffic_begin(r);
+    if (g->is_node) request_start(r);
+    else access_start(r, &g->caller, &g->peer);
+    return KV_OK;
+}

@@ -1,0 +1,142 @@
+#include "server/cluster/cluster_face.h"
+#include "server/cluster/keyspaces.h"
+#include "server/core/feature.h"
+#include "server/gateway/auth.h"
+#include "server/gateway/host_impl.h"
+#include "server/net/peer.h"
+#include "server/net/siblings.h"
+
+static bool config_next_visible(void *node, uint32_t *cursor, const char **name, char value[256])
+{
+    struct worker *w = node;
+    if (!config_next(w->config, cursor, name, value)) return false;
+    if (strcmp(*name, "resp.password") == 0 || strcmp(*name, "cluster.token") == 0) value[0] = '\0';
+    static_assert(JOURNAL_TEXT_BYTES <= 256, "levels fit a value");
+    if (strcmp(*name, "log.level") == 0) journal_text(w->journal, value); /* it changes at run time */
+    return true;
+}
+
+static enum kv_err config_change(void *node, struct kv_slice name, struct kv_slice value, const char **why)
+{
+    struct worker *w = node;
+    char text[CONFIG_TEXT_BYTES];
+    if (!kv_slice_eq(name, kv_str("log.level"))) {
+        *why = "it is read at start";
+        return KV_BAD_ARGUMENT;
+    }
+    if (value.size >= sizeof text) return KV_TOO_BIG;
+    memcpy(text, value.data, value.size);
+    text[value.size] = '\0';
+    return worker_log_levels(w, text, why);
+}
+
+static void connections(void *node, const char *name, bool (*each)(void *, struct gate *), void *context)
+{
+    struct worker *w = node;
+    for (struct conn *c = w->host->conns, *next; c != NULL; c = next) {
+        next = c->next;
+        if (!c->dead && strcmp(c->gate.ops->name, name) == 0 && !each(context, &c->gate)) return;
+    }
+}
+
+static void kill_conn(void *node, struct gate *g)
+{
+    (void)node;
+    g->closing = true;
+    host_touch(g);
+}
+
+static bool auth_required(void *node)
+{
+    return access_needs_password(node);
+}
+
+static bool has_passwords(void *node)
+{
+    return access_has_passwords(node);
+}
+
+static const char *authorize(struct gate *g, uint32_t keyspace, enum access_right right, const struct kv_slice *words,
+                             uint32_t count)
+{
+    return access_command(host_worker(g), &g->caller, &g->peer, keyspace, right, words, count);
+}
+
+static bool user_is_current(void *node, struct kv_slice user, uint64_t mark)
+{
+    struct access_login login;
+    if (mark == 0) return !access_needs_password(node); /* anonymous */
+    return access_login(node, user, &login) && login.mark == mark;
+}
+
+static uint32_t replicas_connected(void *node)
+{
+    return peer_connected_count(((struct worker *)node)->peers);
+}
+
+static void checkpoint(void *node)
+{
+    struct worker *w = node;
+    store_checkpoint(w->store, NULL);
+    siblings_order_checkpoint(w);
+    worker_turn(w);
+}
+
+static uint32_t keyspace_named(void *node, struct kv_slice name)
+{
+    const struct kv_keyspace *k = keyspaces_named(node, name);
+    return k == NULL ? 0 : k->id;
+}
+
+static uint32_t user_home(void *node, const char *user)
+{
+    struct access_login login;
+    return access_login(node, kv_str(user), &login) ? keyspace_named(node, kv_str(login.home)) : 0;
+}
+
+static const struct kv_keyspace *ap_keyspace(void *node, uint32_t id)
+{
+    return keyspaces_is_ap(node, id) ? keyspaces_find(node, id) : NULL;
+}
+
+static bool has_transactions(void *node, uint32_t keyspace)
+{
+    const struct kv_keyspace *k = keyspaces_find(node, keyspace);
+    return feature_level(node) >= 2 && (k == NULL || k->mode != KV_MODE_AP);
+}
+
+static bool has_keyspace(void *node, uint32_t id)
+{
+    return keyspaces_find(node, id) != NULL;
+}
+
+void host_services_init(struct host *h)
+{
+    struct worker *w = h->w;
+    h->services = (struct gate_services){.env = w->env,
+                                         .node = w,
+                                         .submit = host_submit,
+                                         .info = w->host_events->info,
+                                         .config_next = config_next_visible,
+                                         .config_set = config_change,
+                                         .connections = connections,
+                                         .kill = kill_conn,
+                                         .auth_required = auth_required,
+                                         .has_passwords = has_passwords,
+                                         .authorize = authorize,
+                                         .auth = auth_start,
+                                         .user_home = user_home,
+                                         .user_is_current = user_is_current,
+                                         .replicas_connected = replicas_connected,
+                                         .keyspace = keyspace_named,
+                                         .has_keyspace = has_keyspace,
+                                         .has_transactions = has_transactions,
+                                         .ap_keyspace = ap_keyspace,
+                                         .checkpoint = checkpoint,
+                                         .traffic = &h->traffic,
+                                         .owner = cluster_face_owner,
+                                         .range_next = cluster_face_range_next,
+                                         .node_next = cluster_face_node_next,
+                                         .value_bytes_max = (uint32_t)w->config->value_max,
+                                         .output_bytes_max = w->config->output_max};
+}
