@@ -17,6 +17,37 @@ static const struct kv_op_info infos[KV_OP_CODE_MAX + 1] = {
 #undef X
 };
 
+const struct kv_op_row kv_op_rows[KV_OP_CODE_MAX + 1] = {
+#define X(name, code, kind, amin, amax, first, last, step, function, group, level, right, route, ...)                  \
+    [code] = {KV_CMD_FLAGS(__VA_ARGS__), KV_OP_KIND_##kind,   KV_CMD_GROUP_##group, level,                             \
+              KV_CMD_RIGHT_##right,      KV_CMD_ROUTE_##route},
+    KV_OP_TABLE(X)
+#undef X
+};
+static_assert(sizeof(struct kv_op_row) == 16, "libkv's ABI");
+
+const char *kv_cmd_group_name(enum kv_cmd_group group)
+{
+    switch (group) {
+    case KV_CMD_GROUP_NONE: break;
+    case KV_CMD_GROUP_GENERIC: return "generic";
+    case KV_CMD_GROUP_STRING: return "string";
+    case KV_CMD_GROUP_BITMAP: return "bitmap";
+    case KV_CMD_GROUP_SET: return "set";
+    case KV_CMD_GROUP_HASH: return "hash";
+    case KV_CMD_GROUP_LIST: return "list";
+    case KV_CMD_GROUP_ZSET: return "sorted-set";
+    case KV_CMD_GROUP_STREAM: return "stream";
+    case KV_CMD_GROUP_SCRIPTING: return "scripting";
+    case KV_CMD_GROUP_TRANSACTIONS: return "transactions";
+    case KV_CMD_GROUP_PUBSUB: return "pubsub";
+    case KV_CMD_GROUP_CONNECTION: return "connection";
+    case KV_CMD_GROUP_SERVER: return "server";
+    case KV_CMD_GROUP_CLUSTER: return "cluster";
+    }
+    return "";
+}
+
 /* Zero-padded, so that a comparison has a fixed size. */
 static const uint8_t padded[KV_OP_CODE_MAX + 1][OP_NAME_BYTES_MAX] = {
 #define X(name, code, kind, amin, amax, first, last, step) [code] = #name,

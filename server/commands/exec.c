@@ -15,19 +15,23 @@
 enum { SCRATCH_KEPT_BYTES = 64 << 10 };
 
 static exec_command *const commands[KV_OP_CODE_MAX + 1] = {
-#define X(op, function) [KV_OP_##op] = exec_##function,
-    EXEC_ACCESS_COMMANDS(X)
-    EXEC_STORAGE_COMMANDS(X)
-    EXEC_COMMANDS(X)
-    EXEC_TXN_COMMANDS(X)
-    EXEC_COLLECTION_COMMANDS(X)
-    EXEC_BLOCKING_COMMANDS(X)
+#define X(name, code, kind, amin, amax, first, last, step, function, ...) [code] = exec_##function,
+    KV_OP_TABLE(X)
 #undef X
 };
 
+/* Stands for no function: such an operation has nothing to check, and exec_run() does not take it. */
+void exec_none(struct exec *x, const struct kv_slice *a, uint32_t n)
+{
+    (void)a;
+    (void)n;
+    assert(x->probing);
+}
+
 bool exec_runs(enum kv_op op)
 {
-    return (unsigned)op <= KV_OP_CODE_MAX && commands[op] != NULL;
+    enum kv_cmd_route route = kv_op_route(op);
+    return route != KV_CMD_ROUTE_NONE && route != KV_CMD_ROUTE_FAN_OUT && commands[op] != exec_none;
 }
 
 void exec_free(struct exec *x)
@@ -90,7 +94,7 @@ enum kv_err exec_run(struct exec *x, enum kv_op op, const struct kv_slice *args,
     assert(exec_runs(op));
     begin(x);
     x->probing = false;
-    x->is_write = kv_op_info((uint32_t)op)->kind == KV_OP_KIND_W;
+    x->is_write = kv_op_writes(op);
     x->is_metered = kv_op_is_redis(op) && x->feature >= 3;
     run(x, op, args, arg_count);
     x->is_metered = false;
@@ -159,13 +163,10 @@ enum kv_err exec_check(enum kv_op op, const struct kv_slice *args, uint32_t arg_
                      .rule = &kv_key_rule_default,
                      .value_bytes_max = value_bytes_max,
                      .feature = COMMAND_FEATURE,
-                     .is_write = info->kind == KV_OP_KIND_W};
+                     .is_write = kv_op_writes(op)};
     begin(&x);
     x.probing = true;
-    if (exec_runs(op))
-        run(&x, op, args, arg_count);
-    else
-        exec_check_keyspace(&x, op, args, arg_count);
+    run(&x, op, args, arg_count);
     finish(&x);
     assert(x.failed == KV_OK && x.op_count == 0);
     if (x.refused == KV_OK) reply->size = x.reply_start;

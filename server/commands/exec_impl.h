@@ -2,7 +2,6 @@
 #define SERVER_EXEC_IMPL_H
 #include "client/base/text.h"
 #include "client/wire/resp.h"
-#include "server/commands/collection/collection_commands.h"
 #include "server/commands/exec.h"
 #include "server/commands/types/exec_blocking.h"
 
@@ -98,45 +97,8 @@ struct exec_deadline {
 };
 bool exec_deadline(struct exec *x, const char *command, const struct exec_deadline *d, uint64_t *out);
 
-void exec_check_keyspace(struct exec *x, enum kv_op op, const struct kv_slice *a, uint32_t n);
-
-#define EXEC_COMMANDS(X)                                                                                                                                      \
-    X(GET, get)                                                                                                                                               \
-    X(SET, set)                                                                                                                                               \
-    X(SETNX, setnx)                                                                                                                                           \
-    X(SETEX, setex)                                                                                                                                           \
-    X(PSETEX, psetex)                                                                                                                                         \
-    X(GETSET, getset)                                                                                                                                         \
-    X(GETDEL, getdel) X(GETEX, getex) X(MGET, mget) X(MSET, mset)                                                                                             \
-        X(MSETNX, msetnx) X(APPEND, append) X(STRLEN, strlen) X(GETRANGE, getrange)                                                                           \
-            X(SUBSTR, getrange) X(SETRANGE, setrange)                                                                                                         \
-                X(INCR, incr) X(DECR, decr) X(INCRBY, incrby) X(DECRBY, decrby)                                                                               \
-                    X(INCRBYFLOAT, incrbyfloat)                                                                                                               \
-                        X(EXPIRE, expire) X(PEXPIRE, pexpire) X(EXPIREAT, expireat) X(PEXPIREAT, pexpireat)                                                   \
-                            X(TTL, ttl) X(PTTL, pttl) X(EXPIRETIME, expiretime) X(PEXPIRETIME, pexpiretime)                                                   \
-                                X(PERSIST, persist)                                                                                                           \
-                                    X(DEL, del) X(UNLINK, del) X(EXISTS, exists) X(TOUCH, exists) X(TYPE, type)                                               \
-                                        X(RENAME, rename) X(RENAMENX, renamenx) X(COPY, copy) X(OBJECT, object)                                               \
-                                            X(SETBIT, setbit) X(GETBIT, getbit) X(BITCOUNT, bitcount) X(BITPOS, bitpos) X(BITOP, bitop)                       \
-                                                X(BITFIELD, bitfield) X(BITFIELD_RO, bitfield_ro) X(LCS, lcs)                                                 \
-                                                    X(KVGET, kvget) X(KVPUT, kvput) X(KVCAS, kvcas) X(KVDEL, kvdel) X(KVINCR, kvincr)                           \
-                                                        X(KSCREATE, kscreate) X(KSDROP, ksdrop) X(KSALTER, ksalter) X(KSLIST, kslist) X(KSSHOW, ksshow)       \
-                                                            X(KSTOKEN, kstoken) X(KSJOIN, ksjoin) X(KSNODE, ksnode) X(KSSEED, ksseed) X(KSWELCOME, kswelcome) \
-                                                                X(JOBOPEN, jobopen) X(JOBCLAIM, jobclaim) X(JOBSTEP, jobstep) X(JOBSET, jobset) X(JOBLIST, joblist) X(JOBSHOW, jobshow)
-/* clang-format off */
-#define EXEC_ACCESS_COMMANDS(X) X(ACCESSEDIT, accessedit) X(ACCESSFILES, accessfiles) X(ACCESSLIST, accesslist)
-#define EXEC_TXN_COMMANDS(X) \
-    X(TXN, txn) X(TXMARK, txmark) X(TXLOCK, txlock) X(TXCOMMIT, txcommit) X(TXRESOLVE, txresolve) \
-    X(EVAL, eval) X(EVALSHA, eval) X(EVAL_RO, eval) X(EVALSHA_RO, eval) \
-    X(TXFORGET, txforget) X(TXABORT, txabort) X(TXSTATUS, txstatus) X(TXREAD, txread) X(TXFETCH, txfetch)
-/* clang-format on */
-#define EXEC_STORAGE_COMMANDS(X) X(KVEXPIRE, kvexpire) X(KVRESTORE, kvrestore) X(KVUSAGE, kvusage)
-#define X(op, function) exec_command exec_##function;
-EXEC_ACCESS_COMMANDS(X)
-EXEC_STORAGE_COMMANDS(X)
-EXEC_COMMANDS(X)
-EXEC_TXN_COMMANDS(X)
-EXEC_COLLECTION_COMMANDS(X)
-EXEC_BLOCKING_COMMANDS(X)
+/* The function column of the table of operations. A row without its function does not link. */
+#define X(name, code, kind, amin, amax, first, last, step, function, ...) exec_command exec_##function;
+KV_OP_TABLE(X)
 #undef X
 #endif

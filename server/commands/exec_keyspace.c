@@ -19,7 +19,7 @@ static bool cursor_is_valid(struct kv_slice text)
     return true;
 }
 
-static void check_scan(struct exec *x, const struct kv_slice *a, uint32_t n)
+void exec_check_scan(struct exec *x, const struct kv_slice *a, uint32_t n)
 {
     int64_t count;
     if (!cursor_is_valid(a[0])) {
@@ -38,10 +38,7 @@ static void check_scan(struct exec *x, const struct kv_slice *a, uint32_t n)
     }
 }
 
-void exec_check_keyspace(struct exec *x, enum kv_op op, const struct kv_slice *a, uint32_t n)
+void exec_check_flush(struct exec *x, const struct kv_slice *a, uint32_t n)
 {
-    if (op == KV_OP_SCAN) check_scan(x, a, n);
-    bool is_flush = op == KV_OP_FLUSHALL || op == KV_OP_FLUSHDB;
-    if (is_flush && n == 1 && !exec_word(a[0], "SYNC") && !exec_word(a[0], "ASYNC"))
-        exec_refuse_syntax(x);
+    if (n == 1 && !exec_word(a[0], "SYNC") && !exec_word(a[0], "ASYNC")) exec_refuse_syntax(x);
 }

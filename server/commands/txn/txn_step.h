@@ -21,13 +21,13 @@
  * Every step may be repeated or arrive late. Fields are varints and length-prefixed bytes, in a fixed order. */
 static inline bool txn_is_step(enum kv_op op)
 {
-    return op >= KV_OP_TXLOCK && op <= KV_OP_TXFETCH;
+    return kv_op_route(op) == KV_CMD_ROUTE_STEP;
 }
 
 /* Exempt from backpressure: other requests wait until these are applied. */
 static inline bool txn_step_unlocks(enum kv_op op)
 {
-    return op >= KV_OP_TXCOMMIT && op <= KV_OP_TXABORT;
+    return kv_op_has(op, KV_CMD_UNLOCKS);
 }
 
 struct txn_id {

@@ -4,11 +4,6 @@
 
 /* As commands, BLPOP and its kin try once and never wait, which is what they do inside MULTI and scripts. The gateway
  * repeats them (server/gateway/blocking.h). */
-/* clang-format off */
-#define EXEC_BLOCKING_COMMANDS(X) \
-    X(BLPOP, blpop) X(BRPOP, brpop) X(BLMOVE, blmove) X(BRPOPLPUSH, brpoplpush) X(BLMPOP, blmpop) \
-    X(BZPOPMIN, bzpopmin) X(BZPOPMAX, bzpopmax) X(BZMPOP, bzmpop)
-/* clang-format on */
 
 /* Seconds with a fraction, rounded up to ms; 0 is for ever. Returns NULL, or Redis's text for what is wrong. */
 const char *blocking_timeout_parse(struct kv_slice text, uint64_t *ms);

@@ -1,0 +1,212 @@
+#ifndef KV_OP_TABLE_REDIS_H
+#define KV_OP_TABLE_REDIS_H
+
+/* The Redis commands of the table of operations. op_row.h explains the columns. A new command takes any unused code
+ * from 256 on.
+ *
+ *   X(NAME, code, kind, arity_min, arity_max, first, last, step, function, group, level, right, route, flag..) */
+
+/* clang-format off */
+/* Strings, bitmaps and keys. */
+#define KV_TABLE_STRINGS(X) \
+    X(GET, 1, R, 1, 1, 1, 1, 1, get, STRING, 1, READ, KEYS, MULTI, LUA, AP, POINT, LOOKUP, FAST) \
+    X(SET, 2, W, 2, -1, 1, 1, 1, set, STRING, 1, WRITE, KEYS, ADDS, MULTI, LUA, AP, BLIND_PLAIN, OOM) \
+    X(SETNX, 3, W, 2, 2, 1, 1, 1, setnx, STRING, 1, WRITE, KEYS, ADDS, MULTI, LUA, BLIND, OOM, FAST) \
+    X(SETEX, 4, W, 3, 3, 1, 1, 1, setex, STRING, 1, WRITE, KEYS, ADDS, MULTI, LUA, AP, BLIND, OOM) \
+    X(PSETEX, 5, W, 3, 3, 1, 1, 1, psetex, STRING, 1, WRITE, KEYS, ADDS, MULTI, LUA, AP, BLIND, OOM) \
+    X(GETSET, 6, W, 2, 2, 1, 1, 1, getset, STRING, 1, WRITE, KEYS, ADDS, MULTI, LUA, OOM, FAST) \
+    X(GETDEL, 7, W, 1, 1, 1, 1, 1, getdel, STRING, 1, WRITE, KEYS, MULTI, LUA, LOOKUP, FAST) \
+    X(GETEX, 8, W, 1, -1, 1, 1, 1, getex, STRING, 1, WRITE, KEYS, ADDS, MULTI, LUA, LOOKUP, FAST) \
+    X(MGET, 9, R, 1, -1, 1, -1, 1, mget, STRING, 1, READ, KEYS, MULTI, LUA, AP, PER_KEY, FAST) \
+    X(MSET, 10, W, 2, -1, 1, -1, 2, mset, STRING, 1, WRITE, KEYS, ADDS, MULTI, LUA, AP, BLIND, OOM) \
+    X(MSETNX, 11, W, 2, -1, 1, -1, 2, msetnx, STRING, 1, WRITE, KEYS, ADDS, MULTI, LUA, BLIND, OOM) \
+    X(DEL, 12, W, 1, -1, 1, -1, 1, del, GENERIC, 1, WRITE, KEYS, MULTI, LUA, AP, BLIND, PER_KEY) \
+    X(UNLINK, 13, W, 1, -1, 1, -1, 1, del, GENERIC, 1, WRITE, KEYS, MULTI, LUA, AP, BLIND, PER_KEY, FAST) \
+    X(EXISTS, 14, R, 1, -1, 1, -1, 1, exists, GENERIC, 1, READ, KEYS, MULTI, LUA, AP, BLIND, PER_KEY, FAST) \
+    X(APPEND, 15, W, 2, 2, 1, 1, 1, append, STRING, 1, WRITE, KEYS, ADDS, MULTI, LUA, OOM, FAST) \
+    X(STRLEN, 16, R, 1, 1, 1, 1, 1, strlen, STRING, 1, READ, KEYS, MULTI, LUA, AP, FAST) \
+    X(GETRANGE, 17, R, 3, 3, 1, 1, 1, getrange, STRING, 1, READ, KEYS, MULTI, LUA) \
+    X(SUBSTR, 18, R, 3, 3, 1, 1, 1, getrange, STRING, 1, READ, KEYS, MULTI, LUA) \
+    X(SETRANGE, 19, W, 3, 3, 1, 1, 1, setrange, STRING, 1, WRITE, KEYS, ADDS, MULTI, LUA, OOM) \
+    X(INCR, 20, W, 1, 1, 1, 1, 1, incr, STRING, 1, WRITE, KEYS, ADDS, MULTI, LUA, AP, OOM, FAST) \
+    X(DECR, 21, W, 1, 1, 1, 1, 1, decr, STRING, 1, WRITE, KEYS, ADDS, MULTI, LUA, AP, OOM, FAST) \
+    X(INCRBY, 22, W, 2, 2, 1, 1, 1, incrby, STRING, 1, WRITE, KEYS, ADDS, MULTI, LUA, AP, OOM, FAST) \
+    X(DECRBY, 23, W, 2, 2, 1, 1, 1, decrby, STRING, 1, WRITE, KEYS, ADDS, MULTI, LUA, AP, OOM, FAST) \
+    X(INCRBYFLOAT, 24, W, 2, 2, 1, 1, 1, incrbyfloat, STRING, 1, WRITE, KEYS, ADDS, MULTI, LUA, OOM, FAST) \
+    X(EXPIRE, 25, W, 2, -1, 1, 1, 1, expire, GENERIC, 1, WRITE, KEYS, MULTI, LUA, AP, FAST) \
+    X(PEXPIRE, 26, W, 2, -1, 1, 1, 1, pexpire, GENERIC, 1, WRITE, KEYS, MULTI, LUA, AP, FAST) \
+    X(EXPIREAT, 27, W, 2, -1, 1, 1, 1, expireat, GENERIC, 1, WRITE, KEYS, MULTI, LUA, AP, FAST) \
+    X(PEXPIREAT, 28, W, 2, -1, 1, 1, 1, pexpireat, GENERIC, 1, WRITE, KEYS, MULTI, LUA, AP, FAST) \
+    X(TTL, 29, R, 1, 1, 1, 1, 1, ttl, GENERIC, 1, READ, KEYS, MULTI, LUA, AP, BLIND, VARIES, FAST) \
+    X(PTTL, 30, R, 1, 1, 1, 1, 1, pttl, GENERIC, 1, READ, KEYS, MULTI, LUA, AP, BLIND, VARIES, FAST) \
+    X(EXPIRETIME, 31, R, 1, 1, 1, 1, 1, expiretime, GENERIC, 1, READ, KEYS, MULTI, LUA, AP, VARIES, FAST) \
+    X(PEXPIRETIME, 32, R, 1, 1, 1, 1, 1, pexpiretime, GENERIC, 1, READ, KEYS, MULTI, LUA, AP, VARIES, FAST) \
+    X(PERSIST, 33, W, 1, 1, 1, 1, 1, persist, GENERIC, 1, WRITE, KEYS, ADDS, MULTI, LUA, AP, FAST) \
+    X(TYPE, 34, R, 1, 1, 1, 1, 1, type, GENERIC, 1, READ, KEYS, MULTI, LUA, AP, BLIND, FAST) \
+    X(RENAME, 35, W, 2, 2, 1, 2, 1, rename, GENERIC, 1, WRITE, KEYS, ADDS, MULTI, LUA) \
+    X(RENAMENX, 36, W, 2, 2, 1, 2, 1, renamenx, GENERIC, 1, WRITE, KEYS, ADDS, MULTI, LUA, FAST) \
+    X(COPY, 37, W, 2, -1, 1, 2, 1, copy, GENERIC, 1, WRITE, KEYS, ADDS, MULTI, LUA, NAMES_DB, OOM) \
+    X(TOUCH, 38, R, 1, -1, 1, -1, 1, exists, GENERIC, 1, READ, KEYS, MULTI, LUA, AP, BLIND, PER_KEY, FAST) \
+    X(SETBIT, 39, W, 3, 3, 1, 1, 1, setbit, BITMAP, 1, WRITE, KEYS, ADDS, MULTI, LUA, OOM) \
+    X(GETBIT, 40, R, 2, 2, 1, 1, 1, getbit, BITMAP, 1, READ, KEYS, MULTI, LUA, FAST) \
+    X(BITCOUNT, 41, R, 1, -1, 1, 1, 1, bitcount, BITMAP, 1, READ, KEYS, MULTI, LUA) \
+    X(BITPOS, 42, R, 2, -1, 1, 1, 1, bitpos, BITMAP, 1, READ, KEYS, MULTI, LUA) \
+    X(BITOP, 43, W, 3, -1, 2, -1, 1, bitop, BITMAP, 1, WRITE, KEYS, ADDS, MULTI, LUA, OOM) \
+    X(BITFIELD, 44, W, 1, -1, 1, 1, 1, bitfield, BITMAP, 1, WRITE, KEYS, ADDS, MULTI, LUA, OOM) \
+    X(BITFIELD_RO, 45, R, 1, -1, 1, 1, 1, bitfield_ro, BITMAP, 1, READ, KEYS, MULTI, LUA, FAST) \
+    X(LCS, 46, R, 2, -1, 1, 2, 1, lcs, STRING, 1, READ, KEYS, MULTI, LUA, COSTLY) \
+    X(OBJECT, 47, R, 1, -1, 2, 2, 1, object, GENERIC, 1, READ, KEYS, MULTI, LUA, SUBCOMMANDS) \
+    X(SCAN, 48, R, 1, -1, 0, 0, 0, check_scan, GENERIC, 1, READ, FAN_OUT, AP) \
+    X(KEYS, 49, R, 1, 1, 0, 0, 0, none, GENERIC, 1, READ, FAN_OUT, AP, DANGEROUS) \
+    X(DBSIZE, 50, R, 0, 0, 0, 0, 0, none, SERVER, 1, READ, FAN_OUT, AP, FAST) \
+    X(RANDOMKEY, 51, R, 0, 0, 0, 0, 0, none, GENERIC, 1, READ, FAN_OUT, AP) \
+    X(FLUSHALL, 52, W, 0, 1, 0, 0, 0, check_flush, SERVER, 1, WRITE, FAN_OUT, FLUSH, AUDIT, DANGEROUS) \
+    X(FLUSHDB, 53, W, 0, 1, 0, 0, 0, check_flush, SERVER, 1, WRITE, FAN_OUT, FLUSH, AUDIT, DANGEROUS)
+
+/* Sets. */
+#define KV_TABLE_SETS(X) \
+    X(SADD, 256, W, 2, -1, 1, 1, 1, sadd, SET, 2, WRITE, KEYS, ADDS, MULTI, LUA, AP, ELEMENTS, OOM, FAST) \
+    X(SREM, 257, W, 2, -1, 1, 1, 1, srem, SET, 2, WRITE, KEYS, MULTI, LUA, AP, ELEMENTS, FAST) \
+    X(SMEMBERS, 258, R, 1, 1, 1, 1, 1, smembers, SET, 2, READ, KEYS, MULTI, LUA, AP, ELEMENTS) \
+    X(SISMEMBER, 259, R, 2, 2, 1, 1, 1, sismember, SET, 2, READ, KEYS, MULTI, LUA, AP, ELEMENTS, FAST) \
+    X(SCARD, 260, R, 1, 1, 1, 1, 1, scard, SET, 2, READ, KEYS, MULTI, LUA, AP, ELEMENTS, FAST) \
+    X(SMISMEMBER, 261, R, 2, -1, 1, 1, 1, smismember, SET, 2, READ, KEYS, MULTI, LUA, ELEMENTS, FAST) \
+    X(SPOP, 262, W, 1, -1, 1, 1, 1, spop, SET, 2, WRITE, KEYS, MULTI, LUA, ELEMENTS, VARIES, FAST) \
+    X(SRANDMEMBER, 263, R, 1, -1, 1, 1, 1, srandmember, SET, 2, READ, KEYS, MULTI, LUA, ELEMENTS, VARIES) \
+    X(SMOVE, 264, W, 3, 3, 1, 2, 1, smove, SET, 2, WRITE, KEYS, MULTI, LUA, ELEMENTS, MOVES, FAST) \
+    X(SSCAN, 265, R, 2, -1, 1, 1, 1, sscan, SET, 2, READ, KEYS, MULTI, LUA, ELEMENTS) \
+    X(SINTER, 266, R, 1, -1, 1, -1, 1, sinter, SET, 2, READ, KEYS, MULTI, LUA, ELEMENTS) \
+    X(SUNION, 267, R, 1, -1, 1, -1, 1, sunion, SET, 2, READ, KEYS, MULTI, LUA, ELEMENTS) \
+    X(SDIFF, 268, R, 1, -1, 1, -1, 1, sdiff, SET, 2, READ, KEYS, MULTI, LUA, ELEMENTS) \
+    X(SINTERSTORE, 269, W, 2, -1, 1, -1, 1, sinterstore, SET, 2, WRITE, KEYS, ADDS, MULTI, LUA, ELEMENTS, OOM) \
+    X(SUNIONSTORE, 270, W, 2, -1, 1, -1, 1, sunionstore, SET, 2, WRITE, KEYS, ADDS, MULTI, LUA, ELEMENTS, OOM) \
+    X(SDIFFSTORE, 271, W, 2, -1, 1, -1, 1, sdiffstore, SET, 2, WRITE, KEYS, ADDS, MULTI, LUA, ELEMENTS, OOM) \
+    X(SINTERCARD, 272, R, 2, -1, 2, KV_KEYS_COUNTED, 0, sintercard, SET, 2, READ, KEYS, MULTI, LUA, ELEMENTS)
+
+/* Hashes. */
+#define KV_TABLE_HASHES(X) \
+    X(HSET, 288, W, 3, -1, 1, 1, 1, hset, HASH, 2, WRITE, KEYS, ADDS, MULTI, LUA, ELEMENTS, OOM, FAST) \
+    X(HMSET, 289, W, 3, -1, 1, 1, 1, hmset, HASH, 2, WRITE, KEYS, ADDS, MULTI, LUA, ELEMENTS, OOM, FAST) \
+    X(HSETNX, 290, W, 3, 3, 1, 1, 1, hsetnx, HASH, 2, WRITE, KEYS, ADDS, MULTI, LUA, ELEMENTS, OOM, FAST) \
+    X(HGET, 291, R, 2, 2, 1, 1, 1, hget, HASH, 2, READ, KEYS, MULTI, LUA, ELEMENTS, FAST) \
+    X(HMGET, 292, R, 2, -1, 1, 1, 1, hmget, HASH, 2, READ, KEYS, MULTI, LUA, ELEMENTS, FAST) \
+    X(HDEL, 293, W, 2, -1, 1, 1, 1, hdel, HASH, 2, WRITE, KEYS, MULTI, LUA, ELEMENTS, FAST) \
+    X(HLEN, 294, R, 1, 1, 1, 1, 1, hlen, HASH, 2, READ, KEYS, MULTI, LUA, ELEMENTS, FAST) \
+    X(HSTRLEN, 295, R, 2, 2, 1, 1, 1, hstrlen, HASH, 2, READ, KEYS, MULTI, LUA, ELEMENTS, FAST) \
+    X(HEXISTS, 296, R, 2, 2, 1, 1, 1, hexists, HASH, 2, READ, KEYS, MULTI, LUA, ELEMENTS, FAST) \
+    X(HKEYS, 297, R, 1, 1, 1, 1, 1, hkeys, HASH, 2, READ, KEYS, MULTI, LUA, ELEMENTS) \
+    X(HVALS, 298, R, 1, 1, 1, 1, 1, hvals, HASH, 2, READ, KEYS, MULTI, LUA, ELEMENTS) \
+    X(HGETALL, 299, R, 1, 1, 1, 1, 1, hgetall, HASH, 2, READ, KEYS, MULTI, LUA, ELEMENTS) \
+    X(HINCRBY, 300, W, 3, 3, 1, 1, 1, hincrby, HASH, 2, WRITE, KEYS, ADDS, MULTI, LUA, ELEMENTS, OOM, FAST) \
+    X(HINCRBYFLOAT, 301, W, 3, 3, 1, 1, 1, hincrbyfloat, HASH, 2, WRITE, KEYS, ADDS, MULTI, LUA, ELEMENTS, OOM, FAST) \
+    X(HRANDFIELD, 302, R, 1, -1, 1, 1, 1, hrandfield, HASH, 2, READ, KEYS, MULTI, LUA, ELEMENTS, VARIES) \
+    X(HSCAN, 303, R, 2, -1, 1, 1, 1, hscan, HASH, 2, READ, KEYS, MULTI, LUA, ELEMENTS)
+
+/* Lists. */
+#define KV_TABLE_LISTS(X) \
+    X(LPUSH, 320, W, 2, -1, 1, 1, 1, lpush, LIST, 2, WRITE, KEYS, ADDS, MULTI, LUA, ELEMENTS, OOM, FAST) \
+    X(RPUSH, 321, W, 2, -1, 1, 1, 1, rpush, LIST, 2, WRITE, KEYS, ADDS, MULTI, LUA, ELEMENTS, OOM, FAST) \
+    X(LPUSHX, 322, W, 2, -1, 1, 1, 1, lpushx, LIST, 2, WRITE, KEYS, ADDS, MULTI, LUA, ELEMENTS, OOM, FAST) \
+    X(RPUSHX, 323, W, 2, -1, 1, 1, 1, rpushx, LIST, 2, WRITE, KEYS, ADDS, MULTI, LUA, ELEMENTS, OOM, FAST) \
+    X(LPOP, 324, W, 1, -1, 1, 1, 1, lpop, LIST, 2, WRITE, KEYS, MULTI, LUA, ELEMENTS, FAST) \
+    X(RPOP, 325, W, 1, -1, 1, 1, 1, rpop, LIST, 2, WRITE, KEYS, MULTI, LUA, ELEMENTS, FAST) \
+    X(LLEN, 326, R, 1, 1, 1, 1, 1, llen, LIST, 2, READ, KEYS, MULTI, LUA, ELEMENTS, FAST) \
+    X(LINDEX, 327, R, 2, 2, 1, 1, 1, lindex, LIST, 2, READ, KEYS, MULTI, LUA, ELEMENTS) \
+    X(LSET, 328, W, 3, 3, 1, 1, 1, lset, LIST, 2, WRITE, KEYS, ADDS, MULTI, LUA, ELEMENTS, OOM) \
+    X(LRANGE, 329, R, 3, 3, 1, 1, 1, lrange, LIST, 2, READ, KEYS, MULTI, LUA, ELEMENTS) \
+    X(LTRIM, 330, W, 3, 3, 1, 1, 1, ltrim, LIST, 2, WRITE, KEYS, MULTI, LUA, ELEMENTS) \
+    X(LINSERT, 331, W, 4, 4, 1, 1, 1, linsert, LIST, 2, WRITE, KEYS, ADDS, MULTI, LUA, ELEMENTS, OOM) \
+    X(LREM, 332, W, 3, 3, 1, 1, 1, lrem, LIST, 2, WRITE, KEYS, MULTI, LUA, ELEMENTS) \
+    X(LPOS, 333, R, 2, -1, 1, 1, 1, lpos, LIST, 2, READ, KEYS, MULTI, LUA, ELEMENTS) \
+    X(LMOVE, 334, W, 4, 4, 1, 2, 1, lmove, LIST, 2, WRITE, KEYS, MULTI, LUA, ELEMENTS, MOVES, OOM) \
+    X(RPOPLPUSH, 335, W, 2, 2, 1, 2, 1, rpoplpush, LIST, 2, WRITE, KEYS, MULTI, LUA, ELEMENTS, MOVES, OOM) \
+    X(LMPOP, 336, W, 3, -1, 2, KV_KEYS_COUNTED, 0, lmpop, LIST, 2, WRITE, KEYS, MULTI, LUA, ELEMENTS)
+
+/* Sorted sets. */
+#define KV_TABLE_ZSETS(X) \
+    X(ZADD, 352, W, 3, -1, 1, 1, 1, zadd, ZSET, 2, WRITE, KEYS, ADDS, MULTI, LUA, ELEMENTS, OOM, FAST) \
+    X(ZINCRBY, 353, W, 3, 3, 1, 1, 1, zincrby, ZSET, 2, WRITE, KEYS, ADDS, MULTI, LUA, ELEMENTS, OOM, FAST) \
+    X(ZREM, 354, W, 2, -1, 1, 1, 1, zrem, ZSET, 2, WRITE, KEYS, MULTI, LUA, ELEMENTS, FAST) \
+    X(ZCARD, 355, R, 1, 1, 1, 1, 1, zcard, ZSET, 2, READ, KEYS, MULTI, LUA, ELEMENTS, FAST) \
+    X(ZSCORE, 356, R, 2, 2, 1, 1, 1, zscore, ZSET, 2, READ, KEYS, MULTI, LUA, ELEMENTS, FAST) \
+    X(ZMSCORE, 357, R, 2, -1, 1, 1, 1, zmscore, ZSET, 2, READ, KEYS, MULTI, LUA, ELEMENTS, FAST) \
+    X(ZRANK, 358, R, 2, 2, 1, 1, 1, zrank, ZSET, 2, READ, KEYS, MULTI, LUA, ELEMENTS, FAST) \
+    X(ZREVRANK, 359, R, 2, 2, 1, 1, 1, zrevrank, ZSET, 2, READ, KEYS, MULTI, LUA, ELEMENTS, FAST) \
+    X(ZCOUNT, 360, R, 3, 3, 1, 1, 1, zcount, ZSET, 2, READ, KEYS, MULTI, LUA, ELEMENTS, FAST) \
+    X(ZLEXCOUNT, 361, R, 3, 3, 1, 1, 1, zlexcount, ZSET, 2, READ, KEYS, MULTI, LUA, ELEMENTS, FAST) \
+    X(ZRANGE, 362, R, 3, -1, 1, 1, 1, zrange, ZSET, 2, READ, KEYS, MULTI, LUA, ELEMENTS) \
+    X(ZREVRANGE, 363, R, 3, -1, 1, 1, 1, zrevrange, ZSET, 2, READ, KEYS, MULTI, LUA, ELEMENTS) \
+    X(ZRANGEBYSCORE, 364, R, 3, -1, 1, 1, 1, zrangebyscore, ZSET, 2, READ, KEYS, MULTI, LUA, ELEMENTS) \
+    X(ZREVRANGEBYSCORE, 365, R, 3, -1, 1, 1, 1, zrevrangebyscore, ZSET, 2, READ, KEYS, MULTI, LUA, ELEMENTS) \
+    X(ZRANGEBYLEX, 366, R, 3, -1, 1, 1, 1, zrangebylex, ZSET, 2, READ, KEYS, MULTI, LUA, ELEMENTS) \
+    X(ZREVRANGEBYLEX, 367, R, 3, -1, 1, 1, 1, zrevrangebylex, ZSET, 2, READ, KEYS, MULTI, LUA, ELEMENTS) \
+    X(ZRANGESTORE, 368, W, 4, -1, 1, 2, 1, zrangestore, ZSET, 2, WRITE, KEYS, ADDS, MULTI, LUA, ELEMENTS, OOM) \
+    X(ZREMRANGEBYRANK, 369, W, 3, 3, 1, 1, 1, zremrangebyrank, ZSET, 2, WRITE, KEYS, MULTI, LUA, ELEMENTS) \
+    X(ZREMRANGEBYSCORE, 370, W, 3, 3, 1, 1, 1, zremrangebyscore, ZSET, 2, WRITE, KEYS, MULTI, LUA, ELEMENTS) \
+    X(ZREMRANGEBYLEX, 371, W, 3, 3, 1, 1, 1, zremrangebylex, ZSET, 2, WRITE, KEYS, MULTI, LUA, ELEMENTS) \
+    X(ZPOPMIN, 372, W, 1, -1, 1, 1, 1, zpopmin, ZSET, 2, WRITE, KEYS, MULTI, LUA, ELEMENTS, FAST) \
+    X(ZPOPMAX, 373, W, 1, -1, 1, 1, 1, zpopmax, ZSET, 2, WRITE, KEYS, MULTI, LUA, ELEMENTS, FAST) \
+    X(ZMPOP, 374, W, 3, -1, 2, KV_KEYS_COUNTED, 0, zmpop, ZSET, 2, WRITE, KEYS, MULTI, LUA, ELEMENTS) \
+    X(ZRANDMEMBER, 375, R, 1, -1, 1, 1, 1, zrandmember, ZSET, 2, READ, KEYS, MULTI, LUA, ELEMENTS, VARIES) \
+    X(ZSCAN, 376, R, 2, -1, 1, 1, 1, zscan, ZSET, 2, READ, KEYS, MULTI, LUA, ELEMENTS) \
+    X(ZUNION, 377, R, 2, -1, 2, KV_KEYS_COUNTED, 0, zunion, ZSET, 2, READ, KEYS, MULTI, LUA, ELEMENTS) \
+    X(ZINTER, 378, R, 2, -1, 2, KV_KEYS_COUNTED, 0, zinter, ZSET, 2, READ, KEYS, MULTI, LUA, ELEMENTS) \
+    X(ZDIFF, 379, R, 2, -1, 2, KV_KEYS_COUNTED, 0, zdiff, ZSET, 2, READ, KEYS, MULTI, LUA, ELEMENTS) \
+    X(ZINTERCARD, 380, R, 2, -1, 2, KV_KEYS_COUNTED, 0, zintercard, ZSET, 2, READ, KEYS, MULTI, LUA, ELEMENTS) \
+    X(ZUNIONSTORE, 381, W, 3, -1, 1, KV_KEYS_TARGET_COUNTED, 0, zunionstore, ZSET, 2, WRITE, KEYS, ADDS, MULTI, LUA, \
+      ELEMENTS, OOM) \
+    X(ZINTERSTORE, 382, W, 3, -1, 1, KV_KEYS_TARGET_COUNTED, 0, zinterstore, ZSET, 2, WRITE, KEYS, ADDS, MULTI, LUA, \
+      ELEMENTS, OOM) \
+    X(ZDIFFSTORE, 383, W, 3, -1, 1, KV_KEYS_TARGET_COUNTED, 0, zdiffstore, ZSET, 2, WRITE, KEYS, ADDS, MULTI, LUA, \
+      ELEMENTS, OOM)
+
+/* Streams. */
+#define KV_TABLE_STREAMS(X) \
+    X(XADD, 400, W, 4, -1, 1, 1, 1, xadd, STREAM, 2, WRITE, KEYS, ADDS, MULTI, LUA, ELEMENTS, OOM, FAST) \
+    X(XLEN, 401, R, 1, 1, 1, 1, 1, xlen, STREAM, 2, READ, KEYS, MULTI, LUA, ELEMENTS, FAST) \
+    X(XRANGE, 402, R, 3, -1, 1, 1, 1, xrange, STREAM, 2, READ, KEYS, MULTI, LUA, ELEMENTS) \
+    X(XREVRANGE, 403, R, 3, -1, 1, 1, 1, xrevrange, STREAM, 2, READ, KEYS, MULTI, LUA, ELEMENTS) \
+    X(XDEL, 404, W, 2, -1, 1, 1, 1, xdel, STREAM, 2, WRITE, KEYS, MULTI, LUA, ELEMENTS, FAST) \
+    X(XTRIM, 405, W, 3, -1, 1, 1, 1, xtrim, STREAM, 2, WRITE, KEYS, MULTI, LUA, ELEMENTS) \
+    X(XSETID, 406, W, 2, -1, 1, 1, 1, xsetid, STREAM, 2, WRITE, KEYS, ADDS, MULTI, LUA, ELEMENTS, OOM, FAST) \
+    X(XREAD, 407, R, 3, -1, 2, KV_KEYS_STREAMS, 0, xread, STREAM, 2, READ, KEYS, MULTI, LUA, BLOCKS, ELEMENTS) \
+    X(XREADGROUP, 408, W, 6, -1, 5, KV_KEYS_STREAMS, 0, xreadgroup, STREAM, 2, WRITE, KEYS, MULTI, LUA, BLOCKS, \
+      ELEMENTS) \
+    X(XGROUP, 409, W, 1, -1, 2, 2, 1, xgroup, STREAM, 2, WRITE, KEYS, ADDS, MULTI, LUA, ELEMENTS, SUBCOMMANDS) \
+    X(XACK, 410, W, 3, -1, 1, 1, 1, xack, STREAM, 2, WRITE, KEYS, MULTI, LUA, ELEMENTS, FAST) \
+    X(XPENDING, 411, R, 2, -1, 1, 1, 1, xpending, STREAM, 2, READ, KEYS, MULTI, LUA, ELEMENTS, VARIES) \
+    X(XCLAIM, 412, W, 5, -1, 1, 1, 1, xclaim, STREAM, 2, WRITE, KEYS, MULTI, LUA, ELEMENTS, FAST) \
+    X(XAUTOCLAIM, 413, W, 5, -1, 1, 1, 1, xautoclaim, STREAM, 2, WRITE, KEYS, MULTI, LUA, ELEMENTS, FAST) \
+    X(XINFO, 414, R, 1, -1, 2, 2, 1, xinfo, STREAM, 2, READ, KEYS, MULTI, LUA, ELEMENTS, VARIES, SUBCOMMANDS)
+
+/* Sorting. */
+#define KV_TABLE_SORT(X) \
+    X(SORT, 432, W, 1, -1, 1, KV_KEYS_SORT, 0, sort, GENERIC, 2, WRITE, TXN, ADDS, MULTI, LUA, ELEMENTS, PATTERNS, \
+      OOM, DANGEROUS) \
+    X(SORT_RO, 433, R, 1, -1, 1, 1, 1, sort_ro, GENERIC, 2, READ, TXN, MULTI, LUA, ELEMENTS, PATTERNS, DANGEROUS)
+
+/* Scripts. */
+#define KV_TABLE_SCRIPTS(X) \
+    X(EVAL, 480, W, 2, -1, 3, KV_KEYS_SCRIPT, 0, eval, SCRIPTING, 2, WRITE, TXN, ADDS, MULTI, EVALS, NOSCRIPT, STALE) \
+    X(EVALSHA, 481, W, 2, -1, 3, KV_KEYS_SCRIPT, 0, eval, SCRIPTING, 2, WRITE, TXN, ADDS, MULTI, EVALS, NOSCRIPT, \
+      STALE) \
+    X(EVAL_RO, 482, R, 2, -1, 3, KV_KEYS_SCRIPT, 0, eval, SCRIPTING, 2, READ, TXN, MULTI, EVALS, NOSCRIPT, STALE) \
+    X(EVALSHA_RO, 483, R, 2, -1, 3, KV_KEYS_SCRIPT, 0, eval, SCRIPTING, 2, READ, TXN, MULTI, EVALS, NOSCRIPT, STALE) \
+    X(SCRIPT, 484, R, 1, -1, 0, 0, 0, none, SCRIPTING, 2, READ, OWN, SUBCOMMANDS)
+
+/* Blocking pops. */
+#define KV_TABLE_BLOCKING(X) \
+    X(BLPOP, 496, W, 2, -1, 1, -2, 1, blpop, LIST, 2, WRITE, KEYS, MULTI, LUA, BLOCKS, NOSCRIPT) \
+    X(BRPOP, 497, W, 2, -1, 1, -2, 1, brpop, LIST, 2, WRITE, KEYS, MULTI, LUA, BLOCKS, NOSCRIPT) \
+    X(BLMOVE, 498, W, 5, 5, 1, 2, 1, blmove, LIST, 2, WRITE, KEYS, MULTI, LUA, BLOCKS, MOVES, OOM, NOSCRIPT) \
+    X(BRPOPLPUSH, 499, W, 3, 3, 1, 2, 1, brpoplpush, LIST, 2, WRITE, KEYS, MULTI, LUA, BLOCKS, MOVES, OOM, NOSCRIPT) \
+    X(BLMPOP, 500, W, 4, -1, 3, KV_KEYS_COUNTED, 0, blmpop, LIST, 2, WRITE, KEYS, MULTI, LUA, BLOCKS) \
+    X(BZPOPMIN, 501, W, 2, -1, 1, -2, 1, bzpopmin, ZSET, 2, WRITE, KEYS, MULTI, LUA, BLOCKS, FAST, NOSCRIPT) \
+    X(BZPOPMAX, 502, W, 2, -1, 1, -2, 1, bzpopmax, ZSET, 2, WRITE, KEYS, MULTI, LUA, BLOCKS, FAST, NOSCRIPT) \
+    X(BZMPOP, 503, W, 4, -1, 3, KV_KEYS_COUNTED, 0, bzmpop, ZSET, 2, WRITE, KEYS, MULTI, LUA, BLOCKS)
+
+#define KV_TABLE_REDIS(X) \
+    KV_TABLE_STRINGS(X) KV_TABLE_SETS(X) KV_TABLE_HASHES(X) KV_TABLE_LISTS(X) KV_TABLE_ZSETS(X) KV_TABLE_STREAMS(X) \
+    KV_TABLE_SORT(X) KV_TABLE_SCRIPTS(X) KV_TABLE_BLOCKING(X)
+/* clang-format on */
+#endif
