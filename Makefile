@@ -103,11 +103,11 @@ link = $(CC) $(LDFLAGS) $(filter -L%,$(PKG_PATHS)) -o $@ $(filter %.o,$^) $(filt
 programs = $(addprefix $(BUILD)/,kvd kvctl kvbench kvlog kvsim)
 $(BUILD)/kvd: $(call obj,server/main.c) $(call libs,server)
 	$(link) $(if $(LTO),$(OPT) $(MEMSET) $(LTO) -flto=$(JOBS))
-$(BUILD)/kvctl: $(call obj,$(call src,tools/kvctl)) $(call libs,tools)
+$(BUILD)/kvctl: $(call obj,$(call src,tools/kvctl tools/kvctl/*)) $(call libs,tools)
 	$(link) $(call pkg_libs,libedit) -lcsv
 $(BUILD)/kvbench: $(call obj,$(call src,tools/kvbench)) $(call libs,client)
 	$(link) $(call pkg_libs,libnghttp2)
-$(BUILD)/kvlog: $(call obj,$(call src,tools/kvlog) tools/kvctl/output.c tools/kvctl/backup_dir.c) $(call libs,tools)
+$(BUILD)/kvlog: $(call obj,$(call src,tools/kvlog) tools/kvctl/output.c tools/kvctl/backup/backup_dir.c) $(call libs,tools)
 	$(link)
 $(BUILD)/kvsim: $(call obj,tests/sim/main.c) $(call libs,sim)
 	$(link)

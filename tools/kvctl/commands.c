@@ -2,10 +2,10 @@
 #include <string.h>
 
 #include "client/base/text.h"
-#include "tools/kvctl/backup.h"
-#include "tools/kvctl/feed.h"
+#include "tools/kvctl/backup/backup.h"
+#include "tools/kvctl/data/feed.h"
 #include "tools/kvctl/kvctl.h"
-#include "tools/kvctl/quarantine.h"
+#include "tools/kvctl/keyspace/quarantine.h"
 #include "tools/kvctl/terminal.h"
 
 /* Every command once: parsing, help, completion and the REPL come from these rows. */

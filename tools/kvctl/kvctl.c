@@ -4,7 +4,7 @@
 #include <stdarg.h>
 #include <stdlib.h>
 
-#include "tools/kvctl/quorum.h"
+#include "tools/kvctl/data/quorum.h"
 #include "tools/kvctl/terminal.h"
 
 enum { STDIN_BYTES_MAX = 8 << 20 };

@@ -6,7 +6,7 @@
 #include <unistd.h>
 
 #include "tools/kvctl/kvctl.h"
-#include "tools/kvctl/quorum.h"
+#include "tools/kvctl/data/quorum.h"
 
 /* The prompt: the same commands, one connection, history over sessions, names completed with Tab.
  * Without a terminal it reads commands line by line and stops with the first that fails. */

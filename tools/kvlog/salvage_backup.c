@@ -9,7 +9,7 @@
 #include "server/backup/ap_catalog.h"
 #include "server/commands/collection/element_key.h"
 #include "server/commands/catalog/exec_directory.h"
-#include "tools/kvctl/backup_dir.h"
+#include "tools/kvctl/backup/backup_dir.h"
 #include "tools/kvlog/salvage.h"
 
 /* Pass 5 for `kvlog backup`: all keyspaces, as a backup. Elements do not name their key, so the heads of collections

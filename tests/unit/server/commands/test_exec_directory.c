@@ -1,6 +1,6 @@
 #include "server/commands/catalog/exec_directory.h"
 
-#include "tools/kvctl/keyspace_spec.c" /* first: its parameters share a name with what the next one has */
+#include "tools/kvctl/keyspace/keyspace_spec.c" /* first: its parameters share a name with what the next one has */
 
 #include "tests/unit/server/commands/exec_system.h"
 

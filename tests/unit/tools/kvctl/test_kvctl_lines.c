@@ -1,10 +1,10 @@
 /* Rows outside: JSON and TSV written by kvctl, read back by it, and held against the schema that
  * docs/kvctl.md prints. */
 #include "tests/unit/unit.h"
-#include "tools/kvctl/collection_import.c"
-#include "tools/kvctl/journey.c"
-#include "tools/kvctl/lines.c"
-#include "tools/kvctl/lines_parse.c"
+#include "tools/kvctl/transfer/collection_import.c"
+#include "tools/kvctl/transfer/journey.c"
+#include "tools/kvctl/transfer/lines.c"
+#include "tools/kvctl/transfer/lines_parse.c"
 #include "tools/kvctl/output.c"
 
 #include <stdlib.h>

@@ -1,6 +1,6 @@
 /* Where the replicas of a node that is to be drained could go. */
 #include "tests/unit/unit.h"
-#include "tools/kvctl/zones.c"
+#include "tools/kvctl/keyspace/zones.c"
 
 /* Nothing here talks to a cluster. */
 int kvctl_fail(const struct kvctl *k, const struct kv_result *r)

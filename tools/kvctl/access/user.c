@@ -1,0 +1,214 @@
+#include <ctype.h>
+#include <sodium.h>
+#include <unistd.h>
+
+#include "server/core/keys.h"
+#include "server/core/users.h"
+#include "tools/kvctl/access/access.h"
+#include "tools/kvctl/nodes.h"
+#include "tools/kvctl/output.h"
+
+/* kvctl user add alter grant revoke remove forget list. */
+
+enum { KEY_TEXT_BYTES = 2 * CHANNEL_KEY_BYTES + 1, GRANTS_MAX = 63 };
+
+/* ---- credentials ---- */
+
+static int key_parse(struct kvctl *k, const char *text, char hex[KEY_TEXT_BYTES])
+{
+    if (strlen(text) != KEY_TEXT_BYTES - 1 || text[strspn(text, "0123456789abcdefABCDEF")] != '\0')
+        return kvctl_usage(k,
+                           "a public key has 64 hex digits, as kvd --make-key prints them and kvctl user list shows");
+    for (size_t i = 0; i < KEY_TEXT_BYTES; i++) hex[i] = (char)tolower((unsigned char)text[i]);
+    return EXIT_OK;
+}
+
+static int key_create(struct kvctl *k, const char *path, char hex[KEY_TEXT_BYTES])
+{
+    uint8_t secret[CHANNEL_KEY_BYTES];
+    struct channel_identity identity;
+    char why[512];
+    if (sodium_init() < 0) return EXIT_INTERNAL;
+    randombytes_buf(secret, sizeof secret);
+    channel_identity_make(&identity, secret);
+    keys_hex(identity.public_key, hex);
+    enum kv_err err = keys_make(path, secret, why, sizeof why);
+    sodium_memzero(secret, sizeof secret);
+    sodium_memzero(&identity, sizeof identity);
+    return err == KV_OK ? EXIT_OK : kvctl_usage(k, "--new-key %s", why);
+}
+
+/* The key that --public-key or --new-key gives, or "-". */
+static int key_wanted(struct kvctl *k, const struct args *a, char hex[KEY_TEXT_BYTES])
+{
+    const char *given = args_get(a, "public-key"), *path = args_get(a, "new-key");
+    (void)snprintf(hex, KEY_TEXT_BYTES, "-");
+    if (given != NULL && path != NULL) return kvctl_usage(k, "takes --public-key or --new-key, not both");
+    if (given != NULL) return key_parse(k, given, hex);
+    return path != NULL ? key_create(k, path, hex) : EXIT_OK;
+}
+
+/* A new key file is kept unless the cluster certainly has not taken its key. */
+static int edit_with_key(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)
+{
+    int code = access_edit(k, words, count);
+    if (code != EXIT_OK && code != EXIT_TIMEOUT && args_get(a, "new-key") != NULL) (void)unlink(args_get(a, "new-key"));
+    return code;
+}
+
+static int password_wanted(struct kvctl *k, const struct args *a, bool asks, char line[PASSWD_LINE_BYTES])
+{
+    bool is_open = args_get(a, "anonymous") != NULL;
+    if (is_open && args_get(a, "password") != NULL) return kvctl_usage(k, "takes --password or --anonymous, not both");
+    (void)snprintf(line, PASSWD_LINE_BYTES, "%s", is_open ? ACCESS_NO_PASSWORD : ACCESS_NO_LOGIN);
+    return !is_open && (asks || args_get(a, "password") != NULL) ? passwd_ask(k, line) : EXIT_OK;
+}
+
+/* ---- changes ---- */
+
+int user_add_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)
+{
+    char line[PASSWD_LINE_BYTES], key[KEY_TEXT_BYTES];
+    const char *edit[3 * (GRANTS_MAX + 2)] = {"add", words[0], line, key, "-", "-"};
+    uint32_t used = 6;
+    if (count % 2 == 0 || count / 2 > GRANTS_MAX || args_get(a, "keyspace") != NULL)
+        return kvctl_usage(k, "the name is followed by up to %d pairs of a right and a keyspace, as in: write orders",
+                           GRANTS_MAX);
+    for (uint32_t i = 1; i < count; i += 2) {
+        if (access_right_parse(words[i]) == RIGHT_NONE)
+            return kvctl_usage(k, "'%.40s' is not a right; the rights are read, write and admin", words[i]);
+        edit[used++] = "-";
+        edit[used++] = words[i];
+        edit[used++] = words[i + 1];
+    }
+    bool has_key = args_get(a, "public-key") != NULL || args_get(a, "new-key") != NULL;
+    int code = password_wanted(k, a, !has_key, line);
+    if (code == EXIT_OK) code = key_wanted(k, a, key);
+    if (code == EXIT_OK) code = edit_with_key(k, a, edit, used);
+    if (code == EXIT_OK && count == 1 && !k->quiet && k->format == FORMAT_TABLE)
+        fprintf(stderr, "the user has no rights yet; next: kvctl user grant %s read|write|admin KEYSPACE\n", words[0]);
+    return code;
+}
+
+int user_alter_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)
+{
+    (void)count;
+    static const char *const changes[] = {"password",   "no-password", "anonymous",
+                                          "public-key", "new-key",     "remove-key"};
+    char value[PASSWD_LINE_BYTES];
+    uint32_t given = 0;
+    for (size_t i = 0; i < sizeof changes / sizeof changes[0]; i++) given += args_get(a, changes[i]) != NULL;
+    if (given != 1) return kvctl_usage(k, "takes exactly one change; next: kvctl user alter --help");
+    const char *edit[3] = {"password", words[0], value};
+    int code;
+    if (args_get(a, "remove-key") != NULL) {
+        edit[0] = "remove-key";
+        code = key_parse(k, args_get(a, "remove-key"), value);
+    } else if (args_get(a, "public-key") != NULL || args_get(a, "new-key") != NULL) {
+        edit[0] = "add-key";
+        code = key_wanted(k, a, value);
+    } else {
+        code = password_wanted(k, a, false, value);
+    }
+    return code == EXIT_OK ? edit_with_key(k, a, edit, 3) : code;
+}
+
+int user_right_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)
+{
+    const char *option = args_get(a, "keyspace");
+    if ((count == 3) == (option != NULL))
+        return kvctl_usage(k, "takes a user, a right and one keyspace, or '*' in quotes for all keyspaces");
+    const char *edit[4] = {k->command + strlen("user "), words[0], words[1], count == 3 ? words[2] : option};
+    return access_edit(k, edit, 4);
+}
+
+int user_remove_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)
+{
+    (void)a, (void)count;
+    const char *edit[2] = {k->command + strlen("user "), words[0]};
+    return access_edit(k, edit, 2);
+}
+
+/* ---- the list ---- */
+
+static json_t *entry_make(const char *name, const char *login, const char *node)
+{
+    return json_pack("{s:s?, s:s, s:[], s:{}, s:o}", "name", name, "password", login, "keys", "rights", "files_of_node",
+                     node == NULL ? json_null() : json_integer(strtol(node, NULL, 10)));
+}
+
+static json_t *user_entry(const struct access_table *t, const struct access_row *user)
+{
+    const char *name = user->words[0], *password = user->words[1];
+    bool is_anonymous = strcmp(password, ACCESS_NO_PASSWORD) == 0;
+    json_t *entry = entry_make(name, password[0] == '$' ? "yes" : is_anonymous ? "anonymous" : "no", NULL);
+    const struct access_row *row = access_table_find(t, ACCESS_ROW_KEY, NULL, NULL);
+    for (; row != NULL; row = access_table_next(t, row, NULL))
+        if (strcmp(row->words[1], name) == 0)
+            json_array_append_new(json_object_get(entry, "keys"), json_string(row->words[0]));
+    for (row = access_table_find(t, ACCESS_ROW_GRANT, name, NULL); row != NULL; row = access_table_next(t, row, name))
+        json_object_set_new(json_object_get(entry, "rights"), row->words[1], json_string(row->words[2]));
+    return entry;
+}
+
+static json_t *file_entry(const struct access_row *row)
+{
+    bool is_key = row->kind == ACCESS_ROW_FILE_KEY, is_root = is_key || strcmp(row->words[0], USER_DEFAULT) == 0;
+    json_t *entry = entry_make(is_key ? NULL : row->words[0], is_key ? "no" : "yes", row->words[1]);
+    if (is_key) json_array_append_new(json_object_get(entry, "keys"), json_string(row->words[0]));
+    json_object_set_new(json_object_get(entry, "rights"), is_root ? ACCESS_ALL : row->words[2],
+                        json_string(is_root ? "admin" : "write"));
+    return entry;
+}
+
+static void cell_of(struct output_table *table, struct kv_buf *text)
+{
+    struct kv_slice cell = text->size == 0 ? kv_str("-") : kv_buf_slice(text);
+    output_table_cell(table, "%.*s", (int)cell.size, (const char *)cell.data);
+    kv_buf_free(text);
+}
+
+static void table_row(struct output_table *table, json_t *entry)
+{
+    struct kv_buf rights = {0}, keys = {0};
+    const char *name = nodes_text(entry, "name"), *keyspace;
+    uint64_t node = nodes_number(entry, "files_of_node");
+    json_t *value;
+    size_t index;
+    json_object_foreach(json_object_get(entry, "rights"), keyspace, value)
+        kv_buf_printf(&rights, "%s%s %s", rights.size == 0 ? "" : ", ", json_string_value(value), keyspace);
+    json_array_foreach(json_object_get(entry, "keys"), index, value)
+        kv_buf_printf(&keys, "%s%s", index == 0 ? "" : ", ", json_string_value(value));
+    output_table_cell(table, "%s", name[0] == '\0' ? "-" : name);
+    if (node == 0) output_table_cell(table, "cluster");
+    else output_table_cell(table, "files of node %llu", (unsigned long long)node);
+    output_table_cell(table, "%s", nodes_text(entry, "password"));
+    cell_of(table, &rights);
+    cell_of(table, &keys);
+}
+
+int user_list_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)
+{
+    (void)a, (void)words, (void)count;
+    static const char *const heads[] = {"USER", "FROM", "PASSWORD", "RIGHTS", "KEYS"};
+    struct access_table t;
+    int code = access_read(k, &t);
+    if (code != EXIT_OK) return code;
+    json_t *list = json_array();
+    for (uint32_t i = 0; i < t.count; i++) {
+        const struct access_row *row = &t.rows[i];
+        if (row->kind == ACCESS_ROW_USER) json_array_append_new(list, user_entry(&t, row));
+        if (row->kind == ACCESS_ROW_FILE_KEY || row->kind == ACCESS_ROW_FILE_USER)
+            json_array_append_new(list, file_entry(row));
+    }
+    access_table_free(&t);
+    if (k->format == FORMAT_JSON) return nodes_json_print(k, json_pack("{s:o}", "users", list), JSON_COMPACT);
+    struct output_table table;
+    struct kv_buf out = {0};
+    output_table_init(&table, 5, "");
+    for (size_t i = 0; i < 5; i++) output_table_cell(&table, "%s", heads[i]);
+    for (size_t i = 0; i < json_array_size(list); i++) table_row(&table, json_array_get(list, i));
+    output_table_print(&table, &out);
+    json_decref(list);
+    return nodes_buf_print(k, &out);
+}

@@ -1,0 +1,129 @@
+#include "tools/kvctl/backup/backup.h"
+
+#include <inttypes.h>
+
+#include "client/wire/resp.h"
+#include "tools/kvctl/output.h"
+
+int backup_fail(const struct kvctl *k, const struct backup_dir *d)
+{
+    kvctl_say(k, "%s", d->why);
+    return d->is_damaged ? EXIT_CONDITION : EXIT_USAGE;
+}
+
+struct backup_totals backup_totals_of(const struct backup_dir *d)
+{
+    return (struct backup_totals){backup_dir_count(d, "keyspaces"), backup_dir_total(d, "keys"),
+                                  backup_dir_total(d, "bytes")};
+}
+
+void backup_report(const struct kvctl *k, const struct backup_dir *d, struct backup_totals totals, const char *verb,
+                   double seconds)
+{
+    char size[24];
+    size_t keyspaces = totals.keyspaces, warnings = backup_dir_count(d, "warnings");
+    uint64_t keys = totals.keys, bytes = totals.bytes;
+    for (size_t i = 0; i < warnings; i++) kvctl_say(k, "%s", json_string_value(backup_dir_item(d, "warnings", i)));
+    nodes_size_text(bytes, size);
+    if (k->format == FORMAT_JSON)
+        printf("{\"keyspaces\":%zu,\"keys\":%" PRIu64 ",\"bytes\":%" PRIu64 ",\"warnings\":%zu,\"seconds\":%.3f}\n",
+               keyspaces, keys, bytes, warnings, seconds);
+    else
+        printf("%s %" PRIu64 " keys of %zu keyspace%s, %s, in %.1f s\n", verb, keys, keyspaces,
+               keyspaces == 1 ? "" : "s", size, seconds);
+}
+
+int backup_keyspaces(struct kvctl *k, struct kv_arena *arena, struct kv_keyspace **out, uint32_t *count)
+{
+    struct kv_result r;
+    struct resp_value v;
+    if (kv_command(k->kv, KV_OP_KSLIST, NULL, 0, &r) != KV_OK) return kvctl_fail(k, &r);
+    struct kv_slice rest = kv_arena_copy(arena, r.value);
+    bool ok = rest.data != NULL && resp_next(&rest, SIZE_MAX, &v) == KV_OK && v.type == RESP_ARRAY;
+    ok = ok && v.number > 0 && v.number <= KV_KEYSPACES_MAX + 1;
+    *count = ok ? (uint32_t)v.number : 0;
+    *out = kv_arena_alloc(arena, (*count + 1) * sizeof **out);
+    for (uint32_t i = 0; ok && i < *count; i++)
+        ok = *out != NULL && resp_next(&rest, SIZE_MAX, &v) == KV_OK &&
+             kv_keyspace_decode(v.text, arena, &(*out)[i]) == KV_OK;
+    if (!ok) kvctl_say(k, "the node's answer does not parse");
+    return ok ? EXIT_OK : EXIT_INTERNAL;
+}
+
+struct kv_keyspace *backup_keyspace_named(struct kv_keyspace *list, uint32_t count, struct kv_slice name)
+{
+    for (uint32_t i = 0; i < count; i++)
+        if (kv_slice_eq(list[i].name, name)) return &list[i];
+    return NULL;
+}
+
+int backup_use(struct kvctl *k, struct kv_slice keyspace)
+{
+    kvctl_close(k);
+    (void)snprintf(k->keyspace, sizeof k->keyspace, "%.*s", (int)keyspace.size, (const char *)keyspace.data);
+    return kvctl_open(k);
+}
+
+int backup_in_default(struct kvctl *k, const struct args *a, const char *path,
+                      int (*run)(struct kvctl *k, const struct args *a, const char *path))
+{
+    char chosen[sizeof k->keyspace];
+    memcpy(chosen, k->keyspace, sizeof chosen);
+    kvctl_close(k);
+    k->keyspace[0] = '\0';
+    int code = run(k, a, path);
+    kvctl_close(k);
+    memcpy(k->keyspace, chosen, sizeof chosen);
+    return code;
+}
+
+/* ---- verify ---- */
+
+struct checking {
+    struct progress bar;
+    uint64_t bytes, bytes_total, records;
+};
+
+static bool record_seen(void *context, struct kv_slice record)
+{
+    struct checking *c = context;
+    c->bytes += record.size;
+    if (++c->records % 1024 == 0) progress_show(&c->bar, (double)c->bytes / (double)c->bytes_total, c->records);
+    return true;
+}
+
+int backup_check(struct kvctl *k, struct backup_dir *d, const char *path, const char *only)
+{
+    if (!backup_dir_open(d, path)) return backup_fail(k, d);
+    bool has_it = only == NULL;
+    for (size_t i = 0; !has_it && i < backup_dir_count(d, "keyspaces"); i++)
+        has_it = strcmp(nodes_text(backup_dir_item(d, "keyspaces", i), "name"), only) == 0;
+    if (!has_it) {
+        kvctl_say(k, "the backup has no keyspace %s; next: see the names in %s/manifest.json", only, path);
+        return EXIT_NOT_FOUND;
+    }
+    struct checking c = {.bytes_total = backup_dir_total(d, "bytes") + 1};
+    int code = EXIT_OK;
+    progress_start(&c.bar, k->progress, "verify", 0);
+    for (size_t i = 0; i < backup_dir_count(d, "files"); i++) {
+        if (only != NULL && !backup_dir_is_of(d, i, kv_str(only))) continue;
+        if (backup_dir_read(d, i, record_seen, &c)) continue;
+        progress_end(&c.bar);
+        code = backup_fail(k, d);
+    }
+    progress_end(&c.bar);
+    return code;
+}
+
+int backup_verify_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)
+{
+    (void)a;
+    (void)count;
+    struct backup_dir d;
+    struct progress clock;
+    progress_start(&clock, false, "", 0);
+    int code = backup_check(k, &d, words[0], NULL);
+    if (code == EXIT_OK) backup_report(k, &d, backup_totals_of(&d), "intact:", progress_seconds(&clock));
+    backup_dir_close(&d);
+    return code;
+}

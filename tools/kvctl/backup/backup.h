@@ -1,0 +1,102 @@
+#ifndef KVCTL_BACKUP_H
+#define KVCTL_BACKUP_H
+#include "tools/kvctl/backup/backup_dir.h"
+#include "tools/kvctl/progress.h"
+#include "tools/kvctl/worker_call.h"
+
+/* kvctl backup (docs/backup.md):
+ *
+ *   backup.c          verify, and what the others share
+ *   backup_create.c   create: copies the pinned views
+ *   backup_cut.c      brings all workers to one cut
+ *   backup_restore.c  restore and rebuild: keyspaces
+ *   backup_plan.c     what a restore checks before it changes anything
+ *   backup_records.c  the records of one keyspace, from its files
+ *   backup_load.c     sends them to the cluster
+ *   backup_users.c    restores users, rights and rate limits */
+int backup_create_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
+int backup_verify_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
+int backup_restore_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
+int backup_rebuild_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
+
+/* Functions that return an exit code have explained it. */
+int backup_fail(const struct kvctl *k, const struct backup_dir *d);
+/* Opens it, and reads all its files, or `only` those of one keyspace. */
+int backup_check(struct kvctl *k, struct backup_dir *d, const char *path, const char *only);
+struct backup_totals {
+    size_t keyspaces;
+    uint64_t keys, bytes;
+};
+struct backup_totals backup_totals_of(const struct backup_dir *d);
+void backup_report(const struct kvctl *k, const struct backup_dir *d, struct backup_totals totals, const char *verb,
+                   double seconds);
+int backup_keyspaces(struct kvctl *k, struct kv_arena *arena, struct kv_keyspace **out, uint32_t *count);
+struct kv_keyspace *backup_keyspace_named(struct kv_keyspace *list, uint32_t count, struct kv_slice name); /* or NULL */
+int backup_use(struct kvctl *k, struct kv_slice keyspace); /* opens `k` anew, for that keyspace */
+/* Runs a command with `k` set to `default`, because its --keyspace need not exist, and then sets `k` back. */
+int backup_in_default(struct kvctl *k, const struct args *a, const char *path,
+                      int (*run)(struct kvctl *k, const struct args *a, const char *path));
+
+struct cut_range { /* a partition, and the worker that has it pinned */
+    struct kv_key from, to;
+    uint32_t partition;
+    uint64_t bytes;
+    struct worker_call *source;
+};
+struct cut {
+    /* set before cut_make() */
+    struct kvctl *k;
+    const char *only;      /* the name of one keyspace; NULL: all */
+    bool awaits_followers; /* pauses writes longer, so that followers pin the same rows as their leaders */
+
+    char id[24];
+    struct worker_call *workers; /* of the nodes that answered */
+    uint32_t worker_count;
+    json_t *views;                               /* each one's reply to UNFENCE */
+    uint32_t absent[KV_NODES_MAX], absent_count; /* the other nodes */
+    uint32_t absent_storage_count;               /* those of them that have the role storage */
+    struct cut_range *ranges;                    /* in key order; they cover the CP keyspaces */
+    uint32_t range_count;
+    struct kv_arena arena;
+    struct kv_keyspace *keyspaces;
+    uint32_t keyspace_count;
+    double renewed;
+};
+int cut_make(struct cut *c);
+void cut_renew(struct cut *c); /* often: keeps the workers from giving up while others are read */
+void cut_end(struct cut *c);   /* also after a failure */
+/* Another worker whose view has the same rows of the range, or NULL. `after` is its source at first. */
+struct worker_call *cut_next_copy(const struct cut *c, const struct cut_range *r, const struct worker_call *after);
+/* The fewest owners with all its rows that any partition of an AP keyspace has. `is_excluded`: by worker, or NULL. */
+uint32_t cut_owners_min(const struct cut *c, const struct kv_keyspace *k, const bool *is_excluded);
+bool cut_can_salvage(const struct cut *c, const struct worker_call *w); /* it knows that step */
+
+/* Calls `each` with the encoded records of a keyspace of the backup until it returns false, which leaves d->why empty.
+ * An empty record says that those after it depend on those before. AP rows come merged, one for each live key. */
+bool backup_records(struct backup_dir *d, const struct kv_keyspace *saved,
+                    bool (*each)(void *context, struct kv_slice record), void *context);
+
+struct restore_item { /* one keyspace */
+    struct kv_keyspace saved;
+    const struct kv_keyspace *present; /* under the name that it is to have; NULL: none */
+    struct kv_keyspace wanted;         /* that name, and the definition if it is to be created */
+    uint64_t bytes;                    /* of its records */
+};
+struct restore {
+    /* set before restore_plan() */
+    struct kvctl *k;
+    const char *only, *as; /* NULL: not given */
+    bool replaces, has_users;
+
+    struct backup_dir dir;
+    struct kv_arena arena;
+    struct restore_item *items;
+    uint32_t item_count;
+    bool is_below_level_3; /* some node says so */
+};
+int restore_plan(struct restore *r, const char *path); /* changes nothing in the cluster */
+int restore_users_check(struct restore *r);            /* likewise */
+/* Loads the records of `saved` into the keyspace that r->k is open for, and adds their keys and bytes to *sent. */
+int restore_load(struct restore *r, const struct kv_keyspace *saved, struct progress *bar, struct backup_totals *sent);
+int restore_users(struct restore *r);
+#endif

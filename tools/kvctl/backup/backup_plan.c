@@ -1,0 +1,347 @@
+#include <stdarg.h>
+#include <stdlib.h>
+
+#include "client/wire/resp.h"
+#include "server/backup/ap_merge.h"
+#include "server/backup/restore_plan.h"
+#include "server/commands/collection/element_key.h"
+#include "tools/kvctl/backup/backup.h"
+
+/* Everything that a restore needs of the backup and of the cluster is checked here, before anything is changed. */
+
+struct plan {
+    struct restore *r;
+    struct node *nodes;
+    uint32_t node_count;
+    struct kv_keyspace *present;
+    uint32_t present_count;
+};
+
+__attribute__((format(printf, 3, 4))) static int refuse(const struct restore *r, const struct restore_item *item,
+                                                        const char *format, ...)
+{
+    char why[512];
+    va_list args;
+    va_start(args, format);
+    (void)vsnprintf(why, sizeof why, format, args);
+    va_end(args);
+    kvctl_say(r->k, "nothing is restored: keyspace %.*s %s", (int)item->wanted.name.size,
+              (const char *)item->wanted.name.data, why);
+    return EXIT_CONDITION;
+}
+
+/* ---- the cluster ---- */
+
+/* Stores nothing, because a second record is refused. It also shows that the cluster's feature level and the user's
+ * rights allow a restore. */
+static int value_probe(struct kvctl *k, struct kv_slice key, size_t size, bool *fits)
+{
+    struct kv_buf bytes = {0};
+    struct backup_record record;
+    struct kv_result result = {.err = KV_NO_MEMORY, .text = "out of memory"};
+    uint8_t *zeros = calloc(1, size + 1);
+    if (zeros != NULL)
+        backup_put_value(&bytes, key, &(struct value){.type = VALUE_STRING, .payload = kv_slice(zeros, size)});
+    if (!bytes.failed && backup_record_next(&(struct kv_slice){bytes.data, bytes.size}, &record))
+        (void)kv_command(k->kv, KV_OP_KVRESTORE, (struct kv_slice[]){key, record.data, key, kv_str("")}, 4, &result);
+    kv_buf_free(&bytes);
+    free(zeros);
+    *fits = result.err == KV_BAD_ARGUMENT;
+    return *fits || result.err == KV_TOO_BIG ? EXIT_OK : kvctl_fail(k, &result);
+}
+
+static bool stores(const struct node *n)
+{
+    return n->state != KV_NODE_REMOVED && (n->roles == 0 || (n->roles & KV_NODE_STORAGE) != 0);
+}
+
+static uint32_t storage_nodes(const struct plan *p, const struct kv_keyspace *k)
+{
+    uint32_t count = 0;
+    for (const struct node *n = p->nodes; n < p->nodes + p->node_count; n++) {
+        bool is_in_zone = k->zone_count == 0;
+        for (uint32_t i = 0; i < k->zone_count; i++) is_in_zone |= kv_slice_eq(k->zones[i], kv_str(n->zone));
+        count += is_in_zone && n->state == KV_NODE_UP && stores(n);
+    }
+    return count;
+}
+
+static int nodes_check(const struct plan *p, const struct restore_item *item)
+{
+    if (storage_nodes(p, &(struct kv_keyspace){0}) == 0)
+        return refuse(p->r, item, "has no node that takes replicas; next: kvctl node list");
+    for (const struct node *n = p->nodes; n < p->nodes + p->node_count; n++) {
+        if (!stores(n)) continue;
+        if (json_is_true(json_object_get(n->json, "full")))
+            return refuse(p->r, item, "needs room, and the disk of node %u is full; next: free some", n->id);
+        if (n->json != NULL || item->saved.mode != KV_MODE_AP) continue;
+        (void)refuse(p->r, item,
+                     "is AP, so its rows go to all owners, and node %u does not answer; next: start or remove that "
+                     "node, or restore CP keyspaces with --keyspace",
+                     n->id);
+        return EXIT_NO_QUORUM;
+    }
+    return EXIT_OK;
+}
+
+/* Counting also shows that every partition has a leader, or all its owners. */
+static int present_check(const struct restore *r, const struct restore_item *item)
+{
+    struct kvctl *k = r->k;
+    struct kv_result result;
+    struct resp_value keys = {0};
+    if (item->present->mode != item->saved.mode || item->present->conflict != item->saved.conflict)
+        return refuse(r, item, "exists with another mode or conflict rule; next: drop it, or restore with --as");
+    bool is_ap = item->saved.mode == KV_MODE_AP;
+    if (is_ap && r->replaces) return EXIT_OK;
+    int code = backup_use(k, item->wanted.name);
+    if (code != EXIT_OK) return code;
+    if (is_ap) kv_set_quorums(k->kv, KV_QUORUM_ALL, KV_QUORUM_DEFAULT);
+    if (kv_command(k->kv, KV_OP_DBSIZE, NULL, 0, &result) != KV_OK) return kvctl_fail(k, &result);
+    if (resp_next(&result.value, SIZE_MAX, &keys) != KV_OK || keys.type != RESP_INTEGER)
+        return refuse(r, item, "cannot be counted; next: kvctl status");
+    if (keys.number != 0 && !r->replaces)
+        return refuse(r, item, "is not empty; next: restore it --as another name, or --force to delete its keys");
+    return backup_use(k, kv_str("default"));
+}
+
+/* ---- the definition ---- */
+
+static int definition_fit(const struct plan *p, struct restore_item *item)
+{
+    struct restore *r = p->r;
+    struct kv_slice name = item->wanted.name;
+    bool fits = true;
+    if (item->present != NULL && restore_step_for(item->present) == RESTORE_KEEP) {
+        item->wanted = *item->present;
+        return EXIT_OK;
+    }
+    struct kv_keyspace model = item->present != NULL && !r->replaces ? *item->present : item->saved;
+    if (model.zone_count > 0 && storage_nodes(p, &model) < model.replicas) {
+        kvctl_say(r->k, "keyspace %.*s: its zones have too few nodes here, so it may be anywhere", (int)name.size,
+                  (const char *)name.data);
+        model.zone_count = 0;
+    }
+    item->wanted = restore_definition(&model, storage_nodes(p, &model));
+    item->wanted.name = name;
+    if (kv_slice_eq(name, kv_str("system"))) return refuse(r, item, "is a reserved name; next: choose another");
+    int code = model.value_bytes_max == 0 ? EXIT_OK : value_probe(r->k, kv_str("key"), model.value_bytes_max, &fits);
+    if (!fits) item->wanted.value_bytes_max = 0; /* the cluster's lower limit, which the values may still meet */
+    return code;
+}
+
+/* ---- the records ---- */
+
+struct border { /* a partition boundary that can separate elements from their key */
+    struct element_key anchor;
+    uint32_t split; /* its index among the split keys of a keyspace that is to be created */
+    bool divides;
+};
+
+struct survey {
+    const struct restore *r;
+    const struct restore_item *item;
+    struct border *borders;
+    uint32_t border_count;
+    size_t value_bytes_max;
+    uint64_t bytes;
+    int code;
+};
+
+static void border_add(struct survey *s, struct kv_slice boundary, uint32_t split)
+{
+    struct border *b = &s->borders[s->border_count];
+    *b = (struct border){.split = split};
+    s->border_count += element_boundary_cuts(s->item->wanted.kind, boundary, &b->anchor);
+}
+
+static int borders_find(struct survey *s)
+{
+    struct kvctl *k = s->r->k;
+    const struct kv_keyspace *wanted = &s->item->wanted;
+    struct kv_result result;
+    struct kv_key key;
+    if (wanted->mode == KV_MODE_AP || wanted->kind == KV_KEY_HASH) return EXIT_OK;
+    if (kv_command(k->kv, KV_OP_KVMAP, NULL, 0, &result) != KV_OK) return kvctl_fail(k, &result);
+    const struct kv_map_info *map = kv_client_map(kv_client_of(k->kv));
+    s->borders = calloc((size_t)map->partition_count + wanted->split_count + 1, sizeof *s->borders);
+    if (s->borders == NULL) return refuse(s->r, s->item, "cannot be checked: out of memory");
+    for (uint32_t i = 0; s->item->present != NULL && i < map->partition_count; i++)
+        if (map->partitions[i].keyspace == wanted->id) border_add(s, map->partitions[i].from, 0);
+    for (uint32_t i = 0; s->item->present == NULL && i < wanted->split_count; i++)
+        if (kv_key_range(wanted->rule.keyspace, wanted->splits[i], &key) == KV_OK) border_add(s, kv_key_slice(&key), i);
+    return EXIT_OK;
+}
+
+static bool record_check(void *context, struct kv_slice bytes)
+{
+    struct survey *s = context;
+    const struct kv_keyspace *wanted = &s->item->wanted;
+    struct backup_record record;
+    struct element_key prefix;
+    struct kv_key key;
+    struct value v = {0};
+    s->bytes += bytes.size;
+    if (!backup_record_next(&bytes, &record)) return true;
+    uint8_t kind = record.data.data[0];
+    if (kv_key_encode(&wanted->rule, record.key, &key) != KV_OK)
+        s->code = refuse(s->r, s->item, "does not list the label of key '%.*s'; next: kvctl keyspace alter --group",
+                         record.key.size < 80 ? (int)record.key.size : 80, (const char *)record.key.data);
+    else if ((kind == BACKUP_AP) != (wanted->mode == KV_MODE_AP) ||
+             (kind == BACKUP_VALUE && !backup_value_read(backup_body(record.data), &v)))
+        s->code = refuse(s->r, s->item, "has a record that this version of kvd does not know");
+    else if (kind == BACKUP_AP && s->r->is_below_level_3 && ap_merged_is_extended(&record))
+        s->code = refuse(s->r, s->item, "has rows that need feature level 3; next: kvctl upgrade finalize");
+    if (s->code != EXIT_OK || kind != BACKUP_VALUE) return s->code == EXIT_OK;
+    if (v.type == VALUE_STRING && v.payload.size > s->value_bytes_max) s->value_bytes_max = v.payload.size;
+    if (v.type == VALUE_STRING || s->border_count == 0) return true;
+    element_prefix(wanted->kind, kv_key_slice(&key), &prefix);
+    for (struct border *b = s->borders; b < s->borders + s->border_count; b++)
+        b->divides |= memcmp(b->anchor.bytes, prefix.bytes, b->anchor.size) == 0;
+    return true;
+}
+
+/* A keyspace that is to be created does without such a boundary. */
+static int borders_settle(const struct survey *s, struct restore_item *item)
+{
+    struct kv_keyspace *k = &item->wanted;
+    for (uint32_t i = s->border_count; i-- > 0;) {
+        uint32_t at = s->borders[i].split;
+        if (!s->borders[i].divides) continue;
+        if (item->present != NULL)
+            return refuse(s->r, item,
+                          "has a partition boundary that would divide a collection; next: kvctl keyspace merge where "
+                          "a boundary is over %d bytes or ends in a zero byte, or drop the keyspace",
+                          ELEMENT_ANCHOR_BYTES);
+        k->split_count--;
+        memmove(k->splits + at, k->splits + at + 1, (k->split_count - at) * sizeof *k->splits);
+    }
+    return EXIT_OK;
+}
+
+static int records_check(struct restore *r, struct restore_item *item)
+{
+    struct survey s = {.r = r, .item = item};
+    s.code = borders_find(&s);
+    if (s.code == EXIT_OK && !backup_records(&r->dir, &item->saved, record_check, &s) && s.code == EXIT_OK)
+        s.code = backup_fail(r->k, &r->dir);
+    if (s.code == EXIT_OK) s.code = borders_settle(&s, item);
+    free(s.borders);
+    item->bytes = s.bytes;
+    bool fits = s.value_bytes_max <= item->wanted.value_bytes_max;
+    if (s.code == EXIT_OK && item->wanted.value_bytes_max == 0)
+        s.code = value_probe(r->k, kv_str("key"), s.value_bytes_max, &fits);
+    if (s.code != EXIT_OK || fits) return s.code;
+    return refuse(r, item,
+                  "has a value of %zu bytes, which is over the limit here; next: restore into a cluster that was "
+                  "started with a higher limit.value",
+                  s.value_bytes_max);
+}
+
+/* ---- room ---- */
+
+static bool is_emptied(const struct restore *r, uint64_t keyspace)
+{
+    for (const struct restore_item *item = r->items; item < r->items + r->item_count; item++)
+        if (item->present != NULL && item->present->id == keyspace) return true;
+    return false;
+}
+
+/* At most: the free space, and what the node's files take beside the keys that stay. UINT64_MAX: it does not say. */
+static uint64_t room_of(const struct restore *r, const struct node *n)
+{
+    if (json_object_get(n->json, "free_bytes") == NULL) return UINT64_MAX;
+    json_t *groups = json_object_get(n->json, "groups");
+    uint64_t used = nodes_number(n->json, "disk_bytes"), kept = 0;
+    for (size_t i = 0; i < json_array_size(groups); i++) {
+        json_t *g = json_array_get(groups, i);
+        if (!is_emptied(r, nodes_number(g, "keyspace"))) kept += nodes_number(g, "bytes");
+    }
+    return nodes_number(n->json, "free_bytes") + (used > kept ? used - kept : 0);
+}
+
+/* Until it is altered, `default` has no number of replicas in its definition. */
+static uint32_t default_replicas(const struct plan *p)
+{
+    const struct kv_map_info *map = kv_client_map(kv_client_of(p->r->k->kv));
+    for (uint32_t i = 0; map != NULL && i < map->partition_count; i++)
+        if (map->partitions[i].keyspace == KV_KEYSPACE_DEFAULT) return map->partitions[i].node_count;
+    return 1;
+}
+
+/* Refuses only what cannot fit under any placement. No node needs room for more than one copy. */
+static int room_check(const struct plan *p)
+{
+    const struct restore *r = p->r;
+    uint32_t nodes = storage_nodes(p, &(struct kv_keyspace){0});
+    uint64_t copy = 0, needed = 0, room = 0;
+    for (const struct restore_item *item = r->items; item < r->items + r->item_count; item++) {
+        uint32_t replicas = item->wanted.replicas != 0 ? item->wanted.replicas : default_replicas(p);
+        copy += item->bytes;
+        needed += item->bytes * (replicas < nodes ? replicas : nodes);
+    }
+    for (const struct node *n = p->nodes; n < p->nodes + p->node_count; n++) {
+        uint64_t own = stores(n) ? room_of(r, n) : 0;
+        room += own < copy ? own : copy;
+    }
+    if (room >= needed) return EXIT_OK;
+    char lacking[24];
+    nodes_size_text(needed - room, lacking);
+    kvctl_say(r->k, "nothing is restored: the disks lack room for at least %s; next: free some, or add nodes", lacking);
+    return EXIT_CONDITION;
+}
+
+/* ---- the whole ---- */
+
+static int items_read(struct restore *r)
+{
+    size_t count = backup_dir_count(&r->dir, "keyspaces");
+    r->items = kv_arena_alloc(&r->arena, (count + 1) * sizeof *r->items);
+    if (r->items == NULL) return EXIT_INTERNAL;
+    for (size_t i = 0; i < count; i++) {
+        struct restore_item *item = &r->items[r->item_count];
+        *item = (struct restore_item){0};
+        if (!backup_dir_keyspace(&r->dir, i, &r->arena, &item->saved)) return backup_fail(r->k, &r->dir);
+        item->wanted.name = r->as != NULL ? kv_str(r->as) : item->saved.name;
+        r->item_count += r->only == NULL || kv_slice_eq(item->saved.name, kv_str(r->only));
+    }
+    return r->as == NULL || r->item_count == 1 ? EXIT_OK : kvctl_usage(r->k, "--as needs --keyspace: which to rename");
+}
+
+static int items_check(struct plan *p)
+{
+    struct restore *r = p->r;
+    uint32_t keyspaces = p->present_count;
+    int code = EXIT_OK;
+    for (struct restore_item *item = r->items; code == EXIT_OK && item < r->items + r->item_count; item++) {
+        item->present = backup_keyspace_named(p->present, p->present_count, item->wanted.name);
+        keyspaces += item->present == NULL;
+        if (keyspaces > KV_KEYSPACES_MAX + 1)
+            return refuse(r, item, "would be over the limit of %d keyspaces; next: drop some", KV_KEYSPACES_MAX);
+        code = nodes_check(p, item);
+        if (code == EXIT_OK && item->present != NULL) code = present_check(r, item);
+        if (code == EXIT_OK) code = definition_fit(p, item);
+        if (code == EXIT_OK) code = records_check(r, item);
+    }
+    return code;
+}
+
+int restore_plan(struct restore *r, const char *path)
+{
+    struct plan p = {.r = r};
+    bool fits;
+    if (r->as != NULL && !kv_name_is_valid(kv_str(r->as))) return kvctl_usage(r->k, "--as %s: not a name", r->as);
+    int code = backup_check(r->k, &r->dir, path, r->only);
+    if (code == EXIT_OK) code = items_read(r);
+    if (code == EXIT_OK) code = kvctl_open(r->k);
+    if (code == EXIT_OK) code = value_probe(r->k, kv_str("key"), 0, &fits);
+    if (code == EXIT_OK) code = backup_keyspaces(r->k, &r->arena, &p.present, &p.present_count);
+    if (code == EXIT_OK) p.nodes = nodes_read_status(r->k, &p.node_count, &code);
+    if (p.nodes == NULL) return code;
+    for (const struct node *n = p.nodes; n < p.nodes + p.node_count; n++)
+        r->is_below_level_3 |= n->json != NULL && nodes_number(n->json, "feature_level") < 3;
+    code = items_check(&p);
+    if (code == EXIT_OK) code = room_check(&p);
+    nodes_free(p.nodes, p.node_count);
+    return code == EXIT_OK && r->has_users ? restore_users_check(r) : code;
+}

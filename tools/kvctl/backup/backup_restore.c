@@ -1,0 +1,145 @@
+#include <assert.h>
+#include <errno.h>
+#include <spawn.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "server/backup/restore_plan.h"
+#include "tools/kvctl/backup/backup.h"
+#include "tools/kvctl/data/feed.h"
+
+/* After the plan's checks, missing keyspaces are created, since that may fail and deletes nothing. Only then are the
+ * others emptied, one at a time. Users come last, so that no restored limit or password stands in the way. */
+enum { KVLOG_DAMAGED = 4 };
+
+static int command(struct kvctl *k, enum kv_op op, const struct kv_slice *args, uint32_t count, struct kv_result *out)
+{
+    return kv_command(k->kv, op, args, count, out) == KV_OK ? EXIT_OK : kvctl_fail(k, out);
+}
+
+static int define(struct kvctl *k, enum kv_op op, const struct kv_keyspace *keyspace)
+{
+    struct kv_buf bytes = {0};
+    struct kv_result result;
+    kv_keyspace_encode(keyspace, &bytes);
+    int code = command(k, op, (struct kv_slice[]){keyspace->name, kv_buf_slice(&bytes)}, 2, &result);
+    kv_buf_free(&bytes);
+    return code == EXIT_OK ? keyspace_await_catalog(k, result.version.index + 1) : code;
+}
+
+/* Returns once all its partitions answer. */
+static int keyspace_create(struct kvctl *k, const struct kv_keyspace *wanted)
+{
+    struct kv_result result;
+    int code = backup_use(k, kv_str("default"));
+    if (code == EXIT_OK) code = define(k, KV_OP_KSCREATE, wanted);
+    if (code == EXIT_OK) code = backup_use(k, wanted->name);
+    if (code == EXIT_OK) code = command(k, KV_OP_DBSIZE, NULL, 0, &result);
+    const struct kv_keyspace *made = code == EXIT_OK ? kv_client_keyspace(kv_client_of(k->kv)) : NULL;
+    if (made == NULL || wanted->target.replicas == 0) return code;
+    bool grows = made->target.replicas != 0 || made->replicas > wanted->replicas;
+    kvctl_say(
+        k, "keyspace %s: %u of its %u replicas, for want of nodes; %s", k->keyspace, wanted->replicas,
+        wanted->target.replicas,
+        grows ? "it gains the others as nodes join"
+              : "next: add nodes and run kvctl keyspace alter --replicas, as this cluster is below feature level 3");
+    return EXIT_OK;
+}
+
+static int keyspace_empty(struct kvctl *k, const struct restore_item *item)
+{
+    struct kv_result result;
+    enum restore_step step = restore_step_for(item->present);
+    int code = backup_use(k, step == RESTORE_RECREATE ? kv_str("default") : item->wanted.name);
+    if (code != EXIT_OK || step == RESTORE_CREATE) return code;
+    if (step == RESTORE_KEEP) return command(k, KV_OP_FLUSHDB, NULL, 0, &result);
+    code = command(k, KV_OP_KSDROP, (struct kv_slice[]){item->wanted.name, kv_str("FORCE")}, 2, &result);
+    return code == EXIT_OK ? keyspace_create(k, &item->wanted) : code;
+}
+
+static int feed_restore(struct kvctl *k, const struct restore_item *item)
+{
+    const struct kv_keyspace *current = kv_client_keyspace(kv_client_of(k->kv));
+    if (current == NULL || item->saved.feed_ms == 0 || current->feed_ms != 0) return EXIT_OK;
+    struct kv_keyspace wanted = item->saved;
+    wanted.name = item->wanted.name;
+    wanted.id = current->id;
+    wanted.alters_feed = true;
+    return define(k, KV_OP_KSALTER, &wanted);
+}
+
+static int carry_out(struct restore *r, struct progress *bar, struct backup_totals *sent)
+{
+    const struct restore_item *end = r->items + r->item_count;
+    int code = EXIT_OK;
+    for (const struct restore_item *item = r->items; code == EXIT_OK && item < end; item++)
+        if (restore_step_for(item->present) == RESTORE_CREATE) code = keyspace_create(r->k, &item->wanted);
+    if (code != EXIT_OK) {
+        kvctl_say(r->k, "nothing is restored, and no key is deleted");
+        return code;
+    }
+    for (const struct restore_item *item = r->items; code == EXIT_OK && item < end; item++) {
+        code = keyspace_empty(r->k, item);
+        if (code == EXIT_OK) code = restore_load(r, &item->saved, bar, sent);
+        if (code == EXIT_OK) code = feed_restore(r->k, item);
+    }
+    progress_end(bar);
+    if (code == EXIT_OK && r->has_users) code = restore_users(r);
+    if (code != EXIT_OK) kvctl_say(r->k, "the restore is incomplete; next: run it again with --force");
+    return code;
+}
+
+static int restore(struct kvctl *k, const struct args *a, const char *path)
+{
+    struct restore r = {
+        .k = k, .only = args_get(a, "keyspace"), .as = args_get(a, "as"), .replaces = args_get(a, "force") != NULL};
+    struct progress bar;
+    enum kv_level level = k->level;
+    k->level = KV_LEVEL_LINEARIZABLE; /* a stale count could take a keyspace for empty */
+    r.has_users = r.only == NULL && r.as == NULL && args_get(a, "no-users") == NULL;
+    progress_start(&bar, k->progress, "restore", 0);
+    int code = restore_plan(&r, path);
+    struct backup_totals sent = {.keyspaces = r.item_count};
+    if (code == EXIT_OK) code = carry_out(&r, &bar, &sent);
+    if (code == EXIT_OK) backup_report(k, &r.dir, sent, "restored", progress_seconds(&bar));
+    backup_dir_close(&r.dir);
+    kv_arena_free(&r.arena);
+    k->level = level;
+    return code;
+}
+
+int backup_restore_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)
+{
+    (void)count;
+    return backup_in_default(k, a, words[0], restore);
+}
+
+/* ---- rebuild ---- */
+
+/* Runs the kvlog beside this program, or else the one in PATH. Returns its exit code, or -1. */
+static int kvlog_backup(struct kvctl *k, const char *const *words, uint32_t count)
+{
+    char path[PATH_MAX + sizeof "kvlog"] = "";
+    char *slash = readlink("/proc/self/exe", path, PATH_MAX - 1) > 0 ? strrchr(path, '/') : NULL;
+    if (slash != NULL) memcpy(slash + 1, "kvlog", sizeof "kvlog");
+    if (slash == NULL || access(path, X_OK) != 0) memcpy(path, "kvlog", sizeof "kvlog");
+    char verb[] = "backup", *argv[KV_NODES_MAX + 4] = {path, verb};
+    assert(count <= KV_NODES_MAX + 1);
+    memcpy((void *)(argv + 2), (const void *)words, count * sizeof *words); /* posix_spawnp() only reads them */
+    pid_t pid;
+    int status = 0, err = posix_spawnp(&pid, path, NULL, NULL, argv, environ);
+    if (err == 0 && waitpid(pid, &status, 0) != pid) err = errno;
+    if (err != 0) kvctl_say(k, "cannot run kvlog: %s", strerror(err));
+    return err == 0 && WIFEXITED(status) ? WEXITSTATUS(status) : -1;
+}
+
+int backup_rebuild_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)
+{
+    int salvaged = kvlog_backup(k, words, count);
+    if (salvaged != 0 && salvaged != KVLOG_DAMAGED) return EXIT_INTERNAL;
+    int code = backup_restore_run(k, a, words + count - 1, 1);
+    if (code != EXIT_OK) kvctl_say(k, "the data is saved; next: kvctl backup restore %s", words[count - 1]);
+    if (code != EXIT_OK || salvaged == 0) return code;
+    kvctl_say(k, "what could be read is restored, but data is lost as told above");
+    return EXIT_CONDITION;
+}

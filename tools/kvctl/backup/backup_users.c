@@ -1,0 +1,244 @@
+#include "server/core/keys.h"
+#include "server/core/users.h"
+#include "tools/kvctl/access/access.h"
+#include "tools/kvctl/backup/backup.h"
+
+/* Users and limits that the cluster lacks are added, and none of its others is removed. Those that it has in another
+ * form are replaced only with --force, and the user who restores never is. One walk over the saved table serves both
+ * the check and the restore: it edits a copy of the cluster's table, and in the restore the cluster too. */
+enum { EDIT_WORDS_MAX = 1 + ACCESS_WORDS_MAX };
+
+struct walk {
+    struct restore *r;
+    bool sends;
+    struct access_table saved, table;
+    const char *self; /* the user who restores; "": a key from a file */
+    uint32_t changes;
+    const char *pending[EDIT_WORDS_MAX]; /* an edit is sent when the next is known, so that the last can be awaited */
+    uint32_t pending_count;
+    int code;
+};
+
+static void edit_flush(struct walk *w, bool is_last)
+{
+    struct kvctl *k = w->r->k;
+    struct kv_slice args[EDIT_WORDS_MAX];
+    struct kv_result result;
+    if (!w->sends || w->pending_count == 0 || w->code != EXIT_OK) return;
+    if (is_last) {
+        enum kvctl_format format = k->format;
+        bool was_quiet = k->quiet;
+        k->format = FORMAT_TABLE; /* it is to print nothing */
+        k->quiet = true;
+        w->code = access_edit(k, w->pending, w->pending_count);
+        k->format = format;
+        k->quiet = was_quiet;
+        return;
+    }
+    for (uint32_t i = 0; i < w->pending_count; i++) args[i] = kv_str(w->pending[i]);
+    if (kv_command(k->kv, KV_OP_ACCESSEDIT, args, w->pending_count, &result) != KV_OK) w->code = kvctl_fail(k, &result);
+}
+
+/* `words` begin with the verb, and end at the first NULL. */
+static void edit(struct walk *w, const char *const words[EDIT_WORDS_MAX])
+{
+    edit_flush(w, false);
+    for (w->pending_count = 0; w->pending_count < EDIT_WORDS_MAX && words[w->pending_count] != NULL; w->pending_count++)
+        w->pending[w->pending_count] = words[w->pending_count];
+}
+#define EDIT(w, ...) edit(w, (const char *const[EDIT_WORDS_MAX]){__VA_ARGS__})
+
+static void put(struct walk *w, const struct access_row *row)
+{
+    if (access_table_put(&w->table, *row) || w->code != EXIT_OK) return;
+    kvctl_say(w->r->k, "out of memory");
+    w->code = EXIT_INTERNAL;
+}
+
+static void skip(const struct walk *w, const char *what, const char *user, const char *why)
+{
+    if (w->sends) kvctl_say(w->r->k, "%s '%s' is not restored: %s", what, user, why);
+}
+
+/* A removed user or an old password may come back, so each is named, even with --quiet. */
+static void announce(const struct walk *w, const char *user, const char *how)
+{
+    if (w->sends) kvctl_say(w->r->k, "user '%s' is %s, with the credentials and rights of the backup", user, how);
+}
+
+static const struct access_row *find(const struct walk *w, enum access_kind kind, const char *first)
+{
+    return access_table_find(&w->table, kind, first, NULL);
+}
+
+/* ---- users ---- */
+
+static bool is_of(const struct access_row *row, const char *user)
+{
+    if (row->kind == ACCESS_ROW_KEY) return strcmp(row->words[1], user) == 0;
+    return (row->kind == ACCESS_ROW_USER || row->kind == ACCESS_ROW_GRANT) && strcmp(row->words[0], user) == 0;
+}
+
+static const struct access_row *counterpart(const struct access_table *t, const struct access_row *row)
+{
+    bool has_two = row->kind == ACCESS_ROW_GRANT || row->kind == ACCESS_ROW_LIMIT;
+    return access_table_find(t, row->kind, row->words[0], has_two ? row->words[1] : NULL);
+}
+
+static bool has_row(const struct access_table *t, const struct access_row *row)
+{
+    const struct access_row *other = counterpart(t, row);
+    uint32_t words = row->kind == ACCESS_ROW_LIMIT ? 5 : row->kind == ACCESS_ROW_GRANT ? 3 : 2;
+    for (uint32_t i = 0; other != NULL && i < words; i++)
+        if (strcmp(row->words[i], other->words[i]) != 0) return false;
+    return other != NULL;
+}
+
+static bool has_rows_of(const struct access_table *t, const struct access_table *from, const char *user)
+{
+    for (const struct access_row *row = from->rows; row < from->rows + from->count; row++)
+        if (is_of(row, user) && !has_row(t, row)) return false;
+    return true;
+}
+
+static void user_remove(struct walk *w, const char *user)
+{
+    EDIT(w, "remove", user);
+    access_table_remove_where(&w->table, ACCESS_ROW_USER, 0, user);
+    access_table_remove_where(&w->table, ACCESS_ROW_KEY, 1, user);
+    access_table_remove_where(&w->table, ACCESS_ROW_GRANT, 0, user);
+    access_table_remove_where(&w->table, ACCESS_ROW_LIMIT, 0, user);
+}
+
+static void user_add(struct walk *w, const char *user)
+{
+    w->changes++;
+    for (const struct access_row *row = w->saved.rows; row < w->saved.rows + w->saved.count; row++) {
+        if (!is_of(row, user)) continue;
+        if (row->kind == ACCESS_ROW_USER) {
+            EDIT(w, "add", user, row->words[1]);
+            if (row->words[1][0] == '$' || strcmp(user, USER_DEFAULT) == 0)
+                put(w, &(struct access_row){.kind = ACCESS_ROW_CLOSED});
+        } else if (row->kind == ACCESS_ROW_GRANT) {
+            EDIT(w, "grant", user, row->words[2], row->words[1]);
+        } else if (find(w, ACCESS_ROW_KEY, row->words[0]) != NULL ||
+                   find(w, ACCESS_ROW_FILE_KEY, row->words[0]) != NULL) {
+            skip(w, "a key of user", user, "another user or a node's client.keys has it");
+            continue;
+        } else {
+            EDIT(w, "add-key", user, row->words[0]);
+        }
+        put(w, row);
+    }
+}
+
+static void user_restore(struct walk *w, const char *user)
+{
+    if (find(w, ACCESS_ROW_FILE_USER, user) != NULL) {
+        skip(w, "user", user, "a node's file has that name");
+    } else if (find(w, ACCESS_ROW_USER, user) == NULL) {
+        announce(w, user, "added");
+        user_add(w, user);
+    } else if (has_rows_of(&w->table, &w->saved, user) && has_rows_of(&w->saved, &w->table, user)) {
+        return;
+    } else if (strcmp(user, w->self) == 0) {
+        skip(w, "user", user, "it runs this restore, and keeps its credentials and rights");
+    } else if (!w->r->replaces) {
+        skip(w, "user", user, "it exists with other credentials or rights; --force replaces it");
+    } else {
+        announce(w, user, "replaced");
+        user_remove(w, user);
+        user_add(w, user);
+    }
+}
+
+/* A cluster that has had a password refuses anonymous clients, even without users. Adding `default` sets that. */
+static void closed_restore(struct walk *w)
+{
+    if (access_table_find(&w->saved, ACCESS_ROW_CLOSED, NULL, NULL) == NULL) return;
+    if (find(w, ACCESS_ROW_CLOSED, NULL) != NULL || find(w, ACCESS_ROW_FILE_CLOSED, NULL) != NULL) return;
+    EDIT(w, "add", USER_DEFAULT, ACCESS_NO_LOGIN);
+    user_remove(w, USER_DEFAULT);
+}
+
+/* ---- limits ---- */
+
+static void limit_restore(struct walk *w, const struct access_row *row)
+{
+    const char *user = row->words[0];
+    if (has_row(&w->table, row)) return;
+    if (strcmp(user, ACCESS_ALL) != 0 && strcmp(user, USER_DEFAULT) != 0 && find(w, ACCESS_ROW_USER, user) == NULL &&
+        find(w, ACCESS_ROW_FILE_USER, user) == NULL) {
+        skip(w, "a rate limit of", user, "there is no such user here");
+    } else if (counterpart(&w->table, row) != NULL && !w->r->replaces) {
+        skip(w, "a rate limit of", user, "another one is set; --force replaces it");
+    } else {
+        EDIT(w, "limit", user, row->words[1], row->words[2], row->words[3], row->words[4]);
+        put(w, row);
+        w->changes++;
+    }
+}
+
+/* ---- the walk ---- */
+
+static int self_find(struct walk *w)
+{
+    struct channel_identity identity;
+    char why[512], hex[2 * CHANNEL_KEY_BYTES + 1];
+    if (keys_load(w->r->k->target.key_file, &identity, why, sizeof why) != KV_OK) {
+        kvctl_say(w->r->k, "%s", why);
+        return EXIT_AUTH;
+    }
+    keys_hex(identity.public_key, hex);
+    sodium_memzero(&identity, sizeof identity);
+    const struct access_row *key = find(w, ACCESS_ROW_KEY, hex);
+    w->self = key == NULL ? "" : key->words[1];
+    return EXIT_OK;
+}
+
+static int size_check(const struct walk *w)
+{
+    struct kv_buf text = {0};
+    uint32_t counts[ACCESS_KIND_COUNT] = {0};
+    for (uint32_t i = 0; i < w->table.count; i++) counts[w->table.rows[i].kind]++;
+    access_table_encode(&w->table, &text);
+    bool fits = !text.failed && text.size <= ACCESS_TABLE_BYTES_MAX && counts[ACCESS_ROW_USER] <= USERS_MAX &&
+                counts[ACCESS_ROW_LIMIT] <= ACCESS_LIMITS_MAX;
+    kv_buf_free(&text);
+    if (fits) return EXIT_OK;
+    kvctl_say(w->r->k,
+              "nothing is restored: there would be more than %d users, %d rate limits or %d KiB of them; next: remove "
+              "some, or restore with --no-users",
+              USERS_MAX, ACCESS_LIMITS_MAX, ACCESS_TABLE_BYTES_MAX >> 10);
+    return EXIT_CONDITION;
+}
+
+static int walk(struct restore *r, bool sends)
+{
+    struct walk w = {.r = r, .sends = sends};
+    if (!backup_dir_access(&r->dir, &w.saved)) return backup_fail(r->k, &r->dir);
+    if (w.saved.count > 0) w.code = access_read(r->k, &w.table);
+    if (w.saved.count > 0 && w.code == EXIT_OK) w.code = self_find(&w);
+    for (uint32_t i = 0; w.code == EXIT_OK && i < w.saved.count; i++)
+        if (w.saved.rows[i].kind == ACCESS_ROW_USER) user_restore(&w, w.saved.rows[i].words[0]);
+    closed_restore(&w);
+    for (uint32_t i = 0; w.code == EXIT_OK && i < w.saved.count; i++)
+        if (w.saved.rows[i].kind == ACCESS_ROW_LIMIT) limit_restore(&w, &w.saved.rows[i]);
+    edit_flush(&w, true);
+    if (w.code == EXIT_OK && !sends) w.code = size_check(&w);
+    if (w.code == EXIT_OK && sends && w.changes > 0 && !r->k->quiet)
+        kvctl_say(r->k, "users and rate limits restored: %u; next: kvctl user list", w.changes);
+    access_table_free(&w.table);
+    access_table_free(&w.saved);
+    return w.code;
+}
+
+int restore_users_check(struct restore *r)
+{
+    return walk(r, false);
+}
+
+int restore_users(struct restore *r)
+{
+    return walk(r, true);
+}

@@ -1,0 +1,282 @@
+#include <sodium.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+#include "client/base/host.h"
+#include "client/base/text.h"
+#include "client/wire/join_token.h"
+#include "tools/kvctl/cluster/jobs.h"
+#include "tools/kvctl/nodes.h"
+#include "tools/kvctl/keyspace/zones.h"
+
+/* kvctl node add token cordon uncordon drain remove. */
+
+enum { TOKEN_TTL_MS = 3600000 };
+
+/* The secret is made here and goes to nobody but who runs the new node: the cluster is told its hash. An exit code. */
+static int token_make(struct kvctl *k, const struct args *a, char text[JOIN_TOKEN_TEXT_BYTES], uint64_t *ttl_ms)
+{
+    const char *ttl = args_get(a, "ttl");
+    uint64_t ttl_ns = KV_MS(TOKEN_TTL_MS);
+    const struct kv_map_info *map;
+    struct join_token token;
+    struct kv_result r;
+    uint8_t hash[JOIN_TOKEN_HASH_BYTES];
+    char digits[21];
+    if (ttl != NULL && (!kv_parse_duration(ttl, &ttl_ns) || ttl_ns < KV_SECONDS(1)))
+        return kvctl_usage(k, "--ttl %s: not a duration from 1s on, as 10m or 24h", ttl);
+    int code = kvctl_open(k);
+    if (code != EXIT_OK) return code;
+    if (kv_map_read(k->kv, true, &map, &r) != KV_OK) return kvctl_fail(k, &r);
+    if (map->cluster.size != sizeof token.cluster || sodium_init() < 0) {
+        kvctl_say(k, "the node that answered does not tell its cluster's id; next: all nodes of one version");
+        return EXIT_INTERNAL;
+    }
+    memcpy(token.cluster, map->cluster.data, sizeof token.cluster);
+    randombytes_buf(token.secret, sizeof token.secret);
+    join_token_hash(token.secret, hash);
+    *ttl_ms = ttl_ns / 1000000u;
+    struct kv_slice args[2] = {kv_slice(hash, sizeof hash), kv_slice(digits, kv_format_i64((int64_t)*ttl_ms, digits))};
+    if (kv_command(k->kv, KV_OP_KSTOKEN, args, 2, &r) == KV_OK) join_token_print(&token, text);
+    else code = kvctl_fail(k, &r);
+    sodium_memzero(&token, sizeof token);
+    return code;
+}
+
+int node_token_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)
+{
+    (void)words;
+    (void)count;
+    char text[JOIN_TOKEN_TEXT_BYTES];
+    uint64_t ttl_ms = 0;
+    int code = token_make(k, a, text, &ttl_ms);
+    if (code != EXIT_OK) return code;
+    if (k->format == FORMAT_JSON) printf("{\"token\":\"%s\",\"ttl_ms\":%llu}\n", text, (unsigned long long)ttl_ms);
+    else printf("%s\n", text);
+    if (!k->quiet && k->format == FORMAT_TABLE)
+        fprintf(stderr, "good for one node, for %llu s; on it: kvd --join HOST:PORT --token TOKEN, with the native address of any node\n",
+                (unsigned long long)(ttl_ms / 1000u));
+    sodium_memzero(text, sizeof text);
+    return EXIT_OK;
+}
+
+/* What one more node would take over that says nothing of its capacity. */
+static void add_plan(struct kvctl *k, const struct node *nodes, uint32_t count)
+{
+    uint32_t replicas = 0, capacity = KV_NODE_CAPACITY_DEFAULT;
+    for (uint32_t i = 0; i < count; i++) {
+        replicas += nodes[i].replicas;
+        if (nodes[i].state == KV_NODE_UP && kv_node_has(nodes[i].roles, KV_NODE_STORAGE)) capacity += nodes[i].capacity;
+    }
+    uint32_t share = (uint32_t)((uint64_t)replicas * KV_NODE_CAPACITY_DEFAULT / capacity);
+    if (k->format == FORMAT_JSON) printf("{\"nodes\":%u,\"replicas\":%u,\"share\":%u,\"changed\":false}\n", count, replicas, share);
+    else printf("%u nodes would be %u, and %u of %u replicas go there; nothing was changed\n", count, count + 1, share, replicas);
+}
+
+static void add_advice(const struct node *contact, uint64_t ttl_ms)
+{
+    enum kv_host_kind kind = kv_host_kind(kv_str(contact->addr.host));
+    fprintf(stderr, "run this on the new machine within %llu s; add --advertise HOST to give the node a name\n",
+            (unsigned long long)(ttl_ms / 1000u));
+    if (kind == KV_HOST_LOOPBACK || kind == KV_HOST_WILDCARD)
+        fprintf(stderr, "node %u advertises %s; for nodes on other machines, first restart it with --advertise HOST\n",
+                contact->id, contact->addr.host);
+}
+
+/* A node is started where it is to run: what is done from here is to let it in, and to say how. */
+int node_add_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)
+{
+    (void)words;
+    (void)count;
+    uint32_t node_count, at = 0;
+    int code;
+    char token[JOIN_TOKEN_TEXT_BYTES];
+    uint64_t ttl_ms = 0;
+    struct node *nodes = nodes_read(k, &node_count, &code);
+    if (nodes == NULL) return code;
+    if (node_count == KV_NODES_MAX) {
+        kvctl_say(k, "there are %d nodes, the limit; next: kvctl node remove one", KV_NODES_MAX);
+        code = EXIT_CONDITION;
+    } else if (args_get(a, "dry-run") != NULL) {
+        add_plan(k, nodes, node_count);
+    } else {
+        nodes_ask(k, nodes, node_count, KV_OP_KVSTATUS, NULL, 0, 0);
+        while (at + 1 < node_count && nodes[at].json == NULL) at++;
+        code = token_make(k, a, token, &ttl_ms);
+        const char *host = nodes[at].addr.host, *open = strchr(host, ':') == NULL ? "" : "[", *close = open[0] == '\0' ? "" : "]";
+        unsigned port = nodes[at].addr.port;
+        if (code == EXIT_OK && k->format == FORMAT_JSON)
+            printf("{\"join\":\"%s%s%s:%u\",\"token\":\"%s\",\"ttl_ms\":%llu}\n", open, host, close, port, token, (unsigned long long)ttl_ms);
+        else if (code == EXIT_OK) printf("kvd --join %s%s%s:%u --token %s\n", open, host, close, port, token);
+        if (code == EXIT_OK && !k->quiet && k->format == FORMAT_TABLE)
+            add_advice(&nodes[at], ttl_ms);
+        sodium_memzero(token, sizeof token);
+    }
+    nodes_free(nodes, node_count);
+    return code;
+}
+
+static enum kv_node_state wanted_state(const char *command)
+{
+    if (strcmp(command, "node cordon") == 0) return KV_NODE_CORDONED;
+    if (strcmp(command, "node drain") == 0) return KV_NODE_DRAINING;
+    return strcmp(command, "node remove") == 0 ? KV_NODE_REMOVED : KV_NODE_UP;
+}
+
+/* Partitions with a replica on the node, and whether it has somewhere to go; *stuck: how many have not. An exit code. */
+static int blockers(struct kvctl *k, const struct node *nodes, uint32_t count, uint32_t id, uint32_t *replicas, uint32_t *stuck, struct kv_buf *out)
+{
+    struct kv_arena arena = {0};
+    struct kv_keyspace *list;
+    uint32_t list_count;
+    int code = keyspaces_read(k, &arena, &list, &list_count);
+    const struct kv_map_info *map = kv_client_map(kv_client_of(k->kv));
+    const char *comma = "";
+    for (uint32_t i = 0; code == EXIT_OK && i < map->partition_count; i++) {
+        const struct kv_partition_info *p = &map->partitions[i];
+        if (zones_replicas_on(p, id) == 0) continue;
+        uint32_t to = zones_places(nodes, count, p, id, list, list_count);
+        ++*replicas;
+        *stuck += to == 0;
+        if (k->format == FORMAT_JSON) {
+            kv_buf_printf(out, "%s{\"partition\":%u,\"keyspace\":%u,\"replicas\":%u,\"places\":%u}", comma, p->id, p->keyspace,
+                          p->node_count, to);
+            comma = ",";
+        } else if (to == 0) {
+            kv_buf_printf(out, "partition %u: one of %u replicas is on node %u, and no other node with the role %s that is up%s is without one\n",
+                          p->id, p->node_count, id, zones_role_for(p) == KV_NODE_STORAGE ? "storage" : "coordinator",
+                          zones_allow(list, list_count, p->keyspace, "") ? "" : " and in a zone of its keyspace");
+        } else {
+            kv_buf_printf(out, "partition %u: one of %u replicas is on node %u; %u node%s could take it\n", p->id, p->node_count, id, to, to == 1 ? "" : "s");
+        }
+    }
+    kv_arena_free(&arena);
+    return code;
+}
+
+struct removal { /* what the node to be removed says itself, and what the map says of it */
+    bool answers, has_ap;
+    uint64_t hints, owned;
+    bool is_counting;
+    uint32_t ap_replicas;
+};
+
+static bool removal_loses_rows(const struct removal *r)
+{
+    return r->hints > 0 || r->owned > 0 || r->is_counting;
+}
+
+/* The other nodes do not know what a node has acknowledged since it was cut off, so it is asked directly. Hints that a
+ * drain has left get a moment to reach their owners. */
+static struct removal removal_ask(struct kvctl *k, struct node *n, bool waits)
+{
+    enum { POLL_MS = 100 };
+    struct removal r = {0};
+    for (uint64_t waited_ms = 0;; waited_ms += POLL_MS) {
+        json_decref(n->json);
+        n->json = NULL;
+        nodes_ask(k, n, 1, KV_OP_KVSTATUS, NULL, 0, 0);
+        json_t *ap = json_object_get(n->json, "ap");
+        if (n->json != NULL)
+            r = (struct removal){.answers = true,
+                                 .hints = nodes_number(ap, "hints"),
+                                 .owned = nodes_number(ap, "owned"),
+                                 .is_counting = json_is_true(json_object_get(ap, "counting_hints"))};
+        if (!waits || n->json == NULL || !removal_loses_rows(&r) || waited_ms + POLL_MS >= k->timeout_ms) break;
+        usleep(POLL_MS * 1000);
+    }
+    const struct kv_map_info *map = kv_client_map(kv_client_of(k->kv));
+    for (uint32_t i = 0; i < map->keyspace_count; i++) {
+        if (map->keyspaces[i].mode != KV_MODE_AP) continue;
+        r.has_ap = true;
+        for (uint32_t p = 0; p < map->partition_count; p++)
+            if (map->partitions[p].keyspace == map->keyspaces[i].id)
+                r.ap_replicas += zones_replicas_on(&map->partitions[p], n->id);
+    }
+    return r;
+}
+
+static void removal_explain(struct kvctl *k, const struct removal *r, uint32_t id, uint32_t replicas, bool is_blocked)
+{
+    if (is_blocked && replicas > 0) {
+        kvctl_say(k, "node %u still holds %u replicas; next: kvctl node drain %u, and again when they are gone", id,
+                  replicas, id);
+        if (!r->answers && r->ap_replicas > 0)
+            kvctl_say(k, "AP partitions that have lost their majority cannot move; when only those are left, "
+                         "--force recovers them from a surviving owner");
+    } else if (removal_loses_rows(r)) {
+        kvctl_say(k,
+                  "node %u may have the only copy of acknowledged writes, in %llu hints and %llu AP partitions that "
+                  "it has not handed over; %s",
+                  id, (unsigned long long)r->hints, (unsigned long long)r->owned,
+                  is_blocked ? "next: reconnect it and try again, or --force discards them" : "removal discards them");
+    } else if (!r->answers && r->has_ap) {
+        kvctl_say(k, "node %u does not answer; removal discards any hints and AP writes that only it holds", id);
+    }
+}
+
+int node_state_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)
+{
+    (void)count;
+    enum kv_node_state to = wanted_state(k->command);
+    bool is_dry = args_get(a, "dry-run") != NULL;
+    uint32_t id, node_count, replicas = 0, stuck = 0, at = 0;
+    int code;
+    struct kv_result r;
+    struct kv_buf list = {0}, out = {0};
+    if (!nodes_id(k, words[0], &id)) return EXIT_USAGE;
+    struct node *nodes = nodes_read(k, &node_count, &code);
+    if (nodes == NULL) return code;
+    while (at < node_count && nodes[at].id != id) at++;
+    if (at == node_count) {
+        nodes_free(nodes, node_count);
+        return nodes_unknown(k, id);
+    }
+    const char *before = kv_node_state_text(nodes[at].state);
+    code = to == KV_NODE_DRAINING || to == KV_NODE_REMOVED ? blockers(k, nodes, node_count, id, &replicas, &stuck, &list) : EXIT_OK;
+    bool is_forced = args_get(a, "force") != NULL;
+    struct removal removal = {.answers = true};
+    if (code == EXIT_OK && to == KV_NODE_REMOVED && nodes[at].state != KV_NODE_REMOVED)
+        removal = removal_ask(k, &nodes[at], replicas == 0 && !is_forced && !is_dry);
+    nodes_free(nodes, node_count);
+    if (code != EXIT_OK) {
+        kv_buf_free(&list);
+        return code;
+    }
+    struct kv_slice args[3] = {kv_str(words[0]), kv_str(kv_node_state_text(to)), kv_str(is_forced ? "FORCE" : "JOB")};
+    bool is_blocked = stuck > 0 && !is_forced; /* a drain that cannot end does not begin */
+    if (to == KV_NODE_REMOVED)                 /* which AP replicas may be given up is the coordinator's decision */
+        is_blocked = is_forced ? replicas > removal.ap_replicas : replicas > 0 || removal_loses_rows(&removal);
+    if (!is_dry && !is_blocked &&
+        kv_command(k->kv, KV_OP_KSNODE, args, to == KV_NODE_DRAINING || is_forced ? 3 : 2, &r) != KV_OK) {
+        kv_buf_free(&list);
+        return kvctl_fail(k, &r);
+    }
+    struct kv_arena arena = {0};
+    struct kv_job j = {.id = 0};
+    code = !is_dry && !is_blocked && to == KV_NODE_DRAINING ? jobs_find(k, KV_JOB_DRAIN, id, &arena, &j) : EXIT_OK;
+    kv_arena_free(&arena); /* its number is all that is wanted */
+    if (code != EXIT_OK) {
+        kv_buf_free(&list);
+        return code;
+    }
+    if (k->format == FORMAT_JSON) {
+        kv_buf_printf(&out, "{\"node\":%u,\"before\":\"%s\",\"state\":\"%s\",\"changed\":%s,\"replicas\":%u,\"stuck\":%u,\"blockers\":[", id, before,
+                      is_blocked ? before : kv_node_state_text(to), is_dry || is_blocked ? "false" : "true", replicas, stuck);
+        kv_buf_append_slice(&out, kv_buf_slice(&list));
+        if (j.id != 0) kv_buf_printf(&out, "],\"job\":%llu}\n", (unsigned long long)j.id);
+        else kv_buf_append_text(&out, "]}\n");
+    } else {
+        kv_buf_append_slice(&out, kv_buf_slice(&list));
+        if (is_dry && !is_blocked) kv_buf_printf(&out, "node %u is %s and would be %s; nothing was changed\n", id, before, kv_node_state_text(to));
+        else if (is_blocked) kv_buf_printf(&out, "node %u is %s; nothing was changed\n", id, before);
+        else kv_buf_printf(&out, "node %u was %s and is %s\n", id, before, kv_node_state_text(to));
+        if (j.id != 0) kv_buf_printf(&out, "its drain is job %llu; next: kvctl job wait %llu --timeout 10m\n", (unsigned long long)j.id, (unsigned long long)j.id);
+    }
+    kv_buf_free(&list);
+    code = nodes_buf_print(k, &out);
+    if (to == KV_NODE_REMOVED) removal_explain(k, &removal, id, replicas, is_blocked);
+    else if (stuck > 0) kvctl_say(k, "%u replicas of node %u have nowhere to go; next: add a node with the role (kvctl node add), or kvctl node uncordon another, then again", stuck, id);
+    return code != EXIT_OK ? code : is_blocked ? EXIT_CONDITION
+                                               : EXIT_OK;
+}

@@ -1,0 +1,232 @@
+#include "tools/kvctl/keyspace/quarantine.h"
+
+#include <inttypes.h>
+#include <unistd.h>
+
+#include "client/base/text.h"
+#include "tools/kvctl/output.h"
+#include "tools/kvctl/worker_call.h"
+
+enum { POLL_US = 100 * 1000, POLLS_MAX = 300 };
+
+struct survey { /* the status of all nodes, and the entry in question */
+    struct node *nodes;
+    uint32_t count, partition;
+    uint64_t index;
+};
+
+static json_t *group_at(json_t *status, size_t i)
+{
+    return json_array_get(json_object_get(status, "groups"), i);
+}
+
+static uint64_t stopped_at(json_t *group) /* 0: it is not quarantined */
+{
+    return nodes_number(json_object_get(group, "quarantine"), "index");
+}
+
+uint32_t quarantine_count(json_t *status)
+{
+    uint32_t count = 0;
+    for (size_t i = 0; group_at(status, i) != NULL; i++) count += stopped_at(group_at(status, i)) != 0;
+    return count;
+}
+
+/* The node's next replica of the partition: it has two while one moves to another worker. NULL: no more. */
+static json_t *replica_next(const struct survey *s, const struct node *n, size_t *cursor)
+{
+    for (json_t *g; (g = group_at(n->json, (*cursor)++)) != NULL;)
+        if (nodes_number(g, "id") == s->partition) return g;
+    return NULL;
+}
+
+static int survey_begin(struct kvctl *k, const char *partition, struct survey *s)
+{
+    uint64_t id = 0;
+    int code = EXIT_OK;
+    if (partition != NULL && (!kv_parse_u64(kv_str(partition), &id) || id > INT32_MAX))
+        return kvctl_usage(k, "'%s' is not the id of a partition", partition);
+    s->partition = (uint32_t)id;
+    s->nodes = nodes_read_status(k, &s->count, &code);
+    return s->nodes == NULL ? code : EXIT_OK;
+}
+
+static int ask(struct kvctl *k, const struct survey *s, struct worker_call *c, const char *step)
+{
+    char partition[12], index[24];
+    (void)snprintf(partition, sizeof partition, "%u", s->partition);
+    (void)snprintf(index, sizeof index, "%" PRIu64, s->index);
+    worker_call_send(k, c, KV_OP_KVQUARANTINE, (struct kv_slice[]){kv_str(step), kv_str(partition), kv_str(index)}, 3);
+    int code = worker_call_wait(k, c) == KV_OK ? EXIT_OK : worker_call_fail(k, c);
+    kv_buf_free(&c->value);
+    return code;
+}
+
+/* Waits until the node has applied the entry, and says so. */
+static int await_applied(struct kvctl *k, const struct survey *s, struct node *n, const char *outcome)
+{
+    for (int polls = 0; polls < POLLS_MAX; polls++) {
+        size_t cursor = 0;
+        json_decref(n->json);
+        n->json = NULL;
+        nodes_ask(k, n, 1, KV_OP_KVSTATUS, NULL, 0, 0);
+        if (nodes_number(replica_next(s, n, &cursor), "applied") >= s->index) {
+            if (k->format == FORMAT_JSON)
+                printf("{\"partition\":%u,\"node\":%u,\"index\":%" PRIu64 ",\"outcome\":\"%s\"}\n", s->partition, n->id,
+                       s->index, outcome);
+            else printf("node %u: entry %" PRIu64 " of partition %u is %s\n", n->id, s->index, s->partition, outcome);
+            return fflush(stdout) == 0 ? EXIT_OK : EXIT_INTERNAL;
+        }
+        if (n->json == NULL && n->result.err != KV_TIMEOUT) break;
+        usleep(POLL_US);
+    }
+    kvctl_say(k, "node %u %s entry %" PRIu64 "; next: look into its log", n->id,
+              n->json == NULL ? "stopped answering at" : "has not yet applied", s->index);
+    return EXIT_NO_QUORUM;
+}
+
+/* ---- partition quarantine ---- */
+
+static json_t *rows_of(struct kvctl *k, const struct survey *s)
+{
+    json_t *rows = json_array(), *g;
+    for (const struct node *n = s->nodes; n < s->nodes + s->count; n++) {
+        if (n->json == NULL && n->state != KV_NODE_REMOVED) kvctl_say(k, "node %u does not answer", n->id);
+        for (size_t i = 0; (g = group_at(n->json, i)) != NULL; i++) {
+            if (stopped_at(g) == 0) continue;
+            json_t *row = json_pack("{s:O, s:i}", "partition", json_object_get(g, "id"), "node", (int)n->id);
+            (void)json_object_update(row, json_object_get(g, "quarantine"));
+            (void)json_array_append_new(rows, row);
+        }
+    }
+    return rows;
+}
+
+int partition_quarantine_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)
+{
+    static const char *const heads[] = {"PARTITION", "NODE", "INDEX", "DEATHS", "OPERATION", "CAUSE", "VOID"};
+    static const char *const members[] = {"partition", "node", "index", "deaths", "operation", "cause", "void"};
+    enum { COLUMNS = 7, NUMBERS = 4 };
+    (void)a, (void)words, (void)count;
+    struct survey s = {0};
+    int code = survey_begin(k, NULL, &s);
+    if (code != EXIT_OK) return code;
+    json_t *rows = rows_of(k, &s);
+    nodes_free(s.nodes, s.count);
+    if (k->format == FORMAT_JSON) return nodes_json_print(k, rows, JSON_COMPACT);
+    struct kv_buf out = {0};
+    struct output_table t;
+    output_table_init(&t, COLUMNS, "rrrr...");
+    for (int c = 0; c < COLUMNS; c++) output_table_cell(&t, "%s", heads[c]);
+    for (size_t i = 0; i < json_array_size(rows); i++) {
+        json_t *row = json_array_get(rows, i);
+        for (int c = 0; c < NUMBERS; c++) output_table_cell(&t, "%" PRIu64, nodes_number(row, members[c]));
+        for (int c = NUMBERS; c < COLUMNS; c++) output_table_cell(&t, "%s", nodes_text(row, members[c]));
+    }
+    output_table_print(&t, &out);
+    json_decref(rows);
+    return nodes_buf_print(k, &out);
+}
+
+/* ---- partition retry ---- */
+
+/* One node after the other, so that an entry which is still fatal stops only the first. */
+int partition_retry_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)
+{
+    (void)a;
+    struct survey s = {0};
+    uint32_t only = 0, found = 0;
+    if (count > 1 && !nodes_id(k, words[1], &only)) return EXIT_USAGE;
+    int code = survey_begin(k, words[0], &s);
+    if (code != EXIT_OK) return code;
+    for (struct node *n = s.nodes; n < s.nodes + s.count && code == EXIT_OK; n++) {
+        size_t cursor = 0;
+        json_t *g = replica_next(&s, n, &cursor);
+        while (g != NULL && stopped_at(g) == 0) g = replica_next(&s, n, &cursor);
+        if (g == NULL || (only != 0 && n->id != only)) continue;
+        found++;
+        s.index = stopped_at(g);
+        code = ask(k, &s, &(struct worker_call){.node = n->id, .worker = (uint32_t)nodes_number(g, "worker")}, "RETRY");
+        if (code == EXIT_OK) code = await_applied(k, &s, n, "applied");
+    }
+    nodes_free(s.nodes, s.count);
+    if (found > 0) return code;
+    kvctl_say(k, "no such replica of partition %u is quarantined; next: kvctl partition quarantine", s.partition);
+    return EXIT_NOT_FOUND;
+}
+
+/* ---- partition void ---- */
+
+static bool is_member(const struct survey *s, uint32_t node) /* as any replica sees it */
+{
+    for (const struct node *n = s->nodes; n < s->nodes + s->count; n++) {
+        size_t cursor = 0;
+        for (json_t *g; (g = replica_next(s, n, &cursor)) != NULL;) {
+            json_t *members = json_object_get(g, "replicas");
+            for (size_t i = 0; i < json_array_size(members); i++)
+                if (nodes_number(json_array_get(members, i), "node") == node) return true;
+        }
+    }
+    return false;
+}
+
+static bool is_stopped_at_entry(const struct survey *s, const struct node *n)
+{
+    size_t cursor = 0;
+    for (json_t *g; (g = replica_next(s, n, &cursor)) != NULL;)
+        if (stopped_at(g) == s->index) return true;
+    return false;
+}
+
+/* A member without a replica may have applied the entry and handed the partition to any node. Then all must answer. */
+static int check_reach(struct kvctl *k, const struct survey *s)
+{
+    bool is_quarantined = false, needs_all = false;
+    for (const struct node *n = s->nodes; n < s->nodes + s->count; n++) {
+        size_t cursor = 0;
+        is_quarantined = is_quarantined || is_stopped_at_entry(s, n);
+        needs_all = needs_all || (n->json != NULL && is_member(s, n->id) && replica_next(s, n, &cursor) == NULL);
+    }
+    if (!is_quarantined) {
+        kvctl_say(k, "no replica of partition %u is quarantined at entry %" PRIu64 "; next: kvctl partition quarantine",
+                  s->partition, s->index);
+        return EXIT_NOT_FOUND;
+    }
+    for (const struct node *n = s->nodes; n < s->nodes + s->count; n++) {
+        if (n->json != NULL || n->state == KV_NODE_REMOVED || !(needs_all || is_member(s, n->id))) continue;
+        kvctl_say(k, "node %u does not answer, and may have applied the entry; next: start it, and run this again",
+                  n->id);
+        return EXIT_NO_QUORUM;
+    }
+    return EXIT_OK;
+}
+
+/* Nodes that are no members are only checked: a replica there would be ahead of the members known here. */
+static int ask_all(struct kvctl *k, const struct survey *s, const char *step, bool only_members)
+{
+    int code = EXIT_OK;
+    for (const struct node *n = s->nodes; n < s->nodes + s->count; n++) {
+        if (only_members && !is_member(s, n->id)) continue;
+        for (uint32_t worker = 0; worker < nodes_number(n->json, "workers") && code == EXIT_OK; worker++)
+            code = ask(k, s, &(struct worker_call){.node = n->id, .worker = worker}, step);
+    }
+    return code;
+}
+
+int partition_void_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)
+{
+    (void)a, (void)count;
+    struct survey s = {0};
+    if (!kv_parse_u64(kv_str(words[1]), &s.index) || s.index == 0)
+        return kvctl_usage(k, "'%s' is not the index of an entry", words[1]);
+    int code = survey_begin(k, words[0], &s);
+    if (code != EXIT_OK) return code;
+    code = check_reach(k, &s);
+    if (code == EXIT_OK) code = ask_all(k, &s, "CHECK", false); /* a promise cannot be taken back */
+    if (code == EXIT_OK) code = ask_all(k, &s, "PROMISE", true);
+    if (code == EXIT_OK) code = ask_all(k, &s, "VOID", true);
+    for (struct node *n = s.nodes; n < s.nodes + s.count && code == EXIT_OK; n++)
+        if (is_stopped_at_entry(&s, n)) code = await_applied(k, &s, n, "voided");
+    nodes_free(s.nodes, s.count);
+    return code;
+}

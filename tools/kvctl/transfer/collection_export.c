@@ -1,0 +1,251 @@
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "client/base/text.h"
+#include "client/wire/resp.h"
+#include "tools/kvctl/transfer/collection_rows.h"
+#include "tools/kvctl/output.h"
+
+enum { PAGE_ITEMS = 512, ROW_BYTES = 1 << 20, ID_BYTES = 48 };
+
+struct walk {
+    struct collection_exporter *e;
+    struct kv_slice key;
+    enum kv_err err;
+    struct kv_slice reply; /* what is left of the last one */
+    int64_t page;          /* items to ask for */
+    char type[24];         /* of the row being filled */
+    struct kv_buf items;
+    bool has_rows;
+};
+
+static void row_end(struct walk *w)
+{
+    char type[sizeof w->type + 1];
+    if (w->items.size == 0 && !w->items.failed) return;
+    kv_buf_append_u8(&w->items, ']');
+    (void)snprintf(type, sizeof type, "%s%s", w->type, w->has_rows ? "+" : "");
+    if (w->err == KV_OK && w->items.failed) w->err = KV_NO_SPACE;
+    if (w->err == KV_OK && !w->e->row(w->e, type, kv_buf_slice(&w->items))) w->err = KV_IO;
+    w->has_rows = true;
+    kv_buf_clear(&w->items);
+}
+
+/* Called before each group of items that must stay in one row. */
+static void record_begin(struct walk *w, const char *type)
+{
+    if (w->items.size >= ROW_BYTES || strcmp(type, w->type) != 0) row_end(w);
+    (void)snprintf(w->type, sizeof w->type, "%s", type);
+}
+
+static void put(struct walk *w, struct kv_slice item)
+{
+    kv_buf_append_u8(&w->items, w->items.size == 0 ? '[' : ',');
+    output_json_bytes(&w->items, item);
+}
+
+static void put_number(struct walk *w, int64_t number)
+{
+    char text[21];
+    put(w, kv_slice(text, kv_format_i64(number, text)));
+}
+
+static struct resp_value take(struct walk *w)
+{
+    struct resp_value v = {.is_null = true};
+    if (w->err == KV_OK && resp_next(&w->reply, SIZE_MAX, &v) != KV_OK) w->err = KV_MALFORMED;
+    return v;
+}
+
+/* The value of the next pair of a map. */
+static struct resp_value take_field(struct walk *w)
+{
+    (void)take(w);
+    return take(w);
+}
+
+/* False: there is no reply to read. An error reply means that the key, or a group, is gone or of another type. */
+static bool call(struct walk *w, enum kv_op op, const struct kv_slice *args, uint32_t count)
+{
+    if (w->err == KV_OK) w->err = w->e->call(w->e, op, args, count, &w->reply);
+    if (w->err != KV_OK || w->reply.size == 0) return false;
+    return w->reply.data[0] != RESP_ERROR;
+}
+
+/* The last argument is `base` plus the size of the page, which shrinks while the reply is too large. */
+static bool call_page(struct walk *w, enum kv_op op, struct kv_slice *args, uint32_t count, int64_t base)
+{
+    for (char text[21];; w->page /= 2) {
+        args[count - 1] = kv_slice(text, kv_format_i64(base + w->page, text));
+        bool has_reply = call(w, op, args, count);
+        args[count - 1] = kv_slice(NULL, 0);
+        if (w->err != KV_TOO_BIG || w->page == 1) return has_reply;
+        w->err = KV_OK;
+    }
+}
+
+static void export_members(struct walk *w, enum kv_op op, const char *type)
+{
+    char cursor[24] = "0";
+    do {
+        struct kv_slice args[] = {w->key, kv_str(cursor), kv_str("COUNT"), {0}};
+        if (!call_page(w, op, args, 4, 0)) return;
+        struct kv_slice next = take_field(w).text;
+        (void)snprintf(cursor, sizeof cursor, "%.*s", (int)next.size, next.size == 0 ? "" : (const char *)next.data);
+        for (int64_t left = take(w).number; left > 0; left -= op == KV_OP_SSCAN ? 1 : 2) {
+            struct kv_slice name = take(w).text;
+            record_begin(w, type);
+            if (op == KV_OP_ZSCAN) put(w, take(w).text);
+            put(w, name);
+            if (op == KV_OP_HSCAN) put(w, take(w).text);
+        }
+    } while (strcmp(cursor, "0") != 0);
+}
+
+static void export_list(struct walk *w)
+{
+    for (int64_t first = 0, count = w->page; count == w->page; first += count) {
+        char text[21];
+        struct kv_slice args[] = {w->key, kv_slice(text, kv_format_i64(first, text)), {0}};
+        if (!call_page(w, KV_OP_LRANGE, args, 3, first - 1)) return;
+        count = take(w).number;
+        for (int64_t i = 0; i < count; i++) {
+            record_begin(w, "list");
+            put(w, take(w).text);
+        }
+    }
+}
+
+/* Takes an id, and makes `start` the start of the interval behind it. */
+static struct kv_slice take_id(struct walk *w, char start[ID_BYTES])
+{
+    struct kv_slice id = take(w).text;
+    (void)snprintf(start, ID_BYTES, "(%.*s", (int)id.size, id.size == 0 ? "" : (const char *)id.data);
+    return id;
+}
+
+static void export_entries(struct walk *w)
+{
+    char start[ID_BYTES] = "-";
+    for (int64_t count = w->page; count == w->page;) {
+        struct kv_slice args[] = {w->key, kv_str(start), kv_str("+"), kv_str("COUNT"), {0}};
+        if (!call_page(w, KV_OP_XRANGE, args, 5, 0)) return;
+        count = take(w).number;
+        for (int64_t i = 0; i < count; i++) {
+            (void)take(w);
+            record_begin(w, "stream");
+            put(w, take_id(w, start));
+            int64_t words = take(w).number;
+            put_number(w, words / 2);
+            for (; words > 0; words--) put(w, take(w).text);
+        }
+    }
+}
+
+/* Reads a map up to the field of that name. */
+static struct resp_value find_field(struct walk *w, const char *name)
+{
+    while (w->err == KV_OK && !kv_slice_eq(take(w).text, kv_str(name))) (void)take(w);
+    return take(w);
+}
+
+static void export_state(struct walk *w)
+{
+    if (!call(w, KV_OP_XINFO, (struct kv_slice[]){kv_str("STREAM"), w->key}, 2)) return;
+    (void)take(w);
+    record_begin(w, "stream-state");
+    put(w, find_field(w, "last-generated-id").text);
+    put(w, find_field(w, "max-deleted-entry-id").text);
+    put_number(w, find_field(w, "entries-added").number);
+}
+
+static void export_consumers(struct walk *w, struct kv_slice group)
+{
+    if (!call(w, KV_OP_XINFO, (struct kv_slice[]){kv_str("CONSUMERS"), w->key, group}, 3)) return;
+    for (int64_t left = take(w).number; left > 0; left--) {
+        int64_t fields = take(w).number;
+        record_begin(w, "stream-consumers");
+        put(w, group);
+        put(w, take_field(w).text);
+        while (--fields > 0) (void)take_field(w);
+    }
+}
+
+static void export_pending(struct walk *w, struct kv_slice group)
+{
+    char start[ID_BYTES] = "-";
+    for (int64_t count = w->page; count == w->page;) {
+        struct kv_slice args[] = {w->key, group, kv_str(start), kv_str("+"), {0}};
+        if (!call_page(w, KV_OP_XPENDING, args, 5, 0)) return;
+        count = take(w).number;
+        for (int64_t i = 0; i < count; i++) {
+            (void)take(w);
+            struct kv_slice id = take_id(w, start);
+            record_begin(w, "stream-pending");
+            put(w, group);
+            put(w, take(w).text);
+            put(w, id);
+            put_number(w, take(w).number);
+            put_number(w, take(w).number);
+        }
+    }
+}
+
+static void export_groups(struct walk *w)
+{
+    struct kv_buf groups = {0}; /* outlives the calls for each group */
+    if (!call(w, KV_OP_XINFO, (struct kv_slice[]){kv_str("GROUPS"), w->key}, 2)) return;
+    kv_buf_append_slice(&groups, w->reply);
+    w->reply = kv_buf_slice(&groups);
+    for (int64_t left = take(w).number; left > 0; left--) {
+        (void)take(w);
+        struct kv_slice name = take_field(w).text;
+        record_begin(w, "stream-groups");
+        put(w, name);
+        put(w, find_field(w, "last-delivered-id").text);
+        struct resp_value read = find_field(w, "entries-read");
+        put_number(w, read.is_null ? -1 : read.number);
+        (void)find_field(w, "lag");
+        struct kv_slice rest = w->reply;
+        export_consumers(w, name);
+        export_pending(w, name);
+        w->reply = rest;
+    }
+    kv_buf_free(&groups);
+}
+
+enum kv_err collection_export(struct collection_exporter *e, struct kv_slice key, struct kv_slice type)
+{
+    struct walk w = {.e = e, .key = key, .page = PAGE_ITEMS};
+    if (kv_slice_eq(type, kv_str("hash"))) {
+        export_members(&w, KV_OP_HSCAN, "hash");
+    } else if (kv_slice_eq(type, kv_str("set"))) {
+        export_members(&w, KV_OP_SSCAN, "set");
+    } else if (kv_slice_eq(type, kv_str("zset"))) {
+        export_members(&w, KV_OP_ZSCAN, "zset");
+    } else if (kv_slice_eq(type, kv_str("list"))) {
+        export_list(&w);
+    } else if (kv_slice_eq(type, kv_str("stream"))) {
+        export_entries(&w);
+        export_state(&w);
+        export_groups(&w);
+    } else {
+        w.err = KV_VERSION;
+    }
+    row_end(&w);
+    kv_buf_free(&w.items);
+    return w.err;
+}
+
+void collection_json_row(struct kv_buf *out, const struct collection_row *row, uint64_t wall_ms, bool with_deadline)
+{
+    kv_buf_append_text(out, "{\"key\":");
+    output_json_bytes(out, row->key);
+    kv_buf_append_text(out, ",\"type\":");
+    output_json_bytes(out, row->type);
+    kv_buf_append_text(out, ",\"value\":");
+    kv_buf_append_slice(out, row->items);
+    if (row->expire_ms != 0) kv_buf_printf(out, ",\"ttl_ms\":%" PRIu64, output_ttl_ms(row->expire_ms, wall_ms));
+    if (row->expire_ms != 0 && with_deadline) kv_buf_printf(out, ",\"expires_at_ms\":%" PRIu64, row->expire_ms);
+    kv_buf_append_text(out, "}\n");
+}

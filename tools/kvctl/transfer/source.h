@@ -1,0 +1,56 @@
+#ifndef KVCTL_SOURCE_H
+#define KVCTL_SOURCE_H
+#include "tools/kvctl/transfer/columns.h"
+
+/* The rows of a file to import, in any format. What cannot be decided is an error; what is valid but may not be what
+ * the user meant is counted as a warning. */
+#define SOURCE_WARNINGS(X)                                                                                             \
+    X(short_ttl, "a TTL under 10 seconds; if that column is not a TTL in ms, use --columns 1,2")                       \
+    X(escapes, "backslash escapes were decoded; --no-escapes keeps them, as in Windows paths")                         \
+    X(quotes, "quotes were stored as data; if a spreadsheet added them, use --format csv")                             \
+    X(header, "looks like a header, but was stored; --header or --skip LINES leaves it out")                           \
+    X(first_row, "the first row was stored as data; say --header or --no-header")                                      \
+    X(spaces, "spaces around a cell were stored")                                                                      \
+    X(empty_row, "only empty cells; skipped")                                                                          \
+    X(empty_key, "the key is empty")                                                                                   \
+    X(empty_value, "an empty value was stored; is this row a title or a total?")                                       \
+    X(not_utf8, "not UTF-8, and stored byte for byte; to convert, use for example --encoding windows-1252")            \
+    X(control, "a NUL, carriage return or byte order mark was stored; check the encoding and line endings")            \
+    X(unknown_field, "fields other than key, value, ttl_ms and expires_at_ms were ignored")
+
+enum source_warning {
+#define X(name, text) WARNING_##name,
+    SOURCE_WARNINGS(X)
+#undef X
+        WARNING_COUNT
+};
+
+struct source_options {
+    enum lines_format format;
+    bool format_is_given; /* else it comes from the name, and the first line may overrule it */
+    uint8_t delimiter;    /* of CSV; 0: detect */
+    enum header header;
+    const char *columns, *encoding; /* may be NULL */
+    uint64_t skip_lines;
+    bool no_escapes;
+};
+
+struct source {
+    struct source_options options;
+    struct lines_reader reader;
+    uint64_t line;             /* where the last row, or the error, begins */
+    char why[LINES_WHY_BYTES]; /* of the error */
+    struct {
+        uint64_t rows, first_line;
+    } warnings[WARNING_COUNT];
+    /* private */
+    struct record record;
+    struct columns columns;
+    bool started, has_columns;
+};
+
+void source_init(struct source *s, FILE *file, const struct source_options *options);
+void source_free(struct source *s); /* does not close the file; a zeroed source is fine */
+/* KV_NOT_FOUND: the end. KV_MALFORMED, KV_IO, KV_NO_SPACE: see s->line and s->why, and do not call it again. */
+enum kv_err source_next(struct source *s, struct kv_buf *storage, struct lines_row *row);
+#endif
