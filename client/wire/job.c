@@ -1,4 +1,4 @@
-/* Beside message.c the only file of this folder that sees generated code. */
+/* Beside message*.c the only file of this folder that sees generated code. */
 #include "client/wire/job.h"
 
 #include "client/base/proto.h"
