@@ -6,7 +6,7 @@
 
 #include "client/base/endian.h"
 #include "client/base/hash.h"
-#include "client/base/text.h"
+#include "client/base/json.h"
 
 enum {
     VARINT_BYTES_MAX = 10,
@@ -115,40 +115,29 @@ bool kv_event_decode(struct kv_slice bytes, enum kv_key_kind kind, struct kv_eve
     return true;
 }
 
-static void json_bytes(struct kv_buf *out, const char *name, struct kv_slice bytes)
-{
-    if (kv_utf8_valid(bytes)) {
-        kv_buf_printf(out, ",\"%s\":", name);
-        kv_json_string(out, bytes);
-        return;
-    }
-    kv_buf_printf(out, ",\"%s_base64\":\"", name);
-    kv_base64_encode(out, bytes);
-    kv_buf_append_u8(out, '"');
-}
-
-static void json_range(struct kv_buf *out, enum kv_key_kind kind, struct kv_range range)
+static void json_range(struct kv_json *json, enum kv_key_kind kind, struct kv_range range)
 {
     if (kind == KV_KEY_HASH && range.to.size >= KV_KEY_PREFIX_BYTES_MAX) {
-        kv_buf_printf(out, ",\"slots\":[%d,%d]", kv_key_slot(range.from), kv_key_slot(range.to) - 1);
+        kv_json_array(json, "slots");
+        kv_json_i64(json, NULL, kv_key_slot(range.from));
+        kv_json_i64(json, NULL, kv_key_slot(range.to) - 1);
+        kv_json_array_end(json);
         return;
     }
-    kv_buf_append_text(out, ",\"from\":\"");
-    kv_hex_encode(out, range.from);
-    kv_buf_append_text(out, "\",\"to\":\"");
-    kv_hex_encode(out, range.to);
-    kv_buf_append_u8(out, '"');
+    kv_json_hex(json, "from", range.from);
+    kv_json_hex(json, "to", range.to);
 }
 
 void kv_event_json(const struct kv_event *e, enum kv_key_kind kind, struct kv_buf *out)
 {
-    kv_buf_printf(out, "\"type\":\"%s\"", kv_event_type_text(e->type));
-    if (e->type == KV_EVENT_FLUSH) json_range(out, kind, e->range);
-    else json_bytes(out, "key", e->key);
-    if (e->has_value) json_bytes(out, "value", e->value);
-    kv_buf_printf(out, ",\"version\":\"%u:%" PRIu64 "\",\"time_ms\":%" PRIu64, e->version.epoch, e->version.index,
-                  e->time_ms);
-    if (e->expire_ms != 0) kv_buf_printf(out, ",\"expire_ms\":%" PRIu64, e->expire_ms);
+    struct kv_json json = kv_json_members(out);
+    kv_json_str(&json, "type", kv_event_type_text(e->type));
+    if (e->type == KV_EVENT_FLUSH) json_range(&json, kind, e->range);
+    else kv_json_bytes_member(&json, "key", e->key);
+    if (e->has_value) kv_json_bytes_member(&json, "value", e->value);
+    kv_json_format(&json, "version", "%u:%" PRIu64, e->version.epoch, e->version.index);
+    kv_json_u64(&json, "time_ms", e->time_ms);
+    if (e->expire_ms != 0) kv_json_u64(&json, "expire_ms", e->expire_ms);
 }
 
 /* ---- cursors ---- */

@@ -156,13 +156,19 @@ int nodes_json_print(struct kvctl *k, json_t *o, size_t flags)
     return good ? EXIT_OK : EXIT_INTERNAL;
 }
 
-int nodes_buf_print(struct kvctl *k, struct kv_buf *b)
+int nodes_buf_print(const struct kvctl *k, struct kv_buf *b)
 {
     struct kv_slice s = kv_buf_slice(b);
     bool good = !b->failed && fwrite(s.data, 1, s.size, stdout) == s.size;
     kv_buf_free(b);
     if (!good) kvctl_say(k, "stdout cannot be written");
     return good ? EXIT_OK : EXIT_INTERNAL;
+}
+
+int nodes_record_print(const struct kvctl *k, struct kv_json *record)
+{
+    output_record_end(record);
+    return nodes_buf_print(k, record->out);
 }
 
 void nodes_keyspace(const struct kv_map_info *map, uint64_t id, char out[KV_NAME_BYTES_MAX + 1])

@@ -4,6 +4,7 @@
 
 #include "client/kv_client.h"
 #include "tools/kvctl/kvctl.h"
+#include "tools/kvctl/output.h"
 
 /* The nodes of a fresh map, asked side by side: what status and node .. share. */
 struct node { /* one node of the map and its answer */
@@ -51,5 +52,7 @@ int nodes_json_print(struct kvctl *k, json_t *o, size_t flags);
 /* What a partition serves a second, on all nodes that answered; false: its leader knows no size, or did not answer. */
 bool nodes_load(const struct node *nodes, uint32_t count, uint32_t partition, double *ops, uint64_t *bytes);
 void nodes_size_text(uint64_t bytes, char out[24]); /* "1.5 GiB" */
-int nodes_buf_print(struct kvctl *k, struct kv_buf *b);
+int nodes_buf_print(const struct kvctl *k, struct kv_buf *b);
+/* Ends a record of output_record(), then prints and frees its buffer. Returns an exit code. */
+int nodes_record_print(const struct kvctl *k, struct kv_json *record);
 #endif

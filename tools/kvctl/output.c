@@ -6,15 +6,35 @@
 
 #include "client/base/text.h"
 
-void output_json_bytes(struct kv_buf *b, struct kv_slice bytes)
+struct kv_json output_record(struct kv_buf *b)
 {
-    if (kv_utf8_valid(bytes)) {
-        kv_json_string(b, bytes);
-        return;
-    }
-    kv_buf_append_text(b, "{\"base64\":\"");
-    kv_base64_encode(b, bytes);
-    kv_buf_append_text(b, "\"}");
+    struct kv_json json = kv_json_writer(b);
+    kv_json_object(&json, NULL);
+    return json;
+}
+
+void output_record_end(struct kv_json *json)
+{
+    kv_json_object_end(json);
+    kv_json_line_end(json);
+}
+
+void output_json_nonzero(struct kv_json *json, const char *name, uint64_t value)
+{
+    if (value == 0) kv_json_null(json, name);
+    else kv_json_u64(json, name, value);
+}
+
+void output_json_ids(struct kv_json *json, const char *name, const uint32_t *ids, uint32_t count)
+{
+    kv_json_array(json, name);
+    for (uint32_t i = 0; i < count; i++) kv_json_u64(json, NULL, ids[i]);
+    kv_json_array_end(json);
+}
+
+void output_json_version(struct kv_json *json, struct kv_version version)
+{
+    kv_json_format(json, "version", "%u:%llu", version.epoch, (unsigned long long)version.index);
 }
 
 uint64_t output_ttl_ms(uint64_t expire_ms, uint64_t wall_ms)
@@ -23,18 +43,19 @@ uint64_t output_ttl_ms(uint64_t expire_ms, uint64_t wall_ms)
     return expire_ms > wall_ms ? expire_ms - wall_ms : 1;
 }
 
+void output_row_members(struct kv_json *json, const struct output_row *row, uint64_t wall_ms)
+{
+    kv_json_bytes(json, "key", row->key);
+    kv_json_bytes(json, "value", row->value);
+    output_json_version(json, row->version);
+    output_json_nonzero(json, "ttl_ms", output_ttl_ms(row->expire_ms, wall_ms));
+}
+
 void output_json_row(struct kv_buf *b, const struct output_row *row, uint64_t wall_ms)
 {
-    kv_buf_append_text(b, "{\"key\":");
-    output_json_bytes(b, row->key);
-    kv_buf_append_text(b, ",\"value\":");
-    output_json_bytes(b, row->value);
-    kv_buf_printf(b, ",\"version\":\"%u:%llu\",\"ttl_ms\":", row->version.epoch,
-                  (unsigned long long)row->version.index);
-    if (row->expire_ms == 0)
-        kv_buf_append_text(b, "null}\n");
-    else
-        kv_buf_printf(b, "%llu}\n", (unsigned long long)output_ttl_ms(row->expire_ms, wall_ms));
+    struct kv_json json = output_record(b);
+    output_row_members(&json, row, wall_ms);
+    output_record_end(&json);
 }
 
 void output_escaped(struct kv_buf *b, struct kv_slice bytes)

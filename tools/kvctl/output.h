@@ -1,6 +1,6 @@
 #ifndef KVCTL_OUTPUT_H
 #define KVCTL_OUTPUT_H
-#include "client/base/buf.h"
+#include "client/base/json.h"
 #include "client/wire/message.h"
 
 /* How rows look outside: JSON objects, TSV lines, table cells. All append to a buffer. */
@@ -9,9 +9,15 @@ struct output_row {
     struct kv_version version;
     uint64_t expire_ms; /* absolute; 0: never */
 };
-/* A JSON string, or {"base64":".."} if the bytes are not UTF-8. */
-void output_json_bytes(struct kv_buf *b, struct kv_slice bytes);
-/* {"key":..,"value":..,"version":"E:I","ttl_ms":N|null} and a newline. */
+/* A record is one JSON object on a line of its own. */
+struct kv_json output_record(struct kv_buf *b);
+void output_record_end(struct kv_json *json);
+void output_json_nonzero(struct kv_json *json, const char *name, uint64_t value); /* 0: null */
+void output_json_ids(struct kv_json *json, const char *name, const uint32_t *ids, uint32_t count);
+void output_json_version(struct kv_json *json, struct kv_version version); /* "version":"E:I" */
+/* "key":..,"value":..,"version":"E:I","ttl_ms":N|null */
+void output_row_members(struct kv_json *json, const struct output_row *row, uint64_t wall_ms);
+/* A record of just those members. */
 void output_json_row(struct kv_buf *b, const struct output_row *row, uint64_t wall_ms);
 /* Bytes with \t \n \r \\ and \xHH for all that would break a line or a terminal. */
 void output_escaped(struct kv_buf *b, struct kv_slice bytes);

@@ -59,8 +59,14 @@ int access_edit(struct kvctl *k, const char *const *words, uint32_t count)
     } else {
         (void)kv_parse_i64(r.value, &version);
         await_version(k, nodes, node_count, version);
-        if (k->format == FORMAT_JSON) printf("{\"version\":%lld}\n", (long long)version);
-        else if (!k->quiet) puts("OK");
+        if (k->format == FORMAT_JSON) {
+            struct kv_buf line = {0};
+            struct kv_json json = output_record(&line);
+            kv_json_i64(&json, "version", version);
+            code = nodes_record_print(k, &json);
+        } else if (!k->quiet) {
+            puts("OK");
+        }
     }
     nodes_free(nodes, node_count);
     return code;

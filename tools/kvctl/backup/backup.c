@@ -25,12 +25,19 @@ void backup_report(const struct kvctl *k, const struct backup_dir *d, struct bac
     uint64_t keys = totals.keys, bytes = totals.bytes;
     for (size_t i = 0; i < warnings; i++) kvctl_say(k, "%s", json_string_value(backup_dir_item(d, "warnings", i)));
     nodes_size_text(bytes, size);
-    if (k->format == FORMAT_JSON)
-        printf("{\"keyspaces\":%zu,\"keys\":%" PRIu64 ",\"bytes\":%" PRIu64 ",\"warnings\":%zu,\"seconds\":%.3f}\n",
-               keyspaces, keys, bytes, warnings, seconds);
-    else
-        printf("%s %" PRIu64 " keys of %zu keyspace%s, %s, in %.1f s\n", verb, keys, keyspaces,
-               keyspaces == 1 ? "" : "s", size, seconds);
+    if (k->format == FORMAT_JSON) {
+        struct kv_buf line = {0};
+        struct kv_json json = output_record(&line);
+        kv_json_u64(&json, "keyspaces", keyspaces);
+        kv_json_u64(&json, "keys", keys);
+        kv_json_u64(&json, "bytes", bytes);
+        kv_json_u64(&json, "warnings", warnings);
+        kv_json_double(&json, "seconds", seconds, 3);
+        (void)nodes_record_print(k, &json);
+        return;
+    }
+    printf("%s %" PRIu64 " keys of %zu keyspace%s, %s, in %.1f s\n", verb, keys, keyspaces, keyspaces == 1 ? "" : "s",
+           size, seconds);
 }
 
 int backup_keyspaces(struct kvctl *k, struct kv_arena *arena, struct kv_keyspace **out, uint32_t *count)

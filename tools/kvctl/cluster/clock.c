@@ -3,7 +3,7 @@
 #include <unistd.h>
 
 #include "client/base/text.h"
-#include "tools/kvctl/kvctl.h"
+#include "tools/kvctl/nodes.h"
 
 /* kvctl clock reset. A split or merge can hand a wrong clock on, so it goes over all partitions until none is ahead. */
 enum { POLL_US = 20 * 1000, PASSES_MAX = 20 };
@@ -63,12 +63,18 @@ int clock_reset_run(struct kvctl *k, const struct args *a, const char *const *wo
         kvctl_say(k, "partitions keep moving ahead; next: kvctl status, and set the wall clocks right");
         return EXIT_CONDITION;
     }
-    if (k->format == FORMAT_JSON)
-        printf("{\"partitions\":%u,\"ahead_ms\":%" PRId64 ",\"reset\":%s}\n", out.partitions, out.lead_ms,
-               is_dry ? "false" : "true");
-    else if (out.partitions == 0) printf("no partition's clock is ahead\n");
-    else
+    if (k->format == FORMAT_JSON) {
+        struct kv_buf line = {0};
+        struct kv_json json = output_record(&line);
+        kv_json_u64(&json, "partitions", out.partitions);
+        kv_json_i64(&json, "ahead_ms", out.lead_ms);
+        kv_json_bool(&json, "reset", !is_dry);
+        code = nodes_record_print(k, &json);
+    } else if (out.partitions == 0) {
+        printf("no partition's clock is ahead\n");
+    } else {
         printf("%s %u partitions, by up to %" PRId64 " s\n", is_dry ? "would set back" : "set back", out.partitions,
                (out.lead_ms + 999) / 1000);
-    return fflush(stdout) == 0 ? EXIT_OK : EXIT_INTERNAL;
+    }
+    return fflush(stdout) == 0 ? code : EXIT_INTERNAL;
 }

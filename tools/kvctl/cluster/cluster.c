@@ -110,10 +110,16 @@ int node_replace_run(struct kvctl *k, const struct args *a, const char *const *w
         marked += nodes[i].number;
     }
     nodes_free(nodes, node_count);
-    if (k->format == FORMAT_JSON)
-        printf("{\"node\":%u,\"marked\":%lld,\"replicas\":%u}\n", id, (long long)marked, expected);
-    else
+    if (k->format == FORMAT_JSON) {
+        struct kv_buf line = {0};
+        struct kv_json json = output_record(&line);
+        kv_json_u64(&json, "node", id);
+        kv_json_i64(&json, "marked", marked);
+        kv_json_u64(&json, "replicas", expected);
+        if (nodes_record_print(k, &json) != EXIT_OK) return EXIT_INTERNAL;
+    } else {
         printf("%lld of %u replicas of node %u get new ids\n", (long long)marked, expected, id);
+    }
     if (marked >= (int64_t)expected) return EXIT_OK;
     if (node_count == 1)
         kvctl_say(k, "there is no other node to take its replicas from");
@@ -137,7 +143,13 @@ int log_level_run(struct kvctl *k, const struct args *a, const char *const *word
     if (kv_admin(k->kv, id, KV_OP_KVLOGLEVEL, &level, 1, &r) != KV_OK) {
         return r.err == KV_NOT_FOUND ? nodes_unknown(k, id) : kvctl_fail(k, &r);
     }
-    if (k->format == FORMAT_JSON) printf("{\"node\":%u,\"level\":\"%s\"}\n", id, words[1]);
-    else printf("node %u logs %s\n", id, words[1]);
+    if (k->format == FORMAT_JSON) {
+        struct kv_buf line = {0};
+        struct kv_json json = output_record(&line);
+        kv_json_u64(&json, "node", id);
+        kv_json_str(&json, "level", words[1]);
+        return nodes_record_print(k, &json);
+    }
+    printf("node %u logs %s\n", id, words[1]);
     return EXIT_OK;
 }

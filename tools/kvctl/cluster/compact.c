@@ -57,11 +57,17 @@ static int compact_node(struct kvctl *k, uint32_t id)
     char before[24], after[24];
     nodes_size_text(out.bytes_before, before);
     nodes_size_text(out.bytes_after, after);
-    if (k->format == FORMAT_JSON)
-        printf("{\"node\":%u,\"bytes_before\":%" PRIu64 ",\"bytes_after\":%" PRIu64 "}\n", id, out.bytes_before,
-               out.bytes_after);
-    else printf("node %u: %s -> %s\n", id, before, after);
-    return fflush(stdout) == 0 ? EXIT_OK : EXIT_INTERNAL;
+    if (k->format == FORMAT_JSON) {
+        struct kv_buf line = {0};
+        struct kv_json json = output_record(&line);
+        kv_json_u64(&json, "node", id);
+        kv_json_u64(&json, "bytes_before", out.bytes_before);
+        kv_json_u64(&json, "bytes_after", out.bytes_after);
+        code = nodes_record_print(k, &json);
+    } else {
+        printf("node %u: %s -> %s\n", id, before, after);
+    }
+    return fflush(stdout) == 0 ? code : EXIT_INTERNAL;
 }
 
 int node_compact_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)

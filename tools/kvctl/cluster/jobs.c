@@ -108,41 +108,37 @@ static void about(const struct kv_job *j, struct kv_buf *out)
     }
 }
 
-static void number(struct kv_buf *b, const char *name, uint64_t v)
-{
-    if (v == 0) kv_buf_printf(b, ",\"%s\":null", name);
-    else kv_buf_printf(b, ",\"%s\":%" PRIu64, name, v);
-}
-
-static void text(struct kv_buf *b, const char *name, struct kv_slice s)
-{
-    kv_buf_printf(b, ",\"%s\":", name);
-    output_json_bytes(b, s);
-}
-
 static void json_of(struct kv_buf *b, const struct kv_job *j)
 {
-    kv_buf_printf(b, "{\"id\":%" PRIu64 ",\"kind\":\"%s\",\"state\":\"%s\"", j->id, kv_job_kind_text(j->kind), kv_job_state_text(j->state));
-    if (j->kind <= KV_JOB_MERGE) kv_buf_printf(b, ",\"partition\":%u", j->partition);
-    if (j->kind == KV_JOB_MERGE) kv_buf_printf(b, ",\"into\":%u", j->other);
-    if (j->kind == KV_JOB_MOVE) kv_buf_printf(b, ",\"from\":%u,\"to\":%u", j->from, j->to);
-    if (j->kind == KV_JOB_DRAIN) kv_buf_printf(b, ",\"node\":%u", j->from);
-    else if (j->kind != KV_JOB_SAGA) kv_buf_printf(b, ",\"keyspace\":%u", j->keyspace);
-    if (j->name.size > 0) text(b, "name", j->name);
-    text(b, "reason", j->reason);
-    kv_buf_printf(b, ",\"automatic\":%s,\"fence\":%" PRIu64, j->automatic ? "true" : "false", j->fence);
-    number(b, "runner", j->runner);
-    kv_buf_printf(b, ",\"done\":%" PRIu64 ",\"total\":%" PRIu64, j->done, j->total);
-    text(b, "unit", j->unit);
-    number(b, "eta_ms", eta_ms(j));
-    number(b, "opened_ms", j->opened_ms);
-    number(b, "started_ms", j->started_ms);
-    number(b, "updated_ms", j->updated_ms);
-    number(b, "ended_ms", j->ended_ms);
-    if (j->kind == KV_JOB_SPLIT) number(b, "result", j->result);
-    if (j->error != KV_OK) kv_buf_printf(b, ",\"error\":\"%s\"", kv_err_name(j->error));
-    text(b, "note", j->note);
-    kv_buf_append_text(b, "}\n");
+    struct kv_json json = output_record(b);
+    kv_json_u64(&json, "id", j->id);
+    kv_json_str(&json, "kind", kv_job_kind_text(j->kind));
+    kv_json_str(&json, "state", kv_job_state_text(j->state));
+    if (j->kind <= KV_JOB_MERGE) kv_json_u64(&json, "partition", j->partition);
+    if (j->kind == KV_JOB_MERGE) kv_json_u64(&json, "into", j->other);
+    if (j->kind == KV_JOB_MOVE) {
+        kv_json_u64(&json, "from", j->from);
+        kv_json_u64(&json, "to", j->to);
+    }
+    if (j->kind == KV_JOB_DRAIN) kv_json_u64(&json, "node", j->from);
+    else if (j->kind != KV_JOB_SAGA) kv_json_u64(&json, "keyspace", j->keyspace);
+    if (j->name.size > 0) kv_json_bytes(&json, "name", j->name);
+    kv_json_bytes(&json, "reason", j->reason);
+    kv_json_bool(&json, "automatic", j->automatic);
+    kv_json_u64(&json, "fence", j->fence);
+    output_json_nonzero(&json, "runner", j->runner);
+    kv_json_u64(&json, "done", j->done);
+    kv_json_u64(&json, "total", j->total);
+    kv_json_bytes(&json, "unit", j->unit);
+    output_json_nonzero(&json, "eta_ms", eta_ms(j));
+    output_json_nonzero(&json, "opened_ms", j->opened_ms);
+    output_json_nonzero(&json, "started_ms", j->started_ms);
+    output_json_nonzero(&json, "updated_ms", j->updated_ms);
+    output_json_nonzero(&json, "ended_ms", j->ended_ms);
+    if (j->kind == KV_JOB_SPLIT) output_json_nonzero(&json, "result", j->result);
+    if (j->error != KV_OK) kv_json_str(&json, "error", kv_err_name(j->error));
+    kv_json_bytes(&json, "note", j->note);
+    output_record_end(&json);
 }
 
 static void table_begin(struct output_table *t)

@@ -51,17 +51,24 @@ int node_token_run(struct kvctl *k, const struct args *a, const char *const *wor
     uint64_t ttl_ms = 0;
     int code = token_make(k, a, text, &ttl_ms);
     if (code != EXIT_OK) return code;
-    if (k->format == FORMAT_JSON) printf("{\"token\":\"%s\",\"ttl_ms\":%llu}\n", text, (unsigned long long)ttl_ms);
-    else printf("%s\n", text);
+    if (k->format == FORMAT_JSON) {
+        struct kv_buf line = {0};
+        struct kv_json json = output_record(&line);
+        kv_json_str(&json, "token", text);
+        kv_json_u64(&json, "ttl_ms", ttl_ms);
+        code = nodes_record_print(k, &json);
+    } else {
+        printf("%s\n", text);
+    }
     if (!k->quiet && k->format == FORMAT_TABLE)
         fprintf(stderr, "good for one node, for %llu s; on it: kvd --join HOST:PORT --token TOKEN, with the native address of any node\n",
                 (unsigned long long)(ttl_ms / 1000u));
     sodium_memzero(text, sizeof text);
-    return EXIT_OK;
+    return code;
 }
 
 /* What one more node would take over that says nothing of its capacity. */
-static void add_plan(struct kvctl *k, const struct node *nodes, uint32_t count)
+static int add_plan(struct kvctl *k, const struct node *nodes, uint32_t count)
 {
     uint32_t replicas = 0, capacity = KV_NODE_CAPACITY_DEFAULT;
     for (uint32_t i = 0; i < count; i++) {
@@ -69,8 +76,18 @@ static void add_plan(struct kvctl *k, const struct node *nodes, uint32_t count)
         if (nodes[i].state == KV_NODE_UP && kv_node_has(nodes[i].roles, KV_NODE_STORAGE)) capacity += nodes[i].capacity;
     }
     uint32_t share = (uint32_t)((uint64_t)replicas * KV_NODE_CAPACITY_DEFAULT / capacity);
-    if (k->format == FORMAT_JSON) printf("{\"nodes\":%u,\"replicas\":%u,\"share\":%u,\"changed\":false}\n", count, replicas, share);
-    else printf("%u nodes would be %u, and %u of %u replicas go there; nothing was changed\n", count, count + 1, share, replicas);
+    if (k->format == FORMAT_JSON) {
+        struct kv_buf line = {0};
+        struct kv_json json = output_record(&line);
+        kv_json_u64(&json, "nodes", count);
+        kv_json_u64(&json, "replicas", replicas);
+        kv_json_u64(&json, "share", share);
+        kv_json_bool(&json, "changed", false);
+        return nodes_record_print(k, &json);
+    }
+    printf("%u nodes would be %u, and %u of %u replicas go there; nothing was changed\n", count, count + 1, share,
+           replicas);
+    return EXIT_OK;
 }
 
 static void add_advice(const struct node *contact, uint64_t ttl_ms)
@@ -98,16 +115,23 @@ int node_add_run(struct kvctl *k, const struct args *a, const char *const *words
         kvctl_say(k, "there are %d nodes, the limit; next: kvctl node remove one", KV_NODES_MAX);
         code = EXIT_CONDITION;
     } else if (args_get(a, "dry-run") != NULL) {
-        add_plan(k, nodes, node_count);
+        code = add_plan(k, nodes, node_count);
     } else {
         nodes_ask(k, nodes, node_count, KV_OP_KVSTATUS, NULL, 0, 0);
         while (at + 1 < node_count && nodes[at].json == NULL) at++;
         code = token_make(k, a, token, &ttl_ms);
         const char *host = nodes[at].addr.host, *open = strchr(host, ':') == NULL ? "" : "[", *close = open[0] == '\0' ? "" : "]";
         unsigned port = nodes[at].addr.port;
-        if (code == EXIT_OK && k->format == FORMAT_JSON)
-            printf("{\"join\":\"%s%s%s:%u\",\"token\":\"%s\",\"ttl_ms\":%llu}\n", open, host, close, port, token, (unsigned long long)ttl_ms);
-        else if (code == EXIT_OK) printf("kvd --join %s%s%s:%u --token %s\n", open, host, close, port, token);
+        if (code == EXIT_OK && k->format == FORMAT_JSON) {
+            struct kv_buf line = {0};
+            struct kv_json json = output_record(&line);
+            kv_json_format(&json, "join", "%s%s%s:%u", open, host, close, port);
+            kv_json_str(&json, "token", token);
+            kv_json_u64(&json, "ttl_ms", ttl_ms);
+            code = nodes_record_print(k, &json);
+        } else if (code == EXIT_OK) {
+            printf("kvd --join %s%s%s:%u --token %s\n", open, host, close, port, token);
+        }
         if (code == EXIT_OK && !k->quiet && k->format == FORMAT_TABLE)
             add_advice(&nodes[at], ttl_ms);
         sodium_memzero(token, sizeof token);
@@ -131,7 +155,8 @@ static int blockers(struct kvctl *k, const struct node *nodes, uint32_t count, u
     uint32_t list_count;
     int code = keyspaces_read(k, &arena, &list, &list_count);
     const struct kv_map_info *map = kv_client_map(kv_client_of(k->kv));
-    const char *comma = "";
+    struct kv_json json = kv_json_writer(out);
+    if (k->format == FORMAT_JSON) kv_json_array(&json, NULL);
     for (uint32_t i = 0; code == EXIT_OK && i < map->partition_count; i++) {
         const struct kv_partition_info *p = &map->partitions[i];
         if (zones_replicas_on(p, id) == 0) continue;
@@ -139,9 +164,12 @@ static int blockers(struct kvctl *k, const struct node *nodes, uint32_t count, u
         ++*replicas;
         *stuck += to == 0;
         if (k->format == FORMAT_JSON) {
-            kv_buf_printf(out, "%s{\"partition\":%u,\"keyspace\":%u,\"replicas\":%u,\"places\":%u}", comma, p->id, p->keyspace,
-                          p->node_count, to);
-            comma = ",";
+            kv_json_object(&json, NULL);
+            kv_json_u64(&json, "partition", p->id);
+            kv_json_u64(&json, "keyspace", p->keyspace);
+            kv_json_u64(&json, "replicas", p->node_count);
+            kv_json_u64(&json, "places", to);
+            kv_json_object_end(&json);
         } else if (to == 0) {
             kv_buf_printf(out, "partition %u: one of %u replicas is on node %u, and no other node with the role %s that is up%s is without one\n",
                           p->id, p->node_count, id, zones_role_for(p) == KV_NODE_STORAGE ? "storage" : "coordinator",
@@ -150,6 +178,7 @@ static int blockers(struct kvctl *k, const struct node *nodes, uint32_t count, u
             kv_buf_printf(out, "partition %u: one of %u replicas is on node %u; %u node%s could take it\n", p->id, p->node_count, id, to, to == 1 ? "" : "s");
         }
     }
+    if (k->format == FORMAT_JSON) kv_json_array_end(&json);
     kv_arena_free(&arena);
     return code;
 }
@@ -261,11 +290,16 @@ int node_state_run(struct kvctl *k, const struct args *a, const char *const *wor
         return code;
     }
     if (k->format == FORMAT_JSON) {
-        kv_buf_printf(&out, "{\"node\":%u,\"before\":\"%s\",\"state\":\"%s\",\"changed\":%s,\"replicas\":%u,\"stuck\":%u,\"blockers\":[", id, before,
-                      is_blocked ? before : kv_node_state_text(to), is_dry || is_blocked ? "false" : "true", replicas, stuck);
-        kv_buf_append_slice(&out, kv_buf_slice(&list));
-        if (j.id != 0) kv_buf_printf(&out, "],\"job\":%llu}\n", (unsigned long long)j.id);
-        else kv_buf_append_text(&out, "]}\n");
+        struct kv_json json = output_record(&out);
+        kv_json_u64(&json, "node", id);
+        kv_json_str(&json, "before", before);
+        kv_json_str(&json, "state", is_blocked ? before : kv_node_state_text(to));
+        kv_json_bool(&json, "changed", !is_dry && !is_blocked);
+        kv_json_u64(&json, "replicas", replicas);
+        kv_json_u64(&json, "stuck", stuck);
+        kv_json_raw(&json, "blockers", list.size > 0 ? kv_buf_slice(&list) : kv_str("[]"));
+        if (j.id != 0) kv_json_u64(&json, "job", j.id);
+        output_record_end(&json);
     } else {
         kv_buf_append_slice(&out, kv_buf_slice(&list));
         if (is_dry && !is_blocked) kv_buf_printf(&out, "node %u is %s and would be %s; nothing was changed\n", id, before, kv_node_state_text(to));

@@ -30,25 +30,34 @@ static bool emit(struct kvctl *k, struct kv_buf *b)
     return good;
 }
 
+static void route_members(struct kv_json *json, const struct kv_result *r)
+{
+    kv_json_u64(json, "node", r->node);
+    kv_json_u64(json, "partition", r->partition);
+    kv_json_u64(json, "tries", r->tries);
+}
+
 /* What a mutation did, as one record. */
 static int emit_done(struct kvctl *k, struct kv_slice key, const struct kv_result *r, const char *number)
 {
     struct kv_buf b;
     kv_buf_init(&b, 0);
     if (k->format == FORMAT_JSON) {
-        kv_buf_append_text(&b, "{\"key\":");
-        output_json_bytes(&b, key);
-        if (number != NULL) kv_buf_printf(&b, ",\"%s\":%lld", number, (long long)r->number);
-        kv_buf_printf(&b, ",\"version\":\"%u:%llu\",\"applied\":\"%s\",\"node\":%u,\"partition\":%u,\"tries\":%u}\n",
-                      r->version.epoch, (unsigned long long)r->version.index, kv_applied_text(r->applied), r->node,
-                      r->partition, r->tries);
+        struct kv_json json = output_record(&b);
+        kv_json_bytes(&json, "key", key);
+        if (number != NULL) kv_json_i64(&json, number, r->number);
+        output_json_version(&json, r->version);
+        kv_json_str(&json, "applied", kv_applied_text(r->applied));
+        route_members(&json, r);
+        receipt_report(k, r, &json);
+        output_record_end(&json);
     } else if (number != NULL) {
         kv_buf_printf(&b, "%lld\n", (long long)r->number);
     } else {
         kv_buf_printf(&b, "%s%u:%llu\n", k->format == FORMAT_RAW ? "" : "ok version ", r->version.epoch,
                       (unsigned long long)r->version.index);
     }
-    receipt_report(k, r, &b);
+    if (k->format != FORMAT_JSON) receipt_report(k, r, NULL);
     return emit(k, &b) ? EXIT_OK : EXIT_INTERNAL;
 }
 
@@ -103,19 +112,21 @@ int get_run(struct kvctl *k, const struct args *a, const char *const *words, uin
     kv_buf_init(&b, 0);
     if (k->format == FORMAT_JSON) {
         struct output_row row = {key, r.value, r.version, r.expire_ms};
-        output_json_row(&b, &row, wall_ms());
-        if (k->level != KV_LEVEL_LINEARIZABLE && !b.failed && b.size > 2) { /* the row, and what it is worth */
-            b.size -= 2;
-            kv_buf_printf(&b, ",\"level\":\"%s\",\"stale_ms\":", kv_level_text(r.level));
-            if (r.level == KV_LEVEL_ANY) kv_buf_append_text(&b, "null");
-            else kv_buf_printf(&b, "%u", r.stale_ms);
-            kv_buf_printf(&b, ",\"node\":%u,\"partition\":%u,\"tries\":%u}\n", r.node, r.partition, r.tries);
+        struct kv_json json = output_record(&b);
+        output_row_members(&json, &row, wall_ms());
+        if (k->level != KV_LEVEL_LINEARIZABLE) { /* the row, and what it is worth */
+            kv_json_str(&json, "level", kv_level_text(r.level));
+            if (r.level == KV_LEVEL_ANY) kv_json_null(&json, "stale_ms");
+            else kv_json_u64(&json, "stale_ms", r.stale_ms);
+            route_members(&json, &r);
         }
+        receipt_report(k, &r, &json);
+        output_record_end(&json);
     } else {
         kv_buf_append_slice(&b, r.value);
         if (k->format == FORMAT_TABLE && count == 1) kv_buf_append_u8(&b, '\n');
+        receipt_report(k, &r, NULL);
     }
-    receipt_report(k, &r, &b);
     return emit(k, &b) ? EXIT_OK : EXIT_INTERNAL;
 }
 
@@ -203,6 +214,14 @@ static void table_row(struct kv_buf *b, const struct kv_row *row, bool cut)
     kv_buf_free(&cell);
 }
 
+static void json_row(struct kv_buf *b, const struct output_row *row, struct kv_slice type)
+{
+    struct kv_json json = output_record(b);
+    output_row_members(&json, row, wall_ms());
+    if (type.size > 0) kv_json_text(&json, "type", type);
+    output_record_end(&json);
+}
+
 int scan_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)
 {
     (void)words;
@@ -241,13 +260,9 @@ int scan_run(struct kvctl *k, const struct args *a, const char *const *words, ui
         snprintf(type, sizeof type, "(%.*s)", (int)row.type.size, (const char *)row.type.data);
         if (row.type.size > 0 && k->format != FORMAT_JSON) row.value = kv_str(type);
         struct output_row out = {row.key, row.value, row.version, row.expire_ms};
-        if (k->format == FORMAT_JSON) output_json_row(&b, &out, wall_ms());
+        if (k->format == FORMAT_JSON) json_row(&b, &out, row.type);
         else if (k->format == FORMAT_RAW) output_tsv_row(&b, &out, wall_ms());
         else table_row(&b, &row, cut);
-        if (row.type.size > 0 && k->format == FORMAT_JSON && !b.failed) {
-            b.size -= strlen("}\n");
-            kv_buf_printf(&b, ",\"type\":\"%.*s\"}\n", (int)row.type.size, (const char *)row.type.data);
-        }
         rows++;
         if (b.size < 64 << 10 && !b.failed) continue;
         if (!emit(k, &b)) {

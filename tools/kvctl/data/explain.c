@@ -68,35 +68,33 @@ static bool is_asked(const struct kv_partition_info *p, struct kv_range range)
 static void json_print(struct kvctl *k, const char *op, bool writes, const struct kv_map_info *map, uint32_t keyspace,
                        struct kv_range range, struct kv_buf *out)
 {
-    const char *comma = "", *pruned_comma = "";
-    struct kv_buf pruned = {0};
-    kv_buf_printf(out, "{\"op\":\"%s\",\"keyspace\":%u,\"level\":\"%s\",\"asked\":[", op, keyspace,
-                  asked_as(k, writes));
+    struct kv_json json = output_record(out);
+    kv_json_str(&json, "op", op);
+    kv_json_u64(&json, "keyspace", keyspace);
+    kv_json_str(&json, "level", asked_as(k, writes));
+    kv_json_array(&json, "asked");
     for (uint32_t i = 0; i < map->partition_count; i++) {
         const struct kv_partition_info *p = &map->partitions[i];
-        if (p->keyspace != keyspace) continue;
-        if (!is_asked(p, range)) {
-            kv_buf_printf(&pruned, "%s%u", pruned_comma, p->id);
-            pruned_comma = ",";
-            continue;
-        }
-        kv_buf_printf(out, "%s{\"partition\":%u,\"range_epoch\":%u,\"conf_epoch\":%u,\"leader\":", comma, p->id, p->range_epoch, p->conf_epoch);
-        if (p->leader == 0) kv_buf_append_text(out, "null");
-        else kv_buf_printf(out, "%u", p->leader);
-        kv_buf_append_text(out, ",\"nodes\":[");
-        for (uint32_t n = 0; n < p->node_count; n++) kv_buf_printf(out, "%s%u", n > 0 ? "," : "", p->nodes[n]);
         char why[WHY_BYTES];
-        uint32_t node = asked_node(k, writes, p, why);
-        kv_buf_append_text(out, "],\"asks\":");
-        if (node == 0) kv_buf_append_text(out, "null");
-        else kv_buf_printf(out, "%u", node);
-        kv_buf_printf(out, ",\"why\":\"%s\"}", why);
-        comma = ",";
+        if (p->keyspace != keyspace || !is_asked(p, range)) continue;
+        kv_json_object(&json, NULL);
+        kv_json_u64(&json, "partition", p->id);
+        kv_json_u64(&json, "range_epoch", p->range_epoch);
+        kv_json_u64(&json, "conf_epoch", p->conf_epoch);
+        output_json_nonzero(&json, "leader", p->leader);
+        output_json_ids(&json, "nodes", p->nodes, p->node_count);
+        output_json_nonzero(&json, "asks", asked_node(k, writes, p, why));
+        kv_json_str(&json, "why", why);
+        kv_json_object_end(&json);
     }
-    kv_buf_append_text(out, "],\"pruned\":[");
-    kv_buf_append_slice(out, kv_buf_slice(&pruned));
-    kv_buf_append_text(out, "]}\n");
-    kv_buf_free(&pruned);
+    kv_json_array_end(&json);
+    kv_json_array(&json, "pruned");
+    for (uint32_t i = 0; i < map->partition_count; i++) {
+        const struct kv_partition_info *p = &map->partitions[i];
+        if (p->keyspace == keyspace && !is_asked(p, range)) kv_json_u64(&json, NULL, p->id);
+    }
+    kv_json_array_end(&json);
+    output_record_end(&json);
 }
 
 static void table_print(struct kvctl *k, bool writes, const struct kv_map_info *map, uint32_t keyspace, struct kv_range range,

@@ -48,8 +48,13 @@ void feed_describe(const struct kv_keyspace *s, struct kv_buf *out)
 static int feed_print(struct kvctl *k, const struct kv_keyspace *s)
 {
     struct kv_buf out = {0};
-    if (k->format == FORMAT_JSON) kv_buf_printf(&out, "{\"id\":%u,\"feed_ms\":%" PRIu64 "}\n", s->id, s->feed_ms);
-    else if (k->format == FORMAT_RAW) kv_buf_printf(&out, "%" PRIu64 "\n", s->feed_ms);
+    if (k->format == FORMAT_JSON) {
+        struct kv_json json = output_record(&out);
+        kv_json_u64(&json, "id", s->id);
+        kv_json_u64(&json, "feed_ms", s->feed_ms);
+        return nodes_record_print(k, &json);
+    }
+    if (k->format == FORMAT_RAW) kv_buf_printf(&out, "%" PRIu64 "\n", s->feed_ms);
     else if (s->feed_ms == 0) kv_buf_append_text(&out, "the change feed is off\n");
     else feed_describe(s, &out);
     return nodes_buf_print(k, &out);
@@ -91,9 +96,11 @@ static bool event_print(const struct kvctl *k, struct kv_watch *watch, const str
     if (k->format == FORMAT_JSON) {
         const char *cursor = kv_watch_cursor(watch);
         if (cursor == NULL) return false;
-        kv_buf_append_u8(line, '{');
+        struct kv_json json = output_record(line);
         kv_event_json(e, kv_watch_kind(watch), line);
-        kv_buf_printf(line, ",\"cursor\":\"%s\"}", cursor);
+        json.has_value = true; /* the event's members, which another writer has appended */
+        kv_json_str(&json, "cursor", cursor);
+        kv_json_object_end(&json);
     } else {
         const char *type = kv_event_type_text(e->type);
         if (k->format == FORMAT_RAW) kv_buf_printf(line, "%s\t", type);

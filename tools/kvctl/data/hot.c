@@ -91,13 +91,18 @@ static void print_lines(struct kvctl *k, const struct hot *hot, uint32_t count, 
             continue;
         }
         nodes_keyspace(map, nodes_number(o, "keyspace"), name);
-        kv_buf_append_text(out, "{\"key\":");
-        output_json_bytes(out, key);
-        kv_buf_append_text(out, ",\"keyspace\":");
-        kv_json_string(out, kv_str(name));
-        kv_buf_printf(out, ",\"ops\":%.1f,\"reads\":%.1f,\"writes\":%.1f,\"error\":%.1f,\"share\":%.3f,\"partition\":%llu,\"node\":%u,\"leads\":%s}\n",
-                      hot[i].ops, real(o, "reads"), real(o, "writes"), real(o, "error"), real(o, "share"),
-                      (unsigned long long)nodes_number(o, "partition"), hot[i].node, json_is_true(json_object_get(o, "leads")) ? "true" : "false");
+        struct kv_json json = output_record(out);
+        kv_json_bytes(&json, "key", key);
+        kv_json_str(&json, "keyspace", name);
+        kv_json_double(&json, "ops", hot[i].ops, 1);
+        kv_json_double(&json, "reads", real(o, "reads"), 1);
+        kv_json_double(&json, "writes", real(o, "writes"), 1);
+        kv_json_double(&json, "error", real(o, "error"), 1);
+        kv_json_double(&json, "share", real(o, "share"), 3);
+        kv_json_u64(&json, "partition", nodes_number(o, "partition"));
+        kv_json_u64(&json, "node", hot[i].node);
+        kv_json_bool(&json, "leads", json_is_true(json_object_get(o, "leads")));
+        output_record_end(&json);
     }
 }
 

@@ -58,12 +58,6 @@ bool quorum_warn(const struct kvctl *k, const struct kv_keyspace *s)
 
 /* ---- receipts ---- */
 
-/* Reopens the JSON object that ends the buffer's last line. */
-static void record_reopen(struct kv_buf *b)
-{
-    if (!b->failed) b->size -= strlen("}\n");
-}
-
 static bool is_read(const struct kvctl *k)
 {
     return strcmp(k->command, "get") == 0 || strcmp(k->command, "scan") == 0;
@@ -74,22 +68,29 @@ static void node_list(struct kv_buf *b, const struct kv_quorum_receipt *q)
     for (uint32_t i = 0; i < q->answered; i++) kv_buf_printf(b, "%s%u", i > 0 ? "," : "", q->nodes[i]);
 }
 
-static void receipt_json(const struct kvctl *k, const struct kv_result *r, struct kv_buf *b)
+static void receipt_json(const struct kvctl *k, const struct kv_result *r, struct kv_json *json)
 {
     const struct kv_quorum_receipt *q = &r->quorum;
     if (q->replicas == 0) {
-        kv_buf_append_text(b, "null");
+        kv_json_null(json, "receipt");
         return;
     }
-    kv_buf_printf(b, "{\"mode\":\"%s\",\"replicas\":%u,\"asked\":%u,\"achieved\":%u,\"nodes\":[", kv_mode_text(r->mode),
-                  q->replicas, q->asked, q->answered);
-    node_list(b, q);
-    kv_buf_printf(b, "],\"hints\":%u", q->hints);
-    if (r->mode == KV_MODE_AP && is_read(k)) kv_buf_printf(b, ",\"unsure\":%s", r->is_unsure ? "true" : "false");
-    if (r->mode == KV_MODE_CP && is_read(k))
-        kv_buf_printf(b, ",\"level_asked\":\"%s\",\"level\":\"%s\"", kv_level_text(k->level), kv_level_text(r->level));
-    kv_buf_printf(b, ",\"node\":%u,\"partition\":%u,\"version\":\"%u:%" PRIu64 "\"}", r->node, r->partition,
-                  r->version.epoch, r->version.index);
+    kv_json_object(json, "receipt");
+    kv_json_str(json, "mode", kv_mode_text(r->mode));
+    kv_json_u64(json, "replicas", q->replicas);
+    kv_json_u64(json, "asked", q->asked);
+    kv_json_u64(json, "achieved", q->answered);
+    output_json_ids(json, "nodes", q->nodes, q->answered);
+    kv_json_u64(json, "hints", q->hints);
+    if (r->mode == KV_MODE_AP && is_read(k)) kv_json_bool(json, "unsure", r->is_unsure);
+    if (r->mode == KV_MODE_CP && is_read(k)) {
+        kv_json_str(json, "level_asked", kv_level_text(k->level));
+        kv_json_str(json, "level", kv_level_text(r->level));
+    }
+    kv_json_u64(json, "node", r->node);
+    kv_json_u64(json, "partition", r->partition);
+    output_json_version(json, r->version);
+    kv_json_object_end(json);
 }
 
 static void receipt_text(const struct kvctl *k, const struct kv_result *r, struct kv_buf *b)
@@ -113,16 +114,16 @@ static void receipt_text(const struct kvctl *k, const struct kv_result *r, struc
     kv_buf_append_u8(b, '\n');
 }
 
-void receipt_report(const struct kvctl *k, const struct kv_result *r, struct kv_buf *record)
+void receipt_report(const struct kvctl *k, const struct kv_result *r, struct kv_json *record)
 {
     if (!k->receipt) return;
     struct kv_buf line = {0};
-    if (k->format == FORMAT_JSON) {
-        struct kv_buf *b = record != NULL ? record : &line;
-        if (record != NULL) record_reopen(record);
-        kv_buf_printf(b, "%c\"receipt\":", record != NULL ? ',' : '{');
-        receipt_json(k, r, b);
-        kv_buf_append_text(b, "}\n");
+    if (record != NULL) {
+        receipt_json(k, r, record);
+    } else if (k->format == FORMAT_JSON) {
+        struct kv_json json = output_record(&line);
+        receipt_json(k, r, &json);
+        output_record_end(&json);
     } else {
         receipt_text(k, r, &line);
     }
@@ -133,18 +134,13 @@ void receipt_report(const struct kvctl *k, const struct kv_result *r, struct kv_
 
 /* ---- siblings ---- */
 
-static void siblings_json(struct kv_siblings s, bool is_set, struct kv_buf *b)
+static void siblings_json(struct kv_siblings s, bool is_set, struct kv_json *json)
 {
     struct kv_slice value;
-    record_reopen(b);
-    kv_buf_append_text(b, is_set ? ",\"members\":[" : ",\"siblings\":[");
-    for (uint32_t i = 0; kv_siblings_next(&s, &value); i++) {
-        if (i > 0) kv_buf_append_u8(b, ',');
-        output_json_bytes(b, value);
-    }
-    kv_buf_append_text(b, is_set ? "]" : "],\"context\":");
-    if (!is_set) output_json_bytes(b, s.context);
-    kv_buf_append_text(b, "}\n");
+    kv_json_array(json, is_set ? "members" : "siblings");
+    while (kv_siblings_next(&s, &value)) kv_json_bytes(json, NULL, value);
+    kv_json_array_end(json);
+    if (!is_set) kv_json_bytes(json, "context", s.context);
 }
 
 static int siblings_print(struct kvctl *k, struct kv_slice key, bool is_raw, bool is_set)
@@ -162,8 +158,11 @@ static int siblings_print(struct kvctl *k, struct kv_slice key, bool is_raw, boo
     struct kv_buf b = {0};
     if (k->format == FORMAT_JSON) {
         struct output_row row = {key, value, r.version, r.expire_ms};
-        output_json_row(&b, &row, env_wall_ms(kv_client_env(kv_client_of(k->kv))));
-        siblings_json(all, is_set, &b);
+        struct kv_json json = output_record(&b);
+        output_row_members(&json, &row, env_wall_ms(kv_client_env(kv_client_of(k->kv))));
+        siblings_json(all, is_set, &json);
+        receipt_report(k, &r, &json);
+        output_record_end(&json);
     } else if (is_raw && all.count > 1) {
         kvctl_say(k, "the key has %u values, and raw output can hold only one; next: -o json", all.count);
         return EXIT_CONDITION;
@@ -175,7 +174,7 @@ static int siblings_print(struct kvctl *k, struct kv_slice key, bool is_raw, boo
             kv_buf_append_u8(&b, '\n');
         } while (kv_siblings_next(&rest, &value));
     }
-    receipt_report(k, &r, &b);
+    if (k->format != FORMAT_JSON) receipt_report(k, &r, NULL);
     int code = b.size > 0 || b.failed ? nodes_buf_print(k, &b) : EXIT_OK;
     if (!is_set && k->format != FORMAT_JSON && !k->quiet)
         kvctl_say(k, "%u %s: put --context %.*s", all.count,

@@ -51,16 +51,18 @@ static const char *step_state(const struct kv_job *j, uint32_t i)
 }
 
 /* Without the closing brace. */
-static void json_begin(const struct kv_job *j, struct kv_buf *out)
+static struct kv_json json_begin(const struct kv_job *j, struct kv_buf *out)
 {
-    kv_buf_printf(out, "{\"id\":%" PRIu64 ",\"name\":", j->id);
-    output_json_bytes(out, j->name);
-    kv_buf_printf(out, ",\"state\":\"%s\",\"done\":%" PRIu64 ",\"total\":%" PRIu64 ",\"opened_ms\":%" PRIu64,
-                  kv_saga_state_text(j), j->done, j->total, j->opened_ms);
-    kv_buf_append_text(out, ",\"reason\":");
-    output_json_bytes(out, j->reason);
-    kv_buf_append_text(out, ",\"note\":");
-    output_json_bytes(out, j->note);
+    struct kv_json json = output_record(out);
+    kv_json_u64(&json, "id", j->id);
+    kv_json_bytes(&json, "name", j->name);
+    kv_json_str(&json, "state", kv_saga_state_text(j));
+    kv_json_u64(&json, "done", j->done);
+    kv_json_u64(&json, "total", j->total);
+    kv_json_u64(&json, "opened_ms", j->opened_ms);
+    kv_json_bytes(&json, "reason", j->reason);
+    kv_json_bytes(&json, "note", j->note);
+    return json;
 }
 
 static void escaped_cell(struct output_table *t, struct kv_slice text)
@@ -94,21 +96,30 @@ static void list_line(struct output_table *t, const struct kv_job *j)
 static void put_steps(const struct kvctl *k, const struct kv_job *j, const struct kv_saga *saga, struct kv_buf *out)
 {
     struct output_table t;
-    if (k->format == FORMAT_TABLE) table_begin(&t, (const char *const[]){"STEP", "KEYSPACE", "STATE"}, "...");
+    table_begin(&t, (const char *const[]){"STEP", "KEYSPACE", "STATE"}, "...");
     for (uint32_t i = 0; i < saga->step_count; i++) {
         char keyspace[KV_NAME_BYTES_MAX + 1];
         nodes_keyspace(kv_client_map(kv_client_of(k->kv)), saga->steps[i].keyspace, keyspace);
-        if (k->format == FORMAT_TABLE) {
-            escaped_cell(&t, saga->steps[i].name);
-            output_table_cell(&t, "%s", keyspace);
-            output_table_cell(&t, "%s", step_state(j, i));
-            continue;
-        }
-        kv_buf_append_text(out, i == 0 ? "{\"name\":" : ",{\"name\":");
-        output_json_bytes(out, saga->steps[i].name);
-        kv_buf_printf(out, ",\"keyspace\":\"%s\",\"state\":\"%s\"}", keyspace, step_state(j, i));
+        escaped_cell(&t, saga->steps[i].name);
+        output_table_cell(&t, "%s", keyspace);
+        output_table_cell(&t, "%s", step_state(j, i));
     }
-    if (k->format == FORMAT_TABLE) output_table_print(&t, out);
+    output_table_print(&t, out);
+}
+
+static void json_steps(const struct kvctl *k, const struct kv_job *j, const struct kv_saga *saga, struct kv_json *json)
+{
+    kv_json_array(json, "steps");
+    for (uint32_t i = 0; i < saga->step_count; i++) {
+        char keyspace[KV_NAME_BYTES_MAX + 1];
+        nodes_keyspace(kv_client_map(kv_client_of(k->kv)), saga->steps[i].keyspace, keyspace);
+        kv_json_object(json, NULL);
+        kv_json_bytes(json, "name", saga->steps[i].name);
+        kv_json_str(json, "keyspace", keyspace);
+        kv_json_str(json, "state", step_state(j, i));
+        kv_json_object_end(json);
+    }
+    kv_json_array_end(json);
 }
 
 static int print_saga(struct kvctl *k, const struct kv_job *j, struct kv_arena *arena)
@@ -122,10 +133,9 @@ static int print_saga(struct kvctl *k, const struct kv_job *j, struct kv_arena *
     if (k->format == FORMAT_RAW) {
         kv_buf_printf(&out, "%" PRIu64 "\n", j->id);
     } else if (k->format == FORMAT_JSON) {
-        json_begin(j, &out);
-        kv_buf_append_text(&out, ",\"steps\":[");
-        put_steps(k, j, &saga, &out);
-        kv_buf_append_text(&out, "]}\n");
+        struct kv_json json = json_begin(j, &out);
+        json_steps(k, j, &saga, &json);
+        output_record_end(&json);
     } else {
         struct output_table t;
         list_begin(&t);
@@ -243,10 +253,14 @@ int saga_list_run(struct kvctl *k, const struct args *a, const char *const *word
     if (k->format == FORMAT_TABLE) list_begin(&t);
     (void)resp_next(&r.value, SIZE_MAX, &v);
     while (resp_next(&r.value, SIZE_MAX, &v) == KV_OK && kv_job_decode(v.text, &arena, &j) == KV_OK) {
-        if (k->format == FORMAT_TABLE) list_line(&t, &j);
-        else if (k->format == FORMAT_RAW) kv_buf_printf(&out, "%" PRIu64 "\n", j.id);
-        else json_begin(&j, &out);
-        if (k->format == FORMAT_JSON) kv_buf_append_text(&out, "}\n");
+        if (k->format == FORMAT_TABLE) {
+            list_line(&t, &j);
+        } else if (k->format == FORMAT_RAW) {
+            kv_buf_printf(&out, "%" PRIu64 "\n", j.id);
+        } else {
+            struct kv_json json = json_begin(&j, &out);
+            output_record_end(&json);
+        }
     }
     if (k->format == FORMAT_TABLE) output_table_print(&t, &out);
     kv_arena_free(&arena);

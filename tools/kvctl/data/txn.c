@@ -51,8 +51,15 @@ int txn_del_run(struct kvctl *k, const struct args *a, const char *const *words,
     if (code != EXIT_OK) return code;
     if (kv_command(k->kv, KV_OP_DEL, keys, count, &r) != KV_OK) return kvctl_fail(k, &r);
     (void)resp_next(&r.value, SIZE_MAX, &removed);
-    printf(k->format == FORMAT_JSON ? "{\"removed\":%" PRId64 "}\n" : "%" PRId64 "\n", removed.number);
-    if (removed.number > 0) return EXIT_OK;
+    if (k->format == FORMAT_JSON) {
+        struct kv_buf line = {0};
+        struct kv_json json = output_record(&line);
+        kv_json_i64(&json, "removed", removed.number);
+        code = nodes_record_print(k, &json);
+    } else {
+        printf("%" PRId64 "\n", removed.number);
+    }
+    if (removed.number > 0) return code;
     kvctl_say(k, "none of these keys exists");
     return EXIT_NOT_FOUND;
 }
@@ -60,25 +67,43 @@ int txn_del_run(struct kvctl *k, const struct args *a, const char *const *words,
 /* ---- kvctl txn ---- */
 
 /* Prints the reply at the front of `in`, which is in RESP2. Commands nest theirs only a few levels deep. */
-static void put_reply(struct kv_slice *in, bool is_json, struct kv_buf *out) // NOLINT(misc-no-recursion)
+static void put_reply(struct kv_slice *in, struct kv_buf *out) // NOLINT(misc-no-recursion)
 {
     struct resp_value v = {.is_null = true};
     (void)resp_next(in, SIZE_MAX, &v);
     if (v.is_null) {
-        kv_buf_append_text(out, is_json ? "null" : "(nil)");
+        kv_buf_append_text(out, "(nil)");
     } else if (v.type == RESP_INTEGER) {
         kv_buf_printf(out, "%" PRId64, v.number);
     } else if (v.type == RESP_ARRAY) {
         kv_buf_append_u8(out, '[');
         for (int64_t i = 0; i < v.number; i++) {
-            if (i > 0) kv_buf_append_text(out, is_json ? "," : ", ");
-            put_reply(in, is_json, out);
+            if (i > 0) kv_buf_append_text(out, ", ");
+            put_reply(in, out);
         }
         kv_buf_append_u8(out, ']');
-    } else if (is_json) {
-        output_json_bytes(out, v.text);
     } else {
         output_escaped(out, v.text);
+    }
+}
+
+static void json_reply(struct kv_slice *in, struct kv_json *json, const char *name) // NOLINT(misc-no-recursion)
+{
+    struct resp_value v = {.is_null = true};
+    (void)resp_next(in, SIZE_MAX, &v);
+    if (v.is_null) {
+        kv_json_null(json, name);
+    } else if (v.type == RESP_INTEGER) {
+        kv_json_i64(json, name, v.number);
+    } else if (v.type != RESP_ARRAY) {
+        kv_json_bytes(json, name, v.text);
+    } else if (json->depth == KV_JSON_DEPTH_MAX) { /* no command of a transaction answers so */
+        json->out->failed = true;
+        kv_json_null(json, name);
+    } else {
+        kv_json_array(json, name);
+        for (int64_t i = 0; i < v.number; i++) json_reply(in, json, NULL);
+        kv_json_array_end(json);
     }
 }
 
@@ -116,16 +141,17 @@ static int print_results(struct kvctl *k, const struct kv_result *r)
     struct kv_slice in = kv_buf_slice(&replies);
     if (k->format == FORMAT_JSON) {
         char *text = json_dumps(receipt, JSON_COMPACT);
-        kv_buf_append_text(&out, "{\"applied\":\"yes\",\"results\":");
-        put_reply(&in, true, &out);
-        if (text != NULL) kv_buf_printf(&out, ",\"receipt\":%s", text);
-        kv_buf_append_text(&out, "}\n");
+        struct kv_json json = output_record(&out);
+        kv_json_str(&json, "applied", "yes");
+        json_reply(&in, &json, "results");
+        if (text != NULL) kv_json_raw(&json, "receipt", kv_str(text));
+        output_record_end(&json);
         free(text);
     } else {
         struct resp_value header = {0};
         (void)resp_next(&in, SIZE_MAX, &header);
         for (int64_t i = 0; i < header.number; i++) {
-            put_reply(&in, false, &out);
+            put_reply(&in, &out);
             kv_buf_append_u8(&out, '\n');
         }
         if (receipt != NULL) receipt_print(receipt);

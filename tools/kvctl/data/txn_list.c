@@ -89,15 +89,14 @@ static const char *phase_of(const struct listed_lock *locks, size_t count)
     return "releasing";
 }
 
-static void put_keys(const struct listed_lock *locks, size_t count, bool is_json, struct kv_buf *out)
+static void put_keys(const struct listed_lock *locks, size_t count, struct kv_buf *out)
 {
-    for (size_t i = 0; i < count && (is_json || i < KEYS_SHOWN_MAX); i++) {
+    for (size_t i = 0; i < count && i < KEYS_SHOWN_MAX; i++) {
         struct kv_slice key = locks[i].key;
-        if (i > 0) kv_buf_append_u8(out, is_json ? ',' : ' ');
-        if (is_json) output_json_bytes(out, key);
-        else output_escaped(out, kv_slice(key.data, key.size < KEY_SHOWN_BYTES_MAX ? key.size : KEY_SHOWN_BYTES_MAX));
+        if (i > 0) kv_buf_append_u8(out, ' ');
+        output_escaped(out, kv_slice(key.data, key.size < KEY_SHOWN_BYTES_MAX ? key.size : KEY_SHOWN_BYTES_MAX));
     }
-    if (!is_json && count > KEYS_SHOWN_MAX) kv_buf_printf(out, " and %zu more", count - KEYS_SHOWN_MAX);
+    if (count > KEYS_SHOWN_MAX) kv_buf_printf(out, " and %zu more", count - KEYS_SHOWN_MAX);
     kv_buf_append_u8(out, 0);
 }
 
@@ -107,15 +106,21 @@ static void put_transaction(const struct kvctl *k, const struct listed_lock *loc
     int64_t age_ms = 0;
     for (size_t i = 0; i < count; i++) age_ms = locks[i].age_ms > age_ms ? locks[i].age_ms : age_ms;
     struct kv_buf keys = {0};
-    put_keys(locks, count, k->format == FORMAT_JSON, &keys);
+    if (k->format == FORMAT_TABLE) put_keys(locks, count, &keys);
     int id_size = (int)locks->id.size;
     const char *id = (const char *)locks->id.data, *phase = phase_of(locks, count);
     if (keys.failed) {
         out->failed = true;
     } else if (k->format == FORMAT_JSON) {
-        kv_buf_printf(out,
-                      "{\"id\":\"%.*s\",\"phase\":\"%s\",\"age_ms\":%" PRId64 ",\"node\":%" PRId64 ",\"keys\":[%s]}\n",
-                      id_size, id, phase, age_ms, locks->node, (const char *)keys.data);
+        struct kv_json json = output_record(out);
+        kv_json_text(&json, "id", locks->id);
+        kv_json_str(&json, "phase", phase);
+        kv_json_i64(&json, "age_ms", age_ms);
+        kv_json_i64(&json, "node", locks->node);
+        kv_json_array(&json, "keys");
+        for (size_t i = 0; i < count; i++) kv_json_bytes(&json, NULL, locks[i].key);
+        kv_json_array_end(&json);
+        output_record_end(&json);
     } else if (k->format == FORMAT_RAW) {
         kv_buf_printf(out, "%.*s\n", id_size, id);
     } else {

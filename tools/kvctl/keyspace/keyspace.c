@@ -15,67 +15,62 @@
 
 /* kvctl keyspace create list show drop. */
 
-static void put_text(struct kv_buf *b, struct kv_slice s)
+static const char *rule_text(uint8_t rule)
 {
-    output_json_bytes(b, s);
+    if (rule == KV_QUORUM_RULE_UNKNOWN) return NULL;
+    return rule == KV_QUORUM_MAJORITY ? "quorum" : rule == KV_QUORUM_ALL ? "all" : "number";
 }
 
-static const char *rule_json(uint8_t rule)
+static void json_list(struct kv_json *json, const char *name, const struct kv_slice *items, uint32_t count)
 {
-    if (rule == KV_QUORUM_RULE_UNKNOWN) return "null";
-    return rule == KV_QUORUM_MAJORITY ? "\"quorum\"" : rule == KV_QUORUM_ALL ? "\"all\"" : "\"number\"";
+    kv_json_array(json, name);
+    for (uint32_t i = 0; i < count; i++) kv_json_bytes(json, NULL, items[i]);
+    kv_json_array_end(json);
 }
 
-/* The members of a keyspace's object, without the braces. */
-static void json_of(struct kv_buf *b, const struct kv_keyspace *k)
+static void json_groups(struct kv_json *json, const struct kv_keyspace *k)
 {
-    kv_buf_printf(b, "\"id\":%u,\"name\":", k->id);
-    put_text(b, k->name);
-    kv_buf_printf(b, ",\"kind\":\"%s\",\"partitions\":%u,\"replicas\":", kv_key_kind_text(k->kind), k->partitions);
-    if (k->replicas == 0) kv_buf_append_text(b, "null"); /* of `default`, as nobody declared it yet */
-    else kv_buf_printf(b, "%u", k->replicas);
-    if (k->target.replicas != 0) kv_buf_printf(b, ",\"target_replicas\":%u", k->target.replicas);
-    kv_buf_printf(b, ",\"idempotency_retention_ms\":%llu", (unsigned long long)kv_txn_retention_ms(k));
-    if (k->mode == KV_MODE_AP)
-        kv_buf_printf(b, ",\"mode\":\"ap\",\"conflict\":\"%s\",\"read_quorum\":%u,\"write_quorum\":%u,\"strict\":%s",
-                      kv_conflict_text(k->conflict), k->read_quorum, k->write_quorum, k->strict ? "true" : "false");
-    if (k->mode == KV_MODE_AP)
-        kv_buf_printf(b, ",\"read_rule\":%s,\"write_rule\":%s", rule_json(k->read_rule), rule_json(k->write_rule));
-    if (k->kind == KV_KEY_RANGE) {
-        kv_buf_append_text(b, ",\"splits\":[");
-        for (uint32_t i = 0; i < k->split_count; i++) {
-            if (i > 0) kv_buf_append_u8(b, ',');
-            put_text(b, k->splits[i]);
-        }
-        kv_buf_append_u8(b, ']');
-    }
-    if (k->feed_ms != 0) kv_buf_printf(b, ",\"feed_ms\":%llu", (unsigned long long)k->feed_ms);
-    if (k->zone_count > 0) {
-        kv_buf_append_text(b, ",\"zones\":[");
-        for (uint32_t i = 0; i < k->zone_count; i++) {
-            if (i > 0) kv_buf_append_u8(b, ',');
-            put_text(b, k->zones[i]);
-        }
-        kv_buf_append_u8(b, ']');
-    }
-    if (k->kind != KV_KEY_LIST) return;
-    kv_buf_append_text(b, ",\"delimiter\":");
-    put_text(b, kv_slice(&k->delimiter, 1));
-    kv_buf_append_text(b, ",\"default\":");
-    if (k->default_group.size == 0) kv_buf_append_text(b, "null");
-    else put_text(b, k->default_group);
-    kv_buf_append_text(b, ",\"groups\":[");
+    kv_json_bytes(json, "delimiter", kv_slice(&k->delimiter, 1));
+    if (k->default_group.size == 0) kv_json_null(json, "default");
+    else kv_json_bytes(json, "default", k->default_group);
+    kv_json_array(json, "groups");
     for (uint32_t i = 0; i < k->group_count; i++) {
-        kv_buf_append_text(b, i > 0 ? ",{\"name\":" : "{\"name\":");
-        put_text(b, k->groups[i].name);
-        kv_buf_append_text(b, ",\"labels\":[");
-        for (uint32_t n = 0; n < k->groups[i].label_count; n++) {
-            if (n > 0) kv_buf_append_u8(b, ',');
-            put_text(b, k->groups[i].labels[n].text);
-        }
-        kv_buf_append_text(b, "]}");
+        const struct kv_label_group *g = &k->groups[i];
+        kv_json_object(json, NULL);
+        kv_json_bytes(json, "name", g->name);
+        kv_json_array(json, "labels");
+        for (uint32_t n = 0; n < g->label_count; n++) kv_json_bytes(json, NULL, g->labels[n].text);
+        kv_json_array_end(json);
+        kv_json_object_end(json);
     }
-    kv_buf_append_u8(b, ']');
+    kv_json_array_end(json);
+}
+
+/* Begins the record of a keyspace; more members may follow. */
+static struct kv_json json_of(struct kv_buf *b, const struct kv_keyspace *k)
+{
+    struct kv_json json = output_record(b);
+    kv_json_u64(&json, "id", k->id);
+    kv_json_bytes(&json, "name", k->name);
+    kv_json_str(&json, "kind", kv_key_kind_text(k->kind));
+    kv_json_u64(&json, "partitions", k->partitions);
+    output_json_nonzero(&json, "replicas", k->replicas); /* 0 in `default`, as nobody declared it yet */
+    if (k->target.replicas != 0) kv_json_u64(&json, "target_replicas", k->target.replicas);
+    kv_json_u64(&json, "idempotency_retention_ms", kv_txn_retention_ms(k));
+    if (k->mode == KV_MODE_AP) {
+        kv_json_str(&json, "mode", "ap");
+        kv_json_str(&json, "conflict", kv_conflict_text(k->conflict));
+        kv_json_u64(&json, "read_quorum", k->read_quorum);
+        kv_json_u64(&json, "write_quorum", k->write_quorum);
+        kv_json_bool(&json, "strict", k->strict);
+        kv_json_str(&json, "read_rule", rule_text(k->read_rule));
+        kv_json_str(&json, "write_rule", rule_text(k->write_rule));
+    }
+    if (k->kind == KV_KEY_RANGE) json_list(&json, "splits", k->splits, k->split_count);
+    if (k->feed_ms != 0) kv_json_u64(&json, "feed_ms", k->feed_ms);
+    if (k->zone_count > 0) json_list(&json, "zones", k->zones, k->zone_count);
+    if (k->kind == KV_KEY_LIST) json_groups(&json, k);
+    return json;
 }
 
 static void line_of(struct output_table *t, const struct kv_keyspace *k)
@@ -211,9 +206,8 @@ int keyspace_create_run(struct kvctl *k, const struct args *a, const char *const
     }
     struct kv_buf out = {0};
     if (k->format == FORMAT_JSON) {
-        kv_buf_append_u8(&out, '{');
-        json_of(&out, &made);
-        kv_buf_append_text(&out, "}\n");
+        struct kv_json json = json_of(&out, &made);
+        output_record_end(&json);
     } else if (k->format == FORMAT_RAW) {
         kv_buf_printf(&out, "%u\n", made.id);
     } else {
@@ -244,9 +238,8 @@ int keyspace_list_run(struct kvctl *k, const struct args *a, const char *const *
     if (k->format == FORMAT_TABLE) table_begin(&t);
     for (uint32_t i = 0; code == EXIT_OK && i < list_count; i++) {
         if (k->format == FORMAT_JSON) {
-            kv_buf_append_u8(&out, '{');
-            json_of(&out, &list[i]);
-            kv_buf_append_text(&out, "}\n");
+            struct kv_json json = json_of(&out, &list[i]);
+            output_record_end(&json);
         } else if (k->format == FORMAT_RAW) {
             kv_buf_append_slice(&out, list[i].name);
             kv_buf_append_u8(&out, '\n');
@@ -277,34 +270,36 @@ static void edge_text(struct kv_buf *b, enum kv_key_kind kind, uint32_t keyspace
     }
 }
 
-static void partition_json(struct kv_buf *b, const struct kv_partition_info *p, const struct kv_keyspace *s, const struct node *all, uint32_t all_count)
+static void partition_json(struct kv_json *json, const struct kv_partition_info *p, const struct kv_keyspace *s,
+                           const struct node *all, uint32_t all_count)
 {
     static const char *const names[2][3] = {{"from", "first_slot", "first_bucket"}, {"to", "last_slot", "last_bucket"}};
     const struct kv_slice edges[2] = {p->from, p->to};
-    kv_buf_printf(b, "{\"id\":%u", p->id);
+    kv_json_object(json, NULL);
+    kv_json_u64(json, "id", p->id);
     for (int e = 0; e < 2; e++) {
         struct kv_buf text = {0};
         edge_text(&text, s->kind, s->id, edges[e], e == 1);
         struct kv_slice t = kv_buf_slice(&text);
-        kv_buf_printf(b, ",\"%s\":", names[e][s->kind]);
+        const char *name = names[e][s->kind];
         bool none = t.size == 1 && t.data[0] == '-' && (s->kind != KV_KEY_RANGE || edges[e].size <= 4);
-        if (none) kv_buf_append_text(b, "null");
-        else if (s->kind == KV_KEY_RANGE) put_text(b, kv_key_user(s->kind, edges[e]));
-        else if (edges[e].size == KV_KEY_PREFIX_BYTES_MAX) kv_buf_append_slice(b, t);
-        else put_text(b, t);
+        if (none) kv_json_null(json, name);
+        else if (s->kind == KV_KEY_RANGE) kv_json_bytes(json, name, kv_key_user(s->kind, edges[e]));
+        else if (edges[e].size == KV_KEY_PREFIX_BYTES_MAX) kv_json_raw(json, name, t); /* a number */
+        else kv_json_bytes(json, name, t);
         kv_buf_free(&text);
     }
-    kv_buf_printf(b, ",\"range_epoch\":%u,\"conf_epoch\":%u,\"leader\":", p->range_epoch, p->conf_epoch);
-    if (p->leader == 0) kv_buf_append_text(b, "null");
-    else kv_buf_printf(b, "%u", p->leader);
-    kv_buf_append_text(b, ",\"nodes\":[");
-    for (uint32_t i = 0; i < p->node_count; i++) kv_buf_printf(b, "%s%u", i > 0 ? "," : "", p->nodes[i]);
+    kv_json_u64(json, "range_epoch", p->range_epoch);
+    kv_json_u64(json, "conf_epoch", p->conf_epoch);
+    output_json_nonzero(json, "leader", p->leader);
+    output_json_ids(json, "nodes", p->nodes, p->node_count);
     double ops;
     uint64_t bytes;
     bool is_sized = nodes_load(all, all_count, p->id, &ops, &bytes);
-    kv_buf_printf(b, "],\"ops\":%.1f,\"bytes\":", ops);
-    if (is_sized) kv_buf_printf(b, "%llu}", (unsigned long long)bytes);
-    else kv_buf_append_text(b, "null}");
+    kv_json_double(json, "ops", ops, 1);
+    if (is_sized) kv_json_u64(json, "bytes", bytes);
+    else kv_json_null(json, "bytes");
+    kv_json_object_end(json);
 }
 
 static void partition_line(struct output_table *t, const struct kv_partition_info *p, const struct kv_keyspace *s, const struct node *all, uint32_t all_count)
@@ -394,20 +389,14 @@ int keyspace_show_run(struct kvctl *k, const struct args *a, const char *const *
             show_table(&s, blocker, map, all, all_count, &out);
             feed_describe(&s, &out);
         } else {
-            const char *comma = "";
-            kv_buf_append_u8(&out, '{');
-            json_of(&out, &s);
-            kv_buf_append_text(&out, ",\"blocker\":");
-            if (blocker.size == 0) kv_buf_append_text(&out, "null");
-            else put_text(&out, blocker);
-            kv_buf_append_text(&out, ",\"ranges\":[");
-            for (uint32_t i = 0; i < map->partition_count; i++) {
-                if (map->partitions[i].keyspace != s.id) continue;
-                kv_buf_append_text(&out, comma);
-                partition_json(&out, &map->partitions[i], &s, all, all_count);
-                comma = ",";
-            }
-            kv_buf_append_text(&out, "]}\n");
+            struct kv_json json = json_of(&out, &s);
+            if (blocker.size == 0) kv_json_null(&json, "blocker");
+            else kv_json_bytes(&json, "blocker", blocker);
+            kv_json_array(&json, "ranges");
+            for (uint32_t i = 0; i < map->partition_count; i++)
+                if (map->partitions[i].keyspace == s.id) partition_json(&json, &map->partitions[i], &s, all, all_count);
+            kv_json_array_end(&json);
+            output_record_end(&json);
         }
         code = nodes_buf_print(k, &out);
     }
@@ -461,10 +450,11 @@ int keyspace_drop_run(struct kvctl *k, const struct args *a, const char *const *
         kvctl_say(k, "dropped, but some nodes have not heard of it yet and may serve old keys until then; next: kvctl status");
     if (k->format == FORMAT_JSON) {
         struct kv_buf out = {0};
-        kv_buf_append_text(&out, "{\"name\":");
-        put_text(&out, name);
-        kv_buf_printf(&out, ",\"dropped\":true,\"job\":%llu}\n", (unsigned long long)j.id);
-        return nodes_buf_print(k, &out);
+        struct kv_json json = output_record(&out);
+        kv_json_bytes(&json, "name", name);
+        kv_json_bool(&json, "dropped", true);
+        kv_json_u64(&json, "job", j.id);
+        return nodes_record_print(k, &json);
     }
     printf("keyspace %s is dropped; its space is given back in the background, as job %llu\n", words[0], (unsigned long long)j.id);
     return EXIT_OK;

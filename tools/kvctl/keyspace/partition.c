@@ -88,6 +88,15 @@ static int carry_out(struct kvctl *k, const struct args *a, const struct kv_job 
     return code;
 }
 
+static int json_print(const struct kvctl *k, uint32_t partition, uint64_t job)
+{
+    struct kv_buf line = {0};
+    struct kv_json json = output_record(&line);
+    kv_json_u64(&json, "partition", partition);
+    kv_json_u64(&json, "job", job);
+    return nodes_record_print(k, &json);
+}
+
 int keyspace_split_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)
 {
     (void)count;
@@ -109,7 +118,7 @@ int keyspace_split_run(struct kvctl *k, const struct args *a, const char *const 
     struct kv_job wanted = {.kind = KV_JOB_SPLIT, .partition = p->id, .keyspace = p->keyspace, .key = kv_key_slice(&edge), .range_epoch = p->range_epoch};
     code = carry_out(k, a, &wanted, &arena, &j, &is_over);
     if (is_over) {
-        if (k->format == FORMAT_JSON) printf("{\"partition\":%u,\"job\":%" PRIu64 "}\n", j.result, j.id);
+        if (k->format == FORMAT_JSON) code = json_print(k, j.result, j.id);
         else if (k->format == FORMAT_RAW) printf("%u\n", j.result);
         else printf("partition %u begins at %s\n", j.result, at);
     }
@@ -143,7 +152,7 @@ int keyspace_merge_run(struct kvctl *k, const struct args *a, const char *const 
                             .range_epoch = right->range_epoch};
     code = carry_out(k, a, &wanted, &arena, &j, &is_over);
     if (is_over) {
-        if (k->format == FORMAT_JSON) printf("{\"partition\":%u,\"job\":%" PRIu64 "}\n", j.other, j.id);
+        if (k->format == FORMAT_JSON) code = json_print(k, j.other, j.id);
         else if (k->format == FORMAT_RAW) printf("%u\n", j.other);
         else printf("partition %u goes on behind %s\n", j.other, at);
     }
@@ -159,8 +168,15 @@ static int to_other_worker(struct kvctl *k, const char *const *words, uint32_t i
     int code = kvctl_open(k);
     if (code != EXIT_OK) return code;
     if (kv_command(k->kv, KV_OP_KVMOVE, argv, 3, &r) != KV_OK) return kvctl_fail(k, &r);
-    if (k->format == FORMAT_JSON) printf("{\"partition\":%u,\"from\":%u,\"to\":%u}\n", id, node, node);
-    else printf("partition %u moves to another worker of node %u; next: kvctl node show %u\n", id, node, node);
+    if (k->format == FORMAT_JSON) {
+        struct kv_buf line = {0};
+        struct kv_json json = output_record(&line);
+        kv_json_u64(&json, "partition", id);
+        kv_json_u64(&json, "from", node);
+        kv_json_u64(&json, "to", node);
+        return nodes_record_print(k, &json);
+    }
+    printf("partition %u moves to another worker of node %u; next: kvctl node show %u\n", id, node, node);
     return EXIT_OK;
 }
 
@@ -187,9 +203,16 @@ int partition_move_run(struct kvctl *k, const struct args *a, const char *const 
     struct kv_job wanted = {
         .kind = KV_JOB_MOVE, .partition = id, .keyspace = p->keyspace, .from = from, .to = to, .range_epoch = p->range_epoch, .conf_epoch = p->conf_epoch};
     code = carry_out(k, a, &wanted, &arena, &j, &is_over);
-    if (is_over) {
-        if (k->format == FORMAT_JSON) printf("{\"partition\":%u,\"from\":%u,\"to\":%u,\"job\":%" PRIu64 "}\n", id, from, to, j.id);
-        else if (to == 0) printf("partition %u has left node %u\n", id, from);
+    if (is_over && k->format == FORMAT_JSON) {
+        struct kv_buf line = {0};
+        struct kv_json json = output_record(&line);
+        kv_json_u64(&json, "partition", id);
+        kv_json_u64(&json, "from", from);
+        kv_json_u64(&json, "to", to);
+        kv_json_u64(&json, "job", j.id);
+        code = nodes_record_print(k, &json);
+    } else if (is_over) {
+        if (to == 0) printf("partition %u has left node %u\n", id, from);
         else if (from == 0) printf("partition %u has a replica on node %u\n", id, to);
         else printf("partition %u has moved from node %u to node %u\n", id, from, to);
     }
@@ -208,7 +231,13 @@ int partition_lead_run(struct kvctl *k, const struct args *a, const char *const 
     if (code != EXIT_OK) return code;
     struct kv_slice argv[2] = {kv_str(words[0]), kv_str(words[1])};
     if (kv_command(k->kv, KV_OP_KVLEAD, argv, 2, &r) != KV_OK) return kvctl_fail(k, &r);
-    if (k->format == FORMAT_JSON) printf("{\"partition\":%u,\"node\":%u}\n", id, node);
-    else printf("node %u is to lead partition %u, and does when it can\n", node, id);
+    if (k->format == FORMAT_JSON) {
+        struct kv_buf line = {0};
+        struct kv_json json = output_record(&line);
+        kv_json_u64(&json, "partition", id);
+        kv_json_u64(&json, "node", node);
+        return nodes_record_print(k, &json);
+    }
+    printf("node %u is to lead partition %u, and does when it can\n", node, id);
     return EXIT_OK;
 }

@@ -71,11 +71,19 @@ static int await_applied(struct kvctl *k, const struct survey *s, struct node *n
         n->json = NULL;
         nodes_ask(k, n, 1, KV_OP_KVSTATUS, NULL, 0, 0);
         if (nodes_number(replica_next(s, n, &cursor), "applied") >= s->index) {
-            if (k->format == FORMAT_JSON)
-                printf("{\"partition\":%u,\"node\":%u,\"index\":%" PRIu64 ",\"outcome\":\"%s\"}\n", s->partition, n->id,
-                       s->index, outcome);
-            else printf("node %u: entry %" PRIu64 " of partition %u is %s\n", n->id, s->index, s->partition, outcome);
-            return fflush(stdout) == 0 ? EXIT_OK : EXIT_INTERNAL;
+            int code = EXIT_OK;
+            if (k->format == FORMAT_JSON) {
+                struct kv_buf line = {0};
+                struct kv_json json = output_record(&line);
+                kv_json_u64(&json, "partition", s->partition);
+                kv_json_u64(&json, "node", n->id);
+                kv_json_u64(&json, "index", s->index);
+                kv_json_str(&json, "outcome", outcome);
+                code = nodes_record_print(k, &json);
+            } else {
+                printf("node %u: entry %" PRIu64 " of partition %u is %s\n", n->id, s->index, s->partition, outcome);
+            }
+            return fflush(stdout) == 0 ? code : EXIT_INTERNAL;
         }
         if (n->json == NULL && n->result.err != KV_TIMEOUT) break;
         usleep(POLL_US);

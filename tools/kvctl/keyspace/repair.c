@@ -89,13 +89,21 @@ static int repair_wait(struct repair *r, struct progress *bar)
 
 static void repair_report(const struct repair *r, const char *name, int code, double seconds)
 {
-    if (r->k->format == FORMAT_JSON)
-        printf("{\"keyspace\":\"%s\",\"complete\":%s,\"repaired\":%" PRIu64 ",\"handed_off\":%" PRIu64
-               ",\"pending\":%" PRIu64 ",\"hints\":%" PRIu64 ",\"seconds\":%.3f}\n",
-               name, code == EXIT_OK ? "true" : "false", r->repaired, r->handed_off, r->pending, r->hints, seconds);
-    else if (code == EXIT_OK)
+    if (r->k->format == FORMAT_JSON) {
+        struct kv_buf line = {0};
+        struct kv_json json = output_record(&line);
+        kv_json_str(&json, "keyspace", name);
+        kv_json_bool(&json, "complete", code == EXIT_OK);
+        kv_json_u64(&json, "repaired", r->repaired);
+        kv_json_u64(&json, "handed_off", r->handed_off);
+        kv_json_u64(&json, "pending", r->pending);
+        kv_json_u64(&json, "hints", r->hints);
+        kv_json_double(&json, "seconds", seconds, 3);
+        (void)nodes_record_print(r->k, &json);
+    } else if (code == EXIT_OK) {
         printf("%s is repaired: %" PRIu64 " rows updated, %" PRIu64 " hints delivered, %.1f s\n", name, r->repaired,
                r->handed_off, seconds);
+    }
     if (r->silent != NULL) kvctl_say(r->k, "incomplete: node %u: %s", r->silent->id, r->silent->result.text);
     else if (r->failure[0] != '\0') kvctl_say(r->k, "incomplete: %s; next: kvctl status", r->failure);
     else if (code != EXIT_OK)

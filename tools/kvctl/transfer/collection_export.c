@@ -16,14 +16,15 @@ struct walk {
     int64_t page;          /* items to ask for */
     char type[24];         /* of the row being filled */
     struct kv_buf items;
+    struct kv_json json; /* writes `items`; at depth 0 between rows */
     bool has_rows;
 };
 
 static void row_end(struct walk *w)
 {
     char type[sizeof w->type + 1];
-    if (w->items.size == 0 && !w->items.failed) return;
-    kv_buf_append_u8(&w->items, ']');
+    if (w->json.depth == 0) return;
+    kv_json_array_end(&w->json);
     (void)snprintf(type, sizeof type, "%s%s", w->type, w->has_rows ? "+" : "");
     if (w->err == KV_OK && w->items.failed) w->err = KV_NO_SPACE;
     if (w->err == KV_OK && !w->e->row(w->e, type, kv_buf_slice(&w->items))) w->err = KV_IO;
@@ -40,8 +41,11 @@ static void record_begin(struct walk *w, const char *type)
 
 static void put(struct walk *w, struct kv_slice item)
 {
-    kv_buf_append_u8(&w->items, w->items.size == 0 ? '[' : ',');
-    output_json_bytes(&w->items, item);
+    if (w->json.depth == 0) {
+        w->json = kv_json_writer(&w->items);
+        kv_json_array(&w->json, NULL);
+    }
+    kv_json_bytes(&w->json, NULL, item);
 }
 
 static void put_number(struct walk *w, int64_t number)
@@ -239,13 +243,11 @@ enum kv_err collection_export(struct collection_exporter *e, struct kv_slice key
 
 void collection_json_row(struct kv_buf *out, const struct collection_row *row, uint64_t wall_ms, bool with_deadline)
 {
-    kv_buf_append_text(out, "{\"key\":");
-    output_json_bytes(out, row->key);
-    kv_buf_append_text(out, ",\"type\":");
-    output_json_bytes(out, row->type);
-    kv_buf_append_text(out, ",\"value\":");
-    kv_buf_append_slice(out, row->items);
-    if (row->expire_ms != 0) kv_buf_printf(out, ",\"ttl_ms\":%" PRIu64, output_ttl_ms(row->expire_ms, wall_ms));
-    if (row->expire_ms != 0 && with_deadline) kv_buf_printf(out, ",\"expires_at_ms\":%" PRIu64, row->expire_ms);
-    kv_buf_append_text(out, "}\n");
+    struct kv_json json = output_record(out);
+    kv_json_bytes(&json, "key", row->key);
+    kv_json_bytes(&json, "type", row->type);
+    kv_json_raw(&json, "value", row->items);
+    if (row->expire_ms != 0) kv_json_u64(&json, "ttl_ms", output_ttl_ms(row->expire_ms, wall_ms));
+    if (row->expire_ms != 0 && with_deadline) kv_json_u64(&json, "expires_at_ms", row->expire_ms);
+    output_record_end(&json);
 }

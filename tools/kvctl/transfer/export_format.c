@@ -107,10 +107,10 @@ static void tsv_row(const struct export_format *f, const struct output_row *row,
 
 static void json_row(const struct export_format *f, const struct output_row *row, uint64_t wall_ms, struct kv_buf *out)
 {
-    output_json_row(out, row, wall_ms);
-    if (!f->absolute_expiry || row->expire_ms == 0 || out->failed) return;
-    out->size -= strlen("}\n");
-    kv_buf_printf(out, ",\"expires_at_ms\":%" PRIu64 "}\n", row->expire_ms);
+    struct kv_json json = output_record(out);
+    output_row_members(&json, row, wall_ms);
+    if (f->absolute_expiry && row->expire_ms != 0) kv_json_u64(&json, "expires_at_ms", row->expire_ms);
+    output_record_end(&json);
 }
 
 bool export_format_holds_collections(const struct export_format *f)

@@ -8,11 +8,11 @@
 #include "client/base/hash.h"
 #include "client/base/text.h"
 #include "client/wire/resp.h"
+#include "tools/kvctl/data/quorum.h"
+#include "tools/kvctl/nodes.h"
+#include "tools/kvctl/progress.h"
 #include "tools/kvctl/transfer/collection_rows.h"
 #include "tools/kvctl/transfer/import.h"
-#include "tools/kvctl/output.h"
-#include "tools/kvctl/progress.h"
-#include "tools/kvctl/data/quorum.h"
 
 /* Import: a window of open puts over a file read in bounded memory.
  * (1) Rows are acknowledged in any order, but count as done only without a gap: `journey.offset`
@@ -158,14 +158,21 @@ static const struct {
 
 static void summary_json(const struct import *m, double seconds)
 {
-    printf("{\"rows\":%" PRIu64 ",\"resumed\":%" PRIu64 ",\"bytes\":%" PRIu64 ",\"tries\":%" PRIu64, m->done,
-           m->resumed, m->bytes, m->tries);
-    printf(",\"seconds\":%.3f,\"complete\":%s", seconds, m->code == EXIT_OK ? "true" : "false");
-    printf(",\"with_ttl\":%" PRIu64 ",\"expired\":%" PRIu64 ",\"warnings\":{", m->expiring, m->expired);
-    for (uint32_t i = 0, count = 0; i < WARNING_COUNT; i++)
-        if (m->source.warnings[i].rows > 0)
-            printf("%s\"%s\":%" PRIu64, count++ > 0 ? "," : "", warnings[i].name, m->source.warnings[i].rows);
-    printf("}}\n");
+    struct kv_buf line = {0};
+    struct kv_json json = output_record(&line);
+    kv_json_u64(&json, "rows", m->done);
+    kv_json_u64(&json, "resumed", m->resumed);
+    kv_json_u64(&json, "bytes", m->bytes);
+    kv_json_u64(&json, "tries", m->tries);
+    kv_json_double(&json, "seconds", seconds, 3);
+    kv_json_bool(&json, "complete", m->code == EXIT_OK);
+    kv_json_u64(&json, "with_ttl", m->expiring);
+    kv_json_u64(&json, "expired", m->expired);
+    kv_json_object(&json, "warnings");
+    for (uint32_t i = 0; i < WARNING_COUNT; i++)
+        if (m->source.warnings[i].rows > 0) kv_json_u64(&json, warnings[i].name, m->source.warnings[i].rows);
+    kv_json_object_end(&json);
+    (void)nodes_record_print(m->k, &json);
 }
 
 static void summary_text(const struct import *m, double seconds)

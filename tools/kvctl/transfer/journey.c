@@ -8,6 +8,7 @@
 
 #include "client/base/key.h"
 #include "client/base/text.h"
+#include "tools/kvctl/output.h"
 
 static bool hex_read(json_t *root, const char *name, uint8_t *out, size_t size)
 {
@@ -76,13 +77,18 @@ enum kv_err journey_save(const char *path, const struct journey *j, char why[JOU
         return KV_IO;
     }
     kv_buf_init(&b, 0);
-    kv_buf_printf(&b, "{\"version\":1,\"offset\":%" PRIu64 ",\"sequence\":%" PRIu64 ",\"client\":\"", j->offset,
-                  j->sequence);
-    kv_hex_encode(&b, kv_slice(j->client, sizeof j->client));
-    kv_buf_append_text(&b, "\",\"cluster\":\"");
-    kv_hex_encode(&b, kv_slice(j->cluster, sizeof j->cluster));
-    kv_buf_printf(&b, "\",\"digest\":\"%016" PRIx64 "\",\"stamp\":\"%016" PRIx64, j->digest, j->stamp);
-    kv_buf_printf(&b, "\",\"head\":\"%016" PRIx64 "\",\"head_bytes\":%u,\"keyspace\":%u}\n", j->head, j->head_bytes, j->keyspace);
+    struct kv_json json = output_record(&b);
+    kv_json_u64(&json, "version", 1);
+    kv_json_u64(&json, "offset", j->offset);
+    kv_json_u64(&json, "sequence", j->sequence);
+    kv_json_hex(&json, "client", kv_slice(j->client, sizeof j->client));
+    kv_json_hex(&json, "cluster", kv_slice(j->cluster, sizeof j->cluster));
+    kv_json_format(&json, "digest", "%016" PRIx64, j->digest);
+    kv_json_format(&json, "stamp", "%016" PRIx64, j->stamp);
+    kv_json_format(&json, "head", "%016" PRIx64, j->head);
+    kv_json_u64(&json, "head_bytes", j->head_bytes);
+    kv_json_u64(&json, "keyspace", j->keyspace);
+    output_record_end(&json);
     struct kv_slice s = kv_buf_slice(&b);
     FILE *f = b.failed ? NULL : fopen(beside, "wbe");
     if (f != NULL) {
