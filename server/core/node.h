@@ -85,6 +85,7 @@ struct worker {
     const struct link_events *link_events;
     const struct partition_observer *observer;
     const struct op_handler *handlers;
+    const struct routers *routers;
     const struct host_events *host_events;
 };
 

@@ -23,7 +23,7 @@ void quorum_receive(struct worker *w, uint32_t node, struct kv_slice message);
 void quorum_link_down(struct worker *w, uint32_t node);
 
 /* Takes every data request in an AP keyspace, and refuses in a CP keyspace those that only AP ones have. */
-enum route_choice quorum_route(struct request *r, const struct kv_key_rule *rule, struct partition **out);
+void quorum_route(struct request *r, const struct kv_key_rule *rule);
 void quorum_repair_start(struct request *r); /* KVREPAIR */
 /* Whether the member on `node`, a learner or a voter that is removed, is done copying. True in a CP keyspace. */
 bool quorum_is_copied(struct worker *w, const struct descriptor *d, uint32_t node);

@@ -1,12 +1,19 @@
 
 #include "client/wire/resp.h"
 #include "server/cluster/keyspaces.h"
+#include "server/net/peer_clock.h"
 #include "server/net/siblings.h"
 #include "server/quorum/operation.h"
 
 /* Any node coordinates reads and last-write-wins writes. A write that makes a dot needs the stored row of its actor, so
  * it goes to the first node of the preference list that is within reach and has room. */
-enum { WAIT_MS = 10, LINKS_UP_MS = 1000 };
+enum { WAIT_MS = 10, CLOCK_WAIT_MS = 5, LINKS_UP_MS = 1000 };
+
+enum work {
+    WORK_KEY,  /* a command on one key */
+    WORK_PAGE, /* the rows of a range */
+    WORK_COUNT /* their number */
+};
 
 static bool refuse_quorum(struct request *r, const struct kv_keyspace *k, char letter, uint32_t quorum)
 {
@@ -19,13 +26,8 @@ static bool refuse_quorum(struct request *r, const struct kv_keyspace *k, char l
     return true;
 }
 
-static bool is_scan(const struct request *r)
-{
-    return r->body.op == KV_OP_KVSCAN || r->body.op == KV_OP_KVCOUNT;
-}
-
 /* False: the request has been answered. */
-static bool scan_key(struct request *r, const struct kv_keyspace *k, struct kv_key *key)
+static bool scan_key(struct request *r, const struct kv_keyspace *k, enum work work, struct kv_key *key)
 {
     struct kv_slice from = r->body.args[0], to = r->body.args[1];
     struct kv_key start, end;
@@ -39,7 +41,7 @@ static bool scan_key(struct request *r, const struct kv_keyspace *k, struct kv_k
     if (kv_range_has((struct kv_range){kv_key_slice(&start), to}, kv_key_slice(key)) &&
         kv_slice_cmp(kv_key_slice(key), kv_key_slice(&end)) < 0)
         return true;
-    const char *empty = r->body.op == KV_OP_KVCOUNT ? "*2\r\n$0\r\n\r\n:0\r\n" : "*1\r\n$0\r\n\r\n";
+    const char *empty = work == WORK_COUNT ? "*2\r\n$0\r\n\r\n:0\r\n" : "*1\r\n$0\r\n\r\n";
     request_finish(r, &(struct kv_reply){.applied = KV_APPLIED_YES, .node = r->w->node_id, .value = kv_str(empty)});
     return false;
 }
@@ -80,10 +82,13 @@ uint32_t ap_route_elsewhere(struct ap *ap, const struct request *r, const struct
     return node == ap->w->node_id ? 0 : node;
 }
 
-static void route(struct ap *ap, struct request *r, const struct kv_keyspace *k)
+static void route(struct ap *ap, struct request *r, const struct kv_keyspace *k, enum work work)
 {
     struct kv_key key;
-    if (!(is_scan(r) ? scan_key(r, k, &key) : command_key(ap, r, k, &key))) return;
+    bool is_scan = work != WORK_KEY;
+    assert(k->mode == KV_MODE_AP);
+    assert(!is_scan || !r->is_write);
+    if (!(is_scan ? scan_key(r, k, work, &key) : command_key(ap, r, k, &key))) return;
     const struct ap_shard *s = ap_layout_find(&ap->layout, kv_key_slice(&key), NULL);
     if (s == NULL || !ap->is_loaded || is_starting(ap, s)) {
         r->partition = UINT32_MAX;
@@ -97,10 +102,10 @@ static void route(struct ap *ap, struct request *r, const struct kv_keyspace *k)
         return;
     }
     r->partition = s->descriptor.id;
-    if (s->self >= 0 && ap_cold_request_waits(ap, r, kv_key_slice(&key), is_scan(r))) return;
+    if (s->self >= 0 && ap_cold_request_waits(ap, r, kv_key_slice(&key), is_scan)) return;
     if (!pace_admit(r)) return;
-    struct ap_scan *scan = is_scan(r) ? ap_scan_make(r, r->body.op == KV_OP_KVCOUNT) : NULL;
-    if (scan != NULL || !is_scan(r)) ap_operation_start(ap, r, k, &key, scan);
+    struct ap_scan *scan = is_scan ? ap_scan_make(r, work == WORK_COUNT) : NULL;
+    if (scan != NULL || !is_scan) ap_operation_start(ap, r, k, &key, scan);
 }
 
 static void refuse_in_cp(struct request *r)
@@ -112,15 +117,32 @@ static void refuse_in_cp(struct request *r)
     kv_buf_free(&error);
 }
 
-enum route_choice quorum_route(struct request *r, const struct kv_key_rule *rule, struct partition **out)
+static void start(struct request *r, const struct kv_keyspace *k, const struct kv_key_rule *rule)
 {
-    (void)out;
+    enum kv_op op = r->body.op;
+    if (kv_op_route(op) == KV_CMD_ROUTE_FAN_OUT && !r->is_write) {
+        /* Its parts come back here, as pages and counts. */
+        if (!fan_start(r, rule)) request_fail(r, KV_BAD_ARGUMENT, "no such operation");
+    } else if (kv_op_route(op) == KV_CMD_ROUTE_ENCODED && kv_op_has(op, KV_CMD_RANGE)) {
+        route(r->w->ap, r, k, op == KV_OP_KVCOUNT ? WORK_COUNT : WORK_PAGE);
+    } else if (!ap_multi_start(r)) {
+        route(r->w->ap, r, k, WORK_KEY);
+    }
+}
+
+void quorum_route(struct request *r, const struct kv_key_rule *rule)
+{
     struct worker *w = r->w;
     const struct kv_keyspace *k = keyspaces_find(w, rule->keyspace);
-    enum kv_op op = r->body.op;
+    bool is_ap = k != NULL && k->mode == KV_MODE_AP;
+    if ((is_ap || (r->body.read_quorum | r->body.write_quorum) != 0) && peer_clock_is_awaited(w)) {
+        r->partition = UINT32_MAX;
+        request_park(r, KV_MS(CLOCK_WAIT_MS)); /* its stamp would be one node's word */
+        return;
+    }
     r->stands = false; /* there is no log whose order to keep */
     r->is_unrepeatable = r->is_write;
-    if (k == NULL || k->mode != KV_MODE_AP) {
+    if (!is_ap) {
         refuse_in_cp(r);
     } else if (w->poisoned) {
         request_fail(r, KV_POISONED, "this node's disk failed; ask another node");
@@ -129,12 +151,7 @@ enum route_choice quorum_route(struct request *r, const struct kv_key_rule *rule
     } else if (w->ap->gossip.is_outcast) {
         request_fail(r, KV_UNAVAILABLE,
                      "the other nodes refuse this one, as if it had been removed; next: ask another node");
-    } else if (refuse_quorum(r, k, 'R', r->body.read_quorum) || refuse_quorum(r, k, 'W', r->body.write_quorum)) {
-        return ROUTE_TAKEN;
-    } else if (op == KV_OP_SCAN || op == KV_OP_KEYS || op == KV_OP_DBSIZE || op == KV_OP_RANDOMKEY) {
-        (void)fan_start(r, rule);
-    } else if (!ap_multi_start(r)) {
-        route(w->ap, r, k);
+    } else if (!refuse_quorum(r, k, 'R', r->body.read_quorum) && !refuse_quorum(r, k, 'W', r->body.write_quorum)) {
+        start(r, k, rule);
     }
-    return ROUTE_TAKEN;
 }

@@ -3,9 +3,8 @@
 #include "server/core/node.h"
 
 enum route_choice {
-    ROUTE_DEFAULT, /* the router goes by the keys */
-    ROUTE_TO,      /* to the partition given; NULL: none is known yet */
-    ROUTE_TAKEN    /* the handler finishes the request sooner or later */
+    ROUTE_TO,   /* to the partition given; NULL: none is known yet */
+    ROUTE_TAKEN /* the handler finishes the request sooner or later */
 };
 
 /* How higher folders take part in an operation. worker/wiring.c holds the table, worker.handlers, which is indexed by
@@ -15,11 +14,20 @@ struct op_handler {
     void (*start)(struct request *r);
     /* Runs each time the request is routed. True: it has taken the request, mostly to refuse it. */
     bool (*refuse)(struct request *r);
-    /* Chooses the partition, each time the request is routed. That of TXN also gets commands with several keys,
-     * and that of KVSIBLINGS all data requests in AP keyspaces. */
+    /* Chooses the partition instead of request_locate(), each time the request takes the partition path. */
     enum route_choice (*route)(struct request *r, const struct kv_key_rule *rule, struct partition **out);
     /* Runs at the leader. Bytes written to `argument` replace the second of two arguments in the log entry (R7).
      * False: it has refused and finished the request. */
     bool (*before_propose)(struct group *g, struct request *r, struct kv_buf *argument);
+};
+
+/* What higher folders do for whole classes of requests: worker.routers. No member is NULL. */
+struct routers {
+    /* PATH_QUORUM (path.h). It finishes the request sooner or later. */
+    void (*quorum)(struct request *r, const struct kv_key_rule *rule);
+    /* PATH_TRANSACTION. ROUTE_TO: the request is one log entry of that partition. */
+    enum route_choice (*transaction)(struct request *r, const struct kv_key_rule *rule, struct partition **out);
+    /* Runs each time a blocking command that writes is routed. True: it has taken the request. */
+    bool (*blocking_write)(struct request *r);
 };
 #endif

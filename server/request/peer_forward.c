@@ -21,7 +21,7 @@ void peer_forwards_park(struct peer *peer)
         if (r->is_write) r->maybe = true;
         if (request_is_anywhere(r)) kv_choice_forgotten(&peer->choice);
         request_returned(r, false);
-        if (r->body.op == KV_OP_KVFLUSH) request_fail(r, KV_UNAVAILABLE, "the link to the leader broke");
+        if (kv_op_has(r->body.op, KV_CMD_NO_RESEND)) request_fail(r, KV_UNAVAILABLE, "the link to the leader broke");
         else if (r->is_unrepeatable) request_fail(r, KV_UNAVAILABLE, "the link to the coordinating node broke");
         else request_park(r, KV_MS(20));
     }

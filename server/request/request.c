@@ -10,7 +10,7 @@
 #include "server/net/peer.h"
 
 /* Lives of requests: each is open from request_make() until it ends, once, and meanwhile it may be parked, until a leader
- * appears or its deadline passes. Where it goes: request_route.c. */
+ * appears or its deadline passes. Where it goes: request_impl.h. */
 enum { DEADLINES_MS = 50 }; /* how often all open requests are walked if none of them is parked */
 enum { UNWOKEN_MS = 500 };  /* one that waits for request_wake() looks for itself after this */
 

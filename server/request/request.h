@@ -92,8 +92,7 @@ void request_absent(struct request *r);                                    /* no
 /* A read at a level that any replica may serve, not only the leader. */
 static inline bool request_is_anywhere(const struct request *r)
 {
-    return r->body.level != KV_LEVEL_LINEARIZABLE && !r->is_write && r->body.op != KV_OP_KVAWAIT && r->body.op != KV_OP_KVMOVE &&
-           r->body.op != KV_OP_KVLEAD;
+    return r->body.level != KV_LEVEL_LINEARIZABLE && !r->is_write && !kv_op_has(r->body.op, KV_CMD_LEADER);
 }
 static inline bool request_is_orphan(const struct request *r)
 {

@@ -1,13 +1,29 @@
 #ifndef SERVER_REQUEST_IMPL_H
 #define SERVER_REQUEST_IMPL_H
+#include "server/net/siblings.h"
 #include "server/request/request.h"
 
-/* What request.c (lives of requests, waiting, deadlines), request_route.c (where they go), request_open.c (which there are), request_collect.c (writes until
- * the end of the turn) and request_here.c (what is answered without a partition) share. */
+/* What the request*.c files share. A request passes through them in this order:
+ *
+ *   request_start.c     checks it, once
+ *   request_dispatch.c  chooses its path (path.h); it comes back here after every wait
+ *   request_locate.c    finds its partition
+ *   request_collect.c   holds writes until the end of the turn
+ *   request_route.c     takes it to a replica, here or on another node
+ *
+ * request.c parks and ends requests, and request_open.c lists them. */
 bool request_open_add(struct worker *w, struct request *r); /* false: out of memory */
 void request_open_remove(struct request *r);
 bool request_is_of_system(const struct request *r); /* of partition 0 */
+/* Made by a worker that is not the node's face: it stands in line there. */
+static inline bool request_is_siblings_own(const struct request *r)
+{
+    return !siblings_is_face(r->w) && r->body.hops == 0;
+}
+void request_dispatch(struct request *r);
+enum route_choice request_locate(struct request *r, const struct kv_key_rule *rule, struct partition **out);
 void request_route(struct request *r, struct partition *p);
+void request_route_unknown(struct request *r);                /* this worker does not know its partition */
 bool request_collect(struct request *r, struct partition *p); /* false: it must be routed at once */
 void request_uncollect(struct request *r);                    /* it is routed no more */
 size_t request_args_bytes(const struct request *r);

@@ -126,6 +126,12 @@ void txn_refuse(struct request *r, enum kv_err err, const char *why)
     kv_buf_free(&text);
 }
 
+/* A read of values that are too large for one transaction may fetch them key by key. */
+static bool may_read_in_parts(const struct request *r)
+{
+    return kv_op_has(r->body.op, KV_CMD_PER_KEY) && !kv_op_has(r->body.op, KV_CMD_BLIND);
+}
+
 static void reply_failure(struct coordinator *c, enum kv_err err)
 {
     const struct txn_driver *d = &c->driver;
@@ -133,7 +139,7 @@ static void reply_failure(struct coordinator *c, enum kv_err err)
     struct request *r = detach(c);
     bool may_commit = d->phase == TXN_COMMIT && d->is_in_doubt && !c->space.plan.is_read_only;
     if (may_commit) r->maybe = true;
-    if (err == KV_TOO_BIG && r->body.op == KV_OP_MGET && rule_of(c) != NULL) {
+    if (err == KV_TOO_BIG && may_read_in_parts(r) && rule_of(c) != NULL) {
         if (!fan_start(r, rule_of(c))) request_park(r, 1); /* key by key; or its partitions have merged */
     } else if (err == KV_TOO_BIG || c->space.plan.error[0] != 0) {
         txn_refuse(r, err,
@@ -274,7 +280,7 @@ static enum kv_err execute(struct coordinator *c)
     enum kv_err err = txn_execute(&c->space.plan, &context, c->has_sequence ? c->sequence_sub : NULL, &c->result);
     account_busy(c->driver.w, began_ns);
     if (c->space.cache.miss_count > 0) return err == KV_IO ? KV_BUSY : KV_OK;
-    return err == KV_OK && c->result.reply.err == KV_TOO_BIG && c->request->body.op == KV_OP_MGET ? KV_TOO_BIG : err;
+    return err == KV_OK && c->result.reply.err == KV_TOO_BIG && may_read_in_parts(c->request) ? KV_TOO_BIG : err;
 }
 
 /* ---- phases ---- */

@@ -1,34 +1,12 @@
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
-#include "server/core/feature.h"
 #include "server/script/script.h"
 #include "server/txn/coordinator.h"
 #include "server/txn/driver.h"
 #include "server/txn/txn.h"
 
-/* Decides how a request with several keys runs: as one entry of one partition, coordinated from this node, or key by
- * key. It is decided anew whenever the request is routed, since partitions split and merge. */
-enum { ATOMIC_BATCH_KEYS_MAX = 1024 }; /* a larger MGET, EXISTS or DEL is a bulk operation, and runs key by key */
-
-static bool runs_key_by_key(const struct request *r)
-{
-    enum kv_op op = r->body.op;
-    if (op != KV_OP_MGET && op != KV_OP_EXISTS && op != KV_OP_TOUCH && op != KV_OP_DEL && op != KV_OP_UNLINK)
-        return false;
-    return r->body.arg_count > ATOMIC_BATCH_KEYS_MAX || request_is_anywhere(r);
-}
-
-/* False also if a key is invalid or has no known partition: the router deals with that. */
-static bool spans_partitions(const struct request *r, const struct kv_key_rule *rule)
-{
-    struct kv_keys keys = kv_op_key_args(kv_op_info(r->body.op), r->body.args, r->body.arg_count);
-    struct partition *previous = NULL, *p = NULL;
-    for (uint32_t i = 0; i < keys.count; i++, previous = p) {
-        if (request_partition_of(r->w, rule, kv_keys_at(&keys, i), &p) != KV_OK) return false;
-        if (previous != NULL && p != previous) return true;
-    }
-    return false;
-}
+/* The transaction path (request/path.h): a request runs as one entry of one partition, or is coordinated from this
+ * node. */
 
 static bool is_one_entry(const struct worker *w, const struct txn_plan *plan, struct partition **out)
 {
@@ -39,26 +17,13 @@ static bool is_one_entry(const struct worker *w, const struct txn_plan *plan, st
     return !plan->is_read_only;
 }
 
-static bool refuse_request(struct request *r)
-{
-    const struct kv_keyspace *k = keyspaces_find(r->w, r->body.keyspace);
-    if (k != NULL && k->mode == KV_MODE_AP)
-        txn_refuse(r, KV_BAD_ARGUMENT, "an AP keyspace has no transactions, scripts or idempotency keys");
-    else if (r->body.op == KV_OP_TXN && r->body.args[1].size > server_limits.txn_request_bytes)
-        txn_refuse(r, KV_TOO_BIG, "transaction exceeds 15 MiB");
-    else return false;
-    return true;
-}
-
 enum route_choice txn_route(struct request *r, const struct kv_key_rule *rule, struct partition **out)
 {
-    if (exec_finds_keys(r->body.op, r->body.args, r->body.arg_count)) {
-        if (refuse_request(r) || !request_own(r)) return ROUTE_TAKEN;
-    } else if (r->body.op != KV_OP_TXN) {
-        if (feature_level(r->w) < 2 || !txn_allows(r->body.op) || runs_key_by_key(r) || !spans_partitions(r, rule))
-            return ROUTE_DEFAULT;
+    assert(!keyspaces_is_ap(r->w, r->body.keyspace)); /* those take the quorum path */
+    if (r->body.op != KV_OP_TXN) {
         if (!request_own(r)) return ROUTE_TAKEN;
-    } else if (refuse_request(r)) {
+    } else if (r->body.args[1].size > server_limits.txn_request_bytes) {
+        txn_refuse(r, KV_TOO_BIG, "transaction exceeds 15 MiB");
         return ROUTE_TAKEN;
     }
     struct txn_plan plan;

@@ -12,7 +12,7 @@ void txn_run(struct worker *w);
 bool txn_has_work(const struct worker *w);        /* for txn_run() */
 void txn_tick(struct worker *w, uint64_t now_ns); /* retries, renewals and recovery */
 
-/* op_handler.route of TXN, of scripts and of commands with several keys, of the steps, and of TXLIST. */
+/* routers.transaction, and op_handler.route of the steps and of TXLIST. */
 enum route_choice txn_route(struct request *r, const struct kv_key_rule *rule, struct partition **out);
 enum route_choice txn_route_step(struct request *r, const struct kv_key_rule *rule, struct partition **out);
 enum route_choice txn_route_list(struct request *r, const struct kv_key_rule *rule, struct partition **out);

@@ -57,24 +57,10 @@ static const struct op_handler handlers[KV_OP_CODE_MAX + 1] = {
     [KV_OP_FEEDREAD] = {.route = feed_route},
     [KV_OP_FEEDSYNC] = {.route = feed_route},
     [KV_OP_KEYWAIT] = {.route = feed_route_key_wait},
-    [KV_OP_BLPOP] = {.refuse = blocking_probe},
-    [KV_OP_BRPOP] = {.refuse = blocking_probe},
-    [KV_OP_BLMOVE] = {.refuse = blocking_probe},
-    [KV_OP_BRPOPLPUSH] = {.refuse = blocking_probe},
-    [KV_OP_BLMPOP] = {.refuse = blocking_probe},
-    [KV_OP_BZPOPMIN] = {.refuse = blocking_probe},
-    [KV_OP_BZPOPMAX] = {.refuse = blocking_probe},
-    [KV_OP_BZMPOP] = {.refuse = blocking_probe},
-    [KV_OP_XREADGROUP] = {.refuse = blocking_probe},
     [KV_OP_KVPUBLISH] = {.start = pubsub_publish_start},
     [KV_OP_KVPUBSUB] = {.start = pubsub_query_start},
     [KV_OP_KVRELAY] = {.start = pubsub_relay_start},
-    [KV_OP_TXN] = {.route = txn_route, .before_propose = txn_before_propose},
-    [KV_OP_SORT_RO] = {.route = txn_route},
-    [KV_OP_KVSIBLINGS] = {.route = quorum_route},
-    [KV_OP_KVRESOLVE] = {.route = quorum_route},
-    [KV_OP_KVRETRACT] = {.route = quorum_route},
-    [KV_OP_KVMERGEROW] = {.route = quorum_route},
+    [KV_OP_TXN] = {.before_propose = txn_before_propose},
     [KV_OP_KVREPAIR] = {.start = quorum_repair_start},
     [KV_OP_TXWATCH] = {.start = txn_watch_start},
     [KV_OP_TXLIST] = {.route = txn_route_list},
@@ -93,6 +79,12 @@ static const struct op_handler handlers[KV_OP_CODE_MAX + 1] = {
     [KV_OP_JOBOPEN] = {.refuse = jobs_refuse_saga},
     [KV_OP_KSCREATE] = {.refuse = txn_refuse_retention, .before_propose = place_before_create},
     [KV_OP_KSALTER] = {.refuse = txn_refuse_retention, .before_propose = place_before_alter},
+};
+
+static const struct routers routers = {
+    .quorum = quorum_route,
+    .transaction = txn_route,
+    .blocking_write = blocking_probe,
 };
 
 static void link_up(struct peer *peer)
@@ -164,6 +156,7 @@ static const struct host_events host_events = {
 void worker_wire(struct worker *w)
 {
     w->handlers = handlers;
+    w->routers = &routers;
     w->link_events = &link_events;
     w->observer = &observer;
     w->host_events = &host_events;

@@ -1,0 +1,110 @@
+#include "server/request/request_impl.h"
+
+#include "client/wire/resp.h"
+#include "server/cluster/keyspaces.h"
+#include "server/commands/exec.h"
+#include "server/commands/txn/txn_step.h"
+#include "server/core/feature.h"
+#include "server/request/copy_db.h"
+
+/* What is checked once for each request, before it is routed. From here on its operation exists, the cluster's
+ * feature level has it, and its arity fits. */
+
+static void finish_resp_error(struct request *r, enum kv_err err, struct kv_buf *text)
+{
+    struct kv_reply reply = {.err = err,
+                             .applied = KV_APPLIED_NO,
+                             .phase = KV_PHASE_PARSE,
+                             .node = r->w->node_id,
+                             .value = kv_buf_slice(text)};
+    request_finish(r, &reply);
+}
+
+static bool is_trusted(const struct request *r)
+{
+    return r->internal || r->body.hops > 0;
+}
+
+static bool may_be_requested(const struct request *r)
+{
+    if (kv_op_route(r->body.op) == KV_CMD_ROUTE_LOG) return false;
+    return !kv_op_has(r->body.op, KV_CMD_RESHAPES) || is_trusted(r);
+}
+
+/* False: the request has been answered. */
+static bool resolve_copy(struct request *r)
+{
+    if (!request_own(r)) return false;
+    const struct kv_keyspace *k = keyspaces_find(r->w, r->body.keyspace);
+    uint32_t database = k == NULL ? 0 : kv_database_number(k->name);
+    if (database == 0 && r->body.keyspace != KV_KEYSPACE_DEFAULT) database = r->body.keyspace;
+    const char *error = copy_db_resolve(database, r->memory, r->body.arg_count);
+    if (error == NULL) return true;
+    struct kv_buf *text = &r->w->routing->check_reply;
+    kv_buf_clear(text);
+    resp_put_error(text, "%s", error);
+    finish_resp_error(r, KV_OK, text);
+    return false;
+}
+
+bool request_needs_feature(struct request *r, uint32_t level)
+{
+    if (level <= feature_level(r->w)) return false;
+    if (r->body.hops > 0) request_park(r, 0); /* the sender heard of the upgrade first, and asks again */
+    else if (feature_is_known(r->w)) request_fail(r, KV_VERSION, level == 2 ? FEATURE_REFUSAL : FEATURE_REFUSAL_AT(3));
+    else request_fail(r, KV_LOADING, "this node has not heard from its cluster yet");
+    return true;
+}
+
+/* False: the request has been answered. */
+static bool check_arguments(struct request *r)
+{
+    assert(r->body.hops == 0); /* the first node checks them, and only it may rewrite them */
+    if (kv_op_has(r->body.op, KV_CMD_NAMES_DB) && !resolve_copy(r)) return false;
+    if (kv_op_is_maintenance(r->body.op)) return true;
+    struct kv_buf *text = &r->w->routing->check_reply;
+    kv_buf_clear(text);
+    enum kv_err err = exec_check(r->body.op, r->body.args, r->body.arg_count, (uint32_t)r->w->config->value_max, text);
+    if (err == KV_OK) return true;
+    bool is_redis_error = text->size > 0 && text->data[text->start] == '-' && kv_op_is_redis(r->body.op);
+    finish_resp_error(r, is_redis_error ? KV_OK : err, text);
+    return false;
+}
+
+void request_start(struct request *r)
+{
+    struct worker *w = r->w;
+    enum kv_op op = r->body.op;
+    const struct kv_op_info *info = kv_op_info(op);
+    r->phase = KV_PHASE_ROUTE;
+    if (info == NULL || !may_be_requested(r)) {
+        request_fail(r, KV_BAD_ARGUMENT, "no such operation");
+        return;
+    }
+    uint64_t wait = r->body.deadline_ms != 0 ? KV_MS(r->body.deadline_ms) : w->config->resp_deadline;
+    r->deadline_ns = worker_event_now_ns(w) + wait;
+    r->is_write = info->kind == KV_OP_KIND_W;
+    if (r->body.keyspace == KV_KEYSPACE_SYSTEM && !is_trusted(r)) r->body.keyspace = KV_KEYSPACE_DEFAULT; /* not said */
+    r->stands = r->is_write && !kv_op_is_of_merges(op) && !request_is_siblings_own(r);
+    if (txn_is_step(op)) r->stands = false; /* the writes in line may be waiting for its locks */
+    if (r->body.arg_count < (uint32_t)info->arity_min ||
+        (info->arity_max >= 0 && r->body.arg_count > (uint32_t)info->arity_max)) {
+        request_fail(r, KV_BAD_ARGUMENT, "wrong number of arguments");
+        return;
+    }
+    if (!kv_op_has(op, KV_CMD_ANY_LEVEL) && request_needs_feature(r, kv_op_feature(op))) return;
+    if (w->handlers[op].start != NULL) {
+        w->handlers[op].start(r);
+        return;
+    }
+    if (info->kind == KV_OP_KIND_A) {
+        request_fail(r, KV_BAD_ARGUMENT, "no such operation");
+        return;
+    }
+    /* A Redis client knows of no other node: it is served as long as its connection is there. */
+    if (w->stopping && r->is_write && (r->body.roams || r->internal) && !txn_is_step(op)) {
+        request_fail(r, KV_UNAVAILABLE, "this node is shutting down; ask another");
+        return;
+    }
+    if (r->body.hops > 0 || check_arguments(r)) request_dispatch(r);
+}
