@@ -431,14 +431,19 @@ bool exec_refuse(struct exec *x, enum kv_err why, const char *format, ...)
     return false;
 }
 
+bool exec_refuse_args(struct exec *x, const struct args_error *error)
+{
+    return exec_refuse(x, KV_BAD_ARGUMENT, "ERR %s", error->text);
+}
+
 bool exec_refuse_syntax(struct exec *x)
 {
-    return exec_refuse(x, KV_BAD_ARGUMENT, "ERR syntax error");
+    return exec_refuse(x, KV_BAD_ARGUMENT, "ERR " ARGS_SYNTAX_TEXT);
 }
 
 bool exec_refuse_integer(struct exec *x)
 {
-    return exec_refuse(x, KV_BAD_ARGUMENT, "ERR value is not an integer or out of range");
+    return exec_refuse(x, KV_BAD_ARGUMENT, "ERR " ARGS_INTEGER_TEXT);
 }
 
 bool exec_refuse_type(struct exec *x)
@@ -459,9 +464,8 @@ bool exec_refuse_arity(struct exec *x, const char *command)
 
 bool exec_refuse_size(struct exec *x)
 {
-    return exec_refuse(x, KV_TOO_BIG,
-                       "ERR string exceeds maximum allowed size of %u bytes (limit.value)%s",
-                       x->value_bytes_max, x->is_write ? " (applied: no)" : "");
+    return exec_refuse(x, KV_TOO_BIG, "ERR " ARGS_SIZE_FORMAT "%s", x->value_bytes_max,
+                       x->is_write ? " (applied: no)" : "");
 }
 
 bool exec_deny(struct exec *x, enum kv_err why, const char *format, ...)

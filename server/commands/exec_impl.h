@@ -2,6 +2,7 @@
 #define SERVER_EXEC_IMPL_H
 #include "client/base/text.h"
 #include "client/wire/resp.h"
+#include "server/commands/args.h"
 #include "server/commands/exec.h"
 #include "server/commands/types/exec_blocking.h"
 
@@ -61,6 +62,7 @@ bool exec_refuse(struct exec *x, enum kv_err why, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
 /* Likewise of an operation of partition 0's, which reports the error code too. */
 bool exec_deny(struct exec *x, enum kv_err why, const char *format, ...) __attribute__((format(printf, 3, 4)));
+bool exec_refuse_args(struct exec *x, const struct args_error *error);
 bool exec_refuse_syntax(struct exec *x);
 bool exec_refuse_integer(struct exec *x);
 bool exec_refuse_size(struct exec *x);
@@ -88,14 +90,6 @@ static inline void exec_reply_ok(struct exec *x)
 {
     kv_buf_append(x->reply, "+OK\r\n", 5);
 }
-
-/* EX, PX, EXAT, PXAT: `unit_ms` 1000 or 1; relative times count from `base_ms`. */
-struct exec_deadline {
-    struct kv_slice text;
-    int64_t unit_ms;
-    bool relative;
-};
-bool exec_deadline(struct exec *x, const char *command, const struct exec_deadline *d, uint64_t *out);
 
 /* The function column of the table of operations. A row without its function does not link. */
 #define X(name, code, kind, amin, amax, first, last, step, function, ...) exec_command exec_##function;

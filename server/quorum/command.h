@@ -1,11 +1,12 @@
 #ifndef SERVER_QUORUM_COMMAND_H
 #define SERVER_QUORUM_COMMAND_H
 #include "client/wire/message.h"
+#include "server/commands/args.h"
 #include "server/quorum/row.h"
 
 /* Commands on one key of an AP keyspace, as pure functions of its row.
  *
- *   command.c        which commands there are, their arguments, and why the others are refused
+ *   command.c        the action and reply of each command, and why the others are refused
  *   command_read.c   replies to reads
  *   command_write.c  the row after a write */
 enum {
@@ -25,6 +26,30 @@ enum ap_action {
     AP_MERGE /* a whole row, from a backup */
 };
 
+enum ap_reply {
+    AP_REPLY_OK,
+    AP_REPLY_EXISTS,  /* 1 if the key is there, or was before the write */
+    AP_REPLY_OUTCOME, /* the new sum, or how many members or deadlines changed */
+    AP_REPLY_VALUE,
+    AP_REPLY_VALUE_ARRAY, /* of one value, which is null for a set */
+    AP_REPLY_SIBLINGS,
+    AP_REPLY_LENGTH,
+    AP_REPLY_TYPE,
+    AP_REPLY_TIME,
+    AP_REPLY_MEMBERS,
+    AP_REPLY_MEMBER_COUNT,
+    AP_REPLY_IS_MEMBER
+};
+
+struct ap_command;
+struct ap_handler {
+    enum kv_err (*parse)(struct ap_command *c);
+    enum ap_reply reply;
+    enum args_time time; /* of the argument or the reply, if the command's name decides it */
+};
+/* Exactly the commands that have KV_CMD_AP and name keys have a handler. For all others, scans included: NULL. */
+const struct ap_handler *ap_handler_of(enum kv_op op);
+
 struct ap_command {
     /* in */
     const struct kv_request *request;
@@ -37,7 +62,8 @@ struct ap_command {
     struct kv_buf *reply; /* one RESP3 value is appended; after an error, the error */
     /* from ap_command_parse() */
     enum ap_action action;
-    const struct kv_slice *values;
+    const struct kv_slice *values; /* the request's arguments, or `value` */
+    struct kv_slice value;
     uint32_t value_count;
     int64_t number;
     uint64_t expire_ms;
@@ -45,7 +71,7 @@ struct ap_command {
     struct ap_row given; /* AP_RESOLVE: the context; AP_MERGE: the row */
 };
 
-/* The arguments have passed exec_check(). KV_BAD_ARGUMENT, KV_WRONG_TYPE, KV_TOO_BIG. */
+/* The number of arguments fits the command's arity. KV_BAD_ARGUMENT, KV_WRONG_TYPE, KV_TOO_BIG, KV_VERSION. */
 enum kv_err ap_command_parse(struct ap_command *c);
 enum kv_err ap_command_refuse(struct ap_command *c, enum kv_err err, const char *format, ...)
     __attribute__((format(printf, 3, 4)));

@@ -1,3 +1,4 @@
+#include <assert.h>
 #include <stdlib.h>
 
 #include "client/base/text.h"
@@ -87,47 +88,43 @@ static void put_siblings(struct ap_command *c, const struct ap_row *row, const s
     kv_buf_free(&context);
 }
 
-static int64_t lifetime(const struct ap_command *c, const struct ap_view *v)
-{
-    enum kv_op op = c->request->op;
-    if (v->count == 0) return -2;
-    if (v->expire_ms == 0) return -1;
-    uint64_t ms = v->expire_ms - (op == KV_OP_TTL || op == KV_OP_PTTL ? c->now_ms : 0);
-    return (int64_t)(op == KV_OP_TTL || op == KV_OP_EXPIRETIME ? (ms + 500) / 1000 : ms);
-}
-
 enum kv_err ap_command_read(struct ap_command *c, const struct ap_row *row)
 {
+    const struct ap_handler *handler = ap_handler_of(c->request->op);
+    assert(handler != NULL && c->action == AP_READ);
+    assert(handler->reply != AP_REPLY_OK && handler->reply != AP_REPLY_OUTCOME); /* those of writes */
     struct ap_view v;
     struct kv_buf *out = c->reply;
     bool is_set = c->conflict == KV_CONFLICT_SET;
     if (!ap_view(row, c->now_ms, c->arena, &v)) return KV_NO_MEMORY;
     c->expire_ms = v.expire_ms;
     c->value_count = v.count;
-    switch ((int)c->request->op) {
-    case KV_OP_GET:
-    case KV_OP_KVGET: put_first(out, &v); break;
-    case KV_OP_MGET:
+    switch (handler->reply) {
+    case AP_REPLY_VALUE: put_first(out, &v); break;
+    case AP_REPLY_VALUE_ARRAY:
         resp_put_array(out, 1);
         if (is_set) resp_put_null(out);
         else put_first(out, &v);
         break;
-    case KV_OP_KVSIBLINGS: put_siblings(c, row, &v); break;
-    case KV_OP_STRLEN: resp_put_integer(out, v.count == 0 ? 0 : (int64_t)v.values[0].value.size); break;
-    case KV_OP_EXISTS:
-    case KV_OP_TOUCH: resp_put_integer(out, v.count > 0); break;
-    case KV_OP_TYPE: resp_put_status(out, v.count == 0 ? "none" : is_set ? "set" : "string"); break;
-    case KV_OP_SCARD: resp_put_integer(out, v.count); break;
-    case KV_OP_SMEMBERS:
+    case AP_REPLY_SIBLINGS: put_siblings(c, row, &v); break;
+    case AP_REPLY_LENGTH: resp_put_integer(out, v.count == 0 ? 0 : (int64_t)v.values[0].value.size); break;
+    case AP_REPLY_EXISTS: resp_put_integer(out, v.count > 0); break;
+    case AP_REPLY_TYPE: resp_put_status(out, v.count == 0 ? "none" : is_set ? "set" : "string"); break;
+    case AP_REPLY_MEMBER_COUNT: resp_put_integer(out, v.count); break;
+    case AP_REPLY_MEMBERS:
         resp_put_set(out, v.count);
         put_all(out, &v);
         break;
-    case KV_OP_SISMEMBER: {
+    case AP_REPLY_IS_MEMBER: {
         struct ap_entry wanted = {.value = c->request->args[1]};
         resp_put_integer(out, bsearch(&wanted, v.values, v.count, sizeof wanted, ap_entry_value_order) != NULL);
         break;
     }
-    default: resp_put_integer(out, lifetime(c, &v)); break;
+    case AP_REPLY_TIME:
+        resp_put_integer(out, v.count == 0 ? -2 : args_time_reply(handler->time, v.expire_ms, c->now_ms));
+        break;
+    case AP_REPLY_OK:
+    case AP_REPLY_OUTCOME: break;
     }
     return KV_OK;
 }

@@ -1,3 +1,4 @@
+#include <assert.h>
 #include <stdlib.h>
 
 #include "client/base/mutant.h"
@@ -122,12 +123,18 @@ static struct ap_deadline inherit_deadline(const struct ap_command *c, const str
 
 /* ---- the conflict rules ---- */
 
+static enum ap_reply reply_of(const struct ap_command *c)
+{
+    return ap_handler_of(c->request->op)->reply;
+}
+
 /* Replies to a write that has no more to say. */
 static enum kv_err done(struct ap_command *c, enum kv_err err, const struct ap_view *before)
 {
     if (err != KV_OK) return err;
-    if (c->action == AP_DELETE || c->request->op == KV_OP_KVRETRACT) resp_put_integer(c->reply, before->count > 0);
-    else if (c->action == AP_EXPIRE) resp_put_integer(c->reply, 1);
+    assert(reply_of(c) != AP_REPLY_OUTCOME || c->action == AP_EXPIRE);
+    if (reply_of(c) == AP_REPLY_EXISTS) resp_put_integer(c->reply, before->count > 0);
+    else if (reply_of(c) == AP_REPLY_OUTCOME) resp_put_integer(c->reply, 1);
     else resp_put_status(c->reply, "OK");
     return KV_OK;
 }
@@ -186,7 +193,7 @@ static enum kv_err write_counter(struct ap_command *c, struct ap_row *row, const
 {
     int64_t sum = c->number;
     if (c->action == AP_INCREMENT && __builtin_add_overflow(before->number, c->number, &sum))
-        return ap_command_refuse(c, KV_BAD_ARGUMENT, "increment or decrement would overflow");
+        return ap_command_refuse(c, KV_BAD_ARGUMENT, ARGS_OVERFLOW_TEXT);
     struct ap_tally tally = {0};
     if (c->action == AP_ASSIGN && c->may_extend && !MUTANT(ap_counter_set_adds)) dot.actor = AP_ACTOR_SET;
     for (uint32_t i = 0; dot.actor != AP_ACTOR_SET && i < row->entry_count; i++)
@@ -236,7 +243,7 @@ static enum kv_err write_set(struct ap_command *c, struct ap_row *row, const str
     if (err == KV_OK && c->action == AP_ADD && values_bytes(row) > AP_VALUES_BYTES_MAX)
         return ap_command_refuse(c, KV_TOO_BIG, "a set in an AP keyspace holds %d MiB at most; next: use several keys",
                                  AP_VALUES_BYTES_MAX >> 20);
-    if (err != KV_OK || c->request->op == KV_OP_KVPUT) return done(c, err, before);
+    if (err != KV_OK || reply_of(c) != AP_REPLY_OUTCOME) return done(c, err, before);
     resp_put_integer(c->reply, c->action == AP_ADD ? count - present : present);
     return KV_OK;
 }
@@ -268,6 +275,8 @@ static enum kv_err write_parts(struct ap_command *c, struct ap_row *row, const s
 
 enum kv_err ap_command_write(struct ap_command *c, struct ap_row *row, struct ap_dot dot)
 {
+    assert(c->action != AP_READ);
+    assert(c->value_count > 0 || (c->action != AP_ASSIGN && c->action != AP_ADD && c->action != AP_REMOVE));
     struct ap_view before;
     if (!ap_view(row, c->now_ms, c->arena, &before)) return KV_NO_MEMORY;
     if (c->action == AP_MERGE) return done(c, join(c, row, &c->given), &before);

@@ -1,3 +1,4 @@
+#include <assert.h>
 #include <stdlib.h>
 
 #include "client/wire/resp.h"
@@ -64,8 +65,10 @@ static void reply_to(struct multi *m, struct request *r)
         request_finish(r, &m->failure);
         return;
     }
-    if (r->body.op == KV_OP_MGET) resp_put_array(&out, r->body.arg_count);
-    else if (r->body.op == KV_OP_MSET) resp_put_status(&out, "OK");
+    enum ap_reply form = ap_handler_of(r->body.op)->reply;
+    assert(form == AP_REPLY_VALUE_ARRAY || form == AP_REPLY_OK || form == AP_REPLY_EXISTS);
+    if (form == AP_REPLY_VALUE_ARRAY) resp_put_array(&out, r->body.arg_count);
+    else if (form == AP_REPLY_OK) resp_put_status(&out, "OK");
     else resp_put_integer(&out, (int64_t)m->sum);
     kv_buf_append_slice(&out, kv_buf_slice(&m->values));
     struct kv_reply reply = {.applied = KV_APPLIED_YES, .node = r->w->node_id, .value = kv_buf_slice(&out)};
@@ -149,11 +152,11 @@ static void run(struct multi *m)
 
 bool ap_multi_start(struct request *r)
 {
-    enum kv_op op = r->body.op;
-    uint32_t step = op == KV_OP_MSET ? 2 : 1;
-    bool has_several = op == KV_OP_MGET || op == KV_OP_MSET || op == KV_OP_DEL || op == KV_OP_UNLINK ||
-                       op == KV_OP_EXISTS || op == KV_OP_TOUCH;
-    if (!has_several || r->body.arg_count <= step) return false;
+    const struct kv_op_info *info = kv_op_info(r->body.op);
+    if (!kv_op_has(r->body.op, KV_CMD_AP) || info->key_last != -1) return false;
+    assert(info->key_first == 1 && info->key_step > 0);
+    uint32_t step = (uint32_t)info->key_step;
+    if (r->body.arg_count <= step) return false;
     if (!request_own(r)) return true;
     struct multi *m = calloc(1, sizeof *m);
     if (m == NULL) {

@@ -12,7 +12,7 @@ static void add(struct exec *x, struct kv_slice key, int64_t delta)
     if (!exec_load_string(x, key, &e)) return;
     if (e.live && !exec_integer(x, e.value.payload, &value)) return;
     if (__builtin_add_overflow(value, delta, &value)) {
-        exec_refuse(x, KV_BAD_ARGUMENT, "ERR increment or decrement would overflow");
+        exec_refuse(x, KV_BAD_ARGUMENT, "ERR " ARGS_OVERFLOW_TEXT);
         return;
     }
     char text[21];
@@ -20,34 +20,30 @@ static void add(struct exec *x, struct kv_slice key, int64_t delta)
         resp_put_integer(x->reply, value);
 }
 
-void exec_incr(struct exec *x, const struct kv_slice *a, uint32_t n)
-{
-    (void)n;
-    add(x, a[0], 1);
-}
-
-void exec_decr(struct exec *x, const struct kv_slice *a, uint32_t n)
-{
-    (void)n;
-    add(x, a[0], -1);
-}
-
 void exec_incrby(struct exec *x, const struct kv_slice *a, uint32_t n)
 {
-    (void)n;
     int64_t delta;
-    if (exec_integer(x, a[1], &delta)) add(x, a[0], delta);
+    struct args_error error;
+    if (args_parse_increment(a, n, &delta, &error)) add(x, a[0], delta);
+    else exec_refuse_args(x, &error);
 }
 
 void exec_decrby(struct exec *x, const struct kv_slice *a, uint32_t n)
 {
-    (void)n;
     int64_t delta;
-    if (!exec_integer(x, a[1], &delta)) return;
-    if (delta == INT64_MIN)
-        exec_refuse(x, KV_BAD_ARGUMENT, "ERR decrement would overflow");
-    else
-        add(x, a[0], -delta);
+    struct args_error error;
+    if (args_parse_decrement(a, n, &delta, &error)) add(x, a[0], delta);
+    else exec_refuse_args(x, &error);
+}
+
+void exec_incr(struct exec *x, const struct kv_slice *a, uint32_t n)
+{
+    exec_incrby(x, a, n);
+}
+
+void exec_decr(struct exec *x, const struct kv_slice *a, uint32_t n)
+{
+    exec_decrby(x, a, n);
 }
 
 void exec_incrbyfloat(struct exec *x, const struct kv_slice *a, uint32_t n)

@@ -2,70 +2,6 @@
 
 /* Commands on whole strings and ranges of them. */
 
-enum { /* the options of SET and GETEX */
-       OPTION_NX = 1,
-       OPTION_XX = 2,
-       OPTION_GET = 4,
-       OPTION_KEEPTTL = 8,
-       OPTION_PERSIST = 16,
-       OPTION_EX = 32,
-       OPTION_PX = 64,
-       OPTION_EXAT = 128,
-       OPTION_PXAT = 256,
-       OPTIONS_DEADLINE = OPTION_EX | OPTION_PX | OPTION_EXAT | OPTION_PXAT
-};
-struct options {
-    unsigned flags;
-    struct exec_deadline deadline; /* legal if a deadline option is set */
-};
-
-/* One of EX, PX, EXAT, PXAT with its number. As in Redis the same one may be given twice. */
-static bool option_deadline(struct options *o, struct kv_slice word, const struct kv_slice *next)
-{
-    static const struct {
-        const char *name;
-        unsigned flag;
-        int64_t unit_ms;
-        bool relative;
-    } kinds[] = {{"EX", OPTION_EX, 1000, true},
-                 {"PX", OPTION_PX, 1, true},
-                 {"EXAT", OPTION_EXAT, 1000, false},
-                 {"PXAT", OPTION_PXAT, 1, false}};
-    for (size_t i = 0; i < sizeof kinds / sizeof kinds[0]; i++) {
-        if (!exec_word(word, kinds[i].name)) continue;
-        unsigned others = (OPTIONS_DEADLINE | OPTION_KEEPTTL | OPTION_PERSIST) & ~kinds[i].flag;
-        if (next == NULL || (o->flags & others) != 0) return false;
-        o->flags |= kinds[i].flag;
-        o->deadline = (struct exec_deadline){*next, kinds[i].unit_ms, kinds[i].relative};
-        return true;
-    }
-    return false;
-}
-
-static bool options_parse(struct exec *x, const struct kv_slice *a, uint32_t n, bool is_set,
-                          struct options *o)
-{
-    *o = (struct options){0};
-    for (uint32_t i = 0; i < n; i++) {
-        const struct kv_slice *next = i + 1 < n ? &a[i + 1] : NULL;
-        if (is_set && exec_word(a[i], "NX") && !(o->flags & OPTION_XX))
-            o->flags |= OPTION_NX;
-        else if (is_set && exec_word(a[i], "XX") && !(o->flags & OPTION_NX))
-            o->flags |= OPTION_XX;
-        else if (is_set && exec_word(a[i], "GET"))
-            o->flags |= OPTION_GET;
-        else if (is_set && exec_word(a[i], "KEEPTTL") && !(o->flags & OPTIONS_DEADLINE))
-            o->flags |= OPTION_KEEPTTL;
-        else if (!is_set && exec_word(a[i], "PERSIST") && !(o->flags & OPTIONS_DEADLINE))
-            o->flags |= OPTION_PERSIST;
-        else if (option_deadline(o, a[i], next))
-            i++;
-        else
-            return exec_refuse_syntax(x);
-    }
-    return true;
-}
-
 static bool value_fits(struct exec *x, struct kv_slice value)
 {
     return value.size <= x->value_bytes_max || exec_refuse_size(x);
@@ -94,28 +30,24 @@ static void set_plain(struct exec *x, struct kv_slice key, struct kv_slice value
 
 void exec_set(struct exec *x, const struct kv_slice *a, uint32_t n)
 {
-    struct options o = {0};
-    uint64_t expire_ms = 0;
-    if (n > 2 && !options_parse(x, a + 2, n - 2, true, &o)) return;
-    if ((o.flags & OPTIONS_DEADLINE) != 0 && !exec_deadline(x, "set", &o.deadline, &expire_ms))
+    struct args_set set;
+    struct args_error error;
+    if (!args_parse_set(a, n, x->clock_ms, &set, &error)) {
+        exec_refuse_args(x, &error);
         return;
-    if (!value_fits(x, a[1])) return;
-    if ((o.flags & ~(unsigned)OPTIONS_DEADLINE) == 0) {
-        set_plain(x, a[0], a[1], expire_ms);
+    }
+    if (!value_fits(x, set.value)) return;
+    if (!set.if_absent && !set.if_present && !set.returns_old && !set.keeps_deadline) {
+        set_plain(x, a[0], set.value, set.expire_ms);
         return;
     }
     struct exec_entry e;
-    if (!((o.flags & OPTION_GET) != 0 ? exec_load_string : exec_load)(x, a[0], &e)) return;
-    bool is_refused = e.live ? (o.flags & OPTION_NX) != 0 : (o.flags & OPTION_XX) != 0;
-    if ((o.flags & OPTION_GET) != 0)
-        exec_reply_value(x, &e);
-    else if (is_refused)
-        resp_put_null(x->reply);
-    else
-        exec_reply_ok(x);
-    if (is_refused) return;
-    if ((o.flags & OPTION_KEEPTTL) != 0) expire_ms = exec_expire_of(&e);
-    exec_put(x, &e.key, a[1], 0, expire_ms);
+    if (!(set.returns_old ? exec_load_string : exec_load)(x, a[0], &e)) return;
+    bool is_refused = e.live ? set.if_absent : set.if_present;
+    if (set.returns_old) exec_reply_value(x, &e);
+    else if (is_refused) resp_put_null(x->reply);
+    else exec_reply_ok(x);
+    if (!is_refused) exec_put(x, &e.key, set.value, 0, set.keeps_deadline ? exec_expire_of(&e) : set.expire_ms);
 }
 
 void exec_setnx(struct exec *x, const struct kv_slice *a, uint32_t n)
@@ -128,20 +60,24 @@ void exec_setnx(struct exec *x, const struct kv_slice *a, uint32_t n)
     resp_put_integer(x->reply, !e.live);
 }
 
+static void setex(struct exec *x, const struct kv_slice *a, enum args_time form)
+{
+    struct args_set set;
+    struct args_error error;
+    if (args_parse_setex(a, form, x->clock_ms, &set, &error)) set_plain(x, a[0], set.value, set.expire_ms);
+    else exec_refuse_args(x, &error);
+}
+
 void exec_setex(struct exec *x, const struct kv_slice *a, uint32_t n)
 {
     (void)n;
-    uint64_t expire_ms;
-    if (!exec_deadline(x, "setex", &(struct exec_deadline){a[1], 1000, true}, &expire_ms)) return;
-    set_plain(x, a[0], a[2], expire_ms);
+    setex(x, a, ARGS_EX);
 }
 
 void exec_psetex(struct exec *x, const struct kv_slice *a, uint32_t n)
 {
     (void)n;
-    uint64_t expire_ms;
-    if (!exec_deadline(x, "psetex", &(struct exec_deadline){a[1], 1, true}, &expire_ms)) return;
-    set_plain(x, a[0], a[2], expire_ms);
+    setex(x, a, ARGS_PX);
 }
 
 void exec_getset(struct exec *x, const struct kv_slice *a, uint32_t n)
@@ -165,19 +101,23 @@ void exec_getdel(struct exec *x, const struct kv_slice *a, uint32_t n)
 
 void exec_getex(struct exec *x, const struct kv_slice *a, uint32_t n)
 {
-    struct options o;
+    struct args_getex getex;
+    struct args_error error;
     struct exec_entry e;
     uint64_t expire_ms = 0;
-    if (!options_parse(x, a + 1, n - 1, false, &o)) return;
+    if (!args_parse_getex(a, n, &getex, &error)) {
+        exec_refuse_args(x, &error);
+        return;
+    }
     if (!exec_load_string(x, a[0], &e)) return;
-    bool has_deadline = (o.flags & OPTIONS_DEADLINE) != 0;
-    /* Redis looks the number at only when the key is there. */
-    if (e.live && has_deadline && !exec_deadline(x, "getex", &o.deadline, &expire_ms)) return;
+    if (e.live && !args_getex_deadline(&getex, x->clock_ms, &expire_ms, &error)) {
+        exec_refuse_args(x, &error);
+        return;
+    }
     exec_reply_value(x, &e);
     if (!e.live) return;
-    if (has_deadline && !o.deadline.relative && expire_ms <= x->clock_ms)
-        exec_delete(x, &e.key);
-    else if (has_deadline || ((o.flags & OPTION_PERSIST) != 0 && e.value.expire_ms != 0))
+    if (getex.time != NULL && !args_time_is_relative(getex.form) && expire_ms <= x->clock_ms) exec_delete(x, &e.key);
+    else if (getex.time != NULL || (getex.persists && e.value.expire_ms != 0))
         exec_put(x, &e.key, e.value.payload, e.value.flags, expire_ms);
 }
 

@@ -1,0 +1,211 @@
+#include "server/commands/args.h"
+
+#include <assert.h>
+#include <stdarg.h>
+#include <stdio.h>
+
+#include "server/commands/exec_impl.h"
+
+enum { QUOTED_BYTES_MAX = 128 };
+static_assert(sizeof "Unsupported option " + QUOTED_BYTES_MAX <= sizeof(struct args_error), "no text is cut");
+
+__attribute__((format(printf, 2, 3))) static bool refuse(struct args_error *error, const char *format, ...)
+{
+    va_list list;
+    va_start(list, format);
+    (void)vsnprintf(error->text, sizeof error->text, format, list);
+    va_end(list);
+    return false;
+}
+
+static bool parse_integer(struct kv_slice text, int64_t *out, struct args_error *error)
+{
+    return kv_parse_i64(text, out) || refuse(error, ARGS_INTEGER_TEXT);
+}
+
+/* ---- times ---- */
+
+static const struct {
+    const char *option, *expire_command;
+    int64_t unit_ms;
+} times[] = {[ARGS_EX] = {"EX", "expire", 1000},
+             [ARGS_PX] = {"PX", "pexpire", 1},
+             [ARGS_EXAT] = {"EXAT", "expireat", 1000},
+             [ARGS_PXAT] = {"PXAT", "pexpireat", 1}};
+
+static bool refuse_time(struct args_error *error, const char *command)
+{
+    return refuse(error, "invalid expire time in '%s' command", command);
+}
+
+/* False: overflow. */
+static bool to_deadline(int64_t time, enum args_time form, uint64_t now_ms, int64_t *out)
+{
+    if (__builtin_mul_overflow(time, times[form].unit_ms, out)) return false;
+    return !args_time_is_relative(form) || !__builtin_add_overflow(*out, (int64_t)now_ms, out);
+}
+
+/* Commands that set or get a value take only times above zero. */
+static bool parse_positive_time(const char *command, struct kv_slice text, enum args_time form, uint64_t now_ms,
+                                uint64_t *out, struct args_error *error)
+{
+    int64_t time, deadline_ms;
+    if (!parse_integer(text, &time, error)) return false;
+    if (time <= 0 || !to_deadline(time, form, now_ms, &deadline_ms)) return refuse_time(error, command);
+    *out = (uint64_t)deadline_ms;
+    return true;
+}
+
+int64_t args_time_reply(enum args_time form, uint64_t expire_ms, uint64_t now_ms)
+{
+    if (expire_ms == 0) return -1;
+    int64_t ms = (int64_t)(expire_ms - (args_time_is_relative(form) ? now_ms : 0));
+    if (ms < 0) ms = 0; /* past by the wall clock, not yet by the group's */
+    uint64_t unit_ms = (uint64_t)times[form].unit_ms;
+    return (int64_t)(((uint64_t)ms + unit_ms / 2) / unit_ms);
+}
+
+/* ---- SET and GETEX ---- */
+
+/* Takes a[*i] and the argument behind it if they are EX, PX, EXAT or PXAT and a time. As in Redis the same option may
+ * be repeated, and only its last time is read. */
+static bool take_time(const struct kv_slice *a, uint32_t n, uint32_t *i, const struct kv_slice **time,
+                      enum args_time *form)
+{
+    assert(*i < n);
+    for (enum args_time found = ARGS_EX; found <= ARGS_PXAT; found++) {
+        if (!exec_word(a[*i], times[found].option)) continue;
+        if (*i + 1 == n || (*time != NULL && *form != found)) return false;
+        *time = &a[++*i];
+        *form = found;
+        return true;
+    }
+    return false;
+}
+
+bool args_parse_set(const struct kv_slice *a, uint32_t n, uint64_t now_ms, struct args_set *out,
+                    struct args_error *error)
+{
+    assert(n >= 2);
+    const struct kv_slice *time = NULL;
+    enum args_time form = ARGS_EX;
+    *out = (struct args_set){.value = a[1]};
+    for (uint32_t i = 2; i < n; i++) {
+        if (exec_word(a[i], "NX") && !out->if_present) out->if_absent = true;
+        else if (exec_word(a[i], "XX") && !out->if_absent) out->if_present = true;
+        else if (exec_word(a[i], "GET")) out->returns_old = true;
+        else if (exec_word(a[i], "KEEPTTL") && time == NULL) out->keeps_deadline = true;
+        else if (out->keeps_deadline || !take_time(a, n, &i, &time, &form)) return refuse(error, ARGS_SYNTAX_TEXT);
+    }
+    assert(!out->if_absent || !out->if_present);
+    assert(!out->keeps_deadline || time == NULL);
+    return time == NULL || parse_positive_time("set", *time, form, now_ms, &out->expire_ms, error);
+}
+
+bool args_parse_setex(const struct kv_slice *a, enum args_time form, uint64_t now_ms, struct args_set *out,
+                      struct args_error *error)
+{
+    assert(args_time_is_relative(form));
+    *out = (struct args_set){.value = a[2]};
+    return parse_positive_time(form == ARGS_EX ? "setex" : "psetex", a[1], form, now_ms, &out->expire_ms, error);
+}
+
+bool args_parse_getex(const struct kv_slice *a, uint32_t n, struct args_getex *out, struct args_error *error)
+{
+    *out = (struct args_getex){0};
+    for (uint32_t i = 1; i < n; i++) {
+        if (exec_word(a[i], "PERSIST") && out->time == NULL) out->persists = true;
+        else if (out->persists || !take_time(a, n, &i, &out->time, &out->form)) return refuse(error, ARGS_SYNTAX_TEXT);
+    }
+    assert(!out->persists || out->time == NULL);
+    return true;
+}
+
+bool args_getex_deadline(const struct args_getex *getex, uint64_t now_ms, uint64_t *out, struct args_error *error)
+{
+    *out = 0;
+    return getex->time == NULL || parse_positive_time("getex", *getex->time, getex->form, now_ms, out, error);
+}
+
+/* ---- EXPIRE ---- */
+
+static bool parse_conditions(const struct kv_slice *a, uint32_t n, unsigned *out, struct args_error *error)
+{
+    unsigned flags = 0;
+    for (uint32_t i = 0; i < n; i++) {
+        int quoted = a[i].size < QUOTED_BYTES_MAX ? (int)a[i].size : QUOTED_BYTES_MAX;
+        if (exec_word(a[i], "NX")) flags |= ARGS_IF_NONE;
+        else if (exec_word(a[i], "XX")) flags |= ARGS_IF_SOME;
+        else if (exec_word(a[i], "GT")) flags |= ARGS_IF_LATER;
+        else if (exec_word(a[i], "LT")) flags |= ARGS_IF_EARLIER;
+        else return refuse(error, "Unsupported option %.*s", quoted, quoted == 0 ? "" : (const char *)a[i].data);
+    }
+    if ((flags & ARGS_IF_NONE) != 0 && flags != ARGS_IF_NONE)
+        return refuse(error, "NX and XX, GT or LT options at the same time are not compatible");
+    if ((flags & ARGS_IF_LATER) != 0 && (flags & ARGS_IF_EARLIER) != 0)
+        return refuse(error, "GT and LT options at the same time are not compatible");
+    *out = flags;
+    return true;
+}
+
+bool args_parse_expire(const struct kv_slice *a, uint32_t n, enum args_time form, uint64_t now_ms,
+                       struct args_expire *out, struct args_error *error)
+{
+    assert(n >= 2);
+    int64_t time;
+    *out = (struct args_expire){0};
+    if (!parse_conditions(a + 2, n - 2, &out->conditions, error) || !parse_integer(a[1], &time, error)) return false;
+    return to_deadline(time, form, now_ms, &out->deadline_ms) || refuse_time(error, times[form].expire_command);
+}
+
+/* ---- counters ---- */
+
+bool args_parse_increment(const struct kv_slice *a, uint32_t n, int64_t *out, struct args_error *error)
+{
+    *out = 1;
+    return n < 2 || parse_integer(a[1], out, error);
+}
+
+bool args_parse_decrement(const struct kv_slice *a, uint32_t n, int64_t *out, struct args_error *error)
+{
+    if (!args_parse_increment(a, n, out, error)) return false;
+    if (*out == INT64_MIN) return refuse(error, "decrement would overflow");
+    *out = -*out;
+    return true;
+}
+
+/* ---- native operations ---- */
+
+bool args_parse_put(const struct kv_slice *a, uint32_t n, struct args_set *out, struct args_error *error)
+{
+    assert(n >= 3);
+    *out = (struct args_set){.value = a[1], .if_absent = n == 4};
+    if (!kv_parse_u64(a[2], &out->expire_ms) || out->expire_ms > INT64_MAX)
+        return refuse(error, "deadline is not a time in milliseconds");
+    return !out->if_absent || exec_word(a[3], "NX") || refuse(error, ARGS_SYNTAX_TEXT);
+}
+
+static bool parse_version(struct kv_slice text, struct kv_version *out, struct args_error *error)
+{
+    const uint8_t *colon = text.size == 0 ? NULL : memchr(text.data, ':', text.size);
+    uint64_t epoch, index;
+    if (colon != NULL && kv_parse_u64(kv_slice(text.data, (size_t)(colon - text.data)), &epoch) &&
+        kv_parse_u64(kv_slice(colon + 1, text.size - (size_t)(colon + 1 - text.data)), &index) && epoch <= UINT32_MAX) {
+        *out = (struct kv_version){(uint32_t)epoch, index};
+        return true;
+    }
+    return refuse(error, "version is not of the form epoch:index");
+}
+
+bool args_parse_delete(const struct kv_slice *a, uint32_t n, struct args_expected *out, struct args_error *error)
+{
+    *out = (struct args_expected){.has_version = n > 1};
+    return !out->has_version || parse_version(a[1], &out->version, error);
+}
+
+bool args_parse_cas(const struct kv_slice *a, struct args_expected *out, struct args_error *error)
+{
+    *out = (struct args_expected){.has_version = exec_word(a[2], "VERSION"), .value = a[3]};
+    if (out->has_version) return parse_version(a[3], &out->version, error);
+    return exec_word(a[2], "OLD") || refuse(error, ARGS_SYNTAX_TEXT);
+}
