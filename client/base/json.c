@@ -112,6 +112,15 @@ void kv_json_raw(struct kv_json *j, const char *name, struct kv_slice json)
     kv_buf_append_slice(j->out, json);
 }
 
+void kv_json_raw_members(struct kv_json *j, struct kv_slice members)
+{
+    assert(in_object(j) && !j->has_name);
+    if (members.size == 0) return;
+    if (j->has_value) kv_buf_append_u8(j->out, ',');
+    kv_buf_append_slice(j->out, members);
+    j->has_value = true;
+}
+
 void kv_json_null(struct kv_json *j, const char *name)
 {
     kv_json_raw(j, name, kv_str("null"));

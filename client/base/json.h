@@ -56,4 +56,6 @@ void kv_json_bytes_member(struct kv_json *j, const char *name, struct kv_slice b
 
 /* One value that is JSON already, such as another node's answer. It is not checked. */
 void kv_json_raw(struct kv_json *j, const char *name, struct kv_slice json);
+/* Further members of the open object that are JSON already, without braces. There may be none. */
+void kv_json_raw_members(struct kv_json *j, struct kv_slice members);
 #endif

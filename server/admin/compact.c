@@ -2,6 +2,7 @@
 
 #include <inttypes.h>
 
+#include "client/base/json.h"
 #include "server/admin/to_worker.h"
 #include "server/core/members.h"
 #include "server/net/siblings.h"
@@ -60,11 +61,16 @@ void compact_start(struct request *r)
     struct kv_buf json = {0};
     store_stats(w->store, &stats);
     store_compaction(w->store, &c);
-    kv_buf_printf(&json,
-                  "{\"workers\":%u,\"running\":%s,\"error\":\"%s\",\"compactions\":%" PRIu64 ",\"file_bytes\":%" PRIu64
-                  ",\"used_bytes\":%" PRIu64 ",\"copied_bytes\":%" PRIu64 "}",
-                  siblings_count(w), c.is_running ? "true" : "false", c.err == KV_OK ? "" : disk_error_text(c.err),
-                  stats.compactions, stats.checkpoint_bytes, c.used_bytes, c.copied_bytes);
+    struct kv_json j = kv_json_writer(&json);
+    kv_json_object(&j, NULL);
+    kv_json_u64(&j, "workers", siblings_count(w));
+    kv_json_bool(&j, "running", c.is_running);
+    kv_json_str(&j, "error", c.err == KV_OK ? "" : disk_error_text(c.err));
+    kv_json_u64(&j, "compactions", stats.compactions);
+    kv_json_u64(&j, "file_bytes", stats.checkpoint_bytes);
+    kv_json_u64(&j, "used_bytes", c.used_bytes);
+    kv_json_u64(&j, "copied_bytes", c.copied_bytes);
+    kv_json_object_end(&j);
     request_finish_bulk(r, &json);
     kv_buf_free(&json);
 }

@@ -3,7 +3,7 @@
 #include <stdio.h>
 
 #include "client/base/text.h"
-#include "client/wire/resp.h"
+#include "server/admin/to_worker.h"
 #include "server/net/fault.h"
 #include "server/request/request.h"
 
@@ -39,11 +39,8 @@ void fault_command_start(struct request *r)
         request_fail(r, err, why);
         return;
     }
-    struct kv_buf json = {0}, value = {0};
+    struct kv_buf json = {0};
     fault_json(r->w->peers, &json);
-    resp_put_bulk(&value, kv_buf_slice(&json));
-    struct kv_reply reply = {.applied = KV_APPLIED_YES, .node = r->w->node_id, .value = kv_buf_slice(&value)};
-    request_finish(r, &reply);
+    request_finish_bulk(r, &json);
     kv_buf_free(&json);
-    kv_buf_free(&value);
 }

@@ -3,13 +3,14 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "client/base/json.h"
 #include "client/base/text.h"
 #include "server/admin/to_worker.h"
 #include "server/backup/page.h"
-#include "server/txn/locks.h"
 #include "server/group/rest.h"
 #include "server/net/siblings.h"
 #include "server/quorum/ap.h"
+#include "server/txn/locks.h"
 
 /* Why the views form one cut. Let T be the moment when the last worker reports its fence ready. No worker is pinned
  * before T, and none is unfenced before all are pinned. A listed partition had one leader with a valid lease from
@@ -29,6 +30,7 @@ struct backup {
     struct led *led; /* as of BACKUP_DRAINED */
     uint32_t led_count;
     struct kv_buf ranges; /* the reply to UNFENCE, begun at PIN */
+    struct kv_json json;  /* writes `ranges` */
     struct store_pin *pin;
 };
 
@@ -112,60 +114,59 @@ static bool note_if_drained(struct worker *w, struct backup *b)
 
 /* ---- what the view holds ---- */
 
-static void range_put(struct kv_buf *json, const struct kv_key *from, const struct kv_key *to)
+static void range_put(struct kv_json *j, const struct kv_key *from, const struct kv_key *to)
 {
-    kv_buf_append_text(json, "\"from\":\"");
-    kv_hex_encode(json, kv_key_slice(from));
-    kv_buf_append_text(json, "\",\"to\":\"");
-    kv_hex_encode(json, kv_key_slice(to));
-    kv_buf_append_u8(json, '"');
+    kv_json_hex(j, "from", kv_key_slice(from));
+    kv_json_hex(j, "to", kv_key_slice(to));
 }
 
 /* Replicas that have applied the same index hold the same rows, so one can stand in for a leader with a rotten row. */
-static void copies_list(const struct worker *w, struct kv_buf *json)
+static void copies_list(const struct worker *w, struct kv_json *j)
 {
-    const char *separator = "";
     uint32_t cursor = 0;
     uint64_t id;
-    kv_buf_append_text(json, "\"copies\":{");
+    kv_json_object(j, "copies");
     for (void *v; kv_map_next(&w->groups, &cursor, &id, &v);) {
         const struct group *g = v;
         if (g->dead || g->is_gone || g->installing || g->rowless || g->evicting) continue;
-        kv_buf_printf(json, "%s\"%u\":%" PRIu64, separator, g->id, g->applied);
-        separator = ",";
+        char digits[21];
+        kv_json_name(j, kv_slice(digits, kv_format_i64(g->id, digits)));
+        kv_json_u64(j, NULL, g->applied);
     }
-    kv_buf_append_text(json, "},");
+    kv_json_object_end(j);
 }
 
-static void ap_ranges_list(const struct ap *ap, struct kv_buf *json)
+static void ap_ranges_list(const struct ap *ap, struct kv_json *j)
 {
-    const char *separator = "";
-    kv_buf_append_text(json, "\"ap\":[");
+    kv_json_array(j, "ap");
     for (uint32_t i = 0; ap != NULL && ap->is_loaded && i + 1 < ap->layout.count; i++) {
         const struct ap_span *span = &ap->layout.spans[i];
         if (span->shard == NULL || !ap_sync_is_complete(ap, span->shard)) continue;
-        kv_buf_printf(json, "%s{", separator);
-        range_put(json, &span->from, &span[1].from);
-        kv_buf_append_u8(json, '}');
-        separator = ",";
+        kv_json_object(j, NULL);
+        range_put(j, &span->from, &span[1].from);
+        kv_json_object_end(j);
     }
-    kv_buf_append_text(json, "],");
+    kv_json_array_end(j);
 }
 
 static void ranges_list(const struct worker *w, struct backup *b)
 {
-    const char *separator = "";
-    kv_buf_append_text(&b->ranges, "\"ready\":true,\"ranges\":[");
+    struct kv_json *j = &b->json;
+    assert(j->out == &b->ranges);
+    kv_json_bool(j, "ready", true);
+    kv_json_array(j, "ranges");
     for (const struct led *l = b->led; l < b->led + b->led_count; l++) {
         struct group *g = worker_group(w, l->group);
         if (g == NULL || !group_leads(g) || raft_term_now(g->raft) != l->term) continue;
         if (g->descriptor.range_epoch != l->range_epoch || g->descriptor.frozen_merge != 0 || !has_lease(g)) continue;
-        kv_buf_printf(&b->ranges, "%s{\"partition\":%u,", separator, g->id);
-        range_put(&b->ranges, &g->descriptor.from, &g->descriptor.to);
-        kv_buf_printf(&b->ranges, ",\"bytes\":%" PRIu64 "}", load_bytes(g));
-        separator = ",";
+        kv_json_object(j, NULL);
+        kv_json_u64(j, "partition", g->id);
+        range_put(j, &g->descriptor.from, &g->descriptor.to);
+        kv_json_u64(j, "bytes", load_bytes(g));
+        kv_json_object_end(j);
     }
-    kv_buf_append_text(&b->ranges, "]}");
+    kv_json_array_end(j);
+    kv_json_object_end(j);
 }
 
 /* ---- steps ---- */
@@ -173,7 +174,11 @@ static void ranges_list(const struct worker *w, struct backup *b)
 static void answer(struct request *r, bool is_ready)
 {
     struct kv_buf json = {0};
-    kv_buf_printf(&json, "{\"ready\":%s,\"workers\":%u}", is_ready ? "true" : "false", siblings_count(r->w));
+    struct kv_json j = kv_json_writer(&json);
+    kv_json_object(&j, NULL);
+    kv_json_bool(&j, "ready", is_ready);
+    kv_json_u64(&j, "workers", siblings_count(r->w));
+    kv_json_object_end(&j);
     request_finish_bulk(r, &json);
     kv_buf_free(&json);
 }
@@ -210,9 +215,10 @@ static void step_pin(struct request *r, struct backup *b)
 {
     if (b->state == BACKUP_DRAINED && store_pin(r->w->store, &b->pin) == KV_OK) {
         b->state = BACKUP_PINNED;
-        kv_buf_append_u8(&b->ranges, '{');
-        copies_list(r->w, &b->ranges);
-        ap_ranges_list(r->w->ap, &b->ranges);
+        b->json = kv_json_writer(&b->ranges);
+        kv_json_object(&b->json, NULL);
+        copies_list(r->w, &b->json);
+        ap_ranges_list(r->w->ap, &b->json);
     }
     worker_turn(r->w);
     if (b->state == BACKUP_DRAINED || b->state == BACKUP_PINNED) answer(r, b->state == BACKUP_PINNED);

@@ -7,6 +7,7 @@
 #include <string.h>
 #include <time.h>
 
+#include "client/base/json.h"
 #include "client/base/text.h"
 
 /* (1) An event is exactly one line: control bytes of values are escaped, a long one is cut.
@@ -69,23 +70,6 @@ void journal_text(const struct journal *j, char text[JOURNAL_TEXT_BYTES])
     }
 }
 
-struct line {
-    char bytes[LINE_BYTES];
-    size_t size;
-};
-
-static void put(struct line *l, const char *data, size_t size)
-{
-    assert(l->size + size < sizeof l->bytes); /* the worst case of FIELDS_BYTES fits */
-    memcpy(l->bytes + l->size, data, size);
-    l->size += size;
-}
-
-static void put_text(struct line *l, const char *text)
-{
-    put(l, text, strlen(text));
-}
-
 /* Bytes that could end or forge a line become \xNN, as do all above 127 unless the whole is
  * UTF-8. Returns the size written, less than `out_size`; what does not fit is left out. */
 static size_t escape(const char *text, size_t size, char *out, size_t out_size)
@@ -106,19 +90,9 @@ static size_t escape(const char *text, size_t size, char *out, size_t out_size)
     return used;
 }
 
-static void put_json_string(struct line *l, const char *text, size_t size)
-{
-    put(l, "\"", 1);
-    for (size_t i = 0; i < size; i++) {
-        if (text[i] == '"' || text[i] == '\\') put(l, "\\", 1);
-        put(l, text + i, 1);
-    }
-    put(l, "\"", 1);
-}
-
 /* `group=3 reason="no quorum"` as JSON members. A quoted value ends at a quote before a space
  * or the end; a whole number stays a number, everything else is a string. */
-static void put_json_fields(struct line *l, const char *text, size_t size)
+static void put_json_fields(struct kv_json *json, const char *text, size_t size)
 {
     const char *end = text + size;
     while (text < end) {
@@ -141,21 +115,17 @@ static void put_json_fields(struct line *l, const char *text, size_t size)
         size_t value_size = (size_t)(text - value);
         if (quoted && text < end) text++;
         int64_t number;
-        put(l, ",", 1);
-        put_json_string(l, name, name_size);
-        put(l, ":", 1);
-        if (!quoted && kv_parse_i64(kv_slice(value, value_size), &number))
-            put(l, value, value_size);
-        else
-            put_json_string(l, value, value_size);
+        kv_json_name(json, kv_slice(name, name_size));
+        if (!quoted && kv_parse_i64(kv_slice(value, value_size), &number)) kv_json_i64(json, NULL, number);
+        else kv_json_text(json, NULL, kv_slice(value, value_size));
     }
 }
 
 static void emit(struct journal *j, uint64_t wall_ns, enum journal_module module,
                  enum journal_level level, const char *event, const char *fields, size_t size)
 {
-    struct line l;
-    l.size = 0;
+    uint8_t bytes[LINE_BYTES];
+    struct kv_buf line = {.data = bytes, .capacity = sizeof bytes, .size_max = sizeof bytes}; /* never grows */
     time_t seconds = (time_t)(wall_ns / 1000000000u);
     struct tm tm;
     char when[64];
@@ -163,29 +133,27 @@ static void emit(struct journal *j, uint64_t wall_ns, enum journal_module module
     size_t n = strftime(when, sizeof when, "%Y-%m-%dT%H:%M:%S", &tm);
     (void)snprintf(when + n, sizeof when - n, ".%03uZ", (unsigned)(wall_ns / 1000000u % 1000u));
     if (j->json) {
-        char head[64];
-        put_text(&l, "{\"time\":\"");
-        put_text(&l, when);
-        (void)snprintf(head, sizeof head, "\",\"node\":%" PRIu32 ",\"level\":\"", j->node);
-        put_text(&l, head);
-        put_text(&l, level_names[level]);
-        put_text(&l, "\",\"module\":\"");
-        put_text(&l, module_names[module]);
-        put_text(&l, "\",\"event\":");
-        put_json_string(&l, event, strlen(event));
-        put_json_fields(&l, fields, size);
-        put_text(&l, "}\n");
+        struct kv_json json = kv_json_writer(&line);
+        kv_json_object(&json, NULL);
+        kv_json_str(&json, "time", when);
+        kv_json_u64(&json, "node", j->node);
+        kv_json_str(&json, "level", level_names[level]);
+        kv_json_str(&json, "module", module_names[module]);
+        kv_json_str(&json, "event", event);
+        put_json_fields(&json, fields, size);
+        kv_json_object_end(&json);
+        kv_json_line_end(&json);
     } else {
         const char *words[] = {when, level_names[level], module_names[module], event};
         for (size_t i = 0; i < 4; i++) {
-            put_text(&l, words[i]);
-            put(&l, " ", 1);
+            kv_buf_append_text(&line, words[i]);
+            if (i < 3 || size > 0) kv_buf_append_u8(&line, ' ');
         }
-        put(&l, fields, size);
-        if (size == 0) l.size--;
-        put(&l, "\n", 1);
+        kv_buf_append(&line, fields, size);
+        kv_buf_append_u8(&line, '\n');
     }
-    j->write(j->context, kv_slice(l.bytes, l.size));
+    assert(!line.failed && line.data == bytes); /* the worst case of FIELDS_BYTES fits */
+    j->write(j->context, kv_buf_slice(&line));
 }
 
 void journal_line(struct journal *j, struct journal_site *site, enum journal_module module,

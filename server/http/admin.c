@@ -84,66 +84,82 @@ void http_hot(struct http_exchange *x)
 
 /* ---- the map ---- */
 
-static void nodes_json(const struct worker *w, struct kv_buf *out)
+static void nodes_json(const struct worker *w, struct kv_json *j)
 {
     const struct nodes_entry *n;
-    const char *comma = "";
+    kv_json_array(j, "nodes");
     for (uint32_t i = 0; (n = nodes_at(w, i)) != NULL; i++) {
         char roles[KV_NODE_ROLES_TEXT_BYTES];
         if (n->state == KV_NODE_REMOVED) continue;
         kv_node_roles_text(n->roles, roles);
-        kv_buf_printf(out, "%s{\"id\":%u,\"state\":\"%s\",\"roles\":\"%s\",\"native\":%u,\"resp\":%u,\"http\":%u,",
-                      comma, n->id, kv_node_state_text(n->state), roles, n->native, n->resp, http_port_of(w, n));
-        http_json_member(out, "host", kv_str(n->host));
-        kv_buf_append_u8(out, ',');
-        http_json_member(out, "zone", kv_str(n->zone));
-        kv_buf_append_u8(out, '}');
-        comma = ",";
+        kv_json_object(j, NULL);
+        kv_json_u64(j, "id", n->id);
+        kv_json_str(j, "state", kv_node_state_text(n->state));
+        kv_json_str(j, "roles", roles);
+        kv_json_u64(j, "native", n->native);
+        kv_json_u64(j, "resp", n->resp);
+        kv_json_u64(j, "http", http_port_of(w, n));
+        kv_json_bytes_member(j, "host", kv_str(n->host));
+        kv_json_bytes_member(j, "zone", kv_str(n->zone));
+        kv_json_object_end(j);
     }
+    kv_json_array_end(j);
 }
 
-static void keyspace_json(const struct kv_keyspace *k, struct kv_buf *out)
+static void keyspace_members(const struct kv_keyspace *k, struct kv_json *j)
 {
-    kv_buf_printf(out, "{\"id\":%u,\"kind\":\"%s\",\"mode\":\"%s\",", k->id, kv_key_kind_text(k->kind),
-                  kv_mode_text(k->mode));
-    if (k->mode == KV_MODE_AP) kv_buf_printf(out, "\"conflict\":\"%s\",", kv_conflict_text(k->conflict));
-    http_json_member(out, "name", k->name);
-    kv_buf_append_u8(out, '}');
+    kv_json_u64(j, "id", k->id);
+    kv_json_str(j, "kind", kv_key_kind_text(k->kind));
+    kv_json_str(j, "mode", kv_mode_text(k->mode));
+    if (k->mode == KV_MODE_AP) kv_json_str(j, "conflict", kv_conflict_text(k->conflict));
+    kv_json_bytes_member(j, "name", k->name);
 }
 
-static void partitions_json(const struct worker *w, struct kv_buf *out)
+static void keyspaces_json(const struct worker *w, struct kv_json *j)
+{
+    uint32_t count;
+    uint64_t directory;
+    const struct kv_keyspace *keyspaces = keyspaces_all(w, &count, &directory);
+    kv_json_array(j, "keyspaces");
+    for (uint32_t i = 0; i < count; i++) {
+        kv_json_object(j, NULL);
+        keyspace_members(&keyspaces[i], j);
+        kv_json_object_end(j);
+    }
+    kv_json_array_end(j);
+}
+
+static void partitions_json(const struct worker *w, struct kv_json *j)
 {
     const struct partition *p;
+    kv_json_array(j, "partitions");
     for (uint32_t i = 0; (p = map_at(w, i)) != NULL; i++) {
         const struct descriptor *d = map_descriptor(p);
-        kv_buf_printf(out, "%s{\"id\":%u,\"keyspace\":%u,\"leader\":%u,\"nodes\":[", i > 0 ? "," : "", d->id,
-                      d->keyspace, map_leader(p));
-        for (uint32_t r = 0; r < d->replica_count; r++)
-            kv_buf_printf(out, "%s%u", r > 0 ? "," : "", d->replicas[r].node);
-        kv_buf_append_text(out, "]}");
+        kv_json_object(j, NULL);
+        kv_json_u64(j, "id", d->id);
+        kv_json_u64(j, "keyspace", d->keyspace);
+        kv_json_u64(j, "leader", map_leader(p));
+        kv_json_array(j, "nodes");
+        for (uint32_t r = 0; r < d->replica_count; r++) kv_json_u64(j, NULL, d->replicas[r].node);
+        kv_json_array_end(j);
+        kv_json_object_end(j);
     }
+    kv_json_array_end(j);
 }
 
 void http_cluster(struct http_exchange *x)
 {
     const struct worker *w = x->connection->w;
     struct kv_buf json = {0};
-    uint32_t count;
-    uint64_t directory;
-    const struct kv_keyspace *keyspaces = keyspaces_all(w, &count, &directory);
-    kv_buf_printf(&json, "{\"node\":%u,\"faults_enabled\":%s,", w->node_id,
-                  w->config->fault_enabled ? "true" : "false");
-    http_json_member(&json, "name", kv_str(w->config->cluster_name));
-    kv_buf_append_text(&json, ",\"nodes\":[");
-    nodes_json(w, &json);
-    kv_buf_append_text(&json, "],\"keyspaces\":[");
-    for (uint32_t i = 0; i < count; i++) {
-        if (i > 0) kv_buf_append_u8(&json, ',');
-        keyspace_json(&keyspaces[i], &json);
-    }
-    kv_buf_append_text(&json, "],\"partitions\":[");
-    partitions_json(w, &json);
-    kv_buf_append_text(&json, "]}");
+    struct kv_json j = kv_json_writer(&json);
+    kv_json_object(&j, NULL);
+    kv_json_u64(&j, "node", w->node_id);
+    kv_json_bool(&j, "faults_enabled", w->config->fault_enabled);
+    kv_json_bytes_member(&j, "name", kv_str(w->config->cluster_name));
+    nodes_json(w, &j);
+    keyspaces_json(w, &j);
+    partitions_json(w, &j);
+    kv_json_object_end(&j);
     http_respond_json(x, 200, &json);
 }
 
@@ -162,27 +178,30 @@ void http_jobs_each(struct kv_slice reply, void (*each)(const struct kv_job *job
     kv_arena_free(&arena);
 }
 
-static void job_json(const struct kv_job *j, void *context)
+static void job_json(const struct kv_job *job, void *context)
 {
-    struct kv_buf *out = context;
-    const struct {
-        const char *name;
-        struct kv_slice text;
-    } texts[] = {{"name", j->name}, {"reason", j->reason}, {"unit", j->unit}, {"note", j->note}};
-    if (out->size > 0 && out->data[out->size - 1] == '}') kv_buf_append_u8(out, ',');
-    kv_buf_printf(out,
-                  "{\"id\":%" PRIu64
-                  ",\"kind\":\"%s\",\"state\":\"%s\",\"automatic\":%s,\"keyspace\":%u,\"partition\":%u,"
-                  "\"from\":%u,\"to\":%u,\"runner\":%u,\"done\":%" PRIu64 ",\"total\":%" PRIu64
-                  ",\"opened_ms\":%" PRIu64 ",\"ended_ms\":%" PRIu64,
-                  j->id, kv_job_kind_text(j->kind), kv_job_state_text(j->state), j->automatic ? "true" : "false",
-                  j->keyspace, j->partition, j->from, j->to, j->runner, j->done, j->total, j->opened_ms, j->ended_ms);
-    for (size_t i = 0; i < sizeof texts / sizeof texts[0]; i++) {
-        kv_buf_printf(out, ",\"%s\":", texts[i].name);
-        http_json_text(out, texts[i].text);
-    }
-    if (j->error != KV_OK) kv_buf_printf(out, ",\"error\":\"%s\"", kv_err_name(j->error));
-    kv_buf_append_u8(out, '}');
+    struct kv_json *j = context;
+    if (j->depth == 0 && j->has_value) return; /* one was asked for, and another node's reply is not an invariant */
+    kv_json_object(j, NULL);
+    kv_json_u64(j, "id", job->id);
+    kv_json_str(j, "kind", kv_job_kind_text(job->kind));
+    kv_json_str(j, "state", kv_job_state_text(job->state));
+    kv_json_bool(j, "automatic", job->automatic);
+    kv_json_u64(j, "keyspace", job->keyspace);
+    kv_json_u64(j, "partition", job->partition);
+    kv_json_u64(j, "from", job->from);
+    kv_json_u64(j, "to", job->to);
+    kv_json_u64(j, "runner", job->runner);
+    kv_json_u64(j, "done", job->done);
+    kv_json_u64(j, "total", job->total);
+    kv_json_u64(j, "opened_ms", job->opened_ms);
+    kv_json_u64(j, "ended_ms", job->ended_ms);
+    kv_json_text(j, "name", job->name);
+    kv_json_text(j, "reason", job->reason);
+    kv_json_text(j, "unit", job->unit);
+    kv_json_text(j, "note", job->note);
+    if (job->error != KV_OK) kv_json_str(j, "error", kv_err_name(job->error));
+    kv_json_object_end(j);
 }
 
 static void jobs_arrived(struct http_exchange *x, const struct kv_reply *reply)
@@ -190,9 +209,16 @@ static void jobs_arrived(struct http_exchange *x, const struct kv_reply *reply)
     struct kv_buf json = {0};
     bool is_list = !http_has(x, HTTP_NAME);
     if (http_failed(x, reply)) return;
-    if (is_list) kv_buf_append_text(&json, "{\"jobs\":[");
-    http_jobs_each(reply->value, job_json, &json);
-    if (is_list) kv_buf_append_text(&json, "]}");
+    struct kv_json j = kv_json_writer(&json);
+    if (is_list) {
+        kv_json_object(&j, NULL);
+        kv_json_array(&j, "jobs");
+    }
+    http_jobs_each(reply->value, job_json, &j);
+    if (is_list) {
+        kv_json_array_end(&j);
+        kv_json_object_end(&j);
+    }
     if (json.size > 0) http_respond_json(x, 200, &json);
     else http_refuse(x, 404, KV_NOT_FOUND, "no such job");
 }
@@ -216,8 +242,10 @@ static void keyspace_created(struct http_exchange *x, const struct kv_reply *rep
     if (own.err == KV_CONDITION) own.err = KV_CONFLICT; /* it exists */
     if (http_failed(x, &own)) return;
     kv_arena_init(&arena, RECORD_BYTES_MAX);
-    if (kv_keyspace_decode(http_bulk(reply->value), &arena, &k) == KV_OK) keyspace_json(&k, &json);
-    else kv_buf_append_text(&json, "{}");
+    struct kv_json j = kv_json_writer(&json);
+    kv_json_object(&j, NULL);
+    if (kv_keyspace_decode(http_bulk(reply->value), &arena, &k) == KV_OK) keyspace_members(&k, &j);
+    kv_json_object_end(&j);
     kv_arena_free(&arena);
     http_respond_json(x, 201, &json);
 }

@@ -2,6 +2,7 @@
 #define SERVER_HTTP_EXCHANGE_H
 #include <jansson.h>
 
+#include "client/base/json.h"
 #include "server/core/node.h"
 #include "server/gateway/gate.h"
 
@@ -186,20 +187,17 @@ __attribute__((format(printf, 4, 5))) bool http_refuse(struct http_exchange *x, 
 bool http_failed(struct http_exchange *x, const struct kv_reply *reply);
 /* These end nothing. */
 unsigned http_status_of(const struct kv_reply *error);
-void http_error_json(struct kv_buf *out, const struct kv_reply *reply, const char *more_members);
+/* Opens the member "error" and writes what all errors have. The caller may add members, and closes it. */
+void http_error_open(struct kv_json *j, const struct kv_reply *reply);
 void http_receipt_headers(struct http_exchange *x, const struct kv_reply *reply);
 void http_head_write(struct http_exchange *x, unsigned status); /* all but the empty line */
 
 /* ---- json.c ---- */
-/* As the member NAME, or as NAME_base64 if they are not UTF-8. */
-void http_json_member(struct kv_buf *out, const char *name, struct kv_slice bytes);
-/* Appends either form. KV_NOT_FOUND; KV_MALFORMED: not a string or an integer, or bad base64. */
+/* Appends the member NAME or NAME_base64. KV_NOT_FOUND; KV_MALFORMED: not a string or an integer, or bad base64. */
 enum kv_err http_json_get(const json_t *object, const char *name, struct kv_buf *out);
-/* In an array, bytes that are not UTF-8 are {"base64": TEXT}. */
-void http_json_bytes(struct kv_buf *out, struct kv_slice bytes);
-bool http_json_to_bytes(const json_t *value, struct kv_buf *out);       /* appends; also takes an integer */
-void http_json_text(struct kv_buf *out, struct kv_slice text);          /* always a string */
-bool http_json_resp(struct kv_buf *out, struct kv_slice *resp);         /* converts and consumes one RESP3 value */
+bool http_json_to_bytes(const json_t *value, struct kv_buf *out); /* appends a string, an integer or {"base64": TEXT} */
+/* Converts and consumes one RESP3 value, as an element of an array. False: it is malformed or nested too deeply. */
+bool http_json_resp(struct kv_json *j, struct kv_slice *resp);
 json_t *http_json_parse(struct http_exchange *x, struct kv_slice text); /* an object; NULL: refused */
 /* False: refused, since `object` has a member that is not in the comma-separated `names`. */
 bool http_json_members(struct http_exchange *x, json_t *object, const char *names);

@@ -85,16 +85,23 @@ static void respond_checks(struct http_exchange *x, size_t count)
 {
     struct kv_buf json = {0};
     uint32_t failed = 0;
-    kv_buf_append_text(&json, "{\"reasons\":[");
+    struct kv_json j = kv_json_writer(&json);
+    kv_json_object(&j, NULL);
+    kv_json_array(&j, "reasons");
     for (size_t i = 0; i < count; i++) {
         char text[REASON_BYTES];
         if (http_list_has(http_field(x, HTTP_EXCLUDE), kv_str(checks[i].name))) continue;
         const char *reason = checks[i].run(x->connection->w, text);
-        if (reason != NULL)
-            kv_buf_printf(&json, "%s{\"check\":\"%s\",\"reason\":\"%s\"}", failed++ > 0 ? "," : "", checks[i].name,
-                          reason);
+        if (reason == NULL) continue;
+        failed++;
+        kv_json_object(&j, NULL);
+        kv_json_str(&j, "check", checks[i].name);
+        kv_json_str(&j, "reason", reason);
+        kv_json_object_end(&j);
     }
-    kv_buf_printf(&json, "],\"ok\":%s}", failed == 0 ? "true" : "false");
+    kv_json_array_end(&j);
+    kv_json_bool(&j, "ok", failed == 0);
+    kv_json_object_end(&j);
     http_respond_json(x, failed == 0 ? 200 : 503, &json);
 }
 

@@ -1,4 +1,3 @@
-#include <inttypes.h>
 #include <stdio.h>
 
 #include "client/base/text.h"
@@ -7,18 +6,7 @@
 
 /* Conversions between JSON, byte strings and RESP3 values. */
 enum { DEPTH_MAX = 32, TOKENS_MAX = 400000 }; /* a parsed value takes about a hundred bytes, however short its text */
-
-void http_json_member(struct kv_buf *out, const char *name, struct kv_slice bytes)
-{
-    if (kv_utf8_valid(bytes)) {
-        kv_buf_printf(out, "\"%s\":", name);
-        kv_json_string(out, bytes);
-        return;
-    }
-    kv_buf_printf(out, "\"%s_base64\":\"", name);
-    kv_base64_encode(out, bytes);
-    kv_buf_append_u8(out, '"');
-}
+static_assert(DEPTH_MAX + 8 <= KV_JSON_DEPTH_MAX, "the writer has room for a reply and what surrounds it");
 
 enum kv_err http_json_get(const json_t *object, const char *name, struct kv_buf *out)
 {
@@ -32,17 +20,6 @@ enum kv_err http_json_get(const json_t *object, const char *name, struct kv_buf 
                                                                                                     : KV_MALFORMED;
 }
 
-void http_json_bytes(struct kv_buf *out, struct kv_slice bytes)
-{
-    if (kv_utf8_valid(bytes)) {
-        kv_json_string(out, bytes);
-        return;
-    }
-    kv_buf_append_text(out, "{\"base64\":\"");
-    kv_base64_encode(out, bytes);
-    kv_buf_append_text(out, "\"}");
-}
-
 bool http_json_to_bytes(const json_t *value, struct kv_buf *out)
 {
     const json_t *encoded = json_object_size(value) == 1 ? json_object_get(value, "base64") : NULL;
@@ -54,53 +31,43 @@ bool http_json_to_bytes(const json_t *value, struct kv_buf *out)
     return true;
 }
 
-void http_json_text(struct kv_buf *out, struct kv_slice text)
-{
-    if (kv_utf8_valid(text)) {
-        kv_json_string(out, text);
-        return;
-    }
-    struct kv_buf ascii = {0};
-    for (size_t i = 0; i < text.size; i++) kv_buf_append_u8(&ascii, text.data[i] < 0x80 ? text.data[i] : '?');
-    kv_json_string(out, kv_buf_slice(&ascii));
-    kv_buf_free(&ascii);
-}
-
-static void scalar_write(struct kv_buf *out, const struct resp_value *v)
+static void scalar_write(struct kv_json *j, const struct resp_value *v)
 {
     if (v->is_null) {
-        kv_buf_append_text(out, "null");
+        kv_json_null(j, NULL);
     } else if (v->type == RESP_INTEGER) {
-        kv_buf_printf(out, "%" PRId64, v->number);
+        kv_json_i64(j, NULL, v->number);
     } else if (v->type == RESP_BOOL) {
-        kv_buf_append_text(out, v->number != 0 ? "true" : "false");
+        kv_json_bool(j, NULL, v->number != 0);
     } else if (v->type == RESP_ERROR || v->type == RESP_BULK_ERROR) {
-        kv_buf_append_text(out, "{\"error\":");
-        http_json_text(out, v->text);
-        kv_buf_append_u8(out, '}');
+        kv_json_object(j, NULL);
+        kv_json_text(j, "error", v->text);
+        kv_json_object_end(j);
     } else {
-        http_json_bytes(out, v->text); /* doubles too: JSON has no infinity */
+        kv_json_bytes(j, NULL, v->text); /* doubles too: JSON has no infinity */
     }
 }
 
 /* Maps become flat arrays, as in RESP2, since their keys need not be text. */
-bool http_json_resp(struct kv_buf *out, struct kv_slice *resp)
+bool http_json_resp(struct kv_json *j, struct kv_slice *resp)
 {
     int64_t left[DEPTH_MAX];
     int depth = 0;
     do {
         struct resp_value v;
-        if (resp->size == 0 || resp_next(resp, SIZE_MAX, &v) != KV_OK || depth == DEPTH_MAX) return false;
+        if (resp->size == 0 || resp_next(resp, SIZE_MAX, &v) != KV_OK || depth == DEPTH_MAX) {
+            for (; depth > 0; depth--) kv_json_array_end(j);
+            return false;
+        }
         bool is_list = !v.is_null && (v.type == RESP_ARRAY || v.type == RESP_SET || v.type == RESP_MAP);
+        if (is_list) kv_json_array(j, NULL);
         if (is_list && v.number > 0) {
-            kv_buf_append_u8(out, '[');
             left[depth++] = v.type == RESP_MAP ? 2 * v.number : v.number;
             continue;
         }
-        if (is_list) kv_buf_append_text(out, "[]");
-        else scalar_write(out, &v);
-        for (; depth > 0 && --left[depth - 1] == 0; depth--) kv_buf_append_u8(out, ']');
-        if (depth > 0) kv_buf_append_u8(out, ',');
+        if (is_list) kv_json_array_end(j);
+        else scalar_write(j, &v);
+        for (; depth > 0 && --left[depth - 1] == 0; depth--) kv_json_array_end(j);
     } while (depth > 0);
     return true;
 }

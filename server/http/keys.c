@@ -58,13 +58,26 @@ static bool is_any(const struct http_exchange *x, enum http_field f)
     return kv_slice_eq(http_field(x, f), kv_str("*"));
 }
 
-/* The receipt, as the last members of an object. */
-static void receipt_json(struct kv_buf *out, const struct kv_reply *reply)
+static void version_json(struct kv_json *j, struct kv_version v)
 {
-    kv_buf_printf(out, "\"node\":%u,\"partition\":%u", reply->node, reply->partition);
-    for (uint32_t i = 0; i < reply->quorum.answered && i < KV_RECEIPT_NODES_MAX; i++)
-        kv_buf_printf(out, "%s%u", i == 0 ? ",\"replicas\":[" : ",", reply->quorum.nodes[i]);
-    kv_buf_append_text(out, reply->quorum.answered > 0 ? "]}" : "}");
+    kv_json_format(j, "version", "%u:%" PRIu64, v.epoch, v.index);
+}
+
+/* Ends the open object with the members of the receipt, and responds with it. */
+static void respond_with_receipt(struct http_exchange *x, unsigned status, struct kv_json *j,
+                                 const struct kv_reply *reply)
+{
+    kv_json_u64(j, "node", reply->node);
+    kv_json_u64(j, "partition", reply->partition);
+    if (reply->quorum.answered > 0) {
+        kv_json_array(j, "replicas");
+        for (uint32_t i = 0; i < reply->quorum.answered && i < KV_RECEIPT_NODES_MAX; i++)
+            kv_json_u64(j, NULL, reply->quorum.nodes[i]);
+        kv_json_array_end(j);
+    }
+    kv_json_object_end(j);
+    assert(j->depth == 0);
+    http_respond_json(x, status, j->out);
 }
 
 /* ---- reads ---- */
@@ -98,17 +111,13 @@ static void respond_value(struct http_exchange *x, const struct kv_reply *reply,
         http_respond(x, 200, "application/octet-stream", value);
         return;
     }
-    kv_buf_append_u8(&json, '{');
-    http_json_member(&json, "value", value);
-    if (reply->version.index != 0) kv_buf_printf(&json, ",\"version\":%s", etag.text);
-    if (reply->expire_ms != 0) kv_buf_printf(&json, ",\"expire_ms\":%" PRIu64, reply->expire_ms);
-    kv_buf_append_u8(&json, ',');
-    if (context.size > 0) {
-        http_json_member(&json, "context", context);
-        kv_buf_append_u8(&json, ',');
-    }
-    receipt_json(&json, reply);
-    http_respond_json(x, 200, &json);
+    struct kv_json j = kv_json_writer(&json);
+    kv_json_object(&j, NULL);
+    kv_json_bytes_member(&j, "value", value);
+    if (reply->version.index != 0) version_json(&j, reply->version);
+    if (reply->expire_ms != 0) kv_json_u64(&j, "expire_ms", reply->expire_ms);
+    if (context.size > 0) kv_json_bytes_member(&j, "context", context);
+    respond_with_receipt(x, 200, &j, reply);
 }
 
 static void read_receipt(struct http_exchange *x, const struct kv_reply *reply)
@@ -147,15 +156,13 @@ static void got_siblings(struct http_exchange *x, const struct kv_reply *reply)
         else refuse_missing(x);
         return;
     }
-    for (const char *before = "{\"siblings\":["; kv_siblings_next(&s, &value); before = ",") {
-        kv_buf_append_text(&json, before);
-        http_json_bytes(&json, value);
-    }
-    kv_buf_append_text(&json, "],");
-    http_json_member(&json, "context", s.context);
-    kv_buf_append_u8(&json, ',');
-    receipt_json(&json, reply);
-    http_respond_json(x, 300, &json);
+    struct kv_json j = kv_json_writer(&json);
+    kv_json_object(&j, NULL);
+    kv_json_array(&j, "siblings");
+    while (kv_siblings_next(&s, &value)) kv_json_bytes(&j, NULL, value);
+    kv_json_array_end(&j);
+    kv_json_bytes_member(&j, "context", s.context);
+    respond_with_receipt(x, 300, &j, reply);
 }
 
 void http_key_get(struct http_exchange *x)
@@ -187,14 +194,14 @@ static void respond_written(struct http_exchange *x, const struct kv_reply *repl
         refuse_missing(x);
         return;
     }
-    kv_buf_append_u8(&json, '{');
-    if (x->route->run == http_key_incr) kv_buf_printf(&json, "\"value\":%" PRId64 ",", v.number);
+    struct kv_json j = kv_json_writer(&json);
+    kv_json_object(&j, NULL);
+    if (x->route->run == http_key_incr) kv_json_i64(&j, "value", v.number);
     if (!is_delete && reply->version.index != 0) {
         if (has_etag(x, reply)) kv_buf_printf(&x->headers, "ETag: %s\r\n", etag_of(reply->version).text);
-        kv_buf_printf(&json, "\"version\":%s,", etag_of(reply->version).text);
+        version_json(&j, reply->version);
     }
-    receipt_json(&json, reply);
-    http_respond_json(x, 200, &json);
+    respond_with_receipt(x, 200, &j, reply);
 }
 
 static void written(struct http_exchange *x, const struct kv_reply *reply)
@@ -248,8 +255,9 @@ static void write_submit(struct http_exchange *x, enum kv_op op, const struct kv
                             .conditions = &condition,
                             .condition_count = is_conditional(x),
                             .flags = KV_TXN_ROLLBACK | KV_TXN_VERSIONS};
+    bool takes_context = keeps_siblings(keyspace_of(x)) && x->route->run != http_key_incr;
     if (!key_is_given(x)) return;
-    if (http_has(x, HTTP_CONTEXT) && op != KV_OP_KVRESOLVE && op != KV_OP_KVRETRACT)
+    if (http_has(x, HTTP_CONTEXT) && !takes_context)
         http_refuse(x, 400, KV_BAD_ARGUMENT, "Kv-Context is for PUT and DELETE in keyspaces that keep siblings");
     else if (!is_conditional(x) && !http_has(x, HTTP_IDEMPOTENCY_KEY)) http_submit(x, op, args, arg_count, written);
     else if (!is_conditional(x) || condition_parse(x, &condition)) http_txn_submit(x, &t, transacted);

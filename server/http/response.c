@@ -107,13 +107,13 @@ void http_respond_json(struct http_exchange *x, unsigned status, struct kv_buf *
     kv_buf_free(json);
 }
 
-void http_error_json(struct kv_buf *out, const struct kv_reply *reply, const char *more_members)
+void http_error_open(struct kv_json *j, const struct kv_reply *reply)
 {
-    kv_buf_printf(out, "{\"error\":{\"code\":\"%s\",\"message\":", kv_err_name(reply->err));
-    http_json_text(out, reply->detail.size > 0 ? reply->detail : kv_str(kv_err_text(reply->err)));
-    kv_buf_printf(out, ",\"applied\":\"%s\"", reply->applied == KV_APPLIED_MAYBE ? "maybe" : "no");
-    if (reply->retry_after_ms != 0) kv_buf_printf(out, ",\"retry_after_ms\":%u", reply->retry_after_ms);
-    kv_buf_printf(out, "%s}}", more_members);
+    kv_json_object(j, "error");
+    kv_json_str(j, "code", kv_err_name(reply->err));
+    kv_json_text(j, "message", reply->detail.size > 0 ? reply->detail : kv_str(kv_err_text(reply->err)));
+    kv_json_str(j, "applied", reply->applied == KV_APPLIED_MAYBE ? "maybe" : "no");
+    if (reply->retry_after_ms != 0) kv_json_u64(j, "retry_after_ms", reply->retry_after_ms);
 }
 
 static void respond_error(struct http_exchange *x, unsigned status, const struct kv_reply *reply)
@@ -123,7 +123,11 @@ static void respond_error(struct http_exchange *x, unsigned status, const struct
         kv_buf_printf(&x->headers, "Retry-After: %u\r\n",
                       reply->retry_after_ms == 0 ? 1 : (reply->retry_after_ms - 1) / 1000 + 1);
     if (status == 401) kv_buf_append_text(&x->headers, "WWW-Authenticate: Basic realm=\"kvd\", charset=\"UTF-8\"\r\n");
-    http_error_json(&json, reply, "");
+    struct kv_json j = kv_json_writer(&json);
+    kv_json_object(&j, NULL);
+    http_error_open(&j, reply);
+    kv_json_object_end(&j);
+    kv_json_object_end(&j);
     http_respond_json(x, status, &json);
 }
 

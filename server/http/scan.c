@@ -1,4 +1,3 @@
-#include <inttypes.h>
 #include <stdlib.h>
 
 #include "client/base/text.h"
@@ -22,6 +21,7 @@ struct scan {
     uint32_t reads;
     bool with_values;
     struct kv_buf json;
+    struct kv_json writer; /* of `json`; between pages it stands in the array of items */
 };
 
 static void key_assign(struct kv_key *k, struct kv_slice bytes)
@@ -101,16 +101,14 @@ static bool row_next(struct kv_slice *rows, struct resp_value row[ROW_FIELDS])
 static void row_write(struct scan *s, const struct resp_value row[ROW_FIELDS])
 {
     bool is_collection = row[ROW_VALUE].type == RESP_STATUS; /* it stands for its type */
-    kv_buf_append_text(&s->json, s->count++ > 0 ? ",{" : "{");
-    http_json_member(&s->json, "key", row[ROW_KEY].text);
-    if (is_collection || s->with_values) {
-        kv_buf_append_u8(&s->json, ',');
-        http_json_member(&s->json, is_collection ? "type" : "value", row[ROW_VALUE].text);
-    }
-    kv_buf_append_u8(&s->json, ',');
-    http_json_member(&s->json, "version", row[ROW_VERSION].text);
-    if (row[ROW_EXPIRY].number != 0) kv_buf_printf(&s->json, ",\"expire_ms\":%" PRId64, row[ROW_EXPIRY].number);
-    kv_buf_append_u8(&s->json, '}');
+    struct kv_json *j = &s->writer;
+    s->count++;
+    kv_json_object(j, NULL);
+    kv_json_bytes_member(j, "key", row[ROW_KEY].text);
+    if (is_collection || s->with_values) kv_json_bytes_member(j, is_collection ? "type" : "value", row[ROW_VALUE].text);
+    kv_json_bytes_member(j, "version", row[ROW_VERSION].text);
+    if (row[ROW_EXPIRY].number != 0) kv_json_i64(j, "expire_ms", row[ROW_EXPIRY].number);
+    kv_json_object_end(j);
 }
 
 static void scan_step(struct http_exchange *x);
@@ -152,13 +150,12 @@ static void scan_step(struct http_exchange *x)
         http_submit(x, KV_OP_KVSCAN, args, 4, page_arrived);
         return;
     }
-    struct kv_buf json = s->json;
+    kv_json_array_end(&s->writer);
+    if (is_at_end(s)) kv_json_null(&s->writer, "cursor");
+    else kv_json_hex(&s->writer, "cursor", kv_key_slice(&s->next));
+    kv_json_object_end(&s->writer);
+    struct kv_buf json = s->json; /* responding frees `s` */
     s->json = (struct kv_buf){0};
-    kv_buf_append_text(&json, is_at_end(s) ? "],\"cursor\":null}" : "],\"cursor\":\"");
-    if (!is_at_end(s)) {
-        kv_hex_encode(&json, kv_key_slice(&s->next));
-        kv_buf_append_text(&json, "\"}");
-    }
     http_respond_json(x, 200, &json);
 }
 
@@ -190,7 +187,9 @@ void http_scan(struct http_exchange *x)
     x->on_end = scan_free;
     s->limit = LIMIT_DEFAULT;
     s->with_values = !http_equals_nocase(http_field(x, HTTP_VALUES), "false");
-    kv_buf_append_text(&s->json, "{\"items\":[");
+    s->writer = kv_json_writer(&s->json);
+    kv_json_object(&s->writer, NULL);
+    kv_json_array(&s->writer, "items");
     bounds_set(s, x, &keyspaces_find(x->connection->w, x->options.keyspace)->rule);
     if (http_has(x, HTTP_VALUES) && !http_list_has(kv_str("true,false"), http_field(x, HTTP_VALUES)))
         http_refuse(x, 400, KV_BAD_ARGUMENT, "values must be true or false");

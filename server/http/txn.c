@@ -1,7 +1,5 @@
 #include "client/wire/txn.h"
 
-#include <stdio.h>
-
 #include "client/base/hash.h"
 #include "client/kv_client.h"
 #include "client/wire/resp.h"
@@ -150,50 +148,59 @@ static void respond_aborted(struct http_exchange *x, const struct kv_reply *repl
     struct kv_slice value = reply->value;
     struct resp_value index = {0}, text = {0};
     struct kv_buf json = {0};
-    char member[48];
     bool is_condition = reply->err == KV_CONDITION;
     if (!is_condition) (void)resp_next(&value, SIZE_MAX, &index); /* the array's header */
     (void)resp_next(&value, SIZE_MAX, &index);
     if (!is_condition && resp_next(&value, SIZE_MAX, &text) == KV_OK && text.type == RESP_ERROR)
         error.detail = text.text;
-    (void)snprintf(member, sizeof member, ",\"%s\":%d", is_condition ? "condition" : "command", (int)index.number);
-    http_error_json(&json, &error, member);
+    struct kv_json j = kv_json_writer(&json);
+    kv_json_object(&j, NULL);
+    http_error_open(&j, &error);
+    kv_json_i64(&j, is_condition ? "condition" : "command", index.number);
+    kv_json_object_end(&j);
+    kv_json_object_end(&j);
     http_respond_json(x, is_condition ? 412 : 409, &json);
+}
+
+/* `value` is an array of pairs: a command's reply and its version. */
+static void results_json(struct kv_json *j, struct kv_slice value)
+{
+    struct resp_value list = {0}, pair;
+    struct kv_buf text = {0};
+    struct kv_json versions = kv_json_writer(&text);
+    (void)resp_next(&value, SIZE_MAX, &list);
+    kv_json_array(j, "results");
+    kv_json_array(&versions, NULL);
+    for (int64_t i = 0; i < list.number && !j->out->failed; i++)
+        if (resp_next(&value, SIZE_MAX, &pair) != KV_OK || !http_json_resp(j, &value) ||
+            !http_json_resp(&versions, &value))
+            j->out->failed = true;
+    kv_json_array_end(&versions);
+    kv_json_array_end(j);
+    if (text.failed) j->out->failed = true;
+    kv_json_raw(j, "versions", kv_buf_slice(&text));
+    kv_buf_free(&text);
 }
 
 static void committed(struct http_exchange *x, const struct kv_reply *reply)
 {
-    struct kv_slice value = reply->value;
-    struct resp_value list = {0}, pair;
-    struct kv_buf json = {0}, versions = {0};
-    if ((reply->err == KV_CONDITION || reply->err == KV_ROLLED_BACK) && value.size > 0) {
+    struct kv_buf json = {0};
+    if ((reply->err == KV_CONDITION || reply->err == KV_ROLLED_BACK) && reply->value.size > 0) {
         respond_aborted(x, reply);
         return;
     }
     if (http_failed(x, reply)) return;
-    if (value.size == 0) { /* a repeat, and the first reply was too long to be kept */
-        http_respond(x, 200, "application/json", kv_str("{\"results\":null,\"versions\":null}\n"));
-        return;
+    struct kv_json j = kv_json_writer(&json);
+    kv_json_object(&j, NULL);
+    if (reply->value.size == 0) { /* a repeat, and the first reply was too long to be kept */
+        kv_json_null(&j, "results");
+        kv_json_null(&j, "versions");
+    } else {
+        results_json(&j, reply->value);
+        if (reply->detail.size > 0 && reply->detail.data[0] == '{') kv_json_raw(&j, "receipt", reply->detail);
+        http_receipt_headers(x, reply);
     }
-    (void)resp_next(&value, SIZE_MAX, &list);
-    kv_buf_append_text(&json, "{\"results\":[");
-    for (int64_t i = 0; i < list.number && !json.failed; i++) {
-        kv_buf_append_text(&json, i > 0 ? "," : "");
-        kv_buf_append_text(&versions, i > 0 ? "," : "");
-        if (resp_next(&value, SIZE_MAX, &pair) != KV_OK || !http_json_resp(&json, &value) ||
-            !http_json_resp(&versions, &value) || versions.failed)
-            json.failed = true;
-    }
-    kv_buf_append_text(&json, "],\"versions\":[");
-    kv_buf_append_slice(&json, kv_buf_slice(&versions));
-    kv_buf_append_u8(&json, ']');
-    if (reply->detail.size > 0 && reply->detail.data[0] == '{') {
-        kv_buf_append_text(&json, ",\"receipt\":");
-        kv_buf_append_slice(&json, reply->detail);
-    }
-    kv_buf_append_u8(&json, '}');
-    kv_buf_free(&versions);
-    http_receipt_headers(x, reply);
+    kv_json_object_end(&j);
     http_respond_json(x, 200, &json);
 }
 

@@ -26,16 +26,14 @@ static void watch_free(struct http_exchange *x)
     x->connection->server->watches--;
 }
 
-/* Sends `json`, an object that lacks its cursor and its closing brace, and frees it. */
-static void emit(struct http_exchange *x, const char *name, unsigned status, struct kv_buf *json)
+/* Ends the open object of `j` with the cursor, sends it, and frees its buffer. */
+static void emit(struct http_exchange *x, const char *name, unsigned status, struct kv_json *j)
 {
-    struct kv_buf cursor = {0}, text = {0};
+    struct kv_buf cursor = {0}, text = {0}, *json = j->out;
     (void)feed_watch_cursor(((struct watch *)x->state)->feed, &cursor);
-    if (x->connection->websocket != NULL || status != 0) {
-        if (json->size > 1) kv_buf_append_u8(json, ',');
-        http_json_member(json, "cursor", kv_buf_slice(&cursor));
-    }
-    kv_buf_append_u8(json, '}');
+    if (x->connection->websocket != NULL || status != 0) kv_json_bytes_member(j, "cursor", kv_buf_slice(&cursor));
+    kv_json_object_end(j);
+    assert(j->depth == 0);
     if (name != NULL) kv_buf_printf(&text, "event: %s\n", name);
     if (x->connection->websocket == NULL) {
         kv_buf_append_text(&text, "id: ");
@@ -56,8 +54,9 @@ static void emit(struct http_exchange *x, const char *name, unsigned status, str
 static void emit_cursor(struct http_exchange *x, unsigned status)
 {
     struct kv_buf json = {0};
-    kv_buf_append_u8(&json, '{');
-    emit(x, "cursor", status, &json);
+    struct kv_json j = kv_json_writer(&json);
+    kv_json_object(&j, NULL);
+    emit(x, "cursor", status, &j);
 }
 
 static void watch_fail(struct http_exchange *x, enum kv_err err, const char *why)
@@ -69,9 +68,11 @@ static void watch_fail(struct http_exchange *x, enum kv_err err, const char *why
         (void)http_failed(x, &reply);
         return;
     }
-    http_error_json(&json, &reply, "");
-    if (!json.failed) json.size--;
-    emit(x, "error", http_status_of(&reply), &json);
+    struct kv_json j = kv_json_writer(&json);
+    kv_json_object(&j, NULL);
+    http_error_open(&j, &reply);
+    kv_json_object_end(&j);
+    emit(x, "error", http_status_of(&reply), &j);
     http_exchange_end(x);
     if (c->websocket != NULL) return;
     http_connection_chunk(c, kv_str(""));
@@ -119,10 +120,14 @@ static void pump(struct http_exchange *x)
             if (err != KV_BUSY) watch_fail(x, err, feed_watch_why(s->feed));
             return;
         }
-        struct kv_buf json = {0};
-        kv_buf_append_u8(&json, '{');
-        kv_event_json(&event, feed_watch_kind(s->feed), &json);
-        emit(x, NULL, 0, &json);
+        struct kv_buf members = {0}, json = {0};
+        struct kv_json j = kv_json_writer(&json);
+        kv_event_json(&event, feed_watch_kind(s->feed), &members);
+        json.failed = members.failed;
+        kv_json_object(&j, NULL);
+        kv_json_raw_members(&j, kv_buf_slice(&members));
+        kv_buf_free(&members);
+        emit(x, NULL, 0, &j);
     }
     stall(x);
 }

@@ -65,11 +65,14 @@ void websocket_send(struct http_exchange *x, unsigned status, struct kv_slice js
     char *id = x->message_id == NULL ? NULL : json_dumps(x->message_id, JSON_ENCODE_ANY | JSON_COMPACT);
     assert(json.size >= 2 && json.data[0] == '{');
     if (json.data[json.size - 1] == '\n') json.size--;
-    kv_buf_printf(&text, "{\"id\":%s", id != NULL ? id : "null");
+    struct kv_json j = kv_json_writer(&text);
+    kv_json_object(&j, NULL);
+    if (id == NULL) kv_json_null(&j, "id");
+    else kv_json_raw(&j, "id", kv_str(id));
     free(id);
-    if (status != 0) kv_buf_printf(&text, ",\"status\":%u", status);
-    if (json.size > 2) kv_buf_append_u8(&text, ',');
-    kv_buf_append(&text, json.data + 1, json.size - 1);
+    if (status != 0) kv_json_u64(&j, "status", status);
+    kv_json_raw_members(&j, kv_slice(json.data + 1, json.size - 2));
+    kv_json_object_end(&j);
     struct wslay_event_msg message = {WSLAY_TEXT_FRAME, text.data, text.size};
     if (text.failed || wslay_event_queue_msg(c->websocket->frames, &message) == WSLAY_ERR_NOMEM)
         c->gate->closing = true;

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "client/base/json.h"
 #include "client/base/proto.h"
 #include "client/base/text.h"
 #include "peer.pb-c.h"
@@ -201,19 +202,20 @@ void fault_expire(struct peers *p, uint64_t now_ns)
 }
 
 /* The named groups, then the nodes not named, if there are any. */
-static void groups_json(const struct peers *p, const struct fault *f, struct kv_buf *out)
+static void groups_json(const struct peers *p, const struct fault *f, struct kv_json *j)
 {
-    const char *opening = "[";
+    kv_json_array(j, "groups");
     for (uint32_t g = 1; f->group_count > 0 && g <= f->group_count + 1; g++) {
         const struct nodes_entry *node;
         uint32_t count = 0;
-        for (uint32_t i = 0; (node = nodes_at(p->w, i)) != NULL; i++)
-            if (node->state != KV_NODE_REMOVED && group_of(f, node->id) == g % (f->group_count + 1))
-                kv_buf_printf(out, "%s%u", count++ == 0 ? opening : ",", node->id);
-        if (count == 0) continue;
-        kv_buf_append_text(out, "]");
-        opening = ",[";
+        for (uint32_t i = 0; (node = nodes_at(p->w, i)) != NULL; i++) {
+            if (node->state == KV_NODE_REMOVED || group_of(f, node->id) != g % (f->group_count + 1)) continue;
+            if (count++ == 0) kv_json_array(j, NULL);
+            kv_json_u64(j, NULL, node->id);
+        }
+        if (count > 0) kv_json_array_end(j);
     }
+    kv_json_array_end(j);
 }
 
 void fault_json(const struct peers *p, struct kv_buf *out)
@@ -223,15 +225,25 @@ void fault_json(const struct peers *p, struct kv_buf *out)
     bool settled = true;
     for (uint32_t i = 0; i < p->count; i++)
         settled = settled && p->list[i]->state != (fault_cuts(p, p->list[i]->node.id) ? LINK_UP : LINK_CUT);
-    kv_buf_printf(out, "{\"enabled\":%s,\"settled\":%s,\"versions\":[%" PRIu64 ",%" PRIu64 "],\"faults\":[",
-                  p->w->config->fault_enabled ? "true" : "false", settled ? "true" : "false",
-                  of[FAULT_PARTITION].version, of[FAULT_DELAY].version);
-    for (uint32_t kind = 0, count = 0; kind < FAULT_KINDS; kind++) {
+    struct kv_json j = kv_json_writer(out);
+    kv_json_object(&j, NULL);
+    kv_json_bool(&j, "enabled", p->w->config->fault_enabled);
+    kv_json_bool(&j, "settled", settled);
+    kv_json_array(&j, "versions");
+    kv_json_u64(&j, NULL, of[FAULT_PARTITION].version);
+    kv_json_u64(&j, NULL, of[FAULT_DELAY].version);
+    kv_json_array_end(&j);
+    kv_json_array(&j, "faults");
+    for (uint32_t kind = 0; kind < FAULT_KINDS; kind++) {
         const struct fault *f = &of[kind];
         if (f->expires_ns == 0) continue;
-        kv_buf_printf(out, "%s{\"kind\":\"%s\",\"groups\":[", count++ > 0 ? "," : "", kind_names[kind]);
-        groups_json(p, f, out);
-        kv_buf_printf(out, "],\"delay_ms\":%" PRIu64 ",\"ttl_ms\":%" PRIu64 "}", f->delay_ms, ttl_ms_of(p, f));
+        kv_json_object(&j, NULL);
+        kv_json_str(&j, "kind", kind_names[kind]);
+        groups_json(p, f, &j);
+        kv_json_u64(&j, "delay_ms", f->delay_ms);
+        kv_json_u64(&j, "ttl_ms", ttl_ms_of(p, f));
+        kv_json_object_end(&j);
     }
-    kv_buf_append_text(out, "]}");
+    kv_json_array_end(&j);
+    kv_json_object_end(&j);
 }

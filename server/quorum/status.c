@@ -1,5 +1,6 @@
 #include <inttypes.h>
 
+#include "client/base/json.h"
 #include "client/base/text.h"
 #include "client/wire/resp.h"
 #include "server/cluster/keyspaces.h"
@@ -120,12 +121,15 @@ void quorum_repair_start(struct request *r)
     if (starts) repair_now(ap, (uint32_t)keyspace, is_full || feature_level(r->w) < 3);
     struct progress p = progress_of(ap, (uint32_t)keyspace);
     struct kv_buf json = {0}, value = {0};
-    kv_buf_printf(&json,
-                  "{\"pending\":%" PRIu64 ",\"blocked\":%" PRIu64 ",\"hints\":%" PRIu64 ",\"repaired\":%" PRIu64
-                  ",\"handed_off\":%" PRIu64,
-                  p.pending, p.blocked, p.hints, ap->stats.repaired, ap->stats.handed_off);
-    if (p.failure != NULL) kv_buf_printf(&json, ",\"failure\":\"node %u %s\"", p.failed_node, p.failure);
-    kv_buf_append_u8(&json, '}');
+    struct kv_json j = kv_json_writer(&json);
+    kv_json_object(&j, NULL);
+    kv_json_u64(&j, "pending", p.pending);
+    kv_json_u64(&j, "blocked", p.blocked);
+    kv_json_u64(&j, "hints", p.hints);
+    kv_json_u64(&j, "repaired", ap->stats.repaired);
+    kv_json_u64(&j, "handed_off", ap->stats.handed_off);
+    if (p.failure != NULL) kv_json_format(&j, "failure", "node %u %s", p.failed_node, p.failure);
+    kv_json_object_end(&j);
     resp_put_bulk(&value, kv_buf_slice(&json));
     request_finish(r,
                    &(struct kv_reply){.applied = KV_APPLIED_YES, .node = r->w->node_id, .value = kv_buf_slice(&value)});

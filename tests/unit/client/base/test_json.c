@@ -29,10 +29,12 @@ START_TEST(commas_follow_the_nesting)
     kv_json_array_end(&j);
     kv_json_name(&j, kv_str("b\"c"));
     kv_json_null(&j, NULL);
+    kv_json_raw_members(&j, kv_str(""));
+    kv_json_raw_members(&j, kv_str("\"d\":2"));
     kv_json_object_end(&j);
     kv_json_line_end(&j);
     kv_json_bool(&j, NULL, false);
-    expect("{\"a\":[{},[],true,{\"x\":1}],\"b\\\"c\":null}\nfalse");
+    expect("{\"a\":[{},[],true,{\"x\":1}],\"b\\\"c\":null,\"d\":2}\nfalse");
 }
 END_TEST
 
