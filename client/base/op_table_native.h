@@ -101,7 +101,7 @@
 
 /* Administration of nodes and partitions. */
 #define KV_TABLE_ADMIN(X) \
-    /* the partitions, their leaders, the nodes */ \
+    /* the partitions, their leaders, the nodes. Clients route by it, so every user sees all keyspaces' boundaries */ \
     X(KVMAP, 112, A, 0, 0, 0, 0, 0, none, NONE, 1, USER, NODE, UPKEEP) \
     /* this node's view of its groups, as JSON */ \
     X(KVSTATUS, 113, A, 0, 0, 0, 0, 0, none, NONE, 1, MONITOR, NODE, UPKEEP) \
@@ -214,7 +214,7 @@
     /* verb, words..; the table's new version */ \
     X(ACCESSEDIT, 224, W, 2, -1, 1, 1, 1, accessedit, NONE, 2, ADMIN, CATALOG, AUDIT) \
     /* node id, its keys and users. Asked by nodes only */ \
-    X(ACCESSFILES, 225, W, 2, 2, 1, 1, 1, accessfiles, NONE, 2, NODE, CATALOG, INTERNAL) \
+    X(ACCESSFILES, 225, W, 2, 2, 1, 1, 1, accessfiles, NONE, 2, NODE, CATALOG, INTERNAL, AUDIT) \
     /* the table */ \
     X(ACCESSLIST, 226, R, 0, 0, 0, 0, 0, accesslist, NONE, 2, ADMIN, CATALOG, NONE) \
     /* the version of the table that this node enforces */ \

@@ -52,7 +52,7 @@ struct need {
     enum access_right right;
     uint32_t keyspace;    /* NEED_DATA, NEED_KEYSPACE */
     struct kv_slice name; /* NEED_NAMED */
-    enum { AUDIT_NEVER, AUDIT_ALWAYS, AUDIT_SAMPLED } audit;
+    enum need_audit { AUDIT_NEVER, AUDIT_ALWAYS, AUDIT_SAMPLED } audit;
 };
 struct need need_of(const struct kv_request *request);
 bool need_is_read_only(const struct kv_request *request); /* a transaction without a write */

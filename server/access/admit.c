@@ -86,7 +86,7 @@ static void admit(struct request *r, struct access_caller *caller, const struct 
 {
     struct need need = need_of(&r->body);
     struct audit_actor actor = {caller, peer};
-    if (r->body.op == KV_OP_ACCESSFILES) {
+    if (kv_op_right(r->body.op) == KV_CMD_RIGHT_NODE) {
         refuse(r, KV_DENIED, "only a node asks that, for itself");
         return;
     }

@@ -1,25 +1,11 @@
 #include "server/commands/full_disk.h"
 
+#include <assert.h>
 #include <strings.h>
 
 #include "client/wire/job.h"
 #include "client/wire/txn.h"
 #include "server/commands/txn/txn_step.h"
-
-static const bool frees_space[KV_OP_CODE_MAX + 1] = {
-#define X(name) [KV_OP_##name] = true,
-    /* clang-format off */
-    X(DEL) X(UNLINK) X(GETDEL) X(KVDEL) X(KVRETRACT) X(KVEXPIRE) X(FLUSHALL) X(FLUSHDB) X(KVFLUSH) X(KVCLEAR)
-    X(EXPIRE) X(PEXPIRE) X(EXPIREAT) X(PEXPIREAT) X(FEEDSYNC)
-    X(SREM) X(SPOP) X(SMOVE) X(HDEL)
-    X(LPOP) X(RPOP) X(LMPOP) X(BLPOP) X(BRPOP) X(BLMPOP) X(LTRIM) X(LREM)
-    X(LMOVE) X(BLMOVE) X(RPOPLPUSH) X(BRPOPLPUSH)
-    X(ZREM) X(ZREMRANGEBYRANK) X(ZREMRANGEBYSCORE) X(ZREMRANGEBYLEX)
-    X(ZPOPMIN) X(ZPOPMAX) X(ZMPOP) X(BZPOPMIN) X(BZPOPMAX) X(BZMPOP)
-    X(XDEL) X(XTRIM) X(XACK) X(XREADGROUP) X(XCLAIM) X(XAUTOCLAIM)
-/* clang-format on */
-#undef X
-};
 
 static bool txn_adds_data(struct kv_slice bytes)
 {
@@ -42,11 +28,11 @@ static bool is_word(struct kv_slice arg, const char *word)
 bool command_adds_data(enum kv_op op, const struct kv_slice *args, uint32_t arg_count)
 {
     struct txn_step step;
-    if (kv_op_info(op)->kind != KV_OP_KIND_W || frees_space[op]) return false;
+    if (!kv_op_has(op, KV_CMD_ADDS)) return false;
+    assert(kv_op_writes(op));
     if (arg_count == 0) return true;
     if (op == KV_OP_XGROUP) return !is_word(args[0], "destroy") && !is_word(args[0], "delconsumer");
     if (op == KV_OP_JOBOPEN) return is_word(args[0], kv_job_kind_text(KV_JOB_SAGA));
-    if (kv_op_is_directory(op)) return op == KV_OP_KSCREATE;
     if (op == KV_OP_TXN && arg_count == 2) return txn_adds_data(args[1]);
     if (op == KV_OP_TXLOCK && arg_count == 2)
         return !txn_step_parse(args[1], &step) || (step.flags & TXN_STEP_ADDS_DATA) != 0;

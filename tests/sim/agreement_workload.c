@@ -33,7 +33,7 @@ struct agreement {
 
 static bool is_modelled(enum kv_op op)
 {
-    return kv_op_is_redis(op) && txn_allows(op) && !kv_op_is_script(op);
+    return kv_op_has(op, KV_CMD_LUA);
 }
 
 static void take_new_keys(struct agreement *a)

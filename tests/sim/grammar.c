@@ -249,12 +249,7 @@ void grammar_next(struct grammar *g, struct grammar_command *out)
 
 bool grammar_reply_varies(enum kv_op op)
 {
-    static const enum kv_op ops[] = {KV_OP_TTL,      KV_OP_PTTL,        KV_OP_EXPIRETIME, KV_OP_PEXPIRETIME,
-                                     KV_OP_SPOP,     KV_OP_SRANDMEMBER, KV_OP_HRANDFIELD, KV_OP_ZRANDMEMBER,
-                                     KV_OP_XPENDING, KV_OP_XINFO};
-    for (size_t i = 0; i < sizeof ops / sizeof ops[0]; i++)
-        if (op == ops[i]) return true;
-    return false;
+    return kv_op_has(op, KV_CMD_VARIES);
 }
 
 void grammar_show(const struct grammar_command *c, struct kv_buf *out)

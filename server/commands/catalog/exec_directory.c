@@ -384,7 +384,7 @@ uint32_t exec_births_max(enum kv_op op, const struct kv_slice *args, uint32_t ar
     struct kv_arena arena = {0};
     struct kv_keyspace k = {0};
     uint32_t count = 0;
-    if (op != KV_OP_KSCREATE || arg_count != 2) return 0;
+    if (!kv_op_has(op, KV_CMD_BIRTHS) || !kv_op_is_directory(op) || arg_count != 2) return 0;
     if (kv_keyspace_decode(args[1], &arena, &k) == KV_OK) {
         if (k.kind == KV_KEY_HASH) count = k.partitions == 0 ? KV_PARTITIONS_DEFAULT : k.partitions;
         else count = k.kind == KV_KEY_RANGE ? k.split_count + 1 : k.group_count;

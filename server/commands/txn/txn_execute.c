@@ -168,7 +168,7 @@ bool txn_execution_call(struct txn_execution *r, const struct kv_txn_command *c,
     x->reply = reply;
     if (r->plan->script_may_add_data && !kv_op_is_script(c->op) && command_adds_data(c->op, c->args, c->arg_count))
         r->result->script_added_data = true;
-    if (c->op == KV_OP_LCS) r->result->effects.touched_bytes += LCS_COST_BYTES;
+    if (kv_op_has(c->op, KV_CMD_COSTLY)) r->result->effects.touched_bytes += LCS_COST_BYTES;
     if (exec_run(x, c->op, c->args, c->arg_count) == KV_OK) keep_changes(r);
     if (x->failed == TXN_NOT_FETCHED && r->plan->scripts != NULL) {
         x->failed = KV_OK;

@@ -26,18 +26,13 @@ __attribute__((format(printf, 3, 4))) static enum kv_err refuse(struct txn_plan 
 
 bool txn_allows(enum kv_op op)
 {
-    return exec_runs(op) && kv_op_info(op)->key_first != 0 && !kv_op_is_directory(op) && op != KV_OP_TXN &&
-           op != KV_OP_TXMARK && op != KV_OP_KVRESTORE;
+    return kv_op_has(op, KV_CMD_MULTI);
 }
 
 static bool needs_value(const struct kv_txn_command *c)
 {
-    static const enum kv_op blind[] = {KV_OP_DEL,   KV_OP_UNLINK, KV_OP_KVDEL, KV_OP_EXISTS, KV_OP_TOUCH,
-                                       KV_OP_MSET,  KV_OP_MSETNX, KV_OP_SETNX, KV_OP_SETEX,  KV_OP_PSETEX,
-                                       KV_OP_KVPUT, KV_OP_TYPE,   KV_OP_TTL,   KV_OP_PTTL};
-    for (size_t i = 0; i < sizeof blind / sizeof blind[0]; i++)
-        if (c->op == blind[i]) return false;
-    return c->op != KV_OP_SET || c->arg_count > 2;
+    if (kv_op_has(c->op, KV_CMD_BLIND_PLAIN)) return c->arg_count > (uint32_t)kv_op_info(c->op)->arity_min;
+    return !kv_op_has(c->op, KV_CMD_BLIND);
 }
 
 static enum kv_err decode(struct txn_plan *p, const struct kv_txn_command *request)
@@ -85,7 +80,7 @@ static enum kv_err check(struct txn_plan *p, size_t *mentions)
         if ((count == 0 && !kv_op_is_script(c->op)) || c->arg_count < (uint32_t)info->arity_min || has_too_many)
             return refuse(p, KV_BAD_ARGUMENT, "command %u: wrong number of arguments for %s", i + 1, info->name);
         *mentions += count;
-        if (info->kind == KV_OP_KIND_W) p->is_read_only = false;
+        if (kv_op_writes(c->op)) p->is_read_only = false;
         if (command_adds_data(c->op, c->args, c->arg_count)) {
             if (kv_op_is_script(c->op)) p->script_may_add_data = true;
             else p->adds_data = true;

@@ -30,7 +30,7 @@ static bool has_star(struct kv_slice pattern)
 
 bool exec_finds_keys(enum kv_op op, const struct kv_slice *args, uint32_t arg_count)
 {
-    if (op != KV_OP_SORT && op != KV_OP_SORT_RO) return kv_op_is_script(op);
+    if (!kv_op_has(op, KV_CMD_PATTERNS)) return kv_op_is_script(op);
     for (uint32_t i = 2; i < arg_count; i++)
         if (has_star(args[i]) && (exec_word(args[i - 1], "BY") || exec_word(args[i - 1], "GET"))) return true;
     return false;

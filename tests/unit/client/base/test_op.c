@@ -141,5 +141,56 @@ START_TEST(arguments_decide_some_keys)
 }
 END_TEST
 
-UNIT_MAIN("op", every_name_is_found_in_any_case, other_names_are_unknown, info_follows_the_code,
+START_TEST(unused_codes_have_no_properties)
+{
+    const enum kv_op codes[] = {KV_OP_NONE, (enum kv_op)63, (enum kv_op)(KV_OP_CODE_MAX + 1), (enum kv_op)INT32_MAX};
+    for (size_t i = 0; i < sizeof codes / sizeof codes[0]; i++) {
+        ck_assert(!kv_op_has(codes[i], UINT64_MAX) && !kv_op_is_redis(codes[i]));
+        ck_assert_int_eq(kv_op_route(codes[i]), KV_CMD_ROUTE_NONE);
+        ck_assert_int_eq(kv_op_right(codes[i]), KV_CMD_RIGHT_ADMIN);
+    }
+}
+END_TEST
+
+#define IMPLIES(a, b) ck_assert_msg(!(a) || (b), "%s: %s, but not %s", info->name, #a, #b)
+
+START_TEST(rows_are_consistent)
+{
+    for (size_t i = 0; i < ROWS; i++) {
+        enum kv_op op = rows[i].op;
+        const struct kv_op_info *info = kv_op_info(op);
+        enum kv_cmd_route route = kv_op_route(op);
+        enum kv_cmd_right right = kv_op_right(op);
+        bool is_node = info->kind == KV_OP_KIND_A, has_keys = info->key_first != 0;
+        bool is_on_keys = route == KV_CMD_ROUTE_KEYS || route == KV_CMD_ROUTE_TXN;
+        IMPLIES(true, kv_op_feature(op) >= 1 && route != KV_CMD_ROUTE_NONE && route != KV_CMD_ROUTE_GATEWAY);
+        IMPLIES(true, is_node == (route == KV_CMD_ROUTE_NODE) && right != KV_CMD_RIGHT_NONE);
+        IMPLIES(is_on_keys, has_keys);
+        IMPLIES(kv_op_is_redis(op), right == (kv_op_writes(op) ? KV_CMD_RIGHT_WRITE : KV_CMD_RIGHT_READ));
+        IMPLIES(kv_op_writes(op), right < KV_CMD_RIGHT_READ);
+        IMPLIES(kv_op_is_redis(op) && has_keys, kv_op_has(op, KV_CMD_MULTI));
+        IMPLIES(kv_op_has(op, KV_CMD_MULTI), is_on_keys);
+        IMPLIES(true, kv_op_has(op, KV_CMD_LUA) == (kv_op_is_redis(op) && has_keys && !kv_op_is_script(op)));
+        IMPLIES(kv_op_has(op, KV_CMD_ADDS | KV_CMD_FLUSH), kv_op_writes(op));
+        IMPLIES(kv_op_has(op, KV_CMD_OOM), kv_op_has(op, KV_CMD_ADDS | KV_CMD_MOVES));
+        IMPLIES(kv_op_has(op, KV_CMD_PATTERNS | KV_CMD_EVALS), route == KV_CMD_ROUTE_TXN);
+        bool is_of_collections = kv_op_group(op) >= KV_CMD_GROUP_SET && kv_op_group(op) <= KV_CMD_GROUP_STREAM;
+        IMPLIES(is_of_collections, kv_op_has(op, KV_CMD_ELEMENTS | KV_CMD_BLOCKS));
+    }
+}
+END_TEST
+
+/* A released node does not know a later operation, and would stop at its log entry. */
+START_TEST(released_levels_gain_no_operation)
+{
+    unsigned counts[3] = {0};
+    for (size_t i = 0; i < ROWS; i++)
+        if (kv_op_feature(rows[i].op) <= 2) counts[kv_op_feature(rows[i].op)]++;
+    ck_assert_uint_eq(counts[1], 98);
+    ck_assert_uint_eq(counts[2], 150);
+}
+END_TEST
+
+UNIT_MAIN("op", unused_codes_have_no_properties, rows_are_consistent, released_levels_gain_no_operation,
+          every_name_is_found_in_any_case, other_names_are_unknown, info_follows_the_code,
           keys_are_found_among_the_arguments, arguments_decide_some_keys)
