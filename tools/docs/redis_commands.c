@@ -1,29 +1,48 @@
 /* Prints one Markdown table row for each Redis command that a node accepts or refuses by name. Used by tools/docs/generate. */
+#include <assert.h>
 #include <stdio.h>
 
 #include "client/base/op.h"
 #include "server/gateway/resp/gate_resp.h"
 #include "server/gateway/resp/gate_resp_unsupported.h"
 
-static void print_row(const char *name, int arity_min, int arity_max, const char *kind)
+static const char *right_text(enum kv_cmd_right right)
+{
+    if (right == KV_CMD_RIGHT_READ) return "read";
+    if (right == KV_CMD_RIGHT_WRITE) return "write";
+    if (right == KV_CMD_RIGHT_ADMIN) return "admin";
+    assert(right == KV_CMD_RIGHT_USER || right == KV_CMD_RIGHT_NONE); /* the others are for kvd's own operations */
+    return right == KV_CMD_RIGHT_USER ? "any user" : "none";
+}
+
+static const char *yes_if(const struct kv_op_row *row, uint64_t flag)
+{
+    return (row->flags & flag) != 0 ? " yes" : "";
+}
+
+static void print_row(const char *name, int arity_min, int arity_max, const struct kv_op_row *row)
 {
     printf("| `%s` | %d", name, arity_min);
     if (arity_max < 0) printf(" or more");
     else if (arity_max > arity_min) printf(" to %d", arity_max);
-    printf(" | %s |\n", kind);
+    printf(" | %s | %s |%s |%s |%s |\n", kv_cmd_group_name((enum kv_cmd_group)row->group),
+           right_text((enum kv_cmd_right)row->right), yes_if(row, KV_CMD_MULTI), yes_if(row, KV_CMD_LUA),
+           yes_if(row, KV_CMD_AP));
 }
 
 int main(void)
 {
-    for (uint32_t code = 0; code <= KV_OP_CODE_MAX; code++) {
-        const struct kv_op_info *op = kv_op_info(code);
-        if (op == NULL || !kv_op_is_redis((enum kv_op)code)) continue;
-        print_row(op->name, op->arity_min, op->arity_max, op->kind == KV_OP_KIND_W ? "write" : "read");
+    for (enum kv_op op = KV_OP_NONE; op <= KV_OP_CODE_MAX; op++) {
+        const struct kv_op_info *info = kv_op_info(op);
+        if (kv_op_is_redis(op)) print_row(info->name, info->arity_min, info->arity_max, kv_op_row(op));
     }
-#define X(name, function, arity_min, arity_max, flags, group, ...) print_row(name, arity_min, arity_max, group);
+#define X(name, function, amin, amax, first, last, step, GROUP, RIGHT, since, summary, ...)                            \
+    print_row(name, amin, amax,                                                                                        \
+              &(struct kv_op_row){                                                                                     \
+                  .flags = KV_CMD_FLAGS(__VA_ARGS__), .group = KV_CMD_GROUP_##GROUP, .right = KV_CMD_RIGHT_##RIGHT});
     RESP_LOCAL_COMMANDS(X)
 #undef X
-#define X(name, feature) printf("| `%s` | | not supported: %s |\n", name, feature);
+#define X(name, feature) printf("| `%s` | | not supported: %s | | | | |\n", name, feature);
     RESP_UNSUPPORTED_COMMANDS(X)
 #undef X
     return fflush(stdout) != 0;

@@ -183,47 +183,80 @@ enum resp_ran {
 };
 typedef enum resp_ran resp_run(struct gate *g, const struct kv_slice *a, uint32_t n, struct kv_buf *out);
 
-/*   X(NAME, function, arity_min, arity_max, flags, group, since, summary)
- * arity counts the arguments behind the name. */
-#define RESP_LOCAL_COMMANDS(X)                                                                                         \
-    X("PING", ping, 0, 1, "fast", "connection", "1.0.0", "Ping the server")                                            \
-    X("ECHO", echo, 1, 1, "fast", "connection", "1.0.0", "Echo the given string")                                      \
-    X("HELLO", hello, 0, -1, "fast", "connection", "6.0.0", "Handshake with Redis")                                    \
-    X("AUTH", auth, 1, -1, "fast", "connection", "1.0.0", "Authenticate to the server")                                \
-    X("ACL", acl, 1, -1, "admin", "server", "6.0.0", "Who a connection is")                                            \
-    X("SELECT", select, 1, 1, "fast", "connection", "1.0.0", "Change the selected database")                           \
-    X("KV.QUORUM", quorum, 0, 2, "fast", "connection", "1.0.0", "Set or show R and W in an AP keyspace")               \
-    X("QUIT", quit, 0, -1, "fast", "connection", "1.0.0", "Close the connection")                                      \
-    X("RESET", reset, 0, 0, "fast", "connection", "6.2.0", "Reset the connection")                                     \
-    X("MULTI", multi, 0, 0, "fast", "transactions", "1.2.0", "Begin a transaction")                                    \
-    X("EXEC", exec, 0, 0, "fast", "transactions", "1.2.0", "Run the queued commands atomically")                       \
-    X("DISCARD", discard, 0, 0, "fast", "transactions", "2.0.0", "Drop the queued commands")                           \
-    X("WATCH", watch, 1, -1, "fast", "transactions", "2.2.0", "Make EXEC fail if a key changes")                       \
-    X("UNWATCH", unwatch, 0, 0, "fast", "transactions", "2.2.0", "Forget all watched keys")                            \
-    X("SUBSCRIBE", subscribe, 1, -1, "pubsub noscript", "pubsub", "2.0.0", "Listen to channels")                       \
-    X("PSUBSCRIBE", psubscribe, 1, -1, "pubsub noscript", "pubsub", "2.0.0", "Listen to channels by pattern")          \
-    X("SSUBSCRIBE", ssubscribe, 1, -1, "pubsub noscript", "pubsub", "7.0.0", "Listen to shard channels")               \
-    X("UNSUBSCRIBE", unsubscribe, 0, -1, "pubsub noscript", "pubsub", "2.0.0", "Stop listening to channels")           \
-    X("PUNSUBSCRIBE", punsubscribe, 0, -1, "pubsub noscript", "pubsub", "2.0.0", "Stop listening to patterns")         \
-    X("SUNSUBSCRIBE", sunsubscribe, 0, -1, "pubsub noscript", "pubsub", "7.0.0", "Stop listening to shard channels")   \
-    X("PUBLISH", publish, 2, 2, "pubsub fast", "pubsub", "2.0.0", "Send a message to subscribers on all nodes")        \
-    X("SPUBLISH", spublish, 2, 2, "pubsub fast", "pubsub", "7.0.0", "Send a message to a shard channel")               \
-    X("PUBSUB", pubsub, 1, -1, "pubsub", "pubsub", "2.8.0", "Channels and subscribers of the cluster")                 \
-    X("CLIENT", client, 1, -1, "admin", "connection", "2.4.0", "Inspect and control connections")                      \
-    X("COMMAND", command, 0, -1, "loading", "server", "2.8.13", "Details of the commands")                             \
-    X("INFO", info, 0, -1, "loading", "server", "1.0.0", "Information and statistics of the node")                     \
-    X("CONFIG", config, 1, -1, "admin", "server", "2.0.0", "Get or set the node's configuration")                      \
-    X("BGSAVE", bgsave, 0, 1, "admin", "server", "1.0.0", "Begins a checkpoint of this node")                          \
-    X("SLOWLOG", slowlog, 1, -1, "admin", "server", "2.2.12", "The slowest recent requests to this node")              \
-    X("MEMORY", memory, 1, -1, "readonly", "server", "4.0.0", "The stored size of a key")                              \
-    X("TIME", time, 0, 0, "fast", "server", "2.6.0", "The node's wall clock")                                          \
-    X("WAIT", wait, 2, 2, "noscript", "generic", "3.0.0", "Followers that hold the writes so far")                     \
-    X("CLUSTER", cluster, 1, -1, "", "cluster", "3.0.0", "Slots, nodes and which has which")                           \
-    X("READONLY", readonly, 0, 0, "loading stale fast", "cluster", "3.0.0",                                            \
-      "On the cluster face: reads of this connection may be answered by followers")                                    \
-    X("READWRITE", readwrite, 0, 0, "loading stale fast", "cluster", "3.0.0", "Ends READONLY")                         \
-    X("ASKING", asking, 0, 0, "fast", "cluster", "3.0.0", "Accepted: ASK is never sent")
-#define X(name, function, amin, amax, flags, group, since, summary) resp_run resp_run_##function;
+/*   X(NAME, function, arity_min, arity_max, first, last, step, group, right, since, summary, flag..)
+ *
+ * client/base/op_row.h explains the columns; resp_run_FUNCTION() runs the command. Some subcommands need less than the
+ * right given here (gate_resp_user.c). What a command submits as an operation also needs that operation's right and
+ * feature level. The keys of pub/sub commands are shard channels. */
+/* clang-format off */
+#define RESP_LOCAL_COMMANDS(X) \
+    X("PING", ping, 0, 1, 0, 0, 0, CONNECTION, USER, "1.0.0", "Ping the server", MULTI, LUA, SUBSCRIBED, FAST) \
+    X("ECHO", echo, 1, 1, 0, 0, 0, CONNECTION, USER, "1.0.0", "Echo the given string", \
+      MULTI, LUA, FAST, LOADING, STALE) \
+    X("HELLO", hello, 0, -1, 0, 0, 0, CONNECTION, NONE, "6.0.0", "Handshake with Redis", \
+      FAST, NOSCRIPT, LOADING, STALE, BUSY) \
+    X("AUTH", auth, 1, -1, 0, 0, 0, CONNECTION, NONE, "1.0.0", "Authenticate to the server", \
+      FAST, NOSCRIPT, LOADING, STALE, BUSY) \
+    X("ACL", acl, 1, -1, 0, 0, 0, SERVER, USER, "6.0.0", "Who a connection is", SUBCOMMANDS) \
+    X("SELECT", select, 1, 1, 0, 0, 0, CONNECTION, USER, "1.0.0", "Change the selected database", \
+      MULTI, FAST, LOADING, STALE) \
+    X("KV.QUORUM", quorum, 0, 2, 0, 0, 0, CONNECTION, USER, "1.0.0", "Set or show R and W in an AP keyspace", FAST) \
+    X("QUIT", quit, 0, -1, 0, 0, 0, CONNECTION, NONE, "1.0.0", "Close the connection", \
+      UNQUEUED, SUBSCRIBED, FAST, NOSCRIPT, LOADING, STALE, BUSY) \
+    X("RESET", reset, 0, 0, 0, 0, 0, CONNECTION, NONE, "6.2.0", "Reset the connection", \
+      UNQUEUED, SUBSCRIBED, FAST, NOSCRIPT, LOADING, STALE, BUSY) \
+    X("MULTI", multi, 0, 0, 0, 0, 0, TRANSACTIONS, USER, "1.2.0", "Begin a transaction", \
+      UNQUEUED, FAST, NOSCRIPT, LOADING, STALE, BUSY) \
+    X("EXEC", exec, 0, 0, 0, 0, 0, TRANSACTIONS, USER, "1.2.0", "Run the queued commands atomically", \
+      UNQUEUED, NOSCRIPT, LOADING, STALE, NO_SLOWLOG) \
+    X("DISCARD", discard, 0, 0, 0, 0, 0, TRANSACTIONS, USER, "2.0.0", "Drop the queued commands", \
+      UNQUEUED, FAST, NOSCRIPT, LOADING, STALE, BUSY) \
+    X("WATCH", watch, 1, -1, 1, -1, 1, TRANSACTIONS, USER, "2.2.0", "Make EXEC fail if a key changes", \
+      UNQUEUED, FAST, NOSCRIPT, LOADING, STALE, BUSY) \
+    X("UNWATCH", unwatch, 0, 0, 0, 0, 0, TRANSACTIONS, USER, "2.2.0", "Forget all watched keys", \
+      MULTI, FAST, NOSCRIPT, LOADING, STALE, BUSY) \
+    X("SUBSCRIBE", subscribe, 1, -1, 0, 0, 0, PUBSUB, READ, "2.0.0", "Listen to channels", \
+      MULTI, SUBSCRIBED, NOSCRIPT, LOADING, STALE) \
+    X("PSUBSCRIBE", psubscribe, 1, -1, 0, 0, 0, PUBSUB, READ, "2.0.0", "Listen to channels by pattern", \
+      MULTI, SUBSCRIBED, NOSCRIPT, LOADING, STALE) \
+    X("SSUBSCRIBE", ssubscribe, 1, -1, 1, -1, 1, PUBSUB, READ, "7.0.0", "Listen to shard channels", \
+      MULTI, SUBSCRIBED, NOSCRIPT, LOADING, STALE) \
+    X("UNSUBSCRIBE", unsubscribe, 0, -1, 0, 0, 0, PUBSUB, READ, "2.0.0", "Stop listening to channels", \
+      MULTI, SUBSCRIBED, NOSCRIPT, LOADING, STALE) \
+    X("PUNSUBSCRIBE", punsubscribe, 0, -1, 0, 0, 0, PUBSUB, READ, "2.0.0", "Stop listening to patterns", \
+      MULTI, SUBSCRIBED, NOSCRIPT, LOADING, STALE) \
+    X("SUNSUBSCRIBE", sunsubscribe, 0, -1, 1, -1, 1, PUBSUB, READ, "7.0.0", "Stop listening to shard channels", \
+      MULTI, SUBSCRIBED, NOSCRIPT, LOADING, STALE) \
+    X("PUBLISH", publish, 2, 2, 0, 0, 0, PUBSUB, WRITE, "2.0.0", "Send a message to subscribers on all nodes", \
+      MULTI, LUA, FAST, LOADING, STALE) \
+    X("SPUBLISH", spublish, 2, 2, 1, 1, 1, PUBSUB, WRITE, "7.0.0", "Send a message to a shard channel", \
+      MULTI, LUA, FAST, LOADING, STALE) \
+    X("PUBSUB", pubsub, 1, -1, 0, 0, 0, PUBSUB, READ, "2.8.0", "Channels and subscribers of the cluster", \
+      MULTI, SUBCOMMANDS) \
+    X("CLIENT", client, 1, -1, 0, 0, 0, CONNECTION, ADMIN, "2.4.0", "Inspect and control connections", \
+      MULTI, SUBCOMMANDS) \
+    X("COMMAND", command, 0, -1, 0, 0, 0, SERVER, USER, "2.8.13", "Details of the commands", \
+      LOADING, STALE, CONNECTION) \
+    X("INFO", info, 0, -1, 0, 0, 0, SERVER, USER, "1.0.0", "Information and statistics of the node", \
+      MULTI, LOADING, STALE, DANGEROUS) \
+    X("CONFIG", config, 1, -1, 0, 0, 0, SERVER, ADMIN, "2.0.0", "Get or set the node's configuration", \
+      MULTI, SUBCOMMANDS) \
+    X("BGSAVE", bgsave, 0, 1, 0, 0, 0, SERVER, ADMIN, "1.0.0", "Begins a checkpoint of this node", \
+      NOSCRIPT, NO_ASYNC, DANGEROUS) \
+    X("SLOWLOG", slowlog, 1, -1, 0, 0, 0, SERVER, ADMIN, "2.2.12", "The slowest recent requests to this node", \
+      SUBCOMMANDS) \
+    X("MEMORY", memory, 1, -1, 0, 0, 0, SERVER, USER, "4.0.0", "The stored size of a key", SUBCOMMANDS) \
+    X("TIME", time, 0, 0, 0, 0, 0, SERVER, USER, "2.6.0", "The node's wall clock", MULTI, LUA, FAST, LOADING, STALE) \
+    X("WAIT", wait, 2, 2, 0, 0, 0, GENERIC, USER, "3.0.0", "Followers that hold the writes so far", \
+      NOSCRIPT, CONNECTION) \
+    X("CLUSTER", cluster, 1, -1, 0, 0, 0, CLUSTER, USER, "3.0.0", "Slots, nodes and which has which", SUBCOMMANDS) \
+    X("READONLY", readonly, 0, 0, 0, 0, 0, CLUSTER, USER, "3.0.0", \
+      "On the cluster face: reads of this connection may be answered by followers", FAST, LOADING, STALE, CONNECTION) \
+    X("READWRITE", readwrite, 0, 0, 0, 0, 0, CLUSTER, USER, "3.0.0", "Ends READONLY", \
+      FAST, LOADING, STALE, CONNECTION) \
+    X("ASKING", asking, 0, 0, 0, 0, 0, CLUSTER, USER, "3.0.0", "Accepted: ASK is never sent", FAST, CONNECTION)
+/* clang-format on */
+#define X(name, function, ...) resp_run resp_run_##function;
 RESP_LOCAL_COMMANDS(X)
 #undef X
 
@@ -231,8 +264,15 @@ struct resp_command {
     const char *name;
     resp_run *run;
     int16_t arity_min, arity_max;
-    const char *flags, *group, *since, *summary;
+    int16_t key_first, key_last, key_step;
+    const char *since, *summary;
+    struct kv_op_row row; /* of kind A and level 1, with the route GATEWAY */
 };
+/* Whether it has at least one of these KV_CMD_ flags. */
+static inline bool resp_command_has(const struct resp_command *command, uint64_t flags)
+{
+    return (command->row.flags & flags) != 0;
+}
 extern const struct resp_command resp_commands[];
 extern const uint32_t resp_command_count;
 const struct resp_command *resp_command_find(struct kv_slice name); /* NULL: none */

@@ -1,4 +1,5 @@
 #include "server/gateway/resp/gate_resp.h"
+#include <assert.h>
 #include <ctype.h>
 #include <stdio.h>
 
@@ -6,57 +7,63 @@
  * are in force: the operations of op.h and the commands answered by the gate. */
 
 struct entry { /* either table's row in one shape */
-    const char *name;
-    int arity_min, arity_max, key_first, key_last, key_step;
-    const char *kind; /* its flags, a blank between them: readonly, write, .. */
-    const char *group, *since, *summary;
+    struct kv_op_info info;
+    struct kv_op_row row;
+    const char *since, *summary;
 };
 
-static const char *group_of(uint32_t code, const struct kv_op_info *info)
+/* As in Redis, a command with subcommands reports no keys of its own, and cluster clients look them up here. */
+#define SUBCOMMAND(NAME, KIND, amin, amax, GROUP, FLAGS)                                                               \
+    {                                                                                                                  \
+        .info = {NAME, KV_OP_KIND_##KIND, amin, amax, 2, 2, 1}, .row = {                                               \
+            .flags = (FLAGS),                                                                                          \
+            .group = KV_CMD_GROUP_##GROUP                                                                              \
+        }                                                                                                              \
+    }
+static const struct entry subcommands_with_keys[] = {
+    SUBCOMMAND("MEMORY|USAGE", R, 2, -1, NONE, 0),
+    SUBCOMMAND("OBJECT|ENCODING", R, 2, 2, GENERIC, 0),
+    SUBCOMMAND("OBJECT|FREQ", R, 2, 2, GENERIC, 0),
+    SUBCOMMAND("OBJECT|IDLETIME", R, 2, 2, GENERIC, 0),
+    SUBCOMMAND("OBJECT|REFCOUNT", R, 2, 2, GENERIC, 0),
+    SUBCOMMAND("XGROUP|CREATE", W, 4, -1, STREAM, KV_CMD_OOM),
+    SUBCOMMAND("XGROUP|CREATECONSUMER", W, 4, 4, STREAM, KV_CMD_OOM),
+    SUBCOMMAND("XGROUP|DELCONSUMER", W, 4, 4, STREAM, 0),
+    SUBCOMMAND("XGROUP|DESTROY", W, 3, 3, STREAM, 0),
+    SUBCOMMAND("XGROUP|SETID", W, 4, -1, STREAM, 0),
+    SUBCOMMAND("XINFO|CONSUMERS", R, 3, 3, STREAM, 0),
+    SUBCOMMAND("XINFO|GROUPS", R, 2, 2, STREAM, 0),
+    SUBCOMMAND("XINFO|STREAM", R, 2, -1, STREAM, 0),
+};
+enum { SUBCOMMAND_COUNT = sizeof subcommands_with_keys / sizeof subcommands_with_keys[0] };
+
+static bool has(const struct entry *e, uint64_t flags)
 {
-    if (code >= KV_OP_BLPOP && code <= KV_OP_BZMPOP) return code >= KV_OP_BZPOPMIN ? "sorted-set" : "list";
-    if (code >= KV_OP_EVAL && code <= KV_OP_SCRIPT) return "scripting";
-    if (!kv_op_is_collection((enum kv_op)code)) return info->key_first != 0 ? "string" : "generic";
-    if (code >= KV_OP_SORT) return "generic";
-    if (code >= KV_OP_XADD) return "stream";
-    if (code >= KV_OP_ZADD) return "sorted-set";
-    if (code >= KV_OP_LPUSH) return "list";
-    return code >= KV_OP_HSET ? "hash" : "set";
+    return (e->row.flags & flags) != 0;
 }
 
 static bool entry_of_op(uint32_t code, struct entry *out)
 {
-    if (!kv_op_is_redis((enum kv_op)code)) return false;
+    enum kv_op op = (enum kv_op)code;
+    if (!kv_op_is_redis(op)) return false;
     const struct kv_op_info *info = kv_op_info(code);
-    if (info == NULL) return false;
-    bool is_write = info->kind == KV_OP_KIND_W;
-    *out = (struct entry){.name = info->name,
-                          .arity_min = info->arity_min,
-                          .arity_max = info->arity_max,
-                          .key_first = info->key_first,
-                          .key_last = info->key_last,
-                          .key_step = info->key_step,
-                          .kind = is_write ? "write" : "readonly",
-                          .group = group_of(code, info),
+    assert(info != NULL); /* an unused code has no group */
+    *out = (struct entry){.info = *info,
+                          .row = *kv_op_row(op),
                           .since = "1.0.0",
-                          .summary = is_write ? "Changes keys; arguments as in Redis 7.0"
-                                              : "Reads keys; arguments as in Redis 7.0"};
-    if (info->key_first != 0 && info->key_step == 0) { /* clients ask COMMAND GETKEYS for all but a leading key */
-        out->kind = is_write ? "write movablekeys" : "readonly movablekeys";
-        out->key_first = out->key_last = out->key_step = info->key_first == 1;
-    }
+                          .summary = kv_op_writes(op) ? "Changes keys; arguments as in Redis 7.0"
+                                                      : "Reads keys; arguments as in Redis 7.0"};
     return true;
 }
 
 static struct entry entry_of_local(const struct resp_command *c)
 {
-    return (struct entry){.name = c->name,
-                          .arity_min = c->arity_min,
-                          .arity_max = c->arity_max,
-                          .kind = c->flags,
-                          .group = c->group,
-                          .since = c->since,
-                          .summary = c->summary};
+    assert(c->row.route == KV_CMD_ROUTE_GATEWAY);
+    return (struct entry){
+        .info = {c->name, KV_OP_KIND_A, c->arity_min, c->arity_max, c->key_first, c->key_last, c->key_step},
+        .row = c->row,
+        .since = c->since,
+        .summary = c->summary};
 }
 
 /* *cursor from 0: all operations, then all local commands. */
@@ -98,43 +105,128 @@ static void put_name(const char *upper, struct kv_buf *out)
     resp_put_bulk(out, kv_slice(text, size));
 }
 
-static void put_flags(const char *words, struct kv_buf *out)
+struct word {
+    const char *text;
+    bool applies;
+};
+
+static void put_words(const struct word *words, size_t count, struct kv_buf *out)
 {
-    size_t count = words[0] != '\0';
-    for (const char *c = words; *c != '\0'; c++) count += *c == ' ';
-    resp_put_array(out, count);
-    for (; count > 0; count--) {
-        size_t size = strcspn(words, " ");
-        kv_buf_printf(out, "+%.*s\r\n", (int)size, words);
-        words += size + (count > 1);
-    }
+    size_t applying = 0;
+    for (size_t i = 0; i < count; i++) applying += words[i].applies;
+    resp_put_set(out, applying);
+    for (size_t i = 0; i < count; i++)
+        if (words[i].applies) resp_put_status(out, words[i].text);
 }
 
-/* Name, arity (negative: at least), flags, keys; no ACL categories, tips or subcommands. */
+/* The arguments decide which of them are keys. */
+static bool has_movable_keys(const struct entry *e)
+{
+    return (e->info.key_first != 0 && e->info.key_step == 0) || has(e, KV_CMD_PATTERNS);
+}
+
+/* In Redis's order. */
+static void put_flags(const struct entry *e, struct kv_buf *out)
+{
+    const struct word words[] = {{"write", e->info.kind == KV_OP_KIND_W && !has(e, KV_CMD_EVALS)},
+                                 {"readonly", e->info.kind == KV_OP_KIND_R},
+                                 {"denyoom", has(e, KV_CMD_OOM)},
+                                 {"admin", e->info.kind == KV_OP_KIND_A && e->row.right == KV_CMD_RIGHT_ADMIN},
+                                 {"pubsub", e->row.group == KV_CMD_GROUP_PUBSUB},
+                                 {"noscript", has(e, KV_CMD_NOSCRIPT)},
+                                 {"blocking", has(e, KV_CMD_BLOCKS)},
+                                 {"loading", has(e, KV_CMD_LOADING)},
+                                 {"stale", has(e, KV_CMD_STALE)},
+                                 {"skip_monitor", has(e, KV_CMD_EVALS)},
+                                 {"skip_slowlog", has(e, KV_CMD_NO_SLOWLOG)},
+                                 {"fast", has(e, KV_CMD_FAST)},
+                                 {"no_auth", e->row.right == KV_CMD_RIGHT_NONE},
+                                 {"no_mandatory_keys", has(e, KV_CMD_EVALS)},
+                                 {"no_async_loading", has(e, KV_CMD_NO_ASYNC)},
+                                 {"movablekeys", has_movable_keys(e)},
+                                 {"allow_busy", has(e, KV_CMD_BUSY)}};
+    put_words(words, sizeof words / sizeof words[0], out);
+}
+
+/* The ACL categories, in Redis's order. */
+static void put_categories(const struct entry *e, struct kv_buf *out)
+{
+    enum kv_cmd_group group = (enum kv_cmd_group)e->row.group;
+    bool is_data = e->info.kind != KV_OP_KIND_A && !has(e, KV_CMD_EVALS), sorts = has(e, KV_CMD_PATTERNS);
+    bool is_typeless = group == KV_CMD_GROUP_GENERIC || group == KV_CMD_GROUP_SERVER;
+    const struct word words[] = {{"@keyspace", is_data && is_typeless && !sorts},
+                                 {"@read", is_data && e->info.kind == KV_OP_KIND_R},
+                                 {"@write", is_data && e->info.kind == KV_OP_KIND_W},
+                                 {"@set", group == KV_CMD_GROUP_SET || sorts},
+                                 {"@sortedset", group == KV_CMD_GROUP_ZSET || sorts},
+                                 {"@list", group == KV_CMD_GROUP_LIST || sorts},
+                                 {"@hash", group == KV_CMD_GROUP_HASH},
+                                 {"@string", group == KV_CMD_GROUP_STRING},
+                                 {"@bitmap", group == KV_CMD_GROUP_BITMAP},
+                                 {"@stream", group == KV_CMD_GROUP_STREAM},
+                                 {"@pubsub", group == KV_CMD_GROUP_PUBSUB},
+                                 {"@admin", e->info.kind == KV_OP_KIND_A && e->row.right == KV_CMD_RIGHT_ADMIN},
+                                 {"@fast", has(e, KV_CMD_FAST)},
+                                 {"@slow", !has(e, KV_CMD_FAST)},
+                                 {"@blocking", has(e, KV_CMD_BLOCKS)},
+                                 {"@dangerous", has(e, KV_CMD_DANGEROUS)},
+                                 {"@connection", group == KV_CMD_GROUP_CONNECTION || has(e, KV_CMD_CONNECTION)},
+                                 {"@transaction", group == KV_CMD_GROUP_TRANSACTIONS},
+                                 {"@scripting", group == KV_CMD_GROUP_SCRIPTING}};
+    put_words(words, sizeof words / sizeof words[0], out);
+}
+
+/* Name, arity (negative: at least), flags, keys, categories; no tips or key specifications. The subcommands follow. */
+static void put_properties(const struct entry *whole, struct kv_buf *out)
+{
+    struct entry e = *whole;
+    if (has(whole, KV_CMD_SUBCOMMANDS)) /* Redis leaves all else to the subcommands */
+        e = (struct entry){.info = {e.info.name, KV_OP_KIND_NONE, e.info.arity_min, e.info.arity_max, 0, 0, 0}};
+    const struct kv_op_info *info = &e.info;
+    bool is_fixed = info->arity_min == info->arity_max;
+    resp_put_array(out, 10);
+    put_name(info->name, out);
+    resp_put_integer(out, is_fixed ? info->arity_min + 1 : -(info->arity_min + 1));
+    put_flags(&e, out);
+    bool is_movable = has_movable_keys(&e); /* clients ask COMMAND GETKEYS for all but a leading key */
+    resp_put_integer(out, is_movable ? info->key_first == 1 : info->key_first);
+    resp_put_integer(out, is_movable ? info->key_first == 1 : info->key_last);
+    resp_put_integer(out, is_movable ? info->key_first == 1 : info->key_step);
+    put_categories(&e, out);
+    resp_put_array(out, 0);
+    resp_put_array(out, 0);
+}
+
+static bool is_subcommand_of(const struct entry *subcommand, const struct entry *e)
+{
+    size_t size = strlen(e->info.name);
+    return strncmp(subcommand->info.name, e->info.name, size) == 0 && subcommand->info.name[size] == '|';
+}
+
 static void put_info(const struct entry *e, struct kv_buf *out)
 {
-    bool is_fixed = e->arity_min == e->arity_max;
-    resp_put_array(out, 10);
-    put_name(e->name, out);
-    resp_put_integer(out, is_fixed ? e->arity_min + 1 : -(e->arity_min + 1));
-    put_flags(e->kind, out);
-    resp_put_integer(out, e->key_first);
-    resp_put_integer(out, e->key_last);
-    resp_put_integer(out, e->key_step);
-    for (int i = 0; i < 4; i++)
+    size_t count = 0;
+    for (size_t i = 0; i < SUBCOMMAND_COUNT; i++) count += is_subcommand_of(&subcommands_with_keys[i], e);
+    assert(count == 0 || has(e, KV_CMD_SUBCOMMANDS));
+    put_properties(e, out);
+    resp_put_array(out, count);
+    for (size_t i = 0; i < SUBCOMMAND_COUNT; i++) {
+        if (!is_subcommand_of(&subcommands_with_keys[i], e)) continue;
+        put_properties(&subcommands_with_keys[i], out);
         resp_put_array(out, 0);
+    }
 }
 
 static void put_doc(const struct entry *e, struct kv_buf *out)
 {
-    put_name(e->name, out);
+    put_name(e->info.name, out);
     resp_put_map(out, 3);
     resp_put_bulk(out, kv_str("summary"));
     resp_put_bulk(out, kv_str(e->summary));
     resp_put_bulk(out, kv_str("since"));
     resp_put_bulk(out, kv_str(e->since));
     resp_put_bulk(out, kv_str("group"));
-    resp_put_bulk(out, kv_str(e->group));
+    resp_put_bulk(out, kv_str(kv_cmd_group_name((enum kv_cmd_group)e->row.group)));
 }
 
 static void info_all(struct kv_buf *out)
@@ -166,10 +258,14 @@ static void get_keys(const struct kv_slice *a, uint32_t n, struct kv_buf *out)
         resp_put_error(out, "ERR Invalid command specified");
         return;
     }
-    enum kv_op op = kv_op_find(a[0]);
-    bool fits = (int)n - 1 >= e.arity_min && (e.arity_max < 0 || (int)n - 1 <= e.arity_max);
-    struct kv_keys keys = op == KV_OP_NONE ? (struct kv_keys){0} : kv_op_key_args(kv_op_info(op), a + 1, n - 1);
-    if (op == KV_OP_NONE || kv_op_info(op)->key_first == 0)
+    for (size_t i = 0; i < SUBCOMMAND_COUNT && n > 1 && has(&e, KV_CMD_SUBCOMMANDS); i++) {
+        const struct entry *subcommand = &subcommands_with_keys[i];
+        if (is_subcommand_of(subcommand, &e) && resp_word(a[1], strchr(subcommand->info.name, '|') + 1))
+            e = *subcommand;
+    }
+    bool fits = (int)n - 1 >= e.info.arity_min && (e.info.arity_max < 0 || (int)n - 1 <= e.info.arity_max);
+    struct kv_keys keys = kv_op_key_args(&e.info, a + 1, n - 1);
+    if (e.info.key_first == 0 || e.row.group == KV_CMD_GROUP_PUBSUB) /* a shard channel is no key */
         resp_put_error(out, "ERR The command has no key arguments");
     else if (!fits || keys.count == 0)
         resp_put_error(out, "ERR Invalid number of arguments specified for command");
@@ -218,8 +314,7 @@ enum resp_ran resp_run_command(struct gate *g, const struct kv_slice *a, uint32_
             return RESP_RAN;
         }
         resp_put_array(out, entry_count());
-        while (entry_next(&cursor, &e))
-            put_name(e.name, out);
+        while (entry_next(&cursor, &e)) put_name(e.info.name, out);
     } else if (resp_word(a[0], "INFO")) {
         if (n == 1)
             info_all(out);
@@ -259,7 +354,8 @@ bool resp_stream_help(enum kv_op op, const struct kv_slice *args, uint32_t count
                                               NULL};
     static const char *const info_lines[] = {"CONSUMERS <key> <group>", "GROUPS <key>",
                                              "STREAM <key> [FULL [COUNT <count>]]", NULL};
-    if ((op != KV_OP_XGROUP && op != KV_OP_XINFO) || count != 1 || !resp_word(args[0], "HELP")) return false;
-    resp_help(out, kv_op_info(op)->name, op == KV_OP_XGROUP ? group_lines : info_lines);
+    bool is_of_streams = kv_op_has(op, KV_CMD_SUBCOMMANDS) && kv_op_group(op) == KV_CMD_GROUP_STREAM;
+    if (!is_of_streams || count != 1 || !resp_word(args[0], "HELP")) return false;
+    resp_help(out, kv_op_info(op)->name, kv_op_writes(op) ? group_lines : info_lines);
     return true;
 }

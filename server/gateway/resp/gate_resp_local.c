@@ -10,8 +10,11 @@
 /* Commands about the connection itself. */
 
 const struct resp_command resp_commands[] = {
-#define X(name, function, amin, amax, flags, group, since, summary) \
-    {name, resp_run_##function, amin, amax, flags, group, since, summary},
+/* clang-format off */
+#define X(name, function, amin, amax, first, last, step, group, right, since, summary, ...) \
+    {name, resp_run_##function, amin, amax, first, last, step, since, summary, \
+     {KV_CMD_FLAGS(__VA_ARGS__), KV_OP_KIND_A, KV_CMD_GROUP_##group, 1, KV_CMD_RIGHT_##right, KV_CMD_ROUTE_GATEWAY}},
+    /* clang-format on */
     RESP_LOCAL_COMMANDS(X)
 #undef X
 };

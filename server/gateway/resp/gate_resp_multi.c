@@ -154,13 +154,9 @@ static bool queue_data(struct gate *g, struct kv_txn_command command, struct kv_
 
 static bool answers_at_once(const struct local_command *local)
 {
-    static resp_run *const runs[] = {resp_run_ping,   resp_run_echo,    resp_run_time,  resp_run_info,
-                                     resp_run_select, resp_run_unwatch, resp_run_config};
-    for (size_t i = 0; i < sizeof runs / sizeof runs[0]; i++)
-        if (local->command->run == runs[i]) return true;
-    if (strcmp(local->command->group, "pubsub") == 0) return true;
-    return local->command->run == resp_run_client && !resp_word(local->args[0], "REPLY") &&
-           !resp_word(local->args[0], "KILL");
+    if (!resp_command_has(local->command, KV_CMD_MULTI)) return false;
+    return local->command->run != resp_run_client ||
+           (!resp_word(local->args[0], "REPLY") && !resp_word(local->args[0], "KILL"));
 }
 
 /* Finds the keyspace that later commands mean, without leaving the current one before EXEC. */

@@ -69,7 +69,7 @@ bool resp_has_passwords(struct gate *g)
 static bool is_for_all_users(const char *command, struct kv_slice subcommand)
 {
     static const char *const own[] = {"ID", "SETNAME", "GETNAME", "SETINFO", "INFO", "REPLY", "NO-EVICT", "NO-TOUCH"};
-    if (resp_word(subcommand, "HELP") || strcmp(command, "ACL") == 0) return true;
+    if (resp_word(subcommand, "HELP")) return true;
     if (strcmp(command, "CONFIG") == 0) return resp_word(subcommand, "GET");
     for (size_t i = 0; strcmp(command, "CLIENT") == 0 && i < sizeof own / sizeof own[0]; i++)
         if (resp_word(subcommand, own[i])) return true;
@@ -82,13 +82,13 @@ bool resp_user_may_run(struct gate *g, const struct resp_command *command, const
     struct kv_slice subcommand = count > 1 ? words[1] : kv_str("");
     uint32_t keyspace = ACCESS_CLUSTER;
     enum access_right right = RIGHT_NONE;
-    if (strstr(command->flags, "admin") != NULL && !is_for_all_users(command->name, subcommand)) {
+    if (command->row.right == KV_CMD_RIGHT_ADMIN && !is_for_all_users(command->name, subcommand)) {
         bool looks = resp_word(subcommand, "LIST") || resp_word(subcommand, "GET") || resp_word(subcommand, "LEN") ||
                      resp_word(subcommand, "LATEST");
         right = looks ? RIGHT_READ : RIGHT_ADMIN;
-    } else if (strcmp(command->group, "pubsub") == 0) {
+    } else if (command->row.right == KV_CMD_RIGHT_READ || command->row.right == KV_CMD_RIGHT_WRITE) {
         keyspace = resp_conn(g)->keyspace;
-        right = strstr(command->name, "PUBLISH") != NULL ? RIGHT_WRITE : RIGHT_READ;
+        right = command->row.right == KV_CMD_RIGHT_WRITE ? RIGHT_WRITE : RIGHT_READ;
     }
     if (right == RIGHT_NONE || g->services->authorize == NULL) return true;
     /* The value of CONFIG SET may be a password. */

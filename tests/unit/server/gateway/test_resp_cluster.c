@@ -335,12 +335,15 @@ END_TEST
 
 START_TEST(the_table_of_commands)
 {
-    SAYS("COMMAND INFO cluster", "*1\r\n*10\r\n$7\r\ncluster\r\n:-2\r\n*0\r\n:0\r\n:0\r\n:0\r\n*0\r\n*0\r\n*0\r\n*0\r\n");
+#define NO_KEYS         ":0\r\n:0\r\n:0\r\n"
+#define FAST_CONNECTION NO_KEYS "*2\r\n+@fast\r\n+@connection\r\n*0\r\n*0\r\n*0\r\n"
+    SAYS("COMMAND INFO cluster",
+         "*1\r\n*10\r\n$7\r\ncluster\r\n:-2\r\n*0\r\n" NO_KEYS "*1\r\n+@slow\r\n*0\r\n*0\r\n*0\r\n");
     SAYS("COMMAND INFO readonly",
-         "*1\r\n*10\r\n$8\r\nreadonly\r\n:1\r\n*3\r\n+loading\r\n+stale\r\n+fast\r\n:0\r\n:0\r\n:0\r\n*0\r\n*0\r\n*0\r\n*0\r\n");
+         "*1\r\n*10\r\n$8\r\nreadonly\r\n:1\r\n*3\r\n+loading\r\n+stale\r\n+fast\r\n" FAST_CONNECTION);
     SAYS("COMMAND INFO readwrite",
-         "*1\r\n*10\r\n$9\r\nreadwrite\r\n:1\r\n*3\r\n+loading\r\n+stale\r\n+fast\r\n:0\r\n:0\r\n:0\r\n*0\r\n*0\r\n*0\r\n*0\r\n");
-    SAYS("COMMAND INFO asking", "*1\r\n*10\r\n$6\r\nasking\r\n:1\r\n*1\r\n+fast\r\n:0\r\n:0\r\n:0\r\n*0\r\n*0\r\n*0\r\n*0\r\n");
+         "*1\r\n*10\r\n$9\r\nreadwrite\r\n:1\r\n*3\r\n+loading\r\n+stale\r\n+fast\r\n" FAST_CONNECTION);
+    SAYS("COMMAND INFO asking", "*1\r\n*10\r\n$6\r\nasking\r\n:1\r\n*1\r\n+fast\r\n" FAST_CONNECTION);
 }
 END_TEST
 

@@ -540,10 +540,10 @@ START_TEST(node_commands)
           "-ERR CONFIG SET failed (possibly related to argument 'save') - can't set immutable "
           "config\r\n");
     fake_say(&f, "COMMAND INFO get mset nosuch\r\n");
-    HEARD("*3\r\n*10\r\n$3\r\nget\r\n:2\r\n*1\r\n+readonly\r\n:1\r\n:1\r\n:1\r\n*0\r\n*0\r\n*0\r\n*"
-          "0\r\n"
-          "*10\r\n$4\r\nmset\r\n:-3\r\n*1\r\n+write\r\n:1\r\n:-1\r\n:2\r\n*0\r\n*0\r\n*0\r\n*0\r\n$"
-          "-1\r\n");
+    HEARD("*3\r\n*10\r\n$3\r\nget\r\n:2\r\n*2\r\n+readonly\r\n+fast\r\n:1\r\n:1\r\n:1\r\n"
+          "*3\r\n+@read\r\n+@string\r\n+@fast\r\n*0\r\n*0\r\n*0\r\n"
+          "*10\r\n$4\r\nmset\r\n:-3\r\n*2\r\n+write\r\n+denyoom\r\n:1\r\n:-1\r\n:2\r\n"
+          "*3\r\n+@write\r\n+@string\r\n+@slow\r\n*0\r\n*0\r\n*0\r\n$-1\r\n");
     fake_say(&f, "COMMAND GETKEYS BITOP AND d a b\r\n");
     HEARD("*3\r\n$1\r\nd\r\n$1\r\na\r\n$1\r\nb\r\n");
     fake_say(&f, "COMMAND COUNT\r\nCOMMAND\r\n");

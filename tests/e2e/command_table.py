@@ -1,0 +1,57 @@
+"""Usage: command_table.py KVD_PORT REDIS_PORT. Prints each difference between the two servers' command tables."""
+import sys
+
+import redis
+
+OWN_COMMANDS = {"kv.quorum"}
+FIELDS = ("name", "arity", "flags", "first key", "last key", "key step", "categories")
+SUBCOMMANDS = 9
+
+kvd, reference = (redis.Connection("127.0.0.1", int(port), decode_responses=True) for port in sys.argv[1:3])
+differences = []
+
+
+def ask(server, *words):
+    server.send_command(*words)
+    try:
+        return server.read_response()
+    except redis.ResponseError as error:
+        return str(error)
+
+
+def pairs(flat):
+    return dict(zip(flat[::2], flat[1::2]))
+
+
+def by_name(rows):
+    return {row[0]: row for row in rows}
+
+
+def compare(what, got, wanted):
+    if got != wanted:
+        differences.append(f"{what}: kvd has {got}, Redis has {wanted}")
+
+
+def compare_info(got, wanted):
+    for i, field in enumerate(FIELDS):
+        compare(f"{got[0]}, {field}", got[i], wanted[i])
+    listed = by_name(got[SUBCOMMANDS])
+    with_keys = {name: row for name, row in by_name(wanted[SUBCOMMANDS]).items() if row[3] != 0}
+    compare(f"{got[0]}, subcommands with keys", sorted(listed), sorted(with_keys))
+    for name in listed.keys() & with_keys.keys():
+        compare_info(listed[name], with_keys[name])
+
+
+infos, wanted_infos = (by_name(ask(server, "COMMAND", "INFO")) for server in (kvd, reference))
+docs, wanted_docs = (pairs(ask(server, "COMMAND", "DOCS")) for server in (kvd, reference))
+assert len(infos) > 190 and infos.keys() == docs.keys()
+assert infos.keys() - wanted_infos.keys() == OWN_COMMANDS, infos.keys() - wanted_infos.keys()
+for command in sorted(infos.keys() - OWN_COMMANDS):
+    compare_info(infos[command], wanted_infos[command])
+    compare(f"{command}, group", pairs(docs[command])["group"], pairs(wanted_docs[command])["group"])
+
+for line in ("WATCH a b", "SPUBLISH c m", "ECHO a", "XGROUP DESTROY s g", "OBJECT ENCODING a", "MEMORY USAGE a",
+             "SORT a STORE b", "EVAL s 2 a b c", "ZUNIONSTORE a 2 b c", "XREAD STREAMS a b 0 0"):
+    compare(f"keys of {line}", *(ask(server, "COMMAND", "GETKEYS", *line.split()) for server in (kvd, reference)))
+
+sys.exit("\n".join(differences) or None)
