@@ -28,7 +28,8 @@ static void read_sent(struct kv_call *call, uint64_t now_ns)
     router_read_asked(call->client->router, &call->sent_to, now_ns);
 }
 
-/* It ended, answered or not. A refusal is soon given and no reason to ask there again; a page of rows takes as long as it is large. */
+/* It ended, answered or not. A refusal is soon given and no reason to ask there again; a page of rows takes as long as
+ * it is large. */
 static void read_ended(struct kv_call *call, bool is_answered, bool is_refused)
 {
     const struct pool_call *w = &call->wire;
