@@ -2,6 +2,7 @@
 
 #include "server/cluster/upgrade.h"
 #include "server/core/feature.h"
+#include "server/expiry/clock_reset.h"
 #include "server/group/state.h"
 #include "server/net/siblings.h"
 #include "server/request/request.h"

@@ -4,11 +4,12 @@
 
 #include "client/base/text.h"
 #include "client/wire/resp.h"
-#include "server/group/group.h"
+#include "server/admin/status.h"
 #include "server/control/jobs.h"
+#include "server/group/group.h"
 #include "server/group/load/load.h"
 #include "server/net/siblings.h"
-#include "server/admin/status.h"
+#include "server/reshape/member.h"
 
 /* Questions about this node or the cluster that are answered here, without a partition. */
 

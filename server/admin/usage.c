@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "server/cluster/keyspaces.h"
+#include "server/expiry/expiry.h"
 #include "server/group/group.h"
 
 struct process_usage process_usage(void)
@@ -66,7 +67,7 @@ void worker_census(const struct worker *w, struct key_census *sum)
     uint32_t cursor = 0;
     uint64_t id;
     void *v;
-    sum->expired += w->replicas->expiry.expired_keys;
+    sum->expired += w->expiry->expired_keys;
     while (kv_map_next(&w->groups, &cursor, &id, &v)) {
         const struct group *g = v;
         const struct kv_keyspace *k = keyspaces_find(w, g->descriptor.keyspace);

@@ -10,6 +10,7 @@
 #include "server/group/rest.h"
 #include "server/net/siblings.h"
 #include "server/quorum/ap.h"
+#include "server/snapshot/state.h"
 #include "server/txn/locks.h"
 
 /* Why the views form one cut. Let T be the moment when the last worker reports its fence ready. No worker is pinned
@@ -128,7 +129,7 @@ static void copies_list(const struct worker *w, struct kv_json *j)
     kv_json_object(j, "copies");
     for (void *v; kv_map_next(&w->groups, &cursor, &id, &v);) {
         const struct group *g = v;
-        if (g->dead || g->is_gone || g->installing || g->rowless || g->evicting) continue;
+        if (g->dead || g->is_gone || g->installing || g->rowless || g->snapshots->evicting) continue;
         char digits[21];
         kv_json_name(j, kv_slice(digits, kv_format_i64(g->id, digits)));
         kv_json_u64(j, NULL, g->applied);

@@ -6,13 +6,14 @@
 #include "client/base/mutant.h"
 #include "client/base/text.h"
 #include "client/wire/resp.h"
-#include "server/reshape/birth.h"
 #include "server/cluster/map.h"
-#include "server/request/request.h"
 #include "server/cluster/seats.h"
-#include "server/net/siblings.h"
 #include "server/control/seats_plan.h"
 #include "server/control/state.h"
+#include "server/net/siblings.h"
+#include "server/request/request.h"
+#include "server/reshape/birth.h"
+#include "server/reshape/state.h"
 
 /* KVMERGE, at the node that was asked: each node of several workers is asked until its replicas of both are on one of them (R20), then
  * come an id from partition 0's allocator, FREEZE, then all nodes are asked until each has
@@ -350,10 +351,10 @@ void merge_receive(struct worker *w, uint32_t node, const struct peer_merge *q)
                 if (m->right.replicas[i].id == q->replica && m->right.replicas[i].node == node) m->frozen[i] = true;
         break;
     case PEER_MERGE_GONE:
-        if (g == NULL || g->gone_ns != 0 || q->range_epoch <= g->descriptor.range_epoch) break;
+        if (g == NULL || g->reshape->gone_ns != 0 || q->range_epoch <= g->descriptor.range_epoch) break;
         JOURNAL(w->journal, raft, INFO, "gone", "group=%u replica=%u node=%u range_epoch=%u", g->id, g->replica, node, q->range_epoch);
-        g->gone_ns = env_now_ns(w->env);
-        g->gone_epoch = q->range_epoch;
+        g->reshape->gone_ns = env_now_ns(w->env);
+        g->reshape->gone_epoch = q->range_epoch;
         store_group_gone(w->store, g->id);
         group_touch(g); /* ticks look at it until it goes */
         break;
@@ -418,7 +419,7 @@ static void go(struct group *g)
 {
     struct kv_range own = {kv_key_slice(&g->descriptor.from), kv_key_slice(&g->descriptor.to)};
     JOURNAL(g->w->journal, raft, INFO, "evicted", "group=%u replica=%u by=none", g->id, g->replica);
-    store_evict(g->w->store, own, g->gone_epoch, UINT32_MAX);
+    store_evict(g->w->store, own, g->reshape->gone_epoch, UINT32_MAX);
     g->dead = true;
     group_touch(g);
 }
@@ -430,7 +431,8 @@ static bool has_left_side(const struct group *g)
     void *v;
     while (kv_map_next(&g->w->groups, &cursor, &id, &v)) {
         const struct descriptor *left = &((struct group *)v)->descriptor;
-        if (left->range_epoch >= g->gone_epoch) continue; /* past the merge: a later split made this boundary */
+        if (left->range_epoch >= g->reshape->gone_epoch)
+            continue; /* past the merge: a later split made this boundary */
         if (kv_slice_eq(kv_key_slice(&left->to), kv_key_slice(&g->descriptor.from))) return true;
     }
     return false;
@@ -438,14 +440,14 @@ static bool has_left_side(const struct group *g)
 
 void merge_tick(struct group *g, uint64_t now_ns)
 {
-    if (g->gone_ns != 0 && now_ns - g->gone_ns > KV_MS(GONE_MS) && !has_left_side(g)) {
+    if (g->reshape->gone_ns != 0 && now_ns - g->reshape->gone_ns > KV_MS(GONE_MS) && !has_left_side(g)) {
         go(g);
         return;
     }
     if (g->descriptor.frozen_merge == 0 || !group_leads(g) || g->lead_index == 0 || g->applied < g->lead_index) return;
-    uint64_t since = g->frozen_ns > g->led_ns ? g->frozen_ns : g->led_ns;
-    if (now_ns < since + KV_MS(FROZEN_MS_MAX) || now_ns < g->resolve_ns) return;
-    g->resolve_ns = now_ns + KV_MS(RESOLVE_MS);
+    uint64_t since = g->reshape->frozen_ns > g->led_ns ? g->reshape->frozen_ns : g->led_ns;
+    if (now_ns < since + KV_MS(FROZEN_MS_MAX) || now_ns < g->reshape->resolve_ns) return;
+    g->reshape->resolve_ns = now_ns + KV_MS(RESOLVE_MS);
     resolve_start(g);
 }
 

@@ -170,7 +170,7 @@ static bool is_lasting(const struct worker *w, const struct partition *p, const 
 {
     raft_id only = d->replicas[0].id;
     if (p->replica != NULL && group_of(p)->replica == only)
-        return leave_is_lasting(group_of(p)) && group_of(p)->descriptor.conf_epoch >= d->conf_epoch;
+        return group_descriptor_is_checkpointed(group_of(p)) && group_of(p)->descriptor.conf_epoch >= d->conf_epoch;
     for (uint32_t k = 1; k < siblings_count(w); k++)
         if (seat_is_live(p, k) && p->seats->of[k].replica == only)
             return p->seats->of[k].is_lasting && p->seats->of[k].conf_epoch >= d->conf_epoch;
@@ -198,7 +198,8 @@ static void tell_all_removed(struct worker *w)
     while (kv_map_next(&w->map->partitions, &cursor, &id, &v)) {
         struct partition *p = v;
         tell_removed(w, p, p->told);
-        if (p->replica != NULL && leave_may_be_told(group_of(p))) tell_removed(w, p, &group_of(p)->descriptor);
+        if (p->replica != NULL && group_descriptor_is_durable(group_of(p)))
+            tell_removed(w, p, &group_of(p)->descriptor);
     }
 }
 

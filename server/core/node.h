@@ -68,7 +68,10 @@ struct worker {
     struct routing *routing;     /* request/ */
     struct access_state *access; /* access/ */
     struct group_state *replicas; /* group/ */
-    struct wakeups *wakeups;      /* group/ */
+    struct snapshot_state *snapshots; /* snapshot/ */
+    struct reshape_state *reshape;    /* reshape/ */
+    struct expiry_state *expiry;      /* expiry/ */
+    struct wakeups *wakeups;          /* feed/ */
     struct feed_state *feed;      /* feed/ */
     struct pubsub *pubsub;        /* pubsub/ */
     struct blocking *blocking;    /* gateway/ */
@@ -87,6 +90,8 @@ struct worker {
     const struct op_handler *handlers;
     const struct routers *routers;
     const struct host_events *host_events;
+    const struct group_hooks *hooks; /* worker/group_wiring.c, as the next */
+    const struct group_op *group_ops;
 };
 
 /* What the store will answer later: a node that is dropped before frees what stayed unanswered. */

@@ -9,12 +9,13 @@
 #include "server/cluster/nodes.h"
 #include "server/commands/clock_step.h"
 #include "server/commands/txn/txn_step.h"
+#include "server/expiry/expiry.h"
 #include "server/group/group_impl.h"
-#include "server/txn/locks.h"
 #include "server/group/rest.h"
 #include "server/net/peer_clock.h"
 #include "server/net/siblings.h"
 #include "server/request/request.h"
+#include "server/txn/locks.h"
 
 enum {
     PAGE_ROWS = 4096,
@@ -36,26 +37,23 @@ struct page {
 
 static struct clock_reset *state_of(const struct worker *w)
 {
-    return &w->replicas->expiry.reset;
+    return &w->expiry->reset;
 }
 
 /* ---- the fence ---- */
 
-bool clock_reset_fences(const struct group *g)
+static bool clock_reset_fences(const struct group *g)
 {
     const struct clock_reset *s = state_of(g->w);
     return s->phase != RESET_NONE && s->life == g->life && s->term == raft_term_now(g->raft);
 }
 
-bool clock_reset_holds(const struct group *g, enum kv_op op)
+enum clock_fence clock_reset_fence(const struct group *g)
 {
-    if (!clock_reset_fences(g) || op == KV_OP_CLOCKSTEP) return false;
-    return state_of(g->w)->phase != RESET_DRAINING || !txn_step_unlocks(op);
-}
-
-bool clock_reset_is_committing(const struct group *g)
-{
-    return state_of(g->w)->phase == RESET_COMMITTING && clock_reset_fences(g);
+    if (!clock_reset_fences(g)) return CLOCK_FENCE_NONE;
+    enum clock_reset_phase phase = state_of(g->w)->phase;
+    if (phase == RESET_DRAINING) return CLOCK_FENCE_DRAINING;
+    return phase == RESET_COMMITTING ? CLOCK_FENCE_COMMITTING : CLOCK_FENCE_CLOSED;
 }
 
 /* ---- steps ---- */

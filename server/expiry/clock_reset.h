@@ -1,5 +1,6 @@
 #ifndef SERVER_GROUP_CLOCK_RESET_H
 #define SERVER_GROUP_CLOCK_RESET_H
+#include "server/group/hooks.h"
 #include "server/request/handler.h"
 
 /* Sets back a group clock that a wrong wall clock has pushed ahead. The leader holds writes back and stops the clock,
@@ -42,7 +43,5 @@ enum kv_err clock_reset_apply(struct group *g, const struct command *c, struct e
 /* op_handler.before_propose. A merge takes the later clock, so it is refused if only one side's is far ahead. */
 bool clock_reset_before_absorb(struct group *g, struct request *r, struct kv_buf *argument);
 
-bool clock_reset_fences(const struct group *g);
-bool clock_reset_holds(const struct group *g, enum kv_op op); /* such an entry must wait */
-bool clock_reset_is_committing(const struct group *g);
+enum clock_fence clock_reset_fence(const struct group *g);
 #endif

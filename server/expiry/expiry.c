@@ -3,11 +3,10 @@
 #include <stdlib.h>
 
 #include "server/core/feature.h"
-#include "server/reshape/absorb.h"
 #include "server/group/group_impl.h"
-#include "server/txn/locks.h"
 #include "server/group/rest.h"
 #include "server/request/request.h"
+#include "server/txn/locks.h"
 
 enum {
     ENTRY_KEYS_MAX = 256,
@@ -26,7 +25,7 @@ static struct group *leader_of(struct worker *w, struct kv_slice key)
     const struct partition *p = request_partition(w, key);
     struct group *g = p == NULL ? NULL : group_of(p);
     if (g == NULL || !group_is_running(g) || !group_leads(g)) return NULL;
-    return group_has_caught_up(g) && !merge_holds(g, KV_OP_KVEXPIRE) ? g : NULL;
+    return group_has_caught_up(g) && !group_holds_back(g, KV_OP_KVEXPIRE) ? g : NULL;
 }
 
 struct kv_slice expiry_user_key(struct group *g, struct kv_slice key)
@@ -43,7 +42,7 @@ struct kv_slice expiry_user_key(struct group *g, struct kv_slice key)
  * is found again. */
 static uint32_t propose(struct group *g, const struct kv_slice *keys, uint32_t count)
 {
-    struct expiry_state *e = &g->w->replicas->expiry;
+    struct expiry_state *e = g->w->expiry;
     struct kv_range range = {kv_key_slice(&g->descriptor.from), kv_key_slice(&g->descriptor.to)};
     struct kv_slice args[ENTRY_KEYS_MAX];
     struct command c = {.op = KV_OP_KVEXPIRE, .args = args};
@@ -70,7 +69,7 @@ static void found(void *context, struct kv_slice *keys, uint32_t count)
     worker_clock_forget(w);
     if (w->map->is_stale) map_settle(w);
     qsort(keys, count, sizeof *keys, key_cmp);
-    w->replicas->expiry.wait_until_ns = env_now_ns(w->env) + KV_MS(WAIT_MS_MAX);
+    w->expiry->wait_until_ns = env_now_ns(w->env) + KV_MS(WAIT_MS_MAX);
     for (uint32_t i = 0; i < count;) {
         struct group *g = leader_of(w, keys[i]);
         i += g == NULL ? 1 : propose(g, keys + i, count - i);
@@ -79,7 +78,7 @@ static void found(void *context, struct kv_slice *keys, uint32_t count)
 
 static bool last_page_is_applied(const struct worker *w)
 {
-    const struct expiry_state *e = &w->replicas->expiry;
+    const struct expiry_state *e = w->expiry;
     for (uint32_t i = 0; i < e->proposals && i < EXPIRY_WAITS_MAX; i++) {
         const struct group *g = worker_group(w, e->waits[i].group);
         if (g != NULL && group_leads(g) && g->applied < e->waits[i].index) return false;
@@ -89,7 +88,7 @@ static bool last_page_is_applied(const struct worker *w)
 
 void expiry_tick(struct worker *w, uint64_t now_ns)
 {
-    struct expiry_state *e = &w->replicas->expiry;
+    struct expiry_state *e = w->expiry;
     clock_reset_tick(w, now_ns);
     if (feature_level(w) < kv_op_feature(KV_OP_KVEXPIRE) || w->clock.trust == CLOCK_UNKNOWN) return;
     if (now_ns < e->wait_until_ns && !last_page_is_applied(w)) return;
@@ -97,8 +96,10 @@ void expiry_tick(struct worker *w, uint64_t now_ns)
     store_find_expired(w->store, clock_believed_ms(&w->clock, now_ns, env_wall_ms(w->env)) - GRACE_MS, found, w);
 }
 
-void expiry_count(struct group *g, const struct store_op *ops, uint32_t count)
+enum kv_err expiry_execute(struct group *g, const struct command *c, struct exec *x)
 {
-    for (uint32_t i = 0; i < count && group_leads(g); i++)
-        g->w->replicas->expiry.expired_keys += ops[i].kind == STORE_DELETE && ops[i].row.class == STORE_DATA;
+    enum kv_err err = exec_run(x, c->op, c->args, c->arg_count);
+    for (uint32_t i = 0; err == KV_OK && i < x->op_count && group_leads(g); i++)
+        g->w->expiry->expired_keys += x->ops[i].kind == STORE_DELETE && x->ops[i].row.class == STORE_DATA;
+    return err;
 }

@@ -18,6 +18,6 @@ struct expiry_state {
 };
 
 void expiry_tick(struct worker *w, uint64_t now_ns);
-void expiry_count(struct group *g, const struct store_op *ops, uint32_t count); /* the effects of a KVEXPIRE */
+enum kv_err expiry_execute(struct group *g, const struct command *c, struct exec *x); /* KVEXPIRE, as exec_run() */
 struct kv_slice expiry_user_key(struct group *g, struct kv_slice encoded);      /* of a stored row */
 #endif

@@ -206,7 +206,7 @@ static void close_segment(struct group *g, struct exec *x, struct kv_slice from,
 }
 
 /* The sides may have different settings; the newer one holds. */
-static void absorbed(struct group *g, struct exec *x, const struct feed_entry *entry)
+static void absorbed(struct group *g, struct exec *x, const struct applying *entry)
 {
     struct descriptor right;
     if (descriptor_decode(entry->command->args[1], &right) != KV_OK) abort(); /* it has just been absorbed */
@@ -217,27 +217,26 @@ static void absorbed(struct group *g, struct exec *x, const struct feed_entry *e
         return;
     }
     struct kv_slice none = {0};
-    if (left_was_on) close_segment(g, x, kv_key_slice(&g->descriptor.from), entry->epoch_before, none);
+    if (left_was_on) close_segment(g, x, kv_key_slice(&g->descriptor.from), entry->range_epoch_before, none);
     if (right_was_on) close_segment(g, x, kv_key_slice(&right.from), right.range_epoch, none);
     wakeups_wake(g->w, wakeups_topic_of_feed(right.id));
 }
 
-void feed_log_apply(struct group *g, struct exec *x, const struct feed_entry *entry)
+void feed_log_apply(struct applying *a)
 {
+    struct group *g = a->g;
+    struct exec *x = a->x;
     const struct descriptor *d = &g->descriptor;
-    enum kv_op op = entry->command->op;
-    if (entry->ops != x->ops) {
-        for (uint32_t i = 0; i < entry->op_count; i++) exec_emit(x, &entry->ops[i]);
-        exec_seal(x);
-    }
-    if (d->range_epoch != entry->epoch_before) {
-        if (op == KV_OP_ABSORB) absorbed(g, x, entry);
-        else close_segment(g, x, kv_key_slice(&d->from), entry->epoch_before, kv_key_slice(&d->to));
+    enum kv_op op = a->command->op;
+    if (d->feed_ms == 0 && op != KV_OP_FEEDSYNC && op != KV_OP_ABSORB) return;
+    if (d->range_epoch != a->range_epoch_before) {
+        if (op == KV_OP_ABSORB) absorbed(g, x, a);
+        else close_segment(g, x, kv_key_slice(&d->from), a->range_epoch_before, kv_key_slice(&d->to));
         wakeups_wake(g->w, wakeups_topic_of_feed(g->id));
     } else if (op == KV_OP_FEEDSYNC) {
-        sync_apply(g, x, entry->command);
+        sync_apply(g, x, a->command);
     } else if (d->feed_ms != 0) {
-        record_changes(g, x, entry->index);
+        record_changes(g, x, a->index);
     }
     exec_seal(x);
 }

@@ -1,7 +1,7 @@
 #ifndef SERVER_GROUP_FEED_LOG_H
 #define SERVER_GROUP_FEED_LOG_H
 #include "client/wire/feed.h"
-#include "server/group/group.h"
+#include "server/group/apply.h"
 
 /* The stored change feed of a partition: rows of STORE_FEED, written by apply together with the changes they report.
  *
@@ -37,19 +37,8 @@ struct feed_query {
 void feed_query_encode(const struct feed_query *q, struct kv_buf *out);
 bool feed_query_decode(struct kv_slice bytes, struct feed_query *out);
 
-static inline bool feed_log_is_concerned(const struct group *g, enum kv_op op)
-{
-    return g->descriptor.feed_ms != 0 || op == KV_OP_FEEDSYNC || op == KV_OP_ABSORB;
-}
-struct feed_entry { /* one that has been executed, and is not in the store yet */
-    const struct command *command;
-    uint64_t index;
-    uint32_t epoch_before;
-    const struct store_op *ops;
-    uint32_t op_count;
-};
-/* Leaves the entry's changes and those of the feed in x->ops, or sets x->failed. */
-void feed_log_apply(struct group *g, struct exec *x, const struct feed_entry *entry);
+/* Adds the feed's changes to those of an entry that has been executed, or sets x->failed. */
+void feed_log_apply(struct applying *a);
 
 /* Answers FEEDREAD into x->reply and `reply`, or sets x->failed. */
 void feed_log_read(struct group *g, struct exec *x, const struct kv_slice *args, struct kv_reply *reply);

@@ -2,7 +2,6 @@
 #include "server/cluster/nodes.h"
 #include "server/cluster/seats.h"
 #include "server/group/group.h"
-#include "server/reshape/leave.h"
 #include "server/net/siblings.h"
 
 /* Announces local replicas: leaders send their descriptors to all nodes, and every worker reports to worker 0. */
@@ -53,7 +52,7 @@ void map_tick(struct worker *w, uint64_t now_ns)
             w->replicas->is_telling = true;
             break;
         }
-        if (group_leads(g) && !leave_may_be_told(g)) { /* in a moment */
+        if (group_leads(g) && !group_descriptor_is_durable(g)) { /* in a moment */
             w->replicas->is_telling = true;
             continue;
         }
@@ -97,7 +96,7 @@ void seats_tell(struct group *g)
                             .leads = group_leads(g),
                             .is_stranded = group_is_out_of_touch(g, env_now_ns(w->env)),
                             .serves = !g->installing && !g->rowless && is_voter(g),
-                            .is_lasting = leave_is_lasting(g),
+                            .is_lasting = group_descriptor_is_checkpointed(g),
                             .leader = group_leader_node(g),
                             .range_epoch = g->descriptor.range_epoch,
                             .conf_epoch = g->descriptor.conf_epoch,

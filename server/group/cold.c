@@ -69,7 +69,7 @@ static void warm_step(struct group *g, struct warming *x, const struct command *
     struct kv_range range = {kv_key_slice(&g->descriptor.from), kv_key_slice(&g->descriptor.to)};
     struct txn_step step;
     struct txn_item item;
-    bool reads = c->op == KV_OP_TXLOCK || c->op == KV_OP_TXREAD || c->op == KV_OP_TXFETCH;
+    bool reads = kv_op_has(c->op, KV_CMD_FETCHES);
     if (!reads || c->arg_count != 2 || !txn_step_parse(c->args[1], &step)) return;
     if (store_may_have(g->w->store, STORE_ELEMENTS)) rehearsal_start_step(g, &x->io, c->op, step);
     while (txn_item_next(&step.items, &item) && kv_range_has(range, item.key)) warm_key(g, x, item.key);

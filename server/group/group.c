@@ -4,18 +4,20 @@
 
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
-#include "server/reshape/absorb.h"
-#include "server/reshape/birth.h"
-#include "server/txn/locks.h"
 #include "server/group/quarantine.h"
 #include "server/group/rest.h"
 #include "server/group/rollback.h"
-#include "server/snapshot/scrub.h"
 #include "server/group/work_limit.h"
 #include "server/net/peer.h"
 #include "server/request/request.h"
 
 /* What comes in and how a turn goes on: messages and ticks to the core, and its readies out. */
+
+void group_members_reset(struct group *g)
+{
+    memset(g->reports, 0, sizeof g->reports);
+    g->w->hooks->members_reset(g);
+}
 
 static void role_changed(struct group *g, const struct raft_ready *rd)
 {
@@ -33,10 +35,10 @@ static void role_changed(struct group *g, const struct raft_ready *rd)
     if (before == RAFT_LEADER && g->role != RAFT_LEADER) {
         g->lead_index = 0;
         g->clock_index = 0;
-        member_forget(g);
+        group_members_reset(g);
         reads_park(g);
         acks_park(g);
-        locks_park(g);
+        g->w->hooks->locks.park(g);
     }
     if (g->role == RAFT_LEADER && raft_term_now(g->raft) != g->lead_term) {
         g->lead_term = raft_term_now(g->raft);
@@ -148,7 +150,7 @@ void group_settle(struct group *g)
     }
     if (g->clock_index != 0 && g->applied >= g->clock_index) g->clock_index = 0;
     if (g->reads_head != NULL) reads_serve(g);
-    if (!g->is_unlocked) locks_serve(g);
+    if (!g->is_unlocked) g->w->hooks->locks.serve(g);
     if (g->acks_head != NULL) acks_serve(g, env_now_ns(g->w->env));
 }
 
@@ -174,6 +176,31 @@ void group_yield(struct group *g, uint64_t now_ns)
             if (rd.send[i].type == RAFT_TIMEOUT_NOW) send_message(g, &rd.send[i]);
         raft_advance(g->raft, &rd);
     }
+}
+
+const struct raft_peer_status *group_peer_status(const struct raft_status *s, raft_id id)
+{
+    for (uint8_t i = 0; i < s->peer_count; i++)
+        if (s->peers[i].id == id) return &s->peers[i];
+    return NULL;
+}
+
+bool group_hand_over(struct group *g, uint64_t now_ns)
+{
+    const struct raft_peer_status *best = NULL;
+    struct raft_status s;
+    bool any = false;
+    raft_status(g->raft, now_ns, &s);
+    for (uint8_t i = 0; i < s.conf.voter_count; i++) {
+        const struct raft_peer_status *p = group_peer_status(&s, s.conf.voters[i]);
+        if (p == NULL || p->id == g->replica || peer_is_stopping(g->w->peers, group_node_of(g, p->id))) continue;
+        if (quarantine_has_member(g, p->id)) continue;
+        any = true;
+        if (p->active && p->match != 0 && (best == NULL || p->match > best->match))
+            best = p; /* 0: not heard in this term */
+    }
+    if (best != NULL && !s.transferring && raft_transfer(g->raft, best->id, now_ns) == RAFT_OK) group_touch(g);
+    return any;
 }
 
 /* ---- inputs ---- */
@@ -234,7 +261,7 @@ void group_restored(struct group *g, uint64_t index, uint64_t term, uint64_t clo
 {
     if (group_describe(g, d) != KV_OK) abort(); /* the snapshot was refused if it does not decode */
     g->rowless = g->awaits_memory = g->is_quarantined = false;
-    locks_reload(g);
+    g->w->hooks->locks.reload(g);
     conf_from_descriptor(d, &g->conf);
     g->applied = g->apply_to = index;
     g->applied_term = term;
@@ -272,8 +299,7 @@ void group_tick(struct group *g, uint64_t now_ns)
     if (g->awaits_memory && !store_apply_must_wait(g->w->store)) apply_resume(g, now_ns);
     bool may_apply = g->applied < g->apply_to && !g->fetching && !g->awaits_memory && !g->is_quarantined;
     if (g->stalled != NULL || may_apply) group_touch(g); /* they waited for room in the log, or in memory */
-    birth_tick(g, now_ns);
-    g->w->observer->tick(g, now_ns);
+    g->w->hooks->tick(g, now_ns);
     if (g->dead) return;
     if (g->w->is_beat) quarantine_tick_group(g, now_ns);
     if (g->w->is_beat && g->role == RAFT_LEADER) {
@@ -286,14 +312,9 @@ void group_tick(struct group *g, uint64_t now_ns)
         group_stirred(g);
     }
     if (g->role == RAFT_LEADER && g->lead_index == 0 && !g->w->poisoned) lead_begin(g); /* it was refused before */
-    if (g->role == RAFT_LEADER && g->w->is_beat && !raft_is_quiet(g->raft)) {
-        struct raft_status s;
-        raft_status(g->raft, now_ns, &s);
-        member_tick(g, &s);
-        scrub_tick(g, now_ns);
-    }
+    if (g->role == RAFT_LEADER && g->w->is_beat && !raft_is_quiet(g->raft)) g->w->hooks->leader_beat(g, now_ns);
     if (g->acks_head != NULL) acks_serve(g, now_ns);
-    if (!g->is_unlocked) locks_tick(g, now_ns);
-    transfer_tick(g, now_ns);
+    if (!g->is_unlocked) g->w->hooks->locks.tick(g, now_ns);
+    g->w->hooks->snapshot_tick(g, now_ns);
     sends_expire(g, now_ns);
 }

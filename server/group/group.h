@@ -2,6 +2,7 @@
 #define SERVER_GROUP_H
 #include "raft/raft.h"
 #include "server/cluster/map.h"
+#include "server/group/hooks.h"
 #include "server/group/state.h"
 
 /* One replica of one partition: joins the raft core, the store and the links. It alone
@@ -21,16 +22,6 @@ struct group_staged {          /* entries on their way into the log */
     const uint8_t *base; /* where the bytes began when the entries were last told where theirs are */
 };
 
-struct group_scrub { /* scrub.c */
-    uint64_t index;  /* of group.scrubs */
-    raft_id asker;
-    /* a leader's: what it asked for, and what came back */
-    uint64_t term, next_ns, asked_ns, asked_index;
-    uint32_t asked, answers;
-    raft_id replicas[DESCRIPTOR_REPLICAS_MAX];
-    uint64_t hashes[DESCRIPTOR_REPLICAS_MAX];
-};
-
 struct seat_told { /* what a sibling has told worker 0 of its replica (seats.h) */
     bool is_told, leads, is_stranded, serves, is_lasting;
     uint32_t leader, range_epoch, conf_epoch;
@@ -48,7 +39,6 @@ struct group {
     struct request *reads_tail;
     uint64_t hash;         /* of every applied entry, in order; only if the worker keeps_history, */
     uint64_t applied_term; /* as this is */
-    struct group_scrub scrub;
     struct kv_arena rule_memory;
     struct raft_conf conf;
 
@@ -57,23 +47,16 @@ struct group {
     raft_term lead_term;            /* it led in last */
     uint64_t leader_since_ns;       /* or since it last tried to give that back (member.c) */
     uint64_t led_ns;                /* since when it leads */
-    uint64_t born_ns;               /* of a child (birth.c); 0: long ago */
-    uint64_t frozen_ns, resolve_ns; /* FREEZE was applied here; a leader asks about the merge not before (merge.c) */
     uint64_t leaderless_ns;         /* since when no leader is known; 0: one is */
 
-    bool evicting; /* a snapshot is being installed for the sake of one of group `evictor` */
-    uint32_t evictor;
-
     struct seat_told seat_told;
-
-    /* membership (member.c), a leader's */
-    bool lost[DESCRIPTOR_REPLICAS_MAX];    /* the replica said it is gone, or was told to be replaced */
-    bool refused[DESCRIPTOR_REPLICAS_MAX]; /* a learner whose node would not take the snapshot */
 
     struct group_report reports[DESCRIPTOR_REPLICAS_MAX];
 
     uint16_t quarantined_op;      /* of the entry before which it is quarantined */
-    uint8_t padding[6];           /* puts the end of the descriptor at the start of a cache line */
+
+    /* Puts the end of the descriptor at the start of a cache line. */
+    _Alignas(64) uint8_t padding[64 - offsetof(struct descriptor, frozen_merge) % 64];
     struct descriptor descriptor; /* its end is looked at; its list lies in rule_memory */
     struct kv_key_rule rule;      /* how its keys are encoded, from the descriptor */
 
@@ -91,7 +74,7 @@ struct group {
     bool is_active; /* rest.c: ticks look at it */
     bool rowless;   /* an install was interrupted: it votes, by the snapshot it owes itself, and waits for another (R11) */
     bool is_asked;  /* the ReadIndex of `read_context` is not yet on its way: later reads share it */
-    bool scrubs;    /* its rows are to be hashed once scrub.index is applied */
+    bool scrubs;    /* group_hooks.applied is called after each entry */
     bool was_read : 1;
     bool is_spent : 1;            /* until the next tick (work_limit.h) */
     bool is_unlocked : 1;         /* known to have no transaction lock, and nobody waiting for one (locks.h) */
@@ -133,16 +116,16 @@ struct group {
     raft_id heard_replica;
     uint32_t heard_node;
     /* looked at by every tick */
-    bool is_to_lead;            /* a new partition, and the first of its replicas (birth.c) */
-    uint32_t work;              /* since the last tick (work_limit.h) */
-    uint64_t gone_ns;           /* 0, or when another node said that the group does not exist any more, */
-    uint32_t gone_epoch;        /* and the range epoch of who has its keys */
-    struct group_fetch *sends;  /* entries read back for peers, at most one run for each */
-    struct transfer *transfers; /* snapshots being sent (transfer.c) */
-    struct group_locks *locks;  /* locks.h */
+    uint32_t work;             /* since the last tick (work_limit.h) */
+    struct group_fetch *sends; /* entries read back for peers, at most one run for each */
 
     /* What was acknowledged before recent_ns lies at or below recent_index: a leader said so since; 0: not known */
     uint64_t recent_ns, recent_index;
+
+    /* The state of higher folders, which group/ never reads (hooks.h). */
+    struct group_locks *locks;         /* txn/ */
+    struct group_reshape *reshape;     /* reshape/ */
+    struct group_snapshots *snapshots; /* snapshot/ */
 };
 
 extern const struct replica_ops group_replica_ops;
@@ -195,28 +178,32 @@ static inline bool group_has_caught_up(const struct group *g)
 {
     return g->lead_index != 0 && g->applied >= g->lead_index;
 }
+/* Frozen for a merge (reshape/absorb.h): such an entry does nothing, and its request is routed again. */
+static inline bool group_is_frozen_for(const struct group *g, enum kv_op op)
+{
+    return g->descriptor.frozen_merge != 0 && !kv_op_has(op, KV_CMD_FROZEN);
+}
+/* Likewise, and the request waits here instead of being proposed or read. */
+static inline bool group_holds_back(const struct group *g, enum kv_op op)
+{
+    return group_is_frozen_for(g, op) && (group_leads(g) || kv_op_info(op)->kind == KV_OP_KIND_R);
+}
+/* The descriptor that it has applied is in a checkpoint. */
+static inline bool group_descriptor_is_checkpointed(const struct group *g)
+{
+    return g->checkpointed >= g->described;
+}
+/* Others may hear of that descriptor: after a loss of power it would still know that this is committed. Told earlier, a
+ * removed replica would leave, and with another member gone the rest could not elect a leader by the one before. */
+static inline bool group_descriptor_is_durable(const struct group *g)
+{
+    return !g->installing && !g->rowless && (g->commit_synced >= g->described || group_descriptor_is_checkpointed(g));
+}
 /* It hears too few of its voters to decide anything, or for longer than elections take of no leader: other
  * nodes may know better. */
 bool group_is_out_of_touch(const struct group *g, uint64_t now_ns);
 uint64_t group_time_ms(struct group *g); /* what a proposal made now would be stamped with */
 void conf_from_descriptor(const struct descriptor *d, struct raft_conf *out);
-
-/* apply.c: executes committed entries; on the proposer's node also answers them. They come decoded
- * (group_apply.c). False: it was not applied, and nothing may be behind it; the group is dead or the node poisoned. */
-enum { APPLY_AHEAD_MAX = 32 };
-struct apply_ahead {
-    struct command command; /* in the worker's arena until the next look ahead */
-    enum kv_err err;        /* of decoding it */
-    bool has_key;
-    bool is_voided;           /* it is refused, not executed (quarantine.h) */
-    struct kv_slice user_key; /* its first key, and that encoded */
-    struct kv_key key;
-    uint8_t sub[STORE_SUB_BYTES]; /* of its idempotency record, if it has a sequence */
-};
-bool apply_entry(struct group *g, uint64_t index, const struct log_entry *e, const struct apply_ahead *a,
-                 struct request *waiting);
-/* Runs a read on the applied state; false: it has to wait for a CLOCK entry first (R14). */
-bool apply_read(struct group *g, struct request *r, struct kv_reply *reply);
 
 /* acks.c: WAIT, at the leader. */
 void acks_await(struct group *g, struct request *r); /* r->body: KVAWAIT index, replicas, wait ms */
@@ -224,25 +211,12 @@ void acks_serve(struct group *g, uint64_t now_ns);   /* after match indexes move
 void acks_forget(struct group *g, struct request *r);
 void acks_park(struct group *g); /* leadership is lost */
 
-/* member.c: replicas that are lost get a new id: learner, joint, leave (R4). */
-void member_tick(struct group *g, const struct raft_status *s);
-void member_lost(struct group *g, raft_id replica);
-void member_rowless(struct group *g, raft_id replica, uint64_t owed); /* it is there, and wants a snapshot */
-void member_refused(struct group *g, raft_id replica);
-struct request;
-void member_move(struct group *g, struct request *r); /* KVMOVE and KVLEAD, at the leader */
-bool member_wants(const struct group *g);             /* something is to be done about its members, or who leads */
 /* Leadership goes to the most advanced voter whose node stays. False: all others are about to stop as well. */
-bool member_hand_over(struct group *g, uint64_t now_ns);
-void member_forget(struct group *g); /* what was seen of the replicas of an older configuration */
+bool group_hand_over(struct group *g, uint64_t now_ns);
+const struct raft_peer_status *group_peer_status(const struct raft_status *s, raft_id id); /* NULL: none */
+void group_members_reset(struct group *g); /* forgets what was seen of the replicas of an older configuration */
 /* For the scrub: an entry that does nothing. */
 enum kv_err group_propose_noop(struct group *g, uint64_t *index);
-/* transfer.c: snapshots in chunks. */
-void transfer_send(struct group *g, raft_id to);
-void transfer_tick(struct group *g, uint64_t now_ns);
-void transfer_close(struct group *g);
-bool transfer_active(const struct group *g, raft_id to);
-bool transfer_progress(const struct group *g, raft_id to, uint64_t *sent, uint64_t *total); /* bytes; false: none is on its way */
 
 /* lifecycle.c */
 void worker_add_group(struct worker *w, struct group *g);
@@ -265,12 +239,10 @@ void seats_tell_all(struct worker *w);
 /* catalog.c */
 /* From the rows: partition 0 was opened, restored from a snapshot, or one of its commands changed them. */
 void keyspaces_load(struct worker *w);
-/* Destroys one partition that is left of a dropped keyspace, once the one before is gone. */
-void keyspaces_tick(struct worker *w);
-void keyspaces_look_again(struct worker *w); /* a group was opened, perhaps of a dropped one */
 
 /* scan.c: KVSCAN and KVCOUNT, over one partition's rows and off the loop. */
 void scan_start(struct group *g, struct request *r, uint32_t stale_ms); /* of what it will read */
+void count_start(struct group *g, struct request *r, uint32_t stale_ms); /* count.c: likewise */
 /* group_read.c: counts an answered read, and says of what level it was. */
 void read_account(const struct request *r, uint32_t stale_ms, struct kv_reply *reply);
 #endif

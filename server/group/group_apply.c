@@ -4,13 +4,10 @@
 #include <stdlib.h>
 
 #include "client/base/prefetch.h"
-#include "server/commands/catalog/exec_directory.h"
 #include "server/commands/flush.h"
 #include "server/commands/full_disk.h"
-#include "server/reshape/absorb.h"
-#include "server/reshape/birth.h"
+#include "server/group/apply.h"
 #include "server/group/quarantine.h"
-#include "server/snapshot/scrub.h"
 #include "server/request/request.h"
 
 enum { CACHE_LINE_BYTES = 64 };
@@ -186,15 +183,8 @@ static bool apply_one(struct group *g, const struct log_entry *e, const struct a
         }
     }
     if (!apply_entry(g, index, e, a, waiting)) return false;
-    if (g->scrubs && g->scrub.index == index) scrub_applied(g);
+    if (g->scrubs) g->w->hooks->applied(g);
     return true;
-}
-
-static bool births_fit(const struct group *g, const struct apply_ahead *a)
-{
-    const struct command *c = &a->command;
-    if (a->err != KV_OK || (c->op != KV_OP_SPLIT && c->op != KV_OP_KSCREATE)) return true;
-    return birth_has_room(g, c->op == KV_OP_SPLIT ? 1 : exec_births_max(c->op, c->args, c->arg_count));
 }
 
 /* A small entry can write large rows, so the size of the log says nothing about the memory that apply needs. The
@@ -223,8 +213,10 @@ static void encode_keys_again(struct group *g, struct apply_ahead *ahead, uint32
  * has not done its work for this tick. */
 static bool is_ready(struct group *g, const struct apply_ahead *a)
 {
-    if (g->is_spent || !rows_fit(g, a) || !births_fit(g, a)) return false;
-    return a->err != KV_OK || a->command.op != KV_OP_ABSORB || !merge_must_wait(g, &a->command);
+    if (g->is_spent || !rows_fit(g, a)) return false;
+    if (a->err != KV_OK) return true;
+    const struct group_op *own = &g->w->group_ops[a->command.op];
+    return own->must_wait == NULL || !own->must_wait(g, &a->command);
 }
 
 /* False: one has to wait, or the group is dead, or the node poisoned. A run of cached entries also ends early, but with
@@ -243,8 +235,7 @@ static bool apply_run(struct group *g, const struct log_entry *e, struct apply_a
         ahead[i].is_voided = verdict == QUARANTINE_VOID;
         if (verdict == QUARANTINE_WAIT || !is_ready(g, &ahead[i]) || !apply_one(g, &e[i], &ahead[i])) break;
         if (is_cached && log_dropped(log) != dropped) count = i + 1;
-        enum kv_op op = ahead[i].command.op;
-        if (op == KV_OP_DESCRIBE || op == KV_OP_ABSORB) encode_keys_again(g, ahead + i + 1, count - i - 1);
+        if (kv_op_has(ahead[i].command.op, KV_CMD_DESCRIBES)) encode_keys_again(g, ahead + i + 1, count - i - 1);
     }
     quarantine_batch_end(&batch);
     raft_applied(g->raft, g->applied);

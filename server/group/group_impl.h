@@ -51,7 +51,6 @@ bool cold_read_waits(struct group *g, struct request *r);
 bool cold_apply_waits(struct group *g, const struct log_entry *entries, uint32_t count);
 void group_read_warm(struct group *g, struct request *r); /* group_read() after that */
 
-void count_start(struct group *g, struct request *r, uint32_t stale_ms); /* count.c: KVCOUNT, as scan_start() */
 /* Proposes a command for which no request waits. */
 enum kv_err group_propose_own(struct group *g, struct command *c, uint64_t *index);
 

@@ -308,7 +308,7 @@ void send_message(struct group *g, const struct raft_msg *m)
 {
     uint32_t node = group_node_of(g, m->to);
     if (node == 0) return;
-    if (m->type == RAFT_SNAPSHOT) transfer_send(g, m->to);
+    if (m->type == RAFT_SNAPSHOT) g->w->hooks->snapshot_send(g, m->to);
     else peer_send_raft(g->w->peers, node, g->id, m, NULL, 0);
 }
 

@@ -8,7 +8,6 @@
 #include "client/base/prefetch.h"
 #include "server/cluster/nodes.h"
 #include "server/core/feature.h"
-#include "server/txn/locks.h"
 #include "server/group/rest.h"
 #include "server/net/peer.h"
 
@@ -141,8 +140,9 @@ enum kv_err group_open(struct worker *w, const struct store_group *sg, bool fres
                              .check_quorum = true,
                              .trace = raft_traced,
                              .trace_context = g};
-    struct raft_run *runs = calloc(sg->log.run_count + 1, sizeof *runs);
+    struct raft_run *runs = w->hooks->open(g) ? calloc(sg->log.run_count + 1, sizeof *runs) : NULL;
     if (runs == NULL) {
+        w->hooks->close(g);
         kv_arena_free(&g->rule_memory);
         kv_colored_free(g);
         return KV_NO_SPACE;
@@ -178,8 +178,7 @@ void group_close(struct group *g)
 {
     rest_forget(g);
     load_end(g);
-    locks_free(g);
-    transfer_close(g);
+    g->w->hooks->close(g);
     sends_close(g);
     appends_orphan(g);
     if (g->stalled != NULL) append_free(g->stalled);

@@ -3,8 +3,8 @@
 #include <stdlib.h>
 
 #include "server/commands/full_disk.h"
+#include "server/commands/txn/txn_step.h"
 #include "server/core/feature.h"
-#include "server/txn/locks.h"
 #include "server/group/rest.h"
 #include "server/net/peer.h"
 #include "server/net/peer_clock.h"
@@ -22,7 +22,7 @@ static uint64_t known_time_ms(struct worker *w)
 
 static uint64_t stamp_now(struct group *g, struct clock_stamp *s)
 {
-    if (clock_reset_fences(g)) return g->clock_ms;
+    if (g->w->hooks->clock_fence(g) != CLOCK_FENCE_NONE) return g->clock_ms;
     return clock_stamp_now(s, g->clock_ms, known_time_ms(g->w), worker_event_now_ns(g->w));
 }
 
@@ -38,8 +38,15 @@ uint64_t group_time_ms(struct group *g)
 /* The group clock is ahead, and an unapplied entry may set it back. A stamp taken from it would undo that. */
 static bool may_be_set_back(struct group *g)
 {
-    if (group_has_caught_up(g)) return clock_reset_is_committing(g);
+    if (group_has_caught_up(g)) return g->w->hooks->clock_fence(g) == CLOCK_FENCE_COMMITTING;
     return g->clock_ms > known_time_ms(g->w) + CLOCK_SKEW_MS_MAX;
+}
+
+static bool is_fenced_out(const struct group *g, enum kv_op op)
+{
+    enum clock_fence fence = g->w->hooks->clock_fence(g);
+    if (fence == CLOCK_FENCE_NONE || op == KV_OP_CLOCKSTEP) return false;
+    return fence != CLOCK_FENCE_DRAINING || !txn_step_unlocks(op);
 }
 
 static enum kv_err verdict_err(enum raft_verdict v)
@@ -75,7 +82,7 @@ static enum kv_err propose_refusal(struct group *g, const struct command *c)
     if (w->poisoned) return KV_POISONED;
     if (g->stalled != NULL) return KV_THROTTLED;
     if (kv_op_is_maintenance(op)) return KV_OK; /* raft's own: without them nobody could even read (R15) */
-    if (peer_clock_is_awaited(w) || may_be_set_back(g) || clock_reset_holds(g, op)) return KV_THROTTLED;
+    if (peer_clock_is_awaited(w) || may_be_set_back(g) || is_fenced_out(g, op)) return KV_THROTTLED;
     bool pauses = w->replicas->is_fenced && g->id != KV_PARTITION_SYSTEM;
     if (pauses && (op == KV_OP_TXCOMMIT || !txn_step_unlocks(op))) return KV_THROTTLED;
     if (txn_step_unlocks(op)) return KV_OK;
@@ -214,8 +221,10 @@ enum write_outcome group_propose_write(struct group *g, struct request *r)
 void group_write(struct group *g, struct request *r)
 {
     r->phase = KV_PHASE_PROPOSE;
-    if (g->is_unlocked && group_has_caught_up(g) && r->body.op != KV_OP_TXLOCK) (void)group_propose_write(g, r);
-    else locks_queue_write(g, r);
+    const struct group_op *own = &g->w->group_ops[r->body.op];
+    if (own->write != NULL) own->write(g, r);
+    else if (g->is_unlocked && group_has_caught_up(g)) (void)group_propose_write(g, r);
+    else g->w->hooks->locks.queue_write(g, r);
 }
 
 enum kv_err group_propose_own(struct group *g, struct command *c, uint64_t *index)

@@ -1,7 +1,6 @@
 #include "server/group/group_impl.h"
 
-#include "server/reshape/absorb.h"
-#include "server/txn/locks.h"
+#include "server/group/apply.h"
 #include "server/group/rest.h"
 #include "server/group/witnesses.h"
 #include "server/net/peer_clock.h"
@@ -84,9 +83,10 @@ void read_after_clock(struct group *g, struct request *r)
 /* The transaction that holds a lock may have been acknowledged already. */
 static bool meets_lock(struct group *g, const struct request *r, enum proof proof)
 {
-    if (r->body.op == KV_OP_TXSTATUS) locks_renew(g, r);
+    const struct lock_hooks *locks = &g->w->hooks->locks;
+    locks->renew(g, r);
     if (proof == PROOF_NONE || proof == PROOF_WAITED || MUTANT(txn_read_past_lock)) return false;
-    return locks_block(g, &(struct command){.op = r->body.op, .args = r->body.args, .arg_count = r->body.arg_count});
+    return locks->blocks(g, &(struct command){.op = r->body.op, .args = r->body.args, .arg_count = r->body.arg_count});
 }
 
 /* Answers from the applied state, or sends the request where it can be answered. False: the proof does not hold (any more). */
@@ -98,7 +98,7 @@ static bool read_now(struct group *g, struct request *r, enum proof proof)
         request_park(r, KV_MS(20));
         return true;
     }
-    if (proof != PROOF_NONE && merge_holds(g, r->body.op)) {
+    if (proof != PROOF_NONE && group_holds_back(g, r->body.op)) {
         request_park(r, KV_MS(20));
         return true;
     }
@@ -109,19 +109,19 @@ static bool read_now(struct group *g, struct request *r, enum proof proof)
     if (!g->is_unlocked && meets_lock(g, r, proof)) {
         if (!proof_holds(g, r, proof, &stale_ms)) return false;
         r->asked_ns = env_now_ns(g->w->env) - KV_MS(stale_ms);
-        if (group_leads(g)) locks_queue_read(g, r);
+        if (group_leads(g)) g->w->hooks->locks.queue_read(g, r);
         else request_to_leader(r);
         return true;
     }
-    if (r->body.op == KV_OP_KVSCAN || r->body.op == KV_OP_KVCOUNT) {
+    const struct group_op *own = &g->w->group_ops[r->body.op];
+    if (own->scan != NULL) {
         if (!proof_holds(g, r, proof, &stale_ms)) return false;
         (void)load_count(&g->w->replicas->loads, &g->load, LOAD_READ); /* of no one key */
-        if (r->body.op == KV_OP_KVCOUNT) count_start(g, r, stale_ms);
-        else scan_start(g, r, stale_ms);
+        own->scan(g, r, stale_ms);
         return true;
     }
     /* A long read outlasts the lease. Nothing is applied meanwhile, so the lease is asked first, as for a scan. */
-    bool is_proven = proof == PROOF_LEASE && (kv_op_is_collection(r->body.op) || r->body.op == KV_OP_LCS);
+    bool is_proven = proof == PROOF_LEASE && kv_op_has(r->body.op, KV_CMD_ELEMENTS | KV_CMD_COSTLY);
     if (is_proven && !proof_holds(g, r, proof, &stale_ms)) return false;
     bool done = apply_read(g, r, &reply);
     if (g->dead) { /* its successor, or another leader, answers */
@@ -196,12 +196,9 @@ void group_read_warm(struct group *g, struct request *r)
         g->was_read = true;
         rest_wake(g);
     }
-    if (r->body.op == KV_OP_KVAWAIT) {
-        acks_await(g, r);
-        return;
-    }
-    if (r->body.op == KV_OP_KVMOVE || r->body.op == KV_OP_KVLEAD || r->body.op == KV_OP_KVLABELS) {
-        member_move(g, r);
+    const struct group_op *own = &g->w->group_ops[r->body.op];
+    if (own->serve != NULL) {
+        own->serve(g, r);
         return;
     }
     /* Not by the lease while a committed split may be unapplied: who was born by it may lead elsewhere. */

@@ -1,7 +1,6 @@
 #include <stdlib.h>
 
 #include "server/group/group.h"
-#include "server/txn/locks.h"
 #include "server/request/request.h"
 
 /* Adds Raft groups to a worker and removes them. */
@@ -12,7 +11,6 @@ void worker_add_group(struct worker *w, struct group *g)
     g->at = map_make(w, g->id);
     map_add_replica(w, &g->base);
     if (g->id == KV_PARTITION_SYSTEM && !g->rowless) keyspaces_load(w);
-    keyspaces_look_again(w);
     group_touch(g);
     seats_tell(g);
 }
@@ -21,7 +19,7 @@ void worker_remove_group(struct worker *w, struct group *g)
 {
     g->dead = true;
     turn_forget(w, g);
-    locks_park(g);
+    g->w->hooks->locks.park(g);
     uint64_t place = 0;
     for (struct request *r; (r = request_open_next(w, &place)) != NULL;) {
         bool queued = r->state == REQUEST_PROPOSED || r->state == REQUEST_READING || r->state == REQUEST_AWAITING;

@@ -2,7 +2,6 @@
 
 #include "server/cluster/nodes.h"
 #include "server/group/group.h"
-#include "server/snapshot/transfer.h"
 #include "server/net/siblings.h"
 
 static bool is_needed_by_transfer(struct worker *w, uint64_t segment)
@@ -11,8 +10,8 @@ static bool is_needed_by_transfer(struct worker *w, uint64_t segment)
     void *v;
     for (uint32_t cursor = 0; kv_map_next(&w->groups, &cursor, &id, &v);) {
         const struct group *g = v;
-        if (g->transfers != NULL && log_index_in(store_log(w->store), g->id, segment) > transfer_log_floor(g))
-            return true;
+        uint64_t floor = w->hooks->log_floor(g);
+        if (floor != UINT64_MAX && log_index_in(store_log(w->store), g->id, segment) > floor) return true;
     }
     return false;
 }

@@ -5,7 +5,6 @@
 #include <stdlib.h>
 
 #include "server/group/group_impl.h"
-#include "server/txn/locks.h"
 #include "server/group/rest.h"
 #include "server/net/peer_codec.h"
 #include "server/request/request.h"
@@ -77,9 +76,7 @@ void quarantine_tick(struct worker *w, uint64_t now_ns)
 
 bool quarantine_may_void(enum kv_op op)
 {
-    bool is_of_nodes = op >= KV_OP_KSTOKEN && op <= KV_OP_KSSEED;
-    bool is_of_partition = op == KV_OP_CLOCKSTEP || kv_op_is_maintenance(op);
-    return op != KV_OP_NONE && !is_of_partition && !is_of_nodes && !txn_step_unlocks(op);
+    return op != KV_OP_NONE && !kv_op_has(op, KV_CMD_NO_VOID | KV_CMD_UPKEEP);
 }
 
 static bool is_special(const struct group *g, uint32_t count)
@@ -132,13 +129,14 @@ static void stop(struct group *g, enum kv_op op, struct suspect *x)
             "group=%u replica=%u index=%" PRIu64 " op=%s deaths=%u next=\"kvctl partition quarantine\"", g->id,
             g->replica, g->applied + 1, op_name(op), x == NULL ? 0 : x->deaths);
     reads_park(g);
-    locks_park(g);
+    g->w->hooks->locks.park(g);
 }
 
 /* A new member has made no promise, so it must get a snapshot that covers the voided entries. */
 static bool awaits_checkpoint(const struct group *g, enum kv_op op)
 {
-    if (op != KV_OP_DESCRIBE || !voids_have_any(&of(g->w)->voids, g->id, g->checkpointed + 1, g->applied)) return false;
+    bool changes_members = kv_op_has(op, KV_CMD_DESCRIBES) && !kv_op_has(op, KV_CMD_RESHAPES);
+    if (!changes_members || !voids_have_any(&of(g->w)->voids, g->id, g->checkpointed + 1, g->applied)) return false;
     struct store_group stored;
     if (store_group_get(g->w->store, g->id, &stored) && stored.checkpointed < g->applied)
         store_checkpoint(g->w->store, NULL);
@@ -212,7 +210,7 @@ void quarantine_reported(struct group *g, raft_id replica, uint64_t index)
     int at = member_of(g, replica);
     if (at < 0 || !group_leads(g)) return;
     g->reports[at] = (struct group_report){.beats = REPORT_BEATS, .is_checkpointed = g->checkpointed >= index};
-    if (g->checkpointed >= index) member_refused(g, replica); /* a learner gets a new id */
+    if (g->checkpointed >= index) g->w->hooks->member_refused(g, replica); /* a learner gets a new id */
     else if (g->applied >= index) store_checkpoint(g->w->store, NULL);
     rest_wake(g);
 }
@@ -254,7 +252,7 @@ void quarantine_tick_group(struct group *g, uint64_t now_ns)
     uint32_t leader = group_leader_node(g);
     struct peer_lost report = {.group = g->id, .replica = g->replica, .quarantined = g->applied + 1};
     if (is_retry_due(g, now_ns)) quarantine_release(g);
-    else if (group_leads(g) && has_listened(g, now_ns)) (void)member_hand_over(g, now_ns);
+    else if (group_leads(g) && has_listened(g, now_ns)) (void)group_hand_over(g, now_ns);
     else if (!group_leads(g) && leader != 0) peer_send_lost(g->w->peers, leader, &report);
 }
 

@@ -1,6 +1,7 @@
 #ifndef SERVER_GROUP_QUARANTINE_H
 #define SERVER_GROUP_QUARANTINE_H
 #include "server/core/crash.h"
+#include "server/group/apply.h"
 #include "server/group/group.h"
 #include "server/quarantine/suspects.h"
 #include "server/quarantine/voids.h"

@@ -1,6 +1,3 @@
-#include "server/reshape/absorb.h"
-#include "server/reshape/birth.h"
-#include "server/reshape/leave.h"
 #include "server/group/quarantine.h"
 #include "server/group/rest.h"
 #include "server/request/request.h"
@@ -80,12 +77,17 @@ static bool replica_can_serve(const struct replica *replica)
 
 static bool replica_must_wait(const struct replica *replica, enum kv_op op)
 {
-    return merge_holds(group(replica), op);
+    return group_holds_back(group(replica), op);
 }
 
 static bool replica_has_misrouted(struct replica *replica)
 {
-    return birth_has_astray(group(replica));
+    struct group *g = group(replica);
+    if (g->astray_until == 0) return false;
+    if (g->waiting_head != NULL && g->waiting_head->index <= g->astray_until) return true;
+    g->astray_until = 0;
+    request_wake(g->w);
+    return false;
 }
 
 static bool replica_is_out_of_touch(const struct replica *replica, uint64_t now_ns)
@@ -105,7 +107,8 @@ static void replica_wake(struct replica *replica)
 
 static void replica_described(struct replica *replica, const struct descriptor *d)
 {
-    leave_described(group(replica), d);
+    struct group *g = group(replica);
+    g->w->hooks->described(g, d);
 }
 
 static void replica_prefetch(const struct worker *w, const struct replica *replica)

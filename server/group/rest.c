@@ -1,10 +1,9 @@
 #include "server/group/rest.h"
 
 #include "client/base/prefetch.h"
+#include "server/group/stall.h"
 #include "server/net/peer.h"
 #include "server/net/peer_codec.h"
-#include "server/snapshot/scrub.h"
-#include "server/group/stall.h"
 
 /*
  * (1) A group that is not on the active list is quiet, and nothing of it waits here. group_touch() puts it there.
@@ -41,8 +40,7 @@ static bool is_idle(const struct group *g)
 {
     bool waits = g->waiting_head != NULL || g->reads_head != NULL || g->acks_head != NULL;
     bool works = g->stalled != NULL || g->fetching || g->appends_open > 0 || g->staged != NULL || g->applied < g->apply_to;
-    bool merges = g->descriptor.frozen_merge != 0 || g->gone_ns != 0; /* merge_tick() looks after it */
-    bool cares = merges || g->transfers != NULL || g->sends != NULL || g->scrub.asked_ns != 0 || g->clock_index != 0;
+    bool cares = g->w->hooks->is_busy(g) || g->sends != NULL || g->clock_index != 0;
     return !waits && !works && !cares && !g->dead && !g->installing && !g->rowless;
 }
 
@@ -72,7 +70,8 @@ void rest_offer(struct group *g, uint64_t now_ns)
     g->was_read = false;
     if (!g->is_unlocked) return; /* recovery looks only at active groups */
     if (w->stopping || w->config->raft_quiet == 0 || g->lead_index == 0 || g->applied < g->lead_index || !is_idle(g) ||
-        now_ns - g->read_ns < w->config->raft_quiet || descriptor_is_joint(&g->descriptor) || member_wants(g))
+        now_ns - g->read_ns < w->config->raft_quiet || descriptor_is_joint(&g->descriptor) ||
+        g->w->hooks->wants_member_change(g))
         return;
     for (uint32_t i = 0; i < g->descriptor.replica_count; i++) {
         uint32_t node = g->descriptor.replicas[i].node;
@@ -95,8 +94,8 @@ static void look_at(struct group *g, uint64_t now_ns)
         if (leader != 0 && !peer_is_heard(g->w->peers, leader)) group_peer_closed(g, leader, 0);
         return;
     }
-    if (g->w->stopping || member_wants(g)) rest_wake(g);
-    else scrub_tick(g, now_ns);
+    if (g->w->stopping || g->w->hooks->wants_member_change(g)) rest_wake(g);
+    else g->w->hooks->scrub_tick(g, now_ns);
 }
 
 static void look(struct worker *w, uint64_t now_ns)
@@ -119,7 +118,7 @@ static void fetch(const struct group *g)
     kv_prefetch(&g->acks_head);
     kv_prefetch(&g->due_ns);
     kv_prefetch(&g->descriptor.frozen_merge);
-    kv_prefetch(&g->gone_ns);
+    kv_prefetch(&g->reshape);
 }
 
 void rest_tick(struct worker *w, uint64_t now_ns)

@@ -44,7 +44,7 @@ static void hand_over_all(struct worker *w, uint64_t now_ns)
     uint64_t id;
     void *g;
     while (kv_map_next(&w->groups, &cursor, &id, &g))
-        if (group_leads(g)) (void)member_hand_over(g, now_ns);
+        if (group_leads(g)) (void)group_hand_over(g, now_ns);
 }
 
 /* Their heartbeats say so, as they do of a node that stops. */

@@ -2,31 +2,18 @@
 #define SERVER_GROUP_STATE_H
 #include "server/commands/exec.h"
 #include "server/core/node.h"
-#include "server/expiry/expiry.h"
 #include "server/group/load/load.h"
 #include "server/group/stall.h"
 
 /* The state that the Raft groups of one worker share: worker.replicas. */
 
-struct catalog_sweep { /* destroys the replicas of dropped keyspaces, one at a time (catalog.c) */
-    struct worker *w;
-    bool unswept; /* some may be left */
-    bool destroying;
-    struct store_destroy destroy;
-    struct kv_key from, to; /* of destroy */
-};
-
 struct group_state {
     struct worker *w;
-    uint64_t lives;                                  /* groups opened so far */
-    uint32_t founded_beside;                         /* partitions whose replica of this node another worker founds, a bit each (founding.c) */
+    uint64_t lives;                       /* groups opened so far */
     uint32_t look_cursor;                 /* over `groups`: which quiet ones are looked at next */
     enum kv_err room;    /* for another write here, as of the beginning of the turn: room_look() */
     bool is_fenced;      /* a backup pauses writes (backup/backup.h) */
     bool has_full;       /* some node's disk is, this one's included, as of the last tick */
-    struct scrub_job *scrubs;           /* hashes under way (scrub.c) */
-    struct leaving *leaving;            /* replicas on their way out (leave.c) */
-    struct inbound *inbound;            /* snapshots being received (transfer.c) */
     struct kv_slab appends;             /* on their way to the disk (group_log.c) */
     struct group_staged *staged_spares; /* kept for the next (group_staged.c) */
     uint32_t staged_spare_count;
@@ -40,10 +27,8 @@ struct group_state {
     struct foresight *foresight; /* decoded into it (group_apply.c) */
     struct quarantine *quarantine;
     struct loads loads;
-    struct expiry_state expiry;
     uint64_t told_ns;       /* when all nodes were last told of all partitions led here */
-    bool is_telling; /* some leader here has a descriptor to announce */
-    struct catalog_sweep sweep;
+    bool is_telling;        /* some leader here has a descriptor to announce */
     struct stall_watch stall;
     uint32_t rolled_back; /* replicas found to have lost or contradicted committed entries (rollback.h) */
 };

@@ -2,9 +2,10 @@
 #include "server/cluster/owners.h"
 #include "server/cluster/seats.h"
 #include "server/core/feature.h"
-#include "server/reshape/leave.h"
 #include "server/net/peer.h"
 #include "server/quorum/ap.h"
+#include "server/reshape/leave.h"
+#include "server/reshape/state.h"
 
 /* Recovery of a partition whose Raft group has lost its majority to `kvctl node remove --force`. The group holds only
  * the descriptor, so the first surviving owner ends its replica and starts the group again as its only voter. Its rows
@@ -28,7 +29,7 @@ static bool is_inside(const struct descriptor *inner, const struct descriptor *o
 static bool end_old_replicas(struct worker *w, const struct descriptor *d)
 {
     uint32_t cursor = 0, id;
-    bool is_clear = w->replicas->leaving == NULL;
+    bool is_clear = w->reshape->leaving == NULL;
     while (is_clear && store_group_next(w->store, &cursor, &id)) {
         struct store_group stored;
         struct descriptor old;

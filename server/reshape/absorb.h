@@ -1,6 +1,6 @@
 #ifndef SERVER_GROUP_ABSORB_H
 #define SERVER_GROUP_ABSORB_H
-#include "server/group/group.h"
+#include "server/group/apply.h"
 #include "server/net/peer.h"
 
 /* Merges: the partition on the left absorbs its neighbour on the right (R9). See docs/splits-and-merges.md.
@@ -11,17 +11,13 @@
  *   VOID      in the log of whoever ends where the right begins: no ABSORB of that merge takes effect from then on, or it has
  *   UNFREEZE  in the right's log, behind a VOID that took effect */
 
-/* Frozen: that entry does nothing, and its request goes again; likewise what would be proposed or read. */
-bool merge_voids(const struct group *g, enum kv_op op);
-static inline bool merge_holds(const struct group *g, enum kv_op op)
-{
-    return g->descriptor.frozen_merge != 0 && (group_leads(g) || kv_op_info(op)->kind == KV_OP_KIND_R) && merge_voids(g, op);
-}
-void merge_apply(struct group *g, uint64_t index, const struct command *c, struct exec *x, struct kv_reply *reply);
+/* group_op.apply of these four. */
+void merge_apply_freeze(struct applying *a);
+void merge_apply_absorb(struct applying *a);
+void merge_apply_void(struct applying *a);
+void merge_apply_unfreeze(struct applying *a);
 /* ABSORB: the right side's replica here is not as far as its FREEZE. */
 bool merge_must_wait(const struct group *g, const struct command *c);
-/* A descriptor that changes the members leaves all that as it is. */
-void merge_keeps(const struct descriptor *now, struct descriptor *next);
 /* What a merge is: its id, from partition 0; who is to absorb, as of which range epoch; and the right side's. */
 struct merge_name {
     uint64_t id;

@@ -2,15 +2,15 @@
 
 #include <stdlib.h>
 
-#include "server/reshape/founding.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
-#include "server/net/peer.h"
-#include "server/request/request.h"
 #include "server/cluster/seats.h"
+#include "server/commands/catalog/exec_directory.h"
+#include "server/net/peer.h"
 #include "server/net/siblings.h"
-#include "server/commands/collection/element_key.h"
-#include "storage/store/store_iterator.h"
+#include "server/request/request.h"
+#include "server/reshape/founding.h"
+#include "server/reshape/state.h"
 
 /* What a split must not break, beside the rows:
  *
@@ -27,6 +27,11 @@ enum { YOUNG_MS = 5000 };
 bool birth_has_room(const struct group *parent, uint32_t count)
 {
     return store_has_room(parent->w->store, count);
+}
+
+bool birth_keyspace_must_wait(const struct group *g, const struct command *c)
+{
+    return !birth_has_room(g, exec_births_max(c->op, c->args, c->arg_count));
 }
 
 /* A replica that came to the parent later goes through entries of before its time: whoever was here then may have voted
@@ -79,32 +84,17 @@ bool birth_apply(struct group *parent, const struct descriptor *child)
         return true;
     }
     uint64_t now = env_now_ns(w->env);
-    g->born_ns = now;
+    g->reshape->born_ns = now;
     /* Of a split the parent's leader knows that the replicas are there; of a new keyspace each partition's first is
      * to lead, so that they spread from the start. */
     bool is_side = child->keyspace == parent->descriptor.keyspace;
-    g->is_to_lead = is_side ? group_leads(parent) : child->replicas[0].node == w->node_id;
-    if (g->is_to_lead) raft_campaign(g->raft, now);
+    g->reshape->is_to_lead = is_side ? group_leads(parent) : child->replicas[0].node == w->node_id;
+    if (g->reshape->is_to_lead) raft_campaign(g->raft, now);
     worker_add_group(w, g);
     if (is_side) map_inherit_line(parent->at, g->at);
     JOURNAL(w->journal, raft, INFO, "born", "group=%u replica=%u parent=%u range_epoch=%u", g->id, replica, parent->id,
             child->range_epoch);
     return true;
-}
-
-void birth_settle(struct group *parent)
-{
-    parent->astray_until = parent->waiting_tail == NULL ? 0 : parent->waiting_tail->index;
-    request_wake(parent->w); /* those parked are routed by their keys again, the oldest first */
-}
-
-bool birth_has_astray(struct group *g)
-{
-    if (g->astray_until == 0) return false;
-    if (g->waiting_head != NULL && g->waiting_head->index <= g->astray_until) return true;
-    g->astray_until = 0;
-    request_wake(g->w);
-    return false;
 }
 
 bool birth_is_unknown(const struct worker *w, uint32_t group)
@@ -157,13 +147,13 @@ void birth_receive(struct worker *w, struct kv_slice descriptor, raft_id replica
 
 static bool is_young(const struct group *g, uint64_t now_ns)
 {
-    return g->born_ns != 0 && now_ns - g->born_ns < KV_MS(YOUNG_MS);
+    return g->reshape->born_ns != 0 && now_ns - g->reshape->born_ns < KV_MS(YOUNG_MS);
 }
 
 void birth_tick(struct group *g, uint64_t now_ns)
 {
-    g->is_to_lead = g->is_to_lead && g->leader == 0 && is_young(g, now_ns);
-    if (!g->is_to_lead) return;
+    g->reshape->is_to_lead = g->reshape->is_to_lead && g->leader == 0 && is_young(g, now_ns);
+    if (!g->reshape->is_to_lead) return;
     raft_campaign(g->raft, now_ns);
     group_touch(g);
 }
@@ -171,77 +161,4 @@ void birth_tick(struct group *g, uint64_t now_ns)
 bool birth_excuses(const struct group *g)
 {
     return is_young(g, env_now_ns(g->w->env));
-}
-
-static enum kv_err check_collections(struct group *g, struct kv_slice key, bool checks_cut_anchor, const char **why)
-{
-    struct element_key from, to;
-    struct store_row row;
-    if (!element_boundary_cuts(g->rule.kind, key, &from)) return KV_OK;
-    to = from;
-    element_key_successor(&to);
-    struct kv_range anchored = {element_key_slice(&from), element_key_slice(&to)};
-    struct kv_range own = {kv_key_slice(&g->descriptor.from), kv_key_slice(&g->descriptor.to)};
-    if (!kv_range_has(own, anchored.from)) { /* a boundary cuts this anchor already */
-        if (!checks_cut_anchor || !kv_range_has(anchored, own.from)) return KV_OK;
-        anchored.from = own.from; /* the rows before are another partition's */
-    }
-    enum kv_err err = store_first(g->w->store, STORE_ELEMENTS, anchored, STORE_ASCENDING, &row);
-    if (err == KV_BUSY) abort(); /* out of memory in the middle of an entry: the log replays it exactly */
-    if (err != KV_OK || !kv_range_has(own, row.key)) return KV_OK;
-    *why = "it would divide a collection; choose a key of at most 128 bytes that does not end in a zero byte";
-    return KV_CONDITION;
-}
-
-enum kv_err split_keeps_collections(struct group *g, struct kv_slice key, const char **why)
-{
-    return check_collections(g, key, descriptor_feature(&g->descriptor) >= 3, why);
-}
-
-bool split_before_propose(struct group *g, struct request *r, struct kv_buf *argument)
-{
-    (void)argument;
-    const char *why = NULL;
-    if (descriptor_feature(&g->descriptor) >= 3 || check_collections(g, r->body.args[0], true, &why) == KV_OK)
-        return true;
-    request_fail(r, KV_CONDITION, why);
-    return false;
-}
-
-enum kv_err split_of(const struct descriptor *whole, struct kv_slice key, uint32_t id, struct descriptor *left,
-                     struct descriptor *right, const char **why)
-{
-    if (id <= KV_PARTITIONS_DEFAULT || id == whole->id) {
-        *why = "not an id that partition 0 gave out";
-        return KV_BAD_ARGUMENT;
-    }
-    if (key.size > KV_KEY_PREFIX_BYTES_MAX + KV_SHORT_KEY_BYTES_MAX ||
-        !kv_range_has((struct kv_range){kv_key_slice(&whole->from), kv_key_slice(&whole->to)}, key)) {
-        *why = "the key is not in the partition any more; ask again";
-        return KV_CONDITION;
-    }
-    if (kv_slice_eq(key, kv_key_slice(&whole->from))) {
-        *why = "a partition begins at that key already";
-        return KV_CONDITION;
-    }
-    if (whole->kind == DESCRIPTOR_HASH && key.size != KV_KEY_PREFIX_BYTES_MAX) {
-        *why = "partitions of a hash keyspace begin at a slot";
-        return KV_BAD_ARGUMENT;
-    }
-    if (descriptor_is_joint(whole)) {
-        *why = "its replicas are being changed; try again in a moment";
-        return KV_CONDITION;
-    }
-    *left = *right = *whole;
-    left->to.size = (uint16_t)key.size;
-    memcpy(left->to.bytes, key.data, key.size);
-    right->from = left->to;
-    left->range_epoch = right->range_epoch = left->to_epoch = whole->range_epoch + 1; /* R9, R16: versions go on rising on both sides */
-    right->id = id;
-    right->conf_epoch = 1;
-    right->merge_index = right->merge_void = right->merge_done = 0;
-    right->replica_count = 0;
-    for (uint32_t i = 0; i < whole->replica_count; i++)
-        if (whole->replicas[i].role == DESCRIPTOR_VOTER) right->replicas[right->replica_count++] = whole->replicas[i];
-    return KV_OK;
 }

@@ -10,11 +10,9 @@
 bool birth_has_room(const struct group *parent, uint32_t count);
 /* Makes this node's replica of `child`; false: it has none by the descriptor. Part of applying the parent's entry. */
 bool birth_apply(struct group *parent, const struct descriptor *child);
-/* Behind that entry. What was proposed after it has no effect, whoever leads: its range epoch is over (R12). Each such
- * request goes to where its keys are now when its entry is applied, and until the last has come back no other write of
- * either side may overtake them. */
-void birth_settle(struct group *parent);
-struct partition;
+/* The partitions of a new keyspace are born by the catalog's entry. */
+bool birth_keyspace_must_wait(const struct group *g, const struct command *c); /* group_op.must_wait */
+
 /* A replica may be born without its node: the parent's snapshot went past the entry. It has rows to come, but never voted nor
  * acknowledged anything, which its directory can prove (store_birthmark()), so it votes as soon as it hears of itself. Without
  * that a partition would have no quorum when other nodes were merely slow, and nobody could make it whole. */
@@ -28,15 +26,4 @@ void birth_tick(struct group *g, uint64_t now_ns);
 /* Another node holds no replica of the group: perhaps only because it has not got to its birth yet. */
 bool birth_excuses(const struct group *g);
 
-/* SPLIT key id, as a pure function of the descriptor (R7): the left side keeps the id, the log and the learners; the right
- * begins with the voters, by the same ids, and finds out by itself which of them are not there. KV_OK; KV_CONDITION
- * and KV_BAD_ARGUMENT with `why`. */
-enum kv_err split_of(const struct descriptor *whole, struct kv_slice key, uint32_t id, struct descriptor *left,
-                     struct descriptor *right, const char **why);
-/* KV_CONDITION, with `why`, if that boundary would separate the elements of a collection from its key. */
-enum kv_err split_keeps_collections(struct group *g, struct kv_slice key, const char **why);
-/* op_handler.before_propose. Below level 3, apply overlooks the collections of keys that a boundary cuts already. */
-bool split_before_propose(struct group *g, struct request *r, struct kv_buf *argument);
-
-bool birth_has_astray(struct group *g); /* replica_ops.has_misrouted */
 #endif

@@ -2,10 +2,11 @@
 
 #include <assert.h>
 
-#include "server/group/group.h"
 #include "server/cluster/nodes.h"
 #include "server/cluster/seats.h"
+#include "server/group/group.h"
 #include "server/net/siblings.h"
+#include "server/reshape/state.h"
 
 static void describe(const struct worker *w, uint32_t partition, struct descriptor *d)
 {
@@ -58,7 +59,8 @@ static_assert(KV_PARTITIONS_DEFAULT < 32, "worker.founded_beside has a bit for e
 
 bool founding_is_beside(const struct worker *w, uint32_t partition)
 {
-    return partition <= KV_PARTITIONS_DEFAULT && (w->replicas->founded_beside >> partition & 1) != 0 && !seats_is_told(w, partition);
+    return partition <= KV_PARTITIONS_DEFAULT && (w->reshape->founded_beside >> partition & 1) != 0 &&
+           !seats_is_told(w, partition);
 }
 
 /* Each goes to the worker that has the fewest, of these to the one with the fewest of its kind: those that lead by preference have
@@ -78,6 +80,6 @@ void founding_begin(struct worker *w)
         count[at]++;
         kind[at]++;
         if (at == w->o.index) create(w, &d, own->id);
-        else w->replicas->founded_beside |= 1u << p;
+        else w->reshape->founded_beside |= 1u << p;
     }
 }

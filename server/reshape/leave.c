@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "server/cluster/seats.h"
+#include "server/reshape/state.h"
 #include "server/snapshot/transfer.h"
 
 struct leaving {
@@ -37,22 +38,12 @@ void leave_described(struct group *g, const struct descriptor *d)
     if (leave_is_due(d, g->replica) && !leave_waits(g->w, d)) leave_group(g);
 }
 
-bool leave_is_lasting(const struct group *g)
-{
-    return g->checkpointed >= g->described;
-}
-
-bool leave_may_be_told(const struct group *g)
-{
-    return !g->installing && !g->rowless && (g->commit_synced >= g->described || leave_is_lasting(g));
-}
-
 static void destroyed(struct store_destroy *d, enum kv_err err)
 {
     struct leaving *l = container_of(d, struct leaving, destroy);
     if (err == KV_OK) JOURNAL(l->w->journal, store, INFO, "replica-left", "group=%u", d->group);
     seats_tell_gone(l->w, d->group);
-    struct leaving **link = &l->w->replicas->leaving;
+    struct leaving **link = &l->w->reshape->leaving;
     while (*link != l) link = &(*link)->next;
     *link = l->next;
     free(l);
@@ -68,8 +59,8 @@ void leave_begin(struct worker *w, const struct descriptor *d)
     l->to = d->to;
     l->destroy = (struct store_destroy){
         .done = destroyed, .group = d->id, .range = {kv_key_slice(&l->from), kv_key_slice(&l->to)}};
-    l->next = w->replicas->leaving;
-    w->replicas->leaving = l;
+    l->next = w->reshape->leaving;
+    w->reshape->leaving = l;
     store_group_destroy(w->store, &l->destroy);
 }
 
@@ -106,9 +97,9 @@ void leave_told(struct worker *w, const struct descriptor *d)
 
 void leave_drop(struct worker *w)
 {
-    while (w->replicas->leaving != NULL) {
-        struct leaving *l = w->replicas->leaving;
-        w->replicas->leaving = l->next;
+    while (w->reshape->leaving != NULL) {
+        struct leaving *l = w->reshape->leaving;
+        w->reshape->leaving = l->next;
         free(l);
     }
 }

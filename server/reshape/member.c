@@ -2,15 +2,18 @@
 
 #include "client/base/text.h"
 #include "client/wire/resp.h"
-#include "server/reshape/birth.h"
-#include "server/group/group.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/nodes.h"
-#include "server/net/peer.h"
-#include "server/request/request.h"
+#include "server/group/group.h"
 #include "server/group/quarantine.h"
 #include "server/group/rest.h"
+#include "server/net/peer.h"
 #include "server/net/siblings.h"
+#include "server/request/request.h"
+#include "server/reshape/birth.h"
+#include "server/reshape/member.h"
+#include "server/reshape/state.h"
+#include "server/snapshot/transfer.h"
 
 /* Replicas that are gone get a successor under a new id (R4). Nothing is remembered: every
  * step follows from the descriptor and what the leader sees, so a new leader goes on where
@@ -38,9 +41,8 @@ static int replica_at(const struct group *g, raft_id id)
 
 void member_forget(struct group *g)
 {
-    memset(g->lost, 0, sizeof g->lost);
-    memset(g->refused, 0, sizeof g->refused);
-    memset(g->reports, 0, sizeof g->reports);
+    memset(g->reshape->lost, 0, sizeof g->reshape->lost);
+    memset(g->reshape->refused, 0, sizeof g->reshape->refused);
 }
 
 void member_lost(struct group *g, raft_id replica)
@@ -51,9 +53,9 @@ void member_lost(struct group *g, raft_id replica)
     bool is_new = r->role == DESCRIPTOR_LEARNER || r->role == DESCRIPTOR_VOTER_INCOMING;
     if (is_new) transfer_send(g, replica);
     else if (birth_excuses(g)) return;
-    if (!g->lost[at])
+    if (!g->reshape->lost[at])
         JOURNAL(g->w->journal, raft, WARN, "replica-lost", "group=%u replica=%u node=%u", g->id, replica, r->node);
-    g->lost[at] = true;
+    g->reshape->lost[at] = true;
     rest_wake(g);
 }
 
@@ -68,14 +70,7 @@ void member_rowless(struct group *g, raft_id replica, uint64_t owed)
 void member_refused(struct group *g, raft_id replica)
 {
     int at = replica_at(g, replica);
-    if (at >= 0 && g->descriptor.replicas[at].role == DESCRIPTOR_LEARNER) g->refused[at] = true;
-}
-
-static const struct raft_peer_status *peer_of(const struct raft_status *s, raft_id id)
-{
-    for (uint8_t i = 0; i < s->peer_count; i++)
-        if (s->peers[i].id == id) return &s->peers[i];
-    return NULL;
+    if (at >= 0 && g->descriptor.replicas[at].role == DESCRIPTOR_LEARNER) g->reshape->refused[at] = true;
 }
 
 static void propose(struct group *g, struct descriptor *d, const char *step)
@@ -142,8 +137,8 @@ static uint32_t healthy_without(const struct group *g, const struct raft_status 
         if (g->descriptor.replicas[i].role != DESCRIPTOR_VOTER) continue;
         if (i == lost) continue;
         ++*voters;
-        const struct raft_peer_status *p = peer_of(s, g->descriptor.replicas[i].id);
-        healthy += g->descriptor.replicas[i].id == g->replica || (p != NULL && p->active && !g->lost[i]);
+        const struct raft_peer_status *p = group_peer_status(s, g->descriptor.replicas[i].id);
+        healthy += g->descriptor.replicas[i].id == g->replica || (p != NULL && p->active && !g->reshape->lost[i]);
     }
     return healthy;
 }
@@ -159,8 +154,9 @@ static bool quorum_without(const struct group *g, const struct raft_status *s, u
 static bool quorum_after(const struct group *g, const struct raft_status *s, uint32_t leaves)
 {
     uint32_t others, healthy = healthy_without(g, s, leaves, &others);
-    const struct raft_peer_status *p = peer_of(s, g->descriptor.replicas[leaves].id);
-    bool helps = g->descriptor.replicas[leaves].id == g->replica || (p != NULL && p->active && !g->lost[leaves]);
+    const struct raft_peer_status *p = group_peer_status(s, g->descriptor.replicas[leaves].id);
+    bool helps =
+        g->descriptor.replicas[leaves].id == g->replica || (p != NULL && p->active && !g->reshape->lost[leaves]);
     return 2 * healthy > others && 2 * (healthy + helps) > others + 1;
 }
 
@@ -186,32 +182,15 @@ static int successor(const struct descriptor *d, uint32_t voter)
 
 static bool is_caught_up(const struct raft_status *s, raft_id id)
 {
-    const struct raft_peer_status *p = peer_of(s, id);
+    const struct raft_peer_status *p = group_peer_status(s, id);
     return p != NULL && p->active && p->match != 0 && p->match + CAUGHT_UP_ENTRIES >= s->last;
 }
 
 /* Never to a node that is stopping: two of them would hand it to each other until they are gone. */
-bool member_hand_over(struct group *g, uint64_t now_ns)
-{
-    const struct raft_peer_status *best = NULL;
-    struct raft_status s;
-    bool any = false;
-    raft_status(g->raft, now_ns, &s);
-    for (uint8_t i = 0; i < s.conf.voter_count; i++) {
-        const struct raft_peer_status *p = peer_of(&s, s.conf.voters[i]);
-        if (p == NULL || p->id == g->replica || peer_is_stopping(g->w->peers, group_node_of(g, p->id))) continue;
-        if (quarantine_has_member(g, p->id)) continue;
-        any = true;
-        if (p->active && p->match != 0 && (best == NULL || p->match > best->match)) best = p; /* 0: not heard in this term */
-    }
-    if (best != NULL && !s.transferring && raft_transfer(g->raft, best->id, now_ns) == RAFT_OK) group_touch(g);
-    return any;
-}
-
 /* Who is to go does not lead: the next leader finds everything in the descriptor. */
 static bool lead_elsewhere(struct group *g)
 {
-    (void)member_hand_over(g, env_now_ns(g->w->env));
+    (void)group_hand_over(g, env_now_ns(g->w->env));
     return true;
 }
 
@@ -237,7 +216,7 @@ static bool raise_learner(struct group *g, const struct raft_status *s, uint32_t
         drop_learner(g, learner);
         return true;
     }
-    if (g->refused[learner]) {
+    if (g->reshape->refused[learner]) {
         l->id = d.replica_next++;
         l->store = peer_birthmark(g->w->peers, l->node);
         propose(g, &d, "renew-learner");
@@ -285,7 +264,7 @@ static bool step(struct group *g, const struct raft_status *s)
 {
     for (uint32_t i = 0; i < g->descriptor.replica_count; i++) {
         const struct descriptor_replica *r = &g->descriptor.replicas[i];
-        bool done = false, is_lost = g->lost[i] || quarantine_wants_successor(g, i);
+        bool done = false, is_lost = g->reshape->lost[i] || quarantine_wants_successor(g, i);
         if (r->role == DESCRIPTOR_LEARNER) done = raise_learner(g, s, i);
         else if (r->role == DESCRIPTOR_VOTER && is_lost && r->id != g->replica && successor(&g->descriptor, i) < 0 &&
                  quorum_without(g, s, i))
@@ -407,15 +386,17 @@ static enum kv_err list(struct group *g, struct kv_slice labels, const char **wh
 }
 
 /* Asked for once; what follows is in the descriptor, so it goes on under any leader. */
-void member_move(struct group *g, struct request *r)
+enum change { CHANGE_REPLICA, CHANGE_LEADER, CHANGE_LABELS };
+
+static void serve(struct group *g, struct request *r, enum change change)
 {
     uint64_t from, to, as_of = 0, sent, total;
     struct raft_status s;
-    bool leads = r->body.op == KV_OP_KVLEAD;
+    bool leads = change == CHANGE_LEADER;
     const char *why = leads ? "KVLEAD partition node" : "KVMOVE partition node node";
     raft_status(g->raft, env_now_ns(g->w->env), &s);
     enum kv_err err = KV_BAD_ARGUMENT;
-    bool lists = r->body.op == KV_OP_KVLABELS;
+    bool lists = change == CHANGE_LABELS;
     if (lists) from = 1, to = 0;
     bool parsed = lists || (kv_parse_u64(r->body.args[1], &from) && (leads || kv_parse_u64(r->body.args[2], &to)) &&
                             (r->body.arg_count < 4 || kv_parse_u64(r->body.args[3], &as_of)));
@@ -446,6 +427,21 @@ void member_move(struct group *g, struct request *r)
     kv_buf_free(&value);
 }
 
+void member_move(struct group *g, struct request *r)
+{
+    serve(g, r, CHANGE_REPLICA);
+}
+
+void member_lead(struct group *g, struct request *r)
+{
+    serve(g, r, CHANGE_LEADER);
+}
+
+void member_labels(struct group *g, struct request *r)
+{
+    serve(g, r, CHANGE_LABELS);
+}
+
 static bool may_lead(const struct group *g, uint32_t node)
 {
     const struct peers *p = g->w->peers;
@@ -458,7 +454,7 @@ static bool give_away(struct group *g, const struct raft_status *s, uint64_t now
     if (!siblings_node_is_full(g->w) && nodes_may_hold(g->w, g->w->node_id, g->id)) return false;
     for (uint32_t i = 0; i < g->descriptor.replica_count; i++) {
         const struct descriptor_replica *r = &g->descriptor.replicas[i];
-        const struct raft_peer_status *p = peer_of(s, r->id);
+        const struct raft_peer_status *p = group_peer_status(s, r->id);
         if (r->role != DESCRIPTOR_VOTER || r->id == g->replica || p == NULL || !p->active || p->match + 64 < s->last || !may_lead(g, r->node))
             continue;
         if (quarantine_has_member(g, r->id)) continue;
@@ -483,7 +479,7 @@ static const struct descriptor_replica *preferred(const struct group *g)
 bool member_wants(const struct group *g)
 {
     for (uint32_t i = 0; i < g->descriptor.replica_count; i++)
-        if (g->lost[i] || g->descriptor.replicas[i].role != DESCRIPTOR_VOTER) return true;
+        if (g->reshape->lost[i] || g->descriptor.replicas[i].role != DESCRIPTOR_VOTER) return true;
     return preferred(g) != NULL || !nodes_may_hold(g->w, g->w->node_id, g->id);
 }
 
@@ -491,7 +487,7 @@ static void give_back(struct group *g, const struct raft_status *s, uint64_t now
 {
     const struct descriptor_replica *first = preferred(g);
     if (first == NULL || now_ns - g->leader_since_ns < KV_SECONDS(3)) return;
-    const struct raft_peer_status *p = peer_of(s, first->id);
+    const struct raft_peer_status *p = group_peer_status(s, first->id);
     if (p == NULL || !p->active || p->match + 64 < s->last) return;
     g->leader_since_ns = now_ns; /* not again at once if it fails */
     raft_transfer(g->raft, first->id, now_ns);

@@ -4,6 +4,7 @@
 
 #include "server/cluster/nodes.h"
 #include "server/net/peer.h"
+#include "server/snapshot/state.h"
 
 static const uint64_t answer_ns = KV_SECONDS(60); /* whoever has not answered by then is not judged */
 static const uint64_t again_ns = KV_SECONDS(10);
@@ -40,7 +41,7 @@ static void corrupt(struct group *g, uint64_t index)
 
 static void judge(struct group *g)
 {
-    struct group_scrub *s = &g->scrub;
+    struct group_scrub *s = &g->snapshots->scrub;
     uint32_t voters = 0;
     bool majority, equal = true;
     for (uint32_t i = 1; i < s->answers; i++) equal = equal && s->hashes[i] == s->hashes[0];
@@ -66,7 +67,7 @@ static void judge(struct group *g)
 
 static void answered(struct group *g, raft_id replica, uint64_t index, uint64_t hash)
 {
-    struct group_scrub *s = &g->scrub;
+    struct group_scrub *s = &g->snapshots->scrub;
     if (s->asked_ns == 0 || index != s->asked_index) return;
     for (uint32_t i = 0; i < s->answers; i++)
         if (s->replicas[i] == replica) return;
@@ -79,7 +80,7 @@ static void answered(struct group *g, raft_id replica, uint64_t index, uint64_t 
 /* A checkpoint was under way somewhere. Groups that met in one try part for the next. */
 static void try_again(struct group *g, uint64_t index)
 {
-    struct group_scrub *s = &g->scrub;
+    struct group_scrub *s = &g->snapshots->scrub;
     if (s->asked_ns == 0 || index != s->asked_index) return;
     uint64_t wait = g->w->config->storage_scrub / 4 < again_ns ? g->w->config->storage_scrub / 4 : again_ns;
     s->asked_ns = 0;
@@ -111,13 +112,21 @@ void scrub_applied(struct group *g)
 {
     struct worker *w = g->w;
     struct scrub_job *j = calloc(1, sizeof *j);
-    uint64_t index = g->scrub.index;
+    uint64_t index = g->snapshots->scrub.index;
+    if (index != g->applied) return;
     g->scrubs = false;
     if (j == NULL) {
-        answer(g, g->scrub.asker, index, 0, KV_BUSY);
+        answer(g, g->snapshots->scrub.asker, index, 0, KV_BUSY);
         return;
     }
-    *j = (struct scrub_job){.w = w, .group = g->id, .life = g->life, .asker = g->scrub.asker, .from = g->descriptor.from, .to = g->descriptor.to, .next = w->replicas->scrubs, .link = &w->replicas->scrubs};
+    *j = (struct scrub_job){.w = w,
+                            .group = g->id,
+                            .life = g->life,
+                            .asker = g->snapshots->scrub.asker,
+                            .from = g->descriptor.from,
+                            .to = g->descriptor.to,
+                            .next = w->snapshots->scrubs,
+                            .link = &w->snapshots->scrubs};
     j->hash = (struct store_hash){.done = hashed, .group = g->id, .range = {kv_key_slice(&j->from), kv_key_slice(&j->to)}};
     enum kv_err err = store_hash(w->store, &j->hash);
     if (err != KV_OK) {
@@ -125,13 +134,13 @@ void scrub_applied(struct group *g)
         free(j);
         return;
     }
-    if (w->replicas->scrubs != NULL) w->replicas->scrubs->link = &j->next;
-    w->replicas->scrubs = j;
+    if (w->snapshots->scrubs != NULL) w->snapshots->scrubs->link = &j->next;
+    w->snapshots->scrubs = j;
 }
 
 static void ask(struct group *g, uint64_t now_ns)
 {
-    struct group_scrub *s = &g->scrub;
+    struct group_scrub *s = &g->snapshots->scrub;
     uint64_t index;
     if (group_propose_noop(g, &index) != KV_OK) return;
     s->index = s->asked_index = index;
@@ -152,7 +161,7 @@ static void ask(struct group *g, uint64_t now_ns)
 /* Groups take turns: a checkpoint serves one of them. */
 void scrub_tick(struct group *g, uint64_t now_ns)
 {
-    struct group_scrub *s = &g->scrub;
+    struct group_scrub *s = &g->snapshots->scrub;
     uint64_t interval = g->w->config->storage_scrub;
     if (interval == 0 || nodes_are_one(g->w) || g->w->stopping || descriptor_is_joint(&g->descriptor)) return;
     if (s->asked_ns != 0) {
@@ -175,9 +184,9 @@ void scrub_receive(struct worker *w, uint32_t node, const struct peer_scrub *m)
     switch (m->kind) {
     case PEER_SCRUB_ASK:
         if (g->applied >= m->index) return; /* too late to say */
-        g->scrub.index = m->index;
+        g->snapshots->scrub.index = m->index;
         g->scrubs = true;
-        g->scrub.asker = m->from;
+        g->snapshots->scrub.asker = m->from;
         return;
     case PEER_SCRUB_ANSWER:
         if (group_leads(g)) answered(g, m->from, m->index, m->hash);
@@ -191,9 +200,9 @@ void scrub_receive(struct worker *w, uint32_t node, const struct peer_scrub *m)
 
 void scrub_drop(struct worker *w)
 {
-    while (w->replicas->scrubs != NULL) {
-        struct scrub_job *j = w->replicas->scrubs;
-        w->replicas->scrubs = j->next;
+    while (w->snapshots->scrubs != NULL) {
+        struct scrub_job *j = w->snapshots->scrubs;
+        w->snapshots->scrubs = j->next;
         free(j);
     }
 }

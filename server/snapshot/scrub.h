@@ -7,7 +7,7 @@
  * that entry. Whose hash differs from that of a majority is not intact: it leaves and gets a
  * successor (R4). No majority: the journal says so, nobody is touched. */
 void scrub_tick(struct group *g, uint64_t now_ns); /* a leader's */
-void scrub_applied(struct group *g);               /* g->applied has just become g->scrub.index */
+void scrub_applied(struct group *g);               /* after each entry, while g->scrubs is set */
 void scrub_receive(struct worker *w, uint32_t node, const struct peer_scrub *m);
 void scrub_drop(struct worker *w); /* what the store never answered; after it was closed */
 /* The replicas whose hash is not that of more than half of `voters`, as a bit each; `*majority`

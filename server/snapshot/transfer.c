@@ -3,9 +3,10 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "server/group/group.h"
 #include "server/cluster/keyspaces.h"
+#include "server/group/group.h"
 #include "server/net/siblings.h"
+#include "server/snapshot/state.h"
 
 enum { CHUNK_BYTES = 512 << 10, BUSY_MS = 250, CAUGHT_UP_ENTRIES = 64 };
 
@@ -50,14 +51,14 @@ void transfer_drop_outbound(struct worker *w)
         next = j->next;
         if (j->discard != transfer_discard) continue;
         struct transfer *t = container_of(j, struct transfer, job);
-        if (t->g != NULL) t->g->transfers = NULL;
+        if (t->g != NULL) t->g->snapshots->transfers = NULL;
         transfer_free(t);
     }
 }
 
 static void transfer_remove(struct transfer *t)
 {
-    for (struct transfer **link = &t->g->transfers; *link != NULL; link = &(*link)->next)
+    for (struct transfer **link = &t->g->snapshots->transfers; *link != NULL; link = &(*link)->next)
         if (*link == t) {
             *link = t->next;
             break;
@@ -103,7 +104,7 @@ static void catch_up_tick(struct transfer *t, uint64_t now_ns)
 uint64_t transfer_log_floor(const struct group *g)
 {
     uint64_t index = UINT64_MAX;
-    for (const struct transfer *t = g->transfers; t != NULL; t = t->next)
+    for (const struct transfer *t = g->snapshots->transfers; t != NULL; t = t->next)
         if (t->receiver_index < index) index = t->receiver_index;
     return index;
 }
@@ -172,14 +173,14 @@ static void export_done(struct store_export *e, enum kv_err err)
 
 bool transfer_active(const struct group *g, raft_id to)
 {
-    for (const struct transfer *t = g->transfers; t != NULL; t = t->next)
+    for (const struct transfer *t = g->snapshots->transfers; t != NULL; t = t->next)
         if (t->to == to && !t->is_installed) return true;
     return false;
 }
 
 bool transfer_progress(const struct group *g, raft_id to, uint64_t *sent, uint64_t *total)
 {
-    for (const struct transfer *t = g->transfers; t != NULL; t = t->next) {
+    for (const struct transfer *t = g->snapshots->transfers; t != NULL; t = t->next) {
         if (t->to != to || !t->exported) continue;
         *sent = t->offset;
         *total = t->export.out.bytes;
@@ -218,8 +219,8 @@ void transfer_send(struct group *g, raft_id to)
     t->receiver_index = g->checkpointed;
     t->id = worker_random(g->w) >> 1;
     t->moved_ns = env_now_ns(g->w->env);
-    t->next = g->transfers;
-    g->transfers = t;
+    t->next = g->snapshots->transfers;
+    g->snapshots->transfers = t;
     t->export = (struct store_export){.done = export_done, .group = g->id};
     t->busy = true;
     store_export(g->w->store, &t->export);
@@ -227,7 +228,7 @@ void transfer_send(struct group *g, raft_id to)
 
 void transfer_tick(struct group *g, uint64_t now_ns)
 {
-    for (struct transfer *t = g->transfers, *next; t != NULL; t = next) {
+    for (struct transfer *t = g->snapshots->transfers, *next; t != NULL; t = next) {
         next = t->next;
         if (t->is_installed) {
             catch_up_tick(t, now_ns);
@@ -244,9 +245,9 @@ void transfer_tick(struct group *g, uint64_t now_ns)
 
 void transfer_close(struct group *g)
 {
-    while (g->transfers != NULL) {
-        struct transfer *t = g->transfers;
-        g->transfers = t->next;
+    while (g->snapshots->transfers != NULL) {
+        struct transfer *t = g->snapshots->transfers;
+        g->snapshots->transfers = t->next;
         t->g = NULL;
         if (!t->busy) transfer_free(t);
     }
@@ -255,7 +256,7 @@ void transfer_close(struct group *g)
 static void got_answer(struct worker *w, const struct peer_snapshot *s)
 {
     struct group *g = worker_group(w, s->group);
-    struct transfer *t = g == NULL ? NULL : g->transfers;
+    struct transfer *t = g == NULL ? NULL : g->snapshots->transfers;
     while (t != NULL && t->id != s->id) t = t->next;
     if (t == NULL || t->busy || t->over_ns != 0 || t->is_installed) return;
     t->moved_ns = env_now_ns(w->env);
@@ -264,7 +265,7 @@ static void got_answer(struct worker *w, const struct peer_snapshot *s)
             t->over_ns = t->moved_ns + KV_MS(BUSY_MS);
             return;
         }
-        if (s->err == KV_CONFLICT) member_refused(g, t->to);
+        if (s->err == KV_CONFLICT) g->w->hooks->member_refused(g, t->to);
         transfer_end(t, s->err == KV_OK && s->installed);
         return;
     }
@@ -294,7 +295,7 @@ struct inbound {
 
 static void inbound_remove(struct inbound *in)
 {
-    for (struct inbound **link = &in->w->replicas->inbound; *link != NULL; link = &(*link)->next)
+    for (struct inbound **link = &in->w->snapshots->inbound; *link != NULL; link = &(*link)->next)
         if (*link == in) {
             *link = in->next;
             break;
@@ -322,8 +323,8 @@ static void victims_hold(const struct inbound *in)
         struct group *g = v;
         struct kv_range own = {kv_key_slice(&g->descriptor.from), kv_key_slice(&g->descriptor.to)};
         if (g->id == in->group || g->installing || !kv_range_meets(range, own)) continue;
-        g->installing = g->evicting = true;
-        g->evictor = in->group;
+        g->installing = g->snapshots->evicting = true;
+        g->snapshots->evictor = in->group;
     }
 }
 
@@ -332,11 +333,12 @@ static void victim_settle(struct group *g)
     struct worker *w = g->w;
     struct store_group sg;
     if (store_group_get(w->store, g->id, &sg) && sg.state == CHECKPOINT_GROUP_TOMBSTONE) {
-        JOURNAL(w->journal, raft, INFO, "evicted", "group=%u replica=%u by=%u", g->id, g->replica, g->evictor);
+        JOURNAL(w->journal, raft, INFO, "evicted", "group=%u replica=%u by=%u", g->id, g->replica,
+                g->snapshots->evictor);
         worker_remove_group(w, g);
         return;
     }
-    g->installing = g->evicting = false;
+    g->installing = g->snapshots->evicting = false;
     group_touch(g);
 }
 
@@ -347,7 +349,7 @@ static void victims_settle(const struct inbound *in)
     void *v;
     while (kv_map_next(&in->w->groups, &cursor, &id, &v)) {
         struct group *g = v;
-        if (!g->evicting || g->evictor != in->group) continue;
+        if (!g->snapshots->evicting || g->snapshots->evictor != in->group) continue;
         victim_settle(g);
         cursor = 0; /* the map may have moved */
     }
@@ -591,8 +593,8 @@ static struct inbound *inbound_make(struct worker *w, uint32_t node, const struc
                                            .bytes = s->size,
                                            .checksum = s->checksum};
     snprintf(in->snapshot.file, sizeof in->snapshot.file, "in-%u-%llx.snap", s->group, (unsigned long long)s->id);
-    in->next = w->replicas->inbound;
-    w->replicas->inbound = in;
+    in->next = w->snapshots->inbound;
+    w->snapshots->inbound = in;
     return in;
 }
 
@@ -607,7 +609,7 @@ void transfer_receive(struct worker *w, uint32_t node, const struct peer_snapsho
     if (w->poisoned || s->size == 0 || (s->data.size == 0) != asks || s->data.size > CHUNK_BYTES ||
         (g != NULL && g->replica > s->to))
         return;
-    struct inbound *in = w->replicas->inbound;
+    struct inbound *in = w->snapshots->inbound;
     while (in != NULL && in->group != s->group) in = in->next;
     if (in != NULL && in->busy) {
         if (in->id == s->id && asks) answer(in, false, KV_OK); /* still at it */
@@ -646,7 +648,7 @@ void transfer_receive(struct worker *w, uint32_t node, const struct peer_snapsho
 
 bool transfer_is_inbound(const struct worker *w, uint32_t group)
 {
-    for (const struct inbound *in = w->replicas->inbound; in != NULL; in = in->next)
+    for (const struct inbound *in = w->snapshots->inbound; in != NULL; in = in->next)
         if (in->group == group) return true;
     return false;
 }
@@ -654,7 +656,7 @@ bool transfer_is_inbound(const struct worker *w, uint32_t group)
 /* A sender that gave up, or died, does not say so; what it sent may be as large as the disk. */
 void transfer_expire_inbound(struct worker *w, uint64_t now_ns)
 {
-    for (struct inbound *in = w->replicas->inbound, *next; in != NULL; in = next) {
+    for (struct inbound *in = w->snapshots->inbound, *next; in != NULL; in = next) {
         next = in->next;
         if (!in->busy && now_ns - in->heard_ns > KV_SECONDS(60)) inbound_remove(in);
     }
@@ -662,9 +664,9 @@ void transfer_expire_inbound(struct worker *w, uint64_t now_ns)
 
 void transfer_drop_inbound(struct worker *w)
 {
-    while (w->replicas->inbound != NULL) {
-        struct inbound *in = w->replicas->inbound;
-        w->replicas->inbound = in->next;
+    while (w->snapshots->inbound != NULL) {
+        struct inbound *in = w->snapshots->inbound;
+        w->snapshots->inbound = in->next;
         free(in->chunk.bytes);
         free(in->descriptor_bytes);
         free(in);

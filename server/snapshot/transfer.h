@@ -1,11 +1,19 @@
 #ifndef SERVER_TRANSFER_H
 #define SERVER_TRANSFER_H
+#include "server/group/group.h"
 #include "server/net/peer.h"
 
 /* Snapshots between replicas (R11): the sender exports its range into a sealed file and
  * sends it in chunks, each answered by how much the receiver holds; the receiver checks the
  * whole file, installs it and answers `installed`. A broken transfer resumes at the offset
  * the receiver reports, or starts over. */
+void transfer_send(struct group *g, raft_id to);
+void transfer_tick(struct group *g, uint64_t now_ns);
+void transfer_close(struct group *g);
+bool transfer_active(const struct group *g, raft_id to);
+bool transfer_progress(const struct group *g, raft_id to, uint64_t *sent,
+                       uint64_t *total); /* bytes; false: none is on its way */
+
 void transfer_receive(struct worker *w, uint32_t node, const struct peer_snapshot *s);
 void transfer_expire_inbound(struct worker *w, uint64_t now_ns);  /* those nobody goes on with */
 bool transfer_is_inbound(const struct worker *w, uint32_t group); /* one of the group's is being received */

@@ -41,8 +41,8 @@ static enum access access_of(enum kv_op op)
 {
     if (op == KV_OP_TXLOCK) return ACCESS_LOCK;
     if (op == KV_OP_TXREAD) return ACCESS_READ;
-    if (op == KV_OP_KVFLUSH || op == KV_OP_KVCLEAR) return ACCESS_FLUSH;
-    if (op == KV_OP_KVSCAN || op == KV_OP_KVCOUNT || op == KV_OP_FEEDREAD) return ACCESS_SCAN;
+    if (kv_op_has(op, KV_CMD_FLUSH)) return ACCESS_FLUSH;
+    if (kv_op_has(op, KV_CMD_RANGE)) return ACCESS_SCAN;
     const struct kv_op_info *info = kv_op_info(op);
     if (info->key_first == 0 || kv_op_is_directory(op)) return ACCESS_NONE;
     return info->kind == KV_OP_KIND_W ? ACCESS_WRITE : ACCESS_READ;
@@ -228,6 +228,15 @@ bool locks_block(struct group *g, const struct command *c)
     bool is_locked = w == NULL || is_key_locked(w);
     free(w);
     return is_locked;
+}
+
+void locks_renew(struct group *g, const struct request *r)
+{
+    struct txn_step step;
+    if (r->body.op != KV_OP_TXSTATUS) return;
+    if (!txn_step_parse(r->body.args[1], &step) || (step.flags & TXN_STEP_RENEW) == 0) return;
+    struct lock *lock = locks_find(g, r->body.args[0]);
+    if (lock != NULL && txn_id_eq(&lock->id, &step.id)) lock->due_ns = env_now_ns(g->w->env) + KV_MS(lock->ttl_ms);
 }
 
 /* ---- the queue ---- */

@@ -106,7 +106,7 @@ void locks_free(struct group *g)
     g->locks = NULL;
 }
 
-void locks_observe(struct group *g, const struct store_op *op)
+static void observe(struct group *g, const struct store_op *op)
 {
     struct group_locks *l = g->locks;
     if (l == NULL || !l->is_loaded) return;
@@ -116,6 +116,12 @@ void locks_observe(struct group *g, const struct store_op *op)
     if (op->kind == STORE_DELETE_RANGE) locks_reload(g);
     else table_remove(l, op->row.key);
     if (op->kind == STORE_PUT) table_add(g, &op->row);
+}
+
+void locks_observe(struct group *g, const struct store_op *ops, uint32_t count)
+{
+    for (uint32_t i = 0; i < count; i++)
+        if (ops[i].kind != STORE_PUT || ops[i].row.class == STORE_LOCKS) observe(g, &ops[i]);
 }
 
 struct lock *locks_find(struct group *g, struct kv_slice key)
@@ -139,14 +145,6 @@ bool locks_read_row(struct group *g, const struct lock *lock, struct txn_lock *o
     return store_get(g->w->store, row.class, row.key, row.sub, &row.value) == KV_OK && row_parse(g, &row, out);
 }
 
-void locks_renew(struct group *g, const struct request *r)
-{
-    struct txn_step step;
-    if (!txn_step_parse(r->body.args[1], &step) || (step.flags & TXN_STEP_RENEW) == 0) return;
-    struct lock *lock = locks_find(g, r->body.args[0]);
-    if (lock != NULL && txn_id_eq(&lock->id, &step.id)) lock->due_ns = env_now_ns(g->w->env) + KV_MS(lock->ttl_ms);
-}
-
 static void list_row(struct group *g, struct kv_slice key, const struct txn_lock *lock, struct kv_buf *out)
 {
     char id[17];
@@ -160,8 +158,10 @@ static void list_row(struct group *g, struct kv_slice key, const struct txn_lock
     resp_put_integer(out, lock->step.node);
 }
 
-void locks_list(struct group *g, struct kv_slice from, struct kv_buf *out)
+enum kv_err locks_execute_list(struct group *g, const struct command *c, struct exec *x)
 {
+    struct kv_slice from = c->args[0];
+    struct kv_buf *out = x->reply;
     struct kv_range range = range_of(g);
     struct kv_key end;
     kv_key_end(g->rule.kind, g->descriptor.keyspace, &end);
@@ -186,4 +186,11 @@ void locks_list(struct group *g, struct kv_slice from, struct kv_buf *out)
     kv_buf_append_slice(out, kv_buf_slice(&page));
     store_iterator_close(&rows);
     kv_buf_free(&page);
+    return KV_OK;
+}
+
+enum kv_err locks_execute_read(struct group *g, const struct command *c, struct exec *x)
+{
+    x->deletions = &locks_of(g)->deletions;
+    return exec_run(x, c->op, c->args, c->arg_count);
 }

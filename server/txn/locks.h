@@ -39,19 +39,21 @@ struct group_locks {
 struct group_locks *locks_of(struct group *g);                  /* loads the table if necessary */
 void locks_reload(struct group *g);                             /* the range changed, or a snapshot replaced the rows */
 void locks_free(struct group *g);                               /* waiting requests are not answered */
-void locks_observe(struct group *g, const struct store_op *op); /* every applied lock row and deletion */
+void locks_observe(struct group *g, const struct store_op *ops, uint32_t count); /* the effects of every entry */
 struct lock *locks_find(struct group *g, struct kv_slice key);
 /* All locks, in no order: start with *cursor 0 and `previous` NULL. NULL at the end. */
 struct lock *locks_next(struct group *g, uint32_t *cursor, const struct lock *previous);
 /* The row of a lock, valid until the next entry is applied. False: the replica is damaged, and has been stopped. */
 bool locks_read_row(struct group *g, const struct lock *lock, struct txn_lock *out);
-void locks_renew(struct group *g, const struct request *r);                 /* TXSTATUS */
-void locks_list(struct group *g, struct kv_slice from, struct kv_buf *out); /* the value of TXLIST */
+/* group_op.execute: of TXLIST, and of the steps that only read. */
+enum kv_err locks_execute_list(struct group *g, const struct command *c, struct exec *x);
+enum kv_err locks_execute_read(struct group *g, const struct command *c, struct exec *x);
 
 /* ---- lock_queue.c ---- */
 
 /* Whether the command touches a key that is locked in the applied state: the same on every replica. */
 bool locks_block(struct group *g, const struct command *c);
+void locks_renew(struct group *g, const struct request *r); /* any read; a TXSTATUS may renew a lock */
 /* At the leader. Both take the request, and pass it on to group_propose_write() or group_read_unlocked(). */
 void locks_queue_write(struct group *g, struct request *r);
 void locks_queue_read(struct group *g, struct request *r);

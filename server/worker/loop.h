@@ -20,6 +20,9 @@ struct loop { /* worker.loop */
 };
 
 void worker_wire(struct worker *w); /* sets the interfaces through which lower folders call upward */
+/* Likewise for the Raft groups, with the state of the folders that attach to them. False: out of memory. */
+bool worker_wire_groups(struct worker *w);
+void worker_unwire_groups(struct worker *w);
 void turn_init(struct worker *w);
 void turn_free(struct worker *w);
 void lag_tick(struct worker *w, uint64_t now_ns);                  /* before any timeout is looked at */

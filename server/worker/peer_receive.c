@@ -1,23 +1,24 @@
 #include "server/access/access.h"
-#include "server/reshape/birth.h"
-#include "server/reshape/founding.h"
-#include "server/group/group.h"
 #include "server/cluster/keyspaces.h"
-#include "server/reshape/leave.h"
-#include "server/group/load/load.h"
 #include "server/cluster/map.h"
+#include "server/cluster/nodes.h"
+#include "server/cluster/seats.h"
 #include "server/control/merge.h"
+#include "server/control/seats_plan.h"
+#include "server/group/group.h"
+#include "server/group/load/load.h"
+#include "server/group/quarantine.h"
 #include "server/net/peer_clock.h"
 #include "server/net/peer_impl.h"
-#include "server/quorum/quorum.h"
-#include "server/group/quarantine.h"
-#include "server/snapshot/scrub.h"
-#include "server/cluster/seats.h"
 #include "server/net/siblings.h"
+#include "server/quorum/quorum.h"
+#include "server/reshape/birth.h"
+#include "server/reshape/founding.h"
+#include "server/reshape/leave.h"
+#include "server/reshape/member.h"
+#include "server/snapshot/scrub.h"
 #include "server/snapshot/transfer.h"
-#include "server/control/seats_plan.h"
 #include "server/worker/loop.h"
-#include "server/cluster/nodes.h"
 
 /* Parts that came from another node, or from another worker of this one, and whose they are: of a node of several workers
  * its face (worker 0) passes them on. */
@@ -113,8 +114,8 @@ static void got_raft(void *context, uint32_t group, const struct raft_msg *m, co
     if (batch != NULL || lost_on_the_way) return;
     struct group *g = worker_group(v->p->w, group);
     bool wants = m->type == RAFT_APPEND || m->type == RAFT_HEARTBEAT;
-    if (g != NULL && leave_is_due(&g->descriptor, m->from) && leave_may_be_told(g) &&
-        (leave_is_lasting(g) || !leave_waits(g->w, &g->descriptor))) {
+    if (g != NULL && leave_is_due(&g->descriptor, m->from) && group_descriptor_is_durable(g) &&
+        (group_descriptor_is_checkpointed(g) || !leave_waits(g->w, &g->descriptor))) {
         peer_send_lost(v->p, v->node, &(struct peer_lost){.group = group, .replica = m->from, .gone = true});
         return;
     }

@@ -1,12 +1,13 @@
 #include "server/admin/usage.h"
 #include "server/cluster/upgrade.h"
 #include "server/control/seats_plan.h"
-#include "server/reshape/founding.h"
+#include "server/expiry/expiry.h"
 #include "server/group/group.h"
 #include "server/group/rest.h"
 #include "server/net/lines.h"
 #include "server/net/siblings_frame.h"
 #include "server/request/request.h"
+#include "server/reshape/founding.h"
 #include "server/worker/loop.h"
 
 /* Dispatches what other workers of this node sent, and reports this worker's state to them. */
@@ -208,7 +209,7 @@ static void say_up(struct worker *w)
     now.sends = transfer_sends(w);
     now.stall = w->replicas->stall.state;
     now.rolled_back = w->replicas->rolled_back;
-    now.clock_lead_s = w->replicas->expiry.reset.lead_s;
+    now.clock_lead_s = w->expiry->reset.lead_s;
     now.store_format = store_format(w->store);
     now.feature_level = w->feature_level;
     now.handed_over = w->loop->handed_over;

@@ -15,6 +15,7 @@
 #include "server/control/place.h"
 #include "server/control/removal.h"
 #include "server/control/state.h"
+#include "server/expiry/clock_reset.h"
 #include "server/feed/feed.h"
 #include "server/gateway/blocking_probe.h"
 #include "server/gateway/host.h"
@@ -26,6 +27,8 @@
 #include "server/request/request.h"
 #include "server/reshape/birth.h"
 #include "server/reshape/leave.h"
+#include "server/reshape/split.h"
+#include "server/reshape/sweep.h"
 #include "server/txn/txn.h"
 #include "server/worker/loop.h"
 
@@ -140,7 +143,6 @@ static void route_collected(struct worker *w)
 static const struct partition_observer observer = {
     .catalog_applied = jobs_changed,
     .catalog_changed = keyspaces_look_again,
-    .tick = merge_tick,
     .learned = leave_told,
     .before_remap = route_collected,
     .is_copied = quorum_is_copied,

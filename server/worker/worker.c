@@ -22,23 +22,25 @@
 #include "server/control/place.h"
 #include "server/control/regrow.h"
 #include "server/control/state.h"
+#include "server/expiry/expiry.h"
 #include "server/feed/feed.h"
 #include "server/gateway/auth.h"
 #include "server/gateway/blocking.h"
 #include "server/gateway/host.h"
-#include "server/reshape/founding.h"
 #include "server/group/group.h"
-#include "server/reshape/leave.h"
-#include "server/group/quarantine.h"
 #include "server/group/log_retention.h"
+#include "server/group/quarantine.h"
 #include "server/group/rest.h"
-#include "server/snapshot/scrub.h"
-#include "server/snapshot/transfer.h"
 #include "server/net/peer.h"
 #include "server/net/siblings.h"
 #include "server/pubsub/pubsub.h"
 #include "server/quorum/quorum.h"
 #include "server/request/request.h"
+#include "server/reshape/founding.h"
+#include "server/reshape/leave.h"
+#include "server/reshape/sweep.h"
+#include "server/snapshot/scrub.h"
+#include "server/snapshot/transfer.h"
 #include "server/txn/txn.h"
 #include "server/worker/loop.h"
 
@@ -104,6 +106,7 @@ static enum kv_err open_groups(struct worker *w, char *why, size_t why_size)
 
 static void free_state(struct worker *w)
 {
+    worker_unwire_groups(w);
     replicas_free(w);
     txn_free(w);
     backup_free(w);
@@ -132,8 +135,8 @@ enum kv_err worker_create(const struct worker_options *o, struct worker **out, c
     w->loop = calloc(1, sizeof *w->loop);
     w->control = calloc(1, sizeof *w->control);
     w->started_ns = env_now_ns(w->env);
-    if (w->loop == NULL || w->control == NULL || !map_init(w) || !routing_init(w) || !txn_init(w) ||
-        !feed_init(w) || !replicas_init(w)) {
+    if (w->loop == NULL || w->control == NULL || !map_init(w) || !routing_init(w) || !txn_init(w) || !feed_init(w) ||
+        !replicas_init(w) || !worker_wire_groups(w)) {
         snprintf(why, why_size, "out of memory");
         free_state(w);
         return KV_NO_SPACE;
@@ -241,7 +244,7 @@ static bool hand_over(struct worker *w, uint64_t now_ns)
     uint32_t cursor = 0, left = 0;
     uint64_t id;
     void *v;
-    while (kv_map_next(&w->groups, &cursor, &id, &v)) left += group_leads(v) && member_hand_over(v, now_ns);
+    while (kv_map_next(&w->groups, &cursor, &id, &v)) left += group_leads(v) && group_hand_over(v, now_ns);
     return left > 0;
 }
 

@@ -1,9 +1,10 @@
 #include "server/cluster/map.h"
+#include "server/group/group.h"
 #include "server/request/request.h"
+#include "server/snapshot/state.h"
 #include "server/snapshot/transfer.h"
 #include "tests/sim/cluster.h"
 #include "tests/unit/unit.h"
-#include "server/group/group.h"
 #include <sodium.h>
 
 /* A snapshot whose last piece is still on its way to the disk when the log brings all that it holds. Whoever
@@ -89,9 +90,9 @@ START_TEST(the_log_may_be_quicker)
     run(100);
     ck_assert_uint_eq(answered, 3);
     ck_assert_uint_ge(g->applied, now.last + 1);
-    ck_assert_ptr_nonnull(g->w->replicas->inbound); /* its write is not over, or this proves nothing */
+    ck_assert_ptr_nonnull(g->w->snapshots->inbound); /* its write is not over, or this proves nothing */
     run(20000);
-    ck_assert_ptr_null(g->w->replicas->inbound);
+    ck_assert_ptr_null(g->w->snapshots->inbound);
     ck_assert(!g->installing);
     ck_assert_uint_eq(refused, 0);
     end();
@@ -107,10 +108,10 @@ START_TEST(what_is_never_ended_is_forgotten)
     uint64_t before = disk_mem_bytes(disk_sim_mem(cluster_disk(cluster, follower)));
     receive(now.last + 1000, now.term, 100 << 10);
     run(1000);
-    ck_assert_ptr_nonnull(g->w->replicas->inbound);
+    ck_assert_ptr_nonnull(g->w->snapshots->inbound);
     ck_assert_uint_gt(disk_mem_bytes(disk_sim_mem(cluster_disk(cluster, follower))), before);
     run(70000);
-    ck_assert_ptr_null(g->w->replicas->inbound);
+    ck_assert_ptr_null(g->w->snapshots->inbound);
     ck_assert_uint_eq(disk_mem_bytes(disk_sim_mem(cluster_disk(cluster, follower))), before);
     end();
 }
@@ -144,7 +145,7 @@ START_TEST(a_node_may_end_while_it_sends)
     disk_sim_slow(cluster_disk(cluster, leader->w->node_id), 1, 400000); /* 0.4 s for what takes a microsecond */
     transfer_send(leader, g->replica);
     run(1);
-    ck_assert_ptr_nonnull(leader->transfers);
+    ck_assert_ptr_nonnull(leader->snapshots->transfers);
     end();
 }
 END_TEST
@@ -165,7 +166,7 @@ START_TEST(what_cannot_begin_is_refused)
     kv_buf_free(&descriptor);
     run(1000);
     ck_assert_uint_eq(refused, 1);
-    ck_assert_ptr_null(g->w->replicas->inbound);
+    ck_assert_ptr_null(g->w->snapshots->inbound);
     ck_assert_ptr_null(worker_group(g->w, d.id));
     end();
 }

@@ -1,6 +1,7 @@
 /* Wall clocks that are a day off, and setting time back. */
 #include <inttypes.h>
 
+#include "server/expiry/clock_reset.h"
 #include "server/group/group.h"
 #include "tests/unit/sim/ap_cluster.h"
 

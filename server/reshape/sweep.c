@@ -1,45 +1,8 @@
-#include <stdlib.h>
+#include "server/reshape/sweep.h"
 
-#include "server/access/access.h"
 #include "server/cluster/keyspaces.h"
-#include "server/cluster/nodes.h"
-#include "server/group/group.h"
+#include "server/reshape/state.h"
 #include "server/snapshot/transfer.h"
-
-/* Keeps the node's catalog in step with its replica of partition 0, and destroys the replicas of dropped keyspaces. */
-
-static void unreadable(struct worker *w, enum kv_err err, const char *what)
-{
-    struct group *g = worker_group(w, KV_PARTITION_SYSTEM);
-    if (err == KV_NO_SPACE || err == KV_NO_MEMORY) abort(); /* out of memory: nothing would be right from here on */
-    if (g != NULL && !w->poisoned) group_corrupt(g, what, g->applied);
-}
-
-void keyspaces_load(struct worker *w)
-{
-    struct group *g = worker_group(w, KV_PARTITION_SYSTEM);
-    enum kv_err err = nodes_load(w);
-    if (err != KV_OK) {
-        JOURNAL(w->journal, store, ERROR, "nodes-unread", "err=%s", kv_err_name(err));
-        unreadable(w, err, "a row of a node is not what was written");
-    }
-    err = access_load(w);
-    if (err != KV_OK) {
-        JOURNAL(w->journal, store, ERROR, "access-unread", "err=%s", kv_err_name(err));
-        unreadable(w, err, "the row of the users is not what was written");
-    }
-    err = keyspaces_read(w, g != NULL && g->applied > 0);
-    if (err != KV_OK) {
-        JOURNAL(w->journal, store, ERROR, "keyspaces-unread", "err=%s", kv_err_name(err));
-        unreadable(w, err, "a row of a keyspace is not what was written");
-        return;
-    }
-    if (g == NULL) return;
-    if (w->siblings != NULL) keyspaces_tell(w, w->node_id);
-    map_tell(g);
-}
-
-/* ---- what is left of dropped ones ---- */
 
 static void destroyed(struct store_destroy *d, enum kv_err err)
 {
@@ -52,7 +15,7 @@ static void destroyed(struct store_destroy *d, enum kv_err err)
 
 static void destroy_begin(struct worker *w, uint32_t id, const struct descriptor *d)
 {
-    struct catalog_sweep *k = &w->replicas->sweep;
+    struct catalog_sweep *k = &w->reshape->sweep;
     struct group *g = worker_group(w, id);
     if (g != NULL) worker_remove_group(w, g);
     map_forget(w);
@@ -66,12 +29,12 @@ static void destroy_begin(struct worker *w, uint32_t id, const struct descriptor
 
 void keyspaces_look_again(struct worker *w)
 {
-    w->replicas->sweep.unswept = true;
+    w->reshape->sweep.unswept = true;
 }
 
 void keyspaces_tick(struct worker *w)
 {
-    struct catalog_sweep *k = &w->replicas->sweep;
+    struct catalog_sweep *k = &w->reshape->sweep;
     if (!k->unswept || k->destroying || w->poisoned || w->stopping) return;
     uint32_t cursor = 0, id;
     bool left = false;

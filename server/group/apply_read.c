@@ -1,0 +1,53 @@
+#include <assert.h>
+
+#include "server/group/apply.h"
+#include "server/group/execute.h"
+#include "server/request/request.h"
+
+/* A read on the applied state. It has no effects, and a lack of memory fails only the read. */
+
+static void read_failed(struct group *g, enum kv_err err, struct kv_reply *reply)
+{
+    if (err == KV_IO && !g->w->poisoned) { /* a failure of the disk would have poisoned the store */
+        *reply = (struct kv_reply){.err = KV_BUSY, .phase = KV_PHASE_READ, .detail = kv_str("out of memory")};
+        return;
+    }
+    execute_fault(g, "read-failed", g->applied, err);
+    *reply = (struct kv_reply){.err = err, .phase = KV_PHASE_READ};
+}
+
+bool apply_read(struct group *g, struct request *r, struct kv_reply *reply)
+{
+    assert(!g->dead);
+    const struct command c = {.op = r->body.op, .args = r->body.args, .arg_count = r->body.arg_count};
+    uint64_t wall_ms = group_time_ms(g);
+    bool any = r->body.level == KV_LEVEL_ANY;
+    struct exec *x = execute_prepare(g, c.op, any && wall_ms > g->clock_ms ? wall_ms : g->clock_ms);
+    x->wall_ms = wall_ms;
+    const struct group_op *own = &g->w->group_ops[c.op];
+    if (own->answer != NULL) {
+        own->answer(g, x, c.args, reply);
+        if (x->failed != KV_OK) execute_fault(g, "read-failed", g->applied, x->failed);
+        return true;
+    }
+    /* One value always fits, and a buffer with a limit is slower. */
+    bool is_limited = !kv_op_has(c.op, KV_CMD_POINT) && g->id != KV_PARTITION_SYSTEM;
+    x->reply->size_max = is_limited ? g->w->config->output_max : 0;
+    enum kv_err err = execute_run(g, &c, x);
+    x->reply->size_max = 0;
+    if (err != KV_OK) {
+        read_failed(g, err, reply);
+        return true;
+    }
+    if (x->needs_clock && !any) return false;
+    if (x->reply->failed) {
+        *reply = (struct kv_reply){.err = KV_TOO_BIG, .phase = KV_PHASE_READ, .detail = kv_str(REQUEST_REPLY_TOO_BIG)};
+        return true;
+    }
+    *reply = (struct kv_reply){.err = x->err,
+                               .value = kv_buf_slice(x->reply),
+                               .version = x->read_version,
+                               .expire_ms = x->expire_ms,
+                               .phase = KV_PHASE_READ};
+    return true;
+}

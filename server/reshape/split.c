@@ -1,0 +1,126 @@
+#include "server/reshape/split.h"
+
+#include <assert.h>
+#include <stdlib.h>
+
+#include "client/base/text.h"
+#include "client/wire/resp.h"
+#include "server/commands/collection/element_key.h"
+#include "server/request/request.h"
+#include "server/reshape/birth.h"
+#include "storage/store/store_iterator.h"
+
+/* KV_CONDITION, with `why`, if that boundary would separate the elements of a collection from its key. */
+static enum kv_err check_collections(struct group *g, struct kv_slice key, bool checks_cut_anchor, const char **why)
+{
+    struct element_key from, to;
+    struct store_row row;
+    if (!element_boundary_cuts(g->rule.kind, key, &from)) return KV_OK;
+    to = from;
+    element_key_successor(&to);
+    struct kv_range anchored = {element_key_slice(&from), element_key_slice(&to)};
+    struct kv_range own = {kv_key_slice(&g->descriptor.from), kv_key_slice(&g->descriptor.to)};
+    if (!kv_range_has(own, anchored.from)) { /* a boundary cuts this anchor already */
+        if (!checks_cut_anchor || !kv_range_has(anchored, own.from)) return KV_OK;
+        anchored.from = own.from; /* the rows before are another partition's */
+    }
+    enum kv_err err = store_first(g->w->store, STORE_ELEMENTS, anchored, STORE_ASCENDING, &row);
+    if (err == KV_BUSY) abort(); /* out of memory in the middle of an entry: the log replays it exactly */
+    if (err != KV_OK || !kv_range_has(own, row.key)) return KV_OK;
+    *why = "it would divide a collection; choose a key of at most 128 bytes that does not end in a zero byte";
+    return KV_CONDITION;
+}
+
+bool split_before_propose(struct group *g, struct request *r, struct kv_buf *argument)
+{
+    (void)argument;
+    const char *why = NULL;
+    if (descriptor_feature(&g->descriptor) >= 3 || check_collections(g, r->body.args[0], true, &why) == KV_OK)
+        return true;
+    request_fail(r, KV_CONDITION, why);
+    return false;
+}
+
+enum kv_err split_of(const struct descriptor *whole, struct kv_slice key, uint32_t id, struct descriptor *left,
+                     struct descriptor *right, const char **why)
+{
+    if (id <= KV_PARTITIONS_DEFAULT || id == whole->id) {
+        *why = "not an id that partition 0 gave out";
+        return KV_BAD_ARGUMENT;
+    }
+    if (key.size > KV_KEY_PREFIX_BYTES_MAX + KV_SHORT_KEY_BYTES_MAX ||
+        !kv_range_has((struct kv_range){kv_key_slice(&whole->from), kv_key_slice(&whole->to)}, key)) {
+        *why = "the key is not in the partition any more; ask again";
+        return KV_CONDITION;
+    }
+    if (kv_slice_eq(key, kv_key_slice(&whole->from))) {
+        *why = "a partition begins at that key already";
+        return KV_CONDITION;
+    }
+    if (whole->kind == DESCRIPTOR_HASH && key.size != KV_KEY_PREFIX_BYTES_MAX) {
+        *why = "partitions of a hash keyspace begin at a slot";
+        return KV_BAD_ARGUMENT;
+    }
+    if (descriptor_is_joint(whole)) {
+        *why = "its replicas are being changed; try again in a moment";
+        return KV_CONDITION;
+    }
+    *left = *right = *whole;
+    left->to.size = (uint16_t)key.size;
+    memcpy(left->to.bytes, key.data, key.size);
+    right->from = left->to;
+    left->range_epoch = right->range_epoch = left->to_epoch =
+        whole->range_epoch + 1; /* R9, R16: versions go on rising on both sides */
+    right->id = id;
+    right->conf_epoch = 1;
+    right->merge_index = right->merge_void = right->merge_done = 0;
+    right->replica_count = 0;
+    for (uint32_t i = 0; i < whole->replica_count; i++)
+        if (whole->replicas[i].role == DESCRIPTOR_VOTER) right->replicas[right->replica_count++] = whole->replicas[i];
+    return KV_OK;
+}
+
+bool split_must_wait(const struct group *g, const struct command *c)
+{
+    (void)c;
+    return !birth_has_room(g, 1);
+}
+
+/* A learner keeps no rows of a side that it is no member of. */
+static void drop_rows(struct exec *x, const struct descriptor *d)
+{
+    struct store_op op = {.kind = STORE_DELETE_RANGE, .range = {kv_key_slice(&d->from), kv_key_slice(&d->to)}};
+    for (int k = 0; k < STORE_REPLICATED_CLASSES; k++) {
+        op.row.class = (enum store_class)k;
+        exec_emit(x, &op);
+    }
+    exec_seal(x);
+}
+
+void split_apply(struct applying *a)
+{
+    struct group *g = a->g;
+    const struct command *c = a->command;
+    struct descriptor left, right;
+    const char *why = "SPLIT key id";
+    uint64_t id = 0;
+    enum kv_err err = KV_BAD_ARGUMENT;
+    if (c->arg_count == 2 && kv_parse_u64(c->args[1], &id) && id <= INT32_MAX)
+        err = split_of(&g->descriptor, c->args[0], (uint32_t)id, &left, &right, &why);
+    if (err == KV_OK) err = check_collections(g, c->args[0], descriptor_feature(&g->descriptor) >= 3, &why);
+    if (err != KV_OK) {
+        apply_refuse(a, err, why);
+        return;
+    }
+    assert(left.range_epoch == a->range_epoch_before + 1 && right.range_epoch == left.range_epoch);
+    assert(kv_slice_eq(kv_key_slice(&left.to), kv_key_slice(&right.from)));
+    g->descriptor = left;
+    if (MUTANT(split_keeps_right)) g->descriptor.to = right.to;
+    apply_store_descriptor(g, &left);
+    if (!birth_apply(g, &right)) drop_rows(a->x, &right);
+    map_settle(g->w);
+    map_tell(g);
+    JOURNAL(g->w->journal, raft, INFO, "split", "group=%u range_epoch=%u right=%u", g->id, left.range_epoch, right.id);
+    resp_put_integer(a->x->reply, (int64_t)id);
+    a->reply.value = kv_buf_slice(a->x->reply);
+}
