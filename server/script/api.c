@@ -3,6 +3,7 @@
 #include "client/base/text.h"
 #include "client/wire/resp.h"
 #include "server/commands/exec_impl.h"
+#include "server/core/feature.h"
 #include "server/pubsub/pubsub.h"
 #include "server/request/copy_db.h"
 #include "server/script/script_impl.h"
@@ -62,6 +63,7 @@ static bool run_command(struct script_run *r, struct kv_slice *words, uint32_t c
     const char *error = NULL;
     if (c.arg_count < (uint32_t)info->arity_min || (info->arity_max >= 0 && c.arg_count > (uint32_t)info->arity_max))
         error = WRONG_ARITY;
+    else if (kv_op_feature(c.op) > feature_level(r->scripts->w)) error = "ERR " FEATURE_REFUSAL_AT(3);
     else if (r->is_read_only && info->kind == KV_OP_KIND_W)
         error = "ERR Write commands are not allowed from read-only scripts.";
     else if (c.op == KV_OP_COPY) error = copy_db_resolve(r->session->keyspace, words + 1, c.arg_count);

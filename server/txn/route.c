@@ -34,6 +34,8 @@ enum route_choice txn_route(struct request *r, const struct kv_key_rule *rule, s
         request_fail(r, KV_BUSY, "out of memory");
     } else if (err != KV_OK) {
         txn_refuse(r, err, plan.error);
+    } else if (request_needs_feature(r, plan.feature)) {
+        route = ROUTE_TAKEN; /* an older replica could not decode it */
     } else if (plan.key_count == 0 && r->body.sequence != 0 && !plan.is_read_only) {
         txn_refuse(r, KV_BAD_ARGUMENT, "a script that may be retried must declare a key, which holds its dedup record");
     } else if (is_one_entry(r->w, &plan, out)) {

@@ -20,6 +20,7 @@ struct txn_plan {
     uint32_t key_count, key_capacity;
     struct kv_slice first_key;       /* encoded; holds the record of the request's sequence number. Empty: none */
     struct kv_slice idempotency_key; /* encoded; holds the records of the caller's key. Empty: none */
+    uint32_t feature;                /* the highest feature level among its commands */
     bool is_read_only;               /* needs neither a lock nor a log entry */
     bool adds_data;                  /* apart from its scripts (full_disk.h) */
     bool script_may_add_data;        /* txn_result.script_added_data tells whether it did */
