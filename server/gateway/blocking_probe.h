@@ -6,6 +6,6 @@
  * closes and a new element arrives. So an attempt of a blocking pop first probes its keys with reads. It becomes a
  * write only if there is something to take, and only while its client is connected (request_is_orphan()).
  *
- * This is op_handler.refuse of those commands. True: it has taken the request. */
+ * This is routers.blocking_write of those commands. True: it has taken the request. */
 bool blocking_probe(struct request *r);
 #endif

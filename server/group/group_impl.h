@@ -10,6 +10,7 @@
  *   group_read.c     reads
  *   group_log.c      readies to the log and to peers
  *   group_apply.c    committed entries to the state
+ *   apply*.c         what one entry, or one read, does (apply.h)
  *   group_staged.c   entries on their way into the log */
 enum {
     GROUP_SEND_ENTRIES_MAX = 1024, /* and the bound of raft.batch */
