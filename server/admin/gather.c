@@ -1,125 +1,106 @@
+#include "server/admin/gather.h"
+
 #include <stdlib.h>
 
-#include "client/base/text.h"
 #include "client/wire/resp.h"
-#include "server/control/jobs.h"
-#include "server/request/request.h"
+#include "server/admin/to_worker.h"
 #include "server/net/siblings.h"
-#include "server/admin/status.h"
-#include "server/group/load/load.h"
 
-/* Questions to a node that all of its workers answer together: worker 0 asks the others as it would ask nodes, and puts its own answer to theirs.
+/* Worker 0 asks its siblings as it would ask nodes.
  *
- *   KVSTATUS, KVHOT      lines of JSON: of who does not answer in time they are left out
- *   KVREPLACE, KVLEFT    numbers, their sum: KVLEFT fails if one is missing, since "none is left" is what is acted upon */
+ * (1) Only worker 0 gets requests from outside the process, so a sibling always answers with its part.
+ * (2) A gather lives until its last child has ended, even if its asker has given up.
+ * (3) Worker 0 adds its own part last, and only while the asker waits. */
 struct gather {
-    struct worker *w;
+    const struct gather_question *question;
     struct request *asker; /* NULL: gave up waiting */
-    uint32_t open;
-    bool is_short; /* somebody has not answered */
-    struct kv_buf lines;
-    uint64_t sum;
+    uint32_t open;         /* children, and one more while they are being sent */
+    bool is_short;         /* a worker has not answered */
+    struct kv_buf parts;
 };
-
-static bool is_sum(const struct request *r)
-{
-    return r->body.op == KV_OP_KVREPLACE || r->body.op == KV_OP_KVLEFT;
-}
 
 static void abandon(struct request *r)
 {
     struct gather *g = r->children;
+    assert(g->asker == r && g->open > 0);
     g->asker = NULL;
     r->children = NULL;
 }
 
-static void own_put(struct gather *g, const struct request *r, struct kv_buf *out)
+static void answer(struct request *r, const struct gather_question *q, struct kv_buf *parts)
 {
-    struct kv_slice others = kv_buf_slice(&g->lines);
-    uint64_t number = 0, keyspace = UINT32_MAX;
-    if (r->body.arg_count > 0) (void)kv_parse_u64(r->body.args[0], &number);
-    if (r->body.arg_count > 1) (void)kv_parse_u64(r->body.args[1], &keyspace);
-    if (r->body.op == KV_OP_KVSTATUS) status_json(g->w, out, others);
-    else if (r->body.op == KV_OP_KVHOT) load_hot_json(g->w, (uint32_t)keyspace, (uint32_t)number, out, others);
-    else if (r->body.op == KV_OP_KVLEFT) kv_buf_printf(out, "%llu", (unsigned long long)(g->sum + jobs_left(g->w, (uint32_t)number)));
-    else kv_buf_printf(out, "%llu", (unsigned long long)(g->sum + request_replace(g->w, r->body.args[0])));
+    struct kv_buf merged = {0};
+    q->part(r, parts);
+    bool merges = siblings_is_face(r->w) && !r->body.wants_parts && !parts->failed;
+    if (merges) q->merge(r, kv_buf_slice(parts), &merged);
+    request_finish_bulk(r, merges ? &merged : parts);
+    kv_buf_free(&merged);
 }
 
-static void end(struct gather *g)
+static void release(struct gather *g)
 {
     struct request *r = g->asker;
-    struct kv_buf text = {0}, value = {0};
-    if (r != NULL) r->children = NULL;
-    if (r != NULL && g->is_short && r->body.op == KV_OP_KVLEFT) {
-        request_fail(r, KV_UNAVAILABLE, "a worker of the node does not answer");
-    } else if (r != NULL) {
-        own_put(g, r, &text);
-        resp_put_bulk(&value, kv_buf_slice(&text));
-        struct kv_reply reply = {.applied = KV_APPLIED_YES, .node = g->w->node_id, .value = kv_buf_slice(&value)};
-        request_finish(r, &reply);
+    assert(g->open > 0);
+    if (--g->open > 0) return;
+    if (r != NULL) {
+        assert(r->children == g);
+        r->children = NULL;
+        if (g->is_short && g->question->needs_all)
+            request_fail(r, KV_UNAVAILABLE, "a worker of the node does not answer");
+        else answer(r, g->question, &g->parts);
     }
-    kv_buf_free(&text);
-    kv_buf_free(&value);
-    kv_buf_free(&g->lines);
+    kv_buf_free(&g->parts);
     free(g);
 }
 
-static void answered(struct request *r, const struct kv_reply *reply)
+static void answered(struct request *child, const struct kv_reply *reply)
 {
-    struct gather *g = r->owner;
+    struct gather *g = child->owner;
     struct kv_slice value = reply->value;
     struct resp_value v;
-    uint64_t number = 0;
-    bool is_good = reply->err == KV_OK && resp_next(&value, SIZE_MAX, &v) == KV_OK && v.type == RESP_BULK;
-    if (is_good && is_sum(r)) is_good = kv_parse_u64(v.text, &number);
-    if (!is_good) g->is_short = true;
-    else if (is_sum(r)) g->sum += number;
-    else kv_buf_append_slice(&g->lines, v.text);
-    if (--g->open == 0) end(g);
+    if (reply->err == KV_OK && resp_next(&value, SIZE_MAX, &v) == KV_OK && v.type == RESP_BULK)
+        kv_buf_append_slice(&g->parts, v.text);
+    else g->is_short = true;
+    release(g);
 }
 
-/* Else worker 0 says what is wrong. */
-static bool is_of_all(const struct request *r)
+static void ask_sibling(struct gather *g, uint32_t index)
 {
-    uint64_t number;
-    if (r->body.op == KV_OP_KVSTATUS) return true;
-    if (r->body.op != KV_OP_KVHOT) return is_sum(r) && kv_parse_u64(r->body.args[0], &number) && number <= UINT32_MAX;
-    for (uint32_t i = 0; i < r->body.arg_count; i++)
-        if (!kv_parse_u64(r->body.args[i], &number) || number > (i == 0 ? REQUEST_HOT_MAX : UINT32_MAX) || (i == 0 && number == 0)) return false;
-    return true;
+    const struct request *r = g->asker;
+    struct request *child = request_make(r->w);
+    if (child == NULL) {
+        g->is_short = true;
+        return;
+    }
+    child->done = answered;
+    child->owner = g;
+    child->body = (struct kv_request){
+        .op = r->body.op, .args = r->body.args, .arg_count = r->body.arg_count, .keyspace = r->body.keyspace};
+    child->deadline_ns = r->deadline_ns;
+    child->partition = UINT32_MAX;
+    g->open++;
+    if (siblings_forward(r->w, sibling_way(index), child) != KV_OK) request_fail(child, KV_BUSY, NULL);
 }
 
-bool siblings_gather(struct request *r)
+void gather_start(struct request *r, const struct gather_question *q)
 {
     struct worker *w = r->w;
-    if (w->siblings == NULL || !siblings_is_face(w) || !is_of_all(r)) return false;
+    if (w->siblings == NULL || !siblings_is_face(w)) {
+        struct kv_buf part = {0};
+        answer(r, q, &part);
+        kv_buf_free(&part);
+        return;
+    }
+    if (!request_own(r)) return;
     struct gather *g = calloc(1, sizeof *g);
     if (g == NULL) {
         request_fail(r, KV_BUSY, "out of memory");
-        return true;
+        return;
     }
-    if (!request_own(r)) { /* which has answered it */
-        free(g);
-        return true;
-    }
-    *g = (struct gather){.w = w, .asker = r, .open = 1};
+    *g = (struct gather){.question = q, .asker = r, .open = 1};
     r->state = REQUEST_FANNED;
     r->children = g;
     r->abandon = abandon;
-    for (uint32_t k = 1; k < siblings_count(w); k++) {
-        struct request *child = request_make(w);
-        if (child == NULL) {
-            g->is_short = true;
-            continue;
-        }
-        child->done = answered;
-        child->owner = g;
-        child->body = (struct kv_request){.op = r->body.op, .args = r->body.args, .arg_count = r->body.arg_count, .keyspace = r->body.keyspace};
-        child->deadline_ns = r->deadline_ns;
-        child->partition = UINT32_MAX;
-        g->open++;
-        if (siblings_forward(w, sibling_way(k), child) != KV_OK) request_fail(child, KV_BUSY, NULL);
-    }
-    if (--g->open == 0) end(g);
-    return true;
+    for (uint32_t k = 1; k < siblings_count(w); k++) ask_sibling(g, k);
+    release(g);
 }

@@ -1,8 +1,7 @@
 #include "server/admin/health.h"
 
+#include "server/cluster/map.h"
 #include "server/cluster/upgrade.h"
-#include "server/core/feature.h"
-#include "server/expiry/clock_reset.h"
 #include "server/group/state.h"
 #include "server/net/siblings.h"
 #include "server/request/request.h"
@@ -27,14 +26,11 @@ void health_fill_beat(const struct worker *w, struct peer_beat *beat)
     beat->stopping = beat->stopping || health_disk_stall(w) != STALL_NONE;
 }
 
-void health_json(const struct worker *w, struct kv_buf *out)
+bool health_partition_is_led(const struct worker *w, const struct partition *p)
 {
-    kv_buf_printf(out, ",\"feature_level\":%u,\"feature_floor\":%u,\"feature_supported\":%d,\"bootstrapping\":%s",
-                  upgrade_level_settled(w), w->feature_floor, FEATURE_LEVEL_TOP,
-                  w->awaits_bootstrap ? "true" : "false");
-    kv_buf_printf(out, ",\"partition_clock_ahead_s\":%u", clock_reset_lead_s(w));
-    kv_buf_printf(out, ",\"disk_stall\":\"%s\",\"replicas_rolled_back\":%u", stall_text(health_disk_stall(w)),
-                  health_replicas_rolled_back(w));
+    uint32_t leader = map_leader(p);
+    if (leader == 0 || map_is_out_of_touch(w, p, env_now_ns(w->env))) return false;
+    return leader == w->node_id || peer_connected(w->peers, leader);
 }
 
 void health_finalize_start(struct request *r)

@@ -3,18 +3,12 @@
 #include <unistd.h>
 
 #include "server/admin/status.h"
-#include "server/admin/usage.h"
-#include "server/cluster/seats.h"
 #include "server/gateway/resp/gate_resp.h"
-#include "server/gateway/blocking.h"
-#include "server/gateway/host.h"
 #include "server/gateway/traffic.h"
-#include "server/group/group.h"
-#include "server/request/state.h"
 
 /* INFO. A field has Redis' name where it means the same; the others begin with kvd_. */
 struct info {
-    const struct worker *w;
+    const struct node_status *s;
     bool on_cluster_face;
     struct kv_buf *out;
 };
@@ -31,101 +25,81 @@ static void text(const struct info *i, const char *name, const char *value)
 
 static void info_server(const struct info *i)
 {
-    const struct worker *w = i->w;
-    uint64_t uptime = (env_now_ns(w->env) - w->started_ns) / KV_SECONDS(1);
+    uint64_t uptime = i->s->uptime_ms / 1000;
     text(i, "redis_version", "7.0.15");
-    text(i, "kvd_version", KVD_VERSION);
+    text(i, "kvd_version", i->s->version);
     text(i, "redis_mode", i->on_cluster_face ? "cluster" : "standalone");
     number(i, "process_id", (uint64_t)getpid());
-    number(i, "tcp_port", i->on_cluster_face ? w->config->resp_cluster_port : w->config->resp_port);
+    number(i, "tcp_port", i->on_cluster_face ? i->s->config->resp_cluster_port : i->s->config->resp_port);
     number(i, "uptime_in_seconds", uptime);
     number(i, "uptime_in_days", uptime / 86400);
-    number(i, "kvd_node", w->node_id);
-    text(i, "kvd_cluster", w->config->cluster_name);
+    number(i, "kvd_node", i->s->node);
+    text(i, "kvd_cluster", i->s->cluster);
 }
 
 static void info_clients(const struct info *i)
 {
-    number(i, "connected_clients", host_connections(i->w->host));
-    number(i, "maxclients", i->w->config->connections_max);
-    number(i, "blocked_clients", host_stats(i->w->host).waiting + blocking_count(i->w));
+    number(i, "connected_clients", i->s->connections);
+    number(i, "maxclients", i->s->config->connections_max);
+    number(i, "blocked_clients", i->s->blocked_clients);
 }
 
 static void info_memory(const struct info *i)
 {
-    struct process_usage u = process_usage();
-    struct store_stats st = node_store_stats(i->w);
-    number(i, "used_memory", u.own_bytes);
-    kv_buf_printf(i->out, "used_memory_human:%.2fM\r\n", (double)u.own_bytes / (1 << 20));
-    number(i, "used_memory_rss", u.resident_bytes);
+    number(i, "used_memory", i->s->process.own_bytes);
+    kv_buf_printf(i->out, "used_memory_human:%.2fM\r\n", (double)i->s->process.own_bytes / (1 << 20));
+    number(i, "used_memory_rss", i->s->process.resident_bytes);
     number(i, "maxmemory", 0);
     text(i, "maxmemory_policy", "noeviction");
-    number(i, "kvd_memtable_bytes", st.memtable_bytes + st.frozen_bytes);
-    number(i, "kvd_memtable_bytes_max", i->w->config->storage_memtable);
-    number(i, "kvd_memory_budget", i->w->config->memory);
-    number(i, "kvd_writes_delayed", i->w->routing->backpressure.delayed);
+    number(i, "kvd_memtable_bytes", i->s->memtable_bytes);
+    number(i, "kvd_memtable_bytes_max", i->s->config->storage_memtable);
+    number(i, "kvd_memory_budget", i->s->config->memory);
+    number(i, "kvd_writes_delayed", i->s->writes_delayed);
 }
 
 static void info_persistence(const struct info *i)
 {
-    struct store_stats st = node_store_stats(i->w);
     number(i, "loading", 0);
-    number(i, "kvd_log_bytes", st.log_bytes);
-    number(i, "kvd_checkpoint_bytes", st.checkpoint_bytes);
-    number(i, "kvd_checkpoints", st.checkpoints);
-    number(i, "kvd_log_syncs", st.syncs);
-    number(i, "kvd_log_appends", st.appends);
-    number(i, "kvd_disk_full", siblings_node_is_full(i->w));
+    number(i, "kvd_log_bytes", i->s->storage.log_bytes);
+    number(i, "kvd_checkpoint_bytes", i->s->storage.checkpoint_bytes);
+    number(i, "kvd_checkpoints", i->s->storage.checkpoints);
+    number(i, "kvd_log_syncs", i->s->storage.syncs);
+    number(i, "kvd_log_appends", i->s->storage.appends);
+    number(i, "kvd_disk_full", i->s->full);
 }
 
 static void info_replication(const struct info *i)
 {
-    const struct worker *w = i->w;
-    uint32_t led = 0, led_by = 0, cursor = 0, count = w->groups.count;
-    uint64_t id;
-    void *v;
-    while (kv_map_next(&w->groups, &cursor, &id, &v)) {
-        const struct group *g = v;
-        led += group_leads(g);
-        led_by += g->leader != 0;
-    }
-    for (uint32_t k = 1; k < siblings_count(w); k++) {
-        const struct seat_counts *there = seats_counts(w, k);
-        led += there->leads;
-        led_by += there->led_by;
-        count += there->replicas;
-    }
     text(i, "role", "master");
-    number(i, "connected_slaves", peer_connected_count(w->peers));
-    number(i, "kvd_workers", siblings_count(w));
-    number(i, "kvd_groups", count);
-    number(i, "kvd_groups_led", led);
-    number(i, "kvd_groups_with_leader", led_by);
-    number(i, "kvd_clock_alarm", w->clock.alarm);
-    kv_buf_printf(i->out, "kvd_clock_ahead_ms:%lld\r\n", (long long)w->clock.ahead_ms);
+    number(i, "connected_slaves", i->s->peers);
+    number(i, "kvd_workers", i->s->workers);
+    number(i, "kvd_groups", i->s->replicas.replicas);
+    number(i, "kvd_groups_led", i->s->replicas.leads);
+    number(i, "kvd_groups_with_leader", i->s->replicas.led_by);
+    number(i, "kvd_clock_alarm", i->s->clock_alarm);
+    kv_buf_printf(i->out, "kvd_clock_ahead_ms:%lld\r\n", (long long)i->s->clock_ahead_ms);
 }
 
 static void info_stats(const struct info *i)
 {
-    struct host_stats stats = host_stats(i->w->host);
-    struct node_reads reads = node_reads(i->w);
-    const struct traffic *t = host_traffic(i->w->host);
-    number(i, "total_connections_received", stats.connections);
-    number(i, "total_commands_processed", stats.commands);
+    const struct traffic *t = i->s->traffic;
+    number(i, "total_connections_received", i->s->clients.connections);
+    number(i, "total_commands_processed", i->s->clients.commands);
     number(i, "keyspace_hits", t->hits);
     number(i, "keyspace_misses", t->misses);
-    number(i, "expired_keys", node_census(i->w).expired);
+    number(i, "expired_keys", i->s->census.expired);
     number(i, "evicted_keys", 0);
     for (int level = 0; level <= KV_LEVEL_ANY; level++)
-        kv_buf_printf(i->out, "kvd_reads_%s:%" PRIu64 "\r\n", kv_level_text((enum kv_level)level), reads.of[level]);
-    number(i, "kvd_read_rounds", reads.rounds);
-    number(i, "kvd_reads_sent", i->w->reads_sent);
+        kv_buf_printf(i->out, "kvd_reads_%s:%" PRIu64 "\r\n", kv_level_text((enum kv_level)level),
+                      i->s->reads.of[level]);
+    number(i, "kvd_read_rounds", i->s->reads.rounds);
+    number(i, "kvd_reads_sent", i->s->reads.sent);
 }
 
 static void info_cpu(const struct info *i)
 {
-    struct process_usage u = process_usage();
-    kv_buf_printf(i->out, "used_cpu_sys:%.6f\r\nused_cpu_user:%.6f\r\n", u.system_seconds, u.user_seconds);
+    kv_buf_printf(i->out, "used_cpu_sys:%.6f\r\nused_cpu_user:%.6f\r\n", i->s->process.system_seconds,
+                  i->s->process.user_seconds);
 }
 
 static void command_line(const struct info *i, const char *name, const struct traffic_command *c)
@@ -141,8 +115,8 @@ static void command_line(const struct info *i, const char *name, const struct tr
 
 static void info_commandstats(const struct info *i)
 {
-    const struct traffic *t = host_traffic(i->w->host);
-    for (uint32_t op = 0; op <= KV_OP_CODE_MAX; op++)
+    const struct traffic *t = i->s->traffic;
+    for (uint32_t op = 0; op < sizeof t->commands / sizeof t->commands[0]; op++)
         if (t->commands[op].calls > 0) command_line(i, kv_op_info(op)->name, &t->commands[op]);
     for (uint32_t k = 0; k < resp_command_count; k++)
         if (t->local_commands[k].calls > 0) command_line(i, resp_commands[k].name, &t->local_commands[k]);
@@ -156,9 +130,8 @@ static void info_cluster(const struct info *i)
 /* Cluster clients add up the masters, so they are told the keys led here. */
 static void info_keyspace(const struct info *i)
 {
-    struct key_census census = node_census(i->w);
     for (uint32_t db = 0; db <= (i->on_cluster_face ? 0 : KV_DATABASE_MAX); db++) {
-        struct key_count count = i->on_cluster_face ? census.led : census.held[db];
+        struct key_count count = i->on_cluster_face ? i->s->census.led : i->s->census.held[db];
         if (count.keys > 0)
             kv_buf_printf(i->out, "db%u:keys=%" PRIu64 ",expires=%" PRIu64 ",avg_ttl=0\r\n", db, count.keys,
                           count.expiring);
@@ -182,11 +155,13 @@ void status_info(void *node, bool on_cluster_face, const char *section, struct k
                     {"keyspace", "Keyspace", info_keyspace}};
     bool is_all = strcmp(section, "all") == 0 || strcmp(section, "everything") == 0;
     bool is_default = section[0] == '\0' || strcmp(section, "default") == 0;
+    struct node_status status;
+    status_collect(node, (struct status_groups){0}, &status);
     for (size_t k = 0; k < sizeof sections / sizeof sections[0]; k++) {
         bool is_implied = is_all || (is_default && sections[k].write != info_commandstats);
         if (!is_implied && strcmp(section, sections[k].name) != 0) continue;
         kv_buf_printf(out, "# %s\r\n", sections[k].title);
-        sections[k].write(&(struct info){node, on_cluster_face, out});
+        sections[k].write(&(struct info){&status, on_cluster_face, out});
         kv_buf_append_text(out, "\r\n");
     }
 }

@@ -1,8 +1,10 @@
+#include "server/admin/load_hot.h"
+
+#include <stdio.h>
 #include <stdlib.h>
 
-#include "client/base/text.h"
+#include "client/base/json.h"
 #include "server/group/group.h"
-#include "server/admin/status.h"
 
 /* KVHOT: the sketches of this node's partitions, of all its workers, put together. Each key is led by one node, so those of all nodes make a
  * list of the cluster's, but for reads of level `any` at followers. */
@@ -10,6 +12,15 @@ struct hot_key {
     const struct group *g;
     const struct sketch_counter *counter;
     double rate;
+};
+
+/* A part is a sequence of these, each followed by the bytes of its key. */
+struct hot_record {
+    struct kv_slice key;
+    uint32_t keyspace, partition;
+    bool leads;
+    double ops, reads, writes, error; /* a second */
+    double share;                     /* of the partition's load */
 };
 
 static int rate_order(const void *a, const void *b)
@@ -25,19 +36,43 @@ static double seconds_of(const struct load_hot *h, double since_tick)
     return seconds < 1 ? 1 : seconds;
 }
 
-/* Keys as hex digits: JSON has no bytes. */
-static void key_json(const struct hot_key *k, double seconds, struct kv_buf *out)
+/* Rounded as it is shown, so that keys which look equally hot are ordered by name. */
+static double rate_shown(double rate)
 {
-    const struct sketch_counter *c = k->counter;
-    double own = c->weight - c->error;
-    kv_buf_append_text(out, "{\"key\":\"");
-    kv_hex_encode(out, kv_key_user(k->g->rule.kind, c->key));
-    kv_buf_printf(out, "\",\"keyspace\":%u,\"partition\":%u,\"leads\":%s,\"ops\":%.1f,\"reads\":%.1f,\"writes\":%.1f,\"error\":%.1f,\"share\":%.3f}", k->g->descriptor.keyspace,
-                  k->g->id, k->g->load.leads ? "true" : "false", k->rate, c->reads / seconds, (own - c->reads) / seconds, c->error / seconds,
-                  load_rate(&k->g->load) < k->rate ? 1.0 : k->rate / load_rate(&k->g->load));
+    char text[32];
+    (void)snprintf(text, sizeof text, "%.1f", rate);
+    return strtod(text, NULL);
 }
 
-void load_hot_lines(struct worker *w, uint32_t keyspace, uint32_t limit, struct kv_buf *out)
+static void record_put(const struct hot_key *k, double seconds, struct kv_buf *out)
+{
+    const struct sketch_counter *c = k->counter;
+    struct kv_slice key = kv_key_user(k->g->rule.kind, c->key);
+    struct hot_record r;
+    memset(&r, 0, sizeof r); /* its padding is copied too */
+    r.key.size = key.size;
+    r.keyspace = k->g->descriptor.keyspace;
+    r.partition = k->g->id;
+    r.leads = k->g->load.leads;
+    r.ops = rate_shown(k->rate);
+    r.reads = c->reads / seconds;
+    r.writes = (c->weight - c->error - c->reads) / seconds;
+    r.error = c->error / seconds;
+    r.share = load_rate(&k->g->load) < k->rate ? 1.0 : k->rate / load_rate(&k->g->load);
+    kv_buf_append(out, &r, sizeof r);
+    kv_buf_append_slice(out, key);
+}
+
+static void record_take(struct kv_slice *parts, struct hot_record *r)
+{
+    assert(parts->size >= sizeof *r);
+    memcpy(r, parts->data, sizeof *r);
+    assert(r->key.size <= parts->size - sizeof *r);
+    r->key.data = parts->data + sizeof *r;
+    *parts = kv_slice(r->key.data + r->key.size, parts->size - sizeof *r - r->key.size);
+}
+
+void load_hot_part(const struct worker *w, struct hot_query q, struct kv_buf *out)
 {
     double since_tick = (double)(env_now_ns(w->env) - w->replicas->loads.tick_ns) / 1e9;
     uint32_t count = 0, room = 0;
@@ -45,49 +80,64 @@ void load_hot_lines(struct worker *w, uint32_t keyspace, uint32_t limit, struct 
     struct hot_key *keys = calloc(room + 1, sizeof *keys);
     for (const struct load *l = w->replicas->loads.active; keys != NULL && l != NULL; l = l->next) {
         const struct group *g = container_of((struct load *)(uintptr_t)l, struct group, load);
-        if (l->hot == NULL || g->id == KV_PARTITION_SYSTEM || (keyspace != UINT32_MAX && g->descriptor.keyspace != keyspace)) continue;
+        if (l->hot == NULL || g->id == KV_PARTITION_SYSTEM) continue;
+        if (q.keyspace != UINT32_MAX && g->descriptor.keyspace != q.keyspace) continue;
         for (uint32_t i = 0; i < l->hot->keys.count; i++) {
             const struct sketch_counter *c = &l->hot->keys.counters[i];
             keys[count++] = (struct hot_key){.g = g, .counter = c, .rate = c->weight / seconds_of(l->hot, since_tick)};
         }
     }
-    if (keys != NULL) qsort(keys, count, sizeof *keys, rate_order);
-    for (uint32_t i = 0; i < count && i < limit; i++) {
-        key_json(&keys[i], seconds_of(keys[i].g->load.hot, since_tick), out);
-        kv_buf_append_u8(out, '\n');
-    }
+    assert(count <= room);
+    if (keys == NULL) out->failed = true;
+    else qsort(keys, count, sizeof *keys, rate_order);
+    for (uint32_t i = 0; i < count && i < q.limit; i++)
+        record_put(&keys[i], seconds_of(keys[i].g->load.hot, since_tick), out);
     free(keys);
 }
 
-static double ops_of(struct kv_slice line)
+static int record_order(const void *a, const void *b)
 {
-    static const char name[] = "\"ops\":";
-    const char *at = memmem(line.data, line.size, name, sizeof name - 1);
-    return at == NULL ? 0 : strtod(at + sizeof name - 1, NULL); /* a comma follows */
+    const struct hot_record *x = a, *y = b;
+    char of_x[24], of_y[24];
+    if (x->ops != y->ops) return x->ops > y->ops ? -1 : 1;
+    if (!kv_slice_eq(x->key, y->key)) return kv_slice_cmp(x->key, y->key);
+    (void)snprintf(of_x, sizeof of_x, "%u,%u", x->keyspace, x->partition);
+    (void)snprintf(of_y, sizeof of_y, "%u,%u", y->keyspace, y->partition);
+    return strcmp(of_x, of_y);
 }
 
-static int ops_order(const void *a, const void *b)
+static void record_json(const struct hot_record *r, struct kv_json *j)
 {
-    const struct kv_slice *x = a, *y = b;
-    double of_x = ops_of(*x), of_y = ops_of(*y);
-    if (of_x != of_y) return of_x > of_y ? -1 : 1;
-    return kv_slice_cmp(*x, *y);
+    kv_json_object(j, NULL);
+    kv_json_hex(j, "key", r->key);
+    kv_json_u64(j, "keyspace", r->keyspace);
+    kv_json_u64(j, "partition", r->partition);
+    kv_json_bool(j, "leads", r->leads);
+    kv_json_double(j, "ops", r->ops, 1);
+    kv_json_double(j, "reads", r->reads, 1);
+    kv_json_double(j, "writes", r->writes, 1);
+    kv_json_double(j, "error", r->error, 1);
+    kv_json_double(j, "share", r->share, 3);
+    kv_json_object_end(j);
 }
 
-void load_hot_json(struct worker *w, uint32_t keyspace, uint32_t limit, struct kv_buf *out, struct kv_slice others)
+void load_hot_json(const struct worker *w, struct hot_query q, struct kv_slice parts, struct kv_buf *out)
 {
-    struct kv_buf text = {0};
-    uint32_t count;
-    load_hot_lines(w, keyspace, limit, &text);
-    kv_buf_append_slice(&text, others);
-    struct kv_slice *lines = status_lines(kv_buf_slice(&text), &count);
-    if (lines != NULL) qsort(lines, count, sizeof *lines, ops_order);
-    kv_buf_printf(out, "{\"node\":%u,\"hot\":[", w->node_id);
-    for (uint32_t n = 0; lines != NULL && n < count && n < limit; n++) {
-        if (n > 0) kv_buf_append_u8(out, ',');
-        kv_buf_append_slice(out, lines[n]);
+    struct hot_record *records = calloc(parts.size / sizeof *records + 1, sizeof *records);
+    uint32_t count = 0;
+    assert(q.limit > 0);
+    if (records == NULL) {
+        out->failed = true;
+        return;
     }
-    kv_buf_append_text(out, "]}");
-    free(lines);
-    kv_buf_free(&text);
+    while (parts.size > 0) record_take(&parts, &records[count++]);
+    qsort(records, count, sizeof *records, record_order);
+    struct kv_json j = kv_json_writer(out);
+    kv_json_object(&j, NULL);
+    kv_json_u64(&j, "node", w->node_id);
+    kv_json_array(&j, "hot");
+    for (uint32_t i = 0; i < count && i < q.limit; i++) record_json(&records[i], &j);
+    kv_json_array_end(&j);
+    kv_json_object_end(&j);
+    free(records);
 }

@@ -1,13 +1,17 @@
-#include "server/request/request_impl.h"
+#include "server/admin/request_here.h"
 
+#include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "client/base/text.h"
 #include "client/wire/resp.h"
+#include "server/admin/gather.h"
+#include "server/admin/load_hot.h"
 #include "server/admin/status.h"
+#include "server/admin/to_worker.h"
 #include "server/control/jobs.h"
 #include "server/group/group.h"
-#include "server/group/load/load.h"
 #include "server/net/siblings.h"
 #include "server/reshape/member.h"
 
@@ -31,62 +35,141 @@ uint32_t request_replace(struct worker *w, struct kv_slice digits)
     return marked;
 }
 
-bool request_answer_here(struct request *r)
+static void answer(struct request *r, enum kv_err err, const char *why, struct kv_slice text)
 {
-    struct worker *w = r->w;
-    struct kv_reply reply = {.applied = KV_APPLIED_YES, .node = w->node_id};
-    struct kv_buf text = {0}, value = {0};
-    char levels[256] = "", unknown[256]; /* `why` may point into `levels` */
-    const char *why = NULL;
-    switch (r->body.op) {
-    case KV_OP_KVMAP: status_map(w, &text); break;
-    case KV_OP_KVSTATUS:
-        if (siblings_is_face(w)) status_json(w, &text, kv_slice(NULL, 0));
-        else status_groups(w, &text);
-        break;
-    case KV_OP_KVLEFT: {
-        uint64_t id;
-        if (kv_parse_u64(r->body.args[0], &id) && id <= UINT32_MAX) kv_buf_printf(&text, "%u", jobs_left(w, (uint32_t)id));
-        else reply.err = KV_BAD_ARGUMENT;
-        break;
-    }
-    case KV_OP_KVPING:
-        if (r->body.arg_count > 0) kv_buf_append_slice(&text, r->body.args[0]);
-        break;
-    case KV_OP_KVHOT: {
-        uint64_t limit = 0, keyspace = UINT32_MAX;
-        bool good = kv_parse_u64(r->body.args[0], &limit) && limit >= 1 && limit <= REQUEST_HOT_MAX;
-        if (r->body.arg_count > 1) good = good && kv_parse_u64(r->body.args[1], &keyspace) && keyspace <= UINT32_MAX;
-        if (!good) reply.err = KV_BAD_ARGUMENT;
-        else if (siblings_is_face(w)) load_hot_json(w, (uint32_t)keyspace, (uint32_t)limit, &text, kv_slice(NULL, 0));
-        else load_hot_lines(w, (uint32_t)keyspace, (uint32_t)limit, &text);
-        if (!good) why = "KVHOT limit [keyspace]: a number of keys, 1 to 1000, and the id of a keyspace";
-        break;
-    }
-    case KV_OP_KVLOGLEVEL: {
-        struct kv_slice a = r->body.args[0];
-        if (a.size < sizeof levels) memcpy(levels, a.data, a.size);
-        reply.err = a.size < sizeof levels ? worker_log_levels(w, levels, &why) : KV_TOO_BIG;
-        if (reply.err == KV_OK) kv_buf_append_text(&text, "OK");
-        if (reply.err != KV_BAD_ARGUMENT) break;
-        snprintf(unknown, sizeof unknown, "%.*s; " JOURNAL_MODULES_TEXT ", levels error warn info debug",
-                 (int)(strcspn(why, ",") < 32 ? strcspn(why, ",") : 32), why);
-        why = unknown;
-        break;
-    }
-    case KV_OP_KVREPLACE: kv_buf_printf(&text, "%u", request_replace(w, r->body.args[0])); break;
-    default: return false;
-    }
-    if (reply.err != KV_OK && why != NULL) reply.detail = kv_str(why);
-    resp_put_bulk(&value, kv_buf_slice(&text));
+    struct kv_buf value = {0};
+    struct kv_reply reply = {.err = err, .applied = KV_APPLIED_YES, .node = r->w->node_id};
+    assert(err != KV_OK || why == NULL);
+    if (why != NULL) reply.detail = kv_str(why);
+    resp_put_bulk(&value, text);
     reply.value = kv_buf_slice(&value);
     request_finish(r, &reply);
-    kv_buf_free(&text);
     kv_buf_free(&value);
-    return true;
 }
 
-void admin_start(struct request *r)
+void admin_map_start(struct request *r)
 {
-    if (!siblings_gather(r) && !request_answer_here(r)) request_fail(r, KV_BAD_ARGUMENT, "no such operation");
+    struct kv_buf map = {0};
+    status_map(r->w, &map);
+    answer(r, KV_OK, NULL, kv_buf_slice(&map));
+    kv_buf_free(&map);
+}
+
+void admin_ping_start(struct request *r)
+{
+    answer(r, KV_OK, NULL, r->body.arg_count > 0 ? r->body.args[0] : kv_str(""));
+}
+
+void admin_log_level_start(struct request *r)
+{
+    struct kv_slice a = r->body.args[0];
+    char levels[256] = "", unknown[256]; /* `why` may point into `levels` */
+    const char *why = NULL;
+    if (a.size > 0 && a.size < sizeof levels) memcpy(levels, a.data, a.size);
+    enum kv_err err = a.size < sizeof levels ? worker_log_levels(r->w, levels, &why) : KV_TOO_BIG;
+    if (err == KV_BAD_ARGUMENT) {
+        (void)snprintf(unknown, sizeof unknown, "%.*s; " JOURNAL_MODULES_TEXT ", levels error warn info debug",
+                       (int)(strcspn(why, ",") < 32 ? strcspn(why, ",") : 32), why);
+        why = unknown;
+    }
+    if (err == KV_OK) answer(r, KV_OK, NULL, kv_str("OK"));
+    else answer(r, err, why, kv_str(""));
+}
+
+/* ---- KVSTATUS ---- */
+
+static void status_part(const struct request *r, struct kv_buf *out)
+{
+    status_groups_encode(r->w, out);
+}
+
+static void status_merge(const struct request *r, struct kv_slice parts, struct kv_buf *out)
+{
+    struct status_groups groups;
+    struct node_status status;
+    if (!status_groups_decode(parts, &groups)) {
+        out->failed = true;
+        return;
+    }
+    status_collect(r->w, groups, &status);
+    status_json(&status, out);
+    free(groups.at);
+}
+
+void admin_status_start(struct request *r)
+{
+    static const struct gather_question question = {.part = status_part, .merge = status_merge};
+    gather_start(r, &question);
+}
+
+/* ---- KVHOT ---- */
+
+static struct hot_query hot_query_of(const struct request *r) /* its limit is 0 if the arguments are bad */
+{
+    uint64_t limit, keyspace = UINT32_MAX;
+    bool is_good = kv_parse_u64(r->body.args[0], &limit) && limit <= REQUEST_HOT_MAX;
+    if (r->body.arg_count > 1) is_good = is_good && kv_parse_u64(r->body.args[1], &keyspace) && keyspace <= UINT32_MAX;
+    return (struct hot_query){.limit = is_good ? (uint32_t)limit : 0, .keyspace = (uint32_t)keyspace};
+}
+
+static void hot_part(const struct request *r, struct kv_buf *out)
+{
+    load_hot_part(r->w, hot_query_of(r), out);
+}
+
+static void hot_merge(const struct request *r, struct kv_slice parts, struct kv_buf *out)
+{
+    load_hot_json(r->w, hot_query_of(r), parts, out);
+}
+
+void admin_hot_start(struct request *r)
+{
+    static const struct gather_question question = {.part = hot_part, .merge = hot_merge};
+    static const char usage[] = "KVHOT limit [keyspace]: a number of keys, 1 to 1000, and the id of a keyspace";
+    if (hot_query_of(r).limit == 0) answer(r, KV_BAD_ARGUMENT, usage, kv_str(""));
+    else gather_start(r, &question);
+}
+
+/* ---- KVLEFT and KVREPLACE: each part is a uint32_t, and the answer is their sum ---- */
+
+static void sum_merge(const struct request *r, struct kv_slice parts, struct kv_buf *out)
+{
+    uint64_t sum = 0;
+    uint32_t count;
+    assert(parts.size % sizeof count == 0 && parts.size / sizeof count <= siblings_count(r->w));
+    for (size_t at = 0; at < parts.size; at += sizeof count) {
+        memcpy(&count, parts.data + at, sizeof count);
+        sum += count;
+    }
+    kv_buf_printf(out, "%" PRIu64, sum);
+}
+
+static void left_part(const struct request *r, struct kv_buf *out)
+{
+    uint64_t keyspace = UINT64_MAX;
+    (void)kv_parse_u64(r->body.args[0], &keyspace);
+    assert(keyspace <= UINT32_MAX);
+    uint32_t count = jobs_left(r->w, (uint32_t)keyspace);
+    kv_buf_append(out, &count, sizeof count);
+}
+
+void admin_left_start(struct request *r)
+{
+    /* The asker acts on "none is left", so no part may be missing. */
+    static const struct gather_question question = {.part = left_part, .merge = sum_merge, .needs_all = true};
+    uint64_t keyspace;
+    if (kv_parse_u64(r->body.args[0], &keyspace) && keyspace <= UINT32_MAX) gather_start(r, &question);
+    else answer(r, KV_BAD_ARGUMENT, NULL, kv_str(""));
+}
+
+static void replace_part(const struct request *r, struct kv_buf *out)
+{
+    uint32_t count = request_replace(r->w, r->body.args[0]);
+    kv_buf_append(out, &count, sizeof count);
+}
+
+void admin_replace_start(struct request *r)
+{
+    static const struct gather_question question = {.part = replace_part, .merge = sum_merge};
+    gather_start(r, &question);
 }

@@ -2,7 +2,7 @@
 #define SERVER_ADMIN_USAGE_H
 #include "server/net/siblings.h"
 
-/* What a node uses and holds. The node_ functions add up all workers, and are for worker 0. */
+/* What a node uses and does. The node_ functions add up all workers, and are for worker 0. */
 
 struct process_usage { /* zero where the system does not tell */
     uint64_t resident_bytes;
@@ -14,10 +14,12 @@ struct process_usage process_usage(void);
 struct store_stats node_store_stats(const struct worker *w);
 
 struct node_reads {
-    uint64_t of[KV_LEVEL_ANY + 1], rounds, served[2];
+    uint64_t of[KV_LEVEL_ANY + 1], rounds, sent;
 };
 struct node_reads node_reads(const struct worker *w);
 
-void worker_census(const struct worker *w, struct key_census *sum); /* adds this worker's keys */
-struct key_census node_census(const struct worker *w);
+struct node_served {
+    uint64_t reads, writes;
+};
+struct node_served node_served(const struct worker *w);
 #endif

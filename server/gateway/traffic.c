@@ -1,7 +1,5 @@
 #include "server/gateway/traffic.h"
 
-#include <inttypes.h>
-
 #include "client/wire/resp.h"
 #include "server/request/request.h"
 
@@ -39,7 +37,7 @@ static enum traffic_protocol protocol_of(const struct gate *g)
 static void count_lookups(struct traffic *t, enum kv_op op, uint32_t arg_count, struct kv_slice value)
 {
     struct resp_value v;
-    if (op == KV_OP_GET || op == KV_OP_KVGET || op == KV_OP_GETEX || op == KV_OP_GETDEL) {
+    if (kv_op_has(op, KV_CMD_LOOKUP)) {
         t->hits += value.data[0] == RESP_BULK;
         t->misses += value.data[0] == RESP_NULL;
     } else if (op == KV_OP_MGET) {
@@ -120,21 +118,4 @@ void traffic_local(struct traffic *t, uint32_t command, uint64_t took_ns, struct
     t->local_commands[command].calls++;
     t->local_commands[command].total_ns += took_ns;
     t->local_commands[command].failed += reply.size > 0 && reply.data[0] == RESP_ERROR;
-}
-
-void traffic_json(const struct traffic *t, struct kv_buf *out)
-{
-    kv_buf_printf(out, ",\"traffic\":{\"failures\":%" PRIu64 ",\"bounds_us\":[", t->failures);
-    for (int i = 0; i < TRAFFIC_BOUNDS; i++)
-        kv_buf_printf(out, "%s%" PRIu64, i > 0 ? "," : "", traffic_bounds_ns[i] / 1000);
-    for (int kind = TRAFFIC_READ; kind <= TRAFFIC_WRITE; kind++) {
-        kv_buf_append_text(out, kind == TRAFFIC_READ ? "],\"reads\":[" : "],\"writes\":[");
-        for (int i = 0; i <= TRAFFIC_BOUNDS; i++) {
-            uint64_t count = 0;
-            for (int protocol = 0; protocol < TRAFFIC_PROTOCOLS; protocol++)
-                count += t->latency[protocol][kind].counts[i];
-            kv_buf_printf(out, "%s%" PRIu64, i > 0 ? "," : "", count);
-        }
-    }
-    kv_buf_append_text(out, "]}");
 }

@@ -56,6 +56,4 @@ void traffic_end(struct traffic *t, const struct gate *g, const struct request *
 uint64_t traffic_slowlog_length(const struct traffic *t);
 /* Counts row `command` of resp_commands. `t` may be NULL. */
 void traffic_local(struct traffic *t, uint32_t command, uint64_t took_ns, struct kv_slice reply);
-/* Appends the member "traffic" of KVSTATUS, after a comma: the reads and writes of all protocols. */
-void traffic_json(const struct traffic *t, struct kv_buf *out);
 #endif

@@ -172,18 +172,19 @@ void quarantine_release(struct group *g)
     group_touch(g);
 }
 
-void quarantine_json(const struct group *g, struct kv_buf *out)
+struct quarantine_status quarantine_status(const struct group *g)
 {
+    if (!g->is_quarantined) return (struct quarantine_status){0};
     uint64_t index = g->applied + 1;
     enum kv_op op = (enum kv_op)g->quarantined_op;
     const struct suspect *x = suspects_find(&of(g->w)->suspects, g->id, index, index);
     const char *cause = x != NULL && x->has_crashed ? "crashed" : "killed";
     const char *state = voids_state(&of(g->w)->voids, g->id, index) == VOID_NONE ? "possible" : "promised";
-    kv_buf_printf(out,
-                  ",\"quarantine\":{\"index\":%" PRIu64 ",\"operation\":\"%s\",\"deaths\":%u,\"cause\":\"%s\","
-                  "\"void\":\"%s\"}",
-                  index, op_name(op), x == NULL ? 0 : x->deaths, x == NULL ? "none" : cause,
-                  quarantine_may_void(op) ? state : "impossible");
+    return (struct quarantine_status){.index = index,
+                                      .deaths = x == NULL ? 0 : x->deaths,
+                                      .operation = op_name(op),
+                                      .cause = x == NULL ? "none" : cause,
+                                      .voiding = quarantine_may_void(op) ? state : "impossible"};
 }
 
 /* The kernel's out-of-memory killer cannot be told from kill -9 or a power loss, after which the entry is sound. */

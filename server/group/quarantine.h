@@ -49,7 +49,12 @@ static inline uint64_t quarantine_index(const struct group *g) /* 0: it is not q
 }
 /* Whether a partition stays sound if an entry of this operation is refused after it was committed. */
 bool quarantine_may_void(enum kv_op op);
-void quarantine_json(const struct group *g, struct kv_buf *out); /* a further member of the group's status */
+struct quarantine_status {
+    uint64_t index; /* 0: it is not quarantined, and the rest is empty */
+    uint32_t deaths;
+    const char *operation, *cause, *voiding; /* constants */
+};
+struct quarantine_status quarantine_status(const struct group *g);
 /* Lets apply try the entry again. A promise to void it still holds. */
 void quarantine_release(struct group *g);
 /* Of a quarantined replica. True: the request was refused, or sent elsewhere. */

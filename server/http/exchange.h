@@ -237,7 +237,6 @@ http_handler websocket_open;                                             /* webs
 
 /* health.c */
 bool http_is_ready(const struct worker *w);
-bool http_partition_is_led(const struct worker *w, const struct partition *p); /* by a node that this one can reach */
 
 /* txn.c: submits a transaction under the request's Idempotency-Key, if it has one. */
 struct kv_txn_body;

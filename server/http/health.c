@@ -11,13 +11,6 @@
  * so their reasons give counts, not names. */
 enum { REASON_BYTES = 120 };
 
-bool http_partition_is_led(const struct worker *w, const struct partition *p)
-{
-    uint32_t leader = map_leader(p);
-    if (leader == 0 || map_is_out_of_touch(w, p, env_now_ns(w->env))) return false;
-    return leader == w->node_id || peer_connected(w->peers, leader);
-}
-
 /* A check returns NULL, or why it fails. */
 static const char *check_storage(const struct worker *w, char reason[REASON_BYTES])
 {
@@ -55,7 +48,7 @@ static const char *check_partitions(const struct worker *w, char reason[REASON_B
         const struct kv_keyspace *k = keyspaces_find(w, map_descriptor(p)->keyspace);
         if (k == NULL || k->mode == KV_MODE_AP || k->id == KV_KEYSPACE_SYSTEM) continue;
         count++;
-        leaderless += !http_partition_is_led(w, p);
+        leaderless += !health_partition_is_led(w, p);
     }
     if (leaderless == 0) return NULL;
     (void)snprintf(reason, REASON_BYTES, "%u of %u partitions have no leader that this node can reach", leaderless,

@@ -47,5 +47,11 @@ struct quorum_stats {
 };
 /* NULL if this worker knows no AP partition. */
 const struct quorum_stats *quorum_stats(const struct worker *w);
-void quorum_status_json(const struct worker *w, struct kv_buf *out); /* ,"ap":{..} or nothing */
+
+struct quorum_status {
+    bool has_partitions; /* false: the rest is zero */
+    struct quorum_stats stats;
+    uint64_t pending, owned; /* partitions with repair work; those of which this node is a member */
+};
+struct quorum_status quorum_status(const struct worker *w);
 #endif

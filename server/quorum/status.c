@@ -1,5 +1,3 @@
-#include <inttypes.h>
-
 #include "client/base/json.h"
 #include "client/base/text.h"
 #include "client/wire/resp.h"
@@ -76,23 +74,14 @@ static struct progress progress_of(const struct ap *ap, uint32_t keyspace) /* 0:
     return p;
 }
 
-void quorum_status_json(const struct worker *w, struct kv_buf *out)
+struct quorum_status quorum_status(const struct worker *w)
 {
-    const struct quorum_stats *s = quorum_stats(w);
-    if (s == NULL) return;
+    const struct quorum_stats *stats = quorum_stats(w);
+    if (stats == NULL) return (struct quorum_status){0};
     struct progress p = progress_of(w->ap, 0);
-    kv_buf_printf(out,
-                  ",\"ap\":{\"hints\":%" PRIu64 ",\"hint_bytes\":%" PRIu64 ",\"handed_off\":%" PRIu64
-                  ",\"repaired\":%" PRIu64 ",\"read_repairs\":%" PRIu64 ",\"purged\":%" PRIu64 ",\"pending\":%" PRIu64
-                  ",\"last_repair_ms\":%" PRIu64 ",\"reads\":%" PRIu64 ",\"writes\":%" PRIu64 ",\"failures\":%" PRIu64,
-                  s->hints, s->hint_bytes, s->handed_off, s->repaired, s->read_repairs, s->purged, p.pending,
-                  s->last_repair_ms, s->reads, s->writes, s->failures);
-    kv_buf_printf(out, ",\"compared\":%" PRIu64 ",\"owned\":%" PRIu64 ",\"counting_hints\":%s", s->compared, p.owned,
-                  s->is_counting || !w->ap->is_loaded ? "true" : "false");
-    if (s->purge_hold != NULL)
-        kv_buf_printf(out, ",\"purge_held\":{\"reason\":\"%s\",\"node\":%u,\"for_ms\":%" PRIu64 "}", s->purge_hold,
-                      s->purge_hold_node, s->purge_held_ms);
-    kv_buf_append_u8(out, '}');
+    struct quorum_status s = {.has_partitions = true, .stats = *stats, .pending = p.pending, .owned = p.owned};
+    s.stats.is_counting = stats->is_counting || !w->ap->is_loaded;
+    return s;
 }
 
 static void repair_now(struct ap *ap, uint32_t keyspace, bool is_full)

@@ -1,4 +1,4 @@
-#include "server/admin/usage.h"
+#include "server/admin/status.h"
 #include "server/cluster/upgrade.h"
 #include "server/control/seats_plan.h"
 #include "server/expiry/expiry.h"

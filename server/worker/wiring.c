@@ -3,6 +3,7 @@
 #include "server/admin/fault_command.h"
 #include "server/admin/health.h"
 #include "server/admin/quarantine_command.h"
+#include "server/admin/request_here.h"
 #include "server/admin/status.h"
 #include "server/backup/ap_load.h"
 #include "server/backup/backup.h"
@@ -35,15 +36,15 @@
 /* A folder of server/ calls only the folders below it. Calls upward go through these tables. */
 
 static const struct op_handler handlers[KV_OP_CODE_MAX + 1] = {
-    [KV_OP_KVMAP] = {.start = admin_start},
-    [KV_OP_KVSTATUS] = {.start = admin_start},
-    [KV_OP_KVLOGLEVEL] = {.start = admin_start},
-    [KV_OP_KVREPLACE] = {.start = admin_start},
+    [KV_OP_KVMAP] = {.start = admin_map_start},
+    [KV_OP_KVSTATUS] = {.start = admin_status_start},
+    [KV_OP_KVLOGLEVEL] = {.start = admin_log_level_start},
+    [KV_OP_KVREPLACE] = {.start = admin_replace_start},
     [KV_OP_KVFINALIZE] = {.start = health_finalize_start},
-    [KV_OP_KVPING] = {.start = admin_start},
+    [KV_OP_KVPING] = {.start = admin_ping_start},
     [KV_OP_KVFAULT] = {.start = fault_command_start},
-    [KV_OP_KVHOT] = {.start = admin_start},
-    [KV_OP_KVLEFT] = {.start = admin_start},
+    [KV_OP_KVHOT] = {.start = admin_hot_start},
+    [KV_OP_KVLEFT] = {.start = admin_left_start},
     [KV_OP_KVCOMPACT] = {.start = compact_start},
     [KV_OP_KVQUARANTINE] = {.start = quarantine_command_start},
     [KV_OP_KVBACKUP] = {.start = backup_start},

@@ -87,10 +87,6 @@ uint64_t load_bytes(const struct group *g); /* of keys and values, about */
 void load_size(struct worker *w, uint64_t now_ns);
 void load_tell(struct worker *w, uint64_t now_ns);
 void load_learn(struct worker *w, const struct peer_load *l);
-struct load_report *load_report_of(const struct worker *w, const struct partition *p, uint64_t now_ns); /* NULL: none that holds now */
-
-/* The hottest keys that are served here, of one keyspace (UINT32_MAX: of all): by this worker, a line of JSON each; by the node,
- * as JSON, with the lines of its other workers. */
-void load_hot_lines(struct worker *w, uint32_t keyspace, uint32_t limit, struct kv_buf *out);
-void load_hot_json(struct worker *w, uint32_t keyspace, uint32_t limit, struct kv_buf *out, struct kv_slice others);
+struct load_report *load_report_of(const struct worker *w, const struct partition *p,
+                                   uint64_t now_ns); /* NULL: none that holds now */
 #endif

@@ -31,6 +31,30 @@ START_TEST(what_is_left_of_a_keyspace)
 }
 END_TEST
 
+START_TEST(the_status_lists_all_groups_by_id)
+{
+    uint32_t count = 0, workers = 0;
+    begin(1);
+    ask(1, KV_OP_KVSTATUS, NULL, NULL, NULL);
+    run(100);
+    ck_assert_int_eq(last, KV_OK);
+    const char *at = said;
+    for (uint32_t id = 0; id < 64; id++)
+        for (uint32_t k = 0; k < 2; k++) {
+            char head[48];
+            if (worker_group(worker_of(1, k), id) == NULL) continue;
+            (void)snprintf(head, sizeof head, "{\"id\":%u,\"worker\":%u,", id, k);
+            at = strstr(at, head);
+            ck_assert_msg(at != NULL, "%s is missing or out of order", head);
+            workers |= 1u << k;
+            count++;
+        }
+    ck_assert_uint_eq(count, 9);
+    ck_assert_uint_eq(workers, 3);
+    end();
+}
+END_TEST
+
 /* Keys of partitions that the one worker has and the other, in turn. */
 static void keys_find(uint32_t count, char keys[][16])
 {
@@ -132,4 +156,5 @@ START_TEST(snapshots_share_a_rate)
 }
 END_TEST
 
-UNIT_MAIN("workers as one", what_is_left_of_a_keyspace, the_hottest_keys, snapshots_share_a_rate)
+UNIT_MAIN("workers as one", what_is_left_of_a_keyspace, the_status_lists_all_groups_by_id, the_hottest_keys,
+          snapshots_share_a_rate)

@@ -53,11 +53,14 @@ static void answered(struct request *r, const struct kv_reply *reply)
 
 static inline void ask(uint32_t node, enum kv_op op, const char *a, const char *b, const char *c)
 {
-    struct kv_slice args[3] = {kv_str(a), kv_str(b == NULL ? "" : b), kv_str(c == NULL ? "" : c)};
+    struct kv_slice args[3] = {kv_str(a == NULL ? "" : a), kv_str(b == NULL ? "" : b), kv_str(c == NULL ? "" : c)};
     struct request *r = request_make(cluster_worker(cluster, node));
     ck_assert_ptr_nonnull(r);
     r->done = answered;
-    r->body = (struct kv_request){.op = op, .args = args, .arg_count = 1u + (b != NULL) + (c != NULL), .keyspace = KV_KEYSPACE_DEFAULT};
+    r->body = (struct kv_request){.op = op,
+                                  .args = args,
+                                  .arg_count = 0u + (a != NULL) + (b != NULL) + (c != NULL),
+                                  .keyspace = KV_KEYSPACE_DEFAULT};
     request_start(r);
 }
 

@@ -1,0 +1,243 @@
+#include <stdlib.h>
+
+#include "server/admin/health.h"
+#include "server/admin/status.h"
+#include "server/cluster/keyspaces.h"
+#include "server/cluster/map.h"
+#include "server/cluster/nodes.h"
+#include "server/cluster/upgrade.h"
+#include "server/core/feature.h"
+#include "server/expiry/clock_reset.h"
+#include "server/expiry/expiry.h"
+#include "server/gateway/blocking.h"
+#include "server/group/group.h"
+#include "server/net/peer.h"
+#include "server/request/state.h"
+
+/* Evaluates the rows of status_fields.h. The writers of KVSTATUS, INFO and /metrics read no struct group.
+ *
+ * (1) Collecting changes nothing.
+ * (2) A part is a sequence of struct group_status, each cut off behind its last replica. It never leaves the process.
+ * (3) Decoded groups are in the order of their ids, whichever worker answered first. */
+#define FIELD_FILL(type, name, writer, value) s->name = (value);
+#define GROUP_HEAD_BYTES                      offsetof(struct group_status, replicas.at)
+
+static_assert(GROUP_HEAD_BYTES + DESCRIPTOR_REPLICAS_MAX * sizeof(struct status_replica) == sizeof(struct group_status),
+              "the replicas come last");
+
+/* ---- this worker's groups ---- */
+
+static const struct group *group_next(const struct worker *w, uint32_t *cursor)
+{
+    uint64_t id;
+    void *g;
+    return kv_map_next(&w->groups, cursor, &id, &g) ? g : NULL;
+}
+
+static struct status_replicas replicas_of(const struct group *g, const struct raft_status *raft)
+{
+    struct status_replicas all = {.count = g->descriptor.replica_count};
+    assert(all.count <= DESCRIPTOR_REPLICAS_MAX);
+    for (uint32_t i = 0; i < all.count; i++) {
+        const struct descriptor_replica *d = &g->descriptor.replicas[i];
+        struct status_replica *r = &all.at[i];
+        *r = (struct status_replica){.id = d->id,
+                                     .node = d->node,
+                                     .role = d->role,
+                                     .is_active = d->id == g->replica || d->id == raft->leader,
+                                     .match = d->id == g->replica ? raft->last : 0};
+        for (uint8_t k = 0; k < raft->peer_count; k++) {
+            if (raft->peers[k].id != d->id) continue;
+            r->match = raft->peers[k].match;
+            r->is_active = r->is_active || raft->peers[k].active;
+        }
+    }
+    return all;
+}
+
+static void group_fill(const struct group *g, const struct raft_status *raft, struct group_status *s)
+{
+    memset(s, 0, sizeof *s); /* its padding is copied too */
+    GROUP_STATUS_FIELDS(FIELD_FILL)
+}
+
+void status_groups_encode(const struct worker *w, struct kv_buf *out)
+{
+    uint64_t now_ns = env_now_ns(w->env);
+    uint32_t cursor = 0;
+    for (const struct group *g; (g = group_next(w, &cursor)) != NULL;) {
+        struct raft_status raft;
+        struct group_status s;
+        assert(g->w == w);
+        raft_status(g->raft, now_ns, &raft);
+        group_fill(g, &raft, &s);
+        kv_buf_append(out, &s, GROUP_HEAD_BYTES + s.replicas.count * sizeof s.replicas.at[0]);
+    }
+}
+
+static void count_add(struct key_count *sum, uint64_t keys, uint64_t expiring)
+{
+    sum->keys += keys;
+    sum->expiring += expiring;
+}
+
+void worker_census(const struct worker *w, struct key_census *sum)
+{
+    uint32_t cursor = 0;
+    sum->expired += w->expiry->expired_keys;
+    for (const struct group *g; (g = group_next(w, &cursor)) != NULL;) {
+        const struct kv_keyspace *k = keyspaces_find(w, g->descriptor.keyspace);
+        uint32_t database = k == NULL ? 0 : kv_database_number(k->name);
+        if (database == 0 && g->descriptor.keyspace != KV_KEYSPACE_DEFAULT) continue;
+        struct store_tally t = store_tally(w->store, g->id);
+        count_add(&sum->held[database], t.keys, t.expiring);
+        if (database == 0 && group_leads(g)) count_add(&sum->led, t.keys, t.expiring);
+    }
+}
+
+/* ---- the groups of all workers ---- */
+
+static void group_take(struct kv_slice *parts, struct group_status *s)
+{
+    assert(parts->size >= GROUP_HEAD_BYTES);
+    memcpy(s, parts->data, GROUP_HEAD_BYTES);
+    size_t size = GROUP_HEAD_BYTES + s->replicas.count * sizeof s->replicas.at[0];
+    assert(size <= sizeof *s && size <= parts->size);
+    memcpy(s, parts->data, size);
+    *parts = kv_slice(parts->data + size, parts->size - size);
+}
+
+static int id_order(const void *a, const void *b)
+{
+    const struct group_status *x = a, *y = b;
+    return x->id < y->id ? -1 : x->id > y->id;
+}
+
+bool status_groups_decode(struct kv_slice parts, struct status_groups *out)
+{
+    struct group_status skipped;
+    uint32_t count = 0;
+    for (struct kv_slice rest = parts; rest.size > 0; count++) group_take(&rest, &skipped);
+    *out = (struct status_groups){.at = calloc(count + 1, sizeof *out->at)};
+    if (out->at == NULL) return false;
+    while (out->count < count) group_take(&parts, &out->at[out->count++]);
+    assert(parts.size == 0);
+    qsort(out->at, count, sizeof *out->at, id_order);
+    return true;
+}
+
+static void lag_raise(uint64_t *lag, uint64_t commit, uint64_t reached)
+{
+    if (commit > reached && commit - reached > *lag) *lag = commit - reached;
+}
+
+static struct status_raft raft_of(const struct worker *w, struct status_groups groups)
+{
+    struct status_raft sum = {0};
+    for (uint32_t i = 0; i < groups.count; i++) {
+        const struct group_status *g = &groups.at[i];
+        bool is_degraded = false;
+        assert(i == 0 || g[-1].id <= g->id);
+        lag_raise(&sum.apply_lag, g->commit, g->applied);
+        sum.quarantined += g->quarantine.index != 0;
+        if (g->role != RAFT_LEADER) continue;
+        for (const struct status_replica *r = g->replicas.at; r < g->replicas.at + g->replicas.count; r++) {
+            if (r->role == DESCRIPTOR_LEARNER) continue;
+            if (r->node != w->node_id && !peer_connected(w->peers, r->node)) is_degraded = true;
+            else lag_raise(&sum.follower_lag, g->commit, r->match);
+        }
+        sum.led++;
+        sum.under_replicated += is_degraded;
+    }
+    return sum;
+}
+
+void status_keyspaces(const struct worker *w, struct status_groups groups, struct status_keyspaces *out)
+{
+    const struct partition *p;
+    uint64_t directory;
+    *out = (struct status_keyspaces){.system.name = kv_str("_system")};
+    const struct kv_keyspace *all = keyspaces_all(w, &out->count, &directory);
+    assert(out->count <= sizeof out->at / sizeof out->at[0]);
+    for (uint32_t i = 0; i < out->count; i++) out->at[i].name = all[i].name;
+    for (uint32_t i = 0; (p = map_at(w, i)) != NULL; i++) {
+        bool is_system = p->id == KV_PARTITION_SYSTEM;
+        const struct kv_keyspace *k = keyspaces_find(w, map_descriptor(p)->keyspace);
+        if (!is_system && k == NULL) continue;
+        struct status_keyspace *row = is_system ? &out->system : &out->at[k - all];
+        row->partitions++;
+        row->leaderless += (is_system || k->mode != KV_MODE_AP) && !health_partition_is_led(w, p);
+    }
+    for (uint32_t i = 0; i < groups.count; i++) {
+        const struct group_status *g = &groups.at[i];
+        const struct kv_keyspace *k = keyspaces_find(w, g->keyspace);
+        if (k == NULL || g->role != RAFT_LEADER) continue;
+        out->at[k - all].led_keys += g->keys;
+        if (g->bytes != STATUS_UNKNOWN) out->at[k - all].led_bytes += g->bytes;
+    }
+}
+
+/* ---- the node ---- */
+
+static struct key_census node_census(const struct worker *w)
+{
+    struct key_census sum = {0};
+    worker_census(w, &sum);
+    for (uint32_t k = 1; k < siblings_count(w); k++) {
+        const struct key_census *x = &siblings_state(w, k)->census;
+        sum.expired += x->expired;
+        count_add(&sum.led, x->led.keys, x->led.expiring);
+        for (int i = 0; i < KV_DATABASE_MAX + 1; i++) count_add(&sum.held[i], x->held[i].keys, x->held[i].expiring);
+    }
+    return sum;
+}
+
+/* From what the siblings last told, for INFO cannot wait for their parts. */
+static struct seat_counts replica_counts(const struct worker *w)
+{
+    struct seat_counts sum = {.replicas = w->groups.count};
+    uint32_t cursor = 0;
+    for (const struct group *g; (g = group_next(w, &cursor)) != NULL;) {
+        sum.leads += group_leads(g);
+        sum.led_by += g->leader != 0;
+    }
+    for (uint32_t k = 1; k < siblings_count(w); k++) {
+        const struct seat_counts *there = seats_counts(w, k);
+        sum.replicas += there->replicas;
+        sum.leads += there->leads;
+        sum.led_by += there->led_by;
+    }
+    return sum;
+}
+
+static struct status_links links_of(const struct worker *w)
+{
+    struct status_links links = {0};
+    const struct nodes_entry *n;
+    for (uint32_t i = 0; (n = nodes_at(w, i)) != NULL; i++) {
+        if (n->id == w->node_id || n->state == KV_NODE_REMOVED) continue;
+        assert(links.count < KV_NODES_MAX);
+        links.at[links.count++] = (struct status_link){.node = n->id, .is_up = peer_connected(w->peers, n->id)};
+    }
+    return links;
+}
+
+static uint32_t roles_of(const struct worker *w)
+{
+    const struct nodes_entry *self = nodes_find(w, w->node_id);
+    return self == NULL ? 0 : self->roles;
+}
+
+static uint64_t directory_of(const struct worker *w)
+{
+    uint32_t count;
+    uint64_t directory;
+    (void)keyspaces_all(w, &count, &directory);
+    return directory;
+}
+
+void status_collect(const struct worker *w, struct status_groups groups, struct node_status *s)
+{
+    assert(siblings_is_face(w));
+    NODE_STATUS_FIELDS(FIELD_FILL)
+}

@@ -1,0 +1,66 @@
+#include <stdlib.h>
+
+#include "server/admin/status.h"
+#include "server/cluster/keyspaces.h"
+#include "server/cluster/map.h"
+#include "server/cluster/nodes.h"
+
+/* The answer to KVMAP. */
+
+/* All partitions this node knows: its own, and those that others told of. */
+static struct kv_partition_info *partitions_tell(struct worker *w, uint32_t *count)
+{
+    const struct partition *at;
+    struct kv_partition_info *out = calloc(w->map->range_count + 1, sizeof *out);
+    *count = 0;
+    for (uint32_t i = 0; out != NULL && (at = map_at(w, i)) != NULL; i++) {
+        const struct descriptor *d = map_descriptor(at);
+        struct kv_partition_info *p = &out[(*count)++];
+        *p = (struct kv_partition_info){.id = d->id,
+                                        .keyspace = d->keyspace,
+                                        .range_epoch = d->range_epoch,
+                                        .conf_epoch = d->conf_epoch,
+                                        .leader = map_leader(at),
+                                        .from = kv_key_slice(&d->from),
+                                        .to = kv_key_slice(&d->to)};
+        for (uint32_t r = 0; r < d->replica_count && p->node_count < KV_REPLICAS_MAX; r++) {
+            if (d->replicas[r].role != DESCRIPTOR_LEARNER) p->nodes[p->node_count++] = d->replicas[r].node;
+            if (d->replicas[r].role == DESCRIPTOR_VOTER_OUTGOING) p->leaving = d->replicas[r].node;
+        }
+    }
+    return out;
+}
+
+void status_map(struct worker *w, struct kv_buf *out)
+{
+    struct kv_node_info nodes[KV_NODES_MAX];
+    struct kv_map_info map = {.nodes = nodes};
+    const struct nodes_entry *n;
+    for (uint32_t i = 0; (n = nodes_at(w, i)) != NULL; i++) {
+        if (n->state == KV_NODE_REMOVED) continue;
+        nodes[map.node_count++] = (struct kv_node_info){.id = n->id,
+                                                        .host = kv_str(n->host),
+                                                        .port = n->native,
+                                                        .resp = n->resp,
+                                                        .resp_cluster = n->resp_cluster,
+                                                        .key = kv_slice(n->key, sizeof n->key),
+                                                        .zone = kv_str(n->zone),
+                                                        .roles = n->roles,
+                                                        .capacity = n->capacity,
+                                                        .state = n->state};
+    }
+    map.nodes_version = nodes_version(w);
+    map.cluster = kv_slice(w->cluster_id, sizeof w->cluster_id);
+    map.partitions = partitions_tell(w, &map.partition_count);
+    if (map.partitions == NULL) return;
+    uint32_t count;
+    const struct kv_keyspace *all = keyspaces_all(w, &count, &map.directory);
+    map.keyspaces = calloc(count + 1, sizeof *map.keyspaces);
+    for (uint32_t i = 0; map.keyspaces != NULL && i < count; i++) {
+        map.keyspaces[map.keyspace_count] = all[i];
+        map.keyspaces[map.keyspace_count++].split_count = 0; /* where partitions are says the map itself */
+    }
+    kv_map_encode(&map, out);
+    free(map.partitions);
+    free(map.keyspaces);
+}
