@@ -139,6 +139,9 @@ enum kv_cmd_route {
 #define KV_CMD_NO_ASYNC KV_CMD_BIT(49)     /* no_async_loading */
 #define KV_CMD_DANGEROUS KV_CMD_BIT(50)    /* the category @dangerous */
 #define KV_CMD_CONNECTION KV_CMD_BIT(51)   /* the category @connection, outside that group */
+/* What it does, continued. */
+#define KV_CMD_BY_SHA KV_CMD_BIT(52)       /* names its script by digest */
+#define KV_CMD_PLACES KV_CMD_BIT(53)       /* moves a replica or the leadership: any node takes it from a client */
 
 struct kv_op_row { /* 16 bytes: the size of kv_op_rows is part of libkv's ABI */
     uint64_t flags;

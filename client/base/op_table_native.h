@@ -117,9 +117,9 @@
     X(KVMERGE, 118, A, 1, 1, 0, 0, 0, none, NONE, 1, ADMIN_BY_KEY, NODE, UPKEEP, AUDIT) \
     /* partition, node, node: a replica goes from here (0: a new one) to there (0: it ends), [conf_epoch: if nothing \
      * changed since]; the reply says how much of it is there */ \
-    X(KVMOVE, 119, R, 3, 4, 0, 0, 0, none, NONE, 1, ADMIN, BY_ID, UPKEEP, LEADER, SAMPLED) \
+    X(KVMOVE, 119, R, 3, 4, 0, 0, 0, none, NONE, 1, ADMIN, BY_ID, UPKEEP, LEADER, PLACES, SAMPLED) \
     /* partition, node: its voter there is to lead when it can */ \
-    X(KVLEAD, 120, R, 2, 2, 0, 0, 0, none, NONE, 1, ADMIN, BY_ID, UPKEEP, LEADER, SAMPLED) \
+    X(KVLEAD, 120, R, 2, 2, 0, 0, 0, none, NONE, 1, ADMIN, BY_ID, UPKEEP, LEADER, PLACES, SAMPLED) \
     /* keyspace id: how many replicas of it this node still has */ \
     X(KVLEFT, 121, A, 1, 1, 0, 0, 0, none, NONE, 1, MONITOR, NODE, UPKEEP) \
     /* how many, [keyspace id]: the hottest keys this node serves, as JSON */ \

@@ -6,33 +6,13 @@
 #include "server/commands/exec_impl.h"
 #include "server/commands/types/exec_blocking.h"
 
-enum timeout_place { TIMEOUT_FIRST, TIMEOUT_LAST, TIMEOUT_OPTION };
-
-/* One row for each command that blocks. */
-static const struct syntax {
-    enum kv_op op;
-    enum value_type type;
-    enum timeout_place timeout;
-    bool has_destination; /* its second key */
-    bool in_group;
-} syntaxes[] = {
-    {KV_OP_BLPOP, VALUE_LIST, .timeout = TIMEOUT_LAST},
-    {KV_OP_BRPOP, VALUE_LIST, .timeout = TIMEOUT_LAST},
-    {KV_OP_BLMOVE, VALUE_LIST, .timeout = TIMEOUT_LAST, .has_destination = true},
-    {KV_OP_BRPOPLPUSH, VALUE_LIST, .timeout = TIMEOUT_LAST, .has_destination = true},
-    {KV_OP_BLMPOP, VALUE_LIST, .timeout = TIMEOUT_FIRST},
-    {KV_OP_BZPOPMIN, VALUE_ZSET, .timeout = TIMEOUT_LAST},
-    {KV_OP_BZPOPMAX, VALUE_ZSET, .timeout = TIMEOUT_LAST},
-    {KV_OP_BZMPOP, VALUE_ZSET, .timeout = TIMEOUT_FIRST},
-    {KV_OP_XREAD, VALUE_STREAM, .timeout = TIMEOUT_OPTION},
-    {KV_OP_XREADGROUP, VALUE_STREAM, .timeout = TIMEOUT_OPTION, .in_group = true},
-};
-
-static const struct syntax *syntax_of(enum kv_op op)
+static enum value_type type_of(enum kv_op op)
 {
-    for (size_t i = 0; i < sizeof syntaxes / sizeof syntaxes[0]; i++)
-        if (syntaxes[i].op == op) return &syntaxes[i];
-    return NULL;
+    enum kv_cmd_group group = kv_op_group(op);
+    if (group == KV_CMD_GROUP_LIST) return VALUE_LIST;
+    if (group == KV_CMD_GROUP_ZSET) return VALUE_ZSET;
+    assert(group == KV_CMD_GROUP_STREAM);
+    return VALUE_STREAM;
 }
 
 /* The options stand before the word STREAMS, which is followed by the keys. */
@@ -51,16 +31,16 @@ static void parse_stream_options(const struct kv_slice *args, struct blocking_co
 
 struct blocking_command blocking_command_parse(const struct kv_request *request)
 {
-    const struct syntax *syntax = syntax_of(request->op);
-    assert(syntax != NULL);
-    struct blocking_command c = {.type = syntax->type,
-                                 .keys = kv_op_key_args(kv_op_info(request->op), request->args, request->arg_count),
-                                 .in_group = syntax->in_group};
-    if (syntax->has_destination) c.keys.count = 1;
-    if (syntax->timeout == TIMEOUT_OPTION) {
+    enum kv_op op = request->op;
+    assert(kv_op_has(op, KV_CMD_BLOCKS));
+    struct blocking_command c = {.type = type_of(op),
+                                 .keys = kv_op_key_args(kv_op_info(op), request->args, request->arg_count)};
+    if (kv_op_has(op, KV_CMD_MOVES)) c.keys.count = 1;
+    if (c.type == VALUE_STREAM) {
+        c.in_group = kv_op_writes(op); /* reading changes only a consumer group */
         parse_stream_options(request->args, &c);
     } else {
-        uint32_t at = syntax->timeout == TIMEOUT_FIRST ? 0 : request->arg_count - 1;
+        uint32_t at = c.keys.first == 0 ? request->arg_count - 1 : 0; /* the timeout is at the end that has no keys */
         c.has_timeout = blocking_timeout_parse(request->args[at], &c.timeout_ms) == NULL;
     }
     return c;

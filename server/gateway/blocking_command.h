@@ -13,6 +13,6 @@ struct blocking_command {
     struct kv_slice group; /* the last GROUP counts, as in the command */
 };
 
-/* The command must be one that blocks, and its arguments must have passed exec_check(). */
+/* The command must have KV_CMD_BLOCKS, and its arguments must have passed exec_check(). */
 struct blocking_command blocking_command_parse(const struct kv_request *request);
 #endif

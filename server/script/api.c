@@ -58,7 +58,7 @@ static bool run_keyless(struct script_run *r, const struct kv_slice *words, uint
 static bool run_command(struct script_run *r, struct kv_slice *words, uint32_t count, struct kv_buf *reply)
 {
     struct kv_txn_command c = {kv_op_find(words[0]), words + 1, count - 1};
-    if (!kv_op_is_redis(c.op) || !txn_allows(c.op) || kv_op_is_script(c.op)) return run_keyless(r, words, count, reply);
+    if (!kv_op_has(c.op, KV_CMD_LUA)) return run_keyless(r, words, count, reply);
     const struct kv_op_info *info = kv_op_info(c.op);
     const char *error = NULL;
     if (c.arg_count < (uint32_t)info->arity_min || (info->arity_max >= 0 && c.arg_count > (uint32_t)info->arity_max))
@@ -66,7 +66,7 @@ static bool run_command(struct script_run *r, struct kv_slice *words, uint32_t c
     else if (kv_op_feature(c.op) > feature_level(r->scripts->w)) error = "ERR " FEATURE_REFUSAL_AT(3);
     else if (r->is_read_only && info->kind == KV_OP_KIND_W)
         error = "ERR Write commands are not allowed from read-only scripts.";
-    else if (c.op == KV_OP_COPY) error = copy_db_resolve(r->session->keyspace, words + 1, c.arg_count);
+    else if (kv_op_has(c.op, KV_CMD_NAMES_DB)) error = copy_db_resolve(r->session->keyspace, words + 1, c.arg_count);
     if (error == NULL) return txn_execution_call(r->execution, &c, reply);
     resp_put_error(reply, "%s", error);
     return true;

@@ -124,7 +124,8 @@ void script_command_start(struct scripts *s, struct request *r)
     r->children = relay;
     r->abandon = abandon;
     r->deadline_ns += KV_MS(RELAY_MS);
-    if (run_here(s, r->body.args, r->body.arg_count, &relay->value) && r->body.op == KV_OP_SCRIPT) {
+    bool is_relayed = kv_op_route(r->body.op) == KV_CMD_ROUTE_NODE; /* for this node alone */
+    if (run_here(s, r->body.args, r->body.arg_count, &relay->value) && !is_relayed) {
         const struct nodes_entry *n;
         for (uint32_t i = 0; (n = nodes_at(r->w, i)) != NULL; i++)
             if (n->id != r->w->node_id && peer_connected(r->w->peers, n->id)) relay_to(relay, n->id);

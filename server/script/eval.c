@@ -216,7 +216,7 @@ static enum kv_err evaluate(struct txn_scripts *runner, struct txn_execution *e,
                            .source = eval->args[0],
                            .is_read_only = kv_op_info(eval->op)->kind == KV_OP_KIND_R,
                            .protocol = 2};
-    if (eval->op == KV_OP_EVAL || eval->op == KV_OP_EVAL_RO) {
+    if (!kv_op_has(eval->op, KV_CMD_BY_SHA)) {
         r.sha = script_sha_of(r.source);
     } else if (!script_sha_parse(eval->args[0], &r.sha) ||
                !script_sources_find(&r.scripts->sources, &r.sha, &r.source)) {

@@ -199,7 +199,14 @@ static void native_reply(struct gate *g, const struct kv_reply *reply)
 static bool is_administration(enum kv_op op)
 {
     const struct kv_op_info *info = kv_op_info(op);
-    return info == NULL || info->kind == KV_OP_KIND_A || kv_op_is_directory(op) || op == KV_OP_KVMOVE || op == KV_OP_KVLEAD;
+    return info == NULL || info->kind == KV_OP_KIND_A || kv_op_is_directory(op) || kv_op_has(op, KV_CMD_PLACES);
+}
+
+/* Clients may ask KSNODE, except in the form by which a node describes itself. */
+static bool is_for_nodes_only(const struct kv_request *r)
+{
+    if (kv_op_has(r->op, KV_CMD_NODES)) return true;
+    return r->op == KV_OP_KSNODE && r->arg_count > 2 && kv_slice_eq(r->args[1], kv_str(EXEC_NODE_SELF));
 }
 
 /* With the error that has a client fetch the map: it knows this node by another role. */
@@ -256,10 +263,7 @@ static enum kv_err frame_take(struct gate *g, struct kv_slice frame)
             return KV_OK;
         }
         if (err != KV_OK) return err;
-        bool is_nodes_own = r.op == KV_OP_KSJOIN || r.op == KV_OP_KSSEED || r.op == KV_OP_KSWELCOME || r.op == KV_OP_JOBCLAIM ||
-                            r.op == KV_OP_JOBSTEP || r.op == KV_OP_KVLABELS || r.op == KV_OP_KVPUBSUB ||
-                            (r.op == KV_OP_KSNODE && r.arg_count > 2 && kv_slice_eq(r.args[1], kv_str(EXEC_NODE_SELF)));
-        if (n->node == 0 && is_nodes_own) {
+        if (n->node == 0 && is_for_nodes_only(&r)) {
             struct kv_reply reply = {.id = r.id, .err = KV_DENIED, .detail = kv_str("only a node asks that, for itself")};
             native_reply(g, &reply);
             return KV_OK;

@@ -1,10 +1,10 @@
 #include "server/gateway/resp/gate_resp.h"
 #include "client/base/hash.h"
-#include "server/commands/exec.h"
 #include "server/gateway/resp/gate_resp_blocking.h"
 #include "server/gateway/resp/gate_resp_database.h"
 #include "server/gateway/resp/gate_resp_multi.h"
 #include "server/gateway/resp/gate_resp_pubsub.h"
+#include "server/gateway/resp/gate_resp_subcommand.h"
 #include "server/gateway/resp/gate_resp_unsupported.h"
 #include "server/gateway/traffic.h"
 #include <assert.h>
@@ -135,7 +135,7 @@ __attribute__((always_inline)) static inline enum kv_err start(struct gate *g, c
     uint32_t n = request->arg_count;
     uint64_t id;
     if (info->kind != KV_OP_KIND_W && reads_fill_output(g, c)) return KV_BUSY;
-    bool may_span = info->key_first != info->key_last || request->op == KV_OP_SORT_RO;
+    bool may_span = info->key_first != info->key_last || kv_op_has(request->op, KV_CMD_PATTERNS);
     bool is_barrier = may_span && resp_is_barrier(g, info, request);
     if (c->head < (is_barrier ? c->tail : c->barrier)) return KV_BUSY;
     if (c->keyspace != KV_KEYSPACE_DEFAULT && resp_ap_keyspace(g) != NULL) {
@@ -181,7 +181,7 @@ static enum kv_err submit(struct gate *g, enum kv_op op, const struct kv_op_info
     struct resp_conn *c = resp_conn(g);
     struct kv_request request = {.op = op, .args = args, .arg_count = n, .keyspace = c->keyspace};
     if (c->is_face && !resp_face_admits(g, info, &request)) return answer(g, &c->scratch);
-    return resp_may_block(op) ? resp_blocking_start(g, &request) : start(g, info, &request);
+    return kv_op_has(op, KV_CMD_BLOCKS) ? resp_blocking_start(g, &request) : start(g, info, &request);
 }
 
 static void unknown_command(struct kv_buf *out, const struct kv_slice *a, uint32_t n)
@@ -224,25 +224,6 @@ static enum kv_err run_local(struct gate *g, const struct resp_command *command,
     case RESP_WAITS: return KV_BUSY;
     }
     return KV_OK;
-}
-
-/* OBJECT and OBJECT HELP have no key to route by. */
-static void object_alone(struct kv_buf *out, const struct kv_slice *args, uint32_t n)
-{
-    static const char *const lines[] = {
-        "ENCODING <key>",
-        "    Return the kind of internal representation used in order to "
-        "store the value",
-        "    associated with a <key>.",
-        "FREQ <key>",
-        "    Always an error: access frequencies are not tracked.",
-        "REFCOUNT <key>",
-        "    Always 1: values are not shared.",
-        NULL};
-    if (resp_word(args[0], "HELP"))
-        resp_help(out, "OBJECT", lines);
-    else
-        exec_check(KV_OP_OBJECT, args, n, UINT32_MAX, out);
 }
 
 /* A browser tricked into talking to this port sends these first; nothing of it is run. */
@@ -297,21 +278,19 @@ static enum kv_err dispatch(struct gate *g, const struct kv_slice *args, uint32_
     const char *name = info != NULL ? info->name : local->name;
     bool fits = info != NULL ? arity_fits(n - 1, info->arity_min, info->arity_max)
                              : arity_fits(n - 1, local->arity_min, local->arity_max);
-    bool is_flush = op == KV_OP_FLUSHALL || op == KV_OP_FLUSHDB; /* Redis counts their words later */
+    bool is_flush = kv_op_has(op, KV_CMD_FLUSH); /* Redis counts their words later */
     if (!fits && !is_flush) {
         resp_bad_arity(&c->scratch, name, NULL);
         resp_multi_fail(c);
         return answer(g, &c->scratch);
     }
-    if (!c->is_authenticated &&
-        (local == NULL || (strcmp(name, "AUTH") != 0 && strcmp(name, "HELLO") != 0 &&
-                           strcmp(name, "QUIT") != 0 && strcmp(name, "RESET") != 0))) {
+    if (!c->is_authenticated && (local == NULL || local->row.right != KV_CMD_RIGHT_NONE)) {
         resp_put_error(&c->scratch, "NOAUTH Authentication required.");
         return answer(g, &c->scratch);
     }
     c->command = name;
     g->commands++;
-    if (c->subscriber != NULL && resp_pubsub_intercepts(g, name, args + 1, n - 1, &c->scratch))
+    if (c->subscriber != NULL && resp_pubsub_intercepts(g, name, local, args + 1, n - 1, &c->scratch))
         return answer(g, &c->scratch);
     if (local != NULL && !resp_user_may_run(g, local, args, n, &c->scratch)) {
         resp_multi_fail(c);
@@ -323,11 +302,8 @@ static enum kv_err dispatch(struct gate *g, const struct kv_slice *args, uint32_
         resp_put_error(&c->scratch, "ERR syntax error");
         return answer(g, &c->scratch);
     }
-    if (n == 2 && resp_stream_help(op, args + 1, n - 1, &c->scratch)) return answer(g, &c->scratch);
-    if (op == KV_OP_OBJECT && n == 2) {
-        object_alone(&c->scratch, args + 1, n - 1);
+    if (n == 2 && kv_op_has(op, KV_CMD_SUBCOMMANDS) && resp_subcommand_answer(op, args[1], &c->scratch))
         return answer(g, &c->scratch);
-    }
     return submit(g, op, info, args + 1, n - 1);
 }
 

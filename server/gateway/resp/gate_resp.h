@@ -288,7 +288,5 @@ bool resp_integer(struct kv_slice text, int64_t *out, struct kv_buf *out_error);
 void resp_bad_arity(struct kv_buf *out, const char *command, const char *subcommand); /* upper case; NULL: none */
 void resp_bad_subcommand(struct kv_buf *out, const char *command, struct kv_slice word);
 void resp_help(struct kv_buf *out, const char *command, const char *const *lines); /* NULL-terminated */
-/* Answers XGROUP HELP and XINFO HELP, which have no key to route by. False: it is another command. */
-bool resp_stream_help(enum kv_op op, const struct kv_slice *args, uint32_t count, struct kv_buf *out);
 bool resp_name_set(char name[RESP_NAME_BYTES], struct kv_slice text);
 #endif

@@ -5,11 +5,7 @@
 /* BLPOP and its kin, and XREAD and XREADGROUP with BLOCK, as a loop over attempts that never wait. While
  * resp_conn.blocked is set, that command is the only one open on the connection. */
 
-static inline bool resp_may_block(enum kv_op op)
-{
-    return (op >= KV_OP_BLPOP && op <= KV_OP_BZMPOP) || op == KV_OP_XREAD || op == KV_OP_XREADGROUP;
-}
-/* As resp_submit(). */
+/* As resp_submit(), for a command with KV_CMD_BLOCKS. */
 enum kv_err resp_blocking_start(struct gate *g, struct kv_request *request);
 /* False: the reply ends the command, and is the caller's to send. */
 bool resp_blocking_reply(struct gate *g, const struct kv_reply *reply);

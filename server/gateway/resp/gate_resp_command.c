@@ -343,19 +343,3 @@ enum resp_ran resp_run_command(struct gate *g, const struct kv_slice *a, uint32_
     }
     return RESP_RAN;
 }
-
-bool resp_stream_help(enum kv_op op, const struct kv_slice *args, uint32_t count, struct kv_buf *out)
-{
-    static const char *const group_lines[] = {"CREATE <key> <group> <id|$> [MKSTREAM] [ENTRIESREAD <count>]",
-                                              "SETID <key> <group> <id|$> [ENTRIESREAD <count>]",
-                                              "DESTROY <key> <group>",
-                                              "CREATECONSUMER <key> <group> <consumer>",
-                                              "DELCONSUMER <key> <group> <consumer>",
-                                              NULL};
-    static const char *const info_lines[] = {"CONSUMERS <key> <group>", "GROUPS <key>",
-                                             "STREAM <key> [FULL [COUNT <count>]]", NULL};
-    bool is_of_streams = kv_op_has(op, KV_CMD_SUBCOMMANDS) && kv_op_group(op) == KV_CMD_GROUP_STREAM;
-    if (!is_of_streams || count != 1 || !resp_word(args[0], "HELP")) return false;
-    resp_help(out, kv_op_info(op)->name, kv_op_writes(op) ? group_lines : info_lines);
-    return true;
-}

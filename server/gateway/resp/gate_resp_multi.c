@@ -4,6 +4,7 @@
 
 #include "server/commands/txn/txn_plan.h"
 #include "server/gateway/resp/gate_resp_database.h"
+#include "server/gateway/resp/gate_resp_subcommand.h"
 #include "server/request/copy_db.h"
 
 enum {
@@ -135,17 +136,18 @@ static bool refuse_command(const char *name, struct kv_buf *out)
 static bool queue_data(struct gate *g, struct kv_txn_command command, struct kv_buf *out)
 {
     struct resp_multi *m = resp_conn(g)->multi;
-    if (!txn_allows(command.op)) return refuse_command(kv_op_info(command.op)->name, out);
+    if (!kv_op_has(command.op, KV_CMD_MULTI)) return refuse_command(kv_op_info(command.op)->name, out);
     if (!admit_keys(g, m->selected, &command, out)) return false;
     /* As in Redis, bad syntax fails only its own command at EXEC, but a bad subcommand refuses all. So does a key or
      * value over the limit. */
     enum kv_err err = exec_check(command.op, command.args, command.arg_count, g->services->value_bytes_max, out);
-    if (err == KV_TOO_BIG || (err != KV_OK && command.op == KV_OP_OBJECT)) return false;
+    if (err == KV_TOO_BIG || (err != KV_OK && resp_subcommand_is_checked_early(command.op))) return false;
     kv_buf_clear(out);
     struct kv_slice *args = keep_args(m, command.args, command.arg_count, out);
     if (args == NULL) return false;
     const char *error = NULL;
-    if (command.op == KV_OP_COPY) error = copy_db_resolve(resp_database_of(g, m->keyspace), args, command.arg_count);
+    if (kv_op_has(command.op, KV_CMD_NAMES_DB))
+        error = copy_db_resolve(resp_database_of(g, m->keyspace), args, command.arg_count);
     command.args = args;
     if (error != NULL) resp_put_error(out, "%s", error);
     else kv_buf_append(&m->commands, &command, sizeof command);
@@ -186,10 +188,7 @@ static bool queue_local(struct gate *g, struct local_command local, struct kv_bu
 bool resp_multi_queue(struct gate *g, enum kv_op op, const struct resp_command *local, const struct kv_slice *args,
                       uint32_t count)
 {
-    static resp_run *const never_queued[] = {resp_run_multi, resp_run_exec, resp_run_discard,
-                                             resp_run_watch, resp_run_quit, resp_run_reset};
-    for (size_t i = 0; local != NULL && i < sizeof never_queued / sizeof never_queued[0]; i++)
-        if (local->run == never_queued[i]) return false;
+    if (local != NULL && resp_command_has(local, KV_CMD_UNQUEUED)) return false;
     struct resp_conn *c = resp_conn(g);
     c->multi->item_count++;
     bool is_queued = local != NULL ? queue_local(g, (struct local_command){local, args, count, 0}, &c->scratch)

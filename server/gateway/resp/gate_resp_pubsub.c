@@ -78,14 +78,14 @@ void resp_pubsub_reset(struct resp_conn *c)
     c->subscriber = NULL;
 }
 
-bool resp_pubsub_intercepts(struct gate *g, const char *name, const struct kv_slice *args, uint32_t count,
-                            struct kv_buf *out)
+bool resp_pubsub_intercepts(struct gate *g, const char *name, const struct resp_command *local,
+                            const struct kv_slice *args, uint32_t count, struct kv_buf *out)
 {
     struct resp_conn *c = resp_conn(g);
-    if (strcmp(name, "RESET") == 0) resp_pubsub_reset(c);
-    if (c->subscriber == NULL || c->protocol == 3 || strstr(name, "SUBSCRIBE") != NULL || strcmp(name, "QUIT") == 0)
-        return false;
-    if (strcmp(name, "PING") == 0) {
+    if (local != NULL && local->run == resp_run_reset) resp_pubsub_reset(c);
+    if (c->subscriber == NULL || c->protocol == 3) return false;
+    if (local != NULL && resp_command_has(local, KV_CMD_SUBSCRIBED)) {
+        if (local->run != resp_run_ping) return false;
         put_push(c, out, 2, "pong");
         resp_put_bulk(out, count > 0 ? args[0] : kv_str(""));
         return true;

@@ -5,9 +5,10 @@
 
 /* SUBSCRIBE, PUBLISH and their kin, over server/pubsub. */
 
-/* For a connection with subscriptions, before it runs the command `name`. True: the reply is in `out` already. */
-bool resp_pubsub_intercepts(struct gate *g, const char *name, const struct kv_slice *args, uint32_t count,
-                            struct kv_buf *out);
+/* For a connection with subscriptions, before it runs the command `name`; `local` is NULL for a data command.
+ * True: the reply is in `out` already. */
+bool resp_pubsub_intercepts(struct gate *g, const char *name, const struct resp_command *local,
+                            const struct kv_slice *args, uint32_t count, struct kv_buf *out);
 void resp_pubsub_reset(struct resp_conn *c); /* ends all subscriptions */
 uint32_t resp_pubsub_count(const struct resp_conn *c, enum pubsub_kind kind);
 #endif
