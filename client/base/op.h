@@ -1,9 +1,9 @@
 #ifndef KV_OP_H
 #define KV_OP_H
 #include "client/base/op_collections.h"
-#include "client/base/op_row.h"
-#include "client/base/op_table_native.h"
-#include "client/base/op_table_redis.h"
+#include "client/base/ops/op_row.h"
+#include "client/base/ops/op_table_native.h"
+#include "client/base/ops/op_table_redis.h"
 #include "client/base/slice.h"
 
 /* Every operation a node can be asked for, once, for all gateways, for the router and for the log. op_row.h explains

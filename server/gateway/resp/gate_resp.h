@@ -185,7 +185,7 @@ typedef enum resp_ran resp_run(struct gate *g, const struct kv_slice *a, uint32_
 
 /*   X(NAME, function, arity_min, arity_max, first, last, step, group, right, since, summary, flag..)
  *
- * client/base/op_row.h explains the columns; resp_run_FUNCTION() runs the command. Some subcommands need less than the
+ * client/base/ops/op_row.h explains the columns; resp_run_FUNCTION() runs the command. Some subcommands need less than the
  * right given here (gate_resp_user.c). What a command submits as an operation also needs that operation's right and
  * feature level. The keys of pub/sub commands are shard channels. */
 /* clang-format off */
