@@ -185,6 +185,7 @@ const struct raft_peer_status *group_peer_status(const struct raft_status *s, ra
     return NULL;
 }
 
+/* Never to a node that is stopping: two of them would hand it to each other until they are gone. */
 bool group_hand_over(struct group *g, uint64_t now_ns)
 {
     const struct raft_peer_status *best = NULL;

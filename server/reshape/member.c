@@ -186,7 +186,6 @@ static bool is_caught_up(const struct raft_status *s, raft_id id)
     return p != NULL && p->active && p->match != 0 && p->match + CAUGHT_UP_ENTRIES >= s->last;
 }
 
-/* Never to a node that is stopping: two of them would hand it to each other until they are gone. */
 /* Who is to go does not lead: the next leader finds everything in the descriptor. */
 static bool lead_elsewhere(struct group *g)
 {

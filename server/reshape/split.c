@@ -117,9 +117,10 @@ void split_apply(struct applying *a)
     g->descriptor = left;
     if (MUTANT(split_keeps_right)) g->descriptor.to = right.to;
     apply_store_descriptor(g, &left);
-    if (!birth_apply(g, &right)) drop_rows(a->x, &right);
+    bool keeps_right = birth_apply(g, &right);
     map_settle(g->w);
     map_tell(g);
+    if (!keeps_right) drop_rows(a->x, &right); /* last: map_settle() routes requests, and reads share the exec */
     JOURNAL(g->w->journal, raft, INFO, "split", "group=%u range_epoch=%u right=%u", g->id, left.range_epoch, right.id);
     resp_put_integer(a->x->reply, (int64_t)id);
     a->reply.value = kv_buf_slice(a->x->reply);
