@@ -110,6 +110,25 @@ static enum route_choice refuse(struct request *r, enum kv_err err, const char *
     return ROUTE_TAKEN;
 }
 
+/* Several keys may lie anywhere: by the partition of the first alone, the others would be said not to be there. And no
+ * single partition can run a command on the whole keyspace. */
+static bool follows_pin(const struct request *r, const struct kv_op_info *info)
+{
+    if (!r->body.pinned || request_is_of_system(r) || kv_op_route(r->body.op) == KV_CMD_ROUTE_FAN_OUT) return false;
+    return kv_op_key_args(info, r->body.args, r->body.arg_count).count <= 1;
+}
+
+/* A row written outside the range of its partition would never be found again. */
+static bool is_key_outside(const struct request *r, const struct partition *p, const struct kv_key_rule *rule,
+                           const struct kv_op_info *info)
+{
+    struct kv_keys keys = kv_op_key_args(info, r->body.args, r->body.arg_count);
+    const struct descriptor *d = map_descriptor(p);
+    struct kv_key key;
+    if (d == NULL || keys.count == 0 || kv_key_encode(rule, kv_keys_at(&keys, 0), &key) != KV_OK) return false;
+    return !kv_range_has((struct kv_range){kv_key_slice(&d->from), kv_key_slice(&d->to)}, kv_key_slice(&key));
+}
+
 /* The sender has named the partition and its range epoch. */
 static enum route_choice by_pin(struct request *r, const struct kv_key_rule *rule, const struct kv_op_info *info,
                                 struct partition **out)
@@ -120,7 +139,8 @@ static enum route_choice by_pin(struct request *r, const struct kv_key_rule *rul
     /* Keys are encoded by the partition's own rule: those of another keyspace have no business there. */
     bool is_foreign = p != NULL && p->keyspace != r->body.keyspace && kv_op_route(r->body.op) != KV_CMD_ROUTE_AWAIT;
     bool is_hearsay = p != NULL && p->replica == NULL && p->range_epoch < r->body.range_epoch; /* sender knows more */
-    bool is_stale = p != NULL && (p->range_epoch != r->body.range_epoch || is_foreign);
+    bool is_stale =
+        p != NULL && (p->range_epoch != r->body.range_epoch || is_foreign || is_key_outside(r, p, rule, info));
     if (!is_hearsay && (is_stale || is_elsewhere(r, p, rule, info))) return refuse(r, KV_WRONG_SHARD, NULL);
     *out = p;
     return ROUTE_TO;
@@ -163,9 +183,7 @@ enum route_choice request_locate(struct request *r, const struct kv_key_rule *ru
     const struct kv_slice *args = r->body.args;
     assert(*out == NULL);
     assert(r->body.arg_count >= (uint32_t)info->arity_min);
-    /* Several keys may lie anywhere: by the partition of the first alone, the others would be said not to be there. */
-    if (r->body.pinned && !request_is_of_system(r) && kv_op_key_args(info, args, r->body.arg_count).count <= 1)
-        return by_pin(r, rule, info, out);
+    if (follows_pin(r, info)) return by_pin(r, rule, info, out);
     enum kv_cmd_route route = kv_op_route(r->body.op);
     if (route == KV_CMD_ROUTE_BY_ID) return by_id(r, args[0], out);
     if (route == KV_CMD_ROUTE_ENCODED && r->body.arg_count > 0) return by_encoded_key(r, args[0], out);

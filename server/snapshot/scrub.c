@@ -111,9 +111,9 @@ static void hashed(struct store_hash *h, enum kv_err err)
 void scrub_applied(struct group *g)
 {
     struct worker *w = g->w;
-    struct scrub_job *j = calloc(1, sizeof *j);
     uint64_t index = g->snapshots->scrub.index;
     if (index != g->applied) return;
+    struct scrub_job *j = calloc(1, sizeof *j);
     g->scrubs = false;
     if (j == NULL) {
         answer(g, g->snapshots->scrub.asker, index, 0, KV_BUSY);

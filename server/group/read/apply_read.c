@@ -1,5 +1,3 @@
-#include <assert.h>
-
 #include "server/group/apply.h"
 #include "server/group/execute.h"
 #include "server/request/request.h"
@@ -18,7 +16,6 @@ static void read_failed(struct group *g, enum kv_err err, struct kv_reply *reply
 
 bool apply_read(struct group *g, struct request *r, struct kv_reply *reply)
 {
-    assert(!g->dead);
     const struct command c = {.op = r->body.op, .args = r->body.args, .arg_count = r->body.arg_count};
     uint64_t wall_ms = group_time_ms(g);
     bool any = r->body.level == KV_LEVEL_ANY;
