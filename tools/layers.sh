@@ -42,4 +42,16 @@ if grep -nwE 'clock_gettime|gettimeofday|getrandom|randombytes_[a-z]+|rand|rando
     echo '  ^ goes around the env or disk seam'
     bad=1
 fi
+# Code asks the table of operations for a property (client/base/op_row.h). Only a dispatch compares codes.
+comparing=$(grep -rlP '(==|!=|<=|>=|case) *KV_OP_(?!KIND|NONE|CODE_MAX)' server | sort)
+if [ "$(echo "$comparing" | wc -l)" -gt 20 ]; then
+    echo "$comparing"
+    echo '  ^ more than 20 files compare operation codes'
+    bad=1
+fi
+if find raft client storage server tools -name node_modules -prune -o -type f -printf '%h\n' | sort | uniq -c |
+    awk '$1 > 40 { print; found = 1 } END { exit !found }'; then
+    echo '  ^ a folder has more than 40 files: split it by subject'
+    bad=1
+fi
 exit $bad
