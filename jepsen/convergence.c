@@ -1,6 +1,6 @@
 #include "jepsen/convergence.h"
 
-#include "jepsen/steps.h"
+#include "jepsen/clients/steps.h"
 
 enum { REPAIR_S = 40, AGAIN_MS = 300, CALL_MS = 10000, OUTPUT_BYTES = 1024 };
 

@@ -1,12 +1,12 @@
 #ifndef JEPSEN_RUN_H
 #define JEPSEN_RUN_H
 #include "client/env/env_uv.h"
-#include "jepsen/ballast.h"
-#include "jepsen/nemesis.h"
+#include "jepsen/clients/ballast.h"
+#include "jepsen/faults/nemesis.h"
 #include "jepsen/nodes.h"
-#include "jepsen/recorder.h"
-#include "jepsen/worker.h"
-#include "jepsen/workload.h"
+#include "jepsen/clients/recorder.h"
+#include "jepsen/clients/worker.h"
+#include "jepsen/clients/workload.h"
 
 /* One run: a cluster of real processes, clients that record what they see, and a nemesis; then
  * healing, final reads and a verdict. Everything hangs from this struct.

@@ -64,7 +64,7 @@ mutants: ## search for every planted bug (NAMES="a b", SEEDS=n), record where; R
 	@$(MAKE) --no-print-directory -s -j$(JOBS) BUILD=$(BUILD)/mutants DEFINES='-include tests/sim/mutant.h' $(BUILD)/mutants/kvsim
 	@$(if $(filter command environment,$(origin SEEDS)),SEEDS=$(SEEDS)) JOBS=$(JOBS) sh tests/sim/mutants.sh $(BUILD)/mutants $(if $(REPLAY),replay,search $(NAMES))
 
-$(BUILD)/differential: $(call obj,tests/sim/grammar.c tests/sim/grammar_table.c)
+$(BUILD)/differential: $(call obj,tests/sim/commands/grammar.c tests/sim/commands/grammar_table.c)
 $(e2e_programs): $(BUILD)/%: $(BUILD)/obj/tests/e2e/%.o $(call libs,tools)
 	$(link)
 # Loaded into any build, so never instrumented itself.

@@ -56,7 +56,7 @@ struct env_listener {
 };
 
 /* Everything nondeterministic a node may touch. Two implementations:
- * env_uv.c (one libuv loop) and tests/sim/env_sim.c (virtual time). All calls
+ * env_uv.c (one libuv loop) and tests/sim/world/env_sim.c (virtual time). All calls
  * and callbacks stay on the thread that owns the env; no callback ever runs
  * inside the call that asked for it. */
 struct env_ops {

@@ -2,7 +2,7 @@
 #include "client/base/op.h"
 #include "client/base/text.h"
 #include "client/wire/resp.h"
-#include "tests/sim/grammar.h"
+#include "tests/sim/commands/grammar.h"
 #include <arpa/inet.h>
 #include <assert.h>
 #include <errno.h>

@@ -1,6 +1,6 @@
 #!/bin/sh
 # The same commands to redis-server and to kvd, byte for byte: differential.c over commands.txt and
-# generated ones (tests/sim/grammar.h), with the exceptions of exceptions.txt. GENERATED scales their
+# generated ones (tests/sim/commands/grammar.h), with the exceptions of exceptions.txt. GENERATED scales their
 # number. TEST_SEED=n repeats a run.
 . "$(dirname "$0")/lib.sh"
 command -v redis-server >/dev/null || { echo "skipped: no redis-server here"; exit 0; }

@@ -1,5 +1,5 @@
 #include "jepsen/shim/shim.h"
-#include "jepsen/undo.h"
+#include "jepsen/faults/undo.h"
 #include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>

@@ -1,6 +1,6 @@
 #include <stdlib.h>
 
-#include "tests/sim/exec_trial.h"
+#include "tests/sim/commands/exec_trial.h"
 
 /* Command execution under tiny limits: the input makes the generator's choices. With FUZZ_LOG set, it prints the
  * limits and commands. */

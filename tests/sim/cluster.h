@@ -2,7 +2,7 @@
 #define SIM_CLUSTER_H
 #include "client/wire/message.h"
 #include "server/worker/worker.h"
-#include "tests/sim/disk_sim.h"
+#include "tests/sim/world/disk_sim.h"
 
 /* A whole kvd cluster in one process: per host a worker exactly as server/main.c makes it,
  * over env_sim, disk_sim and the checkpoint in memory. Node i (from 1) lives at 10.0.0.i,

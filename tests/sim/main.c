@@ -1,6 +1,6 @@
 #include "client/base/text.h"
 #include "tests/sim/runner.h"
-#include "tests/sim/workload.h"
+#include "tests/sim/workloads/workload.h"
 #include <sodium.h>
 #include <stdlib.h>
 #include <sys/wait.h>

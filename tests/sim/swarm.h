@@ -2,7 +2,7 @@
 #define SIM_SWARM_H
 #include "tests/sim/cluster.h"
 #include "tests/sim/marks.h"
-#include "tests/sim/workload_set.h"
+#include "tests/sim/workloads/workload_set.h"
 #include <stdio.h>
 
 /* One seed, one story: a cluster, clients and faults drawn from the seed; a phase under

@@ -1,7 +1,7 @@
 #ifndef SIM_SWARM_IMPL_H
 #define SIM_SWARM_IMPL_H
 #include "tests/sim/swarm.h"
-#include "tests/sim/workload.h"
+#include "tests/sim/workloads/workload.h"
 #include <stdarg.h>
 
 struct swarm_plan {                             /* drawn once, at the start */

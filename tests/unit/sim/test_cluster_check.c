@@ -1,7 +1,7 @@
 #include "server/core/node.h"
 #include "server/cluster/map.h"
 #include "tests/sim/cluster.h"
-#include "tests/sim/workload.h"
+#include "tests/sim/workloads/workload.h"
 #include "tests/unit/unit.h"
 #include "server/group/group.h"
 #include <sodium.h>

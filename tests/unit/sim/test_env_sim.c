@@ -1,4 +1,4 @@
-#include "tests/sim/env_sim.h"
+#include "tests/sim/world/env_sim.h"
 #include "client/base/buf.h"
 #include "tests/unit/unit.h"
 #include <stdlib.h>

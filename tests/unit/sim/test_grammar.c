@@ -1,8 +1,8 @@
 #include <sodium.h>
 
 #include "server/commands/txn/txn_plan.h"
-#include "tests/sim/exec_trial.h"
-#include "tests/sim/model.h"
+#include "tests/sim/commands/exec_trial.h"
+#include "tests/sim/commands/model.h"
 #include "tests/sim/row_check.h"
 #include "tests/unit/unit.h"
 
@@ -17,7 +17,7 @@ START_TEST(every_data_command_has_a_grammar)
         const struct grammar_rule *r = grammar_rules;
         while (r->op != KV_OP_NONE && r->op != op) r++;
         if (is_data_command(op))
-            ck_assert_msg(r->op == op, "%s has no rule in tests/sim/grammar_table.c", kv_op_info(op)->name);
+            ck_assert_msg(r->op == op, "%s has no rule in tests/sim/commands/grammar_table.c", kv_op_info(op)->name);
     }
 }
 END_TEST

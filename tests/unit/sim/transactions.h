@@ -3,7 +3,7 @@
 /* Transactions as text, in a range keyspace whose partitions begin at "h" and "p". */
 #include "client/wire/txn.h"
 #include "server/txn/driver.h"
-#include "tests/sim/txn_locks.h"
+#include "tests/sim/workloads/txn_locks.h"
 #include "tests/unit/sim/commands.h"
 
 static struct kv_txn_body options; /* conditions, flags and idempotency key of the transactions that follow */

@@ -1,0 +1,587 @@
+#include <jansson.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "client/base/text.h"
+#include "client/kv_client.h"
+#include "server/backup/ap_merge.h"
+#include "server/backup/restore_plan.h"
+#include "server/quorum/ap.h"
+#include "tests/sim/cluster_impl.h"
+#include "tests/sim/swarm_impl.h"
+#include "tests/sim/workloads/workload_plugin.h"
+
+/* An operator's rounds on a CP or an AP keyspace: write, back up, write and delete, restore, read. The steps are those
+ * of kvctl, and so are the functions that decide and merge. After a restore that succeeded, the keyspace must hold
+ * exactly what had been acknowledged at the backup.
+ *
+ * Each phase is one batch of calls. A write with an unknown outcome may take effect at any later time, so the keyspace
+ * is then given up for a new one. */
+enum { KEYS = 8, CALLS_MAX = KEYS * CLUSTER_NODES_MAX, KEYSPACES_MAX = 8, ARGS_MAX = 7 };
+enum { RETRY_MS = 300, FINISH_S = 10, CUT_POLLS_MAX = 100 };
+
+struct errand {
+    struct kv_call call;
+    struct kv_slice args[ARGS_MAX];
+    char text[2][24];
+    struct kv_key from, to;
+    uint32_t key, worker;
+    bool is_open;
+    enum kv_err err;
+    enum kv_applied applied;
+    struct kv_buf value;
+    struct kv_slice records; /* of a page: those not merged yet */
+};
+
+struct rounds;
+typedef void phase(struct rounds *r);
+
+struct rounds {
+    struct workload_context *x;
+    struct sim_event timer;
+    phase *then;
+    struct errand errands[CALLS_MAX];
+    uint32_t count, open;
+    uint64_t stopped_ns; /* 0: not stopped */
+    bool is_idle;
+
+    struct kv_client *clients[1 + KEYSPACES_MAX]; /* of `default`, then of each keyspace */
+    uint32_t client_count, closing, names;
+    struct kv_arena arena;
+    struct kv_keyspace keyspace;
+    struct kv_buf definition;
+    char name[24], backup_id[24];
+    uint64_t disks; /* disks_hash() when the keyspace was created */
+    bool is_harmed;
+
+    uint64_t values[KEYS], saved[KEYS], next_value; /* 0: no such key */
+    bool has_backup;
+    uint32_t step, polls;
+    struct kv_buf backup;
+};
+
+static phase keyspace_begin, writes_send, cut_begin, cut_send, pages_send;
+static phase restore_begin, map_send, load_send, reads_send;
+
+/* ---- batches ---- */
+
+static void later(struct rounds *r, phase *then, uint64_t ms)
+{
+    r->then = then;
+    sim_after(r->x->sim, r->x->host, &r->timer, KV_MS(ms));
+}
+
+static void answered(struct kv_call *call)
+{
+    struct errand *e = container_of(call, struct errand, call);
+    struct rounds *r = call->context;
+    e->is_open = false;
+    e->err = call->result.err;
+    e->applied = call->result.applied;
+    kv_buf_clear(&e->value);
+    kv_buf_append_slice(&e->value, call->result.value);
+    if (--r->open == 0) later(r, r->then, 0);
+}
+
+static struct errand *errand_add(struct rounds *r, enum kv_op op, uint32_t arg_count)
+{
+    assert(r->count < CALLS_MAX);
+    struct errand *e = &r->errands[r->count++];
+    e->call = (struct kv_call){.op = op, .args = e->args, .arg_count = arg_count, .done = answered, .context = r};
+    return e;
+}
+
+static void batch_send(struct rounds *r, struct kv_client *client, phase *then)
+{
+    r->then = then;
+    r->open = r->count;
+    if (r->count == 0) later(r, then, 0);
+    for (struct errand *e = r->errands; e < r->errands + r->count; e++) {
+        e->is_open = true;
+        kv_client_call(client, &e->call);
+    }
+}
+
+static bool batch_has(const struct rounds *r, enum kv_err err)
+{
+    for (uint32_t i = 0; i < r->count; i++)
+        if (r->errands[i].err == err) return true;
+    return false;
+}
+
+static bool batch_is_ok(const struct rounds *r)
+{
+    for (uint32_t i = 0; i < r->count; i++)
+        if (r->errands[i].err != KV_OK) return false;
+    return true;
+}
+
+static bool batch_is_uncertain(const struct rounds *r)
+{
+    for (uint32_t i = 0; i < r->count; i++)
+        if (r->errands[i].err != KV_OK && r->errands[i].applied != KV_APPLIED_NO) return true;
+    return false;
+}
+
+static struct kv_client *data_client(const struct rounds *r)
+{
+    return r->clients[r->client_count - 1];
+}
+
+static void client_open(struct rounds *r, uint32_t keyspace)
+{
+    struct kv_client_options o = {.env = sim_host_env(r->x->host), .keyspace = keyspace, .timeout_ms = 2000};
+    for (; o.seed_count < cluster_size(r->x->cluster); o.seed_count++) {
+        (void)snprintf(o.seeds[o.seed_count].host, sizeof o.seeds[0].host, "10.0.0.%u", o.seed_count + 1);
+        o.seeds[o.seed_count].port = CLUSTER_NATIVE_PORT;
+    }
+    cluster_client_identity(r->x->cluster, &o.identity);
+    assert(r->client_count <= KEYSPACES_MAX);
+    if (kv_client_create(&o, &r->clients[r->client_count++]) != KV_OK) abort();
+}
+
+/* ---- keyspaces ---- */
+
+/* It changes when a node loses synced data, which excuses an AP keyspace. */
+static uint64_t disks_hash(struct rounds *r)
+{
+    const struct swarm *s = r->x->swarm;
+    uint64_t hash = 0;
+    for (uint32_t node = 1; node <= cluster_size(s->cluster); node++) {
+        const struct worker *w = cluster_worker(s->cluster, node);
+        r->is_harmed |= s->struck[node] || s->tainted[node] || node_of(s->cluster, node)->was_restored;
+        if (w != NULL) hash += store_id(w->store) * (w->ap->table.generation > 1 ? w->ap->table.generation : 1);
+    }
+    return hash;
+}
+
+static void give_up(struct rounds *r)
+{
+    workload_drop_keyspace(r->x, kv_str(r->name));
+    later(r, keyspace_begin, RETRY_MS);
+}
+
+static void created(struct rounds *r)
+{
+    struct kv_slice own = kv_arena_copy(&r->arena, kv_buf_slice(&r->errands[0].value));
+    if (!batch_is_ok(r) || kv_keyspace_decode(own, &r->arena, &r->keyspace) != KV_OK) {
+        r->names -= !batch_is_uncertain(r) && !r->has_backup && !batch_has(r, KV_CONDITION);
+        give_up(r);
+        return;
+    }
+    client_open(r, r->keyspace.id);
+    later(r, r->has_backup ? map_send : writes_send, RETRY_MS);
+}
+
+static void create_send(struct rounds *r, const struct kv_keyspace *wanted)
+{
+    r->count = 0;
+    struct errand *e = errand_add(r, KV_OP_KSCREATE, 2);
+    kv_buf_clear(&r->definition);
+    kv_keyspace_encode(wanted, &r->definition);
+    e->args[0] = kv_str(r->name);
+    e->args[1] = kv_buf_slice(&r->definition);
+    batch_send(r, r->clients[0], created);
+}
+
+static void keyspace_begin(struct rounds *r)
+{
+    r->is_idle = r->names == KEYSPACES_MAX || r->client_count >= KEYSPACES_MAX;
+    if (r->is_idle) return;
+    (void)snprintf(r->name, sizeof r->name, "saved-%u", r->names++);
+    memset(r->values, 0, sizeof r->values);
+    r->has_backup = r->is_harmed = false;
+    r->disks = disks_hash(r);
+    bool is_ap = workload_below(r->x, 3) != 0;
+    create_send(r, &(struct kv_keyspace){.name = kv_str(r->name),
+                                         .kind = KV_KEY_HASH,
+                                         .partitions = 2,
+                                         .replicas = cluster_replicas(r->x->cluster, 1),
+                                         .mode = is_ap ? KV_MODE_AP : KV_MODE_CP,
+                                         .strict = is_ap});
+}
+
+/* ---- writes ---- */
+
+static struct errand *key_errand(struct rounds *r, enum kv_op op, uint32_t arg_count, uint32_t key)
+{
+    struct errand *e = errand_add(r, op, arg_count);
+    e->key = key;
+    (void)snprintf(e->text[0], sizeof e->text[0], "%c", 'a' + key);
+    e->args[0] = kv_str(e->text[0]);
+    return e;
+}
+
+static void written(struct rounds *r)
+{
+    if (batch_is_uncertain(r)) {
+        give_up(r);
+        return;
+    }
+    for (const struct errand *e = r->errands; e < r->errands + r->count; e++) {
+        if (e->err != KV_OK) continue;
+        r->values[e->key] = 0;
+        if (e->call.op == KV_OP_KVPUT) (void)kv_parse_u64(e->args[1], &r->values[e->key]);
+    }
+    if (workload_below(r->x, 4) == 0) workload_reshape(r->x, r->keyspace.id, kv_str("a"));
+    if (!batch_is_ok(r) || workload_below(r->x, 3) == 0) later(r, writes_send, batch_is_ok(r) ? 1 : RETRY_MS);
+    else later(r, r->has_backup ? restore_begin : cut_begin, workload_below(r->x, 50));
+}
+
+static void writes_send(struct rounds *r)
+{
+    r->count = 0;
+    for (uint32_t key = 0; key < KEYS; key++) {
+        uint64_t choice = workload_below(r->x, 4);
+        if (choice == 0) (void)key_errand(r, KV_OP_KVDEL, 1, key);
+        if (choice < 2) continue;
+        struct errand *e = key_errand(r, KV_OP_KVPUT, 3, key);
+        e->args[1] = kv_slice(e->text[1], kv_format_i64((int64_t)++r->next_value, e->text[1]));
+        e->args[2] = kv_str("0");
+    }
+    batch_send(r, data_client(r), written);
+}
+
+/* ---- backup ---- */
+
+static const char *const steps[] = {"PREPARE", "FENCE", "PIN", "UNFENCE", "END"};
+enum { STEP_UNFENCE = 3, STEP_END = 4 };
+
+static struct errand *worker_errand(struct rounds *r, uint32_t node, uint32_t worker, const char *step)
+{
+    struct errand *e = errand_add(r, KV_OP_KVBACKUP, 3);
+    e->call.node = node;
+    e->worker = worker;
+    e->args[0] = kv_slice(e->text[0], kv_format_i64(worker, e->text[0]));
+    e->args[1] = kv_str(step);
+    e->args[2] = kv_str(r->backup_id);
+    return e;
+}
+
+static void cut_finish(struct rounds *r)
+{
+    r->step = STEP_END;
+    later(r, cut_send, 0);
+}
+
+static enum kv_err page_next(void *context, uint32_t copy, struct backup_record *out)
+{
+    return backup_record_next(&((struct rounds *)context)->errands[copy].records, out) ? KV_OK : KV_NOT_FOUND;
+}
+
+static enum kv_err record_keep(void *context, struct kv_slice record)
+{
+    kv_buf_append_slice(&((struct rounds *)context)->backup, record);
+    return KV_OK;
+}
+
+static void pages_read(struct rounds *r)
+{
+    enum { POSITION_BYTES = 4 }; /* two empty keys: all rows fit one page */
+    if (batch_has(r, KV_BUSY) && ++r->polls < CUT_POLLS_MAX) {
+        later(r, pages_send, 50);
+        return;
+    }
+    r->has_backup = batch_is_ok(r);
+    memcpy(r->saved, r->values, sizeof r->saved);
+    kv_buf_clear(&r->backup);
+    for (struct errand *e = r->errands; r->has_backup && e < r->errands + r->count; e++) {
+        assert(e->value.size >= POSITION_BYTES);
+        e->records = kv_slice(kv_buf_slice(&e->value).data + POSITION_BYTES, e->value.size - POSITION_BYTES);
+        if (r->keyspace.mode == KV_MODE_CP) (void)record_keep(r, e->records);
+    }
+    if (r->has_backup && r->keyspace.mode == KV_MODE_AP &&
+        ap_merge_run(&(struct ap_merge){&r->keyspace, r->count, r, page_next, record_keep}) != KV_OK)
+        workload_fail(r->x, "the copies of %s do not merge", r->name);
+    cut_finish(r);
+}
+
+static void pages_send(struct rounds *r)
+{
+    batch_send(r, r->clients[0], pages_read);
+}
+
+static void page_add(struct rounds *r, uint32_t node, uint32_t worker, const struct kv_key range[2])
+{
+    struct errand *e = worker_errand(r, node, worker, "READ");
+    e->from = range[0];
+    e->to = range[1];
+    e->call.arg_count = ARGS_MAX;
+    e->args[3] = kv_slice(e->text[1], kv_format_i64(r->keyspace.id, e->text[1]));
+    e->args[4] = kv_key_slice(&e->from);
+    e->args[5] = kv_key_slice(&e->to);
+    e->args[6] = kv_str("");
+}
+
+static bool key_parse(json_t *range, const char *field, struct kv_key *out)
+{
+    struct kv_slice hex = kv_str(json_string_value(json_object_get(range, field)));
+    out->size = (uint16_t)(hex.size / 2);
+    return kv_hex_decode(hex, out->bytes, out->size);
+}
+
+/* A CP keyspace is read from its leaders, an AP keyspace from every node. */
+static void views_choose(struct rounds *r)
+{
+    struct source {
+        uint32_t node, worker;
+        struct kv_key range[2];
+    } listed[CALLS_MAX];
+    struct kv_range ranges[CALLS_MAX];
+    struct kv_key whole[2], gap;
+    uint32_t count = 0, asked = r->count;
+    bool is_ap = r->keyspace.mode == KV_MODE_AP;
+    for (const struct errand *e = r->errands; e < r->errands + asked; e++) {
+        json_t *reply = json_loadb((const char *)kv_buf_slice(&e->value).data, e->value.size, 0, NULL);
+        json_t *list = json_object_get(reply, is_ap ? "ap" : "ranges");
+        for (size_t i = 0; i < json_array_size(list) && count < CALLS_MAX; i++) {
+            struct source *s = &listed[count];
+            *s = (struct source){.node = e->call.node, .worker = e->worker};
+            json_t *range = json_array_get(list, i);
+            if (!key_parse(range, "from", &s->range[0]) || !key_parse(range, "to", &s->range[1])) abort();
+            ranges[count] = (struct kv_range){kv_key_slice(&s->range[0]), kv_key_slice(&s->range[1])};
+            count += kv_key_keyspace(ranges[count].from) == r->keyspace.id;
+        }
+        json_decref(reply);
+    }
+    if (backup_copies_min(&r->keyspace, ranges, count, &gap) == 0) {
+        cut_finish(r);
+        return;
+    }
+    kv_key_start(r->keyspace.kind, r->keyspace.id, &whole[0]);
+    kv_key_end(r->keyspace.kind, r->keyspace.id, &whole[1]);
+    r->count = r->polls = 0;
+    for (uint32_t i = 0; is_ap && i < asked; i++)
+        if (r->errands[i].worker == 0) page_add(r, r->errands[i].call.node, 0, whole);
+    for (uint32_t i = 0; !is_ap && i < count; i++) page_add(r, listed[i].node, listed[i].worker, listed[i].range);
+    pages_send(r);
+}
+
+static void cut_stepped(struct rounds *r)
+{
+    bool are_ready = true;
+    for (const struct errand *e = r->errands; e < r->errands + r->count; e++)
+        are_ready &= e->err == KV_OK && e->value.size > 0 &&
+                     memmem(kv_buf_slice(&e->value).data, e->value.size, "\"ready\":true", 12) != NULL;
+    if (r->step == STEP_END) {
+        later(r, r->has_backup ? writes_send : cut_begin, r->has_backup ? 1 : 3 * (uint64_t)RETRY_MS);
+    } else if (!batch_is_ok(r) || ++r->polls == CUT_POLLS_MAX) {
+        cut_finish(r);
+    } else if (are_ready && r->step == STEP_UNFENCE) {
+        views_choose(r);
+    } else {
+        r->step += are_ready;
+        later(r, cut_send, are_ready ? 0 : 10);
+    }
+}
+
+static void cut_send(struct rounds *r)
+{
+    r->count = 0;
+    for (uint32_t node = 1; node <= cluster_size(r->x->cluster); node++)
+        for (uint32_t w = 0; cluster_is_member(r->x->cluster, node) && w < cluster_workers(r->x->cluster); w++)
+            (void)worker_errand(r, node, w, steps[r->step]);
+    batch_send(r, r->clients[0], cut_stepped);
+}
+
+static void cut_begin(struct rounds *r)
+{
+    (void)snprintf(r->backup_id, sizeof r->backup_id, "%u", (uint32_t)++r->next_value);
+    r->step = r->polls = 0;
+    cut_send(r);
+}
+
+/* ---- restore ---- */
+
+static void verify(struct rounds *r)
+{
+    for (const struct errand *e = r->errands; e < r->errands + r->count; e++) {
+        if (e->err == KV_OK || e->err == KV_NOT_FOUND) continue;
+        later(r, reads_send, RETRY_MS);
+        return;
+    }
+    r->is_harmed |= disks_hash(r) != r->disks;
+    bool is_excused = r->keyspace.mode == KV_MODE_AP && r->is_harmed;
+    for (const struct errand *e = r->errands; !is_excused && e < r->errands + r->count; e++) {
+        uint64_t value = 0;
+        if (e->err == KV_OK) (void)kv_parse_u64(kv_buf_slice(&e->value), &value);
+        if (value != r->saved[e->key])
+            workload_fail(r->x, "after a restore, key %s of %s keyspace %s is %u, and was %u at the backup (0: absent)",
+                          e->text[0], kv_mode_text(r->keyspace.mode), r->name, (uint32_t)value,
+                          (uint32_t)r->saved[e->key]);
+        r->x->checked++;
+    }
+    memcpy(r->values, r->saved, sizeof r->values);
+    r->has_backup = false;
+    r->is_idle = r->stopped_ns != 0;
+    if (r->is_idle) return;
+    if (is_excused || workload_below(r->x, 2) == 0) give_up(r);
+    else later(r, writes_send, 1000 + workload_below(r->x, 2000));
+}
+
+static void reads_send(struct rounds *r)
+{
+    r->count = 0;
+    for (uint32_t key = 0; key < KEYS; key++) (void)key_errand(r, KV_OP_KVGET, 1, key);
+    batch_send(r, data_client(r), verify);
+}
+
+static void loaded(struct rounds *r)
+{
+    if (batch_is_uncertain(r)) give_up(r);
+    else later(r, batch_is_ok(r) ? reads_send : load_send, batch_is_ok(r) ? 1 : RETRY_MS);
+}
+
+static void owners_loaded(struct rounds *r)
+{
+    if (batch_is_ok(r)) reads_send(r);
+    else if (batch_has(r, KV_BAD_ARGUMENT)) workload_fail(r->x, "an owner refuses the rows of %s", r->name);
+    else if (batch_has(r, KV_CONDITION)) load_send(r);
+    else give_up(r);
+}
+
+/* False: the map lacks a partition. */
+static bool owners_add(struct rounds *r, const struct backup_record *record, struct kv_slice bytes)
+{
+    const struct kv_map_info *map = kv_client_map(data_client(r));
+    struct kv_key key;
+    if (map == NULL || kv_key_encode(&r->keyspace.rule, record->key, &key) != KV_OK) return false;
+    for (const struct kv_partition_info *p = map->partitions; p < map->partitions + map->partition_count; p++) {
+        if (!kv_range_has((struct kv_range){p->from, p->to}, kv_key_slice(&key))) continue;
+        for (uint32_t i = 0; i < p->node_count; i++) {
+            struct errand *e = errand_add(r, KV_OP_KVLOADROWS, 3);
+            int64_t epoch = (int64_t)((uint64_t)p->range_epoch << 32 | p->conf_epoch);
+            e->call.node = p->nodes[i];
+            e->args[0] = kv_slice(e->text[0], kv_format_i64(r->keyspace.id, e->text[0]));
+            e->args[1] = kv_slice(e->text[1], kv_format_i64(epoch, e->text[1]));
+            e->args[2] = bytes;
+        }
+        return p->node_count > 0;
+    }
+    return false;
+}
+
+static void owners_send(struct rounds *r)
+{
+    struct backup_record record;
+    struct kv_slice rest = kv_buf_slice(&r->backup);
+    r->count = 0;
+    for (const uint8_t *at = rest.data; backup_record_next(&rest, &record); at = rest.data) {
+        if (owners_add(r, &record, kv_slice(at, (size_t)(rest.data - at)))) continue;
+        load_send(r);
+        return;
+    }
+    batch_send(r, data_client(r), owners_loaded);
+}
+
+static void map_send(struct rounds *r)
+{
+    r->count = 0;
+    (void)errand_add(r, KV_OP_KVMAP, 0);
+    batch_send(r, data_client(r), owners_send);
+}
+
+static void load_send(struct rounds *r)
+{
+    bool is_ap = r->keyspace.mode == KV_MODE_AP;
+    struct backup_record record;
+    r->count = 0;
+    for (struct kv_slice rest = kv_buf_slice(&r->backup); backup_record_next(&rest, &record);) {
+        struct errand *e = errand_add(r, is_ap ? KV_OP_KVMERGEROW : KV_OP_KVRESTORE, 2);
+        e->args[0] = record.key;
+        e->args[1] = is_ap ? backup_body(record.data) : record.data;
+        e->call.read_quorum = is_ap ? 1 : KV_QUORUM_DEFAULT;
+        e->call.write_quorum = is_ap ? KV_QUORUM_ALL : KV_QUORUM_DEFAULT;
+    }
+    batch_send(r, data_client(r), loaded);
+}
+
+static void emptied(struct rounds *r)
+{
+    if (!batch_is_ok(r) || r->client_count > KEYSPACES_MAX) {
+        give_up(r);
+    } else if (restore_step_for(&r->keyspace) == RESTORE_RECREATE) {
+        struct kv_keyspace wanted = restore_definition(&r->keyspace, r->keyspace.replicas);
+        create_send(r, &wanted);
+    } else {
+        load_send(r);
+    }
+}
+
+static void restore_begin(struct rounds *r)
+{
+    bool recreates = restore_step_for(&r->keyspace) == RESTORE_RECREATE;
+    r->count = 0;
+    if (recreates) {
+        struct errand *e = errand_add(r, KV_OP_KSDROP, 2);
+        e->args[0] = kv_str(r->name);
+        e->args[1] = kv_str("FORCE");
+    } else if (r->keyspace.mode == KV_MODE_CP) {
+        (void)errand_add(r, KV_OP_FLUSHDB, 0);
+    }
+    batch_send(r, recreates ? r->clients[0] : data_client(r), emptied);
+}
+
+/* ---- life ---- */
+
+/* A round that is under way at the stop may end, since the healed cluster is where most rounds can. */
+static void fire(struct sim_event *event)
+{
+    struct rounds *r = container_of(event, struct rounds, timer);
+    (void)disks_hash(r);
+    r->is_idle = r->stopped_ns != 0 &&
+                 (r->then == keyspace_begin || sim_now_ns(r->x->sim) > r->stopped_ns + KV_SECONDS(FINISH_S));
+    if (!r->is_idle) r->then(r);
+}
+
+static void *start(struct workload_context *x)
+{
+    struct rounds *r = calloc(1, sizeof *r);
+    assert(r != NULL);
+    r->x = x;
+    r->timer.fire = fire;
+    client_open(r, KV_KEYSPACE_DEFAULT);
+    later(r, keyspace_begin, 500);
+    return r;
+}
+
+static void stop(void *state)
+{
+    struct rounds *r = state;
+    r->stopped_ns = sim_now_ns(r->x->sim);
+}
+
+static bool is_idle(const void *state)
+{
+    return ((const struct rounds *)state)->is_idle;
+}
+
+static void check(void *state)
+{
+    (void)state; /* each round is judged as it ends */
+}
+
+static void client_closed(void *context)
+{
+    ((struct rounds *)context)->closing--;
+}
+
+static void destroy(void *state)
+{
+    struct rounds *r = state;
+    sim_cancel(r->x->sim, &r->timer);
+    for (struct errand *e = r->errands; e < r->errands + CALLS_MAX; e++) {
+        if (e->is_open) kv_client_cancel(e->call.client, &e->call);
+        kv_buf_free(&e->value);
+    }
+    r->closing = r->client_count;
+    for (uint32_t i = 0; i < r->client_count; i++) kv_client_close(r->clients[i], client_closed, r);
+    while (r->closing > 0 && sim_step(r->x->sim)) continue;
+    kv_buf_free(&r->backup);
+    kv_buf_free(&r->definition);
+    kv_arena_free(&r->arena);
+    free(r);
+}
+
+const struct workload_plugin workload_backup = {
+    .start = start, .stop = stop, .is_idle = is_idle, .check = check, .destroy = destroy};

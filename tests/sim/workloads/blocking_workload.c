@@ -1,0 +1,241 @@
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "tests/sim/workloads/txn_locks.h"
+#include "tests/sim/workloads/workload_redis.h"
+
+/* Blocking pops and consumer groups over Redis connections. Each round has keys of its own, one consumer that blocks
+ * on them, and one job. The consumer either waits for the job, or closes before it is pushed. Checked:
+ * (1) A job that is pushed after the consumer's close has reached its node stays in the queue.
+ * (2) A job that was delivered is the round's, and is no longer in the queue.
+ * (3) An acknowledged job stays in the queue if its consumer timed out, or was refused with (applied: no). */
+enum { PAIRS = 4, TEXT_BYTES = 256, LATE_AUDIT_EVERY = 8 };
+enum type { LIST, ZSET, STREAM };
+
+/* '#' stands for the round. The job goes to m#; a# stays empty, and is in another partition at first. */
+static const struct pop {
+    enum type type;
+    const char *command;
+} pops[] = {
+    {LIST, "BLPOP m# 2\n"},
+    {LIST, "BRPOP a# m# 2\n"},
+    {LIST, "BLMOVE m# a# LEFT RIGHT 2\n"},
+    {LIST, "BRPOPLPUSH m# m#-active 2\n"},
+    {LIST, "BLMPOP 2 2 a# m# LEFT\n"},
+    {ZSET, "BZPOPMIN m# 2\n"},
+    {ZSET, "BZPOPMAX a# m# 2\n"},
+    {ZSET, "BZMPOP 2 1 m# MIN\n"},
+    {STREAM, "XREADGROUP GROUP g c BLOCK 2000 STREAMS m# >\n"},
+    {STREAM, "XREADGROUP GROUP g c BLOCK 2000 NOACK STREAMS a# m# > >\n"},
+};
+static const char CREATE[] = "XGROUP CREATE a# g 0 MKSTREAM\nXGROUP CREATE m# g 0 MKSTREAM\n";
+static const char *const pushes[] = {"LPUSH m# job#.\n", "ZADD m# 1 job#.\n", "XADD m# * f job#.\n"};
+static const char *const audits[] = {"LRANGE m# 0 -1\n", "ZRANGE m# 0 -1\n", "XREADGROUP GROUP g audit STREAMS m# >\n"};
+
+enum step { BEGIN, CREATING, POP, CLOSE, PUSH, PUSHING, AUDIT, AUDITING };
+enum fate { FATE_WAITING, FATE_UNKNOWN, FATE_LEFT, FATE_TAKEN }; /* of the job, by what the consumer knows */
+
+struct pair {
+    struct blocking *all;
+    struct sim_event next;
+    struct sim_redis *consumer, *producer;
+    const struct pop *pop;
+    uint32_t round;
+    enum step step;
+    enum fate fate;
+    bool has_closed, is_acknowledged;
+};
+
+struct blocking {
+    struct workload_context *x;
+    struct pair pairs[PAIRS];
+    uint32_t keyspace, rounds;
+    bool is_stopped;
+};
+
+static void expand(const struct pair *p, const char *pattern, char out[TEXT_BYTES])
+{
+    size_t size = 0;
+    for (; *pattern != '\0'; pattern++) {
+        if (*pattern == '#') size += (size_t)snprintf(out + size, TEXT_BYTES - size, "%u", p->round);
+        else out[size++] = *pattern;
+        assert(size < TEXT_BYTES);
+    }
+    out[size] = '\0';
+}
+
+static void call(struct pair *p, struct sim_redis *client, const char *pattern)
+{
+    char text[TEXT_BYTES];
+    expand(p, pattern, text);
+    sim_redis_call(client, text);
+}
+
+static bool contains(const struct pair *p, struct kv_slice reply, const char *pattern)
+{
+    char text[TEXT_BYTES];
+    expand(p, pattern, text);
+    return reply.size > 0 && memmem(reply.data, reply.size, text, strlen(text)) != NULL;
+}
+
+static void go(struct pair *p, enum step step, uint64_t delay_ms)
+{
+    p->step = step;
+    sim_after(p->all->x->sim, p->all->x->host, &p->next, KV_MS(delay_ms));
+}
+
+static void consumer_done(void *context, enum sim_redis_outcome outcome, struct kv_slice reply)
+{
+    struct pair *p = context;
+    if (outcome != SIM_REDIS_REPLIED) p->fate = outcome == SIM_REDIS_NOT_SENT ? FATE_LEFT : FATE_UNKNOWN;
+    else if (contains(p, reply, "job#.")) p->fate = FATE_TAKEN;
+    else if (kv_slice_eq(reply, kv_str("*-1\r\n")) || contains(p, reply, "(applied: no)")) p->fate = FATE_LEFT;
+    else if (reply.data[0] == '-') p->fate = FATE_UNKNOWN;
+    else workload_fail(p->all->x, "round %u: reply %.*s", p->round, (int)reply.size, (const char *)reply.data);
+}
+
+static void audited(const struct pair *p, struct kv_slice reply)
+{
+    struct workload_context *x = p->all->x;
+    bool is_there = contains(p, reply, "job#.");
+    int name_size = (int)strcspn(p->pop->command, " ");
+    x->checked++;
+    if (is_there && p->fate == FATE_TAKEN)
+        workload_fail(x, "round %u: %.*s delivered a job that is still queued", p->round, name_size, p->pop->command);
+    if (!is_there && p->fate == FATE_LEFT && p->is_acknowledged)
+        workload_fail(x, "round %u: a job is gone after a %.*s that %s", p->round, name_size, p->pop->command,
+                      p->has_closed ? "had closed" : "returned none");
+}
+
+static void producer_done(void *context, enum sim_redis_outcome outcome, struct kv_slice reply)
+{
+    struct pair *p = context;
+    bool is_ok = outcome == SIM_REDIS_REPLIED && reply.data[0] != '-';
+    if (p->step == CREATING) {
+        go(p, kv_slice_eq(reply, kv_str("+OK\r\n+OK\r\n")) ? POP : BEGIN, 20);
+    } else if (p->step == PUSHING) {
+        p->is_acknowledged = is_ok;
+        go(p, AUDIT, 20 + workload_below(p->all->x, p->round % LATE_AUDIT_EVERY == 0 ? 1000 : 100));
+    } else {
+        if (is_ok) audited(p, reply);
+        go(p, BEGIN, 1);
+    }
+}
+
+static bool has_keyspace(struct blocking *all)
+{
+    struct kv_slice split = kv_str("m");
+    struct kv_keyspace wanted = {
+        .name = kv_str("blocking"), .kind = KV_KEY_RANGE, .partitions = 2, .splits = &split, .split_count = 1};
+    if (all->keyspace == 0) all->keyspace = workload_keyspace(all->x, &wanted);
+    return all->keyspace != 0;
+}
+
+static void begin_round(struct pair *p)
+{
+    struct blocking *all = p->all;
+    if (all->is_stopped) return;
+    if (!has_keyspace(all)) {
+        go(p, BEGIN, 400);
+        return;
+    }
+    p->round = ++all->rounds;
+    p->pop = &pops[workload_below(all->x, sizeof pops / sizeof pops[0])];
+    p->has_closed = p->is_acknowledged = false;
+    if (workload_below(all->x, 30) == 0) workload_reshape(all->x, all->keyspace, kv_str(p->round % 2 ? "m" : "m5"));
+    if (workload_below(all->x, 4) == 0) sim_redis_reconnect(p->producer);
+    if (p->pop->type != STREAM) {
+        go(p, POP, 1);
+        return;
+    }
+    p->step = CREATING;
+    call(p, p->producer, CREATE);
+}
+
+static void close_consumer(struct pair *p)
+{
+    sim_redis_destroy(p->consumer);
+    p->consumer = sim_redis_create(p->all->x, "blocking", consumer_done, p);
+    p->has_closed = true;
+}
+
+static void push(struct pair *p)
+{
+    const struct workload_context *x = p->all->x;
+    if (p->has_closed) p->fate = sim_close_is_under_way(x->sim, x->host) ? FATE_UNKNOWN : FATE_LEFT;
+    p->step = PUSHING;
+    call(p, p->producer, pushes[p->pop->type]);
+}
+
+static void pair_next(struct sim_event *event)
+{
+    struct pair *p = container_of(event, struct pair, next);
+    struct workload_context *x = p->all->x;
+    if (p->step == BEGIN) {
+        begin_round(p);
+    } else if (p->step == POP) {
+        p->fate = FATE_WAITING;
+        call(p, p->consumer, p->pop->command);
+        go(p, workload_below(x, 3) == 0 ? PUSH : CLOSE, 1 + workload_below(x, 100));
+    } else if (p->step == CLOSE) {
+        close_consumer(p);
+        go(p, PUSH, 60);
+    } else if (p->step == PUSH) {
+        push(p);
+    } else if (p->fate == FATE_WAITING) {
+        go(p, AUDIT, 20);
+    } else {
+        p->step = AUDITING;
+        call(p, p->producer, audits[p->pop->type]);
+    }
+}
+
+static void *blocking_start(struct workload_context *x)
+{
+    struct blocking *all = calloc(1, sizeof *all);
+    assert(all != NULL);
+    all->x = x;
+    for (struct pair *p = all->pairs; p < all->pairs + PAIRS; p++) {
+        *p = (struct pair){.all = all, .next.fire = pair_next};
+        p->consumer = sim_redis_create(x, "blocking", consumer_done, p);
+        p->producer = sim_redis_create(x, "blocking", producer_done, p);
+        go(p, BEGIN, 100 * (uint64_t)(p - all->pairs));
+    }
+    return all;
+}
+
+static void blocking_stop(void *state)
+{
+    ((struct blocking *)state)->is_stopped = true;
+}
+
+static bool blocking_is_idle(const void *state)
+{
+    const struct blocking *all = state;
+    for (const struct pair *p = all->pairs; p < all->pairs + PAIRS; p++)
+        if (p->step != BEGIN) return false;
+    return cluster_lock_rows(all->x->cluster, all->keyspace) == 0;
+}
+
+static void blocking_check(void *state)
+{
+    const struct blocking *all = state;
+    if (cluster_lock_rows(all->x->cluster, all->keyspace) > 0) workload_fail(all->x, "a lock is left");
+}
+
+static void blocking_destroy(void *state)
+{
+    struct blocking *all = state;
+    for (struct pair *p = all->pairs; p < all->pairs + PAIRS; p++) {
+        sim_cancel(all->x->sim, &p->next);
+        sim_redis_destroy(p->consumer);
+        sim_redis_destroy(p->producer);
+    }
+    free(all);
+}
+
+const struct workload_plugin workload_blocking = {.start = blocking_start,
+                                                  .stop = blocking_stop,
+                                                  .is_idle = blocking_is_idle,
+                                                  .check = blocking_check,
+                                                  .destroy = blocking_destroy};
