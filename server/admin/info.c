@@ -156,10 +156,12 @@ void status_info(void *node, bool on_cluster_face, const char *section, struct k
     bool is_all = strcmp(section, "all") == 0 || strcmp(section, "everything") == 0;
     bool is_default = section[0] == '\0' || strcmp(section, "default") == 0;
     struct node_status status;
-    status_collect(node, (struct status_groups){0}, &status);
+    bool is_collected = false; /* that visits every replica, so an unknown name must not cause it */
     for (size_t k = 0; k < sizeof sections / sizeof sections[0]; k++) {
         bool is_implied = is_all || (is_default && sections[k].write != info_commandstats);
         if (!is_implied && strcmp(section, sections[k].name) != 0) continue;
+        if (!is_collected) status_collect(node, (struct status_groups){0}, &status);
+        is_collected = true;
         kv_buf_printf(out, "# %s\r\n", sections[k].title);
         sections[k].write(&(struct info){&status, on_cluster_face, out});
         kv_buf_append_text(out, "\r\n");

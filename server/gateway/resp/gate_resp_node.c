@@ -162,17 +162,25 @@ enum resp_ran resp_run_config(struct gate *g, const struct kv_slice *a, uint32_t
 enum resp_ran resp_run_info(struct gate *g, const struct kv_slice *a, uint32_t n,
                             struct kv_buf *out)
 {
+    enum { NAME_BYTES = 32, NAMES_MAX = 32 }; /* both more than INFO has */
+    char known[NAMES_MAX][NAME_BYTES];        /* the names answered so far: a repeat costs nothing */
+    uint32_t known_count = 0;
     struct kv_buf text;
     bool is_face = resp_conn(g)->is_face;
     kv_buf_init(&text, 0);
     if (n == 0) g->services->info(g->services->node, is_face, "default", &text);
     for (uint32_t i = 0; i < n; i++) {
-        char section[32];
+        char section[NAME_BYTES] = "";
         if (a[i].size >= sizeof section) continue; /* no section has such a name */
         for (size_t j = 0; j < a[i].size; j++)
             section[j] = (char)tolower(a[i].data[j]);
         section[a[i].size] = '\0';
+        bool is_repeat = false;
+        for (uint32_t k = 0; k < known_count; k++) is_repeat = is_repeat || strcmp(known[k], section) == 0;
+        if (is_repeat) continue;
+        size_t size = text.size;
         g->services->info(g->services->node, is_face, section, &text);
+        if (text.size > size && known_count < NAMES_MAX) memcpy(known[known_count++], section, NAME_BYTES);
     }
     kv_buf_printf(out, "=%zu\r\ntxt:", text.size + 4);
     kv_buf_append_slice(out, kv_buf_slice(&text));

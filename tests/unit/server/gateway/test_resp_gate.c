@@ -531,6 +531,8 @@ START_TEST(node_commands)
     HEARD("$11\r\n# default\r\n\r\n");
     fake_say(&f, "INFO Server CLIENTS\r\n");
     HEARD("$21\r\n# server\r\n# clients\r\n\r\n");
+    fake_say(&f, "INFO server clients SERVER server clients\r\n");
+    HEARD("$21\r\n# server\r\n# clients\r\n\r\n");
     fake_say(&f, "CONFIG GET log.* save\r\n");
     HEARD("*4\r\n$4\r\nsave\r\n$0\r\n\r\n$9\r\nlog.level\r\n$4\r\ninfo\r\n");
     fake_say(&f, "CONFIG SET log.level debug\r\nCONFIG SET resp.port 1\r\nCONFIG SET resp.port "
