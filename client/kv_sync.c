@@ -37,13 +37,18 @@ enum kv_err kv_key_file(const char *path, uint8_t secret[32], char why[KV_TEXT_B
     why[0] = 0;
     FILE *f = fopen(path, "rbe");
     if (f == NULL) {
-        err = errno == ENOENT ? KV_NOT_FOUND : errno == EACCES ? KV_DENIED
-                                                               : KV_IO;
+        if (errno == ENOENT || errno == ENOTDIR) err = KV_NOT_FOUND;
+        if (errno == EACCES) err = KV_DENIED;
         snprintf(why, KV_TEXT_BYTES, "%s: %s", path, strerror(errno));
         return err;
     }
     if (fstat(fileno(f), &st) != 0) {
         snprintf(why, KV_TEXT_BYTES, "%s: %s", path, strerror(errno));
+        goto close;
+    }
+    if (S_ISDIR(st.st_mode)) {
+        err = KV_MALFORMED;
+        snprintf(why, KV_TEXT_BYTES, "%s: %s", path, strerror(EISDIR));
         goto close;
     }
     if ((st.st_mode & 077) != 0) {
@@ -133,7 +138,7 @@ enum kv_err kv_open(const struct kv_options *o, struct kv **out, char why[KV_TEX
     }
     memset(&c.identity, 0, sizeof c.identity);
     if (err != KV_OK) {
-        snprintf(why, KV_TEXT_BYTES, "%s", kv_err_text(err));
+        snprintf(why, KV_TEXT_BYTES, "%s", err == KV_NO_SPACE ? "out of file descriptors or memory" : kv_err_text(err));
         kv_close(kv);
         return err;
     }

@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "client/base/host.h"
+#include "client/base/streams.h"
 #include "client/base/text.h"
 #include "client/env/env_uv.h"
 #include "server/cluster/join.h"
@@ -18,8 +19,8 @@
 #include "server/core/node.h"
 #include "server/core/resources.h"
 #include "server/gateway/host.h"
-#include "server/http/http.h"
 #include "server/gateway/tls.h"
+#include "server/http/http.h"
 #include "server/worker/keepalive_thread.h"
 #include "server/worker/lanes.h"
 #include "server/worker/worker.h"
@@ -531,7 +532,7 @@ static void configure(struct config *c, const char *file, char **argv, bool is_c
     tls_free(tls);
 }
 
-int main(int argc, char **argv)
+static int run_arguments(int argc, char **argv)
 {
     static struct process p;
     struct config *c = &p.config;
@@ -572,4 +573,10 @@ int main(int argc, char **argv)
     }
     if (check_only) return puts("configuration ok") < 0;
     return run(&p);
+}
+
+int main(int argc, char **argv)
+{
+    kv_streams_reserve();
+    return kv_stdout_finish("kvd", run_arguments(argc, argv));
 }

@@ -18,6 +18,8 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "client/base/streams.h"
+
 enum { TIMERS_MIN = 256 };
 enum {                         /* of lingering */
        YIELD_NS_MAX = 1000000, /* gone longer, and somebody computes */
@@ -428,6 +430,7 @@ static void ignore_sigpipe(void)
 
 enum kv_err env_uv_create(struct env_uv **out)
 {
+    kv_streams_reserve();
     struct env_uv *e = calloc(1, sizeof *e);
     if (e == NULL) return KV_NO_SPACE;
     e->timer_capacity = TIMERS_MIN;

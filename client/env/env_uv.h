@@ -4,7 +4,7 @@
 
 /* The env on libuv: one loop, one thread. TCP_NODELAY and keep-alive are set on
  * every connection; a write that the socket takes at once never allocates. Creating
- * one sets SIGPIPE to be ignored, unless the program handles it. Out of memory in a
+ * one sets SIGPIPE to be ignored, unless the program handles it, and calls kv_streams_reserve(). Out of memory in a
  * call that cannot refuse (timer, connect, accept, work) aborts the process.
  * KV_NO_SPACE: out of descriptors or memory. */
 struct env_uv;

@@ -15,6 +15,7 @@
 #include <sys/socket.h>
 
 #include "client/base/host.h"
+#include "client/base/streams.h"
 
 enum { BACKLOG = 1024, KEEPALIVE_SECONDS = 60, PARTS_ON_STACK = 64 };
 
@@ -268,6 +269,7 @@ void env_uv_connect(struct env *env, struct env_conn *c, const struct env_addr *
     c->impl = x;
     c->peer = *to;
     c->why = NULL;
+    kv_streams_reserve(); /* the program may have closed one since the loop was made */
     bool is_legal = any_port.host[0] == 0 || addr_parse(&any_port, "", &x->from);
     int failed = is_legal ? uv_tcp_init_ex(&e->loop, &x->tcp, x->from.ss_family) : UV_EINVAL;
     if (failed != 0) uv_tcp_init(&e->loop, &x->tcp); /* without a socket: so that closing is one path */

@@ -102,3 +102,27 @@ for format in tsv csv jsonl; do
     expect "the expiry time is kept" 4000000000000 "$(redis-cli -p "$P" PEXPIRETIME later)"
 done
 expect "chosen columns" '"1";"later"' "$(ctl export - -q --prefix l --delimiter ';' --columns value,key --no-header)"
+
+# Spreadsheets: no cell begins like a formula, and import restores every byte.
+given formulas.tsv "=k\t=1+1\nplus\t+1\nminus\t-1\nat\t@A1\t@4000000000000\nblank\t =1\nwide\t＝1\nplain\ta=1\n"
+printf '%s\t%s\n' one "'=1" two "''=1" name "'tis" quote '"' tab '\tx' alone "'" >>"$file"
+ctl import "$file" -q || die "import of formulas"
+all=$(stored)
+for format in csv tsv; do
+    ctl export - --format $format 2>"$T/err" >/dev/null && says '7 cells begin with'
+done
+for options in 'sheet.csv' 'sheet.csv --delimiter ;' 'sheet.tsv' 'sheet.csv --no-header --columns key,value'; do
+    # shellcheck disable=SC2086 # words
+    set -- $options
+    file=$T/$1
+    shift
+    ctl export "$file" --spreadsheet --absolute-expiry "$@" 2>"$T/err" || die "export $options"
+    grep -q warning "$T/err" && die "$options: $(cat "$T/err")"
+    grep -E '(^|[,;	])"? *([=+@-]|＝)' "$file" && die "$options: a formula is left"
+    if [ "${1:-}" = --no-header ]; then set -- --no-header --spreadsheet; else set --; fi
+    flush && imports "$all" --restart "$@"
+done
+given typed.csv "key,value\na,'=1\n" && imports "a='=1" && says 'use --spreadsheet'
+given saved.csv "key;value;ttl_ms;formulas_escaped\r\na;'=1;;\r\n" && imports 'a==1'
+ctl export "$T/sheet.jsonl" --spreadsheet 2>"$T/err"
+expect "JSON has no formulas" 2 $?

@@ -233,6 +233,11 @@ enum kv_err history_load(struct history *h, const char *path, char *why, size_t 
         return errno == ENOENT ? KV_NOT_FOUND : KV_IO;
     }
     int first = fgetc(f), second;
+    if (ferror(f)) {
+        snprintf(why, why_size, "%s: %s", path, strerror(errno));
+        fclose(f);
+        return KV_IO;
+    }
     while (first != EOF && isspace(first)) first = fgetc(f);
     second = first == EOF ? EOF : fgetc(f);
     while (second != EOF && isspace(second)) second = fgetc(f);

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <sys/resource.h>
 
+#include "client/base/streams.h"
 #include "client/base/text.h"
 #include "client/env/env_uv.h"
 #include "client/pool.h"
@@ -327,7 +328,7 @@ static void raise_descriptors(void)
     (void)setrlimit(RLIMIT_NOFILE, &limit);
 }
 
-int main(int argc, char **argv)
+static int run_arguments(int argc, char **argv)
 {
     struct bench *b = calloc(1, sizeof *b);
     struct env_uv *uv = NULL;
@@ -339,7 +340,10 @@ int main(int argc, char **argv)
         return parsed - 1;
     }
     raise_descriptors();
-    if (env_uv_create(&uv) != KV_OK) goto out_of_memory;
+    if (env_uv_create(&uv) != KV_OK) {
+        (void)fprintf(stderr, "kvbench: cannot make an event loop: out of file descriptors or memory\n");
+        goto done;
+    }
     b->env = env_uv_env(uv);
     b->loop = uv;
     b->stop = stop;
@@ -372,4 +376,10 @@ done:
     }
     free(b);
     return code;
+}
+
+int main(int argc, char **argv)
+{
+    kv_streams_reserve();
+    return kv_stdout_finish("kvbench", run_arguments(argc, argv));
 }

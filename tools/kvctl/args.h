@@ -5,71 +5,73 @@
 #include <stdint.h>
 
 /* Words and options of one command line, from argv or from a line of the REPL. Pure. */
-#define KVCTL_OPTIONS(X)                                                                            \
-    /* X(name, letter, value, help); value "": a flag */                                            \
-    X("cluster", 0, "FILE", "cluster.json that names nodes and key (KVD_CLUSTER)")                  \
-    X("addr", 0, "HOST:PORT,..", "native addresses of some nodes (KVD_ADDR)")                       \
-    X("key", 0, "FILE", "file of the client's secret key (KVD_KEY)")                                \
-    X("server-key", 0, "HEX,..", "trust only nodes with these public keys at first (KVD_SERVER_KEY)") \
-    X("timeout", 0, "DURATION", "deadline of each call, as 500ms or 5s (default 5s)")               \
-    X("output", 'o', "FORMAT", "table, json or raw (default table)")                                \
-    X("level", 0, "LEVEL", "of reads: linearizable, lease, bounded:MS or any")                      \
-    X("quiet", 'q', "", "no progress bar, no remarks")                                              \
-    X("help", 'h', "", "what the command does, with an example")                                    \
-    X("ttl", 0, "DURATION", "lifetime of a key, a token (1s to 30d, default 1h) or a fault (10m)")  \
-    X("dry-run", 0, "", "only say what stands in the way")                                          \
-    X("if-absent", 0, "", "only if the key does not exist (else exit 4)")                           \
-    X("version", 0, "EPOCH:INDEX", "the version the key must have")                                 \
-    X("old", 0, "VALUE", "the value the key must have")                                             \
-    X("idempotency-key", 0, "TEXT", "a repeat under this key changes nothing and gets the same reply") \
-    X("idempotency-retention", 0, "TIME", "how long idempotency keys are kept: 1s to 90d (24h)")    \
-    X("context", 0, "C", "replace the siblings that get showed with this context")                  \
-    X("receipt", 0, "", "report the mode, the quorum or level, and the nodes that answered")        \
-    X("via", 0, "NODE", "ask only this node, as a client on its side of a split would")             \
-    X("mode", 0, "MODE", "cp: replicated by Raft (default); ap: leaderless, by quorums")            \
-    X("conflict", 0, "RULE", "AP: lww (default), siblings, counter or set")                         \
-    X("strict", 0, "", "AP: only a key's owners count towards a quorum")                            \
-    X("read-quorum", 0, "R", "AP: nodes that must answer a read: a number, one, quorum or all")     \
-    X("write-quorum", 0, "W", "AP: nodes that must sync a write: a number, one, quorum or all")     \
-    X("prefix", 0, "P", "only keys that begin with P")                                              \
-    X("from", 0, "A", "only keys from A on")                                                        \
-    X("to", 0, "B", "only keys below B")                                                            \
-    X("limit", 0, "N", "scan, watch: rows, then the next cursor; hot: keys (20); check: seconds"  ) \
-    X("cursor", 0, "C", "go on where an earlier scan or watch stopped")                             \
-    X("feed", 0, "RETENTION", "keep a change feed for so long, from 1s to 365d; or off")            \
-    X("format", 0, "FORMAT", "tsv, csv or jsonl (default: by the file's name, else tsv)")           \
-    X("columns", 0, "A,B,..", "import: KEY,VALUE[,TTL] by name or number; export: CSV columns")     \
-    X("header", 0, "", "the first row names the columns")                                           \
-    X("no-header", 0, "", "the first row is data")                                                  \
-    X("skip", 0, "LINES", "ignore so many lines at the top, such as a title")                       \
-    X("encoding", 0, "NAME", "convert from it, as windows-1252; binary: keep every byte")           \
-    X("no-escapes", 0, "", "backslashes in TSV are plain characters")                               \
-    X("absolute-expiry", 0, "", "write when keys expire, so that expired keys do not come back")    \
-    X("restart", 0, "", "forget FILE.kvprogress and import from the beginning")                     \
-    X("in-flight", 0, "N", "open requests, 1 to 1024 (default 256)")                                \
-    X("model", 0, "MODEL", "register, counter, set or list (default: by the operations)")           \
-    X("keyspace", 0, "NAME", "whose keys (default: default)")                                       \
-    X("partition", 0, "HOW", "hash[:P], range[:KEY,KEY,..] or list:GROUP=LABEL|LABEL,..")           \
-    X("replicas", 0, "N", "copies of each partition (default 3, or as many as there are nodes)")    \
-    X("delimiter", 0, "C", "CSV: between cells; list keyspace: ends a key's label (default /)")     \
-    X("default", 0, "GROUP", "list: where labels go that no group lists (default: refused)")        \
-    X("at", 0, "KEY", "where the new partition begins")                                             \
-    X("user", 0, "NAME", "limit: whose requests; passwd: whose line of resp.users")                 \
-    X("password", 0, "", "ask for a password, or read it from stdin")                               \
-    X("no-password", 0, "", "delete the user's password")                                           \
-    X("anonymous", 0, "", "user default only: local clients without a password act as it")          \
-    X("new-key", 0, "FILE", "write a new secret key for the user to FILE")                          \
-    X("public-key", 0, "HEX", "add a key that the user has already")                                \
-    X("remove-key", 0, "HEX", "delete one of the user's keys")                                      \
-    X("burst", 0, "N", "requests allowed at once (default: those of one period)")                   \
-    X("zones", 0, "Z,..", "where its replicas may be; any: anywhere")                               \
-    X("group", 0, "NAME=L|L", "labels that a group of a list keyspace gains; or a new group")       \
-    X("no-wait", 0, "", "return as soon as the job is there; watch: once it has caught up")         \
-    X("force", 0, "", "drop: end its jobs; drain: wait for nodes; restore: delete keys first; "     \
-                      "remove: give up AP writes")                                                  \
-    X("full", 0, "", "read every row, which also finds corrupt ones")                               \
-    X("as", 0, "NAME", "restore the keyspace under this name")                                      \
-    X("no-users", 0, "", "leave out users, rights and rate limits")                                 \
+#define KVCTL_OPTIONS(X)                                                                                               \
+    /* X(name, letter, value, help); value "": a flag */                                                               \
+    X("cluster", 0, "FILE", "cluster.json that names nodes and key (KVD_CLUSTER)")                                     \
+    X("addr", 0, "HOST:PORT,..", "native addresses of some nodes (KVD_ADDR)")                                          \
+    X("key", 0, "FILE", "file of the client's secret key (KVD_KEY)")                                                   \
+    X("server-key", 0, "HEX,..", "trust only nodes with these public keys at first (KVD_SERVER_KEY)")                  \
+    X("timeout", 0, "DURATION", "deadline of each call, as 500ms or 5s (default 5s)")                                  \
+    X("output", 'o', "FORMAT", "table, json or raw (default table)")                                                   \
+    X("level", 0, "LEVEL", "of reads: linearizable, lease, bounded:MS or any")                                         \
+    X("quiet", 'q', "", "no progress bar, no remarks")                                                                 \
+    X("help", 'h', "", "what the command does, with an example")                                                       \
+    X("ttl", 0, "DURATION", "lifetime of a key, a token (1s to 30d, default 1h) or a fault (10m)")                     \
+    X("dry-run", 0, "", "only say what stands in the way")                                                             \
+    X("if-absent", 0, "", "only if the key does not exist (else exit 4)")                                              \
+    X("version", 0, "EPOCH:INDEX", "the version the key must have")                                                    \
+    X("old", 0, "VALUE", "the value the key must have")                                                                \
+    X("idempotency-key", 0, "TEXT", "a repeat under this key changes nothing and gets the same reply")                 \
+    X("idempotency-retention", 0, "TIME", "how long idempotency keys are kept: 1s to 90d (24h)")                       \
+    X("context", 0, "C", "replace the siblings that get showed with this context")                                     \
+    X("receipt", 0, "", "report the mode, the quorum or level, and the nodes that answered")                           \
+    X("via", 0, "NODE", "ask only this node, as a client on its side of a split would")                                \
+    X("mode", 0, "MODE", "cp: replicated by Raft (default); ap: leaderless, by quorums")                               \
+    X("conflict", 0, "RULE", "AP: lww (default), siblings, counter or set")                                            \
+    X("strict", 0, "", "AP: only a key's owners count towards a quorum")                                               \
+    X("read-quorum", 0, "R", "AP: nodes that must answer a read: a number, one, quorum or all")                        \
+    X("write-quorum", 0, "W", "AP: nodes that must sync a write: a number, one, quorum or all")                        \
+    X("prefix", 0, "P", "only keys that begin with P")                                                                 \
+    X("from", 0, "A", "only keys from A on")                                                                           \
+    X("to", 0, "B", "only keys below B")                                                                               \
+    X("limit", 0, "N", "scan, watch: rows, then the next cursor; hot: keys (20); check: seconds")                      \
+    X("cursor", 0, "C", "go on where an earlier scan or watch stopped")                                                \
+    X("feed", 0, "RETENTION", "keep a change feed for so long, from 1s to 365d; or off")                               \
+    X("format", 0, "FORMAT", "tsv, csv or jsonl (default: by the file's name, else tsv)")                              \
+    X("columns", 0, "A,B,..", "import: KEY,VALUE[,TTL] by name or number; export: CSV columns")                        \
+    X("header", 0, "", "the first row names the columns")                                                              \
+    X("no-header", 0, "", "the first row is data")                                                                     \
+    X("skip", 0, "LINES", "ignore so many lines at the top, such as a title")                                          \
+    X("encoding", 0, "NAME", "convert from it, as windows-1252; binary: keep every byte")                              \
+    X("no-escapes", 0, "", "backslashes in TSV are plain characters")                                                  \
+    X("spreadsheet", 0, "", "keep cells that begin with = + - @ as text; import undoes it")                            \
+    X("absolute-expiry", 0, "", "write when keys expire, so that expired keys do not come back")                       \
+    X("restart", 0, "", "forget FILE.kvprogress and import from the beginning")                                        \
+    X("in-flight", 0, "N", "open requests, 1 to 1024 (default 256)")                                                   \
+    X("model", 0, "MODEL", "register, counter, set or list (default: by the operations)")                              \
+    X("keyspace", 0, "NAME", "whose keys (default: default)")                                                          \
+    X("partition", 0, "HOW", "hash[:P], range[:KEY,KEY,..] or list:GROUP=LABEL|LABEL,..")                              \
+    X("replicas", 0, "N", "copies of each partition (default 3, or as many as there are nodes)")                       \
+    X("delimiter", 0, "C", "CSV: between cells; list keyspace: ends a key's label (default /)")                        \
+    X("default", 0, "GROUP", "list: where labels go that no group lists (default: refused)")                           \
+    X("at", 0, "KEY", "where the new partition begins")                                                                \
+    X("user", 0, "NAME", "limit: whose requests; passwd: whose line of resp.users")                                    \
+    X("password", 0, "", "ask for a password, or read it from stdin")                                                  \
+    X("no-password", 0, "", "delete the user's password")                                                              \
+    X("anonymous", 0, "", "user default only: local clients without a password act as it")                             \
+    X("new-key", 0, "FILE", "write a new secret key for the user to FILE")                                             \
+    X("public-key", 0, "HEX", "add a key that the user has already")                                                   \
+    X("remove-key", 0, "HEX", "delete one of the user's keys")                                                         \
+    X("burst", 0, "N", "requests allowed at once (default: those of one period)")                                      \
+    X("zones", 0, "Z,..", "where its replicas may be; any: anywhere")                                                  \
+    X("group", 0, "NAME=L|L", "labels that a group of a list keyspace gains; or a new group")                          \
+    X("no-wait", 0, "", "return as soon as the job is there; watch: once it has caught up")                            \
+    X("force", 0, "",                                                                                                  \
+      "drop: end its jobs; drain: wait for nodes; restore: delete keys first; "                                        \
+      "remove: give up AP writes")                                                                                     \
+    X("full", 0, "", "read every row, which also finds corrupt ones")                                                  \
+    X("as", 0, "NAME", "restore the keyspace under this name")                                                         \
+    X("no-users", 0, "", "leave out users, rights and rate limits")                                                    \
     X("yes", 0, "NAME", "the keyspace's name once more, instead of typing it")
 
 enum { ARGS_WORDS_MAX = 1024,

@@ -4,6 +4,7 @@
 #include <stdarg.h>
 #include <stdlib.h>
 
+#include "client/base/streams.h"
 #include "tools/kvctl/data/quorum.h"
 #include "tools/kvctl/terminal.h"
 
@@ -61,7 +62,7 @@ int kvctl_exit(enum kv_err err, enum kv_applied applied)
 
 static void say(const struct kvctl *k, const char *format, va_list args)
 {
-    fflush(stdout);
+    (void)kv_stdout_flush();
     fprintf(stderr, "kvctl: %s%s", k->command != NULL ? k->command : "", k->command != NULL ? ": " : "");
     terminal_say(format, args);
     fputc('\n', stderr);
@@ -82,6 +83,30 @@ int kvctl_usage(const struct kvctl *k, const char *format, ...)
     say(k, format, args);
     va_end(args);
     return EXIT_USAGE;
+}
+
+int kvctl_flush(const struct kvctl *k)
+{
+    const char *why = kv_stdout_flush();
+    if (why != NULL) kvctl_say(k, "stdout cannot be written: %s", why);
+    return why == NULL ? EXIT_OK : EXIT_INTERNAL;
+}
+
+int kvctl_print(const struct kvctl *k, const struct kv_buf *text)
+{
+    if (text->failed) {
+        kvctl_say(k, "out of memory");
+        return EXIT_INTERNAL;
+    }
+    if (text->size > 0) (void)fwrite(kv_buf_slice(text).data, 1, text->size, stdout);
+    return kvctl_flush(k);
+}
+
+int kvctl_file_exit(int error)
+{
+    bool is_bad_path = error == ENOENT || error == ENOTDIR || error == EISDIR || error == EACCES || error == EPERM ||
+                       error == EROFS || error == ELOOP || error == ENAMETOOLONG;
+    return is_bad_path ? EXIT_USAGE : EXIT_INTERNAL;
 }
 
 int kvctl_fail(const struct kvctl *k, const struct kv_result *r)

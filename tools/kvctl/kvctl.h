@@ -2,6 +2,7 @@
 #define KVCTL_H
 #include <stdio.h>
 
+#include "client/base/buf.h"
 #include "client/base/key.h"
 #include "client/kv.h"
 #include "tools/kvctl/args.h"
@@ -68,6 +69,10 @@ void kvctl_close(struct kvctl *k);
 /* One line on stderr: "kvctl: COMMAND: ..". */
 void kvctl_say(const struct kvctl *k, const char *format, ...) __attribute__((format(printf, 2, 3)));
 int kvctl_usage(const struct kvctl *k, const char *format, ...) __attribute__((format(printf, 2, 3)));
+/* Flush stdout, the second after writing `text` to it. They explain a failure and return an exit code. */
+int kvctl_flush(const struct kvctl *k);
+int kvctl_print(const struct kvctl *k, const struct kv_buf *text);
+int kvctl_file_exit(int error); /* for an errno: a path that cannot be used is bad usage, a full disk is not */
 /* Explains a failed result and returns its exit code. */
 int kvctl_fail(const struct kvctl *k, const struct kv_result *r);
 int kvctl_fail_at(const struct kvctl *k, const char *place, const struct kv_result *r); /* "FILE:LINE: " first */

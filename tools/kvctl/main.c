@@ -1,20 +1,22 @@
-#include <errno.h>
 #include <locale.h>
 #include <signal.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
+#include "client/base/streams.h"
 #include "tools/kvctl/kvctl.h"
 
 /* kvctl: the command line of a kvd cluster. One command, or a prompt if there is none. */
 int main(int argc, char **argv)
 {
+    kv_streams_reserve();
     struct kvctl k = {.timeout_ms = KV_TIMEOUT_MS_DEFAULT, .progress = isatty(STDERR_FILENO) != 0};
     struct args a;
     char why[1024];
     (void)setlocale(LC_CTYPE, "");
     (void)signal(SIGPIPE, SIG_IGN); /* a closed stdout is an error with a line, not a death */
+    (void)signal(SIGXFSZ, SIG_IGN); /* and so is ulimit -f */
     if (argc == 2 && strcmp(argv[1], "--version") == 0) argv[1] = "version"; /* else an option of cas */
     if (!args_parse(&a, argc - 1, (const char *const *)(argv + 1), why))
         return kvctl_usage(&k, "%s; next: kvctl --help", why);
@@ -35,9 +37,5 @@ int main(int argc, char **argv)
     else
         code = command_run(&k, &a);
     kvctl_close(&k);
-    if (fflush(stdout) != 0 && code == EXIT_OK) {
-        code = EXIT_INTERNAL;
-        kvctl_say(&k, "stdout cannot be written: %s", strerror(errno));
-    }
-    return code;
+    return code == EXIT_OK ? kvctl_flush(&k) : code;
 }

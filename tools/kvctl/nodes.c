@@ -152,17 +152,16 @@ int nodes_json_print(struct kvctl *k, json_t *o, size_t flags)
 {
     bool good = o != NULL && json_dumpf(o, stdout, flags | JSON_ENSURE_ASCII) == 0 && fputc('\n', stdout) != EOF;
     json_decref(o);
-    if (!good) kvctl_say(k, "stdout cannot be written");
-    return good ? EXIT_OK : EXIT_INTERNAL;
+    if (good || ferror(stdout)) return kvctl_flush(k);
+    kvctl_say(k, "out of memory");
+    return EXIT_INTERNAL;
 }
 
 int nodes_buf_print(const struct kvctl *k, struct kv_buf *b)
 {
-    struct kv_slice s = kv_buf_slice(b);
-    bool good = !b->failed && fwrite(s.data, 1, s.size, stdout) == s.size;
+    int code = kvctl_print(k, b);
     kv_buf_free(b);
-    if (!good) kvctl_say(k, "stdout cannot be written");
-    return good ? EXIT_OK : EXIT_INTERNAL;
+    return code;
 }
 
 int nodes_record_print(const struct kvctl *k, struct kv_json *record)

@@ -106,7 +106,9 @@ static int repl_script(struct kvctl *k)
             code = kvctl_usage(k, "a line of more than %d bytes; next: kvctl import", REPL_LINE_BYTES - 2);
         else
             code = repl_line(k, line, &leave);
+        if (code == EXIT_OK) code = kvctl_flush(k);
     }
+    if (code == EXIT_OK && ferror(stdin)) code = kvctl_usage(k, "stdin: %s", strerror(errno));
     free(line);
     return code;
 }

@@ -1,9 +1,11 @@
 #include "tools/kvctl/target.h"
 
+#include <errno.h>
 #include <jansson.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 __attribute__((format(printf, 2, 3))) static void tried(struct target *t, const char *format, ...)
@@ -44,8 +46,11 @@ bool target_cluster(struct target *t, const char *path, char *why, size_t why_si
     size_t used = 0, index;
     json_t *root = json_load_file(path, 0, &at), *node;
     if (root == NULL) {
-        if (at.line < 0)
-            snprintf(why, why_size, "%s: %s", path, access(path, F_OK) != 0 ? "no such file" : "cannot be read");
+        int error = errno;
+        struct stat st;
+        if (at.line < 0) snprintf(why, why_size, "%s: %s", path, error == ENOENT ? "no such file" : strerror(error));
+        else if (stat(path, &st) == 0 && S_ISDIR(st.st_mode))
+            snprintf(why, why_size, "%s: %s; name the cluster.json in it", path, strerror(EISDIR));
         else
             snprintf(why, why_size, "%s:%d: %s", path, at.line, at.text);
         return false;

@@ -1,5 +1,6 @@
 #include "client/base/endian.h"
 #include "client/base/hash.h"
+#include "client/base/streams.h"
 #include "client/base/text.h"
 #include "client/wire/message.h"
 #include "storage/checkpoint/checkpoint_lmdb.h"
@@ -216,7 +217,7 @@ static int run_backup(char *const *directories, uint32_t nodes, struct kvlog *st
     return code;
 }
 
-int main(int argc, char **argv)
+static int run_arguments(int argc, char **argv)
 {
     uint64_t group = 0;
     static const char *const verbs[] = {"dump", "verify", "pages", "salvage", "backup"};
@@ -245,4 +246,10 @@ int main(int argc, char **argv)
                               : run(argv[2], stores, what, has_group ? &only : NULL, has_operand ? argv[3] : NULL);
     free(stores);
     return code;
+}
+
+int main(int argc, char **argv)
+{
+    kv_streams_reserve();
+    return kv_stdout_finish("kvlog", run_arguments(argc, argv));
 }

@@ -1,3 +1,4 @@
+#include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 #include <termios.h>
@@ -49,7 +50,8 @@ int passwd_ask(const struct kvctl *k, char line[PASSWD_LINE_BYTES])
     char first[256], again[256];
     int code = EXIT_USAGE;
     if (!secret_read("password: ", first, sizeof first) || first[0] == 0) {
-        kvctl_say(k, "an empty password protects nothing");
+        if (ferror(stdin)) kvctl_say(k, "stdin: %s", strerror(errno));
+        else kvctl_say(k, "an empty password protects nothing");
     } else if (strlen(first) == sizeof first - 1) {
         kvctl_say(k, "a password has at most %zu bytes", sizeof first - 2);
     } else if (isatty(STDIN_FILENO) &&
@@ -58,7 +60,7 @@ int passwd_ask(const struct kvctl *k, char line[PASSWD_LINE_BYTES])
     } else {
         enum kv_err err = passwd_make(kv_str(first), line);
         code = err == KV_OK ? EXIT_OK : EXIT_INTERNAL;
-        if (err != KV_OK) kvctl_say(k, "%s", kv_err_text(err));
+        if (err != KV_OK) kvctl_say(k, "out of memory: hashing a password takes 64 MiB");
     }
     explicit_bzero(first, sizeof first);
     explicit_bzero(again, sizeof again);

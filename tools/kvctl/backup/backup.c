@@ -8,7 +8,8 @@
 int backup_fail(const struct kvctl *k, const struct backup_dir *d)
 {
     kvctl_say(k, "%s", d->why);
-    return d->is_damaged ? EXIT_CONDITION : EXIT_USAGE;
+    if (d->is_damaged) return EXIT_CONDITION;
+    return d->error != 0 ? kvctl_file_exit(d->error) : EXIT_USAGE;
 }
 
 struct backup_totals backup_totals_of(const struct backup_dir *d)

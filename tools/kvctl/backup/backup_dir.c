@@ -24,6 +24,12 @@ __attribute__((format(printf, 3, 4))) static bool fail(struct backup_dir *d, con
     return false;
 }
 
+static bool fail_errno(struct backup_dir *d, const char *name)
+{
+    d->error = errno;
+    return fail(d, name, "%s", strerror(d->error));
+}
+
 static bool damaged(struct backup_dir *d, const char *name, const char *how)
 {
     d->is_damaged = true;
@@ -126,7 +132,7 @@ bool backup_dir_create(struct backup_dir *d, const char *path)
     *d = (struct backup_dir){.path = path};
     d->was_created = mkdir(path, 0700) == 0;
     DIR *listing = d->was_created || errno == EEXIST ? opendir(path) : NULL;
-    if (listing == NULL) return fail(d, "", "%s", strerror(errno));
+    if (listing == NULL) return fail_errno(d, "");
     bool is_empty = true;
     for (const struct dirent *e; is_empty && (e = readdir(listing)) != NULL;)
         is_empty = strcmp(e->d_name, ".") == 0 || strcmp(e->d_name, "..") == 0 || strcmp(e->d_name, "lost+found") == 0;
@@ -179,15 +185,15 @@ static bool file_create(struct backup_dir *d, const char *name)
     int fd = open(path_of(d, name, path), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
     d->file = fd < 0 ? NULL : fdopen(fd, "wb");
     if (d->file != NULL) return true;
-    fail(d, name, "%s", strerror(errno));
+    fail_errno(d, name);
     if (fd >= 0) close(fd);
     return false;
 }
 
 static bool file_close(struct backup_dir *d, const char *name)
 {
-    bool ok = (fflush(d->file) == 0 && fsync(fileno(d->file)) == 0) || fail(d, name, "%s", strerror(errno));
-    ok = (fclose(d->file) == 0 || fail(d, name, "%s", strerror(errno))) && ok;
+    bool ok = (fflush(d->file) == 0 && fsync(fileno(d->file)) == 0) || fail_errno(d, name);
+    ok = (fclose(d->file) == 0 || fail_errno(d, name)) && ok;
     d->file = NULL;
     return ok;
 }
@@ -219,15 +225,14 @@ bool backup_dir_write(struct backup_dir *d, const struct kv_keyspace *k, struct 
     while (backup_record_next(&rest, &record)) d->keys += record.data.data[0] != BACKUP_ELEMENTS;
     if (rest.size > 0) return fail(d, "", "a record does not parse, or is over %d MiB", BACKUP_RECORD_BYTES_MAX >> 20);
     hash_add(d, records);
-    return fwrite(records.data, records.size, 1, d->file) == 1 ||
-           fail(d, text_of(d->entry, "name"), "%s", strerror(errno));
+    return fwrite(records.data, records.size, 1, d->file) == 1 || fail_errno(d, text_of(d->entry, "name"));
 }
 
 static bool directory_sync(struct backup_dir *d, const char *name)
 {
     char path[PATH_MAX];
     int fd = open(path_of(d, name, path), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    bool ok = (fd >= 0 && fsync(fd) == 0) || fail(d, name, "%s", strerror(errno));
+    bool ok = (fd >= 0 && fsync(fd) == 0) || fail_errno(d, name);
     if (fd >= 0) close(fd);
     return ok;
 }
@@ -240,7 +245,7 @@ bool backup_dir_finish(struct backup_dir *d)
         return fail(d, "", "out of memory");
     if (!file_create(d, manifest_name)) return false;
     if (json_dumpf(d->manifest, d->file, JSON_INDENT(2)) != 0 || fputc('\n', d->file) == EOF)
-        return fail(d, manifest_name, "%s", strerror(errno));
+        return fail_errno(d, manifest_name);
     return file_close(d, manifest_name) && directory_sync(d, ".") && (!d->was_created || directory_sync(d, ".."));
 }
 
@@ -261,7 +266,7 @@ bool backup_dir_open(struct backup_dir *d, const char *path)
 {
     char file[PATH_MAX], said[HASH_TEXT_BYTES], hash[HASH_TEXT_BYTES];
     *d = (struct backup_dir){.path = path};
-    if (sodium_init() < 0 || access(path, R_OK | X_OK) != 0) return fail(d, "", "%s", strerror(errno));
+    if (sodium_init() < 0 || access(path_of(d, ".", file), R_OK | X_OK) != 0) return fail_errno(d, "");
     if (access(path_of(d, manifest_name, file), R_OK) != 0)
         return fail(d, manifest_name, "%s%s", strerror(errno),
                     errno == ENOENT ? ": this is no backup, or an unfinished one" : "");
@@ -309,8 +314,7 @@ bool backup_file_open(struct backup_file *f, struct backup_dir *d, size_t index)
     *f = (struct backup_file){.dir = d, .index = index};
     file_name(index, name);
     f->file = fopen(path_of(d, name, path), "rbe");
-    if (f->file == NULL)
-        return errno == ENOENT ? damaged(d, name, "it is missing") : fail(d, name, "%s", strerror(errno));
+    if (f->file == NULL) return errno == ENOENT ? damaged(d, name, "it is missing") : fail_errno(d, name);
     if (fstat(fileno(f->file), &st) == 0 &&
         (uint64_t)st.st_size != number_of(backup_dir_item(d, "files", index), "bytes"))
         return damaged(d, name, "its size is not the one in the manifest");
@@ -326,7 +330,7 @@ enum kv_err backup_file_next(struct backup_file *f, struct kv_slice *record)
     crypto_generichash_update(&f->hash, record->data, record->size);
     if (record->size > 0) return KV_OK;
     file_name(f->index, name);
-    if (ferror(f->file)) (void)fail(f->dir, name, "%s", strerror(errno));
+    if (ferror(f->file)) (void)fail_errno(f->dir, name);
     else if (strcmp(hash_end(&f->hash, hash), text_of(backup_dir_item(f->dir, "files", f->index), "blake2b")) != 0)
         (void)damaged(f->dir, name, "its checksum does not match");
     else return KV_NOT_FOUND;

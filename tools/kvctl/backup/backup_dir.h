@@ -18,6 +18,7 @@ struct backup_dir {
     json_t *manifest;
     char why[BACKUP_WHY_BYTES];
     bool is_damaged; /* as opposed to unreadable */
+    int error;       /* the errno behind `why`, or 0 */
     /* private */
     bool was_created;
     FILE *file;

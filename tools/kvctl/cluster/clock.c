@@ -76,5 +76,5 @@ int clock_reset_run(struct kvctl *k, const struct args *a, const char *const *wo
         printf("%s %u partitions, by up to %" PRId64 " s\n", is_dry ? "would set back" : "set back", out.partitions,
                (out.lead_ms + 999) / 1000);
     }
-    return fflush(stdout) == 0 ? code : EXIT_INTERNAL;
+    return kvctl_flush(k) == EXIT_OK ? code : EXIT_INTERNAL;
 }

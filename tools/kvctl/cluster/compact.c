@@ -67,7 +67,7 @@ static int compact_node(struct kvctl *k, uint32_t id)
     } else {
         printf("node %u: %s -> %s\n", id, before, after);
     }
-    return fflush(stdout) == 0 ? code : EXIT_INTERNAL;
+    return kvctl_flush(k) == EXIT_OK ? code : EXIT_INTERNAL;
 }
 
 int node_compact_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)

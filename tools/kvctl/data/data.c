@@ -22,10 +22,7 @@ static uint64_t wall_ms(void)
 /* Writes a buffer to stdout and frees it; false: said why. */
 static bool emit(struct kvctl *k, struct kv_buf *b)
 {
-    struct kv_slice s = kv_buf_slice(b);
-    bool good = !b->failed && (s.size == 0 || fwrite(s.data, 1, s.size, stdout) == s.size);
-    if (good && fflush(stdout) != 0) good = false;
-    if (!good) kvctl_say(k, b->failed ? "out of memory" : "stdout cannot be written");
+    bool good = kvctl_print(k, b) == EXIT_OK;
     kv_buf_free(b);
     return good;
 }

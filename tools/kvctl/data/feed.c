@@ -110,7 +110,7 @@ static bool event_print(const struct kvctl *k, struct kv_watch *watch, const str
         if (e->has_value) output_escaped(line, e->value);
     }
     kv_buf_append_u8(line, '\n');
-    return !line->failed && fwrite(line->data, 1, line->size, stdout) == line->size && fflush(stdout) == 0;
+    return kvctl_print(k, line) == EXIT_OK;
 }
 
 /* An outage does not end a watch that waits. */
@@ -126,10 +126,7 @@ static int follow(struct kvctl *k, struct kv_watch *watch, uint64_t limit, bool 
         bool is_outage = waits && (kind == EXIT_NO_QUORUM || kind == EXIT_TIMEOUT || kind == EXIT_THROTTLED);
         if (err == KV_OK) {
             limit = !waits && kv_watch_has_caught_up(watch) ? 0 : limit - 1;
-            if (!event_print(k, watch, &e, &line)) {
-                kvctl_say(k, "cannot write to stdout");
-                code = EXIT_INTERNAL;
-            }
+            if (!event_print(k, watch, &e, &line)) code = EXIT_INTERNAL;
         } else if (err == KV_NOT_FOUND) {
             if (!waits) break;
         } else if (is_outage) {

@@ -83,7 +83,7 @@ static int await_applied(struct kvctl *k, const struct survey *s, struct node *n
             } else {
                 printf("node %u: entry %" PRIu64 " of partition %u is %s\n", n->id, s->index, s->partition, outcome);
             }
-            return fflush(stdout) == 0 ? code : EXIT_INTERNAL;
+            return kvctl_flush(k) == EXIT_OK ? code : EXIT_INTERNAL;
         }
         if (n->json == NULL && n->result.err != KV_TIMEOUT) break;
         usleep(POLL_US);

@@ -1,6 +1,7 @@
 #include "tools/kvctl/transfer/columns.h"
 
 #include "client/base/text.h"
+#include "tools/kvctl/transfer/formula.h"
 
 enum { COLUMN_NONE = RECORD_CELLS_MAX };
 
@@ -128,6 +129,7 @@ static const char *choose_named(struct columns *c, const struct record *header)
     for (uint32_t i = 0; i < header->count; i++) {
         struct kv_slice name = record_cell(header, i);
         if (i == c->key || i == c->value || i == c->expiry || i == c->type) continue;
+        if (lines_same_name(name, kv_str(FORMULA_COLUMN))) continue;
         if (name.size > 0 && !lines_same_name(name, kv_str("version")))
             return "the header has more columns than key, value and ttl_ms; choose with --columns KEY,VALUE[,TTL]";
     }
@@ -154,6 +156,7 @@ const char *columns_choose(struct columns *c, const struct record *first, const 
     } else if (record_width(first) < 2 && header != HEADER_ABSENT) {
         wrong = "the first row has no value; if it is a title, add --skip LINES; if it is data, add --no-header";
     }
+    c->has_escaped_formulas = c->has_header && column_named(first, kv_str(FORMULA_COLUMN), 0) != COLUMN_NONE;
     c->is_absolute = c->has_header && lines_same_name(record_cell(first, c->expiry), kv_str("expires_at_ms"));
     return wrong;
 }

@@ -136,27 +136,42 @@ static FILE *part_create(const char *path, const struct stat *target)
     return file;
 }
 
-static bool export_open(struct export *e)
+static int open_failed(const struct export *e)
+{
+    int error = errno;
+    kvctl_say(e->k, "%s: %s", e->path, strerror(error));
+    return kvctl_file_exit(error);
+}
+
+static int export_open(struct export *e)
 {
     if (strcmp(e->path, "-") == 0) {
         e->out = stdout;
-        return true;
+        e->path = "stdout";
+        return EXIT_OK;
     }
     struct stat st;
     bool exists = lstat(e->path, &st) == 0;
     if (exists && !S_ISREG(st.st_mode)) {
         e->out = fopen(e->path, "wbe");
-        if (e->out == NULL) kvctl_say(e->k, "%s: %s", e->path, strerror(errno));
-        return e->out != NULL;
+        return e->out != NULL ? EXIT_OK : open_failed(e);
     }
     int n = snprintf(e->part, sizeof e->part, "%s.part", e->path);
-    if (n < 0 || (size_t)n >= sizeof e->part) {
-        kvctl_say(e->k, "the file's name is too long");
-        return false;
-    }
+    if (n < 0 || (size_t)n >= sizeof e->part) return kvctl_usage(e->k, "the file's name is too long");
     e->out = part_create(e->part, exists ? &st : NULL);
-    if (e->out == NULL) kvctl_say(e->k, "%s: %s", e->part, strerror(errno));
-    return e->out != NULL;
+    return e->out != NULL ? EXIT_OK : open_failed(e);
+}
+
+static void formulas_report(const struct export *e)
+{
+    const struct export_format *f = &e->format;
+    if (!f->for_spreadsheet && f->formulas > 0)
+        kvctl_say(e->k,
+                  "warning: %llu cell%s with =, +, - or @, which a spreadsheet runs as a formula; "
+                  "--spreadsheet keeps such cells as text",
+                  (unsigned long long)f->formulas, f->formulas == 1 ? " begins" : "s begin");
+    if (f->for_spreadsheet && f->format == LINES_CSV && !f->has_header)
+        kvctl_say(e->k, "note: the file has no header, so its import needs --spreadsheet too");
 }
 
 static int export_close(struct export *e, int code)
@@ -178,6 +193,7 @@ static int export_close(struct export *e, int code)
     if (!e->k->quiet)
         fprintf(stderr, "exported %llu rows, %llu bytes in %.1f s\n", (unsigned long long)e->rows,
                 (unsigned long long)e->bytes, e->seconds);
+    if (!e->k->quiet) formulas_report(e);
     if (!e->k->quiet && e->k->level == KV_LEVEL_ANY)
         kvctl_say(e->k, "note: at level any, the replicas that answered may lack the latest writes");
     return EXIT_OK;
@@ -199,7 +215,8 @@ int export_run(struct kvctl *k, const struct args *a, const char *const *words, 
                                 .from = kv_str(from != NULL ? from : ""),
                                 .to = kv_str(to != NULL ? to : "")};
     struct kv_scan *scan;
-    if (!export_open(&e)) return EXIT_INTERNAL;
+    code = export_open(&e);
+    if (code != EXIT_OK) return code;
     enum kv_err err = kv_scan_open(k->kv, &o, &scan);
     if (err == KV_OK) {
         code = export_rows(&e, scan);

@@ -3,6 +3,8 @@
 #include <csv.h>
 #include <inttypes.h>
 
+#include "tools/kvctl/transfer/formula.h"
+
 static const char *const column_names[EXPORT_COLUMNS] = {"key", "value", "ttl_ms", "expires_at_ms", "version", "type"};
 
 static bool columns_parse(struct export_format *f, struct kv_slice list)
@@ -23,11 +25,13 @@ const char *export_format_parse(struct export_format *f, const struct args *a, c
                *columns = args_get(a, "columns");
     *f = (struct export_format){.format = delimiter != NULL ? LINES_CSV : lines_format_of(path),
                                 .absolute_expiry = args_get(a, "absolute-expiry") != NULL,
+                                .for_spreadsheet = args_get(a, "spreadsheet") != NULL,
                                 .delimiter = ',',
                                 .has_header = args_get(a, "no-header") == NULL};
     if (format != NULL && !lines_format_find(format, &f->format)) return "--format takes tsv, csv or jsonl";
     if (f->format != LINES_CSV && (delimiter != NULL || columns != NULL))
         return "--delimiter and --columns need --format csv";
+    if (f->format == LINES_JSONL && f->for_spreadsheet) return "--spreadsheet needs --format csv or tsv";
     if (delimiter != NULL && !lines_delimiter_find(delimiter, &f->delimiter))
         return "--delimiter takes , ; | : a space or tab";
     if (!columns_parse(f, kv_str(columns != NULL ? columns : "key,value,ttl_ms")))
@@ -35,24 +39,37 @@ const char *export_format_parse(struct export_format *f, const struct args *a, c
     return NULL;
 }
 
-static void cell_end(const struct export_format *f, uint32_t index, struct kv_buf *out)
+/* `mark` is the row's cell in FORMULA_COLUMN. */
+static void cell_end(const struct export_format *f, uint32_t index, const char *mark, struct kv_buf *out)
 {
-    kv_buf_append_u8(out, index + 1 < f->column_count ? f->delimiter : '\n');
+    bool is_last = index + 1 == f->column_count;
+    if (is_last && f->for_spreadsheet && f->has_header) kv_buf_printf(out, "%c%s", f->delimiter, mark);
+    kv_buf_append_u8(out, is_last ? '\n' : f->delimiter);
+}
+
+/* What marks a Unix time where no header does. */
+static const char *time_mark(const struct export_format *f)
+{
+    return f->for_spreadsheet ? "'@" : "@";
 }
 
 void export_format_header(const struct export_format *f, struct kv_buf *out)
 {
     for (uint32_t i = 0; f->format == LINES_CSV && f->has_header && i < f->column_count; i++) {
         kv_buf_append_text(out, column_names[f->columns[i]]);
-        cell_end(f, i, out);
+        cell_end(f, i, FORMULA_COLUMN, out);
     }
 }
 
-static void csv_text(const struct export_format *f, struct kv_slice text, struct kv_buf *out)
+static void csv_text(struct export_format *f, struct kv_slice text, struct kv_buf *out)
 {
     struct kv_buf escaped = {0};
-    if (f->to_terminal) {
-        output_escaped(&escaped, text);
+    bool needs_apostrophe = f->for_spreadsheet && formula_needs_escape(text);
+    f->formulas += formula_is(text);
+    if (needs_apostrophe) kv_buf_append_u8(&escaped, '\'');
+    if (f->to_terminal || needs_apostrophe) {
+        if (f->to_terminal) output_escaped(&escaped, text);
+        else kv_buf_append_slice(&escaped, text);
         text = kv_buf_slice(&escaped);
     }
     if (text.size == 0) text = kv_str(""); /* csv_write() writes nothing for NULL */
@@ -69,7 +86,7 @@ static bool needs_expiry(const struct output_row *row)
     return row->expire_ms != 0 || row->key.size + row->value.size == 0;
 }
 
-static void csv_row(const struct export_format *f, const struct output_row *row, struct kv_slice type, uint64_t wall_ms,
+static void csv_row(struct export_format *f, const struct output_row *row, struct kv_slice type, uint64_t wall_ms,
                     struct kv_buf *out)
 {
     for (uint32_t i = 0; i < f->column_count; i++) {
@@ -80,27 +97,41 @@ static void csv_row(const struct export_format *f, const struct output_row *row,
             if (needs_expiry(row)) kv_buf_printf(out, "%" PRIu64, output_ttl_ms(row->expire_ms, wall_ms));
             break;
         case EXPORT_EXPIRES_AT:
-            if (needs_expiry(row)) kv_buf_printf(out, "%s%" PRIu64, f->has_header ? "" : "@", row->expire_ms);
+            if (needs_expiry(row)) kv_buf_printf(out, "%s%" PRIu64, f->has_header ? "" : time_mark(f), row->expire_ms);
             break;
         case EXPORT_VERSION: kv_buf_printf(out, "\"%u:%" PRIu64 "\"", row->version.epoch, row->version.index); break;
         case EXPORT_TYPE: kv_buf_append_slice(out, type); break;
         case EXPORT_COLUMNS: break;
         }
-        cell_end(f, i, out);
+        cell_end(f, i, "", out);
     }
 }
 
-static void tsv_row(const struct export_format *f, const struct output_row *row, uint64_t wall_ms, struct kv_buf *out)
+/* A spreadsheet removes the quotes around a cell, and TSV has none of its own. */
+static void tsv_text(struct export_format *f, struct kv_slice text, struct kv_buf *out)
+{
+    bool is_quoted = lines_starts_with(text, "\"");
+    bool is_formula = formula_is(is_quoted ? kv_slice(text.data + 1, text.size - 1) : text);
+    f->formulas += is_formula;
+    if (f->for_spreadsheet && (is_formula || is_quoted)) {
+        size_t size = text.data[0] < 0x80 ? 1 : strlen("\uFF1D"); /* of the first character */
+        for (size_t i = 0; i < size; i++) kv_buf_printf(out, "\\x%02x", text.data[i]);
+        text = kv_slice(text.data + size, text.size - size);
+    }
+    output_escaped(out, text);
+}
+
+static void tsv_row(struct export_format *f, const struct output_row *row, uint64_t wall_ms, struct kv_buf *out)
 {
     struct kv_slice key = row->key;
     if (lines_starts_with(key, LINES_BOM)) { /* import drops a byte order mark at the start of a file */
         kv_buf_append_text(out, "\\xef\\xbb\\xbf");
         key = kv_slice(key.data + strlen(LINES_BOM), key.size - strlen(LINES_BOM));
     }
-    output_escaped(out, key);
+    tsv_text(f, key, out);
     kv_buf_append_u8(out, '\t');
-    output_escaped(out, row->value);
-    if (needs_expiry(row) && f->absolute_expiry) kv_buf_printf(out, "\t@%" PRIu64, row->expire_ms);
+    tsv_text(f, row->value, out);
+    if (needs_expiry(row) && f->absolute_expiry) kv_buf_printf(out, "\t%s%" PRIu64, time_mark(f), row->expire_ms);
     else if (needs_expiry(row)) kv_buf_printf(out, "\t%" PRIu64, output_ttl_ms(row->expire_ms, wall_ms));
     kv_buf_append_u8(out, '\n');
 }
@@ -120,7 +151,7 @@ bool export_format_holds_collections(const struct export_format *f)
     return f->format != LINES_CSV;
 }
 
-void export_format_collection(const struct export_format *f, const struct collection_row *row, uint64_t wall_ms,
+void export_format_collection(struct export_format *f, const struct collection_row *row, uint64_t wall_ms,
                               struct kv_buf *out)
 {
     assert(export_format_holds_collections(f));
@@ -140,8 +171,7 @@ void export_format_collection(const struct export_format *f, const struct collec
                   (const char *)row->type.data);
 }
 
-void export_format_row(const struct export_format *f, const struct output_row *row, uint64_t wall_ms,
-                       struct kv_buf *out)
+void export_format_row(struct export_format *f, const struct output_row *row, uint64_t wall_ms, struct kv_buf *out)
 {
     switch (f->format) {
     case LINES_TSV: tsv_row(f, row, wall_ms, out); break;

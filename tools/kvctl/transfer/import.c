@@ -1,5 +1,6 @@
 #include <assert.h>
 #include <errno.h>
+#include <fcntl.h>
 #include <inttypes.h>
 #include <stdlib.h>
 #include <sys/file.h>
@@ -233,6 +234,7 @@ static const char *import_options(struct import *m, const struct args *a)
                                  .format_is_given = format != NULL || delimiter != NULL,
                                  .columns = args_get(a, "columns"),
                                  .encoding = args_get(a, "encoding"),
+                                 .has_escaped_formulas = args_get(a, "spreadsheet") != NULL,
                                  .no_escapes = args_get(a, "no-escapes") != NULL};
     if (header && no_header) return "takes --header or --no-header, not both";
     if (header || no_header) o->header = header ? HEADER_PRESENT : HEADER_ABSENT;
@@ -256,6 +258,7 @@ static uint64_t stamp_of(const struct stat *st, const struct source_options *o)
     uint64_t hash = kv_hash64(kv_slice(facts, sizeof facts), 0);
     if (o->columns != NULL) hash = kv_hash64(kv_str(o->columns), hash);
     if (o->encoding != NULL) hash = kv_hash64(kv_str(o->encoding), hash);
+    if (o->has_escaped_formulas) hash = kv_hash64(kv_str("spreadsheet"), hash);
     return hash | 1;
 }
 
@@ -266,6 +269,8 @@ static int import_file(struct import *m)
     if (m->file == NULL || fstat(fileno(m->file), &st) != 0)
         return kvctl_usage(m->k, "%s: %s", m->path, strerror(errno));
     if (S_ISDIR(st.st_mode)) return kvctl_usage(m->k, "%s: %s", m->path, strerror(EISDIR));
+    if ((fcntl(fileno(m->file), F_GETFL) & O_ACCMODE) == O_WRONLY)
+        return kvctl_usage(m->k, "stdin: %s", strerror(EBADF));
     m->has_journey = m->has_journey && S_ISREG(st.st_mode); /* a pipe cannot be resumed */
     m->size_bytes = S_ISREG(st.st_mode) ? (uint64_t)st.st_size : 0;
     m->stamp = stamp_of(&st, &m->options);

@@ -7,6 +7,7 @@
 #include "client/base/text.h"
 #include "client/wire/resp.h"
 #include "tools/kvctl/transfer/collection_rows.h"
+#include "tools/kvctl/transfer/formula.h"
 
 /* One row of TSV or JSON lines. A function that returns text returns NULL, or what is wrong. */
 
@@ -74,6 +75,7 @@ static const char *expiry_parse(const struct lines_cells *cells, struct lines_ro
 {
     struct kv_slice text = lines_trim(cells->expiry);
     if (text.size == 0) return NULL;
+    text = formula_unescape(text);
     bool marked = text.data[0] == '@';
     if (marked) text = kv_slice(text.data + 1, text.size - 1);
     if (text.size > 2 && memcmp(text.data + text.size - 2, ".0", 2) == 0) text.size -= 2;

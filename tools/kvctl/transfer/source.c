@@ -4,6 +4,7 @@
 
 #include "client/base/key.h"
 #include "client/base/text.h"
+#include "tools/kvctl/transfer/formula.h"
 
 enum { SHORT_TTL_MS = 10000 };
 
@@ -107,6 +108,8 @@ static enum kv_err dialect_detect(struct source *s)
     if (!o->format_is_given) o->format = format_detect(o->format, line);
     if (o->format == LINES_JSONL && (o->columns != NULL || o->header == HEADER_PRESENT || o->no_escapes))
         return refuse(s, "--columns, --header and --no-escapes do not apply to JSON lines");
+    if (o->format == LINES_JSONL && o->has_escaped_formulas)
+        return refuse(s, "--spreadsheet does not apply to JSON lines");
     if (o->format == LINES_CSV && line.size == strlen("sep=;") && lines_starts_with(line, "sep=")) { /* Excel's hint */
         if (o->delimiter == 0) o->delimiter = line.data[line.size - 1];
     } else {
@@ -159,6 +162,16 @@ static void cells_inspect(struct source *s, struct kv_slice key, struct kv_slice
     warn_if(s, WARNING_control, s->options.encoding == NULL && (has_control || lines_starts_with(key, LINES_BOM)));
 }
 
+static void formulas_restore(struct source *s, struct lines_cells *cells)
+{
+    struct kv_slice key = formula_unescape(cells->key), value = formula_unescape(cells->value);
+    if (s->options.has_escaped_formulas || s->columns.has_escaped_formulas) {
+        cells->key = key;
+        cells->value = value;
+    }
+    warn_if(s, WARNING_apostrophe, key.size < cells->key.size || value.size < cells->value.size);
+}
+
 static enum kv_err row_from_columns(struct source *s, struct kv_buf *storage, struct lines_row *row)
 {
     const struct source_options *o = &s->options;
@@ -177,6 +190,7 @@ static enum kv_err row_from_columns(struct source *s, struct kv_buf *storage, st
     struct lines_cells cells;
     const char *wrong = columns_pick(&s->columns, &s->record, &cells);
     if (wrong != NULL) return refuse(s, wrong);
+    if (o->format == LINES_CSV) formulas_restore(s, &cells);
     cells.is_escaped = o->format == LINES_TSV && !o->no_escapes;
     enum kv_err err = lines_parse_cells(&cells, storage, row, s->why);
     if (err == KV_OK && row->type[0] == '\0') cells_inspect(s, cells.key, cells.value);

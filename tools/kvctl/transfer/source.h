@@ -8,6 +8,7 @@
     X(short_ttl, "a TTL under 10 seconds; if that column is not a TTL in ms, use --columns 1,2")                       \
     X(escapes, "backslash escapes were decoded; --no-escapes keeps them, as in Windows paths")                         \
     X(quotes, "quotes were stored as data; if a spreadsheet added them, use --format csv")                             \
+    X(apostrophe, "an apostrophe before a formula was stored; if export added it, use --spreadsheet")                  \
     X(header, "looks like a header, but was stored; --header or --skip LINES leaves it out")                           \
     X(first_row, "the first row was stored as data; say --header or --no-header")                                      \
     X(spaces, "spaces around a cell were stored")                                                                      \
@@ -33,6 +34,7 @@ struct source_options {
     const char *columns, *encoding; /* may be NULL */
     uint64_t skip_lines;
     bool no_escapes;
+    bool has_escaped_formulas; /* CSV, even if no header says so */
 };
 
 struct source {
