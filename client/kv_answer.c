@@ -214,9 +214,9 @@ void kv_answer_facts(struct kv_result *r, const struct kv_reply *reply)
     r->epoch = reply->range_epoch;
     r->phase = reply->phase;
     r->level = reply->level;
-    r->stale_ms = reply->stale_ms;
+    r->stale_ms = kv_reply_stale_ms(reply);
     r->quorum = reply->quorum;
-    r->is_unsure = reply->is_unsure;
+    r->is_unsure = kv_reply_is_unsure(reply);
     r->retry_after_ms = reply->retry_after_ms;
 }
 

@@ -114,8 +114,19 @@ struct kv_reply {
     uint32_t retry_after_ms;
     struct kv_slice detail;
     struct kv_quorum_receipt quorum;
-    bool is_unsure; /* as in struct kv_result */
 };
+
+/* kv_result.is_unsure. The size of kv_reply is part of libkv's ABI and it has no padding, so an unsure read is one at
+ * KV_LEVEL_ANY with this stale_ms. The wire and kv_result have a member of their own for it. */
+#define KV_STALE_UNSURE UINT32_MAX
+static inline bool kv_reply_is_unsure(const struct kv_reply *r)
+{
+    return r->level == KV_LEVEL_ANY && r->stale_ms == KV_STALE_UNSURE;
+}
+static inline uint32_t kv_reply_stale_ms(const struct kv_reply *r) /* 0: no bound is known */
+{
+    return kv_reply_is_unsure(r) ? 0 : r->stale_ms;
+}
 
 /* What becomes of a node's replicas; as on disk and on the wire. A removed node's row stays, so that it is refused by name. */
 enum kv_node_state { KV_NODE_UP,

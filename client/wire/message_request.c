@@ -172,13 +172,13 @@ void kv_reply_encode(const struct kv_reply *r, struct kv_buf *out)
     m.retry_after_ms = r->retry_after_ms;
     m.has_index = r->index != 0;
     m.index = r->index;
-    m.has_stale_ms = r->stale_ms != 0;
-    m.stale_ms = r->stale_ms;
+    m.stale_ms = kv_reply_stale_ms(r);
+    m.has_stale_ms = m.stale_ms != 0;
     m.has_detail = r->detail.size > 0;
     m.detail = kv_proto_bytes(r->detail);
     Kv__Wire__Receipt receipt;
     if (r->quorum.replicas != 0) m.receipt = receipt_message(&r->quorum, &receipt);
-    if (m.receipt != NULL) receipt.has_unsure = receipt.unsure = r->is_unsure;
+    if (m.receipt != NULL) receipt.has_unsure = receipt.unsure = kv_reply_is_unsure(r);
     message_pack(&m.base, KV_FRAME_REPLY, out);
 }
 
@@ -209,6 +209,6 @@ enum kv_err kv_reply_decode(struct kv_slice bytes, struct kv_arena *arena, struc
         .stale_ms = m->stale_ms,
         .detail = kv_proto_slice(m->detail),
     };
-    out->is_unsure = m->receipt != NULL && m->receipt->unsure;
+    if (m->receipt != NULL && m->receipt->unsure && out->level == KV_LEVEL_ANY) out->stale_ms = KV_STALE_UNSURE;
     return m->receipt == NULL ? KV_OK : receipt_read(m->receipt, &out->quorum);
 }

@@ -190,7 +190,7 @@ void http_receipt_headers(struct http_exchange *x, const struct kv_reply *reply)
         kv_buf_printf(h, "Kv-Partition: %u\r\n", reply->partition);
     if (q->replicas == 0) return;
     kv_buf_printf(h, "Kv-Quorum: n=%u, required=%u, answered=%u, hints=%u%s\r\n", q->replicas, q->asked, q->answered,
-                  q->hints, reply->is_unsure ? ", unsure" : "");
+                  q->hints, kv_reply_is_unsure(reply) ? ", unsure" : "");
     for (uint32_t i = 0; i < q->answered && i < KV_RECEIPT_NODES_MAX; i++)
         kv_buf_printf(h, "%s%u", i == 0 ? "Kv-Replicas: " : ", ", q->nodes[i]);
     if (q->answered > 0) kv_buf_append_text(h, "\r\n");

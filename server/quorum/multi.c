@@ -73,7 +73,7 @@ static void reply_to(struct multi *m, struct request *r)
     kv_buf_append_slice(&out, kv_buf_slice(&m->values));
     struct kv_reply reply = {.applied = KV_APPLIED_YES, .node = r->w->node_id, .value = kv_buf_slice(&out)};
     if (!r->is_write) reply.level = KV_LEVEL_ANY;
-    reply.is_unsure = m->is_unsure;
+    if (m->is_unsure) reply.stale_ms = KV_STALE_UNSURE;
     reply.quorum = m->receipt;
     if (out.failed || m->values.failed) request_fail(r, KV_TOO_BIG, REQUEST_REPLY_TOO_BIG);
     else request_finish(r, &reply);
@@ -89,8 +89,8 @@ static void part_done(struct request *r, const struct kv_reply *reply)
     struct kv_slice value = reply->value;
     struct resp_value head;
     m->has_written |= r->is_write && reply->applied != KV_APPLIED_NO;
-    m->is_unsure |= reply->is_unsure;
-    if (reply->is_unsure) m->receipt = reply->quorum;
+    m->is_unsure |= kv_reply_is_unsure(reply);
+    if (kv_reply_is_unsure(reply)) m->receipt = reply->quorum;
     if (reply->err != KV_OK || resp_next(&value, SIZE_MAX, &head) != KV_OK || head.type == RESP_ERROR)
         note_failure(m, reply);
     else if (head.type == RESP_INTEGER) m->sum += (uint64_t)head.number;

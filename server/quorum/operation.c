@@ -47,7 +47,7 @@ static void finish(struct ap_operation *op, const struct ap_shard *s, const stru
     if (reply->err != KV_OK) reply->applied = r->is_write && r->maybe ? KV_APPLIED_MAYBE : KV_APPLIED_NO;
     if (reply->err != KV_OK && r->is_admitted) pace_excuse(r);
     ap_targets_receipt(&op->targets, k, &reply->quorum);
-    reply->is_unsure = reply->err == KV_OK && ap_targets_are_unsure(&op->targets);
+    if (reply->err == KV_OK && ap_targets_are_unsure(&op->targets)) reply->stale_ms = KV_STALE_UNSURE;
     detach(op);
     request_finish(r, reply);
     operation_free(op);

@@ -107,7 +107,7 @@ static void part_done(struct request *r, const struct kv_reply *reply)
     } else {
         f->any_done = true;
         if (reply->level > f->level) f->level = reply->level;
-        if (reply->stale_ms > f->stale_ms) f->stale_ms = reply->stale_ms;
+        if (kv_reply_stale_ms(reply) > f->stale_ms) f->stale_ms = kv_reply_stale_ms(reply);
         switch (f->op) {
         case KV_OP_KEYS:
         case KV_OP_DBSIZE: again = fan_page_take(p, reply->value); break;

@@ -10,6 +10,7 @@ START_TEST(public_structs_keep_their_released_layout)
     ck_assert_uint_eq(sizeof(struct kv_options), 112);
     ck_assert_uint_eq(sizeof(struct kv_result), 568);
     ck_assert_uint_eq(sizeof(struct kv_call), 2688);
+    ck_assert_uint_eq(sizeof(struct kv_reply), 184);
     ck_assert_uint_eq(sizeof(struct kv_buf), 48);
     ck_assert_uint_eq(sizeof(struct kv_keyspace), 656);
     ck_assert_uint_eq(offsetof(struct kv_keyspace, conflict), 612);

@@ -5,7 +5,7 @@ static bool is_unsure;
 
 static void keep_receipt(struct request *r, const struct kv_reply *reply)
 {
-    is_unsure = reply->is_unsure && reply->quorum.replicas != 0; /* it travels in the receipt */
+    is_unsure = kv_reply_is_unsure(reply) && reply->quorum.replicas != 0; /* it travels in the receipt */
     keep_answer(r, reply);
 }
 

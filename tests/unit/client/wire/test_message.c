@@ -82,6 +82,21 @@ START_TEST(requests_survive_the_round_trip)
 }
 END_TEST
 
+START_TEST(an_unsure_read_travels_in_the_receipt)
+{
+    struct kv_reply a = {.level = KV_LEVEL_ANY, .stale_ms = KV_STALE_UNSURE, .quorum = {.replicas = 3}}, b;
+    setup();
+    kv_reply_encode(&a, &frame);
+    ck_assert_int_eq(kv_reply_decode(body(KV_FRAME_REPLY), &arena, &b), KV_OK);
+    ck_assert(kv_reply_is_unsure(&b) && kv_reply_stale_ms(&b) == 0);
+    a.quorum.replicas = 0; /* no receipt: a released client must not get the mark as a bound */
+    setup();
+    kv_reply_encode(&a, &frame);
+    ck_assert_int_eq(kv_reply_decode(body(KV_FRAME_REPLY), &arena, &b), KV_OK);
+    ck_assert_uint_eq(b.stale_ms, 0);
+}
+END_TEST
+
 START_TEST(replies_survive_the_round_trip)
 {
     struct kv_reply rows[] = {
@@ -385,8 +400,8 @@ START_TEST(levels_by_their_names)
 }
 END_TEST
 
-UNIT_MAIN("message", levels_by_their_names, keyspaces_survive_the_round_trip, requests_survive_the_round_trip, replies_survive_the_round_trip,
-          maps_survive_the_round_trip, the_bytes_are_those_documented, requests_are_checked,
-          replies_are_checked, maps_are_checked, the_arena_bounds_what_a_peer_can_make_us_hold,
-          too_many_arguments_are_refused_before_they_cost, an_encoder_out_of_room_says_so,
-          phases_have_names)
+UNIT_MAIN("message", levels_by_their_names, keyspaces_survive_the_round_trip, requests_survive_the_round_trip,
+          replies_survive_the_round_trip, maps_survive_the_round_trip, the_bytes_are_those_documented,
+          requests_are_checked, replies_are_checked, maps_are_checked, the_arena_bounds_what_a_peer_can_make_us_hold,
+          too_many_arguments_are_refused_before_they_cost, an_encoder_out_of_room_says_so, phases_have_names,
+          an_unsure_read_travels_in_the_receipt)
