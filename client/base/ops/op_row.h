@@ -95,25 +95,25 @@ enum kv_cmd_route {
 #define KV_CMD_PER_KEY KV_CMD_BIT(9)       /* treats each key alone, so it can be divided among partitions */
 #define KV_CMD_PATTERNS KV_CMD_BIT(10)     /* may reach keys that it does not name, through BY and GET */
 #define KV_CMD_EVALS KV_CMD_BIT(11)        /* runs a script */
-#define KV_CMD_NAMES_DB KV_CMD_BIT(12)     /* may name a database (request/copy_db.h) */
-#define KV_CMD_VARIES KV_CMD_BIT(13)       /* its reply depends on the clock or on random choices */
-#define KV_CMD_FLUSH KV_CMD_BIT(14)        /* deletes a whole keyspace, partition or range */
-#define KV_CMD_RANGE KV_CMD_BIT(15)        /* reads a range of encoded keys in one partition */
+#define KV_CMD_BY_SHA KV_CMD_BIT(12)       /* names its script by digest */
+#define KV_CMD_NAMES_DB KV_CMD_BIT(13)     /* may name a database (request/copy_db.h) */
+#define KV_CMD_VARIES KV_CMD_BIT(14)       /* its reply depends on the clock or on random choices */
+#define KV_CMD_FLUSH KV_CMD_BIT(15)        /* deletes a whole keyspace, partition or range */
+#define KV_CMD_RANGE KV_CMD_BIT(16)        /* reads a range of encoded keys in one partition */
 /* Where it is allowed. */
-#define KV_CMD_MULTI KV_CMD_BIT(16)        /* in MULTI, transactions and sagas */
-#define KV_CMD_LUA KV_CMD_BIT(17)          /* in scripts */
-#define KV_CMD_AP KV_CMD_BIT(18)           /* on the keys of an AP keyspace */
-#define KV_CMD_NODES KV_CMD_BIT(19)        /* the native gateway refuses it from a client */
-#define KV_CMD_INTERNAL KV_CMD_BIT(20)     /* for nodes only, too; the router or its handler refuses a client */
-#define KV_CMD_ANY_LEVEL KV_CMD_BIT(21)    /* at any feature level, despite its own */
-#define KV_CMD_FROZEN KV_CMD_BIT(22)       /* in a partition that is frozen for a merge */
-#define KV_CMD_LEADER KV_CMD_BIT(23)       /* a read that only the leader answers, at any read level */
-#define KV_CMD_UNQUEUED KV_CMD_BIT(24)     /* gateway command: runs at once inside MULTI */
-#define KV_CMD_SUBSCRIBED KV_CMD_BIT(25)   /* gateway command: allowed on a subscribed RESP2 connection */
+#define KV_CMD_MULTI KV_CMD_BIT(17)        /* in MULTI, transactions and sagas */
+#define KV_CMD_LUA KV_CMD_BIT(18)          /* in scripts */
+#define KV_CMD_AP KV_CMD_BIT(19)           /* on the keys of an AP keyspace */
+#define KV_CMD_NODES KV_CMD_BIT(20)        /* the native gateway refuses it from a client */
+#define KV_CMD_PLACES KV_CMD_BIT(21)       /* moves a replica or the leadership: any node takes it from a client */
+#define KV_CMD_ANY_LEVEL KV_CMD_BIT(22)    /* at any feature level, despite its own */
+#define KV_CMD_FROZEN KV_CMD_BIT(23)       /* in a partition that is frozen for a merge */
+#define KV_CMD_LEADER KV_CMD_BIT(24)       /* a read that only the leader answers, at any read level */
+#define KV_CMD_UNQUEUED KV_CMD_BIT(25)     /* gateway command: runs at once inside MULTI */
+#define KV_CMD_SUBSCRIBED KV_CMD_BIT(26)   /* gateway command: allowed on a subscribed RESP2 connection */
 /* What it is to a partition. */
-#define KV_CMD_UPKEEP KV_CMD_BIT(26)       /* keeps a partition or a node going: no backpressure or rate limit */
-#define KV_CMD_NO_RESEND KV_CMD_BIT(27)    /* a write that has no dedup record and is unsafe to send twice */
-#define KV_CMD_NO_ROWS KV_CMD_BIT(28)      /* an entry that runs no command */
+#define KV_CMD_UPKEEP KV_CMD_BIT(27)       /* keeps a partition or a node going: no backpressure or rate limit */
+#define KV_CMD_NO_RESEND KV_CMD_BIT(28)    /* a write that has no dedup record and is unsafe to send twice */
 #define KV_CMD_NO_VOID KV_CMD_BIT(29)      /* an entry that an administrator cannot void (group/quarantine.h) */
 #define KV_CMD_RESHAPES KV_CMD_BIT(30)     /* an entry of a split or a merge */
 #define KV_CMD_MERGES KV_CMD_BIT(31)       /* an entry of a merge */
@@ -139,9 +139,6 @@ enum kv_cmd_route {
 #define KV_CMD_NO_ASYNC KV_CMD_BIT(49)     /* no_async_loading */
 #define KV_CMD_DANGEROUS KV_CMD_BIT(50)    /* the category @dangerous */
 #define KV_CMD_CONNECTION KV_CMD_BIT(51)   /* the category @connection, outside that group */
-/* What it does, continued. */
-#define KV_CMD_BY_SHA KV_CMD_BIT(52)       /* names its script by digest */
-#define KV_CMD_PLACES KV_CMD_BIT(53)       /* moves a replica or the leadership: any node takes it from a client */
 
 struct kv_op_row { /* 16 bytes: the size of kv_op_rows is part of libkv's ABI */
     uint64_t flags;

@@ -78,25 +78,24 @@
 /* In the log only: written by the node itself. */
 #define KV_TABLE_LOG(X) \
     /* a leader's first entry of its term */ \
-    X(NOOP, 96, W, 0, 0, 0, 0, 0, none, NONE, 1, ADMIN, LOG, ADDS, UPKEEP, NO_ROWS, NO_VOID, SAMPLED) \
+    X(NOOP, 96, W, 0, 0, 0, 0, 0, none, NONE, 1, ADMIN, LOG, ADDS, UPKEEP, NO_VOID, SAMPLED) \
     /* moves the group clock to the entry's stamp (R14) */ \
-    X(CLOCK, 97, W, 0, 0, 0, 0, 0, none, NONE, 1, ADMIN, LOG, ADDS, UPKEEP, NO_ROWS, NO_VOID, SAMPLED) \
+    X(CLOCK, 97, W, 0, 0, 0, 0, 0, none, NONE, 1, ADMIN, LOG, ADDS, UPKEEP, NO_VOID, SAMPLED) \
     /* a new partition descriptor; a raft configuration entry */ \
     X(DESCRIBE, 98, W, 1, 1, 0, 0, 0, none, NONE, 1, ADMIN, LOG, ADDS, UPKEEP, DESCRIBES, NO_VOID, SAMPLED) \
     /* encoded key, partition id: from that key on it is a partition of its own */ \
-    X(SPLIT, 99, W, 2, 2, 0, 0, 0, none, NONE, 1, ADMIN, ENCODED, ADDS, INTERNAL, UPKEEP, RESHAPES, BIRTHS, NO_VOID, \
-      SAMPLED) \
+    X(SPLIT, 99, W, 2, 2, 0, 0, 0, none, NONE, 1, ADMIN, ENCODED, ADDS, UPKEEP, RESHAPES, BIRTHS, NO_VOID, SAMPLED) \
     /* encoded key, merge id, left id, left range_epoch: serves nothing (R9) */ \
-    X(FREEZE, 100, W, 4, 4, 0, 0, 0, none, NONE, 1, ADMIN, ENCODED, ADDS, INTERNAL, UPKEEP, RESHAPES, MERGES, FROZEN, \
+    X(FREEZE, 100, W, 4, 4, 0, 0, 0, none, NONE, 1, ADMIN, ENCODED, ADDS, UPKEEP, RESHAPES, MERGES, FROZEN, \
       NO_VOID, SAMPLED) \
     /* encoded key, merge id: it serves again */ \
-    X(UNFREEZE, 101, W, 2, 2, 0, 0, 0, none, NONE, 1, ADMIN, ENCODED, ADDS, INTERNAL, UPKEEP, RESHAPES, MERGES, \
+    X(UNFREEZE, 101, W, 2, 2, 0, 0, 0, none, NONE, 1, ADMIN, ENCODED, ADDS, UPKEEP, RESHAPES, MERGES, \
       FROZEN, NO_VOID, SAMPLED) \
     /* encoded key, the right's descriptor as of its FREEZE, own conf_epoch */ \
-    X(ABSORB, 102, W, 3, 3, 0, 0, 0, none, NONE, 1, ADMIN, ENCODED, ADDS, INTERNAL, UPKEEP, RESHAPES, MERGES, \
+    X(ABSORB, 102, W, 3, 3, 0, 0, 0, none, NONE, 1, ADMIN, ENCODED, ADDS, UPKEEP, RESHAPES, MERGES, \
       DESCRIBES, NO_VOID, SAMPLED) \
     /* as FREEZE, right range_epoch: no such ABSORB takes effect from then on */ \
-    X(VOID, 103, W, 5, 5, 0, 0, 0, none, NONE, 1, ADMIN, ENDING, ADDS, INTERNAL, UPKEEP, RESHAPES, MERGES, FROZEN, \
+    X(VOID, 103, W, 5, 5, 0, 0, 0, none, NONE, 1, ADMIN, ENDING, ADDS, UPKEEP, RESHAPES, MERGES, FROZEN, \
       NO_VOID, SAMPLED)
 
 /* Administration of nodes and partitions. */
@@ -168,7 +167,7 @@
     /* in the log only: server/commands/clock_step.h */ \
     X(CLOCKSTEP, 148, W, 2, -1, 0, 0, 0, none, NONE, 3, ADMIN, OWN, ADDS, NO_VOID, SAMPLED)
 
-/* Transactions. server/commands/txn/txn_step.h describes the steps, TXLOCK to TXFETCH. */
+/* Transactions. server/commands/txn/txn_step.h describes the steps, TXLOCK to TXFETCH: nodes only. */
 #define KV_TABLE_TXN(X) \
     /* first key, an encoded Txn (client/wire/txn.h) */ \
     X(TXN, 160, W, 2, 2, 1, 1, 1, txn, NONE, 2, WRITE, TXN, ADDS) \
@@ -178,14 +177,14 @@
     X(TXMARK, 162, W, 1, 1, 1, 1, 1, txmark, NONE, 2, WRITE, KEYS, ADDS) \
     /* cursor or ""; the next one, then [id, key, state, age ms, node].. */ \
     X(TXLIST, 163, R, 1, 1, 0, 0, 0, none, NONE, 2, ADMIN, OWN, NONE) \
-    X(TXLOCK, 164, W, 2, 2, 0, 0, 0, txlock, NONE, 2, ADMIN, STEP, ADDS, INTERNAL, FETCHES, SAMPLED) \
-    X(TXCOMMIT, 165, W, 2, 2, 0, 0, 0, txcommit, NONE, 2, ADMIN, STEP, ADDS, INTERNAL, NO_VOID, UNLOCKS, SAMPLED) \
-    X(TXRESOLVE, 166, W, 2, 2, 0, 0, 0, txresolve, NONE, 2, ADMIN, STEP, ADDS, INTERNAL, NO_VOID, UNLOCKS, SAMPLED) \
-    X(TXFORGET, 167, W, 2, 2, 0, 0, 0, txforget, NONE, 2, ADMIN, STEP, ADDS, INTERNAL, NO_VOID, UNLOCKS, SAMPLED) \
-    X(TXABORT, 168, W, 2, 2, 0, 0, 0, txabort, NONE, 2, ADMIN, STEP, ADDS, INTERNAL, NO_VOID, UNLOCKS, SAMPLED) \
-    X(TXSTATUS, 169, R, 2, 2, 0, 0, 0, txstatus, NONE, 2, ADMIN, STEP, INTERNAL, SAMPLED) \
-    X(TXREAD, 170, R, 2, 2, 0, 0, 0, txread, NONE, 2, ADMIN, STEP, INTERNAL, FETCHES, SAMPLED) \
-    X(TXFETCH, 171, R, 2, 2, 0, 0, 0, txfetch, NONE, 2, ADMIN, STEP, INTERNAL, FETCHES, SAMPLED) \
+    X(TXLOCK, 164, W, 2, 2, 0, 0, 0, txlock, NONE, 2, ADMIN, STEP, ADDS, FETCHES, SAMPLED) \
+    X(TXCOMMIT, 165, W, 2, 2, 0, 0, 0, txcommit, NONE, 2, ADMIN, STEP, ADDS, NO_VOID, UNLOCKS, SAMPLED) \
+    X(TXRESOLVE, 166, W, 2, 2, 0, 0, 0, txresolve, NONE, 2, ADMIN, STEP, ADDS, NO_VOID, UNLOCKS, SAMPLED) \
+    X(TXFORGET, 167, W, 2, 2, 0, 0, 0, txforget, NONE, 2, ADMIN, STEP, ADDS, NO_VOID, UNLOCKS, SAMPLED) \
+    X(TXABORT, 168, W, 2, 2, 0, 0, 0, txabort, NONE, 2, ADMIN, STEP, ADDS, NO_VOID, UNLOCKS, SAMPLED) \
+    X(TXSTATUS, 169, R, 2, 2, 0, 0, 0, txstatus, NONE, 2, ADMIN, STEP, SAMPLED) \
+    X(TXREAD, 170, R, 2, 2, 0, 0, 0, txread, NONE, 2, ADMIN, STEP, FETCHES, SAMPLED) \
+    X(TXFETCH, 171, R, 2, 2, 0, 0, 0, txfetch, NONE, 2, ADMIN, STEP, FETCHES, SAMPLED) \
     /* SCRIPT, for this node alone */ \
     X(SCRIPTRELAY, 172, A, 1, 2, 0, 0, 0, none, NONE, 2, ADMIN, NODE, SAMPLED)
 
@@ -194,11 +193,11 @@
     /* cursor, prefix, wait ms, flags (client/wire/feed.h) */ \
     X(KVWATCH, 208, R, 4, 4, 0, 0, 0, none, NONE, 2, READ, OWN, NONE) \
     /* nodes only: two encoded keys, query (server/feed/feed_log.h) */ \
-    X(FEEDREAD, 209, R, 3, 3, 0, 0, 0, none, NONE, 2, ADMIN, OWN, RANGE, INTERNAL, SAMPLED) \
+    X(FEEDREAD, 209, R, 3, 3, 0, 0, 0, none, NONE, 2, ADMIN, OWN, RANGE, SAMPLED) \
     /* nodes only: encoded key, version and retention ms of the feed; trims it */ \
-    X(FEEDSYNC, 210, W, 3, 3, 0, 0, 0, none, NONE, 2, ADMIN, OWN, INTERNAL, NO_ROWS, SAMPLED) \
+    X(FEEDSYNC, 210, W, 3, 3, 0, 0, 0, none, NONE, 2, ADMIN, OWN, SAMPLED) \
     /* nodes only: key, epoch, index (server/feed/key_wait.c) */ \
-    X(KEYWAIT, 211, R, 3, 3, 1, 1, 1, none, NONE, 2, READ, OWN, INTERNAL)
+    X(KEYWAIT, 211, R, 3, 3, 1, 1, 1, none, NONE, 2, READ, OWN, NONE)
 
 /* Pub/sub (server/pubsub/pubsub.h), never in the log. */
 #define KV_TABLE_PUBSUB(X) \
@@ -207,14 +206,14 @@
     /* form, kind, scope, ..: asked by the Redis gateway only */ \
     X(KVPUBSUB, 213, R, 3, -1, 0, 0, 0, none, NONE, 2, READ, OWN, NODES) \
     /* nodes only: either of them, for the subscribers of one node */ \
-    X(KVRELAY, 214, A, 3, -1, 0, 0, 0, none, NONE, 2, ADMIN, NODE, INTERNAL, SAMPLED)
+    X(KVRELAY, 214, A, 3, -1, 0, 0, 0, none, NONE, 2, ADMIN, NODE, SAMPLED)
 
 /* Users, rights and rate limits (server/commands/catalog/exec_access.h). */
 #define KV_TABLE_ACCESS(X) \
     /* verb, words..; the table's new version */ \
     X(ACCESSEDIT, 224, W, 2, -1, 1, 1, 1, accessedit, NONE, 2, ADMIN, CATALOG, AUDIT) \
     /* node id, its keys and users. Asked by nodes only */ \
-    X(ACCESSFILES, 225, W, 2, 2, 1, 1, 1, accessfiles, NONE, 2, NODE, CATALOG, INTERNAL, AUDIT) \
+    X(ACCESSFILES, 225, W, 2, 2, 1, 1, 1, accessfiles, NONE, 2, NODE, CATALOG, AUDIT) \
     /* the table */ \
     X(ACCESSLIST, 226, R, 0, 0, 0, 0, 0, accesslist, NONE, 2, ADMIN, CATALOG, NONE) \
     /* the version of the table that this node enforces */ \
