@@ -1,6 +1,7 @@
 #ifndef KV_OP_H
 #define KV_OP_H
 #include "client/base/op_collections.h"
+#include "client/base/ops/op_lists.h"
 #include "client/base/ops/op_row.h"
 #include "client/base/ops/op_table_native.h"
 #include "client/base/ops/op_table_redis.h"
@@ -12,9 +13,6 @@
 
 /* The first eight columns: X(NAME, code, kind, arity_min, arity_max, first, last, step). */
 #define KV_OPS(X) KV_OP_RESCAN(KV_OP_TABLE(X KV_OP_EIGHT))
-#define KV_OP_EIGHT(name, code, kind, amin, amax, first, last, step, ...)                                              \
-    (name, code, kind, amin, amax, first, last, step)
-#define KV_OP_RESCAN(...) __VA_ARGS__
 
 enum kv_op {
     KV_OP_NONE = 0,

@@ -1,5 +1,6 @@
 #ifndef KV_OP_COLLECTIONS_H
 #define KV_OP_COLLECTIONS_H
+#include "client/base/ops/op_lists.h"
 
 /* In the table of operations (op_row.h), a key step of 0 says that the arguments decide which of them are keys. `last`
  * then names the rule that kv_op_key_args() follows, and `first` is the lowest position that a key can have. */

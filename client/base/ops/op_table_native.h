@@ -9,9 +9,6 @@
 /* clang-format off */
 /* Keys and ranges. */
 #define KV_TABLE_DATA(X) \
-    /* from, to (encoded keys): deletes as much of that range as lies in the partition of `from`, and replies with the \
-     * key where it stopped. Unlike KVFLUSH it has a dedup record, at `from` */ \
-    X(KVCLEAR, 54, W, 2, 2, 0, 0, 0, none, NONE, 2, WRITE_BY_KEY, ENCODED, FLUSH, AUDIT) \
     /* key; the reply carries version and deadline */ \
     X(KVGET, 64, R, 1, 1, 1, 1, 1, kvget, NONE, 1, READ, KEYS, MULTI, AP, POINT, LOOKUP) \
     /* key, value, deadline ms or "0", ["NX"] */ \
@@ -29,9 +26,7 @@
     /* from, to (encoded keys): live keys of one partition */ \
     X(KVCOUNT, 71, R, 2, 2, 0, 0, 0, none, NONE, 1, READ_BY_KEY, ENCODED, AP, RANGE) \
     /* replicas, wait ms, [partition, index].. : how many followers hold them */ \
-    X(KVAWAIT, 72, R, 2, -1, 0, 0, 0, none, NONE, 1, USER, AWAIT, LEADER, FROZEN) \
-    /* key; its stored size in bytes, or null */ \
-    X(KVUSAGE, 200, R, 1, 1, 1, 1, 1, kvusage, NONE, 2, READ, KEYS, MULTI)
+    X(KVAWAIT, 72, R, 2, -1, 0, 0, 0, none, NONE, 1, USER, AWAIT, LEADER, FROZEN)
 
 /* Keyspaces: rows of partition 0, and answered by it, whatever keyspace is asked in. */
 #define KV_TABLE_KEYSPACES(X) \
@@ -124,13 +119,7 @@
     /* how many, [keyspace id]: the hottest keys this node serves, as JSON */ \
     X(KVHOT, 122, A, 1, 2, 0, 0, 0, none, NONE, 1, READ_BY_ID, NODE, UPKEEP) \
     /* partition, an encoded List: the last partition of a list keyspace lists these too */ \
-    X(KVLABELS, 123, R, 2, 2, 0, 0, 0, none, NONE, 1, ADMIN, BY_ID, NODES, UPKEEP, SAMPLED) \
-    /* begins to raise the cluster to the highest feature level */ \
-    X(KVFINALIZE, 128, A, 0, 0, 0, 0, 0, none, NONE, 2, ADMIN, NODE, ANY_LEVEL, AUDIT) \
-    /* server/admin/fault_command.h */ \
-    X(KVFAULT, 184, A, 1, 4, 0, 0, 0, none, NONE, 2, ADMIN, NODE, AUDIT) \
-    /* server/control/databases.h */ \
-    X(KVDATABASE, 240, R, 1, 1, 0, 0, 0, none, NONE, 2, WRITE_ALL, OWN, SAMPLED)
+    X(KVLABELS, 123, R, 2, 2, 0, 0, 0, none, NONE, 1, ADMIN, BY_ID, NODES, UPKEEP, SAMPLED)
 
 /* Storage upkeep. */
 #define KV_TABLE_STORAGE(X) \
@@ -188,16 +177,14 @@
     /* SCRIPT, for this node alone */ \
     X(SCRIPTRELAY, 172, A, 1, 2, 0, 0, 0, none, NONE, 2, ADMIN, NODE, SAMPLED)
 
-/* Change feeds and waiting for keys. */
+/* Change feeds. */
 #define KV_TABLE_FEED(X) \
     /* cursor, prefix, wait ms, flags (client/wire/feed.h) */ \
     X(KVWATCH, 208, R, 4, 4, 0, 0, 0, none, NONE, 2, READ, OWN, NONE) \
     /* nodes only: two encoded keys, query (server/feed/feed_log.h) */ \
     X(FEEDREAD, 209, R, 3, 3, 0, 0, 0, none, NONE, 2, ADMIN, OWN, RANGE, SAMPLED) \
     /* nodes only: encoded key, version and retention ms of the feed; trims it */ \
-    X(FEEDSYNC, 210, W, 3, 3, 0, 0, 0, none, NONE, 2, ADMIN, OWN, SAMPLED) \
-    /* nodes only: key, epoch, index (server/feed/key_wait.c) */ \
-    X(KEYWAIT, 211, R, 3, 3, 1, 1, 1, none, NONE, 2, READ, OWN, NONE)
+    X(FEEDSYNC, 210, W, 3, 3, 0, 0, 0, none, NONE, 2, ADMIN, OWN, SAMPLED)
 
 /* Pub/sub (server/pubsub/pubsub.h), never in the log. */
 #define KV_TABLE_PUBSUB(X) \
@@ -219,9 +206,41 @@
     /* the version of the table that this node enforces */ \
     X(KVACCESS, 227, A, 0, 0, 0, 0, 0, none, NONE, 2, USER, NODE, NONE)
 
+/* Parts of commands over a whole keyspace. */
+#define KV_TABLE_CLEAR(X) \
+    /* from, to (encoded keys): deletes as much of that range as lies in the partition of `from`, and replies with the \
+     * key where it stopped. Unlike KVFLUSH it has a dedup record, at `from` */ \
+    X(KVCLEAR, 54, W, 2, 2, 0, 0, 0, none, NONE, 2, WRITE_BY_KEY, ENCODED, FLUSH, AUDIT)
+
+/* Monitoring. */
+#define KV_TABLE_MONITOR(X) \
+    /* key; its stored size in bytes, or null */ \
+    X(KVUSAGE, 200, R, 1, 1, 1, 1, 1, kvusage, NONE, 2, READ, KEYS, MULTI)
+
+/* Upgrades. */
+#define KV_TABLE_UPGRADE(X) \
+    /* begins to raise the cluster to the highest feature level */ \
+    X(KVFINALIZE, 128, A, 0, 0, 0, 0, 0, none, NONE, 2, ADMIN, NODE, ANY_LEVEL, AUDIT)
+
+/* Fault injection. */
+#define KV_TABLE_FAULT(X) \
+    /* server/admin/fault_command.h */ \
+    X(KVFAULT, 184, A, 1, 4, 0, 0, 0, none, NONE, 2, ADMIN, NODE, AUDIT)
+
+/* Numbered databases. */
+#define KV_TABLE_DATABASES(X) \
+    /* server/control/databases.h */ \
+    X(KVDATABASE, 240, R, 1, 1, 0, 0, 0, none, NONE, 2, WRITE_ALL, OWN, SAMPLED)
+
+/* Waiting for keys. */
+#define KV_TABLE_WAIT(X) \
+    /* nodes only: key, epoch, index (server/feed/key_wait.c) */ \
+    X(KEYWAIT, 211, R, 3, 3, 1, 1, 1, none, NONE, 2, READ, OWN, NONE)
+
 #define KV_TABLE_NATIVE(X) \
     KV_TABLE_DATA(X) KV_TABLE_KEYSPACES(X) KV_TABLE_NODES(X) KV_TABLE_JOBS(X) KV_TABLE_LOG(X) KV_TABLE_ADMIN(X) \
     KV_TABLE_STORAGE(X) KV_TABLE_QUORUM(X) KV_TABLE_CLOCK(X) KV_TABLE_TXN(X) KV_TABLE_FEED(X) KV_TABLE_PUBSUB(X) \
-    KV_TABLE_ACCESS(X)
+    KV_TABLE_ACCESS(X) KV_TABLE_CLEAR(X) KV_TABLE_MONITOR(X) KV_TABLE_UPGRADE(X) KV_TABLE_FAULT(X) \
+    KV_TABLE_DATABASES(X) KV_TABLE_WAIT(X)
 /* clang-format on */
 #endif

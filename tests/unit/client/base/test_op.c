@@ -191,6 +191,48 @@ START_TEST(released_levels_gain_no_operation)
 }
 END_TEST
 
-UNIT_MAIN("op", unused_codes_have_no_properties, rows_are_consistent, released_levels_gain_no_operation,
-          every_name_is_found_in_any_case, other_names_are_unknown, info_follows_the_code,
-          keys_are_found_among_the_arguments, arguments_decide_some_keys)
+static void released_codes_are(const enum kv_op *codes, size_t size, unsigned count, unsigned sum, const char *list)
+{
+    for (size_t i = 0; i < size; i++) {
+        if (kv_op_feature(codes[i]) > 2) continue;
+        count--;
+        sum -= (unsigned)codes[i];
+    }
+    ck_assert_msg(count == 0 && sum == 0, "%s differs from the release", list);
+}
+#define CODE(name, code, kind, amin, amax, first, last, step) KV_OP_##name,
+#define LIST_HAS(LIST, count, sum)                                                                                     \
+    do {                                                                                                               \
+        const enum kv_op codes[] = {LIST(CODE)};                                                                       \
+        released_codes_are(codes, sizeof codes / sizeof codes[0], count, sum, #LIST);                                  \
+    } while (0)
+
+START_TEST(released_lists_keep_their_operations)
+{
+    LIST_HAS(KV_OPS_FIRST, 98, 5649);
+    LIST_HAS(KV_OPS_FAN_OUT, 1, 54);
+    LIST_HAS(KV_OPS_STORAGE, 4, 502);
+    LIST_HAS(KV_OPS_UPGRADE, 1, 128);
+    LIST_HAS(KV_OPS_QUORUM, 5, 690);
+    LIST_HAS(KV_OPS_TXN, 13, 2158);
+    LIST_HAS(KV_OPS_SCRIPT, 5, 2410);
+    LIST_HAS(KV_OPS_BLOCKING, 9, 4207);
+    LIST_HAS(KV_OPS_PUBSUB, 3, 639);
+    LIST_HAS(KV_OPS_FEED, 3, 627);
+    LIST_HAS(KV_OPS_DATABASES, 1, 240);
+    LIST_HAS(KV_OPS_FAULT, 1, 184);
+    LIST_HAS(KV_OPS_MONITOR, 1, 200);
+    LIST_HAS(KV_OPS_ACCESS, 4, 902);
+    LIST_HAS(KV_OPS_SETS, 17, 4488);
+    LIST_HAS(KV_OPS_HASHES, 16, 4728);
+    LIST_HAS(KV_OPS_LISTS, 17, 5576);
+    LIST_HAS(KV_OPS_ZSETS, 32, 11760);
+    LIST_HAS(KV_OPS_STREAMS, 15, 6105);
+    LIST_HAS(KV_OPS_SORT, 2, 865);
+    LIST_HAS(KV_OPS_COLLECTIONS, 99, 33522);
+}
+END_TEST
+
+UNIT_MAIN("op", released_lists_keep_their_operations, unused_codes_have_no_properties, rows_are_consistent,
+          released_levels_gain_no_operation, every_name_is_found_in_any_case, other_names_are_unknown,
+          info_follows_the_code, keys_are_found_among_the_arguments, arguments_decide_some_keys)
