@@ -8,9 +8,9 @@
 #include <unistd.h>
 
 #include "client/base/host.h"
-#include "client/base/streams.h"
 #include "client/base/text.h"
 #include "client/env/env_uv.h"
+#include "client/env/streams.h"
 #include "server/cluster/join.h"
 #include "server/cluster/nodes.h"
 #include "server/core/address.h"

@@ -18,7 +18,7 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "client/base/streams.h"
+#include "client/env/streams.h"
 
 enum { TIMERS_MIN = 256 };
 enum {                         /* of lingering */

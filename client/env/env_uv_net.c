@@ -15,7 +15,7 @@
 #include <sys/socket.h>
 
 #include "client/base/host.h"
-#include "client/base/streams.h"
+#include "client/env/streams.h"
 
 enum { BACKLOG = 1024, KEEPALIVE_SECONDS = 60, PARTS_ON_STACK = 64 };
 

@@ -5,9 +5,9 @@
 #include <stdlib.h>
 #include <sys/resource.h>
 
-#include "client/base/streams.h"
 #include "client/base/text.h"
 #include "client/env/env_uv.h"
+#include "client/env/streams.h"
 #include "client/pool.h"
 #include "tools/kvbench/kvbench.h"
 

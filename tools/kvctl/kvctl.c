@@ -4,7 +4,7 @@
 #include <stdarg.h>
 #include <stdlib.h>
 
-#include "client/base/streams.h"
+#include "client/env/streams.h"
 #include "tools/kvctl/data/quorum.h"
 #include "tools/kvctl/terminal.h"
 

@@ -4,7 +4,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "client/base/streams.h"
+#include "client/env/streams.h"
 #include "tools/kvctl/kvctl.h"
 
 /* kvctl: the command line of a kvd cluster. One command, or a prompt if there is none. */

@@ -1,7 +1,7 @@
 #include "client/base/endian.h"
 #include "client/base/hash.h"
-#include "client/base/streams.h"
 #include "client/base/text.h"
+#include "client/env/streams.h"
 #include "client/wire/message.h"
 #include "storage/checkpoint/checkpoint_lmdb.h"
 #include "storage/disk/disk_uv.h"

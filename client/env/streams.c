@@ -1,4 +1,4 @@
-#include "client/base/streams.h"
+#include "client/env/streams.h"
 
 #include <errno.h>
 #include <fcntl.h>
