@@ -42,7 +42,7 @@ if grep -nwE 'clock_gettime|gettimeofday|getrandom|randombytes_[a-z]+|rand|rando
     echo '  ^ goes around the env or disk seam'
     bad=1
 fi
-# Code asks the table of operations for a property (client/base/op_row.h). Only a dispatch compares codes.
+# Code asks the table of operations for a property (client/base/ops/op_row.h). Only a dispatch compares codes.
 comparing=$(grep -rlP '(==|!=|<=|>=|case) *KV_OP_(?!KIND|NONE|CODE_MAX)' server | sort)
 if [ "$(echo "$comparing" | wc -l)" -gt 20 ]; then
     echo "$comparing"

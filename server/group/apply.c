@@ -246,6 +246,9 @@ bool apply_entry(struct group *g, uint64_t index, const struct log_entry *e, con
         if (waiting != NULL) request_fail(waiting, ahead->err, "a log entry does not decode");
         return false;
     }
+    /* Else a change of the map would route them amid the entry, and a callback that reads would reset its exec. */
+    if (kv_op_has(ahead->command.op, KV_CMD_BIRTHS | KV_CMD_RESHAPES))
+        while (request_route_next(g->w)) continue;
     uint64_t frozen_before = g->descriptor.frozen_merge;
     struct applying a = {.g = g,
                          .index = index,
