@@ -270,6 +270,14 @@ static void users_read(struct process *p)
     JOURNAL(&p->journal, main, INFO, "users-read", "file=\"%s\" users=%u", p->config.resp_users, p->users.count);
 }
 
+/* Such a certificate does not stop the node: its replicas and its native clients do not need it. */
+static void certificate_warn(struct process *p)
+{
+    char why[512];
+    if (p->tls != NULL && tls_is_out_of_date(p->tls, why, sizeof why))
+        JOURNAL(&p->journal, main, ERROR, "tls-out-of-date", "why=\"%s\"", why);
+}
+
 static void certificate_read(struct process *p)
 {
     char why[512];
@@ -277,6 +285,7 @@ static void certificate_read(struct process *p)
     if (tls_reload(p->tls, why, sizeof why) == KV_OK)
         JOURNAL(&p->journal, main, INFO, "tls-read", "file=\"%s\"", p->config.tls_cert);
     else JOURNAL(&p->journal, main, ERROR, "tls-kept", "why=\"%s\"", why);
+    certificate_warn(p);
 }
 
 static void on_hangup(void *context, int signum)
@@ -478,12 +487,14 @@ static int run(struct process *p)
         JOURNAL(&p->journal, main, WARN, "unreachable", "advertise=%s native.host=%s next=\"%s\"",
                 address_advertised(c).host, c->native_host,
                 "other machines cannot reach loopback; set native.host to :: or to this machine's address");
+    certificate_warn(p);
     if (p->failed) stop(p);
     env_uv_run(p->uv);
     lanes_join(p->lanes);
     JOURNAL(&p->journal, main, INFO, "stopped", "clean=%d", !p->failed);
     code = p->failed ? 1 : 0;
     struct http_server *http = p->worker->http;
+    env_uv_abandon(p->uv);
     worker_destroy(p->worker);
     http_destroy(http);
     lanes_destroy(p->lanes);
@@ -529,6 +540,7 @@ static void configure(struct config *c, const char *file, char **argv, bool is_c
     bool has_tls = c->tls_cert[0] != '\0' && c->tls_key[0] != '\0';
     if (has_tls && tls_load(c->tls_cert, c->tls_key, &tls, why, sizeof why) != KV_OK)
         config_problem(problems, size, "%s", why);
+    if (tls != NULL && tls_is_out_of_date(tls, why, sizeof why)) fprintf(stderr, "kvd: warning: %s\n", why);
     tls_free(tls);
 }
 
@@ -540,6 +552,7 @@ static int run_arguments(int argc, char **argv)
     const char *file = NULL;
     bool check_only = false;
     signal(SIGPIPE, SIG_IGN);
+    signal(SIGHUP, SIG_IGN);  /* until it is handled: a reload must not end a node that is starting */
     signal(SIGXFSZ, SIG_IGN); /* the write fails with EFBIG instead */
     if (sodium_init() < 0) return fail("libsodium does not start");
     config_defaults(c);

@@ -9,8 +9,10 @@
 
 #include <assert.h>
 #include <errno.h>
+#include <pthread.h>
 #include <sched.h>
 #include <signal.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/eventfd.h>
@@ -20,7 +22,7 @@
 
 #include "client/env/streams.h"
 
-enum { TIMERS_MIN = 256 };
+enum { TIMERS_MIN = 256, WORK_STACK_BYTES = 1 << 20 };
 enum {                         /* of lingering */
        YIELD_NS_MAX = 1000000, /* gone longer, and somebody computes */
        CROWDED_NS = 50000000,  /* how long that is believed */
@@ -119,7 +121,7 @@ static void tasks_init(struct env_uv_tasks *q)
 void env_uv_post(struct env *env, struct env_task *t)
 {
     struct env_uv *e = env_uv_of(env);
-    if (t->queued) return;
+    if (t->queued || e->is_abandoned) return;
     t->queued = true;
     t->next = NULL;
     *e->posted.last = t;
@@ -214,6 +216,7 @@ static void env_uv_timer_stop(struct env *env, struct env_timer *t)
 static void env_uv_timer_start(struct env *env, struct env_timer *t, uint64_t delay_ns)
 {
     struct env_uv *e = env_uv_of(env);
+    if (e->is_abandoned) return;
     env_uv_timer_stop(env, t);
     if (e->timer_count + 1 == e->timer_capacity) {
         struct env_timer **bigger = env_uv_alloc(2 * (size_t)e->timer_capacity * sizeof(void *));
@@ -304,6 +307,8 @@ static void on_check(uv_check_t *check)
     tasks_run(e);
 }
 
+static void works_finish(struct env_uv *e);
+
 /* Not uv_async_t: a loop that gets to run before the thread that woke it is done with
  * uv_async_send() spins until it is, which is most of the time where both share a processor. */
 static void on_wake_fd(uv_poll_t *poll, int status, int events)
@@ -315,6 +320,7 @@ static void on_wake_fd(uv_poll_t *poll, int status, int events)
     /* Emptied before on_wake looks: what comes later wakes again. */
     if (read(e->wake_fd, &count, sizeof count) < 0) return;
     e->ran = true;
+    works_finish(e);
     if (e->env.on_wake != NULL) e->env.on_wake(&e->env);
 }
 
@@ -330,40 +336,58 @@ static void env_uv_wake(struct env *env)
 
 /* --- work off the loop --- */
 
+/* Not libuv's pool, which aborts the process if it cannot start its threads. */
 struct uv_work {
-    uv_work_t request;
+    pthread_t thread;
+    bool has_thread;
+    atomic_bool has_run;
     struct env_uv *e;
     struct env_work *w;
+    struct uv_work *next;
 };
 
-static void on_work(uv_work_t *request)
+static void *work_run(void *context)
 {
-    struct uv_work *x = container_of(request, struct uv_work, request);
+    struct uv_work *x = context;
     x->w->run(x->w);
+    atomic_store(&x->has_run, true);
+    env_uv_wake(&x->e->env);
+    return NULL;
 }
 
-static void on_work_done(uv_work_t *request, int status)
+static void works_finish(struct env_uv *e)
 {
-    struct uv_work *x = container_of(request, struct uv_work, request);
-    struct env_work *w = x->w;
-    assert(status == 0); /* nobody cancels */
-    x->e->works--;
-    x->e->ran = true;
-    free(x);
-    w->impl = NULL;
-    w->done(w);
+    for (struct uv_work **link = &e->running_works, *x; (x = *link) != NULL;) {
+        if (!atomic_load(&x->has_run)) {
+            link = &x->next;
+            continue;
+        }
+        struct env_work *w = x->w;
+        if (x->has_thread) pthread_join(x->thread, NULL);
+        *link = x->next;
+        e->works--;
+        free(x);
+        w->impl = NULL;
+        w->done(w);
+    }
 }
 
 static void env_uv_work(struct env *env, struct env_work *w)
 {
     struct env_uv *e = env_uv_of(env);
     struct uv_work *x = env_uv_alloc(sizeof *x);
+    pthread_attr_t attributes;
     x->e = e;
     x->w = w;
-    w->impl = x;
+    x->next = e->running_works;
+    w->impl = e->running_works = x;
     e->works++;
-    int failed = uv_queue_work(&e->loop, &x->request, on_work, on_work_done);
-    assert(failed == 0);
+    if (pthread_attr_init(&attributes) == 0) {
+        (void)pthread_attr_setstacksize(&attributes, WORK_STACK_BYTES);
+        x->has_thread = pthread_create(&x->thread, &attributes, work_run, x) == 0;
+        pthread_attr_destroy(&attributes);
+    }
+    if (!x->has_thread) (void)work_run(x); /* it delays the loop, but is not lost */
 }
 
 /* --- signals --- */
@@ -378,7 +402,7 @@ struct uv_watch {
 static void on_signal(uv_signal_t *s, int signum)
 {
     struct uv_watch *x = container_of(s, struct uv_watch, signal);
-    x->fire(x->context, signum);
+    if (x->fire != NULL) x->fire(x->context, signum);
 }
 
 static void on_watch_closed(uv_handle_t *h)
@@ -507,6 +531,17 @@ void env_uv_run_once(struct env_uv *e)
 void env_uv_stop(struct env_uv *e)
 {
     uv_stop(&e->loop);
+}
+
+void env_uv_abandon(struct env_uv *e)
+{
+    assert(e->running.first == NULL);
+    e->is_abandoned = true;
+    e->env.on_wake = NULL;
+    for (struct uv_watch *x = e->watches; x != NULL; x = x->next) x->fire = NULL;
+    while (e->timer_count > 0) env_uv_timer_stop(&e->env, e->timers[1]);
+    while (e->posted.first != NULL) env_uv_unpost(e, e->posted.first);
+    env_uv_net_abandon(e);
 }
 
 void env_uv_destroy(struct env_uv *e)

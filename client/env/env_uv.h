@@ -22,5 +22,8 @@ void env_uv_stop(struct env_uv *e); /* from a callback on the loop */
 /* Calls `fire` on the loop for every `signum` from now on; not SIGKILL or SIGSTOP. */
 void env_uv_signal(struct env_uv *e, int signum, void (*fire)(void *context, int signum),
                    void *context);
+/* For an owner that frees its memory before env_uv_destroy(), which runs the loop. Call it first, outside the loop.
+ * It closes all sockets, and no callback runs from then on but done() of work. */
+void env_uv_abandon(struct env_uv *e);
 void env_uv_destroy(struct env_uv *e); /* closes what is left, runs the callbacks, frees */
 #endif

@@ -17,6 +17,7 @@ struct uv_conn;
 struct uv_name;
 struct uv_server;
 struct uv_watch;
+struct uv_work;
 
 struct env_uv {
     struct env env;
@@ -34,7 +35,7 @@ struct env_uv {
     uint64_t clock_deadline_ns; /* what `clock` is set to; 0 = not running */
     uint64_t randoms[ENV_UV_RANDOMS];
     uint32_t random_count; /* unused ones left */
-    uint32_t works;        /* on the pool */
+    uint32_t works;        /* threads and name lookups that have not reported back */
     bool once;             /* env_uv_run_once() is running ... */
     bool ran;              /* something has run, since then or since the loop last had nothing to do */
     uint64_t linger_ns;    /* 0: it sleeps at once */
@@ -45,6 +46,8 @@ struct env_uv {
     struct uv_server *servers;
     struct uv_watch *watches;
     struct uv_name *names;
+    struct uv_work *running_works;
+    bool is_abandoned;
     char read_buffer[ENV_UV_READ_BYTES]; /* on_bytes never nests: one is enough */
 };
 
@@ -69,6 +72,7 @@ void env_uv_read(struct env *e, struct env_conn *c, bool on);
 void env_uv_close(struct env *e, struct env_conn *c);
 bool env_uv_is_hung_up(struct env *e, struct env_conn *c);
 void env_uv_net_close(struct env_uv *e); /* starts closing every listener and connection */
+void env_uv_net_abandon(struct env_uv *e); /* likewise, and their owners hear nothing more */
 
 /* An address of the name, without a port; `family` may be AF_UNSPEC. Returns 0, UV_EAI_NONAME, or UV_EALREADY: ask
  * again when env_uv_resolved() is called. */

@@ -475,3 +475,14 @@ void env_uv_net_close(struct env_uv *e)
     for (struct uv_server *s = e->servers; s != NULL; s = s->next) server_close(s);
     for (struct uv_conn *x = e->conns; x != NULL; x = x->next) conn_close(x, KV_CLOSED);
 }
+
+void env_uv_net_abandon(struct env_uv *e)
+{
+    env_uv_net_close(e);
+    for (struct uv_conn *x = e->conns; x != NULL; x = x->next) {
+        if (x->c != NULL) x->c->impl = NULL;
+        x->c = NULL;
+        x->write = NULL;
+        x->resolving = false;
+    }
+}

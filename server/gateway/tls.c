@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
+#include <time.h>
 #include <unistd.h>
 
 enum { RECORD_BYTES = 16 << 10, RECORD_HANDSHAKE = 22 };
@@ -59,6 +60,32 @@ static bool use_files(SSL_CTX *context, const struct tls *t, char *why, size_t w
     return false;
 }
 
+/* Whether clients would reject a certificate of the chain for its dates. */
+static bool is_out_of_date(SSL_CTX *context, const char *path, char *why, size_t why_size)
+{
+    STACK_OF(X509) *chain = NULL;
+    (void)SSL_CTX_get0_chain_certs(context, &chain);
+    for (int i = 0; i <= (chain == NULL ? 0 : sk_X509_num(chain)); i++) {
+        const X509 *cert = i == 0 ? SSL_CTX_get0_certificate(context) : sk_X509_value(chain, i - 1);
+        bool has_expired = X509_cmp_current_time(X509_get0_notAfter(cert)) < 0;
+        if (!has_expired && X509_cmp_current_time(X509_get0_notBefore(cert)) <= 0) continue;
+        struct tm utc;
+        char date[32] = "?";
+        if (ASN1_TIME_to_tm(has_expired ? X509_get0_notAfter(cert) : X509_get0_notBefore(cert), &utc) == 1)
+            (void)strftime(date, sizeof date, "%FT%TZ", &utc);
+        (void)snprintf(why, why_size, "tls.cert: %s: %s %s %s", path,
+                       i == 0 ? "the certificate" : "a certificate of the chain",
+                       has_expired ? "expired at" : "is not yet valid; it begins at", date);
+        return true;
+    }
+    return false;
+}
+
+bool tls_is_out_of_date(const struct tls *t, char *why, size_t why_size)
+{
+    return is_out_of_date(t->context, t->cert_path, why, why_size);
+}
+
 enum kv_err tls_reload(struct tls *t, char *why, size_t why_size)
 {
     why[0] = '\0';
@@ -75,7 +102,8 @@ enum kv_err tls_reload(struct tls *t, char *why, size_t why_size)
     SSL_CTX_set_mode(context, SSL_MODE_RELEASE_BUFFERS);
     SSL_CTX_set_session_cache_mode(context, SSL_SESS_CACHE_OFF); /* tickets resume sessions without memory here */
     SSL_CTX_set_default_passwd_cb(context, no_passphrase);
-    if (!use_files(context, t, why, why_size)) {
+    bool has_valid = t->context != NULL && !tls_is_out_of_date(t, NULL, 0);
+    if (!use_files(context, t, why, why_size) || (has_valid && is_out_of_date(context, t->cert_path, why, why_size))) {
         SSL_CTX_free(context);
         return KV_BAD_ARGUMENT;
     }

@@ -8,8 +8,10 @@
 struct tls; /* a certificate chain and its key */
 /* Blocking; the paths must outlive it. KV_BAD_ARGUMENT: `why` names the file and what is wrong with it. */
 enum kv_err tls_load(const char *cert_path, const char *key_path, struct tls **out, char *why, size_t why_size);
-/* Reads the files again, for new connections. On an error the old certificate stays. */
+/* Reads the files again, for new connections. On an error the old certificate stays. A certificate that is out of
+ * date is an error, unless the old one is too. */
 enum kv_err tls_reload(struct tls *t, char *why, size_t why_size);
+bool tls_is_out_of_date(const struct tls *t, char *why, size_t why_size); /* expired, or not yet valid */
 void tls_free(struct tls *t); /* NULL is fine */
 
 struct tls_session;

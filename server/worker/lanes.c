@@ -181,6 +181,7 @@ void lanes_destroy(struct lanes *l)
     if (l == NULL) return;
     for (uint32_t k = 1; k < l->count; k++) {
         struct lane *lane = &l->lanes[k];
+        if (lane->uv != NULL) env_uv_abandon(lane->uv);
         worker_destroy(lane->worker);
         if (lane->disk != NULL) disk_uv_destroy(lane->disk); /* its threads may still use the checkpoint */
         if (lane->checkpoint != NULL) lane->checkpoint->ops->destroy(lane->checkpoint);

@@ -54,6 +54,24 @@ install_certificate second first
 kill -HUP $pid
 until_ok 10 grep -q tls-kept "$T/node.log" || die "a certificate without its key is not reported"
 expect "the old certificate stays" PONG "$(redis first PING)"
+# openssl ca is the one command that takes both dates in every version.
+printf '%s\n' '[ca]' 'default_ca=own' '[own]' "database=$T/index" "new_certs_dir=$T" 'rand_serial=yes' \
+    'unique_subject=no' 'default_md=sha256' 'policy=any' '[any]' 'commonName=supplied' >"$T/ca.conf"
+: >"$T/index"
+openssl req -new -key "$T/second.key" -subj /CN=second -out "$T/second.csr" || die "openssl req"
+dated() { # NAME FIRST_YEAR LAST_YEAR
+    openssl ca -batch -notext -config "$T/ca.conf" -selfsign -keyfile "$T/second.key" -in "$T/second.csr" \
+        -startdate "${2}0101000000Z" -enddate "${3}0101000000Z" -out "$T/$1.pem" 2>/dev/null || die "openssl ca"
+}
+stays() { # NAME MESSAGE
+    install_certificate "$1" second
+    kill -HUP $pid
+    until_ok 10 grep -q "tls-kept.*$2" "$T/node.log" || die "a certificate that is $1 is not reported"
+    expect "the old certificate stays for one that is $1" PONG "$(redis first PING)"
+}
+dated expired 2001 2002 && stays expired 'the certificate expired at 2002-01-01'
+dated early 2101 2102 && stays early 'not yet valid.*2101-01-01'
+cat "$T/second.pem" "$T/expired.pem" >"$T/chained.pem" && stays chained 'of the chain expired'
 install_certificate second second
 kill -HUP $pid
 until_ok 10 grep -q tls-read "$T/node.log" || die "the certificate is not read again"
@@ -63,3 +81,8 @@ echo 'CLIENT GETNAME' >&3
 until_ok 10 grep -q kept "$T/open.out" || die "the reload has closed a connection"
 kill $pid
 wait $pid || die "the node does not stop cleanly"
+
+install_certificate expired second
+node --tls-cert "$T/cert.pem" --tls-key "$T/key.pem" 2>"$T/expired.log" &
+started="$started $!"
+until_ok 10 grep -q 'tls-out-of-date.*expired' "$T/expired.log" || die "a start with an expired certificate is silent"

@@ -309,6 +309,44 @@ START_TEST(signals_arrive_on_the_loop)
     ck_assert_int_eq(signalled, SIGUSR1);
 }
 END_TEST
+
+static void task_fails(struct env_task *t)
+{
+    (void)t;
+    ck_abort_msg("a task of an abandoned loop ran");
+}
+
+static void timer_fails(struct env_timer *t)
+{
+    (void)t;
+    ck_abort_msg("a timer of an abandoned loop fired");
+}
+
+static void signal_fails(void *context, int signum)
+{
+    (void)context;
+    ck_abort_msg("an abandoned loop told of signal %d", signum);
+}
+
+/* Work in flight makes env_uv_destroy() run the loop. */
+START_TEST(an_abandoned_loop_only_finishes_its_work)
+{
+    struct job job = {.work = {.run = job_run, .done = job_done}};
+    struct env_task before = {.run = task_fails}, after = {.run = task_fails};
+    struct env_timer timer = {.fire = timer_fails};
+    env_uv_signal(uv, SIGUSR1, signal_fails, NULL);
+    env->ops->work(env, &job.work);
+    env->ops->post(env, &before);
+    env_uv_abandon(uv);
+    env->ops->post(env, &after);
+    env->ops->timer_start(env, &timer, 0);
+    raise(SIGUSR1);
+    env_uv_destroy(uv);
+    ck_assert_int_eq(job.done, 1);
+    setup();
+}
+END_TEST
+
 int main(void)
 {
     Suite *s = suite_create("env_uv");
@@ -325,6 +363,7 @@ int main(void)
     tcase_add_test(t, no_wake_is_lost);
     tcase_add_test(t, a_loop_that_lingers_loses_no_wake_and_sleeps_when_idle);
     tcase_add_test(t, signals_arrive_on_the_loop);
+    tcase_add_test(t, an_abandoned_loop_only_finishes_its_work);
     suite_add_tcase(s, t);
     return unit_finish(s);
 }
