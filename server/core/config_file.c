@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <yaml.h>
 
 #include "client/base/host.h"
@@ -253,6 +254,12 @@ static enum kv_err file_read(struct config *c, const char *path, uint32_t faults
     struct config *next = malloc(sizeof *next);
     if (r == NULL || next == NULL) {
         (void)snprintf(why, why_size, "%s: out of memory", path);
+        goto done;
+    }
+    struct stat st;
+    if (fstat(fileno(file), &st) == 0 && S_ISDIR(st.st_mode)) {
+        (void)snprintf(why, why_size, "%s: %s", path, strerror(EISDIR));
+        err = KV_BAD_ARGUMENT;
         goto done;
     }
     long size = -1;

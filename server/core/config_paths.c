@@ -73,8 +73,10 @@ static void check_parent(const char *key, const char *path, const char *made_fir
     struct stat st;
     memcpy(copy, path, sizeof copy);
     const char *parent = dirname(copy);
-    if (strcmp(parent, made_first) == 0 || (stat(parent, &st) == 0 && S_ISDIR(st.st_mode))) return;
-    config_problem(why, why_size, "%s: %s cannot be created: there is no directory %s", key, path, parent);
+    if (strcmp(parent, made_first) == 0) return;
+    if (stat(parent, &st) == 0 ? !S_ISDIR(st.st_mode) : errno != EACCES)
+        config_problem(why, why_size, "%s: %s cannot be created: there is no directory %s", key, path, parent);
+    else if (access(parent, W_OK | X_OK) != 0) config_problem(why, why_size, "%s: %s: %s", key, path, strerror(errno));
 }
 
 static void check_data(const char *path, char *why, size_t why_size)

@@ -37,6 +37,11 @@ enum kv_err keys_load(const char *path, struct channel_identity *out, char *why,
         err = system_fault(path, why, why_size);
         goto close;
     }
+    if (S_ISDIR(st.st_mode)) {
+        errno = EISDIR;
+        err = system_fault(path, why, why_size);
+        goto close;
+    }
     if ((st.st_mode & 077) != 0) {
         (void)snprintf(why, why_size, "%s: mode %03o lets others read the secret key; chmod 600 it",
                        path, (unsigned)st.st_mode & 0777u);
@@ -96,11 +101,10 @@ static enum kv_err key_write(const char *path, const uint8_t key[CHANNEL_KEY_BYT
     enum kv_err err = KV_IO;
     int fd = open(aside, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
     if (fd < 0) {
-        err = system_fault(aside, why, why_size);
+        err = system_fault(path, why, why_size);
         goto wipe;
     }
-    if (write(fd, text, HEX_BYTES + 1) != HEX_BYTES + 1 || fsync(fd) != 0)
-        err = system_fault(aside, why, why_size);
+    if (write(fd, text, HEX_BYTES + 1) != HEX_BYTES + 1 || fsync(fd) != 0) err = system_fault(path, why, why_size);
     else
         err = link(aside, path) == 0 ? KV_OK : system_fault(path, why, why_size);
     close(fd);

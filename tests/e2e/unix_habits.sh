@@ -63,6 +63,14 @@ fails 2 'Not a directory' ctl backup verify "$T/rows"
 fails 2 'Is a directory' "$B/kvctl" --cluster "$T/d" get k
 fails 5 'Is a directory' "$B/kvctl" --addr "127.0.0.1:$N" --key "$T/d" get k
 fails 5 'Not a directory' "$B/kvctl" --addr "127.0.0.1:$N" --key "$T/rows/key" get k
+kvd() { timeout 20 "$B/kvd" --node-data "$T/e" --resp-port $((P + 5)) --native-port $((P + 6)) "$@"; }
+fails 2 'Is a directory' kvd --config "$T/d"
+fails 1 'Is a directory' kvd --node-key "$T/d"
+fails 1 'Is a directory' kvd --show-key "$T/d"
+fails 1 'none/key: No such file' kvd --make-key "$T/none/key"
+fails 1 'Not a directory' kvd --node-data "$T/rows"
+fails 1 "port $P: address in use" kvd --resp-port "$P"
+fails 1 'Not a directory' "$B/kvlog" verify "$T/rows"
 
 kill "$node"
 wait "$node"

@@ -6,6 +6,8 @@
 #include "storage/checkpoint/checkpoint_lmdb.h"
 #include "storage/disk/disk_uv.h"
 #include "tools/kvlog/kvlog.h"
+#include <dirent.h>
+#include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -131,6 +133,12 @@ static int stores_open(const char *directory, struct kvlog *stores, uint32_t *co
         fprintf(stderr, "kvlog: %s: no such directory\n", directory);
         return KVLOG_FAILED;
     }
+    DIR *listing = opendir(directory);
+    if (listing == NULL) {
+        fprintf(stderr, "kvlog: %s: %s\n", directory, strerror(errno));
+        return KVLOG_FAILED;
+    }
+    closedir(listing);
     if (store_open(&stores[0]) != KV_OK) return KVLOG_FAILED;
     *count = 1;
     uint32_t workers = workers_read(&stores[0]);
