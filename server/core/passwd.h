@@ -7,6 +7,6 @@
  * Both calls take about 100 ms of CPU: never on the loop (R25). */
 enum { PASSWD_LINE_BYTES = 128 };
 enum kv_err passwd_make(struct kv_slice password, char line[PASSWD_LINE_BYTES]); /* KV_NO_SPACE: memory */
-enum kv_err passwd_check(const char *line, struct kv_slice password);            /* KV_OK, KV_AUTH */
+enum kv_err passwd_check(const char *line, struct kv_slice password);            /* KV_OK, KV_AUTH, KV_NO_MEMORY */
 bool passwd_line_valid(const char *line);
 #endif

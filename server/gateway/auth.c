@@ -1,226 +1,311 @@
+/* Logins. The verifier's cache answers at once, so it would let a guesser test passwords at full speed. Therefore:
+ * (1) The logins of one address are decided one at a time, in order, and none during the address's penalty.
+ * (2) Every login that misses the cache and is not found right earns a penalty, even if it could not be checked or
+ *     its client has left. Equal logins that wait together earn one.
+ * (3) Only time forgives failures. A success does not: it may be another client's, or of the guesser's own account.
+ * (4) A connection may repeat its last successful login at any time, as HTTP does with each request. Any other login
+ *     on that connection ends this.
+ * (5) An unknown user costs a check like any other, against the line of somebody else. */
 #include "server/gateway/auth.h"
 
+#include <assert.h>
 #include <sodium.h>
 #include <stdlib.h>
 
 #include "client/base/hash.h"
-#include "server/gateway/host.h"
+#include "client/base/map.h"
 #include "server/core/users.h"
+#include "server/gateway/host.h"
+#include "server/gateway/verifier.h"
 
-/* Two things depend on nothing but what is shown: whether somebody is let in, and how long that takes. So a user that is
- * not there costs a check like any other, against the line of somebody else. */
-enum { RUNNING_MAX = 2,
-       WAITING_MAX = 64,
-       PENALTIES = 256,
-       PASSWORD_BYTES_MAX = 512,
-       KNOWN_SETS = 256, /* by the first byte of the hash */
-       KNOWN_WAYS = 4 };
+enum {
+    PENALTY_MS_FIRST = 100, /* doubles with each failure */
+    PENALTY_MS_MAX = 10000,
+    FAILURES_MAX = 8,      /* reaches PENALTY_MS_MAX */
+    FAILURES_HELD_MAX = 4, /* up to here a login waits for the penalty to end; beyond, it is refused */
+    FORGIVE_MS = 10000,    /* for each failure, from the end of the penalty */
+    IDLE_ADDRESSES_MAX = 16384
+};
 
-struct attempt {
-    struct env_work work;
-    struct auth *a; /* NULL: the node has stopped meanwhile */
-    struct attempt *next;
-    struct gate *g; /* there as long as it is pending, though perhaps nobody is at its other end any more */
+struct login {
+    struct kv_list link;
+    struct gate *g; /* there as long as it is pending, though its client may have left */
     gate_authenticated *done;
-    bool is_decoy;                    /* nobody has this name: the line is another's, and right is wrong */
-    char user[KV_NAME_BYTES_MAX + 1]; /* unless it is a decoy */
-    char line[CONFIG_TEXT_BYTES];
-    uint8_t password[PASSWORD_BYTES_MAX];
-    size_t size;
-    enum kv_err result;
+    struct kv_slice user, password; /* in `bytes` */
+    uint8_t bytes[];
+};
+
+/* Exists while it has logins, which limit.connections bounds, or failures. */
+struct address {
+    struct auth *auth;
+    uint64_t key;
+    struct kv_list logins;
+    struct kv_list idle; /* in auth.idle while it has no logins */
+    struct env_timer timer;
+    struct verifier_wait wait;
+    struct verifier_digest checked; /* what `wait` is for */
+    bool is_busy;                   /* it waits for `timer` or `wait`, or advance() is running */
+    uint32_t failures;
+    uint64_t until_ns;   /* the end of the penalty */
+    enum kv_err refusal; /* what logins get meanwhile */
 };
 
 struct auth {
     struct worker *w;
-    struct attempt *waiting, *running;
-    uint32_t waiting_count, running_count;
-    uint8_t key[crypto_generichash_KEYBYTES];
-    uint8_t known[KNOWN_SETS][KNOWN_WAYS][crypto_generichash_BYTES]; /* of what was right, newest first; zero: none */
-    struct penalty {
-        char host[64];
-        uint64_t until_ns;
-        uint32_t failures;
-    } penalties[PENALTIES];
+    struct verifier *verifier;
+    uint64_t seed; /* secret, so that no client can choose an address that shares a key with another */
+    struct kv_map addresses;
+    struct kv_list idle; /* the longest unused first */
+    uint32_t idle_count;
 };
+
+/* A login, against the users as they are now. */
+struct attempt {
+    struct verifier_claim claim; /* without a line if no user has a password */
+    struct verifier_digest digest;
+    struct gate_user who; /* unless it is a decoy */
+};
+
+static struct attempt attempt_make(const struct auth *a, struct kv_slice user, struct kv_slice password)
+{
+    struct access_login login;
+    struct attempt t = {.claim = {.user = user, .password = password, .is_decoy = !access_login(a->w, user, &login)}};
+    if (!t.claim.is_decoy) t.who = (struct gate_user){.name = login.name, .keyspace = login.bound, .mark = login.mark};
+    t.claim.line = t.claim.is_decoy ? access_any_password(a->w) : login.line;
+    if (t.claim.line != NULL) t.digest = verifier_digest(a->verifier, &t.claim);
+    return t;
+}
+
+static void attempt_answer(const struct attempt *t, struct gate *g, gate_authenticated *done, enum kv_err err)
+{
+    static_assert(sizeof g->last_login == sizeof t->digest, "a connection keeps a whole digest");
+    assert(err != KV_OK || !t->claim.is_decoy);
+    if (err == KV_OK) memcpy(g->last_login, &t->digest, sizeof g->last_login);
+    done(g, err, err == KV_OK ? &t->who : NULL);
+}
+
+/* The name of an unknown user is left out: it may be a password that was typed in the wrong place. */
+static void attempt_log(const struct auth *a, const struct attempt *t, const struct gate *g, enum kv_err err,
+                        uint64_t wait_ms)
+{
+    const char *why = t->claim.is_decoy ? "unknown user" : "wrong password";
+    if (err == KV_BUSY) why = "not checked: too many logins wait";
+    if (err == KV_NO_MEMORY) why = "not checked: out of memory";
+    JOURNAL(a->w->journal, client, WARN, "login-failed", "peer=%s:%u protocol=%s user=%s why=\"%s\" wait_ms=%llu",
+            g->peer.host, g->peer.port, g->ops->name, t->claim.is_decoy ? "-" : t->who.name, why,
+            (unsigned long long)wait_ms);
+}
+
+static void login_free(struct login *l)
+{
+    sodium_memzero(l->bytes, l->user.size + l->password.size);
+    free(l);
+}
+
+static void login_answer(struct login *l, const struct attempt *t, enum kv_err err)
+{
+    kv_list_remove(&l->link);
+    if (host_answered(l->g)) attempt_answer(t, l->g, l->done, err);
+    login_free(l);
+}
+
+/* ---- addresses ---- */
+
+static uint64_t address_key(const struct auth *a, const struct gate *g)
+{
+    return kv_hash64(kv_str(g->peer.host), a->seed);
+}
+
+static uint32_t address_failures(const struct address *p, uint64_t now_ns)
+{
+    uint64_t forgiven = now_ns > p->until_ns ? (now_ns - p->until_ns) / KV_MS(FORGIVE_MS) : 0;
+    return forgiven < p->failures ? p->failures - (uint32_t)forgiven : 0;
+}
+
+static void address_free(struct address *p)
+{
+    assert(kv_list_is_empty(&p->logins) && !p->is_busy);
+    (void)kv_map_remove(&p->auth->addresses, p->key);
+    free(p);
+}
+
+static void address_rest(struct address *p)
+{
+    struct auth *a = p->auth;
+    p->is_busy = false;
+    if (address_failures(p, env_now_ns(a->w->env)) == 0) {
+        address_free(p);
+        return;
+    }
+    kv_list_append(&a->idle, &p->idle);
+    if (a->idle_count < IDLE_ADDRESSES_MAX) a->idle_count++;
+    else address_free(container_of(kv_list_pop(&a->idle), struct address, idle));
+}
+
+/* Begins a penalty, and answers the logins that equal the one that failed. */
+static void address_fail(struct address *p, const struct attempt *failed, const struct gate *g, enum kv_err err)
+{
+    struct auth *a = p->auth;
+    uint64_t now_ns = env_now_ns(a->w->env);
+    p->failures = address_failures(p, now_ns);
+    if (p->failures < FAILURES_MAX) p->failures++;
+    uint64_t wait_ms = (uint64_t)PENALTY_MS_FIRST << (p->failures - 1);
+    if (wait_ms > PENALTY_MS_MAX) wait_ms = PENALTY_MS_MAX;
+    p->until_ns = now_ns + KV_MS(wait_ms);
+    p->refusal = err == KV_AUTH ? KV_THROTTLED : err;
+    attempt_log(a, failed, g, err, wait_ms);
+    if (err == KV_AUTH && p->failures > FAILURES_HELD_MAX)
+        JOURNAL(a->w->journal, client, WARN, "login-throttled", "address=%s wait_ms=%llu", g->peer.host,
+                (unsigned long long)wait_ms);
+    kv_list_each(at, &p->logins)
+    {
+        struct login *l = container_of(at, struct login, link);
+        struct attempt t = attempt_make(a, l->user, l->password);
+        if (verifier_same(&t.digest, &failed->digest)) login_answer(l, &t, err);
+    }
+}
+
+/* Decides logins until one has to wait. May free the address. */
+static void advance(struct address *p)
+{
+    struct auth *a = p->auth;
+    struct env *env = a->w->env;
+    p->is_busy = true;
+    while (!kv_list_is_empty(&p->logins)) {
+        struct login *l = container_of(p->logins.next, struct login, link);
+        uint64_t now_ns = env_now_ns(env);
+        if (now_ns < p->until_ns && p->failures <= FAILURES_HELD_MAX) {
+            env->ops->timer_start(env, &p->timer, p->until_ns - now_ns);
+            return;
+        }
+        struct attempt t = attempt_make(a, l->user, l->password);
+        if (now_ns < p->until_ns) {
+            login_answer(l, &t, p->refusal);
+        } else if (t.claim.line == NULL) {
+            login_answer(l, &t, KV_AUTH);
+        } else if (verifier_knows(a->verifier, &t.digest)) {
+            login_answer(l, &t, KV_OK);
+        } else {
+            p->checked = t.digest;
+            enum kv_err err = verifier_start(a->verifier, &t.claim, address_failures(p, now_ns) > 0, &p->wait);
+            if (err == KV_OK) return;
+            address_fail(p, &t, l->g, err);
+        }
+    }
+    address_rest(p);
+}
+
+static void penalty_ended(struct env_timer *timer)
+{
+    advance(container_of(timer, struct address, timer));
+}
+
+static void check_ended(struct verifier_wait *wait, enum kv_err err)
+{
+    struct address *p = container_of(wait, struct address, wait);
+    assert(p->is_busy && !kv_list_is_empty(&p->logins));
+    struct login *l = container_of(p->logins.next, struct login, link);
+    struct attempt t = attempt_make(p->auth, l->user, l->password);
+    bool is_current = verifier_same(&t.digest, &p->checked); /* else the user has changed, and it is checked again */
+    if (is_current && err == KV_OK) login_answer(l, &t, KV_OK);
+    else if (is_current) address_fail(p, &t, l->g, err);
+    advance(p);
+}
+
+static struct address *address_make(struct auth *a, uint64_t key)
+{
+    struct address *p = malloc(sizeof *p);
+    if (p == NULL) return NULL;
+    *p = (struct address){.auth = a, .key = key, .timer = {.fire = penalty_ended}, .wait = {.done = check_ended}};
+    kv_list_init(&p->logins);
+    if (kv_map_put(&a->addresses, key, p)) return p;
+    free(p);
+    return NULL;
+}
+
+/* `p` is NULL if the address is new. False: out of memory. */
+static bool enqueue(struct auth *a, struct address *p, struct gate *g, const struct verifier_claim *claim,
+                    gate_authenticated *done)
+{
+    struct kv_slice user = claim->user, password = claim->password;
+    struct login *l = malloc(sizeof *l + user.size + password.size);
+    if (l != NULL && p == NULL) p = address_make(a, address_key(a, g));
+    if (l == NULL || p == NULL) {
+        free(l);
+        return false;
+    }
+    *l = (struct login){
+        .g = g, .done = done, .user = {l->bytes, user.size}, .password = {l->bytes + user.size, password.size}};
+    if (user.size > 0) memcpy(l->bytes, user.data, user.size);
+    if (password.size > 0) memcpy(l->bytes + user.size, password.data, password.size);
+    a->idle_count -= kv_list_is_linked(&p->idle);
+    kv_list_remove(&p->idle);
+    kv_list_append(&p->logins, &l->link);
+    g->pending++; /* keeps the connection's memory */
+    if (!p->is_busy) advance(p);
+    return true;
+}
+
+/* ---- the interface ---- */
+
+void auth_start(struct gate *g, struct kv_slice user, struct kv_slice password, gate_authenticated *done)
+{
+    struct auth *a = host_worker(g)->auth;
+    if (user.size > KV_NAME_BYTES_MAX) user.size = KV_NAME_BYTES_MAX + 1; /* still nobody's name */
+    struct attempt t = attempt_make(a, user, password);
+    if (t.claim.line == NULL || password.size > VERIFIER_PASSWORD_BYTES_MAX) { /* no guess: it cannot be right */
+        attempt_log(a, &t, g, KV_AUTH, 0);
+        done(g, KV_AUTH, NULL);
+        return;
+    }
+    if (sodium_memcmp(g->last_login, &t.digest, sizeof g->last_login) == 0) {
+        attempt_answer(&t, g, done, KV_OK);
+        return;
+    }
+    memset(g->last_login, 0, sizeof g->last_login);
+    struct address *p = kv_map_get(&a->addresses, address_key(a, g));
+    bool may_try = p == NULL || (!p->is_busy && env_now_ns(a->w->env) >= p->until_ns);
+    if (may_try && verifier_knows(a->verifier, &t.digest)) attempt_answer(&t, g, done, KV_OK);
+    else if (!enqueue(a, p, g, &t.claim, done)) done(g, KV_NO_MEMORY, NULL);
+}
+
+uint32_t auth_retry_after_ms(struct gate *g)
+{
+    const struct auth *a = host_worker(g)->auth;
+    const struct address *p = kv_map_get(&a->addresses, address_key(a, g));
+    uint64_t now_ns = env_now_ns(a->w->env);
+    return p == NULL || now_ns >= p->until_ns ? 0 : (uint32_t)((p->until_ns - now_ns - 1) / KV_MS(1) + 1);
+}
 
 struct auth *auth_create(struct worker *w)
 {
-    struct auth *a = calloc(1, sizeof *a);
+    struct auth *a = malloc(sizeof *a);
     if (a == NULL) return NULL;
-    a->w = w;
-    for (size_t i = 0; i < sizeof a->key; i += 8) {
-        uint64_t r = worker_random(w);
-        memcpy(a->key + i, &r, 8);
+    *a = (struct auth){.w = w, .verifier = verifier_create(w->env)};
+    if (a->verifier == NULL) {
+        free(a);
+        return NULL;
     }
+    kv_map_init(&a->addresses);
+    kv_list_init(&a->idle);
+    struct verifier_digest secret = verifier_digest(a->verifier, &(struct verifier_claim){.line = ""});
+    memcpy(&a->seed, secret.bytes, sizeof a->seed);
     return a;
-}
-
-static void attempt_free(struct attempt *t)
-{
-    sodium_memzero(t->password, sizeof t->password);
-    free(t);
 }
 
 void auth_destroy(struct auth *a)
 {
     if (a == NULL) return;
-    for (struct attempt *t = a->waiting, *next; t != NULL; t = next) {
-        next = t->next;
-        attempt_free(t);
+    uint32_t cursor = 0;
+    uint64_t key;
+    void *value;
+    while (kv_map_next(&a->addresses, &cursor, &key, &value)) {
+        struct address *p = value;
+        if (p->timer.heap_index != 0) a->w->env->ops->timer_stop(a->w->env, &p->timer);
+        kv_list_each(at, &p->logins) login_free(container_of(at, struct login, link));
+        free(p);
     }
-    for (struct attempt *t = a->running; t != NULL; t = t->next) t->a = NULL; /* a thread reads them: done() frees */
-    sodium_memzero(a, sizeof *a);
+    kv_map_free(&a->addresses);
+    verifier_destroy(a->verifier);
     free(a);
-}
-
-static struct penalty *penalty_of(struct auth *a, const char *host)
-{
-    uint32_t at = (uint32_t)kv_hash64(kv_str(host), 1) % PENALTIES;
-    struct penalty *p = &a->penalties[at];
-    if (strncmp(p->host, host, sizeof p->host) != 0) {
-        *p = (struct penalty){0};
-        memcpy(p->host, host, strnlen(host, sizeof p->host - 1));
-    }
-    return p;
-}
-
-/* Of all that has to be right: a line of the file that changes is another one. */
-static void digest(const struct auth *a, const char *line, const char *user, struct kv_slice password, uint8_t out[crypto_generichash_BYTES])
-{
-    crypto_generichash_state s;
-    crypto_generichash_init(&s, a->key, sizeof a->key, crypto_generichash_BYTES);
-    crypto_generichash_update(&s, (const uint8_t *)line, strlen(line) + 1);
-    crypto_generichash_update(&s, (const uint8_t *)user, strlen(user) + 1);
-    crypto_generichash_update(&s, password.data, password.size);
-    crypto_generichash_final(&s, out, crypto_generichash_BYTES);
-}
-
-static bool is_known(const struct auth *a, const uint8_t d[crypto_generichash_BYTES])
-{
-    bool found = false;
-    for (uint32_t i = 0; i < KNOWN_WAYS; i++) found |= sodium_memcmp(a->known[d[0]][i], d, crypto_generichash_BYTES) == 0;
-    return found;
-}
-
-static void remember(struct auth *a, const uint8_t d[crypto_generichash_BYTES])
-{
-    uint8_t(*set)[crypto_generichash_BYTES] = a->known[d[0]];
-    if (is_known(a, d)) return;
-    memmove(set[1], set[0], (KNOWN_WAYS - 1) * sizeof set[0]);
-    memcpy(set[0], d, sizeof set[0]);
-}
-
-/* The line that has to be met, and whose it is: NULL if there is no such user. */
-static const char *line_of(const struct worker *w, struct kv_slice name, struct gate_user *who)
-{
-    struct access_login login;
-    if (!access_login(w, name, &login)) return NULL;
-    *who = (struct gate_user){.name = login.name, .keyspace = login.bound, .mark = login.mark};
-    return login.line;
-}
-
-/* ---- checking ---- */
-
-static void run(struct env_work *work)
-{
-    struct attempt *t = container_of(work, struct attempt, work);
-    t->result = passwd_check(t->line, kv_slice(t->password, t->size));
-}
-
-static void start_next(struct auth *a);
-
-/* Who has shown the right password, if that is still the right one: the file may have been read meanwhile. */
-static bool is_right(const struct attempt *t, struct gate_user *who)
-{
-    const char *line = t->is_decoy ? NULL : line_of(t->a->w, kv_str(t->user), who);
-    return t->result == KV_OK && line != NULL && strcmp(line, t->line) == 0;
-}
-
-static void done(struct env_work *work)
-{
-    struct attempt *t = container_of(work, struct attempt, work);
-    struct auth *a = t->a;
-    struct gate_user who;
-    if (a == NULL) {
-        attempt_free(t);
-        return;
-    }
-    for (struct attempt **link = &a->running; *link != NULL; link = &(*link)->next)
-        if (*link == t) {
-            *link = t->next;
-            break;
-        }
-    a->running_count--;
-    struct penalty *p = penalty_of(a, t->g->peer.host); /* also of one who has left: leaving is no way around it */
-    bool right = is_right(t, &who);
-    if (right) {
-        uint8_t d[crypto_generichash_BYTES];
-        digest(a, t->line, t->user, kv_slice(t->password, t->size), d);
-        remember(a, d);
-        *p = (struct penalty){0};
-    } else { /* 100 ms, doubling up to 10 s */
-        uint32_t shift = p->failures < 7 ? p->failures++ : 7;
-        uint64_t wait = KV_MS(100) << shift;
-        p->until_ns = env_now_ns(a->w->env) + (wait < KV_SECONDS(10) ? wait : KV_SECONDS(10));
-    }
-    if (host_answered(t->g)) t->done(t->g, right ? KV_OK : KV_AUTH, right ? &who : NULL);
-    attempt_free(t);
-    start_next(a);
-}
-
-static void start_next(struct auth *a)
-{
-    while (a->waiting != NULL && a->running_count < RUNNING_MAX) {
-        struct attempt *t = a->waiting;
-        a->waiting = t->next;
-        a->waiting_count--;
-        t->next = a->running;
-        a->running = t;
-        a->running_count++;
-        t->work = (struct env_work){.run = run, .done = done};
-        a->w->env->ops->work(a->w->env, &t->work);
-    }
-}
-
-void auth_start(struct gate *g, struct kv_slice user, struct kv_slice password, gate_authenticated *call)
-{
-    struct worker *w = host_worker(g);
-    struct auth *a = w->auth;
-    struct gate_user who;
-    uint8_t d[crypto_generichash_BYTES];
-    const char *line = line_of(w, user, &who);
-    bool is_decoy = line == NULL;
-    if (is_decoy) line = access_any_password(w);
-    if (line == NULL || password.size > PASSWORD_BYTES_MAX) {
-        call(g, KV_AUTH, NULL);
-        return;
-    }
-    if (!is_decoy) {
-        digest(a, line, who.name, password, d);
-        if (is_known(a, d)) {
-            call(g, KV_OK, &who);
-            return;
-        }
-    }
-    struct penalty *p = penalty_of(a, g->peer.host);
-    struct attempt *t = NULL;
-    if (env_now_ns(w->env) >= p->until_ns && a->waiting_count < WAITING_MAX) t = calloc(1, sizeof *t);
-    if (t == NULL) {
-        call(g, KV_THROTTLED, NULL);
-        return;
-    }
-    t->a = a;
-    t->g = g;
-    t->done = call;
-    t->is_decoy = is_decoy;
-    if (!is_decoy) memcpy(t->user, who.name, strlen(who.name) + 1);
-    t->size = password.size;
-    if (password.size > 0) memcpy(t->password, password.data, password.size);
-    memcpy(t->line, line, strlen(line) + 1);
-    struct attempt **last = &a->waiting;
-    while (*last != NULL) last = &(*last)->next;
-    *last = t;
-    a->waiting_count++;
-    g->pending++; /* keeps the connection's memory */
-    start_next(a);
 }

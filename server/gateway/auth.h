@@ -2,13 +2,13 @@
 #define SERVER_AUTH_H
 #include "server/gateway/gate.h"
 
-/* Checks passwords against the lines that access_login() finds. Argon2id runs off the
- * loop, at most two at once; an address that failed is made to wait; what was right once is recognised by its keyed
- * hash, of some thousand passwords at most (R25). */
+/* Logins by password, for every protocol: who may try when (R25). verifier.h decides whether a password is right. */
 struct auth;
 struct worker;
 struct auth *auth_create(struct worker *w); /* NULL: out of memory */
-void auth_destroy(struct auth *a);
-void auth_start(struct gate *g, struct kv_slice user, struct kv_slice password,
-                gate_authenticated *done); /* g counts it as a pending request */
+void auth_destroy(struct auth *a);          /* logins that wait are not answered */
+/* `g` counts a login that waits as a pending request. `done` gets KV_OK; KV_AUTH; KV_THROTTLED: the address has failed
+ * too often; KV_BUSY or KV_NO_MEMORY: the node could not check the password. */
+void auth_start(struct gate *g, struct kv_slice user, struct kv_slice password, gate_authenticated *done);
+uint32_t auth_retry_after_ms(struct gate *g); /* until its address may try again; 0: now */
 #endif

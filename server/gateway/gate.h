@@ -61,6 +61,7 @@ struct gate {
     uint64_t opened_ns;
     struct access_caller caller; /* set by the gate; every request is checked against it */
     struct env_addr peer, local;
+    uint8_t last_login[32]; /* kept by auth.c */
     bool is_tls;
     bool is_parked; /* set by the gate: a command may wait for long, so the host reads on to notice a disconnect */
 };
@@ -91,7 +92,7 @@ struct gate_services {
     const char *(*authorize)(struct gate *g, uint32_t keyspace, enum access_right right, const struct kv_slice *words,
                              uint32_t count);
     /* Checks a password off the loop (R25). done may come inside the call; `g` may be gone:
-     * then done is not called. KV_OK, KV_AUTH, KV_THROTTLED. */
+     * then done is not called. The errors are those of auth_start(). */
     void (*auth)(struct gate *g, struct kv_slice user, struct kv_slice password, gate_authenticated *done);
     /* The user is still what it was when done() told its mark: there, with that password and that binding. */
     bool (*user_is_current)(void *node, struct kv_slice user, uint64_t mark);

@@ -222,8 +222,7 @@ static void authenticated(struct gate *g, enum kv_err err, const struct gate_use
     struct connection *c = g->state;
     struct http_exchange *x = c->base.exchanges;
     g->caller = user != NULL ? access_password_caller(user->name, user->mark) : access_anonymous();
-    if (err == KV_THROTTLED) http_refuse(x, 429, err, "too many failed logins from this address");
-    else if (err != KV_OK) http_refuse(x, 401, err, "a valid user and password are required (Basic authentication)");
+    if (err != KV_OK) http_guard_refuse_login(x, err);
     else if (c->has_body) body_expect(c);
     else request_run(c);
 }

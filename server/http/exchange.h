@@ -172,6 +172,7 @@ bool http_guard_origin(struct http_exchange *x);
 bool http_guard_host(struct http_exchange *x); /* needs the route */
 /* Checks the credentials and calls `done` with KV_OK, KV_AUTH or KV_THROTTLED, perhaps inside the call. */
 void http_guard_authenticate(struct http_exchange *x, gate_authenticated *done);
+void http_guard_refuse_login(struct http_exchange *x, enum kv_err err); /* with an error of auth_start() */
 bool http_is_loopback(const char *host);
 struct nodes_entry;
 /* Nodes do not announce their HTTP port, so for others this is the default. 0: none. */

@@ -3,6 +3,7 @@
 
 #include "client/base/text.h"
 #include "server/core/members.h"
+#include "server/gateway/auth.h"
 #include "server/http/exchange.h"
 
 /* Who may talk to this port. A browser lets any page send requests to it, so two headers are checked besides the
@@ -115,4 +116,14 @@ void http_guard_authenticate(struct http_exchange *x, gate_authenticated *done)
     }
     if (credentials.data != NULL) sodium_memzero(credentials.data, credentials.capacity);
     kv_buf_free(&credentials);
+}
+
+void http_guard_refuse_login(struct http_exchange *x, enum kv_err err)
+{
+    const char *why = "a valid user and password are required (Basic authentication)";
+    if (err == KV_THROTTLED) why = "too many failed logins from this address";
+    if (err == KV_BUSY) why = "too many logins wait to be checked";
+    if (err == KV_NO_MEMORY) why = "the node lacks the memory to check the password";
+    uint32_t wait_ms = err == KV_AUTH ? 0 : auth_retry_after_ms(x->connection->gate);
+    (void)http_failed(x, &(struct kv_reply){.err = err, .detail = kv_str(why), .retry_after_ms = wait_ms});
 }

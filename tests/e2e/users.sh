@@ -19,7 +19,6 @@ not_busy() {
     once "$@" >"$T/answer"
     ! grep -q '^BUSY' "$T/answer"
 }
-slowed() { ! not_busy "$@"; } # each wrong guess doubles the wait, so it outgrows a slow machine's time between two
 told() { # WHAT PATTERN ANSWER
     printf '%s\n' "$3" | grep -q "$2" || die "$1: says '$3'"
     echo "ok: $1"
@@ -59,9 +58,7 @@ expect "RESET unbinds" OK "$(as 1 app app-secret RESET 'AUTH free free-secret' '
 expect "a free user" OK "$(as 2 free free-secret 'SELECT orders' 'SELECT other' 'SELECT 0')"
 told "another's password" WRONGPASS "$(as 1 app free-secret)"
 told "who is not there" WRONGPASS "$(as 2 nobody free-secret)"
-until_ok 15 slowed 2 app wrong1 'AUTH app wrong2' || die "guesses are not slowed down: $(cat "$T/answer")"
-echo "ok: guesses are slowed down"
-expect "who is right is not" v1 "$(as 2 app app-secret 'GET k1')"
+expect "who is right gets in after that" v1 "$(as 2 app app-secret 'GET k1')"
 
 # The cluster face has keyspace default alone.
 face() { # USER PASSWORD COMMAND

@@ -167,8 +167,9 @@ enum resp_ran resp_run_reset(struct gate *g, const struct kv_slice *a, uint32_t 
 
 static void auth_error(enum kv_err err, struct kv_buf *out)
 {
-    if (err == KV_THROTTLED || err == KV_BUSY)
-        resp_put_error(out, "BUSY too many attempts to authenticate, wait before the next");
+    if (err == KV_NO_MEMORY) resp_put_error(out, "OOM the node lacks the memory to check the password, try again");
+    else if (err == KV_BUSY) resp_put_error(out, "BUSY too many logins wait to be checked, try again");
+    else if (err == KV_THROTTLED) resp_put_error(out, "BUSY too many attempts to authenticate, wait before the next");
     else
         resp_put_error(out, "WRONGPASS invalid username-password pair or user is disabled.");
 }

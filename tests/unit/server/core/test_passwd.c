@@ -1,4 +1,5 @@
 #include <string.h>
+#include <sys/resource.h>
 
 #include "server/core/passwd.h"
 #include "tests/unit/unit.h"
@@ -57,6 +58,31 @@ START_TEST(other_lines_are_refused_before_any_work)
 }
 END_TEST
 
+/* It has a salt of 8 bytes, as other tools may choose. */
+static const char foreign_line[] =
+    "$argon2id$v=19$m=32768,t=1,p=1$c2FsdHNhbHQ$An0tcYGE89wSEeAN/NT3EOJO74dbtpKm/boS2bi8GXo";
+
+START_TEST(a_line_with_another_salt_size_works)
+{
+    ck_assert_int_eq(passwd_check(foreign_line, kv_str("secret")), KV_OK);
+    ck_assert_int_eq(passwd_check(foreign_line, kv_str("secres")), KV_AUTH);
+}
+END_TEST
+
+START_TEST(lack_of_memory_is_no_wrong_password)
+{
+    char line[PASSWD_LINE_BYTES];
+    struct rlimit before;
+    ck_assert_int_eq(passwd_make(kv_str("secret"), line), KV_OK);
+    ck_assert_int_eq(getrlimit(RLIMIT_DATA, &before), 0);
+    ck_assert_int_eq(setrlimit(RLIMIT_DATA, &(struct rlimit){16 << 20, before.rlim_max}), 0);
+    enum kv_err own = passwd_check(line, kv_str("secret")), foreign = passwd_check(foreign_line, kv_str("secret"));
+    ck_assert_int_eq(setrlimit(RLIMIT_DATA, &before), 0);
+    ck_assert_int_eq(own, KV_NO_MEMORY);
+    ck_assert_int_eq(foreign, KV_NO_MEMORY);
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("passwd");
@@ -65,6 +91,8 @@ int main(void)
     tcase_add_test(c, a_line_checks_its_own_password_only);
     tcase_add_test(c, empty_and_binary_passwords);
     tcase_add_test(c, other_lines_are_refused_before_any_work);
+    tcase_add_test(c, a_line_with_another_salt_size_works);
+    tcase_add_test(c, lack_of_memory_is_no_wrong_password);
     suite_add_tcase(suite, c);
     return unit_finish(suite);
 }
