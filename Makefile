@@ -171,6 +171,7 @@ clean: ## remove build/
 .PHONY: all help deps deps-test deps-dev run demo-cap test format install uninstall deb clean
 
 include server/http/targets.mk
+include server/script/targets.mk
 include tools/package/libkv.mk
 include tests/targets.mk
 include jepsen/targets.mk

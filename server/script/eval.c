@@ -1,4 +1,5 @@
 #include <inttypes.h>
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "client/base/hash.h"
@@ -28,7 +29,7 @@ void scripts_destroy(struct scripts *s)
 
 static struct watchdog_budget time_from_now(const struct scripts *s)
 {
-    return (struct watchdog_budget){s->w->config->script_time, env_now_ns(s->w->env), 0};
+    return (struct watchdog_budget){.limit_ns = s->w->config->script_time, .began_ns = env_now_ns(s->w->env)};
 }
 
 /* ---- inside the sandbox ---- */
@@ -167,6 +168,15 @@ static bool take_shebang(struct script_run *r, struct kv_buf *out)
     return true;
 }
 
+static void refuse_late(const struct script_run *r, const struct watchdog_budget *time, struct kv_buf *out)
+{
+    char runs[32] = "";
+    if (r->session != NULL && r->session->execution_count > 1)
+        (void)snprintf(runs, sizeof runs, " in %" PRIu32 " runs", r->session->execution_count);
+    resp_put_error(out, "ERR script ran for more than %" PRIu64 " ms (limit.script_time)%s (applied: no)",
+                   time->limit_ns / KV_MS(1), runs);
+}
+
 /* Appends the script's reply. KV_TOO_BIG: that names a limit. KV_CLOSED: the execution has ended, and there is none. */
 static enum kv_err run_source(struct script_run *r, uint64_t seed, struct watchdog_budget *time, struct kv_buf *out)
 {
@@ -181,14 +191,15 @@ static enum kv_err run_source(struct script_run *r, uint64_t seed, struct watchd
     kv_buf_clear(&s->reply);
     s->sandbox.random = seed;
     enum sandbox_outcome outcome = sandbox_run(&s->sandbox, compile_and_call, r, time);
-    if (r->is_compiled && !script_sources_add(&s->sources, &r->sha, whole)) outcome = SANDBOX_NO_MEMORY;
+    if (r->is_compiled && !script_sources_add(&s->sources, &r->sha, whole)) outcome = SANDBOX_NODE_FULL;
     if (outcome == SANDBOX_RETURNED && !s->reply.failed) kv_buf_append_slice(out, kv_buf_slice(&s->reply));
-    else if (outcome == SANDBOX_NO_TIME)
-        resp_put_error(out, "ERR script ran for more than %" PRIu64 " ms (limit.script_time) (applied: no)",
-                       time->limit_ns / KV_MS(1));
-    else if (outcome != SANDBOX_HALTED)
+    else if (outcome == SANDBOX_NO_TIME) refuse_late(r, time, out);
+    else if (outcome == SANDBOX_NO_MEMORY)
         resp_put_error(out, "ERR script needs more than %d MiB of memory (applied: no)",
                        SANDBOX_MEMORY_BYTES_MAX >> 20);
+    else if (outcome == SANDBOX_BROKEN) resp_put_error(out, "ERR script failed inside the interpreter (applied: no)");
+    else if (outcome != SANDBOX_HALTED)
+        resp_put_error(out, "ERR the node has no memory left for the script (applied: no)");
     else if (r->limit != NULL) resp_put_error(out, "ERR script %s (applied: no)", r->limit);
     else return KV_CLOSED;
     bool is_whole = outcome == SANDBOX_RETURNED && !s->reply.failed;
@@ -223,7 +234,8 @@ static enum kv_err evaluate(struct txn_scripts *runner, struct txn_execution *e,
         resp_put_error(reply, "NOSCRIPT No matching script. Please use EVAL.");
         return KV_OK;
     }
-    if (session->script_count++ == 0) session->time = time_from_now(r.scripts);
+    if (session->script_count++ == 0) session->time.began_ns = env_now_ns(r.scripts->w->env);
+    session->time.is_moot = session->miss_count;
     uint64_t seed =
         kv_hash64(kv_slice(&session->script_count, sizeof session->script_count), txn_execution_context(e)->seed);
     return run_source(&r, seed, &session->time, reply);
@@ -234,11 +246,13 @@ static enum kv_err evaluate(struct txn_scripts *runner, struct txn_execution *e,
 void script_session_init(struct script_session *s, struct scripts *scripts, uint32_t keyspace)
 {
     *s = (struct script_session){.runner.run = evaluate, .scripts = scripts, .keyspace = keyspace};
+    s->time.limit_ns = scripts->w->config->script_time;
 }
 
 void script_session_restart(struct script_session *s)
 {
     s->script_count = 0;
+    s->execution_count += s->time.used_ns < s->time.limit_ns;
     kv_buf_clear(&s->messages);
 }
 

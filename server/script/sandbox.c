@@ -1,10 +1,15 @@
 #include "server/script/sandbox.h"
 
+#include <assert.h>
+#include <malloc.h>
 #include <stdalign.h>
 #include <stdlib.h>
 
-/* A run that ends badly may leave the state in any condition, so it is dropped, block by block, and never closed. */
-enum { KEPT_BYTES_MAX = 16 << 20, SCRATCH_KEPT_BYTES_MAX = 64 << 10 };
+#include "server/script/intern.h"
+
+/* A run that breaks a limit is left by a jump, so Lua never has to recover from a failed allocation. The state may
+ * then be in any condition: it is dropped, block by block, and never closed. */
+enum { KEPT_BYTES_MAX = 16 << 20, SCRATCH_KEPT_BYTES_MAX = 64 << 10, COLLECT_STEP_BYTES_MIN = 4 << 20 };
 static const char GLOBALS[] = "globals", PROXIES[] = "proxies"; /* in the registry */
 
 struct sandbox_block {
@@ -21,17 +26,16 @@ struct sandbox *sandbox_of(lua_State *L)
 
 /* ---- limits ---- */
 
-static void raise_always(lua_State *L, lua_Debug *where)
+static void leave(lua_State *L, lua_Debug *where)
 {
     (void)where;
-    lua_pushboolean(L, false); /* needs no memory */
-    lua_error(L);
+    watchdog_leave(&sandbox_of(L)->watchdog);
 }
 
-/* Every further instruction fails. lua_sethook() may be called from a signal handler. */
+/* Leaves at the next instruction. lua_sethook() may be called from a signal handler. */
 static void interrupt(lua_State *L)
 {
-    if (L != NULL) lua_sethook(L, raise_always, LUA_MASKCOUNT, 1);
+    if (L != NULL) lua_sethook(L, leave, LUA_MASKCOUNT, 1);
 }
 
 static void expire(struct watchdog *w)
@@ -54,9 +58,7 @@ bool sandbox_is_ending(lua_State *L)
 int sandbox_halt(lua_State *L)
 {
     if (!sandbox_is_ending(L)) fail(sandbox_of(L), SANDBOX_HALTED);
-    interrupt(L);
-    raise_always(L, NULL);
-    return 0;
+    watchdog_leave(&sandbox_of(L)->watchdog);
 }
 
 static void block_link(struct sandbox *s, struct sandbox_block *b)
@@ -82,19 +84,47 @@ static struct sandbox_block *block_resize(struct sandbox *s, struct sandbox_bloc
     return b;
 }
 
+/* What malloc() takes for a block: it adds a word, and rounds up. */
+static size_t block_cost(size_t size)
+{
+    if (size == 0 || size > SANDBOX_MEMORY_BYTES_MAX) return size;
+    size_t unit = alignof(max_align_t);
+    return (sizeof(struct sandbox_block) + size + sizeof(size_t) + unit - 1) / unit * unit;
+}
+
+/* Lua would let garbage grow as large as the live data, and does not collect when memory runs out. So it is told to
+ * collect whenever half of the remaining room is used. Both calls only set a field, which makes them safe here. */
+static void pace_collector(struct sandbox *s)
+{
+    size_t step = s->heap_bytes < SANDBOX_MEMORY_BYTES_MAX ? (SANDBOX_MEMORY_BYTES_MAX - s->heap_bytes) / 2 : 0;
+    size_t next = s->heap_bytes + (step > COLLECT_STEP_BYTES_MIN ? step : COLLECT_STEP_BYTES_MIN);
+    bool is_due = s->heap_bytes > s->collect_at_bytes;
+    if (is_due || next < s->collect_at_bytes) s->collect_at_bytes = next;
+    if (!is_due || s->lua == NULL) return;
+    (void)lua_gc(s->lua, LUA_GCSETSTEPMUL, 0); /* a step finishes the cycle */
+    (void)lua_gc(s->lua, LUA_GCRESTART, 0);
+}
+
 static void *allocate(void *context, void *memory, size_t old_size, size_t size)
 {
     struct sandbox *s = context;
-    struct sandbox_block *b = NULL;
-    /* Shielded code is never refused, since it may hold memory of its own. The script ends right after it. */
-    bool is_over = size > old_size && s->heap_bytes + (size - old_size) > SANDBOX_MEMORY_BYTES_MAX;
-    if (!is_over || s->watchdog.shields > 0) {
-        watchdog_shield(&s->watchdog);
-        b = block_resize(s, memory == NULL ? NULL : (struct sandbox_block *)memory - 1, size);
-        watchdog_unshield(&s->watchdog);
+    size_t others = s->heap_bytes - block_cost(old_size), cost = block_cost(size);
+    if (size > old_size && (cost > SANDBOX_MEMORY_BYTES_MAX || others + cost > SANDBOX_MEMORY_BYTES_MAX)) {
+        fail(s, SANDBOX_NO_MEMORY);
+        /* Shielded code asks for little, and the script ends right after it. */
+        if (s->watchdog.shields == 0) watchdog_leave(&s->watchdog);
     }
-    if (b != NULL || size == 0) s->heap_bytes += size - old_size;
-    if (is_over || (b == NULL && size > 0)) fail(s, SANDBOX_NO_MEMORY);
+    watchdog_shield(&s->watchdog);
+    struct sandbox_block *b = block_resize(s, memory == NULL ? NULL : (struct sandbox_block *)memory - 1, size);
+    watchdog_unshield(&s->watchdog);
+    if (b == NULL && size > 0) {
+        fail(s, SANDBOX_NODE_FULL);
+        if (s->watchdog.shields == 0) watchdog_leave(&s->watchdog);
+        return NULL;
+    }
+    s->heap_bytes = others + cost;
+    if (s->heap_bytes > s->heap_bytes_peak) s->heap_bytes_peak = s->heap_bytes;
+    pace_collector(s);
     return b == NULL ? NULL : b + 1;
 }
 
@@ -105,8 +135,43 @@ static void drop_state(struct sandbox *s)
         next = b->next;
         free(b);
     }
+    if (s->heap_bytes_peak > KEPT_BYTES_MAX) (void)malloc_trim(0); /* free() keeps the pages of small blocks */
     s->blocks = NULL;
-    s->heap_bytes = 0;
+    s->heap_bytes = s->heap_bytes_peak = s->collect_at_bytes = 0;
+    s->text.bytes = NULL;
+    s->text.size = s->text.capacity = 0;
+}
+
+/* ---- text ---- */
+
+static void text_resize(struct sandbox *s, size_t capacity)
+{
+    assert(s->watchdog.shields == 0); /* so allocate() does not return a failure */
+    s->text.bytes = allocate(s, s->text.bytes, s->text.capacity, capacity);
+    s->text.capacity = capacity;
+}
+
+void sandbox_text_begin(lua_State *L)
+{
+    struct sandbox *s = sandbox_of(L);
+    s->text.size = 0;
+    if (s->text.capacity != SCRATCH_KEPT_BYTES_MAX) text_resize(s, SCRATCH_KEPT_BYTES_MAX);
+}
+
+void sandbox_text_append(lua_State *L, const void *bytes, size_t size)
+{
+    struct sandbox *s = sandbox_of(L);
+    size_t needed = s->text.size + size;
+    if (needed > s->text.capacity) text_resize(s, needed + needed / 4);
+    memcpy(s->text.bytes + s->text.size, bytes, size);
+    s->text.size = needed;
+}
+
+void sandbox_text_push(lua_State *L)
+{
+    const struct sandbox *s = sandbox_of(L);
+    lua_pushlstring(L, s->text.bytes, s->text.size);
+    sandbox_text_begin(L); /* gives a large buffer back */
 }
 
 /* ---- read-only tables ---- */
@@ -171,14 +236,19 @@ void sandbox_add_library(lua_State *L, const char *name)
 
 int sandbox_load(lua_State *L, struct kv_slice source, const char *name)
 {
-    if (source.size == 0 || source.data[0] != (uint8_t)LUA_SIGNATURE[0])
-        return luaL_loadbuffer(L, (const char *)source.data, source.size, name);
-    lua_pushliteral(L, "bytecode is not accepted");
-    return LUA_ERRSYNTAX;
+    if (source.size > 0 && source.data[0] == (uint8_t)LUA_SIGNATURE[0]) {
+        lua_pushliteral(L, "bytecode is not accepted");
+        return LUA_ERRSYNTAX;
+    }
+    lua_pushstring(L, name); /* the parser does not itself keep the name from the collector (CVE-2025-49844) */
+    int status = luaL_loadbuffer(L, (const char *)source.data, source.size, name);
+    lua_remove(L, -2);
+    return status;
 }
 
 static int open_state(lua_State *L)
 {
+    intern_check(L);
     lua_newtable(L);
     lua_setfield(L, LUA_REGISTRYINDEX, PROXIES);
     sandbox_open_stdlib(L);
@@ -212,7 +282,6 @@ static int open_state(lua_State *L)
 bool sandbox_init(struct sandbox *s, struct env *env, lua_CFunction open_more)
 {
     *s = (struct sandbox){.open_more = open_more};
-    msgpack_unpacked_init(&s->unpacked);
     return watchdog_init(&s->watchdog, env, expire);
 }
 
@@ -250,10 +319,9 @@ enum sandbox_outcome sandbox_run(struct sandbox *s, lua_CFunction function, void
     s->context = context;
     s->outcome = SANDBOX_RETURNED;
     bool is_late = !watchdog_run(&s->watchdog, time, run_watched);
-    if (is_late && s->outcome != SANDBOX_HALTED && s->outcome != SANDBOX_NO_MEMORY) s->outcome = SANDBOX_NO_TIME;
+    if (is_late && (s->outcome == SANDBOX_RETURNED || s->outcome == SANDBOX_BROKEN)) s->outcome = SANDBOX_NO_TIME;
     bool is_spoiled = s->outcome != SANDBOX_RETURNED || !s->is_clean;
-    if (is_spoiled || s->heap_bytes > KEPT_BYTES_MAX) drop_state(s);
-    msgpack_unpacked_destroy(&s->unpacked);
+    if (is_spoiled || s->heap_bytes_peak > KEPT_BYTES_MAX) drop_state(s);
     for (size_t i = 0; i < sizeof s->scratch / sizeof s->scratch[0]; i++) {
         kv_buf_clear(&s->scratch[i]);
         kv_buf_shrink(&s->scratch[i], SCRATCH_KEPT_BYTES_MAX);

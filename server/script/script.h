@@ -13,10 +13,12 @@ void scripts_destroy(struct scripts *s);
 /* The scripts of one transaction. */
 struct script_session {
     struct txn_scripts runner; /* for txn_plan.scripts */
+    const uint32_t *miss_count; /* of the current execution, which is repeated unless it is 0; may be NULL */
     /* private */
     struct scripts *scripts;
     uint32_t keyspace;
-    struct watchdog_budget time; /* of this execution */
+    struct watchdog_budget time; /* of all executions */
+    uint32_t execution_count;    /* that began with time left */
     uint32_t script_count;       /* run in this execution */
     struct kv_buf messages;      /* published in this execution: whether it is sharded, channel and payload, as RESP */
 };

@@ -8,10 +8,7 @@
 
 /* The part of Lua's standard library that scripts get. Globals are listed by name, so that nothing slips in. Functions
  * that trust their arguments get a guard, whose upvalue is the original. */
-enum {
-    PATTERN_BYTES_MAX = 4096, /* the matcher recurses for each item of a pattern */
-    UNPACK_INDEX_MAX = 1 << 30
-};
+enum { PATTERN_BYTES_MAX = 4096 }; /* the matcher recurses for each item of a pattern */
 
 static int call_original(lua_State *L)
 {
@@ -30,11 +27,23 @@ static int guard_find(lua_State *L)
     return is_plain ? call_original(L) : guard_pattern(L);
 }
 
-/* The original overflows an int while it counts the results. */
-static int guard_unpack(lua_State *L)
+static int int_argument(lua_State *L, int index, lua_Number fallback)
 {
-    for (int i = 2; i <= 3; i++) luaL_argcheck(L, fabs(luaL_optnumber(L, i, 0)) < UNPACK_INDEX_MAX, i, "out of range");
-    return call_original(L);
+    lua_Number number = luaL_optnumber(L, index, fallback);
+    luaL_argcheck(L, number >= INT_MIN && number <= INT_MAX, index, "out of range");
+    return (int)number;
+}
+
+/* The original overflows an int while it counts the results (CVE-2025-46817). A table with a few large keys has a
+ * length that does this too. */
+static int unpack_range(lua_State *L)
+{
+    luaL_checktype(L, 1, LUA_TTABLE);
+    int64_t first = int_argument(L, 2, 1), count = int_argument(L, 3, (lua_Number)lua_objlen(L, 1)) - first + 1;
+    if (count <= 0) return 0;
+    if (count > LUAI_MAXCSTACK || !lua_checkstack(L, (int)count)) return luaL_error(L, "too many results to unpack");
+    for (int64_t i = 0; i < count; i++) lua_rawgeti(L, 1, (int)(first + i));
+    return (int)count;
 }
 
 /* The original overruns its buffer for the lowest int. */
@@ -102,7 +111,7 @@ static const struct {
     const char *library, *name;
     lua_CFunction function; /* NULL: removed */
 } replacements[] = {
-    {"_G", "unpack", guard_unpack},
+    {"_G", "unpack", unpack_range},
     {"_G", "pcall", guard_pcall},
     {"_G", "collectgarbage", guard_collectgarbage},
     {"_G", "loadstring", load_text},

@@ -8,7 +8,7 @@
 #define sigev_notify_thread_id _sigev_un._tid /* glibc lacks the documented name */
 #endif
 
-enum { TICK_NS = 5000000, FAIR_SHARE = 5 };
+enum { TICK_NS = 5000000, FAIR_SHARE = 5, MOOT_SHARE = 5 };
 
 static _Thread_local struct watchdog *volatile running;
 
@@ -16,8 +16,14 @@ static bool is_spent(const struct watchdog *w)
 {
     const struct watchdog_budget *b = w->budget;
     uint64_t used_ns = b->used_ns + (uint64_t)w->ticks * TICK_NS;
-    if (used_ns < b->limit_ns / FAIR_SHARE) return false;
-    return used_ns >= b->limit_ns || env_now_ns(w->env) - b->began_ns >= b->limit_ns;
+    if (used_ns >= b->limit_ns) return true;
+    if ((uint64_t)w->moot_ticks * TICK_NS >= (b->limit_ns - b->used_ns) / MOOT_SHARE && w->moot_ticks > 0) return true;
+    return used_ns >= b->limit_ns / FAIR_SHARE && env_now_ns(w->env) - b->began_ns >= b->limit_ns;
+}
+
+void watchdog_leave(struct watchdog *w)
+{
+    siglongjmp(w->escape, 1);
 }
 
 static void on_tick(int signal_number, siginfo_t *info, void *context)
@@ -25,8 +31,9 @@ static void on_tick(int signal_number, siginfo_t *info, void *context)
     (void)signal_number, (void)context;
     struct watchdog *w = running;
     if (w == NULL) return;
-    if (w->has_expired && w->shields == 0) siglongjmp(w->escape, 1);
+    if (w->has_expired && w->shields == 0) watchdog_leave(w);
     w->ticks += 1 + info->si_overrun;
+    if (w->budget->is_moot != NULL && *w->budget->is_moot != 0) w->moot_ticks += 1 + info->si_overrun;
     if (!is_spent(w)) return;
     w->has_expired = true;
     w->expire(w);
@@ -55,7 +62,7 @@ bool watchdog_run(struct watchdog *w, struct watchdog_budget *budget, void (*fun
 {
     assert(running == NULL);
     w->budget = budget;
-    w->has_expired = w->shields = w->ticks = 0;
+    w->has_expired = w->shields = w->ticks = w->moot_ticks = 0;
     if (is_spent(w)) return false;
     if (sigsetjmp(w->escape, 0) == 0) {
         running = w;
@@ -78,5 +85,5 @@ void watchdog_shield(struct watchdog *w)
 void watchdog_unshield(struct watchdog *w)
 {
     atomic_signal_fence(memory_order_seq_cst);
-    w->shields--;
+    if (--w->shields == 0 && w->has_expired) watchdog_leave(w);
 }

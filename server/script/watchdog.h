@@ -20,20 +20,23 @@ struct watchdog {
     struct watchdog_budget *budget;
     timer_t timer;
     sigjmp_buf escape;
-    volatile sig_atomic_t ticks;
+    volatile sig_atomic_t ticks, moot_ticks;
 };
 
 /* Time for one or several runs. It is up after `limit_ns` on the processor. On a crowded machine it is also up after
- * `limit_ns` on the clock, provided that the runs had the processor for a fifth of that. */
+ * `limit_ns` on the clock since `began_ns`, provided that the runs had the processor for a fifth of that. */
 struct watchdog_budget {
     uint64_t limit_ns, began_ns;
     uint64_t used_ns; /* of the processor */
+    /* May be NULL. Not zero: the run will be repeated, so it may go on for only a fifth of the time that is left. */
+    const volatile uint32_t *is_moot;
 };
 
 bool watchdog_init(struct watchdog *w, struct env *env, void (*expire)(struct watchdog *w)); /* false: no timer */
 void watchdog_free(struct watchdog *w);
 /* Runs function(w). False: the time was up, and it may not have returned. */
 bool watchdog_run(struct watchdog *w, struct watchdog_budget *budget, void (*function)(struct watchdog *w));
+_Noreturn void watchdog_leave(struct watchdog *w); /* jumps out of the function at once */
 void watchdog_shield(struct watchdog *w); /* no jump until the matching watchdog_unshield() */
 void watchdog_unshield(struct watchdog *w);
 #endif

@@ -1,4 +1,7 @@
-"""Lua scripts, against three nodes on 127.0.0.1 to 127.0.0.3. usage: scripts.py PORT REDIS_PORT ROUNDS"""
+"""Lua scripts, against three nodes on 127.0.0.1 to 127.0.0.3. usage: scripts.py PORT REDIS_PORT ROUNDS
+The first two give a script 2 s, the third 200 ms."""
+import json
+import random
 import socket
 import sys
 import unittest
@@ -68,7 +71,43 @@ return {loadstring('return ARGV[2]')(), coroutine.wrap(function() coroutine.yiel
 #!lua
 local many = {} for i = 1, 7997 do many[i] = i end return redis.call('rpush', 'many', unpack(many))
 redis.call('sadd', 'set', 'b', 'c', 'a', 'e', 'd') return redis.call('sort', 'set', 'by', 'none')
+return {cjson.encode({id = 1, name = 'n', data = {}, opts = {delay = 0}}), cjson.encode({[1] = 1, [4] = true})}
+return cjson.encode({0, -0.1, 1e14, 1e14 - 1, -2^53, 1 / 3, 1e300, cjson.null, '\0\1\8\9\10\12\13\31"\\/\127\255'})
+return {cjson.encode({[1.5] = 1, [-1] = 2, x = 3}), cjson.encode({[1.7e12] = 1}), cjson.encode(nil)}
+return cjson.encode({[11] = 1})
+return cjson.encode({[true] = 1})
+return cjson.encode({type})
+return cjson.encode(1, 2)
+return {(pcall(cjson.encode, 1 / 0)), (pcall(cjson.encode, 0 / 0)), (pcall(cjson.decode)), cjson.decode(12)}
+local t = {} for i = 1, 40 do t[('k'):rep(40) .. i] = i end return cjson.encode(t)
+local t = {} for i = 1, 999 do t = {t} end return cjson.encode(cjson.decode(cjson.encode(t)))
+local t = {} for i = 1, 1000 do t = {t} end return cjson.encode(t)
+return cjson.decode(('['):rep(1001))
+local t = {} for i = 1, 3e5 do t[i] = 1 end return redis.sha1hex(cjson.encode(t))
+local s = cjson.encode({(('x'):rep(1e3) .. '"'):rep(6e3)}) return {#s, #cjson.decode(s)[1]}
+local s = cmsgpack.pack({(('x'):rep(1e3)):rep(6e3)}) return {#s, #cmsgpack.unpack(s)[1]}
+local t = {1} for i = 1, 40 do t = {t, {k = i}} end return cmsgpack.pack(t)
+local t, n = cmsgpack.unpack(('\145'):rep(3900) .. '\1'), 0 while t ~= 1 do t, n = t[1], n + 1 end return n
+return cjson.encode(cmsgpack.unpack(('\129\161k'):rep(900) .. '\1'))
+local t = {} for e = 0, 63 do for d = -1, 1 do t[#t + 1] = 2^e + d t[#t + 1] = d - 2^e end end return cmsgpack.pack(t)
+local t = {} for e = 0, 52 do t[#t + 1] = cmsgpack.pack(2^e, -2^e - 1) end return {cmsgpack.unpack(table.concat(t))}
+return {cjson.encode({cmsgpack.unpack(cmsgpack.pack(0.5, 0.1, false, nil, ''))}), cmsgpack.pack(1 / 0)}
+return {(pcall(cmsgpack.unpack, '\193')), (pcall(cmsgpack.unpack, '\129\192\1')), (pcall(cmsgpack.unpack, '\219\1'))}
+return {{unpack({1, 2, 3}, -1, 1)}, {unpack({1}, 2)}, select('#', unpack({}, 2^31 - 1, 2^31 - 1))}
+return unpack({}, 0, 2^31 - 1)
+local function f(...) return arg.n end return {f(1, 2), 'a\-b', math.mod(5, 3), tostring(2^53), 1e15 .. ''}
+local function f() return (('a'):gsub('.', f)) end return {pcall(f)}
 """
+
+# Pieces of JSON, good and bad, to be joined at random.
+JSON_PIECES = r"""{ } [ ] [ ] : , , "k": "k": "a" "" 1 -0.5e3 0x1F +1 - 1e 01 true false null nul Inf nan x " \ "\q"
+"\n\/\"" "\u00e9\u20AC\u0000" "\ud83d\ude00" "\ud83d" "\ude00" "\u12" "é" {"a":[1,{"b":null}],"c":2}""".split()
+JSON_PIECES += [" ", "\n", "\0"]
+SIZED_VALUES = """local n, list, map = tonumber(ARGV[1]), {}, {}
+    for i = 1, n do list[i], map[-i] = i, true end
+    local packed = cmsgpack.pack(('x'):rep(n), list, map)
+    local text, list, map = cmsgpack.unpack(packed)
+    return {redis.sha1hex(packed), #text, #list, map[-n]}"""
 
 ENDLESS = [
     "while true do end",
@@ -76,11 +115,18 @@ ENDLESS = [
     "coroutine.wrap(function() while true do end end)()",
     "string.find(string.rep('a', 5000), '.-.-.-.-b')",
     "while true do redis.call('ping') end",
+    "table.insert({}, -2^31 + 1, 1)",
+    "local s = '[' .. ('1.5,'):rep(1e5) .. '1]' while true do cjson.decode(s) end",
 ]
 TOO_LARGE = [
     "local s = 'x' while true do pcall(function() s = s .. s end) end",
     "local t = {string.rep('x', 1e5)} for i = 1, 30 do t = {t, t} end return t",
     "local t = {} t[1] = t return t",
+    "local t = {string.rep('x', 1e4)} for i = 1, 40 do t = {t, t} end pcall(cjson.encode, t)",
+    "local t = {string.rep('x', 1e4)} for i = 1, 14 do t = {t, t} end pcall(cmsgpack.pack, t)",
+    r"pcall(cmsgpack.unpack, '\221\0\32\0\0' .. ('\145\144'):rep(2^21))",
+    "local t, s = {}, ('x'):rep(1e5) for i = 1, 1e3 do t[i] = s end pcall(struct.pack, ('s'):rep(1e3), unpack(t))",
+    "local s = ('x'):rep(1e5) coroutine.resume(coroutine.create(function() s:gsub('.', function() return s end) end))",
     "for i = 1, 16 do redis.call('setrange', 'large' .. i, 2^20 - 1, 'x') end",
 ]
 REFUSED = [
@@ -89,8 +135,13 @@ REFUSED = [
     r"return loadstring('\27LuaQ')()", "setmetatable(_G, nil)", "getmetatable('').__index.rep = nil",
     "collectgarbage('stop')", "return unpack({}, -2^31, 2^31 - 1)", "cjson.encode_keep_buffer(true)",
     "return string.find('a', string.rep('a?', 2e5))", "return string.gfind('a', string.rep('a?', 2e5))",
-    "local t = {1} for i = 1, 40 do t = {t, t} end return cjson.encode(t)",
-    "local t = {string.rep('x', 1e4)} for i = 1, 14 do t = {t, t} end return cmsgpack.pack(t)",
+    "return unpack({}, 0 / 0)", "return unpack({}, -2^31)", "return unpack({}, 1, 2^53)", "return unpack()",
+    "local t = {} t[1] = t return cjson.encode(t)", r"return cmsgpack.unpack(('\145'):rep(1e5))",
+    r"return cmsgpack.unpack(('\129\1'):rep(1e5))", r"return cmsgpack.unpack(('\1'):rep(1e4))",
+    r"return cmsgpack.unpack_limit('\1', 1, 2^53)", "return struct.unpack('b', 'a', 2^53)",
+    "return struct.pack('c99999999999', '')", "return ('x'):rep(1e4):byte(1, -1)", "return ('%999d'):format(1)",
+    "return assert(loadstring(('('):rep(1e5)))", "local function f() coroutine.wrap(f)() end f()",
+    "return jit", "return ffi", "return 1LL",
     r"return cmsgpack.unpack('\221\255\255\255\255')", "local function f() return 1 + f() end f()",
     "return redis.call('keys', '*')", "return redis.call('flushall')", "return redis.call('select', 1)",
 ]
@@ -111,7 +162,7 @@ def raw_reply(port, *words):
 
 class Scripts(unittest.TestCase):
     def setUp(self):
-        self.client, self.other = connect(0), connect(1)
+        self.client, self.other, self.hasty = connect(0), connect(1), connect(2)
         self.client.flushdb()
 
     def test_replies_are_those_of_redis(self):
@@ -128,6 +179,61 @@ class Scripts(unittest.TestCase):
         for command in commands:
             with self.subTest(command):
                 self.assertEqual(raw_reply(PORT, *command), raw_reply(REDIS_PORT, *command))
+
+    def test_codecs_agree_with_redis(self):
+        draw, real = random.Random(1), redis.Redis(port=REDIS_PORT)
+        texts = ["".join(draw.choices(JSON_PIECES, k=draw.randint(0, 5))) for _ in range(3000)]
+        recode = """local out = {}
+            for i, text in ipairs(ARGV) do
+                local ok, value = pcall(cjson.decode, text)
+                local is_finite, again = pcall(cjson.encode, value)
+                out[i] = not ok and value or is_finite and again or 'not finite'
+            end
+            return out"""
+        for text, ours, theirs in zip(texts, self.client.eval(recode, 0, *texts), real.eval(recode, 0, *texts)):
+            self.assertEqual(ours, theirs, text)
+        for size in (0, 15, 16, 31, 32, 255, 256, 65535, 65536):
+            self.assertEqual(self.client.eval(SIZED_VALUES, 0, size), real.eval(SIZED_VALUES, 0, size))
+
+    def test_unpack_of_a_sparse_table_with_a_huge_length(self):
+        keys = [3 << e for e in range(29)] + [(3 << 29) - (3 << e) for e in range(28)]  # where Lua looks for the end
+        table = "local t = {1, 1, " + ", ".join(f"[{key}] = 1" for key in keys) + "} "
+        self.assertGreater(self.client.eval(table + "return #t", 0), 2**30)
+        with self.assertRaisesRegex(redis.ResponseError, "too many results to unpack"):
+            self.client.eval(table + "return unpack(t, 1 - 2^30)", 0)
+
+    def test_similar_strings(self):
+        jobs = [json.dumps({"id": 100000 + i, "type": "mail", "body": "x" * 286}) for i in range(15000)]
+        for at in range(0, len(jobs), 1000):
+            self.client.rpush("jobs", *jobs[at:at + 1000])
+        self.assertEqual(self.client.eval("return #redis.call('lrange', KEYS[1], 0, -1)", 1, "jobs"), len(jobs))
+        script = "local t, s = {}, ('x'):rep(300) for i = 1e5, 15e4 do t[#t + 1] = i .. s end return #t"
+        self.assertEqual(self.client.eval(script, 0), 50001)
+
+    def test_equal_long_strings_stay_equal_while_garbage_is_collected(self):
+        script = """local kept, wrong = {}, 0
+            for i = 1, 5e4 do
+                local n = i * 7 % 501
+                local text = ('x'):rep(20 + n % 150) .. n
+                if kept[n] and (kept[n] ~= text or tonumber(kept[n]:match('%d+')) ~= n) then wrong = wrong + 1 end
+                kept[n] = i % 3 == 0 and text or nil
+            end
+            return wrong"""
+        self.assertEqual(self.client.eval(script, 0), 0)
+
+    def test_garbage_does_not_count_as_memory(self):
+        script = """local kept, piece = {}, ('x'):rep(1e5)
+            for i = 1, 450 do kept[i] = piece .. i end
+            for i = 1, 600 do local dropped = i .. piece end
+            return #kept"""
+        self.assertEqual(self.client.eval(script, 0), 450)
+
+    def test_the_time_limit_covers_all_runs(self):
+        self.client.mset({f"n{i}": f"n{i + 1}" for i in range(300)})
+        follow = "for i = 1, ARGV[1] do end local k = 'n0' while k do k = redis.call('get', k) end"
+        with self.assertRaisesRegex(redis.ResponseError, r"script_time\) in \d+ runs \(applied: no"):
+            self.hasty.eval("redis.call('set', 'a', 1) " + follow, 0, 10**6)
+        self.assertEqual(self.other.exists("a"), 0)
 
     def test_a_loaded_script_reaches_every_node(self):
         sha = self.client.script_load("return redis.call('incr', KEYS[1])")
@@ -182,7 +288,7 @@ class Scripts(unittest.TestCase):
             listener.subscribe("news")
             listener.get_message(timeout=30)
             with self.assertRaises(redis.ResponseError):
-                self.client.eval("redis.call('publish', 'news', 'never') while true do end", 0)
+                self.hasty.eval("redis.call('publish', 'news', 'never') while true do end", 0)
             self.client.eval("redis.call('publish', 'news', redis.call('incr', redis.call('incr', 'a')))", 0)
             self.client.publish("news", "end")
             self.assertEqual([listener.get_message(timeout=30)["data"] for _ in range(2)], [b"1", b"end"])
@@ -190,9 +296,10 @@ class Scripts(unittest.TestCase):
     def test_a_script_over_a_limit_applies_nothing(self):
         for script in ENDLESS + TOO_LARGE:
             with self.subTest(script), self.assertRaisesRegex(redis.ResponseError, r"more than.*applied: no"):
-                self.client.eval("redis.call('set', KEYS[1], 1) " + script, 1, "a")
+                client = self.hasty if script in ENDLESS else self.client
+                client.eval("redis.call('set', KEYS[1], 1) " + script, 1, "a")
         with self.assertRaisesRegex(redis.ResponseError, "applied: no"):
-            self.client.pipeline().set("b", 1).eval(ENDLESS[0], 1, "b").execute()
+            self.hasty.pipeline().set("b", 1).eval(ENDLESS[0], 1, "b").execute()
         self.assertEqual(self.other.dbsize(), 0)
 
     def test_the_sandbox(self):
