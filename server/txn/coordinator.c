@@ -469,6 +469,7 @@ void txn_coordinate(struct request *r, const struct kv_key_rule *rule, struct tx
     c->driver = (struct txn_driver){.ops = &ops, .w = w, .keyspace = r->body.keyspace, .roams = r->body.roams};
     if (plan->body.retention_ms == 0) plan->body.retention_ms = txn_retention_ms(w, r->body.keyspace);
     script_session_init(&c->scripts, w->txn->scripts, r->body.keyspace);
+    c->scripts.miss_count = &c->space.cache.miss_count;
     plan->scripts = &c->scripts.runner;
     txn_workspace_init(&c->space, &c->driver, rule->kind, plan);
     c->deadline_ns = r->deadline_ns;

@@ -235,6 +235,11 @@ class Scripts(unittest.TestCase):
             self.hasty.eval("redis.call('set', 'a', 1) " + follow, 0, 10**6)
         self.assertEqual(self.other.exists("a"), 0)
 
+    def test_a_run_that_a_miss_makes_endless_leaves_time_for_the_next(self):
+        self.client.set("step", 2)
+        script = "local step, n = redis.call('get', 'step') or 0, 0 while n < 10 do n = n + step end return n"
+        self.assertEqual(self.hasty.eval(script, 0), 10)
+
     def test_a_loaded_script_reaches_every_node(self):
         sha = self.client.script_load("return redis.call('incr', KEYS[1])")
         self.assertEqual([connect(i).evalsha(sha, 1, "n") for i in range(3)], [1, 2, 3])
