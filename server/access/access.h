@@ -6,14 +6,16 @@
 #include "server/core/access_table.h"
 #include "server/core/users.h"
 
-/* Who may do what, and how often. Every client request of every protocol passes access_start() on the node that it
- * arrives at; what nodes forward or ask themselves is trusted. All functions are for worker 0, which has the clients.
+/* Who may do what, and how often. A client's command is admitted when it runs, on the node that it arrives at: a
+ * request by access_start(), and what a gateway runs itself by access_admit(). What nodes forward or ask themselves is
+ * trusted. All functions are for worker 0, which has the clients.
  *
  *   caller.c   who a key or a name is, and its rights       replica.c  this node's copy of the table
  *   needs.c    the right that each operation needs          publish.c  the node's own files, for the others
  *   admit.c    the check                                    limits.c   rate limits
  *   audit.c    the audit log                                sagas.c    rights in the steps of a saga */
 struct access_state;
+struct kv_reply;
 struct request;
 struct limit;
 struct worker;
@@ -26,12 +28,16 @@ enum caller_kind {
     CALLER_NODE,      /* a node, or one that asks to join: its gate decides what it may ask */
     CALLER_ANONYMOUS, /* a Redis or HTTP client, while no password is required */
     CALLER_PASSWORD,
-    CALLER_KEY
+    CALLER_KEY,
+    CALLER_SAGA /* the user who started a saga, when one of its steps is due */
 };
 
 /* What a connection has proved. Rights are looked up again after each change, so it may be kept for any time. */
 struct access_caller {
     enum caller_kind kind;
+    /* Set while submitting a further request of a command that the rate limits have counted. access_start() checks
+     * only the rights of that request, and clears this. */
+    bool is_counted;
     /* The last lookup. */
     uint32_t keyspace;
     uint64_t serial; /* 0: none yet */
@@ -72,13 +78,27 @@ bool access_is_current(const struct worker *w, const struct access_caller *calle
 
 /* ---- authorization ---- */
 
+/* These two only look: they log nothing and count nothing. */
 bool access_allows(const struct worker *w, struct access_caller *caller, uint32_t keyspace, enum access_right right);
-/* Status, jobs and metrics: for callers that read all keyspaces or administer one. */
+/* Status and jobs: for callers that read all keyspaces or administer one. */
 bool access_may_monitor(const struct worker *w, struct access_caller *caller);
-/* For a command that a gate answers itself. `words` are its name and what may be logged of its arguments. Logs a
- * refusal or an administrative action. Returns NULL, or why it is refused, valid until the next call. */
-const char *access_command(struct worker *w, struct access_caller *caller, const struct env_addr *peer,
-                           uint32_t keyspace, enum access_right right, const struct kv_slice *words, uint32_t count);
+
+struct access_demand { /* of a command that a gateway runs itself */
+    uint32_t keyspace;
+    enum access_right right;
+    bool counts;                  /* against the rate limits of that keyspace */
+    bool is_about_node;           /* a Redis command that every user of resp.users may run */
+    bool is_audited;              /* logged if it is admitted */
+    const struct kv_slice *words; /* its name, and what may be logged of its arguments */
+    uint32_t word_count;
+};
+/* Admits all the demands as one request, or none: each rate limit that they match is charged once. False: `refusal` is
+ * the error to send, mostly KV_DENIED or KV_THROTTLED. Its text is valid until the next call. */
+bool access_admit(struct worker *w, struct access_caller *caller, const struct env_addr *peer,
+                  const struct access_demand *demands, uint32_t count, struct kv_reply *refusal);
+/* Whether the saga of that user (kv_job.before) may run a step in the keyspace now. Returns NULL, or why not, valid
+ * until the next call. */
+const char *access_saga_step(struct worker *w, struct kv_slice user, uint32_t keyspace);
 /* request_start() for a client's request. It may instead finish the request with KV_DENIED, or with KV_THROTTLED and
  * retry_after_ms. `caller` and `peer` must outlive the request. */
 void access_start(struct request *r, struct access_caller *caller, const struct env_addr *peer);

@@ -1,5 +1,6 @@
 #ifndef SERVER_ACCESS_ACCESS_IMPL_H
 #define SERVER_ACCESS_ACCESS_IMPL_H
+#include "client/wire/message.h"
 #include "server/access/access.h"
 #include "server/core/node.h"
 
@@ -34,6 +35,7 @@ struct access_state {
     struct limit *limits; /* in the order of their rows */
     uint32_t limit_count;
     uint64_t gossip_ns;
+    uint64_t admissions; /* that matched a limit */
 
     /* admit.c, audit.c, sagas.c */
     struct held *held, **held_end;
@@ -45,10 +47,20 @@ struct access_state {
 void caller_look_up(const struct worker *w, struct access_caller *caller, uint32_t keyspace);
 enum access_right caller_right_named(const struct worker *w, const struct access_caller *caller, const char *keyspace);
 bool caller_is_of_file(const struct worker *w, const struct access_caller *caller);
+bool caller_is_user(const struct worker *w, const struct access_caller *caller); /* its rights are grants */
 
 /* needs.c */
 struct need {
-    enum need_scope { NEED_NOTHING, NEED_MONITOR, NEED_DATA, NEED_KEYSPACE, NEED_NAMED, NEED_SAGA, NEED_JOB } scope;
+    enum need_scope {
+        NEED_NOTHING,
+        NEED_MONITOR,
+        NEED_DATA,
+        NEED_KEYSPACE,
+        NEED_NODE, /* the right on all keyspaces, or to be a user of resp.users */
+        NEED_NAMED,
+        NEED_SAGA,
+        NEED_JOB
+    } scope;
     enum access_right right;
     uint32_t keyspace;    /* NEED_DATA, NEED_KEYSPACE */
     struct kv_slice name; /* NEED_NAMED */
@@ -57,22 +69,33 @@ struct need {
 struct need need_of(const struct kv_request *request);
 bool need_is_read_only(const struct kv_request *request); /* a transaction without a write */
 
-/* admit.c */
+struct audit_actor {
+    struct access_caller *caller;
+    const struct env_addr *peer;
+};
+
+/* admit.c. Every admission is one admission_require() for each thing that it needs, and then limits_charge(). */
+struct admission {
+    struct worker *w;
+    struct audit_actor actor;
+    enum kv_op op;            /* of a request */
+    struct limit *limits;     /* a list of those to charge */
+    struct kv_reply *refusal; /* filled in by the call that returns false */
+};
+/* `action` names the command in the log; NULL: `op` does. */
+bool admission_require(struct admission *a, const struct need *need, const struct kv_slice *action, bool counts);
 void admit_tick(struct access_state *a, uint64_t now_ns);
 void admit_free(struct access_state *a);
 
 /* audit.c */
-struct audit_actor {
-    const struct access_caller *caller;
-    const struct env_addr *peer;
-};
 void audit_request(struct request *r, struct audit_actor actor, bool is_sampled); /* logs it when it ends */
 void audit_words(struct worker *w, struct audit_actor actor, const struct kv_slice *words, uint32_t count);
 void audit_denial(struct worker *w, struct audit_actor actor, struct kv_slice action, const char *why);
 void audit_free(struct access_state *a);
 
 /* sagas.c */
-struct need saga_need(const struct worker *w, struct access_caller *caller, const struct kv_request *request);
+/* Admits and starts a JOBOPEN, or refuses it. False: it is no well-formed saga, and is left alone. */
+bool saga_admit(struct request *r, struct audit_actor actor);
 bool job_view_begin(struct request *r, struct access_caller *caller); /* judges the reply; false: it has been refused */
 void job_views_free(struct access_state *a);
 
@@ -83,8 +106,8 @@ void publish_tick(struct access_state *a, uint64_t now_ns);
 bool limits_rebuild(struct access_state *a,
                     const struct access_table *table); /* false: out of memory, nothing changed */
 void limits_look_up(const struct access_state *a, struct access_caller *caller, const char *keyspace);
-/* Charges one request to the limits of the caller's last lookup. False: the request has been refused. */
-bool limits_admit(struct request *r, const struct access_caller *caller);
+void limits_collect(struct admission *a); /* adds those of the caller's last lookup */
+bool limits_charge(struct admission *a);  /* one request to each; false: one is spent, and none is charged */
 void limits_gossip(struct access_state *a, uint64_t now_ns);
 void limits_receive(struct access_state *a, struct kv_slice usage);
 

@@ -1,3 +1,4 @@
+#include <assert.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -7,7 +8,7 @@
 #include "server/core/feature.h"
 #include "server/request/request.h"
 
-/* The one place where a client's request is allowed or refused.
+/* The one place where a client's command is allowed or refused.
  *
  * An empty node cannot know whether its cluster has passwords. Peers send the table before their first heartbeat, so
  * it does know once it has learned the feature level. Until then the requests of anonymous clients wait here. */
@@ -27,7 +28,9 @@ static const char *explain(const struct worker *w, const struct access_caller *c
     const char *user = caller->name, *right = access_right_text(need->right);
     const struct kv_keyspace *k = keyspaces_find(w, need->keyspace);
     struct kv_slice name = need->scope == NEED_NAMED ? need->name : k != NULL ? k->name : kv_str("");
-    if (!access_is_current(w, caller)) return "the connection is not authenticated, or its user was changed or removed";
+    if (!access_is_current(w, caller))
+        return caller->kind == CALLER_SAGA ? "the user who started it was removed"
+                                           : "the connection is not authenticated, or its user was changed or removed";
     if (need->scope == NEED_MONITOR)
         (void)snprintf(why, ACCESS_WHY_BYTES,
                        "user '%s' may not see the cluster's status; next: kvctl user grant %s read '*'", user, user);
@@ -39,19 +42,17 @@ static const char *explain(const struct worker *w, const struct access_caller *c
     return why;
 }
 
-static bool is_allowed(const struct worker *w, struct access_caller *caller, const struct need *need,
-                       const struct kv_request *q)
+static bool is_allowed(const struct worker *w, struct access_caller *caller, const struct need *need)
 {
     char name[KV_NAME_BYTES_MAX + 1] = ACCESS_ALL;
     switch (need->scope) {
-    case NEED_SAGA: return false; /* saga_need() has replaced it */
+    case NEED_SAGA: return false; /* saga_admit() asks for each step */
     case NEED_JOB:
     case NEED_NOTHING: return access_is_current(w, caller);
     case NEED_MONITOR: return access_may_monitor(w, caller);
-    case NEED_KEYSPACE: return access_allows(w, caller, need->keyspace, need->right);
     case NEED_DATA:
-        return access_allows(w, caller, need->keyspace, need->right) ||
-               (caller->right == RIGHT_READ && need_is_read_only(q));
+    case NEED_KEYSPACE: return access_allows(w, caller, need->keyspace, need->right);
+    case NEED_NODE: return access_allows(w, caller, ACCESS_CLUSTER, need->right) || caller_is_of_file(w, caller);
     case NEED_NAMED:
         if (kv_name_is_valid(need->name))
             (void)snprintf(name, sizeof name, "%.*s", (int)need->name.size, (const char *)need->name.data);
@@ -60,45 +61,83 @@ static bool is_allowed(const struct worker *w, struct access_caller *caller, con
     return false;
 }
 
+static struct kv_reply refusal_of(const struct worker *w, enum kv_err err, const char *why)
+{
+    return (struct kv_reply){.err = err, .applied = KV_APPLIED_NO, .node = w->node_id, .detail = kv_str(why)};
+}
+
 static void refuse(struct request *r, enum kv_err err, const char *why)
 {
-    struct kv_reply reply = {.err = err, .applied = KV_APPLIED_NO, .node = r->w->node_id, .detail = kv_str(why)};
+    struct kv_reply reply = refusal_of(r->w, err, why);
     request_finish(r, &reply);
 }
 
-static void deny(struct request *r, struct audit_actor actor, const struct need *need)
+static struct kv_slice op_name(enum kv_op op)
 {
-    struct worker *w = r->w;
-    const struct kv_op_info *info = kv_op_info(r->body.op);
-    bool is_nameless = need->scope == NEED_DATA && keyspaces_find(w, need->keyspace) == NULL;
-    if (is_nameless && keyspaces_is_gone(w, need->keyspace)) {
-        refuse(r, KV_NO_KEYSPACE, "it was dropped");
-    } else if (is_nameless) {
-        refuse(r, KV_LOADING, "this node has not heard of the keyspace yet");
-    } else {
-        const char *why = explain(w, actor.caller, need);
-        audit_denial(w, actor, kv_str(info == NULL ? "?" : info->name), why);
-        refuse(r, KV_DENIED, why);
-    }
+    const struct kv_op_info *info = kv_op_info(op);
+    return kv_str(info == NULL ? "?" : info->name);
 }
 
-static void admit(struct request *r, struct access_caller *caller, const struct env_addr *peer)
+static struct kv_reply deny(struct worker *w, struct audit_actor actor, const struct need *need, struct kv_slice action)
+{
+    if (need->scope == NEED_DATA && keyspaces_find(w, need->keyspace) == NULL)
+        return keyspaces_is_gone(w, need->keyspace)
+                   ? refusal_of(w, KV_NO_KEYSPACE, "it was dropped")
+                   : refusal_of(w, KV_LOADING, "this node has not heard of the keyspace yet");
+    const char *why = explain(w, actor.caller, need);
+    audit_denial(w, actor, action, why);
+    return refusal_of(w, KV_DENIED, why);
+}
+
+bool admission_require(struct admission *a, const struct need *need, const struct kv_slice *action, bool counts)
+{
+    if (!is_allowed(a->w, a->actor.caller, need)) {
+        *a->refusal = deny(a->w, a->actor, need, action != NULL ? *action : op_name(a->op));
+        return false;
+    }
+    if (counts && need->scope == NEED_DATA && a->actor.caller->limit_count > 0) limits_collect(a);
+    return true;
+}
+
+static void admit(struct request *r, struct audit_actor actor, bool counts)
 {
     struct need need = need_of(&r->body);
-    struct audit_actor actor = {caller, peer};
+    struct kv_reply refusal;
+    struct admission a = {.w = r->w, .actor = actor, .op = r->body.op, .refusal = &refusal};
     if (kv_op_right(r->body.op) == KV_CMD_RIGHT_NODE) {
         refuse(r, KV_DENIED, "only a node asks that, for itself");
         return;
     }
-    if (need.scope == NEED_SAGA) need = saga_need(r->w, caller, &r->body);
-    if (!is_allowed(r->w, caller, &need, &r->body)) {
-        deny(r, actor, &need);
+    if (need.scope == NEED_SAGA) {
+        if (saga_admit(r, actor)) return;
+        need = (struct need){NEED_KEYSPACE, RIGHT_ADMIN, .keyspace = ACCESS_CLUSTER, .audit = AUDIT_ALWAYS};
+    }
+    /* Only a caller who may not write pays for decoding a transaction. */
+    if (r->body.op == KV_OP_TXN && !is_allowed(r->w, actor.caller, &need) && need_is_read_only(&r->body))
+        need.right = RIGHT_READ;
+    if (!admission_require(&a, &need, NULL, counts) || !limits_charge(&a)) {
+        request_finish(r, &refusal);
         return;
     }
-    if (need.scope == NEED_DATA && caller->limit_count > 0 && !limits_admit(r, caller)) return;
-    if (need.scope == NEED_JOB && !job_view_begin(r, caller)) return;
+    if (need.scope == NEED_JOB && !job_view_begin(r, actor.caller)) return;
     if (need.audit != AUDIT_NEVER) audit_request(r, actor, need.audit == AUDIT_SAMPLED);
     request_start(r);
+}
+
+bool access_admit(struct worker *w, struct access_caller *caller, const struct env_addr *peer,
+                  const struct access_demand *demands, uint32_t count, struct kv_reply *refusal)
+{
+    struct admission a = {.w = w, .actor = {caller, peer}, .refusal = refusal};
+    for (const struct access_demand *d = demands; d < demands + count; d++) {
+        assert(d->word_count > 0);
+        struct need need = {NEED_DATA, d->right, .keyspace = d->keyspace};
+        if (d->keyspace == ACCESS_CLUSTER) need.scope = d->is_about_node ? NEED_NODE : NEED_KEYSPACE;
+        if (!admission_require(&a, &need, &d->words[0], d->counts)) return false;
+    }
+    if (!limits_charge(&a)) return false;
+    for (const struct access_demand *d = demands; d < demands + count; d++)
+        if (d->is_audited) audit_words(w, a.actor, d->words, d->word_count);
+    return true;
 }
 
 /* ---- before the node knows its cluster ---- */
@@ -140,7 +179,7 @@ void admit_tick(struct access_state *a, uint64_t now_ns)
         if (h.r == NULL) continue;
         h.r->done = h.done;
         h.r->children = NULL;
-        if (is_known) admit(h.r, h.caller, h.peer);
+        if (is_known) admit(h.r, (struct audit_actor){h.caller, h.peer}, true);
         else refuse(h.r, KV_NO_LEADER, bootstrap_advice(a->w));
     }
 }
@@ -156,26 +195,14 @@ void admit_free(struct access_state *a)
 void access_start(struct request *r, struct access_caller *caller, const struct env_addr *peer)
 {
     struct worker *w = r->w;
+    bool counts = !caller->is_counted;
+    caller->is_counted = false;
     if (caller->kind == CALLER_NODE) {
         request_start(r);
     } else if (caller->kind == CALLER_ANONYMOUS && !feature_is_known(w) && need_of(&r->body).scope != NEED_MONITOR) {
         hold(r, caller, peer);
     } else {
         if (w->access->held != NULL && feature_is_known(w)) admit_tick(w->access, 0); /* they came first */
-        admit(r, caller, peer);
+        admit(r, (struct audit_actor){caller, peer}, counts);
     }
-}
-
-const char *access_command(struct worker *w, struct access_caller *caller, const struct env_addr *peer,
-                           uint32_t keyspace, enum access_right right, const struct kv_slice *words, uint32_t count)
-{
-    struct audit_actor actor = {caller, peer};
-    /* Users of resp.users may run every Redis command about the node. */
-    if (access_allows(w, caller, keyspace, right) || (keyspace == ACCESS_CLUSTER && caller_is_of_file(w, caller))) {
-        if (right == RIGHT_ADMIN) audit_words(w, actor, words, count);
-        return NULL;
-    }
-    const char *why = explain(w, caller, &(struct need){NEED_KEYSPACE, right, .keyspace = keyspace});
-    audit_denial(w, actor, words[0], why);
-    return why;
 }

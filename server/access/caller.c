@@ -166,6 +166,9 @@ static struct identity identity_of(const struct worker *w, const struct access_c
     case CALLER_KEY:
         if (!access_key_caller(w, caller->key, &now) || strcmp(now.name, caller->name) != 0) break;
         return (struct identity){.kind = kv_name_is_valid(kv_str(now.name)) ? IDENTITY_USER : IDENTITY_ROOT};
+    case CALLER_SAGA:
+        if (find(w, ACCESS_ROW_USER, caller->name, NULL) == NULL) break;
+        return (struct identity){.kind = IDENTITY_USER};
     case CALLER_PASSWORD:
         if (!access_login(w, kv_str(caller->name), &login) || login.mark != caller->mark) break;
         if (!login.is_of_file) return (struct identity){.kind = IDENTITY_USER};
@@ -183,6 +186,11 @@ bool access_is_current(const struct worker *w, const struct access_caller *calle
 bool caller_is_of_file(const struct worker *w, const struct access_caller *caller)
 {
     return identity_of(w, caller).kind == IDENTITY_FILE_USER;
+}
+
+bool caller_is_user(const struct worker *w, const struct access_caller *caller)
+{
+    return identity_of(w, caller).kind == IDENTITY_USER;
 }
 
 static enum access_right granted(const struct worker *w, const char *user, const char *keyspace)
@@ -225,7 +233,7 @@ bool access_allows(const struct worker *w, struct access_caller *caller, uint32_
 bool access_may_monitor(const struct worker *w, struct access_caller *caller)
 {
     if (access_allows(w, caller, ACCESS_CLUSTER, RIGHT_READ)) return true;
-    if (identity_of(w, caller).kind != IDENTITY_USER) return false;
+    if (!caller_is_user(w, caller)) return false;
     const struct access_row *grant = find(w, ACCESS_ROW_GRANT, caller->name, NULL);
     for (; grant != NULL; grant = access_table_next(&w->access->table, grant, caller->name))
         if (access_right_parse(grant->words[2]) == RIGHT_ADMIN) return true;

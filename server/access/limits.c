@@ -7,7 +7,6 @@
 #include "server/access/access_impl.h"
 #include "server/access/gcra.h"
 #include "server/core/members.h"
-#include "server/request/request.h"
 
 /* Rate limits. Every gateway runs each limit at its full rate, and tells the others how many requests it admitted; they
  * charge those too. No request waits for another node, and what the gateways admit in excess between two reports is
@@ -21,6 +20,8 @@ struct limit {
     uint32_t requests, period_ms;
     struct gcra gcra;
     uint32_t unreported;
+    uint64_t admission; /* the last one that collected it */
+    struct limit *next; /* in the list of that admission */
 };
 
 static uint32_t number_of(const char *word)
@@ -80,36 +81,50 @@ static uint32_t ms_rounded_up(uint64_t ns)
     return ms < UINT32_MAX ? (uint32_t)ms : UINT32_MAX;
 }
 
-static void throttle(struct request *r, const struct limit *l, uint64_t wait_ns)
+void limits_collect(struct admission *a)
 {
-    char why[ACCESS_WHY_BYTES];
-    (void)snprintf(why, sizeof why, "user '%s' and keyspace '%s' are limited to %u requests per %u ms",
-                   l->row->words[0], l->row->words[1], l->requests, l->period_ms);
-    struct kv_reply reply = {.err = KV_THROTTLED,
-                             .applied = KV_APPLIED_NO,
-                             .node = r->w->node_id,
-                             .retry_after_ms = ms_rounded_up(wait_ns),
-                             .detail = kv_str(why)};
-    request_finish(r, &reply);
+    struct access_state *state = a->w->access;
+    const struct access_caller *caller = a->actor.caller;
+    if (a->limits == NULL) state->admissions++;
+    for (uint32_t i = 0; i < caller->limit_count; i++) {
+        struct limit *l = caller->limits[i];
+        if (l->admission == state->admissions) continue;
+        l->admission = state->admissions;
+        l->next = a->limits;
+        a->limits = l;
+    }
 }
 
-bool limits_admit(struct request *r, const struct access_caller *caller)
+static void throttle(struct admission *a, const struct limit *l, uint64_t wait_ns)
 {
-    uint64_t now_ns = worker_event_now_ns(r->w), longest_ns = 0;
+    char *why = a->w->access->why;
+    (void)snprintf(why, ACCESS_WHY_BYTES, "user '%s' and keyspace '%s' are limited to %u requests per %u ms",
+                   l->row->words[0], l->row->words[1], l->requests, l->period_ms);
+    *a->refusal = (struct kv_reply){.err = KV_THROTTLED,
+                                    .applied = KV_APPLIED_NO,
+                                    .node = a->w->node_id,
+                                    .retry_after_ms = ms_rounded_up(wait_ns),
+                                    .detail = kv_str(why)};
+}
+
+bool limits_charge(struct admission *a)
+{
+    if (a->limits == NULL) return true;
+    uint64_t now_ns = worker_event_now_ns(a->w), longest_ns = 0;
     const struct limit *tightest = NULL;
-    for (uint32_t i = 0; i < caller->limit_count; i++) {
-        uint64_t wait_ns = gcra_wait_ns(&caller->limits[i]->gcra, now_ns);
+    for (const struct limit *l = a->limits; l != NULL; l = l->next) {
+        uint64_t wait_ns = gcra_wait_ns(&l->gcra, now_ns);
         if (wait_ns <= longest_ns) continue;
         longest_ns = wait_ns;
-        tightest = caller->limits[i];
+        tightest = l;
     }
     if (tightest != NULL) { /* a refused request is charged to no limit, so it takes nothing from other users */
-        throttle(r, tightest, longest_ns);
+        throttle(a, tightest, longest_ns);
         return false;
     }
-    for (uint32_t i = 0; i < caller->limit_count; i++) {
-        gcra_charge(&caller->limits[i]->gcra, now_ns, 1);
-        caller->limits[i]->unreported++;
+    for (struct limit *l = a->limits; l != NULL; l = l->next) {
+        gcra_charge(&l->gcra, now_ns, 1);
+        l->unreported++;
     }
     return true;
 }

@@ -95,7 +95,8 @@ bool need_is_read_only(const struct kv_request *q)
     kv_arena_init(&arena, KV_REQUEST_ARENA_BYTES);
     /* An idempotency key would store a record, and could shadow a writer's. */
     bool only_reads = kv_txn_decode(q->args[1], &arena, &txn) == KV_OK && txn.idempotency_key.size == 0;
-    for (uint32_t i = 0; only_reads && i < txn.command_count; i++) only_reads = kv_op_reads(txn.commands[i].op);
+    for (uint32_t i = 0; only_reads && i < txn.command_count; i++)
+        only_reads = kv_op_right(txn.commands[i].op) == KV_CMD_RIGHT_READ;
     kv_arena_free(&arena);
     return only_reads;
 }

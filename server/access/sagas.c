@@ -1,3 +1,4 @@
+#include <assert.h>
 #include <stdlib.h>
 
 #include "client/wire/resp.h"
@@ -6,7 +7,66 @@
 #include "server/request/request.h"
 
 /* A saga is a job that holds users' keys and values. Starting one needs the right write on the keyspace of every step,
- * and seeing one the right read there. What kind of job JOBSHOW names is known only from its reply. */
+ * and so does each step when it is due. Seeing one needs the right read there. What kind of job JOBSHOW names is known
+ * only from its reply. */
+
+/* ---- running ---- */
+
+/* The job names its user, in place of whatever the client put there. A key from a file has none. */
+static void start_as(struct request *r, const struct access_caller *caller, struct kv_job *job)
+{
+    struct kv_buf bytes = {0};
+    assert(r->memory == NULL); /* its arguments are still borrowed */
+    job->before = kv_str(caller_is_user(r->w, caller) ? caller->name : "");
+    kv_job_encode(job, &bytes);
+    struct kv_slice args[] = {r->body.args[0], kv_buf_slice(&bytes)};
+    r->body.args = args;
+    if (bytes.failed) request_fail(r, KV_BUSY, "out of memory");
+    else request_start(r);
+    kv_buf_free(&bytes);
+}
+
+static bool admit_steps(struct admission *a, const struct kv_saga *saga)
+{
+    for (uint32_t i = 0; i < saga->step_count; i++) {
+        uint32_t keyspace = saga->steps[i].keyspace;
+        struct need need = {keyspace == ACCESS_CLUSTER ? NEED_KEYSPACE : NEED_DATA, RIGHT_WRITE, .keyspace = keyspace};
+        if (!admission_require(a, &need, NULL, true)) return false;
+    }
+    return limits_charge(a);
+}
+
+bool saga_admit(struct request *r, struct audit_actor actor)
+{
+    struct kv_arena arena;
+    struct kv_job job;
+    struct kv_saga saga;
+    struct kv_reply refusal;
+    struct admission a = {.w = r->w, .actor = actor, .op = r->body.op, .refusal = &refusal};
+    kv_arena_init(&arena, KV_REQUEST_ARENA_BYTES);
+    bool is_saga = kv_job_decode(r->body.args[1], &arena, &job) == KV_OK && job.kind == KV_JOB_SAGA &&
+                   kv_saga_decode(job.saga, &arena, &saga) == KV_OK;
+    if (is_saga && admit_steps(&a, &saga)) start_as(r, actor.caller, &job);
+    else if (is_saga) request_finish(r, &refusal);
+    kv_arena_free(&arena);
+    return is_saga;
+}
+
+const char *access_saga_step(struct worker *w, struct kv_slice user, uint32_t keyspace)
+{
+    static const struct env_addr no_peer = {"-", 0};
+    struct access_caller caller = {.kind = CALLER_SAGA};
+    struct kv_slice action = kv_str("saga step");
+    struct kv_reply refusal;
+    if (user.size == 0) return NULL;
+    assert(user.size < sizeof caller.name);
+    memcpy(caller.name, user.data, user.size);
+    struct admission a = {.w = w, .actor = {&caller, &no_peer}, .refusal = &refusal};
+    struct need need = {NEED_KEYSPACE, RIGHT_WRITE, .keyspace = keyspace};
+    return admission_require(&a, &need, &action, false) ? NULL : (const char *)refusal.detail.data;
+}
+
+/* ---- looking ---- */
 
 struct job_view {
     struct job_view *next;
@@ -15,9 +75,9 @@ struct job_view {
     void (*done)(struct request *r, const struct kv_reply *reply);
 };
 
-/* False: it is no saga. Else *keyspace is the first one on which the caller lacks the right, or the last step's. */
+/* False: it is no saga. Else *keyspace is the first one that the caller may not read, or the last step's. */
 static bool saga_keyspace(const struct worker *w, struct access_caller *caller, struct kv_slice encoded,
-                          enum access_right right, uint32_t *keyspace)
+                          uint32_t *keyspace)
 {
     struct kv_arena arena;
     struct kv_job job;
@@ -28,18 +88,10 @@ static bool saga_keyspace(const struct worker *w, struct access_caller *caller, 
     bool has_steps = is_job && is_saga && kv_saga_decode(job.saga, &arena, &saga) == KV_OK;
     for (uint32_t i = 0; has_steps && i < saga.step_count; i++) {
         *keyspace = saga.steps[i].keyspace;
-        if (!access_allows(w, caller, *keyspace, right)) break;
+        if (!access_allows(w, caller, *keyspace, RIGHT_READ)) break;
     }
     kv_arena_free(&arena);
     return is_saga;
-}
-
-struct need saga_need(const struct worker *w, struct access_caller *caller, const struct kv_request *q)
-{
-    struct need need = {.scope = NEED_DATA, .right = RIGHT_WRITE};
-    if (saga_keyspace(w, caller, q->args[1], RIGHT_WRITE, &need.keyspace) && need.keyspace != ACCESS_CLUSTER)
-        return need;
-    return (struct need){NEED_KEYSPACE, RIGHT_ADMIN, .keyspace = ACCESS_CLUSTER, .audit = AUDIT_ALWAYS};
 }
 
 static bool may_see(const struct worker *w, struct access_caller *caller, struct kv_slice value)
@@ -47,7 +99,7 @@ static bool may_see(const struct worker *w, struct access_caller *caller, struct
     struct resp_value job;
     uint32_t keyspace;
     if (resp_next(&value, SIZE_MAX, &job) != KV_OK || job.type != RESP_BULK) return true; /* an error */
-    if (!saga_keyspace(w, caller, job.text, RIGHT_READ, &keyspace)) return access_may_monitor(w, caller);
+    if (!saga_keyspace(w, caller, job.text, &keyspace)) return access_may_monitor(w, caller);
     return access_allows(w, caller, keyspace, RIGHT_READ);
 }
 

@@ -3,6 +3,7 @@
 
 #include "client/wire/resp.h"
 #include "client/wire/saga.h"
+#include "server/access/access.h"
 #include "server/cluster/keyspaces.h"
 #include "server/commands/txn/txn_plan.h"
 #include "server/control/jobs_impl.h"
@@ -13,7 +14,9 @@
  * its outcome in the row under the next revision. Invariants:
  * (1) The transaction of a revision has an idempotency key of its own. Whoever sends it, and however late, it has one
  *     outcome, so a new runner simply sends it again.
- * (2) A transaction counts as failed only once that failure is recorded under its key, or it can never run. */
+ * (2) A transaction counts as failed only once that failure is recorded under its key, or it can never run.
+ * (3) A step is sent only while the saga's user may write its keyspace. Compensations need no right, or a revocation
+ *     would leave the saga half done. */
 enum { TRIES = 3, TRY_PAUSE_MS = 200 }; /* of a compensation, before the saga is stuck */
 
 static bool is_compensating(const struct kv_job *j)
@@ -137,6 +140,10 @@ void jobs_drive_saga(struct jobs *jobs, struct run *run, const struct kv_job *j,
     } else if (j->state == KV_JOB_CANCELLING && s->outcome == SAGA_UNKNOWN && !s->closes) {
         s->closes = true;
         (void)snprintf(s->failure, sizeof s->failure, "cancelled");
+    } else if (s->outcome == SAGA_UNKNOWN && !s->closes && !run->asks) {
+        const char *why = access_saga_step(jobs->w, j->before, step->keyspace);
+        s->closes = why != NULL; /* an earlier sending may still be under way */
+        if (why != NULL) (void)snprintf(s->failure, sizeof s->failure, "%s", why);
     }
     if (s->outcome != SAGA_UNKNOWN) {
         record(jobs, run, j, step);

@@ -88,9 +88,8 @@ struct gate_services {
     void (*kill)(void *node, struct gate *g); /* closes another connection after its output */
     bool (*auth_required)(void *node);
     bool (*has_passwords)(void *node); /* even if none is required; may be NULL: as auth_required() */
-    /* access_command() for this connection. May be NULL: everything is allowed. */
-    const char *(*authorize)(struct gate *g, uint32_t keyspace, enum access_right right, const struct kv_slice *words,
-                             uint32_t count);
+    /* access_admit() for this connection. May be NULL: everything is allowed. */
+    bool (*authorize)(struct gate *g, const struct access_demand *demands, uint32_t count, struct kv_reply *refusal);
     /* Checks a password off the loop (R25). done may come inside the call; `g` may be gone:
      * then done is not called. The errors are those of auth_start(). */
     void (*auth)(struct gate *g, struct kv_slice user, struct kv_slice password, gate_authenticated *done);

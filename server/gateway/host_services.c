@@ -56,10 +56,9 @@ static bool has_passwords(void *node)
     return access_has_passwords(node);
 }
 
-static const char *authorize(struct gate *g, uint32_t keyspace, enum access_right right, const struct kv_slice *words,
-                             uint32_t count)
+static bool authorize(struct gate *g, const struct access_demand *demands, uint32_t count, struct kv_reply *refusal)
 {
-    return access_command(host_worker(g), &g->caller, &g->peer, keyspace, right, words, count);
+    return access_admit(host_worker(g), &g->caller, &g->peer, demands, count, refusal);
 }
 
 static bool user_is_current(void *node, struct kv_slice user, uint64_t mark)

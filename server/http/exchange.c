@@ -64,10 +64,25 @@ void http_submit(struct http_exchange *x, enum kv_op op, const struct kv_slice *
     request.arg_count = arg_count;
     x->on_reply = on_reply;
     host_touch(g);
-    if (g->services->submit(g, &request) == KV_OK) return;
+    g->caller.is_counted = x->is_counted;
+    x->is_counted = true;
+    enum kv_err err = g->services->submit(g, &request);
+    g->caller.is_counted = false;
+    if (err == KV_OK) return;
     struct kv_reply busy = {
         .id = x->id, .err = KV_BUSY, .retry_after_ms = 20, .detail = kv_str("too many open requests")};
     http_deliver(x->connection, &busy);
+}
+
+bool http_admit_read(struct http_exchange *x, uint32_t keyspace, const char *action)
+{
+    struct gate *g = x->connection->gate;
+    struct kv_slice word = kv_str(action);
+    struct access_demand demand = {keyspace, RIGHT_READ, .counts = true, .words = &word, .word_count = 1};
+    struct kv_reply refusal;
+    if (g->services->authorize(g, &demand, 1, &refusal)) return true;
+    (void)http_failed(x, &refusal);
+    return false;
 }
 
 void http_deliver(struct http_connection *c, const struct kv_reply *reply)

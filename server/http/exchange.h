@@ -118,6 +118,7 @@ struct http_exchange {
     json_t *message_id;    /* of a WebSocket message */
     struct kv_buf headers; /* further response headers, each with its line end */
     bool is_head;
+    bool is_counted;     /* by the rate limits: an exchange is one request, however many it submits */
     bool is_in_keyspace; /* options.keyspace is the one that it names */
     /* Defaults of its requests: keyspace, level, quorums and deadline. */
     struct kv_request options;
@@ -136,6 +137,8 @@ void http_exchange_end(struct http_exchange *x);                     /* sends no
 void http_exchange_after(struct http_exchange *x, uint64_t delay_ns, http_handler *then);
 void http_submit(struct http_exchange *x, enum kv_op op, const struct kv_slice *args, uint32_t arg_count,
                  http_reply_handler *on_reply);
+/* Rights and rate limits, for a handler that reads without http_submit(). False: refused. */
+bool http_admit_read(struct http_exchange *x, uint32_t keyspace, const char *action);
 void http_deliver(struct http_connection *c, const struct kv_reply *reply); /* to the exchange that asked */
 /* Sets the connection's share of HTTP_BUFFERED_BYTES_MAX. False: there is no room, and nothing changed. */
 bool http_buffer_claim(struct http_connection *c, size_t bytes);

@@ -255,6 +255,7 @@ static void parts_arrived(struct http_exchange *x, const struct kv_reply *reply)
 
 void http_metrics(struct http_exchange *x)
 {
+    if (!http_admit_read(x, ACCESS_CLUSTER, "METRICS")) return;
     x->options.wants_parts = true;
     http_submit(x, KV_OP_KVSTATUS, NULL, 0, parts_arrived);
 }

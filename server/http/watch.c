@@ -227,12 +227,7 @@ static struct http_exchange *watch_find(const struct http_exchange *x, const jso
 void http_watch(struct http_exchange *x)
 {
     struct http_connection *c = x->connection;
-    struct kv_slice word = kv_str("WATCH");
-    const char *why = access_command(c->w, &c->gate->caller, &c->gate->peer, x->options.keyspace, RIGHT_READ, &word, 1);
-    if (why != NULL) {
-        http_refuse(x, 403, KV_DENIED, "%s", why);
-        return;
-    }
+    if (!http_admit_read(x, x->options.keyspace, "WATCH")) return;
     if (x->is_head || (x->message_id != NULL && watch_find(x, x->message_id) != NULL)) {
         http_refuse(x, 400, KV_BAD_ARGUMENT, x->is_head ? "a watch needs GET" : "a watch with this id is open");
         return;

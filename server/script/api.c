@@ -11,6 +11,7 @@
 /* The library `redis`. Commands run under a shield and touch no Lua value, so nothing can jump out of them. */
 #define WRONG_ARITY "ERR Wrong number of args calling Redis command from script"
 #define NOT_ALLOWED "ERR This Redis command is not allowed from script"
+#define READ_ONLY   "ERR Write commands are not allowed from read-only scripts."
 
 static struct script_run *run_of(lua_State *L)
 {
@@ -45,8 +46,9 @@ static bool run_keyless(struct script_run *r, const struct kv_slice *words, uint
 {
     bool publishes = exec_word(words[0], "PUBLISH") || exec_word(words[0], "SPUBLISH");
     bool pings = exec_word(words[0], "PING"), echoes = exec_word(words[0], "ECHO"), times = exec_word(words[0], "TIME");
-    if (publishes && count == 3) return queue_message(r, words, reply);
-    if (pings && count == 1) resp_put_status(reply, "PONG");
+    if (publishes && count == 3 && !r->is_read_only) return queue_message(r, words, reply);
+    if (publishes && count == 3) resp_put_error(reply, READ_ONLY);
+    else if (pings && count == 1) resp_put_status(reply, "PONG");
     else if ((pings || echoes) && count == 2) resp_put_bulk(reply, words[1]);
     else if (times && count == 1) put_time(r, reply);
     else if (publishes || pings || echoes || times) resp_put_error(reply, WRONG_ARITY);
@@ -64,8 +66,7 @@ static bool run_command(struct script_run *r, struct kv_slice *words, uint32_t c
     if (c.arg_count < (uint32_t)info->arity_min || (info->arity_max >= 0 && c.arg_count > (uint32_t)info->arity_max))
         error = WRONG_ARITY;
     else if (kv_op_feature(c.op) > feature_level(r->scripts->w)) error = "ERR " FEATURE_REFUSAL_AT(3);
-    else if (r->is_read_only && info->kind == KV_OP_KIND_W)
-        error = "ERR Write commands are not allowed from read-only scripts.";
+    else if (r->is_read_only && info->kind == KV_OP_KIND_W) error = READ_ONLY;
     else if (kv_op_has(c.op, KV_CMD_NAMES_DB)) error = copy_db_resolve(r->session->keyspace, words + 1, c.arg_count);
     if (error == NULL) return txn_execution_call(r->execution, &c, reply);
     resp_put_error(reply, "%s", error);

@@ -223,7 +223,8 @@ static bool wanted(struct exec *x, const struct kv_slice *a, struct kv_arena *ar
     if (a[1].size > JOB_BYTES_MAX + (is_saga ? KV_SAGA_BYTES_MAX : 0) || kv_job_decode(a[1], arena, j) != KV_OK)
         return exec_deny(x, KV_BAD_ARGUMENT, "the job's description does not parse, or a text of it is over %d bytes", KV_JOB_TEXT_BYTES_MAX);
     if (!kv_job_kind_parse(a[0], &kind) || kind != j->kind) return exec_deny(x, KV_BAD_ARGUMENT, "it is no job of that kind");
-    j->unit = j->note = j->before = j->after = kv_slice(NULL, 0);
+    if (!is_saga || x->feature < 3 || !kv_name_is_valid(j->before)) j->before = kv_slice(NULL, 0); /* a saga's user */
+    j->unit = j->note = j->after = kv_slice(NULL, 0);
     j->total = j->result = 0;
     j->error = KV_OK;
     j->revision = 0;
@@ -270,13 +271,29 @@ static bool check_targets(struct exec *x, const struct kv_job *j, struct kv_aren
     return true;
 }
 
-/* A saga's idempotency key holds for as long as the saga is on the board. */
+static bool share_keyspace(struct exec *x, const struct kv_job *a, const struct kv_job *b, struct kv_arena *arena,
+                           bool *is_shared)
+{
+    struct kv_saga one, other;
+    *is_shared = false;
+    if (kv_saga_decode(a->saga, arena, &one) != KV_OK || kv_saga_decode(b->saga, arena, &other) != KV_OK)
+        return damaged(x);
+    for (uint32_t i = 0; i < one.step_count; i++)
+        for (uint32_t k = 0; k < other.step_count; k++) *is_shared |= one.steps[i].keyspace == other.steps[k].keyspace;
+    return true;
+}
+
+/* A saga's idempotency key holds in the keyspaces of its steps, for as long as the saga is on the board. Below feature
+ * level 3 it holds in all keyspaces. */
 static bool admit_saga(struct exec *x, const struct exec_board *b, const struct kv_job *j, bool *is_there,
                        struct kv_arena *arena, struct kv_job *there)
 {
     for (uint32_t i = 0; j->key.size > 0 && i < b->open_count + b->ended_count; i++) {
         if (!exec_job_load(x, i < b->open_count ? b->open[i] : b->ended[i - b->open_count], arena, there)) return false;
         if (there->kind != KV_JOB_SAGA || !kv_slice_eq(there->key, j->key)) continue;
+        bool is_shared = true;
+        if (x->feature >= 3 && !share_keyspace(x, j, there, arena, &is_shared)) return false;
+        if (!is_shared) continue;
         *is_there = true;
         return kv_slice_eq(there->saga, j->saga) ||
                exec_deny(x, KV_KEY_REUSED, "saga %" PRIu64 " has that key, and other steps", there->id);

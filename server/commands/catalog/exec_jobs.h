@@ -12,7 +12,9 @@
  *
  * queued -> running -> done | failed, by its runner; paused and resumed, cancelled, by people. What its runner
  * began is taken back first: cancelling -> cancelled. A runner claims a job and so raises its fence; steps under a lower one
- * are refused. Ids rise, and are never given again. */
+ * are refused. Ids rise, and are never given again.
+ *
+ * From feature level 3 on, `before` of a saga names the user who started it; empty: it needs nobody's rights. */
 #define EXEC_ROW_JOBS "a/jobs"
 enum { EXEC_ROW_JOB_BYTES_MAX = 32,
        EXEC_BOARD_BYTES_MAX = 16 + 8 * (KV_JOBS_OPEN_MAX + KV_JOBS_ENDED_MAX) };

@@ -4,6 +4,7 @@
 #include "server/gateway/resp/gate_resp_database.h"
 #include "server/gateway/resp/gate_resp_multi.h"
 #include "server/gateway/resp/gate_resp_pubsub.h"
+#include "server/gateway/resp/gate_resp_rights.h"
 #include "server/gateway/resp/gate_resp_subcommand.h"
 #include "server/gateway/resp/gate_resp_unsupported.h"
 #include "server/gateway/traffic.h"
@@ -292,11 +293,8 @@ static enum kv_err dispatch(struct gate *g, const struct kv_slice *args, uint32_
     g->commands++;
     if (c->subscriber != NULL && resp_pubsub_intercepts(g, name, local, args + 1, n - 1, &c->scratch))
         return answer(g, &c->scratch);
-    if (local != NULL && !resp_user_may_run(g, local, args, n, &c->scratch)) {
-        resp_multi_fail(c);
-        return answer(g, &c->scratch);
-    }
     if (c->in_multi && resp_multi_queue(g, op, local, args + 1, n - 1)) return answer(g, &c->scratch);
+    if (local != NULL && !resp_rights_allow(g, local, args, n, &c->scratch)) return answer(g, &c->scratch);
     if (local != NULL) return run_local(g, local, args + 1, n - 1);
     if (!fits) {
         resp_put_error(&c->scratch, "ERR syntax error");

@@ -186,7 +186,7 @@ typedef enum resp_ran resp_run(struct gate *g, const struct kv_slice *a, uint32_
 /*   X(NAME, function, arity_min, arity_max, first, last, step, group, right, since, summary, flag..)
  *
  * client/base/ops/op_row.h explains the columns; resp_run_FUNCTION() runs the command. Some subcommands need less than the
- * right given here (gate_resp_user.c). What a command submits as an operation also needs that operation's right and
+ * right given here (gate_resp_rights.c). What a command submits as an operation also needs that operation's right and
  * feature level. The keys of pub/sub commands are shard channels. */
 /* clang-format off */
 #define RESP_LOCAL_COMMANDS(X) \
@@ -221,11 +221,11 @@ typedef enum resp_ran resp_run(struct gate *g, const struct kv_slice *a, uint32_
       MULTI, SUBSCRIBED, NOSCRIPT, LOADING, STALE) \
     X("SSUBSCRIBE", ssubscribe, 1, -1, 1, -1, 1, PUBSUB, READ, "7.0.0", "Listen to shard channels", \
       MULTI, SUBSCRIBED, NOSCRIPT, LOADING, STALE) \
-    X("UNSUBSCRIBE", unsubscribe, 0, -1, 0, 0, 0, PUBSUB, READ, "2.0.0", "Stop listening to channels", \
+    X("UNSUBSCRIBE", unsubscribe, 0, -1, 0, 0, 0, PUBSUB, USER, "2.0.0", "Stop listening to channels", \
       MULTI, SUBSCRIBED, NOSCRIPT, LOADING, STALE) \
-    X("PUNSUBSCRIBE", punsubscribe, 0, -1, 0, 0, 0, PUBSUB, READ, "2.0.0", "Stop listening to patterns", \
+    X("PUNSUBSCRIBE", punsubscribe, 0, -1, 0, 0, 0, PUBSUB, USER, "2.0.0", "Stop listening to patterns", \
       MULTI, SUBSCRIBED, NOSCRIPT, LOADING, STALE) \
-    X("SUNSUBSCRIBE", sunsubscribe, 0, -1, 1, -1, 1, PUBSUB, READ, "7.0.0", "Stop listening to shard channels", \
+    X("SUNSUBSCRIBE", sunsubscribe, 0, -1, 1, -1, 1, PUBSUB, USER, "7.0.0", "Stop listening to shard channels", \
       MULTI, SUBSCRIBED, NOSCRIPT, LOADING, STALE) \
     X("PUBLISH", publish, 2, 2, 0, 0, 0, PUBSUB, WRITE, "2.0.0", "Send a message to subscribers on all nodes", \
       MULTI, LUA, FAST, LOADING, STALE) \
@@ -277,9 +277,6 @@ extern const struct resp_command resp_commands[];
 extern const uint32_t resp_command_count;
 const struct resp_command *resp_command_find(struct kv_slice name); /* NULL: none */
 
-/* Whether the user may run a command that is answered here; `words` begin with its name. False: `out` says why. */
-bool resp_user_may_run(struct gate *g, const struct resp_command *command, const struct kv_slice *words, uint32_t count,
-                       struct kv_buf *out);
 bool resp_has_passwords(struct gate *g);
 
 /* What several of them need. */

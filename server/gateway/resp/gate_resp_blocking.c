@@ -7,8 +7,8 @@
 #include "server/gateway/blocking_command.h"
 #include "server/gateway/host.h"
 
-/* Every attempt is an ordinary request, with the client's rights and an idempotency key of its own. A timeout never
- * interrupts one, so an element that was popped is always sent. */
+/* Every attempt is an ordinary request, with the client's rights and an idempotency key of its own. Only the
+ * first counts against rate limits. A timeout never interrupts one, so an element that was popped is always sent. */
 enum { KEYS_MAX = 1024 };
 #define TIMEOUT_MS_MAX (UINT64_C(100) * 365 * 24 * 3600 * 1000) /* longer is for ever */
 #define NULL_ARRAY     "*-1\r\n"
@@ -22,7 +22,7 @@ struct resp_blocked {
     struct kv_slice *args;
     struct kv_keys keys; /* those that it waits for */
     uint32_t unresolved; /* the keys before this one have no "$" in place of a stream id */
-    bool is_resolving, is_submitting;
+    bool is_resolving, is_submitting, is_counted;
 };
 
 void resp_blocking_reset(struct gate *g)
@@ -52,7 +52,10 @@ static void submit(struct resp_blocked *b, const struct kv_request *request)
 {
     struct gate *g = b->gate;
     b->is_submitting = true;
+    g->caller.is_counted = b->is_counted;
+    b->is_counted = true;
     if (g->services->submit(g, request) != KV_OK) finish(b, "-BUSY too many requests (applied: no)\r\n");
+    g->caller.is_counted = false;
     b->is_submitting = false;
     if (resp_conn(g)->blocked == b) return;
     kv_arena_free(&b->memory);

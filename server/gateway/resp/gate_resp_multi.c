@@ -4,6 +4,7 @@
 
 #include "server/commands/txn/txn_plan.h"
 #include "server/gateway/resp/gate_resp_database.h"
+#include "server/gateway/resp/gate_resp_rights.h"
 #include "server/gateway/resp/gate_resp_subcommand.h"
 #include "server/request/copy_db.h"
 
@@ -18,6 +19,9 @@ struct local_command {
     const struct kv_slice *args;
     uint32_t arg_count;
     uint32_t position; /* how many data commands come before it */
+    uint32_t keyspace; /* selected by then */
+    struct kv_slice words[3]; /* its name and first arguments, which decide its right */
+    uint32_t word_count;
 };
 
 struct resp_multi {
@@ -181,8 +185,13 @@ static bool queue_local(struct gate *g, struct local_command local, struct kv_bu
     if (local.command->run == resp_run_select && !preview_select(g, local.args, out)) return false;
     local.position = (uint32_t)(m->commands.size / sizeof(struct kv_txn_command));
     local.args = keep_args(m, local.args, local.arg_count, out);
-    if (local.args != NULL) kv_buf_append(&m->locals, &local, sizeof local);
-    return local.args != NULL;
+    if (local.args == NULL) return false;
+    local.keyspace = m->selected;
+    local.words[local.word_count++] = kv_str(local.command->name);
+    for (uint32_t i = 0; i < local.arg_count && local.word_count < sizeof local.words / sizeof *local.words; i++)
+        local.words[local.word_count++] = local.args[i];
+    kv_buf_append(&m->locals, &local, sizeof local);
+    return true;
 }
 
 bool resp_multi_queue(struct gate *g, enum kv_op op, const struct resp_command *local, const struct kv_slice *args,
@@ -191,7 +200,8 @@ bool resp_multi_queue(struct gate *g, enum kv_op op, const struct resp_command *
     if (local != NULL && resp_command_has(local, KV_CMD_UNQUEUED)) return false;
     struct resp_conn *c = resp_conn(g);
     c->multi->item_count++;
-    bool is_queued = local != NULL ? queue_local(g, (struct local_command){local, args, count, 0}, &c->scratch)
+    struct local_command queued = {.command = local, .args = args, .arg_count = count};
+    bool is_queued = local != NULL ? queue_local(g, queued, &c->scratch)
                                    : queue_data(g, (struct kv_txn_command){op, args, count}, &c->scratch);
     if (is_queued) resp_put_status(&c->scratch, "QUEUED");
     else resp_multi_fail(c);
@@ -230,7 +240,8 @@ static void finish_exec(struct gate *g, struct kv_slice replies, struct kv_buf *
         kv_buf_clear(&value);
         if (out->size > 2 * (size_t)server_limits.txn_reply_bytes)
             resp_put_error(&value, "ERR not run: the reply is too large");
-        else (void)locals[i].command->run(g, locals[i].args, locals[i].arg_count, &value);
+        else if (resp_rights_allow(g, locals[i].command, locals[i].words, locals[i].word_count, &value))
+            (void)locals[i].command->run(g, locals[i].args, locals[i].arg_count, &value);
         kv_buf_append_slice(out, kv_buf_slice(&value));
     }
     c->in_exec = false;
@@ -317,6 +328,30 @@ enum resp_ran resp_run_multi(struct gate *g, const struct kv_slice *a, uint32_t 
     return say(out, "+OK");
 }
 
+/* A transaction with commands of the gateway is admitted whole, as one request in each of its keyspaces. */
+static bool admit_whole(struct gate *g, const struct kv_txn_body *body, struct kv_buf *out)
+{
+    const struct resp_multi *m = resp_conn(g)->multi;
+    const struct local_command *locals = (const void *)m->locals.data;
+    struct kv_slice name = kv_str("EXEC");
+    struct kv_buf demands = {0};
+    struct access_demand data = {m->keyspace, RIGHT_READ, .counts = true, .words = &name, .word_count = 1};
+    for (uint32_t i = 0; i < body->command_count; i++)
+        if (kv_op_right(body->commands[i].op) != KV_CMD_RIGHT_READ) data.right = RIGHT_WRITE;
+    if (m->keyspace != 0) kv_buf_append(&demands, &data, sizeof data);
+    for (size_t i = 0; i < m->locals.size / sizeof *locals; i++) {
+        const struct local_command *l = &locals[i];
+        struct access_demand d = resp_rights_demand(l->command, l->keyspace, l->words, l->word_count);
+        d.counts = true;
+        if (d.right != RIGHT_NONE) kv_buf_append(&demands, &d, sizeof d);
+    }
+    uint32_t count = (uint32_t)(demands.size / sizeof data);
+    bool is_admitted = !demands.failed && (count == 0 || resp_rights_admit(g, (const void *)demands.data, count, out));
+    if (demands.failed) resp_put_error(out, "BUSY out of memory (applied: no)");
+    kv_buf_free(&demands);
+    return is_admitted;
+}
+
 enum resp_ran resp_run_exec(struct gate *g, const struct kv_slice *a, uint32_t n, struct kv_buf *out)
 {
     (void)a, (void)n;
@@ -334,6 +369,8 @@ enum resp_ran resp_run_exec(struct gate *g, const struct kv_slice *a, uint32_t n
     if (m->has_failed || m->conditions.failed || m->commands.failed || m->locals.failed || bytes.failed) {
         resp_multi_reset(c);
         say(out, "-EXECABORT Transaction discarded because of previous errors.");
+    } else if (m->locals.size > 0 && !admit_whole(g, &body, out)) {
+        resp_multi_reset(c);
     } else if (m->keyspace == 0) {
         finish_exec(g, kv_str("*0\r\n"), out);
     } else {
@@ -341,7 +378,9 @@ enum resp_ran resp_run_exec(struct gate *g, const struct kv_slice *a, uint32_t n
         size_t body_bytes = bytes.size;
         kv_buf_append_slice(&bytes, kv_txn_first_key(&body));
         struct kv_slice args[] = {{bytes.data + body_bytes, bytes.size - body_bytes}, {bytes.data, body_bytes}};
+        g->caller.is_counted = m->locals.size > 0;
         ran = submit(g, &(struct kv_txn_command){KV_OP_TXN, args, 2}, out);
+        g->caller.is_counted = false;
     }
     kv_buf_free(&bytes);
     return ran;

@@ -5,6 +5,7 @@
 
 #include "client/base/text.h"
 #include "server/gateway/host.h"
+#include "server/gateway/resp/gate_resp_rights.h"
 
 /* Messages go straight to the connection's output, between whole replies. Invariants:
  * (1) A subscription changes only when all earlier replies are out, so no message overtakes its confirmation.
@@ -133,6 +134,9 @@ static enum resp_ran subscribe(struct gate *g, enum pubsub_kind kind, const stru
 {
     struct resp_conn *c = resp_conn(g);
     if (must_wait(c)) return RESP_WAITS;
+    struct kv_slice name = kv_str(kinds[kind].subscribe);
+    struct access_demand demand = {c->keyspace, RIGHT_READ, .counts = true, .words = &name, .word_count = 1};
+    if (!c->in_exec && !resp_rights_admit(g, &demand, 1, out)) return RESP_RAN;
     c->is_pushing = !c->in_exec;
     for (uint32_t i = 0; i < count; i++) {
         enum kv_err err = become_subscriber(g) ? subscriber_add(&c->subscriber->base, kind, names[i]) : KV_NO_MEMORY;

@@ -64,39 +64,6 @@ bool resp_has_passwords(struct gate *g)
     return s->has_passwords != NULL ? s->has_passwords(s->node) : s->auth_required(s->node);
 }
 
-/* Subcommands of administrative commands that client libraries send when they connect, or that concern the
- * connection alone. */
-static bool is_for_all_users(const char *command, struct kv_slice subcommand)
-{
-    static const char *const own[] = {"ID", "SETNAME", "GETNAME", "SETINFO", "INFO", "REPLY", "NO-EVICT", "NO-TOUCH"};
-    if (resp_word(subcommand, "HELP")) return true;
-    if (strcmp(command, "CONFIG") == 0) return resp_word(subcommand, "GET");
-    for (size_t i = 0; strcmp(command, "CLIENT") == 0 && i < sizeof own / sizeof own[0]; i++)
-        if (resp_word(subcommand, own[i])) return true;
-    return false;
-}
-
-bool resp_user_may_run(struct gate *g, const struct resp_command *command, const struct kv_slice *words, uint32_t count,
-                       struct kv_buf *out)
-{
-    struct kv_slice subcommand = count > 1 ? words[1] : kv_str("");
-    uint32_t keyspace = ACCESS_CLUSTER;
-    enum access_right right = RIGHT_NONE;
-    if (command->row.right == KV_CMD_RIGHT_ADMIN && !is_for_all_users(command->name, subcommand)) {
-        bool looks = resp_word(subcommand, "LIST") || resp_word(subcommand, "GET") || resp_word(subcommand, "LEN") ||
-                     resp_word(subcommand, "LATEST");
-        right = looks ? RIGHT_READ : RIGHT_ADMIN;
-    } else if (command->row.right == KV_CMD_RIGHT_READ || command->row.right == KV_CMD_RIGHT_WRITE) {
-        keyspace = resp_conn(g)->keyspace;
-        right = command->row.right == KV_CMD_RIGHT_WRITE ? RIGHT_WRITE : RIGHT_READ;
-    }
-    if (right == RIGHT_NONE || g->services->authorize == NULL) return true;
-    /* The value of CONFIG SET may be a password. */
-    const char *why = g->services->authorize(g, keyspace, right, words, count < 3 ? count : 3);
-    if (why != NULL) resp_put_error(out, "NOPERM %s", why);
-    return why == NULL;
-}
-
 bool resp_user_may_select(const struct resp_conn *c, uint32_t keyspace, struct kv_buf *out)
 {
     if (c->bound == 0 || c->bound == keyspace) return true;

@@ -9,7 +9,10 @@
 /* Sagas over two keyspaces. Step i of a saga appends its letter to the saga's journal in its keyspace, and to a copy in
  * another partition; its compensation appends the capital. Some sagas have a step that fails, some are cancelled, and
  * some have a compensation that fails until the client mends its cause and retries. Checked, on every replica: the
- * journals hold all steps, or the done steps and then their compensations in reverse, each exactly once. */
+ * journals hold all steps, or the done steps and then their compensations in reverse, each exactly once.
+ *
+ * Some sagas have a user of their own, who loses its right while they run; no step may begin after that. Some get a
+ * twin with the same idempotency key in a third keyspace, which must be a saga of its own. */
 enum { CLIENTS = 2, SAGAS_MAX = 24, STEPS = 4, KEYSPACES = 2, NAME_BYTES = 24 };
 
 struct saga {
@@ -18,6 +21,9 @@ struct saga {
     uint32_t done_before; /* once it has ended: the steps that ran */
     bool sticks, cancels, has_ended;
     bool gives_up, is_abandoned; /* it is cancelled when stuck; its first step stays done */
+    enum { HAS_NO_USER, ADDS_USER, OPENS_AS_USER, REVOKES, IS_REVOKED } user;
+    uint64_t steps_max; /* that may run, given the revocation */
+    bool wants_twin;
 };
 
 struct client {
@@ -25,21 +31,23 @@ struct client {
     struct sim_event next;
     struct kv_call call;
     struct kv_buf bytes;
-    struct kv_slice args[2];
+    struct kv_slice args[6];
     char text[NAME_BYTES];
     struct saga *saga; /* NULL: none is open */
     enum { SHOWS, MENDS, RETRIES } wants;
     bool is_busy;
+    bool asks_twin, needs_twin; /* the open call is for the twin; it was made at feature level 3 */
 };
 
 struct sagas {
     struct workload_context *x;
     struct kv_client *kv;
-    uint32_t keyspaces[KEYSPACES];
+    uint32_t keyspaces[KEYSPACES + 1]; /* the last is for twins */
     struct client clients[CLIENTS];
     struct saga sagas[SAGAS_MAX];
     uint32_t count;
     bool is_stopped;
+    bool has_level_3; /* a job has named its user */
 };
 
 static struct kv_slice key_of(const struct sagas *all, const struct saga *s, char prefix, char out[NAME_BYTES])
@@ -70,15 +78,50 @@ static void ask_open(struct client *c)
         saga.steps[i] = (struct kv_saga_step){kv_str("step"), c->all->keyspaces[i % KEYSPACES],
                                               kv_buf_slice(&parts[2 * i]), kv_buf_slice(&parts[2 * i + 1])};
     }
+    if (c->asks_twin) {
+        saga.step_count = 1;
+        saga.steps[0].keyspace = c->all->keyspaces[KEYSPACES];
+    }
     struct kv_buf *steps = &parts[sizeof parts / sizeof parts[0] - 1];
     kv_saga_encode(&saga, steps);
     struct kv_job j = {.kind = KV_JOB_SAGA, .key = key_of(c->all, c->saga, 'k', c->text), .saga = kv_buf_slice(steps)};
+    char user[NAME_BYTES];
+    if (c->saga->user == OPENS_AS_USER) j.before = key_of(c->all, c->saga, 's', user);
     kv_buf_clear(&c->bytes);
     kv_job_encode(&j, &c->bytes);
     for (struct kv_buf *part = parts; part <= steps; part++) kv_buf_free(part);
     c->args[0] = kv_str("saga");
     c->args[1] = kv_buf_slice(&c->bytes);
     c->call = (struct kv_call){.op = KV_OP_JOBOPEN, .arg_count = 2};
+}
+
+static void ask_edit(struct client *c)
+{
+    bool adds = c->saga->user == ADDS_USER;
+    uint32_t count = 0;
+    c->args[count++] = kv_str(adds ? "add" : "revoke");
+    c->args[count++] = key_of(c->all, c->saga, 's', c->text);
+    if (adds) c->args[count++] = kv_str("-"); /* no password */
+    if (adds) c->args[count++] = kv_str("-"); /* no key */
+    c->args[count++] = kv_str("write");
+    c->args[count++] = kv_str("*");
+    c->call = (struct kv_call){.op = KV_OP_ACCESSEDIT, .arg_count = count};
+}
+
+static void take_edit(struct saga *s, enum kv_err err)
+{
+    if (s->user == ADDS_USER && (err == KV_OK || err == KV_CONDITION)) s->user = OPENS_AS_USER;
+    else if (s->user == REVOKES && (err == KV_OK || err == KV_NOT_FOUND)) s->user = IS_REVOKED;
+}
+
+static void take_twin(struct client *c, const struct kv_result *result, struct kv_arena *arena)
+{
+    struct kv_job j;
+    c->asks_twin = false;
+    c->all->x->checked++;
+    if (result->err == KV_KEY_REUSED && c->needs_twin) workload_fail(c->all->x, "a key holds beyond its keyspaces");
+    if (result->err == KV_OK && kv_job_decode(result->value, arena, &j) == KV_OK && j.id == c->saga->id)
+        workload_fail(c->all->x, "saga %" PRIu64 " was taken for its twin", j.id);
 }
 
 static void ask_next(struct client *c)
@@ -100,6 +143,9 @@ static void ask_next(struct client *c)
 static void take_job(struct client *c, const struct kv_job *j)
 {
     struct saga *s = c->saga;
+    bool has_user = j->before.size > 0;
+    c->all->has_level_3 |= has_user;
+    if (s->id == 0) s->steps_max = has_user && j->result == 0 ? j->done + 1 : STEPS; /* one may be under way */
     s->id = j->id;
     if (kv_saga_is_stuck(j)) {
         if (!s->sticks) workload_fail(c->all->x, "saga %" PRIu64 " is stuck without a cause", j->id);
@@ -113,7 +159,10 @@ static void take_job(struct client *c, const struct kv_job *j)
         workload_fail(c->all->x, "saga %" PRIu64 " was abandoned with %" PRIu64 " steps done", j->id, j->done);
     s->done_before = j->state == KV_JOB_DONE ? STEPS : j->result - (j->result > 0);
     bool was_cancelled = j->state == KV_JOB_CANCELLED || kv_slice_eq(j->reason, kv_str("step step: cancelled"));
-    if (was_cancelled ? s->done_before > s->failing : s->done_before != s->failing)
+    bool was_refused = has_user && j->reason.size > 0 && memmem(j->reason.data, j->reason.size, "lacks", 5) != NULL;
+    if (s->done_before > s->steps_max)
+        workload_fail(c->all->x, "saga %" PRIu64 " ran a step after its user's revocation", j->id);
+    if (was_cancelled || was_refused ? s->done_before > s->failing : s->done_before != s->failing)
         workload_fail(c->all->x, "saga %" PRIu64 " ran %u steps, not %u", j->id, s->done_before, s->failing);
     c->saga = NULL;
 }
@@ -130,10 +179,14 @@ static void call_done(struct kv_call *call)
     struct kv_job j;
     c->is_busy = false;
     c->wants = call->op == KV_OP_SET && call->result.err == KV_OK ? RETRIES : SHOWS;
-    if (call->op != KV_OP_SET && call->result.err == KV_OK && kv_job_decode(call->result.value, &arena, &j) == KV_OK)
+    if (call->result.err == KV_KEY_REUSED && !c->asks_twin)
+        workload_fail(c->all->x, "the same saga was taken for another");
+    if (c->asks_twin) take_twin(c, &call->result, &arena);
+    else if (call->op == KV_OP_ACCESSEDIT) take_edit(c->saga, call->result.err);
+    else if (call->op != KV_OP_SET && call->result.err == KV_OK &&
+             kv_job_decode(call->result.value, &arena, &j) == KV_OK)
         take_job(c, &j);
     if (call->result.err == KV_VERSION && c->saga != NULL) c->saga->gives_up = false; /* below feature level 3 */
-    if (call->result.err == KV_KEY_REUSED) workload_fail(c->all->x, "the same saga was taken for another");
     kv_arena_free(&arena);
     pause_client(c, 1 + workload_below(c->all->x, 150));
 }
@@ -141,11 +194,12 @@ static void call_done(struct kv_call *call)
 static bool connect_all(struct sagas *all)
 {
     struct kv_slice split = kv_str("m");
-    for (uint32_t i = 0; i < KEYSPACES; i++) {
-        struct kv_keyspace wanted = {.name = kv_str(i == 0 ? "saga0" : "saga1"), .kind = KV_KEY_RANGE};
+    static const char *const names[KEYSPACES + 1] = {"saga0", "saga1", "saga2"};
+    for (uint32_t i = 0; i <= KEYSPACES; i++) {
+        struct kv_keyspace wanted = {.name = kv_str(names[i]), .kind = KV_KEY_RANGE};
         wanted.splits = &split;
-        wanted.split_count = i; /* one keyspace needs two-phase commit, the other does not */
-        wanted.partitions = i + 1;
+        wanted.split_count = i == 1; /* one keyspace needs two-phase commit, the others do not */
+        wanted.partitions = wanted.split_count + 1;
         if (all->keyspaces[i] == 0) all->keyspaces[i] = workload_keyspace(all->x, &wanted);
         if (all->keyspaces[i] == 0) return false;
     }
@@ -173,9 +227,22 @@ static void client_next(struct sim_event *event)
         c->saga->sticks = workload_below(all->x, 5) == 0;
         c->saga->gives_up = workload_below(all->x, 2) == 0;
         c->saga->cancels = workload_below(all->x, 5) == 0;
+        c->saga->user = workload_below(all->x, 3) == 0 ? ADDS_USER : HAS_NO_USER;
+        c->saga->wants_twin = workload_below(all->x, 3) == 0;
+    }
+    if (c->saga->user == OPENS_AS_USER) { /* as a gateway would; the client's own JOBOPEN finds it by its key */
+        ask_open(c);
+        workload_ask(all->x, KV_OP_JOBOPEN, c->args, 2);
+        c->saga->user = REVOKES;
+        pause_client(c, 1 + workload_below(all->x, 60));
+        return;
     }
     if (workload_below(all->x, 40) == 0) workload_reshape(all->x, all->keyspaces[1], kv_str("z"));
-    if (c->saga->id == 0) ask_open(c);
+    c->asks_twin = c->saga->id != 0 && c->saga->wants_twin;
+    c->needs_twin = all->has_level_3;
+    if (c->asks_twin) c->saga->wants_twin = false;
+    if (c->saga->user == ADDS_USER || c->saga->user == REVOKES) ask_edit(c);
+    else if (c->saga->id == 0 || c->asks_twin) ask_open(c);
     else ask_next(c);
     c->call.args = c->args;
     c->call.done = call_done;

@@ -1,5 +1,6 @@
 #include "server/commands/catalog/exec_jobs.h"
 
+#include "client/wire/saga.h"
 #include "server/commands/catalog/exec_nodes.h"
 #include "tests/unit/server/commands/exec_system.h"
 
@@ -458,6 +459,38 @@ START_TEST(a_job_is_the_same_behind_its_encoding)
 }
 END_TEST
 
+/* Of the user "ada", with a step in each of two keyspaces. */
+static enum kv_err open_saga(const char *key, uint32_t first, uint32_t second)
+{
+    struct kv_buf steps = {0};
+    struct kv_saga saga = {.step_count = 2};
+    saga.steps[0] = (struct kv_saga_step){kv_str("one"), first, .action = kv_str("x")};
+    saga.steps[1] = (struct kv_saga_step){kv_str("two"), second, .action = kv_str("x")};
+    kv_saga_encode(&saga, &steps);
+    enum kv_err err = open_job((struct kv_job){
+        .kind = KV_JOB_SAGA, .key = kv_str(key), .before = kv_str("ada"), .saga = kv_buf_slice(&steps)});
+    kv_buf_free(&steps);
+    return err;
+}
+
+START_TEST(a_sagas_key_holds_in_its_keyspaces)
+{
+    m.exec.feature = 2;
+    ck_assert_int_eq(open_saga("k", 1, 2), KV_OK);
+    ck_assert(told().id == 1 && told().before.size == 0);
+    ck_assert_int_eq(open_saga("k", 3, 3), KV_KEY_REUSED);
+    m.exec.feature = 3;
+    ck_assert_int_eq(open_saga("k", 3, 3), KV_OK);
+    ck_assert(told().id == 2 && kv_slice_eq(told().before, kv_str("ada")));
+    ck_assert_int_eq(open_saga("k", 1, 2), KV_OK);
+    ck_assert_uint_eq(told().id, 1);
+    ck_assert_int_eq(open_saga("k", 3, 3), KV_OK);
+    ck_assert_uint_eq(told().id, 2);
+    ck_assert_int_eq(open_saga("k", 2, 4), KV_KEY_REUSED);
+    ck_assert_int_eq(open_saga("k", 4, 3), KV_KEY_REUSED);
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("exec_jobs");
@@ -470,6 +503,7 @@ int main(void)
     tcase_add_test(tc, what_cannot_be_is_refused);
     tcase_add_test(tc, there_are_limits);
     tcase_add_test(tc, a_drain_is_a_job);
+    tcase_add_test(tc, a_sagas_key_holds_in_its_keyspaces);
     tcase_add_test(tc, an_alteration_is_a_job);
     tcase_add_test(tc, default_is_altered_like_any_other);
     tcase_add_test(tc, labels_come_with_stable_numbers);

@@ -1,0 +1,49 @@
+#include "server/gateway/resp/gate_resp_rights.h"
+
+enum { LOGGED_WORDS_MAX = 3 }; /* the value of CONFIG SET may be a password */
+
+/* Subcommands of administrative commands that client libraries send when they connect, or that concern the
+ * connection alone. */
+static bool is_for_all_users(const char *command, struct kv_slice subcommand)
+{
+    static const char *const own[] = {"ID", "SETNAME", "GETNAME", "SETINFO", "INFO", "REPLY", "NO-EVICT", "NO-TOUCH"};
+    if (resp_word(subcommand, "HELP")) return true;
+    if (strcmp(command, "CONFIG") == 0) return resp_word(subcommand, "GET");
+    for (size_t i = 0; strcmp(command, "CLIENT") == 0 && i < sizeof own / sizeof own[0]; i++)
+        if (resp_word(subcommand, own[i])) return true;
+    return false;
+}
+
+struct access_demand resp_rights_demand(const struct resp_command *command, uint32_t keyspace,
+                                        const struct kv_slice *words, uint32_t count)
+{
+    struct kv_slice subcommand = count > 1 ? words[1] : kv_str("");
+    struct access_demand d = {.words = words, .word_count = count < LOGGED_WORDS_MAX ? count : LOGGED_WORDS_MAX};
+    if (command->row.right == KV_CMD_RIGHT_ADMIN && !is_for_all_users(command->name, subcommand)) {
+        bool looks = resp_word(subcommand, "LIST") || resp_word(subcommand, "GET") || resp_word(subcommand, "LEN") ||
+                     resp_word(subcommand, "LATEST");
+        d.keyspace = ACCESS_CLUSTER;
+        d.right = looks ? RIGHT_READ : RIGHT_ADMIN;
+        d.is_about_node = true;
+    } else if (command->row.right == KV_CMD_RIGHT_READ || command->row.right == KV_CMD_RIGHT_WRITE) {
+        d.keyspace = keyspace;
+        d.right = command->row.right == KV_CMD_RIGHT_WRITE ? RIGHT_WRITE : RIGHT_READ;
+    }
+    return d;
+}
+
+bool resp_rights_admit(struct gate *g, const struct access_demand *demands, uint32_t count, struct kv_buf *out)
+{
+    struct kv_reply refusal;
+    if (g->services->authorize == NULL || g->services->authorize(g, demands, count, &refusal)) return true;
+    resp_error_of(&refusal, false, resp_conn(g)->is_face, out);
+    return false;
+}
+
+bool resp_rights_allow(struct gate *g, const struct resp_command *command, const struct kv_slice *words, uint32_t count,
+                       struct kv_buf *out)
+{
+    struct access_demand d = resp_rights_demand(command, resp_conn(g)->keyspace, words, count);
+    d.is_audited = d.right == RIGHT_ADMIN;
+    return d.right == RIGHT_NONE || resp_rights_admit(g, &d, 1, out);
+}
