@@ -537,9 +537,9 @@ void config_help(struct kv_buf *out)
 {
     kv_buf_append_text(
         out,
-        "Keys of the configuration. `log.level` may stand in the YAML file as `log.level: debug`\n"
-        "or `log: {level: debug}`, in the environment as KVD_LOG_LEVEL, on the command line as\n"
-        "--log-level. The command line wins over the environment, that over the file.\n\n");
+        "Configuration keys. Set `log.level` in the YAML file as `log.level: debug` or\n"
+        "`log: {level: debug}`, in the environment as KVD_LOG_LEVEL, or on the command line as\n"
+        "--log-level. The command line overrides the environment, which overrides the file.\n\n");
     for (size_t i = 0; i < ROW_COUNT; i++) {
         const struct config_row *row = &rows[i];
         char low[CONFIG_TEXT_BYTES], high[CONFIG_TEXT_BYTES];
@@ -568,6 +568,6 @@ void config_help(struct kv_buf *out)
              "    list, in the file only; default empty: a single node\n"
              "    every node of the cluster, the same list on each, for example\n"
              "    - {id: 1, host: 10.0.0.1, native: 7401, resp: 7400, key: 64 hex digits}\n"
-             "    where a node has not all roles, its own: roles: [storage, gateway]\n"
-             "    where the Redis ports say otherwise than resp + 2, resp_cluster too\n");
+             "    for a node with only some roles, add roles: [storage, gateway]\n"
+             "    if its Redis Cluster port is not resp + 2, add resp_cluster: PORT\n");
 }

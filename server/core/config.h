@@ -11,82 +11,152 @@
  *   X(field, "key", TYPE, default, min, max, "help")
  *
  * TEXT: char[256]. NUMBER: u64. SIZE: bytes ("64MiB"). DURATION: ns ("250ms"). BOOL. */
-#define CONFIG_KEYS(X)                                                                                                                                                                                                         \
-    X(cluster_name, "cluster.name", TEXT, "kvd", 1, 64, "peers of another name are refused")                                                                                                                                   \
-    X(cluster_id, "cluster.id", TEXT, "", 0, 32, "32 hex digits shared by all nodes; empty on a single node: made on first start")                                                                                             \
-    X(cluster_replicas, "cluster.replicas", NUMBER, "3", 1, 16, "replicas of each partition that a new cluster begins with, nodes permitting")                                                                                 \
-    X(cluster_feature_level, "cluster.feature_level", NUMBER, "3", 1, 3, "feature level that a new cluster begins with; a lower one admits older nodes") \
-    X(coordinator_enabled, "coordinator.enabled", BOOL, "true", 0, 1, "replicas and leaders are moved to where they should be, partitions split and merged, while this node leads partition 0")                                \
-    X(coordinator_dead, "coordinator.dead_after", DURATION, "10m", 1000000000, 31536000000000000, "a node that was gone for so long is taken for dead, its replicas are made anew elsewhere")                                  \
-    X(coordinator_moves, "coordinator.moves", NUMBER, "2", 1, 1024, "partitions whose replicas may be changing at once")                                                                                                       \
-    X(coordinator_split_bytes, "coordinator.split.bytes", SIZE, "4GiB", 16777216, 1125899906842624, "a partition of more bytes of keys and values is split where half of them end")                                            \
-    X(coordinator_split_load, "coordinator.split.load", NUMBER, "1000", 10, 1000000000, "a partition that serves more requests a second, and 0.4 of what nodes serve on average, is split where half of them end")             \
-    X(coordinator_merge_after, "coordinator.merge.after", DURATION, "10m", 0, 31536000000000000, "neighbours that for so long had together an eighth of split.load and a quarter of split.bytes at most become one; 0: never") \
-    X(coordinator_settle, "coordinator.settle", DURATION, "5s", 100000000, 3600000000000, "how long who leads partition 0 listens before it acts, and who leads a partition counts before it tells what that serves")          \
-    X(coordinator_partitions, "coordinator.partitions", NUMBER, "2048", 1, 1000000, "a keyspace of so many partitions is not split by itself")                                                                                 \
-    X(coordinator_balance_load, "coordinator.balance.load", NUMBER, "100", 1, 1000000000, "leaders are spread by load from so many requests a second on, on average of all nodes; below that by their number")                 \
-    X(cluster_join, "cluster.join", TEXT, "", 0, 127, "HOST:PORT, the native address of a node of the cluster that this one joins on its first start; also --join")                                                            \
-    X(cluster_token, "cluster.token", TEXT, "", 0, 127, "what lets it in once, made by `kvctl node token`; also --token")                                                                                                      \
-    X(cluster_join_time, "cluster.join_time", DURATION, "60s", 100000000, 3600000000000, "how long it asks before it gives up")                                                                                                \
-    X(workers, "workers", NUMBER, "1", 1, 16, "threads that partitions are spread over, for the life of the data directory")                                                                                                   \
-    X(node_id, "node.id", NUMBER, "1", 1, 4294967279, "this node's id; never reuse one; a node that joins is given one")                                                                                                       \
-    X(node_zone, "node.zone", TEXT, "", 0, 64, "also --zone; failure domain (rack, data centre) of the node; unless given: as it was")                                                                                         \
-    X(node_capacity, "node.capacity", NUMBER, "100", 1, 10000, "relative to other nodes: one with 200 gets twice the replicas of one with 100; unless given: as it was")                                                       \
-    X(node_roles, "node.roles", TEXT, "storage,coordinator,gateway", 1, 64, "also --role; unless given: as the cluster has it, else as cluster.nodes says")                                                                    \
-    X(node_data, "node.data", TEXT, "./kvd-data", 1, 255, "directory of all data and, unless node.key says otherwise, of the keys")                                                                                            \
-    X(node_key, "node.key", TEXT, "", 0, 255, "file of the node's secret key; empty: node.key in the data directory")                                                                                                          \
-    X(native_host, "native.host", TEXT, "127.0.0.1", 1, 63, "address of the native port; also the address peers are dialled from")                                                                                             \
-    X(native_advertise, "native.advertise", TEXT, "", 0, 63, "also --advertise; name or address at which others reach this node; with it, hosts not given are all interfaces; empty: native.host") \
-    X(native_port, "native.port", NUMBER, "7401", 0, 65535, "native port, for clients and peers")                                                                                                                              \
-    X(resp_host, "resp.host", TEXT, "127.0.0.1", 1, 63, "address of the Redis port")                                                                                                                                           \
-    X(resp_port, "resp.port", NUMBER, "7400", 0, 65535, "Redis port; 0 turns it off")                                                                                                                                          \
-    X(resp_cluster_port, "resp.cluster_port", NUMBER, "7402", 0, 65535, "Redis port for cluster clients, on resp.host, same users; unless given: resp.port + 2; 0 turns it off")                                               \
-    X(resp_password, "resp.password", TEXT, "", 0, 255, "of user default: a line made by `kvctl passwd`; beyond loopback it or resp.users is needed")                                                                          \
-    X(resp_users, "resp.users", TEXT, "", 0, 255, "file of other users, mode 600: a line of `kvctl passwd --user` each; read again on SIGHUP")                                                                                 \
-    X(resp_require_auth, "resp.require_auth", BOOL, "false", 0, 1, "refuse anonymous Redis and HTTP clients even while the cluster has no passwords") \
-    X(tls_cert, "tls.cert", TEXT, "", 0, 255, "PEM certificate chain; with it the Redis and HTTP ports speak only TLS; read again on SIGHUP") \
-    X(tls_key, "tls.key", TEXT, "", 0, 255, "PEM private key of tls.cert, not encrypted; read again on SIGHUP") \
-    X(resp_deadline, "resp.deadline", DURATION, "2s", 1000000, 3600000000000, "how long a Redis request may wait for a leader or a quorum")                                                                                    \
-    X(http_host, "http.host", TEXT, "", 0, 63, "address of the HTTP port; empty: resp.host") \
-    X(http_port, "http.port", NUMBER, "7403", 0, 65535, "HTTP port; unless given: resp.port + 3, if that is free; 0 turns it off") \
-    X(http_names, "http.names", TEXT, "", 0, 255, "host names, with commas, under which HTTP clients may reach this node, besides addresses and node names") \
-    X(http_origins, "http.origins", TEXT, "", 0, 255, "origins, with commas, of other web pages that may use the HTTP API") \
-    X(slowlog_threshold, "slowlog.threshold", DURATION, "100ms", 0, 3600000000000, "client requests that take this long are kept for SLOWLOG") \
-    X(client_keys, "client.keys", TEXT, "", 0, 255, "file with one public key (64 hex digits) a line, read again on SIGHUP; empty: clients.keys in the data directory")                                                        \
-    X(fault_enabled, "fault.enabled", BOOL, "false", 0, 1, "allow `kvctl fault` to cut and delay the links between nodes") \
-    X(log_level, "log.level", TEXT, "info", 1, 255, "error, warn, info or debug, or module=level,..")                                                                                                                          \
-    X(log_format, "log.format", TEXT, "text", 1, 255, "text or json")                                                                                                                                                          \
-    X(raft_heartbeat, "raft.heartbeat", DURATION, "50ms", 1000000, 10000000000, "between heartbeats of a leader")                                                                                                              \
-    X(raft_lease, "raft.lease", DURATION, "200ms", 1000000, 60000000000, "a follower's promise to its leader")                                                                                                                 \
-    X(raft_election, "raft.election", DURATION, "300ms", 1000000, 60000000000, "an election starts after one to two of these without a leader")                                                                                \
+#define CONFIG_KEYS(X)                                                                                                 \
+    X(cluster_name, "cluster.name", TEXT, "kvd", 1, 64, "name of the cluster; nodes with another name are refused")    \
+    X(cluster_id, "cluster.id", TEXT, "", 0, 32,                                                                       \
+      "32 hex digits shared by all nodes; if empty, a single node generates them on its first start")                  \
+    X(cluster_replicas, "cluster.replicas", NUMBER, "3", 1, 16,                                                        \
+      "replicas of each initial partition of a new cluster, if it has that many nodes")                                \
+    X(cluster_feature_level, "cluster.feature_level", NUMBER, "3", 1, 3,                                               \
+      "feature level of a new cluster; a lower level lets nodes of older releases join (see Upgrading in the "         \
+      "manual)")                                                                                                       \
+    X(coordinator_enabled, "coordinator.enabled", BOOL, "true", 0, 1,                                                  \
+      "rebalance replicas and leaders, and split and merge partitions, while this node is the coordinator")            \
+    X(coordinator_dead, "coordinator.dead_after", DURATION, "10m", 1000000000, 31536000000000000,                      \
+      "how long a node may be unreachable before it counts as dead and its replicas are rebuilt elsewhere")            \
+    X(coordinator_moves, "coordinator.moves", NUMBER, "2", 1, 1024,                                                    \
+      "how many partitions may be moving replicas at the same time")                                                   \
+    X(coordinator_split_bytes, "coordinator.split.bytes", SIZE, "4GiB", 16777216, 1125899906842624,                    \
+      "size of keys and values above which a partition is split into halves of equal size")                            \
+    X(coordinator_split_load, "coordinator.split.load", NUMBER, "1000", 10, 1000000000,                                \
+      "requests per second above which a partition is split into halves of equal load, if it also serves over 40% "    \
+      "of an average node's load")                                                                                     \
+    X(coordinator_merge_after, "coordinator.merge.after", DURATION, "10m", 0, 31536000000000000,                       \
+      "how long two adjacent partitions must together stay within 1/8 of split.load and 1/4 of split.bytes before "    \
+      "they are merged; 0 turns merging off")                                                                          \
+    X(coordinator_settle, "coordinator.settle", DURATION, "5s", 100000000, 3600000000000,                              \
+      "how long a new coordinator collects load reports before it rebalances, and a new leader measures its load "     \
+      "before it reports")                                                                                             \
+    X(coordinator_partitions, "coordinator.partitions", NUMBER, "2048", 1, 1000000,                                    \
+      "number of partitions at which a keyspace is no longer split automatically")                                     \
+    X(coordinator_balance_load, "coordinator.balance.load", NUMBER, "100", 1, 1000000000,                              \
+      "average requests per second per node from which leaders are balanced by load instead of by count")              \
+    X(cluster_join, "cluster.join", TEXT, "", 0, 127,                                                                  \
+      "HOST:PORT of a member's native port; this node joins that cluster on its first start; also --join")             \
+    X(cluster_token, "cluster.token", TEXT, "", 0, 127,                                                                \
+      "single-use token that admits this node to the cluster, from `kvctl node token`; also --token")                  \
+    X(cluster_join_time, "cluster.join_time", DURATION, "60s", 100000000, 3600000000000,                               \
+      "how long a node tries to join before it gives up")                                                              \
+    X(workers, "workers", NUMBER, "1", 1, 16,                                                                          \
+      "number of threads that serve partitions; the first start fixes it for the data directory")                      \
+    X(node_id, "node.id", NUMBER, "1", 1, 4294967279,                                                                  \
+      "id of this node; never reuse an id; a joining node gets its id from the cluster")                               \
+    X(node_zone, "node.zone", TEXT, "", 0, 64,                                                                         \
+      "failure domain of this node, such as a rack or data centre; if not set, the node keeps its zone; also --zone")  \
+    X(node_capacity, "node.capacity", NUMBER, "100", 1, 10000,                                                         \
+      "relative share of replicas: a node with 200 gets twice as many as one with 100; if not set, the node keeps "    \
+      "its capacity")                                                                                                  \
+    X(node_roles, "node.roles", TEXT, "storage,coordinator,gateway", 1, 64,                                            \
+      "roles of this node; if not set, it keeps those recorded in the cluster, or else takes those in "                \
+      "cluster.nodes; also --role")                                                                                    \
+    X(node_data, "node.data", TEXT, "./kvd-data", 1, 255, "directory for all data, and by default for the key files")  \
+    X(node_key, "node.key", TEXT, "", 0, 255,                                                                          \
+      "file with this node's secret key; if empty, node.key in the data directory")                                    \
+    X(native_host, "native.host", TEXT, "127.0.0.1", 1, 63,                                                            \
+      "address that the native port listens on, and the source address of connections to other nodes")                 \
+    X(native_advertise, "native.advertise", TEXT, "", 0, 63,                                                           \
+      "name or address at which others reach this node; if set, ports without a host listen on all interfaces; if "    \
+      "empty, native.host; also --advertise")                                                                          \
+    X(native_port, "native.port", NUMBER, "7401", 0, 65535, "port for kvctl, libkv and the other nodes")               \
+    X(resp_host, "resp.host", TEXT, "127.0.0.1", 1, 63, "address that the Redis ports listen on")                      \
+    X(resp_port, "resp.port", NUMBER, "7400", 0, 65535, "port for Redis clients; 0 turns it off")                      \
+    X(resp_cluster_port, "resp.cluster_port", NUMBER, "7402", 0, 65535,                                                \
+      "port for Redis Cluster clients, with the address and users of the Redis port; if not set, resp.port + 2; 0 "    \
+      "turns it off")                                                                                                  \
+    X(resp_password, "resp.password", TEXT, "", 0, 255,                                                                \
+      "password hash of the user default, from `kvctl passwd`; on an address other than loopback, clients need a "     \
+      "password from here, resp.users or `kvctl user add`")                                                            \
+    X(resp_users, "resp.users", TEXT, "", 0, 255,                                                                      \
+      "file of further users, with mode 600 and one line from `kvctl passwd --user` for each; reloaded on SIGHUP")     \
+    X(resp_require_auth, "resp.require_auth", BOOL, "false", 0, 1,                                                     \
+      "refuse anonymous Redis and HTTP clients even while the cluster has no passwords")                               \
+    X(tls_cert, "tls.cert", TEXT, "", 0, 255,                                                                          \
+      "PEM certificate chain; if set, the Redis and HTTP ports accept only TLS; reloaded on SIGHUP")                   \
+    X(tls_key, "tls.key", TEXT, "", 0, 255, "unencrypted PEM private key for tls.cert; reloaded on SIGHUP")            \
+    X(resp_deadline, "resp.deadline", DURATION, "2s", 1000000, 3600000000000,                                          \
+      "how long a Redis request may wait for a leader or a quorum")                                                    \
+    X(http_host, "http.host", TEXT, "", 0, 63, "address that the HTTP port listens on; if empty, resp.host")           \
+    X(http_port, "http.port", NUMBER, "7403", 0, 65535,                                                                \
+      "port for HTTP clients; if not set, resp.port + 3 if that port is free; 0 turns it off")                         \
+    X(http_names, "http.names", TEXT, "", 0, 255,                                                                      \
+      "comma-separated host names that HTTP clients may use for this node, besides IP addresses and node names")       \
+    X(http_origins, "http.origins", TEXT, "", 0, 255,                                                                  \
+      "comma-separated origins of other web pages that may call the HTTP API")                                         \
+    X(slowlog_threshold, "slowlog.threshold", DURATION, "100ms", 0, 3600000000000,                                     \
+      "duration from which a client request is recorded in SLOWLOG")                                                   \
+    X(client_keys, "client.keys", TEXT, "", 0, 255,                                                                    \
+      "file of native clients' public keys, 64 hex digits per line; if empty, clients.keys in the data directory; "    \
+      "reloaded on SIGHUP")                                                                                            \
+    X(fault_enabled, "fault.enabled", BOOL, "false", 0, 1,                                                             \
+      "allow `kvctl fault` to cut and delay the links between nodes")                                                  \
+    X(log_level, "log.level", TEXT, "info", 1, 255,                                                                    \
+      "error, warn, info or debug; or a comma-separated list of module=level")                                         \
+    X(log_format, "log.format", TEXT, "text", 1, 255, "format of log lines: text or json")                             \
+    X(raft_heartbeat, "raft.heartbeat", DURATION, "50ms", 1000000, 10000000000,                                        \
+      "interval between a leader's heartbeats")                                                                        \
+    X(raft_lease, "raft.lease", DURATION, "200ms", 1000000, 60000000000,                                               \
+      "how long a follower refuses to vote for another node after it hears from its leader")                           \
+    X(raft_election, "raft.election", DURATION, "300ms", 1000000, 60000000000,                                         \
+      "election timeout; a follower starts an election after one to two times this long without a leader")             \
     X(raft_busy_max, "raft.busy_max", DURATION, "5s", 0, 60000000000,                                                  \
-      "how much longer a node that is alive but busy may be silent before it loses its leaderships")                   \
-    X(raft_quiet, "raft.quiet", DURATION, "2s", 0, 3600000000000, "a partition that nobody uses for so long sends no heartbeats; 0: they never end")                                                                           \
-    X(raft_drift, "raft.drift_ppm", NUMBER, "500", 0, 100000, "bound on the rate error of any clock, parts per million")                                                                                                       \
-    X(raft_batch, "raft.batch", NUMBER, "1024", 1, 1024, "entries in one append message, at most")                                                                                                                             \
-    X(raft_log_keep, "raft.log_keep", SIZE, "256MiB", 1048576, 1099511627776, "log kept for slow followers before they need a snapshot")                                                                                       \
-    X(memory, "memory", SIZE, "0", 0, 34359738368, "budget for memtables, checkpoints and caches, 32MiB at least; 0: a quarter of the machine's or cgroup's, up to 2GiB") \
-    X(storage_memtable, "storage.memtable", SIZE, "64MiB", 1048576, 17179869184, "memory for rows not yet checkpointed; unless given: 3/8 of memory")                                                                                                       \
-    X(storage_log_cache, "storage.log_cache", SIZE, "16MiB", 65536, 17179869184, "memory for recent log entries")                                                                                                              \
-    X(storage_segment, "storage.segment", SIZE, "4MiB", 65536, 1073741824, "size of the first log segments")                                                                                                                   \
-    X(storage_segment_max, "storage.segment_max", SIZE, "64MiB", 65536, 1073741824, "size that log segments grow to")                                                                                                          \
-    X(storage_map, "storage.map", SIZE, "1TiB", 16777216, 70368744177664, "address space for LMDB, no quota")                                                                                                                  \
-    X(storage_scrub, "storage.scrub", DURATION, "6h", 0, 31536000000000000, "how often replicas compare their rows; 0 turns it off")                                                                                           \
-    X(storage_reserve, "storage.reserve", SIZE, "64MiB", 1048576, 17179869184, "disk claimed for the time when it is full")                                                                                                    \
-    X(ap_hints, "ap.hints", SIZE, "1GiB", 0, 1125899906842624, "rows of AP keyspaces that this node keeps for unreachable owners") \
-    X(ap_repair, "ap.repair", DURATION, "10m", 100000000, 31536000000000000, "how often the owners of an AP partition compare rows and purge tombstones") \
-    X(snapshot_rate, "snapshot.rate", SIZE, "64MiB", 65536, 17179869184, "bytes per second of snapshots sent, per node")                                                                                                       \
-    X(value_max, "limit.value", SIZE, "1MiB", 1024, 8388608, "largest value; taken into the keyspace when it is created")                                                                                                      \
-    X(connections_max, "limit.connections", NUMBER, "10000", 1, 1000000, "client connections, all ports together")                                                                                                             \
-    X(requests_max, "limit.requests", NUMBER, "1024", 1, 65536, "open requests of one connection")                                                                                                                             \
-    X(output_max, "limit.output", SIZE, "64MiB", 65536, 1073741824, "replies a slow reader may leave unread; then it is closed")                                                                                               \
-    X(output_seconds, "limit.output_time", DURATION, "10s", 100000000, 3600000000000, "a reader that takes nothing for so long is closed")                                                                                     \
-    X(handshake_seconds, "limit.handshake", DURATION, "10s", 100000000, 3600000000000, "who has not shown who it is by then is closed")                                                                                        \
-    X(silence_seconds, "limit.silence", DURATION, "20s", 1000000000, 3600000000000, "a client whose machine acknowledges nothing for so long is closed")                                                                       \
-    X(queue_max, "limit.queue", NUMBER, "65536", 16, 16777216, "open requests of the whole node; more are BUSY")                                                                                                               \
+      "extra time that a busy but live node may stay silent before it loses its leaderships")                          \
+    X(raft_quiet, "raft.quiet", DURATION, "2s", 0, 3600000000000,                                                      \
+      "how long a partition must be idle before it stops sending heartbeats; 0 keeps them on")                         \
+    X(raft_drift, "raft.drift_ppm", NUMBER, "500", 0, 100000,                                                          \
+      "largest rate error assumed for any node's clock, in parts per million")                                         \
+    X(raft_batch, "raft.batch", NUMBER, "1024", 1, 1024, "largest number of log entries in one append message")        \
+    X(raft_log_keep, "raft.log_keep", SIZE, "256MiB", 1048576, 1099511627776,                                          \
+      "how much log is kept for slow followers; one that falls further behind needs a snapshot")                       \
+    X(memory, "memory", SIZE, "0", 0, 34359738368,                                                                     \
+      "budget for memtables, checkpoints and caches, at least 32MiB; 0 uses a quarter of the machine's or cgroup's "   \
+      "memory, up to 2GiB")                                                                                            \
+    X(storage_memtable, "storage.memtable", SIZE, "64MiB", 1048576, 17179869184,                                       \
+      "memory for rows that are not yet checkpointed; if not set, 3/8 of `memory`")                                    \
+    X(storage_log_cache, "storage.log_cache", SIZE, "16MiB", 65536, 17179869184, "memory for recent log entries")      \
+    X(storage_segment, "storage.segment", SIZE, "4MiB", 65536, 1073741824, "initial size of a log segment")            \
+    X(storage_segment_max, "storage.segment_max", SIZE, "64MiB", 65536, 1073741824, "size that log segments grow to")  \
+    X(storage_map, "storage.map", SIZE, "1TiB", 16777216, 70368744177664,                                              \
+      "address space reserved for LMDB; this is not a disk quota")                                                     \
+    X(storage_scrub, "storage.scrub", DURATION, "6h", 0, 31536000000000000,                                            \
+      "how often replicas compare their rows to detect corruption; 0 turns it off")                                    \
+    X(storage_reserve, "storage.reserve", SIZE, "64MiB", 1048576, 17179869184,                                         \
+      "disk space set aside so that the node can keep working when the disk is full")                                  \
+    X(ap_hints, "ap.hints", SIZE, "1GiB", 0, 1125899906842624,                                                         \
+      "largest total size of the AP writes that this node holds for unreachable replicas")                             \
+    X(ap_repair, "ap.repair", DURATION, "10m", 100000000, 31536000000000000,                                           \
+      "how often the replicas of an AP partition compare rows and purge tombstones")                                   \
+    X(snapshot_rate, "snapshot.rate", SIZE, "64MiB", 65536, 17179869184,                                               \
+      "bytes per second at which this node may send snapshots")                                                        \
+    X(value_max, "limit.value", SIZE, "1MiB", 1024, 8388608,                                                           \
+      "largest value; a keyspace keeps the limit that applied when it was created")                                    \
+    X(connections_max, "limit.connections", NUMBER, "10000", 1, 1000000,                                               \
+      "largest number of client connections, over all ports")                                                          \
+    X(requests_max, "limit.requests", NUMBER, "1024", 1, 65536,                                                        \
+      "largest number of requests in progress on one connection")                                                      \
+    X(output_max, "limit.output", SIZE, "64MiB", 65536, 1073741824,                                                    \
+      "largest reply, and how much a client may leave unread before it is disconnected")                               \
+    X(output_seconds, "limit.output_time", DURATION, "10s", 100000000, 3600000000000,                                  \
+      "how long a client may read none of its pending replies before it is disconnected")                              \
+    X(handshake_seconds, "limit.handshake", DURATION, "10s", 100000000, 3600000000000,                                 \
+      "how long a new connection may take to authenticate before it is closed")                                        \
+    X(silence_seconds, "limit.silence", DURATION, "20s", 1000000000, 3600000000000,                                    \
+      "how long a client's machine may acknowledge no packets before its connection is closed")                        \
+    X(queue_max, "limit.queue", NUMBER, "65536", 16, 16777216,                                                         \
+      "largest number of requests in progress on this node; further requests get BUSY")                                \
     X(script_time, "limit.script_time", DURATION, "500ms", 1000000, 2000000000,                                        \
       "how long the Lua scripts of a transaction may run; their node serves nothing else meanwhile")                   \
-    X(service_rate, "limit.service_rate", NUMBER, "0", 0, 1000000000, "operations of users a second that this node serves on its replicas, for tests; 0: as many as it can")
+    X(service_rate, "limit.service_rate", NUMBER, "0", 0, 1000000000,                                                  \
+      "for tests: largest number of user operations per second that this node's replicas serve; 0 means no limit")
 
 enum { CONFIG_NODES_MAX = 64,
        CONFIG_TEXT_BYTES = 256 };
