@@ -4,17 +4,16 @@
 #include "client/base/map.h"
 #include "client/base/mutant.h"
 #include "client/base/slab.h"
+#include "client/base/version.h"
 #include "client/wire/message.h"
 #include "server/core/clock.h"
-#include "storage/format/command.h"
 #include "server/core/options.h"
+#include "storage/format/command.h"
 
 struct group;
 struct partition;
 struct request;
 struct worker_job;
-
-#define KVD_VERSION "0.1.0"
 
 enum { NODE_TICK_MS = 10,
        NODE_FORWARD_HOPS_MAX = 1 };

@@ -1,4 +1,5 @@
 #include "client/base/text.h"
+#include "client/base/version.h"
 #include "tests/sim/runner.h"
 #include "tests/sim/workloads/workload.h"
 #include <sodium.h>
@@ -34,6 +35,7 @@ struct args {
 static int usage(FILE *out)
 {
     fputs("usage: kvsim --seed N | --seeds A..B [--jobs J] [options]\n"
+          "       kvsim --help | --version\n"
           "  --seconds S     simulated seconds under faults (20)\n"
           "  --nodes N       1, 3 or 5 .. (drawn from the seed)\n"
           "  --workers N     of each node, up to 4 (drawn: one seed in three has 2 or 3)\n"
@@ -318,6 +320,7 @@ static int sweep(struct args *a, struct slot *slots)
 int main(int argc, char **argv)
 {
     struct args a;
+    if (argc == 2 && strcmp(argv[1], "--version") == 0) return puts("kvsim " KVD_VERSION) < 0;
     if (argc == 2 && strcmp(argv[1], "--help") == 0) {
         usage(stdout);
         return 0;

@@ -6,6 +6,7 @@
 #include <sys/resource.h>
 
 #include "client/base/text.h"
+#include "client/base/version.h"
 #include "client/env/env_uv.h"
 #include "client/env/streams.h"
 #include "client/pool.h"
@@ -16,6 +17,7 @@
 
 static const char help[] =
     "usage: kvbench [OPTION..]\n"
+    "       kvbench --help | --version\n"
     "  --protocol resp|native|etcd   default resp\n"
     "  --addr HOST:PORT,..           default 127.0.0.1 and the protocol's port (7400, 7401, 2379)\n"
     "  --key FILE                    client's secret key, native\n"
@@ -262,6 +264,10 @@ int options_parse(struct options *o, int argc, char **argv)
     for (int i = 1; i < argc; i++) {
         if (strcmp(argv[i], "--help") == 0 || strcmp(argv[i], "-h") == 0) {
             (void)fputs(help, stdout);
+            return 1;
+        }
+        if (strcmp(argv[i], "--version") == 0) {
+            (void)puts("kvbench " KVD_VERSION);
             return 1;
         }
         if (parse_flag(o, argv[i])) continue;

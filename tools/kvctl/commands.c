@@ -2,10 +2,11 @@
 #include <string.h>
 
 #include "client/base/text.h"
+#include "client/base/version.h"
 #include "tools/kvctl/backup/backup.h"
 #include "tools/kvctl/data/feed.h"
-#include "tools/kvctl/kvctl.h"
 #include "tools/kvctl/keyspace/quarantine.h"
+#include "tools/kvctl/kvctl.h"
 #include "tools/kvctl/terminal.h"
 
 /* Every command once: parsing, help, completion and the REPL come from these rows. */
@@ -320,6 +321,6 @@ int version_run(struct kvctl *k, const struct args *a, const char *const *words,
     (void)a;
     (void)words;
     (void)count;
-    printf("kvctl 0.1.0 (protocol %s)\n", "kvd/1");
+    printf("kvctl " KVD_VERSION " (protocol %s)\n", "kvd/1");
     return EXIT_OK;
 }

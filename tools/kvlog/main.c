@@ -1,6 +1,7 @@
 #include "client/base/endian.h"
 #include "client/base/hash.h"
 #include "client/base/text.h"
+#include "client/base/version.h"
 #include "client/env/streams.h"
 #include "client/wire/message.h"
 #include "storage/checkpoint/checkpoint_lmdb.h"
@@ -23,6 +24,7 @@ static const char usage[] =
     "                                lost, and which other keyspaces there are\n"
     "       kvlog backup DIR.. BACKUP   what can be read, of all keyspaces and of one or more nodes of a cluster,\n"
     "                                as a backup for kvctl backup restore\n"
+    "       kvlog --help | --version\n"
     "\n"
     "DIR is the data directory (node.data) of a stopped node, with those of its workers, or one of those. Nothing in "
     "it is changed.\n"
@@ -231,6 +233,10 @@ static int run_arguments(int argc, char **argv)
     static const char *const verbs[] = {"dump", "verify", "pages", "salvage", "backup"};
     enum what what = DUMP;
     while (what < NOTHING && (argc < 2 || strcmp(argv[1], verbs[what]) != 0)) what++;
+    if (argc == 2 && strcmp(argv[1], "--version") == 0) {
+        puts("kvlog " KVD_VERSION);
+        return KVLOG_OK;
+    }
     if (argc == 2 && (strcmp(argv[1], "--help") == 0 || strcmp(argv[1], "-h") == 0)) {
         fputs(usage, stdout);
         return KVLOG_OK;
