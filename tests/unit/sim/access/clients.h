@@ -97,7 +97,9 @@ static inline enum outcome redis_reply(struct test_socket *s)
 {
     socket_flush(s);
     RUN_UNTIL(s->in.size > 0 && is_whole_reply(kv_buf_slice(&s->in)))
-    if (kv_buf_slice(&s->in).data[0] != '-') return socket_has(s, "\n-") ? FAILED : SERVED;
+    struct kv_slice in = kv_buf_slice(&s->in);
+    assert(in.data != NULL);
+    if (in.data[0] != '-') return socket_has(s, "\n-") ? FAILED : SERVED;
     if (socket_has(s, "-NOPERM") || socket_has(s, "not allowed from read-only scripts")) return DENIED;
     return socket_has(s, "-THROTTLED") ? THROTTLED : FAILED;
 }
