@@ -51,6 +51,9 @@ struct env_listener {
     /* A peer whose machine acknowledges neither bytes nor probes for about so long is gone:
      * on_close(KV_TIMEOUT). 0: the platform's patience, which is many minutes. */
     uint32_t silence_ms;
+    /* When a peer closes its sending side, on_bytes comes once with no bytes, and writing goes on.
+     * Reading must not be turned on again. False: the connection is closed. */
+    bool allows_half_close;
     void *impl;
     const char *refusal; /* sent, best effort, to a peer that accept() refuses; NULL: nothing */
 };

@@ -30,7 +30,7 @@ struct uv_conn {
     struct env_task written;  /* tells done() */
     struct env_task failed;   /* tells on_open() of a dial that failed at once */
     enum kv_err err;          /* `failed`: why; `closing`: for on_close */
-    bool open, closing, paused;
+    bool open, closing, paused, allows_half_close;
     bool resolving;               /* it waits for the address of c->peer */
     struct sockaddr_storage from; /* AF_UNSPEC: any */
     struct uv_conn *next, *previous;
@@ -114,7 +114,8 @@ static void on_conn_closed(uv_handle_t *h)
         return;
     }
     conn_write_done(x, x->written.queued ? x->write_err : KV_CLOSED);
-    assert(x->write == NULL); /* done() may not write again once it is closed, see write */
+    conn_write_done(x, KV_CLOSED); /* a done() that saw success may have begun the next write */
+    assert(x->write == NULL);      /* done() may not write again after an error */
     enum kv_err err = x->err;
     conn_free(x);
     c->impl = NULL;
@@ -145,6 +146,10 @@ static void on_read(uv_stream_t *s, ssize_t size, const uv_buf_t *buf)
     struct uv_conn *x = s->data;
     if (size == 0) return; /* EAGAIN */
     x->e->ran = true;
+    if (size == UV_EOF && x->allows_half_close) { /* libuv has stopped reading */
+        x->c->on_bytes(x->c, kv_slice(NULL, 0));
+        return;
+    }
     if (size < 0) {
         conn_close(x, env_uv_err((int)size));
         return;
@@ -408,6 +413,7 @@ static void on_connection(uv_stream_t *stream, int status)
     struct env_addr peer;
     addr_format(&from, &peer);
     uint32_t silence_ms = s->l->silence_ms;
+    x->allows_half_close = s->l->allows_half_close;
     struct env_conn *c = s->l->accept(s->l, &peer);
     if (c == NULL) {
         if (s->l != NULL && s->l->refusal != NULL) {

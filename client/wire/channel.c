@@ -426,6 +426,20 @@ size_t channel_pending(const struct channel *c)
     return c->pending.size;
 }
 
+size_t channel_held_bytes(const struct channel *c)
+{
+    size_t size = c->in.size + c->plain.size + c->pending.size;
+    size_t written = (c->in.capacity + c->plain.capacity + c->pending.capacity) / 2; /* buffers grow by doubling */
+    return size > written ? size : written;
+}
+
+void channel_trim(struct channel *c, size_t spare_bytes)
+{
+    kv_buf_shrink(&c->in, spare_bytes);
+    kv_buf_shrink(&c->plain, spare_bytes);
+    kv_buf_shrink(&c->pending, spare_bytes);
+}
+
 void channel_flush(struct channel *c, struct kv_buf *out)
 {
     if (c->state != STATE_OPEN) return;

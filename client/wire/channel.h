@@ -70,6 +70,9 @@ struct kv_slice channel_peer_payload(const struct channel *c);
  * KV_MALFORMED from a peer. */
 enum kv_err channel_send(struct channel *c, const struct kv_slice *parts, uint32_t part_count);
 size_t channel_pending(const struct channel *c); /* plaintext bytes not yet sealed */
+size_t channel_held_bytes(const struct channel *c); /* about the memory of its buffers */
+/* Frees empty buffers that are larger than that, and with them the last frame of channel_next(). */
+void channel_trim(struct channel *c, size_t spare_bytes);
 /* Seals everything pending into as few Noise messages as possible, into `out`; all or,
  * with out->failed, nothing. */
 void channel_flush(struct channel *c, struct kv_buf *out);

@@ -42,6 +42,8 @@ static void info_clients(const struct info *i)
     number(i, "connected_clients", i->s->connections);
     number(i, "maxclients", i->s->config->connections_max);
     number(i, "blocked_clients", i->s->blocked_clients);
+    number(i, "kvd_client_memory", i->s->client_memory_bytes);
+    number(i, "kvd_client_memory_limit", i->s->client_memory_limit_bytes);
 }
 
 static void info_memory(const struct info *i)
@@ -85,6 +87,8 @@ static void info_stats(const struct info *i)
     const struct traffic *t = i->s->traffic;
     number(i, "total_connections_received", i->s->clients.connections);
     number(i, "total_commands_processed", i->s->clients.commands);
+    number(i, "evicted_clients", i->s->clients_evicted);
+    number(i, "kvd_evicted_transactions", i->s->transactions_evicted);
     number(i, "keyspace_hits", t->hits);
     number(i, "keyspace_misses", t->misses);
     number(i, "expired_keys", i->s->census.expired);

@@ -37,6 +37,10 @@
     X(uint64_t, disk_bytes, kv_json_u64, s->storage.log_bytes + s->storage.checkpoint_bytes) \
     X(uint64_t, memtable_bytes, kv_json_u64, s->storage.memtable_bytes + s->storage.frozen_bytes) \
     X(uint32_t, connections, kv_json_u64, host_connections(w->host)) \
+    X(uint64_t, client_memory_bytes, kv_json_u64, w->budget.used_bytes) \
+    X(uint64_t, client_memory_limit_bytes, kv_json_u64, w->budget.limit_bytes) \
+    X(uint64_t, clients_evicted, kv_json_u64, w->budget.connections_closed) \
+    X(uint64_t, transactions_evicted, kv_json_u64, w->budget.transactions_refused) \
     X(uint32_t, peers, kv_json_u64, peer_connected_count(w->peers)) \
     X(uint32_t, workers, kv_json_u64, siblings_count(w)) \
     X(uint64_t, directory, kv_json_u64, directory_of(w)) \

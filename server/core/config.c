@@ -510,6 +510,9 @@ enum kv_err config_check(const struct config *c, char *why, size_t why_size)
     if (c->output_max < 2 * c->value_max)
         (void)refuse_at(c, CONFIG_ROW_output_max, CONFIG_ROW_value_max, why, why_size,
                          "limit.output: at least twice limit.value");
+    if (c->client_memory != 0 && c->client_memory < 8 * c->value_max)
+        (void)refuse_at(c, CONFIG_ROW_client_memory, CONFIG_ROW_value_max, why, why_size,
+                        "limit.client_memory: at least eight times limit.value, or 0 for the default");
     if (c->queue_max < c->requests_max)
         (void)refuse_at(c, CONFIG_ROW_queue_max, CONFIG_ROW_requests_max, why, why_size,
                          "limit.queue: at least limit.requests");

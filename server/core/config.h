@@ -145,6 +145,9 @@
       "largest number of requests in progress on one connection")                                                      \
     X(output_max, "limit.output", SIZE, "64MiB", 65536, 1073741824,                                                    \
       "largest reply, and how much a client may leave unread before it is disconnected")                               \
+    X(client_memory, "limit.client_memory", SIZE, "0", 0, 1099511627776,                                               \
+      "memory of all client connections and transactions; beyond it the largest is closed or refused; "                \
+      "0: half of memory, but at least 192MiB and three times limit.output")                                           \
     X(output_seconds, "limit.output_time", DURATION, "10s", 100000000, 3600000000000,                                  \
       "how long a client may read none of its pending replies before it is disconnected")                              \
     X(handshake_seconds, "limit.handshake", DURATION, "10s", 100000000, 3600000000000,                                 \

@@ -6,6 +6,7 @@
 #include "client/base/slab.h"
 #include "client/base/version.h"
 #include "client/wire/message.h"
+#include "server/core/budget.h"
 #include "server/core/clock.h"
 #include "server/core/options.h"
 #include "storage/format/command.h"
@@ -56,6 +57,7 @@ struct worker {
     bool stopping, poisoned;
     const struct membership *members; /* members.h */
     uint64_t members_serial;
+    struct budget budget; /* limit.client_memory */
 
     /* The state of each folder, from the bottom up. */
     struct peers *peers;         /* net/ */

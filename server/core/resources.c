@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "client/base/text.h"
+#include "server/core/budget.h"
 
 enum {
     FILES_PER_PROCESS = 48,   /* standard streams, listeners, key files, connections on probation */
@@ -100,6 +101,7 @@ void resources_fit_memory(struct config *c, uint64_t memory_bytes)
 {
     if (c->memory == 0) c->memory = smaller(memory_bytes / MEMORY_DEFAULT_SHARE, MEMORY_DEFAULT_MAX);
     if (c->memory < MEMORY_MIN) c->memory = MEMORY_MIN;
+    c->client_memory = budget_limit(c);
     if (c->places[CONFIG_ROW_storage_memtable] == CONFIG_PLACE_DEFAULT) c->storage_memtable = c->memory / 8 * 3;
     if (c->places[CONFIG_ROW_storage_log_cache] == CONFIG_PLACE_DEFAULT)
         c->storage_log_cache = smaller(c->storage_log_cache, c->memory / 16);

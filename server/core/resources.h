@@ -17,6 +17,7 @@ uint64_t resources_cgroup_memory(const char *membership, const char *mount);
 /* Lowers limit.connections until clients cannot take the descriptors that storage and peers need.
  * KV_NO_FILES, explained in `why`: there are too few to run at all. */
 enum kv_err resources_fit_files(struct config *c, uint64_t files, char *why, size_t why_size);
-/* Resolves `memory: 0`, and derives storage.memtable and storage.log_cache from the budget unless they were given. */
+/* Resolves `memory: 0`, and derives storage.memtable, storage.log_cache and limit.client_memory from it unless they
+ * were given. */
 void resources_fit_memory(struct config *c, uint64_t memory_bytes);
 #endif

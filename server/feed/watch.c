@@ -327,6 +327,13 @@ enum kv_err feed_watch_open(struct worker *w, const struct feed_watch_options *o
     return KV_OK;
 }
 
+size_t feed_watch_bytes(const struct feed_watch *watch)
+{
+    if (watch == NULL) return 0;
+    return sizeof *watch + watch->options.prefix.size +
+           watch->cursor.count * (sizeof(struct kv_span) + sizeof(struct tap));
+}
+
 void feed_watch_close(struct feed_watch *watch)
 {
     if (watch == NULL) return;

@@ -26,6 +26,7 @@ enum { FEED_WATCHES_MAX = 65536 }; /* of a worker */
 enum kv_err feed_watch_open(struct worker *w, const struct feed_watch_options *o, struct feed_watch **out,
                             const char **why);
 void feed_watch_close(struct feed_watch *watch); /* NULL is fine */
+size_t feed_watch_bytes(const struct feed_watch *watch); /* its memory, without the shared pages; NULL is fine */
 
 /* KV_OK: *out is the next event, valid until the next call or turn. KV_BUSY: none for now; wait for ready(). An
  * unreachable partition is retried for ever. Any other result is final, and feed_watch_why() explains it:

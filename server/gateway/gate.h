@@ -6,6 +6,7 @@
 #include "client/wire/message.h"
 #include "server/access/access.h"
 #include "server/cluster/cluster_face.h"
+#include "server/core/budget.h"
 
 /* A gateway translates one client protocol to kv_request and back. It holds no
  * socket: the connection host (server/gateway/host.h) feeds it bytes, drains `out` and
@@ -43,6 +44,13 @@ struct gate_ops {
     /* The node is stopping: tells the client to go elsewhere, and the host reads on. NULL: the host stops reading,
      * and closes once everything is answered. */
     void (*drain)(struct gate *g);
+    /* The peer has closed its sending side. Called at the end of each turn that touches the connection, also while
+     * feed() has input left. Cancels what would wait for ever; true: every request taken so far has its whole reply.
+     * NULL: the end of input closes the connection at once. */
+    bool (*input_ended)(struct gate *g);
+    size_t (*held_bytes)(const struct gate *g); /* the memory that `state` owns, for limit.client_memory */
+    /* Frees unused buffers of more than about that size. Never inside another call of the gate. May be NULL. */
+    void (*trim)(struct gate *g, size_t spare_bytes);
 };
 
 struct gate {
@@ -108,8 +116,16 @@ struct gate_services {
     bool (*node_next)(void *node, uint32_t *cursor, struct gate_node *out);
     struct traffic *traffic; /* traffic.h; may be NULL */
     uint32_t value_bytes_max;
-    uint64_t output_bytes_max; /* beyond it feed() returns KV_BUSY until drained */
+    uint64_t output_bytes_max;   /* limit.output */
+    uint64_t output_share_bytes; /* what limit.client_memory leaves to the connection being fed; 0: no bound */
 };
+
+/* With more output than this waiting or expected, feed() returns KV_BUSY. */
+static inline uint64_t gate_output_pause_bytes(const struct gate *g)
+{
+    uint64_t most = g->services->output_bytes_max / 4, share = g->services->output_share_bytes;
+    return share != 0 && share < most ? share : most;
+}
 
 extern const struct gate_ops gate_native, gate_resp;
 extern const struct gate_ops gate_resp_cluster; /* RESP too, and foreign keys are moved, not fetched */

@@ -19,12 +19,8 @@ enum kv_err host_create(struct worker *w, struct host **out)
 void host_touch(struct gate *g)
 {
     struct conn *c = conn_of(g);
-    if (!c->is_dirty) {
-        c->is_dirty = true;
-        c->dirty_next = c->h->dirty;
-        c->h->dirty = c;
-    }
-    worker_turn(c->h->w);
+    conn_set_dirty(c);
+    if (c->out.size > c->charged_out_bytes + UNCHARGED_BYTES_MAX) host_budget_charge(c);
 }
 
 void host_flush(struct host *h)
@@ -62,10 +58,13 @@ static void close_revoked(struct host *h)
 void host_tick(struct host *h, uint64_t now_ns)
 {
     if (h->access_serial != access_serial(h->w)) close_revoked(h);
+    uint32_t busy_count = 0;
     for (struct conn *c = h->conns, *next; c != NULL; c = next) {
         next = c->next;
+        busy_count += c->gate.pending > 0 || c->writing || c->blocked;
         host_conn_tick(c, now_ns);
     }
+    h->busy_count = busy_count;
 }
 
 void host_stop(struct host *h)

@@ -31,6 +31,8 @@ bool host_answered(struct gate *g); /* one pending request less; false: whoever 
 struct worker *host_worker(struct gate *g);
 void host_recheck_clients(struct host *h); /* closes connections whose keys or users are not what they were */
 uint32_t host_connections(const struct host *h);
+/* For checkers, between events: limit.client_memory knows all that clients hold, and nothing of links to nodes. */
+bool host_is_charged(const struct host *h);
 const struct traffic *host_traffic(const struct host *h);
 /* What INFO tells: since the start, but for `waiting`, the connections with a request unanswered now. */
 struct host_stats {

@@ -13,6 +13,16 @@ struct worker *host_worker(struct gate *g)
 
 /* ---- its end ---- */
 
+/* A dead connection may wait long for its requests. */
+static void buffers_free(struct conn *c)
+{
+    assert(c->dead);
+    kv_buf_free(&c->in);
+    kv_buf_free(&c->out);
+    kv_buf_free(&c->sending);
+    host_budget_charge(c);
+}
+
 static void conn_free(struct conn *c)
 {
     struct host *h = c->h;
@@ -25,9 +35,7 @@ static void conn_free(struct conn *c)
     h->node_count -= c->gate.is_node;
     h->count--;
     h->commands += c->gate.commands;
-    kv_buf_free(&c->in);
-    kv_buf_free(&c->out);
-    kv_buf_free(&c->sending);
+    buffers_free(c);
     tls_session_free(c->tls);
     kv_colored_free(c);
 }
@@ -56,15 +64,17 @@ static void on_close(struct env_conn *s, enum kv_err err)
                 c->gate.peer.port,
                 err == KV_TIMEOUT ? "its machine acknowledges nothing (limit.silence)" : kv_err_text(err));
     c->open = false;
-    c->gate.ops->close(&c->gate);
     c->dead = true;
+    c->gate.ops->close(&c->gate);
+    buffers_free(c);
     host_conn_reap(c);
 }
 
 void host_conn_destroy(struct conn *c)
 {
-    if (!c->dead) c->gate.ops->close(&c->gate);
+    bool was_dead = c->dead;
     c->dead = true;
+    if (!was_dead) c->gate.ops->close(&c->gate);
     c->is_dirty = false;
     c->gate.pending = 0;
     c->h->window_bytes -= c->window_bytes;
@@ -85,6 +95,7 @@ struct conn *host_conn_make(const struct front *front, const struct env_addr *pe
     c->socket.on_bytes = host_io_on_bytes;
     c->socket.on_close = on_close;
     c->out.size_max = 0;
+    c->account.evict = host_budget_evict;
     c->progress_ns = env_now_ns(h->w->env);
     c->gate = (struct gate){.ops = front->ops,
                             .services = &h->services,
@@ -150,5 +161,6 @@ void host_conn_tick(struct conn *c, uint64_t now_ns)
         return;
     }
     if (c->blocked) host_io_update_reading(c);
+    if (!c->is_trimmed && budget_slack(&c->h->w->budget) == 0) host_budget_trim(c);
     close_if_slow(c, now_ns);
 }

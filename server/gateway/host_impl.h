@@ -10,6 +10,7 @@
  *   host_listen.c    ports, accepting, limit.connections
  *   host_conn.c      a connection's life, and the limits that end it
  *   host_io.c        its input and output
+ *   host_budget.c    its part in limit.client_memory
  *   host_requests.c  its requests in flight, and their flow control
  *   host_services.c  what a gate may ask of the node
  *
@@ -17,7 +18,8 @@
  *
  *   open --gate.closing--> finishing --nothing pending, all sent--> closing --on_close()--> dead --> freed
  *
- * and host_conn_close() takes it to closing from any state before. Invariants:
+ * and host_conn_close() takes it to closing from any state before. After the end of input it begins
+ * finishing once the gate has taken and answered every whole command. Invariants:
  * (1) It is freed only when it is dead, no request points to it and it is not dirty. The gate is closed exactly once,
  *     when the connection becomes dead, and is not called afterwards.
  * (2) At most one write is under way, from `sending`; what comes meanwhile collects in `out`.
@@ -47,6 +49,11 @@ struct conn {
     size_t sent;                                  /* of `sending` */
     uint64_t progress_ns;                         /* when output last moved, or began to wait */
     uint64_t heard_ns;                            /* when input last came while output waited */
+    struct budget_account account;
+    size_t charged_out_bytes;                     /* out.size when it was last charged */
+    bool is_evicted;                              /* by limit.client_memory: it is closing, and counts no more */
+    bool is_trimmed;                              /* it has kept no spare memory */
+    bool has_input_ended;                         /* the peer sends no more; `in` may still hold commands */
     _Alignas(REQUEST_LINE_BYTES) uint8_t state[]; /* the gate's */
 };
 
@@ -54,6 +61,7 @@ static_assert(offsetof(struct conn, gate.id) == REQUEST_LINE_BYTES, "what every 
 
 enum { FRONT_NATIVE, FRONT_RESP, FRONT_RESP_CLUSTER, FRONT_ADDED, FRONTS_MAX };
 enum { PROBATION_MAX = 16 };
+enum { UNCHARGED_BYTES_MAX = 1 << 10 }; /* of one reply or run of messages; less is charged at the end of the turn */
 struct front { /* one listening port */
     struct env_listener listener;
     struct host *h;
@@ -72,6 +80,7 @@ struct host {
     struct conn *probation[PROBATION_MAX];
     uint32_t probation_next, probation_count;
     size_t window_bytes; /* of all connections */
+    uint32_t busy_count; /* connections with requests or output under way, at the last tick */
     struct kv_buf plain; /* what one read of a TLS connection held */
     uint64_t next_id;
     uint64_t access_serial; /* that the connections were last checked against */
@@ -89,6 +98,16 @@ static inline struct conn *conn_of(struct gate *g)
 static inline bool conn_is_leaving(const struct conn *c)
 {
     return c->h->stopping && c->gate.ops->drain == NULL;
+}
+
+static inline void conn_set_dirty(struct conn *c)
+{
+    if (!c->is_dirty) {
+        c->is_dirty = true;
+        c->dirty_next = c->h->dirty;
+        c->h->dirty = c;
+    }
+    worker_turn(c->h->w);
 }
 
 /* host_listen.c */
@@ -110,6 +129,12 @@ void host_io_update_reading(struct conn *c); /* after anything that (3) depends 
 void host_io_stop_reading(struct conn *c);
 void host_io_flush(struct conn *c); /* at the end of a turn: resumes input, sends output, closes if it has finished */
 size_t host_io_unsent_bytes(const struct conn *c);
+
+/* host_budget.c */
+void host_budget_charge(struct conn *c); /* after its memory has changed; may close any client's connection */
+void host_budget_trim(struct conn *c);   /* frees spare memory, and charges; never while its gate is running */
+void host_budget_share(struct conn *c);  /* before its gate is fed: sets gate_services.output_share_bytes */
+void host_budget_evict(struct budget_account *a, size_t bytes);
 
 /* host_requests.c */
 enum kv_err host_submit(struct gate *g, const struct kv_request *body); /* gate_services.submit */

@@ -4,18 +4,19 @@
 #include "server/gateway/tls.h"
 
 /* Output leaves in steps of WRITE_BYTES_MAX: a peer that takes one now and then is slow, not stuck. */
-enum { WRITE_BYTES_MAX = 1 << 20, STALL_MS = 100 };
+enum { WRITE_BYTES_MAX = 1 << 20, STALL_MS = 100, STALL_TIGHT_MS = 1000 };
 
 /* ---- input ---- */
 
 /* Many Redis clients send a whole pipeline before they read a reply. If we waited for them to read while they wait for
- * us, both would be stuck. So while output is stalled, up to limit.output of commands are buffered. */
+ * us, both would be stuck. So while output is stalled, up to limit.output of commands are buffered.
+ * When memory is short, a client that only reads slowly gets longer to show that. */
 static bool reads_ahead(const struct conn *c)
 {
     const struct worker *w = c->h->w;
     if (c->gate.is_parked && c->in.size < WRITE_BYTES_MAX) return true;
     return c->writing && c->gate.ops->ordered && !c->gate.is_stranger && c->in.size < w->config->output_max &&
-           env_now_ns(w->env) - c->progress_ns > KV_MS(STALL_MS);
+           env_now_ns(w->env) - c->progress_ns > KV_MS(budget_slack(&w->budget) > 0 ? STALL_MS : STALL_TIGHT_MS);
 }
 
 static void set_reading(struct conn *c, bool want)
@@ -27,7 +28,7 @@ static void set_reading(struct conn *c, bool want)
 
 void host_io_update_reading(struct conn *c)
 {
-    set_reading(c, (!c->blocked || reads_ahead(c)) && !c->gate.closing && !conn_is_leaving(c));
+    set_reading(c, (!c->blocked || reads_ahead(c)) && !c->gate.closing && !c->has_input_ended && !conn_is_leaving(c));
 }
 
 void host_io_stop_reading(struct conn *c)
@@ -45,6 +46,7 @@ static void conn_feed(struct conn *c, struct kv_slice bytes)
         kv_buf_append_slice(&c->in, bytes);
         bytes = kv_buf_slice(&c->in);
     }
+    host_budget_share(c);
     size_t consumed = 0;
     bool held = c->blocked; /* the gate may keep whole commands itself */
     enum kv_err err = bytes.size == 0 && !held ? KV_OK : c->gate.ops->feed(&c->gate, bytes, &consumed);
@@ -56,7 +58,8 @@ static void conn_feed(struct conn *c, struct kv_slice bytes)
     if (err != KV_OK && err != KV_BUSY) c->gate.closing = true;
     if (c->in.failed) c->gate.closing = true;
     host_io_update_reading(c);
-    host_touch(&c->gate);
+    conn_set_dirty(c);
+    host_budget_charge(c);
 }
 
 static void feed_encrypted(struct conn *c, struct kv_slice bytes)
@@ -70,7 +73,8 @@ static void feed_encrypted(struct conn *c, struct kv_slice bytes)
     if (err == KV_MALFORMED)
         JOURNAL(c->h->w->journal, client, WARN, "tls-refused", "peer=%s:%u why=\"%s\"", c->gate.peer.host,
                 c->gate.peer.port, why);
-    if (err != KV_OK) c->gate.closing = true;
+    if (err == KV_CLOSED) c->has_input_ended = true;
+    else if (err != KV_OK) c->gate.closing = true;
     host_io_update_reading(c);
 }
 
@@ -78,6 +82,12 @@ void host_io_on_bytes(struct env_conn *s, struct kv_slice bytes)
 {
     struct conn *c = container_of(s, struct conn, socket);
     struct worker *w = c->h->w;
+    if (bytes.size == 0) {
+        c->has_input_ended = true;
+        host_io_stop_reading(c);
+        conn_set_dirty(c);
+        return;
+    }
     if (c->blocked) c->heard_ns = env_now_ns(w->env);
     if (c->tls != NULL) feed_encrypted(c, bytes);
     else conn_feed(c, bytes);
@@ -111,7 +121,7 @@ static void write_done(struct env_write *write, enum kv_err err)
         return;
     }
     kv_buf_clear(&c->sending);
-    kv_buf_shrink(&c->sending, 64 << 10);
+    host_budget_trim(c);
     /* Without any of these a turn would find nothing to do. */
     bool more = c->out.size > 0 || c->blocked || c->gate.closing || conn_is_leaving(c);
     if (c->tls != NULL && tls_pending(c->tls) > 0) more = true;
@@ -125,7 +135,6 @@ static void write_begin(struct conn *c, bool is_last)
     if (c->tls != NULL && !c->out.failed) {
         tls_seal(c->tls, kv_buf_slice(&c->out), is_last, &c->sending);
         kv_buf_clear(&c->out);
-        kv_buf_shrink(&c->out, 64 << 10);
     } else if (c->tls == NULL && c->out.size > 0) {
         struct kv_buf swap = c->sending;
         c->sending = c->out;
@@ -150,8 +159,10 @@ void host_io_flush(struct conn *c)
     /* A node's pending requests may be waiting for the Raft messages behind them on this connection. */
     bool node_has_room = c->gate.is_node && c->out.size == 0;
     if (c->blocked && (c->gate.pending == 0 || c->in.size > 0 || node_has_room)) conn_feed(c, kv_slice(NULL, 0));
+    if (c->has_input_ended && c->gate.ops->input_ended(&c->gate) && !c->blocked) c->gate.closing = true;
     if (c->gate.ops->seal != NULL) c->gate.ops->seal(&c->gate);
     bool is_finished = (c->gate.closing || (conn_is_leaving(c) && !c->blocked)) && c->gate.pending == 0;
     if (!c->writing) write_begin(c, is_finished);
+    host_budget_trim(c);
     if (c->out.failed || c->sending.failed || (is_finished && !c->writing && c->out.size == 0)) host_conn_close(c);
 }

@@ -18,7 +18,7 @@ bool host_answered(struct gate *g)
     }
     g->pending--;
     assert(g->pending > 0 || c->window_bytes == 0);
-    host_touch(g);
+    conn_set_dirty(c);
     return !c->dead;
 }
 
@@ -35,13 +35,15 @@ static void request_done(struct request *r, const struct kv_reply *reply)
 {
     struct conn *c = r->owner;
     if (!c->gate.is_node) traffic_end(&c->h->traffic, &c->gate, r, reply);
-    if (host_answered(&c->gate)) c->gate.ops->reply(&c->gate, reply);
+    if (!host_answered(&c->gate)) return;
+    c->gate.ops->reply(&c->gate, reply);
+    if (reply->value.size > UNCHARGED_BYTES_MAX) host_budget_charge(c);
 }
 
 bool host_owner_is_gone(const struct request *r)
 {
     struct conn *c = r->owner;
-    return c->dead || c->gate.closing || r->w->env->ops->is_hung_up(r->w->env, &c->socket);
+    return c->dead || c->gate.closing || c->has_input_ended || r->w->env->ops->is_hung_up(r->w->env, &c->socket);
 }
 
 /* What a request counts against WINDOW_BYTES. Small ones are limited by their number alone. */

@@ -422,6 +422,24 @@ static bool http_is_welcome(struct gate *g)
     return c->phase != PHASE_STREAMING || access_is_current(c->base.w, &g->caller);
 }
 
+/* Watches end with the connection, and a request that is cut short does not run. */
+static bool http_input_ended(struct gate *g)
+{
+    const struct connection *c = g->state;
+    if (c->phase == PHASE_STREAMING) return c->base.exchange_count == c->base.watch_count;
+    return c->phase != PHASE_ADMITTING && c->phase != PHASE_HANDLING;
+}
+
+static size_t http_held_bytes(const struct gate *g)
+{
+    const struct connection *c = g->state;
+    size_t bytes = c->target.capacity + c->name.capacity + c->value.capacity;
+    if (c->base.websocket != NULL) bytes += c->base.buffered_bytes; /* otherwise it is in an exchange */
+    for (const struct http_exchange *x = c->base.exchanges; x != NULL; x = x->next)
+        bytes += sizeof *x + budget_buffer_bytes(&x->text) + budget_buffer_bytes(&x->body) + http_watch_bytes(x);
+    return bytes;
+}
+
 const struct gate_ops gate_http = {
     .name = "http",
     .refusal = "HTTP/1.1 503 Service Unavailable\r\nRetry-After: 1\r\nConnection: close\r\n"
@@ -434,4 +452,6 @@ const struct gate_ops gate_http = {
     .reply = http_reply,
     .close = http_close,
     .is_welcome = http_is_welcome,
+    .input_ended = http_input_ended,
+    .held_bytes = http_held_bytes,
 };

@@ -239,6 +239,8 @@ http_handler http_metrics;                                               /* metr
 http_handler http_livez, http_readyz;                                    /* health.c */
 http_handler websocket_open;                                             /* websocket.c */
 
+size_t http_watch_bytes(const struct http_exchange *x); /* watch.c; 0: it is no watch */
+
 /* health.c */
 bool http_is_ready(const struct worker *w);
 

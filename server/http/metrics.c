@@ -100,6 +100,12 @@ static void write_resources(struct page *p, const struct node_status *s, uint64_
     const struct config *c = s->config;
     single(p, "kvd_connections", s->connections, "Open connections of clients and nodes.");
     single(p, "kvd_connections_limit", (double)c->connections_max, "The setting limit.connections.");
+    single(p, "kvd_client_memory_bytes", (double)s->client_memory_bytes, "Memory of connections and transactions.");
+    single(p, "kvd_client_memory_limit_bytes", (double)s->client_memory_limit_bytes,
+           "The setting limit.client_memory.");
+    single(p, "kvd_clients_evicted_total", (double)s->clients_evicted, "Connections closed by limit.client_memory.");
+    single(p, "kvd_transactions_evicted_total", (double)s->transactions_evicted,
+           "Transactions refused by limit.client_memory.");
     single(p, "kvd_open_requests", s->open_requests, "Requests that wait for a reply.");
     single(p, "kvd_open_requests_limit", (double)c->queue_max, "The setting limit.queue.");
     single(p, "kvd_writes_delayed_total", (double)s->writes_delayed, "Writes slowed by backpressure.");

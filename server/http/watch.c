@@ -26,6 +26,11 @@ static void watch_free(struct http_exchange *x)
     x->connection->server->watches--;
 }
 
+size_t http_watch_bytes(const struct http_exchange *x)
+{
+    return x->on_end == watch_free ? feed_watch_bytes(((const struct watch *)x->state)->feed) : 0;
+}
+
 /* Ends the open object of `j` with the cursor, sends it, and frees its buffer. */
 static void emit(struct http_exchange *x, const char *name, unsigned status, struct kv_json *j)
 {

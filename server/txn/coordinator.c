@@ -1,5 +1,6 @@
 #include "server/txn/coordinator.h"
 
+#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -25,7 +26,9 @@
  *
  * An execution that lacks elements is repeated after a FETCH. One that meets new keys is repeated after they are read
  * or locked; such locks are out of order, so on a conflict the coordinator aborts, and starts again with all keys.
- * While the outcome of a commit is unknown, it releases no lock. */
+ * While the outcome of a commit is unknown, it releases no lock.
+ *
+ * limit.client_memory may refuse it until COMMIT begins. It then goes on as if its client had given up, and aborts. */
 enum {
     TTL_MS = 1000, /* of the first attempt's locks; it grows with each attempt */
     TTL_MS_MAX = 3000,
@@ -51,6 +54,9 @@ struct coordinator {
     uint32_t done_count;   /* keys locked so far; after the commit, keys resolved by it */
     uint64_t started_ns, phase_started_ns, deadline_ns;
     struct txn_receipt receipt;
+    struct budget_account account; /* pinned from COMMIT on, and once the request is answered */
+    size_t request_bytes;
+    bool is_evicted; /* it has dropped its rows and its result, and must not commit */
 };
 
 static struct coordinator *coordinator_of(struct txn_driver *d)
@@ -65,12 +71,60 @@ static const struct kv_key_rule *rule_of(const struct coordinator *c)
     return k == NULL ? NULL : &k->rule;
 }
 
+/* ---- limit.client_memory ---- */
+
+static void evict(struct budget_account *a, size_t bytes)
+{
+    struct coordinator *c = container_of(a, struct coordinator, account);
+    struct worker *w = c->driver.w;
+    assert(c->request != NULL && c->driver.phase != TXN_COMMIT && !c->is_evicted);
+    c->is_evicted = true;
+    txn_cache_clear(&c->space.cache);
+    txn_result_free(&c->result);
+    txn_driver_wake(&c->driver);
+    w->budget.transactions_refused++;
+    JOURNAL(w->journal, client, WARN, "transaction-evicted", "bytes=%zu limit=%" PRIu64 " reason=limit.client_memory",
+            bytes, w->budget.limit_bytes);
+}
+
+/* After its memory has changed. False: it is evicted. */
+static bool charge(struct coordinator *c)
+{
+    if (c->request == NULL || c->is_evicted) txn_cache_clear(&c->space.cache); /* nothing will be executed */
+    size_t bytes = sizeof *c + (c->request != NULL ? c->request_bytes : 0) + txn_workspace_bytes(&c->space) +
+                   c->result.effects.size_bytes + c->result.value.size + budget_buffer_bytes(&c->scripts.messages);
+    budget_charge(&c->driver.w->budget, &c->account, c->is_evicted && c->request != NULL ? 0 : bytes);
+    return !c->is_evicted;
+}
+
+static void set_pinned(struct coordinator *c, bool is_pinned)
+{
+    budget_set_pinned(&c->driver.w->budget, &c->account, is_pinned);
+}
+
+/* The last chance to refuse it. False: it is evicted. */
+static bool pin_for_commit(struct coordinator *c)
+{
+    struct budget *budget = &c->driver.w->budget;
+    if (!charge(c)) return false;
+    if (budget_may_pin(budget, &c->account)) {
+        set_pinned(c, true);
+        return true;
+    }
+    size_t bytes = c->account.bytes;
+    budget_charge(budget, &c->account, 0);
+    evict(&c->account, bytes);
+    return false;
+}
+
 /* ---- the client's request ---- */
 
 static struct request *detach(struct coordinator *c)
 {
     struct request *r = c->request;
     c->request = NULL;
+    set_pinned(c, true);
+    (void)charge(c);
     r->children = NULL;
     r->state = REQUEST_NEW;
     return r;
@@ -97,6 +151,8 @@ static void extend_deadline(struct coordinator *c)
 
 static void reply_result(struct coordinator *c)
 {
+    assert(!c->is_evicted);
+    set_pinned(c, true);
     if (c->result.reply.err == KV_OK) script_session_publish(&c->scripts);
     if (c->request == NULL) return;
     struct kv_reply reply = c->result.reply;
@@ -139,7 +195,9 @@ static void reply_failure(struct coordinator *c, enum kv_err err)
     struct request *r = detach(c);
     bool may_commit = d->phase == TXN_COMMIT && d->is_in_doubt && !c->space.plan.is_read_only;
     if (may_commit) r->maybe = true;
-    if (err == KV_TOO_BIG && may_read_in_parts(r) && rule_of(c) != NULL) {
+    if (c->is_evicted) {
+        request_fail(r, KV_BUSY, "the node is over limit.client_memory");
+    } else if (err == KV_TOO_BIG && may_read_in_parts(r) && rule_of(c) != NULL) {
         if (!fan_start(r, rule_of(c))) request_park(r, 1); /* key by key; or its partitions have merged */
     } else if (err == KV_TOO_BIG || c->space.plan.error[0] != 0) {
         txn_refuse(r, err,
@@ -150,6 +208,12 @@ static void reply_failure(struct coordinator *c, enum kv_err err)
         reply.node = d->w->node_id;
         request_finish(r, &reply);
     }
+}
+
+static void woken(struct txn_driver *d)
+{
+    struct coordinator *c = coordinator_of(d);
+    if (c->is_evicted) reply_failure(c, KV_BUSY);
 }
 
 /* ---- fetching and executing ---- */
@@ -213,6 +277,7 @@ static enum kv_err answered(struct txn_driver *d, uint32_t first, struct txn_ans
     struct txn_item item;
     for (uint32_t i = first; i < first + answer.count && err == KV_OK; i++)
         err = txn_item_next(&answer.items, &item) ? take_item(c, i, item, answer.clock_ms) : KV_MALFORMED;
+    (void)charge(c);
     return err;
 }
 
@@ -288,7 +353,10 @@ static enum kv_err execute(struct coordinator *c)
 static void give_up(struct coordinator *c, enum kv_err err)
 {
     struct txn_driver *d = &c->driver;
+    txn_result_free(&c->result);
+    txn_workspace_drop_data(&c->space); /* the abort may take long */
     reply_failure(c, err == KV_IO ? KV_BUSY : err);
+    (void)charge(c);
     bool is_in_order = d->phase == TXN_LOCK && (d->header.flags & TXN_STEP_NO_WAIT) == 0;
     txn_driver_begin_cleanup(d, TXN_ABORT, 0, !is_locking(c) ? 0 : is_in_order ? d->sent_end : d->slot_count);
 }
@@ -309,6 +377,8 @@ static void begin_attempt(struct coordinator *c)
     enum kv_err err = txn_workspace_reset(&c->space, c->has_sequence ? c->sequence_sub : NULL);
     if (err == KV_OK) txn_driver_begin(d, TXN_LOCK, 0, d->slot_count);
     else give_up(c, err);
+    set_pinned(c, c->request == NULL);
+    (void)charge(c);
 }
 
 static bool has_time_left(const struct coordinator *c)
@@ -333,6 +403,7 @@ static enum kv_err fetch_missed(struct coordinator *c)
     bool has_keys = c->space.cache.missed_keys.size > 0;
     enum kv_err err = has_keys ? txn_workspace_add_missed_keys(&c->space) : txn_workspace_attach_wants(&c->space);
     if (err != KV_OK) return err;
+    if (!charge(c)) return KV_BUSY;
     if (!has_keys) {
         txn_driver_begin(d, TXN_FETCH, 0, d->slot_count);
     } else if (known == 0 && !c->space.plan.is_read_only) {
@@ -355,6 +426,7 @@ static enum kv_err commit(struct coordinator *c)
     txn_cache_clear(&c->space.cache);
     enum kv_err err = txn_workspace_attach_effects(&c->space, &c->result.effects);
     if (err != KV_OK) return err;
+    if (!pin_for_commit(c)) return KV_BUSY;
     if (MUTANT(txn_reply_before_commit)) reply_result(c);
     txn_driver_begin(&c->driver, TXN_COMMIT, 0, 1); /* also without effects: it proves that the locks were still held */
     return KV_OK;
@@ -374,6 +446,7 @@ static enum kv_err go_on_with_rows(struct coordinator *c)
     if (c->is_disk_full && c->result.script_added_data) return KV_NO_SPACE;
     if (is_locking(c)) return commit(c);
     txn_cache_clear(&c->space.cache);
+    if (!charge(c)) return KV_BUSY;
     /* If every key is unlocked and unchanged in a second round, the first saw the state between the two. */
     if (c->answer_count > 1) txn_driver_begin(d, TXN_VALIDATE, 0, d->slot_count);
     else finish_unlocked(c);
@@ -411,7 +484,7 @@ static void gathering_ended(struct coordinator *c, enum kv_err err)
 
 static void validation_ended(struct coordinator *c, enum kv_err err)
 {
-    if (err == KV_OK) finish_unlocked(c);
+    if (err == KV_OK && !c->is_evicted) finish_unlocked(c);
     else if (err == KV_CONFLICT && c->request != NULL) begin_attempt(c);
     else give_up(c, err);
 }
@@ -422,6 +495,7 @@ static void commit_ended(struct coordinator *c, enum kv_err err)
     if (err == KV_OK) {
         reply_result(c);
         txn_result_free(&c->result);
+        (void)charge(c);
         if (c->done_count == d->slot_count) txn_driver_end(d); /* one partition, which keeps no record */
         else txn_driver_begin_cleanup(d, TXN_RESOLVE, c->done_count, d->slot_count);
     } else if (err == KV_NOT_FOUND) {
@@ -449,6 +523,7 @@ static void phase_ended(struct txn_driver *d, enum kv_err err)
 static void destroy(struct txn_driver *d)
 {
     struct coordinator *c = coordinator_of(d);
+    budget_charge(&d->w->budget, &c->account, 0);
     txn_result_free(&c->result);
     txn_workspace_free(&c->space);
     script_session_free(&c->scripts);
@@ -457,7 +532,8 @@ static void destroy(struct txn_driver *d)
 
 void txn_coordinate(struct request *r, const struct kv_key_rule *rule, struct txn_plan *plan)
 {
-    static const struct txn_driver_ops ops = {.answered = answered, .phase_ended = phase_ended, .destroy = destroy};
+    static const struct txn_driver_ops ops = {
+        .answered = answered, .phase_ended = phase_ended, .destroy = destroy, .woken = woken};
     struct worker *w = r->w;
     struct coordinator *c = calloc(1, sizeof *c);
     if (c == NULL) {
@@ -466,6 +542,8 @@ void txn_coordinate(struct request *r, const struct kv_key_rule *rule, struct tx
         return;
     }
     c->request = r;
+    c->account.evict = evict;
+    for (uint32_t i = 0; i < r->body.arg_count; i++) c->request_bytes += sizeof *r->body.args + r->body.args[i].size;
     c->driver = (struct txn_driver){.ops = &ops, .w = w, .keyspace = r->body.keyspace, .roams = r->body.roams};
     if (plan->body.retention_ms == 0) plan->body.retention_ms = txn_retention_ms(w, r->body.keyspace);
     script_session_init(&c->scripts, w->txn->scripts, r->body.keyspace);
@@ -489,4 +567,5 @@ void txn_coordinate(struct request *r, const struct kv_key_rule *rule, struct tx
     if (!plan->is_read_only && plan->key_count > 0) begin_attempt(c);
     else if (txn_workspace_reset(&c->space, NULL) == KV_OK) txn_driver_begin(&c->driver, TXN_READ, 0, plan->key_count);
     else give_up(c, KV_BUSY);
+    (void)charge(c);
 }

@@ -102,6 +102,12 @@ void txn_driver_defer(struct txn_driver *d, uint64_t until_ns)
     d->retry_ns = until_ns;
 }
 
+void txn_driver_wake(struct txn_driver *d)
+{
+    assert(d->link != NULL);
+    make_ready(d);
+}
+
 void txn_driver_end(struct txn_driver *d)
 {
     assert(d->open == 0 && !d->is_ready);
@@ -219,6 +225,7 @@ static bool has_due(struct txn_driver *d)
 
 static void advance(struct txn_driver *d)
 {
+    if (d->ops->woken != NULL) d->ops->woken(d);
     uint64_t now_ns = worker_event_now_ns(d->w);
     /* Locks are taken in key order, so that no two transactions can wait for each other. */
     bool is_serial = d->phase == TXN_LOCK && (d->header.flags & TXN_STEP_NO_WAIT) == 0;

@@ -27,6 +27,7 @@ struct txn_driver_ops {
     /* No step of the phase is under way any more. Calls txn_driver_begin(), _defer() or _end(). */
     void (*phase_ended)(struct txn_driver *d, enum kv_err err);
     void (*destroy)(struct txn_driver *d);
+    void (*woken)(struct txn_driver *d); /* before the driver goes on, also while steps are under way. May be NULL */
 };
 
 struct txn_slot {
@@ -76,6 +77,7 @@ void txn_driver_begin(struct txn_driver *d, enum txn_phase phase, uint32_t first
 /* phase_ended() is called again, with the same result, once that time has come. */
 void txn_driver_defer(struct txn_driver *d, uint64_t until_ns);
 void txn_driver_end(struct txn_driver *d); /* destroys it */
+void txn_driver_wake(struct txn_driver *d); /* woken() runs in this turn; the driver must not end before */
 /* The same for a phase that no client waits for. If it fails, recovery starts it again. */
 void txn_driver_begin_cleanup(struct txn_driver *d, enum txn_phase phase, uint32_t first, uint32_t end);
 #endif

@@ -5,6 +5,7 @@
 enum {
     COMMIT_BYTES_MAX = LOG_ENTRY_BYTES_MAX - (64 << 10),
     ITEM_OVERHEAD_BYTES = 24,
+    DATA_COPIES = 4, /* in the slots, a step's request, the log's queue and the commit record */
     FETCH_BYTES_MAX = 2 << 20,
     GUESSED_BYTES_MAX = 4 << 20, /* a cache of that size gets no more rows that nothing has missed */
     RANGES_MAX = 64              /* for one key in one fetch */
@@ -35,6 +36,22 @@ void txn_workspace_free(struct txn_workspace *s)
     free(s->driver->slots);
     txn_cache_clear(&s->cache);
     txn_plan_free(&s->plan);
+}
+
+size_t txn_workspace_bytes(const struct txn_workspace *s)
+{
+    size_t key_bytes = sizeof(struct txn_key) + sizeof(struct txn_slot) + sizeof(struct slot_data);
+    return s->plan.memory.size + s->plan.key_count * key_bytes + s->cache.rows.size_bytes + s->cache.missed_keys.size +
+           s->cache.missed_wants.size + DATA_COPIES * s->data_bytes;
+}
+
+void txn_workspace_drop_data(struct txn_workspace *s)
+{
+    for (uint32_t i = 0; i < s->driver->slot_count; i++) {
+        kv_buf_free(&s->data[i].bytes);
+        s->driver->slots[i].item.data = kv_slice(NULL, 0);
+    }
+    s->data_bytes = 0;
 }
 
 static enum kv_err add_slots(struct txn_workspace *s)
@@ -74,6 +91,7 @@ static enum kv_err data_attach(struct txn_workspace *s)
         item->data = kv_buf_slice(&s->data[i].bytes);
         size_bytes += item->data.size + item->key.size + ITEM_OVERHEAD_BYTES;
     }
+    s->data_bytes = size_bytes;
     return size_bytes > COMMIT_BYTES_MAX ? KV_TOO_BIG : KV_OK;
 }
 

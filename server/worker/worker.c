@@ -131,6 +131,7 @@ enum kv_err worker_create(const struct worker_options *o, struct worker **out, c
     w->env = o->env;
     w->journal = o->journal;
     w->node_id = (uint32_t)o->config->node_id;
+    budget_init(&w->budget, budget_limit(o->config));
     worker_wire(w);
     w->loop = calloc(1, sizeof *w->loop);
     w->control = calloc(1, sizeof *w->control);

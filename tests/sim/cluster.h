@@ -47,6 +47,7 @@ struct disk_sim *cluster_disk_of(struct cluster *c, uint32_t node, uint32_t work
 struct disk_sim *cluster_disk(struct cluster *c, uint32_t node);        /* the one that is struck, of several */
 struct worker *cluster_worker(struct cluster *c, uint32_t node);        /* worker 0; NULL: down */
 struct worker *cluster_worker_struck(struct cluster *c, uint32_t node); /* whose disk that is */
+void cluster_restore_client_memory(struct cluster *c);                  /* to its default, also on running nodes */
 bool cluster_up(const struct cluster *c, uint32_t node);
 bool cluster_runs(const struct cluster *c, uint32_t node);      /* up, or on its way to join */
 bool cluster_is_member(const struct cluster *c, uint32_t node); /* not one that is yet to be let in, or was removed */

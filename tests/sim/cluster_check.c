@@ -122,7 +122,7 @@ bool cluster_check(struct cluster *c, char *why, size_t why_size)
         struct desk *n = desk_of(c, i);
         if (n->worker == NULL) continue;
         worker_check(n->worker);
-        if (!memory_check(n, why, why_size)) return false;
+        if (!memory_check(n, why, why_size) || !client_memory_check(n, why, why_size)) return false;
         if (n->worker->loop->checkpoints_seen != n->checkpoints_seen) {
             n->checkpoints_seen = n->worker->loop->checkpoints_seen;
             if (c->o.event != NULL) c->o.event(c->o.event_context, n->id, "checkpoint");

@@ -120,6 +120,7 @@ bool owners_tile(const struct cluster *c, char *why, size_t why_size); /* of a c
 const struct descriptor *descriptor_newest(const struct cluster *c, uint32_t group);
 /* cluster_memory.c */
 bool memory_check(const struct desk *n, char *why, size_t why_size);
+bool client_memory_check(const struct desk *n, char *why, size_t why_size);
 /* cluster_promises.c */
 bool promises_check(struct cluster *c, const struct desk *n, const struct group *g, char *why, size_t why_size);
 

@@ -1,6 +1,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "server/gateway/host.h"
 #include "tests/sim/cluster_impl.h"
 
 /* The memtables of a worker stay within its budget, whatever entries write. It may be passed by one entry, and by
@@ -19,4 +20,36 @@ bool memory_check(const struct desk *n, char *why, size_t why_size)
     (void)snprintf(why, why_size, "memory: the memtables of node %u hold %" PRIu64 " bytes, with a budget of %" PRIu64,
                    n->id, held, budget);
     return false;
+}
+
+/* The accounts add up, cover what the connections hold, and stay within limit.client_memory. The checkers of the
+ * histories find a transaction that was refused and yet applied. */
+bool client_memory_check(const struct desk *n, char *why, size_t why_size)
+{
+    const struct budget *b = &n->worker->budget;
+    uint64_t used = 0, pinned = 0;
+    kv_list_each(at, &b->accounts)
+    {
+        const struct budget_account *a = container_of(at, struct budget_account, in_budget);
+        used += a->bytes;
+        pinned += a->is_pinned ? a->bytes : 0;
+    }
+    const char *fault = NULL;
+    if (used != b->used_bytes || pinned != b->pinned_bytes) fault = "its accounts do not add up";
+    else if (used > b->limit_bytes && used > pinned) fault = "it is over the limit";
+    else if (n->index != 0 && used > 0) fault = "a worker other than the first has accounts";
+    else if (!host_is_charged(n->worker->host)) fault = "a connection is charged wrongly";
+    if (fault == NULL) return true;
+    (void)snprintf(why, why_size, "client memory of node %u: %s (%" PRIu64 " of %" PRIu64 " bytes)", n->id, fault, used,
+                   b->limit_bytes);
+    return false;
+}
+
+void cluster_restore_client_memory(struct cluster *c)
+{
+    for (uint32_t i = 1; i <= desks_of(c); i++) {
+        struct desk *n = desk_of(c, i);
+        n->node->config.client_memory = 0;
+        if (n->worker != NULL) n->worker->budget.limit_bytes = budget_limit(&n->node->config);
+    }
 }

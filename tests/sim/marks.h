@@ -67,6 +67,8 @@
     X(DISK_STALLED, "disk-stalled", HAND_OVER)   \
     X(AP_HANDOFF, "ap-handoff", LOG)             \
     X(AP_PURGE, "ap-purge", LOG)                 \
+    X(CLIENT_EVICTED, "client-evicted", NONE)    \
+    X(TXN_EVICTED, "transaction-evicted", NONE)  \
     X(POISONED, "poisoned", NONE)
 enum sim_topic {
     SIM_TOPIC_ELECTION,

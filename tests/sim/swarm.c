@@ -367,6 +367,7 @@ void swarm_run(const struct swarm_options *o, struct swarm_result *out)
         swarm_faults_begin(&w);
         while (!out->failed && sim_now_ns(w.sim) < o->safety_ns)
             sim_run_until(w.sim, sim_now_ns(w.sim) + KV_MS(100));
+        cluster_restore_client_memory(w.cluster); /* a small budget may never hold a request */
         swarm_faults_heal(&w);
         if (!out->failed) liveness(&w);
         if (!out->failed) convergence(&w);

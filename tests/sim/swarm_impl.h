@@ -24,7 +24,8 @@ struct swarm_plan {                             /* drawn once, at the start */
     uint32_t log_factor[CLUSTER_NODES_MAX + 1]; /* by node: a minority syncs so much slower than the others */
     enum swarm_fault faults[SWARM_FAULT_COUNT];
     uint32_t fault_kinds;
-    uint64_t queue_max, requests_max, value_max, output_max, hints_max, snapshot_rate; /* 0: the default */
+    uint64_t queue_max, requests_max, value_max, output_max, client_memory, hints_max,
+        snapshot_rate; /* 0: the default */
 };
 
 struct swarm_season {                           /* drawn anew every few seconds (season.c) */

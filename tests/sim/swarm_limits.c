@@ -31,6 +31,7 @@ void swarm_limits_shrink(struct swarm *w)
     p->requests_max = draw(w, "limit.requests", 1);
     p->value_max = draw(w, "limit.value", 4 << 10);
     p->output_max = draw(w, "limit.output", 64 << 10);
+    p->client_memory = draw(w, "limit.client_memory", 8 << 10);
     p->hints_max = draw(w, "ap.hints", 256);
     p->snapshot_rate = draw(w, "snapshot.rate", 1 << 20);
 }
@@ -41,6 +42,7 @@ void swarm_limits_tune(const struct swarm_plan *p, struct config *c)
     if (p->requests_max != 0) c->requests_max = p->requests_max;
     if (p->value_max != 0) c->value_max = p->value_max;
     if (p->output_max != 0) c->output_max = p->output_max;
+    if (p->client_memory != 0) c->client_memory = p->client_memory;
     if (p->hints_max != 0) c->ap_hints = p->hints_max;
     if (p->snapshot_rate != 0) c->snapshot_rate = p->snapshot_rate;
 }

@@ -309,7 +309,7 @@ static enum kv_err frame_take(struct gate *g, struct kv_slice frame)
 static bool output_is_full(const struct gate *g)
 {
     const struct native *n = g->state;
-    return g->out->size + channel_pending(n->channel) > g->services->output_bytes_max / 4;
+    return g->out->size + channel_pending(n->channel) > gate_output_pause_bytes(g);
 }
 
 static enum kv_err native_feed(struct gate *g, struct kv_slice in, size_t *consumed)
@@ -364,6 +364,21 @@ static void native_close(struct gate *g)
     kv_map_free(&n->lines);
 }
 
+static size_t native_held_bytes(const struct gate *g)
+{
+    const struct native *n = g->state;
+    return channel_held_bytes(n->channel) + n->arena.size + budget_buffer_bytes(&n->frame);
+}
+
+static void native_trim(struct gate *g, size_t spare_bytes)
+{
+    struct native *n = g->state;
+    channel_trim(n->channel, spare_bytes);
+    if (n->arena.size > spare_bytes) kv_arena_free(&n->arena);
+    kv_buf_clear(&n->frame);
+    kv_buf_shrink(&n->frame, spare_bytes);
+}
+
 const struct gate_ops gate_native = {
     .name = "native",
     .ordered = false,
@@ -377,4 +392,6 @@ const struct gate_ops gate_native = {
     .is_welcome = native_is_welcome,
     .seal = native_seal,
     .drain = native_drain,
+    .held_bytes = native_held_bytes,
+    .trim = native_trim,
 };

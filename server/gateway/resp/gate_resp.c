@@ -124,8 +124,9 @@ static inline void track(struct resp_conn *c, uint64_t id, const struct kv_op_in
 static inline bool reads_fill_output(const struct gate *g, const struct resp_conn *c)
 {
     enum { OPEN_READS_MIN = 4 };
-    return c->reads.total >= OPEN_READS_MIN &&
-           c->reads.total * c->read_reply_bytes > g->services->output_bytes_max / 4;
+    uint64_t expected = c->reads.total * c->read_reply_bytes, share = g->services->output_share_bytes;
+    return (share != 0 && expected > share) ||
+           (c->reads.total >= OPEN_READS_MIN && expected > g->services->output_bytes_max / 4);
 }
 
 /* Nearly every command comes this way, so it costs no call of its own. */
@@ -308,7 +309,7 @@ static enum kv_err dispatch(struct gate *g, const struct kv_slice *args, uint32_
 /* Output in memory, sent or not yet in order; the host closes readers at the whole limit. */
 static bool output_is_full(const struct gate *g, const struct resp_conn *c)
 {
-    return g->out->size + c->held_bytes > g->services->output_bytes_max / 4;
+    return g->out->size + c->held_bytes > gate_output_pause_bytes(g);
 }
 
 static enum kv_err feed_commands(struct gate *g, struct kv_slice in, size_t *consumed)
@@ -368,11 +369,19 @@ static enum kv_err resp_feed(struct gate *g, struct kv_slice in, size_t *consume
     return err;
 }
 
+static bool resp_input_ended(struct gate *g)
+{
+    const struct resp_conn *c = resp_conn(g);
+    if (c->blocked != NULL) resp_blocking_input_ended(g);
+    return c->head == c->tail;
+}
+
 #define RESP_OPS(opens)                                                                                                \
     {                                                                                                                  \
         .name = "resp", .ordered = true, .state_bytes = sizeof(struct resp_conn), .open = (opens),                     \
         .refusal = "-ERR max number of clients reached\r\n", .feed = resp_feed, .reply = resp_reply,                   \
-        .close = resp_close, .is_welcome = gate_resp_is_welcome,                                                       \
+        .close = resp_close, .is_welcome = gate_resp_is_welcome, .input_ended = resp_input_ended,                      \
+        .held_bytes = resp_held_bytes, .trim = resp_trim,                                                              \
     }
 const struct gate_ops gate_resp = RESP_OPS(resp_open);
 const struct gate_ops gate_resp_cluster = RESP_OPS(resp_open_face);

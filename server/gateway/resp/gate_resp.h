@@ -10,6 +10,7 @@
  *   gate_resp.c          feed(), which command goes where, what may not overtake what
  *   gate_resp_parse.c    bytes to arguments
  *   gate_resp_ring.c     replies in the order of the requests
+ *   gate_resp_memory.c   what a connection holds, for limit.client_memory
  *   gate_resp_error.c    kv_reply errors as Redis errors
  *   gate_resp_local.c    commands about the connection: PING, HELLO, AUTH ..
  *   gate_resp_user.c     who a connection is, and the keyspace that binds it to; ACL
@@ -105,6 +106,7 @@ struct resp_conn { /* gate->state */
 
     struct resp_parser parser;
     struct resp_pending reads, writes;
+    size_t held_capacity;    /* of all buffers in `held` */
     size_t read_reply_bytes; /* the expected size of a read's reply: a maximum that decays */
     struct kv_buf scratch; /* of a local reply */
     uint8_t protocol;
@@ -153,6 +155,9 @@ struct resp_slot *resp_slot(struct resp_conn *c, uint64_t id);
 /* Answers a slot with a RESP3 value; what is then complete at the front goes out. */
 void resp_slot_answer(struct gate *g, uint64_t id, struct kv_slice value);
 void resp_slots_free(struct resp_conn *c);
+
+size_t resp_held_bytes(const struct gate *g);       /* gate_ops.held_bytes */
+void resp_trim(struct gate *g, size_t spare_bytes); /* gate_ops.trim */
 
 /* Appends the reply's error as one Redis error line. On the cluster face whoever waited in vain for a leader or a
  * quorum is told what its clients know. */

@@ -46,6 +46,26 @@ static void finish(struct resp_blocked *b, const char *reply)
     host_touch(g);
 }
 
+/* A client that has closed looks like one that has only finished sending. As in Redis, the command gets no reply, and
+ * those behind it do not run. */
+static void cancel(struct resp_blocked *b)
+{
+    b->gate->closing = true;
+    finish(b, "");
+}
+
+void resp_blocking_input_ended(struct gate *g)
+{
+    struct resp_blocked *b = resp_conn(g)->blocked;
+    if (blocked_is_waiting(&b->base)) cancel(b);
+}
+
+size_t resp_blocking_bytes(const struct resp_blocked *b)
+{
+    enum { KEY_OVERHEAD_BYTES = 192 }; /* its link and its poll, which also has a copy of the name */
+    return sizeof *b + 2 * b->memory.used + (size_t)b->keys.count * KEY_OVERHEAD_BYTES;
+}
+
 /* ---- attempts ---- */
 
 static void submit(struct resp_blocked *b, const struct kv_request *request)
@@ -132,6 +152,10 @@ static bool is_transient(const struct kv_reply *reply)
 bool resp_blocking_reply(struct gate *g, const struct kv_reply *reply)
 {
     struct resp_blocked *b = resp_conn(g)->blocked;
+    if (reply->err == KV_CLOSED && reply->applied == KV_APPLIED_NO) { /* request_is_orphan() */
+        cancel(b);
+        return true;
+    }
     if (b->is_resolving) {
         if (reply->err == KV_OK && resolved(b, reply->value)) return true;
     } else if (reply->err == KV_OK) {

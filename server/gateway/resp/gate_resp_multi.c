@@ -66,6 +66,11 @@ static void multi_free(struct resp_multi *m)
     free(m);
 }
 
+size_t resp_multi_bytes(const struct resp_multi *m)
+{
+    return sizeof *m + m->memory.size + m->conditions.size + m->commands.size + m->locals.size;
+}
+
 void resp_multi_reset(struct resp_conn *c)
 {
     multi_free(c->multi);

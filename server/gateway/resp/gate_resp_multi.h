@@ -15,6 +15,7 @@ void resp_multi_fail(struct resp_conn *c); /* a command was refused: inside MULT
 /* Takes the reply to WATCH or EXEC. False: it is an error, which the caller sends like any other. */
 bool resp_multi_reply(struct gate *g, const struct kv_reply *reply);
 void resp_multi_reset(struct resp_conn *c); /* forgets commands and watches, and frees their memory */
+size_t resp_multi_bytes(const struct resp_multi *m);
 /* Whether it finds its keys as it runs, or is a write that may span partitions: no single log keeps its place in a
  * pipeline. */
 bool resp_is_barrier(const struct gate *g, const struct kv_op_info *info, const struct kv_request *request);

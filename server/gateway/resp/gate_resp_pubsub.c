@@ -72,6 +72,11 @@ uint32_t resp_pubsub_count(const struct resp_conn *c, enum pubsub_kind kind)
     return c->subscriber == NULL ? 0 : c->subscriber->base.counts[kind];
 }
 
+size_t resp_pubsub_bytes(const struct resp_subscriber *s)
+{
+    return sizeof *s + s->base.size_bytes;
+}
+
 void resp_pubsub_reset(struct resp_conn *c)
 {
     if (c->subscriber != NULL) subscriber_free(&c->subscriber->base);

@@ -11,4 +11,5 @@ bool resp_pubsub_intercepts(struct gate *g, const char *name, const struct resp_
                             const struct kv_slice *args, uint32_t count, struct kv_buf *out);
 void resp_pubsub_reset(struct resp_conn *c); /* ends all subscriptions */
 uint32_t resp_pubsub_count(const struct resp_conn *c, enum pubsub_kind kind);
+size_t resp_pubsub_bytes(const struct resp_subscriber *s);
 #endif

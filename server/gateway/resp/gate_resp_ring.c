@@ -106,7 +106,9 @@ static void hold(struct gate *g, uint64_t id, struct kv_slice value)
         return;
     }
     struct kv_buf *held = slot_held(c, id);
+    size_t capacity = held->capacity;
     render(value, s->protocol, held);
+    if (held->capacity != capacity) c->held_capacity += held->capacity - capacity;
     c->held_bytes += held->size;
     if (held->failed) g->closing = true; /* a reply is lost: no later one may take its place */
 }
@@ -125,7 +127,9 @@ static void release(struct gate *g, uint64_t id)
     c->held_bytes -= held->size;
     kv_buf_append_slice(g->out, kv_buf_slice(held));
     kv_buf_clear(held);
-    kv_buf_shrink(held, HELD_KEEP_BYTES);
+    if (held->capacity <= HELD_KEEP_BYTES) return;
+    c->held_capacity -= held->capacity;
+    kv_buf_free(held);
 }
 
 void resp_slot_answer(struct gate *g, uint64_t id, struct kv_slice value)
@@ -152,5 +156,6 @@ void resp_slots_free(struct resp_conn *c)
     c->ring = NULL;
     c->held = NULL;
     c->capacity = 0;
+    c->held_capacity = 0;
     c->head = c->tail;
 }

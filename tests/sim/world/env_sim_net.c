@@ -51,7 +51,7 @@ struct end {
     enum kv_err write_err, close_err;
     struct pipe out;
     struct sim_event written, closed, opened;
-    bool reading, closing, gone;
+    bool reading, closing, gone, allows_half_close;
 };
 
 struct sim_tcp {
@@ -255,6 +255,7 @@ static bool accept_now(struct end *e)
     struct env_conn *c = NULL;
     for (struct sim_listener *l = s->listeners; l != NULL; l = l->next) {
         if (l->process != e->process || l->port != e->local.port) continue;
+        e->allows_half_close = l->listener->allows_half_close;
         c = l->listener->accept(l->listener, &peer_of(e)->local);
         break;
     }
@@ -305,8 +306,12 @@ static void pipe_arrives(struct sim_event *event)
     } else if (p->count == 0 && p->fin && p->fin_arrival <= s->now && !p->drained) {
         p->drained = true;
         write_finish(to, KV_CLOSED);
-        end_closes(to, KV_CLOSED);
-        pipe_fin(to, 0);
+        if (to->allows_half_close) {
+            to->conn->on_bytes(to->conn, kv_slice(NULL, 0));
+        } else {
+            end_closes(to, KV_CLOSED);
+            pipe_fin(to, 0);
+        }
     }
     pipe_kick(from);
 }

@@ -1,0 +1,125 @@
+"""Node 1 of three, with a limit.client_memory of 16 MiB."""
+import json
+import os
+
+from http_lib import Client, connect, kvctl, run, until
+from resp_lib import Redis, command
+
+LIMIT, MB = 16 << 20, b"v" * 1000000
+admin = Redis()  # small, so it is never closed
+
+
+def used():
+    bytes_used = admin.info("kvd_client_memory")
+    assert bytes_used <= LIMIT, bytes_used
+    return bytes_used
+
+
+def send(sock, data):
+    try:
+        sock.sendall(data)
+    except ConnectionError:
+        pass
+
+
+def is_bounded(opened, load):
+    """Connections that together want more than the limit lose some of their number, and leave nothing behind."""
+    before = admin.info("evicted_clients")
+    load()
+    until("an eviction", lambda: used() and admin.info("evicted_clients") > before)
+    assert admin.info("evicted_clients") - before < len(opened)
+    for each in opened:
+        each.close()
+    until("the memory is back", lambda: used() < LIMIT // 16)
+
+
+def each_sends(count, data):
+    clients = [Redis() for _ in range(count)]
+    is_bounded(clients, lambda: [send(c.socket, data) for c in clients])
+
+
+def ordinary_load_is_spared():
+    admin("SET", "small", b"s" * 2000)
+    clients = [Redis() for _ in range(100)]
+    for c in clients:
+        c.socket.sendall(command("GET", "small") * 300)
+    for c in clients:
+        reply = b"$2000\r\n" + b"s" * 2000 + b"\r\n"
+        assert c.file.read(len(reply) * 300) == reply * 300
+    for c in clients[:40]:  # an idle connection keeps no buffer of that size
+        assert c("ECHO", MB) == MB
+    for i in range(4):
+        admin("SET", f"large{i}", MB)
+    assert Redis()("MGET", *(f"large{i}" for i in range(4))) == [MB] * 4
+    assert admin.info("evicted_clients") == admin.info("kvd_evicted_transactions") == 0
+
+
+def stalled_subscribers():
+    stalled, reader = [Redis() for _ in range(8)], Redis()
+    for c in stalled + [reader]:
+        c("SUBSCRIBE", "news")
+
+    def publish():
+        for _ in range(60):
+            admin("PUBLISH", "news", MB[:200000])
+            assert reader.read()[2] == MB[:200000]
+            used()
+    is_bounded(stalled, publish)
+
+
+def unread_replies():
+    for _ in range(8):
+        admin("RPUSH", "long", MB)
+    assert Redis()("LRANGE", "long", 0, -1) == [MB] * 8
+    each_sends(6, command("LRANGE", "long", 0, -1))
+
+
+def unfinished_commands():
+    each_sends(6, command("RPUSH", "list", *[MB] * 5)[:-10])
+
+
+def queued_commands():
+    each_sends(6, command("MULTI") + command("SET", "queued", MB) * 4)
+    assert admin("EXISTS", "queued") == 0
+
+
+def subscriptions():
+    each_sends(12, b"".join(command("SUBSCRIBE", *range(i, i + 1000)) for i in range(0, 10000, 1000)))
+
+
+def unfinished_uploads():
+    clients = [connect() for _ in range(24)]
+    head = b"PUT /v1/kv/default/upload HTTP/1.1\r\nHost: 127.0.0.1\r\nContent-Length: 1000001\r\n\r\n"
+    is_bounded(clients, lambda: [send(c, head + MB) for c in clients])
+
+
+def transactions_are_refused_whole():
+    script = "for _, key in ipairs(KEYS) do redis.call('SET', key, string.rep('x', 1000000)) end return 1"
+    closed, refused = admin.info("evicted_clients"), admin.info("kvd_evicted_transactions")
+    clients = [Redis() for _ in range(12)]
+    keys = [[f"t{i}-{k}" for k in range(10 if i == 0 else 2)] for i in range(len(clients))]
+    for c, its in zip(clients, keys):
+        c.send("EVAL", script, len(its), *its)
+    replies = [c.read() for c in clients]
+    assert replies[0] != 1 and 1 in replies, replies
+    for c, its, reply in zip(clients, keys, replies):
+        assert reply == 1 or reply.startswith(b"-BUSY") and b"limit.client_memory" in reply, reply
+        assert reply == 1 or b"applied: no" in reply, reply
+        assert c("EXISTS", *its) == (len(its) if reply == 1 else 0)
+        assert c("DEL", *its) in (0, len(its))  # no lock is left
+    assert admin.info("kvd_evicted_transactions") == refused + len(replies) - replies.count(1)
+    assert admin.info("evicted_clients") == closed
+    until("the memory is back", lambda: used() < LIMIT // 16)
+
+
+def it_is_reported():
+    status, closed = json.loads(kvctl("node", "show", 1)), admin.info("evicted_clients")
+    assert (status["client_memory_limit_bytes"], status["clients_evicted"], status["peers"]) == (LIMIT, closed, 2)
+    assert f"\nkvd_clients_evicted_total {closed}\n" in Client()("GET", "/metrics").body.decode()
+    with open(os.environ["T"] + "/c/node-1/log") as file:
+        log = file.read()
+    assert "client-evicted" in log and "transaction-evicted" in log and "protocol=native" not in log
+
+
+run(ordinary_load_is_spared, stalled_subscribers, unread_replies, unfinished_commands, queued_commands,
+    subscriptions, unfinished_uploads, transactions_are_refused_whole, it_is_reported)

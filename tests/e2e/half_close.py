@@ -1,0 +1,124 @@
+"""Usage: half_close.py plain|tls-fin|tls-alert. Input ends with TCP's FIN, or with the closing alert of TLS alone."""
+import contextlib
+import io
+import os
+import socket
+import ssl
+import sys
+
+from http_lib import HTTP, PORT, run, until
+from resp_lib import Redis, command, parse
+
+ENDING = sys.argv[1]
+TLS = None if ENDING == "plain" else ssl.create_default_context(cafile=os.environ["T"] + "/cert.pem")
+admin = Redis(tls=TLS)
+admin("FLUSHALL")
+
+
+def ask_encrypted(sock, data, before_end):
+    incoming, outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+    session = TLS.wrap_bio(incoming, outgoing, server_hostname="127.0.0.1")
+    for _ in range(20):
+        with contextlib.suppress(ssl.SSLWantReadError):
+            session.do_handshake()
+            break
+        sock.sendall(outgoing.read())
+        incoming.write(sock.recv(1 << 16))
+    session.write(data)
+    sock.sendall(outgoing.read())
+    before_end()
+    if ENDING == "tls-fin":
+        sock.shutdown(socket.SHUT_WR)
+    else:
+        with contextlib.suppress(ssl.SSLWantReadError):
+            session.unwrap()
+        sock.sendall(outgoing.read())
+    incoming.write(sock.makefile("rb").read())
+    parts = []
+    with contextlib.suppress(ssl.SSLZeroReturnError):  # any other error: the server's own alert is missing
+        while part := session.read(1 << 16):
+            parts.append(part)
+    return b"".join(parts)
+
+
+def ask(port, data, before_end=lambda: None):
+    """All that comes until the server closes."""
+    with socket.create_connection(("127.0.0.1", port), timeout=60) as sock:
+        if TLS:
+            return ask_encrypted(sock, data, before_end)
+        sock.sendall(data)
+        before_end()
+        sock.shutdown(socket.SHUT_WR)
+        return sock.makefile("rb").read()
+
+
+def replies(data, **options):
+    got, values = ask(PORT, data, **options), []
+    file = io.BytesIO(got)
+    while file.tell() < len(got):
+        values.append(parse(file))
+    return values
+
+
+def commands():
+    assert replies(b"") == []
+    assert replies(b"INCR n\r\n") == [1]
+    assert replies(b"INCR n\r\n" + command("INCR", "n")[:-1]) == [2]
+    assert replies(b"GET n\r\nINCR n\r\nMSET a 1 b 2\r\nWAIT 0 10\r\nSELECT 1\r\nGET n\r\n") == [
+        b"2", 3, b"OK", 0, b"OK", None]
+
+
+def transactions():
+    assert replies(b"WATCH a\r\nMULTI\r\nINCR a\r\nINCR b\r\nEXEC\r\nGET a\r\n")[4:] == [[2, 3], b"2"]
+    assert replies(command("EVAL", "return redis.call('INCR', 'a') + redis.call('INCR', 'b')", 0) * 2) == [7, 9]
+    assert replies(b"MULTI\r\nINCR a\r\n") == [b"OK", b"QUEUED"] and admin("GET", "a") == b"4"
+
+
+def long_pipelines():
+    assert replies(b"INCR long\r\n" * 20000) == list(range(1, 20001))
+    admin("SET", "large", b"v" * 1000000)
+    assert replies(b"GET large\r\n" * 24) == [b"v" * 1000000] * 24
+
+
+def blocking_commands_are_cancelled():
+    def waits():
+        until("it waits", lambda: admin.info("blocked_clients") > 0)
+    for blocking in (b"BLPOP q 0", b"BLMOVE q other{x} LEFT LEFT 0", b"XREAD BLOCK 0 STREAMS s $"):
+        for options in ({}, {"before_end": waits}):
+            assert replies(b"PING\r\n%s\r\nSET behind 1\r\n" % blocking, **options) == [b"PONG"]
+            assert admin("RPUSH", "q", "job") == 1 and admin("LPOP", "q") == b"job"
+    assert admin("EXISTS", "behind") == 0
+
+
+def subscriptions_end():
+    assert replies(b"SUBSCRIBE news\r\n") == [[b"subscribe", b"news", 1]]
+    until("no subscriber", lambda: admin("PUBLISH", "news", "x") == 0)
+
+
+def http_requests():
+    put = b"PUT /v1/kv/default/h HTTP/1.1\r\nHost: 127.0.0.1\r\nContent-Length: 5\r\n\r\nwhole"
+    get = b"GET /v1/kv/default/h HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n"
+    assert b" 200 " in ask(HTTP, put.replace(b"1.1", b"1.0"))
+    answer = ask(HTTP, (put + get) * 50)
+    assert (answer.count(b"HTTP/1.1 200"), answer.count(b"\r\n\r\nwhole")) == (100, 50)
+    assert b" 200 " not in ask(HTTP, put[:-5] + b"cut") and admin("GET", "h") == b"whole"
+
+
+def watches_end():
+    assert b"text/event-stream" in ask(HTTP, b"GET /v1/watch/default HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n")
+
+
+def websocket_requests_are_answered():
+    upgrade = (b"GET /v1/ws HTTP/1.1\r\nHost: 127.0.0.1\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n"
+               b"Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n\r\n")
+    messages = (b'{"id":1,"op":"watch"}', b'{"id":2,"op":"put","key":"w","value":"x"}')
+    frames = b"".join(bytes([0x81, 0x80 | len(text), 0, 0, 0, 0]) + text for text in messages)
+    assert b'{"id":2,"status":200' in ask(HTTP, upgrade + frames)
+
+
+def no_connection_is_left():
+    until("only this one", lambda: admin.info("connected_clients") == 1)
+
+
+run(commands, transactions, long_pipelines, blocking_commands_are_cancelled, subscriptions_end, http_requests,
+    watches_end, websocket_requests_are_answered, no_connection_is_left)

@@ -1,0 +1,49 @@
+"""A Redis client on a plain socket, for tests that control when bytes are sent and read."""
+import socket
+
+from http_lib import PORT
+
+
+def command(*words):
+    words = [word if isinstance(word, bytes) else str(word).encode() for word in words]
+    return b"*%d\r\n" % len(words) + b"".join(b"$%d\r\n%s\r\n" % (len(word), word) for word in words)
+
+
+def parse(file):
+    """The next reply; an error keeps its '-'. EOFError at the end of the stream."""
+    line = file.readline()
+    if not line:
+        raise EOFError
+    kind, text = line[:1], line[1:-2]
+    if kind in b"+-":
+        return text if kind == b"+" else kind + text
+    if kind == b":":
+        return int(text)
+    if int(text) < 0:
+        return None
+    return file.read(int(text) + 2)[:-2] if kind == b"$" else [parse(file) for _ in range(int(text))]
+
+
+class Redis:
+    def __init__(self, node=1, tls=None):
+        self.socket = socket.create_connection((f"127.0.0.{node}", PORT), timeout=60)
+        if tls:
+            self.socket = tls.wrap_socket(self.socket, server_hostname="127.0.0.1")
+        self.file = self.socket.makefile("rb")
+
+    def send(self, *words):
+        self.socket.sendall(command(*words))
+
+    def read(self):
+        return parse(self.file)
+
+    def __call__(self, *words):
+        self.send(*words)
+        return self.read()
+
+    def info(self, field):
+        return int(self("INFO").split(b"\n%s:" % field.encode())[1].split()[0])
+
+    def close(self):
+        self.file.close()
+        self.socket.close()
