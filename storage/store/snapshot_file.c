@@ -6,6 +6,7 @@
 #include "client/base/endian.h"
 #include "client/base/hash.h"
 #include "client/base/key.h"
+#include "storage/disk/mark.h"
 
 enum {
     FORMAT = 1,
@@ -14,7 +15,7 @@ enum {
     ROW_HEADER_BYTES = 8,
     BLOCK_BYTES = 256 << 10, /* a block is closed when it has as much */
     BLOCK_BYTES_MAX = 32 << 20,
-    DESCRIPTOR_BYTES_MAX = 64 << 10
+    DESCRIPTOR_BYTES_MAX = MARK_DESCRIPTOR_BYTES_MAX
 };
 static const char magic[8] = {'k', 'v', 's', 'n', 'a', 'p', '1', '\n'};
 
