@@ -178,7 +178,7 @@ void jobs_say(struct jobs *jobs, struct run *run, const struct kv_job *j)
     struct kv_buf bytes = {0};
     (void)snprintf(id, sizeof id, "%" PRIu64, j->id);
     struct kv_job brief = *j;
-    brief.saga.size = 0;
+    brief.saga.size = brief.before.size = brief.after.size = 0; /* a step is short, and the job's row has these */
     kv_job_encode(&brief, &bytes);
     struct kv_slice args[2] = {kv_str(id), kv_buf_slice(&bytes)};
     if (!bytes.failed) jobs_ask(jobs, run, &(struct jobs_ask){.op = KV_OP_JOBSTEP, .args = args, .arg_count = 2});
