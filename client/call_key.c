@@ -17,7 +17,9 @@ void call_key_explain(struct kv_call *call, enum kv_err err)
     const struct kv_key_rule *rule = kv_client_rule(c);
     char *text = call->result.text;
     size_t size = sizeof call->result.text;
-    if (err == KV_TOO_BIG) {
+    if (call->arg_count > KV_ARGS_MAX) {
+        snprintf(text, size, "a command has up to %d arguments", KV_ARGS_MAX);
+    } else if (err == KV_TOO_BIG) {
         snprintf(text, size, "the key");
     } else if (err == KV_NOT_FOUND && rule != NULL) {
         struct kv_keys keys = kv_op_key_args(kv_op_info((uint32_t)call->op), call->args, call->arg_count);
@@ -73,6 +75,7 @@ enum kv_err call_key(struct kv_client *c, struct kv_call *call)
     if (info == NULL || (int64_t)call->arg_count < info->arity_min ||
         (info->arity_max >= 0 && (int64_t)call->arg_count > info->arity_max))
         return KV_BAD_ARGUMENT;
+    if (call->arg_count > KV_ARGS_MAX) return KV_TOO_BIG;
     call->unresolved = rule == NULL && info->kind != KV_OP_KIND_A;
     if (rule == NULL) return KV_OK;
     call->wire.request.keyspace = rule->keyspace == KV_KEYSPACE_SYSTEM ? KV_KEYSPACE_DEFAULT : rule->keyspace;
