@@ -82,10 +82,21 @@ static void finish(struct exec *x)
     else kv_arena_reset(&x->scratch);
 }
 
+static bool is_key(enum kv_op op, const struct kv_slice *args, uint32_t arg_count, uint32_t index)
+{
+    struct kv_keys keys = kv_op_key_args(kv_op_info(op), args, arg_count);
+    if (keys.count > 0 && index == keys.first) return true;
+    if (keys.count < 2 || index < keys.second) return false;
+    uint32_t step = keys.step > 0 ? keys.step : 1, distance = index - keys.second;
+    return distance % step == 0 && distance / step < keys.count - 1;
+}
+
+/* Below feature level 3, limit.value also bounds the keys of a collection. */
 static void run(struct exec *x, enum kv_op op, const struct kv_slice *args, uint32_t arg_count)
 {
     for (uint32_t i = 0; kv_op_is_collection(op) && x->is_write && i < arg_count; i++)
-        if (args[i].size > x->value_bytes_max) exec_refuse_size(x);
+        if (args[i].size > x->value_bytes_max && (x->feature < 3 || !is_key(op, args, arg_count, i)))
+            exec_refuse_size(x);
     if (x->refused == KV_OK) commands[op](x, args, arg_count);
 }
 
@@ -347,7 +358,9 @@ static uint8_t *row_begin(struct exec *x, const struct kv_key *key, size_t size)
 
 uint8_t *exec_put_begin(struct exec *x, const struct kv_key *key, size_t size)
 {
-    if (size > x->value_bytes_max) {
+    enum { CATALOG_ROW_BYTES = 1 << 20 }; /* a small limit.value must not shrink the limits of labels, jobs and sagas */
+    bool fits_catalog = x->place != NULL && x->feature >= 3 && size <= CATALOG_ROW_BYTES;
+    if (size > x->value_bytes_max && !fits_catalog) {
         exec_refuse_size(x);
         return NULL;
     }

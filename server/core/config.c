@@ -290,6 +290,9 @@ enum kv_err config_set(struct config *c, const char *key, const char *text, char
         c->resp_cluster_port = config_cluster_port(c->resp_port);
     if (err == KV_OK && row == &rows[CONFIG_ROW_resp_port] && c->places[CONFIG_ROW_http_port] == CONFIG_PLACE_DEFAULT)
         c->http_port = c->resp_port == 0 || c->resp_port > UINT16_MAX - 3 ? 0 : c->resp_port + 3;
+    if (err == KV_OK && row == &rows[CONFIG_ROW_value_max] && c->storage_segment < 2 * c->value_max &&
+        c->places[CONFIG_ROW_storage_segment] == CONFIG_PLACE_DEFAULT)
+        c->storage_segment = 2 * c->value_max;
     return err;
 }
 

@@ -125,7 +125,9 @@ static enum resp_parsed discard(struct resp_parser *p, struct kv_slice in, size_
 static enum resp_parsed bulks(struct resp_parser *p, const struct resp_limits *limits,
                               struct kv_slice in, size_t *consumed)
 {
-    size_t bulk_max = (size_t)limits->value_bytes_max + RESP_BULK_SLACK_BYTES;
+    size_t bulk_max = limits->value_bytes_max; /* an argument may also be a key, which can be longer */
+    if (bulk_max < KV_USER_KEY_BYTES_MAX) bulk_max = KV_USER_KEY_BYTES_MAX;
+    bulk_max += RESP_BULK_SLACK_BYTES;
     while (p->count < p->want) {
         size_t at = p->at;
         int64_t size;

@@ -206,6 +206,10 @@ static enum resp_ran submit(struct gate *g, enum kv_op op, const struct kv_slice
 static enum resp_ran publish(struct gate *g, enum pubsub_kind kind, const struct kv_slice *a, struct kv_buf *out)
 {
     struct resp_conn *c = resp_conn(g);
+    if (a[1].size > g->services->value_bytes_max) {
+        resp_put_error(out, "ERR message exceeds the maximum of %u bytes (limit.value)", g->services->value_bytes_max);
+        return RESP_RAN;
+    }
     if (c->in_exec) {
         struct pubsub_message m = {c->keyspace, kind == PUBSUB_SHARD_CHANNEL, a[0], a[1]};
         resp_put_integer(out, pubsub_publish(g->services->node, &m));
