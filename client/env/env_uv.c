@@ -441,6 +441,8 @@ static const struct env_ops env_uv_ops = {
     .read = env_uv_read,
     .close = env_uv_close,
     .is_hung_up = env_uv_is_hung_up,
+    .acked_bytes = env_uv_acked_bytes,
+    .limit_unsent = env_uv_limit_unsent,
 };
 
 /* libuv writes without MSG_NOSIGNAL. Whoever has a handler of his own keeps it. */

@@ -71,6 +71,8 @@ void env_uv_write(struct env *e, struct env_conn *c, struct env_write *w);
 void env_uv_read(struct env *e, struct env_conn *c, bool on);
 void env_uv_close(struct env *e, struct env_conn *c);
 bool env_uv_is_hung_up(struct env *e, struct env_conn *c);
+uint64_t env_uv_acked_bytes(struct env *e, struct env_conn *c);
+void env_uv_limit_unsent(struct env *e, struct env_conn *c);
 void env_uv_net_close(struct env_uv *e); /* starts closing every listener and connection */
 void env_uv_net_abandon(struct env_uv *e); /* likewise, and their owners hear nothing more */
 

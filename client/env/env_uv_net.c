@@ -7,11 +7,13 @@
 #include "client/env/env_uv_impl.h"
 
 #include <assert.h>
+#include <linux/sockios.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/ioctl.h>
 #include <sys/socket.h>
 
 #include "client/base/host.h"
@@ -30,6 +32,7 @@ struct uv_conn {
     struct env_task written;  /* tells done() */
     struct env_task failed;   /* tells on_open() of a dial that failed at once */
     enum kv_err err;          /* `failed`: why; `closing`: for on_close */
+    uint64_t written_bytes;   /* of all writes, the open one included */
     bool open, closing, paused, allows_half_close;
     bool resolving;               /* it waits for the address of c->peer */
     struct sockaddr_storage from; /* AF_UNSPEC: any */
@@ -327,6 +330,7 @@ void env_uv_write(struct env *env, struct env_conn *c, struct env_write *w)
         bufs[count++] = (uv_buf_t){.base = (char *)w->parts[i].data, .len = w->parts[i].size};
         total += w->parts[i].size;
     }
+    x->written_bytes += total;
     int taken = total == 0 ? 0 : uv_try_write((uv_stream_t *)&x->tcp, bufs, count);
     if (taken == UV_EAGAIN) taken = 0;
     if (taken < 0 || (size_t)taken == total) {
@@ -371,6 +375,28 @@ bool env_uv_is_hung_up(struct env *env, struct env_conn *c)
     struct pollfd p = {.events = POLLRDHUP};
     if (x == NULL || x->closing) return true;
     return uv_fileno((uv_handle_t *)&x->tcp, &p.fd) == 0 && poll(&p, 1, 0) > 0;
+}
+
+uint64_t env_uv_acked_bytes(struct env *env, struct env_conn *c)
+{
+    (void)env;
+    struct uv_conn *x = c->impl;
+    uv_os_fd_t fd;
+    int in_kernel = 0;
+    if (x == NULL || x->closing || uv_fileno((uv_handle_t *)&x->tcp, &fd) != 0 || ioctl(fd, SIOCOUTQ, &in_kernel) != 0)
+        return 0;
+    uint64_t waiting = (uint64_t)in_kernel + uv_stream_get_write_queue_size((uv_stream_t *)&x->tcp);
+    return waiting < x->written_bytes ? x->written_bytes - waiting : 0;
+}
+
+void env_uv_limit_unsent(struct env *env, struct env_conn *c)
+{
+    (void)env;
+    struct uv_conn *x = c->impl;
+    uv_os_fd_t fd;
+    int bytes = 128 << 10;
+    if (x != NULL && uv_fileno((uv_handle_t *)&x->tcp, &fd) == 0)
+        (void)setsockopt(fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &bytes, sizeof bytes);
 }
 
 /* --- listeners --- */

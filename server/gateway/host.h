@@ -42,6 +42,11 @@ struct host_stats {
 struct host_stats host_stats(const struct host *h);
 /* A native handshake has shown who `g` is. False: a client beyond limit.connections, which nodes do not count towards. */
 bool host_admit(struct gate *g);
+/* Its gate produces output only as it is taken, so a slow peer costs nothing and gets more patience. */
+void host_stream(struct gate *g);
+/* Escaping can make one reply larger than limit.output. A gate announces it, and the largest does not count. */
+void host_excuse_reply(struct gate *g, size_t bytes);
+uint64_t host_stalled_ns(struct gate *g); /* how long output has waited without a sign that the peer reads */
 /* Whether the address can be listened on; port 0 is fine. Before the loop runs. */
 enum kv_err host_probe(struct env *env, const char *host, uint64_t port, char *why, size_t why_size);
 #endif

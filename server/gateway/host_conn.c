@@ -136,13 +136,12 @@ static bool is_late_stranger(const struct conn *c, uint64_t now_ns)
 }
 
 /* Bounded output: a reader that lets too much pile up, or takes nothing for too long, is closed. */
-static void close_if_slow(struct conn *c, uint64_t now_ns)
+static void close_if_slow(struct conn *c)
 {
     struct worker *w = c->h->w;
     size_t unread = host_io_unsent_bytes(c);
-    uint64_t active_ns = c->gate.ops->ordered && c->heard_ns > c->progress_ns ? c->heard_ns : c->progress_ns;
-    bool stuck = c->writing && now_ns - active_ns > w->config->output_seconds;
-    uint64_t unread_max = w->config->output_max * (c->gate.is_node ? NODE_OUTPUT_FACTOR : 1);
+    bool stuck = host_stalled_ns(&c->gate) > w->config->output_seconds;
+    uint64_t unread_max = w->config->output_max * (c->gate.is_node ? NODE_OUTPUT_FACTOR : 1) + c->excused_bytes;
     if (unread <= unread_max && !stuck) return;
     JOURNAL(w->journal, client, WARN, "slow-reader", "peer=%s:%u unread=%zu reason=%s", c->gate.peer.host,
             c->gate.peer.port, unread, stuck ? "limit.output_time" : "limit.output");
@@ -162,5 +161,5 @@ void host_conn_tick(struct conn *c, uint64_t now_ns)
     }
     if (c->blocked) host_io_update_reading(c);
     if (!c->is_trimmed && budget_slack(&c->h->w->budget) == 0) host_budget_trim(c);
-    close_if_slow(c, now_ns);
+    close_if_slow(c);
 }

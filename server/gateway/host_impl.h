@@ -12,6 +12,7 @@
  *   host_io.c        its input and output
  *   host_budget.c    its part in limit.client_memory
  *   host_requests.c  its requests in flight, and their flow control
+ *   host_stall.c     whether its peer still reads
  *   host_services.c  what a gate may ask of the node
  *
  * A connection is
@@ -44,6 +45,10 @@ struct conn {
     struct kv_buf in, out, sending; /* with TLS only `sending` is encrypted */
     struct tls_session *tls;        /* NULL: none */
     size_t window_bytes;            /* of its requests in flight */
+    size_t excused_bytes;           /* see host_excuse_reply() */
+    uint64_t acked_bytes;           /* by the peer, when last asked */
+    uint64_t taking_ns;             /* until when the peer counts as reading */
+    bool is_stream;                 /* see host_stream() */
     struct env_write write;
     struct kv_slice part;
     size_t sent;                                  /* of `sending` */
