@@ -73,7 +73,12 @@ def resumes_on_other_nodes_without_gap_or_repeat():
 async def talk():
     async with websockets.connect(f"ws://127.0.0.2:{HTTP}/v1/ws") as ws:
         async def receive(count=1):
-            return [json.loads(await asyncio.wait_for(ws.recv(), 30)) for _ in range(count)]
+            messages, end = [], time.monotonic() + 60
+            while len(messages) < count:
+                message = json.loads(await asyncio.wait_for(ws.recv(), end - time.monotonic()))
+                if set(message) != {"id", "cursor"}:  # an open watch sends a heartbeat every 10 s
+                    messages.append(message)
+            return messages
 
         async def ask(count=1, **message):
             await ws.send(json.dumps(message))
