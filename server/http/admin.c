@@ -233,13 +233,21 @@ void http_jobs(struct http_exchange *x)
 
 /* ---- keyspaces ---- */
 
+/* The catalog also answers KV_CONDITION when it has too few nodes or too many keyspaces. */
+static bool says_name_is_taken(const struct kv_reply *reply)
+{
+    static const char text[] = " there; next: ";
+    return reply->value.size > 0 && memmem(reply->value.data, reply->value.size, text, sizeof text - 1) != NULL;
+}
+
 static void keyspace_created(struct http_exchange *x, const struct kv_reply *reply)
 {
     struct kv_arena arena;
     struct kv_keyspace k;
     struct kv_buf json = {0};
     struct kv_reply own = *reply;
-    if (own.err == KV_CONDITION) own.err = KV_CONFLICT; /* it exists */
+    if (own.err == KV_CONDITION && !(http_has(x, HTTP_IF_NONE_MATCH) && says_name_is_taken(reply)))
+        own.err = KV_CONFLICT;
     if (http_failed(x, &own)) return;
     kv_arena_init(&arena, RECORD_BYTES_MAX);
     struct kv_json j = kv_json_writer(&json);

@@ -1,7 +1,9 @@
 #include <llhttp.h>
+#include <stdio.h>
 
 #include "server/gateway/host.h"
 #include "server/http/exchange.h"
+#include "server/http/syntax.h"
 
 /* HTTP/1.1 connections. llhttp parses; it is paused after the head and after the body of each request, so that nothing
  * else runs inside its callbacks.
@@ -36,6 +38,8 @@ struct connection {
     uint64_t since_ns, timer_ns; /* when the phase began; when the timer fires */
     size_t head_bytes, body_bytes_max;
     struct kv_buf target, name, value; /* of the request line, and of the header being read */
+    struct http_lines lines;
+    const char *unchecked; /* during llhttp_execute(): the first byte that is neither content nor seen by `lines` */
     bool has_body;
     bool is_last; /* no request follows this one */
     /* Set by a callback that stops the parser. */
@@ -115,38 +119,74 @@ static int parser_stop(struct connection *c, unsigned status, const char *messag
     return -1;
 }
 
+static bool lines_check(struct connection *c, const char *end)
+{
+    const char *fault = http_lines_check(&c->lines, kv_slice(c->unchecked, (size_t)(end - c->unchecked)));
+    c->unchecked = end;
+    if (fault != NULL) (void)parser_stop(c, 400, fault);
+    return fault == NULL;
+}
+
 static int on_url(llhttp_t *p, const char *at, size_t size)
 {
-    kv_buf_append(&((struct connection *)p->data)->target, at, size);
+    struct connection *c = p->data;
+    c->base.exchanges->is_head = p->method == HTTP_HEAD;
+    kv_buf_append(&c->target, at, size);
     return 0;
 }
 
-/* Trailers come this way too, and are dropped. */
+/* The URL of a route that takes keys has a limit of its own. */
+static size_t key_url_bytes(const struct connection *c)
+{
+    enum { START_BYTES = 300 }; /* with room for a scheme and a host */
+    static const char keys[] = "/v1/kv/", watch[] = "/v1/watch/";
+    size_t size = c->target.size < START_BYTES ? c->target.size : START_BYTES;
+    bool takes_keys = size > 0 && (memmem(c->target.data, size, keys, sizeof keys - 1) != NULL ||
+                                   memmem(c->target.data, size, watch, sizeof watch - 1) != NULL);
+    return takes_keys ? c->target.size : 0;
+}
+
+static size_t head_bytes_max(const struct connection *c)
+{
+    return HTTP_HEAD_BYTES_MAX + key_url_bytes(c);
+}
+
+/* Trailers come this way too. */
+static int field_append(struct connection *c, struct kv_buf *to, const char *at, size_t size)
+{
+    if (c->phase == PHASE_BODY) {
+        c->head_bytes += size;
+        if (c->head_bytes > head_bytes_max(c)) return parser_stop(c, 431, "the headers and trailers are over 64 KiB");
+    }
+    kv_buf_append(to, at, size);
+    return 0;
+}
+
 static int on_header_field(llhttp_t *p, const char *at, size_t size)
 {
     struct connection *c = p->data;
-    if (c->phase == PHASE_HEAD) kv_buf_append(&c->name, at, size);
-    return 0;
+    return field_append(c, &c->name, at, size);
 }
 
 static int on_header_value(llhttp_t *p, const char *at, size_t size)
 {
     struct connection *c = p->data;
-    if (c->phase == PHASE_HEAD) kv_buf_append(&c->value, at, size);
-    return 0;
+    return field_append(c, &c->value, at, size);
 }
 
 static int on_header_complete(llhttp_t *p)
 {
     struct connection *c = p->data;
-    enum http_field f = http_field_of_header(kv_buf_slice(&c->name));
-    struct kv_slice value = kv_buf_slice(&c->value);
+    struct kv_slice name = kv_buf_slice(&c->name);
+    enum http_field f = http_field_of_header(name);
     if (c->name.failed || c->value.failed) return parser_stop(c, 503, "out of memory");
-    while (value.size > 0 && (value.data[value.size - 1] == ' ' || value.data[value.size - 1] == '\t')) value.size--;
-    if (f != HTTP_FIELD_COUNT) {
-        if (http_has(c->base.exchanges, f)) return parser_stop(c, 400, "a header that takes one value is repeated");
-        http_field_set(c->base.exchanges, f, value);
-    }
+    /* Even when strict, llhttp 8 lets spaces follow the names that it knows. */
+    if (name.size == 0 || http_trim(name).size != name.size)
+        return parser_stop(c, 400, "a header needs a name, and no whitespace before its colon");
+    if (f != HTTP_FIELD_COUNT && c->phase == PHASE_BODY)
+        return parser_stop(c, 400, "a trailer has a field that must be a header");
+    if (f != HTTP_FIELD_COUNT && !http_header_add(c->base.exchanges, f, http_trim(kv_buf_slice(&c->value))))
+        return parser_stop(c, 400, "a header that takes one value is repeated");
     kv_buf_clear(&c->name);
     kv_buf_clear(&c->value);
     return 0;
@@ -167,8 +207,13 @@ static int on_body(llhttp_t *p, const char *at, size_t size)
 {
     struct connection *c = p->data;
     struct kv_buf *body = &c->base.exchanges->body;
-    if (size > c->body_bytes_max - body->size) return parser_stop(c, 413, "the body is over its limit (limit.value)");
-    if (!http_buffer_claim(&c->base, body->size + size)) return parser_stop(c, 503, "too many uploads at once");
+    bool is_value = c->base.exchanges->route->body == HTTP_BODY_VALUE;
+    if (!lines_check(c, at)) return -1;
+    c->unchecked = at + size;
+    if (size > c->body_bytes_max - body->size)
+        return parser_stop(c, 413, is_value ? "the body is over its limit (limit.value)" : "the body is over 32 MiB");
+    if (!http_buffer_claim(&c->base, c->head_bytes + body->size + size))
+        return parser_stop(c, 503, "too many uploads at once");
     kv_buf_append(body, at, size);
     return 0;
 }
@@ -207,10 +252,9 @@ static void body_expect(struct connection *c)
     } else if (c->parser.content_length > c->body_bytes_max) {
         http_refuse(x, 413, KV_TOO_BIG, "the body is over %zu bytes%s", c->body_bytes_max,
                     is_value ? " (limit.value)" : "");
-    } else if (http_has(x, HTTP_ENCODING) && !http_equals_nocase(http_field(x, HTTP_ENCODING), "identity")) {
-        http_refuse(x, 415, KV_BAD_ARGUMENT, "Content-Encoding is not supported; send the body as it is to be stored");
     } else {
-        if (http_equals_nocase(http_field(x, HTTP_EXPECT), "100-continue"))
+        /* RFC 9110, 10.1.1: HTTP/1.0 has no interim responses. */
+        if (c->parser.http_minor > 0 && http_list_has(http_field(x, HTTP_EXPECT), kv_str("100-continue")))
             kv_buf_append_text(c->base.gate->out, "HTTP/1.1 100 Continue\r\n\r\n");
         llhttp_resume(&c->parser);
         phase_enter(c, PHASE_BODY);
@@ -227,26 +271,69 @@ static void authenticated(struct gate *g, enum kv_err err, const struct gate_use
     else request_run(c);
 }
 
+/* This and the next two return false after refusing the request. */
+static bool framing_admit(struct connection *c)
+{
+    struct http_exchange *x = c->base.exchanges;
+    const char *fault = NULL;
+    bool is_coded = http_has(x, HTTP_TRANSFER);
+    if (c->parser.http_major != 1) fault = "only HTTP/1.0 and HTTP/1.1 are supported";
+    else if (is_coded && c->parser.http_minor == 0) fault = "HTTP/1.0 has no Transfer-Encoding"; /* RFC 9112, 6.1 */
+    else if (is_coded && (c->parser.flags & F_CONTENT_LENGTH) != 0)
+        fault = "Content-Length and Transfer-Encoding clash";
+    else if (is_coded &&
+             ((c->parser.flags & F_CHUNKED) == 0 || !http_equals_nocase(http_field(x, HTTP_TRANSFER), "chunked")))
+        fault = "the only Transfer-Encoding supported is chunked";
+    if (fault == NULL) return true;
+    c->has_body = true; /* of unknown length, so no request can follow */
+    return http_refuse(x, 400, KV_MALFORMED, "%s", fault);
+}
+
+/* RFC 9112, 3.2. */
+static bool target_admit(struct connection *c, struct http_target *out)
+{
+    struct http_exchange *x = c->base.exchanges;
+    if (c->target.failed) return http_refuse(x, 503, KV_NO_MEMORY, "out of memory");
+    if (c->parser.http_minor > 0 && !http_has(x, HTTP_HOST))
+        return http_refuse(x, 400, KV_MALFORMED, "the Host header is missing");
+    if (!http_authority_is_valid(http_field(x, HTTP_HOST)))
+        return http_refuse(x, 400, KV_MALFORMED, "the Host header must be HOST or HOST:PORT");
+    const char *fault = http_target_parse(kv_buf_slice(&c->target), out);
+    if (fault != NULL) return http_refuse(x, 400, KV_MALFORMED, "%s", fault);
+    if (http_equals_nocase(out->scheme, "https") && !c->base.gate->is_tls) /* RFC 9110, 7.4 */
+        return http_refuse(x, 421, KV_BAD_ARGUMENT, "the URL says https, but the connection has no TLS");
+    if (out->authority.size > 0) http_field_set(x, HTTP_HOST, out->authority);
+    return true;
+}
+
+static bool list_has_only(struct kv_slice list, const char *allowed)
+{
+    for (struct kv_slice item; http_list_next(&list, &item);)
+        if (!http_equals_nocase(item, allowed)) return false;
+    return true;
+}
+
+static bool content_admit(struct http_exchange *x)
+{
+    if (!list_has_only(http_field(x, HTTP_EXPECT), "100-continue"))
+        return http_refuse(x, 417, KV_BAD_ARGUMENT, "the only Expect supported is 100-continue");
+    if (http_route_is_safe(x->route)) return true;
+    if (http_has(x, HTTP_CONTENT_RANGE)) /* RFC 9110, 14.5 */
+        return http_refuse(x, 400, KV_BAD_ARGUMENT, "Content-Range is not supported; send the whole body");
+    if (x->route->body == HTTP_BODY_NONE || list_has_only(http_field(x, HTTP_ENCODING), "identity")) return true;
+    kv_buf_append_text(&x->headers, "Accept-Encoding: identity\r\n");
+    return http_refuse(x, 415, KV_BAD_ARGUMENT,
+                       "Content-Encoding is not supported; send the body as it is to be stored");
+}
+
 static void request_admit(struct connection *c)
 {
     struct http_exchange *x = c->base.exchanges;
-    llhttp_method_t method = (llhttp_method_t)c->parser.method;
-    x->is_head = method == HTTP_HEAD;
-    if (c->parser.http_major != 1) {
-        c->is_last = true;
-        http_refuse(x, 400, KV_MALFORMED, "only HTTP/1.0 and HTTP/1.1 are supported");
-    } else if (c->target.failed) {
-        http_refuse(x, 503, KV_NO_MEMORY, "out of memory");
-    } else if (c->parser.http_minor > 0 && !http_has(x, HTTP_HOST)) {
-        http_refuse(x, 400, KV_MALFORMED, "the Host header is missing");
-    } else if (http_has(x, HTTP_TRANSFER) && !http_equals_nocase(http_field(x, HTTP_TRANSFER), "chunked")) {
-        c->has_body = true;
-        http_refuse(x, 400, KV_MALFORMED, "the only Transfer-Encoding supported is chunked");
-    } else if (http_guard_origin(x) &&
-               http_route_find(x, x->is_head ? "GET" : llhttp_method_name(method), kv_buf_slice(&c->target)) &&
-               http_guard_host(x)) {
+    struct http_target target = {0};
+    const char *method = x->is_head ? "GET" : llhttp_method_name((llhttp_method_t)c->parser.method);
+    if (framing_admit(c) && target_admit(c, &target) && http_guard_origin(x) &&
+        http_route_find(x, method, target.path, target.query) && http_guard_host(x) && content_admit(x))
         http_guard_authenticate(x, authenticated);
-    }
 }
 
 /* Each request gets a fresh parser, so one without a body needs no parsing after its head. */
@@ -256,6 +343,7 @@ static bool request_begin(struct connection *c)
     llhttp_init(&c->parser, HTTP_REQUEST, &settings);
     c->parser.data = c;
     c->head_bytes = 0;
+    c->lines = (struct http_lines){0};
     c->has_body = false;
     c->phase = PHASE_HEAD;
     c->since_ns = worker_event_now_ns(c->base.w);
@@ -268,31 +356,64 @@ static void parse_failed(struct connection *c)
     c->phase = PHASE_HEAD; /* whatever follows cannot be trusted to be a request */
     if (c->refusal == NULL) http_refuse(x, 400, KV_MALFORMED, "bad HTTP: %s", llhttp_get_error_reason(&c->parser));
     else if (c->refusal_status == 400) http_refuse(x, 400, KV_MALFORMED, "%s", c->refusal);
-    else http_refuse(x, c->refusal_status, c->refusal_status == 413 ? KV_TOO_BIG : KV_BUSY, "%s", c->refusal);
+    else http_refuse(x, c->refusal_status, c->refusal_status == 503 ? KV_BUSY : KV_TOO_BIG, "%s", c->refusal);
+}
+
+/* Runs the parser, and leaves in `in` what it took. */
+static llhttp_errno_t parser_run(struct connection *c, struct kv_slice *in)
+{
+    const char *start = (const char *)in->data;
+    c->unchecked = start;
+    llhttp_errno_t err = llhttp_execute(&c->parser, start, in->size);
+    if (err == HPE_PAUSED) in->size = (size_t)(llhttp_get_error_pos(&c->parser) - start);
+    if ((err == HPE_OK || err == HPE_PAUSED) && !lines_check(c, start + in->size)) return HPE_USER;
+    return err;
+}
+
+/* Likewise, for the head. curl sends the bytes of a query that are not ASCII as they are, and llhttp refuses them, so
+ * it is given their escapes. */
+static llhttp_errno_t head_run(struct connection *c, struct kv_slice *in)
+{
+    char text[4];
+    size_t room = head_bytes_max(c) - c->head_bytes, plain = 0;
+    assert(c->head_bytes < head_bytes_max(c));
+    if (in->size > room) in->size = room;
+    if (!c->lines.is_past_request_line) {
+        while (plain < in->size && in->data[plain] < 0x80 && in->data[plain] != '\n') plain++;
+        if (plain < in->size && in->data[plain] != '\n') in->size = plain;
+    }
+    if (in->size > 0) {
+        llhttp_errno_t err = parser_run(c, in);
+        c->head_bytes += in->size;
+        return err;
+    }
+    struct kv_slice escape = kv_slice(text, (size_t)snprintf(text, sizeof text, "%%%02X", in->data[0]));
+    in->size = 1;
+    c->head_bytes += escape.size;
+    return parser_run(c, &escape);
 }
 
 /* Returns the bytes that it used. */
 static size_t parse(struct connection *c, struct kv_slice in)
 {
     bool is_head = c->phase == PHASE_HEAD;
-    if (is_head && in.size > HTTP_HEAD_BYTES_MAX - c->head_bytes) in.size = HTTP_HEAD_BYTES_MAX - c->head_bytes;
-    llhttp_errno_t err = llhttp_execute(&c->parser, (const char *)in.data, in.size);
-    size_t used = err == HPE_PAUSED ? (size_t)(llhttp_get_error_pos(&c->parser) - (const char *)in.data) : in.size;
-    if (is_head) c->head_bytes += used;
-    if (err == HPE_PAUSED) {
+    llhttp_errno_t err = is_head ? head_run(c, &in) : parser_run(c, &in);
+    if (err != HPE_OK && err != HPE_PAUSED) {
+        parse_failed(c);
+    } else if (is_head && key_url_bytes(c) > HTTP_KEY_URL_BYTES_MAX) {
+        http_refuse(c->base.exchanges, 414, KV_TOO_BIG, "the URL is over %d bytes", HTTP_KEY_URL_BYTES_MAX);
+    } else if (err == HPE_PAUSED) {
         if (is_head) request_admit(c);
         else request_run(c);
-    } else if (err != HPE_OK) {
-        parse_failed(c);
-    } else if (is_head && c->head_bytes == HTTP_HEAD_BYTES_MAX) {
-        http_refuse(c->base.exchanges, c->target.size > HTTP_HEAD_BYTES_MAX / 2 ? 414 : 431, KV_TOO_BIG,
-                    "the request line and headers are over %d bytes", HTTP_HEAD_BYTES_MAX);
+    } else if (is_head && c->head_bytes >= head_bytes_max(c)) {
+        http_refuse(c->base.exchanges, c->target.size - key_url_bytes(c) > HTTP_HEAD_BYTES_MAX / 2 ? 414 : 431,
+                    KV_TOO_BIG, "the request line and headers are over %d bytes", HTTP_HEAD_BYTES_MAX);
     } else if (is_head && !http_buffer_claim(&c->base, c->head_bytes)) {
         http_refuse(c->base.exchanges, 503, KV_BUSY, "too many incomplete requests at once");
     } else {
         timer_arm(c);
     }
-    return used;
+    return in.size;
 }
 
 /* ---- what responses need ---- */
@@ -309,6 +430,12 @@ void http_connection_end_head(struct http_connection *base)
     if (c->is_last) kv_buf_append_text(base->gate->out, "Connection: close\r\n");
     else if (c->parser.http_minor == 0) kv_buf_append_text(base->gate->out, "Connection: keep-alive\r\n");
     kv_buf_append_text(base->gate->out, "\r\n");
+}
+
+bool http_connection_may_upgrade(struct http_connection *base)
+{
+    const llhttp_t *p = &connection_of(base)->parser;
+    return p->http_minor > 0 && (p->flags & F_CONNECTION_UPGRADE) != 0;
 }
 
 static void buffers_release(struct connection *c)
@@ -333,6 +460,7 @@ void http_connection_stream(struct http_connection *base)
 {
     buffers_release(connection_of(base));
     phase_enter(connection_of(base), PHASE_STREAMING);
+    host_stream(base->gate);
 }
 
 void http_connection_begin_chunks(struct http_connection *base)
@@ -390,6 +518,10 @@ static enum kv_err http_feed(struct gate *g, struct kv_slice in, size_t *consume
         if (c->phase == PHASE_STREAMING) break;
         if (rest.size == 0) return KV_OK;
         if (c->phase == PHASE_ADMITTING || c->phase == PHASE_HANDLING) return KV_BUSY;
+        if (c->phase == PHASE_IDLE && (rest.data[0] == '\r' || rest.data[0] == '\n')) { /* RFC 9112, 2.2 */
+            ++*consumed;
+            continue;
+        }
         if (c->phase == PHASE_IDLE && http_output_is_full(&c->base)) return KV_BUSY;
         if (c->phase == PHASE_IDLE && !request_begin(c)) return KV_NO_MEMORY;
         *consumed += parse(c, rest);

@@ -14,8 +14,9 @@
  *     touch the exchange after submitting or responding.
  * (3) gate_services.submit() enforces rights and rate limits. A handler that goes around it asks access.h first. */
 enum {
-    HTTP_HEAD_BYTES_MAX = 64 << 10,     /* request line and headers; a feed cursor grows with the partitions */
-    HTTP_JSON_BYTES_MAX = 8 << 20,      /* a JSON body or a WebSocket message */
+    HTTP_HEAD_BYTES_MAX = 64 << 10, /* request line, headers and trailers; a feed cursor grows with the partitions */
+    HTTP_KEY_URL_BYTES_MAX = 640 << 10, /* besides: a scan's URL has three keys, with up to three characters a byte */
+    HTTP_JSON_BYTES_MAX = 32 << 20,     /* a JSON body or a WebSocket message: the largest transaction, in base64 */
     HTTP_BUFFERED_BYTES_MAX = 64 << 20, /* incomplete bodies and messages of all connections together */
     HTTP_EXCHANGES_MAX = 256            /* open on one WebSocket, watches included */
 };
@@ -41,6 +42,7 @@ enum {
     X(EXCLUDE, "exclude", NULL)                                                                                        \
     X(IF_MATCH, "if_match", "If-Match")                                                                                \
     X(IF_NONE_MATCH, "if_none_match", "If-None-Match")                                                                 \
+    X(IF_UNMODIFIED, NULL, "If-Unmodified-Since")                                                                      \
     X(IDEMPOTENCY_KEY, "idempotency_key", "Idempotency-Key")                                                           \
     X(CONTEXT, "context", "Kv-Context")                                                                                \
     X(LAST_EVENT_ID, NULL, "Last-Event-ID")                                                                            \
@@ -49,6 +51,7 @@ enum {
     X(AUTHORIZATION, NULL, "Authorization")                                                                            \
     X(EXPECT, NULL, "Expect")                                                                                          \
     X(ENCODING, NULL, "Content-Encoding")                                                                              \
+    X(CONTENT_RANGE, NULL, "Content-Range")                                                                            \
     X(TRANSFER, NULL, "Transfer-Encoding")                                                                             \
     X(UPGRADE, NULL, "Upgrade")                                                                                        \
     X(WEBSOCKET_KEY, NULL, "Sec-WebSocket-Key")                                                                        \
@@ -69,6 +72,11 @@ typedef void http_handler(struct http_exchange *x);
 typedef void http_reply_handler(struct http_exchange *x, const struct kv_reply *reply);
 
 enum http_body { HTTP_BODY_NONE, HTTP_BODY_VALUE, HTTP_BODY_JSON };
+enum http_conditions { /* the preconditions that a handler evaluates itself */
+                       HTTP_CONDITIONS_NONE,
+                       HTTP_CONDITIONS_ABSENT, /* If-None-Match: * */
+                       HTTP_CONDITIONS_KEY
+};
 struct http_route {
     const char *method;
     const char *path; /* `@` is a keyspace, `#` a key and `*` any other name */
@@ -77,7 +85,13 @@ struct http_route {
     enum http_body body;
     const char *op; /* its name on a WebSocket; NULL: not offered there */
     bool is_public; /* needs no password, and answers under any host name */
+    enum http_conditions conditions;
 };
+
+static inline bool http_route_is_safe(const struct http_route *r)
+{
+    return strcmp(r->method, "GET") == 0 || strcmp(r->method, "OPTIONS") == 0;
+}
 
 struct http_server {                /* worker.http */
     struct kv_map idempotency_keys; /* hashes of the keys of open exchanges */
@@ -150,11 +164,16 @@ static inline bool http_has(const struct http_exchange *x, enum http_field f)
 }
 struct kv_slice http_field(const struct http_exchange *x, enum http_field f); /* empty if absent */
 void http_field_set(struct http_exchange *x, enum http_field f, struct kv_slice value);
+/* Adds a header line. False: the header is repeated, and is no list. */
+bool http_header_add(struct http_exchange *x, enum http_field f, struct kv_slice value);
 enum http_field http_field_of_header(struct kv_slice name);    /* HTTP_FIELD_COUNT: none */
 enum http_field http_field_of_parameter(struct kv_slice name); /* likewise */
 bool http_equals_nocase(struct kv_slice a, const char *b);
 /* Splits off the text up to `separator`, or all of it. */
 struct kv_slice http_split(struct kv_slice *rest, char separator);
+struct kv_slice http_trim(struct kv_slice s); /* without spaces and tabs at its ends */
+/* Splits off the next item of a comma-separated list, skipping empty ones. False: there is none. */
+bool http_list_next(struct kv_slice *list, struct kv_slice *item);
 bool http_list_has(struct kv_slice list, struct kv_slice item); /* comma-separated; case does not matter */
 /* The following return false after refusing the request. The last two leave `out` alone if the field is absent. */
 bool http_field_decode(struct http_exchange *x, enum http_field f, struct kv_slice encoded, bool plus_is_space);
@@ -165,9 +184,19 @@ bool http_field_duration(struct http_exchange *x, enum http_field f, uint64_t ma
 
 /* ---- routes.c ---- */
 /* Sets x->route and the fields of the path and query. False: refused. */
-bool http_route_find(struct http_exchange *x, const char *method, struct kv_slice target);
+bool http_route_find(struct http_exchange *x, const char *method, struct kv_slice path, struct kv_slice query);
 const struct http_route *http_route_of_op(struct kv_slice op); /* NULL: none */
 void http_route_run(struct http_exchange *x);                  /* once the request is complete */
+
+/* ---- conditions.c: false means that the request is answered ---- */
+struct http_etag {
+    char text[40];
+};
+struct http_etag http_etag_of(struct kv_version v);
+bool http_conditions_admit(struct http_exchange *x); /* refuses the preconditions that a write could not evaluate */
+bool http_conditions_hold(struct http_exchange *x, const char *etag); /* of a read that succeeds; "": it has no tag */
+struct kv_txn_condition;
+bool http_condition_of_write(struct http_exchange *x, struct kv_txn_condition *out); /* of a key; it has one */
 
 /* ---- guard.c ---- */
 /* False: refused. Origin comes first, so that a page that may call can also read its errors. */
@@ -211,6 +240,7 @@ struct kv_slice http_bulk(struct kv_slice resp); /* the bytes of a bulk string; 
 extern const struct gate_ops gate_http;
 /* Appends the Connection header, if one is needed, and the empty line. */
 void http_connection_end_head(struct http_connection *c);
+bool http_connection_may_upgrade(struct http_connection *c); /* the request is HTTP/1.1, with Connection: upgrade */
 void http_connection_responded(struct http_connection *c);
 void http_connection_stream(struct http_connection *c); /* the response lasts until the connection closes */
 /* Ends the head of such a response, whose body then comes in chunks. An empty chunk ends it. */
@@ -223,6 +253,8 @@ bool http_output_is_full(const struct http_connection *c);
 enum kv_err websocket_feed(struct http_connection *c, struct kv_slice in, size_t *consumed);
 /* Sends {"id": .., "status": .., members of `json`}. Status 0 is left out. */
 void websocket_send(struct http_exchange *x, unsigned status, struct kv_slice json);
+/* A message waits for room in the output. Watches leave that room to it, or it would wait until they catch up. */
+bool websocket_input_waits(const struct http_connection *c);
 void websocket_ping(struct http_connection *c);
 void websocket_close(struct http_connection *c, const char *reason); /* as a policy violation; ends all exchanges */
 void websocket_free(struct http_connection *c);

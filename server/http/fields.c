@@ -32,6 +32,29 @@ void http_field_set(struct http_exchange *x, enum http_field f, struct kv_slice 
     field_mark(x, f, offset);
 }
 
+bool http_header_add(struct http_exchange *x, enum http_field f, struct kv_slice value)
+{
+    static const uint64_t lists =
+        HTTP_BIT(IF_MATCH) | HTTP_BIT(IF_NONE_MATCH) | HTTP_BIT(EXPECT) | HTTP_BIT(ENCODING) | HTTP_BIT(UPGRADE);
+    size_t offset = x->fields[f].offset, size = x->fields[f].size;
+    if (!http_has(x, f)) {
+        http_field_set(x, f, value);
+        return true;
+    }
+    if ((lists >> f & 1) == 0) return false;
+    /* RFC 9110, 5.3: the lines are joined by commas. The fields behind this one move up. */
+    size_t end = offset + size, behind = x->text.size - end, added = 1 + value.size;
+    if (kv_buf_reserve(&x->text, added) == NULL) return true; /* text.failed is reported later */
+    kv_buf_commit(&x->text, added);
+    memmove(x->text.data + end + added, x->text.data + end, behind);
+    x->text.data[end] = ',';
+    if (value.size > 0) memcpy(x->text.data + end + 1, value.data, value.size);
+    for (unsigned other = 0; other < HTTP_FIELD_COUNT; other++)
+        if (other != f && x->fields[other].offset >= end) x->fields[other].offset += (uint32_t)added;
+    x->fields[f].size += (uint32_t)added;
+    return true;
+}
+
 bool http_field_decode(struct http_exchange *x, enum http_field f, struct kv_slice encoded, bool plus_is_space)
 {
     size_t offset = x->text.size;
@@ -68,14 +91,30 @@ struct kv_slice http_split(struct kv_slice *rest, char separator)
     return kv_slice(all.data, size);
 }
 
+struct kv_slice http_trim(struct kv_slice s)
+{
+    while (s.size > 0 && (s.data[0] == ' ' || s.data[0] == '\t')) s = kv_slice(s.data + 1, s.size - 1);
+    while (s.size > 0 && (s.data[s.size - 1] == ' ' || s.data[s.size - 1] == '\t')) s.size--;
+    return s;
+}
+
+bool http_list_next(struct kv_slice *list, struct kv_slice *item)
+{
+    while (list->size > 0) {
+        size_t size = 0;
+        for (bool is_quoted = false; size < list->size && (is_quoted || list->data[size] != ','); size++)
+            if (list->data[size] == '"') is_quoted = !is_quoted;
+        *item = http_trim(kv_slice(list->data, size));
+        *list = size < list->size ? kv_slice(list->data + size + 1, list->size - size - 1) : kv_str("");
+        if (item->size > 0) return true;
+    }
+    return false;
+}
+
 bool http_list_has(struct kv_slice list, struct kv_slice item)
 {
-    while (list.size > 0 && item.size > 0) {
-        struct kv_slice s = http_split(&list, ',');
-        while (s.size > 0 && s.data[0] == ' ') s = kv_slice(s.data + 1, s.size - 1);
-        while (s.size > 0 && s.data[s.size - 1] == ' ') s.size--;
+    for (struct kv_slice s; http_list_next(&list, &s);)
         if (s.size == item.size && strncasecmp((const char *)s.data, (const char *)item.data, s.size) == 0) return true;
-    }
     return false;
 }
 

@@ -108,7 +108,7 @@ void http_guard_authenticate(struct http_exchange *x, gate_authenticated *done)
     bool is_anonymous = !http_has(x, HTTP_AUTHORIZATION) || !access_has_passwords(w);
     if (x->route->is_public || (is_anonymous && !access_needs_password(w) && http_is_loopback(g->local.host))) {
         done(g, KV_OK, NULL);
-    } else if (!http_equals_nocase(scheme, "Basic") || !kv_base64_decode(&credentials, encoded)) {
+    } else if (!http_equals_nocase(scheme, "Basic") || !kv_base64_decode(&credentials, http_trim(encoded))) {
         done(g, KV_AUTH, NULL);
     } else {
         struct kv_slice password = kv_buf_slice(&credentials), user = http_split(&password, ':');

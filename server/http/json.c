@@ -5,7 +5,11 @@
 #include "server/http/exchange.h"
 
 /* Conversions between JSON, byte strings and RESP3 values. */
-enum { DEPTH_MAX = 32, TOKENS_MAX = 400000 }; /* a parsed value takes about a hundred bytes, however short its text */
+enum {
+    DEPTH_MAX = 32,
+    /* Ten for each command of the longest transaction. A parsed value takes about a hundred bytes, however short. */
+    TOKENS_MAX = 1000000
+};
 static_assert(DEPTH_MAX + 8 <= KV_JSON_DEPTH_MAX, "the writer has room for a reply and what surrounds it");
 
 enum kv_err http_json_get(const json_t *object, const char *name, struct kv_buf *out)
@@ -82,7 +86,7 @@ struct kv_slice http_bulk(struct kv_slice resp)
 /* An upper bound on the values in a JSON text. */
 static size_t tokens_count(struct kv_slice text)
 {
-    size_t count = 0;
+    size_t count = 1;
     bool in_string = false;
     for (size_t i = 0; i < text.size; i++) {
         uint8_t c = text.data[i];

@@ -1,5 +1,4 @@
 #include <inttypes.h>
-#include <stdio.h>
 
 #include "client/base/text.h"
 #include "client/kv_client.h"
@@ -36,26 +35,11 @@ static bool wants_json(const struct http_exchange *x)
     return x->connection->websocket != NULL || kv_slice_eq(http_field(x, HTTP_FORMAT), kv_str("json"));
 }
 
-struct etag {
-    char text[40];
-};
-static struct etag etag_of(struct kv_version v)
-{
-    struct etag e;
-    (void)snprintf(e.text, sizeof e.text, "\"%u:%" PRIu64 "\"", v.epoch, v.index);
-    return e;
-}
-
 /* A counter, a set or siblings can change by a merge that leaves the highest version as it is. */
 static bool has_etag(const struct http_exchange *x, const struct kv_reply *reply)
 {
     const struct kv_keyspace *k = keyspace_of(x);
     return reply->version.index != 0 && k != NULL && (k->mode == KV_MODE_CP || k->conflict == KV_CONFLICT_LWW);
-}
-
-static bool is_any(const struct http_exchange *x, enum http_field f)
-{
-    return kv_slice_eq(http_field(x, f), kv_str("*"));
 }
 
 static void version_json(struct kv_json *j, struct kv_version v)
@@ -87,26 +71,14 @@ static void refuse_missing(struct http_exchange *x)
     http_refuse(x, 404, KV_NOT_FOUND, "no such key");
 }
 
-/* False: it is answered with 304 or 412 (RFC 9110, 13.2.2). */
-static bool read_conditions_hold(struct http_exchange *x, const struct kv_reply *reply, const struct etag *etag)
-{
-    struct kv_slice none = http_field(x, HTTP_IF_NONE_MATCH), tag = kv_str(has_etag(x, reply) ? etag->text : "");
-    if (http_has(x, HTTP_IF_MATCH) && !is_any(x, HTTP_IF_MATCH) && !http_list_has(http_field(x, HTTP_IF_MATCH), tag))
-        return http_refuse(x, 412, KV_CONDITION, "the key has another version than If-Match names");
-    bool has_tag = tag.size > 0 && memmem(none.data, none.size, tag.data, tag.size) != NULL; /* W/ or not */
-    if (!has_tag && !is_any(x, HTTP_IF_NONE_MATCH)) return true;
-    http_respond(x, 304, NULL, kv_str("{}"));
-    return false;
-}
-
 static void respond_value(struct http_exchange *x, const struct kv_reply *reply, struct kv_slice value,
                           struct kv_slice context)
 {
-    struct etag etag = etag_of(reply->version);
+    struct http_etag etag = http_etag_of(reply->version);
     struct kv_buf json = {0};
     if (has_etag(x, reply)) kv_buf_printf(&x->headers, "ETag: %s\r\n", etag.text);
     if (reply->expire_ms != 0) kv_buf_printf(&x->headers, "Kv-Expires-Ms: %" PRIu64 "\r\n", reply->expire_ms);
-    if (!read_conditions_hold(x, reply, &etag)) return;
+    if (!http_conditions_hold(x, has_etag(x, reply) ? etag.text : "")) return;
     if (!wants_json(x)) {
         http_respond(x, 200, "application/octet-stream", value);
         return;
@@ -198,7 +170,7 @@ static void respond_written(struct http_exchange *x, const struct kv_reply *repl
     kv_json_object(&j, NULL);
     if (x->route->run == http_key_incr) kv_json_i64(&j, "value", v.number);
     if (!is_delete && reply->version.index != 0) {
-        if (has_etag(x, reply)) kv_buf_printf(&x->headers, "ETag: %s\r\n", etag_of(reply->version).text);
+        if (has_etag(x, reply)) kv_buf_printf(&x->headers, "ETag: %s\r\n", http_etag_of(reply->version).text);
         version_json(&j, reply->version);
     }
     respond_with_receipt(x, 200, &j, reply);
@@ -227,26 +199,6 @@ static void transacted(struct http_exchange *x, const struct kv_reply *reply)
     written(x, &own);
 }
 
-/* False: refused. */
-static bool condition_parse(struct http_exchange *x, struct kv_txn_condition *out)
-{
-    struct kv_slice tag = http_field(x, HTTP_IF_MATCH);
-    *out = (struct kv_txn_condition){.test = KV_TXN_VERSION, .key = http_field(x, HTTP_KEY)};
-    if (http_has(x, HTTP_IF_NONE_MATCH))
-        return (is_any(x, HTTP_IF_NONE_MATCH) && !http_has(x, HTTP_IF_MATCH)) ||
-               http_refuse(x, 400, KV_BAD_ARGUMENT, "a write takes If-None-Match only as *, and without If-Match");
-    if (is_any(x, HTTP_IF_MATCH)) {
-        out->test = KV_TXN_EXISTS;
-        return true;
-    }
-    if (memchr(tag.data, ',', tag.size) != NULL)
-        return http_refuse(x, 400, KV_BAD_ARGUMENT, "a write takes one ETag in If-Match");
-    if (tag.size >= 2 && tag.data[0] == '"' && tag.data[tag.size - 1] == '"')
-        tag = kv_slice(tag.data + 1, tag.size - 2);
-    return kv_version_parse(tag, &out->version) ||
-           http_refuse(x, 412, KV_CONDITION, "If-Match is not an ETag of this store, such as \"1:42\"");
-}
-
 static void write_submit(struct http_exchange *x, enum kv_op op, const struct kv_slice *args, uint32_t arg_count)
 {
     struct kv_txn_condition condition;
@@ -260,7 +212,7 @@ static void write_submit(struct http_exchange *x, enum kv_op op, const struct kv
     if (http_has(x, HTTP_CONTEXT) && !takes_context)
         http_refuse(x, 400, KV_BAD_ARGUMENT, "Kv-Context is for PUT and DELETE in keyspaces that keep siblings");
     else if (!is_conditional(x) && !http_has(x, HTTP_IDEMPOTENCY_KEY)) http_submit(x, op, args, arg_count, written);
-    else if (!is_conditional(x) || condition_parse(x, &condition)) http_txn_submit(x, &t, transacted);
+    else if (!is_conditional(x) || http_condition_of_write(x, &condition)) http_txn_submit(x, &t, transacted);
 }
 
 void http_key_put(struct http_exchange *x)

@@ -32,6 +32,8 @@ static const char *reason_of(unsigned status)
                    {413, "Content Too Large"},
                    {414, "URI Too Long"},
                    {415, "Unsupported Media Type"},
+                   {417, "Expectation Failed"},
+                   {421, "Misdirected Request"},
                    {422, "Unprocessable Content"},
                    {426, "Upgrade Required"},
                    {429, "Too Many Requests"},
@@ -82,6 +84,10 @@ static void quota_headers(struct http_exchange *x)
 void http_respond(struct http_exchange *x, unsigned status, const char *type, struct kv_slice body)
 {
     struct http_connection *c = x->connection;
+    bool is_untagged_read =
+        status == 200 && http_route_is_safe(x->route) && x->route->conditions == HTTP_CONDITIONS_NONE;
+    if (is_untagged_read && !http_conditions_hold(x, "")) return;
+    host_excuse_reply(c->gate, body.size);
     if (c->websocket != NULL) {
         c->server->responses[status / 100]++;
         websocket_send(x, status, body);

@@ -10,6 +10,8 @@ enum { KEYSPACE_WAITS = 10, KEYSPACE_WAIT_MS = 20 };
 #define SCAN  (HTTP_BIT(PREFIX) | HTTP_BIT(FROM) | HTTP_BIT(TO) | HTTP_BIT(LIMIT) | HTTP_BIT(VALUES) | HTTP_BIT(CURSOR))
 #define KEY   HTTP_BIT(KEY) /* for the keys that clients drop from a path: "", "." and ".." */
 
+#define TAGGED .conditions = HTTP_CONDITIONS_KEY
+
 static void preflight(struct http_exchange *x)
 {
     kv_buf_append_text(&x->headers, "Access-Control-Allow-Methods: GET, PUT, POST, DELETE\r\n"
@@ -21,10 +23,10 @@ static void preflight(struct http_exchange *x)
 
 static const struct http_route preflight_route = {"OPTIONS", "", preflight, .is_public = true};
 static const struct http_route routes[] = {
-    {"GET", "/v1/kv/@/#", http_key_get, KEY | READ | HTTP_BIT(FORMAT), .op = "get"},
-    {"PUT", "/v1/kv/@/#", http_key_put, KEY | WRITE | HTTP_BIT(TTL), HTTP_BODY_VALUE, .op = "put"},
-    {"DELETE", "/v1/kv/@/#", http_key_delete, KEY | WRITE, .op = "delete"},
-    {"POST", "/v1/kv/@/#", http_key_incr, KEY | WRITE | HTTP_BIT(INCR), .op = "incr"},
+    {"GET", "/v1/kv/@/#", http_key_get, KEY | READ | HTTP_BIT(FORMAT), .op = "get", TAGGED},
+    {"PUT", "/v1/kv/@/#", http_key_put, KEY | WRITE | HTTP_BIT(TTL), HTTP_BODY_VALUE, .op = "put", TAGGED},
+    {"DELETE", "/v1/kv/@/#", http_key_delete, KEY | WRITE, .op = "delete", TAGGED},
+    {"POST", "/v1/kv/@/#", http_key_incr, KEY | WRITE | HTTP_BIT(INCR), .op = "incr", TAGGED},
     {"GET", "/v1/kv/@", http_scan, SCAN | READ, .op = "scan"},
     {"POST", "/v1/txn", http_txn, HTTP_BIT(KEYSPACE) | HTTP_BIT(TIMEOUT), HTTP_BODY_JSON, .op = "txn"},
     {"GET", "/v1/watch/@", http_watch, HTTP_BIT(PREFIX) | HTTP_BIT(CURSOR), .op = "watch"},
@@ -35,7 +37,7 @@ static const struct http_route routes[] = {
     {"GET", "/v1/cluster", .run = http_cluster},
     {"GET", "/v1/jobs", .run = http_jobs},
     {"GET", "/v1/jobs/*", .run = http_jobs},
-    {"PUT", "/v1/keyspaces/*", http_keyspace_create, .body = HTTP_BODY_JSON},
+    {"PUT", "/v1/keyspaces/*", http_keyspace_create, .body = HTTP_BODY_JSON, .conditions = HTTP_CONDITIONS_ABSENT},
     {"GET", "/v1/faults", .run = http_faults},
     {"DELETE", "/v1/faults", .run = http_faults},
     {"PUT", "/v1/faults/partition", http_fault_partition, HTTP_BIT(TTL), .body = HTTP_BODY_JSON},
@@ -98,17 +100,8 @@ static bool refuse_path(struct http_exchange *x, const char *method, struct kv_s
     return http_refuse(x, 405, KV_BAD_ARGUMENT, "%s is not allowed on this URL; see the Allow header", method);
 }
 
-/* A proxy may send "http://host/path" (RFC 9112, 3.2.2). */
-static struct kv_slice without_authority(struct kv_slice target)
+bool http_route_find(struct http_exchange *x, const char *method, struct kv_slice path, struct kv_slice query)
 {
-    if (target.size == 0 || target.data[0] == '/') return target;
-    for (int slashes = 0; slashes < 3; slashes++) (void)http_split(&target, '/');
-    return target.size == 0 ? kv_str("/") : kv_slice(target.data - 1, target.size + 1);
-}
-
-bool http_route_find(struct http_exchange *x, const char *method, struct kv_slice target)
-{
-    struct kv_slice query = without_authority(target), path = http_split(&query, '?');
     struct captures captures = {0};
     if (strcmp(method, "OPTIONS") == 0) {
         x->route = &preflight_route;
@@ -175,7 +168,8 @@ void http_route_run(struct http_exchange *x)
     } else if (is_data && !nodes_takes_clients(x->connection->w)) {
         http_refuse(x, 503, KV_WRONG_SHARD, "node %u does not have the role gateway; use another node",
                     x->connection->w->node_id);
-    } else if (http_options_parse(x) && (x->route->body != HTTP_BODY_JSON || body_parse(x))) {
+    } else if (http_options_parse(x) && http_conditions_admit(x) &&
+               (x->route->body != HTTP_BODY_JSON || body_parse(x))) {
         if (is_data) run_in_keyspace(x);
         else x->route->run(x);
     }

@@ -10,7 +10,8 @@
  * (1) The response begins only when the watch has its place in the feed. So a bad cursor gets an HTTP status, and a
  *     client that has seen 200 gets every later change.
  * (2) Events are pulled only while the connection's output is short. A slow consumer falls behind in the feed and costs
- *     no memory; one that takes nothing for half of limit.output_time is sent its cursor and closed. */
+ *     no memory; one that is stalled for half of limit.output_time (host_stalled_ns()) is sent its cursor and
+ *     closed. */
 enum { START_SECONDS = 5, HEARTBEAT_SECONDS = 10, STALL_POLL_MS_MAX = 100 };
 
 struct watch {
@@ -47,6 +48,7 @@ static void emit(struct http_exchange *x, const char *name, unsigned status, str
         kv_buf_append_slice(&text, kv_buf_slice(json));
         kv_buf_append_text(&text, "\n\n");
     }
+    host_excuse_reply(x->connection->gate, json->size);
     if (json->failed || cursor.failed || text.failed) x->connection->gate->out->failed = true; /* closed; never a gap */
     else if (x->connection->websocket != NULL) websocket_send(x, status, kv_buf_slice(json));
     else http_connection_chunk(x->connection, kv_buf_slice(&text));
@@ -104,7 +106,8 @@ static void stall(struct http_exchange *x)
     uint64_t now_ns = env_now_ns(x->connection->w->env);
     if (s->stalled_ns == 0) s->stalled_ns = now_ns;
     uint64_t waited_ns = now_ns - s->stalled_ns;
-    if (waited_ns > x->connection->w->config->output_seconds / 2) close_slow(x->connection);
+    if (websocket_input_waits(x->connection)) host_touch(x->connection->gate);
+    if (host_stalled_ns(x->connection->gate) > x->connection->w->config->output_seconds / 2) close_slow(x->connection);
     else http_exchange_after(x, waited_ns < KV_MS(STALL_POLL_MS_MAX) ? waited_ns + 1 : KV_MS(STALL_POLL_MS_MAX), pump);
 }
 
@@ -117,7 +120,7 @@ static void pump(struct http_exchange *x)
         watch_fail(x, KV_DENIED, "the user may no longer read this keyspace");
         return;
     }
-    while (!http_output_is_full(c)) {
+    while (!http_output_is_full(c) && !websocket_input_waits(c)) {
         if (s->stalled_ns != 0) http_exchange_after(x, KV_SECONDS(HEARTBEAT_SECONDS), heartbeat);
         s->stalled_ns = 0;
         enum kv_err err = feed_watch_next(s->feed, &event);
@@ -176,7 +179,7 @@ static bool feed_open(struct http_exchange *x, bool is_probe)
 static void stream_start(struct http_exchange *x)
 {
     struct http_connection *c = x->connection;
-    if (cursor_of(x).size > 0 && !feed_open(x, false)) return;
+    if (!http_conditions_hold(x, "") || (cursor_of(x).size > 0 && !feed_open(x, false))) return;
     ((struct watch *)x->state)->has_started = true;
     if (c->websocket == NULL) {
         kv_buf_append_text(&x->headers, "Content-Type: text/event-stream\r\nX-Accel-Buffering: no\r\n");

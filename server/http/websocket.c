@@ -18,13 +18,21 @@ struct websocket {
     struct kv_slice input; /* being fed */
     size_t message_bytes;  /* announced of the message being received */
     bool is_over_budget;
+    bool input_waits; /* the output was full when it was last fed */
 };
 
 /* The responses of running requests may arrive all at once, and must then fit into limit.output. */
 static bool is_backlogged(const struct http_connection *c)
 {
     assert(c->watch_count <= c->exchange_count);
-    return http_output_is_full(c) || c->exchange_count - c->watch_count >= RUNNING_MAX;
+    uint64_t running = c->exchange_count - c->watch_count, response_bytes = 2ull * c->gate->services->value_bytes_max;
+    return http_output_is_full(c) || running >= RUNNING_MAX ||
+           (running > 0 && (running + 1) * response_bytes > c->w->config->output_max);
+}
+
+bool websocket_input_waits(const struct http_connection *c)
+{
+    return c->websocket != NULL && c->websocket->input_waits;
 }
 
 static ssize_t input_read(wslay_event_context_ptr frames, uint8_t *to, size_t size, int flags, void *context)
@@ -157,7 +165,7 @@ static void message_run(struct http_exchange *x, json_t *message)
     x->route = op == NULL ? NULL : http_route_of_op(kv_str(op));
     if (x->route == NULL)
         http_refuse(x, 400, KV_BAD_ARGUMENT, "op must be get, put, delete, incr, scan, txn, watch or unwatch");
-    else if (x->connection->exchange_count > HTTP_EXCHANGES_MAX)
+    else if (x->connection->exchange_count > HTTP_EXCHANGES_MAX && x->route->run != http_unwatch)
         http_refuse(x, 503, KV_BUSY, "more than %d requests and watches are open on this WebSocket",
                     HTTP_EXCHANGES_MAX);
     else if (members_take(x, message)) http_route_run(x);
@@ -198,6 +206,7 @@ enum kv_err websocket_feed(struct http_connection *c, struct kv_slice in, size_t
 {
     struct websocket *ws = c->websocket;
     ws->input = in;
+    ws->input_waits = in.size > 0 && http_output_is_full(c);
     int failure = wslay_event_recv(ws->frames);
     *consumed = in.size - ws->input.size;
     flush(c);
@@ -231,8 +240,8 @@ void websocket_open(struct http_exchange *x)
     struct http_connection *c = x->connection;
     struct kv_slice key = http_field(x, HTTP_WEBSOCKET_KEY);
     if (!http_list_has(http_field(x, HTTP_UPGRADE), kv_str("websocket")) || key.size != KEY_BYTES || x->is_head ||
-        !kv_slice_eq(http_field(x, HTTP_WEBSOCKET_VERSION), kv_str("13"))) {
-        kv_buf_append_text(&x->headers, "Upgrade: websocket\r\nSec-WebSocket-Version: 13\r\n");
+        !http_connection_may_upgrade(c) || !kv_slice_eq(http_field(x, HTTP_WEBSOCKET_VERSION), kv_str("13"))) {
+        kv_buf_append_text(&x->headers, "Upgrade: websocket\r\nConnection: Upgrade\r\nSec-WebSocket-Version: 13\r\n");
         http_refuse(x, 426, KV_BAD_ARGUMENT, "this URL takes a WebSocket handshake of version 13");
         return;
     }

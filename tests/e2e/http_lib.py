@@ -4,6 +4,7 @@ import http.client
 import json
 import os
 import socket
+import struct
 import subprocess
 import time
 from urllib.parse import quote
@@ -128,3 +129,38 @@ class Events:
             if name != "cursor":
                 return data
         raise AssertionError(f"no change comes after {self.last_id}")
+
+
+class WebSocket:
+    """A blocking client that reads only when it is asked to."""
+
+    def __init__(self, node=1, wrap=lambda sock: sock.makefile("rb")):
+        self.sock = connect(node)
+        self.file = wrap(self.sock)
+        self.sock.sendall(b"GET /v1/ws HTTP/1.1\r\nHost: localhost\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n"
+                          b"Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n\r\n")
+        assert b" 101 " in self.file.readline()
+        while self.file.readline().strip():
+            pass
+
+    def send(self, message):
+        text = message if isinstance(message, bytes) else json.dumps(message).encode()
+        size = (bytes([0x80 | len(text)]) if len(text) < 126 else
+                struct.pack(">BH", 0xFE, len(text)) if len(text) < 65536 else struct.pack(">BQ", 0xFF, len(text)))
+        self.sock.sendall(b"\x81" + size + bytes(4) + text)
+
+    def receive(self):
+        """The next message that is no heartbeat, or {"closed": CODE}."""
+        while True:
+            kind, size = self.file.read(2)
+            if size >= 126:
+                size = int.from_bytes(self.file.read(2 if size == 126 else 8), "big")
+            payload = self.file.read(size)
+            if kind == 0x88:
+                return {"closed": int.from_bytes(payload[:2], "big")}
+            if kind == 0x81 and set(message := json.loads(payload)) != {"id", "cursor"}:
+                return message
+
+    def ask(self, **message):
+        self.send({"id": 1, **message})
+        return self.receive()
