@@ -16,7 +16,7 @@
  *
  * KVSTATUS, INFO and /metrics are each written from the result. */
 
-#define STATUS_UNKNOWN                           UINT64_MAX /* of a size */
+#define STATUS_UNKNOWN                           UINT64_MAX /* of a size or a time */
 #define STATUS_MEMBER(type, name, writer, value) type name;
 
 struct status_replicas {

@@ -1,6 +1,7 @@
 #include <stdlib.h>
 
 #include "server/admin/health.h"
+#include "server/admin/monitor/monitor.h"
 #include "server/admin/status.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
@@ -10,6 +11,7 @@
 #include "server/expiry/clock_reset.h"
 #include "server/expiry/expiry.h"
 #include "server/gateway/blocking.h"
+#include "server/gateway/tls.h"
 #include "server/group/group.h"
 #include "server/net/peer.h"
 #include "server/request/state.h"

@@ -51,6 +51,9 @@
     X(struct seat_counts, replicas, HIDDEN, replica_counts(w)) \
     X(struct key_census, census, HIDDEN, node_census(w)) \
     X(struct process_usage, process, HIDDEN, process_usage()) \
+    X(double, cpu_seconds, put_seconds, s->process.user_seconds + s->process.system_seconds) \
+    X(uint64_t, backup_ms, put_or_null, monitor_backup_ms(w)) \
+    X(uint64_t, certificate_expiry_s, HIDDEN, tls_expiry_s(w->o.tls)) \
     X(struct host_stats, clients, HIDDEN, host_stats(w->host)) \
     X(uint32_t, blocked_clients, HIDDEN, s->clients.waiting + blocking_count(w)) \
     X(uint32_t, open_requests, HIDDEN, w->routing->open.count) \

@@ -24,6 +24,11 @@ static void put_rate(struct kv_json *j, const char *name, double per_second)
     kv_json_double(j, name, per_second, 1);
 }
 
+static void put_seconds(struct kv_json *j, const char *name, double seconds)
+{
+    kv_json_double(j, name, seconds, 3);
+}
+
 /* ---- a group ---- */
 
 static void put_raft_role(struct kv_json *j, const char *name, enum raft_role role)

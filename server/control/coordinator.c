@@ -70,7 +70,7 @@ static uint32_t wanted(const struct worker *w, uint32_t keyspace, uint32_t left)
 
 uint32_t coordinator_replicas(const struct worker *w, uint32_t keyspace)
 {
-    return wanted(w, keyspace, nodes_left(w, KV_NODE_STORAGE));
+    return wanted(w, keyspace, nodes_left(w, keyspace == KV_KEYSPACE_SYSTEM ? KV_NODE_COORDINATOR : KV_NODE_STORAGE));
 }
 
 /* Those that its keyspace names, by the numbers of zone_of(); none, if no node is in any of them. */

@@ -304,6 +304,12 @@ void jobs_tick(struct worker *w, uint64_t now_ns)
 
 /* ---- for others ---- */
 
+const struct kv_job *jobs_listed(const struct worker *w, uint32_t *count)
+{
+    *count = w->control->placements->open_count;
+    return w->control->placements->open;
+}
+
 static void opened(struct request *r, const struct kv_reply *reply)
 {
     struct worker *w = r->owner;

@@ -16,6 +16,8 @@ void jobs_tick(struct worker *w, uint64_t now_ns);
 void jobs_open(struct worker *w, const struct kv_job *wanted);
 /* Where this node runs jobs: one is open on that partition. */
 bool jobs_are_on(const struct worker *w, uint32_t partition);
+/* The open jobs, if this node runs them; else none. Valid until the next tick. */
+const struct kv_job *jobs_listed(const struct worker *w, uint32_t *count);
 bool jobs_is_paused(const struct worker *w, enum kv_job_kind kind, uint32_t number); /* a drain, by node; an alteration, by keyspace */
 
 /* JOBSET that would take back what cannot be any more. True: it has been refused. */

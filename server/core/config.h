@@ -94,6 +94,14 @@
       "comma-separated origins of other web pages that may call the HTTP API")                                         \
     X(slowlog_threshold, "slowlog.threshold", DURATION, "100ms", 0, 3600000000000,                                     \
       "duration from which a client request is recorded in SLOWLOG")                                                   \
+    X(doctor_backup_age, "doctor.backup_age", DURATION, "2d", 0, 31536000000000000,                                    \
+      "age of the last backup above which kvctl doctor warns; 0 turns the check off")                                  \
+    X(doctor_certificate, "doctor.certificate", DURATION, "14d", 0, 31536000000000000,                                 \
+      "how long before tls.cert expires kvctl doctor warns")                                                           \
+    X(doctor_disk_free, "doctor.disk_free", SIZE, "1GiB", 0, 1125899906842624,                                         \
+      "free disk space below which kvctl doctor warns")                                                                \
+    X(doctor_stuck_after, "doctor.stuck_after", DURATION, "15m", 1000000000, 31536000000000000,                        \
+      "how long a job, hints or the purging of tombstones may wait before kvctl doctor warns")                         \
     X(client_keys, "client.keys", TEXT, "", 0, 255,                                                                    \
       "file of native clients' public keys, 64 hex digits per line; if empty, clients.keys in the data directory; "    \
       "reloaded on SIGHUP")                                                                                            \

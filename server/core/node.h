@@ -81,6 +81,7 @@ struct worker {
     struct control *control;     /* control/ */
     struct host *host;           /* gateway/ */
     struct auth *auth;           /* gateway/ */
+    struct monitor *monitor;     /* admin/: worker 0 only */
     struct http_server *http;    /* http/; NULL: off */
     struct backup *backup;       /* backup/: the one under way; NULL: none */
     struct loop *loop;           /* worker/ */

@@ -130,6 +130,23 @@ void tls_free(struct tls *t)
     free(t);
 }
 
+uint64_t tls_expiry_s(const struct tls *t)
+{
+    STACK_OF(X509) *chain = NULL;
+    uint64_t first_s = 0;
+    if (t == NULL) return 0;
+    (void)SSL_CTX_get0_chain_certs(t->context, &chain);
+    for (int i = 0; i <= (chain == NULL ? 0 : sk_X509_num(chain)); i++) {
+        const X509 *cert = i == 0 ? SSL_CTX_get0_certificate(t->context) : sk_X509_value(chain, i - 1);
+        struct tm utc;
+        if (ASN1_TIME_to_tm(X509_get0_notAfter(cert), &utc) != 1) continue;
+        time_t end = timegm(&utc);
+        uint64_t end_s = end > 0 ? (uint64_t)end : 1;
+        if (first_s == 0 || end_s < first_s) first_s = end_s;
+    }
+    return first_s;
+}
+
 struct tls_session *tls_accept(struct tls *t)
 {
     struct tls_session *s = calloc(1, sizeof *s);

@@ -13,6 +13,8 @@ enum kv_err tls_load(const char *cert_path, const char *key_path, struct tls **o
 enum kv_err tls_reload(struct tls *t, char *why, size_t why_size);
 bool tls_is_out_of_date(const struct tls *t, char *why, size_t why_size); /* expired, or not yet valid */
 void tls_free(struct tls *t); /* NULL is fine */
+/* When the first certificate of the chain in use expires, in seconds since 1970. 0: `t` is NULL. */
+uint64_t tls_expiry_s(const struct tls *t);
 
 struct tls_session;
 struct tls_session *tls_accept(struct tls *t); /* NULL: out of memory */

@@ -8,6 +8,7 @@
 #include "server/cluster/nodes.h"
 #include "server/gateway/host.h"
 #include "server/http/exchange.h"
+#include "server/net/peer.h"
 #include "server/request/request.h"
 
 /* What operators and the dashboard ask: status, the map, hot keys, jobs, new keyspaces and injected faults. */
@@ -70,6 +71,26 @@ static void ask_node(struct http_exchange *x, enum kv_op op, const struct kv_sli
 void http_status(struct http_exchange *x)
 {
     ask_node(x, KV_OP_KVSTATUS, NULL, 0, access_may_monitor(x->connection->w, &x->connection->gate->caller));
+}
+
+void http_doctor(struct http_exchange *x)
+{
+    const struct worker *w = x->connection->w;
+    char digits[KV_NODES_MAX][21];
+    struct kv_slice alive[KV_NODES_MAX];
+    uint32_t count = 0;
+    if (!http_admit_read(x, ACCESS_CLUSTER, "DOCTOR")) return;
+    for (const struct nodes_entry *n = w->members->list; n < w->members->list + w->members->count; n++) {
+        if (n->id != w->node_id && !peer_connected(w->peers, n->id)) continue;
+        alive[count] = kv_slice(digits[count], kv_format_i64(n->id, digits[count]));
+        count++;
+    }
+    ask_node(x, KV_OP_KVDOCTOR, alive, count, true);
+}
+
+void http_history(struct http_exchange *x)
+{
+    if (http_admit_read(x, ACCESS_CLUSTER, "HISTORY")) ask_node(x, KV_OP_KVHISTORY, NULL, 0, true);
 }
 
 void http_hot(struct http_exchange *x)

@@ -264,6 +264,7 @@ http_handler http_key_get, http_key_put, http_key_delete, http_key_incr; /* keys
 http_handler http_scan;                                                  /* scan.c */
 http_handler http_txn;                                                   /* txn.c */
 http_handler http_status, http_cluster, http_hot, http_jobs;             /* admin.c */
+http_handler http_doctor, http_history;                                  /* admin.c */
 http_handler http_keyspace_create, http_faults, http_fault_partition;    /* admin.c */
 http_handler http_asset;                                                 /* assets.c */
 http_handler http_watch, http_unwatch;                                   /* watch.c */

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "client/wire/job.h"
+#include "server/admin/monitor/findings.h"
 #include "server/admin/status.h"
 #include "server/gateway/traffic.h"
 #include "server/http/exchange.h"
@@ -113,6 +114,8 @@ static void write_resources(struct page *p, const struct node_status *s, uint64_
     single(p, "kvd_memtable_limit_bytes", (double)c->storage_memtable, "The setting storage.memtable.");
     single(p, "kvd_log_bytes", (double)s->log_bytes, "Size of the write-ahead log.");
     single(p, "kvd_disk_bytes", (double)s->disk_bytes, "Size of the log and the checkpoint.");
+    if (s->free_bytes != STATUS_UNKNOWN)
+        single(p, "kvd_disk_free_bytes", (double)s->free_bytes, "Free space of the data directory's file system.");
     single(p, "kvd_disk_full", s->full, "1 while writes are refused for lack of space.");
     single(p, "kvd_disk_stalled", s->disk_stall != STALL_NONE, "1 while the log or a checkpoint makes no progress.");
     single(p, "kvd_cold_reads_total", (double)s->storage.cold_reads, "Rows fetched from the disk off the event loop.");
@@ -122,8 +125,7 @@ static void write_resources(struct page *p, const struct node_status *s, uint64_
     single(p, "kvd_clock_alarm", s->clock_alarm, "1 while the wall clock disagrees with the peers.");
     single(p, "kvd_partition_clock_ahead_seconds", s->partition_clock_ahead_s,
            "How far the clock of a partition on this node is ahead of time; 0 below five seconds.");
-    single(p, "process_cpu_seconds_total", s->process.user_seconds + s->process.system_seconds,
-           "Processor time, user and system.");
+    single(p, "process_cpu_seconds_total", s->cpu_seconds, "Processor time, user and system.");
     single(p, "process_resident_memory_bytes", (double)s->process.resident_bytes,
            "Resident memory, mapped files included.");
     single(p, "process_start_time_seconds", (double)(uint64_t)(((double)wall_ms - (double)s->uptime_ms) / 1000),
@@ -195,6 +197,28 @@ static void write_keyspaces(struct page *p, const struct status_keyspaces *all)
     for (k = all->at; k < end; k++) sample(p, "keyspace", k->name, (double)k->led_bytes);
 }
 
+/* ---- findings ---- */
+
+static void finding_count(void *context, const struct finding *f)
+{
+    ((uint32_t *)context)[f->check]++;
+}
+
+static void write_findings(struct page *p, const struct worker *w, const struct node_status *s)
+{
+    uint32_t counts[FINDING_CHECK_COUNT] = {0};
+    findings_each(&(struct examination){.w = w, .status = s, .found = finding_count, .context = counts});
+    family(p, "kvd_findings", "What kvctl doctor lists, as this node sees it.");
+    for (int i = 0; i < FINDING_CHECK_COUNT; i++)
+        kv_buf_printf(&p->text, "%s{check=\"%s\",severity=\"%s\"} %u\n", p->family, finding_checks[i].name,
+                      finding_checks[i].severity, counts[i]);
+    if (s->backup_ms != STATUS_UNKNOWN)
+        single(p, "kvd_backup_timestamp_seconds", (double)s->backup_ms / 1000, "When the last backup was complete.");
+    if (s->certificate_expiry_s != 0)
+        single(p, "kvd_certificate_expiry_timestamp_seconds", (double)s->certificate_expiry_s,
+               "When the first certificate of tls.cert expires.");
+}
+
 /* ---- the request ---- */
 
 static void job_count(const struct kv_job *job, void *context)
@@ -238,6 +262,7 @@ static void write_node(struct page *p, const struct worker *w, struct status_gro
     write_raft(p, &s, w->http->elections);
     write_ap(p, &s.ap.stats);
     write_keyspaces(p, &keyspaces);
+    write_findings(p, w, &s);
 }
 
 static void parts_arrived(struct http_exchange *x, const struct kv_reply *reply)

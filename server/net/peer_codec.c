@@ -62,6 +62,10 @@ void peer_put_beat(struct kv_buf *b, const struct peer_beat *beat)
     p.has_compacting = p.compacting = beat->compacting;
     p.has_confirmed_ms = beat->confirmed_ms != 0;
     p.confirmed_ms = beat->confirmed_ms;
+    p.has_version = beat->version != 0;
+    p.version = beat->version;
+    p.has_backup_ms = beat->backup_ms != 0;
+    p.backup_ms = beat->backup_ms;
     put_field(b, FIELD_BEAT, &p.base);
 }
 
@@ -279,11 +283,11 @@ static enum kv_err read_before(const Kv__Peer__Batch *batch, const struct peer_r
     for (size_t i = 0; i < batch->n_access && reader->access != NULL; i++)
         reader->access(reader->context, kv_proto_slice(batch->access[i]));
     if (batch->beat != NULL) {
-        struct peer_beat beat = {batch->beat->sequence,  batch->beat->answers,   batch->beat->wall_ms,
-                                 batch->beat->birthmark, batch->beat->full,      batch->beat->stopping,
-                                 batch->beat->workers,   batch->beat->level,     batch->beat->prepared,
-                                 batch->beat->bootstrap, batch->beat->founded_as, batch->beat->compacting,
-                                 batch->beat->confirmed_ms};
+        struct peer_beat beat = {batch->beat->sequence,     batch->beat->answers,    batch->beat->wall_ms,
+                                 batch->beat->birthmark,    batch->beat->full,       batch->beat->stopping,
+                                 batch->beat->workers,      batch->beat->level,      batch->beat->prepared,
+                                 batch->beat->bootstrap,    batch->beat->founded_as, batch->beat->compacting,
+                                 batch->beat->confirmed_ms, batch->beat->version,    batch->beat->backup_ms};
         reader->beat(reader->context, &beat);
     }
     for (size_t i = 0; i < batch->n_lost; i++)

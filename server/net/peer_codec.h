@@ -14,6 +14,8 @@ struct peer_beat {
     uint64_t founded_as;
     bool compacting;
     uint64_t confirmed_ms;
+    uint32_t version;
+    uint64_t backup_ms;
 };
 enum { PEER_FIELD_RAFT = 1 }; /* of a batch */
 void peer_put_raft(struct kv_buf *b, uint32_t group, const struct raft_msg *m, const struct log_entry *entries,

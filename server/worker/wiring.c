@@ -2,6 +2,7 @@
 #include "server/admin/compact.h"
 #include "server/admin/fault_command.h"
 #include "server/admin/health.h"
+#include "server/admin/monitor/monitor.h"
 #include "server/admin/quarantine_command.h"
 #include "server/admin/request_here.h"
 #include "server/admin/status.h"
@@ -44,6 +45,9 @@ static const struct op_handler handlers[KV_OP_CODE_MAX + 1] = {
     [KV_OP_KVPING] = {.start = admin_ping_start},
     [KV_OP_KVFAULT] = {.start = fault_command_start},
     [KV_OP_KVHOT] = {.start = admin_hot_start},
+    [KV_OP_KVDOCTOR] = {.start = monitor_doctor_start},
+    [KV_OP_KVHISTORY] = {.start = monitor_history_start},
+    [KV_OP_KVBACKEDUP] = {.start = monitor_backed_up_start},
     [KV_OP_KVLEFT] = {.start = admin_left_start},
     [KV_OP_KVCOMPACT] = {.start = compact_start},
     [KV_OP_KVQUARANTINE] = {.start = quarantine_command_start},
@@ -120,6 +124,7 @@ static void link_fill_beat(const struct peer *to, struct peer_beat *beat)
     bootstrap_fill_beat(to, beat);
     health_fill_beat(to->p->w, beat);
     compact_fill_beat(to->p->w, beat);
+    monitor_fill_beat(to->p->w, beat);
 }
 
 static const struct link_events link_events = {

@@ -8,6 +8,7 @@
 #include "client/base/text.h"
 #include "server/access/access.h"
 #include "server/admin/compact.h"
+#include "server/admin/monitor/monitor.h"
 #include "server/backup/backup.h"
 #include "server/cluster/bootstrap.h"
 #include "server/cluster/keyspaces.h"
@@ -110,6 +111,7 @@ static void free_state(struct worker *w)
     replicas_free(w);
     txn_free(w);
     backup_free(w);
+    monitor_free(w);
     feed_free(w);
     blocking_free(w);
     pubsub_free(w);
@@ -194,6 +196,7 @@ enum kv_err worker_create(const struct worker_options *o, struct worker **out, c
     if (err == KV_OK) err = peers_create(w, &w->peers);
     if (err == KV_OK) err = host_create(w, &w->host);
     if (err == KV_OK && !quorum_init(w)) err = KV_NO_SPACE;
+    if (err == KV_OK && siblings_is_face(w) && !monitor_init(w)) err = KV_NO_SPACE;
     if (err == KV_OK) err = quarantine_open(w, why, why_size);
     if (err == KV_OK) err = open_groups(w, why, why_size);
     if (err != KV_OK) goto fail;
@@ -328,6 +331,7 @@ static void tick(struct env_timer *t)
     keyspaces_tick(w);
     nodes_tick(w);
     siblings_tick(w, now);
+    monitor_tick(w, now);
     release_log(w);
     w->replicas->has_full = peers_any_full(w->peers);
     worker_turn(w);

@@ -65,6 +65,7 @@ since=$(date +%s%3N)
 clock -3600 1
 until_ok 20 alarm 1 1 || die "no alarm at the node whose clock went back"
 kvctl status | grep -q 'clock is off' || die "kvctl status does not show the alarm"
+doctor_finds kvctl clock_wrong timedatectl || die "doctor says: $(kvctl doctor)"
 grep -q 'error main clock-alarm ahead_ms=-3[56]' "$T/c/node-1/log" || die "the journal does not show the alarm"
 expect "the others' clocks are right" "0 0" "$(alarms 2) $(alarms 3)"
 ttls_right "one clock an hour back" one 2000
@@ -89,6 +90,7 @@ cluster kill all || die "kill"
 cluster start all >/dev/null || die "start"
 ttls_right "and over a restart" again 2000
 kvctl status | grep -q 'partition clocks are ahead' || die "kvctl status does not show the partitions' clocks"
+doctor_finds kvctl partition_clock_ahead "kvctl clock reset" || die "doctor says: $(kvctl doctor)"
 kvctl clock reset --dry-run | grep -q 'would set back 9 partitions' || die "clock reset --dry-run"
 kvctl clock reset | grep -q '^set back 9 partitions' || die "clock reset"
 expect "time is set back" "no partition's clock is ahead" "$(kvctl clock reset)"

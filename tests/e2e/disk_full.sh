@@ -52,6 +52,7 @@ until_ok 20 [ -e "$T/acked" ] || die "the writer does not begin"
 fill "$T/disk"
 until_ok 20 refused || die "no refusal on a full disk: $(cat "$T/err")"
 wait $writer
+doctor_finds ctl disk_full du || die "doctor says: $(ctl doctor)"
 [ "$(ctl get row001234)" = "value of row 1234" ] || die "no read on a full disk"
 n=0
 while [ $n -lt 60 ]; do

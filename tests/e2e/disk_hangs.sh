@@ -19,11 +19,14 @@ echo 'hang all' >"$T/fault"
 until_ok 20 has_handed_over
 handed_over=$?
 kvctl status >"$T/status.log"
+doctor_finds kvctl disk_stalled "kvctl node drain 2"
+diagnosed=$?
 stall=$(kvctl status -o json | jq -r '.nodes[] | select(.id == 2) | .disk_stall')
 rm "$T/fault" # before any check: a node cannot stop while its disk hangs
 expect "node 2 hands over, and writes through it succeed" 0 $handed_over
 expect "status says why" 1 "$(grep -c '^ *2 .*disk stalled (log)' "$T/status.log")"
 expect "also as JSON" log "$stall"
+expect "doctor finds it" 0 $diagnosed
 
 [ "$(sized no yes)" = yes ] || exit 0
 until_ok 30 leads || die "node 2 gets no leadership back"

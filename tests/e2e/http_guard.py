@@ -103,12 +103,14 @@ def users_and_rights():
     nobody("GET", "/readyz")
     assert status_of(UPGRADE) == status_of(PUT + b"Content-Length: 1000000\r\n\r\n") == 401
     app("PUT", url("k", "shop"), "v")
-    for path in (url("k"), "/v1/kv/default", "/v1/watch/default", "/v1/status", "/v1/hot", "/metrics", "/v1/jobs"):
+    for path in (url("k"), "/v1/kv/default", "/v1/watch/default", "/v1/status", "/v1/hot", "/metrics", "/v1/jobs",
+                 "/v1/doctor", "/v1/history"):
         app("GET", path, want=403)
     app("POST", "/v1/txn", {"commands": [["DEL", "k"]]}, want=403)
     app.headers = {}  # a connection keeps no login
     app("GET", url("k", "shop"), want=401)
-    viewer("GET", "/metrics")
+    for path in ("/metrics", "/v1/doctor", "/v1/history"):
+        viewer("GET", path)
     viewer("PUT", url("k"), "v", want=403)
     viewer("PUT", "/v1/faults/partition", {"groups": "1"}, want=403)
     viewer("PUT", "/v1/keyspaces/mine", {}, want=403)

@@ -51,6 +51,11 @@ cluster() {
     BUILD=$B tools/cluster "$verb" --dir "$T/c" "$@"
 }
 kvctl() { "$B/kvctl" --cluster "$T/c/cluster.json" "$@"; }
+# Whether doctor, asked through KVCTL, lists CHECK with a command that begins so.
+doctor_finds() { # KVCTL CHECK COMMAND
+    "$1" doctor -o json | jq -e --arg check "$2" --arg command "$3" \
+        'any(.findings[]; .check == $check and (.command | startswith($command)))' >/dev/null
+}
 # How many entries all groups have committed: what a load moves.
 commits() { kvctl status -o json 2>/dev/null | jq '[.groups[].commit] | add'; }
 committed_beyond() { [ "$(commits)" -gt "$1" ]; }

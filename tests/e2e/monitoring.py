@@ -9,6 +9,7 @@ import yaml
 from http_lib import PORT, QUICK, Client, cluster, kvctl, run, tool, until, url
 
 RULES = os.path.abspath("tools/monitoring/alerts.yml")
+LONG_WAITS = {"KvdMixedVersions": 60, "KvdUpgradeUnfinished": 24 * 60}  # minutes
 one = Client(1)
 resp = redis.Redis("127.0.0.1", PORT)
 fired = set()
@@ -23,16 +24,17 @@ def metrics(node=1):
 
 
 def scenario(before, after, alerts):
-    """Twenty minutes in which gauges stay as `after` has them, and counters rise each minute as between the two."""
+    """A time in which gauges stay as `after` has them, and counters rise each minute as between the two."""
     with open(RULES) as file:
         rules = file.read()
+    minutes = max([20] + [LONG_WAITS.get(alert, 0) for alert in alerts])
     series = []
     for name, value in after.items():
         family = name.split("{")[0]
         step = value - before.get(name, 0) if family.endswith(("_total", "_count", "_bucket")) else 0
         if family in rules:
-            series.append({"series": name, "values": f"{value:f}+{step:f}x20"})
-    checks = [{"expr": f'max(ALERTS{{alertname="{alert}",alertstate="firing"}})', "eval_time": "20m",
+            series.append({"series": name, "values": f"{value:f}+{step:f}x{minutes}"})
+    checks = [{"expr": f'max(ALERTS{{alertname="{alert}",alertstate="firing"}})', "eval_time": f"{minutes}m",
                "exp_samples": [{"labels": "{}", "value": 1}]} for alert in alerts]
     fired.update(alerts)
     return {"interval": "1m", "input_series": series,
@@ -125,7 +127,7 @@ def a_cut_off_node_says_so():
     assert entry["command"] == b"SET " + b"k" * 38 + b"... (2 more bytes) ... (1 more arguments)", entry
     assert entry["duration"] >= 100000 and slow.slowlog_len() >= 1 and slow.slowlog_reset() and slow.slowlog_len() == 0
     leader = until("a leader's view", lambda: max((metrics(n) for n in (1, 2)), key=lambda m: m["kvd_raft_leaders"]))
-    check_alerts(scenario(before, metrics(3), ["KvdPartitionsLeaderless", "KvdRequestsFailing", "KvdHighLatency"]),
+    check_alerts(scenario(before, metrics(3), ["KvdMajorityLost", "KvdRequestsFailing", "KvdHighLatency"]),
                  scenario(leader, leader, ["KvdLinkDown", "KvdUnderReplicated"]))
     cluster("heal")
     until("readiness", lambda: all(metrics(n)["kvd_ready"] for n in (1, 2, 3)))
@@ -134,21 +136,26 @@ def a_cut_off_node_says_so():
 def every_alert_fires_and_none_when_healthy():
     tool("promtool", "check", "rules", RULES)
     healthy = until("health", lambda: (m := metrics())["kvd_raft_under_replicated"] == 0 and m['kvd_peer_up{peer="3"}']
-                    and not m['kvd_partitions_leaderless{keyspace="_system"}'] and m['kvd_ready'] and m)
+                    and not m['kvd_partitions_leaderless{keyspace="_system"}'] and m['kvd_ready']
+                    and not any(value for name, value in m.items() if name.startswith("kvd_findings")) and m)
     healthy['up{job="kvd"}'] = 1
-    faults = {"KvdNodeDown": ('up{job="kvd"}', 0), "KvdDiskFull": ("kvd_disk_full", 1),
-              "KvdDiskStalled": ("kvd_disk_stalled", 1), "KvdClockWrong": ("kvd_clock_alarm", 1),
-              "KvdFrequentElections": ("kvd_raft_elections_total", 1000), "KvdOverloaded": ("kvd_open_requests", 16384),
-              "KvdFollowerBehind": ("kvd_raft_follower_lag_entries", 1e6), "KvdHintsUndelivered": ("kvd_ap_hints", 5),
-              "KvdReplicaQuarantined": ("kvd_raft_quarantined", 1),
-              "KvdPartitionClockAhead": ("kvd_partition_clock_ahead_seconds", 60),
-              "KvdReplicaRolledBack": ("kvd_raft_rolled_back_total", 1),
-              "KvdConnectionsNearLimit": ("kvd_connections", healthy["kvd_connections_limit"])}
-    assert all(name in healthy for name, _ in faults.values())
-    check_alerts(scenario(healthy, healthy, []),
-                 *(scenario(healthy, {**healthy, name: value}, [alert]) for alert, (name, value) in faults.items()))
+    faults = [("KvdNodeDown", {'up{job="kvd"}': 0}), ("KvdFrequentElections", {"kvd_raft_elections_total": 1000}),
+              ("KvdOverloaded", {"kvd_open_requests": 16384}),
+              ("KvdConnectionsNearLimit", {"kvd_connections": healthy["kvd_connections_limit"]})]
+    found = []
+    details = {"leaderless": {'kvd_partitions_leaderless{keyspace="default"}': 8},
+               "node_unreachable": {'kvd_peer_up{peer="3"}': 0}}
     with open(RULES) as file:
-        assert fired == {rule["alert"] for rule in yaml.safe_load(file)["groups"][0]["rules"]}
+        rules = yaml.safe_load(file)["groups"][0]["rules"]
+    for series in (name for name in healthy if name.startswith("kvd_findings")):
+        _, check, _, severity, _ = series.split('"')
+        [rule] = [rule for rule in rules if f'check="{check}"' in rule["expr"]]
+        assert rule["labels"]["severity"] == severity, check
+        found.append(scenario({}, {series: 1, **details.get(check, {})}, [rule["alert"]]))
+    assert all(name in healthy for _, changes in faults for name in changes)
+    check_alerts(scenario(healthy, healthy, []), *found,
+                 *(scenario(healthy, {**healthy, **changes}, [alert]) for alert, changes in faults))
+    assert fired == {rule["alert"] for rule in rules}
 
 
 def series_do_not_grow_with_partitions():

@@ -38,6 +38,7 @@ kvctl get '{a}kept' 2>"$T/err"
 expect "kvctl's exit code" 6 $?
 grep -q quarantined "$T/err" || die "kvctl says: $(cat "$T/err")"
 expect "status tells" "$nodes" "$(kvctl status | grep -c '1 replicas quarantined')"
+doctor_finds kvctl quarantined "kvctl partition void $partition $index" || die "doctor says: $(kvctl doctor)"
 grep -q "replica-quarantined.* index=$index op=INCR" "$T/c/node-$nodes/log" || die "the log does not tell"
 
 kvctl partition void "$partition" $((index + 1)) 2>/dev/null

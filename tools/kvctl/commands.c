@@ -104,6 +104,8 @@ const struct command commands[] = {
     {"hot", "", "the hottest keys: requests a second, and by how much that may be too high", "limit",
      "kvctl hot --keyspace users --limit 10", 0, 0, hot_run, true},
     {"status", "", "nodes and groups; exits 6 if a group lacks a quorum", "", "kvctl status", 0, 0, status_run, true},
+    {"doctor", "", "list what is wrong or at risk, and how to mend it; exits 4 if anything is, 6 if a majority is lost",
+     "", "kvctl doctor", 0, 0, doctor_run, true},
     {"ready", "", "wait until the nodes of --addr serve every partition", "",
      "kvctl ready --addr 127.0.0.1:7401 --timeout 5s", 0, 0, ready_run, true},
     {"node list", "", "the nodes of the cluster", "", "kvctl node list", 0, 0, node_list_run, true},

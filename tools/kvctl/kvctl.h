@@ -117,6 +117,7 @@ int fault_clear_run(struct kvctl *k, const struct args *a, const char *const *wo
 int clock_reset_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
 int hot_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
 int status_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
+int doctor_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
 int ready_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
 int node_list_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
 int node_show_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);

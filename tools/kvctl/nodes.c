@@ -14,7 +14,7 @@ static void node_done(struct kv_call *call)
     n->result.value = kv_slice(NULL, 0);
     if (call->result.err != KV_OK) return;
     if (call->op == KV_OP_KVSTATUS || call->op == KV_OP_KVHOT || call->op == KV_OP_KVFAULT ||
-        call->op == KV_OP_KVREPAIR) {
+        call->op == KV_OP_KVREPAIR || call->op == KV_OP_KVDOCTOR) {
         json_error_t at;
         n->json = json_loadb((const char *)call->result.value.data, call->result.value.size, 0, &at);
     } else {

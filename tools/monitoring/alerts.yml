@@ -1,4 +1,5 @@
 # Prometheus alert rules for kvd. They expect one scrape job named kvd, with every node as a target.
+# Those on kvd_findings fire for what `kvctl doctor` lists, which also prints the command that mends it.
 groups:
   - name: kvd
     rules:
@@ -9,23 +10,23 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} does not answer. Check its process and its log."
       - alert: KvdPartitionsLeaderless
-        expr: kvd_partitions_leaderless > 0
+        expr: kvd_partitions_leaderless > 0 and on (instance) kvd_findings{check="leaderless"} > 0
         for: 30s
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} reaches no leader for {{ $value }} partitions of {{ $labels.keyspace }}."
       - alert: KvdLinkDown
-        expr: kvd_peer_up == 0
+        expr: kvd_peer_up == 0 and on (instance) kvd_findings{check="node_unreachable"} > 0
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has no link to node {{ $labels.peer }}."
       - alert: KvdUnderReplicated
-        expr: kvd_raft_under_replicated > 0
+        expr: kvd_findings{check="under_replicated"} > 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} partitions led by {{ $labels.instance }} miss a replica. See kvctl status."
+          summary: "{{ $labels.instance }} knows partitions with too few replicas. Run kvctl doctor."
       - alert: KvdFrequentElections
         expr: increase(kvd_raft_elections_total[10m]) > 4 * kvd_raft_replicas
         for: 5m
@@ -33,27 +34,26 @@ groups:
         annotations:
           summary: "Leaders keep changing on {{ $labels.instance }}. Look for a slow network or a starved process."
       - alert: KvdFollowerBehind
-        expr: kvd_raft_follower_lag_entries > 100000
+        expr: kvd_findings{check="replica_behind"} > 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "A follower of {{ $labels.instance }} is {{ $value }} entries behind."
+          summary: "A follower of {{ $labels.instance }} does not keep up. Run kvctl doctor."
       - alert: KvdReplicaQuarantined
-        expr: kvd_raft_quarantined > 0
+        expr: kvd_findings{check="quarantined"} > 0
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} died twice at one log entry. Run kvctl partition quarantine."
       - alert: KvdReplicaRolledBack
-        expr: kvd_raft_rolled_back_total > 0
+        expr: kvd_findings{check="rolled_back"} > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} found a replica that had lost committed entries. Was a directory restored?"
       - alert: KvdHintsUndelivered
-        expr: kvd_ap_hints > 0
-        for: 15m
+        expr: kvd_findings{check="hints_old"} > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} holds {{ $value }} rows for owners that it cannot reach."
+          summary: "{{ $labels.instance }} has long held rows for other owners. Run kvctl doctor."
       - alert: KvdRequestsFailing
         expr: >
           rate(kvd_request_failures_total[5m])
@@ -71,28 +71,89 @@ groups:
         annotations:
           summary: "The slowest 1% of {{ $labels.kind }}s on {{ $labels.instance }} take over 250 ms. See SLOWLOG."
       - alert: KvdDiskFull
-        expr: kvd_disk_full == 1
+        expr: kvd_findings{check="disk_full"} > 0
         labels: {severity: critical}
         annotations:
           summary: "The disk of {{ $labels.instance }} is full. Delete keys or add space."
       - alert: KvdDiskStalled
-        expr: kvd_disk_stalled == 1
+        expr: kvd_findings{check="disk_stalled"} > 0
         for: 30s
         labels: {severity: critical}
         annotations:
           summary: "The disk of {{ $labels.instance }} does not complete writes."
       - alert: KvdClockWrong
-        expr: kvd_clock_alarm == 1
+        expr: kvd_findings{check="clock_wrong"} > 0
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: "The wall clock of {{ $labels.instance }} disagrees with the other nodes. Check its time service."
       - alert: KvdPartitionClockAhead
-        expr: kvd_partition_clock_ahead_seconds > 0
+        expr: kvd_findings{check="partition_clock_ahead"} > 0
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: "A partition on {{ $labels.instance }} expires keys early. Run kvctl clock reset."
+      - alert: KvdMajorityLost
+        expr: kvd_findings{check="majority_lost"} > 0
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} reaches no majority of some partitions. Run kvctl doctor."
+      - alert: KvdNoCluster
+        expr: kvd_findings{check="no_cluster"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has not heard from its cluster, or is refused by it. Run kvctl doctor."
+      - alert: KvdDiskFilling
+        expr: kvd_findings{check="disk_filling"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} is nearly full, or fills fast. Run kvctl doctor."
+      - alert: KvdJobStuck
+        expr: kvd_findings{check="job_stuck"} > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} jobs make no progress. Run kvctl doctor."
+      - alert: KvdSagaStuck
+        expr: kvd_findings{check="saga_stuck"} > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} sagas are stuck. Run kvctl doctor."
+      - alert: KvdPurgeStuck
+        expr: kvd_findings{check="purge_stuck"} > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot purge tombstones. Run kvctl doctor."
+      - alert: KvdMixedVersions
+        expr: kvd_findings{check="mixed_versions"} > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} runs another version than some other node. Run kvctl doctor."
+      - alert: KvdUpgradeUnfinished
+        expr: kvd_findings{check="upgrade_unfinished"} > 0
+        for: 1d
+        labels: {severity: warning}
+        annotations:
+          summary: "Every node is upgraded, but the upgrade is not finalized. Run kvctl doctor."
+      - alert: KvdCertificateExpiring
+        expr: kvd_findings{check="certificate_expiring"} > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "The certificate of {{ $labels.instance }} expires soon. Run kvctl doctor."
+      - alert: KvdCertificateExpired
+        expr: kvd_findings{check="certificate_expired"} > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "The certificate of {{ $labels.instance }} has expired. Run kvctl doctor."
+      - alert: KvdBackupOld
+        expr: kvd_findings{check="backup_old"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} knows of no recent backup. Run kvctl doctor."
       - alert: KvdConnectionsNearLimit
         expr: kvd_connections > 0.9 * kvd_connections_limit
         for: 5m

@@ -215,7 +215,13 @@
 /* Monitoring. */
 #define KV_TABLE_MONITOR(X) \
     /* key; its stored size in bytes, or null */ \
-    X(KVUSAGE, 200, R, 1, 1, 1, 1, 1, kvusage, NONE, 2, READ, KEYS, MULTI)
+    X(KVUSAGE, 200, R, 1, 1, 1, 1, 1, kvusage, NONE, 2, READ, KEYS, MULTI) \
+    /* ids of nodes that the asker has heard from; what this node finds wrong, as JSON */ \
+    X(KVDOCTOR, 201, A, 0, 64, 0, 0, 0, none, NONE, 3, MONITOR, NODE, UPKEEP, ANY_LEVEL) \
+    /* this node's load in the last hour, as JSON */ \
+    X(KVHISTORY, 202, A, 0, 0, 0, 0, 0, none, NONE, 3, MONITOR, NODE, UPKEEP, ANY_LEVEL) \
+    /* a backup of all keyspaces is complete; OK once this node has recorded the time */ \
+    X(KVBACKEDUP, 203, A, 0, 0, 0, 0, 0, none, NONE, 3, ADMIN, NODE, UPKEEP, ANY_LEVEL, AUDIT)
 
 /* Upgrades. */
 #define KV_TABLE_UPGRADE(X) \

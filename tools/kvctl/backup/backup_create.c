@@ -289,6 +289,22 @@ static int cut_save(struct creation *c, const char *path, bool has_users)
     return code;
 }
 
+/* One node is enough: heartbeats tell the others. The backup itself is good either way. */
+static void completion_record(struct kvctl *k)
+{
+    uint32_t count = 0, recorded = 0, too_old = 0;
+    int code;
+    struct node *nodes = nodes_read(k, &count, &code);
+    if (nodes != NULL) nodes_ask(k, nodes, count, KV_OP_KVBACKEDUP, NULL, 0, 0);
+    for (uint32_t i = 0; nodes != NULL && i < count; i++) {
+        recorded += nodes[i].result.err == KV_OK;
+        too_old += nodes[i].result.err == KV_BAD_ARGUMENT;
+    }
+    if (recorded == 0 && too_old == 0)
+        kvctl_say(k, "the backup is complete, but no node confirmed that it recorded the time for kvctl doctor");
+    nodes_free(nodes, count);
+}
+
 static int create(struct kvctl *k, const struct args *a, const char *path)
 {
     struct creation c = {.cut = {.k = k, .only = args_get(a, "keyspace")}};
@@ -298,6 +314,7 @@ static int create(struct kvctl *k, const struct args *a, const char *path)
         c.cut.awaits_followers = c.cuts++ > 0;
         code = cut_save(&c, path, c.cut.only == NULL && args_get(a, "no-users") == NULL);
     }
+    if (code == EXIT_OK && !c.is_incomplete && c.cut.only == NULL) completion_record(k);
     if (code != EXIT_OK || !c.is_incomplete) return code;
     kvctl_say(k, "%s is kept, but is incomplete; next: start or remove those nodes, and back up again", path);
     return EXIT_NO_QUORUM;

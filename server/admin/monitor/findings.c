@@ -1,0 +1,296 @@
+#include "server/admin/monitor/findings.h"
+
+#include <inttypes.h>
+#include <stdarg.h>
+#include <stdio.h>
+
+#include "client/wire/saga.h"
+#include "server/admin/monitor/state.h"
+#include "server/cluster/keyspaces.h"
+#include "server/control/jobs.h"
+#include "server/net/peer_impl.h"
+
+/* The checks of a node's resources, of background work and of upkeep. A text goes to anybody who may monitor the
+ * cluster, so it holds no key, no value and nothing of a saga but its id. */
+enum {
+    FREE_SHARE_MIN = 4, /* free space is at least this fraction of the node's data */
+    FULL_SOON_MS = 6 * 3600 * 1000
+};
+
+const struct finding_check_info finding_checks[FINDING_CHECK_COUNT] = {
+#define X(symbol, name, severity) {name, severity},
+    FINDING_CHECKS(X)
+#undef X
+};
+
+/* ---- wording ---- */
+
+struct finding_words finding_duration(uint64_t ms)
+{
+    static const struct {
+        uint64_t seconds;
+        const char *name;
+    } units[] = {{86400, "days"}, {3600, "hours"}, {60, "minutes"}, {1, "s"}};
+    struct finding_words words;
+    size_t i = 0;
+    while (units[i].seconds > 1 && ms / 1000 < 2 * units[i].seconds) i++;
+    (void)snprintf(words.text, sizeof words.text, "%" PRIu64 " %s", ms / 1000 / units[i].seconds, units[i].name);
+    return words;
+}
+
+static struct finding_words size_words(uint64_t bytes)
+{
+    struct finding_words words;
+    bool is_large = bytes >> 30 > 0;
+    (void)snprintf(words.text, sizeof words.text, "%.1f %s", (double)bytes / (is_large ? 1 << 30 : 1 << 20),
+                   is_large ? "GiB" : "MiB");
+    return words;
+}
+
+static struct finding_words version_words(uint32_t version)
+{
+    const uint32_t base = FINDING_VERSION_BASE;
+    struct finding_words words = {"an older release"};
+    if (version == 0) return words;
+    (void)snprintf(words.text, sizeof words.text, "%u.%u.%u", version / base / base, version / base % base,
+                   version % base);
+    return words;
+}
+
+struct finding finding_of(enum finding_check check, const char *kind, uint64_t id)
+{
+    struct finding f = {.check = check, .subject = "cluster"};
+    if (kind != NULL) (void)snprintf(f.subject, sizeof f.subject, "%s %" PRIu64, kind, id);
+    return f;
+}
+
+void finding_append(char text[FINDING_TEXT_BYTES], const char *format, ...)
+{
+    size_t used = strlen(text);
+    va_list args;
+    va_start(args, format);
+    (void)vsnprintf(text + used, FINDING_TEXT_BYTES - used, format, args);
+    va_end(args);
+}
+
+void finding_report(const struct examination *e, struct finding *f, const char *advice, const char *format, ...)
+{
+    va_list args;
+    va_start(args, format);
+    (void)vsnprintf(f->command, sizeof f->command, format, args);
+    va_end(args);
+    finding_append(f->advice, "%s", advice);
+    assert(f->text[0] != '\0' && f->command[0] != '\0');
+    e->found(e->context, f);
+}
+
+/* ---- this node ---- */
+
+static void check_disk_space(const struct examination *e)
+{
+    const struct node_status *s = e->status;
+    struct finding f = finding_of(s->full ? FINDING_DISK_FULL : FINDING_DISK_FILLING, "node", s->node);
+    if (s->full) {
+        finding_append(f.text, "the disk of node %u is full", s->node);
+        finding_report(e, &f, "Enlarge it, or delete keys or other files; writes then resume. See what takes the space",
+                       "du -xh --max-depth=1 %s", s->config->node_data);
+        return;
+    }
+    uint64_t full_in_ms = history_disk_full_in_ms(&e->w->monitor->history);
+    bool is_low = s->free_bytes < s->config->doctor_disk_free || s->free_bytes < s->disk_bytes / FREE_SHARE_MIN;
+    if (s->free_bytes == STATUS_UNKNOWN || (!is_low && full_in_ms > FULL_SOON_MS)) return;
+    finding_append(f.text, "the disk of node %u has %s free, beside %s of data", s->node,
+                   size_words(s->free_bytes).text, size_words(s->disk_bytes).text);
+    if (full_in_ms <= FULL_SOON_MS)
+        finding_append(f.text, "; it will be full in %s", finding_duration(full_in_ms).text);
+    finding_report(e, &f, "Enlarge it or add a node. Or delete keys, and give their space back",
+                   "kvctl node compact %u", s->node);
+}
+
+static void check_disk_stall(const struct examination *e)
+{
+    const struct node_status *s = e->status;
+    if (s->disk_stall == STALL_NONE) return;
+    struct finding f = finding_of(FINDING_DISK_STALLED, "node", s->node);
+    finding_append(f.text, "the disk of node %u does not complete writes (%s)", s->node, stall_text(s->disk_stall));
+    finding_report(e, &f, "Repair the disk, or move the node's replicas away", "kvctl node drain %u", s->node);
+}
+
+static void check_clocks(const struct examination *e)
+{
+    const struct node_status *s = e->status;
+    if (s->clock_alarm) {
+        struct finding f = finding_of(FINDING_CLOCK_WRONG, "node", s->node);
+        uint64_t off_ms = s->clock_ahead_ms < 0 ? -(uint64_t)s->clock_ahead_ms : (uint64_t)s->clock_ahead_ms;
+        finding_append(f.text, "the wall clock of node %u is %s %s", s->node,
+                       off_ms < 1000 ? "slightly" : finding_duration(off_ms).text,
+                       s->clock_ahead_ms < 0 ? "behind" : "ahead");
+        if (s->links.count == 0) finding_append(f.advice, "If the jump was a correction, run kvctl clock reset. ");
+        finding_report(e, &f, "Set the clock of that machine", "timedatectl set-ntp true");
+    }
+    if (s->partition_clock_ahead_s > 0) {
+        struct finding f = finding_of(FINDING_PARTITION_CLOCK, NULL, 0);
+        finding_append(f.text, "the clocks of partitions are up to %s ahead, so keys expire early",
+                       finding_duration(s->partition_clock_ahead_s * UINT64_C(1000)).text);
+        finding_report(e, &f, "Set the wall clocks right, then set the partitions back", "kvctl clock reset");
+    }
+}
+
+static void check_certificate(const struct examination *e)
+{
+    const struct node_status *s = e->status;
+    uint64_t end_ms = s->certificate_expiry_s * 1000, now_ms = monitor_time_ms(e->w);
+    if (end_ms == 0 || end_ms > now_ms + s->config->doctor_certificate / KV_MS(1)) return;
+    bool is_over = end_ms <= now_ms;
+    struct finding f =
+        finding_of(is_over ? FINDING_CERTIFICATE_EXPIRED : FINDING_CERTIFICATE_EXPIRING, "node", s->node);
+    finding_append(f.text,
+                   is_over ? "the certificate of node %u expired %s ago" : "the certificate of node %u expires in %s",
+                   s->node, finding_duration(is_over ? now_ms - end_ms : end_ms - now_ms).text);
+    finding_append(f.advice, "Renew %s. ", s->config->tls_cert);
+    finding_report(e, &f, "Then send the node SIGHUP", "systemctl reload kvd");
+}
+
+/* ---- background work ---- */
+
+static uint64_t stuck_after_ms(const struct examination *e)
+{
+    return e->status->config->doctor_stuck_after / KV_MS(1);
+}
+
+static void check_job(const struct examination *e, const struct kv_job *j)
+{
+    bool is_saga = j->kind == KV_JOB_SAGA;
+    const char *kind = is_saga ? "saga" : "job";
+    uint64_t now_ms = monitor_time_ms(e->w), idle_ms = now_ms > j->updated_ms ? now_ms - j->updated_ms : 0;
+    struct finding f = finding_of(is_saga ? FINDING_SAGA_STUCK : FINDING_JOB_STUCK, kind, j->id);
+    if (is_saga && kv_saga_is_stuck(j)) {
+        finding_append(f.text, "saga %" PRIu64 " is stuck: a compensation keeps failing", j->id);
+        finding_append(f.advice, "kvctl saga show %" PRIu64 " says why. ", j->id);
+        finding_report(e, &f, "Mend that, then try again", "kvctl saga retry %" PRIu64, j->id);
+        return;
+    }
+    if (j->state == KV_JOB_QUEUED || idle_ms < stuck_after_ms(e)) return; /* a queued one waits for the others */
+    finding_append(f.text, "%s %" PRIu64, kind, j->id);
+    if (!is_saga) finding_append(f.text, " (%s)", kv_job_kind_text(j->kind));
+    if (j->state == KV_JOB_PAUSED) {
+        finding_append(f.text, " has been paused for %s", finding_duration(idle_ms).text);
+        finding_report(e, &f, "Let it go on", "kvctl job resume %" PRIu64, j->id);
+        return;
+    }
+    finding_append(f.text, " has made no progress for %s", finding_duration(idle_ms).text);
+    if (!is_saga && j->note.size > 0) finding_append(f.text, ": %.*s", (int)j->note.size, (const char *)j->note.data);
+    if (j->state == KV_JOB_CANCELLING || j->kind == KV_JOB_DROP)
+        finding_report(e, &f, "Mend what it waits for", "kvctl %s show %" PRIu64, kind, j->id);
+    else finding_report(e, &f, "Mend what it waits for, or cancel it", "kvctl job cancel %" PRIu64, j->id);
+}
+
+/* Hints are not counted by keyspace, so the command names one only if there is no other. */
+static void report_repair(const struct examination *e, struct finding *f, const char *advice)
+{
+    uint32_t count, ap_count = 0;
+    uint64_t directory;
+    struct kv_slice name = {0};
+    const struct kv_keyspace *all = keyspaces_all(e->w, &count, &directory);
+    for (uint32_t i = 0; i < count; i++)
+        if (all[i].mode == KV_MODE_AP && ap_count++ == 0) name = all[i].name;
+    if (ap_count != 1) name = kv_str("KEYSPACE");
+    finding_report(e, f, advice, "kvctl repair %.*s", (int)name.size, (const char *)name.data);
+}
+
+static void check_hints(const struct examination *e)
+{
+    const struct node_status *s = e->status;
+    uint64_t since_ns = e->w->monitor->hints_ns, held_ms = (env_now_ns(e->w->env) - since_ns) / KV_MS(1);
+    if (s->ap.stats.hints == 0 || since_ns == 0 || held_ms < stuck_after_ms(e)) return;
+    struct finding f = finding_of(FINDING_HINTS_OLD, "node", s->node);
+    finding_append(f.text, "node %u has held hints for %s, now %" PRIu64, s->node, finding_duration(held_ms).text,
+                   s->ap.stats.hints);
+    report_repair(e, &f, "Bring their owners back, or give them disk space. Then deliver the hints");
+}
+
+static void check_purge(const struct examination *e)
+{
+    const struct quorum_stats *ap = &e->status->ap.stats;
+    if (ap->purge_hold == NULL || ap->purge_held_ms < stuck_after_ms(e)) return;
+    uint32_t node = ap->purge_hold_node;
+    struct finding f = finding_of(FINDING_PURGE_STUCK, NULL, 0);
+    finding_append(f.text, "tombstones of AP keyspaces have not been purged for %s: node %u ",
+                   finding_duration(ap->purge_held_ms).text, node);
+    if (strcmp(ap->purge_hold, "unreachable") == 0) {
+        finding_append(f.text, "is unreachable");
+        finding_report(e, &f, "Start or reconnect it. If it is lost, replace it", "kvctl node replace %u", node);
+    } else if (strcmp(ap->purge_hold, "hints") == 0) {
+        finding_append(f.text, "holds hints");
+        report_repair(e, &f, "Deliver them");
+    } else {
+        bool is_disk = strcmp(ap->purge_hold, "checkpoint") == 0;
+        finding_append(f.text, "%s", is_disk ? "writes no checkpoint" : "knows other owners of some partition");
+        finding_report(e, &f, is_disk ? "Check its disk, then restart it" : "Check its links, then restart it",
+                       "systemctl restart kvd");
+    }
+}
+
+/* ---- upkeep ---- */
+
+static void check_versions(const struct examination *e)
+{
+    const struct node_status *s = e->status;
+    const struct peers *p = e->w->peers;
+    uint32_t own = e->w->monitor->version, ready = 0;
+    for (uint32_t i = 0; i < p->count; i++) {
+        const struct peer *peer = p->list[i];
+        if (peer->beat.sequence == 0 || !peer_is_heard(p, peer->node.id)) continue;
+        if (peer->beat.version == own) {
+            ready += peer->supported_level >= s->feature_supported;
+            continue;
+        }
+        struct finding f = finding_of(FINDING_MIXED_VERSIONS, NULL, 0);
+        finding_append(f.text, "versions differ: node %u runs %s, node %u runs %s", s->node, version_words(own).text,
+                       peer->node.id, version_words(peer->beat.version).text);
+        finding_report(e, &f,
+                       "Install the newer one on the nodes that kvctl status shows behind. On one at a time, run",
+                       "systemctl restart kvd");
+        return;
+    }
+    if (ready < s->links.count || s->feature_level == 0 || s->feature_floor >= s->feature_supported) return;
+    struct finding f = finding_of(FINDING_UPGRADE_UNFINISHED, NULL, 0);
+    finding_append(f.text, "the cluster is at feature level %u, and every node supports %u", s->feature_level,
+                   s->feature_supported);
+    finding_report(e, &f, "Once you need no rollback, enable the new features", "kvctl upgrade finalize");
+}
+
+/* A cluster that was never backed up has as long for its first backup as for any other, once it holds anything. */
+static void check_backup(const struct examination *e)
+{
+    const struct node_status *s = e->status;
+    uint64_t allowed_ms = s->config->doctor_backup_age / KV_MS(1), now_ms = monitor_time_ms(e->w), directory;
+    uint32_t keyspaces;
+    if (allowed_ms == 0) return;
+    struct finding f = finding_of(FINDING_BACKUP_OLD, NULL, 0);
+    if (s->backup_ms == STATUS_UNKNOWN) {
+        (void)keyspaces_all(e->w, &keyspaces, &directory);
+        if (s->uptime_ms <= allowed_ms || (keyspaces <= 1 && s->census.held[0].keys == 0)) return;
+        finding_append(f.text, "no backup of this cluster is recorded");
+    } else {
+        if (now_ms <= s->backup_ms + allowed_ms) return;
+        finding_append(f.text, "the last backup is %s old", finding_duration(now_ms - s->backup_ms).text);
+    }
+    finding_report(e, &f, "Back up all keyspaces", "kvctl backup create DIR");
+}
+
+void findings_each(const struct examination *e)
+{
+    uint32_t job_count;
+    const struct kv_job *jobs = jobs_listed(e->w, &job_count);
+    findings_of_replication(e);
+    check_disk_space(e);
+    check_disk_stall(e);
+    check_clocks(e);
+    check_certificate(e);
+    for (uint32_t i = 0; i < job_count; i++) check_job(e, &jobs[i]);
+    check_hints(e);
+    check_purge(e);
+    check_versions(e);
+    check_backup(e);
+}

@@ -1,0 +1,87 @@
+#ifndef SERVER_ADMIN_MONITOR_FINDINGS_H
+#define SERVER_ADMIN_MONITOR_FINDINGS_H
+#include "client/base/json.h"
+#include "server/admin/status.h"
+
+/* What is wrong or at risk, as one node sees it. This is the only place that decides so: kvctl doctor, the metric
+ * kvd_findings, the events and the dashboard all list the result. It is computed from memory, and needs no quorum.
+ *
+ * X(NAME, its name in JSON and metrics, severity). Each has a rule in tools/monitoring/alerts.yml and a row in
+ * docs/monitoring.md. */
+/* clang-format off */
+#define FINDING_CHECKS(X)                                      \
+    X(NO_CLUSTER, "no_cluster", "critical")                    \
+    X(MAJORITY_LOST, "majority_lost", "critical")              \
+    X(LEADERLESS, "leaderless", "critical")                    \
+    X(QUARANTINED, "quarantined", "critical")                  \
+    X(DISK_FULL, "disk_full", "critical")                      \
+    X(DISK_STALLED, "disk_stalled", "critical")                \
+    X(CERTIFICATE_EXPIRED, "certificate_expired", "critical")  \
+    X(NODE_UNREACHABLE, "node_unreachable", "warning")         \
+    X(UNDER_REPLICATED, "under_replicated", "warning")         \
+    X(REPLICA_BEHIND, "replica_behind", "warning")             \
+    X(ROLLED_BACK, "rolled_back", "warning")                   \
+    X(DISK_FILLING, "disk_filling", "warning")                 \
+    X(CLOCK_WRONG, "clock_wrong", "warning")                   \
+    X(PARTITION_CLOCK, "partition_clock_ahead", "warning")     \
+    X(JOB_STUCK, "job_stuck", "warning")                       \
+    X(SAGA_STUCK, "saga_stuck", "warning")                     \
+    X(PURGE_STUCK, "purge_stuck", "warning")                   \
+    X(HINTS_OLD, "hints_old", "warning")                       \
+    X(MIXED_VERSIONS, "mixed_versions", "warning")             \
+    X(UPGRADE_UNFINISHED, "upgrade_unfinished", "warning")     \
+    X(CERTIFICATE_EXPIRING, "certificate_expiring", "warning") \
+    X(BACKUP_OLD, "backup_old", "warning")
+
+enum finding_check {
+#define X(symbol, name, severity) FINDING_##symbol,
+    FINDING_CHECKS(X)
+#undef X
+    FINDING_CHECK_COUNT
+};
+/* clang-format on */
+
+extern const struct finding_check_info {
+    const char *name, *severity;
+} finding_checks[FINDING_CHECK_COUNT];
+
+enum { FINDING_TEXT_BYTES = 320, FINDING_VERSION_BASE = 1000 };
+
+struct finding { /* longer texts are cut */
+    enum finding_check check;
+    char subject[32]; /* "node 3", "job 12" or "cluster". With the check it identifies a finding among nodes */
+    char text[FINDING_TEXT_BYTES];
+    char advice[FINDING_TEXT_BYTES]; /* leads up to the command */
+    char command[FINDING_TEXT_BYTES];
+};
+
+struct examination {
+    const struct worker *w;           /* worker 0 */
+    const struct node_status *status; /* without its groups, QUARANTINED and REPLICA_BEHIND are not found */
+    /* Nodes that the asker has heard from. If this node cannot reach one of them, a link is at fault. */
+    uint32_t alive[KV_NODES_MAX], alive_count;
+    void (*found)(void *context, const struct finding *f); /* `f` is borrowed */
+    void *context;
+};
+
+/* Calls e->found for each: at most once for a check and a subject. */
+void findings_each(const struct examination *e);
+bool findings_any_leaderless(const struct examination *e); /* now, however briefly */
+/* For a check that counts partitions, writes their ids as the member "partitions". */
+void findings_partitions_json(const struct examination *e, enum finding_check check, struct kv_json *j);
+
+/* ---- between the files of the checks ---- */
+
+struct finding_words {
+    char text[64];
+};
+struct finding_words finding_duration(uint64_t ms); /* "40 s", "3 days" */
+/* `kind` and `id` name the subject; NULL: the cluster. */
+struct finding finding_of(enum finding_check check, const char *kind, uint64_t id);
+void finding_append(char text[FINDING_TEXT_BYTES], const char *format, ...) __attribute__((format(printf, 2, 3)));
+/* Adds the advice, formats the command and reports the finding. */
+void finding_report(const struct examination *e, struct finding *f, const char *advice, const char *format, ...)
+    __attribute__((format(printf, 4, 5)));
+
+void findings_of_replication(const struct examination *e); /* findings_replication.c */
+#endif

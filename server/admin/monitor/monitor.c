@@ -1,0 +1,172 @@
+#include "server/admin/monitor/monitor.h"
+
+#include <stdlib.h>
+
+#include "client/base/text.h"
+#include "server/admin/gather.h"
+#include "server/admin/monitor/state.h"
+#include "server/admin/to_worker.h"
+#include "server/net/peer_codec.h"
+
+enum { LOOK_MS = 1000 };
+
+static uint32_t version_number(const char *text)
+{
+    uint32_t number = 0;
+    for (int part = 0; part < 3; part++) {
+        char *end;
+        number = number * FINDING_VERSION_BASE + (uint32_t)strtoul(text, &end, 10);
+        text = *end == '.' ? end + 1 : end;
+    }
+    return number;
+}
+
+bool monitor_init(struct worker *w)
+{
+    assert(siblings_is_face(w));
+    struct monitor *m = w->monitor = calloc(1, sizeof *m);
+    if (m == NULL) return false;
+    m->version = version_number(KVD_VERSION);
+    last_backup_open(&m->backup, w);
+    events_add(&m->events, w->started_ns, "node %u started, version %s", w->node_id, KVD_VERSION);
+    return true;
+}
+
+void monitor_free(struct worker *w)
+{
+    if (w->monitor != NULL) events_free(&w->monitor->events);
+    free(w->monitor);
+}
+
+uint64_t monitor_time_ms(const struct worker *w)
+{
+    return clock_believed_ms(&w->clock, env_now_ns(w->env), env_wall_ms(w->env));
+}
+
+uint64_t monitor_backup_ms(const struct worker *w)
+{
+    uint64_t time_ms = last_backup_ms(&w->monitor->backup);
+    return time_ms == 0 ? STATUS_UNKNOWN : time_ms;
+}
+
+void monitor_fill_beat(const struct worker *w, struct peer_beat *beat)
+{
+    beat->version = w->monitor->version;
+    beat->backup_ms = last_backup_ms(&w->monitor->backup);
+}
+
+static void since_update(uint64_t *since_ns, bool holds, uint64_t now_ns)
+{
+    if (!holds) *since_ns = 0;
+    else if (*since_ns == 0) *since_ns = now_ns;
+}
+
+void monitor_tick(struct worker *w, uint64_t now_ns)
+{
+    struct monitor *m = w->monitor;
+    if (m == NULL || now_ns < m->look_ns || w->stopping || w->poisoned) return;
+    m->look_ns = now_ns + KV_MS(LOOK_MS);
+    last_backup_tick(&m->backup);
+
+    struct node_status s;
+    status_collect(w, (struct status_groups){0}, &s);
+    const struct examination e = {.w = w, .status = &s};
+    since_update(&m->hints_ns, s.ap.stats.hints > 0, now_ns);
+    since_update(&m->leaderless_ns, findings_any_leaderless(&e), now_ns);
+    history_record(&m->history, &s, now_ns);
+    events_look(&m->events, w, &s, now_ns);
+}
+
+/* ---- KVDOCTOR ---- */
+
+struct report {
+    struct examination examination;
+    struct kv_json json;
+};
+
+static void finding_json(void *context, const struct finding *f)
+{
+    struct report *report = context;
+    struct kv_json *j = &report->json;
+    kv_json_object(j, NULL);
+    kv_json_str(j, "check", finding_checks[f->check].name);
+    kv_json_str(j, "severity", finding_checks[f->check].severity);
+    kv_json_str(j, "subject", f->subject);
+    kv_json_str(j, "text", f->text);
+    kv_json_str(j, "advice", f->advice);
+    kv_json_str(j, "command", f->command);
+    findings_partitions_json(&report->examination, f->check, j);
+    kv_json_object_end(j);
+}
+
+static void doctor_json(const struct request *r, const struct node_status *s, struct kv_buf *out)
+{
+    const struct worker *w = r->w;
+    struct report report = {{.w = w, .status = s, .found = finding_json, .context = &report}, kv_json_writer(out)};
+    struct examination *e = &report.examination;
+    struct kv_json *j = &report.json;
+    uint64_t id, now_ms = monitor_time_ms(w);
+    assert(r->body.arg_count <= KV_NODES_MAX); /* its arity */
+    for (uint32_t i = 0; i < r->body.arg_count; i++)
+        if (kv_parse_u64(r->body.args[i], &id)) e->alive[e->alive_count++] = (uint32_t)id;
+    kv_json_object(j, NULL);
+    kv_json_u64(j, "node", w->node_id);
+    if (s->backup_ms == STATUS_UNKNOWN) kv_json_null(j, "backup_age_ms");
+    else kv_json_u64(j, "backup_age_ms", now_ms > s->backup_ms ? now_ms - s->backup_ms : 0);
+    kv_json_array(j, "findings");
+    findings_each(e);
+    kv_json_array_end(j);
+    events_json(&w->monitor->events, env_now_ns(w->env), j);
+    kv_json_object_end(j);
+}
+
+static void doctor_part(const struct request *r, struct kv_buf *out)
+{
+    status_groups_encode(r->w, out);
+}
+
+static void doctor_merge(const struct request *r, struct kv_slice parts, struct kv_buf *out)
+{
+    struct status_groups groups;
+    struct node_status status;
+    if (!status_groups_decode(parts, &groups)) {
+        out->failed = true;
+        return;
+    }
+    status_collect(r->w, groups, &status);
+    doctor_json(r, &status, out);
+    free(groups.at);
+}
+
+void monitor_doctor_start(struct request *r)
+{
+    /* "Nothing is wrong" must cover every worker. */
+    static const struct gather_question question = {.part = doctor_part, .merge = doctor_merge, .needs_all = true};
+    for (uint32_t i = 0; i < r->body.arg_count; i++) {
+        uint64_t id;
+        if (kv_parse_u64(r->body.args[i], &id) && id <= UINT32_MAX) continue;
+        request_fail(r, KV_BAD_ARGUMENT, "KVDOCTOR [node id]..");
+        return;
+    }
+    gather_start(r, &question);
+}
+
+/* ---- KVHISTORY and KVBACKEDUP ---- */
+
+void monitor_history_start(struct request *r)
+{
+    struct kv_buf out = {0};
+    struct kv_json j = kv_json_writer(&out);
+    kv_json_object(&j, NULL);
+    kv_json_u64(&j, "node", r->w->node_id);
+    history_json(&r->w->monitor->history, env_now_ns(r->w->env), &j);
+    kv_json_object_end(&j);
+    request_finish_bulk(r, &out);
+    kv_buf_free(&out);
+}
+
+void monitor_backed_up_start(struct request *r)
+{
+    struct monitor *m = r->w->monitor;
+    if (last_backup_record(&m->backup, r)) events_add(&m->events, env_now_ns(r->w->env), "a backup is complete");
+}

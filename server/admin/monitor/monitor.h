@@ -1,0 +1,24 @@
+#ifndef SERVER_ADMIN_MONITOR_MONITOR_H
+#define SERVER_ADMIN_MONITOR_MONITOR_H
+#include "server/core/node.h"
+
+/* What a node remembers and concludes about its own health (docs/monitoring.md). Worker 0 only.
+ *
+ *   findings.h      the checks behind kvctl doctor, kvd_findings and the head of the dashboard
+ *   history.h       load and free space in the last hour
+ *   events.h        recent changes
+ *   last_backup.h   when the last backup was complete
+ *
+ * It only observes: it sends no request, needs no quorum, and nothing else in the node depends on it. */
+struct peer_beat;
+
+bool monitor_init(struct worker *w);                  /* blocking. False: out of memory */
+void monitor_free(struct worker *w);                  /* after the disk is drained */
+void monitor_tick(struct worker *w, uint64_t now_ns); /* any worker may call it */
+void monitor_fill_beat(const struct worker *w, struct peer_beat *beat);
+uint64_t monitor_backup_ms(const struct worker *w); /* UINT64_MAX: no backup is recorded */
+
+void monitor_doctor_start(struct request *r);    /* KVDOCTOR */
+void monitor_history_start(struct request *r);   /* KVHISTORY */
+void monitor_backed_up_start(struct request *r); /* KVBACKEDUP */
+#endif

@@ -1,0 +1,243 @@
+"""Causes what kvctl doctor looks for. `make test` runs the first few cases, `make soak` all."""
+import json
+import os
+import re
+import shutil
+import signal
+import subprocess
+import time
+
+import redis
+from http_lib import PORT, QUICK, Client, cluster, kvctl, node_pid, run, tool, until, url
+
+T, B = os.environ["T"], os.path.abspath(os.environ["B"])
+
+
+def attempt(*words):
+    return subprocess.run([B + "/kvctl", "--cluster", T + "/c/cluster.json", *map(str, words)],
+                          capture_output=True, text=True, timeout=60)
+
+
+def doctor():
+    done = attempt("doctor", "-o", "json")
+    report = json.loads(done.stdout)
+    assert report["ok"] == (done.returncode == 0) == (not report["findings"]), done
+    return {**report, "exit": done.returncode}
+
+
+def checks():
+    return {finding["check"] for finding in doctor()["findings"]}
+
+
+def found(check, command, over_http=True):
+    """Waits for the finding, and sees that the node which reports it has it in its metrics and for the dashboard."""
+    def look():
+        return next((f for f in doctor()["findings"] if f["check"] == check and f["command"] == command), None)
+    try:
+        finding = until(check, look)
+    except AssertionError:
+        print(doctor())
+        raise
+    if over_http:
+        node = Client(finding["seen_by"][0])
+        until("the metric", lambda: re.search(f'kvd_findings{{check="{check}".*}} [1-9]',
+                                              node("GET", "/metrics").body.decode()))
+        assert check in {f["check"] for f in node("GET", "/v1/doctor").json["findings"]}
+    print(attempt("doctor").stdout if "VERBOSE" in os.environ else "", end="")
+    return finding
+
+
+def healthy():
+    try:
+        until("health", lambda: doctor()["ok"])
+    except AssertionError:
+        print(doctor())
+        raise
+
+
+def restart(node, *options, **environment):
+    cluster("kill", node)
+    subprocess.run(["tools/cluster", "start", "--dir", T + "/c", str(node), *options], capture_output=True,
+                   env={**os.environ, **environment}, timeout=60, check=not options)
+
+
+def backup_age(node):
+    return Client(node)("GET", "/v1/doctor").json["backup_age_ms"]
+
+
+def a_healthy_cluster_has_no_finding():
+    redis.Redis("127.0.0.1", PORT).set("k", "v")
+    healthy()
+    assert kvctl("doctor") == "nothing is wrong; 3 of 3 nodes examined; last backup: none recorded\n"
+
+
+def only_a_whole_backup_counts():
+    kvctl("backup", "create", T + "/part", "--keyspace", "default")
+    assert attempt("backup", "create", T + "/part").returncode != 0
+    assert doctor()["backup_age_ms"] is None
+
+
+def a_dead_node():
+    cluster("kill", 3)
+    found("node_unreachable", "kvctl node replace 3")
+    until("new leaders", lambda: len(found("under_replicated", "kvctl node replace 3")["partitions"]) == 9)
+    assert doctor()["exit"] == 4 and checks() == {"node_unreachable", "under_replicated"}
+    kvctl("backup", "create", T + "/whole")
+    assert doctor()["backup_age_ms"] is not None
+
+
+def a_lost_majority():
+    cluster("kill", 2)
+    assert len(found("majority_lost", "kvctl backup rebuild DATA_DIR.. NEW_BACKUP_DIR")["partitions"]) == 9
+    text = attempt("doctor")
+    assert text.returncode == 6 and text.stdout.startswith("CRITICAL") and "node replace" not in text.stdout, text
+    assert "node 2 at 127.0.0.2" in text.stdout and "node 3 at 127.0.0.3" in text.stdout
+    cluster("kill", 1)
+    assert attempt("doctor", "--timeout", "200ms").returncode in (6, 7)
+
+
+def the_backup_is_remembered_and_passed_on():
+    cluster("start", "all")
+    assert backup_age(1) is not None
+    until("the node that was away", lambda: backup_age(3) is not None)
+    healthy()
+
+
+def a_cut_is_no_death():
+    kvctl("fault", "partition", "3")
+    assert found("leaderless", "kvctl status", over_http=False)["seen_by"] == [3]
+    found("node_unreachable", "kvctl fault clear")
+    assert "majority_lost" not in checks()
+    kvctl("fault", "clear")
+    healthy()
+    until("events", lambda: {"node 3 at 127.0.0.3 is unreachable", "resolved: node 3 at 127.0.0.3 is unreachable"}
+          <= {event["text"] for event in Client()("GET", "/v1/doctor").json["events"]})
+
+
+def an_old_backup():
+    restart(1, KVD_DOCTOR_BACKUP_AGE="4s")
+    found("backup_old", "kvctl backup create DIR")
+    kvctl("backup", "create", T + "/again")
+    assert "backup_old" not in checks()
+    cluster("kill", "all")
+    for node in (1, 2, 3):
+        with open(f"{T}/c/node-{node}/data/last-backup", "r+b") as file:
+            file.write(b"damaged")
+    cluster("start", 2, 3)
+    restart(1, KVD_DOCTOR_BACKUP_AGE="1s")
+    assert "no backup" in found("backup_old", "kvctl backup create DIR")["text"]
+
+
+def a_filling_disk():
+    restart(1, KVD_DOCTOR_DISK_FREE="1000TiB")
+    found("disk_filling", "kvctl node compact 1")
+
+
+def certify(*clock):
+    tool(*clock, "openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes",
+         "-days", 30, "-subj", "/CN=kvd", "-keyout", T + "/key.pem", "-out", T + "/cert.pem")
+
+
+def a_certificate_runs_out():
+    certify("faketime", "-f", f"-{30 * 86400 - 8}")
+    restart(1, KVD_TLS_CERT=T + "/cert.pem", KVD_TLS_KEY=T + "/key.pem")
+    found("certificate_expiring", "systemctl reload kvd", over_http=False)
+    found("certificate_expired", "systemctl reload kvd", over_http=False)
+    certify()
+    os.kill(node_pid(1), signal.SIGHUP)
+    healthy()
+
+
+def mixed_versions():
+    version = tool(B + "/kvd", "--version").split()[1]
+    os.mkdir(T + "/other")
+    shutil.copy(B + "/kvctl", T + "/other")
+    with open(B + "/kvd", "rb") as own, open(shutil.copy(B + "/kvd", T + "/other"), "wb") as other:
+        other.write(own.read().replace(version.encode() + b"\0", b"9" + version[1:].encode() + b"\0"))
+    restart(1, BUILD=T + "/other")
+    assert "9" + version[1:] in found("mixed_versions", "systemctl restart kvd")["text"]
+    restart(1)
+    healthy()
+
+
+def a_stuck_job():
+    kvctl("node", "drain", 3, "--force")
+    job = until("the drain", lambda: next((job["id"] for job in Client()("GET", "/v1/jobs").json["jobs"]
+                                           if job["kind"] == "drain"), None))
+    until("the cause", lambda: "no other node" in found("job_stuck", f"kvctl job cancel {job}")["text"])
+    kvctl("job", "pause", job)
+    found("job_stuck", f"kvctl job resume {job}")
+    kvctl("job", "cancel", job)
+    healthy()
+
+
+def a_stuck_saga():
+    with open(T + "/saga", "w") as file:
+        file.write("step a\nincr s 1\nundo\nif mended exists\nincr s -1\nstep b\nif never exists\n")
+    assert attempt("saga", "run", T + "/saga").returncode == 4
+    saga = json.loads(kvctl("saga", "list", "-o", "json"))["id"]
+    mend = found("saga_stuck", f"kvctl saga retry {saga}")["command"]
+    kvctl("put", "mended", 1)
+    attempt(*mend.split()[1:])
+    healthy()
+
+
+def hints_and_purges_wait():
+    kvctl("keyspace", "create", "carts", "--mode", "ap", "--replicas", 2, "--partition", "hash:6")
+    cluster("kill", 3)
+    for i in range(40):
+        until("a sloppy write", lambda: Client()("PUT", url(f"k{i}", "carts"), "v", want=None).status < 300)
+    found("hints_old", "kvctl repair carts")
+    found("purge_stuck", "kvctl node replace 3")
+    cluster("start", 3)
+    healthy()
+
+
+def a_replica_falls_behind():
+    restart(2, LD_PRELOAD=B + "/disk_fault.so", DISK_FAULT_DIR=T + "/c/node-2/data", DISK_FAULT_FILE=T + "/fault",
+            ASAN_OPTIONS="verify_asan_link_order=0")
+    with open(T + "/fault", "w") as file:
+        file.write("hang all\n")
+    try:
+        until("the stall", lambda: attempt("put", "k", "v").returncode == 0 and "disk_stalled" in checks())
+        tool("redis-benchmark", "-p", PORT, "-n", 110000, "-P", 100, "-c", 2, "INCR", "counter")
+        found("replica_behind", "kvctl node drain 2")
+    finally:
+        os.remove(T + "/fault")
+    healthy()
+
+
+def an_empty_node():
+    cluster("wipe", 1)
+    cluster("kill", 2, 3)
+    restart(1, "--timeout", "1")
+    found("no_cluster", "kvd --config FILE --bootstrap")
+
+
+def an_unfinished_upgrade():
+    cluster("wipe", "all")
+    os.environ["KVD_CLUSTER_FEATURE_LEVEL"] = "2"
+    cluster("up", "--nodes", 3, "--base-port", PORT)
+    kvctl(*found("upgrade_unfinished", "kvctl upgrade finalize")["command"].split()[1:])
+    healthy()
+
+
+def load_raises_no_alarm():
+    load = subprocess.Popen(["redis-benchmark", "-p", str(PORT), "-l", "-c", "4", "-r", "1000", "-t", "set,get"],
+                            stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+    try:
+        kvctl("keyspace", "create", "wide", "--partition", "hash:64")
+        for _ in range(30):
+            assert doctor()["findings"] == []
+            time.sleep(0.1)
+    finally:
+        load.kill()
+        load.wait()
+
+
+run(a_healthy_cluster_has_no_finding, only_a_whole_backup_counts, a_dead_node, a_lost_majority,
+    the_backup_is_remembered_and_passed_on)
+if not QUICK:
+    run(a_cut_is_no_death, an_old_backup, a_filling_disk, a_certificate_runs_out, mixed_versions, a_stuck_job,
+        a_stuck_saga, hints_and_purges_wait, a_replica_falls_behind, an_empty_node, an_unfinished_upgrade,
+        load_raises_no_alarm)

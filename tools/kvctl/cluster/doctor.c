@@ -1,0 +1,162 @@
+#include "tools/kvctl/nodes.h"
+
+/* kvctl doctor. The nodes decide what is wrong (server/admin/monitor/findings.h). This file asks each of them directly,
+ * so it needs no quorum, and lists a finding once however many nodes report it. It adds only what no node can know:
+ * that a node did not answer. */
+
+struct diagnosis {
+    json_t *findings;      /* by check and subject, in the order they came */
+    json_t *backup_age_ms; /* borrowed: the lowest that a node reports; NULL: none does */
+    uint32_t answered;
+    bool is_failed; /* out of memory */
+};
+
+static bool is_critical(json_t *finding)
+{
+    return strcmp(nodes_text(finding, "severity"), "critical") == 0;
+}
+
+static void finding_add(struct diagnosis *d, json_t *finding, uint32_t seen_by) /* 0: by kvctl */
+{
+    char key[128];
+    (void)snprintf(key, sizeof key, "%s %s", nodes_text(finding, "check"), nodes_text(finding, "subject"));
+    json_t *known = json_object_get(d->findings, key);
+    if (known == NULL) {
+        known = finding;
+        d->is_failed |= json_object_set_new(known, "seen_by", json_array()) != 0;
+        d->is_failed |= json_object_set(d->findings, key, known) != 0;
+    }
+    if (seen_by != 0)
+        d->is_failed |= json_array_append_new(json_object_get(known, "seen_by"), json_integer(seen_by)) != 0;
+}
+
+static void silence_add(struct diagnosis *d, const struct node *n)
+{
+    char subject[32], key[64], text[KV_TEXT_BYTES + 200];
+    bool is_old = n->result.err == KV_BAD_ARGUMENT;
+    (void)snprintf(subject, sizeof subject, "node %u", n->id);
+    (void)snprintf(key, sizeof key, "node_unreachable %s", subject);
+    if (json_object_get(d->findings, key) != NULL) return;
+    (void)snprintf(text, sizeof text, "node %u at %s was not examined: %s", n->id, n->addr.host,
+                   is_old ? "its release has no checks" : kv_err_text(n->result.err));
+    json_t *finding = json_pack(
+        "{s:s, s:s, s:s, s:s, s:s, s:s}", "check", "not_examined", "severity", "warning", "subject", subject, "text",
+        text, "advice", is_old ? "Upgrade it. Until then, see" : "Check that it runs and that this machine reaches it",
+        "command", "kvctl status");
+    if (finding == NULL) d->is_failed = true;
+    else finding_add(d, finding, 0);
+    json_decref(finding);
+}
+
+static void diagnosis_collect(struct diagnosis *d, const struct node *nodes, uint32_t count)
+{
+    for (const struct node *n = nodes; n < nodes + count; n++) {
+        json_t *age = json_object_get(n->json, "backup_age_ms"), *findings = json_object_get(n->json, "findings");
+        d->answered += n->json != NULL;
+        if (json_is_integer(age) &&
+            (d->backup_age_ms == NULL || json_integer_value(age) < json_integer_value(d->backup_age_ms)))
+            d->backup_age_ms = age;
+        for (size_t i = 0; i < json_array_size(findings); i++) finding_add(d, json_array_get(findings, i), n->id);
+    }
+    for (const struct node *n = nodes; n < nodes + count; n++)
+        if (n->json == NULL) silence_add(d, n);
+}
+
+static json_t *critical_first(struct diagnosis *d)
+{
+    json_t *list = json_array();
+    for (int pass = 0; pass < 2; pass++)
+        for (void *at = json_object_iter(d->findings); at != NULL; at = json_object_iter_next(d->findings, at))
+            if (is_critical(json_object_iter_value(at)) == (pass == 0))
+                d->is_failed |= json_array_append(list, json_object_iter_value(at)) != 0;
+    return list;
+}
+
+/* ---- for people ---- */
+
+static void member_print(struct kv_buf *out, const char *before, json_t *finding, const char *name)
+{
+    kv_buf_append_text(out, before);
+    output_escaped(out, kv_str(nodes_text(finding, name)));
+}
+
+static void finding_print(struct kv_buf *out, json_t *finding, uint32_t answered)
+{
+    json_t *seen_by = json_object_get(finding, "seen_by");
+    const char *check = nodes_text(finding, "check");
+    bool depends_on_view = json_object_get(finding, "partitions") != NULL || strcmp(check, "node_unreachable") == 0;
+    member_print(out, is_critical(finding) ? "CRITICAL  " : "warning   ", finding, "text");
+    for (size_t i = 0; depends_on_view && json_array_size(seen_by) < answered && i < json_array_size(seen_by); i++)
+        kv_buf_printf(out, "%s%lld", i == 0 ? "; seen by node " : ", ", json_integer_value(json_array_get(seen_by, i)));
+    member_print(out, "\n          ", finding, "advice");
+    member_print(out, ":\n            ", finding, "command");
+    kv_buf_append_text(out, "\n\n");
+}
+
+static int diagnosis_print(const struct kvctl *k, const struct diagnosis *d, json_t *list, uint32_t node_count)
+{
+    struct kv_buf out = {0};
+    size_t count = json_array_size(list);
+    long long minutes = json_integer_value(d->backup_age_ms) / 60000;
+    for (size_t i = 0; i < count; i++) finding_print(&out, json_array_get(list, i), d->answered);
+    if (count == 0) kv_buf_append_text(&out, "nothing is wrong");
+    else kv_buf_printf(&out, "%zu finding%s", count, count == 1 ? "" : "s");
+    kv_buf_printf(&out, "; %u of %u nodes examined; last backup: ", d->answered, node_count);
+    if (d->backup_age_ms == NULL) kv_buf_append_text(&out, "none recorded\n");
+    else if (minutes < 120) kv_buf_printf(&out, "%lld min ago\n", minutes);
+    else kv_buf_printf(&out, "%lld hours ago\n", minutes / 60);
+    return nodes_buf_print(k, &out);
+}
+
+/* ---- the command ---- */
+
+/* The nodes are told who answers, so that they can tell a cut link from a dead node. */
+static void nodes_examine(struct kvctl *k, struct node *nodes, uint32_t count)
+{
+    char digits[KV_NODES_MAX][12];
+    struct kv_slice alive[KV_NODES_MAX];
+    uint32_t alive_count = 0;
+    nodes_ask(k, nodes, count, KV_OP_KVPING, NULL, 0, 0);
+    for (uint32_t i = 0; i < count && i < KV_NODES_MAX; i++) {
+        (void)snprintf(digits[i], sizeof digits[i], "%u", nodes[i].id);
+        if (nodes[i].result.err == KV_OK) alive[alive_count++] = kv_str(digits[i]);
+    }
+    nodes_ask(k, nodes, count, KV_OP_KVDOCTOR, alive, alive_count, 0);
+}
+
+static int diagnose(struct kvctl *k, const struct node *nodes, uint32_t count)
+{
+    for (uint32_t i = 0; i < count; i++)
+        if (nodes[i].result.err == KV_DENIED) return kvctl_fail(k, &nodes[i].result);
+    struct diagnosis d = {.findings = json_object()};
+    diagnosis_collect(&d, nodes, count);
+    json_t *list = critical_first(&d);
+    int code = EXIT_INTERNAL;
+    if (d.is_failed) {
+        kvctl_say(k, "out of memory");
+    } else if (k->format == FORMAT_JSON) {
+        json_t *all = json_pack("{s:b, s:i, s:i, s:O?, s:O}", "ok", json_array_size(list) == 0, "nodes", (int)count,
+                                "examined", (int)d.answered, "backup_age_ms", d.backup_age_ms, "findings", list);
+        code = nodes_json_print(k, all, JSON_COMPACT);
+    } else {
+        code = diagnosis_print(k, &d, list, count);
+    }
+    if (code == EXIT_OK && json_array_size(list) > 0)
+        code = json_object_get(d.findings, "majority_lost cluster") != NULL ? EXIT_NO_QUORUM : EXIT_CONDITION;
+    json_decref(list);
+    json_decref(d.findings);
+    return code;
+}
+
+int doctor_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)
+{
+    (void)a, (void)words, (void)count;
+    int code;
+    uint32_t node_count;
+    struct node *nodes = nodes_read(k, &node_count, &code);
+    if (nodes == NULL) return code;
+    nodes_examine(k, nodes, node_count);
+    code = diagnose(k, nodes, node_count);
+    nodes_free(nodes, node_count);
+    return code;
+}
