@@ -4,7 +4,7 @@ set -u
 cd "$(dirname "$0")/.." || exit 1
 # Subfolders from the top down: each may include itself and those after it.
 server="worker http backup admin gateway control feed expiry txn script pubsub quorum reshape snapshot"
-server="$server group quarantine access request cluster net commands core"
+server="$server group quarantine access request cluster net commands core rdb"
 storage="store checkpoint memtable log disk format"
 below() { # FILE ORDER: its subfolder and the later ones, as alternatives; nothing for an unlisted subfolder
     folder=${1#*/} && folder=${folder%%/*} order=" $2 "
@@ -19,11 +19,12 @@ allow() {
     client/*)      echo 'client/' ;;
     # checkpoint.h defines the row and mark types that all of storage/ uses, and no function.
     storage/*)     echo "client/base/|storage/($(below "$1" "$storage"))/|storage/checkpoint/checkpoint.h|command.pb-c.h" ;;
+    server/rdb/*)  echo 'client/base/|server/rdb/' ;;
     server/*/*)    echo "client/|server/($(below "$1" "$server"))/|raft/raft.h|storage/|peer.pb-c.h" ;;
     server/*)      echo 'client/|server/|raft/raft\.h|storage/|peer\.pb-c\.h' ;;
     tools/check/*) echo 'client/base/|tools/check/' ;;
     tools/docs/*)  echo 'client/base/|server/gateway/resp/gate_resp(_unsupported)?.h' ;;
-    tools/*)       echo 'client/|storage/|server/(backup/(ap_catalog|ap_merge|restore_plan)|quarantine/(suspects|voids)|core/(passwd|users|config|access_table|keys)|commands/(clock_step|collection/element_key|flush|txn/txn_plan|txn/txn_step|exec|catalog/exec_directory))\.h|tools/' ;;
+    tools/*)       echo 'client/|storage/|server/rdb/|server/(backup/(ap_catalog|ap_merge|restore_plan)|quarantine/(suspects|voids)|core/(passwd|users|config|access_table|keys)|commands/(clock_step|collection/element_key|flush|txn/txn_plan|txn/txn_step|exec|catalog/exec_directory))\.h|tools/' ;;
     *)             echo '.*' ;;
     esac
 }

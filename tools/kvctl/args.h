@@ -37,7 +37,7 @@
     X("limit", 0, "N", "scan, watch: rows, then the next cursor; hot: keys (20); check: seconds")                      \
     X("cursor", 0, "C", "go on where an earlier scan or watch stopped")                                                \
     X("feed", 0, "RETENTION", "keep a change feed for so long, from 1s to 365d; or off")                               \
-    X("format", 0, "FORMAT", "tsv, csv or jsonl (default: by the file's name, else tsv)")                              \
+    X("format", 0, "FORMAT", "tsv, csv, jsonl or rdb (default: by the file's name, else tsv)")                         \
     X("columns", 0, "A,B,..", "import: KEY,VALUE[,TTL] by name or number; export: CSV columns")                        \
     X("header", 0, "", "the first row names the columns")                                                              \
     X("no-header", 0, "", "the first row is data")                                                                     \
@@ -46,6 +46,8 @@
     X("no-escapes", 0, "", "backslashes in TSV are plain characters")                                                  \
     X("spreadsheet", 0, "", "keep cells that begin with = + - @ as text; import undoes it")                            \
     X("absolute-expiry", 0, "", "write when keys expire, so that expired keys do not come back")                       \
+    X("db", 0, "N", "Redis: only this database; --keyspace says where it is kept")                                     \
+    X("skip-unsupported", 0, "", "Redis: leave out what kvd cannot hold, instead of storing nothing")                  \
     X("restart", 0, "", "forget FILE.kvprogress and import from the beginning")                                        \
     X("in-flight", 0, "N", "open requests, 1 to 1024 (default 256)")                                                   \
     X("model", 0, "MODEL", "register, counter, set or list (default: by the operations)")                              \

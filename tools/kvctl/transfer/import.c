@@ -12,6 +12,7 @@
 #include "tools/kvctl/data/quorum.h"
 #include "tools/kvctl/nodes.h"
 #include "tools/kvctl/progress.h"
+#include "tools/kvctl/redis/rdb_file.h"
 #include "tools/kvctl/transfer/collection_rows.h"
 #include "tools/kvctl/transfer/import.h"
 
@@ -238,7 +239,8 @@ static const char *import_options(struct import *m, const struct args *a)
                                  .no_escapes = args_get(a, "no-escapes") != NULL};
     if (header && no_header) return "takes --header or --no-header, not both";
     if (header || no_header) o->header = header ? HEADER_PRESENT : HEADER_ABSENT;
-    if (format != NULL && !lines_format_find(format, &o->format)) return "--format takes tsv, csv or jsonl";
+    if (format != NULL && !rdb_file_is_named(a, m->path) && !lines_format_find(format, &o->format))
+        return "--format takes tsv, csv, jsonl or rdb";
     if (delimiter != NULL && o->format != LINES_CSV) return "--delimiter needs --format csv";
     if (delimiter != NULL && !lines_delimiter_find(delimiter, &o->delimiter))
         return "--delimiter takes , ; | : a space or tab";
@@ -292,6 +294,12 @@ int import_run(struct kvctl *k, const struct args *a, const char *const *words, 
     const char *wrong = import_options(&m, a);
     if (wrong != NULL) return kvctl_usage(k, "%s", wrong);
     int code = import_file(&m);
+    if (code != EXIT_OK) goto done;
+    if (rdb_import_is_wanted(a, m.path, m.file)) {
+        code = rdb_import(k, a, m.path, m.file, m.has_journey ? m.journey_path : NULL);
+        goto done;
+    }
+    code = rdb_options_refuse(k, a, (const char *[]){"db", "skip-unsupported", NULL}, "applies only to RDB files");
     if (code != EXIT_OK) goto done;
     m.rows = calloc(m.window, sizeof *m.rows);
     code = EXIT_INTERNAL;

@@ -1,0 +1,98 @@
+#include "tools/kvctl/redis/databases.h"
+
+#include "client/base/text.h"
+
+enum { CREATE_TIMEOUT_MS = 30000 };
+
+int databases_open(struct databases *d, struct kvctl *k, const struct args *a)
+{
+    const char *only = args_get(a, "db");
+    uint64_t number = 0;
+    *d = (struct databases){.k = k, .has_only = only != NULL};
+    if (only != NULL && (!kv_parse_u64(kv_str(only), &number) || number > INT32_MAX))
+        return kvctl_usage(k, "--db takes the number of a database");
+    d->only = (uint32_t)number;
+    if (number > KV_DATABASE_MAX && k->keyspace[0] == '\0')
+        return kvctl_usage(k, "only databases 0 to %d have a keyspace; next: name one with --keyspace",
+                           KV_DATABASE_MAX);
+    return kvctl_open(k);
+}
+
+void databases_close(struct databases *d)
+{
+    for (uint32_t i = 0; i <= KV_DATABASE_MAX; i++) {
+        kv_close(d->handles[i]);
+        d->handles[i] = NULL;
+    }
+}
+
+bool databases_is_left_out(const struct databases *d, uint32_t number)
+{
+    return d->has_only && number != d->only;
+}
+
+static bool is_own_keyspace(const struct databases *d, uint32_t number)
+{
+    return d->k->keyspace[0] != '\0' || number == 0;
+}
+
+bool databases_name(const struct databases *d, uint32_t number, char name[KV_NAME_BYTES_MAX + 1])
+{
+    bool is_named = d->k->keyspace[0] != '\0';
+    if (is_own_keyspace(d, number)) snprintf(name, KV_NAME_BYTES_MAX + 1, "%s", is_named ? d->k->keyspace : "default");
+    else snprintf(name, KV_NAME_BYTES_MAX + 1, "db%u", number);
+    return is_named ? number == d->only : number <= KV_DATABASE_MAX;
+}
+
+int databases_limits(struct databases *d, uint32_t number, struct database_limits *out)
+{
+    const struct kv_map_info *map = NULL;
+    struct kv_result r;
+    char name[KV_NAME_BYTES_MAX + 1];
+    (void)databases_name(d, number, name);
+    if (kv_map_read(d->k->kv, true, &map, &r) != KV_OK) return kvctl_fail(d->k, &r);
+    *out = (struct database_limits){.value_bytes_max = 1 << 20};
+    for (uint32_t i = 0; i < map->keyspace_count && !out->exists; i++) {
+        const struct kv_keyspace *keyspace = &map->keyspaces[i];
+        out->exists = kv_slice_eq(keyspace->name, kv_str(name));
+        out->is_ap = out->exists && keyspace->mode == KV_MODE_AP;
+        if ((out->exists || keyspace->id == KV_KEYSPACE_DEFAULT) && keyspace->value_bytes_max != 0)
+            out->value_bytes_max = keyspace->value_bytes_max;
+    }
+    out->exists = out->exists || strcmp(name, "default") == 0;
+    if (out->exists || !is_own_keyspace(d, number)) return EXIT_OK;
+    kvctl_say(d->k, "no such keyspace: %s; next: kvctl keyspace list", name);
+    return EXIT_NOT_FOUND;
+}
+
+static int database_create(struct databases *d, uint32_t number)
+{
+    struct database_limits limits = {0};
+    int code = databases_limits(d, number, &limits);
+    if (code != EXIT_OK || limits.exists) return code;
+    char text[21];
+    struct kv_slice arg = kv_slice(text, kv_format_i64(number, text));
+    struct kv_result r;
+    if (!d->k->timeout_given) kv_set_timeout(d->k->kv, CREATE_TIMEOUT_MS);
+    enum kv_err err = kv_command(d->k->kv, KV_OP_KVDATABASE, &arg, 1, &r);
+    kv_set_timeout(d->k->kv, d->k->timeout_ms);
+    return err == KV_OK ? EXIT_OK : kvctl_fail(d->k, &r);
+}
+
+int databases_handle(struct databases *d, uint32_t number, struct kv **out)
+{
+    *out = d->k->kv;
+    if (is_own_keyspace(d, number)) return EXIT_OK;
+    assert(number <= KV_DATABASE_MAX);
+    int code = EXIT_OK;
+    if (d->handles[number] == NULL) {
+        struct kvctl other = *d->k;
+        other.kv = NULL;
+        (void)databases_name(d, number, other.keyspace);
+        code = database_create(d, number);
+        if (code == EXIT_OK) code = kvctl_open(&other);
+        d->handles[number] = other.kv;
+    }
+    *out = d->handles[number];
+    return code;
+}

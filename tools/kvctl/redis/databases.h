@@ -1,0 +1,31 @@
+#ifndef KVCTL_DATABASES_H
+#define KVCTL_DATABASES_H
+#include "tools/kvctl/kvctl.h"
+
+/* Which keyspace stands for which numbered database of Redis, and a handle for each. Database 0 is `default`, and 1 to
+ * 15 are db1 to db15, as for SELECT. With --keyspace there is only one database: that of --db, or 0. */
+struct databases {
+    struct kvctl *k;
+    bool has_only; /* --db: the others are left out */
+    uint32_t only;
+    struct kv *handles[KV_DATABASE_MAX + 1]; /* private */
+};
+
+struct database_limits {
+    bool exists;
+    bool is_ap;
+    uint32_t value_bytes_max;
+};
+
+/* All that return an int return an exit code, and have explained a failure. */
+/* Reads --db, and connects. */
+int databases_open(struct databases *d, struct kvctl *k, const struct args *a);
+void databases_close(struct databases *d);
+bool databases_is_left_out(const struct databases *d, uint32_t number);
+/* False: no keyspace stands for it. */
+bool databases_name(const struct databases *d, uint32_t number, char name[KV_NAME_BYTES_MAX + 1]);
+/* The next two need a number that has a name. A keyspace that does not exist has the limits that it would get. */
+int databases_limits(struct databases *d, uint32_t number, struct database_limits *out);
+/* Creates db1 to db15 as SELECT does. Each handle has its own loop: finish the calls on one before turning another. */
+int databases_handle(struct databases *d, uint32_t number, struct kv **out);
+#endif

@@ -1,0 +1,68 @@
+#ifndef KVCTL_LOADER_H
+#define KVCTL_LOADER_H
+#include "server/rdb/reader.h"
+#include "tools/kvctl/redis/databases.h"
+
+/* Stores the keys of an RDB file, from any source of bytes:
+ *
+ *     struct loader l = {.databases = &databases, .source = "dump.rdb", .fill = read_more, .context = mine};
+ *     int code = loader_run(&l);
+ *     loader_report(&l);
+ *
+ * Each key replaces the one that is there, so a load may be repeated. A collection is stored in pieces, one after the
+ * other, and gets its deadline with the last. A key whose deadline has passed is left out. */
+#define LOADER_OBSTACLES(X)                                                                                            \
+    X(module_values, "keys of module types", "are left out")                                                           \
+    X(arrays, "keys of the type array", "are left out")                                                                \
+    X(module_data, "records of modules", "are left out")                                                               \
+    X(functions, "function libraries", "are left out")                                                                 \
+    X(field_deadlines, "hashes with field deadlines", "are stored without those deadlines")                            \
+    X(oversized, "keys with a name, value or element over the size limit", "are left out")                             \
+    X(databases, "keys of databases that have no keyspace (see --db)", "are left out")                                 \
+    X(ap_collections, "collections for an AP keyspace", "are left out")
+
+enum loader_obstacle {
+#define X(name, what, outcome) OBSTACLE_##name,
+    LOADER_OBSTACLES(X)
+#undef X
+        OBSTACLE_COUNT
+};
+
+enum loader_mode {
+    LOADER_STRICT, /* stop with EXIT_CONDITION at the first thing that kvd cannot hold */
+    LOADER_SKIP,   /* count those and go on */
+    LOADER_CHECK   /* the same, but store nothing */
+};
+
+enum { LOADER_WINDOW_MAX = 1024, LOADER_EXAMPLES = 5, LOADER_EXAMPLE_BYTES = 160 };
+
+struct loader {
+    struct databases *databases;
+    const char *source; /* for messages */
+    enum loader_mode mode;
+    uint32_t window;      /* open requests; 0: LOADER_WINDOW_MAX */
+    uint64_t keys_before; /* pass over so many keys: the keys_done of an earlier run */
+    /* As in struct rdb_reader. It explains its own errors. */
+    enum kv_err (*fill)(void *context, struct kv_slice *bytes);
+    void (*aux)(void *context, struct kv_slice name, struct kv_slice value); /* may be NULL */
+    void (*tick)(void *context); /* may be NULL; called often while requests are waited for */
+    void *context;
+
+    /* Results, which the callbacks may read too. */
+    struct rdb_reader reader; /* `offset`, `has_checksum`, and in `input` the bytes that were filled behind the end */
+    uint64_t keys_done;       /* the keys of the file up to here are all acknowledged or left out */
+    uint64_t stored, expiring, expired, bytes, tries;
+    uint64_t pending_dropped; /* pending entries that are no longer in their stream */
+    struct {
+        uint64_t count;
+        char examples[LOADER_EXAMPLES][LOADER_EXAMPLE_BYTES];
+    } obstacles[OBSTACLE_COUNT];
+};
+
+/* Reads to the end of the file and waits for every request. Returns an exit code, and has explained a failure. */
+int loader_run(struct loader *l);
+uint64_t loader_obstacle_count(const struct loader *l);
+/* Lists the obstacles on stderr. */
+void loader_report(const struct loader *l);
+const char *loader_obstacle_name(enum loader_obstacle obstacle);
+#endif
