@@ -2,6 +2,7 @@
 import base64
 import json
 import os
+import socket
 import subprocess
 from urllib.parse import quote
 
@@ -257,7 +258,10 @@ def redis_commands():
         return [*head, binary(size - len(packed([[*head, bytes(MIB)]])) + MIB + 2)]  # the last line end is free
     edge(TXN_BYTES_MAX, lambda size: Resp().ask(command_of(size)))
     edge(1 << 20, lambda count: Libkv().call([[b"SREM", b"missing", *[b"m"] * (count - 1)]], "command"))
-    edge(1 << 20, lambda count: Resp().ask([b"SREM", b"missing", *[b"m"] * (count - 2)]), "multibulk length")
+    assert Resp().ask([b"SREM", b"missing", *[b"m"] * ((1 << 20) - 2)]) == 0
+    with socket.create_connection(("127.0.0.1", PORT), 30) as sock:
+        sock.sendall(b"*%d\r\n" % ((1 << 20) + 1))
+        assert b"invalid multibulk length" in sock.recv(99)
     resp.rpush("list1023", "v")
     edge(1024, lambda count: Resp().ask([b"BLPOP", *(b"list%d" % i for i in range(count)), b"30"]))
 

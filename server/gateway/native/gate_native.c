@@ -71,7 +71,6 @@ static enum kv_err judge(void *context, const uint8_t key[CHANNEL_KEY_BYTES], st
         }
         n->node = hello.node;
         g->is_node = true;
-        n->arena.size_max = KV_REQUEST_ARENA_BYTES; /* it forwards whatever its Redis port accepts */
         n->is_keepalive = hello.role == HELLO_KEEPALIVE;
         if (!n->is_keepalive) peer_inbound_opened(w->peers, &hello, g);
     } else if (hello.role == HELLO_JOIN) { /* stays a stranger, with one small question */
@@ -113,7 +112,7 @@ static enum kv_err native_open(struct gate *g)
     o.judge_context = g;
     n->channel = channel_init(memory, &o);
     g->is_stranger = true;
-    kv_arena_init(&n->arena, 2 * CHANNEL_FRAME_BYTES_MAX);
+    kv_arena_init(&n->arena, KV_REQUEST_ARENA_BYTES);
     kv_map_init(&n->lines);
     return KV_OK;
 }
