@@ -559,7 +559,7 @@ void config_help(struct kv_buf *out)
         case TYPE_DURATION: type = "duration"; break;
         case TYPE_BOOL: type = "true or false"; break;
         }
-        kv_buf_printf(out, "%s\n    %s, ", row->key, type);
+        kv_buf_printf(out, "%s\n    %s%s", row->key, type, row->type == TYPE_BOOL ? "" : ", ");
         if (row->type == TYPE_TEXT && strcmp(low, high) == 0)
             kv_buf_printf(out, "%s characters", low);
         else if (row->type == TYPE_TEXT)
