@@ -1,16 +1,18 @@
 #!/bin/sh
-# The manual follows the code: generated pages are current, and links, cited pages and cited invariants exist.
+# The manual follows the code: generated pages are current, and links, anchors, cited pages and cited invariants exist.
+# The examples of the twenty patterns work.
 . "$(dirname "$0")/lib.sh"
 sources="client raft server storage tools"
 
 sh tools/docs/generate "$B" "$T/reference" || die "cannot generate the reference"
 diff -ru docs/reference "$T/reference" || die "docs/reference is out of date; run make docs"
 
-for page in README.md ./*/README.md docs/*.md docs/reference/*.md; do
-    for link in $(grep -oE '\]\([^):# ]+[)#]' "$page" | tr -d ']()#'); do
-        [ -e "$(dirname "$page")/$link" ] || die "$page links to $link, which does not exist"
-    done
-done
+printf '# A `b`, c\n```\n# code\n```\n[1](#a-b-c) [2](#code) [3](gone.md) [4](page.md#a-b-c-1)\n' >"$T/page.md"
+expect "dead links are found" '#code gone.md page.md#a-b-c-1' \
+    "$(tools/docs/links.py "$T/page.md" 2>&1 | awk -F ': ' '{ print $2 }' | xargs)"
+# shellcheck disable=SC2086 # a list
+find README.md docs jepsen tests $sources -name '*.md' ! -path '*/node_modules/*' -exec tools/docs/links.py {} + ||
+    die "dead links"
 for page in docs/*.md; do
     grep -qF "($page)" README.md || die "README.md does not link to $page"
 done
@@ -23,3 +25,47 @@ for rule in $(grep -rhowE --include='*.[ch]' 'R[1-9][0-9]?' $sources | sort -u);
     grep -q "^## $rule " docs/invariants.md || die "the code cites $rule, which docs/invariants.md does not define"
 done
 echo "ok: the manual is current"
+
+# The examples of docs/patterns.md, in order, on this test's cluster and ports. Every line must succeed, unless its
+# comment gives an exit code.
+mkdir -p "$T/home/tools" "$T/patterns"
+bin=$(realpath "$B")
+printf '#!/bin/sh\nBUILD="%s" exec "%s/tools/cluster" "$@" --dir "%s/c"\n' "$bin" "$PWD" "$T" >"$T/home/tools/cluster"
+chmod +x "$T/home/tools/cluster"
+sed "s/\b7400\b/$P/g; s/\b7403\b/$((P + 3))/g" docs/patterns.md | awk -v dir="$T/patterns" '
+    /^## / { file = dir "/" ($2 + 0) }
+    /^```/ { in_example = /sh$/; next }
+    !in_example { next }
+    { code = match($0, /#.*exit code /) ? substr($0, RSTART + RLENGTH) + 0 : 0
+      print $0 "\n[ $? = " code " ] || { echo \"line " NR " did not exit with " code "\"; exit 1; }" >file }'
+cluster up --nodes 3 --base-port "$P" >/dev/null || die "the cluster does not start"
+pattern() { # NUMBER EXPECTED..: each is a regular expression for a line of the output
+    number=$1
+    shift
+    (cd "$T/home" && PATH=$bin:$PATH KVD_CLUSTER=$T/c/cluster.json no_proxy='*' \
+        timeout 100 bash -o pipefail "$T/patterns/$number") </dev/null >"$T/pattern.log" 2>&1 || die "pattern $number"
+    for line in "$@"; do grep -qE -- "$line" "$T/pattern.log" || die "pattern $number does not print '$line'"; done
+    rm "$T/patterns/$number"
+    echo "ok: pattern $number"
+}
+pattern 1 .
+pattern 2 '"anna"'
+pattern 3 'order:1.*paid' 'del.*order:1'
+pattern 4 THROTTLED
+pattern 5 lease
+pattern 7 1000
+pattern 8 '^200$' '^201$'
+expect "the repeated increment counts once" 201 "$(kvctl get visits)"
+pattern 9 split
+pattern 10 '^kvd_raft' '"ok":true'
+pattern 11 '127\.0\.0\.4'
+pattern 12 '127\.0\.0\.5.*gateway'
+pattern 13 compensated '^0$'
+pattern 14 milk eggs
+pattern 15 'W=1'
+pattern 16 '2 are pruned'
+pattern 17 '"id": ?1'
+pattern 18 '^data:.*anna'
+pattern 19 '^-30$' '^-60$'
+pattern 20 '^limit\.queue$'
+expect "patterns whose examples were not run" '' "$(ls "$T/patterns")"
