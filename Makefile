@@ -159,8 +159,11 @@ test: deps-test ## unit tests, fixed simulator seeds, end-to-end tests; T=name r
 format: ## format new C files and the lines that differ from BASE (HEAD)
 	@sh tools/format $(BASE)
 
-package_env = BUILD='$(BUILD)' CC='$(CC)' SONAME=$(SONAME) LIBKV_LIBS='$(LIBKV_LIBS)' PREFIX='$(PREFIX)'
-install: all ## install the programs, libkv, a systemd unit and a configuration under PREFIX
+# Other projects' code inside the programs, whose notices are installed: static libraries, and llhttp's sources.
+compiled_in = $(patsubst -l:%,%,$(filter -l:%.a,$(LIBS))) $(if $(filter -lllhttp,$(LIBS)),,$(LLHTTP_SOURCE)/llhttp.c)
+package_env = BUILD='$(BUILD)' CC='$(CC)' SONAME=$(SONAME) LIBKV_LIBS='$(LIBKV_LIBS)' PREFIX='$(PREFIX)' \
+              COMPILED_IN='$(compiled_in)'
+install: all ## install the programs, libkv, the manual, a systemd unit and a configuration under PREFIX
 	@$(package_env) sh tools/package/install
 uninstall: ## remove them; configuration and data stay
 	@$(package_env) sh tools/package/install --remove

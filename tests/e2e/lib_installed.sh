@@ -14,3 +14,26 @@ installed_cluster_works() { # BIN
     echo "ok: the programs in $1 run a cluster"
 }
 installed() { (cd "$T/home" && env -i PATH="$installed_bin:/usr/bin:/bin" "$@"); }
+# Under PREFIX: one version everywhere, the whole manual, a man page for each program, and the notices.
+installed_release_is_whole() { # PREFIX
+    version=$(sed -n 's/^#define KVD_VERSION "\(.*\)"/\1/p' client/base/version.h)
+    for program in "$1"/bin/*; do
+        name=${program##*/}
+        expect "$name --version" "$name $version" "$("$program" --version | cut -d ' ' -f 1,2)"
+        mandoc -T ascii -O width=300 "$1/share/man/man1/$name".1* | sed 's/.\x08//g' >"$T/page"
+        grep -qF "kvd $version" "$T/page" || die "$name has no man page of this version"
+        for option in $("$program" --help | grep -oE -- '--[a-z][a-z-]+' | sort -u); do
+            grep -qF -- "$option" "$T/page" || die "the man page of $name lacks $option"
+        done
+    done
+    mandoc -T lint -W warning "$1"/share/man/man*/* || die "the man pages are malformed"
+    zgrep -q 'coordinator.settle' "$1"/share/man/man5/kvd.yaml.5* || die "the man page of the configuration"
+    diff -r -x __pycache__ -x node_modules docs "$1/share/doc/kvd/docs" || die "the manual is incomplete"
+    find "$1/share/doc/kvd" -name '*.md' -exec tools/docs/links.py {} + || die "the installed manual has dead links"
+    nm --defined-only "$1/bin/kvd" >"$T/defined" || die "nm"
+    for code in lua_newstate:PUC-Rio 'luaopen_bit:Mike Pall' 'llhttp_init:Fedor Indutny'; do
+        ! grep -qw "${code%:*}" "$T/defined" || grep -q "${code#*:}" "$1/share/doc/kvd/NOTICES" ||
+            die "kvd contains ${code%:*}, but not its notice"
+    done
+    echo "ok: the manual, the man pages and the notices"
+}

@@ -18,4 +18,6 @@ dpkg-deb --extract "$T"/kvd_*.deb "$T/root" || die "extract"
 grep -q '^ExecStart=/usr/bin/kvd --config /etc/kvd/kvd.yaml' "$T/root/usr/lib/systemd/system/kvd.service" ||
     die "the unit does not name the installed paths"
 cmp "$T/root/etc/kvd/kvd.yaml" tools/package/kvd.yaml || die "the configuration"
+installed_release_is_whole "$T/root/usr"
+expect "the package's version" "$version" "$(dpkg-deb --field "$T"/kvd_*.deb Version)"
 installed_cluster_works "$T/root/usr/bin"

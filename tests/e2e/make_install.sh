@@ -26,7 +26,16 @@ fi
 { nm -D --defined-only "$prefix/lib/libkv.so" && nm -g --defined-only "$prefix/lib/libkv.a"; } >"$T/symbols" || die "nm"
 expect "symbols other than kv_*" '' "$(awk 'NF == 3 && $3 !~ /^kv_[a-z]/' "$T/symbols")"
 
+installed_release_is_whole "$prefix"
+sh tools/package/notices "$T/unknown.c" >/dev/null 2>&1
+expect "a missing notice is reported" 3 $?
+echo 'its notice' >"$T/unknown.c.txt"
+NOTICE_DIR=$T sh tools/package/notices "$T/unknown.c" | grep -qx 'its notice' || die "NOTICE_DIR"
+
 installed_cluster_works "$prefix/bin"
+expect "INFO's versions" "redis_version:7.0.15 kvd_version:$version" \
+    "$(redis-cli -h 127.0.0.2 -p "$P" info server | tr -d '\r' | grep _version: | xargs)"
+expect "HTTP's version" "$version" "$(curl -s --noproxy '*' "http://127.0.0.2:$((P + 3))/v1/status" | jq -r .version)"
 
 export PKG_CONFIG_PATH="$prefix/lib/pkgconfig"
 expect "pkg-config's version" "$("$B/kvd" --version)" "kvd $(pkg-config --modversion kvd)"
@@ -55,7 +64,7 @@ TEXT
         die "C++"
 }
 "$T/static" "127.0.0.2:$N" "$T/c/client.key" || die "the C program with the static library"
-readelf -d "$T/shared" | grep -q 'NEEDED.*libkv\.so\.[0-9]' || die "the shared library is not used"
+readelf -d "$T/shared" | grep -q 'NEEDED.*libkv\.so\.0]' || die "the shared library is not used"
 expect "C++ with the shared library" 'value 0007' \
     "$(LD_LIBRARY_PATH=$prefix/lib "$T/shared" "127.0.0.2:$N" "$T/c/client.key")"
 
