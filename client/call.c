@@ -119,12 +119,22 @@ static bool is_unfit(enum kv_err err)
     return err == KV_LOADING || err == KV_POISONED || err == KV_CORRUPT || err == KV_IO || err == KV_NO_LEADER;
 }
 
+enum kv_err call_connection_error(struct kv_client *c, enum kv_err err, const char *why)
+{
+    if (err != KV_AUTH || strstr(why, POOL_OTHER_KEY) == NULL) return err;
+    const struct kv_map_info *map = router_map(c->router);
+    if (map == NULL || map->node_count < 2) return err;
+    router_learn_stale(c->router);
+    return KV_UNAVAILABLE;
+}
+
 static void wire_done(struct pool_call *w, enum kv_err err, const struct kv_reply *reply, const char *why)
 {
     struct kv_call *call = container_of(w, struct kv_call, wire);
     assert(call->state == KV_CALL_ASKED);
     struct kv_client *c = call->client;
     uint64_t now_ns = env_now_ns(c->env);
+    err = call_connection_error(c, err, why);
     /* Without an answer it took at least until now. */
     read_ended(call, err == KV_OK || w->sent, err != KV_OK || router_retryable(reply->err));
     call_record_outcome(c, &call->sent_to, err, reply);

@@ -27,6 +27,7 @@ static void map_done(struct pool_call *w, enum kv_err err, const struct kv_reply
     snprintf(text, sizeof text, "%s", why);
     assert(c->map_open);
     c->map_open = false;
+    err = call_connection_error(c, err, why);
     call_record_outcome(c, &c->map_from, err, reply);
     if (is_unreached(err) || err == KV_TIMEOUT) router_learn_failure(c->router, &c->map_from, env_now_ns(c->env));
     if (err == KV_OK) {

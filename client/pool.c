@@ -495,7 +495,7 @@ static enum kv_err conn_judge(void *context, const uint8_t peer_key[CHANNEL_KEY_
         return err;
     }
     if (k->key_known && memcmp(k->key, peer_key, CHANNEL_KEY_BYTES) != 0) {
-        *why = "the node has another key than the cluster's map says";
+        *why = POOL_OTHER_KEY;
         return KV_AUTH;
     }
     if (!k->key_known && !channel_pins_allow(&k->pool->options.pins, peer_key)) {

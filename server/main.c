@@ -11,6 +11,7 @@
 #include "client/base/text.h"
 #include "client/env/env_uv.h"
 #include "client/env/streams.h"
+#include "server/cluster/first_start.h"
 #include "server/cluster/join.h"
 #include "server/cluster/nodes.h"
 #include "server/core/address.h"
@@ -159,6 +160,7 @@ static int make_key(const char *path)
     uint8_t secret[CHANNEL_KEY_BYTES];
     char why[256];
     randombytes_buf(secret, sizeof secret);
+    first_start_mark_unused(path);
     enum kv_err err = keys_make(path, secret, why, sizeof why);
     sodium_memzero(secret, sizeof secret);
     return err == KV_OK ? show_key(path) : fail(why);
@@ -175,6 +177,7 @@ static enum kv_err key_of(const char *path, struct channel_identity *out, char *
     if (!exists(path)) {
         uint8_t secret[CHANNEL_KEY_BYTES];
         randombytes_buf(secret, sizeof secret);
+        first_start_mark_unused(path);
         enum kv_err err = keys_make(path, secret, why, why_size);
         sodium_memzero(secret, sizeof secret);
         if (err != KV_OK) return err;
@@ -338,6 +341,7 @@ static enum kv_err find_place(struct process *p, char *why, size_t why_size)
         snprintf(identity, sizeof identity, "%s/identity", c->node_data);
         if (exists(identity)) {
             snprintf(why, why_size, "%s: a node with data of its own joins no other cluster; next: an empty directory", c->node_data);
+            p->was_refused = true;
             return KV_CONFLICT;
         }
         struct join_options o = {.config = c,
@@ -354,6 +358,7 @@ static enum kv_err find_place(struct process *p, char *why, size_t why_size)
         p->was_refused = err != KV_OK && err != KV_TIMEOUT;
         snprintf(why, why_size, "%s", join_why(p->join));
         join_destroy(p->join, false);
+        if (err == KV_OK) clients_read(p); /* the cluster may have given it those that it had */
         if (err == KV_OK) err = membership_overlay(d, c, why, why_size);
     }
     if (err == KV_NOT_FOUND) return KV_OK; /* as the configuration says */
@@ -430,7 +435,10 @@ static int run(struct process *p)
         snprintf(why, sizeof why, "data directory %s: %s", c->node_data, disk_uv_failure(err));
         goto close_env;
     }
-    err = load_keys(p, why, sizeof why);
+    err = first_start_check(c, disk_uv_disk(p->disk), why, sizeof why);
+    if (err == KV_OK) err = load_keys(p, why, sizeof why);
+    if (err == KV_OK) err = first_start_check_key(c, disk_uv_disk(p->disk), p->identity.public_key, why, sizeof why);
+    if (err == KV_CONFLICT) code = 5;
     if (err == KV_OK) err = find_address(p, why, sizeof why);
     if (err == KV_OK) err = probe_ports(p, why, sizeof why);
     if (err != KV_OK) goto close_disk;
@@ -455,6 +463,7 @@ static int run(struct process *p)
                                .tls = p->tls,
                                .journal = &p->journal,
                                .keepalive = p->keepalive.keepalive,
+                               .local_address = env_uv_local_address,
                                .stop_wanted = stop_wanted,
                                .context = p};
     struct lanes_options lanes = {.config = c,
@@ -467,6 +476,7 @@ static int run(struct process *p)
     err = lanes_create(&lanes, &p->lanes);
     lanes_connect(p->lanes, &o);
     if (err == KV_OK) err = worker_create(&o, &p->worker, why, sizeof why);
+    if (err == KV_OK) first_start_done(c);
     if (err == KV_OK) err = lanes_open(p->lanes, p->worker, why, sizeof why);
     if (err != KV_OK) abandon_start(why[0] != '\0' ? why : "out of memory");
     env_uv_signal(p->uv, SIGTERM, on_signal, p);

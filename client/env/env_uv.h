@@ -26,4 +26,6 @@ void env_uv_signal(struct env_uv *e, int signum, void (*fire)(void *context, int
  * It closes all sockets, and no callback runs from then on but done() of work. */
 void env_uv_abandon(struct env_uv *e);
 void env_uv_destroy(struct env_uv *e); /* closes what is left, runs the callbacks, frees */
+/* This side's address of a connection. False: it is closed. */
+bool env_uv_local_address(const struct env_conn *c, struct env_addr *out);
 #endif

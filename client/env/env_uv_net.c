@@ -399,6 +399,16 @@ void env_uv_limit_unsent(struct env *env, struct env_conn *c)
         (void)setsockopt(fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &bytes, sizeof bytes);
 }
 
+bool env_uv_local_address(const struct env_conn *c, struct env_addr *out)
+{
+    const struct uv_conn *x = c->impl;
+    struct sockaddr_storage local = {0};
+    int size = sizeof local;
+    if (x == NULL || x->closing || uv_tcp_getsockname(&x->tcp, (struct sockaddr *)&local, &size) != 0) return false;
+    addr_format(&local, out);
+    return true;
+}
+
 /* --- listeners --- */
 
 static void on_server_closed(uv_handle_t *h)

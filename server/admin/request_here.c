@@ -50,7 +50,7 @@ static void answer(struct request *r, enum kv_err err, const char *why, struct k
 void admin_map_start(struct request *r)
 {
     struct kv_buf map = {0};
-    status_map(r->w, &map);
+    status_map(r->w, r, &map);
     answer(r, KV_OK, NULL, kv_buf_slice(&map));
     kv_buf_free(&map);
 }

@@ -80,5 +80,6 @@ void worker_census(const struct worker *w, struct key_census *sum); /* adds this
 
 void status_json(const struct node_status *s, struct kv_buf *out);
 void status_info(void *node, bool on_cluster_face, const char *section, struct kv_buf *out);
-void status_map(struct worker *w, struct kv_buf *out); /* kv_map_encode bytes */
+struct request;
+void status_map(struct worker *w, const struct request *asker, struct kv_buf *out); /* kv_map_encode bytes */
 #endif

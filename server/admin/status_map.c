@@ -4,6 +4,7 @@
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
 #include "server/cluster/nodes.h"
+#include "server/gateway/own_address.h"
 
 /* The answer to KVMAP. */
 
@@ -31,15 +32,16 @@ static struct kv_partition_info *partitions_tell(struct worker *w, uint32_t *cou
     return out;
 }
 
-void status_map(struct worker *w, struct kv_buf *out)
+void status_map(struct worker *w, const struct request *asker, struct kv_buf *out)
 {
     struct kv_node_info nodes[KV_NODES_MAX];
     struct kv_map_info map = {.nodes = nodes};
     const struct nodes_entry *n;
     for (uint32_t i = 0; (n = nodes_at(w, i)) != NULL; i++) {
         if (n->state == KV_NODE_REMOVED) continue;
+        const char *host = asker == NULL ? n->host : own_address_for_request(asker, n->host);
         nodes[map.node_count++] = (struct kv_node_info){.id = n->id,
-                                                        .host = kv_str(n->host),
+                                                        .host = kv_str(host),
                                                         .port = n->native,
                                                         .resp = n->resp,
                                                         .resp_cluster = n->resp_cluster,

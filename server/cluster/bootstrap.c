@@ -2,6 +2,7 @@
 
 #include <stdio.h>
 
+#include "server/cluster/accident.h"
 #include "server/cluster/lineage.h"
 #include "server/cluster/nodes.h"
 #include "server/core/feature.h"
@@ -17,6 +18,7 @@ static bool is_original(const struct worker *w)
 void bootstrap_open(struct worker *w)
 {
     struct lineage *l = w->lineage;
+    accident_open(w);
     if (nodes_are_one(w)) return;
     bool is_new = store_birthmark(w->store) == store_id(w->store); /* neither a founder's nor damaged */
     bool asks = w->config->bootstrap && is_new && l->now.feature_level == 0;

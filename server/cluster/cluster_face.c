@@ -74,11 +74,6 @@ static void name_of(const uint8_t *key, char name[41])
     name[40] = '\0';
 }
 
-static bool is_wildcard(const char *host)
-{
-    return strcmp(host, "0.0.0.0") == 0 || strcmp(host, "::") == 0;
-}
-
 bool cluster_face_node_next(void *node, uint32_t *cursor, struct gate_node *out)
 {
     const struct worker *w = node;
@@ -89,7 +84,7 @@ bool cluster_face_node_next(void *node, uint32_t *cursor, struct gate_node *out)
     if (n == NULL) return false;
     *out = (struct gate_node){.id = n->id, .host = n->host, .native = n->native, .cluster = n->resp_cluster};
     if (nodes_are_one(w) && c->native_advertise[0] == '\0') /* nobody else was told another */
-        out->host = is_wildcard(c->resp_host) ? c->native_host : c->resp_host;
+        out->host = c->resp_host;                           /* gateway/own_address.h replaces a wildcard */
     name_of(n->key, out->name);
     out->is_self = out->id == w->node_id;
     out->is_connected = out->is_self || peer_connected(w->peers, out->id);

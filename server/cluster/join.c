@@ -111,7 +111,22 @@ static bool find_self(struct join *j)
     return j->place.node != 0;
 }
 
-static void admitted(struct join *j, struct kv_slice map)
+/* Without them the node would publish an empty list, and so revoke the keys that only it had. */
+static enum kv_err keep_client_keys(struct join *j, struct kv_slice keys)
+{
+    static const char name[] = "clients.keys";
+    struct disk *d = j->o.disk;
+    struct disk_file f;
+    uint64_t size = 0;
+    if (keys.size == 0 || j->o.config->client_keys[0] != '\0') return KV_OK;
+    enum kv_err err = d->ops->open(d, name, true, &f);
+    if (err != KV_OK) return err;
+    err = d->ops->size(d, f, &size);
+    (void)d->ops->close(d, f);
+    return err != KV_OK || size > 0 ? err : disk_replace(d, name, "clients.keys.tmp", keys);
+}
+
+static void admitted(struct join *j, struct kv_slice map, struct kv_slice client_keys)
 {
     struct hello h;
     if (!membership_decode(map, &j->place) || !find_self(j) || j->place.version == 0) {
@@ -121,7 +136,8 @@ static void admitted(struct join *j, struct kv_slice map)
     if (hello_decode(channel_peer_payload(j->dialled->channel), &h) == KV_OK && h.name.size < sizeof j->place.name && h.name.size > 0)
         memcpy(j->place.name, h.name.data, h.name.size);
     memcpy(j->place.cluster, j->token.cluster, sizeof j->place.cluster);
-    enum kv_err err = membership_write(j->o.disk, &j->place);
+    enum kv_err err = keep_client_keys(j, client_keys);
+    if (err == KV_OK) err = membership_write(j->o.disk, &j->place);
     if (err != KV_OK) {
         again(j, "the answer cannot be kept in the data directory");
         return;
@@ -135,16 +151,17 @@ static void answered(struct join *j, struct kv_slice body)
 {
     struct kv_arena arena;
     struct kv_reply reply;
-    struct resp_value v = {.type = RESP_NULL};
+    struct resp_value v = {.type = RESP_NULL}, keys = {.type = RESP_NULL};
     char text[300];
     kv_arena_init(&arena, 1 << 20);
     enum kv_err err = kv_reply_decode(body, &arena, &reply);
     struct kv_slice in = err == KV_OK ? reply.value : kv_slice(NULL, 0);
     if (in.size > 0) (void)resp_next(&in, SIZE_MAX, &v);
+    if (v.type == RESP_ARRAY && resp_next(&in, SIZE_MAX, &v) == KV_OK) (void)resp_next(&in, SIZE_MAX, &keys);
     if (err != KV_OK) {
         again(j, "an answer that does not parse");
     } else if (reply.err == KV_OK && v.type == RESP_BULK) {
-        admitted(j, v.text);
+        admitted(j, v.text, keys.type == RESP_BULK ? keys.text : kv_slice(NULL, 0));
     } else {
         struct kv_slice said = v.type == RESP_ERROR ? v.text : reply.detail;
         if (said.size > 4 && memcmp(said.data, "ERR ", 4) == 0) said = kv_slice(said.data + 4, said.size - 4);
@@ -189,7 +206,8 @@ static void ask(struct dialled *d)
     uint32_t roles = config_roles(c);
     bool opens = kv_node_has(roles, KV_NODE_GATEWAY) && address_reaches_redis(c);
     struct env_addr address = address_advertised(c);
-    struct kv_node_info self = {.id = UINT32_MAX, /* not known yet */
+    bool has_id = c->node_count > 0 || c->places[CONFIG_ROW_node_id] != CONFIG_PLACE_DEFAULT;
+    struct kv_node_info self = {.id = has_id ? (uint32_t)c->node_id : UINT32_MAX,
                                 .host = kv_str(address.host),
                                 .port = (uint16_t)c->native_port,
                                 .resp = opens ? (uint16_t)c->resp_port : 0,

@@ -288,6 +288,9 @@ static void changed(struct worker *w)
     if (self != NULL && self->state == KV_NODE_REMOVED)
         JOURNAL(w->journal, peer, ERROR, "removed", "node=%u action=\"stop it; to come back it needs a fresh key and a new token\"",
                 w->node_id);
+    else if (self != NULL && !nodes_are_one(w) && memcmp(self->key, w->o.identity->public_key, sizeof self->key) != 0)
+        JOURNAL(w->journal, peer, ERROR, "replaced", "node=%u action=\"stop it; another machine has its place\"",
+                w->node_id);
     if (w->peers != NULL) peers_send_nodes(w->peers);
 }
 
@@ -338,6 +341,14 @@ static enum kv_err rows_read(struct worker *w, struct membership *into)
     }
     kv_arena_free(&arena);
     return err;
+}
+
+uint32_t nodes_replaced_by(struct worker *w, struct kv_slice token_hash)
+{
+    char row[EXEC_TOKEN_ROW_BYTES + 1];
+    struct value v;
+    if (token_hash.size != EXEC_TOKEN_HASH_BYTES || map_replica(w, KV_PARTITION_SYSTEM) == NULL) return 0;
+    return row_read(w, exec_token_row(token_hash, row), &v) == KV_OK ? exec_token_replaces(v.payload) : 0;
 }
 
 enum kv_err nodes_load(struct worker *w)

@@ -41,6 +41,9 @@ void nodes_save(struct worker *w); /* starts writing the list, if it changed */
 enum kv_err nodes_load(struct worker *w);                   /* rows of partition 0 may have changed */
 void nodes_told(struct worker *w, struct kv_slice encoded); /* by another node */
 
+/* The node that the unused token with this hash would replace, by the local replica of partition 0; 0: none. */
+uint32_t nodes_replaced_by(struct worker *w, struct kv_slice token_hash);
+
 /* How many replicas of partitions that this node knows of are on that node. */
 uint32_t nodes_replicas(const struct worker *w, uint32_t id);
 

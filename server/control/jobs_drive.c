@@ -8,6 +8,7 @@
 #include "server/cluster/owners.h"
 #include "server/commands/collection/element_key.h"
 #include "server/control/jobs_impl.h"
+#include "server/control/removal.h"
 #include "server/group/group.h"
 #include "server/net/peer.h"
 #include "server/request/request.h"
@@ -331,6 +332,9 @@ bool jobs_refuse_drain(struct request *r)
     if (stuck == 0) return false;
     (void)snprintf(text, sizeof text, "%u partition%s of node %u ha%s no other node to go to (%s%s); next: add a node, or kvctl node drain %u --force waits for one", stuck,
                    stuck == 1 ? "" : "s", (uint32_t)id, stuck == 1 ? "s" : "ve", names, stuck > NAMED ? " .." : "", (uint32_t)id);
+    if (!removal_is_alive(w, n->id))
+        (void)snprintf(text + strlen(text), sizeof text - strlen(text),
+                       "; if it is dead, kvctl node replace %u puts a new machine in its place", n->id);
     request_fail(r, KV_CONDITION, text);
     return true;
 }

@@ -8,6 +8,7 @@
 #include "server/cluster/nodes.h"
 #include "server/cluster/owners.h"
 #include "server/control/jobs_impl.h"
+#include "server/net/peer.h"
 #include "server/request/request.h"
 
 /* A node is removed only when nothing is lost with it.
@@ -15,6 +16,11 @@
  * (2) The leader of partition 0, which decides, knows all partitions. It may have been started just now.
  * (3) It holds no hints, which may be the only copies of acknowledged writes. FORCE discards them. */
 enum { HINTS_POLL_MS = 100, HINTS_ANSWER_MS = 500 /* kept of the deadline, to say why the node stays */ };
+
+bool removal_is_alive(const struct worker *w, uint32_t node)
+{
+    return node == w->node_id || peer_connected(w->peers, node);
+}
 
 static void refuse_for_replicas(struct request *r, uint32_t node, uint32_t count, bool force_would_help)
 {
@@ -25,6 +31,11 @@ static void refuse_for_replicas(struct request *r, uint32_t node, uint32_t count
                  "node %u holds %u replicas of AP partitions that have no majority to move them; next: start it again, "
                  "or kvctl node remove %u --force gives up the writes that only dead nodes have",
                  node, count, node);
+    else if (!removal_is_alive(r->w, node))
+        snprintf(text, sizeof text,
+                 "node %u is down and still holds %u replica%s; next: kvctl node replace %u puts a new machine in its "
+                 "place, or kvctl node drain %u moves them to the other nodes",
+                 node, count, count == 1 ? "" : "s", node, node);
     else
         snprintf(text, sizeof text,
                  "node %u still holds %u replica%s; next: kvctl node drain %u, and remove it when they are gone", node,
@@ -84,4 +95,51 @@ bool removal_refuse(struct request *r)
     if (count == 0) return refuse_for_unknown_partitions(r, node) || (!is_forced && refuse_for_hints(r, node));
     refuse_for_replicas(r, node, count, !is_forced && count == stranded);
     return true;
+}
+
+/* ---- replacement ---- */
+
+static bool refuse_for_life(struct request *r, uint32_t node)
+{
+    char text[160];
+    if (!removal_is_alive(r->w, node)) return false;
+    snprintf(text, sizeof text, "node %u is running, and only a dead node is replaced; next: stop it, then again",
+             node);
+    request_fail(r, KV_CONDITION, text);
+    return true;
+}
+
+/* Only a majority can give a lost replica a successor, and the old machine could not come back to help. */
+static bool refuse_for_majority(struct request *r, uint32_t node)
+{
+    const struct partition *p;
+    for (uint32_t i = 0; (p = map_at(r->w, i)) != NULL; i++) {
+        const struct descriptor *d = map_descriptor(p);
+        bool votes = false;
+        for (uint32_t k = 0; k < d->replica_count; k++)
+            votes = votes || (d->replicas[k].node == node && d->replicas[k].role != DESCRIPTOR_LEARNER);
+        if (!votes || owners_have_quorum(r->w, d)) continue;
+        char text[256];
+        snprintf(text, sizeof text,
+                 "partition %u has no majority without node %u, so a new machine could not get its data; next: start "
+                 "its other nodes, or see docs/runbook.md; --force replaces the node all the same",
+                 d->id, node);
+        request_fail(r, KV_CONDITION, text);
+        return true;
+    }
+    return false;
+}
+
+bool removal_refuse_replace(struct request *r)
+{
+    uint64_t id;
+    assert(r->body.arg_count >= 3); /* request_start() checks the arity */
+    if (!kv_parse_u64(r->body.args[2], &id) || id > UINT32_MAX) return false;
+    return refuse_for_life(r, (uint32_t)id) || (r->body.arg_count == 3 && refuse_for_majority(r, (uint32_t)id));
+}
+
+bool removal_refuse_join(struct request *r)
+{
+    uint32_t node = nodes_replaced_by(r->w, r->body.args[0]);
+    return node != 0 && refuse_for_life(r, node);
 }

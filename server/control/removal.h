@@ -5,4 +5,9 @@
 /* op_handler.refuse of KSNODE: decides whether a node may be drained or removed. True: the request has been refused,
  * or waits for the node's hints to be delivered. */
 bool removal_refuse(struct request *r);
+/* For KSREPLACE: the node runs, or, without FORCE, one of its partitions has no majority without it. */
+bool removal_refuse_replace(struct request *r);
+/* For KSJOIN: the node that the token replaces has come back since the token was made. */
+bool removal_refuse_join(struct request *r);
+bool removal_is_alive(const struct worker *w, uint32_t node); /* it is this node, or connected to it */
 #endif

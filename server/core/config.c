@@ -425,9 +425,10 @@ static enum kv_err check_join(const struct config *c, char *why, size_t why_size
     if (c->cluster_token[0] == '\0')
         return refuse_at(c, CONFIG_ROW_cluster_join, CONFIG_ROW_cluster_join, why, why_size,
                          "cluster.join: cluster.token is missing; make one with `kvctl node token`");
-    if (c->node_count > 0 || c->bootstrap)
-        return refuse_at(c, CONFIG_ROW_cluster_join, CONFIG_ROW_nodes, why, why_size,
-                         "cluster.join: a node either joins or is one of those that the cluster begins with (cluster.nodes, --bootstrap)");
+    if (c->bootstrap)
+        return refuse_at(
+            c, CONFIG_ROW_cluster_join, CONFIG_ROW_nodes, why, why_size,
+            "cluster.join: a node either joins or is one of those that the cluster begins with (--bootstrap)");
     if (c->native_port == 0)
         return refuse_at(c, CONFIG_ROW_native_port, CONFIG_ROW_cluster_join, why, why_size,
                          "native.port: may not be 0 in a cluster, peers dial it");
@@ -462,6 +463,10 @@ static enum kv_err check_nodes(const struct config *c, char *why, size_t why_siz
     const enum config_row_index nodes = CONFIG_ROW_nodes;
     for (uint32_t i = 0; i < c->node_count; i++) {
         const struct config_node *a = &c->nodes[i];
+        if (c->node_count > 1 && kv_host_kind(kv_str(a->host)) == KV_HOST_WILDCARD)
+            return refuse_at(c, nodes, nodes, why, why_size,
+                             "cluster.nodes: node %" PRIu32 " has the host %s, which others cannot dial", a->id,
+                             a->host);
         for (uint32_t k = 0; k < i; k++) {
             const struct config_node *b = &c->nodes[k];
             if (a->id == b->id)

@@ -26,6 +26,7 @@ struct worker_options { /* all outlive the worker */
     struct tls *tls;           /* of all ports but the native one; NULL: they are not encrypted */
     struct journal *journal;
     struct keepalive *keepalive; /* one for all workers of the node; NULL: lag excuses nothing */
+    bool (*local_address)(const struct env_conn *c, struct env_addr *out); /* of `env`; may be NULL */
     void (*stop_wanted)(void *context); /* poisoned or told to stop: call worker_stop() */
     void *context;
     bool keeps_history; /* for worker_group_next(): a hash over every applied entry costs as much as its checksum */

@@ -7,6 +7,7 @@
 #include "server/cluster/map.h"
 #include "server/cluster/nodes.h"
 #include "server/gateway/host.h"
+#include "server/gateway/own_address.h"
 #include "server/http/exchange.h"
 #include "server/net/peer.h"
 #include "server/request/request.h"
@@ -105,7 +106,7 @@ void http_hot(struct http_exchange *x)
 
 /* ---- the map ---- */
 
-static void nodes_json(const struct worker *w, struct kv_json *j)
+static void nodes_json(const struct worker *w, struct gate *g, struct kv_json *j)
 {
     const struct nodes_entry *n;
     kv_json_array(j, "nodes");
@@ -120,7 +121,7 @@ static void nodes_json(const struct worker *w, struct kv_json *j)
         kv_json_u64(j, "native", n->native);
         kv_json_u64(j, "resp", n->resp);
         kv_json_u64(j, "http", http_port_of(w, n));
-        kv_json_bytes_member(j, "host", kv_str(n->host));
+        kv_json_bytes_member(j, "host", kv_str(own_address_for(g, n->host)));
         kv_json_bytes_member(j, "zone", kv_str(n->zone));
         kv_json_object_end(j);
     }
@@ -177,7 +178,7 @@ void http_cluster(struct http_exchange *x)
     kv_json_u64(&j, "node", w->node_id);
     kv_json_bool(&j, "faults_enabled", w->config->fault_enabled);
     kv_json_bytes_member(&j, "name", kv_str(w->config->cluster_name));
-    nodes_json(w, &j);
+    nodes_json(w, x->connection->gate, &j);
     keyspaces_json(w, &j);
     partitions_json(w, &j);
     kv_json_object_end(&j);

@@ -1,6 +1,7 @@
 #include <stdio.h>
 
 #include "server/admin/health.h"
+#include "server/cluster/accident.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
 #include "server/http/exchange.h"
@@ -27,6 +28,8 @@ static const char *check_shutdown(const struct worker *w, char reason[REASON_BYT
 static const char *check_cluster(const struct worker *w, char reason[REASON_BYTES])
 {
     (void)reason;
+    const char *doubt = accident_doubt(w);
+    if (doubt != NULL) return doubt;
     if (peers_shun(w->peers)) return "the other nodes refuse this one";
     return keyspaces_are_known(w) ? NULL : "the cluster is not bootstrapped, or this node has not heard from it";
 }

@@ -86,6 +86,8 @@ bool peer_add(struct peers *p, const struct nodes_entry *node); /* false: out of
 void peers_closed(struct worker *w, uint32_t node);             /* a connection with it ended: groups wake (R13) */
 
 /* peer_link.c */
+/* Ends the refusal of a dialled node that has founded a cluster (cluster/accident.h). */
+#define PEER_MEMBER_EXPECTED "; a member is expected here"
 void link_dial(struct peer *peer);
 void link_moved(struct peer *peer, struct kv_slice address); /* it says where to dial it: HOST:PORT */
 void link_receive(struct peer *peer, struct kv_slice bytes);

@@ -135,15 +135,19 @@ static enum kv_err judge(void *context, const uint8_t key[CHANNEL_KEY_BYTES], st
     enum kv_err err = hello_decode(payload, &h);
     if (err != KV_OK) return err;
     err = node_match(peer->p->w, &h, peer->mismatch);
-    if (err != KV_OK) {
-        *why = peer->mismatch;
-        return err;
+    bool is_other =
+        h.role != HELLO_NODE || h.node != peer->node.id || memcmp(key, peer->node.key, CHANNEL_KEY_BYTES) != 0;
+    if (err == KV_OK && is_other) {
+        (void)snprintf(peer->mismatch, sizeof peer->mismatch,
+                       "it is not the node that the cluster knows by this id and key");
+        err = KV_AUTH;
     }
-    if (h.role != HELLO_NODE || h.node != peer->node.id || memcmp(key, peer->node.key, CHANNEL_KEY_BYTES) != 0) {
-        *why = "it is not the node that the cluster knows by this id and key";
-        return KV_AUTH;
-    }
-    return KV_OK;
+    if (err == KV_OK) return KV_OK;
+    size_t size = strlen(peer->mismatch);
+    if (h.is_founder && err != KV_VERSION)
+        (void)snprintf(peer->mismatch + size, sizeof peer->mismatch - size, "%s", PEER_MEMBER_EXPECTED);
+    *why = peer->mismatch;
+    return err;
 }
 
 static void on_open(struct env_conn *s, enum kv_err err)
@@ -257,10 +261,11 @@ void link_receive(struct peer *peer, struct kv_slice bytes)
         }
     }
     if (err != KV_OK && peer->socket == s) {
-        const char *why = channel_refusal(peer->channel);
+        const char *why = channel_refusal(peer->channel), *for_peer = strstr(why, PEER_MEMBER_EXPECTED);
+        int size = (int)(for_peer != NULL ? (size_t)(for_peer - why) : strlen(why));
         if (!peer->refusal_reported)
-            JOURNAL(w->journal, peer, WARN, "link-refused", "node=%u err=%s why=\"%s\"", peer->node.id,
-                    kv_err_name(err), why);
+            JOURNAL(w->journal, peer, WARN, "link-refused", "node=%u err=%s why=\"%.*s\"", peer->node.id,
+                    kv_err_name(err), size, why);
         peer->reported = peer->refusal_reported = true;
         peer->stranger = err == KV_AUTH || err == KV_WRONG_CLUSTER || err == KV_VERSION;
         bool is_news = peer->stranger && !peer->shuns;
@@ -276,6 +281,7 @@ static struct env_addr dial_address(struct peer *peer)
 {
     const struct config_node *listed = config_node(peer->p->w->config, peer->node.id);
     if (peer->moved.port != 0) return peer->moved;
+    if (listed != NULL && memcmp(listed->key, peer->node.key, CHANNEL_KEY_BYTES) != 0) listed = NULL; /* replaced */
     bool follows_list = peer->dials++ % 2 == 1 && listed != NULL && feature_level(peer->p->w) >= 2;
     struct env_addr to = {.port = follows_list ? listed->native : peer->node.native};
     memcpy(to.host, follows_list ? listed->host : peer->node.host, sizeof to.host);

@@ -83,6 +83,8 @@ static const struct op_handler handlers[KV_OP_CODE_MAX + 1] = {
     [KV_OP_SCRIPT] = {.start = txn_script_start},
     [KV_OP_SCRIPTRELAY] = {.start = txn_script_start},
     [KV_OP_KSNODE] = {.refuse = removal_refuse},
+    [KV_OP_KSREPLACE] = {.refuse = removal_refuse_replace},
+    [KV_OP_KSJOIN] = {.refuse = removal_refuse_join},
     [KV_OP_JOBSET] = {.refuse = jobs_refuse},
     [KV_OP_JOBOPEN] = {.refuse = jobs_refuse_saga},
     [KV_OP_KSCREATE] = {.refuse = txn_refuse_retention, .before_propose = place_before_create},

@@ -83,8 +83,9 @@ enum kv_err workers_check(struct worker *w, char *why, size_t why_size)
     }
     if (r.count == siblings_count(w)) return KV_OK;
     (void)snprintf(why, why_size,
-                   "%s holds the data of %u worker%s, not of %u; next: start it with --workers %u, or, while the other nodes hold all of its partitions, "
-                   "empty the directory but for node.key and let them fill it again",
+                   "%s holds the data of %u worker%s, not of %u; next: start it with --workers %u, or, while the other "
+                   "nodes hold all of its partitions, "
+                   "move the directory away and run kvctl node replace",
                    w->config->node_data, r.count, r.count == 1 ? "" : "s", siblings_count(w), r.count);
     return KV_CONFLICT;
 }
@@ -101,8 +102,9 @@ enum kv_err worker_record(struct worker *const *workers, uint32_t count, char *w
         for (uint32_t i = 0; err == KV_OK && i < count; i++) {
             if (was.stores[i] == now.stores[i]) continue;
             (void)snprintf(why, why_size,
-                           "%s/worker-%u is not the directory that belongs there: it was lost or replaced; next: put it back, or, while the other nodes "
-                           "hold all of this one's partitions, empty %s but for node.key and let them fill it again",
+                           "%s/worker-%u is not the directory that belongs there: it was lost or replaced; next: put "
+                           "it back, or, while the other nodes "
+                           "hold all of this one's partitions, move %s away and run kvctl node replace",
                            first->config->node_data, i, first->config->node_data);
             return KV_CONFLICT;
         }

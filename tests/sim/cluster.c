@@ -306,8 +306,9 @@ bool cluster_start(struct cluster *c, uint32_t node)
         if (disk_mem_is_crashed(disk_sim_mem(n->desks[k].disk))) disk_sim_restart(n->desks[k].disk);
     n->stop_wanted = false;
     n->why[0] = '\0';
-    if (n->id > c->o.nodes - c->o.late) {
+    if (n->id > c->o.nodes - c->o.late || n->is_new_machine) {
         enum kv_err place = membership_overlay(disk_sim_disk(n->desks[0].disk), &n->config, n->why, sizeof n->why);
+        if (place == KV_NOT_FOUND && n->is_new_machine) replacement_prepare(n);
         if (place == KV_NOT_FOUND) return join_begin(n);
         assert(place == KV_OK);
     }

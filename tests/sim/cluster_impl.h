@@ -35,6 +35,7 @@ struct node { /* what outlives a process */
     bool is_to_go;     /* somebody was asked to remove it from the cluster */
     bool is_removed;   /* and it is, as a list of nodes says */
     bool is_told;      /* and it knows */
+    bool is_new_machine; /* it has taken another's place, or is about to (cluster_replace()) */
     bool was_restored; /* from an older copy (cluster_copy.h) */
     enum kv_err join_err;
     bool stop_wanted;
@@ -109,6 +110,7 @@ void node_ask(struct node *n, enum kv_op op, uint32_t keyspace, const struct kv_
 bool cluster_nodes_agree(const struct cluster *c, char *why, size_t why_size);
 /* Of cluster_replicas() as many as have a place: a node may be given a role while who drains it does not know of that yet. */
 bool drains_can_end(const struct cluster *c); /* as many nodes may take replicas as each partition has */
+void replacement_prepare(struct node *n);     /* before a new machine asks to join: whom it asks, and its token */
 void removals_see(struct cluster *c);         /* by the lists of nodes, as they are now */
 /* Those that were removed have no links and no replicas, and know it if they run. */
 bool removed_are_apart(const struct cluster *c, char *why, size_t why_size);

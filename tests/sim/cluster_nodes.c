@@ -75,6 +75,47 @@ bool cluster_join(struct cluster *c, uint32_t node)
     return true;
 }
 
+static void replacement_token_of(const struct node *n, struct join_token *out)
+{
+    token_of(n, out);
+    out->secret[1] = 1;
+}
+
+void cluster_replace(struct cluster *c, uint32_t node)
+{
+    struct node *n = node_of(c, node);
+    struct join_token t;
+    uint8_t secret[CHANNEL_KEY_BYTES];
+    for (size_t i = 0; i < sizeof secret; i++) secret[i] = (uint8_t)sim_random(c->o.sim);
+    channel_identity_make(&n->identity, secret);
+    replacement_token_of(n, &t);
+    join_token_print(&t, n->config.cluster_token);
+    n->config.node_count = 0; /* as first_start_check_key(); the other founders keep the old key in their lists */
+    n->is_new_machine = true;
+}
+
+/* The operator does not wait for the answer: a machine that is refused ends, and is started again. */
+void replacement_prepare(struct node *n)
+{
+    struct cluster *c = n->cluster;
+    struct join_token t;
+    uint8_t hash[JOIN_TOKEN_HASH_BYTES];
+    char id[16];
+    uint32_t first = (uint32_t)sim_below(c->o.sim, c->o.nodes), contact = 1 + n->id % c->o.nodes;
+    for (uint32_t i = 0; i < c->o.nodes; i++) {
+        uint32_t other = 1 + (first + i) % c->o.nodes;
+        if (cluster_is_member(c, other) && face_of(c, other) != NULL) contact = other;
+    }
+    snprintf(n->config.cluster_join, sizeof n->config.cluster_join, "10.0.0.%u:%u", contact, CLUSTER_NATIVE_PORT);
+    n->config.cluster_join_time = KV_SECONDS(4);
+    if (face_of(c, contact) == NULL) return;
+    replacement_token_of(n, &t);
+    join_token_hash(t.secret, hash);
+    snprintf(id, sizeof id, "%u", n->id);
+    struct kv_slice args[3] = {kv_slice(hash, sizeof hash), kv_str("86400000"), kv_str(id)};
+    node_ask(node_of(c, contact), KV_OP_KSREPLACE, KV_KEYSPACE_DEFAULT, args, 3);
+}
+
 /* Nodes that may take replicas for which that role is needed. */
 static uint32_t places(const struct worker *w, enum kv_node_role role)
 {

@@ -339,6 +339,17 @@ static bool role(struct swarm *w, uint32_t node)
     return true;
 }
 
+/* Once in a run, so that a wiped founder's cluster.nodes still names a key that is valid. A copy of the old machine's
+ * disk is nothing that the new one could be restored from. */
+static bool replace(struct swarm *w, uint32_t node)
+{
+    if (w->out->faults[SWARM_REPLACE] > 0 || swarm_plan_has(&w->plan, SWARM_RESTORE) || !swarm_may_lose(w, node))
+        return false;
+    wipe(w, node, swarm_chance(w, 500000) ? SIM_KILL : SIM_POWER);
+    cluster_replace(w->cluster, node);
+    return true;
+}
+
 /* False: it did not happen after all. */
 static bool fault_apply(struct swarm *w, enum swarm_fault f, uint32_t node)
 {
@@ -389,6 +400,7 @@ static bool fault_apply(struct swarm *w, enum swarm_fault f, uint32_t node)
     case SWARM_REMOVE: return cluster_remove(w->cluster, node, swarm_below(w, UINT64_MAX));
     case SWARM_COORDINATOR: return fault_apply(w, coordinator_blow(w), node);
     case SWARM_ROLE: return role(w, node);
+    case SWARM_REPLACE: return replace(w, node);
     case SWARM_FAULT_COUNT: break;
     }
     return false;

@@ -175,7 +175,8 @@ static void plan_draw(struct swarm *w)
         if (sim_chance(s, 400000)) p->log_factor[node] = (uint32_t)factor;
     }
     for (uint32_t f = 0; f < SWARM_FAULT_COUNT; f++)
-        if ((w->o.faults >> f & 1) != 0 && sim_chance(s, 500000)) p->faults[p->fault_kinds++] = (enum swarm_fault)f;
+        if ((w->o.faults >> f & 1) != 0 && (f == SWARM_REPLACE ? w->o.seed % 7 == 3 : sim_chance(s, 500000)))
+            p->faults[p->fault_kinds++] = (enum swarm_fault)f;
     bool is_eager = sim_chance(s, 600000); /* the coordinator's limits are within what a handful of clients does */
     p->split_load = is_eager ? power(s, 2, 7) : 1000;
     p->split_bytes = is_eager ? power(s, 9, 14) : UINT64_C(4) << 30;

@@ -8,42 +8,43 @@
 /* One seed, one story: a cluster, clients and faults drawn from the seed; a phase under
  * faults in which nothing wrong may happen, then healing, and a phase in which the right
  * things must happen within a bound; then the history is judged and the replicas compared. */
-#define SWARM_FAULTS(X)                                                          \
-    X(KILL, "kill", "kill -9 of a node, restarted later")                        \
-    X(POWER, "power", "power loss: unsynced pages lost, torn or kept at will")   \
-    X(STOP, "stop", "SIGTERM: a node hands over, stops and is started again")    \
-    X(TRANSFER, "transfer", "a node gives its leaderships away and stays")       \
-    X(PAUSE, "pause", "a node or only its loops stand still, past a lease")      \
-    X(STUTTER, "stutter", "pauses between any two clock reads of a node")        \
-    X(SPLIT, "split", "two halves that do not hear each other")                  \
-    X(ISOLATE, "isolate", "one node cut off, both ways or one way")              \
-    X(BRIDGE, "bridge", "two halves joined by one node")                         \
-    X(RING, "ring", "each node hears only its neighbours")                       \
-    X(CUT, "cut", "connections of a node break")                                 \
-    X(LAG, "lag", "one link is slow")                                            \
-    X(SLOW, "slow", "one node computes slowly")                                  \
-    X(DISK_SLOW, "disk-slow", "one disk is 2 to 128 times slower")               \
-    X(DISK_FAIL, "disk-fail", "one sync or write fails; the node is restarted")  \
-    X(DISK_CRASH, "disk-crash", "power loss in the middle of a disk operation")  \
-    X(DISK_FULL, "disk-full", "one disk, or all, have hardly any room left")     \
-    X(DISK_HANG, "disk-hang", "one disk completes nothing for some seconds")     \
-    X(RESTORE, "restore", "a node comes back from an older copy of its disk")    \
-    X(LIE, "lie", "one disk says synced and does nothing, for a while")          \
-    X(MISDIRECT, "misdirect", "one append lands elsewhere in its segment")       \
-    X(ROT, "rot", "bits flip in cold log segments of one node")                  \
-    X(WIPE, "wipe", "a node loses its disk and comes back with an empty one")    \
-    X(CLIENT_CUT, "client-cut", "clients do not reach some nodes")               \
-    X(WALL, "wall", "wall clock jumps either way")                               \
-    X(DRIFT, "drift", "monotonic clocks run apart, within their bound")          \
-    X(DIVIDE, "divide", "a partition is split, often at a key in use")           \
-    X(MOVE, "move", "a replica of a partition goes to another node")             \
-    X(KEYSPACE, "keyspace", "a keyspace is made, written to, or dropped")        \
-    X(UNITE, "unite", "a partition absorbs its neighbour, often one in use")     \
-    X(JOIN, "join", "a node that was not there joins by a token")                \
-    X(DRAIN, "drain", "a node is drained or cordoned, or set up again")          \
-    X(REMOVE, "remove", "a drained or dead node is removed from the cluster")    \
-    X(COORDINATOR, "coordinator", "who leads partition 0 dies, or stands still") \
-    X(ROLE, "role", "a node is killed and comes back with a role more or less")
+#define SWARM_FAULTS(X)                                                                                                \
+    X(KILL, "kill", "kill -9 of a node, restarted later")                                                              \
+    X(POWER, "power", "power loss: unsynced pages lost, torn or kept at will")                                         \
+    X(STOP, "stop", "SIGTERM: a node hands over, stops and is started again")                                          \
+    X(TRANSFER, "transfer", "a node gives its leaderships away and stays")                                             \
+    X(PAUSE, "pause", "a node or only its loops stand still, past a lease")                                            \
+    X(STUTTER, "stutter", "pauses between any two clock reads of a node")                                              \
+    X(SPLIT, "split", "two halves that do not hear each other")                                                        \
+    X(ISOLATE, "isolate", "one node cut off, both ways or one way")                                                    \
+    X(BRIDGE, "bridge", "two halves joined by one node")                                                               \
+    X(RING, "ring", "each node hears only its neighbours")                                                             \
+    X(CUT, "cut", "connections of a node break")                                                                       \
+    X(LAG, "lag", "one link is slow")                                                                                  \
+    X(SLOW, "slow", "one node computes slowly")                                                                        \
+    X(DISK_SLOW, "disk-slow", "one disk is 2 to 128 times slower")                                                     \
+    X(DISK_FAIL, "disk-fail", "one sync or write fails; the node is restarted")                                        \
+    X(DISK_CRASH, "disk-crash", "power loss in the middle of a disk operation")                                        \
+    X(DISK_FULL, "disk-full", "one disk, or all, have hardly any room left")                                           \
+    X(DISK_HANG, "disk-hang", "one disk completes nothing for some seconds")                                           \
+    X(RESTORE, "restore", "a node comes back from an older copy of its disk")                                          \
+    X(LIE, "lie", "one disk says synced and does nothing, for a while")                                                \
+    X(MISDIRECT, "misdirect", "one append lands elsewhere in its segment")                                             \
+    X(ROT, "rot", "bits flip in cold log segments of one node")                                                        \
+    X(WIPE, "wipe", "a node loses its disk and comes back with an empty one")                                          \
+    X(CLIENT_CUT, "client-cut", "clients do not reach some nodes")                                                     \
+    X(WALL, "wall", "wall clock jumps either way")                                                                     \
+    X(DRIFT, "drift", "monotonic clocks run apart, within their bound")                                                \
+    X(DIVIDE, "divide", "a partition is split, often at a key in use")                                                 \
+    X(MOVE, "move", "a replica of a partition goes to another node")                                                   \
+    X(KEYSPACE, "keyspace", "a keyspace is made, written to, or dropped")                                              \
+    X(UNITE, "unite", "a partition absorbs its neighbour, often one in use")                                           \
+    X(JOIN, "join", "a node that was not there joins by a token")                                                      \
+    X(DRAIN, "drain", "a node is drained or cordoned, or set up again")                                                \
+    X(REMOVE, "remove", "a drained or dead node is removed from the cluster")                                          \
+    X(COORDINATOR, "coordinator", "who leads partition 0 dies, or stands still")                                       \
+    X(ROLE, "role", "a node is killed and comes back with a role more or less")                                        \
+    X(REPLACE, "replace", "a machine dies; one with a new key takes its place")
 enum swarm_fault {
 #define X(name, text, help) SWARM_##name,
     SWARM_FAULTS(X)

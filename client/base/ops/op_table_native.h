@@ -45,6 +45,8 @@
 #define KV_TABLE_NODES(X) \
     /* hash of a join token, how long it is good in ms; until when it is */ \
     X(KSTOKEN, 85, W, 2, 2, 1, 1, 1, kstoken, NONE, 1, ADMIN, CATALOG, NO_VOID, AUDIT) \
+    /* as KSTOKEN, then a node id, [FORCE]: whoever joins by that token takes the place of that node */ \
+    X(KSREPLACE, 109, W, 3, 4, 1, 1, 1, ksreplace, NONE, 3, ADMIN, CATALOG, NO_VOID, AUDIT) \
     /* hash of a join token, an encoded Node: asked by nodes only; an encoded Map of nodes */ \
     X(KSJOIN, 86, W, 2, 2, 1, 1, 1, ksjoin, NONE, 1, ADMIN, CATALOG, NODES, NO_VOID, AUDIT) \
     /* node id, its new state, [JOB: a drain is one | FORCE: also with nowhere to go]; the state before. Or node id, \

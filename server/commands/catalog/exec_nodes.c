@@ -1,19 +1,21 @@
 #include "server/commands/catalog/exec_nodes.h"
 
+#include <assert.h>
 #include <inttypes.h>
 #include <stdio.h>
 
 #include "client/base/endian.h"
 #include "client/base/host.h"
 #include "client/base/mutant.h"
-#include "server/commands/exec_impl.h"
+#include "server/commands/catalog/exec_access.h"
 #include "server/commands/catalog/exec_jobs.h"
+#include "server/commands/exec_impl.h"
+#include "server/core/access_table.h"
 
-/* Nodes and join tokens: KSSEED KSTOKEN KSJOIN KSWELCOME KSNODE, as pure functions of partition 0's rows like
+/* Nodes and join tokens: KSSEED KSTOKEN KSREPLACE KSJOIN KSWELCOME KSNODE, as pure functions of partition 0's rows like
  * all commands (R7). What the command says is checked before anything is read, so that exec_check() refuses
  * it too; what the rows say is checked behind that. */
-enum { TOKEN_ROW_BYTES = 2 + 2 * EXEC_TOKEN_HASH_BYTES,
-       NODES_ROW_BYTES = (KV_NODES_MAX + 1) * 11 };
+enum { NODES_ROW_BYTES = (KV_NODES_MAX + 1) * 11 };
 
 struct roll { /* all rows of nodes; its slices lie in the arena */
     struct exec_entry entry;
@@ -165,31 +167,48 @@ void exec_ksseed(struct exec *x, const struct kv_slice *a, uint32_t n)
 struct token {
     struct exec_entry entry;
     uint64_t until_ms;
-    uint32_t node;
+    uint32_t node, replaces;
     uint8_t key[32];
 };
 
+struct kv_slice exec_token_row(struct kv_slice hash, char out[EXEC_TOKEN_ROW_BYTES + 1])
+{
+    assert(hash.size == EXEC_TOKEN_HASH_BYTES);
+    out[0] = 't';
+    out[1] = '/';
+    for (size_t i = 0; i < EXEC_TOKEN_HASH_BYTES; i++) (void)snprintf(out + 2 + 2 * i, 3, "%02x", hash.data[i]);
+    return kv_slice(out, EXEC_TOKEN_ROW_BYTES);
+}
+
+uint32_t exec_token_replaces(struct kv_slice row)
+{
+    bool is_unused = row.size >= EXEC_TOKEN_REPLACING_BYTES && le32_get(row.data + 8) == 0;
+    return is_unused ? le32_get(row.data + EXEC_TOKEN_BYTES) : 0;
+}
+
 static bool token_load(struct exec *x, struct kv_slice hash, struct token *t)
 {
-    char row[TOKEN_ROW_BYTES + 1] = "t/";
-    for (size_t i = 0; i < EXEC_TOKEN_HASH_BYTES; i++) (void)snprintf(row + 2 + 2 * i, 3, "%02x", hash.data[i]);
-    if (!exec_load(x, kv_slice(row, TOKEN_ROW_BYTES), &t->entry)) return false;
+    char row[EXEC_TOKEN_ROW_BYTES + 1];
+    if (!exec_load(x, exec_token_row(hash, row), &t->entry)) return false;
     if (!t->entry.live) return true;
     struct kv_slice v = t->entry.value.payload;
     if (v.size < EXEC_TOKEN_BYTES) return damaged(x);
     t->until_ms = le64_get(v.data);
     t->node = le32_get(v.data + 8);
     memcpy(t->key, v.data + 12, sizeof t->key);
+    t->replaces = v.size >= EXEC_TOKEN_REPLACING_BYTES ? le32_get(v.data + EXEC_TOKEN_BYTES) : 0;
     return true;
 }
 
 static bool token_put(struct exec *x, const struct token *t)
 {
-    uint8_t bytes[EXEC_TOKEN_BYTES];
+    uint8_t bytes[EXEC_TOKEN_REPLACING_BYTES];
     le64_put(bytes, t->until_ms);
     le32_put(bytes + 8, t->node);
     memcpy(bytes + 12, t->key, sizeof t->key);
-    return exec_put(x, &t->entry.key, kv_slice(bytes, sizeof bytes), 0, t->node == 0 ? t->until_ms + EXEC_TOKEN_KEPT_MS : 0);
+    le32_put(bytes + EXEC_TOKEN_BYTES, t->replaces);
+    size_t size = t->replaces != 0 ? EXEC_TOKEN_REPLACING_BYTES : EXEC_TOKEN_BYTES;
+    return exec_put(x, &t->entry.key, kv_slice(bytes, size), 0, t->node == 0 ? t->until_ms + EXEC_TOKEN_KEPT_MS : 0);
 }
 
 static bool check_hash(struct exec *x, struct kv_slice hash)
@@ -197,23 +216,48 @@ static bool check_hash(struct exec *x, struct kv_slice hash)
     return hash.size == EXEC_TOKEN_HASH_BYTES || exec_deny(x, KV_BAD_ARGUMENT, "a token's hash has %d bytes", EXEC_TOKEN_HASH_BYTES);
 }
 
+/* A new token from the hash and the lifetime that its command begins with. */
+static bool token_begin(struct exec *x, const struct kv_slice *a, struct token *t)
+{
+    uint64_t ttl_ms, max_ms = EXEC_TOKEN_DAYS_MAX * UINT64_C(86400000);
+    if (!check_hash(x, a[0])) return false;
+    if (!kv_parse_u64(a[1], &ttl_ms) || ttl_ms < 1000 || ttl_ms > max_ms)
+        return exec_deny(x, KV_BAD_ARGUMENT, "a token is good for 1 s to %d days", EXEC_TOKEN_DAYS_MAX);
+    if (!token_load(x, a[0], t) || !is_place(x)) return false;
+    if (t->entry.live) return exec_deny(x, KV_CONFLICT, "that token is there already; next: make another");
+    t->until_ms = x->clock_ms + ttl_ms;
+    return true;
+}
+
 void exec_kstoken(struct exec *x, const struct kv_slice *a, uint32_t n)
 {
     (void)n;
     struct token t = {.node = 0};
-    uint64_t ttl_ms, max_ms = EXEC_TOKEN_DAYS_MAX * UINT64_C(86400000);
-    if (!check_hash(x, a[0])) return;
-    if (!kv_parse_u64(a[1], &ttl_ms) || ttl_ms < 1000 || ttl_ms > max_ms) {
-        exec_deny(x, KV_BAD_ARGUMENT, "a token is good for 1 s to %d days", EXEC_TOKEN_DAYS_MAX);
+    if (token_begin(x, a, &t) && token_put(x, &t)) resp_put_integer(x->reply, (int64_t)t.until_ms);
+}
+
+/* Whether the node is really gone is no matter of rows: control/removal.c asks that first. */
+void exec_ksreplace(struct exec *x, const struct kv_slice *a, uint32_t n)
+{
+    struct kv_arena arena = {0};
+    struct roll r;
+    struct token t = {.node = 0};
+    uint64_t id;
+    if (!kv_parse_u64(a[2], &id) || id == 0 || id > UINT32_MAX || (n == 4 && !exec_word(a[3], "FORCE"))) {
+        exec_deny(x, KV_BAD_ARGUMENT, "KSREPLACE hash ms node [FORCE]");
         return;
     }
-    if (!token_load(x, a[0], &t) || !is_place(x)) return;
-    if (t.entry.live) {
-        exec_deny(x, KV_CONFLICT, "that token is there already; next: make another");
-        return;
+    if (token_begin(x, a, &t) && roll_load(x, &arena, &r)) {
+        const struct kv_node_info *node = roll_find(&r, (uint32_t)id);
+        if (node == NULL || node->state == KV_NODE_REMOVED || node->key.size != sizeof t.key) {
+            exec_deny(x, KV_NOT_FOUND, "the cluster has no node %u; next: kvctl node list", (uint32_t)id);
+        } else {
+            t.replaces = node->id;
+            memcpy(t.key, node->key.data, sizeof t.key);
+            if (token_put(x, &t)) resp_put_integer(x->reply, (int64_t)t.until_ms);
+        }
     }
-    t.until_ms = x->clock_ms + ttl_ms;
-    if (token_put(x, &t)) resp_put_integer(x->reply, (int64_t)t.until_ms);
+    kv_arena_free(&arena);
 }
 
 /* ---- joining ---- */
@@ -225,7 +269,7 @@ static bool check_zone(struct exec *x, struct kv_slice zone)
                      (const char *)zone.data, KV_NAME_BYTES_MAX);
 }
 
-/* `id` of the argument is of no consequence. */
+/* `id` of the argument is the one that the node is configured with, or UINT32_MAX. Only a replacement looks at it. */
 static bool check_joiner(struct exec *x, struct kv_slice bytes, struct kv_arena *arena, struct kv_node_info *j)
 {
     if (kv_node_decode(bytes, arena, j) != KV_OK || j->key.size == 0 || j->state != KV_NODE_UP)
@@ -256,12 +300,31 @@ static bool is_local(struct kv_slice host)
     return kind == KV_HOST_LOOPBACK || kind == KV_HOST_WILDCARD;
 }
 
+/* From feature level 3 a node that has the key or address of member `o` is told how to take its place. */
+static bool check_other(struct exec *x, const struct kv_node_info *o, const struct kv_node_info *j)
+{
+    if (kv_slice_eq(o->key, j->key))
+        return exec_deny(x, KV_CONFLICT, "its key is that of node %u; next: kvctl node replace %u, or a fresh key",
+                         o->id, o->id);
+    if (o->port == j->port && kv_slice_eq(o->host, j->host))
+        return exec_deny(x, KV_CONFLICT,
+                         "its address %.*s:%u is that of node %u; next: kvctl node replace %u if that node is dead, "
+                         "else another native.host or native.port",
+                         (int)j->host.size, (const char *)j->host.data, j->port, o->id, o->id);
+    return kv_host_kind(o->host) != KV_HOST_WILDCARD ||
+           exec_deny(x, KV_CONDITION,
+                     "node %u advertises %.*s, which other machines cannot dial; next: restart that node with "
+                     "--advertise HOST",
+                     o->id, (int)o->host.size, (const char *)o->host.data);
+}
+
 /* Neither key nor address are another node's. */
 static bool check_place_of(struct exec *x, const struct roll *r, const struct kv_node_info *j, uint32_t self)
 {
     for (uint32_t i = 0; i < r->count; i++) {
         const struct kv_node_info *o = &r->nodes[i];
         if (o->id == self) continue;
+        if (x->feature >= 3 && o->state != KV_NODE_REMOVED && !check_other(x, o, j)) return false;
         if (kv_slice_eq(o->key, j->key))
             return exec_deny(x, KV_CONFLICT, "its key is that of node %u, which is %s; next: start with a fresh key (node.key)", o->id,
                              kv_node_state_text(o->state));
@@ -299,6 +362,41 @@ static bool same_place(const struct kv_node_info *a, const struct kv_node_info *
            kv_slice_eq(a->zone, b->zone) && a->roles == b->roles && a->capacity == b->capacity;
 }
 
+/* The answer to a node that the cluster knew before. */
+static void reply_rejoin(struct exec *x, const struct roll *r, uint64_t version, uint32_t id)
+{
+    struct exec_entry e = {.live = false};
+    struct access_table table = {0};
+    struct kv_buf keys = {0};
+    char self[16];
+    if (x->feature >= 3 && !exec_load(x, kv_str(EXEC_ROW_ACCESS), &e)) return;
+    enum kv_err err = e.live ? access_table_parse(e.value.payload, &table) : KV_OK;
+    (void)snprintf(self, sizeof self, "%u", id);
+    for (uint32_t i = 0; i < table.count; i++)
+        if (table.rows[i].kind == ACCESS_ROW_FILE_KEY && strcmp(table.rows[i].words[1], self) == 0)
+            kv_buf_printf(&keys, "%s\n", table.rows[i].words[0]);
+    if (err != KV_OK || keys.failed) x->failed = err == KV_MALFORMED ? KV_CORRUPT : KV_IO;
+    if (keys.size > 0) resp_put_array(x->reply, 2);
+    reply_roll(x, r, version);
+    if (keys.size > 0) resp_put_bulk(x->reply, kv_buf_slice(&keys));
+    kv_buf_free(&keys);
+    access_table_free(&table);
+}
+
+/* The row of `known` with what the joiner says. What it does not say stays. */
+static struct kv_node_info rejoined(const struct kv_node_info *known, const struct token *t,
+                                    const struct kv_node_info *j)
+{
+    struct kv_node_info now = *j;
+    now.id = known->id;
+    now.state = known->state;
+    if (now.roles == 0) now.roles = known->roles;
+    if (now.capacity == 0) now.capacity = known->capacity;
+    if (now.zone.size == 0 && t->replaces != 0) now.zone = known->zone;
+    if (!kv_node_has(now.roles, KV_NODE_GATEWAY)) now.resp = now.resp_cluster = 0;
+    return now;
+}
+
 /* One that this token has let in before: the same id, perhaps at a new address. */
 static void join_again(struct exec *x, struct roll *r, const struct token *t, const struct kv_node_info *j)
 {
@@ -307,21 +405,56 @@ static void join_again(struct exec *x, struct roll *r, const struct token *t, co
         exec_deny(x, KV_AUTH, "node %u was removed from this cluster; next: a fresh key (node.key) and a new token", t->node);
         return;
     }
+    if (!kv_slice_eq(known->key, j->key)) {
+        exec_deny(x, KV_AUTH, "node %u was replaced by another machine; next: kvctl node add, and a fresh key",
+                  t->node);
+        return;
+    }
     if (!check_place_of(x, r, j, known->id)) return;
     uint64_t version = r->version;
-    struct kv_node_info now = *j;
-    if (now.roles == 0) now.roles = known->roles; /* not said: what it had */
-    if (now.capacity == 0) now.capacity = known->capacity;
-    if (!kv_node_has(now.roles, KV_NODE_GATEWAY)) now.resp = now.resp_cluster = 0;
+    struct kv_node_info now = rejoined(known, t, j);
     if (!same_place(known, &now)) {
-        enum kv_node_state state = known->state;
         *known = now;
-        known->id = t->node;
-        known->state = state;
         version = x->version.index;
         if (x->is_write && (!put_node(x, known) || !put_ids(x, r))) return;
     }
-    reply_roll(x, r, version);
+    reply_rejoin(x, r, version, known->id);
+}
+
+static const char *missed(const struct roll *r, const struct kv_node_info *node, uint32_t keeps,
+                          enum kv_node_state worst);
+static bool drain_job(struct exec *x, uint32_t id, enum kv_node_state to, bool opens, struct kv_arena *arena);
+
+static bool check_replacement(struct exec *x, const struct kv_node_info *known, const struct token *t,
+                              const struct kv_node_info *j)
+{
+    if (known == NULL || known->state == KV_NODE_REMOVED)
+        return exec_deny(x, KV_AUTH, "node %u was removed from this cluster; next: kvctl node add", t->replaces);
+    if (!kv_slice_eq(known->key, kv_slice(t->key, sizeof t->key)))
+        return exec_deny(x, KV_AUTH, "node %u was replaced since this token was made; next: kvctl node list",
+                         known->id);
+    return j->id == UINT32_MAX || j->id == known->id ||
+           exec_deny(x, KV_CONFLICT, "the token replaces node %u, but node.id is %u; next: correct the configuration",
+                     known->id, j->id);
+}
+
+/* A cordon or a drain was meant for the old machine, and ends. */
+static void join_instead(struct exec *x, struct roll *r, struct token *t, const struct kv_node_info *j,
+                         struct kv_arena *arena)
+{
+    struct kv_node_info *known = roll_find(r, t->replaces), said = *j;
+    if (!check_replacement(x, known, t, j) || !check_place_of(x, r, j, t->replaces)) return;
+    if (!x->is_write) {
+        exec_reply_ok(x);
+        return;
+    }
+    if (said.roles != 0 && missed(r, known, said.roles, KV_NODE_CORDONED) != NULL) said.roles = 0; /* as set_self() */
+    *known = rejoined(known, t, &said);
+    known->state = KV_NODE_UP;
+    t->node = known->id;
+    memcpy(t->key, j->key.data, sizeof t->key);
+    if (put_node(x, known) && token_put(x, t) && put_ids(x, r) && drain_job(x, known->id, KV_NODE_UP, false, arena))
+        reply_rejoin(x, r, x->version.index, known->id);
 }
 
 static void join_first(struct exec *x, struct roll *r, struct token *t, const struct kv_node_info *j)
@@ -351,6 +484,7 @@ static void join(struct exec *x, const struct kv_slice *a, struct kv_arena *aren
         return;
     }
     if (t.node != 0) join_again(x, r, &t, &j);
+    else if (t.replaces != 0) join_instead(x, r, &t, &j, arena);
     else join_first(x, r, &t, &j);
 }
 

@@ -6,13 +6,15 @@
 #include "client/wire/hello.h"
 #include "client/wire/join_token.h"
 #include "client/wire/message.h"
+#include "server/cluster/accident.h"
+#include "server/cluster/keyspaces.h"
+#include "server/cluster/nodes.h"
 #include "server/commands/catalog/exec_nodes.h"
 #include "server/gateway/gate.h"
 #include "server/gateway/host.h"
 #include "server/net/fault.h"
 #include "server/net/keepalive.h"
 #include "server/net/lines.h"
-#include "server/cluster/nodes.h"
 #include "server/net/peer.h"
 #include "server/request/request.h"
 
@@ -36,10 +38,18 @@ struct native {
     uint32_t node;         /* of a peer node; 0 = a client */
     struct joiner *joiner; /* NULL: not one that asks to join */
     bool is_keepalive;     /* of `node`, and not its link */
+    bool is_early;         /* a client that came before this node knew the cluster's keys */
     bool draining;
     struct kv_map lines;
     char mismatch[HELLO_MISMATCH_BYTES];
 };
+
+/* A node that has just joined gets the access table from the first peer that dials it, ahead of the keyspaces. */
+static bool awaits_keys(const struct worker *w)
+{
+    enum { AWAIT_MS = 3000 };
+    return !nodes_are_one(w) && !keyspaces_are_known(w) && env_now_ns(w->env) - w->started_ns < KV_MS(AWAIT_MS);
+}
 
 static enum kv_err judge(void *context, const uint8_t key[CHANNEL_KEY_BYTES], struct kv_slice payload, const char **why)
 {
@@ -60,7 +70,12 @@ static enum kv_err judge(void *context, const uint8_t key[CHANNEL_KEY_BYTES], st
     if (hello.role == HELLO_NODE || hello.role == HELLO_KEEPALIVE) {
         const struct nodes_entry *node = nodes_find(w, hello.node);
         if (node == NULL || memcmp(node->key, key, CHANNEL_KEY_BYTES) != 0) {
-            *why = "no node of this cluster has that id and key";
+            (void)snprintf(
+                n->mismatch, sizeof n->mismatch,
+                "no node of this cluster has that id and key: node %u was replaced, or this machine has lost "
+                "its key; next: kvctl node list, and kvctl node replace %u if it is down",
+                hello.node, hello.node);
+            *why = node == NULL ? "no node of this cluster has that id and key" : n->mismatch;
             return KV_AUTH;
         }
         if (node->state == KV_NODE_REMOVED) {
@@ -82,6 +97,7 @@ static enum kv_err judge(void *context, const uint8_t key[CHANNEL_KEY_BYTES], st
     } else if (!access_key_caller(w, key, &g->caller)) {
         char hex[2 * CHANNEL_KEY_BYTES + 1];
         keys_hex(key, hex);
+        n->is_early = awaits_keys(w);
         (void)snprintf(n->mismatch, sizeof n->mismatch,
                        "node %u is up but does not accept your key; next: kvctl user add NAME --public-key %s, or put "
                        "it in client.keys and send SIGHUP",
@@ -316,6 +332,10 @@ static enum kv_err native_feed(struct gate *g, struct kv_slice in, size_t *consu
     struct native *n = g->state;
     *consumed = in.size; /* the channel keeps what is incomplete */
     enum kv_err err = channel_feed(n->channel, in, g->out);
+    if (n->is_early) { /* a refusal would be final, but after a closed connection the client tries again */
+        kv_buf_clear(g->out);
+        return KV_CLOSED;
+    }
     struct kv_slice frame;
     while (err == KV_OK) {
         if (output_is_full(g)) return KV_BUSY; /* the channel keeps the frames for the next call */
@@ -326,6 +346,7 @@ static enum kv_err native_feed(struct gate *g, struct kv_slice in, size_t *consu
         struct worker *w = host_worker(g);
         JOURNAL(w->journal, client, WARN, "native-refused", "peer=%s:%u err=%s why=\"%s\"", g->peer.host, g->peer.port,
                 kv_err_name(err), channel_refusal(n->channel));
+        accident_refused(w, channel_refusal(n->channel), &g->peer);
         return err;
     }
     if (channel_established(n->channel)) channel_flush(n->channel, g->out);

@@ -3,6 +3,7 @@
 
 #include "client/base/key.h"
 #include "client/base/text.h"
+#include "server/gateway/own_address.h"
 #include "server/gateway/resp/gate_resp.h"
 
 /* The cluster face (R19): what a Redis Cluster's clients and tools ask, in the formats of Redis 7.0.
@@ -41,7 +42,7 @@ bool resp_face_admits(struct gate *g, const struct kv_op_info *info, struct kv_r
     if (is_replicas) request->level = KV_LEVEL_ANY; /* fetched from whichever replica answers soonest, if it is fetched at all */
     if (is_replicas && owner.is_held_here) return true;
     if (owner.is_led_here || owner.leader == 0 || !find_node(g, owner.leader, &node) || node.cluster == 0) return true;
-    resp_put_error(&c->scratch, "MOVED %u %s:%u", slot, node.host, node.cluster);
+    resp_put_error(&c->scratch, "MOVED %u %s:%u", slot, own_address_for(g, node.host), node.cluster);
     return false;
 }
 
@@ -92,7 +93,10 @@ static bool view_open(struct gate *g, struct view *v)
     if (v->ranges == NULL || v->nodes == NULL) return false;
     slot = cursor = 0;
     for (uint32_t i = 0; i < v->range_count; i++) s->range_next(s->node, &slot, &v->ranges[i]);
-    for (uint32_t i = 0; i < v->node_count; i++) s->node_next(s->node, &cursor, &v->nodes[i]);
+    for (uint32_t i = 0; i < v->node_count; i++) {
+        s->node_next(s->node, &cursor, &v->nodes[i]);
+        v->nodes[i].host = own_address_for(g, v->nodes[i].host);
+    }
     return true;
 }
 

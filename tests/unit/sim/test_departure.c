@@ -147,7 +147,7 @@ START_TEST(the_map_says_who_is_leaving)
     struct kv_map_info map;
     move_begin(1);
     run_until(is_joint, false);
-    status_map(cluster_worker(cluster, leads), &bytes);
+    status_map(cluster_worker(cluster, leads), NULL, &bytes);
     ck_assert_int_eq(kv_map_decode(kv_buf_slice(&bytes), &arena, &map), KV_OK);
     ck_assert_uint_gt(map.partition_count, PARTITION);
     for (uint32_t i = 0; i < map.partition_count; i++) ck_assert_uint_eq(map.partitions[i].leaving, map.partitions[i].id == PARTITION ? mover : 0);

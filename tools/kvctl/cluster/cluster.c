@@ -83,53 +83,6 @@ int node_show_run(struct kvctl *k, const struct args *a, const char *const *word
 }
 
 /* Each leader marks the replicas of its own groups, so every other node is asked. */
-int node_replace_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)
-{
-    (void)a;
-    (void)count;
-    uint32_t id, node_count, expected = 0, unheard = 0;
-    int64_t marked = 0;
-    int code;
-    if (!nodes_id(k, words[0], &id)) return EXIT_USAGE;
-    struct node *nodes = nodes_read(k, &node_count, &code);
-    if (nodes == NULL) return code;
-    bool known = false;
-    for (uint32_t i = 0; i < node_count; i++) known = known || nodes[i].id == id;
-    const struct kv_map_info *map = kv_client_map(kv_client_of(k->kv));
-    for (uint32_t i = 0; known && i < map->partition_count; i++)
-        for (uint32_t n = 0; n < map->partitions[i].node_count; n++) expected += map->partitions[i].nodes[n] == id;
-    if (!known) {
-        nodes_free(nodes, node_count);
-        return nodes_unknown(k, id);
-    }
-    struct kv_slice node = kv_str(words[0]);
-    nodes_ask(k, nodes, node_count, KV_OP_KVREPLACE, &node, 1, id);
-    for (uint32_t i = 0; i < node_count; i++) {
-        if (nodes[i].id == id) continue;
-        unheard += nodes[i].result.err != KV_OK;
-        marked += nodes[i].number;
-    }
-    nodes_free(nodes, node_count);
-    if (k->format == FORMAT_JSON) {
-        struct kv_buf line = {0};
-        struct kv_json json = output_record(&line);
-        kv_json_u64(&json, "node", id);
-        kv_json_i64(&json, "marked", marked);
-        kv_json_u64(&json, "replicas", expected);
-        if (nodes_record_print(k, &json) != EXIT_OK) return EXIT_INTERNAL;
-    } else {
-        printf("%lld of %u replicas of node %u get new ids\n", (long long)marked, expected, id);
-    }
-    if (marked >= (int64_t)expected) return EXIT_OK;
-    if (node_count == 1)
-        kvctl_say(k, "there is no other node to take its replicas from");
-    else if (unheard > 0)
-        kvctl_say(k, "%u nodes did not answer; next: kvctl status, then again", unheard);
-    else
-        kvctl_say(k, "some groups have no leader, or are led by node %u itself; next: kvctl status, then again", id);
-    return EXIT_NO_QUORUM;
-}
-
 int log_level_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)
 {
     (void)a;

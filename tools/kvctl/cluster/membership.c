@@ -9,12 +9,14 @@
 #include "tools/kvctl/nodes.h"
 #include "tools/kvctl/keyspace/zones.h"
 
-/* kvctl node add token cordon uncordon drain remove. */
+/* kvctl node add token replace cordon uncordon drain remove. */
 
 enum { TOKEN_TTL_MS = 3600000 };
 
-/* The secret is made here and goes to nobody but who runs the new node: the cluster is told its hash. An exit code. */
-static int token_make(struct kvctl *k, const struct args *a, char text[JOIN_TOKEN_TEXT_BYTES], uint64_t *ttl_ms)
+/* The secret is made here and goes to nobody but who runs the new node: the cluster is told its hash. An exit code.
+ * `replaces`: the id of the node whose place the token gives away, or NULL. */
+static int token_make(struct kvctl *k, const struct args *a, const char *replaces, char text[JOIN_TOKEN_TEXT_BYTES],
+                      uint64_t *ttl_ms)
 {
     const char *ttl = args_get(a, "ttl");
     uint64_t ttl_ns = KV_MS(TOKEN_TTL_MS);
@@ -36,8 +38,11 @@ static int token_make(struct kvctl *k, const struct args *a, char text[JOIN_TOKE
     randombytes_buf(token.secret, sizeof token.secret);
     join_token_hash(token.secret, hash);
     *ttl_ms = ttl_ns / 1000000u;
-    struct kv_slice args[2] = {kv_slice(hash, sizeof hash), kv_slice(digits, kv_format_i64((int64_t)*ttl_ms, digits))};
-    if (kv_command(k->kv, KV_OP_KSTOKEN, args, 2, &r) == KV_OK) join_token_print(&token, text);
+    struct kv_slice args[4] = {kv_slice(hash, sizeof hash), kv_slice(digits, kv_format_i64((int64_t)*ttl_ms, digits)),
+                               kv_str(replaces == NULL ? "" : replaces), kv_str("FORCE")};
+    uint32_t count = replaces == NULL ? 2 : args_get(a, "force") == NULL ? 3 : 4;
+    enum kv_op op = replaces == NULL ? KV_OP_KSTOKEN : KV_OP_KSREPLACE;
+    if (kv_command(k->kv, op, args, count, &r) == KV_OK) join_token_print(&token, text);
     else code = kvctl_fail(k, &r);
     sodium_memzero(&token, sizeof token);
     return code;
@@ -49,7 +54,7 @@ int node_token_run(struct kvctl *k, const struct args *a, const char *const *wor
     (void)count;
     char text[JOIN_TOKEN_TEXT_BYTES];
     uint64_t ttl_ms = 0;
-    int code = token_make(k, a, text, &ttl_ms);
+    int code = token_make(k, a, NULL, text, &ttl_ms);
     if (code != EXIT_OK) return code;
     if (k->format == FORMAT_JSON) {
         struct kv_buf line = {0};
@@ -90,6 +95,18 @@ static int add_plan(struct kvctl *k, const struct node *nodes, uint32_t count)
     return EXIT_OK;
 }
 
+struct join_address {
+    char text[KV_HOST_BYTES_MAX + 16];
+};
+
+static struct join_address join_address_of(const struct node *n)
+{
+    struct join_address a;
+    bool is_v6 = strchr(n->addr.host, ':') != NULL;
+    snprintf(a.text, sizeof a.text, "%s%s%s:%u", is_v6 ? "[" : "", n->addr.host, is_v6 ? "]" : "", n->addr.port);
+    return a;
+}
+
 static void add_advice(const struct node *contact, uint64_t ttl_ms)
 {
     enum kv_host_kind kind = kv_host_kind(kv_str(contact->addr.host));
@@ -119,23 +136,119 @@ int node_add_run(struct kvctl *k, const struct args *a, const char *const *words
     } else {
         nodes_ask(k, nodes, node_count, KV_OP_KVSTATUS, NULL, 0, 0);
         while (at + 1 < node_count && nodes[at].json == NULL) at++;
-        code = token_make(k, a, token, &ttl_ms);
-        const char *host = nodes[at].addr.host, *open = strchr(host, ':') == NULL ? "" : "[", *close = open[0] == '\0' ? "" : "]";
-        unsigned port = nodes[at].addr.port;
+        code = token_make(k, a, NULL, token, &ttl_ms);
+        struct join_address join = join_address_of(&nodes[at]);
         if (code == EXIT_OK && k->format == FORMAT_JSON) {
             struct kv_buf line = {0};
             struct kv_json json = output_record(&line);
-            kv_json_format(&json, "join", "%s%s%s:%u", open, host, close, port);
+            kv_json_str(&json, "join", join.text);
             kv_json_str(&json, "token", token);
             kv_json_u64(&json, "ttl_ms", ttl_ms);
             code = nodes_record_print(k, &json);
         } else if (code == EXIT_OK) {
-            printf("kvd --join %s%s%s:%u --token %s\n", open, host, close, port, token);
+            printf("kvd --join %s --token %s\n", join.text, token);
         }
         if (code == EXIT_OK && !k->quiet && k->format == FORMAT_TABLE)
             add_advice(&nodes[at], ttl_ms);
         sodium_memzero(token, sizeof token);
     }
+    nodes_free(nodes, node_count);
+    return code;
+}
+
+struct replacement {
+    uint32_t id, replicas, unheard;
+    int64_t marked;
+    const struct node *contact;        /* a node that answers */
+    char token[JOIN_TOKEN_TEXT_BYTES]; /* empty: no new machine is admitted */
+    uint64_t ttl_ms;
+};
+
+/* Has the leaders give the node's replicas new ids. */
+static void replace_replicas(struct kvctl *k, struct node *nodes, uint32_t count, const char *id, struct replacement *r)
+{
+    struct kv_slice node = kv_str(id);
+    nodes_ask(k, nodes, count, KV_OP_KVREPLACE, &node, 1, r->id);
+    for (uint32_t i = 0; i < count; i++) {
+        if (nodes[i].id == r->id) continue;
+        r->unheard += nodes[i].result.err != KV_OK;
+        r->marked += nodes[i].number;
+    }
+}
+
+static int replace_print(struct kvctl *k, const struct replacement *r)
+{
+    bool has_token = r->token[0] != '\0';
+    if (k->format == FORMAT_JSON) {
+        struct kv_buf line = {0};
+        struct kv_json json = output_record(&line);
+        kv_json_u64(&json, "node", r->id);
+        kv_json_i64(&json, "marked", r->marked);
+        kv_json_u64(&json, "replicas", r->replicas);
+        if (has_token) {
+            kv_json_str(&json, "join", join_address_of(r->contact).text);
+            kv_json_str(&json, "token", r->token);
+            kv_json_u64(&json, "ttl_ms", r->ttl_ms);
+        }
+        return nodes_record_print(k, &json);
+    }
+    if (has_token) printf("kvd --join %s --token %s\n", join_address_of(r->contact).text, r->token);
+    if (has_token && k->quiet) return EXIT_OK;
+    fprintf(has_token ? stderr : stdout, "%lld of %u replicas of node %u get new ids\n", (long long)r->marked,
+            r->replicas, r->id);
+    if (!has_token) return EXIT_OK;
+    fprintf(stderr, "the machine that runs this command becomes node %u, and the old one is refused from then on\n",
+            r->id);
+    add_advice(r->contact, r->ttl_ms);
+    return EXIT_OK;
+}
+
+/* Why not every replica gets a new id. An exit code. */
+static int replace_explain(struct kvctl *k, const struct replacement *r, uint32_t node_count)
+{
+    if (r->marked >= (int64_t)r->replicas) return EXIT_OK;
+    if (node_count == 1) kvctl_say(k, "there is no other node to take its replicas from");
+    else if (r->unheard > 0) kvctl_say(k, "%u nodes did not answer; next: kvctl status, then again", r->unheard);
+    else
+        kvctl_say(k, "some groups have no leader, or are led by node %u itself; next: kvctl status, then again", r->id);
+    return EXIT_NO_QUORUM;
+}
+
+/* A node that is down may be replaced by a new machine. One that runs keeps its place, and only gets new replicas. */
+int node_replace_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)
+{
+    (void)count;
+    struct replacement r = {0};
+    const struct node *old = NULL;
+    uint32_t node_count;
+    int code;
+    if (!nodes_id(k, words[0], &r.id)) return EXIT_USAGE;
+    struct node *nodes = nodes_read_status(k, &node_count, &code);
+    if (nodes == NULL) return code;
+    for (uint32_t i = 0; i < node_count; i++) {
+        if (nodes[i].id == r.id) old = &nodes[i];
+        else if (r.contact == NULL && nodes[i].json != NULL) r.contact = &nodes[i];
+    }
+    if (old == NULL) {
+        nodes_free(nodes, node_count);
+        return nodes_unknown(k, r.id);
+    }
+    r.replicas = old->replicas;
+    if (old->json != NULL)
+        kvctl_say(k, "node %u is running and keeps its place; to put a new machine there, stop it first", r.id);
+    else if (r.contact != NULL && nodes_number(r.contact->json, "feature_level") < 3)
+        kvctl_say(k,
+                  "no new machine can take the place of node %u before kvctl upgrade finalize; next: start it with "
+                  "its key, or add a node at another address and drain this one",
+                  r.id);
+    else if (r.contact != NULL) code = token_make(k, a, words[0], r.token, &r.ttl_ms);
+    if (code == EXIT_OK) {
+        replace_replicas(k, nodes, node_count, words[0], &r);
+        code = replace_print(k, &r);
+    }
+    /* Replicas that were not marked get new ids too, as soon as the empty machine is there. */
+    if (code == EXIT_OK && r.token[0] == '\0') code = replace_explain(k, &r, node_count);
+    sodium_memzero(r.token, sizeof r.token);
     nodes_free(nodes, node_count);
     return code;
 }
@@ -225,11 +338,18 @@ static struct removal removal_ask(struct kvctl *k, struct node *n, bool waits)
     return r;
 }
 
+static void advise_replace(struct kvctl *k, uint32_t id)
+{
+    kvctl_say(k, "node %u does not answer; if it is dead, kvctl node replace %u puts a new machine in its place", id,
+              id);
+}
+
 static void removal_explain(struct kvctl *k, const struct removal *r, uint32_t id, uint32_t replicas, bool is_blocked)
 {
     if (is_blocked && replicas > 0) {
         kvctl_say(k, "node %u still holds %u replicas; next: kvctl node drain %u, and again when they are gone", id,
                   replicas, id);
+        if (!r->answers) advise_replace(k, id);
         if (!r->answers && r->ap_replicas > 0)
             kvctl_say(k, "AP partitions that have lost their majority cannot move; when only those are left, "
                          "--force recovers them from a surviving owner");
@@ -267,6 +387,7 @@ int node_state_run(struct kvctl *k, const struct args *a, const char *const *wor
     struct removal removal = {.answers = true};
     if (code == EXIT_OK && to == KV_NODE_REMOVED && nodes[at].state != KV_NODE_REMOVED)
         removal = removal_ask(k, &nodes[at], replicas == 0 && !is_forced && !is_dry);
+    else if (code == EXIT_OK && stuck > 0) removal = removal_ask(k, &nodes[at], false);
     nodes_free(nodes, node_count);
     if (code != EXIT_OK) {
         kv_buf_free(&list);
@@ -311,6 +432,7 @@ int node_state_run(struct kvctl *k, const struct args *a, const char *const *wor
     code = nodes_buf_print(k, &out);
     if (to == KV_NODE_REMOVED) removal_explain(k, &removal, id, replicas, is_blocked);
     else if (stuck > 0) kvctl_say(k, "%u replicas of node %u have nowhere to go; next: add a node with the role (kvctl node add), or kvctl node uncordon another, then again", stuck, id);
+    if (to == KV_NODE_DRAINING && !removal.answers) advise_replace(k, id);
     return code != EXIT_OK ? code : is_blocked ? EXIT_CONDITION
                                                : EXIT_OK;
 }

@@ -261,6 +261,47 @@ START_TEST(there_is_room_for_a_limited_number)
 }
 END_TEST
 
+static enum kv_err make_replacement(uint32_t token, const char *id)
+{
+    struct kv_slice args[3] = {hash_of(token), kv_str("60000"), kv_str(id)};
+    return system_run(KV_OP_KSREPLACE, args, 3);
+}
+
+static enum kv_err join_unnamed(uint32_t token, const char *host, uint32_t key)
+{
+    return join_of(KV_OP_KSJOIN, token, node(UINT32_MAX, host, key));
+}
+
+START_TEST(a_new_machine_takes_the_place_of_a_node)
+{
+    m.exec.feature = 3;
+    ck_assert_int_eq(seed(3), KV_OK);
+    ck_assert_int_eq(make_token(50, "60000"), KV_OK);
+    struct kv_node_info old = node(99, "10.0.0.9", 9);
+    old.zone = kv_str("east");
+    old.capacity = 200;
+    ck_assert_int_eq(join_of(KV_OP_KSJOIN, 50, old), KV_OK);
+    ck_assert_int_eq(set_state("6", "draining"), KV_OK);
+    refused(make_replacement(51, "7"), KV_NOT_FOUND, "no node 7");
+    refused(make_replacement(51, "x"), KV_BAD_ARGUMENT, "KSREPLACE");
+    for (uint32_t token = 51; token <= 52; token++) ck_assert_int_eq(make_replacement(token, "6"), KV_OK);
+    refused(join(51, "10.0.0.9", 10), KV_CONFLICT, "node.id is 99");
+    refused(join_unnamed(51, "10.0.0.2", 10), KV_CONFLICT, "is that of node 2");
+    refused(join_unnamed(51, "10.0.0.9", 2), KV_CONFLICT, "is that of node 2");
+    for (int again = 0; again < 2; again++) {
+        ck_assert_int_eq(join_unnamed(51, "10.0.0.9", 10), KV_OK);
+        struct kv_map_info map = map_told();
+        ck_assert_uint_eq(map.node_count, 4);
+        const struct kv_node_info *now = &map.nodes[3];
+        ck_assert(now->id == 6 && now->state == KV_NODE_UP && now->capacity == 200);
+        ck_assert(kv_slice_eq(now->key, kv_slice(keys[10], 32)) && kv_slice_eq(now->zone, kv_str("east")));
+    }
+    refused(join(50, "10.0.0.9", 9), KV_AUTH, "node 6 was replaced");
+    refused(join_unnamed(51, "10.0.0.9", 11), KV_AUTH, "was used by node 6");
+    refused(join_unnamed(52, "10.0.0.9", 11), KV_AUTH, "replaced since");
+}
+END_TEST
+
 START_TEST(the_list_of_ids_is_read_strictly)
 {
     uint32_t next, ids[KV_NODES_MAX], count;
@@ -284,6 +325,7 @@ int main(void)
     tcase_add_test(tc, roles_change_while_others_have_them);
     tcase_add_test(tc, a_node_says_where_it_stands);
     tcase_add_test(tc, there_is_room_for_a_limited_number);
+    tcase_add_test(tc, a_new_machine_takes_the_place_of_a_node);
     tcase_add_test(tc, the_list_of_ids_is_read_strictly);
     suite_add_tcase(suite, tc);
     return unit_finish(suite);
