@@ -67,6 +67,8 @@ until_ok 20 reads kvd2 || die "the data is gone after a restart of all nodes"
 
 up single
 admits_only_shop single
+expect "a single node sends cluster clients to the address that they reached" 10.77.0.5 \
+    "$(shop single cluster slots | grep -E '^[0-9]+\.' | sort -u)"
 signal single TERM || die "the single node does not stop cleanly"
 up single
 reads single || die "the single node has lost its data"

@@ -20,13 +20,13 @@ installed_release_is_whole() { # PREFIX
     for program in "$1"/bin/*; do
         name=${program##*/}
         expect "$name --version" "$name $version" "$("$program" --version | cut -d ' ' -f 1,2)"
-        mandoc -T ascii -O width=300 "$1/share/man/man1/$name".1* | sed 's/.\x08//g' >"$T/page"
+        zcat -f "$1/share/man/man1/$name".1* | mandoc -T ascii -O width=300 | sed 's/.\x08//g' >"$T/page"
         grep -qF "kvd $version" "$T/page" || die "$name has no man page of this version"
         for option in $("$program" --help | grep -oE -- '--[a-z][a-z-]+' | sort -u); do
             grep -qF -- "$option" "$T/page" || die "the man page of $name lacks $option"
         done
     done
-    mandoc -T lint -W warning "$1"/share/man/man*/* || die "the man pages are malformed"
+    for page in "$1"/share/man/man*/*; do zcat -f "$page" | mandoc -T lint -W warning || die "$page is malformed"; done
     zgrep -q 'coordinator.settle' "$1"/share/man/man5/kvd.yaml.5* || die "the man page of the configuration"
     diff -r -x __pycache__ -x node_modules docs "$1/share/doc/kvd/docs" || die "the manual is incomplete"
     find "$1/share/doc/kvd" -name '*.md' -exec tools/docs/links.py {} + || die "the installed manual has dead links"
