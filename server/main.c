@@ -436,9 +436,11 @@ static int run(struct process *p)
         goto close_env;
     }
     err = first_start_check(c, disk_uv_disk(p->disk), why, sizeof why);
-    if (err == KV_OK) err = load_keys(p, why, sizeof why);
-    if (err == KV_OK) err = first_start_check_key(c, disk_uv_disk(p->disk), p->identity.public_key, why, sizeof why);
-    if (err == KV_CONFLICT) code = 5;
+    if (err != KV_OK) code = 5;
+    else err = load_keys(p, why, sizeof why);
+    if (err != KV_OK) goto close_disk;
+    err = first_start_check_key(c, disk_uv_disk(p->disk), p->identity.public_key, why, sizeof why);
+    if (err != KV_OK) code = 5;
     if (err == KV_OK) err = find_address(p, why, sizeof why);
     if (err == KV_OK) err = probe_ports(p, why, sizeof why);
     if (err != KV_OK) goto close_disk;

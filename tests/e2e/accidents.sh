@@ -39,6 +39,14 @@ node_stop
 refused 5 "$T/d holds another cluster than the one to join" --join "127.0.0.1:$((P + 5))" --token "$token"
 
 # ---- all interfaces ----
+cat >"$T/any.yaml" <<EOF
+cluster:
+  id: $(printf a%031d 1)
+  nodes:
+    - {id: 1, host: 0.0.0.0, native: $N, resp: $P, key: $(printf a%063d 1)}
+    - {id: 2, host: 127.0.0.2, native: $N, resp: $P, key: $(printf a%063d 2)}
+EOF
+refused 2 'node 1 has the host 0.0.0.0' --config "$T/any.yaml"
 password=$(printf 'a-test-password\na-test-password\n' | "$B/kvctl" passwd 2>/dev/null) || die "passwd"
 export REDISCLI_AUTH=a-test-password
 there() { "$B/kvctl" --addr "127.0.0.5:$N" --key "$T/d/client.key" "$@"; }
