@@ -54,7 +54,19 @@ until_ok 20 has '{a}kept' 1 || die "the partition is not back: $(cli get '{a}kep
 
 send_fatal_write '{a}poison2'
 rm "$T/bug"
-expect "a corrected program applies it" "$nodes" "$(kvctl partition retry "$partition" | grep -c 'is applied')"
+# A full pipe holds the command after its first node, while the last one leaves quarantine by other means.
+mkfifo "$T/pipe"
+exec 4<>"$T/pipe"
+dd if=/dev/zero of="$T/pipe" bs=4096 count=1024 oflag=nonblock 2>/dev/null
+kvctl partition retry "$partition" >"$T/pipe" 4>&- &
+retry=$!
+started="$started $retry"
+has_begun() { [ "$(quarantined length)" -lt "$nodes" ]; }
+until_ok 20 has_begun || die "the retry does not begin"
+[ "$nodes" = 1 ] || kvctl partition retry "$partition" "$nodes" >/dev/null 2>&1
+exec 5<"$T/pipe" 4>&-
+expect "a corrected program applies it" "$nodes" "$(grep -ac 'is applied' <&5)"
+wait "$retry" || die "a replica that has left quarantine fails the retry"
 until_ok 20 has '{a}poison2' 1 || die "the retried write is missing"
 expect "the voided write stays without effect" 0 "$(cli exists '{a}poison')"
 expect "no replica is left in quarantine" 0 "$(quarantined length)"

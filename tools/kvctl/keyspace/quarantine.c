@@ -51,15 +51,20 @@ static int survey_begin(struct kvctl *k, const char *partition, struct survey *s
     return s->nodes == NULL ? code : EXIT_OK;
 }
 
-static int ask(struct kvctl *k, const struct survey *s, struct worker_call *c, const char *step)
+static enum kv_err send_step(struct kvctl *k, const struct survey *s, struct worker_call *c, const char *step)
 {
     char partition[12], index[24];
     (void)snprintf(partition, sizeof partition, "%u", s->partition);
     (void)snprintf(index, sizeof index, "%" PRIu64, s->index);
     worker_call_send(k, c, KV_OP_KVQUARANTINE, (struct kv_slice[]){kv_str(step), kv_str(partition), kv_str(index)}, 3);
-    int code = worker_call_wait(k, c) == KV_OK ? EXIT_OK : worker_call_fail(k, c);
+    enum kv_err err = worker_call_wait(k, c);
     kv_buf_free(&c->value);
-    return code;
+    return err;
+}
+
+static int ask(struct kvctl *k, const struct survey *s, struct worker_call *c, const char *step)
+{
+    return send_step(k, s, c, step) == KV_OK ? EXIT_OK : worker_call_fail(k, c);
 }
 
 /* Waits until the node has applied the entry, and says so. */
@@ -154,8 +159,10 @@ int partition_retry_run(struct kvctl *k, const struct args *a, const char *const
         if (g == NULL || (only != 0 && n->id != only)) continue;
         found++;
         s.index = stopped_at(g);
-        code = ask(k, &s, &(struct worker_call){.node = n->id, .worker = (uint32_t)nodes_number(g, "worker")}, "RETRY");
-        if (code == EXIT_OK) code = await_applied(k, &s, n, "applied");
+        struct worker_call c = {.node = n->id, .worker = (uint32_t)nodes_number(g, "worker")};
+        enum kv_err err = send_step(k, &s, &c, "RETRY");
+        /* KV_BAD_ARGUMENT: it has left quarantine since the survey, for example by a snapshot from a released replica. */
+        code = err == KV_OK || err == KV_BAD_ARGUMENT ? await_applied(k, &s, n, "applied") : worker_call_fail(k, &c);
     }
     nodes_free(s.nodes, s.count);
     if (found > 0) return code;
