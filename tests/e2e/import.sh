@@ -30,6 +30,12 @@ refuses() { # MESSAGE OPTION..
 }
 
 # Encodings and line endings.
+given head.tsv 'sku\tprice\na\tx\n' && imports 'a=x sku=price' && says ':1: warning (1 row): looks like a header'
+given head.tsv 'Planet\tMoons\nmars\t2\n' && imports 'Planet=Moons mars=2' && says ':1: warning (1 row): looks like a'
+given head.tsv 'sku\tprice\tstock\na\t1\t2\n' && refuses 'looks like a header'
+given data.tsv 'colour\tblue\nshape\tround\n' && imports 'colour=blue shape=round'
+grep -q warning "$T/err" && die "data is taken for a header"
+given third.tsv 'a\t1\t500000\n' && imports 'a=1' && says 'third column was taken as a TTL'
 given bom.tsv '\357\273\277a\t1\r\n\r\n\t\r\n  \r\nb\t2\t\t' && imports 'a=1 b=2' && says ':3: warning'
 given mac.tsv 'a\t1\rb\t2\r' && imports 'a=1 b=2'
 given cr-as-data.tsv 'a\t1\r2\n' && imports 'a=1\r2' && says 'carriage return'

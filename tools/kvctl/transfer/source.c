@@ -1,12 +1,13 @@
 #include "tools/kvctl/transfer/source.h"
 
+#include <ctype.h>
 #include <errno.h>
 
 #include "client/base/key.h"
 #include "client/base/text.h"
 #include "tools/kvctl/transfer/formula.h"
 
-enum { SHORT_TTL_MS = 10000 };
+enum { SHORT_TTL_MS = 10000, LABEL_BYTES_MAX = 40 };
 
 void source_init(struct source *s, FILE *file, const struct source_options *options)
 {
@@ -147,6 +148,50 @@ static bool either_has(struct kv_slice key, struct kv_slice value, uint8_t byte)
     return lines_has(key, byte) || lines_has(value, byte);
 }
 
+/* Words such as "Unit price" or "user_id". */
+static bool is_label(struct kv_slice cell)
+{
+    for (size_t i = 0; i < cell.size; i++)
+        if (!isalpha(cell.data[i]) && memchr(" _-()", cell.data[i], 5) == NULL) return false;
+    return cell.size > 0 && cell.size <= LABEL_BYTES_MAX && isalpha(cell.data[0]);
+}
+
+/* By its last word. */
+static bool is_usual_label(struct kv_slice cell)
+{
+    static const char *const usual[] = {"key",   "value",       "val",   "id",       "name",  "sku",
+                                        "code",  "user",        "email", "data",     "price", "amount",
+                                        "count", "description", "title", "text",     "url",   "city",
+                                        "score", "product",     "item",  "username", "field", "country"};
+    size_t start = cell.size;
+    while (start > 0 && isalpha(cell.data[start - 1])) start--;
+    for (size_t i = 0; i < sizeof usual / sizeof usual[0]; i++)
+        if (lines_same_name(kv_slice(cell.data + start, cell.size - start), kv_str(usual[i]))) return true;
+    return false;
+}
+
+static size_t digits_in(struct kv_slice cell)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < cell.size; i++) count += isdigit(cell.data[i]) != 0;
+    return count;
+}
+
+/* A first row of labels looks like a header if they are usual ones, or if numbers stand below them. */
+static void tsv_header_inspect(struct source *s, struct kv_slice key, struct kv_slice value)
+{
+    s->tsv_rows++;
+    if (s->tsv_rows == 1 && is_label(key) && is_label(value) && !is_header(key, value)) {
+        s->is_key_label = is_usual_label(key);
+        if (s->is_key_label && is_usual_label(value)) warn_if(s, WARNING_header, true);
+        else s->label_line = s->line;
+    } else if (s->tsv_rows == 2 && s->label_line != 0) {
+        if (2 * digits_in(value) <= value.size && !(s->is_key_label && digits_in(key) > 0)) return;
+        warn_if(s, WARNING_header, true);
+        s->warnings[WARNING_header].first_line = s->label_line;
+    }
+}
+
 /* Looks at the cells as the file spells them: an escaped byte is there on purpose. */
 static void cells_inspect(struct source *s, struct kv_slice key, struct kv_slice value)
 {
@@ -155,6 +200,7 @@ static void cells_inspect(struct source *s, struct kv_slice key, struct kv_slice
     warn_if(s, WARNING_escapes, is_tsv && !s->options.no_escapes && either_has(key, value, '\\'));
     warn_if(s, WARNING_quotes, is_tsv && (is_quoted(key) || is_quoted(value)));
     warn_if(s, WARNING_header, s->options.header != HEADER_ABSENT && is_header(key, value));
+    if (is_tsv && s->options.header == HEADER_DETECT && !s->columns.has_header) tsv_header_inspect(s, key, value);
     warn_if(s, WARNING_spaces, lines_trim(key).size < key.size || (!is_tsv && lines_trim(value).size < value.size));
     warn_if(s, WARNING_empty_key, key.size == 0);
     warn_if(s, WARNING_empty_value, value.size == 0);
@@ -197,11 +243,22 @@ static enum kv_err row_from_columns(struct source *s, struct kv_buf *storage, st
     return err;
 }
 
+static bool is_label_row(struct kv_slice line)
+{
+    uint32_t count = 0;
+    for (bool more = true; more; count++)
+        if (!is_label(lines_cut(&line, '\t', &more))) return false;
+    return count > 2;
+}
+
 static enum kv_err row_from_line(struct source *s, struct kv_buf *storage, struct lines_row *row)
 {
     struct kv_slice line;
     enum kv_err err = row_line_read(s, &line);
-    if (err == KV_OK) err = lines_parse(s->options.format, line, storage, row, s->why);
+    if (err != KV_OK) return err;
+    err = lines_parse(s->options.format, line, storage, row, s->why);
+    if (err == KV_MALFORMED && s->options.format == LINES_TSV && s->tsv_rows == 0 && is_label_row(line))
+        return refuse(s, "this row looks like a header; add --header, or --columns KEY,VALUE[,TTL] with its names");
     if (err != KV_OK || s->options.format != LINES_TSV || row->type[0] != '\0') return err;
     bool more;
     struct kv_slice key = lines_cut(&line, '\t', &more);
@@ -222,6 +279,8 @@ enum kv_err source_next(struct source *s, struct kv_buf *storage, struct lines_r
         return KV_MALFORMED;
     }
     warn_if(s, WARNING_short_ttl, o->format != LINES_JSONL && row->ttl_ms > 0 && row->ttl_ms < SHORT_TTL_MS);
+    warn_if(s, WARNING_ttl_column,
+            o->format == LINES_TSV && o->columns == NULL && !s->columns.has_header && row->ttl_ms > 0);
     warn_if(s, WARNING_unknown_field, row->has_unknown_field);
     return KV_OK;
 }

@@ -6,6 +6,7 @@
  * the user meant is counted as a warning. */
 #define SOURCE_WARNINGS(X)                                                                                             \
     X(short_ttl, "a TTL under 10 seconds; if that column is not a TTL in ms, use --columns 1,2")                       \
+    X(ttl_column, "the third column was taken as a TTL in ms; --columns 1,2 ignores it, --columns 1,2,3 confirms it")  \
     X(escapes, "backslash escapes were decoded; --no-escapes keeps them, as in Windows paths")                         \
     X(quotes, "quotes were stored as data; if a spreadsheet added them, use --format csv")                             \
     X(apostrophe, "an apostrophe before a formula was stored; if export added it, use --spreadsheet")                  \
@@ -49,6 +50,9 @@ struct source {
     struct record record;
     struct columns columns;
     bool started, has_columns;
+    uint64_t tsv_rows;
+    uint64_t label_line; /* of a first TSV row that only the second can show to be a header; else 0 */
+    bool is_key_label;   /* its first cell is a usual name of a column */
 };
 
 void source_init(struct source *s, FILE *file, const struct source_options *options);
