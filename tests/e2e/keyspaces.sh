@@ -189,7 +189,6 @@ refused 4 "keyspace 'log' is there; next: kvctl keyspace show log" keyspace crea
 refused 4 "always there" keyspace create default --partition hash
 refused 2 "is no name" keyspace create 9x --partition hash
 refused 2 "not a number from 1 to 2048" keyspace create bad --partition hash:0
-refused 2 "needs --partition" keyspace create bad
 refused 2 "not hash[:P], range" keyspace create bad --partition tree
 refused 2 "are for list keyspaces" keyspace create bad --partition hash --delimiter :
 refused 3 "no such keyspace: 'bad'" keyspace show bad

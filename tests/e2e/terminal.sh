@@ -62,6 +62,33 @@ leave 129
 grep -q 'put.*cut.*short' "$T/kvctl_history" || die "the history of a session whose terminal went away is gone"
 echo "ok: and that of one whose terminal went away"
 
+"$B/kvctl" keyspace create users >/dev/null || die "keyspace create"
+session "exec $B/kvctl"
+await 'kv> '
+type_keys 'put never stored'
+await 'never stored'
+type_keys '\003get never\r'
+await 'no such key'
+echo "ok: Ctrl-C clears the line"
+type_keys 'use us\t\r'
+await 'kv:users> '
+type_keys 'hsetn\th field green\rget h\r'
+await '^field.green'
+type_keys 'node un\t--dr\t\003'
+await 'cordon --dr.*y-run'
+type_keys 'node \t\003'
+await 'cordon  uncordon'
+echo "ok: Tab completes keyspaces, Redis commands, second words and options; get shows a hash"
+type_keys 'multi\rincr n\rnonsense\rexec\r'
+await 'EXECABORT'
+type_keys 'blpop jobs 0\r'
+await 'blpop jobs 0'
+sleep 1 # until it waits, which shows nothing
+type_keys '\003'
+await 'nothing was taken'
+type_keys 'exit\r'
+leave 0
+
 session "$B/kvctl passwd"
 await 'password: '
 type_keys 'secret\r'
@@ -104,6 +131,9 @@ completes --prefix scan --pre
 completes --if-absent -o json put k v --i
 completes --timeout put --
 completes help he
+completes retry partition re
+completes HGETALL HGETA
+completes --force node remove 4 --f
 try put --pre
 [ "${#COMPREPLY[@]}" = 0 ] || { echo "FAILED: put is offered ${COMPREPLY[*]}"; exit 1; }
 touch "$1/two words.tsv"

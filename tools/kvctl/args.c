@@ -44,13 +44,37 @@ static bool is_word(const char *s)
     return s[0] != '-' || s[1] == 0 || (s[1] >= '0' && s[1] <= '9');
 }
 
+static bool looks_like_option(const char *s)
+{
+    if (s[1] == '-') {
+        size_t size = strspn(s + 2, "abcdefghijklmnopqrstuvwxyz-");
+        return s[2] == 0 || (s[2] != '-' && size > 0 && (s[2 + size] == 0 || s[2 + size] == '='));
+    }
+    return s[2] == 0 ? option_letter(s[1]) >= 0 : args_list_has("-otable -ojson -oraw", s);
+}
+
+bool args_list_has(const char *list, const char *name)
+{
+    size_t size = strlen(name);
+    for (const char *at = list; *at != 0; at += strcspn(at, " "), at += *at == ' ')
+        if (strcspn(at, " ") == size && memcmp(at, name, size) == 0) return true;
+    return false;
+}
+
 bool args_parse(struct args *a, int argc, const char *const *argv, char why[ARGS_WHY_BYTES])
 {
-    bool only_words = false;
+    return args_parse_data(a, argc, argv, NULL, why);
+}
+
+bool args_parse_data(struct args *a, int argc, const char *const *argv, bool (*is_data)(const char *first),
+                     char why[ARGS_WHY_BYTES])
+{
+    bool only_words = false, has_data = false;
     memset(a, 0, sizeof *a);
     for (int i = 0; i < argc; i++) {
         const char *s = argv[i];
-        if (only_words || is_word(s)) {
+        if (only_words || is_word(s) || (has_data && !looks_like_option(s))) {
+            if (a->word_count == 0) has_data = is_data != NULL && is_data(s);
             if (a->word_count == ARGS_WORDS_MAX) {
                 snprintf(why, ARGS_WHY_BYTES, "more than %d words", ARGS_WORDS_MAX);
                 return false;

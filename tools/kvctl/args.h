@@ -16,7 +16,7 @@
     X("level", 0, "LEVEL", "of reads: linearizable, lease, bounded:MS or any")                                         \
     X("quiet", 'q', "", "no progress bar, no remarks")                                                                 \
     X("help", 'h', "", "what the command does, with an example")                                                       \
-    X("ttl", 0, "DURATION", "lifetime of a key, a token (1s to 30d, default 1h) or a fault (10m)")                     \
+    X("ttl", 0, "DURATION", "how long it lasts")                                                                       \
     X("dry-run", 0, "", "only say what stands in the way")                                                             \
     X("if-absent", 0, "", "only if the key does not exist (else exit 4)")                                              \
     X("version", 0, "EPOCH:INDEX", "the version the key must have")                                                    \
@@ -34,17 +34,17 @@
     X("prefix", 0, "P", "only keys that begin with P")                                                                 \
     X("from", 0, "A", "only keys from A on")                                                                           \
     X("to", 0, "B", "only keys below B")                                                                               \
-    X("limit", 0, "N", "scan, watch: rows, then the next cursor; hot: keys (20); check: seconds")                      \
-    X("cursor", 0, "C", "go on where an earlier scan or watch stopped")                                                \
+    X("limit", 0, "N", "at most so many")                                                                              \
+    X("cursor", 0, "C", "continue where an earlier run stopped")                                                       \
     X("feed", 0, "RETENTION", "keep a change feed for so long, from 1s to 365d; or off")                               \
     X("format", 0, "FORMAT", "tsv, csv, jsonl or rdb (default: by the file's name, else tsv)")                         \
-    X("columns", 0, "A,B,..", "import: KEY,VALUE[,TTL] by name or number; export: CSV columns")                        \
+    X("columns", 0, "A,B,..", "which columns")                                                                         \
     X("header", 0, "", "the first row names the columns")                                                              \
     X("no-header", 0, "", "the first row is data")                                                                     \
     X("skip", 0, "LINES", "ignore so many lines at the top, such as a title")                                          \
     X("encoding", 0, "NAME", "convert from it, as windows-1252; binary: keep every byte")                              \
     X("no-escapes", 0, "", "backslashes in TSV are plain characters")                                                  \
-    X("spreadsheet", 0, "", "keep cells that begin with = + - @ as text; import undoes it")                            \
+    X("spreadsheet", 0, "", "keep cells that begin with = + - @ as text")                                              \
     X("absolute-expiry", 0, "", "write when keys expire, so that expired keys do not come back")                       \
     X("db", 0, "N", "Redis: only this database; --keyspace says where it is kept")                                     \
     X("skip-unsupported", 0, "", "Redis: leave out what kvd cannot hold, instead of storing nothing")                  \
@@ -54,10 +54,10 @@
     X("keyspace", 0, "NAME", "whose keys (default: default)")                                                          \
     X("partition", 0, "HOW", "hash[:P], range[:KEY,KEY,..] or list:GROUP=LABEL|LABEL,..")                              \
     X("replicas", 0, "N", "copies of each partition (default 3, or as many as there are nodes)")                       \
-    X("delimiter", 0, "C", "CSV: between cells; list keyspace: ends a key's label (default /)")                        \
+    X("delimiter", 0, "C", "CSV: the character between cells")                                                         \
     X("default", 0, "GROUP", "list: where labels go that no group lists (default: refused)")                           \
     X("at", 0, "KEY", "where the new partition begins")                                                                \
-    X("user", 0, "NAME", "limit: whose requests; passwd: whose line of resp.users")                                    \
+    X("user", 0, "NAME", "whose requests to limit")                                                                    \
     X("password", 0, "", "ask for a password, or read it from stdin")                                                  \
     X("no-password", 0, "", "delete the user's password")                                                              \
     X("anonymous", 0, "", "user default only: local clients without a password act as it")                             \
@@ -67,18 +67,14 @@
     X("burst", 0, "N", "requests allowed at once (default: those of one period)")                                      \
     X("zones", 0, "Z,..", "where its replicas may be; any: anywhere")                                                  \
     X("group", 0, "NAME=L|L", "labels that a group of a list keyspace gains; or a new group")                          \
-    X("no-wait", 0, "", "return as soon as the job is there; watch: once it has caught up")                            \
-    X("force", 0, "",                                                                                                  \
-      "drop: end its jobs; drain: wait for nodes; restore: delete keys first; "                                        \
-      "remove: give up AP writes")                                                                                     \
+    X("no-wait", 0, "", "return as soon as the job has begun")                                                         \
+    X("force", 0, "", "proceed although it would be refused")                                                          \
     X("full", 0, "", "read every row, which also finds corrupt ones")                                                  \
     X("as", 0, "NAME", "restore the keyspace under this name")                                                         \
     X("no-users", 0, "", "leave out users, rights and rate limits")                                                    \
     X("yes", 0, "NAME", "the keyspace's name once more, instead of typing it")
 
-enum { ARGS_WORDS_MAX = 1024,
-       ARGS_OPTIONS_MAX = 96,
-       ARGS_WHY_BYTES = 256 };
+enum { ARGS_WORDS_MAX = 16384, ARGS_OPTIONS_MAX = 96, ARGS_WHY_BYTES = 256 };
 struct args_option {
     const char *name;
     char letter;
@@ -94,6 +90,11 @@ struct args {
 /* Options may stand anywhere before "--"; "-" and negative numbers are words. False: `why` says what
  * is wrong: unknown option, missing value, given twice. */
 bool args_parse(struct args *a, int argc, const char *const *argv, char why[ARGS_WHY_BYTES]);
+/* The same, but if `is_data` holds for the first word, later ones may begin with '-', as -inf does. Only what is spelled
+ * like an option is then taken for one. */
+bool args_parse_data(struct args *a, int argc, const char *const *argv, bool (*is_data)(const char *first),
+                     char why[ARGS_WHY_BYTES]);
+bool args_list_has(const char *list, const char *name);       /* the list is blank-separated */
 const char *args_get(const struct args *a, const char *name); /* NULL: not given; name must exist */
 const struct args_option *args_option(uint32_t index);        /* NULL past the last */
 

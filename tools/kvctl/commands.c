@@ -7,6 +7,7 @@
 #include "tools/kvctl/data/feed.h"
 #include "tools/kvctl/keyspace/quarantine.h"
 #include "tools/kvctl/kvctl.h"
+#include "tools/kvctl/resp/redis.h"
 #include "tools/kvctl/terminal.h"
 
 /* Every command once: parsing, help, completion and the REPL come from these rows. */
@@ -161,10 +162,31 @@ const struct command commands[] = {
      "kvctl limit remove --user shop --keyspace orders", 0, 0, limit_remove_run, true},
     {"passwd", "", "hash a password for resp.password or the resp.users file", "user",
      "kvctl passwd --user app --keyspace orders >>users", 0, 0, passwd_run, false},
+    {"redis", "COMMAND [ARG..]", "run a Redis command; this word may be left out, unless kvctl has the same name",
+     "idempotency-key read-quorum write-quorum via", "kvctl HSET user:1 name Ada", 1, ARGS_WORDS_MAX, redis_run, true},
+    {"use", "KEYSPACE", "at the prompt: run the commands that follow in this keyspace", "",
+     "printf 'use users\\nscan\\n' | kvctl", 1, 1, use_run, true},
     {"completion", "bash", "print the completion script of a shell", "", ". <(kvctl completion bash)", 1, 1,
      completion_run, false},
     {"version", "", "print the version", "", "kvctl version", 0, 0, version_run, false},
     {0}};
+
+static const struct command *command_named(const char *name)
+{
+    for (const struct command *c = commands; c->name != NULL; c++)
+        if (strcmp(c->name, name) == 0) return c;
+    return NULL;
+}
+
+static bool begins_redis_command(const char *word)
+{
+    return strcmp(word, "redis") == 0 || (command_named(word) == NULL && redis_name_find(word, NULL));
+}
+
+bool command_parse(struct args *a, int argc, const char *const *argv, char why[ARGS_WHY_BYTES])
+{
+    return args_parse_data(a, argc, argv, begins_redis_command, why);
+}
 
 const struct command *command_find(const struct args *a, uint32_t *name_words)
 {
@@ -176,49 +198,8 @@ const struct command *command_find(const struct args *a, uint32_t *name_words)
         if (strlen(a->words[0]) != first || memcmp(a->words[0], c->name, first) != 0) continue;
         if (blank == NULL || strcmp(a->words[1], blank + 1) == 0) return c;
     }
-    return NULL;
-}
-
-static bool in_list(const char *list, const char *name)
-{
-    size_t size = strlen(name);
-    for (const char *at = list; *at != 0; at += strcspn(at, " "), at += *at == ' ')
-        if (strcspn(at, " ") == size && memcmp(at, name, size) == 0) return true;
-    return false;
-}
-
-static void options_help(const char *list, FILE *out)
-{
-    for (uint32_t i = 0; args_option(i) != NULL; i++) {
-        const struct args_option *o = args_option(i);
-        char text[64];
-        if (!in_list(list, o->name)) continue;
-        snprintf(text, sizeof text, "%s%c%s--%s %s", o->letter != 0 ? "-" : "", o->letter != 0 ? o->letter : ' ',
-                 o->letter != 0 ? ", " : "   ", o->name, o->value);
-        fprintf(out, "  %-32s %s\n", text, o->help);
-    }
-}
-
-void command_help(const struct command *c, FILE *out)
-{
-    fprintf(out, "kvctl %s%s%s\n  %s\n\n", c->name, c->operands[0] != 0 ? " " : "", c->operands, c->summary);
-    if (c->options[0] != 0) fprintf(out, "options\n");
-    options_help(c->options, out);
-    fprintf(out, "%sexample\n  %s\n\nof every command\n", c->options[0] != 0 ? "\n" : "", c->example);
-    options_help(GLOBAL_OPTIONS, out);
-}
-
-void commands_help(FILE *out)
-{
-    fprintf(out, "kvctl COMMAND [OPTIONS], or kvctl alone for a prompt\n\n");
-    for (const struct command *c = commands; c->name != NULL; c++)
-        fprintf(out, "  %-15s %-18s %s\n", c->name, c->operands, c->summary);
-    fprintf(out, "\noptions\n");
-    options_help(GLOBAL_OPTIONS, out);
-    fprintf(out, "\nexit codes: 0 ok, 1 internal, 2 usage or malformed input, 3 not found, 4 condition failed,\n"
-                 "5 auth, 6 no quorum, 7 timeout or maybe applied, 8 throttled\n"
-                 "example\n  kvctl put greeting hello && kvctl get greeting\n"
-                 "kvctl COMMAND --help says more, with an example.\n");
+    *name_words = 0;
+    return a->word_count > 0 && redis_name_find(a->words[0], NULL) ? command_named("redis") : NULL;
 }
 
 bool command_globals(struct kvctl *k, const struct args *a)
@@ -271,21 +252,30 @@ static int command_unknown(const struct kvctl *k, const char *word)
         if (size > 0 && strncmp(c->name, word, size) == 0 && c->name[size] == ' ')
             snprintf(seconds + used, sizeof seconds - used, "%s%s", used > 0 ? ", " : "", c->name + size + 1);
     }
-    if (seconds[0] != 0) return kvctl_usage(k, "%s: one of %s must follow; next: kvctl --help", word, seconds);
+    if (seconds[0] != 0) return kvctl_usage(k, "%s: one of %s must follow; next: kvctl %s --help", word, seconds, word);
     return kvctl_usage(k, "unknown command %.100s; next: kvctl --help", word);
+}
+
+/* Of a command, a Redis command or a group. False: the words name none of them. */
+static bool help_print(const struct args *a)
+{
+    uint32_t name_words;
+    struct redis_name redis;
+    const struct command *c = command_find(a, &name_words);
+    if (c == NULL) return a->word_count > 0 && group_help(a->words[0], stdout);
+    if (c->run == redis_run && a->word_count > name_words && redis_name_find(a->words[name_words], &redis))
+        redis_name_help(&redis, stdout);
+    command_help(c, stdout);
+    return true;
 }
 
 /* "help put", "help node list" */
 static int command_help_of(const struct kvctl *k, const struct args *a)
 {
     struct args rest = *a;
-    uint32_t name_words;
     rest.word_count--;
     memmove(rest.words, rest.words + 1, rest.word_count * sizeof rest.words[0]);
-    const struct command *c = command_find(&rest, &name_words);
-    if (c == NULL) return command_unknown(k, rest.words[0]);
-    command_help(c, stdout);
-    return EXIT_OK;
+    return help_print(&rest) ? EXIT_OK : command_unknown(k, rest.words[0]);
 }
 
 int command_run(struct kvctl *k, const struct args *a)
@@ -293,26 +283,28 @@ int command_run(struct kvctl *k, const struct args *a)
     uint32_t name_words = 0;
     k->command = NULL;
     if (a->word_count > 1 && strcmp(a->words[0], "help") == 0) return command_help_of(k, a);
-    const struct command *c = command_find(a, &name_words);
-    if (c == NULL && (args_get(a, "help") != NULL || (a->word_count > 0 && strcmp(a->words[0], "help") == 0))) {
-        commands_help(stdout);
+    if (args_get(a, "help") != NULL || (a->word_count > 0 && strcmp(a->words[0], "help") == 0)) {
+        if (!help_print(a)) commands_help(stdout);
         return EXIT_OK;
     }
+    const struct command *c = command_find(a, &name_words);
     if (c == NULL) return command_unknown(k, a->word_count > 0 ? a->words[0] : "");
     k->command = c->name;
-    if (args_get(a, "help") != NULL) {
-        command_help(c, stdout);
-        return EXIT_OK;
+    bool is_also_redis = c->run != redis_run && redis_name_find(c->name, NULL);
+    if (redis_multi_is_open(k) && c->run != redis_run) {
+        if (!is_also_redis) return kvctl_usage(k, "only Redis commands can be queued inside MULTI; next: DISCARD");
+        c = command_named("redis");
+        name_words = 0;
     }
     for (uint32_t i = 0; args_option(i) != NULL; i++) {
         const char *name = args_option(i)->name;
-        if (args_get(a, name) != NULL && !in_list(GLOBAL_OPTIONS, name) && !in_list(c->options, name))
+        if (args_get(a, name) != NULL && !args_list_has(GLOBAL_OPTIONS, name) && !args_list_has(c->options, name))
             return kvctl_usage(k, "has no option --%s; next: kvctl %s --help", name, c->name);
     }
     uint32_t count = a->word_count - name_words;
     if (count < c->words_min || count > c->words_max)
-        return kvctl_usage(k, "takes %s, not %u words; as: %s", c->operands[0] != 0 ? c->operands : "no words", count,
-                           c->example);
+        return kvctl_usage(k, "takes %s, not %u words; as: %s%s", c->operands[0] != 0 ? c->operands : "no words", count,
+                           c->example, is_also_redis ? "; for the Redis command, write its name in upper case" : "");
     if (!command_globals(k, a)) return EXIT_USAGE;
     return terminal_run(c, k, a, a->words + name_words, count);
 }

@@ -1,5 +1,6 @@
 #include "tools/kvctl/kvctl.h"
 
+#include <ctype.h>
 #include <errno.h>
 #include <stdarg.h>
 #include <stdlib.h>
@@ -7,6 +8,7 @@
 #include "client/env/streams.h"
 #include "tools/kvctl/data/quorum.h"
 #include "tools/kvctl/terminal.h"
+#include "tools/kvctl/wrong_port.h"
 
 enum { STDIN_BYTES_MAX = 8 << 20 };
 
@@ -120,7 +122,11 @@ int kvctl_fail_at(const struct kvctl *k, const char *place, const struct kv_resu
     bool lost = r->node == 0 && (r->err == KV_UNAVAILABLE || r->err == KV_TIMEOUT || r->err == KV_AUTH ||
                                  r->err == KV_WRONG_CLUSTER);
     if (r->quorum.replicas != 0) receipt_report(k, r, NULL);
-    if (lost)
+    char port[KV_TEXT_BYTES];
+    bool was_connected = strstr(r->text, "cannot connect") == NULL && kvctl_exit(r->err, r->applied) != EXIT_AUTH;
+    if (lost && was_connected && wrong_port_find(k->target.addresses, port, sizeof port))
+        kvctl_say(k, "%s%s [addresses from %s]", place, port, k->target.source);
+    else if (lost)
         kvctl_say(k, "%s%s [addresses from %s; tried: %s]", place, r->text, k->target.source, k->target.tried);
     else
         kvctl_say(k, "%s%s", place, r->text);
@@ -141,8 +147,15 @@ int kvctl_open(struct kvctl *k)
     enum kv_err err = kv_open(&o, &k->kv, why);
     if (err == KV_OK) return EXIT_OK;
     bool key = err == KV_NOT_FOUND || err == KV_DENIED || err == KV_MALFORMED;
-    kvctl_say(k, "%s%s%s; tried: %s", why, key ? "; next: name the client's key with --key or KVD_KEY" : "",
-              "", k->target.tried);
+    if (err == KV_NOT_FOUND && k->target.key_is_guessed) {
+        kvctl_say(k,
+                  "no client key: none is given, and there is no %s; next: --key FILE or KVD_KEY, with client.key from "
+                  "the first node's data directory or a key from kvctl user add --new-key; tried: %s",
+                  k->target.key_file, k->target.tried);
+        return EXIT_AUTH;
+    }
+    kvctl_say(k, "%s%s%s; tried: %s", key ? "client key " : "", why,
+              key ? "; next: name the client's key with --key or KVD_KEY" : "", k->target.tried);
     return key ? EXIT_AUTH : err == KV_BAD_ARGUMENT ? EXIT_USAGE
                                                     : EXIT_INTERNAL;
 }
@@ -151,6 +164,19 @@ void kvctl_close(struct kvctl *k)
 {
     kv_close(k->kv);
     k->kv = NULL;
+}
+
+void kvctl_quote(struct kv_buf *out, struct kv_slice word)
+{
+    bool is_plain = word.size > 0;
+    for (size_t i = 0; i < word.size; i++)
+        is_plain = is_plain && (isalnum(word.data[i]) || memchr("_-.:/@+=", word.data[i], 8) != NULL);
+    if (!is_plain) kv_buf_append_u8(out, '\'');
+    for (size_t i = 0; i < word.size; i++) {
+        if (word.data[i] == '\'') kv_buf_append_text(out, "'\\''");
+        else kv_buf_append_u8(out, word.data[i]);
+    }
+    if (!is_plain) kv_buf_append_u8(out, '\'');
 }
 
 bool kvctl_value(const struct kvctl *k, const char *word, struct kv_buf *buf, struct kv_slice *out)

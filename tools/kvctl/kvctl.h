@@ -35,6 +35,8 @@ struct kvctl {
     bool timeout_given, quiet;
     bool progress;       /* stderr is a terminal and nobody asked for quiet */
     const char *command; /* for error lines */
+    bool is_terminal;    /* stdout */
+    struct redis_multi *multi; /* NULL: not at the prompt */
 
     /* Set by quorum_open(): */
     uint8_t read_quorum, write_quorum;
@@ -55,13 +57,18 @@ struct command {
 #define GLOBAL_OPTIONS "cluster addr key server-key keyspace timeout output level quiet help"
 /* The table of commands.c, ended by a NULL name. */
 extern const struct command commands[];
-const struct command *command_find(const struct args *a, uint32_t *name_words); /* NULL: none */
+/* args_parse(), with the rule for a Redis command if the first word names one. */
+bool command_parse(struct args *a, int argc, const char *const *argv, char why[ARGS_WHY_BYTES]);
+/* NULL: none. A Redis command that is not spelled as one of kvctl's gives the row `redis`, and no name words. */
+const struct command *command_find(const struct args *a, uint32_t *name_words);
+bool command_is_in(const struct command *c, const char *group); /* as "node list" is in "node" */
 /* Runs one parsed line: checks options and words, prints help. Returns the exit code. */
 int command_run(struct kvctl *k, const struct args *a);
 /* Takes the options of the whole program; false: said why. */
 bool command_globals(struct kvctl *k, const struct args *a);
 void command_help(const struct command *c, FILE *out);
 void commands_help(FILE *out);
+bool group_help(const char *group, FILE *out); /* false: there is no such group */
 
 /* Opens the connection once. An exit code other than EXIT_OK has been explained on stderr. */
 int kvctl_open(struct kvctl *k);
@@ -78,6 +85,7 @@ int kvctl_fail(const struct kvctl *k, const struct kv_result *r);
 int kvctl_fail_at(const struct kvctl *k, const char *place, const struct kv_result *r); /* "FILE:LINE: " first */
 int kvctl_exit(enum kv_err err, enum kv_applied applied);
 
+void kvctl_quote(struct kv_buf *out, struct kv_slice word); /* as a shell and the prompt read it */
 /* A word as bytes: "-" reads stdin whole, into `buf`. False: said why on stderr. */
 bool kvctl_value(const struct kvctl *k, const char *word, struct kv_buf *buf, struct kv_slice *out);
 
@@ -141,5 +149,6 @@ int passwd_run(struct kvctl *k, const struct args *a, const char *const *words, 
 int completion_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
 int history_check_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
 int version_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
+int use_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
 int repl_run(struct kvctl *k);
 #endif

@@ -12,13 +12,14 @@ int main(int argc, char **argv)
 {
     kv_streams_reserve();
     struct kvctl k = {.timeout_ms = KV_TIMEOUT_MS_DEFAULT, .progress = isatty(STDERR_FILENO) != 0};
+    k.is_terminal = isatty(STDOUT_FILENO) != 0;
     struct args a;
     char why[1024];
     (void)setlocale(LC_CTYPE, "");
     (void)signal(SIGPIPE, SIG_IGN); /* a closed stdout is an error with a line, not a death */
     (void)signal(SIGXFSZ, SIG_IGN); /* and so is ulimit -f */
     if (argc == 2 && strcmp(argv[1], "--version") == 0) argv[1] = "version"; /* else an option of cas */
-    if (!args_parse(&a, argc - 1, (const char *const *)(argv + 1), why))
+    if (!command_parse(&a, argc - 1, (const char *const *)(argv + 1), why))
         return kvctl_usage(&k, "%s; next: kvctl --help", why);
     struct target_hints hints = {.cluster = args_get(&a, "cluster"),
                                  .addr = args_get(&a, "addr"),

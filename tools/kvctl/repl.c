@@ -1,47 +1,95 @@
 #include <errno.h>
 #include <histedit.h>
 #include <limits.h>
+#include <signal.h>
 #include <stdlib.h>
+#include <strings.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "tools/kvctl/kvctl.h"
 #include "tools/kvctl/data/quorum.h"
+#include "tools/kvctl/kvctl.h"
+#include "tools/kvctl/repl_complete.h"
+#include "tools/kvctl/resp/redis.h"
 
 /* The prompt: the same commands, one connection, history over sessions, names completed with Tab.
  * Without a terminal it reads commands line by line and stops with the first that fails. */
 enum { REPL_LINE_BYTES = 64 << 10, REPL_HISTORY = 1000 };
 
-static char *repl_prompt(EditLine *el)
+struct editor { /* what libedit's callbacks share */
+    struct kvctl *k;
+    char prompt[KV_NAME_BYTES_MAX + 16];
+    bool is_cancelled; /* the line ended with Ctrl-C */
+};
+
+static struct editor *editor_of(EditLine *el)
 {
-    (void)el;
-    return (char *)"kv> "; /* libedit wants a char *, and writes nothing */
+    void *editor = NULL;
+    (void)el_get(el, EL_CLIENTDATA, &editor);
+    return editor;
 }
 
-/* Tab: the only command that begins so is put in; several are listed. */
-static unsigned char repl_complete(EditLine *el, int ch)
+static char *repl_prompt(EditLine *el)
+{
+    struct editor *e = editor_of(el);
+    (void)snprintf(e->prompt, sizeof e->prompt, "kv%s%s%s> ", e->k->keyspace[0] != 0 ? ":" : "", e->k->keyspace,
+                   redis_multi_is_open(e->k) ? "(multi)" : "");
+    return e->prompt;
+}
+
+static unsigned char repl_cancel(EditLine *el, int ch)
 {
     (void)ch;
-    const LineInfo *line = el_line(el);
-    size_t size = (size_t)(line->cursor - line->buffer);
-    const struct command *only = NULL;
-    uint32_t found = 0;
-    for (const struct command *c = commands; c->name != NULL; c++)
-        if (strncmp(c->name, line->buffer, size) == 0) {
-            only = c;
-            found++;
-        }
-    if (found == 0) return CC_ERROR;
-    if (found == 1) {
-        char rest[64];
-        snprintf(rest, sizeof rest, "%s ", only->name + size);
-        return el_insertstr(el, rest) == 0 ? CC_REFRESH : CC_ERROR;
+    editor_of(el)->is_cancelled = true;
+    (void)el_cursor(el, INT_MAX / 8);
+    fputs("^C\n", stdout);
+    return CC_NEWLINE;
+}
+
+/* Tab puts in what all choices have in common. If that is nothing, it lists them. */
+static unsigned char repl_tab(EditLine *el, int ch)
+{
+    (void)ch;
+    const LineInfo *info = el_line(el);
+    char *line = strndup(info->buffer, (size_t)(info->cursor - info->buffer));
+    if (line == NULL) return CC_ERROR;
+    struct kv_buf choices = {0};
+    size_t typed = strlen(line) - repl_complete(editor_of(el)->k, line, &choices);
+    free(line);
+    if (choices.size == 0) return CC_ERROR;
+    char *first = (char *)choices.data, *end = first + choices.size;
+    size_t common = strlen(first);
+    bool is_only = first + common + 1 == end;
+    for (const char *c = first; c < end; c += strlen(c) + 1)
+        while (strncmp(c, first, common) != 0) common--;
+    bool lists = !is_only && common == typed;
+    if (lists) {
+        fputc('\n', stdout);
+        for (const char *c = first; c < end; c += strlen(c) + 1) printf("%s  ", c);
+        fputc('\n', stdout);
     }
-    fputc('\n', stderr);
-    for (const struct command *c = commands; c->name != NULL; c++)
-        if (strncmp(c->name, line->buffer, size) == 0) fprintf(stderr, "%s  ", c->name);
-    fputc('\n', stderr);
-    return CC_REDISPLAY;
+    first[common] = 0;
+    if (common > typed) (void)el_insertstr(el, first + typed);
+    if (is_only) (void)el_insertstr(el, " ");
+    kv_buf_free(&choices);
+    return lists ? CC_REDISPLAY : CC_REFRESH;
+}
+
+int use_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)
+{
+    (void)a, (void)count;
+    struct kv_slice name = kv_str(words[0]);
+    struct kv_result r;
+    if (k->multi == NULL)
+        return kvctl_usage(k, "is for the prompt; next: add --keyspace %.100s to a command", words[0]);
+    if (!kv_name_is_valid(name)) return kvctl_usage(k, "%.100s: not a name; next: keyspace list", words[0]);
+    bool is_default = strcmp(words[0], "default") == 0;
+    int code = kvctl_open(k);
+    if (code != EXIT_OK) return code;
+    if (!is_default && kv_command(k->kv, KV_OP_KSSHOW, &name, 1, &r) != KV_OK) return kvctl_fail(k, &r);
+    kvctl_close(k);
+    (void)snprintf(k->keyspace, sizeof k->keyspace, "%s", is_default ? "" : words[0]);
+    return EXIT_OK;
 }
 
 /* Runs one line; options given there hold for that line only. *leave: it was exit or quit. */
@@ -54,13 +102,15 @@ static int repl_words(struct kvctl *k, const char *line, char *storage, bool *le
     int count = args_split(line, storage, REPL_LINE_BYTES, words, ARGS_WORDS_MAX, why);
     if (count < 0) return kvctl_usage(k, "%s", why);
     if (count == 0) return EXIT_OK;
-    *leave = strcmp(words[0], "exit") == 0 || strcmp(words[0], "quit") == 0;
+    *leave = strcasecmp(words[0], "exit") == 0 || strcasecmp(words[0], "quit") == 0;
     if (*leave) return EXIT_OK;
-    if (!args_parse(&a, count, words, why)) return kvctl_usage(k, "%s", why);
+    if (!command_parse(&a, count, words, why)) return kvctl_usage(k, "%s", why);
     if (args_get(&a, "cluster") != NULL || args_get(&a, "addr") != NULL || args_get(&a, "key") != NULL)
         return kvctl_usage(k, "--cluster, --addr and --key are chosen when kvctl starts");
     struct kvctl before = *k;
     int code = command_run(k, &a);
+    if (code == EXIT_OK && k->command != NULL && strcmp(k->command, "use") == 0)
+        memcpy(before.keyspace, k->keyspace, sizeof before.keyspace);
     if (strcmp(before.keyspace, k->keyspace) != 0) kvctl_close(k); /* the handle is bound to this line's keyspace */
     before.kv = k->kv; /* a connection that the line opened stays */
     *k = before;
@@ -75,6 +125,7 @@ static int repl_line(struct kvctl *k, const char *line, bool *leave)
     if (storage == NULL) return EXIT_INTERNAL;
     int code = repl_words(k, line, storage, leave);
     free(storage);
+    if (code != EXIT_OK && redis_multi_is_open(k)) k->multi->has_failed = true;
     return code;
 }
 
@@ -113,9 +164,32 @@ static int repl_script(struct kvctl *k)
     return code;
 }
 
-int repl_run(struct kvctl *k)
+static void ignore(int number)
 {
-    if (!isatty(STDIN_FILENO)) return repl_script(k);
+    (void)number;
+}
+
+/* NULL: the end of input. While a line is edited Ctrl-C is a key; just before that it is still a signal. */
+static const char *repl_read(EditLine *el)
+{
+    struct editor *e = editor_of(el);
+    struct sigaction handler = {.sa_handler = ignore}, old;
+    const char *line;
+    int size;
+    (void)sigaction(SIGINT, &handler, &old);
+    do {
+        e->is_cancelled = false;
+        errno = 0;
+        line = el_gets(el, &size);
+        if (line == NULL && errno == EINTR) (void)repl_cancel(el, 0);
+    } while (e->is_cancelled);
+    (void)sigaction(SIGINT, &old, NULL);
+    return size > 0 ? line : NULL;
+}
+
+static int repl_terminal(struct kvctl *k)
+{
+    struct editor editor = {.k = k};
     char path[PATH_MAX];
     bool keep = history_path(path), leave = false;
     HistEvent event;
@@ -130,16 +204,19 @@ int repl_run(struct kvctl *k)
     (void)history(past, &event, H_SETSIZE, REPL_HISTORY);
     (void)history(past, &event, H_SETUNIQUE, 1);
     if (keep) (void)history(past, &event, H_LOAD, path);
+    (void)el_set(el, EL_CLIENTDATA, &editor);
     (void)el_set(el, EL_HIST, history, past);
     (void)el_set(el, EL_PROMPT, repl_prompt);
     (void)el_set(el, EL_EDITOR, "emacs");
     (void)el_set(el, EL_SIGNAL, 1);
-    (void)el_set(el, EL_ADDFN, "kvctl-complete", "complete a command", repl_complete);
+    (void)el_set(el, EL_ADDFN, "kvctl-complete", "complete a command", repl_tab);
+    (void)el_set(el, EL_ADDFN, "kvctl-cancel", "discard the line", repl_cancel);
+    (void)el_set(el, EL_BIND, "^C", "kvctl-cancel", NULL);
+    (void)el_set(el, EL_SETTY, "-d", "-intr", NULL);
     (void)el_set(el, EL_BIND, "^I", "kvctl-complete", NULL);
     fprintf(stderr, "%s (%s); help lists the commands, exit leaves\n", k->target.addresses, k->target.source);
-    int size;
     const char *line;
-    while (!leave && (line = el_gets(el, &size)) != NULL && size > 0) {
+    while (!leave && (line = repl_read(el)) != NULL) {
         if (line[0] != '\n') (void)history(past, &event, H_ENTER, line);
         if (keep) history_save(past, path); /* now: the session may end by Ctrl-C or with its terminal */
         (void)repl_line(k, line, &leave);
@@ -149,4 +226,16 @@ int repl_run(struct kvctl *k)
     history_end(past);
     if (!leave) fputc('\n', stderr);
     return EXIT_OK;
+}
+
+int repl_run(struct kvctl *k)
+{
+    struct redis_multi multi = {0};
+    k->multi = &multi;
+    int code = isatty(STDIN_FILENO) ? repl_terminal(k) : repl_script(k);
+    k->command = NULL;
+    if (code == EXIT_OK && multi.is_open) code = kvctl_usage(k, "MULTI without EXEC (applied: no)");
+    redis_multi_reset(&multi);
+    k->multi = NULL;
+    return code;
 }

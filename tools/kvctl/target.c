@@ -114,6 +114,7 @@ static void key_guess(struct target *t, const char *directory)
     struct target from = {.tried = ""};
     char path[TARGET_PATH_BYTES], why[256];
     if (t->key_file[0] != 0) return;
+    t->key_is_guessed = true;
     local_cluster_path(path, directory);
     if (target_cluster(&from, path, why, sizeof why) && access(from.key_file, F_OK) == 0) {
         (void)text_set(t->key_file, sizeof t->key_file, from.key_file);

@@ -8,6 +8,7 @@ enum { TARGET_PATH_BYTES = 1024, TARGET_TEXT_BYTES = 2048 };
 struct target {
     char addresses[TARGET_TEXT_BYTES]; /* "host:port,.." */
     char key_file[TARGET_PATH_BYTES];
+    bool key_is_guessed;     /* nothing named it */
     const char *server_keys; /* to pin; NULL: any */
     char source[TARGET_PATH_BYTES + 32]; /* where the addresses come from */
     char tried[TARGET_TEXT_BYTES];       /* "NAME (reason), NAME (reason)" of all that was looked at */

@@ -7,6 +7,7 @@
 #include "client/base/text.h"
 #include "client/kv_client.h"
 #include "tools/kvctl/nodes.h"
+#include "tools/kvctl/wrong_port.h"
 
 /* ready: whether nodes really serve. For every node named by the target, through that node
  * alone: its map tiles the whole keyspace, each partition takes a write and reads it back, and the
@@ -315,6 +316,7 @@ static int await(struct kvctl *k, const char *address_text, uint64_t deadline_ms
         if (is_over) break;
         (void)nanosleep(&(struct timespec){.tv_nsec = PAUSE_MS * 1000000}, NULL);
     }
+    if (code == EXIT_NO_QUORUM && node == 0) (void)wrong_port_find(address_text, why, sizeof why);
     if (code != EXIT_OK) kvctl_say(k, "node %s is not ready: %s", address_text, why);
     kv_close(k->kv);
     k->kv = before;

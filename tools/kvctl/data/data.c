@@ -5,10 +5,11 @@
 #include "client/base/text.h"
 #include "client/kv_client.h"
 #include "client/kv_quorum.h"
-#include "tools/kvctl/kvctl.h"
-#include "tools/kvctl/output.h"
 #include "tools/kvctl/data/quorum.h"
 #include "tools/kvctl/data/txn.h"
+#include "tools/kvctl/kvctl.h"
+#include "tools/kvctl/output.h"
+#include "tools/kvctl/resp/redis.h"
 
 /* The commands on keys: put get del cas incr scan. */
 
@@ -104,7 +105,9 @@ int get_run(struct kvctl *k, const struct args *a, const char *const *words, uin
     int code = quorum_open(k, a);
     if (code != EXIT_OK) return code;
     if (siblings_get(k, key, count == 2 || k->format == FORMAT_RAW, &code)) return code;
-    if (kv_get(k->kv, key, &r) != KV_OK) return kvctl_fail(k, &r);
+    if (kv_get(k->kv, key, &r) == KV_WRONG_TYPE)
+        return redis_get_collection(k, key, k->format == FORMAT_TABLE && count == 1, &r);
+    if (r.err != KV_OK) return kvctl_fail(k, &r);
     struct kv_buf b;
     kv_buf_init(&b, 0);
     if (k->format == FORMAT_JSON) {

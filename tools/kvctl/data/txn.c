@@ -6,10 +6,11 @@
 #include "client/base/text.h"
 #include "client/kv_txn.h"
 #include "client/wire/resp.h"
-#include "tools/kvctl/nodes.h"
-#include "tools/kvctl/output.h"
 #include "tools/kvctl/data/quorum.h"
 #include "tools/kvctl/data/txn_file.h"
+#include "tools/kvctl/nodes.h"
+#include "tools/kvctl/output.h"
+#include "tools/kvctl/resp/reply.h"
 
 /* kvctl txn, and the options about idempotency keys. */
 
@@ -66,47 +67,6 @@ int txn_del_run(struct kvctl *k, const struct args *a, const char *const *words,
 
 /* ---- kvctl txn ---- */
 
-/* Prints the reply at the front of `in`, which is in RESP2. Commands nest theirs only a few levels deep. */
-static void put_reply(struct kv_slice *in, struct kv_buf *out) // NOLINT(misc-no-recursion)
-{
-    struct resp_value v = {.is_null = true};
-    (void)resp_next(in, SIZE_MAX, &v);
-    if (v.is_null) {
-        kv_buf_append_text(out, "(nil)");
-    } else if (v.type == RESP_INTEGER) {
-        kv_buf_printf(out, "%" PRId64, v.number);
-    } else if (v.type == RESP_ARRAY) {
-        kv_buf_append_u8(out, '[');
-        for (int64_t i = 0; i < v.number; i++) {
-            if (i > 0) kv_buf_append_text(out, ", ");
-            put_reply(in, out);
-        }
-        kv_buf_append_u8(out, ']');
-    } else {
-        output_escaped(out, v.text);
-    }
-}
-
-static void json_reply(struct kv_slice *in, struct kv_json *json, const char *name) // NOLINT(misc-no-recursion)
-{
-    struct resp_value v = {.is_null = true};
-    (void)resp_next(in, SIZE_MAX, &v);
-    if (v.is_null) {
-        kv_json_null(json, name);
-    } else if (v.type == RESP_INTEGER) {
-        kv_json_i64(json, name, v.number);
-    } else if (v.type != RESP_ARRAY) {
-        kv_json_bytes(json, name, v.text);
-    } else if (json->depth == KV_JSON_DEPTH_MAX) { /* no command of a transaction answers so */
-        json->out->failed = true;
-        kv_json_null(json, name);
-    } else {
-        kv_json_array(json, name);
-        for (int64_t i = 0; i < v.number; i++) json_reply(in, json, NULL);
-        kv_json_array_end(json);
-    }
-}
-
 /* A node that coordinated the transaction sends the receipt. Otherwise it was one entry of one partition. */
 static json_t *receipt_of(const struct kv_result *r)
 {
@@ -143,7 +103,7 @@ static int print_results(struct kvctl *k, const struct kv_result *r)
         char *text = json_dumps(receipt, JSON_COMPACT);
         struct kv_json json = output_record(&out);
         kv_json_str(&json, "applied", "yes");
-        json_reply(&in, &json, "results");
+        reply_json(&in, &json, "results");
         if (text != NULL) kv_json_raw(&json, "receipt", kv_str(text));
         output_record_end(&json);
         free(text);
@@ -151,7 +111,7 @@ static int print_results(struct kvctl *k, const struct kv_result *r)
         struct resp_value header = {0};
         (void)resp_next(&in, SIZE_MAX, &header);
         for (int64_t i = 0; i < header.number; i++) {
-            put_reply(&in, &out);
+            reply_text(&in, &out);
             kv_buf_append_u8(&out, '\n');
         }
         if (receipt != NULL) receipt_print(receipt);

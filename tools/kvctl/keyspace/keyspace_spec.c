@@ -197,10 +197,6 @@ bool spec_parse(const struct spec_words *w, struct kv_arena *arena, struct kv_ke
         return false;
     }
     if (!mode_parse(w, out, why)) return false;
-    if (w->partition == NULL && out->mode != KV_MODE_AP) {
-        snprintf(why, SPEC_WHY_BYTES, "needs --partition: hash[:P], range[:KEY,KEY,..] or list:GROUP=LABEL|LABEL,..");
-        return false;
-    }
     if (!partition_parse(w->partition != NULL ? w->partition : "hash", arena, out, why)) return false;
     if (w->replicas != NULL && !number_parse("--replicas", w->replicas, KV_REPLICAS_MAX, &out->replicas, why)) return false;
     if ((w->delimiter != NULL || w->default_group != NULL) && out->kind != KV_KEY_LIST) {
