@@ -144,12 +144,13 @@ enum kv_err first_start_check_key(struct config *c, struct disk *d, const uint8_
     bool is_member = self != NULL && m->count > 1,
          has_its_key = is_member && memcmp(self->key, key, sizeof self->key) == 0;
     free(m);
-    if (is_member && !has_its_key)
+    bool joins = c->cluster_join[0] != '\0';
+    if (joins && is_member && !has_its_key)
         return refuse(c,
                       "belongs to a node that has another key: it was replaced, or node.key is the wrong file; next: "
                       "put the key back, or move the directory away and run kvctl node replace or kvctl node add",
                       why, why_size);
     bool is_outdated = listed != NULL && memcmp(listed->key, key, sizeof listed->key) != 0;
-    if (is_outdated && (is_member || c->cluster_join[0] != '\0')) c->node_count = 0;
+    if (is_outdated && (has_its_key || joins)) c->node_count = 0;
     return KV_OK;
 }

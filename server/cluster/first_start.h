@@ -19,7 +19,7 @@ void first_start_mark_unused(const char *key_path); /* before the key is made */
 /* Before the keys are loaded. KV_CONFLICT: the start would found or serve an accidental cluster, or ignore --join. */
 enum kv_err first_start_check(const struct config *c, struct disk *d, char *why, size_t why_size);
 /* With the node's key. Drops cluster.nodes from the configuration if it describes the machine that this one replaces.
- * KV_CONFLICT: the directory is that of a machine that was replaced. */
+ * KV_CONFLICT: --join is given, and the directory is that of a machine with another key. */
 enum kv_err first_start_check_key(struct config *c, struct disk *d, const uint8_t key[CHANNEL_KEY_BYTES], char *why,
                                   size_t why_size);
 void first_start_done(const struct config *c); /* the store exists; called at every start */
