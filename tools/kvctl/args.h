@@ -90,7 +90,7 @@ struct args {
 /* Options may stand anywhere before "--"; "-" and negative numbers are words. False: `why` says what
  * is wrong: unknown option, missing value, given twice. */
 bool args_parse(struct args *a, int argc, const char *const *argv, char why[ARGS_WHY_BYTES]);
-/* The same, but if `is_data` holds for the first word, later ones may begin with '-', as -inf does. Only what is spelled
+/* The same, but if `is_data` holds for the first word, later ones may begin with '-', as -inf does. Only what looks
  * like an option is then taken for one. */
 bool args_parse_data(struct args *a, int argc, const char *const *argv, bool (*is_data)(const char *first),
                      char why[ARGS_WHY_BYTES]);

@@ -161,7 +161,7 @@ int partition_retry_run(struct kvctl *k, const struct args *a, const char *const
         s.index = stopped_at(g);
         struct worker_call c = {.node = n->id, .worker = (uint32_t)nodes_number(g, "worker")};
         enum kv_err err = send_step(k, &s, &c, "RETRY");
-        /* KV_BAD_ARGUMENT: it has left quarantine since the survey, for example by a snapshot from a released replica. */
+        /* KV_BAD_ARGUMENT: it has left quarantine since the survey, for example by a snapshot. */
         code = err == KV_OK || err == KV_BAD_ARGUMENT ? await_applied(k, &s, n, "applied") : worker_call_fail(k, &c);
     }
     nodes_free(s.nodes, s.count);

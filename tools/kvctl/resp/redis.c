@@ -32,7 +32,7 @@ static int null_exit(struct kvctl *k, const struct redis_call *c)
     return EXIT_NOT_FOUND;
 }
 
-/* A write that may be sent again needs a key to hold its dedup record. A script that declares none runs in a transaction
+/* A write that may be sent again needs a key for its dedup record. A script that declares none runs in a transaction
  * behind a read of one, which leaves its KEYS empty. */
 static int keyless_script_run(struct kvctl *k, const struct args *a, const struct redis_call *c)
 {
