@@ -8,7 +8,8 @@
     X(index, "/", "dashboard/index.html", "text/html; charset=utf-8")   \
     X(style, "style.css", "dashboard/style.css", "text/css")            \
     X(icon, "icon.svg", "dashboard/icon.svg", "image/svg+xml")          \
-    SCRIPT(X, main) SCRIPT(X, common) SCRIPT(X, charts) SCRIPT(X, overview) SCRIPT(X, keys) SCRIPT(X, cap)
+    SCRIPT(X, main) SCRIPT(X, common) SCRIPT(X, charts) SCRIPT(X, overview) SCRIPT(X, keys) SCRIPT(X, cap) \
+    SCRIPT(X, findings) SCRIPT(X, load)
 /* clang-format on */
 
 #define X(symbol, url, file, type)                                                                                     \

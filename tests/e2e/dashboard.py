@@ -6,6 +6,7 @@ import fcntl
 import json
 import os
 import random
+import re
 import subprocess
 import threading
 import time
@@ -79,8 +80,11 @@ class Browser:
     def screenshot(self, name, after_seconds=0):
         if "SCREENSHOTS" in os.environ:
             time.sleep(after_seconds)  # for the charts to fill
+            width, height = self.evaluate("[innerWidth, document.documentElement.scrollHeight]")
+            picture = self.call("Page.captureScreenshot", captureBeyondViewport=True,
+                                clip={"x": 0, "y": 0, "width": width, "height": height, "scale": 1})
             with open(f"{os.environ['SCREENSHOTS']}/{name}.png", "wb") as file:
-                file.write(base64.b64decode(self.call("Page.captureScreenshot")["data"]))
+                file.write(base64.b64decode(picture["data"]))
 
 
 def load(stop):
@@ -98,16 +102,25 @@ def overview():
     threading.Thread(target=load, args=(stop,), daemon=True).start()
     kvctl("keyspace", "create", "orders", "--partition", "range:g,p")
     kvctl("keyspace", "split", "orders", "--at", "t")
-    browser.resize(1280, 1035)
+    kvctl("backup", "create", os.environ["T"] + "/backup")
+    until("history", lambda: len(Client(2)("GET", "/v1/history").json["samples"]) >= 4, 60)
+    browser.resize(1280, 800)
     browser.call("Page.navigate", url=f"http://127.0.0.1:{HTTP}/")
     browser.shows("#health", "5 of 5 nodes")
+    assert until("charts", lambda: browser.texts("#cpu .legend > span"))
+    assert int(browser.texts("#rate svg text")[-2].split()[0]) >= 20, "the time before the page was opened"
+    browser.shows("#findings", "Nothing is wrong")
+    browser.shows("#backup", "s ago")
+    browser.shows("#events", "a backup is complete")
+    until("version, CPU and free disk", lambda: re.fullmatch(
+        r"\d+\.\d+\.\d+ \d+% \S+ \w*B \S+ \wiB", " ".join(browser.texts("#nodes tr:last-child td")[4:8])))
     browser.shows("#hot", "user:1")
     browser.shows("#jobs", "split")
     until("12 led partitions", lambda: len(browser.texts(".cell:not(.leaderless)")) == 12)
     until("ten links", lambda: len(browser.texts("#topology .link.up")) == 10)
     until("rates", lambda: all(text.split()[-1] not in "0–" for text in browser.texts("#rate .legend > span")[:2]))
     assert not browser.texts("#latency .legend")[0].endswith("–")
-    browser.screenshot("overview", 22)
+    browser.screenshot("overview", 10)
     stop.set()
 
 
@@ -130,6 +143,27 @@ def keys_stay_text():
         browser.shows("#key-value", value)
     assert browser.evaluate("document.title") == "kvd" and not browser.texts("main img, main script")
     browser.screenshot("keys")
+
+
+def collections_are_tables():
+    client = redis.Redis("127.0.0.1", PORT)
+    client.hset("c:hash", mapping={MARKUP: b"\xff"})
+    client.sadd("c:set", MARKUP)
+    client.rpush("c:list", "a", MARKUP, *range(1000))
+    client.zadd("c:zset", {MARKUP: 1.5, "top": float("inf")})
+    client.xadd("c:stream", {"a": MARKUP, "b": 2}, id="1-1")
+    for key, facts, cells in [("hash", "hash, 1 element", [MARKUP, r"\xff"]), ("set", "set, 1 element", [MARKUP]),
+                              ("list", "list, 1002 elements; the first 100", ["0", "a", "1", MARKUP]),
+                              ("zset", "zset, 2 elements", [MARKUP, "1.5", "top", "inf"]),
+                              ("stream", "stream, 1 element", ["1-1", "a", MARKUP, "", "b", "2"])]:
+        browser.evaluate(f"document.querySelector('#prefix').value = 'c:{key}'")
+        browser.click("#key-search button")
+        until(key, lambda: browser.texts("#key-list td")[:2] == [f"c:{key}", key])
+        browser.click("#key-list button")
+        until(facts, lambda: browser.texts("#key-facts") == [facts])
+        assert browser.texts("#key-value td")[:len(cells)] == cells, browser.texts("#key-value td")
+    assert browser.evaluate("document.title") == "kvd" and not browser.texts("main img, main script")
+    browser.screenshot("collection")
 
 
 def counts(mode):
@@ -163,13 +197,43 @@ def cp_refuses_and_ap_converges():
 
 def a_dead_node_shows():
     cluster("kill", "5")
-    browser.resize(420, 900)
     browser.click('a[href="#overview"]')
     browser.shows("#nodes", "out of reach")
+    browser.shows("#findings", "kvctl node replace 5")
+    browser.shows("#partitions h3", "under-replicated")
+    browser.shows(".cell.short", "4 of 5")
+    browser.shows("#events", "node 5 at 127.0.0.5 is unreachable")
+    browser.screenshot("dead-node", 3)
+    browser.resize(420, 900)
     assert browser.evaluate("document.documentElement.scrollWidth") <= 420
     browser.screenshot("narrow")
+    browser.resize(1280, 800)
+
+
+def unknown_is_not_zero():
+    cluster("kill", "2", "3", "4")
+    browser.shows("#findings", "no majority")
+    until("no figures", lambda: "keys unknown · size unknown" in browser.texts("#partitions h3")[0])
+    browser.shows("#jobs", "Unknown")
+    assert not re.search(r"\b0 (keys|B)|\b0/s", " ".join(browser.texts("#partitions h3, .cell div")))
+    assert set(browser.texts("#nodes tr:last-child td")[4:]) == {"–"}
+    browser.screenshot("majority-lost", 3)
     cluster("kill", "1")
     browser.shows("#health", "does not answer")
+    browser.shows("#stale", "s old")
+    browser.screenshot("no-answer")
+
+
+def troubles_of_a_node_show():
+    cluster("start", "all")
+    cluster("kill", "2")
+    os.environ["KVD_DOCTOR_DISK_FREE"] = "1000TiB"
+    cluster("start", "2")
+    kvctl("fault", "partition", "3")
+    browser.shows("#nodes", "disk filling")
+    browser.shows("#findings", "node 3 at 127.0.0.3 is unreachable")
+    assert browser.evaluate("document.querySelector('#stale').hidden")
+    browser.screenshot("cut-and-disk", 4)
 
 
 def nothing_else_is_loaded():
@@ -179,7 +243,8 @@ def nothing_else_is_loaded():
 
 browser = Browser()
 try:
-    run(overview, keys_stay_text, cp_refuses_and_ap_converges, a_dead_node_shows, nothing_else_is_loaded)
+    run(overview, keys_stay_text, collections_are_tables, cp_refuses_and_ap_converges, a_dead_node_shows,
+        unknown_is_not_zero, troubles_of_a_node_show, nothing_else_is_loaded)
 except AssertionError:
     print(browser.problems, browser.evaluate("document.body.innerText"))
     raise

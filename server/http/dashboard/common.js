@@ -8,9 +8,15 @@
  *     partitions: Partition[]}} Cluster
  * @typedef {{id: number, role: string, reads: number, writes: number, keys: number, bytes: ?number}} Group
  * @typedef {{failures: number, bounds_us: number[], reads: number[], writes: number[]}} Traffic
- * @typedef {{uptime_ms: number, disk_bytes: number, connections: number, full: boolean, clock_alarm: boolean,
- *     groups: Group[], links?: {node: number, up: boolean}[], traffic?: Traffic, ap?: {hints: number}}} Status
- * @typedef {{cluster: Cluster, statuses: Map<number, Status>}} Snapshot  a node that did not answer has no status
+ * @typedef {{uptime_ms: number, disk_bytes: number, free_bytes?: number, cpu_seconds?: number, version: string,
+ *     connections: number, groups: Group[], links?: {node: number, up: boolean}[], traffic?: Traffic,
+ *     ap?: {hints: number, counting_hints?: boolean}}} Status
+ * @typedef {{check: string, severity: string, subject: string, text: string, advice: string, command: string,
+ *     partitions?: number[]}} Finding
+ * @typedef {{backup_age_ms: ?number, findings: Finding[],
+ *     events: {age_ms: number, severity: string, topic: string, text: string}[]}} Report
+ * @typedef {{cluster: Cluster, statuses: Map<number, Status>, reports: Map<number, Report>, refusal: string}} Snapshot
+ *     A node that did not answer has no status and no report. `refusal` says why this user may not see reports.
  * @typedef {Node | string} Child
  */
 
@@ -38,6 +44,23 @@ export async function api(url, method = 'GET', body = undefined) {
   return json;
 }
 
+/** Asks several nodes through this one.
+ * @param {number[]} ids @param {string} path
+ * @returns {Promise<{answers: Map<number, any>, refusal: string}>} those that came; why the user is denied, if so */
+export async function askNodes(ids, path) {
+  const outcomes = await Promise.allSettled(ids.map((id) => api(`${path}?node=${id}`)));
+  const answers = new Map();
+  let refusal = '';
+  for (const [i, outcome] of outcomes.entries()) {
+    if (outcome.status === 'fulfilled') answers.set(ids[i], outcome.value);
+    else if (outcome.reason.status === 403) refusal = outcome.reason.message;
+  }
+  return {answers, refusal};
+}
+
+/** Stands for a figure that is not known. */
+export const UNKNOWN = '–';
+
 /** @param {unknown} error */
 export const messageOf = (error) => (error instanceof Error ? error.message : String(error));
 /** @param {number} ms */
@@ -60,6 +83,16 @@ export function html(tag, className, ...children) {
   element.className = className;
   element.append(...children);
   return element;
+}
+
+/** Leaves equal text alone, so that a selection in it lasts. @param {HTMLElement} element @param {Node[]} children */
+export function replaceIfChanged(element, ...children) {
+  for (const [i, child] of children.entries()) {
+    const old = element.childNodes[i];
+    if (!old) element.append(child);
+    else if (!old.isEqualNode(child)) old.replaceWith(child);
+  }
+  while (element.childNodes.length > children.length) element.lastChild?.remove();
 }
 
 /** @param {string} tag @param {Record<string, string | number>} attributes @param {Child[]} children */
@@ -99,6 +132,13 @@ export const short = new Intl.NumberFormat('en', {notation: 'compact', maximumSi
 export function size(bytes) {
   const power = Math.min(4, Math.floor(Math.log2(Math.max(1, bytes)) / 10));
   return `${(bytes / 1024 ** power).toFixed(power === 0 ? 0 : 1)} ${['B', 'KiB', 'MiB', 'GiB', 'TiB'][power]}`;
+}
+
+/** @param {number} ms */
+export function age(ms) {
+  const minutes = Math.floor(ms / 60000);
+  if (minutes < 120) return minutes < 2 ? `${Math.floor(ms / 1000)} s` : `${minutes} min`;
+  return minutes < 2880 ? `${Math.floor(minutes / 60)} h` : `${Math.floor(minutes / 1440)} d`;
 }
 
 /** Bytes as text; what is not UTF-8, and control characters other than tab and newline, as \xNN.

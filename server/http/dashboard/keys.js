@@ -4,13 +4,24 @@ import {api, find, html, messageOf, printable, size, table} from './common.js';
 /** @typedef {{key?: string, key_base64?: string, type?: string, version: string, expire_ms?: number}} Item */
 
 const PAGE_KEYS = 50, PAGE_REQUESTS = 20, SHOWN_BYTES = 65536, SHOWN_ELEMENTS = 100;
-/** @type {Record<string, (string | number)[]>} A command that reads the first elements, without its key. */
-const PREVIEWS = {
-  hash: ['HSCAN', 0, 'COUNT', SHOWN_ELEMENTS],
-  set: ['SSCAN', 0, 'COUNT', SHOWN_ELEMENTS],
-  list: ['LRANGE', 0, SHOWN_ELEMENTS - 1],
-  zset: ['ZRANGE', 0, SHOWN_ELEMENTS - 1, 'WITHSCORES'],
-  stream: ['XRANGE', '-', '+', 'COUNT', SHOWN_ELEMENTS],
+const SHOWN_ELEMENT_CHARACTERS = 1000;
+
+/** @param {any[]} flat @returns {any[][]} */
+const pairs = (flat) => flat.flatMap((first, i) => (i % 2 === 0 ? [[first, flat[i + 1]]] : []));
+/** For each type of collection: the commands, without their key, that count it and read its first elements, and how
+ * that reply becomes a table.
+ * @type {Record<string, {count: string, read: (string | number)[], heads: string[], rows: (reply: any) => any[][]}>} */
+const COLLECTIONS = {
+  hash: {count: 'HLEN', read: ['HSCAN', 0, 'COUNT', SHOWN_ELEMENTS], heads: ['Field', 'Value'],
+    rows: ([, flat]) => pairs(flat)},
+  set: {count: 'SCARD', read: ['SSCAN', 0, 'COUNT', SHOWN_ELEMENTS], heads: ['Member'],
+    rows: ([, members]) => Array.from(members, (member) => [member])},
+  list: {count: 'LLEN', read: ['LRANGE', 0, SHOWN_ELEMENTS - 1], heads: ['Index', 'Value'],
+    rows: (values) => [...values.entries()]},
+  zset: {count: 'ZCARD', read: ['ZRANGE', 0, SHOWN_ELEMENTS - 1, 'WITHSCORES'], heads: ['Member', 'Score'],
+    rows: (reply) => pairs(reply.flat())},
+  stream: {count: 'XLEN', read: ['XRANGE', '-', '+', 'COUNT', SHOWN_ELEMENTS], heads: ['Id', 'Field', 'Value'],
+    rows: (entries) => [...entries].flatMap(([id, flat]) => pairs(flat).map((pair, i) => [i ? '' : id, ...pair]))},
 };
 const keyspaces = /** @type {HTMLSelectElement} */ (find('#keyspace'));
 const prefix = /** @type {HTMLInputElement} */ (find('#prefix'));
@@ -20,21 +31,37 @@ let cursor = '', searches = 0, selections = 0;
 const bytesOf = (text, base64) =>
   (base64 === undefined ? new TextEncoder().encode(text) : Uint8Array.from(atob(base64), (c) => c.charCodeAt(0)));
 
-/** @param {string} keyspace @param {Item} item @returns {Promise<string[]>} a description, and the content */
+/** @param {string} text @param {number} length */
+const shortened = (text, length) => (text.length > length ? `${text.slice(0, length)}…` : text);
+
+/** @param {string | number | {base64: string}} element */
+function elementCell(element) {
+  const bytes = typeof element === 'object' ? bytesOf('', element.base64) : bytesOf(String(element));
+  return html('span', 'data', shortened(printable(bytes), SHOWN_ELEMENT_CHARACTERS));
+}
+
+/** @param {string} keyspace @param {Item} item @param {string} type @returns {Promise<[string, HTMLElement]>} */
+async function readCollection(keyspace, item, type) {
+  const {count, read: [command, ...rest], heads, rows} = COLLECTIONS[type], key = item.key ?? {base64: item.key_base64};
+  const commands = [[count, key], [command, key, ...rest]];
+  const [length, reply] = (await api('v1/txn', 'POST', {keyspace, commands})).results;
+  const all = rows(reply), shown = type === 'stream' ? reply.length : all.length;
+  return [`${type}, ${length} element${length === 1 ? '' : 's'}${shown < length ? `; the first ${shown}` : ''}`,
+    table(heads, all.map((row) => row.map(elementCell)), 'It is empty.')];
+}
+
+/** @param {string} keyspace @param {Item} item @returns {Promise<[string, HTMLElement]>} a description, the content */
 async function readValue(keyspace, item) {
-  if (item.type) {
-    const [command, ...rest] = PREVIEWS[item.type], key = item.key ?? {base64: item.key_base64};
-    const [result] = (await api('v1/txn', 'POST', {keyspace, commands: [[command, key, ...rest]]})).results;
-    const elements = String(command).endsWith('SCAN') ? result[1] : result;
-    return [`${item.type}, up to about ${SHOWN_ELEMENTS} elements`, JSON.stringify(elements, null, 1)];
-  }
+  if (item.type) return readCollection(keyspace, item, item.type);
   const key = Array.from(bytesOf(item.key, item.key_base64), (byte) => `%${byte.toString(16).padStart(2, '0')}`);
   const read = await api(`v1/kv/${keyspace}/?format=json&key=${key.join('')}`);
-  if (read.siblings) return [`${read.siblings.length} concurrent values`, JSON.stringify(read.siblings, null, 1)];
+  if (read.siblings) {
+    return [`${read.siblings.length} concurrent values`, html('pre', 'data', JSON.stringify(read.siblings, null, 1))];
+  }
   const value = bytesOf(read.value, read.value_base64), text = printable(value);
   const expiry = read.expire_ms ? `, expires ${new Date(read.expire_ms).toLocaleString()}` : '';
   return [`${size(value.length)}, version ${read.version}, partition ${read.partition}${expiry}`,
-    text.length > SHOWN_BYTES ? `${text.slice(0, SHOWN_BYTES)}…` : text];
+    html('pre', 'data', shortened(text, SHOWN_BYTES))];
 }
 
 /** @param {string} keyspace @param {Item} item */
@@ -46,8 +73,8 @@ function keyButton(keyspace, item) {
     const [facts, content] = await readValue(keyspace, item).catch((error) => [messageOf(error), '']);
     if (selection !== selections) return;
     find('#key-name').textContent = name;
-    find('#key-facts').textContent = facts;
-    find('#key-value').textContent = content;
+    find('#key-facts').replaceChildren(facts);
+    find('#key-value').replaceChildren(content);
   };
   return button;
 }

@@ -1,8 +1,10 @@
 // Polls the node that served the page, which asks the others, and shows the page that the URL's fragment names.
 import {showCap} from './cap.js';
-import {ApiError, api, find, messageOf, setBadge, sleep} from './common.js';
+import {ApiError, age, api, askNodes, find, messageOf, setBadge, sleep} from './common.js';
+import {findingsOf} from './findings.js';
 import {showKeys} from './keys.js';
-import {recordTraffic, showOverview} from './overview.js';
+import {recordLoad} from './load.js';
+import {showOverview} from './overview.js';
 
 /** @typedef {import('./common.js').Snapshot} Snapshot */
 
@@ -11,26 +13,25 @@ const PAGES = {overview: showOverview, keys: showKeys, cap: showCap};
 const POLL_MS = 1000, POLL_MS_PER_PARTITION = 5; // a status lists every replica
 /** @type {?Snapshot} */
 let latest = null;
+let answeredAt = 0;
 
 /** @returns {Promise<Snapshot>} */
 async function poll() {
   /** @type {import('./common.js').Cluster} */
   const cluster = await api('v1/cluster');
-  const answers = await Promise.allSettled(cluster.nodes.map(({id}) => api(`v1/status?node=${id}`)));
-  const statuses = new Map();
-  for (const [i, answer] of answers.entries()) {
-    if (answer.status === 'fulfilled') statuses.set(cluster.nodes[i].id, answer.value);
-  }
-  return {cluster, statuses};
+  const ids = cluster.nodes.map(({id}) => id);
+  const [statuses, reports] = await Promise.all([askNodes(ids, 'v1/status'), askNodes(ids, 'v1/doctor')]);
+  return {cluster, statuses: statuses.answers, reports: reports.answers, refusal: reports.refusal};
 }
 
 /** @param {Snapshot} snapshot */
-function showHeader({cluster, statuses}) {
-  const leaderless = cluster.partitions.filter(({leader}) => !statuses.has(leader)).length;
+function showHeader(snapshot) {
+  const {cluster, statuses, refusal} = snapshot, findings = findingsOf(snapshot);
   const reached = `${statuses.size} of ${cluster.nodes.length} nodes in reach`;
-  if (statuses.size === 0) setBadge(find('#health'), 'warn', 'this user may not read the status');
-  else if (leaderless > 0) setBadge(find('#health'), 'bad', `${reached}, ${leaderless} partitions without a leader`);
-  else setBadge(find('#health'), statuses.size < cluster.nodes.length ? 'warn' : 'good', reached);
+  const count = `${findings.length} finding${findings.length === 1 ? '' : 's'}`;
+  if (refusal) setBadge(find('#health'), 'warn', 'this user may not monitor the cluster');
+  else if (findings.length === 0) setBadge(find('#health'), 'good', reached);
+  else setBadge(find('#health'), findings[0].severity === 'critical' ? 'bad' : 'warn', `${reached}, ${count}`);
   find('#where').textContent = `cluster ${cluster.name}, seen from node ${cluster.node}`;
   find('#cap-tab').hidden = !cluster.faults_enabled;
 }
@@ -44,20 +45,26 @@ async function show() {
     find(`#page-${name}`).hidden = name !== current;
     find(`nav a[href="#${name}"]`).ariaCurrent = name === current ? 'page' : null;
   }
-  showHeader(latest);
   await PAGES[current](latest);
 }
 
 addEventListener('hashchange', show);
+find('#range').onchange = show;
 for (;;) {
   try {
     if (!document.hidden) {
       latest = await poll();
-      recordTraffic(latest);
+      answeredAt = Date.now();
+      find('#stale').hidden = true;
+      recordLoad(latest);
+      showHeader(latest);
       await show();
     }
   } catch (error) {
     setBadge(find('#health'), 'bad', error instanceof ApiError ? messageOf(error) : 'this node does not answer');
+    const shown = latest ? `What follows is ${age(Date.now() - answeredAt)} old.` : '';
+    find('#stale').textContent = `No current figures. ${shown} Open another node's page, or run kvctl doctor.`;
+    find('#stale').hidden = false;
   }
   await sleep(Math.max(POLL_MS, POLL_MS_PER_PARTITION * (latest?.cluster.partitions.length ?? 0)));
 }

@@ -1,58 +1,38 @@
-// The overview page: links, traffic, partitions, nodes, hot keys and jobs.
-import {Chart, drawTopology} from './charts.js';
-import {api, colour, find, html, labelled, messageOf, printable, short, size, sum, table} from './common.js';
+// The overview page: findings, links, load, partitions, nodes, events, hot keys and jobs.
+import {drawTopology} from './charts.js';
+import {UNKNOWN, age, api, colour, find, html, labelled, messageOf, printable, short, size, sum, table}
+  from './common.js';
+import {drawEvents, drawFindings, findingsOf} from './findings.js';
+import {cpuPercent, showLoad} from './load.js';
 
 /** @typedef {import('./common.js').Snapshot} Snapshot */
-/** @typedef {import('./common.js').Status} Status */
 
-const rateChart = new Chart(find('#rate'), ['reads', 'writes', 'failed']);
-const latencyChart = new Chart(find('#latency'), ['read p50', 'write p50', 'read p99', 'write p99']);
-/** @type {Map<number, Status>} */
-let previous = new Map();
+/** @type {Record<string, string>} What a finding about a node makes of its state. */
+const TROUBLES = {disk_full: 'disk full', disk_stalled: 'disk stalled', disk_filling: 'disk filling',
+  clock_wrong: 'clock wrong', replica_behind: 'behind', certificate_expired: 'certificate expired',
+  node_unreachable: 'link cut', no_cluster: 'not in the cluster'};
+/** @type {Set<string>} the sections whose answers are awaited */
+const filling = new Set();
 
-/** Interpolates within a bucket, as Prometheus does.
- * @param {number[]} counts @param {number[]} boundsUs @param {number} q @returns {?number} milliseconds */
-function quantile(counts, boundsUs, q) {
-  let rank = q * sum(counts);
-  if (rank === 0) return null;
-  for (const [i, upper] of boundsUs.entries()) {
-    const lower = boundsUs[i - 1] ?? 0;
-    if (rank <= counts[i]) return (lower + ((upper - lower) * rank) / counts[i]) / 1000;
-    rank -= counts[i];
-  }
-  return Math.max(...boundsUs) / 1000;
+/** @param {(number | null | undefined)[]} parts @param {(total: number) => string} format @param {string} what */
+function total(parts, format, what) {
+  const known = parts.flatMap((part) => part ?? []);
+  if (known.length === parts.length && parts.length > 0) return format(sum(known));
+  return sum(known) > 0 ? `at least ${format(sum(known))}` : `${what} unknown`;
 }
 
-/** Adds a point to the charts, from the counters of the nodes that answered twice in a row.
- * @param {Snapshot} snapshot */
-export function recordTraffic({statuses}) {
-  const rates = {reads: 0, writes: 0, failed: 0};
-  /** @type {{reads: number[], writes: number[]}} */
-  const counts = {reads: [], writes: []};
-  /** @type {number[]} */
-  let bounds = [];
-  for (const [id, {traffic, uptime_ms}] of statuses) {
-    const before = previous.get(id), old = before?.traffic;
-    if (!before || !old || !traffic || uptime_ms <= before.uptime_ms || traffic.failures < old.failures) continue;
-    const seconds = (uptime_ms - before.uptime_ms) / 1000;
-    for (const kind of /** @type {const} */ (['reads', 'writes'])) {
-      const rise = traffic[kind].map((count, i) => Math.max(0, count - old[kind][i]));
-      counts[kind] = rise.map((count, i) => count + (counts[kind][i] ?? 0));
-      rates[kind] += sum(rise) / seconds;
-    }
-    rates.failed += (traffic.failures - old.failures) / seconds;
-    bounds = traffic.bounds_us;
-  }
-  previous = statuses;
-  if (bounds.length === 0) return;
-  rateChart.add([rates.reads, rates.writes, rates.failed]);
-  latencyChart.add([0.5, 0.99].flatMap((q) => [quantile(counts.reads, bounds, q), quantile(counts.writes, bounds, q)]));
-}
+/** @param {number} keys */
+const keyCount = (keys) => `${short(keys)} key${keys === 1 ? '' : 's'}`;
 
 /** @param {Snapshot} snapshot */
-function drawPartitions({cluster, statuses}) {
+function drawPartitions(snapshot) {
+  const {cluster, statuses, reports} = snapshot, findings = reports.get(cluster.node)?.findings ?? [];
+  const stopped = findingsOf(snapshot).filter(({check}) => check === 'quarantined').map(({subject}) => subject);
+  /** @param {string} name */
+  const foundBy = (name) => new Set(findings.find(({check}) => check === name)?.partitions);
+  const lost = foundBy('majority_lost'), lacking = foundBy('under_replicated');
   const groups = [...statuses.values()].flatMap((status) => status.groups);
-  const led = new Map(groups.filter((group) => group.role === 'leader').map((group) => [group.id, group]));
+  const led = new Map(groups.filter(({id, role}) => role === 'leader' && !lost.has(id)).map((g) => [g.id, g]));
   /** @param {number} id */
   const load = (id) => (led.get(id)?.reads ?? 0) + (led.get(id)?.writes ?? 0);
   const busiest = Math.max(1, ...cluster.partitions.map((partition) => load(partition.id)));
@@ -60,44 +40,58 @@ function drawPartitions({cluster, statuses}) {
     const partitions = cluster.partitions.filter((partition) => partition.keyspace === keyspace.id);
     const isDense = partitions.length > 48, isAp = keyspace.mode === 'ap';
     const cells = partitions.map(({id, leader, nodes}) => {
-      const isLed = statuses.has(leader), bar = html('i', '');
-      const who = isAp ? `on ${nodes.join(',')}` : isLed ? `node ${leader}` : 'no leader';
-      const rate = isAp ? '' : `${short(Math.round(load(id)))}/s`;
-      const text = [html('span', '', who), html('b', '', `p${id}`), html('div', '', rate)];
-      const cell = html('div', isLed || isAp ? 'cell' : 'cell leaderless', ...(isDense ? [] : text), bar);
+      const isLed = statuses.size > 0 ? statuses.has(leader) : leader !== 0;
+      const isStopped = stopped.includes(`partition ${id}`);
+      const serves = !lost.has(id) && !isStopped && (isAp || isLed), bar = html('i', '');
+      const failure = lost.has(id) ? 'no majority' : isStopped ? 'quarantined' : 'no leader';
+      const who = !serves ? failure : isAp ? `on ${nodes.join(',')}` : `node ${leader}`;
+      const rate = led.has(id) && !isAp ? `${short(Math.round(load(id)))}/s` : '';
+      const reached = nodes.filter((node) => statuses.has(node)).length, isShort = serves && lacking.has(id);
+      const copies = reached < nodes.length ? `${reached} of ${nodes.length}` : `only ${reached}`;
+      const text = [html('span', '', who), html('b', '', `p${id}`),
+        html('div', '', rate, isShort || lost.has(id) ? html('em', '', copies) : '')];
+      const state = !serves ? 'leaderless' : isShort ? 'short' : '';
+      const cell = html('div', `cell ${state}`, ...(isDense ? [] : text), bar);
       bar.style.width = `${(100 * load(id)) / busiest}%`;
-      if (isLed || isAp) cell.style.background = colour(isAp ? 6 : leader - 1);
-      cell.title = `partition ${id}: ${who}, replicas on ${nodes.join(', ')}, ${short(load(id))} requests/s`;
+      if (serves) cell.style.backgroundColor = colour(isAp ? 6 : leader - 1);
+      cell.title = [`partition ${id}: ${who}`, isShort && 'under-replicated', `replicas on ${nodes.join(', ')}`, rate]
+        .filter(Boolean).join('; ');
       return cell;
     });
     const facts = [keyspace.mode.toUpperCase(), keyspace.conflict, keyspace.kind];
-    if (!isAp) facts.push(`${short(sum(partitions.map(({id}) => led.get(id)?.keys ?? 0)))} keys`);
-    facts.push(size(sum(partitions.map(({id}) => led.get(id)?.bytes ?? 0))));
-    return [html('h3', '', keyspace.name, html('small', '', facts.filter(Boolean).join(' · '))),
-      html('div', isDense ? 'cells dense' : 'cells', ...cells)];
+    if (!isAp) { // the Raft groups of an AP keyspace hold none of its rows
+      facts.push(total(partitions.map(({id}) => led.get(id)?.keys), keyCount, 'keys'),
+        total(partitions.map(({id}) => led.get(id)?.bytes), size, 'size'));
+    }
+    /** @param {Set<number>} ids @param {string} mood @param {string} what */
+    const mark = (ids, mood, what) => {
+      const count = partitions.filter(({id}) => ids.has(id)).length;
+      return count > 0 ? html('small', mood, `${count} of ${partitions.length} ${what}`) : '';
+    };
+    return [html('h3', '', keyspace.name, html('small', '', facts.filter(Boolean).join(' · ')),
+      mark(lost, 'bad', 'without a majority'), mark(lacking, 'warn', 'under-replicated')),
+    html('div', isDense ? 'cells dense' : 'cells', ...cells)];
   }));
 }
 
-/** @param {number} ms */
-function age(ms) {
-  const minutes = Math.floor(ms / 60000);
-  if (minutes < 120) return minutes < 2 ? `${Math.floor(ms / 1000)} s` : `${minutes} min`;
-  return minutes < 2880 ? `${Math.floor(minutes / 60)} h` : `${Math.floor(minutes / 1440)} d`;
-}
-
 /** @param {Snapshot} snapshot */
-function drawNodes({cluster, statuses}) {
-  const rows = cluster.nodes.map((node) => {
-    const status = statuses.get(node.id);
-    const trouble = !status ? 'out of reach' : status.full ? 'disk full' : status.clock_alarm ? 'clock wrong' : '';
-    const figures = !status ? Array(6).fill('') : [
-      status.groups.length, status.groups.filter((group) => group.role === 'leader').length, status.ap?.hints ?? 0,
-      status.connections, size(status.disk_bytes), age(status.uptime_ms)].map(String);
-    return [labelled(node.id - 1, String(node.id)), node.host, node.zone || '–',
-      html('span', trouble ? 'bad' : node.state === 'up' ? 'good' : 'warn', trouble || node.state), ...figures];
+function drawNodes(snapshot) {
+  const findings = findingsOf(snapshot);
+  const heads = ['Version', 'CPU', 'Data', 'Free disk', 'Replicas', 'Leads', 'Hints', 'Connections', 'Uptime'];
+  const rows = snapshot.cluster.nodes.map((node) => {
+    const status = snapshot.statuses.get(node.id), cpu = cpuPercent(node.id);
+    const trouble = findings.find(({subject, check}) => subject === `node ${node.id}` && check in TROUBLES);
+    let state = html('span', node.state === 'up' ? 'good' : 'warn', node.state);
+    if (!status) state = snapshot.refusal ? html('span', '', UNKNOWN) : html('span', 'bad', 'out of reach');
+    else if (trouble) state = html('span', trouble.severity === 'critical' ? 'bad' : 'warn', TROUBLES[trouble.check]);
+    const figures = !status ? heads.map(() => UNKNOWN) : [
+      status.version, cpu === null ? UNKNOWN : `${cpu.toFixed(0)}%`, size(status.disk_bytes),
+      status.free_bytes === undefined ? UNKNOWN : size(status.free_bytes), status.groups.length,
+      status.groups.filter((group) => group.role === 'leader').length,
+      status.ap?.counting_hints ? UNKNOWN : status.ap?.hints ?? 0, status.connections, age(status.uptime_ms)];
+    return [labelled(node.id - 1, String(node.id)), node.host, node.zone || UNKNOWN, state, ...figures.map(String)];
   });
-  const heads = ['Node', 'Address', 'Zone', 'State', 'Replicas', 'Leads', 'Hints', 'Connections', 'Disk', 'Uptime'];
-  find('#nodes').replaceChildren(table(heads, rows, ''));
+  find('#nodes').replaceChildren(table(['Node', 'Address', 'Zone', 'State', ...heads], rows, ''));
 }
 
 /** @param {Snapshot} snapshot */
@@ -108,13 +102,16 @@ async function hotKeys({cluster, statuses}) {
   const rows = keys.filter((hot) => hot.leads).sort((a, b) => b.ops - a.ops).slice(0, 8).map((hot) => [
     html('span', 'data', printable(Uint8Array.from(hot.key.match(/../g) ?? [], (hex) => parseInt(hex, 16)))),
     cluster.keyspaces.find(({id}) => id === hot.keyspace)?.name ?? '', `p${hot.partition}`, short(hot.ops)]);
-  return table(['Key', 'Keyspace', 'Partition', 'Requests/s'], rows, 'No key is busy.');
+  const none = statuses.size < cluster.nodes.length ? 'No key is busy on the nodes in reach.' : 'No key is busy.';
+  return table(['Key', 'Keyspace', 'Partition', 'Requests/s'], rows, answers.length > 0 ? none : 'Unknown.');
 }
 
 async function jobs() {
   /** @type {{id: number, kind: string, state: string, done: number, total: number, reason: string, note: string,
    *     ended_ms: number}[]} */
-  const all = (await api('v1/jobs')).jobs;
+  const all = (await api('v1/jobs').catch((error) => {
+    throw error.status >= 500 ? new Error('the catalog, which lists the jobs, has no leader in reach.') : error;
+  })).jobs;
   all.sort((a, b) => Number(a.ended_ms > 0) - Number(b.ended_ms > 0) || b.id - a.id);
   const rows = all.slice(0, 8).map((job) => [String(job.id), job.kind,
     html('span', job.state === 'failed' ? 'bad' : job.state === 'done' ? 'good' : '', job.state),
@@ -122,15 +119,23 @@ async function jobs() {
   return table(['Id', 'Kind', 'State', 'Progress', 'Note'], rows, 'No job has run.');
 }
 
-/** @param {string} selector @param {Promise<HTMLElement>} content */
+/** A section that waits for a quorum holds up no other.
+ * @param {string} selector @param {() => Promise<HTMLElement>} content */
 async function fill(selector, content) {
-  find(selector).replaceChildren(await content.catch((error) => html('p', 'error', messageOf(error))));
+  if (filling.has(selector)) return;
+  filling.add(selector);
+  find(selector).replaceChildren(await content().catch((error) => html('p', 'muted', `Unknown: ${messageOf(error)}`)));
+  filling.delete(selector);
 }
 
 /** @param {Snapshot} snapshot */
 export async function showOverview(snapshot) {
+  drawFindings(snapshot);
   drawTopology(find('#topology'), snapshot);
   drawPartitions(snapshot);
   drawNodes(snapshot);
-  await Promise.all([fill('#hot', hotKeys(snapshot)), fill('#jobs', jobs())]);
+  drawEvents(snapshot);
+  fill('#hot', () => hotKeys(snapshot));
+  fill('#jobs', jobs);
+  await showLoad(snapshot);
 }

@@ -1,0 +1,58 @@
+// What the nodes find wrong, and their recent events. The nodes decide; this only lists each once.
+import {age, find, html, replaceIfChanged, table} from './common.js';
+
+/** @typedef {import('./common.js').Snapshot} Snapshot */
+/** @typedef {import('./common.js').Finding} Finding */
+
+const EVENTS_SHOWN = 12, SAME_EVENT_MS = 5000;
+/** @type {Record<string, string>} */
+const MOODS = {critical: 'bad', warning: 'warn', info: ''};
+
+/** @param {Snapshot} snapshot @returns {Finding[]} critical ones first */
+export function findingsOf({cluster, reports}) {
+  /** @type {Map<string, Finding>} */
+  const all = new Map();
+  for (const finding of [reports.get(cluster.node), ...reports.values()].flatMap((report) => report?.findings ?? [])) {
+    const key = `${finding.check} ${finding.subject}`;
+    if (!all.has(key)) all.set(key, finding);
+  }
+  for (const {id} of cluster.nodes) {
+    if (reports.has(id) || all.has(`node_unreachable node ${id}`)) continue;
+    all.set(`node ${id}`, {check: 'not_examined', severity: 'warning', subject: `node ${id}`, command: 'kvctl doctor',
+      text: `node ${id} was not examined`, advice: 'It did not answer, or its release has no checks. Ask it directly'});
+  }
+  return [...all.values()].sort((a, b) => Number(b.severity === 'critical') - Number(a.severity === 'critical'));
+}
+
+/** @param {Snapshot} snapshot */
+export function drawFindings(snapshot) {
+  const rows = findingsOf(snapshot).flatMap(({severity, text, advice, command}) => [
+    html('span', `badge ${MOODS[severity]}`, severity),
+    html('div', '', html('b', '', text), html('div', '', html('span', 'muted', `${advice}: `),
+      html('code', '', command)))]);
+  const ages = [...snapshot.reports.values()].flatMap((report) => report.backup_age_ms ?? []);
+  if (rows.length === 0) rows.push(html('p', 'good', 'Nothing is wrong.'));
+  if (snapshot.refusal) replaceIfChanged(find('#findings'), html('p', 'warn', `Unknown: ${snapshot.refusal}`));
+  else replaceIfChanged(find('#findings'), ...rows);
+  const backup = ages.length > 0 ? `${age(Math.min(...ages))} ago` : 'none recorded';
+  find('#backup').textContent = snapshot.reports.size > 0 ? `last backup: ${backup}` : '';
+}
+
+/** @param {Snapshot} snapshot */
+export function drawEvents({reports}) {
+  const all = [...reports].flatMap(([node, report]) => report.events.map((event) => ({...event, nodes: [node]})));
+  /** @type {typeof all} */
+  const shown = [];
+  for (const event of all.sort((a, b) => a.age_ms - b.age_ms)) {
+    const same = shown.find((other) => (other.topic || other.text) === (event.topic || event.text) &&
+      other.severity === event.severity && event.age_ms - other.age_ms < SAME_EVENT_MS &&
+      !other.nodes.includes(event.nodes[0]));
+    if (same) same.nodes.push(...event.nodes);
+    else if (shown.length < EVENTS_SHOWN) shown.push(event);
+  }
+  /** @param {number[]} nodes */
+  const seenBy = (nodes) => (nodes.length > 5 ? `${nodes.length} nodes` : nodes.sort((a, b) => a - b).join(', '));
+  const rows = shown.map(({age_ms, severity, text, nodes}) => [html('span', 'nowrap', `${age(age_ms)} ago`),
+    html('span', MOODS[severity], text), html('span', 'nowrap', seenBy(nodes))]);
+  find('#events').replaceChildren(table(['When', 'Event', 'Seen by'], rows, 'Unknown.'));
+}
