@@ -65,6 +65,10 @@ def backup_age(node):
     return Client(node)("GET", "/v1/doctor").json["backup_age_ms"]
 
 
+def events():
+    return Client()("GET", "/v1/doctor").json["events"]
+
+
 def a_healthy_cluster_has_no_finding():
     redis.Redis("127.0.0.1", PORT).set("k", "v")
     healthy()
@@ -92,6 +96,8 @@ def a_lost_majority():
     text = attempt("doctor")
     assert text.returncode == 6 and text.stdout.startswith("CRITICAL") and "node replace" not in text.stdout, text
     assert "node 2 at 127.0.0.2" in text.stdout and "node 3 at 127.0.0.3" in text.stdout
+    until("the event", lambda: "majority_lost cluster" in {event["topic"] for event in events()})
+    assert not any(event["text"].startswith("resolved") and "too few" in event["text"] for event in events()[:4])
     cluster("kill", 1)
     assert attempt("doctor", "--timeout", "200ms").returncode in (6, 7)
 
@@ -111,7 +117,7 @@ def a_cut_is_no_death():
     kvctl("fault", "clear")
     healthy()
     until("events", lambda: {"node 3 at 127.0.0.3 is unreachable", "resolved: node 3 at 127.0.0.3 is unreachable"}
-          <= {event["text"] for event in Client()("GET", "/v1/doctor").json["events"]})
+          <= {event["text"] for event in events()})
 
 
 def an_old_backup():

@@ -12,7 +12,7 @@ enum { SETTLE_MS = 3000 }; /* links and leaders are still coming after a start *
 
 struct fact {
     enum { FACT_FINDING, FACT_NODE, FACT_KEYSPACE } kind;
-    uint64_t state; /* a change of it is an event too */
+    uint64_t state; /* a change of it is an event too. Of a finding: its check */
     struct event event;
 };
 
@@ -36,7 +36,7 @@ void events_add(struct events *e, uint64_t now_ns, const char *format, ...)
 
 static void finding_list(void *context, const struct finding *f)
 {
-    struct fact fact = {.kind = FACT_FINDING, .event.severity = finding_checks[f->check].severity};
+    struct fact fact = {.kind = FACT_FINDING, .state = f->check, .event.severity = finding_checks[f->check].severity};
     (void)snprintf(fact.event.topic, sizeof fact.event.topic, "%s %s", finding_checks[f->check].name, f->subject);
     memcpy(fact.event.text, f->text, sizeof f->text);
     kv_buf_append(context, &fact, sizeof fact);
@@ -91,6 +91,20 @@ static void fact_tell(struct events *e, const struct fact *before, const struct 
     }
 }
 
+/* A finding that gives way to a worse one is not resolved. */
+static bool has_worsened(const struct fact *gone, const struct fact *facts, size_t count)
+{
+    static const enum finding_check steps[][2] = {{FINDING_UNDER_REPLICATED, FINDING_LEADERLESS},
+                                                  {FINDING_UNDER_REPLICATED, FINDING_MAJORITY_LOST},
+                                                  {FINDING_LEADERLESS, FINDING_MAJORITY_LOST},
+                                                  {FINDING_DISK_FILLING, FINDING_DISK_FULL},
+                                                  {FINDING_CERTIFICATE_EXPIRING, FINDING_CERTIFICATE_EXPIRED}};
+    for (size_t s = 0; gone->kind == FACT_FINDING && s < sizeof steps / sizeof steps[0]; s++)
+        for (size_t i = 0; gone->state == steps[s][0] && i < count; i++)
+            if (facts[i].kind == FACT_FINDING && facts[i].state == steps[s][1]) return true;
+    return false;
+}
+
 static int topic_order(const void *a, const void *b)
 {
     return strcmp(((const struct fact *)a)->event.topic, ((const struct fact *)b)->event.topic);
@@ -115,6 +129,7 @@ void events_look(struct events *e, const struct worker *w, const struct node_sta
     for (size_t i = 0, k = 0; i < old_count || k < new_count;) {
         int order = i == old_count ? 1 : k == new_count ? -1 : topic_order(&old[i], &new[k]);
         const struct fact *before = order <= 0 ? &old[i++] : NULL;
+        if (order < 0 && has_worsened(before, new, new_count)) continue;
         fact_tell(e, before, order >= 0 ? &new[k++] : NULL, now_ns);
     }
     kv_buf_free(&e->facts);

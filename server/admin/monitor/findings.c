@@ -99,7 +99,7 @@ static void check_disk_space(const struct examination *e)
     uint64_t full_in_ms = history_disk_full_in_ms(&e->w->monitor->history);
     bool is_low = s->free_bytes < s->config->doctor_disk_free || s->free_bytes < s->disk_bytes / FREE_SHARE_MIN;
     if (s->free_bytes == STATUS_UNKNOWN || (!is_low && full_in_ms > FULL_SOON_MS)) return;
-    finding_append(f.text, "the disk of node %u has %s free, beside %s of data", s->node,
+    finding_append(f.text, "the disk of node %u is filling: %s are free, beside %s of data", s->node,
                    size_words(s->free_bytes).text, size_words(s->disk_bytes).text);
     if (full_in_ms <= FULL_SOON_MS)
         finding_append(f.text, "; it will be full in %s", finding_duration(full_in_ms).text);

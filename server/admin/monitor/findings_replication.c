@@ -134,7 +134,7 @@ static void check_partitions(const struct examination *e)
     if (t->partitions == 0) return;
     struct finding f = finding_of_tally(FINDING_UNDER_REPLICATED, t, "too few replicas");
     if (t->dead_node != 0 && has_catalog_majority(e)) {
-        finding_append(f.advice, "Start node %u. ", t->dead_node);
+        finding_append(f.advice, "Start or reconnect node %u. ", t->dead_node);
         finding_report(e, &f, "If its machine or its data is lost, replace it", "kvctl node replace %u", t->dead_node);
     } else if (t->dead_node != 0) {
         finding_report(e, &f, "Start the unreachable nodes", "systemctl start kvd");
@@ -160,8 +160,8 @@ static void check_link(const struct examination *e, const struct nodes_entry *n)
     uint64_t gone_ns = peer_gone_ns(e->w->peers, n->id, env_now_ns(e->w->env));
     if (gone_ns != UINT64_MAX) finding_append(f.advice, "No link for %s. ", finding_duration(gone_ns / KV_MS(1)).text);
     if (has_catalog_majority(e))
-        finding_report(e, &f, "Start it. If its machine or its data is lost, replace it", "kvctl node replace %u",
-                       n->id);
+        finding_report(e, &f, "Start or reconnect it. If its machine or its data is lost, replace it",
+                       "kvctl node replace %u", n->id);
     else finding_report(e, &f, "No node can be replaced without a majority. Start it", "systemctl start kvd");
 }
 
