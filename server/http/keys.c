@@ -137,6 +137,37 @@ static void got_siblings(struct http_exchange *x, const struct kv_reply *reply)
     respond_with_receipt(x, 300, &j, reply);
 }
 
+static void got_members(struct http_exchange *x, const struct kv_reply *reply)
+{
+    struct kv_siblings s;
+    struct kv_slice member;
+    struct kv_buf json = {0};
+    if (http_failed(x, reply)) return;
+    if (kv_siblings_parse(reply->value, &s) != KV_OK) {
+        http_refuse(x, 500, KV_MALFORMED, "node %u sent members that do not parse", reply->node);
+        return;
+    }
+    read_receipt(x, reply);
+    if (s.count == 0) {
+        refuse_missing(x);
+        return;
+    }
+    if (!http_conditions_hold(x, "")) return;
+    struct kv_json j = kv_json_writer(&json);
+    kv_json_object(&j, NULL);
+    kv_json_array(&j, "members");
+    while (kv_siblings_next(&s, &member)) kv_json_bytes(&j, NULL, member);
+    kv_json_array_end(&j);
+    respond_with_receipt(x, 200, &j, reply);
+}
+
+static bool asks_for_members(const struct http_exchange *x)
+{
+    const struct kv_keyspace *k = keyspace_of(x);
+    return k->mode == KV_MODE_AP && k->conflict == KV_CONFLICT_SET &&
+           http_equals_nocase(http_field(x, HTTP_FORMAT), "json");
+}
+
 void http_key_get(struct http_exchange *x)
 {
     struct kv_slice key = http_field(x, HTTP_KEY);
@@ -144,6 +175,7 @@ void http_key_get(struct http_exchange *x)
     if (http_has(x, HTTP_FORMAT) && !http_list_has(kv_str("raw,json"), http_field(x, HTTP_FORMAT)))
         http_refuse(x, 400, KV_BAD_ARGUMENT, "format must be raw or json");
     else if (keeps_siblings(keyspace_of(x))) http_submit(x, KV_OP_KVSIBLINGS, &key, 1, got_siblings);
+    else if (asks_for_members(x)) http_submit(x, KV_OP_KVSIBLINGS, &key, 1, got_members);
     else http_submit(x, KV_OP_KVGET, &key, 1, got);
 }
 

@@ -164,6 +164,15 @@ def collections_are_tables():
         assert browser.texts("#key-value td")[:len(cells)] == cells, browser.texts("#key-value td")
     assert browser.evaluate("document.title") == "kvd" and not browser.texts("main img, main script")
     browser.screenshot("collection")
+    kvctl("keyspace", "create", "db3", "--mode", "ap", "--conflict", "set", "--partition", "hash:1")
+    redis.Redis("127.0.0.1", PORT, db=3).sadd("c:stream", MARKUP, b"\xff")
+    Client()("GET", url("none", "db3") + "?format=json", want=404)
+    browser.shows("#keyspace option", "db3")
+    browser.evaluate("document.querySelector('#keyspace').value = 'db3'")
+    browser.click("#key-search button")
+    until("the AP set", lambda: browser.texts("#key-list td")[:2] == ["c:stream", "set"])
+    browser.click("#key-list button")
+    until("its members", lambda: sorted(browser.texts("#key-value td")) == [MARKUP, r"\xff"])
 
 
 def counts(mode):

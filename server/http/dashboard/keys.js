@@ -26,6 +26,8 @@ const COLLECTIONS = {
 const keyspaces = /** @type {HTMLSelectElement} */ (find('#keyspace'));
 const prefix = /** @type {HTMLInputElement} */ (find('#prefix'));
 let cursor = '', searches = 0, selections = 0;
+/** @type {Set<string>} They have no transactions. */
+let apKeyspaces = new Set();
 
 /** @param {string} [text] @param {string} [base64] */
 const bytesOf = (text, base64) =>
@@ -33,6 +35,10 @@ const bytesOf = (text, base64) =>
 
 /** @param {string} text @param {number} length */
 const shortened = (text, length) => (text.length > length ? `${text.slice(0, length)}…` : text);
+
+/** @param {string} type @param {number} length @param {number} shown */
+const describe = (type, length, shown) =>
+  `${type}, ${length} element${length === 1 ? '' : 's'}${shown < length ? `; the first ${shown}` : ''}`;
 
 /** @param {string | number | {base64: string}} element */
 function elementCell(element) {
@@ -46,15 +52,18 @@ async function readCollection(keyspace, item, type) {
   const commands = [[count, key], [command, key, ...rest]];
   const [length, reply] = (await api('v1/txn', 'POST', {keyspace, commands})).results;
   const all = rows(reply), shown = type === 'stream' ? reply.length : all.length;
-  return [`${type}, ${length} element${length === 1 ? '' : 's'}${shown < length ? `; the first ${shown}` : ''}`,
-    table(heads, all.map((row) => row.map(elementCell)), 'It is empty.')];
+  return [describe(type, length, shown), table(heads, all.map((row) => row.map(elementCell)), 'It is empty.')];
 }
 
 /** @param {string} keyspace @param {Item} item @returns {Promise<[string, HTMLElement]>} a description, the content */
 async function readValue(keyspace, item) {
-  if (item.type) return readCollection(keyspace, item, item.type);
+  if (item.type && !apKeyspaces.has(keyspace)) return readCollection(keyspace, item, item.type);
   const key = Array.from(bytesOf(item.key, item.key_base64), (byte) => `%${byte.toString(16).padStart(2, '0')}`);
   const read = await api(`v1/kv/${keyspace}/?format=json&key=${key.join('')}`);
+  if (read.members) {
+    const rows = Array.from(read.members.slice(0, SHOWN_ELEMENTS), (member) => [elementCell(member)]);
+    return [describe('set', read.members.length, rows.length), table(['Member'], rows, '')];
+  }
   if (read.siblings) {
     return [`${read.siblings.length} concurrent values`, html('pre', 'data', JSON.stringify(read.siblings, null, 1))];
   }
@@ -114,6 +123,7 @@ find('#key-more').onclick = () => search(cursor);
 
 /** @param {import('./common.js').Snapshot} snapshot */
 export async function showKeys({cluster}) {
+  apKeyspaces = new Set(cluster.keyspaces.filter(({mode}) => mode === 'ap').map(({name}) => name));
   const names = cluster.keyspaces.map(({name}) => name), chosen = keyspaces.value;
   if (names.join() === Array.from(keyspaces.options, ({value}) => value).join()) return;
   keyspaces.replaceChildren(...names.map((name) => new Option(name, name, false, name === chosen)));
