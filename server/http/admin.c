@@ -3,6 +3,7 @@
 #include "client/base/text.h"
 #include "client/wire/job.h"
 #include "client/wire/resp.h"
+#include "server/admin/monitor/monitor.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
 #include "server/cluster/nodes.h"
@@ -74,24 +75,36 @@ void http_status(struct http_exchange *x)
     ask_node(x, KV_OP_KVSTATUS, NULL, 0, access_may_monitor(x->connection->w, &x->connection->gate->caller));
 }
 
+/* A node of an older release is sent no operation that it does not know. */
+static void ask_monitor(struct http_exchange *x, enum kv_op op, const struct kv_slice *args, uint32_t count)
+{
+    const struct worker *w = x->connection->w;
+    uint64_t node = w->node_id;
+    if (!http_admit_read(x, ACCESS_CLUSTER, kv_op_info(op)->name) ||
+        !http_field_number(x, HTTP_NODE, UINT32_MAX, &node))
+        return;
+    if (monitor_is_lacking(w, (uint32_t)node))
+        http_refuse(x, 503, KV_UNAVAILABLE, "node %" PRIu64 " is unreachable, or runs an older release", node);
+    else ask_node(x, op, args, count, true);
+}
+
 void http_doctor(struct http_exchange *x)
 {
     const struct worker *w = x->connection->w;
     char digits[KV_NODES_MAX][21];
     struct kv_slice alive[KV_NODES_MAX];
     uint32_t count = 0;
-    if (!http_admit_read(x, ACCESS_CLUSTER, "DOCTOR")) return;
     for (const struct nodes_entry *n = w->members->list; n < w->members->list + w->members->count; n++) {
         if (n->id != w->node_id && !peer_connected(w->peers, n->id)) continue;
         alive[count] = kv_slice(digits[count], kv_format_i64(n->id, digits[count]));
         count++;
     }
-    ask_node(x, KV_OP_KVDOCTOR, alive, count, true);
+    ask_monitor(x, KV_OP_KVDOCTOR, alive, count);
 }
 
 void http_history(struct http_exchange *x)
 {
-    if (http_admit_read(x, ACCESS_CLUSTER, "HISTORY")) ask_node(x, KV_OP_KVHISTORY, NULL, 0, true);
+    ask_monitor(x, KV_OP_KVHISTORY, NULL, 0);
 }
 
 void http_hot(struct http_exchange *x)

@@ -25,6 +25,8 @@ counter=$!
 started="$started $counter"
 
 replace cluster 1
+until_ok 20 doctor_finds kvctl mixed_versions systemctl || die "doctor says: $(kvctl doctor)"
+expect "doctor names the old nodes" 2 "$(kvctl doctor | grep -c 'its release has no checks')"
 kvctl upgrade finalize 2>"$T/err" && die "a cluster with old nodes is finalized"
 grep -q 'node [23]' "$T/err" || die "the old node is not named: $(cat "$T/err")"
 [ "$level" != 1 ] || refused redis HSET hash field value

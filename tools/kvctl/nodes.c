@@ -102,6 +102,22 @@ struct node *nodes_read_status(struct kvctl *k, uint32_t *count, int *code)
     return nodes;
 }
 
+uint32_t nodes_select_monitored(struct node *nodes, uint32_t count)
+{
+    uint32_t selected = 0;
+    for (uint32_t i = 0; i < count; i++) {
+        struct node n = nodes[i];
+        bool is_monitored = json_object_get(n.json, "backup_ms") != NULL;
+        if (n.json != NULL && !is_monitored) n.result.err = KV_VERSION;
+        json_decref(n.json);
+        n.json = NULL;
+        uint32_t to = is_monitored ? selected++ : i;
+        memmove(&nodes[to + 1], &nodes[to], (i - to) * sizeof n);
+        nodes[to] = n;
+    }
+    return selected;
+}
+
 bool nodes_status_is_empty(json_t *status)
 {
     return json_is_false(json_object_get(status, "bootstrapping")) && nodes_number(status, "feature_floor") == 0;

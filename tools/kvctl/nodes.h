@@ -33,6 +33,9 @@ void nodes_keyspace(const struct kv_map_info *map, uint64_t id, char out[KV_NAME
 
 /* nodes_read(), then the status of each. A user who may not see it is told so, not that the nodes are down. */
 struct node *nodes_read_status(struct kvctl *k, uint32_t *count, int *code);
+/* After KVSTATUS: moves the nodes that know KVDOCTOR and KVBACKEDUP to the front, in order, and returns their number.
+ * Drops every status. A node that answered but is too old gets the result KV_VERSION. */
+uint32_t nodes_select_monitored(struct node *nodes, uint32_t count);
 /* Whether a node's status shows that it is empty, has heard of no cluster, and was not told to found one. */
 bool nodes_status_is_empty(json_t *status);
 bool nodes_are_empty(const struct node *nodes, uint32_t count); /* all that answered */

@@ -6,7 +6,7 @@
 #include "server/admin/gather.h"
 #include "server/admin/monitor/state.h"
 #include "server/admin/to_worker.h"
-#include "server/net/peer_codec.h"
+#include "server/net/peer_impl.h"
 
 enum { LOOK_MS = 1000 };
 
@@ -53,6 +53,12 @@ void monitor_fill_beat(const struct worker *w, struct peer_beat *beat)
 {
     beat->version = w->monitor->version;
     beat->backup_ms = last_backup_ms(&w->monitor->backup);
+}
+
+bool monitor_is_lacking(const struct worker *w, uint32_t node)
+{
+    const struct peer *peer = peer_find(w->peers, node);
+    return peer != NULL && peer->beat.version == 0;
 }
 
 static void since_update(uint64_t *since_ns, bool holds, uint64_t now_ns)

@@ -294,11 +294,11 @@ static void completion_record(struct kvctl *k)
 {
     uint32_t count = 0, recorded = 0, too_old = 0;
     int code;
-    struct node *nodes = nodes_read(k, &count, &code);
-    if (nodes != NULL) nodes_ask(k, nodes, count, KV_OP_KVBACKEDUP, NULL, 0, 0);
+    struct node *nodes = nodes_read_status(k, &count, &code);
+    if (nodes != NULL) nodes_ask(k, nodes, nodes_select_monitored(nodes, count), KV_OP_KVBACKEDUP, NULL, 0, 0);
     for (uint32_t i = 0; nodes != NULL && i < count; i++) {
         recorded += nodes[i].result.err == KV_OK;
-        too_old += nodes[i].result.err == KV_BAD_ARGUMENT;
+        too_old += nodes[i].result.err == KV_VERSION;
     }
     if (recorded == 0 && too_old == 0)
         kvctl_say(k, "the backup is complete, but no node confirmed that it recorded the time for kvctl doctor");

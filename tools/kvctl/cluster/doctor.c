@@ -33,10 +33,10 @@ static void finding_add(struct diagnosis *d, json_t *finding, uint32_t seen_by) 
 static void silence_add(struct diagnosis *d, const struct node *n)
 {
     char subject[32], key[64], text[KV_TEXT_BYTES + 200];
-    bool is_old = n->result.err == KV_BAD_ARGUMENT;
+    bool is_old = n->result.err == KV_VERSION;
     (void)snprintf(subject, sizeof subject, "node %u", n->id);
     (void)snprintf(key, sizeof key, "node_unreachable %s", subject);
-    if (json_object_get(d->findings, key) != NULL) return;
+    if (!is_old && json_object_get(d->findings, key) != NULL) return;
     (void)snprintf(text, sizeof text, "node %u at %s was not examined: %s", n->id, n->addr.host,
                    is_old ? "its release has no checks" : kv_err_text(n->result.err));
     json_t *finding = json_pack(
@@ -116,18 +116,15 @@ static void nodes_examine(struct kvctl *k, struct node *nodes, uint32_t count)
     char digits[KV_NODES_MAX][12];
     struct kv_slice alive[KV_NODES_MAX];
     uint32_t alive_count = 0;
-    nodes_ask(k, nodes, count, KV_OP_KVPING, NULL, 0, 0);
     for (uint32_t i = 0; i < count && i < KV_NODES_MAX; i++) {
         (void)snprintf(digits[i], sizeof digits[i], "%u", nodes[i].id);
         if (nodes[i].result.err == KV_OK) alive[alive_count++] = kv_str(digits[i]);
     }
-    nodes_ask(k, nodes, count, KV_OP_KVDOCTOR, alive, alive_count, 0);
+    nodes_ask(k, nodes, nodes_select_monitored(nodes, count), KV_OP_KVDOCTOR, alive, alive_count, 0);
 }
 
 static int diagnose(struct kvctl *k, const struct node *nodes, uint32_t count)
 {
-    for (uint32_t i = 0; i < count; i++)
-        if (nodes[i].result.err == KV_DENIED) return kvctl_fail(k, &nodes[i].result);
     struct diagnosis d = {.findings = json_object()};
     diagnosis_collect(&d, nodes, count);
     json_t *list = critical_first(&d);
@@ -153,7 +150,7 @@ int doctor_run(struct kvctl *k, const struct args *a, const char *const *words, 
     (void)a, (void)words, (void)count;
     int code;
     uint32_t node_count;
-    struct node *nodes = nodes_read(k, &node_count, &code);
+    struct node *nodes = nodes_read_status(k, &node_count, &code);
     if (nodes == NULL) return code;
     nodes_examine(k, nodes, node_count);
     code = diagnose(k, nodes, node_count);
