@@ -121,6 +121,10 @@ static bool string_read(struct rdb_reader *r, struct kv_buf *out)
     uint64_t stored = first == STRING_LZF ? input_length(r) : length_from(r, first);
     uint64_t size = first == STRING_LZF ? input_length(r) : stored;
     bool is_wanted = out != NULL && stored <= r->bytes_max && size <= r->bytes_max;
+    if (is_wanted && first == STRING_LZF && r->expanded_bytes_max != 0) {
+        r->expanded_bytes += size;
+        is_wanted = r->expanded_bytes <= r->expanded_bytes_max;
+    }
     if (!is_wanted) input_skip(r, stored);
     else if (first == STRING_LZF) append_compressed(r, stored, size, out);
     else append_plain(r, size, out);

@@ -23,6 +23,7 @@ struct rdb_reader {
     /* Bounds each buffer: a string or packed container, the index of one stream entry (40 bytes a word), and the
      * pending entries of one group (40 bytes each). A key that needs more is passed over with RDB_OVERSIZED. */
     size_t bytes_max;
+    uint64_t expanded_bytes_max; /* likewise of all compressed strings together, which bounds the time; 0: no limit */
     struct kv_slice input; /* bytes to read first; afterwards, those that were filled and not read */
 
     uint64_t offset;   /* bytes read */
@@ -33,7 +34,7 @@ struct rdb_reader {
     /* private */
     enum kv_err err;
     bool is_passing_over; /* the rest of this value gives no items */
-    uint64_t checksum;
+    uint64_t checksum, expanded_bytes;
     struct kv_buf key, name, value, compressed, words, digits, pending;
 };
 

@@ -1,10 +1,11 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "client/base/hash.h"
 #include "client/base/text.h"
 #include "client/wire/resp.h"
-#include "tools/kvctl/transfer/collection_rows.h"
 #include "tools/kvctl/output.h"
+#include "tools/kvctl/transfer/collection_rows.h"
 
 enum { PAGE_ITEMS = 512, ROW_BYTES = 1 << 20, ID_BYTES = 48 };
 
@@ -23,8 +24,8 @@ struct walk {
 static void row_end(struct walk *w)
 {
     char type[sizeof w->type + 1];
-    if (w->json.depth == 0) return;
-    kv_json_array_end(&w->json);
+    if (w->items.size == 0 && !w->items.failed) return;
+    if (w->json.depth > 0) kv_json_array_end(&w->json);
     (void)snprintf(type, sizeof type, "%s%s", w->type, w->has_rows ? "+" : "");
     if (w->err == KV_OK && w->items.failed) w->err = KV_NO_SPACE;
     if (w->err == KV_OK && !w->e->row(w->e, type, kv_buf_slice(&w->items))) w->err = KV_IO;
@@ -41,6 +42,10 @@ static void record_begin(struct walk *w, const char *type)
 
 static void put(struct walk *w, struct kv_slice item)
 {
+    if (w->e->is_for_rdb) {
+        resp_put_bulk(&w->items, item);
+        return;
+    }
     if (w->json.depth == 0) {
         w->json = kv_json_writer(&w->items);
         kv_json_array(&w->json, NULL);
@@ -95,9 +100,16 @@ static void export_members(struct walk *w, enum kv_op op, const char *type)
         struct kv_slice args[] = {w->key, kv_str(cursor), kv_str("COUNT"), {0}};
         if (!call_page(w, op, args, 4, 0)) return;
         struct kv_slice next = take_field(w).text;
+        uint64_t from = 0;
+        (void)kv_parse_u64(kv_str(cursor), &from);
         (void)snprintf(cursor, sizeof cursor, "%.*s", (int)next.size, next.size == 0 ? "" : (const char *)next.data);
         for (int64_t left = take(w).number; left > 0; left -= op == KV_OP_SSCAN ? 1 : 2) {
             struct kv_slice name = take(w).text;
+            /* The cursor is the hash of a name. A small collection that has replaced a large one ignores it. */
+            if (w->e->is_for_rdb && kv_hash32(name, 0) < from) {
+                if (op != KV_OP_SSCAN) (void)take(w);
+                continue;
+            }
             record_begin(w, type);
             if (op == KV_OP_ZSCAN) put(w, take(w).text);
             put(w, name);
@@ -171,7 +183,13 @@ static void export_consumers(struct walk *w, struct kv_slice group)
         record_begin(w, "stream-consumers");
         put(w, group);
         put(w, take_field(w).text);
-        while (--fields > 0) (void)take_field(w);
+        int64_t idle_ms = 0;
+        while (--fields > 0) {
+            bool is_idle = kv_slice_eq(take(w).text, kv_str("idle"));
+            int64_t number = take(w).number;
+            if (is_idle) idle_ms = number;
+        }
+        if (w->e->is_for_rdb) put_number(w, idle_ms);
     }
 }
 

@@ -14,6 +14,8 @@ struct collection_exporter {
                         struct kv_slice *reply);
     /* Takes one row; `items` is a JSON array. False: stop, with KV_IO. */
     bool (*row)(struct collection_exporter *e, const char *type, struct kv_slice items);
+    /* Instead `items` are RESP bulk strings, no member comes twice, and a consumer has its idle time in ms too. */
+    bool is_for_rdb;
 };
 /* `type` as a scan reports it. Like a scan, this is no snapshot, and a key that vanishes meanwhile is no error. */
 enum kv_err collection_export(struct collection_exporter *e, struct kv_slice key, struct kv_slice type);

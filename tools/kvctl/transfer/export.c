@@ -6,10 +6,11 @@
 
 #include "client/base/key.h"
 #include "client/kv_client.h"
-#include "tools/kvctl/transfer/export_format.h"
+#include "tools/kvctl/data/quorum.h"
 #include "tools/kvctl/kvctl.h"
 #include "tools/kvctl/progress.h"
-#include "tools/kvctl/data/quorum.h"
+#include "tools/kvctl/redis/rdb_file.h"
+#include "tools/kvctl/transfer/export_format.h"
 
 /* Export: pages of rows to a file, in bounded memory. The file appears under its name only when it
  * is whole and synced; until then it is FILE.part. What exists and is no regular file (a pipe, a
@@ -71,7 +72,7 @@ static int export_collection(struct export *e, const struct kv_row *row, uint64_
     if (!export_format_holds_collections(&e->format))
         return kvctl_usage(e->k, "the keyspace holds a %.*s; next: --columns key,value,ttl_ms,type",
                            (int)row->type.size, (const char *)row->type.data);
-    struct collection_job job = {.exporter = {collection_call, collection_row},
+    struct collection_job job = {.exporter = {.call = collection_call, .row = collection_row},
                                  .export = e,
                                  .out = out,
                                  .row = {.key = row->key, .expire_ms = row->expire_ms, .version = row->version},
@@ -199,17 +200,32 @@ static int export_close(struct export *e, int code)
     return EXIT_OK;
 }
 
+static int export_rdb(struct export *e, const struct args *a, const struct kv_scan_options *options)
+{
+    struct rdb_export rdb = {.k = e->k, .path = e->path, .out = e->out, .options = options};
+    int code = rdb_export(&rdb, a);
+    e->rows = rdb.keys;
+    e->bytes = rdb.bytes;
+    e->seconds = rdb.seconds;
+    return code;
+}
+
 int export_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)
 {
     (void)count;
     const char *prefix = args_get(a, "prefix");
     const char *from = args_get(a, "from"), *to = args_get(a, "to");
     struct export e = {.k = k, .path = words[0]};
-    const char *wrong = export_format_parse(&e.format, a, e.path);
+    static const char *const of_text[] = {"delimiter", "columns", "no-header", "spreadsheet", NULL};
+    bool is_rdb = rdb_file_is_named(a, e.path);
+    int code = is_rdb ? rdb_options_refuse(k, a, of_text, "does not apply to an RDB file")
+                      : rdb_options_refuse(k, a, (const char *[]){"db", NULL}, "applies only to RDB files");
+    if (code != EXIT_OK) return code;
+    const char *wrong = is_rdb ? NULL : export_format_parse(&e.format, a, e.path);
     if (wrong != NULL) return kvctl_usage(k, "%s", wrong);
     if (prefix != NULL && (from != NULL || to != NULL))
         return kvctl_usage(k, "takes --prefix or --from and --to, not both");
-    int code = quorum_open(k, a);
+    code = quorum_open(k, a);
     if (code != EXIT_OK) return code;
     struct kv_scan_options o = {.prefix = kv_str(prefix != NULL ? prefix : ""),
                                 .from = kv_str(from != NULL ? from : ""),
@@ -217,6 +233,7 @@ int export_run(struct kvctl *k, const struct args *a, const char *const *words, 
     struct kv_scan *scan;
     code = export_open(&e);
     if (code != EXIT_OK) return code;
+    if (is_rdb) return export_close(&e, export_rdb(&e, a, &o));
     enum kv_err err = kv_scan_open(k->kv, &o, &scan);
     if (err == KV_OK) {
         code = export_rows(&e, scan);

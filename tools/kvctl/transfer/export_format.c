@@ -28,7 +28,7 @@ const char *export_format_parse(struct export_format *f, const struct args *a, c
                                 .for_spreadsheet = args_get(a, "spreadsheet") != NULL,
                                 .delimiter = ',',
                                 .has_header = args_get(a, "no-header") == NULL};
-    if (format != NULL && !lines_format_find(format, &f->format)) return "--format takes tsv, csv or jsonl";
+    if (format != NULL && !lines_format_find(format, &f->format)) return "--format takes tsv, csv, jsonl or rdb";
     if (f->format != LINES_CSV && (delimiter != NULL || columns != NULL))
         return "--delimiter and --columns need --format csv";
     if (f->format == LINES_JSONL && f->for_spreadsheet) return "--spreadsheet needs --format csv or tsv";

@@ -1,0 +1,270 @@
+/* Export writes each key aside first, since its count precedes its elements and it may turn out to be gone. A large
+ * key overflows from memory into a temporary file. */
+#include <errno.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+#include "client/base/text.h"
+#include "client/kv_client.h"
+#include "client/wire/resp.h"
+#include "server/rdb/writer.h"
+#include "tools/kvctl/progress.h"
+#include "tools/kvctl/redis/databases.h"
+#include "tools/kvctl/redis/rdb_file.h"
+#include "tools/kvctl/transfer/collection_rows.h"
+
+enum { CHUNK_BYTES = 64 << 10, KEY_BYTES_HELD = 4 << 20 };
+
+struct run {
+    struct rdb_export *e;
+    struct kv *kv;
+    int code;
+    uint64_t checksum;
+    struct progress bar;
+    struct collection_exporter exporter;
+    struct kv_result result; /* of the last call */
+    struct rdb_writer writer;
+    struct kv_buf key, words;
+    FILE *spool; /* holds the first writer.taken bytes of the key */
+};
+
+static void failed(struct run *run, const char *what, const char *why)
+{
+    if (run->code != EXIT_OK) return;
+    kvctl_say(run->e->k, "%s: %s", what, why);
+    run->code = EXIT_INTERNAL;
+}
+
+static void file_write(struct run *run, struct kv_slice bytes)
+{
+    if (run->code != EXIT_OK || bytes.size == 0) return;
+    if (fwrite(bytes.data, 1, bytes.size, run->e->out) != bytes.size) failed(run, run->e->path, strerror(errno));
+    run->checksum = rdb_checksum(run->checksum, bytes);
+    run->e->bytes += bytes.size;
+}
+
+static void spool_write(struct run *run, uint64_t offset, struct kv_slice bytes)
+{
+    if (run->code == EXIT_OK && run->spool == NULL) run->spool = rdb_spool_open(run->e->k);
+    if (run->spool == NULL) run->code = EXIT_INTERNAL;
+    else if (fseeko(run->spool, (off_t)offset, SEEK_SET) != 0 ||
+             fwrite(bytes.data, 1, bytes.size, run->spool) != bytes.size || fflush(run->spool) != 0)
+        failed(run, "a temporary file", strerror(errno));
+}
+
+static void spool_overwrite(struct rdb_writer *writer, uint64_t offset, struct kv_slice bytes)
+{
+    spool_write(container_of(writer, struct run, writer), offset, bytes);
+}
+
+/* Moves what was written aside into the file, or throws it away. */
+static void key_flush(struct run *run, bool is_kept)
+{
+    uint8_t chunk[CHUNK_BYTES];
+    if (run->key.failed) failed(run, run->e->path, "out of memory");
+    for (uint64_t at = 0, size = run->writer.taken; is_kept && at < size && run->code == EXIT_OK;) {
+        ssize_t got = pread(fileno(run->spool), chunk, size - at < sizeof chunk ? size - at : sizeof chunk, (off_t)at);
+        if (got <= 0) failed(run, "a temporary file", strerror(got == 0 ? EIO : errno));
+        else file_write(run, kv_slice(chunk, (size_t)got));
+        at += (uint64_t)got;
+    }
+    if (is_kept) file_write(run, kv_buf_slice(&run->key));
+    run->writer.taken = 0;
+    kv_buf_clear(&run->key);
+}
+
+/* ---- the rows of collection_export() as items ---- */
+
+static struct kv_slice take(struct kv_slice *items)
+{
+    struct resp_value v = {0};
+    if (resp_next(items, SIZE_MAX, &v) != KV_OK) items->size = 0;
+    return v.text;
+}
+
+static int64_t take_number(struct kv_slice *items)
+{
+    int64_t number = 0;
+    (void)kv_parse_i64(take(items), &number);
+    return number;
+}
+
+static struct rdb_id take_id(struct kv_slice *items)
+{
+    struct kv_slice text = take(items);
+    struct rdb_id id = {0};
+    const uint8_t *dash = text.size == 0 ? NULL : memchr(text.data, '-', text.size);
+    if (dash == NULL) return id;
+    size_t at = (size_t)(dash - text.data);
+    (void)kv_parse_u64(kv_slice(text.data, at), &id.ms);
+    (void)kv_parse_u64(kv_slice(dash + 1, text.size - at - 1), &id.sequence);
+    return id;
+}
+
+static double take_score(struct kv_slice *items)
+{
+    struct kv_slice text = take(items);
+    char copy[RESP_DOUBLE_BYTES] = "";
+    if (text.size > 0 && text.size < sizeof copy) memcpy(copy, text.data, text.size);
+    return strtod(copy, NULL);
+}
+
+static uint64_t take_idle_since(const struct run *run, struct kv_slice *items)
+{
+    uint64_t now_ms = env_wall_ms(kv_client_env(kv_client_of(run->kv))), idle_ms = (uint64_t)take_number(items);
+    return idle_ms < now_ms ? now_ms - idle_ms : 0;
+}
+
+static void take_entry(struct run *run, struct kv_slice *items, struct rdb_item *entry)
+{
+    entry->id = take_id(items);
+    kv_buf_clear(&run->words);
+    for (int64_t left = 2 * take_number(items); left > 0 && items->size > 0; left--) {
+        struct kv_slice word = take(items);
+        kv_buf_append(&run->words, &word, sizeof word);
+    }
+    if (run->words.failed) run->key.failed = true;
+    entry->words = (const void *)run->words.data;
+    entry->word_count = run->words.size / sizeof *entry->words;
+}
+
+static struct rdb_item take_item(struct run *run, enum rdb_item_kind kind, struct kv_slice *items)
+{
+    struct rdb_item item = {.kind = kind};
+    if (kind == RDB_CONSUMER || kind == RDB_PENDING) (void)take(items); /* the group */
+    if (kind == RDB_ELEMENT && run->writer.type == RDB_ZSET) item.score = take_score(items);
+    if (kind != RDB_ENTRY && kind != RDB_STATE) item.name = take(items);
+    if (kind == RDB_ELEMENT && run->writer.type == RDB_HASH) item.value = take(items);
+    if (kind == RDB_ENTRY) take_entry(run, items, &item);
+    bool is_counted = kind == RDB_STATE || kind == RDB_GROUP || kind == RDB_PENDING;
+    if (is_counted) item.id = take_id(items);
+    if (kind == RDB_STATE) item.max_deleted_id = take_id(items);
+    if (kind == RDB_CONSUMER || kind == RDB_PENDING) item.time_ms = take_idle_since(run, items);
+    if (is_counted) item.count = take_number(items);
+    return item;
+}
+
+static bool row_take(struct collection_exporter *exporter, const char *type, struct kv_slice items)
+{
+    static const char *const types[] = {[RDB_ENTRY] = "stream",
+                                        [RDB_STATE] = "stream-state",
+                                        [RDB_GROUP] = "stream-groups",
+                                        [RDB_CONSUMER] = "stream-consumers",
+                                        [RDB_PENDING] = "stream-pending"};
+    struct run *run = container_of(exporter, struct run, exporter);
+    enum rdb_item_kind kind = RDB_PENDING;
+    while (kind > RDB_ELEMENT && !kv_slice_eq(kv_slice(type, strcspn(type, "+")), kv_str(types[kind]))) kind--;
+    if (kind > RDB_STATE && run->writer.is_empty) return true; /* the stream was gone when its state was read */
+    while (items.size > 0) {
+        struct rdb_item item = take_item(run, kind, &items);
+        rdb_write(&run->writer, &item);
+    }
+    if (run->key.size >= KEY_BYTES_HELD && !run->key.failed) {
+        spool_write(run, run->writer.taken, kv_buf_slice(&run->key));
+        run->writer.taken += run->key.size;
+        kv_buf_clear(&run->key);
+    }
+    return run->code == EXIT_OK;
+}
+
+static enum kv_err call(struct collection_exporter *exporter, enum kv_op op, const struct kv_slice *args,
+                        uint32_t count, struct kv_slice *reply)
+{
+    struct run *run = container_of(exporter, struct run, exporter);
+    enum kv_err err = kv_command(run->kv, op, args, count, &run->result);
+    *reply = run->result.value;
+    return err;
+}
+
+/* ---- keys ---- */
+
+static void key_export(struct run *run, const struct kv_row *row)
+{
+    static const char *const types[] = {[RDB_STRING] = "",   [RDB_LIST] = "list", [RDB_SET] = "set",
+                                        [RDB_ZSET] = "zset", [RDB_HASH] = "hash", [RDB_STREAM] = "stream"};
+    struct rdb_item key = {.kind = RDB_KEY, .name = row->key, .time_ms = row->expire_ms, .type = RDB_STRING};
+    while (key.type < RDB_OTHER && !kv_slice_eq(row->type, kv_str(types[key.type]))) key.type++;
+    if (key.type == RDB_OTHER) {
+        failed(run, "a key", "its type is unknown to this kvctl");
+        return;
+    }
+    enum kv_err err = KV_OK;
+    rdb_write(&run->writer, &key);
+    if (key.type == RDB_STRING) rdb_write(&run->writer, &(struct rdb_item){.kind = RDB_ELEMENT, .name = row->value});
+    else err = collection_export(&run->exporter, row->key, row->type);
+    rdb_write(&run->writer, &(struct rdb_item){.kind = RDB_KEY_END});
+    if (err != KV_OK && run->result.err != KV_OK && run->code == EXIT_OK)
+        run->code = kvctl_fail(run->e->k, &run->result);
+    if (err != KV_OK) failed(run, "a collection", kv_err_text(err));
+    run->e->keys += !run->writer.is_empty;
+    key_flush(run, !run->writer.is_empty);
+}
+
+static void database_export(struct run *run, uint32_t number)
+{
+    struct kv_scan *scan = NULL;
+    struct kv_row row;
+    struct kv_result r;
+    enum kv_err err = kv_scan_open(run->kv, run->e->options, &scan);
+    if (err != KV_OK) {
+        failed(run, "a scan", kv_err_text(err));
+        return;
+    }
+    rdb_write_database(&run->key, number);
+    key_flush(run, true);
+    while (run->code == EXIT_OK && (err = kv_scan_next(scan, &row, &r)) == KV_OK) {
+        const struct kv_key_rule *rule = kv_client_rule(kv_client_of(run->kv));
+        double share = rule != NULL && rule->kind == KV_KEY_HASH ? (double)kv_slot(row.key) / KV_SLOTS : 0;
+        if (kv_scan_key_has_more(scan))
+            run->code = kvctl_usage(run->e->k, "a key has several values, which RDB cannot hold; next: --format jsonl");
+        else key_export(run, &row);
+        progress_show(&run->bar, share, run->e->keys);
+    }
+    if (run->code == EXIT_OK && err != KV_NOT_FOUND) run->code = kvctl_fail(run->e->k, &r);
+    kv_scan_close(scan);
+}
+
+static void databases_export(struct run *run, struct databases *d)
+{
+    uint32_t last = d->has_only || d->k->keyspace[0] != '\0' ? d->only : KV_DATABASE_MAX;
+    for (uint32_t number = d->only; number <= last && run->code == EXIT_OK; number++) {
+        struct database_limits limits = {0};
+        run->code = databases_limits(d, number, &limits);
+        if (run->code == EXIT_OK && limits.exists) run->code = databases_handle(d, number, &run->kv);
+        if (run->code == EXIT_OK && limits.exists) database_export(run, number);
+    }
+}
+
+static void others_report(struct kvctl *k)
+{
+    const struct kv_map_info *map = kv_client_map(kv_client_of(k->kv));
+    uint32_t others = 0;
+    for (uint32_t i = 0; map != NULL && i < map->keyspace_count; i++)
+        others += map->keyspaces[i].id > KV_KEYSPACE_DEFAULT && kv_database_number(map->keyspaces[i].name) == 0;
+    if (others > 0)
+        kvctl_say(k, "note: left out %u keyspaces that are no numbered database; export each with --keyspace", others);
+}
+
+int rdb_export(struct rdb_export *e, const struct args *a)
+{
+    if (isatty(fileno(e->out))) return kvctl_usage(e->k, "an RDB file is binary; next: name a file or use a pipe");
+    struct databases databases;
+    struct run run = {.e = e, .exporter = {.call = call, .row = row_take, .is_for_rdb = true}};
+    run.writer = (struct rdb_writer){.out = &run.key, .overwrite = spool_overwrite};
+    run.code = databases_open(&databases, e->k, a);
+    progress_start(&run.bar, e->k->progress && e->out != stdout, "export", 0);
+    rdb_write_file_begin(&run.key);
+    key_flush(&run, true);
+    databases_export(&run, &databases);
+    rdb_write_file_end(&run.key, run.checksum);
+    key_flush(&run, true);
+    progress_end(&run.bar);
+    e->seconds = progress_seconds(&run.bar);
+    if (run.code == EXIT_OK && !e->k->quiet && !databases.has_only && e->k->keyspace[0] == '\0') others_report(e->k);
+    databases_close(&databases);
+    rdb_writer_free(&run.writer);
+    kv_buf_free(&run.key);
+    kv_buf_free(&run.words);
+    if (run.spool != NULL) (void)fclose(run.spool);
+    return run.code;
+}
