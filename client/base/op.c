@@ -92,6 +92,8 @@ enum kv_op kv_op_find(struct kv_slice name)
         upper[i] = c >= 'a' && c <= 'z' ? (uint8_t)(c - 32) : c;
     }
     uint16_t code = *slot_of(upper);
+    /* What MIGRATE sends from a Redis Cluster. */
+    if (code == KV_OP_NONE && strcmp((const char *)upper, "RESTORE-ASKING") == 0) return KV_OP_RESTORE;
     return (enum kv_op)code;
 }
 

@@ -74,6 +74,11 @@ static inline bool kv_op_is_collection(enum kv_op op)
 {
     return kv_op_has(op, KV_CMD_ELEMENTS);
 }
+/* Whether the argument at this 0-based index may be over limit.value. */
+static inline bool kv_op_is_payload(enum kv_op op, uint32_t index)
+{
+    return index == 2 && kv_op_has(op, KV_CMD_PAYLOAD);
+}
 static inline bool kv_op_is_maintenance(enum kv_op op)
 {
     return kv_op_has(op, KV_CMD_UPKEEP);

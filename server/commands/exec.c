@@ -95,7 +95,8 @@ static bool is_key(enum kv_op op, const struct kv_slice *args, uint32_t arg_coun
 static void run(struct exec *x, enum kv_op op, const struct kv_slice *args, uint32_t arg_count)
 {
     for (uint32_t i = 0; kv_op_is_collection(op) && x->is_write && i < arg_count; i++)
-        if (args[i].size > x->value_bytes_max && (x->feature < 3 || !is_key(op, args, arg_count, i)))
+        if (args[i].size > x->value_bytes_max && !kv_op_is_payload(op, i) &&
+            (x->feature < 3 || !is_key(op, args, arg_count, i)))
             exec_refuse_size(x);
     if (x->refused == KV_OK) commands[op](x, args, arg_count);
 }

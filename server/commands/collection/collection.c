@@ -147,6 +147,11 @@ static bool begin_write(struct collection *c)
 
 void collection_save(struct collection *c)
 {
+    collection_save_until(c, c->exists ? c->entry.value.expire_ms : 0);
+}
+
+void collection_save_until(struct collection *c, uint64_t expire_ms)
+{
     if (!c->is_changed || !reply_fits(c->x) || !begin_write(c)) return;
     if (c->head.count == 0 && c->type != VALUE_STREAM) {
         exec_delete_row(c->x, &c->entry.key);
@@ -156,7 +161,7 @@ void collection_save(struct collection *c)
     size_t count = head_words(c->type);
     for (size_t i = 0; i < count; i++) le64_put(bytes + i * WORD_BYTES, c->head.words[i]);
     struct value head = {.type = c->type, .flags = c->flags, .payload = kv_slice(bytes, count * WORD_BYTES)};
-    if (c->exists) head.expire_ms = c->entry.value.expire_ms;
+    head.expire_ms = expire_ms;
     exec_put_row(c->x, &c->entry.key, &head);
 }
 

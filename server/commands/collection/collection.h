@@ -68,6 +68,8 @@ bool collection_open_any(struct exec *x, struct kv_slice user_key, enum value_ty
 bool collection_replace(struct exec *x, struct kv_slice user_key, enum value_type type, struct collection *c);
 /* If anything changed, writes the head, or deletes it with the last element. */
 void collection_save(struct collection *c);
+/* The same with another deadline; 0: none. */
+void collection_save_until(struct collection *c, uint64_t expire_ms);
 /* Deletes the key with all its elements, instead of collection_save(). */
 void collection_delete(struct collection *c);
 bool collection_copy(struct exec *x, const struct exec_entry *from, const struct kv_key *to);

@@ -114,6 +114,21 @@ bool stream_entry_get(struct collection *c, struct stream_id id, struct stream_e
     return element_get(c, &key, &out->fields);
 }
 
+void stream_append(struct collection *c, struct stream_id id, const struct kv_slice *fields, uint32_t count)
+{
+    struct element_key key;
+    struct kv_buf payload = {0};
+    resp_put_array(&payload, count);
+    for (uint32_t i = 0; i < count; i++) resp_put_bulk(&payload, fields[i]);
+    if (payload.failed) c->x->failed = KV_IO;
+    stream_entry_key(c, id, &key);
+    element_put(c, &key, kv_buf_slice(&payload), kv_slice(NULL, 0));
+    kv_buf_free(&payload);
+    if (c->head.count++ == 0) c->head.first_id = id;
+    c->head.last_id = id;
+    c->head.entries_added++;
+}
+
 void stream_cursor_open(struct element_cursor *cursor, struct collection *c, struct stream_range range,
                         bool is_descending, uint64_t expected)
 {

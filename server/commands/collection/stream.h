@@ -36,6 +36,8 @@ struct stream_entry {
 };
 void stream_entry_key(struct collection *c, struct stream_id id, struct element_key *out);
 bool stream_entry_get(struct collection *c, struct stream_id id, struct stream_entry *out);
+/* `id` is above the last one. */
+void stream_append(struct collection *c, struct stream_id id, const struct kv_slice *fields, uint32_t count);
 void stream_cursor_open(struct element_cursor *cursor, struct collection *c, struct stream_range range,
                         bool is_descending, uint64_t expected);
 bool stream_next(struct element_cursor *cursor, struct stream_entry *out);

@@ -185,12 +185,17 @@ bool stream_consumer_get(const struct stream_group *g, struct kv_slice name, str
 
 void stream_consumer_touch(struct stream_group *g, struct kv_slice name)
 {
+    stream_consumer_seen(g, name, g->c->x->clock_ms);
+}
+
+void stream_consumer_seen(struct stream_group *g, struct kv_slice name, uint64_t seen_ms)
+{
     struct stream_consumer consumer;
     if (!stream_consumer_get(g, name, &consumer)) {
         consumer = (struct stream_consumer){.name = name, .number = g->next_consumer++};
         g->consumer_count++;
     }
-    consumer.seen_ms = g->c->x->clock_ms;
+    consumer.seen_ms = seen_ms;
     consumer_save(g, &consumer);
 }
 

@@ -52,6 +52,7 @@ bool stream_group_lag(const struct stream_group *g, int64_t *out);
 bool stream_consumer_get(const struct stream_group *g, struct kv_slice name, struct stream_consumer *out);
 /* Creates the consumer if need be, and notes that it was seen now. */
 void stream_consumer_touch(struct stream_group *g, struct kv_slice name);
+void stream_consumer_seen(struct stream_group *g, struct kv_slice name, uint64_t seen_ms); /* or at that time */
 void stream_consumer_delete(struct stream_group *g, const struct stream_consumer *consumer);
 void stream_consumers_open(struct element_cursor *cursor, const struct stream_group *g);
 bool stream_consumers_next(struct element_cursor *cursor, struct stream_consumer *out);

@@ -149,21 +149,6 @@ static bool choose_id(struct collection *c, const struct add_options *o, struct 
            args_refuse(c->x, "The ID specified in XADD is equal or smaller than the target stream top item");
 }
 
-static void put_entry(struct collection *c, struct stream_id id, const struct kv_slice *fields, uint32_t count)
-{
-    struct element_key key;
-    struct kv_buf payload = {0};
-    resp_put_array(&payload, count);
-    for (uint32_t i = 0; i < count; i++) resp_put_bulk(&payload, fields[i]);
-    if (payload.failed) c->x->failed = KV_IO;
-    stream_entry_key(c, id, &key);
-    element_put(c, &key, kv_buf_slice(&payload), kv_slice(NULL, 0));
-    kv_buf_free(&payload);
-    if (c->head.count++ == 0) c->head.first_id = id;
-    c->head.last_id = id;
-    c->head.entries_added++;
-}
-
 void exec_xadd(struct exec *x, const struct kv_slice *a, uint32_t n)
 {
     struct collection c;
@@ -179,7 +164,7 @@ void exec_xadd(struct exec *x, const struct kv_slice *a, uint32_t n)
         return;
     }
     if (!choose_id(&c, &o, &id)) return;
-    put_entry(&c, id, a + o.first_field, n - o.first_field);
+    stream_append(&c, id, a + o.first_field, n - o.first_field);
     trim(&c, &o, &id);
     stream_id_reply(x, id);
     collection_save(&c);

@@ -122,6 +122,13 @@ static enum resp_parsed discard(struct resp_parser *p, struct kv_slice in, size_
 
 /* ---- "*2\r\n$3\r\nGET\r\n$1\r\nk\r\n" ---- */
 
+/* Of the argument that comes next. */
+static bool is_payload(const struct resp_parser *p, struct kv_slice in)
+{
+    if (p->count == 0) return false;
+    return kv_op_is_payload(kv_op_find(kv_slice(in.data + p->spans[0].offset, p->spans[0].size)), p->count - 1);
+}
+
 static enum resp_parsed bulks(struct resp_parser *p, const struct resp_limits *limits,
                               struct kv_slice in, size_t *consumed)
 {
@@ -149,7 +156,7 @@ static enum resp_parsed bulks(struct resp_parser *p, const struct resp_limits *l
         if (size < 0 || size > RESP_BULK_BYTES_MAX) return broken(p, "invalid bulk length");
         if (limits->is_stranger && size > RESP_STRANGER_BYTES_MAX)
             return broken(p, "unauthenticated bulk length");
-        bool is_large = (uint64_t)size > bulk_max;
+        bool is_large = (uint64_t)size > bulk_max && !is_payload(p, in);
         if (is_large || at + (uint64_t)size > RESP_COMMAND_BYTES_MAX) {
             p->at = at;
             if (is_large)

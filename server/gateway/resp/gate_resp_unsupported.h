@@ -12,7 +12,7 @@
     X("GEOSEARCH", "geospatial indexes") X("GEOSEARCHSTORE", "geospatial indexes") \
     X("PFADD", "HyperLogLog") X("PFCOUNT", "HyperLogLog") X("PFMERGE", "HyperLogLog") \
     X("MODULE", "modules") \
-    X("DUMP", "RDB payloads") X("RESTORE", "RDB payloads") X("MIGRATE", "RDB payloads") \
+    X("MIGRATE", "moves to other servers") \
     X("MOVE", "moves between databases")
 /* clang-format on */
 

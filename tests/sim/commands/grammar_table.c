@@ -48,6 +48,40 @@ const struct grammar_class grammar_classes[] = {
     {"script", "return(1) return(redis.call('type',KEYS[1])) return(redis.call('exists',KEYS[1],KEYS[1]))",
      "error('no') return(redis.call('del',KEYS[1])) redis.call('rpush',KEYS[1],1)error('no')"},
     {"sha", "0^40", NULL},
+    /* Payloads of RESTORE. The wild ones are cut short, empty or inconsistent, and have the right checksum. */
+    {"dump_string",
+     "%00%02ab%0a%00%7d%ba%c3%96c%2c%e7%15 "
+     "%00%c0%07%0a%00t%cd%48%a2%83%ab%ce%92 "
+     "%00%c3%05%1e%00a%e0%14%00%0a%00%0c%53%a1%98%e3%38x%aa",
+     "%00%05a%0a%00q%54%25%1b%a7%db%4a%d1"},
+    {"dump_set",
+     "%02%02%01a%01b%0a%00%fed%21%25%eb%03%3d%0d "
+     "%0b%0c%02%00%00%00%02%00%00%00%01%00%03%00%0a%00i%1a%41%3d%57%83%c1%a2",
+     "%02%02%01a%01a%0a%00%57%bev%2f%c2%d6%52%3a "
+     "%02%00%0a%00%3a%ce%39%00%9b%89%39%e8"},
+    {"dump_hash",
+     "%10%12%12%00%00%00%04%00%81b%02%01%01%81a%02%81c%02%ff%0a%00l%81%45%edt%29%ef%36",
+     "%04%02%01a%01b%01a%01c%0a%00%fa%e3%15%aa%27%16%a2%2d"},
+    {"dump_list",
+     "%12%01%02%0f%0f%00%00%00%03%00%81a%02%07%01%81a%02%ff%0a%00%2a%bd%2b%57%0b%a0%58%d3",
+     "%01%00%0a%00%5b%f8%25%ccl%17%43%56"},
+    {"dump_zset",
+     "%11%14%14%00%00%00%04%00%81a%02%01%01%81b%02%83%31%2e%35%04%ff%0a%00%c2%7ci%81%dd%a2%22p",
+     "%05%01%01a%00%00%00%00%00%00%f8%7f%0a%00%f0%f9%29%a9%06%54%59%27 "
+     "%11%11%11%00%00%00%04%00%81a%02%01%01%81a%02%02%01%ff%0a%00%ac%37%f5%01%82%34t%f2"},
+    {"dump_stream",
+     "%13%01%10%00%00%00%00%00%00%00%01%00%00%00%00%00%00%00%00%28%28%00%00%00%0f%00%02%01%00%01%01%01%81f%02%00"
+     "%01%02%01%00%01%00%01%81a%02%04%01%02%01%01%01%00%01%81b%02%04%01%ff%02%02%00%01%00%00%00%02%01%02g%31%01%00"
+     "%01%01%00%00%00%00%00%00%00%01%00%00%00%00%00%00%00%00%00h%e5%cf%8b%01%00%00%01%01%02c%31%00h%e5%cf%8b%01%00"
+     "%00%01%00%00%00%00%00%00%00%01%00%00%00%00%00%00%00%00%0a%00%b4%ed%0ey%f1%3c%dct",
+     "%13%01%10%00%00%00%00%00%00%00%01%00%00%00%00%00%00%00%00%28%28%00%00%00%0f%00%02%01%00%01%01%01%81f%02%00"
+     "%01%02%01%00%01%00%01%81a%02%04%01%02%01%00%01%00%01%81b%02%04%01%ff%02%02%00%01%00%00%00%02%01%02g%31%01%00"
+     "%01%01%00%00%00%00%00%00%00%01%00%00%00%00%00%00%00%00%00h%e5%cf%8b%01%00%00%01%01%02c%31%00h%e5%cf%8b%01%00"
+     "%00%01%00%00%00%00%00%00%00%01%00%00%00%00%00%00%00%00%0a%00%cft%c9%b2%0a%81%d8%7f "
+     "%13%01%10%00%00%00%00%00%00%00%01%00%00%00%00%00%00%00%00%28%28%00%00%00%0f%00%02%01%00%01%01%01%81f%02%00"
+     "%01%02%01%00%01%00%01%81a%02%04%01%02%01%01%01%00%01%81b%02%04%01%ff%02%02%00%01%00%00%00%02%01%02g%31%01%00"
+     "%01%01%00%00%00%00%00%00%00%01%00%00%00%00%00%00%00%00%00h%e5%cf%8b%01%00%00%01%01%02c%31%00h%e5%cf%8b%01%00"
+     "%00%01%00%00%00%00%00%00%00%02%00%00%00%00%00%00%00%00%0a%00%1e%9a%a3%03%12%53f%17"},
     {"bad", "x '' 1.5 -1 0 nan 99999999999999999999 -9223372036854775808 9223372036854775807 ( LIMIT COUNT <base>s",
      "<k> <m>"},
     {NULL, NULL, NULL}};
@@ -57,6 +91,8 @@ const struct grammar_class grammar_classes[] = {
 #define COMBINE_INTO "<k> <counted>; <k> 3 <k> <k> <k> [WEIGHTS 1 2 0.5] [AGGREGATE SUM|MIN|MAX]"
 #define SORT_BY "!<k> BY <weights> [LIMIT <i> <n>] [DESC] {GET <get>}; " \
                 "!<k> BY <base>v*|<base>h*->t ALPHA [DESC] [GET <base>v*]"
+#define RESTORING(payload) "!<k> 0 " payload " [REPLACE] [IDLETIME 5]; !<k> <ms> " payload " REPLACE [FREQ 5]; " \
+                           "!<k> <at_ms> " payload " ABSTTL [REPLACE]; ?<k> 0 " payload " REPLACE"
 
 const struct grammar_rule grammar_rules[] = {
     RULE(DEL, ANY, 4, "<k>; {<k>}"),
@@ -67,6 +103,13 @@ const struct grammar_rule grammar_rules[] = {
     RULE(RENAME, ANY, 3, "<k> <k>"),
     RULE(RENAMENX, ANY, 1, "<k> <k>"),
     RULE(COPY, ANY, 4, "<k> <k> [REPLACE]"),
+    RULE(DUMP, ANY, 2, "<k>"),
+    RULE(RESTORE, STRING, 1, RESTORING("<dump_string>")),
+    RULE(RESTORE, SET, 1, RESTORING("<dump_set>")),
+    RULE(RESTORE, HASH, 1, RESTORING("<dump_hash>")),
+    RULE(RESTORE, LIST, 1, RESTORING("<dump_list>")),
+    RULE(RESTORE, ZSET, 1, RESTORING("<dump_zset>")),
+    RULE(RESTORE, STREAM, 1, RESTORING("<dump_stream>")),
     RULE(EXPIRE, ANY, 2, "<k> <seconds> [NX|XX]; ?<k> <seconds> GT|LT"),
     RULE(PEXPIRE, ANY, 4, "<k> <ms> [NX|XX]; ?<k> <ms> GT|LT; ?<k> 1|5|50|300"),
     RULE(EXPIREAT, ANY, 1, "<k> <at> [NX|XX|GT|LT]"),

@@ -1,0 +1,8 @@
+#!/bin/sh
+# RDB files, DUMP, RESTORE and MIGRATE between kvd and real servers (rdb.py): every redis-server and valkey-server on
+# PATH, and the programs that REDIS_SERVERS lists, separated by colons.
+. "$(dirname "$0")/lib.sh"
+. tests/e2e/lib_node.sh
+command -v redis-server >/dev/null || { echo "skipped: no redis-server here"; exit 0; }
+node_start
+/usr/bin/python3 tests/e2e/rdb.py "$B/kvctl" "$T" "$P" "$N" "$(sized 20000 1000000)" || die "rdb.py"
