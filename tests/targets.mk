@@ -19,7 +19,7 @@ soak: ## the long tests with fresh seeds; PARTS="tests clang lint sanitize seeds
 compat: deps-test ## upgrade from each release, built from git history, and run its clients
 	@for r in $(RELEASES); do JOBS=$(JOBS) sh tests/release.sh $$r $(RELEASE_BUILDS)/$$r || exit; done
 	+@$(call run_tests,compat,$(T))
-apps: deps-test ## redis-py, Celery, RQ, ioredis and BullMQ on three nodes, also while leaders are killed
+apps: deps-test ## redis-py, Celery, RQ, ioredis, node-redis and BullMQ on three nodes, also while leaders are killed
 	+@$(call run_tests,soak,apps)
 check: layers ## layers, and both compilers without a warning
 	@$(MAKE) --no-print-directory -s -j$(JOBS) BUILD=$(BUILD)/clang CC=clang WERROR=1 all

@@ -117,6 +117,8 @@ enum kv_err access_create(struct worker *w, char *why, size_t why_size); /* read
 void access_destroy(struct access_state *a);
 void access_tick(struct worker *w, uint64_t now_ns);
 uint64_t access_serial(const struct worker *w); /* changes whenever a caller's rights may have */
+uint64_t access_version(const struct worker *w);                      /* of this node's copy of the table */
+const char *access_setting(const struct worker *w, const char *name); /* "": not set. Valid until the next turn */
 void access_files_changed(struct worker *w);    /* client.keys or resp.users was read again */
 enum kv_err access_load(struct worker *w);      /* the local rows of partition 0 may have changed */
 void access_link_up(struct worker *w, uint32_t node);

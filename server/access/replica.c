@@ -217,6 +217,17 @@ uint64_t access_serial(const struct worker *w)
     return w->access->serial;
 }
 
+uint64_t access_version(const struct worker *w)
+{
+    return w->access->table.version;
+}
+
+const char *access_setting(const struct worker *w, const char *name)
+{
+    const struct access_row *row = access_table_find(&w->access->table, ACCESS_ROW_SETTING, name, NULL);
+    return row == NULL ? "" : row->words[1];
+}
+
 void access_files_changed(struct worker *w)
 {
     w->access->serial++;

@@ -1,4 +1,5 @@
 #include "server/commands/collection/element_key.h"
+#include "server/commands/events.h"
 #include "server/commands/exec_impl.h"
 #include <assert.h>
 #include <ctype.h>
@@ -111,6 +112,10 @@ enum kv_err exec_run(struct exec *x, enum kv_op op, const struct kv_slice *args,
     run(x, op, args, arg_count);
     x->is_metered = false;
     check_reply(x);
+    if (x->events != NULL) {
+        exec_seal(x);
+        events_collect(x, op, args, arg_count);
+    }
     finish(x);
     exec_seal(x);
     return x->failed;
@@ -219,6 +224,16 @@ static struct kv_slice long_key_of(const struct exec *x, const struct kv_key *ke
     return kept->user_key;
 }
 
+struct kv_slice exec_user_key(const struct exec *x, struct kv_slice encoded)
+{
+    struct kv_slice inside = kv_key_user(x->rule->kind, encoded);
+    if (inside.size <= KV_SHORT_KEY_BYTES_MAX) return inside;
+    const uint8_t *digest = encoded.data + encoded.size - KV_KEY_DIGEST_BYTES;
+    for (const struct exec_long_key *kept = x->long_keys; kept != NULL; kept = kept->older)
+        if (memcmp(kept->digest, digest, sizeof kept->digest) == 0) return kept->user_key;
+    return inside;
+}
+
 bool exec_key(struct exec *x, struct kv_slice user_key, struct kv_key *out)
 {
     if (x->plain_key == out) x->plain_key = NULL;
@@ -267,6 +282,7 @@ bool exec_load(struct exec *x, struct kv_slice user_key, struct exec_entry *e)
     e->stored = !e->is_placeholder;
     uint64_t deadline = e->value.expire_ms;
     e->live = deadline == 0 || deadline > x->clock_ms;
+    if (!e->live) events_mark(x, &e->key, EVENT_MARK_DEAD);
     if (deadline > x->clock_ms && deadline <= x->wall_ms) x->needs_clock = true; /* R14 */
     x->read_version = (struct kv_version){0};
     if (e->live)

@@ -71,6 +71,7 @@ struct exec {
     bool (*is_cut)(const struct exec *x, struct kv_slice key);
     const void *is_cut_context;
     bool reaches_all_keys;             /* the state is a coordinator's, and not one partition's */
+    struct exec_events *events;        /* writes add to these (events.h); NULL: nobody listens */
     /* out */
     struct store_op *ops; /* writes: changes in order; points into memory owned by this struct */
     uint32_t op_count, op_capacity;

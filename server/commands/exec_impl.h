@@ -34,6 +34,8 @@ bool exec_load_string(struct exec *x, struct kv_slice user_key, struct exec_entr
 /* The encoded key alone, for commands that write without reading. */
 bool exec_key(struct exec *x, struct kv_slice user_key, struct kv_key *out);
 
+struct kv_slice exec_user_key(const struct exec *x, struct kv_slice encoded); /* of a key that this run has encoded */
+
 /* A value whose text looks like an integer but is none to Redis: INCRBYFLOAT made it. */
 enum { EXEC_FLAG_TEXT = 2 };
 

@@ -75,6 +75,8 @@ struct worker {
     struct wakeups *wakeups;          /* feed/ */
     struct feed_state *feed;      /* feed/ */
     struct pubsub *pubsub;        /* pubsub/ */
+    struct changes *changes;      /* pubsub/ */
+    uint32_t changes_wanted;      /* pubsub/changes.h: asked for every entry and command */
     struct blocking *blocking;    /* gateway/ */
     struct ap *ap;                /* quorum/: worker 0 only */
     struct txn_state *txn;        /* txn/ */

@@ -77,6 +77,7 @@ static struct exec *begin(struct group *g, uint64_t index, const struct log_entr
     uint64_t clock_ms = g->clock_ms;
     if (MUTANT(ttl_by_local_clock) && env_wall_ms(w->env) > clock_ms + 4000) clock_ms = env_wall_ms(w->env);
     struct exec *x = execute_prepare(g, c->op, clock_ms);
+    if (w->changes_wanted != 0) x->events = w->hooks->events(g, e->term);
     if (ahead->has_key) {
         x->known = ahead->user_key;
         x->known_key = &ahead->key;
@@ -252,6 +253,7 @@ bool apply_entry(struct group *g, uint64_t index, const struct log_entry *e, con
     uint64_t frozen_before = g->descriptor.frozen_merge;
     struct applying a = {.g = g,
                          .index = index,
+                         .term = e->term,
                          .command = &ahead->command,
                          .x = begin(g, index, e, ahead),
                          .reply = {.applied = KV_APPLIED_YES, .phase = KV_PHASE_APPLY},

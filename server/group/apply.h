@@ -20,7 +20,7 @@ bool apply_entry(struct group *g, uint64_t index, const struct log_entry *e, con
 /* One entry while it is applied, as the hooks see it. */
 struct applying {
     struct group *g;
-    uint64_t index;
+    uint64_t index, term;
     const struct command *command;
     struct exec *x; /* x->ops are its effects */
     struct kv_reply reply;

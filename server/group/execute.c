@@ -22,6 +22,7 @@ struct exec *execute_prepare(struct group *g, enum kv_op op, uint64_t clock_ms)
     x->reply = &w->replicas->exec_reply;
     x->rows = &w->replicas->exec_rows;
     x->known_key = NULL;
+    x->events = NULL;
     x->op_count = x->born_count = 0;
     x->read_version = (struct kv_version){0};
     x->expire_ms = 0;

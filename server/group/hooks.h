@@ -56,6 +56,8 @@ struct group_hooks {
     void (*leader_beat)(struct group *g, uint64_t now_ns); /* a leader's heartbeat, unless it is quiescent */
     bool (*is_busy)(const struct group *g);                /* it must not become quiescent */
 
+    /* Where the entry of that term, which is about to be executed, leaves its events; NULL: nowhere. */
+    struct exec_events *(*events)(struct group *g, uint64_t term);
     /* An entry has been executed. `derive` may add effects, and `observe` sees all of them just before the store does.
      * `applied` follows while group.scrubs is set. */
     void (*derive)(struct applying *a);

@@ -7,12 +7,31 @@
  * every gateway that this node has a link to. Nothing is stored or sent again. All functions are for worker 0. */
 struct pubsub;
 
-enum pubsub_kind { PUBSUB_CHANNEL, PUBSUB_PATTERN, PUBSUB_SHARD_CHANNEL, PUBSUB_KINDS };
+enum pubsub_kind {
+    PUBSUB_CHANNEL,
+    PUBSUB_PATTERN,
+    PUBSUB_SHARD_CHANNEL,
+    /* No client publishes to the rest. Their messages come from changes.h. */
+    PUBSUB_KEY,      /* client tracking; the payload is the key that changed */
+    PUBSUB_PREFIX,   /* likewise, for every key that begins with the name */
+    PUBSUB_FLUSHES,  /* one topic: any key of the keyspace may have changed, or of all if that is 0 */
+    PUBSUB_COMMANDS, /* one topic: lines of MONITOR */
+    PUBSUB_KINDS
+};
+#define PUBSUB_FLUSHES_NAME  "flushes"
+#define PUBSUB_COMMANDS_NAME "commands"
 
 struct pubsub_message {
     uint32_t keyspace; /* the publisher's. It decides who may hear the message, and is no part of the channel */
     bool is_sharded;
     struct kv_slice channel, payload;
+};
+struct pubsub_change { /* every message to PUBSUB_KEY and the kinds after it */
+    struct pubsub_message message;
+    uint32_t partition; /* of a changed key: the entry that changed it */
+    uint64_t index;
+    bool is_flush;
+    bool is_recheck; /* a flush only for whom it concerns: rights or keyspaces have changed */
 };
 
 struct subscriber {    /* embed it; subscriber_init() first */
@@ -36,11 +55,22 @@ enum kv_err subscriber_add(struct subscriber *s, enum pubsub_kind kind, struct k
 void subscriber_remove(struct subscriber *s, enum pubsub_kind kind, struct kv_slice name);
 /* The name of its oldest subscription of that kind, valid until that is removed. False: it has none. */
 bool subscriber_first(const struct subscriber *s, enum pubsub_kind kind, struct kv_slice *name);
+bool subscriber_has(const struct subscriber *s, enum pubsub_kind kind, struct kv_slice name);
+void subscriber_truncate(struct subscriber *s, enum pubsub_kind kind, uint32_t count);        /* keeps the oldest */
+void subscriber_names(const struct subscriber *s, enum pubsub_kind kind, struct kv_buf *out); /* as bulk strings */
+/* Finds a PUBSUB_PREFIX that `key` begins with, or with `or_longer` one that begins with `key`. `out` may be NULL. */
+bool subscriber_prefix_of(const struct subscriber *s, struct kv_slice key, bool or_longer, struct kv_slice *out);
 
 /* ---- this node alone (topics.c) ---- */
 
 int64_t pubsub_deliver(struct worker *w, const struct pubsub_message *m);   /* returns the number of receivers */
 int64_t pubsub_receivers(struct worker *w, const struct pubsub_message *m); /* only counts them */
+void pubsub_deliver_to(struct worker *w, enum pubsub_kind kind, struct kv_slice name, const struct pubsub_change *c);
+void pubsub_deliver_by_prefix(struct worker *w, struct kv_slice key, const struct pubsub_change *c);
+/* How a channel or pattern relates to those of keyspace notifications. */
+enum pubsub_events { PUBSUB_NO_EVENTS, PUBSUB_MAY_MATCH_EVENTS, PUBSUB_NAMES_EVENTS };
+enum pubsub_events pubsub_events_of(enum pubsub_kind kind, struct kv_slice name);
+uint32_t pubsub_topics_of_events(const struct worker *w, enum pubsub_events relation);
 /* The next two see the subscribers in keyspace `scope`, or all if that is 0. */
 int64_t pubsub_count(const struct worker *w, uint32_t scope, enum pubsub_kind kind, struct kv_slice name);
 /* Appends a bulk string for each name that has a subscriber and matches the pattern. */

@@ -5,6 +5,7 @@
 #include "server/core/feature.h"
 #include "server/core/members.h"
 #include "server/net/peer.h"
+#include "server/pubsub/changes.h"
 #include "server/pubsub/pubsub.h"
 #include "server/request/request.h"
 
@@ -38,7 +39,7 @@ static bool question_parse(const struct kv_slice *args, uint32_t arg_count, uint
     static const char *const forms[FORMS] = {PUBSUB_FORM_PUBLISH, PUBSUB_FORM_NAMES, PUBSUB_FORM_UNIQUE,
                                              PUBSUB_FORM_COUNTS};
     uint64_t form = 0, kind, scope = 0;
-    if (arg_count < HEAD_ARGS || !kv_parse_u64(args[1], &kind) || kind >= PUBSUB_KINDS) return false;
+    if (arg_count < HEAD_ARGS || !kv_parse_u64(args[1], &kind) || kind > PUBSUB_SHARD_CHANNEL) return false;
     while (form < FORMS && !kv_slice_eq(args[0], kv_str(forms[form]))) form++;
     if (form == FORMS || (form != FORM_COUNTS && arg_count != HEAD_ARGS + 1)) return false;
     if (form != FORM_PUBLISH && (!kv_parse_u64(args[2], &scope) || scope > UINT32_MAX)) return false;
@@ -236,6 +237,10 @@ void pubsub_relay_start(struct request *r)
 {
     struct question q;
     struct kv_buf value = {.size_max = r->w->config->output_max};
+    if (kv_slice_eq(r->body.args[0], kv_str(PUBSUB_FORM_CHANGES))) {
+        changes_poll_start(r);
+        return;
+    }
     if (r->body.hops == 0 || !question_of(r, &q)) {
         request_fail(r, KV_DENIED, "only a node relays messages");
         return;

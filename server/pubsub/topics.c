@@ -27,6 +27,7 @@ struct pubsub { /* worker.pubsub; made by the first subscription */
     struct kv_map by_hash;
     struct kv_list topics[PUBSUB_KINDS];
     uint32_t counts[PUBSUB_KINDS];
+    uint32_t event_counts[PUBSUB_NAMES_EVENTS + 1];
     uint64_t seed, last_id;
 };
 
@@ -42,6 +43,17 @@ static struct topic *topic_find(const struct pubsub *p, enum pubsub_kind kind, s
     struct topic *t = p == NULL || p->counts[kind] == 0 ? NULL : kv_map_get(&p->by_hash, hash_of(p, kind, name));
     while (t != NULL && (t->kind != kind || !kv_slice_eq(t->name, name))) t = t->chain;
     return t;
+}
+
+enum pubsub_events pubsub_events_of(enum pubsub_kind kind, struct kv_slice name)
+{
+    static const char start[] = "__key";
+    size_t same = 0;
+    if (kind != PUBSUB_CHANNEL && kind != PUBSUB_PATTERN) return PUBSUB_NO_EVENTS;
+    while (same < sizeof start - 1 && same < name.size && name.data[same] == (uint8_t)start[same]) same++;
+    if (same == sizeof start - 1) return PUBSUB_NAMES_EVENTS;
+    bool is_wild = kind == PUBSUB_PATTERN && same < name.size && strchr("*?[\\", name.data[same]) != NULL;
+    return is_wild ? PUBSUB_MAY_MATCH_EVENTS : PUBSUB_NO_EVENTS;
 }
 
 static struct pubsub *pubsub_of(struct worker *w)
@@ -72,6 +84,7 @@ static struct topic *topic_make(struct pubsub *p, enum pubsub_kind kind, struct 
     kv_list_init(&t->subscriptions);
     kv_list_append(&p->topics[kind], &t->in_kind);
     p->counts[kind]++;
+    p->event_counts[pubsub_events_of(kind, name)]++;
     return t;
 }
 
@@ -88,6 +101,7 @@ static void topic_release(struct pubsub *p, struct topic *t)
     }
     kv_list_remove(&t->in_kind);
     p->counts[t->kind]--;
+    p->event_counts[pubsub_events_of(t->kind, t->name)]--;
     free(t);
 }
 
@@ -157,11 +171,47 @@ bool subscriber_first(const struct subscriber *s, enum pubsub_kind kind, struct 
     return true;
 }
 
+bool subscriber_has(const struct subscriber *s, enum pubsub_kind kind, struct kv_slice name)
+{
+    const struct topic *t = topic_find(s->w->pubsub, kind, name);
+    return t != NULL && kv_map_get(&s->by_topic, t->id) != NULL;
+}
+
+void subscriber_truncate(struct subscriber *s, enum pubsub_kind kind, uint32_t count)
+{
+    uint32_t seen = 0;
+    kv_list_each(at, &s->subscriptions[kind])
+    {
+        if (++seen > count) subscription_end(container_of(at, struct subscription, in_subscriber));
+    }
+}
+
+void subscriber_names(const struct subscriber *s, enum pubsub_kind kind, struct kv_buf *out)
+{
+    kv_list_each(at, &s->subscriptions[kind])
+        resp_put_bulk(out, container_of(at, struct subscription, in_subscriber)->topic->name);
+}
+
+static bool begins_with(struct kv_slice text, struct kv_slice start)
+{
+    return start.size <= text.size && kv_slice_eq(start, kv_slice(text.data, start.size));
+}
+
+bool subscriber_prefix_of(const struct subscriber *s, struct kv_slice key, bool or_longer, struct kv_slice *out)
+{
+    kv_list_each(at, &s->subscriptions[PUBSUB_PREFIX])
+    {
+        struct kv_slice prefix = container_of(at, struct subscription, in_subscriber)->topic->name;
+        if (!begins_with(key, prefix) && !(or_longer && begins_with(prefix, key))) continue;
+        if (out != NULL) *out = prefix;
+        return true;
+    }
+    return false;
+}
+
 void subscriber_free(struct subscriber *s)
 {
-    for (int kind = 0; kind < PUBSUB_KINDS; kind++)
-        kv_list_each(at, &s->subscriptions[kind])
-            subscription_end(container_of(at, struct subscription, in_subscriber));
+    for (int kind = 0; kind < PUBSUB_KINDS; kind++) subscriber_truncate(s, (enum pubsub_kind)kind, 0);
     kv_map_free(&s->by_topic);
 }
 
@@ -203,7 +253,28 @@ int64_t pubsub_receivers(struct worker *w, const struct pubsub_message *m)
     return reach(w, m, false);
 }
 
+void pubsub_deliver_to(struct worker *w, enum pubsub_kind kind, struct kv_slice name, const struct pubsub_change *c)
+{
+    struct topic *t = topic_find(w->pubsub, kind, name);
+    if (t != NULL) (void)reach_topic(t, &c->message, true);
+}
+
+void pubsub_deliver_by_prefix(struct worker *w, struct kv_slice key, const struct pubsub_change *c)
+{
+    if (w->pubsub == NULL) return;
+    kv_list_each(at, &w->pubsub->topics[PUBSUB_PREFIX])
+    {
+        struct topic *t = container_of(at, struct topic, in_kind);
+        if (begins_with(key, t->name)) (void)reach_topic(t, &c->message, true);
+    }
+}
+
 /* ---- introspection ---- */
+
+uint32_t pubsub_topics_of_events(const struct worker *w, enum pubsub_events relation)
+{
+    return w->pubsub == NULL ? 0 : w->pubsub->event_counts[relation];
+}
 
 static int64_t count_in_scope(const struct topic *t, uint32_t scope)
 {

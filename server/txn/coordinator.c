@@ -8,7 +8,9 @@
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
 #include "server/commands/collection/element_key.h"
+#include "server/commands/events.h"
 #include "server/core/feature.h"
+#include "server/pubsub/changes.h"
 #include "server/script/script.h"
 #include "server/txn/receipt.h"
 #include "server/txn/retention.h"
@@ -42,6 +44,7 @@ struct coordinator {
     struct request *request; /* NULL: answered. The plan's commands must not be used then */
     struct txn_workspace space;
     struct txn_result result;
+    struct exec_events events;
     struct script_session scripts;
     uint8_t sequence_sub[STORE_SUB_BYTES];
     bool has_sequence;
@@ -339,6 +342,8 @@ static enum kv_err execute(struct coordinator *c)
                            .dedup_retention_ms = c->clock_ms}; /* the partitions sent only what they retain */
     if (context.rule == NULL) return KV_NO_KEYSPACE;
     txn_result_free(&c->result);
+    events_clear(&c->events);
+    if (changes_are_wanted(c->driver.w, CHANGES_EVENTS)) context.events = &c->events;
     txn_cache_forget_misses(&c->space.cache);
     script_session_restart(&c->scripts);
     uint64_t began_ns = env_now_ns(c->driver.w->env);
@@ -425,6 +430,8 @@ static enum kv_err commit(struct coordinator *c)
 {
     txn_cache_clear(&c->space.cache);
     enum kv_err err = txn_workspace_attach_effects(&c->space, &c->result.effects);
+    if (err == KV_OK) err = txn_workspace_attach_events(&c->space, rule_of(c), kv_buf_slice(&c->events.list));
+    events_release(&c->events);
     if (err != KV_OK) return err;
     if (!pin_for_commit(c)) return KV_BUSY;
     if (MUTANT(txn_reply_before_commit)) reply_result(c);
@@ -526,6 +533,7 @@ static void destroy(struct txn_driver *d)
     budget_charge(&d->w->budget, &c->account, 0);
     txn_result_free(&c->result);
     txn_workspace_free(&c->space);
+    events_release(&c->events);
     script_session_free(&c->scripts);
     free(c);
 }

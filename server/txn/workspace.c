@@ -2,6 +2,8 @@
 
 #include <stdlib.h>
 
+#include "server/commands/events.h"
+
 enum {
     COMMIT_BYTES_MAX = LOG_ENTRY_BYTES_MAX - (64 << 10),
     ITEM_OVERHEAD_BYTES = 24,
@@ -14,6 +16,7 @@ enum {
 struct slot_data {
     struct kv_buf bytes;
     uint32_t fetch_bytes, range_count;
+    bool has_events;
 };
 
 void txn_workspace_init(struct txn_workspace *s, struct txn_driver *d, enum kv_key_kind kind,
@@ -158,5 +161,20 @@ enum kv_err txn_workspace_attach_effects(struct txn_workspace *s, struct overlay
         txn_change_put(&s->data[owner->slot].bytes, &change->op);
     }
     overlay_clear(effects);
+    return data_attach(s);
+}
+
+enum kv_err txn_workspace_attach_events(struct txn_workspace *s, const struct kv_key_rule *rule, struct kv_slice events)
+{
+    if (events.size == 0 || rule == NULL || s->data_bytes + events.size + s->driver->slot_count > COMMIT_BYTES_MAX)
+        return KV_OK;
+    struct kv_key key;
+    for (struct event e; events_next(&events, &e);) {
+        if (kv_key_encode(rule, e.key, &key) != KV_OK || txn_plan_find(&s->plan, kv_key_slice(&key)) == NULL) continue;
+        struct slot_data *data = data_of(s, kv_key_slice(&key));
+        if (!data->has_events) kv_buf_append_u8(&data->bytes, EVENTS_TRAILER);
+        data->has_events = true;
+        events_put(&data->bytes, &e);
+    }
     return data_attach(s);
 }

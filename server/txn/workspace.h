@@ -25,4 +25,7 @@ enum kv_err txn_workspace_reset(struct txn_workspace *s, const uint8_t *sequence
 enum kv_err txn_workspace_add_missed_keys(struct txn_workspace *s);                         /* their slots come last */
 enum kv_err txn_workspace_attach_wants(struct txn_workspace *s);                            /* for TXN_FETCH */
 enum kv_err txn_workspace_attach_effects(struct txn_workspace *s, struct overlay *effects); /* and clears them */
+/* Then adds the events (commands/events.h) to the effects of their keys, if the commit has room for them all. */
+enum kv_err txn_workspace_attach_events(struct txn_workspace *s, const struct kv_key_rule *rule,
+                                        struct kv_slice events);
 #endif

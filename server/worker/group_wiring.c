@@ -4,6 +4,7 @@
 #include "server/expiry/expiry.h"
 #include "server/feed/feed_log.h"
 #include "server/feed/wakeups.h"
+#include "server/pubsub/changes.h"
 #include "server/reshape/absorb.h"
 #include "server/reshape/birth.h"
 #include "server/reshape/leave.h"
@@ -95,6 +96,7 @@ static void observe(const struct applying *a)
     const struct exec *x = a->x;
     for (uint32_t i = 0; a->changes_catalog && i < x->born_count; i++) birth_apply(g, &x->born[i]);
     if (g->w->wakeups != NULL) wakeups_observe(g->w, x->ops, x->op_count);
+    if (g->w->changes_wanted != 0) changes_observe(a);
     locks_observe(g, x->ops, x->op_count);
 }
 
@@ -104,6 +106,7 @@ static const struct group_hooks hooks = {
     .tick = replica_tick,
     .leader_beat = leader_beat,
     .is_busy = is_busy,
+    .events = changes_events,
     .derive = feed_log_apply,
     .observe = observe,
     .applied = scrub_applied,

@@ -5,11 +5,12 @@
 #include "server/gateway/blocking.h"
 #include "server/gateway/host.h"
 #include "server/group/group.h"
-#include "server/reshape/leave.h"
 #include "server/group/rest.h"
 #include "server/net/peer.h"
 #include "server/net/siblings.h"
+#include "server/pubsub/changes.h"
 #include "server/request/request.h"
+#include "server/reshape/leave.h"
 #include "server/txn/txn.h"
 #include "server/worker/loop.h"
 
@@ -153,6 +154,7 @@ static void turn_run(struct worker *w, bool may_sync)
     pump(w); /* what an inline sync made durable */
     feed_run(w);
     blocking_run(w);
+    changes_run(w);
     host_flush(w->host);
     peers_flush(w->peers);
     siblings_flush(w);

@@ -34,6 +34,7 @@
 #include "server/group/rest.h"
 #include "server/net/peer.h"
 #include "server/net/siblings.h"
+#include "server/pubsub/changes.h"
 #include "server/pubsub/pubsub.h"
 #include "server/quorum/quorum.h"
 #include "server/request/request.h"
@@ -114,6 +115,7 @@ static void free_state(struct worker *w)
     monitor_free(w);
     feed_free(w);
     blocking_free(w);
+    changes_free(w);
     pubsub_free(w);
     routing_free(w);
     map_free(w);
@@ -139,7 +141,7 @@ enum kv_err worker_create(const struct worker_options *o, struct worker **out, c
     w->control = calloc(1, sizeof *w->control);
     w->started_ns = env_now_ns(w->env);
     if (w->loop == NULL || w->control == NULL || !map_init(w) || !routing_init(w) || !txn_init(w) || !feed_init(w) ||
-        !replicas_init(w) || !worker_wire_groups(w)) {
+        !changes_init(w) || !replicas_init(w) || !worker_wire_groups(w)) {
         snprintf(why, why_size, "out of memory");
         free_state(w);
         return KV_NO_SPACE;
@@ -320,6 +322,7 @@ static void tick(struct env_timer *t)
     regrow_tick(w, now);
     peers_tick(w->peers, now);
     access_tick(w, now);
+    changes_tick(w, now);
     host_tick(w->host, now);
     merge_tick_all(w, now);
     feed_tick(w, now);

@@ -17,6 +17,7 @@ app redis-py /usr/bin/python3 redis_py_app.py
 app Celery /usr/bin/python3 celery_app.py
 app RQ /usr/bin/python3 rq_app.py
 app ioredis node ioredis_app.js
+app node-redis node node_redis_app.js
 app BullMQ node bullmq_app.js
 
 (cd "$T" && exec timeout 400 node bullmq_failover.js >failover.log 2>&1) &

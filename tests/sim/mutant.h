@@ -37,6 +37,8 @@
     X(dedup_not_asked, "a retried write is executed once more")                                                        \
     X(feed_read_past_lock, "a feed reader says it has caught up while a committed transaction is unresolved")          \
     X(feed_span_ignored, "after a merge, both spans of a cursor report the events of the whole segment")               \
+    X(invalidation_overtakes, "an invalidation is sent before the reply of a read that it outdates")                   \
+    X(tracking_never_flushes, "caching clients are not told of a flush, a split or a new leader")                      \
     X(feed_tail_skipped, "the last page of a closed feed segment is not delivered")                                    \
     X(fetch_unversioned, "a fetch without a lock returns the elements of a later version of the key")                  \
     X(hard_state_recycled, "a log segment is recycled with the only copy of a vote")                                   \

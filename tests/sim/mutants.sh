@@ -15,6 +15,7 @@ all=$(sed -n 's/^    X(\([a-z_]*\), ".*/\1/p' tests/sim/mutant.h)
 options() { # MUTANT: narrows the swarm, where one checker is to find it or its window is too rare otherwise
     case $1 in
     rollback_unnoticed) echo --faults restore --workloads none ;;
+    invalidation_overtakes | tracking_never_flushes) echo --workloads caching ;;
     txn_retry_runs_again) echo --workloads queue ;;
     esac
 }

@@ -242,6 +242,17 @@ static bool edit_unlimit(struct edit *e)
     return true;
 }
 
+/* ---- settings ---- */
+
+static bool edit_setting(struct edit *e)
+{
+    const struct access_row *old = find(e, ACCESS_ROW_SETTING, e->words[0], NULL);
+    if (!is(e->words[1], ACCESS_UNSET))
+        return put(e, (struct access_row){ACCESS_ROW_SETTING, {e->words[0], e->words[1]}});
+    if (old != NULL) access_table_remove(&e->table, old);
+    return true;
+}
+
 /* ---- what nodes publish ---- */
 
 static uint32_t remove_files(struct edit *e, const char *node)
@@ -314,10 +325,12 @@ void exec_accessedit(struct exec *x, const struct kv_slice *a, uint32_t n)
                  {"add-key", 2, edit_add_key}, {"remove-key", 2, edit_remove_key},
                  {"grant", 3, edit_grant},     {"revoke", 3, edit_revoke},
                  {"remove", 1, edit_remove},   {"limit", 5, edit_limit},
-                 {"unlimit", 2, edit_unlimit}, {"forget", 1, edit_forget}};
+                 {"unlimit", 2, edit_unlimit}, {"forget", 1, edit_forget},
+                 {"setting", 2, edit_setting}};
     const struct verb *verb = NULL;
     for (size_t i = 0; i < sizeof verbs / sizeof verbs[0]; i++)
         if (kv_slice_eq(a[0], kv_str(verbs[i].name))) verb = &verbs[i];
+    if (verb != NULL && verb->run == edit_setting && x->feature < 3) verb = NULL;
     bool has_triples = verb != NULL && verb->run == edit_add && n > 3 && n % 3 == 0 && n <= EDIT_WORDS_MAX;
     if (verb == NULL || (n != verb->words + 1 && !has_triples)) {
         exec_deny(x, KV_BAD_ARGUMENT, "not a change of users or limits, or the wrong number of arguments for it");

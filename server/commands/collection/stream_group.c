@@ -1,5 +1,7 @@
 #include "server/commands/collection/stream_group.h"
 
+#include "server/commands/events.h"
+
 #include <assert.h>
 
 #include "client/base/endian.h"
@@ -194,6 +196,7 @@ void stream_consumer_seen(struct stream_group *g, struct kv_slice name, uint64_t
     if (!stream_consumer_get(g, name, &consumer)) {
         consumer = (struct stream_consumer){.name = name, .number = g->next_consumer++};
         g->consumer_count++;
+        events_mark(g->c->x, &g->c->entry.key, EVENT_MARK_NEW_CONSUMER);
     }
     consumer.seen_ms = seen_ms;
     consumer_save(g, &consumer);

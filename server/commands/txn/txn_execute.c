@@ -4,6 +4,7 @@
 
 #include "client/base/mutant.h"
 #include "server/commands/dedup.h"
+#include "server/commands/events.h"
 #include "server/commands/exec_impl.h"
 #include "server/commands/full_disk.h"
 #include "server/commands/txn/txn_plan.h"
@@ -61,6 +62,7 @@ static struct kv_buf *roll_back(struct txn_execution *r, enum kv_err err)
 {
     r->result->undone_bytes += r->result->effects.touched_bytes;
     overlay_clear(&r->result->effects);
+    events_clear(r->x.events);
     kv_buf_clear(&r->result->value);
     r->result->reply = (struct kv_reply){.err = err};
     return &r->result->value;

@@ -1,10 +1,11 @@
 #include "client/base/endian.h"
 #include "client/base/mutant.h"
 #include "client/wire/txn.h"
-#include "server/commands/dedup.h"
-#include "server/commands/txn/deletions.h"
 #include "server/commands/collection/element_key.h"
+#include "server/commands/dedup.h"
+#include "server/commands/events.h"
 #include "server/commands/exec_impl.h"
+#include "server/commands/txn/deletions.h"
 #include "server/commands/txn/txn_fetch.h"
 
 /* What the steps of two-phase commit do in one partition (txn_step.h). Invariants:
@@ -162,6 +163,7 @@ void exec_txlock(struct exec *x, const struct kv_slice *a, uint32_t n)
 static void apply_effects(struct exec *x, struct kv_slice effects)
 {
     for (struct store_op op; txn_change_next(&effects, &op);) exec_emit(x, &op);
+    events_take_trailer(x, effects);
 }
 
 static void resolve_local(struct participant *p)

@@ -2,6 +2,7 @@
 #include "client/base/hash.h"
 #include "server/gateway/resp/gate_resp_blocking.h"
 #include "server/gateway/resp/gate_resp_database.h"
+#include "server/gateway/resp/gate_resp_listener.h"
 #include "server/gateway/resp/gate_resp_multi.h"
 #include "server/gateway/resp/gate_resp_pubsub.h"
 #include "server/gateway/resp/gate_resp_rights.h"
@@ -44,6 +45,7 @@ static void resp_close(struct gate *g)
     resp_multi_reset(c);
     resp_blocking_reset(g);
     resp_pubsub_reset(c);
+    resp_listener_reset(c);
     resp_slots_free(c);
     resp_parser_free(&c->parser);
     kv_buf_free(&c->scratch);
@@ -73,6 +75,11 @@ static void resp_reply(struct gate *g, const struct kv_reply *reply)
     if (!resp_slot(c, reply->id)->is_write) {
         c->read_reply_bytes -= c->read_reply_bytes / 16;
         if (c->read_reply_bytes < reply->value.size) c->read_reply_bytes = reply->value.size;
+    }
+    if (c->listener != NULL) {
+        if (c->listener->setting.is_pending && resp_notify_reply(g, reply)) return;
+        if (resp_is_tracking(c) && reply->applied == KV_APPLIED_YES && resp_slot(c, reply->id)->is_write)
+            resp_tracking_written(g, reply);
     }
     if (c->awaits_database && resp_database_reply(g, reply)) return;
     if (c->awaits_multi && resp_multi_reply(g, reply)) return;
@@ -156,6 +163,7 @@ __attribute__((always_inline)) static inline enum kv_err start(struct gate *g, c
     }
     if (is_barrier) c->barrier = id + 1;
     if (id >= c->head && !resp_slot(c, id)->is_done) track(c, id, info, args, n);
+    if (resp_is_tracking(c)) resp_tracking_submitted(g, request);
     return KV_OK;
 }
 
@@ -183,7 +191,11 @@ static enum kv_err submit(struct gate *g, enum kv_op op, const struct kv_op_info
     struct resp_conn *c = resp_conn(g);
     struct kv_request request = {.op = op, .args = args, .arg_count = n, .keyspace = c->keyspace};
     if (c->is_face && !resp_face_admits(g, info, &request)) return answer(g, &c->scratch);
-    return kv_op_has(op, KV_CMD_BLOCKS) ? resp_blocking_start(g, &request) : start(g, info, &request);
+    if (resp_is_tracking(c) && !resp_tracking_admits(g, &request, &c->scratch)) return answer(g, &c->scratch);
+    if (!kv_op_has(op, KV_CMD_BLOCKS)) return start(g, info, &request);
+    enum kv_err err = resp_blocking_start(g, &request);
+    if (err == KV_OK && resp_is_tracking(c)) resp_tracking_submitted(g, &request);
+    return err;
 }
 
 static void unknown_command(struct kv_buf *out, const struct kv_slice *a, uint32_t n)
@@ -306,6 +318,18 @@ static enum kv_err dispatch(struct gate *g, const struct kv_slice *args, uint32_
     return submit(g, op, info, args + 1, n - 1);
 }
 
+/* MONITOR sees a command that is known and allowed to this connection's state, once it has been taken. */
+static enum kv_err dispatch_traced(struct gate *g, const struct kv_slice *args, uint32_t n)
+{
+    uint64_t commands = g->commands;
+    uint32_t keyspace = resp_conn(g)->keyspace;
+    enum kv_err err = dispatch(g, args, n);
+    const struct worker *w = resp_worker(g);
+    if (w != NULL && changes_are_wanted(w, CHANGES_COMMANDS) && err == KV_OK && g->commands != commands)
+        resp_trace(g, keyspace, args, n);
+    return err;
+}
+
 /* Output in memory, sent or not yet in order; the host closes readers at the whole limit. */
 static bool output_is_full(const struct gate *g, const struct resp_conn *c)
 {
@@ -320,7 +344,7 @@ static enum kv_err feed_commands(struct gate *g, struct kv_slice in, size_t *con
     *consumed = 0;
     while (*consumed < in.size && !g->closing) {
         if (c->auth_pending || c->awaits_multi || c->blocked != NULL || output_is_full(g, c)) return KV_BUSY;
-        if (c->awaits_database) return KV_BUSY;
+        if (c->awaits_database || (c->listener != NULL && resp_listener_holds(g))) return KV_BUSY;
         struct resp_limits limits = {!c->is_authenticated, g->services->value_bytes_max};
         size_t dropped = 0;
         enum kv_err err = KV_OK;
@@ -331,7 +355,7 @@ static enum kv_err feed_commands(struct gate *g, struct kv_slice in, size_t *con
         case RESP_MORE: return KV_OK;
         case RESP_NOTHING: break;
         case RESP_PARSED:
-            err = dispatch(g, p->args, p->count);
+            err = dispatch_traced(g, p->args, p->count);
             if (err == KV_MALFORMED) *consumed = in.size;
             if (err != KV_OK) {
                 if (c->mode == RESP_REPLY_SKIPPING) c->mode = RESP_REPLY_SKIP;
@@ -376,12 +400,17 @@ static bool resp_input_ended(struct gate *g)
     return c->head == c->tail;
 }
 
+static void resp_seal(struct gate *g)
+{
+    if (resp_is_tracking(resp_conn(g))) resp_tracking_send(g);
+}
+
 #define RESP_OPS(opens)                                                                                                \
     {                                                                                                                  \
         .name = "resp", .ordered = true, .state_bytes = sizeof(struct resp_conn), .open = (opens),                     \
         .refusal = "-ERR max number of clients reached\r\n", .feed = resp_feed, .reply = resp_reply,                   \
         .close = resp_close, .is_welcome = gate_resp_is_welcome, .input_ended = resp_input_ended,                      \
-        .held_bytes = resp_held_bytes, .trim = resp_trim,                                                              \
+        .held_bytes = resp_held_bytes, .trim = resp_trim, .seal = resp_seal,                                           \
     }
 const struct gate_ops gate_resp = RESP_OPS(resp_open);
 const struct gate_ops gate_resp_cluster = RESP_OPS(resp_open_face);

@@ -122,6 +122,7 @@ struct resp_conn { /* gate->state */
     bool is_pushing;                    /* the next answer confirms subscriptions, even under CLIENT REPLY OFF */
     struct resp_blocked *blocked;       /* gate_resp_blocking.h; NULL: no command waits */
     struct resp_subscriber *subscriber; /* gate_resp_pubsub.h; NULL: it has no subscription */
+    struct resp_listener *listener;     /* gate_resp_listener.h; NULL: it has not listened to changes */
     uint64_t publish_end;               /* the id behind that of the latest PUBLISH */
     struct resp_multi *multi; /* gate_resp_multi.h; NULL: nothing is watched or queued */
     uint64_t barrier;         /* no request starts before the commands below this id are answered */
@@ -146,6 +147,12 @@ static_assert(offsetof(struct resp_conn, few) == GATE_SLOTS_AT && sizeof(struct 
 static inline struct resp_conn *resp_conn(struct gate *g)
 {
     return g->state;
+}
+
+/* NULL: the services are not those of a node. Only a node measures its traffic. */
+static inline struct worker *resp_worker(const struct gate *g)
+{
+    return g->services->traffic == NULL ? NULL : g->services->node;
 }
 
 /* Opens a slot for one command; *id names it. KV_BUSY: the ring is full or memory is out. */
@@ -250,6 +257,8 @@ typedef enum resp_ran resp_run(struct gate *g, const struct kv_slice *a, uint32_
       NOSCRIPT, NO_ASYNC, DANGEROUS) \
     X("SLOWLOG", slowlog, 1, -1, 0, 0, 0, SERVER, ADMIN, "2.2.12", "The slowest recent requests to this node", \
       SUBCOMMANDS) \
+    X("MONITOR", monitor, 0, 0, 0, 0, 0, SERVER, ADMIN, "1.0.0", "Show the commands that reach any node", \
+      NOSCRIPT, LOADING, STALE, DANGEROUS) \
     X("MEMORY", memory, 1, -1, 0, 0, 0, SERVER, USER, "4.0.0", "The stored size of a key", SUBCOMMANDS) \
     X("TIME", time, 0, 0, 0, 0, 0, SERVER, USER, "2.6.0", "The node's wall clock", MULTI, LUA, FAST, LOADING, STALE) \
     X("WAIT", wait, 2, 2, 0, 0, 0, GENERIC, USER, "3.0.0", "Followers that hold the writes so far", \

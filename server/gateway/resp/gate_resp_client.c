@@ -2,6 +2,7 @@
 #include "server/gateway/resp/gate_resp.h"
 #include "server/gateway/resp/gate_resp_blocking.h"
 #include "server/gateway/resp/gate_resp_database.h"
+#include "server/gateway/resp/gate_resp_listener.h"
 #include "server/gateway/resp/gate_resp_pubsub.h"
 #include <stdio.h>
 #include <stdlib.h>
@@ -32,6 +33,8 @@ static const char *flags_of(struct gate *g)
     if (g->closing) return "c";
     if (c->blocked != NULL) return "b";
     if (c->subscriber != NULL) return "P";
+    if (c->listener != NULL && c->listener->monitor.counts[PUBSUB_COMMANDS] > 0) return "O";
+    if (resp_is_tracking(c)) return "t";
     return c->is_readonly ? "r" : "N";
 }
 
@@ -51,15 +54,13 @@ static void describe(struct gate *self, struct gate *g, struct kv_buf *out)
         out,
         "id=%llu addr=%s laddr=%s name=%s age=%llu idle=%llu flags=%s db=%u sub=%u psub=%u ssub=%u "
         "multi=-1 qbuf=0 qbuf-free=0 argv-mem=0 obl=0 oll=0 tot-mem=0 "
-        "omem=%zu pending=%u cmd=%s user=%s redir=-1 resp=%u lib-name=%s "
+        "omem=%zu pending=%u cmd=%s user=%s redir=%d resp=%u lib-name=%s "
         "lib-ver=%s\n",
-        (unsigned long long)g->id, peer, local, c->name,
-        (unsigned long long)((now - g->opened_ns) / KV_SECONDS(1)),
-        (unsigned long long)((now > c->active_ns ? now - c->active_ns : 0) / KV_SECONDS(1)),
-        flags_of(g), resp_database_of(g, c->keyspace), resp_pubsub_count(c, PUBSUB_CHANNEL),
-        resp_pubsub_count(c, PUBSUB_PATTERN), resp_pubsub_count(c, PUBSUB_SHARD_CHANNEL),
-        g->out->size + c->held_bytes, g->pending, command, c->user, c->protocol,
-        c->lib_name, c->lib_version);
+        (unsigned long long)g->id, peer, local, c->name, (unsigned long long)((now - g->opened_ns) / KV_SECONDS(1)),
+        (unsigned long long)((now > c->active_ns ? now - c->active_ns : 0) / KV_SECONDS(1)), flags_of(g),
+        resp_database_of(g, c->keyspace), resp_pubsub_count(c, PUBSUB_CHANNEL), resp_pubsub_count(c, PUBSUB_PATTERN),
+        resp_pubsub_count(c, PUBSUB_SHARD_CHANNEL), g->out->size + c->held_bytes, g->pending, command, c->user,
+        resp_is_tracking(c) ? 0 : -1, c->protocol, c->lib_name, c->lib_version);
 }
 
 /* ---- filters of LIST and KILL ---- */
@@ -249,60 +250,68 @@ static void client_reply(struct resp_conn *c, struct kv_slice word, struct kv_bu
     resp_put_status(out, "OK"); /* heard only after ON */
 }
 
-static const char *const help[] = {
-    "GETNAME",
-    "    Return the name of the current connection.",
-    "ID",
-    "    Return the ID of the current connection.",
-    "INFO",
-    "    Return information about the current client connection.",
-    "KILL <ip:port>",
-    "    Kill connection made from <ip:port>.",
-    "KILL <option> <value> [<option> <value> [...]]",
-    "    Kill connections. Options are: ADDR, LADDR, TYPE, USER, SKIPME, ID.",
-    "LIST [TYPE (NORMAL|MASTER|REPLICA|PUBSUB)] [ID <client-id> [<client-id> ...]]",
-    "    Return information about client connections.",
-    "NO-EVICT (ON|OFF)",
-    "    Accepted: connections are never evicted for memory.",
-    "REPLY (ON|OFF|SKIP)",
-    "    Control the replies sent to the current connection.",
-    "SETINFO (LIB-NAME|LIB-VER) <value>",
-    "    Tell which library is at the other end.",
-    "SETNAME <name>",
-    "    Assign the name <name> to the current connection.",
-    "UNBLOCK <client-id> [TIMEOUT|ERROR]",
-    "    End the blocking command of a connection to this node.",
-    NULL};
+static const char *const help[] = {"CACHING (YES|NO)",
+                                   "    Track the keys of the next command in OPTIN mode, or not in OPTOUT mode.",
+                                   "GETREDIR",
+                                   "    Return 0 if tracking is on, else -1.",
+                                   "GETNAME",
+                                   "    Return the name of the current connection.",
+                                   "ID",
+                                   "    Return the ID of the current connection.",
+                                   "INFO",
+                                   "    Return information about the current client connection.",
+                                   "KILL <ip:port>",
+                                   "    Kill connection made from <ip:port>.",
+                                   "KILL <option> <value> [<option> <value> [...]]",
+                                   "    Kill connections. Options are: ADDR, LADDR, TYPE, USER, SKIPME, ID.",
+                                   "LIST [TYPE (NORMAL|MASTER|REPLICA|PUBSUB)] [ID <client-id> [<client-id> ...]]",
+                                   "    Return information about client connections.",
+                                   "NO-EVICT (ON|OFF)",
+                                   "    Accepted: connections are never evicted for memory.",
+                                   "REPLY (ON|OFF|SKIP)",
+                                   "    Control the replies sent to the current connection.",
+                                   "SETINFO (LIB-NAME|LIB-VER) <value>",
+                                   "    Tell which library is at the other end.",
+                                   "SETNAME <name>",
+                                   "    Assign the name <name> to the current connection.",
+                                   "TRACKING (ON|OFF) [BCAST] [PREFIX <prefix> ...] [OPTIN] [OPTOUT] [NOLOOP]",
+                                   "    Send this RESP3 connection invalidations for its cache.",
+                                   "TRACKINGINFO",
+                                   "    Return how this connection tracks keys.",
+                                   "UNBLOCK <client-id> [TIMEOUT|ERROR]",
+                                   "    End the blocking command of a connection to this node.",
+                                   NULL};
 
 enum resp_ran resp_run_client(struct gate *g, const struct kv_slice *a, uint32_t n,
                               struct kv_buf *out)
 {
-    enum sub { ID,
-               SETNAME,
-               GETNAME,
-               SETINFO,
-               INFO,
-               LIST,
-               KILL,
-               REPLY,
-               NO_EVICT,
-               UNBLOCK,
-               HELP,
-               SUBS };
+    enum sub {
+        ID,
+        SETNAME,
+        GETNAME,
+        SETINFO,
+        INFO,
+        LIST,
+        KILL,
+        REPLY,
+        NO_EVICT,
+        UNBLOCK,
+        TRACKING,
+        TRACKINGINFO,
+        CACHING,
+        GETREDIR,
+        HELP,
+        SUBS
+    };
     static const struct {
         const char *name;
         int arity_min, arity_max; /* behind the subcommand */
-    } subs[SUBS] = {[ID] = {"ID", 0, 0},
-                    [SETNAME] = {"SETNAME", 1, 1},
-                    [GETNAME] = {"GETNAME", 0, 0},
-                    [SETINFO] = {"SETINFO", 2, 2},
-                    [INFO] = {"INFO", 0, 0},
-                    [LIST] = {"LIST", 0, -1},
-                    [KILL] = {"KILL", 1, -1},
-                    [REPLY] = {"REPLY", 1, 1},
-                    [NO_EVICT] = {"NO-EVICT", 1, 1},
-                    [UNBLOCK] = {"UNBLOCK", 1, 2},
-                    [HELP] = {"HELP", 0, 0}};
+    } subs[SUBS] = {
+        [ID] = {"ID", 0, 0},           [SETNAME] = {"SETNAME", 1, 1},    [GETNAME] = {"GETNAME", 0, 0},
+        [SETINFO] = {"SETINFO", 2, 2}, [INFO] = {"INFO", 0, 0},          [LIST] = {"LIST", 0, -1},
+        [KILL] = {"KILL", 1, -1},      [REPLY] = {"REPLY", 1, 1},        [NO_EVICT] = {"NO-EVICT", 1, 1},
+        [UNBLOCK] = {"UNBLOCK", 1, 2}, [TRACKING] = {"TRACKING", 1, -1}, [TRACKINGINFO] = {"TRACKINGINFO", 0, 0},
+        [CACHING] = {"CACHING", 1, 1}, [GETREDIR] = {"GETREDIR", 0, 0},  [HELP] = {"HELP", 0, 0}};
     struct resp_conn *c = resp_conn(g);
     unsigned sub = 0;
     while (sub < SUBS && !resp_word(a[0], subs[sub].name))
@@ -353,6 +362,10 @@ enum resp_ran resp_run_client(struct gate *g, const struct kv_slice *a, uint32_t
             resp_put_error(out, "ERR syntax error");
         break;
     case UNBLOCK: resp_blocking_unblock(g, a, n - 1, out); break;
+    case TRACKING: return resp_tracking_run(g, a, n - 1, out);
+    case TRACKINGINFO: resp_tracking_info(g, out); break;
+    case CACHING: resp_tracking_caching(g, a[0], out); break;
+    case GETREDIR: resp_put_integer(out, resp_is_tracking(c) ? 0 : -1); break;
     case HELP: resp_help(out, "CLIENT", help); break;
     case SUBS: break;
     }

@@ -2,6 +2,7 @@
 #include "client/base/text.h"
 #include "server/gateway/resp/gate_resp.h"
 #include "server/gateway/resp/gate_resp_database.h"
+#include "server/gateway/resp/gate_resp_listener.h"
 #include "server/gateway/resp/gate_resp_multi.h"
 #include <assert.h>
 #include <ctype.h>
@@ -158,6 +159,7 @@ enum resp_ran resp_run_reset(struct gate *g, const struct kv_slice *a, uint32_t 
     c->is_readonly = false;
     c->in_refused_multi = false;
     resp_multi_reset(c);
+    resp_listener_reset(c);
     c->name[0] = '\0';
     resp_put_status(out, "RESET");
     return RESP_RAN;

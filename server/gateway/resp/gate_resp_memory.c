@@ -1,4 +1,5 @@
 #include "server/gateway/resp/gate_resp_blocking.h"
+#include "server/gateway/resp/gate_resp_listener.h"
 #include "server/gateway/resp/gate_resp_multi.h"
 #include "server/gateway/resp/gate_resp_pubsub.h"
 
@@ -22,6 +23,7 @@ size_t resp_held_bytes(const struct gate *g)
     bytes += c->held_bytes > c->held_capacity / 2 ? c->held_bytes : c->held_capacity / 2;
     if (c->multi != NULL) bytes += resp_multi_bytes(c->multi);
     if (c->subscriber != NULL) bytes += resp_pubsub_bytes(c->subscriber);
+    if (c->listener != NULL) bytes += resp_listener_bytes(c->listener);
     if (c->blocked != NULL) bytes += resp_blocking_bytes(c->blocked);
     return bytes;
 }

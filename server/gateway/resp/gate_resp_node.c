@@ -1,6 +1,7 @@
 #include "client/base/key.h"
 #include "client/base/text.h"
 #include "server/gateway/resp/gate_resp.h"
+#include "server/gateway/resp/gate_resp_listener.h"
 #include <ctype.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -10,17 +11,13 @@
 /* Redis settings that tools ask for, with what holds here. They cannot change, but setting
  * one to what it is succeeds, as start scripts do. `value` NULL: limit.value, or what holds on this port. */
 static const char cluster_enabled[] = "cluster-enabled";
+static const char notify_events[] = NOTIFY_SETTING; /* no fact: config_set_all() changes it */
 static const struct {
     const char *name, *value;
 } facts[] = {
-    {"appendfsync", "always"},
-    {"appendonly", "yes"},
-    {cluster_enabled, NULL},
-    {"databases", "16"},
-    {"maxmemory", "0"},
-    {"maxmemory-policy", "noeviction"},
-    {"proto-max-bulk-len", NULL},
-    {"save", ""},
+    {"appendfsync", "always"}, {"appendonly", "yes"},        {cluster_enabled, NULL},
+    {"databases", "16"},       {"maxmemory", "0"},           {"maxmemory-policy", "noeviction"},
+    {notify_events, NULL},     {"proto-max-bulk-len", NULL}, {"save", ""},
     {"timeout", "0"},
 };
 enum { FACTS = sizeof facts / sizeof facts[0] };
@@ -29,6 +26,7 @@ static void fact_value(struct gate *g, size_t i, char out[256])
 {
     if (facts[i].value != NULL)
         snprintf(out, 256, "%s", facts[i].value);
+    else if (facts[i].name == notify_events) snprintf(out, 256, "%s", resp_notify_setting(g));
     else if (facts[i].name == cluster_enabled)
         snprintf(out, 256, "%s", resp_conn(g)->is_face ? "yes" : "no");
     else
@@ -126,11 +124,29 @@ static bool config_set_one(struct gate *g, struct kv_slice word, struct kv_slice
     return false;
 }
 
-static const char *const config_help[] = {
-    "GET <pattern>",
-    "    Return parameters matching the glob-like <pattern> and "
-    "their values.",
-    "SET <directive> <value>", "    Set the configuration <directive> to <value>.", NULL};
+/* The cluster's setting is checked first and changed last, because its reply comes later. */
+static enum resp_ran config_set_all(struct gate *g, const struct kv_slice *pairs, uint32_t n, struct kv_buf *out)
+{
+    char letters[NOTIFY_TEXT_BYTES];
+    bool has_letters = false;
+    for (uint32_t i = 0; i < n; i += 2) {
+        if (!resp_word(pairs[i], "NOTIFY-KEYSPACE-EVENTS")) continue;
+        if (!resp_notify_check(g, pairs[i + 1], letters, out)) return RESP_RAN;
+        has_letters = true;
+    }
+    for (uint32_t i = 0; i < n; i += 2)
+        if (!resp_word(pairs[i], "NOTIFY-KEYSPACE-EVENTS") && !config_set_one(g, pairs[i], pairs[i + 1], out))
+            return RESP_RAN;
+    if (has_letters) return resp_notify_set(g, letters, out);
+    resp_put_status(out, "OK");
+    return RESP_RAN;
+}
+
+static const char *const config_usage[] = {"GET <pattern>",
+                                           "    Return parameters matching the glob-like <pattern> and "
+                                           "their values.",
+                                           "SET <directive> <value>",
+                                           "    Set the configuration <directive> to <value>.", NULL};
 
 enum resp_ran resp_run_config(struct gate *g, const struct kv_slice *a, uint32_t n,
                               struct kv_buf *out)
@@ -145,14 +161,11 @@ enum resp_ran resp_run_config(struct gate *g, const struct kv_slice *a, uint32_t
             resp_bad_arity(out, "CONFIG", "SET");
             return RESP_RAN;
         }
-        for (uint32_t i = 1; i < n; i += 2)
-            if (!config_set_one(g, a[i], a[i + 1], out)) return RESP_RAN;
-        resp_put_status(out, "OK");
+        return config_set_all(g, a + 1, n - 1, out);
     } else if (resp_word(a[0], "HELP")) {
         if (n != 1)
             resp_bad_arity(out, "CONFIG", "HELP");
-        else
-            resp_help(out, "CONFIG", config_help);
+        else resp_help(out, "CONFIG", config_usage);
     } else {
         resp_bad_subcommand(out, "CONFIG", a[0]);
     }

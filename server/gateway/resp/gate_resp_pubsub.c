@@ -5,6 +5,7 @@
 
 #include "client/base/text.h"
 #include "server/gateway/host.h"
+#include "server/gateway/resp/gate_resp_listener.h"
 #include "server/gateway/resp/gate_resp_rights.h"
 
 /* Messages go straight to the connection's output, between whole replies. Invariants:
@@ -45,17 +46,21 @@ static void put_push(const struct resp_conn *c, struct kv_buf *out, int count, c
     resp_put_bulk(out, kv_str(what));
 }
 
+bool resp_pubsub_drop_if_slow(struct gate *g)
+{
+    if (g->out->size <= g->services->output_bytes_max / 2) return false; /* as much again may be on its way */
+    JOURNAL(host_worker(g)->journal, client, WARN, "slow-subscriber", "peer=%s:%u unread=%zu reason=limit.output",
+            g->peer.host, g->peer.port, g->out->size);
+    host_drop(g);
+    return true;
+}
+
 static void deliver(struct subscriber *s, const struct pubsub_message *m, const struct kv_slice *pattern)
 {
     struct resp_subscriber *self = container_of(s, struct resp_subscriber, base);
     struct gate *g = self->gate;
-    if (g->out->size > g->services->output_bytes_max / 2) { /* as much again may be on its way */
-        JOURNAL(s->w->journal, client, WARN, "slow-subscriber", "peer=%s:%u unread=%zu reason=limit.output",
-                g->peer.host, g->peer.port, g->out->size);
-        self->is_dropped = true;
-        host_drop(g);
-        return;
-    }
+    self->is_dropped = resp_pubsub_drop_if_slow(g);
+    if (self->is_dropped) return;
     if (pattern != NULL) {
         put_push(resp_conn(g), g->out, 4, "pmessage");
         resp_put_bulk(g->out, *pattern);
@@ -139,6 +144,8 @@ static enum resp_ran subscribe(struct gate *g, enum pubsub_kind kind, const stru
 {
     struct resp_conn *c = resp_conn(g);
     if (must_wait(c)) return RESP_WAITS;
+    enum resp_ran ran = resp_notify_prepare(g, kind, names, count, out);
+    if (ran != RESP_RAN || out->size > 0) return ran;
     struct kv_slice name = kv_str(kinds[kind].subscribe);
     struct access_demand demand = {c->keyspace, RIGHT_READ, .counts = true, .words = &name, .word_count = 1};
     if (!c->in_exec && !resp_rights_admit(g, &demand, 1, out)) return RESP_RAN;

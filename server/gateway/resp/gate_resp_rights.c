@@ -6,7 +6,8 @@ enum { LOGGED_WORDS_MAX = 3 }; /* the value of CONFIG SET may be a password */
  * connection alone. */
 static bool is_for_all_users(const char *command, struct kv_slice subcommand)
 {
-    static const char *const own[] = {"ID", "SETNAME", "GETNAME", "SETINFO", "INFO", "REPLY", "NO-EVICT", "NO-TOUCH"};
+    static const char *const own[] = {"ID",       "SETNAME",  "GETNAME",  "SETINFO",      "INFO",    "REPLY",
+                                      "NO-EVICT", "NO-TOUCH", "TRACKING", "TRACKINGINFO", "CACHING", "GETREDIR"};
     if (resp_word(subcommand, "HELP")) return true;
     if (strcmp(command, "CONFIG") == 0) return resp_word(subcommand, "GET");
     for (size_t i = 0; strcmp(command, "CLIENT") == 0 && i < sizeof own / sizeof own[0]; i++)

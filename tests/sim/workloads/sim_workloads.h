@@ -18,5 +18,6 @@
     X(commands, 45, "every data command, run in every way on shared keys; no node stops, no row is lost or left")      \
     X(agreement, 25, "every way to run a command agrees with a model; a refusal changes nothing")                      \
     X(backup, 15, "backups and restores of CP and AP keyspaces; exactly the saved keys come back")                     \
+    X(caching, 20, "clients with CLIENT TRACKING keep no stale value; no keyspace event is repeated")                  \
     /* end of table */
 #endif

@@ -1,0 +1,75 @@
+#include "server/group/apply.h"
+#include "server/pubsub/changes_impl.h"
+
+/* Records what an entry changed, before the store takes it. The replica that proposed the entry does so, even if it no
+ * longer leads, so a handover neither loses nor repeats a record. One that crashed records nothing on replay; the first
+ * entry of the next leader flushes caches instead. */
+
+static bool is_recorded_here(const struct group *g, uint64_t term)
+{
+    return term == g->lead_term && g->id != KV_PARTITION_SYSTEM;
+}
+
+struct exec_events *changes_events(struct group *g, uint64_t term)
+{
+    if (!changes_are_wanted(g->w, CHANGES_EVENTS) || !is_recorded_here(g, term)) return NULL;
+    events_clear(&g->w->changes->events);
+    return &g->w->changes->events;
+}
+
+static void record(const struct applying *a, enum change_kind kind, struct kv_slice data)
+{
+    const struct group *g = a->g;
+    uint32_t place = kind == CHANGE_EVENT ? notify_database(g->w, g->descriptor.keyspace) : g->id;
+    changes_record(g->w, &(struct change_record){kind, g->descriptor.keyspace, place, a->index, data});
+}
+
+static void record_event(const struct applying *a, const struct event *e)
+{
+    struct kv_buf *bytes = &a->g->w->changes->event;
+    kv_buf_clear(bytes);
+    events_put(bytes, e);
+    if (!bytes->failed) record(a, CHANGE_EVENT, kv_buf_slice(bytes));
+}
+
+/* False: there is none, or it is a placeholder. */
+static bool old_value(const struct applying *a, struct kv_slice key, struct value *out)
+{
+    struct kv_slice row;
+    return store_get(a->g->w->store, STORE_DATA, key, kv_slice(NULL, 0), &row) == KV_OK &&
+           value_read(key, row, out) == KV_OK && (out->flags & VALUE_FLAG_PLACEHOLDER) == 0;
+}
+
+/* `expired` and `new` follow from the rows, whichever command or transaction removes or replaces them. */
+static void record_row(const struct applying *a, const struct store_op *op)
+{
+    const struct group *g = a->g;
+    struct value new = {0}, old = {0};
+    if (op->kind == STORE_PUT) value_peek(op->row.value, &new);
+    bool exists = op->kind == STORE_PUT && (new.flags &VALUE_FLAG_PLACEHOLDER) == 0;
+    bool existed = (!exists || a->x->events != NULL) && old_value(a, op->row.key, &old);
+    if (!exists && !existed) return;
+    struct kv_slice key = value_user_key(g->rule.kind, op->row.key, exists ? &new : &old);
+    record(a, CHANGE_KEY, key);
+    if (a->x->events == NULL) return;
+    bool has_expired = existed && old.expire_ms != 0 && old.expire_ms <= g->clock_ms;
+    if (has_expired) record_event(a, &(struct event){'x', kv_str("expired"), key});
+    if (exists && (!existed || has_expired)) record_event(a, &(struct event){'n', kv_str("new"), key});
+}
+
+void changes_observe(const struct applying *a)
+{
+    const struct group *g = a->g;
+    const struct exec *x = a->x;
+    if (!changes_are_wanted(g->w, CHANGES_EVENTS | CHANGES_KEYS) || !is_recorded_here(g, a->term)) return;
+    bool flushes = a->index == g->lead_index || g->descriptor.range_epoch != a->range_epoch_before;
+    for (uint32_t i = 0; i < x->op_count; i++) {
+        if (x->ops[i].row.class != STORE_DATA) continue;
+        if (x->ops[i].kind == STORE_DELETE_RANGE) flushes = true;
+        else record_row(a, &x->ops[i]);
+    }
+    if (flushes && !MUTANT(tracking_never_flushes)) record(a, CHANGE_FLUSH, kv_str(""));
+    if (x->events == NULL || x->op_count == 0 || x->refused != KV_OK || x->reply->failed) return;
+    struct kv_slice events = kv_buf_slice(&x->events->list);
+    for (struct event e; events_next(&events, &e);) record_event(a, &e);
+}

@@ -1,0 +1,63 @@
+#ifndef SERVER_PUBSUB_CHANGES_H
+#define SERVER_PUBSUB_CHANGES_H
+#include "client/base/list.h"
+#include "server/core/node.h"
+
+/* Carries what happens anywhere in the cluster to the nodes whose clients listen: keyspace events, changed keys for
+ * client tracking, and commands for MONITOR (docs/notifications.md).
+ *
+ *   change_apply.c    a replica records the entries that it proposed, when it applies them
+ *   change_log.c      a worker keeps records in memory for its readers, which long-poll it with KVRELAY
+ *   change_follow.c   worker 0 reads every node for its clients, and its siblings for its own readers
+ *   notify.c          the setting notify-keyspace-events, and the channels of an event
+ *
+ * (1) Nothing is recorded or polled while nobody listens.
+ * (2) A reader gets each record of a worker once and in order, or learns that it has missed some.
+ * (3) Whenever a changed key may have gone unreported, a CHANGE_FLUSH follows. */
+enum change_interest { CHANGES_EVENTS = 1, CHANGES_KEYS = 2, CHANGES_COMMANDS = 4, CHANGES_ALL = 7 };
+
+enum change_kind { CHANGE_EVENT, CHANGE_KEY, CHANGE_FLUSH, CHANGE_COMMAND, CHANGE_KINDS };
+struct change_record {
+    enum change_kind kind;
+    uint32_t keyspace;    /* CHANGE_FLUSH: 0 stands for all */
+    uint32_t place;       /* CHANGE_KEY: its partition. CHANGE_EVENT: its database, which the reader may not know yet */
+    uint64_t index;       /* of the entry */
+    struct kv_slice data; /* an event (commands/events.h), a user key, nothing, a line of MONITOR */
+};
+
+/* Whether some node has a client with that interest. */
+static inline bool changes_are_wanted(const struct worker *w, enum change_interest interest)
+{
+    return (w->changes_wanted & interest) != 0;
+}
+void changes_record(struct worker *w, const struct change_record *record); /* does nothing if it is not wanted */
+struct applying;
+struct exec_events *changes_events(struct group *g, uint64_t term); /* group_hooks.events */
+void changes_observe(const struct applying *a);
+
+/* For a client that is about to listen: starts following the cluster. True: every node within reach records what the
+ * client wants. Else ask again when a waiter is woken; it takes about two seconds at most. */
+bool changes_prepare(struct worker *w, enum change_interest interest);
+struct changes_waiter { /* woken once, within a tick; kv_list_remove() cancels it */
+    struct kv_list link;
+    void (*wake)(struct changes_waiter *waiter);
+};
+void changes_wait(struct worker *w, struct changes_waiter *waiter);
+
+bool changes_init(struct worker *w); /* false: out of memory */
+void changes_free(struct worker *w);
+void changes_tick(struct worker *w, uint64_t now_ns);
+void changes_run(struct worker *w); /* in each turn, after entries were applied */
+
+/* KVRELAY with this form, the reader's node and a cursor. */
+#define PUBSUB_FORM_CHANGES "changes"
+void changes_poll_start(struct request *r);
+
+/* ---- notify-keyspace-events ---- */
+
+#define NOTIFY_SETTING "notify-keyspace-events"
+enum { NOTIFY_TEXT_BYTES = 24, NOTIFY_FEATURE = 3 };
+/* Writes the letters as CONFIG GET shows them. Returns NULL, or why they are refused. */
+const char *notify_parse(struct kv_slice letters, char out[NOTIFY_TEXT_BYTES]);
+const char *notify_setting(const struct worker *w); /* as this node knows it; "": off */
+#endif

@@ -1,0 +1,73 @@
+#include "server/access/access.h"
+#include "server/cluster/keyspaces.h"
+#include "server/pubsub/changes_impl.h"
+#include "server/pubsub/pubsub.h"
+
+/* Keyspace notifications. The setting is applied where the subscriber is, so sources need not know it. */
+
+static const char all_classes[] = "g$lshzxetd"; /* what A stands for, in the order of CONFIG GET */
+
+static bool has(struct kv_slice letters, char letter)
+{
+    return letters.size > 0 && memchr(letters.data, letter, letters.size) != NULL;
+}
+
+const char *notify_parse(struct kv_slice letters, char out[NOTIFY_TEXT_BYTES])
+{
+    if (has(letters, 'm')) return "kvd sends no key-miss events (m)";
+    for (size_t i = 0; i < letters.size; i++)
+        if (!has(kv_str("Ag$lshzxetdnKE"), (char)letters.data[i]))
+            return "Invalid event class character. Use 'Ag$lshzxeKEtdn'.";
+    size_t size = 0;
+    for (const char *class = all_classes; *class != '\0'; class ++)
+        if (has(letters, *class) || has(letters, 'A')) out[size++] = *class;
+    if (size == sizeof all_classes - 1) {
+        out[0] = 'A';
+        size = 1;
+    }
+    for (const char *letter = "nKE"; *letter != '\0'; letter++)
+        if (has(letters, *letter)) out[size++] = *letter;
+    out[size] = '\0';
+    return NULL;
+}
+
+const char *notify_setting(const struct worker *w)
+{
+    return access_setting(w, NOTIFY_SETTING);
+}
+
+/* A subscriber that names such a channel counts even while the setting is off, so it misses nothing once it is on. */
+bool notify_has_listener(const struct worker *w)
+{
+    return pubsub_topics_of_events(w, PUBSUB_NAMES_EVENTS) > 0 ||
+           (pubsub_topics_of_events(w, PUBSUB_MAY_MATCH_EVENTS) > 0 && notify_setting(w)[0] != '\0');
+}
+
+uint32_t notify_database(const struct worker *w, uint32_t keyspace)
+{
+    if (keyspace == KV_KEYSPACE_DEFAULT) return 0;
+    const struct kv_keyspace *k = keyspaces_find(w, keyspace);
+    uint32_t number = k == NULL ? 0 : kv_database_number(k->name);
+    return number != 0 ? number : keyspace;
+}
+
+static void publish(struct worker *w, const struct change_record *record, const char *family, struct kv_slice suffix,
+                    struct kv_slice payload)
+{
+    struct kv_buf *channel = &w->changes->channel;
+    kv_buf_clear(channel);
+    kv_buf_printf(channel, "__%s@%u__:", family, record->place);
+    kv_buf_append_slice(channel, suffix);
+    struct pubsub_message m = {.keyspace = record->keyspace, .channel = kv_buf_slice(channel), .payload = payload};
+    if (!channel->failed) (void)pubsub_deliver(w, &m);
+}
+
+void notify_deliver(struct worker *w, const struct change_record *record)
+{
+    struct kv_slice setting = kv_str(notify_setting(w)), bytes = record->data;
+    struct event e;
+    if (!events_next(&bytes, &e)) return;
+    if (!has(setting, e.class) && !(has(setting, 'A') && has(kv_str(all_classes), e.class))) return;
+    if (has(setting, 'K')) publish(w, record, "keyspace", e.key, e.name);
+    if (has(setting, 'E')) publish(w, record, "keyevent", e.name, e.key);
+}
