@@ -1,6 +1,10 @@
 #include "server/rdb/input.h"
 
+#if __has_include(<liblzf/lzf.h>)
+#include <liblzf/lzf.h>
+#else
 #include <lzf.h>
+#endif
 #include <stdarg.h>
 #include <stdio.h>
 

@@ -279,6 +279,8 @@ def resume():
         server.call("DEBUG", "POPULATE", MANY)
         for first in range(0, MANY, 10000):
             server.call("RPUSH", "long", *(b"%0250d" % i for i in range(first, first + 10000)))
+        for i in range(0, 3000, 2):
+            server.call("PEXPIREAT", f"key:{i}", FAR)
         server.call("SAVE")
         digest = server.call("DEBUG", "DIGEST")
         slow = subprocess.Popen(CTL + ["import", server.path, "--in-flight", "1"])

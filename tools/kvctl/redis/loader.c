@@ -1,7 +1,7 @@
 /* A window of open requests, fed by the reader's callback, which turns the client's loop while the window is full.
  * (1) Requests end in any order, but leave the ring in order, so keys_done has no gap.
  * (2) A piece of a collection is sent only when the piece before it is acknowledged.
- * (3) All open requests are of one database. */
+ * (3) All open requests, and the strings that wait in the batch, are of one database. */
 #include "tools/kvctl/redis/loader.h"
 
 #include <inttypes.h>
@@ -11,6 +11,7 @@
 #include "client/kv_client.h"
 #include "client/wire/resp.h"
 #include "tools/kvctl/output.h"
+#include "tools/kvctl/redis/batch.h"
 #include "tools/kvctl/redis/piece.h"
 
 enum {
@@ -19,6 +20,9 @@ enum {
     ITEM_BYTES_MAX = 14 << 20,     /* the rows of one element or entry, which must fit into a transaction */
     REQUEST_BYTES_KEPT = 16 << 10, /* of a buffer, between two requests */
     REQUEST_TIMEOUT_MS = 30000,    /* longer than a failover */
+    OPEN_KEYS_PER_REQUEST = 16,    /* of the window, on average */
+    BATCH_KEYS_PER_REQUEST = 4,
+    BATCHED_BYTES_MAX = 4096, /* of a value; a larger one gains nothing from a batch */
     NAME_BYTES_SHOWN = 60
 };
 
@@ -27,9 +31,11 @@ struct request {
     struct run *run;
     struct kv_buf bytes; /* the key, then the value or transaction */
     struct kv_slice args[3];
+    struct kv_buf group_args; /* instead, for strings of a batch */
     char deadline[21];
     uint64_t keys_before; /* in the file */
-    bool is_open, is_done, stores_key, expires;
+    uint32_t key_count;   /* that it completes */
+    bool is_open, is_done, expires;
 };
 
 struct run {
@@ -37,8 +43,10 @@ struct run {
     struct kvctl *k;
     int code;
     struct request *ring;
-    uint64_t first, next, open_count, open_bytes;
-    uint64_t next_at_fill;
+    uint64_t first, next, open_count, open_bytes, open_keys;
+    bool has_work_since_fill;
+    struct batch batch;
+    uint64_t keys_before_batch;
     uint64_t keys_read; /* to their end */
 
     bool has_database;
@@ -78,12 +86,23 @@ static uint64_t wall_ms(const struct run *run)
 
 /* ---- requests ---- */
 
+static uint64_t keys_sent(const struct run *run)
+{
+    return batch_count(&run->batch) > 0 ? run->keys_before_batch : run->keys_read;
+}
+
 static void ring_advance(struct run *run)
 {
     struct loader *l = run->l;
     while (run->first < run->next && run->ring[run->first % l->window].is_done) run->first++;
-    uint64_t done = run->first < run->next ? run->ring[run->first % l->window].keys_before : run->keys_read;
+    uint64_t done = run->first < run->next ? run->ring[run->first % l->window].keys_before : keys_sent(run);
     if (done > l->keys_done) l->keys_done = done;
+}
+
+/* A Redis command reports a refusal in its reply. */
+static bool is_error(const struct kv_call *call)
+{
+    return call->op == KV_OP_MSET && call->result.value.size > 0 && call->result.value.data[0] == RESP_ERROR;
 }
 
 static int request_explain(const struct request *request)
@@ -93,16 +112,18 @@ static int request_explain(const struct request *request)
     struct kv_buf text = {0};
     char place[1024];
     kv_buf_printf(&text, "database %u, key ", run->database);
-    name_append(&text, request->args[0]);
+    name_append(&text, request->call.args[0]);
+    if (request->key_count > 1) kv_buf_printf(&text, " and %u others", request->key_count - 1);
     kv_buf_append_text(&text, ": ");
-    if (result->err == KV_ROLLED_BACK) {
+    bool is_refused = result->err == KV_ROLLED_BACK || result->err == KV_OK;
+    if (is_refused) {
         struct kv_slice reply = result->value;
         struct resp_value v = {0};
         while (v.type != RESP_ERROR && resp_next(&reply, SIZE_MAX, &v) == KV_OK) continue;
         output_escaped(&text, v.text);
     }
     text_take(&text, place, sizeof place);
-    return result->err == KV_ROLLED_BACK ? kvctl_usage(run->k, "%s", place) : kvctl_fail_at(run->k, place, result);
+    return is_refused ? kvctl_usage(run->k, "%s", place) : kvctl_fail_at(run->k, place, result);
 }
 
 /* Of the commands in a piece, only an XCLAIM that found no entry replies with an empty array. */
@@ -119,18 +140,20 @@ static void request_done(struct kv_call *call)
     struct run *run = request->run;
     struct loader *l = run->l;
     request->is_open = false;
-    request->is_done = call->result.err == KV_OK;
+    request->is_done = call->result.err == KV_OK && !is_error(call);
     run->open_count--;
     run->open_bytes -= request->bytes.size;
+    run->open_keys -= request->key_count;
     l->tries += call->result.tries;
     if (request->is_done) {
         l->bytes += request->bytes.size;
-        l->stored += request->stores_key;
-        l->expiring += request->stores_key && request->expires;
+        l->stored += request->key_count;
+        l->expiring += request->expires ? request->key_count : 0;
         if (call->op == KV_OP_TXN) l->pending_dropped += empty_arrays(call->result.value);
     } else if (run->code == EXIT_OK) {
         run->code = request_explain(request);
     }
+    kv_buf_free(&request->group_args);
     kv_buf_clear(&request->bytes);
     kv_buf_shrink(&request->bytes, REQUEST_BYTES_KEPT);
     ring_advance(run);
@@ -151,42 +174,42 @@ static bool must_wait(const struct run *run)
 {
     uint32_t window = run->l->window;
     if (run->has_pieces && run->ring[(run->next - 1) % window].is_open) return true;
-    return run->next - run->first == window || run->open_bytes > OPEN_BYTES_MAX;
+    return run->next - run->first == window || run->open_bytes > OPEN_BYTES_MAX ||
+           run->open_keys > (uint64_t)OPEN_KEYS_PER_REQUEST * window;
 }
 
-/* Waits for room, and returns a request that holds the key. NULL: the run has failed. */
+static bool handle_is_open(struct run *run)
+{
+    struct kv_result r;
+    const struct kv_map_info *map = NULL;
+    if (run->kv != NULL || run->code != EXIT_OK) return run->code == EXIT_OK;
+    run->code = databases_handle(run->l->databases, run->database, &run->kv);
+    if (run->code == EXIT_OK && kv_map_read(run->kv, false, &map, &r) != KV_OK) run->code = kvctl_fail(run->k, &r);
+    return run->code == EXIT_OK;
+}
+
+/* Waits for room. NULL: the run has failed. */
 static struct request *request_begin(struct run *run)
 {
-    if (run->kv == NULL && run->code == EXIT_OK)
-        run->code = databases_handle(run->l->databases, run->database, &run->kv);
-    while (run->code == EXIT_OK && must_wait(run)) turn(run);
+    while (handle_is_open(run) && must_wait(run)) turn(run);
     if (run->code != EXIT_OK) return NULL;
     struct request *request = &run->ring[run->next % run->l->window];
-    kv_buf_append_slice(&request->bytes, run->key.name);
+    request->keys_before = keys_sent(run);
     return request;
 }
 
-static void request_send(struct run *run, struct request *request, enum kv_op op, bool stores_key)
+static void out_of_memory(struct run *run)
 {
-    if (request->bytes.failed) {
-        kvctl_say(run->k, "out of memory");
-        run->code = EXIT_INTERNAL;
-        return;
-    }
-    size_t key_size = run->key.name.size;
-    const uint8_t *bytes = request->bytes.size == 0 ? (const uint8_t *)"" : request->bytes.data;
-    request->args[0] = kv_slice(bytes, key_size);
-    request->args[1] = kv_slice(bytes + key_size, request->bytes.size - key_size);
-    request->args[2] = kv_slice(request->deadline, kv_format_i64((int64_t)run->key.time_ms, request->deadline));
+    kvctl_say(run->k, "out of memory");
+    run->code = EXIT_INTERNAL;
+}
+
+/* The call has its operation and arguments. */
+static void request_send(struct run *run, struct request *request)
+{
     request->run = run;
-    request->keys_before = run->keys_read;
     request->is_open = true;
     request->is_done = false;
-    request->stores_key = stores_key;
-    request->expires = run->key.time_ms != 0;
-    request->call.op = op;
-    request->call.args = request->args;
-    request->call.arg_count = op == KV_OP_KVPUT ? 3 : 2;
     request->call.timeout_ms = run->k->timeout_given ? run->k->timeout_ms : REQUEST_TIMEOUT_MS;
     request->call.node = run->k->via;
     request->call.write_quorum = run->k->write_quorum;
@@ -194,24 +217,66 @@ static void request_send(struct run *run, struct request *request, enum kv_op op
     run->next++;
     run->open_count++;
     run->open_bytes += request->bytes.size;
+    run->open_keys += request->key_count;
     kv_client_call(kv_client_of(run->kv), &request->call);
+}
+
+/* Sends the string `value`, or the piece if that is NULL. */
+static void key_send(struct run *run, const struct kv_slice *value, bool completes_key)
+{
+    struct request *request = request_begin(run);
+    if (request == NULL) return;
+    kv_buf_append_slice(&request->bytes, run->key.name);
+    if (value != NULL) kv_buf_append_slice(&request->bytes, *value);
+    else piece_take(&run->piece, &request->bytes);
+    if (request->bytes.failed) {
+        out_of_memory(run);
+        return;
+    }
+    size_t key_size = run->key.name.size;
+    const uint8_t *bytes = request->bytes.size == 0 ? (const uint8_t *)"" : request->bytes.data;
+    request->args[0] = kv_slice(bytes, key_size);
+    request->args[1] = kv_slice(bytes + key_size, request->bytes.size - key_size);
+    request->args[2] = kv_slice(request->deadline, kv_format_i64((int64_t)run->key.time_ms, request->deadline));
+    request->key_count = completes_key;
+    request->expires = run->key.time_ms != 0;
+    request->call.op = value != NULL ? KV_OP_KVPUT : KV_OP_TXN;
+    request->call.args = request->args;
+    request->call.arg_count = value != NULL ? 3 : 2;
+    request_send(run, request);
+    run->has_pieces = value == NULL;
+}
+
+static void batch_send(struct run *run)
+{
+    if (batch_count(&run->batch) == 0 || !handle_is_open(run)) return;
+    batch_sort(&run->batch, kv_client_of(run->kv));
+    for (struct request *request; batch_count(&run->batch) > 0 && (request = request_begin(run)) != NULL;) {
+        struct batch_group group = batch_take(&run->batch, &request->bytes, &request->group_args);
+        if (request->bytes.failed || request->group_args.failed) {
+            run->keys_read = request->keys_before;
+            out_of_memory(run);
+            return;
+        }
+        request->key_count = group.key_count;
+        request->expires = group.expires;
+        request->call.op = group.op;
+        request->call.args = (const void *)request->group_args.data;
+        request->call.arg_count = (uint32_t)(request->group_args.size / sizeof(struct kv_slice));
+        request_send(run, request);
+    }
 }
 
 static void string_send(struct run *run, struct kv_slice value)
 {
-    struct request *request = request_begin(run);
-    if (request == NULL) return;
-    kv_buf_append_slice(&request->bytes, value);
-    request_send(run, request, KV_OP_KVPUT, true);
-}
-
-static void piece_send(struct run *run, bool stores_key)
-{
-    struct request *request = request_begin(run);
-    if (request == NULL) return;
-    piece_take(&run->piece, &request->bytes);
-    request_send(run, request, KV_OP_TXN, stores_key);
-    run->has_pieces = true;
+    if (run->limits.is_ap || value.size > BATCHED_BYTES_MAX) {
+        key_send(run, &value, true);
+        return;
+    }
+    run->keys_before_batch = keys_sent(run);
+    if (!batch_add(&run->batch, run->key.name, value, run->key.time_ms)) out_of_memory(run);
+    else if (batch_count(&run->batch) >= (size_t)BATCH_KEYS_PER_REQUEST * run->l->window || batch_is_large(&run->batch))
+        batch_send(run);
 }
 
 /* ---- items ---- */
@@ -241,11 +306,12 @@ static void key_drop(struct run *run, enum loader_obstacle obstacle, struct kv_s
     run->is_dropped = true;
     if (!run->has_pieces) return;
     piece_begin(&run->piece, run->key.name, run->key.type);
-    piece_send(run, false);
+    key_send(run, NULL, false);
 }
 
 static void database_enter(struct run *run, uint32_t database)
 {
+    batch_send(run);
     drain(run);
     run->has_database = true;
     run->database = database;
@@ -296,11 +362,12 @@ static void value_add(struct run *run, const struct rdb_item *item)
     }
     if (!item_fits(run, item)) key_drop(run, OBSTACLE_oversized, kv_str(""));
     if (run->is_dropped || run->l->mode == LOADER_CHECK) return;
+    run->has_work_since_fill = true;
     if (run->key.type == RDB_STRING) {
         string_send(run, item->name);
         return;
     }
-    if (run->has_items && piece_is_full(&run->piece)) piece_send(run, false);
+    if (run->has_items && piece_is_full(&run->piece)) key_send(run, NULL, false);
     piece_add(&run->piece, item);
     run->has_items = true;
 }
@@ -309,10 +376,12 @@ static void key_end(struct run *run)
 {
     if (!run->is_dropped && run->has_items) {
         if (run->key.time_ms != 0) piece_add_deadline(&run->piece, run->key.time_ms);
-        piece_send(run, true);
+        key_send(run, NULL, true);
     }
-    run->is_in_key = run->is_dropped = false;
+    run->is_in_key = run->is_dropped = run->has_pieces = false;
     if (run->code == EXIT_OK) run->keys_read++;
+    /* A few strings among many collections would hold keys_done back. */
+    if (run->keys_read - keys_sent(run) >= (uint64_t)OPEN_KEYS_PER_REQUEST * run->l->window) batch_send(run);
     ring_advance(run);
 }
 
@@ -343,8 +412,8 @@ static enum kv_err bytes_fill(void *context, struct kv_slice *bytes)
 {
     struct run *run = context;
     /* The loop stands still over keys that are passed over, and open requests must not time out meanwhile. */
-    if (run->open_count > 0 && run->next == run->next_at_fill) drain(run);
-    run->next_at_fill = run->next;
+    if (!run->has_work_since_fill) drain(run);
+    run->has_work_since_fill = false;
     return run->l->fill(run->l->context, bytes);
 }
 
@@ -360,6 +429,7 @@ int loader_run(struct loader *l)
     l->reader =
         (struct rdb_reader){.fill = bytes_fill, .item = item_take, .context = &run, .bytes_max = READER_BYTES_MAX};
     enum kv_err err = rdb_read_file(&l->reader);
+    if (err == KV_OK) batch_send(&run);
     drain(&run);
     if (err != KV_OK && run.code == EXIT_OK) {
         bool is_bad_input = l->reader.why[0] != '\0' && err != KV_NO_MEMORY;
@@ -367,7 +437,11 @@ int loader_run(struct loader *l)
             kvctl_say(run.k, "%s: at byte %" PRIu64 ": %s", l->source, l->reader.offset, l->reader.why);
         run.code = is_bad_input ? EXIT_USAGE : EXIT_INTERNAL;
     }
-    for (uint32_t i = 0; i < l->window; i++) kv_buf_free(&run.ring[i].bytes);
+    for (uint32_t i = 0; i < l->window; i++) {
+        kv_buf_free(&run.ring[i].bytes);
+        kv_buf_free(&run.ring[i].group_args);
+    }
+    batch_free(&run.batch);
     free(run.ring);
     piece_free(&run.piece);
     l->reader.context = NULL;
