@@ -44,6 +44,8 @@ const char *kv_cmd_group_name(enum kv_cmd_group group)
     case KV_CMD_GROUP_CONNECTION: return "connection";
     case KV_CMD_GROUP_SERVER: return "server";
     case KV_CMD_GROUP_CLUSTER: return "cluster";
+    case KV_CMD_GROUP_HYPERLOGLOG: return "hyperloglog";
+    case KV_CMD_GROUP_GEO: return "geo";
     }
     return "";
 }
@@ -158,6 +160,16 @@ static void find_sort_target(struct kv_keys *keys, uint32_t arg_count)
     }
 }
 
+/* The center is one word or two, so the search may begin at the unit. */
+static void find_radius_target(struct kv_keys *keys, uint32_t arg_count)
+{
+    for (uint32_t at = 4; at + 1 < arg_count; at++) {
+        if (!is_word(keys->args[at], "STORE") && !is_word(keys->args[at], "STOREDIST")) continue;
+        keys->second = ++at;
+        keys->count = 2;
+    }
+}
+
 struct kv_keys kv_op_key_args(const struct kv_op_info *info, const struct kv_slice *args, uint32_t arg_count)
 {
     struct kv_keys keys = {.args = args};
@@ -176,6 +188,7 @@ struct kv_keys kv_op_key_args(const struct kv_op_info *info, const struct kv_sli
     case KV_KEYS_STREAMS: find_streams(&keys, arg_count); break;
     case KV_KEYS_SCRIPT: keys.count = counted_keys(args, arg_count, 1); break;
     case KV_KEYS_SORT: find_sort_target(&keys, arg_count); break;
+    case KV_KEYS_RADIUS: find_radius_target(&keys, arg_count); break;
     }
     return keys;
 }

@@ -9,7 +9,8 @@ enum kv_keys_rule {
     KV_KEYS_COUNTED = -1,        /* numkeys key [key ..] */
     KV_KEYS_TARGET_COUNTED = -2, /* destination numkeys key [key ..] */
     KV_KEYS_STREAMS = -3,        /* [option ..] STREAMS key [key ..] id [id ..] */
-    KV_KEYS_SORT = -4            /* key [option ..] [STORE destination] */
+    KV_KEYS_SORT = -4,           /* key [option ..] [STORE destination] */
+    KV_KEYS_RADIUS = -5          /* key center radius unit [option ..] [STORE | STOREDIST destination] */
 };
 
 /* The codes of the commands on collections at feature level 2. kv_op_is_collection() also knows later ones. */

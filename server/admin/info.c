@@ -82,22 +82,38 @@ static void info_replication(const struct info *i)
     kv_buf_printf(i->out, "kvd_clock_ahead_ms:%lld\r\n", (long long)i->s->clock_ahead_ms);
 }
 
+struct stats {
+    struct {
+        const char *name; /* NULL: unused, as are all behind it */
+        uint64_t count;
+    } at[TRAFFIC_INFO_STATS];
+};
+
+static struct stats stats_of(const struct node_status *s)
+{
+    static_assert(KV_LEVEL_ANY == 3, "a field for each read level");
+    return (struct stats){{{"total_connections_received", s->clients.connections},
+                           {"total_commands_processed", s->clients.commands},
+                           {"evicted_clients", s->clients_evicted},
+                           {"kvd_evicted_transactions", s->transactions_evicted},
+                           {"keyspace_hits", s->traffic->hits},
+                           {"keyspace_misses", s->traffic->misses},
+                           {"expired_keys", s->census.expired},
+                           {"evicted_keys", 0},
+                           {"kvd_reads_linearizable", s->reads.of[KV_LEVEL_LINEARIZABLE]},
+                           {"kvd_reads_lease", s->reads.of[KV_LEVEL_LEASE]},
+                           {"kvd_reads_bounded", s->reads.of[KV_LEVEL_BOUNDED]},
+                           {"kvd_reads_any", s->reads.of[KV_LEVEL_ANY]},
+                           {"kvd_read_rounds", s->reads.rounds},
+                           {"kvd_reads_sent", s->reads.sent}}};
+}
+
 static void info_stats(const struct info *i)
 {
-    const struct traffic *t = i->s->traffic;
-    number(i, "total_connections_received", i->s->clients.connections);
-    number(i, "total_commands_processed", i->s->clients.commands);
-    number(i, "evicted_clients", i->s->clients_evicted);
-    number(i, "kvd_evicted_transactions", i->s->transactions_evicted);
-    number(i, "keyspace_hits", t->hits);
-    number(i, "keyspace_misses", t->misses);
-    number(i, "expired_keys", i->s->census.expired);
-    number(i, "evicted_keys", 0);
-    for (int level = 0; level <= KV_LEVEL_ANY; level++)
-        kv_buf_printf(i->out, "kvd_reads_%s:%" PRIu64 "\r\n", kv_level_text((enum kv_level)level),
-                      i->s->reads.of[level]);
-    number(i, "kvd_read_rounds", i->s->reads.rounds);
-    number(i, "kvd_reads_sent", i->s->reads.sent);
+    struct stats now = stats_of(i->s);
+    const uint64_t *before = i->s->traffic->at_reset.stats;
+    for (size_t k = 0; k < TRAFFIC_INFO_STATS && now.at[k].name != NULL; k++)
+        number(i, now.at[k].name, now.at[k].count - before[k]);
 }
 
 static void info_cpu(const struct info *i)
@@ -106,8 +122,14 @@ static void info_cpu(const struct info *i)
                   i->s->process.user_seconds);
 }
 
-static void command_line(const struct info *i, const char *name, const struct traffic_command *c)
+static void command_line(const struct info *i, const char *name, struct traffic_command now,
+                         struct traffic_command before)
 {
+    const struct traffic_command *c = &(struct traffic_command){.calls = now.calls - before.calls,
+                                                                .total_ns = now.total_ns - before.total_ns,
+                                                                .rejected = now.rejected - before.rejected,
+                                                                .failed = now.failed - before.failed};
+    if (c->calls == 0) return;
     kv_buf_append_text(i->out, "cmdstat_");
     for (; *name != '\0'; name++) kv_buf_append_u8(i->out, (uint8_t)tolower(*name));
     kv_buf_printf(i->out,
@@ -121,9 +143,9 @@ static void info_commandstats(const struct info *i)
 {
     const struct traffic *t = i->s->traffic;
     for (uint32_t op = 0; op < sizeof t->commands / sizeof t->commands[0]; op++)
-        if (t->commands[op].calls > 0) command_line(i, kv_op_info(op)->name, &t->commands[op]);
+        if (t->commands[op].calls > 0) command_line(i, kv_op_info(op)->name, t->commands[op], t->at_reset.commands[op]);
     for (uint32_t k = 0; k < resp_command_count; k++)
-        if (t->local_commands[k].calls > 0) command_line(i, resp_commands[k].name, &t->local_commands[k]);
+        command_line(i, resp_commands[k].name, t->local_commands[k], t->at_reset.local_commands[k]);
 }
 
 static void info_cluster(const struct info *i)
@@ -170,4 +192,15 @@ void status_info(void *node, bool on_cluster_face, const char *section, struct k
         sections[k].write(&(struct info){&status, on_cluster_face, out});
         kv_buf_append_text(out, "\r\n");
     }
+}
+
+void status_info_reset(void *node, struct traffic *t)
+{
+    struct node_status status;
+    status_collect(node, (struct status_groups){0}, &status);
+    assert(status.traffic == t);
+    struct stats now = stats_of(&status);
+    for (size_t k = 0; k < TRAFFIC_INFO_STATS; k++) t->at_reset.stats[k] = now.at[k].count;
+    memcpy(t->at_reset.commands, t->commands, sizeof t->commands);
+    memcpy(t->at_reset.local_commands, t->local_commands, sizeof t->local_commands);
 }

@@ -80,6 +80,8 @@ void worker_census(const struct worker *w, struct key_census *sum); /* adds this
 
 void status_json(const struct node_status *s, struct kv_buf *out);
 void status_info(void *node, bool on_cluster_face, const char *section, struct kv_buf *out);
+/* The sections Stats and Commandstats of INFO count from now on. /metrics and KVSTATUS are not affected. */
+void status_info_reset(void *node, struct traffic *t);
 struct request;
 void status_map(struct worker *w, const struct request *asker, struct kv_buf *out); /* kv_map_encode bytes */
 #endif

@@ -91,8 +91,10 @@ bool args_parse_set(const struct kv_slice *a, uint32_t n, uint64_t now_ms, struc
     enum args_time form = ARGS_EX;
     *out = (struct args_set){.value = a[1]};
     for (uint32_t i = 2; i < n; i++) {
-        if (exec_word(a[i], "NX") && !out->if_present) out->if_absent = true;
-        else if (exec_word(a[i], "XX") && !out->if_absent) out->if_present = true;
+        bool has_condition = out->if_absent || out->if_present || out->if_equal != NULL;
+        if (exec_word(a[i], "NX") && (out->if_absent || !has_condition)) out->if_absent = true;
+        else if (exec_word(a[i], "XX") && (out->if_present || !has_condition)) out->if_present = true;
+        else if (exec_word(a[i], "IFEQ") && !has_condition && i + 1 < n) out->if_equal = &a[++i];
         else if (exec_word(a[i], "GET")) out->returns_old = true;
         else if (exec_word(a[i], "KEEPTTL") && time == NULL) out->keeps_deadline = true;
         else if (out->keeps_deadline || !take_time(a, n, &i, &time, &form)) return refuse(error, ARGS_SYNTAX_TEXT);

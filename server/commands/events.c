@@ -244,6 +244,7 @@ static const struct naming {
     [KV_OP_PSETEX] = {.each = name_setex, .name = "set"},
     [KV_OP_GETEX] = {.each = name_getex},
     [KV_OP_GETDEL] = {.each = name_store},
+    [KV_OP_DELIFEQ] = {.each = name_store},
     [KV_OP_DEL] = {.each = name_store},
     [KV_OP_UNLINK] = {.each = name_store},
     [KV_OP_INCR] = {.name = "incrby"},
@@ -290,6 +291,12 @@ static const struct naming {
     [KV_OP_ZINTERSTORE] = {.each = name_store},
     [KV_OP_ZDIFFSTORE] = {.each = name_store},
 
+    [KV_OP_PFMERGE] = {.name = "pfadd"},
+    [KV_OP_GEOADD] = {.name = "zadd"},
+    [KV_OP_GEOSEARCHSTORE] = {.each = name_store},
+    [KV_OP_GEORADIUS] = {.each = name_store, .name = "georadiusstore"},
+    [KV_OP_GEORADIUSBYMEMBER] = {.each = name_store, .name = "georadiusstore"},
+
     [KV_OP_XADD] = {.each = name_xadd},
     [KV_OP_XGROUP] = {.each = name_xgroup},
     [KV_OP_XREADGROUP] = {.each = name_delivery},
@@ -304,9 +311,11 @@ static const struct naming {
     [KV_OP_KVRESTORE] = {.each = name_store, .name = "restore", .class = 'g'},
 };
 
-static const char classes[] = {[KV_CMD_GROUP_GENERIC] = 'g', [KV_CMD_GROUP_STRING] = '$', [KV_CMD_GROUP_BITMAP] = '$',
-                               [KV_CMD_GROUP_SET] = 's',     [KV_CMD_GROUP_HASH] = 'h',   [KV_CMD_GROUP_LIST] = 'l',
-                               [KV_CMD_GROUP_ZSET] = 'z',    [KV_CMD_GROUP_STREAM] = 't'};
+static const char classes[] = {
+    [KV_CMD_GROUP_GENERIC] = 'g', [KV_CMD_GROUP_STRING] = '$', [KV_CMD_GROUP_BITMAP] = '$',
+    [KV_CMD_GROUP_SET] = 's',     [KV_CMD_GROUP_HASH] = 'h',   [KV_CMD_GROUP_LIST] = 'l',
+    [KV_CMD_GROUP_ZSET] = 'z',    [KV_CMD_GROUP_STREAM] = 't', [KV_CMD_GROUP_HYPERLOGLOG] = '$',
+    [KV_CMD_GROUP_GEO] = 'z'};
 
 static char class_of(enum kv_op op)
 {

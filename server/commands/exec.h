@@ -129,6 +129,8 @@ void exec_seal(struct exec *x);
  * entry's stamp (R14). */
 enum kv_err exec_check(enum kv_op op, const struct kv_slice *args, uint32_t arg_count,
                        uint32_t value_bytes_max, struct kv_buf *reply);
+/* The feature level that a command needs: that of its row, or a later one for some options. */
+uint32_t exec_feature(enum kv_op op, const struct kv_slice *args, uint32_t arg_count);
 /* Whether it may read keys that its arguments do not name: a script, or SORT with a pattern. */
 bool exec_finds_keys(enum kv_op op, const struct kv_slice *args, uint32_t arg_count);
 /* Whether exec_run() knows the operation; the others concern whole partitions or the node. */

@@ -7,6 +7,7 @@
 #include "server/cluster/keyspaces.h"
 #include "server/commands/txn/txn_plan.h"
 #include "server/control/jobs_impl.h"
+#include "server/core/feature.h"
 #include "server/group/group.h"
 #include "server/request/request.h"
 
@@ -156,7 +157,8 @@ void jobs_drive_saga(struct jobs *jobs, struct run *run, const struct kv_job *j,
 
 /* ---- admission ---- */
 
-static enum kv_err check_transaction(const struct kv_keyspace *k, struct kv_slice transaction, char *why, size_t size)
+static enum kv_err check_transaction(const struct worker *w, const struct kv_keyspace *k, struct kv_slice transaction,
+                                     char *why, size_t size)
 {
     struct kv_arena arena = {0};
     struct kv_txn_body body = {0};
@@ -165,6 +167,10 @@ static enum kv_err check_transaction(const struct kv_keyspace *k, struct kv_slic
     struct kv_slice args[] = {kv_txn_first_key(&body), transaction};
     enum kv_err err = txn_plan_make(&plan, &k->rule, &(struct kv_txn_command){KV_OP_TXN, args, 2});
     (void)snprintf(why, size, "%s", plan.error);
+    if (err == KV_OK && plan.feature > feature_level(w)) {
+        (void)snprintf(why, size, "%s", FEATURE_REFUSAL_AT(3));
+        err = KV_VERSION;
+    }
     txn_plan_free(&plan);
     kv_arena_free(&arena);
     return err == KV_IO ? KV_BUSY : err;
@@ -177,8 +183,8 @@ static enum kv_err check_step(const struct worker *w, const struct kv_saga_step 
         (void)snprintf(why, size, k == NULL ? "its keyspace does not exist" : "an AP keyspace has no transactions");
         return KV_BAD_ARGUMENT;
     }
-    enum kv_err err = check_transaction(k, step->action, why, size);
-    return err != KV_OK || step->compensation.size == 0 ? err : check_transaction(k, step->compensation, why, size);
+    enum kv_err err = check_transaction(w, k, step->action, why, size);
+    return err != KV_OK || step->compensation.size == 0 ? err : check_transaction(w, k, step->compensation, why, size);
 }
 
 /* The leader of partition 0 knows all keyspaces, so it refuses a bad step before the first one runs. */

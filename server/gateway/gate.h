@@ -15,6 +15,7 @@
  * of its requests, the native gate as they come. */
 struct gate;
 struct gate_services;
+struct traffic;
 
 /* A gate that keeps something about each request keeps that of the latest ones here in its state, by their ids: each of a few bytes, met when it is
  * answered and therefore fetched ahead (host_prefetch()). */
@@ -89,6 +90,7 @@ struct gate_services {
     enum kv_err (*submit)(struct gate *g, const struct kv_request *request);
     /* INFO sections, CONFIG names, node facts; text is appended to `out`. */
     void (*info)(void *node, bool on_cluster_face, const char *section, struct kv_buf *out);
+    void (*info_reset)(void *node, struct traffic *t); /* CONFIG RESETSTAT; `t` is `traffic` below */
     bool (*config_next)(void *node, uint32_t *cursor, const char **name, char value[256]);
     enum kv_err (*config_set)(void *node, struct kv_slice name, struct kv_slice value, const char **why);
     /* Every open connection of gates with this name; `each` returns false to stop. */
@@ -110,6 +112,7 @@ struct gate_services {
     bool (*has_transactions)(void *node, uint32_t keyspace); /* may be NULL: never */
     const struct kv_keyspace *(*ap_keyspace)(void *node, uint32_t id); /* NULL: it is no AP keyspace. May be NULL */
     void (*checkpoint)(void *node); /* begins one, or one more behind that under way */
+    uint64_t (*checkpoint_ms)(void *node); /* the oldest worker.checkpoint_ms of the node */
     struct gate_owner (*owner)(void *node, uint16_t slot);
     /* Ranges in ascending order, together all slots; *slot from 0. Nodes by id; *cursor from 0. */
     bool (*range_next)(void *node, uint32_t *slot, struct gate_range *out);

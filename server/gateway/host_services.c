@@ -81,6 +81,17 @@ static void checkpoint(void *node)
     worker_turn(w);
 }
 
+static uint64_t checkpoint_ms(void *node)
+{
+    const struct worker *w = node;
+    uint64_t oldest_ms = w->checkpoint_ms;
+    for (uint32_t k = 1; k < siblings_count(w); k++) {
+        uint64_t told_ms = siblings_state(w, k)->checkpoint_ms; /* 0: it has only just started */
+        if (told_ms != 0 && told_ms < oldest_ms) oldest_ms = told_ms;
+    }
+    return oldest_ms;
+}
+
 static uint32_t keyspace_named(void *node, struct kv_slice name)
 {
     const struct kv_keyspace *k = keyspaces_named(node, name);
@@ -116,6 +127,7 @@ void host_services_init(struct host *h)
                                          .node = w,
                                          .submit = host_submit,
                                          .info = w->host_events->info,
+                                         .info_reset = w->host_events->info_reset,
                                          .config_next = config_next_visible,
                                          .config_set = config_change,
                                          .connections = connections,
@@ -132,6 +144,7 @@ void host_services_init(struct host *h)
                                          .has_transactions = has_transactions,
                                          .ap_keyspace = ap_keyspace,
                                          .checkpoint = checkpoint,
+                                         .checkpoint_ms = checkpoint_ms,
                                          .traffic = &h->traffic,
                                          .owner = cluster_face_owner,
                                          .range_next = cluster_face_range_next,

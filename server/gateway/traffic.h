@@ -16,6 +16,7 @@ enum {
     TRAFFIC_BOUNDS = 17,
     TRAFFIC_ERRORS = 128,         /* codes of enum kv_err */
     TRAFFIC_LOCAL_COMMANDS = 128, /* rows of resp_commands */
+    TRAFFIC_INFO_STATS = 32,      /* fields of INFO's section Stats */
     SLOWLOG_ENTRIES = 128,
     SLOWLOG_KEY_BYTES = 38
 };
@@ -48,6 +49,10 @@ struct traffic {
     uint64_t failures; /* reads and writes that the cluster could not serve, through no fault of the client */
     uint64_t slow_count, slow_cleared; /* entry i is slowlog[i % SLOWLOG_ENTRIES]; those below slow_cleared are gone */
     struct slowlog_entry slowlog[SLOWLOG_ENTRIES];
+    struct {
+        struct traffic_command commands[KV_OP_CODE_MAX + 1], local_commands[TRAFFIC_LOCAL_COMMANDS];
+        uint64_t stats[TRAFFIC_INFO_STATS];
+    } at_reset; /* the counts at the last CONFIG RESETSTAT, which INFO subtracts */
 };
 
 struct request;

@@ -64,7 +64,7 @@ struct sibling_state {
     bool impaired;                /* its store may have forgotten replicas that it held: its birthmark is */
     bool sends;                   /* transfer_sends() */
     bool handed_over;             /* it stops, and leads nothing any more that somebody else could */
-    uint64_t birthmark;
+    uint64_t birthmark, checkpoint_ms;
     uint32_t store_format, feature_level;
     uint32_t clock_lead_s;       /* expiry/clock_reset.h */
     uint32_t stall, rolled_back; /* as in group/state.h */

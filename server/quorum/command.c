@@ -123,6 +123,7 @@ static enum kv_err parse_set(struct ap_command *c)
     if (!args_parse_set(c->request->args, c->request->arg_count, c->now_ms, &set, &error))
         return refuse_args(c, &error);
     if (set.if_absent || set.if_present || set.returns_old) return needs_consensus(c, "SET with NX, XX or GET");
+    if (set.if_equal != NULL) return needs_consensus(c, "SET with IFEQ");
     return assign(c, &set);
 }
 

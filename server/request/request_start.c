@@ -92,7 +92,8 @@ void request_start(struct request *r)
         request_fail(r, KV_BAD_ARGUMENT, "wrong number of arguments");
         return;
     }
-    if (!kv_op_has(op, KV_CMD_ANY_LEVEL) && request_needs_feature(r, kv_op_feature(op))) return;
+    bool may_lack_level = feature_level(w) < FEATURE_LEVEL_TOP && !kv_op_has(op, KV_CMD_ANY_LEVEL);
+    if (may_lack_level && request_needs_feature(r, exec_feature(op, r->body.args, r->body.arg_count))) return;
     if (w->handlers[op].start != NULL) {
         w->handlers[op].start(r);
         return;

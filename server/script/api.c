@@ -65,7 +65,8 @@ static bool run_command(struct script_run *r, struct kv_slice *words, uint32_t c
     const char *error = NULL;
     if (c.arg_count < (uint32_t)info->arity_min || (info->arity_max >= 0 && c.arg_count > (uint32_t)info->arity_max))
         error = WRONG_ARITY;
-    else if (kv_op_feature(c.op) > feature_level(r->scripts->w)) error = "ERR " FEATURE_REFUSAL_AT(3);
+    else if (exec_feature(c.op, c.args, c.arg_count) > feature_level(r->scripts->w))
+        error = "ERR " FEATURE_REFUSAL_AT(3);
     else if (r->is_read_only && info->kind == KV_OP_KIND_W) error = READ_ONLY;
     else if (kv_op_has(c.op, KV_CMD_NAMES_DB)) error = copy_db_resolve(r->session->keyspace, words + 1, c.arg_count);
     if (error == NULL) return txn_execution_call(r->execution, &c, reply);

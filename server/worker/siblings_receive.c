@@ -213,6 +213,7 @@ static void say_up(struct worker *w)
     now.store_format = store_format(w->store);
     now.feature_level = w->feature_level;
     now.handed_over = w->loop->handed_over;
+    now.checkpoint_ms = w->checkpoint_ms;
     store_stats(w->store, &now.stats);
     worker_census(w, &now.census);
     memcpy(now.reads, w->replicas->reads, sizeof now.reads);

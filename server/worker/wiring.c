@@ -160,6 +160,7 @@ static const struct partition_observer observer = {
 
 static const struct host_events host_events = {
     .info = status_info,
+    .info_reset = status_info_reset,
     .took = worker_took,
 };
 

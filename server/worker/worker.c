@@ -140,6 +140,7 @@ enum kv_err worker_create(const struct worker_options *o, struct worker **out, c
     w->loop = calloc(1, sizeof *w->loop);
     w->control = calloc(1, sizeof *w->control);
     w->started_ns = env_now_ns(w->env);
+    w->checkpoint_ms = env_wall_ms(w->env);
     if (w->loop == NULL || w->control == NULL || !map_init(w) || !routing_init(w) || !txn_init(w) || !feed_init(w) ||
         !changes_init(w) || !replicas_init(w) || !worker_wire_groups(w)) {
         snprintf(why, why_size, "out of memory");
@@ -232,6 +233,7 @@ static void release_log(struct worker *w)
     store_stats(w->store, &st);
     if (st.checkpoints == w->loop->checkpoints_seen) return;
     w->loop->checkpoints_seen = st.checkpoints;
+    w->checkpoint_ms = env_wall_ms(w->env);
     uint32_t cursor = 0;
     uint64_t id;
     void *v;

@@ -3,11 +3,14 @@ import sys
 
 import redis
 
-OWN_COMMANDS = {"kv.quorum"}
+OWN_COMMANDS = {"kv.quorum", "delifeq", "waitaof"}  # or those of later releases
+LATER_ARITIES = {"zrank": -3, "zrevrank": -3}  # WITHSCORE
 FIELDS = ("name", "arity", "flags", "first key", "last key", "key step", "categories")
 SUBCOMMANDS = 9
 
-kvd, reference = (redis.Connection("127.0.0.1", int(port), decode_responses=True) for port in sys.argv[1:3])
+# COMMAND DOCS nests too deeply for hiredis, which redis-py uses where it is installed.
+kvd, reference = (redis.Connection("127.0.0.1", int(port), decode_responses=True,
+                                   parser_class=redis.connection.PythonParser) for port in sys.argv[1:3])
 differences = []
 
 
@@ -46,12 +49,15 @@ infos, wanted_infos = (by_name(ask(server, "COMMAND", "INFO")) for server in (kv
 docs, wanted_docs = (pairs(ask(server, "COMMAND", "DOCS")) for server in (kvd, reference))
 assert len(infos) > 190 and infos.keys() == docs.keys()
 assert infos.keys() - wanted_infos.keys() == OWN_COMMANDS, infos.keys() - wanted_infos.keys()
+for command, arity in LATER_ARITIES.items():
+    wanted_infos[command][FIELDS.index("arity")] = arity
 for command in sorted(infos.keys() - OWN_COMMANDS):
     compare_info(infos[command], wanted_infos[command])
     compare(f"{command}, group", pairs(docs[command])["group"], pairs(wanted_docs[command])["group"])
 
 for line in ("WATCH a b", "SPUBLISH c m", "ECHO a", "XGROUP DESTROY s g", "OBJECT ENCODING a", "MEMORY USAGE a",
-             "SORT a STORE b", "EVAL s 2 a b c", "ZUNIONSTORE a 2 b c", "XREAD STREAMS a b 0 0"):
+             "SORT a STORE b", "EVAL s 2 a b c", "ZUNIONSTORE a 2 b c", "XREAD STREAMS a b 0 0",
+             "GEORADIUS a 0 0 1 m", "GEORADIUS a 0 0 1 m STOREDIST c", "GEORADIUSBYMEMBER a STORE 1 m STORE b"):
     compare(f"keys of {line}", *(ask(server, "COMMAND", "GETKEYS", *line.split()) for server in (kvd, reference)))
 
 sys.exit("\n".join(differences) or None)

@@ -21,7 +21,8 @@
  *
  * COMMANDS holds one command a line, words as redis-cli takes them; EXCEPTIONS holds
  * `mode | pattern | reason` lines, see that file. An exception that no command needed is a
- * failure too, so that the table cannot rot. Prints the differences and `N passed, N failed`;
+ * failure too, so that the table cannot rot. With GENERATED 0 only COMMANDS are sent, so the reference may be a
+ * later release than Redis 7.0. Prints the differences and `N passed, N failed`;
  * exits 1 if any failed, 2 if it could not run. */
 enum { BATCH = 50, WORDS_MAX = 1 + GRAMMAR_ARGS_MAX, EXCEPTIONS_MAX = 128, SHOWN_MAX = 30, RESYNC_EVERY = 250 };
 
@@ -589,7 +590,8 @@ static void run_grammar(struct run *r, uint64_t count, uint64_t seed)
                             .keys = pools[round % 3 == 0],
                             .key_count = KEYS,
                             .family = (enum grammar_family)(round % GRAMMAR_FAMILY_COUNT),
-                            .is_repeatable = true};
+                            .is_repeatable = true,
+                            .is_for_redis_7_0 = true};
         run_line(r, "FLUSHALL");
         run_line(r, "MSET {t}as text foos text");
         for (int i = 0; i < ROUND; i++) {
@@ -602,12 +604,12 @@ static void run_grammar(struct run *r, uint64_t count, uint64_t seed)
     run_flush(r);
 }
 
-/* Every spelling of every command with no arguments and with too many. */
+/* Every command of Redis 7.0 with no arguments and with too many. */
 static void run_arity(struct run *r)
 {
     for (uint32_t code = 1; code <= KV_OP_COLLECTIONS_LAST; code++) {
         const struct kv_op_info *info = kv_op_info(code);
-        if (info == NULL || !kv_op_is_redis((enum kv_op)code)) continue;
+        if (info == NULL || !kv_op_is_redis((enum kv_op)code) || code == KV_OP_DELIFEQ) continue;
         for (uint32_t n = 0; n <= 5; n++) {
             bool fits = n >= (uint32_t)info->arity_min &&
                         (info->arity_max < 0 || n <= (uint32_t)info->arity_max);
@@ -619,6 +621,15 @@ static void run_arity(struct run *r)
         }
     }
     run_flush(r);
+}
+
+static void run_all_generated(struct run *r, uint64_t generated, uint64_t seed)
+{
+    run_grammar(r, generated * 2 / 5, seed << 2 | (uint64_t)r->protocol);
+    run_line(r, "FLUSHALL");
+    run_arity(r);
+    run_generated(r, generated, seed + (uint64_t)r->protocol);
+    run_transactions(r, generated / 25, ~seed + (uint64_t)r->protocol);
 }
 
 int main(int argc, char **argv)
@@ -638,11 +649,7 @@ int main(int argc, char **argv)
         run_line(&r, "FLUSHALL");
         run_flush(&r);
         run_file(&r, argv[3]);
-        run_grammar(&r, generated * 2 / 5, seed << 2 | (uint64_t)r.protocol);
-        run_line(&r, "FLUSHALL");
-        run_arity(&r);
-        run_generated(&r, generated, seed + (uint64_t)r.protocol);
-        run_transactions(&r, generated / 25, ~seed + (uint64_t)r.protocol);
+        if (generated > 0) run_all_generated(&r, generated, seed);
         server_hang_up(&r.redis);
         server_hang_up(&r.kvd);
     }

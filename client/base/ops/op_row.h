@@ -41,7 +41,9 @@ enum kv_cmd_group {
     KV_CMD_GROUP_PUBSUB,
     KV_CMD_GROUP_CONNECTION,
     KV_CMD_GROUP_SERVER,
-    KV_CMD_GROUP_CLUSTER
+    KV_CMD_GROUP_CLUSTER,
+    KV_CMD_GROUP_HYPERLOGLOG,
+    KV_CMD_GROUP_GEO
 };
 
 enum kv_cmd_right {
@@ -140,6 +142,7 @@ enum kv_cmd_route {
 #define KV_CMD_NO_ASYNC KV_CMD_BIT(49)     /* no_async_loading */
 #define KV_CMD_DANGEROUS KV_CMD_BIT(50)    /* the category @dangerous */
 #define KV_CMD_CONNECTION KV_CMD_BIT(51)   /* the category @connection, outside that group */
+#define KV_CMD_ADMIN KV_CMD_BIT(56)        /* the category @admin, without that right */
 
 struct kv_op_row { /* 16 bytes: the size of kv_op_rows is part of libkv's ABI */
     uint64_t flags;

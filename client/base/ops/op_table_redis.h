@@ -22,6 +22,7 @@
     X(MSETNX, 11, W, 2, -1, 1, -1, 2, msetnx, STRING, 1, WRITE, KEYS, ADDS, MULTI, LUA, BLIND, OOM) \
     X(DEL, 12, W, 1, -1, 1, -1, 1, del, GENERIC, 1, WRITE, KEYS, MULTI, LUA, AP, BLIND, PER_KEY) \
     X(UNLINK, 13, W, 1, -1, 1, -1, 1, del, GENERIC, 1, WRITE, KEYS, MULTI, LUA, AP, BLIND, PER_KEY, FAST) \
+    X(DELIFEQ, 464, W, 2, 2, 1, 1, 1, delifeq, STRING, 3, WRITE, KEYS, MULTI, LUA, FAST) \
     X(EXISTS, 14, R, 1, -1, 1, -1, 1, exists, GENERIC, 1, READ, KEYS, MULTI, LUA, AP, BLIND, PER_KEY, FAST) \
     X(APPEND, 15, W, 2, 2, 1, 1, 1, append, STRING, 1, WRITE, KEYS, ADDS, MULTI, LUA, OOM, FAST) \
     X(STRLEN, 16, R, 1, 1, 1, 1, 1, strlen, STRING, 1, READ, KEYS, MULTI, LUA, AP, FAST) \
@@ -130,8 +131,8 @@
     X(ZCARD, 355, R, 1, 1, 1, 1, 1, zcard, ZSET, 2, READ, KEYS, MULTI, LUA, ELEMENTS, FAST) \
     X(ZSCORE, 356, R, 2, 2, 1, 1, 1, zscore, ZSET, 2, READ, KEYS, MULTI, LUA, ELEMENTS, FAST) \
     X(ZMSCORE, 357, R, 2, -1, 1, 1, 1, zmscore, ZSET, 2, READ, KEYS, MULTI, LUA, ELEMENTS, FAST) \
-    X(ZRANK, 358, R, 2, 2, 1, 1, 1, zrank, ZSET, 2, READ, KEYS, MULTI, LUA, ELEMENTS, FAST) \
-    X(ZREVRANK, 359, R, 2, 2, 1, 1, 1, zrevrank, ZSET, 2, READ, KEYS, MULTI, LUA, ELEMENTS, FAST) \
+    X(ZRANK, 358, R, 2, 3, 1, 1, 1, zrank, ZSET, 2, READ, KEYS, MULTI, LUA, ELEMENTS, FAST) \
+    X(ZREVRANK, 359, R, 2, 3, 1, 1, 1, zrevrank, ZSET, 2, READ, KEYS, MULTI, LUA, ELEMENTS, FAST) \
     X(ZCOUNT, 360, R, 3, 3, 1, 1, 1, zcount, ZSET, 2, READ, KEYS, MULTI, LUA, ELEMENTS, FAST) \
     X(ZLEXCOUNT, 361, R, 3, 3, 1, 1, 1, zlexcount, ZSET, 2, READ, KEYS, MULTI, LUA, ELEMENTS, FAST) \
     X(ZRANGE, 362, R, 3, -1, 1, 1, 1, zrange, ZSET, 2, READ, KEYS, MULTI, LUA, ELEMENTS) \
@@ -159,6 +160,26 @@
       ELEMENTS, OOM) \
     X(ZDIFFSTORE, 383, W, 3, -1, 1, KV_KEYS_TARGET_COUNTED, 0, zdiffstore, ZSET, 2, WRITE, KEYS, ADDS, MULTI, LUA, \
       ELEMENTS, OOM)
+
+/* HyperLogLog, in strings. */
+#define KV_TABLE_HYPERLOGLOG(X) \
+    X(PFADD, 465, W, 1, -1, 1, 1, 1, pfadd, HYPERLOGLOG, 3, WRITE, KEYS, ADDS, MULTI, LUA, OOM, FAST) \
+    X(PFCOUNT, 466, R, 1, -1, 1, -1, 1, pfcount, HYPERLOGLOG, 3, READ, KEYS, MULTI, LUA) \
+    X(PFMERGE, 467, W, 1, -1, 1, -1, 1, pfmerge, HYPERLOGLOG, 3, WRITE, KEYS, ADDS, MULTI, LUA, OOM)
+
+/* Places, in sorted sets. */
+#define KV_TABLE_GEO(X) \
+    X(GEOADD, 468, W, 4, -1, 1, 1, 1, geoadd, GEO, 3, WRITE, KEYS, ADDS, MULTI, LUA, ELEMENTS, OOM) \
+    X(GEOPOS, 469, R, 1, -1, 1, 1, 1, geopos, GEO, 3, READ, KEYS, MULTI, LUA, ELEMENTS) \
+    X(GEODIST, 470, R, 3, -1, 1, 1, 1, geodist, GEO, 3, READ, KEYS, MULTI, LUA, ELEMENTS) \
+    X(GEOHASH, 471, R, 1, -1, 1, 1, 1, geohash, GEO, 3, READ, KEYS, MULTI, LUA, ELEMENTS) \
+    X(GEOSEARCH, 472, R, 6, -1, 1, 1, 1, geosearch, GEO, 3, READ, KEYS, MULTI, LUA, ELEMENTS) \
+    X(GEOSEARCHSTORE, 473, W, 7, -1, 1, 2, 1, geosearchstore, GEO, 3, WRITE, KEYS, ADDS, MULTI, LUA, ELEMENTS, OOM) \
+    X(GEORADIUS, 474, W, 5, -1, 1, KV_KEYS_RADIUS, 0, georadius, GEO, 3, WRITE, KEYS, ADDS, MULTI, LUA, ELEMENTS, OOM) \
+    X(GEORADIUS_RO, 475, R, 5, -1, 1, 1, 1, georadius, GEO, 3, READ, KEYS, MULTI, LUA, ELEMENTS) \
+    X(GEORADIUSBYMEMBER, 476, W, 4, -1, 1, KV_KEYS_RADIUS, 0, georadiusbymember, GEO, 3, WRITE, KEYS, ADDS, MULTI, \
+      LUA, ELEMENTS, OOM) \
+    X(GEORADIUSBYMEMBER_RO, 477, R, 4, -1, 1, 1, 1, georadiusbymember, GEO, 3, READ, KEYS, MULTI, LUA, ELEMENTS)
 
 /* Streams. */
 #define KV_TABLE_STREAMS(X) \
@@ -213,6 +234,7 @@
     X(BZMPOP, 503, W, 4, -1, 3, KV_KEYS_COUNTED, 0, bzmpop, ZSET, 2, WRITE, KEYS, MULTI, LUA, BLOCKS)
 
 #define KV_TABLE_REDIS(X) \
+    KV_TABLE_HYPERLOGLOG(X) KV_TABLE_GEO(X) \
     KV_TABLE_STRINGS(X) KV_TABLE_SETS(X) KV_TABLE_HASHES(X) KV_TABLE_LISTS(X) KV_TABLE_ZSETS(X) KV_TABLE_STREAMS(X) \
     KV_TABLE_SORT(X) KV_TABLE_DUMP(X) KV_TABLE_SCRIPTS(X) KV_TABLE_BLOCKING(X)
 /* clang-format on */

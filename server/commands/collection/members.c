@@ -254,18 +254,20 @@ struct scan {
     struct collection c;
     int64_t count;
     struct kv_slice pattern;
-    bool has_pattern;
+    bool has_pattern, omits_values;
     size_t value_count; /* replied so far */
 };
 
 static bool scan_options(struct exec *x, const struct kv_slice *a, uint32_t n, struct scan *s)
 {
-    for (uint32_t i = 0; i < n; i += 2) {
-        if (i + 1 < n && exec_word(a[i], "MATCH")) {
-            s->pattern = a[i + 1];
+    for (uint32_t i = 0; i < n; i++) {
+        if (s->c.type == VALUE_HASH && x->feature >= 3 && exec_word(a[i], "NOVALUES")) {
+            s->omits_values = true;
+        } else if (i + 1 < n && exec_word(a[i], "MATCH")) {
+            s->pattern = a[++i];
             s->has_pattern = !kv_slice_eq(s->pattern, kv_str("*"));
         } else if (i + 1 < n && exec_word(a[i], "COUNT")) {
-            if (!exec_integer(x, a[i + 1], &s->count)) return false;
+            if (!exec_integer(x, a[++i], &s->count)) return false;
             if (s->count < 1) return exec_refuse_syntax(x);
         } else {
             return exec_refuse_syntax(x);
@@ -280,9 +282,9 @@ static void scan_put(struct scan *s, struct member m)
     char text[RESP_DOUBLE_BYTES];
     if (s->has_pattern && !kv_glob_match(s->pattern, m.name, false)) return;
     resp_put_bulk(reply, m.name);
-    if (s->c.type == VALUE_HASH) resp_put_bulk(reply, member_value(m.payload));
+    if (s->c.type == VALUE_HASH && !s->omits_values) resp_put_bulk(reply, member_value(m.payload));
     if (s->c.type == VALUE_ZSET) resp_put_bulk(reply, resp_format_double(member_score(m.payload), text));
-    s->value_count += s->c.type == VALUE_SET ? 1 : 2;
+    s->value_count += s->c.type == VALUE_SET || s->omits_values ? 1 : 2;
 }
 
 /* Returns the next cursor. A page never ends between members of one hash. */

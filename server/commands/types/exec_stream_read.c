@@ -14,7 +14,8 @@ struct read_options {
 struct source {
     struct collection *c; /* shared by all mentions of a key, so that each sees what the one before did */
     struct stream_id after;
-    bool wants_new; /* ">" */
+    bool wants_new;  /* ">" */
+    bool wants_last; /* "+" */
 };
 
 static bool parse_timeout(struct exec *x, struct kv_slice text)
@@ -65,7 +66,9 @@ static bool parse_options(struct exec *x, const struct kv_slice *a, uint32_t n, 
 static bool parse_position(struct exec *x, const struct read_options *o, struct kv_slice text, struct source *s)
 {
     s->wants_new = exec_word(text, ">");
+    s->wants_last = exec_word(text, "+") && !o->has_group && x->feature >= 3;
     s->after = s->c->head.last_id;
+    if (s->wants_last) return true;
     if (s->wants_new)
         return o->has_group || args_refuse(x, "The > ID can be specified only when calling XREADGROUP using the GROUP "
                                               "<group> <consumer> option.");
@@ -147,6 +150,7 @@ static size_t deliver_again(struct stream_group *g, const struct read_options *o
 static bool serve(const struct source *s, const struct read_options *o)
 {
     struct stream_group g;
+    if (s->wants_last) return stream_reply_range(s->c, range_after(STREAM_ID_MIN), true, 1) > 0;
     if (!o->has_group) return stream_reply_range(s->c, range_after(s->after), false, (uint64_t)o->count) > 0;
     if (!stream_group_get(s->c, o->group, &g)) return false;
     size_t start = s->c->x->reply->size;

@@ -28,22 +28,27 @@ static void set_plain(struct exec *x, struct kv_slice key, struct kv_slice value
     if (exec_key(x, key, &encoded) && exec_put(x, &encoded, value, 0, expire_ms)) exec_reply_ok(x);
 }
 
+static bool holds(const struct exec_entry *e, struct kv_slice value)
+{
+    return e->live && kv_slice_eq(e->value.payload, value);
+}
+
 void exec_set(struct exec *x, const struct kv_slice *a, uint32_t n)
 {
     struct args_set set;
     struct args_error error;
-    if (!args_parse_set(a, n, x->clock_ms, &set, &error)) {
-        exec_refuse_args(x, &error);
-        return;
-    }
-    if (!value_fits(x, set.value)) return;
-    if (!set.if_absent && !set.if_present && !set.returns_old && !set.keeps_deadline) {
+    bool is_parsed = args_parse_set(a, n, x->clock_ms, &set, &error), compares = set.if_equal != NULL;
+    if (compares && x->feature < 3) exec_refuse_syntax(x);
+    else if (!is_parsed) exec_refuse_args(x, &error);
+    if (x->refused != KV_OK || !value_fits(x, set.value)) return;
+    if (!set.if_absent && !set.if_present && !compares && !set.returns_old && !set.keeps_deadline) {
         set_plain(x, a[0], set.value, set.expire_ms);
         return;
     }
     struct exec_entry e;
-    if (!(set.returns_old ? exec_load_string : exec_load)(x, a[0], &e)) return;
+    if (!(set.returns_old || compares ? exec_load_string : exec_load)(x, a[0], &e)) return;
     bool is_refused = e.live ? set.if_absent : set.if_present;
+    if (compares) is_refused = !holds(&e, *set.if_equal);
     if (set.returns_old) exec_reply_value(x, &e);
     else if (is_refused) resp_put_null(x->reply);
     else exec_reply_ok(x);
@@ -97,6 +102,15 @@ void exec_getdel(struct exec *x, const struct kv_slice *a, uint32_t n)
     if (!exec_load_string(x, a[0], &e)) return;
     exec_reply_value(x, &e);
     if (e.stored) exec_delete(x, &e.key);
+}
+
+void exec_delifeq(struct exec *x, const struct kv_slice *a, uint32_t n)
+{
+    (void)n;
+    struct exec_entry e;
+    if (!exec_load_string(x, a[0], &e)) return;
+    bool is_equal = holds(&e, a[1]);
+    if (!is_equal || exec_delete(x, &e.key)) resp_put_integer(x->reply, is_equal);
 }
 
 void exec_getex(struct exec *x, const struct kv_slice *a, uint32_t n)

@@ -144,14 +144,16 @@ void exec_zmscore(struct exec *x, const struct kv_slice *a, uint32_t n)
 }
 
 /* Counts from both ends at once, so the cost is the distance to the nearer one. */
-static void rank(struct exec *x, const struct kv_slice *a, bool is_reverse)
+static void rank(struct exec *x, const struct kv_slice *a, uint32_t n, bool is_reverse)
 {
     struct collection c;
     struct zset_cursor near, far;
     struct member m;
+    bool with_score = n == 3;
+    if (with_score && !exec_word(a[2], "WITHSCORE")) exec_refuse_syntax(x);
     if (!collection_open(x, a[0], VALUE_ZSET, &c)) return;
     if (!member_get(&c, a[1], NULL)) {
-        resp_put_null(x->reply);
+        (with_score ? resp_put_null_array : resp_put_null)(x->reply);
         return;
     }
     zset_cursor_open(&near, &c, is_reverse, 0);
@@ -159,7 +161,9 @@ static void rank(struct exec *x, const struct kv_slice *a, bool is_reverse)
     for (uint64_t passed = 0; zset_next(&near, &m); passed++) {
         bool is_near = kv_slice_eq(m.name, a[1]);
         if (!is_near && !(zset_next(&far, &m) && kv_slice_eq(m.name, a[1]))) continue;
+        if (with_score) resp_put_array(x->reply, 2);
         resp_put_integer(x->reply, (int64_t)(is_near ? passed : c.head.count - 1 - passed));
+        if (with_score) resp_put_double(x->reply, member_score(m.payload));
         return;
     }
     element_missing(&c);
@@ -167,14 +171,12 @@ static void rank(struct exec *x, const struct kv_slice *a, bool is_reverse)
 
 void exec_zrank(struct exec *x, const struct kv_slice *a, uint32_t n)
 {
-    (void)n;
-    rank(x, a, false);
+    rank(x, a, n, false);
 }
 
 void exec_zrevrank(struct exec *x, const struct kv_slice *a, uint32_t n)
 {
-    (void)n;
-    rank(x, a, true);
+    rank(x, a, n, true);
 }
 
 static struct members pop_end(struct collection *c, bool is_high, uint64_t count)

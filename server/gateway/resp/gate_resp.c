@@ -84,6 +84,10 @@ static void resp_reply(struct gate *g, const struct kv_reply *reply)
     if (c->awaits_database && resp_database_reply(g, reply)) return;
     if (c->awaits_multi && resp_multi_reply(g, reply)) return;
     if (c->blocked != NULL && resp_blocking_reply(g, reply)) return;
+    if (reply->id + 1 == c->waitaof_end && reply->err == KV_OK) {
+        resp_waitaof_answer(g, reply->id, reply->value);
+        return;
+    }
     bool is_value = reply->value.size > 0 && (reply->err == KV_OK || reply->value.data[0] == '-');
     if (is_value) {
         resp_slot_answer(g, reply->id, reply->value);

@@ -15,7 +15,7 @@
  *   gate_resp_local.c    commands about the connection: PING, HELLO, AUTH ..
  *   gate_resp_user.c     who a connection is, and the keyspace that binds it to; ACL
  *   gate_resp_client.c   CLIENT
- *   gate_resp_node.c     commands about the node: CONFIG, INFO, TIME, BGSAVE, WAIT
+ *   gate_resp_node.c     commands about the node: CONFIG, INFO, TIME, BGSAVE, ROLE, WAIT ..
  *   gate_resp_cluster.c  CLUSTER, READONLY ..; what the cluster face moves, and what it refuses
  *   gate_resp_command.c  COMMAND */
 enum {
@@ -125,6 +125,7 @@ struct resp_conn { /* gate->state */
     struct resp_listener *listener;     /* gate_resp_listener.h; NULL: it has not listened to changes */
     uint64_t publish_end;               /* the id behind that of the latest PUBLISH */
     struct resp_multi *multi; /* gate_resp_multi.h; NULL: nothing is watched or queued */
+    uint64_t waitaof_end;     /* the id behind that of the latest WAITAOF that was submitted */
     uint64_t barrier;         /* no request starts before the commands below this id are answered */
     char user[KV_NAME_BYTES_MAX + 1], bound_name[KV_NAME_BYTES_MAX + 1];
     uint64_t user_mark; /* what gate_services.user_is_current() is asked with */
@@ -255,6 +256,10 @@ typedef enum resp_ran resp_run(struct gate *g, const struct kv_slice *a, uint32_
       MULTI, SUBCOMMANDS) \
     X("BGSAVE", bgsave, 0, 1, 0, 0, 0, SERVER, ADMIN, "1.0.0", "Begins a checkpoint of this node", \
       NOSCRIPT, NO_ASYNC, DANGEROUS) \
+    X("LASTSAVE", lastsave, 0, 0, 0, 0, 0, SERVER, USER, "1.0.0", "When this node last ended a checkpoint", \
+      MULTI, FAST, LOADING, STALE, ADMIN, DANGEROUS) \
+    X("ROLE", role, 0, 0, 0, 0, 0, SERVER, USER, "2.8.12", "Always master: every node accepts writes", \
+      MULTI, FAST, NOSCRIPT, LOADING, STALE, ADMIN, DANGEROUS) \
     X("SLOWLOG", slowlog, 1, -1, 0, 0, 0, SERVER, ADMIN, "2.2.12", "The slowest recent requests to this node", \
       SUBCOMMANDS) \
     X("MONITOR", monitor, 0, 0, 0, 0, 0, SERVER, ADMIN, "1.0.0", "Show the commands that reach any node", \
@@ -262,6 +267,8 @@ typedef enum resp_ran resp_run(struct gate *g, const struct kv_slice *a, uint32_
     X("MEMORY", memory, 1, -1, 0, 0, 0, SERVER, USER, "4.0.0", "The stored size of a key", SUBCOMMANDS) \
     X("TIME", time, 0, 0, 0, 0, 0, SERVER, USER, "2.6.0", "The node's wall clock", MULTI, LUA, FAST, LOADING, STALE) \
     X("WAIT", wait, 2, 2, 0, 0, 0, GENERIC, USER, "3.0.0", "Followers that hold the writes so far", \
+      NOSCRIPT, CONNECTION) \
+    X("WAITAOF", waitaof, 3, 3, 0, 0, 0, GENERIC, USER, "7.2.0", "Disks that hold the writes so far", \
       NOSCRIPT, CONNECTION) \
     X("CLUSTER", cluster, 1, -1, 0, 0, 0, CLUSTER, USER, "3.0.0", "Slots, nodes and which has which", SUBCOMMANDS) \
     X("READONLY", readonly, 0, 0, 0, 0, 0, CLUSTER, USER, "3.0.0", \
@@ -292,6 +299,8 @@ extern const uint32_t resp_command_count;
 const struct resp_command *resp_command_find(struct kv_slice name); /* NULL: none */
 
 bool resp_has_passwords(struct gate *g);
+/* Answers WAITAOF; `followers` is the reply that WAIT would give. */
+void resp_waitaof_answer(struct gate *g, uint64_t id, struct kv_slice followers);
 
 /* What several of them need. */
 bool resp_word(struct kv_slice text, const char *upper);                              /* case-insensitive equality */

@@ -268,6 +268,8 @@ static const char *const help[] = {"CACHING (YES|NO)",
                                    "    Return information about client connections.",
                                    "NO-EVICT (ON|OFF)",
                                    "    Accepted: connections are never evicted for memory.",
+                                   "NO-TOUCH (ON|OFF)",
+                                   "    Accepted: no command records when a key was used.",
                                    "REPLY (ON|OFF|SKIP)",
                                    "    Control the replies sent to the current connection.",
                                    "SETINFO (LIB-NAME|LIB-VER) <value>",
@@ -295,6 +297,7 @@ enum resp_ran resp_run_client(struct gate *g, const struct kv_slice *a, uint32_t
         KILL,
         REPLY,
         NO_EVICT,
+        NO_TOUCH,
         UNBLOCK,
         TRACKING,
         TRACKINGINFO,
@@ -311,7 +314,8 @@ enum resp_ran resp_run_client(struct gate *g, const struct kv_slice *a, uint32_t
         [SETINFO] = {"SETINFO", 2, 2}, [INFO] = {"INFO", 0, 0},          [LIST] = {"LIST", 0, -1},
         [KILL] = {"KILL", 1, -1},      [REPLY] = {"REPLY", 1, 1},        [NO_EVICT] = {"NO-EVICT", 1, 1},
         [UNBLOCK] = {"UNBLOCK", 1, 2}, [TRACKING] = {"TRACKING", 1, -1}, [TRACKINGINFO] = {"TRACKINGINFO", 0, 0},
-        [CACHING] = {"CACHING", 1, 1}, [GETREDIR] = {"GETREDIR", 0, 0},  [HELP] = {"HELP", 0, 0}};
+        [CACHING] = {"CACHING", 1, 1}, [GETREDIR] = {"GETREDIR", 0, 0},  [NO_TOUCH] = {"NO-TOUCH", 1, 1},
+        [HELP] = {"HELP", 0, 0}};
     struct resp_conn *c = resp_conn(g);
     unsigned sub = 0;
     while (sub < SUBS && !resp_word(a[0], subs[sub].name))
@@ -356,6 +360,7 @@ enum resp_ran resp_run_client(struct gate *g, const struct kv_slice *a, uint32_t
     case KILL: client_kill(g, a, n - 1, out); break;
     case REPLY: client_reply(c, a[0], out); break;
     case NO_EVICT:
+    case NO_TOUCH:
         if (resp_word(a[0], "ON") || resp_word(a[0], "OFF"))
             resp_put_status(out, "OK");
         else

@@ -153,6 +153,7 @@ static void put_categories(const struct entry *e, struct kv_buf *out)
 {
     enum kv_cmd_group group = (enum kv_cmd_group)e->row.group;
     bool is_data = e->info.kind != KV_OP_KIND_A && !has(e, KV_CMD_EVALS), sorts = has(e, KV_CMD_PATTERNS);
+    bool needs_admin = e->info.kind == KV_OP_KIND_A && e->row.right == KV_CMD_RIGHT_ADMIN;
     bool is_typeless = group == KV_CMD_GROUP_GENERIC || group == KV_CMD_GROUP_SERVER;
     const struct word words[] = {{"@keyspace", is_data && is_typeless && !sorts},
                                  {"@read", is_data && e->info.kind == KV_OP_KIND_R},
@@ -163,9 +164,11 @@ static void put_categories(const struct entry *e, struct kv_buf *out)
                                  {"@hash", group == KV_CMD_GROUP_HASH},
                                  {"@string", group == KV_CMD_GROUP_STRING},
                                  {"@bitmap", group == KV_CMD_GROUP_BITMAP},
+                                 {"@hyperloglog", group == KV_CMD_GROUP_HYPERLOGLOG},
+                                 {"@geo", group == KV_CMD_GROUP_GEO},
                                  {"@stream", group == KV_CMD_GROUP_STREAM},
                                  {"@pubsub", group == KV_CMD_GROUP_PUBSUB},
-                                 {"@admin", e->info.kind == KV_OP_KIND_A && e->row.right == KV_CMD_RIGHT_ADMIN},
+                                 {"@admin", needs_admin || has(e, KV_CMD_ADMIN)},
                                  {"@fast", has(e, KV_CMD_FAST)},
                                  {"@slow", !has(e, KV_CMD_FAST)},
                                  {"@blocking", has(e, KV_CMD_BLOCKS)},

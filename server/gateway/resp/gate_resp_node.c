@@ -6,7 +6,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-/* Commands about the node: CONFIG, INFO, TIME, BGSAVE, WAIT. */
+/* Commands about the node: CONFIG, INFO, TIME, BGSAVE, LASTSAVE, ROLE, WAIT, WAITAOF. */
 
 /* Redis settings that tools ask for, with what holds here. They cannot change, but setting
  * one to what it is succeeds, as start scripts do. `value` NULL: limit.value, or what holds on this port. */
@@ -117,6 +117,8 @@ static bool config_set_one(struct gate *g, struct kv_slice word, struct kv_slice
         return false;
     }
     if (kv_slice_eq(wanted, kv_str(value))) return true;
+    if (strncmp(name, "maxmemory", strlen("maxmemory")) == 0)
+        why = "kvd does not support eviction: keys are kept on disk until they are deleted or expire";
     if (!is_fact && g->services->config_set(g->services->node, kv_str(name), wanted, &why) == KV_OK)
         return true;
     resp_put_error(out, "ERR CONFIG SET failed (possibly related to argument '%s') - %s", name,
@@ -146,7 +148,22 @@ static const char *const config_usage[] = {"GET <pattern>",
                                            "    Return parameters matching the glob-like <pattern> and "
                                            "their values.",
                                            "SET <directive> <value>",
-                                           "    Set the configuration <directive> to <value>.", NULL};
+                                           "    Set the configuration <directive> to <value>.",
+                                           "RESETSTAT",
+                                           "    Reset the sections Stats and Commandstats of this node's INFO.",
+                                           NULL};
+
+static void config_reset_stats(struct gate *g, uint32_t n, struct kv_buf *out)
+{
+    if (n != 1) {
+        resp_bad_arity(out, "CONFIG", "RESETSTAT");
+    } else if (g->services->traffic == NULL) {
+        resp_put_error(out, "ERR this node keeps no statistics");
+    } else {
+        g->services->info_reset(g->services->node, g->services->traffic);
+        resp_put_status(out, "OK");
+    }
+}
 
 enum resp_ran resp_run_config(struct gate *g, const struct kv_slice *a, uint32_t n,
                               struct kv_buf *out)
@@ -162,6 +179,8 @@ enum resp_ran resp_run_config(struct gate *g, const struct kv_slice *a, uint32_t
             return RESP_RAN;
         }
         return config_set_all(g, a + 1, n - 1, out);
+    } else if (resp_word(a[0], "RESETSTAT")) {
+        config_reset_stats(g, n, out);
     } else if (resp_word(a[0], "HELP")) {
         if (n != 1)
             resp_bad_arity(out, "CONFIG", "HELP");
@@ -226,12 +245,31 @@ enum resp_ran resp_run_bgsave(struct gate *g, const struct kv_slice *a, uint32_t
     return RESP_RAN;
 }
 
+enum resp_ran resp_run_lastsave(struct gate *g, const struct kv_slice *a, uint32_t n, struct kv_buf *out)
+{
+    (void)a, (void)n;
+    resp_put_integer(out, (int64_t)(g->services->checkpoint_ms(g->services->node) / 1000));
+    return RESP_RAN;
+}
+
+/* No Redis server replicates a node, so there is no offset and no replica. */
+enum resp_ran resp_run_role(struct gate *g, const struct kv_slice *a, uint32_t n, struct kv_buf *out)
+{
+    (void)g, (void)a, (void)n;
+    resp_put_array(out, 3);
+    resp_put_bulk(out, kv_str("master"));
+    resp_put_integer(out, 0);
+    resp_put_array(out, 0);
+    return RESP_RAN;
+}
+
+/* The first number of WAITAOF's reply is 1, because a write is acknowledged only when a majority has synced it. */
+static const char waitaof_head[] = "*2\r\n:1\r\n";
+
 /* How many followers hold what this connection has written, asked of the partitions' leaders once the
  * connection's own writes are answered. */
-enum resp_ran resp_run_wait(struct gate *g, const struct kv_slice *a, uint32_t n,
-                            struct kv_buf *out)
+static enum resp_ran await_followers(struct gate *g, const struct kv_slice a[2], bool is_waitaof, struct kv_buf *out)
 {
-    (void)n;
     enum { ARGS = 2 + 2 * RESP_MARKS_MAX, DIGITS = 24 };
     struct resp_conn *c = resp_conn(g);
     struct kv_slice args[ARGS];
@@ -248,6 +286,7 @@ enum resp_ran resp_run_wait(struct gate *g, const struct kv_slice *a, uint32_t n
     if (out->size > 0) return RESP_RAN;
     if (c->writes.total > 0) return RESP_WAITS;
     if (c->marks.count == 0 && !c->marks.all) {
+        if (is_waitaof) kv_buf_append_text(out, waitaof_head);
         resp_put_integer(out, g->services->replicas_connected(g->services->node));
         return RESP_RAN;
     }
@@ -263,7 +302,37 @@ enum resp_ran resp_run_wait(struct gate *g, const struct kv_slice *a, uint32_t n
     if (resp_slot_open(c, false, &id) != KV_OK) return RESP_WAITS;
     struct kv_request request = {
         .id = id, .op = KV_OP_KVAWAIT, .args = args, .arg_count = count, .keyspace = KV_KEYSPACE_DEFAULT};
+    if (is_waitaof) c->waitaof_end = id + 1;
     if (g->services->submit(g, &request) == KV_OK) return RESP_LATER;
+    if (is_waitaof) c->waitaof_end = 0;
     resp_slot_cancel(c, id);
     return RESP_WAITS;
+}
+
+enum resp_ran resp_run_wait(struct gate *g, const struct kv_slice *a, uint32_t n, struct kv_buf *out)
+{
+    (void)n;
+    return await_followers(g, a, false, out);
+}
+
+/* A follower confirms an entry only after syncing it, so the question is that of WAIT. */
+enum resp_ran resp_run_waitaof(struct gate *g, const struct kv_slice *a, uint32_t n, struct kv_buf *out)
+{
+    (void)n;
+    const struct resp_conn *c = resp_conn(g);
+    int64_t local, replicas;
+    if (!resp_integer(a[0], &local, out)) return RESP_RAN;
+    if (local < 0 || local > 1) resp_put_error(out, "ERR value is out of range, value must between 0 and 1");
+    else if (!kv_parse_i64(a[1], &replicas) || replicas < 0)
+        resp_put_error(out, "ERR value is out of range, must be positive");
+    else return c->head < c->waitaof_end ? RESP_WAITS : await_followers(g, a + 1, true, out);
+    return RESP_RAN;
+}
+
+void resp_waitaof_answer(struct gate *g, uint64_t id, struct kv_slice followers)
+{
+    char text[64];
+    int size = snprintf(text, sizeof text, "%s%.*s", waitaof_head, (int)followers.size, (const char *)followers.data);
+    assert(size > 0 && size < (int)sizeof text); /* `followers` is one integer */
+    resp_slot_answer(g, id, kv_slice(text, (size_t)size));
 }

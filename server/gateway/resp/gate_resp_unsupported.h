@@ -2,15 +2,14 @@
 #define SERVER_GATE_RESP_UNSUPPORTED_H
 #include "client/base/buf.h"
 
-/* Commands of Redis 7.0 that kvd refuses by name: X(command, the feature it belongs to). */
+/* Commands of Redis that kvd refuses by name: X(command, the feature it belongs to). */
 /* clang-format off */
 #define RESP_UNSUPPORTED_COMMANDS(X) \
     X("FUNCTION", "functions") X("FCALL", "functions") X("FCALL_RO", "functions") \
-    X("GEOADD", "geospatial indexes") X("GEODIST", "geospatial indexes") X("GEOHASH", "geospatial indexes") \
-    X("GEOPOS", "geospatial indexes") X("GEORADIUS", "geospatial indexes") X("GEORADIUS_RO", "geospatial indexes") \
-    X("GEORADIUSBYMEMBER", "geospatial indexes") X("GEORADIUSBYMEMBER_RO", "geospatial indexes") \
-    X("GEOSEARCH", "geospatial indexes") X("GEOSEARCHSTORE", "geospatial indexes") \
-    X("PFADD", "HyperLogLog") X("PFCOUNT", "HyperLogLog") X("PFMERGE", "HyperLogLog") \
+    X("HEXPIRE", "hash field deadlines") X("HPEXPIRE", "hash field deadlines") X("HEXPIREAT", "hash field deadlines") \
+    X("HPEXPIREAT", "hash field deadlines") X("HTTL", "hash field deadlines") X("HPTTL", "hash field deadlines") \
+    X("HEXPIRETIME", "hash field deadlines") X("HPEXPIRETIME", "hash field deadlines") \
+    X("HPERSIST", "hash field deadlines") X("HGETEX", "hash field deadlines") X("HSETEX", "hash field deadlines") \
     X("MODULE", "modules") \
     X("MIGRATE", "moves to other servers") \
     X("MOVE", "moves between databases")

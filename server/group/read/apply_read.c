@@ -1,3 +1,4 @@
+#include "server/core/feature.h"
 #include "server/group/apply.h"
 #include "server/group/execute.h"
 #include "server/request/request.h"
@@ -21,6 +22,7 @@ bool apply_read(struct group *g, struct request *r, struct kv_reply *reply)
     bool any = r->body.level == KV_LEVEL_ANY;
     struct exec *x = execute_prepare(g, c.op, any && wall_ms > g->clock_ms ? wall_ms : g->clock_ms);
     x->wall_ms = wall_ms;
+    if (x->feature < feature_level(g->w)) x->feature = feature_level(g->w); /* the partition learns it from a write */
     const struct group_op *own = &g->w->group_ops[c.op];
     if (own->answer != NULL) {
         own->answer(g, x, c.args, reply);

@@ -9,6 +9,7 @@
  *   <name>   a word of that class       <rising>   a number that grows while the family stays
  *
  * A form that begins with '?' is not repeatable. One that begins with '!' is, but only without mistakes.
+ * A '+' before all that marks a form that Redis 7.0 lacks, and that needs feature level 3.
  * In the words of a class, '' is the empty word, %HH a byte, and a final ^N repeats the word N times. */
 
 /* clang-format off */
@@ -47,6 +48,19 @@ const struct grammar_class grammar_classes[] = {
     {"get", "# <base>v* <base>h*->t <base>h*-> <base>w*->n plain", NULL},
     {"script", "return(1) return(redis.call('type',KEYS[1])) return(redis.call('exists',KEYS[1],KEYS[1]))",
      "error('no') return(redis.call('del',KEYS[1])) redis.call('rpush',KEYS[1],1)error('no')"},
+    {"lon", "13.<digits> 13.<digits> 13.<digits> 14.<digits> -<digits2>.<digits> 179.9<digits> -179.9<digits>",
+     "180 -180 0 181"},
+    {"lat", "38.<digits> 38.<digits> 38.<digits> 37.<digits> -<digits2>.<digits> 84.<digits>", "85.05112878 0 -86"},
+    {"digits", "<digit><digit><digit><digit>", NULL},
+    {"digits2", "<digit><digit>", NULL},
+    {"place", "a b c d 1 2 3 ''", "p^300"},
+    {"reach", "0 1 20 50 100 300 300 3000 9000 30000 100000", "1e-320 1e308 inf"},
+    {"unit", "km km km KM mi m ft", NULL},
+    {"sketch", "HYLL%01%00%00%00%00%00%00%00%00%00%00%80", NULL}, /* the header of a sparse HyperLogLog */
+    {"stale", "%00%00%00%00%00%00%00%00%00%00%00%80", NULL},
+    {"registers", "%00^12288 %41%10%04^4096", "%ff^12288 %00^12287"},
+    {"zeros", "%00^16384 %00^12288", NULL},
+    {"runs", "%7f%ff %7f%fb%83 %80%7f%fe %ff%7f%fb", "'' %7f %7f%fe%ff %7f%ff%7f%ff %7f%ff%80 <text>"},
     {"sha", "0^40", NULL},
     /* Payloads of RESTORE. The wild ones are cut short, empty or inconsistent, and have the right checksum. */
     {"dump_string",
@@ -93,6 +107,10 @@ const struct grammar_class grammar_classes[] = {
                 "!<k> BY <base>v*|<base>h*->t ALPHA [DESC] [GET <base>v*]"
 #define RESTORING(payload) "!<k> 0 " payload " [REPLACE] [IDLETIME 5]; !<k> <ms> " payload " REPLACE [FREQ 5]; " \
                            "!<k> <at_ms> " payload " ABSTTL [REPLACE]; ?<k> 0 " payload " REPLACE"
+#define GEO_PICK " [ASC|DESC] [COUNT <n> [ANY]]"
+#define GEO_WITH GEO_PICK " [WITHDIST] [WITHHASH] [WITHCOORD]"
+#define GEO_CIRCLE "FROMLONLAT <lon> <lat> BYRADIUS <reach> <unit>"
+#define GEO_BOX "FROMMEMBER <place> BYBOX <reach> <reach> <unit>"
 
 const struct grammar_rule grammar_rules[] = {
     RULE(DEL, ANY, 4, "<k>; {<k>}"),
@@ -148,6 +166,8 @@ const struct grammar_rule grammar_rules[] = {
     RULE(GET, STRING, 2, "<k>"),
     RULE(SET, STRING, 5, "<k> <text> [NX|XX] [GET] [KEEPTTL]; <k> <text> [NX|XX] EX <seconds>; <k> <text> PX <ms>; "
                          "<k> <text> EXAT <at>; <k> <text> [GET] PXAT <at_ms>"),
+    RULE(SET, STRING, 2, "+<k> <text> IFEQ <text> [GET] [KEEPTTL]; +<k> <text> EX <seconds> IFEQ <text>"),
+    RULE(DELIFEQ, STRING, 1, "+<k> <text>"),
     RULE(SETNX, STRING, 1, "<k> <text>"),
     RULE(SETEX, STRING, 1, "!<k> <seconds> <text>"),
     RULE(PSETEX, STRING, 1, "!<k> <ms> <text>"),
@@ -212,6 +232,7 @@ const struct grammar_rule grammar_rules[] = {
     RULE(HINCRBYFLOAT, HASH, 1, "<k> <m> <score>"),
     RULE(HRANDFIELD, HASH, 1, "<k> [<sample> [WITHVALUES]]"),
     RULE(HSCAN, HASH, 1, "!<k> 0 [MATCH <glob>] COUNT 1000; ?<k> 0|2147483648 [COUNT <n>]"),
+    RULE(HSCAN, HASH, 1, "+!<k> 0 NOVALUES [MATCH <glob>] COUNT 1000"),
 
     RULE(LPUSH, LIST, 3, "<k> {<v>}; <k> {<v> <int>}; <k> (<pad>)"),
     RULE(RPUSH, LIST, 5, "<k> {<v>}; <k> {<v> <int>}; <k> {<int>}; <k> (<v>)"),
@@ -245,8 +266,8 @@ const struct grammar_rule grammar_rules[] = {
     RULE(ZCARD, ZSET, 1, "<k>"),
     RULE(ZSCORE, ZSET, 1, "<k> <m>"),
     RULE(ZMSCORE, ZSET, 1, "<k> {<m>}"),
-    RULE(ZRANK, ZSET, 1, "<k> <m>"),
-    RULE(ZREVRANK, ZSET, 1, "<k> <m>"),
+    RULE(ZRANK, ZSET, 1, "<k> <m>; +<k> <m> WITHSCORE"),
+    RULE(ZREVRANK, ZSET, 1, "<k> <m>; +<k> <m> WITHSCORE"),
     RULE(ZCOUNT, ZSET, 1, "<k> <bound> <bound>"),
     RULE(ZRANGE, ZSET, 3, "<k> 0 -1 WITHSCORES; <k> <i> <i> [REV] [WITHSCORES]; "
                           "<k> <bound> <bound> BYSCORE [REV] [LIMIT <n> <n>] [WITHSCORES]"),
@@ -296,6 +317,7 @@ const struct grammar_rule grammar_rules[] = {
     RULE(XTRIM, STREAM, 1, "<k> MAXLEN|MINID [=] <int>"),
     RULE(XSETID, STREAM, 1, "<k> <id> [ENTRIESADDED <n>] [MAXDELETEDID <id>]"),
     RULE(XREAD, STREAM, 1, "[COUNT <n>] STREAMS <k> <k> <id> 0|$; ?BLOCK 1|50 STREAMS <k> <id>|$"),
+    RULE(XREAD, STREAM, 1, "+[COUNT <n>] STREAMS <k> <k> + +|<id>; +?BLOCK 1|50 STREAMS <k> +"),
     RULE(XGROUP, STREAM, 6, "CREATE <k> <group> 0|0|$|3 [MKSTREAM] [ENTRIESREAD <n>]; CREATE <k> g1 0 MKSTREAM; "
                             "CREATE <k> g1 0 MKSTREAM; SETID <k> <group> 0|$|3 [ENTRIESREAD <n>]; "
                             "CREATECONSUMER|DELCONSUMER <k> <group> <who>; DESTROY <k> g1|g2|g2|g3"),
@@ -319,5 +341,31 @@ const struct grammar_rule grammar_rules[] = {
                         "!<k> BY <base>w* GET <base>w* STORE <base>w1|<base>o"),
     RULE(SORT_RO, SORT, 1, SORT_BY),
     RULE(LRANGE, SORT, 1, "<base>o 0 -1"),
+
+    /* With one key, Redis's PFCOUNT changes the value. So does its PFADD if it fails to make a corrupt one dense. */
+    RULE(PFADD, HYPERLOGLOG, 10, "<k> [{<m>}]; <k> {<digits>}; ?<k> (<digits> <digits><m> <digits>x <seq>)"),
+    RULE(PFCOUNT, HYPERLOGLOG, 3, "!<k> {<k>}; ?<k>"),
+    RULE(PFMERGE, HYPERLOGLOG, 2, "<k> [{<k>}]"),
+    RULE(GET, HYPERLOGLOG, 3, "<k>"),
+    RULE(SET, HYPERLOGLOG, 1, "<k> <sketch><runs>; <k> HYLL<stale><registers>; ?<k> <sketch><zeros>"),
+    RULE(SETRANGE, HYPERLOGLOG, 1, "?<k> 4|15|16|17|40|12303 %00|%7f|%ff"),
+
+    /* The last digit of a stored distance may differ from Redis's. */
+    RULE(GEOADD, GEO, 10, "<k> [NX|XX] [CH] {<lon> <lat> <place>}; <k> {<lon> <lat> <place>}; <k> (<lon> <lat> <seq>)"),
+    RULE(GEOPOS, GEO, 1, "<k> [{<place>}]"),
+    RULE(GEOHASH, GEO, 1, "<k> [{<place>}]"),
+    RULE(GEODIST, GEO, 2, "<k> <place> <place> [<unit>]"),
+    RULE(GEOSEARCH, GEO, 4, "<k> " GEO_CIRCLE GEO_WITH "; <k> " GEO_BOX GEO_WITH),
+    RULE(GEOSEARCHSTORE, GEO, 1, "<k> <k> " GEO_CIRCLE GEO_PICK "; <k> <k> " GEO_BOX GEO_PICK "; "
+                                 "?<k> <k> " GEO_CIRCLE " STOREDIST"),
+    RULE(GEORADIUS, GEO, 2, "<k> <lon> <lat> <reach> <unit>" GEO_WITH "; "
+                            "<k> <lon> <lat> <reach> <unit>" GEO_PICK " STORE <k>; "
+                            "?<k> <lon> <lat> <reach> <unit> STOREDIST <k>"),
+    RULE(GEORADIUS_RO, GEO, 1, "<k> <lon> <lat> <reach> <unit>" GEO_WITH),
+    RULE(GEORADIUSBYMEMBER, GEO, 1, "<k> <place> <reach> <unit>" GEO_WITH "; <k> <place> <reach> <unit> STORE <k>"),
+    RULE(GEORADIUSBYMEMBER_RO, GEO, 1, "<k> <place> <reach> <unit>" GEO_WITH),
+    RULE(ZADD, GEO, 1, "?<k> <score> <place>"),
+    RULE(ZREM, GEO, 1, "<k> <place>"),
+    RULE(ZRANGE, GEO, 1, "<k> 0 -1 WITHSCORES"),
     {KV_OP_NONE, GRAMMAR_ANY, 0, NULL}};
 /* clang-format on */

@@ -165,6 +165,7 @@ static void plan_commands(struct agreement *a)
     bool is_saga = a->sagas < SAGAS_MAX && workload_below(a->x, 25) == 0;
     b->way = is_saga ? BATCH_SAGA : (enum batch_way)workload_below(a->x, BATCH_SAGA);
     b->count = 1 + (uint32_t)workload_below(a->x, BATCH_COMMANDS_MAX);
+    a->grammar.level = command_batch_level(a->x);
     for (struct grammar_command *c = b->commands; c < b->commands + b->count; c++) {
         do grammar_next(&a->grammar, c);
         while (!has_own_keys(a, c));

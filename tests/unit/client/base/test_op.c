@@ -175,7 +175,8 @@ START_TEST(rows_are_consistent)
         IMPLIES(kv_op_has(op, KV_CMD_OOM), kv_op_has(op, KV_CMD_ADDS | KV_CMD_MOVES));
         IMPLIES(kv_op_has(op, KV_CMD_PATTERNS | KV_CMD_EVALS), route == KV_CMD_ROUTE_TXN);
         bool is_of_collections = kv_op_group(op) >= KV_CMD_GROUP_SET && kv_op_group(op) <= KV_CMD_GROUP_STREAM;
-        IMPLIES(is_of_collections, kv_op_has(op, KV_CMD_ELEMENTS | KV_CMD_BLOCKS));
+        IMPLIES(is_of_collections || kv_op_group(op) == KV_CMD_GROUP_GEO,
+                kv_op_has(op, KV_CMD_ELEMENTS | KV_CMD_BLOCKS));
     }
 }
 END_TEST

@@ -228,8 +228,30 @@ START_TEST(a_command_that_reads_one_row_over_and_over_is_refused)
 }
 END_TEST
 
-UNIT_MAIN("exec_outcomes", a_command_that_reads_one_row_over_and_over_is_refused,
-          a_write_whose_reply_lacks_memory_is_a_fault,
-          a_write_whose_reply_passes_the_buffer_changes_nothing, a_pop_stops_building_a_reply_that_it_will_refuse,
-          an_exhausted_state_refuses_and_hides_nothing, level_2_notices_limits_as_its_release_does,
-          a_fetch_without_a_lock_notices_every_change)
+/* The log may hold these commands from before level 3, alone or in a transaction. */
+START_TEST(a_level_2_entry_knows_no_later_option)
+{
+    static const struct {
+        const char *command, *reply;
+    } cases[] = {{"SET k new IFEQ old", "-ERR syntax error\r\n"},
+                 {"SET k new IFEQ old EX x", "-ERR syntax error\r\n"},
+                 {"HSCAN h 0 NOVALUES", "-ERR syntax error\r\n"},
+                 {"XREAD STREAMS x +", "-ERR Invalid stream ID specified as stream command argument\r\n"}};
+    begin();
+    x.feature = 2;
+    ck_assert_int_eq(run("SET k old"), KV_OK);
+    ck_assert_int_eq(run("HSET h f v"), KV_OK);
+    for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
+        kv_buf_clear(&reply);
+        ck_assert_int_eq(run(cases[i].command), KV_OK);
+        ck_assert_msg(kv_slice_eq(kv_buf_slice(&reply), kv_str(cases[i].reply)), "%s", cases[i].command);
+        ck_assert_uint_eq(x.op_count, 0);
+    }
+    end();
+}
+END_TEST
+
+UNIT_MAIN("exec_outcomes", a_level_2_entry_knows_no_later_option, a_command_that_reads_one_row_over_and_over_is_refused,
+          a_write_whose_reply_lacks_memory_is_a_fault, a_write_whose_reply_passes_the_buffer_changes_nothing,
+          a_pop_stops_building_a_reply_that_it_will_refuse, an_exhausted_state_refuses_and_hides_nothing,
+          level_2_notices_limits_as_its_release_does, a_fetch_without_a_lock_notices_every_change)

@@ -1,0 +1,80 @@
+#include "server/commands/collection/collection.h"
+#include "server/commands/types/hll.h"
+
+/* PFADD, PFCOUNT and PFMERGE. PFCOUNT is a read, so it uses a cached count but never stores one. */
+
+enum { BYTES_PER_ELEMENT = 128 }; /* merging so many takes about as long as reading an element of a collection */
+
+static bool load(struct exec *x, struct kv_slice key, struct exec_entry *e)
+{
+    if (!exec_load_string(x, key, e)) return false;
+    return !e->live || hll_has_header(e->value.payload) ||
+           exec_refuse(x, KV_WRONG_TYPE, "WRONGTYPE Key is not a valid HyperLogLog string value.");
+}
+
+static bool require_intact(struct exec *x, bool is_intact)
+{
+    return is_intact || exec_refuse(x, KV_BAD_ARGUMENT, "INVALIDOBJ Corrupted HLL object detected");
+}
+
+static bool open_target(struct exec *x, struct kv_slice key, struct exec_entry *e, struct hll *h)
+{
+    return load(x, key, e) && require_intact(x, hll_open(h, e->live ? &e->value.payload : NULL));
+}
+
+static bool save(struct exec *x, const struct exec_entry *e, struct hll *h)
+{
+    return exec_put(x, &e->key, hll_finish(h), VALUE_FLAG_RAW, exec_expire_of(e));
+}
+
+static bool merge_one(struct exec *x, const struct exec_entry *e, struct hll_registers *into)
+{
+    if (!e->live) return true;
+    if (!require_intact(x, hll_merge(into, e->value.payload))) return false;
+    for (size_t i = 0; i < e->value.payload.size / BYTES_PER_ELEMENT; i++)
+        if (!collection_work(x)) return false;
+    return true;
+}
+
+void exec_pfadd(struct exec *x, const struct kv_slice *a, uint32_t n)
+{
+    struct exec_entry e;
+    struct hll h;
+    if (!open_target(x, a[0], &e, &h)) return;
+    for (uint32_t i = 1; i < n; i++)
+        if (!require_intact(x, hll_add(&h, a[i]))) return;
+    bool is_changed = h.is_changed || !e.live;
+    if (!is_changed || save(x, &e, &h)) resp_put_integer(x->reply, is_changed);
+}
+
+void exec_pfcount(struct exec *x, const struct kv_slice *a, uint32_t n)
+{
+    struct hll_registers all = {0};
+    for (uint32_t i = 0; i < n; i++) {
+        struct exec_entry e;
+        int64_t count = 0;
+        if (!load(x, a[i], &e)) return;
+        if (n == 1 && (!e.live || hll_cached_count(e.value.payload, &count))) {
+            resp_put_integer(x->reply, count);
+            return;
+        }
+        if (!merge_one(x, &e, &all)) return;
+    }
+    resp_put_integer(x->reply, hll_estimate(&all));
+}
+
+void exec_pfmerge(struct exec *x, const struct kv_slice *a, uint32_t n)
+{
+    struct hll_registers all = {0};
+    struct exec_entry e;
+    struct hll h;
+    bool has_dense = false;
+    for (uint32_t i = 0; i < n; i++) {
+        if (!load(x, a[i], &e) || !merge_one(x, &e, &all)) return;
+        has_dense = has_dense || (e.live && hll_is_dense(e.value.payload));
+    }
+    if (!open_target(x, a[0], &e, &h) || (has_dense && !require_intact(x, hll_make_dense(&h)))) return;
+    for (uint32_t i = 0; i < HLL_REGISTERS; i++)
+        if (all.at[i] > 0 && !require_intact(x, hll_raise(&h, i, all.at[i]))) return;
+    if (save(x, &e, &h)) exec_reply_ok(x);
+}
