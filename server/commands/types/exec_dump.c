@@ -101,7 +101,7 @@ void exec_dump(struct exec *x, const struct kv_slice *a, uint32_t n)
 {
     (void)n;
     struct exec_entry e;
-    struct collection c;
+    struct collection c = {0};
     if (!exec_load(x, a[0], &e)) return;
     if (!e.live) {
         resp_put_null(x->reply);

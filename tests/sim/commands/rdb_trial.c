@@ -62,7 +62,7 @@ const char *rdb_trial_value(struct kv_slice value, struct kv_buf *reply)
     size_t start = reply->size;
     const char *why = NULL;
     if (!restore(&m, kv_buf_slice(&payload), reply)) why = "RESTORE failed, or left bad rows";
-    else if (kv_buf_slice(reply).data[start] != RESP_ERROR) why = round_trip(&m);
+    else if (reply->data != NULL && reply->data[reply->start + start] != RESP_ERROR) why = round_trip(&m);
     model_clear(&m);
     kv_buf_free(&payload);
     return why;
