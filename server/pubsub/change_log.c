@@ -173,7 +173,7 @@ static void page_put(const struct changes *c, struct reader *reader, struct kv_b
         if ((interest_of[record.kind] & next.interests) != 0) kv_buf_append(page, at, (size_t)(rest.data - at));
         next.offset += (uint64_t)(rest.data - at);
     }
-    if (!page->failed) change_cursor_put(&next, page->data + page->start);
+    if (!page->failed && page->data != NULL) change_cursor_put(&next, page->data + page->start);
     reader->has_news = false;
 }
 

@@ -7,7 +7,7 @@
 /* Clients that cache what they read, with CLIENT TRACKING in both modes, beside a writer that uses plain commands,
  * MULTI, scripts and FLUSHDB. The clients also subscribe to keyspace notifications. Checked:
  * (1) Once writes have ended, every cached value is the stored one or is invalidated within a few seconds.
- * (2) A key that is incremented once gives at most one event, and one that is never written gives none. */
+ * (2) A key that is incremented once gives at most one event on a connection, and one that is never written gives none. */
 enum { CLIENTS = 3, KEYS = 24, OPEN_MAX = 8, COUNTERS_MAX = 4096, TIMEOUT_MS = 3000, AUDITS = 4, AUDIT_MS = 2000 };
 enum { ABSENT = -1, UNCACHED = -2 };
 enum { ASKED_PING = KEYS, ASKED_SETUP }; /* beside the numbers of keys */
@@ -64,6 +64,7 @@ static void flush_cache(struct client *c)
 static void disconnect(struct client *c)
 {
     flush_cache(c);
+    memset(c->has_event, 0, sizeof c->has_event); /* the next node may not have fetched them yet */
     c->asked_count = 0;
     c->is_open = false;
     if (c->link == NULL) return;
@@ -210,7 +211,7 @@ static void client_next(struct sim_event *event)
     if (all->is_done || env_now_ns(all->env) - c->heard_ns > KV_MS(TIMEOUT_MS)) disconnect(c);
     if (all->is_done) return;
     if (c->link == NULL && all->keyspace != 0 && !all->is_stopped) dial(c);
-    else if (c->is_open && c->asked_count == 0 && c->link->out.size == 0) read_uncached(c);
+    else if (c->link != NULL && c->is_open && c->asked_count == 0 && c->link->out.size == 0) read_uncached(c);
     sim_after(all->x->sim, all->x->host, &c->next, KV_MS(c->is_open ? 1 + workload_below(all->x, 60) : 200));
 }
 
