@@ -1,3 +1,4 @@
+#include "server/commands/txn/txn_step.h"
 #include "server/group/apply.h"
 #include "server/pubsub/changes_impl.h"
 
@@ -40,6 +41,17 @@ static bool old_value(const struct applying *a, struct kv_slice key, struct valu
            value_read(key, row, out) == KV_OK && (out->flags & VALUE_FLAG_PLACEHOLDER) == 0;
 }
 
+/* A transaction that found a key alive when it locked it may commit a new value after the old deadline. */
+static uint64_t write_clock_ms(const struct applying *a, struct kv_slice key)
+{
+    struct store_row row = {.class = STORE_LOCKS, .key = key};
+    struct txn_lock lock;
+    bool is_locked = txn_is_step(a->command->op) &&
+                     store_get(a->g->w->store, STORE_LOCKS, key, kv_slice(NULL, 0), &row.value) == KV_OK &&
+                     txn_lock_parse(&row, &lock);
+    return is_locked ? lock.since_ms : a->g->clock_ms;
+}
+
 /* `expired` and `new` follow from the rows, whichever command or transaction removes or replaces them. */
 static void record_row(const struct applying *a, const struct store_op *op)
 {
@@ -52,7 +64,8 @@ static void record_row(const struct applying *a, const struct store_op *op)
     struct kv_slice key = value_user_key(g->rule.kind, op->row.key, exists ? &new : &old);
     record(a, CHANGE_KEY, key);
     if (a->x->events == NULL) return;
-    bool has_expired = existed && old.expire_ms != 0 && old.expire_ms <= g->clock_ms;
+    bool has_expired = existed && old.expire_ms != 0 && old.expire_ms <= g->clock_ms &&
+                       (!exists || old.expire_ms <= write_clock_ms(a, op->row.key));
     if (has_expired) record_event(a, &(struct event){'x', kv_str("expired"), key});
     if (exists && (!existed || has_expired)) record_event(a, &(struct event){'n', kv_str("new"), key});
 }

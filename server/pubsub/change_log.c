@@ -42,7 +42,7 @@ bool change_cursor_take(struct kv_slice *bytes, struct change_cursor *out)
 
 bool change_record_take(struct kv_slice *bytes, struct change_record *out)
 {
-    if (bytes->size < HEAD_BYTES) return false;
+    if (bytes->data == NULL || bytes->size < HEAD_BYTES) return false;
     const uint8_t *at = bytes->data;
     size_t size = le32_get(at + 17);
     if (at[0] >= CHANGE_KINDS || size > bytes->size - HEAD_BYTES) return false;
@@ -173,7 +173,7 @@ static void page_put(const struct changes *c, struct reader *reader, struct kv_b
         if ((interest_of[record.kind] & next.interests) != 0) kv_buf_append(page, at, (size_t)(rest.data - at));
         next.offset += (uint64_t)(rest.data - at);
     }
-    if (!page->failed && page->data != NULL) change_cursor_put(&next, page->data + page->start);
+    if (!page->failed) change_cursor_put(&next, page->data + page->start);
     reader->has_news = false;
 }
 

@@ -100,6 +100,8 @@ ZREMRANGEBYLEX z - +; XADD x 1 f v; XADD x 2 f v; XADD x MAXLEN 2 3 f v; XADD x 
 XTRIM x MAXLEN 1; XTRIM x MAXLEN 1; XSETID x 9; XGROUP CREATE x g 0; XGROUP CREATECONSUMER x g c
 XGROUP CREATECONSUMER x g c; XREADGROUP GROUP g d STREAMS x >; XCLAIM x g e 0 4; XACK x g 4; XGROUP SETID x g 0
 XGROUP DELCONSUMER x g c; XGROUP DESTROY x g; XGROUP CREATE w g 0 MKSTREAM
+PFADD i a b; PFADD i a; PFMERGE j i; GEOADD o 13 38 a 14 38 b; GEOADD o 13 38 a; GEORADIUS o 13 38 500 km STORE r
+GEORADIUSBYMEMBER o a 1 km STOREDIST r; GEOSEARCHSTORE r o FROMMEMBER a BYRADIUS 1 km; GEORADIUS o 0 0 1 km STORE r
 EVAL "redis.call('set', 'p', 1) redis.call('lpush', KEYS[1], 1) redis.call('del', 'p')" 1 q
 """
 
@@ -111,7 +113,7 @@ def run_writes(writer_node, listener_node, in_multi):
         commands = [shlex.split(text) for text in line.split(";")]
         for words in [["MULTI"], *commands, ["EXEC"]] if in_multi else commands:
             writer(*words)
-    keys = {*"abcdefghlmpqstuwxyz", "bits", "to", "none", LONG, LONG + "2"}
+    keys = {*"abcdefghijlmopqrstuwxyz", "bits", "to", "none", LONG, LONG + "2"}
     for key in keys:  # the events of a key are in order, so this pair is its last
         writer("SET", key, 1)
         writer("SETRANGE", key, 0, 2)
@@ -152,10 +154,12 @@ def events():
     writer("MSET", *(word for i in range(count) for word in (f"m{i}", 1)))
     writer("LPUSH", "unheard", 1)
     writer("SET", "session", 1, "PX", 50)
+    writer("RESTORE", "copy", 0, writer("DUMP", "m0"))
     kvctl("put", "native", "1")
     writer("SELECT", 5)
     writer("SET", "five", 1)
     want = [(b"0__:set", b"m%d" % i) for i in range(count)] + [(b"0__:set", b"native"), (b"5__:set", b"five")]
+    want += [(b"0__:restore", b"copy")]
     want += [(b"0__:" + name, b"session") for name in (b"set", b"expire", b"expired")]
     for listener in listeners:
         missing = set(want)
