@@ -13,6 +13,9 @@ expect "dead links are found" '#code gone.md page.md#a-b-c-1' \
 # shellcheck disable=SC2086 # a list
 find README.md docs jepsen tests $sources -name '*.md' ! -path '*/node_modules/*' -exec tools/docs/links.py {} + ||
     die "dead links"
+ln -s "$PWD/docs" "$T/docs"
+sed -n 's/^ *runbook: \(.*\)/[alert](\1)/p' tools/monitoring/alerts.yml >"$T/alerts.md"
+[ -s "$T/alerts.md" ] && tools/docs/links.py "$T/alerts.md" || die "an alert names no section of the runbook"
 for page in docs/*.md; do
     grep -qF "($page)" README.md || die "README.md does not link to $page"
 done

@@ -56,9 +56,15 @@ runbook_is_whole() { # PARTITIONS
 }
 # The machines db1, db2, db3, admin and OTHERs. The first three form the cluster of docs/deployment.md.
 runbook_cluster() { # OTHER..
+    runbook_install
+    runbook_form "$@"
+}
+runbook_install() {
     in_tree install PREFIX="$T/prefix" >/dev/null || die "install"
     # shellcheck disable=SC2034 # lib_machines.sh reads it
     machines_bin=$T/prefix/bin
+}
+runbook_form() { # OTHER..: with the programs in $machines_bin
     machines_make db1 db2 db3 admin "$@"
     node_start db1 kvd --advertise db1
     on db1 kvctl ready --timeout 30s >/dev/null || die "db1 is not ready"
@@ -69,3 +75,27 @@ runbook_cluster() { # OTHER..
     runbook_follow 'Before you need it'
     until_ok 90 runbook_is_whole 9 || die "replicas do not reach the new nodes: $(admin status)"
 }
+
+# Known data: the rows of $T/rows.tsv in the keyspaces default, orders (CP) and carts (AP), which makes 13 partitions.
+runbook_load() {
+    admin keyspace create orders --partition hash:2 --replicas 3 >/dev/null &&
+        admin keyspace create carts --partition hash:2 --replicas 3 --mode ap >/dev/null || die "the keyspaces"
+    seq 300 | sed 's/.*/order:&\tvalue &/' | sort >"$T/rows.tsv"
+    for keyspace in default orders carts; do
+        admin --keyspace $keyspace import -q - <"$T/rows.tsv" >/dev/null || die "import into $keyspace"
+    done
+    until_ok 60 runbook_is_whole 13 || die "the keyspaces do not get their replicas: $(admin status)"
+}
+runbook_has_rows() { # WHEN
+    for keyspace in default orders carts; do
+        admin --keyspace $keyspace export - -q --prefix order: | sort | cmp - "$T/rows.tsv" ||
+            die "$keyspace differs $1"
+    done
+    echo "ok: all rows are there $1"
+}
+# Doctor finds CHECK, and its command begins with COMMAND, which the page has too.
+runbook_doctor_finds() { # CHECK COMMAND
+    until_ok 30 doctor_finds admin "$1" "$2" || die "doctor does not find $1: $(admin doctor)"
+    grep -qF -- "$2" docs/runbook.md || die "the runbook lacks doctor's command '$2'"
+}
+runbook_is_healthy() { until_ok 60 admin doctor || die "doctor says: $(admin doctor)"; }

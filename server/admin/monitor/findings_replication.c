@@ -119,8 +119,8 @@ static void check_partitions(const struct examination *e)
     if (t->partitions > 0) {
         struct finding f = finding_of_tally(FINDING_MAJORITY_LOST, t, "no majority of replicas in reach");
         finding_report(e, &f,
-                       "Start or reconnect the unreachable nodes. Only if they are lost for good, stop the survivors "
-                       "and rebuild from their directories into a new cluster",
+                       "Start or reconnect the unreachable nodes. Only if they are lost for good, follow \"A lost "
+                       "majority\" in the runbook: stop the survivors, start a new cluster, and run",
                        "kvctl backup rebuild DATA_DIR.. NEW_BACKUP_DIR");
     }
     t = &tallies[PARTITION_LEADERLESS];

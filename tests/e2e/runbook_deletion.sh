@@ -1,0 +1,34 @@
+#!/bin/sh
+# Follows "An accidental deletion" of docs/runbook.md for a CP and an AP keyspace: some keys are deleted, then the
+# keyspace is dropped. What was saved comes back, and newer writes elsewhere stay.
+# test: soak no-sanitizer
+. "$(dirname "$0")/lib_namespace.sh"
+. "$(dirname "$0")/lib.sh"
+. tests/e2e/lib_runbook.sh
+victim=orders
+runbook_fill() { printf '%s\n' "$1" | sed "s/ orders/ $victim/"; }
+runbook_cluster
+runbook_load
+admin user add shop write orders --public-key "$(on admin kvd --make-key shop.key)" >/dev/null || die "a user"
+admin --keyspace orders put newer old >/dev/null && admin --keyspace carts put newer old >/dev/null || die "put"
+runbook_follow 'Take backups'
+admin put untouched new >/dev/null || die "put"
+
+for victim in orders carts; do
+    admin --keyspace $victim put newer new >/dev/null || die "put"
+    # shellcheck disable=SC2046 # a list
+    expect "the accident in $victim" 100 "$(admin --keyspace $victim del $(seq -f order:%g 100))"
+    runbook_follow 'Bring some keys back'
+    expect "the last command" 'value 1' "$(cat "$T/out")"
+    runbook_has_rows "after some keys of $victim are brought back"
+    expect "a newer key outside the prefix" new "$(admin --keyspace $victim get newer)"
+
+    runbook_follow 'Bring a keyspace back'
+    expect "--force discards newer writes" old "$(admin --keyspace $victim get newer)"
+    admin keyspace drop $victim --yes $victim >/dev/null || die "drop"
+    runbook_follow 'Bring a keyspace back'
+    runbook_has_rows "after $victim is brought back"
+done
+expect "another keyspace" new "$(admin get untouched)"
+expect "the keyspace's user" 'value 1' "$(admin --addr db1:7401 --key shop.key --keyspace orders get order:1)"
+runbook_is_healthy
