@@ -217,7 +217,7 @@ START_TEST(rules_between_keys)
         {"raft.heartbeat", "150ms", "raft.lease"},
         {"raft.lease", "400ms", "raft.election"},
         {"storage.segment_max", "1MiB", "storage.segment_max"},
-        {"limit.value", "4MiB", "storage.segment"},
+        {"storage.segment", "1MiB", "limit.value"},
         {"limit.queue", "16", "limit.queue"},
         {"resp.port", "7401", "native.port"},
         {"resp.host", "0.0.0.0", "beyond loopback"},
@@ -230,6 +230,8 @@ START_TEST(rules_between_keys)
         ck_assert_msg(strstr(why, cases[i].reason) != NULL, "%s", why);
     }
     config_defaults(&config);
+    ck_assert_int_eq(config_set(&config, "limit.value", "8MiB", why, sizeof why), KV_OK); /* segments grow with it */
+    ck_assert_int_eq(config_check(&config, why, sizeof why), KV_OK);
     ck_assert_int_eq(config_set(&config, "resp.host", "127.9.9.9", why, sizeof why), KV_OK);
     ck_assert_int_eq(config_check(&config, why, sizeof why), KV_OK);
     ck_assert_int_eq(config_set(&config, "resp.host", "::1", why, sizeof why), KV_OK);

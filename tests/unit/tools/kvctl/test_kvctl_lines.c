@@ -2,6 +2,7 @@
  * docs/kvctl.md prints. */
 #include "tests/unit/unit.h"
 #include "tools/kvctl/transfer/collection_import.c"
+#include "tools/kvctl/transfer/formula.c"
 #include "tools/kvctl/transfer/journey.c"
 #include "tools/kvctl/transfer/lines.c"
 #include "tools/kvctl/transfer/lines_parse.c"
