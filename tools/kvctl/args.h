@@ -32,7 +32,7 @@
     X("read-quorum", 0, "R", "AP: nodes that must answer a read: a number, one, quorum or all")                        \
     X("write-quorum", 0, "W", "AP: nodes that must sync a write: a number, one, quorum or all")                        \
     X("prefix", 0, "P", "only keys that begin with P")                                                                 \
-    X("from", 0, "A", "only keys from A on")                                                                           \
+    X("from", 0, "A", "only keys from A on; migrate: redis://[[USER]:PASSWORD@]HOST[:PORT] or rediss://..")            \
     X("to", 0, "B", "only keys below B")                                                                               \
     X("limit", 0, "N", "at most so many")                                                                              \
     X("cursor", 0, "C", "continue where an earlier run stopped")                                                       \
@@ -48,7 +48,10 @@
     X("absolute-expiry", 0, "", "write when keys expire, so that expired keys do not come back")                       \
     X("db", 0, "N", "Redis: only this database; --keyspace says where it is kept")                                     \
     X("skip-unsupported", 0, "", "Redis: leave out what kvd cannot hold, instead of storing nothing")                  \
-    X("restart", 0, "", "forget FILE.kvprogress and import from the beginning")                                        \
+    X("tls-ca", 0, "FILE", "rediss://: trust these certificates instead of the system's")                              \
+    X("tls-cert", 0, "FILE", "rediss://: the client certificate")                                                      \
+    X("tls-key", 0, "FILE", "rediss://: the key of the client certificate")                                            \
+    X("restart", 0, "", "import: forget FILE.kvprogress; migrate: delete the keys and copy them again")                \
     X("in-flight", 0, "N", "open requests, 1 to 1024 (default 256)")                                                   \
     X("model", 0, "MODEL", "register, counter, set or list (default: by the operations)")                              \
     X("keyspace", 0, "NAME", "whose keys (default: default)")                                                          \

@@ -104,6 +104,9 @@ int saga_retry_run(struct kvctl *k, const struct args *a, const char *const *wor
 int repair_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
 int import_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
 int export_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
+int migrate_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
+int migrate_verify_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
+int migrate_finish_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
 int keyspace_create_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
 int keyspace_list_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
 int keyspace_show_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);

@@ -324,10 +324,11 @@ static void key_begin(struct run *run, const struct rdb_item *key)
     struct loader *l = run->l;
     char name[KV_NAME_BYTES_MAX + 1];
     run->key = *key;
+    if (key->time_ms != 0 && l->deadline != NULL) run->key.time_ms = l->deadline(key->time_ms);
     run->is_in_key = true;
     run->has_items = run->has_pieces = run->has_field_deadlines = false;
     run->is_dropped = run->keys_read < l->keys_before || databases_is_left_out(l->databases, key->database);
-    if (!run->is_dropped && key->time_ms != 0 && key->time_ms <= wall_ms(run)) {
+    if (!run->is_dropped && key->time_ms != 0 && run->key.time_ms <= wall_ms(run)) {
         run->is_dropped = true;
         l->expired++;
     }

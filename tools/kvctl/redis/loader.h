@@ -46,6 +46,7 @@ struct loader {
     enum kv_err (*fill)(void *context, struct kv_slice *bytes);
     void (*aux)(void *context, struct kv_slice name, struct kv_slice value); /* may be NULL */
     void (*tick)(void *context); /* may be NULL; called often while requests are waited for */
+    uint64_t (*deadline)(uint64_t time_ms); /* may be NULL; the deadline to store in place of a key's own */
     void *context;
 
     /* Results, which the callbacks may read too. */

@@ -1,0 +1,333 @@
+"""Migrates from real servers into one node, and compares the sides both through kvctl and by reading them here."""
+import contextlib
+import json
+import os
+import signal
+import subprocess
+import sys
+import threading
+import time
+
+import redis
+
+KVCTL, TMP, PORT = sys.argv[1], sys.argv[2], int(sys.argv[3])
+CTL = [KVCTL, "--addr", f"127.0.0.1:{PORT + 1}", "--key", f"{TMP}/d/client.key"]
+FAR = 4102444800123
+stack = contextlib.ExitStack()
+
+
+def caller(port, db=0, **options):
+    client = redis.Redis(host="127.0.0.1", port=port, db=db, socket_timeout=60, **options)
+    client.response_callbacks = {}
+    return client.execute_command
+
+
+kvd = caller(PORT)
+
+
+def until(what, condition):
+    deadline = time.time() + 60
+    while time.time() < deadline:
+        with contextlib.suppress(redis.ConnectionError):
+            if condition():
+                return
+        time.sleep(0.02)
+    raise AssertionError(f"not in time: {what}")
+
+
+def spawn(words, **options):
+    process = subprocess.Popen(words, **options)
+    stack.callback(process.wait)
+    stack.callback(process.kill)
+    return process
+
+
+def ctl(*words, code=0, says=""):
+    done = subprocess.run(CTL + ["migrate", *words], capture_output=True, text=True, timeout=120)
+    text = done.stdout + done.stderr
+    assert done.returncode == code and says in text and "s3cr" not in text, (words, done.returncode, text)
+    return done.stdout
+
+
+class Server:
+    def __init__(self, *options, number=0, password=None):
+        self.port = PORT + 4 + number
+        self.url = f"redis://127.0.0.1:{self.port}"
+        folder = f"{TMP}/redis-{time.time_ns()}"
+        os.mkdir(folder)
+        self.process = spawn([program, "--bind", "127.0.0.1", "--port", str(self.port), "--save", "", "--dir", folder,
+                              "--logfile", f"{TMP}/redis.log", "--repl-diskless-sync-delay", "0",
+                              "--repl-backlog-size", "64mb", *options])
+        self.call = caller(self.port, password=password)
+        until("the server starts", lambda: self.call("PING"))
+
+    def run(self, script, db=0):
+        call = caller(self.port, db)
+        for line in script.strip().replace("\n", ";").split(";"):
+            call(*line.split())
+
+    def knows(self, command):
+        return self.call("COMMAND", "INFO", command) != [None]
+
+    def info(self, name):
+        return self.call("INFO").decode().split(f"\n{name}:")[1].split()[0]
+
+
+class Migrator:
+    def __init__(self, url, *options):
+        self.path = f"{TMP}/migrate-{time.time_ns()}.out"
+        with open(self.path, "w") as out:
+            self.process = spawn(CTL + ["migrate", "--from", url, "-o", "json", *options], stdout=out, stderr=out)
+
+    def text(self):
+        with open(self.path) as out:
+            return out.read()
+
+    def await_(self, what, condition):
+        def check():
+            assert self.process.poll() is None, self.text()
+            return condition()
+        until(what, check)
+        return self
+
+    def follows(self):
+        return self.await_("it follows", lambda: '"following"' in self.text())
+
+    def has(self, call, key="mark"):
+        self.follows()
+        mark = str(time.time_ns()).encode()
+        call("SET", key, mark)
+        return self.await_("it catches up", lambda: kvd("GET", key) == mark)
+
+    def ends(self, code, says):
+        assert self.process.wait(60) == code and says in self.text() and "s3cr" not in self.text(), self.text()
+
+    def stop(self):
+        self.process.terminate()
+        self.ends(0, "resumes")
+
+
+def contents(call):
+    reads = {b"string": lambda k: call("GET", k), b"list": lambda k: call("LRANGE", k, 0, -1),
+             b"set": lambda k: sorted(call("SMEMBERS", k)),
+             b"hash": lambda k: sorted(zip(call("HKEYS", k), call("HVALS", k))),
+             b"zset": lambda k: [(m, float(call("ZSCORE", k, m))) for m in call("ZRANGE", k, 0, -1)],
+             b"stream": lambda k: (call("XRANGE", k, "-", "+"),
+                                   [call("XPENDING", k, group[1])[:3] for group in call("XINFO", "GROUPS", k)])}
+    return {k: (reads[call("TYPE", k)](k), call("PEXPIRETIME", k)) for k in call("KEYS", "*")}
+
+
+def same(want, got):
+    different = {k: (want.get(k), got.get(k)) for k in want.keys() | got.keys() if want.get(k) != got.get(k)}
+    assert not different, str(different)[:2000]
+
+
+def commands():
+    """Every form in which writes arrive, and deadlines that pass while the migrator is behind."""
+    s = Server()
+    s.run(f"SET old 1 PXAT {FAR}; RPUSH l a b c; HSET h f 1; SADD set 1 2 3 4; ZADD z 0.1 a 2 b; XADD x 1-1 f v")
+    s.run("SET flushed 1", db=2)
+    m = Migrator(s.url).follows()
+    s.run(f"""
+        SETEX a 1000 v; SET a w KEEPTTL; SET b 1 NX EX 1000; INCRBYFLOAT b 0.1; GETEX old PERSIST; GETSET c 1
+        EXPIRE l 1000 NX; RENAME l l2; COPY l2 l3; BLMOVE l2 l4 LEFT RIGHT 0; SPOP set 2; HINCRBYFLOAT h f 0.5
+        SET distant 1 PXAT 9000000000000000000; ZPOPMIN z; SORT set STORE sorted; PUBLISH channel message
+        XGROUP CREATE x g 0; XADD x MAXLEN ~ 1 LIMIT 100 * f v; XREADGROUP GROUP g c STREAMS x >; XACK x g 1-1
+        XTRIM x MINID ~ 0 LIMIT 5; XAUTOCLAIM x g d 0 0; PEXPIREAT h {FAR}; MSET m1 1 m2 2; UNLINK m1""")
+    s.call("EVAL", "redis.call('incr', 'n') redis.call('select', 3) redis.call('set', 'n', 'three')", 0)
+    s.call("RESTORE", "restored", 1000000, s.call("DUMP", "z"))
+    s.run("FLUSHDB; SET kept 1 EX 1000", db=2)
+    if s.knows("MSETEX"):
+        s.run("MSETEX 2 e1 1 e2 2 EX 1000; SET e1 3 IFEQ 1; HSETEX h FIELDS 1 g 2")
+    s.run("SET saved 1 PX 600; SET counter 5 PX 600; SET moved 1 PX 600; SET gone 1 PX 600")
+    m.has(s.call).stop()
+    s.run("PERSIST saved; INCR counter; PEXPIRE counter 1000000; APPEND moved 2; SET gone 2 KEEPTTL XX")
+    time.sleep(0.7)
+    s.run("GET moved; GET gone")
+    m = Migrator(s.url).has(s.call)
+    assert s.info("sync_full") == "1"
+    assert json.loads(ctl("verify", "--from", s.url, "-o", "json"))["different"] == 0
+    ctl("finish", "--from", s.url, says="finished")
+    m.ends(0, "finish")
+    for db in (0, 2, 3):
+        same(contents(caller(s.port, db)), contents(caller(PORT, db)))
+
+    for words in ("DEL a", "SET stray 1", "SET c 2", "PERSIST h", "LSET l3 0 q", "XACK x g 0-1", "ZADD z 3 b"):
+        kvd(*words.split())
+    found = {tuple(line.split("\t")) for line in ctl("verify", "--from", s.url, code=4).splitlines()[:-1]}
+    assert found == {("missing", "0", "a"), ("extra", "0", "stray"), ("value", "0", "c"), ("deadline", "0", "h"),
+                     ("value", "0", "l3"), ("value", "0", "z")}, found
+
+
+def refusals():
+    """Bad addresses and passwords, a keyspace in use, writes that kvd cannot hold, a lost backlog."""
+    s = Server("--requirepass", "s3cr@t", "--repl-diskless-sync", "no", password="s3cr@t")
+    url = s.url.replace("//", "//default:s3cr%40t@")
+    for bad in ("127.0.0.1", "redis://:s3cr@127.0.0.1:0", "redis://:s3cr%@127.0.0.1:1", url + "/3", "redis://"):
+        ctl("--from", bad, code=2, says="--from")
+    ctl("--from", s.url, code=5, says="NOAUTH")
+    ctl("--from", s.url.replace("//", "//:s3cr@"), code=5, says="password")
+    ctl("finish", "--from", url, code=4, says="no migration")
+    kvd("SET", "mine", 1)
+    ctl("--from", url, code=4, says="--force")
+    s.call("SET", "large", b"x" * ((1 << 20) + 1))
+    ctl("--from", url, "--force", code=4, says="key large")
+    assert kvd("KEYS", "*") == [b"mine"]
+    s.call("DEL", "large")
+
+    m = Migrator(url, "--force").has(s.call)
+    with open(f"/proc/{m.process.pid}/cmdline") as arguments:
+        assert "s3cr" not in arguments.read()
+    m.stop()
+    for words in ("SET before 1", "MOVE before 1", "SET after 1"):
+        s.call(*words.split())
+    ctl("--from", url, code=4, says="MOVE before")
+    assert kvd("MGET", "mine", "before", "after") == [None, b"1", None]
+    m = Migrator(url, "--skip-unsupported").has(s.call)
+    s.call("SET", "large", b"x" * ((1 << 20) + 1))
+    m.ends(4, "SET large")
+
+    s.call("CONFIG", "SET", "repl-backlog-size", 16384)
+    for _ in range(20):
+        s.call("SET", "large", b"x" * 50000)
+    ctl("--from", url, code=4, says="--restart")
+    Migrator(url, "--restart").has(s.call).stop()
+    ctl("finish", "--force")
+    same(contents(s.call), contents(kvd))
+
+
+@contextlib.contextmanager
+def writing(port):
+    """Transactions that must be seen whole, and writes that must be applied once, in two databases."""
+    done = threading.Event()
+
+    def write():
+        client = redis.Redis(host="127.0.0.1", port=port)
+        for i in range(100000):
+            pipe = client.pipeline().incr("left").rpush("log", i).execute_command("SELECT", 1).incr("n")
+            pipe.execute_command("SELECT", 0).incr("right").execute()
+            if done.wait(0.001):
+                break
+    thread = threading.Thread(target=write)
+    thread.start()
+    try:
+        yield
+    finally:
+        done.set()
+        thread.join()
+
+
+def kills():
+    s = Server("--repl-timeout", "3", "--repl-ping-replica-period", "1")
+    s.call("EVAL", "for i = 1, 50000 do redis.call('set', 'k' .. i, i) end", 0)
+    with writing(s.port):
+        m = Migrator(s.url).await_("the copy begins", lambda: kvd("DBSIZE") > 1)
+        for _ in range(3):
+            m.process.kill()
+            m = Migrator(s.url).has(s.call)
+            for _ in range(100):
+                left, right = kvd("MGET", "left", "right")
+                assert left == right
+        copies = s.info("sync_full")
+        s.call("CLIENT", "KILL", "TYPE", "replica")
+        m.has(s.call)
+        ctl("finish", "--from", s.url, code=4, says="still being written")
+    m.process.kill()
+    ctl("finish", "--from", s.url)
+    assert s.info("sync_full") == copies and int(copies) <= 2
+    for words in (("MGET", "left", "right"), ("LRANGE", "log", 0, -1), ("DBSIZE",)):
+        assert kvd(*words) == s.call(*words), words
+    assert caller(PORT, 1)("GET", "n") == s.call("GET", "left")
+    ctl("verify", "--from", s.url)
+
+
+def rivals():
+    s = Server()
+    first = Migrator(s.url).follows()
+    ctl("--from", s.url, code=4, says="another kvctl migrate")
+    first.process.send_signal(signal.SIGSTOP)
+    s.run("INCR n; INCR n")
+    second = Migrator(s.url).has(s.call)
+    first.process.send_signal(signal.SIGCONT)
+    first.ends(4, "another process")
+    assert kvd("GET", "n") == b"2"
+    s.run("MULTI; SET a 1; FLUSHALL; SET b 1; EXEC")
+    second.has(s.call).stop()
+    assert sorted(kvd("KEYS", "*")) == [b"b", b"kvd:migrate", b"mark"]
+
+
+def failover():
+    old = Server()
+    new = Server("--replicaof", "127.0.0.1", str(old.port), number=1)
+    until("the replica is in step", lambda: new.info("master_link_status") == "up")
+    old.run("SET n 1", db=5)
+    m = Migrator(new.url).follows()
+    old.run("INCR n", db=5)  # a replica's stream does not begin with SELECT
+    m.has(old.call).stop()
+    m = Migrator(old.url).has(old.call)
+    until("the replica has all", lambda: new.info("master_repl_offset") == old.info("master_repl_offset"))
+    old.process.kill()
+    m.await_("it notices", lambda: "disconnected" in m.text()).stop()
+    new.run("REPLICAOF NO ONE; INCR n", db=5)
+    Migrator(new.url).has(new.call).stop()
+    assert caller(PORT, 5)("GET", "n") == b"3" and new.info("sync_full") == "1"
+    empty = Server(number=2)
+    ctl("--from", empty.url, code=4, says="another history")
+    assert caller(PORT, 5)("GET", "n") == b"3"
+
+
+def tls():
+    cert, key = f"{TMP}/cert.pem", f"{TMP}/key.pem"
+    subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes",
+                    "-subj", "/CN=test", "-addext", "subjectAltName=IP:127.0.0.1", "-keyout", key, "-out", cert],
+                   check=True, capture_output=True)
+    if b"SSL_new" not in open(program, "rb").read():
+        print(f"skipped: {program} has no TLS")
+        return
+    s = Server("--tls-port", str(PORT + 5), "--tls-cert-file", cert, "--tls-key-file", key, "--tls-ca-cert-file", cert)
+    url, options = f"rediss://127.0.0.1:{PORT + 5}", ["--tls-ca", cert, "--tls-cert", cert, "--tls-key", key]
+    ctl("--from", url, code=5, says="certificate")
+    ctl("--from", url.replace("127.0.0.1", "localhost"), *options, code=5, says="mismatch")
+    s.call("SET", "large", os.urandom(1 << 20))
+    Migrator(url, *options).has(s.call).stop()
+    ctl("finish", "--from", url, *options)
+    same(contents(s.call), contents(kvd))
+
+
+def cluster():
+    a, b, spare = [Server("--cluster-enabled", "yes", "--cluster-port", str(PORT + 7 + i), number=i) for i in range(3)]
+    a.run("CLUSTER ADDSLOTSRANGE 0 8191; CLUSTER SET-CONFIG-EPOCH 1")
+    b.run("CLUSTER ADDSLOTSRANGE 8192 16383; CLUSTER SET-CONFIG-EPOCH 2")
+    for s in (b, spare):
+        a.call("CLUSTER", "MEET", "127.0.0.1", s.port, s.port + 3)
+    for s in (a, b, spare):
+        until("the cluster forms", lambda: b"cluster_state:ok" in s.call("CLUSTER", "INFO"))
+    spare.call("CLUSTER", "REPLICATE", b.call("CLUSTER", "MYID"))
+    until("the replica is in step", lambda: spare.info("master_link_status") == "up")
+    a.run("SET {b}flushed 1")  # slot 3300
+    b.run("SET {a}n 1 EX 1000")  # slot 15495
+    m = Migrator(a.url).follows()
+    a.run("FLUSHALL; RPUSH {b}list 1")
+    b.run("INCR {a}n")
+    m.has(a.call, "{b}").has(b.call, "{a}")
+    until("the replica has all", lambda: spare.info("master_repl_offset") == b.info("master_repl_offset"))
+    b.process.kill()
+    spare.run("CLUSTER FAILOVER TAKEOVER; INCR {a}n")
+    m.has(spare.call, "{a}")
+    assert kvd("MGET", "{a}n", "{b}flushed") == [b"3", None]
+    ctl("verify", "--from", a.url, says="compared 4 keys")
+    spare.call("CLUSTER", "SETSLOT", 3300, "IMPORTING", a.call("CLUSTER", "MYID"))
+    a.call("MIGRATE", "127.0.0.1", spare.port, "{b}list", 0, 5000)
+    m.ends(4, "slots have moved")
+    ctl("finish", "--from", a.url, code=4, says="moved slots")
+
+
+listed = [path for path in os.environ.get("REDIS_SERVERS", "").split(":") if path]
+for program in [subprocess.check_output(["sh", "-c", "command -v redis-server"], text=True).strip()] + listed:
+    for name in sys.argv[4:]:
+        with stack:
+            globals()[name]()
+        for db in (0, 1, 2, 3, 5):
+            if db == 0 or f"db{db}" in subprocess.check_output(CTL + ["keyspace", "list"], text=True):
+                caller(PORT, db)("FLUSHDB")
+        print(f"ok: {name}, from {program}", flush=True)

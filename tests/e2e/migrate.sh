@@ -1,0 +1,11 @@
+#!/bin/sh
+# kvctl migrate from real servers (migrate.py). The longer runs add failovers, a Redis Cluster, TLS, and every server
+# that REDIS_SERVERS lists, separated by colons.
+# test: seconds=600
+. "$(dirname "$0")/lib.sh"
+. tests/e2e/lib_node.sh
+command -v redis-server >/dev/null || { echo "skipped: no redis-server here"; exit 0; }
+node_start
+scenarios=${SCENARIOS:-$(sized "commands refusals" "commands refusals kills rivals failover tls cluster")}
+# shellcheck disable=SC2086 # a list
+/usr/bin/python3 tests/e2e/migrate.py "$B/kvctl" "$T" "$P" $scenarios || die "migrate.py"

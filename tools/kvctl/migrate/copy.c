@@ -1,0 +1,208 @@
+/* The full copy. Every snapshot is received and checked before the first key in kvd is deleted. */
+#include <errno.h>
+#include <inttypes.h>
+#include <poll.h>
+#include <stdlib.h>
+
+#include "client/base/text.h"
+#include "tools/kvctl/migrate/migration.h"
+#include "tools/kvctl/redis/loader.h"
+
+enum { CHUNK_BYTES = 64 << 10, MARK_BYTES = 40, HEADER_BYTES_MAX = 64, WAIT_MS = 10, SHOW_MS = 2000 };
+
+struct snapshot {
+    struct migration *m;
+    struct link *link;
+    struct loader loader;
+    struct kv_buf chunk;
+    uint64_t start, size_bytes; /* in the link's file; the size is 0 until it is known */
+    uint32_t database;          /* that the commands begin in */
+    int code;
+};
+
+/* Replaces the chunk by at least one byte. */
+static bool chunk_read(struct snapshot *s, uint64_t bytes_max)
+{
+    kv_buf_clear(&s->chunk);
+    while (s->code == EXIT_OK && s->chunk.size == 0) {
+        bool had_ended = s->link->has_ended;
+        s->code = migration_beat(s->m);
+        if (s->code != EXIT_OK) break;
+        if (!link_read(s->link, &s->chunk, bytes_max)) {
+            kvctl_say(s->m->k, "a temporary file: %s", strerror(errno));
+            s->code = EXIT_INTERNAL;
+        } else if (s->chunk.size == 0 && had_ended) {
+            s->code = migration_source_failed(s->m, &s->link->connection);
+        } else if (s->chunk.size == 0) {
+            (void)poll(NULL, 0, WAIT_MS);
+        }
+    }
+    return s->code == EXIT_OK;
+}
+
+static void tick(void *context)
+{
+    struct snapshot *s = context;
+    struct migration *m = s->m;
+    if (s->code == EXIT_OK) s->code = migration_beat(m);
+    if (m->k->quiet || monotonic_ms() - m->shown_ms < SHOW_MS) return;
+    m->shown_ms = monotonic_ms();
+    const struct loader *l = &s->loader;
+    const char *name = s->link->connection.name;
+    if (l->mode == LOADER_CHECK) kvctl_say(m->k, "%s: received %" PRIu64 " keys", name, l->keys_done);
+    else
+        kvctl_say(m->k, "%s: copied %" PRIu64 " keys, %" PRIu64 "%%", name, l->keys_done,
+                  100 * l->reader.offset / s->size_bytes);
+}
+
+static enum kv_err fill(void *context, struct kv_slice *bytes)
+{
+    struct snapshot *s = context;
+    tick(s);
+    if (!chunk_read(s, CHUNK_BYTES)) return KV_CLOSED;
+    *bytes = kv_buf_slice(&s->chunk);
+    return KV_OK;
+}
+
+static void aux(void *context, struct kv_slice name, struct kv_slice value)
+{
+    struct snapshot *s = context;
+    uint64_t number = 0;
+    if (word_is(name, "repl-stream-db") && kv_parse_u64(value, &number)) s->database = (uint32_t)number;
+}
+
+static int pass_run(struct snapshot *s, enum loader_mode mode)
+{
+    s->link->position = s->start;
+    s->loader = (struct loader){.databases = &s->m->databases,
+                                .source = s->link->connection.name,
+                                .mode = mode,
+                                .fill = fill,
+                                .aux = aux,
+                                .tick = tick,
+                                .deadline = deadline_suspend,
+                                .context = s};
+    int code = loader_run(&s->loader);
+    return s->code != EXIT_OK ? s->code : code;
+}
+
+static int malformed(const struct snapshot *s)
+{
+    return kvctl_usage(s->m->k, "%s: its snapshot is framed wrongly", s->link->connection.name);
+}
+
+/* A snapshot is "$SIZE\r\n" and so many bytes; or "$EOF:MARK\r\n", the bytes and the mark. Moves the link past it. */
+static int check(struct snapshot *s)
+{
+    char header[HEADER_BYTES_MAX];
+    size_t size = 0;
+    while (size < 2 || header[size - 1] != '\n') {
+        if (size == sizeof header) return malformed(s);
+        if (!chunk_read(s, 1)) return s->code;
+        header[size] = (char)kv_buf_slice(&s->chunk).data[0];
+        size += size > 0 || header[0] != '\n';
+    }
+    uint64_t announced = 0;
+    bool has_mark = size == 5 + MARK_BYTES + 2 && memcmp(header, "$EOF:", 5) == 0;
+    if (!has_mark && (size < 4 || header[0] != '$' || !kv_parse_u64(kv_slice(header + 1, size - 3), &announced)))
+        return malformed(s);
+    s->start = s->link->position;
+    int code = pass_run(s, LOADER_CHECK);
+    if (code != EXIT_OK) return code;
+    s->size_bytes = s->loader.reader.offset;
+    s->link->position = s->start + s->size_bytes;
+    if (!has_mark && announced != s->size_bytes) return malformed(s);
+    for (size_t i = 0; has_mark && i < MARK_BYTES; i++) {
+        if (!chunk_read(s, 1)) return s->code;
+        if ((char)kv_buf_slice(&s->chunk).data[0] != header[5 + i]) return malformed(s);
+    }
+    loader_report(&s->loader);
+    if (s->m->skips || loader_obstacle_count(&s->loader) == 0) return EXIT_OK;
+    kvctl_say(s->m->k, "nothing was stored; next: --skip-unsupported");
+    return EXIT_CONDITION;
+}
+
+static int destinations_reset(struct migration *m)
+{
+    struct destination *home = &m->destinations[0];
+    home->checkpoint = (struct checkpoint){.phase = PHASE_COPY,
+                                           .owner = m->owner,
+                                           .sequence = home->checkpoint.sequence,
+                                           .layout = source_layout(&m->source),
+                                           .selection = m->databases.has_only ? 1ULL + m->databases.only : 0};
+    int code = destination_commit(m, home, false);
+    m->is_owner = code == EXIT_OK;
+    for (struct destination *d = home; d <= home + KV_DATABASE_MAX && code == EXIT_OK; d++) {
+        if (d->kv != NULL) code = destination_clear(m, d, SOURCE_SHARDS_MAX);
+        if (d->kv != NULL && d != home && code == EXIT_OK) code = destination_forget(m, d);
+    }
+    return code;
+}
+
+/* The loader's writes have no condition. If this process stalled and another took over, some may have arrived late, so
+ * the other's copy cannot be trusted. */
+static void copy_void(struct migration *m)
+{
+    struct destination *home = &m->destinations[0];
+    for (int code = MIGRATION_TAKEN; code == MIGRATION_TAKEN && home->checkpoint.phase != PHASE_NONE;) {
+        home->checkpoint.phase = PHASE_COPY;
+        home->checkpoint.owner = 0;
+        code = destination_commit(m, home, false);
+    }
+}
+
+static int load(struct migration *m, struct snapshot *snapshots)
+{
+    struct destination *home = &m->destinations[0];
+    uint64_t keys = 0;
+    int code = EXIT_OK;
+    for (uint32_t i = 0; i < m->source.shard_count && code == EXIT_OK; i++) {
+        struct snapshot *s = &snapshots[i];
+        uint64_t end = s->link->position;
+        code = pass_run(s, m->skips ? LOADER_SKIP : LOADER_STRICT);
+        s->link->position = end;
+        keys += s->loader.stored;
+        if (s->loader.pending_dropped > 0)
+            kvctl_say(m->k, "note: left out %" PRIu64 " pending entries that were deleted from their streams",
+                      s->loader.pending_dropped);
+    }
+    if (code == EXIT_OK) {
+        home->checkpoint.phase = PHASE_FOLLOW;
+        home->checkpoint.shard_count = m->source.shard_count;
+        for (uint32_t i = 0; i < m->source.shard_count; i++) {
+            struct position *p = &home->checkpoint.positions[i];
+            *p = (struct position){.offset = snapshots[i].link->offset, .database = snapshots[i].database};
+            memcpy(p->id, snapshots[i].link->id, sizeof p->id);
+        }
+        code = destination_commit(m, home, false);
+    }
+    if (code == MIGRATION_TAKEN) copy_void(m);
+    if (code == EXIT_OK && !m->k->quiet) kvctl_say(m->k, "copied %" PRIu64 " keys", keys);
+    return code == EXIT_OK ? destinations_open(m) : code; /* the loader may have created keyspaces */
+}
+
+int migration_copy(struct migration *m)
+{
+    uint32_t count = m->source.shard_count;
+    struct snapshot *snapshots = calloc(count, sizeof *snapshots);
+    if (snapshots == NULL) {
+        kvctl_say(m->k, "out of memory");
+        return EXIT_INTERNAL;
+    }
+    int code = source_is_settled(&m->source, true) ? EXIT_OK : migration_source_failed(m, &m->source.failed);
+    for (uint32_t i = 0; i < count && code == EXIT_OK; i++) {
+        struct link *link = &m->shards[i].link;
+        snapshots[i] = (struct snapshot){.m = m, .link = link};
+        if (!m->k->quiet)
+            kvctl_say(m->k, "asking %s:%u for a snapshot", m->source.shards[i].host, m->source.shards[i].port);
+        bool is_open = link_open(link, m->k, &m->source, i, NULL, 0);
+        code = is_open ? migration_beat(m) : migration_source_failed(m, &link->connection);
+    }
+    m->shown_ms = monotonic_ms();
+    for (uint32_t i = 0; i < count && code == EXIT_OK; i++) code = check(&snapshots[i]);
+    if (code == EXIT_OK) code = destinations_reset(m);
+    if (code == EXIT_OK) code = load(m, snapshots);
+    for (uint32_t i = 0; i < count; i++) kv_buf_free(&snapshots[i].chunk);
+    free(snapshots);
+    return code;
+}

@@ -1,0 +1,301 @@
+#include <inttypes.h>
+#include <poll.h>
+
+#include "client/base/text.h"
+#include "client/kv_client.h"
+#include "tools/kvctl/migrate/migration.h"
+#include "tools/kvctl/output.h"
+
+enum { FORMAT = 1, BEAT_MS = 400, RETRY_MS = 500, CALL_TIMEOUT_MS = 15000, NAME_BYTES_SHOWN = 80, PASSES_MAX = 5 };
+
+int migration_source_failed(const struct migration *m, const struct connection *c)
+{
+    if (migration_must_stop) return MIGRATION_INTERRUPTED;
+    kvctl_say(m->k, "%s", c->why);
+    return c->code;
+}
+
+uint64_t migration_wall_ms(const struct migration *m)
+{
+    return env_wall_ms(kv_client_env(kv_client_of(m->k->kv)));
+}
+
+static void name_append(struct kv_buf *out, struct kv_slice name)
+{
+    output_escaped(out, kv_slice(name.data, name.size < NAME_BYTES_SHOWN ? name.size : NAME_BYTES_SHOWN));
+    if (name.size > NAME_BYTES_SHOWN) kv_buf_append_text(out, "..");
+}
+
+void migration_describe(struct kv_buf *out, uint32_t database, struct kv_slice command, struct kv_slice key)
+{
+    kv_buf_printf(out, "database %u, ", database);
+    name_append(out, command);
+    kv_buf_append_text(out, " ");
+    name_append(out, key);
+}
+
+/* Whether the failure may pass; then it has waited. */
+static bool waited_out(const struct migration *m, const struct kv_result *r)
+{
+    int code = kvctl_exit(r->err, r->applied);
+    if (migration_must_stop || (code != EXIT_NO_QUORUM && code != EXIT_TIMEOUT && code != EXIT_THROTTLED)) return false;
+    if (!m->k->quiet) kvctl_say(m->k, "waiting for kvd: %s", r->text);
+    (void)poll(NULL, 0, RETRY_MS);
+    return true;
+}
+
+/* ---- the checkpoint: a list of RESP values ---- */
+
+static void checkpoint_encode(const struct checkpoint *c, struct kv_buf *out)
+{
+    const uint64_t numbers[] = {FORMAT,       c->phase,  c->owner,   c->sequence,   c->layout,
+                                c->selection, c->writes, c->updates, c->shard_count};
+    for (size_t i = 0; i < sizeof numbers / sizeof numbers[0]; i++) resp_put_integer(out, (int64_t)numbers[i]);
+    for (uint32_t i = 0; i < c->shard_count; i++) {
+        resp_put_bulk(out, kv_str(c->positions[i].id));
+        resp_put_integer(out, (int64_t)c->positions[i].offset);
+        resp_put_integer(out, c->positions[i].database);
+    }
+}
+
+static bool checkpoint_decode(struct kv_slice bytes, struct checkpoint *c)
+{
+    uint64_t format = 0, phase = 0, count = 0;
+    uint64_t *numbers[] = {&format,       &phase,     &c->owner,   &c->sequence, &c->layout,
+                           &c->selection, &c->writes, &c->updates, &count};
+    for (size_t i = 0; i < sizeof numbers / sizeof numbers[0]; i++) *numbers[i] = (uint64_t)reply_take(&bytes).number;
+    if (format != FORMAT || phase > PHASE_FINISH || count > SOURCE_SHARDS_MAX) return false;
+    c->phase = (enum phase)phase;
+    c->shard_count = (uint32_t)count;
+    for (struct position *p = c->positions; p < c->positions + count; p++) {
+        struct resp_value id = reply_take(&bytes);
+        if (id.type != RESP_BULK || id.is_null) return false;
+        (void)snprintf(p->id, sizeof p->id, "%.*s", (int)id.text.size, (const char *)id.text.data);
+        p->offset = (uint64_t)reply_take(&bytes).number;
+        p->database = (uint32_t)reply_take(&bytes).number;
+    }
+    return bytes.size == 0;
+}
+
+int destination_read(struct migration *m, struct destination *d)
+{
+    struct kv_result r;
+    while (kv_get(d->kv, kv_str(CHECKPOINT_KEY), &r) != KV_OK && waited_out(m, &r)) continue;
+    if (r.err != KV_OK && r.err != KV_NOT_FOUND) return kvctl_fail_at(m->k, CHECKPOINT_KEY ": ", &r);
+    kv_buf_clear(&d->stored);
+    memset(&d->checkpoint, 0, sizeof d->checkpoint);
+    if (r.err == KV_NOT_FOUND) return EXIT_OK;
+    kv_buf_append_slice(&d->stored, r.value);
+    if (checkpoint_decode(r.value, &d->checkpoint)) return EXIT_OK;
+    kvctl_say(m->k, "database %u: the key " CHECKPOINT_KEY " is no checkpoint; next: delete it", d->number);
+    return EXIT_CONDITION;
+}
+
+/* ---- keyspaces ---- */
+
+static int destination_open(struct migration *m, struct destination *d, uint32_t number, bool creates)
+{
+    struct database_limits limits = {0};
+    int code = databases_limits(&m->databases, number, &limits);
+    if (code != EXIT_OK || (!limits.exists && !creates)) return code;
+    if (limits.is_ap) return kvctl_usage(m->k, "database %u: a migration needs a CP keyspace", number);
+    d->number = number;
+    code = databases_handle(&m->databases, number, &d->kv);
+    if (code != EXIT_OK) return code;
+    if (!m->k->timeout_given) kv_set_timeout(d->kv, CALL_TIMEOUT_MS);
+    return destination_read(m, d);
+}
+
+int destinations_open(struct migration *m)
+{
+    bool is_single = m->databases.has_only || m->k->keyspace[0] != '\0';
+    int code = destination_open(m, &m->destinations[0], m->databases.only, true);
+    for (uint32_t i = 1; i <= KV_DATABASE_MAX && code == EXIT_OK && !is_single; i++)
+        code = destination_open(m, &m->destinations[i], i, false);
+    return code;
+}
+
+int destination_of(struct migration *m, uint32_t number, struct destination **out)
+{
+    char name[KV_NAME_BYTES_MAX + 1];
+    *out = &m->destinations[0];
+    if (number == (*out)->number) return EXIT_OK;
+    *out = NULL;
+    if (m->databases.has_only || !databases_name(&m->databases, number, name)) return EXIT_OK;
+    *out = &m->destinations[number];
+    return (*out)->kv != NULL ? EXIT_OK : destination_open(m, *out, number, true);
+}
+
+/* ---- transactions ---- */
+
+/* Every transaction has conditions that fail once it is applied, so it may be sent again. */
+static void transaction_send(struct migration *m, struct destination *d, struct kv_result *r)
+{
+    *r = (struct kv_result){.err = KV_NO_MEMORY, .text = "out of memory"};
+    if (d->txn.failed) return;
+    struct kv_txn_body body = transaction_body(&d->txn);
+    kv_buf_clear(&m->request);
+    kv_txn_encode(&body, &m->request);
+    if (m->request.failed) return;
+    struct kv_slice args[] = {kv_txn_first_key(&body), kv_buf_slice(&m->request)};
+    while (kv_command(d->kv, KV_OP_TXN, args, 2, r) != KV_OK && waited_out(m, r)) continue;
+}
+
+static int refusal_explain(struct migration *m, struct destination *d, const struct kv_result *r)
+{
+    if (r->err != KV_ROLLED_BACK && r->err != KV_TOO_BIG && r->err != KV_BAD_ARGUMENT) return kvctl_fail(m->k, r);
+    struct kv_txn_body body = transaction_body(&d->txn);
+    struct kv_slice reply = r->value, cause = kv_str(r->text);
+    int64_t index = 0;
+    if (r->err == KV_ROLLED_BACK) {
+        (void)reply_take(&reply);
+        index = reply_take(&reply).number;
+        cause = reply_take(&reply).text;
+    }
+    const struct kv_txn_command *c = &body.commands[index >= 0 && index < body.command_count ? index : 0];
+    const struct kv_op_info *info = kv_op_info(c->op);
+    struct kv_keys keys = kv_op_key_args(info, c->args, c->arg_count);
+    struct kv_buf text = {0};
+    migration_describe(&text, d->number, kv_str(info->name), keys.count > 0 ? kv_keys_at(&keys, 0) : kv_str(""));
+    kv_buf_append_text(&text, r->err != KV_ROLLED_BACK && body.command_count > 2 ? " and its transaction: " : ": ");
+    output_escaped(&text, cause);
+    kvctl_say(m->k, "kvd refuses a write: %.*s; next: remove the cause, and run again with --restart", (int)text.size,
+              text.failed ? "" : (const char *)text.data);
+    kv_buf_free(&text);
+    return EXIT_CONDITION;
+}
+
+int destination_commit(struct migration *m, struct destination *d, bool may_divide)
+{
+    struct destination *home = &m->destinations[0];
+    struct kv_slice key = kv_str(CHECKPOINT_KEY);
+    struct kv_buf next = {0};
+    struct kv_result r;
+    d->checkpoint.sequence++;
+    if (d != home) d->checkpoint.owner = m->owner;
+    checkpoint_encode(&d->checkpoint, &next);
+    transaction_require(&d->txn, (struct kv_txn_condition){.test = d->stored.size > 0 ? KV_TXN_EQUALS : KV_TXN_VERSION,
+                                                           .key = key,
+                                                           .value = kv_buf_slice(&d->stored)});
+    transaction_command(&d->txn, KV_OP_SET, (struct kv_slice[]){key, kv_buf_slice(&next)}, 2);
+    d->txn.failed = d->txn.failed || next.failed || d->stored.failed;
+    transaction_send(m, d, &r);
+    int code = EXIT_OK;
+    if (r.err == KV_OK) {
+        kv_buf_clear(&d->stored);
+        kv_buf_append_slice(&d->stored, kv_buf_slice(&next));
+    } else if (r.err == KV_CONDITION) {
+        code = destination_read(m, d);
+        if (code == EXIT_OK && !kv_slice_eq(kv_buf_slice(&d->stored), kv_buf_slice(&next))) {
+            if (d != home) code = destination_read(m, home);
+            if (code == EXIT_OK) code = home->checkpoint.phase == PHASE_FINISH ? MIGRATION_FINISHED : MIGRATION_TAKEN;
+            m->is_owner = false;
+        }
+    } else {
+        bool is_refused = r.err == KV_TOO_BIG || r.err == KV_ROLLED_BACK || r.err == KV_BAD_ARGUMENT;
+        code = may_divide && is_refused ? MIGRATION_REFUSED : refusal_explain(m, d, &r);
+        memset(&d->checkpoint, 0, sizeof d->checkpoint);
+        if (d->stored.size > 0) (void)checkpoint_decode(kv_buf_slice(&d->stored), &d->checkpoint);
+    }
+    if (d == home) m->beat_ms = monotonic_ms();
+    transaction_clear(&d->txn);
+    kv_buf_free(&next);
+    return code;
+}
+
+int migration_beat(struct migration *m)
+{
+    if (migration_must_stop) return MIGRATION_INTERRUPTED;
+    if (!m->is_owner || monotonic_ms() - m->beat_ms < BEAT_MS) return EXIT_OK;
+    return destination_commit(m, &m->destinations[0], false);
+}
+
+int destination_forget(struct migration *m, struct destination *d)
+{
+    struct kv_result r;
+    while (kv_del(d->kv, kv_str(CHECKPOINT_KEY), NULL, &r) != KV_OK && waited_out(m, &r)) continue;
+    kv_buf_clear(&d->stored);
+    memset(&d->checkpoint, 0, sizeof d->checkpoint);
+    return r.err == KV_OK ? EXIT_OK : kvctl_fail(m->k, &r);
+}
+
+/* ---- all keys ---- */
+
+int destination_scan(struct migration *m, struct destination *d,
+                     int (*visit)(struct migration *m, struct destination *d, const struct kv_row *row, void *context),
+                     void *context)
+{
+    struct kv_scan *scan = NULL;
+    if (kv_scan_open(d->kv, &(struct kv_scan_options){0}, &scan) != KV_OK) {
+        kvctl_say(m->k, "out of memory");
+        return EXIT_INTERNAL;
+    }
+    int code = EXIT_OK;
+    while (code == EXIT_OK) {
+        struct kv_row row;
+        struct kv_result r;
+        enum kv_err err = kv_scan_next(scan, &row, &r);
+        if (err == KV_NOT_FOUND) break;
+        if (err != KV_OK) code = waited_out(m, &r) ? EXIT_OK : kvctl_fail(m->k, &r);
+        else if (!kv_slice_eq(row.key, kv_str(CHECKPOINT_KEY))) code = visit(m, d, &row, context);
+        if (code == EXIT_OK) code = migration_beat(m);
+    }
+    kv_scan_close(scan);
+    return code;
+}
+
+static int row_delete(struct migration *m, struct destination *d, const struct kv_row *row, void *context)
+{
+    const uint32_t *shard = context;
+    if (*shard == SOURCE_SHARDS_MAX || source_shard_of(&m->source, row->key) == *shard) {
+        transaction_command(&d->txn, KV_OP_UNLINK, &row->key, 1);
+        d->txn.bytes += row->value.size; /* which the transaction may fetch */
+    }
+    return transaction_is_full(&d->txn) ? destination_commit(m, d, false) : EXIT_OK;
+}
+
+/* FLUSHDB would take the checkpoint too, and could not be made to depend on it. */
+int destination_clear(struct migration *m, struct destination *d, uint32_t shard)
+{
+    int code = destination_scan(m, d, row_delete, &shard);
+    return code == EXIT_OK && transaction_count(&d->txn) > 0 ? destination_commit(m, d, false) : code;
+}
+
+struct resumption {
+    uint64_t count;
+    bool has_missed;
+};
+
+static int deadlines_send(struct migration *m, struct destination *d, struct resumption *resumption)
+{
+    struct kv_result r = {0};
+    if (transaction_count(&d->txn) > 0) transaction_send(m, d, &r);
+    if (r.err == KV_OK) resumption->count += transaction_count(&d->txn);
+    resumption->has_missed = resumption->has_missed || r.err == KV_CONDITION;
+    transaction_clear(&d->txn);
+    return r.err == KV_OK || r.err == KV_CONDITION ? EXIT_OK : kvctl_fail(m->k, &r);
+}
+
+static int row_resume(struct migration *m, struct destination *d, const struct kv_row *row, void *context)
+{
+    if (deadline_resume(row->expire_ms) == row->expire_ms) return EXIT_OK;
+    transaction_require(&d->txn,
+                        (struct kv_txn_condition){.test = KV_TXN_VERSION, .key = row->key, .version = row->version});
+    transaction_command(&d->txn, KV_OP_PEXPIREAT, &row->key, 1);
+    transaction_put_number(&d->txn, deadline_resume(row->expire_ms));
+    d->txn.bytes += row->value.size; /* which the transaction fetches and writes again */
+    return transaction_is_full(&d->txn) ? deadlines_send(m, d, context) : EXIT_OK;
+}
+
+int destination_resume_deadlines(struct migration *m, struct destination *d, uint64_t *count)
+{
+    for (uint32_t pass = 0; pass < PASSES_MAX; pass++) {
+        struct resumption resumption = {0};
+        int code = destination_scan(m, d, row_resume, &resumption);
+        if (code == EXIT_OK) code = deadlines_send(m, d, &resumption);
+        *count += resumption.count;
+        if (code != EXIT_OK || !resumption.has_missed) return code;
+    }
+    kvctl_say(m->k, "database %u: clients keep writing to kvd; next: stop them, and finish again", d->number);
+    return EXIT_CONDITION;
+}

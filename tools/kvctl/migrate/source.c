@@ -1,0 +1,145 @@
+#include "tools/kvctl/migrate/source.h"
+
+#include <stdlib.h>
+
+#include "client/base/hash.h"
+#include "client/base/text.h"
+
+struct kv_slice source_info_field(struct kv_slice info, const char *name)
+{
+    char pattern[64];
+    size_t size = (size_t)snprintf(pattern, sizeof pattern, "\n%s:", name);
+    const uint8_t *at = info.size == 0 ? NULL : memmem(info.data, info.size, pattern, size);
+    if (at == NULL) return kv_str("");
+    at += size;
+    const uint8_t *end = memchr(at, '\r', (size_t)(info.data + info.size - at));
+    return end == NULL ? kv_str("") : kv_slice(at, (size_t)(end - at));
+}
+
+static bool ask(struct connection *c, const char *name, const char *word, struct kv_slice *reply)
+{
+    struct kv_slice arg = kv_str(word);
+    return connection_call(c, name, &arg, 1, reply);
+}
+
+struct slot_map {
+    uint32_t count;
+    struct endpoint primaries[SOURCE_SHARDS_MAX];
+    uint16_t owner[KV_SLOTS]; /* from 1; 0: none */
+};
+
+/* One element of CLUSTER SLOTS: the first slot, the last, the primary, the replicas. */
+static bool range_read(struct connection *c, const struct endpoint *asked, struct kv_slice *reply, struct slot_map *map)
+{
+    int64_t items = reply_take(reply).number, first = reply_take(reply).number, last = reply_take(reply).number;
+    int64_t fields = reply_take(reply).number;
+    struct kv_slice host = reply_take(reply).text;
+    int64_t port = reply_take(reply).number;
+    if (items < 3 || fields < 2 || reply_skip(reply, fields - 2 + items - 3) != KV_OK || first < 0 ||
+        last >= KV_SLOTS || port <= 0 || port > UINT16_MAX || host.size >= CONNECTION_HOST_BYTES)
+        return connection_fail(c, EXIT_USAGE, "its reply to CLUSTER SLOTS is malformed");
+    struct endpoint at = *asked; /* an empty host means the one that was asked */
+    if (host.size > 0) (void)snprintf(at.host, sizeof at.host, "%.*s", (int)host.size, (const char *)host.data);
+    at.port = (uint16_t)port;
+    uint32_t i = 0;
+    while (i < map->count && (map->primaries[i].port != at.port || strcmp(map->primaries[i].host, at.host) != 0)) i++;
+    if (i == SOURCE_SHARDS_MAX) return connection_fail(c, EXIT_USAGE, "it has over %d primaries", SOURCE_SHARDS_MAX);
+    if (i == map->count) map->primaries[map->count++] = at;
+    for (int64_t slot = first; slot <= last; slot++) map->owner[slot] = (uint16_t)(i + 1);
+    return true;
+}
+
+static bool slots_read(struct source *s, const struct endpoint *asked, struct slot_map *map)
+{
+    struct connection *c = &s->failed;
+    struct kv_slice reply;
+    if (!ask(c, "CLUSTER", "SLOTS", &reply)) return false;
+    for (int64_t left = reply_take(&reply).number; left > 0; left--)
+        if (!range_read(c, asked, &reply, map)) return false;
+    for (uint32_t slot = 0; slot < KV_SLOTS; slot++)
+        if (map->owner[slot] == 0) return connection_fail(c, EXIT_NO_QUORUM, "slot %u has no primary", slot);
+    uint16_t numbers[SOURCE_SHARDS_MAX] = {0};
+    s->shard_count = 0;
+    for (uint32_t slot = 0; slot < KV_SLOTS; slot++) {
+        uint32_t owner = map->owner[slot] - 1U;
+        if (numbers[owner] == 0) {
+            s->shards[s->shard_count++] = map->primaries[owner];
+            numbers[owner] = (uint16_t)s->shard_count;
+        }
+        s->shard_of_slot[slot] = (uint16_t)(numbers[owner] - 1);
+    }
+    return true;
+}
+
+static bool discover_at(struct source *s, struct endpoint at)
+{
+    struct connection *c = &s->failed;
+    struct kv_slice reply;
+    bool is_ok = connection_open(c, &at, &s->credentials) && ask(c, "INFO", "cluster", &reply);
+    if (is_ok && kv_slice_eq(source_info_field(reply, "cluster_enabled"), kv_str("1"))) {
+        struct slot_map *map = calloc(1, sizeof *map);
+        is_ok = map != NULL ? slots_read(s, &at, map) : connection_fail(c, EXIT_INTERNAL, "out of memory");
+        s->is_cluster = s->is_cluster || is_ok;
+        free(map);
+    } else if (is_ok) {
+        s->is_cluster = false;
+        s->shard_count = 1;
+        s->shards[0] = at;
+        memset(s->shard_of_slot, 0, sizeof s->shard_of_slot);
+    }
+    connection_close(c);
+    return is_ok;
+}
+
+bool source_discover(struct source *s)
+{
+    if (discover_at(s, s->seed)) return true;
+    for (uint32_t i = 0; s->is_cluster && i < s->shard_count; i++)
+        if (discover_at(s, s->shards[i])) return true;
+    return false;
+}
+
+bool source_is_settled(struct source *s, bool needs_all)
+{
+    struct connection *c = &s->failed;
+    for (uint32_t i = 0; s->is_cluster && i < s->shard_count; i++) {
+        struct kv_slice reply;
+        bool answers = connection_open(c, &s->shards[i], &s->credentials) && ask(c, "CLUSTER", "NODES", &reply);
+        bool moves = answers && (memmem(reply.data, reply.size, "->-", 3) != NULL ||
+                                 memmem(reply.data, reply.size, "-<-", 3) != NULL);
+        connection_close(c);
+        if (moves) return connection_fail(c, EXIT_CONDITION, "it is moving a slot; next: let the resharding end");
+        if (!answers && needs_all) return false;
+    }
+    return true;
+}
+
+uint64_t source_layout(const struct source *s)
+{
+    uint64_t digest = 0;
+    for (uint32_t slot = 0; slot < KV_SLOTS; slot++) {
+        digest ^= s->shard_of_slot[slot];
+        digest = kv_random_next(&digest);
+    }
+    return digest;
+}
+
+uint32_t source_shard_of(const struct source *s, struct kv_slice key)
+{
+    return s->shard_of_slot[kv_slot(key)];
+}
+
+bool source_position(struct source *s, uint32_t shard, char id[SOURCE_ID_BYTES + 1], uint64_t *offset)
+{
+    struct connection *c = &s->failed;
+    struct kv_slice reply;
+    bool is_ok = connection_open(c, &s->shards[shard], &s->credentials) && ask(c, "INFO", "replication", &reply);
+    if (is_ok) {
+        struct kv_slice name = source_info_field(reply, "master_replid");
+        (void)snprintf(id, SOURCE_ID_BYTES + 1, "%.*s", (int)name.size, (const char *)name.data);
+        if (!kv_parse_u64(source_info_field(reply, "master_repl_offset"), offset))
+            is_ok = connection_fail(c, EXIT_USAGE, "its INFO has no replication offset");
+    }
+    connection_close(c);
+    return is_ok;
+}

@@ -1,0 +1,427 @@
+/* Compares both sides. Each side is scanned, and its keys are looked up on the other. Strings are compared in pipelined
+ * pages; anything else by a fingerprint, which the same commands compute on both sides. A key that differs is compared
+ * again after kvd has caught up, since it may just have been written. */
+#include <inttypes.h>
+#include <stdlib.h>
+
+#include "client/base/hash.h"
+#include "client/base/text.h"
+#include "tools/kvctl/migrate/migration.h"
+#include "tools/kvctl/output.h"
+
+enum { PAGE_KEYS = 256, PAGE_ELEMENTS = 256, TRIES = 3, SHOWN_MAX = 100, ID_BYTES = 48 };
+
+struct fingerprint {
+    char type[16];
+    uint64_t value, deadline_ms;
+};
+
+struct suspect {
+    struct kv_slice key;
+    uint64_t value, deadline_ms; /* of a string in kvd */
+    bool is_string, has_changed, is_settled;
+    struct fingerprint source;
+    const char *difference;
+};
+
+struct verifier {
+    struct migration *m;
+    struct destination *d; /* NULL: the database has no keyspace */
+    uint32_t database;
+    int code;
+    struct connection connections[SOURCE_SHARDS_MAX];
+    bool has_exact_deadlines; /* PEXPIRETIME, since Redis 7 */
+    struct kv_buf reply, page;
+    struct kv_arena keys;
+    uint64_t compared, different, changing;
+};
+
+/* One side's view of a key. */
+struct view {
+    struct verifier *v;
+    struct connection *connection; /* NULL: kvd */
+    struct kv_slice key;
+};
+
+static void source_failed(struct verifier *v, const struct connection *c)
+{
+    if (v->code == EXIT_OK) v->code = migration_source_failed(v->m, c);
+}
+
+/* The reply in RESP2, valid until the next call. It is empty after an error, as if the key changed its type. */
+static struct kv_slice ask(const struct view *view, enum kv_op op, const struct kv_slice *args, uint32_t count)
+{
+    struct verifier *v = view->v;
+    struct kv_slice reply = kv_str("");
+    struct kv_result r;
+    if (v->code != EXIT_OK) return reply;
+    if (view->connection != NULL) {
+        connection_queue(view->connection, kv_op_info(op)->name, args, count);
+        if (!connection_reply(view->connection, &reply)) source_failed(v, view->connection);
+        if (reply.size == 0 || reply.data[0] != RESP_ERROR) return reply;
+        struct kv_slice text = reply_take(&reply).text;
+        bool has_changed = memmem(text.data, text.size, "WRONGTYPE", 9) != NULL ||
+                           memmem(text.data, text.size, "no such key", 11) != NULL;
+        if (has_changed) return kv_str("");
+        (void)connection_fail(view->connection, EXIT_INTERNAL, "%.*s", (int)text.size, (const char *)text.data);
+        source_failed(v, view->connection);
+        return kv_str("");
+    }
+    if (v->d == NULL) return reply;
+    enum kv_err err = kv_command(v->d->kv, op, args, count, &r);
+    if (err == KV_WRONG_TYPE || err == KV_NOT_FOUND || err == KV_BAD_ARGUMENT) return reply;
+    if (err != KV_OK) {
+        v->code = kvctl_fail(v->m->k, &r);
+        return reply;
+    }
+    kv_buf_clear(&v->reply);
+    resp_to_resp2(r.value, &v->reply);
+    return kv_buf_slice(&v->reply);
+}
+
+static uint64_t leaf_hash(struct resp_value leaf, uint64_t before)
+{
+    return leaf.type == RESP_BULK && !leaf.is_null ? kv_hash64(leaf.text, before)
+                                                   : kv_hash64(kv_slice(&leaf.number, sizeof leaf.number), before);
+}
+
+static uint64_t score_hash(struct kv_slice text, uint64_t before)
+{
+    char copy[400];
+    (void)snprintf(copy, sizeof copy, "%.*s", (int)text.size, (const char *)text.data);
+    double score = strtod(copy, NULL) + 0.0; /* small sorted sets of Redis store -0 as 0 */
+    return kv_hash64(kv_slice(&score, sizeof score), before);
+}
+
+/* A sum, since the sides scan in different orders. */
+static uint64_t members_hash(const struct view *view, enum kv_op op)
+{
+    char cursor[ID_BYTES] = "0";
+    uint64_t sum = 0;
+    do {
+        struct kv_slice args[] = {view->key, kv_str(cursor), kv_str("COUNT"), kv_str("256")};
+        struct kv_slice reply = ask(view, op, args, 4);
+        if (reply_take(&reply).number != 2) break;
+        struct kv_slice next = reply_take(&reply).text;
+        (void)snprintf(cursor, sizeof cursor, "%.*s", (int)next.size, (const char *)next.data);
+        for ((void)reply_take(&reply); reply.size > 0;) {
+            uint64_t hash = leaf_hash(reply_take(&reply), 0);
+            if (op == KV_OP_HSCAN) hash = leaf_hash(reply_take(&reply), hash);
+            if (op == KV_OP_ZSCAN) hash = score_hash(reply_take(&reply).text, hash);
+            sum += hash;
+        }
+    } while (strcmp(cursor, "0") != 0);
+    return sum;
+}
+
+/* The next page: a full one if the elements so far are small. */
+static int64_t page_size(size_t reply_bytes, int64_t count)
+{
+    size_t fitting = (size_t)count * (1 << 20) / (reply_bytes + 1);
+    return fitting < 1 ? 1 : fitting > PAGE_ELEMENTS ? PAGE_ELEMENTS : (int64_t)fitting;
+}
+
+static uint64_t list_hash(const struct view *view)
+{
+    uint64_t hash = 0;
+    for (int64_t first = 0, size = 8;;) {
+        char from[21], to[21];
+        struct kv_slice args[] = {view->key, kv_slice(from, kv_format_i64(first, from)),
+                                  kv_slice(to, kv_format_i64(first + size - 1, to))};
+        struct kv_slice reply = ask(view, KV_OP_LRANGE, args, 3);
+        size_t bytes = reply.size;
+        int64_t count = reply_take(&reply).number;
+        while (reply.size > 0) hash = leaf_hash(reply_take(&reply), hash);
+        if (count < size) return hash;
+        first += count;
+        size = page_size(bytes, count);
+    }
+}
+
+/* Hashes the values of some names in a flat map. */
+static uint64_t fields_hash(struct kv_slice *reply, uint64_t hash)
+{
+    for (int64_t left = reply_take(reply).number; left >= 2; left -= 2) {
+        struct kv_slice name = reply_take(reply).text, value = *reply;
+        if (word_is(name, "last-generated-id") || word_is(name, "name") || word_is(name, "pending") ||
+            word_is(name, "last-delivered-id"))
+            hash = leaf_hash(reply_take(&value), hash);
+        if (reply_skip(reply, 1) != KV_OK) break;
+    }
+    return hash;
+}
+
+static uint64_t stream_hash(const struct view *view)
+{
+    char from[ID_BYTES] = "-", limit[21];
+    uint64_t hash = 0;
+    for (int64_t size = 8;;) {
+        struct kv_slice args[] = {view->key, kv_str(from), kv_str("+"), kv_str("COUNT"),
+                                  kv_slice(limit, kv_format_i64(size, limit))};
+        struct kv_slice reply = ask(view, KV_OP_XRANGE, args, 5);
+        size_t bytes = reply.size;
+        int64_t count = reply_take(&reply).number;
+        while (reply.size > 0) {
+            (void)reply_take(&reply);
+            struct kv_slice id = reply_take(&reply).text;
+            (void)snprintf(from, sizeof from, "(%.*s", (int)id.size, (const char *)id.data);
+            hash = kv_hash64(id, hash);
+            for (int64_t left = reply_take(&reply).number; left > 0; left--) hash = leaf_hash(reply_take(&reply), hash);
+        }
+        if (count < size) break;
+        size = page_size(bytes, count);
+    }
+    struct kv_slice reply = ask(view, KV_OP_XINFO, (struct kv_slice[]){kv_str("STREAM"), view->key}, 2);
+    hash = fields_hash(&reply, hash);
+    reply = ask(view, KV_OP_XINFO, (struct kv_slice[]){kv_str("GROUPS"), view->key}, 2);
+    for (int64_t left = reply_take(&reply).number; left > 0; left--) hash += fields_hash(&reply, 0);
+    return hash;
+}
+
+/* As both sides can tell it; 0: none. */
+static uint64_t deadline_shown(const struct verifier *v, int64_t ms)
+{
+    return ms <= 0 ? 0 : v->has_exact_deadlines ? deadline_resume(deadline_suspend((uint64_t)ms)) : 1;
+}
+
+static struct fingerprint fingerprint_of(const struct view *view)
+{
+    struct verifier *v = view->v;
+    struct fingerprint f = {.type = "none"};
+    if (view->connection == NULL && view->key.size > KV_USER_KEY_BYTES_MAX) return f;
+    struct kv_slice reply = ask(view, KV_OP_TYPE, &view->key, 1), type = reply_take(&reply).text;
+    if (type.size == 0 || word_is(type, "none")) return f;
+    (void)snprintf(f.type, sizeof f.type, "%.*s", (int)type.size, (const char *)type.data);
+    reply = ask(view, v->has_exact_deadlines ? KV_OP_PEXPIRETIME : KV_OP_PTTL, &view->key, 1);
+    int64_t ms = reply_take(&reply).number;
+    f.deadline_ms = deadline_shown(v, view->connection == NULL && ms > 0 ? (int64_t)deadline_resume((uint64_t)ms) : ms);
+    if (strcmp(f.type, "string") == 0) {
+        reply = ask(view, KV_OP_GET, &view->key, 1);
+        f.value = leaf_hash(reply_take(&reply), 0);
+    }
+    if (strcmp(f.type, "list") == 0) f.value = list_hash(view);
+    if (strcmp(f.type, "set") == 0) f.value = members_hash(view, KV_OP_SSCAN);
+    if (strcmp(f.type, "hash") == 0) f.value = members_hash(view, KV_OP_HSCAN);
+    if (strcmp(f.type, "zset") == 0) f.value = members_hash(view, KV_OP_ZSCAN);
+    if (strcmp(f.type, "stream") == 0) f.value = stream_hash(view);
+    return f;
+}
+
+static const char *difference_of(const struct fingerprint *source, const struct fingerprint *copy)
+{
+    if (strcmp(source->type, copy->type) != 0)
+        return strcmp(copy->type, "none") == 0 ? "missing" : strcmp(source->type, "none") == 0 ? "extra" : "type";
+    return source->value != copy->value ? "value" : source->deadline_ms != copy->deadline_ms ? "deadline" : NULL;
+}
+
+/* ---- pages of keys ---- */
+
+static struct connection *connection_of(struct verifier *v, struct kv_slice key)
+{
+    return &v->connections[source_shard_of(&v->m->source, key)];
+}
+
+static void page_add(struct verifier *v, struct suspect suspect)
+{
+    suspect.key = suspect.key.size == 0 ? kv_str("") : kv_arena_copy(&v->keys, suspect.key);
+    kv_buf_append(&v->page, &suspect, sizeof suspect);
+    if (v->code != EXIT_OK || (suspect.key.data != NULL && !v->page.failed)) return;
+    kvctl_say(v->m->k, "out of memory");
+    v->code = EXIT_INTERNAL;
+}
+
+static void strings_compare(struct verifier *v, struct suspect *page, size_t count)
+{
+    for (struct suspect *s = page; s < page + count; s++) {
+        if (!s->is_string) continue;
+        connection_queue(connection_of(v, s->key), "GET", &s->key, 1);
+        connection_queue(connection_of(v, s->key), v->has_exact_deadlines ? "PEXPIRETIME" : "PTTL", &s->key, 1);
+    }
+    for (struct suspect *s = page; s < page + count && v->code == EXIT_OK; s++) {
+        struct connection *c = connection_of(v, s->key);
+        struct kv_slice reply = kv_str("");
+        if (!s->is_string) continue;
+        if (!connection_reply(c, &reply)) source_failed(v, c);
+        bool is_same = leaf_hash(reply_take(&reply), 0) == s->value;
+        if (v->code == EXIT_OK && !connection_reply(c, &reply)) source_failed(v, c);
+        s->is_settled = is_same && deadline_shown(v, reply_take(&reply).number) == s->deadline_ms;
+    }
+}
+
+static void difference_report(struct verifier *v, const struct suspect *s)
+{
+    *(s->has_changed ? &v->changing : &v->different) += 1;
+    if (v->different + v->changing > SHOWN_MAX) return;
+    const char *what = s->has_changed ? "changing" : s->difference;
+    struct kv_buf line = {0};
+    if (v->m->k->format == FORMAT_JSON) {
+        struct kv_json json = output_record(&line);
+        kv_json_u64(&json, "database", v->database);
+        kv_json_bytes_member(&json, "key", s->key);
+        kv_json_str(&json, "difference", what);
+        output_record_end(&json);
+    } else {
+        kv_buf_printf(&line, "%s\t%u\t", what, v->database);
+        output_escaped(&line, s->key);
+        kv_buf_append_text(&line, "\n");
+    }
+    v->code = kvctl_print(v->m->k, &line);
+    kv_buf_free(&line);
+}
+
+static void page_compare(struct verifier *v)
+{
+    struct suspect *page = (void *)v->page.data;
+    size_t count = v->code == EXIT_OK ? v->page.size / sizeof *page : 0, open = count;
+    const struct checkpoint *checkpoint = &v->m->destinations[0].checkpoint;
+    if (count > 0) strings_compare(v, page, count);
+    for (uint32_t try = 0; try < TRIES && open > 0 && v->code == EXIT_OK; try++) {
+        if (try > 0 && (checkpoint->phase != PHASE_FOLLOW || checkpoint->owner == 0)) break;
+        if (try > 0) v->code = migration_catch_up(v->m, false);
+        open = 0;
+        for (struct suspect *s = page; s < page + count; s++) {
+            if (s->is_settled) continue;
+            struct fingerprint source = fingerprint_of(&(struct view){v, connection_of(v, s->key), s->key});
+            struct fingerprint copy = fingerprint_of(&(struct view){v, NULL, s->key});
+            s->has_changed = s->has_changed || (try > 0 && difference_of(&source, &s->source) != NULL);
+            s->source = source;
+            s->difference = difference_of(&source, &copy);
+            s->is_settled = s->difference == NULL;
+            open += !s->is_settled;
+        }
+    }
+    for (size_t i = 0; i < count && v->code == EXIT_OK; i++)
+        if (!page[i].is_settled) difference_report(v, &page[i]);
+    kv_buf_clear(&v->page);
+    kv_arena_reset(&v->keys);
+    if (v->code == EXIT_OK && migration_must_stop) v->code = MIGRATION_INTERRUPTED;
+}
+
+static int row_visit(struct migration *m, struct destination *d, const struct kv_row *row, void *context)
+{
+    (void)m, (void)d;
+    struct verifier *v = context;
+    v->compared++;
+    page_add(v, (struct suspect){.key = row->key,
+                                 .is_string = row->type.size == 0,
+                                 .value = kv_hash64(row->value, 0),
+                                 .deadline_ms = deadline_shown(v, (int64_t)deadline_resume(row->expire_ms))});
+    if (v->page.size >= PAGE_KEYS * sizeof(struct suspect)) page_compare(v);
+    return v->code;
+}
+
+/* Adds those of the keys to the page that kvd lacks. */
+static void missing_find(struct verifier *v, const struct kv_slice *keys, uint32_t count)
+{
+    bool can_ask = true;
+    for (uint32_t i = 0; i < count; i++) can_ask = can_ask && keys[i].size <= KV_USER_KEY_BYTES_MAX;
+    struct kv_slice reply = can_ask ? ask(&(struct view){.v = v}, KV_OP_EXISTS, keys, count) : kv_str("");
+    if (reply_take(&reply).number == count) return;
+    if (count == 1) {
+        v->compared++;
+        page_add(v, (struct suspect){.key = keys[0]});
+    }
+    for (uint32_t i = 0; count > 1 && i < count; i++) missing_find(v, &keys[i], 1);
+}
+
+static void shard_scan(struct verifier *v, struct connection *c)
+{
+    char cursor[ID_BYTES] = "0";
+    do {
+        struct kv_slice reply, keys[PAGE_KEYS / 2], args[] = {kv_str(cursor), kv_str("COUNT"), kv_str("256")};
+        if (!connection_call(c, "SCAN", args, 3, &reply)) {
+            source_failed(v, c);
+            return;
+        }
+        (void)reply_take(&reply);
+        struct kv_slice next = reply_take(&reply).text;
+        (void)snprintf(cursor, sizeof cursor, "%.*s", (int)next.size, (const char *)next.data);
+        for ((void)reply_take(&reply); reply.size > 0;) {
+            uint32_t count = 0;
+            while (count < sizeof keys / sizeof keys[0] && reply.size > 0) keys[count++] = reply_take(&reply).text;
+            missing_find(v, keys, count);
+        }
+        page_compare(v);
+    } while (v->code == EXIT_OK && strcmp(cursor, "0") != 0);
+}
+
+static void database_compare(struct verifier *v, uint32_t number)
+{
+    struct migration *m = v->m;
+    char text[21];
+    struct kv_slice reply, arg = kv_slice(text, kv_format_i64(number, text));
+    bool is_selected = number == v->database;
+    for (uint32_t i = 0; i < m->source.shard_count && !is_selected && v->code == EXIT_OK; i++)
+        if (!connection_call(&v->connections[i], "SELECT", &arg, 1, &reply)) {
+            if (v->connections[i].code == EXIT_CONDITION) return; /* the source has no such database */
+            source_failed(v, &v->connections[i]);
+        }
+    v->database = number;
+    v->d = NULL;
+    for (uint32_t i = 0; i <= KV_DATABASE_MAX; i++)
+        if (m->destinations[i].kv != NULL && m->destinations[i].number == number) v->d = &m->destinations[i];
+    if (v->d != NULL && v->code == EXIT_OK) v->code = destination_scan(m, v->d, row_visit, v);
+    page_compare(v);
+    for (uint32_t i = 0; i < m->source.shard_count && v->code == EXIT_OK; i++) shard_scan(v, &v->connections[i]);
+}
+
+/* Those that may have a keyspace, and then the higher ones in which the source has keys. */
+static void databases_compare(struct verifier *v)
+{
+    struct connection *c = &v->connections[0];
+    struct kv_slice reply, arg = kv_str("keyspace");
+    if (v->m->databases.has_only) {
+        database_compare(v, v->m->databases.only);
+        return;
+    }
+    for (uint32_t i = 0; i <= KV_DATABASE_MAX && v->code == EXIT_OK; i++) database_compare(v, i);
+    if (v->code == EXIT_OK && !connection_call(c, "INFO", &arg, 1, &reply)) source_failed(v, c);
+    char *info = v->code == EXIT_OK ? strndup((const char *)reply.data, reply.size) : NULL;
+    for (char *at = info; at != NULL && v->code == EXIT_OK && (at = strstr(at, "\ndb")) != NULL;) {
+        unsigned long number = strtoul(at + 3, &at, 10);
+        if (number > KV_DATABASE_MAX) database_compare(v, (uint32_t)number);
+    }
+    free(info);
+}
+
+static int summary_print(const struct verifier *v)
+{
+    struct kv_buf line = {0};
+    if (v->m->k->format == FORMAT_JSON) {
+        struct kv_json json = output_record(&line);
+        kv_json_u64(&json, "keys", v->compared);
+        kv_json_u64(&json, "different", v->different);
+        kv_json_u64(&json, "changing", v->changing);
+        output_record_end(&json);
+    } else {
+        kv_buf_printf(&line, "compared %" PRIu64 " keys: %" PRIu64 " differ, %" PRIu64 " kept changing\n", v->compared,
+                      v->different, v->changing);
+    }
+    int code = kvctl_print(v->m->k, &line);
+    kv_buf_free(&line);
+    return code == EXIT_OK && v->different + v->changing > 0 ? EXIT_CONDITION : code;
+}
+
+int migration_verify(struct migration *m)
+{
+    struct verifier *v = calloc(1, sizeof *v);
+    if (v == NULL) {
+        kvctl_say(m->k, "out of memory");
+        return EXIT_INTERNAL;
+    }
+    v->m = m;
+    for (uint32_t i = 0; i < m->source.shard_count && v->code == EXIT_OK; i++)
+        if (!connection_open(&v->connections[i], &m->source.shards[i], &m->source.credentials))
+            source_failed(v, &v->connections[i]);
+    struct kv_slice reply, key = kv_str(CHECKPOINT_KEY);
+    v->has_exact_deadlines =
+        v->code == EXIT_OK && connection_call(connection_of(v, key), "PEXPIRETIME", &key, 1, &reply);
+    if (v->code == EXIT_OK) databases_compare(v);
+    int code = v->code == EXIT_OK ? summary_print(v) : v->code;
+    for (uint32_t i = 0; i < m->source.shard_count; i++) connection_close(&v->connections[i]);
+    kv_buf_free(&v->reply);
+    kv_buf_free(&v->page);
+    kv_arena_free(&v->keys);
+    free(v);
+    return code;
+}
