@@ -5,7 +5,9 @@
  * (3) Only time forgives failures. A success does not: it may be another client's, or of the guesser's own account.
  * (4) A connection may repeat its last successful login at any time, as HTTP does with each request. Any other login
  *     on that connection ends this.
- * (5) An unknown user costs a check like any other, against the line of somebody else. */
+ * (5) An unknown user costs a check like any other, against the line of somebody else.
+ * (6) A login that was lately found wrong for its address is no guess, since its answer is known: it comes from a client
+ *     that retries an old password. It is refused after a pause of its own, and earns no penalty. */
 #include "server/gateway/auth.h"
 
 #include <assert.h>
@@ -24,13 +26,16 @@ enum {
     FAILURES_MAX = 8,      /* reaches PENALTY_MS_MAX */
     FAILURES_HELD_MAX = 4, /* up to here a login waits for the penalty to end; beyond, it is refused */
     FORGIVE_MS = 10000,    /* for each failure, from the end of the penalty */
-    IDLE_ADDRESSES_MAX = 16384
+    IDLE_ADDRESSES_MAX = 16384,
+    WRONG_MAX = 8,        /* logins that an address is remembered to have got wrong */
+    REPEAT_PAUSE_MS = 500 /* before one of them is refused again */
 };
 
 struct login {
     struct kv_list link;
     struct gate *g; /* there as long as it is pending, though its client may have left */
     gate_authenticated *done;
+    uint64_t due_ns;                /* in auth.repeats */
     struct kv_slice user, password; /* in `bytes` */
     uint8_t bytes[];
 };
@@ -48,6 +53,7 @@ struct address {
     uint32_t failures;
     uint64_t until_ns;   /* the end of the penalty */
     enum kv_err refusal; /* what logins get meanwhile */
+    struct verifier_digest wrong[WRONG_MAX]; /* newest first */
 };
 
 struct auth {
@@ -57,6 +63,8 @@ struct auth {
     struct kv_map addresses;
     struct kv_list idle; /* the longest unused first */
     uint32_t idle_count;
+    struct kv_list repeats; /* logins of (6), the first due first */
+    struct env_timer repeat_timer;
 };
 
 /* A login, against the users as they are now. */
@@ -96,6 +104,19 @@ static void attempt_log(const struct auth *a, const struct attempt *t, const str
             (unsigned long long)wait_ms);
 }
 
+/* NULL: out of memory. */
+static struct login *login_make(struct gate *g, struct kv_slice user, struct kv_slice password,
+                                gate_authenticated *done)
+{
+    struct login *l = malloc(sizeof *l + user.size + password.size);
+    if (l == NULL) return NULL;
+    *l = (struct login){
+        .g = g, .done = done, .user = {l->bytes, user.size}, .password = {l->bytes + user.size, password.size}};
+    if (user.size > 0) memcpy(l->bytes, user.data, user.size);
+    if (password.size > 0) memcpy(l->bytes + user.size, password.data, password.size);
+    return l;
+}
+
 static void login_free(struct login *l)
 {
     sodium_memzero(l->bytes, l->user.size + l->password.size);
@@ -109,6 +130,37 @@ static void login_answer(struct login *l, const struct attempt *t, enum kv_err e
     login_free(l);
 }
 
+/* ---- logins that are known to be wrong ---- */
+
+static void repeats_due(struct env_timer *timer)
+{
+    struct auth *a = container_of(timer, struct auth, repeat_timer);
+    struct env *env = a->w->env;
+    while (!kv_list_is_empty(&a->repeats)) {
+        struct login *l = container_of(a->repeats.next, struct login, link);
+        uint64_t now_ns = env_now_ns(env);
+        if (now_ns < l->due_ns) {
+            if (timer->heap_index == 0) env->ops->timer_start(env, timer, l->due_ns - now_ns);
+            return;
+        }
+        login_answer(l, &(struct attempt){0}, KV_AUTH);
+    }
+}
+
+/* False: out of memory. */
+static bool repeat_hold(struct auth *a, const struct attempt *t, struct gate *g, gate_authenticated *done)
+{
+    struct env *env = a->w->env;
+    struct login *l = login_make(g, kv_str(""), kv_str(""), done);
+    if (l == NULL) return false;
+    attempt_log(a, t, g, KV_AUTH, 0);
+    l->due_ns = env_now_ns(env) + KV_MS(REPEAT_PAUSE_MS);
+    if (kv_list_is_empty(&a->repeats)) env->ops->timer_start(env, &a->repeat_timer, KV_MS(REPEAT_PAUSE_MS));
+    kv_list_append(&a->repeats, &l->link);
+    g->pending++;
+    return true;
+}
+
 /* ---- addresses ---- */
 
 static uint64_t address_key(const struct auth *a, const struct gate *g)
@@ -120,6 +172,13 @@ static uint32_t address_failures(const struct address *p, uint64_t now_ns)
 {
     uint64_t forgiven = now_ns > p->until_ns ? (now_ns - p->until_ns) / KV_MS(FORGIVE_MS) : 0;
     return forgiven < p->failures ? p->failures - (uint32_t)forgiven : 0;
+}
+
+static bool address_got_wrong(const struct address *p, const struct verifier_digest *digest)
+{
+    bool found = false;
+    for (uint32_t i = 0; i < WRONG_MAX; i++) found |= verifier_same(&p->wrong[i], digest);
+    return found;
 }
 
 static void address_free(struct address *p)
@@ -153,6 +212,10 @@ static void address_fail(struct address *p, const struct attempt *failed, const 
     if (wait_ms > PENALTY_MS_MAX) wait_ms = PENALTY_MS_MAX;
     p->until_ns = now_ns + KV_MS(wait_ms);
     p->refusal = err == KV_AUTH ? KV_THROTTLED : err;
+    if (err == KV_AUTH) {
+        memmove(p->wrong + 1, p->wrong, (WRONG_MAX - 1) * sizeof *p->wrong);
+        p->wrong[0] = failed->digest;
+    }
     attempt_log(a, failed, g, err, wait_ms);
     if (err == KV_AUTH && p->failures > FAILURES_HELD_MAX)
         JOURNAL(a->w->journal, client, WARN, "login-throttled", "address=%s wait_ms=%llu", g->peer.host,
@@ -227,17 +290,13 @@ static struct address *address_make(struct auth *a, uint64_t key)
 static bool enqueue(struct auth *a, struct address *p, struct gate *g, const struct verifier_claim *claim,
                     gate_authenticated *done)
 {
-    struct kv_slice user = claim->user, password = claim->password;
-    struct login *l = malloc(sizeof *l + user.size + password.size);
-    if (l != NULL && p == NULL) p = address_make(a, address_key(a, g));
-    if (l == NULL || p == NULL) {
-        free(l);
+    struct login *l = login_make(g, claim->user, claim->password, done);
+    if (l == NULL) return false;
+    if (p == NULL) p = address_make(a, address_key(a, g));
+    if (p == NULL) {
+        login_free(l);
         return false;
     }
-    *l = (struct login){
-        .g = g, .done = done, .user = {l->bytes, user.size}, .password = {l->bytes + user.size, password.size}};
-    if (user.size > 0) memcpy(l->bytes, user.data, user.size);
-    if (password.size > 0) memcpy(l->bytes + user.size, password.data, password.size);
     a->idle_count -= kv_list_is_linked(&p->idle);
     kv_list_remove(&p->idle);
     kv_list_append(&p->logins, &l->link);
@@ -264,6 +323,10 @@ void auth_start(struct gate *g, struct kv_slice user, struct kv_slice password, 
     }
     memset(g->last_login, 0, sizeof g->last_login);
     struct address *p = kv_map_get(&a->addresses, address_key(a, g));
+    if (p != NULL && address_got_wrong(p, &t.digest)) {
+        if (!repeat_hold(a, &t, g, done)) done(g, KV_NO_MEMORY, NULL);
+        return;
+    }
     bool may_try = p == NULL || (!p->is_busy && env_now_ns(a->w->env) >= p->until_ns);
     if (may_try && verifier_knows(a->verifier, &t.digest)) attempt_answer(&t, g, done, KV_OK);
     else if (!enqueue(a, p, g, &t.claim, done)) done(g, KV_NO_MEMORY, NULL);
@@ -281,13 +344,14 @@ struct auth *auth_create(struct worker *w)
 {
     struct auth *a = malloc(sizeof *a);
     if (a == NULL) return NULL;
-    *a = (struct auth){.w = w, .verifier = verifier_create(w->env)};
+    *a = (struct auth){.w = w, .verifier = verifier_create(w->env), .repeat_timer = {.fire = repeats_due}};
     if (a->verifier == NULL) {
         free(a);
         return NULL;
     }
     kv_map_init(&a->addresses);
     kv_list_init(&a->idle);
+    kv_list_init(&a->repeats);
     struct verifier_digest secret = verifier_digest(a->verifier, &(struct verifier_claim){.line = ""});
     memcpy(&a->seed, secret.bytes, sizeof a->seed);
     return a;
@@ -305,6 +369,8 @@ void auth_destroy(struct auth *a)
         kv_list_each(at, &p->logins) login_free(container_of(at, struct login, link));
         free(p);
     }
+    if (a->repeat_timer.heap_index != 0) a->w->env->ops->timer_stop(a->w->env, &a->repeat_timer);
+    kv_list_each(at, &a->repeats) login_free(container_of(at, struct login, link));
     kv_map_free(&a->addresses);
     verifier_destroy(a->verifier);
     free(a);

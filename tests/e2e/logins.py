@@ -75,6 +75,18 @@ def pools():
     assert login("127.0.3.1", "shop", "right") == "+OK"
 
 
+def stale_password():
+    address = "127.0.3.2"
+    for _ in range(4):
+        assert login(address, "shop", "old").startswith("-WRONGPASS")
+        assert get(web(address), "gone", "old").status == 401
+        assert login(address, "shop", "right") == "+OK", "a client that retries locks out its neighbours"
+    assert not logged("login-throttled", address)
+    assert logged("login-failed", address) == 8
+    send(address, "shop", "old").close()
+    assert login(address, "shop", "old").startswith("-WRONGPASS")
+
+
 def guessing_in_parallel():
     address = "127.0.4.1"
     redis, kept, other = send(address, "shop", "right"), web(address), web(address)
@@ -104,6 +116,7 @@ def guessing_in_parallel():
 def stop_during_checks():
     guesses = [send(f"127.0.5.{1 + i % 200}", "shop", f"wrong{i}") for i in range(400)]
     assert login("127.0.6.1", "shop", "right") == "+OK"
+    guesses.append(send("127.0.3.2", "shop", "old"))
     node.terminate()
     until(lambda: logged(" stopped "))
     node.send_signal(signal.SIGHUP)
@@ -119,7 +132,7 @@ with open(f"{T}/kvd.log", "w") as log_file:
                             env={**os.environ, "MALLOC_PERTURB_": "165"})  # so that a use after free crashes
 try:
     until(lambda: logged(" serving "))
-    checks = [pools, guessing_in_parallel, stop_during_checks]
+    checks = [pools, stale_password, guessing_in_parallel, stop_during_checks]
     for check in checks if os.environ.get("SANITIZED") else [lack_of_memory, *checks]:
         check()
         print("ok:", check.__name__)
