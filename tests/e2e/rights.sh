@@ -98,11 +98,16 @@ denied "a grant to oneself" clerk user grant clerk admin '*'
 denied "jobs" clerk job list
 denied "status" clerk status
 denied "nodes" clerk node list
+denied "hot keys of all keyspaces" clerk hot
+denied "feature levels" clerk upgrade status
+denied "a backup" clerk backup create "$T/refused"
+denied "removing a node" clerk node remove 3
 must user add lead admin reports --new-key "$T/lead.key"
 as lead keyspace create reports --partition hash:1 >/dev/null || die "an administrator cannot create its keyspace"
 as lead --keyspace reports put k v >/dev/null || die "admin does not include write"
 denied "another keyspace's administrator" lead keyspace create mine --partition range
 denied "who is no administrator of the cluster" lead node cordon 3
+denied "replacing a node" lead node replace 3
 as lead keyspace drop reports --yes reports >/dev/null || die "an administrator cannot drop its keyspace"
 must user remove lead
 as lead keyspace list --timeout 1s >/dev/null

@@ -88,18 +88,22 @@ void nodes_ask(struct kvctl *k, struct node *nodes, uint32_t count, enum kv_op o
     }
 }
 
+int nodes_check_right(struct kvctl *k, const struct node *nodes, uint32_t count)
+{
+    for (uint32_t i = 0; i < count; i++)
+        if (nodes[i].result.err == KV_DENIED) return kvctl_fail(k, &nodes[i].result);
+    return EXIT_OK;
+}
+
 struct node *nodes_read_status(struct kvctl *k, uint32_t *count, int *code)
 {
     struct node *nodes = nodes_read(k, count, code);
     if (nodes == NULL) return NULL;
     nodes_ask(k, nodes, *count, KV_OP_KVSTATUS, NULL, 0, 0);
-    for (uint32_t i = 0; i < *count; i++) {
-        if (nodes[i].result.err != KV_DENIED) continue;
-        *code = kvctl_fail(k, &nodes[i].result);
-        nodes_free(nodes, *count);
-        return NULL;
-    }
-    return nodes;
+    *code = nodes_check_right(k, nodes, *count);
+    if (*code == EXIT_OK) return nodes;
+    nodes_free(nodes, *count);
+    return NULL;
 }
 
 uint32_t nodes_select_monitored(struct node *nodes, uint32_t count)

@@ -29,6 +29,8 @@ void nodes_free(struct node *nodes, uint32_t count);
 /* Asks every node but `except` (0: none) for `op`, each within a second. */
 void nodes_ask(struct kvctl *k, struct node *nodes, uint32_t count, enum kv_op op, const struct kv_slice *args, uint32_t arg_count,
                uint32_t except);
+/* After nodes_ask(): EXIT_OK, unless a node refused for lack of a right. Then it says so, and returns the exit code. */
+int nodes_check_right(struct kvctl *k, const struct node *nodes, uint32_t count);
 void nodes_keyspace(const struct kv_map_info *map, uint64_t id, char out[KV_NAME_BYTES_MAX + 1]); /* its name; the id if the map has none */
 
 /* nodes_read(), then the status of each. A user who may not see it is told so, not that the nodes are down. */

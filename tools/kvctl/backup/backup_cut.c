@@ -62,9 +62,8 @@ static int workers_find(struct cut *c)
     enum { WORKERS_MAX = 64 };
     int code;
     uint32_t count;
-    struct node *nodes = nodes_read(c->k, &count, &code);
+    struct node *nodes = nodes_read_status(c->k, &count, &code);
     if (nodes == NULL) return code;
-    nodes_ask(c->k, nodes, count, KV_OP_KVSTATUS, NULL, 0, 0);
     c->workers = calloc((size_t)count * WORKERS_MAX, sizeof *c->workers);
     for (uint32_t i = 0; i < count && c->workers != NULL; i++) {
         if (nodes[i].state == KV_NODE_REMOVED) continue;

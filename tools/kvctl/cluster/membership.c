@@ -164,8 +164,8 @@ struct replacement {
     uint64_t ttl_ms;
 };
 
-/* Has the leaders give the node's replicas new ids. */
-static void replace_replicas(struct kvctl *k, struct node *nodes, uint32_t count, const char *id, struct replacement *r)
+/* Has the leaders give the node's replicas new ids. An exit code. */
+static int replace_replicas(struct kvctl *k, struct node *nodes, uint32_t count, const char *id, struct replacement *r)
 {
     struct kv_slice node = kv_str(id);
     nodes_ask(k, nodes, count, KV_OP_KVREPLACE, &node, 1, r->id);
@@ -174,6 +174,7 @@ static void replace_replicas(struct kvctl *k, struct node *nodes, uint32_t count
         r->unheard += nodes[i].result.err != KV_OK;
         r->marked += nodes[i].number;
     }
+    return nodes_check_right(k, nodes, count);
 }
 
 static int replace_print(struct kvctl *k, const struct replacement *r)
@@ -242,10 +243,8 @@ int node_replace_run(struct kvctl *k, const struct args *a, const char *const *w
                   "its key, or add a node at another address and drain this one",
                   r.id);
     else if (r.contact != NULL) code = token_make(k, a, words[0], r.token, &r.ttl_ms);
-    if (code == EXIT_OK) {
-        replace_replicas(k, nodes, node_count, words[0], &r);
-        code = replace_print(k, &r);
-    }
+    if (code == EXIT_OK) code = replace_replicas(k, nodes, node_count, words[0], &r);
+    if (code == EXIT_OK) code = replace_print(k, &r);
     /* Replicas that were not marked get new ids too, as soon as the empty machine is there. */
     if (code == EXIT_OK && r.token[0] == '\0') code = replace_explain(k, &r, node_count);
     sodium_memzero(r.token, sizeof r.token);
@@ -388,6 +387,7 @@ int node_state_run(struct kvctl *k, const struct args *a, const char *const *wor
     if (code == EXIT_OK && to == KV_NODE_REMOVED && nodes[at].state != KV_NODE_REMOVED)
         removal = removal_ask(k, &nodes[at], replicas == 0 && !is_forced && !is_dry);
     else if (code == EXIT_OK && stuck > 0) removal = removal_ask(k, &nodes[at], false);
+    if (code == EXIT_OK) code = nodes_check_right(k, nodes, node_count);
     nodes_free(nodes, node_count);
     if (code != EXIT_OK) {
         kv_buf_free(&list);

@@ -45,6 +45,8 @@ static int survey_take(struct kvctl *k, struct survey *s)
     s->nodes = nodes_read(k, &s->count, &code);
     if (s->nodes == NULL) return code;
     nodes_ask(k, s->nodes, s->count, KV_OP_KVSTATUS, NULL, 0, 0);
+    code = nodes_check_right(k, s->nodes, s->count);
+    if (code != EXIT_OK) return code;
     for (uint32_t i = 0; i < s->count; i++) {
         if (s->nodes[i].json == NULL) s->down = s->nodes[i].id;
         else survey_add(s, &s->nodes[i]);

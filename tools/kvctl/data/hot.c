@@ -140,6 +140,7 @@ int hot_run(struct kvctl *k, const struct args *a, const char *const *words, uin
     snprintf(limit_text, sizeof limit_text, "%llu", (unsigned long long)limit);
     struct kv_slice argv[2] = {kv_str(limit_text), kv_str(keyspace)};
     if (code == EXIT_OK) nodes_ask(k, nodes, node_count, KV_OP_KVHOT, argv, keyspace[0] == '\0' ? 1 : 2, 0);
+    if (code == EXIT_OK) code = nodes_check_right(k, nodes, node_count);
     struct hot *hot = code == EXIT_OK ? collect(nodes, node_count, &hot_count) : NULL;
     if (hot != NULL) {
         struct kv_buf out = {0};
