@@ -35,7 +35,7 @@ struct pubsub_change { /* every message to PUBSUB_KEY and the kinds after it */
 };
 
 struct subscriber {    /* embed it; subscriber_init() first */
-    uint32_t keyspace; /* PUBSUB lists its subscriptions to the users of this one */
+    uint32_t keyspace; /* PUBSUB lists the subscriptions that it adds from now on to the users of this one */
     bool (*may_hear)(struct subscriber *s, uint32_t keyspace);
     /* `pattern` is NULL unless it matched by one. Must not subscribe or unsubscribe. */
     void (*deliver)(struct subscriber *s, const struct pubsub_message *m, const struct kv_slice *pattern);

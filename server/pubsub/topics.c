@@ -21,6 +21,7 @@ struct subscription {
     struct kv_list in_topic, in_subscriber;
     struct topic *topic;
     struct subscriber *subscriber;
+    uint32_t keyspace; /* the subscriber's, when it was made */
 };
 
 struct pubsub { /* worker.pubsub; made by the first subscription */
@@ -136,7 +137,7 @@ enum kv_err subscriber_add(struct subscriber *s, enum pubsub_kind kind, struct k
         topic_release(p, t);
         return KV_NO_MEMORY;
     }
-    *made = (struct subscription){.topic = t, .subscriber = s};
+    *made = (struct subscription){.topic = t, .subscriber = s, .keyspace = s->keyspace};
     kv_list_append(&t->subscriptions, &made->in_topic);
     kv_list_append(&s->subscriptions[kind], &made->in_subscriber);
     s->counts[kind]++;
@@ -281,7 +282,7 @@ static int64_t count_in_scope(const struct topic *t, uint32_t scope)
     int64_t count = 0;
     kv_list_each(at, &t->subscriptions)
     {
-        count += scope == 0 || container_of(at, struct subscription, in_topic)->subscriber->keyspace == scope;
+        count += scope == 0 || container_of(at, struct subscription, in_topic)->keyspace == scope;
     }
     return count;
 }

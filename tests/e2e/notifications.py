@@ -282,6 +282,25 @@ def rights():
     assert listener.push()[2] == b"__keyspace@0__:open"
     assert not any(reader.until_invalidated("open", may_flush=True))
 
+    refused = Client(2, "SELECT wages", "CLIENT TRACKING ON", hello="HELLO 3 AUTH shop secret")
+    assert refused("GET", "boss").startswith(b"-NOPERM")
+    kvctl("user", "add", "clerk", "read", "wages", "read", "default", text="secret\n")
+    clerk = Client(2, "SELECT wages", "CLIENT TRACKING ON BCAST", hello="HELLO 3 AUTH clerk secret")
+    kvctl("--keyspace", "wages", "put", "boss", "2")
+    clerk.until_invalidated("boss", may_flush=True)
+    assert refused("PING") == b"PONG" and not refused.pushes, "a refused read tells when its key changes"
+    assert refused("CLIENT", "TRACKING", "OFF") == b"OK"
+    assert refused("CLIENT", "TRACKING", "ON", "BCAST").startswith(b"-NOPERM")
+
+    both = Client(1, hello="HELLO 3 AUTH clerk secret").listen("SUBSCRIBE", "news")
+    assert both("SELECT", "wages") == b"OK"
+    both.listen("SUBSCRIBE", "raises")
+    assert reader("PUBSUB", "CHANNELS") == [b"news"] and clerk("PUBSUB", "CHANNELS") == [b"raises"]
+
+    kvctl("limit", "set", "1/h", "--user", "clerk")
+    limited = Client(2, "CLIENT TRACKING ON BCAST PREFIX a", hello="HELLO 3 AUTH clerk secret")
+    assert limited("CLIENT", "TRACKING", "ON", "BCAST", "PREFIX", "b").startswith(b"-THROTTLED")
+
 
 {"compare": compare, "events": events, "tracking": tracking, "monitor": monitor, "failures": failures,
  "rights": rights}[sys.argv[1]]()

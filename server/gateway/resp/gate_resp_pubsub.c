@@ -133,10 +133,17 @@ static bool become_subscriber(struct gate *g)
     if (c->subscriber == NULL) return false;
     c->subscriber->gate = g;
     subscriber_init(&c->subscriber->base, g->services->node);
-    c->subscriber->base.keyspace = c->keyspace;
     c->subscriber->base.may_hear = may_hear;
     c->subscriber->base.deliver = deliver;
     return true;
+}
+
+static enum kv_err subscribe_one(struct gate *g, enum pubsub_kind kind, struct kv_slice name)
+{
+    struct resp_conn *c = resp_conn(g);
+    if (!become_subscriber(g)) return KV_NO_MEMORY;
+    c->subscriber->base.keyspace = c->keyspace; /* RESP3 and MULTI allow SELECT between subscriptions */
+    return subscriber_add(&c->subscriber->base, kind, name);
 }
 
 static enum resp_ran subscribe(struct gate *g, enum pubsub_kind kind, const struct kv_slice *names, uint32_t count,
@@ -151,7 +158,7 @@ static enum resp_ran subscribe(struct gate *g, enum pubsub_kind kind, const stru
     if (!c->in_exec && !resp_rights_admit(g, &demand, 1, out)) return RESP_RAN;
     c->is_pushing = !c->in_exec;
     for (uint32_t i = 0; i < count; i++) {
-        enum kv_err err = become_subscriber(g) ? subscriber_add(&c->subscriber->base, kind, names[i]) : KV_NO_MEMORY;
+        enum kv_err err = subscribe_one(g, kind, names[i]);
         if (err == KV_OK) {
             put_push(c, out, 3, kinds[kind].subscribe);
             resp_put_bulk(out, names[i]);

@@ -4,6 +4,7 @@
 #include "server/cluster/keyspaces.h"
 #include "server/gateway/host.h"
 #include "server/gateway/resp/gate_resp_listener.h"
+#include "server/gateway/resp/gate_resp_rights.h"
 
 /* CLIENT TRACKING. A tracked key or prefix is a subscription. Replies and changes reach this node by different ways:
  * (1) A key is tracked from when its read is submitted, so every later change finds it.
@@ -192,6 +193,7 @@ static void invalidate_own(struct resp_tracking *t, const struct kv_txn_command 
 static void track_reads(struct resp_tracking *t, const struct kv_txn_command *c, uint32_t keyspace)
 {
     if ((!kv_op_reads(c->op) && !kv_op_is_script(c->op)) || kv_op_has(c->op, KV_CMD_BLOCKS)) return;
+    if (!may_read(t, keyspace)) return; /* the read is refused, and must not learn when its key changes */
     if (!t->options.is_broadcast && t->base.counts[PUBSUB_KEY] == 0) t->has_keyspaces = false;
     else if (keyspace != t->keyspace) t->has_keyspaces = true;
     t->keyspace = keyspace;
@@ -325,6 +327,14 @@ static bool tracking_begin(struct resp_listener *l, struct kv_buf *out)
     return false;
 }
 
+/* BCAST needs no later read, so it is admitted as a subscription is. */
+static bool broadcast_admit(struct gate *g, struct kv_buf *out)
+{
+    struct kv_slice name = kv_str("CLIENT TRACKING");
+    struct access_demand demand = {resp_conn(g)->keyspace, RIGHT_READ, .counts = true, .words = &name, .word_count = 1};
+    return resp_rights_admit(g, &demand, 1, out);
+}
+
 enum resp_ran resp_tracking_run(struct gate *g, const struct kv_slice *a, uint32_t n, struct kv_buf *out)
 {
     struct resp_conn *c = resp_conn(g);
@@ -343,6 +353,7 @@ enum resp_ran resp_tracking_run(struct gate *g, const struct kv_slice *a, uint32
         struct resp_listener *l = resp_listener_has_feature(g, out) ? resp_listener_of(g, out) : NULL;
         if (l == NULL) return RESP_RAN;
         if (!resp_listener_is_ready(l, CHANGES_KEYS)) return RESP_WAITS;
+        if (options.is_broadcast && !broadcast_admit(g, out)) return RESP_RAN;
         if ((!was_on && !tracking_begin(l, out)) ||
             (options.is_broadcast && !prefixes_add(&l->tracking->base, a, n, out))) {
             if (!was_on) resp_tracking_end(l);
