@@ -45,6 +45,11 @@ struct host_stats host_stats(const struct host *h);
 bool host_admit(struct gate *g);
 /* Its gate produces output only as it is taken, so a slow peer costs nothing and gets more patience. */
 void host_stream(struct gate *g);
+/* Appends bytes to its output that other connections get too. *copy is NULL for the first of them, and is valid until
+ * the end of the event. The gate must append more to `out` afterwards. */
+struct host_shared;
+void host_put_shared(struct gate *g, struct kv_slice bytes, struct host_shared **copy);
+size_t host_queued_bytes(struct gate *g); /* its `out`, and the shared bytes that belong in it */
 /* Escaping can make one reply larger than limit.output. A gate announces it, and the largest does not count. */
 void host_excuse_reply(struct gate *g, size_t bytes);
 uint64_t host_stalled_ns(struct gate *g); /* how long output has waited without a sign that the peer reads */

@@ -20,7 +20,7 @@ static size_t held_bytes(const struct conn *c)
     const struct gate *g = &c->gate;
     if (c->dead || c->is_evicted || g->is_node) return 0;
     size_t bytes = budget_buffer_bytes(&c->in) + budget_buffer_bytes(&c->out) + budget_buffer_bytes(&c->sending) +
-                   g->ops->held_bytes(g) + (c->tls != NULL ? tls_pending(c->tls) : 0);
+                   c->shared.held_bytes + g->ops->held_bytes(g) + (c->tls != NULL ? tls_pending(c->tls) : 0);
     bool may_be_node = g->ops->serves_nodes && g->is_stranger && bytes <= HANDSHAKE_BYTES;
     return may_be_node ? 0 : bytes;
 }

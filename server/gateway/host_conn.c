@@ -21,6 +21,7 @@ static void buffers_free(struct conn *c)
     kv_buf_free(&c->out);
     kv_buf_free(&c->sending);
     host_budget_charge(c);
+    host_shared_drop(c);
 }
 
 static void conn_free(struct conn *c)
@@ -95,6 +96,7 @@ struct conn *host_conn_make(const struct front *front, const struct env_addr *pe
     c->socket.on_bytes = host_io_on_bytes;
     c->socket.on_close = on_close;
     c->out.size_max = 0;
+    kv_list_init(&c->shared.uses);
     c->account.evict = host_budget_evict;
     c->progress_ns = env_now_ns(h->w->env);
     c->gate = (struct gate){.ops = front->ops,

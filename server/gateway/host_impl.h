@@ -10,6 +10,7 @@
  *   host_listen.c    ports, accepting, limit.connections
  *   host_conn.c      a connection's life, and the limits that end it
  *   host_io.c        its input and output
+ *   host_shared.c    output that it has in common with others
  *   host_budget.c    its part in limit.client_memory
  *   host_requests.c  its requests in flight, and their flow control
  *   host_stall.c     whether its peer still reads
@@ -54,6 +55,11 @@ struct conn {
     size_t sent;                                  /* of `sending` */
     uint64_t progress_ns;                         /* when output last moved, or began to wait */
     uint64_t heard_ns;                            /* when input last came while output waited */
+    struct {
+        struct kv_list uses; /* in the order of the output */
+        size_t gap_bytes;    /* of `out`, before the last use */
+        size_t unsent_bytes, held_bytes;
+    } shared;
     struct budget_account account;
     size_t charged_out_bytes;                     /* out.size when it was last charged */
     bool is_evicted;                              /* by limit.client_memory: it is closing, and counts no more */
@@ -87,6 +93,8 @@ struct host {
     size_t window_bytes; /* of all connections */
     uint32_t busy_count; /* connections with requests or output under way, at the last tick */
     struct kv_buf plain; /* what one read of a TLS connection held */
+    struct kv_buf step;  /* of shared output, before it is encrypted */
+    uint32_t sharing_count; /* connections that have shared output to send */
     uint64_t next_id;
     uint64_t access_serial; /* that the connections were last checked against */
     uint64_t commands;      /* of connections that are gone */
@@ -134,6 +142,10 @@ void host_io_update_reading(struct conn *c); /* after anything that (3) depends 
 void host_io_stop_reading(struct conn *c);
 void host_io_flush(struct conn *c); /* at the end of a turn: resumes input, sends output, closes if it has finished */
 size_t host_io_unsent_bytes(const struct conn *c);
+
+/* host_shared.c; both may close any client's connection */
+void host_shared_take(struct conn *c, struct kv_buf *step); /* moves the start of its output, `out` included, there */
+void host_shared_drop(struct conn *c);
 
 /* host_budget.c */
 void host_budget_charge(struct conn *c); /* after its memory has changed; may close any client's connection */

@@ -129,10 +129,23 @@ static void write_done(struct env_write *write, enum kv_err err)
     else if (!c->dead && more) host_touch(&c->gate);
 }
 
+static void take_shared(struct conn *c, bool is_last)
+{
+    struct kv_buf *step = c->tls != NULL ? &c->h->step : &c->sending;
+    host_shared_take(c, step);
+    if (c->tls == NULL) return;
+    if (step->failed) c->sending.failed = true;
+    else tls_seal(c->tls, kv_buf_slice(step), is_last && c->out.size == 0 && !c->out.failed, &c->sending);
+    kv_buf_clear(step);
+    kv_buf_shrink(step, WRITE_BYTES_MAX);
+}
+
 static void write_begin(struct conn *c, bool is_last)
 {
     assert(!c->writing && c->sending.size == 0);
-    if (c->tls != NULL && !c->out.failed) {
+    if (c->shared.unsent_bytes > 0) {
+        take_shared(c, is_last);
+    } else if (c->tls != NULL && !c->out.failed) {
         tls_seal(c->tls, kv_buf_slice(&c->out), is_last, &c->sending);
         kv_buf_clear(&c->out);
     } else if (c->tls == NULL && c->out.size > 0) {
@@ -147,7 +160,7 @@ static void write_begin(struct conn *c, bool is_last)
 size_t host_io_unsent_bytes(const struct conn *c)
 {
     assert(!c->writing || c->sent < c->sending.size);
-    size_t bytes = c->out.size + (c->writing ? c->sending.size - c->sent : 0);
+    size_t bytes = c->out.size + c->shared.unsent_bytes + (c->writing ? c->sending.size - c->sent : 0);
     return c->tls != NULL ? bytes + tls_pending(c->tls) : bytes;
 }
 

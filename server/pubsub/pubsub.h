@@ -6,6 +6,7 @@
 /* Publish and subscribe (docs/pubsub.md). A subscription is known only to its node, and a message is relayed once to
  * every gateway that this node has a link to. Nothing is stored or sent again. All functions are for worker 0. */
 struct pubsub;
+struct host_shared;
 
 enum pubsub_kind {
     PUBSUB_CHANNEL,
@@ -37,8 +38,10 @@ struct pubsub_change { /* every message to PUBSUB_KEY and the kinds after it */
 struct subscriber {    /* embed it; subscriber_init() first */
     uint32_t keyspace; /* PUBSUB lists the subscriptions that it adds from now on to the users of this one */
     bool (*may_hear)(struct subscriber *s, uint32_t keyspace);
-    /* `pattern` is NULL unless it matched by one. Must not subscribe or unsubscribe. */
-    void (*deliver)(struct subscriber *s, const struct pubsub_message *m, const struct kv_slice *pattern);
+    /* `pattern` is NULL unless it matched by one. Must not subscribe or unsubscribe. *copy is NULL for the first
+     * receiver of a message, and keeps its value for the others. */
+    void (*deliver)(struct subscriber *s, const struct pubsub_message *m, const struct kv_slice *pattern,
+                    struct host_shared **copy);
     uint32_t counts[PUBSUB_KINDS];
     /* private */
     struct worker *w;

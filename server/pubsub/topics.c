@@ -218,55 +218,59 @@ void subscriber_free(struct subscriber *s)
 
 /* ---- messages ---- */
 
-static int64_t reach_topic(struct topic *t, const struct pubsub_message *m, bool delivers)
+/* With `copy` NULL, both only count. */
+static int64_t reach_topic(struct topic *t, const struct pubsub_message *m, struct host_shared **copy)
 {
     int64_t receivers = 0;
     kv_list_each(at, &t->subscriptions)
     {
         struct subscriber *s = container_of(at, struct subscription, in_topic)->subscriber;
         if (!s->may_hear(s, m->keyspace)) continue;
-        if (delivers) s->deliver(s, m, t->kind == PUBSUB_PATTERN ? &t->name : NULL);
+        if (copy != NULL) s->deliver(s, m, t->kind == PUBSUB_PATTERN ? &t->name : NULL, copy);
         receivers++;
     }
     return receivers;
 }
 
-static int64_t reach(struct worker *w, const struct pubsub_message *m, bool delivers)
+static int64_t reach(struct worker *w, const struct pubsub_message *m, struct host_shared **copy)
 {
     struct topic *t = topic_find(w->pubsub, m->is_sharded ? PUBSUB_SHARD_CHANNEL : PUBSUB_CHANNEL, m->channel);
-    int64_t receivers = t == NULL ? 0 : reach_topic(t, m, delivers);
+    int64_t receivers = t == NULL ? 0 : reach_topic(t, m, copy);
     if (w->pubsub == NULL || m->is_sharded) return receivers;
     kv_list_each(at, &w->pubsub->topics[PUBSUB_PATTERN])
     {
         t = container_of(at, struct topic, in_kind);
-        if (kv_glob_match(t->name, m->channel, false)) receivers += reach_topic(t, m, delivers);
+        if (kv_glob_match(t->name, m->channel, false)) receivers += reach_topic(t, m, copy);
     }
     return receivers;
 }
 
 int64_t pubsub_deliver(struct worker *w, const struct pubsub_message *m)
 {
-    return reach(w, m, true);
+    struct host_shared *copy = NULL;
+    return reach(w, m, &copy);
 }
 
 int64_t pubsub_receivers(struct worker *w, const struct pubsub_message *m)
 {
-    return reach(w, m, false);
+    return reach(w, m, NULL);
 }
 
 void pubsub_deliver_to(struct worker *w, enum pubsub_kind kind, struct kv_slice name, const struct pubsub_change *c)
 {
     struct topic *t = topic_find(w->pubsub, kind, name);
-    if (t != NULL) (void)reach_topic(t, &c->message, true);
+    struct host_shared *copy = NULL;
+    if (t != NULL) (void)reach_topic(t, &c->message, &copy);
 }
 
 void pubsub_deliver_by_prefix(struct worker *w, struct kv_slice key, const struct pubsub_change *c)
 {
+    struct host_shared *copy = NULL;
     if (w->pubsub == NULL) return;
     kv_list_each(at, &w->pubsub->topics[PUBSUB_PREFIX])
     {
         struct topic *t = container_of(at, struct topic, in_kind);
-        if (begins_with(key, t->name)) (void)reach_topic(t, &c->message, true);
+        if (begins_with(key, t->name)) (void)reach_topic(t, &c->message, &copy);
     }
 }
 

@@ -1,6 +1,7 @@
 """Node 1 of three, with a limit.client_memory of 16 MiB."""
 import json
 import os
+import random
 
 from http_lib import Client, connect, kvctl, run, until
 from resp_lib import Redis, command
@@ -54,15 +55,32 @@ def ordinary_load_is_spared():
     assert admin.info("evicted_clients") == admin.info("kvd_evicted_transactions") == 0
 
 
+def a_message_counts_once():
+    clients = [Redis() for _ in range(60)]
+    for c in clients:
+        c("SUBSCRIBE", "all")
+    messages = [random.Random(size).randbytes(size) for size in (1000000, 0, 1023, 1024, 5000, 1, 300000)]
+    for message in messages:
+        assert admin("PUBLISH", "all", message) == len(clients)
+    clients.pop(0).close()  # the others still need what it was charged for
+    for c in clients:
+        c.send("PING")
+        assert [c.read()[-1] for _ in range(len(messages) + 1)] == messages + [b""]
+        c.close()
+    assert admin.info("evicted_clients") == 0
+    until("the memory is back", lambda: used() < LIMIT // 16)
+
+
 def stalled_subscribers():
     stalled, reader = [Redis() for _ in range(8)], Redis()
-    for c in stalled + [reader]:
-        c("SUBSCRIBE", "news")
+    for i, c in enumerate(stalled):
+        c("SUBSCRIBE", f"news{i}")
+    reader("PSUBSCRIBE", "news*")
 
     def publish():
-        for _ in range(60):
-            admin("PUBLISH", "news", MB[:200000])
-            assert reader.read()[2] == MB[:200000]
+        for i in range(8 * 50):
+            admin("PUBLISH", f"news{i % 8}", MB[:200000])
+            assert reader.read()[3] == MB[:200000]
             used()
     is_bounded(stalled, publish)
 
@@ -121,5 +139,5 @@ def it_is_reported():
     assert "client-evicted" in log and "transaction-evicted" in log and "protocol=native" not in log
 
 
-run(ordinary_load_is_spared, stalled_subscribers, unread_replies, unfinished_commands, queued_commands,
-    subscriptions, unfinished_uploads, transactions_are_refused_whole, it_is_reported)
+run(ordinary_load_is_spared, a_message_counts_once, stalled_subscribers, unread_replies, unfinished_commands,
+    queued_commands, subscriptions, unfinished_uploads, transactions_are_refused_whole, it_is_reported)

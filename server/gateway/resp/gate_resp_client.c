@@ -1,4 +1,5 @@
 #include "client/base/text.h"
+#include "server/gateway/host.h"
 #include "server/gateway/resp/gate_resp.h"
 #include "server/gateway/resp/gate_resp_blocking.h"
 #include "server/gateway/resp/gate_resp_database.h"
@@ -59,7 +60,7 @@ static void describe(struct gate *self, struct gate *g, struct kv_buf *out)
         (unsigned long long)g->id, peer, local, c->name, (unsigned long long)((now - g->opened_ns) / KV_SECONDS(1)),
         (unsigned long long)((now > c->active_ns ? now - c->active_ns : 0) / KV_SECONDS(1)), flags_of(g),
         resp_database_of(g, c->keyspace), resp_pubsub_count(c, PUBSUB_CHANNEL), resp_pubsub_count(c, PUBSUB_PATTERN),
-        resp_pubsub_count(c, PUBSUB_SHARD_CHANNEL), g->out->size + c->held_bytes, g->pending, command, c->user,
+        resp_pubsub_count(c, PUBSUB_SHARD_CHANNEL), host_queued_bytes(g) + c->held_bytes, g->pending, command, c->user,
         resp_is_tracking(c) ? 0 : -1, c->protocol, c->lib_name, c->lib_version);
 }
 

@@ -48,14 +48,15 @@ static void put_push(const struct resp_conn *c, struct kv_buf *out, int count, c
 
 bool resp_pubsub_drop_if_slow(struct gate *g)
 {
-    if (g->out->size <= g->services->output_bytes_max / 2) return false; /* as much again may be on its way */
+    if (host_queued_bytes(g) <= g->services->output_bytes_max / 2) return false; /* as much again may be on its way */
     JOURNAL(host_worker(g)->journal, client, WARN, "slow-subscriber", "peer=%s:%u unread=%zu reason=limit.output",
-            g->peer.host, g->peer.port, g->out->size);
+            g->peer.host, g->peer.port, host_queued_bytes(g));
     host_drop(g);
     return true;
 }
 
-static void deliver(struct subscriber *s, const struct pubsub_message *m, const struct kv_slice *pattern)
+static void deliver(struct subscriber *s, const struct pubsub_message *m, const struct kv_slice *pattern,
+                    struct host_shared **copy)
 {
     struct resp_subscriber *self = container_of(s, struct resp_subscriber, base);
     struct gate *g = self->gate;
@@ -68,7 +69,12 @@ static void deliver(struct subscriber *s, const struct pubsub_message *m, const 
         put_push(resp_conn(g), g->out, 3, m->is_sharded ? "smessage" : "message");
     }
     resp_put_bulk(g->out, m->channel);
-    resp_put_bulk(g->out, m->payload);
+    char size[21];
+    kv_buf_append_u8(g->out, RESP_BULK);
+    kv_buf_append(g->out, size, kv_format_i64((int64_t)m->payload.size, size));
+    kv_buf_append(g->out, "\r\n", 2);
+    host_put_shared(g, m->payload, copy);
+    kv_buf_append(g->out, "\r\n", 2);
     host_touch(g);
 }
 

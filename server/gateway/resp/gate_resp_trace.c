@@ -59,9 +59,10 @@ static bool may_hear(struct subscriber *s, uint32_t keyspace)
     return is_administrator(container_of(s, struct resp_listener, monitor)->gate);
 }
 
-static void deliver(struct subscriber *s, const struct pubsub_message *m, const struct kv_slice *pattern)
+static void deliver(struct subscriber *s, const struct pubsub_message *m, const struct kv_slice *pattern,
+                    struct host_shared **copy)
 {
-    (void)pattern;
+    (void)pattern, (void)copy;
     struct resp_listener *l = container_of(s, struct resp_listener, monitor);
     if (!resp_listener_has_room(l)) return;
     kv_buf_append_u8(l->gate->out, RESP_STATUS);

@@ -154,9 +154,10 @@ static bool may_hear(struct subscriber *s, uint32_t keyspace)
     return resp_listener_has_room(container_of(s, struct resp_tracking, base)->listener);
 }
 
-static void deliver(struct subscriber *s, const struct pubsub_message *m, const struct kv_slice *pattern)
+static void deliver(struct subscriber *s, const struct pubsub_message *m, const struct kv_slice *pattern,
+                    struct host_shared **copy)
 {
-    (void)pattern;
+    (void)pattern, (void)copy;
     struct resp_tracking *t = container_of(s, struct resp_tracking, base);
     const struct pubsub_change *change = (const void *)m;
     if (change->is_flush) {
