@@ -50,6 +50,9 @@ void host_stream(struct gate *g);
 struct host_shared;
 void host_put_shared(struct gate *g, struct kv_slice bytes, struct host_shared **copy);
 size_t host_queued_bytes(struct gate *g); /* its `out`, and the shared bytes that belong in it */
+/* True: the peer's machine has acknowledged all output, which it does not do for a closed socket. The next request then
+ * runs even if the input has ended. */
+bool host_confirm_listener(struct gate *g);
 /* Escaping can make one reply larger than limit.output. A gate announces it, and the largest does not count. */
 void host_excuse_reply(struct gate *g, size_t bytes);
 uint64_t host_stalled_ns(struct gate *g); /* how long output has waited without a sign that the peer reads */

@@ -47,6 +47,8 @@ struct conn {
     struct tls_session *tls;        /* NULL: none */
     size_t window_bytes;            /* of its requests in flight */
     size_t excused_bytes;           /* see host_excuse_reply() */
+    uint64_t written_bytes;         /* handed to the socket so far */
+    bool is_listening;              /* see host_confirm_listener() */
     uint64_t acked_bytes;           /* by the peer, when last asked */
     uint64_t taking_ns;             /* until when the peer counts as reading */
     bool is_stream;                 /* see host_stream() */

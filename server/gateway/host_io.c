@@ -105,6 +105,7 @@ static void write_next(struct conn *c)
     c->part = kv_slice(rest.data, rest.size < WRITE_BYTES_MAX ? rest.size : WRITE_BYTES_MAX);
     c->write = (struct env_write){.done = write_done, .parts = &c->part, .part_count = 1};
     c->writing = true;
+    c->written_bytes += c->part.size;
     c->progress_ns = env_now_ns(c->h->w->env);
     c->h->w->env->ops->write(c->h->w->env, &c->socket, &c->write);
 }

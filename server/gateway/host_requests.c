@@ -34,6 +34,7 @@ void host_prefetch(const struct request *r)
 static void request_done(struct request *r, const struct kv_reply *reply)
 {
     struct conn *c = r->owner;
+    if (r->needs_client) c->is_listening = false;
     if (!c->gate.is_node) traffic_end(&c->h->traffic, &c->gate, r, reply);
     if (!host_answered(&c->gate)) return;
     c->gate.ops->reply(&c->gate, reply);
@@ -43,7 +44,17 @@ static void request_done(struct request *r, const struct kv_reply *reply)
 bool host_owner_is_gone(const struct request *r)
 {
     struct conn *c = r->owner;
-    return c->dead || c->gate.closing || c->has_input_ended || r->w->env->ops->is_hung_up(r->w->env, &c->socket);
+    if (c->dead || c->gate.closing) return true;
+    return !c->is_listening && (c->has_input_ended || r->w->env->ops->is_hung_up(r->w->env, &c->socket));
+}
+
+bool host_confirm_listener(struct gate *g)
+{
+    struct conn *c = conn_of(g);
+    struct env *env = c->h->w->env;
+    c->is_listening = env->ops->acked_bytes != NULL && host_io_unsent_bytes(c) == 0 &&
+                      env->ops->acked_bytes(env, &c->socket) >= c->written_bytes;
+    return c->is_listening;
 }
 
 /* What a request counts against WINDOW_BYTES. Small ones are limited by their number alone. */

@@ -90,6 +90,45 @@ def blocking_commands_are_cancelled():
     assert admin("EXISTS", "behind") == 0
 
 
+def elements_that_are_there_are_popped():
+    admin("RPUSH", "jobs", *"abcde")
+    assert replies(b"BLPOP jobs 0\r\nBRPOP none jobs 0\r\nBLMOVE jobs taken LEFT LEFT 0\r\nLLEN jobs\r\n") == [
+        [b"jobs", b"a"], [b"jobs", b"e"], b"b", 2]
+    assert replies(b"ZADD z 1 m\r\nBZPOPMIN z 0\r\nBZPOPMIN z 0\r\nPING\r\n") == [1, [b"z", b"m", b"1"]]
+    admin("XGROUP", "CREATE", "log", "g", 0, "MKSTREAM")
+    admin("XADD", "log", "1-1", "f", "v")
+    entries = [[b"log", [[b"1-1", [b"f", b"v"]]]]]
+    assert replies(b"XREAD BLOCK 0 STREAMS log 0\r\nXREADGROUP GROUP g c BLOCK 0 STREAMS log >\r\n") == [entries] * 2
+    answer = ask(PORT, b"HELLO 3\r\nPING\r\nXREADGROUP GROUP g c BLOCK 0 STREAMS log 0\r\n")
+    assert b"+PONG\r\n%1\r\n$3\r\nlog\r\n" in answer, answer
+    answer = ask(PORT, b"HELLO 3\r\nCLIENT TRACKING on BCAST\r\nBLPOP jobs 0\r\n")
+    assert answer.endswith(b"\r\n") and admin("LLEN", "jobs") == 2 - answer.count(b"$1\r\nc\r\n"), answer
+    admin("DEL", "jobs", "taken", "log")
+
+
+def a_closed_client_pops_nothing():
+    if TLS:  # it takes seconds, and depends on TCP alone
+        return
+    admin("RPUSH", "kept", "job")
+    client = Redis()
+    client("PING")
+    client.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, 1)  # the command and the FIN come together
+    client.send("BLPOP", "kept", 0)
+    client.close()
+    no_connection_is_left()
+    assert admin("LPOP", "kept") == b"job"
+
+
+def subscribers_get_what_was_published():
+    message = bytes(range(256)) * 4000
+
+    def publish():
+        until("it has subscribed", lambda: admin("PUBSUB", "NUMSUB", "large")[1] == 1)
+        for _ in range(8):
+            admin("PUBLISH", "large", message)
+    assert replies(b"SUBSCRIBE large\r\n", before_end=publish)[1:] == [[b"message", b"large", message]] * 8
+
+
 def subscriptions_end():
     assert replies(b"SUBSCRIBE news\r\n") == [[b"subscribe", b"news", 1]]
     until("no subscriber", lambda: admin("PUBLISH", "news", "x") == 0)
@@ -120,5 +159,6 @@ def no_connection_is_left():
     until("only this one", lambda: admin.info("connected_clients") == 1)
 
 
-run(commands, transactions, long_pipelines, blocking_commands_are_cancelled, subscriptions_end, http_requests,
-    watches_end, websocket_requests_are_answered, no_connection_is_left)
+run(commands, transactions, long_pipelines, blocking_commands_are_cancelled, elements_that_are_there_are_popped,
+    a_closed_client_pops_nothing, subscribers_get_what_was_published, subscriptions_end, http_requests, watches_end,
+    websocket_requests_are_answered, no_connection_is_left)

@@ -9,7 +9,7 @@
 
 /* Every attempt is an ordinary request, with the client's rights and an idempotency key of its own. Only the
  * first counts against rate limits. A timeout never interrupts one, so an element that was popped is always sent. */
-enum { KEYS_MAX = 1024 };
+enum { KEYS_MAX = 1024, RECEIPT_POLL_MS = 5, RECEIPT_MS_MAX = 2000 };
 #define TIMEOUT_MS_MAX (UINT64_C(100) * 365 * 24 * 3600 * 1000) /* longer is for ever */
 #define NULL_ARRAY     "*-1\r\n"
 #define OUT_OF_MEMORY  "-BUSY out of memory (applied: no)\r\n"
@@ -23,6 +23,9 @@ struct resp_blocked {
     struct kv_keys keys; /* those that it waits for */
     uint32_t unresolved; /* the keys before this one have no "$" in place of a stream id */
     bool is_resolving, is_submitting, is_counted;
+    uint8_t sent_type; /* the first byte of the reply, if it was sent ahead */
+    struct env_timer receipt_timer;
+    uint64_t receipt_until_ns;
 };
 
 void resp_blocking_reset(struct gate *g)
@@ -32,6 +35,7 @@ void resp_blocking_reset(struct gate *g)
     resp_conn(g)->blocked = NULL;
     g->is_parked = false;
     blocked_end(&b->base);
+    if (b->sent_type != 0) g->services->env->ops->timer_stop(g->services->env, &b->receipt_timer);
     if (b->is_submitting) return; /* submit() frees it: the request still borrows its arguments */
     kv_arena_free(&b->memory);
     free(b);
@@ -41,13 +45,14 @@ static void finish(struct resp_blocked *b, const char *reply)
 {
     struct gate *g = b->gate;
     uint64_t id = b->request.id;
+    bool has_begun = b->sent_type != 0; /* as another reply */
+    if (has_begun) g->closing = true;
     resp_blocking_reset(g);
-    resp_slot_answer(g, id, kv_str(reply));
+    resp_slot_answer(g, id, kv_str(has_begun ? "" : reply));
     host_touch(g);
 }
 
-/* A client that has closed looks like one that has only finished sending. As in Redis, the command gets no reply, and
- * those behind it do not run. */
+/* As in Redis, the command gets no reply, and those behind it do not run. */
 static void cancel(struct resp_blocked *b)
 {
     b->gate->closing = true;
@@ -149,17 +154,74 @@ static bool is_transient(const struct kv_reply *reply)
                                                reply->err == KV_UNAVAILABLE || reply->err == KV_BUSY);
 }
 
+/* ---- an element for a client whose input has ended ---- */
+
+static void await_receipt(struct env_timer *t)
+{
+    struct resp_blocked *b = container_of(t, struct resp_blocked, receipt_timer);
+    struct env *env = b->gate->services->env;
+    worker_clock_forget(b->base.w);
+    if (b->gate->closing || b->base.w->stopping) cancel(b);
+    else if (host_confirm_listener(b->gate)) attempt(b);
+    else if (env_now_ns(env) >= b->receipt_until_ns) cancel(b);
+    else env->ops->timer_start(env, t, KV_MS(RECEIPT_POLL_MS));
+}
+
+/* A client that has closed would take the element with it, and looks like one that has only finished sending. TCP tells
+ * them apart only when it is given data. So the reply's first byte goes ahead, and the pop waits for its receipt.
+ * False: the command has waited before, or no such byte can be sent. */
+static bool ask_for_receipt(struct resp_blocked *b)
+{
+    struct gate *g = b->gate;
+    struct resp_conn *c = resp_conn(g);
+    struct env *env = g->services->env;
+    if (g->closing || b->base.links != NULL || b->sent_type != 0) return false;
+    bool gets_pushes = c->subscriber != NULL || c->listener != NULL; /* one could land inside the reply */
+    if (gets_pushes || resp_slot(c, b->request.id)->is_silent) return false;
+    bool is_map = b->base.type == VALUE_STREAM && c->protocol == 3;
+    b->sent_type = kv_op_has(b->request.op, KV_CMD_MOVES) ? RESP_BULK : is_map ? RESP_MAP : RESP_ARRAY;
+    kv_buf_append_u8(g->out, b->sent_type);
+    host_touch(g);
+    b->receipt_until_ns = env_now_ns(env) + KV_MS(RECEIPT_MS_MAX);
+    b->receipt_timer.fire = await_receipt;
+    env->ops->timer_start(env, &b->receipt_timer, KV_MS(RECEIPT_POLL_MS));
+    return true;
+}
+
+static void send_rest(struct resp_blocked *b, struct kv_slice reply)
+{
+    struct gate *g = b->gate;
+    uint64_t id = b->request.id;
+    uint8_t sent_type = b->sent_type;
+    assert(g->out->size == 0); /* all was received, and nothing is pushed to it */
+    resp_blocking_reset(g);
+    resp_slot_answer(g, id, reply);
+    bool fits = g->out->size > 0 && kv_buf_slice(g->out).data[0] == sent_type;
+    kv_buf_consume(g->out, fits ? 1 : g->out->size);
+    if (!fits) g->closing = true;
+}
+
+static bool is_null(struct kv_slice reply)
+{
+    return kv_slice_eq(reply, kv_str(NULL_ARRAY)) || kv_slice_eq(reply, kv_str("_\r\n"));
+}
+
 bool resp_blocking_reply(struct gate *g, const struct kv_reply *reply)
 {
     struct resp_blocked *b = resp_conn(g)->blocked;
     if (reply->err == KV_CLOSED && reply->applied == KV_APPLIED_NO) { /* request_is_orphan() */
-        cancel(b);
+        if (!ask_for_receipt(b)) cancel(b);
+        return true;
+    }
+    if (b->sent_type != 0) {
+        if (reply->err == KV_OK && !is_null(reply->value)) send_rest(b, reply->value);
+        else cancel(b);
         return true;
     }
     if (b->is_resolving) {
         if (reply->err == KV_OK && resolved(b, reply->value)) return true;
     } else if (reply->err == KV_OK) {
-        if (kv_slice_eq(reply->value, kv_str(NULL_ARRAY)) || kv_slice_eq(reply->value, kv_str("_\r\n"))) {
+        if (is_null(reply->value)) {
             if (is_registered(b)) blocked_rest(&b->base, false);
             else finish(b, OUT_OF_MEMORY);
             return true;
