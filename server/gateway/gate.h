@@ -73,6 +73,7 @@ struct gate {
     uint8_t last_login[32]; /* kept by auth.c */
     bool is_tls;
     bool is_parked; /* set by the gate: a command may wait for long, so the host reads on to notice a disconnect */
+    bool is_resending; /* set by the gate: that command's write may have been applied, so it is sent in any case */
 };
 
 struct gate_user {               /* who has shown a password */
@@ -119,6 +120,7 @@ struct gate_services {
     bool (*node_next)(void *node, uint32_t *cursor, struct gate_node *out);
     struct traffic *traffic; /* traffic.h; may be NULL */
     uint32_t value_bytes_max;
+    bool has_retryable_errors;   /* resp.retryable_errors */
     uint64_t output_bytes_max;   /* limit.output */
     uint64_t output_share_bytes; /* what limit.client_memory leaves to the connection being fed; 0: no bound */
 };

@@ -98,6 +98,8 @@ enum kv_err host_submit(struct gate *g, const struct kv_request *body)
     r->owner = c;
     r->owner_id = body->id;
     r->needs_client = g->is_parked && !MUTANT(closed_client_pops);
+    r->is_probed = g->is_resending;
+    if (body->led_only) r->connected_ns = g->opened_ns;
     g->pending++;
     c->window_bytes += cost;
     c->h->window_bytes += cost;

@@ -6,6 +6,7 @@
 #include "client/wire/resp.h"
 #include "server/cluster/map.h"
 #include "server/core/feature.h"
+#include "server/request/led_slots.h"
 
 /* Operations over several partitions, as one request a partition. Each key is linearizable,
  * together they are not atomic: a reader may see some of a DEL's keys gone and others not.
@@ -18,7 +19,7 @@
  * A Redis client's deadline bounds the wait for a page, not the walk over any number of rows: it moves on
  * with each page that comes. What KEYS collects is bounded by limit.output.
  *
- * On the cluster face "all partitions" are those that this node leads (R19): led_only. One that was begun by a SCAN
+ * On the cluster face "all partitions" are those that this node covers (led_slots.h). One that was begun by a SCAN
  * is finished wherever it is led by then. */
 enum { WAIT_GRACE_MS = 500, /* for the answer of a KVAWAIT to come back */
        PAGE_ROWS = 1000 };
@@ -215,6 +216,7 @@ struct fan *fan_make(struct request *r, const struct kv_key_rule *rule, uint32_t
     f->keyspace = rule->keyspace;
     f->part_count = parts;
     f->led_only = r->body.led_only;
+    if (f->led_only) f->led_since_ns = led_slots_since_ns(r);
     f->keys_max = r->body.keys_max;
     if (r->body.deadline_ms == 0) f->patience_ns = f->w->config->resp_deadline;
     for (uint32_t i = 0; i < parts; i++) f->parts[i].fan = f;
@@ -249,6 +251,7 @@ static void walk_keys(struct request *r, const struct kv_key_rule *rule, enum fa
 
 bool fan_start(struct request *r, const struct kv_key_rule *rule)
 {
+    if (r->body.led_only && kv_op_route(r->body.op) == KV_CMD_ROUTE_FAN_OUT && led_slots_park(r)) return true;
     switch (r->body.op) {
     case KV_OP_MGET: return fan_keys(r, rule, true);
     case KV_OP_EXISTS:

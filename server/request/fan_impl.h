@@ -52,7 +52,8 @@ struct fan {
     uint64_t want;        /* SCAN: rows; KVAWAIT: ms */
     struct kv_slice type; /* SCAN TYPE, if has_type */
     bool has_type;
-    bool led_only;        /* only partitions that this node leads */
+    bool led_only;         /* only partitions that this node leads, */
+    uint64_t led_since_ns; /* or has led since then */
     uint32_t keys_max;    /* KEYS: 0 for all */
     uint32_t wrapped;
     uint64_t page_rows;     /* SCAN: of the next KVSCAN */

@@ -6,8 +6,8 @@
 
 #include "client/base/text.h"
 #include "client/wire/resp.h"
-#include "server/cluster/cluster_face.h"
 #include "server/cluster/map.h"
+#include "server/request/led_slots.h"
 
 /* Partitions in key order: KEYS DBSIZE FLUSHALL FLUSHDB ask all at once, SCAN and RANDOMKEY one after the other until their
  * page is full.
@@ -48,8 +48,9 @@ static void begin_led(struct fan_part *p, uint32_t slot)
 {
     const struct worker *w = p->fan->w;
     p->from.size = 0;
-    while (slot < KV_SLOTS && !cluster_face_leads(w, slot)) {
+    while (slot < KV_SLOTS) {
         const struct partition *other = map_slot(w, slot);
+        if (other != NULL && led_slots_cover(w, other, p->fan->led_since_ns)) break;
         do slot++;
         while (slot < KV_SLOTS && map_slot(w, slot) == other);
     }
@@ -243,10 +244,11 @@ static const struct descriptor *partition_next(struct worker *w, const struct kv
     return map_descriptor(p);
 }
 
-/* Does the partition count? On the cluster's face only if it is led here. */
+/* Does the partition count? On the cluster's face only if this node covers it. */
 static bool is_meant(const struct request *r, const struct descriptor *d)
 {
-    return !r->body.led_only || cluster_face_leads(r->w, kv_key_slot(kv_key_slice(&d->from)));
+    return !r->body.led_only ||
+           led_slots_cover(r->w, request_partition(r->w, kv_key_slice(&d->from)), led_slots_since_ns(r));
 }
 
 /* A flush that its client may retry walks the keyspace from the start. Each step's dedup record says where the next one

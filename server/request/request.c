@@ -6,8 +6,9 @@
 #include "server/cluster/map.h"
 #include "server/cluster/nodes.h"
 #include "server/core/feature.h"
-#include "server/request/pace.h"
 #include "server/net/peer.h"
+#include "server/request/led_slots.h"
+#include "server/request/pace.h"
 
 /* Lives of requests: each is open from request_make() until it ends, once, and meanwhile it may be parked, until a leader
  * appears or its deadline passes. Where it goes: request_impl.h. */
@@ -193,6 +194,7 @@ static void lines_clear(struct worker *w)
 
 void request_tick(struct worker *w, uint64_t now_ns)
 {
+    led_slots_tick(w, now_ns);
     if (!w->routing->has_parked && now_ns < w->routing->deadlines_ns) return;
     w->routing->has_parked = false;
     w->routing->deadlines_ns = now_ns + KV_MS(DEADLINES_MS);

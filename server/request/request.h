@@ -55,7 +55,10 @@ struct request {
     uint32_t forward_node;
     uint32_t partition;   /* where it was last sent */
     uint32_t range_epoch; /* READING: of the partition when it was routed there */
-    uint64_t scan_wall_ms; /* KVSCAN, KVCOUNT: the time of the first attempt here; 0: none yet */
+    union {
+        uint64_t scan_wall_ms; /* KVSCAN, KVCOUNT: the time of the first attempt here; 0: none yet */
+        uint64_t connected_ns; /* with body.led_only: when its connection was opened */
+    };
     struct { /* of a client's request (gateway/traffic.h); its arguments may be gone when it ends */
         uint64_t started_ns;
         uint32_t arg_count, key_size;

@@ -31,6 +31,7 @@ struct routing {
     struct backpressure backpressure;
     struct pace pace; /* limit.service_rate */
     struct scan_cursors *cursors;     /* SCAN handles (fan_walk.c) */
+    struct led_slots *led_slots;      /* led_slots.h */
     struct kv_arena turn_memory; /* arguments of collected writes */
     void (*prefetch_owner)(const struct request *r); /* cache hint before a reply; set by the connection host */
     bool (*owner_is_gone)(const struct request *r);  /* its connection is closed or closing; likewise */

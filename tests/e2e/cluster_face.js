@@ -31,11 +31,8 @@ async function piped(client) {
   }
 }
 
-// ioredis takes a node for a master or for a replica and tells only the latter READONLY; here most are both. Followers
-// may be behind: asked until they have it.
+// Where a master has no replica, ioredis reads from the master. A replica may be behind: asked until it has it.
 async function fromReplicas(client) {
-  await client.get('one0').catch(() => null); // so that it knows the nodes
-  await Promise.all(client.nodes('all').map((node) => node.readonly()));
   const end = Date.now() + 10000;
   for (let i = 0; i < 100; ) {
     const got = await client.get(`one${i}`);

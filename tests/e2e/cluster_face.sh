@@ -52,8 +52,8 @@ expect "MYID is the id in NODES" "$(sed -n 's/ 127.0.0.2:.*//p' "$T/names.1")" "
 expect_soon "port P advertises the cluster face" "$(cat "$T/names.1")" plain_names
 in_slots() { on 2 --json CLUSTER SLOTS | jq -c '[.[] | length - 2]'; }
 in_shards() { on 3 --json CLUSTER SHARDS | jq '[.[].slots | range(0; length; 2) as $i | .[$i + 1] - .[$i] + 1] | add'; }
-as_map() { on 3 -3 --json CLUSTER SHARDS | jq 'all(.[]; (.nodes | length) == 3 and .nodes[0].role == "master")'; }
-expect_soon "leader and replicas of each range" "[3,3,3,3,3,3,3,3]" in_slots
+as_map() { on 3 -3 --json CLUSTER SHARDS | jq 'all(.[]; (.nodes | length) == 1 and .nodes[0].role == "master")'; }
+expect_soon "no master is listed as a replica" "[1,1,1,1,1,1,1,1]" in_slots
 expect_soon "all slots in SHARDS" 16384 in_shards
 expect_soon "a map in RESP3" true as_map
 is_up() { on 1 CLUSTER INFO | grep -q 'cluster_state:ok'; }

@@ -76,8 +76,11 @@ enum resp_ran resp_run_asking(struct gate *g, const struct kv_slice *a, uint32_t
 struct view {
     struct gate_range *ranges;
     struct gate_node *nodes;
+    uint32_t *masters; /* of each node, as view_master() finds it; 0: none */
     uint32_t range_count, node_count;
 };
+
+static const struct gate_node *view_master(const struct view *v, uint32_t node);
 
 static bool view_open(struct gate *g, struct view *v)
 {
@@ -90,12 +93,17 @@ static bool view_open(struct gate *g, struct view *v)
     while (s->node_next(s->node, &cursor, &node)) v->node_count++;
     v->ranges = calloc(v->range_count + 1, sizeof *v->ranges); /* never of nothing */
     v->nodes = calloc(v->node_count + 1, sizeof *v->nodes);
-    if (v->ranges == NULL || v->nodes == NULL) return false;
+    v->masters = calloc(v->node_count + 1, sizeof *v->masters);
+    if (v->ranges == NULL || v->nodes == NULL || v->masters == NULL) return false;
     slot = cursor = 0;
     for (uint32_t i = 0; i < v->range_count; i++) s->range_next(s->node, &slot, &v->ranges[i]);
     for (uint32_t i = 0; i < v->node_count; i++) {
         s->node_next(s->node, &cursor, &v->nodes[i]);
         v->nodes[i].host = own_address_for(g, v->nodes[i].host);
+    }
+    for (uint32_t i = 0; i < v->node_count; i++) {
+        const struct gate_node *master = view_master(v, v->nodes[i].id);
+        if (master != NULL) v->masters[i] = master->id;
     }
     return true;
 }
@@ -104,6 +112,7 @@ static void view_close(struct view *v)
 {
     free(v->ranges);
     free(v->nodes);
+    free(v->masters);
 }
 
 static const struct gate_node *view_node(const struct view *v, uint32_t id)
@@ -135,8 +144,8 @@ static bool view_leads(const struct view *v, uint32_t node)
     return false;
 }
 
-/* Redis knows one master of a replica. One that leads nothing is called the replica of the leader of the first
- * range it holds; SLOTS and SHARDS tell the rest. */
+/* Clients keep one role for each node, and would not scan or flush a master that they have also seen as a replica. So
+ * only a node that leads nothing is a replica, and as in Redis of one master: the leader of its first range. */
 static const struct gate_node *view_master(const struct view *v, uint32_t node)
 {
     if (view_leads(v, node)) return NULL;
@@ -147,6 +156,11 @@ static const struct gate_node *view_master(const struct view *v, uint32_t node)
             if (r->nodes[k] == node) return leader;
     }
     return NULL;
+}
+
+static bool view_follows(const struct view *v, const struct gate_node *n, uint32_t leader)
+{
+    return v->masters[n - v->nodes] == leader;
 }
 
 /* ---- SLOTS ---- */
@@ -160,11 +174,11 @@ static void slots_node(const struct gate_node *n, struct kv_buf *out)
     resp_put_map(out, 0); /* other names of it */
 }
 
-/* A replica that is out of reach is left out, as in Redis. */
+/* The voter's node, if it is a replica of the range's leader. One that is out of reach is left out, as in Redis. */
 static const struct gate_node *slots_replica(const struct view *v, const struct gate_range *r, uint32_t i)
 {
-    const struct gate_node *n = r->nodes[i] == r->leader ? NULL : view_node(v, r->nodes[i]);
-    return n != NULL && n->is_connected ? n : NULL;
+    const struct gate_node *n = view_node(v, r->nodes[i]);
+    return n != NULL && n->is_connected && view_follows(v, n, r->leader) ? n : NULL;
 }
 
 static void slots(const struct view *v, struct kv_buf *out)
@@ -208,54 +222,34 @@ static void shards_node(const struct gate_node *n, bool is_master, struct kv_buf
     resp_put_bulk(out, kv_str(n->is_connected ? "online" : "fail"));
 }
 
-static bool is_same_shard(const struct gate_range *a, const struct gate_range *b)
+/* A master with all its ranges and its replicas. */
+static void shard(const struct view *v, const struct gate_node *master, struct kv_buf *out)
 {
-    if (a->leader != b->leader || a->node_count != b->node_count) return false;
-    for (uint32_t i = 0; i < a->node_count; i++) {
-        uint32_t k = 0;
-        while (k < b->node_count && b->nodes[k] != a->nodes[i]) k++;
-        if (k == b->node_count) return false;
-    }
-    return true;
-}
-
-static bool begins_shard(const struct view *v, uint32_t i)
-{
-    if (view_node(v, v->ranges[i].leader) == NULL) return false;
-    for (uint32_t k = 0; k < i; k++)
-        if (is_same_shard(&v->ranges[k], &v->ranges[i])) return false;
-    return true;
-}
-
-/* All ranges of one leader with the same replicas. */
-static void shard(const struct view *v, uint32_t first, struct kv_buf *out)
-{
-    const struct gate_range *r = &v->ranges[first];
     size_t ranges = 0, replicas = 0;
-    for (uint32_t i = first; i < v->range_count; i++) ranges += is_same_shard(r, &v->ranges[i]);
-    for (uint32_t k = 0; k < r->node_count; k++) replicas += r->nodes[k] != r->leader && view_node(v, r->nodes[k]) != NULL;
+    for (uint32_t i = 0; i < v->range_count; i++) ranges += v->ranges[i].leader == master->id;
+    for (uint32_t i = 0; i < v->node_count; i++) replicas += view_follows(v, &v->nodes[i], master->id);
     resp_put_map(out, 2);
     resp_put_bulk(out, kv_str("slots"));
     resp_put_array(out, 2 * ranges);
-    for (uint32_t i = first; i < v->range_count; i++)
-        if (is_same_shard(r, &v->ranges[i])) {
+    for (uint32_t i = 0; i < v->range_count; i++)
+        if (v->ranges[i].leader == master->id) {
             resp_put_integer(out, v->ranges[i].first);
             resp_put_integer(out, v->ranges[i].last);
         }
     resp_put_bulk(out, kv_str("nodes"));
     resp_put_array(out, 1 + replicas);
-    shards_node(view_node(v, r->leader), true, out);
-    for (uint32_t k = 0; k < r->node_count; k++)
-        if (r->nodes[k] != r->leader && view_node(v, r->nodes[k]) != NULL) shards_node(view_node(v, r->nodes[k]), false, out);
+    shards_node(master, true, out);
+    for (uint32_t i = 0; i < v->node_count; i++)
+        if (view_follows(v, &v->nodes[i], master->id)) shards_node(&v->nodes[i], false, out);
 }
 
 static void shards(const struct view *v, struct kv_buf *out)
 {
     size_t count = 0;
-    for (uint32_t i = 0; i < v->range_count; i++) count += begins_shard(v, i);
+    for (uint32_t i = 0; i < v->node_count; i++) count += view_leads(v, v->nodes[i].id);
     resp_put_array(out, count);
-    for (uint32_t i = 0; i < v->range_count; i++)
-        if (begins_shard(v, i)) shard(v, i, out);
+    for (uint32_t i = 0; i < v->node_count; i++)
+        if (view_leads(v, v->nodes[i].id)) shard(v, &v->nodes[i], out);
 }
 
 /* ---- NODES and INFO ---- */

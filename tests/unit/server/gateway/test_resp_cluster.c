@@ -206,9 +206,12 @@ END_TEST
 /* ---- CLUSTER ---- */
 
 #define NODE(host, name, rest) "*4\r\n$8\r\n" host "\r\n:7402\r\n$40\r\n" name "\r\n" rest
-#define SLOTS_AS(rest)                                                                                                         \
-    "*5\r\n*4\r\n:0\r\n:3999\r\n" NODE("10.0.0.1", NAME1, rest) NODE("10.0.0.2", NAME2, rest) "*4\r\n:4000\r\n:7999\r\n" NODE( \
-        "10.0.0.1", NAME1, rest) NODE("10.0.0.2", NAME2, rest) "*3\r\n:8000\r\n:11999\r\n" NODE("10.0.0.2", NAME2, rest) "*4\r\n:12000\r\n:12000\r\n" NODE("10.0.0.2", NAME2, rest) NODE("10.0.0.1", NAME1, rest) "*3\r\n:12001\r\n:15400\r\n*4\r\n$8\r\n10.0.0.4\r\n:0\r\n$40\r\n" NAME4 "\r\n" rest
+#define RANGE(count, first, last) "*" count "\r\n:" first "\r\n:" last "\r\n"
+#define SLOTS_AS(rest)                                                                                                 \
+    "*5\r\n" RANGE("3", "0", "3999") NODE("10.0.0.1", NAME1, rest) RANGE("3", "4000", "7999")                          \
+        NODE("10.0.0.1", NAME1, rest) RANGE("3", "8000", "11999") NODE("10.0.0.2", NAME2, rest)                        \
+            RANGE("3", "12000", "12000") NODE("10.0.0.2", NAME2, rest)                                                 \
+                RANGE("3", "12001", "15400") "*4\r\n$8\r\n10.0.0.4\r\n:0\r\n$40\r\n" NAME4 "\r\n" rest
 START_TEST(slots)
 {
     SAYS("CLUSTER SLOTS", SLOTS_AS("*0\r\n"));
@@ -216,21 +219,25 @@ START_TEST(slots)
     fake_heard(&f);
     SAYS("cluster slots", SLOTS_AS("%0\r\n"));
     SAYS("CLUSTER SLOTS x", "-ERR wrong number of arguments for 'cluster|slots' command\r\n");
+    f.range_count = 2; /* node 2 leads nothing now */
+    SAYS("CLUSTER SLOTS",
+         "*2\r\n" RANGE("4", "0", "3999") NODE("10.0.0.1", NAME1, "%0\r\n") NODE("10.0.0.2", NAME2, "%0\r\n")
+             RANGE("4", "4000", "7999") NODE("10.0.0.1", NAME1, "%0\r\n") NODE("10.0.0.2", NAME2, "%0\r\n"));
 }
 END_TEST
 
 #define SHARD_NODE(map, host, port, name, role_size, role, health_size, health)                                                 \
     map "$2\r\nid\r\n$40\r\n" name "\r\n$4\r\nport\r\n:" port "\r\n$2\r\nip\r\n$8\r\n" host "\r\n$8\r\nendpoint\r\n$8\r\n" host \
         "\r\n$4\r\nrole\r\n$" role_size "\r\n" role "\r\n$18\r\nreplication-offset\r\n:0\r\n$6\r\nhealth\r\n$" health_size "\r\n" health "\r\n"
-#define SHARDS_AS(two, seven)                                                                                                                                             \
-    "*4\r\n" two "$5\r\nslots\r\n*4\r\n:0\r\n:3999\r\n:4000\r\n:7999\r\n$5\r\nnodes\r\n*3\r\n" SHARD_NODE(seven, "10.0.0.1", "7402", NAME1, "6", "master", "6", "online") \
-        SHARD_NODE(seven, "10.0.0.2", "7402", NAME2, "7", "replica", "6", "online")                                                                                       \
-            SHARD_NODE(seven, "10.0.0.3", "7402", NAME3, "7", "replica", "4", "fail")                                                                                     \
-                two "$5\r\nslots\r\n*2\r\n:8000\r\n:11999\r\n$5\r\nnodes\r\n*2\r\n" SHARD_NODE(seven, "10.0.0.2", "7402", NAME2, "6", "master", "6", "online")            \
-                    SHARD_NODE(seven, "10.0.0.3", "7402", NAME3, "7", "replica", "4", "fail")                                                                             \
-                        two "$5\r\nslots\r\n*2\r\n:12000\r\n:12000\r\n$5\r\nnodes\r\n*2\r\n" SHARD_NODE(seven, "10.0.0.2", "7402", NAME2, "6", "master", "6", "online")   \
-                            SHARD_NODE(seven, "10.0.0.1", "7402", NAME1, "7", "replica", "6", "online")                                                                   \
-                                two "$5\r\nslots\r\n*2\r\n:12001\r\n:15400\r\n$5\r\nnodes\r\n*1\r\n" SHARD_NODE(seven, "10.0.0.4", "0", NAME4, "6", "master", "6", "online")
+#define SHARD(two, slots, nodes) two "$5\r\nslots\r\n" slots "$5\r\nnodes\r\n" nodes
+#define SHARDS_AS(two, seven)                                                                                          \
+    "*3\r\n" SHARD(two, "*4\r\n:0\r\n:3999\r\n:4000\r\n:7999\r\n", "*2\r\n")                                           \
+        SHARD_NODE(seven, "10.0.0.1", "7402", NAME1, "6", "master", "6", "online")                                     \
+            SHARD_NODE(seven, "10.0.0.3", "7402", NAME3, "7", "replica", "4", "fail")                                  \
+                SHARD(two, "*4\r\n:8000\r\n:11999\r\n:12000\r\n:12000\r\n", "*1\r\n")                                  \
+                    SHARD_NODE(seven, "10.0.0.2", "7402", NAME2, "6", "master", "6", "online")                         \
+                        SHARD(two, "*2\r\n:12001\r\n:15400\r\n", "*1\r\n")                                             \
+                            SHARD_NODE(seven, "10.0.0.4", "0", NAME4, "6", "master", "6", "online")
 START_TEST(shards)
 {
     SAYS("CLUSTER SHARDS", SHARDS_AS("*4\r\n", "*14\r\n"));
