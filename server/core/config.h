@@ -85,6 +85,9 @@
     X(tls_key, "tls.key", TEXT, "", 0, 255, "unencrypted PEM private key for tls.cert; reloaded on SIGHUP")            \
     X(resp_deadline, "resp.deadline", DURATION, "2s", 1000000, 3600000000000,                                          \
       "how long a Redis request may wait for a leader or a quorum")                                                    \
+    X(resp_retryable_errors, "resp.retryable_errors", BOOL, "false", 0, 1,                                             \
+      "on resp.port, begin the error of a command that an outage kept from running with LOADING, which common "        \
+      "clients retry")                                                                                                 \
     X(http_host, "http.host", TEXT, "", 0, 63, "address that the HTTP port listens on; if empty, resp.host")           \
     X(http_port, "http.port", NUMBER, "7403", 0, 65535,                                                                \
       "port for HTTP clients; if not set, resp.port + 3 if that port is free; 0 turns it off")                         \

@@ -39,6 +39,8 @@ struct blocking_command blocking_command_parse(const struct kv_request *request)
     if (c.type == VALUE_STREAM) {
         c.in_group = kv_op_writes(op); /* reading changes only a consumer group */
         parse_stream_options(request->args, &c);
+        for (uint32_t i = 0; c.in_group && i < c.keys.count; i++)
+            if (!kv_slice_eq(request->args[c.keys.first + c.keys.count + i], kv_str(">"))) c.reads_history = true;
     } else {
         uint32_t at = c.keys.first == 0 ? request->arg_count - 1 : 0; /* the timeout is at the end that has no keys */
         c.has_timeout = blocking_timeout_parse(request->args[at], &c.timeout_ms) == NULL;

@@ -10,6 +10,7 @@ struct blocking_command {
     bool has_timeout;      /* false: it does not wait */
     uint64_t timeout_ms;   /* 0: for ever */
     bool in_group;         /* it reads streams as a consumer of `group` */
+    bool reads_history;    /* as such it names an id, and so does not wait */
     struct kv_slice group; /* the last GROUP counts, as in the command */
 };
 

@@ -129,10 +129,7 @@ static void probe_run(struct probe *p)
 /* XREADGROUP with an id does not wait, and an AP keyspace refuses all of these commands. */
 static bool answers_at_once(const struct request *r, const struct blocking_command *command)
 {
-    const struct kv_keys *keys = &command->keys;
-    for (uint32_t i = 0; command->in_group && i < keys->count; i++)
-        if (!kv_slice_eq(r->body.args[keys->first + keys->count + i], kv_str(">"))) return true;
-    return keyspaces_is_ap(r->w, r->body.keyspace);
+    return command->reads_history || keyspaces_is_ap(r->w, r->body.keyspace);
 }
 
 /* False: the request needs no probe. */

@@ -95,7 +95,7 @@ static void resp_reply(struct gate *g, const struct kv_reply *reply)
     }
     struct kv_buf line;
     kv_buf_init(&line, 0);
-    resp_error_of(reply, resp_slot(c, reply->id)->is_write, c->is_face, &line);
+    resp_error_of(g, reply, resp_slot(c, reply->id)->is_write, &line);
     resp_slot_answer(g, reply->id, kv_buf_slice(&line));
     kv_buf_free(&line);
 }
@@ -148,7 +148,8 @@ __attribute__((always_inline)) static inline enum kv_err start(struct gate *g, c
     uint32_t n = request->arg_count;
     uint64_t id;
     if (info->kind != KV_OP_KIND_W && reads_fill_output(g, c)) return KV_BUSY;
-    bool may_span = info->key_first != info->key_last || kv_op_has(request->op, KV_CMD_PATTERNS);
+    bool may_span = info->key_first != info->key_last || kv_op_has(request->op, KV_CMD_PATTERNS) ||
+                    kv_op_group(request->op) == KV_CMD_GROUP_SCRIPTING;
     bool is_barrier = may_span && resp_is_barrier(g, info, request);
     if (c->head < (is_barrier ? c->tail : c->barrier)) return KV_BUSY;
     if (c->keyspace != KV_KEYSPACE_DEFAULT && resp_ap_keyspace(g) != NULL) {

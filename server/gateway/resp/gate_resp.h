@@ -169,7 +169,8 @@ void resp_trim(struct gate *g, size_t spare_bytes); /* gate_ops.trim */
 
 /* Appends the reply's error as one Redis error line. On the cluster face whoever waited in vain for a leader or a
  * quorum is told what its clients know. */
-void resp_error_of(const struct kv_reply *reply, bool is_write, bool on_face, struct kv_buf *out);
+void resp_error_of(const struct gate *g, const struct kv_reply *reply, bool is_write, struct kv_buf *out);
+bool resp_is_outage(enum kv_err err); /* no leader or majority could be reached; a later attempt may succeed */
 
 /* Submits a command about keys in its turn; request->id is set here. KV_BUSY: not now, try again later. */
 struct kv_op_info;

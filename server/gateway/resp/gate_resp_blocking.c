@@ -8,7 +8,11 @@
 #include "server/gateway/host.h"
 
 /* Every attempt is an ordinary request, with the client's rights and an idempotency key of its own. Only the
- * first counts against rate limits. A timeout never interrupts one, so an element that was popped is always sent. */
+ * first counts against rate limits. A timeout never interrupts one, so an element that was popped is always sent.
+ *
+ * An attempt that an outage kept from running is made again later. A pop whose outcome is unknown is in doubt: it is
+ * sent again under the same idempotency key, whatever the timeout, until its dedup record or its first execution gives
+ * the reply. Only when that record may be gone does the client get UNCERTAIN. */
 enum { KEYS_MAX = 1024, RECEIPT_POLL_MS = 5, RECEIPT_MS_MAX = 2000 };
 #define TIMEOUT_MS_MAX (UINT64_C(100) * 365 * 24 * 3600 * 1000) /* longer is for ever */
 #define NULL_ARRAY     "*-1\r\n"
@@ -22,7 +26,11 @@ struct resp_blocked {
     struct kv_slice *args;
     struct kv_keys keys; /* those that it waits for */
     uint32_t unresolved; /* the keys before this one have no "$" in place of a stream id */
+    uint64_t until_ns;   /* base.until_ns, while it is not in doubt */
+    uint64_t sent_ns;    /* of the first request with this idempotency key */
     bool is_resolving, is_submitting, is_counted;
+    bool in_group, is_in_doubt;
+    bool is_immediate; /* it never waits, and has no null reply that could stand for a timeout */
     uint8_t sent_type; /* the first byte of the reply, if it was sent ahead */
     struct env_timer receipt_timer;
     uint64_t receipt_until_ns;
@@ -33,7 +41,7 @@ void resp_blocking_reset(struct gate *g)
     struct resp_blocked *b = resp_conn(g)->blocked;
     if (b == NULL) return;
     resp_conn(g)->blocked = NULL;
-    g->is_parked = false;
+    g->is_parked = g->is_resending = false;
     blocked_end(&b->base);
     if (b->sent_type != 0) g->services->env->ops->timer_stop(g->services->env, &b->receipt_timer);
     if (b->is_submitting) return; /* submit() frees it: the request still borrows its arguments */
@@ -92,12 +100,46 @@ static struct kv_slice *stream_id(struct resp_blocked *b, uint32_t stream)
     return &b->args[b->keys.first + b->keys.count + stream];
 }
 
+static void identify(struct resp_blocked *b)
+{
+    struct routing *routing = b->base.w->routing;
+    memcpy(b->request.client, routing->client_id, sizeof b->request.client);
+    b->request.sequence = ++routing->sequence;
+    b->sent_ns = worker_event_now_ns(b->base.w);
+}
+
+/* A pop in doubt may have taken the last element, so a missing key must wake it too. */
+static void set_in_doubt(struct resp_blocked *b, bool is_in_doubt)
+{
+    b->is_in_doubt = b->gate->is_resending = is_in_doubt;
+    b->base.hears_removal = is_in_doubt || b->in_group;
+    b->base.until_ns = is_in_doubt ? 0 : b->until_ns;
+}
+
+static bool may_resend(const struct resp_blocked *b)
+{
+    struct worker *w = b->base.w;
+    return worker_event_now_ns(w) + w->config->resp_deadline < b->sent_ns + KV_MS(KV_REPEAT_MS_MAX);
+}
+
+static void finish_uncertain(struct resp_blocked *b, struct kv_reply failure)
+{
+    struct kv_buf line = {0};
+    failure.applied = KV_APPLIED_MAYBE;
+    resp_error_of(b->gate, &failure, true, &line);
+    kv_buf_append_u8(&line, 0);
+    if (line.failed) cancel(b);
+    else finish(b, (const char *)line.data);
+    kv_buf_free(&line);
+}
+
 /* "$" means the last entry at the time of the command, so it is looked up once before the first attempt. */
 static void attempt(struct resp_blocked *b)
 {
     while (b->unresolved < b->keys.count && !kv_slice_eq(*stream_id(b, b->unresolved), kv_str("$"))) b->unresolved++;
     b->is_resolving = b->unresolved < b->keys.count;
     if (!b->is_resolving) {
+        if (!b->is_in_doubt && kv_op_writes(b->request.op)) identify(b);
         submit(b, &b->request);
         return;
     }
@@ -124,6 +166,7 @@ static void retry(struct blocked *base)
     struct resp_blocked *b = container_of(base, struct resp_blocked, base);
     bool is_late = !b->is_resolving && base->until_ns != 0 && base->until_ns <= env_now_ns(base->w->env);
     if (is_late || b->gate->closing) expire(base);
+    else if (b->is_in_doubt && !may_resend(b)) finish_uncertain(b, (struct kv_reply){.err = KV_TIMEOUT});
     else attempt(b);
 }
 
@@ -148,10 +191,19 @@ static bool resolved(struct resp_blocked *b, struct kv_slice reply)
     return true;
 }
 
-static bool is_transient(const struct kv_reply *reply)
+/* An attempt has failed. False: the client gets that error. Overload refuses only one that is not waiting yet. */
+static bool outlasts(struct resp_blocked *b, const struct kv_reply *failure)
 {
-    return reply->applied == KV_APPLIED_NO && (reply->err == KV_NO_LEADER || reply->err == KV_NOT_LEADER ||
-                                               reply->err == KV_UNAVAILABLE || reply->err == KV_BUSY);
+    bool is_in_doubt = b->is_in_doubt || (kv_op_writes(b->request.op) && failure->applied == KV_APPLIED_MAYBE);
+    bool is_transient = resp_is_outage(failure->err) || (failure->err == KV_BUSY && b->base.links != NULL);
+    if (is_transient && !b->is_immediate && is_registered(b)) {
+        if (is_in_doubt) set_in_doubt(b, true);
+        blocked_rest(&b->base, true);
+        return true;
+    }
+    if (!b->is_in_doubt) return false;
+    finish_uncertain(b, *failure);
+    return true;
 }
 
 /* ---- an element for a client whose input has ended ---- */
@@ -222,14 +274,13 @@ bool resp_blocking_reply(struct gate *g, const struct kv_reply *reply)
         if (reply->err == KV_OK && resolved(b, reply->value)) return true;
     } else if (reply->err == KV_OK) {
         if (is_null(reply->value)) {
+            if (b->is_in_doubt) set_in_doubt(b, false);
             if (is_registered(b)) blocked_rest(&b->base, false);
             else finish(b, OUT_OF_MEMORY);
             return true;
         }
-    } else if (b->base.links != NULL && is_transient(reply)) { /* a client that waits already outlasts an outage */
-        blocked_rest(&b->base, true);
-        return true;
     }
+    if (reply->err != KV_OK && outlasts(b, reply)) return true;
     resp_blocking_reset(g);
     return false;
 }
@@ -254,6 +305,8 @@ static struct resp_blocked *blocked_make(struct gate *g, const struct kv_request
     b->gate = g;
     b->request = *q;
     b->keys = command->keys;
+    b->in_group = command->in_group;
+    b->is_immediate = command->reads_history;
     b->request.args = b->keys.args = b->args;
     bool is_stream = command->type == VALUE_STREAM;
     b->unresolved = is_stream && !command->in_group ? 0 : b->keys.count;
@@ -283,7 +336,7 @@ enum kv_err resp_blocking_start(struct gate *g, struct kv_request *request)
         return KV_OK;
     }
     if (command.timeout_ms != 0 && command.timeout_ms < TIMEOUT_MS_MAX)
-        b->base.until_ns = env_now_ns(g->services->env) + KV_MS(command.timeout_ms);
+        b->until_ns = b->base.until_ns = env_now_ns(g->services->env) + KV_MS(command.timeout_ms);
     c->blocked = b;
     g->is_parked = true;
     attempt(b);
@@ -303,7 +356,7 @@ static bool unblock_one(void *context, struct gate *g)
     struct unblocking *u = context;
     struct resp_blocked *b = resp_conn(g)->blocked;
     if (g->id != (uint64_t)u->id) return true;
-    u->is_done = b != NULL && blocked_is_waiting(&b->base);
+    u->is_done = b != NULL && blocked_is_waiting(&b->base) && !b->is_in_doubt;
     if (u->is_done) finish(b, u->reply);
     return false;
 }

@@ -57,8 +57,15 @@ static void append_line(struct kv_buf *out, struct kv_slice text)
         kv_buf_append_u8(out, text.data[i] < ' ' ? ' ' : text.data[i]);
 }
 
-void resp_error_of(const struct kv_reply *r, bool is_write, bool on_face, struct kv_buf *out)
+bool resp_is_outage(enum kv_err err)
 {
+    return err == KV_NOT_LEADER || err == KV_NO_LEADER || err == KV_UNAVAILABLE || err == KV_TIMEOUT ||
+           err == KV_WRONG_SHARD || err == KV_LOADING;
+}
+
+void resp_error_of(const struct gate *g, const struct kv_reply *r, bool is_write, struct kv_buf *out)
+{
+    bool on_face = ((const struct resp_conn *)g->state)->is_face;
     if (r->err == KV_OK) { /* a retry found it done, but not the reply: R10 keeps short ones only */
         kv_buf_append_text(
             out, "-ERR the reply was too long to be kept for this retry (applied: yes)\r\n");
@@ -67,6 +74,7 @@ void resp_error_of(const struct kv_reply *r, bool is_write, bool on_face, struct
     bool is_maybe = is_write && r->applied != KV_APPLIED_NO;
     const char *word = is_maybe ? "UNCERTAIN" : word_of(r);
     if (on_face && (strcmp(word, "NOLEADER") == 0 || strcmp(word, "NOQUORUM") == 0)) word = "CLUSTERDOWN";
+    if (g->services->has_retryable_errors && !on_face && !is_maybe && resp_is_outage(r->err)) word = "LOADING";
     kv_buf_printf(out, "-%s ", word);
     if (r->err == KV_CROSS_SHARD && r->detail.size > 0) { /* not of a hash keyspace */
         append_line(out, r->detail);

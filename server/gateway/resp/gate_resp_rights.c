@@ -37,7 +37,7 @@ bool resp_rights_admit(struct gate *g, const struct access_demand *demands, uint
 {
     struct kv_reply refusal;
     if (g->services->authorize == NULL || g->services->authorize(g, demands, count, &refusal)) return true;
-    resp_error_of(&refusal, false, resp_conn(g)->is_face, out);
+    resp_error_of(g, &refusal, false, out);
     return false;
 }
 

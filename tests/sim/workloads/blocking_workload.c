@@ -8,7 +8,8 @@
  * on them, and one job. The consumer either waits for the job, or closes before it is pushed. Checked:
  * (1) A job that is pushed after the consumer's close has reached its node stays in the queue.
  * (2) A job that was delivered is the round's, and is no longer in the queue.
- * (3) An acknowledged job stays in the queue if its consumer timed out, or was refused with (applied: no). */
+ * (3) An acknowledged job stays in the queue if its consumer timed out, or was refused with (applied: no).
+ * (4) No consumer is refused for want of a leader or a majority. */
 enum { PAIRS = 4, TEXT_BYTES = 256, LATE_AUDIT_EVERY = 8 };
 enum type { LIST, ZSET, STREAM };
 
@@ -88,6 +89,8 @@ static void consumer_done(void *context, enum sim_redis_outcome outcome, struct 
 {
     struct pair *p = context;
     if (outcome != SIM_REDIS_REPLIED) p->fate = outcome == SIM_REDIS_NOT_SENT ? FATE_LEFT : FATE_UNKNOWN;
+    else if (contains(p, reply, "-NOLEADER") || contains(p, reply, "-NOQUORUM") || contains(p, reply, "-CLUSTERDOWN"))
+        workload_fail(p->all->x, "round %u: did not wait: %.*s", p->round, (int)reply.size, (const char *)reply.data);
     else if (contains(p, reply, "job#.")) p->fate = FATE_TAKEN;
     else if (kv_slice_eq(reply, kv_str("*-1\r\n")) || contains(p, reply, "(applied: no)")) p->fate = FATE_LEFT;
     else if (reply.data[0] == '-') p->fate = FATE_UNKNOWN;

@@ -1,0 +1,54 @@
+"""usage: outage.py PORT PID PID. The client talks to the first of three nodes, and pauses the other two."""
+import os
+import signal
+import sys
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+import redis
+
+PORT, *PIDS = map(int, sys.argv[1:])
+QUEUES = [f"queue{i}" for i in range(16)]  # some are led by the first node
+client = redis.Redis("127.0.0.1", PORT, socket_timeout=60, decode_responses=True)
+
+
+def signal_others(number):
+    for pid in PIDS:
+        os.kill(pid, number)
+
+
+def until_served(command, *args):
+    for _ in range(200):
+        try:
+            return command(*args)
+        except redis.BusyLoadingError:
+            time.sleep(0.1)
+    raise AssertionError("the cluster does not serve")
+
+
+for queue in QUEUES:
+    until_served(client.rpush, queue, "first", "second")
+until_served(client.xgroup_create, "stream", "group", "$", True)
+with ThreadPoolExecutor(32) as pool:
+    early = pool.submit(client.blpop, "early", 0)
+    signal_others(signal.SIGSTOP)
+    try:
+        # A leader's lease outlasts the pause for a moment, so these pops are logged and cannot commit.
+        pops = [pool.submit(client.blpop, [queue, "other"][:1 + i % 2], 0) for i, queue in enumerate(QUEUES)]
+        group = pool.submit(client.xreadgroup, "group", "consumer", {"stream": ">"}, block=0)
+        time.sleep(2)
+        assert client.brpop(["empty", "vacant"], 1) is None
+        assert client.xread({"stream": "$"}, block=100) == []
+        try:
+            client.set("key", 1)
+            raise AssertionError("a write succeeded without a majority")
+        except redis.BusyLoadingError as error:
+            assert str(error).endswith("(applied: no)"), error
+        assert not any(future.done() for future in (early, group, *pops))
+    finally:
+        signal_others(signal.SIGCONT)
+    assert [pop.result() for pop in pops] == [(queue, "first") for queue in QUEUES]
+    assert all(until_served(client.lrange, queue, 0, -1) == ["second"] for queue in QUEUES)
+    until_served(client.rpush, "early", "x")
+    until_served(client.xadd, "stream", {"f": "v"}, "1-1")
+    assert early.result() == ("early", "x") and group.result() == [["stream", [("1-1", {"f": "v"})]]]
