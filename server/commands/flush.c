@@ -2,6 +2,9 @@
 
 #include <assert.h>
 
+#include "client/wire/resp.h"
+#include "server/commands/exec.h"
+
 /* KVCLEAR names its range and has a dedup record. KVFLUSH takes the whole partition and has none. */
 static bool names_range(enum kv_op op)
 {
@@ -10,7 +13,7 @@ static bool names_range(enum kv_op op)
 
 static bool is_well_formed(const struct command *c)
 {
-    return c->arg_count == 2 && c->args[0].size > 0 && c->args[0].size <= KV_KEY_BYTES_MAX &&
+    return (c->arg_count == 2 || c->arg_count == 3) && c->args[0].size > 0 && c->args[0].size <= KV_KEY_BYTES_MAX &&
            c->args[1].size <= KV_KEY_BYTES_MAX;
 }
 
@@ -23,6 +26,20 @@ bool flush_range(const struct descriptor *d, const struct command *c, struct kv_
     out->from = c->args[0];
     if (out->to.size == 0 || kv_slice_cmp(c->args[1], out->to) < 0) out->to = c->args[1];
     return kv_slice_cmp(out->from, out->to) < 0;
+}
+
+void flush_keep_placeholders(struct exec *x, const struct command *c, struct kv_range range)
+{
+    if (x->feature < 3 || c->arg_count != 3) return;
+    struct kv_slice keys = c->args[2];
+    struct resp_value key;
+    while (x->failed == KV_OK && resp_next(&keys, KV_KEY_BYTES_MAX, &key) == KV_OK) {
+        struct store_row row = {.class = STORE_DATA, .key = key.text};
+        struct value v;
+        if (!kv_range_has(range, row.key) || !exec_get_row(x, &row)) continue;
+        if (exec_found(x, value_read(row.key, row.value, &v)) && (v.flags & VALUE_FLAG_PLACEHOLDER) != 0)
+            exec_emit(x, &(struct store_op){.kind = STORE_PUT, .row = row});
+    }
 }
 
 bool flush_dedup_key(const struct command *c, struct kv_key *out)

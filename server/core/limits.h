@@ -26,6 +26,10 @@ enum { GROUP_WORK_PER_TICK = 256 << 10 };
     X(txn_read_bytes, KV_TXN_BYTES_MAX, 512, "rows that a coordinator fetches")                                        \
     X(txn_work_bytes, 256 << 20, 256, "rows that a transaction reads and writes, counted at each access")              \
     X(txn_misses, 32768, 4, "reads of rows not yet fetched, in one execution at a coordinator")                        \
+    X(txn_listings, 256, 2, "distinct patterns that a transaction lists keys by")                                      \
+    X(watch_hints, 8192, 1, "watched missing keys that a worker keeps through a flush")                                \
+    X(script_store_count, 10000, 2, "stored scripts of SCRIPT LOAD; of EVAL")                                          \
+    X(script_store_bytes, 16 << 20, 4096, "the sources of those")                                                      \
     X(element_page_rows, 64, 1, "elements that a cursor reads at a time")                                              \
     X(fetch_ahead_elements, 48, 0, "a collection whose elements are sent with its head")                               \
     X(fetch_ahead_bytes, 16 << 10, 1, "elements that are sent with a head")                                            \

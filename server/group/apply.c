@@ -56,6 +56,7 @@ void apply_flush(struct applying *a)
     a->reply.value = kv_buf_slice(a->x->reply);
     exec_emit(a->x, &(struct store_op){.kind = STORE_DELETE_RANGE, .row.class = STORE_DATA, .range = range});
     exec_emit(a->x, &(struct store_op){.kind = STORE_DELETE_RANGE, .row.class = STORE_ELEMENTS, .range = range});
+    flush_keep_placeholders(a->x, a->command, range);
     exec_seal(a->x);
 }
 
@@ -191,7 +192,8 @@ static bool commit(struct applying *a, enum outcome outcome, uint64_t term)
         if (!is_sound(a)) return false;
     }
     a->changes_catalog = g->id == KV_PARTITION_SYSTEM && outcome == OUTCOME_EXECUTED &&
-                         kv_op_is_directory(a->command->op) && x->op_count > 0;
+                         kv_op_is_directory(a->command->op) && !kv_op_has(a->command->op, KV_CMD_OF_SCRIPTS) &&
+                         x->op_count > 0;
     w->hooks->observe(a);
     store_apply(w->store, g->id, a->index, term, g->clock_ms, x->ops, x->op_count);
     assert(g->descriptor.range_epoch >= a->range_epoch_before);

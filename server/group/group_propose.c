@@ -183,15 +183,18 @@ enum write_outcome group_propose_write(struct group *g, struct request *r)
     }
     uint64_t index = 0;
     struct kv_buf chosen = {0};
-    struct kv_slice args[2];
+    struct kv_slice args[3];
     const struct op_handler *handler = &g->w->handlers[c.op];
     if (handler->before_propose != NULL && !handler->before_propose(g, r, &chosen)) {
         kv_buf_free(&chosen);
         return WRITE_FAILED;
     }
     if (chosen.size > 0) {
+        assert(c.arg_count == 2);
         args[0] = c.args[0];
-        args[1] = kv_buf_slice(&chosen);
+        args[1] = c.args[1];
+        if (kv_op_has(c.op, KV_CMD_FLUSH)) c.arg_count++;
+        args[c.arg_count - 1] = kv_buf_slice(&chosen);
         c.args = args;
     }
     enum kv_err err = propose(g, &c, false, &index);

@@ -16,8 +16,8 @@ struct op_handler {
     bool (*refuse)(struct request *r);
     /* Chooses the partition instead of request_locate(), each time the request takes the partition path. */
     enum route_choice (*route)(struct request *r, const struct kv_key_rule *rule, struct partition **out);
-    /* Runs at the leader. Bytes written to `argument` replace the second of two arguments in the log entry (R7).
-     * False: it has refused and finished the request. */
+    /* Runs at the leader. Bytes written to `argument` replace the second of two arguments in the log entry (R7);
+     * in a flush they follow it. False: it has refused and finished the request. */
     bool (*before_propose)(struct group *g, struct request *r, struct kv_buf *argument);
 };
 

@@ -1,12 +1,7 @@
 #include "server/request/slot_scan.h"
 
-#include "client/base/hash.h"
-#include "client/base/key.h"
 #include "client/wire/resp.h"
-
-/* A cursor is CURSOR_TAG | slot << 32 | hash. The tag sets it apart from the 48-bit handles of fan_walk.c. */
-#define CURSOR_TAG (UINT64_C(1) << 52)
-#define HASH_END   (UINT64_C(1) << 32)
+#include "server/commands/scan_position.h"
 
 enum {
     SLOT_KEYS_MANY = 1000, /* a slot with more keys is divided among several replies, */
@@ -15,22 +10,22 @@ enum {
 
 bool slot_scan_init(struct slot_scan *s, uint64_t cursor, size_t slot_bytes_max)
 {
-    uint64_t position = cursor == 0 ? 0 : cursor ^ CURSOR_TAG;
-    *s = (struct slot_scan){.slot = (uint32_t)(position / HASH_END),
-                            .hash_from = position % HASH_END,
-                            .hash_to = HASH_END,
+    uint64_t position = scan_position_of_cursor(cursor);
+    *s = (struct slot_scan){.slot = (uint32_t)(position / SCAN_HASH_END),
+                            .hash_from = position % SCAN_HASH_END,
+                            .hash_to = SCAN_HASH_END,
                             .slot_bytes_max = slot_bytes_max};
     return s->slot < KV_SLOTS;
 }
 
 uint64_t slot_scan_cursor(const struct slot_scan *s)
 {
-    return s->slot == KV_SLOTS ? 0 : CURSOR_TAG | s->slot * HASH_END | s->hash_from;
+    return scan_position_cursor(s->slot * SCAN_HASH_END | s->hash_from);
 }
 
 static bool is_in_range(const struct slot_scan *s, struct kv_slice key)
 {
-    uint64_t hash = kv_hash64(key, 0) % HASH_END;
+    uint64_t hash = scan_hash_of(key);
     return hash >= s->hash_from && hash < s->hash_to;
 }
 
@@ -38,7 +33,7 @@ static bool is_too_large(const struct slot_scan *s)
 {
     uint64_t width = s->hash_to - s->hash_from;
     if (s->keys.size - s->slot_offset > s->slot_bytes_max) return width > 1;
-    return s->slot_key_count > SLOT_KEYS_MANY && width > HASH_END / SLOT_SHARE_MIN;
+    return s->slot_key_count > SLOT_KEYS_MANY && width > SCAN_HASH_END / SLOT_SHARE_MIN;
 }
 
 /* Leaves the upper half of the hash range to a later reply. */
@@ -72,7 +67,7 @@ bool slot_scan_advance(struct slot_scan *s, uint32_t slot)
     s->key_count += s->slot_key_count;
     s->slot_key_count = 0;
     s->slot_offset = s->keys.size;
-    if (s->hash_to < HASH_END) {
+    if (s->hash_to < SCAN_HASH_END) {
         s->hash_from = s->hash_to;
         return false;
     }

@@ -1,18 +1,22 @@
 #include <stdlib.h>
 
 #include "client/wire/resp.h"
+#include "server/commands/catalog/exec_scripts.h"
 #include "server/commands/exec_impl.h"
+#include "server/core/feature.h"
 #include "server/core/members.h"
 #include "server/net/peer.h"
 #include "server/request/request.h"
 #include "server/script/script_impl.h"
 
-/* SCRIPT. LOAD and FLUSH are relayed to the other nodes, so that a client may load a script through one connection and
- * run it through another. A node that misses a LOAD answers NOSCRIPT, upon which clients load the script again. */
+/* SCRIPT. From feature level 3 on, LOAD, FLUSH and EXISTS go to the catalog (store.c), and a flush is relayed to the
+ * caches of the other nodes as FLUSHED with the new generation. Below that level LOAD and FLUSH are relayed as they
+ * are. A node that misses such a LOAD answers NOSCRIPT, upon which clients load the script again. */
 enum { RELAY_MS = 500 };
 
-struct relay {
+struct call {
     struct worker_job job;
+    struct script_errand errand;
     struct request *request; /* NULL: answered */
     uint32_t open;
     struct kv_buf value;
@@ -22,7 +26,7 @@ static void put_help(struct kv_buf *out)
 {
     static const char *const lines[] = {"SCRIPT <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
                                         "EXISTS <sha1> [<sha1> ...]",
-                                        "    Tell which of these scripts this node knows.",
+                                        "    Tell which of these scripts are known.",
                                         "FLUSH [ASYNC|SYNC]",
                                         "    Make all nodes forget their scripts.",
                                         "KILL",
@@ -33,60 +37,37 @@ static void put_help(struct kv_buf *out)
     for (size_t i = 0; i < sizeof lines / sizeof lines[0]; i++) resp_put_status(out, lines[i]);
 }
 
-static void put_existence(struct scripts *s, const struct kv_slice *names, uint32_t count, struct kv_buf *out)
-{
-    struct script_sha sha;
-    struct kv_slice source;
-    resp_put_array(out, count);
-    for (uint32_t i = 0; i < count; i++)
-        resp_put_integer(out, script_sha_parse(names[i], &sha) && script_sources_find(&s->sources, &sha, &source));
-}
-
-/* True: it changed what this node knows. */
-static bool run_here(struct scripts *s, const struct kv_slice *a, uint32_t n, struct kv_buf *out)
-{
-    struct script_sha sha;
-    if (exec_word(a[0], "LOAD") && n == 2) {
-        if (!script_load(s, a[1], &sha, out)) return false;
-        resp_put_bulk(out, kv_str(sha.text));
-        return true;
-    }
-    if (exec_word(a[0], "FLUSH") && (n == 1 || (n == 2 && (exec_word(a[1], "SYNC") || exec_word(a[1], "ASYNC"))))) {
-        script_sources_clear(&s->sources);
-        resp_put_status(out, "OK");
-        return true;
-    }
-    if (exec_word(a[0], "FLUSH")) resp_put_error(out, "ERR SCRIPT FLUSH only support SYNC|ASYNC option");
-    else if (exec_word(a[0], "EXISTS") && n > 1) put_existence(s, a + 1, n - 1, out);
-    else if (exec_word(a[0], "KILL") && n == 1) resp_put_error(out, "NOTBUSY No scripts in execution right now.");
-    else if (exec_word(a[0], "HELP") && n == 1) put_help(out);
-    else
-        resp_put_error(out, "ERR unknown subcommand or wrong number of arguments for '%.*s'. Try SCRIPT HELP.",
-                       (int)(a[0].size < 128 ? a[0].size : 128), a[0].size == 0 ? "" : (const char *)a[0].data);
-    return false;
-}
+/* ---- the call ---- */
 
 static void discard(struct worker_job *job)
 {
-    struct relay *relay = container_of(job, struct relay, job);
-    kv_buf_free(&relay->value);
-    free(relay);
+    struct call *c = container_of(job, struct call, job);
+    script_errand_free(&c->errand);
+    kv_buf_free(&c->value);
+    free(c);
 }
 
 static void abandon(struct request *r)
 {
-    ((struct relay *)r->children)->request = NULL;
+    ((struct call *)r->children)->request = NULL;
 }
 
-static void release(struct relay *relay)
+static void release(struct call *c)
 {
-    if (--relay->open > 0) return;
-    struct request *r = relay->request;
-    if (r != NULL && relay->value.failed) request_fail(r, KV_BUSY, "out of memory");
-    else if (r != NULL)
-        request_finish(r, &(struct kv_reply){.value = kv_buf_slice(&relay->value), .node = r->w->node_id});
-    worker_job_end(&relay->job);
-    discard(&relay->job);
+    if (--c->open > 0) return;
+    struct request *r = c->request;
+    if (r != NULL && c->value.failed) request_fail(r, KV_BUSY, "out of memory");
+    else if (r != NULL) request_finish(r, &(struct kv_reply){.value = kv_buf_slice(&c->value), .node = r->w->node_id});
+    worker_job_end(&c->job);
+    discard(&c->job);
+}
+
+static void fail(struct call *c, const struct kv_reply *failure)
+{
+    struct request *r = c->request;
+    struct kv_reply reply = *failure;
+    c->request = NULL;
+    if (r != NULL) request_finish(r, &reply);
 }
 
 static void relayed(struct request *r, const struct kv_reply *reply)
@@ -95,40 +76,181 @@ static void relayed(struct request *r, const struct kv_reply *reply)
     release(r->owner);
 }
 
-static void relay_to(struct relay *relay, uint32_t node)
+static void relay(struct call *c, const struct kv_slice *args, uint32_t count)
 {
-    const struct request *parent = relay->request;
-    struct worker *w = parent->w;
-    struct request *r = request_make(w);
-    if (r == NULL) return;
-    r->body =
-        (struct kv_request){.op = KV_OP_SCRIPTRELAY, .args = parent->body.args, .arg_count = parent->body.arg_count};
-    r->partition = UINT32_MAX;
-    r->deadline_ns = env_now_ns(w->env) + KV_MS(RELAY_MS);
-    r->done = relayed;
-    r->owner = relay;
-    relay->open++;
-    if (request_own(r) && peer_forward(w->peers, node, r) != KV_OK) request_fail(r, KV_UNAVAILABLE, NULL);
+    struct worker *w = c->errand.scripts->w;
+    const struct nodes_entry *n;
+    for (uint32_t i = 0; (n = nodes_at(w, i)) != NULL; i++) {
+        struct request *r = n->id != w->node_id && peer_connected(w->peers, n->id) ? request_make(w) : NULL;
+        if (r == NULL) continue;
+        r->body = (struct kv_request){.op = KV_OP_SCRIPTRELAY, .args = args, .arg_count = count};
+        r->partition = UINT32_MAX;
+        r->deadline_ns = env_now_ns(w->env) + KV_MS(RELAY_MS);
+        r->done = relayed;
+        r->owner = c;
+        c->open++;
+        if (request_own(r) && peer_forward(w->peers, n->id, r) != KV_OK) request_fail(r, KV_UNAVAILABLE, NULL);
+    }
+}
+
+static bool has_catalog(const struct call *c)
+{
+    return feature_level(c->errand.scripts->w) >= 3;
+}
+
+static bool is_relayed(const struct call *c)
+{
+    return kv_op_route(c->request->body.op) == KV_CMD_ROUTE_NODE;
+}
+
+/* ---- LOAD ---- */
+
+static void loaded(struct script_errand *e, const struct kv_reply *reply)
+{
+    struct call *c = container_of(e, struct call, errand);
+    if (reply->err != KV_OK) fail(c, reply);
+    else if (c->request != NULL) script_store_keep(e, c->request->body.args[1]);
+    release(c);
+}
+
+static void run_load(struct call *c, const struct kv_slice *a)
+{
+    if (!script_load(c->errand.scripts, a[1], &c->errand.sha, &c->value)) return;
+    resp_put_bulk(&c->value, kv_str(c->errand.sha.text));
+    if (is_relayed(c)) return;
+    if (!has_catalog(c)) {
+        relay(c, a, 2);
+        return;
+    }
+    struct kv_slice args[] = {kv_str(c->errand.sha.text), kv_str(EXEC_SCRIPTS_LOAD), a[1]};
+    c->errand.answered = loaded;
+    c->open++;
+    script_store_ask(&c->errand, &(struct kv_txn_command){KV_OP_SCRIPTSTORE, args, 3}, false);
+}
+
+/* ---- FLUSH ---- */
+
+static void flushed(struct script_errand *e, const struct kv_reply *reply)
+{
+    struct call *c = container_of(e, struct call, errand);
+    char digits[21];
+    struct kv_slice args[] = {kv_str("FLUSHED"),
+                              {(void *)digits, kv_format_i64((int64_t)e->scripts->generation, digits)}};
+    if (reply->err == KV_OK) relay(c, args, 2);
+    else fail(c, reply);
+    release(c);
+}
+
+static void run_flush(struct call *c, const struct kv_slice *a, uint32_t n)
+{
+    resp_put_status(&c->value, "OK");
+    if (is_relayed(c) || !has_catalog(c)) {
+        script_sources_clear(&c->errand.scripts->sources);
+        if (!is_relayed(c)) relay(c, a, n);
+        return;
+    }
+    struct kv_slice row = kv_str(EXEC_ROW_SCRIPTS);
+    c->errand.answered = flushed;
+    c->open++;
+    script_store_ask(&c->errand, &(struct kv_txn_command){KV_OP_SCRIPTCLEAR, &row, 1}, false);
+}
+
+static void take_generation(struct call *c, struct kv_slice text)
+{
+    struct scripts *s = c->errand.scripts;
+    uint64_t generation;
+    if (kv_parse_u64(text, &generation) && generation > s->generation) script_store_learn(s, generation);
+    resp_put_status(&c->value, "OK");
+}
+
+/* ---- EXISTS ---- */
+
+/* `stored` has the catalog's answer for each name, or is empty. Returns how many are unknown. */
+static uint32_t put_existence(struct call *c, struct kv_slice stored)
+{
+    const struct kv_request *q = &c->request->body;
+    uint32_t unknown = 0;
+    kv_buf_clear(&c->value);
+    resp_put_array(&c->value, q->arg_count - 1);
+    for (uint32_t i = 1; i < q->arg_count; i++) {
+        struct script_sha sha;
+        struct kv_slice source;
+        struct resp_value v;
+        bool is_known = resp_next(&stored, 0, &v) == KV_OK && v.number != 0;
+        if (!is_known && script_sha_parse(q->args[i], &sha))
+            is_known = script_sources_find(&c->errand.scripts->sources, &sha, &source);
+        resp_put_integer(&c->value, is_known);
+        unknown += !is_known;
+    }
+    return unknown;
+}
+
+/* Without the catalog, only what is all in the cache has a sure answer. */
+static void looked_up(struct script_errand *e, const struct kv_reply *reply)
+{
+    struct call *c = container_of(e, struct call, errand);
+    bool is_answered = reply->err == KV_OK;
+    if (c->request != NULL && put_existence(c, is_answered ? reply->value : kv_str("")) > 0 && !is_answered)
+        fail(c, reply);
+    release(c);
+}
+
+static void run_exists(struct call *c, const struct kv_slice *a, uint32_t n)
+{
+    if (n - 1 > EXEC_SCRIPTS_ASKED_MAX) {
+        resp_put_error(&c->value, "ERR SCRIPT EXISTS takes at most %d scripts", EXEC_SCRIPTS_ASKED_MAX);
+        return;
+    }
+    bool is_cached = put_existence(c, kv_str("")) == 0;
+    if (!has_catalog(c) || (is_cached && !script_store_is_due(c->errand.scripts))) return;
+    struct kv_slice *args = calloc(n, sizeof *args);
+    struct script_sha *shas = calloc(n, sizeof *shas);
+    if (args != NULL && shas != NULL) {
+        args[0] = kv_str(EXEC_SCRIPTS_EXISTS);
+        for (uint32_t i = 1; i < n; i++)
+            args[i] = kv_slice(shas[i].text, script_sha_parse(a[i], &shas[i]) ? SCRIPT_SHA_BYTES : 0);
+        c->errand.answered = looked_up;
+        c->open++;
+        script_store_ask(&c->errand, &(struct kv_txn_command){KV_OP_SCRIPTFETCH, args, n}, is_cached);
+    } else {
+        c->value.failed = true;
+    }
+    free(shas);
+    free(args);
+}
+
+/* ---- SCRIPT ---- */
+
+static void run(struct call *c, const struct kv_slice *a, uint32_t n)
+{
+    struct kv_buf *out = &c->value;
+    bool has_mode = n == 2 && (exec_word(a[1], "SYNC") || exec_word(a[1], "ASYNC"));
+    if (exec_word(a[0], "LOAD") && n == 2) run_load(c, a);
+    else if (exec_word(a[0], "FLUSH") && (n == 1 || has_mode)) run_flush(c, a, n);
+    else if (exec_word(a[0], "FLUSH")) resp_put_error(out, "ERR SCRIPT FLUSH only support SYNC|ASYNC option");
+    else if (exec_word(a[0], "FLUSHED") && n == 2 && is_relayed(c)) take_generation(c, a[1]);
+    else if (exec_word(a[0], "EXISTS") && n > 1) run_exists(c, a, n);
+    else if (exec_word(a[0], "KILL") && n == 1) resp_put_error(out, "NOTBUSY No scripts in execution right now.");
+    else if (exec_word(a[0], "HELP") && n == 1) put_help(out);
+    else
+        resp_put_error(out, "ERR unknown subcommand or wrong number of arguments for '%.*s'. Try SCRIPT HELP.",
+                       (int)(a[0].size < 128 ? a[0].size : 128), a[0].size == 0 ? "" : (const char *)a[0].data);
 }
 
 void script_command_start(struct scripts *s, struct request *r)
 {
-    struct relay *relay = calloc(1, sizeof *relay);
-    if (relay == NULL) {
+    if (!request_own(r)) return;
+    struct call *c = calloc(1, sizeof *c);
+    if (c == NULL) {
         request_fail(r, KV_BUSY, "out of memory");
         return;
     }
-    *relay = (struct relay){.job.discard = discard, .request = r, .open = 1};
-    worker_job_begin(r->w, &relay->job);
+    *c = (struct call){.job.discard = discard, .errand.scripts = s, .request = r, .open = 1};
+    worker_job_begin(r->w, &c->job);
     r->state = REQUEST_FANNED;
-    r->children = relay;
+    r->children = c;
     r->abandon = abandon;
-    r->deadline_ns += KV_MS(RELAY_MS);
-    bool is_relayed = kv_op_route(r->body.op) == KV_CMD_ROUTE_NODE; /* for this node alone */
-    if (run_here(s, r->body.args, r->body.arg_count, &relay->value) && !is_relayed) {
-        const struct nodes_entry *n;
-        for (uint32_t i = 0; (n = nodes_at(r->w, i)) != NULL; i++)
-            if (n->id != r->w->node_id && peer_connected(r->w->peers, n->id)) relay_to(relay, n->id);
-    }
-    release(relay);
+    r->deadline_ns += KV_MS(2 * RELAY_MS);
+    run(c, r->body.args, r->body.arg_count);
+    release(c);
 }

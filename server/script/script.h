@@ -2,6 +2,7 @@
 #define SERVER_SCRIPT_H
 #include "server/commands/txn/txn_plan.h"
 #include "server/core/node.h"
+#include "server/script/sources.h"
 #include "server/script/watchdog.h"
 
 /* Lua scripts (docs/scripting.md). A script runs at the coordinator of its transaction, perhaps several times, and
@@ -26,6 +27,23 @@ void script_session_init(struct script_session *s, struct scripts *scripts, uint
 void script_session_restart(struct script_session *s); /* before each execution */
 void script_session_publish(struct script_session *s); /* once the last execution has committed */
 void script_session_free(struct script_session *s);
+
+/* A request to the catalog that a script needs before it runs: to fetch its source, to store it, or to notice a SCRIPT
+ * FLUSH. It cannot fail: a script that was not fetched gets NOSCRIPT, and one that was not stored runs all the same. */
+struct script_errand {                     /* embed it, zeroed */
+    void (*done)(struct script_errand *e); /* may run inside script_errand_start(), or while an entry is applied */
+    /* private */
+    struct scripts *scripts;
+    void (*answered)(struct script_errand *e,
+                     const struct kv_reply *reply); /* its value: what follows the generation */
+    uint64_t generation;                            /* when it was sent */
+    bool is_outdated;                               /* a flush has overtaken the reply */
+    struct script_sha sha;
+    struct kv_buf source;
+};
+bool script_needs_errand(struct scripts *s, const struct kv_txn_command *command); /* of any command */
+void script_errand_start(struct script_errand *e, struct scripts *s, const struct kv_txn_command *command);
+void script_errand_free(struct script_errand *e);
 
 /* SCRIPT, and SCRIPTRELAY, by which it reaches the other nodes. Finishes the request sooner or later. */
 struct request;

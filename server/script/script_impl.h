@@ -7,6 +7,8 @@
 struct scripts {
     struct worker *w;
     struct script_sources sources;
+    uint64_t generation;        /* of the catalog's scripts, as last heard */
+    uint64_t check_ns, rest_ns; /* when to ask for it again; no script of an EVAL is stored before then */
     struct sandbox sandbox;
     bool has_sandbox;
     struct kv_buf args, reply; /* of the command that a script calls; of the script */
@@ -28,4 +30,10 @@ struct script_run {
 int script_open_redis(lua_State *L); /* api.c: adds the library `redis` */
 /* Compiles a script and keeps it. False: an error is appended to `out`. */
 bool script_load(struct scripts *s, struct kv_slice source, struct script_sha *sha, struct kv_buf *out);
+
+/* store.c. `is_optional`: it waits only briefly. e->answered() may run inside the call. */
+void script_store_ask(struct script_errand *e, const struct kv_txn_command *command, bool is_optional);
+void script_store_keep(struct script_errand *e, struct kv_slice source); /* the catalog has it under e->sha */
+void script_store_learn(struct scripts *s, uint64_t generation);
+bool script_store_is_due(const struct scripts *s); /* the generation is to be checked before the cache is trusted */
 #endif

@@ -10,6 +10,7 @@
 struct script_source {
     struct script_source *older, *newer;
     struct script_sha sha;
+    bool is_stored;
     size_t size;
     uint8_t text[];
 };
@@ -59,10 +60,28 @@ static void drop(struct script_sources *s, struct script_source *e)
     free(e);
 }
 
-bool script_sources_find(struct script_sources *s, const struct script_sha *sha, struct kv_slice *text)
+static struct script_source *lookup(const struct script_sources *s, const struct script_sha *sha)
 {
     struct script_source *e = kv_map_get(&s->by_sha, hash_of(sha));
-    if (e == NULL || memcmp(e->sha.text, sha->text, SCRIPT_SHA_BYTES) != 0) return false;
+    return e != NULL && memcmp(e->sha.text, sha->text, SCRIPT_SHA_BYTES) == 0 ? e : NULL;
+}
+
+bool script_sources_is_stored(const struct script_sources *s, const struct script_sha *sha)
+{
+    const struct script_source *e = lookup(s, sha);
+    return e != NULL && e->is_stored;
+}
+
+void script_sources_set_stored(struct script_sources *s, const struct script_sha *sha)
+{
+    struct script_source *e = lookup(s, sha);
+    if (e != NULL) e->is_stored = true;
+}
+
+bool script_sources_find(struct script_sources *s, const struct script_sha *sha, struct kv_slice *text)
+{
+    struct script_source *e = lookup(s, sha);
+    if (e == NULL) return false;
     unlink_source(s, e);
     link_newest(s, e);
     *text = kv_slice(e->text, e->size);

@@ -2,7 +2,7 @@
 #define SERVER_SCRIPT_SOURCES_H
 #include "client/base/map.h"
 
-/* The scripts that a node knows by their SHA-1, in memory only. The least recently used go first. */
+/* The scripts that a node knows by their SHA-1, in its memory. The least recently used go first. */
 enum { SCRIPT_SHA_BYTES = 40, SCRIPT_SOURCES_BYTES_MAX = 32 << 20 };
 
 struct script_sha {
@@ -20,5 +20,8 @@ struct script_sources { /* zeroed at first */
 bool script_sources_find(struct script_sources *s, const struct script_sha *sha, struct kv_slice *text);
 bool script_sources_add(struct script_sources *s, const struct script_sha *sha,
                         struct kv_slice text); /* false: memory */
+/* Whether the catalog is known to have it too. */
+bool script_sources_is_stored(const struct script_sources *s, const struct script_sha *sha);
+void script_sources_set_stored(struct script_sources *s, const struct script_sha *sha);
 void script_sources_clear(struct script_sources *s);
 #endif

@@ -9,6 +9,7 @@
 #include "server/cluster/map.h"
 #include "server/commands/collection/element_key.h"
 #include "server/commands/events.h"
+#include "server/commands/txn/txn_listing.h"
 #include "server/core/feature.h"
 #include "server/pubsub/changes.h"
 #include "server/script/script.h"
@@ -28,6 +29,8 @@
  *
  * An execution that lacks elements is repeated after a FETCH. One that meets new keys is repeated after they are read
  * or locked; such locks are out of order, so on a conflict the coordinator aborts, and starts again with all keys.
+ * Errands are ordinary requests that it sends while it holds no lock: for its scripts before it begins, and for a
+ * listing of keys that an execution lacked. A listing would wait for its own locks, so it aborts first.
  * While the outcome of a commit is unknown, it releases no lock.
  *
  * limit.client_memory may refuse it until COMMIT begins. It then goes on as if its client had given up, and aborts. */
@@ -36,6 +39,7 @@ enum {
     TTL_MS_MAX = 3000,
     CONTENTION_MS = 10000, /* how long a request without a deadline of its own may keep waiting for locks and rows */
     GRACE_MS = 200,        /* the request outlives its steps, whose errors say more than its own timeout */
+    EVAL_ERRANDS_MAX = 32, /* further scripts that bring their source run without being stored */
     BUSY_MS_MAX = 20       /* after executions of that length, the event loop gets time for its other work */
 };
 
@@ -46,6 +50,14 @@ struct coordinator {
     struct txn_result result;
     struct exec_events events;
     struct script_session scripts;
+    struct txn_listings listings;
+    struct {
+        struct script_errand script;
+        uint32_t command, count; /* the next to look at; those sent for scripts */
+        enum kv_err err;
+        char detail[160];
+        bool is_running, is_open; /* the driver is idle meanwhile; a request is under way */
+    } errands;
     uint8_t sequence_sub[STORE_SUB_BYTES];
     bool has_sequence;
     bool is_disk_full;            /* it locks as one that adds no data, and commits only if its scripts add none */
@@ -93,9 +105,13 @@ static void evict(struct budget_account *a, size_t bytes)
 /* After its memory has changed. False: it is evicted. */
 static bool charge(struct coordinator *c)
 {
-    if (c->request == NULL || c->is_evicted) txn_cache_clear(&c->space.cache); /* nothing will be executed */
+    if (c->request == NULL || c->is_evicted) { /* nothing will be executed */
+        txn_cache_clear(&c->space.cache);
+        txn_listings_free(&c->listings);
+    }
     size_t bytes = sizeof *c + (c->request != NULL ? c->request_bytes : 0) + txn_workspace_bytes(&c->space) +
-                   c->result.effects.size_bytes + c->result.value.size + budget_buffer_bytes(&c->scripts.messages);
+                   c->listings.memory.size + c->result.effects.size_bytes + c->result.value.size +
+                   budget_buffer_bytes(&c->scripts.messages);
     budget_charge(&c->driver.w->budget, &c->account, c->is_evicted && c->request != NULL ? 0 : bytes);
     return !c->is_evicted;
 }
@@ -393,7 +409,123 @@ static bool has_time_left(const struct coordinator *c)
             c->deadline_ns < c->started_ns + KV_MS(CONTENTION_MS) + c->driver.w->config->resp_deadline);
 }
 
-/* Asks for what the last execution lacked: new keys if there are any, else elements. */
+static void begin_work(struct coordinator *c)
+{
+    const struct txn_plan *plan = &c->space.plan;
+    if (is_locking(c) || (!plan->is_read_only && plan->key_count > 0)) {
+        begin_attempt(c);
+        return;
+    }
+    c->answer_count = 0;
+    c->has_executed = false;
+    extend_deadline(c);
+    if (txn_workspace_reset(&c->space, NULL) == KV_OK) txn_driver_begin(&c->driver, TXN_READ, 0, plan->key_count);
+    else give_up(c, KV_BUSY);
+}
+
+/* ---- errands ---- */
+
+static void errand_ended(struct coordinator *c)
+{
+    c->errands.is_open = false;
+    txn_driver_wake(&c->driver);
+}
+
+static void script_prepared(struct script_errand *e)
+{
+    errand_ended(container_of(e, struct coordinator, errands.script));
+}
+
+static void listed(struct request *r, const struct kv_reply *reply)
+{
+    struct coordinator *c = r->owner;
+    enum kv_err err = reply->err;
+    if (err == KV_OK && c->request != NULL && !c->is_evicted) err = txn_listings_fill(&c->listings, reply->value);
+    if (err == KV_TOO_BIG)
+        (void)snprintf(c->space.plan.error, sizeof c->space.plan.error,
+                       "transaction lists more than %s of key names, or limit.output; next: SCAN outside it",
+                       limit_text(server_limits.txn_read_bytes).text);
+    c->errands.err = err;
+    if (reply->detail.size > 0)
+        (void)snprintf(c->errands.detail, sizeof c->errands.detail, "%.*s", (int)reply->detail.size,
+                       (const char *)reply->detail.data);
+    (void)charge(c);
+    errand_ended(c);
+}
+
+/* A listing takes as long as its keyspace is large, so it may use all the time that the transaction has. */
+static void list_keys(struct coordinator *c, const struct txn_listing *wanted)
+{
+    struct worker *w = c->driver.w;
+    struct request *r = request_make(w);
+    if (r == NULL) {
+        c->errands.err = KV_BUSY;
+        errand_ended(c);
+        return;
+    }
+    if (c->request->body.deadline_ms == 0) c->request->deadline_ns += KV_MS(CONTENTION_MS);
+    struct kv_slice pattern = wanted->pattern;
+    r->body = (struct kv_request){.op = wanted->is_count ? KV_OP_DBSIZE : KV_OP_KEYS,
+                                  .args = &pattern,
+                                  .arg_count = wanted->is_count ? 0 : 1,
+                                  .keyspace = c->driver.keyspace,
+                                  .roams = c->driver.roams};
+    r->done = listed;
+    r->owner = c;
+    request_start(r);
+}
+
+/* The next command whose script needs an errand; NULL: none. */
+static const struct kv_txn_command *script_to_prepare(struct coordinator *c)
+{
+    const struct kv_txn_body *t = &c->space.plan.body;
+    for (; c->space.plan.finds_keys && c->errands.command < t->command_count; c->errands.command++) {
+        const struct kv_txn_command *command = &t->commands[c->errands.command];
+        if (c->errands.count >= EVAL_ERRANDS_MAX && !kv_op_has(command->op, KV_CMD_BY_SHA)) continue;
+        if (script_needs_errand(c->driver.w->txn->scripts, command)) return command;
+    }
+    return NULL;
+}
+
+/* Sends the next errand, or begins the work after the last. */
+static void run_errands(struct coordinator *c)
+{
+    struct txn_driver *d = &c->driver;
+    if (c->errands.is_open) return;
+    if (c->errands.err == KV_OK && !has_time_left(c)) c->errands.err = KV_TIMEOUT;
+    if (c->errands.err != KV_OK) {
+        enum kv_err err = c->errands.err == KV_IO ? KV_BUSY : c->errands.err;
+        d->failure = (struct kv_reply){.err = err, .detail = kv_str(c->errands.detail)};
+        reply_failure(c, err);
+        txn_driver_end(d);
+        return;
+    }
+    const struct kv_txn_command *command = script_to_prepare(c);
+    const struct txn_listing *wanted = txn_listings_wanted(&c->listings);
+    c->errands.is_running = c->errands.is_open = command != NULL || wanted != NULL;
+    extend_deadline(c);
+    if (command != NULL) {
+        c->errands.command++;
+        c->errands.count++;
+        script_errand_start(&c->errands.script, d->w->txn->scripts, command);
+    } else if (wanted != NULL) {
+        list_keys(c, wanted);
+    } else {
+        begin_work(c);
+    }
+}
+
+/* Releases all locks first. */
+static void begin_errands(struct coordinator *c)
+{
+    c->errands.is_running = true;
+    txn_cache_clear(&c->space.cache);
+    txn_driver_begin_cleanup(&c->driver, TXN_ABORT, 0, is_locking(c) ? c->driver.slot_count : 0);
+}
+
+/* ---- from execution to commit ---- */
+
+/* Asks for what the last execution lacked: listings if there are any, else new keys, else elements. */
 static enum kv_err fetch_missed(struct coordinator *c)
 {
     struct txn_driver *d = &c->driver;
@@ -404,6 +536,10 @@ static enum kv_err fetch_missed(struct coordinator *c)
                        "transaction still lacks keys or elements after %d s; next: declare its keys",
                        CONTENTION_MS / 1000);
         return KV_TIMEOUT;
+    }
+    if (txn_listings_wanted(&c->listings) != NULL) {
+        begin_errands(c);
+        return KV_OK;
     }
     bool has_keys = c->space.cache.missed_keys.size > 0;
     enum kv_err err = has_keys ? txn_workspace_add_missed_keys(&c->space) : txn_workspace_attach_wants(&c->space);
@@ -517,6 +653,11 @@ static void phase_ended(struct txn_driver *d, enum kv_err err)
 {
     struct coordinator *c = coordinator_of(d);
     uint64_t now_ns = env_now_ns(d->w->env);
+    if (c->errands.is_running) {
+        c->phase_started_ns = now_ns;
+        run_errands(c);
+        return;
+    }
     c->receipt.phase_ns[d->phase] += now_ns - c->phase_started_ns + 1;
     c->phase_started_ns = now_ns;
     if (d->phase == TXN_READ || d->phase == TXN_LOCK || d->phase == TXN_FETCH) gathering_ended(c, err);
@@ -535,6 +676,8 @@ static void destroy(struct txn_driver *d)
     txn_workspace_free(&c->space);
     events_release(&c->events);
     script_session_free(&c->scripts);
+    script_errand_free(&c->errands.script);
+    txn_listings_free(&c->listings);
     free(c);
 }
 
@@ -557,6 +700,9 @@ void txn_coordinate(struct request *r, const struct kv_key_rule *rule, struct tx
     script_session_init(&c->scripts, w->txn->scripts, r->body.keyspace);
     c->scripts.miss_count = &c->space.cache.miss_count;
     plan->scripts = &c->scripts.runner;
+    c->listings.miss_count = &c->space.cache.miss_count;
+    plan->listings = &c->listings;
+    c->errands.script.done = script_prepared;
     txn_workspace_init(&c->space, &c->driver, rule->kind, plan);
     c->deadline_ns = r->deadline_ns;
     c->started_ns = c->phase_started_ns = worker_event_now_ns(w);
@@ -572,8 +718,7 @@ void txn_coordinate(struct request *r, const struct kv_key_rule *rule, struct tx
     r->children = c;
     r->abandon = abandon;
     extend_deadline(c);
-    if (!plan->is_read_only && plan->key_count > 0) begin_attempt(c);
-    else if (txn_workspace_reset(&c->space, NULL) == KV_OK) txn_driver_begin(&c->driver, TXN_READ, 0, plan->key_count);
-    else give_up(c, KV_BUSY);
+    if (script_to_prepare(c) != NULL) begin_errands(c);
+    else begin_work(c);
     (void)charge(c);
 }

@@ -4,6 +4,7 @@
 
 #include "server/cluster/map.h"
 #include "server/script/script.h"
+#include "server/txn/placeholders.h"
 #include "server/txn/recovery.h"
 #include "server/txn/txn.h"
 
@@ -47,6 +48,7 @@ void txn_free(struct worker *w)
     kv_buf_free(&w->txn->message);
     kv_map_free(&w->txn->recovering);
     scripts_destroy(w->txn->scripts);
+    placeholders_free(w->txn->placeholders);
     free(w->txn);
 }
 

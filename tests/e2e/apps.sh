@@ -1,7 +1,8 @@
 #!/bin/sh
-# Libraries with their default settings on three nodes (tests/apps), and a BullMQ queue while each node is killed in
-# turn. `make apps` runs it.
-# test: soak alone seconds=600
+# Libraries with their default settings on three nodes (tests/apps): cluster clients also while leaders move, a
+# BullMQ queue while each node is killed in turn, and a Celery worker without a majority. `make apps` runs it.
+# CELERY_PYTHON names another Python, with a newer Celery, for the last.
+# test: soak alone seconds=900
 . "$(dirname "$0")/lib.sh"
 cp tests/apps/* "$T"
 (cd "$T" && timeout 200 npm ci --prefer-offline --no-audit --no-fund --ignore-scripts >npm.log 2>&1) || die "npm ci"
@@ -10,6 +11,7 @@ export KVD_PORT="$P"
 app() { # NAME COMMAND..
     name=$1
     shift
+    redis-cli -p "$P" flushall >/dev/null # the applications share names of keys
     (cd "$T" && timeout 150 "$@") || die "$name"
     echo "ok: $name"
 }
@@ -19,6 +21,28 @@ app RQ /usr/bin/python3 rq_app.py
 app ioredis node ioredis_app.js
 app node-redis node node_redis_app.js
 app BullMQ node bullmq_app.js
+app "Flask-Limiter and Channels" /usr/bin/python3 keys_in_scripts_app.py
+sha=$(redis-cli -p "$P" script load 'return 7')
+
+app "redis-py's cluster client" /usr/bin/python3 cluster_app.py
+app "the cluster clients of ioredis and node-redis" node cluster_app.js
+seq 100 | sed 's/.*/SET k& 1/' | redis-cli -p "$P" >/dev/null
+redis-cli --cluster check "127.0.0.1:$((P + 2))" | grep -q '100 keys in' || die "redis-cli --cluster check"
+redis-cli --cluster call "127.0.0.1:$((P + 2))" flushall --cluster-only-masters >/dev/null
+expect "redis-cli --cluster call flushall" 0 "$(redis-cli -p "$P" dbsize)"
+move_leaders() {
+    for move in $(seq 600); do
+        [ -e "$T/moved" ] || kvctl partition lead $((move % 8 + 1)) $((move % 3 + 1)) >/dev/null 2>&1 || true
+        [ -e "$T/moved" ] || sleep 0.1
+    done
+}
+move_leaders &
+mover=$!
+started="$started $mover"
+app "redis-py's cluster client while leaders move" /usr/bin/python3 cluster_app.py moving
+app "ioredis and node-redis while leaders move" node cluster_app.js moving
+: >"$T/moved"
+wait "$mover"
 
 (cd "$T" && exec timeout 400 node bullmq_failover.js >failover.log 2>&1) &
 queue=$!
@@ -36,3 +60,20 @@ done
 : >"$T/enough"
 wait "$queue" || die "the queue under kills"
 tail -n 1 "$T/failover.log"
+cluster add >/dev/null || die "add a node"
+for node in 1 2 3 4; do
+    runs_script() { [ "$(redis-cli -h "127.0.0.$node" -p "$P" evalsha "$sha" 0)" = 7 ]; }
+    until_ok 20 runs_script || die "node $node does not know a script that was loaded before it started"
+done
+echo "ok: EVALSHA after restarts, and on a new node"
+
+outage() { # NAME [busy]: on a new cluster
+    cluster wipe all >/dev/null && cluster up --nodes 3 --base-port "$P" >/dev/null || die "a new cluster"
+    title=$1 tool="BUILD='$(realpath "$B")' '$PWD/tools/cluster'"
+    shift
+    app "$title" "${CELERY_PYTHON:-/usr/bin/python3}" celery_outage.py "$@" "$tool kill --dir c 2 3" \
+        "$tool start --dir c 2 3"
+}
+outage "an idle Celery worker without a majority"
+export KVD_RESP_RETRYABLE_ERRORS=true
+outage "a busy one, with resp.retryable_errors" busy

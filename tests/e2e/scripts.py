@@ -143,7 +143,7 @@ REFUSED = [
     "return assert(loadstring(('('):rep(1e5)))", "local function f() coroutine.wrap(f)() end f()",
     "return jit", "return ffi", "return 1LL",
     r"return cmsgpack.unpack('\221\255\255\255\255')", "local function f() return 1 + f() end f()",
-    "return redis.call('keys', '*')", "return redis.call('flushall')", "return redis.call('select', 1)",
+    "return redis.call('randomkey')", "return redis.call('script', 'flush')", "return redis.call('select', 1)",
 ]
 
 
@@ -245,6 +245,21 @@ class Scripts(unittest.TestCase):
         self.assertEqual([connect(i).evalsha(sha, 1, "n") for i in range(3)], [1, 2, 3])
         self.other.script_flush()
         self.assertEqual([connect(i).script_exists(sha) for i in range(3)], [[False]] * 3)
+
+    def test_many_keys_are_scanned_and_flushed(self):
+        long_key = "k" * 600
+        self.client.mset({long_key: 1, **{f"k{i}": i for i in range(5000)}, **{f"other{i}": i for i in range(5000)}})
+        sweep = """local cursor, count = '0', 0
+                   repeat
+                     local page = redis.call('scan', cursor, 'match', 'k*')
+                     cursor = page[1]
+                     for _, key in ipairs(page[2]) do count = count + redis.call('del', key) end
+                   until cursor == '0'
+                   return {count, redis.call('dbsize')}"""
+        self.assertEqual(self.client.eval(sweep, 0), [5001, 5000])
+        replies = self.other.pipeline().set(long_key, 1).keys("k*").flushdb().set("a", 1).keys().execute()
+        self.assertEqual(replies, [True, [long_key.encode()], True, True, [b"a"]])
+        self.assertEqual(self.client.dbsize(), 1)
 
     def test_locks_and_pipelines(self):
         with self.client.lock("lock", timeout=60) as lock:

@@ -126,6 +126,7 @@ enum kv_cmd_route {
 #define KV_CMD_FETCHES KV_CMD_BIT(35)      /* a transaction step that reads the rows of its keys */
 #define KV_CMD_OF_KEYSPACES KV_CMD_BIT(36) /* a catalog operation on keyspaces */
 #define KV_CMD_OF_JOBS KV_CMD_BIT(37)      /* a catalog operation on jobs */
+#define KV_CMD_OF_SCRIPTS KV_CMD_BIT(60)   /* a catalog operation on scripts */
 /* The audit log. */
 #define KV_CMD_AUDIT KV_CMD_BIT(38)        /* always logged */
 #define KV_CMD_SAMPLED KV_CMD_BIT(39)      /* logged at a limited rate */

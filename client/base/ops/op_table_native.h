@@ -177,7 +177,11 @@
     X(TXREAD, 170, R, 2, 2, 0, 0, 0, txread, NONE, 2, ADMIN, STEP, FETCHES, SAMPLED) \
     X(TXFETCH, 171, R, 2, 2, 0, 0, 0, txfetch, NONE, 2, ADMIN, STEP, FETCHES, SAMPLED) \
     /* SCRIPT, for this node alone */ \
-    X(SCRIPTRELAY, 172, A, 1, 2, 0, 0, 0, none, NONE, 2, ADMIN, NODE, SAMPLED)
+    X(SCRIPTRELAY, 172, A, 1, 2, 0, 0, 0, none, NONE, 2, ADMIN, NODE, SAMPLED) \
+    /* nodes only: the cluster's scripts (server/commands/catalog/exec_scripts.h) */ \
+    X(SCRIPTSTORE, 173, W, 3, 3, 1, 1, 1, scriptstore, NONE, 3, ADMIN, CATALOG, ADDS, NODES, OF_SCRIPTS, SAMPLED) \
+    X(SCRIPTFETCH, 174, R, 1, -1, 0, 0, 0, scriptfetch, NONE, 3, ADMIN, CATALOG, NODES, OF_SCRIPTS) \
+    X(SCRIPTCLEAR, 175, W, 1, 1, 1, 1, 1, scriptclear, NONE, 3, ADMIN, CATALOG, NODES, OF_SCRIPTS, SAMPLED)
 
 /* Change feeds. */
 #define KV_TABLE_FEED(X) \
@@ -211,7 +215,8 @@
 /* Parts of commands over a whole keyspace. */
 #define KV_TABLE_CLEAR(X) \
     /* from, to (encoded keys): deletes as much of that range as lies in the partition of `from`, and replies with the \
-     * key where it stopped. Unlike KVFLUSH it has a dedup record, at `from` */ \
+     * key where it stopped. Unlike KVFLUSH it has a dedup record, at `from`. From level 3 on, its entry may have a \
+     * third argument (server/commands/flush.h) */ \
     X(KVCLEAR, 54, W, 2, 2, 0, 0, 0, none, NONE, 2, WRITE_BY_KEY, ENCODED, FLUSH, AUDIT)
 
 /* Monitoring. */

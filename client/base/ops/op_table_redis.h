@@ -57,12 +57,12 @@
     X(BITFIELD_RO, 45, R, 1, -1, 1, 1, 1, bitfield_ro, BITMAP, 1, READ, KEYS, MULTI, LUA, FAST) \
     X(LCS, 46, R, 2, -1, 1, 2, 1, lcs, STRING, 1, READ, KEYS, MULTI, LUA, COSTLY) \
     X(OBJECT, 47, R, 1, -1, 2, 2, 1, object, GENERIC, 1, READ, KEYS, MULTI, LUA, SUBCOMMANDS) \
-    X(SCAN, 48, R, 1, -1, 0, 0, 0, check_scan, GENERIC, 1, READ, FAN_OUT, AP) \
-    X(KEYS, 49, R, 1, 1, 0, 0, 0, none, GENERIC, 1, READ, FAN_OUT, AP, DANGEROUS) \
-    X(DBSIZE, 50, R, 0, 0, 0, 0, 0, none, SERVER, 1, READ, FAN_OUT, AP, FAST) \
+    X(SCAN, 48, R, 1, -1, 0, 0, 0, check_scan, GENERIC, 1, READ, FAN_OUT, MULTI, LUA, AP) \
+    X(KEYS, 49, R, 1, 1, 0, 0, 0, none, GENERIC, 1, READ, FAN_OUT, MULTI, LUA, AP, DANGEROUS) \
+    X(DBSIZE, 50, R, 0, 0, 0, 0, 0, none, SERVER, 1, READ, FAN_OUT, MULTI, LUA, AP, FAST) \
     X(RANDOMKEY, 51, R, 0, 0, 0, 0, 0, none, GENERIC, 1, READ, FAN_OUT, AP) \
-    X(FLUSHALL, 52, W, 0, 1, 0, 0, 0, check_flush, SERVER, 1, WRITE, FAN_OUT, FLUSH, AUDIT, DANGEROUS) \
-    X(FLUSHDB, 53, W, 0, 1, 0, 0, 0, check_flush, SERVER, 1, WRITE, FAN_OUT, FLUSH, AUDIT, DANGEROUS)
+    X(FLUSHALL, 52, W, 0, 1, 0, 0, 0, check_flush, SERVER, 1, WRITE, FAN_OUT, MULTI, LUA, FLUSH, AUDIT, DANGEROUS) \
+    X(FLUSHDB, 53, W, 0, 1, 0, 0, 0, check_flush, SERVER, 1, WRITE, FAN_OUT, MULTI, LUA, FLUSH, AUDIT, DANGEROUS)
 
 /* Sets. */
 #define KV_TABLE_SETS(X) \

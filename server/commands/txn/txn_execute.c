@@ -7,6 +7,7 @@
 #include "server/commands/events.h"
 #include "server/commands/exec_impl.h"
 #include "server/commands/full_disk.h"
+#include "server/commands/txn/txn_listing.h"
 #include "server/commands/txn/txn_plan.h"
 
 /* Runs a transaction over an overlay. Nothing reaches the state here: the caller commits the effects or drops them. */
@@ -164,6 +165,41 @@ static void roll_back_at(struct txn_execution *r, uint32_t command)
     kv_buf_free(&replies);
 }
 
+/* A flush deletes its keys one by one, so that each is locked. */
+static void delete_all(struct txn_execution *r, struct kv_slice keys)
+{
+    struct exec *x = &r->x;
+    struct kv_buf *reply = x->reply, ignored = {0};
+    size_t reply_start = x->reply_start;
+    struct resp_value key;
+    if (x->refused != KV_OK) return;
+    x->reply = &ignored;
+    while (x->failed == KV_OK && x->refused == KV_OK && resp_next(&keys, SIZE_MAX, &key) == KV_OK) {
+        kv_buf_clear(&ignored);
+        if (exec_run(x, KV_OP_DEL, &key.text, 1) == KV_OK) keep_changes(r);
+    }
+    x->reply = reply;
+    x->reply_start = reply_start;
+    if (x->refused != KV_OK) {
+        reply->size = reply_start;
+        kv_buf_append_slice(reply, kv_buf_slice(&ignored));
+    }
+    kv_buf_free(&ignored);
+}
+
+/* False: the transaction is refused as a whole. */
+static bool run_listing(struct txn_execution *r, const struct kv_txn_command *c)
+{
+    struct txn_listing_run run = {.plan = r->plan, .x = &r->x, .effects = &r->result->effects};
+    bool fits = txn_listing_run(&run, c);
+    if (fits) delete_all(r, kv_buf_slice(&run.doomed));
+    else
+        resp_put_error(roll_back(r, KV_TOO_BIG), "ERR transaction lists keys by more than %u patterns (applied: no)",
+                       server_limits.txn_listings);
+    kv_buf_free(&run.doomed);
+    return fits;
+}
+
 bool txn_execution_call(struct txn_execution *r, const struct kv_txn_command *c, struct kv_buf *reply)
 {
     struct exec *x = &r->x;
@@ -171,14 +207,16 @@ bool txn_execution_call(struct txn_execution *r, const struct kv_txn_command *c,
     if (r->plan->script_may_add_data && !kv_op_is_script(c->op) && command_adds_data(c->op, c->args, c->arg_count))
         r->result->script_added_data = true;
     if (kv_op_has(c->op, KV_CMD_COSTLY)) r->result->effects.touched_bytes += LCS_COST_BYTES;
-    if (exec_run(x, c->op, c->args, c->arg_count) == KV_OK) keep_changes(r);
+    bool fits = true;
+    if (txn_lists_keys(c->op)) fits = run_listing(r, c);
+    else if (exec_run(x, c->op, c->args, c->arg_count) == KV_OK) keep_changes(r);
     if (x->failed == TXN_NOT_FETCHED && r->plan->scripts != NULL) {
         x->failed = KV_OK;
         reply->size = x->reply_start;
         resp_put_null(reply);
     }
     x->reply = &r->result->value;
-    return is_within_limits(r);
+    return fits && is_within_limits(r);
 }
 
 const struct exec *txn_execution_context(const struct txn_execution *r)

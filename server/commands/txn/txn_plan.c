@@ -7,6 +7,7 @@
 #include "client/base/endian.h"
 #include "client/base/hash.h"
 #include "server/commands/full_disk.h"
+#include "server/commands/txn/txn_listing.h"
 #include "server/commands/txn/txn_step.h"
 
 enum {
@@ -76,8 +77,9 @@ static enum kv_err check(struct txn_plan *p, size_t *mentions)
         if (!txn_allows(c->op))
             return refuse(p, KV_BAD_ARGUMENT, "command %u: %s is not allowed in a transaction", i + 1, info->name);
         bool has_too_many = info->arity_max >= 0 && c->arg_count > (uint32_t)info->arity_max;
-        if (exec_finds_keys(c->op, c->args, c->arg_count)) p->finds_keys = true;
-        if ((count == 0 && !kv_op_is_script(c->op)) || c->arg_count < (uint32_t)info->arity_min || has_too_many)
+        bool needs_key = !kv_op_is_script(c->op) && !txn_lists_keys(c->op);
+        if (exec_finds_keys(c->op, c->args, c->arg_count) || txn_lists_keys(c->op)) p->finds_keys = true;
+        if ((count == 0 && needs_key) || c->arg_count < (uint32_t)info->arity_min || has_too_many)
             return refuse(p, KV_BAD_ARGUMENT, "command %u: wrong number of arguments for %s", i + 1, info->name);
         *mentions += count;
         uint32_t feature = exec_feature(c->op, c->args, c->arg_count);
@@ -178,8 +180,7 @@ static enum kv_err make(struct txn_plan *p, const struct kv_key_rule *rule, cons
     p->key_capacity = (uint32_t)mentions + 2; /* first key and idempotency key */
     p->keys = kv_arena_alloc(&p->memory, p->key_capacity * sizeof *p->keys);
     if (p->keys == NULL) return KV_IO;
-    bool is_keyless =
-        mentions == 0 && p->finds_keys && p->body.idempotency_key.size == 0; /* scripts that declare none */
+    bool is_keyless = mentions == 0 && p->finds_keys && p->body.idempotency_key.size == 0; /* its commands name none */
     if (is_keyless && !needs_first_key) return KV_OK;
     err = add_all(p, rule, request->op == KV_OP_TXN ? request->args[0] : kv_txn_first_key(&p->body));
     return err == KV_OK ? finish_keys(p) : err;

@@ -45,6 +45,7 @@ bool resp_has_transactions(const struct gate *g)
 
 bool resp_is_barrier(const struct gate *g, const struct kv_op_info *info, const struct kv_request *request)
 {
+    if (kv_op_group(request->op) == KV_CMD_GROUP_SCRIPTING) return true; /* SCRIPT may wait for the catalog */
     if (exec_finds_keys(request->op, request->args, request->arg_count)) return true;
     if (info->kind != KV_OP_KIND_W) return false;
     struct kv_keys keys = kv_op_key_args(info, request->args, request->arg_count);

@@ -29,7 +29,7 @@ static void fail(struct trial *t, const char *why)
 
 static bool runs_in_model(enum kv_op op)
 {
-    return txn_allows(op) && !kv_op_is_script(op);
+    return txn_allows(op) && exec_runs(op) && !kv_op_is_script(op);
 }
 
 static void generate(struct trial *t, const char *way, struct grammar_command *c)

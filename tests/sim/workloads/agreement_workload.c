@@ -33,7 +33,7 @@ struct agreement {
 
 static bool is_modelled(enum kv_op op)
 {
-    return kv_op_has(op, KV_CMD_LUA);
+    return kv_op_has(op, KV_CMD_LUA) && kv_op_route(op) != KV_CMD_ROUTE_FAN_OUT;
 }
 
 static void take_new_keys(struct agreement *a)

@@ -19,5 +19,6 @@
     X(agreement, 25, "every way to run a command agrees with a model; a refusal changes nothing")                      \
     X(backup, 15, "backups and restores of CP and AP keyspaces; exactly the saved keys come back")                     \
     X(caching, 20, "clients with CLIENT TRACKING keep no stale value; no keyspace event is repeated")                  \
+    X(listings, 15, "KEYS, SCAN, DBSIZE and FLUSHDB in transactions; loaded scripts run on every node")                \
     /* end of table */
 #endif

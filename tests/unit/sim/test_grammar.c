@@ -36,7 +36,8 @@ START_TEST(every_command_is_generated_and_succeeds)
     for (int i = 0; i < 30000; i++) {
         grammar_next(&g, &c);
         kv_buf_clear(&reply);
-        if (!txn_allows(c.op) || kv_op_is_script(c.op)) (void)exec_check(c.op, c.args, c.arg_count, 1 << 20, &reply);
+        if (!txn_allows(c.op) || !exec_runs(c.op) || kv_op_is_script(c.op))
+            (void)exec_check(c.op, c.args, c.arg_count, 1 << 20, &reply);
         else ck_assert_msg(model_run(&m, c.op, c.args, c.arg_count, &reply), "%s", m.why);
         has_succeeded[c.op] |= !reply_is_error_with(kv_buf_slice(&reply), "");
     }

@@ -169,8 +169,10 @@ START_TEST(rows_are_consistent)
         IMPLIES(kv_op_is_redis(op), right == (kv_op_writes(op) ? KV_CMD_RIGHT_WRITE : KV_CMD_RIGHT_READ));
         IMPLIES(kv_op_writes(op), right < KV_CMD_RIGHT_READ);
         IMPLIES(kv_op_is_redis(op) && has_keys, kv_op_has(op, KV_CMD_MULTI));
-        IMPLIES(kv_op_has(op, KV_CMD_MULTI), is_on_keys);
-        IMPLIES(true, kv_op_has(op, KV_CMD_LUA) == (kv_op_is_redis(op) && has_keys && !kv_op_is_script(op)));
+        bool lists_keys = route == KV_CMD_ROUTE_FAN_OUT && kv_op_has(op, KV_CMD_MULTI);
+        IMPLIES(kv_op_has(op, KV_CMD_MULTI), is_on_keys || lists_keys);
+        IMPLIES(true,
+                kv_op_has(op, KV_CMD_LUA) == (kv_op_is_redis(op) && (has_keys || lists_keys) && !kv_op_is_script(op)));
         IMPLIES(kv_op_has(op, KV_CMD_ADDS | KV_CMD_FLUSH), kv_op_writes(op));
         IMPLIES(kv_op_has(op, KV_CMD_OOM), kv_op_has(op, KV_CMD_ADDS | KV_CMD_MOVES));
         IMPLIES(kv_op_has(op, KV_CMD_PATTERNS | KV_CMD_EVALS), route == KV_CMD_ROUTE_TXN);

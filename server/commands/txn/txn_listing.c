@@ -1,0 +1,290 @@
+#include "server/commands/txn/txn_listing.h"
+
+#include <stdlib.h>
+#include <strings.h>
+
+#include "server/commands/exec_impl.h"
+#include "server/commands/scan_position.h"
+#include "server/commands/txn/txn_plan.h"
+
+enum {
+    PAGE_KEYS_MIN = 256,  /* every page passes all keys of the plan, so small ones would cost too much */
+    VISIT_COST_BYTES = 32 /* of work, for each key that a command passes */
+};
+#define EVERY_KEY kv_str("*")
+
+struct txn_name {
+    uint64_t position;
+    struct kv_slice key;
+};
+
+/* The keys that a command asks for. */
+struct query {
+    struct kv_slice pattern;
+    uint64_t from, to; /* positions */
+    uint64_t page_keys;
+    const struct kv_slice *type; /* NULL: any */
+    struct kv_buf keys;          /* out: bulk strings */
+    uint64_t key_count;
+};
+
+/* ---- listings ---- */
+
+static struct txn_listing *listing_at(const struct txn_listings *l, uint32_t i)
+{
+    return (i + 1) * sizeof(struct txn_listing) <= l->all.size ? (struct txn_listing *)(void *)l->all.data + i : NULL;
+}
+
+const struct txn_listing *txn_listings_wanted(const struct txn_listings *l)
+{
+    return listing_at(l, l->fetched_count);
+}
+
+static int name_order(const void *a, const void *b)
+{
+    const struct txn_name *x = a, *y = b;
+    if (x->position != y->position) return x->position < y->position ? -1 : 1;
+    return kv_slice_cmp(x->key, y->key);
+}
+
+enum kv_err txn_listings_fill(struct txn_listings *l, struct kv_slice reply)
+{
+    struct txn_listing *listing = listing_at(l, l->fetched_count);
+    struct resp_value v;
+    assert(listing != NULL);
+    if (resp_next(&reply, SIZE_MAX, &v) != KV_OK || v.type != (listing->is_count ? RESP_INTEGER : RESP_ARRAY))
+        return KV_MALFORMED;
+    listing->count = (uint64_t)v.number;
+    if (!listing->is_count && listing->count > 0) {
+        l->size_bytes += reply.size;
+        if (l->size_bytes > server_limits.txn_read_bytes) return KV_TOO_BIG;
+        reply = kv_arena_copy(&l->memory, reply);
+        listing->names = kv_arena_alloc(&l->memory, listing->count * sizeof *listing->names);
+        if (reply.data == NULL || listing->names == NULL) return KV_IO;
+        for (uint64_t i = 0; i < listing->count; i++) {
+            if (resp_next(&reply, SIZE_MAX, &v) != KV_OK) return KV_MALFORMED;
+            listing->names[i] = (struct txn_name){scan_position_of(v.text), v.text};
+        }
+        qsort(listing->names, listing->count, sizeof *listing->names, name_order);
+    }
+    l->fetched_count++;
+    return KV_OK;
+}
+
+void txn_listings_free(struct txn_listings *l)
+{
+    kv_buf_free(&l->all);
+    kv_arena_free(&l->memory);
+    *l = (struct txn_listings){.miss_count = l->miss_count};
+}
+
+/* Returns the fetched listing. Otherwise it notes a miss and returns an empty one; NULL: that is over the limit. */
+static const struct txn_listing *need(struct txn_listing_run *run, struct txn_listing wanted)
+{
+    static const struct txn_listing empty = {0};
+    struct txn_listings *l = run->plan->listings;
+    const struct txn_listing *known;
+    uint32_t i = 0;
+    while ((known = listing_at(l, i)) != NULL &&
+           (known->is_count != wanted.is_count || !kv_slice_eq(known->pattern, wanted.pattern)))
+        i++;
+    if (i < l->fetched_count) return known;
+    if (known == NULL) {
+        l->size_bytes += wanted.pattern.size;
+        if (i >= server_limits.txn_listings || l->size_bytes > server_limits.txn_read_bytes) return NULL;
+        wanted.pattern = kv_arena_copy(&l->memory, wanted.pattern);
+        if (wanted.pattern.data != NULL) kv_buf_append(&l->all, &wanted, sizeof wanted);
+        if (wanted.pattern.data == NULL || l->all.failed) run->x->failed = KV_IO;
+    }
+    ++*l->miss_count;
+    return &empty;
+}
+
+/* ---- keys ---- */
+
+/* False: the key is not alive in that state, or the command has ended. */
+static bool read_live(struct exec *x, struct exec_state *state, struct kv_slice key, struct value *out)
+{
+    struct store_row row = {.class = STORE_DATA, .key = key};
+    if (!exec_found(x, state->get_row(state, &row))) return false;
+    value_peek(row.value, out);
+    return out->expire_ms == 0 || out->expire_ms > x->clock_ms;
+}
+
+static bool has_type(const struct query *q, const struct value *v)
+{
+    const char *name = value_type_name(v->type);
+    return q->type == NULL || (name != NULL && q->type->size == strlen(name) &&
+                               strncasecmp((const char *)q->type->data, name, q->type->size) == 0);
+}
+
+static void add_key(struct query *q, struct kv_slice key)
+{
+    resp_put_bulk(&q->keys, key);
+    q->key_count++;
+}
+
+static bool is_asked(const struct query *q, struct kv_slice key)
+{
+    uint64_t position = scan_position_of(key);
+    return position >= q->from && position < q->to && kv_glob_match(q->pattern, key, false);
+}
+
+/* The index of the first name at or behind a position. */
+static uint64_t seek(const struct txn_listing *listing, uint64_t position)
+{
+    uint64_t low = 0;
+    for (uint64_t high = listing->count; low < high;) {
+        uint64_t middle = low + (high - low) / 2;
+        if (listing->names[middle].position < position) low = middle + 1;
+        else high = middle;
+    }
+    return low;
+}
+
+/* Also ends the page, at q->to. Asking for a key's type makes it a miss, and so a key of the plan. */
+static void add_listed_keys(struct txn_listing_run *run, const struct txn_listing *listing, struct query *q)
+{
+    struct exec *x = run->x;
+    uint64_t first = seek(listing, q->from);
+    if (listing->count - first > q->page_keys) q->to = listing->names[first + q->page_keys - 1].position + 1;
+    for (uint64_t i = first; i < listing->count && listing->names[i].position < q->to && exec_is_running(x); i++) {
+        struct kv_slice name = listing->names[i].key;
+        struct kv_key key;
+        struct value v;
+        run->effects->touched_bytes += VISIT_COST_BYTES + name.size;
+        if (kv_key_encode(x->rule, name, &key) != KV_OK) continue; /* its label was removed meanwhile */
+        if (txn_plan_find(run->plan, kv_key_slice(&key)) != NULL) continue;
+        if (q->type == NULL || (read_live(x, x->state, kv_key_slice(&key), &v) && has_type(q, &v))) add_key(q, name);
+    }
+}
+
+static void add_planned_keys(struct txn_listing_run *run, struct query *q)
+{
+    struct exec *x = run->x;
+    for (uint32_t i = 0; i < run->plan->key_count && exec_is_running(x); i++) {
+        struct kv_slice key = run->plan->keys[i].key, name = kv_key_user(x->rule->kind, key);
+        struct value v;
+        run->effects->touched_bytes += VISIT_COST_BYTES;
+        bool is_long = name.size > KV_SHORT_KEY_BYTES_MAX; /* only its row has the whole name */
+        if ((!is_long && !is_asked(q, name)) || !read_live(x, x->state, key, &v)) continue;
+        name = value_user_key(x->rule->kind, key, &v);
+        if ((!is_long || is_asked(q, name)) && has_type(q, &v)) add_key(q, name);
+    }
+}
+
+static bool collect(struct txn_listing_run *run, struct query *q)
+{
+    const struct txn_listing *listing = need(run, (struct txn_listing){.pattern = q->pattern});
+    if (listing == NULL) return false;
+    add_listed_keys(run, listing, q);
+    add_planned_keys(run, q);
+    if (q->keys.failed) run->x->failed = KV_IO;
+    return true;
+}
+
+static struct query query_all(struct kv_slice pattern)
+{
+    return (struct query){.pattern = pattern, .to = SCAN_POSITION_END, .page_keys = UINT64_MAX};
+}
+
+/* ---- commands ---- */
+
+static void put_keys(struct exec *x, struct query *q)
+{
+    resp_put_array(x->reply, q->key_count);
+    kv_buf_append_slice(x->reply, kv_buf_slice(&q->keys));
+    kv_buf_free(&q->keys);
+}
+
+static bool run_keys(struct txn_listing_run *run, struct kv_slice pattern)
+{
+    struct query q = query_all(pattern);
+    bool fits = collect(run, &q);
+    put_keys(run->x, &q);
+    return fits;
+}
+
+/* exec_check() has accepted the options. */
+static bool run_scan(struct txn_listing_run *run, const struct kv_slice *a, uint32_t n)
+{
+    struct query q = query_all(EVERY_KEY);
+    uint64_t cursor = 0, count = 0;
+    bool is_number = kv_parse_u64(a[0], &cursor);
+    q.from = scan_position_of_cursor(cursor);
+    if (!is_number || q.from >= SCAN_POSITION_END) {
+        exec_refuse(run->x, KV_BAD_ARGUMENT, "ERR invalid cursor");
+        return true;
+    }
+    for (uint32_t i = 1; i + 1 < n; i += 2) {
+        if (exec_word(a[i], "MATCH")) q.pattern = a[i + 1];
+        else if (exec_word(a[i], "TYPE")) q.type = &a[i + 1];
+        else (void)kv_parse_u64(a[i + 1], &count);
+    }
+    q.page_keys = count > PAGE_KEYS_MIN ? count : PAGE_KEYS_MIN;
+    bool fits = collect(run, &q);
+    char digits[21];
+    resp_put_array(run->x->reply, 2);
+    resp_put_bulk(run->x->reply, kv_slice(digits, kv_format_i64((int64_t)scan_position_cursor(q.to), digits)));
+    put_keys(run->x, &q);
+    return fits;
+}
+
+static bool has_all_names(const struct txn_listings *l)
+{
+    for (uint32_t i = 0; i < l->fetched_count; i++)
+        if (kv_slice_eq(listing_at(l, i)->pattern, EVERY_KEY)) return true;
+    return false;
+}
+
+/* Names are preferred to the count, so that it agrees with KEYS and is 0 after a flush. */
+static bool run_dbsize(struct txn_listing_run *run)
+{
+    struct exec *x = run->x;
+    if (has_all_names(run->plan->listings)) {
+        struct query q = query_all(EVERY_KEY);
+        bool fits = collect(run, &q);
+        resp_put_integer(x->reply, (int64_t)q.key_count);
+        kv_buf_free(&q.keys);
+        return fits;
+    }
+    const struct txn_listing *listing = need(run, (struct txn_listing){.is_count = true});
+    if (listing == NULL) return false;
+    uint64_t before = 0, now = 0;
+    for (uint32_t i = 0; i < run->plan->key_count && exec_is_running(x); i++) {
+        struct value v;
+        run->effects->touched_bytes += VISIT_COST_BYTES;
+        before += read_live(x, run->effects->base, run->plan->keys[i].key, &v);
+        now += read_live(x, x->state, run->plan->keys[i].key, &v);
+    }
+    resp_put_integer(x->reply, (int64_t)((listing->count > before ? listing->count - before : 0) + now));
+    return true;
+}
+
+static bool run_flush(struct txn_listing_run *run)
+{
+    struct query q = query_all(EVERY_KEY);
+    bool fits = collect(run, &q);
+    run->doomed = q.keys;
+    exec_reply_ok(run->x);
+    return fits;
+}
+
+bool txn_listing_run(struct txn_listing_run *run, const struct kv_txn_command *c)
+{
+    struct exec *x = run->x;
+    assert(txn_lists_keys(c->op) && run->plan->listings != NULL);
+    x->reply_start = x->reply->size;
+    x->read_version = (struct kv_version){0};
+    x->expire_ms = 0;
+    x->err = KV_OK;
+    x->refused = exec_check(c->op, c->args, c->arg_count, x->value_bytes_max, x->reply);
+    if (x->refused != KV_OK) return true;
+    bool fits;
+    if (kv_op_has(c->op, KV_CMD_FLUSH)) fits = run_flush(run);
+    else if (c->op == KV_OP_KEYS) fits = run_keys(run, c->args[0]);
+    else if (c->op == KV_OP_SCAN) fits = run_scan(run, c->args, c->arg_count);
+    else fits = run_dbsize(run);
+    if (x->refused != KV_OK) x->reply->size = x->reply_end;
+    return fits;
+}

@@ -1,0 +1,47 @@
+#ifndef SERVER_TXN_LISTING_H
+#define SERVER_TXN_LISTING_H
+#include "client/wire/txn.h"
+#include "server/commands/exec.h"
+
+/* KEYS, SCAN, DBSIZE and the flushes as commands of a transaction. They run over listings, which a coordinator fetches
+ * while it holds no lock and keeps for all executions. A listing speaks only for the keys outside the plan. Those in it
+ * are judged by their rows, so the transaction sees its own writes. */
+struct txn_listing {
+    struct kv_slice pattern;
+    bool is_count; /* it has only the number of all keys */
+    uint64_t count;
+    struct txn_name *names; /* private: in the order of SCAN */
+};
+
+struct txn_listings {     /* zeroed at first, but for miss_count */
+    uint32_t *miss_count; /* raised by a command that needs a listing which is not here yet */
+    /* private */
+    struct kv_buf all; /* of txn_listing; those from fetched_count on are wanted */
+    uint32_t fetched_count;
+    size_t size_bytes;
+    struct kv_arena memory;
+};
+
+static inline bool txn_lists_keys(enum kv_op op)
+{
+    return kv_op_route(op) == KV_CMD_ROUTE_FAN_OUT && kv_op_has(op, KV_CMD_MULTI);
+}
+
+const struct txn_listing *txn_listings_wanted(const struct txn_listings *l); /* NULL: none is missing */
+/* Takes the reply of KEYS or DBSIZE for the wanted one. KV_TOO_BIG: over txn_read_bytes in all; KV_IO: out of memory;
+ * KV_MALFORMED. */
+enum kv_err txn_listings_fill(struct txn_listings *l, struct kv_slice reply);
+void txn_listings_free(struct txn_listings *l);
+
+struct txn_plan;
+struct overlay;
+struct txn_listing_run {
+    const struct txn_plan *plan;
+    struct exec *x;          /* reads through `effects` */
+    struct overlay *effects; /* is charged for the work */
+    struct kv_buf doomed;    /* out: the keys that a flush has to delete, as RESP bulk strings; the caller frees it */
+};
+/* Appends the reply of a command that txn_lists_keys(), and ends like exec_run(). It changes no row itself.
+ * False: the transaction needs more than txn_listings listings. */
+bool txn_listing_run(struct txn_listing_run *run, const struct kv_txn_command *c);
+#endif

@@ -1,0 +1,180 @@
+/* Commands over all keys inside transactions and on the cluster port, WATCH through a flush, and stored scripts. */
+#include "server/script/sources.h"
+#include "tests/unit/sim/transactions.h"
+
+#define OK "+OK\r\n"
+
+static void end(void)
+{
+    RUN_UNTIL(lock_rows() == 0)
+    server_limits = server_limits_default;
+    finish();
+}
+
+START_TEST(a_transaction_lists_its_own_writes)
+{
+    start_partitioned(1);
+    ck_assert_str_eq(ask(1, "MSET a 1 i 2 z 3"), OK);
+    ck_assert_str_eq(ask_txn(2, "DEL a;SET b 1;RPUSH q x;KEYS [a-c];DBSIZE;SCAN 0 TYPE list"),
+                     "*6\r\n:1\r\n" OK ":1\r\n*1\r\n$1\r\nb\r\n:4\r\n*2\r\n$1\r\n0\r\n*1\r\n$1\r\nq\r\n");
+    ck_assert_str_eq(ask_txn(3, "DBSIZE;KEYS z"), "*2\r\n:4\r\n*1\r\n$1\r\nz\r\n");
+    ck_assert_str_eq(ask_txn(1, "SET c 1;FLUSHDB;SET d 1;DBSIZE;SCAN x"),
+                     "*5\r\n" OK OK OK ":1\r\n-ERR invalid cursor\r\n");
+    ck_assert_str_eq(ask(2, "KEYS *"), "*1\r\n$1\r\nd\r\n");
+    end();
+}
+END_TEST
+
+START_TEST(listings_are_bounded)
+{
+    start_partitioned(1);
+    ck_assert_str_eq(ask(1, "MSET a 1 b 1 i 2 j 2 z 3"), OK);
+    server_limits.txn_listings = 2;
+    ck_assert_str_eq(ask_txn(1, "DEL a;KEYS a;KEYS b;KEYS c"),
+                     "-ERR transaction lists keys by more than 2 patterns (applied: no)\r\n");
+    server_limits.txn_keys = 4;
+    ck_assert_ptr_nonnull(strstr(ask_txn(1, "FLUSHDB"), "keys exceeds the limit of 4 (applied: no)"));
+    server_limits.txn_read_bytes = 20;
+    ck_assert_ptr_nonnull(strstr(ask_txn(1, "KEYS *"), "lists more than 20 bytes of key names"));
+    ck_assert_str_eq(ask(1, "DBSIZE"), ":5\r\n");
+    end();
+}
+END_TEST
+
+static const char *exec_after(const char *first, const char *second)
+{
+    struct kv_txn_condition condition = {.key = kv_str("w"), .test = KV_TXN_PLACEHOLDER};
+    struct resp_value v[4];
+    ask(1, "TXWATCH w");
+    struct kv_slice reply = kv_buf_slice(&last.text);
+    for (int i = 0; i < 4; i++) ck_assert_int_eq(resp_next(&reply, SIZE_MAX, &v[i]), KV_OK);
+    condition.version = (struct kv_version){(uint32_t)v[2].number, (uint64_t)v[3].number};
+    ask(2, first);
+    ask(3, second);
+    options = (struct kv_txn_body){.conditions = &condition, .condition_count = 1};
+    ask_txn(1, "EXISTS w");
+    options = (struct kv_txn_body){0};
+    return last.err == KV_OK ? "runs" : kv_err_name(last.err);
+}
+
+START_TEST(a_flush_fails_only_the_watch_of_a_key_that_it_deletes)
+{
+    start_partitioned(1 + (uint32_t)_i);
+    ck_assert_str_eq(exec_after("FLUSHALL", "FLUSHDB"), "runs");
+    ck_assert_str_eq(ask(1, "DBSIZE"), ":0\r\n");
+    ck_assert_str_eq(exec_after("SET w 1", "FLUSHALL"), kv_err_name(KV_CONDITION));
+    ck_assert_str_eq(ask(1, "EXISTS w"), ":0\r\n");
+    end();
+}
+END_TEST
+
+static const char *by_sha(uint32_t node, const char *command, const char *source, const char *rest)
+{
+    char text[128];
+    (void)snprintf(text, sizeof text, "%s %s%s", command, script_sha_of(kv_str(source)).text, rest);
+    return ask(node, text);
+}
+
+static bool runs(uint32_t node, const char *source)
+{
+    return by_sha(node, "EVALSHA", source, " 0")[0] == ':';
+}
+
+static void restart_all(void)
+{
+    for (uint32_t node = 1; node <= 3; node++) cluster_crash(cluster, node, SIM_POWER);
+    for (uint32_t node = 1; node <= 3; node++) ck_assert(cluster_start(cluster, node));
+    settle();
+}
+
+START_TEST(scripts_outlive_restarts_until_they_are_flushed)
+{
+    start_partitioned(1 + (uint32_t)_i);
+    ask(1, "SCRIPT LOAD return(1)");
+    ck_assert_str_eq(ask(2, "EVAL return(2) 0"), ":2\r\n");
+    ck_assert(runs(3, "return(2)"));
+    restart_all();
+    ck_assert_str_eq(by_sha(2, "SCRIPT EXISTS", "return(1)", " x"), "*2\r\n:1\r\n:0\r\n");
+    for (uint32_t node = 1; node <= 3; node++) ck_assert(runs(node, "return(1)") && runs(node, "return(2)"));
+    ck_assert_str_eq(ask(3, "SCRIPT FLUSH"), OK);
+    for (uint32_t node = 1; node <= 3; node++) ck_assert(!runs(node, "return(1)"));
+    restart_all();
+    ck_assert(!runs(1, "return(1)") && !runs(2, "return(2)"));
+    end();
+}
+END_TEST
+
+START_TEST(a_node_that_missed_a_flush_notices_it)
+{
+    start_partitioned(1);
+    ask(1, "SCRIPT LOAD return(1)");
+    ck_assert(runs(2, "return(1)"));
+    ask(1, "SCRIPTCLEAR lua"); /* without the relay */
+    run_for(KV_MS(1100));
+    ck_assert(!runs(2, "return(1)"));
+    end();
+}
+END_TEST
+
+START_TEST(evals_push_out_only_each_other)
+{
+    server_limits.script_store_count = 2;
+    start_partitioned(1);
+    ask(1, "EVAL return(1) 0");
+    ask(1, "SCRIPT LOAD return(1)");
+    ask(1, "EVAL return(2) 0");
+    ask(1, "EVAL return(3) 0");
+    ask(1, "EVAL return(4) 0");
+    ck_assert(runs(2, "return(1)") && !runs(2, "return(2)") && runs(2, "return(3)") && runs(2, "return(4)"));
+    ask(1, "SCRIPT LOAD return(5)");
+    ask(1, "SCRIPT LOAD return(6)");
+    ck_assert(!runs(3, "return(1)") && runs(3, "return(5)") && runs(3, "return(6)"));
+    end();
+}
+END_TEST
+
+static void with_cluster_port(void *context, struct config *c)
+{
+    keep_placement(context, c);
+    c->resp_cluster_port = c->resp_port + 2;
+    for (uint32_t i = 0; i < c->node_count; i++) c->nodes[i].resp_cluster = (uint16_t)c->resp_cluster_port;
+}
+
+/* The key's partition moves to a node that the client has already asked. */
+START_TEST(the_cluster_port_misses_no_partition_that_moves)
+{
+    static const char *const commands[] = {"SCAN 0 COUNT 1000", "KEYS *", "FLUSHALL"};
+    start((struct cluster_options){.nodes = 3, .tune = with_cluster_port});
+    ask(1, "SET moved 1");
+    uint32_t old = leader_of("moved");
+    defaults.led_only = true;
+    for (int tries = 0; leader_of("moved") == old || leader_of("moved") == 0; tries++) {
+        ck_assert_int_lt(tries, 200);
+        if (leader_of("moved") == old) cluster_transfer(cluster, old);
+        run_for(KV_MS(100));
+    }
+    const char *reply = ask(old, commands[_i]);
+    ck_assert_msg(strstr(reply, "moved") != NULL || strcmp(reply, OK) == 0, "%s", reply);
+    ck_assert_str_eq(ask(old, "DBSIZE"), ":0\r\n");
+    run_for(KV_SECONDS(2));
+    ck_assert_str_eq(ask(old, "KEYS *"), "*0\r\n");
+    ck_assert_str_eq(ask(leader_of("moved"), "DBSIZE"), _i == 2 ? ":0\r\n" : ":1\r\n");
+    end();
+}
+END_TEST
+
+int main(void)
+{
+    Suite *suite = suite_create("listings");
+    TCase *t = tcase_create("listings");
+    tcase_set_timeout(t, 60);
+    tcase_add_test(t, a_transaction_lists_its_own_writes);
+    tcase_add_test(t, listings_are_bounded);
+    tcase_add_loop_test(t, a_flush_fails_only_the_watch_of_a_key_that_it_deletes, 0, 2);
+    tcase_add_loop_test(t, scripts_outlive_restarts_until_they_are_flushed, 0, 2);
+    tcase_add_test(t, a_node_that_missed_a_flush_notices_it);
+    tcase_add_test(t, evals_push_out_only_each_other);
+    tcase_add_loop_test(t, the_cluster_port_misses_no_partition_that_moves, 0, 3);
+    suite_add_tcase(suite, t);
+    return unit_finish(suite);
+}
