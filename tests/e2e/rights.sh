@@ -107,6 +107,10 @@ as lead keyspace create reports --partition hash:1 >/dev/null || die "an adminis
 as lead --keyspace reports put k v >/dev/null || die "admin does not include write"
 denied "another keyspace's administrator" lead keyspace create mine --partition range
 denied "who is no administrator of the cluster" lead node cordon 3
+denied "readiness, which writes" lead ready
+must user add probe write default --new-key "$T/probe.key"
+denied "readiness, which reads the status" probe ready
+must user remove probe
 denied "replacing a node" lead node replace 3
 as lead keyspace drop reports --yes reports >/dev/null || die "an administrator cannot drop its keyspace"
 must user remove lead

@@ -40,6 +40,7 @@ struct check { /* one node */
     struct probe *probes;
     uint32_t count, open;
     char *why; /* WHY_BYTES: the first thing that is wrong */
+    bool is_denied; /* that is a missing right, which waiting does not mend */
 };
 
 static void fail(struct check *c, const char *format, ...) __attribute__((format(printf, 2, 3)));
@@ -71,6 +72,7 @@ static void probe_done(struct kv_call *call)
     struct probe *p = container_of(call, struct probe, call);
     const struct kv_result *r = &call->result;
     if (r->err != KV_OK) {
+        p->check->is_denied |= r->err == KV_DENIED && p->check->why[0] == '\0';
         fail(p->check, "partition %" PRIu32 ": %s", p->partition, r->text);
     } else if (p->step == STEP_GET && !kv_slice_eq(r->value, p->args[1])) {
         fail(p->check, "partition %" PRIu32 ": reads another value than was written", p->partition);
@@ -206,6 +208,7 @@ static void check_status(struct check *c, const struct kv_map_info *map)
 {
     struct kv_result r;
     if (kv_admin(c->kvctl->kv, c->node, KV_OP_KVSTATUS, NULL, 0, &r) != KV_OK) {
+        c->is_denied = r.err == KV_DENIED;
         fail(c, "%s", r.text);
         return;
     }
@@ -272,6 +275,7 @@ static enum kv_err look(struct kvctl *k, const struct env_addr *address, uint32_
         free(c.probes);
     }
     if (c.why[0] == '\0') check_status(&c, map);
+    if (c.is_denied) return KV_DENIED;
     return c.why[0] == '\0' ? KV_OK : KV_UNAVAILABLE;
 }
 
@@ -306,7 +310,8 @@ static int await(struct kvctl *k, const char *address_text, uint64_t deadline_ms
             code = EXIT_OK;
             break;
         }
-        bool is_final = err == KV_AUTH || err == KV_WRONG_CLUSTER || err == KV_VERSION, is_over = now_ms() + PAUSE_MS >= deadline_ms;
+        bool is_final = err == KV_AUTH || err == KV_DENIED || err == KV_WRONG_CLUSTER || err == KV_VERSION;
+        bool is_over = now_ms() + PAUSE_MS >= deadline_ms;
         /* One that the deadline cut short says no more than that: what was wrong is known from those before. */
         if (is_final || !is_over || why[0] == '\0') memcpy(why, latest, sizeof why);
         if (is_final) {
