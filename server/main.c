@@ -49,6 +49,7 @@ struct process {
     struct keepalive_thread keepalive;
     struct lanes *lanes; /* NULL: of one worker */
     bool has_others;     /* the directory knows of other nodes */
+    bool made_key, is_marked_member;
     struct join *join;
     enum kv_err join_err;
     bool stopping, failed, was_refused;
@@ -160,7 +161,7 @@ static int make_key(const char *path)
     uint8_t secret[CHANNEL_KEY_BYTES];
     char why[256];
     randombytes_buf(secret, sizeof secret);
-    first_start_mark_unused(path);
+    first_start_forget_key(path);
     enum kv_err err = keys_make(path, secret, why, sizeof why);
     sodium_memzero(secret, sizeof secret);
     return err == KV_OK ? show_key(path) : fail(why);
@@ -177,7 +178,7 @@ static enum kv_err key_of(const char *path, struct channel_identity *out, char *
     if (!exists(path)) {
         uint8_t secret[CHANNEL_KEY_BYTES];
         randombytes_buf(secret, sizeof secret);
-        first_start_mark_unused(path);
+        first_start_forget_key(path);
         enum kv_err err = keys_make(path, secret, why, why_size);
         sodium_memzero(secret, sizeof secret);
         if (err != KV_OK) return err;
@@ -194,6 +195,7 @@ static enum kv_err load_keys(struct process *p, char *why, size_t why_size)
     snprintf(client_path, sizeof client_path, "%s/client.key", c->node_data);
     snprintf(allowed_path, sizeof p->clients_path, "%s/clients.keys", c->node_data);
     if (c->client_keys[0] != '\0') snprintf(allowed_path, sizeof p->clients_path, "%s", c->client_keys);
+    p->made_key = !exists(node_path);
     enum kv_err err = key_of(node_path, &p->identity, why, why_size);
     if (err != KV_OK) return err;
     bool has_list = exists(allowed_path) || c->client_keys[0] != '\0';
@@ -222,7 +224,11 @@ static void on_wake(struct env *e)
 {
     struct process *p = e->owner;
     disk_uv_poll(p->disk);
-    if (p->worker != NULL) worker_mail(p->worker);
+    if (p->worker == NULL) return;
+    worker_mail(p->worker);
+    if (p->is_marked_member || nodes_are_one(p->worker)) return;
+    first_start_mark_member(&p->config);
+    p->is_marked_member = true;
 }
 
 static void stopped(void *context)
@@ -478,7 +484,7 @@ static int run(struct process *p)
     err = lanes_create(&lanes, &p->lanes);
     lanes_connect(p->lanes, &o);
     if (err == KV_OK) err = worker_create(&o, &p->worker, why, sizeof why);
-    if (err == KV_OK) first_start_done(c);
+    if (err == KV_OK && p->made_key) first_start_mark_own_key(c);
     if (err == KV_OK) err = lanes_open(p->lanes, p->worker, why, sizeof why);
     if (err != KV_OK) abandon_start(why[0] != '\0' ? why : "out of memory");
     env_uv_signal(p->uv, SIGTERM, on_signal, p);

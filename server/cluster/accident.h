@@ -6,15 +6,17 @@
  * was one, and founds a cluster of its own. But its old peers keep dialling it, and say why they refuse it.
  *
  * (1) Only a node that is alone takes notice.
- * (2) If it founded its cluster seconds ago, it stops and leaves ACCIDENT_FILE, which first_start.h checks.
- * (3) The caller is not authenticated, so any other node keeps serving. It is not ready while the calls go on.
- * (4) A node is not ready before its old peers have had the time to dial it.
+ * (2) The caller is not authenticated, so it never stops the node, and an established node only logs the call.
+ * (3) A node that is called within a minute of its first start is suspect, which a file remembers. It is not ready and
+ *     refuses requests for data for as long as the calls go on.
+ * (4) A new node is not ready before its old peers have had the time to dial it.
  *
- * All functions are for worker 0. */
-#define ACCIDENT_FILE "founded-by-accident"
+ * All functions are for worker 0, but any worker may ask accident_is_disputed(). */
+#define ACCIDENT_TEXT "another cluster expects one of its nodes at this address"
 
 void accident_open(struct worker *w); /* after lineage_open(), before the first replicas are created */
 /* A handshake that `from` dialled has failed with this text. */
 void accident_refused(struct worker *w, const char *refusal, const struct env_addr *from);
+bool accident_is_disputed(const struct worker *w);
 const char *accident_doubt(const struct worker *w); /* why the node is not ready, static; NULL: no doubt */
 #endif

@@ -1,15 +1,15 @@
 #include "server/cluster/first_start.h"
 
+#include <ctype.h>
 #include <fcntl.h>
-#include <libgen.h>
 #include <limits.h>
+#include <sodium.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include "client/wire/join_token.h"
-#include "server/cluster/accident.h"
 #include "server/cluster/nodes.h"
 
 struct path {
@@ -50,28 +50,50 @@ static bool is_default_key(const struct config *c)
            key.st_dev == usual.st_dev && key.st_ino == usual.st_ino;
 }
 
+enum { KEY_DIGITS = 2 * CHANNEL_KEY_BYTES };
+
+static bool has_mixed_case(struct path key)
+{
+    char digits[KEY_DIGITS + 1] = "";
+    int fd = open(key.text, O_RDONLY | O_CLOEXEC);
+    if (fd < 0) return false;
+    bool is_mixed = read(fd, digits, KEY_DIGITS) == KEY_DIGITS && strpbrk(digits, "ABCDEF") != NULL &&
+                    strpbrk(digits, "abcdef") != NULL;
+    close(fd);
+    sodium_memzero(digits, sizeof digits);
+    return is_mixed;
+}
+
 static bool key_was_used(const struct config *c)
 {
     if (!exists(key_path_of(c, ""))) return false;
-    return exists(key_path_of(c, ".used")) || (is_default_key(c) && !exists(key_path_of(c, ".unused")));
+    return exists(key_path_of(c, ".used")) || (is_default_key(c) && has_mixed_case(key_path_of(c, "")));
 }
 
-void first_start_mark_unused(const char *key_path)
+void first_start_forget_key(const char *key_path)
 {
     struct path p;
     if (access(key_path, F_OK) == 0) return;
-    (void)snprintf(p.text, sizeof p.text, "%s.used", key_path); /* of an earlier key */
+    (void)snprintf(p.text, sizeof p.text, "%s.used", key_path);
     (void)unlink(p.text);
-    (void)snprintf(p.text, sizeof p.text, "%s", key_path);
-    if (strcmp(basename(p.text), "node.key") != 0) return;
-    (void)snprintf(p.text, sizeof p.text, "%s.unused", key_path);
-    touch(p);
 }
 
-void first_start_done(const struct config *c)
+void first_start_mark_own_key(const struct config *c)
 {
-    (void)unlink(key_path_of(c, ".unused").text);
-    if (!is_default_key(c) && c->node_count <= 1) touch(key_path_of(c, ".used"));
+    char digits[KEY_DIGITS];
+    int fd = is_default_key(c) ? open(key_path_of(c, "").text, O_RDWR | O_CLOEXEC) : -1;
+    if (fd < 0) return;
+    if (read(fd, digits, sizeof digits) == KEY_DIGITS) {
+        for (size_t i = 0; i < KEY_DIGITS / 2; i++) digits[i] = (char)toupper((unsigned char)digits[i]);
+        if (pwrite(fd, digits, sizeof digits, 0) == KEY_DIGITS) (void)fsync(fd);
+    }
+    close(fd);
+    sodium_memzero(digits, sizeof digits);
+}
+
+void first_start_mark_member(const struct config *c)
+{
+    if (c->node_count <= 1) touch(key_path_of(c, ".used"));
 }
 
 static enum kv_err refuse(const struct config *c, const char *what, char *why, size_t why_size)
@@ -117,9 +139,6 @@ static const char *start_fault(const struct config *c, const struct membership *
         return "has lost the files of worker 0, but not worker-1/; next: put them back, or move the directory away "
                "and run kvctl node replace";
     if (joins) return join_fault(c, m);
-    if (exists(path_in(c, ACCIDENT_FILE)))
-        return "holds a cluster that was founded by accident: another cluster expects one of its nodes at this "
-               "address; next: move the directory away and run kvctl node replace, or delete its file " ACCIDENT_FILE;
     bool has_others = c->node_count > 1 || (m != NULL && m->count > 1);
     if (!has_store && !has_others && !c->bootstrap && key_was_used(c))
         return "holds no data, but the node's key has been used before; next: put the data back, or run the command "

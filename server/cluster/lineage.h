@@ -34,8 +34,8 @@ struct lineage { /* worker.lineage; NULL on workers other than 0 */
     struct lineage_record now, durable;
     uint64_t majority_ns; /* bootstrap.c: since when a majority agrees; 0: it does not */
     bool is_marking;      /* bootstrap.c: store_mark_original() was called */
-    bool is_first_start;  /* accident.c */
-    uint64_t disputed_until_ns; /* accident.c */
+    bool is_first_start, is_suspect;       /* accident.c */
+    uint64_t disputed_until_ns, report_ns; /* accident.c */
     /* private */
     struct worker *w;
     struct lineage_record saving;

@@ -463,10 +463,6 @@ static enum kv_err check_nodes(const struct config *c, char *why, size_t why_siz
     const enum config_row_index nodes = CONFIG_ROW_nodes;
     for (uint32_t i = 0; i < c->node_count; i++) {
         const struct config_node *a = &c->nodes[i];
-        if (c->node_count > 1 && kv_host_kind(kv_str(a->host)) == KV_HOST_WILDCARD)
-            return refuse_at(c, nodes, nodes, why, why_size,
-                             "cluster.nodes: node %" PRIu32 " has the host %s, which others cannot dial", a->id,
-                             a->host);
         for (uint32_t k = 0; k < i; k++) {
             const struct config_node *b = &c->nodes[k];
             if (a->id == b->id)

@@ -1,6 +1,7 @@
 #include "server/request/request_impl.h"
 
 #include "client/wire/resp.h"
+#include "server/cluster/accident.h"
 #include "server/cluster/keyspaces.h"
 #include "server/commands/exec.h"
 #include "server/commands/txn/txn_step.h"
@@ -90,6 +91,10 @@ void request_start(struct request *r)
     if (r->body.arg_count < (uint32_t)info->arity_min ||
         (info->arity_max >= 0 && r->body.arg_count > (uint32_t)info->arity_max)) {
         request_fail(r, KV_BAD_ARGUMENT, "wrong number of arguments");
+        return;
+    }
+    if (accident_is_disputed(w) && info->kind != KV_OP_KIND_A && !is_trusted(r)) {
+        request_fail(r, KV_UNAVAILABLE, ACCIDENT_TEXT "; next: see this node's log");
         return;
     }
     bool may_lack_level = feature_level(w) < FEATURE_LEVEL_TOP && !kv_op_has(op, KV_CMD_ANY_LEVEL);

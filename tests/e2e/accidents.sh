@@ -14,20 +14,57 @@ refused() { # CODE TEXT OPTION..
 keep_only() { find "$T/d" -mindepth 1 -maxdepth 1 ! -name "$1" -exec rm -r {} +; } # PATTERN
 
 # ---- a key that has been used ----
-mkdir "$T/d" && "$B/kvd" --make-key "$T/d/node.key" >/dev/null || die "a key"
 node_start && node_stop
-keep_only '*.key*'
+keep_only node.key
 refused 5 "$T/d holds no data, but the node's key has been used"
 node_start --bootstrap && node_stop
 rm -r "$T/d"
+
+# ---- a key that the operator brings starts, and stays as it is ----
 "$B/kvd" --make-key "$T/outside.key" >/dev/null || die "a key"
-node_start --node-key "$T/outside.key" --workers 2 && node_stop
+mkdir "$T/d" && cp -p "$T/outside.key" "$T/d/node.key" || die "a copy"
+node_start && node_stop
+cmp "$T/outside.key" "$T/d/node.key" || die "the key file was rewritten"
+rm -r "$T/d"
+node_start --node-key "$T/outside.key" && node_stop
+rm -r "$T/d" # it never had peers, as a cache on a temporary disk
+node_start --node-key "$T/outside.key" --workers 2
+"$B/kvd" --node-data "$T/peer" --resp-port 0 --native-port $((P + 8)) --join "127.0.0.1:$N" \
+    --token "$(ctl node token -q)" 2>"$T/peer.log" &
+peer=$!
+started="$started $peer"
+until_ok 20 test -e "$T/outside.key.used" || die "the key of a member is not marked"
+until_ok 20 grep -q link-up "$T/peer.log" || die "no peer"
+node_stop
 mv "$T/d/worker-1" "$T/worker-1"
 refused 1 "$T/d/worker-1 is not the directory that belongs there" --node-key "$T/outside.key" --workers 2
 rm -r "$T/d"
 refused 5 "$T/d holds no data" --node-key "$T/outside.key"
 mv "$T/worker-1" "$T/d/worker-1"
 refused 5 "$T/d has lost the files of worker 0" --workers 2
+rm -r "$T/d"
+
+# ---- the old peer dials a node that has lost its key too ----
+is_disputed() { cli set k v | grep -q 'another cluster expects'; }
+is_ready() { curl -sf "http://127.0.0.1:$((P + 3))/readyz"; }
+for start in first second; do
+    "$B/kvd" --node-data "$T/d" --resp-port "$P" --native-port "$N" 2>"$T/$start.log" &
+    pid=$!
+    started="$started $pid"
+    until_ok 20 grep -qF "founded-by-accident data=\"$T/d\"" "$T/$start.log" || die "the directory is not named"
+    until_ok 5 is_disputed || die "the $start start takes writes, or was stopped by a stranger"
+    cli eval 'return redis.call("set", KEYS[1], 1)' 1 k | grep -q 'another cluster' || die "a script writes"
+    printf 'multi\nset a 1\nset b 1\nexec\n' | cli | grep -q 'another cluster' || die "a transaction writes"
+    is_ready && die "the $start start is ready"
+    node_stop
+done
+rm "$T/d/founded-by-accident"
+node_start
+until_ok 20 grep -q founded-by-accident "$T/kvd.log" || die "an established node does not log the call"
+until_ok 5 is_ready && [ "$(cli set k v)" = OK ] || die "a stranger takes an established node out of service"
+node_stop
+kill -9 $peer
+wait $peer
 rm -r "$T/d"
 
 # ---- --join after a start without it ----
@@ -46,7 +83,7 @@ cluster:
     - {id: 1, host: 0.0.0.0, native: $N, resp: $P, key: $(printf a%063d 1)}
     - {id: 2, host: 127.0.0.2, native: $N, resp: $P, key: $(printf a%063d 2)}
 EOF
-refused 2 'node 1 has the host 0.0.0.0' --config "$T/any.yaml"
+expect "a list for one machine" "configuration ok" "$("$B/kvd" --config "$T/any.yaml" --check-config)"
 password=$(printf 'a-test-password\na-test-password\n' | "$B/kvctl" passwd 2>/dev/null) || die "passwd"
 export REDISCLI_AUTH=a-test-password
 there() { "$B/kvctl" --addr "127.0.0.5:$N" --key "$T/d/client.key" "$@"; }
@@ -58,8 +95,18 @@ for any in 0.0.0.0 ::; do
     done
     expect "the native map on $any" 127.0.0.5 "$(there node list -o json | jq -r .host)"
     expect "the address to join" "127.0.0.5:$N" "$(there node add -o json | jq -r .join)"
-    refused 5 'restart that node with --advertise' --node-data "$T/joiner" --resp-port 0 --native-port $((P + 8)) \
-        --join "127.0.0.5:$N" --token "$(there node token -q)"
+    set -- --node-data "$T/joiner" --resp-port 0 --native-port $((P + 8)) --join "127.0.0.1:$N" \
+        --token "$(there node token -q)"
+    if [ $any = :: ]; then
+        refused 5 'restart that node with --advertise' "$@"
+    else
+        "$B/kvd" "$@" 2>"$T/joiner.log" &
+        joiner=$!
+        started="$started $joiner"
+        until_ok 20 grep -q link-up "$T/joiner.log" || die "a node on the same machine does not join"
+        kill -9 $joiner
+        wait $joiner
+    fi
     node_stop
     rm -r "$T/joiner"
 done

@@ -29,8 +29,10 @@ node_kill db1
 # The disk of db3 is lost with the key, and a supervisor starts the node again.
 node_kill db3
 rm -r "$T/db3/kvd-data"
-told "an accidental cluster" 'founded-by-accident data="./kvd-data"' "$(on db3 timeout 20 kvd --advertise db3 2>&1)"
-told "its next start" 'kvd-data holds a cluster that was founded by accident' "$(on db3 timeout 20 kvd 2>&1)"
+node_start db3 kvd --advertise db3
+until_ok 20 grep -q 'founded-by-accident data="./kvd-data"' "$T/db3.log" || die "an accidental cluster is not noticed"
+told "a write to it" 'another cluster expects' "$(on db3 kvctl --timeout 1s put k v 2>&1)"
+node_kill db3
 runbook_follow 'Use the same machine again'
 until_ok 60 runbook_is_whole 11 || die "db3 does not get its replicas: $(admin status)"
 

@@ -300,6 +300,11 @@ static bool is_local(struct kv_slice host)
     return kind == KV_HOST_LOOPBACK || kind == KV_HOST_WILDCARD;
 }
 
+static bool is_ipv6(struct kv_slice host)
+{
+    return host.size > 0 && memchr(host.data, ':', host.size) != NULL;
+}
+
 /* From feature level 3 a node that has the key or address of member `o` is told how to take its place. */
 static bool check_other(struct exec *x, const struct kv_node_info *o, const struct kv_node_info *j)
 {
@@ -311,7 +316,8 @@ static bool check_other(struct exec *x, const struct kv_node_info *o, const stru
                          "its address %.*s:%u is that of node %u; next: kvctl node replace %u if that node is dead, "
                          "else another native.host or native.port",
                          (int)j->host.size, (const char *)j->host.data, j->port, o->id, o->id);
-    return kv_host_kind(o->host) != KV_HOST_WILDCARD ||
+    /* On its own machine a wildcard can be dialled, but only from an address of the same family. */
+    return kv_host_kind(o->host) != KV_HOST_WILDCARD || is_ipv6(o->host) == is_ipv6(j->host) ||
            exec_deny(x, KV_CONDITION,
                      "node %u advertises %.*s, which other machines cannot dial; next: restart that node with "
                      "--advertise HOST",
