@@ -2,6 +2,7 @@
 import contextlib
 import json
 import os
+import random
 import signal
 import subprocess
 import sys
@@ -254,6 +255,64 @@ def rivals():
     s.run("MULTI; SET a 1; FLUSHALL; SET b 1; EXEC")
     second.has(s.call).stop()
     assert sorted(kvd("KEYS", "*")) == [b"b", b"kvd:migrate", b"mark"]
+
+
+def outage():
+    """One database into a named keyspace, as a user with few rights, while kvd stalls beyond the source's patience."""
+    s = Server("--repl-timeout", "2", "--repl-ping-replica-period", "1")
+    s.run("ACL SETUSER mover on >s3cr +psync +replconf +info +@read +select ~*; SET other 1")
+    s.run("SET n 1 EX 1000", db=7)
+    name = f"named{time.time_ns()}"
+    subprocess.run(CTL + ["keyspace", "create", name], check=True, capture_output=True)
+    url, options = s.url.replace("//", "//mover:s3cr@"), ["--db", "7", "--keyspace", name]
+    m = Migrator(url, *options).follows()
+    os.kill(int(os.environ["KVD_PID"]), signal.SIGSTOP)
+    try:
+        s.run("INCR n", db=7)
+        s.call("FLUSHDB")
+        assert s.call("WAIT", 1, 5000) == 0
+    finally:
+        os.kill(int(os.environ["KVD_PID"]), signal.SIGCONT)
+    assert s.call("WAIT", 1, 30000) == 1 and s.info("sync_partial_ok") == "0"
+    ctl("verify", "--from", url, "--keyspace", name, code=2, says="--db 7")
+    ctl("verify", "--from", url, *options, says="compared 1 keys")
+    ctl("finish", "--from", url, *options)
+    m.ends(0, "finish")
+    same(contents(caller(s.port, 7)), contents(caller(PORT, name)))
+    assert kvd("DBSIZE") == 0
+
+
+def mixture():
+    """Random writes to few keys, whose types change and whose deadlines pass before kvd sees the next write."""
+    forms = """
+        SET K N; SET K N PX N; SET K N XX KEEPTTL; SETNX K N; INCR K; APPEND K N; GETDEL K; GETEX K PX N; DEL K
+        PEXPIRE K N; PEXPIRE K N GT; PERSIST K; PERSIST K; RENAME K K; RENAMENX K K; COPY K K; MSETNX K N K N
+        SETBIT K N 1; LPUSH K N N; RPOP K 2; LMOVE K K LEFT RIGHT; LMPOP 2 K K LEFT; LTRIM K 1 5; SADD K N N N
+        SPOP K; SPOP K 2; SMOVE K K N; SUNIONSTORE K K K; HSET K N N; HINCRBYFLOAT K N 0.5; HDEL K N; ZADD K N N
+        ZINCRBY K 0.1 N; ZPOPMAX K; ZUNIONSTORE K 2 K K; ZRANGESTORE K K 0 2; BITOP OR K K K; XADD S * f N
+        XADD S * f N; XADD S MAXLEN ~ N * f N; XTRIM S MAXLEN N; XGROUP CREATE S g 0 MKSTREAM
+        XREADGROUP GROUP g N COUNT 2 STREAMS S >; XGROUP DELCONSUMER S g N
+        XREADGROUP GROUP g N NOACK COUNT 1 STREAMS S >; XREADGROUP GROUP g N STREAMS S 0
+        XAUTOCLAIM S g N 0 0 COUNT 2"""
+    forms = [form.split() for form in forms.strip().replace("\n", ";").split(";")]
+    rng = random.Random(1)
+    draw = {"K": lambda: f"k{rng.randrange(40)}", "S": lambda: f"s{rng.randrange(4)}",
+            "N": lambda: rng.randrange(1, 30)}
+    s = Server()
+    m = Migrator(s.url).follows()
+    client = redis.Redis(host="127.0.0.1", port=s.port)
+    client.response_callbacks = {}
+    for _ in range(10):
+        for _ in range(100):
+            pipe = client.pipeline(transaction=rng.random() < 0.5)
+            for form in rng.choices(forms, k=20):
+                pipe.execute_command(*[draw[word]() if word in draw else word for word in form])
+            pipe.execute(raise_on_error=False)
+        s.run(";".join(f"PERSIST k{i}" for i in range(40)))
+        m.has(s.call)
+        ctl("verify", "--from", s.url)
+    ctl("finish", "--from", s.url)
+    same(contents(s.call), contents(kvd))
 
 
 def failover():

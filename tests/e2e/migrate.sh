@@ -6,6 +6,7 @@
 . tests/e2e/lib_node.sh
 command -v redis-server >/dev/null || { echo "skipped: no redis-server here"; exit 0; }
 node_start
-scenarios=${SCENARIOS:-$(sized "commands refusals" "commands refusals kills rivals failover tls cluster")}
+longer="kills rivals outage mixture failover tls cluster"
+scenarios=${SCENARIOS:-commands refusals $(sized "" "$longer")}
 # shellcheck disable=SC2086 # a list
-/usr/bin/python3 tests/e2e/migrate.py "$B/kvctl" "$T" "$P" $scenarios || die "migrate.py"
+KVD_PID=$pid /usr/bin/python3 tests/e2e/migrate.py "$B/kvctl" "$T" "$P" $scenarios || die "migrate.py"

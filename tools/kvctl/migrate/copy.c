@@ -40,6 +40,15 @@ static bool chunk_read(struct snapshot *s, uint64_t bytes_max)
     return s->code == EXIT_OK;
 }
 
+static bool byte_read(struct snapshot *s, char *out)
+{
+    if (!chunk_read(s, 1)) return false;
+    struct kv_slice bytes = kv_buf_slice(&s->chunk);
+    assert(bytes.size == 1 && bytes.data != NULL);
+    *out = (char)bytes.data[0];
+    return true;
+}
+
 static void tick(void *context)
 {
     struct snapshot *s = context;
@@ -98,8 +107,7 @@ static int check(struct snapshot *s)
     size_t size = 0;
     while (size < 2 || header[size - 1] != '\n') {
         if (size == sizeof header) return malformed(s);
-        if (!chunk_read(s, 1)) return s->code;
-        header[size] = (char)kv_buf_slice(&s->chunk).data[0];
+        if (!byte_read(s, &header[size])) return s->code;
         size += size > 0 || header[0] != '\n';
     }
     uint64_t announced = 0;
@@ -113,8 +121,9 @@ static int check(struct snapshot *s)
     s->link->position = s->start + s->size_bytes;
     if (!has_mark && announced != s->size_bytes) return malformed(s);
     for (size_t i = 0; has_mark && i < MARK_BYTES; i++) {
-        if (!chunk_read(s, 1)) return s->code;
-        if ((char)kv_buf_slice(&s->chunk).data[0] != header[5 + i]) return malformed(s);
+        char byte = 0;
+        if (!byte_read(s, &byte)) return s->code;
+        if (byte != header[5 + i]) return malformed(s);
     }
     loader_report(&s->loader);
     if (s->m->skips || loader_obstacle_count(&s->loader) == 0) return EXIT_OK;

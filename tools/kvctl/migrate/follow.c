@@ -16,6 +16,8 @@ enum {
     RECONNECT_MS = 500,
     SURVEY_MS = 5000,
     SHOW_MS = 1000,
+    ARRIVAL_MS = 20,
+    ARRIVALS_MAX = 1 << 16,
     SKIPPED_NAMES_MAX = 256
 };
 
@@ -303,11 +305,20 @@ static void lag_note(struct migration *m, uint32_t index)
 {
     struct shard *s = &m->shards[index];
     uint64_t now_ms = monotonic_ms(), offset = position_of(m, index)->offset, behind = lag_bytes_of(s);
-    if (s->current_ms == 0) s->current_ms = s->mark_ms = now_ms;
-    if (!s->link.is_running || offset < s->mark) return;
-    s->current_ms = behind == 0 ? now_ms : s->mark_ms;
-    s->mark = offset + behind;
-    s->mark_ms = now_ms;
+    struct arrival {
+        uint64_t offset, time_ms;
+    } arrival = {offset + behind, now_ms};
+    if (behind > 0 && now_ms - s->noted_ms >= ARRIVAL_MS && s->arrivals.size < ARRIVALS_MAX * sizeof arrival) {
+        kv_buf_append(&s->arrivals, &arrival, sizeof arrival);
+        s->noted_ms = now_ms;
+    }
+    while (s->arrivals.size > 0) {
+        memcpy(&arrival, kv_buf_slice(&s->arrivals).data, sizeof arrival);
+        if (arrival.offset > offset) break;
+        s->current_ms = arrival.time_ms;
+        kv_buf_consume(&s->arrivals, sizeof arrival);
+    }
+    if (s->current_ms == 0 || (s->link.is_running && behind == 0)) s->current_ms = now_ms;
 }
 
 /* One line a second, if anything has changed. */

@@ -220,6 +220,7 @@ static void migration_free(struct migration *m)
     for (uint32_t i = 0; i < SOURCE_SHARDS_MAX; i++) {
         link_close(&m->shards[i].link);
         kv_buf_free(&m->shards[i].input);
+        kv_buf_free(&m->shards[i].arrivals);
     }
     for (uint32_t i = 0; i <= KV_DATABASE_MAX; i++) {
         transaction_free(&m->destinations[i].txn);

@@ -48,8 +48,9 @@ struct shard {
     uint64_t retry_ms;      /* when to connect again */
     uint64_t careful_until; /* up to this offset, a transaction takes one command or MULTI */
     bool is_lost;           /* the loss of its link was reported */
-    uint64_t mark, mark_ms,
-        current_ms; /* an offset that had arrived at mark_ms; when kvd was last known to be current */
+    struct kv_buf arrivals; /* offsets that are not yet applied, and when each had arrived */
+    uint64_t noted_ms;      /* the time of the last of them */
+    uint64_t current_ms;    /* all that had arrived by then is applied */
 };
 
 struct migration {

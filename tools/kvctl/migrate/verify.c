@@ -310,18 +310,23 @@ static int row_visit(struct migration *m, struct destination *d, const struct kv
     return v->code;
 }
 
+static bool all_exist(struct verifier *v, const struct kv_slice *keys, uint32_t count)
+{
+    for (uint32_t i = 0; i < count; i++)
+        if (keys[i].size > KV_USER_KEY_BYTES_MAX) return false;
+    struct kv_slice reply = ask(&(struct view){.v = v}, KV_OP_EXISTS, keys, count);
+    return reply_take(&reply).number == count;
+}
+
 /* Adds those of the keys to the page that kvd lacks. */
 static void missing_find(struct verifier *v, const struct kv_slice *keys, uint32_t count)
 {
-    bool can_ask = true;
-    for (uint32_t i = 0; i < count; i++) can_ask = can_ask && keys[i].size <= KV_USER_KEY_BYTES_MAX;
-    struct kv_slice reply = can_ask ? ask(&(struct view){.v = v}, KV_OP_EXISTS, keys, count) : kv_str("");
-    if (reply_take(&reply).number == count) return;
-    if (count == 1) {
+    if (all_exist(v, keys, count)) return;
+    for (uint32_t i = 0; i < count; i++) {
+        if (all_exist(v, &keys[i], 1)) continue;
         v->compared++;
-        page_add(v, (struct suspect){.key = keys[0]});
+        page_add(v, (struct suspect){.key = keys[i]});
     }
-    for (uint32_t i = 0; count > 1 && i < count; i++) missing_find(v, &keys[i], 1);
 }
 
 static void shard_scan(struct verifier *v, struct connection *c)
