@@ -105,6 +105,8 @@ is_whole "finalized"
 expect "replicas that differed or were rebuilt" '' \
     "$(grep -h 'scrub-differs\|replica-corrupt\|replica-not-intact\|replica-rolled-back' "$T"/c/node-?/log)"
 
+expect "CONFIG SET" OK "$(redis-cli -h 127.0.0.1 -p "$P" CONFIG SET notify-keyspace-events Egx)"
+old_kvctl user list >/dev/null && old_kvctl limit list >/dev/null || die "a setting breaks the release's kvctl"
 old_kvctl backup create "$T/later" >/dev/null || die "the release's kvctl makes no backup of this build"
 restores() { # PROGRAM BACKUP DUMP
     cluster down >/dev/null && rm -rf "$T/c" && cluster up --nodes 1 --base-port "$P" >/dev/null || die "a new cluster"

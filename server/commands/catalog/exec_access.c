@@ -376,10 +376,20 @@ void exec_accessfiles(struct exec *x, const struct kv_slice *a, uint32_t n)
     access_table_free(&files);
 }
 
+/* Settings are left out, because the kvctl of feature level 2 refuses a table with a kind that it does not know. */
 void exec_accesslist(struct exec *x, const struct kv_slice *a, uint32_t n)
 {
     (void)a, (void)n;
     struct exec_entry entry;
-    if (exec_load(x, kv_str(EXEC_ROW_ACCESS), &entry))
-        resp_put_bulk(x->reply, entry.live ? entry.value.payload : kv_str(""));
+    struct edit e = {.x = x};
+    struct kv_buf text = {0};
+    if (load(&e, &entry)) {
+        for (const struct access_row *row; (row = find(&e, ACCESS_ROW_SETTING, NULL, NULL)) != NULL;)
+            access_table_remove(&e.table, row);
+        if (entry.live) access_table_encode(&e.table, &text);
+        if (text.failed) x->failed = KV_IO;
+        else resp_put_bulk(x->reply, kv_buf_slice(&text));
+    }
+    kv_buf_free(&text);
+    access_table_free(&e.table);
 }
