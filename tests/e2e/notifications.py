@@ -240,6 +240,38 @@ def track_keys():
     assert reader("CLIENT", "GETREDIR") == -1
 
 
+def waits():
+    """Each connection reads a key, which then changes. A flush tells it as well."""
+    writer = Client(1, "FLUSHALL", "XADD stream 1 f v", "SET size 1")
+
+    def is_told(reader, key):
+        reader.socket.settimeout(20)  # WAIT 0 ends after a minute
+        return reader.invalidated(may_flush=True) in (key, None)
+
+    for read, write in (("XREAD STREAMS stream 0", "XADD stream 2 f v"), ("MEMORY USAGE size", "APPEND size 1"),
+                        ("XREAD BLOCK 0 STREAMS stream 0", "XADD stream 3 f v")):
+        reader = Client(2, "CLIENT TRACKING ON", read)
+        writer(*write.split())
+        assert is_told(reader, write.split()[1]), read
+    reader = Client(2, "CLIENT TRACKING ON")
+    reader.send("XREAD", "BLOCK", 0, "STREAMS", "stream", 3)
+    writer("XADD", "stream", 4, "f", "v")
+    assert reader.read()[0] == b"stream"
+    reader.pushes.clear()  # those before the reply do not outdate it
+    writer("XADD", "stream", 5, "f", "v")
+    assert is_told(reader, "stream")
+
+    for wait in "WAIT 9 0", "WAITAOF 1 9 0":
+        reader = Client(2, "CLIENT TRACKING ON", "SET own 1", "GET a")
+        reader.socket.sendall(command(*wait.split()) + command("GET", "b"))
+        time.sleep(0.1)
+        writer("SET", "a", 1)
+        assert is_told(reader, "a"), wait
+    reader = Client(2, "CLIENT TRACKING ON", "SET own 1")
+    reader.socket.sendall(command("WAIT", 9, 50) + command("GET", "own"))
+    assert isinstance(reader.read(), int) and reader.read() == b"1"
+
+
 def monitor():
     watcher, client = Redis(1), Redis(3)
     assert watcher("MONITOR") == b"OK"
@@ -282,6 +314,13 @@ def rights():
     assert listener.push()[2] == b"__keyspace@0__:open"
     assert not any(reader.until_invalidated("open", may_flush=True))
 
+    kvctl("user", "add", "boss", "write", "*", text="secret\n")
+    reader = Client(2, "CLIENT TRACKING ON", "SELECT wages", "GET boss", "SELECT 0", "GET open", "AUTH shop secret",
+                    hello="HELLO 3 AUTH boss secret")
+    kvctl("--keyspace", "wages", "put", "boss", "2")
+    reader.socket.settimeout(20)
+    assert reader.invalidated(may_flush=True) is None, "another user cannot hear of what it has cached"
+
     refused = Client(2, "SELECT wages", "CLIENT TRACKING ON", hello="HELLO 3 AUTH shop secret")
     assert refused("GET", "boss").startswith(b"-NOPERM")
     kvctl("user", "add", "clerk", "read", "wages", "read", "default", text="secret\n")
@@ -303,4 +342,4 @@ def rights():
 
 
 {"compare": compare, "events": events, "tracking": tracking, "monitor": monitor, "failures": failures,
- "rights": rights}[sys.argv[1]]()
+ "rights": rights, "waits": waits}[sys.argv[1]]()

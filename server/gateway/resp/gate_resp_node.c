@@ -303,7 +303,10 @@ static enum resp_ran await_followers(struct gate *g, const struct kv_slice a[2],
     struct kv_request request = {
         .id = id, .op = KV_OP_KVAWAIT, .args = args, .arg_count = count, .keyspace = KV_KEYSPACE_DEFAULT};
     if (is_waitaof) c->waitaof_end = id + 1;
-    if (g->services->submit(g, &request) == KV_OK) return RESP_LATER;
+    if (g->services->submit(g, &request) == KV_OK) {
+        if (resp_is_tracking(c)) resp_tracking_submitted(g, &request);
+        return RESP_LATER;
+    }
     if (is_waitaof) c->waitaof_end = 0;
     resp_slot_cancel(c, id);
     return RESP_WAITS;

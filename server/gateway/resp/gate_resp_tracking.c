@@ -11,7 +11,9 @@
  * (2) An invalidation follows the replies of all commands submitted before it arrived, which may hold the old value.
  * (3) In the default mode sending one ends the tracking of its key, so no command starts while one is queued.
  * (4) The connection's own write invalidates its keys with its reply, and the entry's later report is ignored.
- * (5) Whatever cannot be tracked or queued becomes a flush. */
+ * (5) Whatever cannot be tracked or queued becomes a flush.
+ * (6) A command that waits for others is the last one open, and is exempt from (2). So the keys that it reads are
+ *     invalidated right after its reply. */
 enum { PREFIXES_MAX = 1024, QUEUE_BYTES_MAX = 4 << 20, KEPT_BYTES = 4 << 10, OWN_WRITES = 128 };
 
 struct tracking_options {
@@ -27,7 +29,7 @@ struct invalidation { /* in the queue its key follows */
     uint64_t after;   /* it is due once the commands below this id are answered */
     struct entry_id entry;
     uint32_t key_size;
-    bool is_flush;
+    bool is_flush, is_untracked;
 };
 
 struct resp_tracking {
@@ -39,7 +41,9 @@ struct resp_tracking {
     bool has_keyspaces;  /* they are of several */
     bool owes_flush;     /* after all that is queued, and after the commands below flush_after */
     uint64_t flush_after;
+    uint64_t await_end; /* the id behind that of the latest WAIT */
     struct kv_buf queue;
+    struct kv_buf after_blocked;            /* joins the queue when the blocked command is answered */
     struct entry_id own_writes[OWN_WRITES]; /* the latest; one that is forgotten is merely reported again */
     uint32_t own_count;
 };
@@ -65,7 +69,7 @@ static void queue_flush(struct resp_tracking *t)
 
 static void queue_key(struct resp_tracking *t, struct kv_slice key, struct entry_id entry)
 {
-    struct invalidation head = {resp_conn(t->listener->gate)->tail, entry, (uint32_t)key.size, false};
+    struct invalidation head = {resp_conn(t->listener->gate)->tail, entry, (uint32_t)key.size, false, false};
     if (t->owes_flush && t->flush_after == head.after) return;
     kv_buf_append(&t->queue, &head, sizeof head);
     kv_buf_append_slice(&t->queue, key);
@@ -89,7 +93,7 @@ static void send_one(struct resp_tracking *t, const struct invalidation *head, s
         if (head->after == t->flush_after) t->owes_flush = false;
     } else if (is_own_write(t, head->entry)) {
         return;
-    } else if (!t->options.is_broadcast) {
+    } else if (!t->options.is_broadcast && !head->is_untracked) {
         if (!subscriber_has(&t->base, PUBSUB_KEY, key)) return; /* it has been told already */
         subscriber_remove(&t->base, PUBSUB_KEY, key);
     }
@@ -110,7 +114,13 @@ void resp_tracking_send(struct gate *g)
 {
     struct resp_tracking *t = tracking_of(g);
     const struct resp_conn *c = resp_conn(g);
-    bool only_blocks = c->blocked != NULL && c->head + 1 == c->tail; /* such a command tracks nothing */
+    bool only_blocks = (c->blocked != NULL || t->await_end == c->tail) && c->head + 1 == c->tail; /* (6) */
+    if (c->blocked == NULL && (t->after_blocked.size > 0 || t->after_blocked.failed)) {
+        kv_buf_append_slice(&t->queue, kv_buf_slice(&t->after_blocked));
+        if (t->after_blocked.failed || t->queue.failed) g->closing = true;
+        kv_buf_free(&t->after_blocked);
+        if (g->closing) return;
+    }
     while (t->queue.size > 0 && !t->queue.failed) {
         struct invalidation head;
         const uint8_t *at = kv_buf_slice(&t->queue).data;
@@ -128,7 +138,7 @@ bool resp_tracking_holds(struct gate *g)
     const struct resp_conn *c = resp_conn(g);
     if (c->in_multi && t->caching_id != 0 && t->caching_id + 1 == c->tail) t->caching_id++; /* it lasts until EXEC */
     resp_tracking_send(g);
-    return !t->options.is_broadcast && t->queue.size > 0;
+    return c->head < t->await_end || (!t->options.is_broadcast && t->queue.size > 0);
 }
 
 /* ---- changes ---- */
@@ -164,9 +174,13 @@ static void deliver(struct subscriber *s, const struct pubsub_message *m, const 
         if (must_flush(t, change)) queue_flush(t);
     } else if (may_read(t, m->keyspace)) {
         queue_key(t, m->payload, (struct entry_id){change->index, change->partition});
-    } else if (m->keyspace == t->keyspace && !t->options.is_broadcast) { /* it has become another user */
-        queue_flush(t);
     }
+}
+
+void resp_tracking_user_changed(struct gate *g)
+{
+    struct resp_tracking *t = tracking_of(g);
+    if (t->options.is_broadcast || t->base.counts[PUBSUB_KEY] > 0) queue_flush(t);
 }
 
 /* ---- the connection's own commands ---- */
@@ -191,16 +205,28 @@ static void invalidate_own(struct resp_tracking *t, const struct kv_txn_command 
     }
 }
 
+static void invalidate_after_blocked(struct resp_tracking *t, struct kv_slice key)
+{
+    if (t->options.is_broadcast && !subscriber_prefix_of(&t->base, key, false, NULL)) return;
+    struct invalidation head = {
+        .after = resp_conn(t->listener->gate)->tail, .key_size = (uint32_t)key.size, .is_untracked = true};
+    kv_buf_append(&t->after_blocked, &head, sizeof head);
+    kv_buf_append_slice(&t->after_blocked, key);
+}
+
 static void track_reads(struct resp_tracking *t, const struct kv_txn_command *c, uint32_t keyspace)
 {
-    if ((!kv_op_reads(c->op) && !kv_op_is_script(c->op)) || kv_op_has(c->op, KV_CMD_BLOCKS)) return;
+    if (!kv_op_reads(c->op) && !kv_op_is_script(c->op)) return;
     if (!may_read(t, keyspace)) return; /* the read is refused, and must not learn when its key changes */
     if (!t->options.is_broadcast && t->base.counts[PUBSUB_KEY] == 0) t->has_keyspaces = false;
     else if (keyspace != t->keyspace) t->has_keyspaces = true;
     t->keyspace = keyspace;
     struct kv_keys keys = kv_op_key_args(kv_op_info(c->op), c->args, c->arg_count);
-    for (uint32_t i = 0; i < keys.count && !t->options.is_broadcast; i++)
-        if (subscriber_add(&t->base, PUBSUB_KEY, kv_keys_at(&keys, i)) != KV_OK) queue_flush(t);
+    for (uint32_t i = 0; i < keys.count; i++) {
+        struct kv_slice key = kv_keys_at(&keys, i);
+        if (resp_conn(t->listener->gate)->blocked != NULL) invalidate_after_blocked(t, key);
+        else if (!t->options.is_broadcast && subscriber_add(&t->base, PUBSUB_KEY, key) != KV_OK) queue_flush(t);
+    }
 }
 
 void resp_tracking_submitted(struct gate *g, const struct kv_request *request)
@@ -214,7 +240,10 @@ void resp_tracking_submitted(struct gate *g, const struct kv_request *request)
             body.command_count = 0;
             queue_flush(t);
         }
-    } else if (!kv_op_is_redis(request->op)) {
+    } else if (kv_op_route(request->op) == KV_CMD_ROUTE_AWAIT) {
+        t->await_end = resp_conn(g)->tail;
+        return;
+    } else if (!kv_op_is_redis(request->op) && kv_op_route(request->op) != KV_CMD_ROUTE_KEYS) {
         return;
     }
     bool was_named = t->caching_id != 0 && t->caching_id + 1 == resp_conn(g)->tail;
@@ -237,7 +266,7 @@ void resp_tracking_written(struct gate *g, const struct kv_reply *reply)
 
 size_t resp_tracking_bytes(const struct resp_tracking *t)
 {
-    return sizeof *t + t->base.size_bytes + budget_buffer_bytes(&t->queue);
+    return sizeof *t + t->base.size_bytes + budget_buffer_bytes(&t->queue) + budget_buffer_bytes(&t->after_blocked);
 }
 
 void resp_tracking_end(struct resp_listener *l)
@@ -245,6 +274,7 @@ void resp_tracking_end(struct resp_listener *l)
     if (l->tracking == NULL) return;
     subscriber_free(&l->tracking->base);
     kv_buf_free(&l->tracking->queue);
+    kv_buf_free(&l->tracking->after_blocked);
     free(l->tracking);
     l->tracking = NULL;
 }

@@ -1,7 +1,8 @@
 #include "client/base/key.h"
 #include "client/base/text.h"
-#include "server/gateway/resp/gate_resp.h"
 #include "server/core/users.h"
+#include "server/gateway/resp/gate_resp.h"
+#include "server/gateway/resp/gate_resp_listener.h"
 #include <stdio.h>
 
 /* Who a connection is, and which keyspace that binds it to. Invariants:
@@ -35,6 +36,7 @@ bool resp_user_enter(struct gate *g, const struct gate_user *who, struct kv_buf 
         uint32_t home = g->services->user_home(g->services->node, who->name);
         if (home != 0) c->keyspace = home;
     }
+    if (resp_is_tracking(c) && (strcmp(c->user, who->name) != 0 || c->bound != id)) resp_tracking_user_changed(g);
     g->caller = access_password_caller(who->name, who->mark);
     c->bound = id;
     memcpy(c->user, who->name, strlen(who->name) + 1);
