@@ -272,6 +272,20 @@ def waits():
     assert isinstance(reader.read(), int) and reader.read() == b"1"
 
 
+def numbers():
+    kvctl("keyspace", "create", "orders", "--partition", "hash:1")
+    plain = Redis(1)
+    while plain("SELECT", "orders") != b"OK":
+        time.sleep(0.1)
+    number = re.search(rb" db=(\d+)", plain("CLIENT", "INFO"))[1].decode()
+    kvctl("keyspace", "create", f"db{number}", "--partition", "hash:1")
+    writer = Client(1, f"CONFIG SET {SETTING} E$")
+    listener = Client(1).listen("PSUBSCRIBE", "__keyevent@*")
+    for keyspace, shown in (f"db{number}", number), ("orders", "orders"):
+        assert writer("SELECT", keyspace) == writer("SET", "a", 1) == b"OK"
+        assert listener.push()[2] == f"__keyevent@{shown}__:set".encode()
+
+
 def monitor():
     watcher, client = Redis(1), Redis(3)
     assert watcher("MONITOR") == b"OK"
@@ -342,4 +356,4 @@ def rights():
 
 
 {"compare": compare, "events": events, "tracking": tracking, "monitor": monitor, "failures": failures,
- "rights": rights, "waits": waits}[sys.argv[1]]()
+ "rights": rights, "waits": waits, "numbers": numbers}[sys.argv[1]]()
