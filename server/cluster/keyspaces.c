@@ -126,7 +126,13 @@ static bool reads_its_own(const struct worker *w)
 /* `default`, which all know until somebody alters it. */
 static bool is_as_ever(const struct kv_keyspace *k)
 {
-    return k->replicas == 0 && k->zone_count == 0;
+    struct kv_buf now = {0}, ever = {0};
+    kv_keyspace_encode(k, &now);
+    kv_keyspace_encode(&exec_keyspace_default, &ever);
+    bool is_same = !now.failed && !ever.failed && kv_slice_eq(kv_buf_slice(&now), kv_buf_slice(&ever));
+    kv_buf_free(&now);
+    kv_buf_free(&ever);
+    return is_same;
 }
 
 /* Appends the list to `out`; if that is NULL, sends it to `node`. */

@@ -144,7 +144,8 @@ def http_requests():
 
 
 def watches_end():
-    assert b"text/event-stream" in ask(HTTP, b"GET /v1/watch/default HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n")
+    answer = ask(HTTP, b"GET /v1/watch/default HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n")
+    assert b"text/event-stream" in answer, answer
 
 
 def websocket_requests_are_answered():
