@@ -41,7 +41,7 @@ gives 4 '' ctl lpush h x && says WRONGTYPE
 gives 2 '' ctl hset h && says 'at least 3'
 gives 2 '' ctl rpush l a --tiemout 1s && says 'unknown option'
 gives 0 1 ctl rpush l -- --quiet
-gives 2 '' ctl pfadd p a && says HyperLogLog
+gives 2 '' ctl fcall f 0 && says functions
 
 gives 0 5 ctl incr n 5
 gives 2 '' ctl INCR n 5
@@ -51,14 +51,33 @@ gives 0 0 ctl redis del none
 gives 2 '' ctl scan 0 && says 'upper case'
 gives 4 '' ctl get z && says 'a zset of 2 elements; next: kvctl ZRANGE z 0 -1 WITHSCORES'
 
-gives 2 '' ctl object help && says "OBJECT help"
+ctl object help | grep -q ENCODING || die "OBJECT HELP"
 gives 0 PONG ctl ping
 gives 0 'a b' ctl echo 'a b'
 gives 0 "$(cli memory usage h)" ctl memory usage h
-gives 2 '' ctl info server && says "redis-cli -h 127.0.0.1 -p $P INFO server"
+ctl info server | grep -qx 'redis_version:7.0.15' || die "INFO"
+ctl info server -o json | jq -r .result | head -n 1 | grep -q '^# Server' || die "INFO as JSON"
+gives 0 'databases=16' ctl config get databases
+gives 0 OK ctl config set log.level debug
+expect "CONFIG SET" debug "$(cli config get log.level | tail -n 1)"
+gives 2 '' ctl config set nonsense 1 && says 'Unknown option'
+gives 2 '' ctl config get && says 'wrong number'
+gives 0 "$(cli command count)" ctl command count
+gives 0 "$(cli cluster keyslot h)" ctl cluster keyslot h
+gives 0 OK ctl slowlog reset
+gives 0 'master|0|[]' ctl role
+gives 0 0 ctl client kill id 999999
+for command in time lastsave bgsave 'acl whoami' 'cluster nodes' 'cluster shards' 'command docs' 'client help'; do
+    lines "$command" >/dev/null || die "$command"
+done
+for command in 'subscribe news' 'client tracking on' 'cluster countkeysinslot 1' \
+    'config set notify-keyspace-events KA'; do
+    gives 2 '' lines "$command" && says "redis-cli -h 127.0.0.1 -p $P"
+done
 redis-cli -p "$P" subscribe news >"$T/heard" &
 started="$started $!"
 until_ok 10 grep -q news "$T/heard" || die "no subscriber"
+ctl client list | grep -q 'cmd=subscribe' || die "CLIENT LIST"
 gives 0 1 ctl publish news hello
 until_ok 10 grep -q hello "$T/heard" || die "the message is lost"
 
@@ -104,6 +123,20 @@ ctl help hset | grep -q '^HSET .*3 or more' || die "help of a Redis command"
 gives 6 '' "$B/kvctl" --addr "127.0.0.1:$P" --key "$T/d/client.key" --timeout 300ms ready && says 'is a Redis port'
 gives 6 '' "$B/kvctl" --addr "127.0.0.1:$((P + 5))" --key "$T/d/client.key" --timeout 300ms get k
 says 'is an HTTP port'
+for command in ready status 'put k v'; do # without waiting for the timeout
+    # shellcheck disable=SC2086 # several words
+    gives 6 '' timeout 60 "$B/kvctl" --addr "127.0.0.1:$P" --key "$T/d/client.key" --timeout 10m $command
+    says 'is a Redis port'
+done
+gives 0 9 "$B/kvctl" --addr "127.0.0.1:$P,127.0.0.1:$N" --key "$T/d/client.key" --timeout 30s get n
+
+ctl user add reader --new-key "$T/reader.key" read default >/dev/null || die "user add"
+as_reader() { "$B/kvctl" --addr "127.0.0.1:$N" --key "$T/reader.key" "$@"; }
+gives 0 reader as_reader acl whoami
+for command in 'config set log.level info' 'client list' 'client kill id 1' 'slowlog get' bgsave; do
+    # shellcheck disable=SC2086 # several words
+    gives 5 '' as_reader $command
+done
 B=$(realpath "$B")
 cd "$T" || die cd
 gives 5 '' "$B/kvctl" --addr "127.0.0.1:$N" get k && says 'no client key'

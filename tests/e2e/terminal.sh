@@ -4,7 +4,8 @@
 . "$(dirname "$0")/lib.sh"
 command -v script >/dev/null || { echo "skipped: no script(1) of util-linux"; exit 0; }
 "$B/kvd" --node-data "$T/d" --resp-port "$P" --native-port "$N" 2>"$T/kvd.log" &
-started=$!
+node=$!
+started=$node
 export KVD_ADDR=127.0.0.1:$N KVD_KEY=$T/d/client.key HOME=$T XDG_STATE_HOME=$T TERM=xterm
 until_ok 20 "$B/kvctl" ready --timeout 1s || die "the node does not serve"
 
@@ -86,6 +87,20 @@ await 'blpop jobs 0'
 sleep 1 # until it waits, which shows nothing
 type_keys '\003'
 await 'nothing was taken'
+type_keys 'WATCH n\recho watching\r'
+await '^watching'
+kill -STOP "$node"
+type_keys 'HGET h stalled --timeout 10m\r'
+await 'HGET h stalled'
+sleep 1
+type_keys '\003'
+await 'may still take effect'
+kill -CONT "$node"
+type_keys 'hstrlen h field\r'
+await '^5.$'
+type_keys 'multi\rset unguarded 1\rexec\rexists unguarded h h h h h h h\r'
+await '^7.$'
+echo "ok: Ctrl-C stops a command; the prompt keeps its keyspace, and a lost WATCH fails the next EXEC"
 type_keys 'exit\r'
 leave 0
 

@@ -6,11 +6,12 @@
 #include <stdlib.h>
 
 #include "client/env/streams.h"
+#include "client/kv_client.h"
 #include "tools/kvctl/data/quorum.h"
 #include "tools/kvctl/terminal.h"
 #include "tools/kvctl/wrong_port.h"
 
-enum { STDIN_BYTES_MAX = 8 << 20 };
+enum { STDIN_BYTES_MAX = 8 << 20, PORT_CHECK_MS = 700 };
 
 int kvctl_exit(enum kv_err err, enum kv_applied applied)
 {
@@ -133,6 +134,43 @@ int kvctl_fail_at(const struct kvctl *k, const char *place, const struct kv_resu
     return kvctl_exit(r->err, r->applied);
 }
 
+/* libkv tries a wrong port until the timeout. While no node has answered, nothing has been sent, so kvctl can end. */
+static struct {
+    struct env_timer timer;
+    struct kvctl k; /* a copy, as of the first connection */
+    bool has_started;
+} port_check;
+
+static void port_check_fire(struct env_timer *timer)
+{
+    (void)timer;
+    const struct kvctl *k = &port_check.k;
+    uint8_t cluster[HELLO_CLUSTER_BYTES];
+    char text[KV_TEXT_BYTES];
+    if (kv_client_cluster(kv_client_of(k->kv), cluster)) return;
+    if (!wrong_port_is_everywhere(k->target.addresses, text, sizeof text)) return;
+    kvctl_say(k, "%s [addresses from %s]", text, k->target.source);
+    exit(EXIT_NO_QUORUM);
+}
+
+static void port_check_start(const struct kvctl *k)
+{
+    if (port_check.has_started) return;
+    struct env *env = kv_client_env(kv_client_of(k->kv));
+    port_check.has_started = true;
+    port_check.k = *k;
+    port_check.timer.fire = port_check_fire;
+    env->ops->timer_start(env, &port_check.timer, KV_MS(PORT_CHECK_MS));
+}
+
+static void port_check_stop(const struct kvctl *k)
+{
+    if (k->kv == NULL || k->kv != port_check.k.kv) return;
+    struct env *env = kv_client_env(kv_client_of(k->kv));
+    env->ops->timer_stop(env, &port_check.timer);
+    port_check.k.kv = NULL;
+}
+
 int kvctl_open(struct kvctl *k)
 {
     char why[KV_TEXT_BYTES];
@@ -145,7 +183,10 @@ int kvctl_open(struct kvctl *k)
                            .level = k->level,
                            .bounded_ms = k->bounded_ms};
     enum kv_err err = kv_open(&o, &k->kv, why);
-    if (err == KV_OK) return EXIT_OK;
+    if (err == KV_OK) {
+        port_check_start(k);
+        return EXIT_OK;
+    }
     bool key = err == KV_NOT_FOUND || err == KV_DENIED || err == KV_MALFORMED;
     if (err == KV_NOT_FOUND && k->target.key_is_guessed) {
         kvctl_say(k,
@@ -162,6 +203,7 @@ int kvctl_open(struct kvctl *k)
 
 void kvctl_close(struct kvctl *k)
 {
+    port_check_stop(k);
     kv_close(k->kv);
     k->kv = NULL;
 }

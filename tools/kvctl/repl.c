@@ -10,6 +10,7 @@
 #include "tools/kvctl/data/quorum.h"
 #include "tools/kvctl/kvctl.h"
 #include "tools/kvctl/repl_complete.h"
+#include "tools/kvctl/repl_restart.h"
 #include "tools/kvctl/resp/redis.h"
 
 /* The prompt: the same commands, one connection, history over sessions, names completed with Tab.
@@ -190,6 +191,16 @@ static const char *repl_read(EditLine *el)
 static int repl_terminal(struct kvctl *k)
 {
     struct editor editor = {.k = k};
+    struct repl_memory *memory = repl_restart_fork();
+    if (memory == NULL) {
+        kvctl_say(k, "the prompt cannot start: %s", strerror(errno));
+        return EXIT_INTERNAL;
+    }
+    if (memory->is_restarted) {
+        fputs("\ninterrupted; what the command had sent may still take effect\n", stderr);
+        memcpy(k->keyspace, memory->keyspace, sizeof k->keyspace);
+        k->multi->has_failed = memory->has_lost_watch;
+    }
     char path[PATH_MAX];
     bool keep = history_path(path), leave = false;
     HistEvent event;
@@ -214,12 +225,16 @@ static int repl_terminal(struct kvctl *k)
     (void)el_set(el, EL_BIND, "^C", "kvctl-cancel", NULL);
     (void)el_set(el, EL_SETTY, "-d", "-intr", NULL);
     (void)el_set(el, EL_BIND, "^I", "kvctl-complete", NULL);
-    fprintf(stderr, "%s (%s); help lists the commands, exit leaves\n", k->target.addresses, k->target.source);
+    if (!memory->is_restarted)
+        fprintf(stderr, "%s (%s); help lists the commands, exit leaves\n", k->target.addresses, k->target.source);
     const char *line;
+    memcpy(memory->keyspace, k->keyspace, sizeof memory->keyspace);
     while (!leave && (line = repl_read(el)) != NULL) {
+        memory->has_lost_watch = k->multi->conditions.size > 0 || k->multi->has_failed;
         if (line[0] != '\n') (void)history(past, &event, H_ENTER, line);
-        if (keep) history_save(past, path); /* now: the session may end by Ctrl-C or with its terminal */
+        if (keep) history_save(past, path); /* now: the session may be stopped, or end with its terminal */
         (void)repl_line(k, line, &leave);
+        memcpy(memory->keyspace, k->keyspace, sizeof memory->keyspace);
         fflush(stdout);
     }
     el_end(el);

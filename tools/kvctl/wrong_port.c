@@ -46,6 +46,19 @@ static const char *protocol_of(char *address)
     return protocol;
 }
 
+bool wrong_port_is_everywhere(const char *addresses, char *text, size_t size)
+{
+    const char *rest = addresses;
+    while (*rest != 0) {
+        char address[ADDRESS_BYTES];
+        int length = (int)strcspn(rest, ",");
+        (void)snprintf(address, sizeof address, "%.*s", length, rest);
+        if (protocol_of(address) == NULL) return false;
+        rest += length + (rest[length] == ',');
+    }
+    return wrong_port_find(addresses, text, size);
+}
+
 bool wrong_port_find(const char *addresses, char *text, size_t size)
 {
     for (int i = 0; i < ADDRESSES_MAX && *addresses != 0; i++) {

@@ -228,7 +228,9 @@
     /* this node's load in the last hour, as JSON */ \
     X(KVHISTORY, 202, A, 0, 0, 0, 0, 0, none, NONE, 3, MONITOR, NODE, UPKEEP, ANY_LEVEL) \
     /* a backup of all keyspaces is complete; OK once this node has recorded the time */ \
-    X(KVBACKEDUP, 203, A, 0, 0, 0, 0, 0, none, NONE, 3, ADMIN, NODE, UPKEEP, ANY_LEVEL, AUDIT)
+    X(KVBACKEDUP, 203, A, 0, 0, 0, 0, 0, none, NONE, 3, ADMIN, NODE, UPKEEP, ANY_LEVEL, AUDIT) \
+    /* the words of a Redis command about the node, such as INFO; its reply. It needs that command's right */ \
+    X(KVREDIS, 204, A, 1, -1, 0, 0, 0, none, NONE, 3, USER, NODE, UPKEEP, ANY_LEVEL)
 
 /* Upgrades. */
 #define KV_TABLE_UPGRADE(X) \

@@ -12,6 +12,7 @@
 #include "server/commands/catalog/exec_nodes.h"
 #include "server/gateway/gate.h"
 #include "server/gateway/host.h"
+#include "server/gateway/resp/gate_resp_detached.h"
 #include "server/net/fault.h"
 #include "server/net/keepalive.h"
 #include "server/net/lines.h"
@@ -248,6 +249,16 @@ static bool refuse_surplus(struct gate *g, const struct kv_request *r)
     return true;
 }
 
+static void redis_command_answer(struct gate *g, const struct kv_request *r)
+{
+    struct kv_buf value = {0};
+    struct kv_reply reply;
+    resp_detached_run(g, r, &value, &reply);
+    reply.node = host_worker(g)->node_id;
+    native_reply(g, &reply);
+    kv_buf_free(&value);
+}
+
 static enum kv_err keepalive_take(struct gate *g, uint8_t kind, struct kv_slice body)
 {
     const struct native *n = g->state;
@@ -296,7 +307,9 @@ static enum kv_err frame_take(struct gate *g, struct kv_slice frame)
             return KV_OK;
         }
         if (n->node == 0) g->commands++; /* what nodes forward is counted where it came in */
-        if (g->services->submit(g, &r) == KV_BUSY) {
+        if (n->node == 0 && r.op == KV_OP_KVREDIS) {
+            redis_command_answer(g, &r);
+        } else if (g->services->submit(g, &r) == KV_BUSY) {
             struct kv_reply reply = {.id = r.id, .err = KV_BUSY, .retry_after_ms = 20, .detail = kv_str("over limit.requests on this connection")};
             native_reply(g, &reply);
         }

@@ -303,7 +303,7 @@ static int await(struct kvctl *k, const char *address_text, uint64_t deadline_ms
         return EXIT_AUTH;
     }
     why[0] = '\0';
-    for (;;) {
+    for (bool is_first = true;; is_first = false) {
         uint64_t now = now_ms(), left = deadline_ms > now ? deadline_ms - now : 1;
         enum kv_err err = look(k, &address, left < LOOK_MS ? (uint32_t)left : LOOK_MS, &node, latest);
         if (err == KV_OK) {
@@ -318,7 +318,7 @@ static int await(struct kvctl *k, const char *address_text, uint64_t deadline_ms
             code = kvctl_exit(err, KV_APPLIED_NO);
             break;
         }
-        if (is_over) break;
+        if (is_over || (is_first && node == 0 && wrong_port_is_everywhere(address_text, why, sizeof why))) break;
         (void)nanosleep(&(struct timespec){.tv_nsec = PAUSE_MS * 1000000}, NULL);
     }
     if (code == EXIT_NO_QUORUM && node == 0) (void)wrong_port_find(address_text, why, sizeof why);

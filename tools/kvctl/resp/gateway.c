@@ -1,21 +1,18 @@
+#include <stdlib.h>
 #include <strings.h>
 
+#include "client/pool.h"
 #include "client/wire/resp.h"
 #include "tools/kvctl/data/quorum.h"
 #include "tools/kvctl/resp/redis.h"
 #include "tools/kvctl/resp/reply.h"
 
-/* The commands that the Redis gateway answers itself. kvctl's key opens only the native port, so those without a native
- * operation are left to redis-cli. */
+/* The commands that the Redis gateway answers itself. kvctl's key opens only the native port, so those that need a
+ * Redis connection of their own are left to redis-cli. */
 static const struct {
     const char *name, *instead;
 } alternatives[] = {
-    {"ACL", "kvctl user list"},
     {"AUTH", "kvctl --key FILE"},
-    {"BGSAVE", "kvctl backup create DIR"},
-    {"CLUSTER", "kvctl status"},
-    {"COMMAND", "kvctl help COMMAND"},
-    {"INFO", "kvctl status, kvctl node show ID"},
     {"KV.QUORUM", "--read-quorum and --write-quorum"},
     {"READONLY", "--level any"},
     {"SELECT", "use KEYSPACE at the prompt, --keyspace NAME"},
@@ -52,6 +49,65 @@ static int refer(struct kvctl *k, const struct redis_call *c)
     return EXIT_USAGE;
 }
 
+/* A report such as INFO's is printed as the lines that it has. */
+static int node_reply_print(struct kvctl *k, struct kv_slice reply)
+{
+    struct kv_slice rest = reply;
+    struct resp_value v = {0};
+    (void)resp_next(&rest, SIZE_MAX, &v);
+    if (v.type == RESP_ERROR) return kvctl_usage(k, "%.*s", (int)v.text.size, (const char *)v.text.data);
+    if (v.type != RESP_VERBATIM) return reply_print(k, reply);
+    struct kv_buf lines = {0}, bulk = {0};
+    size_t start = v.text.size >= 4 && memcmp(v.text.data, "txt:", 4) == 0 ? 4 : 0;
+    struct kv_slice text = kv_slice(v.text.data + start, v.text.size - start);
+    for (size_t i = 0; i < text.size; i++)
+        if (text.data[i] != '\r') kv_buf_append_u8(&lines, text.data[i]);
+    resp_put_bulk(&bulk, text);
+    int code = k->format == FORMAT_TABLE || bulk.failed ? kvctl_print(k, &lines) : reply_print(k, kv_buf_slice(&bulk));
+    kv_buf_free(&lines);
+    kv_buf_free(&bulk);
+    return code;
+}
+
+static bool is_about_node(const struct redis_call *c)
+{
+    static const char *const names[] = {"ACL",  "BGSAVE",   "CLIENT", "CLUSTER", "COMMAND", "CONFIG",
+                                        "INFO", "LASTSAVE", "ROLE",   "SLOWLOG", "TIME"};
+    for (size_t i = 0; i < sizeof names / sizeof names[0]; i++)
+        if (is(c, names[i])) return true;
+    return c->arg_count == 1 && strcasecmp((const char *)c->args[0].data, "HELP") == 0;
+}
+
+/* The node at the first address, so that one command after another reaches the same. 0: the map has another name. */
+static uint32_t first_node(const struct kvctl *k, const struct kv_map_info *map)
+{
+    struct env_addr first = {0};
+    (void)pool_addr_parse(kv_slice(k->target.addresses, strcspn(k->target.addresses, ",")), &first);
+    for (const struct kv_node_info *n = map->nodes; n < map->nodes + map->node_count; n++)
+        if (n->port == first.port && kv_slice_eq(n->host, kv_str(first.host))) return n->id;
+    return 0;
+}
+
+/* One node answers, and a setting changes only there, so a cluster's user is told which. */
+static int node_command_run(struct kvctl *k, const struct redis_call *c)
+{
+    const struct kv_map_info *map;
+    struct kv_result r;
+    if (kv_map_read(k->kv, false, &map, &r) != KV_OK) return kvctl_fail(k, &r);
+    uint32_t node = k->via != 0 ? k->via : first_node(k, map);
+    bool names_node = map->node_count > 1 && k->via == 0 && !k->quiet;
+    struct kv_slice *words = calloc(c->arg_count + 1, sizeof *words);
+    if (words == NULL) return kvctl_fail(k, &(struct kv_result){.err = KV_NO_MEMORY, .text = "out of memory"});
+    words[0] = kv_str(c->command.name);
+    for (uint32_t i = 0; i < c->arg_count; i++) words[i + 1] = c->args[i];
+    enum kv_err err = kv_admin(k->kv, node, KV_OP_KVREDIS, words, c->arg_count + 1, &r);
+    free(words);
+    if (err == KV_BAD_ARGUMENT) return refer(k, c);
+    if (err != KV_OK) return kvctl_fail(k, &r);
+    if (names_node) fprintf(stderr, "(node %u; --via asks another)\n", r.node);
+    return node_reply_print(k, r.value);
+}
+
 int redis_gateway_run(struct kvctl *k, const struct args *a, const struct redis_call *c)
 {
     struct kv_result r;
@@ -71,7 +127,7 @@ int redis_gateway_run(struct kvctl *k, const struct args *a, const struct redis_
             r = (struct kv_result){.err = KV_NOT_FOUND, .text = "no such key"};
         resp_put_integer(&reply, r.number);
     } else {
-        return refer(k, c);
+        return is_about_node(c) ? node_command_run(k, c) : refer(k, c);
     }
     if (reply.failed) r = (struct kv_result){.err = KV_NO_MEMORY, .text = "out of memory"};
     code = r.err == KV_OK ? reply_print(k, kv_buf_slice(&reply)) : kvctl_fail(k, &r);
