@@ -49,6 +49,24 @@ class LongCommands(unittest.TestCase):
         with self.assertRaisesRegex(redis.ResponseError, "processes more than.*applied: no"):
             pipe.execute()
 
+    def test_transactions_that_compute_much_and_store_little(self):
+        client = CLIENTS[0]
+        client.rpush("{t}list", *[1] * 50000)
+        client.geoadd("{t}places", [word for i in range(5000) for word in (0, 80, i)])
+        client.pfadd("{t}sketch", "a")
+        cases = [(60, ("RESTORE", "{t}expired", 1, client.dump("{t}list"), "ABSTTL"))]
+        if ELEMENTS > READ_MAX:
+            cases += [(250, ("GEORADIUS_RO", "{t}places", 0, 79, 110, "km")),
+                      (35000, ("PFCOUNT", "{t}sketch")), (35000, ("PFMERGE", "{t}sketch")),
+                      (300, ("DEL", "{t}new"), ("PFADD", "{t}new", *range(1600)))]
+        for count, *commands in cases:
+            pipe = client.pipeline().set("{t}written", 1)
+            for command in commands * count:
+                pipe.execute_command(*command)
+            with self.subTest(commands[-1][0]), self.assertRaisesRegex(redis.ResponseError, "processes more than"):
+                pipe.execute()
+        self.assertEqual(client.exists("{t}written"), 0)
+
     def test_effects_over_the_limit(self):
         for command in (("COPY", "list", "{list}copy"), ("RENAME", "list", "a"), ("LPOP", "list", ELEMENTS),
                         ("SORT", "list", "ALPHA", "STORE", "{list}copy")):

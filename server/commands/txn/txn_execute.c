@@ -200,6 +200,15 @@ static bool run_listing(struct txn_execution *r, const struct kv_txn_command *c)
     return fits;
 }
 
+/* A command may compute much and touch few rows. What the commands of level 2 cost is frozen. */
+static void run_counted(struct txn_execution *r, const struct kv_txn_command *c)
+{
+    uint64_t *touched_bytes = &r->result->effects.touched_bytes, least = *touched_bytes;
+    if (exec_run(&r->x, c->op, c->args, c->arg_count) == KV_OK) keep_changes(r);
+    least += (uint64_t)r->x.work * BYTES_PER_WORK;
+    if (kv_op_feature(c->op) >= 3 && *touched_bytes < least) *touched_bytes = least;
+}
+
 bool txn_execution_call(struct txn_execution *r, const struct kv_txn_command *c, struct kv_buf *reply)
 {
     struct exec *x = &r->x;
@@ -209,7 +218,7 @@ bool txn_execution_call(struct txn_execution *r, const struct kv_txn_command *c,
     if (kv_op_has(c->op, KV_CMD_COSTLY)) r->result->effects.touched_bytes += LCS_COST_BYTES;
     bool fits = true;
     if (txn_lists_keys(c->op)) fits = run_listing(r, c);
-    else if (exec_run(x, c->op, c->args, c->arg_count) == KV_OK) keep_changes(r);
+    else run_counted(r, c);
     if (x->failed == TXN_NOT_FETCHED && r->plan->scripts != NULL) {
         x->failed = KV_OK;
         reply->size = x->reply_start;

@@ -130,6 +130,8 @@ void exec_dump(struct exec *x, const struct kv_slice *a, uint32_t n)
 
 /* ---- RESTORE ---- */
 
+enum { PARSED_BYTES_PER_WORK = 16, ROW_BYTES_PER_WORK = 64 }; /* of exec.work */
+
 struct restore {
     struct exec *x;
     struct kv_slice user_key;
@@ -302,7 +304,12 @@ void exec_restore(struct exec *x, const struct kv_slice *a, uint32_t n)
                                 .bytes_max = server_limits.command_write_bytes,
                                 .expanded_bytes_max = server_limits.command_write_bytes,
                                 .input = a[2]};
+    size_t rows_before = x->rows->size;
     enum kv_err err = rdb_read_payload(&reader);
+    /* This time is spent even if the rows are dropped, and a small payload can expand to many. */
+    uint64_t expanded = reader.expanded_bytes < reader.bytes_max ? reader.expanded_bytes : reader.bytes_max;
+    x->work += (uint32_t)((reader.offset + expanded) / PARSED_BYTES_PER_WORK +
+                          (x->rows->size - rows_before) / ROW_BYTES_PER_WORK);
     if (err == KV_NO_MEMORY) x->failed = KV_IO;
     else if (err == KV_CORRUPT) args_refuse(x, "DUMP payload version or checksum are wrong");
     else if (err != KV_OK && exec_is_running(x)) refuse_format(x);

@@ -4,6 +4,8 @@
 /* PFADD, PFCOUNT and PFMERGE. PFCOUNT is a read, so it uses a cached count but never stores one. */
 
 enum { BYTES_PER_ELEMENT = 128 }; /* merging so many takes about as long as reading an element of a collection */
+enum { RUNS_PER_ELEMENT = 32 };   /* and so does searching so many runs of a sparse value */
+enum { PASS_WORK = 128 };         /* the exec.work of a pass over all registers */
 
 static bool load(struct exec *x, struct kv_slice key, struct exec_entry *e)
 {
@@ -41,8 +43,10 @@ void exec_pfadd(struct exec *x, const struct kv_slice *a, uint32_t n)
     struct exec_entry e;
     struct hll h;
     if (!open_target(x, a[0], &e, &h)) return;
-    for (uint32_t i = 1; i < n; i++)
-        if (!require_intact(x, hll_add(&h, a[i]))) return;
+    bool is_intact = true;
+    for (uint32_t i = 1; i < n && is_intact; i++) is_intact = hll_add(&h, a[i]);
+    x->work += h.runs_searched / RUNS_PER_ELEMENT;
+    if (!require_intact(x, is_intact)) return;
     bool is_changed = h.is_changed || !e.live;
     if (!is_changed || save(x, &e, &h)) resp_put_integer(x->reply, is_changed);
 }
@@ -60,6 +64,7 @@ void exec_pfcount(struct exec *x, const struct kv_slice *a, uint32_t n)
         }
         if (!merge_one(x, &e, &all)) return;
     }
+    x->work += PASS_WORK;
     resp_put_integer(x->reply, hll_estimate(&all));
 }
 
@@ -73,6 +78,7 @@ void exec_pfmerge(struct exec *x, const struct kv_slice *a, uint32_t n)
         if (!load(x, a[i], &e) || !merge_one(x, &e, &all)) return;
         has_dense = has_dense || (e.live && hll_is_dense(e.value.payload));
     }
+    x->work += PASS_WORK;
     if (!open_target(x, a[0], &e, &h) || (has_dense && !require_intact(x, hll_make_dense(&h)))) return;
     for (uint32_t i = 0; i < HLL_REGISTERS; i++)
         if (all.at[i] > 0 && !require_intact(x, hll_raise(&h, i, all.at[i]))) return;

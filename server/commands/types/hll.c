@@ -143,6 +143,7 @@ static bool find_run(struct hll *h, uint32_t index, struct run *r, size_t *offse
     *first = h->resume_register;
     for (*offset = h->resume_offset; run_read(value, *offset, r); *offset += r->size_bytes) {
         if (index < *first + r->length) return true;
+        h->runs_searched++;
         h->resume_offset = *offset;
         h->resume_register = *first;
         *first += r->length;
@@ -176,6 +177,7 @@ bool hll_open(struct hll *h, const struct kv_slice *value)
     struct kv_slice from = value != NULL ? *value : kv_slice(empty, sizeof empty);
     assert(hll_has_header(from));
     h->is_changed = false;
+    h->runs_searched = 0;
     h->is_dense = hll_is_dense(from);
     bool is_oversized = !h->is_dense && from.size > HLL_SPARSE_BYTES_MAX;
     h->size = is_oversized ? HLL_HEADER_BYTES : from.size;

@@ -33,6 +33,7 @@ int64_t hll_estimate(const struct hll_registers *registers); /* at most INT64_MA
 /* A value being changed. */
 struct hll {
     bool is_changed; /* a register has grown */
+    uint32_t runs_searched; /* a measure of the time spent on a sparse value */
     /* private */
     uint8_t bytes[HLL_DENSE_BYTES];
     size_t size;
