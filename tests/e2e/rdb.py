@@ -236,6 +236,9 @@ def obstacles(program):
         assert summary["unsupported"] == want and summary["warnings"] == {"deleted_pending": 1}, summary
         assert sorted(kvd("KEYS", "*")) == [b"fields", b"jobs", b"kept", b"more fields"]
         assert kvd("HLEN", "more fields") == 2 and kvd("XPENDING", "jobs", "g")[0] == 1
+        kvd("MSET", "late", "stays", "large", "stays")
+        ctl("import", server.path, "--skip-unsupported")
+        assert kvd("MGET", "late", "large") == [b"stays", b"stays"]
         flush()
         ctl("import", server.path, "--db", "20", "--keyspace", "default", "--skip-unsupported")
         assert kvd("KEYS", "*") == [b"in 20"]
@@ -304,6 +307,19 @@ def resume():
     flush()
 
 
+def interrupted_collection():
+    """A run that resumes after the deadline leaves the key out, so its first pieces must not stay for ever."""
+    count = 1000000
+    value = b"\1\4half\x80" + struct.pack(">I", count) + b"\1x" * count
+    path = write("half.rdb", b"REDIS0009\xfc" + struct.pack("<Q", FAR) + value + b"\xff" + bytes(8))
+    with subprocess.Popen(CTL + ["import", path]) as process:
+        while kvd("EXISTS", "half") == 0 and process.poll() is None:
+            time.sleep(0.005)
+        process.kill()
+    assert kvd("PEXPIRETIME", "half") == FAR, kvd("LLEN", "half")
+    flush()
+
+
 def large_payloads():
     """A payload may be over limit.value, but none of its elements."""
     rng = random.Random(2)
@@ -339,3 +355,4 @@ for each in programs():
 bad_files()
 large_payloads()
 resume()
+interrupted_collection()

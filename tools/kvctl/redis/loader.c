@@ -20,7 +20,8 @@ enum {
     ITEM_BYTES_MAX = 14 << 20,     /* the rows of one element or entry, which must fit into a transaction */
     REQUEST_BYTES_KEPT = 16 << 10, /* of a buffer, between two requests */
     REQUEST_TIMEOUT_MS = 30000,    /* longer than a failover */
-    OPEN_KEYS_PER_REQUEST = 16,    /* of the window, on average */
+    PIECE_LIFE_MS = 2 * REQUEST_TIMEOUT_MS,
+    OPEN_KEYS_PER_REQUEST = 16, /* of the window, on average */
     BATCH_KEYS_PER_REQUEST = 4,
     BATCHED_BYTES_MAX = 4096, /* of a value; a larger one gains nothing from a batch */
     NAME_BYTES_SHOWN = 60
@@ -48,6 +49,7 @@ struct run {
     struct batch batch;
     uint64_t keys_before_batch;
     uint64_t keys_read; /* to their end */
+    size_t oversized_passed;
 
     bool has_database;
     uint32_t database;
@@ -304,6 +306,11 @@ static void key_drop(struct run *run, enum loader_obstacle obstacle, struct kv_s
 {
     obstacle_note(run, obstacle, detail);
     run->is_dropped = true;
+    struct kv_buf *listed = run->l->mode == LOADER_CHECK ? run->l->oversized : NULL;
+    if (listed != NULL && obstacle == OBSTACLE_oversized && run->key.type != RDB_STRING) {
+        kv_buf_append(listed, &run->keys_read, sizeof run->keys_read);
+        if (listed->failed) out_of_memory(run);
+    }
     if (!run->has_pieces) return;
     piece_begin(&run->piece, run->key.name, run->key.type);
     key_send(run, NULL, false);
@@ -317,6 +324,16 @@ static void database_enter(struct run *run, uint32_t database)
     run->database = database;
     run->kv = NULL;
     if (run->code == EXIT_OK) run->code = databases_limits(run->l->databases, database, &run->limits);
+}
+
+static bool is_listed_as_oversized(struct run *run)
+{
+    const struct kv_buf *listed = run->l->oversized;
+    if (listed == NULL) return false;
+    const uint64_t *keys = (const void *)listed->data;
+    size_t count = listed->size / sizeof *keys;
+    while (run->oversized_passed < count && keys[run->oversized_passed] < run->keys_read) run->oversized_passed++;
+    return run->oversized_passed < count && keys[run->oversized_passed] == run->keys_read;
 }
 
 static void key_begin(struct run *run, const struct rdb_item *key)
@@ -338,7 +355,8 @@ static void key_begin(struct run *run, const struct rdb_item *key)
         else key_drop(run, OBSTACLE_databases, kv_str(""));
     }
     if (run->is_dropped || key->type == RDB_OTHER) return;
-    if (key->name.size > KV_USER_KEY_BYTES_MAX) key_drop(run, OBSTACLE_oversized, kv_str(""));
+    if (key->name.size > KV_USER_KEY_BYTES_MAX || is_listed_as_oversized(run))
+        key_drop(run, OBSTACLE_oversized, kv_str(""));
     else if (key->type != RDB_STRING && run->limits.is_ap) key_drop(run, OBSTACLE_ap_collections, kv_str(""));
     else if (key->type != RDB_STRING) piece_begin(&run->piece, key->name, key->type);
 }
@@ -352,6 +370,16 @@ static bool item_fits(const struct run *run, const struct rdb_item *item)
         total += item->words[i].size + 16;
     }
     return item->name.size <= limit && item->value.size <= limit && total <= ITEM_BYTES_MAX;
+}
+
+/* A run that resumes after the deadline passes over the key, so the part that is stored must expire by itself. It lives
+ * long enough for the next piece to find it. */
+static void early_piece_send(struct run *run)
+{
+    uint64_t earliest_ms = wall_ms(run) + PIECE_LIFE_MS;
+    if (run->key.time_ms != 0)
+        piece_add_deadline(&run->piece, run->key.time_ms > earliest_ms ? run->key.time_ms : earliest_ms);
+    key_send(run, NULL, false);
 }
 
 static void value_add(struct run *run, const struct rdb_item *item)
@@ -368,7 +396,7 @@ static void value_add(struct run *run, const struct rdb_item *item)
         string_send(run, item->name);
         return;
     }
-    if (run->has_items && piece_is_full(&run->piece)) key_send(run, NULL, false);
+    if (run->has_items && piece_is_full(&run->piece)) early_piece_send(run);
     piece_add(&run->piece, item);
     run->has_items = true;
 }

@@ -10,7 +10,7 @@
  *     loader_report(&l);
  *
  * Each key replaces the one that is there, so a load may be repeated. A collection is stored in pieces, one after the
- * other, and gets its deadline with the last. A key whose deadline has passed is left out. */
+ * other, and gets its exact deadline with the last. A key whose deadline has passed is left out. */
 #define LOADER_OBSTACLES(X)                                                                                            \
     X(module_values, "keys of module types", "are left out")                                                           \
     X(arrays, "keys of the type array", "are left out")                                                                \
@@ -48,6 +48,9 @@ struct loader {
     void (*tick)(void *context); /* may be NULL; called often while requests are waited for */
     uint64_t (*deadline)(uint64_t time_ms); /* may be NULL; the deadline to store in place of a key's own */
     void *context;
+    /* May be NULL. LOADER_CHECK lists here the collections that turn out to be oversized. A later run then leaves them
+     * out from their first element, and so does not replace the keys of those names. The caller frees it. */
+    struct kv_buf *oversized;
 
     /* Results, which the callbacks may read too. */
     struct rdb_reader reader; /* `offset`, `has_checksum`, and in `input` the bytes that were filled behind the end */

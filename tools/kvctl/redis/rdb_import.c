@@ -223,6 +223,8 @@ int rdb_import(struct kvctl *k, const struct args *a, const char *path, FILE *fi
     bool skips = args_get(a, "skip-unsupported") != NULL;
     uint64_t count = 0;
     FILE *copy = NULL;
+    struct kv_buf oversized = {0};
+    m.check.oversized = m.load.oversized = &oversized;
     if (window != NULL && kv_parse_u64(kv_str(window), &count) && count <= LOADER_WINDOW_MAX)
         m.load.window = (uint32_t)count;
     m.load.mode = skips ? LOADER_SKIP : LOADER_STRICT;
@@ -234,6 +236,7 @@ int rdb_import(struct kvctl *k, const struct args *a, const char *path, FILE *fi
     if (code == EXIT_OK) code = resume(&m, args_get(a, "restart") != NULL);
     if (code == EXIT_OK) code = load(&m);
     databases_close(&m.databases);
+    kv_buf_free(&oversized);
     if (copy != NULL) (void)fclose(copy);
     return code;
 }
