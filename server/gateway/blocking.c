@@ -123,9 +123,12 @@ static void key_poll(struct blocked_key *k)
 
 /* ---- clients ---- */
 
+/* An attempt that was not carried out is due whatever the key holds: it may have to resolve "$", fetch the recorded
+ * reply of a pop, or report an error. */
 static bool is_woken(const struct blocked_link *link)
 {
     const struct blocked_key *k = link->key;
+    if (kv_version_cmp(link->tried, no_version) == 0) return true;
     return kv_version_cmp(link->tried, k->version) != 0 &&
            (k->type == link->client->type || link->client->hears_removal);
 }
@@ -183,7 +186,8 @@ void blocked_rest(struct blocked *b, bool failed)
     for (uint32_t i = 0; i < b->link_count; i++) {
         struct blocked_link *link = &b->links[i];
         if (failed) link->tried = no_version;
-        else key_touch(link->key); /* after a failure the next poll does, so that attempts do not spin */
+        if (!failed) key_touch(link->key);
+        else if (!link->key->is_resting) key_rest(link->key); /* a later tick touches it, so attempts do not spin */
     }
 }
 

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Blocked commands wait while the majority is away, and then take each element once. resp.retryable_errors.
+# Blocked commands wait while the majority is away, then take each element once and miss none. resp.retryable_errors.
 # test: quick
 . "$(dirname "$0")/lib.sh"
 /usr/bin/python3 -c 'import redis' 2>/dev/null || { echo "skipped: no redis-py here"; exit 0; }

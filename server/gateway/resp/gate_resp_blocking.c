@@ -29,7 +29,7 @@ struct resp_blocked {
     uint64_t until_ns;   /* base.until_ns, while it is not in doubt */
     uint64_t sent_ns;    /* of the first request with this idempotency key */
     bool is_resolving, is_submitting, is_counted;
-    bool in_group, is_in_doubt;
+    bool is_in_doubt;
     bool is_immediate; /* it never waits, and has no null reply that could stand for a timeout */
     uint8_t sent_type; /* the first byte of the reply, if it was sent ahead */
     struct env_timer receipt_timer;
@@ -108,11 +108,9 @@ static void identify(struct resp_blocked *b)
     b->sent_ns = worker_event_now_ns(b->base.w);
 }
 
-/* A pop in doubt may have taken the last element, so a missing key must wake it too. */
 static void set_in_doubt(struct resp_blocked *b, bool is_in_doubt)
 {
     b->is_in_doubt = b->gate->is_resending = is_in_doubt;
-    b->base.hears_removal = is_in_doubt || b->in_group;
     b->base.until_ns = is_in_doubt ? 0 : b->until_ns;
 }
 
@@ -272,13 +270,12 @@ bool resp_blocking_reply(struct gate *g, const struct kv_reply *reply)
     }
     if (b->is_resolving) {
         if (reply->err == KV_OK && resolved(b, reply->value)) return true;
-    } else if (reply->err == KV_OK) {
-        if (is_null(reply->value)) {
-            if (b->is_in_doubt) set_in_doubt(b, false);
-            if (is_registered(b)) blocked_rest(&b->base, false);
-            else finish(b, OUT_OF_MEMORY);
-            return true;
-        }
+    } else if (reply->err == KV_OK && is_null(reply->value)) {
+        bool may_be_old = b->is_in_doubt; /* a recorded null says nothing about the elements that came since */
+        set_in_doubt(b, false);
+        if (is_registered(b)) blocked_rest(&b->base, may_be_old);
+        else finish(b, OUT_OF_MEMORY);
+        return true;
     }
     if (reply->err != KV_OK && outlasts(b, reply)) return true;
     resp_blocking_reset(g);
@@ -305,7 +302,6 @@ static struct resp_blocked *blocked_make(struct gate *g, const struct kv_request
     b->gate = g;
     b->request = *q;
     b->keys = command->keys;
-    b->in_group = command->in_group;
     b->is_immediate = command->reads_history;
     b->request.args = b->keys.args = b->args;
     bool is_stream = command->type == VALUE_STREAM;
