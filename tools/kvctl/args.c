@@ -97,7 +97,9 @@ bool args_parse_data(struct args *a, int argc, const char *const *argv, bool (*i
             if (s[2] != 0) value = s + 2;
         }
         if (found < 0) {
-            snprintf(why, ARGS_WHY_BYTES, "unknown option %.100s (a word may begin with '-' behind --)", s);
+            size_t size = strcspn(s, "=:"); /* its value may hold a password */
+            snprintf(why, ARGS_WHY_BYTES, "unknown option %.*s (a word may begin with '-' behind --)",
+                     size < 100 ? (int)size : 100, s);
             return false;
         }
         bool is_flag = options[found].value[0] == 0;

@@ -188,6 +188,12 @@ static const char *repl_read(EditLine *el)
     return size > 0 ? line : NULL;
 }
 
+static bool has_url_with_login(const char *line)
+{
+    const char *url = strstr(line, "://");
+    return url != NULL && strchr(url, '@') != NULL;
+}
+
 static int repl_terminal(struct kvctl *k)
 {
     struct editor editor = {.k = k};
@@ -231,7 +237,7 @@ static int repl_terminal(struct kvctl *k)
     memcpy(memory->keyspace, k->keyspace, sizeof memory->keyspace);
     while (!leave && (line = repl_read(el)) != NULL) {
         memory->has_lost_watch = k->multi->conditions.size > 0 || k->multi->has_failed;
-        if (line[0] != '\n') (void)history(past, &event, H_ENTER, line);
+        if (line[0] != '\n' && !has_url_with_login(line)) (void)history(past, &event, H_ENTER, line);
         if (keep) history_save(past, path); /* now: the session may be stopped, or end with its terminal */
         (void)repl_line(k, line, &leave);
         memcpy(memory->keyspace, k->keyspace, sizeof memory->keyspace);
