@@ -2,6 +2,7 @@
 import contextlib
 import json
 import os
+import pty
 import random
 import signal
 import subprocess
@@ -135,6 +136,7 @@ def commands():
         SET distant 1 PXAT 9000000000000000000; ZPOPMIN z; SORT set STORE sorted; PUBLISH channel message
         XGROUP CREATE x g 0; XADD x MAXLEN ~ 1 LIMIT 100 * f v; XREADGROUP GROUP g c STREAMS x >; XACK x g 1-1
         XTRIM x MINID ~ 0 LIMIT 5; XAUTOCLAIM x g d 0 0; PEXPIREAT h {FAR}; MSET m1 1 m2 2; UNLINK m1""")
+    s.run("PFADD visitors a b c; PFCOUNT visitors")
     s.call("EVAL", "redis.call('incr', 'n') redis.call('select', 3) redis.call('set', 'n', 'three')", 0)
     s.call("RESTORE", "restored", 1000000, s.call("DUMP", "z"))
     s.run("FLUSHDB; SET kept 1 EX 1000", db=2)
@@ -150,6 +152,9 @@ def commands():
     assert json.loads(ctl("verify", "--from", s.url, "-o", "json"))["different"] == 0
     ctl("finish", "--from", s.url, says="finished")
     m.ends(0, "finish")
+    assert kvd("PFCOUNT", "visitors") == 3
+    for call in (s.call, kvd):
+        call("DEL", "visitors")  # only Redis has cached its count
     for db in (0, 2, 3):
         same(contents(caller(s.port, db)), contents(caller(PORT, db)))
 
@@ -166,6 +171,14 @@ def refusals():
     url = s.url.replace("//", "//default:s3cr%40t@")
     for bad in ("127.0.0.1", "redis://:s3cr@127.0.0.1:0", "redis://:s3cr%@127.0.0.1:1", url + "/3", "redis://"):
         ctl("--from", bad, code=2, says="--from")
+    ctl(f"--form={url}", code=2, says="unknown option --form")
+    terminal, prompt = pty.openpty()
+    os.write(terminal, f"version\nmigrate finish --from {url}\nexit\n".encode())
+    subprocess.run(CTL, stdin=prompt, stdout=prompt, stderr=prompt, env={**os.environ, "XDG_STATE_HOME": TMP},
+                   timeout=60, check=True)
+    with open(f"{TMP}/kvctl_history") as history:
+        lines = history.read()
+    assert "version" in lines and "exit" in lines and "s3cr" not in lines, lines
     ctl("--from", s.url, code=5, says="NOAUTH")
     ctl("--from", s.url.replace("//", "//:s3cr@"), code=5, says="password")
     ctl("finish", "--from", url, code=4, says="no migration")
@@ -195,6 +208,54 @@ def refusals():
     Migrator(url, "--restart").has(s.call).stop()
     ctl("finish", "--force")
     same(contents(s.call), contents(kvd))
+
+
+def selection():
+    """Other options must neither reach keyspaces that the migration does not own, nor leave some unfinished."""
+    s = Server()
+    s.run(f"SET a 1 PXAT {FAR}")
+    caller(PORT, 2)("SET", "mine", 1)
+    Migrator(s.url, "--keyspace", "default").follows().stop()
+    Migrator(s.url, "--restart").ends(2, "with --keyspace")
+    assert caller(PORT, 2)("GET", "mine") == b"1"
+    ctl("finish", "--force", "--keyspace", "default")
+    Migrator(s.url, "--force").follows().stop()
+    ctl("finish", "--force", "--keyspace", "default", code=2, says="without --db and --keyspace")
+
+    kvd("DEL", "kvd:migrate")
+    kvd("MSET", "ones", b"\xff" * 8, "zeros", b"\0" * 8)
+    found = set(ctl("verify", "--from", s.url, code=4).splitlines()[:-1])
+    assert found == {"deadline\t0\ta", "extra\t0\tones", "extra\t0\tzeros"}, found
+
+
+def oversized():
+    """Scripts with more keys or bytes than a transaction holds; their part in another database is applied once."""
+    s = Server()
+    m = Migrator(s.url).follows()
+    other = "redis.call('select', 1) redis.call('incr', 'n') redis.call('select', 0) "
+    for loop in ("25000 do redis.call('incr', 'k' .. i)", "170 do redis.call('set', 'v', string.rep('x', 100000))",
+                 "400 do redis.call('set', 'v', string.rep('y', 100000))"):
+        s.call("EVAL", f"{other} for i = 1, {loop} end {other}", 0)
+        m.has(s.call)
+    assert m.text().count("in parts") == 3 and caller(PORT, 1)("GET", "n") == b"6", m.text()
+    ctl("verify", "--from", s.url, says="25003 keys")
+
+
+def replica():
+    """A cut-over from a replica includes the writes that only its primary has."""
+    primary = Server()
+    s = Server("--replicaof", "127.0.0.1", str(primary.port), number=1)
+    until("the replica is in step", lambda: s.info("master_link_status") == "up")
+    m = Migrator(s.url).has(primary.call)
+    s.run("CONFIG SET masterauth wrong")
+    primary.run("CLIENT KILL TYPE replica; SET late 1")
+    ctl("finish", "--from", s.url, code=4, says="lost its primary")
+    s.call("CONFIG", "SET", "masterauth", "")
+    m.has(primary.call)
+    s.run("CLIENT PAUSE 6000 WRITE")
+    primary.run("INCR late")
+    ctl("finish", "--from", s.url)
+    assert kvd("GET", "late") == b"2"
 
 
 @contextlib.contextmanager

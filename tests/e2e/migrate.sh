@@ -6,7 +6,7 @@
 . tests/e2e/lib_node.sh
 command -v redis-server >/dev/null || { echo "skipped: no redis-server here"; exit 0; }
 node_start
-longer="kills rivals outage mixture failover tls cluster"
-scenarios=${SCENARIOS:-commands refusals $(sized "" "$longer")}
+longer="kills rivals outage oversized replica mixture failover tls cluster"
+scenarios=${SCENARIOS:-commands refusals selection $(sized "" "$longer")}
 # shellcheck disable=SC2086 # a list
 KVD_PID=$pid /usr/bin/python3 tests/e2e/migrate.py "$B/kvctl" "$T" "$P" $scenarios || die "migrate.py"

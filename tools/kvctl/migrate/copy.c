@@ -138,8 +138,8 @@ static int destinations_reset(struct migration *m)
                                            .owner = m->owner,
                                            .sequence = home->checkpoint.sequence,
                                            .layout = source_layout(&m->source),
-                                           .selection = m->databases.has_only ? 1ULL + m->databases.only : 0};
-    int code = destination_commit(m, home, false);
+                                           .selection = migration_selection(m)};
+    int code = destination_commit(m, home, DIVIDE_NEVER);
     m->is_owner = code == EXIT_OK;
     for (struct destination *d = home; d <= home + KV_DATABASE_MAX && code == EXIT_OK; d++) {
         if (d->kv != NULL) code = destination_clear(m, d, SOURCE_SHARDS_MAX);
@@ -156,7 +156,7 @@ static void copy_void(struct migration *m)
     for (int code = MIGRATION_TAKEN; code == MIGRATION_TAKEN && home->checkpoint.phase != PHASE_NONE;) {
         home->checkpoint.phase = PHASE_COPY;
         home->checkpoint.owner = 0;
-        code = destination_commit(m, home, false);
+        code = destination_commit(m, home, DIVIDE_NEVER);
     }
 }
 
@@ -183,7 +183,7 @@ static int load(struct migration *m, struct snapshot *snapshots)
             *p = (struct position){.offset = snapshots[i].link->offset, .database = snapshots[i].database};
             memcpy(p->id, snapshots[i].link->id, sizeof p->id);
         }
-        code = destination_commit(m, home, false);
+        code = destination_commit(m, home, DIVIDE_NEVER);
     }
     if (code == MIGRATION_TAKEN) copy_void(m);
     if (code == EXIT_OK && !m->k->quiet) kvctl_say(m->k, "copied %" PRIu64 " keys", keys);

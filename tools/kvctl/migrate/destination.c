@@ -15,6 +15,12 @@ int migration_source_failed(const struct migration *m, const struct connection *
     return c->code;
 }
 
+uint64_t migration_selection(const struct migration *m)
+{
+    if (m->databases.has_only) return 1ULL + m->databases.only;
+    return m->k->keyspace[0] != '\0' ? SELECTION_NAMED : SELECTION_ALL;
+}
+
 uint64_t migration_wall_ms(const struct migration *m)
 {
     return env_wall_ms(kv_client_env(kv_client_of(m->k->kv)));
@@ -108,7 +114,7 @@ static int destination_open(struct migration *m, struct destination *d, uint32_t
 
 int destinations_open(struct migration *m)
 {
-    bool is_single = m->databases.has_only || m->k->keyspace[0] != '\0';
+    bool is_single = migration_selection(m) != SELECTION_ALL;
     int code = destination_open(m, &m->destinations[0], m->databases.only, true);
     for (uint32_t i = 1; i <= KV_DATABASE_MAX && code == EXIT_OK && !is_single; i++)
         code = destination_open(m, &m->destinations[i], i, false);
@@ -165,7 +171,7 @@ static int refusal_explain(struct migration *m, struct destination *d, const str
     return EXIT_CONDITION;
 }
 
-int destination_commit(struct migration *m, struct destination *d, bool may_divide)
+int destination_commit(struct migration *m, struct destination *d, enum division division)
 {
     struct destination *home = &m->destinations[0];
     struct kv_slice key = kv_str(CHECKPOINT_KEY);
@@ -193,7 +199,9 @@ int destination_commit(struct migration *m, struct destination *d, bool may_divi
         }
     } else {
         bool is_refused = r.err == KV_TOO_BIG || r.err == KV_ROLLED_BACK || r.err == KV_BAD_ARGUMENT;
-        code = may_divide && is_refused ? MIGRATION_REFUSED : refusal_explain(m, d, &r);
+        if (division == DIVIDE_ALWAYS && is_refused) code = MIGRATION_REFUSED;
+        else if (division == DIVIDE_IF_TOO_BIG && r.err == KV_TOO_BIG) code = MIGRATION_TOO_BIG;
+        else code = refusal_explain(m, d, &r);
         memset(&d->checkpoint, 0, sizeof d->checkpoint);
         if (d->stored.size > 0) (void)checkpoint_decode(kv_buf_slice(&d->stored), &d->checkpoint);
     }
@@ -207,7 +215,7 @@ int migration_beat(struct migration *m)
 {
     if (migration_must_stop) return MIGRATION_INTERRUPTED;
     if (!m->is_owner || monotonic_ms() - m->beat_ms < BEAT_MS) return EXIT_OK;
-    return destination_commit(m, &m->destinations[0], false);
+    return destination_commit(m, &m->destinations[0], DIVIDE_NEVER);
 }
 
 int destination_forget(struct migration *m, struct destination *d)
@@ -251,14 +259,14 @@ static int row_delete(struct migration *m, struct destination *d, const struct k
         transaction_command(&d->txn, KV_OP_UNLINK, &row->key, 1);
         d->txn.bytes += row->value.size; /* which the transaction may fetch */
     }
-    return transaction_is_full(&d->txn) ? destination_commit(m, d, false) : EXIT_OK;
+    return transaction_is_full(&d->txn) ? destination_commit(m, d, DIVIDE_NEVER) : EXIT_OK;
 }
 
 /* FLUSHDB would take the checkpoint too, and could not be made to depend on it. */
 int destination_clear(struct migration *m, struct destination *d, uint32_t shard)
 {
     int code = destination_scan(m, d, row_delete, &shard);
-    return code == EXIT_OK && transaction_count(&d->txn) > 0 ? destination_commit(m, d, false) : code;
+    return code == EXIT_OK && transaction_count(&d->txn) > 0 ? destination_commit(m, d, DIVIDE_NEVER) : code;
 }
 
 struct resumption {

@@ -1,5 +1,6 @@
 /* Applies the replication streams. A unit is one command, or MULTI up to EXEC. Whole units are collected into one
- * transaction for each keyspace, and leave a shard's input only when the home's checkpoint has passed them. */
+ * transaction for each keyspace, and leave a shard's input only when the home's checkpoint has passed them.
+ * A MULTI that no transaction holds is divided: each of its commands is then a unit. */
 #include <errno.h>
 #include <inttypes.h>
 #include <poll.h>
@@ -27,7 +28,7 @@ struct round {
     uint32_t index;
     struct position at;
     uint64_t writes, updates, units;
-    bool is_full;
+    bool is_full, has_multi;
 };
 
 static struct position *position_of(struct migration *m, uint32_t shard)
@@ -46,7 +47,7 @@ static int resharded(struct migration *m)
 {
     struct destination *home = &m->destinations[0];
     home->checkpoint.layout = 0;
-    int code = destination_commit(m, home, false);
+    int code = destination_commit(m, home, DIVIDE_NEVER);
     return code != EXIT_OK ? code : must_copy(m, "the source", "slots have moved between its primaries");
 }
 
@@ -72,21 +73,28 @@ static enum kv_err write_parse(struct kv_slice *in, struct kv_buf *words, struct
     return words != NULL && words->failed ? KV_NO_MEMORY : KV_OK;
 }
 
-static enum kv_err unit_find(struct kv_slice in, struct kv_slice *unit)
+static enum kv_err unit_find(struct kv_slice in, bool is_divided, struct kv_slice *unit)
 {
     struct kv_slice rest = in;
     struct write w;
     enum kv_err err = write_parse(&rest, NULL, &w);
-    if (err == KV_OK && word_is(w.name, "MULTI"))
+    if (err == KV_OK && !is_divided && word_is(w.name, "MULTI"))
         while (err == KV_OK && !word_is(w.name, "EXEC")) err = write_parse(&rest, NULL, &w);
     *unit = kv_slice(in.data, in.size - rest.size);
     return err == KV_BUSY && in.size > UNIT_BYTES_MAX ? KV_TOO_BIG : err;
+}
+
+static bool begins_with_multi(struct kv_slice in)
+{
+    struct write w;
+    return write_parse(&in, NULL, &w) == KV_OK && word_is(w.name, "MULTI");
 }
 
 static int round_commit(struct round *r)
 {
     struct migration *m = r->m;
     struct destination *home = &m->destinations[0];
+    enum division division = r->units > 1 ? DIVIDE_ALWAYS : r->has_multi ? DIVIDE_IF_TOO_BIG : DIVIDE_NEVER;
     int code = EXIT_OK;
     for (struct destination *d = home + KV_DATABASE_MAX; d >= home; d--) {
         if (code == EXIT_OK && (d == home || transaction_count(&d->txn) > 0)) {
@@ -94,7 +102,7 @@ static int round_commit(struct round *r)
             d->checkpoint.positions[r->index] = r->at;
             d->checkpoint.writes += r->writes;
             d->checkpoint.updates += r->updates;
-            code = destination_commit(m, d, r->units > 1);
+            code = destination_commit(m, d, division);
         }
         transaction_clear(&d->txn);
     }
@@ -196,6 +204,7 @@ static int unit_take(struct round *r, struct kv_slice unit, uint64_t wall_ms)
             return EXIT_INTERNAL;
         }
         uint64_t end = r->at.offset + before - unit.size;
+        r->has_multi = r->has_multi || unit.size > 0;
         code = write_take(r, &w, end, wall_ms);
         r->at.offset = end;
     }
@@ -211,21 +220,29 @@ static int shard_apply(struct migration *m, uint32_t index, bool *is_busy)
     struct kv_slice unit, rest = kv_buf_slice(&s->input);
     enum kv_err err = KV_OK;
     int code = EXIT_OK;
-    while (code == EXIT_OK && !r.is_full && (err = unit_find(rest, &unit)) == KV_OK) {
+    while (code == EXIT_OK && !r.is_full && (err = unit_find(rest, s->divided == r.at.offset + 1, &unit)) == KV_OK) {
         rest = kv_slice(rest.data + unit.size, rest.size - unit.size);
         code = unit_take(&r, unit, wall_ms);
         r.is_full = r.is_full || start < s->careful_until;
     }
     if (code == EXIT_OK && r.at.offset > start) code = round_commit(&r);
+    else if (code == EXIT_OK && err == KV_TOO_BIG && begins_with_multi(rest)) code = MIGRATION_TOO_BIG;
     else if (code == EXIT_OK && err != KV_BUSY)
         code = must_copy(m, s->link.connection.name,
-                         err == KV_TOO_BIG ? "a command or transaction is over 32 MiB" : "its stream is malformed");
+                         err == KV_TOO_BIG ? "a command is over 32 MiB" : "its stream is malformed");
     for (uint32_t i = 0; i <= KV_DATABASE_MAX; i++) transaction_clear(&m->destinations[i].txn);
-    if (code == MIGRATION_REFUSED) s->careful_until = r.at.offset;
-    else if (code != EXIT_OK) return code;
+    if (code == MIGRATION_TOO_BIG) {
+        if (!m->k->quiet) kvctl_say(m->k, "note: applying a MULTI or script in parts, since it is over the limits");
+        s->divided = start + 1;
+        s->careful_until = 0;
+    } else if (code == MIGRATION_REFUSED) {
+        s->careful_until = r.at.offset;
+    } else if (code != EXIT_OK) {
+        return code;
+    }
     kv_buf_consume(&s->input, position_of(m, index)->offset - start);
     s->link.acknowledged = position_of(m, index)->offset;
-    *is_busy = r.at.offset > start;
+    *is_busy = r.at.offset > start || code == MIGRATION_TOO_BIG;
     return EXIT_OK;
 }
 
@@ -269,7 +286,7 @@ static int shard_connect(struct migration *m, uint32_t index)
         if (m->destinations[i].checkpoint.positions[index].offset > p->offset)
             return must_copy(m, c->name, "after its failover it may lack writes that kvd has");
     memcpy(p->id, s->link.id, sizeof p->id);
-    return destination_commit(m, &m->destinations[0], false);
+    return destination_commit(m, &m->destinations[0], DIVIDE_NEVER);
 }
 
 static int shard_step(struct migration *m, uint32_t index, bool *is_busy)

@@ -53,7 +53,7 @@ static int owner_watch(struct migration *m, bool *is_alive)
 static int claim(struct migration *m)
 {
     m->destinations[0].checkpoint.owner = m->owner;
-    int code = destination_commit(m, &m->destinations[0], false);
+    int code = destination_commit(m, &m->destinations[0], DIVIDE_NEVER);
     m->is_owner = code == EXIT_OK;
     return code;
 }
@@ -61,9 +61,10 @@ static int claim(struct migration *m)
 static int selection_check(const struct migration *m)
 {
     const struct checkpoint *c = &m->destinations[0].checkpoint;
-    if (c->phase == PHASE_NONE || c->selection == (m->databases.has_only ? 1ULL + m->databases.only : 0))
-        return EXIT_OK;
-    if (c->selection == 0) return kvctl_usage(m->k, "this migration was begun without --db");
+    if (c->phase == PHASE_NONE || c->selection == migration_selection(m)) return EXIT_OK;
+    if (c->selection == SELECTION_ALL) return kvctl_usage(m->k, "this migration was begun without --db and --keyspace");
+    if (c->selection == SELECTION_NAMED)
+        return kvctl_usage(m->k, "this migration was begun with --keyspace and without --db");
     return kvctl_usage(m->k, "this migration was begun with --db %" PRIu64, c->selection - 1);
 }
 
@@ -81,7 +82,7 @@ int migration_catch_up(struct migration *m, bool is_strict)
     int code = EXIT_OK;
     for (uint32_t i = 0; i < m->source.shard_count && code == EXIT_OK; i++) {
         struct position goal;
-        if (!source_position(&m->source, i, goal.id, &goal.offset))
+        if (!source_position(&m->source, i, is_strict, goal.id, &goal.offset))
             return migration_source_failed(m, &m->source.failed);
         const struct position *p = &c->positions[i];
         while (code == EXIT_OK && (strcmp(p->id, goal.id) != 0 || p->offset < goal.offset)) {
@@ -159,7 +160,7 @@ static int seal(struct migration *m, bool is_followed)
     while (code == MIGRATION_TAKEN && home->checkpoint.phase == PHASE_FOLLOW) {
         home->checkpoint.phase = PHASE_FINISH;
         if (!is_followed) home->checkpoint.owner = 0;
-        code = destination_commit(m, home, false);
+        code = destination_commit(m, home, DIVIDE_NEVER);
     }
     uint64_t start_ms = monotonic_ms();
     while (code == EXIT_OK && home->checkpoint.owner != 0 && monotonic_ms() - start_ms < HANDOVER_MS) code = advance(m);
@@ -266,7 +267,7 @@ static int run(struct kvctl *k, const struct args *a, int (*work)(struct migrati
         migration_must_stop = 1; /* do not wait for kvd */
         transaction_clear(&m->destinations[0].txn);
         m->destinations[0].checkpoint.owner = 0;
-        (void)destination_commit(m, &m->destinations[0], false);
+        (void)destination_commit(m, &m->destinations[0], DIVIDE_NEVER);
     }
     if (code == MIGRATION_INTERRUPTED) code = refuse(m, "interrupted; next: the same command");
     else if (code < 0) code = refuse(m, "another process has changed the checkpoint " CHECKPOINT_KEY "; stopping");

@@ -27,7 +27,7 @@ struct checkpoint {
     uint64_t owner;     /* a random number of the running migrator; 0: it has stopped */
     uint64_t sequence;  /* grows with every change */
     uint64_t layout;    /* source_layout() */
-    uint64_t selection; /* 1 + the number of --db; 0: all */
+    uint64_t selection; /* migration_selection() */
     uint64_t writes;    /* applied since the copy */
     uint64_t updates;   /* those that are not deletions, which expiry causes too */
     uint32_t shard_count;
@@ -47,6 +47,7 @@ struct shard {
     struct kv_buf input;    /* the stream from the home's offset on */
     uint64_t retry_ms;      /* when to connect again */
     uint64_t careful_until; /* up to this offset, a transaction takes one command or MULTI */
+    uint64_t divided;       /* 1 + the offset of a MULTI whose commands are taken as if they stood alone */
     bool is_lost;           /* the loss of its link was reported */
     struct kv_buf arrivals; /* offsets that are not yet applied, and when each had arrived */
     uint64_t noted_ms;      /* the time of the last of them */
@@ -73,7 +74,8 @@ enum {
     MIGRATION_INTERRUPTED = -1, /* by a signal */
     MIGRATION_FINISHED = -2,    /* by `migrate finish` in another process */
     MIGRATION_REFUSED = -3,     /* a transaction that may be divided; it changed nothing */
-    MIGRATION_TAKEN = -4        /* somebody else has changed the checkpoint */
+    MIGRATION_TAKEN = -4,       /* somebody else has changed the checkpoint */
+    MIGRATION_TOO_BIG = -5      /* a MULTI that no transaction holds; it changed nothing */
 };
 extern volatile sig_atomic_t migration_must_stop;
 
@@ -83,8 +85,10 @@ int destinations_open(struct migration *m);
 /* Creates the keyspace if need be. *out is NULL if none stands for the database. */
 int destination_of(struct migration *m, uint32_t number, struct destination **out);
 int destination_read(struct migration *m, struct destination *d);
+/* Which refusals the caller answers with smaller transactions: none, MIGRATION_TOO_BIG, or MIGRATION_REFUSED. */
+enum division { DIVIDE_NEVER, DIVIDE_IF_TOO_BIG, DIVIDE_ALWAYS };
 /* Applies d->txn and stores d->checkpoint, as one step. Empties the transaction. */
-int destination_commit(struct migration *m, struct destination *d, bool may_divide);
+int destination_commit(struct migration *m, struct destination *d, enum division division);
 int destination_forget(struct migration *m, struct destination *d); /* deletes the checkpoint */
 /* Calls `visit` for each key but the checkpoint, until it returns other than EXIT_OK. */
 int destination_scan(struct migration *m, struct destination *d,
@@ -96,6 +100,10 @@ int destination_resume_deadlines(struct migration *m, struct destination *d, uin
 /* Shows that the owner is alive, if that is due. */
 int migration_beat(struct migration *m);
 int migration_source_failed(const struct migration *m, const struct connection *c);
+/* Which keyspaces the options give to the migration: all, the named one, or else 1 + the number of --db. */
+#define SELECTION_ALL   0
+#define SELECTION_NAMED UINT32_MAX
+uint64_t migration_selection(const struct migration *m);
 uint64_t migration_wall_ms(const struct migration *m);
 void migration_describe(struct kv_buf *out, uint32_t database, struct kv_slice command, struct kv_slice key);
 

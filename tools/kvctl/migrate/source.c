@@ -5,6 +5,8 @@
 #include "client/base/hash.h"
 #include "client/base/text.h"
 
+enum { REPLICA_CHAIN_MAX = 8 };
+
 struct kv_slice source_info_field(struct kv_slice info, const char *name)
 {
     char pattern[64];
@@ -129,11 +131,35 @@ uint32_t source_shard_of(const struct source *s, struct kv_slice key)
     return s->shard_of_slot[kv_slot(key)];
 }
 
-bool source_position(struct source *s, uint32_t shard, char id[SOURCE_ID_BYTES + 1], uint64_t *offset)
+/* Replaces the connection and INFO of a replica by those of its primary. */
+static bool primary_ask(struct source *s, struct kv_slice *info)
+{
+    struct connection *c = &s->failed;
+    struct kv_slice host = source_info_field(*info, "master_host");
+    uint64_t port = 0;
+    if (!kv_slice_eq(source_info_field(*info, "master_link_status"), kv_str("up")) ||
+        !kv_parse_u64(source_info_field(*info, "master_port"), &port))
+        return connection_fail(c, EXIT_CONDITION,
+                               "this replica has lost its primary and may lack writes; next: migrate from the primary");
+    struct endpoint at = {.port = (uint16_t)port};
+    (void)snprintf(at.host, sizeof at.host, "%.*s", (int)host.size, (const char *)host.data);
+    connection_close(c);
+    if (connection_open(c, &at, &s->credentials) && ask(c, "INFO", "replication", info)) return true;
+    size_t size = strlen(c->why);
+    (void)snprintf(c->why + size, sizeof c->why - size,
+                   "; only this primary of the source knows the last write; next: give its address as --from");
+    return false;
+}
+
+bool source_position(struct source *s, uint32_t shard, bool asks_primary, char id[SOURCE_ID_BYTES + 1],
+                     uint64_t *offset)
 {
     struct connection *c = &s->failed;
     struct kv_slice reply;
     bool is_ok = connection_open(c, &s->shards[shard], &s->credentials) && ask(c, "INFO", "replication", &reply);
+    for (uint32_t hops = 0; is_ok && asks_primary && source_info_field(reply, "master_host").size > 0; hops++)
+        is_ok = hops < REPLICA_CHAIN_MAX ? primary_ask(s, &reply)
+                                         : connection_fail(c, EXIT_CONDITION, "its chain of replicas has no primary");
     if (is_ok) {
         struct kv_slice name = source_info_field(reply, "master_replid");
         (void)snprintf(id, SOURCE_ID_BYTES + 1, "%.*s", (int)name.size, (const char *)name.data);

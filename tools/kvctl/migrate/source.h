@@ -23,8 +23,10 @@ bool source_discover(struct source *s);
 bool source_is_settled(struct source *s, bool needs_all);
 uint64_t source_layout(const struct source *s); /* a digest of which slots belong together */
 uint32_t source_shard_of(const struct source *s, struct kv_slice key);
-/* How far the shard's replication stream has got, and the id of its history. */
-bool source_position(struct source *s, uint32_t shard, char id[SOURCE_ID_BYTES + 1], uint64_t *offset);
+/* How far the shard's replication stream has got, and the id of its history. With `asks_primary`, a replica does not
+ * answer for itself, since it may lack the last writes. */
+bool source_position(struct source *s, uint32_t shard, bool asks_primary, char id[SOURCE_ID_BYTES + 1],
+                     uint64_t *offset);
 /* The value of a field in the text of INFO; empty if there is none. */
 struct kv_slice source_info_field(struct kv_slice info, const char *name);
 #endif

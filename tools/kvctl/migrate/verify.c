@@ -85,6 +85,15 @@ static uint64_t leaf_hash(struct resp_value leaf, uint64_t before)
                                                    : kv_hash64(kv_slice(&leaf.number, sizeof leaf.number), before);
 }
 
+/* PFCOUNT caches its result in the header of a HyperLogLog in Redis, and not in kvd. */
+static uint64_t string_hash(struct kv_slice value)
+{
+    enum { CACHE_START = 8, CACHE_END = 16 };
+    if (value.size < CACHE_END || memcmp(value.data, "HYLL", 4) != 0) return kv_hash64(value, 0);
+    return kv_hash64(kv_slice(value.data + CACHE_END, value.size - CACHE_END),
+                     kv_hash64(kv_slice(value.data, CACHE_START), 0));
+}
+
 static uint64_t score_hash(struct kv_slice text, uint64_t before)
 {
     char copy[400];
@@ -184,6 +193,12 @@ static uint64_t deadline_shown(const struct verifier *v, int64_t ms)
     return ms <= 0 ? 0 : v->has_exact_deadlines ? deadline_resume(deadline_suspend((uint64_t)ms)) : 1;
 }
 
+/* Without a checkpoint nothing will restore a suspended deadline, so it differs. */
+static uint64_t deadline_meant(const struct verifier *v, uint64_t stored_ms)
+{
+    return v->m->destinations[0].checkpoint.phase == PHASE_NONE ? stored_ms : deadline_resume(stored_ms);
+}
+
 static struct fingerprint fingerprint_of(const struct view *view)
 {
     struct verifier *v = view->v;
@@ -194,10 +209,11 @@ static struct fingerprint fingerprint_of(const struct view *view)
     (void)snprintf(f.type, sizeof f.type, "%.*s", (int)type.size, (const char *)type.data);
     reply = ask(view, v->has_exact_deadlines ? KV_OP_PEXPIRETIME : KV_OP_PTTL, &view->key, 1);
     int64_t ms = reply_take(&reply).number;
-    f.deadline_ms = deadline_shown(v, view->connection == NULL && ms > 0 ? (int64_t)deadline_resume((uint64_t)ms) : ms);
+    if (view->connection == NULL && ms > 0) ms = (int64_t)deadline_meant(v, (uint64_t)ms);
+    f.deadline_ms = deadline_shown(v, ms);
     if (strcmp(f.type, "string") == 0) {
         reply = ask(view, KV_OP_GET, &view->key, 1);
-        f.value = leaf_hash(reply_take(&reply), 0);
+        f.value = string_hash(reply_take(&reply).text);
     }
     if (strcmp(f.type, "list") == 0) f.value = list_hash(view);
     if (strcmp(f.type, "set") == 0) f.value = members_hash(view, KV_OP_SSCAN);
@@ -242,7 +258,8 @@ static void strings_compare(struct verifier *v, struct suspect *page, size_t cou
         struct kv_slice reply = kv_str("");
         if (!s->is_string) continue;
         if (!connection_reply(c, &reply)) source_failed(v, c);
-        bool is_same = leaf_hash(reply_take(&reply), 0) == s->value;
+        struct resp_value value = reply_take(&reply);
+        bool is_same = value.type == RESP_BULK && !value.is_null && string_hash(value.text) == s->value;
         if (v->code == EXIT_OK && !connection_reply(c, &reply)) source_failed(v, c);
         s->is_settled = is_same && deadline_shown(v, reply_take(&reply).number) == s->deadline_ms;
     }
@@ -304,8 +321,8 @@ static int row_visit(struct migration *m, struct destination *d, const struct kv
     v->compared++;
     page_add(v, (struct suspect){.key = row->key,
                                  .is_string = row->type.size == 0,
-                                 .value = kv_hash64(row->value, 0),
-                                 .deadline_ms = deadline_shown(v, (int64_t)deadline_resume(row->expire_ms))});
+                                 .value = string_hash(row->value),
+                                 .deadline_ms = deadline_shown(v, (int64_t)deadline_meant(v, row->expire_ms))});
     if (v->page.size >= PAGE_KEYS * sizeof(struct suspect)) page_compare(v);
     return v->code;
 }
