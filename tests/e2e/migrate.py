@@ -214,7 +214,15 @@ def selection():
     """Other options must neither reach keyspaces that the migration does not own, nor leave some unfinished."""
     s = Server()
     s.run(f"SET a 1 PXAT {FAR}")
+    s.run("CONFIG SET repl-diskless-sync-delay 1000")
+    m = Migrator(s.url)
+    m.await_("it asks for a snapshot", lambda: "asking" in m.text())
     caller(PORT, 2)("SET", "mine", 1)
+    kvd("SET", "mine", 1)
+    s.run("CONFIG SET repl-diskless-sync-delay 0")
+    m.ends(4, "has keys")
+    assert kvd("DEL", "mine") == 1
+    ctl("verify", "--from", s.url, "--db", "16", "--keyspace", "default", code=4, says="out of range")
     Migrator(s.url, "--keyspace", "default").follows().stop()
     Migrator(s.url, "--restart").ends(2, "with --keyspace")
     assert caller(PORT, 2)("GET", "mine") == b"1"

@@ -131,6 +131,23 @@ static int check(struct snapshot *s)
     return EXIT_CONDITION;
 }
 
+static int row_refuse(struct migration *m, struct destination *d, const struct kv_row *row, void *context)
+{
+    (void)row, (void)context;
+    char name[KV_NAME_BYTES_MAX + 1];
+    (void)databases_name(&m->databases, d->number, name);
+    kvctl_say(m->k, "keyspace %s has keys; next: --force deletes them, --db and --keyspace choose another", name);
+    return EXIT_CONDITION;
+}
+
+static int emptiness_check(struct migration *m)
+{
+    int code = EXIT_OK;
+    for (uint32_t i = 0; i <= KV_DATABASE_MAX && code == EXIT_OK; i++)
+        if (m->destinations[i].kv != NULL) code = destination_scan(m, &m->destinations[i], row_refuse, NULL);
+    return code;
+}
+
 static int destinations_reset(struct migration *m)
 {
     struct destination *home = &m->destinations[0];
@@ -190,7 +207,7 @@ static int load(struct migration *m, struct snapshot *snapshots)
     return code == EXIT_OK ? destinations_open(m) : code; /* the loader may have created keyspaces */
 }
 
-int migration_copy(struct migration *m)
+int migration_copy(struct migration *m, bool must_be_empty)
 {
     uint32_t count = m->source.shard_count;
     struct snapshot *snapshots = calloc(count, sizeof *snapshots);
@@ -198,7 +215,8 @@ int migration_copy(struct migration *m)
         kvctl_say(m->k, "out of memory");
         return EXIT_INTERNAL;
     }
-    int code = source_is_settled(&m->source, true) ? EXIT_OK : migration_source_failed(m, &m->source.failed);
+    int code = must_be_empty ? emptiness_check(m) : EXIT_OK;
+    if (code == EXIT_OK && !source_is_settled(&m->source, true)) code = migration_source_failed(m, &m->source.failed);
     for (uint32_t i = 0; i < count && code == EXIT_OK; i++) {
         struct link *link = &m->shards[i].link;
         snapshots[i] = (struct snapshot){.m = m, .link = link};
@@ -209,6 +227,7 @@ int migration_copy(struct migration *m)
     }
     m->shown_ms = monotonic_ms();
     for (uint32_t i = 0; i < count && code == EXIT_OK; i++) code = check(&snapshots[i]);
+    if (code == EXIT_OK && must_be_empty) code = emptiness_check(m); /* a snapshot can take many minutes */
     if (code == EXIT_OK) code = destinations_reset(m);
     if (code == EXIT_OK) code = load(m, snapshots);
     for (uint32_t i = 0; i < count; i++) kv_buf_free(&snapshots[i].chunk);

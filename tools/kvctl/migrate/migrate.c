@@ -96,15 +96,6 @@ int migration_catch_up(struct migration *m, bool is_strict)
 
 /* ---- migrate ---- */
 
-static int row_refuse(struct migration *m, struct destination *d, const struct kv_row *row, void *context)
-{
-    (void)row, (void)context;
-    char name[KV_NAME_BYTES_MAX + 1];
-    (void)databases_name(&m->databases, d->number, name);
-    kvctl_say(m->k, "keyspace %s has keys; next: --force deletes them, --db and --keyspace choose another", name);
-    return EXIT_CONDITION;
-}
-
 static int follow(struct migration *m, const struct args *a)
 {
     const struct checkpoint *c = &m->destinations[0].checkpoint;
@@ -114,12 +105,10 @@ static int follow(struct migration *m, const struct args *a)
     if (is_alive) return refuse(m, "another kvctl migrate is running");
     if (c->phase == PHASE_FINISH) return refuse(m, "the cut-over has begun; next: kvctl migrate finish");
     bool must_be_empty = c->phase == PHASE_NONE && args_get(a, "force") == NULL;
-    for (uint32_t i = 0; i <= KV_DATABASE_MAX && must_be_empty && code == EXIT_OK; i++)
-        if (m->destinations[i].kv != NULL) code = destination_scan(m, &m->destinations[i], row_refuse, NULL);
     bool resumes = c->phase == PHASE_FOLLOW && args_get(a, "restart") == NULL;
     if (code == EXIT_OK && resumes) code = layout_check(m);
     if (code == EXIT_OK && c->phase != PHASE_NONE) code = claim(m);
-    if (code == EXIT_OK && !resumes) code = migration_copy(m);
+    if (code == EXIT_OK && !resumes) code = migration_copy(m, must_be_empty);
     m->shows_lag = !m->k->quiet;
     while (code == EXIT_OK) code = migration_follow(m);
     if (code == MIGRATION_INTERRUPTED && c->phase == PHASE_FOLLOW) {

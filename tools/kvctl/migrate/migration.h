@@ -108,7 +108,7 @@ uint64_t migration_wall_ms(const struct migration *m);
 void migration_describe(struct kv_buf *out, uint32_t database, struct kv_slice command, struct kv_slice key);
 
 /* copy.c: replaces the keys by a snapshot of each shard, and leaves the links open. */
-int migration_copy(struct migration *m);
+int migration_copy(struct migration *m, bool must_be_empty);
 /* follow.c: applies what has arrived, or waits a moment. */
 int migration_follow(struct migration *m);
 /* verify.c */

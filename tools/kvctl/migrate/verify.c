@@ -375,7 +375,9 @@ static void database_compare(struct verifier *v, uint32_t number)
     bool is_selected = number == v->database;
     for (uint32_t i = 0; i < m->source.shard_count && !is_selected && v->code == EXIT_OK; i++)
         if (!connection_call(&v->connections[i], "SELECT", &arg, 1, &reply)) {
-            if (v->connections[i].code == EXIT_CONDITION) return; /* the source has no such database */
+            const char *why = v->connections[i].why;
+            bool is_absent = strstr(why, "out of range") != NULL || strstr(why, "in cluster mode") != NULL;
+            if (is_absent && !m->databases.has_only) return;
             source_failed(v, &v->connections[i]);
         }
     v->database = number;
