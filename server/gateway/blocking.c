@@ -140,15 +140,17 @@ static void wake(struct blocked *b)
     kv_list_append(&b->w->blocking->due, &b->in_state);
 }
 
+/* A client may fail for as long as another of its keys has no majority. Such clients take turns among themselves. */
 static void key_wake(struct blocked_key *k)
 {
-    bool is_taken = false;
+    bool is_turn_taken[2] = {false, false};
     kv_list_each(at, &k->links)
     {
         struct blocked_link *link = container_of(at, struct blocked_link, in_key);
         struct blocked *b = link->client;
-        if (!b->is_trying && is_woken(link) && !(is_taken && b->takes_turns)) wake(b);
-        if (b->is_trying && b->takes_turns) is_taken = true;
+        bool *is_taken = &is_turn_taken[b->is_set_aside];
+        if (!b->is_trying && is_woken(link) && !(*is_taken && b->takes_turns)) wake(b);
+        if (b->is_trying && b->takes_turns) *is_taken = true;
     }
 }
 
@@ -182,10 +184,12 @@ bool blocked_begin(struct blocked *b, uint32_t keyspace, const struct kv_keys *k
 void blocked_rest(struct blocked *b, bool failed)
 {
     b->is_trying = false;
+    b->is_set_aside = failed && b->link_count > 1;
     kv_list_append(&b->w->blocking->waiting, &b->in_state);
     for (uint32_t i = 0; i < b->link_count; i++) {
         struct blocked_link *link = &b->links[i];
         if (failed) link->tried = no_version;
+        if (b->is_set_aside) kv_list_append(&link->key->links, &link->in_key);
         if (!failed) key_touch(link->key);
         else if (!link->key->is_resting) key_rest(link->key); /* a later tick touches it, so attempts do not spin */
     }

@@ -23,6 +23,7 @@ struct blocked { /* embed it, zeroed */
     struct blocked_link *links;
     uint32_t link_count;
     bool is_trying;
+    bool is_set_aside; /* it has several keys, and its last attempt failed */
 };
 
 /* Begins to wait, after a first attempt that found nothing. False: out of memory. */
