@@ -30,9 +30,9 @@ allow() {
     esac
 }
 bad=0
-for f in $(find raft client storage server tools tests jepsen -name '*.[ch]' | sort); do
-    if grep -nE '^#include "' "$f" | grep -vE "\"($(allow "$f"))"; then
-        echo "  ^ $f reaches above its layer"
+for d in $(find raft client storage server tools tests jepsen -name '*.[ch]' -printf '%h/\n' | sort -u); do
+    if grep -HnE '^#include "' "$d"*.[ch] | grep -vE "\"($(allow "$d"))"; then
+        echo "  ^ $d reaches above its layer"
         bad=1
     fi
 done
