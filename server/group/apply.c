@@ -200,6 +200,9 @@ static bool commit(struct applying *a, enum outcome outcome, uint64_t term)
     if (g->descriptor.range_epoch != a->range_epoch_before) w->hooks->locks.reload(g);
     if (a->changes_catalog) catalog_changed(a);
     g->applied = a->index;
+    /* A group clock that this leader did not stamp may be ahead, and must run without writes too. */
+    if (g->stamp.ms < g->clock_ms && group_has_caught_up(g))
+        g->stamp = (struct clock_stamp){.ms = g->clock_ms, .pace_ns = env_now_ns(w->env), .pace_ms = g->clock_ms};
     if (w->o.keeps_history) g->applied_term = term;
     return true;
 }

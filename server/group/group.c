@@ -149,10 +149,6 @@ void group_settle(struct group *g)
         return;
     }
     if (g->clock_index != 0 && g->applied >= g->clock_index) g->clock_index = 0;
-    if (g->stamp.pace_ns == 0 && group_has_caught_up(g)) { /* a group clock that is ahead runs without writes too */
-        g->stamp.pace_ns = env_now_ns(g->w->env);
-        g->stamp.pace_ms = g->clock_ms;
-    }
     if (g->reads_head != NULL) reads_serve(g);
     if (!g->is_unlocked) g->w->hooks->locks.serve(g);
     if (g->acks_head != NULL) acks_serve(g, env_now_ns(g->w->env));

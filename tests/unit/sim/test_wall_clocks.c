@@ -235,6 +235,23 @@ START_TEST(keys_expire_under_a_new_leader_whose_group_clock_is_ahead)
 }
 END_TEST
 
+/* It learns that only from the entries behind its checkpoint, which it reads back from disk. */
+START_TEST(keys_expire_under_a_new_leader_whose_log_is_ahead)
+{
+    begin(1, 1);
+    jump(1, 1, HOUR_S / 2);
+    restart(1, 1);
+    ck_assert_uint_eq(each("SET brief", " v EX 6", "+OK\r\n"), KEYS);
+    jump(1, 1, -HOUR_S / 4);
+    restart(1, 1);
+    ck_assert_uint_eq(each("EXISTS brief", "", ":1\r\n"), KEYS);
+    run_ms(7000);
+    ck_assert_uint_eq(each("EXISTS brief", "", ":0\r\n"), KEYS);
+    ck_assert_uint_eq(each("EXISTS old", "", ":1\r\n"), KEYS);
+    end();
+}
+END_TEST
+
 START_TEST(a_transaction_amid_a_reset_deletes_no_live_key)
 {
     begin(3, 1);
@@ -290,4 +307,5 @@ UNIT_MAIN("wall_clocks", one_wrong_clock_with_a_node_down_deletes_nothing, keys_
           keys_expire_on_a_node_that_restarts_cut_off, a_wrong_start_leaves_no_trace_in_later_ap_writes,
           a_lone_node_survives_a_jump_and_is_reset_after_a_wrong_start, a_reset_revives_no_key_and_no_dedup_record,
           a_reset_outlives_its_leader, a_transaction_amid_a_reset_deletes_no_live_key,
-          a_merge_amid_a_reset_deletes_no_live_key, keys_expire_under_a_new_leader_whose_group_clock_is_ahead)
+          a_merge_amid_a_reset_deletes_no_live_key, keys_expire_under_a_new_leader_whose_group_clock_is_ahead,
+          keys_expire_under_a_new_leader_whose_log_is_ahead)
