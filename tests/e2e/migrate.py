@@ -247,6 +247,14 @@ def oversized():
         m.has(s.call)
     assert m.text().count("in parts") == 3 and caller(PORT, 1)("GET", "n") == b"6", m.text()
     ctl("verify", "--from", s.url, says="25003 keys")
+    for call, count in ((s.call, 20000), (caller(s.port, 1), 24576)):
+        call("INCR", "before")
+        call("MSET", *[word for i in range(count) for word in (f"m{i}", i)])
+        call("INCR", "m0")
+    s.call("DEL", *[f"k{i}" for i in range(1, 25000)])
+    s.call("INCR", "k1")
+    m.has(s.call)
+    ctl("verify", "--from", s.url, says="44583 keys")
 
 
 def replica():

@@ -144,6 +144,26 @@ static int flush(struct round *r, bool is_of_all, uint64_t end)
     return code;
 }
 
+/* Of a write that treats each key alone and may be repeated: the arguments for one key. Else 0. */
+static uint32_t stride_of(struct kv_slice name)
+{
+    if (word_is(name, "DEL") || word_is(name, "UNLINK")) return 1;
+    return word_is(name, "MSET") || word_is(name, "MSETNX") ? 2 : 0;
+}
+
+/* Applies such a write in parts. The checkpoint stands just before it until the last part, which ends the round. */
+static int parts_take(struct round *r, struct destination *d, const struct write *w, uint32_t stride)
+{
+    int code = round_commit(r);
+    for (uint32_t at = 0; at + stride <= w->count && code == EXIT_OK; at += stride) {
+        transaction_command(&d->txn, stride == 1 ? KV_OP_UNLINK : KV_OP_SET, w->args + at, stride);
+        if (transaction_is_full(&d->txn)) code = destination_commit(r->m, d, DIVIDE_NEVER);
+    }
+    r->units = 1;
+    r->is_full = true;
+    return code;
+}
+
 static bool carries_no_data(struct kv_slice name)
 {
     static const char *const names[] = {"MULTI", "EXEC", "PING", "REPLCONF", "PUBLISH", "SPUBLISH", "SCRIPT"};
@@ -187,6 +207,8 @@ static int write_take(struct round *r, const struct write *w, uint64_t end, uint
     r->writes++;
     r->updates += !word_is(w->name, "DEL") && !word_is(w->name, "UNLINK");
     if (end <= d->checkpoint.positions[r->index].offset) return EXIT_OK;
+    uint32_t stride = stride_of(w->name);
+    if (stride > 0 && w->count / stride >= KV_TXN_KEYS_MAX) return parts_take(r, d, w, stride);
     const char *why = translate(w, r->at.database, wall_ms, &d->txn);
     r->is_full = r->is_full || transaction_is_full(&d->txn);
     return why == NULL ? EXIT_OK : unsupported(r, w, why);
