@@ -122,7 +122,7 @@ static const struct nodes_entry *own_entry(const struct membership *m)
 static const char *join_fault(const struct config *c, const struct membership *m)
 {
     struct join_token token;
-    const struct nodes_entry *self = own_entry(m);
+    const struct nodes_entry *self = m == NULL ? NULL : own_entry(m);
     if (self == NULL || !join_token_parse(c->cluster_token, &token)) return NULL;
     if (memcmp(token.cluster, m->cluster, sizeof token.cluster) != 0)
         return "holds another cluster than the one to join, perhaps from a start without --join; next: move the "

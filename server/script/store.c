@@ -35,7 +35,7 @@ static void answered(struct request *r, const struct kv_reply *answer)
     struct script_errand *e = r->owner;
     struct scripts *s = e->scripts;
     struct kv_reply reply = *answer;
-    struct resp_value array, generation;
+    struct resp_value array, generation = {0};
     uint64_t now_ns = worker_event_now_ns(s->w);
     if (reply.err == KV_OK && (resp_next(&reply.value, SIZE_MAX, &array) != KV_OK || array.type != RESP_ARRAY ||
                                resp_next(&reply.value, 0, &generation) != KV_OK))

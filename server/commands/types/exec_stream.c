@@ -153,7 +153,7 @@ void exec_xadd(struct exec *x, const struct kv_slice *a, uint32_t n)
 {
     struct collection c;
     struct add_options o;
-    struct stream_id id;
+    struct stream_id id = {0};
     if (!parse_options(x, a, n, true, &o)) return;
     if (o.first_field == 0 || o.first_field == n || (n - o.first_field) % 2 != 0) exec_refuse_arity(x, "xadd");
     else if (o.id_kind == ID_GIVEN && stream_id_cmp(o.id, STREAM_ID_MIN) == 0)

@@ -1,4 +1,5 @@
 #include <sodium.h>
+#include <assert.h>
 #include <stdlib.h>
 #include <unistd.h>
 
@@ -180,6 +181,7 @@ static int replace_replicas(struct kvctl *k, struct node *nodes, uint32_t count,
 static int replace_print(struct kvctl *k, const struct replacement *r)
 {
     bool has_token = r->token[0] != '\0';
+    assert(!has_token || r->contact != NULL);
     if (k->format == FORMAT_JSON) {
         struct kv_buf line = {0};
         struct kv_json json = output_record(&line);

@@ -175,6 +175,7 @@ static bool carries_no_data(struct kv_slice name)
 /* Whether a write in a database that is left out reaches the one that is followed. */
 static bool crosses_over(const struct write *w, uint32_t followed)
 {
+    assert(w->count == 0 || w->args != NULL);
     bool is_swap = word_is(w->name, "SWAPDB"), is_move = word_is(w->name, "MOVE"), is_copy = word_is(w->name, "COPY");
     for (uint32_t i = 0; i < w->count && (is_swap || is_move || is_copy); i++) {
         uint64_t number = 0;
