@@ -184,7 +184,7 @@ bool blocked_begin(struct blocked *b, uint32_t keyspace, const struct kv_keys *k
 void blocked_rest(struct blocked *b, bool failed)
 {
     b->is_trying = false;
-    b->is_set_aside = failed && b->link_count > 1;
+    b->is_set_aside = failed && (b->link_count > 1 || b->has_destination);
     kv_list_append(&b->w->blocking->waiting, &b->in_state);
     for (uint32_t i = 0; i < b->link_count; i++) {
         struct blocked_link *link = &b->links[i];

@@ -15,6 +15,7 @@ struct blocked { /* embed it, zeroed */
     enum value_type type;              /* only keys of this type wake it */
     bool takes_turns;                  /* it consumes: of those on one key only the longest waiting tries at a time */
     bool hears_removal;                /* also wake it if the key is deleted, or changes its type */
+    bool has_destination;              /* it also needs a key that it does not wait for */
     uint64_t until_ns;                 /* 0: for ever */
     void (*retry)(struct blocked *b);  /* must be followed by blocked_rest() or blocked_end() */
     void (*expire)(struct blocked *b); /* its time is over, or the node is stopping; must call blocked_end() */
@@ -23,7 +24,7 @@ struct blocked { /* embed it, zeroed */
     struct blocked_link *links;
     uint32_t link_count;
     bool is_trying;
-    bool is_set_aside; /* it has several keys, and its last attempt failed */
+    bool is_set_aside; /* it needs several keys, and its last attempt failed */
 };
 
 /* Begins to wait, after a first attempt that found nothing. False: out of memory. */

@@ -19,9 +19,9 @@ def is_served(queue):
         return False
 
 
-def wait_for(*queues):
+def wait_for(*queues, command="BLPOP"):
     connection = redis.Connection("127.0.0.1", PORT, socket_timeout=20, decode_responses=True)
-    connection.send_command("BLPOP", *queues, 0)
+    connection.send_command(command, *queues, 0)
     return connection
 
 
@@ -35,6 +35,7 @@ try:
     assert any(served) and not all(served), served
     live, dead = QUEUES[served.index(True)], QUEUES[served.index(False)]
     stuck = wait_for(live, dead)
+    mover = wait_for(live, dead, command="BRPOPLPUSH")
     time.sleep(2)
     for element in ("first", "second"):
         free = wait_for(live)
@@ -44,5 +45,6 @@ try:
 finally:
     for pid in PIDS:
         os.kill(pid, signal.SIGCONT)
-client.rpush(live, "third")
-assert stuck.read_response() == [live, "third"]
+client.rpush(live, "third", "third")
+assert mover.read_response() == "third"
+assert stuck.read_response() in ([live, "third"], [dead, "third"])

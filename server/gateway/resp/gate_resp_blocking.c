@@ -310,6 +310,7 @@ static struct resp_blocked *blocked_make(struct gate *g, const struct kv_request
                                .type = command->type,
                                .takes_turns = !is_stream,
                                .hears_removal = command->in_group,
+                               .has_destination = kv_op_has(q->op, KV_CMD_MOVES),
                                .retry = retry,
                                .expire = expire};
     return b;
