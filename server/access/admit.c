@@ -54,7 +54,7 @@ static bool is_allowed(const struct worker *w, struct access_caller *caller, con
     case NEED_KEYSPACE: return access_allows(w, caller, need->keyspace, need->right);
     case NEED_NODE: return access_allows(w, caller, ACCESS_CLUSTER, need->right) || caller_is_of_file(w, caller);
     case NEED_NAMED:
-        if (kv_name_is_valid(need->name))
+        if (need->name.data != NULL && kv_name_is_valid(need->name))
             (void)snprintf(name, sizeof name, "%.*s", (int)need->name.size, (const char *)need->name.data);
         return caller_right_named(w, caller, name) >= need->right;
     }

@@ -68,7 +68,7 @@ static enum kv_err write_parse(struct kv_slice *in, struct kv_buf *words, struct
         if (i == 0) out->name = word.text;
         else if (words != NULL) kv_buf_append(words, &word.text, sizeof word.text);
     }
-    out->count = (uint32_t)head.number - 1;
+    out->count = words != NULL ? (uint32_t)head.number - 1 : 0;
     out->args = words != NULL ? (const void *)words->data : NULL;
     return words != NULL && words->failed ? KV_NO_MEMORY : KV_OK;
 }
@@ -175,7 +175,6 @@ static bool carries_no_data(struct kv_slice name)
 /* Whether a write in a database that is left out reaches the one that is followed. */
 static bool crosses_over(const struct write *w, uint32_t followed)
 {
-    assert(w->count == 0 || w->args != NULL);
     bool is_swap = word_is(w->name, "SWAPDB"), is_move = word_is(w->name, "MOVE"), is_copy = word_is(w->name, "COPY");
     for (uint32_t i = 0; i < w->count && (is_swap || is_move || is_copy); i++) {
         uint64_t number = 0;
