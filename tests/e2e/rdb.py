@@ -3,6 +3,8 @@ import contextlib
 import json
 import os
 import random
+import re
+import select
 import shutil
 import struct
 import subprocess
@@ -340,6 +342,34 @@ def large_payloads():
     flush()
 
 
+def popped_while_exported(form, count, size):
+    """The export waits for its pipe, which is drained only after a pop."""
+    elements = [b"<%07d>" % i + b"x" * size for i in range(count)]
+    for first in range(0, count, 1000):
+        kvd("RPUSH", "queue", *elements[first:first + 1000])
+    with subprocess.Popen(CTL + ["export", "-", "--format", form], stdout=subprocess.PIPE, stderr=subprocess.PIPE,
+                          bufsize=0) as process:
+        for _ in range(count // 2 if form == "rdb" else 0):  # RDB is written only after the whole key is read
+            kvd("LPOP", "queue")
+            if select.select([process.stdout], [], [], 0)[0]:
+                break
+        assert select.select([process.stdout], [], [], 120)[0]
+        kvd("LPOP", "queue")
+        data, said = process.communicate(timeout=600)
+    return process.returncode, [int(n) for n in re.findall(rb"<(\d{7})>", data)], said
+
+
+def busy_lists():
+    for form in "rdb", "jsonl":
+        code, numbers, said = popped_while_exported(form, 20000, 200)
+        assert code == 0 and numbers == list(range(numbers[0], 20000)), (form, code, len(numbers), numbers[:1], said)
+        flush()
+    code, _, said = popped_while_exported("jsonl", 7000, 10000)  # over limit.output
+    assert code == 4 and b"list queue " in said, (code, said)
+    assert ctl("export", "-", "--format", "rdb").stdout.count(b">x") == kvd("LLEN", "queue") == 6999
+    flush()
+
+
 def programs():
     found = [shutil.which(name, path=folder) for folder in os.get_exec_path()
              for name in ("redis-server", "valkey-server")]
@@ -354,5 +384,6 @@ for each in programs():
     obstacles(each)
 bad_files()
 large_payloads()
+busy_lists()
 resume()
 interrupted_collection()

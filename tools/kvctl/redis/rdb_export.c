@@ -173,6 +173,7 @@ static enum kv_err call(struct collection_exporter *exporter, enum kv_op op, con
     struct run *run = container_of(exporter, struct run, exporter);
     enum kv_err err = kv_command(run->kv, op, args, count, &run->result);
     *reply = run->result.value;
+    exporter->version = run->result.version;
     return err;
 }
 
@@ -195,6 +196,7 @@ static void key_export(struct run *run, const struct kv_row *row)
     rdb_write(&run->writer, &(struct rdb_item){.kind = RDB_KEY_END});
     if (err != KV_OK && run->result.err != KV_OK && run->code == EXIT_OK)
         run->code = kvctl_fail(run->e->k, &run->result);
+    if (err == KV_CONFLICT && run->code == EXIT_OK) run->code = collection_export_conflict(run->e->k, row->key);
     if (err != KV_OK) failed(run, "a collection", kv_err_text(err));
     run->e->keys += !run->writer.is_empty;
     key_flush(run, !run->writer.is_empty);

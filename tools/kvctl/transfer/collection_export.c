@@ -4,10 +4,11 @@
 #include "client/base/hash.h"
 #include "client/base/text.h"
 #include "client/wire/resp.h"
+#include "tools/kvctl/kvctl.h"
 #include "tools/kvctl/output.h"
 #include "tools/kvctl/transfer/collection_rows.h"
 
-enum { PAGE_ITEMS = 512, ROW_BYTES = 1 << 20, ID_BYTES = 48 };
+enum { PAGE_ITEMS = 512, LIST_ITEMS_AT_ONCE = 1000000, ROW_BYTES = 1 << 20, ID_BYTES = 48, NAME_BYTES_SHOWN = 256 };
 
 struct walk {
     struct collection_exporter *e;
@@ -118,17 +119,42 @@ static void export_members(struct walk *w, enum kv_op op, const char *type)
     } while (strcmp(cursor, "0") != 0);
 }
 
-static void export_list(struct walk *w)
+static void put_elements(struct walk *w, int64_t count)
 {
+    for (int64_t i = 0; i < count; i++) {
+        record_begin(w, "list");
+        put(w, take(w).text);
+    }
+}
+
+/* A write may move every element to another position, so all pages must be of one version of the key. */
+static void export_list_pages(struct walk *w)
+{
+    struct kv_version version = {0};
     for (int64_t first = 0, count = w->page; count == w->page; first += count) {
         char text[21];
         struct kv_slice args[] = {w->key, kv_slice(text, kv_format_i64(first, text)), {0}};
-        if (!call_page(w, KV_OP_LRANGE, args, 3, first - 1)) return;
+        bool has_reply = call_page(w, KV_OP_LRANGE, args, 3, first - 1);
+        if (first == 0) version = w->e->version;
+        bool is_same = version.epoch == w->e->version.epoch && version.index == w->e->version.index;
+        if (w->err == KV_OK && !is_same) w->err = KV_CONFLICT;
+        if (!has_reply || w->err != KV_OK) return;
         count = take(w).number;
-        for (int64_t i = 0; i < count; i++) {
-            record_begin(w, "list");
-            put(w, take(w).text);
-        }
+        put_elements(w, count);
+    }
+}
+
+/* One read shows one moment, however busy the list is. */
+static void export_list(struct walk *w)
+{
+    char last[21];
+    struct kv_slice args[] = {w->key, kv_str("0"), kv_slice(last, kv_format_i64(LIST_ITEMS_AT_ONCE, last))};
+    int64_t count = call(w, KV_OP_LRANGE, args, 3) ? take(w).number : 0;
+    if (w->err == KV_TOO_BIG || count > LIST_ITEMS_AT_ONCE) {
+        w->err = KV_OK;
+        export_list_pages(w);
+    } else {
+        put_elements(w, count);
     }
 }
 
@@ -257,6 +283,18 @@ enum kv_err collection_export(struct collection_exporter *e, struct kv_slice key
     row_end(&w);
     kv_buf_free(&w.items);
     return w.err;
+}
+
+int collection_export_conflict(const struct kvctl *k, struct kv_slice key)
+{
+    struct kv_buf name = {0};
+    kvctl_quote(&name, key);
+    struct kv_slice text = kv_buf_slice(&name);
+    kvctl_say(k, "the list %.*s is too large for one read and changed meanwhile; next: stop its writers, or use backup",
+              (int)(text.size < NAME_BYTES_SHOWN ? text.size : NAME_BYTES_SHOWN),
+              text.size == 0 ? "" : (const char *)text.data);
+    kv_buf_free(&name);
+    return EXIT_CONDITION;
 }
 
 void collection_json_row(struct kv_buf *out, const struct collection_row *row, uint64_t wall_ms, bool with_deadline)

@@ -16,9 +16,13 @@ struct collection_exporter {
     bool (*row)(struct collection_exporter *e, const char *type, struct kv_slice items);
     /* Instead `items` are RESP bulk strings, no member comes twice, and a consumer has its idle time in ms too. */
     bool is_for_rdb;
+    struct kv_version version; /* of the key that `call` read last, which sets it */
 };
-/* `type` as a scan reports it. Like a scan, this is no snapshot, and a key that vanishes meanwhile is no error. */
+/* `type` as a scan reports it. Like a scan, this is no snapshot, and a key that vanishes meanwhile is no error.
+ * KV_CONFLICT: a list that takes several reads changed between them. */
 enum kv_err collection_export(struct collection_exporter *e, struct kv_slice key, struct kv_slice type);
+struct kvctl;
+int collection_export_conflict(const struct kvctl *k, struct kv_slice key); /* explains it; returns the exit code */
 
 struct collection_row {
     struct kv_slice key, type;

@@ -55,6 +55,7 @@ static enum kv_err collection_call(struct collection_exporter *exporter, enum kv
     struct collection_job *job = container_of(exporter, struct collection_job, exporter);
     enum kv_err err = kv_command(job->export->k->kv, op, args, count, &job->result);
     *reply = job->result.value;
+    exporter->version = job->result.version;
     return err;
 }
 
@@ -80,6 +81,7 @@ static int export_collection(struct export *e, const struct kv_row *row, uint64_
     enum kv_err err = collection_export(&job.exporter, row->key, row->type);
     if (err == KV_OK) return EXIT_OK;
     if (job.result.err != KV_OK) return kvctl_fail(e->k, &job.result);
+    if (err == KV_CONFLICT) return collection_export_conflict(e->k, row->key);
     if (err != KV_IO) kvctl_say(e->k, "a collection: %s", kv_err_text(err));
     return EXIT_INTERNAL;
 }
