@@ -139,10 +139,12 @@ static void name_zadd(const struct change *c)
     emit(c, 'z', increments ? "zincr" : "zadd");
 }
 
-/* The direction is the last word, or stands before COUNT n. */
+/* The direction is the last word, or stands before COUNT n. The number tells, since a key may be named COUNT. */
 static bool pops_at(const struct change *c, const char *upper)
 {
-    return exec_word(c->args[c->arg_count - (exec_word(c->args[c->arg_count - 2], "COUNT") ? 3 : 1)], upper);
+    struct kv_slice last = c->args[c->arg_count - 1];
+    bool has_count = last.size > 0 && !isalpha(last.data[0]);
+    return exec_word(has_count ? c->args[c->arg_count - 3] : last, upper);
 }
 
 static void name_mpop(const struct change *c)

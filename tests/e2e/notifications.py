@@ -144,7 +144,19 @@ def compare():
         assert got == want, (line, got, want)
 
 
+def check_pops_of_count():
+    writer = Client(1, f"CONFIG SET {SETTING} Klz")
+    listener = Client(2).listen("SUBSCRIBE", "__keyspace@0__:COUNT")
+    for line, name in (("RPUSH COUNT 1 2 3 4", "rpush"), ("LMPOP 1 COUNT LEFT", "lpop"),
+                       ("BLMPOP 1 2 LEFT COUNT RIGHT", "rpop"), ("LMPOP 1 COUNT LEFT COUNT 2", "lpop"),
+                       ("ZADD COUNT 1 a 2 b", "zadd"), ("ZMPOP 1 COUNT MIN", "zpopmin"),
+                       ("BZMPOP 1 2 MIN COUNT MAX", "zpopmax")):
+        writer(*line.split())
+        assert listener.push()[2] == name.encode(), line
+
+
 def events():
+    check_pops_of_count()
     writer = Client(1, f"CONFIG SET {SETTING} Egx$", "FLUSHALL")
     assert b"Invalid event class" in writer("CONFIG", "SET", SETTING, "E?")
     assert b"key-miss" in writer("CONFIG", "SET", SETTING, "Em")
