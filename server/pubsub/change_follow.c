@@ -210,6 +210,8 @@ void changes_run(struct worker *w)
     uint64_t now_ns = env_now_ns(w->env);
     if (c->interests != 0) follow_nodes(w, now_ns);
     c->sibling_interests = siblings_is_face(w) ? w->changes_wanted : 0;
+    if (siblings_count(w) > 1 && (c->sibling_interests & CHANGES_EVENTS) != 0 && !notify_is_on(w, 'n'))
+        c->sibling_interests |= CHANGES_NEW_IS_OFF;
     for (uint32_t i = 1; siblings_is_face(w) && i < siblings_count(w); i++)
         follow(w, sibling_way(i), c->sibling_interests, now_ns);
     change_log_run(w, now_ns);

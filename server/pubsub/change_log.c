@@ -2,6 +2,7 @@
 
 #include "client/base/endian.h"
 #include "client/base/text.h"
+#include "server/net/siblings.h"
 #include "server/pubsub/changes_impl.h"
 #include "server/request/request.h"
 
@@ -9,7 +10,7 @@
  * cursor, so a page that a link loses is sent again. A record is, little-endian:
  *
  *   u8 kind | u32 keyspace | u32 place | u64 index | u32 size | data */
-enum { HEAD_BYTES = 21, READERS_MAX = 2 * KV_NODES_MAX };
+enum { HEAD_BYTES = 21, READERS_MAX = 2 * KV_NODES_MAX, BACKLOG_BYTES = 1 << 20 };
 
 struct reader {
     struct kv_list link;
@@ -35,7 +36,8 @@ void change_cursor_put(const struct change_cursor *cursor, uint8_t out[CHANGE_CU
 bool change_cursor_take(struct kv_slice *bytes, struct change_cursor *out)
 {
     if (bytes->size < CHANGE_CURSOR_BYTES) return false;
-    *out = (struct change_cursor){le64_get(bytes->data), le64_get(bytes->data + 8), bytes->data[16] & CHANGES_ALL};
+    uint32_t interests = bytes->data[16] & ((uint32_t)CHANGES_ALL | CHANGES_NEW_IS_OFF);
+    *out = (struct change_cursor){le64_get(bytes->data), le64_get(bytes->data + 8), interests};
     *bytes = kv_slice(bytes->data + CHANGE_CURSOR_BYTES, bytes->size - CHANGE_CURSOR_BYTES);
     return true;
 }
@@ -89,10 +91,20 @@ static void restart_readers_up_to(struct worker *w, uint64_t offset)
     trim(w->changes);
 }
 
+/* A reader may know a newer setting, so events of a class that is off are left out only while there is a backlog. */
+static bool is_dispensable(const struct worker *w, const struct change_record *record)
+{
+    struct kv_slice bytes = record->data;
+    struct event e;
+    if (record->kind != CHANGE_EVENT || w->changes->log.size <= BACKLOG_BYTES || !events_next(&bytes, &e)) return false;
+    if (siblings_is_face(w)) return !notify_is_on(w, e.class);
+    return e.class == 'n' && (w->changes_wanted & CHANGES_NEW_IS_OFF) != 0;
+}
+
 void changes_record(struct worker *w, const struct change_record *record)
 {
     struct changes *c = w->changes;
-    if ((w->changes_wanted & interest_of[record->kind]) == 0) return;
+    if ((w->changes_wanted & interest_of[record->kind]) == 0 || is_dispensable(w, record)) return;
     if (c->log.size > CHANGES_LOG_BYTES_MAX) restart_readers_up_to(w, c->floor);
     uint8_t *room = kv_buf_reserve(&c->log, HEAD_BYTES + record->data.size);
     if (room == NULL) {

@@ -11,6 +11,9 @@ enum {
     CHANGES_LEASE_MS = 4000     /* a reader that does not poll for so long is forgotten */
 };
 
+/* Siblings do not know the setting. Worker 0 adds this to its interests, since `new` doubles the events of a write. */
+enum { CHANGES_NEW_IS_OFF = CHANGES_ALL + 1 };
+
 struct change_cursor {
     uint64_t stream; /* drawn anew whenever the reader loses its place; 0: it has none */
     uint64_t offset;
@@ -48,6 +51,7 @@ void change_log_free(struct worker *w);
 bool change_follow_siblings_record(const struct worker *w, uint32_t interests);
 
 bool notify_has_listener(const struct worker *w);
+bool notify_is_on(const struct worker *w, char class);
 #define NOTIFY_BY_NAME UINT32_MAX                                    /* no number selects the keyspace */
 uint32_t notify_database(const struct worker *w, uint32_t keyspace); /* the number that SELECT takes */
 void notify_deliver(struct worker *w, const struct change_record *record);

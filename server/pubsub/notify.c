@@ -5,7 +5,7 @@
 #include "server/pubsub/changes_impl.h"
 #include "server/pubsub/pubsub.h"
 
-/* Keyspace notifications. The setting is applied where the subscriber is, so sources need not know it. */
+/* Keyspace notifications. The setting is applied where the subscriber is, since a source may learn of it later. */
 
 static const char all_classes[] = "g$lshzxetd"; /* what A stands for, in the order of CONFIG GET */
 
@@ -80,12 +80,17 @@ static void publish(struct worker *w, const struct change_record *record, const 
     if (!channel->failed) (void)pubsub_deliver(w, &m);
 }
 
+bool notify_is_on(const struct worker *w, char class)
+{
+    struct kv_slice setting = kv_str(notify_setting(w));
+    return has(setting, class) || (has(setting, 'A') && has(kv_str(all_classes), class));
+}
+
 void notify_deliver(struct worker *w, const struct change_record *record)
 {
     struct kv_slice setting = kv_str(notify_setting(w)), bytes = record->data;
     struct event e;
-    if (!events_next(&bytes, &e)) return;
-    if (!has(setting, e.class) && !(has(setting, 'A') && has(kv_str(all_classes), e.class))) return;
+    if (!events_next(&bytes, &e) || !notify_is_on(w, e.class)) return;
     if (has(setting, 'K')) publish(w, record, "keyspace", e.key, e.name);
     if (has(setting, 'E')) publish(w, record, "keyevent", e.name, e.key);
 }

@@ -155,6 +155,18 @@ def check_pops_of_count():
         assert listener.push()[2] == name.encode(), line
 
 
+def burst():
+    """With their `new` events, which are off, these would overflow the log of the worker that has the hashtag."""
+    writer = Client(1, f"CONFIG SET {SETTING} E$", "FLUSHALL")
+    tracker = Client(3, "CLIENT TRACKING ON BCAST PREFIX other")
+    listener = Client(2).listen("SUBSCRIBE", "__keyevent@0__:set")
+    keys = [b"{burst}%0393d" % i for i in range(15000)]
+    assert writer("MSET", *(word for key in keys for word in (key, 1))) == b"OK"
+    for key in keys:
+        assert listener.push()[2] == key
+    assert tracker("PING") == b"PONG" and writer("FLUSHALL") == b"OK"
+
+
 def events():
     check_pops_of_count()
     writer = Client(1, f"CONFIG SET {SETTING} Egx$", "FLUSHALL")
@@ -368,4 +380,4 @@ def rights():
 
 
 {"compare": compare, "events": events, "tracking": tracking, "monitor": monitor, "failures": failures,
- "rights": rights, "waits": waits, "numbers": numbers}[sys.argv[1]]()
+ "rights": rights, "waits": waits, "numbers": numbers, "burst": burst}[sys.argv[1]]()

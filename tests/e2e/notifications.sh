@@ -3,7 +3,7 @@
 # test: quick two-workers
 . "$(dirname "$0")/lib.sh"
 export P T B PYTHONDONTWRITEBYTECODE=1 KVD_RESP_DEADLINE=20s
-parts="tracking waits events numbers monitor failures rights"
+parts="tracking waits events burst numbers monitor failures rights"
 if redis-server --version 2>/dev/null | grep -qF ' v=7.0.'; then
     redis-server --port "$P" --bind 127.0.0.9 --save '' --dir "$T" >"$T/redis.log" &
     started="$started $!"
