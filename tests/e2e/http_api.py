@@ -151,7 +151,7 @@ def transactions():
                "commands": [["SET", "carol", {"base64": "/w=="}], ["MGET", "alice", "carol", "nobody"]]}
     assert one("POST", "/v1/txn", checked).json["results"] == ["OK", ["40", {"base64": "/w=="}, None]]
     for body, says in [({}, "at least one"), ({"comands": []}, "unknown member"), ({"commands": [[]]}, "commands[0]"),
-                       ({"commands": [["FLUSHALL"]]}, "not allowed"), ({"commands": [["KSDROP", "x"]]}, "not a data"),
+                       ({"commands": [["RANDOMKEY"]]}, "not allowed"), ({"commands": [["KSDROP", "x"]]}, "not a data"),
                        ({"commands": [["GET"]]}, "wrong number"), ({"commands": [["GET", None]]}, "commands[0][1]"),
                        ({"if": [{"key": "a"}], "commands": [["GET", "a"]]}, "if[0]"), ("[1]", "object"),
                        ('{"commands":', "line 1"), ("", "bad JSON"), (b'{"\xff":1}', "bad JSON")]:
