@@ -72,6 +72,7 @@ struct gate {
     struct env_addr peer, local;
     uint8_t last_login[32]; /* kept by auth.c */
     bool is_tls;
+    size_t shared_bytes; /* unsent output that is not in `out` (host_put_shared()); kept by the host */
     bool is_parked; /* set by the gate: a command may wait for long, so the host reads on to notice a disconnect */
     bool is_resending; /* set by the gate: that command's write may have been applied, so it is sent in any case */
 };

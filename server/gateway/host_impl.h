@@ -60,7 +60,7 @@ struct conn {
     struct {
         struct kv_list uses; /* in the order of the output */
         size_t gap_bytes;    /* of `out`, before the last use */
-        size_t unsent_bytes, held_bytes;
+        size_t held_bytes;
     } shared;
     struct budget_account account;
     size_t charged_out_bytes;                     /* out.size when it was last charged */

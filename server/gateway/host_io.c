@@ -144,7 +144,7 @@ static void take_shared(struct conn *c, bool is_last)
 static void write_begin(struct conn *c, bool is_last)
 {
     assert(!c->writing && c->sending.size == 0);
-    if (c->shared.unsent_bytes > 0) {
+    if (c->gate.shared_bytes > 0) {
         take_shared(c, is_last);
     } else if (c->tls != NULL && !c->out.failed) {
         tls_seal(c->tls, kv_buf_slice(&c->out), is_last, &c->sending);
@@ -161,7 +161,7 @@ static void write_begin(struct conn *c, bool is_last)
 size_t host_io_unsent_bytes(const struct conn *c)
 {
     assert(!c->writing || c->sent < c->sending.size);
-    size_t bytes = c->out.size + c->shared.unsent_bytes + (c->writing ? c->sending.size - c->sent : 0);
+    size_t bytes = c->out.size + c->gate.shared_bytes + (c->writing ? c->sending.size - c->sent : 0);
     return c->tls != NULL ? bytes + tls_pending(c->tls) : bytes;
 }
 

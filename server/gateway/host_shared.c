@@ -47,7 +47,7 @@ void host_put_shared(struct gate *g, struct kv_slice bytes, struct host_shared *
     assert(!c->dead && (*copy)->size == bytes.size && c->shared.gap_bytes <= c->out.size);
     *u = (struct shared_use){.conn = c, .shared = *copy, .gap_bytes = c->out.size - c->shared.gap_bytes};
     c->shared.gap_bytes = c->out.size;
-    c->shared.unsent_bytes += bytes.size;
+    c->gate.shared_bytes += bytes.size;
     c->shared.held_bytes += sizeof *u + (kv_list_is_empty(&u->shared->uses) ? bytes.size : 0);
     c->h->sharing_count += kv_list_is_empty(&c->shared.uses);
     kv_list_append(&c->shared.uses, &u->in_conn);
@@ -57,7 +57,7 @@ void host_put_shared(struct gate *g, struct kv_slice bytes, struct host_shared *
 
 size_t host_queued_bytes(struct gate *g)
 {
-    return g->out->size + conn_of(g)->shared.unsent_bytes;
+    return g->out->size + g->shared_bytes;
 }
 
 static void use_end(struct shared_use *u)
@@ -66,7 +66,7 @@ static void use_end(struct shared_use *u)
     struct host_shared *s = u->shared;
     bool was_charged = s->uses.next == &u->in_shared;
     c->shared.gap_bytes -= u->gap_bytes;
-    c->shared.unsent_bytes -= s->size - u->taken_bytes;
+    c->gate.shared_bytes -= s->size - u->taken_bytes;
     c->shared.held_bytes -= sizeof *u + (was_charged ? s->size : 0);
     kv_list_remove(&u->in_conn);
     kv_list_remove(&u->in_shared);
@@ -85,7 +85,7 @@ static void use_end(struct shared_use *u)
 void host_shared_drop(struct conn *c)
 {
     kv_list_each(at, &c->shared.uses) use_end(container_of(at, struct shared_use, in_conn));
-    assert(c->shared.gap_bytes == 0 && c->shared.unsent_bytes == 0 && c->shared.held_bytes == 0);
+    assert(c->shared.gap_bytes == 0 && c->gate.shared_bytes == 0 && c->shared.held_bytes == 0);
 }
 
 /* The steps of all connections together take a small part of the budget, or half of its slack. */
@@ -119,7 +119,7 @@ void host_shared_take(struct conn *c, struct kv_buf *step)
         c->shared.gap_bytes -= own;
         size_t size = take(step, kv_slice(u->shared->bytes + u->taken_bytes, u->shared->size - u->taken_bytes), &room);
         u->taken_bytes += size;
-        c->shared.unsent_bytes -= size;
+        c->gate.shared_bytes -= size;
         if (u->taken_bytes < u->shared->size) return;
         use_end(u);
     }

@@ -69,6 +69,7 @@ START_TEST(a_line_with_another_salt_size_works)
 }
 END_TEST
 
+#ifndef __SANITIZE_ADDRESS__ /* its allocator ends the process at that limit */
 START_TEST(lack_of_memory_is_no_wrong_password)
 {
     char line[PASSWD_LINE_BYTES];
@@ -82,6 +83,7 @@ START_TEST(lack_of_memory_is_no_wrong_password)
     ck_assert_int_eq(foreign, KV_NO_MEMORY);
 }
 END_TEST
+#endif
 
 int main(void)
 {
@@ -92,7 +94,9 @@ int main(void)
     tcase_add_test(c, empty_and_binary_passwords);
     tcase_add_test(c, other_lines_are_refused_before_any_work);
     tcase_add_test(c, a_line_with_another_salt_size_works);
+#ifndef __SANITIZE_ADDRESS__
     tcase_add_test(c, lack_of_memory_is_no_wrong_password);
+#endif
     suite_add_tcase(suite, c);
     return unit_finish(suite);
 }
