@@ -6,8 +6,8 @@
  * (4) A connection may repeat its last successful login at any time, as HTTP does with each request. Any other login
  *     on that connection ends this.
  * (5) An unknown user costs a check like any other, against the line of somebody else.
- * (6) A login that was lately found wrong for its address is no guess, since its answer is known: it comes from a client
- *     that retries an old password. It is refused after a pause of its own, and earns no penalty. */
+ * (6) A login that was lately found wrong for its address is no guess, since its answer is known: it comes from a
+ *     client that retries an old password. It is refused after a pause of its own, and earns no penalty. */
 #include "server/gateway/auth.h"
 
 #include <assert.h>

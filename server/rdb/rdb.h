@@ -2,9 +2,9 @@
 #define SERVER_RDB_H
 #include "client/base/slice.h"
 
-/* Redis's serialization, as it appears in RDB files, in the payloads of DUMP and RESTORE, and in a full synchronization.
- * reader.h turns the bytes into a series of items, and writer.h does the reverse. One item is one element, so neither
- * holds a whole collection. A key is this series:
+/* Redis's serialization, as it appears in RDB files, in the payloads of DUMP and RESTORE, and in a full
+ * synchronization. reader.h turns the bytes into a series of items, and writer.h does the reverse. One item is one
+ * element, so neither holds a whole collection. A key is this series:
  *
  *     RDB_KEY, then by its type
  *         string                   one RDB_ELEMENT

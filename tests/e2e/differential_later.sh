@@ -24,7 +24,8 @@ for server in "$@"; do
         lacking='^#'
         redis-cli -p "$P" DELIFEQ probe 0 | grep -q ERR && lacking='^DELIFEQ'
         grep -v "$lacking" tests/e2e/commands_later.txt >"$T/commands"
-        "$B/differential" "127.0.0.1:$P" "127.0.0.1:$N" "$T/commands" "$T/exceptions" 0 || die "$server answers otherwise"
+        "$B/differential" "127.0.0.1:$P" "127.0.0.1:$N" "$T/commands" "$T/exceptions" 0 ||
+            die "$server answers otherwise"
         compared=$((compared + 1))
     fi
     kill "$pid"

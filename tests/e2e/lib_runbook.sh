@@ -50,7 +50,8 @@ runbook_follow() { # HEADING: the commands from there to the next heading of any
 # Three nodes are up, and each has three voters, and nothing else, in all PARTITIONS.
 runbook_is_whole() { # PARTITIONS
     for runbook_node in 1 2 3; do
-        admin node show $runbook_node | jq -e "[.groups[].replicas[].role] | length == 3 * $1 and all(. == \"voter\")" ||
+        admin node show $runbook_node |
+            jq -e "[.groups[].replicas[].role] | length == 3 * $1 and all(. == \"voter\")" ||
             return 1
     done
 }

@@ -34,7 +34,8 @@ done
 "$B/kvbench" --protocol resp --addr "127.0.0.1:$P" --ops 10 <&- >/dev/null || die "kvbench without stdin"
 
 # ---- output that is lost ----
-for command in 'get k' 'get small' scan 'export -' status 'status -o json' 'node show 1' 'keyspace list' version --help \
+for command in 'get k' 'get small' scan 'export -' status 'status -o json' 'node show 1' 'keyspace list' \
+    version --help \
     'completion bash'; do
     # shellcheck disable=SC2086 # words
     fails 1 'stdout.*No space left' full ctl $command

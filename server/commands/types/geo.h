@@ -6,8 +6,8 @@
 #include "server/commands/types/portable_math.h"
 
 /* Places as scores of a sorted set, as in Redis. Longitude and latitude are each divided into 2^26 steps, and the score
- * interleaves the bits of both numbers (a geohash). The places in one cell of a coarser grid are thus a range of scores.
- * The earth is a sphere. All results are the same on every machine. */
+ * interleaves the bits of both numbers (a geohash). The places in one cell of a coarser grid are thus a range of
+ * scores. The earth is a sphere. All results are the same on every machine. */
 enum { GEO_TEXT_BYTES = 11, GEO_RANGES_MAX = 9 };
 
 struct geo_point { /* in degrees */

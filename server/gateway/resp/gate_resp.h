@@ -199,9 +199,9 @@ typedef enum resp_ran resp_run(struct gate *g, const struct kv_slice *a, uint32_
 
 /*   X(NAME, function, arity_min, arity_max, first, last, step, group, right, since, summary, flag..)
  *
- * client/base/ops/op_row.h explains the columns; resp_run_FUNCTION() runs the command. Some subcommands need less than the
- * right given here (gate_resp_rights.c). What a command submits as an operation also needs that operation's right and
- * feature level. The keys of pub/sub commands are shard channels. */
+ * client/base/ops/op_row.h explains the columns; resp_run_FUNCTION() runs the command. Some subcommands need less than
+ * the right given here (gate_resp_rights.c). What a command submits as an operation also needs that operation's right
+ * and feature level. The keys of pub/sub commands are shard channels. */
 /* clang-format off */
 #define RESP_LOCAL_COMMANDS(X) \
     X("PING", ping, 0, 1, 0, 0, 0, CONNECTION, USER, "1.0.0", "Ping the server", MULTI, LUA, SUBSCRIBED, FAST) \

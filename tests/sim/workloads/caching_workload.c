@@ -7,7 +7,8 @@
 /* Clients that cache what they read, with CLIENT TRACKING in both modes, beside a writer that uses plain commands,
  * MULTI, scripts and FLUSHDB. The clients also subscribe to keyspace notifications. Checked:
  * (1) Once writes have ended, every cached value is the stored one or is invalidated within a few seconds.
- * (2) A key that is incremented once gives at most one event on a connection, and one that is never written gives none. */
+ * (2) A key that is incremented once gives at most one event on a connection, and one that is never written gives
+ *     none. */
 enum { CLIENTS = 3, KEYS = 24, OPEN_MAX = 8, COUNTERS_MAX = 4096, TIMEOUT_MS = 3000, AUDITS = 4, AUDIT_MS = 2000 };
 enum { ABSENT = -1, UNCACHED = -2 };
 enum { ASKED_PING = KEYS, ASKED_SETUP }; /* beside the numbers of keys */
