@@ -78,12 +78,12 @@ void admin_log_level_start(struct request *r)
 
 /* ---- KVSTATUS ---- */
 
-static void status_part(const struct request *r, struct kv_buf *out)
+void admin_status_part(const struct request *r, struct kv_buf *out)
 {
     status_groups_encode(r->w, out);
 }
 
-static void status_merge(const struct request *r, struct kv_slice parts, struct kv_buf *out)
+void admin_status_merge(const struct request *r, struct kv_slice parts, admin_status_writer *write, struct kv_buf *out)
 {
     struct status_groups groups;
     struct node_status status;
@@ -92,13 +92,24 @@ static void status_merge(const struct request *r, struct kv_slice parts, struct 
         return;
     }
     status_collect(r->w, groups, &status);
-    status_json(&status, out);
+    write(r, &status, out);
     free(groups.at);
+}
+
+static void status_write(const struct request *r, const struct node_status *status, struct kv_buf *out)
+{
+    (void)r;
+    status_json(status, out);
+}
+
+static void status_merge(const struct request *r, struct kv_slice parts, struct kv_buf *out)
+{
+    admin_status_merge(r, parts, status_write, out);
 }
 
 void admin_status_start(struct request *r)
 {
-    static const struct gather_question question = {.part = status_part, .merge = status_merge};
+    static const struct gather_question question = {.part = admin_status_part, .merge = status_merge};
     gather_start(r, &question);
 }
 

@@ -84,4 +84,9 @@ void status_info(void *node, bool on_cluster_face, const char *section, struct k
 void status_info_reset(void *node, struct traffic *t);
 struct request;
 void status_map(struct worker *w, const struct request *asker, struct kv_buf *out); /* kv_map_encode bytes */
+
+/* For a gather_question that is answered from the status of all workers. */
+typedef void admin_status_writer(const struct request *r, const struct node_status *status, struct kv_buf *out);
+void admin_status_part(const struct request *r, struct kv_buf *out);
+void admin_status_merge(const struct request *r, struct kv_slice parts, admin_status_writer *write, struct kv_buf *out);
 #endif

@@ -126,28 +126,16 @@ static void doctor_json(const struct request *r, const struct node_status *s, st
     kv_json_object_end(j);
 }
 
-static void doctor_part(const struct request *r, struct kv_buf *out)
-{
-    status_groups_encode(r->w, out);
-}
-
 static void doctor_merge(const struct request *r, struct kv_slice parts, struct kv_buf *out)
 {
-    struct status_groups groups;
-    struct node_status status;
-    if (!status_groups_decode(parts, &groups)) {
-        out->failed = true;
-        return;
-    }
-    status_collect(r->w, groups, &status);
-    doctor_json(r, &status, out);
-    free(groups.at);
+    admin_status_merge(r, parts, doctor_json, out);
 }
 
 void monitor_doctor_start(struct request *r)
 {
     /* "Nothing is wrong" must cover every worker. */
-    static const struct gather_question question = {.part = doctor_part, .merge = doctor_merge, .needs_all = true};
+    static const struct gather_question question = {
+        .part = admin_status_part, .merge = doctor_merge, .needs_all = true};
     for (uint32_t i = 0; i < r->body.arg_count; i++) {
         uint64_t id;
         if (kv_parse_u64(r->body.args[i], &id) && id <= UINT32_MAX) continue;
