@@ -5,6 +5,7 @@ import subprocess
 import sys
 import time
 
+import redis
 from celery import Celery
 
 app = Celery('celery_outage', broker=f'redis://127.0.0.1:{os.environ["KVD_PORT"]}/4')
@@ -29,6 +30,15 @@ def wait_for(numbers):
     raise AssertionError(f'only these tasks ran: {seen}')
 
 
+def wait_for_acknowledgements():
+    broker = redis.Redis.from_url(app.conf.broker_url)
+    for _ in range(600):
+        if not broker.exists('unacked'):
+            return
+        time.sleep(0.1)
+    raise AssertionError('tasks stay unacknowledged')
+
+
 if __name__ == '__main__':
     is_busy = sys.argv[1] == 'busy'
     open('noted', 'w').close()
@@ -41,7 +51,7 @@ if __name__ == '__main__':
             note.delay(number)
         wait_for(before[:10])
         if not is_busy:
-            time.sleep(1)  # for the acknowledgements
+            wait_for_acknowledgements()
         subprocess.run(sys.argv[-2], shell=True, check=True)
         time.sleep(OUTAGE_S)
         subprocess.run(sys.argv[-1], shell=True, check=True)
