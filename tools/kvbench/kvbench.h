@@ -24,6 +24,7 @@ enum {
     CLIENTS_MAX = 60000,
     DEPTH_MAX = 4096,
     KEY_BYTES_MAX = 64,
+    COMMAND_WORDS_MAX = 256,
     MARK_BYTES = 16, /* the value's first bytes name its key, so that reads can be checked */
     ERROR_KINDS_MAX = 8,
     ERROR_TEXT_BYTES = 128
@@ -64,6 +65,8 @@ struct options {
     uint32_t scan_max; /* rows, uniform from 1 */
     bool fill;         /* write each key once, in random order, and end; a refusal is no end */
     bool pairs;        /* a write is a transaction over two keys */
+    const char *command[COMMAND_WORDS_MAX]; /* RESP: sent instead of SET; `@key` and `@value` are filled in */
+    uint32_t command_words;
     double rate;       /* operations per second; 0: closed loop */
     bool poisson;      /* exponential gaps between arrivals, else even ones */
     uint64_t warmup_ns, run_ns, timeout_ns;
@@ -181,6 +184,7 @@ enum { POOL_BYTES = 1 << 20 };
 enum kv_err work_init(struct bench *b);
 void work_free(struct bench *b);
 void work_choose(struct bench *b, struct op *op); /* kind, key, value_size */
+uint64_t work_choose_key(struct bench *b);
 size_t work_key(const struct bench *b, uint64_t key, char out[KEY_BYTES_MAX]);
 void work_value(struct bench *b, const struct op *op, uint8_t *out); /* value_size bytes */
 bool work_check(uint64_t key, struct kv_slice value);                /* is it a value that we wrote there? */

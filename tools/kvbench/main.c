@@ -16,7 +16,7 @@
  * nobody there, 2 usage. */
 
 static const char help[] =
-    "usage: kvbench [OPTION..]\n"
+    "usage: kvbench [OPTION..] [-- COMMAND..]\n"
     "       kvbench --help | --version\n"
     "  --protocol resp|native|etcd   default resp\n"
     "  --addr HOST:PORT,..           default 127.0.0.1 and the protocol's port (7400, 7401, 2379)\n"
@@ -42,6 +42,7 @@ static const char help[] =
     "  --timeout D                   of one operation, default 10s\n"
     "  --seed N                      of everything random, default 1\n"
     "  --json                        one JSON object instead of text\n"
+    "A COMMAND is sent over RESP instead of SET. Each word @key becomes a key, and each @value a value.\n"
     "A Redis password comes from KVBENCH_PASSWORD.\n"
     "example: kvbench --clients 64 --mix read=90,write=10 --zipf 0.99 --seconds 10\n";
 
@@ -211,6 +212,8 @@ static bool parse_flag(struct options *o, const char *name)
 
 static int check(struct options *o)
 {
+    if (o->command_words > 0 && (o->protocol != &protocol_resp || o->pairs))
+        return usage("%s%s", "a command needs the protocol resp, and excludes --pairs", "");
     if (o->pairs && (o->keys < 2 || (o->protocol != &protocol_resp && o->protocol != &protocol_etcd)))
         return usage("--pairs needs two keys or more, and the protocol resp or etcd%s%s", "", "");
     if (o->split && o->writers > o->clients)
@@ -269,6 +272,12 @@ int options_parse(struct options *o, int argc, char **argv)
         if (strcmp(argv[i], "--version") == 0) {
             (void)puts("kvbench " KVD_VERSION);
             return 1;
+        }
+        if (strcmp(argv[i], "--") == 0) {
+            if (i + 1 == argc || argc - i - 1 > COMMAND_WORDS_MAX)
+                return usage("%s%s", "a command has 1 to 256 words", "");
+            while (++i < argc) o->command[o->command_words++] = argv[i];
+            break;
         }
         if (parse_flag(o, argv[i])) continue;
         bool known;

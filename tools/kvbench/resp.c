@@ -13,6 +13,8 @@ struct resp_lane {
     uint32_t first, count;
     uint32_t greetings; /* replies to AUTH and SELECT come first */
     uint32_t pair_values; /* of the first operation's replies, so far */
+    uint64_t values_due;  /* of the reply to a command, which may be an array */
+    char error[ERROR_TEXT_BYTES]; /* the first in that reply */
     struct op *ring[];
 };
 
@@ -77,10 +79,38 @@ static enum kv_err put_command(struct lane *l, const struct op *op)
     return KV_OK;
 }
 
+/* A value belongs to the key before it, so that a later GET can check it. */
+static enum kv_err put_given_command(struct lane *l, const struct op *op)
+{
+    const struct options *o = &l->bench->options;
+    struct op current = *op;
+    bool has_key = false;
+    resp_put_array(&l->out, o->command_words);
+    for (uint32_t i = 0; i < o->command_words; i++) {
+        if (strcmp(o->command[i], "@key") == 0) {
+            char key[KEY_BYTES_MAX];
+            if (has_key) current.key = work_choose_key(l->bench);
+            has_key = true;
+            resp_put_bulk(&l->out, kv_slice(key, work_key(l->bench, current.key, key)));
+        } else if (strcmp(o->command[i], "@value") == 0) {
+            kv_buf_printf(&l->out, "$%u\r\n", (unsigned)op->value_size);
+            uint8_t *value = kv_buf_reserve(&l->out, op->value_size + 1);
+            if (value == NULL) return KV_NO_SPACE;
+            work_value(l->bench, &current, value);
+            kv_buf_commit(&l->out, op->value_size);
+            kv_buf_append_text(&l->out, "\r\n");
+        } else {
+            resp_put_bulk(&l->out, kv_str(o->command[i]));
+        }
+    }
+    return l->out.failed ? KV_NO_SPACE : KV_OK;
+}
+
 static enum kv_err resp_send(struct lane *l, struct op *op)
 {
     struct resp_lane *r = l->state;
     r->ring[(r->first + r->count++) % l->bench->options.depth] = op;
+    if (op->writes && l->bench->options.command_words > 0) return put_given_command(l, op);
     if (!op->writes || !l->bench->options.pairs) return put_command(l, op);
     struct op other = *op;
     other.key = op->other_key;
@@ -97,6 +127,21 @@ static bool ends_pair(struct resp_lane *r, const struct resp_value *v)
     r->pair_values++;
     if (r->pair_values < 6 && (r->pair_values != 4 || v->type == RESP_ARRAY)) return false;
     r->pair_values = 0;
+    return true;
+}
+
+/* After the last value of the reply, `v` becomes its first error, or else a status. */
+static bool ends_command(struct resp_lane *r, struct resp_value *v)
+{
+    if (r->values_due == 0) {
+        r->values_due = 1;
+        r->error[0] = '\0';
+    }
+    if (v->type == RESP_ERROR && r->error[0] == '\0')
+        (void)snprintf(r->error, sizeof r->error, "%.*s", (int)v->text.size, (const char *)v->text.data);
+    if (v->type == RESP_ARRAY && !v->is_null) r->values_due += (uint64_t)v->number;
+    if (--r->values_due > 0) return false;
+    *v = (struct resp_value){.type = r->error[0] != '\0' ? RESP_ERROR : RESP_STATUS, .text = kv_str(r->error)};
     return true;
 }
 
@@ -131,6 +176,7 @@ static enum kv_err take_replies(struct lane *l, struct kv_slice *in)
         if (r->count == 0) return KV_MALFORMED; /* an answer that nobody asked for */
         struct op *op = r->ring[r->first];
         if (op->writes && l->bench->options.pairs && !ends_pair(r, &v)) continue;
+        if (op->writes && l->bench->options.command_words > 0 && !ends_command(r, &v)) continue;
         r->first = (r->first + 1) % l->bench->options.depth;
         r->count--;
         answer(op, &v);

@@ -87,7 +87,7 @@ static enum op_kind choose_kind(struct bench *b, const struct lane *l)
     return OP_READ;
 }
 
-static uint64_t choose_key(struct bench *b)
+uint64_t work_choose_key(struct bench *b)
 {
     const struct options *o = &b->options;
     switch (o->distribution) {
@@ -114,8 +114,7 @@ void work_choose(struct bench *b, struct op *op)
         op->key = work_permute(b->issued, o->keys, o->seed);
     else if (op->kind == OP_INSERT)
         op->key = o->keys + b->inserted++;
-    else
-        op->key = choose_key(b);
+    else op->key = work_choose_key(b);
     if (o->pairs) op->other_key = (op->key + 1 + below(b, o->keys - 1)) % o->keys;
     if (op->kind == OP_SCAN)
         op->value_size = (uint32_t)(1 + below(b, o->scan_max));
