@@ -304,6 +304,9 @@ static void convergence(struct swarm *w)
     swarm_restart_all(w);
     if (!come_to_rest(w, true)) return;
     cluster_coordinate(w->cluster, false);
+    /* A move that was just proposed still runs, and its new replica replays entries under the limits they had. */
+    sim_run_until(w->sim, sim_now_ns(w->sim) + KV_MS(500));
+    if (!come_to_rest(w, false)) return;
     swarm_limits_restore(); /* for the final reads; no entry is applied again from here on */
     workload_read_all(w->workload);
     workload_set_read_back(w->plugins);
