@@ -266,3 +266,22 @@ struct overlay_change *overlay_apply(struct overlay *o, const struct store_op *o
     add(o, c);
     return c;
 }
+
+bool overlay_take(struct overlay *o, struct overlay *from)
+{
+    bool is_whole = true;
+    for (struct overlay_change *c = from->first, *next; c != NULL; c = next) {
+        next = c->next;
+        if (c->op.kind == STORE_DELETE_RANGE) {
+            is_whole &= overlay_apply(o, &c->op) != NULL;
+            free(c);
+            continue;
+        }
+        struct overlay_change *old = find(o->rows, &c->op.row);
+        if (old != NULL) drop(o, old);
+        add(o, c);
+    }
+    from->first = NULL;
+    overlay_clear(from);
+    return is_whole;
+}
