@@ -42,6 +42,8 @@ bool memtable_delete_range(struct memtable *t, enum store_class class, struct kv
 /* `value` is valid until that row is written or the table destroyed. */
 enum memtable_found memtable_get(const struct memtable *t, enum store_class class,
                                  struct kv_slice key, struct kv_slice sub, struct kv_slice *value);
+/* Whether it has a value or a deletion of exactly this row. Ranges do not count. */
+bool memtable_has_row(const struct memtable *t, enum store_class class, struct kv_slice key, struct kv_slice sub);
 
 uint32_t memtable_hash(enum store_class class, struct kv_slice key, struct kv_slice sub);
 
@@ -56,8 +58,10 @@ void memtable_hint_next(const struct memtable *t, uint32_t hint);
  * cursor invalid. Slices are valid as long as those of memtable_get(). The writer's thread alone
  * may seek, also in a frozen table. False: no memory for the tree. */
 struct memtable_cursor {
-    const void *leaf;
+    struct row_tree *tree;
+    struct tree_node *leaf;
     uint32_t slot;
+    uint32_t visits; /* rows and nodes looked at since the seek; the other fields are private */
 };
 bool memtable_seek(struct memtable *t, enum store_class class, struct kv_slice from,
                    struct memtable_cursor *out);
@@ -65,6 +69,9 @@ bool memtable_next(struct memtable_cursor *i, struct store_row *row, bool *delet
 /* The same in descending order, from the last row before `to`, or from the last of all if `to` is empty. */
 bool memtable_seek_before(struct memtable *t, enum store_class class, struct kv_slice to, struct memtable_cursor *out);
 bool memtable_previous(struct memtable_cursor *i, struct store_row *row, bool *deleted);
+/* Either step, to the nearest row that is not deleted. Each deleted row is looked at once in the life of the table;
+ * after that a run of them costs logarithmic time. */
+bool memtable_step_live(struct memtable_cursor *i, bool is_descending, struct store_row *row);
 
 /* All rows of a class of a frozen table in that order, for a reader on any thread. NULL: no memory. */
 struct memtable_sorted;
@@ -72,12 +79,19 @@ struct memtable_sorted *memtable_sorted_create(const struct memtable *t, enum st
 bool memtable_sorted_next(struct memtable_sorted *s, struct store_row *row, bool *deleted);
 void memtable_sorted_destroy(struct memtable_sorted *s); /* NULL is fine */
 
-/* The deleted ranges of a class, disjoint and in order. Rows of the table inside them are newer. */
-const struct kv_range *memtable_ranges(const struct memtable *t, enum store_class class,
-                                       uint32_t *count);
+/* The deleted ranges of a class, disjoint and in order, from the first that ends after `from`. Rows of the table inside
+ * them are newer. Any thread may read those of a frozen table. A range is valid until the next one is added. */
+struct memtable_cursor memtable_ranges_seek(const struct memtable *t, enum store_class class, struct kv_slice from);
+bool memtable_ranges_next(struct memtable_cursor *i, struct kv_range *range);
 bool memtable_range_has(const struct memtable *t, enum store_class class, struct kv_slice key);
-/* The deleted range that contains the key, or NULL. */
-const struct kv_range *memtable_range_at(const struct memtable *t, enum store_class class, struct kv_slice key);
+
+/* Notes that no row of an older layer is visible in a range, which has both bounds. This is a hint for ordered reads:
+ * it is no change, reaches no checkpoint, and is dropped if there is no memory. */
+void memtable_shadow(struct memtable *t, enum store_class class, struct kv_range range);
+void memtable_shadows_forget(struct memtable *t); /* older layers have gained rows; NULL is fine */
+/* Finds a deleted or shadowed range that contains the key; tells whether any meets the range. */
+bool memtable_hides(const struct memtable *t, enum store_class class, struct kv_slice key, struct kv_range *out);
+bool memtable_hides_any(const struct memtable *t, enum store_class class, struct kv_range range);
 
 size_t memtable_bytes(const struct memtable *t);        /* held by rows, values and the tree */
 size_t memtable_bytes_mapped(const struct memtable *t); /* held from the system; NULL: none */

@@ -12,9 +12,8 @@ enum {
     LOG_BYTES_MIN = 128 << 20,
     EXHAUSTED_BYTES = 64 << 20, /* beyond twice the budget */
     PAGE_BYTES = 4096,
-    DELETED_RANGES_MAX = 8192, /* of one class: adding one is linear in their number */
-    BURST_SHARE = 4,           /* a quarter of the room may be used at once */
-    IDLE_BYTES = 1 << 20,      /* applying less than this in IDLE_NS is idle */
+    BURST_SHARE = 4,      /* a quarter of the room may be used at once */
+    IDLE_BYTES = 1 << 20, /* applying less than this in IDLE_NS is idle */
 };
 #define IDLE_NS        UINT64_C(2000000000)
 #define OVERDRAFT_NS   UINT64_C(1000000000)
@@ -56,22 +55,11 @@ static uint64_t table_bytes_for_transaction(const struct store *s)
     return memtable_bytes(s->active) / b->group_rows_max * pages_max;
 }
 
-static bool has_many_deleted_ranges(const struct store *s)
-{
-    for (int k = 0; k < STORE_CLASSES; k++) {
-        uint32_t count = 0;
-        memtable_ranges(s->active, (enum store_class)k, &count);
-        if (count >= DELETED_RANGES_MAX) return true;
-    }
-    return false;
-}
-
 bool budget_wants_checkpoint(const struct store *s)
 {
     const struct budget *b = &s->budget;
     uint64_t used = memtable_bytes(s->active), appended = log_bytes_appended(s->log) - s->log_bytes_cut;
-    if (used >= smaller(budget_table_bytes(s, 0), table_bytes_for_transaction(s)) || has_many_deleted_ranges(s))
-        return true;
+    if (used >= smaller(budget_table_bytes(s, 0), table_bytes_for_transaction(s))) return true;
     /* A pause is the time to shorten the next restart, and to free the pages of deleted rows. */
     if (b->is_idle && larger(used + b->deleted_bytes, appended / 4) >= TABLE_BYTES_MIN) return true;
     if (appended == 0) return false;

@@ -43,14 +43,13 @@ static void page_end_before(struct counting *n, struct kv_slice key)
 /* Ends the page where a deleted range of the table begins or ends. True: the page lies inside one. */
 static bool page_is_wiped(struct counting *n, const struct memtable *t)
 {
-    uint32_t count = 0;
-    const struct kv_range *ranges = t == NULL ? NULL : memtable_ranges(t, STORE_DATA, &count);
-    for (uint32_t i = 0; i < count; i++) {
-        bool is_inside = kv_range_has(ranges[i], page(n).from);
-        page_end_before(n, is_inside ? ranges[i].to : ranges[i].from);
-        if (is_inside) return true;
-    }
-    return false;
+    if (t == NULL) return false;
+    struct memtable_cursor at = memtable_ranges_seek(t, STORE_DATA, page(n).from);
+    struct kv_range range;
+    if (!memtable_ranges_next(&at, &range)) return false;
+    bool is_inside = kv_range_has(range, page(n).from);
+    page_end_before(n, is_inside ? range.to : range.from);
+    return is_inside;
 }
 
 struct layer {

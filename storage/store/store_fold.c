@@ -97,11 +97,10 @@ static bool rows_are_before(const struct fold_rows *rows, struct kv_slice end)
 
 static enum kv_err fold_class(struct fold *f, enum store_class class, struct kv_range part, struct fold_rows *rows)
 {
-    uint32_t count;
-    const struct kv_range *ranges = memtable_ranges(f->table, class, &count);
-    for (uint32_t i = 0; i < count; i++) { /* beneath the rows: those are newer */
-        struct kv_range r = {later(ranges[i].from, part.from), earlier_end(ranges[i].to, part.to)};
-        if (r.to.size != 0 && kv_slice_cmp(r.from, r.to) >= 0) continue;
+    struct memtable_cursor at = memtable_ranges_seek(f->table, class, part.from);
+    for (struct kv_range r; memtable_ranges_next(&at, &r);) { /* beneath the rows: those are newer */
+        r = (struct kv_range){later(r.from, part.from), earlier_end(r.to, part.to)};
+        if (r.to.size != 0 && kv_slice_cmp(r.from, r.to) >= 0) break;
         enum kv_err err = indexer_delete_range(&f->indexer, class, r);
         if (err != KV_OK) return err;
     }

@@ -5,9 +5,12 @@
 #include "storage/store/store_impl.h"
 
 /* A merge of up to three layers.
- * (1) Each layer holds its next row inside the range, tombstones included.
- * (2) Among equal keys the newest layer wins.
- * (3) A range tombstone hides rows of older layers only. Those layers seek past it instead of reading through it. */
+ * (1) Each layer holds its next live row inside the range. A memtable skips its own deleted rows.
+ * (2) A row is hidden if a newer layer has a row with its key, deleted or not, or a deleted or shadowed range over it.
+ *     A layer seeks past such a range instead of reading through it.
+ * (3) A long run of hidden rows becomes a shadowed range of the active memtable. That stays true while the table
+ *     lives, because writes go above it and a checkpoint only moves rows down. Only an install adds rows beneath it. */
+enum { SHADOW_STEPS_MIN = 16 };
 
 static void fail(struct store_iterator *it, enum kv_err err)
 {
@@ -22,12 +25,21 @@ static void layer_step(struct store_iterator *it, struct store_layer *l)
         if (err != KV_OK && err != KV_NOT_FOUND) fail(it, err);
         l->has_row = err == KV_OK;
         cold_note_read(it->store, 0, 1);
-    } else if (it->order == STORE_ASCENDING) {
-        l->has_row = memtable_next(&l->position, &l->row, &l->deleted);
+        it->visits++;
     } else {
-        l->has_row = memtable_previous(&l->position, &l->row, &l->deleted);
+        l->has_row = memtable_step_live(&l->position, it->order == STORE_DESCENDING, &l->row);
+        it->visits += l->position.visits;
+        l->position.visits = 0;
     }
     l->has_row = l->has_row && kv_range_has(it->range, l->row.key);
+}
+
+static bool table_has_any_row(const struct store_iterator *it, struct memtable_cursor position)
+{
+    struct store_row row;
+    bool deleted;
+    return (it->order == STORE_ASCENDING ? memtable_next : memtable_previous)(&position, &row, &deleted) &&
+           kv_range_has(it->range, row.key);
 }
 
 /* Ascending, moves to the first row at or after `bound`; descending, to the last row before it. */
@@ -39,6 +51,8 @@ static void layer_seek(struct store_iterator *it, struct store_layer *l, struct 
     l->has_row = false;
     if (l->table != NULL) {
         if (!(ascends ? memtable_seek : memtable_seek_before)(l->table, it->class, bound, &l->position)) err = KV_BUSY;
+        l->has_any_row = l->has_any_row || table_has_any_row(it, l->position);
+        if (!l->has_any_row && err == KV_OK) return;
     } else if (it->store->view == NULL) {
         err = KV_IO;
     } else {
@@ -51,18 +65,40 @@ static void layer_seek(struct store_iterator *it, struct store_layer *l, struct 
     else fail(it, err);
 }
 
-/* Returns false if no newer layer has a range tombstone over the layer's row. */
-static bool layer_skip_deleted_range(struct store_iterator *it, struct store_layer *l)
+static bool table_hides(const struct store_iterator *it, struct store_layer *l, struct kv_slice key,
+                        struct kv_range *hidden)
 {
-    for (const struct store_layer *newer = it->layers; newer != l; newer++) {
-        const struct kv_range *deleted = memtable_range_at(newer->table, it->class, l->row.key);
-        if (deleted == NULL) continue;
-        struct kv_slice end = it->order == STORE_ASCENDING ? deleted->to : deleted->from;
+    if (l->ranges == STORE_RANGES_UNKNOWN)
+        l->ranges = memtable_hides_any(l->table, it->class, it->range) ? STORE_RANGES_SOME : STORE_RANGES_NONE;
+    return l->ranges == STORE_RANGES_SOME && memtable_hides(l->table, it->class, key, hidden);
+}
+
+/* Moves the layer on if its row is hidden. */
+static bool layer_skip_hidden(struct store_iterator *it, struct store_layer *l)
+{
+    struct kv_range hidden;
+    for (struct store_layer *newer = it->layers; newer != l; newer++) {
+        if (!table_hides(it, newer, l->row.key, &hidden)) continue;
+        struct kv_slice end = it->order == STORE_ASCENDING ? hidden.to : hidden.from;
         if (end.size == 0) l->has_row = false;
         else layer_seek(it, l, end);
         return true;
     }
+    for (const struct store_layer *newer = it->layers; newer != l; newer++) {
+        if (!newer->has_any_row || !memtable_has_row(newer->table, it->class, l->row.key, l->row.sub)) continue;
+        layer_step(it, l);
+        return true;
+    }
     return false;
+}
+
+/* The range leaves out the run's highest key, which costs the next reader a step. */
+static void run_end(struct store_iterator *it)
+{
+    bool ascends = it->order == STORE_ASCENDING;
+    struct kv_range run = {ascends ? it->run_first : it->run_last, ascends ? it->run_last : it->run_first};
+    if (it->run_steps >= SHADOW_STEPS_MIN && it->err == KV_OK) memtable_shadow(it->layers[0].table, it->class, run);
+    it->run_steps = 0;
 }
 
 static struct store_layer *layer_in_front(struct store_iterator *it)
@@ -93,18 +129,24 @@ enum kv_err store_iterator_next(struct store_iterator *it, struct store_row *row
     while (it->err == KV_OK) {
         struct store_layer *front = layer_in_front(it);
         if (front == NULL) return KV_NOT_FOUND;
-        if (layer_skip_deleted_range(it, front)) continue;
-        bool deleted = front->deleted;
+        struct kv_slice key = front->row.key;
+        if (layer_skip_hidden(it, front)) {
+            if (it->run_steps++ == 0) it->run_first = key;
+            it->run_last = key;
+            continue;
+        }
+        if (front != it->layers) run_end(it);
         *row = front->row;
         for (struct store_layer *l = front; l != it->layers + it->layer_count; l++)
-            if (l->has_row && kv_slice_eq(l->row.key, row->key)) layer_step(it, l);
-        if (!deleted) break;
+            if (l->has_row && kv_slice_eq(l->row.key, key)) layer_step(it, l);
+        break;
     }
     return it->err;
 }
 
 void store_iterator_close(struct store_iterator *it)
 {
+    run_end(it);
     struct store_layer *oldest = &it->layers[it->layer_count - 1];
     it->store->o.checkpoint->ops->close(oldest->cursor);
     oldest->cursor = NULL;

@@ -4,7 +4,8 @@
 #include "storage/store/store.h"
 
 /* A synchronous iterator over the live rows of one class, for commands that need order while they execute. It merges
- * both memtables and the checkpoint, so its result does not depend on when checkpoints happened.
+ * both memtables and the checkpoint, so its result does not depend on when checkpoints happened. Deleted rows
+ * cost time once; later iterators skip them.
  *
  * It runs on the loop and may wait for the disk: long reads belong in store_scan(). Close it before the next
  * store_apply() and before returning to the loop. Rows stay valid until then, even after the iterator is closed. */
@@ -14,7 +15,8 @@ enum store_order {
 };
 
 enum { STORE_LAYERS = 3 };
-struct store_iterator { /* all fields are private */
+struct store_iterator {
+    uint64_t visits; /* rows and tree nodes looked at, deleted ones included; the other fields are private */
     struct store *store;
     enum store_class class;
     enum store_order order;
@@ -25,9 +27,13 @@ struct store_iterator { /* all fields are private */
         struct memtable_cursor position;
         struct checkpoint_cursor *cursor;
         struct store_row row;
-        bool has_row, deleted;
+        bool has_row;
+        bool has_any_row; /* a table: it has a row in the range, perhaps a deleted one */
+        enum { STORE_RANGES_UNKNOWN, STORE_RANGES_NONE, STORE_RANGES_SOME } ranges; /* a table: hidden, in the range */
     } layers[STORE_LAYERS]; /* newest first */
     uint32_t layer_count;
+    struct kv_slice run_first, run_last; /* hidden rows of older layers, passed since the last visible one */
+    uint32_t run_steps;
 };
 
 /* `class` is not STORE_DEDUP. `range` is borrowed until close. A failure is reported by store_iterator_next(). */

@@ -78,14 +78,16 @@ static bool part_begin(struct table_part *p, struct scan *s, struct memtable *t,
     if (t == NULL) return true;
     if (!memtable_seek(t, s->class, s->range.from, &p->cursor)) return false;
     part_next(p, s);
-    uint32_t count;
-    const struct kv_range *ranges = memtable_ranges(t, s->class, &count);
+    struct memtable_cursor at = memtable_ranges_seek(t, s->class, s->range.from), first = at;
+    struct kv_range range;
+    uint32_t count = 0;
+    while (memtable_ranges_next(&at, &range) && kv_range_meets(range, s->range)) count++;
     if (count == 0) return true;
-    s->ranges[which] = kv_arena_alloc(&s->copies, count * sizeof *ranges);
+    s->ranges[which] = kv_arena_alloc(&s->copies, count * sizeof range);
     if (s->ranges[which] == NULL) return false;
     for (uint32_t i = 0; i < count; i++) {
         struct kv_range *r = &s->ranges[which][s->range_counts[which]];
-        *r = ranges[i];
+        (void)memtable_ranges_next(&first, r);
         if (!slice_copy(&s->copies, &r->from) || !slice_copy(&s->copies, &r->to)) return false;
         s->range_counts[which]++;
     }

@@ -37,14 +37,12 @@ static void pair_check_all(const struct pair *p)
     struct model folded = {0};
     model_copy(&folded, &p->below);
     for (int k = 0; k < STORE_CLASSES; k++) {
-        uint32_t count;
-        const struct kv_range *ranges = memtable_ranges(p->t, (enum store_class)k, &count);
-        for (uint32_t i = 0; i < count; i++) {
-            if (i > 0) ck_assert_int_lt(kv_slice_cmp(ranges[i - 1].to, ranges[i].from), 0);
-            if (i + 1 < count) ck_assert_uint_gt(ranges[i].to.size, 0);
-            model_delete_range(&folded, (enum store_class)k, ranges[i]);
+        struct memtable_cursor i = memtable_ranges_seek(p->t, (enum store_class)k, kv_slice(NULL, 0));
+        struct kv_range range, before = {0};
+        for (uint32_t n = 0; memtable_ranges_next(&i, &range); n++, before = range) {
+            if (n > 0) ck_assert(before.to.size > 0 && kv_slice_cmp(before.to, range.from) < 0);
+            model_delete_range(&folded, (enum store_class)k, range);
         }
-        struct memtable_cursor i;
         struct store_row row, last = {0};
         bool deleted, first = true;
         uint64_t rows = 0;
