@@ -18,14 +18,16 @@ enum { GROUP_WORK_PER_TICK = 256 << 10 };
     X(command_write_bytes, 16 << 20, 256, "rows that one command writes to collections")                               \
     X(command_reply_bytes, 15 << 20, 64, "the reply of a write to a collection; limit.output bounds that of a read")   \
     X(command_scratch_bytes, 256 << 20, 1024, "working memory of one command")                                         \
-    X(txn_keys, KV_TXN_KEYS_MAX, 4, "distinct keys of a transaction")                                                  \
+    X(txn_keys, KV_TXN_KEYS_MAX, 4, "distinct keys that a transaction names")                                          \
+    X(txn_found_keys, 250000, 4, "those together with the keys that its scripts, patterns and listings find")          \
     X(txn_items, KV_TXN_ITEMS_MAX, 4, "conditions and commands of a transaction")                                      \
     X(txn_request_bytes, KV_TXN_BYTES_MAX, 512, "an encoded transaction")                                              \
     X(txn_write_bytes, KV_TXN_BYTES_MAX, 256, "the effects of a transaction")                                          \
     X(txn_reply_bytes, KV_TXN_BYTES_MAX, 128, "the reply of a transaction, of a script, or of a script's command")     \
-    X(txn_read_bytes, KV_TXN_BYTES_MAX, 512, "rows that a coordinator fetches")                                        \
+    X(txn_read_bytes, KV_TXN_BYTES_MAX, 512, "values and heads that a coordinator fetches; one answer to it")          \
+    X(txn_element_bytes, 96 << 20, 2048, "the memory of the fetched elements that a coordinator reads")                \
     X(txn_work_bytes, 256 << 20, 256, "rows that a transaction reads and writes, counted at each access")              \
-    X(txn_misses, 32768, 4, "reads of rows not yet fetched, in one execution at a coordinator")                        \
+    X(txn_misses, 250000, 4, "distinct rows not yet fetched, in one execution at a coordinator")                       \
     X(txn_listings, 256, 2, "distinct patterns that a transaction lists keys by")                                      \
     X(watch_hints, 8192, 1, "watched missing keys that a worker keeps through a flush")                                \
     X(script_store_count, 10000, 2, "stored scripts of SCRIPT LOAD; of EVAL")                                          \
@@ -33,7 +35,8 @@ enum { GROUP_WORK_PER_TICK = 256 << 10 };
     X(element_page_rows, 64, 1, "elements that a cursor reads at a time")                                              \
     X(fetch_ahead_elements, 48, 0, "a collection whose elements are sent with its head")                               \
     X(fetch_ahead_bytes, 16 << 10, 1, "elements that are sent with a head")                                            \
-    X(fetch_first_bytes, 8 << 10, 4, "the first fetch of a range of elements; later ones grow")                        \
+    X(fetch_first_bytes, 8 << 10, 4, "read-ahead in the first fetch from a collection")                                \
+    X(fetch_unread_bytes, 32 << 20, 64, "read-ahead that a coordinator holds and has not read")                        \
     X(fetch_answer_bytes, 4 << 20, 64, "elements in the answer to one fetch")                                          \
     X(lock_list_rows, 1000, 1, "locks in one page of a listing")                                                       \
     X(group_work_per_tick, GROUP_WORK_PER_TICK, 16, "elements that a replica processes between two ticks")

@@ -137,6 +137,7 @@ static enum kv_err commit(struct coordinator *c)
 static enum kv_err go_on_with_rows(struct coordinator *c)
 {
     struct txn_driver *d = &c->driver;
+    if (txn_cache_resume_fetch(&c->space.cache)) return fetch_missed(c);
     if (d->w->txn->rest_until_ns > c->phase_started_ns) {
         coordinator_extend_deadline(c);
         txn_driver_defer(d, d->w->txn->rest_until_ns);

@@ -143,8 +143,7 @@ void coordinator_reply_failure(struct coordinator *c, enum kv_err err)
     } else if (err == KV_TOO_BIG && coordinator_may_read_in_parts(r) && coordinator_rule(c) != NULL) {
         if (!fan_start(r, coordinator_rule(c))) request_park(r, 1); /* key by key; or its partitions have merged */
     } else if (err == KV_TOO_BIG || c->space.plan.error[0] != 0) {
-        txn_refuse(r, err,
-                   c->space.plan.error[0] != 0 ? c->space.plan.error : "transaction reads or writes more than 15 MiB");
+        txn_refuse(r, err, c->space.plan.error[0] != 0 ? c->space.plan.error : TXN_CACHE_TOO_BIG);
     } else {
         struct kv_reply reply = d->failure.err == err ? d->failure : (struct kv_reply){.err = err};
         reply.applied = r->maybe ? KV_APPLIED_MAYBE : KV_APPLIED_NO;

@@ -7,15 +7,11 @@
 enum {
     COMMIT_BYTES_MAX = LOG_ENTRY_BYTES_MAX - (64 << 10),
     ITEM_OVERHEAD_BYTES = 24,
-    DATA_COPIES = 4, /* in the slots, a step's request, the log's queue and the commit record */
-    FETCH_BYTES_MAX = 2 << 20,
-    GUESSED_BYTES_MAX = 4 << 20, /* a cache of that size gets no more rows that nothing has missed */
-    RANGES_MAX = 64              /* for one key in one fetch */
+    DATA_COPIES = 4 /* in the slots, a step's request, the log's queue and the commit record */
 };
 
 struct slot_data {
     struct kv_buf bytes;
-    uint32_t fetch_bytes, range_count;
     bool has_events;
 };
 
@@ -44,8 +40,8 @@ void txn_workspace_free(struct txn_workspace *s)
 size_t txn_workspace_bytes(const struct txn_workspace *s)
 {
     size_t key_bytes = sizeof(struct txn_key) + sizeof(struct txn_slot) + sizeof(struct slot_data);
-    return s->plan.memory.size + s->plan.key_count * key_bytes + s->cache.rows.size_bytes + s->cache.missed_keys.size +
-           s->cache.missed_wants.size + DATA_COPIES * s->data_bytes;
+    return s->plan.memory.size + s->plan.key_count * key_bytes + txn_cache_bytes(&s->cache) +
+           DATA_COPIES * s->data_bytes;
 }
 
 void txn_workspace_drop_data(struct txn_workspace *s)
@@ -70,7 +66,7 @@ static enum kv_err add_slots(struct txn_workspace *s)
         if (k->slot != TXN_NO_SLOT) continue;
         k->slot = d->slot_count++;
         slots[k->slot] = (struct txn_slot){.item = {.key = k->key, .needs_value = k->needs_value}};
-        data[k->slot] = (struct slot_data){.fetch_bytes = server_limits.fetch_first_bytes};
+        data[k->slot] = (struct slot_data){0};
     }
     return KV_OK;
 }
@@ -121,34 +117,13 @@ enum kv_err txn_workspace_add_missed_keys(struct txn_workspace *s)
     return err == KV_OK ? add_slots(s) : err;
 }
 
-/* An execution that keeps missing single rows of a collection, as a loop of pops does, gets their neighbours too. */
-static void want_neighbours(const struct txn_workspace *s, struct slot_data *data, struct kv_slice key)
-{
-    if (data->fetch_bytes == server_limits.fetch_first_bytes || s->cache.rows.size_bytes > GUESSED_BYTES_MAX) return;
-    struct txn_want want = {.key = key, .rows = 1, .bytes = data->fetch_bytes / 4};
-    txn_want_put(&data->bytes, &want);
-    want.is_descending = true;
-    txn_want_put(&data->bytes, &want);
-}
-
 enum kv_err txn_workspace_attach_wants(struct txn_workspace *s)
 {
+    if (!txn_cache_plan_fetch(&s->cache)) return KV_IO;
     data_clear(s);
     struct txn_item item;
-    struct txn_want want;
-    for (struct kv_slice rest = kv_buf_slice(&s->cache.missed_wants); txn_item_next(&rest, &item);) {
-        struct slot_data *data = data_of(s, item.key);
-        if (!txn_want_next(&item.data, &want) || (want.rows > 0 && data->range_count == RANGES_MAX)) continue;
-        bool is_first = data->bytes.size == 0;
-        want.bytes = data->range_count == 0 ? data->fetch_bytes : 0; /* later ones often repeat the first */
-        data->range_count += want.rows > 0;
-        txn_want_put(&data->bytes, &want);
-        if (is_first && want.rows == 0) want_neighbours(s, data, want.key);
-    }
-    for (struct slot_data *data = s->data; data < s->data + s->driver->slot_count; data++) {
-        if (data->bytes.size > 0 && data->fetch_bytes < FETCH_BYTES_MAX) data->fetch_bytes *= 4;
-        data->range_count = 0;
-    }
+    for (struct kv_slice rest = kv_buf_slice(&s->cache.missed_wants); txn_item_next(&rest, &item);)
+        kv_buf_append_slice(&data_of(s, item.key)->bytes, item.data);
     return data_attach(s);
 }
 

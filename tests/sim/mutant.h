@@ -40,6 +40,7 @@
     X(invalidation_overtakes, "an invalidation is sent before the reply of a read that it outdates")                   \
     X(tracking_never_flushes, "caching clients are not told of a flush, a split or a new leader")                      \
     X(feed_tail_skipped, "the last page of a closed feed segment is not delivered")                                    \
+    X(fetch_gap_ends_page, "a coordinator takes the end of its fetched rows for the end of the collection")            \
     X(fetch_unversioned, "a fetch without a lock returns the elements of a later version of the key")                  \
     X(hard_state_recycled, "a log segment is recycled with the only copy of a vote")                                   \
     X(id_given_twice, "the next node that joins gets the id of the one before")                                        \

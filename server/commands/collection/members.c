@@ -7,6 +7,7 @@
 #include "client/base/hash.h"
 #include "client/base/map.h"
 #include "server/commands/collection/collection_args.h"
+#include "server/commands/txn/txn_plan.h"
 
 enum {
     HASH_BYTES = 4,
@@ -176,16 +177,26 @@ static bool sample_one(struct collection *c, struct member *out)
     return true;
 }
 
-/* Names of the same 64-bit hash count as equal, which only makes it draw again. */
+/* Names of the same 64-bit hash count as equal, which only makes it draw again. At a coordinator it draws on
+ * past rows that are not fetched yet, so that one fetch brings those of all draws. */
 static void sample_many(struct collection *c, struct members chosen, bool is_distinct)
 {
     struct kv_map seen = {0};
-    for (size_t i = 0; i < chosen.count && sample_one(c, &chosen.at[i]);) {
+    bool lacks_rows = false;
+    for (size_t i = 0; i < chosen.count;) {
+        if (!sample_one(c, &chosen.at[i])) {
+            if (c->x->failed != TXN_NOT_FETCHED) break;
+            c->x->failed = KV_OK;
+            lacks_rows = true;
+            i++;
+            continue;
+        }
         uint64_t hash = kv_hash64(chosen.at[i].name, 0);
         if (is_distinct && kv_map_get(&seen, hash) != NULL) continue;
         if (is_distinct && !kv_map_put(&seen, hash, c)) c->x->failed = KV_IO;
         i++;
     }
+    if (lacks_rows && c->x->failed == KV_OK) c->x->failed = TXN_NOT_FETCHED;
     kv_map_free(&seen);
 }
 

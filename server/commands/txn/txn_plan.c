@@ -161,12 +161,11 @@ static void sort_distinct(struct txn_plan *p)
     p->key_count = last + 1;
 }
 
-static enum kv_err finish_keys(struct txn_plan *p)
+static enum kv_err finish_keys(struct txn_plan *p, uint32_t keys_max)
 {
     if (p->key_count > 0) sort_distinct(p);
-    if (p->key_count <= server_limits.txn_keys) return KV_OK;
-    return refuse(p, KV_TOO_BIG, "transaction of %u keys exceeds the limit of %u", p->key_count,
-                  server_limits.txn_keys);
+    if (p->key_count <= keys_max) return KV_OK;
+    return refuse(p, KV_TOO_BIG, "transaction of %u keys exceeds the limit of %u", p->key_count, keys_max);
 }
 
 static enum kv_err make(struct txn_plan *p, const struct kv_key_rule *rule, const struct kv_txn_command *request,
@@ -183,7 +182,7 @@ static enum kv_err make(struct txn_plan *p, const struct kv_key_rule *rule, cons
     bool is_keyless = mentions == 0 && p->finds_keys && p->body.idempotency_key.size == 0; /* its commands name none */
     if (is_keyless && !needs_first_key) return KV_OK;
     err = add_all(p, rule, request->op == KV_OP_TXN ? request->args[0] : kv_txn_first_key(&p->body));
-    return err == KV_OK ? finish_keys(p) : err;
+    return err == KV_OK ? finish_keys(p, server_limits.txn_keys) : err;
 }
 
 enum kv_err txn_plan_make(struct txn_plan *p, const struct kv_key_rule *rule, const struct kv_txn_command *request)
@@ -210,7 +209,8 @@ enum kv_err txn_plan_extend(struct txn_plan *p, struct kv_slice items)
         if (copy.data == NULL) return KV_IO;
         p->keys[p->key_count++] = (struct txn_key){.key = copy, .needs_value = true, .slot = TXN_NO_SLOT};
     }
-    return finish_keys(p);
+    uint32_t found_max = server_limits.txn_found_keys;
+    return finish_keys(p, found_max > server_limits.txn_keys ? found_max : server_limits.txn_keys);
 }
 
 void txn_plan_free(struct txn_plan *p)

@@ -174,6 +174,7 @@ static bool fetch(struct trial *t, struct txn_plan *plan, struct txn_cache *cach
     struct kv_buf changes = {0};
     bool fits = txn_plan_extend(plan, kv_buf_slice(&cache->missed_keys)) == KV_OK;
     if (fits) fetch_heads(&x, plan, &changes);
+    fits = fits && txn_cache_plan_fetch(cache);
     struct txn_item item;
     for (struct kv_slice rest = kv_buf_slice(&cache->missed_wants); txn_item_next(&rest, &item);)
         txn_fetch_wanted(&x, &item, changes.size + FETCH_BYTES, &changes);
