@@ -7,9 +7,12 @@
 /* Changed rows and deleted ranges are each kept in a treap (Seidel and Aragon, 1996), ordered by class, key and sub.
  * Invariants:
  * (1) Deleted ranges do not overlap.
- * (2) A row change inside a deleted range is newer than that deletion, so the list has all ranges before all rows. */
+ * (2) A row change inside a deleted range is newer than that deletion, so the list has all ranges before all rows.
+ * (3) A third treap holds gaps: disjoint ranges of elements without a visible row. They are no changes. A page notes
+ *     one when it has passed many deletions in a row, and a put splits it. */
 enum side { BELOW, ABOVE };
 enum { VISIT_COST_BYTES = 32 }; /* charged for each row that a page passes, beside its size */
+enum { GAP_STEPS_MIN = 8 };     /* decides the work that entries are charged, so it belongs to the feature level */
 
 /* ---- the treaps ---- */
 
@@ -91,6 +94,131 @@ static struct overlay_change *first_in(struct overlay_change *tree, enum store_c
     return c != NULL && kv_range_has(range, place_of(&c->op).key) ? c : NULL;
 }
 
+static size_t op_bytes(const struct store_op *op)
+{
+    return op->row.key.size + op->row.sub.size + op->row.value.size + op->range.from.size + op->range.to.size;
+}
+
+static struct overlay_change *change_copy(const struct store_op *op)
+{
+    struct overlay_change *c = malloc(sizeof *c + op_bytes(op) + 1);
+    if (c == NULL) return NULL;
+    *c = (struct overlay_change){.op = *op};
+    struct kv_slice *parts[] = {&c->op.row.value, &c->op.row.sub, &c->op.range.from, &c->op.range.to, &c->op.row.key};
+    uint8_t *to = c->bytes;
+    for (size_t i = 0; i < sizeof parts / sizeof parts[0]; i++) {
+        if (parts[i]->size > 0) memcpy(to, parts[i]->data, parts[i]->size);
+        parts[i]->data = to;
+        to += parts[i]->size;
+    }
+    *to = 0; /* for range_of_row() */
+    return c;
+}
+
+/* A new change for the range and all that overlap it. */
+static struct overlay_change *range_joined(struct overlay_change *tree, enum store_class class, struct kv_range range)
+{
+    struct store_op joined = {.kind = STORE_DELETE_RANGE, .row.class = class, .range = range};
+    const struct overlay_change *low = first_in(tree, class, range, false);
+    const struct overlay_change *high = first_in(tree, class, range, true);
+    if (low != NULL && kv_slice_cmp(low->op.range.from, range.from) < 0) joined.range.from = low->op.range.from;
+    if (high != NULL && kv_slice_cmp(high->op.range.to, range.to) > 0) joined.range.to = high->op.range.to;
+    return change_copy(&joined);
+}
+
+static void tree_free(struct overlay_change *c)
+{
+    while (c != NULL) {
+        struct overlay_change *below = c->children[BELOW], *next = below != NULL ? below : c->children[ABOVE];
+        if (below == NULL) {
+            free(c);
+        } else { /* rotates it to the right */
+            c->children[BELOW] = below->children[ABOVE];
+            below->children[ABOVE] = c;
+        }
+        c = next;
+    }
+}
+
+/* ---- gaps ---- */
+
+struct walk { /* of one page */
+    struct overlay *o;
+    struct exec_page *page;
+    struct kv_range run; /* passed since the last visible row */
+    uint32_t run_steps;
+    struct overlay_change *replaced; /* gaps that the walk may still point into, by `next` */
+    bool is_out_of_memory;
+};
+
+/* Adds a gap, and moves those that it overlaps to *replaced. */
+static bool gap_add(struct overlay *o, struct kv_range range, struct overlay_change **replaced)
+{
+    if (is_empty(range)) return true;
+    struct overlay_change *c = range_joined(o->gaps, STORE_ELEMENTS, range), *old;
+    if (c == NULL) return false;
+    while ((old = first_in(o->gaps, STORE_ELEMENTS, range, false)) != NULL) {
+        tree_remove(&o->gaps, old);
+        old->next = *replaced;
+        *replaced = old;
+    }
+    c->priority = kv_random_next(&o->random);
+    tree_insert(&o->gaps, c);
+    return true;
+}
+
+/* A zero byte follows the key of a change, which gives the next possible key. */
+static struct kv_range range_of_row(const struct overlay_change *c)
+{
+    return (struct kv_range){c->op.row.key, {c->op.row.key.data, c->op.row.key.size + 1}};
+}
+
+static bool gap_split(struct overlay *o, const struct overlay_change *c)
+{
+    if (o->gaps == NULL || c->op.kind != STORE_PUT) return true;
+    struct kv_range row = range_of_row(c);
+    struct overlay_change *gap = first_in(o->gaps, c->op.row.class, row, false), *none = NULL;
+    if (gap == NULL) return true;
+    tree_remove(&o->gaps, gap);
+    bool ok = gap_add(o, (struct kv_range){gap->op.range.from, row.from}, &none) &&
+              gap_add(o, (struct kv_range){row.to, gap->op.range.to}, &none);
+    assert(none == NULL);
+    free(gap);
+    return ok;
+}
+
+static void run_end(struct walk *w)
+{
+    if (w->run_steps >= GAP_STEPS_MIN && !gap_add(w->o, w->run, &w->replaced)) w->is_out_of_memory = true;
+    w->run_steps = 0;
+}
+
+/* The walk has passed the part of `deleted` that lies in `bounds`. */
+static void run_extend(struct walk *w, struct kv_range deleted, struct kv_range bounds)
+{
+    if (!w->o->remembers_gaps || w->page->row_count == w->page->rows_max) return;
+    if (kv_slice_cmp(deleted.from, bounds.from) < 0) deleted.from = bounds.from;
+    if (kv_slice_cmp(deleted.to, bounds.to) > 0) deleted.to = bounds.to;
+    if (w->run_steps++ == 0) w->run = deleted;
+    else if (w->page->is_descending) w->run.from = deleted.from;
+    else w->run.to = deleted.to;
+}
+
+/* Returns true if *rest began in a gap, and now begins behind it. */
+static bool gap_skip(struct walk *w, struct kv_range *rest)
+{
+    bool is_descending = w->page->is_descending;
+    const struct overlay_change *c = first_in(w->o->gaps, STORE_ELEMENTS, *rest, is_descending);
+    if (c == NULL) return false;
+    struct kv_range gap = c->op.range;
+    if (is_descending ? kv_slice_cmp(gap.to, rest->to) < 0 : kv_slice_cmp(gap.from, rest->from) > 0) return false;
+    run_extend(w, gap, *rest);
+    if (is_descending) rest->to = gap.from;
+    else rest->from = gap.to;
+    w->o->touched_bytes += VISIT_COST_BYTES;
+    return true;
+}
+
 /* ---- reading ---- */
 
 static bool is_exhausted(const struct overlay *o)
@@ -138,9 +266,13 @@ static struct kv_range cut(struct kv_range *range, struct kv_range obstacle, boo
 }
 
 /* Adds the base's rows of a range without changed rows, skipping what is deleted. */
-static enum kv_err add_base_rows(struct overlay *o, struct exec_page *page, struct kv_range rest)
+static enum kv_err add_base_rows(struct walk *w, struct kv_range rest)
 {
+    struct overlay *o = w->o;
+    struct exec_page *page = w->page;
     while (o->base != NULL && page->row_count < page->rows_max && !is_empty(rest)) {
+        if (gap_skip(w, &rest)) continue;
+        struct kv_range bounds = rest;
         const struct overlay_change *deleted = first_in(o->ranges, STORE_ELEMENTS, rest, page->is_descending);
         struct exec_page part = {
             .range = cut(&rest, deleted != NULL ? deleted->op.range : (struct kv_range){rest.to, rest.from},
@@ -152,32 +284,47 @@ static enum kv_err add_base_rows(struct overlay *o, struct exec_page *page, stru
         if (err != KV_OK) return err;
         page->row_count += part.row_count;
         o->touched_bytes += VISIT_COST_BYTES;
+        if (part.row_count > 0) run_end(w);
         if (deleted == NULL) break;
+        run_extend(w, deleted->op.range, bounds);
     }
     return KV_OK;
 }
 
-static enum kv_err get_page(struct exec_state *s, struct exec_page *page)
+static enum kv_err add_rows(struct walk *w)
 {
-    struct overlay *o = container_of(s, struct overlay, state);
+    struct overlay *o = w->o;
+    struct exec_page *page = w->page;
     struct kv_range rest = page->range;
     page->row_count = 0;
     while (page->row_count < page->rows_max && !is_empty(rest)) {
         if (is_exhausted(o)) return o->hides_rows ? KV_OK : EXEC_EXHAUSTED;
+        if (gap_skip(w, &rest)) continue;
         const struct overlay_change *c = first_in(o->rows, STORE_ELEMENTS, rest, page->is_descending);
         struct kv_range before = rest;
-        if (c != NULL) { /* a zero byte follows its key, which gives the next possible key */
-            struct kv_slice key = c->op.row.key;
-            before = cut(&rest, (struct kv_range){key, {key.data, key.size + 1}}, page->is_descending);
-        }
-        enum kv_err err = add_base_rows(o, page, before);
+        if (c != NULL) before = cut(&rest, range_of_row(c), page->is_descending);
+        enum kv_err err = add_base_rows(w, before);
         if (err != KV_OK) return err;
         if (c == NULL) break;
+        if (c->op.kind == STORE_PUT) run_end(w);
+        else run_extend(w, range_of_row(c), page->range);
         if (c->op.kind == STORE_PUT && page->row_count < page->rows_max) page->rows[page->row_count++] = c->op.row;
         o->touched_bytes += VISIT_COST_BYTES;
     }
     for (uint32_t i = 0; i < page->row_count; i++) o->touched_bytes += VISIT_COST_BYTES + page->rows[i].value.size;
     return KV_OK;
+}
+
+static enum kv_err get_page(struct exec_state *s, struct exec_page *page)
+{
+    struct walk w = {.o = container_of(s, struct overlay, state), .page = page};
+    enum kv_err err = add_rows(&w);
+    run_end(&w);
+    for (struct overlay_change *c = w.replaced, *next; c != NULL; c = next) {
+        next = c->next;
+        free(c);
+    }
+    return w.is_out_of_memory ? KV_IO : err; /* without the gap, this replica would charge more work than others */
 }
 
 /* ---- changing ---- */
@@ -193,30 +340,10 @@ void overlay_clear(struct overlay *o)
         next = c->next;
         free(c);
     }
+    tree_free(o->gaps);
     uint64_t random = o->random;
     overlay_init(o, o->base);
     o->random = random;
-}
-
-static size_t op_bytes(const struct store_op *op)
-{
-    return op->row.key.size + op->row.sub.size + op->row.value.size + op->range.from.size + op->range.to.size;
-}
-
-static struct overlay_change *change_copy(const struct store_op *op)
-{
-    struct overlay_change *c = malloc(sizeof *c + op_bytes(op) + 1);
-    if (c == NULL) return NULL;
-    *c = (struct overlay_change){.op = *op};
-    struct kv_slice *parts[] = {&c->op.row.value, &c->op.row.sub, &c->op.range.from, &c->op.range.to, &c->op.row.key};
-    uint8_t *to = c->bytes;
-    for (size_t i = 0; i < sizeof parts / sizeof parts[0]; i++) {
-        if (parts[i]->size > 0) memcpy(to, parts[i]->data, parts[i]->size);
-        parts[i]->data = to;
-        to += parts[i]->size;
-    }
-    *to = 0; /* for get_page() */
-    return c;
 }
 
 static void drop(struct overlay *o, struct overlay_change *c)
@@ -244,12 +371,7 @@ static void add(struct overlay *o, struct overlay_change *c)
 static struct overlay_change *delete_range(struct overlay *o, enum store_class class, struct kv_range range)
 {
     assert(!is_empty(range));
-    struct store_op joined = {.kind = STORE_DELETE_RANGE, .row.class = class, .range = range};
-    const struct overlay_change *low = first_in(o->ranges, class, range, false);
-    const struct overlay_change *high = first_in(o->ranges, class, range, true);
-    if (low != NULL && kv_slice_cmp(low->op.range.from, range.from) < 0) joined.range.from = low->op.range.from;
-    if (high != NULL && kv_slice_cmp(high->op.range.to, range.to) > 0) joined.range.to = high->op.range.to;
-    struct overlay_change *c = change_copy(&joined), *old;
+    struct overlay_change *c = range_joined(o->ranges, class, range), *old;
     if (c == NULL) return NULL;
     while ((old = first_in(o->ranges, class, range, false)) != NULL) drop(o, old);
     while ((old = first_in(o->rows, class, range, false)) != NULL) drop(o, old);
@@ -261,7 +383,10 @@ struct overlay_change *overlay_apply(struct overlay *o, const struct store_op *o
 {
     if (op->kind == STORE_DELETE_RANGE) return delete_range(o, op->row.class, op->range);
     struct overlay_change *c = change_copy(op), *old = find(o->rows, &op->row);
-    if (c == NULL) return NULL;
+    if (c == NULL || !gap_split(o, c)) {
+        free(c);
+        return NULL;
+    }
     if (old != NULL) drop(o, old);
     add(o, c);
     return c;
@@ -279,6 +404,7 @@ bool overlay_take(struct overlay *o, struct overlay *from)
         }
         struct overlay_change *old = find(o->rows, &c->op.row);
         if (old != NULL) drop(o, old);
+        is_whole &= gap_split(o, c);
         add(o, c);
     }
     from->first = NULL;

@@ -21,8 +21,10 @@ struct overlay {
     uint64_t touched_bytes;               /* of all rows read and written so far: a measure of work */
     uint64_t touched_bytes_max;           /* beyond it reads return EXEC_EXHAUSTED; 0: no limit */
     bool hides_rows;                      /* beyond that limit reads find nothing instead */
+    bool remembers_gaps;                  /* pages pass a run of deletions only once; the base must not gain rows */
     uint64_t random;                      /* shapes its trees; seed it where clients choose the keys */
     struct overlay_change *rows, *ranges; /* private */
+    struct overlay_change *gaps;          /* private */
 };
 
 void overlay_init(struct overlay *o, struct exec_state *base);

@@ -385,6 +385,7 @@ enum kv_err txn_execute(const struct txn_plan *p, const struct exec *context, co
     overlay_init(&out->effects, context->state);
     out->effects.touched_bytes_max = server_limits.txn_work_bytes;
     out->effects.hides_rows = stops_late(context) || MUTANT(work_limit_hides_rows);
+    out->effects.remembers_gaps = context->feature >= 3;
     out->effects.random = context->seed;
     out->value.size_max = 2 * (size_t)server_limits.txn_reply_bytes; /* a command may return a value many times */
     struct txn_execution r = {.plan = p, .result = out, .x = exec_nested(context)};

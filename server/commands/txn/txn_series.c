@@ -5,6 +5,7 @@
 void txn_series_init(struct txn_series *s, struct exec_state *base, uint64_t seed)
 {
     overlay_init(&s->effects, base);
+    s->effects.remembers_gaps = true;
     s->effects.random = seed;
 }
 
