@@ -55,10 +55,17 @@ struct checkpoint_mark {               /* R8 */
 
 struct checkpoint_size { /* ranges in order, and disjoint */
     struct kv_range range;
+    uint32_t unit_bytes;     /* keys that agree in so many bytes cannot be separated; 0: any can */
+    uint64_t side_bytes_min; /* a middle with less on one side is of no use */
+    /* out */
     uint64_t bytes;       /* of keys and values in STORE_DATA, about */
     uint64_t other_bytes; /* the same in the other classes that are `is_sized` */
-    struct kv_key middle; /* inside of the range, about half of the bytes before it; size 0: none */
+    struct kv_key middle; /* inside of the range, where some class has the most on its lighter side; size 0: none */
+    uint64_t side_bytes;  /* on that side */
 };
+/* For implementations: moves the middle between two neighbouring keys of a class, if that is allowed and better. */
+void checkpoint_size_offer(struct checkpoint_size *of, struct kv_slice previous, struct kv_slice key,
+                           uint64_t bytes_before, uint64_t bytes_after);
 
 struct checkpoint_compaction { /* one step */
     uint64_t bytes_max;        /* to copy, about */

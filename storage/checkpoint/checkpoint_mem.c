@@ -388,43 +388,30 @@ static uint64_t mem_bytes(const struct checkpoint *c)
     return bytes;
 }
 
-static uint64_t other_bytes(const struct mem_version *v, struct kv_range range)
+/* Returns the bytes of the range in one class, and offers each place between its rows as the middle. */
+static uint64_t class_size(const struct mem_rows *rows, struct checkpoint_size *of)
 {
-    uint64_t bytes = 0;
-    for (int k = STORE_DATA + 1; k < STORE_CLASSES; k++) {
-        struct mem_place at = mem_rows_find(&v->classes[k], range.from, kv_slice(NULL, 0));
-        const struct mem_row *r;
-        while (row_classes[k].is_sized && (r = mem_rows_next(&v->classes[k], &at)) != NULL &&
-               kv_range_has(range, mem_key(r)))
-            bytes += r->key_size + r->value_size;
+    struct mem_place first = mem_rows_find(rows, of->range.from, kv_slice(NULL, 0)), at = first;
+    const struct mem_row *r, *previous = NULL;
+    uint64_t bytes = 0, before = 0;
+    while ((r = mem_rows_next(rows, &at)) != NULL && kv_range_has(of->range, mem_key(r)))
+        bytes += r->key_size + r->value_size;
+    for (at = first; before < bytes; previous = r) {
+        r = mem_rows_next(rows, &at);
+        if (previous != NULL) checkpoint_size_offer(of, mem_key(previous), mem_key(r), before, bytes - before);
+        before += r->key_size + r->value_size;
     }
     return bytes;
 }
 
 static enum kv_err mem_sizes(struct checkpoint *c, struct checkpoint_size *of, uint32_t count)
 {
-    const struct mem_rows *rows = &mem(c)->current->classes[STORE_DATA];
+    const struct mem_rows *classes = mem(c)->current->classes;
     for (uint32_t i = 0; i < count; i++) {
-        const struct mem_row *r;
-        uint64_t half = 0;
-        of[i].bytes = 0;
-        of[i].other_bytes = other_bytes(mem(c)->current, of[i].range);
-        of[i].middle.size = 0;
-        for (int pass = 0; pass < 2; pass++) {
-            struct mem_place at = mem_rows_find(rows, of[i].range.from, kv_slice(NULL, 0));
-            while ((r = mem_rows_next(rows, &at)) != NULL && kv_range_has(of[i].range, mem_key(r))) {
-                if (pass == 0) {
-                    of[i].bytes += r->key_size + r->value_size;
-                    continue;
-                }
-                if (2 * half >= of[i].bytes && kv_slice_cmp(mem_key(r), of[i].range.from) > 0 && r->key_size <= sizeof of[i].middle.bytes) {
-                    of[i].middle.size = (uint16_t)r->key_size;
-                    memcpy(of[i].middle.bytes, r->bytes, r->key_size);
-                    break;
-                }
-                half += r->key_size + r->value_size;
-            }
-        }
+        of[i].other_bytes = of[i].side_bytes = of[i].middle.size = 0;
+        of[i].bytes = class_size(&classes[STORE_DATA], &of[i]);
+        for (int k = STORE_DATA + 1; k < STORE_CLASSES; k++)
+            if (row_classes[k].is_sized) of[i].other_bytes += class_size(&classes[k], &of[i]);
     }
     return KV_OK;
 }

@@ -69,14 +69,16 @@ enum kv_err lmdb_sizes(struct checkpoint *c, struct checkpoint_size *of, uint32_
     enum kv_err err = other == NULL ? KV_NO_MEMORY : lmdb_size(file, row_classes[STORE_DATA].name, of, count);
     for (uint32_t i = 0; err == KV_OK && i < count; i++) {
         of[i].other_bytes = 0;
-        other[i].range = of[i].range;
+        other[i] = of[i];
     }
     for (int k = STORE_DATA + 1; err == KV_OK && k < STORE_CLASSES; k++) {
         if (!row_classes[k].is_sized) continue;
         err = lmdb_size(file, row_classes[k].name, other, count);
         for (uint32_t i = 0; err == KV_OK && i < count; i++) {
             of[i].other_bytes += other[i].bytes;
-            if (k == STORE_AP && of[i].middle.size == 0) of[i].middle = other[i].middle;
+            if (other[i].side_bytes <= of[i].side_bytes) continue;
+            of[i].middle = other[i].middle;
+            of[i].side_bytes = other[i].side_bytes;
         }
     }
     free(other);

@@ -19,6 +19,7 @@ enum {
     DB_BYTES = 48,
     META_BYTES = 136,
     DEPTH_MAX = 32,
+    MIDDLE_PAGES = 16, /* a middle is chosen among at least so many pages, or else among rows */
     PAGE_BRANCH = 0x01,
     PAGE_LEAF = 0x02,
     NODE_BIG = 0x01
@@ -192,12 +193,62 @@ static enum kv_err range_size(const struct file *f, const struct level *l, uint3
         err = leaf_bytes(f, l->pages[at].page, l->height, of->range, p, &bytes);
     }
     of->bytes = taken == 0 ? 0 : (uint64_t)((double)bytes / taken * count * leaves_each);
-    struct kv_slice middle = count < 2 ? kv_slice(NULL, 0) : l->pages[first + count / 2].key;
-    of->middle.size = 0;
-    if (middle.size > sizeof of->middle.bytes || middle.size == 0 || kv_slice_cmp(middle, of->range.from) <= 0 || !kv_range_has(of->range, middle))
-        return err;
-    of->middle.size = (uint16_t)middle.size;
-    memcpy(of->middle.bytes, middle.data, middle.size);
+    return err;
+}
+
+/* Narrows a level to the pages that may hold rows of the range. */
+static void level_narrow(struct level *l, struct kv_range range)
+{
+    uint32_t first = 0, end = 0;
+    while (first + 1 < l->count && kv_slice_cmp(l->pages[first + 1].key, range.from) <= 0) first++;
+    for (end = first; end < l->count && (range.to.size == 0 || kv_slice_cmp(l->pages[end].key, range.to) < 0);) end++;
+    l->count = end - first;
+    if (l->count > 0) memmove(l->pages, l->pages + first, l->count * sizeof *l->pages);
+}
+
+/* Large values lie outside the leaves, so a few leaves may hold much. */
+static enum kv_err middle_among_rows(const struct file *f, const struct level *leaves, struct page *p,
+                                     struct checkpoint_size *of)
+{
+    struct row_key previous = {0};
+    struct node n;
+    uint64_t bytes = 0, before = 0;
+    enum kv_err err = KV_OK;
+    for (uint32_t i = 0; err == KV_OK && i < leaves->count; i++)
+        err = leaf_bytes(f, leaves->pages[i].page, 1, of->range, p, &bytes);
+    for (uint32_t i = 0; err == KV_OK && i < leaves->count; i++) {
+        err = page_read(f, leaves->pages[i].page, p);
+        for (uint32_t k = 0; err == KV_OK && k < p->count; k++) {
+            err = node_read(p, k, &n);
+            if (err != KV_OK || !kv_range_has(of->range, n.key)) continue;
+            checkpoint_size_offer(of, row_key_slice(&previous), n.key, before, bytes - before);
+            row_key_set(&previous, n.key);
+            before += n.key.size + n.data_bytes;
+        }
+    }
+    return err;
+}
+
+/* Among level pages [first, end), or beneath them if they are few. */
+static enum kv_err range_middle(struct file *f, const struct level *above, uint32_t first, uint32_t end, struct page *p,
+                                struct checkpoint_size *of)
+{
+    of->side_bytes = of->middle.size = 0;
+    if (of->bytes == 0 || of->bytes < 2 * of->side_bytes_min) return KV_OK;
+    struct level l = {.height = above->height};
+    enum kv_err err = KV_OK;
+    for (uint32_t i = first; err == KV_OK && i < end; i++)
+        err = level_add(f, &l, above->pages[i].page, above->pages[i].key);
+    while (err == KV_OK && l.height > 1 && l.count < MIDDLE_PAGES) {
+        err = level_down(f, &l, p);
+        level_narrow(&l, of->range);
+    }
+    if (err == KV_OK && l.count < MIDDLE_PAGES) err = middle_among_rows(f, &l, p, of);
+    for (uint32_t i = 1; err == KV_OK && l.count >= MIDDLE_PAGES && i < l.count; i++) {
+        uint64_t before = of->bytes / l.count * i;
+        checkpoint_size_offer(of, l.pages[i - 1].key, l.pages[i].key, before, of->bytes - before);
+    }
+    free(l.pages);
     return err;
 }
 
@@ -217,6 +268,7 @@ static enum kv_err ranges_size(struct file *f, const struct db *db, struct page 
         uint32_t end = first;
         while (end < l.count && (r.to.size == 0 || kv_slice_cmp(l.pages[end].key, r.to) < 0)) end++;
         err = range_size(f, &l, first, end, leaves_each, reads, p, &of[i]);
+        if (err == KV_OK) err = range_middle(f, &l, first, end, p, &of[i]);
     }
     free(l.pages);
     return err;

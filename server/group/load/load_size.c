@@ -1,10 +1,12 @@
 #include <stdlib.h>
 
-#include "server/group/group.h"
 #include "server/cluster/map.h"
+#include "server/commands/collection/element_key.h"
+#include "server/group/group.h"
 
 /* Sizes are taken anew after each checkpoint, for all replicas here at once. */
 enum { SIZE_AGAIN_S = 5 };
+enum { SIDE_SHARE = 16 }; /* a split by size leaves at least this part of coordinator.split.bytes on each side */
 
 struct sized {
     uint32_t group, range_epoch;
@@ -74,7 +76,10 @@ static bool fill(struct sizing *s, struct worker *w)
                             .range_epoch = g->descriptor.range_epoch,
                             .from = g->descriptor.from,
                             .to = g->descriptor.to};
-        s->io.of[count++].range = (struct kv_range){kv_key_slice(&x->from), kv_key_slice(&x->to)};
+        size_t anchor_bytes = element_prefix_size((enum kv_key_kind)g->descriptor.kind) - ELEMENT_DIGEST_BYTES;
+        s->io.of[count++] = (struct checkpoint_size){.range = {kv_key_slice(&x->from), kv_key_slice(&x->to)},
+                                                     .unit_bytes = (uint32_t)anchor_bytes,
+                                                     .side_bytes_min = w->config->coordinator_split_bytes / SIDE_SHARE};
     }
     s->io.count = count;
     return true;

@@ -143,6 +143,35 @@ START_TEST(the_middle_halves_it)
 }
 END_TEST
 
+/* Collections: `rows[i]` elements whose keys begin with the letter 'a' + i, in a large file or alone. */
+START_TEST(the_middle_lies_between_collections)
+{
+    static const struct {
+        uint32_t rows[4], value_bytes;
+        const char *middle;
+    } cases[] = {{{900, 900, 900, 900}, 1000, "c"}, {{3, 3, 3, 3}, 100000, "c"}, {{9000, 700, 700, 0}, 100, "b"},
+                 {{700, 700, 9000, 0}, 100, "c"},   {{0, 9000, 0, 0}, 100, ""},  {{2, 9000, 2, 0}, 100, ""}};
+    static uint8_t value[100000];
+    struct fixture f;
+    open_fixture(&f);
+    ck_assert_int_eq(f.c->ops->begin(f.c), KV_OK);
+    for (uint32_t i = 0; i < 5; i++)
+        for (uint32_t n = 0; n < (i < 4 ? cases[_i / 2].rows[i] : 4000 * ((uint32_t)_i % 2)); n++) {
+            char key[16];
+            snprintf(key, sizeof key, "%c%08u", (int)('a' + i), n);
+            struct store_row row = {.class = STORE_ELEMENTS, .key = kv_str(key)};
+            row.value = kv_slice(value, i < 4 ? cases[_i / 2].value_bytes : 1900);
+            if (f.c->ops->put(f.c, &row) != KV_OK) ck_abort();
+        }
+    ck_assert_int_eq(f.c->ops->commit(f.c), KV_OK);
+    struct checkpoint_size size = {.range = {kv_str("a"), kv_str("e")}, .unit_bytes = 1, .side_bytes_min = 50000};
+    ck_assert_int_eq(f.c->ops->sizes(f.c, &size, 1), KV_OK);
+    ck_assert_msg(kv_slice_eq(kv_key_slice(&size.middle), kv_str(cases[_i / 2].middle)), "middle '%.*s'",
+                  (int)size.middle.size, size.middle.bytes);
+    close_fixture(&f);
+}
+END_TEST
+
 START_TEST(nothing_there_is_nothing)
 {
     struct fixture f;
@@ -191,6 +220,7 @@ int main(void)
     suite_add_tcase(suite, tc);
     tcase_add_loop_test(tc, sizes_are_near, 0, 6);
     tcase_add_test(tc, the_middle_halves_it);
+    tcase_add_loop_test(tc, the_middle_lies_between_collections, 0, 12);
     tcase_add_test(tc, nothing_there_is_nothing);
     tcase_add_test(tc, damaged_pages_end_it);
     tcase_set_timeout(tc, 60);
