@@ -330,6 +330,7 @@ void store_upkeep(struct store *s)
     if (s->poisoned) return;
     tally_step(s);
     expiry_step(s);
+    garbage_step(s);
     compaction_step(s);
     reclaim_step(s);
 }

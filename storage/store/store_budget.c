@@ -61,7 +61,8 @@ bool budget_wants_checkpoint(const struct store *s)
     uint64_t used = memtable_bytes(s->active), appended = log_bytes_appended(s->log) - s->log_bytes_cut;
     if (used >= smaller(budget_table_bytes(s, 0), table_bytes_for_transaction(s))) return true;
     /* A pause is the time to shorten the next restart, and to free the pages of deleted rows. */
-    if (b->is_idle && larger(used + b->deleted_bytes, appended / 4) >= TABLE_BYTES_MIN) return true;
+    if (b->is_idle && larger(used + b->deleted_bytes + b->garbage.bytes, appended / 4) >= BUDGET_IDLE_BYTES)
+        return true;
     if (appended == 0) return false;
     if (log_is_full(s->log)) return store_now(s) >= s->retry_ns;
     uint64_t log_max = s->o.checkpoint_bytes_log;
@@ -94,6 +95,7 @@ void budget_applied(struct store *s, struct group *g, const struct store_op *op,
 {
     struct budget *b = &s->budget;
     b->window_bytes += op->row.key.size + op->row.value.size;
+    b->garbage.has_grown |= op->row.class == STORE_ELEMENTS && op->kind != STORE_PUT;
     if (op->row.class == STORE_DEDUP || op->row.class == STORE_FEED) return; /* these share their pages */
     b->rows += new_rows;
     g->table_rows += new_rows;
@@ -103,7 +105,8 @@ void budget_applied(struct store *s, struct group *g, const struct store_op *op,
 void budget_cut(struct store *s)
 {
     struct budget *b = &s->budget;
-    b->rows = b->group_rows_max = b->deleted_bytes = 0;
+    b->rows = b->group_rows_max = b->deleted_bytes = b->garbage.bytes = 0;
+    b->garbage.has_grown = false;
     for (uint32_t i = 0; i < s->group_count; i++) s->ordered[i]->table_rows = 0;
     b->cut_ns = b->paced_ns = store_now(s);
     b->allowance = ceiling_bytes(s) / BURST_SHARE;

@@ -78,6 +78,14 @@ struct seen {
     struct seen_walk *walk;            /* on its way through the checkpoint, for `young` */
 };
 
+struct garbage {    /* store_garbage.c */
+    uint64_t bytes; /* of checkpointed elements that the active memtable deletes, at least */
+    uint64_t rest_until_ns;
+    bool has_grown, is_measuring; /* has_grown: perhaps, since the last pass began */
+};
+
+enum { BUDGET_IDLE_BYTES = 32 << 20 }; /* an idle store checkpoints once it has written or deleted so much */
+
 struct budget {                    /* store_budget.c */
     uint64_t state_bytes;          /* pages in use in the checkpoint */
     uint64_t rows, group_rows_max; /* in the active memtable: of all groups, of the busiest one */
@@ -87,6 +95,7 @@ struct budget {                    /* store_budget.c */
     uint64_t overdraft_bytes, overdraft_ns; /* while checkpoints fail: what apply may fill; when that rises next */
     uint64_t window_ns, window_bytes; /* applied since then */
     bool is_idle;
+    struct garbage garbage;
 };
 
 struct tallies { /* store_tally.c */
@@ -257,6 +266,9 @@ bool space_wants_checkpoint(const struct store *s);
 bool space_is_overdrawn(const struct store *s); /* the memtables hold all that their checkpoints have room for */
 void space_cut(struct store *s);                /* before the active table is frozen */
 void space_checkpointed(struct store *s);       /* or the checkpoint has failed */
+
+/* store_garbage.c */
+void garbage_step(struct store *s);
 
 /* store_reclaim.c */
 void reclaim_step(struct store *s);
