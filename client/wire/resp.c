@@ -285,8 +285,8 @@ void resp_put_set(struct kv_buf *b, size_t count)
 
 struct kv_slice resp_format_double(double v, char text[RESP_DOUBLE_BYTES])
 {
-    bool is_small_integer = v != 0 && v > -1e15 && v < 1e15 && v == (double)(int64_t)v; /* most scores; much faster */
-    if (is_small_integer) return kv_slice(text, kv_format_i64((int64_t)v, text));
+    bool is_integer = v > -1e17 && v < 1e17 && v == (double)(int64_t)v; /* most scores; much faster */
+    if (is_integer && (v != 0 || !signbit(v))) return kv_slice(text, kv_format_i64((int64_t)v, text));
     if (isinf(v)) return kv_str(v > 0 ? "inf" : "-inf");
     return kv_slice(text, (size_t)snprintf(text, RESP_DOUBLE_BYTES, "%.17g", v));
 }
