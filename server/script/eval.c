@@ -9,6 +9,10 @@
 
 /* EVAL and its relatives. A compiled script is kept in Lua's registry under its SHA-1. */
 static const char CHUNK_NAME[] = "@user_script";
+enum {
+    ALL_RUNS_FACTOR = 4, /* times limit.script_time, which bounds one execution */
+    MOOT_SHARE = 5       /* of the time that is left, for an execution that goes on after a miss */
+};
 
 struct scripts *scripts_create(struct worker *w)
 {
@@ -168,13 +172,17 @@ static bool take_shebang(struct script_run *r, struct kv_buf *out)
     return true;
 }
 
-static void refuse_late(const struct script_run *r, const struct watchdog_budget *time, struct kv_buf *out)
+static void refuse_late(const struct script_run *r, struct kv_buf *out)
 {
-    char runs[32] = "";
-    if (r->session != NULL && r->session->execution_count > 1)
-        (void)snprintf(runs, sizeof runs, " in %" PRIu32 " runs", r->session->execution_count);
-    resp_put_error(out, "ERR script ran for more than %" PRIu64 " ms (limit.script_time)%s (applied: no)",
-                   time->limit_ns / KV_MS(1), runs);
+    uint64_t limit_ns = r->scripts->w->config->script_time;
+    if (r->session != NULL && r->session->time.limit_ns < limit_ns)
+        resp_put_error(out,
+                       "ERR script ran for more than %" PRIu64 " ms (%d times limit.script_time) in %" PRIu32
+                       " runs (applied: no)",
+                       ALL_RUNS_FACTOR * limit_ns / KV_MS(1), ALL_RUNS_FACTOR, r->session->execution_count);
+    else
+        resp_put_error(out, "ERR script ran for more than %" PRIu64 " ms (limit.script_time) (applied: no)",
+                       limit_ns / KV_MS(1));
 }
 
 /* Appends the script's reply. KV_TOO_BIG: that names a limit. KV_CLOSED: the execution has ended, and there is none. */
@@ -193,7 +201,7 @@ static enum kv_err run_source(struct script_run *r, uint64_t seed, struct watchd
     enum sandbox_outcome outcome = sandbox_run(&s->sandbox, compile_and_call, r, time);
     if (r->is_compiled && !script_sources_add(&s->sources, &r->sha, whole)) outcome = SANDBOX_NODE_FULL;
     if (outcome == SANDBOX_RETURNED && !s->reply.failed) kv_buf_append_slice(out, kv_buf_slice(&s->reply));
-    else if (outcome == SANDBOX_NO_TIME) refuse_late(r, time, out);
+    else if (outcome == SANDBOX_NO_TIME) refuse_late(r, out);
     else if (outcome == SANDBOX_NO_MEMORY)
         resp_put_error(out, "ERR script needs more than %d MiB of memory (applied: no)",
                        SANDBOX_MEMORY_BYTES_MAX >> 20);
@@ -228,7 +236,7 @@ static enum kv_err evaluate(struct txn_scripts *runner, struct txn_execution *e,
                            .is_read_only = kv_op_info(eval->op)->kind == KV_OP_KIND_R,
                            .protocol = 2};
     if (!kv_op_has(eval->op, KV_CMD_BY_SHA)) {
-        r.sha = script_sha_of(r.source);
+        r.sha = script_sources_sha_of(&r.scripts->sources, r.source);
     } else if (!script_sha_parse(eval->args[0], &r.sha) ||
                !script_sources_find(&r.scripts->sources, &r.sha, &r.source)) {
         bool is_unsure = worker_event_now_ns(r.scripts->w) < r.scripts->rest_ns;
@@ -254,7 +262,12 @@ void script_session_init(struct script_session *s, struct scripts *scripts, uint
 void script_session_restart(struct script_session *s)
 {
     s->script_count = 0;
-    s->execution_count += s->time.used_ns < s->time.limit_ns;
+    s->earlier_ns += s->time.used_ns;
+    uint64_t one_ns = s->scripts->w->config->script_time, all_ns = ALL_RUNS_FACTOR * one_ns;
+    uint64_t left_ns = s->earlier_ns < all_ns ? all_ns - s->earlier_ns : 0;
+    s->time =
+        (struct watchdog_budget){.limit_ns = left_ns < one_ns ? left_ns : one_ns, .moot_ns = left_ns / MOOT_SHARE};
+    s->execution_count += left_ns > 0;
     kv_buf_clear(&s->messages);
 }
 

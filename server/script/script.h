@@ -18,7 +18,8 @@ struct script_session {
     /* private */
     struct scripts *scripts;
     uint32_t keyspace;
-    struct watchdog_budget time; /* of all executions */
+    struct watchdog_budget time; /* of this execution */
+    uint64_t earlier_ns;         /* used by those before */
     uint32_t execution_count;    /* that began with time left */
     uint32_t script_count;       /* run in this execution */
     struct kv_buf messages;      /* published in this execution: whether it is sharded, channel and payload, as RESP */

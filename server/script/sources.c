@@ -1,6 +1,5 @@
 #include "server/script/sources.h"
 
-#include <ctype.h>
 #include <openssl/sha.h>
 #include <sodium.h>
 #include <stdlib.h>
@@ -24,11 +23,21 @@ struct script_sha script_sha_of(struct kv_slice bytes)
     return sha;
 }
 
+struct script_sha script_sources_sha_of(const struct script_sources *s, struct kv_slice text)
+{
+    enum { RECENT_MAX = 16 };
+    const struct script_source *e = s->newest;
+    for (int i = 0; i < RECENT_MAX && e != NULL; i++, e = e->older)
+        if (kv_slice_eq(kv_slice(e->text, e->size), text)) return e->sha;
+    return script_sha_of(text);
+}
+
 bool script_sha_parse(struct kv_slice text, struct script_sha *out)
 {
     if (text.size != SCRIPT_SHA_BYTES) return false;
     *out = (struct script_sha){0};
-    for (size_t i = 0; i < text.size; i++) out->text[i] = (char)tolower(text.data[i]);
+    for (size_t i = 0; i < SCRIPT_SHA_BYTES; i++)
+        out->text[i] = (char)(text.data[i] >= 'A' && text.data[i] <= 'Z' ? text.data[i] - 'A' + 'a' : text.data[i]);
     return true;
 }
 

@@ -23,5 +23,7 @@ bool script_sources_add(struct script_sources *s, const struct script_sha *sha,
 /* Whether the catalog is known to have it too. */
 bool script_sources_is_stored(const struct script_sources *s, const struct script_sha *sha);
 void script_sources_set_stored(struct script_sources *s, const struct script_sha *sha);
+/* As script_sha_of(), but a source that ran recently is compared instead of hashed. */
+struct script_sha script_sources_sha_of(const struct script_sources *s, struct kv_slice text);
 void script_sources_clear(struct script_sources *s);
 #endif

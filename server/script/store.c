@@ -81,7 +81,7 @@ static enum errand_kind errand_for(struct scripts *s, const struct kv_txn_comman
     if (is_by_sha && !script_sources_find(&s->sources, sha, source)) return ERRAND_FETCH;
     if (is_by_sha && script_store_is_due(s)) return ERRAND_CHECK;
     if (kv_op_writes(eval->op) && source->size <= EVAL_BYTES_MAX && worker_event_now_ns(s->w) >= s->rest_ns) {
-        if (!is_by_sha) *sha = script_sha_of(*source);
+        if (!is_by_sha) *sha = script_sources_sha_of(&s->sources, *source);
         if (!script_sources_is_stored(&s->sources, sha)) return ERRAND_STORE;
     }
     return script_store_is_due(s) ? ERRAND_CHECK : ERRAND_NONE;

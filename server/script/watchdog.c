@@ -1,6 +1,7 @@
 #include "server/script/watchdog.h"
 
 #include <assert.h>
+#include <errno.h>
 #include <stdatomic.h>
 #include <unistd.h>
 
@@ -8,16 +9,48 @@
 #define sigev_notify_thread_id _sigev_un._tid /* glibc lacks the documented name */
 #endif
 
-enum { TICK_NS = 5000000, FAIR_SHARE = 5, MOOT_SHARE = 5 };
+enum { TICK_NS = 5000000, FAIR_SHARE = 5 };
 
 static _Thread_local struct watchdog *volatile running;
+static _Thread_local volatile sig_atomic_t is_ticking;
+static _Thread_local timer_t ticking; /* a thread of the simulator has several watchdogs */
+
+static uint64_t real_now_ns(void)
+{
+    struct timespec now;
+    (void)clock_gettime(CLOCK_MONOTONIC, &now);
+    return (uint64_t)now.tv_sec * 1000000000 + (uint64_t)now.tv_nsec;
+}
+
+/* A run begins anywhere between two ticks, so both the ticks and the clock give only upper bounds. */
+static uint64_t run_ns(const struct watchdog *w, uint64_t ticks)
+{
+    uint64_t elapsed_ns = real_now_ns() - w->began_ns;
+    return elapsed_ns < ticks * TICK_NS ? elapsed_ns : ticks * TICK_NS;
+}
+
+static void stop_ticking(void)
+{
+    if (is_ticking) (void)timer_settime(ticking, 0, &(struct itimerspec){0}, NULL);
+    is_ticking = false;
+}
+
+static void keep_ticking(const struct watchdog *w)
+{
+    if (is_ticking && ticking == w->timer) return;
+    stop_ticking();
+    ticking = w->timer;
+    atomic_signal_fence(memory_order_seq_cst);
+    is_ticking = true;
+    (void)timer_settime(ticking, 0, &(struct itimerspec){{0, TICK_NS}, {0, TICK_NS}}, NULL);
+}
 
 static bool is_spent(const struct watchdog *w)
 {
     const struct watchdog_budget *b = w->budget;
-    uint64_t used_ns = b->used_ns + (uint64_t)w->ticks * TICK_NS;
+    uint64_t used_ns = b->used_ns + (w->ticks > 0 ? run_ns(w, (uint64_t)w->ticks) : 0);
     if (used_ns >= b->limit_ns) return true;
-    if ((uint64_t)w->moot_ticks * TICK_NS >= (b->limit_ns - b->used_ns) / MOOT_SHARE && w->moot_ticks > 0) return true;
+    if (w->moot_ticks > 0 && run_ns(w, (uint64_t)w->moot_ticks) >= b->moot_ns) return true;
     return used_ns >= b->limit_ns / FAIR_SHARE && env_now_ns(w->env) - b->began_ns >= b->limit_ns;
 }
 
@@ -30,7 +63,12 @@ static void on_tick(int signal_number, siginfo_t *info, void *context)
 {
     (void)signal_number, (void)context;
     struct watchdog *w = running;
-    if (w == NULL) return;
+    if (w == NULL) {
+        int saved = errno;
+        stop_ticking();
+        errno = saved;
+        return;
+    }
     if (w->has_expired && w->shields == 0) watchdog_leave(w);
     w->ticks += 1 + info->si_overrun;
     if (w->budget->is_moot != NULL && *w->budget->is_moot != 0) w->moot_ticks += 1 + info->si_overrun;
@@ -55,6 +93,7 @@ bool watchdog_init(struct watchdog *w, struct env *env, void (*expire)(struct wa
 
 void watchdog_free(struct watchdog *w)
 {
+    if (ticking == w->timer) stop_ticking();
     (void)timer_delete(w->timer);
 }
 
@@ -64,15 +103,15 @@ bool watchdog_run(struct watchdog *w, struct watchdog_budget *budget, void (*fun
     w->budget = budget;
     w->has_expired = w->shields = w->ticks = w->moot_ticks = 0;
     if (is_spent(w)) return false;
+    w->began_ns = real_now_ns();
     if (sigsetjmp(w->escape, 0) == 0) {
-        running = w;
-        (void)timer_settime(w->timer, 0, &(struct itimerspec){{0, TICK_NS}, {0, TICK_NS}}, NULL);
+        atomic_signal_fence(memory_order_seq_cst);
+        running = w; /* first, so that no tick stops the timer any more */
+        keep_ticking(w);
         function(w);
     }
     running = NULL;
-    struct itimerspec left = {0};
-    (void)timer_settime(w->timer, 0, &(struct itimerspec){0}, &left);
-    budget->used_ns += ((uint64_t)w->ticks + 1) * TICK_NS - (uint64_t)left.it_value.tv_nsec;
+    budget->used_ns += run_ns(w, (uint64_t)w->ticks + 1);
     return !w->has_expired;
 }
 

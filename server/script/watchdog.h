@@ -11,7 +11,8 @@
  * little later is left by a jump. It must therefore own nothing but memory that the caller can drop, and shield all
  * other work, calls of malloc() above all.
  *
- * It measures processor time itself, outside client/env/env.h: simulated time stands still in an endless script. */
+ * It measures processor time itself, outside client/env/env.h: simulated time stands still in an endless script.
+ * Its timer keeps running between runs, so a short one makes no system call. The first tick outside a run stops it. */
 struct watchdog {
     void (*expire)(struct watchdog *w);         /* runs in a signal handler */
     volatile sig_atomic_t has_expired, shields; /* read only */
@@ -20,6 +21,7 @@ struct watchdog {
     struct watchdog_budget *budget;
     timer_t timer;
     sigjmp_buf escape;
+    uint64_t began_ns; /* of this run, on the real clock */
     volatile sig_atomic_t ticks, moot_ticks;
 };
 
@@ -28,8 +30,9 @@ struct watchdog {
 struct watchdog_budget {
     uint64_t limit_ns, began_ns;
     uint64_t used_ns; /* of the processor */
-    /* May be NULL. Not zero: the run will be repeated, so it may go on for only a fifth of the time that is left. */
+    /* May be NULL. Not zero: the run will be repeated, so it may go on for only `moot_ns`. */
     const volatile uint32_t *is_moot;
+    uint64_t moot_ns;
 };
 
 bool watchdog_init(struct watchdog *w, struct env *env, void (*expire)(struct watchdog *w)); /* false: no timer */
