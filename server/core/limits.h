@@ -33,6 +33,8 @@ enum { GROUP_WORK_PER_TICK = 256 << 10 };
     X(script_store_count, 10000, 2, "stored scripts of SCRIPT LOAD; of EVAL")                                          \
     X(script_store_bytes, 16 << 20, 4096, "the sources of those")                                                      \
     X(element_page_rows, 64, 1, "elements that a cursor reads at a time")                                              \
+    X(overlay_gap_steps, 8, 1, "deletions of its own that a transaction passes before it notes a gap")                 \
+    X(store_shadow_steps, 16, 2, "hidden rows that a read passes before it notes a shadowed range")                    \
     X(fetch_ahead_elements, 48, 0, "a collection whose elements are sent with its head")                               \
     X(fetch_ahead_bytes, 16 << 10, 1, "elements that are sent with a head")                                            \
     X(fetch_first_bytes, 8 << 10, 4, "read-ahead in the first fetch from a collection")                                \

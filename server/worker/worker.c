@@ -162,6 +162,7 @@ enum kv_err worker_create(const struct worker_options *o, struct worker **out, c
                                .memtable_bytes_max = o->config->storage_memtable / share,
                                .transaction_bytes_max = o->config->memory / 4 / share,
                                .dedup_retention_ms = KV_DEDUP_MS,
+                               .shadow_steps = server_limits.store_shadow_steps,
                                .is_original = nodes_are_one(w),
                                .reserve_bytes = o->config->storage_reserve / share,
                                .log = {.segment_bytes = o->config->storage_segment,

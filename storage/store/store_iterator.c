@@ -2,6 +2,7 @@
 
 #include <assert.h>
 
+#include "client/base/mutant.h"
 #include "storage/store/store_impl.h"
 
 /* A merge of up to three layers.
@@ -10,7 +11,7 @@
  *     A layer seeks past such a range instead of reading through it.
  * (3) A long run of hidden rows becomes a shadowed range of the active memtable. That stays true while the table
  *     lives, because writes go above it and a checkpoint only moves rows down. Only an install adds rows beneath it. */
-enum { SHADOW_STEPS_MIN = 16 };
+enum { SHADOW_STEPS_DEFAULT = 16 };
 
 static void fail(struct store_iterator *it, enum kv_err err)
 {
@@ -97,7 +98,8 @@ static void run_end(struct store_iterator *it)
 {
     bool ascends = it->order == STORE_ASCENDING;
     struct kv_range run = {ascends ? it->run_first : it->run_last, ascends ? it->run_last : it->run_first};
-    if (it->run_steps >= SHADOW_STEPS_MIN && it->err == KV_OK) memtable_shadow(it->layers[0].table, it->class, run);
+    uint32_t steps_min = it->store->o.shadow_steps != 0 ? it->store->o.shadow_steps : SHADOW_STEPS_DEFAULT;
+    if (it->run_steps >= steps_min && it->err == KV_OK) memtable_shadow(it->layers[0].table, it->class, run);
     it->run_steps = 0;
 }
 
@@ -135,7 +137,7 @@ enum kv_err store_iterator_next(struct store_iterator *it, struct store_row *row
             it->run_last = key;
             continue;
         }
-        if (front != it->layers) run_end(it);
+        if (front != it->layers && !MUTANT(shadow_spans_row)) run_end(it);
         *row = front->row;
         for (struct store_layer *l = front; l != it->layers + it->layer_count; l++)
             if (l->has_row && kv_slice_eq(l->row.key, key)) layer_step(it, l);

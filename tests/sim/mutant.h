@@ -37,7 +37,9 @@
     X(dedup_not_asked, "a retried write is executed once more")                                                        \
     X(feed_read_past_lock, "a feed reader says it has caught up while a committed transaction is unresolved")          \
     X(feed_span_ignored, "after a merge, both spans of a cursor report the events of the whole segment")               \
+    X(gap_hides_put, "a transaction's put does not split the gap that it falls into")                                  \
     X(invalidation_overtakes, "an invalidation is sent before the reply of a read that it outdates")                   \
+    X(shadow_spans_row, "a shadowed range goes on past a visible row of an older layer")                               \
     X(tracking_never_flushes, "caching clients are not told of a flush, a split or a new leader")                      \
     X(feed_tail_skipped, "the last page of a closed feed segment is not delivered")                                    \
     X(fetch_gap_ends_page, "a coordinator takes the end of its fetched rows for the end of the collection")            \

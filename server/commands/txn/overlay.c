@@ -3,6 +3,8 @@
 #include <stdlib.h>
 
 #include "client/base/hash.h"
+#include "client/base/mutant.h"
+#include "server/core/limits.h"
 
 /* Changed rows and deleted ranges are each kept in a treap (Seidel and Aragon, 1996), ordered by class, key and sub.
  * Invariants:
@@ -12,7 +14,6 @@
  *     one when it has passed many deletions in a row, and a put splits it. */
 enum side { BELOW, ABOVE };
 enum { VISIT_COST_BYTES = 32 }; /* charged for each row that a page passes, beside its size */
-enum { GAP_STEPS_MIN = 8 };     /* decides the work that entries are charged, so it belongs to the feature level */
 
 /* ---- the treaps ---- */
 
@@ -175,7 +176,7 @@ static struct kv_range range_of_row(const struct overlay_change *c)
 
 static bool gap_split(struct overlay *o, const struct overlay_change *c)
 {
-    if (o->gaps == NULL || c->op.kind != STORE_PUT) return true;
+    if (o->gaps == NULL || c->op.kind != STORE_PUT || MUTANT(gap_hides_put)) return true;
     struct kv_range row = range_of_row(c);
     struct overlay_change *gap = first_in(o->gaps, c->op.row.class, row, false), *none = NULL;
     if (gap == NULL) return true;
@@ -189,7 +190,8 @@ static bool gap_split(struct overlay *o, const struct overlay_change *c)
 
 static void run_end(struct walk *w)
 {
-    if (w->run_steps >= GAP_STEPS_MIN && !gap_add(w->o, w->run, &w->replaced)) w->is_out_of_memory = true;
+    bool is_long = w->run_steps >= server_limits.overlay_gap_steps;
+    if (is_long && !gap_add(w->o, w->run, &w->replaced)) w->is_out_of_memory = true;
     w->run_steps = 0;
 }
 

@@ -1,6 +1,7 @@
 #include "client/base/endian.h"
 #include "client/base/hash.h"
 #include "server/commands/txn/overlay.h"
+#include "server/core/limits.h"
 #include "tests/unit/unit.h"
 
 /* Pages of an overlay after many deletions: what they return, and how much work they are charged. Keys are numbers. */
@@ -71,6 +72,7 @@ START_TEST(pages_agree_with_the_model)
     for (uint64_t round = 0; round < 40; round++) {
         seed = round;
         begin(round % 8 != 0);
+        server_limits.overlay_gap_steps = 1 + below(server_limits_default.overlay_gap_steps);
         for (uint32_t k = 0; k < KEYS; k += 1 + below(3)) change(&base, STORE_PUT, k, 0);
         for (int step = 0; step < 400; step++) {
             struct overlay request;
@@ -87,6 +89,7 @@ START_TEST(pages_agree_with_the_model)
         }
         end();
     }
+    server_limits = server_limits_default;
 }
 END_TEST
 

@@ -105,6 +105,7 @@ START_TEST(reads_agree_with_the_model)
 {
     uint32_t keys = _i % 2 == 0 ? 400 : 6000;
     n.seed = (uint64_t)_i;
+    n.store->o.shadow_steps = _i < 4 ? 0 : 2;
     for (int step = 0; step < 2500; step++) {
         uint32_t what = below(100), from = below(keys), to = from + 1 + below(below(4) == 0 ? keys / 4 : 8);
         uint32_t stride = below(3) == 0 ? 1 + below(3) : 1;
