@@ -49,6 +49,12 @@ struct exec_place { /* where new partitions may live: what partition 0's descrip
     uint64_t dedup_retention_ms;
 };
 
+struct exec_unranked { /* a sorted set that needs KVRANKSTEP (group/ranking.h) */
+    bool is_set;
+    uint32_t keyspace;
+    struct kv_buf key;
+};
+
 struct exec {
     /* in */
     struct exec_state *state;
@@ -72,6 +78,7 @@ struct exec {
     const void *is_cut_context;
     bool reaches_all_keys;             /* the state is a coordinator's, and not one partition's */
     struct exec_events *events;        /* writes add to these (events.h); NULL: nobody listens */
+    struct exec_unranked *unranked;    /* any command may set it; no result depends on it; may be NULL */
     /* out */
     struct store_op *ops; /* writes: changes in order; points into memory owned by this struct */
     uint32_t op_count, op_capacity;
@@ -83,6 +90,7 @@ struct exec {
     struct kv_arena born_memory;   /* private: what they borrow; until the next run */
     struct kv_arena scratch;       /* private: what one command needs while it runs */
     uint32_t work;                 /* of this run: elements read, or what takes as long */
+    uint32_t rank_pages;           /* private: read to cut leaves of rank trees, in all runs at a coordinator */
     uint64_t read_bytes;           /* private: exec_charge() */
     bool is_metered;               /* private: read_bytes has a limit */
     struct exec_long_key *long_keys; /* private: those this run has encoded, newest first */

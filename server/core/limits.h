@@ -35,6 +35,10 @@ enum { GROUP_WORK_PER_TICK = 256 << 10 };
     X(element_page_rows, 64, 1, "elements that a cursor reads at a time")                                              \
     X(overlay_gap_steps, 8, 1, "deletions of its own that a transaction passes before it notes a gap")                 \
     X(store_shadow_steps, 16, 2, "hidden rows that a read passes before it notes a shadowed range")                    \
+    X(rank_leaf_members, 48, 1, "a leaf of a rank tree, and a sorted set without a tree")                              \
+    X(rank_node_children, 48, 4, "a node of a rank tree")                                                              \
+    X(rank_pending_bytes, 400, 0, "changes that wait in the head of a sorted set for its rank tree")                   \
+    X(rank_step_rows, 16384, 1, "rows that one KVRANKSTEP reads to cut oversized leaves")                              \
     X(fetch_ahead_elements, 48, 0, "a collection whose elements are sent with its head")                               \
     X(fetch_ahead_bytes, 16 << 10, 1, "elements that are sent with a head")                                            \
     X(fetch_first_bytes, 8 << 10, 4, "read-ahead in the first fetch from a collection")                                \

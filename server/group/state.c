@@ -46,6 +46,7 @@ bool replicas_init(struct worker *w)
     w->replicas->exec_state.get_row = exec_get_any;
     w->replicas->exec_state.get_page = exec_get_page;
     w->replicas->exec_state.may_have_elements = exec_may_have_elements;
+    w->replicas->exec.unranked = &w->replicas->ranking.wanted;
     kv_arena_init(&w->replicas->arena, 64 << 20);
     w->replicas->foresight = foresight_create();
     return w->replicas->foresight != NULL;
@@ -55,6 +56,7 @@ void replicas_free(struct worker *w)
 {
     if (w->replicas == NULL) return;
     exec_free(&w->replicas->exec);
+    kv_buf_free(&w->replicas->ranking.wanted.key);
     kv_buf_free(&w->replicas->exec_reply);
     kv_buf_free(&w->replicas->exec_rows);
     kv_arena_free(&w->replicas->arena);

@@ -3,6 +3,7 @@
 #include "server/commands/exec.h"
 #include "server/core/node.h"
 #include "server/group/load/load.h"
+#include "server/group/ranking.h"
 #include "server/group/stall.h"
 
 /* The state that the Raft groups of one worker share: worker.replicas. */
@@ -12,6 +13,7 @@ struct group_state {
     uint64_t lives;                       /* groups opened so far */
     uint32_t look_cursor;                 /* over `groups`: which quiet ones are looked at next */
     enum kv_err room;    /* for another write here, as of the beginning of the turn: room_look() */
+    struct ranking ranking;
     bool is_fenced;      /* a backup pauses writes (backup/backup.h) */
     bool has_full;       /* some node's disk is, this one's included, as of the last tick */
     struct kv_slab appends;             /* on their way to the disk (group_log.c) */

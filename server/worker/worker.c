@@ -317,6 +317,7 @@ static void tick(struct env_timer *t)
     store_upkeep(w->store);
     quarantine_tick(w, now);
     expiry_tick(w, now);
+    ranking_tick(w, now);
     compact_tick(w);
     backup_tick(w, now);
     load_tick(w, now);

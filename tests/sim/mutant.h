@@ -57,6 +57,7 @@
     X(maybe_said_no, "a write given up after it was proposed is said not to be applied")                               \
     X(move_in_one_step, "a replica is swapped at once, before the new one caught up and without joint")                \
     X(range_delete_repeated, "a checkpoint repeats a range delete over the rows written after it")                     \
+    X(rank_cut_misses_own, "a leaf of a rank tree is cut without the members that the command itself adds")            \
     X(read_before_own_term, "a new leader reads before an entry of its term is committed")                             \
     X(read_unconfirmed, "a ReadIndex is answered without asking a quorum: a deposed leader reads")                     \
     X(read_without_lease, "a leader reads whether its lease holds or not")                                             \

@@ -5,6 +5,7 @@
 
 #include "client/base/endian.h"
 #include "server/commands/collection/collection.h"
+#include "tests/sim/rank_check.h"
 
 enum { WORD_BYTES = 8, GROUP_PENDING_WORD = 4, GROUP_CONSUMERS_WORD = 5, SHOWN_BYTES = 16 };
 
@@ -31,6 +32,7 @@ struct row_check_head {
     char name[SHOWN_BYTES + 16];
     uint64_t first; /* of a list */
     uint64_t expected[ROW_KIND_COUNT], found[ROW_KIND_COUNT];
+    struct rank_check tree;
 };
 
 #define VIOLATION(c, ...) ((c)->why[0] == '\0' ? (void)snprintf((c)->why, sizeof(c)->why, __VA_ARGS__) : (void)0)
@@ -56,6 +58,7 @@ static void add_head(struct row_check *c, struct kv_slice key, const struct valu
     for (size_t i = 0; i < sizeof head.words / sizeof head.words[0]; i++) head.words[i] = word_at(v->payload, i);
     *h = (struct row_check_head){.first = head.first};
     element_prefix(c->kind, key, &h->prefix);
+    rank_check_head(&h->tree, v);
     struct kv_slice user_key = value_user_key(c->kind, key, v);
     size_t shown = user_key.size < SHOWN_BYTES ? user_key.size : SHOWN_BYTES;
     (void)snprintf(h->name, sizeof h->name, "%s %s%.*s", value_type_name(v->type), shown < user_key.size ? ".." : "",
@@ -83,6 +86,8 @@ static enum row_kind kind_of(struct kv_slice tail)
 
 static void add_element(struct row_check *c, struct row_check_head *h, struct kv_slice tail, struct kv_slice payload)
 {
+    rank_check_add(&h->tree, tail, payload);
+    if (element_is_derived(tail)) return;
     enum row_kind kind = kind_of(tail);
     h->found[kind]++;
     if (kind == ROW_POSITION) {
@@ -121,7 +126,9 @@ void row_check_add(struct row_check *c, const struct store_row *row)
 bool row_check_end(struct row_check *c)
 {
     for (uint32_t i = 0; i < c->head_count; i++) {
-        const struct row_check_head *h = &c->heads[i];
+        struct row_check_head *h = &c->heads[i];
+        const char *why = rank_check_end(&h->tree);
+        if (why != NULL) VIOLATION(c, "the rank tree of %s %s", h->name, why);
         for (uint32_t k = 0; k < ROW_KIND_COUNT; k++)
             if (h->found[k] != h->expected[k])
                 VIOLATION(c, "%s has %llu %s rows, and counts %llu", h->name, (unsigned long long)h->found[k],

@@ -5,7 +5,8 @@
 /* Checks the rows of one CP partition against the layout of collections, without running a command:
  * (1) Every element row belongs to a key of this partition that holds a collection.
  * (2) Every collection has the rows that its head counts, and no others.
- * (3) No boundary of the partition can separate a collection from its elements. */
+ * (3) No boundary of the partition can separate a collection from its elements.
+ * (4) The rank tree of a sorted set agrees with its members (rank_check.h). */
 struct row_check { /* set `kind` and `range`, and zero the rest */
     enum kv_key_kind kind;
     struct kv_range range;

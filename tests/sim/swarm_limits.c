@@ -26,6 +26,13 @@ void swarm_limits_shrink(struct swarm *w)
     if (value != 0 && value < (standard)) server_limits.name = (uint32_t)value;
     SERVER_LIMITS(X)
 #undef X
+    value = kv_hash64(kv_str("rank trees"), w->o.seed);
+    if (value % 2 == 0) { /* generated sorted sets have few members, so their trees need all three to be small */
+        server_limits.rank_leaf_members = 1 + (uint32_t)(value / 2 % 3);
+        server_limits.rank_node_children = server_limits_least.rank_node_children;
+        server_limits.rank_pending_bytes = 20 * (uint32_t)(value / 6 % 3);
+        sim_note(w->sim, NULL, "limit rank_leaf_members = %u, with tiny nodes", server_limits.rank_leaf_members);
+    }
     struct swarm_plan *p = &w->plan;
     p->queue_max = draw(w, "limit.queue", 16);
     p->requests_max = draw(w, "limit.requests", 1);

@@ -7,8 +7,9 @@
 #include "client/base/hash.h"
 #include "client/base/text.h"
 #include "server/backup/ap_catalog.h"
-#include "server/commands/collection/element_key.h"
 #include "server/commands/catalog/exec_directory.h"
+#include "server/commands/collection/element_key.h"
+#include "server/commands/collection/element_shape.h"
 #include "tools/kvctl/backup/backup_dir.h"
 #include "tools/kvlog/salvage.h"
 
@@ -278,9 +279,17 @@ static void collection_lose(struct saving *x, struct kv_slice element)
     (void)memtable_delete(x->heads, &(struct store_row){STORE_DATA, .key = key}); /* in place */
 }
 
+static bool is_derived(struct saving *x, struct kv_slice element)
+{
+    enum kv_key_kind kind;
+    if (row_keyspace(x, element, &kind) == NULL || element.size < element_prefix_size(kind)) return false;
+    size_t skipped = element_prefix_size(kind);
+    return element_is_derived(kv_slice(element.data + skipped, element.size - skipped));
+}
+
 static bool element_check(void *context, struct kv_slice key, struct kv_slice row)
 {
-    if (!row_is_intact(STORE_ELEMENTS, key, row)) collection_lose(context, key);
+    if (!row_is_intact(STORE_ELEMENTS, key, row) && !is_derived(context, key)) collection_lose(context, key);
     return true;
 }
 
@@ -300,6 +309,7 @@ static bool element_row(void *context, struct kv_slice element, struct kv_slice 
     struct saving *x = context;
     struct kv_slice key, payload;
     enum kv_key_kind kind = KV_KEY_HASH;
+    if (is_derived(x, element)) return true;
     if (!head_of(x, element, &key) || row_unseal(element, row, &payload) != KV_OK) return true;
     const struct kv_keyspace *k = row_keyspace(x, element, &kind);
     struct kv_slice head_row;
@@ -336,6 +346,7 @@ static enum kv_err heads_write(struct saving *x)
         const struct kv_keyspace *k = row_keyspace(x, row.key, &kind);
         if (deleted || k == NULL) continue;
         value_peek(row.value, &v);
+        v.payload.size -= head_tail(&v).size;
         backup_put_value(&x->record, value_user_key(kind, row.key, &v), &v);
         ok = record_write(x, k);
     }

@@ -127,6 +127,8 @@
 #define KV_TABLE_STORAGE(X) \
     /* keys: removes the rows of those that have expired */ \
     X(KVEXPIRE, 124, W, 1, -1, 1, -1, 1, kvexpire, NONE, 2, WRITE, KEYS, MULTI) \
+    /* key: one bounded step in building the rank tree of a sorted set */ \
+    X(KVRANKSTEP, 157, W, 1, 1, 1, 1, 1, kvrankstep, NONE, 3, WRITE, KEYS, ADDS, MULTI, ELEMENTS) \
     /* worker, [START]: the state of its compaction, as JSON */ \
     X(KVCOMPACT, 125, A, 1, 2, 0, 0, 0, none, NONE, 2, ADMIN, NODE, SAMPLED, POLLS) \
     /* worker, step, id, ..: server/backup/backup.h */ \

@@ -83,6 +83,7 @@ static void init(struct collection *c, struct exec *x, enum value_type type, boo
     if (!exists) return;
     struct kv_slice payload = c->entry.value.payload;
     c->flags = c->entry.value.flags;
+    c->tail = head_tail(&c->entry.value);
     for (size_t i = 0; i < head_words(type) && (i + 1) * WORD_BYTES <= payload.size; i++)
         c->head.words[i] = le64_get(payload.data + i * WORD_BYTES);
 }
@@ -153,14 +154,17 @@ void collection_save(struct collection *c)
 void collection_save_until(struct collection *c, uint64_t expire_ms)
 {
     if (!c->is_changed || !reply_fits(c->x) || !begin_write(c)) return;
+    if (c->before_save != NULL) c->before_save(c);
     if (c->head.count == 0 && c->type != VALUE_STREAM) {
         exec_delete_row(c->x, &c->entry.key);
         return;
     }
-    uint8_t bytes[sizeof c->head];
+    uint8_t bytes[sizeof c->head + HEAD_TAIL_BYTES_MAX];
     size_t count = head_words(c->type);
     for (size_t i = 0; i < count; i++) le64_put(bytes + i * WORD_BYTES, c->head.words[i]);
     struct value head = {.type = c->type, .flags = c->flags, .payload = kv_slice(bytes, count * WORD_BYTES)};
+    if (c->tail.size > 0) memcpy(bytes + head.payload.size, c->tail.data, c->tail.size);
+    head.payload.size += c->tail.size;
     head.expire_ms = expire_ms;
     exec_put_row(c->x, &c->entry.key, &head);
 }

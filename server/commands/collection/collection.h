@@ -51,6 +51,9 @@ struct collection {
     bool is_changed; /* set by every write of an element; set it after a change to the head alone */
     uint8_t flags;
     union collection_head head; /* zero if it does not exist */
+    struct kv_slice tail;       /* saved behind the head's words: the state of a sorted set's rank tree */
+    void (*before_save)(struct collection *c); /* adds derived rows, and may set `tail` */
+    struct zset_note *notes;                   /* for that function (zset_tree.h) */
     /* private */
     struct exec_entry entry;
     bool is_writable;

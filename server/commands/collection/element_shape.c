@@ -38,6 +38,7 @@ static struct shape shape_of(enum value_type type, struct kv_slice suffix)
     switch ((enum element_tag)suffix.data[0]) {
     case TAG_MEMBER: return shape_of_member(type);
     case TAG_SCORE: return (struct shape){1 + WORD_BYTES, true, MEMBER_SCORE_BYTES, MEMBER_SCORE_BYTES};
+    case TAG_TREE: return (struct shape){1 + WORD_BYTES, false, 0, SIZE_MAX};
     case TAG_POSITION: return (struct shape){1 + WORD_BYTES, false, 0, SIZE_MAX};
     case TAG_ENTRY: return (struct shape){1 + STREAM_ID_BYTES, false, 0, SIZE_MAX};
     case TAG_GROUP: return (struct shape){1, true, (size_t)GROUP_WORDS * WORD_BYTES, SIZE_MAX};
@@ -60,4 +61,17 @@ bool element_is_well_formed(enum value_type type, struct kv_slice suffix, struct
         payload_bytes -= le32_get(value.data);
     }
     return payload_bytes >= shape.payload_bytes_min && payload_bytes <= shape.payload_bytes_max;
+}
+
+bool element_is_derived(struct kv_slice suffix)
+{
+    return suffix.size == 1 + WORD_BYTES && suffix.data[0] == TAG_TREE;
+}
+
+struct kv_slice head_tail(const struct value *head)
+{
+    enum { ZSET_WORDS_BYTES = 3 * WORD_BYTES };
+    size_t size = head->payload.size > ZSET_WORDS_BYTES ? head->payload.size - ZSET_WORDS_BYTES : 0;
+    if (head->type != VALUE_ZSET || size == 0 || size > HEAD_TAIL_BYTES_MAX) return kv_slice(NULL, 0);
+    return kv_slice(head->payload.data + ZSET_WORDS_BYTES, size);
 }

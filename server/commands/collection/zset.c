@@ -3,8 +3,10 @@
 #include <stdlib.h>
 
 #include "client/base/endian.h"
+#include "server/commands/collection/zset_tree.h"
 
-enum { SORTABLE_BYTES = 8 };
+/* Rows that agree in the first TIE_BYTES of their position are tied: they are stored in the order of their digests. */
+enum { SORTABLE_BYTES = ZSET_SORTABLE_BYTES, TIE_BYTES = SORTABLE_BYTES + ELEMENT_NAME_BYTES };
 
 static uint64_t bits_of(double score)
 {
@@ -26,12 +28,19 @@ static void score_key(struct collection *c, uint64_t sortable, struct element_ke
     element_key_add_u64(out, sortable);
 }
 
+static struct kv_slice position_of(const struct collection *c, const struct element_key *key)
+{
+    size_t skipped = c->prefix_size + 1u;
+    return kv_slice(key->bytes + skipped, key->size - skipped);
+}
+
 static void unindex(struct collection *c, struct kv_slice name, double score)
 {
     struct element_key key;
     score_key(c, zset_sortable(score), &key);
     element_key_add_name(&key, name);
     element_delete(c, &key);
+    zset_tree_note(c, position_of(c, &key), -1);
 }
 
 void zset_put(struct collection *c, struct kv_slice name, double score, const double *old)
@@ -50,6 +59,7 @@ void zset_put(struct collection *c, struct kv_slice name, double score, const do
     score_key(c, sortable, &key);
     element_key_add_name(&key, name);
     element_put(c, &key, kv_slice(payload, sizeof payload), kv_slice(NULL, 0));
+    zset_tree_note(c, position_of(c, &key), 1);
 }
 
 void zset_remove(struct collection *c, struct member m)
@@ -103,7 +113,7 @@ static struct member member_of(struct element e)
 
 static bool is_shortened(const struct element *e)
 {
-    return e->subkey.size > SORTABLE_BYTES + ELEMENT_NAME_BYTES;
+    return e->subkey.size > TIE_BYTES;
 }
 
 /* Rows that differ only in the digest of their name are in no useful order, so all are read and sorted. */
@@ -116,8 +126,7 @@ static void read_tied(struct zset_cursor *cursor, struct element first)
     do {
         members_append(x, &cursor->tied, member_of(*e));
         cursor->has_ahead = element_next(&cursor->rows, e);
-    } while (cursor->has_ahead && is_shortened(e) &&
-             memcmp(e->subkey.data, first.subkey.data, SORTABLE_BYTES + ELEMENT_NAME_BYTES) == 0);
+    } while (cursor->has_ahead && is_shortened(e) && memcmp(e->subkey.data, first.subkey.data, TIE_BYTES) == 0);
     members_sort_by_name(cursor->tied);
     if (!cursor->rows.is_descending) members_reverse(cursor->tied); /* they are taken from the back */
 }
@@ -136,6 +145,53 @@ bool zset_next(struct zset_cursor *cursor, struct member *out)
     return true;
 }
 
+bool zset_has_ranks(struct collection *c)
+{
+    return zset_tree_is_usable(c);
+}
+
+uint64_t zset_count_below_score(struct collection *c, uint64_t sortable)
+{
+    return zset_count_below_name(c, sortable, kv_slice(NULL, 0), false);
+}
+
+uint64_t zset_count_below_name(struct collection *c, uint64_t sortable, struct kv_slice name, bool includes_it)
+{
+    struct element_key key;
+    struct zset_cursor tied;
+    if (sortable > c->head.high) return c->head.count;
+    if (sortable < c->head.low || (sortable == c->head.low && name.size == 0 && !includes_it)) return 0;
+    bool is_long = name.size > ELEMENT_NAME_BYTES;
+    score_key(c, sortable, &key);
+    element_key_add(&key, stored_prefix(name));
+    if (includes_it && !is_long) element_key_advance(&key);
+    uint64_t count = zset_tree_count_below(c, position_of(c, &key));
+    if (!is_long) return count;
+    zset_cursor_open(&tied, c, false, 0);
+    zset_cursor_names(&tied, sortable, &name, &name);
+    for (struct member m; zset_next(&tied, &m) && kv_slice_cmp(m.name, name) < includes_it;) count++;
+    return count;
+}
+
+/* Moves a new cursor past `skipped` members, and returns how many of them it still has to yield. */
+static uint64_t seek(struct zset_cursor *cursor, uint64_t skipped)
+{
+    struct collection *c = cursor->rows.c;
+    bool is_descending = cursor->rows.is_descending;
+    uint64_t rank = is_descending ? c->head.count - 1 - skipped : skipped;
+    struct element_key *start = is_descending ? &cursor->rows.to : &cursor->rows.from;
+    struct kv_slice position;
+    if (!zset_tree_select(c, rank, &position)) return 0;
+    bool is_tied = position.size > TIE_BYTES;
+    element_key_of(c, TAG_SCORE, start);
+    element_key_add(start, kv_slice(position.data, is_tied ? TIE_BYTES : position.size));
+    if (is_descending && is_tied) element_key_successor(start);
+    else if (is_descending) element_key_advance(start);
+    if (!is_tied) return 0;
+    uint64_t below = zset_tree_count_below(c, position_of(c, start));
+    return is_descending ? below - 1 - rank : rank - below;
+}
+
 struct members zset_by_rank(struct collection *c, uint64_t first, uint64_t count, bool is_reverse)
 {
     struct members found = {0};
@@ -144,6 +200,10 @@ struct members zset_by_rank(struct collection *c, uint64_t first, uint64_t count
     bool from_far_end = behind < first;
     uint64_t skipped = from_far_end ? behind : first;
     zset_cursor_open(&cursor, c, is_reverse != from_far_end, skipped + count);
+    if (count > 0 && skipped > server_limits.rank_leaf_members && zset_has_ranks(c)) {
+        skipped = seek(&cursor, skipped);
+        cursor.rows.expected = skipped + count;
+    }
     for (struct member m; found.count < count && zset_next(&cursor, &m);) {
         if (skipped > 0) skipped--;
         else members_append(c->x, &found, m);

@@ -1,7 +1,7 @@
 #include "server/commands/txn/txn_fetch.h"
 
 #include "client/base/endian.h"
-#include "server/commands/collection/collection.h"
+#include "server/commands/collection/zset_tree.h"
 
 enum {
     PAGE_ROWS = 64,
@@ -155,6 +155,7 @@ static void put_groups(struct exec *x, struct walk w, struct kv_buf *changes)
 
 void txn_fetch_ahead(struct exec *x, struct kv_slice key, const struct value *head, struct kv_buf *changes)
 {
+    zset_tree_inspect(x, key, head);
     union collection_head h = {0};
     for (size_t i = 0; i < sizeof h / sizeof *h.words && (i + 1) * sizeof *h.words <= head->payload.size; i++)
         h.words[i] = le64_get(head->payload.data + i * sizeof *h.words);

@@ -143,30 +143,42 @@ void exec_zmscore(struct exec *x, const struct kv_slice *a, uint32_t n)
     for (uint32_t i = 1; i < n; i++) reply_score(&c, a[i]);
 }
 
-/* Counts from both ends at once, so the cost is the distance to the nearer one. */
+/* Without a rank tree: counts from both ends at once, so the cost is the distance to the nearer one. */
+static uint64_t walk_to(struct collection *c, struct kv_slice name, bool is_reverse)
+{
+    struct zset_cursor near, far;
+    struct member m;
+    zset_cursor_open(&near, c, is_reverse, 0);
+    zset_cursor_open(&far, c, !is_reverse, 0);
+    for (uint64_t passed = 0; zset_next(&near, &m); passed++) {
+        if (kv_slice_eq(m.name, name)) return passed;
+        if (zset_next(&far, &m) && kv_slice_eq(m.name, name)) return c->head.count - 1 - passed;
+    }
+    element_missing(c);
+    return 0;
+}
+
+static uint64_t rank_of(struct collection *c, struct member m, bool is_reverse)
+{
+    if (!zset_has_ranks(c)) return walk_to(c, m.name, is_reverse);
+    uint64_t below = zset_count_below_name(c, zset_sortable(member_score(m.payload)), m.name, false);
+    return is_reverse ? c->head.count - 1 - below : below;
+}
+
 static void rank(struct exec *x, const struct kv_slice *a, uint32_t n, bool is_reverse)
 {
     struct collection c;
-    struct zset_cursor near, far;
-    struct member m;
+    struct member m = {.name = a[1]};
     bool with_score = n == 3;
     if (with_score && !exec_word(a[2], "WITHSCORE")) exec_refuse_syntax(x);
     if (!collection_open(x, a[0], VALUE_ZSET, &c)) return;
-    if (!member_get(&c, a[1], NULL)) {
+    if (!member_get(&c, m.name, &m.payload)) {
         (with_score ? resp_put_null_array : resp_put_null)(x->reply);
         return;
     }
-    zset_cursor_open(&near, &c, is_reverse, 0);
-    zset_cursor_open(&far, &c, !is_reverse, 0);
-    for (uint64_t passed = 0; zset_next(&near, &m); passed++) {
-        bool is_near = kv_slice_eq(m.name, a[1]);
-        if (!is_near && !(zset_next(&far, &m) && kv_slice_eq(m.name, a[1]))) continue;
-        if (with_score) resp_put_array(x->reply, 2);
-        resp_put_integer(x->reply, (int64_t)(is_near ? passed : c.head.count - 1 - passed));
-        if (with_score) resp_put_double(x->reply, member_score(m.payload));
-        return;
-    }
-    element_missing(&c);
+    if (with_score) resp_put_array(x->reply, 2);
+    resp_put_integer(x->reply, (int64_t)rank_of(&c, m, is_reverse));
+    if (with_score) resp_put_double(x->reply, member_score(m.payload));
 }
 
 void exec_zrank(struct exec *x, const struct kv_slice *a, uint32_t n)

@@ -109,15 +109,52 @@ static bool range_next(struct zset_cursor *cursor, const struct range *r, struct
     return false;
 }
 
+static uint64_t count_below_bound(struct collection *c, uint64_t score, const struct name_bound *bound, bool is_upper)
+{
+    if (bound->infinity != 0) return bound->infinity < 0 ? 0 : c->head.count;
+    return zset_count_below_name(c, score, bound->name, bound->is_excluded != is_upper);
+}
+
+/* The ascending ranks of a range by score or name, from the rank tree. False: the range has to be walked. */
+static bool range_ranks(struct collection *c, const struct range *r, struct index_range *out)
+{
+    uint64_t score, first, end;
+    if (!zset_has_ranks(c)) return false;
+    if (r->kind == BY_SCORE) {
+        first = zset_count_below_score(c, r->low);
+        end = zset_count_below_score(c, r->high + 1);
+    } else {
+        if (!has_one_score(c, &score)) return false;
+        first = count_below_bound(c, score, &r->min, false);
+        end = count_below_bound(c, score, &r->max, true);
+    }
+    bool is_empty = end <= first || end > c->head.count;
+    *out = (struct index_range){.first = is_empty ? 0 : first, .count = is_empty ? 0 : end - first};
+    return true;
+}
+
+/* The part of those ranks that LIMIT selects. */
+static struct members read_limited(struct collection *c, const struct range *r, struct index_range ranks)
+{
+    uint64_t offset = (uint64_t)r->offset;
+    if (offset >= ranks.count) return (struct members){0};
+    bool is_reverse = r->direction == REVERSE;
+    uint64_t first = is_reverse ? c->head.count - ranks.first - ranks.count : ranks.first, left = ranks.count - offset;
+    return zset_by_rank(c, first + offset, left < (uint64_t)r->limit ? left : (uint64_t)r->limit, is_reverse);
+}
+
 static struct members range_read(struct collection *c, const struct range *r)
 {
     struct members found = {0};
     struct zset_cursor cursor;
+    struct index_range ranks;
     if (r->kind == BY_RANK) {
-        struct index_range ranks = args_index_range(r->start, r->stop, c->head.count);
+        ranks = args_index_range(r->start, r->stop, c->head.count);
         return zset_by_rank(c, ranks.first, ranks.count, r->direction == REVERSE);
     }
     if (r->offset < 0) return found;
+    if (r->offset > 2 * (int64_t)server_limits.rank_leaf_members && range_ranks(c, r, &ranks))
+        return read_limited(c, r, ranks);
     range_open(&cursor, c, r);
     int64_t skipped = r->offset;
     for (struct member m; found.count < (uint64_t)r->limit && range_next(&cursor, r, &m);)
@@ -189,13 +226,13 @@ static void reply_count(struct exec *x, const struct kv_slice *a, uint32_t n, en
     struct zset_cursor cursor;
     struct range r = {.kind = kind, .direction = FORWARD};
     if (!parse_range(x, a + 1, n - 1, false, &r) || !collection_open(x, a[0], VALUE_ZSET, &c)) return;
-    uint64_t count = c.head.count;
-    if (!covers_all(&c, &r)) {
+    struct index_range ranks = {.count = c.head.count};
+    if (!covers_all(&c, &r) && !range_ranks(&c, &r, &ranks)) {
         struct member m;
         range_open(&cursor, &c, &r);
-        for (count = 0; range_next(&cursor, &r, &m);) count++;
+        for (ranks.count = 0; range_next(&cursor, &r, &m);) ranks.count++;
     }
-    resp_put_integer(x->reply, (int64_t)count);
+    resp_put_integer(x->reply, (int64_t)ranks.count);
 }
 
 void exec_zcount(struct exec *x, const struct kv_slice *a, uint32_t n)

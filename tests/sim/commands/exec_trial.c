@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "client/wire/resp.h"
+#include "server/commands/collection/collection.h"
 #include "server/commands/txn/txn_fetch.h"
 #include "server/core/limits.h"
 #include "server/txn/cache.h"
@@ -53,6 +54,10 @@ static void shrink_limits(struct trial *t)
     }
     SERVER_LIMITS(X)
 #undef X
+    if (grammar_below(&t->grammar, 2) == 0) return;
+    server_limits.rank_leaf_members = 1 + grammar_below(&t->grammar, 3); /* generated sets have few members */
+    server_limits.rank_node_children = server_limits_least.rank_node_children;
+    server_limits.rank_pending_bytes = 20 * grammar_below(&t->grammar, 3);
 }
 
 /* ---- rows ---- */
@@ -65,13 +70,28 @@ static void copy_rows(struct overlay *to, const struct overlay *from)
     }
 }
 
+/* The shape of a rank tree depends on the limits, and on how the commands ran. */
+static bool heads_agree(struct kv_slice row, struct kv_slice other_row)
+{
+    struct value a, b;
+    value_peek(row, &a);
+    value_peek(other_row, &b);
+    if (head_tail(&a).size + head_tail(&b).size == 0) return kv_slice_eq(row, other_row);
+    size_t size = row.size - head_tail(&a).size;
+    return size == other_row.size - head_tail(&b).size &&
+           memcmp(row.data + ROW_CHECKSUM_BYTES, other_row.data + ROW_CHECKSUM_BYTES, size - ROW_CHECKSUM_BYTES) == 0;
+}
+
 static bool has_rows_of(struct model *m, const struct model *other)
 {
     for (const struct overlay_change *c = other->rows.first; c != NULL; c = c->next) {
         struct store_row row = c->op.row;
         if (c->op.kind != STORE_PUT) continue;
-        if (m->rows.state.get_row(&m->rows.state, &row) != KV_OK || !kv_slice_eq(row.value, c->op.row.value))
-            return false;
+        size_t skipped = element_prefix_size(m->rule.kind);
+        if (row.class == STORE_ELEMENTS && element_is_derived(kv_slice(row.key.data + skipped, row.key.size - skipped)))
+            continue;
+        if (m->rows.state.get_row(&m->rows.state, &row) != KV_OK) return false;
+        if (!(row.class == STORE_DATA ? heads_agree : kv_slice_eq)(row.value, c->op.row.value)) return false;
     }
     return true;
 }

@@ -162,6 +162,7 @@ const struct grammar_rule grammar_rules[] = {
     RULE(KVINCR, ANY, 1, "?<k> <i>"),
     RULE(KVUSAGE, ANY, 1, "?<k>"),
     RULE(KVEXPIRE, ANY, 1, "?{<k>}"),
+    RULE(KVRANKSTEP, ZSET, 1, "?<k>"),
 
     RULE(GET, STRING, 2, "<k>"),
     RULE(SET, STRING, 5, "<k> <text> [NX|XX] [GET] [KEEPTTL]; <k> <text> [NX|XX] EX <seconds>; <k> <text> PX <ms>; "
