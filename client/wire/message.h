@@ -84,6 +84,8 @@ struct kv_request {
     bool wants_receipt : 1; /* CP keyspaces fill kv_reply.quorum only on request */
     bool pinned : 1;        /* partition and range_epoch are set: refuse with WRONG_SHARD rather than re-route */
     bool wants_parts : 1;   /* not on the wire: a node asks itself, for data instead of JSON */
+    bool is_poll : 1;       /* a pop, sent for the first time, and alone on its connection until it ends */
+    bool expects_empty : 1; /* not on the wire: such a pop, and the one before it found nothing */
     uint8_t read_quorum, write_quorum; /* AP keyspaces (quorum.h) */
     uint8_t stream; /* hash of the client connection, whose writes keep their order behind a lock; 0: none */
     uint32_t partition, range_epoch;

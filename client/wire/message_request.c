@@ -67,6 +67,7 @@ void kv_request_encode(const struct kv_request *r, struct kv_buf *out)
     m.has_write_quorum = r->write_quorum != 0;
     m.write_quorum = r->write_quorum;
     m.has_wants_receipt = m.wants_receipt = r->wants_receipt;
+    m.has_is_poll = m.is_poll = r->is_poll;
     message_pack(&m.base, KV_FRAME_REQUEST, out);
     kv_arena_free(&many);
 }
@@ -107,6 +108,7 @@ enum kv_err kv_request_decode(struct kv_slice bytes, struct kv_arena *arena, str
         .read_quorum = (uint8_t)m->read_quorum,
         .write_quorum = (uint8_t)m->write_quorum,
         .wants_receipt = m->wants_receipt,
+        .is_poll = m->is_poll,
     };
     if (m->has_client) memcpy(out->client, m->client.data, KV_CLIENT_BYTES);
     return KV_OK;

@@ -62,7 +62,7 @@ enum route_choice feed_route(struct request *r, const struct kv_key_rule *rule, 
     if (g == NULL || !group_leads(g) || !wakeups_may_wait(r) || !feed_query_decode(r->body.args[2], &q) ||
         q.wait_ms == 0 || !feed_log_is_at_head(g, key, &q))
         return ROUTE_TO;
-    wakeups_wait(g, r, wakeups_topic_of_feed(g->id), q.wait_ms);
+    wakeups_wait(g, r, wakeups_topic_of_feed(g->id), 0, q.wait_ms);
     return ROUTE_TAKEN;
 }
 

@@ -3,8 +3,10 @@
 #include "server/feed/feed.h"
 #include "server/feed/wakeups.h"
 
-/* KEYWAIT key epoch index: the leader replies once the key has another version, or after a second. The reply carries
- * the version and, as an integer, the type. It is only a hint to try a command again, so it needs no lease. */
+/* KEYWAIT key epoch index [turn [PASS]]: the leader replies once the key has another version, or after a second. The
+ * reply carries the version and, as an integer, the type. It is only a hint to try a command again, so it needs no
+ * lease. From feature level 3, nodes whose clients compete for the same elements name the same turn (wakeups.h). With
+ * PASS, a node that was woken and has no such client left hands its turn on. */
 enum { WAIT_MS = 1000 };
 
 static struct value peek(struct group *g, struct kv_slice key)
@@ -19,11 +21,11 @@ static struct value peek(struct group *g, struct kv_slice key)
 enum route_choice feed_route_key_wait(struct request *r, const struct kv_key_rule *rule, struct partition **out)
 {
     const struct kv_slice *args = r->body.args;
-    uint64_t epoch, index;
+    uint64_t epoch, index, turn = 0;
     struct kv_key key;
     if ((!r->internal && r->body.hops == 0) || r->body.level != KV_LEVEL_LINEARIZABLE ||
         !kv_parse_u64(args[1], &epoch) || !kv_parse_u64(args[2], &index) ||
-        kv_key_encode(rule, args[0], &key) != KV_OK) {
+        (r->body.arg_count > 3 && !kv_parse_u64(args[3], &turn)) || kv_key_encode(rule, args[0], &key) != KV_OK) {
         request_fail(r, KV_DENIED, "only a node asks that; next: BLPOP or XREAD");
         return ROUTE_TAKEN;
     }
@@ -32,8 +34,11 @@ enum route_choice feed_route_key_wait(struct request *r, const struct kv_key_rul
     if (g == NULL || !group_leads(g)) return ROUTE_TO;
 
     struct value v = peek(g, kv_key_slice(&key));
-    if (v.version_epoch == epoch && v.version_index == index && wakeups_may_wait(r)) {
-        wakeups_wait(g, r, wakeups_topic_of_key(kv_key_slice(&key)), WAIT_MS);
+    uint64_t topic = wakeups_topic_of_key(kv_key_slice(&key));
+    if (r->body.arg_count > 4) {
+        wakeups_pass(r->w, topic, (uint32_t)turn);
+    } else if (v.version_epoch == epoch && v.version_index == index && wakeups_may_wait(r)) {
+        wakeups_wait(g, r, topic, (uint32_t)turn, WAIT_MS);
         return ROUTE_TAKEN;
     }
     struct kv_buf type = {0};

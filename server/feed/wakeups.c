@@ -6,7 +6,7 @@
 #include "client/base/list.h"
 #include "server/request/request_impl.h"
 
-enum { LOOK_MS = 20, ANSWER_MS = 200 /* before the request's deadline */ };
+enum { LOOK_MS = 20, GRACE_MS = 30, ANSWER_MS = 200 /* before the request's deadline */ };
 
 struct topic {
     uint64_t name;
@@ -18,6 +18,8 @@ struct waiter {
     struct topic *topic; /* NULL: woken */
     struct request *request;
     uint32_t partition, range_epoch;
+    uint32_t turn;
+    bool is_passed_over;
     uint64_t until_ns;
 };
 
@@ -87,7 +89,7 @@ bool wakeups_may_wait(const struct request *r)
     return r->tries == 0 && !r->w->stopping && worker_event_now_ns(r->w) + KV_MS(ANSWER_MS) < r->deadline_ns;
 }
 
-void wakeups_wait(struct group *g, struct request *r, uint64_t topic, uint32_t wait_ms)
+void wakeups_wait(struct group *g, struct request *r, uint64_t topic, uint32_t turn, uint32_t wait_ms)
 {
     assert(wakeups_may_wait(r));
     if (!request_own(r)) return;
@@ -99,6 +101,7 @@ void wakeups_wait(struct group *g, struct request *r, uint64_t topic, uint32_t w
         return;
     }
     waiter->request = r;
+    waiter->turn = turn;
     waiter->partition = g->id;
     waiter->range_epoch = g->descriptor.range_epoch;
     waiter->until_ns = worker_event_now_ns(g->w) + KV_MS(wait_ms);
@@ -119,11 +122,43 @@ static void wake(struct worker *w, struct waiter *waiter)
     worker_turn(w);
 }
 
+static void pass_over(struct worker *w, struct waiter *waiter)
+{
+    uint64_t until_ns = worker_event_now_ns(w) + KV_MS(GRACE_MS);
+    waiter->is_passed_over = true;
+    if (until_ns < waiter->until_ns && !MUTANT(turn_kept)) waiter->until_ns = until_ns;
+}
+
 void wakeups_wake(struct worker *w, uint64_t topic)
 {
-    if (w->wakeups == NULL) return;
-    for (struct topic *t; (t = kv_map_get(&w->wakeups->topics, topic)) != NULL;)
-        wake(w, container_of(t->waiters.next, struct waiter, in_topic));
+    struct topic *t = w->wakeups == NULL ? NULL : kv_map_get(&w->wakeups->topics, topic);
+    if (t == NULL) return;
+    uint32_t served[64] = {0}; /* by hash; a collision only wakes one more */
+    struct kv_list woken;
+    kv_list_init(&woken);
+    kv_list_each(at, &t->waiters)
+    {
+        struct waiter *waiter = container_of(at, struct waiter, in_topic);
+        uint32_t *last = &served[waiter->turn / 2 % (sizeof served / sizeof served[0])];
+        if (waiter->turn != 0) waiter->request->tries = 0; /* the change may be undone before it looks */
+        if (waiter->turn != 0 && *last == waiter->turn) pass_over(w, waiter);
+        else kv_list_append(&woken, &waiter->in_state);
+        if (waiter->turn != 0) *last = waiter->turn;
+    }
+    kv_list_each(at, &woken) wake(w, container_of(at, struct waiter, in_state)); /* the last may free the topic */
+}
+
+void wakeups_pass(struct worker *w, uint64_t topic, uint32_t turn)
+{
+    struct topic *t = w->wakeups == NULL ? NULL : kv_map_get(&w->wakeups->topics, topic);
+    if (t == NULL) return;
+    kv_list_each(at, &t->waiters)
+    {
+        struct waiter *waiter = container_of(at, struct waiter, in_topic);
+        if (waiter->turn != turn || !waiter->is_passed_over) continue;
+        wake(w, waiter);
+        return;
+    }
 }
 
 void wakeups_observe(struct worker *w, const struct store_op *ops, uint32_t count)

@@ -3,7 +3,10 @@
 #include "server/group/group.h"
 
 /* Long polls at a leader. A request waits for a topic: the feed of a partition, or a key. It is routed again when the
- * topic changes, when its time is over, or when its group no longer leads that range. Waking early is harmless. */
+ * topic changes, when its time is over, or when its group no longer leads that range. Waking early is harmless.
+ *
+ * Of the requests that name the same turn, other than 0, a change wakes only the first. The others are passed over:
+ * each is woken by a later change, by wakeups_pass(), or after a short grace period. So none misses a change. */
 struct wakeups;
 
 static inline uint64_t wakeups_topic_of_feed(uint32_t partition)
@@ -12,9 +15,11 @@ static inline uint64_t wakeups_topic_of_feed(uint32_t partition)
 }
 uint64_t wakeups_topic_of_key(struct kv_slice encoded);
 
-/* A request waits at most once, and not while the node stops. */
+/* A request waits again only after a change for which it took turns, and never while the node stops. */
 bool wakeups_may_wait(const struct request *r);
-void wakeups_wait(struct group *g, struct request *r, uint64_t topic, uint32_t wait_ms); /* takes the request */
+/* Takes the request. */
+void wakeups_wait(struct group *g, struct request *r, uint64_t topic, uint32_t turn, uint32_t wait_ms);
+void wakeups_pass(struct worker *w, uint64_t topic, uint32_t turn); /* wakes the first that was passed over */
 /* Both may be called in the middle of an entry: requests go on in wakeups_run(). */
 void wakeups_wake(struct worker *w, uint64_t topic);
 void wakeups_observe(struct worker *w, const struct store_op *ops, uint32_t count); /* w->wakeups is not NULL */

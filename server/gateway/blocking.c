@@ -1,198 +1,122 @@
-#include "server/gateway/blocking.h"
-
 #include <assert.h>
 #include <stdlib.h>
 
-#include "client/base/hash.h"
-#include "client/base/text.h"
-#include "client/wire/resp.h"
+#include "server/gateway/blocking_impl.h"
 
-/* No wakeup is lost: a link records the version that was known before its client's last attempt began, and the poll
- * returns whenever the key's version is not the known one. So any change after an attempt leads to another. */
-enum { DEADLINE_MS = 2000, REST_MS = 30 };
-
-struct blocked_key {
-    struct worker *w;
-    struct kv_list in_keys, in_due, links;
-    uint64_t hash; /* in by_hash; 0: a collision left it out */
-    uint32_t keyspace;
-    struct kv_version version; /* {0,0}: missing, or not known yet */
-    enum value_type type;
-    bool is_polling;
-    uint64_t poll_ns; /* when the last poll began; the next one after a failure */
-    bool is_resting;
-    struct kv_slice name;
-    uint8_t bytes[];
-};
+/* Waiting clients. Invariants:
+ * (1) No wake-up is lost: a client has a reason to try while one of its keys has news that is later than the start of
+ *     its last attempt, and of the last attempt of another consumer that found that key empty.
+ * (2) Consumers of a key take turns in order of arrival. More try at once only if a probe has seen elements for them.
+ * (3) Nobody starves. An overdue attempt gives its turn back and adds one, so n stuck clients are passed in log n
+ *     steps. Those whose attempt failed, and who need another key too, take turns among themselves.
+ * (4) Arrivals and timeouts take constant time, however many wait. */
+enum { WAKES_MAX = 64 }; /* for the elements that one probe has seen */
 
 struct blocked_link {
     struct kv_list in_key;
     struct blocked *client;
     struct blocked_key *key;
-    struct kv_version tried;
 };
 
-struct blocking { /* worker.blocking; made when the first client waits */
-    struct kv_map by_hash;
-    struct kv_list keys, due_keys;
-    struct kv_list waiting, due, trying; /* clients */
-};
-
-static const struct kv_version no_version = {UINT32_MAX, UINT64_MAX};
-static const struct kv_version some_version = {0, 1}; /* of a key that was seen to exist: no row has it */
-
-/* ---- keys ---- */
-
-static void key_touch(struct blocked_key *k)
+static bool has_news(const struct blocked_key *k, uint64_t since)
 {
-    if (!kv_list_is_linked(&k->in_due)) kv_list_append(&k->w->blocking->due_keys, &k->in_due);
-    worker_turn(k->w);
+    return k->is_worth_trying && k->news > since && k->news > k->drained;
 }
 
-static struct blocked_key *key_of(struct worker *w, uint32_t keyspace, struct kv_slice name)
-{
-    uint64_t hash = kv_hash64(name, keyspace) | 1;
-    struct blocked_key *known = kv_map_get(&w->blocking->by_hash, hash);
-    if (known != NULL && known->keyspace == keyspace && kv_slice_eq(known->name, name)) return known;
-    struct blocked_key *k = malloc(sizeof *k + name.size);
-    if (k == NULL) return NULL;
-    *k = (struct blocked_key){.w = w, .keyspace = keyspace, .name = kv_slice(k->bytes, name.size)};
-    if (name.size > 0) memcpy(k->bytes, name.data, name.size);
-    if (known == NULL && kv_map_put(&w->blocking->by_hash, hash, k)) k->hash = hash;
-    kv_list_init(&k->links);
-    kv_list_append(&w->blocking->keys, &k->in_keys);
-    return k;
-}
-
-static void key_free(struct blocked_key *k)
-{
-    if (k->hash != 0) kv_map_remove(&k->w->blocking->by_hash, k->hash);
-    kv_list_remove(&k->in_keys);
-    kv_list_remove(&k->in_due);
-    free(k);
-}
-
-static void key_rest(struct blocked_key *k)
-{
-    k->is_resting = true;
-    k->poll_ns = env_now_ns(k->w->env) + KV_MS(REST_MS);
-}
-
-static void polled(struct request *r, const struct kv_reply *reply)
-{
-    struct blocked_key *k = r->owner;
-    struct kv_slice value = reply->value;
-    struct resp_value type;
-    k->is_polling = false;
-    if (reply->err == KV_NO_KEYSPACE) { /* the attempts will report it */
-        kv_list_each(at, &k->links) container_of(at, struct blocked_link, in_key)->client->hears_removal = true;
-        k->version.index++;
-    }
-    bool is_answered = reply->err == KV_OK && resp_next(&value, 0, &type) == KV_OK;
-    bool is_news = is_answered && kv_version_cmp(reply->version, k->version) != 0;
-    if (is_news) {
-        k->version = reply->version;
-        k->type = (enum value_type)type.number;
-    } else if (env_now_ns(k->w->env) < k->poll_ns + KV_MS(REST_MS)) {
-        key_rest(k);
-    }
-    key_touch(k);
-}
-
-static void key_poll(struct blocked_key *k)
-{
-    char epoch[21], index[21];
-    struct kv_slice args[] = {k->name, kv_slice(epoch, kv_format_i64(k->version.epoch, epoch)),
-                              kv_slice(index, kv_format_i64((int64_t)k->version.index, index))};
-    /* Polls leave half of limit.queue to the commands that could end them. */
-    bool has_room = k->w->routing->open.count < k->w->config->queue_max / 2 && !k->w->stopping;
-    struct request *r = has_room ? request_make(k->w) : NULL;
-    if (r == NULL) {
-        key_rest(k);
-        return;
-    }
-    r->body = (struct kv_request){.op = KV_OP_KEYWAIT, .args = args, .arg_count = 3, .keyspace = k->keyspace};
-    r->body.deadline_ms = DEADLINE_MS;
-    r->internal = true;
-    r->done = polled;
-    r->owner = k;
-    k->is_polling = true;
-    k->poll_ns = worker_event_now_ns(k->w);
-    request_start(r);
-}
-
-/* ---- clients ---- */
-
-/* An attempt that was not carried out is due whatever the key holds: it may have to resolve "$", fetch the recorded
+/* An attempt that was not carried out is due whatever the keys hold: it may have to resolve "$", fetch the recorded
  * reply of a pop, or report an error. */
-static bool is_woken(const struct blocked_link *link)
+static void set_failed(struct blocked *b, bool has_failed)
 {
-    const struct blocked_key *k = link->key;
-    if (kv_version_cmp(link->tried, no_version) == 0) return true;
-    return kv_version_cmp(link->tried, k->version) != 0 &&
-           (k->type == link->client->type || link->client->hears_removal);
+    if (b->has_failed == has_failed) return;
+    b->has_failed = has_failed;
+    for (uint32_t i = 0; i < b->link_count; i++) {
+        struct blocked_key *k = b->links[i].key;
+        k->failures = has_failed ? k->failures + 1 : k->failures - 1;
+    }
 }
 
 static void wake(struct blocked *b)
 {
+    set_failed(b, false);
     b->is_trying = true;
-    for (uint32_t i = 0; i < b->link_count; i++) b->links[i].tried = b->links[i].key->version;
+    b->since_ns = worker_event_now_ns(b->w);
     kv_list_append(&b->w->blocking->due, &b->in_state);
 }
 
-/* A client may fail for as long as another of its keys has no majority. Such clients take turns among themselves. */
-static void key_wake(struct blocked_key *k)
+/* False: a client has to wait for its turn, or to rest. */
+static bool wake_in_order(struct blocked_key *k, struct kv_list *links)
 {
-    bool is_turn_taken[2] = {false, false};
-    kv_list_each(at, &k->links)
+    uint64_t now_ns = worker_event_now_ns(k->w);
+    int64_t turns = 1;
+    uint32_t offered = 0;
+    bool is_complete = true;
+    kv_list_each(at, links)
     {
-        struct blocked_link *link = container_of(at, struct blocked_link, in_key);
-        struct blocked *b = link->client;
-        bool *is_taken = &is_turn_taken[b->is_set_aside];
-        if (!b->is_trying && is_woken(link) && !(*is_taken && b->takes_turns)) wake(b);
-        if (b->is_trying && b->takes_turns) *is_taken = true;
+        struct blocked *b = container_of(at, struct blocked_link, in_key)->client;
+        if (b->is_trying) {
+            turns += now_ns > b->since_ns + KV_MS(BLOCKING_OVERDUE_MS) ? 1 : -1;
+            continue;
+        }
+        if (!b->has_failed && !has_news(k, b->tried)) continue;
+        if (k->want.consumes && turns <= 0) {
+            if (k->offer <= 0 || offered++ == WAKES_MAX) return false;
+            k->offer -= b->count;
+        }
+        turns--;
+        if (b->has_failed && now_ns < b->since_ns + KV_MS(BLOCKING_REST_MS)) is_complete = false;
+        else wake(b);
     }
+    return is_complete;
 }
 
-static bool blocking_make(struct worker *w)
+void blocked_wake(struct blocked_key *k)
 {
-    if (w->blocking != NULL) return true;
-    struct blocking *s = w->blocking = calloc(1, sizeof *s);
-    if (s == NULL) return false;
-    struct kv_list *lists[] = {&s->keys, &s->due_keys, &s->waiting, &s->due, &s->trying};
-    for (size_t i = 0; i < sizeof lists / sizeof lists[0]; i++) kv_list_init(lists[i]);
-    return true;
+    if (k->has_sleepers && (k->failures > 0 || has_news(k, 0))) {
+        k->has_sleepers = !wake_in_order(k, &k->links[0]);
+        k->has_sleepers |= !wake_in_order(k, &k->links[1]);
+    } else {
+        k->has_sleepers = false;
+    }
+    k->offer = 0;
+}
+
+void blocked_try(struct blocked *b)
+{
+    b->tried = b->w->blocking == NULL ? 0 : b->w->blocking->clock;
 }
 
 bool blocked_begin(struct blocked *b, uint32_t keyspace, const struct kv_keys *keys)
 {
-    assert(b->link_count == 0);
-    b->links = blocking_make(b->w) ? calloc(keys->count, sizeof *b->links) : NULL;
+    static const struct kv_version some_version = {0, 1}; /* of a key that was seen to exist: no row has it */
+    assert(b->link_count == 0 && !b->has_failed);
+    b->links = calloc(keys->count, sizeof *b->links);
     if (b->links == NULL) return false;
     for (; b->link_count < keys->count; b->link_count++) {
-        struct blocked_key *k = key_of(b->w, keyspace, kv_keys_at(keys, b->link_count));
+        struct blocked_key *k = blocked_key_of(b->w, keyspace, kv_keys_at(keys, b->link_count), b->want);
         if (k == NULL) return false;
         struct blocked_link *link = &b->links[b->link_count];
         *link = (struct blocked_link){.client = b, .key = k};
-        if (b->hears_removal && k->version.index == 0) link->tried = k->version = some_version;
-        kv_list_append(&k->links, &link->in_key);
+        if (blocked_want_hears_removal(b->want) && k->version.index == 0) k->version = some_version;
+        kv_list_append(&k->links[0], &link->in_key);
     }
-    blocked_rest(b, false);
     return true;
 }
 
 void blocked_rest(struct blocked *b, bool failed)
 {
+    bool sets_aside = failed && (b->link_count > 1 || b->has_destination);
     b->is_trying = false;
-    b->is_set_aside = failed && (b->link_count > 1 || b->has_destination);
+    b->since_ns = worker_event_now_ns(b->w);
+    set_failed(b, failed);
     kv_list_append(&b->w->blocking->waiting, &b->in_state);
     for (uint32_t i = 0; i < b->link_count; i++) {
-        struct blocked_link *link = &b->links[i];
-        if (failed) link->tried = no_version;
-        if (b->is_set_aside) kv_list_append(&link->key->links, &link->in_key);
-        if (!failed) key_touch(link->key);
-        else if (!link->key->is_resting) key_rest(link->key); /* a later tick touches it, so attempts do not spin */
+        struct blocked_key *k = b->links[i].key;
+        if (sets_aside || b->is_set_aside) kv_list_append(&k->links[sets_aside], &b->links[i].in_key);
+        if (!failed && b->want.consumes && k->drained < b->tried) k->drained = b->tried;
+        k->has_sleepers |= failed || has_news(k, b->tried);
+        blocked_key_touch(k);
     }
+    b->is_set_aside = sets_aside;
 }
 
 void blocked_hurry(struct blocked *b)
@@ -203,9 +127,10 @@ void blocked_hurry(struct blocked *b)
 
 void blocked_end(struct blocked *b)
 {
+    set_failed(b, false);
     for (uint32_t i = 0; i < b->link_count; i++) {
         kv_list_remove(&b->links[i].in_key);
-        key_touch(b->links[i].key);
+        blocked_key_touch(b->links[i].key);
     }
     free(b->links);
     b->links = NULL;
@@ -213,61 +138,9 @@ void blocked_end(struct blocked *b)
     kv_list_remove(&b->in_state);
 }
 
-/* ---- the loop ---- */
-
-bool blocking_has_work(const struct worker *w)
-{
-    return w->blocking != NULL && !(kv_list_is_empty(&w->blocking->due_keys) && kv_list_is_empty(&w->blocking->due));
-}
-
-void blocking_run(struct worker *w)
-{
-    if (!blocking_has_work(w)) return;
-    struct blocking *s = w->blocking;
-    struct kv_list keys;
-    kv_list_move(&s->due_keys, &keys);
-    for (struct kv_list *at; (at = kv_list_pop(&keys)) != NULL;) {
-        struct blocked_key *k = container_of(at, struct blocked_key, in_due);
-        if (!w->stopping) key_wake(k);
-        if (k->is_polling) continue;
-        if (kv_list_is_empty(&k->links)) key_free(k);
-        else if (!k->is_resting) key_poll(k);
-    }
-    for (struct kv_list *at; (at = kv_list_pop(&s->due)) != NULL;) {
-        struct blocked *b = container_of(at, struct blocked, in_state);
-        kv_list_append(&s->trying, at);
-        b->retry(b);
-    }
-}
-
-void blocking_tick(struct worker *w, uint64_t now_ns)
-{
-    if (w->blocking == NULL) return;
-    kv_list_each(at, &w->blocking->waiting)
-    {
-        struct blocked *b = container_of(at, struct blocked, in_state);
-        if (w->stopping || (b->until_ns != 0 && b->until_ns <= now_ns)) b->expire(b);
-    }
-    kv_list_each(at, &w->blocking->keys)
-    {
-        struct blocked_key *k = container_of(at, struct blocked_key, in_keys);
-        if (!k->is_resting || now_ns < k->poll_ns) continue;
-        k->is_resting = false;
-        key_touch(k);
-    }
-}
-
 uint32_t blocking_count(const struct worker *w)
 {
     uint32_t count = 0;
     if (w->blocking != NULL) kv_list_each(at, &w->blocking->waiting) count++;
     return count;
-}
-
-void blocking_free(struct worker *w)
-{
-    if (w->blocking == NULL) return;
-    kv_list_each(at, &w->blocking->keys) key_free(container_of(at, struct blocked_key, in_keys));
-    kv_map_free(&w->blocking->by_hash);
-    free(w->blocking);
 }

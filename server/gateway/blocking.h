@@ -1,8 +1,8 @@
 #ifndef SERVER_GATEWAY_BLOCKING_H
 #define SERVER_GATEWAY_BLOCKING_H
 #include "client/base/list.h"
+#include "server/gateway/blocking_command.h"
 #include "server/request/request.h"
-#include "storage/format/value.h"
 
 /* Clients that wait for keys to change, on this node. Each such key has one long poll at its leader (KEYWAIT), however
  * many wait for it. A client whose key has a new version is told to try its command again; it holds nothing at the
@@ -12,9 +12,8 @@ struct blocked_key;
 
 struct blocked { /* embed it, zeroed */
     struct worker *w;
-    enum value_type type;              /* only keys of this type wake it */
-    bool takes_turns;                  /* it consumes: of those on one key only the longest waiting tries at a time */
-    bool hears_removal;                /* also wake it if the key is deleted, or changes its type */
+    struct blocked_want want;
+    uint32_t count;                    /* of the elements that it takes at most */
     bool has_destination;              /* it also needs a key that it does not wait for */
     uint64_t until_ns;                 /* 0: for ever */
     void (*retry)(struct blocked *b);  /* must be followed by blocked_rest() or blocked_end() */
@@ -23,15 +22,20 @@ struct blocked { /* embed it, zeroed */
     struct kv_list in_state;
     struct blocked_link *links;
     uint32_t link_count;
+    uint64_t tried;    /* blocking.clock when its last attempt began */
+    uint64_t since_ns; /* when it was woken, or began to wait again */
     bool is_trying;
-    bool is_set_aside; /* it needs several keys, and its last attempt failed */
+    bool has_failed;   /* its last attempt was not carried out */
+    bool is_set_aside; /* and it needs several keys */
 };
 
-/* Begins to wait, after a first attempt that found nothing. False: out of memory. */
+void blocked_try(struct blocked *b); /* before each attempt, the first one too */
+/* Joins the queues of its keys, after a first attempt. blocked_rest() or blocked_hurry() must follow. False: out of
+ * memory, and blocked_end() must. */
 bool blocked_begin(struct blocked *b, uint32_t keyspace, const struct kv_keys *keys);
-/* The attempt found nothing. `failed`: it was not carried out, so it is due again without a change. */
+/* The attempt found all keys empty. `failed`: it was not carried out, so it is due again without a change. */
 void blocked_rest(struct blocked *b, bool failed);
-void blocked_hurry(struct blocked *b); /* it is due at once, for a step that comes before its first real attempt */
+void blocked_hurry(struct blocked *b); /* it is due at once, and keeps its turn */
 void blocked_end(struct blocked *b);   /* also fine before blocked_begin() */
 static inline bool blocked_is_waiting(const struct blocked *b)
 {

@@ -6,158 +6,317 @@
 #include "client/wire/resp.h"
 #include "server/cluster/keyspaces.h"
 #include "server/gateway/blocking_command.h"
+#include "server/gateway/blocking_impl.h"
+#include "server/gateway/empty_poll.h"
+#include "server/gateway/host_impl.h"
+#include "server/gateway/resp/gate_resp.h"
 
-/* Keys are read one at a time, which takes no locks. An element that arrives behind the probe wakes the client. */
-enum { SINGLE_KEYS_MAX = 16 }; /* more lists or sorted sets are probed by one EXISTS */
+/* A probe asks for its first key, and if that is empty for all others. Invariants:
+ * (1) A key has one read under way, which answers all who asked before it began. So each answer is linearizable, and
+ *     the number of reads does not grow with the number of clients.
+ * (2) A pop claims the elements that it will take. A probe that finds them all claimed asks again.
+ * (3) An overdue claim counts as an element instead, as an overdue turn does (blocking.c).
+ * (4) Keys are read apart, so a probe that does not block reads them twice, and compares their versions. */
 
-enum verdict {
-    PROBE_GOES_ON,
-    PROBE_EMPTY,
-    PROBE_POP /* there is an element, or an error for the command itself to report */
+enum answer {
+    ANSWER_NONE,
+    ANSWER_EMPTY,
+    ANSWER_FOUND,
+    ANSWER_REFUSED, /* the command itself is to report the error */
+    ANSWER_FAILED
+};
+
+struct ask {
+    struct kv_list in_key;
+    struct probe *probe;
+    struct blocked_key *key;
+    enum answer answer;
+    enum kv_err err;           /* ANSWER_FAILED */
+    struct kv_version version; /* ANSWER_EMPTY */
 };
 
 struct probe {
-    struct worker_job job;
-    struct request *pop; /* NULL: it has ended */
+    struct kv_list in_probes, in_due, in_claims;
+    struct request *pop;
+    struct gate *gate;                                             /* NULL: the command does not block */
+    void (*done)(struct request *r, const struct kv_reply *reply); /* of the pop, while it has a claim */
     struct blocking_command command;
-    uint32_t next;  /* of the keys */
-    char after[48]; /* "(id": the last entry that the group got of that stream; "": not read yet */
-    enum verdict verdict;
-    bool is_open, is_starting; /* of its read */
+    uint64_t claim_ns;
+    bool is_checking;     /* (4): this is the second time */
+    bool has_changed;     /* since the first */
+    uint32_t next, asked; /* the keys before `next` are empty */
+    struct ask asks[];
 };
 
-static void probe_run(struct probe *p);
+/* ---- reading a key ---- */
 
-static void discard(struct worker_job *j)
+static void answer_all(struct blocked_key *k, enum answer answer, enum kv_err err)
 {
-    free(container_of(j, struct probe, job));
-}
-
-static struct request *detach(struct probe *p)
-{
-    struct request *r = p->pop;
-    p->pop = NULL;
-    r->children = NULL;
-    r->state = REQUEST_NEW;
-    r->deadline_ns = worker_event_now_ns(r->w) + r->w->config->resp_deadline;
-    return r;
-}
-
-static void abandon(struct request *r)
-{
-    (void)detach(r->children);
-}
-
-static uint32_t batch_size(const struct probe *p)
-{
-    return !p->command.in_group && p->command.keys.count > SINGLE_KEYS_MAX ? p->command.keys.count : 1;
+    for (struct kv_list *at; (at = kv_list_pop(&k->asks_read)) != NULL;) {
+        struct ask *a = container_of(at, struct ask, in_key);
+        a->probe->has_changed |= a->probe->is_checking && kv_version_cmp(a->version, k->read_version) != 0;
+        a->answer = answer;
+        a->err = err;
+        a->version = k->read_version;
+        kv_list_append(&k->w->blocking->due_probes, &a->probe->in_due);
+    }
+    k->after[0] = '\0';
 }
 
 /* The reply of XINFO GROUPS is an array of flat maps. False: the group is not in it. */
-static bool take_last_delivered(struct probe *p, struct kv_slice reply)
+static bool take_progress(struct blocked_key *k, struct kv_slice reply)
 {
     struct resp_value label, value;
     bool is_ours = false;
     while (resp_next(&reply, SIZE_MAX, &label) == KV_OK) {
         if (label.type != RESP_BULK || resp_next(&reply, SIZE_MAX, &value) != KV_OK) continue;
-        if (kv_slice_eq(label.text, kv_str("name"))) is_ours = kv_slice_eq(value.text, p->command.group);
-        if (!is_ours || !kv_slice_eq(label.text, kv_str("last-delivered-id"))) continue;
-        (void)snprintf(p->after, sizeof p->after, "(%.*s", (int)value.text.size, (const char *)value.text.data);
+        if (kv_slice_eq(label.text, kv_str("name"))) is_ours = kv_slice_eq(value.text, k->want.group);
+        if (is_ours && kv_slice_eq(label.text, kv_str("last-delivered-id")))
+            (void)snprintf(k->after, sizeof k->after, "(%.*s", (int)value.text.size, (const char *)value.text.data);
+        if (!is_ours || !kv_slice_eq(label.text, kv_str("lag"))) continue;
+        k->lag = value.type == RESP_INTEGER && value.number > 0 ? value.number : 1; /* it may be unknown, or wrong */
         return true;
     }
     return false;
 }
 
-static enum verdict judge(struct probe *p, struct kv_slice reply)
-{
-    struct resp_value count;
-    if (p->command.in_group && p->after[0] == '\0') return take_last_delivered(p, reply) ? PROBE_GOES_ON : PROBE_POP;
-    if (resp_next(&reply, SIZE_MAX, &count) != KV_OK || count.type == RESP_ERROR || count.number > 0) return PROBE_POP;
-    p->after[0] = '\0';
-    p->next += batch_size(p);
-    return p->next < p->command.keys.count ? PROBE_GOES_ON : PROBE_EMPTY;
-}
-
 static void read_done(struct request *read, const struct kv_reply *reply)
 {
-    struct probe *p = read->owner;
-    p->is_open = false;
-    if (p->pop != NULL && (reply->err == KV_OK || (reply->value.size > 0 && reply->value.data[0] == '-'))) {
-        p->verdict = judge(p, reply->value);
-    } else if (p->pop != NULL) {
-        struct kv_reply failure = *reply;
-        failure.applied = KV_APPLIED_NO;
-        request_finish(detach(p), &failure);
+    struct blocked_key *k = read->owner;
+    struct kv_slice value = reply->value;
+    struct resp_value count;
+    bool is_stream = k->want.type == VALUE_STREAM;
+    k->is_reading = false;
+    blocked_key_touch(k);
+    if (reply->err != KV_OK && (resp_is_outage(reply->err) || reply->err == KV_BUSY || reply->err == KV_CLOSED)) {
+        answer_all(k, ANSWER_FAILED, reply->err);
+    } else if (reply->err != KV_OK || resp_next(&value, SIZE_MAX, &count) != KV_OK || count.type == RESP_ERROR) {
+        answer_all(k, ANSWER_REFUSED, KV_OK);
+    } else if (is_stream && k->after[0] == '\0') {
+        k->read_version = reply->version;
+        if (!take_progress(k, reply->value)) answer_all(k, ANSWER_REFUSED, KV_OK);
+    } else {
+        int64_t elements = is_stream && count.number > 0 ? k->lag : count.number;
+        k->spare = elements == 0 ? 0 : (elements < UINT32_MAX ? elements : UINT32_MAX) - k->claimed;
+        answer_all(k, elements > 0 ? ANSWER_FOUND : ANSWER_EMPTY, KV_OK);
     }
-    if (!p->is_starting) probe_run(p);
 }
 
-static void read_start(struct probe *p)
+static void count_claims(struct blocked_key *k)
 {
-    struct request *read = request_make(p->pop->w);
+    uint64_t now_ns = worker_event_now_ns(k->w);
+    k->claimed = 0;
+    kv_list_each(at, &k->claims)
+    {
+        const struct probe *p = container_of(at, struct probe, in_claims);
+        k->claimed += now_ns > p->claim_ns + KV_MS(BLOCKING_OVERDUE_MS) ? -1 : (int64_t)p->command.count; /* (3) */
+    }
+}
+
+void probes_read(struct blocked_key *k)
+{
+    bool goes_on = k->after[0] != '\0';
+    if (k->is_reading || !(goes_on || k->wants_read)) return;
+    if (!goes_on) {
+        k->wants_read = false;
+        kv_list_move(&k->asks, &k->asks_read);
+        if (kv_list_is_empty(&k->asks_read)) return;
+        count_claims(k);
+    }
+    struct kv_slice groups[] = {kv_str("GROUPS"), k->name};
+    struct kv_slice range[] = {k->name, kv_str(k->after), kv_str("+"), kv_str("COUNT"), kv_str("1")};
+    struct request *read;
+    if (goes_on) read = blocked_key_request(k, KV_OP_XRANGE, range, 5);
+    else if (k->want.type == VALUE_STREAM) read = blocked_key_request(k, KV_OP_XINFO, groups, 2);
+    else read = blocked_key_request(k, k->want.type == VALUE_LIST ? KV_OP_LLEN : KV_OP_ZCARD, &k->name, 1);
     if (read == NULL) {
-        request_fail(detach(p), KV_BUSY, "the node is over limit.queue");
+        answer_all(k, ANSWER_FAILED, KV_BUSY);
         return;
     }
-    const struct kv_slice *key = &p->pop->body.args[p->command.keys.first + p->next];
-    struct kv_slice groups[] = {kv_str("GROUPS"), *key};
-    struct kv_slice range[] = {*key, kv_str(p->after), kv_str("+"), kv_str("COUNT"), kv_str("1")};
-    if (!p->command.in_group)
-        read->body = (struct kv_request){.op = KV_OP_EXISTS, .args = key, .arg_count = batch_size(p)};
-    else if (p->after[0] == '\0') read->body = (struct kv_request){.op = KV_OP_XINFO, .args = groups, .arg_count = 2};
-    else read->body = (struct kv_request){.op = KV_OP_XRANGE, .args = range, .arg_count = 5};
-    read->body.keyspace = p->pop->body.keyspace;
-    read->internal = true;
     read->done = read_done;
-    read->owner = p;
-    p->is_open = p->is_starting = true;
+    k->is_reading = true;
     request_start(read);
-    p->is_starting = false;
 }
 
-/* A loop, since a read may be answered at once. */
+/* ---- probes ---- */
+
+static void ask(struct ask *a, bool is_urgent)
+{
+    a->answer = ANSWER_NONE;
+    kv_list_append(&a->key->asks, &a->in_key);
+    a->key->wants_read |= is_urgent;
+    if (a->key->wants_read) blocked_key_touch(a->key);
+}
+
+/* False: out of memory. */
+static bool ask_up_to(struct probe *p, uint32_t count)
+{
+    for (; p->asked < count; p->asked++) {
+        struct kv_slice name = kv_keys_at(&p->command.keys, p->asked);
+        struct blocked_key *k = blocked_key_of(p->pop->w, p->pop->body.keyspace, name, p->command.want);
+        if (k == NULL) return false;
+        k->ask_count++;
+        p->asks[p->asked] = (struct ask){.probe = p, .key = k};
+        ask(&p->asks[p->asked], true);
+    }
+    return true;
+}
+
+static void stop_asking(struct probe *p)
+{
+    for (uint32_t i = 0; i < p->asked; i++) kv_list_remove(&p->asks[i].in_key);
+    kv_list_remove(&p->in_due);
+    p->pop->children = NULL;
+    p->pop->state = REQUEST_NEW;
+}
+
+/* Frees the probe, and returns its request. */
+static struct request *probe_end(struct probe *p)
+{
+    struct request *r = p->pop;
+    if (kv_list_is_linked(&p->in_claims)) p->asks[p->next].key->wants_read = true;
+    else stop_asking(p);
+    for (uint32_t i = 0; i < p->asked; i++) {
+        p->asks[i].key->ask_count--;
+        blocked_key_touch(p->asks[i].key);
+    }
+    if (p->gate != NULL) p->gate->probe = NULL;
+    kv_list_remove(&p->in_claims);
+    kv_list_remove(&p->in_probes);
+    free(p);
+    return r;
+}
+
+static void abandon(struct request *r)
+{
+    (void)probe_end(r->children);
+}
+
+static void finish_empty(struct probe *p)
+{
+    request_finish(probe_end(p), &(struct kv_reply){.value = kv_str("*-1\r\n")});
+}
+
+static struct gate *gate_of(const struct request *r)
+{
+    assert(r->needs_client);
+    return &((struct conn *)r->owner)->gate;
+}
+
+static void claim_done(struct request *r, const struct kv_reply *reply)
+{
+    struct probe *p = gate_of(r)->probe;
+    r->done = p->done;
+    (void)probe_end(p);
+    r->done(r, reply);
+}
+
+static void go_on(struct request *r)
+{
+    r->deadline_ns = worker_event_now_ns(r->w) + r->w->config->resp_deadline;
+    request_reroute(r);
+}
+
+static void claim(struct probe *p, struct blocked_key *k)
+{
+    struct request *r = p->pop;
+    stop_asking(p);
+    k->spare -= p->command.count;
+    k->claimed += p->command.count;
+    k->offer = k->spare;
+    if (k->offer > 0) blocked_key_touch(k);
+    kv_list_append(&k->claims, &p->in_claims);
+    p->claim_ns = worker_event_now_ns(r->w);
+    p->done = r->done;
+    r->done = claim_done;
+    bool narrows = k->want.type != VALUE_STREAM && p->next + 1 < p->command.keys.count && !p->gate->needs_all_keys;
+    p->gate->pop_keys = narrows ? p->next + 1 : 0;
+    go_on(r);
+}
+
 static void probe_run(struct probe *p)
 {
-    while (!p->is_open && p->pop != NULL && p->verdict == PROBE_GOES_ON) read_start(p);
-    if (p->is_open) return;
-    if (p->pop != NULL && p->verdict == PROBE_POP) request_reroute(detach(p));
-    else if (p->pop != NULL) request_finish(detach(p), &(struct kv_reply){.value = kv_str("*-1\r\n")});
-    worker_job_end(&p->job);
-    free(p);
+    uint32_t count = p->command.keys.count;
+    while (p->next < p->asked && p->asks[p->next].answer == ANSWER_EMPTY) p->next++;
+    if (p->next == count && p->gate == NULL && !p->is_checking) {
+        p->is_checking = true;
+        p->next = 0;
+        for (uint32_t i = 0; i < count; i++) ask(&p->asks[i], true);
+        return;
+    }
+    if (p->next == count) {
+        if (p->has_changed) go_on(probe_end(p));
+        else finish_empty(p);
+        return;
+    }
+    if (p->next == p->asked && !ask_up_to(p, count)) {
+        request_fail(probe_end(p), KV_BUSY, "out of memory");
+        return;
+    }
+    struct ask *a = &p->asks[p->next];
+    enum kv_err err = a->err;
+    if (a->answer == ANSWER_NONE) return;
+    if (a->answer == ANSWER_FAILED) request_fail(probe_end(p), err, NULL);
+    else if (a->answer == ANSWER_REFUSED || p->gate == NULL) go_on(probe_end(p));
+    else if (a->key->spare > 0 || MUTANT(pop_unclaimed)) claim(p, a->key);
+    else ask(a, kv_list_is_empty(&a->key->claims));
 }
 
-/* XREADGROUP with an id does not wait, and an AP keyspace refuses all of these commands. */
-static bool answers_at_once(const struct request *r, const struct blocking_command *command)
+void probes_run(struct blocking *s)
 {
-    return command->reads_history || keyspaces_is_ap(r->w, r->body.keyspace);
+    for (struct kv_list *at; (at = kv_list_pop(&s->due_probes)) != NULL;)
+        probe_run(container_of(at, struct probe, in_due));
 }
 
-/* False: the request needs no probe. */
+void probes_free(struct blocking *s)
+{
+    kv_list_each(at, &s->probes) free(container_of(at, struct probe, in_probes));
+}
+
+/* False: the request needs no probe. XREADGROUP with an id does not wait, and an AP keyspace refuses all pops. */
 static bool probe_start(struct request *r)
 {
-    r->is_probed = true;
     if (!request_own(r)) return true;
     struct blocking_command command = blocking_command_parse(&r->body);
-    if (answers_at_once(r, &command)) return false;
-    struct probe *p = malloc(sizeof *p);
-    if (p == NULL) {
+    if (command.reads_history || keyspaces_is_ap(r->w, r->body.keyspace)) return false;
+    struct probe *p = malloc(sizeof *p + command.keys.count * sizeof p->asks[0]);
+    if (p != NULL) *p = (struct probe){.pop = r, .gate = r->needs_client ? gate_of(r) : NULL, .command = command};
+    if (p == NULL || !ask_up_to(p, 1)) {
+        free(p);
         request_fail(r, KV_BUSY, "out of memory");
         return true;
     }
-    *p = (struct probe){.job.discard = discard, .pop = r, .command = command};
-    worker_job_begin(r->w, &p->job);
+    kv_list_append(&r->w->blocking->probes, &p->in_probes);
+    if (p->gate != NULL) p->gate->probe = p;
     r->state = REQUEST_FANNED;
+    r->phase = KV_PHASE_READ;
     r->children = p;
     r->abandon = abandon;
-    r->deadline_ns = UINT64_MAX; /* each read has its own */
-    probe_run(p);
     return true;
 }
 
 bool blocking_probe(struct request *r)
 {
-    if (r->needs_client && !r->is_probed && probe_start(r)) return true;
-    if (!request_is_orphan(r)) return false;
-    request_fail(r, KV_CLOSED, "the connection is closing");
+    bool was_probed = r->is_probed;
+    r->is_probed = true;
+    if (!r->needs_client) {
+        if (was_probed || !empty_poll_would_lock(r)) return false;
+        return kv_op_group(r->body.op) == KV_CMD_GROUP_STREAM ? probe_start(r) : empty_poll_start(r);
+    }
+    if (!was_probed && probe_start(r)) return true;
+    if (request_is_orphan(r)) {
+        request_fail(r, KV_CLOSED, "the connection is closing");
+        return true;
+    }
+    if (gate_of(r)->pop_keys == 0) return false;
+    if (!request_own(r)) return true;
+    blocking_command_narrow(&r->body, r->memory, gate_of(r)->pop_keys);
+    return false;
+}
+
+bool blocking_probe_cancel(struct gate *g)
+{
+    if (g->probe == NULL || kv_list_is_linked(&g->probe->in_claims)) return false;
+    finish_empty(g->probe);
     return true;
 }

@@ -5,6 +5,7 @@
 #include "server/commands/full_disk.h"
 #include "server/commands/txn/txn_step.h"
 #include "server/core/feature.h"
+#include "server/group/read/poll.h"
 #include "server/group/rest.h"
 #include "server/net/peer.h"
 #include "server/net/peer_clock.h"
@@ -226,6 +227,7 @@ void group_write(struct group *g, struct request *r)
     r->phase = KV_PHASE_PROPOSE;
     const struct group_op *own = &g->w->group_ops[r->body.op];
     if (own->write != NULL) own->write(g, r);
+    else if (r->body.is_poll && poll_may_be_read(r)) group_read(g, r);
     else if (g->is_unlocked && group_has_caught_up(g)) (void)group_propose_write(g, r);
     else g->w->hooks->locks.queue_write(g, r);
 }

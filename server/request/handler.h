@@ -27,7 +27,7 @@ struct routers {
     void (*quorum)(struct request *r, const struct kv_key_rule *rule);
     /* PATH_TRANSACTION. ROUTE_TO: the request is one log entry of that partition. */
     enum route_choice (*transaction)(struct request *r, const struct kv_key_rule *rule, struct partition **out);
-    /* Runs each time a blocking command that writes is routed. True: it has taken the request. */
-    bool (*blocking_write)(struct request *r);
+    /* Runs each time a command with KV_CMD_POPS is routed. True: it has taken the request. */
+    bool (*pop)(struct request *r);
 };
 #endif

@@ -1,9 +1,10 @@
 #include <stdlib.h>
 
 #include "server/cluster/map.h"
+#include "server/core/feature.h"
 #include "server/net/peer_impl.h"
-#include "server/request/request.h"
 #include "server/net/siblings.h"
+#include "server/request/request.h"
 
 /* Requests that another node is asked for, and what comes back for them. */
 
@@ -98,6 +99,7 @@ enum kv_err peer_forward(struct peers *p, uint32_t node, struct request *r)
     struct kv_request body = r->body;
     body.id = ++peer->forward_next;
     body.hops = r->body.hops + 1;
+    body.is_poll = body.is_poll && (!r->maybe || MUTANT(poll_resent_unlogged)) && feature_level(p->w) >= 3;
     body.deadline_ms = (uint32_t)(r->deadline_ns > now ? (r->deadline_ns - now) / 1000000u + 1 : 1);
     kv_buf_clear(&peer->encode);
     kv_request_encode(&body, &peer->encode);

@@ -11,6 +11,7 @@ enum kv_err siblings_forward(struct worker *w, uint32_t way, struct request *r)
     if (!way_has_room(y) || !kv_map_put(&y->forwards, y->forward_next + 1, r)) return KV_BUSY;
     body.id = ++y->forward_next;
     body.hops = r->body.hops + 1;
+    body.is_poll = body.is_poll && !r->maybe;
     body.deadline_ms = (uint32_t)(r->deadline_ns > now ? (r->deadline_ns - now) / 1000000u + 1 : 1);
     kv_request_encode(&body, way_frame_begin(y, FRAME_REQUEST, r->body.roams ? FLAG_ROAMS : 0, 0));
     way_frame_end(y);

@@ -96,7 +96,7 @@ static const struct op_handler handlers[KV_OP_CODE_MAX + 1] = {
 static const struct routers routers = {
     .quorum = quorum_route,
     .transaction = txn_route,
-    .blocking_write = blocking_probe,
+    .pop = blocking_probe,
 };
 
 static void link_up(struct peer *peer)

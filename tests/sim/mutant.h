@@ -56,6 +56,11 @@
     X(lease_while_quiet, "a quiet leader reads as if it were still followed")                                          \
     X(maybe_said_no, "a write given up after it was proposed is said not to be applied")                               \
     X(move_in_one_step, "a replica is swapped at once, before the new one caught up and without joint")                \
+    X(poll_resent_unlogged, "a pop that is sent again is answered as a read, without its dedup record")                \
+    X(poll_overtaken, "a connection goes on behind a pop that may leave no dedup record")                              \
+    X(pop_narrowed_gives_up, "a pop over the first of its keys finds nothing, and the others are not tried")           \
+    X(turn_kept, "a node that was woken for a key and takes nothing keeps the others waiting")                         \
+    X(pop_unclaimed, "every client that sees an element sends a pop for it")                                           \
     X(range_delete_repeated, "a checkpoint repeats a range delete over the rows written after it")                     \
     X(rank_cut_misses_own, "a leaf of a rank tree is cut without the members that the command itself adds")            \
     X(read_before_own_term, "a new leader reads before an entry of its term is committed")                             \

@@ -94,6 +94,7 @@ enum kv_cmd_route {
 #define KV_CMD_COSTLY KV_CMD_BIT(6)        /* may take long, although it reads no elements */
 #define KV_CMD_MOVES KV_CMD_BIT(7)         /* moves an element from its first key to its second */
 #define KV_CMD_BLOCKS KV_CMD_BIT(8)        /* may wait for its keys, outside MULTI and scripts */
+#define KV_CMD_POPS KV_CMD_BIT(59)         /* takes elements, or else changes nothing (group/read/poll.h) */
 #define KV_CMD_PER_KEY KV_CMD_BIT(9)       /* treats each key alone, so it can be divided among partitions */
 #define KV_CMD_PATTERNS KV_CMD_BIT(10)     /* may reach keys that it does not name, through BY and GET */
 #define KV_CMD_EVALS KV_CMD_BIT(11)        /* runs a script */

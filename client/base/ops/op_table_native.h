@@ -251,8 +251,8 @@
 
 /* Waiting for keys. */
 #define KV_TABLE_WAIT(X) \
-    /* nodes only: key, epoch, index (server/feed/key_wait.c) */ \
-    X(KEYWAIT, 211, R, 3, 3, 1, 1, 1, none, NONE, 2, READ, OWN, NONE)
+    /* nodes only: key, epoch, index [turn [PASS]] (server/feed/key_wait.c) */ \
+    X(KEYWAIT, 211, R, 3, 5, 1, 1, 1, none, NONE, 2, READ, OWN, NONE)
 
 #define KV_TABLE_NATIVE(X) \
     KV_TABLE_DATA(X) KV_TABLE_KEYSPACES(X) KV_TABLE_NODES(X) KV_TABLE_JOBS(X) KV_TABLE_LOG(X) KV_TABLE_ADMIN(X) \

@@ -4,6 +4,7 @@
 #include "server/gateway/resp/gate_resp_database.h"
 #include "server/gateway/resp/gate_resp_listener.h"
 #include "server/gateway/resp/gate_resp_multi.h"
+#include "server/gateway/resp/gate_resp_poll.h"
 #include "server/gateway/resp/gate_resp_pubsub.h"
 #include "server/gateway/resp/gate_resp_rights.h"
 #include "server/gateway/resp/gate_resp_subcommand.h"
@@ -81,6 +82,7 @@ static void resp_reply(struct gate *g, const struct kv_reply *reply)
         if (resp_is_tracking(c) && reply->applied == KV_APPLIED_YES && resp_slot(c, reply->id)->is_write)
             resp_tracking_written(g, reply);
     }
+    resp_poll_reply(c, reply);
     if (c->awaits_database && resp_database_reply(g, reply)) return;
     if (c->awaits_multi && resp_multi_reply(g, reply)) return;
     if (c->blocked != NULL && resp_blocking_reply(g, reply)) return;
@@ -151,6 +153,7 @@ __attribute__((always_inline)) static inline enum kv_err start(struct gate *g, c
     bool may_span = info->key_first != info->key_last || kv_op_has(request->op, KV_CMD_PATTERNS) ||
                     kv_op_group(request->op) == KV_CMD_GROUP_SCRIPTING;
     bool is_barrier = may_span && resp_is_barrier(g, info, request);
+    is_barrier |= resp_poll_choose(c, request);
     if (c->head < (is_barrier ? c->tail : c->barrier)) return KV_BUSY;
     if (c->keyspace != KV_KEYSPACE_DEFAULT && resp_ap_keyspace(g) != NULL) {
         if (is_blocked(&c->writes, info, args, n)) return KV_BUSY;
@@ -161,6 +164,7 @@ __attribute__((always_inline)) static inline enum kv_err start(struct gate *g, c
         resp_slot_open(c, info->kind == KV_OP_KIND_W, &id) != KV_OK)
         return KV_BUSY;
     request->id = id;
+    resp_poll_begin(c, request);
     enum kv_err err = g->services->submit(g, request);
     if (err != KV_OK) {
         resp_slot_cancel(c, id);

@@ -127,6 +127,15 @@ struct resp_conn { /* gate->state */
     struct resp_multi *multi; /* gate_resp_multi.h; NULL: nothing is watched or queued */
     uint64_t waitaof_end;     /* the id behind that of the latest WAITAOF that was submitted */
     uint64_t barrier;         /* no request starts before the commands below this id are answered */
+    struct resp_polls {       /* gate_resp_poll.h */
+        uint64_t end;         /* the id behind that of the latest pop */
+        bool has_found;       /* that pop took something */
+        bool is_pipelining;   /* commands have overlapped since that pop began */
+    } polls;
+    struct resp_unblock { /* its CLIENT UNBLOCK waits for the outcome of that client's pop */
+        uint64_t target;  /* 0: none */
+        bool is_decided, is_done;
+    } unblock;
     char user[KV_NAME_BYTES_MAX + 1], bound_name[KV_NAME_BYTES_MAX + 1];
     uint64_t user_mark; /* what gate_services.user_is_current() is asked with */
     bool is_face;       /* the cluster face: MOVED instead of proxied */

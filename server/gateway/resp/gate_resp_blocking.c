@@ -4,7 +4,7 @@
 
 #include "server/commands/exec.h"
 #include "server/gateway/blocking.h"
-#include "server/gateway/blocking_command.h"
+#include "server/gateway/blocking_probe.h"
 #include "server/gateway/host.h"
 
 /* Every attempt is an ordinary request, with the client's rights and an idempotency key of its own. Only the
@@ -31,10 +31,35 @@ struct resp_blocked {
     bool is_resolving, is_submitting, is_counted;
     bool is_in_doubt;
     bool is_immediate; /* it never waits, and has no null reply that could stand for a timeout */
+    bool owes_attempt; /* a narrowed pop found nothing, so some keys have not been tried */
+    const char *unblock_reply; /* of a CLIENT UNBLOCK that came during an attempt */
+    uint64_t unblocker;        /* the connection that waits to hear whether that took effect; 0: none */
     uint8_t sent_type; /* the first byte of the reply, if it was sent ahead */
     struct env_timer receipt_timer;
     uint64_t receipt_until_ns;
 };
+
+struct unblock_outcome {
+    uint64_t unblocker, target;
+    bool is_done;
+};
+
+static bool tell_one(void *context, struct gate *g)
+{
+    const struct unblock_outcome *o = context;
+    if (g->id != o->unblocker) return true;
+    resp_conn(g)->unblock = (struct resp_unblock){.target = o->target, .is_decided = true, .is_done = o->is_done};
+    host_touch(g);
+    return false;
+}
+
+static void tell_unblocker(struct resp_blocked *b, bool is_done)
+{
+    struct unblock_outcome o = {.unblocker = b->unblocker, .target = b->gate->id, .is_done = is_done};
+    b->unblocker = 0;
+    b->unblock_reply = NULL;
+    if (o.unblocker != 0) b->gate->services->connections(b->gate->services->node, "resp", tell_one, &o);
+}
 
 void resp_blocking_reset(struct gate *g)
 {
@@ -42,6 +67,7 @@ void resp_blocking_reset(struct gate *g)
     if (b == NULL) return;
     resp_conn(g)->blocked = NULL;
     g->is_parked = g->is_resending = false;
+    tell_unblocker(b, false);
     blocked_end(&b->base);
     if (b->sent_type != 0) g->services->env->ops->timer_stop(g->services->env, &b->receipt_timer);
     if (b->is_submitting) return; /* submit() frees it: the request still borrows its arguments */
@@ -75,7 +101,7 @@ void resp_blocking_input_ended(struct gate *g)
 
 size_t resp_blocking_bytes(const struct resp_blocked *b)
 {
-    enum { KEY_OVERHEAD_BYTES = 192 }; /* its link and its poll, which also has a copy of the name */
+    enum { KEY_OVERHEAD_BYTES = 448 }; /* its link, its probe and its poll, which also has a copy of the name */
     return sizeof *b + 2 * b->memory.used + (size_t)b->keys.count * KEY_OVERHEAD_BYTES;
 }
 
@@ -136,8 +162,11 @@ static void attempt(struct resp_blocked *b)
 {
     while (b->unresolved < b->keys.count && !kv_slice_eq(*stream_id(b, b->unresolved), kv_str("$"))) b->unresolved++;
     b->is_resolving = b->unresolved < b->keys.count;
+    blocked_try(&b->base);
     if (!b->is_resolving) {
-        if (!b->is_in_doubt && kv_op_writes(b->request.op)) identify(b);
+        b->request.is_poll = !b->is_in_doubt && kv_op_writes(b->request.op);
+        if (b->request.is_poll) identify(b);
+        if (!b->is_in_doubt) b->gate->pop_keys = 0;
         submit(b, &b->request);
         return;
     }
@@ -163,7 +192,10 @@ static void retry(struct blocked *base)
 {
     struct resp_blocked *b = container_of(base, struct resp_blocked, base);
     bool is_late = !b->is_resolving && base->until_ns != 0 && base->until_ns <= env_now_ns(base->w->env);
-    if (is_late || b->gate->closing) expire(base);
+    bool owes_attempt = b->owes_attempt;
+    b->owes_attempt = false;
+    b->gate->needs_all_keys = is_late; /* so that this attempt is the last */
+    if ((is_late && !owes_attempt) || b->gate->closing) expire(base);
     else if (b->is_in_doubt && !may_resend(b)) finish_uncertain(b, (struct kv_reply){.err = KV_TIMEOUT});
     else attempt(b);
 }
@@ -228,7 +260,7 @@ static bool ask_for_receipt(struct resp_blocked *b)
     if (g->closing || b->base.links != NULL || b->sent_type != 0) return false;
     bool gets_pushes = c->subscriber != NULL || c->listener != NULL; /* one could land inside the reply */
     if (gets_pushes || resp_slot(c, b->request.id)->is_silent) return false;
-    bool is_map = b->base.type == VALUE_STREAM && c->protocol == 3;
+    bool is_map = b->base.want.type == VALUE_STREAM && c->protocol == 3;
     b->sent_type = kv_op_has(b->request.op, KV_CMD_MOVES) ? RESP_BULK : is_map ? RESP_MAP : RESP_ARRAY;
     kv_buf_append_u8(g->out, b->sent_type);
     host_touch(g);
@@ -256,9 +288,36 @@ static bool is_null(struct kv_slice reply)
     return kv_slice_eq(reply, kv_str(NULL_ARRAY)) || kv_slice_eq(reply, kv_str("_\r\n"));
 }
 
+static void unblock(struct resp_blocked *b, const char *reply)
+{
+    tell_unblocker(b, true);
+    finish(b, reply);
+}
+
+static bool has_taken_nothing(const struct resp_blocked *b, const struct kv_reply *reply)
+{
+    if (!kv_op_writes(b->request.op)) return true;
+    return reply->err == KV_OK ? is_null(reply->value) : reply->applied == KV_APPLIED_NO;
+}
+
+static void found_nothing(struct resp_blocked *b)
+{
+    bool may_be_old = b->is_in_doubt; /* a recorded null says nothing about the elements that came since */
+    set_in_doubt(b, false);
+    b->owes_attempt = b->gate->pop_keys != 0 && !may_be_old && !MUTANT(pop_narrowed_gives_up);
+    if (!is_registered(b)) finish(b, OUT_OF_MEMORY);
+    else if (b->owes_attempt) blocked_hurry(&b->base);
+    else blocked_rest(&b->base, may_be_old);
+}
+
 bool resp_blocking_reply(struct gate *g, const struct kv_reply *reply)
 {
     struct resp_blocked *b = resp_conn(g)->blocked;
+    if (b->unblock_reply != NULL && has_taken_nothing(b, reply)) {
+        unblock(b, b->unblock_reply);
+        return true;
+    }
+    tell_unblocker(b, false);
     if (reply->err == KV_CLOSED && reply->applied == KV_APPLIED_NO) { /* request_is_orphan() */
         if (!ask_for_receipt(b)) cancel(b);
         return true;
@@ -271,10 +330,7 @@ bool resp_blocking_reply(struct gate *g, const struct kv_reply *reply)
     if (b->is_resolving) {
         if (reply->err == KV_OK && resolved(b, reply->value)) return true;
     } else if (reply->err == KV_OK && is_null(reply->value)) {
-        bool may_be_old = b->is_in_doubt; /* a recorded null says nothing about the elements that came since */
-        set_in_doubt(b, false);
-        if (is_registered(b)) blocked_rest(&b->base, may_be_old);
-        else finish(b, OUT_OF_MEMORY);
+        found_nothing(b);
         return true;
     }
     if (reply->err != KV_OK && outlasts(b, reply)) return true;
@@ -304,12 +360,10 @@ static struct resp_blocked *blocked_make(struct gate *g, const struct kv_request
     b->keys = command->keys;
     b->is_immediate = command->reads_history;
     b->request.args = b->keys.args = b->args;
-    bool is_stream = command->type == VALUE_STREAM;
-    b->unresolved = is_stream && !command->in_group ? 0 : b->keys.count;
+    b->unresolved = command->want.consumes ? b->keys.count : 0;
     b->base = (struct blocked){.w = g->services->node,
-                               .type = command->type,
-                               .takes_turns = !is_stream,
-                               .hears_removal = command->in_group,
+                               .want = blocking_command_parse(&b->request).want, /* borrows the copy */
+                               .count = command->count,
                                .has_destination = kv_op_has(q->op, KV_CMD_MOVES),
                                .retry = retry,
                                .expire = expire};
@@ -336,6 +390,7 @@ enum kv_err resp_blocking_start(struct gate *g, struct kv_request *request)
         b->until_ns = b->base.until_ns = env_now_ns(g->services->env) + KV_MS(command.timeout_ms);
     c->blocked = b;
     g->is_parked = true;
+    g->needs_all_keys = false;
     attempt(b);
     return KV_OK;
 }
@@ -343,31 +398,49 @@ enum kv_err resp_blocking_start(struct gate *g, struct kv_request *request)
 /* ---- CLIENT UNBLOCK ---- */
 
 struct unblocking {
+    struct gate *by;
     int64_t id;
     const char *reply;
-    bool is_done;
+    bool is_done, is_undecided;
 };
 
+/* An attempt that has only read is given up. One that may be taking an element decides the outcome. */
 static bool unblock_one(void *context, struct gate *g)
 {
     struct unblocking *u = context;
-    struct resp_blocked *b = resp_conn(g)->blocked;
     if (g->id != (uint64_t)u->id) return true;
-    u->is_done = b != NULL && blocked_is_waiting(&b->base) && !b->is_in_doubt;
-    if (u->is_done) finish(b, u->reply);
+    struct resp_blocked *b = resp_conn(g)->blocked;
+    if (b == NULL || b->is_in_doubt || b->is_immediate || b->sent_type != 0 || b->unblock_reply != NULL) return false;
+    b->unblock_reply = u->reply;
+    u->is_done = true;
+    if (g->pending == 0) {
+        unblock(b, u->reply);
+    } else if (kv_op_writes(b->request.op) && !blocking_probe_cancel(g)) {
+        u->is_done = false;
+        u->is_undecided = !resp_conn(u->by)->in_exec; /* EXEC cannot wait */
+        if (u->is_undecided) b->unblocker = u->by->id;
+        else b->unblock_reply = NULL;
+    }
     return false;
 }
 
-void resp_blocking_unblock(struct gate *g, const struct kv_slice *args, uint32_t count, struct kv_buf *out)
+enum resp_ran resp_blocking_unblock(struct gate *g, const struct kv_slice *args, uint32_t count, struct kv_buf *out)
 {
-    struct unblocking u = {.reply = NULL_ARRAY};
+    struct resp_unblock *own = &resp_conn(g)->unblock;
+    struct unblocking u = {.by = g, .reply = NULL_ARRAY};
     if (count == 2 && resp_word(args[1], "ERROR")) {
         u.reply = "-UNBLOCKED client unblocked via CLIENT UNBLOCK\r\n";
     } else if (count == 2 && !resp_word(args[1], "TIMEOUT")) {
         resp_put_error(out, "ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR");
-        return;
+        return RESP_RAN;
     }
-    if (!resp_integer(args[0], &u.id, out)) return;
-    g->services->connections(g->services->node, "resp", unblock_one, &u);
-    resp_put_integer(out, u.is_done);
+    if (!resp_integer(args[0], &u.id, out)) return RESP_RAN;
+    if (own->target == 0 || own->target != (uint64_t)u.id) {
+        g->services->connections(g->services->node, "resp", unblock_one, &u);
+        *own = (struct resp_unblock){.target = (uint64_t)u.id, .is_decided = !u.is_undecided, .is_done = u.is_done};
+    }
+    if (!own->is_decided) return RESP_WAITS;
+    resp_put_integer(out, own->is_done);
+    own->target = 0;
+    return RESP_RAN;
 }

@@ -13,5 +13,5 @@ void resp_blocking_reset(struct gate *g); /* forgets the command */
 void resp_blocking_input_ended(struct gate *g); /* cancels the command, unless an attempt is under way */
 size_t resp_blocking_bytes(const struct resp_blocked *b);
 /* CLIENT UNBLOCK id [TIMEOUT | ERROR] */
-void resp_blocking_unblock(struct gate *g, const struct kv_slice *args, uint32_t count, struct kv_buf *out);
+enum resp_ran resp_blocking_unblock(struct gate *g, const struct kv_slice *args, uint32_t count, struct kv_buf *out);
 #endif

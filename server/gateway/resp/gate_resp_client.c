@@ -367,7 +367,7 @@ enum resp_ran resp_run_client(struct gate *g, const struct kv_slice *a, uint32_t
         else
             resp_put_error(out, "ERR syntax error");
         break;
-    case UNBLOCK: resp_blocking_unblock(g, a, n - 1, out); break;
+    case UNBLOCK: return resp_blocking_unblock(g, a, n - 1, out);
     case TRACKING: return resp_tracking_run(g, a, n - 1, out);
     case TRACKINGINFO: resp_tracking_info(g, out); break;
     case CACHING: resp_tracking_caching(g, a[0], out); break;

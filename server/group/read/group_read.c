@@ -1,6 +1,7 @@
 #include "server/group/group_impl.h"
 
 #include "server/group/apply.h"
+#include "server/group/read/poll.h"
 #include "server/group/rest.h"
 #include "server/group/witnesses.h"
 #include "server/net/peer_clock.h"
@@ -109,7 +110,8 @@ static bool read_now(struct group *g, struct request *r, enum proof proof)
     if (!g->is_unlocked && meets_lock(g, r, proof)) {
         if (!proof_holds(g, r, proof, &stale_ms)) return false;
         r->asked_ns = env_now_ns(g->w->env) - KV_MS(stale_ms);
-        if (group_leads(g)) g->w->hooks->locks.queue_read(g, r);
+        if (r->is_write) poll_write(g, r);
+        else if (group_leads(g)) g->w->hooks->locks.queue_read(g, r);
         else request_to_leader(r);
         return true;
     }
@@ -130,6 +132,10 @@ static bool read_now(struct group *g, struct request *r, enum proof proof)
     }
     if (!done) {
         read_after_clock(g, r);
+        return true;
+    }
+    if (r->is_write && !poll_was_empty(g, &reply)) {
+        poll_write(g, r);
         return true;
     }
     if (!is_proven && !proof_holds(g, r, proof, &stale_ms)) return false;
@@ -176,6 +182,10 @@ void group_read(struct group *g, struct request *r)
 
 void group_read_warm(struct group *g, struct request *r)
 {
+    if (r->is_write && !poll_looks_empty(g, r)) {
+        poll_write(g, r);
+        return;
+    }
     bool is_anywhere = request_is_anywhere(r);
     r->phase = KV_PHASE_READ;
     r->context = 0;
