@@ -1,0 +1,436 @@
+/* Blocking commands and polls over Redis connections: what they cost, and what a fault at each step does to them. */
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "server/group/group.h"
+#include "tests/unit/sim/commands.h"
+
+enum { CLIENTS_MAX = 512, STEP_US = 150, STEPS = 30 /* together longer than a probe and a commit */ };
+#define NIL "*-1\r\n"
+
+struct client {
+    struct env_conn conn;
+    struct kv_buf in;
+    const char *again; /* sent whenever the reply is NIL */
+    bool is_open;
+};
+struct output {
+    struct env_write write;
+    struct kv_slice part;
+    char bytes[];
+};
+
+static struct client clients[CLIENTS_MAX];
+static uint32_t client_count, timeouts;
+static struct env *env;
+
+static void run_us(uint64_t us)
+{
+    sim_run_until(sim, sim_now_ns(sim) + us * 1000);
+}
+
+static void on_written(struct env_write *w, enum kv_err err)
+{
+    (void)err;
+    free(container_of(w, struct output, write));
+}
+
+static void say(struct client *c, const char *commands)
+{
+    size_t size = strlen(commands);
+    struct output *o = malloc(sizeof *o + size);
+    ck_assert_ptr_nonnull(o);
+    memcpy(o->bytes, commands, size);
+    o->part = kv_slice(o->bytes, size);
+    o->write = (struct env_write){.done = on_written, .parts = &o->part, .part_count = 1};
+    kv_buf_clear(&c->in);
+    env->ops->write(env, &c->conn, &o->write);
+}
+
+static bool has(const struct client *c, const char *text)
+{
+    return c->in.size > 0 && memmem(kv_buf_slice(&c->in).data, c->in.size, text, strlen(text)) != NULL;
+}
+
+static void on_bytes(struct env_conn *conn, struct kv_slice bytes)
+{
+    struct client *c = container_of(conn, struct client, conn);
+    kv_buf_append_slice(&c->in, bytes);
+    if (c->again == NULL || !has(c, NIL)) return;
+    timeouts++;
+    say(c, c->again);
+}
+
+static void on_open(struct env_conn *conn, enum kv_err err)
+{
+    container_of(conn, struct client, conn)->is_open = err == KV_OK;
+}
+
+static void on_close(struct env_conn *conn, enum kv_err err)
+{
+    (void)err;
+    container_of(conn, struct client, conn)->is_open = false;
+}
+
+static void expect(struct client *c, const char *reply)
+{
+    RUN_UNTIL(c->in.size >= strlen(reply))
+    ck_assert_msg(kv_slice_eq(kv_buf_slice(&c->in), kv_str(reply)), "got %.*s instead of %s", (int)c->in.size,
+                  (const char *)kv_buf_slice(&c->in).data, reply);
+}
+
+static struct client *dial(uint32_t node)
+{
+    ck_assert_uint_lt(client_count, CLIENTS_MAX);
+    struct client *c = &clients[client_count++];
+    struct env_addr to = {.port = CLUSTER_RESP_PORT};
+    (void)snprintf(to.host, sizeof to.host, "10.0.0.%u", node);
+    *c = (struct client){.conn = {.on_open = on_open, .on_bytes = on_bytes, .on_close = on_close}};
+    env->ops->connect(env, &c->conn, &to, NULL);
+    RUN_UNTIL(c->is_open)
+    say(c, "SELECT q\n");
+    expect(c, "+OK\r\n");
+    return c;
+}
+
+/* The keys a, h, p and w lie in four partitions. */
+static void begin(uint32_t replicas, uint32_t workers)
+{
+    struct kv_slice splits[] = {kv_str("g"), kv_str("o"), kv_str("v")};
+    start((struct cluster_options){.nodes = 3, .workers = workers, .seed = 1});
+    cluster_coordinate(cluster, false);
+    define_keyspace(KV_OP_KSCREATE, &(struct kv_keyspace){.name = kv_str("q"),
+                                                          .kind = KV_KEY_RANGE,
+                                                          .replicas = replicas,
+                                                          .partitions = 4,
+                                                          .splits = splits,
+                                                          .split_count = 3});
+    env = sim_host_env(sim_host_add(sim, "10.0.1.1"));
+    client_count = timeouts = 0;
+}
+
+static void end(void)
+{
+    for (struct client *c = clients; c < clients + client_count; c++) {
+        c->again = NULL;
+        if (c->is_open) env->ops->close(env, &c->conn);
+    }
+    run_us(100000);
+    for (struct client *c = clients; c < clients + client_count; c++) kv_buf_free(&c->in);
+    finish();
+}
+
+/* Of the keyspace, on node 1. */
+static uint64_t entries(void)
+{
+    uint64_t sum = 0, id;
+    uint32_t cursor = 0;
+    run_us(300000);
+    for (void *g; kv_map_next(&cluster_worker(cluster, 1)->groups, &cursor, &id, &g);)
+        if (((struct group *)g)->descriptor.keyspace == defaults.keyspace) sum += ((struct group *)g)->applied;
+    return sum;
+}
+
+static uint64_t reads(void)
+{
+    uint64_t sum = 0;
+    for (uint32_t node = 1; node <= 3; node++)
+        sum += cluster_worker(cluster, node)->replicas->reads[KV_LEVEL_LINEARIZABLE];
+    return sum;
+}
+
+static uint32_t clients_with(const char *text)
+{
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < client_count; i++) count += has(&clients[i], text);
+    return count;
+}
+
+static uint32_t follower_of(const char *key)
+{
+    return leader_of(key) % 3 + 1;
+}
+
+/* ---- cost ---- */
+
+START_TEST(idle_workers_log_nothing)
+{
+    begin(3, 1);
+    for (uint32_t i = 0; i < 300; i++) dial(1 + i % 3)->again = "BRPOP a h p w 0.05\n";
+    uint64_t before = entries(), reads_before = reads();
+    for (uint32_t i = 0; i < client_count; i++) say(&clients[i], clients[i].again);
+    ck_assert_uint_eq(entries(), before);
+    ck_assert_uint_gt(timeouts, 1000);
+    ck_assert_uint_lt(reads() - reads_before, timeouts); /* not one for each key of each command */
+    ck_assert_uint_eq(clients_with("-"), 0);
+    end();
+}
+END_TEST
+
+/* Clients that arrive while the element is still there must not all go for it. */
+START_TEST(arrivals_send_one_pop_for_one_element)
+{
+    begin(3, 1);
+    for (uint32_t i = 0; i < 50; i++) dial(follower_of("a"));
+    ask(1, "RPUSH a job");
+    uint64_t before = entries();
+    for (uint32_t i = 0; i < client_count; i++, run_us(20)) say(&clients[i], "BRPOP a h p w 0\n");
+    ck_assert_uint_eq(entries(), before + 1);
+    ck_assert_uint_eq(clients_with("job"), 1);
+    end();
+}
+END_TEST
+
+static const struct herd {
+    const char *wait, *push;
+    uint32_t served;
+} herds[] = {
+    {"BRPOP a h p w 0\n", "RPUSH a job", 1},
+    {"BLMPOP 0 2 a h LEFT\n", "RPUSH a job job job job job job job job", 8},
+    {"BZPOPMIN a w 0\n", "ZADD a 1 job", 1},
+    {"XREADGROUP GROUP g c COUNT 1 BLOCK 0 STREAMS s >\n", "XADD s * f job", 1},
+};
+
+START_TEST(one_element_wakes_one_waiter)
+{
+    const struct herd *h = &herds[_i];
+    begin(3, 1);
+    ask(1, "XGROUP CREATE s g 0 MKSTREAM");
+    for (uint32_t i = 0; i < 90; i++) say(dial(1 + i % 3), h->wait);
+    for (uint32_t round = 1; round <= 4; round++) {
+        uint64_t before = entries(), reads_before = reads();
+        ask(1, h->push);
+        run_us(15000); /* less than the leader's grace period */
+        ck_assert_uint_eq(clients_with("job"), round * h->served);
+        ck_assert_uint_le(entries(), before + 2 + 3 * (h->served - 1)); /* the nodes may race in a burst */
+        ck_assert_uint_le(reads() - reads_before, 12 * h->served);
+    }
+    end();
+}
+END_TEST
+
+START_TEST(each_group_and_each_reader_gets_an_entry)
+{
+    begin(3, 1);
+    ask(1, "XGROUP CREATE s g 0 MKSTREAM");
+    ask(1, "XGROUP CREATE s other 0");
+    for (uint32_t i = 0; i < 6; i++) {
+        say(dial(1 + i % 3), "XREADGROUP GROUP g c BLOCK 0 STREAMS s >\n");
+        say(dial(1 + i % 3), "XREADGROUP GROUP other c BLOCK 0 STREAMS s >\n");
+        say(dial(1 + i % 3), "XREAD BLOCK 0 STREAMS s $\n");
+    }
+    uint64_t before = entries();
+    ask(1, "XADD s * f job");
+    run_us(15000);
+    ck_assert_uint_eq(clients_with("job"), 1 + 1 + 6);
+    ck_assert_uint_eq(entries(), before + 3);
+    end();
+}
+END_TEST
+
+START_TEST(empty_polls_log_nothing)
+{
+    static const char *const polls[][2] = {
+        {"LPOP a\n", "$-1\r\n"},
+        {"RPOP a 2\n", NIL},
+        {"LMOVE a a2 LEFT LEFT\n", "$-1\r\n"},
+        {"RPOPLPUSH a w\n", "$-1\r\n"},
+        {"LMPOP 3 a h w LEFT\n", NIL},
+        {"SPOP h\n", "$-1\r\n"},
+        {"SPOP h 3\n", "*0\r\n"},
+        {"ZPOPMIN p\n", "*0\r\n"},
+        {"ZMPOP 2 p w MAX\n", NIL},
+        {"XREADGROUP GROUP g c STREAMS s >\n", NIL},
+        {"XREADGROUP GROUP g c STREAMS s x > >\n", NIL},
+        {"LPOP a\nLLEN h\nRPOP h\nZPOPMAX w\n", "$-1\r\n:0\r\n$-1\r\n*0\r\n"},
+    };
+    begin(3, 1);
+    ask(1, "XGROUP CREATE s g 0 MKSTREAM");
+    ask(1, "XGROUP CREATE x g 0 MKSTREAM");
+    uint64_t before = entries();
+    for (uint32_t node = 1; node <= 3; node++) {
+        struct client *c = dial(node);
+        run_us(20000000); /* the groups become quiet, and their leases end */
+        for (size_t i = 0; i < sizeof polls / sizeof polls[0]; i++) {
+            say(c, polls[i][0]);
+            expect(c, polls[i][1]);
+        }
+    }
+    ck_assert_uint_eq(entries(), before);
+    say(clients, "RPUSH a 1 2\nLPOP a\nRPOPLPUSH a w\nLPOP a\nLMPOP 2 a w LEFT\n");
+    expect(clients, ":2\r\n$1\r\n1\r\n$1\r\n2\r\n$-1\r\n*2\r\n$1\r\nw\r\n*1\r\n$1\r\n2\r\n");
+    end();
+}
+END_TEST
+
+/* ---- a fault at each step ---- */
+
+enum fault { FAULT_CUT, FAULT_LOST_REPLY, FAULT_CRASH, FAULTS };
+
+/* Between the gateway and the leader. The cluster is whole again afterwards. */
+static void strike(enum fault fault, uint32_t gateway, uint32_t leader)
+{
+    struct sim_host *from = cluster_host(cluster, leader), *to = cluster_host(cluster, gateway);
+    if (fault == FAULT_LOST_REPLY) {
+        sim_link_block(sim, from, to);
+        run_us(10000);
+    }
+    if (fault == FAULT_CRASH) cluster_crash(cluster, leader, SIM_KILL);
+    else (void)sim_cut_connections(sim, from, to);
+    sim_link_open(sim, from, to);
+    if (fault == FAULT_CRASH) ck_assert(cluster_start(cluster, leader));
+    run_us(1500000);
+    settle();
+}
+
+static const struct story {
+    const char *before, *commands, *replies, *length;
+} stories[] = {
+    {"RPUSH a job", "LPOP a\n", "$3\r\njob\r\n", ":0\r\n"},
+    {"RPUSH a job", "BLPOP a w 0\n", "*2\r\n$1\r\na\r\n$3\r\njob\r\n", ":0\r\n"},
+    {"LLEN a", "LPOP a\nRPUSH a job\n", "$-1\r\n:1\r\n", ":1\r\n"},
+};
+
+START_TEST(a_pop_that_is_sent_again_runs_once_and_in_order)
+{
+    const struct story *s = &stories[_i / FAULTS];
+    begin(3, 1);
+    for (uint32_t step = 0; step < STEPS; step += 1 + step / 4) {
+        uint32_t leader = leader_of("a"), gateway = follower_of("a");
+        struct client *c = dial(gateway);
+        ask(leader, s->before);
+        say(c, s->commands);
+        run_us(step * STEP_US);
+        strike((enum fault)(_i % FAULTS), gateway, leader);
+        expect(c, s->replies);
+        ck_assert_str_eq(ask(gateway, "LLEN a"), s->length);
+        ask(gateway, "DEL a");
+    }
+    end();
+}
+END_TEST
+
+START_TEST(no_wakeup_is_lost)
+{
+    begin(3, 1 + (uint32_t)_i / FAULTS);
+    for (uint32_t step = 0; step < STEPS; step += 1 + step / 4) {
+        uint32_t leader = leader_of("h"), gateway = follower_of("h"), served = clients_with("job");
+        struct client *producer = dial(gateway);
+        for (uint32_t i = 0; i < 4; i++) say(dial(i % 2 ? gateway : gateway % 3 + 1), "BLPOP a h w 0\n");
+        run_us(10000);
+        say(producer, "RPUSH h job job job job\n");
+        run_us(2 * step * STEP_US);
+        strike((enum fault)(_i % FAULTS), gateway, leader);
+        RUN_UNTIL(clients_with("job") == served + 4)
+    }
+    end();
+}
+END_TEST
+
+START_TEST(a_narrowed_pop_that_loses_its_element_tries_the_other_keys)
+{
+    begin(3, 1);
+    struct client *c = dial(follower_of("a")), *rival = dial(leader_of("a"));
+    uint32_t losses = 0;
+    for (uint32_t step = 0; step < STEPS; step++) {
+        ask(1, "RPUSH a first");
+        ask(1, "RPUSH w second");
+        say(rival, "LPOP a\n");
+        run_us(step * STEP_US);
+        say(c, "BLPOP a w 0.001\n");
+        run_us(50000);
+        ck_assert(has(rival, "first") ? has(c, "second") : has(c, "first"));
+        losses += has(c, "second");
+    }
+    ck_assert_uint_gt(losses, 0);
+    end();
+}
+END_TEST
+
+/* The first waiter is on another node than the second. It closes, or its node stands still. */
+START_TEST(a_turn_is_passed_on)
+{
+    begin(3, 1);
+    uint32_t leader = leader_of("a"), first_node = follower_of("a");
+    struct client *first = dial(first_node), *second = dial(first_node % 3 + 1);
+    say(first, "BLPOP a 0\n");
+    run_us(10000);
+    say(second, "BLPOP a 0\n");
+    run_us(10000);
+    if (_i == 0) env->ops->close(env, &first->conn);
+    else sim_host_pause(cluster_host(cluster, first_node), KV_MS(200));
+    run_us(1000);
+    ask(leader, "RPUSH a job");
+    run_us(_i == 0 ? 10000 : 100000);
+    ck_assert(has(second, "job"));
+    run_us(200000);
+    end();
+}
+END_TEST
+
+START_TEST(waiters_with_an_unavailable_key_starve_nobody)
+{
+    static const char *const stuck[] = {"BLPOP a h 0\n", "BLMOVE h a LEFT LEFT 0\n"};
+    begin(1, 1);
+    uint32_t down = leader_of("a"), up = leader_of("h");
+    ck_assert_uint_ne(down, up);
+    for (uint32_t i = 0; i < 100; i++) say(dial(up), stuck[_i]);
+    struct client *healthy = dial(up);
+    say(healthy, "BLPOP h 0\n");
+    run_us(10000);
+    cluster_crash(cluster, down, SIM_POWER);
+    ask(up, "RPUSH h job");
+    run_us(5000000);
+    ck_assert(has(healthy, "job"));
+    end();
+}
+END_TEST
+
+/* It says 1 and the element stays, or 0 and the client gets it. With a rival, the pop may come back empty. */
+START_TEST(unblock_never_misses)
+{
+    static const char *const waits[] = {"BLPOP a h 0\n", "BLPOP a h 0\n", "BLPOP a h 0\n",
+                                        "XREAD BLOCK 0 STREAMS a $\n"};
+    char unblock[64];
+    uint32_t served = 0;
+    begin(3, 1);
+    struct client *c = dial(follower_of("a")), *admin = dial(follower_of("a")), *rival = dial(leader_of("a"));
+    say(c, "CLIENT ID\n");
+    RUN_UNTIL(has(c, "\n"))
+    (void)snprintf(unblock, sizeof unblock, "CLIENT UNBLOCK %d\n", atoi((const char *)kv_buf_slice(&c->in).data + 1));
+    for (uint32_t step = 1; step < STEPS; step++) {
+        if (_i == 1 || _i == 2) ask(1, "RPUSH a job");
+        if (_i == 2) say(rival, "LPOP a\n");
+        say(c, waits[_i]);
+        run_us(step * STEP_US);
+        say(admin, unblock);
+        run_us(20000);
+        ck_assert(has(admin, ":1") ? has(c, NIL) : has(admin, ":0") && has(c, "job"));
+        if (_i == 1) ck_assert_str_eq(ask(1, "DEL a"), has(c, "job") ? ":0\r\n" : ":1\r\n");
+        served += has(c, "job");
+    }
+    ck_assert(_i == 1 ? served > 0 : served == 0);
+    end();
+}
+END_TEST
+
+int main(void)
+{
+    Suite *s = suite_create("blocking");
+    TCase *t = tcase_create("blocking");
+    tcase_set_timeout(t, 120);
+    tcase_add_test(t, idle_workers_log_nothing);
+    tcase_add_test(t, arrivals_send_one_pop_for_one_element);
+    tcase_add_loop_test(t, one_element_wakes_one_waiter, 0, sizeof herds / sizeof herds[0]);
+    tcase_add_test(t, each_group_and_each_reader_gets_an_entry);
+    tcase_add_test(t, empty_polls_log_nothing);
+    tcase_add_loop_test(t, a_pop_that_is_sent_again_runs_once_and_in_order, 0,
+                        FAULTS * sizeof stories / sizeof stories[0]);
+    tcase_add_loop_test(t, no_wakeup_is_lost, 0, FAULTS + 1);
+    tcase_add_test(t, a_narrowed_pop_that_loses_its_element_tries_the_other_keys);
+    tcase_add_loop_test(t, a_turn_is_passed_on, 0, 2);
+    tcase_add_loop_test(t, waiters_with_an_unavailable_key_starve_nobody, 0, 2);
+    tcase_add_loop_test(t, unblock_never_misses, 0, 4);
+    suite_add_tcase(s, t);
+    return unit_finish(s);
+}
