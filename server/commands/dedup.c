@@ -32,12 +32,17 @@ static bool pieces_read(struct exec *x, struct dedup_id id, size_t size)
     return true;
 }
 
+bool dedup_is_retained(struct kv_slice row, uint64_t retention_ms, uint64_t clock_ms)
+{
+    return row.size >= STAMP_BYTES && le64_get(row.data) + retention_ms >= clock_ms;
+}
+
 bool dedup_find(struct exec *x, struct dedup_id id, struct kv_reply *out)
 {
     struct store_row row = row_of(id);
     if (!exec_get_row(x, &row) || row.value.size < DEDUP_HEADER_BYTES) return false;
     const uint8_t *v = row.value.data;
-    if (le64_get(v) + x->dedup_retention_ms < x->clock_ms) return false;
+    if (!dedup_is_retained(row.value, x->dedup_retention_ms, x->clock_ms)) return false;
     out->err = (enum kv_err)v[8];
     out->version = (struct kv_version){le32_get(v + 10), le64_get(v + 14)};
     out->expire_ms = le64_get(v + 22);

@@ -20,6 +20,8 @@ struct dedup_id {
     const uint8_t *sub;  /* STORE_SUB_BYTES */
 };
 
+/* Whether a row of STORE_DEDUP still counts. Replicas delete the others at different times. */
+bool dedup_is_retained(struct kv_slice row, uint64_t retention_ms, uint64_t clock_ms);
 /* Looks for a record that is at most x->dedup_retention_ms old. If there is one, appends its reply to x->reply and
  * fills in err, version, expire_ms and value of `out`; a reply that was too long to keep leaves value empty and sets
  * detail. False: none, or x->failed is set. */

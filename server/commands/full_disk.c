@@ -5,6 +5,7 @@
 
 #include "client/wire/job.h"
 #include "client/wire/txn.h"
+#include "server/commands/txn/txn_batch.h"
 #include "server/commands/txn/txn_step.h"
 
 static bool txn_adds_data(struct kv_slice bytes)
@@ -28,6 +29,7 @@ static bool is_word(struct kv_slice arg, const char *word)
 bool command_adds_data(enum kv_op op, const struct kv_slice *args, uint32_t arg_count)
 {
     struct txn_step step;
+    struct txn_batch_header batch;
     if (!kv_op_has(op, KV_CMD_ADDS)) return false;
     assert(kv_op_writes(op));
     if (arg_count == 0) return true;
@@ -36,6 +38,7 @@ bool command_adds_data(enum kv_op op, const struct kv_slice *args, uint32_t arg_
     if (op == KV_OP_XGROUP) return !is_word(args[0], "destroy") && !is_word(args[0], "delconsumer");
     if (op == KV_OP_JOBOPEN) return is_word(args[0], kv_job_kind_text(KV_JOB_SAGA));
     if (op == KV_OP_TXN && arg_count == 2) return txn_adds_data(args[1]);
+    if (op == KV_OP_TXBATCH) return !txn_batch_header_parse(args[TXN_BATCH_HEADER], &batch) || batch.adds_data;
     if (op == KV_OP_TXLOCK && arg_count == 2)
         return !txn_step_parse(args[1], &step) || (step.flags & TXN_STEP_ADDS_DATA) != 0;
     return true;

@@ -29,6 +29,8 @@ enum { GROUP_WORK_PER_TICK = 256 << 10 };
     X(txn_work_bytes, 256 << 20, 256, "rows that a transaction reads and writes, counted at each access")              \
     X(txn_misses, 250000, 4, "distinct rows not yet fetched, in one execution at a coordinator")                       \
     X(txn_listings, 256, 2, "distinct patterns that a transaction lists keys by")                                      \
+    X(batch_members, 1024, 1, "scripts that share a log entry")                                                        \
+    X(batch_bytes, 1 << 20, 64, "effects and replies of a batch, from which on it takes no further script")            \
     X(watch_hints, 8192, 1, "watched missing keys that a worker keeps through a flush")                                \
     X(script_store_count, 10000, 2, "stored scripts of SCRIPT LOAD; of EVAL")                                          \
     X(script_store_bytes, 16 << 20, 4096, "the sources of those")                                                      \

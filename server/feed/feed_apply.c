@@ -17,21 +17,27 @@ static bool open_current(struct segment *s, struct group *g, struct exec *x)
 /* ---- events ---- */
 
 /* Deleting a row, or putting a placeholder in its place. False: nobody could see the row. */
-static bool removal_event(struct group *g, struct exec *x, const struct store_op *op, struct kv_event *e)
+static bool removal_event(struct group *g, struct exec *x, const struct store_op *op, const struct store_op *earlier,
+                          struct kv_event *e)
 {
     struct store_row row = {.class = STORE_DATA, .key = op->row.key};
     struct value old;
     e->type = KV_EVENT_DELETE;
-    if (!exec_get_row(x, &row)) return false; /* a transaction created and deleted it; only its last change is here */
+    if (earlier != NULL) row = earlier->row;
+    bool existed = earlier != NULL ? earlier->kind == STORE_PUT : exec_get_row(x, &row);
+    if (!existed) return false; /* a transaction created and deleted it; only its last change is here */
     value_peek(row.value, &old);
     e->key = value_user_key(g->rule.kind, row.key, &old);
     if (old.expire_ms != 0 && old.expire_ms <= g->clock_ms) e->type = KV_EVENT_EXPIRE;
     return (old.flags & VALUE_FLAG_PLACEHOLDER) == 0;
 }
 
-static bool event_of(struct group *g, struct exec *x, const struct store_op *op, struct kv_event *e)
+static bool event_of(const struct applying *a, struct kv_map *latest, const struct store_op *op, struct kv_event *e)
 {
+    struct group *g = a->g;
+    struct exec *x = a->x;
     if (op->row.class != STORE_DATA) return false;
+    const struct store_op *earlier = apply_earlier_change(a, latest, op);
     if (op->kind == STORE_DELETE_RANGE) {
         e->type = KV_EVENT_FLUSH;
         e->range = op->range;
@@ -39,10 +45,10 @@ static bool event_of(struct group *g, struct exec *x, const struct store_op *op,
     }
     e->range.from = op->row.key;
     e->key = kv_key_user(g->rule.kind, op->row.key);
-    if (op->kind == STORE_DELETE) return removal_event(g, x, op, e);
+    if (op->kind == STORE_DELETE) return removal_event(g, x, op, earlier, e);
     struct value v;
     value_peek(op->row.value, &v);
-    if ((v.flags & VALUE_FLAG_PLACEHOLDER) != 0) return removal_event(g, x, op, e);
+    if ((v.flags & VALUE_FLAG_PLACEHOLDER) != 0) return removal_event(g, x, op, earlier, e);
     e->type = KV_EVENT_PUT;
     e->version = (struct kv_version){v.version_epoch, v.version_index};
     e->expire_ms = v.expire_ms;
@@ -53,18 +59,22 @@ static bool event_of(struct group *g, struct exec *x, const struct store_op *op,
 }
 
 /* All events are encoded before any is emitted, since emitting moves the rows that x->ops point to. */
-static void record_changes(struct group *g, struct exec *x, uint64_t index)
+static void record_changes(const struct applying *a)
 {
+    struct group *g = a->g;
+    struct exec *x = a->x;
+    struct kv_map latest = {0};
     struct kv_buf events = {0};
     for (uint32_t i = 0; i < x->op_count; i++) {
-        struct kv_event e = {.version = {g->descriptor.range_epoch, index}, .time_ms = g->clock_ms};
-        if (!event_of(g, x, &x->ops[i], &e)) continue;
+        struct kv_event e = {.version = {g->descriptor.range_epoch, a->index}, .time_ms = g->clock_ms};
+        if (!event_of(a, &latest, &x->ops[i], &e)) continue;
         size_t start = events.size, size = 0;
         kv_buf_append(&events, &size, sizeof size);
         kv_event_encode(&e, &events);
         size = events.size - start - sizeof size;
         if (!events.failed) memcpy(events.data + start, &size, sizeof size);
     }
+    kv_map_free(&latest);
     struct segment s;
     if (events.failed) {
         x->failed = KV_IO;
@@ -236,7 +246,7 @@ void feed_log_apply(struct applying *a)
     } else if (op == KV_OP_FEEDSYNC) {
         sync_apply(g, x, a->command);
     } else if (d->feed_ms != 0) {
-        record_changes(g, x, a->index);
+        record_changes(a);
     }
     exec_seal(x);
 }

@@ -99,6 +99,7 @@ enum kv_err host_submit(struct gate *g, const struct kv_request *body)
     r->owner_id = body->id;
     r->needs_client = g->is_parked && !MUTANT(closed_client_pops);
     r->is_probed = g->is_resending;
+    r->may_be_followed = g->may_follow;
     if (body->led_only) r->connected_ns = g->opened_ns;
     g->pending++;
     c->window_bytes += cost;

@@ -1,12 +1,14 @@
 #include "server/group/apply.h"
 
 #include <assert.h>
+#include <stdlib.h>
 
 #include "client/base/hash.h"
 #include "client/wire/resp.h"
 #include "server/commands/dedup.h"
 #include "server/commands/flush.h"
 #include "server/commands/txn/txn_plan.h"
+#include "server/commands/txn/txn_step.h"
 #include "server/core/feature.h"
 #include "server/group/execute.h"
 #include "server/group/witnesses.h"
@@ -36,6 +38,17 @@ void apply_refuse(struct applying *a, enum kv_err err, const char *why)
     a->reply.applied = KV_APPLIED_NO;
     a->reply.value = kv_buf_slice(a->x->reply);
     a->reply.detail = kv_str(why);
+}
+
+const struct store_op *apply_earlier_change(const struct applying *a, struct kv_map *latest, const struct store_op *op)
+{
+    bool may_repeat = a->command->op == KV_OP_TXBATCH || (txn_is_step(a->command->op) && a->x->feature >= 3);
+    if (!may_repeat || op->kind == STORE_DELETE_RANGE) return NULL;
+    uint64_t place = kv_hash64(op->row.key, 0);
+    const struct store_op *earlier;
+    while ((earlier = kv_map_get(latest, place)) != NULL && !kv_slice_eq(earlier->row.key, op->row.key)) place++;
+    if (!kv_map_put(latest, place, &a->x->ops[op - a->x->ops])) abort(); /* mid-apply: the log replays it exactly */
+    return earlier;
 }
 
 void apply_nothing(struct applying *a)

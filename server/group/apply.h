@@ -28,6 +28,11 @@ struct applying {
     bool changes_catalog; /* known when its effects are observed */
 };
 
+/* An entry of several transactions may change a key more than once, and the store has only what stood before the
+ * first change. Call this for each effect on STORE_DATA in order, with a map that was zeroed and is freed afterwards.
+ * Returns the last change of the same key before `op`; NULL: none. */
+const struct store_op *apply_earlier_change(const struct applying *a, struct kv_map *latest, const struct store_op *op);
+
 /* For group_op.apply. Nothing was applied, and `why` is a constant that says so. */
 void apply_refuse(struct applying *a, enum kv_err err, const char *why);
 /* Likewise: writes the descriptor that the group has just taken to the store. */

@@ -30,7 +30,7 @@ struct exec *execute_prepare(struct group *g, enum kv_op op, uint64_t clock_ms)
     x->err = KV_OK;
     x->failed = KV_OK;
     /* Cold parts of the descriptor, which only transactions and collections outside hash keyspaces need. */
-    if (g->rule.kind != KV_KEY_HASH || kv_op_route(op) == KV_CMD_ROUTE_TXN || txn_is_step(op)) {
+    if (g->rule.kind != KV_KEY_HASH || kv_op_route(op) == KV_CMD_ROUTE_TXN || txn_is_step(op) || op == KV_OP_TXBATCH) {
         x->range = (struct kv_range){kv_key_slice(&g->descriptor.from), kv_key_slice(&g->descriptor.to)};
         x->dedup_retention_ms = g->descriptor.dedup_retention_ms;
     }

@@ -34,11 +34,12 @@ static void record_event(const struct applying *a, const struct event *e)
 }
 
 /* False: there is none, or it is a placeholder. */
-static bool old_value(const struct applying *a, struct kv_slice key, struct value *out)
+static bool old_value(const struct applying *a, struct kv_slice key, const struct store_op *earlier, struct value *out)
 {
-    struct kv_slice row;
-    return store_get(a->g->w->store, STORE_DATA, key, kv_slice(NULL, 0), &row) == KV_OK &&
-           value_read(key, row, out) == KV_OK && (out->flags & VALUE_FLAG_PLACEHOLDER) == 0;
+    struct kv_slice row = earlier != NULL ? earlier->row.value : kv_slice(NULL, 0);
+    bool is_stored = earlier != NULL ? earlier->kind == STORE_PUT
+                                     : store_get(a->g->w->store, STORE_DATA, key, kv_slice(NULL, 0), &row) == KV_OK;
+    return is_stored && value_read(key, row, out) == KV_OK && (out->flags & VALUE_FLAG_PLACEHOLDER) == 0;
 }
 
 /* A transaction that found a key alive when it locked it may commit a new value after the old deadline. */
@@ -53,13 +54,13 @@ static uint64_t write_clock_ms(const struct applying *a, struct kv_slice key)
 }
 
 /* `expired` and `new` follow from the rows, whichever command or transaction removes or replaces them. */
-static void record_row(const struct applying *a, const struct store_op *op)
+static void record_row(const struct applying *a, const struct store_op *op, const struct store_op *earlier)
 {
     const struct group *g = a->g;
     struct value new = {0}, old = {0};
     if (op->kind == STORE_PUT) value_peek(op->row.value, &new);
     bool exists = op->kind == STORE_PUT && (new.flags &VALUE_FLAG_PLACEHOLDER) == 0;
-    bool existed = (!exists || a->x->events != NULL) && old_value(a, op->row.key, &old);
+    bool existed = (!exists || a->x->events != NULL) && old_value(a, op->row.key, earlier, &old);
     if (!exists && !existed) return;
     struct kv_slice key = value_user_key(g->rule.kind, op->row.key, exists ? &new : &old);
     record(a, CHANGE_KEY, key);
@@ -75,12 +76,14 @@ void changes_observe(const struct applying *a)
     const struct group *g = a->g;
     const struct exec *x = a->x;
     if (!changes_are_wanted(g->w, CHANGES_EVENTS | CHANGES_KEYS) || !is_recorded_here(g, a->term)) return;
+    struct kv_map latest = {0};
     bool flushes = a->index == g->lead_index || g->descriptor.range_epoch != a->range_epoch_before;
     for (uint32_t i = 0; i < x->op_count; i++) {
         if (x->ops[i].row.class != STORE_DATA) continue;
         if (x->ops[i].kind == STORE_DELETE_RANGE) flushes = true;
-        else record_row(a, &x->ops[i]);
+        else record_row(a, &x->ops[i], apply_earlier_change(a, &latest, &x->ops[i]));
     }
+    kv_map_free(&latest);
     if (flushes && !MUTANT(tracking_never_flushes)) record(a, CHANGE_FLUSH, kv_str(""));
     if (x->events == NULL || x->op_count == 0 || x->refused != KV_OK || x->reply->failed) return;
     struct kv_slice events = kv_buf_slice(&x->events->list);

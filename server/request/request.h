@@ -41,6 +41,8 @@ struct request {
     bool is_warmed : 1;       /* it has waited for its cold rows (quorum/cold.c) */
     bool needs_client : 1;    /* an attempt of a blocking command: it starts no write once its client is gone */
     bool is_probed : 1;       /* gateway/blocking_probe.h */
+    bool may_be_followed : 1; /* a script that its connection's next script does not wait for (txn/batch/batch.h) */
+    bool is_unbatched : 1;    /* a script that has to go to a coordinator */
     uint32_t tries;
     enum kv_phase phase;
     enum request_state { REQUEST_NEW,

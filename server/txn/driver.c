@@ -1,3 +1,4 @@
+#include "server/txn/batch/batch.h"
 #include "server/txn/driver.h"
 
 #include <stdlib.h>
@@ -35,7 +36,8 @@ bool txn_init(struct worker *w)
     if (w->txn == NULL) return false;
     w->txn->ready_end = &w->txn->ready;
     w->txn->scripts = scripts_create(w);
-    return w->txn->scripts != NULL;
+    w->txn->batches = batches_create(w);
+    return w->txn->scripts != NULL && w->txn->batches != NULL;
 }
 
 void txn_free(struct worker *w)
@@ -47,6 +49,7 @@ void txn_free(struct worker *w)
     }
     kv_buf_free(&w->txn->message);
     kv_map_free(&w->txn->recovering);
+    batches_destroy(w->txn->batches);
     scripts_destroy(w->txn->scripts);
     placeholders_free(w->txn->placeholders);
     free(w->txn);
@@ -241,6 +244,7 @@ static void advance(struct txn_driver *d)
 void txn_run(struct worker *w)
 {
     struct txn_state *s = w->txn;
+    batches_run(s->batches);
     for (struct txn_driver *d; (d = s->ready) != NULL;) {
         s->ready = d->next_ready;
         if (s->ready == NULL) s->ready_end = &s->ready;
@@ -251,7 +255,7 @@ void txn_run(struct worker *w)
 
 bool txn_has_work(const struct worker *w)
 {
-    return w->txn->ready != NULL;
+    return w->txn->ready != NULL || batches_have_work(w->txn->batches);
 }
 
 /* A lost renewal costs at most a restart of the transaction, which its commit finds out. */
@@ -282,5 +286,6 @@ void txn_tick(struct worker *w, uint64_t now_ns)
     }
     w->txn->busy_ns = 0;
     if (w->txn->all == NULL) kv_buf_free(&w->txn->message);
+    batches_tick(w->txn->batches, now_ns);
     recovery_tick(w, now_ns);
 }

@@ -67,6 +67,7 @@ struct txn_state { /* worker.txn */
     struct txn_driver *ready, **ready_end;
     struct kv_buf message;
     struct scripts *scripts;
+    struct batches *batches; /* batch/batch.h */
     struct placeholders *placeholders; /* placeholders.h; NULL before the first */
     struct kv_map recovering; /* recovery.c */
     uint64_t recover_ns;

@@ -3,6 +3,7 @@
 #include "server/commands/collection/element_key.h"
 #include "server/commands/txn/txn_plan.h"
 #include "server/group/group_impl.h"
+#include "server/txn/batch/batch.h"
 #include "server/txn/locks.h"
 #include "server/net/peer.h"
 #include "server/request/request.h"
@@ -212,7 +213,9 @@ static bool must_wait(struct lock_waiter *w)
         return !knows_all_locks(g) || g->locks->claims.count > 0 || g->locks->is_all_claimed ||
                is_range_locked(g, (struct kv_range){0}, UINT64_MAX);
     case ACCESS_WRITE:
-    case ACCESS_LOCK: return !knows_all_locks(g) || is_key_locked(w) || (!w->holds_locks && is_claimed(w));
+    case ACCESS_LOCK:
+        return !knows_all_locks(g) || is_key_locked(w) || (!w->holds_locks && is_claimed(w)) ||
+               batch_holds(g, w->hashes, w->count);
     }
     return false;
 }
@@ -375,7 +378,14 @@ void locks_serve(struct group *g)
         l->is_serving = false;
         if (!is_in_order) locks_park(g);
     }
-    g->is_unlocked = l->table.count == 0 && l->waiting == NULL && l->proposed == NULL && !l->has_changed;
+    g->is_unlocked = l->table.count == 0 && l->waiting == NULL && l->proposed == NULL && !l->has_changed &&
+                     !batch_is_active(g);
+}
+
+void locks_wake(struct group *g)
+{
+    locks_of(g)->has_changed = true;
+    locks_serve(g);
 }
 
 void locks_tick(struct group *g, uint64_t now_ns)

@@ -58,6 +58,7 @@ void locks_renew(struct group *g, const struct request *r); /* any read; a TXSTA
 void locks_queue_write(struct group *g, struct request *r);
 void locks_queue_read(struct group *g, struct request *r);
 void locks_serve(struct group *g); /* after entries were applied */
+void locks_wake(struct group *g);  /* batch_holds() may have changed */
 void locks_tick(struct group *g, uint64_t now_ns);
 /* Sends all waiting requests back to the router: leadership is lost, or the range is about to change. */
 void locks_park(struct group *g);

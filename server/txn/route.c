@@ -1,12 +1,13 @@
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
 #include "server/script/script.h"
+#include "server/txn/batch/batch.h"
 #include "server/txn/coordinator.h"
 #include "server/txn/driver.h"
 #include "server/txn/txn.h"
 
-/* The transaction path (request/path.h): a request runs as one entry of one partition, or is coordinated from this
- * node. */
+/* The transaction path (request/path.h): a request runs as one entry of one partition, in a batch at that
+ * partition's leader, or is coordinated from this node. */
 
 static bool is_one_entry(const struct worker *w, const struct txn_plan *plan, struct partition **out)
 {
@@ -43,7 +44,7 @@ enum route_choice txn_route(struct request *r, const struct kv_key_rule *rule, s
     } else if (r->body.hops > 0) { /* the sender coordinates, once it has heard of the split */
         request_fail(r, KV_WRONG_SHARD, NULL);
     } else {
-        txn_coordinate(r, rule, &plan);
+        if (!batch_submit(r, &plan)) txn_coordinate(r, rule, &plan);
         return ROUTE_TAKEN;
     }
     txn_plan_free(&plan);

@@ -15,6 +15,7 @@
 #include "server/snapshot/scrub.h"
 #include "server/snapshot/state.h"
 #include "server/snapshot/transfer.h"
+#include "server/txn/batch/batch.h"
 #include "server/txn/locks.h"
 #include "server/worker/loop.h"
 
@@ -45,6 +46,8 @@ static const struct group_op group_ops[KV_OP_CODE_MAX + 1] = {
     [KV_OP_TXFETCH] = {.execute = locks_execute_read},
     [KV_OP_TXSTATUS] = {.execute = locks_execute_read},
     [KV_OP_TXLIST] = {.execute = locks_execute_list},
+    [KV_OP_TXRUN] = {.write = batch_enqueue},
+    [KV_OP_TXCONFIRM] = {.answer = batch_confirm},
 
     [KV_OP_KVEXPIRE] = {.execute = expiry_execute},
     [KV_OP_CLOCKSTEP] = {.execute = clock_reset_apply},

@@ -31,6 +31,7 @@
 #include "server/reshape/leave.h"
 #include "server/reshape/split.h"
 #include "server/reshape/sweep.h"
+#include "server/txn/batch/batch.h"
 #include "server/txn/txn.h"
 #include "server/worker/loop.h"
 
@@ -82,6 +83,9 @@ static const struct op_handler handlers[KV_OP_CODE_MAX + 1] = {
     [KV_OP_TXSTATUS] = {.route = txn_route_step},
     [KV_OP_TXREAD] = {.route = txn_route_step},
     [KV_OP_TXFETCH] = {.route = txn_route_step},
+    [KV_OP_TXRUN] = {.route = batch_route},
+    [KV_OP_TXBATCH] = {.start = batch_refuse},
+    [KV_OP_TXCONFIRM] = {.start = batch_refuse},
     [KV_OP_SCRIPT] = {.start = txn_script_start},
     [KV_OP_SCRIPTRELAY] = {.start = txn_script_start},
     [KV_OP_KSNODE] = {.refuse = removal_refuse},

@@ -24,6 +24,15 @@
     X(ap_read_one_short, "an AP read returns after R - 1 answers")                                                     \
     X(apply_ignores_budget, "apply and replay go on although the memtables are full")                                  \
     X(append_not_synced, "the log is written and not synced before it is acknowledged")                                \
+    X(batch_forgets_sequence, "a script that was resent and then returned goes on without its sequence number")        \
+    X(batch_ignores_locks, "a script at the leader reads a key that a transaction has locked")                         \
+    X(batch_overtakes_lock, "a batch is applied although a key that it read was locked meanwhile")                     \
+    X(batch_pipeline_unordered, "a script of a pipeline runs although the one before it was returned")                 \
+    X(batch_read_unconfirmed, "a batch without effects is answered without asking whether its replica still leads")    \
+    X(batch_reads_foreign_key, "a script at the leader takes a key of another partition for its own")                  \
+    X(batch_shares_version, "a batch goes on behind a transaction that returns versions")                              \
+    X(batch_unvalidated, "a batch is applied although a key has changed since it was read")                            \
+    X(batch_without_record, "a script in a batch neither looks for its idempotency record nor leaves one")             \
     X(bounded_unconfirmed, "a follower that has lost its leader goes on answering bounded reads")                      \
     X(checkpoint_ahead_of_log, "a checkpoint does not wait until its entries are durable in the log")                  \
     X(checksum_skipped, "recovery believes a batch whose checksum is wrong")                                           \

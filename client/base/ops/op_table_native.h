@@ -178,6 +178,10 @@
     X(TXSTATUS, 169, R, 2, 2, 0, 0, 0, txstatus, NONE, 2, ADMIN, STEP, SAMPLED) \
     X(TXREAD, 170, R, 2, 2, 0, 0, 0, txread, NONE, 2, ADMIN, STEP, FETCHES, SAMPLED) \
     X(TXFETCH, 171, R, 2, 2, 0, 0, 0, txfetch, NONE, 2, ADMIN, STEP, FETCHES, SAMPLED) \
+    /* scripts in batches (server/txn/batch/batch.h): to the leader; its entry; its read instead of an entry */ \
+    X(TXRUN, 185, W, 5, -1, 0, 0, 0, none, NONE, 3, NODE, OWN, NODES) \
+    X(TXBATCH, 186, W, 4, 4, 0, 0, 0, txbatch, NONE, 3, NODE, OWN, ADDS, NODES) \
+    X(TXCONFIRM, 187, R, 0, 0, 0, 0, 0, none, NONE, 3, NODE, OWN, NODES, LEADER) \
     /* SCRIPT, for this node alone */ \
     X(SCRIPTRELAY, 172, A, 1, 2, 0, 0, 0, none, NONE, 2, ADMIN, NODE, SAMPLED) \
     /* nodes only: the cluster's scripts (server/commands/catalog/exec_scripts.h) */ \

@@ -1,0 +1,54 @@
+#include "server/script/lend.h"
+
+#include "client/wire/resp.h"
+#include "server/script/script_impl.h"
+
+static bool find(struct scripts *s, const struct kv_txn_command *command, struct kv_slice *source)
+{
+    struct script_sha sha;
+    return script_sha_parse(command->args[0], &sha) && script_sources_find(&s->sources, &sha, source);
+}
+
+bool script_is_at_hand(struct scripts *s, const struct kv_txn_command *command)
+{
+    return !kv_op_has(command->op, KV_CMD_BY_SHA) || find(s, command, &(struct kv_slice){0});
+}
+
+static void keep(struct scripts *s, struct kv_slice source)
+{
+    struct script_sha sha = script_sha_of(source);
+    struct kv_buf error = {0};
+    if (!script_sources_find(&s->sources, &sha, &(struct kv_slice){0})) (void)script_load(s, source, &sha, &error);
+    kv_buf_free(&error);
+}
+
+void script_learn(struct scripts *s, const struct kv_txn_command *command)
+{
+    if (kv_op_is_script(command->op) && !kv_op_has(command->op, KV_CMD_BY_SHA)) keep(s, command->args[0]);
+}
+
+void script_lend(struct scripts *s, const struct kv_txn_command *command, struct kv_buf *sources)
+{
+    struct kv_slice source;
+    if (kv_op_has(command->op, KV_CMD_BY_SHA) && find(s, command, &source)) resp_put_bulk(sources, source);
+}
+
+void script_borrow(struct scripts *s, struct kv_slice sources)
+{
+    for (struct resp_value v; sources.size > 0 && resp_next(&sources, SIZE_MAX, &v) == KV_OK;) keep(s, v.text);
+}
+
+struct kv_slice script_session_messages(const struct script_session *s)
+{
+    return kv_buf_slice(&s->messages);
+}
+
+void script_publish(struct scripts *s, uint32_t keyspace, struct kv_slice messages)
+{
+    if (messages.size == 0) return;
+    struct script_session session;
+    script_session_init(&session, s, keyspace);
+    kv_buf_append_slice(&session.messages, messages);
+    script_session_publish(&session);
+    script_session_free(&session);
+}
