@@ -159,6 +159,27 @@ static bool has_own_keys(const struct agreement *a, const struct grammar_command
     return true;
 }
 
+/* Adds and removes runs of one sorted set's members and reads it in between, so that reads skip deleted rows. */
+static void plan_churn(struct agreement *a)
+{
+    enum { MEMBERS = 60 };
+    char name[TAG_BYTES + 8], form[MEMBERS * 8 + 8];
+    (void)snprintf(name, sizeof name, "churn%s", a->tag);
+    struct kv_slice key = kv_str(name);
+    struct grammar g = {.random = workload_below(a->x, UINT64_MAX), .keys = &key, .key_count = 1};
+    struct command_batch *b = &a->batch;
+    for (b->count = 0; b->count < BATCH_COMMANDS_MAX; b->count += 2) {
+        bool adds = grammar_below(&g, 2) == 0;
+        uint32_t first = grammar_below(&g, MEMBERS / 2), end = first + 1 + grammar_below(&g, MEMBERS / 2);
+        size_t size = (size_t)snprintf(form, sizeof form, "<k>");
+        for (uint32_t m = first; m < end; m += grammar_below(&g, 8) == 0 ? 2U : 1U)
+            size += (size_t)(adds ? snprintf(form + size, sizeof form - size, " %u m%u", m, m)
+                                  : snprintf(form + size, sizeof form - size, " m%u", m));
+        grammar_expand(&g, adds ? KV_OP_ZADD : KV_OP_ZREM, form, &b->commands[b->count]);
+        grammar_expand(&g, KV_OP_ZRANGE, "<k> 0 -1 [REV]", &b->commands[b->count + 1]);
+    }
+}
+
 static void plan_commands(struct agreement *a)
 {
     struct command_batch *b = &a->batch;
@@ -166,6 +187,10 @@ static void plan_commands(struct agreement *a)
     b->way = is_saga ? BATCH_SAGA : (enum batch_way)workload_below(a->x, BATCH_SAGA);
     b->count = 1 + (uint32_t)workload_below(a->x, BATCH_COMMANDS_MAX);
     a->grammar.level = command_batch_level(a->x);
+    if (workload_below(a->x, 5) == 0) {
+        plan_churn(a);
+        return;
+    }
     for (struct grammar_command *c = b->commands; c < b->commands + b->count; c++) {
         do grammar_next(&a->grammar, c);
         while (!has_own_keys(a, c));
