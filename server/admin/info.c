@@ -55,6 +55,9 @@ static void info_memory(const struct info *i)
     text(i, "maxmemory_policy", "noeviction");
     number(i, "kvd_memtable_bytes", i->s->memtable_bytes);
     number(i, "kvd_memtable_bytes_max", i->s->config->storage_memtable);
+    number(i, "kvd_row_cache_bytes", i->s->row_cache_bytes);
+    number(i, "kvd_row_cache_hits", i->s->row_cache_hits);
+    number(i, "kvd_row_cache_misses", i->s->row_cache_misses);
     number(i, "kvd_memory_budget", i->s->config->memory);
     number(i, "kvd_writes_delayed", i->s->writes_delayed);
 }

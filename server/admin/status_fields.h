@@ -36,6 +36,9 @@
     X(uint64_t, log_bytes, kv_json_u64, s->storage.log_bytes) \
     X(uint64_t, disk_bytes, kv_json_u64, s->storage.log_bytes + s->storage.checkpoint_bytes) \
     X(uint64_t, memtable_bytes, kv_json_u64, s->storage.memtable_bytes + s->storage.frozen_bytes) \
+    X(uint64_t, row_cache_bytes, kv_json_u64, s->storage.cache_bytes) \
+    X(uint64_t, row_cache_hits, kv_json_u64, s->storage.cache_hits) \
+    X(uint64_t, row_cache_misses, kv_json_u64, s->storage.cache_misses) \
     X(uint32_t, connections, kv_json_u64, host_connections(w->host)) \
     X(uint64_t, client_memory_bytes, kv_json_u64, w->budget.used_bytes) \
     X(uint64_t, client_memory_limit_bytes, kv_json_u64, w->budget.limit_bytes) \

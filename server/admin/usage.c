@@ -36,6 +36,10 @@ struct store_stats node_store_stats(const struct worker *w)
         st.checkpoints += x->checkpoints;
         st.syncs += x->syncs;
         st.appends += x->appends;
+        st.cache_bytes += x->cache_bytes;
+        st.cache_bytes_max += x->cache_bytes_max;
+        st.cache_hits += x->cache_hits;
+        st.cache_misses += x->cache_misses;
         st.cold_reads += x->cold_reads;
     }
     return st;

@@ -355,7 +355,7 @@ void exec_delete_elements(struct exec *x, const struct kv_key *key)
 static void drop_collection(struct exec *x, const struct kv_key *key)
 {
     if (x->plain_key == key || x->feature < 2 || x->probing || x->refused != KV_OK || x->failed != KV_OK) return;
-    if (x->state->may_have_elements != NULL && !x->state->may_have_elements(x->state)) return;
+    if (x->state->may_have_elements != NULL && !x->state->may_have_elements(x->state, kv_key_slice(key))) return;
     struct kv_slice row;
     if (!exec_found(x, x->state->get(x->state, kv_key_slice(key), &row)) || row.size < VALUE_HEADER_BYTES) return;
     struct value old;

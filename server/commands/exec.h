@@ -39,8 +39,8 @@ struct exec_state { /* where rows are read; implemented over store_get(), or by 
     enum kv_err (*get_row)(struct exec_state *s, struct store_row *row);
     /* Fills the page; its slices too are valid until exec_run() returns. */
     enum kv_err (*get_page)(struct exec_state *s, struct exec_page *page);
-    /* False only if no collection has an element. NULL: not known. */
-    bool (*may_have_elements)(struct exec_state *s);
+    /* False only if the key holds no collection that has elements. NULL: not known. */
+    bool (*may_have_elements)(struct exec_state *s, struct kv_slice key);
 };
 
 struct exec_place { /* where new partitions may live: what partition 0's descriptor says */
@@ -139,6 +139,8 @@ enum kv_err exec_check(enum kv_op op, const struct kv_slice *args, uint32_t arg_
                        uint32_t value_bytes_max, struct kv_buf *reply);
 /* The feature level that a command needs: that of its row, or a later one for some options. */
 uint32_t exec_feature(enum kv_op op, const struct kv_slice *args, uint32_t arg_count);
+/* Whether it replaces its keys whatever they hold, and so reads only those that may have elements. */
+bool exec_overwrites(enum kv_op op, const struct kv_slice *args, uint32_t arg_count);
 /* Whether it may read keys that its arguments do not name: a script, or SORT with a pattern. */
 bool exec_finds_keys(enum kv_op op, const struct kv_slice *args, uint32_t arg_count);
 /* Whether exec_run() knows the operation; the others concern whole partitions or the node. */

@@ -92,13 +92,15 @@ static void warm_command(struct group *g, struct warming *x, const struct comman
     struct kv_keys keys = info == NULL ? (struct kv_keys){0} : kv_op_key_args(info, c->args, c->arg_count);
     bool has_elements = (kv_op_is_collection(c->op) && exec_runs(c->op)) || c->op == KV_OP_TXN;
     bool rehearses = has_elements && store_may_have(g->w->store, STORE_ELEMENTS);
+    /* Notifications compare the old row with the new one. */
+    bool overwrites = keys.count > 0 && g->w->changes_wanted == 0 && exec_overwrites(c->op, c->args, c->arg_count);
     if (txn_is_step(c->op)) warm_step(g, x, c);
     if (c->op == KV_OP_TXN) warm_transaction(g, x, c);
     for (uint32_t i = 0; i < keys.count; i++) {
         if (kv_key_encode(&g->rule, kv_keys_at(&keys, i), &key) != KV_OK) continue;
         struct store_row row = {.class = STORE_DATA, .key = kv_key_slice(&key)};
-        if (!rehearses) store_warm_row(g->w->store, &x->io, &row);
-        else if (i == 0) rehearsal_start(g, &x->io, c, &key);
+        if (rehearses && i == 0) rehearsal_start(g, &x->io, c, &key);
+        if (!rehearses && (!overwrites || store_may_have_elements(g->w->store, row.key))) warm_key(g, x, row.key);
         if (i > 0 || c->sequence == 0) continue;
         command_sub(c, sub);
         store_warm_row(g->w->store, &x->io, &(struct store_row){STORE_DEDUP, .key = row.key, .sub = {sub, sizeof sub}});

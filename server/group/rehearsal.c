@@ -50,29 +50,76 @@ static enum kv_err get_page(struct exec_state *state, struct exec_page *page)
     return err == KV_NOT_FOUND ? KV_OK : err;
 }
 
+/* Runs the command and discards its result. */
+static void perform(const struct script *script, const struct command *c, struct exec_state *state)
+{
+    struct kv_buf reply = {.size_max = REPLY_BYTES_MAX}, rows = {0};
+    struct exec x = {.state = state,
+                     .rule = &script->rule,
+                     .clock_ms = script->clock_ms,
+                     .value_bytes_max = script->value_bytes_max,
+                     .feature = COMMAND_FEATURE,
+                     .range = {kv_key_slice(&script->from), kv_key_slice(&script->to)},
+                     .deletions = &(struct deletions){0},
+                     .reply = &reply,
+                     .rows = &rows};
+    (void)exec_run(&x, c->op, c->args, c->arg_count);
+    exec_free(&x);
+    kv_buf_free(&reply);
+    kv_buf_free(&rows);
+}
+
 static void rehearse(struct kv_slice bytes, const struct checkpoint_ops *ops, struct checkpoint_view *view)
 {
     struct script script;
     memcpy(&script, bytes.data, sizeof script);
     struct stage stage = {{.get = get, .get_row = get_row, .get_page = get_page}, ops, view};
-    struct kv_buf reply = {.size_max = REPLY_BYTES_MAX}, rows = {0};
-    struct exec x = {.state = &stage.state,
-                     .rule = &script.rule,
-                     .clock_ms = script.clock_ms,
-                     .value_bytes_max = script.value_bytes_max,
-                     .feature = COMMAND_FEATURE,
-                     .range = {kv_key_slice(&script.from), kv_key_slice(&script.to)},
-                     .deletions = &(struct deletions){0},
-                     .reply = &reply,
-                     .rows = &rows};
     struct kv_arena arena = {0};
     struct command c;
     if (command_decode(kv_slice(bytes.data + sizeof script, bytes.size - sizeof script), &arena, &c) == KV_OK)
-        (void)exec_run(&x, c.op, c.args, c.arg_count);
-    exec_free(&x);
+        perform(&script, &c, &stage.state);
     kv_arena_free(&arena);
-    kv_buf_free(&reply);
-    kv_buf_free(&rows);
+}
+
+/* ---- on the loop ---- */
+
+struct probe { /* a state that ends the command at the first row which is not in memory */
+    struct exec_state state;
+    struct store *store;
+    bool has_missed;
+};
+
+static enum kv_err probe_row(struct exec_state *state, struct store_row *row)
+{
+    struct probe *p = container_of(state, struct probe, state);
+    enum kv_err err = store_peek(p->store, row);
+    p->has_missed |= err == KV_BUSY;
+    return err == KV_BUSY ? KV_IO : err;
+}
+
+static enum kv_err probe_key(struct exec_state *state, struct kv_slice key, struct kv_slice *value)
+{
+    struct store_row row = {.class = STORE_DATA, .key = key};
+    enum kv_err err = probe_row(state, &row);
+    *value = row.value;
+    return err;
+}
+
+static enum kv_err probe_page(struct exec_state *state, struct exec_page *page)
+{
+    (void)page;
+    container_of(state, struct probe, state)->has_missed = true;
+    return KV_IO;
+}
+
+/* Running a short read twice costs less than handing it to a thread. */
+static bool is_in_memory(struct group *g, const struct script *script, const struct command *c)
+{
+    enum { ARGS_MAX = 16 };
+    if (kv_op_writes(c->op) || !kv_op_has(c->op, KV_CMD_FAST) || c->arg_count > ARGS_MAX) return false;
+    struct probe p = {.state = {.get = probe_key, .get_row = probe_row, .get_page = probe_page}, .store = g->w->store};
+    perform(script, c, &p.state);
+    return !p.has_missed;
 }
 
 void rehearsal_start(struct group *g, struct store_warm *warm, const struct command *c, const struct kv_key *first)
@@ -84,6 +131,7 @@ void rehearsal_start(struct group *g, struct store_warm *warm, const struct comm
                             .from = g->descriptor.from,
                             .to = g->descriptor.to};
     if (g->rule.kind == KV_KEY_LIST) script.rule.rest = kv_key_slot(kv_key_slice(first));
+    if (is_in_memory(g, &script, c)) return;
     struct kv_buf bytes = {0};
     kv_buf_append(&bytes, &script, sizeof script);
     command_encode(

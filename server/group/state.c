@@ -31,9 +31,9 @@ static enum kv_err exec_get_page(struct exec_state *s, struct exec_page *page)
     return err == KV_NOT_FOUND ? KV_OK : err;
 }
 
-static bool exec_may_have_elements(struct exec_state *s)
+static bool exec_may_have_elements(struct exec_state *s, struct kv_slice key)
 {
-    return store_may_have(container_of(s, struct group_state, exec_state)->w->store, STORE_ELEMENTS);
+    return store_may_have_elements(container_of(s, struct group_state, exec_state)->w->store, key);
 }
 
 bool replicas_init(struct worker *w)

@@ -112,6 +112,10 @@ static void write_resources(struct page *p, const struct node_status *s, uint64_
     single(p, "kvd_writes_delayed_total", (double)s->writes_delayed, "Writes slowed by backpressure.");
     single(p, "kvd_memtable_bytes", (double)s->memtable_bytes, "Memory of rows that are not checkpointed.");
     single(p, "kvd_memtable_limit_bytes", (double)c->storage_memtable, "The setting storage.memtable.");
+    single(p, "kvd_row_cache_bytes", (double)s->row_cache_bytes, "Memory of the row cache.");
+    single(p, "kvd_row_cache_limit_bytes", (double)s->storage.cache_bytes_max, "The row cache's share of memory.");
+    single(p, "kvd_row_cache_hits_total", (double)s->row_cache_hits, "Point reads that the row cache answered.");
+    single(p, "kvd_row_cache_misses_total", (double)s->row_cache_misses, "Point reads that went to the checkpoint.");
     single(p, "kvd_log_bytes", (double)s->log_bytes, "Size of the write-ahead log.");
     single(p, "kvd_disk_bytes", (double)s->disk_bytes, "Size of the log and the checkpoint.");
     if (s->free_bytes != STATUS_UNKNOWN)

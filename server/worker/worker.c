@@ -160,6 +160,7 @@ enum kv_err worker_create(const struct worker_options *o, struct worker **out, c
                                .poisoned = store_poisoned,
                                .context = w,
                                .memtable_bytes_max = o->config->storage_memtable / share,
+                               .cache_bytes_max = o->config->memory / 4 / share,
                                .transaction_bytes_max = o->config->memory / 4 / share,
                                .dedup_retention_ms = KV_DEDUP_MS,
                                .shadow_steps = server_limits.store_shadow_steps,

@@ -82,6 +82,13 @@ struct checkpoint_reclaim {    /* one step */
     struct row_key next;
 };
 
+struct checkpoint_ahead { /* rows that are read or written soon; not STORE_DEDUP */
+    enum store_class class;
+    const struct kv_slice *keys; /* ascending */
+    uint32_t key_count;
+    uint32_t pages_after; /* also so many pages of the rows that follow the last key */
+};
+
 enum checkpoint_find { CHECKPOINT_AT, CHECKPOINT_AT_OR_AFTER, CHECKPOINT_AFTER, CHECKPOINT_AT_OR_BEFORE };
 
 struct checkpoint;
@@ -130,6 +137,8 @@ struct checkpoint_ops {
     enum kv_err (*seek_run)(struct checkpoint_view *v, uint32_t run, struct kv_slice from, struct checkpoint_cursor **out);
     enum kv_err (*next)(struct checkpoint_cursor *i, struct store_row *row); /* KV_NOT_FOUND: the end */
     void (*close)(struct checkpoint_cursor *i);
+    /* Starts to bring the rows' pages into memory, and does not wait for them. Off the loop. NULL: there is no file. */
+    void (*read_ahead)(struct checkpoint_view *v, const struct checkpoint_ahead *rows);
     void (*touch)(struct kv_slice value);          /* of a row that was read: waits until all of it is in memory */
     uint64_t (*faults)(struct checkpoint_view *v); /* how often the calling thread has waited for a page so far */
     uint64_t (*rows)(struct checkpoint_view *v, enum store_class class); /* how many */

@@ -9,6 +9,7 @@
 
 #include "client/base/buf.h"
 #include "client/base/endian.h"
+#include "storage/checkpoint/lmdb_ahead.h"
 #include "storage/checkpoint/lmdb_sync.h"
 #include "storage/disk/disk.h"
 #include "storage/disk/mark.h"
@@ -479,6 +480,12 @@ static enum kv_err lmdb_next(struct checkpoint_cursor *i, struct store_row *row)
     return KV_OK;
 }
 
+static void lmdb_read_ahead(struct checkpoint_view *v, const struct checkpoint_ahead *rows)
+{
+    assert(rows->class != STORE_DEDUP && rows->class < STORE_CLASSES);
+    lmdb_ahead(v->txn, row_classes[rows->class].name, rows);
+}
+
 /* Read-ahead is off, so a long value would come a page at a time. */
 static void lmdb_touch(struct kv_slice value)
 {
@@ -564,6 +571,7 @@ const struct checkpoint_ops lmdb_ops = {
     .seek_run = lmdb_seek_run,
     .next = lmdb_next,
     .close = lmdb_close,
+    .read_ahead = lmdb_read_ahead,
     .touch = lmdb_touch,
     .faults = lmdb_faults,
     .rows = lmdb_rows,

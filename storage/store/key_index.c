@@ -154,6 +154,37 @@ enum kv_err index_sum(const struct checkpoint *c, struct checkpoint_view *v, str
     return boundaries < 2 ? KV_NOT_FOUND : KV_OK;
 }
 
+/* Adds the rows of a range that lies within two blocks. False: it has more than they should. */
+static bool rows_add(const struct checkpoint *c, struct checkpoint_view *v, struct kv_range range,
+                     struct store_tally *sum)
+{
+    enum { ROWS_MAX = 4 * INDEX_BLOCK_KEYS };
+    struct checkpoint_cursor *cursor;
+    struct store_row row;
+    uint32_t count = 0;
+    enum kv_err err = c->ops->seek(v, STORE_DATA, range.from, &cursor);
+    if (err != KV_OK) return false;
+    while ((err = c->ops->next(cursor, &row)) == KV_OK && kv_range_has(range, row.key) && ++count < ROWS_MAX) {
+        struct row_summary summary = row_summary(row.key, row.value);
+        tally_add(sum, &summary.tally, 1);
+    }
+    c->ops->close(cursor);
+    return (err == KV_OK || err == KV_NOT_FOUND) && count < ROWS_MAX;
+}
+
+bool index_tally(const struct checkpoint *c, struct checkpoint_view *v, struct kv_range range, struct store_tally *sum)
+{
+    struct row_key from, to;
+    if (!index_is_complete(c, v)) return false;
+    enum kv_err err = index_sum(c, v, range, sum, &from, &to);
+    if (err != KV_OK) {
+        *sum = (struct store_tally){0};
+        return err == KV_NOT_FOUND && rows_add(c, v, range, sum);
+    }
+    return (from.size == 0 || rows_add(c, v, (struct kv_range){range.from, row_key_slice(&from)}, sum)) &&
+           rows_add(c, v, (struct kv_range){row_key_slice(&to), range.to}, sum);
+}
+
 /* ---- blocks ---- */
 
 static bool is_indexed(const struct indexer *x, struct kv_slice key)

@@ -39,6 +39,8 @@ bool index_is_complete(const struct checkpoint *c, struct checkpoint_view *v);
  * is no such block, or one is damaged. */
 enum kv_err index_sum(const struct checkpoint *c, struct checkpoint_view *v, struct kv_range range,
                       struct store_tally *sum, struct row_key *from, struct row_key *to);
+/* The tally of all rows of `range`. False: the index is not complete, or it could not be read. */
+bool index_tally(const struct checkpoint *c, struct checkpoint_view *v, struct kv_range range, struct store_tally *sum);
 
 /* A write transaction that keeps the index. The calls stand for those of checkpoint_ops, which must not be used for
  * rows of STORE_DATA otherwise. After an error the caller aborts the transaction. */

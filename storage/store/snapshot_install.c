@@ -36,7 +36,11 @@ struct install {
     struct snapshot_reader reader;
     bool reading, at_end;
     struct checkpoint_mark mark; /* as read; descriptor owned */
-    struct kv_buf records;       /* u32 each: hashes of those that the last step wrote */
+    struct kv_buf seen;          /* struct seen_row each, of the last step */
+};
+struct seen_row {
+    enum store_class class;
+    uint32_t hash;
 };
 
 /* Off the loop */
@@ -104,9 +108,9 @@ static enum kv_err install_rows(struct install *i, struct indexer *x)
         }
         if (err == KV_OK) err = indexer_put(x, &row);
         if (err != KV_OK) return err;
-        if (row.class != STORE_DEDUP) continue;
-        uint32_t hash = memtable_hash(STORE_DEDUP, row.key, row.sub);
-        kv_buf_append(&i->records, &hash, sizeof hash);
+        if (!seen_takes(&row) || (row.class == STORE_DATA && MUTANT(filter_misses_installed_heads))) continue;
+        struct seen_row seen = {row.class, memtable_hash(row.class, row.key, row.sub)};
+        kv_buf_append(&i->seen, &seen, sizeof seen);
     }
     return KV_OK;
 }
@@ -118,7 +122,7 @@ static enum kv_err install_write(struct install *i)
     struct indexer x;
     if (err == KV_OK) err = indexer_begin(&x, c);
     if (err == KV_OK) err = install_rows(i, &x);
-    if (err == KV_OK && i->records.failed) err = KV_BUSY;
+    if (err == KV_OK && i->seen.failed) err = KV_BUSY;
     if (err == KV_OK) err = indexer_commit(&x);
     if (err != KV_OK) c->ops->abort(c);
     return err;
@@ -141,7 +145,7 @@ static void install_discard(struct job *j)
     struct install *i = container_of(j, struct install, job);
     if (i->reading) snapshot_finish(&i->reader);
     slice_free(&i->mark.descriptor);
-    kv_buf_free(&i->records);
+    kv_buf_free(&i->seen);
     free(i);
 }
 
@@ -207,8 +211,7 @@ static void install_mark(struct install *i)
     i->reading = i->at_end = false;
     bool ok = install_mark_write(i->range, g->descriptor, &g->wipe);
     if (ok) store_evict(s, i->range, i->range_epoch, i->group);
-    for (int k = 0; k < STORE_REPLICATED_CLASSES && ok && !MUTANT(install_over_old_rows); k++)
-        ok = memtable_delete_range(s->active, (enum store_class)k, i->range);
+    if (ok && !MUTANT(install_over_old_rows)) ok = store_wipe(s, i->range);
     if (!ok || s->poisoned) { /* some of the rows may be gone: no more may be said about them */
         store_poison(s, KV_NO_MEMORY);
         install_finish(i, KV_POISONED);
@@ -248,7 +251,7 @@ static void install_written(struct install *i)
         install_finish(i, KV_POISONED);
         return;
     }
-    retired_drop(s); /* it still says that the range is empty */
+    cache_forget(s, i->range); /* a read since the wipe has left a miss */
     store_view_changed(s);
     expiry_forget(s);
     i->phase = INSTALL_DONE;
@@ -257,21 +260,21 @@ static void install_written(struct install *i)
     if (err != KV_OK) install_finish(i, err);
 }
 
-static void records_written(struct install *i)
+static void rows_written(struct install *i)
 {
-    struct kv_slice hashes = kv_buf_slice(&i->records);
-    for (size_t at = 0; at < hashes.size; at += sizeof(uint32_t)) {
-        uint32_t hash;
-        memcpy(&hash, hashes.data + at, sizeof hash);
-        seen_add(&i->job.store->seen, hash);
+    struct kv_slice rows = kv_buf_slice(&i->seen);
+    for (size_t at = 0; at < rows.size; at += sizeof(struct seen_row)) {
+        struct seen_row seen;
+        memcpy(&seen, rows.data + at, sizeof seen);
+        seen_add(seen_for(i->job.store, seen.class), seen.hash);
     }
-    kv_buf_clear(&i->records);
+    kv_buf_clear(&i->seen);
 }
 
 static void install_done(struct job *j)
 {
     struct install *i = container_of(j, struct install, job);
-    records_written(i);
+    rows_written(i);
     if (j->err != KV_OK)
         install_finish(i, j->err);
     else if (!i->at_end)

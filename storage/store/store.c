@@ -8,14 +8,13 @@
 
 /* The store:
  * (1) State as of now = checkpoint, shadowed by the frozen memtable, shadowed by the active one.
- *     The retired table says what the checkpoint says, and is quicker to ask.
  * (2) Both memtables hold only applied log entries; losing them loses nothing, since
  *     entries above a group's committed mark are never released from the log.
  * (3) The loop's view stands at or after the commit that dropped the last frozen table,
  *     and is renewed before a frozen table is dropped, in the same turn (R6). */
 #define MEMTABLE_BYTES_DEFAULT (UINT64_C(64) << 20)
 #define RESERVE_DEFAULT        (UINT64_C(64) << 20)
-#define CACHED_VALUE_MAX       (UINT64_C(16) << 10)
+#define FREE_INLINE_BYTES      (UINT64_C(16) << 20)
 
 /* Jobs */
 
@@ -75,6 +74,43 @@ void store_refuse(struct store *s, struct disk_request *io,
     io->run = nothing;
     io->done = done;
     s->o.disk->ops->work(s->o.disk, io);
+}
+
+struct freeing {
+    struct job job;
+    void (*destroy)(void *memory);
+    void *memory; /* NULL: done */
+};
+
+static void freeing_run(struct job *j)
+{
+    struct freeing *f = container_of(j, struct freeing, job);
+    if (f->memory != NULL) f->destroy(f->memory);
+    f->memory = NULL;
+}
+
+static void freeing_discard(struct job *j)
+{
+    freeing_run(j);
+    free(container_of(j, struct freeing, job));
+}
+
+static void freeing_done(struct job *j)
+{
+    job_end(j);
+    freeing_discard(j);
+}
+
+void store_free_memory(struct store *s, void (*destroy)(void *memory), void *memory, size_t bytes)
+{
+    struct freeing *f = bytes < FREE_INLINE_BYTES ? NULL : malloc(sizeof *f);
+    if (f == NULL) {
+        destroy(memory);
+        return;
+    }
+    *f = (struct freeing){{.run = freeing_run, .done = freeing_done, .discard = freeing_discard}, destroy, memory};
+    job_begin(s, &f->job);
+    job_work_in(&f->job, DISK_LANE_READ);
 }
 
 /* Opening and closing */
@@ -222,6 +258,8 @@ enum kv_err store_open(const struct store_options *o, uint64_t store_id_seed, ui
     if (s == NULL) return KV_NO_MEMORY;
     s->o = *o;
     if (s->o.memtable_bytes_max == 0) s->o.memtable_bytes_max = MEMTABLE_BYTES_DEFAULT;
+    if (s->o.cache_bytes_max == 0) s->o.cache_bytes_max = s->o.memtable_bytes_max / 8;
+    if (s->o.cache_bytes_max < ROW_CACHE_BYTES_MIN) s->o.cache_bytes_max = ROW_CACHE_BYTES_MIN;
     if (s->o.reserve_bytes == 0) s->o.reserve_bytes = RESERVE_DEFAULT;
     s->node_id = node_id;
     s->waiting_end = &s->waiting;
@@ -232,6 +270,7 @@ enum kv_err store_open(const struct store_options *o, uint64_t store_id_seed, ui
     s->active = memtable_create(budget_table_bytes(s, 0));
     if (err == KV_OK && s->active == NULL) err = KV_NO_MEMORY;
     if (err == KV_OK) seen_begin(s);
+    if (err == KV_OK) cache_step(s);
     *out = s; /* also on an error: it knows the damage */
     return err;
 }
@@ -248,8 +287,10 @@ void store_close(struct store *s)
     }
     memtable_destroy(s->active);
     memtable_destroy(s->frozen);
-    memtable_destroy(s->retired);
-    seen_free(&s->seen);
+    memtable_destroy(s->spare);
+    row_cache_destroy(s->cache);
+    seen_free(&s->records);
+    seen_free(&s->heads);
     cold_free(&s->cold);
     if (s->view != NULL) s->o.checkpoint->ops->view_close(s->view);
     groups_free(s);
@@ -319,6 +360,7 @@ bool store_append_with(struct store *s, const struct log_append *a, const struct
 void store_flush(struct store *s, bool inline_ok)
 {
     cold_step(s);
+    cache_step(s);
     budget_step(s);
     fold_step(s);
     if (s->o.now_ns != NULL) space_step(s);
@@ -329,6 +371,7 @@ void store_upkeep(struct store *s)
 {
     if (s->poisoned) return;
     tally_step(s);
+    seen_step(s);
     expiry_step(s);
     garbage_step(s);
     compaction_step(s);
@@ -346,29 +389,6 @@ void store_view_changed(struct store *s)
         if (s->o.checkpoint->ops->rows(s->view, (enum store_class)k) > 0) s->classes_stored |= 1u << k;
     budget_measure(s);
     expiry_look(s);
-}
-
-bool store_may_have(const struct store *s, enum store_class class)
-{
-    return (s->classes_stored >> class & 1) != 0 || memtable_rows(s->active, class) > 0 ||
-           (s->frozen != NULL && memtable_rows(s->frozen, class) > 0);
-}
-
-uint32_t store_hint(const struct store *s, enum store_class class, struct kv_slice key, struct kv_slice sub)
-{
-    uint32_t hash = memtable_hint(s->active, class, key, sub);
-    if (class == STORE_DEDUP) seen_hint(&s->seen, hash);
-    return hash;
-}
-
-void store_hint_row(const struct store *s, uint32_t hint)
-{
-    memtable_hint_row(s->active, hint);
-}
-
-void store_hint_next(const struct store *s, uint32_t hint)
-{
-    memtable_hint_next(s->active, hint);
 }
 
 void store_prefetch(const struct store *s, uint32_t group)
@@ -389,10 +409,12 @@ void store_apply(struct store *s, uint32_t group, uint64_t index, uint64_t term,
         const struct store_op *op = &ops[i];
         uint64_t rows_before = memtable_rows(s->active, op->row.class);
         if (op->row.class == STORE_DATA) tally_applying(s, g, op);
+        cache_applying(s, op);
         switch (op->kind) {
         case STORE_PUT:
             ok = memtable_put(s->active, &op->row) && (op->row.class != STORE_DATA || expiry_applied(s, &op->row));
-            if (op->row.class == STORE_DEDUP) seen_add(&s->seen, memtable_hash(STORE_DEDUP, op->row.key, op->row.sub));
+            if (seen_takes(&op->row))
+                seen_add(seen_for(s, op->row.class), memtable_hash(op->row.class, op->row.key, op->row.sub));
             break;
         case STORE_DELETE: ok = memtable_delete(s->active, &op->row); break;
         case STORE_DELETE_RANGE:
@@ -413,46 +435,13 @@ void store_apply(struct store *s, uint32_t group, uint64_t index, uint64_t term,
     g->dirty = true;
 }
 
-enum memtable_found store_tables_get(const struct store *s, enum store_class class, struct kv_slice key,
-                                     struct kv_slice sub, struct kv_slice *value)
+bool store_wipe(struct store *s, struct kv_range range)
 {
-    if (class == STORE_DEDUP && seen_never(&s->seen, memtable_hash(class, key, sub))) return MEMTABLE_DELETED;
-    const struct memtable *tables[] = {s->active, s->frozen, s->retired};
-    enum memtable_found found = MEMTABLE_NOTHING;
-    for (size_t i = 0; i < sizeof tables / sizeof tables[0] && found == MEMTABLE_NOTHING; i++)
-        if (tables[i] != NULL) found = memtable_get(tables[i], class, key, sub, value);
-    return found;
-}
-
-static enum kv_err checkpoint_get(struct store *s, enum store_class class, struct kv_slice key, struct kv_slice sub,
-                                  struct kv_slice *value)
-{
-    if (s->view == NULL) return KV_IO; /* poisoned */
-    enum kv_err err = s->o.checkpoint->ops->get(s->view, class, key, sub, value);
-    if (err == KV_CORRUPT || err == KV_IO) store_poison(s, err); /* not this row alone: nothing in it is to be trusted */
-    cold_note_read(s, err == KV_OK ? value->size : 0, COLD_SEARCH_STEPS);
-    return err;
-}
-
-enum kv_err store_lookup(struct store *s, enum store_class class, struct kv_slice key, struct kv_slice sub,
-                         struct kv_slice *value)
-{
-    enum memtable_found found = store_tables_get(s, class, key, sub, value);
-    if (found != MEMTABLE_NOTHING) return found == MEMTABLE_VALUE ? KV_OK : KV_NOT_FOUND;
-    return checkpoint_get(s, class, key, sub, value);
-}
-
-enum kv_err store_get(struct store *s, enum store_class class, struct kv_slice key,
-                      struct kv_slice sub, struct kv_slice *value)
-{
-    enum memtable_found found = store_tables_get(s, class, key, sub, value);
-    if (found != MEMTABLE_NOTHING) return found == MEMTABLE_VALUE ? KV_OK : KV_NOT_FOUND;
-    enum kv_err err = checkpoint_get(s, class, key, sub, value);
-    /* It says the same as the checkpoint: a row of that may join it. */
-    bool joins = err == KV_OK && class == STORE_DATA && s->retired != NULL && value->size <= CACHED_VALUE_MAX;
-    if (joins && memtable_bytes(s->retired) < budget_table_bytes(s, 0))
-        memtable_put(s->retired, &(struct store_row){.class = class, .key = key, .sub = sub, .value = *value});
-    return err;
+    bool ok = true;
+    cache_forget(s, range);
+    for (int k = 0; k < STORE_REPLICATED_CLASSES && ok; k++)
+        ok = memtable_delete_range(s->active, (enum store_class)k, range);
+    return ok;
 }
 
 /* Limits and numbers */
@@ -480,6 +469,8 @@ void store_stats(const struct store *s, struct store_stats *out)
     *out = s->stats;
     out->memtable_bytes = memtable_bytes(s->active);
     out->frozen_bytes = s->frozen == NULL ? 0 : memtable_bytes(s->frozen);
+    out->cache_bytes = s->cache == NULL ? 0 : row_cache_bytes_used(s->cache);
+    out->cache_bytes_max = s->o.cache_bytes_max;
     out->checkpoint_bytes = s->o.checkpoint->ops->bytes(s->o.checkpoint);
     out->log_bytes = log_bytes(s->log);
     out->free_bytes = s->space.free_bytes;

@@ -22,6 +22,7 @@ struct store_options {
     void (*poisoned)(void *context, enum kv_err err);
     void *context;
     uint64_t memtable_bytes_max;    /* active and frozen together; 0 = 64 MiB; a checkpoint starts at half or before */
+    uint64_t cache_bytes_max;       /* of the row cache; 0 = an eighth of memtable_bytes_max */
     uint64_t transaction_bytes_max; /* dirty pages that a checkpoint should stay within; 0 = no limit */
     uint64_t checkpoint_bytes_log;  /* also when this much log is live; 0 = 128 MiB, more for a large state */
     uint64_t dedup_retention_ms;   /* of groups whose descriptor does not say; 0 = keep */
@@ -141,27 +142,33 @@ struct store_op {
 };
 /* Something of it is appended or applied soon. */
 void store_prefetch(const struct store *s, uint32_t group);
-/* memtable_hint() for the table that the next store_apply() writes. */
+/* memtable_hint() for the row cache, and for the table that the next store_apply() writes. */
 uint32_t store_hint(const struct store *s, enum store_class class, struct kv_slice key, struct kv_slice sub);
 void store_hint_row(const struct store *s, uint32_t hint);
 void store_hint_next(const struct store *s, uint32_t hint);
+void store_hint_reads(const struct store *s, const uint32_t *hints, uint32_t count); /* both, for rows that are read */
 void store_apply(struct store *s, uint32_t group, uint64_t index, uint64_t term, uint64_t clock_ms,
                  const struct store_op *ops, uint32_t op_count);
 void store_describe(struct store *s, uint32_t group, struct kv_slice descriptor); /* part of the entry being applied */
-/* The row as of now. The slice is valid until the next store_apply or callback on the loop.
+/* The row as of now. The slice is valid until the next store_apply, store_flush or callback on the loop.
  * KV_NOT_FOUND; KV_CORRUPT, KV_IO: the checkpoint is damaged, and the store poisoned. */
 enum kv_err store_get(struct store *s, enum store_class class, struct kv_slice key,
                       struct kv_slice sub, struct kv_slice *value);
 
+/* store_get() that never reads the checkpoint, and says KV_BUSY instead. */
+enum kv_err store_peek(struct store *s, struct store_row *row);
+
 /* False only if the store has no row of that class. */
 bool store_may_have(const struct store *s, enum store_class class);
+/* False only if the key holds no collection that has elements. It reads no row, and replicas may answer differently. */
+bool store_may_have_elements(struct store *s, struct kv_slice key);
 
 /* While the store is cold, recent reads have waited for the disk. Callers then have rows brought into the page cache
  * by other threads before they read them. This changes no result. */
 bool store_is_cold(const struct store *s);
 struct store_warm {                     /* the caller's memory until done, or until store_close() */
     void (*done)(struct store_warm *w); /* when `pending` has fallen to 0 */
-    uint32_t pending;                   /* stays 0 if all rows were in memtables */
+    uint32_t pending;                   /* stays 0 if all rows were in memory */
 };
 /* Both copy what they are given. The work begins with the next store_flush(). */
 void store_warm_row(struct store *s, struct store_warm *w, const struct store_row *row);
@@ -187,7 +194,7 @@ struct store_tally { /* of rows of STORE_DATA */
     uint64_t bytes;    /* of keys and values */
 };
 /* A group's tally, in constant time. It includes expired keys that are not removed yet. It is exact up to about 20,000
- * writes a second, and estimated from samples above that until a recount. */
+ * writes a second, unless the store is cold. Otherwise it is an estimate until the next checkpoint or recount. */
 struct store_tally store_tally(const struct store *s, uint32_t group);
 bool store_tally_is_known(const struct store *s, uint32_t group); /* not just after a start or a change of range */
 
@@ -353,6 +360,8 @@ struct store_stats {
     uint64_t overdraft_bytes_max; /* the most that apply was allowed to fill while checkpoints failed */
     uint64_t compactions;
     uint64_t compactions_running; /* 0 or 1 */
+    uint64_t cache_bytes, cache_bytes_max;
+    uint64_t cache_hits, cache_misses; /* a miss reads the checkpoint; what a memtable answers is neither */
     uint64_t cold_reads; /* rows fetched off the loop */
     uint64_t free_bytes; /* of the file system, at the last look; UINT64_MAX: unknown */
 };

@@ -153,8 +153,8 @@ static void enqueue(struct store *s, struct store_warm *w, const struct store_ro
 
 void store_warm_row(struct store *s, struct store_warm *w, const struct store_row *row)
 {
-    struct kv_slice value;
-    if (store_tables_get(s, row->class, row->key, row->sub, &value) == MEMTABLE_NOTHING) enqueue(s, w, row, NULL);
+    struct store_row known = *row;
+    if (store_peek(s, &known) == KV_BUSY) enqueue(s, w, row, NULL);
 }
 
 void store_warm_run(struct store *s, struct store_warm *w, store_warm_fn *read, struct kv_slice input)

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "client/base/mutant.h"
+#include "storage/store/fold_rows.h"
 #include "storage/store/store_impl.h"
 #include "storage/store/store_sweep.h"
 
@@ -25,7 +26,6 @@ enum fold_state { FOLD_CUT,
                   FOLD_BARRIER,
                   FOLD_RUNNING,
                   FOLD_RETRY };
-enum { DROP_INLINE_BYTES = 16 << 20 };
 #define FOLD_RENEW_NS UINT64_C(20000000)
 #define FOLD_RETRY_NS UINT64_C(1000000000)
 #define FOLD_TRIM_NS  UINT64_C(5000000000)
@@ -38,7 +38,9 @@ struct fold {
     const struct memtable *table; /* the store's frozen one; NULL: only marks */
     struct fold_part {
         struct kv_slice from;        /* in `bytes`; rows up to the next part's are of this group, if of any */
+        struct kv_slice to;          /* likewise, the end of its range */
         struct checkpoint_mark mark; /* its descriptor too */
+        struct tally_cut tally;
     } * parts;                       /* of groups that changed, by `from` */
     uint32_t part_count, format;
     uint8_t *bytes;
@@ -52,17 +54,6 @@ struct fold {
 };
 
 /* Off the loop */
-
-struct fold_rows { /* of one class, in order */
-    struct memtable_sorted *sorted;
-    struct store_row row;
-    bool deleted, valid;
-};
-
-static void rows_next(struct fold_rows *r)
-{
-    r->valid = memtable_sorted_next(r->sorted, &r->row, &r->deleted);
-}
 
 static struct kv_slice later(struct kv_slice a, struct kv_slice b)
 {
@@ -104,7 +95,7 @@ static enum kv_err fold_class(struct fold *f, enum store_class class, struct kv_
         enum kv_err err = indexer_delete_range(&f->indexer, class, r);
         if (err != KV_OK) return err;
     }
-    for (; rows_are_before(rows, part.to); rows_next(rows)) {
+    for (; rows_are_before(rows, part.to); fold_rows_next(rows)) {
         if (!rows->deleted && is_written(f, &rows->row)) continue;
         enum kv_err err = rows->deleted ? indexer_del(&f->indexer, &rows->row) : indexer_put(&f->indexer, &rows->row);
         if (err != KV_OK) return err;
@@ -144,7 +135,7 @@ static enum kv_err fold_parts(struct fold *f, struct fold_rows *rows)
         if (is_out_of_room(err) && f->is_short && ends) {
             c->ops->abort(c);
             for (int k = 0; k < STORE_CLASSES && !is_empty; k++)
-                while (rows_are_before(&rows[k], part.to)) rows_next(&rows[k]);
+                while (rows_are_before(&rows[k], part.to)) fold_rows_next(&rows[k]);
             skipped = err;
             err = KV_OK;
         }
@@ -156,6 +147,18 @@ static enum kv_err fold_parts(struct fold *f, struct fold_rows *rows)
     return ap_mark == NULL ? KV_OK : c->ops->mark(c, ap_mark);
 }
 
+static void fold_count(struct fold *f)
+{
+    struct checkpoint *c = f->checkpoint;
+    struct checkpoint_view *view = NULL;
+    for (struct fold_part *p = f->parts; p < f->parts + f->part_count; p++) {
+        if (!p->tally.is_wanted) continue;
+        if (view == NULL && c->ops->view_open(c, &view) != KV_OK) return;
+        p->tally.is_counted = index_tally(c, view, (struct kv_range){p->from, p->to}, &p->tally.counted);
+    }
+    c->ops->view_close(view);
+}
+
 static void fold_run(struct job *j)
 {
     struct fold *f = container_of(j, struct fold, job);
@@ -163,24 +166,33 @@ static void fold_run(struct job *j)
     struct fold_rows rows[STORE_CLASSES] = {{.valid = false}};
     f->rows = 0;
     enum kv_err err = KV_OK;
-    for (int k = 0; k < STORE_CLASSES && err == KV_OK && f->table != NULL; k++) {
-        rows[k].sorted = memtable_sorted_create(f->table, (enum store_class)k);
-        if (rows[k].sorted == NULL) err = KV_NO_MEMORY;
-        else rows_next(&rows[k]);
-    }
+    for (int k = 0; k < STORE_CLASSES && err == KV_OK && f->table != NULL; k++)
+        if (!fold_rows_open(&rows[k], c, f->table, (enum store_class)k)) err = KV_NO_MEMORY;
     if (err == KV_OK) err = indexer_begin(&f->indexer, c);
     if (err == KV_OK) err = c->ops->format_raise(c, f->format);
     if (err == KV_OK) err = sweep_run(&f->sweep, c);
     sweep_free(&f->sweep, c); /* its view would keep the pages that the transactions free from being reused */
     if (err == KV_OK) err = fold_parts(f, rows);
     if (err == KV_OK) err = fold_commit(f);
-    if (err != KV_OK) c->ops->abort(c);
-    for (int k = 0; k < STORE_CLASSES; k++) memtable_sorted_destroy(rows[k].sorted);
+    if (err == KV_OK) fold_count(f);
+    else c->ops->abort(c);
+    for (int k = 0; k < STORE_CLASSES; k++) fold_rows_close(&rows[k]);
     j->err = err;
 }
 
 /* Once writes have become rare, the memory of the checkpoints behind goes back too. While they
  * keep coming it would only have to be fetched again. */
+
+static void table_destroy(void *table)
+{
+    memtable_destroy(table);
+}
+
+static void spare_drop(struct store *s)
+{
+    if (s->spare != NULL) store_free_memory(s, table_destroy, s->spare, memtable_bytes_mapped(s->spare));
+    s->spare = NULL;
+}
 
 static void trim_run(struct job *j)
 {
@@ -205,6 +217,7 @@ static void fold_trim(struct store *s)
     struct job *j = calloc(1, sizeof *j);
     if (j == NULL) return;
     s->trim_ns = 0;
+    spare_drop(s);
     const struct checkpoint_ops *ops = s->o.checkpoint->ops;
     ops->view_close(s->view);
     s->view = NULL;
@@ -215,43 +228,6 @@ static void fold_trim(struct store *s)
     *j = (struct job){.run = trim_run, .done = trim_done, .discard = trim_discard};
     job_begin(s, j);
     job_work(j);
-}
-
-struct table_drop {
-    struct job job;
-    struct memtable *table;
-};
-
-static void drop_run(struct job *j)
-{
-    struct table_drop *d = container_of(j, struct table_drop, job);
-    memtable_destroy(d->table);
-    d->table = NULL;
-}
-
-static void drop_discard(struct job *j)
-{
-    drop_run(j);
-    free(container_of(j, struct table_drop, job));
-}
-
-static void drop_done(struct job *j)
-{
-    job_end(j);
-    drop_discard(j);
-}
-
-void retired_drop(struct store *s)
-{
-    struct table_drop *d = memtable_bytes_mapped(s->retired) < DROP_INLINE_BYTES ? NULL : malloc(sizeof *d);
-    if (d == NULL) {
-        memtable_destroy(s->retired);
-    } else {
-        *d = (struct table_drop){{.run = drop_run, .done = drop_done, .discard = drop_discard}, s->retired};
-        job_begin(s, &d->job);
-        job_work_in(&d->job, DISK_LANE_READ);
-    }
-    s->retired = NULL;
 }
 
 /* On the loop again */
@@ -283,14 +259,15 @@ static void fold_finish(struct fold *f)
         store_poison(s, err);
         return;
     }
-    if (f->table != NULL) {           /* still what the checkpoint says of its keys */
-        memtable_destroy(s->retired); /* left over where it was not needed for the active one */
-        s->retired = s->frozen;
+    if (f->table != NULL) {
+        spare_drop(s);
+        s->spare = s->frozen;
         s->frozen = NULL;
-        memtable_thaw(s->retired);
     }
-    for (uint32_t i = 0; i < f->part_count; i++)
-        group_checkpointed(s, &f->parts[i].mark);
+    for (const struct fold_part *p = f->parts; p < f->parts + f->part_count; p++) {
+        group_checkpointed(s, &p->mark);
+        tally_checkpointed(s, group_find(s, p->mark.group), &p->tally);
+    }
     s->sweep = f->sweep.at;
     store_view_changed(s);
     seen_checkpointed(s);
@@ -351,7 +328,7 @@ static bool parts_copy(struct fold *f, const struct store *s)
     for (uint32_t i = 0; i < s->group_count; i++) {
         if (!s->ordered[i]->dirty) continue;
         count++;
-        size += group_mark(s->ordered[i]).descriptor.size + s->ordered[i]->from.size;
+        size += group_mark(s->ordered[i]).descriptor.size + s->ordered[i]->from.size + s->ordered[i]->to.size;
     }
     f->parts = calloc(count + 1, sizeof *f->parts);
     f->bytes = malloc(size + 1);
@@ -368,6 +345,8 @@ static bool parts_copy(struct fold *f, const struct store *s)
         p->mark = group_mark(g);
         p->mark.descriptor = bytes_copy(&at, p->mark.descriptor);
         if (owns) p->from = bytes_copy(&at, g->from);
+        if (owns) p->to = bytes_copy(&at, g->to);
+        p->tally = tally_cut(g);
     }
     qsort(f->parts, f->part_count, sizeof *f->parts, part_cmp);
     return true;
@@ -381,10 +360,10 @@ void fold_cut(struct store *s)
     struct memtable *fresh = NULL;
     bool has_table = !memtable_is_empty(s->active);
     size_t table_bytes = budget_table_bytes(s, memtable_bytes(s->active));
-    if (has_table && s->retired != NULL && (s->budget.is_idle || !memtable_is_sized_for(s->retired, table_bytes)))
-        retired_drop(s);
-    if (has_table && s->retired == NULL) fresh = memtable_create(table_bytes);
-    if ((has_table && s->retired == NULL && fresh == NULL) || !parts_copy(f, s)) {
+    if (has_table && s->spare != NULL && (s->budget.is_idle || !memtable_is_sized_for(s->spare, table_bytes)))
+        spare_drop(s);
+    if (has_table && s->spare == NULL) fresh = memtable_create(table_bytes);
+    if ((has_table && s->spare == NULL && fresh == NULL) || !parts_copy(f, s)) {
         memtable_destroy(fresh);
         free(f->parts);
         free(f->bytes);
@@ -402,8 +381,8 @@ void fold_cut(struct store *s)
     if (has_table) {
         assert(s->frozen == NULL);
         if (fresh == NULL) { /* its pages are warm, and need no zeroing */
-            fresh = s->retired;
-            s->retired = NULL;
+            fresh = s->spare;
+            s->spare = NULL;
             memtable_reset(fresh, table_bytes);
         }
         memtable_succeed(fresh, s->active);
@@ -414,7 +393,7 @@ void fold_cut(struct store *s)
     }
     sweep_prepare(&f->sweep, s, dedup_rows);
     budget_cut(s);
-    seen_cut(s, dedup_rows);
+    seen_cut(s);
     f->waiters = s->waiting;
     s->waiting = NULL;
     s->waiting_end = &s->waiting;
@@ -496,13 +475,13 @@ static void fold_barrier(struct store *s, struct fold *f)
     if (log_append(s->log, &f->barrier) != KV_OK) f->state = FOLD_CUT;
 }
 
-/* A cache is the first to go when writes need the memory. */
-static void retired_bound(struct store *s)
+static void spare_bound(struct store *s)
 {
-    if (s->retired == NULL) return;
-    uint64_t held = memtable_bytes_mapped(s->active) + memtable_bytes_mapped(s->frozen) + memtable_bytes_mapped(s->retired);
+    if (s->spare == NULL) return;
+    uint64_t held = memtable_bytes_mapped(s->active) + memtable_bytes_mapped(s->frozen);
+    held += memtable_bytes_mapped(s->spare);
     if (held <= s->o.memtable_bytes_max + s->o.memtable_bytes_max / 8) return;
-    retired_drop(s);
+    spare_drop(s);
 }
 
 /* An old view would pin every page that the checkpoint replaces, and double the file. Any newer view is as good: the
@@ -530,7 +509,7 @@ void fold_step(struct store *s)
         }
         return;
     }
-    retired_bound(s);
+    spare_bound(s);
     if (f != NULL && f->state == FOLD_RETRY && store_now(s) >= s->retry_ns) fold_retry(s, f);
     if (s->fold == NULL &&
         (s->fold_asked || space_wants_checkpoint(s) || (budget_wants_checkpoint(s) && !checkpoints_are_deferred(s))))

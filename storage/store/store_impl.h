@@ -5,9 +5,10 @@
 #include "client/base/slab.h"
 #include "storage/memtable/memtable.h"
 #include "storage/store/key_index.h"
+#include "storage/store/row_cache.h"
 #include "storage/store/store.h"
 
-/* What the files of the store share. Reading order: store.c (open, apply, get, flush),
+/* What the files of the store share. Reading order: store.c (open, apply, flush), store_get.c,
  * store_group.c (which groups there are), store_life.c (how they begin and end), store_recover.c (what a start makes of
  * them), store_fold.c (checkpoints), store_scan.c, then snapshot_*.c. */
 
@@ -47,7 +48,8 @@ struct group {
     struct {
         bool is_known, is_exact;
         struct store_tally sum; /* an estimate may fall below zero, modulo 2^64 */
-        uint64_t generation;    /* changes when a recount under way becomes worthless */
+        uint64_t generation;    /* changes when a count under way becomes worthless */
+        uint64_t estimates;     /* how often it has missed a write */
     } tally;
     uint64_t checkpointed, released;
     uint64_t owed_index, owed_term; /* INSTALLING: the snapshot's, of which the mark says them too */
@@ -72,9 +74,12 @@ struct record_place { /* among idempotency records as they lie */
     struct kv_key key; /* size 0: the first one */
 };
 
-/* store_seen.c: which idempotency records there may be, by memtable_hash(). */
+/* store_seen.c: which rows of some kind there may be, by memtable_hash(). */
 struct seen {
+    enum store_class class;            /* STORE_DEDUP: idempotency records; STORE_DATA: heads of collections */
     struct seen_filter *whole, *young; /* NULL: none */
+    bool is_cut_durable;               /* the checkpoint has all rows from before `young` began */
+    bool is_wanted;                    /* somebody has asked since `whole` was made */
     struct seen_walk *walk;            /* on its way through the checkpoint, for `young` */
 };
 
@@ -166,7 +171,9 @@ struct store {
     struct log *log;
     struct checkpoint_view *view;
     struct memtable *active, *frozen;
-    struct memtable *retired;        /* the one checkpointed last: reads of its keys need no checkpoint, and what they fetched from there joins it; NULL: none */
+    struct memtable *spare;          /* checkpointed, and kept for its memory alone; NULL: none */
+    struct row_cache *cache;         /* NULL: none */
+    uint64_t cache_bytes_asked;
     struct kv_map groups;            /* -> struct group */
     struct group *near[GROUPS_NEAR]; /* that of id g, mostly, at g % GROUPS_NEAR, as in the log */
     struct kv_slab groups_slab;
@@ -182,7 +189,7 @@ struct store {
     struct job *jobs;
     uint32_t job_count;
     struct record_place sweep; /* where the next dedup sweep goes on */
-    struct seen seen;
+    struct seen records, heads;
     struct budget budget;
     struct cold cold;
     struct tallies tallies;
@@ -205,12 +212,19 @@ void store_poison(struct store *s, enum kv_err err);
 void store_damage_set(struct store *s, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 
-/* What the memtables say of a row, and store_get() without its cache fill. */
+/* Calls destroy(memory), off the loop if unmapping so many bytes would take milliseconds. */
+void store_free_memory(struct store *s, void (*destroy)(void *memory), void *memory, size_t bytes);
+bool store_wipe(struct store *s, struct kv_range range); /* deletes its replicated rows; false: no memory */
+void store_view_changed(struct store *s); /* it was opened, or renewed after a checkpoint or an install */
+
+/* store_get.c. What the memtables alone say of a row, and the checkpoint alone. Neither fills the cache. */
 enum memtable_found store_tables_get(const struct store *s, enum store_class class, struct kv_slice key,
                                      struct kv_slice sub, struct kv_slice *value);
-enum kv_err store_lookup(struct store *s, enum store_class class, struct kv_slice key, struct kv_slice sub,
-                         struct kv_slice *value);
-void store_view_changed(struct store *s); /* it was opened, or renewed after a checkpoint or an install */
+enum kv_err store_checkpoint_get(struct store *s, enum store_class class, struct kv_slice key, struct kv_slice sub,
+                                 struct kv_slice *value);
+void cache_applying(struct store *s, const struct store_op *op);
+void cache_forget(struct store *s, struct kv_range range); /* its replicated rows have changed by other means */
+void cache_step(struct store *s);
 
 /* store_pin.c */
 bool checkpoints_are_deferred(const struct store *s);
@@ -228,6 +242,13 @@ void cold_free(struct cold *c);
 void tally_applying(struct store *s, struct group *g, const struct store_op *op); /* of STORE_DATA, before it is */
 void tally_forget(struct store *s, struct group *g); /* its range changed, or its rows did by other means */
 void tally_step(struct store *s);
+struct tally_cut { /* a tally that is an estimate is corrected by the next checkpoint */
+    bool is_wanted, is_counted;
+    uint64_t generation, estimates;     /* as of the cut, */
+    struct store_tally before, counted; /* and so are both */
+};
+struct tally_cut tally_cut(const struct group *g);
+void tally_checkpointed(struct store *s, struct group *g, const struct tally_cut *cut);
 
 /* store_expiry.c */
 bool expiry_applied(struct store *s, const struct store_row *row); /* put into STORE_DATA; false: no memory */
@@ -283,17 +304,19 @@ void budget_measure(struct store *s); /* the view was opened or renewed */
 void budget_step(struct store *s);
 
 /* store_fold.c */
-void retired_drop(struct store *s);
 void fold_step(struct store *s); /* from store_flush() */
 void fold_cut(struct store *s);  /* none is under way: cuts one here and now */
 
 /* store_seen.c */
 void seen_begin(struct store *s);                    /* the tables are empty */
 void seen_hint(const struct seen *n, uint32_t hash); /* from memory */
+struct seen *seen_for(struct store *s, enum store_class class);
+bool seen_takes(const struct store_row *row); /* it is a record or a head, so its hash must be added when it is put */
 void seen_add(struct seen *n, uint32_t hash);
-bool seen_never(const struct seen *n, uint32_t hash);    /* true: there is no such record */
-void seen_cut(struct store *s, uint64_t records_frozen); /* a checkpoint is cut, with so many records */
-void seen_checkpointed(struct store *s);                 /* and durable */
+bool seen_never(const struct seen *n, uint32_t hash); /* true: there is no such row */
+void seen_cut(struct store *s);                       /* a checkpoint is cut */
+void seen_checkpointed(struct store *s);              /* and durable */
+void seen_step(struct store *s);
 void seen_free(struct seen *n);
 
 /* store_range.c: ranges wiped in transactions of bounded size. Off the loop or before it runs. */

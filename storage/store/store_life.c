@@ -266,10 +266,7 @@ void store_evict(struct store *s, struct kv_range range, uint32_t range_epoch, u
     for (uint32_t i = 0; i < s->group_count && !s->poisoned; i++) {
         struct group *g = s->ordered[i];
         if (!is_met(g, range, except) || !may_evict(g, range, range_epoch)) continue;
-        bool ok = true;
-        for (int k = 0; k < STORE_REPLICATED_CLASSES && ok; k++)
-            ok = memtable_delete_range(s->active, (enum store_class)k, held(g));
-        if (!ok) store_poison(s, KV_NO_MEMORY);
+        if (!store_wipe(s, held(g))) store_poison(s, KV_NO_MEMORY);
         else group_end(s, g, range_epoch);
     }
 }
@@ -338,10 +335,7 @@ void store_group_destroy(struct store *s, struct store_destroy *user)
         job_work(&d->job);
         return;
     }
-    bool ok = true;
-    for (int k = 0; k < STORE_REPLICATED_CLASSES && ok; k++)
-        ok = memtable_delete_range(s->active, (enum store_class)k, user->range);
-    if (!ok) store_poison(s, KV_NO_MEMORY);
+    if (!store_wipe(s, user->range)) store_poison(s, KV_NO_MEMORY);
     group_bury(g, g->replica);
     g->destroying = g->dirty = true;
     store_checkpoint(s, &d->wait);

@@ -2,14 +2,16 @@
 #include "storage/store/store_impl.h"
 
 /* Each group's running tally. To keep it exact, a write has to look up the row it replaces. That is done for
- * LOOKUPS_PER_MS writes. Beyond that rate one write in SAMPLE_GAP stands for all, and store_count() corrects the
- * estimate later, with at most 1 / REST_FACTOR of the time while writes go on. */
+ * LOOKUPS_PER_MS writes, and beyond that rate one write in SAMPLE_GAP stands for all. A cold store looks up only rows
+ * that are in memory. The next checkpoint corrects the estimate from its key index. So does store_count(), with at
+ * most 1 / REST_FACTOR of the time while writes go on. */
 enum { LOOKUPS_PER_MS = 20, LOOKUPS_MAX = 8192, SAMPLE_GAP = 64, LARGE_VALUE_BYTES = 2048, REST_FACTOR = 50 };
 #define ROUND_REST_NS UINT64_C(1000000000)
 
 static void estimate(struct store *s, struct group *g)
 {
     g->tally.is_exact = false;
+    g->tally.estimates++;
     s->tallies.has_work = s->tallies.is_disturbed = true;
 }
 
@@ -56,9 +58,15 @@ void tally_applying(struct store *s, struct group *g, const struct store_op *op)
     }
     int64_t weight = weight_of(s, g, op);
     if (weight == 0) return;
-    struct kv_slice old;
+    struct store_row old = op->row;
     struct row_summary before = {0}, after = {0};
-    if (store_lookup(s, STORE_DATA, op->row.key, op->row.sub, &old) == KV_OK) before = row_summary(op->row.key, old);
+    enum kv_err err = store_peek(s, &old);
+    if (err == KV_BUSY && store_is_cold(s)) {
+        estimate(s, g);
+        return;
+    }
+    if (err == KV_BUSY) err = store_checkpoint_get(s, STORE_DATA, old.key, old.sub, &old.value);
+    if (err == KV_OK) before = row_summary(old.key, old.value);
     if (op->kind == STORE_PUT) after = row_summary(op->row.key, op->row.value);
     else s->budget.deleted_bytes += before.tally.bytes * (uint64_t)weight;
     tally_add(&g->tally.sum, &before.tally, -weight);
@@ -85,6 +93,31 @@ bool store_tally_is_known(const struct store *s, uint32_t group)
     return g != NULL && g->tally.is_known;
 }
 
+/* ---- checkpoints ---- */
+
+static bool needs_recount(const struct group *g)
+{
+    return !g->tally.is_exact && g->state == CHECKPOINT_GROUP_LIVE && g->has_range && !g->installing && !g->unborn;
+}
+
+struct tally_cut tally_cut(const struct group *g)
+{
+    return (struct tally_cut){.is_wanted = needs_recount(g),
+                              .generation = g->tally.generation,
+                              .estimates = g->tally.estimates,
+                              .before = g->tally.sum};
+}
+
+void tally_checkpointed(struct store *s, struct group *g, const struct tally_cut *cut)
+{
+    if (!cut->is_counted || g->tally.generation != cut->generation) return;
+    tally_add(&g->tally.sum, &cut->counted, 1);
+    tally_add(&g->tally.sum, &cut->before, -1);
+    g->tally.is_known = true;
+    g->tally.is_exact = g->tally.estimates == cut->estimates;
+    g->tally.generation = ++s->tallies.generation;
+}
+
 /* ---- counting again ---- */
 
 static void recount_next(struct store *s);
@@ -98,6 +131,12 @@ static void recount_page(struct store *s, struct kv_slice from)
     t->is_counting = store_count(s, &t->count) == KV_OK;
 }
 
+static void recount_rest(struct store *s)
+{
+    struct tallies *t = &s->tallies;
+    if (t->is_disturbed) t->rest_until_ns = store_now(s) + (store_now(s) - t->started_ns) * REST_FACTOR;
+}
+
 static void recount_finish(struct store *s, struct group *g)
 {
     struct tallies *t = &s->tallies;
@@ -108,8 +147,8 @@ static void recount_finish(struct store *s, struct group *g)
     if (t->pages > 1 && g->applied != t->applied) estimate(s, g);
     else g->tally.is_exact = !t->is_disturbed;
     g->tally.sum = t->counted;
-    if (t->is_disturbed && g->tally.is_known)
-        t->rest_until_ns = store_now(s) + (store_now(s) - t->started_ns) * REST_FACTOR;
+    g->tally.generation = ++t->generation;
+    if (g->tally.is_known) recount_rest(s);
     g->tally.is_known = true;
 }
 
@@ -119,7 +158,11 @@ static void recount_paged(struct store_count *count, enum kv_err err)
     struct tallies *t = &s->tallies;
     struct group *g = group_find(s, t->group);
     t->is_counting = false;
-    if (err != KV_OK || g->tally.generation != t->group_generation) return;
+    if (err != KV_OK) return;
+    if (g->tally.generation != t->group_generation) {
+        if (g->tally.is_known) recount_rest(s);
+        return;
+    }
     tally_add(&t->counted, &count->live, 1);
     if (count->next.size > 0) {
         recount_page(s, row_key_slice(&count->next));
@@ -127,11 +170,6 @@ static void recount_paged(struct store_count *count, enum kv_err err)
     }
     recount_finish(s, g);
     recount_next(s);
-}
-
-static bool needs_recount(const struct group *g)
-{
-    return !g->tally.is_exact && g->state == CHECKPOINT_GROUP_LIVE && g->has_range && !g->installing && !g->unborn;
 }
 
 static void recount_begin(struct store *s, const struct group *g)
@@ -167,6 +205,7 @@ static void recount_next(struct store *s)
         }
         if (i >= t->cursor && i < next) next = i;
     }
+    if (s->fold != NULL) return; /* it corrects most of them */
     t->cursor = next < s->group_count ? next + 1 : 0;
     if (next < s->group_count) recount_begin(s, s->ordered[next]);
     else t->rest_until_ns = store_now(s) + ROUND_REST_NS;

@@ -34,6 +34,8 @@
     X(batch_unvalidated, "a batch is applied although a key has changed since it was read")                            \
     X(batch_without_record, "a script in a batch neither looks for its idempotency record nor leaves one")             \
     X(bounded_unconfirmed, "a follower that has lost its leader goes on answering bounded reads")                      \
+    X(cache_ignores_range_delete, "the row cache keeps the rows of a deleted range")                                   \
+    X(cache_keeps_outgrown_row, "the row cache keeps the old value when the new one does not fit its place")           \
     X(checkpoint_ahead_of_log, "a checkpoint does not wait until its entries are durable in the log")                  \
     X(checksum_skipped, "recovery believes a batch whose checksum is wrong")                                           \
     X(clock_own_word, "a restarted node believes its own wall clock until a majority contradicts it")                  \
@@ -47,6 +49,8 @@
     X(feed_read_past_lock, "a feed reader says it has caught up while a committed transaction is unresolved")          \
     X(feed_span_ignored, "after a merge, both spans of a cursor report the events of the whole segment")               \
     X(gap_hides_put, "a transaction's put does not split the gap that it falls into")                                  \
+    X(filter_misses_installed_heads, "the filter of collections is not told of those in a snapshot")                   \
+    X(filter_misses_stored_heads, "a new filter of collections lacks those in the checkpoint")                         \
     X(invalidation_overtakes, "an invalidation is sent before the reply of a read that it outdates")                   \
     X(shadow_spans_row, "a shadowed range goes on past a visible row of an older layer")                               \
     X(tracking_never_flushes, "caching clients are not told of a flush, a split or a new leader")                      \

@@ -28,6 +28,20 @@ static void set_plain(struct exec *x, struct kv_slice key, struct kv_slice value
     if (exec_key(x, key, &encoded) && exec_put(x, &encoded, value, 0, expire_ms)) exec_reply_ok(x);
 }
 
+static bool is_plain(const struct args_set *set)
+{
+    return !set->if_absent && !set->if_present && set->if_equal == NULL && !set->returns_old && !set->keeps_deadline;
+}
+
+bool exec_overwrites(enum kv_op op, const struct kv_slice *args, uint32_t arg_count)
+{
+    struct args_set set;
+    struct args_error error;
+    if (op == KV_OP_SET) return args_parse_set(args, arg_count, 0, &set, &error) && is_plain(&set);
+    if (op == KV_OP_KVPUT) return args_parse_put(args, arg_count, &set, &error) && !set.if_absent;
+    return op == KV_OP_SETEX || op == KV_OP_PSETEX || op == KV_OP_MSET;
+}
+
 static bool holds(const struct exec_entry *e, struct kv_slice value)
 {
     return e->live && kv_slice_eq(e->value.payload, value);
@@ -41,7 +55,7 @@ void exec_set(struct exec *x, const struct kv_slice *a, uint32_t n)
     if (compares && x->feature < 3) exec_refuse_syntax(x);
     else if (!is_parsed) exec_refuse_args(x, &error);
     if (x->refused != KV_OK || !value_fits(x, set.value)) return;
-    if (!set.if_absent && !set.if_present && !compares && !set.returns_old && !set.keeps_deadline) {
+    if (is_plain(&set)) {
         set_plain(x, a[0], set.value, set.expire_ms);
         return;
     }

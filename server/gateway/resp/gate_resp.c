@@ -5,6 +5,7 @@
 #include "server/gateway/resp/gate_resp_listener.h"
 #include "server/gateway/resp/gate_resp_multi.h"
 #include "server/gateway/resp/gate_resp_poll.h"
+#include "server/gateway/resp/gate_resp_prefetch.h"
 #include "server/gateway/resp/gate_resp_pubsub.h"
 #include "server/gateway/resp/gate_resp_rights.h"
 #include "server/gateway/resp/gate_resp_subcommand.h"
@@ -354,6 +355,7 @@ static enum kv_err feed_commands(struct gate *g, struct kv_slice in, size_t *con
     struct resp_conn *c = resp_conn(g);
     struct resp_parser *p = &c->parser;
     c->active_ns = env_now_ns(g->services->env);
+    size_t prefetched = 0;
     *consumed = 0;
     while (*consumed < in.size && !g->closing) {
         if (c->auth_pending || c->awaits_multi || c->blocked != NULL || output_is_full(g, c)) return KV_BUSY;
@@ -362,6 +364,7 @@ static enum kv_err feed_commands(struct gate *g, struct kv_slice in, size_t *con
         size_t dropped = 0;
         enum kv_err err = KV_OK;
         struct kv_slice rest = kv_slice(in.data + *consumed, in.size - *consumed);
+        if (*consumed >= prefetched && p->want == 0) prefetched = *consumed + resp_prefetch(g, rest);
         enum resp_parsed parsed = resp_parse(p, &limits, rest, &dropped);
         *consumed += dropped;
         switch (parsed) {

@@ -129,7 +129,11 @@ START_TEST(a_cold_read_follows_a_leader_that_moved_meanwhile)
     uint32_t old = leader_of("a");
     struct worker *w = cluster_worker(cluster, old);
     checkpoint_mem_chill(w->o.checkpoint, 1);
-    for (unsigned i = 0; i < 100; i++) ask(old, "GET {a}missing");
+    for (unsigned i = 0; i < 100; i++) {
+        char command[64];
+        (void)snprintf(command, sizeof command, "GET {a}%u", i);
+        ask(old, command);
+    }
     struct answer answer = {0};
     disk_sim_hang(cluster_disk(cluster, old), false, true);
     send_args(old, KV_OP_GET, (struct kv_slice[]){kv_str("{a}missing")}, 1, &answer);
@@ -169,8 +173,30 @@ START_TEST(cold_rows_are_fetched_off_the_loop_for_transactions)
     set_keys("{a}", 200, "");
     set_keys("{b}", 200, "");
     make_cold();
-    ck_assert_uint_ge(fetched_for("MGET {a}", " {b}missing", "*2\r\n$1\r\n7\r\n_\r\n"), 160);
+    ck_assert_uint_ge(fetched_for("MGET {a}", " {b}missing", "*2\r\n$1\r\n7\r\n_\r\n"), 80);
     ck_assert_uint_ge(fetched_for("RENAME {b}", " {a}target", "+OK\r\n"), UINT64_C(3) * 80);
+    finish();
+}
+END_TEST
+
+START_TEST(a_cold_store_fetches_nothing_for_hot_rows_and_overwrites)
+{
+    start((struct cluster_options){.nodes = 3, .work_max_ns = KV_MS(2)});
+    set_keys("{a}r", 200, "");
+    set_keys("{a}w", 200, "");
+    ck_assert_str_eq(ask(1, "SADD {a}set x y"), ":2\r\n");
+    (void)fetched_for("HSET {a}h", " field v", ":1\r\n");
+    make_cold();
+    ck_assert_uint_ge(fetched_for("INCR {a}r", "", ":8\r\n"), UINT64_C(3) * 80);
+    ck_assert_uint_ge(fetched_for("HGET {a}h", " field", "$1\r\nv\r\n"), 80);
+    checkpoint_all();
+    ck_assert_uint_le(fetched_for("GET {a}r", "", "$1\r\n8\r\n"), 5);
+    ck_assert_uint_le(fetched_for("HGET {a}h", " field", "$1\r\nv\r\n"), 5);
+    ck_assert_uint_le(fetched_for("SET {a}w", " 1 EX 1000", "+OK\r\n"), 15);
+    ck_assert_uint_ge(fetched_for("SET {a}new", " 1 NX", "+OK\r\n"), UINT64_C(3) * 80);
+    ck_assert_str_eq(ask(1, "SET {a}set 1"), "+OK\r\n");
+    ck_assert_str_eq(ask(1, "DEL {a}set"), ":1\r\n");
+    ck_assert_str_eq(ask(1, "SADD {a}set x y"), ":2\r\n");
     finish();
 }
 END_TEST
@@ -269,7 +295,8 @@ START_TEST(rare_page_faults_do_not_slow_all_reads_down)
 }
 END_TEST
 
-UNIT_MAIN("upkeep", an_expired_row_of_partition_0_is_removed_too, expired_keys_leave_every_replica_without_being_read,
+UNIT_MAIN("upkeep", a_cold_store_fetches_nothing_for_hot_rows_and_overwrites,
+          an_expired_row_of_partition_0_is_removed_too, expired_keys_leave_every_replica_without_being_read,
           an_expiry_entry_spares_live_keys, rare_page_faults_do_not_slow_all_reads_down,
           cold_rows_are_fetched_off_the_loop_for_reads_and_for_apply,
           cold_rows_are_fetched_off_the_loop_for_transactions, cold_rows_are_fetched_off_the_loop_in_an_ap_keyspace,

@@ -181,6 +181,27 @@ static uint64_t index_rows(void)
     return rows;
 }
 
+/* No recount runs here. Writes that follow the cut stay on top of the correction. */
+START_TEST(a_checkpoint_corrects_an_estimate)
+{
+    begin(LMDB);
+    store_format_raise(n.store, STORE_INDEX_FORMAT, NULL);
+    upkeep(3);
+    for (uint32_t round = 0; round < 4; round++) {
+        for (uint32_t i = 0; i < 2 * KEYS; i++) put(draw(round == 0 ? 300 : KEYS), draw(2) * 500, false);
+        ck_assert_uint_ne(store_tally(n.store, 0).bytes, model_tally(0, KEYS, 0).bytes);
+        n.now_ns += 1000000000;
+        store_checkpoint(n.store, NULL);
+        store_flush(n.store, false);
+        store_upkeep(n.store);
+        for (uint32_t i = 0; i < 100; i++) del(draw(KEYS));
+        node_settle(&n);
+        tally_is(store_tally(n.store, 0), model_tally(0, KEYS, 0));
+    }
+    end();
+}
+END_TEST
+
 static void follows_the_model(int kind)
 {
     begin(kind);
@@ -285,6 +306,7 @@ START_TEST(a_damaged_block_is_not_believed_and_is_built_again)
 }
 END_TEST
 
-UNIT_MAIN("key index", the_index_follows_the_model_in_memory, the_index_follows_the_model_in_lmdb,
+UNIT_MAIN("key index", a_checkpoint_corrects_an_estimate,
+          the_index_follows_the_model_in_memory, the_index_follows_the_model_in_lmdb,
           a_tally_is_exact_under_light_load_and_close_under_heavy_load, an_index_is_built_in_steps_beside_writes,
           a_damaged_block_is_not_believed_and_is_built_again)

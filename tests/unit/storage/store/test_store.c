@@ -423,7 +423,7 @@ static void checkpoint_one(struct node *n)
     node_settle(n);
 }
 
-/* What the checkpoint said of a key is kept, until a write or the next table takes its place. */
+/* What the checkpoint said of a key is kept through writes and later checkpoints. */
 START_TEST(fetched_once)
 {
     struct node n;
@@ -442,15 +442,18 @@ START_TEST(fetched_once)
     checkpoint_one(&n);
     expect_one(&n, "k1", "one", 1);
     expect_one(&n, "k1", "one", 0);
-    expect_one(&n, "k2", "two", 0);
+    expect_one(&n, "k2", "two", 1);
+    expect_one(&n, "k3", NULL, 1);
+    expect_one(&n, "k3", NULL, 0);
     put_one(&n, 3, STORE_DELETE, "k1", NULL);
     expect_one(&n, "k1", NULL, 0);
     checkpoint_one(&n);
     expect_one(&n, "k1", NULL, 0);
     put_one(&n, 4, STORE_PUT, "k3", "three");
-    checkpoint_one(&n); /* the table before is gone, and all that joined it */
-    expect_one(&n, "k1", NULL, 1);
-    expect_one(&n, "k2", "two", 1);
+    expect_one(&n, "k3", "three", 0);
+    checkpoint_one(&n);
+    expect_one(&n, "k1", NULL, 0);
+    expect_one(&n, "k2", "two", 0);
     node_free(&n);
 }
 END_TEST

@@ -1,0 +1,8 @@
+#ifndef SERVER_GATE_RESP_PREFETCH_H
+#define SERVER_GATE_RESP_PREFETCH_H
+#include "server/gateway/gate.h"
+
+/* Prefetches the rows of the reads at the start of `in`, which begins with a command. It changes no result. Returns
+ * after how many bytes it is worth calling again. */
+size_t resp_prefetch(struct gate *g, struct kv_slice in);
+#endif

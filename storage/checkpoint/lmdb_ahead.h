@@ -1,0 +1,9 @@
+#ifndef STORAGE_LMDB_AHEAD_H
+#define STORAGE_LMDB_AHEAD_H
+#include <lmdb.h>
+
+#include "storage/checkpoint/checkpoint.h"
+
+/* checkpoint_ops.read_ahead for a named database, as a read transaction sees it. Errors are ignored. */
+void lmdb_ahead(MDB_txn *txn, const char *database, const struct checkpoint_ahead *rows);
+#endif

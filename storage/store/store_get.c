@@ -1,0 +1,148 @@
+#include "storage/store/store_impl.h"
+
+/* Point reads, and the row cache in front of them.
+ * (1) The cache holds rows as of now, so it is asked first. Checkpoints, compactions, splits and merges change no row,
+ *     and do not concern it.
+ * (2) Whatever changes a row tells it: store_apply(), store_wipe(), and an install.
+ * (3) Only reads of the checkpoint fill it, so a load that only writes pays nothing for it.
+ * (4) It evicts only in store_flush(), so one command may hold any number of its rows. */
+enum { CACHE_BYTES_MIN = 1 << 20 };
+
+/* Records have their filter, locks are short-lived, and feed events are read in order. */
+static bool is_cached(const struct store *s, enum store_class class)
+{
+    return s->cache != NULL && (class == STORE_DATA || class == STORE_ELEMENTS || class == STORE_AP);
+}
+
+static void cache_destroy(void *cache)
+{
+    row_cache_destroy(cache);
+}
+
+/* A small store stays small. The size moves in large steps, because a new cache is empty. */
+static void cache_resize(struct store *s)
+{
+    uint64_t wanted = CACHE_BYTES_MIN;
+    while (wanted < s->budget.state_bytes + s->budget.state_bytes / 2) wanted *= 2;
+    if (wanted > s->o.cache_bytes_max) wanted = s->o.cache_bytes_max;
+    if (wanted <= s->cache_bytes_asked && wanted > s->cache_bytes_asked / 8) return;
+    if (s->cache != NULL) store_free_memory(s, cache_destroy, s->cache, row_cache_bytes_used(s->cache));
+    s->cache_bytes_asked = wanted;
+    s->cache = row_cache_create(wanted); /* without memory the store does without */
+}
+
+void cache_step(struct store *s)
+{
+    cache_resize(s);
+    if (s->cache != NULL) row_cache_evict(s->cache);
+}
+
+void cache_applying(struct store *s, const struct store_op *op)
+{
+    const struct store_row *row = &op->row;
+    if (!is_cached(s, row->class)) return;
+    if (op->kind == STORE_DELETE_RANGE) row_cache_forget(s->cache, row->class, op->range);
+    else
+        row_cache_write(s->cache, memtable_hash(row->class, row->key, row->sub), row->class, row->key,
+                        op->kind == STORE_PUT ? &row->value : NULL);
+}
+
+void cache_forget(struct store *s, struct kv_range range)
+{
+    for (int k = 0; k < STORE_REPLICATED_CLASSES && s->cache != NULL; k++)
+        row_cache_forget(s->cache, (enum store_class)k, range);
+}
+
+/* ---- reading ---- */
+
+enum memtable_found store_tables_get(const struct store *s, enum store_class class, struct kv_slice key,
+                                     struct kv_slice sub, struct kv_slice *value)
+{
+    if (class == STORE_DEDUP && seen_never(&s->records, memtable_hash(class, key, sub))) return MEMTABLE_DELETED;
+    enum memtable_found found = memtable_get(s->active, class, key, sub, value);
+    return found != MEMTABLE_NOTHING || s->frozen == NULL ? found : memtable_get(s->frozen, class, key, sub, value);
+}
+
+enum kv_err store_peek(struct store *s, struct store_row *row)
+{
+    enum memtable_found found = MEMTABLE_NOTHING;
+    if (is_cached(s, row->class)) {
+        uint32_t hash = memtable_hash(row->class, row->key, row->sub);
+        found = row_cache_get(s->cache, hash, row->class, row->key, &row->value);
+    }
+    if (found == MEMTABLE_NOTHING) found = store_tables_get(s, row->class, row->key, row->sub, &row->value);
+    if (found == MEMTABLE_NOTHING) return KV_BUSY;
+    return found == MEMTABLE_VALUE ? KV_OK : KV_NOT_FOUND;
+}
+
+enum kv_err store_checkpoint_get(struct store *s, enum store_class class, struct kv_slice key, struct kv_slice sub,
+                                 struct kv_slice *value)
+{
+    if (s->view == NULL) return KV_IO; /* poisoned */
+    enum kv_err err = s->o.checkpoint->ops->get(s->view, class, key, sub, value);
+    if (err == KV_CORRUPT || err == KV_IO) store_poison(s, err); /* not this row alone: none of it can be trusted */
+    cold_note_read(s, err == KV_OK ? value->size : 0, COLD_SEARCH_STEPS);
+    return err;
+}
+
+enum kv_err store_get(struct store *s, enum store_class class, struct kv_slice key, struct kv_slice sub,
+                      struct kv_slice *value)
+{
+    bool caches = is_cached(s, class);
+    uint32_t hash = caches ? memtable_hash(class, key, sub) : 0;
+    enum memtable_found found = caches ? row_cache_get(s->cache, hash, class, key, value) : MEMTABLE_NOTHING;
+    s->stats.cache_hits += found != MEMTABLE_NOTHING;
+    if (found == MEMTABLE_NOTHING) found = store_tables_get(s, class, key, sub, value);
+    if (found != MEMTABLE_NOTHING) return found == MEMTABLE_VALUE ? KV_OK : KV_NOT_FOUND;
+    enum kv_err err = store_checkpoint_get(s, class, key, sub, value);
+    s->stats.cache_misses += caches;
+    if (caches && (err == KV_OK || err == KV_NOT_FOUND))
+        row_cache_add(s->cache, hash, class, key, err == KV_OK ? value : NULL);
+    return err;
+}
+
+bool store_may_have(const struct store *s, enum store_class class)
+{
+    return (s->classes_stored >> class & 1) != 0 || memtable_rows(s->active, class) > 0 ||
+           (s->frozen != NULL && memtable_rows(s->frozen, class) > 0);
+}
+
+bool store_may_have_elements(struct store *s, struct kv_slice key)
+{
+    if (!store_may_have(s, STORE_ELEMENTS)) return false;
+    s->heads.is_wanted = true;
+    return !seen_never(&s->heads, memtable_hash(STORE_DATA, key, kv_slice(NULL, 0)));
+}
+
+/* ---- prefetching ---- */
+
+uint32_t store_hint(const struct store *s, enum store_class class, struct kv_slice key, struct kv_slice sub)
+{
+    uint32_t hash = memtable_hint(s->active, class, key, sub);
+    if (is_cached(s, class)) row_cache_hint(s->cache, hash);
+    if (class == STORE_DEDUP) seen_hint(&s->records, hash);
+    else if (s->heads.is_wanted) seen_hint(&s->heads, hash);
+    return hash;
+}
+
+void store_hint_row(const struct store *s, uint32_t hint)
+{
+    if (s->cache != NULL) (void)row_cache_hint_row(s->cache, hint);
+    memtable_hint_row(s->active, hint);
+}
+
+void store_hint_next(const struct store *s, uint32_t hint)
+{
+    memtable_hint_next(s->active, hint);
+}
+
+void store_hint_reads(const struct store *s, const uint32_t *hints, uint32_t count)
+{
+    bool has_uncached = false;
+    for (uint32_t i = 0; i < count; i++) {
+        if (s->cache != NULL && row_cache_hint_row(s->cache, hints[i])) continue;
+        memtable_hint_row(s->active, hints[i]);
+        has_uncached = true;
+    }
+    for (uint32_t i = 0; i < count && has_uncached; i++) memtable_hint_next(s->active, hints[i]);
+}

@@ -1,0 +1,187 @@
+#include "tests/unit/storage/stingy.h"
+#include "tests/unit/unit.h"
+
+/* Point reads and the filter of collections against a model, while checkpoints succeed and fail, and the power goes. */
+enum { KEYS = 3000, KEY_BYTES = 8 };
+
+static struct node n;
+static struct stingy stingy;
+static uint64_t applied, checkpoint_gets;
+static struct row {
+    enum value_type type; /* 0: there is none */
+    uint64_t index;
+} model[KEYS];
+
+static uint32_t draw(uint32_t below)
+{
+    return (uint32_t)(kv_random_next(&n.seed) % below);
+}
+
+static struct kv_slice key_of(uint32_t i, uint8_t memory[KEY_BYTES])
+{
+    be32_put(memory, 1);
+    be32_put(memory + 4, i);
+    return kv_slice(memory, KEY_BYTES);
+}
+
+static enum kv_err get_counted(struct checkpoint_view *v, enum store_class class, struct kv_slice key,
+                               struct kv_slice sub, struct kv_slice *value)
+{
+    checkpoint_gets += class == STORE_DATA;
+    return stingy.inner->ops->get(v, class, key, sub, value);
+}
+
+static void apply(struct store_op op)
+{
+    applied++;
+    store_apply(n.store, 0, applied, 1, applied, &op, 1);
+}
+
+static void put(uint32_t i, enum value_type type)
+{
+    uint8_t key[KEY_BYTES], value[VALUE_HEADER_BYTES + 40] = {0};
+    struct value v = {.type = type, .version_index = applied, .payload = {value + VALUE_HEADER_BYTES, draw(40)}};
+    value_header_write(key_of(i, key), &v, value);
+    model[i] = (struct row){type, applied};
+    apply((struct store_op){.row = {.key = key_of(i, key), .value = {value, VALUE_HEADER_BYTES + v.payload.size}}});
+}
+
+static void begin(uint64_t seed, uint64_t cache_bytes)
+{
+    uint8_t key[KEY_BYTES], element[ROW_CHECKSUM_BYTES];
+    memset(model, 0, sizeof model);
+    applied = 0;
+    node_init(&n, seed);
+    n.options.memtable_bytes_max = 64 << 20;
+    n.options.cache_bytes_max = cache_bytes;
+    stingy_wrap(&stingy, &n);
+    stingy.ops.get = get_counted;
+    ck_assert_int_eq(node_open(&n), KV_OK);
+    ck_assert_int_eq(node_create_group(&n, 0, 1), KV_OK);
+    node_settle(&n);
+    row_seal(key_of(0, key), element, sizeof element);
+    apply((struct store_op){.row = {STORE_ELEMENTS, .key = key_of(0, key), .value = {element, sizeof element}}});
+}
+
+/* True: the filter has ruled a collection out. */
+static bool check(uint32_t i)
+{
+    uint8_t key[KEY_BYTES];
+    struct kv_slice row;
+    struct value v = {0};
+    bool is_ruled_out = !store_may_have_elements(n.store, key_of(i, key));
+    if (store_get(n.store, STORE_DATA, key_of(i, key), kv_slice(NULL, 0), &row) == KV_OK)
+        ck_assert_int_eq(value_read(key_of(i, key), row, &v), KV_OK);
+    if (v.type != model[i].type || v.version_index != model[i].index) ck_abort_msg("key %u is stale", i);
+    if (is_ruled_out && v.type > VALUE_STRING) ck_abort_msg("the filter lacks collection %u", i);
+    return is_ruled_out;
+}
+
+static void checkpoint(void)
+{
+    stingy.commit_err = KV_OK;
+    for (int i = 0; i < 2; i++) { /* one that is under way was cut before */
+        n.now_ns += 2000000000;
+        store_checkpoint(n.store, NULL);
+        node_settle(&n);
+    }
+}
+
+static void restart(void)
+{
+    checkpoint();
+    node_crash(&n, DISK_MEM_POWER_LOSS);
+    node_stop(&n);
+    disk_mem_restart(n.disk);
+    ck_assert_int_eq(node_open(&n), KV_OK);
+}
+
+static void write_any(uint32_t i)
+{
+    uint8_t from[KEY_BYTES], to[KEY_BYTES];
+    uint32_t what = draw(100), end = i + 1 + (what == 0 ? draw(50) : 0);
+    if (what >= 20) {
+        put(i, what < 30 ? VALUE_HASH : VALUE_STRING);
+        return;
+    }
+    if (what == 0) apply((struct store_op){.kind = STORE_DELETE_RANGE, .range = {key_of(i, from), key_of(end, to)}});
+    else apply((struct store_op){.kind = STORE_DELETE, .row.key = key_of(i, from)});
+    for (; i < end && i < KEYS; i++) model[i] = (struct row){0};
+}
+
+START_TEST(reads_and_the_filter_follow_the_model)
+{
+    for (uint64_t seed = 0; seed < 3; seed++) {
+        uint32_t ruled_out = 0, hits = 0;
+        struct store_stats stats;
+        begin(seed, UINT64_C(8192) << 2 * seed);
+        for (uint32_t step = 0; step < 4000; step++) {
+            for (uint32_t k = draw(6); k > 0; k--) write_any(draw(draw(2) ? 60 : KEYS));
+            for (uint32_t k = 0; k < 10; k++) ruled_out += check(draw(draw(2) ? 60 : KEYS));
+            if (draw(10) == 0) store_checkpoint(n.store, NULL);
+            if (draw(100) == 0) stingy.commit_err = draw(3) == 0 ? KV_NO_SPACE : KV_OK;
+            store_stats(n.store, &stats);
+            hits += stats.cache_hits > 0;
+            ck_assert_uint_le(stats.cache_bytes, n.options.cache_bytes_max);
+            if (draw(500) == 0) restart();
+            n.now_ns += 200000000;
+            store_upkeep(n.store);
+            store_flush(n.store, false);
+            for (uint32_t k = draw(6); k > 0; k--) node_step(&n);
+        }
+        ck_assert_uint_gt(ruled_out, 10000);
+        ck_assert_uint_gt(hits, 2000);
+        node_free(&n);
+    }
+}
+END_TEST
+
+START_TEST(the_filter_is_built_once_it_is_asked)
+{
+    uint32_t ruled_out = 0;
+    begin(1, 1 << 20);
+    for (uint32_t i = 0; i < KEYS; i++) put(i, i % 3 == 0 ? VALUE_SET : VALUE_STRING);
+    restart();
+    store_upkeep(n.store);
+    node_settle(&n);
+    ck_assert(!check(1));
+    store_upkeep(n.store);
+    node_settle(&n);
+    for (uint32_t i = 0; i < KEYS; i++) ruled_out += check(i);
+    ck_assert_uint_gt(ruled_out, KEYS / 3 * 2 - KEYS / 50);
+    node_free(&n);
+}
+END_TEST
+
+START_TEST(writes_to_a_cold_store_read_nothing)
+{
+    begin(1, 1 << 20);
+    for (uint32_t i = 0; i < KEYS; i++) put(i, VALUE_STRING);
+    restart();
+    checkpoint_mem_chill(n.checkpoint, 1);
+    for (uint32_t i = 0; i < 100; i++) put(i, VALUE_STRING);
+    ck_assert(store_is_cold(n.store));
+    checkpoint_gets = 0;
+    for (uint32_t i = 100; i < KEYS; i++) put(i, VALUE_STRING);
+    ck_assert_uint_eq(checkpoint_gets, 0);
+    node_free(&n);
+}
+END_TEST
+
+/* Groups are removed and created again here, and every class has rows. */
+START_TEST(reads_follow_a_busy_node)
+{
+    node_init(&n, 5);
+    ck_assert_int_eq(node_open(&n), KV_OK);
+    for (uint32_t g = 0; g < NODE_GROUPS; g++) ck_assert_int_eq(node_create_group(&n, g, 1), KV_OK);
+    node_settle(&n);
+    for (int turn = 0; turn < 300; turn++) {
+        node_turn(&n);
+        node_check_points(&n);
+    }
+    node_free(&n);
+}
+END_TEST
+
+UNIT_MAIN("store get", reads_and_the_filter_follow_the_model, the_filter_is_built_once_it_is_asked,
+          writes_to_a_cold_store_read_nothing, reads_follow_a_busy_node)
