@@ -1,5 +1,7 @@
 #include "server/control/place.h"
 
+#include <stdio.h>
+
 #include "server/reshape/birth.h"
 #include "server/control/coordinator.h"
 #include "server/commands/catalog/exec_directory.h"
@@ -75,7 +77,9 @@ bool place_choose(struct group *g, struct kv_slice wanted, struct kv_buf *out)
             k.nodes[k.node_count++] = found[i].node;
         }
         can = !k.has_stores || k.node_count > 0;
-        if (can && (k.has_stores || was_chosen)) kv_keyspace_encode(&k, out);
+        bool gets_limit = k.value_bytes_max == 0 && feature_level(g->w) >= 3;
+        if (gets_limit) k.value_bytes_max = config_value_max(g->w->config, feature_level(g->w));
+        if (can && (k.has_stores || was_chosen || gets_limit)) kv_keyspace_encode(&k, out);
     }
     kv_arena_free(&arena);
     return can && !out->failed;
@@ -173,9 +177,26 @@ static bool is_ap_too_early(struct request *r)
     return is_early;
 }
 
+/* From level 3 on the leader's setting bounds the values of a new keyspace, also in a cluster founded with less. */
+static bool is_over_value_limit(const struct group *g, struct request *r)
+{
+    struct kv_arena arena = {0};
+    struct kv_keyspace k;
+    uint32_t limit = config_value_max(g->w->config, feature_level(g->w));
+    if (limit < g->descriptor.value_bytes_max) limit = g->descriptor.value_bytes_max;
+    uint32_t wanted = kv_keyspace_decode(r->body.args[1], &arena, &k) == KV_OK ? k.value_bytes_max : 0;
+    kv_arena_free(&arena);
+    if (wanted <= limit) return false;
+    char why[96];
+    (void)snprintf(why, sizeof why, "values of %u bytes are over this cluster's limit of %u (limit.value)", wanted,
+                   limit);
+    request_fail(r, KV_CONDITION, why);
+    return true;
+}
+
 bool place_before_create(struct group *g, struct request *r, struct kv_buf *argument)
 {
-    if (is_ap_too_early(r)) return false;
+    if (is_ap_too_early(r) || is_over_value_limit(g, r)) return false;
     if (place_choose(g, r->body.args[1], argument)) return true;
     request_fail(r, KV_UNAVAILABLE,
                  "no node with the role storage is there to hold its partitions; next: kvctl node list");

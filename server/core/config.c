@@ -290,9 +290,6 @@ enum kv_err config_set(struct config *c, const char *key, const char *text, char
         c->resp_cluster_port = config_cluster_port(c->resp_port);
     if (err == KV_OK && row == &rows[CONFIG_ROW_resp_port] && c->places[CONFIG_ROW_http_port] == CONFIG_PLACE_DEFAULT)
         c->http_port = c->resp_port == 0 || c->resp_port > UINT16_MAX - 3 ? 0 : c->resp_port + 3;
-    if (err == KV_OK && row == &rows[CONFIG_ROW_value_max] && c->storage_segment < 2 * c->value_max &&
-        c->places[CONFIG_ROW_storage_segment] == CONFIG_PLACE_DEFAULT)
-        c->storage_segment = 2 * c->value_max;
     return err;
 }
 
@@ -305,6 +302,14 @@ void config_defaults(struct config *c)
         assert(err == KV_OK); /* a default outside its own bounds */
         (void)err;
     }
+}
+
+enum { EARLIER_VALUE_MAX = 1 << 20 };
+
+uint32_t config_value_max(const struct config *c, uint32_t level)
+{
+    bool is_earlier = level < 3 && c->places[CONFIG_ROW_value_max] == CONFIG_PLACE_DEFAULT;
+    return is_earlier && c->value_max > EARLIER_VALUE_MAX ? EARLIER_VALUE_MAX : (uint32_t)c->value_max;
 }
 
 /* "log.level" as option (upper = false: "log-level") or variable ("LOG_LEVEL"). */
@@ -508,13 +513,14 @@ enum kv_err config_check(const struct config *c, char *why, size_t why_size)
     if (c->storage_segment_max < c->storage_segment)
         (void)refuse_at(c, CONFIG_ROW_storage_segment_max, CONFIG_ROW_storage_segment, why, why_size,
                          "storage.segment_max: at least storage.segment");
-    if (c->storage_segment < 2 * c->value_max)
+    uint64_t value_max = config_value_max(c, 1); /* settings that suited the earlier default stay valid */
+    if (c->storage_segment < 2 * value_max && c->storage_segment < 2 * (uint64_t)EARLIER_VALUE_MAX)
         (void)refuse_at(c, CONFIG_ROW_storage_segment, CONFIG_ROW_value_max, why, why_size,
-                         "storage.segment: at least twice limit.value");
-    if (c->output_max < 2 * c->value_max)
+                        "storage.segment: at least 2MiB, or twice limit.value");
+    if (c->output_max < 2 * value_max)
         (void)refuse_at(c, CONFIG_ROW_output_max, CONFIG_ROW_value_max, why, why_size,
                          "limit.output: at least twice limit.value");
-    if (c->client_memory != 0 && c->client_memory < 8 * c->value_max)
+    if (c->client_memory != 0 && c->client_memory < 8 * value_max)
         (void)refuse_at(c, CONFIG_ROW_client_memory, CONFIG_ROW_value_max, why, why_size,
                         "limit.client_memory: at least eight times limit.value, or 0 for the default");
     if (c->queue_max < c->requests_max)

@@ -148,7 +148,7 @@
       "how often the replicas of an AP partition compare rows and purge tombstones")                                   \
     X(snapshot_rate, "snapshot.rate", SIZE, "64MiB", 65536, 17179869184,                                               \
       "bytes per second at which this node may send snapshots")                                                        \
-    X(value_max, "limit.value", SIZE, "1MiB", 1024, 8388608,                                                           \
+    X(value_max, "limit.value", SIZE, "8MiB", 1024, 8388608,                                                           \
       "largest value; a keyspace keeps the limit that applied when it was created")                                    \
     X(connections_max, "limit.connections", NUMBER, "10000", 1, 1000000,                                               \
       "largest number of client connections, over all ports")                                                          \
@@ -220,6 +220,9 @@ enum kv_err config_get(const struct config *c, const char *key, char text[CONFIG
  * `why` begins with the place of the key at fault: "FILE:LINE: ", "KVD_RAFT_LEASE: ", "--raft-lease: ".
  * It has one line for each broken rule. */
 enum kv_err config_check(const struct config *c, char *why, size_t why_size);
+/* The largest value of a keyspace that this node creates at a feature level. Below level 3 the default is that of the
+ * earlier releases, because all founders of a cluster must arrive at the same. */
+uint32_t config_value_max(const struct config *c, uint32_t level);
 /* The cluster face of a node whose Redis port is `resp`, unless it is said: two above, 0 without one. */
 uint16_t config_cluster_port(uint64_t resp);
 void config_help(struct kv_buf *out); /* --help-config: every key, type, default, bounds, meaning */

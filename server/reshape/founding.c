@@ -4,6 +4,7 @@
 
 #include "server/cluster/nodes.h"
 #include "server/cluster/seats.h"
+#include "server/core/feature.h"
 #include "server/group/group.h"
 #include "server/net/siblings.h"
 #include "server/reshape/state.h"
@@ -14,7 +15,7 @@ static void describe(const struct worker *w, uint32_t partition, struct descript
     *d = (struct descriptor){.id = partition,
                              .range_epoch = 1,
                              .conf_epoch = 1,
-                             .value_bytes_max = (uint32_t)c->value_max,
+                             .value_bytes_max = config_value_max(c, feature_level(w)),
                              .dedup_retention_ms = KV_DEDUP_MS};
     if (partition == KV_PARTITION_SYSTEM) {
         d->keyspace = KV_KEYSPACE_SYSTEM;

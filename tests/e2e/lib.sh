@@ -7,6 +7,8 @@ T=$(mktemp -d "${TMPDIR:-/tmp}/kvd-test.XXXXXX") || exit 1
 started='' port_lock='' why=''
 # Tests know how many partitions there are; those about load say otherwise.
 export KVD_COORDINATOR_SPLIT_LOAD="${KVD_COORDINATOR_SPLIT_LOAD:-1000000000}"
+# Tests pass this limit with small inputs; large_values.sh tests the default.
+export KVD_LIMIT_VALUE="${KVD_LIMIT_VALUE:-1MiB}"
 kill_family() { # PID and what it started: a loop in a subshell, say
     family=$(cat /proc/"$1"/task/*/children 2>/dev/null)
     kill -9 "$1" 2>/dev/null

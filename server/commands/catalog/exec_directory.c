@@ -12,7 +12,7 @@
  * descriptor like all commands (R7, R12). A creation is one entry: its rows, and the partitions that are
  * born by it. What the command says is checked before anything is read, so that exec_check() refuses
  * it too; what the rows say is checked behind that. */
-enum { REPLICAS_DEFAULT = 3 };
+enum { REPLICAS_DEFAULT = 3, VALUE_BYTES_MAX = 8 << 20 };
 
 static_assert((int)KV_REPLICAS_MAX == (int)DESCRIPTOR_REPLICAS_MAX, "a place fits a row");
 
@@ -319,9 +319,10 @@ static bool check_place(struct exec *x, struct kv_keyspace *k)
         return exec_deny(x, KV_CONDITION, "%u replicas need %u nodes, the cluster has %u; next: --replicas %u, or add nodes", k->replicas,
                          k->replicas, nodes, nodes);
     if (k->value_bytes_max == 0) k->value_bytes_max = x->value_bytes_max;
-    if (k->value_bytes_max > x->value_bytes_max)
-        return exec_deny(x, KV_CONDITION, "values of %u bytes are over this cluster's limit of %u (limit.value)", k->value_bytes_max,
-                         x->value_bytes_max);
+    uint32_t value_bytes_max = x->feature >= 3 ? VALUE_BYTES_MAX : x->value_bytes_max; /* control/place.c has checked */
+    if (k->value_bytes_max > value_bytes_max)
+        return exec_deny(x, KV_CONDITION, "values of %u bytes are over this cluster's limit of %u (limit.value)",
+                         k->value_bytes_max, value_bytes_max);
     if (k->dedup_retention_ms == 0) k->dedup_retention_ms = x->place->dedup_retention_ms;
     if (x->feature < 2) k->idempotency_retention_ms = 0; /* as older replicas do */
     if (!k->has_stores) memcpy(k->nodes, x->place->nodes, nodes * sizeof k->nodes[0]);

@@ -50,6 +50,17 @@ static int value_probe(struct kvctl *k, struct kv_slice key, size_t size, bool *
     return *fits || result.err == KV_TOO_BIG ? EXIT_OK : kvctl_fail(k, &result);
 }
 
+/* The definition of `default` has no limit. The map has it, unless the node is of an earlier release. */
+static int default_fits(struct kvctl *k, size_t size, bool *fits)
+{
+    const struct kv_map_info *map;
+    struct kv_result result;
+    if (kv_map_read(k->kv, true, &map, &result) != KV_OK) return kvctl_fail(k, &result);
+    for (const struct kv_keyspace *s = map->keyspaces; s < map->keyspaces + map->keyspace_count; s++)
+        if (s->id == KV_KEYSPACE_DEFAULT && s->value_bytes_max != 0) *fits = size <= s->value_bytes_max;
+    return EXIT_OK;
+}
+
 static bool stores(const struct node *n)
 {
     return n->state != KV_NODE_REMOVED && (n->roles == 0 || (n->roles & KV_NODE_STORAGE) != 0);
@@ -231,10 +242,12 @@ static int records_check(struct restore *r, struct restore_item *item)
     bool fits = s.value_bytes_max <= item->wanted.value_bytes_max;
     if (s.code == EXIT_OK && item->wanted.value_bytes_max == 0)
         s.code = value_probe(r->k, kv_str("key"), s.value_bytes_max, &fits);
+    if (s.code == EXIT_OK && fits && kv_slice_eq(item->wanted.name, kv_str("default")))
+        s.code = default_fits(r->k, s.value_bytes_max, &fits);
     if (s.code != EXIT_OK || fits) return s.code;
     return refuse(r, item,
-                  "has a value of %zu bytes, which is over the limit here; next: restore into a cluster that was "
-                  "started with a higher limit.value",
+                  "has a value of %zu bytes, which is over the limit here; next: restore it --as a new keyspace, "
+                  "or into a cluster that was started with a higher limit.value",
                   s.value_bytes_max);
 }
 

@@ -230,7 +230,7 @@ START_TEST(rules_between_keys)
         ck_assert_msg(strstr(why, cases[i].reason) != NULL, "%s", why);
     }
     config_defaults(&config);
-    ck_assert_int_eq(config_set(&config, "limit.value", "8MiB", why, sizeof why), KV_OK); /* segments grow with it */
+    ck_assert_int_eq(config_set(&config, "limit.value", "8MiB", why, sizeof why), KV_OK);
     ck_assert_int_eq(config_check(&config, why, sizeof why), KV_OK);
     ck_assert_int_eq(config_set(&config, "resp.host", "127.9.9.9", why, sizeof why), KV_OK);
     ck_assert_int_eq(config_check(&config, why, sizeof why), KV_OK);

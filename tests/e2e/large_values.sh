@@ -1,0 +1,53 @@
+#!/bin/sh
+# New keyspaces take values of 8 MiB by default, on every path. Those of an upgraded cluster keep their 1 MiB.
+# test: quick
+. "$(dirname "$0")/lib.sh"
+unset KVD_LIMIT_VALUE
+export KVD_RESP_DEADLINE=20s
+head -c 6291456 /dev/urandom | base64 -w 0 >"$T/value"
+holds() { # WHAT KEYSPACE KEY
+    kvctl get "$3" - --keyspace "$2" | cmp -s - "$T/value" || die "$1"
+    echo "ok: $1"
+}
+takes() { # KEYSPACE
+    kvctl put large - --keyspace "$1" <"$T/value" >/dev/null || die "$1 refuses 8 MiB"
+    holds "$1 takes 8 MiB" "$1" large
+}
+refuses() { # KEYSPACE BYTES
+    head -c $(($2 + 1)) /dev/zero | kvctl put over - --keyspace "$1" 2>&1 | grep -q "$2 bytes" ||
+        die "$1 does not name its limit of $2 bytes"
+}
+create() { kvctl keyspace create "$@" --partition hash:1 >/dev/null || die "keyspace create $1"; }
+
+"$B/kvd" --check-config --storage-segment 2MiB --storage-segment-max 2MiB --limit-output 2MiB \
+    --limit-client-memory 8MiB >/dev/null || die "settings that suit values of 1 MiB are refused"
+
+cluster up --nodes "$(sized 1 3)" --base-port "$P" >/dev/null || die "the cluster does not start"
+kvctl keyspace alter default --feed 1h >/dev/null || die "no feed"
+takes default
+refuses default 8388608
+create ap --mode ap
+takes ap
+redis-cli -p "$P" eval "return redis.call('rename', 'large', 'moved')" 0 >/dev/null
+holds "a script moves it" default moved
+curl -sf -X PUT --data-binary "@$T/value" "http://127.0.0.1:$((P + 3))/v1/kv/default/http" >/dev/null || die "HTTP"
+holds "HTTP stores it" default http
+kvctl export "$T/rows.rdb" >/dev/null 2>&1 || die "export"
+kvctl del http moved >/dev/null
+kvctl import "$T/rows.rdb" >/dev/null 2>&1 || die "import"
+holds "an RDB file brings it back" default moved
+kvctl backup create "$T/backup" --keyspace default >/dev/null || die "backup"
+cluster down >/dev/null
+rm -rf "$T/c"
+
+export KVD_CLUSTER_FEATURE_LEVEL=2
+cluster up --nodes "$(sized 1 3)" --base-port "$P" >/dev/null || die "the cluster of level 2 does not start"
+create before
+kvctl upgrade finalize >/dev/null || die "finalize"
+create after
+takes after
+refuses before 1048576
+refuses default 1048576
+kvctl backup restore "$T/backup" 2>&1 | grep -q 'over the limit here' || die "a restore does not check the limit first"
+kvctl backup restore "$T/backup" --keyspace default --as copy >/dev/null || die "restore"
+holds "a backup brings it into a new keyspace" copy moved
