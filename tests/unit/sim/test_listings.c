@@ -32,7 +32,7 @@ START_TEST(listings_are_bounded)
     server_limits.txn_listings = 2;
     ck_assert_str_eq(ask_txn(1, "DEL a;KEYS a;KEYS b;KEYS c"),
                      "-ERR transaction lists keys by more than 2 patterns (applied: no)\r\n");
-    server_limits.txn_keys = 4;
+    server_limits.txn_keys = server_limits.txn_found_keys = 4;
     ck_assert_ptr_nonnull(strstr(ask_txn(1, "FLUSHDB"), "keys exceeds the limit of 4 (applied: no)"));
     server_limits.txn_read_bytes = 20;
     ck_assert_ptr_nonnull(strstr(ask_txn(1, "KEYS *"), "lists more than 20 bytes of key names"));
