@@ -2,6 +2,7 @@
 
 #include "client/base/prefetch.h"
 #include "server/gateway/host_impl.h"
+#include "server/txn/txn.h"
 
 /* Requests between gate_services.submit() and gate_ops.reply(). Replies reach the gate as they come; a gate that must
  * send them in order keeps that queue itself. */
@@ -46,6 +47,11 @@ bool host_owner_is_gone(const struct request *r)
     struct conn *c = r->owner;
     if (c->dead || c->gate.closing) return true;
     return !c->is_listening && (c->has_input_ended || r->w->env->ops->is_hung_up(r->w->env, &c->socket));
+}
+
+bool host_takes_in_order(struct gate *g, uint64_t id, const struct kv_request *request)
+{
+    return txn_takes_in_order(conn_of(g)->h->w, conn_of(g), id, request);
 }
 
 bool host_confirm_listener(struct gate *g)

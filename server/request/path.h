@@ -26,4 +26,10 @@ struct path_facts {
 };
 
 enum path path_choose(const struct path_facts *f);
+
+struct worker;
+struct kv_request;
+struct kv_key_rule;
+/* False also if a key is invalid or has no known partition: request_locate() deals with that. */
+bool request_spans_partitions(const struct worker *w, const struct kv_request *body, const struct kv_key_rule *rule);
 #endif

@@ -50,13 +50,12 @@ static bool refuse_long_keys(struct request *r, const struct kv_op_info *info)
     return true;
 }
 
-/* False also if a key is invalid or has no known partition: request_locate() deals with that. */
-static bool spans_partitions(const struct request *r, const struct kv_key_rule *rule)
+bool request_spans_partitions(const struct worker *w, const struct kv_request *body, const struct kv_key_rule *rule)
 {
-    struct kv_keys keys = kv_op_key_args(kv_op_info(r->body.op), r->body.args, r->body.arg_count);
+    struct kv_keys keys = kv_op_key_args(kv_op_info(body->op), body->args, body->arg_count);
     struct partition *previous = NULL, *p = NULL;
     for (uint32_t i = 0; i < keys.count; i++, previous = p) {
-        if (request_partition_of(r->w, rule, kv_keys_at(&keys, i), &p) != KV_OK) return false;
+        if (request_partition_of(w, rule, kv_keys_at(&keys, i), &p) != KV_OK) return false;
         if (previous != NULL && p != previous) return true;
     }
     return false;
@@ -72,7 +71,8 @@ static enum path path_of(const struct request *r, const struct kv_key_rule *rule
                            .is_ap = r->body.keyspace != KV_KEYSPACE_DEFAULT && keyspaces_is_ap(r->w, r->body.keyspace),
                            .names_quorum = (r->body.read_quorum | r->body.write_quorum) != 0,
                            .is_anywhere = request_is_anywhere(r)};
-    f.spans_partitions = info->key_first != info->key_last && !f.is_system && !f.is_ap && spans_partitions(r, rule);
+    f.spans_partitions =
+        info->key_first != info->key_last && !f.is_system && !f.is_ap && request_spans_partitions(r->w, &r->body, rule);
     return path_choose(&f);
 }
 

@@ -5,7 +5,10 @@
 #include "server/txn/coordinator_impl.h"
 
 /* A coordinator takes rows from the answers to its steps, and executes over them. */
-enum { BUSY_MS_MAX = 20 }; /* after executions of that length, the event loop gets time for its other work */
+enum {
+    SHARED_MS_MAX = 20,       /* after that time, the remaining members of a batch are left for later */
+    SHARED_EXECUTIONS_MAX = 6 /* after so many, it commits the members that are settled */
+};
 
 /* A participant of an earlier release does not say so itself. */
 static bool is_cut_in_map(const struct coordinator *c, struct kv_slice key)
@@ -28,15 +31,22 @@ static bool is_cut(const struct exec *x, struct kv_slice key)
 static enum kv_err take_item(struct coordinator *c, uint32_t i, struct txn_item item, uint64_t clock_ms)
 {
     struct txn_driver *d = &c->driver;
-    if (d->phase == TXN_VALIDATE)
-        return kv_version_cmp(item.grant, d->slots[i].item.grant) == 0 || MUTANT(txn_read_unvalidated) ? KV_OK
-                                                                                                       : KV_CONFLICT;
-    if (d->phase != TXN_FETCH) d->slots[i].item.grant = item.grant;
-    if (d->phase == TXN_LOCK) {
-        struct txn_key *key = txn_plan_find(&c->space.plan, d->slots[i].item.key);
+    struct txn_item *asked = &d->slots[i].item;
+    bool tries = (d->header.flags & TXN_STEP_TRY) != 0;
+    if (d->phase == TXN_VALIDATE) {
+        if (kv_version_cmp(item.grant, asked->grant) == 0 || MUTANT(txn_read_unvalidated)) return KV_OK;
+        if (!tries) return KV_CONFLICT;
+        item.grant = (struct kv_version){0};
+    }
+    if (d->phase != TXN_FETCH) asked->grant = item.grant;
+    if (d->phase != TXN_FETCH && tries && txn_is_passed_over(item.grant)) c->has_passed_over = true;
+    struct txn_key *key = d->phase == TXN_LOCK ? txn_plan_find(&c->space.plan, asked->key) : NULL;
+    if (key != NULL) {
         key->grant = item.grant;
         key->clock_ms = clock_ms;
         key->is_cut = item.is_cut || is_cut_in_map(c, key->key);
+    }
+    if (d->phase == TXN_LOCK) {
         d->header.id.grant = d->slots[0].item.grant;
         d->renews = true;
     }
@@ -69,10 +79,10 @@ enum kv_err coordinator_answered(struct txn_driver *d, uint32_t first, struct tx
  * the time would need another key in each. */
 static void set_clock(struct coordinator *c)
 {
-    bool may_stay = c->has_executed && c->clock_ms <= c->latest_ms &&
+    bool may_stay = c->has_clock && c->clock_ms <= c->latest_ms &&
                     !txn_cache_has_expiry(&c->space.cache, c->clock_ms, c->latest_ms);
     if (!may_stay) c->clock_ms = c->latest_ms;
-    c->has_executed = true;
+    c->has_clock = true;
 }
 
 /* Amid a clock reset, the latest clock may be far ahead of a key's own, and would delete it while it is alive. */
@@ -91,20 +101,131 @@ static bool would_expire_live_key(struct coordinator *c)
     return false;
 }
 
-static void account_busy(struct worker *w, uint64_t began_ns)
+/* Otherwise each member would look at the rows of all keys again, to delete those that have expired early. */
+static void align_clocks(struct coordinator *c)
 {
+    struct exec_state *state = &c->space.cache.rows.state;
+    for (struct txn_key *k = c->space.plan.keys; k < c->space.plan.keys + c->space.plan.key_count; k++) {
+        struct kv_slice row;
+        struct value v = {0};
+        if (k->grant.index == 0 || k->clock_ms >= c->clock_ms) continue;
+        if (state->get(state, k->key, &row) == KV_OK) value_peek(row, &v);
+        if (v.expire_ms <= k->clock_ms || v.expire_ms > c->clock_ms) k->clock_ms = c->clock_ms;
+    }
+}
+
+void coordinator_drop_results(struct coordinator *c)
+{
+    kv_list_each(at, &c->members)
+    {
+        txn_result_free(&txn_member_of(at)->result);
+        txn_member_of(at)->is_settled = false;
+    }
+    txn_series_free(&c->series);
+    kv_buf_free(&c->writes);
+    events_release(&c->events);
+    c->reply_bytes = 0;
+}
+
+/* What a member has done must not commit once it was told that it failed. */
+static void drop_ended_members(struct coordinator *c)
+{
+    kv_list_each(at, &c->members)
+    {
+        struct txn_member *m = txn_member_of(at);
+        if (m->request != NULL && request_is_orphan(m->request)) request_fail(txn_member_detach(m), KV_CLOSED, NULL);
+        if (m->request == NULL && m->is_settled && !MUTANT(txn_batch_keeps_failed)) coordinator_drop_results(c);
+    }
+}
+
+/* Over `series`, or over the cache if that is NULL. */
+static enum kv_err run(struct coordinator *c, struct txn_member *m, struct txn_series *series, struct exec *context)
+{
+    struct worker *w = c->driver.w;
+    struct txn_plan plan = m->plan;
+    plan.keys = c->space.plan.keys;
+    plan.key_count = c->space.plan.key_count;
+    const uint8_t *sub = m->has_sequence ? m->sequence_sub : NULL;
+    context->seed = m->seed;
+    txn_result_free(&m->result);
+    script_session_restart(&m->scripts);
+    uint64_t began_ns = env_now_ns(w->env);
+    enum kv_err err = series != NULL ? txn_series_run(series, &plan, context, sub, &m->result)
+                                     : txn_execute(&plan, context, sub, &m->result);
     uint64_t now_ns = env_now_ns(w->env);
-    w->txn->busy_ns += now_ns - began_ns;
-    if (w->txn->busy_ns < KV_MS(BUSY_MS_MAX)) return;
-    w->txn->rest_until_ns = now_ns + w->txn->busy_ns / 2;
-    w->txn->busy_ns = 0;
-    worker_clock_forget(w);
+    txn_pacing_spent(&w->txn->pacing, c->lane, m->habit, began_ns, now_ns);
+    if (now_ns - began_ns > KV_MS(1)) worker_clock_forget(w);
+    if (c->space.cache.miss_count > 0) return err == KV_IO ? KV_BUSY : KV_OK;
+    txn_habit_note_writes(&w->txn->pacing, m->habit, m->result.effects.first != NULL);
+    return err == KV_OK && m->result.reply.err == KV_TOO_BIG && txn_member_may_read_in_parts(m) ? KV_TOO_BIG : err;
+}
+
+static bool has_room(const struct coordinator *c, const struct txn_result *result)
+{
+    size_t write_bytes = c->series.effects.size_bytes + c->writes.size + result->effects.size_bytes;
+    return write_bytes <= server_limits.txn_write_bytes / 2 &&
+           c->reply_bytes + result->value.size <= server_limits.txn_reply_bytes;
+}
+
+static enum kv_err settle(struct coordinator *c, struct txn_member *m, const struct exec_events *events)
+{
+    for (const struct overlay_change *change = m->result.effects.first; change != NULL; change = change->next)
+        if (change->op.row.class == STORE_DATA) txn_change_put(&c->writes, &change->op);
+    if (c->events.list.size < EVENTS_BYTES_MAX) kv_buf_append_slice(&c->events.list, kv_buf_slice(&events->list));
+    c->reply_bytes += m->result.value.size;
+    m->is_settled = true;
+    if (c->writes.failed) return KV_IO;
+    return MUTANT(txn_batch_forgets_member) && m->link.next != &c->members && m->link.previous != &c->members
+               ? KV_OK
+               : txn_series_keep(&c->series, &m->result);
+}
+
+/* Members are settled in order. Those from the first miss on run only to find more misses, over effects that are then
+ * dropped. Those that are left when nothing is missing go back to the queue. */
+static enum kv_err run_members(struct coordinator *c, struct exec *context)
+{
+    struct txn_cache *cache = &c->space.cache;
+    struct txn_series guesses;
+    struct exec_events events = {0};
+    bool is_guessing = false, has_settled = false, is_last_round = c->execution_count > SHARED_EXECUTIONS_MAX;
+    uint64_t until_ns = env_now_ns(c->driver.w->env) + KV_MS(SHARED_MS_MAX);
+    enum kv_err err = KV_OK;
+    txn_series_init(&guesses, &c->series.effects.state, c->series.effects.random);
+    if (context->events != NULL) context->events = &events;
+    kv_list_each(at, &c->members)
+    {
+        struct txn_member *m = txn_member_of(at);
+        has_settled |= m->is_settled;
+        if (m->is_settled || m->request == NULL) continue;
+        is_guessing |= m->is_late;
+        err = run(c, m, is_guessing ? &guesses : &c->series, context);
+        if (err == KV_OK && txn_listings_wanted(&m->listings) != NULL) err = KV_BUSY; /* only alone */
+        is_guessing |= cache->miss_count > 0;
+        if (err != KV_OK || (!is_guessing && has_settled && !has_room(c, &m->result))) break;
+        err = is_guessing ? txn_series_keep(&guesses, &m->result) : settle(c, m, &events);
+        has_settled |= m->is_settled;
+        if (is_guessing) txn_result_free(&m->result);
+        if (is_guessing && is_last_round && has_settled) txn_cache_forget_misses(cache);
+        bool is_enough = is_last_round || cache->miss_count > server_limits.txn_misses ||
+                         guesses.effects.size_bytes > server_limits.txn_write_bytes;
+        if (err != KV_OK || (is_guessing && is_enough) || env_now_ns(c->driver.w->env) >= until_ns) break;
+    }
+    txn_series_free(&guesses);
+    events_release(&events);
+    if (err != KV_OK || cache->miss_count > 0) return err;
+    for (struct kv_list *at = c->members.previous, *previous; at != &c->members; at = previous) {
+        previous = at->previous;
+        if (!txn_member_of(at)->is_settled && txn_member_of(at)->request != NULL)
+            coordinator_send_back(txn_member_of(at));
+    }
+    return has_settled ? KV_OK : KV_TIMEOUT;
 }
 
 enum kv_err coordinator_execute(struct coordinator *c)
 {
-    if (c->request == NULL) return KV_TIMEOUT;
-    if (request_is_orphan(c->request)) return KV_CLOSED;
+    drop_ended_members(c);
+    struct txn_member *first = first_open(c);
+    if (first == NULL || c->is_evicted) return KV_TIMEOUT;
     set_clock(c);
     if (would_expire_live_key(c)) {
         c->driver.failure = (struct kv_reply){
@@ -115,22 +236,21 @@ enum kv_err coordinator_execute(struct coordinator *c)
                            .rule = coordinator_rule(c),
                            .feature = feature_level(c->driver.w),
                            .clock_ms = c->clock_ms,
-                           .seed = c->seed,
                            .is_cut = is_cut,
                            .is_cut_context = &c->space.plan,
                            .reaches_all_keys = true,
                            .value_bytes_max = c->value_bytes_max,
                            .dedup_retention_ms = c->clock_ms}; /* the partitions sent only what they retain */
     if (context.rule == NULL) return KV_NO_KEYSPACE;
-    txn_result_free(&c->result);
-    events_clear(&c->events);
     if (changes_are_wanted(c->driver.w, CHANGES_EVENTS)) context.events = &c->events;
     txn_cache_forget_misses(&c->space.cache);
-    script_session_restart(&c->scripts);
-    uint64_t began_ns = env_now_ns(c->driver.w->env);
-    enum kv_err err = txn_execute(&c->space.plan, &context, c->has_sequence ? c->sequence_sub : NULL, &c->result);
-    account_busy(c->driver.w, began_ns);
-    if (c->space.cache.miss_count > 0) return err == KV_IO ? KV_BUSY : KV_OK;
-    bool is_too_big = err == KV_OK && c->result.reply.err == KV_TOO_BIG;
-    return is_too_big && coordinator_may_read_in_parts(c->request) ? KV_TOO_BIG : err;
+    c->execution_count++;
+    if (is_shared(c)) {
+        align_clocks(c);
+        return run_members(c, &context);
+    }
+    events_clear(&c->events);
+    enum kv_err err = run(c, first, NULL, &context);
+    first->is_settled = err == KV_OK && c->space.cache.miss_count == 0;
+    return err;
 }

@@ -6,6 +6,7 @@
 #include "server/cluster/map.h"
 #include "server/script/script.h"
 #include "server/txn/placeholders.h"
+#include "server/txn/queue.h"
 #include "server/txn/recovery.h"
 #include "server/txn/txn.h"
 
@@ -37,7 +38,9 @@ bool txn_init(struct worker *w)
     w->txn->ready_end = &w->txn->ready;
     w->txn->scripts = scripts_create(w);
     w->txn->batches = batches_create(w);
-    return w->txn->scripts != NULL && w->txn->batches != NULL;
+    w->txn->queue = txn_queue_create(w);
+    txn_pacing_init(&w->txn->pacing);
+    return w->txn->scripts != NULL && w->txn->batches != NULL && w->txn->queue != NULL;
 }
 
 void txn_free(struct worker *w)
@@ -47,6 +50,7 @@ void txn_free(struct worker *w)
         next = d->next;
         d->ops->destroy(d);
     }
+    txn_queue_destroy(w->txn->queue);
     kv_buf_free(&w->txn->message);
     kv_map_free(&w->txn->recovering);
     batches_destroy(w->txn->batches);
@@ -204,6 +208,7 @@ static void send_next(struct txn_driver *d, uint64_t now_ns)
     struct txn_step header = d->header;
     if (d->phase == TXN_LOCK) header.primary = d->slots[0].item.key;
     if (d->phase == TXN_LOCK && first > 0) header.held = d->slots[first - 1].item.key;
+    if (d->waits_first && header.id.grant.index == 0) header.flags &= ~(uint32_t)TXN_STEP_TRY;
     if (d->phase == TXN_VALIDATE) header.flags |= TXN_STEP_NO_ROWS;
     struct kv_slice args[2];
     struct request *r = step_make(d, d->phase, &header, first, end, args);
@@ -232,8 +237,10 @@ static void advance(struct txn_driver *d)
 {
     if (d->ops->woken != NULL) d->ops->woken(d);
     uint64_t now_ns = worker_event_now_ns(d->w);
-    /* Locks are taken in key order, so that no two transactions can wait for each other. */
-    bool is_serial = d->phase == TXN_LOCK && (d->header.flags & TXN_STEP_NO_WAIT) == 0;
+    /* Locks that wait are taken in key order, so that no two transactions can wait for each other. The primary always
+     * comes first, because recovery removes a lock whose primary is missing. */
+    bool waits = (d->header.flags & (TXN_STEP_NO_WAIT | TXN_STEP_TRY)) == 0;
+    bool is_serial = d->phase == TXN_LOCK && (waits || d->header.id.grant.index == 0);
     while (d->err == KV_OK && d->retry_ns == 0 && has_due(d) && (!is_serial || d->open == 0)) {
         if (now_ns >= d->deadline_ns) d->err = d->failure.err;
         else send_next(d, now_ns);
@@ -245,7 +252,10 @@ void txn_run(struct worker *w)
 {
     struct txn_state *s = w->txn;
     batches_run(s->batches);
-    for (struct txn_driver *d; (d = s->ready) != NULL;) {
+    for (;;) {
+        if (s->ready == NULL) txn_queue_run(s->queue); /* last, so that unlocks are sent before the next locks */
+        struct txn_driver *d = s->ready;
+        if (d == NULL) return;
         s->ready = d->next_ready;
         if (s->ready == NULL) s->ready_end = &s->ready;
         d->is_ready = false;
@@ -255,7 +265,7 @@ void txn_run(struct worker *w)
 
 bool txn_has_work(const struct worker *w)
 {
-    return w->txn->ready != NULL || batches_have_work(w->txn->batches);
+    return w->txn->ready != NULL || batches_have_work(w->txn->batches) || txn_queue_has_work(w->txn->queue);
 }
 
 /* A lost renewal costs at most a restart of the transaction, which its commit finds out. */
@@ -284,7 +294,8 @@ void txn_tick(struct worker *w, uint64_t now_ns)
         d->retry_ns = 0;
         make_ready(d);
     }
-    w->txn->busy_ns = 0;
+    txn_pacing_tick(&w->txn->pacing);
+    txn_queue_tick(w->txn->queue, now_ns);
     if (w->txn->all == NULL) kv_buf_free(&w->txn->message);
     batches_tick(w->txn->batches, now_ns);
     recovery_tick(w, now_ns);

@@ -2,6 +2,7 @@
 #define SERVER_TXN_DRIVER_H
 #include "server/commands/txn/txn_step.h"
 #include "server/request/request.h"
+#include "server/txn/pacing.h"
 
 /* A driver takes a transaction through its phases. In each phase it sends one kind of step for a run of keys: it
  * groups them by partition, regroups them after splits and merges, and retries until a deadline. The coordinator and
@@ -9,7 +10,7 @@
 enum txn_phase {
     TXN_READ,     /* all keys, without locks */
     TXN_VALIDATE, /* the same again */
-    TXN_LOCK,     /* all keys, one partition after the other */
+    TXN_LOCK,     /* all keys, one partition after the other; with TXN_STEP_TRY or _NO_WAIT, the primary's first */
     TXN_COMMIT,   /* the primary */
     TXN_RESOLVE,  /* the keys that the commit did not reach */
     TXN_FORGET,   /* the primary */
@@ -45,6 +46,7 @@ struct txn_driver {
     uint32_t slot_count;
     uint64_t deadline_ns; /* of the phase; may be moved at any time */
     bool roams;           /* give up at once when this node is cut off */
+    bool waits_first;     /* TXN_STEP_TRY does not apply to the step that locks the primary */
     bool renews;          /* keep the primary lock from expiring */
 
     /* Of the current phase. */
@@ -71,7 +73,8 @@ struct txn_state { /* worker.txn */
     struct placeholders *placeholders; /* placeholders.h; NULL before the first */
     struct kv_map recovering; /* recovery.c */
     uint64_t recover_ns;
-    uint64_t busy_ns, rest_until_ns; /* coordinator.c: pace long executions */
+    struct txn_queue *queue; /* queue.h */
+    struct txn_pacing pacing;
 };
 
 /* Begins a phase for the slots [first, end). The first call registers the driver. No callback runs inside it. */

@@ -3,10 +3,11 @@
 #include "server/commands/collection/element_key.h"
 #include "server/commands/txn/txn_plan.h"
 #include "server/group/group_impl.h"
-#include "server/txn/batch/batch.h"
-#include "server/txn/locks.h"
 #include "server/net/peer.h"
 #include "server/request/request.h"
+#include "server/txn/batch/batch.h"
+#include "server/txn/locks.h"
+#include "server/txn/txn.h"
 
 /* Requests wait here for locks, first come first served for each key. Invariants:
  * (1) No ordinary write is proposed behind a lock on one of its keys, whether that is applied or only proposed. It
@@ -14,10 +15,15 @@
  *     overtake a waiting one of the same connection.
  * (2) A transaction that holds a lock here never waits behind another waiter, which may be waiting for that lock.
  * (3) A scan waits only for the locks it found when it came.
- * (4) A lock that is asked for out of key order waits for no undecided transaction, so there is no deadlock.
+ * (4) A lock that is asked for out of key order waits only for locks that go by themselves, so there is no
+ *     deadlock. With TXN_STEP_TRY it also leaves alone the keys that earlier requests wait for.
  * (5) A split that cuts keys (element_key.h) waits as a flush does: a commit cannot be refused for a new boundary.
+ * (6) A TXLOCK that runs out of time keeps its place for a moment, and its repeat takes that place.
  * The queue is bounded by limit.queue, and each wait by its request's deadline. */
-enum { ANSWER_MS = 40 }; /* before its deadline, so that a sender on another node learns that nothing was applied */
+enum {
+    ANSWER_MS = 40, /* before its deadline, so that a sender on another node learns that nothing was applied */
+    KEEP_MS = 150   /* (6) */
+};
 
 enum access { ACCESS_NONE, ACCESS_READ, ACCESS_WRITE, ACCESS_LOCK, ACCESS_SCAN, ACCESS_FLUSH };
 
@@ -28,7 +34,8 @@ struct lock_waiter {
     enum access access;
     struct txn_id id; /* ACCESS_LOCK */
     uint32_t node;
-    bool holds_locks, never_waits;
+    bool holds_locks, never_waits, tries;
+    uint64_t kept_ns; /* (6): without a request it stays until then; 0: it does not */
     uint8_t stream; /* of a write; claimed like the hash of a key */
     uint32_t range_epoch;
     uint64_t index; /* applied when it came; once proposed, that of its entry */
@@ -76,6 +83,8 @@ static struct lock_waiter *waiter_of_step(struct group *g, const struct command 
     while (w->count < count && txn_item_next(&step.items, &item)) w->hashes[w->count++] = kv_hash64(item.key, 0);
     w->id = step.id;
     w->node = step.node;
+    w->tries = (step.flags & TXN_STEP_TRY) != 0;
+    if (w->tries && w->access == ACCESS_READ) w->access = ACCESS_NONE;
     w->never_waits = (step.flags & TXN_STEP_NO_WAIT) != 0;
     w->holds_locks = w->never_waits || (step.held.size > 0 && is_local(g, step.held)); /* after a merge */
     return w;
@@ -164,15 +173,28 @@ static bool is_range_locked(struct group *g, struct kv_range range, uint64_t ind
     return false;
 }
 
+static bool is_same_attempt(const struct txn_id *a, const struct txn_id *b)
+{
+    return memcmp(a->nonce, b->nonce, sizeof a->nonce) == 0;
+}
+
 static bool is_key_locked(struct lock_waiter *w)
 {
     for (uint32_t i = 0; i < w->count; i++)
         for (const struct lock *lock = kv_map_get(&w->g->locks->table, w->hashes[i]); lock != NULL;
              lock = lock->chain) {
             if (w->access != ACCESS_LOCK && lock->is_committed) continue;
-            if (w->access != ACCESS_LOCK || memcmp(lock->id.nonce, w->id.nonce, sizeof w->id.nonce) != 0) return true;
+            if (w->access != ACCESS_LOCK || !is_same_attempt(&lock->id, &w->id)) return true;
             w->holds_locks = true; /* a repeat */
         }
+    return false;
+}
+
+static bool has_leaving_lock(const struct lock_waiter *w)
+{
+    for (uint32_t i = 0; i < w->count; i++)
+        for (const struct lock *lock = kv_map_get(&w->g->locks->table, w->hashes[i]); lock != NULL; lock = lock->chain)
+            if (lock->is_leaving) return true;
     return false;
 }
 
@@ -181,7 +203,7 @@ static bool would_deadlock(const struct lock_waiter *w)
 {
     for (uint32_t i = 0; i < w->count && w->never_waits; i++)
         for (const struct lock *lock = kv_map_get(&w->g->locks->table, w->hashes[i]); lock != NULL; lock = lock->chain)
-            if (!lock->is_committed && memcmp(lock->id.nonce, w->id.nonce, sizeof w->id.nonce) != 0) return true;
+            if (!lock->is_committed && !lock->is_leaving && !is_same_attempt(&lock->id, &w->id)) return true;
     return false;
 }
 
@@ -205,6 +227,9 @@ static bool must_wait(struct lock_waiter *w)
 {
     struct group *g = w->g;
     const struct kv_slice *args = w->request->body.args;
+    if (w->tries && w->access == ACCESS_LOCK) /* before its first lock it may wait for a flush */
+        return !knows_all_locks(g) || has_leaving_lock(w) || batch_holds(g, w->hashes, w->count) ||
+               (w->id.grant.index == 0 && g->locks->is_all_claimed);
     switch (w->access) {
     case ACCESS_NONE: return false;
     case ACCESS_READ: return is_key_locked(w);
@@ -228,7 +253,7 @@ bool locks_block(struct group *g, const struct command *c)
     if (access == ACCESS_SCAN) return is_range_locked(g, (struct kv_range){c->args[0], c->args[1]}, UINT64_MAX);
     struct lock_waiter *w = waiter_of(g, c);
     if (w == NULL && access == ACCESS_WRITE) abort(); /* mid-apply: the log replays it exactly */
-    bool is_locked = w == NULL || is_key_locked(w);
+    bool is_locked = w == NULL || (w->access != ACCESS_NONE && is_key_locked(w));
     free(w);
     return is_locked;
 }
@@ -240,6 +265,37 @@ void locks_renew(struct group *g, const struct request *r)
     if (!txn_step_parse(r->body.args[1], &step) || (step.flags & TXN_STEP_RENEW) == 0) return;
     struct lock *lock = locks_find(g, r->body.args[0]);
     if (lock != NULL && txn_id_eq(&lock->id, &step.id)) lock->due_ns = env_now_ns(g->w->env) + KV_MS(lock->ttl_ms);
+}
+
+/* (4): gives a grant to the items that others wait for, which tells apply to pass over them. */
+bool txn_before_lock(struct group *g, struct request *r, struct kv_buf *argument)
+{
+    const struct group_locks *l = locks_of(g);
+    struct txn_step step;
+    if (l->claims.count == 0 && !l->is_all_claimed) return true;
+    if (!txn_step_parse(r->body.args[1], &step) || (step.flags & TXN_STEP_TRY) == 0) return true;
+    struct kv_slice items = step.items;
+    step.items.size = 0;
+    txn_step_put(argument, &step);
+    for (struct txn_item item; txn_item_next(&items, &item);) {
+        bool is_wanted = l->is_all_claimed || kv_map_get(&l->claims, kv_hash64(item.key, 0)) != NULL;
+        item.grant.index = is_wanted && !kv_slice_eq(item.key, step.primary);
+        txn_item_put(argument, &item);
+    }
+    if (argument->failed) kv_buf_free(argument); /* it then overtakes them, which is only unfair */
+    return true;
+}
+
+/* Whatever becomes of this request, the locks that it names have served their purpose. */
+static void note_leaving(struct group *g, const struct request *r)
+{
+    struct txn_step step;
+    if (!txn_step_parse(r->body.args[1], &step)) return;
+    for (struct txn_item item; txn_item_next(&step.items, &item) && is_local(g, item.key);) {
+        struct lock *lock = locks_find(g, item.key);
+        if (lock == NULL || !is_same_attempt(&lock->id, &step.id)) continue;
+        if (lock->is_committed == (r->body.op == KV_OP_TXFORGET)) lock->is_leaving = true;
+    }
 }
 
 /* ---- the queue ---- */
@@ -260,6 +316,23 @@ static void abandon(struct request *r)
     (void)detach(w);
 }
 
+/* (6). The link to the place that was kept for it, else the end of the queue. */
+static struct lock_waiter **place_of(const struct lock_waiter *w)
+{
+    struct group_locks *l = w->g->locks;
+    if (l->kept_count == 0 || w->access != ACCESS_LOCK || l->is_serving) return l->waiting_end;
+    struct lock_waiter **link = &l->waiting;
+    while (*link != NULL && ((*link)->kept_ns == 0 || !is_same_attempt(&(*link)->id, &w->id))) link = &(*link)->next;
+    return link;
+}
+
+static void give_up_place(struct lock_waiter *w)
+{
+    w->kept_ns = 0;
+    w->g->locks->kept_count--;
+    w->g->locks->has_changed = true;
+}
+
 static void enqueue(struct lock_waiter *w)
 {
     struct group_locks *l = w->g->locks;
@@ -271,8 +344,11 @@ static void enqueue(struct lock_waiter *w)
     r->state = REQUEST_FANNED;
     r->children = w;
     r->abandon = abandon;
-    *l->waiting_end = w;
-    l->waiting_end = &w->next;
+    struct lock_waiter **link = place_of(w);
+    w->next = *link;
+    *link = w;
+    if (w->next == NULL) l->waiting_end = &w->next;
+    else give_up_place(w->next);
     w->g->is_unlocked = false;
     if (!l->is_serving) claim(w); /* else the pass under way gets to it */
     if (!knows_all_locks(w->g)) l->has_changed = true;
@@ -301,6 +377,7 @@ static bool admit(struct lock_waiter *w)
 void locks_queue_write(struct group *g, struct request *r)
 {
     if (access_of(r->body.op) == ACCESS_NONE && !is_cutting_split(g, r)) {
+        if (txn_is_step(r->body.op) && txn_step_unlocks(r->body.op)) note_leaving(g, r);
         (void)group_propose_write(g, r);
         return;
     }
@@ -354,7 +431,7 @@ static bool admit_all(struct group *g)
         if (w->range_epoch != g->descriptor.range_epoch) return false;
         if (w->request != NULL && is_orphan(w)) request_fail(detach(w), KV_UNAVAILABLE, "no link to the coordinator");
         if (w->request != NULL && would_deadlock(w)) request_fail(detach(w), KV_CONFLICT, NULL);
-        if (w->request != NULL && must_wait(w)) {
+        if (w->request != NULL ? must_wait(w) : w->kept_ns != 0) {
             claim(w);
             link = &w->next;
             continue;
@@ -392,8 +469,13 @@ void locks_tick(struct group *g, uint64_t now_ns)
 {
     struct group_locks *l = locks_of(g);
     for (struct lock_waiter *w = l->waiting; w != NULL && knows_all_locks(g); w = w->next) {
+        if (w->kept_ns != 0 && w->kept_ns <= now_ns) give_up_place(w);
         if (w->request == NULL || w->request->deadline_ns > now_ns + KV_MS(ANSWER_MS)) continue;
         l->has_changed = true;
+        if (w->access == ACCESS_LOCK && !w->tries && !w->never_waits) {
+            w->kept_ns = now_ns + KV_MS(KEEP_MS);
+            l->kept_count++;
+        }
         request_fail(detach(w), KV_BUSY, "a key stayed locked by a transaction; next: kvctl txn list");
     }
     locks_serve(g);
@@ -405,6 +487,7 @@ void locks_park(struct group *g)
     if (l == NULL || g->is_unlocked) return;
     struct lock_waiter *w = l->waiting;
     l->waiting = NULL;
+    l->kept_count = 0;
     l->waiting_end = &l->waiting;
     l->has_changed = true;
     if (!group_leads(g)) forget_applied(l, UINT64_MAX);

@@ -2,9 +2,10 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "client/base/endian.h"
 #include "client/wire/resp.h"
-#include "server/txn/locks.h"
 #include "server/request/request.h"
+#include "server/txn/locks.h"
 #include "storage/store/store_iterator.h"
 
 /* Every replica keeps the table, because apply refuses writes to locked keys. Running out of memory here aborts the
@@ -150,6 +151,9 @@ static void list_row(struct group *g, struct kv_slice key, const struct txn_lock
     char id[17];
     (void)snprintf(id, sizeof id, "%016" PRIx64, lock->step.id.nonce[0]);
     const char *role = kv_slice_eq(key, lock->step.primary) ? "primary" : "secondary";
+    bool is_named_by_id =
+        key.size > TXN_PRIMARY_SUFFIX_BYTES && le64_get(key.data + key.size - 8) == lock->step.id.nonce[0];
+    if (is_named_by_id) key.size -= TXN_PRIMARY_SUFFIX_BYTES;
     resp_put_array(out, 5);
     resp_put_bulk(out, kv_str(id));
     resp_put_bulk(out, kv_key_user(g->rule.kind, key));
@@ -191,6 +195,8 @@ enum kv_err locks_execute_list(struct group *g, const struct command *c, struct 
 
 enum kv_err locks_execute_read(struct group *g, const struct command *c, struct exec *x)
 {
-    x->deletions = &locks_of(g)->deletions;
+    struct group_locks *l = locks_of(g);
+    l->deletions.has_locks = l->table.count > 0;
+    x->deletions = &l->deletions;
     return exec_run(x, c->op, c->args, c->arg_count);
 }

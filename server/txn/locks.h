@@ -14,6 +14,7 @@ struct lock {
     uint64_t due_ns; /* recovery looks at it from then on */
     uint32_t ttl_ms;
     bool is_primary;
+    bool is_leaving;   /* this leader has been asked to remove it */
     bool is_committed; /* a commit record: the key's own effects are applied, so only TXLOCK has to wait */
     struct kv_slice key;
     uint8_t bytes[];
@@ -29,6 +30,7 @@ struct group_locks {
     struct lock_waiter *proposed;               /* TXLOCK entries that are not applied yet */
     struct kv_map claims;                       /* hashes of the keys of both lists */
     bool is_all_claimed;                        /* a flush waits, or `claims` had no memory */
+    uint32_t kept_count;                        /* of the waiters: places without a request */
     bool has_changed, is_serving;
     bool may_inherit; /* unapplied locks, as of the beginning of inherited_term */
     raft_term inherited_term;

@@ -12,6 +12,10 @@ void txn_run(struct worker *w);
 bool txn_has_work(const struct worker *w);        /* for txn_run() */
 void txn_tick(struct worker *w, uint64_t now_ns); /* retries, renewals and recovery */
 
+/* Whether a Redis connection may submit this write as request `id` although earlier ones are unanswered: it would be
+ * coordinated in order behind them. `connection` is the owner of its requests. */
+bool txn_takes_in_order(struct worker *w, const void *connection, uint64_t id, const struct kv_request *request);
+
 /* routers.transaction, and op_handler.route of the steps and of TXLIST. */
 enum route_choice txn_route(struct request *r, const struct kv_key_rule *rule, struct partition **out);
 enum route_choice txn_route_step(struct request *r, const struct kv_key_rule *rule, struct partition **out);
@@ -19,6 +23,7 @@ enum route_choice txn_route_list(struct request *r, const struct kv_key_rule *ru
 void txn_watch_start(struct request *r); /* op_handler.start of TXWATCH */
 void txn_script_start(struct request *r); /* of SCRIPT and SCRIPTRELAY */
 bool txn_before_propose(struct group *g, struct request *r, struct kv_buf *argument); /* of TXN */
+bool txn_before_lock(struct group *g, struct request *r, struct kv_buf *argument);    /* of TXLOCK */
 bool txn_before_mark(struct group *g, struct request *r, struct kv_buf *argument);    /* of TXMARK */
 bool txn_before_clear(struct group *g, struct request *r, struct kv_buf *argument);   /* of KVCLEAR */
 bool txn_refuse_retention(struct request *r); /* op_handler.refuse of KSCREATE and KSALTER */

@@ -2,11 +2,13 @@
 
 #include <stdlib.h>
 
+#include "client/base/endian.h"
 #include "server/commands/events.h"
 
 enum {
     COMMIT_BYTES_MAX = LOG_ENTRY_BYTES_MAX - (64 << 10),
     ITEM_OVERHEAD_BYTES = 24,
+    PRIMARY_STEM_BYTES_MAX = KV_SHORT_KEY_BYTES_MAX - TXN_PRIMARY_SUFFIX_BYTES,
     DATA_COPIES = 4 /* in the slots, a step's request, the log's queue and the commit record */
 };
 
@@ -15,11 +17,50 @@ struct slot_data {
     bool has_events;
 };
 
-void txn_workspace_init(struct txn_workspace *s, struct txn_driver *d, enum kv_key_kind kind,
-                        const struct txn_plan *plan)
+void txn_workspace_init(struct txn_workspace *s, struct txn_driver *d, enum kv_key_kind kind)
 {
-    *s = (struct txn_workspace){.plan = *plan, .driver = d};
+    *s = (struct txn_workspace){.driver = d};
     txn_cache_init(&s->cache, &s->plan, kind);
+}
+
+enum kv_err txn_workspace_reserve(struct txn_workspace *s, uint32_t key_count)
+{
+    s->plan.key_capacity = key_count + 1; /* it grows by doubling */
+    s->plan.keys = kv_arena_alloc(&s->plan.memory, s->plan.key_capacity * sizeof *s->plan.keys);
+    return s->plan.keys == NULL ? KV_IO : KV_OK;
+}
+
+enum kv_err txn_workspace_add_plan(struct txn_workspace *s, const struct txn_plan *plan)
+{
+    struct txn_plan *all = &s->plan;
+    assert(all->key_count + plan->key_count <= all->key_capacity);
+    all->adds_data |= plan->adds_data;
+    all->script_may_add_data |= plan->script_may_add_data;
+    all->finds_keys |= plan->finds_keys;
+    for (const struct txn_key *k = plan->keys; k < plan->keys + plan->key_count; k++) {
+        struct kv_slice copy = kv_arena_copy(&all->memory, k->key);
+        if (copy.data == NULL) return KV_IO;
+        all->keys[all->key_count++] = (struct txn_key){.key = copy, .needs_value = k->needs_value};
+    }
+    return KV_OK;
+}
+
+static int key_order(const void *a, const void *b)
+{
+    return kv_slice_cmp(((const struct txn_key *)a)->key, ((const struct txn_key *)b)->key);
+}
+
+void txn_workspace_sort(struct txn_workspace *s)
+{
+    struct txn_plan *p = &s->plan;
+    uint32_t count = 0;
+    qsort(p->keys, p->key_count, sizeof *p->keys, key_order);
+    for (uint32_t i = 0; i < p->key_count; i++) {
+        bool needs_value = p->keys[i].needs_value || p->finds_keys; /* a script may read the key of another plan */
+        if (count == 0 || !kv_slice_eq(p->keys[i].key, p->keys[count - 1].key)) p->keys[count++] = p->keys[i];
+        p->keys[count - 1].needs_value |= needs_value;
+    }
+    p->key_count = count;
 }
 
 static void drop_slots(struct txn_workspace *s)
@@ -57,11 +98,16 @@ static enum kv_err add_slots(struct txn_workspace *s)
 {
     struct txn_driver *d = s->driver;
     if (s->plan.key_count == 0) return KV_OK;
-    struct txn_slot *slots = realloc(d->slots, s->plan.key_count * sizeof *slots);
+    uint32_t count = s->plan.key_count + (s->primary.size > 0);
+    struct txn_slot *slots = realloc(d->slots, count * sizeof *slots);
     if (slots != NULL) d->slots = slots;
-    struct slot_data *data = realloc(s->data, s->plan.key_count * sizeof *data);
+    struct slot_data *data = realloc(s->data, count * sizeof *data);
     if (data != NULL) s->data = data;
     if (slots == NULL || data == NULL) return KV_IO;
+    if (d->slot_count == 0 && s->primary.size > 0) {
+        slots[0] = (struct txn_slot){.item.key = kv_key_slice(&s->primary)};
+        data[d->slot_count++] = (struct slot_data){0};
+    }
     for (struct txn_key *k = s->plan.keys; k < s->plan.keys + s->plan.key_count; k++) {
         if (k->slot != TXN_NO_SLOT) continue;
         k->slot = d->slot_count++;
@@ -94,20 +140,39 @@ static enum kv_err data_attach(struct txn_workspace *s)
     return size_bytes > COMMIT_BYTES_MAX ? KV_TOO_BIG : KV_OK;
 }
 
-enum kv_err txn_workspace_reset(struct txn_workspace *s, const uint8_t *sequence_sub)
+static void name_primary(struct txn_workspace *s)
 {
+    struct kv_slice lowest = s->plan.keys[0].key;
+    size_t size = lowest.size < PRIMARY_STEM_BYTES_MAX ? lowest.size : PRIMARY_STEM_BYTES_MAX;
+    memcpy(s->primary.bytes, lowest.data, size);
+    s->primary.bytes[size] = 0;
+    le64_put(s->primary.bytes + size + 1, s->driver->header.id.nonce[0]);
+    s->primary.size = (uint16_t)(size + TXN_PRIMARY_SUFFIX_BYTES);
+}
+
+enum kv_err txn_workspace_reset(struct txn_workspace *s, bool own_primary)
+{
+    s->primary.size = 0;
+    s->data_bytes = 0;
+    if (own_primary && s->plan.key_count > 0) name_primary(s);
     txn_cache_clear(&s->cache);
     drop_slots(s);
     for (struct txn_key *k = s->plan.keys; k < s->plan.keys + s->plan.key_count; k++)
         *k = (struct txn_key){.key = k->key, .needs_value = k->needs_value, .slot = TXN_NO_SLOT};
-    enum kv_err err = add_slots(s);
-    if (err != KV_OK) return err;
-    if (sequence_sub != NULL) kv_buf_append(&data_of(s, s->plan.first_key)->bytes, sequence_sub, STORE_SUB_BYTES);
-    if (s->plan.idempotency_key.size > 0) {
-        struct txn_record_subs subs;
-        txn_record_subs(&s->plan, &subs);
-        kv_buf_append(&data_of(s, s->plan.idempotency_key)->bytes, &subs, sizeof subs);
-    }
+    return add_slots(s);
+}
+
+void txn_workspace_ask_records(struct txn_workspace *s, const struct txn_plan *plan, const uint8_t *sequence_sub)
+{
+    if (sequence_sub != NULL) kv_buf_append(&data_of(s, plan->first_key)->bytes, sequence_sub, STORE_SUB_BYTES);
+    if (plan->idempotency_key.size == 0) return;
+    struct txn_record_subs subs;
+    txn_record_subs(plan, &subs);
+    kv_buf_append(&data_of(s, plan->idempotency_key)->bytes, &subs, sizeof subs);
+}
+
+enum kv_err txn_workspace_attach_asked(struct txn_workspace *s)
+{
     return data_attach(s);
 }
 
@@ -127,14 +192,21 @@ enum kv_err txn_workspace_attach_wants(struct txn_workspace *s)
     return data_attach(s);
 }
 
-enum kv_err txn_workspace_attach_effects(struct txn_workspace *s, struct overlay *effects)
+/* A command reads a key before it writes it, so the plan has them all, and false is a lack of memory. */
+static bool add_change(struct txn_workspace *s, const struct store_op *change)
+{
+    const struct txn_key *owner = txn_cache_owner(&s->cache, change);
+    if (owner != NULL) txn_change_put(&s->data[owner->slot].bytes, change);
+    return owner != NULL;
+}
+
+enum kv_err txn_workspace_attach_effects(struct txn_workspace *s, struct overlay *effects, struct kv_slice writes)
 {
     data_clear(s);
-    for (const struct overlay_change *change = effects->first; change != NULL; change = change->next) {
-        const struct txn_key *owner = txn_cache_owner(&s->cache, &change->op);
-        if (owner == NULL) return KV_IO; /* a command reads a key before it writes it, so the plan has them all */
-        txn_change_put(&s->data[owner->slot].bytes, &change->op);
-    }
+    for (const struct overlay_change *change = effects->first; change != NULL; change = change->next)
+        if ((writes.size == 0 || change->op.row.class != STORE_DATA) && !add_change(s, &change->op)) return KV_IO;
+    for (struct store_op change; txn_change_next(&writes, &change);)
+        if (!add_change(s, &change)) return KV_IO;
     overlay_clear(effects);
     return data_attach(s);
 }

@@ -75,7 +75,7 @@ static const struct op_handler handlers[KV_OP_CODE_MAX + 1] = {
     [KV_OP_TXMARK] = {.before_propose = txn_before_mark},
     [KV_OP_KVCLEAR] = {.before_propose = txn_before_clear},
     [KV_OP_TXLIST] = {.route = txn_route_list},
-    [KV_OP_TXLOCK] = {.route = txn_route_step},
+    [KV_OP_TXLOCK] = {.route = txn_route_step, .before_propose = txn_before_lock},
     [KV_OP_TXCOMMIT] = {.route = txn_route_step},
     [KV_OP_TXRESOLVE] = {.route = txn_route_step},
     [KV_OP_TXFORGET] = {.route = txn_route_step},

@@ -90,10 +90,18 @@
     X(truncation_not_logged, "a truncation is done in memory and not written to the log")                              \
     X(ttl_by_local_clock, "a replica whose own clock is far ahead applies by that, not by the stamp")                  \
     X(txn_abort_races_commit, "recovery aborts a lock while its transaction can still commit")                         \
+    X(txn_batch_forgets_member, "a batch drops the elements that a member wrote, and hides its writes")                \
+    X(txn_batch_ignores_conflict, "a member stays in its batch although one of its keys was passed over")              \
+    X(txn_batch_keeps_failed, "a batch commits the effects of a member that has been told it failed")                  \
+    X(txn_batch_repeats_doubt, "the members of a batch whose commit is in doubt run again")                            \
+    X(txn_batch_shares_version, "a later member of a batch overwrites a key whose version was returned")               \
+    X(txn_late_member_unrecorded, "a retry joins a running batch, which has not fetched its record")                   \
+    X(txn_pipeline_unordered, "a transaction does not wait for the one before it on its connection")                   \
     X(txn_read_past_lock, "a read does not wait for a lock")                                                           \
     X(txn_read_unvalidated, "a read across partitions trusts its first round")                                         \
     X(txn_reply_before_commit, "a transaction is acknowledged before its decision is durable")                         \
     X(txn_retry_runs_again, "a coordinator does not look for the record of a retried transaction")                     \
+    X(txn_try_reads_locked, "a batch of reads takes the value of a locked key")                                        \
     X(vote_for_any_log, "a vote is given to a candidate whose log lacks entries")                                      \
     X(vote_not_persisted, "a vote is answered but never written")                                                      \
     X(work_limit_hides_rows, "a transaction past its work limit finds no rows, and its command goes on")               \

@@ -9,6 +9,7 @@ enum { DELETIONS_BUCKETS = 128 };
 struct deletions {
     uint64_t base; /* random, and drawn again whenever rows may have changed uncounted */
     uint32_t counts[DELETIONS_BUCKETS];
+    bool has_locks; /* during a read; false saves it the search for them */
 };
 
 static inline void deletions_count(struct deletions *d, const struct store_op *deletion)

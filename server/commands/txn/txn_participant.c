@@ -143,10 +143,16 @@ void exec_txlock(struct exec *x, const struct kv_slice *a, uint32_t n)
     struct txn_step holder = {.id = p.step.id, .node = p.step.node, .ttl_ms = p.step.ttl_ms, .primary = p.step.primary};
     struct kv_buf rows = {0};
     for (struct txn_item item; next(&p, &item);) {
-        if (!lock_get(x, item.key, &lock)) {
+        bool is_locked = lock_get(x, item.key, &lock);
+        bool is_foreign = is_locked && (!txn_id_eq(&lock.step.id, &p.step.id) || txn_lock_is_committed(&lock));
+        if ((p.step.flags & TXN_STEP_TRY) != 0 && (is_locked ? is_foreign : item.grant.index != 0)) {
+            answer_item(x, (struct txn_item){0}, &rows);
+            continue;
+        }
+        if (!is_locked) {
             lock = (struct txn_lock){.grant = x->version, .since_ms = x->clock_ms, .step = holder};
             lock_put(x, item.key, &lock);
-        } else if (!txn_id_eq(&lock.step.id, &p.step.id) || txn_lock_is_committed(&lock)) {
+        } else if (is_foreign) {
             exec_deny(x, KV_BUSY, "key is locked by another transaction");
             break;
         }
@@ -260,9 +266,15 @@ void exec_txread(struct exec *x, const struct kv_slice *a, uint32_t n)
     struct participant p;
     if (!begin(&p, x, a)) return;
     struct kv_buf rows = {0};
+    bool tries = (p.step.flags & TXN_STEP_TRY) != 0 && (x->deletions == NULL || x->deletions->has_locks);
     for (struct txn_item item; next(&p, &item);) {
         struct store_row row = {.class = STORE_DATA, .key = item.key};
+        struct txn_lock lock;
         struct value v;
+        if (tries && lock_get(x, item.key, &lock) && !txn_lock_is_committed(&lock) && !MUTANT(txn_try_reads_locked)) {
+            answer_item(x, (struct txn_item){0}, &rows);
+            continue;
+        }
         if (!value_get(x, &row, &v)) {
             answer_item(x, (struct txn_item){.grant = {0, deletions_token(x->deletions, item.key)}}, &rows);
             continue;

@@ -42,8 +42,14 @@ enum txn_step_flag {
     TXN_STEP_NO_ROWS = 4,   /* TXREAD: tokens only */
     TXN_STEP_COMMITTED = 8, /* in a row: it is the commit record */
     TXN_STEP_NO_WAIT = 16,  /* TXLOCK out of key order: KV_CONFLICT rather than wait for another transaction */
+    /* TXLOCK, TXREAD (level 3): pass over the keys that are locked, and in a TXLOCK those whose item has a grant.
+     * Their answers have a zero grant and no rows. */
+    TXN_STEP_TRY = 64,
     TXN_STEP_REHEARSAL = 32 /* TXFETCH, never sent: check neither locks nor versions */
 };
+
+/* A primary that is no user's key: the first bytes of one, a zero byte, and nonce[0] in little-endian order. */
+enum { TXN_PRIMARY_SUFFIX_BYTES = 9 };
 
 struct txn_step {
     struct txn_id id;
@@ -67,6 +73,10 @@ struct txn_item {
     struct kv_slice data;
 };
 void txn_item_put(struct kv_buf *out, const struct txn_item *item);
+static inline bool txn_is_passed_over(struct kv_version grant)
+{
+    return grant.epoch == 0 && grant.index == 0;
+}
 /* Takes the first item off `items`. False: none is left, or it does not parse. */
 bool txn_item_next(struct kv_slice *items, struct txn_item *out);
 

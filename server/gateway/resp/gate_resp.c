@@ -74,7 +74,7 @@ static void resp_reply(struct gate *g, const struct kv_reply *reply)
 {
     struct resp_conn *c = resp_conn(g);
     if (reply->applied == KV_APPLIED_YES && resp_slot(c, reply->id)->is_write) mark(&c->marks, reply);
-    if (!resp_slot(c, reply->id)->is_write || (c->script_run != 0 && reply->id < c->barrier)) {
+    if (!resp_slot(c, reply->id)->is_write || reply->id < c->barrier) {
         c->read_reply_bytes -= c->read_reply_bytes / 16;
         if (c->read_reply_bytes < reply->value.size) c->read_reply_bytes = reply->value.size;
     }
@@ -156,7 +156,9 @@ __attribute__((always_inline)) static inline enum kv_err start(struct gate *g, c
     bool is_barrier = may_span && resp_is_barrier(g, info, request);
     is_barrier |= resp_poll_choose(c, request);
     uint32_t script_run = is_barrier ? resp_script_run(g, info, request) : 0;
-    if (c->head < (is_barrier ? c->tail : c->barrier) && !resp_script_joins(g, script_run)) return KV_BUSY;
+    if (c->head < (is_barrier ? c->tail : c->barrier) && !resp_script_joins(g, script_run) &&
+        !(is_barrier && resp_follows_transaction(g, request)))
+        return KV_BUSY;
     if (c->keyspace != KV_KEYSPACE_DEFAULT && resp_ap_keyspace(g) != NULL) {
         if (is_blocked(&c->writes, info, args, n)) return KV_BUSY;
         request->read_quorum = c->read_quorum;

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "server/commands/txn/txn_plan.h"
+#include "server/gateway/host.h"
 #include "server/gateway/resp/gate_resp_database.h"
 #include "server/gateway/resp/gate_resp_rights.h"
 #include "server/gateway/resp/gate_resp_subcommand.h"
@@ -69,12 +70,24 @@ uint32_t resp_script_run(const struct gate *g, const struct kv_op_info *info, co
     return 1 + slot + (info->kind == KV_OP_KIND_W ? KV_SLOTS : 0);
 }
 
+static bool has_output_room(const struct gate *g)
+{
+    const struct resp_conn *c = g->state;
+    uint64_t expected = (c->tail - c->head) * c->read_reply_bytes, share = g->services->output_share_bytes;
+    return expected <= g->services->output_bytes_max / 4 && (share == 0 || expected <= share);
+}
+
 bool resp_script_joins(const struct gate *g, uint32_t run)
 {
     const struct resp_conn *c = g->state;
-    if (run == 0 || run != c->script_run || c->barrier != c->tail) return false;
-    uint64_t expected = (c->tail - c->head) * c->read_reply_bytes, share = g->services->output_share_bytes;
-    return expected <= g->services->output_bytes_max / 4 && (share == 0 || expected <= share);
+    return run != 0 && run == c->script_run && c->barrier == c->tail && has_output_room(g);
+}
+
+bool resp_follows_transaction(struct gate *g, const struct kv_request *request)
+{
+    const struct resp_conn *c = resp_conn(g);
+    if (resp_worker(g) == NULL || c->listener != NULL || !has_output_room(g)) return false;
+    return host_takes_in_order(g, c->tail, request);
 }
 
 static void multi_free(struct resp_multi *m)

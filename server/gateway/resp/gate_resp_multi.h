@@ -23,6 +23,8 @@ bool resp_is_barrier(const struct gate *g, const struct kv_op_info *info, const 
  * other, since the node keeps their order (txn/batch/batch.h). Returns what names a barrier's run; 0: it has none. */
 uint32_t resp_script_run(const struct gate *g, const struct kv_op_info *info, const struct kv_request *request);
 bool resp_script_joins(const struct gate *g, uint32_t run); /* the commands under way, and the output has room */
+/* Such a barrier need not wait for the transaction before it, because the coordinator keeps their order. */
+bool resp_follows_transaction(struct gate *g, const struct kv_request *request);
 /* Around each piece of input, if c->multi is set. `has_backlog`: some of it is left for later. */
 void resp_multi_input_begins(struct resp_conn *c);
 void resp_multi_input_ends(struct resp_conn *c, bool has_backlog);

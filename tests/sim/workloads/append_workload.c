@@ -8,10 +8,18 @@
 #include "tools/check/txn.h"
 
 /* List-append transactions over the Redis protocol, judged for strict serializability. A list is a string of numbers,
- * each followed by a comma. An operation is a single command, an MGET, a MULTI, or a MULTI whose first append is
- * computed by the client under WATCH. Only the last kind may return nil. */
-enum { CLIENTS = 4, LISTS = 6, APPENDS_MAX = 40, KEY_BYTES = 16 };
-enum form { FORM_SINGLE, FORM_MGET, FORM_MULTI, FORM_WATCH, FORM_WATCHED_MULTI };
+ * each followed by a comma. An operation is a single command, an MGET, a script, a MULTI, or a MULTI whose first
+ * append is computed by the client under WATCH. Only the last kind may return nil. A script declares only its first two
+ * keys. Behind one that begins with an append, the same pipeline reads that list by a second script, which must see it.
+ * Most clients start at the same moments, so that their transactions meet in batches. */
+enum { CLIENTS = 8, LISTS = 8, APPENDS_MAX = 40, KEY_BYTES = 16 };
+enum form { FORM_SINGLE, FORM_MGET, FORM_SCRIPT, FORM_MULTI, FORM_WATCH, FORM_WATCHED_MULTI };
+
+/* ARGV: a key and an element for each step; 0 reads. */
+#define STEPS_SCRIPT                                                                                                   \
+    "\"local r = {} for i = 1, #ARGV, 2 do r[#r + 1] = ARGV[i + 1] == '0' and redis.call('get', ARGV[i]) or "          \
+    "ARGV[i + 1] ~= '0' and redis.call('append', ARGV[i], ARGV[i + 1] .. ',') end return r\""
+#define FOLLOWER_SCRIPT "\"redis.call('incr', KEYS[1]) return redis.call('get', ARGV[1])\""
 
 struct list_step {
     char key[KEY_BYTES];
@@ -78,7 +86,35 @@ static void complete(struct appender *c, enum history_type type, struct kv_slice
     if (type == HISTORY_OK) all->x->checked++;
     if (type == HISTORY_OK && all->generations_to_read > 0) all->generations_to_read--;
     if (type != HISTORY_OK || workload_below(all->x, 30) == 0) sim_redis_reconnect(c->redis);
-    sim_after(all->x->sim, all->x->host, &c->next, KV_MS(1 + workload_below(all->x, 60)));
+    sim_after(all->x->sim, all->x->host, &c->next, txn_pause_ns(all->x));
+}
+
+static void send_script(struct appender *c)
+{
+    struct kv_buf text = {0};
+    kv_buf_printf(&text, "EVAL %s 2 %s %s", STEPS_SCRIPT, c->steps[0].key, c->steps[1].key);
+    for (uint32_t i = 0; i < c->step_count; i++)
+        kv_buf_printf(&text, " %s %" PRId64, c->steps[i].key, c->steps[i].element);
+    if (c->steps[0].element != 0)
+        kv_buf_printf(&text, "\nEVAL %s 2 n%" PRId64 " m%" PRId64 " %s", FOLLOWER_SCRIPT, c->process, c->process,
+                      c->steps[0].key);
+    kv_buf_append(&text, "\n", 2);
+    sim_redis_call(c->redis, (const char *)text.data);
+    kv_buf_free(&text);
+}
+
+/* `replies`: those of the first script's steps, then that of the second script. */
+static void check_follower(struct appender *c, struct kv_slice replies)
+{
+    struct resp_value v = {0};
+    for (uint32_t i = 0; i <= c->step_count; i++)
+        if (resp_next(&replies, SIZE_MAX, &v) != KV_OK || v.type == RESP_ERROR) return;
+    int64_t element = 0;
+    for (size_t i = 0; !v.is_null && i < v.text.size; i++) {
+        if (v.text.data[i] == ',' && element == c->steps[0].element) return;
+        element = v.text.data[i] == ',' ? 0 : 10 * element + (v.text.data[i] - '0');
+    }
+    workload_fail(c->all->x, "a script overtook the one before it, which appended %" PRId64, c->steps[0].element);
 }
 
 /* `watched`: of FORM_WATCHED_MULTI, the list of the first step. */
@@ -123,6 +159,7 @@ static void replied(void *context, enum sim_redis_outcome outcome, struct kv_sli
         complete(c, HISTORY_OK, replies);
     } else {
         if (v.is_null && c->form != FORM_WATCHED_MULTI) workload_fail(c->all->x, "EXEC returned nil without WATCH");
+        if (c->form == FORM_SCRIPT) check_follower(c, rest);
         complete(c, v.is_null ? HISTORY_FAIL : HISTORY_OK, rest);
     }
 }
@@ -145,7 +182,7 @@ static void draw_steps(struct appender *c)
         all->appended[list] += appends;
     }
     if (c->form == FORM_MGET && !workload_mget_is_atomic()) c->form = FORM_MULTI;
-    if (workload_below(all->x, 50) == 0) workload_reshape(all->x, all->keyspace, kv_str(c->steps[0].key));
+    if (workload_below(all->x, 70) == 0) workload_reshape(all->x, all->keyspace, kv_str(c->steps[0].key));
 }
 
 static void client_next(struct sim_event *event)
@@ -167,7 +204,8 @@ static void client_next(struct sim_event *event)
         draw_steps(c);
     }
     record(c, HISTORY_INVOKE, kv_str(""));
-    send_steps(c, kv_str(""));
+    if (c->form == FORM_SCRIPT) send_script(c);
+    else send_steps(c, kv_str(""));
 }
 
 static void *append_start(struct workload_context *x)

@@ -14,9 +14,11 @@
  * (1) Every read of all accounts sums to zero, and none is below the limit.
  * (2) A transfer takes effect once if acknowledged, at most once if uncertain, and else never. Half of the tellers
  *     repeat transfers under an idempotency key, so for them nothing stays uncertain.
- * (3) No lock is left at the end. */
-enum { ACCOUNTS = 8, TELLERS = 4, OVERDRAFT = 30, AMOUNT_MAX = 20 };
-static const char *const names[ACCOUNTS + TELLERS] = {"a", "b", "c", "d", "e", "f", "g", "h", "a#", "d#", "e#", "h#"};
+ * (3) No lock is left at the end.
+ * Most tellers start at the same moments, so that their transactions meet in batches. */
+enum { ACCOUNTS = 8, TELLERS = 8, OVERDRAFT = 30, AMOUNT_MAX = 20 };
+static const char *const names[ACCOUNTS + TELLERS] = {"a",  "b",  "c",  "d",  "e",  "f",  "g",  "h",
+                                                      "a#", "b#", "c#", "d#", "e#", "f#", "g#", "h#"};
 
 struct teller {
     struct bank *bank;
@@ -108,7 +110,7 @@ static void call_done(struct kv_call *call)
     t->is_busy = false;
     if (!t->audits) transferred(t, &call->result);
     else if (call->result.err == KV_OK) audited(t->bank, call->result.value);
-    pause_teller(t, 1 + workload_below(t->bank->x, 80));
+    sim_after(t->bank->x->sim, t->bank->x->host, &t->next, txn_pause_ns(t->bank->x));
 }
 
 static void plan_transfer(struct teller *t)
@@ -174,7 +176,7 @@ static void teller_next(struct sim_event *event)
         pause_teller(t, 400);
         return;
     }
-    if (workload_below(b->x, 40) == 0) workload_reshape(b->x, b->keyspace, b->keys[workload_below(b->x, ACCOUNTS)]);
+    if (workload_below(b->x, 60) == 0) workload_reshape(b->x, b->keyspace, b->keys[workload_below(b->x, ACCOUNTS)]);
     t->audits = !t->repeats && (b->is_stopped || workload_below(b->x, 3) == 0);
     if (t->audits) {
         plan_audit(t);

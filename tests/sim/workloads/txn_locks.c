@@ -3,6 +3,7 @@
 #include "server/group/group.h"
 #include "storage/store/store_iterator.h"
 #include "tests/sim/cluster_impl.h"
+#include "tests/sim/workloads/workload_plugin.h"
 
 static uint32_t worker_lock_rows(const struct worker *w, uint32_t keyspace)
 {
@@ -28,4 +29,12 @@ uint32_t cluster_lock_rows(struct cluster *c, uint32_t keyspace)
         for (uint32_t k = 0; k < cluster_workers(c) && cluster_up(c, node); k++)
             count += worker_lock_rows(node_of(c, node)->desks[k].worker, keyspace);
     return count;
+}
+
+uint64_t txn_pause_ns(struct workload_context *x)
+{
+    const uint64_t period_ns = KV_MS(100);
+    uint64_t pause_ns = period_ns - sim_now_ns(x->sim) % period_ns, kind = workload_below(x, 8);
+    if (kind == 0) return 1 + workload_below(x, period_ns);
+    return kind < 3 ? pause_ns + workload_below(x, KV_MS(4)) : pause_ns;
 }

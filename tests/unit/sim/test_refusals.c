@@ -204,8 +204,8 @@ START_TEST(a_split_does_not_cut_a_locked_key)
     struct answer write = {0};
     uint32_t node = leader_of("i") % 3 + 1;
     send_txn(node, TEXT_OF("HSET %s f v;SET z 1", ANCHORED("x")), &write);
-    struct txn_driver *d = cluster_worker(cluster, node)->txn->all;
-    d->w->txn->rest_until_ns = env_now_ns(d->w->env) + KV_MS(500); /* it executes only then */
+    struct worker *w = cluster_worker(cluster, node);
+    w->txn->pacing.lanes[TXN_LANE_CHEAP].rest_until_ns = env_now_ns(w->env) + KV_MS(500); /* it executes only then */
     RUN_UNTIL(lock_rows() > 0)
     ck_assert_int_eq(split_at(ANCHORED("A")), KV_CONDITION);
     ck_assert_str_eq(wait_for(&write), "*2\r\n:1\r\n+OK\r\n");

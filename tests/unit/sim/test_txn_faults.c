@@ -1,10 +1,17 @@
-/* One fault in each phase of a transaction over three partitions; in a soak run, at every moment of it. */
+/* One fault in each phase of a transaction over three partitions, alone and in a batch; in a soak run, at every moment
+ * of it. */
 #include "tests/unit/sim/transactions.h"
 
 enum fault { KILL_COORDINATOR, KILL_PRIMARY, KILL_SECONDARY, POWER_LOSS, PAUSE_COORDINATOR, RESET_LINKS, SPLIT, MERGE };
 enum { STEP_NS = 400000 }; /* a sync takes 1 ms, so each entry is hit before and after it is durable */
 
 #define TRANSACTION "INCR z;INCR a;INCR b;INCR k"
+#define SCRIPT      "redis.call('incr', ARGV[1]) return redis.call('incr', KEYS[1])"
+
+/* What shares its batch, if `has_company`. Both count in two keys; the script has to find its second key. */
+enum { COMPANIONS = 2 };
+static bool has_company;
+static struct answer companions[COMPANIONS];
 
 static void reshape(uint32_t node, enum kv_op op, const char *key)
 {
@@ -62,7 +69,30 @@ static void send_numbered(uint32_t node, int number, struct answer *a)
 {
     defaults.sequence = (uint64_t)number;
     send_txn(node, TRANSACTION, a);
+    if (has_company) {
+        struct kv_slice script[] = {kv_str(SCRIPT), kv_str("2"), kv_str("c"), kv_str("z"), kv_str("y")};
+        defaults.sequence += 1000;
+        send_args(node, KV_OP_EVAL, script, 5, &companions[0]);
+        defaults.sequence += 1000;
+        send_txn(node, "GET k;INCR d;INCR x", &companions[1]);
+    }
     defaults.sequence = 0;
+}
+
+/* A script that needs an errand runs alone. This run does the errand. */
+static void prepare_script(uint32_t node)
+{
+    (void)ask_args(node, KV_OP_EVAL,
+                   (struct kv_slice[]){kv_str(SCRIPT), kv_str("2"), kv_str("e"), kv_str("z"), kv_str("w")}, 5);
+    run_for(KV_MS(50));
+}
+
+/* After the retries, each has taken effect once. */
+static void check_company(int n)
+{
+    for (int i = 0; i < COMPANIONS; i++) (void)wait_for(&companions[i]);
+    const char *values = ask(1, "MGET c d x y");
+    ck_assert_msg(all_are(values, n, true), "%d: %s", n, values);
 }
 
 /* Runs up to the moment of that number. False: it is the last one. */
@@ -82,6 +112,7 @@ static void strike_every_step(enum fault fault, uint32_t workers)
     start_partitioned(workers);
     defaults.deadline_ms = 10000;
     ck_assert_str_eq(ask(1, "MSET a 100 b 100 k 100 z 100"), "+OK\r\n");
+    ck_assert_str_eq(ask(1, "MSET c 100 d 100 x 100 y 100"), "+OK\r\n");
     run_for(KV_MS(100));
     struct answer answer = {0};
     bool was_hit[TXN_PHASES + 1] = {false};
@@ -89,9 +120,12 @@ static void strike_every_step(enum fault fault, uint32_t workers)
     for (int n = 101; has_more; n++) {
         ck_assert_int_lt(n, 200);
         uint32_t coordinator = leader_of("a") % 3 + 1;
+        if (has_company) prepare_script(coordinator);
         send_numbered(coordinator, n, &answer);
         has_more = run_to_moment(coordinator, n - 101);
         was_hit[phase_at(coordinator)] = true;
+        const struct txn_driver *d = cluster_worker(cluster, coordinator)->txn->all;
+        ck_assert(d == NULL || (d->next == NULL && (d->slot_count > 4) == has_company));
         strike(fault, coordinator);
         run_for(KV_SECONDS(fault == PAUSE_COORDINATOR ? 5 : 3)); /* a node that was killed stays down */
         ck_assert_uint_eq(lock_rows(), 0);
@@ -103,6 +137,7 @@ static void strike_every_step(enum fault fault, uint32_t workers)
         ck_assert_msg(all_are(values, n, true) || (!answer.done && all_are(values, n - 1, true)), "%d: %s", n, values);
         send_numbered(2, n, &answer); /* the client's retry */
         ck_assert(all_are(wait_for(&answer), n, false));
+        if (has_company) check_company(n);
         run_for(KV_MS(100));
     }
     ck_assert(was_hit[TXN_LOCK] && was_hit[TXN_COMMIT] && was_hit[TXN_RESOLVE] && was_hit[TXN_FORGET]);
@@ -110,6 +145,7 @@ static void strike_every_step(enum fault fault, uint32_t workers)
     settle();
     ck_assert_msg(cluster_same_rows(cluster, why, sizeof why), "%s", why);
     kv_buf_free(&answer.text);
+    for (int i = 0; i < COMPANIONS; i++) kv_buf_free(&companions[i].text);
     finish();
 }
 
@@ -152,5 +188,13 @@ START_TEST(partitions_split_and_merge)
 }
 END_TEST
 
+START_TEST(a_batch_meets_each_fault)
+{
+    has_company = true;
+    for (enum fault fault = KILL_COORDINATOR; fault <= MERGE; fault++) strike_every_step(fault, 1);
+    has_company = false;
+}
+END_TEST
+
 UNIT_MAIN("txn_faults", the_coordinator_dies, a_participant_dies, all_nodes_lose_power, the_coordinator_races_recovery,
-          steps_are_sent_twice, partitions_split_and_merge)
+          steps_are_sent_twice, partitions_split_and_merge, a_batch_meets_each_fault)

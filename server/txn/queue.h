@@ -1,0 +1,35 @@
+#ifndef SERVER_TXN_QUEUE_H
+#define SERVER_TXN_QUEUE_H
+#include "server/txn/member.h"
+
+/* A worker's transactions across partitions wait here, in order of arrival, and leave in batches. Each batch gets one
+ * coordinator. txn_coordinate() (coordinator.h) is the way in. */
+struct txn_queue;
+struct txn_queue *txn_queue_create(struct worker *w); /* NULL: out of memory */
+void txn_queue_destroy(struct txn_queue *q);          /* takes NULL; answers nobody */
+void txn_queue_run(struct txn_queue *q);              /* starts the batches that may start */
+bool txn_queue_has_work(const struct txn_queue *q);
+void txn_queue_tick(struct txn_queue *q, uint64_t now_ns);
+
+/* What the queue knows of a batch. Its coordinator embeds it, zeroed. */
+struct txn_batch {
+    struct kv_list link;  /* while it holds its keys in the queue */
+    struct kv_buf hashes; /* of those keys */
+    uint64_t started_ns;
+    uint32_t keyspace, member_count, key_count;
+    size_t request_bytes;
+    bool is_started;
+    bool is_reader, is_alone, is_contended, finds_keys; /* from its members */
+    bool has_waited;
+    bool is_mixed;  /* some member came without a key in common with those before it */
+    bool overlaps;  /* some member may use a key of an earlier one */
+    bool is_sealed; /* some member's reply may show a version, so no later one may write its keys */
+};
+
+/* For coordinators. */
+void txn_queue_release(struct worker *w, struct txn_batch *b); /* the next batch with its keys may start */
+void txn_queue_return(struct txn_member *m);                   /* it has had no effect, and gets its old place back */
+void txn_queue_answered(struct txn_member *m);
+/* A step for this key found no leader in time. For a while, transactions in its partition stay out of mixed batches. */
+void txn_queue_note_stall(struct worker *w, struct kv_slice key);
+#endif
