@@ -12,10 +12,9 @@ void checkpoint_size_offer(struct checkpoint_size *of, struct kv_slice previous,
 {
     uint64_t side_bytes = bytes_before < bytes_after ? bytes_before : bytes_after;
     struct kv_slice middle = unit_of(of, key);
-    if (side_bytes <= of->side_bytes || side_bytes < of->side_bytes_min || middle.size > sizeof of->middle.bytes)
-        return;
-    if (!kv_range_has(of->range, previous) || !kv_range_has(of->range, key) || kv_slice_cmp(previous, middle) >= 0)
-        return;
+    if (side_bytes <= of->side_bytes || side_bytes < of->side_bytes_min) return;
+    if (middle.size > sizeof of->middle.bytes || kv_slice_cmp(previous, middle) >= 0) return;
+    if (!kv_range_has(of->range, previous) || !kv_range_has(of->range, key)) return;
     of->side_bytes = side_bytes;
     of->middle.size = (uint16_t)middle.size;
     memcpy(of->middle.bytes, middle.data, middle.size);

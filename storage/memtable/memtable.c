@@ -57,13 +57,7 @@ void memtable_reset(struct memtable *t, size_t bytes_kept)
     memset(t->classes, 0, sizeof t->classes);
     memset(t->chains, 0, ((size_t)t->chain_mask + 1) * sizeof *t->chains);
     memtable_arena_reset(&t->arena, bytes_kept);
-    t->frozen = t->is_cache = false;
-}
-
-void memtable_thaw(struct memtable *t)
-{
     t->frozen = false;
-    t->is_cache = true;
 }
 
 void memtable_freeze(struct memtable *t)
@@ -179,7 +173,7 @@ static struct row *row_create(struct memtable *t, uint32_t hash, const struct st
 {
     struct table_class *tc = &t->classes[from->class];
     struct row *r = memtable_row_alloc(t, from);
-    if (r == NULL || (!t->is_cache && !order_add(t, tc, r))) return NULL;
+    if (r == NULL || !order_add(t, tc, r)) return NULL;
     r->hash = hash;
     r->older = tc->newest;
     tc->newest = r;
@@ -236,7 +230,6 @@ bool memtable_has_row(const struct memtable *t, enum store_class class, struct k
 
 static bool order_complete(struct memtable *t, struct table_class *tc)
 {
-    assert(!t->is_cache);
     tc->sought = true;
     return tree_catch_up(t, tc);
 }

@@ -4,12 +4,13 @@
 
 /* The newest rows since the last checkpoint, by (class, key, sub): a hash index for points, and a
  * B+tree for order that is made when first asked for, because most tables only ever see points
- * and one checkpoint. Only a bounded number of rows is left out of it, so no seek takes long. A deleted row stays as a row that says so, and a
- * deleted range as a mark beneath the rows, because both must shadow what lies further
- * down. All memory comes from one arena of anonymous mappings and goes back to the
+ * and one checkpoint. Only a bounded number of rows is left out of it, so no seek takes long.
+ * A deleted row stays as a row that says so, and a deleted range as a mark beneath the rows, because both must
+ * shadow what lies further down.
+ * All memory comes from one arena of anonymous mappings and goes back to the
  * system at once with memtable_destroy(), or serves again after memtable_reset().
  *
- * One writer; after memtable_freeze() any number of readers on any thread. */
+ * One writer; after memtable_freeze() any number of readers on any thread, but cursors over rows stay the writer's. */
 struct memtable;
 
 enum memtable_found {
@@ -24,7 +25,6 @@ bool memtable_is_sized_for(const struct memtable *t, size_t bytes_expected);
 void memtable_destroy(struct memtable *t);                  /* NULL is fine */
 void memtable_reset(struct memtable *t, size_t bytes_kept); /* as created; keeps so much of its memory */
 void memtable_freeze(struct memtable *t);                   /* never written again */
-void memtable_thaw(struct memtable *t); /* no other thread reads it any more; it is a cache now, never sought */
 /* Applies all changes of `newer` to a frozen table that no other thread reads, which is then no longer frozen.
  * False: no memory; it has some of them, and the call may be repeated. */
 bool memtable_merge(struct memtable *t, struct memtable *newer);

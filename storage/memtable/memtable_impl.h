@@ -8,7 +8,7 @@ struct memtable {
     struct memtable_arena arena;
     struct row **chains;
     uint32_t chain_mask;
-    bool frozen, is_cache;
+    bool frozen;
     struct table_class {
         struct row *newest;  /* all rows by `older` */
         struct row *backlog; /* from here on `backlog_rows` are not in the tree */

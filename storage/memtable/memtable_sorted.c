@@ -6,7 +6,7 @@
 #include "storage/format/row_sort.h"
 #include "storage/memtable/memtable_impl.h"
 
-/* A checkpoint sorts the rows of a frozen table by itself, because the tree belongs to the loop and may be incomplete. */
+/* A checkpoint sorts the rows of a frozen table by itself: the tree belongs to the loop and may be incomplete. */
 struct memtable_sorted {
     uint64_t count, at;
     struct row_sort_item rows[];

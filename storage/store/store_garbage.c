@@ -4,8 +4,9 @@
 #include "storage/store/store_impl.h"
 
 /* Deleting elements is blind, so apply does not know how much of the checkpoint it frees. While the store is idle, a
- * pass looks up what the active memtable's deleted ranges and rows hide. The budget starts a checkpoint if that is much.
- * Each page of deletions is copied on the loop and looked up off it. Passes take at most 1 / REST_FACTOR of the time. */
+ * pass looks up what the active memtable's deleted ranges and rows hide. If that is much, the budget starts a
+ * checkpoint. Each page of deletions is copied on the loop and looked up off it. Passes take at most 1 / REST_FACTOR
+ * of the time. */
 enum { PAGE_ROWS = 2048, REST_FACTOR = 20 };
 #define REST_NS_MIN UINT64_C(2000000000)
 
