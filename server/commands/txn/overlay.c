@@ -11,7 +11,9 @@
  * (1) Deleted ranges do not overlap.
  * (2) A row change inside a deleted range is newer than that deletion, so the list has all ranges before all rows.
  * (3) A third treap holds gaps: disjoint ranges of elements without a visible row. They are no changes. A page notes
- *     one when it has passed many deletions in a row, and a put splits it. */
+ *     one when it has passed many deletions in a row, and a put splits it.
+ * (4) Beyond a few rows, a hash table finds them too. It has either all of them or none. */
+enum { INDEX_FROM_ROWS = 32 };
 enum side { BELOW, ABOVE };
 enum { VISIT_COST_BYTES = 32 }; /* charged for each row that a page passes, beside its size */
 
@@ -44,8 +46,36 @@ static struct overlay_change *nearest(struct overlay_change *c, struct store_row
     return best != NULL && best->op.row.class == place.class ? best : NULL;
 }
 
-static struct overlay_change *find(struct overlay_change *c, const struct store_row *place)
+static uint64_t hash_of(const struct overlay *o, const struct store_row *row)
 {
+    uint64_t hash = kv_hash64(row->key, o->index_seed + row->class);
+    return row->sub.size == 0 ? hash : kv_hash64(row->sub, hash);
+}
+
+/* After a collision of hashes, or without memory, the treap serves alone. */
+static bool index_put(struct overlay *o, struct overlay_change *c)
+{
+    uint64_t hash = hash_of(o, &c->op.row);
+    if (kv_map_get(&o->index, hash) == NULL && kv_map_put(&o->index, hash, c)) return true;
+    kv_map_free(&o->index);
+    return false;
+}
+
+/* The row is in the list already. */
+static void index_add(struct overlay *o, struct overlay_change *c)
+{
+    if (o->index.capacity > 0) {
+        (void)index_put(o, c);
+    } else if (o->rows_added < INDEX_FROM_ROWS && ++o->rows_added == INDEX_FROM_ROWS) {
+        o->index_seed = o->random;
+        while (c != NULL && c->op.kind != STORE_DELETE_RANGE && index_put(o, c)) c = c->previous; /* (2) */
+    }
+}
+
+static struct overlay_change *find(const struct overlay *o, const struct store_row *place)
+{
+    struct overlay_change *c = o->index.capacity > 0 ? kv_map_get(&o->index, hash_of(o, place)) : o->rows;
+    if (o->index.capacity > 0) return c != NULL && compare(place, c) == 0 ? c : NULL;
     for (int order; c != NULL && (order = compare(place, c)) != 0;) c = c->children[order > 0];
     return c;
 }
@@ -230,7 +260,7 @@ static bool is_exhausted(const struct overlay *o)
 
 static enum kv_err lookup(const struct overlay *o, struct store_row *row)
 {
-    const struct overlay_change *c = find(o->rows, row);
+    const struct overlay_change *c = find(o, row);
     if (c != NULL) {
         row->value = c->op.row.value;
         return c->op.kind == STORE_PUT ? KV_OK : KV_NOT_FOUND;
@@ -343,6 +373,7 @@ void overlay_clear(struct overlay *o)
         free(c);
     }
     tree_free(o->gaps);
+    kv_map_free(&o->index);
     uint64_t random = o->random;
     overlay_init(o, o->base);
     o->random = random;
@@ -353,6 +384,7 @@ static void drop(struct overlay *o, struct overlay_change *c)
     tree_remove(c->op.kind == STORE_DELETE_RANGE ? &o->ranges : &o->rows, c);
     *(c->previous != NULL ? &c->previous->next : &o->first) = c->next;
     *(c->next != NULL ? &c->next->previous : &o->last) = c->previous;
+    if (o->index.capacity > 0 && c->op.kind != STORE_DELETE_RANGE) kv_map_remove(&o->index, hash_of(o, &c->op.row));
     o->size_bytes -= op_bytes(&c->op);
     free(c);
 }
@@ -366,6 +398,7 @@ static void add(struct overlay *o, struct overlay_change *c)
     c->next = is_range ? o->first : NULL;
     *(c->previous != NULL ? &c->previous->next : &o->first) = c;
     *(c->next != NULL ? &c->next->previous : &o->last) = c;
+    if (!is_range) index_add(o, c);
     o->size_bytes += op_bytes(&c->op);
     o->touched_bytes += op_bytes(&c->op);
 }
@@ -384,7 +417,7 @@ static struct overlay_change *delete_range(struct overlay *o, enum store_class c
 struct overlay_change *overlay_apply(struct overlay *o, const struct store_op *op)
 {
     if (op->kind == STORE_DELETE_RANGE) return delete_range(o, op->row.class, op->range);
-    struct overlay_change *c = change_copy(op), *old = find(o->rows, &op->row);
+    struct overlay_change *c = change_copy(op), *old = find(o, &op->row);
     if (c == NULL || !gap_split(o, c)) {
         free(c);
         return NULL;
@@ -404,7 +437,7 @@ bool overlay_take(struct overlay *o, struct overlay *from)
             free(c);
             continue;
         }
-        struct overlay_change *old = find(o->rows, &c->op.row);
+        struct overlay_change *old = find(o, &c->op.row);
         if (old != NULL) drop(o, old);
         is_whole &= gap_split(o, c);
         add(o, c);

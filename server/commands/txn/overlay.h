@@ -1,5 +1,6 @@
 #ifndef SERVER_OVERLAY_H
 #define SERVER_OVERLAY_H
+#include "client/base/map.h"
 #include "server/commands/exec.h"
 
 /* Uncommitted changes to rows of any class, laid over a base state. Commands that read through `state` see the
@@ -25,6 +26,9 @@ struct overlay {
     uint64_t random;                      /* shapes its trees; seed it where clients choose the keys */
     struct overlay_change *rows, *ranges; /* private */
     struct overlay_change *gaps;          /* private */
+    struct kv_map index;                  /* private, as are the next */
+    uint64_t index_seed;
+    uint32_t rows_added;
 };
 
 void overlay_init(struct overlay *o, struct exec_state *base);
