@@ -14,6 +14,7 @@
  * middle of applying an entry. */
 enum {
     RETRY_MS = 10,
+    KEYS_PER_TTL_MS = 20, /* locking and executing very many keys delays the renewals */
     STEP_MS_MAX = 3000, /* so that the locks which a dead coordinator asked for are not granted much later */
     CLEANUP_MS = 3000,
     RENEW_MS = 250
@@ -86,6 +87,10 @@ void txn_driver_begin(struct txn_driver *d, enum txn_phase phase, uint32_t first
         if (d->next != NULL) d->next->link = &d->next;
         *d->link = d;
         d->renew_ns = worker_event_now_ns(d->w) + KV_MS(RENEW_MS);
+    }
+    if (phase == TXN_LOCK && d->slot_count / KEYS_PER_TTL_MS > d->header.ttl_ms) {
+        d->header.ttl_ms = d->slot_count / KEYS_PER_TTL_MS;
+        d->renew_ns = 0;
     }
     d->phase = phase;
     d->first = d->sent_end = first;
@@ -278,7 +283,7 @@ static void renew(struct txn_driver *d, uint64_t now_ns)
 {
     d->renew_ns = now_ns + KV_MS(RENEW_MS);
     struct kv_slice args[2];
-    struct txn_step header = {.id = d->header.id, .flags = TXN_STEP_RENEW};
+    struct txn_step header = {.id = d->header.id, .flags = TXN_STEP_RENEW, .ttl_ms = d->header.ttl_ms};
     struct request *r = step_make(d, TXN_STATUS, &header, 0, 1, args);
     if (r == NULL) return;
     r->body.deadline_ms = 2 * RENEW_MS;

@@ -264,7 +264,8 @@ void locks_renew(struct group *g, const struct request *r)
     if (r->body.op != KV_OP_TXSTATUS) return;
     if (!txn_step_parse(r->body.args[1], &step) || (step.flags & TXN_STEP_RENEW) == 0) return;
     struct lock *lock = locks_find(g, r->body.args[0]);
-    if (lock != NULL && txn_id_eq(&lock->id, &step.id)) lock->due_ns = env_now_ns(g->w->env) + KV_MS(lock->ttl_ms);
+    if (lock == NULL || !txn_id_eq(&lock->id, &step.id)) return;
+    lock->due_ns = env_now_ns(g->w->env) + KV_MS(step.ttl_ms > lock->ttl_ms ? step.ttl_ms : lock->ttl_ms);
 }
 
 /* (4): gives a grant to the items that others wait for, which tells apply to pass over them. */
