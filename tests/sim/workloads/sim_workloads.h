@@ -20,5 +20,6 @@
     X(backup, 15, "backups and restores of CP and AP keyspaces; exactly the saved keys come back")                     \
     X(caching, 20, "clients with CLIENT TRACKING keep no stale value; no keyspace event is repeated")                  \
     X(listings, 15, "KEYS, SCAN, DBSIZE and FLUSHDB in transactions; loaded scripts run on every node")                \
+    X(batches, 20, "pipelines of scripts on one hot key, beside plain writes and locks; in order, and once")           \
     /* end of table */
 #endif
