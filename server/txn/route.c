@@ -44,7 +44,7 @@ enum route_choice txn_route(struct request *r, const struct kv_key_rule *rule, s
     } else if (r->body.hops > 0) { /* the sender coordinates, once it has heard of the split */
         request_fail(r, KV_WRONG_SHARD, NULL);
     } else {
-        if (txn_follows_member(r) || !batch_submit(r, &plan)) txn_coordinate(r, rule, &plan);
+        if (!batch_submit(r, &plan)) txn_coordinate(r, rule, &plan);
         return ROUTE_TAKEN;
     }
     txn_plan_free(&plan);

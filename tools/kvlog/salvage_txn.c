@@ -1,3 +1,4 @@
+#include "server/commands/txn/txn_batch.h"
 #include "server/commands/txn/txn_plan.h"
 #include "server/commands/txn/txn_step.h"
 #include "tools/kvlog/salvage.h"
@@ -8,6 +9,10 @@ void salvage_txn_keys(struct salvage *s, const struct kv_key_rule *rule, const s
 {
     struct txn_step step;
     struct txn_item item;
+    struct store_op read;
+    if (c->op == KV_OP_TXBATCH && c->arg_count == TXN_BATCH_ARGS)
+        for (struct kv_slice reads = c->args[TXN_BATCH_READS]; txn_change_next(&reads, &read);)
+            salvage_want(s, rule->kind, read.row.key);
     if (c->arg_count != 2) return;
     if (txn_is_step(c->op) && txn_step_parse(c->args[1], &step))
         while (txn_item_next(&step.items, &item)) salvage_want(s, rule->kind, item.key);

@@ -28,7 +28,8 @@ bool batch_submit(struct request *r, struct txn_plan *plan);
 enum route_choice batch_route(struct request *r, const struct kv_key_rule *rule, struct partition **out); /* TXRUN */
 void batch_enqueue(struct group *g, struct request *r); /* group_op.write of TXRUN */
 void batch_refuse(struct request *r);                   /* op_handler.start of TXBATCH and TXCONFIRM */
-void batch_confirm(struct group *g, struct exec *x, const struct kv_slice *args, struct kv_reply *reply); /* TXCONFIRM */
+void batch_confirm(struct group *g, struct exec *x, const struct kv_slice *args,
+                   struct kv_reply *reply); /* TXCONFIRM */
 
 /* For the lock queue, which all writes of a group must pass while batch_is_active(). It asks batch_holds() last, with
  * the hashes of a write's keys. True: the write waits for locks_wake(), which follows the next batch. That batch waits

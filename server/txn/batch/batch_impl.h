@@ -31,7 +31,8 @@ struct member {
     uint64_t name; /* hints.h */
     uint64_t arrived_ns;
     uint32_t conflicts;
-    struct kv_buf locked_key; /* deferred: what it waits for; empty: the end of a rest */
+    struct member_warming *warming; /* its rows are being fetched; NULL: not */
+    struct kv_buf locked_key;       /* deferred: what it waits for; empty: the end of a rest */
 
     /* From its execution until its batch has ended. */
     bool is_running, has_effects, adds_data;
@@ -70,14 +71,19 @@ void submissions_run(struct batches *b);
 void submissions_free(struct batches *b);
 
 /* ---- queue.c ---- */
+bool queue_has_ready(const struct queue *q); /* the first waiting member can run */
 void queue_heat(struct queue *q, uint64_t hash);
 bool queue_may_follow(const struct queue *q, uint64_t token);
 void queue_add_token(struct queue *q, uint64_t token);
 void queue_remove_token(struct queue *q, uint64_t token);
 uint64_t queue_last_index(struct group *g); /* of the entries proposed */
 bool queue_is_locked(struct group *g, struct kv_slice key);
-struct request *member_end(struct member *m); /* frees it, and returns its request or NULL */
+struct request *member_end(struct member *m);                     /* frees it, and returns its request or NULL */
 void member_return(struct member *m, enum batch_verdict verdict); /* ends it */
+
+/* ---- warming.c ---- */
+void member_warm(struct member *m);
+void member_warm_cancel(struct member *m);
 
 /* ---- run.c ---- */
 enum { SLOW_MS = 5 }; /* a script that takes so long is slow, and a batch takes no further member */

@@ -58,7 +58,7 @@ static struct group *group_of_queue(const struct queue *q)
 uint64_t queue_last_index(struct group *g)
 {
     struct raft_status status;
-    raft_status(g->raft, worker_event_now_ns(g->w), &status);
+    raft_status(g->raft, env_now_ns(g->w->env), &status);
     return status.last;
 }
 
@@ -67,6 +67,11 @@ bool queue_is_locked(struct group *g, struct kv_slice key)
     if (locks_of(g)->table.count == 0) return false;
     const struct lock *lock = locks_find(g, key);
     return lock != NULL && !lock->is_committed;
+}
+
+bool queue_has_ready(const struct queue *q)
+{
+    return !kv_list_is_empty(&q->waiting) && member_at(q->waiting.next)->warming == NULL;
 }
 
 /* ---- tokens ---- */
@@ -98,6 +103,7 @@ struct request *member_end(struct member *m)
 {
     struct request *r = m->request;
     kv_list_remove(&m->link);
+    member_warm_cancel(m);
     txn_plan_free(&m->plan);
     kv_buf_free(&m->locked_key);
     kv_buf_free(&m->answer);
@@ -130,14 +136,22 @@ static void abandon(struct request *r)
     if (!m->is_running) (void)member_end(m);
 }
 
+/* Also asked between turns, where reading the worker's event clock would begin another turn. */
+static bool is_resting(const struct worker *w, uint64_t *until_ns)
+{
+    if (*until_ns != 0 && env_now_ns(w->env) >= *until_ns) *until_ns = 0;
+    return *until_ns != 0;
+}
+
 /* Members whose wait is over go before all others. */
 static void review_deferred(struct queue *q, struct group *g)
 {
-    bool has_rested = worker_event_now_ns(g->w) >= q->all->slow_rest_ns, has_applied = q->reviewed_index != g->applied;
+    bool has_rested = !is_resting(g->w, &q->all->slow_rest_ns), has_applied = q->reviewed_index != g->applied;
     struct kv_list *first = q->waiting.next;
     q->reviewed_index = g->applied;
     if (!has_rested && !has_applied) return;
-    kv_list_each(at, &q->deferred) {
+    kv_list_each(at, &q->deferred)
+    {
         struct kv_slice key = kv_buf_slice(&member_at(at)->locked_key);
         if (key.size == 0 ? has_rested : has_applied && !queue_is_locked(g, key)) kv_list_append(first, at);
     }
@@ -178,7 +192,7 @@ bool batch_holds(struct group *g, const uint64_t *hashes, uint32_t count)
         is_hot = has_bit(&q->hot[0], hashes[i]) || has_bit(&q->hot[1], hashes[i]);
     if (!is_hot) return false;
     if (q->reviewed_index != g->applied) review_deferred(q, g);
-    bool holds = !q->is_releasing && !kv_list_is_empty(&q->waiting) && worker_event_now_ns(g->w) >= q->all->rest_ns;
+    bool holds = !q->is_releasing && !kv_list_is_empty(&q->waiting) && !is_resting(g->w, &q->all->rest_ns);
     q->has_held |= holds;
     q->has_passed |= !holds;
     return holds;
@@ -206,8 +220,8 @@ static bool has_passed_barrier(struct queue *q, struct group *g)
 static void queue_free(struct queue *q)
 {
     struct kv_list *lists[] = {&q->waiting, &q->deferred, &q->running};
-    for (size_t i = 0; i < sizeof lists / sizeof lists[0]; i++)
-        kv_list_each(at, lists[i]) {
+    for (size_t i = 0; i < sizeof lists / sizeof lists[0]; i++) kv_list_each(at, lists[i])
+        {
             member_at(at)->request = NULL;
             (void)member_end(member_at(at));
         }
@@ -274,6 +288,7 @@ void batch_enqueue(struct group *g, struct request *r)
         return;
     }
     for (uint32_t i = 0; i < m->plan.key_count; i++) queue_heat(q, kv_hash64(m->plan.keys[i].key, 0));
+    member_warm(m);
     worker_turn(g->w);
 }
 
@@ -298,9 +313,9 @@ static enum turn next_turn(struct queue *q)
     struct group *g = group_of_queue(q);
     if (g == NULL) return TURN_PARK;
     review_deferred(q, g);
-    if (kv_list_is_empty(&q->waiting) || worker_event_now_ns(g->w) < q->all->rest_ns)
+    if (kv_list_is_empty(&q->waiting) || is_resting(g->w, &q->all->rest_ns))
         return q->has_held ? TURN_RELEASE : TURN_NONE;
-    return !q->is_under_way && has_passed_barrier(q, g) ? TURN_BATCH : TURN_NONE;
+    return !q->is_under_way && queue_has_ready(q) && has_passed_barrier(q, g) ? TURN_BATCH : TURN_NONE;
 }
 
 static void take_turn(struct queue *q, enum turn turn)
@@ -324,10 +339,11 @@ void batches_run(struct batches *b)
     struct kv_list served;
     uint64_t began_ns = 0;
     kv_list_init(&served);
-    kv_list_each(at, &b->queues) {
+    kv_list_each(at, &b->queues)
+    {
         enum turn turn = next_turn(queue_at(at));
         if (turn == TURN_NONE) continue;
-        if (began_ns == 0) began_ns = env_now_ns(b->w->env);
+        if (began_ns == 0) began_ns = worker_event_now_ns(b->w);
         uint64_t rest_ns = b->slow_rest_ns;
         take_turn(queue_at(at), turn);
         bool is_late = worker_event_now_ns(b->w) > began_ns + KV_MS(RUN_MS_MAX);
@@ -340,24 +356,26 @@ void batches_run(struct batches *b)
 
 bool batches_have_work(struct batches *b)
 {
-    kv_list_each(at, &b->queues)
-        if (next_turn(queue_at(at)) != TURN_NONE) return true;
+    kv_list_each(at, &b->queues) if (next_turn(queue_at(at)) != TURN_NONE) return true;
     return !kv_list_is_empty(&b->due_lanes);
 }
 
 static void return_late(struct kv_list *members, uint64_t now_ns)
 {
-    kv_list_each(at, members) {
+    kv_list_each(at, members)
+    {
         struct member *m = member_at(at);
         bool is_starved = m->locked_key.size > 0 && m->arrived_ns + KV_MS(LOCK_WAIT_MS) <= now_ns; /* (3) */
-        bool is_late = m->request->deadline_ns <= now_ns + KV_MS(ANSWER_MS) && m->arrived_ns + KV_MS(ANSWER_MS) <= now_ns;
+        bool is_late =
+            m->request->deadline_ns <= now_ns + KV_MS(ANSWER_MS) && m->arrived_ns + KV_MS(ANSWER_MS) <= now_ns;
         if (is_starved || is_late) member_return(m, BATCH_GIVEN_UP);
     }
 }
 
 void batches_tick(struct batches *b, uint64_t now_ns)
 {
-    kv_list_each(at, &b->queues) {
+    kv_list_each(at, &b->queues)
+    {
         struct queue *q = queue_at(at);
         return_late(&q->deferred, now_ns);
         return_late(&q->waiting, now_ns);

@@ -38,9 +38,9 @@ struct batch {
     struct kv_buf effects, events;
     size_t effect_bytes, answer_bytes;
     uint32_t count;
-    uint64_t now_ns;     /* when the last execution ended */
-    bool is_contested;   /* entries that it has not seen stand before its own */
-    bool keeps_each;     /* the entry has each member's effects, and not only their sum */
+    uint64_t now_ns;   /* when the last execution ended */
+    bool is_contested; /* entries that it has not seen stand before its own */
+    bool keeps_each;   /* the entry has each member's effects, and not only their sum */
     bool adds_data, is_closed;
 };
 
@@ -111,7 +111,8 @@ static void batch_failed(struct queue *q, const struct kv_reply *outcome)
     bool has_culprit = false;
     kv_list_each(at, &q->running) has_culprit |= is_to_blame(member_at(at), outcome);
     q->has_passed = true; /* the entry may still be in the log */
-    kv_list_each(at, &q->running) {
+    kv_list_each(at, &q->running)
+    {
         struct member *m = member_at(at);
         bool may_run_again = outcome->applied != KV_APPLIED_MAYBE; /* else it might see its successor */
         queue_remove_token(q, m->header.token);
@@ -154,8 +155,8 @@ static void propose(struct batch *b, struct request *r)
     uint8_t header[TXN_BATCH_HEADER_BYTES];
     txn_batch_header_put(&(struct txn_batch_header){b->context.version, b->context.clock_ms, b->adds_data}, header);
     if (!b->keeps_each) put_effects(&b->effects, &b->series.effects);
-    struct kv_slice args[TXN_BATCH_ARGS] = {[TXN_BATCH_HEADER] = kv_slice(header, sizeof header),
-                                            [TXN_BATCH_EFFECTS] = kv_buf_slice(&b->effects)};
+    struct kv_slice args[TXN_BATCH_ARGS] = {
+        [TXN_BATCH_HEADER] = kv_slice(header, sizeof header), [TXN_BATCH_EFFECTS] = kv_buf_slice(&b->effects)};
     if (b->is_contested) args[TXN_BATCH_READS] = kv_buf_slice(&b->reader.reads);
     if (!b->events.failed) args[TXN_BATCH_EVENTS] = kv_buf_slice(&b->events);
     r->body.op = KV_OP_TXBATCH;
@@ -178,7 +179,8 @@ static void start(struct batch *b, struct request *r)
     r->owner_id = b->answer_bytes;
     r->done = batch_ended;
     r->deadline_ns = b->now_ns + b->g->w->config->resp_deadline;
-    kv_list_each(at, &q->running) {
+    kv_list_each(at, &q->running)
+    {
         const struct request *member = member_at(at)->request;
         if (member->deadline_ns > r->deadline_ns) r->deadline_ns = member->deadline_ns;
         r->body.wants_receipt |= member->body.wants_receipt;
@@ -396,12 +398,12 @@ static bool has_room(const struct batch *b, uint64_t began_ns)
 
 void batch_run(struct queue *q, struct group *g)
 {
-    assert(!q->is_under_way && kv_list_is_empty(&q->running) && !kv_list_is_empty(&q->waiting));
+    assert(!q->is_under_way && kv_list_is_empty(&q->running) && queue_has_ready(q));
     struct batch b = {.queue = q, .g = g};
     begin(&b);
     uint64_t began_ns = b.now_ns, hash;
     do take_next(&b);
-    while (!kv_list_is_empty(&q->waiting) && has_room(&b, began_ns));
+    while (queue_has_ready(q) && has_room(&b, began_ns));
     worker_clock_forget(g->w);
 
     void *place;

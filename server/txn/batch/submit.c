@@ -4,6 +4,7 @@
 #include "server/core/feature.h"
 #include "server/script/lend.h"
 #include "server/txn/batch/batch_impl.h"
+#include "server/txn/coordinator.h"
 #include "server/txn/driver.h"
 #include "server/txn/txn.h"
 
@@ -33,9 +34,9 @@ struct submission {
     struct request *request; /* NULL: it has ended. The plan must not be used then */
     struct txn_plan plan;
     enum stage stage;
-    uint64_t deadline_ns; /* that the request came with */
-    uint64_t name;                /* hints.h */
-    bool needs_coordinator, lends; /* lends: it is sent with its sources */
+    uint64_t deadline_ns;            /* that the request came with */
+    uint64_t name;                   /* hints.h */
+    bool needs_coordinator, lends;   /* lends: it is sent with its sources */
     uint32_t prepared, errand_count; /* commands that need no more errands; errands sent */
     struct script_errand errand;
 
@@ -46,7 +47,8 @@ struct submission {
     struct kv_reply reply; /* ANSWERED; its slices point into `bytes` */
     struct kv_buf bytes;
 
-    uint64_t forgotten_ns; /* from then on a repeat might not find the record of the first sending; 0: none is in doubt */
+    uint64_t
+        forgotten_ns; /* from then on a repeat might not find the record of the first sending; 0: none is in doubt */
     void (*done)(struct request *r, const struct kv_reply *reply); /* COORDINATED: the request's own */
 };
 
@@ -54,6 +56,7 @@ struct lane {
     struct kv_list link, submissions;
     struct batches *all;
     const void *owner; /* NULL: it has a single submission */
+    uint64_t last_id;  /* owner_id of the latest request that joined */
     uint32_t sent_count;
     bool is_broken; /* (2) */
 };
@@ -345,7 +348,8 @@ static bool advance(struct submission *s, const struct submission *before)
 
 static void lane_run(struct lane *l)
 {
-    kv_list_each(at, &l->submissions) {
+    kv_list_each(at, &l->submissions)
+    {
         struct submission *s = submission_at(at);
         if (s->stage == ANSWERED) take_answer(s);
         if (s->stage == WAITING && s->request == NULL) submission_free(s);
@@ -393,6 +397,13 @@ static struct lane *lane_of(struct batches *b, const void *owner)
     return l;
 }
 
+/* Whether no request of its connection stands between it and the lane. */
+static bool is_next_in_lane(const struct batches *b, const struct request *r)
+{
+    const struct lane *l = r->may_be_followed ? kv_map_get(&b->lane_of_owner, (uintptr_t)r->owner) : NULL;
+    return l != NULL && l->last_id + 1 == r->owner_id;
+}
+
 bool batch_submit(struct request *r, struct txn_plan *plan)
 {
     struct batches *b = r->w->txn->batches;
@@ -401,6 +412,8 @@ bool batch_submit(struct request *r, struct txn_plan *plan)
     uint64_t name = p == NULL ? 0 : hints_name(plan, p->id);
     bool needs_coordinator = p == NULL || hints_skip_batch(&b->hints, name);
     if (needs_coordinator && !r->may_be_followed) return false;
+    /* It may follow its predecessor to the coordinator. But one returned script must not take a whole pipeline there. */
+    if (txn_follows_member(r) && (needs_coordinator || !is_next_in_lane(b, r))) return false;
     if (!request_own(r)) {
         txn_plan_free(plan);
         return true;
@@ -418,6 +431,7 @@ bool batch_submit(struct request *r, struct txn_plan *plan)
     s->needs_coordinator = needs_coordinator;
     s->deadline_ns = r->deadline_ns;
     kv_list_append(&l->submissions, &s->link);
+    l->last_id = r->owner_id;
     r->state = REQUEST_FANNED;
     r->children = s;
     r->abandon = abandon;

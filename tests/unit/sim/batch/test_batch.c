@@ -201,6 +201,23 @@ START_TEST(a_pipeline_joins_a_batch_and_keeps_its_order)
 }
 END_TEST
 
+START_TEST(waiting_scripts_keep_no_loop_busy)
+{
+    start_partitioned(1);
+    teach(INCR);
+    uint32_t leader = leader_of("a");
+    const struct worker *w = cluster_worker(cluster, leader);
+    for (uint32_t node = 1; node <= 3; node++)
+        if (node != leader) sim_host_pause(cluster_host(cluster, node), KV_MS(50));
+    uint64_t turns = w->turns;
+    for (int i = 0; i < 2; i++, run_for(KV_MS(20))) send_script(leader, KV_OP_EVAL, INCR, "a", &answers[i]);
+    ck_assert(!answers[0].done);
+    ck_assert_uint_lt(w->turns - turns, 40);
+    expect_each_once(2);
+    finish_alike();
+}
+END_TEST
+
 START_TEST(a_version_stands_for_one_value)
 {
     static const char blind[] = "redis.call('incr','a')";
@@ -258,4 +275,4 @@ UNIT_MAIN("batch", scripts_on_one_key_share_entries, a_member_that_fails_leaves_
           a_script_that_writes_nothing_logs_nothing, other_partitions_need_a_coordinator, the_leader_borrows_a_source,
           scripts_writes_and_locks_take_turns, a_batch_behind_a_write_to_its_key_runs_again,
           a_pipeline_joins_a_batch_and_keeps_its_order, a_version_stands_for_one_value,
-          a_feed_gets_the_events_of_each_member)
+          a_feed_gets_the_events_of_each_member, waiting_scripts_keep_no_loop_busy)
