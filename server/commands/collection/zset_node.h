@@ -75,10 +75,19 @@ static inline size_t zset_child_size(const struct zset_child *child, uint32_t le
            (level > 0 ? kv_varint_size(child->id) : 0);
 }
 uint8_t *zset_child_put(uint8_t *to, const struct zset_child *child, uint32_t level);
+/* Overwrites the count of an encoded leaf that ends at `end`. False: the old or the new one takes more than a byte. */
+static inline bool zset_leaf_patch(uint8_t *end, const struct zset_child *leaf, uint64_t members)
+{
+    if (kv_varint_size(2 * (leaf->members | members)) > 1) return false;
+    end[-1] = (uint8_t)(2 * members);
+    return true;
+}
 
 /* Whether a position lies below a bound. An empty bound is above all positions. */
 static inline bool zset_is_below(struct kv_slice position, struct kv_slice bound)
 {
+    for (size_t i = 0; i < ZSET_SORTABLE_BYTES && i < position.size && i < bound.size; i++) /* scores mostly differ */
+        if (position.data[i] != bound.data[i]) return position.data[i] < bound.data[i];
     return bound.size == 0 || kv_slice_cmp(position, bound) < 0;
 }
 /* The keys that enclose the score rows from one position up to a bound. */

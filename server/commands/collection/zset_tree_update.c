@@ -4,7 +4,7 @@
  * memory, and then written, so each is read and written at most once.
  *
  * (1) A node that was opened ends with at most rank_node_children, and with a quarter of that unless it is the root.
- * (2) Two neighbouring leaves of such a node together have more than half of rank_leaf_members.
+ * (2) Two neighbouring leaves of such a node together have more than a quarter of rank_leaf_members.
  * (3) A missing node marks the tree as lost, and the command goes on. A coordinator thereby finds all nodes of a level
  *     that it has not fetched in one execution. */
 
@@ -75,14 +75,21 @@ static bool decode(struct update *u, struct node *n)
     return !from.failed && exec_is_running(u->c->x);
 }
 
-/* NULL: the tree is lost, or the command has ended. */
+/* Gives the slot its node, which is closed at first. False: the tree is lost, or the command has ended. */
+static bool node_load(struct update *u, struct slot *s, uint32_t level)
+{
+    if (s->node != NULL) return true;
+    struct node *n = node_make(u, level);
+    if (n != NULL && fetch(u, s->child.id, &n->payload)) s->node = n;
+    else u->root->is_lost = true;
+    return s->node != NULL;
+}
+
 static struct node *node_open(struct update *u, struct slot *s, uint32_t level)
 {
-    struct node *n = s->node != NULL ? s->node : node_make(u, level);
-    if (n != NULL && n->at != NULL) return n;
-    bool is_open = n != NULL && (s->node != NULL || fetch(u, s->child.id, &n->payload)) && decode(u, n);
-    if (!is_open) u->root->is_lost = true;
-    return s->node = is_open ? n : NULL;
+    if (!node_load(u, s, level) || s->node->at != NULL || decode(u, s->node)) return s->node;
+    u->root->is_lost = true;
+    return s->node = NULL;
 }
 
 /* Encodes the slot's node, and sums it up for its parent. */
@@ -235,6 +242,31 @@ static size_t cut_leaf(struct update *u, struct node *n, size_t i, struct kv_sli
     return i + pieces.count;
 }
 
+/* Most changes leave the leaves as they are, and alter one byte of a closed node of level 0. False: these do not. */
+static bool patch(struct update *u, struct slot *s, struct zset_changes changes)
+{
+    struct node *n = s->node;
+    struct kv_wire_cursor from;
+    struct zset_child leaf, next;
+    uint64_t members = s->child.members + sum_of(changes);
+    uint8_t *copy = zset_tree_alloc(u->c->x, n->payload.size);
+    if (copy == NULL || !zset_node_open(&from, n->payload, 0) || !zset_child_next(&from, 0, &leaf)) return false;
+    memcpy(copy, n->payload.data, n->payload.size);
+    for (; changes.count > 0; leaf = next) {
+        uint8_t *end = copy + (from.at - n->payload.data);
+        if (!zset_child_next(&from, 0, &next)) next = (struct zset_child){0};
+        uint64_t after = leaf.members + sum_of(take_below(&changes, next.from));
+        if (after == leaf.members) continue;
+        bool may_merge = after < leaf.members && after <= server_limits.rank_leaf_members / 4;
+        if (may_merge || after > server_limits.rank_leaf_members || !zset_leaf_patch(end, &leaf, after)) return false;
+    }
+    if (from.failed) return false;
+    n->payload = kv_slice(copy, n->payload.size);
+    n->count = server_limits.rank_node_children; /* not counted: it needs no balancing */
+    s->child.members = members;
+    return true;
+}
+
 static void apply(struct update *u, struct node *n, struct kv_slice node_end, struct zset_changes changes)
 {
     for (size_t i = 0; i < n->count && (changes.count > 0 || u->step_rows > 0); i++) {
@@ -248,6 +280,8 @@ static void apply(struct update *u, struct node *n, struct kv_slice node_end, st
                 i = cut_leaf(u, n, i, end, inside);
             continue;
         }
+        if (!node_load(u, s, n->level - 1)) continue;
+        if (n->level == 1 && !s->child.is_oversized && patch(u, s, inside)) continue;
         struct node *child = node_open(u, s, n->level - 1);
         if (child == NULL) continue;
         apply(u, child, end, inside);
