@@ -1,6 +1,7 @@
 #include <assert.h>
 #include <stdlib.h>
 
+#include "client/base/mutant.h"
 #include "server/gateway/blocking_impl.h"
 
 /* Waiting clients. Invariants:
@@ -11,12 +12,6 @@
  *     steps. Those whose attempt failed, and who need another key too, take turns among themselves.
  * (4) Arrivals and timeouts take constant time, however many wait. */
 enum { WAKES_MAX = 64 }; /* for the elements that one probe has seen */
-
-struct blocked_link {
-    struct kv_list in_key;
-    struct blocked *client;
-    struct blocked_key *key;
-};
 
 static bool has_news(const struct blocked_key *k, uint64_t since)
 {
@@ -113,7 +108,7 @@ void blocked_rest(struct blocked *b, bool failed)
         struct blocked_key *k = b->links[i].key;
         if (sets_aside || b->is_set_aside) kv_list_append(&k->links[sets_aside], &b->links[i].in_key);
         if (!failed && b->want.consumes && k->drained < b->tried) k->drained = b->tried;
-        k->has_sleepers |= failed || has_news(k, b->tried);
+        k->has_sleepers |= failed || (has_news(k, b->tried) && !MUTANT(news_during_attempt_lost));
         blocked_key_touch(k);
     }
     b->is_set_aside = sets_aside;

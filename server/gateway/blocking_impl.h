@@ -50,12 +50,19 @@ struct blocked_key {
     uint8_t bytes[];
 };
 
+struct blocked_link {
+    struct kv_list in_key;
+    struct blocked *client;
+    struct blocked_key *key;
+};
+
 struct blocking { /* worker.blocking; made when it is first needed */
     struct kv_map by_hash;
     struct kv_list keys, due_keys;
     struct kv_list waiting, due, trying; /* clients */
     struct kv_list probes, due_probes;
     uint64_t clock; /* counts news of keys */
+    uint32_t reads; /* under way, for probes */
 };
 
 /* ---- blocking_key.c ---- */

@@ -16,7 +16,10 @@
  *     the number of reads does not grow with the number of clients.
  * (2) A pop claims the elements that it will take. A probe that finds them all claimed asks again.
  * (3) An overdue claim counts as an element instead, as an overdue turn does (blocking.c).
- * (4) Keys are read apart, so a probe that does not block reads them twice, and compares their versions. */
+ * (4) Keys are read apart, so a probe that does not block reads them twice, and compares their versions.
+ * (5) A move across partitions also reads its destination. Else it would lock its source, which others wait for, and
+ *     then wait for a partition that is unavailable. */
+enum { READS_SHARE = 8 }; /* of limit.queue; further reads wait for a tick */
 
 enum answer {
     ANSWER_NONE,
@@ -87,6 +90,7 @@ static void read_done(struct request *read, const struct kv_reply *reply)
     struct resp_value count;
     bool is_stream = k->want.type == VALUE_STREAM;
     k->is_reading = false;
+    k->w->blocking->reads--;
     blocked_key_touch(k);
     if (reply->err != KV_OK && (resp_is_outage(reply->err) || reply->err == KV_BUSY || reply->err == KV_CLOSED)) {
         answer_all(k, ANSWER_FAILED, reply->err);
@@ -118,6 +122,7 @@ void probes_read(struct blocked_key *k)
     bool goes_on = k->after[0] != '\0';
     if (k->is_reading || !(goes_on || k->wants_read)) return;
     if (!goes_on) {
+        if (k->w->blocking->reads >= k->w->config->queue_max / READS_SHARE) return;
         k->wants_read = false;
         kv_list_move(&k->asks, &k->asks_read);
         if (kv_list_is_empty(&k->asks_read)) return;
@@ -135,6 +140,7 @@ void probes_read(struct blocked_key *k)
     }
     read->done = read_done;
     k->is_reading = true;
+    k->w->blocking->reads++;
     request_start(read);
 }
 
@@ -237,7 +243,8 @@ static void claim(struct probe *p, struct blocked_key *k)
 static void probe_run(struct probe *p)
 {
     uint32_t count = p->command.keys.count;
-    while (p->next < p->asked && p->asks[p->next].answer == ANSWER_EMPTY) p->next++;
+    bool has_destination = p->asked > count;
+    while (p->next < p->asked && p->next < count && p->asks[p->next].answer == ANSWER_EMPTY) p->next++;
     if (p->next == count && p->gate == NULL && !p->is_checking) {
         p->is_checking = true;
         p->next = 0;
@@ -254,6 +261,9 @@ static void probe_run(struct probe *p)
         return;
     }
     struct ask *a = &p->asks[p->next];
+    bool needs_destination = has_destination && a->answer == ANSWER_FOUND;
+    if (needs_destination && p->asks[count].answer == ANSWER_NONE) return;
+    if (needs_destination && p->asks[count].answer == ANSWER_FAILED) a = &p->asks[count];
     enum kv_err err = a->err;
     if (a->answer == ANSWER_NONE) return;
     if (a->answer == ANSWER_FAILED) request_fail(probe_end(p), err, NULL);
@@ -279,11 +289,15 @@ static bool probe_start(struct request *r)
     if (!request_own(r)) return true;
     struct blocking_command command = blocking_command_parse(&r->body);
     if (command.reads_history || keyspaces_is_ap(r->w, r->body.keyspace)) return false;
-    struct probe *p = malloc(sizeof *p + command.keys.count * sizeof p->asks[0]);
-    if (p != NULL) *p = (struct probe){.pop = r, .gate = r->needs_client ? gate_of(r) : NULL, .command = command};
-    if (p == NULL || !ask_up_to(p, 1)) {
-        free(p);
+    bool reads_destination = kv_op_has(r->body.op, KV_CMD_MOVES) && pop_spans_partitions(r); /* (5) */
+    struct probe *p = malloc(sizeof *p + (command.keys.count + reads_destination) * sizeof p->asks[0]);
+    if (p == NULL) {
         request_fail(r, KV_BUSY, "out of memory");
+        return true;
+    }
+    *p = (struct probe){.pop = r, .gate = r->needs_client ? gate_of(r) : NULL, .command = command};
+    if (!ask_up_to(p, reads_destination ? 2 : 1)) {
+        request_fail(probe_end(p), KV_BUSY, "out of memory");
         return true;
     }
     kv_list_append(&r->w->blocking->probes, &p->in_probes);
@@ -300,7 +314,7 @@ bool blocking_probe(struct request *r)
     bool was_probed = r->is_probed;
     r->is_probed = true;
     if (!r->needs_client) {
-        if (was_probed || !empty_poll_would_lock(r)) return false;
+        if (was_probed || !r->body.expects_empty || !pop_spans_partitions(r)) return false;
         return kv_op_group(r->body.op) == KV_CMD_GROUP_STREAM ? probe_start(r) : empty_poll_start(r);
     }
     if (!was_probed && probe_start(r)) return true;

@@ -16,9 +16,8 @@ static struct kv_keys keys_of(const struct request *r)
     return kv_op_key_args(kv_op_info(r->body.op), r->body.args, r->body.arg_count);
 }
 
-bool empty_poll_would_lock(const struct request *r)
+bool pop_spans_partitions(const struct request *r)
 {
-    if (!r->body.expects_empty) return false;
     struct kv_keys keys = keys_of(r);
     if (keys.count < 2 || keys.count > PATH_ATOMIC_KEYS_MAX || keyspaces_is_ap(r->w, r->body.keyspace)) return false;
     const struct kv_key_rule *rule = &kv_key_rule_default;

@@ -69,6 +69,7 @@
     X(lease_while_quiet, "a quiet leader reads as if it were still followed")                                          \
     X(maybe_said_no, "a write given up after it was proposed is said not to be applied")                               \
     X(move_in_one_step, "a replica is swapped at once, before the new one caught up and without joint")                \
+    X(news_during_attempt_lost, "a blocked client sleeps on although its key changed during its attempt")              \
     X(poll_resent_unlogged, "a pop that is sent again is answered as a read, without its dedup record")                \
     X(poll_overtaken, "a connection goes on behind a pop that may leave no dedup record")                              \
     X(pop_narrowed_gives_up, "a pop over the first of its keys finds nothing, and the others are not tried")           \

@@ -35,7 +35,8 @@ bool poll_looks_empty(struct group *g, struct request *r)
 
 bool poll_was_empty(const struct group *g, const struct kv_reply *reply)
 {
-    return reply->err == KV_OK && g->w->replicas->exec.op_count == 0;
+    bool is_refused = reply->err != KV_OK || reply->value.size == 0 || reply->value.data[0] == '-';
+    return !is_refused && g->w->replicas->exec.op_count == 0;
 }
 
 void poll_write(struct group *g, struct request *r)

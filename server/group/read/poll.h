@@ -11,7 +11,7 @@
  * (2) Its connection has no earlier write open, which the read could overtake.
  * (3) Its connection starts no later write before it ends, which a second copy could follow.
  *
- * A poll that meets an element or a lock at any step of the read becomes an ordinary write. */
+ * A poll that meets an element, a lock or an error at any step of the read becomes an ordinary write. */
 
 bool poll_may_be_read(const struct request *r); /* of one that has is_poll */
 /* A guess from the applied state, so that a pop with work to do never waits for a ReadIndex. */

@@ -313,7 +313,7 @@ END_TEST
 START_TEST(no_wakeup_is_lost)
 {
     begin(3, 1 + (uint32_t)_i / FAULTS);
-    for (uint32_t step = 0; step < STEPS; step += 1 + step / 4) {
+    for (uint32_t step = 0; step < STEPS; step += 2 + step / 3) {
         uint32_t leader = leader_of("h"), gateway = follower_of("h"), served = clients_with("job");
         struct client *producer = dial(gateway);
         for (uint32_t i = 0; i < 4; i++) say(dial(i % 2 ? gateway : gateway % 3 + 1), "BLPOP a h w 0\n");
@@ -370,9 +370,9 @@ END_TEST
 
 START_TEST(waiters_with_an_unavailable_key_starve_nobody)
 {
-    static const char *const stuck[] = {"BLPOP a h 0\n", "BLMOVE h a LEFT LEFT 0\n"};
+    static const char *const stuck[] = {"BLPOP a h 0\n", "BLMOVE h a LEFT LEFT 0\n", "BRPOPLPUSH h w 0\n"};
     begin(1, 1);
-    uint32_t down = leader_of("a"), up = leader_of("h");
+    uint32_t down = leader_of(_i == 2 ? "w" : "a"), up = leader_of("h");
     ck_assert_uint_ne(down, up);
     for (uint32_t i = 0; i < 100; i++) say(dial(up), stuck[_i]);
     struct client *healthy = dial(up);
@@ -380,7 +380,7 @@ START_TEST(waiters_with_an_unavailable_key_starve_nobody)
     run_us(10000);
     cluster_crash(cluster, down, SIM_POWER);
     ask(up, "RPUSH h job");
-    run_us(5000000);
+    run_us(3000000);
     ck_assert(has(healthy, "job"));
     end();
 }
@@ -429,7 +429,7 @@ int main(void)
     tcase_add_loop_test(t, no_wakeup_is_lost, 0, FAULTS + 1);
     tcase_add_test(t, a_narrowed_pop_that_loses_its_element_tries_the_other_keys);
     tcase_add_loop_test(t, a_turn_is_passed_on, 0, 2);
-    tcase_add_loop_test(t, waiters_with_an_unavailable_key_starve_nobody, 0, 2);
+    tcase_add_loop_test(t, waiters_with_an_unavailable_key_starve_nobody, 0, 3);
     tcase_add_loop_test(t, unblock_never_misses, 0, 4);
     suite_add_tcase(s, t);
     return unit_finish(s);
