@@ -109,6 +109,8 @@ static enum kv_err foresee_group(struct group *g)
     struct foresight *f = g->w->replicas->foresight;
     uint32_t room = APPLY_AHEAD_MAX - f->count, count = 0;
     uint64_t left = g->apply_to - g->applied;
+    /* Entries that were committed while rows were being fetched need a fetch of their own. */
+    if (g->warmed_to > g->applied && g->warmed_to < g->apply_to) left = g->warmed_to - g->applied;
     enum kv_err err = log_cached(store_log(g->w->store), g->id, g->applied + 1, left < room ? (uint32_t)left : room,
                                  GROUP_FETCH_BYTES, f->entries + f->count, &count);
     if (err != KV_OK) return err;

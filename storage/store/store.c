@@ -384,6 +384,7 @@ void store_view_changed(struct store *s)
 {
     memtable_shadows_forget(s->active);
     memtable_shadows_forget(s->frozen);
+    s->view_changes++;
     s->classes_stored = 0;
     for (int k = 0; k < STORE_CLASSES; k++)
         if (s->o.checkpoint->ops->rows(s->view, (enum store_class)k) > 0) s->classes_stored |= 1u << k;

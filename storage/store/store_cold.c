@@ -1,5 +1,6 @@
 #include <stdlib.h>
 
+#include "client/base/mutant.h"
 #include "storage/store/store_impl.h"
 
 /* Cold reads. The checkpoint is a memory map, so reading a page that is not in the page cache stops the thread.
@@ -7,10 +8,14 @@
  * Asking the kernel before each read would cost more than the read. Instead the loop looks at its count of major page
  * faults after every few reads. A fault adds its duration to a debt, and each read pays off what handing it to a thread
  * would have cost. So rare faults are tolerated, and frequent or slow ones make the store cold: callers then have
- * threads touch their rows first, and read them on the loop afterwards. It is warm again when the debt is paid. */
+ * threads fetch their rows first, and read them on the loop afterwards. It is warm again when the debt is paid.
+ *
+ * A fetched row joins the row cache. It is still current if no memtable has it now, and none has been dropped since it
+ * was asked for: whatever was written meanwhile would be in one of them. */
 enum {
     CHECK_EVERY_READS = 8,
     HAND_OVER_NS = 4000,
+    SKIP_NS = 40, /* paid by a lookup that is left out, so that writes alone also find out when it is warm again */
     FAULT_NS_MIN = 100 * 1000,
     DEBT_COLD_NS = 1000 * 1000,
     DEBT_NS_MAX = 20 * 1000 * 1000,
@@ -25,6 +30,9 @@ struct warm_row {
     enum store_class class;
     size_t key_size, sub_size;
     store_warm_fn *read; /* takes the key as its input; NULL: the row itself is read */
+    uint64_t view_changes; /* when it was asked for */
+    bool is_fetched, exists;
+    struct kv_slice value; /* owned */
     uint8_t bytes[];
 };
 
@@ -35,9 +43,9 @@ struct warm_batch {
     uint64_t count, faults;
 };
 
-static void account(struct cold *c, uint64_t stalled_ns, uint64_t reads)
+static void account(struct cold *c, uint64_t stalled_ns, uint64_t paid_ns)
 {
-    uint64_t debt_ns = c->debt_ns + stalled_ns, paid_ns = reads * HAND_OVER_NS;
+    uint64_t debt_ns = c->debt_ns + stalled_ns;
     debt_ns = debt_ns > paid_ns ? debt_ns - paid_ns : 0;
     c->debt_ns = debt_ns < DEBT_NS_MAX ? debt_ns : DEBT_NS_MAX;
     c->is_cold = c->debt_ns >= (c->is_cold ? 1 : DEBT_COLD_NS);
@@ -51,10 +59,15 @@ void cold_note_read(struct store *s, size_t bytes, uint32_t steps)
     uint64_t now_ns = store_now(s), faults = s->o.checkpoint->ops->faults(s->view) - c->loop_faults;
     if (faults > 0 && c->checked_ns != 0) c->fault_ns += (now_ns - c->checked_ns) / faults / 4 - c->fault_ns / 4;
     if (c->fault_ns < FAULT_NS_MIN) c->fault_ns = FAULT_NS_MIN;
-    account(c, faults * c->fault_ns, c->is_cold ? 0 : CHECK_EVERY_READS);
+    account(c, faults * c->fault_ns, c->is_cold ? 0 : CHECK_EVERY_READS * HAND_OVER_NS);
     c->loop_faults += faults;
     c->checked_ns = now_ns;
     c->reads_unchecked = 0;
+}
+
+void cold_note_skipped(struct store *s)
+{
+    account(&s->cold, 0, SKIP_NS);
 }
 
 bool store_is_cold(const struct store *s)
@@ -64,6 +77,24 @@ bool store_is_cold(const struct store *s)
 
 /* ---- off the loop ---- */
 
+static struct store_row row_of(const struct warm_row *r)
+{
+    return (struct store_row){.class = r->class,
+                              .key = kv_slice(r->bytes, r->key_size),
+                              .sub = kv_slice(r->bytes + r->key_size, r->sub_size),
+                              .value = r->value};
+}
+
+static void row_fetch(struct warm_row *r, const struct checkpoint_ops *ops, struct checkpoint_view *view)
+{
+    struct store_row row = row_of(r);
+    enum kv_err err = ops->get(view, row.class, row.key, row.sub, &row.value);
+    r->exists = err == KV_OK;
+    if (r->exists) ops->touch(row.value);
+    r->is_fetched = err == KV_NOT_FOUND ||
+                    (r->exists && row.value.size <= ROW_CACHE_VALUE_BYTES_MAX && slice_dup(row.value, &r->value));
+}
+
 /* Errors are left to the read on the loop, which meets them again. */
 static void batch_run(struct job *j)
 {
@@ -72,10 +103,9 @@ static void batch_run(struct job *j)
     struct checkpoint_view *view;
     if (ops->view_open(b->checkpoint, &view) != KV_OK) return;
     uint64_t faults_before = ops->faults(view);
-    for (const struct warm_row *r = b->rows; r != NULL; r = r->next) {
-        struct kv_slice key = kv_slice(r->bytes, r->key_size), sub = kv_slice(r->bytes + key.size, r->sub_size), value;
-        if (r->read != NULL) r->read(key, ops, view);
-        else if (ops->get(view, r->class, key, sub, &value) == KV_OK) ops->touch(value);
+    for (struct warm_row *r = b->rows; r != NULL; r = r->next) {
+        if (r->read != NULL) r->read(row_of(r).key, ops, view);
+        else row_fetch(r, ops, view);
     }
     b->faults = ops->faults(view) - faults_before;
     ops->view_close(view);
@@ -87,6 +117,7 @@ static void rows_free(struct warm_row *r)
 {
     for (struct warm_row *next; r != NULL; r = next) {
         next = r->next;
+        slice_free(&r->value);
         free(r);
     }
 }
@@ -105,7 +136,12 @@ static void batch_done(struct job *j)
     job_end(j);
     s->cold.batches--;
     cold_step(s);
-    account(&s->cold, b->faults * s->cold.fault_ns, b->count);
+    account(&s->cold, b->faults * s->cold.fault_ns, b->count * HAND_OVER_NS);
+    for (const struct warm_row *r = b->rows; r != NULL; r = r->next) {
+        struct store_row row = row_of(r);
+        bool is_current = r->view_changes == s->view_changes || MUTANT(cache_takes_outdated_fetch);
+        if (r->is_fetched && is_current) cache_fetched(s, &row, r->exists);
+    }
     for (struct warm_row *r = b->rows; r != NULL; r = r->next)
         if (--r->user->pending == 0) r->user->done(r->user);
     batch_discard(j);
@@ -140,8 +176,12 @@ static void enqueue(struct store *s, struct store_warm *w, const struct store_ro
     struct cold *c = &s->cold;
     struct warm_row *r = malloc(sizeof *r + row->key.size + row->sub.size);
     if (r == NULL) return; /* it is read on the loop */
-    *r = (struct warm_row){
-        .user = w, .class = row->class, .key_size = row->key.size, .sub_size = row->sub.size, .read = read};
+    *r = (struct warm_row){.user = w,
+                           .class = row->class,
+                           .key_size = row->key.size,
+                           .sub_size = row->sub.size,
+                           .read = read,
+                           .view_changes = s->view_changes};
     memcpy(r->bytes, row->key.data, row->key.size);
     if (row->sub.size > 0) memcpy(r->bytes + row->key.size, row->sub.data, row->sub.size);
     if (c->waiting_count++ == 0) c->waiting = r;

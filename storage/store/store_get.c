@@ -101,6 +101,15 @@ enum kv_err store_get(struct store *s, enum store_class class, struct kv_slice k
     return err;
 }
 
+void cache_fetched(struct store *s, const struct store_row *row, bool exists)
+{
+    struct store_row known = *row;
+    if (!is_cached(s, row->class) || store_peek(s, &known) != KV_BUSY) return;
+    s->stats.cache_misses++;
+    row_cache_add(s->cache, memtable_hash(row->class, row->key, row->sub), row->class, row->key,
+                  exists ? &row->value : NULL);
+}
+
 bool store_may_have(const struct store *s, enum store_class class)
 {
     return (s->classes_stored >> class & 1) != 0 || memtable_rows(s->active, class) > 0 ||

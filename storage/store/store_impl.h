@@ -197,6 +197,7 @@ struct store {
     struct compaction compaction;
     struct space space;
     struct reclaim reclaim;
+    uint64_t view_changes;   /* calls of store_view_changed() */
     uint32_t classes_stored; /* a bit for each class with rows in the view */
     uint64_t names; /* numbers of export files */
     struct store_stats stats;
@@ -224,6 +225,7 @@ enum kv_err store_checkpoint_get(struct store *s, enum store_class class, struct
                                  struct kv_slice *value);
 void cache_applying(struct store *s, const struct store_op *op);
 void cache_forget(struct store *s, struct kv_range range); /* its replicated rows have changed by other means */
+void cache_fetched(struct store *s, const struct store_row *row, bool exists); /* as the checkpoint has it now */
 void cache_step(struct store *s);
 
 /* store_pin.c */
@@ -235,6 +237,7 @@ void compaction_step(struct store *s);
 /* store_cold.c */
 enum { COLD_SEARCH_STEPS = 16 }; /* a search is about as likely to meet a new page as so many steps of a cursor */
 void cold_note_read(struct store *s, size_t bytes, uint32_t steps); /* of the checkpoint, on the loop */
+void cold_note_skipped(struct store *s);                            /* because the store is cold */
 void cold_step(struct store *s);
 void cold_free(struct cold *c);
 

@@ -62,6 +62,7 @@ void tally_applying(struct store *s, struct group *g, const struct store_op *op)
     struct row_summary before = {0}, after = {0};
     enum kv_err err = store_peek(s, &old);
     if (err == KV_BUSY && store_is_cold(s)) {
+        cold_note_skipped(s);
         estimate(s, g);
         return;
     }

@@ -36,6 +36,7 @@
     X(bounded_unconfirmed, "a follower that has lost its leader goes on answering bounded reads")                      \
     X(cache_ignores_range_delete, "the row cache keeps the rows of a deleted range")                                   \
     X(cache_keeps_outgrown_row, "the row cache keeps the old value when the new one does not fit its place")           \
+    X(cache_takes_outdated_fetch, "a row fetched off the loop is cached although a checkpoint ended meanwhile")        \
     X(checkpoint_ahead_of_log, "a checkpoint does not wait until its entries are durable in the log")                  \
     X(checksum_skipped, "recovery believes a batch whose checksum is wrong")                                           \
     X(clock_own_word, "a restarted node believes its own wall clock until a majority contradicts it")                  \

@@ -155,6 +155,11 @@ START_TEST(round_trip)
         if (b.groups[1].applied < b.groups[1].acked) node_apply(&b, 1, b.groups[1].applied + 1);
         store_flush(b.store, false);
         node_step(&b);
+        for (size_t i = 0; i < a.model.count; i++) { /* what is read meanwhile must not stay in the row cache */
+            struct store_row row = model_view(&a.model.rows[i]);
+            if (row.class == STORE_DATA) (void)store_get(b.store, row.class, row.key, row.sub, &row.value);
+            store_flush(b.store, false);
+        }
     }
     ck_assert_int_eq(y.done, 1);
     ck_assert_int_eq(y.err, KV_OK);

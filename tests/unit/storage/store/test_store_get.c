@@ -168,6 +168,57 @@ START_TEST(writes_to_a_cold_store_read_nothing)
 }
 END_TEST
 
+static void warmed(struct store_warm *w)
+{
+    w->done = NULL;
+}
+
+static void kept_back(struct disk_request *q, enum kv_err err)
+{
+    (void)q;
+    ck_assert_int_eq(err, KV_OK);
+}
+
+/* Runs the fetch of a row, and keeps back its completion. */
+static struct disk_request *fetch(uint32_t i, struct store_warm *w)
+{
+    uint8_t key[KEY_BYTES];
+    struct node_queue *queue = &n.queues[DISK_MEM_WORK];
+    *w = (struct store_warm){.done = warmed};
+    store_warm_row(n.store, w, &(struct store_row){.key = key_of(i, key)});
+    store_flush(n.store, false);
+    ck_assert_uint_eq(queue->count, 1);
+    struct disk_request *q = queue->requests[0], before = *q;
+    q->done = kept_back;
+    ck_assert(node_complete(&n, DISK_MEM_WORK));
+    q->done = before.done;
+    return q;
+}
+
+START_TEST(a_fetched_row_is_cached_unless_it_has_changed)
+{
+    struct store_warm w;
+    begin(1, 1 << 20);
+    for (uint32_t i = 0; i < 3; i++) put(i, VALUE_STRING);
+    checkpoint();
+    for (uint32_t i = 0; i < 3; i++) {
+        struct disk_request *q = fetch(i, &w);
+        if (i > 0) put(i, VALUE_STRING);
+        if (i > 1) store_checkpoint(n.store, NULL);
+        for (int turn = 0; turn < 10; turn++) {
+            store_flush(n.store, false);
+            node_step(&n);
+        }
+        q->done(q, KV_OK);
+        ck_assert(w.done == NULL);
+        checkpoint_gets = 0;
+        check(i);
+        ck_assert_uint_eq(checkpoint_gets, i == 2);
+    }
+    node_free(&n);
+}
+END_TEST
+
 /* Groups are removed and created again here, and every class has rows. */
 START_TEST(reads_follow_a_busy_node)
 {
@@ -184,4 +235,5 @@ START_TEST(reads_follow_a_busy_node)
 END_TEST
 
 UNIT_MAIN("store get", reads_and_the_filter_follow_the_model, the_filter_is_built_once_it_is_asked,
-          writes_to_a_cold_store_read_nothing, reads_follow_a_busy_node)
+          writes_to_a_cold_store_read_nothing, a_fetched_row_is_cached_unless_it_has_changed,
+          reads_follow_a_busy_node)
