@@ -14,11 +14,15 @@
  * pass any run of such rows in logarithmic time. */
 enum { FANOUT = 32, DEPTH_MAX = 16 };
 
+/* Keyspace and slot take four bytes, and keys tend to begin alike, so eight would rarely tell two rows apart. */
+__extension__ typedef unsigned __int128 tree_prefix;
+static_assert(_Alignof(tree_prefix) <= ARENA_ALIGN, "nodes come from the arena");
+
 struct tree_node {
     bool is_leaf;
     uint16_t count;
     uint32_t live;           /* a bit for each of `rows` */
-    uint64_t prefix[FANOUT]; /* of rows[i]: most comparisons end here, without a cache miss */
+    tree_prefix prefix[FANOUT]; /* of rows[i]: most comparisons end here, without a cache miss */
     struct row *rows[FANOUT];
     struct tree_node *parent;
     struct tree_node *next, *previous; /* leaves */
@@ -30,20 +34,20 @@ struct inner {
 };
 
 struct target { /* what is searched for */
-    uint64_t prefix;
+    tree_prefix prefix;
     struct kv_slice key, sub;
 };
 
 /* The first bytes of a key as a number of the same order. Keyspace ids rarely use their
  * upper half, so that is skipped, and the few keys that do all count as the largest. */
-static uint64_t key_prefix(struct kv_slice key)
+static tree_prefix key_prefix(struct kv_slice key)
 {
-    uint8_t b[10] = {0};
+    uint8_t b[2 + sizeof(tree_prefix)] = {0};
     if (key.size > 0) memcpy(b, key.data, key.size < sizeof b ? key.size : sizeof b);
-    return b[0] != 0 || b[1] != 0 ? UINT64_MAX : be64_get(b + 2);
+    return b[0] != 0 || b[1] != 0 ? ~(tree_prefix)0 : (tree_prefix)be64_get(b + 2) << 64 | be64_get(b + 10);
 }
 
-static int target_cmp(const struct target *t, uint64_t prefix, const struct row *r)
+static int target_cmp(const struct target *t, tree_prefix prefix, const struct row *r)
 {
     if (t->prefix != prefix) return t->prefix < prefix ? -1 : 1;
     int order = kv_slice_cmp(t->key, row_key(r));
@@ -102,7 +106,7 @@ static uint32_t node_upper(const struct tree_node *n, uint32_t from, const struc
     return low;
 }
 
-static void node_insert(struct tree_node *n, uint32_t at, uint64_t prefix, struct row *row,
+static void node_insert(struct tree_node *n, uint32_t at, tree_prefix prefix, struct row *row,
                         struct tree_node *child)
 {
     assert(n->count < FANOUT && at <= n->count);
@@ -175,7 +179,7 @@ bool tree_insert(struct row_tree *tree, struct memtable_arena *arena, struct row
 
     for (uint32_t i = 0; i < depth; i++) path[i]->live |= bit(at[i] - 1);
     struct tree_node *child = NULL; /* to be entered at this level together with `row` */
-    uint64_t prefix = target.prefix;
+    tree_prefix prefix = target.prefix;
     for (uint32_t i = 0; i < splits; i++) {
         struct tree_node *n = path[depth - i], *right = spare[i];
         uint32_t slot = at[depth - i];
