@@ -9,7 +9,7 @@
 #define sigev_notify_thread_id _sigev_un._tid /* glibc lacks the documented name */
 #endif
 
-enum { TICK_NS = 5000000, FAIR_SHARE = 5 };
+enum { TICK_NS = 5000000, FAIR_SHARE = 5, CLOCK_FACTOR = 2 };
 
 static _Thread_local struct watchdog *volatile running;
 static _Thread_local volatile sig_atomic_t is_ticking;
@@ -51,7 +51,7 @@ static bool is_spent(const struct watchdog *w)
     uint64_t used_ns = b->used_ns + (w->ticks > 0 ? run_ns(w, (uint64_t)w->ticks) : 0);
     if (used_ns >= b->limit_ns) return true;
     if (w->moot_ticks > 0 && run_ns(w, (uint64_t)w->moot_ticks) >= b->moot_ns) return true;
-    return used_ns >= b->limit_ns / FAIR_SHARE && env_now_ns(w->env) - b->began_ns >= b->limit_ns;
+    return used_ns >= b->limit_ns / FAIR_SHARE && env_now_ns(w->env) - b->began_ns >= CLOCK_FACTOR * b->limit_ns;
 }
 
 void watchdog_leave(struct watchdog *w)

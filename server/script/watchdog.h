@@ -26,7 +26,7 @@ struct watchdog {
 };
 
 /* Time for one or several runs. It is up after `limit_ns` on the processor. On a crowded machine it is also up after
- * `limit_ns` on the clock since `began_ns`, provided that the runs had the processor for a fifth of that. */
+ * twice that on the clock since `began_ns`, provided that the runs had the processor for a fifth of `limit_ns`. */
 struct watchdog_budget {
     uint64_t limit_ns, began_ns;
     uint64_t used_ns; /* of the processor */
