@@ -7,7 +7,6 @@
 #include "server/admin/to_worker.h"
 #include "server/cluster/keyspaces.h"
 #include "server/commands/collection/element_key.h"
-#include "server/commands/collection/element_shape.h"
 #include "storage/format/backup_record.h"
 
 enum { PAGE_BYTES = 1 << 20, ELEMENTS_RECORD_BYTES = 64 << 10 };
@@ -26,9 +25,9 @@ struct page {
 /* ---- off the loop ---- */
 
 static enum kv_err put_elements(struct page *p, const struct checkpoint_ops *ops, struct checkpoint_view *view,
-                                struct kv_slice key, struct kv_slice user_key)
+                                struct kv_slice key, struct kv_slice user_key, const struct value *head)
 {
-    struct element_key prefix, end;
+    struct element_key prefix, end, kept;
     struct checkpoint_cursor *cursor;
     struct store_row row;
     struct kv_slice payload;
@@ -42,7 +41,7 @@ static enum kv_err put_elements(struct page *p, const struct checkpoint_ops *ops
     size_t start = backup_record_begin(&p->records, BACKUP_ELEMENTS, user_key);
     while ((err = ops->next(cursor, &row)) == KV_OK && kv_range_has(range, row.key)) {
         struct kv_slice suffix = kv_slice(row.key.data + prefix.size, row.key.size - prefix.size);
-        if (element_is_derived(suffix)) continue;
+        if (!element_suffix_for_backup(head, suffix, &kept)) continue;
         if (p->records.size - start >= ELEMENTS_RECORD_BYTES + user_key.size) {
             p->is_full = p->records.size >= PAGE_BYTES;
             if (p->is_full) break;
@@ -51,7 +50,7 @@ static enum kv_err put_elements(struct page *p, const struct checkpoint_ops *ops
         }
         err = row_unseal(row.key, row.value, &payload);
         if (err != KV_OK) break;
-        backup_put_element(&p->records, suffix, payload);
+        backup_put_element(&p->records, element_key_slice(&kept), payload);
     }
     backup_record_end(&p->records, start);
     row_key_set(&p->element, p->is_full ? row.key : kv_slice(NULL, 0));
@@ -72,8 +71,8 @@ static enum kv_err put_row(struct page *p, const struct checkpoint_ops *ops, str
     enum kv_err err = value_read(row->key, row->value, &v);
     if (err != KV_OK || (v.flags & VALUE_FLAG_PLACEHOLDER) != 0) return err;
     key = value_user_key(p->kind, row->key, &v);
-    if (v.type != VALUE_STRING) err = put_elements(p, ops, view, row->key, key);
-    v.payload.size -= head_tail(&v).size;
+    if (v.type != VALUE_STRING) err = put_elements(p, ops, view, row->key, key, &v);
+    v = element_head_for_backup(v);
     if (!p->is_full) backup_put_value(&p->records, key, &v);
     return err;
 }

@@ -1,3 +1,4 @@
+#include "server/commands/bulk/staging.h"
 #include "server/commands/collection/element_key.h"
 #include "server/commands/events.h"
 #include "server/commands/exec_impl.h"
@@ -53,7 +54,7 @@ static void begin(struct exec *x)
     x->op_count = 0;
     x->read_version = (struct kv_version){0};
     x->expire_ms = 0;
-    x->needs_clock = false;
+    x->needs_clock = x->is_divisible = x->is_oversized = false;
     x->work = 0;
     x->read_bytes = 0;
     if (x->born != NULL) kv_arena_free(&x->born_memory);
@@ -117,6 +118,7 @@ enum kv_err exec_run(struct exec *x, enum kv_op op, const struct kv_slice *args,
         events_collect(x, op, args, arg_count);
     }
     finish(x);
+    if (x->is_oversized && x->failed == KV_OK) staging_refuse_oversized(x, op, args, arg_count);
     exec_seal(x);
     return x->failed;
 }

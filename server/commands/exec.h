@@ -101,6 +101,12 @@ struct exec {
     size_t reply_start, reply_end; /* private: where the reply begins; where a refusal ends */
     bool probing;                  /* private: exec_check() runs the command up to its first read */
     bool is_write;                 /* private: what exceeds a limit of ours then says that nothing was applied */
+    /* Large commands (bulk/chunks.h). A nested run inherits none of these. */
+    struct chunks *chunks;         /* in: the command runs a chunk at a time */
+    bool may_reserve;              /* in: this is a log entry of its own */
+    bool is_bare;                  /* in: it is all of a transaction */
+    bool is_divisible;             /* private: the command could run in chunks */
+    bool is_oversized;             /* and was refused for a limit that chunks do not have; `err` is KV_TOO_BIG */
     enum kv_err err;               /* KV_OK, also when the reply is a Redis error such as -WRONGTYPE; KVCAS, KVPUT NX, KVDEL: KV_CONDITION, KV_NOT_FOUND */
 };
 /* Memory that survives between runs (op array): zero the struct once, then only set the fields. */

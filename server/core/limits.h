@@ -20,6 +20,8 @@ enum { GROUP_WORK_PER_TICK = 256 << 10 };
     X(command_scratch_bytes, 256 << 20, 1024, "working memory of one command")                                         \
     X(txn_keys, KV_TXN_KEYS_MAX, 4, "distinct keys that a transaction names")                                          \
     X(txn_found_keys, 250000, 4, "those together with the keys that its scripts, patterns and listings find")          \
+    X(bulk_elements, 10000000, 64, "elements that a large command reads")                                              \
+    X(bulk_chunk_bytes, 1 << 20, 1, "rows that a large command stages with one log entry")                             \
     X(txn_items, KV_TXN_ITEMS_MAX, 4, "conditions and commands of a transaction")                                      \
     X(txn_request_bytes, KV_TXN_BYTES_MAX, 512, "an encoded transaction")                                              \
     X(txn_write_bytes, KV_TXN_BYTES_MAX, 256, "the effects of a transaction")                                          \

@@ -119,6 +119,7 @@ static void execute(struct applying *a)
     a->reply.err = execute_run(a->g, a->command, x);
     if (a->reply.err != KV_OK) return;
     a->reply.err = x->err;
+    if (x->is_oversized) a->reply.applied = KV_APPLIED_NO; /* so it gets no dedup record */
     a->reply.version = x->read_version;
     a->reply.expire_ms = x->expire_ms;
     a->reply.value = kv_buf_slice(x->reply);
@@ -238,6 +239,7 @@ static void answer(struct applying *a, const struct apply_ahead *ahead, struct r
     if (is_of_key && load_count(&g->w->replicas->loads, &g->load, LOAD_WRITE))
         load_sample(g, LOAD_WRITE, kv_key_slice(&ahead->key));
     if (reply->err == KV_VOIDED) reply->applied = KV_APPLIED_NO; /* also where a record said so */
+    if (reply->err == KV_TOO_BIG && waiting->memory == NULL) waiting->body.args = a->command->args; /* for bulk/ */
     reply->partition = g->id;
     reply->index = a->index;
     reply->range_epoch = g->descriptor.range_epoch;
@@ -281,9 +283,10 @@ bool apply_entry(struct group *g, uint64_t index, const struct log_entry *e, con
         if (waiting != NULL) request_fail(waiting, KV_CORRUPT, "this replica cannot apply it; it is committed");
         return false;
     }
+    bool reserves = a.x->is_oversized; /* then too the writes behind it have no effect (commands/bulk/staging.h) */
     if (waiting != NULL && outcome == OUTCOME_MISROUTED) route_again(&a, waiting);
     else if (waiting != NULL) answer(&a, ahead, waiting);
-    if (g->descriptor.range_epoch != a.range_epoch_before || g->descriptor.frozen_merge != frozen_before)
+    if (g->descriptor.range_epoch != a.range_epoch_before || g->descriptor.frozen_merge != frozen_before || reserves)
         range_changed(g);
     return true;
 }

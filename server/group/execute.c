@@ -26,7 +26,8 @@ struct exec *execute_prepare(struct group *g, enum kv_op op, uint64_t clock_ms)
     x->op_count = x->born_count = 0;
     x->read_version = (struct kv_version){0};
     x->expire_ms = 0;
-    x->needs_clock = false;
+    x->needs_clock = x->is_oversized = false;
+    x->may_reserve = true;
     x->err = KV_OK;
     x->failed = KV_OK;
     /* Cold parts of the descriptor, which only transactions and collections outside hash keyspaces need. */

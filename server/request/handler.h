@@ -29,5 +29,7 @@ struct routers {
     enum route_choice (*transaction)(struct request *r, const struct kv_key_rule *rule, struct partition **out);
     /* Runs each time a command with KV_CMD_POPS is routed. True: it has taken the request. */
     bool (*pop)(struct request *r);
+    /* Runs before a request ends with KV_TOO_BIG. True: it has taken the request. */
+    bool (*too_big)(struct request *r, const struct kv_reply *refusal);
 };
 #endif

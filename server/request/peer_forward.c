@@ -54,7 +54,8 @@ void peer_answered(struct worker *w, uint32_t node, struct request *r, struct kv
     if (reply->err != KV_OK) map_learn_leader(w, r->partition, reply->leader);
     if (refuses && !is_told) {
         if (r->is_admitted) pace_excuse(r); /* the worker it was handed to has not served it */
-        request_park(r, KV_MS(5));
+        if (reply_says_to_wait(reply) && !request_prolong(r)) request_send_back_to_wait(r);
+        else request_park(r, KV_MS(5));
         worker_turn(w);
         return;
     }

@@ -61,6 +61,7 @@ bool request_own(struct request *r)
 void request_finish(struct request *r, struct kv_reply *reply)
 {
     struct worker *w = r->w;
+    if (reply->err == KV_TOO_BIG && w->routers->too_big(r, reply)) return;
     if (r->is_admitted && pace_hold(r, reply)) return;
     if (w->routing->backpressure.is_on && backpressure_delay(r, reply)) return;
     request_open_remove(r);
@@ -137,6 +138,27 @@ void request_park(struct request *r, uint64_t delay_ns)
     r->w->routing->has_parked = true;
     r->phase = KV_PHASE_WAIT_LEADER;
     r->retry_ns = env_now_ns(r->w->env) + (delay_ns == 0 ? KV_MS(UNWOKEN_MS) : delay_ns);
+}
+
+bool request_prolong(struct request *r)
+{
+    if (r->body.hops > 0) return false;
+    uint64_t until_ns = env_now_ns(r->w->env) + r->w->config->resp_deadline + KV_SECONDS(1);
+    bool is_remembered = r->trace.started_ns != 0 && until_ns < r->trace.started_ns + KV_MS(KV_REPEAT_MS_MAX);
+    if (r->body.deadline_ms == 0 && is_remembered) r->deadline_ns = until_ns;
+    return true;
+}
+
+void request_send_back_to_wait(struct request *r)
+{
+    struct kv_reply reply = {.err = KV_NOT_LEADER,
+                             .applied = r->maybe ? KV_APPLIED_MAYBE : KV_APPLIED_NO,
+                             .phase = KV_PHASE_ROUTE,
+                             .node = r->w->node_id,
+                             .partition = r->body.line != 0 ? r->body.line : r->partition,
+                             .leader = r->w->node_id,
+                             .retry_after_ms = 1};
+    request_finish(r, &reply);
 }
 
 void request_returned(struct request *r, bool refused)

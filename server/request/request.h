@@ -43,6 +43,7 @@ struct request {
     bool is_probed : 1;       /* gateway/blocking_probe.h */
     bool may_be_followed : 1; /* a script that its connection's next script does not wait for (txn/batch/batch.h) */
     bool is_unbatched : 1;    /* a script that has to go to a coordinator */
+    bool is_bulk : 1;         /* bulk/bulk.h has taken it */
     uint32_t tries;
     enum kv_phase phase;
     enum request_state { REQUEST_NEW,
@@ -114,6 +115,14 @@ void request_refuse_key(struct request *r, const struct kv_key_rule *rule, enum 
                         struct kv_slice key);           /* as above */
 void request_forward(struct request *r, uint32_t node); /* one that stands in no line, to that node or worker */
 void request_park(struct request *r, uint64_t delay_ns); /* waits for a leader inside its deadline */
+/* It waits for a lock that is held for long. Without a deadline of its own, a client's request gets more time. False: it
+ * was forwarded, and must be sent back, so that its sender does the same and then asks again. */
+bool request_prolong(struct request *r);
+void request_send_back_to_wait(struct request *r);
+static inline bool reply_says_to_wait(const struct kv_reply *reply)
+{
+    return reply->err == KV_NOT_LEADER && reply->retry_after_ms != 0;
+}
 void request_reroute(struct request *r);                 /* after a wait, by its keys */
 /* Its partition is not that of its keys any more, and nothing was done: routed anew by them, at once; a sender who named
  * the partition, or forwarded it, is told WRONG_SHARD. */

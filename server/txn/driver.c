@@ -29,7 +29,7 @@ static const struct {
     [TXN_LOCK] = {KV_OP_TXLOCK, true},       [TXN_COMMIT] = {KV_OP_TXCOMMIT, true},
     [TXN_RESOLVE] = {KV_OP_TXRESOLVE, true}, [TXN_FORGET] = {KV_OP_TXFORGET, false},
     [TXN_ABORT] = {KV_OP_TXABORT, false},    [TXN_STATUS] = {KV_OP_TXSTATUS, false},
-    [TXN_FETCH] = {KV_OP_TXFETCH, true},
+    [TXN_FETCH] = {KV_OP_TXFETCH, true},     [TXN_STAGE] = {KV_OP_TXSTAGE, true},
 };
 
 bool txn_init(struct worker *w)

@@ -17,6 +17,7 @@ enum txn_phase {
     TXN_ABORT,
     TXN_STATUS, /* the primary */
     TXN_FETCH,  /* the keys whose items have data */
+    TXN_STAGE,
     TXN_PHASES
 };
 

@@ -165,11 +165,24 @@ static bool knows_all_locks(const struct group *g)
     return !l->may_inherit;
 }
 
+static bool has_undecided_lock(struct group *g)
+{
+    uint32_t cursor = 0;
+    for (const struct lock *lock = NULL; (lock = locks_next(g, &cursor, lock)) != NULL;)
+        if (!lock->is_committed) return true;
+    return false;
+}
+
+static bool is_reserved(const struct group *g, enum access access)
+{
+    return access == ACCESS_WRITE && g->locks->reserving_count > 0 && !MUTANT(bulk_is_overtaken);
+}
+
 static bool is_range_locked(struct group *g, struct kv_range range, uint64_t index_max)
 {
     uint32_t cursor = 0;
     for (const struct lock *lock = NULL; (lock = locks_next(g, &cursor, lock)) != NULL;)
-        if (!lock->is_committed && lock->index <= index_max && kv_range_has(range, lock->key)) return true;
+        if (lock_stops_reads(lock) && lock->index <= index_max && kv_range_has(range, lock->key)) return true;
     return false;
 }
 
@@ -180,10 +193,12 @@ static bool is_same_attempt(const struct txn_id *a, const struct txn_id *b)
 
 static bool is_key_locked(struct lock_waiter *w)
 {
+    if (is_reserved(w->g, w->access)) return true;
     for (uint32_t i = 0; i < w->count; i++)
         for (const struct lock *lock = kv_map_get(&w->g->locks->table, w->hashes[i]); lock != NULL;
              lock = lock->chain) {
             if (w->access != ACCESS_LOCK && lock->is_committed) continue;
+            if (w->access == ACCESS_READ && !lock_stops_reads(lock)) continue;
             if (w->access != ACCESS_LOCK || !is_same_attempt(&lock->id, &w->id)) return true;
             w->holds_locks = true; /* a repeat */
         }
@@ -223,10 +238,19 @@ static void claim(struct lock_waiter *w)
     if (w->access == ACCESS_FLUSH || !is_noted) l->is_all_claimed = true; /* without memory, until the next pass */
 }
 
+/* (1): its connection may have sent a large command before it. */
+static bool follows_long_lock(const struct lock_waiter *w)
+{
+    const struct group_locks *l = w->g->locks;
+    return l->long_count > 0 && w->access == ACCESS_WRITE && w->stream != 0 &&
+           (l->long_streams[w->stream / 64] >> w->stream % 64 & 1) != 0;
+}
+
 static bool must_wait(struct lock_waiter *w)
 {
     struct group *g = w->g;
     const struct kv_slice *args = w->request->body.args;
+    if (follows_long_lock(w)) return true;
     if (w->tries && w->access == ACCESS_LOCK) /* before its first lock it may wait for a flush */
         return !knows_all_locks(g) || has_leaving_lock(w) || batch_holds(g, w->hashes, w->count) ||
                (w->id.grant.index == 0 && g->locks->is_all_claimed);
@@ -235,8 +259,7 @@ static bool must_wait(struct lock_waiter *w)
     case ACCESS_READ: return is_key_locked(w);
     case ACCESS_SCAN: return is_range_locked(g, (struct kv_range){args[0], args[1]}, w->index); /* (3) */
     case ACCESS_FLUSH:
-        return !knows_all_locks(g) || g->locks->claims.count > 0 || g->locks->is_all_claimed ||
-               is_range_locked(g, (struct kv_range){0}, UINT64_MAX);
+        return !knows_all_locks(g) || g->locks->claims.count > 0 || g->locks->is_all_claimed || has_undecided_lock(g);
     case ACCESS_WRITE:
     case ACCESS_LOCK:
         return !knows_all_locks(g) || is_key_locked(w) || (!w->holds_locks && is_claimed(w)) ||
@@ -249,7 +272,7 @@ bool locks_block(struct group *g, const struct command *c)
 {
     enum access access = access_of(c->op);
     if (access == ACCESS_NONE || access == ACCESS_LOCK || locks_of(g)->table.count == 0) return false;
-    if (access == ACCESS_FLUSH) return is_range_locked(g, (struct kv_range){0}, UINT64_MAX);
+    if (access == ACCESS_FLUSH) return has_undecided_lock(g);
     if (access == ACCESS_SCAN) return is_range_locked(g, (struct kv_range){c->args[0], c->args[1]}, UINT64_MAX);
     struct lock_waiter *w = waiter_of(g, c);
     if (w == NULL && access == ACCESS_WRITE) abort(); /* mid-apply: the log replays it exactly */
@@ -466,9 +489,22 @@ void locks_wake(struct group *g)
     locks_serve(g);
 }
 
+/* A large command holds its locks for longer than resp.deadline. */
+static void prolong_waiters(struct group_locks *l, uint64_t now_ns)
+{
+    enum { PROLONG_MS = 250 };
+    l->prolong_ns = now_ns + KV_MS(PROLONG_MS);
+    for (struct lock_waiter *w = l->waiting; w != NULL; w = w->next) {
+        if (w->request == NULL || w->access != ACCESS_WRITE || request_prolong(w->request)) continue;
+        l->has_changed = true;
+        request_send_back_to_wait(detach(w));
+    }
+}
+
 void locks_tick(struct group *g, uint64_t now_ns)
 {
     struct group_locks *l = locks_of(g);
+    if (l->long_count > 0 && l->prolong_ns <= now_ns) prolong_waiters(l, now_ns);
     for (struct lock_waiter *w = l->waiting; w != NULL && knows_all_locks(g); w = w->next) {
         if (w->kept_ns != 0 && w->kept_ns <= now_ns) give_up_place(w);
         if (w->request == NULL || w->request->deadline_ns > now_ns + KV_MS(ANSWER_MS)) continue;

@@ -23,6 +23,15 @@ static bool row_parse(struct group *g, const struct store_row *row, struct txn_l
     return false;
 }
 
+static void count_large(struct group_locks *l, const struct lock *lock, uint32_t delta)
+{
+    uint32_t stream = lock->flags >> TXN_STEP_STREAM_SHIFT;
+    if (l->long_count == 0) memset(l->long_streams, 0, sizeof l->long_streams);
+    l->long_streams[stream / 64] |= UINT64_C(1) << stream % 64;
+    if ((lock->flags & TXN_STEP_LONG) != 0) l->long_count += delta;
+    if ((lock->flags & TXN_STEP_RESERVES) != 0) l->reserving_count += delta;
+}
+
 static void table_remove(struct group_locks *l, struct kv_slice key)
 {
     uint64_t hash = kv_hash64(key, 0);
@@ -30,6 +39,7 @@ static void table_remove(struct group_locks *l, struct kv_slice key)
     while (*link != NULL && !kv_slice_eq((*link)->key, key)) link = &(*link)->chain;
     struct lock *lock = *link;
     if (lock != NULL) *link = lock->chain;
+    if (lock != NULL) count_large(l, lock, UINT32_MAX);
     free(lock);
     if (head != NULL && !kv_map_put(&l->table, hash, head)) abort();
 }
@@ -46,9 +56,11 @@ static void table_add(struct group *g, const struct store_row *row)
                           .index = g->applied,
                           .due_ns = worker_event_now_ns(g->w) + KV_MS(stored.step.ttl_ms),
                           .ttl_ms = stored.step.ttl_ms,
+                          .flags = stored.step.flags,
                           .is_primary = kv_slice_eq(row->key, stored.step.primary),
                           .is_committed = txn_lock_is_committed(&stored),
                           .key = {lock->bytes, row->key.size}};
+    count_large(g->locks, lock, 1);
     memcpy(lock->bytes, row->key.data, row->key.size);
     if (!kv_map_put(&g->locks->table, hash, lock)) abort();
     g->is_unlocked = false;
@@ -95,6 +107,7 @@ void locks_reload(struct group *g)
             free(lock);
         }
     kv_map_free(&g->locks->table);
+    g->locks->long_count = g->locks->reserving_count = 0;
     g->locks->is_loaded = false;
 }
 

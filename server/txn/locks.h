@@ -13,6 +13,7 @@ struct lock {
     uint64_t index;  /* applied index when it entered the table */
     uint64_t due_ns; /* recovery looks at it from then on */
     uint32_t ttl_ms;
+    uint32_t flags; /* of its row */
     bool is_primary;
     bool is_leaving;   /* this leader has been asked to remove it */
     bool is_committed; /* a commit record: the key's own effects are applied, so only TXLOCK has to wait */
@@ -20,11 +21,19 @@ struct lock {
     uint8_t bytes[];
 };
 
+static inline bool lock_stops_reads(const struct lock *lock)
+{
+    return !lock->is_committed && (lock->flags & (TXN_STEP_LONG | TXN_STEP_ENDS)) != TXN_STEP_LONG;
+}
+
 struct lock_waiter;
 struct group_locks {
     bool is_loaded;
     struct kv_map table; /* hash of the key -> struct lock */
     struct deletions deletions;
+    uint32_t long_count, reserving_count; /* locks of large commands (commands/bulk/staging.h) */
+    uint64_t long_streams[4];             /* a bit for the connection of each, until all have ended */
+    uint64_t prolong_ns;
 
     struct lock_waiter *waiting, **waiting_end; /* in order of arrival */
     struct lock_waiter *proposed;               /* TXLOCK entries that are not applied yet */

@@ -8,6 +8,7 @@
 #include "server/admin/status.h"
 #include "server/backup/ap_load.h"
 #include "server/backup/backup.h"
+#include "server/bulk/bulk.h"
 #include "server/cluster/bootstrap.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/upgrade.h"
@@ -86,6 +87,7 @@ static const struct op_handler handlers[KV_OP_CODE_MAX + 1] = {
     [KV_OP_TXRUN] = {.route = batch_route},
     [KV_OP_TXBATCH] = {.start = batch_refuse},
     [KV_OP_TXCONFIRM] = {.start = batch_refuse},
+    [KV_OP_TXSTAGE] = {.route = txn_route_step},
     [KV_OP_SCRIPT] = {.start = txn_script_start},
     [KV_OP_SCRIPTRELAY] = {.start = txn_script_start},
     [KV_OP_KSNODE] = {.refuse = removal_refuse},
@@ -101,6 +103,7 @@ static const struct routers routers = {
     .quorum = quorum_route,
     .transaction = txn_route,
     .pop = blocking_probe,
+    .too_big = bulk_take,
 };
 
 static void link_up(struct peer *peer)

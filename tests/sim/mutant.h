@@ -34,6 +34,10 @@
     X(batch_unvalidated, "a batch is applied although a key has changed since it was read")                            \
     X(batch_without_record, "a script in a batch neither looks for its idempotency record nor leaves one")             \
     X(bounded_unconfirmed, "a follower that has lost its leader goes on answering bounded reads")                      \
+    X(bulk_abort_keeps_rows, "an aborted large command leaves the rows that it has staged")                            \
+    X(bulk_is_overtaken, "writes that were proposed behind a large command are applied before it")                     \
+    X(bulk_retry_runs_again, "a large command does not look for the record of an earlier attempt")                     \
+    X(bulk_stages_unlocked, "a chunk of a large command is written after its lock is gone")                            \
     X(cache_ignores_range_delete, "the row cache keeps the rows of a deleted range")                                   \
     X(cache_keeps_outgrown_row, "the row cache keeps the old value when the new one does not fit its place")           \
     X(cache_takes_outdated_fetch, "a row fetched off the loop is cached although a checkpoint ended meanwhile")        \

@@ -50,6 +50,8 @@ bool salvage_apply(struct salvage *s, const struct store_op *ops, uint32_t count
 /* salvage_txn.c: notes the keys inside a transaction's entry. After all stores are replayed, applies what committed
  * transactions had not resolved yet (KV_BUSY: no memory). */
 void salvage_txn_keys(struct salvage *s, const struct kv_key_rule *rule, const struct command *c);
+/* Whether the entry was proposed behind a reservation (server/commands/bulk/staging.h), and so had no effect. */
+bool salvage_txn_is_held_back(struct salvage *s, const struct salvage_group *g, const struct command *c);
 enum kv_err salvage_txn_complete(struct salvage *stores, uint32_t count);
 
 /* salvage_merge.c: the rows of one class after the replay, in order. KV_IO: row() returned false. */

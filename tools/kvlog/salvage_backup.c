@@ -309,16 +309,18 @@ static bool element_row(void *context, struct kv_slice element, struct kv_slice 
     struct saving *x = context;
     struct kv_slice key, payload;
     enum kv_key_kind kind = KV_KEY_HASH;
-    if (is_derived(x, element)) return true;
     if (!head_of(x, element, &key) || row_unseal(element, row, &payload) != KV_OK) return true;
     const struct kv_keyspace *k = row_keyspace(x, element, &kind);
     struct kv_slice head_row;
     struct value head = {0};
     if (memtable_get(x->heads, STORE_DATA, key, kv_slice(NULL, 0), &head_row) == MEMTABLE_VALUE)
         value_peek(head_row, &head);
-    size_t start = backup_record_begin(&x->record, BACKUP_ELEMENTS, value_user_key(kind, key, &head));
+    struct element_key suffix;
     size_t skipped = element_prefix_size(kind);
-    backup_put_element(&x->record, kv_slice(element.data + skipped, element.size - skipped), payload);
+    if (!element_suffix_for_backup(&head, kv_slice(element.data + skipped, element.size - skipped), &suffix))
+        return true;
+    size_t start = backup_record_begin(&x->record, BACKUP_ELEMENTS, value_user_key(kind, key, &head));
+    backup_put_element(&x->record, element_key_slice(&suffix), payload);
     backup_record_end(&x->record, start);
     return record_write(x, k);
 }
@@ -346,7 +348,7 @@ static enum kv_err heads_write(struct saving *x)
         const struct kv_keyspace *k = row_keyspace(x, row.key, &kind);
         if (deleted || k == NULL) continue;
         value_peek(row.value, &v);
-        v.payload.size -= head_tail(&v).size;
+        v = element_head_for_backup(v);
         backup_put_value(&x->record, value_user_key(kind, row.key, &v), &v);
         ok = record_write(x, k);
     }

@@ -188,6 +188,7 @@ static bool command_run(struct replay *r, struct salvage_group *g, uint64_t inde
         return true;
     }
     if (c->range_epoch > g->descriptor.range_epoch) return false; /* behind a split or merge that has no checkpoint */
+    if (salvage_txn_is_held_back(r->s, g, c)) return true;
     if (c->range_epoch != g->descriptor.range_epoch || done_before(r, g, c, &key)) return true;
     if (is_left_out(r, g, index)) return true;
     if (c->op == KV_OP_KVFLUSH || c->op == KV_OP_KVCLEAR) {
@@ -206,6 +207,7 @@ static bool command_run(struct replay *r, struct salvage_group *g, uint64_t inde
     x->place = g->group == KV_PARTITION_SYSTEM ? exec_place_read(&g->descriptor, &r->place) : NULL;
     x->clock_ms = g->mark.clock_ms;
     x->wall_ms = 0;
+    x->may_reserve = true;
     x->value_bytes_max = g->descriptor.value_bytes_max;
     x->feature = descriptor_feature(&g->descriptor);
     x->reply = &r->reply;

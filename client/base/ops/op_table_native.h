@@ -160,7 +160,7 @@
     /* in the log only: server/commands/clock_step.h */ \
     X(CLOCKSTEP, 148, W, 2, -1, 0, 0, 0, none, NONE, 3, ADMIN, OWN, ADDS, NO_VOID, SAMPLED)
 
-/* Transactions. server/commands/txn/txn_step.h describes the steps, TXLOCK to TXFETCH: nodes only. */
+/* Transactions. server/commands/txn/txn_step.h describes the steps, TXLOCK to TXSTAGE: nodes only. */
 #define KV_TABLE_TXN(X) \
     /* first key, an encoded Txn (client/wire/txn.h) */ \
     X(TXN, 160, W, 2, 2, 1, 1, 1, txn, NONE, 2, WRITE, TXN, ADDS) \
@@ -178,6 +178,7 @@
     X(TXSTATUS, 169, R, 2, 2, 0, 0, 0, txstatus, NONE, 2, ADMIN, STEP, SAMPLED) \
     X(TXREAD, 170, R, 2, 2, 0, 0, 0, txread, NONE, 2, ADMIN, STEP, FETCHES, SAMPLED) \
     X(TXFETCH, 171, R, 2, 2, 0, 0, 0, txfetch, NONE, 2, ADMIN, STEP, FETCHES, SAMPLED) \
+    X(TXSTAGE, 179, W, 2, 2, 0, 0, 0, txstage, NONE, 3, ADMIN, STEP, ADDS, SAMPLED) \
     /* scripts in batches (server/txn/batch/batch.h): to the leader; its entry; its read instead of an entry */ \
     X(TXRUN, 185, W, 5, -1, 0, 0, 0, none, NONE, 3, NODE, OWN, NODES) \
     X(TXBATCH, 186, W, 4, 4, 0, 0, 0, txbatch, NONE, 3, NODE, OWN, ADDS, NODES) \

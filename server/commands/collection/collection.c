@@ -9,6 +9,7 @@
 /* The value of an element row is its checksum (row_seal()), then the name that its key had to shorten, if any, behind
  * a 32-bit size, then the payload. */
 enum { NAME_SIZE_BYTES = ELEMENT_NAME_SIZE_BYTES, WORD_BYTES = 8 };
+enum { DIVISIBLE_SCRATCH_BYTES = 16 << 20 }; /* a log entry that needs more would hold the loop for long */
 
 struct written_row {
     struct written_row *chain;
@@ -24,7 +25,10 @@ void *collection_alloc(struct exec *x, size_t count, size_t size)
 {
     if (!exec_is_running(x)) return NULL;
     uint32_t bytes_max = server_limits.command_scratch_bytes;
+    bool prefers_chunks = x->is_divisible && (x->may_reserve || x->is_bare);
+    if (prefers_chunks && bytes_max > DIVISIBLE_SCRATCH_BYTES) bytes_max = DIVISIBLE_SCRATCH_BYTES;
     if (count > bytes_max / size || x->scratch.used + count * size > bytes_max) {
+        x->is_oversized = x->is_divisible;
         exec_refuse(x, KV_TOO_BIG, "ERR command needs more than %s of memory%s", limit_text(bytes_max).text,
                     applied_no(x));
         return NULL;
@@ -38,6 +42,8 @@ void *collection_alloc(struct exec *x, size_t count, size_t size)
 static bool reply_fits(struct exec *x)
 {
     if (!x->is_write || x->reply->size - x->reply_start <= server_limits.command_reply_bytes) return true;
+    if (x->chunks != NULL) return true;
+    if (exec_is_running(x)) x->is_oversized = x->is_divisible;
     return exec_refuse(x, KV_TOO_BIG, "ERR command returns more than %s (applied: no)",
                        limit_text(server_limits.command_reply_bytes).text);
 }
@@ -50,7 +56,8 @@ bool collection_may_reply(struct exec *x)
 bool collection_work(struct exec *x)
 {
     if (!exec_is_running(x) || !reply_fits(x)) return false;
-    if (++x->work <= server_limits.command_rows) return true;
+    if (++x->work <= server_limits.command_rows || x->chunks != NULL) return true;
+    x->is_oversized = x->is_divisible;
     return exec_refuse(x, KV_TOO_BIG, "ERR command reads more than %u elements%s", server_limits.command_rows,
                        applied_no(x));
 }
@@ -131,18 +138,30 @@ static bool is_cut(const struct collection *c)
 static bool begin_write(struct collection *c)
 {
     struct exec *x = c->x;
-    if (x->rows->size > server_limits.command_write_bytes)
-        exec_refuse(x, KV_TOO_BIG, "ERR command writes more than %s (applied: no)",
-                    limit_text(server_limits.command_write_bytes).text);
     if (!exec_is_running(x)) return false;
+    if (x->rows->size > server_limits.command_write_bytes && x->chunks == NULL) {
+        x->is_oversized = x->is_divisible;
+        return exec_refuse(x, KV_TOO_BIG, "ERR command writes more than %s (applied: no)",
+                           limit_text(server_limits.command_write_bytes).text);
+    }
     if (c->is_writable) return true;
     if (is_cut(c))
         return exec_refuse(x, KV_BAD_ARGUMENT,
                            "ERR a partition boundary shares its first %d bytes with this key, so it cannot hold a "
                            "collection; next: kvctl keyspace merge (applied: no)",
                            ELEMENT_ANCHOR_BYTES);
-    if (!c->exists && c->entry.stored && c->entry.value.type != VALUE_STRING) exec_delete_elements(x, &c->entry.key);
+    if (!c->exists && !c->is_staged && c->entry.stored && c->entry.value.type != VALUE_STRING)
+        exec_delete_elements(x, &c->entry.key);
     c->is_writable = c->is_changed = true;
+    return true;
+}
+
+bool collection_stage(struct exec *x, struct kv_slice user_key, enum value_type type, struct collection *c)
+{
+    if (!collection_replace(x, user_key, type, c)) return false;
+    bool has_rows = c->entry.stored && c->entry.value.type != VALUE_STRING;
+    if (has_rows) c->flags = ~c->entry.value.flags & COLLECTION_FLAG_ODD;
+    c->is_staged = true;
     return true;
 }
 
@@ -182,7 +201,7 @@ void collection_delete(struct collection *c)
 void element_key_of(struct collection *c, uint8_t tag, struct element_key *out)
 {
     element_key_set(out, prefix_of(c));
-    element_key_add_u8(out, tag);
+    element_key_add_u8(out, tag | element_generation(c->flags));
 }
 
 static struct written_row **written_bucket(const struct collection *c, struct kv_slice key)

@@ -49,6 +49,7 @@ struct collection {
     enum value_type type;
     bool exists;     /* it did when it was opened */
     bool is_changed; /* set by every write of an element; set it after a change to the head alone */
+    bool is_staged;  /* by collection_stage() */
     uint8_t flags;
     union collection_head head; /* zero if it does not exist */
     struct kv_slice tail;       /* saved behind the head's words: the state of a sorted set's rank tree */
@@ -69,6 +70,8 @@ bool collection_open(struct exec *x, struct kv_slice user_key, enum value_type t
 bool collection_open_any(struct exec *x, struct kv_slice user_key, enum value_type fallback, struct collection *c);
 /* An empty collection without a deadline, which replaces whatever the key holds when it is saved. */
 bool collection_replace(struct exec *x, struct kv_slice user_key, enum value_type type, struct collection *c);
+/* The same in the generation that the key does not use. Its old elements stay (bulk/chunks.h). */
+bool collection_stage(struct exec *x, struct kv_slice user_key, enum value_type type, struct collection *c);
 /* If anything changed, writes the head, or deletes it with the last element. */
 void collection_save(struct collection *c);
 /* The same with another deadline; 0: none. */

@@ -4,6 +4,7 @@
 #include <sodium.h>
 
 #include "client/base/endian.h"
+#include "server/commands/collection/collection.h"
 
 static_assert(ELEMENT_PREFIX_BYTES_MAX + 32 + ELEMENT_NAME_BYTES + ELEMENT_DIGEST_BYTES < STORE_KEY_BYTES_MAX,
               "a name fits behind 32 bytes of tags and numbers");
@@ -98,6 +99,36 @@ void element_key_advance(struct element_key *k)
 {
     if (k->size < sizeof k->bytes) element_key_add_u8(k, 0);
     else element_key_successor(k);
+}
+
+uint64_t element_next_group(const struct value *head)
+{
+    const size_t at = offsetof(union collection_head, next_group);
+    return head->payload.size < at + sizeof(uint64_t) ? 0 : le64_get(head->payload.data + at);
+}
+
+bool element_is_staged(const struct value *head, struct kv_slice suffix)
+{
+    if (suffix.size == 0) return false;
+    uint8_t tag = suffix.data[0] ^ element_generation(head->flags);
+    if (head->type == VALUE_STRING || (tag & ELEMENT_TAG_ODD) != 0) return true;
+    return head->type == VALUE_STREAM && tag == TAG_OF_GROUP && suffix.size > sizeof(uint64_t) &&
+           be64_get(suffix.data + 1) >= element_next_group(head);
+}
+
+bool element_suffix_for_backup(const struct value *head, struct kv_slice suffix, struct element_key *out)
+{
+    if (element_is_staged(head, suffix) || element_is_derived(suffix)) return false;
+    element_key_set(out, suffix);
+    if (suffix.size > 0) out->bytes[0] ^= element_generation(head->flags);
+    return true;
+}
+
+struct value element_head_for_backup(struct value head)
+{
+    if (head.type != VALUE_STRING) head.flags &= (uint8_t)~COLLECTION_FLAG_ODD;
+    head.payload.size -= head_tail(&head).size;
+    return head;
 }
 
 struct kv_slice element_safe_boundary(enum kv_key_kind kind, struct kv_slice encoded_key)

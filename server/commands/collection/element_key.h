@@ -2,6 +2,7 @@
 #define SERVER_ELEMENT_KEY_H
 #include "client/base/key.h"
 #include "storage/format/row_class.h"
+#include "storage/format/value.h"
 
 /* Keys of STORE_ELEMENTS rows:
  *
@@ -17,6 +18,11 @@ enum {
     ELEMENT_PREFIX_BYTES_MAX = KV_KEY_PREFIX_BYTES_MAX + ELEMENT_ANCHOR_BYTES + ELEMENT_DIGEST_BYTES,
     ELEMENT_NAME_BYTES = 256 /* a longer name is stored in a key as that many bytes and its digest */
 };
+
+/* The top bit of a tag is its generation. A flag of the head says which generation is the collection's. A large command
+ * stages rows where the head hides them: in the other generation, or under a group number that a stream has not given
+ * out yet. Such rows exist only while the key is locked (bulk/staging.h). */
+enum { ELEMENT_TAG_ODD = 0x80, COLLECTION_FLAG_ODD = 0x40 };
 
 struct element_key {
     struct kv_slice long_name; /* borrowed: the name at the end of the key, if it was shortened */
@@ -42,6 +48,19 @@ void element_key_add_name(struct element_key *k, struct kv_slice name); /* the l
 void element_key_successor(struct element_key *k);
 /* Makes it the least key above it. */
 void element_key_advance(struct element_key *k);
+
+static inline uint8_t element_generation(uint8_t head_flags)
+{
+    return (head_flags & COLLECTION_FLAG_ODD) != 0 ? ELEMENT_TAG_ODD : 0;
+}
+/* The number that the next consumer group of a stream gets. */
+uint64_t element_next_group(const struct value *head);
+/* Whether the head hides a row. `suffix` is the row's key from the tag on. */
+bool element_is_staged(const struct value *head, struct kv_slice suffix);
+
+/* Backups hold neither staged nor derived rows, and only the even generation. False: the row is left out. */
+bool element_suffix_for_backup(const struct value *head, struct kv_slice suffix, struct element_key *out);
+struct value element_head_for_backup(struct value head);
 
 /* The longest start of an encoded key that, as a boundary, separates no elements from their key. */
 struct kv_slice element_safe_boundary(enum kv_key_kind kind, struct kv_slice encoded_key);

@@ -35,7 +35,7 @@ static struct shape shape_of_part(enum group_part part)
 static struct shape shape_of(enum value_type type, struct kv_slice suffix)
 {
     if (suffix.size == 0) return unknown;
-    switch ((enum element_tag)suffix.data[0]) {
+    switch ((enum element_tag)(suffix.data[0] & ~ELEMENT_TAG_ODD)) {
     case TAG_MEMBER: return shape_of_member(type);
     case TAG_SCORE: return (struct shape){1 + WORD_BYTES, true, MEMBER_SCORE_BYTES, MEMBER_SCORE_BYTES};
     case TAG_TREE: return (struct shape){1 + WORD_BYTES, false, 0, SIZE_MAX};
@@ -43,6 +43,7 @@ static struct shape shape_of(enum value_type type, struct kv_slice suffix)
     case TAG_ENTRY: return (struct shape){1 + STREAM_ID_BYTES, false, 0, SIZE_MAX};
     case TAG_GROUP: return (struct shape){1, true, (size_t)GROUP_WORDS * WORD_BYTES, SIZE_MAX};
     case TAG_OF_GROUP: return suffix.size > PART_AT ? shape_of_part((enum group_part)suffix.data[PART_AT]) : unknown;
+    case TAG_RUN: break;
     }
     return unknown;
 }
@@ -65,7 +66,7 @@ bool element_is_well_formed(enum value_type type, struct kv_slice suffix, struct
 
 bool element_is_derived(struct kv_slice suffix)
 {
-    return suffix.size == 1 + WORD_BYTES && suffix.data[0] == TAG_TREE;
+    return suffix.size == 1 + WORD_BYTES && (suffix.data[0] & ~ELEMENT_TAG_ODD) == TAG_TREE;
 }
 
 struct kv_slice head_tail(const struct value *head)

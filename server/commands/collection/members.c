@@ -77,7 +77,7 @@ static void open_at(struct element_cursor *cursor, struct collection *c, uint32_
     element_key_add_u32(&cursor->from, hash);
 }
 
-static struct member member_of(struct element e)
+struct member member_of_element(struct element e)
 {
     struct kv_slice name = element_take_name(&e, HASH_BYTES);
     return (struct member){name, e.payload};
@@ -152,7 +152,7 @@ struct members members_all(struct collection *c)
     struct element_cursor cursor;
     open_at(&cursor, c, 0, c->head.count);
     for (struct element e; all.at != NULL && all.count < c->head.count && element_next(&cursor, &e);)
-        all.at[all.count++] = member_of(e);
+        all.at[all.count++] = member_of_element(e);
     if (all.count < c->head.count) element_missing(c);
     if (!exec_is_running(c->x)) return (struct members){0};
     if ((c->flags & COLLECTION_FLAG_LARGE) != 0 || all.count < 2) return all;
@@ -173,7 +173,7 @@ static bool sample_one(struct collection *c, struct member *out)
         while (left > 0 && element_next(&cursor, &e)) left--;
     }
     if (left > 0) return element_missing(c);
-    *out = member_of(e);
+    *out = member_of_element(e);
     return true;
 }
 
@@ -311,7 +311,7 @@ static uint32_t scan_page(struct scan *s, uint32_t hash)
         if (next != hash && (s->count <= 0 || bytes >= PAGE_BYTES)) return next;
         hash = next;
         bytes += e.subkey.size + e.payload.size;
-        scan_put(s, member_of(e));
+        scan_put(s, member_of_element(e));
     }
     return 0;
 }

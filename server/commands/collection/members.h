@@ -29,6 +29,7 @@ void member_weigh(struct collection *c, struct kv_slice name, struct kv_slice va
 struct kv_slice member_value(struct kv_slice payload); /* of a hash */
 double member_score(struct kv_slice payload);          /* of a sorted set */
 
+struct member member_of_element(struct element e); /* of a row with TAG_MEMBER */
 struct members members_all(struct collection *c);
 /* Random members: at most `count` distinct ones, or exactly -count that may repeat. */
 struct members members_random(struct collection *c, int64_t count);

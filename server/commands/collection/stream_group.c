@@ -92,14 +92,20 @@ void stream_group_save(const struct stream_group *g)
     put_words(g->c, &key, words, sizeof words / sizeof words[0], kv_slice(NULL, 0));
 }
 
+void stream_group_delete_parts(const struct stream_group *g)
+{
+    struct element_key key;
+    element_key_of(g->c, TAG_OF_GROUP, &key);
+    element_key_add_u64(&key, g->number);
+    delete_all_below(g->c, &key);
+}
+
 void stream_group_delete(const struct stream_group *g)
 {
     struct element_key key;
     group_key(g->c, g->name, &key);
     element_delete(g->c, &key);
-    element_key_of(g->c, TAG_OF_GROUP, &key);
-    element_key_add_u64(&key, g->number);
-    delete_all_below(g->c, &key);
+    stream_group_delete_parts(g);
     g->c->head.group_count--;
 }
 
@@ -167,7 +173,7 @@ static void consumer_decode(struct kv_slice name, struct kv_slice payload, struc
     out->pending_count = take_word(&payload);
 }
 
-static void consumer_save(const struct stream_group *g, const struct stream_consumer *consumer)
+void stream_consumer_save(const struct stream_group *g, const struct stream_consumer *consumer)
 {
     struct element_key key;
     const uint64_t words[] = {consumer->number, consumer->seen_ms, consumer->pending_count};
@@ -199,7 +205,7 @@ void stream_consumer_seen(struct stream_group *g, struct kv_slice name, uint64_t
         events_mark(g->c->x, &g->c->entry.key, EVENT_MARK_NEW_CONSUMER);
     }
     consumer.seen_ms = seen_ms;
-    consumer_save(g, &consumer);
+    stream_consumer_save(g, &consumer);
 }
 
 static void pending_key(const struct stream_group *g, struct stream_id id, struct element_key *out)
@@ -238,12 +244,17 @@ void stream_consumers_open(struct element_cursor *cursor, const struct stream_gr
     element_cursor_open(cursor, g->c, &start, false, 0);
 }
 
+void stream_consumer_of_element(struct element e, struct stream_consumer *out)
+{
+    struct kv_slice name = element_take_name(&e, CONSUMER_NAME_AT);
+    consumer_decode(name, e.payload, out);
+}
+
 bool stream_consumers_next(struct element_cursor *cursor, struct stream_consumer *out)
 {
     struct element e;
     if (!element_next(cursor, &e)) return false;
-    struct kv_slice name = element_take_name(&e, CONSUMER_NAME_AT);
-    consumer_decode(name, e.payload, out);
+    stream_consumer_of_element(e, out);
     return true;
 }
 
@@ -254,6 +265,11 @@ static void pending_decode(struct stream_id id, struct kv_slice payload, struct 
     *out = (struct stream_pending){.id = id, .delivered_ms = take_word(&payload)};
     out->deliveries = take_word(&payload);
     out->consumer = payload;
+}
+
+void stream_pending_of_element(struct element e, struct stream_pending *out)
+{
+    pending_decode(stream_id_of_subkey(e.subkey), e.payload, out);
 }
 
 bool stream_pending_get(const struct stream_group *g, struct stream_id id, struct stream_pending *out)
@@ -280,15 +296,31 @@ static void set_owned(struct stream_group *g, const struct stream_pending *p, bo
     if (is_owned) element_put(g->c, &key, kv_slice(NULL, 0), kv_slice(NULL, 0));
     else element_delete(g->c, &key);
     consumer.pending_count = is_owned ? consumer.pending_count + 1 : consumer.pending_count - 1;
-    consumer_save(g, &consumer);
+    stream_consumer_save(g, &consumer);
 }
 
-void stream_pending_put(struct stream_group *g, const struct stream_pending *p, const struct stream_pending *old)
+static void pending_save(const struct stream_group *g, const struct stream_pending *p)
 {
     struct element_key key;
     const uint64_t words[] = {p->delivered_ms, p->deliveries};
     pending_key(g, p->id, &key);
     put_words(g->c, &key, words, sizeof words / sizeof words[0], p->consumer);
+}
+
+void stream_pending_add(struct stream_group *g, const struct stream_pending *p, struct stream_consumer *consumer)
+{
+    struct element_key key;
+    pending_save(g, p);
+    owned_start(g, consumer, &key);
+    stream_id_add_to_key(&key, p->id);
+    element_put(g->c, &key, kv_slice(NULL, 0), kv_slice(NULL, 0));
+    consumer->pending_count++;
+    g->pending_count++;
+}
+
+void stream_pending_put(struct stream_group *g, const struct stream_pending *p, const struct stream_pending *old)
+{
+    pending_save(g, p);
     if (old != NULL && kv_slice_eq(old->consumer, p->consumer)) return;
     if (old != NULL) set_owned(g, old, false);
     else g->pending_count++;

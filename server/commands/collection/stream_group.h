@@ -41,6 +41,7 @@ bool stream_group_open(struct collection *c, struct kv_slice key, struct kv_slic
 bool stream_group_refuse_missing(struct exec *x, struct kv_slice key, struct kv_slice name); /* of XGROUP and XINFO */
 void stream_group_save(const struct stream_group *g);
 void stream_group_delete(const struct stream_group *g);
+void stream_group_delete_parts(const struct stream_group *g); /* its consumers and pending entries */
 void stream_groups_open(struct element_cursor *cursor, struct collection *c);
 bool stream_groups_next(struct element_cursor *cursor, struct stream_group *out);
 
@@ -53,6 +54,8 @@ bool stream_consumer_get(const struct stream_group *g, struct kv_slice name, str
 /* Creates the consumer if need be, and notes that it was seen now. */
 void stream_consumer_touch(struct stream_group *g, struct kv_slice name);
 void stream_consumer_seen(struct stream_group *g, struct kv_slice name, uint64_t seen_ms); /* or at that time */
+void stream_consumer_save(const struct stream_group *g, const struct stream_consumer *consumer);
+void stream_consumer_of_element(struct element e, struct stream_consumer *out);
 void stream_consumer_delete(struct stream_group *g, const struct stream_consumer *consumer);
 void stream_consumers_open(struct element_cursor *cursor, const struct stream_group *g);
 bool stream_consumers_next(struct element_cursor *cursor, struct stream_consumer *out);
@@ -60,6 +63,9 @@ bool stream_consumers_next(struct element_cursor *cursor, struct stream_consumer
 bool stream_pending_get(const struct stream_group *g, struct stream_id id, struct stream_pending *out);
 /* Makes the entry pending for p->consumer, which exists. `old`: as it is pending now; NULL: it is not. */
 void stream_pending_put(struct stream_group *g, const struct stream_pending *p, const struct stream_pending *old);
+/* The same for an entry that is not pending, without reading. The caller saves the consumer. */
+void stream_pending_add(struct stream_group *g, const struct stream_pending *p, struct stream_consumer *consumer);
+void stream_pending_of_element(struct element e, struct stream_pending *out);
 void stream_pending_delete(struct stream_group *g, const struct stream_pending *p);
 
 struct pending_cursor {

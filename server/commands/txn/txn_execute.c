@@ -261,6 +261,7 @@ static void run_commands(struct txn_execution *r)
     const struct kv_txn_body *t = &r->plan->body;
     struct exec *x = &r->x;
     if (has_flag(r, KV_TXN_BARE)) {
+        x->is_bare = kv_op_has(t->commands[0].op, KV_CMD_LARGE) && t->idempotency_key.size == 0;
         if (run_command(r, &t->commands[0]))
             r->result->reply = (struct kv_reply){.err = x->err, .version = x->read_version, .expire_ms = x->expire_ms};
         return;

@@ -13,6 +13,7 @@ enum {
 struct walk {
     struct element_key from, to; /* what is left to read */
     bool is_descending;
+    uint8_t generation;
     uint32_t rows_needed, rows_max;
     struct kv_slice end;           /* no row beyond it is needed; empty: none */
     size_t bytes_ahead, bytes_max; /* a row that is not needed must fit into the first; it stops at the second */
@@ -102,8 +103,8 @@ static bool put_range(struct exec *x, struct walk *w, struct kv_buf *changes)
 static void walk_tag(struct walk *w, enum element_tag tag)
 {
     w->to = w->from;
-    element_key_add_u8(&w->from, (uint8_t)tag);
-    element_key_add_u8(&w->to, (uint8_t)tag);
+    element_key_add_u8(&w->from, (uint8_t)tag | w->generation);
+    element_key_add_u8(&w->to, (uint8_t)tag | w->generation);
 }
 
 /* Narrows it to the rows that the type keeps in order, as its cursors do. False: the type has none. */
@@ -170,6 +171,7 @@ void txn_fetch_ahead(struct exec *x, struct kv_slice key, const struct value *he
         put_range(x, &w, changes);
         return;
     }
+    w.generation = element_generation(head->flags);
     struct walk ordered = w;
     bool has_ends = walk_ordered(&ordered, head->type, &h);
     if (is_small) {

@@ -1,6 +1,7 @@
 #include "client/base/endian.h"
 #include "client/base/mutant.h"
 #include "client/wire/txn.h"
+#include "server/commands/bulk/staging.h"
 #include "server/commands/collection/element_key.h"
 #include "server/commands/dedup.h"
 #include "server/commands/events.h"
@@ -241,7 +242,9 @@ void exec_txabort(struct exec *x, const struct kv_slice *a, uint32_t n)
     if (!begin(&p, x, a)) return;
     for (struct txn_item item; next(&p, &item);) {
         if (!lock_get_own(&p, item.key, &lock)) continue;
-        if (!txn_lock_is_committed(&lock)) lock_delete(x, item.key); /* (1) */
+        if (txn_lock_is_committed(&lock)) continue; /* (1) */
+        if ((lock.step.flags & TXN_STEP_STAGED) != 0) staging_abort(x, item.key);
+        lock_delete(x, item.key);
     }
 }
 

@@ -17,6 +17,7 @@
  *   TXREAD                                     read: returns live rows, and a token that every write changes
  *   TXFETCH     txn_wants                      read: returns elements; KV_NOT_FOUND if the key's lock is lost, and
  *                                              without a lock KV_CONFLICT if the key has changed since TXREAD
+ *   TXSTAGE     element rows                   writes rows that the key's head hides, and makes the lock a long one
  *
  * Every step may be repeated or arrive late. Fields are varints and length-prefixed bytes, in a fixed order. */
 static inline bool txn_is_step(enum kv_op op)
@@ -37,16 +38,22 @@ struct txn_id {
 bool txn_id_eq(const struct txn_id *a, const struct txn_id *b);
 
 enum txn_step_flag {
-    TXN_STEP_ADDS_DATA = 1, /* TXLOCK: refuse it on a full disk */
-    TXN_STEP_RENEW = 2,     /* TXSTATUS: the coordinator is alive */
-    TXN_STEP_NO_ROWS = 4,   /* TXREAD: tokens only */
-    TXN_STEP_COMMITTED = 8, /* in a row: it is the commit record */
-    TXN_STEP_NO_WAIT = 16,  /* TXLOCK out of key order: KV_CONFLICT rather than wait for another transaction */
+    TXN_STEP_ENDS = 0x1000,     /* TXSTAGE, and in a row: the commit may follow, so reads wait for this long lock */
+    TXN_STEP_STAGED = 0x2000,   /* in a row: the key has staged rows (bulk/staging.h) */
+    TXN_STEP_LONG = 0x4000,     /* in a row: a large command holds it */
+    TXN_STEP_RESERVES = 0x8000, /* in a row: no write of the partition goes on until its coordinator has come */
+    TXN_STEP_ADDS_DATA = 1,     /* TXLOCK: refuse it on a full disk */
+    TXN_STEP_RENEW = 2,         /* TXSTATUS: the coordinator is alive */
+    TXN_STEP_NO_ROWS = 4,       /* TXREAD: tokens only */
+    TXN_STEP_COMMITTED = 8,     /* in a row: it is the commit record */
+    TXN_STEP_NO_WAIT = 16,      /* TXLOCK out of key order: KV_CONFLICT rather than wait for another transaction */
     /* TXLOCK, TXREAD (level 3): pass over the keys that are locked, and in a TXLOCK those whose item has a grant.
      * Their answers have a zero grant and no rows. */
     TXN_STEP_TRY = 64,
     TXN_STEP_REHEARSAL = 32 /* TXFETCH, never sent: check neither locks nor versions */
 };
+/* From here on the flags of a TXSTAGE, and of a long lock, hold kv_request.stream. Later writes of it wait. */
+enum { TXN_STEP_STREAM_SHIFT = 24 };
 
 /* A primary that is no user's key: the first bytes of one, a zero byte, and nonce[0] in little-endian order. */
 enum { TXN_PRIMARY_SUFFIX_BYTES = 9 };

@@ -1,6 +1,6 @@
 #include "client/base/hash.h"
 #include "client/base/map.h"
-#include "server/commands/collection/collection.h"
+#include "server/commands/bulk/chunked.h"
 
 /* Commands on keys as such: count, delete, rename, copy, look inside. */
 
@@ -62,10 +62,12 @@ void exec_type(struct exec *x, const struct kv_slice *a, uint32_t n)
 }
 
 /* Replaces whatever `to` holds with the value and deadline of `from`. */
-static bool copy_value(struct exec *x, const struct exec_entry *from, const struct kv_key *to)
+static bool copy_value(struct exec *x, const struct kv_slice keys[2], const struct exec_entry *from,
+                       const struct kv_key *to)
 {
-    if (from->value.type != VALUE_STRING) return collection_copy(x, from, to);
-    return exec_put(x, to, from->value.payload, from->value.flags, from->value.expire_ms);
+    if (from->value.type == VALUE_STRING)
+        return exec_put(x, to, from->value.payload, from->value.flags, from->value.expire_ms);
+    return chunks_divide(x) ? chunked_copy(x, keys[0], keys[1]) : collection_copy(x, from, to);
 }
 
 /* Value and deadline move; the version of the new key is that of this entry. */
@@ -87,7 +89,7 @@ static void rename_key(struct exec *x, const struct kv_slice *a, bool is_new_onl
         exec_reply_ok(x);
         if (is_same) return;
     }
-    if (exec_delete(x, &from.key)) copy_value(x, &from, &target);
+    if (exec_delete(x, &from.key)) copy_value(x, a, &from, &target);
 }
 
 void exec_rename(struct exec *x, const struct kv_slice *a, uint32_t n)
@@ -135,7 +137,7 @@ void exec_copy(struct exec *x, const struct kv_slice *a, uint32_t n)
     if (!exec_key(x, a[1], &target) || !exec_load(x, a[0], &from) || !exec_load(x, a[1], &to))
         return;
     bool is_copied = from.live && (is_replacing || !to.live);
-    if (is_copied && !copy_value(x, &from, &to.key)) return;
+    if (is_copied && !copy_value(x, a, &from, &to.key)) return;
     resp_put_integer(x->reply, is_copied);
 }
 

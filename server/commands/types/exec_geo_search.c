@@ -1,5 +1,6 @@
 #include <stdlib.h>
 
+#include "server/commands/bulk/chunked.h"
 #include "server/commands/collection/collection_args.h"
 #include "server/commands/collection/zset.h"
 #include "server/commands/types/exec_geo.h"
@@ -220,10 +221,59 @@ static void store(const struct search *s, struct places found)
     collection_save(&target);
 }
 
+struct chunked_search {
+    struct zset_walk walk;
+    struct sorter sorter;
+    uint32_t range; /* the next to open */
+    uint64_t found;
+    bool is_walking;
+};
+
+/* Without an order, or with one that leaves no place out, a place is stored when it is found. */
+static void find_in_chunks(struct search *s, struct chunked_search *p, struct collection *target, bool sorts)
+{
+    struct exec *x = s->source.x;
+    struct geo_range ranges[GEO_RANGES_MAX];
+    uint32_t range_count = s->source.exists ? geo_ranges(&s->shape, ranges) : 0;
+    while (chunks_go_on(x) && (p->is_walking || p->range < range_count)) {
+        struct member m;
+        double distance_m;
+        if (s->takes_any && p->found == (uint64_t)s->count) return;
+        if (!p->is_walking) {
+            struct geo_range r = ranges[p->range++];
+            zset_walk_open(&p->walk, &s->source, zset_sortable(r.low), zset_sortable(r.high) - 1, false);
+        }
+        p->is_walking = true;
+        if (!zset_walk_next(x, &p->walk, &m)) {
+            p->is_walking = !chunks_go_on(x);
+        } else if (geo_contains(&s->shape, geo_point_of(member_score(m.payload)), &distance_m)) {
+            double score = s->stores_distance ? distance_m / s->shape.unit_m : member_score(m.payload);
+            struct sort_record record = {zset_sortable(distance_m), p->found++, score, m.name};
+            if (sorts) sorter_add(&p->sorter, target, record, s->order == FARTHEST_FIRST);
+            else zset_put(target, m.name, score, NULL);
+        }
+    }
+}
+
+static void store_in_chunks(struct search *s)
+{
+    struct exec *x = s->source.x;
+    struct collection target;
+    struct chunked_search *p = chunks_state(x, sizeof *p);
+    bool sorts = s->count > 0 && !s->takes_any;
+    if (p == NULL || !chunks_target_open(x, *s->target, VALUE_ZSET, &target)) return;
+    find_in_chunks(s, p, &target, sorts);
+    for (struct sort_record r; sorts && target.head.count < (uint64_t)s->count && sorter_next(&p->sorter, &target, &r);)
+        zset_put(&target, r.name, r.score, NULL);
+    sorter_end(&p->sorter, &target);
+    chunks_target_store(&target);
+}
+
 static void run(struct search *s, const struct kv_slice *options, uint32_t option_count)
 {
     if (!parse_options(s, options, option_count)) return;
-    if (s->target != NULL) store(s, find(s));
+    if (s->target != NULL && chunks_divide(s->source.x)) store_in_chunks(s);
+    else if (s->target != NULL) store(s, find(s));
     else reply(s, find(s));
 }
 

@@ -1,5 +1,6 @@
 #include <stdlib.h>
 
+#include "server/commands/bulk/chunked.h"
 #include "server/commands/collection/collection_args.h"
 #include "server/commands/collection/list.h"
 
@@ -307,6 +308,10 @@ void exec_linsert(struct exec *x, const struct kv_slice *a, uint32_t n)
     uint64_t index;
     bool is_after;
     if (!args_choice(x, a[1], "BEFORE", "AFTER", &is_after) || !collection_open(x, a[0], VALUE_LIST, &c)) return;
+    if (c.exists && chunks_divide(x)) {
+        chunked_list_insert(&c, a[0], a[2], is_after, a[3]);
+        return;
+    }
     search_begin(&s, &c, a[2], false, UINT64_MAX);
     if (!search_next(&s, &index)) {
         resp_put_integer(x->reply, c.exists ? -1 : 0);
@@ -343,6 +348,10 @@ void exec_lrem(struct exec *x, const struct kv_slice *a, uint32_t n)
     int64_t count;
     if (!exec_integer(x, a[1], &count) || !collection_open(x, a[0], VALUE_LIST, &c)) return;
     uint64_t wanted = count < 0 ? -(uint64_t)count : (uint64_t)count, removed = 0, low = UINT64_MAX, high = 0;
+    if (c.exists && chunks_divide(x)) {
+        chunked_list_remove(&c, a[0], a[2], count == 0 ? UINT64_MAX : wanted, count < 0);
+        return;
+    }
     search_begin(&s, &c, a[2], count < 0, UINT64_MAX);
     for (uint64_t index; (count == 0 || removed < wanted) && search_next(&s, &index); removed++) {
         if (index < low) low = index;

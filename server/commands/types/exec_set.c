@@ -1,3 +1,4 @@
+#include "server/commands/bulk/chunked.h"
 #include "server/commands/collection/collection_args.h"
 #include "server/commands/collection/members.h"
 
@@ -193,18 +194,39 @@ static void reply_result(struct exec *x, const struct kv_slice *a, uint32_t n, s
     reply_set(x, result);
 }
 
+static void put_distinct(struct collection *c, struct kv_slice name)
+{
+    struct element_key key;
+    member_key(c, name, &key);
+    put_new(c, &key, name);
+}
+
+static void store_in_chunks(struct exec *x, struct kv_slice key, struct sets sets, set_operation *operation)
+{
+    struct collection target;
+    struct member_merge *merge = member_merge_begin(x, sets.count);
+    for (uint32_t i = 0; i < sets.count; i++) member_merge_add(merge, &sets.at[i], i);
+    if (!chunks_target_open(x, key, VALUE_SET, &target)) return;
+    for (struct merged_member m; member_merge_next(x, merge, &m);) {
+        bool is_only_in_first = m.count == 1 && m.at[0].source == 0;
+        if (operation == unite || (operation == intersect ? m.count == sets.count : is_only_in_first))
+            put_distinct(&target, m.name);
+    }
+    chunks_target_store(&target);
+}
+
 static void store_result(struct exec *x, const struct kv_slice *a, uint32_t n, set_operation *operation)
 {
     struct sets sets;
     struct collection target;
     if (!sets_open(x, a + 1, n - 1, &sets)) return;
+    if (chunks_divide(x)) {
+        store_in_chunks(x, a[0], sets, operation);
+        return;
+    }
     struct members result = operation(x, sets);
     if (!collection_replace(x, a[0], VALUE_SET, &target)) return;
-    for (size_t i = 0; i < result.count && exec_is_running(x); i++) {
-        struct element_key key;
-        member_key(&target, result.at[i].name, &key);
-        put_new(&target, &key, result.at[i].name);
-    }
+    for (size_t i = 0; i < result.count && exec_is_running(x); i++) put_distinct(&target, result.at[i].name);
     resp_put_integer(x->reply, (int64_t)result.count);
     collection_save(&target);
 }

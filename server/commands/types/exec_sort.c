@@ -1,5 +1,6 @@
 #include <stdlib.h>
 
+#include "server/commands/bulk/chunked.h"
 #include "server/commands/collection/collection_args.h"
 #include "server/commands/collection/list.h"
 #include "server/commands/collection/zset.h"
@@ -152,6 +153,56 @@ static struct members sorted(struct collection *c, const struct sort_options *o)
                             (size_t)o->limit < all.count - first ? (size_t)o->limit : all.count - first};
 }
 
+/* ---- in chunks ---- */
+
+struct chunked_sort {
+    struct chunk_reader *source;
+    struct sorter sorter;
+    uint64_t read, taken;
+};
+
+static bool has_patterns(const struct sort_options *o)
+{
+    for (uint32_t i = 0; i < o->get_count; i++)
+        if (has_star(o->gets[i])) return true;
+    return o->by != NULL && has_star(*o->by);
+}
+
+static bool record_of(struct collection *c, const struct sort_options *o, struct element e, uint64_t position,
+                      struct sort_record *out)
+{
+    struct member m = c->type == VALUE_LIST ? (struct member){.name = e.payload} : member_of_element(e);
+    double number = 0;
+    if (o->keeps_order && c->type == VALUE_ZSET) number = member_score(m.payload);
+    if (!o->keeps_order && !o->is_alphabetic && !args_parse_double(m.name, false, &number))
+        return args_refuse(c->x, "One or more scores can't be converted into double");
+    *out = (struct sort_record){.key = zset_sortable(number), .name = m.name};
+    if (o->keeps_order && c->type == VALUE_LIST) out->tie = position;
+    return true;
+}
+
+static void store_in_chunks(struct collection *source, const struct sort_options *o)
+{
+    struct exec *x = source->x;
+    struct collection target;
+    struct sort_record r;
+    struct chunked_sort *p = chunks_state(x, sizeof *p);
+    if (p == NULL || !chunks_expect(x, source->head.count * o->get_count)) return;
+    if (p->source == NULL)
+        p->source = chunk_reader_of_tag(source, source->type == VALUE_LIST ? TAG_POSITION : TAG_MEMBER);
+    if (!chunks_target_open(x, *o->target, VALUE_LIST, &target)) return;
+    for (struct element e; chunk_reader_next(x, p->source, &e) && record_of(source, o, e, p->read++, &r);)
+        sorter_add(&p->sorter, &target, r, o->is_descending);
+    uint64_t first = o->offset < 0 ? 0 : (uint64_t)o->offset;
+    while ((p->taken < first || p->taken - first < (uint64_t)o->limit) && sorter_next(&p->sorter, &target, &r)) {
+        if (p->taken++ < first) continue;
+        for (uint32_t i = 0; i < o->get_count && chunks_fit(x); i++)
+            list_push(&target, true, look_up(x, o->gets[i], r.name));
+    }
+    sorter_end(&p->sorter, &target);
+    chunks_target_store(&target);
+}
+
 void exec_sort(struct exec *x, const struct kv_slice *a, uint32_t n)
 {
     struct sort_options o;
@@ -159,6 +210,10 @@ void exec_sort(struct exec *x, const struct kv_slice *a, uint32_t n)
     if (!parse_options(x, a + 1, n - 1, &o) || !collection_open_any(x, a[0], VALUE_LIST, &source)) return;
     if (source.type != VALUE_LIST && source.type != VALUE_SET && source.type != VALUE_ZSET) {
         exec_refuse_type(x);
+        return;
+    }
+    if (o.target != NULL && !has_patterns(&o) && chunks_divide(x)) {
+        store_in_chunks(&source, &o);
         return;
     }
     struct members result = sorted(&source, &o);

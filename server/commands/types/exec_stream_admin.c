@@ -1,5 +1,6 @@
 #include <strings.h>
 
+#include "server/commands/bulk/chunked.h"
 #include "server/commands/collection/collection_args.h"
 #include "server/commands/collection/stream_group.h"
 
@@ -132,6 +133,12 @@ static void consumer_delete(struct exec *x, const struct kv_slice *a, uint32_t n
     bool exists = stream_consumer_get(&g, a[3], &consumer);
     resp_put_integer(x->reply, (int64_t)consumer.pending_count);
     if (!exists) return;
+    if (chunks_divide(x)) {
+        struct group_rewrite *r = chunks_state(x, sizeof *r);
+        struct group_change change = {.kind = GROUP_DELETE_CONSUMER, .consumer = a[3]};
+        if (r != NULL && group_rewrite_run(r, &g, &change)) group_rewrite_commit(r, &g);
+        return;
+    }
     stream_consumer_delete(&g, &consumer);
     stream_group_save(&g);
     collection_save(&c);

@@ -1,3 +1,4 @@
+#include "server/commands/bulk/chunked.h"
 #include "server/commands/collection/collection_args.h"
 #include "server/commands/collection/stream_group.h"
 
@@ -16,6 +17,7 @@ struct source {
     struct stream_id after;
     bool wants_new;  /* ">" */
     bool wants_last; /* "+" */
+    bool is_repeated;
 };
 
 static bool parse_timeout(struct exec *x, struct kv_slice text)
@@ -86,10 +88,11 @@ static bool open_source(struct exec *x, const struct read_options *o, struct sou
     s->c = NULL;
     for (uint32_t i = 0; o->has_group && i < at && s->c == NULL && collection_work(x); i++)
         if (kv_slice_eq(o->keys[i], o->keys[at])) s->c = sources[i].c;
+    s->is_repeated = s->c != NULL;
     if (s->c == NULL) {
         s->c = collection_alloc(x, 1, sizeof *s->c);
         if (s->c == NULL || !collection_open(x, o->keys[at], VALUE_STREAM, s->c)) return false;
-        if (o->has_group) collection_read_own_writes(s->c);
+        if (o->has_group && x->chunks == NULL) collection_read_own_writes(s->c);
     }
     if (o->has_group && !stream_group_open(s->c, o->keys[at], o->group, " in XREADGROUP with GROUP option", &g))
         return false;
@@ -162,6 +165,52 @@ static bool serve(const struct source *s, const struct read_options *o)
     return true;
 }
 
+struct chunked_read {
+    uint32_t at, served;
+    size_t key_start, entries_start; /* in the reply, of the stream `at`; equal: it has not begun */
+    struct group_rewrite rewrites[];
+};
+
+/* False: it goes on in the next chunk. */
+static bool serve_in_chunks(struct chunked_read *p, const struct source *s, const struct read_options *o)
+{
+    struct exec *x = s->c->x;
+    struct stream_group g;
+    struct group_rewrite *r = &p->rewrites[p->at];
+    struct group_change change = {.kind = s->wants_new ? GROUP_DELIVER_NEW : GROUP_DELIVER_AGAIN,
+                                  .consumer = o->consumer,
+                                  .after = s->after,
+                                  .count_max = o->count == 0 ? UINT64_MAX : (uint64_t)o->count,
+                                  .skips_ack = o->skips_ack,
+                                  .is_first = p->served == 0};
+    if (p->key_start == p->entries_start) {
+        p->key_start = x->reply->size;
+        resp_put_bulk(x->reply, o->keys[p->at]);
+        p->entries_start = x->reply->size;
+    }
+    if (!stream_group_get(s->c, o->group, &g) || !group_rewrite_run(r, &g, &change)) return false;
+    if (r->is_changed) exec_reply_header(x, p->entries_start, RESP_SHAPE_ARRAY, r->delivered);
+    else x->reply->size = p->key_start;
+    p->served += r->is_changed;
+    p->key_start = p->entries_start;
+    return true;
+}
+
+static void read_in_chunks(struct exec *x, const struct source *sources, const struct read_options *o)
+{
+    struct chunked_read *p = chunks_state(x, sizeof *p + o->key_count * sizeof p->rewrites[0]);
+    if (p == NULL) return;
+    x->chunks->keeps_reply = true;
+    for (; p->at < o->key_count; p->at++)
+        if (!serve_in_chunks(p, &sources[p->at], o)) return;
+    for (uint32_t i = 0; i < o->key_count; i++) {
+        struct stream_group g;
+        if (stream_group_get(sources[i].c, o->group, &g)) group_rewrite_commit(&p->rewrites[i], &g);
+    }
+    if (p->served == 0) resp_put_null_array(x->reply);
+    else exec_reply_header(x, 0, RESP_SHAPE_PAIRED_MAP, p->served);
+}
+
 void exec_xread(struct exec *x, const struct kv_slice *a, uint32_t n)
 {
     struct read_options o;
@@ -169,6 +218,11 @@ void exec_xread(struct exec *x, const struct kv_slice *a, uint32_t n)
     struct source *sources = collection_alloc(x, o.key_count, sizeof *sources);
     for (uint32_t i = 0; i < o.key_count; i++)
         if (sources == NULL || !open_source(x, &o, sources, i)) return;
+    bool is_divisible = o.has_group;
+    for (uint32_t i = 0; i < o.key_count; i++) is_divisible = is_divisible && !sources[i].is_repeated;
+    if (is_divisible && chunks_divide(x)) read_in_chunks(x, sources, &o);
+    else if (x->chunks != NULL) x->failed = TXN_NOT_FETCHED;
+    if (x->chunks != NULL) return;
     size_t start = x->reply->size, served = 0;
     for (uint32_t i = 0; i < o.key_count && exec_is_running(x); i++) {
         size_t before = x->reply->size;

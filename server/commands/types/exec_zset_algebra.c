@@ -1,6 +1,7 @@
 #include <math.h>
 #include <stdlib.h>
 
+#include "server/commands/bulk/chunked.h"
 #include "server/commands/collection/collection_args.h"
 #include "server/commands/collection/zset.h"
 
@@ -181,6 +182,30 @@ static void store(struct algebra *z, struct kv_slice key)
     collection_save(&target);
 }
 
+static double merged_score(const struct algebra *z, const struct merged_member *m)
+{
+    double score = zero_if_nan(weighted(&z->sources[m->at[0].source], m->at[0].payload));
+    for (uint32_t i = 1; i < m->count; i++) {
+        double next = weighted(&z->sources[m->at[i].source], m->at[i].payload);
+        score = combine(z->aggregate, score, z->operation == UNION ? zero_if_nan(next) : next);
+    }
+    return score;
+}
+
+static void store_in_chunks(struct algebra *z, struct kv_slice key)
+{
+    struct collection target;
+    struct member_merge *merge = member_merge_begin(z->x, z->source_count);
+    for (uint32_t i = 0; i < z->source_count; i++) member_merge_add(merge, &z->sources[i].c, i);
+    if (!chunks_target_open(z->x, key, VALUE_ZSET, &target)) return;
+    for (struct merged_member m; member_merge_next(z->x, merge, &m);) {
+        bool is_only_in_first = m.count == 1 && m.at[0].source == 0;
+        if (z->operation == UNION || (z->operation == INTERSECTION ? m.count == z->source_count : is_only_in_first))
+            zset_put(&target, m.name, merged_score(z, &m), NULL);
+    }
+    chunks_target_store(&target);
+}
+
 static void run(struct algebra z, const struct kv_slice *a, uint32_t n)
 {
     uint32_t at = z.output == OUTPUT_STORE;
@@ -189,6 +214,10 @@ static void run(struct algebra z, const struct kv_slice *a, uint32_t n)
     if (!parse_options(&z, a + at, n - at)) return;
     /* The smallest first is faster, and it is the order in which Redis adds scores. */
     if (z.operation != DIFFERENCE) qsort(z.sources, z.source_count, sizeof *z.sources, size_order);
+    if (z.output == OUTPUT_STORE && chunks_divide(z.x)) {
+        store_in_chunks(&z, a[0]);
+        return;
+    }
     if (z.operation == UNION) unite(&z);
     else filter(&z);
     if (z.result == NULL) return;

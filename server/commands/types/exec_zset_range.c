@@ -1,3 +1,4 @@
+#include "server/commands/bulk/chunked.h"
 #include "server/commands/collection/collection_args.h"
 #include "server/commands/collection/zset.h"
 
@@ -199,11 +200,33 @@ void exec_zrevrangebylex(struct exec *x, const struct kv_slice *a, uint32_t n)
     reply_range(x, a, n, (struct range){.kind = BY_NAME, .direction = REVERSE});
 }
 
+static bool has_name(const void *range, struct kv_slice name)
+{
+    const struct range *r = range;
+    return is_inside(&r->min, name, 1) && is_inside(&r->max, name, -1);
+}
+
+static struct zset_selection selection_of(const struct collection *c, const struct range *r)
+{
+    struct zset_selection s = {.high = UINT64_MAX, .is_descending = r->direction == REVERSE, .context = r};
+    struct index_range taken = {(uint64_t)r->offset, r->offset < 0 ? 0 : (uint64_t)r->limit};
+    if (r->kind == BY_RANK) taken = args_index_range(r->start, r->stop, c->head.count);
+    if (r->kind == BY_SCORE) s.low = r->low, s.high = r->high;
+    if (r->kind == BY_NAME) s.has_name = has_name;
+    s.skipped = taken.first;
+    s.count_max = taken.count;
+    return s;
+}
+
 void exec_zrangestore(struct exec *x, const struct kv_slice *a, uint32_t n)
 {
     struct collection source, target;
     struct range r = {.kind = BY_OPTION, .direction = DIRECTION_BY_OPTION};
     if (!parse_range(x, a + 2, n - 2, true, &r) || !collection_open(x, a[1], VALUE_ZSET, &source)) return;
+    if (chunks_divide(x)) {
+        chunked_zset_store(&source, a[0], selection_of(&source, &r));
+        return;
+    }
     struct members found = range_read(&source, &r);
     if (!collection_replace(x, a[0], VALUE_ZSET, &target)) return;
     for (size_t i = 0; i < found.count && exec_is_running(x); i++)
@@ -253,6 +276,10 @@ static void remove_range(struct exec *x, const struct kv_slice *a, uint32_t n, e
     if (c.exists && covers_all(&c, &r)) {
         resp_put_integer(x->reply, (int64_t)c.head.count);
         collection_delete(&c);
+        return;
+    }
+    if (c.exists && chunks_divide(x)) {
+        chunked_zset_remove(&c, a[0], selection_of(&c, &r));
         return;
     }
     struct members found = range_read(&c, &r);

@@ -1,0 +1,423 @@
+#include "server/bulk/bulk.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+
+#include "client/wire/resp.h"
+#include "server/cluster/keyspaces.h"
+#include "server/commands/bulk/chunks.h"
+#include "server/commands/bulk/staging.h"
+#include "server/core/feature.h"
+#include "server/pubsub/changes.h"
+#include "server/txn/driver.h"
+
+/* The coordinator of one large command. Like that of a transaction it keeps nothing durable, and txn/recovery.c
+ * finishes its work if it dies.
+ *
+ *                      .-----------------------.
+ *                      v                       |
+ *   LOCK -> STAGE -> run a chunk -> STAGE -> FETCH
+ *                      |
+ *                      '-> STAGE -> COMMIT -> reply -> RESOLVE -> FORGET        before COMMIT, any failure -> ABORT
+ *
+ * The first STAGE has no rows: it makes the locks long ones, which reads pass, and ends a reservation. The last has none
+ * either: it makes reads wait again (commands/bulk/staging.h).
+ * It does not start again after an abort, since writes that were pipelined behind it may have gone on by then. */
+enum {
+    TTL_MS = 3000,
+    STEP_MS = 10000,     /* for a request without a deadline of its own; a STAGE may wait for a checkpoint */
+    GRACE_MS = 200,      /* the request outlives its steps, whose errors say more than its own timeout */
+    FETCHES_IN_A_ROW = 4 /* a local FETCH is answered at once, so after so many the event loop gets a turn */
+};
+
+struct bulk {
+    struct txn_driver driver;
+    struct request *request; /* NULL: it has ended. The plan's command must not be used then */
+    struct txn_plan plan;
+    struct chunks chunks;
+    struct kv_buf refusal; /* the reply of the ordinary path */
+    struct exec_events events;
+    uint8_t sequence_sub[STORE_SUB_BYTES];
+    bool has_sequence, is_evicted;
+    uint32_t value_bytes_max;
+    uint32_t done_count; /* keys locked so far; after the commit, keys resolved by it */
+    uint32_t fetch_count, chunk_count;
+    uint64_t latest_ms, clock_ms; /* of the partitions' clocks; the same when they were locked, at which it runs */
+    uint64_t started_ns;
+    uint64_t deadline_ns; /* of the whole command */
+    struct budget_account account;
+};
+
+static struct bulk *bulk_of(struct txn_driver *d)
+{
+    return container_of(d, struct bulk, driver);
+}
+
+static const struct kv_key_rule *rule_of(struct worker *w, uint32_t keyspace)
+{
+    if (keyspace == KV_KEYSPACE_DEFAULT) return &kv_key_rule_default;
+    const struct kv_keyspace *k = keyspaces_find(w, keyspace);
+    return k == NULL ? NULL : &k->rule;
+}
+
+static const uint8_t *sequence_of(const struct bulk *b)
+{
+    return b->has_sequence ? b->sequence_sub : NULL;
+}
+
+/* ---- the client's request ---- */
+
+static struct request *detach(struct bulk *b)
+{
+    struct request *r = b->request;
+    b->request = NULL;
+    r->children = NULL;
+    r->state = REQUEST_NEW;
+    return r;
+}
+
+static void abandon(struct request *r)
+{
+    struct bulk *b = r->children;
+    if (b->driver.phase == TXN_COMMIT) r->maybe = true;
+    (void)detach(b);
+}
+
+static void reply_value(struct bulk *b, struct kv_reply reply)
+{
+    if (b->request == NULL) return;
+    reply.applied = KV_APPLIED_YES;
+    reply.phase = KV_PHASE_APPLY;
+    reply.node = b->driver.w->node_id;
+    request_finish(detach(b), &reply);
+}
+
+static void reply_failure(struct bulk *b, enum kv_err err, const char *why)
+{
+    const struct txn_driver *d = &b->driver;
+    if (b->request == NULL) return;
+    struct request *r = detach(b);
+    struct kv_reply reply = {.err = err, .phase = r->phase, .detail = why == NULL ? kv_slice(NULL, 0) : kv_str(why)};
+    if (why == NULL && d->failure.err == err) reply = d->failure;
+    if (err == KV_TOO_BIG && !r->maybe) reply.value = kv_buf_slice(&b->refusal);
+    reply.applied = r->maybe ? KV_APPLIED_MAYBE : KV_APPLIED_NO;
+    reply.node = d->w->node_id;
+    request_finish(r, &reply);
+}
+
+static void evict(struct budget_account *a, size_t bytes)
+{
+    struct bulk *b = container_of(a, struct bulk, account);
+    struct worker *w = b->driver.w;
+    b->is_evicted = true;
+    w->budget.transactions_refused++;
+    JOURNAL(w->journal, client, WARN, "transaction-evicted", "bytes=%zu limit=%" PRIu64 " reason=limit.client_memory",
+            bytes, w->budget.limit_bytes);
+}
+
+/* ---- phases ---- */
+
+static void begin(struct bulk *b, enum txn_phase phase, uint32_t first, uint32_t end)
+{
+    struct txn_driver *d = &b->driver;
+    uint64_t step_ns = d->w->config->resp_deadline > KV_MS(STEP_MS) ? d->w->config->resp_deadline : KV_MS(STEP_MS);
+    d->deadline_ns = worker_event_now_ns(d->w) + step_ns;
+    if (d->deadline_ns > b->deadline_ns) d->deadline_ns = b->deadline_ns;
+    b->request->deadline_ns = d->deadline_ns + KV_MS(GRACE_MS);
+    txn_driver_begin(d, phase, first, end);
+}
+
+static void release(struct bulk *b)
+{
+    for (uint32_t i = 0; i < b->driver.slot_count; i++) b->driver.slots[i].item.data = kv_slice(NULL, 0);
+    chunks_free(&b->chunks);
+    budget_charge(&b->driver.w->budget, &b->account, 0);
+}
+
+static void give_up(struct bulk *b, enum kv_err err, const char *why)
+{
+    reply_failure(b, err, why);
+    release(b);
+    txn_driver_begin_cleanup(&b->driver, TXN_ABORT, 0, b->driver.slot_count);
+}
+
+/* Sends the keys' data with a step, from the first key that has any to the last. False: none has. */
+static bool send_data(struct bulk *b, enum txn_phase phase)
+{
+    uint32_t first = UINT32_MAX, end = 0;
+    for (uint32_t i = 0; i < b->plan.key_count; i++) {
+        struct kv_slice data = b->driver.slots[i].item.data = kv_buf_slice(&b->chunks.keys[i].data);
+        if (data.size > 0 && first > i) first = i;
+        if (data.size > 0) end = i + 1;
+    }
+    if (phase == TXN_COMMIT) begin(b, phase, 0, 1); /* also without effects: it proves that the locks were still held */
+    else if (end > 0) begin(b, phase, first, end);
+    return end > 0;
+}
+
+static bool is_cut(const struct exec *x, struct kv_slice key)
+{
+    const struct txn_key *k = txn_plan_find(x->is_cut_context, key);
+    return k != NULL && k->is_cut;
+}
+
+static struct exec context_of(struct bulk *b)
+{
+    struct worker *w = b->driver.w;
+    return (struct exec){.rule = rule_of(w, b->driver.keyspace),
+                         .feature = feature_level(w),
+                         .clock_ms = b->clock_ms,
+                         .is_cut = is_cut,
+                         .is_cut_context = &b->plan,
+                         .reaches_all_keys = true,
+                         .value_bytes_max = b->value_bytes_max,
+                         .dedup_retention_ms = b->clock_ms, /* the partitions sent only what they retain */
+                         .events = changes_are_wanted(w, CHANGES_EVENTS) ? &b->events : NULL};
+}
+
+/* A STAGE of all keys, without rows. */
+static void mark_locks(struct bulk *b, uint32_t flags)
+{
+    struct txn_driver *d = &b->driver;
+    for (uint32_t i = 0; i < d->slot_count; i++) d->slots[i].item.data = kv_slice(NULL, 0);
+    d->header.flags |= flags;
+    begin(b, TXN_STAGE, 0, d->slot_count);
+}
+
+/* The command takes effect when its locks end, so what it has read must still be alive then. */
+static bool has_expired_key(struct bulk *b)
+{
+    struct exec_state *state = &b->chunks.rows.state;
+    for (uint32_t i = 0; i < b->plan.key_count; i++) {
+        const struct chunk_key *role = &b->chunks.keys[i];
+        struct kv_slice row;
+        struct value v;
+        if ((role->is_target && !role->is_source) || state->get(state, b->plan.keys[i].key, &row) != KV_OK) continue;
+        value_peek(row, &v);
+        if (v.expire_ms > b->plan.keys[i].clock_ms && v.expire_ms <= b->latest_ms) return true;
+    }
+    return false;
+}
+
+static void commit(struct bulk *b)
+{
+    struct budget *budget = &b->driver.w->budget;
+    if (has_expired_key(b)) {
+        give_up(b, KV_BUSY, "one of its keys expired while it ran");
+    } else if (b->is_evicted || !budget_may_pin(budget, &b->account)) {
+        give_up(b, KV_BUSY, "the node is over limit.client_memory");
+    } else {
+        budget_set_pinned(budget, &b->account, true);
+        (void)send_data(b, TXN_COMMIT);
+    }
+}
+
+/* Runs chunks until one needs a step. */
+static void run(struct bulk *b)
+{
+    struct txn_driver *d = &b->driver;
+    struct exec context = context_of(b);
+    if (context.rule == NULL) {
+        give_up(b, KV_NO_KEYSPACE, "it was dropped");
+        return;
+    }
+    b->chunks.record_ms = b->latest_ms;
+    enum chunks_outcome outcome = chunks_run(&b->chunks, &context, sequence_of(b));
+    budget_charge(&d->w->budget, &b->account, chunks_bytes(&b->chunks) + b->plan.memory.size);
+    if (b->is_evicted) {
+        give_up(b, KV_BUSY, "the node is over limit.client_memory");
+        return;
+    }
+    switch (outcome) {
+    case CHUNKS_DONE: mark_locks(b, TXN_STEP_ENDS); break;
+    case CHUNKS_UNDIVIDED: give_up(b, KV_TOO_BIG, "this form of the command cannot run in chunks"); break;
+    case CHUNKS_CORRUPT: give_up(b, KV_CORRUPT, "an element fails its checksum"); break;
+    case CHUNKS_NO_MEMORY: give_up(b, KV_BUSY, "out of memory"); break;
+    case CHUNKS_PAUSED:
+        if (send_data(b, TXN_STAGE)) {
+            b->chunk_count++;
+            b->fetch_count = 0;
+        } else {
+            begin(b, TXN_STAGE, 0, 0); /* ends at once */
+        }
+        break;
+    }
+}
+
+static void locked(struct bulk *b)
+{
+    b->clock_ms = b->latest_ms;
+    struct exec context = context_of(b);
+    struct kv_reply earlier = {0};
+    if (b->has_sequence && !MUTANT(bulk_retry_runs_again) &&
+        chunks_find_record(&b->chunks, &context, b->sequence_sub, &earlier)) {
+        reply_value(b, earlier);
+        give_up(b, KV_OK, NULL);
+    } else {
+        mark_locks(b, (uint32_t)b->request->body.stream << TXN_STEP_STREAM_SHIFT);
+    }
+}
+
+static void commit_ended(struct bulk *b, enum kv_err err)
+{
+    struct txn_driver *d = &b->driver;
+    if (err == KV_OK) {
+        JOURNAL(d->w->journal, client, INFO, "large-command", "command=%s chunks=%u ms=%" PRIu64,
+                kv_op_info(b->plan.body.commands[0].op)->name, b->chunk_count,
+                (worker_event_now_ns(d->w) - b->started_ns) / KV_MS(1));
+        reply_value(b, (struct kv_reply){.value = kv_buf_slice(&b->chunks.reply)});
+        kv_buf_free(&b->chunks.reply);
+        budget_charge(&d->w->budget, &b->account, chunks_bytes(&b->chunks));
+        if (b->done_count == d->slot_count) txn_driver_end(d); /* one partition, which keeps no record */
+        else txn_driver_begin_cleanup(d, TXN_RESOLVE, b->done_count, d->slot_count);
+    } else if (err == KV_NOT_FOUND) {
+        give_up(b, KV_BUSY, "it lost its locks");
+    } else { /* recovery decides from the primary's log */
+        if (b->request != NULL && d->is_in_doubt) b->request->maybe = true;
+        reply_failure(b, err, NULL);
+        txn_driver_end(d);
+    }
+}
+
+/* After LOCK, STAGE and FETCH. */
+static void go_on(struct bulk *b, enum kv_err err)
+{
+    struct txn_driver *d = &b->driver;
+    uint64_t now_ns = worker_event_now_ns(d->w);
+    bool has_time = now_ns + KV_MS(GRACE_MS) < b->deadline_ns;
+    if (b->request == NULL || request_is_orphan(b->request)) {
+        give_up(b, KV_CLOSED, "the connection is closing");
+    } else if (err == KV_BUSY && d->phase == TXN_LOCK && d->failure.phase == KV_PHASE_PROPOSE && has_time) {
+        begin(b, TXN_LOCK, b->done_count, d->slot_count);
+    } else if (err == KV_NOT_FOUND) {
+        give_up(b, KV_BUSY, "it lost its locks");
+    } else if (err != KV_OK) {
+        give_up(b, err == KV_IO ? KV_BUSY : err, NULL);
+    } else if (d->phase == TXN_LOCK) {
+        locked(b);
+    } else if ((d->header.flags & TXN_STEP_ENDS) != 0) {
+        commit(b);
+    } else if (b->fetch_count == FETCHES_IN_A_ROW) {
+        b->fetch_count = 0;
+        txn_driver_defer(d, now_ns + 1);
+    } else if (d->phase == TXN_STAGE && chunks_want(&b->chunks) && send_data(b, TXN_FETCH)) {
+        b->fetch_count++;
+    } else {
+        run(b);
+    }
+}
+
+static void phase_ended(struct txn_driver *d, enum kv_err err)
+{
+    if (d->phase == TXN_LOCK || d->phase == TXN_STAGE || d->phase == TXN_FETCH) go_on(bulk_of(d), err);
+    else if (d->phase == TXN_COMMIT) commit_ended(bulk_of(d), err);
+    else if (d->phase == TXN_RESOLVE && err == KV_OK) txn_driver_begin_cleanup(d, TXN_FORGET, 0, 1);
+    else txn_driver_end(d);
+}
+
+static enum kv_err take_lock(struct bulk *b, uint32_t i, struct txn_item item, uint64_t clock_ms)
+{
+    struct txn_driver *d = &b->driver;
+    struct txn_key *key = &b->plan.keys[i];
+    key->grant = d->slots[i].item.grant = item.grant;
+    key->clock_ms = clock_ms;
+    key->is_cut = item.is_cut;
+    if (i == 0 && d->header.id.grant.index == 0) d->header.id.grant = item.grant;
+    if (i == 0 && kv_version_cmp(d->header.id.grant, item.grant) != 0) return KV_NOT_FOUND; /* no longer reserved */
+    d->renews = true;
+    for (struct store_op op; txn_change_next(&item.data, &op);)
+        if (op.row.class != STORE_ELEMENTS && overlay_apply(&b->chunks.rows, &op) == NULL) return KV_IO;
+    return KV_OK;
+}
+
+static enum kv_err answered(struct txn_driver *d, uint32_t first, struct txn_answer answer, uint32_t partition)
+{
+    (void)partition;
+    struct bulk *b = bulk_of(d);
+    enum kv_err err = KV_OK;
+    b->done_count = first + answer.count;
+    if (d->phase != TXN_FETCH && answer.clock_ms > b->latest_ms) b->latest_ms = answer.clock_ms;
+    if (d->phase != TXN_LOCK && d->phase != TXN_FETCH) return KV_OK;
+    b->value_bytes_max = answer.value_bytes_max;
+    for (uint32_t i = first; i < first + answer.count && err == KV_OK; i++) {
+        struct txn_item item;
+        if (!txn_item_next(&answer.items, &item)) err = KV_MALFORMED;
+        else if (d->phase == TXN_LOCK) err = take_lock(b, i, item, answer.clock_ms);
+        else chunks_take(&b->chunks, i, item.data);
+    }
+    return err;
+}
+
+/* ---- beginning and end ---- */
+
+static void destroy(struct txn_driver *d)
+{
+    struct bulk *b = bulk_of(d);
+    release(b);
+    txn_plan_free(&b->plan);
+    kv_buf_free(&b->refusal);
+    events_release(&b->events);
+    free(d->slots);
+    free(b);
+}
+
+/* False: out of memory, or the command is no transaction of the keys that it names. */
+static bool prepare(struct bulk *b, const struct request *r, const struct kv_key_rule *rule)
+{
+    struct txn_driver *d = &b->driver;
+    const struct kv_txn_command command = {r->body.op, r->body.args, r->body.arg_count};
+    if (txn_plan_make(&b->plan, rule, &command) != KV_OK || b->plan.finds_keys) return false;
+    d->slots = calloc(b->plan.key_count, sizeof *d->slots);
+    if (d->slots == NULL || !chunks_init(&b->chunks, &b->plan, rule->kind)) return false;
+    b->chunks.reply_bytes_max = d->w->config->output_max - d->w->config->output_max / 16;
+    b->has_sequence = r->body.sequence != 0;
+    struct command sequence = {.sequence = r->body.sequence};
+    memcpy(sequence.client, r->body.client, sizeof sequence.client);
+    command_sub(&sequence, b->sequence_sub);
+    for (; d->slot_count < b->plan.key_count; d->slot_count++) {
+        struct txn_item *item = &d->slots[d->slot_count].item;
+        *item = (struct txn_item){.key = b->plan.keys[d->slot_count].key,
+                                  .needs_value = b->plan.keys[d->slot_count].needs_value};
+        if (b->has_sequence && kv_slice_eq(item->key, b->plan.first_key))
+            item->data = kv_slice(b->sequence_sub, sizeof b->sequence_sub);
+    }
+    return true;
+}
+
+bool bulk_take(struct request *r, const struct kv_reply *refusal)
+{
+    static const struct txn_driver_ops ops = {.answered = answered, .phase_ended = phase_ended, .destroy = destroy};
+    struct worker *w = r->w;
+    const struct kv_key_rule *rule = rule_of(w, r->body.keyspace);
+    if (!kv_op_has(r->body.op, KV_CMD_LARGE) || r->body.hops > 0 || r->is_bulk || r->deadline_ns == 0 || rule == NULL ||
+        feature_level(w) < 3 || keyspaces_is_ap(w, r->body.keyspace) || w->stopping)
+        return false;
+    r->is_bulk = true;
+    r->maybe = refusal->applied == KV_APPLIED_MAYBE;
+    if (!request_own(r)) return true;
+    struct bulk *b = calloc(1, sizeof *b);
+    if (b == NULL) return false;
+    struct txn_driver *d = &b->driver;
+    *d = (struct txn_driver){.ops = &ops, .w = w, .keyspace = r->body.keyspace, .roams = r->body.roams};
+    if (!prepare(b, r, rule)) {
+        destroy(d);
+        return false;
+    }
+    d->header =
+        (struct txn_step){.flags = b->plan.adds_data ? TXN_STEP_ADDS_DATA : 0, .node = w->node_id, .ttl_ms = TTL_MS};
+    d->header.id.nonce[0] = worker_random(w);
+    d->header.id.nonce[1] = worker_random(w);
+    if (refusal->version.index != 0) d->header.id = staging_reservation_id(d->slots[0].item.key, refusal->version);
+    kv_buf_append_slice(&b->refusal, refusal->value);
+    b->request = r;
+    b->account.evict = evict;
+    b->started_ns = worker_event_now_ns(w);
+    /* A repeated commit must still be remembered. */
+    b->deadline_ns = b->started_ns + KV_MS(KV_REPEAT_MS_MAX);
+    if (r->body.deadline_ms != 0 && r->deadline_ns < b->deadline_ns) b->deadline_ns = r->deadline_ns;
+    r->state = REQUEST_FANNED;
+    r->children = b;
+    r->abandon = abandon;
+    begin(b, TXN_LOCK, 0, d->slot_count);
+    return true;
+}

@@ -1,0 +1,85 @@
+#include "server/commands/bulk/chunked.h"
+#include "server/commands/collection/list.h"
+
+/* Commands that copy a collection row by row: as it is, or a list with a few elements more or less. */
+
+struct copy {
+    struct chunk_reader *reader;
+    uint64_t matched;
+};
+
+static struct chunk_reader *open_generation(struct collection *c)
+{
+    struct element_key start;
+    struct element_cursor cursor;
+    element_key_of(c, 0, &start);
+    element_cursor_open(&cursor, c, &start, false, 0);
+    element_key_of(c, ELEMENT_TAG_ODD - 1, &cursor.to);
+    cursor.is_opaque = true;
+    return chunk_reader_open(&cursor);
+}
+
+bool chunked_copy(struct exec *x, struct kv_slice from, struct kv_slice to)
+{
+    struct collection source, target;
+    struct copy *p = chunks_state(x, sizeof *p);
+    if (p == NULL || !collection_open_any(x, from, VALUE_SET, &source) || !chunks_expect(x, source.head.count) ||
+        !chunks_target_open(x, to, source.type, &target))
+        return false;
+    if (p->reader == NULL) p->reader = open_generation(&source);
+    for (struct element e; chunk_reader_next(x, p->reader, &e);) {
+        struct element_key key;
+        element_key_of(&target, e.subkey.data[-1] & (ELEMENT_TAG_ODD - 1), &key); /* the tag precedes the subkey */
+        element_key_add(&key, e.subkey);
+        element_put(&target, &key, e.payload, kv_slice(NULL, 0));
+    }
+    if (!chunks_target_close(&target)) return exec_is_running(x);
+    struct value head = source.entry.value;
+    head.flags = (uint8_t)((head.flags & ~COLLECTION_FLAG_ODD) | target.flags);
+    return exec_put_row(x, &target.entry.key, &head);
+}
+
+static struct copy *list_open(struct collection *list, struct kv_slice key, bool is_backward, struct collection *target)
+{
+    struct exec *x = list->x;
+    struct element_cursor cursor;
+    struct copy *p = chunks_state(x, sizeof *p);
+    if (p == NULL || !chunks_expect(x, list->head.count) || !chunks_target_open(x, key, VALUE_LIST, target))
+        return NULL;
+    list_cursor_open(&cursor, list, 0, list->head.count, is_backward);
+    if (p->reader == NULL) p->reader = chunk_reader_open(&cursor);
+    return p;
+}
+
+void chunked_list_remove(struct collection *list, struct kv_slice key, struct kv_slice value, uint64_t count_max,
+                         bool is_backward)
+{
+    struct collection target;
+    struct copy *p = list_open(list, key, is_backward, &target);
+    if (p == NULL) return;
+    for (struct element e; chunk_reader_next(list->x, p->reader, &e);) {
+        if (p->matched < count_max && kv_slice_eq(e.payload, value)) p->matched++;
+        else list_push(&target, !is_backward, e.payload);
+    }
+    if (!chunks_target_close(&target)) return;
+    resp_put_integer(list->x->reply, (int64_t)p->matched);
+    if (p->matched > 0) collection_save_until(&target, list->entry.value.expire_ms);
+}
+
+void chunked_list_insert(struct collection *list, struct kv_slice key, struct kv_slice pivot, bool is_after,
+                         struct kv_slice value)
+{
+    struct collection target;
+    struct copy *p = list_open(list, key, false, &target);
+    if (p == NULL) return;
+    for (struct element e; chunk_reader_next(list->x, p->reader, &e);) {
+        bool is_pivot = p->matched == 0 && kv_slice_eq(e.payload, pivot);
+        if (is_pivot && !is_after) list_push(&target, true, value);
+        list_push(&target, true, e.payload);
+        if (is_pivot && is_after) list_push(&target, true, value);
+        p->matched += is_pivot;
+    }
+    if (!chunks_target_close(&target)) return;
+    resp_put_integer(list->x->reply, p->matched > 0 ? (int64_t)target.head.count : -1);
+    if (p->matched > 0) collection_save_until(&target, list->entry.value.expire_ms);
+}
