@@ -78,7 +78,7 @@ def limits_change_nothing():
     for _ in range(17):
         r.rpush('big', 'v' * (1 << 20))
     refused('returns more than 15 MiB (applied: no)', 'LPOP', 'big', 17)
-    refused('MiB (applied: no)', 'COPY', 'big', '{big}copy')
+    refused('MiB (applied: no)', 'EVAL', 'return redis.call("COPY", KEYS[1], KEYS[2])', 2, 'big', '{big}copy')
     refused('limit.value', 'RPUSH', 'big', 'v' * ((1 << 20) + 1))
     assert r.llen('big') == 17 and not r.exists('{big}copy') and r.delete('big')
     r.sadd('one', 'm')

@@ -5,6 +5,7 @@
 
 #include "client/base/endian.h"
 #include "server/commands/collection/collection.h"
+#include "server/commands/txn/txn_step.h"
 #include "tests/sim/rank_check.h"
 
 enum { WORD_BYTES = 8, GROUP_PENDING_WORD = 4, GROUP_CONSUMERS_WORD = 5, SHOWN_BYTES = 16 };
@@ -31,6 +32,8 @@ struct row_check_head {
     struct element_key prefix;
     char name[SHOWN_BYTES + 16];
     uint64_t first; /* of a list */
+    struct value head;
+    uint8_t words[sizeof(union collection_head)];
     uint64_t expected[ROW_KIND_COUNT], found[ROW_KIND_COUNT];
     struct rank_check tree;
 };
@@ -58,6 +61,8 @@ static void add_head(struct row_check *c, struct kv_slice key, const struct valu
     for (size_t i = 0; i < sizeof head.words / sizeof head.words[0]; i++) head.words[i] = word_at(v->payload, i);
     *h = (struct row_check_head){.first = head.first};
     element_prefix(c->kind, key, &h->prefix);
+    h->head = (struct value){.type = v->type, .flags = v->flags, .payload.size = sizeof h->words};
+    for (size_t i = 0; i < sizeof head.words / WORD_BYTES; i++) le64_put(h->words + i * WORD_BYTES, head.words[i]);
     rank_check_head(&h->tree, v);
     struct kv_slice user_key = value_user_key(c->kind, key, v);
     size_t shown = user_key.size < SHOWN_BYTES ? user_key.size : SHOWN_BYTES;
@@ -102,23 +107,56 @@ static void add_element(struct row_check *c, struct row_check_head *h, struct kv
     }
 }
 
+static void add_lock(struct row_check *c, const struct store_row *row)
+{
+    struct txn_lock lock;
+    struct element_key prefix;
+    if (!txn_lock_parse(row, &lock) || txn_lock_is_committed(&lock) || (lock.step.flags & TXN_STEP_STAGED) == 0) return;
+    element_prefix(c->kind, row->key, &prefix);
+    kv_buf_append_slice(&c->staging, element_key_slice(&prefix));
+}
+
+static bool may_stage(const struct row_check *c, struct kv_slice element)
+{
+    size_t size = element_prefix_size(c->kind);
+    for (size_t at = 0; at < c->staging.size && element.size > size; at += size)
+        if (memcmp(c->staging.data + at, element.data, size) == 0) return true;
+    return false;
+}
+
+/* False: no head shows the row. */
+static bool add_to_head(struct row_check *c, struct kv_slice element, struct kv_slice payload)
+{
+    size_t size = element_prefix_size(c->kind);
+    for (uint32_t i = 0; i < c->head_count && element.size > size; i++) {
+        struct row_check_head *h = &c->heads[i];
+        struct element_key suffix;
+        if (memcmp(element.data, h->prefix.bytes, size) != 0) continue;
+        element_key_set(&suffix, kv_slice(element.data + size, element.size - size));
+        h->head.payload.data = h->words;
+        if (element_is_staged(&h->head, element_key_slice(&suffix))) return false;
+        suffix.bytes[0] ^= element_generation(h->head.flags);
+        add_element(c, h, element_key_slice(&suffix), payload);
+        return true;
+    }
+    return false;
+}
+
 void row_check_add(struct row_check *c, const struct store_row *row)
 {
     struct value v;
     struct kv_slice payload;
+    if (row->class == STORE_LOCKS) {
+        add_lock(c, row);
+        return;
+    }
     enum kv_err err =
         row->class == STORE_DATA ? value_read(row->key, row->value, &v) : row_unseal(row->key, row->value, &payload);
     if (err != KV_OK) {
         VIOLATION(c, "a row fails its checksum");
     } else if (row->class == STORE_DATA) {
         if (v.type != VALUE_STRING) add_head(c, row->key, &v);
-    } else {
-        size_t size = element_prefix_size(c->kind);
-        for (uint32_t i = 0; i < c->head_count && row->key.size > size; i++) {
-            if (memcmp(row->key.data, c->heads[i].prefix.bytes, size) != 0) continue;
-            add_element(c, &c->heads[i], kv_slice(row->key.data + size, row->key.size - size), payload);
-            return;
-        }
+    } else if (!add_to_head(c, row->key, payload) && !may_stage(c, row->key)) {
         VIOLATION(c, "an element row has outlived its key");
     }
 }
@@ -135,6 +173,7 @@ bool row_check_end(struct row_check *c)
                           row_kind_names[k], (unsigned long long)h->expected[k]);
     }
     free(c->heads);
+    kv_buf_free(&c->staging);
     c->heads = NULL;
     c->head_count = 0;
     return c->why[0] == '\0';

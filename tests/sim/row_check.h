@@ -1,5 +1,6 @@
 #ifndef SIM_ROW_CHECK_H
 #define SIM_ROW_CHECK_H
+#include "client/base/buf.h"
 #include "server/commands/exec.h"
 
 /* Checks the rows of one CP partition against the layout of collections, without running a command:
@@ -12,11 +13,12 @@ struct row_check { /* set `kind` and `range`, and zero the rest */
     struct kv_range range;
     char why[200]; /* the first violation */
     /* private */
+    struct kv_buf staging; /* the prefixes of keys whose locks allow staged rows */
     struct row_check_head *heads;
     uint32_t head_count;
 };
 
-/* Give it all rows of STORE_DATA, then all of STORE_ELEMENTS. */
+/* Give it all rows of STORE_LOCKS and STORE_DATA, then all of STORE_ELEMENTS. A staged row needs its lock. */
 void row_check_add(struct row_check *c, const struct store_row *row);
 /* Frees its memory. False: `why` names a violation. */
 bool row_check_end(struct row_check *c);

@@ -33,6 +33,13 @@ void swarm_limits_shrink(struct swarm *w)
         server_limits.rank_pending_bytes = 20 * (uint32_t)(value / 6 % 3);
         sim_note(w->sim, NULL, "limit rank_leaf_members = %u, with tiny nodes", server_limits.rank_leaf_members);
     }
+    value = kv_hash64(kv_str("large commands"), w->o.seed);
+    if (value % 3 == 0) { /* so that collections of a few elements take many chunks */
+        server_limits.command_write_bytes = server_limits_least.command_write_bytes << value / 3 % 2;
+        server_limits.bulk_chunk_bytes = 1u << value / 6 % 10;
+        sim_note(w->sim, NULL, "limit command_write_bytes = %u, bulk_chunk_bytes = %u",
+                 server_limits.command_write_bytes, server_limits.bulk_chunk_bytes);
+    }
     struct swarm_plan *p = &w->plan;
     p->queue_max = draw(w, "limit.queue", 16);
     p->requests_max = draw(w, "limit.requests", 1);

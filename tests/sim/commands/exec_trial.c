@@ -7,6 +7,7 @@
 #include "server/commands/txn/txn_fetch.h"
 #include "server/core/limits.h"
 #include "server/txn/cache.h"
+#include "tests/sim/commands/chunk_trial.h"
 #include "tests/sim/commands/model.h"
 #include "tests/sim/row_check.h"
 
@@ -54,6 +55,7 @@ static void shrink_limits(struct trial *t)
     }
     SERVER_LIMITS(X)
 #undef X
+    if (grammar_below(&t->grammar, 2) == 0) server_limits.bulk_chunk_bytes = 1u << grammar_below(&t->grammar, 10);
     if (grammar_below(&t->grammar, 2) == 0) return;
     server_limits.rank_leaf_members = 1 + grammar_below(&t->grammar, 3); /* generated sets have few members */
     server_limits.rank_node_children = server_limits_least.rank_node_children;
@@ -124,9 +126,29 @@ static void follow(struct trial *t, const struct grammar_command *commands, uint
 
 /* ---- the ways to run commands ---- */
 
+/* The rows of the result differ from the model's in their keys, so its values are compared, and then its rows taken. */
+static void run_in_chunks(struct trial *t, struct grammar_command *c)
+{
+    struct kv_keys keys = kv_op_key_args(kv_op_info(c->op), c->args, c->arg_count);
+    kv_buf_clear(&t->reply);
+    if (t->log != NULL) (void)fprintf(t->log, "in chunks\n");
+    enum chunk_trial_outcome outcome = chunk_trial_run(&t->subject, c, &t->reply);
+    if (outcome == CHUNK_TRIAL_FAILED) fail(t, t->subject.why);
+    if (outcome == CHUNK_TRIAL_DONE) follow(t, c, 1, kv_buf_slice(&t->reply));
+    for (uint32_t i = 0; i < keys.count; i++)
+        if (!chunk_trial_agree(&t->subject, &t->reference, kv_keys_at(&keys, i)))
+            fail(t, "a command in chunks leaves another value than the model's");
+    model_clear(&t->reference);
+    copy_rows(&t->reference.rows, &t->subject.rows);
+}
+
 static void run_plainly(struct trial *t, struct grammar_command *c)
 {
     generate(t, "plain", c);
+    if (kv_op_has(c->op, KV_CMD_LARGE) && grammar_below(&t->grammar, 4) != 0) {
+        run_in_chunks(t, c);
+        return;
+    }
     kv_buf_clear(&t->reply);
     if (!model_run(&t->subject, c->op, c->args, c->arg_count, &t->reply)) fail(t, t->subject.why);
     else follow(t, c, 1, kv_buf_slice(&t->reply));

@@ -12,7 +12,8 @@
  * No model predicts their replies. Checked, beside the swarm's own checks that no node stops and replicas are equal:
  * (1) The rows of a CP keyspace pass row_check.h, throughout the run.
  * (2) No reply says that an element is missing.
- * (3) No lock is left at the end, and the owners of an AP keyspace converge. */
+ * (3) No lock is left at the end, and the owners of an AP keyspace converge.
+ * (4) No write of a pipeline overtakes a large command. */
 enum {
     CLIENTS = 3,
     THINK_MS_MAX = 150,
@@ -21,13 +22,15 @@ enum {
     SAGAS_MAX = 12,
     RACE_ROUNDS = 24,
     BURSTS_MAX = 2,
-    BURST_KEYS = 24
+    BURST_KEYS = 24,
+    MOVED_ELEMENTS = 6
 };
 
 struct client {
     struct clients *all;
     struct sim_event next;
     struct sim_redis *redis;
+    bool is_moving; /* send_move() */
     bool has_burst; /* its rows are yet to be deleted */
 };
 
@@ -40,7 +43,7 @@ struct clients {
     struct command_batch batch;
     struct client clients[CLIENTS];
     struct sim_event row_check;
-    uint32_t sagas, bursts, race_rounds_left;
+    uint32_t sagas, bursts, moves, race_rounds_left;
     bool is_stopped;
 };
 
@@ -59,6 +62,16 @@ static void pause_client(struct client *c, uint64_t ms)
     sim_after(c->all->x->sim, c->all->x->host, &c->next, KV_MS(ms));
 }
 
+static void check_move(struct workload_context *x, struct kv_slice replies)
+{
+    for (int i = 0; i < MOVED_ELEMENTS; i++)
+        if (reply_is_error_with(reply_take(&replies), "")) return; /* it may be applied later */
+    struct kv_slice renamed = reply_take(&replies), pushed = reply_take(&replies);
+    if (kv_slice_eq(renamed, kv_str("+OK\r\n")) && !reply_is_error_with(pushed, "") &&
+        !kv_slice_eq(pushed, kv_str(":1\r\n")))
+        workload_fail(x, "a push has overtaken the RENAME before it");
+}
+
 static void on_reply(void *context, enum sim_redis_outcome outcome, struct kv_slice replies)
 {
     static const char missing[] = "an element of this collection is missing";
@@ -66,8 +79,10 @@ static void on_reply(void *context, enum sim_redis_outcome outcome, struct kv_sl
     struct workload_context *x = c->all->x;
     if (outcome == SIM_REDIS_REPLIED) {
         if (memmem(replies.data, replies.size, missing, strlen(missing)) != NULL) workload_fail(x, "%s", missing);
+        if (c->is_moving) check_move(x, replies);
         x->checked++;
     }
+    c->is_moving = false;
     bool hurries = outcome == SIM_REDIS_REPLIED && c->all->race_rounds_left > 0;
     pause_client(c, hurries ? workload_below(x, 2) : 1 + workload_below(x, THINK_MS_MAX));
 }
@@ -155,6 +170,18 @@ static void send_burst(struct client *c)
     kv_buf_free(&text);
 }
 
+/* A pipeline that fills a new list, renames it, and uses its name again. */
+static void send_move(struct client *c)
+{
+    struct kv_buf text = {0};
+    uint32_t n = c->all->moves++;
+    for (int i = 0; i < MOVED_ELEMENTS; i++) kv_buf_printf(&text, "RPUSH {t}from%u %0100d\n", n, i);
+    kv_buf_printf(&text, "RENAME {t}from%u {t}to\nRPUSH {t}from%u again\nDEL {t}from%u\n", n, n, n);
+    c->is_moving = true;
+    sim_redis_call_encoded(c->redis, kv_buf_slice(&text), MOVED_ELEMENTS + 3);
+    kv_buf_free(&text);
+}
+
 static enum batch_way draw_way(struct clients *all)
 {
     static const enum batch_way ways[] = {BATCH_PLAIN, BATCH_PLAIN,  BATCH_PLAIN,  BATCH_MULTI,
@@ -208,6 +235,9 @@ static void client_next(struct sim_event *event)
     }
     if (c->has_burst || (all->bursts < BURSTS_MAX && workload_below(x, 150) == 0)) {
         send_burst(c);
+    } else if (server_limits.bulk_chunk_bytes < server_limits_default.bulk_chunk_bytes &&
+               all->wanted.mode != KV_MODE_AP && workload_below(x, 6) == 0) {
+        send_move(c);
     } else if (server_limits.txn_work_bytes < server_limits_default.txn_work_bytes && workload_below(x, 3) == 0) {
         send_churn(c);
     } else if (server_limits.txn_reply_bytes < server_limits_default.txn_reply_bytes && workload_below(x, 20) == 0) {

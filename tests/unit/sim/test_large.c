@@ -1,0 +1,309 @@
+/* Large commands, with limits so small that six members take several chunks. One fault at each step. */
+#include "server/core/limits.h"
+#include "server/group/group.h"
+#include "storage/store/store_iterator.h"
+#include "tests/sim/row_check.h"
+#include "tests/unit/sim/transactions.h"
+
+enum fault { KILL_COORDINATOR, KILL_TARGET, POWER_LOSS, PAUSE_COORDINATOR, RESET_LINKS, SPLIT, FAULTS };
+enum { MEMBERS = 6, STEP_NS = 200000 };
+
+static void start_small(uint32_t workers)
+{
+    server_limits.command_write_bytes = 512;
+    server_limits.bulk_chunk_bytes = 800;
+    start_partitioned(workers);
+    for (int i = 0; i < MEMBERS; i++) {
+        char command[32];
+        (void)snprintf(command, sizeof command, "ZADD a 1 m%d", i);
+        ck_assert_str_eq(ask(1, command), ":1\r\n");
+    }
+}
+
+static void finish_small(void)
+{
+    char why[256];
+    settle();
+    ck_assert_msg(cluster_same_rows(cluster, why, sizeof why), "%s", why);
+    finish();
+    server_limits = server_limits_default;
+}
+
+/* On every node that runs, so only with one worker each. */
+static void check_rows(void)
+{
+    struct kv_key from, to;
+    kv_key_start(KV_KEY_RANGE, defaults.keyspace, &from);
+    kv_key_end(KV_KEY_RANGE, defaults.keyspace, &to);
+    const enum store_class classes[] = {STORE_LOCKS, STORE_DATA, STORE_ELEMENTS};
+    for (uint32_t node = 1; node <= 3; node++) {
+        struct row_check check = {.kind = KV_KEY_RANGE, .range = {kv_key_slice(&from), kv_key_slice(&to)}};
+        for (size_t i = 0; i < sizeof classes / sizeof classes[0] && cluster_up(cluster, node); i++) {
+            struct store_iterator rows;
+            store_iterator_open(&rows, cluster_worker(cluster, node)->store, classes[i], check.range, STORE_ASCENDING);
+            for (struct store_row row; store_iterator_next(&rows, &row) == KV_OK;) {
+                row.class = classes[i];
+                row_check_add(&check, &row);
+            }
+            store_iterator_close(&rows);
+        }
+        ck_assert_msg(row_check_end(&check), "node %u: %s", node, check.why);
+    }
+}
+
+static void send_words(uint32_t node, const char *command, struct answer *a)
+{
+    struct kv_slice words[8];
+    uint32_t count = 0;
+    do {
+        words[count] = kv_slice(command, strcspn(command, " "));
+        command += words[count++].size;
+    } while (*command++ == ' ');
+    send_args(node, kv_op_find(words[0]), words + 1, count - 1, a);
+}
+
+/* Adds 1 to every score of the target, so a second execution shows. */
+static void send_union(uint32_t node, const char *target, int number, struct answer *a)
+{
+    char command[48];
+    (void)snprintf(command, sizeof command, "ZUNIONSTORE %s 2 %s a", target, target);
+    defaults.sequence = (uint64_t)number;
+    send_words(node, command, a);
+    defaults.sequence = 0;
+}
+
+static bool all_scores_are(uint32_t node, const char *target, int score)
+{
+    char command[48];
+    (void)snprintf(command, sizeof command, "ZCOUNT %s %d %d", target, score, score);
+    const char *reply = ask(node, command);
+    ck_assert_msg(strcmp(reply, ":0\r\n") == 0 || strcmp(reply, ":6\r\n") == 0, "a part of it is visible: %s", reply);
+    return reply[1] != '0';
+}
+
+static struct txn_driver *large_driver(uint32_t node)
+{
+    struct txn_driver *d = cluster_worker(cluster, node)->txn->all;
+    while (d != NULL && d->header.ttl_ms != 3000) d = d->next;
+    return d;
+}
+
+/* Runs until the coordinator has begun so many steps. False: it has ended before. */
+static bool run_steps(uint32_t node, int steps, bool was_hit[TXN_PHASES])
+{
+    while (large_driver(node) == NULL) run_for(STEP_NS);
+    for (uint64_t deadline_ns = 0; large_driver(node) != NULL; run_for(STEP_NS)) {
+        const struct txn_driver *d = large_driver(node);
+        steps -= d->deadline_ns != deadline_ns;
+        deadline_ns = d->deadline_ns;
+        if (steps > 0) continue;
+        was_hit[d->phase] = true;
+        return true;
+    }
+    return false;
+}
+
+/* The coordinator stands still, and renews its locks. */
+static void set_held(uint32_t node, bool is_held)
+{
+    struct txn_driver *d = large_driver(node);
+    d->is_ready = is_held; /* without being in the list of ready ones */
+    if (!is_held) txn_driver_wake(d);
+}
+
+static void reshape(enum kv_op op, const char *key)
+{
+    send_reshape(1, op, key, &last);
+    const char *reply = wait_for(&last);
+    ck_assert_msg(last.err == KV_OK, "%s", reply);
+}
+
+static void strike(enum fault fault, uint32_t coordinator, const char *target)
+{
+    switch (fault) {
+    case KILL_COORDINATOR: cluster_crash(cluster, coordinator, SIM_KILL); break;
+    case KILL_TARGET: cluster_crash(cluster, leader_of(target), SIM_POWER); break;
+    case POWER_LOSS:
+        for (uint32_t node = 1; node <= 3; node++) cluster_crash(cluster, node, SIM_POWER);
+        for (uint32_t node = 1; node <= 3; node++) ck_assert(cluster_start(cluster, node));
+        break;
+    case PAUSE_COORDINATOR: sim_host_pause(cluster_host(cluster, coordinator), KV_MS(4500)); break;
+    case RESET_LINKS: sim_cut_connections(sim, cluster_host(cluster, coordinator), NULL); break;
+    case SPLIT:
+        set_held(coordinator, true); /* so that its next step meets the new partitions */
+        reshape(KV_OP_KVSPLIT, target);
+        set_held(coordinator, false);
+        break;
+    case FAULTS: break;
+    }
+}
+
+static void restore(enum fault fault, const char *target)
+{
+    for (uint32_t node = 1; node <= 3; node++)
+        if (!cluster_up(cluster, node)) ck_assert(cluster_start(cluster, node));
+    if (fault == SPLIT) reshape(KV_OP_KVMERGE, target);
+    run_for(KV_MS(300));
+    settle();
+}
+
+/* A quick run has one fault at each step, and a soak run every fault. */
+static void strike_every_step(const char *target)
+{
+    const char *mode = getenv("TEST_MODE");
+    int faults_a_step = mode != NULL && strcmp(mode, "soak") == 0 ? FAULTS : 2;
+    struct answer answer = {0};
+    bool was_hit[TXN_PHASES] = {false};
+    start_small(1);
+    send_union(1, target, 1, &answer);
+    ck_assert_str_eq(wait_for(&answer), ":6\r\n");
+    for (int n = 2;; n++) {
+        run_for(KV_MS(100));
+        enum fault fault = (enum fault)((n + (faults_a_step == FAULTS ? 0 : n / FAULTS)) % FAULTS);
+        uint32_t coordinator = leader_of(target) % 3 + 1;
+        send_union(coordinator, target, n, &answer);
+        if (!run_steps(coordinator, 1 + (n - 2) / faults_a_step, was_hit)) break;
+        check_rows();
+        strike(fault, coordinator, target);
+        run_for(KV_SECONDS(5)); /* a node that was killed stays down */
+        RUN_UNTIL(lock_rows() == 0)
+        restore(fault, target);
+        check_rows();
+        bool is_done = all_scores_are(1, target, n);
+        ck_assert(is_done || all_scores_are(1, target, n - 1));
+        if (answer.done && answer.applied != KV_APPLIED_MAYBE) ck_assert(is_done == (answer.err == KV_OK));
+        if (fault == RESET_LINKS || fault == SPLIT) ck_assert_msg(is_done, "%d: %s", n, answer.text.data);
+        send_union(2, target, n, &answer); /* the client's retry */
+        ck_assert_str_eq(wait_for(&answer), ":6\r\n");
+        ck_assert(all_scores_are(1, target, n));
+    }
+    ck_assert(was_hit[TXN_LOCK] && was_hit[TXN_FETCH] && was_hit[TXN_STAGE] && was_hit[TXN_COMMIT]);
+    ck_assert(strcmp(target, "b") == 0 || (was_hit[TXN_RESOLVE] && was_hit[TXN_FORGET]));
+    kv_buf_free(&answer.text);
+    finish_small();
+}
+
+START_TEST(a_fault_in_one_partition_leaves_all_or_nothing)
+{
+    strike_every_step("b");
+}
+END_TEST
+
+START_TEST(a_fault_across_partitions_leaves_all_or_nothing)
+{
+    strike_every_step("k");
+}
+END_TEST
+
+START_TEST(two_retries_at_once_run_it_once)
+{
+    struct answer answers[2] = {0};
+    start_small(1);
+    for (uint32_t i = 0; i < 2; i++) send_union(1 + i, "k", 1, &answers[i]);
+    for (uint32_t i = 0; i < 2; i++) {
+        ck_assert_str_eq(wait_for(&answers[i]), ":6\r\n");
+        kv_buf_free(&answers[i].text);
+    }
+    ck_assert(all_scores_are(1, "k", 1));
+    finish_small();
+}
+END_TEST
+
+START_TEST(a_pipeline_keeps_its_order)
+{
+    static const char *const steps[][2] = {
+        {"RENAME a b", "+OK\r\n"}, {"ZADD b 1 new", ":1\r\n"}, {"RENAME b c", "+OK\r\n"}, {"SET d 1", "+OK\r\n"},
+        {"ZREM c new", ":1\r\n"},  {"RENAME c a", "+OK\r\n"},  {"ZADD a 1 m0", ":0\r\n"}};
+    enum { STEPS = sizeof steps / sizeof steps[0] };
+    struct answer answers[STEPS] = {0};
+    start_small(2);
+    defaults.stream = 7;
+    for (uint32_t node = 1; node <= 3; node++) {
+        for (int i = 0; i < STEPS; i++) send_words(node, steps[i][0], &answers[i]);
+        RUN_UNTIL(answers[3].done)
+        ck_assert_str_eq(ask(node, "EXISTS a b"), ":0\r\n"); /* no write of another key overtakes it either */
+        for (int i = 0; i < STEPS; i++) ck_assert_str_eq(wait_for(&answers[i]), steps[i][1]);
+    }
+    for (int i = 0; i < STEPS; i++) kv_buf_free(&answers[i].text);
+    finish_small();
+}
+END_TEST
+
+static bool is_staging_rows(const struct txn_driver *d)
+{
+    return d != NULL && d->phase == TXN_STAGE && d->slots[d->slot_count - 1].item.data.size > 0;
+}
+
+static void hold_midway(uint32_t node)
+{
+    RUN_UNTIL(is_staging_rows(large_driver(node)))
+    set_held(node, true);
+}
+
+START_TEST(reads_go_on_and_writes_wait)
+{
+    struct answer renamed = {0}, added[3] = {0};
+    start_small(2);
+    send_words(1, "RENAME a k", &renamed);
+    hold_midway(1);
+    for (uint32_t node = 1; node <= 3; node++) {
+        char command[32];
+        (void)snprintf(command, sizeof command, "ZADD k 1 n%u", node);
+        send_words(node, command, &added[node - 1]);
+        uint64_t place = 0;
+        for (struct request *r; (r = request_open_next(cluster_worker(cluster, node), &place)) != NULL;)
+            r->trace.started_ns = env_now_ns(r->w->env); /* as a gateway does */
+        ck_assert_str_eq(ask(node, "ZCARD a"), ":6\r\n");
+        ck_assert_str_eq(ask(node, "EXISTS a k"), ":1\r\n");
+        ck_assert_str_eq(ask(node, "DBSIZE"), ":1\r\n");
+    }
+    run_for(KV_SECONDS(6));
+    ck_assert_str_eq(ask(2, "SET l 1"), "+OK\r\n");
+    ck_assert(!renamed.done && !added[0].done && !added[1].done && !added[2].done);
+    set_held(1, false);
+    ck_assert_str_eq(wait_for(&renamed), "+OK\r\n");
+    for (int i = 0; i < 3; i++) {
+        ck_assert_str_eq(wait_for(&added[i]), ":1\r\n");
+        kv_buf_free(&added[i].text);
+    }
+    ck_assert_str_eq(ask(1, "ZCARD k"), ":9\r\n");
+    kv_buf_free(&renamed.text);
+    finish_small();
+}
+END_TEST
+
+START_TEST(a_source_that_expires_meanwhile_is_not_stored)
+{
+    struct answer stored = {0};
+    start_small(1);
+    ck_assert_str_eq(ask(1, "PEXPIRE a 500"), ":1\r\n");
+    send_union(1, "b", 1, &stored);
+    hold_midway(1);
+    run_for(KV_MS(700));
+    ck_assert_str_eq(ask(2, "EXISTS a b"), ":0\r\n");
+    set_held(1, false);
+    ck_assert_str_eq(wait_for(&stored), "one of its keys expired while it ran");
+    RUN_UNTIL(lock_rows() == 0)
+    check_rows();
+    ck_assert_str_eq(ask(2, "EXISTS a b"), ":0\r\n");
+    kv_buf_free(&stored.text);
+    finish_small();
+}
+END_TEST
+
+START_TEST(its_own_limit_and_that_of_a_transaction_remain)
+{
+    start_small(1);
+    ck_assert_ptr_nonnull(strstr(ask_txn(1, "RENAME a b"), "writes more than 512 bytes"));
+    server_limits.bulk_elements = MEMBERS - 1;
+    ck_assert_str_eq(ask(1, "RENAME a k"), "-ERR command reads more than 5 elements (applied: no)\r\n");
+    ck_assert_str_eq(ask(1, "ZCARD a"), ":6\r\n");
+    RUN_UNTIL(lock_rows() == 0)
+    check_rows();
+    finish_small();
+}
+END_TEST
+
+UNIT_MAIN("large", a_fault_in_one_partition_leaves_all_or_nothing, a_fault_across_partitions_leaves_all_or_nothing,
+          two_retries_at_once_run_it_once, a_pipeline_keeps_its_order, reads_go_on_and_writes_wait,
+          a_source_that_expires_meanwhile_is_not_stored, its_own_limit_and_that_of_a_transaction_remain)
