@@ -20,8 +20,8 @@
  *                      |
  *                      '-> STAGE -> COMMIT -> reply -> RESOLVE -> FORGET        before COMMIT, any failure -> ABORT
  *
- * The first STAGE has no rows: it makes the locks long ones, which reads pass, and ends a reservation. The last has none
- * either: it makes reads wait again (commands/bulk/staging.h).
+ * The first STAGE has no rows: it makes the locks long ones, which reads pass, and ends a reservation. The last has
+ * none either: it makes reads wait again (commands/bulk/staging.h).
  * It does not start again after an abort, since writes that were pipelined behind it may have gone on by then. */
 enum {
     TTL_MS = 3000,

@@ -115,8 +115,8 @@ void request_refuse_key(struct request *r, const struct kv_key_rule *rule, enum 
                         struct kv_slice key);           /* as above */
 void request_forward(struct request *r, uint32_t node); /* one that stands in no line, to that node or worker */
 void request_park(struct request *r, uint64_t delay_ns); /* waits for a leader inside its deadline */
-/* It waits for a lock that is held for long. Without a deadline of its own, a client's request gets more time. False: it
- * was forwarded, and must be sent back, so that its sender does the same and then asks again. */
+/* It waits for a lock that is held for long. Without a deadline of its own, a client's request gets more time. False:
+ * it was forwarded, and must be sent back, so that its sender does the same and then asks again. */
 bool request_prolong(struct request *r);
 void request_send_back_to_wait(struct request *r);
 static inline bool reply_says_to_wait(const struct kv_reply *reply)

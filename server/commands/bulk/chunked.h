@@ -61,6 +61,7 @@ struct merged_member {
 struct member_merge;
 struct member_merge *member_merge_begin(struct exec *x, uint32_t source_count);
 void member_merge_add(struct member_merge *m, struct collection *c, uint32_t source);
+struct zset_builder *member_merge_builder(struct member_merge *m); /* room for one in the same state */
 bool member_merge_next(struct exec *x, struct member_merge *m, struct merged_member *out);
 
 /* ---- sorter.c ---- */
@@ -75,11 +76,23 @@ struct sorter {
     struct kv_buf *records; /* that are in no run yet */
     size_t run_bytes;       /* what their rows will take */
     uint32_t run_count;
+    uint8_t number; /* set by a command that has several */
     struct merge merge;
 };
 void sorter_add(struct sorter *s, struct collection *target, struct sort_record record, bool is_descending);
 bool sorter_next(struct sorter *s, struct collection *target, struct sort_record *out); /* after the last was added */
 void sorter_end(const struct sorter *s, struct collection *target);                     /* in every run */
+
+/* ---- zset_builder.c ---- */
+
+/* Writes a sorted set. The members come in the order of one of its two indexes, and it sorts the rows of the other:
+ * rows in random order would make every checkpoint rewrite most pages of that index. */
+struct zset_builder {
+    struct sorter sorter;
+    bool is_by_score; /* else they come by name, as from a member_merge */
+};
+void zset_builder_add(struct zset_builder *b, struct collection *target, struct kv_slice name, double score);
+void zset_builder_end(struct zset_builder *b, struct collection *target); /* in every run */
 
 /* ---- group_rewrite.c ---- */
 

@@ -88,6 +88,7 @@ bool zset_walk_next(struct exec *x, struct zset_walk *w, struct member *out)
 
 struct selecting {
     struct zset_walk walk;
+    struct zset_builder builder;
     uint64_t skipped, count;
 };
 
@@ -109,8 +110,10 @@ void chunked_zset_store(struct collection *source, struct kv_slice target_key, s
     struct selecting *p = chunks_state(x, sizeof *p);
     if (p == NULL || !chunks_target_open(x, target_key, VALUE_ZSET, &target)) return;
     if (p->walk.reader == NULL) zset_walk_open(&p->walk, source, s.low, s.high, s.is_descending);
+    p->builder.is_by_score = true;
     for (struct member m; p->count < s.count_max && zset_walk_next(x, &p->walk, &m);)
-        if (is_selected(p, &s, m)) zset_put(&target, m.name, member_score(m.payload), NULL);
+        if (is_selected(p, &s, m)) zset_builder_add(&p->builder, &target, m.name, member_score(m.payload));
+    zset_builder_end(&p->builder, &target);
     chunks_target_store(&target);
 }
 
@@ -121,8 +124,10 @@ void chunked_zset_remove(struct collection *c, struct kv_slice key, struct zset_
     struct selecting *p = chunks_state(x, sizeof *p);
     if (p == NULL || !chunks_expect(x, c->head.count) || !chunks_target_open(x, key, VALUE_ZSET, &target)) return;
     if (p->walk.reader == NULL) zset_walk_open(&p->walk, c, 0, UINT64_MAX, s.is_descending);
+    p->builder.is_by_score = true;
     for (struct member m; zset_walk_next(x, &p->walk, &m);)
-        if (!is_selected(p, &s, m)) zset_put(&target, m.name, member_score(m.payload), NULL);
+        if (!is_selected(p, &s, m)) zset_builder_add(&p->builder, &target, m.name, member_score(m.payload));
+    zset_builder_end(&p->builder, &target);
     target.flags |= c->flags & COLLECTION_FLAG_LARGE;
     if (!chunks_target_close(&target)) return;
     resp_put_integer(x->reply, (int64_t)p->count);

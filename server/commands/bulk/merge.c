@@ -77,6 +77,7 @@ bool merge_next(struct exec *x, struct merge *m, struct element *out)
 
 struct member_merge {
     struct merge merge;
+    struct zset_builder builder;
     uint32_t added;
     uint64_t elements;
     struct member_source sources[];
@@ -101,6 +102,11 @@ void member_merge_add(struct member_merge *m, struct collection *c, uint32_t sou
     m->added++;
     m->elements += c->head.count;
     if (chunks_expect(c->x, m->elements)) merge_add(&m->merge, chunk_reader_of_tag(c, TAG_MEMBER));
+}
+
+struct zset_builder *member_merge_builder(struct member_merge *m)
+{
+    return &m->builder;
 }
 
 bool member_merge_next(struct exec *x, struct member_merge *m, struct merged_member *out)

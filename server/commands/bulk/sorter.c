@@ -4,7 +4,7 @@
 #include "server/commands/bulk/chunked.h"
 
 /* A record is its key and tie as big-endian words, which are inverted for a descending sort, then that direction, the
- * score and the name. The subkey of its row is the number of the run and its place there. */
+ * score and the name. The subkey of its row is the numbers of the sorter and the run, and its place there. */
 enum {
     WORD_BYTES = 8,
     DIRECTION_AT = 2 * WORD_BYTES,
@@ -38,9 +38,10 @@ static int row_order(const struct element *a, const struct element *b)
     return record_order(&a->payload, &b->payload);
 }
 
-static void run_key(struct collection *target, uint32_t run, struct element_key *out)
+static void run_key(const struct sorter *s, struct collection *target, uint32_t run, struct element_key *out)
 {
     element_key_of(target, TAG_RUN, out);
+    element_key_add_u8(out, s->number);
     element_key_add_u32(out, run);
 }
 
@@ -59,7 +60,7 @@ static void write_run(struct sorter *s, struct collection *target)
     if (count > 1) qsort(records, count, sizeof *records, record_order);
     for (uint32_t i = 0; i < count; i++) {
         struct element_key key;
-        run_key(target, s->run_count, &key);
+        run_key(s, target, s->run_count, &key);
         element_key_add_u32(&key, i);
         element_put(target, &key, records[i], kv_slice(NULL, 0));
     }
@@ -93,7 +94,7 @@ static void open_runs(struct sorter *s, struct collection *target)
     for (uint32_t i = 0; i < s->run_count; i++) {
         struct element_key start;
         struct element_cursor cursor;
-        run_key(target, i, &start);
+        run_key(s, target, i, &start);
         element_cursor_open(&cursor, target, &start, false, 0);
         cursor.is_opaque = true;
         merge_add(&s->merge, chunk_reader_open(&cursor));
@@ -115,7 +116,7 @@ void sorter_end(const struct sorter *s, struct collection *target)
 {
     struct element_key from, to;
     if (s->run_count == 0 || target->head.count == 0) return; /* an empty target is deleted with all its rows */
-    run_key(target, 0, &from);
-    run_key(target, s->run_count, &to);
+    run_key(s, target, 0, &from);
+    run_key(s, target, s->run_count, &to);
     element_delete_range(target, &from, &to);
 }

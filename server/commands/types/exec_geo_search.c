@@ -224,6 +224,7 @@ static void store(const struct search *s, struct places found)
 struct chunked_search {
     struct zset_walk walk;
     struct sorter sorter;
+    struct zset_builder builder;
     uint32_t range; /* the next to open */
     uint64_t found;
     bool is_walking;
@@ -250,7 +251,7 @@ static void find_in_chunks(struct search *s, struct chunked_search *p, struct co
             double score = s->stores_distance ? distance_m / s->shape.unit_m : member_score(m.payload);
             struct sort_record record = {zset_sortable(distance_m), p->found++, score, m.name};
             if (sorts) sorter_add(&p->sorter, target, record, s->order == FARTHEST_FIRST);
-            else zset_put(target, m.name, score, NULL);
+            else zset_builder_add(&p->builder, target, m.name, score);
         }
     }
 }
@@ -262,9 +263,12 @@ static void store_in_chunks(struct search *s)
     struct chunked_search *p = chunks_state(x, sizeof *p);
     bool sorts = s->count > 0 && !s->takes_any;
     if (p == NULL || !chunks_target_open(x, *s->target, VALUE_ZSET, &target)) return;
+    p->sorter.number = 1;
+    p->builder.is_by_score = true;
     find_in_chunks(s, p, &target, sorts);
     for (struct sort_record r; sorts && target.head.count < (uint64_t)s->count && sorter_next(&p->sorter, &target, &r);)
-        zset_put(&target, r.name, r.score, NULL);
+        zset_builder_add(&p->builder, &target, r.name, r.score);
+    zset_builder_end(&p->builder, &target);
     sorter_end(&p->sorter, &target);
     chunks_target_store(&target);
 }

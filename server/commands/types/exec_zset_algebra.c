@@ -197,12 +197,13 @@ static void store_in_chunks(struct algebra *z, struct kv_slice key)
     struct collection target;
     struct member_merge *merge = member_merge_begin(z->x, z->source_count);
     for (uint32_t i = 0; i < z->source_count; i++) member_merge_add(merge, &z->sources[i].c, i);
-    if (!chunks_target_open(z->x, key, VALUE_ZSET, &target)) return;
+    if (merge == NULL || !chunks_target_open(z->x, key, VALUE_ZSET, &target)) return;
     for (struct merged_member m; member_merge_next(z->x, merge, &m);) {
         bool is_only_in_first = m.count == 1 && m.at[0].source == 0;
         if (z->operation == UNION || (z->operation == INTERSECTION ? m.count == z->source_count : is_only_in_first))
-            zset_put(&target, m.name, merged_score(z, &m), NULL);
+            zset_builder_add(member_merge_builder(merge), &target, m.name, merged_score(z, &m));
     }
+    zset_builder_end(member_merge_builder(merge), &target);
     chunks_target_store(&target);
 }
 
