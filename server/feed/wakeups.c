@@ -126,7 +126,7 @@ static void pass_over(struct worker *w, struct waiter *waiter)
 {
     uint64_t until_ns = worker_event_now_ns(w) + KV_MS(GRACE_MS);
     waiter->is_passed_over = true;
-    if (until_ns < waiter->until_ns && !MUTANT(turn_kept)) waiter->until_ns = until_ns;
+    if (until_ns < waiter->until_ns) waiter->until_ns = until_ns;
 }
 
 void wakeups_wake(struct worker *w, uint64_t topic)

@@ -131,7 +131,7 @@ static void key_poll(struct blocked_key *k, bool passes)
                               kv_slice(index, kv_format_i64((int64_t)k->version.index, index)),
                               kv_slice(turn, kv_format_i64(turn_of(k->want), turn)), kv_str("PASS")};
     bool has_turns = k->want.consumes && feature_level(k->w) >= 3;
-    if (passes && (!has_turns || MUTANT(turn_kept))) return;
+    if (passes && !has_turns) return;
     struct request *r = blocked_key_request(k, KV_OP_KEYWAIT, args, passes ? 5 : has_turns ? 4 : 3);
     if (r == NULL) {
         key_rest(k);

@@ -268,7 +268,7 @@ static void probe_run(struct probe *p)
     if (a->answer == ANSWER_NONE) return;
     if (a->answer == ANSWER_FAILED) request_fail(probe_end(p), err, NULL);
     else if (a->answer == ANSWER_REFUSED || p->gate == NULL) go_on(probe_end(p));
-    else if (a->key->spare > 0 || MUTANT(pop_unclaimed)) claim(p, a->key);
+    else if (a->key->spare > 0) claim(p, a->key);
     else ask(a, kv_list_is_empty(&a->key->claims));
 }
 

@@ -77,9 +77,6 @@
     X(news_during_attempt_lost, "a blocked client sleeps on although its key changed during its attempt")              \
     X(poll_resent_unlogged, "a pop that is sent again is answered as a read, without its dedup record")                \
     X(poll_overtaken, "a connection goes on behind a pop that may leave no dedup record")                              \
-    X(pop_narrowed_gives_up, "a pop over the first of its keys finds nothing, and the others are not tried")           \
-    X(turn_kept, "a node that was woken for a key and takes nothing keeps the others waiting")                         \
-    X(pop_unclaimed, "every client that sees an element sends a pop for it")                                           \
     X(range_delete_repeated, "a checkpoint repeats a range delete over the rows written after it")                     \
     X(rank_cut_misses_own, "a leaf of a rank tree is cut without the members that the command itself adds")            \
     X(read_before_own_term, "a new leader reads before an entry of its term is committed")                             \

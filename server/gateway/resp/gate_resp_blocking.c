@@ -304,7 +304,7 @@ static void found_nothing(struct resp_blocked *b)
 {
     bool may_be_old = b->is_in_doubt; /* a recorded null says nothing about the elements that came since */
     set_in_doubt(b, false);
-    b->owes_attempt = b->gate->pop_keys != 0 && !may_be_old && !MUTANT(pop_narrowed_gives_up);
+    b->owes_attempt = b->gate->pop_keys != 0 && !may_be_old;
     if (!is_registered(b)) finish(b, OUT_OF_MEMORY);
     else if (b->owes_attempt) blocked_hurry(&b->base);
     else blocked_rest(&b->base, may_be_old);
