@@ -84,12 +84,9 @@ static void key_rest(struct blocked_key *k)
     k->poll_ns = env_now_ns(k->w->env) + KV_MS(BLOCKING_REST_MS);
 }
 
-/* Polls leave half of limit.queue to the commands that could end them. */
 struct request *blocked_key_request(struct blocked_key *k, enum kv_op op, const struct kv_slice *args, uint32_t count)
 {
-    struct worker *w = k->w;
-    if (op == KV_OP_KEYWAIT && (w->stopping || w->routing->open.count >= w->config->queue_max / 2)) return NULL;
-    struct request *r = request_make(w);
+    struct request *r = request_make(k->w);
     if (r == NULL) return NULL;
     r->body = (struct kv_request){.op = op, .args = args, .arg_count = count, .keyspace = k->keyspace};
     r->internal = true;
@@ -132,7 +129,9 @@ static void key_poll(struct blocked_key *k, bool passes)
                               kv_slice(turn, kv_format_i64(turn_of(k->want), turn)), kv_str("PASS")};
     bool has_turns = k->want.consumes && feature_level(k->w) >= 3;
     if (passes && !has_turns) return;
-    struct request *r = blocked_key_request(k, KV_OP_KEYWAIT, args, passes ? 5 : has_turns ? 4 : 3);
+    /* Polls leave half of limit.queue to the commands that could end them. */
+    bool has_room = k->w->routing->open.count < k->w->config->queue_max / 2 && !k->w->stopping;
+    struct request *r = has_room ? blocked_key_request(k, KV_OP_KEYWAIT, args, passes ? 5 : has_turns ? 4 : 3) : NULL;
     if (r == NULL) {
         key_rest(k);
         return;
