@@ -79,6 +79,11 @@ struct memtable_sorted *memtable_sorted_create(const struct memtable *t, enum st
 bool memtable_sorted_next(struct memtable_sorted *s, struct store_row *row, bool *deleted);
 void memtable_sorted_destroy(struct memtable_sorted *s); /* NULL is fine */
 
+/* The same rows by the time of their first write, the newest first. `*at` is NULL behind the last. */
+struct row;
+const struct row *memtable_newest(const struct memtable *t, enum store_class class);
+bool memtable_older(const struct row **at, struct store_row *row, bool *deleted);
+
 /* The deleted ranges of a class, disjoint and in order, from the first that ends after `from`. Rows of the table inside
  * them are newer. Any thread may read those of a frozen table. A range is valid until the next one is added. */
 struct memtable_cursor memtable_ranges_seek(const struct memtable *t, enum store_class class, struct kv_slice from);

@@ -65,3 +65,16 @@ void memtable_sorted_destroy(struct memtable_sorted *s)
 {
     free(s);
 }
+
+const struct row *memtable_newest(const struct memtable *t, enum store_class class)
+{
+    assert(t->frozen);
+    return t->classes[class].newest;
+}
+
+bool memtable_older(const struct row **at, struct store_row *row, bool *deleted)
+{
+    if (!row_out(*at, row, deleted)) return false;
+    *at = (*at)->older;
+    return true;
+}

@@ -372,6 +372,7 @@ void store_upkeep(struct store *s)
     if (s->poisoned) return;
     tally_step(s);
     seen_step(s);
+    cache_preload(s);
     expiry_step(s);
     garbage_step(s);
     compaction_step(s);

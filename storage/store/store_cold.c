@@ -140,7 +140,7 @@ static void batch_done(struct job *j)
     for (const struct warm_row *r = b->rows; r != NULL; r = r->next) {
         struct store_row row = row_of(r);
         bool is_current = r->view_changes == s->view_changes || MUTANT(cache_takes_outdated_fetch);
-        if (r->is_fetched && is_current) cache_fetched(s, &row, r->exists);
+        if (r->is_fetched && is_current && cache_offer(s, &row, r->exists)) s->stats.cache_misses++;
     }
     for (struct warm_row *r = b->rows; r != NULL; r = r->next)
         if (--r->user->pending == 0) r->user->done(r->user);

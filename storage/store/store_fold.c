@@ -262,6 +262,7 @@ static void fold_finish(struct fold *f)
     if (f->table != NULL) {
         spare_drop(s);
         s->spare = s->frozen;
+        s->spare_row = memtable_newest(s->spare, STORE_DATA);
         s->frozen = NULL;
     }
     for (const struct fold_part *p = f->parts; p < f->parts + f->part_count; p++) {

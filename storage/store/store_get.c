@@ -4,9 +4,9 @@
  * (1) The cache holds rows as of now, so it is asked first. Checkpoints, compactions, splits and merges change no row,
  *     and do not concern it.
  * (2) Whatever changes a row tells it: store_apply(), store_wipe(), and an install.
- * (3) Only reads of the checkpoint fill it, so a load that only writes pays nothing for it.
- * (4) It evicts only in store_flush(), so one command may hold any number of its rows. */
-enum { CACHE_BYTES_MIN = 1 << 20 };
+ * (3) Only rows of the checkpoint fill it, when they are read or in a pause. Writes alone pay nothing for it.
+ * (4) It evicts only in store_flush() and store_upkeep(), so one command may hold any number of its rows. */
+enum { CACHE_BYTES_MIN = 1 << 20, PRELOAD_ROWS = 8192, PRELOAD_BYTES = 2 << 20, PRELOAD_SHARE = 32 };
 
 /* Records have their filter, locks are short-lived, and feed events are read in order. */
 static bool is_cached(const struct store *s, enum store_class class)
@@ -101,13 +101,29 @@ enum kv_err store_get(struct store *s, enum store_class class, struct kv_slice k
     return err;
 }
 
-void cache_fetched(struct store *s, const struct store_row *row, bool exists)
+bool cache_offer(struct store *s, const struct store_row *row, bool exists)
 {
     struct store_row known = *row;
-    if (!is_cached(s, row->class) || store_peek(s, &known) != KV_BUSY) return;
-    s->stats.cache_misses++;
+    if (!is_cached(s, row->class) || store_peek(s, &known) != KV_BUSY) return false;
     row_cache_add(s->cache, memtable_hash(row->class, row->key, row->sub), row->class, row->key,
                   exists ? &row->value : NULL);
+    return true;
+}
+
+/* After a burst of writes, the keys of the last checkpoint move into room that the cache has never used. They are the
+ * checkpoint's rows still: the next one takes the spare table away, and an install begins with one. */
+void cache_preload(struct store *s)
+{
+    if (s->spare == NULL || s->spare_row == NULL || !s->budget.is_idle) return;
+    if (memtable_bytes(s->spare) < s->o.cache_bytes_max / PRELOAD_SHARE) return; /* few rows are soon read again */
+    cache_step(s);
+    if (s->cache == NULL || row_cache_bytes_used(s->cache) > row_cache_bytes(s->cache) / 4 * 3) return;
+    size_t bytes = 0, bytes_max = row_cache_bytes(s->cache) / PRELOAD_SHARE;
+    if (bytes_max > PRELOAD_BYTES) bytes_max = PRELOAD_BYTES;
+    struct store_row row;
+    bool deleted;
+    for (uint32_t i = 0; i < PRELOAD_ROWS && bytes < bytes_max && memtable_older(&s->spare_row, &row, &deleted); i++)
+        if (!deleted && cache_offer(s, &row, true)) bytes += row.key.size + row.value.size;
 }
 
 bool store_may_have(const struct store *s, enum store_class class)

@@ -171,7 +171,8 @@ struct store {
     struct log *log;
     struct checkpoint_view *view;
     struct memtable *active, *frozen;
-    struct memtable *spare;          /* checkpointed, and kept for its memory alone; NULL: none */
+    struct memtable *spare;          /* the one checkpointed last, kept for its memory; NULL: none */
+    const struct row *spare_row;     /* if there is one: its next row for the cache; NULL: none */
     struct row_cache *cache;         /* NULL: none */
     uint64_t cache_bytes_asked;
     struct kv_map groups;            /* -> struct group */
@@ -225,7 +226,8 @@ enum kv_err store_checkpoint_get(struct store *s, enum store_class class, struct
                                  struct kv_slice *value);
 void cache_applying(struct store *s, const struct store_op *op);
 void cache_forget(struct store *s, struct kv_range range); /* its replicated rows have changed by other means */
-void cache_fetched(struct store *s, const struct store_row *row, bool exists); /* as the checkpoint has it now */
+bool cache_offer(struct store *s, const struct store_row *row, bool exists); /* of the checkpoint; false: not needed */
+void cache_preload(struct store *s);
 void cache_step(struct store *s);
 
 /* store_pin.c */

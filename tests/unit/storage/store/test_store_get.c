@@ -168,6 +168,25 @@ START_TEST(writes_to_a_cold_store_read_nothing)
 }
 END_TEST
 
+START_TEST(a_pause_moves_the_last_checkpoint_into_the_cache)
+{
+    uint8_t from[KEY_BYTES], to[KEY_BYTES];
+    begin(1, 1 << 20);
+    for (uint32_t i = 0; i < KEYS; i++) put(i, VALUE_STRING);
+    checkpoint();
+    for (uint32_t i = 0; i < 100; i++) put(i, VALUE_STRING);
+    apply((struct store_op){.kind = STORE_DELETE_RANGE, .range = {key_of(100, from), key_of(200, to)}});
+    memset(&model[100], 0, 100 * sizeof *model);
+    for (int tick = 0; tick < 20; tick++) store_upkeep(n.store);
+    checkpoint();
+    checkpoint_gets = 0;
+    for (uint32_t i = 200; i < KEYS; i++) check(i);
+    ck_assert_uint_lt(checkpoint_gets, KEYS / 100);
+    for (uint32_t i = 0; i < 200; i++) check(i);
+    node_free(&n);
+}
+END_TEST
+
 static void warmed(struct store_warm *w)
 {
     w->done = NULL;
@@ -236,4 +255,4 @@ END_TEST
 
 UNIT_MAIN("store get", reads_and_the_filter_follow_the_model, the_filter_is_built_once_it_is_asked,
           writes_to_a_cold_store_read_nothing, a_fetched_row_is_cached_unless_it_has_changed,
-          reads_follow_a_busy_node)
+          a_pause_moves_the_last_checkpoint_into_the_cache, reads_follow_a_busy_node)
