@@ -31,7 +31,8 @@ struct exec *execute_prepare(struct group *g, enum kv_op op, uint64_t clock_ms)
     x->err = KV_OK;
     x->failed = KV_OK;
     /* Cold parts of the descriptor, which only transactions and collections outside hash keyspaces need. */
-    if (g->rule.kind != KV_KEY_HASH || kv_op_route(op) == KV_CMD_ROUTE_TXN || txn_is_step(op) || op == KV_OP_TXBATCH) {
+    enum kv_cmd_route route = kv_op_route(op); /* that of a batch of scripts is OWN */
+    if (g->rule.kind != KV_KEY_HASH || route == KV_CMD_ROUTE_TXN || route == KV_CMD_ROUTE_OWN || txn_is_step(op)) {
         x->range = (struct kv_range){kv_key_slice(&g->descriptor.from), kv_key_slice(&g->descriptor.to)};
         x->dedup_retention_ms = g->descriptor.dedup_retention_ms;
     }

@@ -28,7 +28,6 @@
     X(batch_ignores_locks, "a script at the leader reads a key that a transaction has locked")                         \
     X(batch_overtakes_lock, "a batch is applied although a key that it read was locked meanwhile")                     \
     X(batch_pipeline_unordered, "a script of a pipeline runs although the one before it was returned")                 \
-    X(batch_read_unconfirmed, "a batch without effects is answered without asking whether its replica still leads")    \
     X(batch_reads_foreign_key, "a script at the leader takes a key of another partition for its own")                  \
     X(batch_shares_version, "a batch goes on behind a transaction that returns versions")                              \
     X(batch_unvalidated, "a batch is applied although a key has changed since it was read")                            \

@@ -188,7 +188,6 @@ static void start(struct batch *b, struct request *r)
     q->is_under_way = true;
     charge(q->all, q->all->account.bytes + b->answer_bytes);
     if (b->effect_bytes > 0 || b->reader.needs_clock) propose(b, r);
-    else if (MUTANT(batch_read_unconfirmed)) request_finish(r, &(struct kv_reply){0});
     else group_read_warm(b->g, r);
 }
 

@@ -412,7 +412,7 @@ bool batch_submit(struct request *r, struct txn_plan *plan)
     uint64_t name = p == NULL ? 0 : hints_name(plan, p->id);
     bool needs_coordinator = p == NULL || hints_skip_batch(&b->hints, name);
     if (needs_coordinator && !r->may_be_followed) return false;
-    /* It may follow its predecessor to the coordinator. But one returned script must not take a whole pipeline there. */
+    /* It may follow its predecessor to the coordinator. But a returned script must not take its pipeline there. */
     if (txn_follows_member(r) && (needs_coordinator || !is_next_in_lane(b, r))) return false;
     if (!request_own(r)) {
         txn_plan_free(plan);

@@ -16,7 +16,8 @@
  * (3) The replies of a pipeline do not fall.
  * (4) No script runs twice: each increments a key of its own.
  * (5) A version of the counter stands for one value. */
-enum { PIPELINERS = 4, VERSIONERS = 2, DEPTH_MAX = 5, NEAR = 0, FAR = 1, COUNTERS = 2 };
+enum { PIPELINERS = 6, VERSIONERS = 2, DEPTH_MAX = 5, NEAR = 0, FAR = 1, COUNTERS = 2 };
+enum { READERS = 2 }; /* the first pipeliners never write, so they go on asking a leader that is cut off */
 
 static const char SCRIPT[] = "if ARGV[1] == 'read' then return {tonumber(redis.call('get', KEYS[1]) or 0)} end "
                              "return {redis.call('incr', KEYS[1]), redis.call('incr', 'c:' .. ARGV[2]),"
@@ -156,7 +157,7 @@ static void send_pipeline(struct client *c)
     static const enum action mix[] = {SCRIPT_NEAR, SCRIPT_NEAR, SCRIPT_NEAR, SCRIPT_NEAR, SCRIPT_NEAR,
                                       SCRIPT_NEAR, SCRIPT_READ, SCRIPT_READ, SCRIPT_FAR};
     struct counting *all = c->all;
-    uint64_t choice = all->is_stopped ? 0 : workload_below(all->x, 10);
+    uint64_t choice = c < all->clients + READERS ? 0 : workload_below(all->x, 10);
     uint32_t command_count = 0;
     c->count = choice < 5 ? 1 : 1 + (uint32_t)workload_below(all->x, DEPTH_MAX);
     kv_buf_clear(&c->body);

@@ -1,4 +1,6 @@
 /* One fault at each moment of two batches in a row: while a script is sent, waits, is logged, and is answered. */
+#include "server/script/script_impl.h"
+#include "server/txn/txn.h"
 #include "tests/unit/sim/batch/scripts.h"
 
 enum fault { KILL_LEADER, KILL_ORIGIN, POWER_LOSS, PAUSE_LEADER, RESET_LINKS, HAND_OVER, SPLIT, MERGE };
@@ -123,5 +125,30 @@ START_TEST(partitions_split_and_merge)
 }
 END_TEST
 
+START_TEST(a_leader_that_is_cut_off_answers_no_read)
+{
+    struct answer stale = {0};
+    start_partitioned(1);
+    teach("return redis.call('get', KEYS[1])");
+    ask(1, "SET a old");
+    uint32_t leader = leader_of("a"), other = leader % 3 + 1;
+    for (uint32_t node = 1; node <= 3; node++) {
+        if (node == leader) continue;
+        sim_link_block(sim, cluster_host(cluster, leader), cluster_host(cluster, node));
+        sim_link_block(sim, cluster_host(cluster, node), cluster_host(cluster, leader));
+    }
+    sim_host_pause(cluster_host(cluster, leader), KV_SECONDS(5));
+    run_for(KV_SECONDS(3));
+    ck_assert_str_eq(ask(other, "SET a new"), "+OK\r\n");
+    struct worker *w = cluster_worker(cluster, leader);
+    w->txn->scripts->check_ns = UINT64_MAX; /* else it would first ask partition 0 about its scripts */
+    send_script(leader, KV_OP_EVAL_RO, "return redis.call('get', KEYS[1])", "a", &stale);
+    txn_run(w); /* before a tick tells it that it leads no more */
+    ck_assert_ptr_null(strstr(wait_for(&stale), "old"));
+    kv_buf_free(&stale.text);
+    finish();
+}
+END_TEST
+
 UNIT_MAIN("batch_faults", the_leader_dies, the_client_sends_it_again, leadership_moves, the_origin_sends_it_again,
-          partitions_split_and_merge)
+          partitions_split_and_merge, a_leader_that_is_cut_off_answers_no_read)
