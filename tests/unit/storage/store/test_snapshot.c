@@ -131,6 +131,40 @@ static void target_expect(struct node *n, const struct node *like, uint64_t inde
             model_entry(&n->model, i, k, n->groups[i].seeds[k - 1]);
 }
 
+START_TEST(installed_collections_are_in_the_filter)
+{
+    struct node a, b;
+    struct exported x;
+    struct installed y;
+    struct kv_key key, other;
+    uint8_t bounds[8], head[VALUE_HEADER_BYTES], element[ROW_CHECKSUM_BYTES];
+    one_group(&a, 1);
+    one_group(&b, 2);
+    kv_key_range(1, kv_str("set"), &key);
+    kv_key_range(1, kv_str("other"), &other);
+    value_header_write(kv_key_slice(&key), &(struct value){.type = VALUE_SET}, head);
+    row_seal(kv_key_slice(&key), element, sizeof element);
+    struct store_op ops[] = {{.row = {STORE_DATA, .key = kv_key_slice(&key), .value = {head, sizeof head}}},
+                             {.row = {STORE_ELEMENTS, .key = kv_key_slice(&key), .value = {element, sizeof element}}}};
+    node_append(&a, 0, 1);
+    store_apply(a.store, 0, 1, 1, 10, ops, 2);
+    store_checkpoint(a.store, NULL);
+    node_settle(&a);
+    export(&a, &x);
+    node_settle(&a);
+    ck_assert_int_eq(x.err, KV_OK);
+    transfer(&a, &x.export.out, &b, "in-1.snap");
+    install(&b, &y, &x.export.out, "in-1.snap", bounds);
+    node_settle(&b);
+    ck_assert(y.done == 1 && y.err == KV_OK);
+    ck_assert(store_may_have_elements(b.store, kv_key_slice(&key)));
+    ck_assert(!store_may_have_elements(b.store, kv_key_slice(&other)));
+    store_export_free(a.store, &x.export);
+    node_free(&a);
+    node_free(&b);
+}
+END_TEST
+
 START_TEST(round_trip)
 {
     struct node a, b;
@@ -494,6 +528,7 @@ int main(void)
     TCase *tc = tcase_create("snapshot");
     suite_add_tcase(suite, tc);
     tcase_add_loop_test(tc, round_trip, 0, 4);
+    tcase_add_test(tc, installed_collections_are_in_the_filter);
     tcase_add_loop_test(tc, interrupted_install, 0, 2);
     tcase_add_test(tc, interrupted_install_on_a_damaged_log);
     tcase_add_test(tc, damaged_files);
