@@ -104,7 +104,7 @@ def lists():
     if IS_FULL:
         large(f"LINSERT l AFTER #{N // 2} new", "l")
         large(f"LREM l -1 #{N // 2}", "l")
-        same(("LREM", "l", 1, "new"))
+        large("LREM l 1 new", "l")
         large("SORT l DESC STORE z", "z")
     same(("DEL", "l", "z"))
 

@@ -39,8 +39,7 @@ class LongCommands(unittest.TestCase):
         pipe = CLIENTS[2].pipeline(transaction=False)
         for _ in range(5):
             pipe.lrem("list", 0, "y")
-        for reply in pipe.execute(raise_on_error=False):
-            self.assertRegex(str(reply), "^0$" if ELEMENTS < READ_MAX else "reads more than.*applied: no")
+        self.assertEqual(pipe.execute(), [0] * 5)
 
     def test_a_transaction_over_its_limit(self):
         pipe = CLIENTS[0].pipeline().lpop("list")

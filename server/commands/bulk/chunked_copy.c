@@ -4,7 +4,7 @@
 /* Commands that copy a collection row by row: as it is, or a list with a few elements more or less. */
 
 struct copy {
-    struct chunk_reader *reader;
+    struct chunk_reader *reader, *search;
     uint64_t matched;
 };
 
@@ -39,39 +39,51 @@ bool chunked_copy(struct exec *x, struct kv_slice from, struct kv_slice to)
     return exec_put_row(x, &target.entry.key, &head);
 }
 
-static struct copy *list_open(struct collection *list, struct kv_slice key, bool is_backward, struct collection *target)
+static struct chunk_reader *list_reader(struct collection *list, bool is_backward)
+{
+    struct element_cursor cursor;
+    list_cursor_open(&cursor, list, 0, list->head.count, is_backward);
+    return chunk_reader_open(&cursor);
+}
+
+/* Searches before anything is copied. NULL: the list lacks the value, or chunks_go_on() is false. */
+static struct copy *list_find(struct collection *list, struct kv_slice value, bool is_backward)
 {
     struct exec *x = list->x;
-    struct element_cursor cursor;
     struct copy *p = chunks_state(x, sizeof *p);
-    if (p == NULL || !chunks_expect(x, list->head.count) || !chunks_target_open(x, key, VALUE_LIST, target))
-        return NULL;
-    list_cursor_open(&cursor, list, 0, list->head.count, is_backward);
-    if (p->reader == NULL) p->reader = chunk_reader_open(&cursor);
-    return p;
+    if (p == NULL || !chunks_expect(x, list->head.count)) return NULL;
+    if (p->search == NULL) p->search = list_reader(list, is_backward);
+    for (struct element e; p->reader == NULL && chunk_reader_next(x, p->search, &e);) {
+        if (!kv_slice_eq(e.payload, value)) continue;
+        chunk_reader_close(p->search);
+        p->reader = list_reader(list, is_backward);
+    }
+    return p->reader == NULL ? NULL : p;
 }
 
 void chunked_list_remove(struct collection *list, struct kv_slice key, struct kv_slice value, uint64_t count_max,
                          bool is_backward)
 {
     struct collection target;
-    struct copy *p = list_open(list, key, is_backward, &target);
-    if (p == NULL) return;
+    struct copy *p = list_find(list, value, is_backward);
+    if (p == NULL) resp_put_integer(list->x->reply, 0);
+    if (p == NULL || !chunks_target_open(list->x, key, VALUE_LIST, &target)) return;
     for (struct element e; chunk_reader_next(list->x, p->reader, &e);) {
         if (p->matched < count_max && kv_slice_eq(e.payload, value)) p->matched++;
         else list_push(&target, !is_backward, e.payload);
     }
     if (!chunks_target_close(&target)) return;
     resp_put_integer(list->x->reply, (int64_t)p->matched);
-    if (p->matched > 0) collection_save_until(&target, list->entry.value.expire_ms);
+    collection_save_until(&target, list->entry.value.expire_ms);
 }
 
 void chunked_list_insert(struct collection *list, struct kv_slice key, struct kv_slice pivot, bool is_after,
                          struct kv_slice value)
 {
     struct collection target;
-    struct copy *p = list_open(list, key, false, &target);
-    if (p == NULL) return;
+    struct copy *p = list_find(list, pivot, false);
+    if (p == NULL) resp_put_integer(list->x->reply, -1);
+    if (p == NULL || !chunks_target_open(list->x, key, VALUE_LIST, &target)) return;
     for (struct element e; chunk_reader_next(list->x, p->reader, &e);) {
         bool is_pivot = p->matched == 0 && kv_slice_eq(e.payload, pivot);
         if (is_pivot && !is_after) list_push(&target, true, value);
@@ -80,6 +92,6 @@ void chunked_list_insert(struct collection *list, struct kv_slice key, struct kv
         p->matched += is_pivot;
     }
     if (!chunks_target_close(&target)) return;
-    resp_put_integer(list->x->reply, p->matched > 0 ? (int64_t)target.head.count : -1);
-    if (p->matched > 0) collection_save_until(&target, list->entry.value.expire_ms);
+    resp_put_integer(list->x->reply, (int64_t)target.head.count);
+    collection_save_until(&target, list->entry.value.expire_ms);
 }

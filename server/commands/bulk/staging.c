@@ -146,7 +146,7 @@ static bool lowest_key(const struct exec *x, struct kv_keys keys, struct kv_key 
         if (kv_key_encode(x->rule, kv_keys_at(&keys, i), &key) != KV_OK) return false;
         if (i == 0 || kv_slice_cmp(kv_key_slice(&key), kv_key_slice(out)) < 0) *out = key;
     }
-    return keys.count > 0;
+    return keys.count > 0 && keys.count <= server_limits.txn_keys; /* else no coordinator would come */
 }
 
 void staging_refuse_oversized(struct exec *x, enum kv_op op, const struct kv_slice *args, uint32_t arg_count)
