@@ -23,8 +23,15 @@ static void enqueue(struct backpressure *b, struct delayed_reply *d)
     d->next = NULL;
 }
 
+/* A large command would otherwise fill the memtable with its chunks, and leave no room for other writers. */
+static bool is_chunk(enum kv_op op)
+{
+    return kv_op_route(op) == KV_CMD_ROUTE_STEP && !kv_op_has(op, KV_CMD_UNLOCKS | KV_CMD_FETCHES);
+}
+
 static bool is_users_write(const struct request *r)
 {
+    if (r->is_write && is_chunk(r->body.op)) return true;
     return r->is_write && !r->internal && !kv_op_is_maintenance(r->body.op) && !kv_op_is_directory(r->body.op) &&
            r->body.keyspace != KV_KEYSPACE_SYSTEM;
 }
