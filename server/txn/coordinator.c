@@ -79,8 +79,8 @@ static enum kv_err reset(struct coordinator *c, bool own_primary)
     return txn_workspace_attach_asked(&c->space);
 }
 
-/* With fewer than three partitions, key order is just as fast. */
-static bool gains_by_trying(const struct coordinator *c)
+/* Counts up to three. */
+static uint32_t count_partitions(const struct coordinator *c)
 {
     const struct txn_plan *plan = &c->space.plan;
     const struct partition *previous = NULL;
@@ -90,7 +90,7 @@ static bool gains_by_trying(const struct coordinator *c)
         count += p != previous;
         previous = p;
     }
-    return count >= 3;
+    return count;
 }
 
 static void begin_attempt(struct coordinator *c)
@@ -107,9 +107,9 @@ static void begin_attempt(struct coordinator *c)
     d->header.id.nonce[1] = worker_random(d->w);
     d->waits_first = !b->is_mixed;
     d->phase = TXN_LOCK;
-    if (b->is_mixed || (is_level_3 && is_first && !b->is_contended && gains_by_trying(c)))
-        d->header.flags |= TXN_STEP_TRY;
-    enum kv_err err = reset(c, is_level_3 && (is_shared(c) || b->has_waited));
+    uint32_t partitions = count_partitions(c); /* with two, key order is just as fast */
+    if (b->is_mixed || (is_level_3 && is_first && !b->is_contended && partitions > 2)) d->header.flags |= TXN_STEP_TRY;
+    enum kv_err err = reset(c, is_level_3 && (is_shared(c) || partitions > 1));
     d->sent_end = 0;
     if (err == KV_OK) txn_driver_begin(d, TXN_LOCK, 0, d->slot_count);
     else give_up(c, err);
@@ -337,6 +337,13 @@ static void commit_ended(struct coordinator *c, enum kv_err err)
     }
 }
 
+static void begin_forget(struct coordinator *c)
+{
+    txn_queue_forget(c->driver.w, &c->batch);
+    txn_driver_begin_cleanup(&c->driver, TXN_FORGET, 0, 1);
+    if (txn_workspace_has_own_primary(&c->space)) txn_driver_linger(&c->driver); /* nobody waits for that key */
+}
+
 static void phase_ended(struct txn_driver *d, enum kv_err err)
 {
     struct coordinator *c = coordinator_of(d);
@@ -351,7 +358,7 @@ static void phase_ended(struct txn_driver *d, enum kv_err err)
     if (d->phase == TXN_READ || d->phase == TXN_LOCK || d->phase == TXN_FETCH) gathering_ended(c, err);
     else if (d->phase == TXN_VALIDATE) validation_ended(c, err);
     else if (d->phase == TXN_COMMIT) commit_ended(c, err);
-    else if (d->phase == TXN_RESOLVE && err == KV_OK) txn_driver_begin_cleanup(d, TXN_FORGET, 0, 1);
+    else if (d->phase == TXN_RESOLVE && err == KV_OK) begin_forget(c);
     else if (d->phase == TXN_ABORT && first_open(c) != NULL) begin_attempt(c);
     else txn_driver_end(d);
 }
@@ -367,7 +374,7 @@ static void woken(struct txn_driver *d)
 static void destroy(struct txn_driver *d)
 {
     struct coordinator *c = coordinator_of(d);
-    txn_queue_release(d->w, &c->batch);
+    txn_queue_forget(d->w, &c->batch);
     kv_list_remove(&c->turn);
     budget_charge(&d->w->budget, &c->account, 0);
     coordinator_drop_results(c);

@@ -53,6 +53,12 @@ static enum kv_err take_item(struct coordinator *c, uint32_t i, struct txn_item 
     return txn_cache_add(&c->space.cache, item.data);
 }
 
+static void note_rival(const struct coordinator *c)
+{
+    if (c->batch.is_mixed || c->members.next == c->members.previous) return;
+    txn_meeting_note_rival(txn_member_of(c->members.next), txn_member_of(c->members.previous));
+}
+
 enum kv_err coordinator_answered(struct txn_driver *d, uint32_t first, struct txn_answer answer, uint32_t partition)
 {
     struct coordinator *c = coordinator_of(d);
@@ -66,11 +72,13 @@ enum kv_err coordinator_answered(struct txn_driver *d, uint32_t first, struct tx
         txn_receipt_add(&c->receipt, partition);
     }
     c->answer_count++;
+    txn_queue_note_answer(d->w, partition);
     coordinator_extend_deadline(c);
     enum kv_err err = KV_OK;
     struct txn_item item;
     for (uint32_t i = first; i < first + answer.count && err == KV_OK; i++)
         err = txn_item_next(&answer.items, &item) ? take_item(c, i, item, answer.clock_ms) : KV_MALFORMED;
+    if (d->phase == TXN_LOCK && (answer.items.size > 0 || c->has_passed_over)) note_rival(c);
     (void)coordinator_charge(c);
     return err;
 }
@@ -143,8 +151,10 @@ static enum kv_err run(struct coordinator *c, struct txn_member *m, struct txn_s
 {
     struct worker *w = c->driver.w;
     struct txn_plan plan = m->plan;
-    plan.keys = c->space.plan.keys;
-    plan.key_count = c->space.plan.key_count;
+    if (is_locking(c) || plan.finds_keys) { /* with their grants, and those that were found */
+        plan.keys = c->space.plan.keys;
+        plan.key_count = c->space.plan.key_count;
+    }
     const uint8_t *sub = m->has_sequence ? m->sequence_sub : NULL;
     context->seed = m->seed;
     txn_result_free(&m->result);

@@ -5,7 +5,8 @@
 /* What a coordinator owes its members: their replies, their deadlines, and an account of their memory. */
 enum {
     MIXED_PATIENCE_MS = 300, /* how long a step may keep a batch waiting before its members try alone */
-    SHARED_PATIENCE_MS = 1000
+    SHARED_PATIENCE_MS = 1000,
+    MIXED_CONFLICTS_MAX = 3 /* until then a member tries again with the next mixed batch */
 };
 
 const struct kv_key_rule *coordinator_rule(const struct coordinator *c)
@@ -94,7 +95,6 @@ void coordinator_send_back(struct txn_member *m)
     for (struct coordinator *c = m->coordinator; m != NULL && m->coordinator == c; m = m->after) {
         txn_result_free(&m->result);
         m->is_settled = false;
-        m->has_waited = true;
         txn_queue_return(m);
     }
 }
@@ -116,7 +116,7 @@ void coordinator_send_back_passed_over(struct coordinator *c)
         struct txn_member *m = txn_member_of(at);
         previous = at->previous;
         if (m->request == NULL || has_all_keys(c, m) || MUTANT(txn_batch_ignores_conflict)) continue;
-        m->is_contended = true;
+        m->is_contended = ++m->conflict_count >= MIXED_CONFLICTS_MAX || !c->batch.is_mixed;
         coordinator_send_back(m);
     }
 }
@@ -157,7 +157,7 @@ static void reply_result(struct coordinator *c, struct txn_member *m)
         reply.detail = kv_buf_slice(&receipt);
     }
     /* A later member may have written the key under the same version. */
-    if (c->batch.overlaps && m->request->body.op != KV_OP_TXN) reply.version = (struct kv_version){0};
+    if (c->batch.overlaps && kv_op_is_redis(m->request->body.op)) reply.version = (struct kv_version){0};
     reply.applied = KV_APPLIED_YES;
     reply.phase = m->plan.is_read_only ? KV_PHASE_READ : KV_PHASE_APPLY;
     reply.node = c->driver.w->node_id;
@@ -205,7 +205,7 @@ static void reply_failure(struct coordinator *c, struct txn_member *m, enum kv_e
 void coordinator_fail(struct coordinator *c, enum kv_err err)
 {
     bool is_decided = c->driver.phase == TXN_COMMIT && !MUTANT(txn_batch_repeats_doubt);
-    txn_queue_release(c->driver.w, &c->batch);
+    txn_queue_forget(c->driver.w, &c->batch);
     coordinator_set_pinned(c, true); /* a reply may charge the budget */
     if (is_shared(c) && !is_decided) {
         kv_list_each(at, &c->members) txn_member_of(at)->is_alone = true;

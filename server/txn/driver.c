@@ -17,7 +17,8 @@ enum {
     KEYS_PER_TTL_MS = 20, /* locking and executing very many keys delays the renewals */
     STEP_MS_MAX = 3000, /* so that the locks which a dead coordinator asked for are not granted much later */
     CLEANUP_MS = 3000,
-    RENEW_MS = 250
+    RENEW_MS = 250,
+    LINGER_MS = 20
 };
 
 /* What each phase sends (txn_step.h). */
@@ -37,6 +38,8 @@ bool txn_init(struct worker *w)
     w->txn = calloc(1, sizeof *w->txn);
     if (w->txn == NULL) return false;
     w->txn->ready_end = &w->txn->ready;
+    kv_list_init(&w->txn->lingering);
+    kv_list_init(&w->txn->meeting.away);
     w->txn->scripts = scripts_create(w);
     w->txn->batches = batches_create(w);
     w->txn->queue = txn_queue_create(w);
@@ -116,6 +119,27 @@ void txn_driver_defer(struct txn_driver *d, uint64_t until_ns)
     d->retry_ns = until_ns;
 }
 
+void txn_driver_linger(struct txn_driver *d)
+{
+    assert(d->open == 0 && d->end == d->first + 1);
+    d->retry_ns = worker_event_now_ns(d->w) + KV_MS(LINGER_MS);
+    d->lingers_for = request_partition(d->w, d->slots[d->first].item.key);
+    kv_list_append(&d->w->txn->lingering, &d->lingering);
+}
+
+static void end_lingering(struct worker *w, struct kv_slice key)
+{
+    const struct partition *p = kv_list_is_empty(&w->txn->lingering) ? NULL : request_partition(w, key);
+    kv_list_each(at, &w->txn->lingering)
+    {
+        struct txn_driver *d = container_of(at, struct txn_driver, lingering);
+        if (d->lingers_for != p) continue;
+        kv_list_remove(at);
+        d->retry_ns = 0;
+        make_ready(d);
+    }
+}
+
 void txn_driver_wake(struct txn_driver *d)
 {
     assert(d->link != NULL);
@@ -125,6 +149,7 @@ void txn_driver_wake(struct txn_driver *d)
 void txn_driver_end(struct txn_driver *d)
 {
     assert(d->open == 0 && !d->is_ready);
+    kv_list_remove(&d->lingering);
     *d->link = d->next;
     if (d->next != NULL) d->next->link = d->link;
     d->ops->destroy(d);
@@ -211,6 +236,8 @@ static void send_next(struct txn_driver *d, uint64_t now_ns)
 {
     uint32_t first = d->first, end = run_end(d);
     struct txn_step header = d->header;
+    kv_list_remove(&d->lingering);
+    if (kv_op_writes(steps[d->phase].op)) end_lingering(d->w, d->slots[first].item.key);
     if (d->phase == TXN_LOCK) header.primary = d->slots[0].item.key;
     if (d->phase == TXN_LOCK && first > 0) header.held = d->slots[first - 1].item.key;
     if (d->waits_first && header.id.grant.index == 0) header.flags &= ~(uint32_t)TXN_STEP_TRY;

@@ -2,6 +2,7 @@
 #define SERVER_TXN_DRIVER_H
 #include "server/commands/txn/txn_step.h"
 #include "server/request/request.h"
+#include "server/txn/meeting.h"
 #include "server/txn/pacing.h"
 
 /* A driver takes a transaction through its phases. In each phase it sends one kind of step for a run of keys: it
@@ -62,12 +63,15 @@ struct txn_driver {
     uint32_t first, end, open;
     uint64_t retry_ns, renew_ns;
     bool is_ready;
+    struct kv_list lingering;
+    const struct partition *lingers_for; /* only compared */
     struct txn_driver *next, **link, *next_ready;
 };
 
 struct txn_state { /* worker.txn */
     struct txn_driver *all;
     struct txn_driver *ready, **ready_end;
+    struct kv_list lingering; /* txn_driver_linger() */
     struct kv_buf message;
     struct scripts *scripts;
     struct batches *batches; /* batch/batch.h */
@@ -76,12 +80,16 @@ struct txn_state { /* worker.txn */
     uint64_t recover_ns;
     struct txn_queue *queue; /* queue.h */
     struct txn_pacing pacing;
+    struct txn_meeting meeting;
 };
 
 /* Begins a phase for the slots [first, end). The first call registers the driver. No callback runs inside it. */
 void txn_driver_begin(struct txn_driver *d, enum txn_phase phase, uint32_t first, uint32_t end);
 /* phase_ended() is called again, with the same result, once that time has come. */
 void txn_driver_defer(struct txn_driver *d, uint64_t until_ns);
+/* Right after a phase of one step has begun: holds it back for a moment, so that it can share a sync and a message with
+ * the next write that a driver sends to its partition. */
+void txn_driver_linger(struct txn_driver *d);
 void txn_driver_end(struct txn_driver *d); /* destroys it */
 void txn_driver_wake(struct txn_driver *d); /* woken() runs in this turn; the driver must not end before */
 /* The same for a phase that no client waits for. If it fails, recovery starts it again. */

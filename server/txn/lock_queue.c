@@ -2,6 +2,7 @@
 
 #include "server/commands/collection/element_key.h"
 #include "server/commands/txn/txn_plan.h"
+#include "server/core/feature.h"
 #include "server/group/group_impl.h"
 #include "server/net/peer.h"
 #include "server/request/request.h"
@@ -34,7 +35,7 @@ struct lock_waiter {
     enum access access;
     struct txn_id id; /* ACCESS_LOCK */
     uint32_t node;
-    bool holds_locks, never_waits, tries;
+    bool holds_locks, never_waits, tries, has_rival;
     uint64_t kept_ns; /* (6): without a request it stays until then; 0: it does not */
     uint8_t stream; /* of a write; claimed like the hash of a key */
     uint32_t range_epoch;
@@ -199,6 +200,7 @@ static bool is_key_locked(struct lock_waiter *w)
              lock = lock->chain) {
             if (w->access != ACCESS_LOCK && lock->is_committed) continue;
             if (w->access == ACCESS_READ && !lock_stops_reads(lock)) continue;
+            w->has_rival |= lock->node != w->node;
             if (w->access != ACCESS_LOCK || !is_same_attempt(&lock->id, &w->id)) return true;
             w->holds_locks = true; /* a repeat */
         }
@@ -292,12 +294,8 @@ void locks_renew(struct group *g, const struct request *r)
 }
 
 /* (4): gives a grant to the items that others wait for, which tells apply to pass over them. */
-bool txn_before_lock(struct group *g, struct request *r, struct kv_buf *argument)
+static void put_step_around_claims(const struct group_locks *l, struct txn_step step, struct kv_buf *argument)
 {
-    const struct group_locks *l = locks_of(g);
-    struct txn_step step;
-    if (l->claims.count == 0 && !l->is_all_claimed) return true;
-    if (!txn_step_parse(r->body.args[1], &step) || (step.flags & TXN_STEP_TRY) == 0) return true;
     struct kv_slice items = step.items;
     step.items.size = 0;
     txn_step_put(argument, &step);
@@ -306,7 +304,20 @@ bool txn_before_lock(struct group *g, struct request *r, struct kv_buf *argument
         item.grant.index = is_wanted && !kv_slice_eq(item.key, step.primary);
         txn_item_put(argument, &item);
     }
-    if (argument->failed) kv_buf_free(argument); /* it then overtakes them, which is only unfair */
+}
+
+bool txn_before_lock(struct group *g, struct request *r, struct kv_buf *argument)
+{
+    const struct group_locks *l = locks_of(g);
+    struct txn_step step;
+    if (!txn_step_parse(r->body.args[1], &step)) return true;
+    if (l->admits_rival && feature_level(g->w) >= 3) {
+        step.flags |= TXN_STEP_HAS_RIVAL;
+        txn_step_put(argument, &step);
+    } else if ((step.flags & TXN_STEP_TRY) != 0 && (l->claims.count > 0 || l->is_all_claimed)) {
+        put_step_around_claims(l, step, argument);
+    }
+    if (argument->failed) kv_buf_free(argument); /* as it came, it is at worst unfair */
     return true;
 }
 
@@ -384,6 +395,7 @@ static bool admit(struct lock_waiter *w)
     struct group *g = w->g;
     struct request *r = detach(w);
     enum write_outcome outcome = WRITE_FAILED;
+    g->locks->admits_rival = w->access == ACCESS_LOCK && w->has_rival;
     if (r->is_write) outcome = group_propose_write(g, r);
     else group_read_unlocked(g, r);
     if (outcome != WRITE_PROPOSED || w->access != ACCESS_LOCK) {

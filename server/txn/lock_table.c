@@ -57,6 +57,7 @@ static void table_add(struct group *g, const struct store_row *row)
                           .due_ns = worker_event_now_ns(g->w) + KV_MS(stored.step.ttl_ms),
                           .ttl_ms = stored.step.ttl_ms,
                           .flags = stored.step.flags,
+                          .node = stored.step.node,
                           .is_primary = kv_slice_eq(row->key, stored.step.primary),
                           .is_committed = txn_lock_is_committed(&stored),
                           .key = {lock->bytes, row->key.size}};
@@ -159,20 +160,31 @@ bool locks_read_row(struct group *g, const struct lock *lock, struct txn_lock *o
     return store_get(g->w->store, row.class, row.key, row.sub, &row.value) == KV_OK && row_parse(g, &row, out);
 }
 
-static void list_row(struct group *g, struct kv_slice key, const struct txn_lock *lock, struct kv_buf *out)
+/* The user's key that a primary of its own is named after, and that it stands for in a list. Empty: it has none. */
+static struct kv_slice stem_of_primary(const struct txn_step *step)
+{
+    struct kv_slice key = step->primary;
+    bool is_own = key.size > TXN_PRIMARY_SUFFIX_BYTES && le64_get(key.data + key.size - 8) == step->id.nonce[0];
+    return kv_slice(key.data, is_own ? key.size - TXN_PRIMARY_SUFFIX_BYTES : 0);
+}
+
+/* False: it is left out. */
+static bool list_row(struct group *g, struct kv_slice key, const struct txn_lock *lock, struct kv_buf *out)
 {
     char id[17];
     (void)snprintf(id, sizeof id, "%016" PRIx64, lock->step.id.nonce[0]);
-    const char *role = kv_slice_eq(key, lock->step.primary) ? "primary" : "secondary";
-    bool is_named_by_id =
-        key.size > TXN_PRIMARY_SUFFIX_BYTES && le64_get(key.data + key.size - 8) == lock->step.id.nonce[0];
-    if (is_named_by_id) key.size -= TXN_PRIMARY_SUFFIX_BYTES;
+    struct kv_slice stem = stem_of_primary(&lock->step);
+    bool is_primary = kv_slice_eq(key, lock->step.primary);
+    const char *role = is_primary ? "primary" : "secondary";
+    if (kv_slice_eq(key, stem)) return false;
+    if (is_primary && stem.size > 0) key = stem;
     resp_put_array(out, 5);
     resp_put_bulk(out, kv_str(id));
     resp_put_bulk(out, kv_key_user(g->rule.kind, key));
     resp_put_bulk(out, kv_str(txn_lock_is_committed(lock) ? "committed" : role));
     resp_put_integer(out, (int64_t)(group_time_ms(g) - lock->since_ms));
     resp_put_integer(out, lock->step.node);
+    return true;
 }
 
 enum kv_err locks_execute_list(struct group *g, const struct command *c, struct exec *x)
@@ -191,12 +203,12 @@ enum kv_err locks_execute_list(struct group *g, const struct command *c, struct 
     struct txn_lock lock;
     size_t count = 0;
     store_iterator_open(&rows, g->w->store, STORE_LOCKS, range, STORE_ASCENDING);
-    for (; store_iterator_next(&rows, &row) == KV_OK && row_parse(g, &row, &lock); count++) {
+    while (store_iterator_next(&rows, &row) == KV_OK && row_parse(g, &row, &lock)) {
         if (count == server_limits.lock_list_rows) {
             next = row.key;
             break;
         }
-        list_row(g, row.key, &lock, &page);
+        count += list_row(g, row.key, &lock, &page);
     }
     resp_put_array(out, 1 + count);
     resp_put_bulk(out, next);

@@ -14,6 +14,7 @@ struct lock {
     uint64_t due_ns; /* recovery looks at it from then on */
     uint32_t ttl_ms;
     uint32_t flags; /* of its row */
+    uint32_t node; /* its coordinator */
     bool is_primary;
     bool is_leaving;   /* this leader has been asked to remove it */
     bool is_committed; /* a commit record: the key's own effects are applied, so only TXLOCK has to wait */
@@ -41,6 +42,7 @@ struct group_locks {
     bool is_all_claimed;                        /* a flush waits, or `claims` had no memory */
     uint32_t kept_count;                        /* of the waiters: places without a request */
     bool has_changed, is_serving;
+    bool admits_rival; /* the TXLOCK that is being proposed has waited for another node */
     bool may_inherit; /* unapplied locks, as of the beginning of inherited_term */
     raft_term inherited_term;
 };

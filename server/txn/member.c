@@ -14,7 +14,7 @@
 static void abandon(struct request *r)
 {
     struct txn_member *m = r->children;
-    if (m->coordinator != NULL && coordinator_is_committing(m->coordinator)) r->maybe = true;
+    if (m->is_away || (m->coordinator != NULL && coordinator_is_committing(m->coordinator))) r->maybe = true;
     (void)txn_member_detach(m);
     if (m->coordinator != NULL) coordinator_member_ended(m->coordinator);
 }
@@ -26,6 +26,10 @@ struct txn_member *txn_member_make(struct request *r, enum kv_key_kind kind, str
     for (uint32_t i = 0; i < r->body.arg_count; i++) bytes += sizeof *r->body.args + r->body.args[i].size;
     bool may_share = feature_level(w) >= 3 && bytes <= TXN_SHARING_BYTES_MAX && plan->key_count <= TXN_SHARING_KEYS_MAX;
     uint32_t hash_count = may_share ? plan->key_count : 0;
+    if (may_share && !txn_meeting_prepare(r)) {
+        txn_plan_free(plan);
+        return NULL;
+    }
     struct txn_member *m = malloc(sizeof *m + hash_count * sizeof m->hashes[0]);
     if (m == NULL) {
         txn_plan_free(plan);

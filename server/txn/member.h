@@ -27,7 +27,8 @@ struct txn_member {
     struct txn_member *before, *after; /* the nearest unanswered ones of that connection */
     struct budget_account account;     /* while it waits */
     bool is_evicted;
-    bool has_waited;
+    bool has_left, is_away; /* it was sent to another node (meeting.h); the answer has not come */
+    uint32_t conflict_count;
     bool is_reader;    /* it takes no locks */
     bool is_alone;     /* it shares no batch */
     bool is_contended; /* it has met another transaction, so it waits for its keys, in key order */

@@ -23,8 +23,9 @@
 enum {
     HOLD_MS = 100,
     WAIT_MS = 500,
-    GATHER_MS = 10,     /* how long a mixed batch may wait to grow, */
-    GATHER_MEMBERS = 6, /* and only while at least so many transactions are under way */
+    GATHER_MS = 20,    /* how long a mixed batch may wait to grow, */
+    LOAD_WRITERS = 12, /* and only if so many transactions have lately been open at once */
+    LOAD_READERS = 4,
     STALL_MS = 3000,
     BATCH_KEYS_MAX = 2048,
     BATCH_BYTES_MAX = 1 << 20,
@@ -41,6 +42,7 @@ struct txn_queue {
     struct kv_map stalled;     /* ids of partitions */
     uint64_t stalled_until_ns;
     uint64_t arrivals;
+    uint32_t load[2]; /* by is_reader: the peak of open transactions, which decays */
     bool has_changed;
 };
 
@@ -68,6 +70,7 @@ void txn_queue_destroy(struct txn_queue *q)
 {
     if (q == NULL) return;
     kv_list_each(at, &q->waiting) txn_member_free(txn_member_of(at));
+    kv_list_each(at, &q->w->txn->meeting.away) txn_member_free(txn_member_of(at));
     kv_map_free(&q->held);
     kv_map_free(&q->connections);
     kv_map_free(&q->stalled);
@@ -83,8 +86,7 @@ static void note_change(struct txn_queue *q)
 
 /* ---- the order of a connection ---- */
 
-/* Scripts, and writes such as MSET: whatever they meet, a coordinator gives their reply. */
-static bool may_be_pipelined(enum kv_op op)
+bool txn_is_always_coordinated(enum kv_op op)
 {
     return kv_op_info(op)->kind == KV_OP_KIND_W && txn_allows(op) &&
            (kv_op_is_script(op) || kv_op_has(op, KV_CMD_BLIND));
@@ -109,7 +111,7 @@ static bool is_coordinated(const struct worker *w, const struct kv_request *requ
 bool txn_takes_in_order(struct worker *w, const void *connection, uint64_t id, const struct kv_request *request)
 {
     const struct txn_member *last = last_of(w, connection);
-    if (last == NULL || last->request->owner_id + 1 != id || !may_be_pipelined(request->op)) return false;
+    if (last == NULL || last->request->owner_id + 1 != id || !txn_is_always_coordinated(request->op)) return false;
     if (last->request->body.keyspace != request->keyspace || last->hash_count == 0) return false;
     uint32_t depth = 0;
     for (const struct txn_member *m = last; m != NULL; m = m->before)
@@ -120,7 +122,8 @@ bool txn_takes_in_order(struct worker *w, const void *connection, uint64_t id, c
 /* Behind a script that a leader has returned, batch/submit.c may keep others, which must not be overtaken. */
 bool txn_follows_member(const struct request *r)
 {
-    const struct txn_member *last = r->body.stream != 0 && may_be_pipelined(r->body.op) ? last_of(r->w, r->owner) : NULL;
+    const struct txn_member *last =
+        r->body.stream != 0 && txn_is_always_coordinated(r->body.op) ? last_of(r->w, r->owner) : NULL;
     return last != NULL && (!last->request->is_unbatched || last->request->owner_id + 1 == r->owner_id);
 }
 
@@ -128,7 +131,7 @@ static void link_to_connection(struct txn_queue *q, struct txn_member *m)
 {
     const struct request *r = m->request;
     bool is_of_redis = r->body.stream != 0 && !r->body.roams && r->body.hops == 0 && !r->internal;
-    if (!is_of_redis || !may_be_pipelined(r->body.op) || feature_level(q->w) < 3) return;
+    if (!is_of_redis || !txn_is_always_coordinated(r->body.op) || feature_level(q->w) < 3) return;
     m->before = kv_map_get(&q->connections, (uintptr_t)r->owner);
     if (m->before != NULL) m->before->after = m;
     m->connection = r->owner;
@@ -174,6 +177,8 @@ void txn_queue_return(struct txn_member *m)
 /* A script that may be retried logs its idempotency record, whatever it does. */
 static bool is_likely_reader(const struct txn_member *m)
 {
+    for (uint32_t i = 0; m->plan.finds_keys && i < m->hash_count; i++)
+        if (kv_map_get(&m->w->txn->queue->held, m->hashes[i]) != NULL) return false;
     return kv_op_is_script(m->request->body.op) && m->request->body.sequence == 0 && m->before == NULL &&
            txn_habit_of(&m->w->txn->pacing, m->habit, &m->plan).read_streak >= READ_STREAK;
 }
@@ -195,7 +200,6 @@ void txn_queue_release(struct worker *w, struct txn_batch *b)
 {
     struct txn_queue *q = w->txn->queue;
     if (!kv_list_is_linked(&b->link)) return;
-    kv_list_remove(&b->link);
     for (size_t at = 0; at < b->hashes.size; at += sizeof(uint64_t)) {
         uint64_t hash;
         memcpy(&hash, b->hashes.data + at, sizeof hash);
@@ -203,6 +207,12 @@ void txn_queue_release(struct worker *w, struct txn_batch *b)
     }
     kv_buf_free(&b->hashes);
     q->has_changed = true;
+}
+
+void txn_queue_forget(struct worker *w, struct txn_batch *b)
+{
+    txn_queue_release(w, b);
+    kv_list_remove(&b->link);
 }
 
 void txn_queue_note_stall(struct worker *w, struct kv_slice key)
@@ -213,11 +223,17 @@ void txn_queue_note_stall(struct worker *w, struct kv_slice key)
     q->stalled_until_ns = worker_event_now_ns(w) + KV_MS(STALL_MS);
 }
 
+void txn_queue_note_answer(struct worker *w, uint32_t partition)
+{
+    if (w->txn->queue->stalled.count > 0) (void)kv_map_remove(&w->txn->queue->stalled, partition);
+}
+
 /* ---- forming batches ---- */
 
+/* The version in the reply to a Redis command is dropped instead. */
 static bool shows_versions(const struct txn_member *m)
 {
-    return m->request->body.op == KV_OP_TXN && txn_series_shows_versions(&m->plan);
+    return !kv_op_is_redis(m->request->body.op) && txn_series_shows_versions(&m->plan);
 }
 
 static bool has_room(const struct txn_batch *b, const struct txn_member *m)
@@ -260,7 +276,6 @@ static void join(struct txn_queue *q, struct txn_batch *b, struct txn_member *m)
     b->is_alone |= m->is_alone;
     b->is_contended |= m->is_contended;
     b->finds_keys |= m->plan.finds_keys;
-    b->has_waited |= m->has_waited;
     b->is_sealed |= !m->is_reader && shows_versions(m);
     budget_charge(&q->w->budget, &m->account, 0);
     coordinator_add(coordinator_of_batch(b), m);
@@ -325,6 +340,7 @@ static bool find_batch(const struct pass *p, const struct txn_member *m, struct 
 static bool place(struct pass *p, struct txn_member *m)
 {
     struct txn_batch *b;
+    if (txn_meeting_send(m)) return true;
     if (!find_batch(p, m, &b)) return false;
     if (coordinator_needs_errand(m)) { /* only now: an earlier one's errand may have served it too */
         if (b != NULL && (m->before != NULL || p->now_ns - m->queued_ns < KV_MS(WAIT_MS))) return false;
@@ -343,14 +359,15 @@ static bool place(struct pass *p, struct txn_member *m)
     return true;
 }
 
-/* Under load, a mixed batch waits until it is as large as those under way. */
+/* Under load, a mixed batch waits for those under way, unless it is much larger. Writers stay under way until they are
+ * resolved, which gives their clients time to come back. */
 static void decide_mixing(struct pass *p)
 {
     uint32_t running[2] = {0}, waiting[2] = {0};
     kv_list_each(at, &p->q->holding)
     {
         const struct txn_batch *b = container_of(at, struct txn_batch, link);
-        if (!b->finds_keys) running[b->is_reader] += b->member_count;
+        if (!b->finds_keys && !b->is_alone && (b->is_mixed || !b->overlaps)) running[b->is_reader] += b->member_count;
     }
     kv_list_each(at, &p->q->waiting)
     {
@@ -359,13 +376,18 @@ static void decide_mixing(struct pass *p)
         waiting[m->is_reader]++;
         p->may_mix[m->is_reader] |= p->now_ns - m->queued_ns >= KV_MS(GATHER_MS);
     }
-    for (int i = 0; i < 2; i++) p->may_mix[i] |= running[i] < GATHER_MEMBERS || waiting[i] >= running[i];
+    for (int i = 0; i < 2; i++) {
+        uint32_t *load = &p->q->load[i];
+        if (*load < running[i] + waiting[i]) *load = running[i] + waiting[i];
+        p->may_mix[i] |= *load < (i ? LOAD_READERS : LOAD_WRITERS) || running[i] == 0 ||
+                         waiting[i] >= (2 * running[i] > *load / 2 ? 2 * running[i] : *load / 2) ||
+                         waiting[i] >= server_limits.txn_batch_requests;
+    }
 }
 
 static void stay(struct pass *p, struct txn_member *m)
 {
     for (uint32_t i = 0; !m->is_reader && i < m->hash_count; i++) (void)kv_map_put(&p->claims, m->hashes[i], m);
-    m->has_waited = true;
     if (m->account.bytes == 0) budget_charge(&m->w->budget, &m->account, txn_member_bytes(m));
 }
 
@@ -373,6 +395,7 @@ void txn_queue_run(struct txn_queue *q)
 {
     if (!q->has_changed) return;
     q->has_changed = false;
+    if (kv_list_is_empty(&q->waiting)) return;
     struct pass p = {.q = q, .now_ns = worker_event_now_ns(q->w)};
     decide_mixing(&p);
     kv_list_each(at, &q->waiting)
@@ -403,7 +426,7 @@ void txn_queue_tick(struct txn_queue *q, uint64_t now_ns)
     {
         struct txn_batch *b = container_of(at, struct txn_batch, link);
         if (now_ns < b->started_ns + KV_MS(HOLD_MS)) break;
-        txn_queue_release(q->w, b);
+        txn_queue_forget(q->w, b);
     }
     kv_list_each(at, &q->waiting)
     {
@@ -411,6 +434,7 @@ void txn_queue_tick(struct txn_queue *q, uint64_t now_ns)
         if (m->before != NULL) m->started_ns = m->queued_ns = now_ns; /* its time begins with its turn */
         txn_member_extend_deadline(m, now_ns + KV_MS(2 * NODE_TICK_MS));
     }
+    for (int i = 0; i < 2; i++) q->load[i] -= (q->load[i] + 15) / 16;
     if (now_ns >= q->stalled_until_ns) kv_map_free(&q->stalled);
     note_change(q);
 }

@@ -41,7 +41,8 @@ enum route_choice txn_route(struct request *r, const struct kv_key_rule *rule, s
         txn_refuse(r, KV_BAD_ARGUMENT, "a script that may be retried must declare a key, which holds its dedup record");
     } else if (is_one_entry(r->w, &plan, out)) {
         route = ROUTE_TO;
-    } else if (r->body.hops > 0) { /* the sender coordinates, once it has heard of the split */
+    } else if (r->body.hops > 0 &&
+               !txn_has_come_to_meet(r)) { /* the sender coordinates, once it has heard of the split */
         request_fail(r, KV_WRONG_SHARD, NULL);
     } else {
         if (!batch_submit(r, &plan)) txn_coordinate(r, rule, &plan);

@@ -12,6 +12,8 @@ void txn_run(struct worker *w);
 bool txn_has_work(const struct worker *w);        /* for txn_run() */
 void txn_tick(struct worker *w, uint64_t now_ns); /* retries, renewals and recovery */
 
+/* Scripts, and writes such as MSET: whatever they meet across partitions, a coordinator gives their reply. */
+bool txn_is_always_coordinated(enum kv_op op);
 /* Whether a Redis connection may submit this write as request `id` although earlier ones are unanswered: it would be
  * coordinated in order behind them. `connection` is the owner of its requests. */
 bool txn_takes_in_order(struct worker *w, const void *connection, uint64_t id, const struct kv_request *request);

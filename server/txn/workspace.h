@@ -27,6 +27,10 @@ void txn_workspace_drop_data(struct txn_workspace *s);     /* frees what is atta
 /* Forgets rows and grants, and puts all slots in key order. With `own_primary`, the first slot is a key that nobody
  * uses, named after the driver's id and placed beside the lowest key. The commit record then keeps no user's key. */
 enum kv_err txn_workspace_reset(struct txn_workspace *s, bool own_primary);
+static inline bool txn_workspace_has_own_primary(const struct txn_workspace *s)
+{
+    return s->primary.size > 0;
+}
 /* Makes the slots ask for the idempotency records of one of its plans. Call it for each, then _attach_asked(). */
 void txn_workspace_ask_records(struct txn_workspace *s, const struct txn_plan *plan, const uint8_t *sequence_sub);
 enum kv_err txn_workspace_attach_asked(struct txn_workspace *s);

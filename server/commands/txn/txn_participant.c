@@ -164,6 +164,7 @@ void exec_txlock(struct exec *x, const struct kv_slice *a, uint32_t n)
         bool is_cut = element_range_cuts(x->rule->kind, x->range, item.key);
         answer_item(x, (struct txn_item){.grant = lock.grant, .is_cut = is_cut}, &rows);
     }
+    if ((p.step.flags & TXN_STEP_HAS_RIVAL) != 0 && x->refused == KV_OK) txn_item_put(x->reply, &(struct txn_item){0});
     kv_buf_free(&rows);
 }
 

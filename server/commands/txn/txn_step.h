@@ -50,6 +50,8 @@ enum txn_step_flag {
     /* TXLOCK, TXREAD (level 3): pass over the keys that are locked, and in a TXLOCK those whose item has a grant.
      * Their answers have a zero grant and no rows. */
     TXN_STEP_TRY = 64,
+    TXN_STEP_HAS_RIVAL =
+        128, /* TXLOCK, by the leader (level 3): it waited for another node. Its answer gets an extra item */
     TXN_STEP_REHEARSAL = 32 /* TXFETCH, never sent: check neither locks nor versions */
 };
 /* From here on the flags of a TXSTAGE, and of a long lock, hold kv_request.stream. Later writes of it wait. */

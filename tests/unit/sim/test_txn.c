@@ -16,7 +16,7 @@ static void hold_first_lock(const char *text, uint64_t duration_ns, struct answe
     struct worker *w = cluster_worker(cluster, 1);
     RUN_UNTIL(w->txn->all == NULL)
     send_txn(1, text, a);
-    RUN_UNTIL(w->txn->all != NULL && w->txn->all->sent_end == 1)
+    RUN_UNTIL(w->txn->all != NULL && w->txn->all->sent_end > 0)
     w->txn->all->retry_ns = env_now_ns(w->env) + duration_ns;
 }
 

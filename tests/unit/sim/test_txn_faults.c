@@ -125,7 +125,7 @@ static void strike_every_step(enum fault fault, uint32_t workers)
         has_more = run_to_moment(coordinator, n - 101);
         was_hit[phase_at(coordinator)] = true;
         const struct txn_driver *d = cluster_worker(cluster, coordinator)->txn->all;
-        ck_assert(d == NULL || (d->next == NULL && (d->slot_count > 4) == has_company));
+        ck_assert(d == NULL || (d->next == NULL && (d->slot_count > 5) == has_company));
         strike(fault, coordinator);
         run_for(KV_SECONDS(fault == PAUSE_COORDINATOR ? 5 : 3)); /* a node that was killed stays down */
         ck_assert_uint_eq(lock_rows(), 0);

@@ -267,6 +267,57 @@ START_TEST(a_waiter_keeps_its_place)
 }
 END_TEST
 
+/* Returns a node that has met a rival for "a", and does not lead that key. */
+static uint32_t start_with_rivals(void)
+{
+    start_partitioned(1);
+    for (uint32_t round = 0; round < 2; round++) { /* the first at the lock meets nobody */
+        for (uint32_t i = 0; i < 6; i++) {
+            send_txn(1 + (leader_of("a") + i / 2 + 2) % 3, "INCR a;INCR z", &answers[i]);
+            if (i == 1) RUN_UNTIL(lock_rows() > 0)
+        }
+        for (uint32_t i = 0; i < 6; i++) (void)wait_for(&answers[i]);
+        RUN_UNTIL(lock_rows() == 0)
+    }
+    return leader_of("a") % 3 + 1;
+}
+
+START_TEST(rivals_meet_at_the_leader_of_their_key)
+{
+    start_with_rivals();
+    uint64_t before = entries();
+    for (uint32_t i = 0; i < MANY; i++) send_txn(1 + (leader_of("a") + i % 2) % 3, "INCR a;INCR z", &answers[i]);
+    for (uint32_t i = 0; i < MANY; i++) (void)wait_for(&answers[i]);
+    for (uint32_t node = 1; node <= 3; node++) ck_assert((phase_at(node) != TXN_PHASES) == (node == leader_of("a")));
+    ck_assert_uint_le(entries() - before, 2 * 5);
+    ck_assert_str_eq(ask(1, "MGET a z"), "*2\r\n$2\r\n32\r\n$2\r\n32\r\n");
+    end();
+}
+END_TEST
+
+/* The other node dies, loses its links or stands still, at each moment from the sending to the reply. */
+START_TEST(a_transaction_that_was_sent_away_runs_once)
+{
+    enum { MOMENTS = 9, STEP_NS = 500000 };
+    for (int i = 0; i < 3 * MOMENTS; i++) {
+        uint32_t node = start_with_rivals(), other = leader_of("a");
+        send_txn(node, "INCR a;INCR z", &answers[0]);
+        run_for((uint64_t)(i / 3) * STEP_NS + 150000);
+        ck_assert(answers[0].done || !kv_list_is_empty(&cluster_worker(cluster, node)->txn->meeting.away));
+        if (i % 3 == 0) cluster_crash(cluster, other, SIM_KILL);
+        if (i % 3 == 1) sim_cut_connections(sim, cluster_host(cluster, other), NULL);
+        if (i % 3 == 2) sim_host_pause(cluster_host(cluster, other), KV_SECONDS(3));
+        (void)wait_for(&answers[0]);
+        run_for(KV_SECONDS(4));
+        bool is_once = strcmp(ask(node, "MGET a z"), "*2\r\n$2\r\n13\r\n$2\r\n13\r\n") == 0;
+        bool is_never = strcmp(ask(node, "MGET a z"), "*2\r\n$2\r\n12\r\n$2\r\n12\r\n") == 0;
+        ck_assert_msg(answers[0].err == KV_OK ? is_once : i % 3 == 2 && (is_once || is_never), "%d: %s", i,
+                      kv_err_name(answers[0].err));
+        end();
+    }
+}
+END_TEST
+
 START_TEST(cheap_transactions_do_not_wait_for_slow_scripts)
 {
     start_partitioned(1);
@@ -285,5 +336,5 @@ UNIT_MAIN("txn_sharing", transactions_on_the_same_keys_share_a_commit,
           a_member_that_has_timed_out_leaves_no_effect, a_returned_version_is_not_used_again,
           a_locked_key_holds_up_only_its_own_transaction, an_unavailable_partition_fails_only_its_own_transactions,
           readers_share_their_steps_and_log_nothing, a_script_that_keeps_writing_nothing_takes_no_locks,
-          a_pipeline_keeps_its_order_behind_a_lock, a_waiter_keeps_its_place,
-          cheap_transactions_do_not_wait_for_slow_scripts)
+          a_pipeline_keeps_its_order_behind_a_lock, a_waiter_keeps_its_place, rivals_meet_at_the_leader_of_their_key,
+          a_transaction_that_was_sent_away_runs_once, cheap_transactions_do_not_wait_for_slow_scripts)
