@@ -1,6 +1,7 @@
 #include <stdlib.h>
 
 #include "client/base/text.h"
+#include "server/commands/txn/txn_step.h"
 #include "server/feed/feed_segment.h"
 #include "server/feed/wakeups.h"
 #include "storage/store/store_iterator.h"
@@ -32,6 +33,16 @@ static bool removal_event(struct group *g, struct exec *x, const struct store_op
     return (old.flags & VALUE_FLAG_PLACEHOLDER) == 0;
 }
 
+/* What a transaction across partitions writes has the version of its lock. Its batch may put a key again that it has
+ * deleted, so the deletion must not be later than that. */
+static void take_version_of_lock(const struct applying *a, struct kv_slice key, struct kv_event *e)
+{
+    struct store_row row = {.class = STORE_LOCKS, .key = key};
+    struct txn_lock lock;
+    if (txn_is_step(a->command->op) && a->x->feature >= 3 && exec_get_row(a->x, &row) && txn_lock_parse(&row, &lock))
+        e->version = lock.grant;
+}
+
 static bool event_of(const struct applying *a, struct kv_map *latest, const struct store_op *op, struct kv_event *e)
 {
     struct group *g = a->g;
@@ -44,6 +55,7 @@ static bool event_of(const struct applying *a, struct kv_map *latest, const stru
         return true;
     }
     e->range.from = op->row.key;
+    if (op->kind == STORE_DELETE) take_version_of_lock(a, op->row.key, e);
     e->key = kv_key_user(g->rule.kind, op->row.key);
     if (op->kind == STORE_DELETE) return removal_event(g, x, op, earlier, e);
     struct value v;

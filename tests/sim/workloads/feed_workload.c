@@ -72,7 +72,7 @@ static void replay(struct actor *a, const struct kv_event *e)
     if (!follows)
         workload_fail(x, "key %s: %s %" PRId64 " follows %" PRId64, names[key], kv_event_type_text(e->type), value,
                       c->value);
-    if (kv_version_cmp(e->version, c->version) <= 0) workload_fail(x, "key %s: its version did not rise", names[key]);
+    if (kv_version_cmp(e->version, c->version) < 0) workload_fail(x, "key %s: its version fell", names[key]);
     c->value = value;
     c->version = e->version;
     c->puts += e->type == KV_EVENT_PUT;

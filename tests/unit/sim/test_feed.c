@@ -5,6 +5,7 @@
 
 enum { HOUR_MS = 3600000 };
 static struct kv_buf cursor, seen;
+static bool has_version_fallen; /* from one event to the next, in the last read */
 
 static void set_feed(uint64_t feed_ms)
 {
@@ -29,7 +30,9 @@ static const char *read_some(uint32_t node, uint32_t limit)
     struct kv_event e;
     const char *why;
     enum kv_err err = feed_watch_open(cluster_worker(cluster, node), &o, &watch, &why);
+    struct kv_version version = {0};
     kv_buf_clear(&seen);
+    has_version_fallen = false;
     for (int idle_ms = 0; (err == KV_OK || err == KV_BUSY) && limit > 0 && idle_ms < 200;) {
         err = feed_watch_next(watch, &e);
         idle_ms = err == KV_OK ? 0 : idle_ms + 1;
@@ -37,6 +40,8 @@ static const char *read_some(uint32_t node, uint32_t limit)
             run_for(KV_MS(1));
             continue;
         }
+        has_version_fallen |= kv_version_cmp(e.version, version) < 0;
+        version = e.version;
         kv_buf_printf(&seen, "%s ", kv_event_type_text(e.type));
         kv_buf_append_slice(&seen, e.key);
         if (e.has_value) kv_buf_printf(&seen, "=%.*s", (int)e.value.size, (const char *)e.value.data);
@@ -241,6 +246,20 @@ START_TEST(a_forged_cursor_is_refused)
 }
 END_TEST
 
-UNIT_MAIN("feed", only_changes_are_events, a_cursor_follows_splits_and_merges_and_shrinks_again,
+START_TEST(a_batch_across_partitions_reports_each_write)
+{
+    static const char *const transactions[] = {"SET z 1;GET a", "DEL z;GET a", "SET z 2;GET a", "SET z 3;GET a"};
+    struct answer answers[4] = {0};
+    start_feed(HOUR_MS);
+    for (int i = 0; i < 4; i++) send_txn(1, transactions[i], &answers[i]);
+    ck_assert_str_eq(read_all(2), "put z=1;delete z;put z=2;put z=3;");
+    ck_assert(!has_version_fallen);
+    for (int i = 0; i < 4; i++) kv_buf_free(&answers[i].text);
+    finish_feed();
+}
+END_TEST
+
+UNIT_MAIN("feed", only_changes_are_events, a_batch_across_partitions_reports_each_write,
+          a_cursor_follows_splits_and_merges_and_shrinks_again,
           a_thousand_reconnects_lose_and_repeat_nothing, only_a_cursor_that_would_miss_something_expires,
           turning_a_feed_off_ends_its_cursors_for_good, a_forged_cursor_is_refused)
