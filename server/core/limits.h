@@ -39,6 +39,7 @@ enum { GROUP_WORK_PER_TICK = 256 << 10 };
     X(script_store_bytes, 16 << 20, 4096, "the sources of those")                                                      \
     X(element_page_rows, 64, 1, "elements that a cursor reads at a time")                                              \
     X(overlay_gap_steps, 8, 1, "deletions of its own that a transaction passes before it notes a gap")                 \
+    X(scan_deletions, 1024, 1, "deleted keys that one page of a scan passes")                                          \
     X(store_shadow_steps, 16, 2, "hidden rows that a read passes before it notes a shadowed range")                    \
     X(rank_leaf_members, 48, 1, "a leaf of a rank tree, and a sorted set without a tree")                              \
     X(rank_node_children, 48, 4, "a node of a rank tree")                                                              \

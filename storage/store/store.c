@@ -383,6 +383,7 @@ void store_upkeep(struct store *s)
 
 void store_view_changed(struct store *s)
 {
+    s->layering++;
     memtable_shadows_forget(s->active);
     memtable_shadows_forget(s->frozen);
     s->view_changes++;

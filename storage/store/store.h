@@ -228,10 +228,14 @@ struct store_scan {
     uint32_t rows_max;     /* budgets: stops after either; at least one row */
     size_t bytes_max;
     bool keys_only; /* values are returned without their payload: value_payload_offset() */
+    /* STORE_DATA: the page also ends after so many deleted rows, even without a row. 0: no limit. */
+    uint32_t deletions_max;
     /* out, owned by the scan until store_scan_free() */
     struct store_row *rows;
     uint32_t row_count;
     bool more; /* the range may hold rows behind the last one */
+    struct kv_slice next; /* if deletions_max ended the page: where the next begins, a short key; else empty */
+    uint64_t visits;      /* rows and tree nodes looked at, deleted ones included */
     void *memory;
     struct disk_request io;
 };

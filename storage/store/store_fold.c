@@ -391,6 +391,7 @@ void fold_cut(struct store *s)
         dedup_rows = memtable_rows(s->active, STORE_DEDUP);
         f->table = s->frozen = s->active;
         s->active = fresh;
+        s->layering++;
     }
     sweep_prepare(&f->sweep, s, dedup_rows);
     budget_cut(s);
@@ -419,6 +420,7 @@ static bool fold_undo(struct store *s, struct fold *f)
         if (!memtable_merge(s->frozen, s->active)) return false;
         memtable_destroy(s->active);
         s->active = s->frozen;
+        s->layering++;
         s->frozen = NULL;
     }
     for (uint32_t i = 0; i < f->part_count; i++) group_find(s, f->parts[i].mark.group)->dirty = true;

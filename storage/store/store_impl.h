@@ -173,6 +173,7 @@ struct store {
     struct memtable *active, *frozen;
     struct memtable *spare;          /* the one checkpointed last, kept for its memory; NULL: none */
     const struct row *spare_row;     /* if there is one: its next row for the cache; NULL: none */
+    uint64_t layering;               /* changes whenever the rows beneath `active` may change */
     struct row_cache *cache;         /* NULL: none */
     uint64_t cache_bytes_asked;
     struct kv_map groups;            /* -> struct group */
@@ -217,6 +218,11 @@ void store_damage_set(struct store *s, const char *format, ...)
 /* Calls destroy(memory), off the loop if unmapping so many bytes would take milliseconds. */
 void store_free_memory(struct store *s, void (*destroy)(void *memory), void *memory, size_t bytes);
 bool store_wipe(struct store *s, struct kv_range range); /* deletes its replicated rows; false: no memory */
+enum { SHADOW_STEPS_DEFAULT = 16 };
+static inline uint32_t shadow_steps(const struct store *s)
+{
+    return s->o.shadow_steps != 0 ? s->o.shadow_steps : SHADOW_STEPS_DEFAULT;
+}
 void store_view_changed(struct store *s); /* it was opened, or renewed after a checkpoint or an install */
 
 /* store_get.c. What the memtables alone say of a row, and the checkpoint alone. Neither fills the cache. */

@@ -11,7 +11,6 @@
  *     A layer seeks past such a range instead of reading through it.
  * (3) A long run of hidden rows becomes a shadowed range of the active memtable. That stays true while the table
  *     lives, because writes go above it and a checkpoint only moves rows down. Only an install adds rows beneath it. */
-enum { SHADOW_STEPS_DEFAULT = 16 };
 
 static void fail(struct store_iterator *it, enum kv_err err)
 {
@@ -98,8 +97,8 @@ static void run_end(struct store_iterator *it)
 {
     bool ascends = it->order == STORE_ASCENDING;
     struct kv_range run = {ascends ? it->run_first : it->run_last, ascends ? it->run_last : it->run_first};
-    uint32_t steps_min = it->store->o.shadow_steps != 0 ? it->store->o.shadow_steps : SHADOW_STEPS_DEFAULT;
-    if (it->run_steps >= steps_min && it->err == KV_OK) memtable_shadow(it->layers[0].table, it->class, run);
+    bool is_long = it->run_steps >= shadow_steps(it->store);
+    if (is_long && it->err == KV_OK) memtable_shadow(it->layers[0].table, it->class, run);
     it->run_steps = 0;
 }
 

@@ -2,17 +2,25 @@
 #include <stdlib.h>
 
 #include "client/base/arena.h"
-#include "storage/store/store_impl.h"
+#include "client/base/mutant.h"
 #include "storage/format/value.h"
+#include "storage/store/store_impl.h"
 
 /* A scan of one instant (R6). On the loop, the part of it that stands in the memtables is
  * copied: rows in order, the active table's over the frozen one's, as many values as the
  * budget can use, but every deletion up to there. The view opened in the same turn is the
  * rest of that instant; it may already hold what the frozen table holds, which then
- * shadows itself. Off the loop the two are merged. */
+ * shadows itself. Off the loop the two are merged.
+ *
+ * A long run of deleted keys becomes a shadowed range of the active table (store_iterator.c), unless other rows have
+ * come to lie beneath that table meanwhile. Later scans copy such a range as one gap, and seek past it. */
+enum { SHORT_KEY_BYTES_MAX = KV_KEY_PREFIX_BYTES_MAX + KV_SHORT_KEY_BYTES_MAX };
+
 struct scan_row {
     struct store_row row;
     bool deleted;
+    bool is_gap; /* no row is visible from its key up to `gap_end`; empty: up to the end */
+    struct kv_slice gap_end;
 };
 
 struct scan {
@@ -31,6 +39,11 @@ struct scan {
     bool cut_off;               /* the tables hold more behind rows[row_count - 1] */
     struct kv_range *ranges[2]; /* deleted ones, of active and frozen table */
     uint32_t range_counts[2];
+    uint32_t deletions_max;
+    bool is_narrowed; /* the deletions have moved range.to */
+    uint64_t layering, visits;
+    struct kv_range *runs; /* without a visible row; runs[run_count] is the open one */
+    uint32_t run_count, run_steps, run_steps_min;
     struct scan_out *out;
     enum kv_err refused; /* known before the work began, told after it */
 };
@@ -40,6 +53,7 @@ struct scan_out { /* what store_scan.memory points to */
     uint32_t count, room;
     size_t bytes;
     bool more;
+    struct kv_slice next;
 };
 
 static size_t row_bytes(const struct store_row *r)
@@ -66,18 +80,25 @@ struct table_part { /* a table, read in order */
     bool deleted, valid;
 };
 
-static void part_next(struct table_part *p, const struct scan *s)
+static void part_next(struct table_part *p, struct scan *s)
 {
+    s->visits++;
     p->valid =
         memtable_next(&p->cursor, &p->row, &p->deleted) && kv_range_has(s->range, p->row.key);
 }
 
-static bool part_begin(struct table_part *p, struct scan *s, struct memtable *t, int which)
+static bool part_seek(struct table_part *p, struct scan *s, struct memtable *t, struct kv_slice from)
 {
     *p = (struct table_part){0};
     if (t == NULL) return true;
-    if (!memtable_seek(t, s->class, s->range.from, &p->cursor)) return false;
+    if (!memtable_seek(t, s->class, from, &p->cursor)) return false;
     part_next(p, s);
+    return true;
+}
+
+static bool ranges_copy(struct scan *s, const struct memtable *t, int which)
+{
+    if (t == NULL) return true;
     struct memtable_cursor at = memtable_ranges_seek(t, s->class, s->range.from), first = at;
     struct kv_range range;
     uint32_t count = 0;
@@ -104,7 +125,7 @@ static bool scan_add(struct scan *s, const struct table_part *p)
         s->row_room = room;
     }
     struct scan_row *r = &s->rows[s->row_count];
-    *r = (struct scan_row){p->row, p->deleted};
+    *r = (struct scan_row){.row = p->row, .deleted = p->deleted};
     if (s->keys_only) r->row.value.size = value_payload_offset(r->row.value);
     if (!row_copy(&s->copies, &r->row)) return false;
     s->row_count++;
@@ -117,11 +138,31 @@ static int row_order(const struct store_row *a, const struct store_row *b)
     return order != 0 ? order : kv_slice_cmp(a->sub, b->sub);
 }
 
+/* Where a gap ends that begins in a hidden range: with the range, or at the active table's next value. */
+static struct kv_slice gap_end(struct scan *s, const struct table_part *active, struct kv_range hidden)
+{
+    struct memtable_cursor at = active->cursor;
+    struct store_row row = active->row;
+    at.visits = 0;
+    bool has_value = active->valid && (!active->deleted || memtable_step_live(&at, false, &row));
+    s->visits += at.visits;
+    return has_value && kv_range_has(hidden, row.key) && !MUTANT(scan_gap_hides_put) ? row.key : hidden.to;
+}
+
+static bool gap_add(struct scan *s, struct kv_slice from, struct kv_slice to)
+{
+    if (!scan_add(s, &(struct table_part){.row = {.class = s->class, .key = from}, .deleted = true})) return false;
+    struct scan_row *gap = &s->rows[s->row_count - 1];
+    gap->is_gap = true;
+    gap->gap_end = to;
+    return slice_copy(&s->copies, &gap->gap_end);
+}
+
 /* One value more than the budget is copied, so that the merge sees that there is more. */
 static bool tables_copy(struct scan *s, const struct store *store)
 {
     struct table_part active, frozen;
-    if (!part_begin(&active, s, store->active, 0) || !part_begin(&frozen, s, store->frozen, 1))
+    if (!part_seek(&active, s, store->active, s->range.from) || !part_seek(&frozen, s, store->frozen, s->range.from))
         return false;
     size_t values = 0, bytes = 0;
     while (active.valid || frozen.valid) {
@@ -131,9 +172,22 @@ static bool tables_copy(struct scan *s, const struct store *store)
         }
         int order = !active.valid ? 1 : !frozen.valid ? -1 : row_order(&active.row, &frozen.row);
         struct table_part *p = order <= 0 ? &active : &frozen;
-        bool hidden = p == &frozen && memtable_range_has(store->active, s->class, p->row.key);
-        if (p->deleted && p == &active) hidden = memtable_range_has(store->active, s->class, p->row.key);
-        if (!hidden) {
+        bool is_spent = s->deletions_max != 0 && s->row_count - values >= s->deletions_max;
+        if (is_spent && p->deleted && p->row.key.size <= SHORT_KEY_BYTES_MAX) {
+            s->is_narrowed = true;
+            s->range.to = p->row.key;
+            return slice_copy(&s->copies, &s->range.to);
+        }
+        struct kv_range hidden;
+        bool is_hidden = (p->deleted || p == &frozen) && memtable_hides(store->active, s->class, p->row.key, &hidden);
+        if (is_hidden && s->class == STORE_DATA) {
+            struct kv_slice end = gap_end(s, &active, hidden);
+            if (!gap_add(s, p->row.key, end)) return false;
+            if (end.size == 0) return true;
+            if (!part_seek(&active, s, store->active, end) || !part_seek(&frozen, s, store->frozen, end)) return false;
+            continue;
+        }
+        if (!is_hidden || !memtable_range_has(store->active, s->class, p->row.key)) {
             if (!scan_add(s, p)) return false;
             if (!p->deleted) {
                 values++;
@@ -148,15 +202,54 @@ static bool tables_copy(struct scan *s, const struct store *store)
 
 /* Off the loop */
 
-static bool ranges_pass(const struct scan *s, int which, uint32_t *at, struct kv_slice key)
+/* The deleted range that holds the key. Keys are asked for in order. */
+static const struct kv_range *range_over(const struct scan *s, int which, uint32_t *at, struct kv_slice key)
 {
-    while (*at < s->range_counts[which]) {
-        struct kv_range r = s->ranges[which][*at];
-        if (kv_range_has(r, key)) return true;
-        if (kv_slice_cmp(key, r.from) < 0) return false;
-        ++*at;
+    for (; *at < s->range_counts[which]; ++*at) {
+        const struct kv_range *r = &s->ranges[which][*at];
+        if (kv_range_has(*r, key)) return r;
+        if (kv_slice_cmp(key, r->from) < 0) break;
     }
-    return false;
+    return NULL;
+}
+
+struct below { /* the checkpoint, read in order */
+    struct checkpoint_cursor *cursor;
+    struct store_row row;
+    enum kv_err err;
+};
+
+static void below_next(struct below *b, struct scan *s)
+{
+    s->visits++;
+    b->err = s->checkpoint->ops->next(b->cursor, &b->row);
+}
+
+static void below_seek(struct below *b, struct scan *s, struct kv_slice from)
+{
+    s->checkpoint->ops->close(b->cursor);
+    b->cursor = NULL;
+    b->err = s->checkpoint->ops->seek(s->view, s->class, from, &b->cursor);
+    if (b->err == KV_OK) below_next(b, s);
+}
+
+/* An empty end is unbounded. */
+static void below_skip(struct below *b, struct scan *s, struct kv_slice end)
+{
+    if (b->err != KV_OK) return;
+    if (end.size == 0) b->err = KV_NOT_FOUND;
+    else if (kv_slice_cmp(b->row.key, end) < 0) below_seek(b, s, end);
+}
+
+static void run_extend(struct scan *s, struct kv_slice deleted)
+{
+    if (s->runs != NULL && s->run_steps++ == 0) s->runs[s->run_count].from = deleted;
+}
+
+static void run_end(struct scan *s, struct kv_slice to)
+{
+    if (s->run_steps >= s->run_steps_min && to.size > 0) s->runs[s->run_count++].to = to;
+    s->run_steps = 0;
 }
 
 /* False: the budget is used up. A first row is always taken. */
@@ -188,51 +281,54 @@ static bool out_take(struct scan_out *out, const struct scan *s, struct store_ro
     return true;
 }
 
-static enum kv_err scan_merge(struct scan *s, struct checkpoint_cursor *i)
+/* Both layers are at the end of the range. */
+static enum kv_err merge_end(struct scan *s)
 {
-    const struct checkpoint_ops *ops = s->checkpoint->ops;
-    struct store_row below;
-    enum kv_err err = ops->next(i, &below), failed = KV_OK;
+    run_end(s, s->range.to);
+    if (!s->is_narrowed) return KV_OK;
+    s->out->more = true;
+    s->out->next = s->range.to;
+    return slice_copy(&s->out->arena, &s->out->next) ? KV_OK : KV_BUSY;
+}
+
+static enum kv_err scan_merge(struct scan *s, struct below *b)
+{
+    enum kv_err failed = KV_OK;
     uint32_t range_at[2] = {0};
-    size_t at = 0;
-    for (;;) {
-        bool has_below = err == KV_OK && kv_range_has(s->range, below.key);
-        if (err != KV_OK && err != KV_NOT_FOUND) return err;
-        if (has_below && (ranges_pass(s, 0, &range_at[0], below.key) ||
-                          ranges_pass(s, 1, &range_at[1], below.key))) {
-            err = ops->next(i, &below);
+    for (size_t at = 0; b->err == KV_OK || b->err == KV_NOT_FOUND;) {
+        bool has_below = b->err == KV_OK && kv_range_has(s->range, b->row.key), has_above = at < s->row_count;
+        const struct kv_range *deleted = NULL;
+        for (int which = 0; which < 2 && has_below && deleted == NULL; which++)
+            deleted = range_over(s, which, &range_at[which], b->row.key);
+        if (deleted != NULL) {
+            below_skip(b, s, deleted->to);
             continue;
         }
-        if (at == s->row_count) {
-            if (s->cut_off) { /* what follows in the tables was not copied */
-                s->out->more = true;
-                return KV_OK;
-            }
-            if (!has_below) return KV_OK;
+        if (!has_above && s->cut_off) { /* what follows in the tables was not copied */
+            s->out->more = true;
+            return KV_OK;
         }
-        int order = at == s->row_count ? 1 : !has_below ? -1 : row_order(&s->rows[at].row, &below);
-        if (order <= 0) {
-            const struct scan_row *r = &s->rows[at++];
-            if (!r->deleted && !out_take(s->out, s, r->row, &failed)) return failed;
-        } else if (!out_take(s->out, s, below, &failed)) {
-            return failed;
-        }
-        if (order >= 0) err = ops->next(i, &below);
+        if (!has_above && !has_below) return merge_end(s);
+        int order = !has_above ? 1 : !has_below ? -1 : row_order(&s->rows[at].row, &b->row);
+        const struct scan_row *r = order <= 0 ? &s->rows[at++] : &(struct scan_row){.row = b->row};
+        if (r->deleted) run_extend(s, r->row.key);
+        else run_end(s, r->row.key);
+        if (!r->deleted && !out_take(s->out, s, r->row, &failed)) return failed;
+        if (r->is_gap) below_skip(b, s, r->gap_end);
+        else if (order >= 0) below_next(b, s);
     }
+    return b->err;
 }
 
 static void scan_run(struct job *j)
 {
     struct scan *s = container_of(j, struct scan, job);
-    struct checkpoint_cursor *i;
-    if (s->refused != KV_OK) {
-        j->err = s->refused;
-        return;
-    }
-    j->err = s->checkpoint->ops->seek(s->view, s->class, s->range.from, &i);
+    struct below b = {0};
+    j->err = s->refused;
     if (j->err != KV_OK) return;
-    j->err = scan_merge(s, i);
-    s->checkpoint->ops->close(i);
+    below_seek(&b, s, s->range.from);
+    j->err = scan_merge(s, &b);
+    s->checkpoint->ops->close(b.cursor);
 }
 
 /* On the loop again */
@@ -266,7 +362,12 @@ static void scan_done(struct job *j)
         user->rows = s->out->rows;
         user->row_count = s->out->count;
         user->more = s->out->more;
+        user->next = s->out->next;
+        user->visits = s->visits;
         s->out = NULL;
+        bool is_current = j->store->layering == s->layering || MUTANT(scan_shadows_newer_table);
+        for (uint32_t i = 0; i < s->run_count && is_current; i++)
+            memtable_shadow(j->store->active, s->class, s->runs[i]);
     }
     job_end(j);
     scan_discard(j);
@@ -278,7 +379,12 @@ static enum kv_err scan_prepare(struct scan *s, const struct store *store)
     s->out = calloc(1, sizeof *s->out);
     if (s->out == NULL) return KV_BUSY;
     kv_arena_init(&s->out->arena, 0);
-    if (!tables_copy(s, store)) return KV_BUSY;
+    if (!tables_copy(s, store) || !ranges_copy(s, store->active, 0) || !ranges_copy(s, store->frozen, 1))
+        return KV_BUSY;
+    s->layering = store->layering;
+    s->run_steps_min = shadow_steps(store);
+    if (s->class == STORE_DATA && s->row_count >= s->run_steps_min) /* a hint, so it may fail */
+        s->runs = kv_arena_alloc(&s->copies, (s->row_count / s->run_steps_min + 1) * sizeof *s->runs);
     return s->checkpoint->ops->view_open(s->checkpoint, &s->view);
 }
 
@@ -294,6 +400,7 @@ void store_scan(struct store *store, struct store_scan *user)
     user->rows = NULL;
     user->row_count = 0;
     user->more = false;
+    user->next = kv_slice(NULL, 0);
     user->memory = NULL;
     struct scan *s = calloc(1, sizeof *s);
     if (s == NULL) {
@@ -308,6 +415,8 @@ void store_scan(struct store *store, struct store_scan *user)
     s->rows_max = user->rows_max == 0 ? 1 : user->rows_max;
     s->bytes_max = user->bytes_max;
     s->keys_only = user->keys_only;
+    s->deletions_max = user->deletions_max;
+    assert(s->deletions_max == 0 || s->class == STORE_DATA);
     kv_arena_init(&s->copies, 0);
     job_begin(store, &s->job);
     s->refused = scan_prepare(s, store);

@@ -56,6 +56,8 @@
     X(filter_misses_installed_heads, "the filter of collections is not told of those in a snapshot")                   \
     X(filter_misses_stored_heads, "a new filter of collections lacks those in the checkpoint")                         \
     X(invalidation_overtakes, "an invalidation is sent before the reply of a read that it outdates")                   \
+    X(scan_gap_hides_put, "a scan passes a shadowed range without its newer keys")                                     \
+    X(scan_shadows_newer_table, "a scan notes its deleted keys in a memtable that began after it")                     \
     X(shadow_spans_row, "a shadowed range goes on past a visible row of an older layer")                               \
     X(tracking_never_flushes, "caching clients are not told of a flush, a split or a new leader")                      \
     X(feed_tail_skipped, "the last page of a closed feed segment is not delivered")                                    \

@@ -8,8 +8,8 @@
 #include "server/request/request.h"
 
 /* KVSCAN: one page of one partition, as of one instant of the applied state (R6).
- * The page ends at the row or byte budget; the reply's first element is the encoded key to go
- * on from, the end of the partition where that lies before the end of what was asked, and else empty.
+ * The page ends at its budget of rows, bytes or deleted rows; the reply's first element is the encoded key
+ * to go on from, the end of the partition where that lies before the end of what was asked, and else empty.
  *
  * Expiry is judged by the group clock, as for any read (R14). A page with a key that has expired by the wall clock only
  * is read again behind a CLOCK entry. The wall clock is that of the first attempt: otherwise a steady stream of expiring
@@ -91,6 +91,8 @@ static void reply_page(const struct scan *s, const struct kv_buf *rows, size_t l
     struct kv_key next = {0};
     if (s->taken < io->row_count) {
         key_set(&next, io->rows[s->taken].key);
+    } else if (io->next.size > 0) {
+        key_set(&next, io->next);
     } else if (io->more && io->row_count > 0) {
         key_set(&next, io->rows[io->row_count - 1].key);
         key_advance(&next, feature_level(s->w) < 2 ? SHORT_BYTES_MAX : sizeof next.bytes);
@@ -181,9 +183,10 @@ void scan_start(struct group *g, struct request *r, uint32_t stale_ms)
                                 .class = STORE_DATA,
                                 .range = {kv_key_slice(&s->from), kv_key_slice(&s->to)},
                                 .rows_max = rows_max < ROWS_MAX ? (uint32_t)rows_max : ROWS_MAX,
-                                .bytes_max = bytes_max > 0 && bytes_max < PAGE_BYTES_MAX ? (size_t)bytes_max
-                                                                                         : PAGE_BYTES_MAX,
-                                .keys_only = bytes_max == 0};
+                                .bytes_max =
+                                    bytes_max > 0 && bytes_max < PAGE_BYTES_MAX ? (size_t)bytes_max : PAGE_BYTES_MAX,
+                                .keys_only = bytes_max == 0,
+                                .deletions_max = server_limits.scan_deletions};
     s->deadline_ns = r->deadline_ns;
     r->deadline_ns = UINT64_MAX; /* the page is bounded; it always answers */
     r->state = REQUEST_FANNED;
