@@ -161,6 +161,21 @@ struct members members_all(struct collection *c)
     return all;
 }
 
+uint64_t members_count_common(struct collection *const *sets, uint32_t count, uint64_t limit)
+{
+    struct element_cursor cursor;
+    uint64_t common = 0, left = sets[0]->head.count;
+    open_at(&cursor, sets[0], 0, limit < left ? limit : left);
+    for (struct element e; common < limit && left > 0; left--) {
+        if (!element_next(&cursor, &e)) return element_missing(sets[0]);
+        struct kv_slice name = member_of_element(e).name;
+        uint32_t k = 1;
+        while (k < count && member_get(sets[k], name, NULL)) k++;
+        common += k == count;
+    }
+    return common;
+}
+
 /* ---- random members ---- */
 
 static bool sample_one(struct collection *c, struct member *out)

@@ -31,6 +31,8 @@ double member_score(struct kv_slice payload);          /* of a sorted set */
 
 struct member member_of_element(struct element e); /* of a row with TAG_MEMBER */
 struct members members_all(struct collection *c);
+/* How many members of sets[0] are in all of the others. It stops reading at `limit`. */
+uint64_t members_count_common(struct collection *const *sets, uint32_t count, uint64_t limit);
 /* Random members: at most `count` distinct ones, or exactly -count that may repeat. */
 struct members members_random(struct collection *c, int64_t count);
 /* `m` was empty, or made by this function alone. */

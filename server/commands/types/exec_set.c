@@ -275,6 +275,13 @@ void exec_sintercard(struct exec *x, const struct kv_slice *a, uint32_t n)
     }
     struct sets sets;
     if (!sets_open(x, a + 1, (uint32_t)count, &sets)) return;
-    struct members common = filter(x, sets, smallest(sets), true, limit == 0 ? SIZE_MAX : (size_t)limit);
-    resp_put_integer(x->reply, (int64_t)common.count);
+    uint32_t base = smallest(sets);
+    if (limit == 0 || x->feature < 3) { /* in a transaction, what it reads decides whether a limit is broken */
+        resp_put_integer(x->reply, (int64_t)filter(x, sets, base, true, limit == 0 ? SIZE_MAX : (size_t)limit).count);
+        return;
+    }
+    struct collection **ordered = collection_alloc(x, sets.count, sizeof *ordered);
+    if (ordered == NULL) return;
+    for (uint32_t i = 0; i < sets.count; i++) ordered[i] = &sets.at[(base + i) % sets.count];
+    resp_put_integer(x->reply, (int64_t)members_count_common(ordered, sets.count, (uint64_t)limit));
 }

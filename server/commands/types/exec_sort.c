@@ -96,15 +96,15 @@ static struct kv_slice look_up(struct exec *x, struct kv_slice pattern, struct k
     return value.size == 0 ? kv_str("") : value;
 }
 
-static struct members read_all(struct collection *c)
+/* Of a list or sorted set. If `is_reverse`, ranks count from the end. */
+static struct members read_by_rank(struct collection *c, uint64_t first, uint64_t count, bool is_reverse)
 {
-    if (c->type == VALUE_SET) return members_all(c);
-    if (c->type == VALUE_ZSET) return zset_by_rank(c, 0, c->head.count, false);
-    struct members all = {0};
+    if (c->type == VALUE_ZSET) return zset_by_rank(c, first, count, is_reverse);
+    struct members part = {0};
     struct element_cursor cursor;
-    list_cursor_open(&cursor, c, 0, c->head.count, false);
-    for (struct element e; element_next(&cursor, &e);) members_append(c->x, &all, (struct member){.name = e.payload});
-    return all;
+    list_cursor_open(&cursor, c, is_reverse ? c->head.count - first - count : first, count, is_reverse);
+    for (struct element e; element_next(&cursor, &e);) members_append(c->x, &part, (struct member){.name = e.payload});
+    return part;
 }
 
 static int number_order(const void *a, const void *b)
@@ -141,13 +141,19 @@ static void sort_members(struct exec *x, struct members all, const struct sort_o
 
 static struct members sorted(struct collection *c, const struct sort_options *o)
 {
-    struct members all = read_all(c);
+    size_t first = o->offset < 0 ? 0 : (size_t)o->offset;
     bool is_unordered = o->keeps_order && c->type == VALUE_SET;
+    /* Earlier levels read all, which decides whether an entry breaks a limit. */
+    if (o->keeps_order && !is_unordered && c->x->feature >= 3) {
+        if (first >= c->head.count || o->limit == 0) return (struct members){0};
+        uint64_t rest = c->head.count - first;
+        return read_by_rank(c, first, (uint64_t)o->limit < rest ? (uint64_t)o->limit : rest, o->is_descending);
+    }
+    struct members all = c->type == VALUE_SET ? members_all(c) : read_by_rank(c, 0, c->head.count, false);
     bool needs_order = o->target != NULL || c->x->reaches_all_keys; /* Redis gives one to scripts too */
     if (is_unordered && needs_order) members_sort_by_name(all);
     if (!o->keeps_order) sort_members(c->x, all, o);
     else if (o->is_descending && (!is_unordered || needs_order)) members_reverse(all);
-    size_t first = o->offset < 0 ? 0 : (size_t)o->offset;
     if (first >= all.count) return (struct members){0};
     return (struct members){all.at + first,
                             (size_t)o->limit < all.count - first ? (size_t)o->limit : all.count - first};

@@ -207,6 +207,14 @@ static void store_in_chunks(struct algebra *z, struct kv_slice key)
     chunks_target_store(&target);
 }
 
+static void reply_count_to_limit(struct algebra *z)
+{
+    struct collection **sets = collection_alloc(z->x, z->source_count, sizeof *sets);
+    if (sets == NULL) return;
+    for (uint32_t i = 0; i < z->source_count; i++) sets[i] = &z->sources[i].c;
+    resp_put_integer(z->x->reply, (int64_t)members_count_common(sets, z->source_count, (uint64_t)z->limit));
+}
+
 static void run(struct algebra z, const struct kv_slice *a, uint32_t n)
 {
     uint32_t at = z.output == OUTPUT_STORE;
@@ -217,6 +225,10 @@ static void run(struct algebra z, const struct kv_slice *a, uint32_t n)
     if (z.operation != DIFFERENCE) qsort(z.sources, z.source_count, sizeof *z.sources, size_order);
     if (z.output == OUTPUT_STORE && chunks_divide(z.x)) {
         store_in_chunks(&z, a[0]);
+        return;
+    }
+    if (z.limit > 0 && z.x->feature >= 3) { /* in a transaction, what it reads decides whether a limit is broken */
+        reply_count_to_limit(&z);
         return;
     }
     if (z.operation == UNION) unite(&z);
