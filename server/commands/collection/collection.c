@@ -9,7 +9,9 @@
 /* The value of an element row is its checksum (row_seal()), then the name that its key had to shorten, if any, behind
  * a 32-bit size, then the payload. */
 enum { NAME_SIZE_BYTES = ELEMENT_NAME_SIZE_BYTES, WORD_BYTES = 8 };
-enum { DIVISIBLE_SCRATCH_BYTES = 16 << 20 }; /* a log entry that needs more would hold the loop for long */
+/* A command that can run in chunks does so beyond these, rather than hold the loop for long. A coordinator runs a
+ * command again after each fetch, so it gives up sooner. */
+enum { ENTRY_SCRATCH_BYTES = 16 << 20, COORDINATOR_SCRATCH_BYTES = 4 << 20, SAMPLED_COPY_ELEMENTS = 16384 };
 
 struct written_row {
     struct written_row *chain;
@@ -21,12 +23,24 @@ static const char *applied_no(const struct exec *x)
     return x->is_write ? " (applied: no)" : "";
 }
 
+static bool can_go_on_in_chunks(const struct exec *x)
+{
+    return x->is_divisible && (x->may_reserve || x->is_bare);
+}
+
+static bool refuse_writes(struct exec *x)
+{
+    if (exec_is_running(x)) x->is_oversized = x->is_divisible;
+    return exec_refuse(x, KV_TOO_BIG, "ERR command writes more than %s (applied: no)",
+                       limit_text(server_limits.command_write_bytes).text);
+}
+
 void *collection_alloc(struct exec *x, size_t count, size_t size)
 {
     if (!exec_is_running(x)) return NULL;
     uint32_t bytes_max = server_limits.command_scratch_bytes;
-    bool prefers_chunks = x->is_divisible && (x->may_reserve || x->is_bare);
-    if (prefers_chunks && bytes_max > DIVISIBLE_SCRATCH_BYTES) bytes_max = DIVISIBLE_SCRATCH_BYTES;
+    uint32_t undivided_max = x->reaches_all_keys ? COORDINATOR_SCRATCH_BYTES : ENTRY_SCRATCH_BYTES;
+    if (can_go_on_in_chunks(x) && bytes_max > undivided_max) bytes_max = undivided_max;
     if (count > bytes_max / size || x->scratch.used + count * size > bytes_max) {
         x->is_oversized = x->is_divisible;
         exec_refuse(x, KV_TOO_BIG, "ERR command needs more than %s of memory%s", limit_text(bytes_max).text,
@@ -139,11 +153,7 @@ static bool begin_write(struct collection *c)
 {
     struct exec *x = c->x;
     if (!exec_is_running(x)) return false;
-    if (x->rows->size > server_limits.command_write_bytes && x->chunks == NULL) {
-        x->is_oversized = x->is_divisible;
-        return exec_refuse(x, KV_TOO_BIG, "ERR command writes more than %s (applied: no)",
-                           limit_text(server_limits.command_write_bytes).text);
-    }
+    if (x->rows->size > server_limits.command_write_bytes && x->chunks == NULL) return refuse_writes(x);
     if (c->is_writable) return true;
     if (is_cut(c))
         return exec_refuse(x, KV_BAD_ARGUMENT,
@@ -413,6 +423,9 @@ bool collection_copy(struct exec *x, const struct exec_entry *from, const struct
     struct collection source, target = {.entry.key = *to};
     struct element_cursor cursor;
     open_all_rows(x, from, &source, &cursor);
+    if (can_go_on_in_chunks(x) && source.head.count > SAMPLED_COPY_ELEMENTS &&
+        collection_bytes(x, from) > 2 * (uint64_t)server_limits.command_write_bytes)
+        return refuse_writes(x);
     init(&target, x, source.type, false);
     if (!exec_delete(x, to) || !begin_write(&target)) return false;
     for (struct element e; element_next(&cursor, &e);) {
