@@ -176,7 +176,7 @@ static bool has_undecided_lock(struct group *g)
 
 static bool is_reserved(const struct group *g, enum access access)
 {
-    return access == ACCESS_WRITE && g->locks->reserving_count > 0 && !MUTANT(bulk_is_overtaken);
+    return access == ACCESS_WRITE && g->locks->reserving_count > 0;
 }
 
 static bool is_range_locked(struct group *g, struct kv_range range, uint64_t index_max)

@@ -156,7 +156,8 @@ void staging_refuse_oversized(struct exec *x, enum kv_op op, const struct kv_sli
     assert(x->refused == KV_TOO_BIG && x->op_count == 0);
     x->err = KV_TOO_BIG;
     x->read_version = (struct kv_version){0};
-    if (!x->may_reserve || !lowest_key(x, kv_op_key_args(kv_op_info(op), args, arg_count), &key)) return;
+    if (!x->may_reserve || MUTANT(bulk_is_overtaken)) return;
+    if (!lowest_key(x, kv_op_key_args(kv_op_info(op), args, arg_count), &key)) return;
     struct kv_slice primary = kv_key_slice(&key);
     if (lock_get(x, primary, &lock)) { /* a commit record, which goes at once */
         x->reply->size = x->reply_start;

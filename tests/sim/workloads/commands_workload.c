@@ -23,14 +23,14 @@ enum {
     RACE_ROUNDS = 24,
     BURSTS_MAX = 2,
     BURST_KEYS = 24,
-    MOVED_ELEMENTS = 6
+    LIST_ELEMENTS = 6
 };
 
 struct client {
     struct clients *all;
     struct sim_event next;
     struct sim_redis *redis;
-    bool is_moving; /* send_move() */
+    bool is_inserting; /* send_insert() */
     bool has_burst; /* its rows are yet to be deleted */
 };
 
@@ -43,7 +43,7 @@ struct clients {
     struct command_batch batch;
     struct client clients[CLIENTS];
     struct sim_event row_check;
-    uint32_t sagas, bursts, moves, race_rounds_left;
+    uint32_t sagas, bursts, inserts, race_rounds_left;
     bool is_stopped;
 };
 
@@ -62,14 +62,13 @@ static void pause_client(struct client *c, uint64_t ms)
     sim_after(c->all->x->sim, c->all->x->host, &c->next, KV_MS(ms));
 }
 
-static void check_move(struct workload_context *x, struct kv_slice replies)
+static void check_insert(struct workload_context *x, struct kv_slice replies)
 {
-    for (int i = 0; i < MOVED_ELEMENTS; i++)
-        if (reply_is_error_with(reply_take(&replies), "")) return; /* it may be applied later */
-    struct kv_slice renamed = reply_take(&replies), pushed = reply_take(&replies);
-    if (kv_slice_eq(renamed, kv_str("+OK\r\n")) && !reply_is_error_with(pushed, "") &&
-        !kv_slice_eq(pushed, kv_str(":1\r\n")))
-        workload_fail(x, "a push has overtaken the RENAME before it");
+    char overtaken[16];
+    (void)snprintf(overtaken, sizeof overtaken, ":%d\r\n", LIST_ELEMENTS + 2);
+    for (int i = 0; i < LIST_ELEMENTS; i++) (void)reply_take(&replies);
+    if (kv_slice_eq(reply_take(&replies), kv_str(overtaken)))
+        workload_fail(x, "a push has overtaken the LINSERT before it");
 }
 
 static void on_reply(void *context, enum sim_redis_outcome outcome, struct kv_slice replies)
@@ -79,10 +78,10 @@ static void on_reply(void *context, enum sim_redis_outcome outcome, struct kv_sl
     struct workload_context *x = c->all->x;
     if (outcome == SIM_REDIS_REPLIED) {
         if (memmem(replies.data, replies.size, missing, strlen(missing)) != NULL) workload_fail(x, "%s", missing);
-        if (c->is_moving) check_move(x, replies);
+        if (c->is_inserting) check_insert(x, replies);
         x->checked++;
     }
-    c->is_moving = false;
+    c->is_inserting = false;
     bool hurries = outcome == SIM_REDIS_REPLIED && c->all->race_rounds_left > 0;
     pause_client(c, hurries ? workload_below(x, 2) : 1 + workload_below(x, THINK_MS_MAX));
 }
@@ -170,15 +169,16 @@ static void send_burst(struct client *c)
     kv_buf_free(&text);
 }
 
-/* A pipeline that fills a new list, renames it, and uses its name again. */
-static void send_move(struct client *c)
+/* A pipeline that fills a new list, inserts in its middle, pushes again, and renames it. */
+static void send_insert(struct client *c)
 {
     struct kv_buf text = {0};
-    uint32_t n = c->all->moves++;
-    for (int i = 0; i < MOVED_ELEMENTS; i++) kv_buf_printf(&text, "RPUSH {t}from%u %0100d\n", n, i);
-    kv_buf_printf(&text, "RENAME {t}from%u {t}to\nRPUSH {t}from%u again\nDEL {t}from%u\n", n, n, n);
-    c->is_moving = true;
-    sim_redis_call_encoded(c->redis, kv_buf_slice(&text), MOVED_ELEMENTS + 3);
+    uint32_t n = c->all->inserts++;
+    for (int i = 0; i < LIST_ELEMENTS; i++) kv_buf_printf(&text, "RPUSH {t}list%u %0200d\n", n, i);
+    kv_buf_printf(&text, "LINSERT {t}list%u BEFORE %0200d new\n", n, LIST_ELEMENTS / 2);
+    kv_buf_printf(&text, "RPUSH {t}list%u last\nRENAME {t}list%u list\n", n, n);
+    c->is_inserting = true;
+    sim_redis_call_encoded(c->redis, kv_buf_slice(&text), LIST_ELEMENTS + 3);
     kv_buf_free(&text);
 }
 
@@ -237,7 +237,7 @@ static void client_next(struct sim_event *event)
         send_burst(c);
     } else if (server_limits.bulk_chunk_bytes < server_limits_default.bulk_chunk_bytes &&
                all->wanted.mode != KV_MODE_AP && workload_below(x, 6) == 0) {
-        send_move(c);
+        send_insert(c);
     } else if (server_limits.txn_work_bytes < server_limits_default.txn_work_bytes && workload_below(x, 3) == 0) {
         send_churn(c);
     } else if (server_limits.txn_reply_bytes < server_limits_default.txn_reply_bytes && workload_below(x, 20) == 0) {
