@@ -119,7 +119,8 @@ def streams():
         got = kvd("XREADGROUP", "GROUP", "g", "c", "BLOCK", 100, "STREAMS", "s", ">")
         assert isinstance(got, list), got
         count = len(got[0][1])
-        assert count == left or count * (SIZE + 50) > 55 << 20, count
+        assert count == left or count * (SIZE + 50) > 16 << 20, count
+        assert count * SIZE < 18 << 20, count  # limit.output
         assert got == redis("XREADGROUP", "GROUP", "g", "c", "COUNT", count, "STREAMS", "s", ">")
         left -= count
     same_value("s")

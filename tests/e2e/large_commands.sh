@@ -2,7 +2,7 @@
 # Commands on collections over the limits of one log entry, against redis-server; a backup of what they have written.
 . "$(dirname "$0")/lib.sh"
 command -v redis-server >/dev/null || { echo "skipped: no redis-server here"; exit 0; }
-export KVD_MEMORY=256MiB
+export KVD_MEMORY=256MiB KVD_LIMIT_OUTPUT=18MiB
 "$B/kvd" --node-data "$T/d" --resp-port "$P" --native-port "$N" 2>>"$T/kvd.log" &
 started=$!
 redis-server --bind 127.0.0.1 --port $((P + 8)) --save '' --dir "$T" >"$T/redis.log" 2>&1 &
