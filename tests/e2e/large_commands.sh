@@ -2,7 +2,7 @@
 # Commands on collections over the limits of one log entry, against redis-server; a backup of what they have written.
 . "$(dirname "$0")/lib.sh"
 command -v redis-server >/dev/null || { echo "skipped: no redis-server here"; exit 0; }
-export KVD_MEMORY=256MiB KVD_LIMIT_OUTPUT=18MiB
+export P KVD_MEMORY=256MiB KVD_LIMIT_OUTPUT=18MiB
 "$B/kvd" --node-data "$T/d" --resp-port "$P" --native-port "$N" 2>>"$T/kvd.log" &
 started=$!
 redis-server --bind 127.0.0.1 --port $((P + 8)) --save '' --dir "$T" >"$T/redis.log" 2>&1 &
@@ -10,7 +10,7 @@ started="$started $!"
 ctl() { "$B/kvctl" --addr "127.0.0.1:$N" --key "$T/d/client.key" "$@"; }
 until_ok 30 ctl ready || die "the node does not start"
 until_ok 30 redis-cli -p $((P + 8)) ping || die "redis-server does not start"
-py() { P=$P /usr/bin/python3 tests/e2e/large_commands.py "$P" $((P + 8)) "$@"; }
+py() { /usr/bin/python3 tests/e2e/large_commands.py "$P" $((P + 8)) "$@"; }
 
 ctl keyspace create ranged --partition range >/dev/null || die "keyspace create"
 ctl keyspace split ranged --at m >/dev/null || die "split"
