@@ -6,7 +6,10 @@
 /* KEYWAIT key epoch index [turn [PASS]]: the leader replies once the key has another version, or after a second. The
  * reply carries the version and, as an integer, the type. It is only a hint to try a command again, so it needs no
  * lease. From feature level 3, nodes whose clients compete for the same elements name the same turn (wakeups.h). With
- * PASS, a node that was woken and has no such client left hands its turn on. */
+ * PASS, a node that was woken and has no such client left hands its turn on.
+ *
+ * The poll of another node waits only while half of limit.queue is free, here and in a worker that hands it on.
+ * Else it is answered at once, and retry_after_ms tells its sender to wait in its place. */
 enum { WAIT_MS = 1000 };
 
 static struct value peek(struct group *g, struct kv_slice key)
@@ -29,6 +32,7 @@ enum route_choice feed_route_key_wait(struct request *r, const struct kv_key_rul
         request_fail(r, KV_DENIED, "only a node asks that; next: BLPOP or XREAD");
         return ROUTE_TAKEN;
     }
+    if (r->body.hops > 0 && r->w->routing->open.count > r->w->config->queue_max / 2) wakeups_forbid(r);
     *out = request_partition(r->w, kv_key_slice(&key));
     struct group *g = *out == NULL ? NULL : worker_group(r->w, (*out)->id);
     if (g == NULL || !group_leads(g)) return ROUTE_TO;
@@ -45,6 +49,7 @@ enum route_choice feed_route_key_wait(struct request *r, const struct kv_key_rul
     resp_put_integer(&type, v.type);
     struct kv_reply reply = {.value = kv_buf_slice(&type), .version = {v.version_epoch, v.version_index}};
     reply.node = r->w->node_id;
+    if (!wakeups_has_time(r)) reply.retry_after_ms = WAIT_MS;
     request_finish(r, &reply);
     kv_buf_free(&type);
     return ROUTE_TAKEN;

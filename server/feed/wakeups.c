@@ -84,9 +84,20 @@ static struct topic *topic_make(struct worker *w, uint64_t name)
     return topic;
 }
 
+bool wakeups_has_time(const struct request *r)
+{
+    return worker_event_now_ns(r->w) + KV_MS(ANSWER_MS) < r->deadline_ns;
+}
+
 bool wakeups_may_wait(const struct request *r)
 {
-    return r->tries == 0 && !r->w->stopping && worker_event_now_ns(r->w) + KV_MS(ANSWER_MS) < r->deadline_ns;
+    return r->tries == 0 && !r->w->stopping && wakeups_has_time(r);
+}
+
+void wakeups_forbid(struct request *r)
+{
+    uint64_t deadline_ns = worker_event_now_ns(r->w) + KV_MS(ANSWER_MS - 1); /* forwarding rounds up */
+    if (deadline_ns < r->deadline_ns) r->deadline_ns = deadline_ns;
 }
 
 void wakeups_wait(struct group *g, struct request *r, uint64_t topic, uint32_t turn, uint32_t wait_ms)

@@ -17,6 +17,8 @@ uint64_t wakeups_topic_of_key(struct kv_slice encoded);
 
 /* A request waits again only after a change for which it took turns, and never while the node stops. */
 bool wakeups_may_wait(const struct request *r);
+bool wakeups_has_time(const struct request *r); /* to wait before its deadline */
+void wakeups_forbid(struct request *r);         /* leaves it none, here or where it is forwarded to */
 /* Takes the request. */
 void wakeups_wait(struct group *g, struct request *r, uint64_t topic, uint32_t turn, uint32_t wait_ms);
 void wakeups_pass(struct worker *w, uint64_t topic, uint32_t turn); /* wakes the first that was passed over */

@@ -15,7 +15,7 @@ enum {
 /* One key, as all clients of this node see it that want the same from it. */
 struct blocked_key {
     struct worker *w;
-    struct kv_list in_keys, in_due;
+    struct kv_list in_keys, in_due, in_crowded;
     uint64_t hash; /* in by_hash; 0: a collision left it out */
     uint32_t keyspace;
     struct blocked_want want; /* its group lies in `bytes` */
@@ -28,6 +28,7 @@ struct blocked_key {
     bool is_polling, is_resting;
     bool owes_turn;   /* the leader woke this node, and no client is left */
     uint64_t poll_ns; /* when the last poll began; the next one after a failure */
+    uint64_t room_ns; /* until then its polls go ahead of crowded keys */
 
     /* blocking.c */
     struct kv_list links[2]; /* in order of arrival; [1]: of clients that are set aside */
@@ -59,10 +60,12 @@ struct blocked_link {
 struct blocking { /* worker.blocking; made when it is first needed */
     struct kv_map by_hash;
     struct kv_list keys, due_keys;
+    struct kv_list crowded;              /* keys that wait for room for a poll, in order */
     struct kv_list waiting, due, trying; /* clients */
     struct kv_list probes, due_probes;
     uint64_t clock; /* counts news of keys */
     uint32_t reads; /* under way, for probes */
+    uint32_t polls; /* under way */
 };
 
 /* ---- blocking_key.c ---- */

@@ -1,3 +1,4 @@
+#include <assert.h>
 #include <stdlib.h>
 
 #include "client/base/hash.h"
@@ -8,8 +9,11 @@
 
 /* A key has one long poll while clients wait for it. The poll returns whenever the key's version is not the known one,
  * so every change after an attempt began becomes news. Callbacks of requests only take notes; all else happens in
- * blocking_run(). */
-enum { DEADLINE_MS = 2000 };
+ * blocking_run().
+ *
+ * Polls must leave room in limit.queue for the commands that could end them. If there are more keys than room, they
+ * take turns. A leader that is short of room answers at once, and says when to ask again. */
+enum { DEADLINE_MS = 2000, ROOM_MS = 900 /* less than the leader lets a poll wait */ };
 
 /* ---- the table ---- */
 
@@ -18,7 +22,8 @@ static bool blocking_make(struct worker *w)
     if (w->blocking != NULL) return true;
     struct blocking *s = w->blocking = calloc(1, sizeof *s);
     if (s == NULL) return false;
-    struct kv_list *lists[] = {&s->keys, &s->due_keys, &s->waiting, &s->due, &s->trying, &s->probes, &s->due_probes};
+    struct kv_list *lists[] = {&s->keys, &s->due_keys, &s->crowded, &s->waiting,
+                               &s->due,  &s->trying,   &s->probes,  &s->due_probes};
     for (size_t i = 0; i < sizeof lists / sizeof lists[0]; i++) kv_list_init(lists[i]);
     return true;
 }
@@ -59,6 +64,7 @@ static void key_free(struct blocked_key *k)
     if (k->hash != 0) kv_map_remove(&k->w->blocking->by_hash, k->hash);
     kv_list_remove(&k->in_keys);
     kv_list_remove(&k->in_due);
+    kv_list_remove(&k->in_crowded);
     free(k);
 }
 
@@ -78,10 +84,10 @@ void blocked_key_touch(struct blocked_key *k)
     worker_turn(k->w);
 }
 
-static void key_rest(struct blocked_key *k)
+static void key_rest(struct blocked_key *k, uint64_t ns)
 {
     k->is_resting = true;
-    k->poll_ns = env_now_ns(k->w->env) + KV_MS(BLOCKING_REST_MS);
+    k->poll_ns = env_now_ns(k->w->env) + ns;
 }
 
 struct request *blocked_key_request(struct blocked_key *k, enum kv_op op, const struct kv_slice *args, uint32_t count)
@@ -103,9 +109,13 @@ static void polled(struct request *r, const struct kv_reply *reply)
     struct resp_value type;
     bool is_answered = reply->err == KV_OK && resp_next(&value, 0, &type) == KV_OK;
     bool has_changed = is_answered && kv_version_cmp(reply->version, k->version) != 0;
+    uint64_t now_ns = env_now_ns(k->w->env);
+    uint64_t invited_ns = k->poll_ns + (is_answered ? KV_MS(reply->retry_after_ms) : 0);
     k->is_polling = false;
+    k->w->blocking->polls--;
     if (has_changed) k->version = reply->version;
-    else if (env_now_ns(k->w->env) < k->poll_ns + KV_MS(BLOCKING_REST_MS)) key_rest(k);
+    else if (now_ns < invited_ns) key_rest(k, invited_ns - now_ns);
+    else if (now_ns < k->poll_ns + KV_MS(BLOCKING_REST_MS)) key_rest(k, KV_MS(BLOCKING_REST_MS));
     if (has_changed || reply->err == KV_NO_KEYSPACE) { /* the attempts will report that */
         k->is_worth_trying = !has_changed || type.number == k->want.type || blocked_want_hears_removal(k->want);
         k->news = ++k->w->blocking->clock;
@@ -120,6 +130,13 @@ static void passed(struct request *r, const struct kv_reply *reply)
     (void)r, (void)reply; /* the leader passes the turn on by itself, a little later */
 }
 
+/* The polls of other nodes take at most half of the queue (feed/key_wait.c), so these always get a quarter. */
+static bool has_room(const struct worker *w)
+{
+    uint64_t quarter = w->config->queue_max / 4;
+    return w->blocking->polls < 2 * quarter && w->routing->open.count < 3 * quarter && !w->stopping;
+}
+
 /* With `passes`, it only tells the leader that this node does not use its turn. */
 static void key_poll(struct blocked_key *k, bool passes)
 {
@@ -129,18 +146,34 @@ static void key_poll(struct blocked_key *k, bool passes)
                               kv_slice(turn, kv_format_i64(turn_of(k->want), turn)), kv_str("PASS")};
     bool has_turns = k->want.consumes && feature_level(k->w) >= 3;
     if (passes && !has_turns) return;
-    /* Polls leave half of limit.queue to the commands that could end them. */
-    bool has_room = k->w->routing->open.count < k->w->config->queue_max / 2 && !k->w->stopping;
-    struct request *r = has_room ? blocked_key_request(k, KV_OP_KEYWAIT, args, passes ? 5 : has_turns ? 4 : 3) : NULL;
+    struct request *r = blocked_key_request(k, KV_OP_KEYWAIT, args, passes ? 5 : has_turns ? 4 : 3);
     if (r == NULL) {
-        key_rest(k);
+        key_rest(k, KV_MS(BLOCKING_REST_MS));
         return;
     }
     r->body.deadline_ms = DEADLINE_MS;
     r->done = passes ? passed : polled;
     k->is_polling = !passes;
+    k->w->blocking->polls += !passes;
     k->poll_ns = worker_event_now_ns(k->w);
     request_start(r);
+}
+
+static void key_want_poll(struct blocked_key *k)
+{
+    if (kv_list_is_linked(&k->in_crowded)) return;
+    if (worker_event_now_ns(k->w) < k->room_ns && has_room(k->w)) key_poll(k, false);
+    else kv_list_append(&k->w->blocking->crowded, &k->in_crowded);
+}
+
+static void admit_crowded(struct worker *w)
+{
+    for (struct kv_list *at; has_room(w) && (at = kv_list_pop(&w->blocking->crowded)) != NULL;) {
+        struct blocked_key *k = container_of(at, struct blocked_key, in_crowded);
+        assert(!k->is_polling);
+        k->room_ns = worker_event_now_ns(w) + KV_MS(ROOM_MS);
+        if (has_clients(k)) key_poll(k, false);
+    }
 }
 
 /* ---- the loop ---- */
@@ -156,8 +189,8 @@ static void key_run(struct blocked_key *k)
 {
     if (!k->w->stopping) blocked_wake(k);
     probes_read(k);
-    if (!k->is_polling && !k->is_resting && has_clients(k)) key_poll(k, false);
-    else if (!k->is_polling && k->owes_turn) key_poll(k, true);
+    if (!k->is_polling && !k->is_resting && has_clients(k)) key_want_poll(k);
+    else if (!k->is_polling && k->owes_turn && has_room(k->w)) key_poll(k, true);
     k->owes_turn = false;
     if (!is_used(k)) key_free(k);
 }
@@ -172,6 +205,7 @@ void blocking_run(struct worker *w)
         kv_list_move(&s->due_keys, &keys);
         for (struct kv_list *at; (at = kv_list_pop(&keys)) != NULL;)
             key_run(container_of(at, struct blocked_key, in_due));
+        admit_crowded(w);
         probes_run(s);
         for (struct kv_list *at; (at = kv_list_pop(&s->due)) != NULL;) {
             struct blocked *b = container_of(at, struct blocked, in_state);
@@ -197,6 +231,7 @@ void blocking_tick(struct worker *w, uint64_t now_ns)
         if (!kv_list_is_empty(&k->asks)) k->wants_read = true; /* a claim may be overdue, or an element new */
         if (has_rested || k->wants_read || k->has_sleepers) blocked_key_touch(k);
     }
+    admit_crowded(w);
 }
 
 void blocking_free(struct worker *w)

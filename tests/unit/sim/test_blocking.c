@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "server/group/group.h"
+#include "storage/checkpoint/checkpoint_mem.h"
 #include "tests/unit/sim/commands.h"
 
 enum { CLIENTS_MAX = 512, STEP_US = 150, STEPS = 30 /* together longer than a probe and a commit */ };
@@ -94,10 +95,12 @@ static struct client *dial(uint32_t node)
 }
 
 /* The keys a, h, p and w lie in four partitions. */
-static void begin(uint32_t replicas, uint32_t workers)
+static void begin_with(uint32_t replicas, struct cluster_options options)
 {
     struct kv_slice splits[] = {kv_str("g"), kv_str("o"), kv_str("v")};
-    start((struct cluster_options){.nodes = 3, .workers = workers, .seed = 1});
+    options.nodes = 3;
+    options.seed = 1;
+    start(options);
     cluster_coordinate(cluster, false);
     define_keyspace(KV_OP_KSCREATE, &(struct kv_keyspace){.name = kv_str("q"),
                                                           .kind = KV_KEY_RANGE,
@@ -107,6 +110,11 @@ static void begin(uint32_t replicas, uint32_t workers)
                                                           .split_count = 3});
     env = sim_host_env(sim_host_add(sim, "10.0.1.1"));
     client_count = timeouts = 0;
+}
+
+static void begin(uint32_t replicas, uint32_t workers)
+{
+    begin_with(replicas, (struct cluster_options){.workers = workers});
 }
 
 static void end(void)
@@ -386,6 +394,64 @@ START_TEST(waiters_with_an_unavailable_key_starve_nobody)
 }
 END_TEST
 
+static void shrink_queue(void *context, struct config *c)
+{
+    (void)context;
+    c->queue_max = 64;
+    c->requests_max = 8;
+}
+
+/* Far more keys are waited for than limit.queue has room for, on one node or on all. */
+START_TEST(waiting_keys_take_turns_in_a_small_queue)
+{
+    enum { WAITERS = 150 };
+    char command[32];
+    begin_with(3, (struct cluster_options){.workers = 1 + (uint32_t)_i / 2, .tune = shrink_queue});
+    uint32_t leader = leader_of("a");
+    for (uint32_t i = 0; i < WAITERS; i++, run_us(3000)) {
+        (void)snprintf(command, sizeof command, "BLPOP a%u 0\n", i);
+        say(dial(_i == 0 ? leader : 1 + i % 3), command);
+    }
+    run_us(2000000);
+    for (uint32_t i = WAITERS; i > WAITERS - 6; i--) {
+        (void)snprintf(command, sizeof command, "RPUSH a%u job", i - 1);
+        ck_assert_str_eq(ask(leader, command), ":1\r\n");
+    }
+    run_us(7000000);
+    ck_assert_uint_eq(clients_with("-"), 0);
+    ck_assert_uint_eq(clients_with("job"), 6);
+    end();
+}
+END_TEST
+
+/* Each poll waits for its rows, and the write behind it must wait too. */
+START_TEST(cold_polls_keep_their_order)
+{
+    char command[96];
+    struct store_stats stats;
+    begin_with(3, (struct cluster_options){.work_max_ns = KV_MS(2)});
+    for (uint32_t i = 0; i < 120; i += 2) {
+        (void)snprintf(command, sizeof command, "RPUSH a%u old", i);
+        ask(1, command);
+    }
+    for (uint32_t i = 0; i < 6; i++, run_us(200000)) { /* twice, so that the memtables forget the rows */
+        ask(1, "INCR filler");
+        store_checkpoint(cluster_worker(cluster, 1 + i % 3)->store, NULL);
+    }
+    for (uint32_t node = 1; node <= 3; node++) checkpoint_mem_chill(cluster_worker(cluster, node)->o.checkpoint, 1);
+    for (uint32_t node = 1; node <= 3; node++) dial(node);
+    for (uint32_t i = 0; i < 120; i++) {
+        (void)snprintf(command, sizeof command, "LPOP a%u\nRPUSH a%u new\nBLPOP a%u 0\nLPOP a%u\n", i, i, i, i);
+        say(&clients[i % 3], command);
+        RUN_UNTIL(has(&clients[i % 3], "new\r\n$-1\r\n"))
+        ck_assert(has(&clients[i % 3], i % 2 == 0 ? "old\r\n:1\r\n" : "$-1\r\n:1\r\n"));
+    }
+    store_stats(cluster_worker(cluster, leader_of("a"))->store, &stats);
+    ck_assert_uint_gt(stats.cold_reads, 0);
+    end();
+}
+END_TEST
+
 /* It says 1 and the element stays, or 0 and the client gets it. With a rival, the pop may come back empty. */
 START_TEST(unblock_never_misses)
 {
@@ -431,6 +497,11 @@ int main(void)
     tcase_add_loop_test(t, a_turn_is_passed_on, 0, 2);
     tcase_add_loop_test(t, waiters_with_an_unavailable_key_starve_nobody, 0, 3);
     tcase_add_loop_test(t, unblock_never_misses, 0, 4);
+    suite_add_tcase(s, t);
+    t = tcase_create("limits");
+    tcase_set_timeout(t, 120);
+    tcase_add_loop_test(t, waiting_keys_take_turns_in_a_small_queue, 0, 3);
+    tcase_add_test(t, cold_polls_keep_their_order);
     suite_add_tcase(s, t);
     return unit_finish(s);
 }
