@@ -15,7 +15,7 @@ enum {
 /* One key, as all clients of this node see it that want the same from it. */
 struct blocked_key {
     struct worker *w;
-    struct kv_list in_keys, in_due, in_crowded;
+    struct kv_list in_keys, in_due, in_timed, in_resting, in_crowded;
     uint64_t hash; /* in by_hash; 0: a collision left it out */
     uint32_t keyspace;
     struct blocked_want want; /* its group lies in `bytes` */
@@ -25,7 +25,7 @@ struct blocked_key {
     struct kv_version version; /* {0,0}: missing, or not known yet */
     uint64_t news;             /* blocking.clock when it last changed in a way that concerns its clients */
     bool is_worth_trying;      /* as it is since then */
-    bool is_polling, is_resting;
+    bool is_polling;
     bool owes_turn;   /* the leader woke this node, and no client is left */
     uint64_t poll_ns; /* when the last poll began; the next one after a failure */
     uint64_t room_ns; /* until then its polls go ahead of crowded keys */
@@ -60,6 +60,8 @@ struct blocked_link {
 struct blocking { /* worker.blocking; made when it is first needed */
     struct kv_map by_hash;
     struct kv_list keys, due_keys;
+    struct kv_list timed;                /* keys that the tick looks at; an idle one is not among them */
+    struct kv_list resting[2];           /* keys between two polls, by age; [1]: for longer than BLOCKING_REST_MS */
     struct kv_list crowded;              /* keys that wait for room for a poll, in order */
     struct kv_list waiting, due, trying; /* clients */
     struct kv_list probes, due_probes;

@@ -22,8 +22,8 @@ static bool blocking_make(struct worker *w)
     if (w->blocking != NULL) return true;
     struct blocking *s = w->blocking = calloc(1, sizeof *s);
     if (s == NULL) return false;
-    struct kv_list *lists[] = {&s->keys, &s->due_keys, &s->crowded, &s->waiting,
-                               &s->due,  &s->trying,   &s->probes,  &s->due_probes};
+    struct kv_list *lists[] = {&s->keys,    &s->due_keys, &s->timed,  &s->resting[0], &s->resting[1], &s->crowded,
+                               &s->waiting, &s->due,      &s->trying, &s->probes,     &s->due_probes};
     for (size_t i = 0; i < sizeof lists / sizeof lists[0]; i++) kv_list_init(lists[i]);
     return true;
 }
@@ -64,6 +64,8 @@ static void key_free(struct blocked_key *k)
     if (k->hash != 0) kv_map_remove(&k->w->blocking->by_hash, k->hash);
     kv_list_remove(&k->in_keys);
     kv_list_remove(&k->in_due);
+    kv_list_remove(&k->in_timed);
+    kv_list_remove(&k->in_resting);
     kv_list_remove(&k->in_crowded);
     free(k);
 }
@@ -86,8 +88,8 @@ void blocked_key_touch(struct blocked_key *k)
 
 static void key_rest(struct blocked_key *k, uint64_t ns)
 {
-    k->is_resting = true;
     k->poll_ns = env_now_ns(k->w->env) + ns;
+    kv_list_append(&k->w->blocking->resting[ns > KV_MS(BLOCKING_REST_MS)], &k->in_resting);
 }
 
 struct request *blocked_key_request(struct blocked_key *k, enum kv_op op, const struct kv_slice *args, uint32_t count)
@@ -189,9 +191,12 @@ static void key_run(struct blocked_key *k)
 {
     if (!k->w->stopping) blocked_wake(k);
     probes_read(k);
-    if (!k->is_polling && !k->is_resting && has_clients(k)) key_want_poll(k);
+    if (!k->is_polling && !kv_list_is_linked(&k->in_resting) && has_clients(k)) key_want_poll(k);
     else if (!k->is_polling && k->owes_turn && has_room(k->w)) key_poll(k, true);
     k->owes_turn = false;
+    if (k->wants_read || k->has_sleepers || !kv_list_is_empty(&k->asks))
+        kv_list_append(&k->w->blocking->timed, &k->in_timed);
+    else kv_list_remove(&k->in_timed);
     if (!is_used(k)) key_free(k);
 }
 
@@ -215,6 +220,17 @@ void blocking_run(struct worker *w)
     }
 }
 
+static void end_rests(struct kv_list *resting, uint64_t now_ns)
+{
+    kv_list_each(at, resting)
+    {
+        struct blocked_key *k = container_of(at, struct blocked_key, in_resting);
+        if (now_ns < k->poll_ns) return;
+        kv_list_remove(at);
+        blocked_key_touch(k);
+    }
+}
+
 void blocking_tick(struct worker *w, uint64_t now_ns)
 {
     if (w->blocking == NULL) return;
@@ -223,14 +239,14 @@ void blocking_tick(struct worker *w, uint64_t now_ns)
         struct blocked *b = container_of(at, struct blocked, in_state);
         if (w->stopping || (b->until_ns != 0 && b->until_ns <= now_ns)) b->expire(b);
     }
-    kv_list_each(at, &w->blocking->keys)
+    kv_list_each(at, &w->blocking->timed)
     {
-        struct blocked_key *k = container_of(at, struct blocked_key, in_keys);
-        bool has_rested = k->is_resting && now_ns >= k->poll_ns;
-        if (has_rested) k->is_resting = false;
+        struct blocked_key *k = container_of(at, struct blocked_key, in_timed);
         if (!kv_list_is_empty(&k->asks)) k->wants_read = true; /* a claim may be overdue, or an element new */
-        if (has_rested || k->wants_read || k->has_sleepers) blocked_key_touch(k);
+        blocked_key_touch(k);
     }
+    end_rests(&w->blocking->resting[0], now_ns);
+    end_rests(&w->blocking->resting[1], now_ns);
     admit_crowded(w);
 }
 

@@ -151,7 +151,7 @@ static void ask(struct ask *a, bool is_urgent)
     a->answer = ANSWER_NONE;
     kv_list_append(&a->key->asks, &a->in_key);
     a->key->wants_read |= is_urgent;
-    if (a->key->wants_read) blocked_key_touch(a->key);
+    blocked_key_touch(a->key);
 }
 
 /* False: out of memory. */

@@ -101,7 +101,7 @@ void resp_blocking_input_ended(struct gate *g)
 
 size_t resp_blocking_bytes(const struct resp_blocked *b)
 {
-    enum { KEY_OVERHEAD_BYTES = 448 }; /* its link, its probe and its poll, which also has a copy of the name */
+    enum { KEY_OVERHEAD_BYTES = 512 }; /* its link, its probe and its poll, which also has a copy of the name */
     return sizeof *b + 2 * b->memory.used + (size_t)b->keys.count * KEY_OVERHEAD_BYTES;
 }
 

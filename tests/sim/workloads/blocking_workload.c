@@ -152,9 +152,12 @@ static void check_sleeper(struct workload_context *x, const struct blocked *b)
     for (uint32_t i = 0; i < b->link_count; i++) {
         const struct blocked_key *k = b->links[i].key;
         bool has_reason = b->has_failed || (k->is_worth_trying && k->news > b->tried && k->news > k->drained);
-        if (!k->is_polling && !k->is_resting && !kv_list_is_linked(&k->in_due))
+        bool awaits_poll = kv_list_is_linked(&k->in_resting) || kv_list_is_linked(&k->in_crowded);
+        if (!k->is_polling && !awaits_poll && !kv_list_is_linked(&k->in_due))
             workload_fail(x, "a client waits for a key that is not polled");
         if (has_reason && !k->has_sleepers) workload_fail(x, "a client sleeps although its key has changed");
+        if (k->has_sleepers && !kv_list_is_linked(&k->in_timed) && !kv_list_is_linked(&k->in_due))
+            workload_fail(x, "nothing will look at a key whose clients wait for their turn");
     }
 }
 
