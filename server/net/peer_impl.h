@@ -28,7 +28,8 @@ struct peer {
     struct kv_buf out;   /* sealed, for the socket */
     struct kv_buf encode;
     struct kv_buf pieces; /* of a large reply that is arriving */
-    uint64_t piece_ns;    /* when the last one came */
+    size_t streamed_bytes; /* received since a heartbeat was answered, or since streamed_ns */
+    uint64_t streamed_ns;  /* when many had come */
     struct link_delay delay;
     struct kv_map forwards; /* id -> struct request */
     uint64_t forward_next;

@@ -171,6 +171,7 @@ static void beat_answered(void *context, const struct peer_beat *beat)
     struct peer *peer = context;
     if (beat->answers <= peer->beat_answered || beat->answers > peer->beat_sent) return;
     peer->beat_answered = beat->answers;
+    peer->streamed_bytes = 0;
     peer_clock_answered(peer, beat, peer->beat_sent_ns[beat->answers % PEER_BEATS]);
 }
 static void lost_ignored(void *context, const struct peer_lost *l)
@@ -220,10 +221,19 @@ static void link_up(struct peer *peer)
 static enum kv_err take_piece(struct peer *peer, struct kv_slice piece)
 {
     enum { REPLY_BYTES_MAX = (1 << 30) + 4096 }; /* the highest limit.output, and the reply's other fields */
-    peer->piece_ns = env_now_ns(peer->p->w->env);
     peer->pieces.size_max = REPLY_BYTES_MAX;
     kv_buf_append_slice(&peer->pieces, piece);
     return peer->pieces.failed ? KV_TOO_BIG : KV_OK;
+}
+
+/* The answer to a heartbeat queues behind the replies to forwarded requests. While those stream in, it is not late. */
+static void note_stream(struct peer *peer, size_t bytes)
+{
+    enum { STREAM_BYTES = 64 << 10 };
+    peer->streamed_bytes += bytes;
+    if (peer->streamed_bytes < STREAM_BYTES) return;
+    peer->streamed_bytes = 0;
+    peer->streamed_ns = env_now_ns(peer->p->w->env);
 }
 
 static void on_bytes(struct env_conn *s, struct kv_slice bytes)
@@ -237,6 +247,7 @@ void link_receive(struct peer *peer, struct kv_slice bytes)
     const struct env_conn *s = peer->socket;
     struct worker *w = peer->p->w;
     worker_clock_forget(w);
+    note_stream(peer, bytes.size);
     enum kv_err err = channel_feed(peer->channel, bytes, &peer->out);
     if (err == KV_OK && peer->state == LINK_HANDSHAKE && channel_established(peer->channel)) {
         fault_announce(peer);
@@ -342,15 +353,17 @@ static void link_beat(struct peer *peer, uint64_t now_ns)
     worker_turn(w);
 }
 
-static uint64_t oldest_beat_ns(const struct peer *peer)
+/* Of the oldest heartbeat that has no answer. */
+static uint64_t awaited_since_ns(const struct peer *peer)
 {
-    return peer->beat_sent_ns[(peer->beat_answered + 1) % PEER_BEATS];
+    uint64_t sent_ns = peer->beat_sent_ns[(peer->beat_answered + 1) % PEER_BEATS];
+    return sent_ns > peer->streamed_ns ? sent_ns : peer->streamed_ns;
 }
 
 void link_excuse(struct peer *peer, uint64_t silence_ns, uint64_t now_ns)
 {
     if (peer->state != LINK_UP || peer->beat_answered == peer->beat_sent) return;
-    if (peer->excused_ns < oldest_beat_ns(peer)) peer->excused_ns = oldest_beat_ns(peer);
+    if (peer->excused_ns < awaited_since_ns(peer)) peer->excused_ns = awaited_since_ns(peer);
     peer->excused_ns = now_ns - peer->excused_ns > silence_ns ? peer->excused_ns + silence_ns : now_ns;
 }
 
@@ -358,8 +371,7 @@ static bool is_unanswered(const struct peer *peer, uint64_t now_ns)
 {
     const struct config *c = peer->p->w->config;
     if (peer->beat_answered == peer->beat_sent) return false;
-    if (now_ns - peer->piece_ns <= c->raft_election) return false; /* the answers may be queued behind a large reply */
-    uint64_t due_ns = oldest_beat_ns(peer) + c->raft_election;
+    uint64_t due_ns = awaited_since_ns(peer) + c->raft_election;
     return now_ns > due_ns && (now_ns > peer->excused_ns + c->raft_election || now_ns > due_ns + c->raft_busy_max);
 }
 
