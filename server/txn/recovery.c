@@ -3,8 +3,10 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
-#include "server/txn/locks.h"
+#include "server/net/peer.h"
 #include "server/txn/driver.h"
+#include "server/txn/locks.h"
+#include "server/txn/txn.h"
 
 /* Recovery needs nothing from the coordinator, and is safe while that is still running:
  *
@@ -99,6 +101,29 @@ static void recover(struct group *g, struct lock *lock, uint64_t now_ns)
                 lock->id.nonce[0], row.step.node, lock->is_committed ? "complete" : "abort");
     if (lock->is_committed) txn_driver_begin_cleanup(d, TXN_RESOLVE, 1, d->slot_count);
     else txn_driver_begin_cleanup(d, lock->is_primary ? TXN_ABORT : TXN_STATUS, 0, 1);
+}
+
+/* As with elections, raft.busy_max bounds one silence: after that the link drops, and the node is not heard. */
+static void excuse(struct group *g, struct lock *lock, uint32_t node, uint64_t lag_ns, uint64_t now_ns)
+{
+    struct txn_lock row;
+    uint64_t renewed_ns = now_ns + KV_MS(lock->ttl_ms);
+    if (!lock->is_primary || lock->is_committed || lock->due_ns >= renewed_ns) return;
+    if (node != 0 && (!locks_read_row(g, lock, &row) || row.step.node != node)) return;
+    lock->due_ns = lock->due_ns + lag_ns < renewed_ns ? lock->due_ns + lag_ns : renewed_ns;
+}
+
+void txn_excuse(struct worker *w, uint32_t node, uint64_t lag_ns, uint64_t now_ns)
+{
+    if (w->config->raft_busy_max == 0 || w->stopping || w->poisoned) return;
+    if (node != 0 && !peer_is_heard(w->peers, node)) return;
+    for (uint32_t i = 0; i < w->active.count; i++) {
+        struct group *g = w->active.at[i];
+        if (g->is_unlocked || g->dead || !group_has_caught_up(g)) continue;
+        uint32_t cursor = 0;
+        for (struct lock *lock = NULL; (lock = locks_next(g, &cursor, lock)) != NULL;)
+            excuse(g, lock, node, lag_ns, now_ns);
+    }
 }
 
 void recovery_tick(struct worker *w, uint64_t now_ns)

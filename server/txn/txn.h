@@ -11,6 +11,8 @@ void txn_free(struct worker *w); /* answers nobody */
 void txn_run(struct worker *w);
 bool txn_has_work(const struct worker *w);        /* for txn_run() */
 void txn_tick(struct worker *w, uint64_t now_ns); /* retries, renewals and recovery */
+/* A node was busy for `lag_ns`, so its locks may be renewed that much later. Node 0: this one, and all locks. */
+void txn_excuse(struct worker *w, uint32_t node, uint64_t lag_ns, uint64_t now_ns);
 
 /* Scripts, and writes such as MSET: whatever they meet across partitions, a coordinator gives their reply. */
 bool txn_is_always_coordinated(enum kv_op op);

@@ -1,6 +1,7 @@
 #include "server/group/rest.h"
 #include "server/net/keepalive.h"
 #include "server/net/siblings.h"
+#include "server/txn/txn.h"
 #include "server/worker/loop.h"
 
 /* Event-loop lag. Silence is a sign of failure only for the time in which the other node could speak and this one could
@@ -12,6 +13,7 @@ void lag_excuse(struct worker *w, uint32_t node, uint64_t lag_ns)
     uint64_t now_ns = env_now_ns(w->env);
     peers_excuse(w->peers, node, lag_ns, now_ns);
     rest_excuse(w, node, lag_ns, now_ns);
+    txn_excuse(w, node, lag_ns, now_ns);
     if (node != 0) siblings_peer_busy(w, node, lag_ns);
 }
 

@@ -1,4 +1,6 @@
 #include "server/group/work_limit.h"
+#include "server/txn/driver.h"
+#include "server/txn/locks.h"
 #include "tests/unit/sim/commands.h"
 
 /* A node whose event loop stands still is busy, not dead: it keeps its leaderships and links, for a bounded time. */
@@ -150,6 +152,90 @@ START_TEST(a_pipeline_of_long_commands_lets_ticks_through)
 }
 END_TEST
 
+/* A key whose partition that node leads. */
+static void key_led_by(uint32_t node, char key[16])
+{
+    for (uint32_t i = 0; i == 0 || leader_of(key) != node; i++) (void)snprintf(key, 16, "k%u", i);
+}
+
+START_TEST(a_backlog_of_replies_costs_no_link)
+{
+    enum { READS = 24 };
+    static struct answer answers[READS];
+    char key[16], command[64];
+    start((struct cluster_options){.nodes = 3, .tune = never_quiet});
+    key_led_by(2, key);
+    (void)snprintf(command, sizeof command, "SETRANGE %s 999999 x", key);
+    ck_assert_str_eq(ask(2, command), ":1000000\r\n");
+    sim_net(sim, &(struct sim_net){.delay_min_ns = KV_MS(40), .delay_max_ns = KV_MS(40)}); /* bounds the throughput */
+    uint64_t terms = term_sum(), began_ns = sim_now_ns(sim);
+    defaults.deadline_ms = 20000;
+    for (uint32_t i = 0; i < READS; i++) send_args(1, KV_OP_GET, (struct kv_slice[]){kv_str(key)}, 1, &answers[i]);
+    RUN_UNTIL(answers[READS - 1].done || links_dropped > 0)
+    ck_assert_uint_eq(links_dropped, 0);
+    ck_assert_uint_gt(sim_now_ns(sim) - began_ns, KV_MS(600));
+    ck_assert_uint_eq(term_sum(), terms);
+    for (uint32_t i = 0; i < READS; i++) {
+        ck_assert_uint_gt(strlen(wait_for(&answers[i])), 0);
+        ck_assert_int_eq(answers[i].err, KV_OK);
+        kv_buf_free(&answers[i].text);
+    }
+    finish();
+}
+END_TEST
+
+/* At the leader, node 2 or 3, of a transaction's first key. */
+static bool has_primary_lock(void)
+{
+    for (uint32_t node = 2; node <= 3; node++)
+        for (uint32_t id = 1; id <= KV_PARTITIONS_DEFAULT; id++) {
+            struct group *g = worker_group(cluster_worker(cluster, node), id);
+            uint32_t cursor = 0;
+            if (g->is_unlocked || group_leader_node(g) != node) continue;
+            for (struct lock *lock = NULL; (lock = locks_next(g, &cursor, lock)) != NULL;)
+                if (lock->is_primary && !lock->is_committed) return true;
+        }
+    return false;
+}
+
+/* Node 1 coordinates, and stalls as in a long script. */
+static void stall_with_locks(struct answer *a, uint32_t last_node, uint64_t ms)
+{
+    char keys[2][16];
+    start((struct cluster_options){.nodes = 3, .tune = never_quiet});
+    key_led_by(2, keys[0]);
+    key_led_by(3, keys[1]);
+    defaults.deadline_ms = 30000;
+    struct kv_slice args[] = {kv_str("return redis.call('incr', KEYS[1]) + redis.call('incr', KEYS[2])"), kv_str("2"),
+                              kv_str(keys[0]), kv_str(keys[1])};
+    send_args(1, KV_OP_EVAL, args, 4, a);
+    RUN_UNTIL(has_primary_lock())
+    ck_assert_ptr_nonnull(cluster_worker(cluster, 1)->txn->all);
+    stall(1, last_node, ms);
+}
+
+START_TEST(a_stall_costs_no_lock)
+{
+    struct answer a = {0};
+    for (uint32_t last_node = 1; last_node <= 3; last_node += 2) {
+        stall_with_locks(&a, last_node, 3000);
+        struct txn_id id = cluster_worker(cluster, 1)->txn->all->header.id;
+        run_ms(2900);
+        ck_assert(has_primary_lock());
+        RUN_UNTIL(a.done || cluster_worker(cluster, 1)->txn->all->header.id.nonce[0] != id.nonce[0])
+        ck_assert_msg(a.done, "it starts again");
+        ck_assert_str_eq(wait_for(&a), ":2\r\n");
+        finish();
+    }
+    stall_with_locks(&a, 1, 20000);
+    run_ms(7500); /* raft.busy_max, and the locks' own time */
+    ck_assert(!has_primary_lock());
+    ck_assert_str_eq(wait_for(&a), ":2\r\n");
+    kv_buf_free(&a.text);
+    finish();
+}
+END_TEST
+
 UNIT_MAIN("busy", stalls_cost_no_election_and_no_link, a_freeze_of_all_machines_costs_no_election,
           a_stall_is_excused_for_raft_busy_max, a_node_that_stops_or_dies_is_not_waited_for, a_stall_lengthens_no_lease,
-          a_pipeline_of_long_commands_lets_ticks_through)
+          a_pipeline_of_long_commands_lets_ticks_through, a_backlog_of_replies_costs_no_link, a_stall_costs_no_lock)
