@@ -92,7 +92,7 @@ void http_deliver(struct http_connection *c, const struct kv_reply *reply)
     if (x == NULL) return; /* a watch that was cancelled */
     http_reply_handler *on_reply = x->on_reply;
     x->on_reply = NULL;
-    on_reply(x, reply);
+    if (c->websocket == NULL || websocket_takes(x, reply)) on_reply(x, reply);
 }
 
 bool http_buffer_claim(struct http_connection *c, size_t bytes)

@@ -255,6 +255,8 @@ enum kv_err websocket_feed(struct http_connection *c, struct kv_slice in, size_t
 void websocket_send(struct http_exchange *x, unsigned status, struct kv_slice json);
 /* A message waits for room in the output. Watches leave that room to it, or it would wait until they catch up. */
 bool websocket_input_waits(const struct http_connection *c);
+/* False: the reply is a large value that the output has no room for. The key is read again when it has. */
+bool websocket_takes(struct http_exchange *x, const struct kv_reply *reply);
 void websocket_ping(struct http_connection *c);
 void websocket_close(struct http_connection *c, const char *reason); /* as a policy violation; ends all exchanges */
 void websocket_free(struct http_connection *c);

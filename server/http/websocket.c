@@ -10,24 +10,57 @@
  * and the other members are its fields. Responses carry the message's `id` and may come in any order. */
 enum {
     SMALL_READ_BYTES = 128,
-    RUNNING_MAX = 32 /* requests without a response; further messages wait in the socket */
+    RUNNING_MAX = 32, /* requests without a response; further messages wait in the socket */
+    USUAL_VALUE_BYTES = 1 << 20,
+    REPEAT_MS = 5
 };
 
 struct websocket {
     wslay_event_context_ptr frames;
     struct kv_slice input; /* being fed */
     size_t message_bytes;  /* announced of the message being received */
+    size_t reply_bytes;    /* the size of recent replies: a maximum that decays */
     bool is_over_budget;
     bool input_waits; /* the output was full when it was last fed */
 };
 
 /* The responses of running requests may arrive all at once, and must then fit into limit.output. */
+static bool has_room(const struct http_connection *c, uint64_t running)
+{
+    uint64_t bytes = c->gate->services->value_bytes_max;
+    if (bytes > USUAL_VALUE_BYTES) bytes = USUAL_VALUE_BYTES;
+    if (bytes < c->websocket->reply_bytes) bytes = c->websocket->reply_bytes;
+    if (http_output_is_full(c) || running >= RUNNING_MAX) return false;
+    return running == 0 || (running + 1) * 2 * bytes <= c->w->config->output_max;
+}
+
 static bool is_backlogged(const struct http_connection *c)
 {
     assert(c->watch_count <= c->exchange_count);
-    uint64_t running = c->exchange_count - c->watch_count, response_bytes = 2ull * c->gate->services->value_bytes_max;
-    return http_output_is_full(c) || running >= RUNNING_MAX ||
-           (running > 0 && (running + 1) * response_bytes > c->w->config->output_max);
+    return !has_room(c, c->exchange_count - c->watch_count);
+}
+
+static void repeat_get(struct http_exchange *x)
+{
+    uint64_t submitted = 0;
+    for (const struct http_exchange *other = x->connection->exchanges; other != NULL; other = other->next)
+        submitted += other->on_reply != NULL && other->route->run != http_watch;
+    if (has_room(x->connection, submitted)) x->route->run(x);
+    else http_exchange_after(x, KV_MS(REPEAT_MS), repeat_get);
+}
+
+bool websocket_takes(struct http_exchange *x, const struct kv_reply *reply)
+{
+    struct http_connection *c = x->connection;
+    struct websocket *ws = c->websocket;
+    size_t bytes = reply->value.size;
+    if (x->route->run == http_watch) return true;
+    ws->reply_bytes -= ws->reply_bytes / 16;
+    if (ws->reply_bytes < bytes) ws->reply_bytes = bytes;
+    bool fits = !http_output_is_full(c) || c->gate->out->size + 2 * bytes <= c->w->config->output_max / 2;
+    if (fits || bytes <= USUAL_VALUE_BYTES || x->route->run != http_key_get) return true;
+    http_exchange_after(x, KV_MS(REPEAT_MS), repeat_get);
+    return false;
 }
 
 bool websocket_input_waits(const struct http_connection *c)
