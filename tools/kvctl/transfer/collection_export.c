@@ -193,7 +193,14 @@ static struct resp_value find_field(struct walk *w, const char *name)
 
 static void export_state(struct walk *w)
 {
-    if (!call(w, KV_OP_XINFO, (struct kv_slice[]){kv_str("STREAM"), w->key}, 2)) return;
+    struct kv_slice args[] = {kv_str("STREAM"), w->key, kv_str("FULL"), kv_str("COUNT"), kv_str("1")};
+    if (w->err != KV_OK) return;
+    bool has_reply = call(w, KV_OP_XINFO, args, 2);
+    if (w->err == KV_TOO_BIG) { /* it has the first entry and the last; the full form has only one, but all consumers */
+        w->err = KV_OK;
+        has_reply = call(w, KV_OP_XINFO, args, 5);
+    }
+    if (!has_reply) return;
     (void)take(w);
     record_begin(w, "stream-state");
     put(w, find_field(w, "last-generated-id").text);

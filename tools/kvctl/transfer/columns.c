@@ -66,7 +66,7 @@ const char *record_feed(struct record *r, struct kv_slice line, struct kv_slice 
     }
     if (r->count > RECORD_CELLS_MAX) return "more than 1024 columns";
     if (r->bytes.failed || csv_get_buffer_size(&r->parser) > LINES_BYTES_MAX)
-        return "a row of more than 48 MiB; is a closing quote missing?";
+        return "a row of more than 96 MiB; is a closing quote missing?";
     return NULL;
 }
 

@@ -8,7 +8,8 @@
 
 /* Text files of rows (docs/import-export.md): their encodings and lines, and the formats with one row a line. */
 enum lines_format { LINES_TSV, LINES_JSONL, LINES_CSV };
-enum { LINES_BYTES_MAX = 48 << 20, LINES_CHUNK_BYTES = 64 << 10, LINES_WHY_BYTES = 300 };
+/* A line holds the largest stream entry, also if JSON writes each byte as six. */
+enum { LINES_BYTES_MAX = 96 << 20, LINES_CHUNK_BYTES = 64 << 10, LINES_WHY_BYTES = 300 };
 
 /* By the extension, in any case: .jsonl, .ndjson, .json, .csv; everything else is TSV. */
 enum lines_format lines_format_of(const char *path);

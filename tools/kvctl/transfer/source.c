@@ -36,7 +36,7 @@ static enum kv_err line_read(struct source *s, struct kv_slice *line)
     enum kv_err err = lines_next(&s->reader, line);
     if (err == KV_OK || err == KV_NOT_FOUND) return err;
     s->line = s->reader.number + 1;
-    if (err == KV_TOO_BIG) return refuse(s, "a line of more than 48 MiB");
+    if (err == KV_TOO_BIG) return refuse(s, "a line of more than 96 MiB");
     if (err == KV_BAD_ARGUMENT) return refuse(s, "unknown --encoding; iconv --list shows the names");
     if (err == KV_MALFORMED)
         snprintf(s->why, sizeof s->why, "not valid %.40s; name the encoding with --encoding", s->reader.encoding);
