@@ -50,7 +50,7 @@ static const char *next_action(enum kv_op op, enum kv_err err, bool maybe)
     case KV_DENIED: return "ask an administrator for the right: kvctl user grant";
     case KV_WRONG_CLUSTER: return "check the addresses and the cluster's name and id";
     case KV_VERSION: return "use a client of the cluster's version";
-    case KV_TOO_BIG: return "keys end at 65535 bytes, values at the keyspace's limit (1 MiB by default)";
+    case KV_TOO_BIG: return "keys end at 65535 bytes, values at the keyspace's limit (limit.value)";
     case KV_CORRUPT:
     case KV_IO:
     case KV_POISONED:

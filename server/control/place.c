@@ -2,16 +2,17 @@
 
 #include <stdio.h>
 
-#include "server/reshape/birth.h"
-#include "server/control/coordinator.h"
-#include "server/commands/catalog/exec_directory.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
 #include "server/cluster/nodes.h"
+#include "server/commands/catalog/exec_directory.h"
+#include "server/control/coordinator.h"
+#include "server/control/state.h"
 #include "server/core/feature.h"
 #include "server/net/peer.h"
+#include "server/quorum/command.h"
 #include "server/request/request.h"
-#include "server/control/state.h"
+#include "server/reshape/birth.h"
 
 enum { REPLICAS_DEFAULT = 3,
        LOOK_MS = 50,
@@ -61,6 +62,14 @@ static bool is_at_home(const struct group *g, uint32_t replicas)
     return replicas <= voters;
 }
 
+/* Siblings that were written concurrently are never refused, and their merged row must still fit into a frame. */
+static uint32_t default_value_max(const struct worker *w, const struct kv_keyspace *k)
+{
+    uint32_t bytes = config_value_max(w->config, feature_level(w));
+    bool has_siblings = k->mode == KV_MODE_AP && k->conflict == KV_CONFLICT_SIBLINGS;
+    return has_siblings && bytes > AP_VALUES_BYTES_MAX ? AP_VALUES_BYTES_MAX : bytes;
+}
+
 bool place_choose(struct group *g, struct kv_slice wanted, struct kv_buf *out)
 {
     struct kv_arena arena = {0};
@@ -78,7 +87,7 @@ bool place_choose(struct group *g, struct kv_slice wanted, struct kv_buf *out)
         }
         can = !k.has_stores || k.node_count > 0;
         bool gets_limit = k.value_bytes_max == 0 && feature_level(g->w) >= 3;
-        if (gets_limit) k.value_bytes_max = config_value_max(g->w->config, feature_level(g->w));
+        if (gets_limit) k.value_bytes_max = default_value_max(g->w, &k);
         if (can && (k.has_stores || was_chosen || gets_limit)) kv_keyspace_encode(&k, out);
     }
     kv_arena_free(&arena);

@@ -312,6 +312,14 @@ uint32_t config_value_max(const struct config *c, uint32_t level)
     return is_earlier && c->value_max > EARLIER_VALUE_MAX ? EARLIER_VALUE_MAX : (uint32_t)c->value_max;
 }
 
+uint32_t config_value_accepted(const struct config *c)
+{
+    uint64_t bytes = c->value_max, least = config_value_max(c, 1);
+    if (bytes > c->output_max / 2) bytes = c->output_max / 2;
+    if (c->client_memory != 0 && bytes > c->client_memory / 8) bytes = c->client_memory / 8;
+    return (uint32_t)(bytes > least ? bytes : least);
+}
+
 /* "log.level" as option (upper = false: "log-level") or variable ("LOG_LEVEL"). */
 static bool spelled(const char *key, const char *name, size_t size, bool upper)
 {

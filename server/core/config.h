@@ -223,6 +223,9 @@ enum kv_err config_check(const struct config *c, char *why, size_t why_size);
 /* The largest value of a keyspace that this node creates at a feature level. Below level 3 the default is that of the
  * earlier releases, because all founders of a cluster must arrive at the same. */
 uint32_t config_value_max(const struct config *c, uint32_t level);
+/* The largest value that this node takes from a client. An unset limit.value yields to limit.output and
+ * limit.client_memory, so that what it stores can be read. */
+uint32_t config_value_accepted(const struct config *c);
 /* The cluster face of a node whose Redis port is `resp`, unless it is said: two above, 0 without one. */
 uint16_t config_cluster_port(uint64_t resp);
 void config_help(struct kv_buf *out); /* --help-config: every key, type, default, bounds, meaning */

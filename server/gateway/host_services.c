@@ -149,7 +149,7 @@ void host_services_init(struct host *h)
                                          .owner = cluster_face_owner,
                                          .range_next = cluster_face_range_next,
                                          .node_next = cluster_face_node_next,
-                                         .value_bytes_max = (uint32_t)w->config->value_max,
+                                         .value_bytes_max = config_value_accepted(w->config),
                                          .has_retryable_errors = w->config->resp_retryable_errors,
                                          .output_bytes_max = w->config->output_max};
 }

@@ -65,7 +65,8 @@ static bool check_arguments(struct request *r)
     if (kv_op_is_maintenance(r->body.op)) return true;
     struct kv_buf *text = &r->w->routing->check_reply;
     kv_buf_clear(text);
-    enum kv_err err = exec_check(r->body.op, r->body.args, r->body.arg_count, (uint32_t)r->w->config->value_max, text);
+    enum kv_err err =
+        exec_check(r->body.op, r->body.args, r->body.arg_count, config_value_accepted(r->w->config), text);
     if (err == KV_OK) return true;
     bool is_redis_error = text->size > 0 && text->data[text->start] == '-' && kv_op_is_redis(r->body.op);
     finish_resp_error(r, is_redis_error ? KV_OK : err, text);

@@ -28,14 +28,19 @@ takes default
 refuses default 8388608
 create ap --mode ap
 takes ap
+create siblings --mode ap --conflict siblings
+refuses siblings 4194304 # two siblings of 8 MiB could never be merged
+P=$P timeout 100 /usr/bin/python3 tests/e2e/large_values.py || die "WebSocket"
 redis-cli -p "$P" eval "return redis.call('rename', 'large', 'moved')" 0 >/dev/null
 holds "a script moves it" default moved
 curl -sf -X PUT --data-binary "@$T/value" "http://127.0.0.1:$((P + 3))/v1/kv/default/http" >/dev/null || die "HTTP"
 holds "HTTP stores it" default http
+redis-cli -p "$P" -x xadd stream 1-1 field <"$T/value" >/dev/null
 kvctl export "$T/rows.rdb" >/dev/null 2>&1 || die "export"
-kvctl del http moved >/dev/null
+kvctl del http moved stream >/dev/null
 kvctl import "$T/rows.rdb" >/dev/null 2>&1 || die "import"
 holds "an RDB file brings it back" default moved
+expect "and a stream" 1 "$(redis-cli -p "$P" xlen stream)"
 kvctl backup create "$T/backup" --keyspace default >/dev/null || die "backup"
 cluster down >/dev/null
 rm -rf "$T/c"
@@ -51,3 +56,9 @@ refuses default 1048576
 kvctl backup restore "$T/backup" 2>&1 | grep -q 'over the limit here' || die "a restore does not check the limit first"
 kvctl backup restore "$T/backup" --keyspace default --as copy >/dev/null || die "restore"
 holds "a backup brings it into a new keyspace" copy moved
+cluster down >/dev/null
+rm -rf "$T/c"
+
+export KVD_CLUSTER_FEATURE_LEVEL=3 KVD_LIMIT_OUTPUT=4MiB
+cluster up --nodes 1 --base-port "$P" >/dev/null || die "the node with a small limit.output does not start"
+refuses default 2097152
