@@ -257,7 +257,7 @@ void feed_log_apply(struct applying *a)
         wakeups_wake(g->w, wakeups_topic_of_feed(g->id));
     } else if (op == KV_OP_FEEDSYNC) {
         sync_apply(g, x, a->command);
-    } else if (d->feed_ms != 0) {
+    } else if (d->feed_ms != 0 && !a->is_upkeep) {
         record_changes(a);
     }
     exec_seal(x);

@@ -277,7 +277,8 @@ bool apply_entry(struct group *g, uint64_t index, const struct log_entry *e, con
                          .command = &ahead->command,
                          .x = begin(g, index, e, ahead),
                          .reply = {.applied = KV_APPLIED_YES, .phase = KV_PHASE_APPLY},
-                         .range_epoch_before = g->descriptor.range_epoch};
+                         .range_epoch_before = g->descriptor.range_epoch,
+                         .is_upkeep = ahead->command.op == KV_OP_KVRANKSTEP};
     enum outcome outcome = decide(&a, ahead);
     if (!commit(&a, outcome, e->term)) {
         if (waiting != NULL) request_fail(waiting, KV_CORRUPT, "this replica cannot apply it; it is committed");

@@ -25,6 +25,7 @@ struct applying {
     struct exec *x; /* x->ops are its effects */
     struct kv_reply reply;
     uint32_t range_epoch_before;
+    bool is_upkeep;       /* it rewrites keys without changing them, so no client is told */
     bool changes_catalog; /* known when its effects are observed */
 };
 

@@ -79,7 +79,7 @@ void changes_observe(const struct applying *a)
     struct kv_map latest = {0};
     bool flushes = a->index == g->lead_index || g->descriptor.range_epoch != a->range_epoch_before;
     for (uint32_t i = 0; i < x->op_count; i++) {
-        if (x->ops[i].row.class != STORE_DATA) continue;
+        if (x->ops[i].row.class != STORE_DATA || a->is_upkeep) continue;
         if (x->ops[i].kind == STORE_DELETE_RANGE) flushes = true;
         else record_row(a, &x->ops[i], apply_earlier_change(a, &latest, &x->ops[i]));
     }

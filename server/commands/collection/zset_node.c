@@ -8,6 +8,7 @@ struct zset_root zset_root_read(struct kv_slice tail)
     if (tail.size == 0) return root;
     struct kv_wire_cursor from = kv_wire_cursor(tail);
     uint64_t flags = kv_varint_get(&from), height = kv_varint_get(&from);
+    root.steps = (uint16_t)kv_varint_get(&from);
     root.id = kv_varint_get(&from);
     root.next_id = kv_varint_get(&from);
     if (from.failed || height == 0 || height > ZSET_HEIGHT_MAX) return (struct zset_root){.height = 1, .is_lost = true};
@@ -22,6 +23,7 @@ uint8_t *zset_root_put(uint8_t *to, const struct zset_root *root)
 {
     *to++ = (uint8_t)((root->has_oversized ? ROOT_HAS_OVERSIZED : 0) | (root->is_lost ? ROOT_IS_LOST : 0));
     *to++ = (uint8_t)root->height;
+    to = kv_varint_put(to, root->steps);
     return kv_varint_put(kv_varint_put(to, root->id), root->next_id);
 }
 

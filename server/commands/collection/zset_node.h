@@ -6,7 +6,7 @@
 /* The stored form of a sorted set's rank tree (zset_tree.h). A position is a subkey of the score index, or the start
  * of one. Numbers are varints, and a position follows its size.
  *
- *   tail of the head   flags, height, id of the root, next id; then the pending changes in ascending order, each
+ *   tail of the head   flags, height, steps, id of the root, next id; then the pending changes in ascending order, each
  *                      2 x size + 1 for an addition or 2 x size for a removal, and the position
  *   node (TAG_TREE)    the subkey is the u64 id; level; then for each child its lowest position,
  *                      2 x members + 1 if it is or has an oversized leaf, and above level 0 its id
@@ -22,11 +22,12 @@ struct zset_root {
     uint32_t height;    /* levels of nodes; 0: there is no tree */
     bool has_oversized; /* some leaf is */
     bool is_lost;       /* a node was missing, so the counts are wrong until the tree is rebuilt */
+    uint16_t steps;     /* modulo 2^16. A step keeps the version of the key, so only this shows that it has run */
     uint64_t id, next_id;
     struct kv_slice pending; /* changes that the score index has and the nodes do not count yet */
 };
 struct zset_root zset_root_read(struct kv_slice tail);
-enum { ZSET_ROOT_BYTES_MAX = 22 };
+enum { ZSET_ROOT_BYTES_MAX = 25 };
 uint8_t *zset_root_put(uint8_t *to, const struct zset_root *root); /* without `pending`; returns its end */
 
 static inline bool zset_pending_next(struct kv_wire_cursor *from, struct kv_slice *position, int *delta)

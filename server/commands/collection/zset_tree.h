@@ -26,6 +26,8 @@ bool zset_tree_select(struct collection *c, uint64_t rank, struct kv_slice *posi
 
 /* Asks for KVRANKSTEP if this is the head of a sorted set that needs it. */
 void zset_tree_inspect(struct exec *x, struct kv_slice encoded_key, const struct value *head);
+/* Changes with each KVRANKSTEP that moves nodes under this head. 0: it has no tree. */
+uint16_t zset_tree_steps(const struct value *head);
 void zset_tree_ask_for_step(struct collection *c);
 
 /* ---- zset_tree_write.c ---- */

@@ -30,6 +30,11 @@ void zset_tree_inspect(struct exec *x, struct kv_slice encoded_key, const struct
     if (needs_step(&root, le64_get(head->payload.data))) ask(x, encoded_key, head);
 }
 
+uint16_t zset_tree_steps(const struct value *head)
+{
+    return zset_root_read(head_tail(head)).steps;
+}
+
 bool zset_tree_is_usable(struct collection *c)
 {
     struct zset_root root = zset_root_read(c->tail);

@@ -96,6 +96,7 @@ static void drop(struct collection *c, struct zset_root *root)
 static void save(struct collection *c, uint32_t step_rows)
 {
     struct zset_root root = zset_root_read(c->tail);
+    uint16_t steps = (uint16_t)(root.steps + (step_rows > 0));
     bool is_small = c->head.count <= server_limits.rank_leaf_members / 2;
     if (root.height > 0 && (is_small || (root.is_lost && step_rows > 0))) drop(c, &root);
     if (root.height > 0 || c->head.count > server_limits.rank_leaf_members) {
@@ -105,6 +106,7 @@ static void save(struct collection *c, uint32_t step_rows)
             zset_tree_update(c, &root, changes, step_rows);
             changes.count = size = 0;
         }
+        root.steps = steps;
         tail_write(c, &root, changes, size);
         if (root.has_oversized || root.is_lost) zset_tree_ask_for_step(c);
     }
@@ -134,8 +136,8 @@ void zset_tree_note(struct collection *c, struct kv_slice position, int delta)
     c->before_save = save_write;
 }
 
-/* KVRANKSTEP key. It changes no member, so anybody may name any key. If it has work, the key gets a new version: that
- * is how a transaction notices that the nodes it has fetched are outdated. */
+/* KVRANKSTEP key. It changes no member, so anybody may name any key. As a log entry of its own it keeps the key's
+ * version, since nobody has written the key. Within a transaction it is a write like any other. */
 void exec_kvrankstep(struct exec *x, const struct kv_slice *a, uint32_t n)
 {
     (void)n;
@@ -147,5 +149,8 @@ void exec_kvrankstep(struct exec *x, const struct kv_slice *a, uint32_t n)
     c.is_changed =
         root.height == 0 ? c.head.count > server_limits.rank_leaf_members : root.has_oversized || root.is_lost;
     c.before_save = save_step;
+    struct kv_version of_entry = x->version;
+    if (x->may_reserve) x->version = x->read_version;
     collection_save(&c);
+    x->version = of_entry;
 }

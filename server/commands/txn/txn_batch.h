@@ -10,6 +10,7 @@
  *   header    4 B and 8 B version, 8 B clock, 1 B flags; little-endian
  *   reads     changes (txn_step.h): a PUT holds the header of a key's row, and a DELETE stands for a missing key or a
  *             missing idempotency record. Elements are not listed, since every change of one rewrites its key's row.
+ *             KVRANKSTEP keeps the row's version, and changes its checksum.
  *             Empty if the execution saw the entry just before this one
  *   effects   changes, in order; a row may occur several times
  *   events    of keyspace notifications (events.h) */

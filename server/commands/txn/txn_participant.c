@@ -3,6 +3,7 @@
 #include "client/wire/txn.h"
 #include "server/commands/bulk/staging.h"
 #include "server/commands/collection/element_key.h"
+#include "server/commands/collection/zset_tree.h"
 #include "server/commands/dedup.h"
 #include "server/commands/events.h"
 #include "server/commands/exec_impl.h"
@@ -259,9 +260,11 @@ void exec_txstatus(struct exec *x, const struct kv_slice *a, uint32_t n)
         exec_deny(x, KV_NOT_FOUND, "transaction has ended");
 }
 
+/* A step of a rank tree changes elements under the same version. Its count takes bits that no log index reaches. */
 static struct kv_version token_of(const struct value *v, bool is_live)
 {
-    return (struct kv_version){v->version_epoch, 2 * v->version_index + is_live};
+    uint64_t steps = v->type == VALUE_ZSET ? zset_tree_steps(v) : 0;
+    return (struct kv_version){v->version_epoch, (2 * v->version_index + is_live) ^ steps << 48};
 }
 
 void exec_txread(struct exec *x, const struct kv_slice *a, uint32_t n)

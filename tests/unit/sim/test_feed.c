@@ -111,6 +111,19 @@ static uint32_t feed_rows(uint32_t node)
     return count;
 }
 
+START_TEST(building_a_rank_tree_is_no_event)
+{
+    start_feed(HOUR_MS);
+    ck_assert_str_eq(ask(1, "ZADD k 1 a 2 b 3 c"), ":3\r\n");
+    ck_assert_str_eq(read_all(1), "put k;");
+    server_limits.rank_leaf_members = 2; /* so the set lacks a tree */
+    ck_assert_str_eq(ask(1, "KVRANKSTEP k"), "+OK\r\n");
+    ck_assert_str_eq(read_all(1), "");
+    finish_feed();
+    server_limits = server_limits_default;
+}
+END_TEST
+
 START_TEST(only_changes_are_events)
 {
     start_feed(HOUR_MS);
@@ -259,7 +272,8 @@ START_TEST(a_batch_across_partitions_reports_each_write)
 }
 END_TEST
 
-UNIT_MAIN("feed", only_changes_are_events, a_batch_across_partitions_reports_each_write,
+UNIT_MAIN("feed", only_changes_are_events, building_a_rank_tree_is_no_event,
+          a_batch_across_partitions_reports_each_write,
           a_cursor_follows_splits_and_merges_and_shrinks_again,
           a_thousand_reconnects_lose_and_repeat_nothing, only_a_cursor_that_would_miss_something_expires,
           turning_a_feed_off_ends_its_cursors_for_good, a_forged_cursor_is_refused)
