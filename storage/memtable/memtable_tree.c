@@ -9,10 +9,13 @@
  * (2) Below an inner node, child i holds rows >= separator i; separator 0 is not looked at.
  * (3) Nothing is ever removed, so the tree only splits.
  * (4) In a leaf, a clear bit of `live` means a deleted row. In an inner node it means a child whose bits are all clear.
+ * (5) All keys between the two separators around a node agree in their first `shared` bytes. Its prefixes begin there,
+ *     so they also tell apart the elements of one collection.
  *
  * Deleting a row does not touch the tree. The first tree_step_live() that meets the row clears its bit, and later ones
  * pass any run of such rows in logarithmic time. */
 enum { FANOUT = 32, DEPTH_MAX = 16 };
+enum { SHARED_STEP = 8 }; /* `shared` is a multiple of it, since each change reads all rows of the node */
 
 /* Keyspace and slot take four bytes, and keys tend to begin alike, so eight would rarely tell two rows apart. */
 __extension__ typedef unsigned __int128 tree_prefix;
@@ -21,7 +24,8 @@ static_assert(_Alignof(tree_prefix) <= ARENA_ALIGN, "nodes come from the arena")
 struct tree_node {
     bool is_leaf;
     uint16_t count;
-    uint32_t live;           /* a bit for each of `rows` */
+    uint32_t live;              /* a bit for each of `rows` */
+    uint32_t shared;            /* (5) */
     tree_prefix prefix[FANOUT]; /* of rows[i]: most comparisons end here, without a cache miss */
     struct row *rows[FANOUT];
     struct tree_node *parent;
@@ -34,17 +38,27 @@ struct inner {
 };
 
 struct target { /* what is searched for */
-    tree_prefix prefix;
     struct kv_slice key, sub;
+    uint32_t shared; /* where `prefix` begins */
+    tree_prefix prefix;
 };
 
-/* The first bytes of a key as a number of the same order. Keyspace ids rarely use their
- * upper half, so that is skipped, and the few keys that do all count as the largest. */
-static tree_prefix key_prefix(struct kv_slice key)
+/* The bytes of a key behind the shared ones, as a number of the same order. Keyspace ids rarely use their upper half,
+ * so at the start of a key that is skipped, and the few keys that do all count as the largest. */
+static tree_prefix key_prefix(struct kv_slice key, uint32_t shared)
 {
-    uint8_t b[2 + sizeof(tree_prefix)] = {0};
-    if (key.size > 0) memcpy(b, key.data, key.size < sizeof b ? key.size : sizeof b);
-    return b[0] != 0 || b[1] != 0 ? ~(tree_prefix)0 : (tree_prefix)be64_get(b + 2) << 64 | be64_get(b + 10);
+    uint8_t padded[sizeof(tree_prefix)] = {0};
+    size_t from = shared == 0 ? 2 : shared;
+    if (shared == 0 && key.size > 0 && (key.data[0] != 0 || (key.size > 1 && key.data[1] != 0))) return ~(tree_prefix)0;
+    if (key.size <= from) return 0;
+    const uint8_t *b = key.data + from;
+    if (key.size - from < sizeof padded) b = memcpy(padded, b, key.size - from);
+    return (tree_prefix)be64_get(b) << 64 | be64_get(b + 8);
+}
+
+static struct target target_of(struct kv_slice key, struct kv_slice sub)
+{
+    return (struct target){.key = key, .sub = sub, .prefix = key_prefix(key, 0)};
 }
 
 static int target_cmp(const struct target *t, tree_prefix prefix, const struct row *r)
@@ -85,10 +99,12 @@ static struct tree_node **node_children(struct tree_node *n)
     return container_of(n, struct inner, node)->child;
 }
 
-/* How many of rows[from..] are not after the target. */
-static uint32_t node_upper(const struct tree_node *n, uint32_t from, const struct target *target)
+/* How many of rows[from..] are not after the target. Fits the target's prefix to the node. */
+static uint32_t node_upper(const struct tree_node *n, uint32_t from, struct target *target)
 {
     uint32_t low = from, high = from;
+    if (target->shared != n->shared) target->prefix = key_prefix(target->key, n->shared);
+    target->shared = n->shared;
     kv_prefetch(&n->rows[FANOUT / 4]);
     kv_prefetch(&n->rows[FANOUT * 3 / 4]);
     for (uint32_t i = from; i < n->count; i++) {
@@ -106,14 +122,13 @@ static uint32_t node_upper(const struct tree_node *n, uint32_t from, const struc
     return low;
 }
 
-static void node_insert(struct tree_node *n, uint32_t at, tree_prefix prefix, struct row *row,
-                        struct tree_node *child)
+static void node_insert(struct tree_node *n, uint32_t at, struct row *row, struct tree_node *child)
 {
     assert(n->count < FANOUT && at <= n->count);
     uint32_t behind = n->count - at;
     memmove(n->prefix + at + 1, n->prefix + at, behind * sizeof *n->prefix);
     memmove(n->rows + at + 1, n->rows + at, behind * sizeof *n->rows);
-    n->prefix[at] = prefix;
+    n->prefix[at] = key_prefix(row_key(row), n->shared);
     n->rows[at] = row;
     if (child != NULL) {
         struct tree_node **children = node_children(n);
@@ -138,6 +153,7 @@ static void node_split(struct tree_node *n, uint32_t insert_at, struct tree_node
         node_children(to)[i] = node_children(n)[keep + i];
         node_children(to)[i]->parent = to;
     }
+    to->shared = n->shared;
     to->live = n->live >> keep;
     n->live &= bits_below(keep);
     to->count = (uint16_t)move;
@@ -150,10 +166,36 @@ static void node_split(struct tree_node *n, uint32_t insert_at, struct tree_node
     }
 }
 
+/* Keeps (5) for a node that lies between two separators. NULL: it is at that end of the tree. */
+static void node_narrow(struct tree_node *n, const struct row *low, const struct row *high)
+{
+    if (low == NULL || high == NULL) return;
+    struct kv_slice a = row_key(low), b = row_key(high);
+    size_t size = a.size < b.size ? a.size : b.size;
+    uint32_t shared = n->shared;
+    while (shared + SHARED_STEP <= size && memcmp(a.data + shared, b.data + shared, SHARED_STEP) == 0)
+        shared += SHARED_STEP;
+    if (shared == n->shared) return;
+    n->shared = shared;
+    for (uint32_t i = 0; i < n->count; i++) n->prefix[i] = key_prefix(row_key(n->rows[i]), shared);
+}
+
+/* Narrows both parts of path[depth], which has just been split. The nodes above it have not changed yet. */
+static void split_narrow(struct tree_node *const *path, const uint32_t *at, uint32_t depth, struct tree_node *right)
+{
+    const struct row *low = NULL, *high = NULL;
+    for (uint32_t i = 0; i < depth; i++) {
+        if (at[i] > 1) low = path[i]->rows[at[i] - 1];
+        if (at[i] < path[i]->count) high = path[i]->rows[at[i]];
+    }
+    node_narrow(path[depth], low, right->rows[0]);
+    node_narrow(right, right->rows[0], high);
+}
+
 /* All nodes a split needs are allocated before anything changes. */
 bool tree_insert(struct row_tree *tree, struct memtable_arena *arena, struct row *row)
 {
-    struct target target = {key_prefix(row_key(row)), row_key(row), row_sub(row)};
+    struct target target = target_of(row_key(row), row_sub(row));
     struct tree_node *path[DEPTH_MAX], *spare[DEPTH_MAX + 1];
     uint32_t at[DEPTH_MAX], depth = 0, splits = 0;
     if (tree->root == NULL) {
@@ -179,27 +221,24 @@ bool tree_insert(struct row_tree *tree, struct memtable_arena *arena, struct row
 
     for (uint32_t i = 0; i < depth; i++) path[i]->live |= bit(at[i] - 1);
     struct tree_node *child = NULL; /* to be entered at this level together with `row` */
-    tree_prefix prefix = target.prefix;
     for (uint32_t i = 0; i < splits; i++) {
         struct tree_node *n = path[depth - i], *right = spare[i];
         uint32_t slot = at[depth - i];
         node_split(n, slot, right);
-        if (slot > n->count)
-            node_insert(right, slot - n->count, prefix, row, child);
-        else
-            node_insert(n, slot, prefix, row, child);
+        if (slot > n->count) node_insert(right, slot - n->count, row, child);
+        else node_insert(n, slot, row, child);
         if (n->live == 0 && i < depth) path[depth - i - 1]->live &= ~bit(at[depth - i - 1] - 1);
+        split_narrow(path, at, depth - i, right);
         child = right;
-        prefix = right->prefix[0];
         row = right->rows[0];
     }
     if (grows) {
         struct tree_node *root = spare[splits];
-        node_insert(root, 0, tree->root->prefix[0], tree->root->rows[0], tree->root);
-        node_insert(root, 1, prefix, row, child);
+        node_insert(root, 0, tree->root->rows[0], tree->root);
+        node_insert(root, 1, row, child);
         tree->root = root;
     } else {
-        node_insert(path[depth - splits], at[depth - splits], prefix, row, child);
+        node_insert(path[depth - splits], at[depth - splits], row, child);
     }
     return true;
 }
@@ -211,7 +250,7 @@ static struct memtable_cursor cursor_at(const struct row_tree *tree, struct tree
     return (struct memtable_cursor){.tree = (struct row_tree *)(uintptr_t)tree, .leaf = leaf, .slot = slot};
 }
 
-static struct memtable_cursor seek_after(const struct row_tree *tree, const struct target *target)
+static struct memtable_cursor seek_after(const struct row_tree *tree, struct target *target)
 {
     struct tree_node *n = tree->root;
     if (n == NULL) return cursor_at(tree, NULL, 0);
@@ -221,12 +260,13 @@ static struct memtable_cursor seek_after(const struct row_tree *tree, const stru
 
 struct memtable_cursor tree_seek_after(const struct row_tree *tree, struct kv_slice key)
 {
-    return seek_after(tree, &(struct target){.prefix = key_prefix(key), .key = key});
+    struct target target = target_of(key, kv_slice(NULL, 0));
+    return seek_after(tree, &target);
 }
 
 struct memtable_cursor tree_seek_before(const struct row_tree *tree, struct kv_slice key)
 {
-    struct target target = {.prefix = key_prefix(key), .key = key};
+    struct target target = target_of(key, kv_slice(NULL, 0));
     struct memtable_cursor i = seek_after(tree, &target);
     if (i.slot > 0 && target_cmp(&target, i.leaf->prefix[i.slot - 1], i.leaf->rows[i.slot - 1]) == 0) i.slot--;
     return i;
@@ -271,7 +311,8 @@ static void live_clear(struct row_tree *tree, struct tree_node *n, uint32_t slot
 void tree_revive(struct row_tree *tree, const struct row *row)
 {
     if (!tree->has_skipped) return;
-    struct memtable_cursor i = seek_after(tree, &(struct target){key_prefix(row_key(row)), row_key(row), row_sub(row)});
+    struct target target = target_of(row_key(row), row_sub(row));
+    struct memtable_cursor i = seek_after(tree, &target);
     if (i.slot == 0 || i.leaf->rows[i.slot - 1] != row) return;
     i.leaf->live |= bit(i.slot - 1);
     for (struct tree_node *n = i.leaf; n->parent != NULL; n = n->parent) n->parent->live |= bit(slot_in_parent(n));

@@ -101,6 +101,40 @@ static void pair_check_sorted(const struct pair *p)
     }
 }
 
+/* Keys in ascending order of i. Runs of them agree in more and more bytes, as the elements of a collection do. */
+static struct kv_slice nested_key(uint32_t i, char text[80])
+{
+    int size = snprintf(text + 2, 78, "%u-collection-with-a-name%u%.*s%02u%.*s", i / 10000, i / 1000 % 10,
+                        (int)(i / 1000 % 7), "-scores", i / 10 % 100, (int)(2 * (i % 10)), "-the-name-of-a-member");
+    text[0] = 0;
+    text[1] = i >= 20000;
+    return kv_slice(text, 2 + (size_t)size);
+}
+
+START_TEST(keys_that_begin_alike_are_ordered)
+{
+    enum { KEYS = 30000 };
+    const uint32_t stride = (const uint32_t[]){1, KEYS - 1, 7919}[_i];
+    struct memtable *t = memtable_create(1 << 16);
+    struct memtable_cursor at;
+    struct store_row row;
+    bool deleted;
+    char text[80];
+    for (uint32_t n = 0; n < KEYS; n++) {
+        uint32_t i = n * stride % KEYS;
+        if (i % 3 == 0) continue;
+        ck_assert(memtable_put(t, &(struct store_row){.class = STORE_ELEMENTS, .key = nested_key(i, text)}));
+        ck_assert(memtable_seek(t, STORE_ELEMENTS, kv_slice(NULL, 0), &at));
+    }
+    for (uint32_t i = 0; i < KEYS; i++) {
+        bool is_found =
+            memtable_seek(t, STORE_ELEMENTS, nested_key(i, text), &at) && memtable_next(&at, &row, &deleted);
+        if (!is_found || !kv_slice_eq(row.key, nested_key(i + (i % 3 == 0), text))) ck_abort_msg("key %u", i);
+    }
+    memtable_destroy(t);
+}
+END_TEST
+
 /* The order is asked for after every operation, now and then, or hardly ever; and kept where the
  * table before was asked for it. */
 START_TEST(random_operations)
@@ -290,6 +324,7 @@ int main(void)
     TCase *tc = tcase_create("memtable");
     suite_add_tcase(suite, tc);
     tcase_add_loop_test(tc, random_operations, 0, 6);
+    tcase_add_loop_test(tc, keys_that_begin_alike_are_ordered, 0, 3);
     tcase_add_loop_test(tc, keys_alike, 0, 4);
     tcase_add_loop_test(tc, ordered_inserts, 0, 3);
     tcase_add_test(tc, overwriting_reuses_memory);
