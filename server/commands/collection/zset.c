@@ -40,7 +40,7 @@ static void unindex(struct collection *c, struct kv_slice name, double score)
     score_key(c, zset_sortable(score), &key);
     element_key_add_name(&key, name);
     element_delete(c, &key);
-    zset_tree_note(c, position_of(c, &key), -1);
+    zset_tree_note(c, position_of(c, &key), name.size, -1);
 }
 
 void zset_put(struct collection *c, struct kv_slice name, double score, const double *old)
@@ -59,7 +59,7 @@ void zset_put(struct collection *c, struct kv_slice name, double score, const do
     score_key(c, sortable, &key);
     element_key_add_name(&key, name);
     element_put(c, &key, kv_slice(payload, sizeof payload), kv_slice(NULL, 0));
-    zset_tree_note(c, position_of(c, &key), 1);
+    zset_tree_note(c, position_of(c, &key), name.size, 1);
 }
 
 void zset_remove(struct collection *c, struct member m)

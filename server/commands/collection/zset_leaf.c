@@ -5,6 +5,7 @@
 
 /* A coordinator must fetch the rows of each leaf that it cuts, and they count toward the limits of the transaction. */
 enum { COORDINATOR_PAGES_MAX = 16 };
+enum { ROW_BYTES = 1024 }; /* a row counts once more for each such part of its value, which holds a long name */
 
 void zset_cutter_open(struct zset_cutter *cutter, struct collection *c, struct zset_child leaf, struct kv_slice end,
                       struct zset_changes changes, uint64_t rows_max)
@@ -17,6 +18,7 @@ void zset_cutter_open(struct zset_cutter *cutter, struct collection *c, struct z
     zset_score_range(c, (struct kv_range){leaf.from, end}, &cutter->from, &cutter->to);
     cutter->position_at = cutter->from.size - leaf.from.size;
     cutter->has_more = c->exists;
+    cutter->has_cut = false;
     cutter->row_count = cutter->row_next = 0;
 }
 
@@ -35,18 +37,21 @@ static bool read_page(struct zset_cutter *cutter)
                              .rows = cutter->rows};
     uint64_t wanted = cutter->rest.members - piece_members(cutter) - cutter->passed + 2; /* up to the last cut */
     if (wanted < page.rows_max) page.rows_max = (uint32_t)wanted;
-    if (cutter->rows_read >= cutter->rows_max || x->state->get_page == NULL) return false;
+    bool is_spent = cutter->rows_read >= cutter->rows_max && (cutter->has_cut || cutter->rows_max == 0);
+    if (is_spent || x->state->get_page == NULL) return false;
     if (x->reaches_all_keys && x->rank_pages++ >= COORDINATOR_PAGES_MAX) return false;
     enum kv_err err = kv_slice_cmp(page.range.from, page.range.to) < 0 ? x->state->get_page(x->state, &page) : KV_OK;
     if (err == TXN_NOT_FETCHED && x->reaches_all_keys) return false; /* it goes on, to find its other misses */
     if (!exec_found(x, err)) return false;
+    uint32_t weight = page.row_count;
     for (uint32_t i = 0; i < page.row_count; i++) {
         struct kv_slice payload;
+        weight += (uint32_t)(page.rows[i].value.size / ROW_BYTES);
         if (row_unseal(page.rows[i].key, page.rows[i].value, &payload) != KV_OK) x->failed = KV_CORRUPT;
         if (x->failed != KV_OK || page.rows[i].key.size - cutter->position_at > ZSET_POSITION_BYTES_MAX) return false;
     }
-    x->work += page.row_count;
-    cutter->rows_read += page.row_count;
+    x->work += weight;
+    cutter->rows_read += weight;
     cutter->has_more = page.row_count == page.rows_max;
     cutter->row_count = page.row_count;
     cutter->row_next = 0;
@@ -71,7 +76,8 @@ static bool next_position(struct zset_cutter *cutter, struct kv_slice *out)
         int order = !has_change ? -1 : !has_row ? 1 : kv_slice_cmp(*out, change->position);
         if (order <= 0) cutter->row_next++;
         if (order < 0) return true;
-        cutter->changes = (struct zset_changes){cutter->changes.at + 1, cutter->changes.count - 1};
+        cutter->changes.at++;
+        cutter->changes.count--;
         *out = change->position;
         if (order == 0 ? change->own >= 0 : change->own > 0 && !MUTANT(rank_cut_misses_own)) return true;
     }
@@ -97,6 +103,7 @@ bool zset_cutter_next(struct zset_cutter *cutter, struct zset_child *piece)
         cutter->rest.from = separator(previous, position);
         cutter->rest.members -= members;
         cutter->passed = 1;
+        cutter->has_cut = true;
         return true;
     }
     return false;

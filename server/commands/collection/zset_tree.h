@@ -33,7 +33,7 @@ void zset_tree_ask_for_step(struct collection *c);
 /* ---- zset_tree_write.c ---- */
 
 /* Notes that the command adds (1) or deletes (-1) a score row. collection_save() brings the tree up to date. */
-void zset_tree_note(struct collection *c, struct kv_slice position, int delta);
+void zset_tree_note(struct collection *c, struct kv_slice position, size_t name_bytes, int delta);
 
 /* ---- zset_tree_update.c ---- */
 
@@ -45,6 +45,7 @@ struct zset_change {
 struct zset_changes { /* ascending, one for each position */
     struct zset_change *at;
     size_t count;
+    bool has_large_member; /* then its neighbours are probably large too, and only a step reads them */
 };
 /* Moves all changes into the nodes, which it creates if root->height is 0, and cuts oversized leaves for up to
  * `step_rows` rows. Updates *root, but for `pending`. */

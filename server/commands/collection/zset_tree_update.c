@@ -24,6 +24,7 @@ struct update {
     struct collection *c;
     struct zset_root *root;
     uint32_t step_rows; /* left */
+    uint64_t leaf_rows; /* what it may read of each leaf besides */
     struct node spare;  /* the memory of a closed node, so that a large batch keeps little more than it writes */
 };
 
@@ -213,9 +214,10 @@ static void balance(struct update *u, struct node *n)
 
 static struct zset_changes take_below(struct zset_changes *changes, struct kv_slice bound)
 {
-    struct zset_changes taken = {changes->at, 0};
+    struct zset_changes taken = {.at = changes->at};
     while (taken.count < changes->count && zset_is_below(taken.at[taken.count].position, bound)) taken.count++;
-    if (taken.count > 0) *changes = (struct zset_changes){changes->at + taken.count, changes->count - taken.count};
+    if (taken.count > 0) changes->at += taken.count;
+    changes->count -= taken.count;
     return taken;
 }
 
@@ -231,7 +233,7 @@ static size_t cut_leaf(struct update *u, struct node *n, size_t i, struct kv_sli
 {
     struct zset_cutter cutter;
     struct node pieces = {0};
-    zset_cutter_open(&cutter, u->c, n->at[i].child, end, changes, zset_leaf_members_max() + u->step_rows);
+    zset_cutter_open(&cutter, u->c, n->at[i].child, end, changes, u->leaf_rows + u->step_rows);
     for (struct slot s = {0}; zset_cutter_next(&cutter, &s.child);) push(u, &pieces, s);
     u->step_rows -= cutter.rows_read < u->step_rows ? (uint32_t)cutter.rows_read : u->step_rows;
     if (pieces.count == 0 || !reserve(u, n, n->count + pieces.count)) return i;
@@ -319,6 +321,7 @@ static void fit_height(struct update *u, struct slot *top)
 void zset_tree_update(struct collection *c, struct zset_root *root, struct zset_changes changes, uint32_t step_rows)
 {
     struct update u = {.c = c, .root = root, .step_rows = step_rows};
+    u.leaf_rows = changes.has_large_member ? 0 : zset_leaf_members_max();
     struct slot top = {.child.id = root->id};
     if (root->height == 0) plant(&u, &top, changes);
     if (!exec_is_running(c->x) || node_open(&u, &top, root->height - 1) == NULL) return;

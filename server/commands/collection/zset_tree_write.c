@@ -5,10 +5,13 @@
 
 /* What saving a sorted set does to its rank tree: nothing, add to the pending changes, update the nodes, or drop it. */
 
+enum { LARGE_MEMBER_BYTES = 16 << 10 };
+
 struct zset_note {
     struct zset_note *older;
     uint32_t count; /* with the older ones */
-    int16_t delta;
+    int8_t delta;
+    bool is_large;
     uint16_t size;
     uint8_t position[];
 };
@@ -43,11 +46,13 @@ static struct zset_changes gather(struct collection *c, struct kv_slice pending)
     struct kv_wire_cursor from = kv_wire_cursor(pending);
     size_t own_count = c->notes == NULL ? 0 : c->notes->count, pending_count = 0;
     while (zset_pending_next(&from, &older.position, &older.uncounted)) pending_count++;
-    struct zset_changes all = {zset_tree_alloc(c->x, (pending_count + own_count) * sizeof *all.at), 0};
+    struct zset_changes all = {.at = zset_tree_alloc(c->x, (pending_count + own_count) * sizeof *all.at)};
     if (all.at == NULL) return all;
     struct zset_change *own = all.at + pending_count, *end = own + own_count;
-    for (const struct zset_note *n = c->notes; n != NULL; n = n->older)
+    for (const struct zset_note *n = c->notes; n != NULL; n = n->older) {
         own[n->count - 1] = (struct zset_change){kv_slice(n->position, n->size), n->delta, n->delta};
+        all.has_large_member |= n->is_large;
+    }
     if (own_count > 1) qsort(own, own_count, sizeof *own, change_order);
     for (from = kv_wire_cursor(pending); zset_pending_next(&from, &older.position, &older.uncounted);) {
         while (own < end && change_order(own, &older) < 0) change_add(&all, *own++);
@@ -124,13 +129,13 @@ static void save_step(struct collection *c)
     save(c, server_limits.rank_step_rows);
 }
 
-void zset_tree_note(struct collection *c, struct kv_slice position, int delta)
+void zset_tree_note(struct collection *c, struct kv_slice position, size_t name_bytes, int delta)
 {
     if (c->x->feature < 3 && c->tail.size == 0) return;
     struct zset_note *n = zset_tree_alloc(c->x, sizeof *n + position.size);
     if (n == NULL) return;
-    *n = (struct zset_note){c->notes, c->notes == NULL ? 1 : c->notes->count + 1, (int16_t)delta,
-                            (uint16_t)position.size};
+    *n = (struct zset_note){c->notes, c->notes == NULL ? 1 : c->notes->count + 1, (int8_t)delta,
+                            name_bytes > LARGE_MEMBER_BYTES, (uint16_t)position.size};
     memcpy(n->position, position.data, position.size);
     c->notes = n;
     c->before_save = save_write;

@@ -327,6 +327,38 @@ START_TEST(an_old_set_gains_its_tree_in_bounded_steps)
 }
 END_TEST
 
+static void add_large_member(uint32_t score, size_t size)
+{
+    static char member[32 << 10];
+    char text[16];
+    (void)snprintf(text, sizeof text, "%u", score);
+    memset(member, 'x', size);
+    memcpy(member, text, strlen(text));
+    run_words(&ranked, (struct kv_slice[]){kv_str("ZADD"), kv_str("z"), kv_str(text), kv_slice(member, size)}, 4);
+    ck_assert(replied(1));
+}
+
+/* A coordinator would have to fetch them, and a step holds the loop while it reads. */
+START_TEST(large_members_are_read_only_by_steps_and_few_at_a_time)
+{
+    enum { LARGE_MEMBERS = 400, MEMBER_KIB = 20 };
+    begin();
+    for (uint32_t i = 0; i < LARGE_MEMBERS; i++) {
+        add_large_member(i, MEMBER_KIB << 10);
+        ck_assert_uint_le(ranked.rows_read, 2);
+    }
+    server_limits.rank_step_rows = 100 * MEMBER_KIB;
+    server_limits.element_page_rows = _i == 0 ? 64 : 1;
+    if (_i == 1) server_limits.rank_step_rows = 1;
+    ck_assert_uint_ge(step_while_asked(), 2);
+    struct rank_check tree = checked_tree();
+    ck_assert_uint_le(tree.leaf_members_max, zset_leaf_members_max());
+    say(false, "ZCOUNT z 100 299");
+    ck_assert(replied(200));
+    end();
+}
+END_TEST
+
 START_TEST(a_tree_that_lacks_a_node_is_rebuilt)
 {
     fill_old_set();
@@ -362,6 +394,7 @@ int main(void)
     tcase_add_loop_test(tests, any_order_of_writes_leaves_cheap_reads, 0, 4);
     tcase_add_test(tests, an_old_set_gains_its_tree_in_bounded_steps);
     tcase_add_test(tests, a_tree_that_lacks_a_node_is_rebuilt);
+    tcase_add_loop_test(tests, large_members_are_read_only_by_steps_and_few_at_a_time, 0, 2);
     suite_add_tcase(suite, tests);
     return unit_finish(suite);
 }
