@@ -181,34 +181,6 @@ START_TEST(steps_keep_the_version)
 }
 END_TEST
 
-/* A reader without locks gets the head and the nodes at different times. Each write leaves changes in the head, which
- * the next step moves into the nodes. */
-START_TEST(readers_and_scripts_notice_the_steps)
-{
-    start_with_old_set();
-    server_limits.rank_step_rows = 1;
-    const char *script = "redis.call('zadd', KEYS[1], -1, ARGV[1]) return redis.call('zrank', KEYS[1], 'm500')";
-    for (uint32_t i = 1; i <= 40; i++) {
-        char name[16], expected[32];
-        (void)snprintf(name, sizeof name, "n%u", i);
-        struct kv_slice args[] = {kv_str(script), kv_str("1"), kv_str("k"), kv_str(name)};
-        (void)snprintf(expected, sizeof expected, ":%u\r\n", 500 + i);
-        ck_assert_str_eq(ask_args(1 + i % 3, KV_OP_EVAL, args, 4), expected);
-        struct answer step = {0}, read = {0};
-        send_txn(1 + i % 3, "ZRANK k m500;EXISTS a", &read);
-        run_for(KV_MS(i % 8) / 2);
-        send_args(leader_of("k"), KV_OP_KVRANKSTEP, &args[2], 1, &step);
-        (void)snprintf(expected, sizeof expected, "*2\r\n:%u\r\n:0\r\n", 500 + i);
-        ck_assert_str_eq(wait_for(&read), expected);
-        ck_assert_str_eq(wait_for(&step), "+OK\r\n");
-        kv_buf_free(&read.text);
-        kv_buf_free(&step.text);
-    }
-    await_tree();
-    end();
-}
-END_TEST
-
 /* A coordinator cuts only a few leaves, so the steps must do the rest. */
 START_TEST(a_set_that_only_transactions_write_keeps_small_leaves)
 {
@@ -234,7 +206,6 @@ int main(void)
     tcase_add_loop_test(tests, the_build_survives_what_happens_between_its_steps, 0, DISTURBANCES);
     tcase_add_test(tests, a_set_that_only_transactions_write_keeps_small_leaves);
     tcase_add_test(tests, steps_keep_the_version);
-    tcase_add_test(tests, readers_and_scripts_notice_the_steps);
     suite_add_tcase(suite, tests);
     return unit_finish(suite);
 }

@@ -251,7 +251,32 @@ START_TEST(a_level_2_entry_knows_no_later_option)
 }
 END_TEST
 
+START_TEST(a_fetch_without_a_lock_notices_each_step_of_a_rank_tree)
+{
+    begin();
+    for (int i = 0; i < 40; i++) {
+        char line[32];
+        (void)snprintf(line, sizeof line, "ZADD k %d m%d", i, i);
+        run(line);
+    }
+    struct kv_version written = x.read_version;
+    server_limits.rank_leaf_members = 2; /* so the set lacks a tree */
+    server_limits.rank_step_rows = server_limits.element_page_rows = 1;
+    x.may_reserve = true;
+    for (int i = 0; i < 3; i++) {
+        struct kv_version token = {0};
+        ck_assert_int_eq(read_step(KV_OP_TXREAD, &token), KV_OK);
+        ck_assert_int_eq(read_step(KV_OP_TXFETCH, &token), KV_OK);
+        run("KVRANKSTEP k");
+        ck_assert_int_eq(kv_version_cmp(x.read_version, written), 0);
+        ck_assert_int_eq(read_step(KV_OP_TXFETCH, &token), KV_CONFLICT);
+    }
+    end();
+}
+END_TEST
+
 UNIT_MAIN("exec_outcomes", a_level_2_entry_knows_no_later_option, a_command_that_reads_one_row_over_and_over_is_refused,
           a_write_whose_reply_lacks_memory_is_a_fault, a_write_whose_reply_passes_the_buffer_changes_nothing,
           a_pop_stops_building_a_reply_that_it_will_refuse, an_exhausted_state_refuses_and_hides_nothing,
-          level_2_notices_limits_as_its_release_does, a_fetch_without_a_lock_notices_every_change)
+          level_2_notices_limits_as_its_release_does, a_fetch_without_a_lock_notices_every_change,
+          a_fetch_without_a_lock_notices_each_step_of_a_rank_tree)
