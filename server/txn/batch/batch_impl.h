@@ -30,6 +30,7 @@ struct member {
     struct txn_plan plan;
     uint64_t name; /* hints.h */
     uint64_t arrived_ns;
+    uint64_t commit_index; /* when it arrived. A follower may have shown that entry, so it must see it */
     uint32_t conflicts;
     struct member_warming *warming; /* its rows are being fetched; NULL: not */
     struct kv_buf locked_key;       /* deferred: what it waits for; empty: the end of a rest */
@@ -71,7 +72,7 @@ void submissions_run(struct batches *b);
 void submissions_free(struct batches *b);
 
 /* ---- queue.c ---- */
-bool queue_has_ready(const struct queue *q); /* the first waiting member can run */
+bool queue_has_ready(const struct queue *q, const struct group *g); /* the first waiting member can run */
 void queue_heat(struct queue *q, uint64_t hash);
 bool queue_may_follow(const struct queue *q, uint64_t token);
 void queue_add_token(struct queue *q, uint64_t token);

@@ -7,8 +7,8 @@
 #include "server/txn/locks.h"
 #include "server/txn/retention.h"
 
-/* When a partition's next batch runs. A batch is correct whenever it runs, since its entry is validated; the rules here
- * make conflicts rare and let everybody progress:
+/* When a partition's next batch runs. A member waits for the entries that were committed when it came. From then on a
+ * batch is correct whenever it runs, since its entry is validated; these rules make conflicts rare and ensure progress:
  * (1) A partition has one batch under way at a time.
  * (2) While members wait, writes and locks on the keys of recent members are held back. They are proposed right behind
  *     the next batch, and the batch after that waits until they are applied.
@@ -69,9 +69,11 @@ bool queue_is_locked(struct group *g, struct kv_slice key)
     return lock != NULL && !lock->is_committed;
 }
 
-bool queue_has_ready(const struct queue *q)
+bool queue_has_ready(const struct queue *q, const struct group *g)
 {
-    return !kv_list_is_empty(&q->waiting) && member_at(q->waiting.next)->warming == NULL;
+    if (kv_list_is_empty(&q->waiting)) return false;
+    const struct member *first = member_at(q->waiting.next);
+    return first->warming == NULL && first->commit_index <= g->applied;
 }
 
 /* ---- tokens ---- */
@@ -278,6 +280,7 @@ void batch_enqueue(struct group *g, struct request *r)
     }
     m->queue = q;
     m->request = r;
+    m->commit_index = g->apply_to;
     m->arrived_ns = q->used_ns = worker_event_now_ns(g->w);
     r->state = REQUEST_FANNED;
     r->children = m;
@@ -315,7 +318,7 @@ static enum turn next_turn(struct queue *q)
     review_deferred(q, g);
     if (kv_list_is_empty(&q->waiting) || is_resting(g->w, &q->all->rest_ns))
         return q->has_held ? TURN_RELEASE : TURN_NONE;
-    return !q->is_under_way && queue_has_ready(q) && has_passed_barrier(q, g) ? TURN_BATCH : TURN_NONE;
+    return !q->is_under_way && queue_has_ready(q, g) && has_passed_barrier(q, g) ? TURN_BATCH : TURN_NONE;
 }
 
 static void take_turn(struct queue *q, enum turn turn)

@@ -397,12 +397,12 @@ static bool has_room(const struct batch *b, uint64_t began_ns)
 
 void batch_run(struct queue *q, struct group *g)
 {
-    assert(!q->is_under_way && kv_list_is_empty(&q->running) && queue_has_ready(q));
+    assert(!q->is_under_way && kv_list_is_empty(&q->running) && queue_has_ready(q, g));
     struct batch b = {.queue = q, .g = g};
     begin(&b);
     uint64_t began_ns = b.now_ns, hash;
     do take_next(&b);
-    while (queue_has_ready(q) && has_room(&b, began_ns));
+    while (queue_has_ready(q, g) && has_room(&b, began_ns));
     worker_clock_forget(g->w);
 
     void *place;
