@@ -1,3 +1,4 @@
+#include "server/commands/txn/txn_batch.h"
 #include "server/commands/txn/txn_step.h"
 #include "server/group/apply.h"
 #include "server/pubsub/changes_impl.h"
@@ -42,11 +43,14 @@ static bool old_value(const struct applying *a, struct kv_slice key, const struc
     return is_stored && value_read(key, row, out) == KV_OK && (out->flags & VALUE_FLAG_PLACEHOLDER) == 0;
 }
 
-/* A transaction that found a key alive when it locked it may commit a new value after the old deadline. */
+/* A transaction that found a key alive may commit a new value after the old deadline. */
 static uint64_t write_clock_ms(const struct applying *a, struct kv_slice key)
 {
     struct store_row row = {.class = STORE_LOCKS, .key = key};
     struct txn_lock lock;
+    struct txn_batch_header batch;
+    if (a->command->op == KV_OP_TXBATCH && txn_batch_header_parse(a->command->args[TXN_BATCH_HEADER], &batch))
+        return batch.clock_ms;
     bool is_locked = txn_is_step(a->command->op) &&
                      store_get(a->g->w->store, STORE_LOCKS, key, kv_slice(NULL, 0), &row.value) == KV_OK &&
                      txn_lock_parse(&row, &lock);

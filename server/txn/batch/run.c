@@ -36,6 +36,7 @@ struct batch {
     struct exec context;
     struct exec_events member_events;
     struct kv_buf effects, events;
+    struct kv_map deleted; /* hashes of keys; only if notifications are wanted */
     size_t effect_bytes, answer_bytes;
     uint32_t count;
     uint64_t now_ns;   /* when the last execution ended */
@@ -280,13 +281,26 @@ static size_t entry_bytes(const struct batch *b)
     return b->effect_bytes + b->events.size + (b->is_contested ? b->reader.reads.size : 0);
 }
 
-/* KV_TOO_BIG: the entry or limit.client_memory has no room for it. KV_IO: the batch is void. */
-static enum kv_err admit(struct batch *b, struct member *m, struct txn_result *result)
+/* Apply announces all new keys of an entry first, so a key is created again only in the next batch. */
+static bool keeps_event_order(struct batch *b, const struct overlay *effects)
+{
+    for (const struct overlay_change *c = effects->first; c != NULL && b->context.events != NULL; c = c->next) {
+        if (c->op.row.class != STORE_DATA) continue;
+        uint64_t hash = kv_hash64(c->op.row.key, 0);
+        if (c->op.kind == STORE_DELETE) b->is_closed |= !kv_map_put(&b->deleted, hash, b);
+        else if (b->count > 0 && kv_map_get(&b->deleted, hash) != NULL) return false;
+    }
+    return true;
+}
+
+/* False: it cannot join this batch, or limit.client_memory has no room for its answer. */
+static bool admit(struct batch *b, struct member *m, struct txn_result *result)
 {
     bool is_unrecorded = drop_needless_record(m, &result->effects);
     size_t bytes = encoded_bytes(&result->effects);
     struct budget_account wanted = {.bytes = b->answer_bytes + m->answer.size};
-    if (entry_bytes(b) + bytes > ENTRY_BYTES_MAX || !budget_may_pin(&b->g->w->budget, &wanted)) return KV_TOO_BIG;
+    if (entry_bytes(b) + bytes > ENTRY_BYTES_MAX || !budget_may_pin(&b->g->w->budget, &wanted)) return false;
+    if (!keeps_event_order(b, &result->effects)) return false;
     m->has_effects = bytes > 0;
     m->adds_data = m->has_effects && (m->plan.adds_data || result->script_added_data);
     if (b->keeps_each) put_effects(&b->effects, &result->effects);
@@ -297,11 +311,11 @@ static enum kv_err admit(struct batch *b, struct member *m, struct txn_result *r
     b->answer_bytes = wanted.bytes;
     b->adds_data |= m->adds_data;
     b->count++;
-    b->is_closed = b->effects.failed || (txn_series_shows_versions(&m->plan) && !MUTANT(batch_shares_version));
+    b->is_closed |= b->effects.failed || (txn_series_shows_versions(&m->plan) && !MUTANT(batch_shares_version));
     m->is_running = true;
     kv_list_append(&b->queue->running, &m->link);
     if (!is_unrecorded) queue_add_token(b->queue, m->header.token); /* (3) */
-    return KV_OK;
+    return true;
 }
 
 /* The member stays first in the queue unless no batch can take it. */
@@ -338,7 +352,7 @@ static void run_member(struct batch *b, struct member *m)
         kv_list_append(&b->queue->deferred, &m->link);
     } else if (err != KV_OK) {
         fail_member(b, m, err);
-    } else if (admit(b, m, &result) != KV_OK) {
+    } else if (!admit(b, m, &result)) {
         put_back(b, m);
     }
     txn_result_free(&result);
@@ -417,4 +431,5 @@ void batch_run(struct queue *q, struct group *g)
     events_release(&b.member_events);
     kv_buf_free(&b.effects);
     kv_buf_free(&b.events);
+    kv_map_free(&b.deleted);
 }
