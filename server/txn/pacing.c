@@ -61,8 +61,20 @@ bool txn_pacing_admits(struct txn_pacing *p, enum txn_lane lane, struct kv_list 
     struct txn_lane_state *l = &p->lanes[lane];
     if (l->rest_until_ns <= now_ns && (kv_list_is_empty(&l->turns) || l->turns.next == turn)) {
         kv_list_remove(turn);
+        l->was_cut_in = false;
         return true;
     }
     if (!kv_list_is_linked(turn)) kv_list_append(&l->turns, turn);
     return false;
+}
+
+bool txn_pacing_may_cut_in(const struct txn_pacing *p, enum txn_lane lane, uint64_t now_ns)
+{
+    const struct txn_lane_state *l = &p->lanes[lane];
+    return l->rest_until_ns <= now_ns && (kv_list_is_empty(&l->turns) || !l->was_cut_in);
+}
+
+void txn_pacing_cut_in(struct txn_pacing *p, enum txn_lane lane)
+{
+    p->lanes[lane].was_cut_in = true;
 }

@@ -20,6 +20,7 @@ struct txn_pacing {
     struct txn_lane_state {
         uint64_t busy_ns, rest_until_ns;
         struct kv_list turns; /* of those that wait, the next one first */
+        bool was_cut_in;      /* since the last turn */
     } lanes[TXN_LANES];
     struct txn_habit habits[TXN_HABITS];
 };
@@ -35,4 +36,7 @@ void txn_habit_note_writes(struct txn_pacing *p, uint64_t name, bool has_written
 /* Whether an execution may begin. If not, `turn` keeps its place in the lane until it may; ask again at the lane's
  * rest_until_ns or later. Remove it from that list to give up. */
 bool txn_pacing_admits(struct txn_pacing *p, enum txn_lane lane, struct kv_list *turn, uint64_t now_ns);
+/* For scripts at a leader (batch/batch.h), which keep no place: one may cut in between any two turns. */
+bool txn_pacing_may_cut_in(const struct txn_pacing *p, enum txn_lane lane, uint64_t now_ns);
+void txn_pacing_cut_in(struct txn_pacing *p, enum txn_lane lane);
 #endif

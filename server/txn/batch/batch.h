@@ -8,7 +8,7 @@
  *   submit.c   the node that received a script keeps the request, and sends TXRUN (message.h) to the leader
  *   queue.c    there it waits for its partition's next batch, while writes to the same keys take turns with batches
  *   run.c      a batch is executed over the applied rows, and logged as TXBATCH (commands/txn/txn_batch.h)
- *   hints.c    what a worker has learned of scripts: which need other partitions, and which are slow
+ *   hints.c    what a worker has learned of scripts that it received, such as which need other partitions
  *
  * A script that the leader cannot finish is returned with nothing applied, and goes to a coordinator. */
 enum { BATCH_FEATURE = 3 };

@@ -5,6 +5,7 @@
 #include "server/txn/batch/batch.h"
 #include "server/txn/batch/hints.h"
 #include "server/txn/batch/message.h"
+#include "server/txn/pacing.h"
 
 struct batches { /* of a worker */
     struct worker *w;
@@ -17,7 +18,6 @@ struct batches { /* of a worker */
     /* queue.c */
     struct kv_list queues; /* the one that has waited longest for its turn comes first */
     struct kv_map queue_of_group;
-    uint64_t slow_rest_ns, rest_ns; /* until then no slow script runs; none at all */
     struct budget_account account;  /* the answers of batches under way; pinned */
 };
 
@@ -28,7 +28,7 @@ struct member {
     struct request *request; /* NULL: it has ended while its batch was under way. The plan must not be used then */
     struct batch_header header;
     struct txn_plan plan;
-    uint64_t name; /* hints.h */
+    uint64_t habit; /* pacing.h */
     uint64_t arrived_ns;
     uint64_t commit_index; /* when it arrived. A follower may have shown that entry, so it must see it */
     uint32_t conflicts;
@@ -79,6 +79,8 @@ void queue_add_token(struct queue *q, uint64_t token);
 void queue_remove_token(struct queue *q, uint64_t token);
 uint64_t queue_last_index(struct group *g); /* of the entries proposed */
 bool queue_is_locked(struct group *g, struct kv_slice key);
+enum txn_lane member_lane(const struct member *m);
+bool member_is_late(const struct member *m, uint64_t now_ns);     /* it should be returned instead of run */
 struct request *member_end(struct member *m);                     /* frees it, and returns its request or NULL */
 void member_return(struct member *m, enum batch_verdict verdict); /* ends it */
 
@@ -87,7 +89,6 @@ void member_warm(struct member *m);
 void member_warm_cancel(struct member *m);
 
 /* ---- run.c ---- */
-enum { SLOW_MS = 5 }; /* a script that takes so long is slow, and a batch takes no further member */
 /* Executes the first waiting members, and starts their batch. No batch is under way. */
 void batch_run(struct queue *q, struct group *g);
 #endif

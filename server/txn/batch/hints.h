@@ -7,7 +7,6 @@
 enum { HINTS_COUNT = 1024 };
 struct hint {
     uint64_t name;
-    uint32_t cost_us; /* the longest of its recent runs here */
     uint16_t skips;   /* so many more of its requests go straight to a coordinator */
     uint8_t strikes;  /* requests in a row that needed another partition */
 };
@@ -18,6 +17,4 @@ struct hints {
 uint64_t hints_name(const struct txn_plan *p, uint32_t partition); /* of its scripts, when they begin there */
 bool hints_skip_batch(struct hints *h, uint64_t name);             /* asked once for each request */
 void hints_note_reach(struct hints *h, uint64_t name, bool was_foreign);
-uint64_t hints_cost_ns(const struct hints *h, uint64_t name); /* 0: unknown */
-void hints_note_cost(struct hints *h, uint64_t name, uint64_t took_ns);
 #endif

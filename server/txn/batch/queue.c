@@ -14,10 +14,11 @@
  *     the next batch, and the batch after that waits until they are applied.
  * (3) A member that meets a lock steps aside, and runs ahead of the next locker once the key is free. If that takes
  *     long, it is returned: a coordinator has a place in the lock queue.
- * (4) After a slow script, slow scripts rest for half as long, and quick ones go on.
+ * (4) Members rest with the coordinators' executions (pacing.h). A slow one steps aside meanwhile, and is returned once
+ *     its deadline leaves no time for a whole run: a coordinator prolongs it.
  * The queue is bounded by limit.queue, and each wait by its request's deadline. */
 enum {
-    LOCK_WAIT_MS = 200,
+    WAIT_MS = 200,  /* for a lock or a rest, at least */
     ANSWER_MS = 60, /* before its deadline, so that the sender learns that nothing was applied */
     LINGER_MS = 200,
     HOT_KEYS_MAX = HOT_BITS / 16,
@@ -138,17 +139,33 @@ static void abandon(struct request *r)
     if (!m->is_running) (void)member_end(m);
 }
 
-/* Also asked between turns, where reading the worker's event clock would begin another turn. */
-static bool is_resting(const struct worker *w, uint64_t *until_ns)
+enum txn_lane member_lane(const struct member *m)
 {
-    if (*until_ns != 0 && env_now_ns(w->env) >= *until_ns) *until_ns = 0;
-    return *until_ns != 0;
+    return txn_habit_of(&m->queue->all->w->txn->pacing, m->habit, &m->plan).is_slow ? TXN_LANE_SLOW : TXN_LANE_CHEAP;
+}
+
+bool member_is_late(const struct member *m, uint64_t now_ns)
+{
+    if (now_ns < m->arrived_ns + KV_MS(ANSWER_MS)) return false;
+    uint64_t end_ns = now_ns + KV_MS(ANSWER_MS);
+    if (now_ns >= m->arrived_ns + KV_MS(WAIT_MS)) {
+        if (m->locked_key.size > 0) return true;                                           /* (3) */
+        if (member_lane(m) == TXN_LANE_SLOW) end_ns += m->request->w->config->script_time; /* (4) */
+    }
+    return m->request->deadline_ns <= end_ns;
+}
+
+/* Also asked between turns, where reading the worker's event clock would begin another turn. */
+static bool is_resting(const struct worker *w, enum txn_lane lane)
+{
+    return !txn_pacing_may_cut_in(&w->txn->pacing, lane, env_now_ns(w->env));
 }
 
 /* Members whose wait is over go before all others. */
 static void review_deferred(struct queue *q, struct group *g)
 {
-    bool has_rested = !is_resting(g->w, &q->all->slow_rest_ns), has_applied = q->reviewed_index != g->applied;
+    bool has_rested = !kv_list_is_empty(&q->deferred) && !is_resting(g->w, TXN_LANE_SLOW);
+    bool has_applied = q->reviewed_index != g->applied;
     struct kv_list *first = q->waiting.next;
     q->reviewed_index = g->applied;
     if (!has_rested && !has_applied) return;
@@ -194,7 +211,7 @@ bool batch_holds(struct group *g, const uint64_t *hashes, uint32_t count)
         is_hot = has_bit(&q->hot[0], hashes[i]) || has_bit(&q->hot[1], hashes[i]);
     if (!is_hot) return false;
     if (q->reviewed_index != g->applied) review_deferred(q, g);
-    bool holds = !q->is_releasing && !kv_list_is_empty(&q->waiting) && !is_resting(g->w, &q->all->rest_ns);
+    bool holds = !q->is_releasing && !kv_list_is_empty(&q->waiting) && !is_resting(g->w, TXN_LANE_CHEAP);
     q->has_held |= holds;
     q->has_passed |= !holds;
     return holds;
@@ -260,7 +277,7 @@ static enum kv_err member_read(struct member *m, struct group *g, const struct k
     if (err != KV_OK) return err;
     if (m->plan.idempotency_key.size > 0 && m->plan.body.retention_ms == 0)
         m->plan.body.retention_ms = txn_retention_ms(g->w, body->keyspace);
-    m->name = hints_name(&m->plan, g->id);
+    m->habit = txn_habit_name(&m->plan);
     return m->plan.key_count > 0 ? KV_OK : KV_MALFORMED;
 }
 
@@ -316,7 +333,7 @@ static enum turn next_turn(struct queue *q)
     struct group *g = group_of_queue(q);
     if (g == NULL) return TURN_PARK;
     review_deferred(q, g);
-    if (kv_list_is_empty(&q->waiting) || is_resting(g->w, &q->all->rest_ns))
+    if (kv_list_is_empty(&q->waiting) || is_resting(g->w, TXN_LANE_CHEAP))
         return q->has_held ? TURN_RELEASE : TURN_NONE;
     return !q->is_under_way && queue_has_ready(q, g) && has_passed_barrier(q, g) ? TURN_BATCH : TURN_NONE;
 }
@@ -347,10 +364,11 @@ void batches_run(struct batches *b)
         enum turn turn = next_turn(queue_at(at));
         if (turn == TURN_NONE) continue;
         if (began_ns == 0) began_ns = worker_event_now_ns(b->w);
-        uint64_t rest_ns = b->slow_rest_ns;
+        const struct txn_lane_state *slow = &b->w->txn->pacing.lanes[TXN_LANE_SLOW];
+        uint64_t rest_ns = slow->rest_until_ns;
         take_turn(queue_at(at), turn);
         bool is_late = worker_event_now_ns(b->w) > began_ns + KV_MS(RUN_MS_MAX);
-        if (queue_at(at)->is_under_way || rest_ns != b->slow_rest_ns || is_late) kv_list_append(&served, at);
+        if (queue_at(at)->is_under_way || rest_ns != slow->rest_until_ns || is_late) kv_list_append(&served, at);
         if (is_late) break;
     }
     kv_list_each(at, &served) kv_list_append(&b->queues, at);
@@ -365,14 +383,7 @@ bool batches_have_work(struct batches *b)
 
 static void return_late(struct kv_list *members, uint64_t now_ns)
 {
-    kv_list_each(at, members)
-    {
-        struct member *m = member_at(at);
-        bool is_starved = m->locked_key.size > 0 && m->arrived_ns + KV_MS(LOCK_WAIT_MS) <= now_ns; /* (3) */
-        bool is_late =
-            m->request->deadline_ns <= now_ns + KV_MS(ANSWER_MS) && m->arrived_ns + KV_MS(ANSWER_MS) <= now_ns;
-        if (is_starved || is_late) member_return(m, BATCH_GIVEN_UP);
-    }
+    kv_list_each(at, members) if (member_is_late(member_at(at), now_ns)) member_return(member_at(at), BATCH_GIVEN_UP);
 }
 
 void batches_tick(struct batches *b, uint64_t now_ns)

@@ -24,7 +24,7 @@ enum {
     CHANGE_OVERHEAD_BYTES = 12, /* of txn_change_put() */
     CONFLICTS_TO_HOLD_ALL = 2,
     CONFLICTS_MAX = 4,
-    STALL_MS = 20, /* if a script that was taken for quick runs so long in a rest, all scripts rest */
+    RUN_MS = 5, /* after so long a batch takes no further member */
     RETRY_MS = 5
 };
 
@@ -210,14 +210,12 @@ static bool has_sources(struct member *m)
 
 static void note_time(struct batch *b, const struct member *m)
 {
-    struct batches *all = b->queue->all;
+    struct worker *w = b->g->w;
+    enum txn_lane lane = member_lane(m);
     uint64_t began_ns = b->now_ns;
-    b->now_ns = env_now_ns(all->w->env);
-    uint64_t took_ns = b->now_ns - began_ns;
-    hints_note_cost(&all->hints, m->name, took_ns);
-    if (took_ns < KV_MS(SLOW_MS)) return;
-    if (began_ns < all->slow_rest_ns && took_ns >= KV_MS(STALL_MS)) all->rest_ns = b->now_ns + took_ns / 2;
-    all->slow_rest_ns = b->now_ns + took_ns / 2;
+    b->now_ns = env_now_ns(w->env);
+    txn_pacing_cut_in(&w->txn->pacing, lane);
+    txn_pacing_spent(&w->txn->pacing, lane, m->habit, began_ns, b->now_ns);
 }
 
 /* Drops the idempotency record of a member that needs none. True: it has done so. */
@@ -368,7 +366,8 @@ static void take_next(struct batch *b)
     struct member *m = member_at(q->waiting.next);
     kv_buf_free(&m->locked_key);
     if (!queue_may_follow(q, m->header.after)) member_return(m, BATCH_OUT_OF_ORDER);
-    else if (b->now_ns < q->all->slow_rest_ns && hints_cost_ns(&q->all->hints, m->name) >= KV_MS(SLOW_MS))
+    else if (member_is_late(m, b->now_ns)) member_return(m, BATCH_GIVEN_UP);
+    else if (member_lane(m) == TXN_LANE_SLOW && !txn_pacing_may_cut_in(&b->g->w->txn->pacing, TXN_LANE_SLOW, b->now_ns))
         kv_list_append(&q->deferred, &m->link);
     else if (!has_sources(m)) member_return(m, BATCH_NO_SOURCE);
     else run_member(b, m);
@@ -405,7 +404,7 @@ static void begin(struct batch *b)
 
 static bool has_room(const struct batch *b, uint64_t began_ns)
 {
-    return !b->is_closed && b->count < server_limits.batch_members && b->now_ns < began_ns + KV_MS(SLOW_MS) &&
+    return !b->is_closed && b->count < server_limits.batch_members && b->now_ns < began_ns + KV_MS(RUN_MS) &&
            entry_bytes(b) + b->answer_bytes < server_limits.batch_bytes;
 }
 

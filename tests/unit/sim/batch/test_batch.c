@@ -233,6 +233,24 @@ START_TEST(a_version_stands_for_one_value)
 }
 END_TEST
 
+START_TEST(a_slow_script_does_not_wait_until_its_deadline)
+{
+    start_partitioned(1);
+    teach(INCR);
+    uint32_t leader = leader_of("a");
+    struct worker *w = cluster_worker(cluster, leader);
+    uint64_t began_ns = env_now_ns(w->env);
+    defaults.deadline_ms = 2000;
+    w->txn->pacing.lanes[TXN_LANE_SLOW].rest_until_ns = began_ns + KV_MS(1800);
+    send_script(leader % 3 + 1, KV_OP_EVAL, INCR, "a", answers); /* slow, as it has never run */
+    run_for(KV_MS(100));
+    ck_assert(!answers[0].done);
+    ck_assert_int_eq(number_of(answers), 1);
+    ck_assert_uint_lt(env_now_ns(w->env) - began_ns, KV_MS(1000));
+    finish_alike();
+}
+END_TEST
+
 static void ignore(void *context)
 {
     (void)context;
@@ -275,4 +293,5 @@ UNIT_MAIN("batch", scripts_on_one_key_share_entries, a_member_that_fails_leaves_
           a_script_that_writes_nothing_logs_nothing, other_partitions_need_a_coordinator, the_leader_borrows_a_source,
           scripts_writes_and_locks_take_turns, a_batch_behind_a_write_to_its_key_runs_again,
           a_pipeline_joins_a_batch_and_keeps_its_order, a_version_stands_for_one_value,
-          a_feed_gets_the_events_of_each_member, waiting_scripts_keep_no_loop_busy)
+          a_feed_gets_the_events_of_each_member, waiting_scripts_keep_no_loop_busy,
+          a_slow_script_does_not_wait_until_its_deadline)
