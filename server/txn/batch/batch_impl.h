@@ -18,7 +18,8 @@ struct batches { /* of a worker */
     /* queue.c */
     struct kv_list queues; /* the one that has waited longest for its turn comes first */
     struct kv_map queue_of_group;
-    struct budget_account account;  /* the answers of batches under way; pinned */
+    size_t answer_bytes;           /* of batches under way */
+    struct budget_account account; /* has them pinned, on worker 0 */
 };
 
 /* A TXRUN at the leader. It is in one of its queue's lists. */

@@ -53,7 +53,14 @@ static struct member *member_at(struct kv_list *link)
 /* Only worker 0 keeps accounts. */
 static void charge(struct batches *all, size_t bytes)
 {
+    all->answer_bytes = bytes;
     if (siblings_is_face(all->w)) budget_charge(&all->w->budget, &all->account, bytes);
+}
+
+static bool may_charge_more(const struct batches *all, size_t bytes)
+{
+    struct budget_account unpinned = {.bytes = all->answer_bytes - all->account.bytes + bytes};
+    return budget_may_pin(&all->w->budget, &unpinned);
 }
 
 /* ---- the end of a batch ---- */
@@ -137,7 +144,7 @@ static void batch_ended(struct request *r, const struct kv_reply *outcome)
     struct queue *q = r->owner;
     struct worker *w = r->w;
     q->is_under_way = false;
-    charge(q->all, q->all->account.bytes - r->owner_id);
+    charge(q->all, q->all->answer_bytes - r->owner_id);
     if (outcome->err == KV_CONFLICT) JOURNAL(w->journal, raft, DEBUG, "batch-conflict", "group=%u", q->group);
     if (outcome->err != KV_OK) batch_failed(q, outcome);
     else kv_list_each(at, &q->running) member_answer(member_at(at), outcome, worker_group(w, q->group));
@@ -187,7 +194,7 @@ static void start(struct batch *b, struct request *r)
         r->body.wants_receipt |= member->body.wants_receipt;
     }
     q->is_under_way = true;
-    charge(q->all, q->all->account.bytes + b->answer_bytes);
+    charge(q->all, q->all->answer_bytes + b->answer_bytes);
     if (b->effect_bytes > 0 || b->reader.needs_clock) propose(b, r);
     else group_read_warm(b->g, r);
 }
@@ -296,8 +303,8 @@ static bool admit(struct batch *b, struct member *m, struct txn_result *result)
 {
     bool is_unrecorded = drop_needless_record(m, &result->effects);
     size_t bytes = encoded_bytes(&result->effects);
-    struct budget_account wanted = {.bytes = b->answer_bytes + m->answer.size};
-    if (entry_bytes(b) + bytes > ENTRY_BYTES_MAX || !budget_may_pin(&b->g->w->budget, &wanted)) return false;
+    size_t answer_bytes = b->answer_bytes + m->answer.size;
+    if (entry_bytes(b) + bytes > ENTRY_BYTES_MAX || !may_charge_more(b->queue->all, answer_bytes)) return false;
     if (!keeps_event_order(b, &result->effects)) return false;
     m->has_effects = bytes > 0;
     m->adds_data = m->has_effects && (m->plan.adds_data || result->script_added_data);
@@ -306,7 +313,7 @@ static bool admit(struct batch *b, struct member *m, struct txn_result *result)
     b->effect_bytes += bytes;
     struct kv_slice events = kv_buf_slice(&b->member_events.list);
     if (entry_bytes(b) + events.size <= ENTRY_BYTES_MAX) kv_buf_append_slice(&b->events, events);
-    b->answer_bytes = wanted.bytes;
+    b->answer_bytes = answer_bytes;
     b->adds_data |= m->adds_data;
     b->count++;
     b->is_closed |= b->effects.failed || (txn_series_shows_versions(&m->plan) && !MUTANT(batch_shares_version));
