@@ -68,6 +68,10 @@ bool subscriber_prefix_of(const struct subscriber *s, struct kv_slice key, bool 
 
 int64_t pubsub_deliver(struct worker *w, const struct pubsub_message *m);   /* returns the number of receivers */
 int64_t pubsub_receivers(struct worker *w, const struct pubsub_message *m); /* only counts them */
+/* Describes who would receive a keyspace's messages, so that another worker or node can count them. It appends nothing
+ * without subscribers. False: that takes more than bytes_max, or memory is out. */
+bool pubsub_audience(struct worker *w, uint32_t keyspace, size_t bytes_max, struct kv_buf *out);
+int64_t pubsub_audience_count(struct kv_slice audience, const struct pubsub_message *m);
 void pubsub_deliver_to(struct worker *w, enum pubsub_kind kind, struct kv_slice name, const struct pubsub_change *c);
 void pubsub_deliver_by_prefix(struct worker *w, struct kv_slice key, const struct pubsub_change *c);
 /* How a channel or pattern relates to those of keyspace notifications. */

@@ -6,7 +6,7 @@
 #include "server/pubsub/pubsub.h"
 
 /* The subscriptions of this node. A topic is a channel or a pattern, and exists while it has a subscription. */
-enum { SUBSCRIPTION_OVERHEAD_BYTES = 200 };
+enum { SUBSCRIPTION_OVERHEAD_BYTES = 200, AUDIENCE_OVERHEAD_BYTES = 24 };
 
 struct topic {
     struct topic *chain; /* of the same hash */
@@ -254,6 +254,39 @@ int64_t pubsub_deliver(struct worker *w, const struct pubsub_message *m)
 int64_t pubsub_receivers(struct worker *w, const struct pubsub_message *m)
 {
     return reach(w, m, NULL);
+}
+
+/* For each topic its kind, receivers and name, as RESP. */
+bool pubsub_audience(struct worker *w, uint32_t keyspace, size_t bytes_max, struct kv_buf *out)
+{
+    size_t seen_bytes = 0; /* also of topics that nobody may hear, which bounds the walk */
+    for (int kind = PUBSUB_CHANNEL; kind <= PUBSUB_SHARD_CHANNEL && w->pubsub != NULL; kind++) {
+        kv_list_each(at, &w->pubsub->topics[kind])
+        {
+            struct topic *t = container_of(at, struct topic, in_kind);
+            seen_bytes += AUDIENCE_OVERHEAD_BYTES + t->name.size;
+            if (seen_bytes > bytes_max) return false;
+            int64_t receivers = reach_topic(t, &(struct pubsub_message){.keyspace = keyspace}, NULL);
+            if (receivers == 0) continue;
+            resp_put_integer(out, kind);
+            resp_put_integer(out, receivers);
+            resp_put_bulk(out, t->name);
+        }
+    }
+    return !out->failed;
+}
+
+int64_t pubsub_audience_count(struct kv_slice audience, const struct pubsub_message *m)
+{
+    int64_t count = 0, own_kind = m->is_sharded ? PUBSUB_SHARD_CHANNEL : PUBSUB_CHANNEL;
+    struct resp_value kind, receivers, name;
+    while (resp_next(&audience, SIZE_MAX, &kind) == KV_OK && resp_next(&audience, SIZE_MAX, &receivers) == KV_OK &&
+           resp_next(&audience, SIZE_MAX, &name) == KV_OK) {
+        bool matches = kind.number == PUBSUB_PATTERN ? !m->is_sharded && kv_glob_match(name.text, m->channel, false)
+                                                     : kind.number == own_kind && kv_slice_eq(name.text, m->channel);
+        if (matches) count += receivers.number;
+    }
+    return count;
 }
 
 void pubsub_deliver_to(struct worker *w, enum pubsub_kind kind, struct kv_slice name, const struct pubsub_change *c)

@@ -36,7 +36,9 @@ static bool queue_message(struct script_run *r, const struct kv_slice *words, st
     resp_put_integer(queue, m.is_sharded);
     resp_put_bulk(queue, m.channel);
     resp_put_bulk(queue, m.payload);
-    resp_put_integer(reply, pubsub_receivers(r->scripts->w, &m));
+    const struct kv_slice *audience = r->session->audience;
+    resp_put_integer(reply,
+                     audience != NULL ? pubsub_audience_count(*audience, &m) : pubsub_receivers(r->scripts->w, &m));
     if (queue->failed || queue->size > server_limits.txn_reply_bytes) r->limit = "publishes more than 15 MiB";
     return r->limit == NULL;
 }

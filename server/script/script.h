@@ -15,6 +15,7 @@ void scripts_destroy(struct scripts *s);
 struct script_session {
     struct txn_scripts runner; /* for txn_plan.scripts */
     const uint32_t *miss_count; /* of the current execution, which is repeated unless it is 0; may be NULL */
+    const struct kv_slice *audience; /* whom PUBLISH counts (pubsub.h); NULL: this worker's subscribers */
     /* private */
     struct scripts *scripts;
     uint32_t keyspace;

@@ -31,3 +31,14 @@ void hints_note_reach(struct hints *h, uint64_t name, bool was_foreign)
     else if (hint->strikes < STRIKES_MAX) hint->strikes++;
     hint->skips = hint->strikes == 0 ? 0 : (uint16_t)((1 << hint->strikes) - 2);
 }
+
+bool hints_publishes(const struct hints *h, uint64_t name)
+{
+    const struct hint *hint = &h->table[name % HINTS_COUNT];
+    return hint->name == name && hint->publishes;
+}
+
+void hints_note_publishing(struct hints *h, uint64_t name)
+{
+    claim(h, name)->publishes = true;
+}

@@ -9,6 +9,7 @@ struct hint {
     uint64_t name;
     uint16_t skips;   /* so many more of its requests go straight to a coordinator */
     uint8_t strikes;  /* requests in a row that needed another partition */
+    bool publishes;
 };
 struct hints {
     struct hint table[HINTS_COUNT];
@@ -17,4 +18,6 @@ struct hints {
 uint64_t hints_name(const struct txn_plan *p, uint32_t partition); /* of its scripts, when they begin there */
 bool hints_skip_batch(struct hints *h, uint64_t name);             /* asked once for each request */
 void hints_note_reach(struct hints *h, uint64_t name, bool was_foreign);
+bool hints_publishes(const struct hints *h, uint64_t name);
+void hints_note_publishing(struct hints *h, uint64_t name);
 #endif

@@ -2,23 +2,26 @@
 
 #include "client/base/endian.h"
 
-enum { FLAG_SOLE = 1, ANSWER_HEADER_BYTES = 1 + 1 + 4 };
+enum { FLAG_SOLE = 1, FLAG_AUDIENCE = 2, ANSWER_HEADER_BYTES = 1 + 1 + 4 };
 
 void batch_header_put(const struct batch_header *h, uint8_t out[BATCH_HEADER_BYTES])
 {
     le16_put(out, (uint16_t)h->op);
-    out[2] = h->is_sole ? FLAG_SOLE : 0;
+    out[2] = (h->is_sole ? FLAG_SOLE : 0) | (h->has_audience ? FLAG_AUDIENCE : 0);
     le64_put(out + 3, h->token);
     le64_put(out + 11, h->after);
 }
 
 bool batch_header_parse(struct kv_slice bytes, struct batch_header *out)
 {
-    if (bytes.size != BATCH_HEADER_BYTES) return false;
-    *out = (struct batch_header){.op = (enum kv_op)le16_get(bytes.data),
-                                 .is_sole = (bytes.data[2] & FLAG_SOLE) != 0,
-                                 .token = le64_get(bytes.data + 3),
-                                 .after = le64_get(bytes.data + 11)};
+    if (bytes.size < BATCH_HEADER_BYTES) return false;
+    *out =
+        (struct batch_header){.op = (enum kv_op)le16_get(bytes.data),
+                              .is_sole = (bytes.data[2] & FLAG_SOLE) != 0,
+                              .token = le64_get(bytes.data + 3),
+                              .after = le64_get(bytes.data + 11),
+                              .has_audience = (bytes.data[2] & FLAG_AUDIENCE) != 0,
+                              .audience = kv_slice(bytes.data + BATCH_HEADER_BYTES, bytes.size - BATCH_HEADER_BYTES)};
     return kv_op_route(out->op) == KV_CMD_ROUTE_TXN;
 }
 

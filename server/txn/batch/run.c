@@ -42,6 +42,7 @@ struct batch {
     uint64_t now_ns;   /* when the last execution ended */
     bool is_contested; /* entries that it has not seen stand before its own */
     bool keeps_each;   /* the entry has each member's effects, and not only their sum */
+    bool lacks_audience; /* the last execution could not count the receivers of a message */
     bool adds_data, is_closed;
 };
 
@@ -249,6 +250,7 @@ static enum kv_err execute(struct batch *b, struct member *m, struct txn_result 
     command_sub(&sequence, sub);
     script_session_init(&session, w->txn->scripts, body->keyspace);
     session.miss_count = &b->reader.miss_count;
+    session.audience = &m->header.audience;
     m->plan.scripts = &session.runner;
     m->plan.listings = &listings;
     b->context.seed = worker_random(w);
@@ -267,6 +269,7 @@ static enum kv_err execute(struct batch *b, struct member *m, struct txn_result 
         m->reply = result->reply; /* its detail is a constant */
         if (m->answer.failed) err = KV_IO;
     }
+    b->lacks_audience = !m->header.has_audience && script_session_messages(&session).size > 0;
     m->plan.scripts = NULL;
     m->plan.listings = NULL;
     script_session_free(&session);
@@ -357,6 +360,8 @@ static void run_member(struct batch *b, struct member *m)
         kv_list_append(&b->queue->deferred, &m->link);
     } else if (err != KV_OK) {
         fail_member(b, m, err);
+    } else if (b->lacks_audience) {
+        member_return(m, BATCH_NO_AUDIENCE);
     } else if (!admit(b, m, &result)) {
         put_back(b, m);
     }

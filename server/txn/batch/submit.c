@@ -2,6 +2,7 @@
 
 #include "server/cluster/map.h"
 #include "server/core/feature.h"
+#include "server/pubsub/pubsub.h"
 #include "server/script/lend.h"
 #include "server/txn/batch/batch_impl.h"
 #include "server/txn/coordinator.h"
@@ -23,7 +24,8 @@
 enum {
     GRACE_MS = 200,        /* the request outlives its TXRUN, whose error says more than its own timeout */
     EVAL_ERRANDS_MAX = 32, /* further scripts that bring their source run without being stored */
-    SENT_BYTES_MAX = 8 << 20
+    SENT_BYTES_MAX = 8 << 20,
+    AUDIENCE_BYTES_MAX = 16 << 10
 };
 
 enum stage { WAITING, ERRAND, SENT, ANSWERED, COORDINATED };
@@ -37,6 +39,7 @@ struct submission {
     uint64_t deadline_ns;            /* that the request came with */
     uint64_t name;                   /* hints.h */
     bool needs_coordinator, lends;   /* lends: it is sent with its sources */
+    bool publishes;                  /* it is sent with its audience */
     uint32_t prepared, errand_count; /* commands that need no more errands; errands sent */
     struct script_errand errand;
 
@@ -236,25 +239,37 @@ static void start_sending(struct submission *s, struct request *sent, const stru
     if (request_own(sent)) request_reroute(sent);
 }
 
+/* Any script gets an empty audience, since that costs nothing. False: it needs one that is too large. */
+static bool make_header(struct submission *s, uint64_t after, struct kv_buf *out)
+{
+    struct request *r = s->request;
+    bool is_last = s->link.next == &s->lane->submissions;
+    size_t audience_max = s->publishes || hints_publishes(&s->lane->all->hints, s->name) ? AUDIENCE_BYTES_MAX : 0;
+    s->token = s->lane->owner == NULL ? 0 : worker_random(r->w) | 1;
+    struct batch_header header = {r->body.op, r->body.sequence == 0 && is_last, s->token, .after = after};
+    kv_buf_append(out, (uint8_t[BATCH_HEADER_BYTES]){0}, BATCH_HEADER_BYTES);
+    header.has_audience = pubsub_audience(r->w, r->body.keyspace, audience_max, out);
+    if (out->failed) return false;
+    batch_header_put(&header, out->data);
+    return header.has_audience || audience_max == 0;
+}
+
 /* False: it needs a coordinator after all. */
 static bool send(struct submission *s, uint64_t after)
 {
     struct request *r = s->request, *sent = NULL;
-    struct kv_buf sources = {0};
+    struct kv_buf header = {0}, sources = {0};
     struct kv_slice *args = malloc((BATCH_ARGS_OWN + r->body.arg_count) * sizeof *args);
-    if (args != NULL && gather_sources(s, &sources)) sent = request_make(r->w);
+    if (args != NULL && make_header(s, after, &header) && gather_sources(s, &sources)) sent = request_make(r->w);
     if (sent != NULL) {
-        uint8_t header[BATCH_HEADER_BYTES];
-        bool is_last = s->link.next == &s->lane->submissions;
-        s->token = s->lane->owner == NULL ? 0 : worker_random(r->w) | 1;
-        batch_header_put(&(struct batch_header){r->body.op, r->body.sequence == 0 && is_last, s->token, after}, header);
         args[BATCH_ARG_KEY] = s->plan.first_key;
-        args[BATCH_ARG_HEADER] = kv_slice(header, sizeof header);
+        args[BATCH_ARG_HEADER] = kv_buf_slice(&header);
         args[BATCH_ARG_SOURCES] = kv_buf_slice(&sources);
         memcpy(args + BATCH_ARGS_OWN, r->body.args, r->body.arg_count * sizeof *args);
         start_sending(s, sent, args);
     }
     free(args);
+    kv_buf_free(&header);
     kv_buf_free(&sources);
     return sent != NULL;
 }
@@ -285,6 +300,10 @@ static void take_answer(struct submission *s)
     case BATCH_NO_SOURCE:
         s->needs_coordinator = s->lends;
         s->lends = true;
+        break;
+    case BATCH_NO_AUDIENCE:
+        s->publishes = true;
+        hints_note_publishing(&b->hints, s->name);
         break;
     case BATCH_FOREIGN:
     case BATCH_GIVEN_UP: s->needs_coordinator = true; break;
