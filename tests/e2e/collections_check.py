@@ -118,6 +118,19 @@ def fill():
         ids = p.execute()
     r.xack('stream', f'g{turn}', ids[0])
     r.xdel('stream', ids[599])
+    fill_by_scripts(turn)
+
+
+def fill_by_scripts(turn):
+    """Plain writes to the same key stand in the log before some of the batches, and make a few of them conflict."""
+    script = """redis.call('rpush', 'scripted-list', redis.call('incr', KEYS[1]))
+        if ARGV[2] == '0' then redis.call('del', 'scripted-set') end
+        return redis.call('sadd', 'scripted-set', ARGV[1] .. ARGV[2])"""
+    plain = r.connection_pool.get_connection('INCR')
+    for i in range(20):
+        plain.send_command('INCR', 'scripted' if i % 10 == 0 else 'scripted-apart')
+        r.eval(script, 1, 'scripted', turn, i)
+        plain.read_response()
 
 
 def stream_state(key):

@@ -1,0 +1,113 @@
+/* Scripts in batches, as others see them: readers of other replicas, and subscribers. */
+#include "tests/unit/sim/access/clients.h"
+#include "tests/unit/sim/batch/scripts.h"
+
+static struct group *replica_of_key(uint32_t node, const char *key)
+{
+    struct worker *w = cluster_worker(cluster, node);
+    struct partition *p = NULL;
+    ck_assert_int_eq(request_partition_of(w, &keyspaces_find(w, defaults.keyspace)->rule, kv_str(key), &p), KV_OK);
+    return group_of(p);
+}
+
+static void connect_to_first_node(struct test_socket *s)
+{
+    client_env = sim_host_env(sim_host_add(sim, "10.0.1.1"));
+    socket_open(s, CLUSTER_RESP_PORT);
+    redis_text(s, "SELECT t");
+}
+
+/* A follower may have shown the write to a linearizable read. */
+START_TEST(a_script_sees_what_is_committed_but_not_applied)
+{
+    static const char get[] = "return redis.call('get', KEYS[1])";
+    struct answer write = {0}, read = {0};
+    start_partitioned(1);
+    teach(get);
+    ask(1, "SET a old");
+    uint32_t leader = leader_of("a");
+    struct group *g = replica_of_key(leader, "a"), *follower = replica_of_key(leader % 3 + 1, "a");
+    g->fetching = true; /* as if rows were cold */
+    send_args(leader, KV_OP_SET, (struct kv_slice[]){kv_str("a"), kv_str("new")}, 2, &write);
+    RUN_UNTIL(follower->applied > g->applied)
+    send_script(leader, KV_OP_EVAL_RO, get, "a", &read);
+    run_for(KV_MS(5));
+    g->fetching = false;
+    ck_assert_str_eq(wait_for(&read), "$3\r\nnew\r\n");
+    ck_assert_str_eq(wait_for(&write), "+OK\r\n");
+    kv_buf_free(&read.text);
+    kv_buf_free(&write.text);
+    finish_alike();
+}
+END_TEST
+
+static void expect_receivers(uint32_t node, const char *reply)
+{
+    static const char publish[] = "redis.call('incr', KEYS[1]) return redis.call('publish', 'news', 'x')";
+    for (const char *const *key = (const char *const[]){"a", "i", "z", NULL}; *key != NULL; key++)
+        ck_assert_str_eq(ask_script(node, KV_OP_EVAL, publish, *key), reply);
+}
+
+START_TEST(publish_counts_the_subscribers_of_the_clients_node)
+{
+    struct test_socket s;
+    start_partitioned(2);
+    connect_to_first_node(&s);
+    expect_receivers(1, ":0\r\n");
+    kv_buf_printf(&s.out, "SUBSCRIBE news other\r\nPSUBSCRIBE n* x*\r\nSSUBSCRIBE news\r\n");
+    socket_flush(&s);
+    run_for(KV_MS(10));
+    expect_receivers(1, ":2\r\n");
+    expect_receivers(2, ":0\r\n");
+    for (int i = 0; i < 200; i++) kv_buf_printf(&s.out, "SUBSCRIBE %0100d\r\n", i); /* too many to send along */
+    socket_flush(&s);
+    run_for(KV_MS(50));
+    expect_receivers(1, ":2\r\n");
+    ck_assert_str_eq(ask(1, "GET z"), "$1\r\n4\r\n");
+    socket_close(&s);
+    finish_alike();
+}
+END_TEST
+
+static void listen_to_key(struct test_socket *s)
+{
+    connect_to_first_node(s);
+    redis_text(s, "CONFIG SET notify-keyspace-events KAn");
+    kv_buf_printf(&s->out, "PSUBSCRIBE __keyspace@*__:a\r\n");
+    socket_flush(s);
+    run_for(KV_SECONDS(1));
+    kv_buf_clear(&s->in);
+}
+
+static void expect_events(struct test_socket *s, const char *expected)
+{
+    struct kv_buf names = {0};
+    struct resp_value v;
+    run_for(KV_MS(100));
+    struct kv_slice rest = kv_buf_slice(&s->in);
+    for (int i = 1; resp_next(&rest, SIZE_MAX, &v) == KV_OK; i++)
+        if (i % 5 == 0) kv_buf_printf(&names, "%.*s ", (int)v.text.size, v.text.data);
+    kv_buf_append_u8(&names, 0);
+    ck_assert_str_eq((const char *)names.data, expected);
+    kv_buf_free(&names);
+    socket_close(s);
+}
+
+START_TEST(a_key_is_new_only_after_it_was_deleted)
+{
+    static const char flip[] = "return redis.call('del', KEYS[1]) == 1 and 0 or redis.call('incr', KEYS[1])";
+    struct answer answers[4] = {0};
+    struct test_socket s;
+    start_partitioned(1);
+    teach(flip);
+    listen_to_key(&s);
+    ask_script(leader_of("a"), KV_OP_EVAL, flip, "b"); /* which may first ask partition 0 about its scripts */
+    for (int i = 0; i < 4; i++) send_script(leader_of("a"), KV_OP_EVAL, flip, "a", &answers[i]);
+    for (int i = 0; i < 4; i++) ck_assert_int_eq(number_of(&answers[i]), i % 2 == 0);
+    expect_events(&s, "new incrby del new incrby del ");
+    finish_alike();
+}
+END_TEST
+
+UNIT_MAIN("batch_observers", a_script_sees_what_is_committed_but_not_applied,
+          publish_counts_the_subscribers_of_the_clients_node, a_key_is_new_only_after_it_was_deleted)
