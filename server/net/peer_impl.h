@@ -29,7 +29,7 @@ struct peer {
     struct kv_buf encode;
     struct kv_buf pieces; /* of a large reply that is arriving */
     size_t streamed_bytes; /* received since a heartbeat was answered, or since streamed_ns */
-    uint64_t streamed_ns;  /* when many had come */
+    uint64_t streamed_ns;  /* when many had come, or a part of a backlog had gone */
     struct link_delay delay;
     struct kv_map forwards; /* id -> struct request */
     uint64_t forward_next;

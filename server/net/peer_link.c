@@ -101,10 +101,29 @@ static void on_close(struct env_conn *s, enum kv_err err)
 }
 
 void link_write(struct peer *peer);
+static void write_done(struct env_write *write, enum kv_err err);
+
+enum { PART_BYTES = 1 << 20 };
+
+static void write_part(struct link *l)
+{
+    struct env *env = l->peer->p->w->env;
+    l->part = kv_buf_slice(&l->sending);
+    if (l->part.size > PART_BYTES) l->part.size = PART_BYTES;
+    l->write = (struct env_write){.done = write_done, .parts = &l->part, .part_count = 1};
+    l->writing = true;
+    env->ops->write(env, &l->socket, &l->write);
+}
 
 static void write_done(struct env_write *write, enum kv_err err)
 {
     struct link *l = container_of(write, struct link, write);
+    if (err == KV_OK && l->peer != NULL && l->part.size < l->sending.size) {
+        l->peer->streamed_ns = env_now_ns(l->peer->p->w->env); /* heartbeats queue behind a backlog that moves */
+        kv_buf_consume(&l->sending, l->part.size);
+        write_part(l);
+        return;
+    }
     l->writing = false;
     kv_buf_clear(&l->sending);
     kv_buf_shrink(&l->sending, 256 << 10);
@@ -122,10 +141,7 @@ void link_write(struct peer *peer)
     struct kv_buf swap = l->sending;
     l->sending = peer->out;
     peer->out = swap;
-    l->part = kv_buf_slice(&l->sending);
-    l->write = (struct env_write){.done = write_done, .parts = &l->part, .part_count = 1};
-    l->writing = true;
-    peer->p->w->env->ops->write(peer->p->w->env, &l->socket, &l->write);
+    write_part(l);
 }
 
 static enum kv_err judge(void *context, const uint8_t key[CHANNEL_KEY_BYTES], struct kv_slice payload, const char **why)

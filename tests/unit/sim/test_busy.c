@@ -184,6 +184,30 @@ START_TEST(a_backlog_of_replies_costs_no_link)
 }
 END_TEST
 
+START_TEST(a_backlog_of_requests_costs_no_link)
+{
+    enum { REQUESTS = 24 };
+    static struct answer answers[REQUESTS];
+    static const uint8_t member[1000000];
+    char key[16];
+    start((struct cluster_options){.nodes = 3});
+    key_led_by(2, key);
+    run_ms(5000); /* the partitions go quiet */
+    sim_net(sim, &(struct sim_net){.delay_min_ns = KV_MS(40), .delay_max_ns = KV_MS(40)});
+    uint64_t began_ns = sim_now_ns(sim);
+    struct kv_slice args[] = {kv_str(key), kv_slice(member, sizeof member)};
+    defaults.deadline_ms = 20000;
+    for (uint32_t i = 0; i < REQUESTS; i++) send_args(1, KV_OP_SISMEMBER, args, 2, &answers[i]);
+    for (uint32_t i = 0; i < REQUESTS; i++) {
+        ck_assert_str_eq(wait_for(&answers[i]), ":0\r\n");
+        kv_buf_free(&answers[i].text);
+    }
+    ck_assert_uint_gt(sim_now_ns(sim) - began_ns, KV_MS(600));
+    ck_assert_uint_eq(links_dropped, 0);
+    finish();
+}
+END_TEST
+
 /* At the leader, node 2 or 3, of a transaction's first key. */
 static bool has_primary_lock(void)
 {
@@ -238,4 +262,5 @@ END_TEST
 
 UNIT_MAIN("busy", stalls_cost_no_election_and_no_link, a_freeze_of_all_machines_costs_no_election,
           a_stall_is_excused_for_raft_busy_max, a_node_that_stops_or_dies_is_not_waited_for, a_stall_lengthens_no_lease,
-          a_pipeline_of_long_commands_lets_ticks_through, a_backlog_of_replies_costs_no_link, a_stall_costs_no_lock)
+          a_pipeline_of_long_commands_lets_ticks_through, a_backlog_of_replies_costs_no_link,
+          a_backlog_of_requests_costs_no_link, a_stall_costs_no_lock)
