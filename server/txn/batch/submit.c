@@ -111,12 +111,14 @@ static void abandon(struct request *r)
     make_due(s->lane);
 }
 
-/* Without a deadline of the client's own, resp.deadline bounds each stage but the wait for its lane. */
+/* Without a deadline of the client's own, resp.deadline bounds each stage but the wait for its lane. The time that the
+ * script may run comes on top. */
 static void set_deadline(struct submission *s, bool is_waiting)
 {
     struct request *r = s->request;
+    uint64_t stage_ns = r->w->config->resp_deadline + r->w->config->script_time;
     if (r->body.deadline_ms != 0) r->deadline_ns = s->deadline_ns;
-    else r->deadline_ns = is_waiting ? UINT64_MAX : worker_event_now_ns(r->w) + r->w->config->resp_deadline;
+    else r->deadline_ns = is_waiting ? UINT64_MAX : worker_event_now_ns(r->w) + stage_ns;
     if (s->forgotten_ns != 0 && r->deadline_ns > s->forgotten_ns) r->deadline_ns = s->forgotten_ns;
 }
 

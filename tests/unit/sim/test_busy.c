@@ -260,7 +260,20 @@ START_TEST(a_stall_costs_no_lock)
 }
 END_TEST
 
+START_TEST(a_script_may_use_its_time_at_another_node)
+{
+    char key[16];
+    start((struct cluster_options){.nodes = 3, .tune = never_quiet});
+    key_led_by(2, key);
+    struct kv_slice args[] = {kv_str("return redis.call('incr', KEYS[1])"), kv_str("1"), kv_str(key)};
+    ck_assert_str_eq(ask_args(1, KV_OP_EVAL, args, 3), ":1\r\n");
+    stall(2, 2, 3000); /* over resp.deadline */
+    ck_assert_str_eq(ask_args(1, KV_OP_EVAL, args, 3), ":2\r\n");
+    finish();
+}
+END_TEST
+
 UNIT_MAIN("busy", stalls_cost_no_election_and_no_link, a_freeze_of_all_machines_costs_no_election,
           a_stall_is_excused_for_raft_busy_max, a_node_that_stops_or_dies_is_not_waited_for, a_stall_lengthens_no_lease,
           a_pipeline_of_long_commands_lets_ticks_through, a_backlog_of_replies_costs_no_link,
-          a_backlog_of_requests_costs_no_link, a_stall_costs_no_lock)
+          a_backlog_of_requests_costs_no_link, a_stall_costs_no_lock, a_script_may_use_its_time_at_another_node)
