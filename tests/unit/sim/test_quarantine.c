@@ -376,6 +376,51 @@ START_TEST(a_backup_does_not_wait_for_a_quarantined_leader)
 }
 END_TEST
 
+static void ignore_answer(struct request *r, const struct kv_reply *reply)
+{
+    (void)r, (void)reply;
+}
+
+static void start_unawaited(uint32_t node, struct kv_request body)
+{
+    struct request *r = request_make(cluster_worker(cluster, node));
+    r->body = body;
+    r->done = ignore_answer;
+    request_start(r);
+}
+
+/* Behind another entry, a batch lists its reads, and apply looks them up. It leaves no record of its scripts. */
+START_TEST(a_script_of_a_voided_batch_runs_when_it_is_resent)
+{
+    struct kv_slice args[] = {kv_str("return redis.call('incr', KEYS[1])"), kv_str("1"), kv_str(FATAL)};
+    struct kv_slice kept = kv_str(KEPT);
+    struct kv_request script = {.op = KV_OP_EVAL, .args = args, .arg_count = 3, .client = {7}, .sequence = 1};
+    begin(3, 0);
+    uint32_t leader = group_leader_node(replica(1));
+    ck_assert_int_eq(ask(leader, script), KV_OK);
+    uint64_t index = replica(leader)->applied + 2;
+    script.sequence++;
+    start_unawaited(leader, (struct kv_request){.op = KV_OP_INCR, .args = &kept, .arg_count = 1});
+    while (log_last(store_log(replica(leader)->w->store), partition) < index - 1) step();
+    start_unawaited(leader, script);
+    while (log_last(store_log(replica(leader)->w->store), partition) < index) step();
+    for (uint32_t node = 1; node <= nodes; node++) bugs[node] = CRASHES;
+    run(9000);
+    for (uint32_t node = 1; node <= nodes; node++) ck_assert_uint_eq(quarantine_index(replica(node)), index);
+    for (uint32_t node = 1; node <= nodes; node++) ck_assert_int_eq(order(node, "PROMISE", index), KV_OK);
+    for (uint32_t node = 1; node <= nodes; node++) ck_assert_int_eq(order(node, "VOID", index), KV_OK);
+    for (uint32_t node = 1; node <= nodes; node++) bugs[node] = SOUND;
+    run(5000);
+    expect_value(KEPT, "$1\r\n2\r\n");
+    expect_value(FATAL, "$1\r\n1\r\n");
+    for (int i = 0; i < 2; i++) {
+        ck_assert_int_eq(ask(1, script), KV_OK);
+        ck_assert_str_eq(answer.value, ":2\r\n");
+    }
+    end();
+}
+END_TEST
+
 START_TEST(entries_that_others_depend_on_cannot_be_voided)
 {
     static const enum kv_op never[] = {KV_OP_TXCOMMIT, KV_OP_TXRESOLVE, KV_OP_SPLIT,   KV_OP_FREEZE,
@@ -399,6 +444,7 @@ int main(void)
     tcase_add_loop_test(c, a_wiped_member_promises_too, 0, 2);
     tcase_add_loop_test(c, kills_from_outside_end_by_themselves, 0, 2);
     tcase_add_test(c, a_backup_does_not_wait_for_a_quarantined_leader);
+    tcase_add_test(c, a_script_of_a_voided_batch_runs_when_it_is_resent);
     tcase_add_test(c, entries_that_others_depend_on_cannot_be_voided);
     tcase_set_timeout(c, 60);
     suite_add_tcase(suite, c);
