@@ -3,6 +3,7 @@
 #include "server/core/members.h"
 #include "server/group/group.h"
 #include "server/net/peer.h"
+#include "storage/store/store_fold.h"
 
 enum {
     LOG_MS = 2000,
@@ -28,13 +29,12 @@ static uint64_t waited_ns(struct stall_timer *t, bool waits, uint64_t completed,
 static enum stall observe(struct worker *w, uint64_t step_ns)
 {
     struct stall_watch *s = &w->replicas->stall;
-    struct store_stats stats;
-    store_stats(w->store, &stats);
+    uint64_t progress = store_checkpoint_progress(w->store);
     bool has_room = !store_is_full(w->store); /* a full disk is handled, and reported, as that */
     bool appends_wait = has_room && log_bytes_undurable(store_log(w->store)) > 0;
     bool writers_wait = has_room && (store_is_behind(w->store) || store_pressure(w->store) > 100);
     bool log = waited_ns(&s->log, appends_wait, log_syncs(store_log(w->store)), step_ns) >= KV_MS(LOG_MS);
-    bool checkpoint = waited_ns(&s->checkpoint, writers_wait, stats.checkpoints, step_ns) >= KV_MS(CHECKPOINT_MS);
+    bool checkpoint = waited_ns(&s->checkpoint, writers_wait, progress, step_ns) >= KV_MS(CHECKPOINT_MS);
     return log ? STALL_LOG : checkpoint ? STALL_CHECKPOINT : STALL_NONE;
 }
 

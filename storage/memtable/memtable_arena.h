@@ -78,6 +78,11 @@ static inline void memtable_arena_reset(struct memtable_arena *a, size_t keep)
         c->older = a->spares;
         a->spares = c;
     }
+    for (struct arena_chunk *c; a->mapped > keep && (c = a->spares) != NULL;) {
+        a->spares = c->older;
+        a->mapped -= c->size;
+        munmap(c, c->size);
+    }
     a->chunks = NULL;
     a->bytes = 0;
 }
@@ -85,11 +90,5 @@ static inline void memtable_arena_reset(struct memtable_arena *a, size_t keep)
 static inline void memtable_arena_free(struct memtable_arena *a)
 {
     memtable_arena_reset(a, 0);
-    for (struct arena_chunk *c = a->spares, *older; c != NULL; c = older) {
-        older = c->older;
-        munmap(c, c->size);
-    }
-    a->spares = NULL;
-    a->mapped = 0;
 }
 #endif

@@ -15,6 +15,7 @@ enum {
     BURST_SHARE = 4,      /* a quarter of the room may be used at once */
     IDLE_BYTES = 1 << 20, /* applying less than this in IDLE_NS is idle */
 };
+#define NEW_PAGES_FACTOR 1.5 /* bytes of pages for each byte of a memtable */
 #define IDLE_NS        UINT64_C(2000000000)
 #define OVERDRAFT_NS   UINT64_C(1000000000)
 #define HORIZON_NS_MIN UINT64_C(50000000)
@@ -44,15 +45,44 @@ uint64_t budget_table_bytes(const struct store *s, uint64_t incoming_bytes)
     return smaller(larger(s->budget.state_bytes + incoming_bytes, TABLE_BYTES_MIN), s->o.memtable_bytes_max / 2);
 }
 
-/* A group's rows commit in one transaction, and each may dirty a page. Returns the size of the active memtable at
- * which its busiest group would dirty too many. The group's share of the rows stands in for its share of the state. */
+/* A group's rows commit in one transaction, which holds its pages in memory. Each row may dirty an old page, as long as
+ * the group has any, and new pages are only partly filled. The group's share of the active memtable's rows stands in
+ * for its share of that table's bytes and of the state. */
+struct dirty_estimate {
+    double row_pages_bytes; /* a page for each row */
+    double state_bytes, new_bytes;
+};
+
+static struct dirty_estimate dirty_estimate(const struct store *s, uint64_t group_rows)
+{
+    double share = (double)group_rows / (double)s->budget.rows;
+    return (struct dirty_estimate){.row_pages_bytes = (double)group_rows * PAGE_BYTES,
+                                   .state_bytes = share * (double)s->budget.state_bytes,
+                                   .new_bytes = share * (double)memtable_bytes(s->active) * NEW_PAGES_FACTOR};
+}
+
+/* During a compaction a transaction also changes the copy. */
+static uint64_t transaction_bytes(const struct store *s)
+{
+    return s->o.transaction_bytes_max / (s->compaction.is_running ? 2 : 1);
+}
+
+bool budget_is_heavy(const struct store *s, const struct group *g)
+{
+    if (s->o.transaction_bytes_max == 0 || g->table_rows == 0) return false;
+    struct dirty_estimate e = dirty_estimate(s, g->table_rows);
+    return smaller((uint64_t)e.row_pages_bytes, (uint64_t)e.state_bytes) + (uint64_t)e.new_bytes >
+           transaction_bytes(s) / 2;
+}
+
+/* The size of the active memtable at which its busiest group would fill a transaction. */
 static uint64_t table_bytes_for_transaction(const struct store *s)
 {
-    const struct budget *b = &s->budget;
-    uint64_t pages_max = s->o.transaction_bytes_max / PAGE_BYTES;
-    if (pages_max == 0 || b->rows == 0 || b->state_bytes / PAGE_BYTES * b->group_rows_max / b->rows <= pages_max)
-        return UINT64_MAX;
-    return memtable_bytes(s->active) / b->group_rows_max * pages_max;
+    if (s->o.transaction_bytes_max == 0 || s->budget.rows == 0) return UINT64_MAX;
+    struct dirty_estimate e = dirty_estimate(s, s->budget.group_rows_max);
+    double max = (double)transaction_bytes(s);
+    double by_rows = max / (e.row_pages_bytes + e.new_bytes), by_state = (max - e.state_bytes) / e.new_bytes;
+    return (uint64_t)((double)memtable_bytes(s->active) * (by_rows > by_state ? by_rows : by_state));
 }
 
 bool budget_wants_checkpoint(const struct store *s)

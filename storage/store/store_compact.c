@@ -4,7 +4,7 @@
 
 /* Compaction: LMDB reuses free pages but never returns them, so the checkpoint is copied into a new file. Steps of the
  * copy take turns with checkpoints in their lane. A checkpoint that lacks room ends the compaction, to free some. */
-enum { STEP_BYTES = 64 << 20, FREE_BYTES_MIN = 32 << 20 };
+enum { STEP_BYTES_MAX = 64 << 20, FREE_BYTES_MIN = 32 << 20 };
 #define SPARSE_NS UINT64_C(10000000000) /* the file has to stay mostly free for so long */
 #define RETRY_NS  UINT64_C(60000000000) /* after a failure */
 
@@ -89,6 +89,13 @@ static bool is_sparse(const struct store *s)
     return file >= used + FREE_BYTES_MIN && file > used * (s->budget.is_idle ? 2 : 4);
 }
 
+/* The copy keeps the pages of a step in memory, beside those that checkpoints have left behind for reuse. */
+static uint64_t step_bytes(const struct store *s)
+{
+    uint64_t bytes = s->o.transaction_bytes_max / 8;
+    return bytes == 0 || bytes > STEP_BYTES_MAX ? STEP_BYTES_MAX : bytes;
+}
+
 void compaction_step(struct store *s)
 {
     struct compaction *c = &s->compaction;
@@ -101,7 +108,7 @@ void compaction_step(struct store *s)
                                   .checkpoint = s->o.checkpoint,
                                   .disk = s->o.disk,
                                   .room_bytes = c->is_replaced ? 0 : left + s->o.reserve_bytes / 4,
-                                  .io = {.bytes_max = STEP_BYTES, .cancel = s->fold_shortage != KV_OK}};
+                                  .io = {.bytes_max = step_bytes(s), .cancel = s->fold_shortage != KV_OK}};
     c->is_stepping = true;
     job_begin(s, &x->job);
     job_work(&x->job);

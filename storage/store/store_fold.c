@@ -1,5 +1,8 @@
+#include "storage/store/store_fold.h"
+
 #include <assert.h>
 #include <malloc.h>
+#include <stdatomic.h>
 #include <stdlib.h>
 
 #include "client/base/mutant.h"
@@ -26,6 +29,7 @@ enum fold_state { FOLD_CUT,
                   FOLD_BARRIER,
                   FOLD_RUNNING,
                   FOLD_RETRY };
+enum { FOLD_STEP_ROWS = 4096 };
 #define FOLD_RENEW_NS UINT64_C(20000000)
 #define FOLD_RETRY_NS UINT64_C(1000000000)
 #define FOLD_TRIM_NS  UINT64_C(5000000000)
@@ -41,6 +45,7 @@ struct fold {
         struct kv_slice to;          /* likewise, the end of its range */
         struct checkpoint_mark mark; /* its descriptor too */
         struct tally_cut tally;
+        bool is_heavy;               /* budget_is_heavy() */
     } * parts;                       /* of groups that changed, by `from` */
     uint32_t part_count, format;
     uint8_t *bytes;
@@ -51,6 +56,8 @@ struct fold {
     struct store_wait *waiters;
     struct log_append barrier;
     uint64_t started_ns, renewed_ns, rows;
+    uint64_t rows_passed;   /* by this attempt, those of deleted ranges too */
+    _Atomic uint32_t steps; /* of FOLD_STEP_ROWS, by the attempt that came furthest; the loop reads it meanwhile */
 };
 
 /* Off the loop */
@@ -86,16 +93,45 @@ static bool rows_are_before(const struct fold_rows *rows, struct kv_slice end)
     return rows->valid && (end.size == 0 || kv_slice_cmp(rows->row.key, end) < 0);
 }
 
+static void row_passed(struct fold *f)
+{
+    if (++f->rows_passed % FOLD_STEP_ROWS == 0 && f->rows_passed / FOLD_STEP_ROWS > f->steps) f->steps++;
+}
+
+/* In steps, all in the open transaction. Millions of rows take seconds, which must not look like a hung disk. */
+static enum kv_err fold_range(struct fold *f, enum store_class class, struct kv_range range)
+{
+    struct checkpoint *c = f->checkpoint;
+    while (class != STORE_DEDUP) {
+        struct store_row row;
+        struct row_key end;
+        uint32_t count = 0;
+        enum kv_err err = c->ops->find(c, class, range.from, CHECKPOINT_AT_OR_AFTER, &row);
+        for (; err == KV_OK && kv_range_has(range, row.key) && count < FOLD_STEP_ROWS; count++) {
+            row_passed(f);
+            err = c->ops->find(c, class, row.key, CHECKPOINT_AFTER, &row);
+        }
+        if (err != KV_OK && err != KV_NOT_FOUND) return err;
+        if (count == 0) return KV_OK;
+        if (err == KV_NOT_FOUND || !kv_range_has(range, row.key)) break;
+        row_key_set(&end, row.key);
+        err = indexer_delete_range(&f->indexer, class, (struct kv_range){range.from, row_key_slice(&end)});
+        if (err != KV_OK) return err;
+    }
+    return indexer_delete_range(&f->indexer, class, range);
+}
+
 static enum kv_err fold_class(struct fold *f, enum store_class class, struct kv_range part, struct fold_rows *rows)
 {
     struct memtable_cursor at = memtable_ranges_seek(f->table, class, part.from);
     for (struct kv_range r; memtable_ranges_next(&at, &r);) { /* beneath the rows: those are newer */
         r = (struct kv_range){later(r.from, part.from), earlier_end(r.to, part.to)};
         if (r.to.size != 0 && kv_slice_cmp(r.from, r.to) >= 0) break;
-        enum kv_err err = indexer_delete_range(&f->indexer, class, r);
+        enum kv_err err = fold_range(f, class, r);
         if (err != KV_OK) return err;
     }
     for (; rows_are_before(rows, part.to); fold_rows_next(rows)) {
+        row_passed(f);
         if (!rows->deleted && is_written(f, &rows->row)) continue;
         enum kv_err err = rows->deleted ? indexer_del(&f->indexer, &rows->row) : indexer_put(&f->indexer, &rows->row);
         if (err != KV_OK) return err;
@@ -130,7 +166,8 @@ static enum kv_err fold_parts(struct fold *f, struct fold_rows *rows)
             err = fold_class(f, (enum store_class)k, part, &rows[k]);
         if (i < f->part_count && f->parts[i].mark.group == STORE_GROUP_AP) ap_mark = &f->parts[i].mark;
         else if (err == KV_OK && i < f->part_count) err = c->ops->mark(c, &f->parts[i].mark);
-        bool ends = !f->is_whole && (last ? skipped != KV_OK : f->is_short || (err == KV_OK && c->ops->is_large(c)));
+        bool is_full = !last && err == KV_OK && (f->parts[i + 1].is_heavy || c->ops->is_large(c));
+        bool ends = !f->is_whole && (last ? skipped != KV_OK : f->is_short || is_full);
         if (err == KV_OK && ends) err = fold_commit(f);
         if (is_out_of_room(err) && f->is_short && ends) {
             c->ops->abort(c);
@@ -164,7 +201,7 @@ static void fold_run(struct job *j)
     struct fold *f = container_of(j, struct fold, job);
     struct checkpoint *c = f->checkpoint;
     struct fold_rows rows[STORE_CLASSES] = {{.valid = false}};
-    f->rows = 0;
+    f->rows = f->rows_passed = 0;
     enum kv_err err = KV_OK;
     for (int k = 0; k < STORE_CLASSES && err == KV_OK && f->table != NULL; k++)
         if (!fold_rows_open(&rows[k], c, f->table, (enum store_class)k)) err = KV_NO_MEMORY;
@@ -348,6 +385,7 @@ static bool parts_copy(struct fold *f, const struct store *s)
         if (owns) p->from = bytes_copy(&at, g->from);
         if (owns) p->to = bytes_copy(&at, g->to);
         p->tally = tally_cut(g);
+        p->is_heavy = budget_is_heavy(s, g);
     }
     qsort(f->parts, f->part_count, sizeof *f->parts, part_cmp);
     return true;
@@ -384,7 +422,8 @@ void fold_cut(struct store *s)
         if (fresh == NULL) { /* its pages are warm, and need no zeroing */
             fresh = s->spare;
             s->spare = NULL;
-            memtable_reset(fresh, table_bytes);
+            size_t likely_bytes = 2 * memtable_bytes(s->active);
+            memtable_reset(fresh, likely_bytes < table_bytes ? likely_bytes : table_bytes);
         }
         memtable_succeed(fresh, s->active);
         memtable_freeze(s->active);
@@ -528,6 +567,11 @@ void fold_step(struct store *s)
     case FOLD_RETRY:
     case FOLD_BARRIER: break;
     }
+}
+
+uint64_t store_checkpoint_progress(const struct store *s)
+{
+    return s->stats.checkpoints << 32 | (s->fold == NULL ? 0 : s->fold->steps);
 }
 
 void store_checkpoint(struct store *s, struct store_wait *w)

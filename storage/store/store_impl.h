@@ -309,6 +309,7 @@ void reclaim_step(struct store *s);
 /* The size at which a memtable is checkpointed, once the state has grown by `incoming_bytes`. */
 uint64_t budget_table_bytes(const struct store *s, uint64_t incoming_bytes);
 bool budget_wants_checkpoint(const struct store *s);
+bool budget_is_heavy(const struct store *s, const struct group *g); /* its new rows need most of a transaction */
 void budget_applied(struct store *s, struct group *g, const struct store_op *op, uint64_t new_rows);
 void budget_cut(struct store *s);
 void budget_measure(struct store *s); /* the view was opened or renewed */
