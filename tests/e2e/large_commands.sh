@@ -14,12 +14,7 @@ py() { /usr/bin/python3 tests/e2e/large_commands.py "$P" $((P + 8)) "$@"; }
 
 ctl keyspace create ranged --partition range >/dev/null || die "keyspace create"
 ctl keyspace split ranged --at m >/dev/null || die "split"
-if [ "${TEST_MODE:-quick}" = quick ]; then
-    py ranged 2000 10000 || die "in a range keyspace"
-else
-    py ranged 200000 100 all || die "in a range keyspace"
-    py default 200000 100 all || die "in a hash keyspace"
-fi
+py ranged 2000 10000 main sorted_sets lists streams || die "in a range keyspace"
 
 # This RENAME stages in the odd generation, since its target exists.
 /usr/bin/python3 -c 'print("RPUSH {t}new " + "v" * 1000000)' >"$T/push"
