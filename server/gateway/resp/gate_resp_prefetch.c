@@ -7,7 +7,7 @@
 /* A read is answered as soon as it is parsed, so each would wait for main memory alone, once for the index and once for
  * the row. The keys of a pipeline are therefore looked at first. This is no second parser: whatever is not a short read
  * in its usual form ends the look-ahead, and nothing is judged here. */
-enum { READS_MAX = 16, WINDOW_BYTES = 2048, DIGITS_MAX = 3 };
+enum { WINDOW_BYTES = 2048, DIGITS_MAX = 3 };
 
 /* Takes a line like "$12\r\n". */
 static bool number_take(struct kv_slice *in, uint8_t type, size_t *number)
@@ -36,12 +36,11 @@ static bool reads_first_argument(struct kv_slice name)
     return info != NULL && info->kind == KV_OP_KIND_R && info->key_first == 1;
 }
 
-/* Returns how many reads there are, and moves `in` behind them. */
-static uint32_t keys_take(struct kv_slice *in, struct kv_slice keys[READS_MAX])
+uint32_t resp_read_keys_take(struct kv_slice *in, struct kv_slice keys[RESP_PREFETCH_READS_MAX])
 {
     struct kv_slice rest = *in, name, known = {0}, skipped;
     uint32_t count = 0;
-    for (size_t words; count < READS_MAX; count++, *in = rest) {
+    for (size_t words; count < RESP_PREFETCH_READS_MAX; count++, *in = rest) {
         if (!number_take(&rest, '*', &words) || words < 2 || !bulk_take(&rest, &name)) break;
         if (!bulk_take(&rest, &keys[count])) break;
         while (words > 2 && bulk_take(&rest, &skipped)) words--;
@@ -56,11 +55,12 @@ size_t resp_prefetch(struct gate *g, struct kv_slice in)
 {
     const struct resp_conn *c = resp_conn(g);
     const struct worker *w = resp_worker(g);
-    struct kv_slice keys[READS_MAX], rest = kv_slice(in.data, in.size < WINDOW_BYTES ? in.size : WINDOW_BYTES);
-    uint32_t count = w == NULL || !c->is_authenticated || c->in_multi ? 0 : keys_take(&rest, keys);
+    struct kv_slice keys[RESP_PREFETCH_READS_MAX];
+    struct kv_slice rest = kv_slice(in.data, in.size < WINDOW_BYTES ? in.size : WINDOW_BYTES);
+    uint32_t count = w == NULL || !c->is_authenticated || c->in_multi ? 0 : resp_read_keys_take(&rest, keys);
     if (count < 2) return WINDOW_BYTES;
     const struct kv_keyspace *k = c->keyspace == KV_KEYSPACE_DEFAULT ? NULL : keyspaces_find(w, c->keyspace);
-    uint32_t hints[READS_MAX], hint_count = 0;
+    uint32_t hints[RESP_PREFETCH_READS_MAX], hint_count = 0;
     struct kv_key encoded;
     for (uint32_t i = 0; i < count; i++)
         if (keys[i].size <= KV_SHORT_KEY_BYTES_MAX &&
