@@ -9,6 +9,7 @@
 /* The map has the kernel's read-ahead turned off, which suits point reads. A reader that knows its keys finds their
  * leaves in the inner pages instead, and asks for all of them at once. Pages are laid out as lmdb_walk.c describes. */
 enum {
+    MAIN_DBI = 1, /* lists the databases; mdb_dbi_open() may not run on two threads at once */
     PAGE_HEADER = 16,
     NODE_HEADER = 8,
     DB_BYTES = 48,
@@ -100,10 +101,9 @@ void lmdb_ahead(MDB_txn *txn, const char *database, const struct checkpoint_ahea
 {
     struct search s = {.left = *rows};
     MDB_val name = {strlen(database), (void *)(uintptr_t)database}, db;
-    MDB_dbi names;
     MDB_stat of;
-    if (is_done(&s) || mdb_env_get_fd(mdb_txn_env(txn), &s.fd) != 0 || mdb_dbi_open(txn, NULL, 0, &names) != 0 ||
-        mdb_stat(txn, names, &of) != 0 || mdb_get(txn, names, &name, &db) != 0 || db.mv_size != DB_BYTES)
+    if (is_done(&s) || mdb_env_get_fd(mdb_txn_env(txn), &s.fd) != 0 || mdb_stat(txn, MAIN_DBI, &of) != 0 ||
+        mdb_get(txn, MAIN_DBI, &name, &db) != 0 || db.mv_size != DB_BYTES)
         return;
     uint32_t depth = le16_get((const uint8_t *)db.mv_data + 6);
     if (depth < 2 || depth > DEPTH_MAX) return;
