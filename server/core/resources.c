@@ -17,6 +17,7 @@ enum {
 };
 #define MIB(n)             ((uint64_t)(n) << 20)
 #define MEMORY_MIN         MIB(32)
+#define WORKER_BYTES       MIB(40)   /* mostly pages that a transaction has changed before its last group */
 #define MEMORY_DEFAULT_MAX MIB(2048) /* more would lengthen the log that a restart replays */
 
 static uint64_t smaller(uint64_t a, uint64_t b)
@@ -105,4 +106,17 @@ void resources_fit_memory(struct config *c, uint64_t memory_bytes)
     if (c->places[CONFIG_ROW_storage_memtable] == CONFIG_PLACE_DEFAULT) c->storage_memtable = c->memory / 8 * 3;
     if (c->places[CONFIG_ROW_storage_log_cache] == CONFIG_PLACE_DEFAULT)
         c->storage_log_cache = smaller(c->storage_log_cache, c->memory / 16);
+}
+
+uint64_t resources_transaction_bytes(const struct config *c)
+{
+    return c->memory / 4;
+}
+
+uint64_t resources_row_cache_bytes(const struct config *c)
+{
+    uint64_t memtables = c->storage_memtable / 8 * 9; /* with the spare one */
+    uint64_t others = memtables + resources_transaction_bytes(c) + c->storage_log_cache + c->workers * WORKER_BYTES;
+    uint64_t left = (c->memory - smaller(others, c->memory)) / 9 * 8; /* two filters of heads take the rest */
+    return left < c->memory / 16 ? c->memory / 16 : smaller(left, c->memory / 4);
 }

@@ -23,6 +23,7 @@
 #include "server/control/place.h"
 #include "server/control/regrow.h"
 #include "server/control/state.h"
+#include "server/core/resources.h"
 #include "server/expiry/expiry.h"
 #include "server/feed/feed.h"
 #include "server/gateway/auth.h"
@@ -160,8 +161,8 @@ enum kv_err worker_create(const struct worker_options *o, struct worker **out, c
                                .poisoned = store_poisoned,
                                .context = w,
                                .memtable_bytes_max = o->config->storage_memtable / share,
-                               .cache_bytes_max = o->config->memory / 4 / share,
-                               .transaction_bytes_max = o->config->memory / 4 / share,
+                               .cache_bytes_max = resources_row_cache_bytes(o->config) / share,
+                               .transaction_bytes_max = resources_transaction_bytes(o->config) / share,
                                .dedup_retention_ms = KV_DEDUP_MS,
                                .shadow_steps = server_limits.store_shadow_steps,
                                .is_original = nodes_are_one(w),

@@ -48,6 +48,21 @@ START_TEST(the_budget_sizes_only_what_was_not_given)
 }
 END_TEST
 
+START_TEST(the_row_cache_gets_what_is_left)
+{
+    for (uint64_t memory = MIB(256); memory <= MIB(16384); memory *= 2) {
+        config_defaults(&config);
+        config.memory = memory;
+        resources_fit_memory(&config, 0);
+        uint64_t cache = resources_row_cache_bytes(&config), pages = resources_transaction_bytes(&config) + MIB(32);
+        ck_assert_uint_le((config.storage_memtable + cache) / 8 * 9 + pages + config.storage_log_cache, memory);
+        if (memory >= MIB(2048)) ck_assert_uint_eq(cache, memory / 4);
+    }
+    config.storage_memtable = config.memory;
+    ck_assert_uint_eq(resources_row_cache_bytes(&config), config.memory / 16);
+}
+END_TEST
+
 START_TEST(connections_are_limited_only_when_files_are_scarce)
 {
     char why[200];
@@ -60,4 +75,4 @@ START_TEST(connections_are_limited_only_when_files_are_scarce)
 END_TEST
 
 UNIT_MAIN("resources", the_limit_of_an_ancestor_cgroup_counts, the_budget_sizes_only_what_was_not_given,
-          connections_are_limited_only_when_files_are_scarce)
+          the_row_cache_gets_what_is_left, connections_are_limited_only_when_files_are_scarce)
