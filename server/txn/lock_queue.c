@@ -20,10 +20,13 @@
  *     deadlock. With TXN_STEP_TRY it also leaves alone the keys that earlier requests wait for.
  * (5) A split that cuts keys (element_key.h) waits as a flush does: a commit cannot be refused for a new boundary.
  * (6) A TXLOCK that runs out of time keeps its place for a moment, and its repeat takes that place.
+ * (7) A write that may turn out to be large waits a moment for a commit record, in whose place it would put its
+ *     reservation. Not for long, since that record stays while another partition is down.
  * The queue is bounded by limit.queue, and each wait by its request's deadline. */
 enum {
     ANSWER_MS = 40, /* before its deadline, so that a sender on another node learns that nothing was applied */
-    KEEP_MS = 150   /* (6) */
+    KEEP_MS = 150,  /* (6) */
+    RECORD_MS = 500 /* (7) */
 };
 
 enum access { ACCESS_NONE, ACCESS_READ, ACCESS_WRITE, ACCESS_LOCK, ACCESS_SCAN, ACCESS_FLUSH };
@@ -35,8 +38,9 @@ struct lock_waiter {
     enum access access;
     struct txn_id id; /* ACCESS_LOCK */
     uint32_t node;
-    bool holds_locks, never_waits, tries, has_rival;
+    bool holds_locks, never_waits, tries, has_rival, awaits_records;
     uint64_t kept_ns; /* (6): without a request it stays until then; 0: it does not */
+    uint64_t record_ns; /* (7): when it gives up on the commit record that it has met; 0: it has met none */
     uint8_t stream; /* of a write; claimed like the hash of a key */
     uint32_t range_epoch;
     uint64_t index; /* applied when it came; once proposed, that of its entry */
@@ -131,6 +135,7 @@ static struct lock_waiter *waiter_of_request(struct group *g, struct request *r)
         return NULL;
     }
     if (is_cutting_split(g, r)) w->access = ACCESS_FLUSH; /* (5) */
+    w->awaits_records = kv_op_has(r->body.op, KV_CMD_LARGE) && feature_level(g->w) >= 3; /* (7) */
     w->request = r;
     w->stream = r->is_write ? r->body.stream : 0;
     return w;
@@ -198,7 +203,9 @@ static bool is_key_locked(struct lock_waiter *w)
     for (uint32_t i = 0; i < w->count; i++)
         for (const struct lock *lock = kv_map_get(&w->g->locks->table, w->hashes[i]); lock != NULL;
              lock = lock->chain) {
-            if (w->access != ACCESS_LOCK && lock->is_committed) continue;
+            if (w->access != ACCESS_LOCK && lock->is_committed && !w->awaits_records) continue;
+            if (!lock->is_committed || !w->awaits_records) w->record_ns = 0;
+            else if (w->record_ns == 0) w->record_ns = env_now_ns(w->g->w->env) + KV_MS(RECORD_MS);
             if (w->access == ACCESS_READ && !lock_stops_reads(lock)) continue;
             w->has_rival |= lock->node != w->node;
             if (w->access != ACCESS_LOCK || !is_same_attempt(&lock->id, &w->id)) return true;
@@ -232,11 +239,13 @@ static bool is_claimed(const struct lock_waiter *w)
     return l->is_all_claimed || (w->stream != 0 && kv_map_get(&l->claims, w->stream) != NULL);
 }
 
+/* A write that may wait as long as a large command holds back only its own connection. */
 static void claim(struct lock_waiter *w)
 {
     struct group_locks *l = w->g->locks;
+    uint32_t count = l->long_count > 0 && w->access == ACCESS_WRITE && w->stream != 0 ? 0 : w->count;
     bool is_noted = w->stream == 0 || kv_map_put(&l->claims, w->stream, l);
-    for (uint32_t i = 0; is_noted && i < w->count; i++) is_noted = kv_map_put(&l->claims, w->hashes[i], l);
+    for (uint32_t i = 0; is_noted && i < count; i++) is_noted = kv_map_put(&l->claims, w->hashes[i], l);
     if (w->access == ACCESS_FLUSH || !is_noted) l->is_all_claimed = true; /* without memory, until the next pass */
 }
 
@@ -519,6 +528,11 @@ void locks_tick(struct group *g, uint64_t now_ns)
     if (l->long_count > 0 && l->prolong_ns <= now_ns) prolong_waiters(l, now_ns);
     for (struct lock_waiter *w = l->waiting; w != NULL && knows_all_locks(g); w = w->next) {
         if (w->kept_ns != 0 && w->kept_ns <= now_ns) give_up_place(w);
+        if (w->record_ns != 0 && w->record_ns <= now_ns) {
+            w->record_ns = 0;
+            w->awaits_records = false;
+            l->has_changed = true;
+        }
         if (w->request == NULL || w->request->deadline_ns > now_ns + KV_MS(ANSWER_MS)) continue;
         l->has_changed = true;
         if (w->access == ACCESS_LOCK && !w->tries && !w->never_waits) {
