@@ -154,6 +154,7 @@ bool exec_charge(struct exec *x, uint64_t bytes)
 {
     x->read_bytes += bytes;
     if (!x->is_metered || x->read_bytes <= server_limits.command_read_bytes) return true;
+    if (x->refused == KV_OK && x->failed == KV_OK) x->is_oversized = x->is_divisible && x->chunks == NULL;
     return exec_refuse(x, KV_TOO_BIG, "ERR the command reads more than %s (applied: no)",
                        limit_text(server_limits.command_read_bytes).text);
 }

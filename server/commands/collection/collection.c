@@ -442,6 +442,10 @@ uint64_t collection_bytes(struct exec *x, const struct exec_entry *e)
     struct collection c;
     struct element_cursor cursor;
     open_all_rows(x, e, &c, &cursor);
+    if (x->feature >= 3) { /* a read may meet the staged rows of the other generation */
+        element_key_of(&c, 0, &cursor.from);
+        element_key_of(&c, ELEMENT_TAG_ODD - 1, &cursor.to);
+    }
     uint64_t bytes = 0, rows = 0;
     for (struct element row; rows < ELEMENT_PAGE_ROWS && element_next(&cursor, &row); rows++)
         bytes += c.prefix_size + 1u + row.subkey.size + ROW_CHECKSUM_BYTES + row.payload.size;
