@@ -272,6 +272,196 @@ START_TEST(reads_go_on_and_writes_wait)
 }
 END_TEST
 
+START_TEST(a_waiting_pipeline_holds_back_no_other_connection)
+{
+    struct answer renamed = {0}, added = {0}, counted = {0};
+    start_small(1);
+    uint32_t leader = leader_of("a");
+    ck_assert_str_eq(ask(leader, "SADD b old"), ":1\r\n");
+    long usage = strtol(ask(leader, "KVUSAGE b") + 1, NULL, 10);
+    send_words(leader, "RENAME a b", &renamed);
+    hold_midway(leader);
+    run_for(KV_MS(50));
+    ck_assert_int_gt(usage, 0);
+    ck_assert_int_eq(strtol(ask(leader, "KVUSAGE b") + 1, NULL, 10), usage);
+    defaults.stream = 7;
+    send_words(leader, "ZADD b 1 new", &added);
+    send_words(leader, "INCR c", &counted);
+    defaults.stream = 8;
+    ck_assert_str_eq(ask(leader, "INCR c"), ":1\r\n");
+    ck_assert(!added.done && !counted.done);
+    set_held(leader, false);
+    ck_assert_str_eq(wait_for(&added), ":1\r\n");
+    ck_assert_str_eq(wait_for(&counted), ":2\r\n");
+    kv_buf_free(&renamed.text);
+    kv_buf_free(&added.text);
+    kv_buf_free(&counted.text);
+    finish_small();
+}
+END_TEST
+
+START_TEST(scripts_and_transactions_wait_too)
+{
+    const struct kv_slice script[] = {kv_str("return redis.call('zincrby', KEYS[1], 1, 'n')"), kv_str("1"),
+                                      kv_str("b")};
+    struct answer renamed = {0}, answers[6] = {0};
+    start_small(1);
+    send_words(1, "RENAME a b", &renamed);
+    hold_midway(1);
+    for (uint32_t i = 0; i < 3; i++) {
+        send_args(1 + i, KV_OP_EVAL, script, 3, &answers[i]);
+        send_txn(1 + i, "ZINCRBY b 1 n;INCR k", &answers[3 + i]);
+    }
+    run_for(KV_SECONDS(6));
+    for (int i = 0; i < 6; i++) ck_assert_msg(!answers[i].done, "%d: %s", i, answers[i].text.data);
+    set_held(1, false);
+    for (int i = 0; i < 6; i++) {
+        const char *reply = wait_for(&answers[i]);
+        ck_assert_msg(answers[i].err == KV_OK, "%d: %s", i, reply);
+        kv_buf_free(&answers[i].text);
+    }
+    ck_assert_str_eq(ask(1, "ZCOUNT b 6 6"), ":1\r\n");
+    ck_assert_str_eq(ask(1, "ZCARD b"), ":7\r\n");
+    kv_buf_free(&renamed.text);
+    finish_small();
+}
+END_TEST
+
+static void hold_with_commit_record(uint32_t node)
+{
+    while (!last.done) run_for(STEP_NS);
+    ck_assert_int_eq(large_driver(node)->phase, TXN_RESOLVE);
+    set_held(node, true);
+}
+
+START_TEST(it_waits_for_a_commit_record_but_not_for_long)
+{
+    struct answer copied = {0};
+    start_small(1);
+    send_words(2, "COPY a k", &last);
+    hold_midway(2);
+    send_words(leader_of("a"), "COPY a b", &copied);
+    run_for(KV_SECONDS(1));
+    set_held(2, false);
+    hold_with_commit_record(2);
+    run_for(KV_MS(50));
+    set_held(2, false);
+    ck_assert_str_eq(wait_for(&copied), ":1\r\n");
+    ck_assert(all_scores_are(1, "b", 1));
+
+    send_words(2, "COPY a k REPLACE", &last);
+    hold_with_commit_record(2);
+    cluster_worker(cluster, leader_of("a"))->txn->recover_ns = UINT64_MAX; /* as if "k" were out of reach */
+    ck_assert_str_eq(ask(1, "ZREMRANGEBYRANK a 0 0"), ":1\r\n");
+    ck_assert_uint_gt(lock_rows(), 0);
+    set_held(2, false);
+    kv_buf_free(&copied.text);
+    finish_small();
+}
+END_TEST
+
+START_TEST(a_disk_that_fills_meanwhile_ends_it)
+{
+    struct answer renamed = {0};
+    start_small(1);
+    send_words(1, "RENAME a k", &renamed);
+    hold_midway(1);
+    for (uint32_t node = 1; node <= 3; node++) {
+        struct disk_mem *disk = disk_sim_mem(cluster_disk(cluster, node));
+        disk_mem_capacity_set(disk, disk_mem_bytes(disk) + 1);
+    }
+    for (uint32_t node = 1; node <= 3; node++) RUN_UNTIL(store_is_full(cluster_worker(cluster, node)->store))
+    run_for(KV_SECONDS(1));
+    set_held(1, false);
+    (void)wait_for(&renamed);
+    ck_assert(renamed.err == KV_NO_SPACE && renamed.applied == KV_APPLIED_NO);
+    RUN_UNTIL(lock_rows() == 0)
+    check_rows();
+    ck_assert_str_eq(ask(2, "EXISTS k"), ":0\r\n");
+    ck_assert_str_eq(ask(2, "ZREMRANGEBYRANK a 0 0"), ":1\r\n");
+    ck_assert_str_eq(ask(2, "ZCARD a"), ":5\r\n");
+    kv_buf_free(&renamed.text);
+    finish_small();
+}
+END_TEST
+
+START_TEST(it_reads_more_bytes_than_one_entry_may)
+{
+    start_small(1);
+    for (int i = 0; i < 20; i++) (void)ask(1, "RPUSH b a-long-element-of-a-list");
+    ck_assert_str_eq(ask(1, "RPUSH b last"), ":21\r\n");
+    server_limits.command_read_bytes = 400;
+    ck_assert_str_eq(ask(1, "LREM b 1 last"), ":1\r\n");
+    ck_assert_str_eq(ask(1, "LLEN b"), ":20\r\n");
+    finish_small();
+}
+END_TEST
+
+START_TEST(a_merge_meanwhile_changes_nothing)
+{
+    struct answer renamed = {0};
+    start_small(1);
+    for (int i = 0; i < 2; i++) {
+        send_words(1, i == 0 ? "RENAME a k" : "RENAME k q", &renamed);
+        hold_midway(1);
+        reshape(KV_OP_KVMERGE, i == 0 ? "h" : "p");
+        check_rows();
+        set_held(1, false);
+        ck_assert_str_eq(wait_for(&renamed), "+OK\r\n");
+        RUN_UNTIL(lock_rows() == 0)
+        check_rows();
+    }
+    ck_assert(all_scores_are(2, "q", 1));
+    ck_assert_str_eq(ask(2, "DBSIZE"), ":1\r\n");
+    kv_buf_free(&renamed.text);
+    finish_small();
+}
+END_TEST
+
+START_TEST(a_flush_meanwhile_comes_after_it)
+{
+    struct answer renamed = {0}, flushed = {0};
+    start_small(1);
+    send_words(1, "RENAME a k", &renamed);
+    hold_midway(1);
+    send_words(2, "FLUSHDB", &flushed);
+    run_for(KV_MS(100));
+    ck_assert(!flushed.done);
+    set_held(1, false);
+    ck_assert_str_eq(wait_for(&renamed), "+OK\r\n");
+    ck_assert_str_eq(wait_for(&flushed), "+OK\r\n");
+    RUN_UNTIL(lock_rows() == 0)
+    check_rows();
+    ck_assert_str_eq(ask(2, "EXISTS a k"), ":0\r\n");
+    kv_buf_free(&renamed.text);
+    kv_buf_free(&flushed.text);
+    finish_small();
+}
+END_TEST
+
+/* The target's rows are of the odd generation, and its deletion would take the staged ones with it. */
+START_TEST(a_target_that_expires_meanwhile_is_replaced)
+{
+    struct answer copied = {0};
+    start_small(1);
+    ck_assert_str_eq(ask(1, "SADD b old"), ":1\r\n");
+    ck_assert_str_eq(ask(1, "COPY a b REPLACE"), ":1\r\n");
+    RUN_UNTIL(large_driver(1) == NULL)
+    ck_assert_str_eq(ask(1, "PEXPIRE b 500"), ":1\r\n");
+    send_words(1, "COPY a b REPLACE", &copied);
+    hold_midway(1);
+    run_for(KV_SECONDS(4));
+    ck_assert_str_eq(ask(2, "EXISTS b"), ":0\r\n");
+    set_held(1, false);
+    ck_assert_str_eq(wait_for(&copied), ":1\r\n");
+    ck_assert(all_scores_are(2, "b", 1));
+    ck_assert_str_eq(ask(2, "TTL b"), ":-1\r\n");
+    check_rows();
+    kv_buf_free(&copied.text);
+    finish_small();
+}
+END_TEST
+
 START_TEST(a_source_that_expires_meanwhile_is_not_stored)
 {
     struct answer stored = {0};
@@ -306,4 +496,8 @@ END_TEST
 
 UNIT_MAIN("large", a_fault_in_one_partition_leaves_all_or_nothing, a_fault_across_partitions_leaves_all_or_nothing,
           two_retries_at_once_run_it_once, a_pipeline_keeps_its_order, reads_go_on_and_writes_wait,
-          a_source_that_expires_meanwhile_is_not_stored, its_own_limit_and_that_of_a_transaction_remain)
+          a_waiting_pipeline_holds_back_no_other_connection, it_waits_for_a_commit_record_but_not_for_long,
+          it_reads_more_bytes_than_one_entry_may, a_merge_meanwhile_changes_nothing, a_flush_meanwhile_comes_after_it,
+          a_target_that_expires_meanwhile_is_replaced, a_disk_that_fills_meanwhile_ends_it,
+          scripts_and_transactions_wait_too, a_source_that_expires_meanwhile_is_not_stored,
+          its_own_limit_and_that_of_a_transaction_remain)
