@@ -7,8 +7,9 @@
 #include "server/commands/events.h"
 #include "server/commands/exec_impl.h"
 #include "server/commands/txn/txn_step.h"
+#include "server/core/limits.h"
 
-enum { FLAG_ADDS_DATA = 1 };
+enum { FLAG_ADDS_DATA = 1, READS_BYTES_MAX = 32 << 20 };
 #define OBSTRUCTED KV_CROSS_SHARD /* any fault would do */
 
 void txn_batch_header_put(const struct txn_batch_header *h, uint8_t out[TXN_BATCH_HEADER_BYTES])
@@ -64,6 +65,8 @@ static bool is_listed(const struct txn_reader *r, struct kv_slice key, uint64_t 
 
 static enum kv_err get_first(struct txn_reader *r, struct store_row *row, uint64_t hash)
 {
+    if (++r->key_count > server_limits.txn_found_keys || r->reads.size > READS_BYTES_MAX)
+        r->obstacle = TXN_TOO_MANY_KEYS;
     if (!may_use(r, row->key)) return OBSTRUCTED;
     enum kv_err err = r->base->get_row(r->base, row);
     if (err != KV_OK && err != KV_NOT_FOUND) return err;

@@ -26,8 +26,8 @@ void txn_batch_header_put(const struct txn_batch_header *h, uint8_t out[TXN_BATC
 bool txn_batch_header_parse(struct kv_slice bytes, struct txn_batch_header *out);
 
 /* A state that passes reads on to one partition's rows, and lists them. A read that the partition cannot answer is a
- * fault of the execution, and so is every later one until `obstacle` and `miss_count` are reset. */
-enum txn_obstacle { TXN_NO_OBSTACLE, TXN_FOREIGN_KEY, TXN_LOCKED_KEY };
+ * fault of the execution, and so is every later one until `obstacle` and the counts are reset. */
+enum txn_obstacle { TXN_NO_OBSTACLE, TXN_FOREIGN_KEY, TXN_LOCKED_KEY, TXN_TOO_MANY_KEYS };
 struct txn_reader {
     struct exec_state state;
     /* Set by the caller. */
@@ -40,6 +40,7 @@ struct txn_reader {
     enum txn_obstacle obstacle;
     struct kv_key locked_key;
     uint32_t miss_count; /* for txn_listings */
+    uint32_t key_count;  /* listed */
     bool needs_clock;    /* a key has expired only by the execution's clock, so the log must get that clock (R14) */
     struct kv_buf reads;
     struct kv_map seen; /* hash of each key of `reads` -> 1 + where it stands there */

@@ -255,7 +255,7 @@ static enum kv_err execute(struct batch *b, struct member *m, struct txn_result 
     m->plan.listings = &listings;
     b->context.seed = worker_random(w);
     b->reader.obstacle = TXN_NO_OBSTACLE;
-    b->reader.miss_count = 0;
+    b->reader.miss_count = b->reader.key_count = 0;
 
     enum kv_err err = txn_series_run(&b->series, &m->plan, &b->context, has_record ? sub : NULL, result);
     note_time(b, m);
@@ -354,6 +354,9 @@ static void run_member(struct batch *b, struct member *m)
     enum kv_err err = execute(b, m, &result);
     if (b->reader.obstacle == TXN_FOREIGN_KEY) {
         member_return(m, BATCH_FOREIGN);
+    } else if (b->reader.obstacle == TXN_TOO_MANY_KEYS) {
+        request_fail(member_end(m), KV_TOO_BIG, "transaction exceeds the limit on the keys that it finds");
+        b->is_closed = true;
     } else if (b->reader.obstacle == TXN_LOCKED_KEY) {
         kv_buf_append_slice(&m->locked_key, kv_key_slice(&b->reader.locked_key));
         queue_heat(b->queue, kv_hash64(kv_key_slice(&b->reader.locked_key), 0));

@@ -68,6 +68,25 @@ START_TEST(nothing_is_fetched)
 }
 END_TEST
 
+START_TEST(the_keys_that_a_script_finds_are_limited)
+{
+    start_partitioned(1);
+    server_limits.txn_keys = 4;
+    server_limits.txn_found_keys = 20;
+    const char *few = "for i = 1, 19 do redis.call('get', 'b' .. i) end " INCR;
+    const char *many = "for i = 1, 20 do redis.call('get', 'b' .. i) end " INCR;
+    for (uint32_t node = 1; node <= 3; node++) {
+        ask_script(node, KV_OP_EVAL, many, "a");
+        ck_assert_int_eq(last.err, KV_TOO_BIG);
+        ck_assert_int_eq(last.applied, KV_APPLIED_NO);
+    }
+    uint64_t before = applied_at("a");
+    ck_assert_str_eq(ask_script(1, KV_OP_EVAL, few, "a"), ":1\r\n");
+    ck_assert_uint_eq(applied_at("a") - before, 1);
+    finish_alike();
+}
+END_TEST
+
 START_TEST(a_script_that_writes_nothing_logs_nothing)
 {
     static const char get[] = "return redis.call('get', KEYS[1])";
@@ -294,4 +313,4 @@ UNIT_MAIN("batch", scripts_on_one_key_share_entries, a_member_that_fails_leaves_
           scripts_writes_and_locks_take_turns, a_batch_behind_a_write_to_its_key_runs_again,
           a_pipeline_joins_a_batch_and_keeps_its_order, a_version_stands_for_one_value,
           a_feed_gets_the_events_of_each_member, waiting_scripts_keep_no_loop_busy,
-          a_slow_script_does_not_wait_until_its_deadline)
+          a_slow_script_does_not_wait_until_its_deadline, the_keys_that_a_script_finds_are_limited)
