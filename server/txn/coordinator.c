@@ -252,7 +252,7 @@ static enum kv_err go_on_with_rows(struct coordinator *c)
     if (c->space.plan.is_read_only && !m->plan.is_read_only && m->result.effects.first != NULL) {
         c->space.plan.is_read_only = false; /* a script that was expected to write nothing */
         txn_habit_note_writes(&d->w->txn->pacing, m->habit, true);
-        if (c->space.plan.key_count > 0) {
+        if (c->space.plan.key_count > 0 && !is_locking(c)) {
             begin_attempt(c);
             return KV_OK;
         }
