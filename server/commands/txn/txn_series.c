@@ -12,6 +12,7 @@ void txn_series_init(struct txn_series *s, struct exec_state *base, uint64_t see
 void txn_series_free(struct txn_series *s)
 {
     overlay_clear(&s->effects);
+    s->effects.remembers_gaps = true; /* it may be used again */
 }
 
 enum kv_err txn_series_run(struct txn_series *s, const struct txn_plan *p, const struct exec *context,
