@@ -23,7 +23,8 @@
  * listing of keys that an execution lacked. A listing would wait for its own locks, so it aborts first.
  * While the outcome of a commit is unknown, it releases no lock.
  *
- * Until COMMIT begins, an error of a shared batch is no member's error: each then tries alone.
+ * Until COMMIT begins, an error of a shared batch is no member's error: each then tries alone. After a long
+ * wait for a lock, those with the same keys stay together, since alone they would only lengthen the queue for it.
  * limit.client_memory may refuse it until then. It goes on as if its clients had given up, and aborts. */
 enum {
     TTL_MS = 1000, /* of the first attempt's locks; it grows with each attempt */
@@ -276,9 +277,10 @@ static bool is_key_busy(const struct txn_driver *d, enum kv_err err)
 static bool may_keep_waiting(const struct coordinator *c)
 {
     const struct txn_member *m = first_open(c);
-    return !is_shared(c) && m != NULL && m->request->body.deadline_ms == 0 &&
-           m->deadline_ns < m->started_ns + KV_MS(TXN_CONTENTION_MS) &&
-           m->w->config->resp_deadline >= KV_MS(TXN_GRACE_MS) && !has_flag(&c->driver, TXN_STEP_NO_WAIT);
+    if (m == NULL || has_flag(&c->driver, TXN_STEP_NO_WAIT)) return false;
+    if (is_shared(c)) return !c->batch.is_varied && coordinator_members_have_time(c);
+    return m->request->body.deadline_ms == 0 && m->deadline_ns < m->started_ns + KV_MS(TXN_CONTENTION_MS) &&
+           m->w->config->resp_deadline >= KV_MS(TXN_GRACE_MS);
 }
 
 /* The members of a batch without scripts can do without each other's keys. */
@@ -309,6 +311,7 @@ static void gathering_ended(struct coordinator *c, enum kv_err err)
                keeps_waiting) { /* a key is locked, or recovery took ours */
         txn_driver_begin_cleanup(d, TXN_ABORT, 0, d->slot_count);
     } else {
+        if (is_key_busy(d, err) && is_shared(c) && coordinator_members_have_time(c)) coordinator_regroup(c);
         if (err == KV_OK) err = go_on_with_rows(c);
         if (err != KV_OK) give_up(c, err);
     }

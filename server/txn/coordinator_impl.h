@@ -82,6 +82,8 @@ bool coordinator_pin_for_commit(struct coordinator *c); /* the last chance to re
 void coordinator_extend_deadline(struct coordinator *c);
 void coordinator_send_back(struct txn_member *m); /* to the queue, with the later ones of its connection */
 void coordinator_send_back_passed_over(struct coordinator *c);
+bool coordinator_members_have_time(const struct coordinator *c); /* for another wait together, and then one alone */
+void coordinator_regroup(struct coordinator *c); /* sends all back, to form a batch for each set of keys */
 void coordinator_reply_results(struct coordinator *c);
 /* Answers the members with the error. Those of a shared batch that has not begun to commit try again alone instead. */
 void coordinator_fail(struct coordinator *c, enum kv_err err);

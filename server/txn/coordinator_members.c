@@ -121,6 +121,24 @@ void coordinator_send_back_passed_over(struct coordinator *c)
     }
 }
 
+bool coordinator_members_have_time(const struct coordinator *c)
+{
+    uint64_t now_ns = worker_event_now_ns(c->driver.w);
+    for (struct kv_list *at = c->members.next; at != &c->members; at = at->next) {
+        const struct txn_member *m = txn_member_of(at);
+        if (m->request == NULL) continue;
+        if (now_ns >= m->started_ns + KV_MS(TXN_CONTENTION_MS / 2)) return false;
+        if (m->request->body.deadline_ms != 0 && now_ns + KV_MS(SHARED_PATIENCE_MS) >= m->deadline_ns) return false;
+    }
+    return true;
+}
+
+void coordinator_regroup(struct coordinator *c)
+{
+    kv_list_each(at, &c->members) txn_member_of(at)->is_regrouping = txn_member_of(at)->is_contended = true;
+    for (struct txn_member *m; (m = first_open(c)) != NULL;) coordinator_send_back(m);
+}
+
 void coordinator_member_ended(struct coordinator *c)
 {
     (void)coordinator_charge(c);

@@ -49,7 +49,10 @@ struct txn_member *txn_member_make(struct request *r, enum kv_key_kind kind, str
                              .is_reader = plan->is_read_only,
                              .is_alone = hash_count == 0 || (plan->body.flags & KV_TXN_RECEIPT) != 0,
                              .hash_count = hash_count};
-    for (uint32_t i = 0; i < hash_count; i++) m->hashes[i] = kv_hash64(plan->keys[i].key, 0);
+    for (uint32_t i = 0; i < hash_count; i++) {
+        m->hashes[i] = kv_hash64(plan->keys[i].key, 0);
+        m->keys_hash += m->hashes[i];
+    }
     if (m->plan.body.retention_ms == 0) m->plan.body.retention_ms = txn_retention_ms(w, r->body.keyspace);
     m->plan.scripts = &m->scripts.runner;
     m->plan.listings = &m->listings;

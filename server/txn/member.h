@@ -32,6 +32,7 @@ struct txn_member {
     bool is_reader;    /* it takes no locks */
     bool is_alone;     /* it shares no batch */
     bool is_contended; /* it has met another transaction, so it waits for its keys, in key order */
+    bool is_regrouping; /* its batch has waited long for a lock; its next begins with those that have the same keys */
 
     /* For its coordinator. */
     bool is_settled; /* `result` is final, if this attempt commits */
@@ -40,6 +41,7 @@ struct txn_member {
     struct script_session scripts;
     struct txn_listings listings;
 
+    uint64_t keys_hash;  /* the sum of `hashes` */
     uint32_t hash_count; /* of the plan's keys; 0 if it is too large to share a batch */
     uint64_t hashes[];
 };

@@ -51,6 +51,7 @@ struct pass {
     struct txn_queue *q;
     uint64_t now_ns;
     struct kv_map claims; /* (2): keys of the members that stay */
+    struct kv_map alike;  /* keys_hash -> the batch that regrouping members have begun */
     bool may_mix[2];      /* by is_reader: such a batch may start */
     struct txn_batch *forming[FORMING_MAX];
     uint32_t forming_count;
@@ -249,6 +250,7 @@ static bool may_join(struct txn_batch *b, const struct txn_member *m)
     if (b->is_alone || m->is_alone || b->is_reader != m->is_reader || !has_room(b, m)) return false;
     if (b->keyspace != m->request->body.keyspace || (b->is_sealed && !MUTANT(txn_batch_shares_version))) return false;
     if (b->is_mixed && (m->plan.finds_keys || m->is_contended)) return false;
+    if (b->is_regrouped && b->keys_hash != m->keys_hash) return false;
     return !b->is_started || coordinator_takes_late(coordinator_of_batch(b), m);
 }
 
@@ -271,7 +273,10 @@ static void join(struct txn_queue *q, struct txn_batch *b, struct txn_member *m)
         kv_buf_append(&b->hashes, &m->hashes[i], sizeof m->hashes[i]);
         if (!b->hashes.failed) (void)kv_map_put(&q->held, m->hashes[i], b);
     }
-    b->member_count++;
+    if (b->member_count++ == 0) b->keys_hash = m->keys_hash;
+    b->is_varied |= b->keys_hash != m->keys_hash;
+    b->is_regrouped |= m->is_regrouping;
+    m->is_regrouping = false;
     b->request_bytes += m->request_bytes;
     b->is_alone |= m->is_alone;
     b->is_contended |= m->is_contended;
@@ -336,11 +341,27 @@ static bool find_batch(const struct pass *p, const struct txn_member *m, struct 
     return true;
 }
 
+/* It has been let in before, so (2) does not hold it back. False: it has to wait. */
+static bool regroup(struct pass *p, struct txn_member *m)
+{
+    struct txn_batch *b = kv_map_get(&p->alike, m->keys_hash);
+    bool joins = b != NULL && may_join(b, m);
+    if (m->before != NULL && (!joins || m->before->coordinator != coordinator_of_batch(b))) return false; /* (1) */
+    if (joins) {
+        b->overlaps = true;
+        join(p->q, b, m);
+    } else if ((b = begin_batch(p, m)) != NULL) {
+        (void)kv_map_put(&p->alike, m->keys_hash, b);
+    }
+    return true;
+}
+
 /* False: it stays in the queue. */
 static bool place(struct pass *p, struct txn_member *m)
 {
     struct txn_batch *b;
     if (txn_meeting_send(m)) return true;
+    if (m->is_regrouping && !coordinator_needs_errand(m)) return regroup(p, m);
     if (!find_batch(p, m, &b)) return false;
     if (coordinator_needs_errand(m)) { /* only now: an earlier one's errand may have served it too */
         if (b != NULL && (m->before != NULL || p->now_ns - m->queued_ns < KV_MS(WAIT_MS))) return false;
@@ -406,6 +427,7 @@ void txn_queue_run(struct txn_queue *q)
         else if (!place(&p, m)) stay(&p, m);
     }
     kv_map_free(&p.claims);
+    kv_map_free(&p.alike);
     kv_list_each(at, &q->holding)
     {
         struct txn_batch *b = container_of(at, struct txn_batch, link);

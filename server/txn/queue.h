@@ -16,11 +16,14 @@ struct txn_batch {
     struct kv_list link;  /* while it is under way, for at most 100 ms */
     struct kv_buf hashes; /* of the keys that it holds in the queue */
     uint64_t started_ns;
+    uint64_t keys_hash; /* of its first member */
     uint32_t keyspace, member_count, key_count;
     size_t request_bytes;
     bool is_started;
     bool is_reader, is_alone, is_contended, finds_keys; /* from its members */
     bool is_mixed;  /* some member came without a key in common with those before it */
+    bool is_varied; /* not all members declare the same keys */
+    bool is_regrouped; /* it takes no member with other keys */
     bool overlaps;  /* some member may use a key of an earlier one */
     bool is_sealed; /* some member's reply may show a version, so no later one may write its keys */
 };

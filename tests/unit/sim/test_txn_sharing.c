@@ -218,6 +218,51 @@ START_TEST(a_script_that_keeps_writing_nothing_takes_no_locks)
 }
 END_TEST
 
+/* The keys change under each of its three runs without locks. */
+START_TEST(a_script_that_writes_after_all_keeps_the_locks_it_has)
+{
+    const char *script = "if redis.call('get', 'a') == '3' then redis.call('set', 'z', 'v') end return 1";
+    start_partitioned(1);
+    for (int i = 0; i < 4; i++) {
+        send_script(1, script, "", &last);
+        ck_assert_str_eq(wait_for(&last), ":1\r\n");
+    }
+    run_for(KV_MS(50));
+    struct txn_state *s = cluster_worker(cluster, 1)->txn;
+    rest(1, TXN_LANE_CHEAP, KV_SECONDS(10));
+    send_script(1, script, "", &answers[0]);
+    for (int i = 0; i < 3; i++) {
+        RUN_UNTIL(!kv_list_is_empty(&s->pacing.lanes[TXN_LANE_CHEAP].turns))
+        (void)ask(2, "INCR a");
+        rest(1, TXN_LANE_CHEAP, 0);
+        while (!kv_list_is_empty(&s->pacing.lanes[TXN_LANE_CHEAP].turns)) run_for(10000);
+        rest(1, TXN_LANE_CHEAP, KV_SECONDS(10));
+    }
+    RUN_UNTIL(lock_rows() > 0)
+    rest(1, TXN_LANE_CHEAP, 0);
+    run_for(KV_MS(200));
+    ck_assert(answers[0].done && lock_rows() == 0);
+    ck_assert_str_eq(ask(2, "GET z"), "$1\r\nv\r\n");
+    end();
+}
+END_TEST
+
+/* Those that need the locked key go on sharing, and the one that does not is set free. */
+START_TEST(a_long_wait_for_a_lock_does_not_end_the_sharing)
+{
+    start_partitioned(1);
+    uint64_t before = entries();
+    hold_locks("INCR b;INCR k", KV_MS(3500));
+    for (int i = 0; i < MANY; i++) send_txn(1, i == 4 ? "INCR a;INCR y" : "INCR b;INCR y", &answers[i]);
+    run_for(KV_SECONDS(3));
+    for (int i = 0; i < MANY; i++) ck_assert(answers[i].done == (i == 4));
+    for (int i = 0; i < MANY; i++) (void)wait_for(&answers[i]);
+    ck_assert_uint_le(entries() - before, 4 * 5);
+    ck_assert_str_eq(ask(2, "MGET b y"), "*2\r\n$2\r\n20\r\n$2\r\n20\r\n");
+    end();
+}
+END_TEST
+
 static void keep_numbered(struct request *r, const struct kv_reply *reply)
 {
     r->owner = &answers[r->owner_id];
@@ -318,6 +363,46 @@ START_TEST(a_transaction_that_was_sent_away_runs_once)
 }
 END_TEST
 
+/* The node hears nobody until it has given up its commit, or the transactions that it has sent away. */
+static void deafen_until_given_up(uint32_t node)
+{
+    const struct txn_state *s = cluster_worker(cluster, node)->txn;
+    for (uint32_t other = 1; other <= 3; other++)
+        if (other != node) sim_link_block(sim, cluster_host(cluster, other), cluster_host(cluster, node));
+    RUN_UNTIL(phase_at(node) != TXN_COMMIT && kv_list_is_empty(&s->meeting.away))
+    for (uint32_t other = 1; other <= 3; other++)
+        if (other != node) sim_link_open(sim, cluster_host(cluster, other), cluster_host(cluster, node));
+}
+
+START_TEST(a_transaction_whose_reply_is_lost_at_the_meeting_does_not_run_again)
+{
+    uint32_t node = start_with_rivals();
+    send_txn(node, "INCR a;INCR z", &answers[0]);
+    RUN_UNTIL(!kv_list_is_empty(&cluster_worker(cluster, node)->txn->meeting.away))
+    deafen_until_given_up(node);
+    (void)wait_for(&answers[0]);
+    settle();
+    ck_assert_str_eq(ask(node, "MGET a z"), "*2\r\n$2\r\n13\r\n$2\r\n13\r\n");
+    ck_assert_int_eq(answers[0].applied, KV_APPLIED_MAYBE);
+    end();
+}
+END_TEST
+
+START_TEST(the_members_of_a_commit_in_doubt_do_not_run_again)
+{
+    start_partitioned(1);
+    uint32_t node = leader_of("a") % 3 + 1;
+    for (int i = 0; i < 2; i++) send_txn(node, "INCR a;INCR z", &answers[i]);
+    while (phase_at(node) != TXN_COMMIT) run_for(50000);
+    deafen_until_given_up(node);
+    for (int i = 0; i < 2; i++) (void)wait_for(&answers[i]);
+    settle();
+    ck_assert_str_eq(ask(node, "MGET a z"), "*2\r\n$1\r\n2\r\n$1\r\n2\r\n");
+    for (int i = 0; i < 2; i++) ck_assert_int_eq(answers[i].applied, KV_APPLIED_MAYBE);
+    end();
+}
+END_TEST
+
 START_TEST(cheap_transactions_do_not_wait_for_slow_scripts)
 {
     start_partitioned(1);
@@ -336,5 +421,8 @@ UNIT_MAIN("txn_sharing", transactions_on_the_same_keys_share_a_commit,
           a_member_that_has_timed_out_leaves_no_effect, a_returned_version_is_not_used_again,
           a_locked_key_holds_up_only_its_own_transaction, an_unavailable_partition_fails_only_its_own_transactions,
           readers_share_their_steps_and_log_nothing, a_script_that_keeps_writing_nothing_takes_no_locks,
+          a_script_that_writes_after_all_keeps_the_locks_it_has, a_long_wait_for_a_lock_does_not_end_the_sharing,
           a_pipeline_keeps_its_order_behind_a_lock, a_waiter_keeps_its_place, rivals_meet_at_the_leader_of_their_key,
-          a_transaction_that_was_sent_away_runs_once, cheap_transactions_do_not_wait_for_slow_scripts)
+          a_transaction_that_was_sent_away_runs_once,
+          a_transaction_whose_reply_is_lost_at_the_meeting_does_not_run_again,
+          the_members_of_a_commit_in_doubt_do_not_run_again, cheap_transactions_do_not_wait_for_slow_scripts)
