@@ -19,6 +19,14 @@ options() { # MUTANT: narrows the swarm, where one checker is to find it or its 
     txn_retry_runs_again) echo --workloads queue ;;
     esac
 }
+is_found_by_test() { # MUTANT: one whose window seeds seldom reach, and that a unit test opens
+    case $1 in
+    txn_batch_keeps_failed | txn_batch_repeats_doubt | txn_batch_shares_version | txn_late_member_unrecorded | \
+        txn_meeting_runs_twice) unit=$build/unit/sim/test_txn_sharing ;;
+    *) return 1 ;;
+    esac
+    ! KVD_MUTANT=$1 nice "$unit" >/dev/null 2>&1 && KVD_MUTANT='' nice "$unit" >/dev/null 2>&1
+}
 # shellcheck disable=SC2046 # a list of words
 sweep() { # MUTANT FIRST LAST SECONDS: the last lines of kvsim
     KVD_MUTANT=$1 timeout "$4" nice "$build/kvsim" --seeds "$2..$3" --seconds $seconds --jobs "${JOBS:-1}" --trace 0 $(options "$1") 2>/dev/null
@@ -44,6 +52,10 @@ search() {
     missed=0
     for m in "$@"; do
         text=$(sed -n "s/^    X($m, \"\(.*\)\").*/\1/p" tests/sim/mutant.h)
+        if is_found_by_test "$m"; then
+            echo "$m: found by ${unit##*/} ($text)"
+            continue
+        fi
         calm=$(KVD_MUTANT=$m nice "$build/kvsim" --seeds 1..5 --seconds 4 --clients 4 --faults none --keep-going --trace 0 2>/dev/null | grep -c "^seed .* failed")
         if [ "$calm" -gt 2 ]; then
             echo "$m: shows in a calm cluster, so any test would find it"
@@ -77,7 +89,11 @@ replay() {
     for m in $all; do
         total=$((total + 1))
         seed=$(recorded "$m")
-        if [ -n "$seed" ] && ! one "$m" "$seed"; then found=$((found + 1)); else moved="$moved $m"; fi
+        if is_found_by_test "$m" || { [ -n "$seed" ] && ! one "$m" "$seed"; }; then
+            found=$((found + 1))
+        else
+            moved="$moved $m"
+        fi
     done
     first=1 step=25
     while [ -n "$moved" ] && [ $first -le "$seeds_max" ] && [ "$(date +%s)" -lt "$end" ]; do
