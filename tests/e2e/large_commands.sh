@@ -14,7 +14,10 @@ py() { /usr/bin/python3 tests/e2e/large_commands.py "$P" $((P + 8)) "$@"; }
 
 ctl keyspace create ranged --partition range >/dev/null || die "keyspace create"
 ctl keyspace split ranged --at m >/dev/null || die "split"
-py ranged 2000 10000 main sorted_sets lists streams || die "in a range keyspace"
+py ranged 900 10000 main sorted_sets || die "sorted sets"
+py ranged 1900 10000 main lists streams || die "lists and streams"
+expect "commands that ran in chunks" "COPY LREM RENAME XREADGROUP ZUNIONSTORE" \
+    "$(sed -n 's/.* large-command command=\([A-Z]*\).*/\1/p' "$T/kvd.log" | sort -u | xargs)"
 
 # This RENAME stages in the odd generation, since its target exists.
 /usr/bin/python3 -c 'print("RPUSH {t}new " + "v" * 1000000)' >"$T/push"
