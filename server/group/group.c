@@ -293,11 +293,22 @@ static void apply_resume(struct group *g, uint64_t now_ns)
         if (r->body.deadline_ms == 0 && !r->internal) r->deadline_ns = now_ns + g->w->config->resp_deadline;
 }
 
+/* The rows that a command reads before it turns out to be large can take longer to fetch than resp.deadline. */
+static void prolong_behind_cold_rows(struct group *g)
+{
+    struct request *r = g->waiting_head;
+    while (r != NULL && r->index <= g->warmed_to && !kv_op_has(r->body.op, KV_CMD_LARGE)) r = r->queue_next;
+    if (r == NULL || r->index > g->warmed_to) return;
+    for (r = g->waiting_head; r != NULL && r->index <= g->apply_to; r = r->queue_next)
+        if (!r->internal) (void)request_prolong(r);
+}
+
 void group_tick(struct group *g, uint64_t now_ns)
 {
     work_tick(g);
     if (g->installing || g->dead) return;
     if (g->awaits_memory && !store_apply_must_wait(g->w->store)) apply_resume(g, now_ns);
+    if (g->fetching) prolong_behind_cold_rows(g);
     bool may_apply = g->applied < g->apply_to && !g->fetching && !g->awaits_memory && !g->is_quarantined;
     if (g->stalled != NULL || may_apply) group_touch(g); /* they waited for room in the log, or in memory */
     g->w->hooks->tick(g, now_ns);

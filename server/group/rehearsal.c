@@ -1,8 +1,9 @@
 #include "server/group/rehearsal.h"
 
+#include "server/commands/collection/collection.h"
 #include "server/commands/txn/deletions.h"
 
-enum { REPLY_BYTES_MAX = 1 << 20 };
+enum { REPLY_BYTES_MAX = 1 << 20, AHEAD_EVERY_BYTES = 128 << 10, AHEAD_PAGES = 256 };
 
 struct script { /* followed by the encoded command */
     struct kv_key_rule rule;
@@ -15,6 +16,7 @@ struct stage {
     struct exec_state state;
     const struct checkpoint_ops *ops;
     struct checkpoint_view *view;
+    size_t paged_bytes; /* since it last read ahead */
 };
 
 static enum kv_err get_row(struct exec_state *state, struct store_row *row)
@@ -34,6 +36,19 @@ static enum kv_err get(struct exec_state *state, struct kv_slice key, struct kv_
     return err;
 }
 
+/* A command that has read this much in order is likely to go on. */
+static void read_ahead(struct stage *s, const struct exec_page *page)
+{
+    if (page->is_descending || page->row_count == 0 || s->ops->read_ahead == NULL) return;
+    for (uint32_t i = 0; i < page->row_count; i++) s->paged_bytes += page->rows[i].key.size + page->rows[i].value.size;
+    if (s->paged_bytes < AHEAD_EVERY_BYTES || page->row_count < ELEMENT_PAGE_ROWS) return;
+    s->paged_bytes = 0;
+    s->ops->read_ahead(s->view, &(struct checkpoint_ahead){.class = STORE_ELEMENTS,
+                                                           .keys = &page->rows[page->row_count - 1].key,
+                                                           .key_count = 1,
+                                                           .pages_after = AHEAD_PAGES});
+}
+
 static enum kv_err get_page(struct exec_state *state, struct exec_page *page)
 {
     struct stage *s = container_of(state, struct stage, state);
@@ -47,6 +62,7 @@ static enum kv_err get_page(struct exec_state *state, struct exec_page *page)
         if (err != KV_OK || !kv_range_has(page->range, row->key)) break;
     }
     s->ops->close(cursor);
+    read_ahead(s, page);
     return err == KV_NOT_FOUND ? KV_OK : err;
 }
 
@@ -59,6 +75,7 @@ static void perform(const struct script *script, const struct command *c, struct
                      .clock_ms = script->clock_ms,
                      .value_bytes_max = script->value_bytes_max,
                      .feature = COMMAND_FEATURE,
+                     .may_reserve = kv_op_has(c->op, KV_CMD_LARGE), /* so it ends where its entry will */
                      .range = {kv_key_slice(&script->from), kv_key_slice(&script->to)},
                      .deletions = &(struct deletions){0},
                      .reply = &reply,
@@ -73,7 +90,7 @@ static void rehearse(struct kv_slice bytes, const struct checkpoint_ops *ops, st
 {
     struct script script;
     memcpy(&script, bytes.data, sizeof script);
-    struct stage stage = {{.get = get, .get_row = get_row, .get_page = get_page}, ops, view};
+    struct stage stage = {{.get = get, .get_row = get_row, .get_page = get_page}, ops, view, 0};
     struct kv_arena arena = {0};
     struct command c;
     if (command_decode(kv_slice(bytes.data + sizeof script, bytes.size - sizeof script), &arena, &c) == KV_OK)

@@ -295,7 +295,32 @@ START_TEST(rare_page_faults_do_not_slow_all_reads_down)
 }
 END_TEST
 
-UNIT_MAIN("upkeep", a_cold_store_fetches_nothing_for_hot_rows_and_overwrites,
+START_TEST(a_command_that_may_be_large_outlasts_its_cold_rows)
+{
+    start((struct cluster_options){.nodes = 3});
+    set_keys("{a}", 200, "");
+    ck_assert_str_eq(ask(1, "RPUSH {a}list x y z"), ":3\r\n");
+    make_cold();
+    ck_assert_uint_gt(fetched_for("INCR {a}", "", ":8\r\n"), 0);
+    uint32_t leader = leader_of("a");
+    struct worker *w = cluster_worker(cluster, leader);
+    struct answer answer = {0};
+    disk_sim_hang(cluster_disk(cluster, leader), false, true);
+    send_args(leader, KV_OP_LREM, (struct kv_slice[]){kv_str("{a}list"), kv_str("0"), kv_str("y")}, 3, &answer);
+    uint64_t place = 0;
+    for (struct request *r; (r = request_open_next(w, &place)) != NULL;)
+        if (r->owner == &answer) r->trace.started_ns = env_now_ns(w->env); /* as a gateway does */
+    sim_run_until(sim, sim_now_ns(sim) + 2 * w->config->resp_deadline);
+    ck_assert(!answer.done);
+    disk_sim_hang(cluster_disk(cluster, leader), false, false);
+    ck_assert_str_eq(wait_for(&answer), ":1\r\n");
+    kv_buf_free(&answer.text);
+    finish();
+}
+END_TEST
+
+UNIT_MAIN("upkeep", a_command_that_may_be_large_outlasts_its_cold_rows,
+          a_cold_store_fetches_nothing_for_hot_rows_and_overwrites,
           an_expired_row_of_partition_0_is_removed_too, expired_keys_leave_every_replica_without_being_read,
           an_expiry_entry_spares_live_keys, rare_page_faults_do_not_slow_all_reads_down,
           cold_rows_are_fetched_off_the_loop_for_reads_and_for_apply,
