@@ -300,6 +300,7 @@ void locks_renew(struct group *g, const struct request *r)
     struct lock *lock = locks_find(g, r->body.args[0]);
     if (lock == NULL || !txn_id_eq(&lock->id, &step.id)) return;
     lock->due_ns = env_now_ns(g->w->env) + KV_MS(step.ttl_ms > lock->ttl_ms ? step.ttl_ms : lock->ttl_ms);
+    lock->excused_ns = 0;
 }
 
 /* (4): gives a grant to the items that others wait for, which tells apply to pass over them. */

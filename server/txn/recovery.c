@@ -103,14 +103,16 @@ static void recover(struct group *g, struct lock *lock, uint64_t now_ns)
     else txn_driver_begin_cleanup(d, lock->is_primary ? TXN_ABORT : TXN_STATUS, 0, 1);
 }
 
-/* As with elections, raft.busy_max bounds one silence: after that the link drops, and the node is not heard. */
-static void excuse(struct group *g, struct lock *lock, uint32_t node, uint64_t lag_ns, uint64_t now_ns)
+/* As with elections, raft.busy_max bounds one silence. A node whose worker hangs may report lag without end. */
+static void excuse(const struct worker *w, struct lock *lock, uint32_t node, uint64_t lag_ns, uint64_t now_ns)
 {
-    struct txn_lock row;
-    uint64_t renewed_ns = now_ns + KV_MS(lock->ttl_ms);
-    if (!lock->is_primary || lock->is_committed || lock->due_ns >= renewed_ns) return;
-    if (node != 0 && (!locks_read_row(g, lock, &row) || row.step.node != node)) return;
-    lock->due_ns = lock->due_ns + lag_ns < renewed_ns ? lock->due_ns + lag_ns : renewed_ns;
+    uint64_t renewed_ns = now_ns + KV_MS(lock->ttl_ms), max_ns = w->config->raft_busy_max;
+    if (!lock->is_primary || lock->is_committed || (node != 0 && lock->node != node)) return;
+    if (lock->due_ns >= renewed_ns || lock->excused_ns >= max_ns) return;
+    if (lag_ns > renewed_ns - lock->due_ns) lag_ns = renewed_ns - lock->due_ns;
+    if (lag_ns > max_ns - lock->excused_ns) lag_ns = max_ns - lock->excused_ns;
+    lock->due_ns += lag_ns;
+    lock->excused_ns += lag_ns;
 }
 
 void txn_excuse(struct worker *w, uint32_t node, uint64_t lag_ns, uint64_t now_ns)
@@ -122,7 +124,7 @@ void txn_excuse(struct worker *w, uint32_t node, uint64_t lag_ns, uint64_t now_n
         if (g->is_unlocked || g->dead || !group_has_caught_up(g)) continue;
         uint32_t cursor = 0;
         for (struct lock *lock = NULL; (lock = locks_next(g, &cursor, lock)) != NULL;)
-            excuse(g, lock, node, lag_ns, now_ns);
+            excuse(w, lock, node, lag_ns, now_ns);
     }
 }
 

@@ -1,6 +1,7 @@
 #include "server/group/work_limit.h"
 #include "server/txn/driver.h"
 #include "server/txn/locks.h"
+#include "server/txn/txn.h"
 #include "tests/unit/sim/commands.h"
 
 /* A node whose event loop stands still is busy, not dead: it keeps its leaderships and links, for a bounded time. */
@@ -260,6 +261,25 @@ START_TEST(a_stall_costs_no_lock)
 }
 END_TEST
 
+/* While one worker hangs, the others keep the links up and hear of lag without end. */
+START_TEST(a_lock_is_excused_for_raft_busy_max)
+{
+    struct answer a = {0};
+    stall_with_locks(&a, 1, 20000);
+    for (uint32_t ms = 0; ms < 7500; ms += 50) {
+        run_ms(50);
+        for (uint32_t node = 2; node <= 3; node++) {
+            struct worker *w = cluster_worker(cluster, node);
+            txn_excuse(w, 0, KV_MS(50), env_now_ns(w->env));
+        }
+    }
+    ck_assert(!has_primary_lock());
+    ck_assert_str_eq(wait_for(&a), ":2\r\n");
+    kv_buf_free(&a.text);
+    finish();
+}
+END_TEST
+
 START_TEST(a_script_may_use_its_time_at_another_node)
 {
     char key[16];
@@ -276,4 +296,5 @@ END_TEST
 UNIT_MAIN("busy", stalls_cost_no_election_and_no_link, a_freeze_of_all_machines_costs_no_election,
           a_stall_is_excused_for_raft_busy_max, a_node_that_stops_or_dies_is_not_waited_for, a_stall_lengthens_no_lease,
           a_pipeline_of_long_commands_lets_ticks_through, a_backlog_of_replies_costs_no_link,
-          a_backlog_of_requests_costs_no_link, a_stall_costs_no_lock, a_script_may_use_its_time_at_another_node)
+          a_backlog_of_requests_costs_no_link, a_stall_costs_no_lock, a_script_may_use_its_time_at_another_node,
+          a_lock_is_excused_for_raft_busy_max)
