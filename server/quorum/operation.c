@@ -63,7 +63,7 @@ static void fail(struct ap_operation *op, const struct ap_shard *s, const struct
     if (op->refusal == KV_THROTTLED) {
         why = ", and a hint store is full; next: bring the owners back, or raise ap.hints";
     } else if (op->refusal == KV_TOO_BIG) {
-        why = ", and the merged row would be too large; next: get the key, then put --context";
+        why = ", and the merged row would be too large; next: put --context, or del --read-quorum all";
     } else if (op->refusal == KV_NO_SPACE) {
         err = KV_NO_SPACE;
     }

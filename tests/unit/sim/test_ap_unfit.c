@@ -176,6 +176,49 @@ START_TEST(a_sloppy_read_misses_no_write_while_a_keyspace_shrinks)
 }
 END_TEST
 
+static void large_values(void *context, struct config *c)
+{
+    (void)context;
+    c->value_max = 4 << 20;
+}
+
+/* Four siblings of the largest size make a row that no owner stores. */
+START_TEST(a_write_that_reads_all_owners_ends_an_oversized_row)
+{
+    static const uint8_t value[4 << 20];
+    static const char *const ways_out[][2] = {{"SET k v", "$1\r\nv\r\n"}, {"KVDEL k", "_\r\n"}};
+    start((struct cluster_options){.nodes = 4, .replicas = 3, .tune = large_values});
+    create((struct kv_keyspace){.replicas = 4,
+                                .conflict = KV_CONFLICT_SIBLINGS,
+                                .read_quorum = 1,
+                                .write_quorum = 1,
+                                .value_bytes_max = sizeof value});
+    pass(2000);
+    defaults.deadline_ms = 20000;
+    for (uint32_t way = 0; way < 2; way++) {
+        struct answer puts[4] = {0};
+        defaults.read_quorum = 1;
+        for (uint32_t node = 1; node <= 4; node++)
+            send_args(node, KV_OP_SET, (struct kv_slice[]){kv_str("k"), kv_slice(value, sizeof value)}, 2,
+                      &puts[node - 1]);
+        for (uint32_t i = 0; i < 4; i++) {
+            ck_assert_str_eq(wait_for(&puts[i]), "+OK\r\n");
+            kv_buf_free(&puts[i].text);
+        }
+        pass(3000);
+        ck_assert_int_eq(shard_at(1)->refusal, KV_TOO_BIG);
+        defaults.read_quorum = KV_QUORUM_ALL;
+        ck_assert_str_eq(ask(1, "STRLEN k"), ":4194304\r\n");
+        (void)ask(1, ways_out[way][0]);
+        ck_assert_int_eq(last.err, KV_OK);
+        pass(3000);
+        defaults.read_quorum = 1;
+        for (uint32_t node = 1; node <= 4; node++) ck_assert_str_eq(ask(node, "GET k"), ways_out[way][1]);
+    }
+    finish();
+}
+END_TEST
+
 UNIT_MAIN("ap_unfit", a_wiped_owner_waits_for_slow_owners, a_read_without_owners_says_that_it_is_unsure,
           one_full_disk_stops_no_write, a_cut_off_owner_keeps_increments_whose_deadline_was_extended,
-          a_sloppy_read_misses_no_write_while_a_keyspace_shrinks)
+          a_sloppy_read_misses_no_write_while_a_keyspace_shrinks, a_write_that_reads_all_owners_ends_an_oversized_row)
