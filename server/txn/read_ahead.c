@@ -109,7 +109,7 @@ static struct demand demand_of(const struct miss *m)
     const struct usage *u = m->usage;
     uint64_t guess = m->is_first ? (uint64_t)server_limits.fetch_first_bytes * u->fetch_count : 0;
     uint32_t ranges = u->range_count > u->last_range_count ? u->range_count : u->last_range_count;
-    if (m->need.want.rows > 0) return (struct demand){u->earned_bytes / ranges, guess};
+    if (m->need.want.rows > 0) return (struct demand){u->earned_bytes / (ranges > 0 ? ranges : 1), guess};
     if (!m->is_first || (u->fetch_count == 1 && u->earned_bytes == 0)) return (struct demand){0};
     return (struct demand){2 * u->earned_bytes, guess};
 }

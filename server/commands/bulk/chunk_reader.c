@@ -154,6 +154,7 @@ bool chunks_want(struct chunks *ch)
         is_starved = is_starved || (r->is_starved && has_unfetched(r));
     }
     if (!is_starved) return false;
+    assert(open_count > 0);
     uint32_t page_bytes = FETCH_CHUNKS * server_limits.bulk_chunk_bytes / open_count;
     for (uint32_t i = 0; i < ch->plan->key_count; i++) kv_buf_clear(&ch->keys[i].data);
     for (struct chunk_reader *r = ch->readers; r != NULL; r = r->next) {

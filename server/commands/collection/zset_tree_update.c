@@ -34,7 +34,7 @@ static bool reserve(struct update *u, struct node *n, size_t count)
     size_t capacity = count > 2 * n->capacity ? count : 2 * n->capacity;
     struct slot *at = zset_tree_alloc(u->c->x, capacity * sizeof *at);
     if (at == NULL) return false;
-    if (n->count > 0) memcpy(at, n->at, n->count * sizeof *at);
+    if (n->at != NULL) memcpy(at, n->at, n->count * sizeof *at);
     n->at = at;
     n->capacity = capacity;
     return true;

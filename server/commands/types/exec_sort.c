@@ -191,7 +191,7 @@ static void store_in_chunks(struct collection *source, const struct sort_options
 {
     struct exec *x = source->x;
     struct collection target;
-    struct sort_record r;
+    struct sort_record r = {0};
     struct chunked_sort *p = chunks_state(x, sizeof *p);
     if (p == NULL || !chunks_expect(x, source->head.count * o->get_count)) return;
     if (p->source == NULL)

@@ -463,7 +463,8 @@ START_TEST(unblock_never_misses)
     struct client *c = dial(follower_of("a")), *admin = dial(follower_of("a")), *rival = dial(leader_of("a"));
     say(c, "CLIENT ID\n");
     RUN_UNTIL(has(c, "\n"))
-    (void)snprintf(unblock, sizeof unblock, "CLIENT UNBLOCK %d\n", atoi((const char *)kv_buf_slice(&c->in).data + 1));
+    long id = strtol((const char *)kv_buf_slice(&c->in).data + 1, NULL, 10);
+    (void)snprintf(unblock, sizeof unblock, "CLIENT UNBLOCK %ld\n", id);
     for (uint32_t step = 1; step < STEPS; step++) {
         if (_i == 1 || _i == 2) ask(1, "RPUSH a job");
         if (_i == 2) say(rival, "LPOP a\n");

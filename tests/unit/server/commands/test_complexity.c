@@ -133,6 +133,7 @@ static void run_form(const struct form *f, struct scene s)
     struct kv_buf dump = {0};
     expand(f->line, s, line);
     uint32_t count = split(line, words);
+    assert(count > 0);
     struct kv_slice *last = &words[count - 1];
     if (last->data[0] == '^') {
         struct resp_value v;
