@@ -23,7 +23,9 @@ app node-redis node node_redis_app.js
 app BullMQ node bullmq_app.js
 app "BullMQ empties long queues" node bullmq_drain.js
 app "Flask-Limiter and Channels" /usr/bin/python3 keys_in_scripts_app.py
-for library in bullmq-tag bullmq bull bee; do app "$library under load" node jobs_bench.js $library "127.0.0.1:$P" 1; done
+for library in bullmq-tag bullmq bull bee; do
+    app "$library under load" node jobs_bench.js $library "127.0.0.1:$P" 1
+done
 sha=$(redis-cli -p "$P" script load 'return 7')
 
 app "redis-py's cluster client" /usr/bin/python3 cluster_app.py

@@ -24,7 +24,7 @@ native="--protocol native --addr 127.0.0.3:$N --key $T/c/client.key"
     bench $resp --prefix multi: --keys 3 --ops 200 --depth 4 -- mset @key @value @key @value || die "$(cat "$T/out")"
     bench $resp --prefix multi: --keys 3 --ops 50 --mix read=100 || die "values of a command: $(cat "$T/out")"
     expect 'a command writes its keys' 0 "$(field missing)"
-    bench $resp --ops 100 --depth 4 -- eval 'return {1, {2, {}}, {err = "NO"}}' 0 && die "an error in an array is missed"
+    bench $resp --ops 100 --depth 4 -- eval 'return {1, {2, {}}, {err = "NO"}}' 0 && die "a nested error is missed"
     expect 'each nested reply counts once' 100 "$(field errors)"
     # All clients of a node share its one link to the leader; together they may have more open than one client.
     leader=$(kvctl status -o json | jq '.groups[-1].leader')
