@@ -155,10 +155,12 @@ void coordinator_extend_deadline(struct coordinator *c)
     uint64_t patience_ns = 0, last_ns = 0;
     if (is_shared(c) && d->phase != TXN_COMMIT)
         patience_ns = worker_event_now_ns(d->w) + KV_MS(c->batch.is_mixed ? MIXED_PATIENCE_MS : SHARED_PATIENCE_MS);
+    uint64_t many_keys_ns =
+        worker_event_now_ns(d->w) + d->w->config->resp_deadline + KV_MS(d->slot_count / TXN_KEYS_PER_MS);
     kv_list_each(at, &c->members)
     {
         struct txn_member *m = txn_member_of(at);
-        txn_member_extend_deadline(m, patience_ns);
+        txn_member_extend_deadline(m, patience_ns != 0 ? patience_ns : many_keys_ns);
         if (m->request != NULL && m->deadline_ns > last_ns) last_ns = m->deadline_ns;
     }
     if (last_ns != 0) d->deadline_ns = patience_ns != 0 ? patience_ns : last_ns;

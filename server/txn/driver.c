@@ -14,7 +14,6 @@
  * middle of applying an entry. */
 enum {
     RETRY_MS = 10,
-    KEYS_PER_TTL_MS = 20, /* locking and executing very many keys delays the renewals */
     STEP_MS_MAX = 3000, /* so that the locks which a dead coordinator asked for are not granted much later */
     CLEANUP_MS = 3000,
     RENEW_MS = 250,
@@ -91,8 +90,8 @@ void txn_driver_begin(struct txn_driver *d, enum txn_phase phase, uint32_t first
         *d->link = d;
         d->renew_ns = worker_event_now_ns(d->w) + KV_MS(RENEW_MS);
     }
-    if (phase == TXN_LOCK && d->slot_count / KEYS_PER_TTL_MS > d->header.ttl_ms) {
-        d->header.ttl_ms = d->slot_count / KEYS_PER_TTL_MS;
+    if (phase == TXN_LOCK && d->slot_count / TXN_KEYS_PER_MS > d->header.ttl_ms) {
+        d->header.ttl_ms = d->slot_count / TXN_KEYS_PER_MS;
         d->renew_ns = 0;
     }
     d->phase = phase;

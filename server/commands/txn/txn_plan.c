@@ -196,6 +196,8 @@ enum kv_err txn_plan_make_unsequenced(struct txn_plan *p, const struct kv_key_ru
     return make(p, rule, request, false);
 }
 
+enum { FOUND_KEY_BYTES_MAX = 16 << 20 }; /* no commit could name more */
+
 enum kv_err txn_plan_extend(struct txn_plan *p, struct kv_slice items)
 {
     for (struct txn_item item; txn_item_next(&items, &item);) {
@@ -209,6 +211,10 @@ enum kv_err txn_plan_extend(struct txn_plan *p, struct kv_slice items)
         if (copy.data == NULL) return KV_IO;
         p->keys[p->key_count++] = (struct txn_key){.key = copy, .needs_value = true, .slot = TXN_NO_SLOT};
     }
+    size_t key_bytes = 0;
+    for (uint32_t i = 0; i < p->key_count; i++) key_bytes += p->keys[i].key.size;
+    if (key_bytes > FOUND_KEY_BYTES_MAX)
+        return refuse(p, KV_TOO_BIG, "the keys of the transaction exceed %s", limit_text(FOUND_KEY_BYTES_MAX).text);
     uint32_t found_max = server_limits.txn_found_keys;
     return finish_keys(p, found_max > server_limits.txn_keys ? found_max : server_limits.txn_keys);
 }

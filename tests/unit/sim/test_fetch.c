@@ -243,6 +243,31 @@ START_TEST(a_lock_brings_the_ends_of_queues)
 }
 END_TEST
 
+START_TEST(found_keys_are_limited_in_bytes)
+{
+    enum { ROUND_KEYS = 10000, KEY_BYTES = 480 };
+    struct txn_plan plan;
+    struct kv_buf request = {0}, items = {0};
+    begin();
+    add("GET a");
+    take_plan(&plan, &request);
+    for (int round = 0; round < 4; round++) {
+        kv_buf_clear(&items);
+        for (int i = 0; i < ROUND_KEYS; i++) {
+            char key[KEY_BYTES + 1];
+            (void)snprintf(key, sizeof key, "%0*d", KEY_BYTES, round * ROUND_KEYS + i);
+            txn_item_put(&items, &(struct txn_item){.key = kv_str(key)});
+        }
+        ck_assert_int_eq(txn_plan_extend(&plan, kv_buf_slice(&items)), round < 3 ? KV_OK : KV_TOO_BIG);
+    }
+    ck_assert_ptr_nonnull(strstr(plan.error, "16 MiB"));
+    txn_plan_free(&plan);
+    kv_buf_free(&request);
+    kv_buf_free(&items);
+    end();
+}
+END_TEST
+
 UNIT_MAIN("fetch", random_members_are_fetched_together, many_small_ranges_share_their_read_ahead,
           scans_and_loops_take_few_executions, only_elements_that_are_read_count_toward_the_limit,
-          a_lock_brings_the_ends_of_queues)
+          a_lock_brings_the_ends_of_queues, found_keys_are_limited_in_bytes)
