@@ -1,4 +1,5 @@
 #include <errno.h>
+#include <malloc.h>
 #include <signal.h>
 #include <sodium.h>
 #include <stdio.h>
@@ -606,8 +607,18 @@ static int run_arguments(int argc, char **argv)
     return run(&p);
 }
 
+/* By default glibc raises both thresholds with the largest block freed so far. Each thread that has once run a large
+ * command then keeps tens of MiB at the top of its heap, which not even malloc_trim() returns. */
+static void bound_malloc_retention(void)
+{
+    enum { MAPPED_BYTES_MIN = 4 << 20, KEPT_BYTES_MAX = 2 << 20 };
+    (void)mallopt(M_MMAP_THRESHOLD, MAPPED_BYTES_MIN);
+    (void)mallopt(M_TRIM_THRESHOLD, KEPT_BYTES_MAX);
+}
+
 int main(int argc, char **argv)
 {
+    bound_malloc_retention();
     kv_streams_reserve();
     return kv_stdout_finish("kvd", run_arguments(argc, argv));
 }

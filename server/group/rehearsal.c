@@ -1,9 +1,11 @@
 #include "server/group/rehearsal.h"
 
+#include <malloc.h>
+
 #include "server/commands/collection/collection.h"
 #include "server/commands/txn/deletions.h"
 
-enum { REPLY_BYTES_MAX = 1 << 20, AHEAD_EVERY_BYTES = 128 << 10, AHEAD_PAGES = 256 };
+enum { REPLY_BYTES_MAX = 1 << 20, AHEAD_EVERY_BYTES = 128 << 10, AHEAD_PAGES = 256, TRIM_BYTES = 4 << 20 };
 
 struct script { /* followed by the encoded command */
     struct kv_key_rule rule;
@@ -16,7 +18,7 @@ struct stage {
     struct exec_state state;
     const struct checkpoint_ops *ops;
     struct checkpoint_view *view;
-    size_t paged_bytes; /* since it last read ahead */
+    size_t paged_bytes, ahead_bytes; /* in all; as it last read ahead */
 };
 
 static enum kv_err get_row(struct exec_state *state, struct store_row *row)
@@ -39,10 +41,10 @@ static enum kv_err get(struct exec_state *state, struct kv_slice key, struct kv_
 /* A command that has read this much in order is likely to go on. */
 static void read_ahead(struct stage *s, const struct exec_page *page)
 {
-    if (page->is_descending || page->row_count == 0 || s->ops->read_ahead == NULL) return;
     for (uint32_t i = 0; i < page->row_count; i++) s->paged_bytes += page->rows[i].key.size + page->rows[i].value.size;
-    if (s->paged_bytes < AHEAD_EVERY_BYTES || page->row_count < ELEMENT_PAGE_ROWS) return;
-    s->paged_bytes = 0;
+    if (page->is_descending || page->row_count < ELEMENT_PAGE_ROWS || s->ops->read_ahead == NULL) return;
+    if (s->paged_bytes < s->ahead_bytes + AHEAD_EVERY_BYTES) return;
+    s->ahead_bytes = s->paged_bytes;
     s->ops->read_ahead(s->view, &(struct checkpoint_ahead){.class = STORE_ELEMENTS,
                                                            .keys = &page->rows[page->row_count - 1].key,
                                                            .key_count = 1,
@@ -90,12 +92,13 @@ static void rehearse(struct kv_slice bytes, const struct checkpoint_ops *ops, st
 {
     struct script script;
     memcpy(&script, bytes.data, sizeof script);
-    struct stage stage = {{.get = get, .get_row = get_row, .get_page = get_page}, ops, view, 0};
+    struct stage stage = {{.get = get, .get_row = get_row, .get_page = get_page}, ops, view, 0, 0};
     struct kv_arena arena = {0};
     struct command c;
     if (command_decode(kv_slice(bytes.data + sizeof script, bytes.size - sizeof script), &arena, &c) == KV_OK)
         perform(&script, &c, &stage.state);
     kv_arena_free(&arena);
+    if (stage.paged_bytes >= TRIM_BYTES) (void)malloc_trim(0); /* else each thread would keep its own scratch */
 }
 
 /* ---- on the loop ---- */
