@@ -12,7 +12,7 @@ from resp_lib import command, parse
 
 kvd_port, redis_port, keyspace, N, SIZE = int(sys.argv[1]), int(sys.argv[2]), sys.argv[3], *map(int, sys.argv[4:6])
 IS_FULL = sys.argv[6] == "all"
-PALERMO = 3479099956230698  # scores from here on are also positions
+PALERMO = 3479099956230698  # a score that is a position
 peak_mib, over_memory = 0, []
 
 
@@ -108,9 +108,6 @@ def sorted_sets():
         large("ZINTERSTORE z 2 b a{t}2 AGGREGATE MAX", "z")
         large("ZDIFFSTORE z 2 a{t}2 b", "z")
         large("ZRANGESTORE z a{t}2 10 -10 REV", "z")
-        large("ZUNIONSTORE z 1 z WEIGHTS 0", "z")
-        large(f"ZREMRANGEBYLEX z - [{name(N // 2)}", "z")
-        large("GEOSEARCHSTORE a{t}1 a{t}2 FROMLONLAT 13.36 38.11 BYRADIUS 500 km", "a{t}1")
     same(("DEL", "z", "b", "a{t}2"))
 
 
@@ -120,6 +117,9 @@ def sets():
     large("SUNIONSTORE a{t}2 a{t}1 y", "a{t}2")
     large("SINTERSTORE a{t}1 a{t}1 a{t}2", "a{t}1")
     large("SDIFFSTORE z a{t}1 y", "z")
+    large(f"ZUNIONSTORE z 1 a{{t}}1 WEIGHTS {PALERMO}", "z")
+    large("GEOSEARCHSTORE a{t}2 z FROMLONLAT 13.36 38.11 BYRADIUS 500 km", "a{t}2")
+    large(f"ZREMRANGEBYLEX z - [{name(N // 2)}", "z")
     large("SORT a{t}1 ALPHA DESC STORE z", "z")
     large("COPY a{t}1 a{t}2 REPLACE", "a{t}2")
     large("RENAME a{t}2 z", "a{t}2", "z")
@@ -163,7 +163,7 @@ def streams():
     report("XREADGROUP of the backlog", began)
     same_value("s")
     if IS_FULL:
-        large(f"XREADGROUP GROUP g c COUNT {N // 3} STREAMS s 1-100", "s")
+        large(f"XREADGROUP GROUP g c COUNT {N * 12 // 100} STREAMS s 1-100", "s")  # just within limit.output
         large("RENAME s b", "s", "b")
         large("XGROUP DELCONSUMER b g c", "b")
     same(("DEL", "s", "b"))

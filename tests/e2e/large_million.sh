@@ -31,5 +31,5 @@ if [ $# -gt 0 ]; then
 else
     run 1 default all lists streams hashes sets sorted_sets
     run 1 ranged all lists streams hashes sets sorted_sets
-    run 3 default main lists streams sorted_sets
+    run 3 default main lists streams hashes sorted_sets
 fi
