@@ -17,12 +17,21 @@ options() { # MUTANT: narrows the swarm, where one checker is to find it or its 
     rollback_unnoticed) echo --faults restore --workloads none ;;
     invalidation_overtakes | tracking_never_flushes) echo --workloads caching ;;
     txn_retry_runs_again) echo --workloads queue ;;
+    batch_*) echo --workloads batches ;;
+    bulk_* | filter_misses_*) echo --workloads commands ;;
+    gap_hides_put | shadow_spans_row | rank_cut_misses_own) echo --workloads agreement ;;
+    news_during_attempt_lost | poll_*) echo --workloads blocking ;;
+    txn_batch_* | txn_pipeline_unordered | txn_try_reads_locked) echo --workloads bank,append ;;
     esac
 }
 is_found_by_test() { # MUTANT: one whose window seeds seldom reach, and that a unit test opens
     case $1 in
     txn_batch_keeps_failed | txn_batch_repeats_doubt | txn_batch_shares_version | txn_late_member_unrecorded | \
         txn_meeting_runs_twice) unit=$build/unit/sim/test_txn_sharing ;;
+    bulk_retry_runs_again | bulk_stages_unlocked) unit=$build/unit/sim/test_large ;;
+    fetch_gap_ends_page) unit=$build/unit/sim/test_fetch ;;
+    cache_takes_outdated_fetch) unit=$build/unit/storage/store/test_store_get ;;
+    scan_gap_hides_put | scan_shadows_newer_table) unit=$build/unit/storage/store/test_scan ;;
     *) return 1 ;;
     esac
     ! KVD_MUTANT=$1 nice "$unit" >/dev/null 2>&1 && KVD_MUTANT='' nice "$unit" >/dev/null 2>&1
