@@ -170,8 +170,9 @@ static enum kv_err run(struct coordinator *c, struct txn_member *m, struct txn_s
     return err == KV_OK && m->result.reply.err == KV_TOO_BIG && txn_member_may_read_in_parts(m) ? KV_TOO_BIG : err;
 }
 
-static bool has_room(const struct coordinator *c, const struct txn_result *result)
+static bool fits_commit(const struct coordinator *c, const struct exec *context, const struct txn_result *result)
 {
+    if (context->events != NULL && txn_series_recreates_key(&c->series, result)) return false;
     size_t write_bytes = c->series.effects.size_bytes + c->writes.size + result->effects.size_bytes;
     return write_bytes <= server_limits.txn_write_bytes / 2 &&
            c->reply_bytes + result->value.size <= server_limits.txn_reply_bytes;
@@ -211,7 +212,7 @@ static enum kv_err run_members(struct coordinator *c, struct exec *context)
         err = run(c, m, is_guessing ? &guesses : &c->series, context);
         if (err == KV_OK && txn_listings_wanted(&m->listings) != NULL) err = KV_BUSY; /* only alone */
         is_guessing |= cache->miss_count > 0;
-        if (err != KV_OK || (!is_guessing && has_settled && !has_room(c, &m->result))) break;
+        if (err != KV_OK || (!is_guessing && has_settled && !fits_commit(c, context, &m->result))) break;
         err = is_guessing ? txn_series_keep(&guesses, &m->result) : settle(c, m, &events);
         has_settled |= m->is_settled;
         if (is_guessing) txn_result_free(&m->result);

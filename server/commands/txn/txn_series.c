@@ -29,6 +29,14 @@ enum kv_err txn_series_keep(struct txn_series *s, struct txn_result *result)
     return overlay_take(&s->effects, &result->effects) ? KV_OK : KV_IO;
 }
 
+bool txn_series_recreates_key(const struct txn_series *s, const struct txn_result *result)
+{
+    for (const struct overlay_change *c = result->effects.first; c != NULL; c = c->next)
+        if (c->op.kind == STORE_PUT && c->op.row.class == STORE_DATA && overlay_deletes(&s->effects, &c->op.row))
+            return true;
+    return false;
+}
+
 bool txn_series_shows_versions(const struct txn_plan *p)
 {
     if ((p->body.flags & KV_TXN_VERSIONS) != 0) return true;

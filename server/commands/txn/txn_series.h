@@ -20,6 +20,9 @@ enum kv_err txn_series_run(struct txn_series *s, const struct txn_plan *p, const
                            const uint8_t *sequence_sub, struct txn_result *out);
 /* Moves the effects of the last run into the series; the reply stays. KV_IO: out of memory, and the series is void. */
 enum kv_err txn_series_keep(struct txn_series *s, struct txn_result *result);
+/* Whether the last run creates a key that the series has deleted. Apply announces the new keys of a commit before its
+ * other events, so while notifications are wanted, such a transaction belongs in the next commit. */
+bool txn_series_recreates_key(const struct txn_series *s, const struct txn_result *result);
 /* Whether its reply may show a version. The writes of a series to one key share a version, so no later member may
  * write a key that this one has used: the simplest is to end the series with it. */
 bool txn_series_shows_versions(const struct txn_plan *p);

@@ -36,7 +36,6 @@ struct batch {
     struct exec context;
     struct exec_events member_events;
     struct kv_buf effects, events;
-    struct kv_map deleted; /* hashes of keys; only if notifications are wanted */
     size_t effect_bytes, answer_bytes;
     uint32_t count;
     uint64_t now_ns;   /* when the last execution ended */
@@ -289,18 +288,6 @@ static size_t entry_bytes(const struct batch *b)
     return b->effect_bytes + b->events.size + (b->is_contested ? b->reader.reads.size : 0);
 }
 
-/* Apply announces all new keys of an entry first, so a key is created again only in the next batch. */
-static bool keeps_event_order(struct batch *b, const struct overlay *effects)
-{
-    for (const struct overlay_change *c = effects->first; c != NULL && b->context.events != NULL; c = c->next) {
-        if (c->op.row.class != STORE_DATA) continue;
-        uint64_t hash = kv_hash64(c->op.row.key, 0);
-        if (c->op.kind == STORE_DELETE) b->is_closed |= !kv_map_put(&b->deleted, hash, b);
-        else if (b->count > 0 && kv_map_get(&b->deleted, hash) != NULL) return false;
-    }
-    return true;
-}
-
 /* False: it cannot join this batch, or limit.client_memory has no room for its answer. */
 static bool admit(struct batch *b, struct member *m, struct txn_result *result)
 {
@@ -308,7 +295,7 @@ static bool admit(struct batch *b, struct member *m, struct txn_result *result)
     size_t bytes = encoded_bytes(&result->effects);
     size_t answer_bytes = b->answer_bytes + m->answer.size;
     if (entry_bytes(b) + bytes > ENTRY_BYTES_MAX || !may_charge_more(b->queue->all, answer_bytes)) return false;
-    if (!keeps_event_order(b, &result->effects)) return false;
+    if (b->context.events != NULL && txn_series_recreates_key(&b->series, result)) return false;
     m->has_effects = bytes > 0;
     m->adds_data = m->has_effects && (m->plan.adds_data || result->script_added_data);
     if (b->keeps_each) put_effects(&b->effects, &result->effects);
@@ -445,5 +432,4 @@ void batch_run(struct queue *q, struct group *g)
     events_release(&b.member_events);
     kv_buf_free(&b.effects);
     kv_buf_free(&b.events);
-    kv_map_free(&b.deleted);
 }

@@ -109,5 +109,24 @@ START_TEST(a_key_is_new_only_after_it_was_deleted)
 }
 END_TEST
 
+START_TEST(a_key_is_new_only_after_it_was_deleted_across_partitions)
+{
+    struct answer answers[4] = {0};
+    struct test_socket s;
+    start_partitioned(1);
+    listen_to_key(&s);
+    for (int i = 0; i < 4; i++) send_txn(1, i % 2 == 0 ? "INCR a;INCR z" : "DEL a;INCR z", &answers[i]);
+    for (int i = 0; i < 4; i++) {
+        char expected[32];
+        (void)snprintf(expected, sizeof expected, "*2\r\n:1\r\n:%d\r\n", i + 1);
+        ck_assert_str_eq(wait_for(&answers[i]), expected);
+        kv_buf_free(&answers[i].text);
+    }
+    expect_events(&s, "new incrby del new incrby del ");
+    finish_alike();
+}
+END_TEST
+
 UNIT_MAIN("batch_observers", a_script_sees_what_is_committed_but_not_applied,
-          publish_counts_the_subscribers_of_the_clients_node, a_key_is_new_only_after_it_was_deleted)
+          publish_counts_the_subscribers_of_the_clients_node, a_key_is_new_only_after_it_was_deleted,
+          a_key_is_new_only_after_it_was_deleted_across_partitions)
