@@ -421,6 +421,40 @@ START_TEST(a_script_of_a_voided_batch_runs_when_it_is_resent)
 }
 END_TEST
 
+/* The leader ran a script over the entry's effects before it died. That batch is applied as it was logged. */
+START_TEST(a_key_that_a_script_built_on_a_voided_entry_can_be_deleted)
+{
+    struct kv_slice script[] = {kv_str("return redis.call('sadd', KEYS[1], ARGV[1])"), kv_str("1"), kv_str(FATAL),
+                                kv_str("a")};
+    struct kv_slice add[] = {kv_str(FATAL), kv_str("b")};
+    struct kv_request eval = {.op = KV_OP_EVAL, .args = script, .arg_count = 4};
+    begin(3, 0);
+    uint32_t leader = group_leader_node(replica(1));
+    ck_assert_int_eq(ask(leader, eval), KV_OK);
+    run(100);
+    for (uint32_t node = 1; node <= nodes; node++) replica(node)->fetching = node != leader; /* as if rows were cold */
+    ck_assert_int_eq(ask(leader, (struct kv_request){.op = KV_OP_SADD, .args = add, .arg_count = 2}), KV_OK);
+    uint64_t index = replica(leader)->applied;
+    script[3] = kv_str("c");
+    ck_assert_int_eq(ask(leader, eval), KV_OK);
+    for (uint32_t node = 1; node <= nodes; node++) bugs[node] = CRASHES;
+    for (uint32_t node = 1; node <= nodes; node++) restart(node, SIM_KILL);
+    run(9000);
+    for (uint32_t node = 1; node <= nodes; node++) ck_assert_uint_eq(quarantine_index(replica(node)), index);
+    for (uint32_t node = 1; node <= nodes; node++) ck_assert_int_eq(order(node, "PROMISE", index), KV_OK);
+    for (uint32_t node = 1; node <= nodes; node++) ck_assert_int_eq(order(node, "VOID", index), KV_OK);
+    for (uint32_t node = 1; node <= nodes; node++) bugs[node] = SOUND;
+    run(5000);
+    ck_assert_int_eq(on_key(1, KV_OP_SMEMBERS, FATAL, 0), KV_OK);
+    ck_assert_str_eq(answer.value, "-ERR an element of this collection is missing\r\n");
+    ck_assert_int_eq(on_key(1, KV_OP_DEL, FATAL, 0), KV_OK);
+    ck_assert_int_eq(ask(1, eval), KV_OK);
+    ck_assert_int_eq(on_key(1, KV_OP_SMEMBERS, FATAL, 0), KV_OK);
+    ck_assert_str_eq(answer.value + 1, "1\r\n$1\r\nc\r\n");
+    end();
+}
+END_TEST
+
 START_TEST(entries_that_others_depend_on_cannot_be_voided)
 {
     static const enum kv_op never[] = {KV_OP_TXCOMMIT, KV_OP_TXRESOLVE, KV_OP_SPLIT,   KV_OP_FREEZE,
@@ -445,6 +479,7 @@ int main(void)
     tcase_add_loop_test(c, kills_from_outside_end_by_themselves, 0, 2);
     tcase_add_test(c, a_backup_does_not_wait_for_a_quarantined_leader);
     tcase_add_test(c, a_script_of_a_voided_batch_runs_when_it_is_resent);
+    tcase_add_test(c, a_key_that_a_script_built_on_a_voided_entry_can_be_deleted);
     tcase_add_test(c, entries_that_others_depend_on_cannot_be_voided);
     tcase_set_timeout(c, 60);
     suite_add_tcase(suite, c);
