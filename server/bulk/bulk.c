@@ -407,7 +407,8 @@ bool bulk_take(struct request *r, const struct kv_reply *refusal)
         (struct txn_step){.flags = b->plan.adds_data ? TXN_STEP_ADDS_DATA : 0, .node = w->node_id, .ttl_ms = TTL_MS};
     d->header.id.nonce[0] = worker_random(w);
     d->header.id.nonce[1] = worker_random(w);
-    if (refusal->version.index != 0) d->header.id = staging_reservation_id(d->slots[0].item.key, refusal->version);
+    d->renews = refusal->version.index != 0; /* its reservation: followers may be busy with the refused entry */
+    if (d->renews) d->header.id = staging_reservation_id(d->slots[0].item.key, refusal->version);
     kv_buf_append_slice(&b->refusal, refusal->value);
     b->request = r;
     b->account.evict = evict;

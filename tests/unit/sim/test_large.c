@@ -494,7 +494,26 @@ START_TEST(its_own_limit_and_that_of_a_transaction_remain)
 }
 END_TEST
 
-UNIT_MAIN("large", a_fault_in_one_partition_leaves_all_or_nothing, a_fault_across_partitions_leaves_all_or_nothing,
+/* As when the followers are still busy with the entry that was refused. */
+START_TEST(a_reservation_lasts_until_a_slow_lock_is_granted)
+{
+    struct answer renamed = {0};
+    start_small(1);
+    send_words(1, "RENAME a b", &renamed);
+    while (large_driver(1) == NULL) run_for(STEP_NS / 10);
+    for (uint32_t node = 1; node <= 3; node++) disk_sim_hang(cluster_disk(cluster, node), true, false);
+    run_for(KV_MS(1800));
+    ck_assert_int_eq(large_driver(1)->phase, TXN_LOCK);
+    for (uint32_t node = 1; node <= 3; node++) disk_sim_hang(cluster_disk(cluster, node), false, false);
+    ck_assert_str_eq(wait_for(&renamed), "+OK\r\n");
+    ck_assert_str_eq(ask(1, "ZCARD b"), ":6\r\n");
+    kv_buf_free(&renamed.text);
+    finish_small();
+}
+END_TEST
+
+UNIT_MAIN("large", a_reservation_lasts_until_a_slow_lock_is_granted,
+          a_fault_in_one_partition_leaves_all_or_nothing, a_fault_across_partitions_leaves_all_or_nothing,
           two_retries_at_once_run_it_once, a_pipeline_keeps_its_order, reads_go_on_and_writes_wait,
           a_waiting_pipeline_holds_back_no_other_connection, it_waits_for_a_commit_record_but_not_for_long,
           it_reads_more_bytes_than_one_entry_may, a_merge_meanwhile_changes_nothing, a_flush_meanwhile_comes_after_it,
