@@ -107,7 +107,8 @@ static void recover(struct group *g, struct lock *lock, uint64_t now_ns)
 static void excuse(const struct worker *w, struct lock *lock, uint32_t node, uint64_t lag_ns, uint64_t now_ns)
 {
     uint64_t renewed_ns = now_ns + KV_MS(lock->ttl_ms), max_ns = w->config->raft_busy_max;
-    if (!lock->is_primary || lock->is_committed || (node != 0 && lock->node != node)) return;
+    bool is_anybodys = (lock->flags & TXN_STEP_RESERVES) != 0; /* a reservation names no coordinator */
+    if (!lock->is_primary || lock->is_committed || (node != 0 && lock->node != node && !is_anybodys)) return;
     if (lock->due_ns >= renewed_ns || lock->excused_ns >= max_ns) return;
     if (lag_ns > renewed_ns - lock->due_ns) lag_ns = renewed_ns - lock->due_ns;
     if (lag_ns > max_ns - lock->excused_ns) lag_ns = max_ns - lock->excused_ns;

@@ -1,6 +1,8 @@
 /* Large commands, with limits so small that six members take several chunks. One fault at each step. */
 #include "server/core/limits.h"
 #include "server/group/group.h"
+#include "server/txn/locks.h"
+#include "server/txn/txn.h"
 #include "storage/store/store_iterator.h"
 #include "tests/sim/row_check.h"
 #include "tests/unit/sim/transactions.h"
@@ -502,7 +504,18 @@ START_TEST(a_reservation_lasts_until_a_slow_lock_is_granted)
     send_words(1, "RENAME a b", &renamed);
     while (large_driver(1) == NULL) run_for(STEP_NS / 10);
     for (uint32_t node = 1; node <= 3; node++) disk_sim_hang(cluster_disk(cluster, node), true, false);
-    run_for(KV_MS(1800));
+    run_for(KV_MS(100));
+    uint32_t excused = 0; /* the busy follower may also be the coordinator, which then renews nothing */
+    for (uint32_t node = 1; node <= 3; node++) {
+        struct worker *w = cluster_worker(cluster, node);
+        txn_excuse(w, node % 3 + 1, KV_MS(50), env_now_ns(w->env));
+        for (uint32_t i = 0, cursor = 0; i < w->active.count; i++, cursor = 0) {
+            const struct lock *lock = w->active.at[i]->is_unlocked ? NULL : locks_next(w->active.at[i], &cursor, NULL);
+            excused += lock != NULL && lock->excused_ns > 0;
+        }
+    }
+    ck_assert_uint_eq(excused, 1);
+    run_for(KV_MS(1700));
     ck_assert_int_eq(large_driver(1)->phase, TXN_LOCK);
     for (uint32_t node = 1; node <= 3; node++) disk_sim_hang(cluster_disk(cluster, node), false, false);
     ck_assert_str_eq(wait_for(&renamed), "+OK\r\n");
