@@ -70,7 +70,7 @@ class LongCommands(unittest.TestCase):
         for command in (("COPY", "list", "{list}copy"), ("RENAME", "list", "a"), ("LPOP", "list", ELEMENTS),
                         ("SORT", "list", "ALPHA", "STORE", "{list}copy")):
             with self.subTest(command), self.assertRaisesRegex(redis.ResponseError, "more than.*applied: no"):
-                CLIENTS[2].execute_command(*command)
+                CLIENTS[2].pipeline().execute_command(*command).execute()  # outside of MULTI most run in chunks
         self.assertEqual(CLIENTS[0].exists("{list}copy", "a"), 0)
 
     def test_a_reply_over_the_limit(self):
