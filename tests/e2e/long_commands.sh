@@ -3,7 +3,7 @@
 # test: quick two-workers
 . "$(dirname "$0")/lib.sh"
 /usr/bin/python3 -c 'import redis' 2>/dev/null || { echo "skipped: no redis-py here"; exit 0; }
-export KVD_RESP_DEADLINE=60s KVD_RAFT_BUSY_MAX=30s KVD_RAFT_QUIET=0s
+export KVD_RESP_DEADLINE=60s KVD_RAFT_BUSY_MAX=30s KVD_RAFT_QUIET=0s KVD_LIMIT_SCRIPT_TIME=700ms
 cluster up --nodes 3 --base-port "$P" >/dev/null || die "the cluster does not start"
 until_ok 30 settled 1 || die "the cluster does not settle"
 until_ok 30 seated 1 2 3 || die "replicas keep moving"

@@ -316,8 +316,8 @@ class Scripts(unittest.TestCase):
     def test_a_script_over_a_limit_applies_nothing(self):
         for script in ENDLESS + TOO_LARGE:
             with self.subTest(script), self.assertRaisesRegex(redis.ResponseError, r"more than.*applied: no"):
-                client = self.hasty if script in ENDLESS else self.client
-                client.eval("redis.call('set', KEYS[1], 1) " + script, 1, "a")
+                client, key = (self.hasty, "b") if script in ENDLESS else (self.client, "a")
+                client.eval("redis.call('set', KEYS[1], 1) " + script, 1, key)
         with self.assertRaisesRegex(redis.ResponseError, "applied: no"):
             self.hasty.pipeline().set("b", 1).eval(ENDLESS[0], 1, "b").execute()
         self.assertEqual(self.other.dbsize(), 0)
