@@ -12,7 +12,6 @@ enum { NAME_SIZE_BYTES = ELEMENT_NAME_SIZE_BYTES, WORD_BYTES = 8 };
 /* A command that can run in chunks does so beyond these, rather than hold the loop for long. A coordinator runs a
  * command again after each fetch, so it gives up sooner. */
 enum { ENTRY_SCRATCH_BYTES = 16 << 20, COORDINATOR_SCRATCH_BYTES = 4 << 20, SAMPLED_COPY_ELEMENTS = 16384 };
-enum { UNDIVIDED_ROWS = 1 << 18 };
 
 struct written_row {
     struct written_row *chain;
@@ -71,11 +70,10 @@ bool collection_may_reply(struct exec *x)
 bool collection_work(struct exec *x)
 {
     if (!exec_is_running(x) || !reply_fits(x)) return false;
-    uint32_t rows_max = server_limits.command_rows;
-    if (can_go_on_in_chunks(x) && rows_max > UNDIVIDED_ROWS) rows_max = UNDIVIDED_ROWS;
-    if (++x->work <= rows_max || x->chunks != NULL) return true;
+    if (++x->work <= server_limits.command_rows || x->chunks != NULL) return true;
     x->is_oversized = x->is_divisible;
-    return exec_refuse(x, KV_TOO_BIG, "ERR command reads more than %u elements%s", rows_max, applied_no(x));
+    return exec_refuse(x, KV_TOO_BIG, "ERR command reads more than %u elements%s", server_limits.command_rows,
+                       applied_no(x));
 }
 
 /* ---- heads ---- */

@@ -387,6 +387,28 @@ START_TEST(a_disk_that_fills_meanwhile_ends_it)
 }
 END_TEST
 
+/* In chunks these would copy the list, for which there is no room. */
+START_TEST(a_long_search_that_changes_little_is_not_large)
+{
+    enum { PUSHES = 30, PUSHED = 10000 };
+    static struct kv_slice args[1 + PUSHED];
+    start_partitioned(1);
+    for (int i = 0; i <= PUSHED; i++) args[i] = kv_str(i == 0 ? "l" : "x");
+    ck_assert_str_eq(ask(1, "RPUSH l first"), ":1\r\n");
+    for (int i = 0; i < PUSHES; i++) (void)ask_args(1, KV_OP_RPUSH, args, 1 + PUSHED);
+    ck_assert_str_eq(ask(1, "RPUSH l last"), ":300002\r\n");
+    for (uint32_t node = 1; node <= 3; node++) {
+        struct disk_mem *disk = disk_sim_mem(cluster_disk(cluster, node));
+        disk_mem_capacity_set(disk, disk_mem_bytes(disk) + 1);
+    }
+    for (uint32_t node = 1; node <= 3; node++) RUN_UNTIL(store_is_full(cluster_worker(cluster, node)->store))
+    ck_assert_str_eq(ask(1, "LREM l 0 first"), ":1\r\n");
+    ck_assert_str_eq(ask(2, "LREM l 1 last"), ":1\r\n");
+    ck_assert_str_eq(ask(3, "LLEN l"), ":300000\r\n");
+    finish();
+}
+END_TEST
+
 START_TEST(it_reads_more_bytes_than_one_entry_may)
 {
     start_small(1);
@@ -532,4 +554,4 @@ UNIT_MAIN("large", a_reservation_lasts_until_a_slow_lock_is_granted,
           it_reads_more_bytes_than_one_entry_may, a_merge_meanwhile_changes_nothing, a_flush_meanwhile_comes_after_it,
           a_target_that_expires_meanwhile_is_replaced, a_disk_that_fills_meanwhile_ends_it,
           scripts_and_transactions_wait_too, a_source_that_expires_meanwhile_is_not_stored,
-          its_own_limit_and_that_of_a_transaction_remain)
+          its_own_limit_and_that_of_a_transaction_remain, a_long_search_that_changes_little_is_not_large)
