@@ -30,7 +30,7 @@ is_found_by_test() { # MUTANT: one whose window seeds seldom reach, and that a u
         txn_meeting_runs_twice) unit=$build/unit/sim/test_txn_sharing ;;
     bulk_retry_runs_again | bulk_stages_unlocked) unit=$build/unit/sim/test_large ;;
     fetch_gap_ends_page) unit=$build/unit/sim/test_fetch ;;
-    cache_takes_outdated_fetch) unit=$build/unit/storage/store/test_store_get ;;
+    cache_*) unit=$build/unit/storage/store/test_store_get ;;
     scan_gap_hides_put | scan_shadows_newer_table) unit=$build/unit/storage/store/test_scan ;;
     *) return 1 ;;
     esac

@@ -29,7 +29,7 @@ void hints_note_reach(struct hints *h, uint64_t name, bool was_foreign)
     struct hint *hint = claim(h, name);
     if (!was_foreign) hint->strikes = 0;
     else if (hint->strikes < STRIKES_MAX) hint->strikes++;
-    hint->skips = hint->strikes == 0 ? 0 : (uint16_t)((1 << hint->strikes) - 2);
+    hint->skips = (uint16_t)(hint->strikes == 0 ? 0 : (1 << hint->strikes) - 2);
 }
 
 bool hints_publishes(const struct hints *h, uint64_t name)
