@@ -288,6 +288,7 @@ static void go_on(struct bulk *b, enum kv_err err)
     if (b->request == NULL || request_is_orphan(b->request)) {
         give_up(b, KV_CLOSED, "the connection is closing");
     } else if (err == KV_BUSY && d->phase == TXN_LOCK && d->failure.phase == KV_PHASE_PROPOSE && has_time) {
+        if (b->done_count == 0) d->renews = false; /* a reservation holds back the writes of its whole partition */
         begin(b, TXN_LOCK, b->done_count, d->slot_count);
     } else if (err == KV_NOT_FOUND) {
         give_up(b, KV_BUSY, "it lost its locks");
