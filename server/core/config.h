@@ -167,8 +167,8 @@
       "how long a client's machine may acknowledge no packets before its connection is closed")                        \
     X(queue_max, "limit.queue", NUMBER, "65536", 16, 16777216,                                                         \
       "largest number of requests in progress on this node; further requests get BUSY")                                \
-    X(script_time, "limit.script_time", DURATION, "1500ms", 1000000, 2000000000,                                       \
-      "how long one run of a transaction's Lua scripts may take; their node serves nothing else meanwhile")            \
+    X(script_time, "limit.script_time", DURATION, "6s", 1000000, 10000000000,                                          \
+      "how long all runs of a transaction's Lua scripts may take; one run holds its node, for at most 2 s")            \
     X(service_rate, "limit.service_rate", NUMBER, "0", 0, 1000000000,                                                  \
       "for tests: largest number of user operations per second that this node's replicas serve; 0 means no limit")
 

@@ -10,9 +10,14 @@
 /* EVAL and its relatives. A compiled script is kept in Lua's registry under its SHA-1. */
 static const char CHUNK_NAME[] = "@user_script";
 enum {
-    ALL_RUNS_FACTOR = 4, /* times limit.script_time, which bounds one execution */
-    MOOT_SHARE = 5       /* of the time that is left, for an execution that goes on after a miss */
+    RUN_MS_MAX = 2000, /* one execution holds the loop */
+    MOOT_SHARE = 5     /* of the time that is left, for an execution that goes on after a miss */
 };
+
+uint64_t script_run_limit_ns(const struct worker *w)
+{
+    return w->config->script_time < KV_MS(RUN_MS_MAX) ? w->config->script_time : KV_MS(RUN_MS_MAX);
+}
 
 struct scripts *scripts_create(struct worker *w)
 {
@@ -33,7 +38,7 @@ void scripts_destroy(struct scripts *s)
 
 static struct watchdog_budget time_from_now(const struct scripts *s)
 {
-    return (struct watchdog_budget){.limit_ns = s->w->config->script_time, .began_ns = env_now_ns(s->w->env)};
+    return (struct watchdog_budget){.limit_ns = script_run_limit_ns(s->w), .began_ns = env_now_ns(s->w->env)};
 }
 
 /* ---- inside the sandbox ---- */
@@ -174,12 +179,13 @@ static bool take_shebang(struct script_run *r, struct kv_buf *out)
 
 static void refuse_late(const struct script_run *r, struct kv_buf *out)
 {
-    uint64_t limit_ns = r->scripts->w->config->script_time;
-    if (r->session != NULL && r->session->time.limit_ns < limit_ns)
-        resp_put_error(out,
-                       "ERR script ran for more than %" PRIu64 " ms (%d times limit.script_time) in %" PRIu32
-                       " runs (applied: no)",
-                       ALL_RUNS_FACTOR * limit_ns / KV_MS(1), ALL_RUNS_FACTOR, r->session->execution_count);
+    uint64_t limit_ns = r->scripts->w->config->script_time, one_ns = script_run_limit_ns(r->scripts->w);
+    if (r->session != NULL && r->session->time.limit_ns < one_ns)
+        resp_put_error(
+            out, "ERR script ran for more than %" PRIu64 " ms (limit.script_time) in %" PRIu32 " runs (applied: no)",
+            limit_ns / KV_MS(1), r->session->execution_count);
+    else if (one_ns < limit_ns)
+        resp_put_error(out, "ERR script ran for more than %d ms in one run (applied: no)", RUN_MS_MAX);
     else
         resp_put_error(out, "ERR script ran for more than %" PRIu64 " ms (limit.script_time) (applied: no)",
                        limit_ns / KV_MS(1));
@@ -256,14 +262,14 @@ static enum kv_err evaluate(struct txn_scripts *runner, struct txn_execution *e,
 void script_session_init(struct script_session *s, struct scripts *scripts, uint32_t keyspace)
 {
     *s = (struct script_session){.runner.run = evaluate, .scripts = scripts, .keyspace = keyspace};
-    s->time.limit_ns = scripts->w->config->script_time;
+    s->time.limit_ns = script_run_limit_ns(scripts->w);
 }
 
 void script_session_restart(struct script_session *s)
 {
     s->script_count = 0;
     s->earlier_ns += s->time.used_ns;
-    uint64_t one_ns = s->scripts->w->config->script_time, all_ns = ALL_RUNS_FACTOR * one_ns;
+    uint64_t one_ns = script_run_limit_ns(s->scripts->w), all_ns = s->scripts->w->config->script_time;
     uint64_t left_ns = s->earlier_ns < all_ns ? all_ns - s->earlier_ns : 0;
     s->time =
         (struct watchdog_budget){.limit_ns = left_ns < one_ns ? left_ns : one_ns, .moot_ns = left_ns / MOOT_SHARE};

@@ -50,4 +50,7 @@ void script_errand_free(struct script_errand *e);
 /* SCRIPT, and SCRIPTRELAY, by which it reaches the other nodes. Finishes the request sooner or later. */
 struct request;
 void script_command_start(struct scripts *s, struct request *r);
+
+/* The time of one execution. limit.script_time covers all executions of a transaction. */
+uint64_t script_run_limit_ns(const struct worker *w);
 #endif

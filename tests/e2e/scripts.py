@@ -231,7 +231,7 @@ class Scripts(unittest.TestCase):
     def test_the_time_limit_covers_all_runs(self):
         self.client.mset({f"n{i}": f"n{i + 1}" for i in range(300)})
         follow = "for i = 1, ARGV[1] do end local k = 'n0' while k do k = redis.call('get', k) end"
-        with self.assertRaisesRegex(redis.ResponseError, r"script_time\) in \d+ runs \(applied: no"):
+        with self.assertRaisesRegex(redis.ResponseError, r"200 ms \(limit.script_time\) in \d+ runs \(applied: no"):
             self.hasty.eval("redis.call('set', 'a', 1) " + follow, 0, 10**6)
         self.assertEqual(self.other.exists("a"), 0)
 
@@ -316,10 +316,11 @@ class Scripts(unittest.TestCase):
     def test_a_script_over_a_limit_applies_nothing(self):
         for script in ENDLESS + TOO_LARGE:
             with self.subTest(script), self.assertRaisesRegex(redis.ResponseError, r"more than.*applied: no"):
-                client, key = (self.hasty, "b") if script in ENDLESS else (self.client, "a")
-                client.eval("redis.call('set', KEYS[1], 1) " + script, 1, key)
+                # With keys in two partitions, the limit of the client's node applies, and not that of a leader.
+                client, keys = (self.hasty, "ab") if script in ENDLESS else (self.client, "a")
+                client.eval("redis.call('set', KEYS[1], 1) " + script, len(keys), *keys)
         with self.assertRaisesRegex(redis.ResponseError, "applied: no"):
-            self.hasty.pipeline().set("b", 1).eval(ENDLESS[0], 1, "b").execute()
+            self.hasty.pipeline().set("b", 1).eval(ENDLESS[0], 1, "a").execute()
         self.assertEqual(self.other.dbsize(), 0)
 
     def test_the_sandbox(self):

@@ -5,13 +5,11 @@
 /usr/bin/python3 -c 'import redis' 2>/dev/null || { echo "skipped: no redis-py here"; exit 0; }
 redis-server --port $((P + 9)) --bind 127.0.0.1 --save '' --dir "$T" >"$T/redis.log" &
 started="$started $!"
-export KVD_LIMIT_SCRIPT_TIME=2s KVD_COORDINATOR_ENABLED=false
+export KVD_LIMIT_SCRIPT_TIME=2s
 cluster up --nodes 3 --base-port "$P" >/dev/null || die "the cluster does not start"
 cluster kill 3 >/dev/null || die "kill 3"
 KVD_LIMIT_SCRIPT_TIME=200ms
 cluster start 3 >/dev/null || die "start 3"
-# The limit of a key's leader applies: the long one for `a`, and the short one for `b`.
-until_ok 30 kvctl partition lead 8 1 && until_ok 30 kvctl partition lead 2 3 || die "the leaders do not move"
 until_ok 10 redis-cli -p $((P + 9)) ping || die "redis-server does not start"
 rss() { awk '/^RssAnon/ { print int($2 / 1024) }' "/proc/$(cat "$T/c/node-1/pid")/status"; } # MB
 before=$(rss)

@@ -150,7 +150,7 @@ bool member_is_late(const struct member *m, uint64_t now_ns)
     uint64_t end_ns = now_ns + KV_MS(ANSWER_MS);
     if (now_ns >= m->arrived_ns + KV_MS(WAIT_MS)) {
         if (m->locked_key.size > 0) return true;                                           /* (3) */
-        if (member_lane(m) == TXN_LANE_SLOW) end_ns += m->request->w->config->script_time; /* (4) */
+        if (member_lane(m) == TXN_LANE_SLOW) end_ns += script_run_limit_ns(m->request->w); /* (4) */
     }
     return m->request->deadline_ns <= end_ns;
 }

@@ -116,7 +116,7 @@ static void abandon(struct request *r)
 static void set_deadline(struct submission *s, bool is_waiting)
 {
     struct request *r = s->request;
-    uint64_t stage_ns = r->w->config->resp_deadline + r->w->config->script_time;
+    uint64_t stage_ns = r->w->config->resp_deadline + script_run_limit_ns(r->w);
     if (r->body.deadline_ms != 0) r->deadline_ns = s->deadline_ns;
     else r->deadline_ns = is_waiting ? UINT64_MAX : worker_event_now_ns(r->w) + stage_ns;
     if (s->forgotten_ns != 0 && r->deadline_ns > s->forgotten_ns) r->deadline_ns = s->forgotten_ns;
