@@ -24,16 +24,6 @@ static bool lock_get(struct exec *x, struct kv_slice key, struct txn_lock *out)
     return x->failed == KV_OK;
 }
 
-static void lock_put(struct exec *x, struct kv_slice key, const struct txn_lock *lock)
-{
-    struct kv_buf bytes = {0};
-    txn_lock_encode(key, lock, &bytes);
-    if (bytes.failed) x->failed = KV_IO;
-    struct store_row row = {.class = STORE_LOCKS, .key = key, .value = kv_buf_slice(&bytes)};
-    exec_emit(x, &(struct store_op){.kind = STORE_PUT, .row = row});
-    kv_buf_free(&bytes);
-}
-
 static void delete_range(struct exec *x, const struct element_key *from, const struct element_key *to)
 {
     struct kv_range range = {element_key_slice(from), element_key_slice(to)};
@@ -110,7 +100,7 @@ static void stage(struct exec *x, const struct txn_step *step, const struct txn_
         lock.step.flags = (lock.step.flags & ~(uint32_t)TXN_STEP_RESERVES) | flags;
         lock.step.ttl_ms = LONG_TTL_MS;
         lock.step.node = step->node;
-        lock_put(x, item->key, &lock);
+        txn_lock_put(x, item->key, &lock);
     }
     if (item->data.size > 0) stage_rows(x, item);
 }
@@ -171,6 +161,6 @@ void staging_refuse_oversized(struct exec *x, enum kv_op op, const struct kv_sli
                                       .flags = TXN_STEP_RESERVES,
                                       .ttl_ms = RESERVATION_TTL_MS,
                                       .primary = primary}};
-    lock_put(x, primary, &lock);
+    txn_lock_put(x, primary, &lock);
     x->read_version = x->version;
 }

@@ -65,7 +65,7 @@ static bool lock_get_own(struct participant *p, struct kv_slice key, struct txn_
     return txn_id_eq(&id, &out->step.id);
 }
 
-static void lock_put(struct exec *x, struct kv_slice key, const struct txn_lock *lock)
+void txn_lock_put(struct exec *x, struct kv_slice key, const struct txn_lock *lock)
 {
     struct kv_buf bytes = {0};
     txn_lock_encode(key, lock, &bytes);
@@ -153,7 +153,7 @@ void exec_txlock(struct exec *x, const struct kv_slice *a, uint32_t n)
         }
         if (!is_locked) {
             lock = (struct txn_lock){.grant = x->version, .since_ms = x->clock_ms, .step = holder};
-            lock_put(x, item.key, &lock);
+            txn_lock_put(x, item.key, &lock);
         } else if (is_foreign) {
             exec_deny(x, KV_BUSY, "key is locked by another transaction");
             break;
@@ -215,7 +215,7 @@ void exec_txcommit(struct exec *x, const struct kv_slice *a, uint32_t n)
         remember_commit(x, id);
         lock.step.flags |= TXN_STEP_COMMITTED;
         lock.step.items = p.remote;
-        if (p.remote.size > 0) lock_put(x, primary.key, &lock);
+        if (p.remote.size > 0) txn_lock_put(x, primary.key, &lock);
     }
     if (p.remote.size == 0) lock_delete(x, primary.key); /* nobody will ask for the record */
     resolve_local(&p); /* also in a repeat: a merge may have brought more of its keys here */

@@ -120,6 +120,7 @@ struct txn_lock {
 };
 void txn_lock_encode(struct kv_slice key, const struct txn_lock *lock, struct kv_buf *out); /* replaces the content */
 bool txn_lock_parse(const struct store_row *row, struct txn_lock *out);                     /* false: corrupt */
+void txn_lock_put(struct exec *x, struct kv_slice key, const struct txn_lock *lock);
 static inline bool txn_lock_is_committed(const struct txn_lock *lock)
 {
     return (lock->step.flags & TXN_STEP_COMMITTED) != 0;
