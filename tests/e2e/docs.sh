@@ -9,6 +9,14 @@ for page in "$T"/reference/*; do
     diff -u "docs/reference/${page##*/}" "$page" || die "docs/reference is out of date; run make docs"
 done
 
+mkdir "$T/source"
+echo 'enum { A_BYTES = 3 << 20, /* B = 1, */ B = A_BYTES / 1024 - 1, C_MS = 90000 };' >"$T/source/a.c"
+echo 'enum { C_MS = 2 * 60000 };' >"$T/source/b.c"
+limits() { echo "$1" >"$T/template" && tools/docs/limits.py "$T/template" "$T/source" 2>&1; }
+expect "limits come from the code" '3 MiB 3,071 2 min' "$(limits '{{A_BYTES}} {{B}} {{b.c:C_MS}}')"
+expect "a limit that is gone" "$T/template: D has 0 definitions" "$(limits '{{D}}')"
+expect "an ambiguous limit" "$T/template: C_MS has 2 definitions" "$(limits '{{C_MS}}')"
+
 printf '# A `b`, c\n```\n# code\n```\n[1](#a-b-c) [2](#code) [3](gone.md) [4](page.md#a-b-c-1)\n' >"$T/page.md"
 expect "dead links are found" '#code gone.md page.md#a-b-c-1' \
     "$(tools/docs/links.py "$T/page.md" 2>&1 | awk -F ': ' '{ print $2 }' | xargs)"
