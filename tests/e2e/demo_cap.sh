@@ -1,7 +1,7 @@
 #!/bin/sh
 # The short form of `make demo-cap` shows the difference between CP and AP, and leaves no node behind.
 . "$(dirname "$0")/lib.sh"
-TMPDIR=$T BUILD=$B tools/demo-cap/main.py --seconds 2 --port "$P" --svg "$T/timeline.svg" >"$T/demo.log" 2>&1 ||
+TMPDIR=$T BUILD=$B tools/demo-cap/main.py --seconds 4 --port "$P" --svg "$T/timeline.svg" >"$T/demo.log" 2>&1 ||
     die "the demo fails"
 cat "$T/demo.log"
 # Rows: CP, R=W=1, default, strict and counter, each with the minority first.
@@ -14,6 +14,7 @@ for row in $(seq 10); do
     holds "every request counts" "$row" 'sent > 0 && sent == served + refused + held + unknown'
 done
 holds "the CP minority serves little" 1 '2 * served < sent && stale + conflicts + lost == 0'
+holds "the CP minority refuses" 1 'refused > unknown'
 holds "the CP majority serves" 2 'served > 0 && stale + conflicts + lost == 0'
 for row in 3 4 5 6; do holds "both sloppy sides serve" $row 'served > 0 && stale > 0 && conflicts > 0'; done
 for row in 7 8; do

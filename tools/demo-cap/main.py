@@ -17,7 +17,7 @@ from pathlib import Path
 import measures
 import timeline
 from measures import Keyspace, Run
-from traffic import FIRST_VALUE, KEYS, NODES, RATE, SIDES, Pool, Traffic
+from traffic import DEADLINE, FIRST_VALUE, KEYS, NODES, RATE, SIDES, Pool, Traffic
 
 ROOT = Path(__file__).resolve().parents[2]
 BUILD = ROOT / os.environ.get("BUILD", "build")
@@ -25,7 +25,7 @@ PATIENCE = 30  # seconds to wait for a keyspace to serve, or to converge
 AP = "--mode ap --replicas 3"
 LEGEND = f"""\
 Sent: requests begun during the split, over {KEYS} keys. Each was served, refused, held until the healing and then
-served, or left unknown (no answer in 1 s, or UNCERTAIN). Stale: reads that missed an acknowledged write.
+served, or left unknown (no answer in {DEADLINE:g} s, or UNCERTAIN). Stale: reads that missed an acknowledged write.
 Conflicts: keys that both sides wrote. Lost: acknowledged writes that are gone although no later write saw them.
 Converged: from the healing until all nodes agree on all keys."""
 LESSON = """\

@@ -10,7 +10,8 @@ BAND, GAP, HEADING = 30, 4, 30
 BLOCK = HEADING + len(SIDES) * (BAND + GAP)  # the height of one keyspace
 BUCKET = 0.25  # seconds
 LATE = 0.1  # seconds
-COLORS = {"served": "#2a7ab8", "served late": "#a9c9e2", "stale read": "#f0b429", "not served": "#c8372d"}
+COLORS = {"served": "#2a7ab8", "served late": "#a9c9e2", "stale read": "#f0b429", "refused": "#c8372d",
+          "unknown": "#777"}
 
 
 def text(x: float, y: float, words: str, attributes: str = "") -> str:
@@ -27,7 +28,7 @@ def x_of(run: Run, moment: float) -> float:
 
 def outcome_of(r: Request, stale: set[int]) -> str:
     if not r.served:
-        return "not served"
+        return "refused" if r.refused else "unknown"
     return "stale read" if id(r) in stale else "served late" if r.ended - r.began > LATE else "served"
 
 
@@ -73,7 +74,7 @@ def svg(run: Run, stale: set[int]) -> str:
              text((split + heal) / 2, TOP - 3, "network split", 'text-anchor="middle"'),
              text(RIGHT + 8, TOP - 3, "during the split")]
     for i, (outcome, color) in enumerate(COLORS.items()):
-        parts += [box(520 + 95 * i, 16, 11, 11, color), text(536 + 95 * i, 26, outcome)]
+        parts += [box(460 + 88 * i, 16, 11, 11, color), text(475 + 88 * i, 26, outcome)]
     for i, keyspace in enumerate(run.keyspaces):
         parts += block(run, keyspace, stale, TOP + i * BLOCK)
     for second in range(0, int(run.end - run.start) + 1, 2):

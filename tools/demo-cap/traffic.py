@@ -9,7 +9,7 @@ NODES = (1, 2, 3, 4, 5)
 SIDES = ((1, 2), (3, 4, 5))
 KEYS = 100
 RATE = 200  # requests a second to each keyspace, half of them writes
-DEADLINE = 1.0  # seconds that a client waits for an answer
+DEADLINE = 5.0  # seconds that a client waits for an answer; kvd refuses only after resp.deadline, which is 2 s
 FIRST_VALUE = "0"
 MILLION = 1_000_000  # the majority adds this to a counter and the minority 1, so that a sum shows each side's share
 
