@@ -1,6 +1,6 @@
 #!/bin/sh
 # The manual follows the code: generated pages are current, and links, anchors, cited pages and cited invariants exist.
-# The examples of the twenty patterns work.
+# The tutorial and the examples of the twenty patterns work.
 . "$(dirname "$0")/lib.sh"
 sources="client raft server storage tools"
 
@@ -30,7 +30,7 @@ for page in docs/*/*.md; do
     grep -qF "(${page#docs/})" docs/README.md || die "docs/README.md does not link to $page"
 done
 # shellcheck disable=SC2086 # a list
-for page in $(grep -rhoIE '\bdocs/[a-z/-]+\.md' $sources | sort -u); do
+for page in $(grep -rhoIP '(?<!tools/)\bdocs/[a-z/-]+\.md' $sources | sort -u); do
     [ -e "$page" ] || die "the code cites $page, which does not exist"
 done
 # shellcheck disable=SC2086 # a list
@@ -39,13 +39,26 @@ for rule in $(grep -rhowE --include='*.[ch]' 'R[1-9][0-9]?' $sources | sort -u);
 done
 echo "ok: the manual is current"
 
-# The examples of docs/guide/patterns.md, in order, on this test's cluster and ports. Every line must succeed, unless
-# its comment gives an exit code.
+# The examples run in a folder whose tools/cluster uses this test's directory and ports.
 mkdir -p "$T/home/tools" "$T/patterns"
 bin=$(realpath "$B")
-printf '#!/bin/sh\nBUILD="%s" exec "%s/tools/cluster" "$@" --dir "%s/c"\n' "$bin" "$PWD" "$T" >"$T/home/tools/cluster"
+cat >"$T/home/tools/cluster" <<END
+#!/bin/sh
+[ "\$1" != up ] || set -- "\$@" --base-port $P
+BUILD="$bin" exec "$PWD/tools/cluster" "\$@" --dir "$T/c"
+END
 chmod +x "$T/home/tools/cluster"
-sed "s/\b7400\b/$P/g; s/\b7403\b/$((P + 3))/g" docs/guide/patterns.md | awk -v dir="$T/patterns" '
+at_home() { (cd "$T/home" && PATH=$bin:$PATH KVD_CLUSTER=$T/c/cluster.json no_proxy='*' "$@"); }
+with_ports() { sed "s/\b7400\b/$P/g; s/\b7403\b/$((P + 3))/g" "$1"; }
+
+for wrong in 'echo a b\na' 'echo a; echo b\na ...' 'false' 'true # exit code 1'; do
+    printf '```console\n$ %b\n```\n' "$wrong" | tests/e2e/transcript.py 2>/dev/null && die "a wrong page passes: $wrong"
+done
+with_ports docs/guide/tutorial.md | at_home "$PWD/tests/e2e/transcript.py" || die "the tutorial"
+echo "ok: the tutorial"
+
+# The examples of patterns.md, in order. Every line must succeed, unless its comment gives an exit code.
+with_ports docs/guide/patterns.md | awk -v dir="$T/patterns" '
     /^## / { file = dir "/" ($2 + 0) }
     /^```/ { in_example = /sh$/; next }
     !in_example { next }
@@ -55,8 +68,8 @@ cluster up --nodes 3 --base-port "$P" >/dev/null || die "the cluster does not st
 pattern() { # NUMBER EXPECTED..: each is a regular expression for a line of the output
     number=$1
     shift
-    (cd "$T/home" && PATH=$bin:$PATH KVD_CLUSTER=$T/c/cluster.json no_proxy='*' \
-        timeout 100 bash -o pipefail "$T/patterns/$number") </dev/null >"$T/pattern.log" 2>&1 || die "pattern $number"
+    at_home timeout 100 bash -o pipefail "$T/patterns/$number" </dev/null >"$T/pattern.log" 2>&1 ||
+        die "pattern $number"
     for line in "$@"; do grep -qE -- "$line" "$T/pattern.log" || die "pattern $number does not print '$line'"; done
     rm "$T/patterns/$number"
     echo "ok: pattern $number"
