@@ -7,7 +7,8 @@
 #include "storage/store/store_iterator.h"
 
 /* What an entry does to the feed. Events are derived from the entry's changes to STORE_DATA, so no command knows of
- * feeds, and a command that changes nothing reports nothing. All of it is a pure function of state and entry (R7). */
+ * feeds, and a command that changes nothing reports nothing. All of it is a pure function of state and entry (R7).
+ * The Raft log cannot serve as the feed: it holds commands, is truncated, and stays behind when a range moves. */
 enum { TRIM_SLACK_MS_MIN = 500, TRIM_SLACK_MS_MAX = 10000 };
 
 static bool open_current(struct segment *s, struct group *g, struct exec *x)

@@ -7,6 +7,10 @@
 
 #include "server/script/intern.h"
 
+/* The interpreter is Lua 5.1.5, although LuaJIT is better maintained. In LuaJIT 2.1 the order of `pairs` differs in
+ * each process, deep recursion through string.gsub overflows the C stack, literals such as 1LL create FFI objects, and
+ * some scripts written for Redis do not run. It also needs addresses below 2^47, which malloc on arm64 may exceed. */
+
 /* A run that breaks a limit is left by a jump, so Lua never has to recover from a failed allocation. The state may
  * then be in any condition: it is dropped, block by block, and never closed. */
 enum { KEPT_BYTES_MAX = 16 << 20, SCRATCH_KEPT_BYTES_MAX = 64 << 10, COLLECT_STEP_BYTES_MIN = 4 << 20 };

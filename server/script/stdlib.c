@@ -7,7 +7,8 @@
 #include "server/script/sandbox.h"
 
 /* The part of Lua's standard library that scripts get. Globals are listed by name, so that nothing slips in. Functions
- * that trust their arguments get a guard, whose upvalue is the original. */
+ * that trust their arguments get a guard, whose upvalue is the original. getfenv, setfenv and newproxy are left out,
+ * and the strings' metatable is hidden, because scripts could reach each other through them (CVE-2025-46818). */
 enum { PATTERN_BYTES_MAX = 4096 }; /* the matcher recurses for each item of a pattern */
 
 static int call_original(lua_State *L)
@@ -46,7 +47,7 @@ static int unpack_range(lua_State *L)
     return (int)count;
 }
 
-/* The original overruns its buffer for the lowest int. */
+/* The original overruns its buffer for the lowest int (CVE-2024-31449). */
 static int guard_tohex(lua_State *L)
 {
     if (!lua_isnoneornil(L, 2)) {

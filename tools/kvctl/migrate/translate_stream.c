@@ -76,7 +76,8 @@ static const char deliver_script[] =
     "  call('XGROUP', 'SETID', key, name, id, 'ENTRIESREAD', (group()[10] or 0) - 1)\n"
     "end\n";
 
-/* group mode count|'' FORCE|'' id..; as in an RDB file, the consumer with the empty name gets the entries. */
+/* group mode count|'' FORCE|'' id..; as in an RDB file, the consumer with the empty name gets the entries. An entry
+ * that was deleted from its stream is passed over. */
 static const char nack_script[] =
     LUA_PRELUDE "for i = 5, #ARGV do\n"
                 "  local id, count = whole(ARGV[i]), ARGV[3]\n"
