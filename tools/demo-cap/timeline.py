@@ -70,7 +70,7 @@ def svg(run: Run, stale: set[int]) -> str:
              f'height="{height}" font-family="sans-serif" font-size="12" fill="#222">',
              "<title>The same traffic on five keyspaces while five nodes are split two against three</title>",
              box(0, 0, WIDTH, height, "#fff"), box(split, TOP - 18, heal - split, bottom - TOP + 20, "#ebebeb"),
-             text(16, 26, "Five nodes, split 2 | 3: the share of requests by outcome", 'font-size="16"'),
+             text(16, 26, "Five nodes, split 2 | 3: requests by outcome", 'font-size="16"'),
              text((split + heal) / 2, TOP - 3, "network split", 'text-anchor="middle"'),
              text(RIGHT + 8, TOP - 3, "during the split")]
     for i, (outcome, color) in enumerate(COLORS.items()):
