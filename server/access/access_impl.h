@@ -39,8 +39,6 @@ struct access_state {
 
     /* admit.c, audit.c, sagas.c */
     struct held *held, **held_end;
-    struct audit *audits;
-    struct job_view *job_views;
 };
 
 /* caller.c */
@@ -91,13 +89,11 @@ void admit_free(struct access_state *a);
 void audit_request(struct request *r, struct audit_actor actor, bool is_sampled); /* logs it when it ends */
 void audit_words(struct worker *w, struct audit_actor actor, const struct kv_slice *words, uint32_t count);
 void audit_denial(struct worker *w, struct audit_actor actor, struct kv_slice action, const char *why);
-void audit_free(struct access_state *a);
 
 /* sagas.c */
 /* Admits and starts a JOBOPEN, or refuses it. False: it is no well-formed saga, and is left alone. */
 bool saga_admit(struct request *r, struct audit_actor actor);
 bool job_view_begin(struct request *r, struct access_caller *caller); /* judges the reply; false: it has been refused */
-void job_views_free(struct access_state *a);
 
 /* publish.c */
 void publish_tick(struct access_state *a, uint64_t now_ns);

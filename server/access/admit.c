@@ -18,7 +18,6 @@ struct held {
     struct request *r; /* NULL: it has ended */
     const struct env_addr *peer;
     struct access_caller *caller;
-    void (*done)(struct request *r, const struct kv_reply *reply);
     uint64_t deadline_ns;
 };
 
@@ -143,11 +142,10 @@ bool access_admit(struct worker *w, struct access_caller *caller, const struct e
 /* ---- before the node knows its cluster ---- */
 
 /* A stopping node ends the requests that are open. */
-static void held_ended(struct request *r, const struct kv_reply *reply)
+static void abandon(struct request *r, void *holder)
 {
-    struct held *h = r->children;
-    h->r = NULL;
-    h->done(r, reply);
+    (void)r;
+    ((struct held *)holder)->r = NULL;
 }
 
 static void hold(struct request *r, struct access_caller *caller, const struct env_addr *peer)
@@ -160,11 +158,10 @@ static void hold(struct request *r, struct access_caller *caller, const struct e
         return;
     }
     uint64_t wait_ns = r->body.deadline_ms != 0 ? KV_MS(r->body.deadline_ms) : r->w->config->resp_deadline;
-    *h = (struct held){.r = r, .caller = caller, .peer = peer, .done = r->done};
+    *h = (struct held){.r = r, .caller = caller, .peer = peer};
     h->deadline_ns = env_now_ns(r->w->env) + wait_ns;
     r->deadline_ns = UINT64_MAX;
-    r->done = held_ended;
-    r->children = h;
+    request_suspend(r, h, abandon);
     *(a->held == NULL ? &a->held : a->held_end) = h;
     a->held_end = &h->next;
 }
@@ -174,11 +171,10 @@ void admit_tick(struct access_state *a, uint64_t now_ns)
     bool is_known = feature_is_known(a->w);
     while (a->held != NULL && (is_known || a->held->r == NULL || a->held->deadline_ns <= now_ns)) {
         struct held h = *a->held;
+        if (h.r != NULL) request_resume(h.r, a->held);
         free(a->held);
         a->held = h.next;
         if (h.r == NULL) continue;
-        h.r->done = h.done;
-        h.r->children = NULL;
         if (is_known) admit(h.r, (struct audit_actor){h.caller, h.peer}, true);
         else refuse(h.r, KV_NO_LEADER, bootstrap_advice(a->w));
     }

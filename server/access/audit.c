@@ -11,9 +11,8 @@
 enum { ACTION_BYTES = 400, WORD_BYTES_MAX = 64 };
 
 struct audit {
-    struct audit *next;
-    struct request *r;
-    void (*done)(struct request *r, const struct kv_reply *reply);
+    struct worker_job job;
+    struct request_observer observer;
     bool is_sampled;
     char user[KV_NAME_BYTES_MAX + 1], action[ACTION_BYTES];
     struct env_addr peer;
@@ -52,19 +51,20 @@ static struct audit audit_make(struct audit_actor actor)
     return a;
 }
 
-static void ended(struct request *r, const struct kv_reply *reply)
+static void discard(struct worker_job *job)
 {
-    struct audit **link = &r->w->access->audits;
-    while ((*link)->r != r) link = &(*link)->next;
-    struct audit *a = *link;
-    *link = a->next;
+    free(container_of(job, struct audit, job));
+}
+
+static void ended(struct request_observer *o, struct request *r, struct kv_reply *reply)
+{
+    struct audit *a = container_of(o, struct audit, observer);
     /* A client that is sent to the leader asks again there. */
     bool is_redirect = reply->err == KV_NOT_LEADER || reply->err == KV_WRONG_SHARD;
     if (!is_redirect || reply->applied != KV_APPLIED_NO)
         write_line(r->w, a, reply->applied == KV_APPLIED_MAYBE ? "UNCERTAIN" : kv_err_name(reply->err));
-    r->done = a->done;
+    worker_job_end(&a->job);
     free(a);
-    r->done(r, reply);
 }
 
 void audit_request(struct request *r, struct audit_actor actor, bool is_sampled)
@@ -81,11 +81,9 @@ void audit_request(struct request *r, struct audit_actor actor, bool is_sampled)
         return;
     }
     *a = made;
-    a->r = r;
-    a->done = r->done;
-    a->next = r->w->access->audits;
-    r->w->access->audits = a;
-    r->done = ended;
+    a->job.discard = discard;
+    worker_job_begin(r->w, &a->job);
+    request_observe(r, &a->observer, ended);
 }
 
 void audit_words(struct worker *w, struct audit_actor actor, const struct kv_slice *words, uint32_t count)
@@ -102,12 +100,4 @@ void audit_denial(struct worker *w, struct audit_actor actor, struct kv_slice ac
     JOURNAL(w->journal, admin, WARN, "denied", "user=%s peer=%s:%u action=\"%s\" why=\"%s\"",
             actor.caller->kind == CALLER_NOBODY ? "-" : actor.caller->name, actor.peer->host, actor.peer->port, name,
             why);
-}
-
-void audit_free(struct access_state *a)
-{
-    for (struct audit *next; a->audits != NULL; a->audits = next) {
-        next = a->audits->next;
-        free(a->audits);
-    }
 }

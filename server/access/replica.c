@@ -193,8 +193,6 @@ void access_destroy(struct access_state *a)
 {
     if (a == NULL) return;
     admit_free(a);
-    audit_free(a);
-    job_views_free(a);
     free(a->limits);
     kv_buf_free(&a->saving);
     access_table_free(&a->table);

@@ -69,10 +69,9 @@ const char *access_saga_step(struct worker *w, struct kv_slice user, uint32_t ke
 /* ---- looking ---- */
 
 struct job_view {
-    struct job_view *next;
-    struct request *r;
+    struct worker_job job;
+    struct request_observer observer;
     struct access_caller *caller;
-    void (*done)(struct request *r, const struct kv_reply *reply);
 };
 
 /* False: it is no saga. Else *keyspace is the first one that the caller may not read, or the last step's. */
@@ -103,40 +102,32 @@ static bool may_see(const struct worker *w, struct access_caller *caller, struct
     return access_allows(w, caller, keyspace, RIGHT_READ);
 }
 
-static void shown(struct request *r, const struct kv_reply *reply)
+static void discard(struct worker_job *job)
 {
-    struct job_view **link = &r->w->access->job_views;
-    while ((*link)->r != r) link = &(*link)->next;
-    struct job_view *view = *link;
-    *link = view->next;
+    free(container_of(job, struct job_view, job));
+}
+
+static void shown(struct request_observer *o, struct request *r, struct kv_reply *reply)
+{
+    struct job_view *view = container_of(o, struct job_view, observer);
     struct kv_reply refusal = {.id = reply->id,
                                .err = KV_DENIED,
                                .node = r->w->node_id,
                                .detail = kv_str("the user lacks the right read on the keyspaces of that job")};
-    bool is_allowed = reply->value.size == 0 || may_see(r->w, view->caller, reply->value);
-    r->done = view->done;
+    if (reply->value.size > 0 && !may_see(r->w, view->caller, reply->value)) *reply = refusal;
+    worker_job_end(&view->job);
     free(view);
-    r->done(r, is_allowed ? reply : &refusal);
 }
 
 bool job_view_begin(struct request *r, struct access_caller *caller)
 {
-    struct access_state *a = r->w->access;
     struct job_view *view = malloc(sizeof *view);
     if (view == NULL) {
         request_fail(r, KV_BUSY, "out of memory");
         return false;
     }
-    *view = (struct job_view){.next = a->job_views, .r = r, .caller = caller, .done = r->done};
-    a->job_views = view;
-    r->done = shown;
+    *view = (struct job_view){.job.discard = discard, .caller = caller};
+    worker_job_begin(r->w, &view->job);
+    request_observe(r, &view->observer, shown);
     return true;
-}
-
-void job_views_free(struct access_state *a)
-{
-    for (struct job_view *next; a->job_views != NULL; a->job_views = next) {
-        next = a->job_views->next;
-        free(a->job_views);
-    }
 }

@@ -19,12 +19,11 @@ struct gather {
     struct kv_buf parts;
 };
 
-static void abandon(struct request *r)
+static void abandon(struct request *r, void *holder)
 {
-    struct gather *g = r->children;
+    struct gather *g = holder;
     assert(g->asker == r && g->open > 0);
     g->asker = NULL;
-    r->children = NULL;
 }
 
 static void answer(struct request *r, const struct gather_question *q, struct kv_buf *parts)
@@ -43,8 +42,7 @@ static void release(struct gather *g)
     assert(g->open > 0);
     if (--g->open > 0) return;
     if (r != NULL) {
-        assert(r->children == g);
-        r->children = NULL;
+        request_resume(r, g);
         if (g->is_short && g->question->needs_all)
             request_fail(r, KV_UNAVAILABLE, "a worker of the node does not answer");
         else answer(r, g->question, &g->parts);
@@ -98,9 +96,7 @@ void gather_start(struct request *r, const struct gather_question *q)
         return;
     }
     *g = (struct gather){.question = q, .asker = r, .open = 1};
-    r->state = REQUEST_FANNED;
-    r->children = g;
-    r->abandon = abandon;
+    request_suspend(r, g, abandon);
     for (uint32_t k = 1; k < siblings_count(w); k++) ask_sibling(g, k);
     release(g);
 }

@@ -29,10 +29,10 @@ static void saving_discard(struct worker_job *j)
     free(container_of(j, struct saving, job));
 }
 
-static void saving_abandon(struct request *r)
+static void saving_abandon(struct request *r, void *holder)
 {
-    ((struct saving *)r->children)->request = NULL;
-    r->children = NULL;
+    (void)r;
+    ((struct saving *)holder)->request = NULL;
 }
 
 static void saving_run(struct disk_request *io)
@@ -56,8 +56,7 @@ static void saving_done(struct disk_request *io, enum kv_err err)
             quarantine_release(g);
     }
     if (s->request != NULL) {
-        s->request->state = REQUEST_NEW;
-        s->request->children = NULL;
+        request_resume(s->request, s);
         if (err == KV_OK) finish(s->request);
         else request_fail(s->request, err, "cannot write the file `voided`");
     }
@@ -100,9 +99,7 @@ static void save(struct request *r, struct void_record record)
     s->voids = q->voids;
     (void)voids_raise(&s->voids, record);
     q->is_saving = true;
-    r->state = REQUEST_FANNED;
-    r->children = s;
-    r->abandon = saving_abandon;
+    request_suspend(r, s, saving_abandon);
     worker_job_begin(w, &s->job);
     s->disk->ops->work(s->disk, &s->io);
 }

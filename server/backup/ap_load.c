@@ -26,10 +26,10 @@ static void discard(struct worker_job *j)
     free(s);
 }
 
-static void abandon(struct request *r)
+static void abandon(struct request *r, void *holder)
 {
-    struct sync_wait *s = r->children;
-    r->children = NULL;
+    (void)r;
+    struct sync_wait *s = holder;
     worker_job_end(&s->job);
     discard(&s->job);
 }
@@ -44,8 +44,7 @@ static void poll_sync(struct env_timer *t)
         s->w->env->ops->timer_start(s->w->env, t, KV_MS(POLL_MS));
         return;
     }
-    abandon(r);
-    r->state = REQUEST_NEW;
+    request_abandon(r, s);
     if (is_lost) request_fail(r, KV_CONDITION, "this node's disk failed");
     else
         request_finish(
@@ -69,9 +68,7 @@ static void reply_when_durable(struct request *r)
                             .generation = w->ap->table.generation};
     worker_job_begin(w, &s->job);
     w->env->ops->timer_start(w->env, &s->timer, KV_MS(POLL_MS));
-    r->state = REQUEST_FANNED;
-    r->children = s;
-    r->abandon = abandon;
+    request_suspend(r, s, abandon);
 }
 
 static enum kv_err record_merge(struct ap *ap, const struct kv_keyspace *k, uint64_t epoch,

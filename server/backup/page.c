@@ -108,9 +108,10 @@ static void discard(struct worker_job *j)
     free(p);
 }
 
-static void abandon(struct request *r)
+static void abandon(struct request *r, void *holder)
 {
-    ((struct page *)r->children)->request = NULL;
+    (void)r;
+    ((struct page *)holder)->request = NULL;
 }
 
 static void put_key(struct kv_buf *out, const struct row_key *key)
@@ -151,6 +152,7 @@ static void reply_page(const struct page *p)
 static void page_done(struct store_pin_read *io, enum kv_err err)
 {
     struct page *p = container_of(io, struct page, io);
+    if (p->request != NULL) request_resume(p->request, p);
     if (p->request != NULL && err == KV_OK) reply_page(p);
     else if (p->request != NULL) request_fail(p->request, err, "a row cannot be read");
     worker_job_end(&p->job);
@@ -194,7 +196,5 @@ void page_start(struct request *r, struct store_pin *pin, bool passes_rot)
         return;
     }
     worker_job_begin(r->w, &p->job);
-    r->state = REQUEST_FANNED;
-    r->children = p;
-    r->abandon = abandon;
+    request_suspend(r, p, abandon);
 }

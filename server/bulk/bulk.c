@@ -73,14 +73,13 @@ static struct request *detach(struct bulk *b)
 {
     struct request *r = b->request;
     b->request = NULL;
-    r->children = NULL;
-    r->state = REQUEST_NEW;
+    request_resume(r, b);
     return r;
 }
 
-static void abandon(struct request *r)
+static void abandon(struct request *r, void *holder)
 {
-    struct bulk *b = r->children;
+    struct bulk *b = holder;
     if (b->driver.phase == TXN_COMMIT) r->maybe = true;
     (void)detach(b);
 }
@@ -421,9 +420,7 @@ bool bulk_take(struct request *r, const struct kv_reply *refusal)
     /* A repeated commit must still be remembered. */
     b->deadline_ns = b->started_ns + KV_MS(KV_REPEAT_MS_MAX);
     if (r->body.deadline_ms != 0 && r->deadline_ns < b->deadline_ns) b->deadline_ns = r->deadline_ns;
-    r->state = REQUEST_FANNED;
-    r->children = b;
-    r->abandon = abandon;
+    request_suspend(r, b, abandon);
     begin(b, TXN_LOCK, 0, d->slot_count);
     return true;
 }

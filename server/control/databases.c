@@ -24,11 +24,11 @@ static void poll_later(struct request *r)
     request_park(r, KV_MS(POLL_MS));
 }
 
-static void abandon(struct request *r)
+static void abandon(struct request *r, void *holder)
 {
-    struct creation *c = r->children;
+    (void)r;
+    struct creation *c = holder;
     c->asker = NULL;
-    r->children = NULL;
 }
 
 static void creation_free(struct creation *c)
@@ -45,8 +45,7 @@ static void created(struct request *child, const struct kv_reply *reply)
     struct request *r = c->asker;
     if (r != NULL) {
         struct kv_reply failure = *reply;
-        r->children = NULL;
-        r->state = REQUEST_NEW;
+        request_resume(r, c);
         if (reply->err == KV_OK || (reply->err == KV_CONDITION && r->tries == 0)) poll_later(r);
         else request_finish(r, &failure);
     }
@@ -70,9 +69,7 @@ static void create(struct request *r, const char *name)
     c->asker = r;
     c->args[0] = kv_str(c->name);
     c->args[1] = kv_buf_slice(&c->wanted);
-    r->state = REQUEST_FANNED;
-    r->children = c;
-    r->abandon = abandon;
+    request_suspend(r, c, abandon);
     child->done = created;
     child->owner = c;
     child->internal = true;

@@ -95,11 +95,11 @@ void merge_drop(struct worker *w)
     while (w->control->merges != NULL) merge_free(w->control->merges);
 }
 
-static void abandon(struct request *r)
+static void abandon(struct request *r, void *holder)
 {
-    struct merge *m = r->children;
+    (void)r;
+    struct merge *m = holder;
     m->asker = NULL;
-    r->children = NULL;
 }
 
 static void end(struct merge *m)
@@ -110,7 +110,7 @@ static void end(struct merge *m)
     if (r != NULL) {
         struct kv_buf out = {0};
         resp_put_integer(&out, m->words.name.left);
-        r->children = NULL;
+        request_resume(r, m);
         r->maybe = m->err == KV_UNAVAILABLE; /* nobody knows */
         struct kv_reply reply = {.applied = KV_APPLIED_YES, .value = kv_buf_slice(&out), .node = m->w->node_id};
         if (m->err == KV_OK) request_finish(r, &reply);
@@ -515,9 +515,7 @@ void merge_start(struct request *r)
     if (m->next != NULL) m->next->link = &m->next;
     w->control->merges = m;
     r->is_write = r->maybe = true; /* what is not known in the end may have happened */
-    r->state = REQUEST_FANNED;
-    r->children = m;
-    r->abandon = abandon;
+    request_suspend(r, m, abandon);
     m->phase = MERGE_BESIDE;
     beside_all(m, now);
 }

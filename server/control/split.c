@@ -19,17 +19,17 @@ struct split {
     uint32_t partition, range_epoch; /* of who asks for it as of an epoch; 0: of who does not */
 };
 
-static void abandon(struct request *r)
+static void abandon(struct request *r, void *holder)
 {
-    struct split *s = r->children;
+    (void)r;
+    struct split *s = holder;
     s->asker = NULL;
-    r->children = NULL;
 }
 
 static void finish(struct split *s, const struct kv_reply *reply)
 {
     if (s->asker != NULL) {
-        s->asker->children = NULL;
+        request_resume(s->asker, s);
         struct kv_reply out = *reply;
         request_finish(s->asker, &out);
     }
@@ -103,9 +103,7 @@ void split_start(struct request *r)
     }
     s->key.size = (uint16_t)key.size;
     if (key.size > 0) memcpy(s->key.bytes, key.data, key.size);
-    r->state = REQUEST_FANNED;
-    r->children = s;
-    r->abandon = abandon;
+    request_suspend(r, s, abandon);
     s->args[0] = kv_str("a/partition");
     s->args[1] = kv_str("1");
     step(s, KV_OP_KVINCR, KV_KEYSPACE_SYSTEM, false, id_done);

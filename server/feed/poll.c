@@ -28,10 +28,10 @@ static void poll_free(struct poll *p)
     free(p);
 }
 
-static void abandon(struct request *r)
+static void abandon(struct request *r, void *holder)
 {
-    poll_free(r->children);
-    r->children = NULL;
+    (void)r;
+    poll_free(holder);
 }
 
 static void refuse(struct request *r, enum kv_err err, const char *why)
@@ -50,7 +50,7 @@ static void answer(struct poll *p)
     resp_put_integer(&value, feed_watch_has_caught_up(p->watch));
     kv_buf_append_slice(&value, kv_buf_slice(&p->events));
     bool failed = cursor.failed || value.failed || p->events.failed;
-    abandon(r);
+    request_abandon(r, p);
     if (failed) request_fail(r, KV_BUSY, "out of memory");
     else request_finish(r, &(struct kv_reply){.value = kv_buf_slice(&value), .node = r->w->node_id});
     kv_buf_free(&cursor);
@@ -86,7 +86,7 @@ static void ready(void *context)
     if (err != KV_OK && err != KV_BUSY && p->event_count == 0) { /* else the next poll meets the error */
         struct request *r = p->request;
         const char *why = feed_watch_why(p->watch);
-        abandon(r);
+        request_abandon(r, p);
         refuse(r, err, why);
         return;
     }
@@ -126,9 +126,7 @@ void feed_poll_start(struct request *r)
     if (p->until_ns + KV_MS(ANSWER_MS) > r->deadline_ns) p->until_ns = r->deadline_ns - KV_MS(ANSWER_MS);
     kv_list_append(&r->w->feed->polls, &p->in_polls);
     r->phase = KV_PHASE_READ;
-    r->state = REQUEST_FANNED;
-    r->children = p;
-    r->abandon = abandon;
+    request_suspend(r, p, abandon);
 }
 
 void feed_polls_tick(struct worker *w, uint64_t now_ns)

@@ -57,10 +57,9 @@ static void waiter_free(struct wakeups *all, struct waiter *waiter)
     free(waiter);
 }
 
-static void abandon(struct request *r)
+static void abandon(struct request *r, void *holder)
 {
-    waiter_free(r->w->wakeups, r->children);
-    r->children = NULL;
+    waiter_free(r->w->wakeups, holder);
 }
 
 static struct topic *topic_make(struct worker *w, uint64_t name)
@@ -121,9 +120,7 @@ void wakeups_wait(struct group *g, struct request *r, uint64_t topic, uint32_t t
     kv_list_append(&g->w->wakeups->waiting, &waiter->in_state);
     r->tries++;
     r->partition = g->id;
-    r->state = REQUEST_FANNED;
-    r->children = waiter;
-    r->abandon = abandon;
+    request_suspend(r, waiter, abandon);
 }
 
 static void wake(struct worker *w, struct waiter *waiter)
@@ -185,8 +182,8 @@ void wakeups_run(struct worker *w)
     for (struct kv_list *at; (at = kv_list_pop(&w->wakeups->woken)) != NULL;) {
         struct waiter *waiter = container_of(at, struct waiter, in_state);
         struct request *r = waiter->request;
+        request_resume(r, waiter);
         free(waiter);
-        r->children = NULL;
         request_reroute(r);
     }
 }

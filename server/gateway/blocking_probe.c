@@ -41,8 +41,8 @@ struct ask {
 struct probe {
     struct kv_list in_probes, in_due, in_claims;
     struct request *pop;
-    struct gate *gate;                                             /* NULL: the command does not block */
-    void (*done)(struct request *r, const struct kv_reply *reply); /* of the pop, while it has a claim */
+    struct gate *gate;                /* NULL: the command does not block */
+    struct request_observer observer; /* of the pop, while it has a claim */
     struct blocking_command command;
     uint64_t claim_ns;
     bool is_checking;     /* (4): this is the second time */
@@ -172,8 +172,7 @@ static void stop_asking(struct probe *p)
 {
     for (uint32_t i = 0; i < p->asked; i++) kv_list_remove(&p->asks[i].in_key);
     kv_list_remove(&p->in_due);
-    p->pop->children = NULL;
-    p->pop->state = REQUEST_NEW;
+    request_resume(p->pop, p);
 }
 
 /* Frees the probe, and returns its request. */
@@ -193,9 +192,10 @@ static struct request *probe_end(struct probe *p)
     return r;
 }
 
-static void abandon(struct request *r)
+static void abandon(struct request *r, void *holder)
 {
-    (void)probe_end(r->children);
+    (void)r;
+    (void)probe_end(holder);
 }
 
 static void finish_empty(struct probe *p)
@@ -209,12 +209,10 @@ static struct gate *gate_of(const struct request *r)
     return &((struct conn *)r->owner)->gate;
 }
 
-static void claim_done(struct request *r, const struct kv_reply *reply)
+static void claim_done(struct request_observer *o, struct request *r, struct kv_reply *reply)
 {
-    struct probe *p = gate_of(r)->probe;
-    r->done = p->done;
-    (void)probe_end(p);
-    r->done(r, reply);
+    (void)r, (void)reply;
+    (void)probe_end(container_of(o, struct probe, observer));
 }
 
 static void go_on(struct request *r)
@@ -233,8 +231,7 @@ static void claim(struct probe *p, struct blocked_key *k)
     if (k->offer > 0) blocked_key_touch(k);
     kv_list_append(&k->claims, &p->in_claims);
     p->claim_ns = worker_event_now_ns(r->w);
-    p->done = r->done;
-    r->done = claim_done;
+    request_observe(r, &p->observer, claim_done);
     bool narrows = k->want.type != VALUE_STREAM && p->next + 1 < p->command.keys.count && !p->gate->needs_all_keys;
     p->gate->pop_keys = narrows ? p->next + 1 : 0;
     go_on(r);
@@ -296,16 +293,14 @@ static bool probe_start(struct request *r)
         return true;
     }
     *p = (struct probe){.pop = r, .gate = r->needs_client ? gate_of(r) : NULL, .command = command};
+    request_suspend(r, p, abandon);
     if (!ask_up_to(p, reads_destination ? 2 : 1)) {
         request_fail(probe_end(p), KV_BUSY, "out of memory");
         return true;
     }
     kv_list_append(&r->w->blocking->probes, &p->in_probes);
     if (p->gate != NULL) p->gate->probe = p;
-    r->state = REQUEST_FANNED;
     r->phase = KV_PHASE_READ;
-    r->children = p;
-    r->abandon = abandon;
     return true;
 }
 

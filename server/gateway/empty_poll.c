@@ -40,11 +40,10 @@ static void discard(struct worker_job *j)
     free(container_of(j, struct empty_poll, job));
 }
 
-static void abandon(struct request *r)
+static void abandon(struct request *r, void *holder)
 {
-    ((struct empty_poll *)r->children)->pop = NULL;
-    r->children = NULL;
-    r->state = REQUEST_NEW;
+    (void)r;
+    ((struct empty_poll *)holder)->pop = NULL;
 }
 
 /* A pop may succeed where the read was refused, but not during an outage. */
@@ -52,7 +51,7 @@ static void read_done(struct request *read, const struct kv_reply *reply)
 {
     struct empty_poll *p = read->owner;
     struct request *r = p->pop;
-    if (r != NULL) abandon(r);
+    if (r != NULL) request_abandon(r, p);
     worker_job_end(&p->job);
     free(p);
     if (r == NULL) return;
@@ -73,10 +72,8 @@ bool empty_poll_start(struct request *r)
     }
     *p = (struct empty_poll){.job.discard = discard, .pop = r};
     worker_job_begin(r->w, &p->job);
-    r->state = REQUEST_FANNED;
     r->phase = KV_PHASE_READ;
-    r->children = p;
-    r->abandon = abandon;
+    request_suspend(r, p, abandon);
     struct kv_keys keys = keys_of(r);
     read->body = (struct kv_request){.op = KV_OP_EXISTS,
                                      .args = &r->body.args[keys.first],

@@ -109,10 +109,10 @@ static void warm_command(struct group *g, struct warming *x, const struct comman
 
 /* ---- reads ---- */
 
-static void abandon(struct request *r)
+static void abandon(struct request *r, void *holder)
 {
-    ((struct warming *)r->children)->request = NULL;
-    r->children = NULL;
+    (void)r;
+    ((struct warming *)holder)->request = NULL;
 }
 
 static void read_warmed(struct store_warm *io)
@@ -122,8 +122,7 @@ static void read_warmed(struct store_warm *io)
     uint32_t range_epoch = x->range_epoch;
     struct group *g = warming_end(x);
     if (r == NULL) return;
-    r->state = REQUEST_NEW;
-    r->children = NULL;
+    request_resume(r, x);
     worker_clock_forget(r->w);
     if (g == NULL || !group_is_running(g) || g->rowless) request_park(r, 1);
     else if (g->descriptor.range_epoch != range_epoch) request_redirect(r);
@@ -140,9 +139,7 @@ bool cold_read_waits(struct group *g, struct request *r)
     if (!warming_begin(x)) return false;
     x->request = r;
     r->phase = KV_PHASE_READ;
-    r->state = REQUEST_FANNED;
-    r->children = x;
-    r->abandon = abandon;
+    request_suspend(r, x, abandon);
     return true;
 }
 

@@ -200,16 +200,17 @@ bool change_log_read(struct worker *w, const struct change_cursor *cursor, struc
 
 /* ---- polls of other nodes, and of worker 0 ---- */
 
-static void poll_abandon(struct request *r)
+static void poll_abandon(struct request *r, void *holder)
 {
-    ((struct reader *)r->children)->poll = NULL;
+    (void)r;
+    ((struct reader *)holder)->poll = NULL;
 }
 
 static struct request *poll_detach(struct reader *reader)
 {
     struct request *r = reader->poll;
     reader->poll = NULL;
-    r->state = REQUEST_NEW;
+    request_resume(r, reader);
     return r;
 }
 
@@ -239,9 +240,7 @@ void changes_poll_start(struct request *r)
     }
     if (reader->poll != NULL) request_fail(poll_detach(reader), KV_CONFLICT, "a newer poll has replaced it");
     reader->poll = r;
-    r->state = REQUEST_FANNED;
-    r->children = reader;
-    r->abandon = poll_abandon;
+    request_suspend(r, reader, poll_abandon);
     worker_turn(r->w);
 }
 

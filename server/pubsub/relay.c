@@ -164,6 +164,7 @@ static void survey_step(struct survey *s)
     if (s->asker != NULL && question_of(s->asker, &q)) {
         struct kv_buf value = {0};
         sum_up(&q, &s->answers, &value);
+        request_resume(s->asker, s);
         finish(s->asker, &value);
     }
     worker_job_end(&s->job);
@@ -279,9 +280,10 @@ static void start_waiting(struct worker *w)
     relays->is_sending = false;
 }
 
-static void abandon(struct request *r)
+static void abandon(struct request *r, void *holder)
 {
-    struct survey *s = r->children;
+    (void)r;
+    struct survey *s = holder;
     s->asker = NULL;
     if (!kv_list_is_linked(&s->in_waiting)) return;
     kv_list_remove(&s->in_waiting);
@@ -303,9 +305,7 @@ static void survey_start(struct request *r, bool publishes)
         return;
     }
     s->answers.size_max = publishes ? 0 : w->config->output_max;
-    r->state = REQUEST_FANNED;
-    r->children = s;
-    r->abandon = abandon;
+    request_suspend(r, s, abandon);
     if (!publishes) {
         survey_ask(s);
         return;

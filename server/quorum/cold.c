@@ -65,10 +65,10 @@ static void warm(struct ap_waiting *x, struct kv_slice key, bool is_page)
 
 /* ---- requests ---- */
 
-static void abandon(struct request *r)
+static void abandon(struct request *r, void *holder)
 {
-    ((struct ap_waiting *)r->children)->request = NULL;
-    r->children = NULL;
+    (void)r;
+    ((struct ap_waiting *)holder)->request = NULL;
 }
 
 static void request_warmed(struct store_warm *io)
@@ -77,7 +77,7 @@ static void request_warmed(struct store_warm *io)
     struct request *r = x->request;
     waiting_free(x);
     if (r == NULL) return;
-    r->children = NULL;
+    request_resume(r, x);
     worker_clock_forget(r->w);
     request_reroute(r);
 }
@@ -95,9 +95,7 @@ bool ap_cold_request_waits(struct ap *ap, struct request *r, struct kv_slice key
     }
     x->request = r;
     r->is_warmed = true;
-    r->state = REQUEST_FANNED;
-    r->children = x;
-    r->abandon = abandon;
+    request_suspend(r, x, abandon);
     return true;
 }
 

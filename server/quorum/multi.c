@@ -38,10 +38,9 @@ static void multi_free(struct worker_job *j)
     free(m);
 }
 
-static void abandon(struct request *r)
+static void abandon(struct request *r, void *holder)
 {
-    ((struct multi *)r->children)->parent = NULL;
-    r->children = NULL;
+    ((struct multi *)holder)->parent = NULL;
     r->maybe = true;
 }
 
@@ -58,8 +57,7 @@ static void note_failure(struct multi *m, const struct kv_reply *reply)
 static void reply_to(struct multi *m, struct request *r)
 {
     struct kv_buf out = {0};
-    r->children = NULL;
-    r->state = REQUEST_NEW;
+    request_resume(r, m);
     if (m->has_failed) {
         if (m->has_written) m->failure.applied = KV_APPLIED_MAYBE;
         request_finish(r, &m->failure);
@@ -169,9 +167,7 @@ bool ap_multi_start(struct request *r)
     kv_buf_init(&m->values, r->w->config->output_max);
     for (uint32_t i = 0; i < WAVE_KEYS; i++) m->parts[i].multi = m;
     worker_job_begin(r->w, &m->job);
-    r->state = REQUEST_FANNED;
-    r->children = m;
-    r->abandon = abandon;
+    request_suspend(r, m, abandon);
     run(m);
     return true;
 }

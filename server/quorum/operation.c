@@ -24,13 +24,13 @@ static void detach(struct ap_operation *op)
 {
     kv_map_remove(&op->ap->operations, op->id);
     ap_gossip_leave(op->ap, op->ticket);
-    op->request->children = NULL;
-    op->request->state = REQUEST_NEW;
+    request_resume(op->request, op);
 }
 
-static void abandon(struct request *r)
+static void abandon(struct request *r, void *holder)
 {
-    struct ap_operation *op = r->children;
+    (void)r;
+    struct ap_operation *op = holder;
     detach(op);
     operation_free(op);
 }
@@ -191,7 +191,7 @@ static void advance(struct ap_operation *op, bool is_late)
     struct ap_shard *s = ap_layout_find(&op->ap->layout, kv_key_slice(&op->key), NULL);
     const struct kv_keyspace *k = keyspaces_find(r->w, r->body.keyspace);
     if (s == NULL || k == NULL) {
-        abandon(r);
+        request_abandon(r, op);
         request_fail(r, KV_NO_KEYSPACE, "it was dropped");
         return;
     }
@@ -206,7 +206,7 @@ static void advance(struct ap_operation *op, bool is_late)
             return;
         }
         if (err == KV_NO_SPACE && ap_route_elsewhere(op->ap, r, s, k) != 0) { /* the disk filled during the read */
-            abandon(r);
+            request_abandon(r, op);
             request_reroute(r);
             return;
         }
@@ -250,9 +250,7 @@ void ap_operation_start(struct ap *ap, struct request *r, const struct kv_keyspa
     op->read_quorum = quorum_of(r->body.read_quorum, k->read_rule, k->read_quorum);
     op->write_quorum = quorum_of(r->body.write_quorum, k->write_rule, k->write_quorum);
     ap_key_set(&op->key, kv_key_slice(key));
-    r->state = REQUEST_FANNED;
-    r->children = op;
-    r->abandon = abandon;
+    request_suspend(r, op, abandon);
     *(r->is_write ? &ap->stats.writes : &ap->stats.reads) += 1;
     const struct ap_shard *s = ap_layout_find(&ap->layout, kv_key_slice(key), NULL);
     uint32_t writers = ap_quorum_among(op->write_quorum, s->owner_count, k);

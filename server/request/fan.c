@@ -45,12 +45,10 @@ void fan_free(struct fan *f)
     discard(&f->job);
 }
 
-static void abandon(struct request *r)
+static void abandon(struct request *r, void *holder)
 {
-    struct fan *f = r->children;
-    if (f != NULL) f->parent = NULL;
+    ((struct fan *)holder)->parent = NULL;
     r->maybe = true; /* its parts go on */
-    r->children = NULL;
 }
 
 void fan_finish(struct fan *f)
@@ -58,7 +56,7 @@ void fan_finish(struct fan *f)
     struct request *r = f->parent;
     if (r != NULL) {
         struct kv_buf out = {0};
-        r->children = NULL;
+        request_resume(r, f);
         if (f->err != KV_OK) {
             r->maybe = r->maybe || f->any_done || f->applied == KV_APPLIED_MAYBE;
             request_fail(r, f->err, f->detail[0] != '\0' ? f->detail : NULL);
@@ -220,9 +218,7 @@ struct fan *fan_make(struct request *r, const struct kv_key_rule *rule, uint32_t
     f->keys_max = r->body.keys_max;
     if (r->body.deadline_ms == 0) f->patience_ns = f->w->config->resp_deadline;
     for (uint32_t i = 0; i < parts; i++) f->parts[i].fan = f;
-    r->children = f;
-    r->abandon = abandon;
-    r->state = REQUEST_FANNED;
+    request_suspend(r, f, abandon);
     return f;
 }
 

@@ -58,7 +58,7 @@ bool fan_keys(struct request *r, const struct kv_key_rule *rule, bool gathers_va
     fan_send(f);
     return true;
 no_fan:
-    r->children = NULL;
+    request_resume(r, f);
     fan_free(f);
 no_memory:
     request_fail(r, KV_BUSY, "out of memory");

@@ -58,14 +58,55 @@ bool request_own(struct request *r)
     return true;
 }
 
+void request_suspend(struct request *r, void *holder, void (*abandon)(struct request *r, void *holder))
+{
+    assert(r->state != REQUEST_SUSPENDED && holder != NULL);
+    r->state = REQUEST_SUSPENDED;
+    r->holder = holder;
+    r->abandon = abandon;
+}
+
+void request_resume(struct request *r, const void *holder)
+{
+    assert(r->state == REQUEST_SUSPENDED && r->holder == holder);
+    r->state = REQUEST_NEW;
+    r->holder = NULL;
+}
+
+void request_abandon(struct request *r, void *holder)
+{
+    assert(r->state == REQUEST_SUSPENDED && r->holder == holder);
+    r->abandon(r, holder);
+    r->state = REQUEST_NEW;
+    r->holder = NULL;
+}
+
+void request_observe(struct request *r, struct request_observer *o,
+                     void (*ended)(struct request_observer *o, struct request *r, struct kv_reply *reply))
+{
+    *o = (struct request_observer){.next = r->observers, .ended = ended};
+    r->observers = o;
+    r->is_observed = true;
+}
+
+static void tell_observers(struct request *r, struct kv_reply *reply)
+{
+    for (struct request_observer *o; (o = r->observers) != NULL;) {
+        r->observers = o->next;
+        o->ended(o, r, reply);
+    }
+}
+
 void request_finish(struct request *r, struct kv_reply *reply)
 {
     struct worker *w = r->w;
+    assert(r->state != REQUEST_SUSPENDED);
     if (reply->err == KV_TOO_BIG && w->routers->too_big(r, reply)) return;
     if (r->is_admitted && pace_hold(r, reply)) return;
     if (w->routing->backpressure.is_on && backpressure_delay(r, reply)) return;
     request_open_remove(r);
     reply->id = r->owner_id;
+    if (r->is_observed) tell_observers(r, reply);
     r->done(r, reply);
     free(r->memory);
     kv_slab_give(&w->routing->requests, r);
@@ -119,6 +160,7 @@ static void strand(struct request *r)
 
 void request_park(struct request *r, uint64_t delay_ns)
 {
+    assert(r->state != REQUEST_SUSPENDED);
     if (r->body.hops > 0) { /* the node that forwarded it waits and asks again */
         r->phase = KV_PHASE_ROUTE;
         request_fail(r, KV_NOT_LEADER, NULL);
@@ -185,7 +227,7 @@ static void unqueue(struct request *r)
         peer_forget(r->w->peers, r);
         request_returned(r, false);
     }
-    if (r->state == REQUEST_FANNED) r->abandon(r);
+    if (r->state == REQUEST_SUSPENDED) request_abandon(r, r->holder);
     if (r->state == REQUEST_COLLECTED) request_uncollect(r);
     if (replica != NULL) replica->ops->cancel(replica, r);
 }
@@ -224,7 +266,7 @@ static void allow_for_slow_link(struct request *r, uint16_t passed_ms, uint64_t 
     if (r->deadline_ns > now_ns + KV_MS(BRIEF_MS) || r->allowed_ms >= ALLOWANCE_MS_MAX) return;
     const struct replica *replica = r->state == REQUEST_PROPOSED ? map_replica(r->w, r->partition) : NULL;
     bool replicates = replica != NULL && replica->ops->leads(replica);
-    if (!replicates && r->state != REQUEST_FORWARDED && r->state != REQUEST_FANNED) return;
+    if (!replicates && r->state != REQUEST_FORWARDED && r->state != REQUEST_SUSPENDED) return;
     r->allowed_ms += passed_ms;
     r->deadline_ns += KV_MS(passed_ms);
 }

@@ -4,16 +4,25 @@
 #include "server/request/handler.h"
 #include "server/request/state.h"
 
+/* Hears how a request ends, before its owner does, and may change the reply. Embed it. */
+struct request_observer {
+    struct request_observer *next;
+    void (*ended)(struct request_observer *o, struct request *r, struct kv_reply *reply);
+};
+
 /* One operation on its way through the node, from any front door. It is started with
  * borrowed arguments; whoever has to keep it calls request_own() first. It ends exactly
  * once, by request_finish(), inside request_start() or later. */
 struct request {
     _Alignas(64) struct kv_request body;
     /* What few of them need. */
-    uint64_t retry_ns;                  /* not routed again before this */
+    union {
+        uint64_t retry_ns;                                /* PARKED: not routed again before this */
+        void (*abandon)(struct request *r, void *holder); /* SUSPENDED */
+    };
     uint64_t context;                   /* READING: of its ReadIndex; FORWARDED: id on the link */
-    void *children;                     /* FANNED: the requests it became (fan.c, split.c) */
-    void (*abandon)(struct request *r); /* they go on, and nobody hears of them */
+    void *holder;                       /* SUSPENDED */
+    struct request_observer *observers; /* the latest first */
     /* Two lines that are looked at again when it ends: request_prefetch(). */
     void (*done)(struct request *r, const struct kv_reply *reply); /* then the request is gone */
     void *owner;                                                   /* of done */
@@ -43,19 +52,22 @@ struct request {
     bool is_probed : 1;       /* gateway/blocking_probe.h */
     bool may_be_followed : 1; /* a script that its connection's next script does not wait for (txn/batch/batch.h) */
     bool is_unbatched : 1;    /* a script that has to go to a coordinator */
+    bool is_observed : 1;     /* it has observers, which lie in a cold line */
     bool is_bulk : 1;         /* bulk/bulk.h has taken it */
     uint16_t allowed_ms;      /* added to its deadline for slow links */
     uint32_t tries;
     enum kv_phase phase;
-    enum request_state { REQUEST_NEW,
-                         REQUEST_PARKED,
-                         REQUEST_COLLECTED,
-                         REQUEST_PROPOSED,
-                         REQUEST_READING,
-                         REQUEST_FORWARDED,
-                         REQUEST_FANNED,
-                         REQUEST_AWAITING,
-                         REQUEST_PACED } state;
+    enum request_state {
+        REQUEST_NEW,
+        REQUEST_PARKED,
+        REQUEST_COLLECTED,
+        REQUEST_PROPOSED,
+        REQUEST_READING,
+        REQUEST_FORWARDED,
+        REQUEST_SUSPENDED,
+        REQUEST_AWAITING,
+        REQUEST_PACED
+    } state;
     uint32_t forward_node;
     uint32_t partition;   /* where it was last sent */
     uint32_t range_epoch; /* READING: of the partition when it was routed there */
@@ -96,6 +108,15 @@ bool request_own(struct request *r);                                       /* co
 void request_finish(struct request *r, struct kv_reply *reply);            /* whose id becomes the one its owner asked under */
 void request_fail(struct request *r, enum kv_err err, const char *detail); /* applied: no, or maybe if r->maybe */
 void request_absent(struct request *r);                                    /* no replica of its partition is here: waits for one, inside its deadline */
+/* Takes a request out of routing, to keep it beyond the current call. It must own its arguments if it still needs them.
+ * Only its holder may resume it, and nobody may finish, park or route it before that. At its deadline, or when the node
+ * stops, abandon() runs instead: the holder forgets the request, sets `maybe` if it may take effect, and does not
+ * finish it. The holder need not resume it then, but may. */
+void request_suspend(struct request *r, void *holder, void (*abandon)(struct request *r, void *holder));
+void request_resume(struct request *r, const void *holder);
+void request_abandon(struct request *r, void *holder); /* runs abandon(), and resumes it */
+void request_observe(struct request *r, struct request_observer *o,
+                     void (*ended)(struct request_observer *o, struct request *r, struct kv_reply *reply));
 /* A read at a level that any replica may serve, not only the leader. */
 static inline bool request_is_anywhere(const struct request *r)
 {

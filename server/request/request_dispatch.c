@@ -117,6 +117,7 @@ void request_dispatch(struct request *r)
 /* By its keys again: their partition may be another one by now. */
 void request_reroute(struct request *r)
 {
+    assert(r->state != REQUEST_SUSPENDED);
     r->state = REQUEST_NEW;
     request_dispatch(r);
 }

@@ -47,15 +47,17 @@ static void discard(struct worker_job *job)
     free(c);
 }
 
-static void abandon(struct request *r)
+static void abandon(struct request *r, void *holder)
 {
-    ((struct call *)r->children)->request = NULL;
+    (void)r;
+    ((struct call *)holder)->request = NULL;
 }
 
 static void release(struct call *c)
 {
     if (--c->open > 0) return;
     struct request *r = c->request;
+    if (r != NULL) request_resume(r, c);
     if (r != NULL && c->value.failed) request_fail(r, KV_BUSY, "out of memory");
     else if (r != NULL) request_finish(r, &(struct kv_reply){.value = kv_buf_slice(&c->value), .node = r->w->node_id});
     worker_job_end(&c->job);
@@ -67,7 +69,9 @@ static void fail(struct call *c, const struct kv_reply *failure)
     struct request *r = c->request;
     struct kv_reply reply = *failure;
     c->request = NULL;
-    if (r != NULL) request_finish(r, &reply);
+    if (r == NULL) return;
+    request_resume(r, c);
+    request_finish(r, &reply);
 }
 
 static void relayed(struct request *r, const struct kv_reply *reply)
@@ -247,9 +251,7 @@ void script_command_start(struct scripts *s, struct request *r)
     }
     *c = (struct call){.job.discard = discard, .errand.scripts = s, .request = r, .open = 1};
     worker_job_begin(r->w, &c->job);
-    r->state = REQUEST_FANNED;
-    r->children = c;
-    r->abandon = abandon;
+    request_suspend(r, c, abandon);
     r->deadline_ns += 2 * peers_allow_distance(r->w, KV_MS(RELAY_MS));
     run(c, r->body.args, r->body.arg_count);
     release(c);

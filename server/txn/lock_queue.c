@@ -349,14 +349,14 @@ static struct request *detach(struct lock_waiter *w)
 {
     struct request *r = w->request;
     w->request = NULL;
-    r->children = NULL;
-    r->state = REQUEST_NEW;
+    request_resume(r, w);
     return r;
 }
 
-static void abandon(struct request *r)
+static void abandon(struct request *r, void *holder)
 {
-    struct lock_waiter *w = r->children;
+    (void)r;
+    struct lock_waiter *w = holder;
     w->g->locks->has_changed = true;
     (void)detach(w);
 }
@@ -386,9 +386,7 @@ static void enqueue(struct lock_waiter *w)
         free(w);
         return;
     }
-    r->state = REQUEST_FANNED;
-    r->children = w;
-    r->abandon = abandon;
+    request_suspend(r, w, abandon);
     struct lock_waiter **link = place_of(w);
     w->next = *link;
     *link = w;
@@ -400,10 +398,10 @@ static void enqueue(struct lock_waiter *w)
 }
 
 /* Lets a waiter that is in no list go on. False: its request was parked, so later ones must not go on either. */
-static bool admit(struct lock_waiter *w)
+static bool admit(struct lock_waiter *w, struct request *r)
 {
     struct group *g = w->g;
-    struct request *r = detach(w);
+    w->request = NULL;
     enum write_outcome outcome = WRITE_FAILED;
     g->locks->admits_rival = w->access == ACCESS_LOCK && w->has_rival;
     if (r->is_write) outcome = group_propose_write(g, r);
@@ -436,7 +434,7 @@ void locks_queue_write(struct group *g, struct request *r)
     } else if (l->is_serving || must_wait(w)) {
         enqueue(w);
     } else {
-        (void)admit(w);
+        (void)admit(w, r);
     }
 }
 
@@ -485,7 +483,7 @@ static bool admit_all(struct group *g)
         *link = w->next;
         if (*link == NULL) l->waiting_end = link;
         if (w->request == NULL) free(w);
-        else if (!admit(w)) return false;
+        else if (!admit(w, detach(w))) return false;
     }
     return true;
 }

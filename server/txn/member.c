@@ -11,9 +11,9 @@
 #include "server/txn/queue.h"
 #include "server/txn/retention.h"
 
-static void abandon(struct request *r)
+static void abandon(struct request *r, void *holder)
 {
-    struct txn_member *m = r->children;
+    struct txn_member *m = holder;
     if (m->is_away || (m->coordinator != NULL && coordinator_is_committing(m->coordinator))) r->maybe = true;
     (void)txn_member_detach(m);
     if (m->coordinator != NULL) coordinator_member_ended(m->coordinator);
@@ -61,9 +61,7 @@ struct txn_member *txn_member_make(struct request *r, enum kv_key_kind kind, str
     memcpy(sequence.client, r->body.client, sizeof sequence.client);
     command_sub(&sequence, m->sequence_sub);
 
-    r->state = REQUEST_FANNED;
-    r->children = m;
-    r->abandon = abandon;
+    request_suspend(r, m, abandon);
     txn_member_extend_deadline(m, 0);
     return m;
 }
@@ -90,8 +88,7 @@ struct request *txn_member_detach(struct txn_member *m)
 {
     struct request *r = m->request;
     m->request = NULL;
-    r->children = NULL;
-    r->state = REQUEST_NEW;
+    request_resume(r, m);
     txn_queue_answered(m);
     return r;
 }

@@ -19,15 +19,17 @@ static void discard(struct worker_job *job)
     free(container_of(job, struct watch, job));
 }
 
-static void abandon(struct request *r)
+static void abandon(struct request *r, void *holder)
 {
-    ((struct watch *)r->children)->request = NULL;
+    (void)r;
+    ((struct watch *)holder)->request = NULL;
 }
 
 static void reply_with(struct watch *watch, struct kv_reply reply)
 {
     struct request *r = watch->request;
     watch->request = NULL;
+    request_resume(r, watch);
     request_finish(r, &reply);
 }
 
@@ -117,9 +119,7 @@ void txn_watch_start(struct request *r)
     watch->request = r;
     watch->open = 1;
     worker_job_begin(r->w, &watch->job);
-    r->state = REQUEST_FANNED;
-    r->children = watch;
-    r->abandon = abandon;
+    request_suspend(r, watch, abandon);
     for (uint32_t i = 0; i < count && watch->request != NULL; i++) ask(watch, KV_OP_EXISTS, i);
     release(watch);
 }

@@ -46,6 +46,9 @@
     X(LOST_MESSAGES, 4) /* subscribers who missed a relayed message are disconnected */ \
     X(LONG_HOSTS, 4) /* host names over 63 bytes */ \
     X(ELEMENT_LIMIT, 4) /* an element that a backup could not hold is refused */ \
+    X(HOMES, 4) /* a worker finishes any transaction that it is sent, and a leader says what a step waits for */ \
+    X(BRIEF_RESERVATIONS, 4) /* a large command ends its reservation before it waits for locks */ \
+    X(GROUP_WAITS, 4) /* a consumer of a stream waits for the entries of its group, not for every change */ \
     /* end of FEATURES */
 /* clang-format on */
 

@@ -54,7 +54,7 @@ static void save_done(struct disk_request *q, enum kv_err err)
     if (err == KV_OK && b->saved_ms != b->time_ms) save_start(b);
     if (r == NULL || b->is_saving) return;
     b->asker = NULL;
-    r->children = NULL;
+    request_resume(r, b);
     struct kv_reply reply = {.applied = KV_APPLIED_YES, .node = b->w->node_id, .value = kv_str("$2\r\nOK\r\n")};
     if (err == KV_OK) request_finish(r, &reply);
     else request_fail(r, err, "the file " FILE_NAME " cannot be written");
@@ -80,12 +80,11 @@ void last_backup_tick(struct last_backup *b)
     if (b->saved_ms != b->time_ms) save_start(b);
 }
 
-static void abandon(struct request *r)
+static void abandon(struct request *r, void *holder)
 {
-    struct last_backup *b = r->children;
+    struct last_backup *b = holder;
     assert(b->asker == r);
     b->asker = NULL;
-    r->children = NULL;
 }
 
 bool last_backup_record(struct last_backup *b, struct request *r)
@@ -97,9 +96,7 @@ bool last_backup_record(struct last_backup *b, struct request *r)
     if (!request_own(r)) return false;
     b->time_ms = monitor_time_ms(b->w);
     b->asker = r;
-    r->state = REQUEST_FANNED;
-    r->children = b;
-    r->abandon = abandon;
+    request_suspend(r, b, abandon);
     save_start(b);
     return true;
 }

@@ -22,10 +22,10 @@ static void discard(struct worker_job *j)
     free(container_of(j, struct count, job));
 }
 
-static void abandon(struct request *r)
+static void abandon(struct request *r, void *holder)
 {
-    ((struct count *)r->children)->request = NULL;
-    r->children = NULL;
+    (void)r;
+    ((struct count *)holder)->request = NULL;
 }
 
 static void reply_page(const struct count *n)
@@ -50,8 +50,7 @@ static void answer(const struct count *n, enum kv_err err)
 {
     struct request *r = n->request;
     struct group *g = worker_group(n->w, n->group);
-    r->state = REQUEST_NEW;
-    r->children = NULL;
+    request_resume(r, n);
     if (err == KV_OK && !n->io.is_undecided) reply_page(n);
     else if (err == KV_OK && g != NULL && g->life == n->life) read_after_clock(g, r);
     else if (err == KV_OK || err == KV_CORRUPT) request_absent(r); /* another replica answers */
@@ -100,7 +99,5 @@ void count_start(struct group *g, struct request *r, uint32_t stale_ms)
         return;
     }
     worker_job_begin(g->w, &n->job);
-    r->state = REQUEST_FANNED;
-    r->children = n;
-    r->abandon = abandon;
+    request_suspend(r, n, abandon);
 }

@@ -119,8 +119,7 @@ static void answer(const struct scan *s, enum kv_err err)
     struct request *r = s->request;
     struct kv_buf rows = {0};
     size_t live = 0;
-    r->state = REQUEST_NEW;
-    r->children = NULL;
+    request_resume(r, s);
     r->deadline_ns = s->deadline_ns;
     if (err == KV_OK) err = take_rows(s, &rows, &live);
     struct group *g = worker_group(s->w, s->group);
@@ -142,11 +141,11 @@ static void scan_done(struct store_scan *io, enum kv_err err)
     free(s);
 }
 
-static void abandon(struct request *r)
+static void abandon(struct request *r, void *holder)
 {
-    struct scan *s = r->children;
+    (void)r;
+    struct scan *s = holder;
     s->request = NULL;
-    r->children = NULL;
 }
 
 void scan_start(struct group *g, struct request *r, uint32_t stale_ms)
@@ -189,8 +188,6 @@ void scan_start(struct group *g, struct request *r, uint32_t stale_ms)
                                 .deletions_max = server_limits.scan_deletions};
     s->deadline_ns = r->deadline_ns;
     r->deadline_ns = UINT64_MAX; /* the page is bounded; it always answers */
-    r->state = REQUEST_FANNED;
-    r->children = s;
-    r->abandon = abandon;
+    request_suspend(r, s, abandon);
     store_scan(w->store, &s->io);
 }

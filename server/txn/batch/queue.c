@@ -112,8 +112,7 @@ struct request *member_end(struct member *m)
     kv_buf_free(&m->answer);
     free(m);
     if (r == NULL) return NULL;
-    r->children = NULL;
-    r->state = REQUEST_NEW;
+    request_resume(r, m);
     return r;
 }
 
@@ -130,11 +129,10 @@ void member_return(struct member *m, enum batch_verdict verdict)
     kv_buf_free(&bytes);
 }
 
-static void abandon(struct request *r)
+static void abandon(struct request *r, void *holder)
 {
-    struct member *m = r->children;
+    struct member *m = holder;
     r->maybe |= m->is_running && m->has_effects;
-    r->children = NULL;
     m->request = NULL;
     if (!m->is_running) (void)member_end(m);
 }
@@ -299,9 +297,7 @@ void batch_enqueue(struct group *g, struct request *r)
     m->request = r;
     m->commit_index = g->apply_to;
     m->arrived_ns = q->used_ns = worker_event_now_ns(g->w);
-    r->state = REQUEST_FANNED;
-    r->children = m;
-    r->abandon = abandon;
+    request_suspend(r, m, abandon);
     kv_list_append(&q->waiting, &m->link);
     if (member_read(m, g, &r->body) != KV_OK) { /* a coordinator says why */
         member_return(m, BATCH_GIVEN_UP);

@@ -98,14 +98,13 @@ static struct request *detach(struct submission *s)
 {
     struct request *r = s->request;
     s->request = NULL;
-    r->children = NULL;
-    r->state = REQUEST_NEW;
+    request_resume(r, s);
     return r;
 }
 
-static void abandon(struct request *r)
+static void abandon(struct request *r, void *holder)
 {
-    struct submission *s = r->children;
+    struct submission *s = holder;
     if ((s->stage == SENT || s->stage == ANSWERED) && !s->plan.is_read_only) r->maybe = true;
     (void)detach(s);
     make_due(s->lane);
@@ -453,9 +452,7 @@ bool batch_submit(struct request *r, struct txn_plan *plan)
     s->deadline_ns = r->deadline_ns;
     kv_list_append(&l->submissions, &s->link);
     l->last_id = r->owner_id;
-    r->state = REQUEST_FANNED;
-    r->children = s;
-    r->abandon = abandon;
+    request_suspend(r, s, abandon);
     set_deadline(s, true);
     make_due(l);
     return true;
