@@ -11,5 +11,9 @@ void feed_tick(struct worker *w, uint64_t now_ns);
 
 enum route_choice feed_route(struct request *r, const struct kv_key_rule *rule, struct partition **out);
 enum route_choice feed_route_key_wait(struct request *r, const struct kv_key_rule *rule, struct partition **out);
+struct command;
+struct store_op;
+/* With the effects of each entry. */
+void feed_wake_key_waits(struct group *g, const struct command *c, const struct store_op *ops, uint32_t count);
 void feed_poll_start(struct request *r); /* KVWATCH */
 #endif

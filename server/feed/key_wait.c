@@ -2,11 +2,13 @@
 #include "client/wire/resp.h"
 #include "server/feed/feed.h"
 #include "server/feed/wakeups.h"
+#include "server/group/execute.h"
 
-/* KEYWAIT key epoch index [turn [PASS]]: the leader replies once the key has another version, or after a second. The
- * reply carries the version and, as an integer, the type. It is only a hint to try a command again, so it needs no
- * lease. From feature level 3, nodes whose clients compete for the same elements name the same turn (wakeups.h). With
- * PASS, a node that was woken and has no such client left hands its turn on.
+/* KEYWAIT key epoch index [turn [PASS | GROUP name]]: the leader replies once the key has another version, or after a
+ * second. The reply carries the version and, as an integer, the type. It is only a hint to try a command again, so it
+ * needs no lease. From feature level 3, nodes whose clients compete for the same elements name the same turn
+ * (wakeups.h). With PASS, a node that was woken and has no such client left hands its turn on. With GROUP (level 4),
+ * a stream counts as unchanged while that group has no entry to read, whatever its other groups do.
  *
  * The poll of another node waits only while half of limit.queue is free, here and in a worker that hands it on.
  * Else it is answered at once, and retry_after_ms tells its sender to wait in its place. */
@@ -19,6 +21,13 @@ static struct value peek(struct group *g, struct kv_slice key)
     if (store_get(g->w->store, STORE_DATA, key, kv_slice(NULL, 0), &row) == KV_OK && row.size >= VALUE_HEADER_BYTES)
         value_peek(row, &v);
     return v.expire_ms == 0 || v.expire_ms > g->clock_ms ? v : (struct value){0};
+}
+
+static bool is_group_idle(struct group *g, struct kv_slice key, struct kv_slice name)
+{
+    const struct command c = {.op = KV_OP_KVBACKLOG, .args = (struct kv_slice[]){key, name}, .arg_count = 2};
+    struct exec *x = execute_prepare(g, c.op, g->clock_ms, NULL);
+    return execute_run(g, &c, x) == KV_OK && kv_slice_eq(kv_buf_slice(x->reply), kv_str(":0\r\n"));
 }
 
 enum route_choice feed_route_key_wait(struct request *r, const struct kv_key_rule *rule, struct partition **out)
@@ -39,7 +48,9 @@ enum route_choice feed_route_key_wait(struct request *r, const struct kv_key_rul
 
     struct value v = peek(g, kv_key_slice(&key));
     uint64_t topic = wakeups_topic_of_key(kv_key_slice(&key));
-    if (r->body.arg_count > 4) {
+    if (r->body.arg_count == 6 && index != 0 && v.type == VALUE_STREAM && is_group_idle(g, args[0], args[5]))
+        v = (struct value){.type = VALUE_STREAM, .version_epoch = (uint32_t)epoch, .version_index = index};
+    if (r->body.arg_count == 5) {
         wakeups_pass(r->w, topic, (uint32_t)turn);
     } else if (v.version_epoch == epoch && v.version_index == index && wakeups_may_wait(r)) {
         wakeups_wait(g, r, topic, (uint32_t)turn, WAIT_MS);
@@ -53,4 +64,19 @@ enum route_choice feed_route_key_wait(struct request *r, const struct kv_key_rul
     request_finish(r, &reply);
     kv_buf_free(&type);
     return ROUTE_TAKEN;
+}
+
+/* Each change of a stream would wake the consumers of all its groups, whose reads are changes again. But most commands
+ * of streams give nobody an entry. A read by a group only makes way for that group's consumers at another node. */
+void feed_wake_key_waits(struct group *g, const struct command *c, const struct store_op *ops, uint32_t count)
+{
+    bool may_offer = kv_op_group(c->op) != KV_CMD_GROUP_STREAM || kv_op_has(c->op, KV_CMD_ADDS);
+    uint32_t turn = 0;
+    if (!may_offer && kv_op_has(c->op, KV_CMD_POPS)) turn = wakeups_turn(VALUE_STREAM, c->args[1]); /* GROUP name */
+    for (uint32_t i = 0; i < count && wakeups_have_keys(g->w); i++) {
+        if (ops[i].row.class != STORE_DATA || ops[i].kind == STORE_DELETE_RANGE) continue;
+        uint64_t topic = wakeups_topic_of_key(ops[i].row.key);
+        if (may_offer || ops[i].kind != STORE_PUT) wakeups_wake(g->w, topic);
+        else if (turn != 0) wakeups_pass(g->w, topic, turn);
+    }
 }

@@ -11,6 +11,7 @@ enum { LOOK_MS = 20, GRACE_MS = 30, ANSWER_MS = 200 /* before the request's dead
 struct topic {
     uint64_t name;
     struct kv_list waiters;
+    uint32_t passed_count; /* of those that are passed over */
 };
 
 struct waiter {
@@ -45,6 +46,7 @@ static void leave_topic(struct wakeups *all, struct waiter *waiter)
     struct topic *topic = waiter->topic;
     kv_list_remove(&waiter->in_topic);
     waiter->topic = NULL;
+    if (topic != NULL) topic->passed_count -= waiter->is_passed_over;
     if (topic == NULL || !kv_list_is_empty(&topic->waiters)) return;
     all->key_topics -= is_of_key(topic->name);
     free(kv_map_remove(&all->topics, topic->name));
@@ -77,7 +79,7 @@ static struct topic *topic_make(struct worker *w, uint64_t name)
         free(topic);
         return NULL;
     }
-    topic->name = name;
+    *topic = (struct topic){.name = name};
     kv_list_init(&topic->waiters);
     w->wakeups->key_topics += is_of_key(name);
     return topic;
@@ -133,6 +135,7 @@ static void wake(struct worker *w, struct waiter *waiter)
 static void pass_over(struct worker *w, struct waiter *waiter)
 {
     uint64_t until_ns = worker_event_now_ns(w) + KV_MS(GRACE_MS);
+    waiter->topic->passed_count += !waiter->is_passed_over;
     waiter->is_passed_over = true;
     if (until_ns < waiter->until_ns) waiter->until_ns = until_ns;
 }
@@ -159,7 +162,7 @@ void wakeups_wake(struct worker *w, uint64_t topic)
 void wakeups_pass(struct worker *w, uint64_t topic, uint32_t turn)
 {
     struct topic *t = w->wakeups == NULL ? NULL : kv_map_get(&w->wakeups->topics, topic);
-    if (t == NULL) return;
+    if (t == NULL || t->passed_count == 0) return;
     kv_list_each(at, &t->waiters)
     {
         struct waiter *waiter = container_of(at, struct waiter, in_topic);
@@ -169,11 +172,9 @@ void wakeups_pass(struct worker *w, uint64_t topic, uint32_t turn)
     }
 }
 
-void wakeups_observe(struct worker *w, const struct store_op *ops, uint32_t count)
+bool wakeups_have_keys(const struct worker *w)
 {
-    for (uint32_t i = 0; i < count && w->wakeups->key_topics > 0; i++)
-        if (ops[i].row.class == STORE_DATA && ops[i].kind != STORE_DELETE_RANGE)
-            wakeups_wake(w, wakeups_topic_of_key(ops[i].row.key));
+    return w->wakeups != NULL && w->wakeups->key_topics > 0;
 }
 
 void wakeups_run(struct worker *w)

@@ -5,6 +5,7 @@
 #include "client/base/text.h"
 #include "client/wire/resp.h"
 #include "server/core/feature.h"
+#include "server/feed/wakeups.h"
 #include "server/gateway/blocking_impl.h"
 
 /* A key has one long poll while clients wait for it. The poll returns whenever the key's version is not the known one,
@@ -28,10 +29,10 @@ static bool blocking_make(struct worker *w)
     return true;
 }
 
-/* Names the clients that compete for the same elements, on all nodes. 0: they take nothing. */
+/* 0: the clients take nothing. */
 static uint32_t turn_of(struct blocked_want want)
 {
-    return want.consumes ? (uint32_t)kv_hash64(want.group, want.type) | 1 : 0;
+    return want.consumes ? wakeups_turn(want.type, want.group) : 0;
 }
 
 static bool is_key(const struct blocked_key *k, uint32_t keyspace, struct kv_slice name, struct blocked_want want)
@@ -143,12 +144,16 @@ static bool has_room(const struct worker *w)
 static void key_poll(struct blocked_key *k, bool passes)
 {
     char epoch[21], index[21], turn[21];
-    struct kv_slice args[] = {k->name, kv_slice(epoch, kv_format_i64(k->version.epoch, epoch)),
+    struct kv_slice args[] = {k->name,
+                              kv_slice(epoch, kv_format_i64(k->version.epoch, epoch)),
                               kv_slice(index, kv_format_i64((int64_t)k->version.index, index)),
-                              kv_slice(turn, kv_format_i64(turn_of(k->want), turn)), kv_str("PASS")};
+                              kv_slice(turn, kv_format_i64(turn_of(k->want), turn)),
+                              kv_str(passes ? "PASS" : "GROUP"),
+                              k->want.group};
     bool has_turns = k->want.consumes && feature_has(k->w, FEATURE_UNLOGGED_POLLS);
     if (passes && !has_turns) return;
-    struct request *r = blocked_key_request(k, KV_OP_KEYWAIT, args, passes ? 5 : has_turns ? 4 : 3);
+    bool has_group = k->want.consumes && k->want.type == VALUE_STREAM && feature_has(k->w, FEATURE_GROUP_WAITS);
+    struct request *r = blocked_key_request(k, KV_OP_KEYWAIT, args, passes ? 5 : has_group ? 6 : has_turns ? 4 : 3);
     if (r == NULL) {
         key_rest(k, KV_MS(BLOCKING_REST_MS));
         return;

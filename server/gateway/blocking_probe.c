@@ -5,6 +5,7 @@
 
 #include "client/wire/resp.h"
 #include "server/cluster/keyspaces.h"
+#include "server/core/feature.h"
 #include "server/gateway/blocking_command.h"
 #include "server/gateway/blocking_impl.h"
 #include "server/gateway/empty_poll.h"
@@ -66,7 +67,8 @@ static void answer_all(struct blocked_key *k, enum answer answer, enum kv_err er
     k->after[0] = '\0';
 }
 
-/* The reply of XINFO GROUPS is an array of flat maps. False: the group is not in it. */
+/* Below feature level 4, XINFO GROUPS and XRANGE stand in for KVBACKLOG. The reply of the first is an array of flat
+ * maps. False: the group is not in it. */
 static bool take_progress(struct blocked_key *k, struct kv_slice reply)
 {
     struct resp_value label, value;
@@ -88,7 +90,6 @@ static void read_done(struct request *read, const struct kv_reply *reply)
     struct blocked_key *k = read->owner;
     struct kv_slice value = reply->value;
     struct resp_value count;
-    bool is_stream = k->want.type == VALUE_STREAM;
     k->is_reading = false;
     k->w->blocking->reads--;
     blocked_key_touch(k);
@@ -96,11 +97,12 @@ static void read_done(struct request *read, const struct kv_reply *reply)
         answer_all(k, ANSWER_FAILED, reply->err);
     } else if (reply->err != KV_OK || resp_next(&value, SIZE_MAX, &count) != KV_OK || count.type == RESP_ERROR) {
         answer_all(k, ANSWER_REFUSED, KV_OK);
-    } else if (is_stream && k->after[0] == '\0') {
+    } else if (count.type != RESP_INTEGER && k->after[0] == '\0') {
         k->read_version = reply->version;
         if (!take_progress(k, reply->value)) answer_all(k, ANSWER_REFUSED, KV_OK);
     } else {
-        int64_t elements = is_stream && count.number > 0 ? k->lag : count.number;
+        int64_t elements = count.type != RESP_INTEGER && count.number > 0 ? k->lag : count.number;
+        if (count.type == RESP_INTEGER) k->read_version = reply->version;
         k->spare = elements == 0 ? 0 : (elements < UINT32_MAX ? elements : UINT32_MAX) - k->claimed;
         answer_all(k, elements > 0 ? ANSWER_FOUND : ANSWER_EMPTY, KV_OK);
     }
@@ -128,10 +130,12 @@ void probes_read(struct blocked_key *k)
         if (kv_list_is_empty(&k->asks_read)) return;
         count_claims(k);
     }
-    struct kv_slice groups[] = {kv_str("GROUPS"), k->name};
+    struct kv_slice backlog[] = {k->name, k->want.group}, groups[] = {kv_str("GROUPS"), k->name};
     struct kv_slice range[] = {k->name, kv_str(k->after), kv_str("+"), kv_str("COUNT"), kv_str("1")};
     struct request *read;
     if (goes_on) read = blocked_key_request(k, KV_OP_XRANGE, range, 5);
+    else if (k->want.type == VALUE_STREAM && feature_has(k->w, FEATURE_GROUP_WAITS))
+        read = blocked_key_request(k, KV_OP_KVBACKLOG, backlog, 2);
     else if (k->want.type == VALUE_STREAM) read = blocked_key_request(k, KV_OP_XINFO, groups, 2);
     else read = blocked_key_request(k, k->want.type == VALUE_LIST ? KV_OP_LLEN : KV_OP_ZCARD, &k->name, 1);
     if (read == NULL) {

@@ -2,6 +2,7 @@
 
 #include "server/control/merge.h"
 #include "server/expiry/expiry.h"
+#include "server/feed/feed.h"
 #include "server/feed/feed_log.h"
 #include "server/feed/wakeups.h"
 #include "server/pubsub/changes.h"
@@ -100,7 +101,7 @@ static void observe(const struct applying *a)
     struct group *g = a->g;
     const struct exec *x = a->x;
     for (uint32_t i = 0; a->changes_catalog && i < x->born_count; i++) birth_apply(g, &x->born[i]);
-    if (g->w->wakeups != NULL) wakeups_observe(g->w, x->ops, x->op_count);
+    if (g->w->wakeups != NULL) feed_wake_key_waits(g, a->command, x->ops, x->op_count);
     if (g->w->changes_wanted != 0) changes_observe(a);
     locks_observe(g, x->ops, x->op_count);
 }

@@ -258,8 +258,10 @@
 
 /* Waiting for keys. */
 #define KV_TABLE_WAIT(X) \
-    /* nodes only: key, epoch, index [turn [PASS]] (server/feed/key_wait.c) */ \
-    X(KEYWAIT, 211, R, 3, 5, 1, 1, 1, none, NONE, 2, READ, OWN, NONE)
+    /* nodes only: key, epoch, index [turn [PASS | GROUP name]] (server/feed/key_wait.c) */ \
+    X(KEYWAIT, 211, R, 3, 6, 1, 1, 1, none, NONE, 2, READ, OWN, NONE) \
+    /* nodes only: key, group; 0 if it has been given every entry of the stream, else an estimate of the others */ \
+    X(KVBACKLOG, 215, R, 2, 2, 1, 1, 1, kvbacklog, NONE, 4, ADMIN, KEYS, ELEMENTS, NODES)
 
 #define KV_TABLE_NATIVE(X) \
     KV_TABLE_DATA(X) KV_TABLE_KEYSPACES(X) KV_TABLE_NODES(X) KV_TABLE_JOBS(X) KV_TABLE_LOG(X) KV_TABLE_ADMIN(X) \

@@ -324,3 +324,24 @@ void exec_xinfo(struct exec *x, const struct kv_slice *a, uint32_t n)
                                               {.name = NULL}};
     dispatch(x, "xinfo", "XINFO", table, a, n);
 }
+
+void exec_kvbacklog(struct exec *x, const struct kv_slice *a, uint32_t n)
+{
+    (void)n;
+    struct collection c;
+    struct stream_group g;
+    struct element_cursor cursor;
+    if (!open_existing(x, a[0], &c)) return;
+    if (!stream_group_get(&c, a[1], &g)) {
+        stream_group_refuse_missing(x, a[0], a[1]);
+        return;
+    }
+    struct stream_range rest = {g.last_id, STREAM_ID_MAX};
+    int64_t lag = 0;
+    if (stream_id_cmp(g.last_id, c.head.last_id) < 0 && stream_id_next(&rest.start)) {
+        stream_cursor_open(&cursor, &c, rest, false, 1);
+        bool has_entry = stream_next(&cursor, &(struct stream_entry){0});
+        if (has_entry && (!stream_group_lag(&g, &lag) || lag < 1)) lag = 1; /* it may be unknown, or wrong */
+    }
+    resp_put_integer(x->reply, lag);
+}

@@ -110,9 +110,8 @@ struct request *member_end(struct member *m)
     txn_plan_free(&m->plan);
     kv_buf_free(&m->locked_key);
     kv_buf_free(&m->answer);
+    if (r != NULL) request_resume(r, m);
     free(m);
-    if (r == NULL) return NULL;
-    request_resume(r, m);
     return r;
 }
 

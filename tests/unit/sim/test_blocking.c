@@ -356,6 +356,41 @@ START_TEST(a_narrowed_pop_that_loses_its_element_tries_the_other_keys)
 END_TEST
 
 /* The first waiter is on another node than the second. It closes, or its node stands still. */
+/* The groups acknowledge one after the other, so each change meets all the others waiting. */
+START_TEST(an_entry_costs_each_waiting_group_a_few_reads)
+{
+    enum { GROUPS = 60 };
+    char text[160];
+    begin(3, 1);
+    for (uint32_t i = 0; i < GROUPS; i++) {
+        (void)snprintf(text, sizeof text, "XGROUP CREATE a g%u $ MKSTREAM", i);
+        ask(1, text);
+        (void)snprintf(text, sizeof text, "XREADGROUP GROUP g%u c BLOCK 0 STREAMS a >\n", i);
+        say(dial(1 + i % 3), text);
+    }
+    run_us(100000);
+    uint64_t before = reads();
+    ask(1, "XADD a 1-1 job one");
+    RUN_UNTIL(clients_with("one") == GROUPS)
+    for (uint32_t i = 0; i < GROUPS; i++, run_us(5000)) {
+        (void)snprintf(text, sizeof text, "XACK a g%u 1-1\nXREADGROUP GROUP g%u c BLOCK 0 STREAMS a >\n", i, i);
+        say(&clients[i], text);
+    }
+    run_us(3000000);
+    ck_assert_uint_le(reads() - before, 4 * GROUPS);
+    ask(1, "XGROUP SETID a g7 0");
+    run_us(10000);
+    ck_assert(clients_with("one") == 1 && has(&clients[7], "one"));
+    ask(1, "XGROUP DESTROY a g8");
+    run_us(10000);
+    ck_assert(clients_with("NOGROUP") == 1 && has(&clients[8], "NOGROUP"));
+    ask(1, "DEL a");
+    run_us(10000);
+    ck_assert_uint_eq(clients_with("\n-"), GROUPS - 1);
+    end();
+}
+END_TEST
+
 START_TEST(a_turn_is_passed_on)
 {
     begin(3, 1);
@@ -495,6 +530,7 @@ int main(void)
                         FAULTS * sizeof stories / sizeof stories[0]);
     tcase_add_loop_test(t, no_wakeup_is_lost, 0, FAULTS + 1);
     tcase_add_test(t, a_narrowed_pop_that_loses_its_element_tries_the_other_keys);
+    tcase_add_test(t, an_entry_costs_each_waiting_group_a_few_reads);
     tcase_add_loop_test(t, a_turn_is_passed_on, 0, 2);
     tcase_add_loop_test(t, waiters_with_an_unavailable_key_starve_nobody, 0, 3);
     tcase_add_loop_test(t, unblock_never_misses, 0, 4);
