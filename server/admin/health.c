@@ -7,6 +7,7 @@
 #include "server/cluster/upgrade.h"
 #include "server/group/state.h"
 #include "server/net/siblings.h"
+#include "server/quorum/quorum.h"
 #include "server/request/request.h"
 
 enum stall health_disk_stall(const struct worker *w)
@@ -45,7 +46,8 @@ uint32_t health_replicas_behind(const struct worker *w)
     const struct partition *p;
     uint32_t count = w->replicas->behind;
     for (uint32_t k = 1; k < siblings_count(w); k++) count += siblings_state(w, k)->behind;
-    for (uint32_t i = 0; (p = map_at(w, i)) != NULL; i++) count += lacks_voter(w, p);
+    for (uint32_t i = 0; (p = map_at(w, i)) != NULL; i++)
+        count += lacks_voter(w, p) || quorum_is_catching_up(w, map_descriptor(p));
     return count;
 }
 

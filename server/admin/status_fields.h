@@ -82,7 +82,7 @@
     X(uint32_t, conf_epoch, kv_json_u64, g->descriptor.conf_epoch) \
     X(bool, lease, kv_json_bool, raft->lease_held) \
     X(bool, quiet, kv_json_bool, raft->quiet) \
-    X(bool, behind, kv_json_bool, catch_up_is_behind(&g->catch_up)) \
+    X(bool, behind, kv_json_bool, catch_up_is_behind(&g->catch_up) || quorum_lacks_rows(g->w, &g->descriptor)) \
     X(double, reads, put_rate, g->load.rates[LOAD_READ]) \
     X(double, writes, put_rate, g->load.rates[LOAD_WRITE]) \
     X(uint64_t, bytes, put_or_null, load_is_sized(g) ? load_bytes(g) : STATUS_UNKNOWN) \

@@ -20,6 +20,7 @@ struct ap_peer { /* another node, as of its last AP_STATUS */
     uint64_t round, saved_round, digest, hints;
     uint64_t clock_ms;     /* 0: it has not told */
     uint64_t saved_ns;     /* when saved_round last changed */
+    uint64_t drained_ns;   /* when `hints` last fell */
     uint64_t described_ns; /* when it last had the same layout, or was sent ours */
 };
 
@@ -46,6 +47,8 @@ struct ap {
     struct ap_gossip gossip;
     bool is_loaded; /* the stored layout has been read: the node serves */
     bool has_lost;  /* its log was damaged, and not all shards are filled again */
+    bool has_caught_up; /* since `apart_ns` (sync.c) */
+    uint64_t apart_ns;  /* when it was loaded, or last reached less than half of the nodes */
     uint64_t followed_ns;
     uint64_t actor_first, actor_next, stamp, id_next;
     uint64_t write_stamp;     /* of the last write */
@@ -112,6 +115,7 @@ bool ap_sync_is_complete(const struct ap *ap, const struct ap_shard *s); /* its 
 void ap_sync_receive(struct ap *ap, struct ap_shard *s, uint32_t node, const struct ap_message *m);
 void ap_sync_served(struct ap *ap, struct ap_shard *s, uint32_t member, uint64_t wish); /* a pass has reached it */
 void ap_sync_tick(struct ap *ap, struct ap_shard *s, uint64_t now_ns);
+void ap_sync_follow_return(struct ap *ap, uint64_t now_ns);
 uint32_t ap_sync_reachable(const struct ap *ap, const struct ap_shard *s, uint32_t members);
 
 /* ---- repair.c: anti-entropy, hint handoff and the purge ---- */

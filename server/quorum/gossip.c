@@ -289,6 +289,7 @@ void ap_gossip_receive(struct ap *ap, uint32_t node, const struct ap_message *m)
     p->round = fields[ROUND];
     p->saved_round = fields[SAVED_ROUND];
     p->digest = fields[DIGEST];
+    if (fields[HINTS] < p->hints) p->drained_ns = env_now_ns(ap->w->env);
     p->hints = fields[HINTS];
     p->clock_ms = m->number;
     if (fields[UNSETTLED_ROUND] > g->unsettled_round) g->unsettled_round = fields[UNSETTLED_ROUND];

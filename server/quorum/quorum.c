@@ -181,6 +181,7 @@ static void load(struct ap *ap)
     ap->id_next = (worker_random(ap->w) >> 1) + 1; /* no reply to an earlier process is taken for one to this */
     ap_layout_load(ap);
     ap->is_loaded = true;
+    ap->apart_ns = env_now_ns(ap->w->env);
     for (struct ap_shard *s; (s = ap_layout_next(&ap->layout, &cursor)) != NULL;) ap_sync_begin(ap, s, false, true);
 }
 
@@ -191,6 +192,7 @@ void quorum_tick(struct worker *w, uint64_t now_ns)
     if (now_ns - ap->followed_ns >= KV_MS(FOLLOW_MS)) {
         ap->followed_ns = now_ns;
         ap_layout_follow_map(ap);
+        ap_sync_follow_return(ap, now_ns);
     }
     ap_table_tick(&ap->table, ap->layout.count > 0);
     if (!ap->is_loaded && ap->table.state == AP_TABLE_READY) load(ap);

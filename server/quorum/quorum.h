@@ -29,6 +29,10 @@ void quorum_repair_start(struct request *r); /* KVREPAIR */
 bool quorum_is_copied(struct worker *w, const struct descriptor *d, uint32_t node);
 /* A learner could not be filled in place of an owner that is away, until that is back or counts as dead. */
 bool quorum_awaits_owner(const struct worker *w, const struct descriptor *d);
+/* This node owns the partition, and may lack writes that a node in reach is about to send. False in a CP keyspace. */
+bool quorum_lacks_rows(const struct worker *w, const struct descriptor *d);
+/* Likewise, but only after its own start, isolation or loss of data. When another node returns, all compare rows. */
+bool quorum_is_catching_up(const struct worker *w, const struct descriptor *d);
 uint64_t quorum_hints_on(const struct worker *w, uint32_t node); /* as it last said */
 
 struct quorum_stats {

@@ -1,4 +1,6 @@
 #include "server/cluster/keyspaces.h"
+#include "server/cluster/nodes.h"
+#include "server/cluster/owners.h"
 #include "server/net/peer.h"
 #include "server/quorum/ap.h"
 
@@ -10,7 +12,11 @@
  *
  * A member is *filled* once enough owners are done. A learner is promoted only then, and an owner whose directory lost
  * data counts for no strict read until then. */
-enum { REPEAT_MS = 250 };
+enum {
+    REPEAT_MS = 250,
+    RETURN_MS = 1000, /* for the other links and the shard map of a node that returns */
+    HANDOFF_MS = 3000 /* hints that have not become fewer for so long wait for another node */
+};
 
 uint32_t ap_sync_reachable(const struct ap *ap, const struct ap_shard *s, uint32_t members)
 {
@@ -173,4 +179,60 @@ bool quorum_is_copied(struct worker *w, const struct descriptor *d, uint32_t nod
     int member = s == NULL || s->epoch != ap_epoch(d) ? -1 : ap_shard_member(s, node);
     if (member < 0) return false;
     return (s->ready >> member & 1) != 0 || (!s->members[member].is_learner && !ap_reaches(w->ap, node));
+}
+
+/* ---- whether this node has caught up ---- */
+
+/* A peer does not say whom its hints are for, so only a node that returns takes them for its own. */
+static bool may_hand_off(const struct ap *ap, const struct ap_peer *p)
+{
+    uint64_t since_ns = p->drained_ns > ap->apart_ns ? p->drained_ns : ap->apart_ns;
+    return !ap->has_caught_up && p->hints > 0 && env_now_ns(ap->w->env) - since_ns < KV_MS(HANDOFF_MS);
+}
+
+/* Nodes that are away, or whose disks complete nothing, are not waited for: they must not fail the others. */
+static bool lacks_rows(const struct ap *ap, const struct ap_shard *s)
+{
+    if (s->self < 0 || !s->members[s->self].is_current || MUTANT(behind_counts_as_whole)) return false;
+    for (const struct ap_peer *p = ap->gossip.peers; p < ap->gossip.peers + ap->gossip.peer_count; p++) {
+        int member = ap_shard_member(s, p->node);
+        bool is_needed = member >= 0 && (s->needs >> member & 1) != 0;
+        bool is_unheard = p->digest == 0; /* it may be about to say that writes were missed */
+        if ((is_needed || is_unheard || may_hand_off(ap, p)) && owners_takes_copy(ap->w, p->node)) return true;
+    }
+    return !ap_sync_is_complete(ap, s);
+}
+
+void ap_sync_follow_return(struct ap *ap, uint64_t now_ns)
+{
+    const struct nodes_entry *n;
+    uint32_t nodes = 0, reached = 0, cursor = 0;
+    for (uint32_t i = 0; (n = nodes_at(ap->w, i)) != NULL; i++) {
+        nodes += n->state != KV_NODE_REMOVED;
+        reached += n->state != KV_NODE_REMOVED && owners_is_linked(ap->w, n->id);
+    }
+    if (!ap->is_loaded || 2 * reached < nodes) {
+        ap->has_caught_up = false;
+        ap->apart_ns = now_ns;
+    }
+    if (ap->has_caught_up || now_ns < ap->apart_ns + KV_MS(RETURN_MS)) return;
+    for (const struct ap_shard *s; (s = ap_layout_next(&ap->layout, &cursor)) != NULL;)
+        if (lacks_rows(ap, s)) return;
+    ap->has_caught_up = true;
+}
+
+static const struct ap_shard *shard_of(const struct worker *w, const struct descriptor *d) /* NULL: none */
+{
+    return w->ap == NULL ? NULL : ap_layout_find(&w->ap->layout, kv_key_slice(&d->from), NULL);
+}
+
+bool quorum_lacks_rows(const struct worker *w, const struct descriptor *d)
+{
+    const struct ap_shard *s = shard_of(w, d);
+    return s != NULL && (w->ap->is_loaded ? lacks_rows(w->ap, s) : s->self >= 0);
+}
+
+bool quorum_is_catching_up(const struct worker *w, const struct descriptor *d)
+{
+    return quorum_lacks_rows(w, d) && (!w->ap->has_caught_up || !ap_sync_is_complete(w->ap, shard_of(w, d)));
 }
