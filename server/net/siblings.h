@@ -68,6 +68,7 @@ struct sibling_state {
     uint32_t store_format, feature_level;
     uint32_t clock_lead_s;       /* expiry/clock_reset.h */
     uint32_t stall, rolled_back, behind; /* as in group/state.h */
+    uint64_t refused, evicted;           /* routing.refused; budget.transactions_refused */
     struct store_stats stats;
     struct key_census census;
     uint64_t reads[KV_LEVEL_ANY + 1], read_rounds, served[2]; /* served: by load_kind */

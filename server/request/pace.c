@@ -29,6 +29,7 @@ bool pace_admit(struct request *r)
     if (w->config->service_rate == 0 || r->is_admitted || !is_users(r)) return true;
     uint64_t wait_ns = service_ns(w) * p->admitted;
     if (worker_event_now_ns(w) + wait_ns > r->deadline_ns) {
+        w->routing->refused++;
         request_fail(r, KV_BUSY, "limit.service_rate: its turn would come after its deadline");
         return false;
     }

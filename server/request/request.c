@@ -17,7 +17,10 @@ enum { UNWOKEN_MS = 500 };  /* one that waits for request_wake() looks for itsel
 
 struct request *request_make(struct worker *w)
 {
-    if (w->routing->open.count >= w->config->queue_max) return NULL;
+    if (w->routing->open.count >= w->config->queue_max) {
+        w->routing->refused++;
+        return NULL;
+    }
     struct request *r = kv_slab_take(&w->routing->requests);
     if (r == NULL) return NULL;
     *r = (struct request){.w = w};

@@ -29,6 +29,7 @@ struct routing {
     uint8_t client_id[KV_CLIENT_BYTES]; /* of this process, for the writes it forwards */
     uint64_t sequence;                  /* of those writes */
     struct backpressure backpressure;
+    uint64_t refused; /* requests, at limit.queue or limit.service_rate */
     struct pace pace; /* limit.service_rate */
     struct scan_cursors *cursors;     /* SCAN handles (fan_walk.c) */
     struct led_slots *led_slots;      /* led_slots.h */

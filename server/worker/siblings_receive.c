@@ -7,6 +7,7 @@
 #include "server/net/lines.h"
 #include "server/net/siblings_frame.h"
 #include "server/request/request.h"
+#include "server/request/state.h"
 #include "server/reshape/founding.h"
 #include "server/worker/loop.h"
 
@@ -209,6 +210,8 @@ static void say_up(struct worker *w)
     now.sends = transfer_sends(w);
     now.stall = w->replicas->stall.state;
     now.behind = w->replicas->behind;
+    now.refused = w->routing->refused;
+    now.evicted = w->budget.transactions_refused;
     now.rolled_back = w->replicas->rolled_back;
     now.clock_lead_s = w->expiry->reset.lead_s;
     now.store_format = store_format(w->store);

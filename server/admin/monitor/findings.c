@@ -103,11 +103,12 @@ static void check_service(const struct examination *e)
                        " )'",
                        s->config->resp_port, s->config->native_port, s->config->http_port);
     }
-    bool is_queued = s->open_requests >= s->config->queue_max;
-    if (is_queued || monitor_has_evicted(e->w)) {
+    bool has_refused = monitor_has_refused(e->w);
+    if (has_refused || monitor_has_evicted(e->w)) {
         struct finding f = finding_of(FINDING_OVERLOADED, "node", s->node);
-        finding_append(f.text, "node %u %s", s->node,
-                       is_queued ? "refuses requests at limit.queue" : "evicts clients at limit.client_memory");
+        finding_append(f.text, "node %u %s%s", s->node,
+                       has_refused ? "refuses requests at limit.queue" : "evicts clients at limit.client_memory",
+                       has_refused && s->config->service_rate != 0 ? " or limit.service_rate" : "");
         finding_report(e, &f, "Lower the load, or raise the limit and restart the node. See which keys are busy",
                        "kvctl hot");
     }

@@ -7,8 +7,10 @@
 #include "server/admin/monitor/state.h"
 #include "server/admin/to_worker.h"
 #include "server/net/peer_impl.h"
+#include "server/net/siblings.h"
+#include "server/request/state.h"
 
-enum { LOOK_MS = 1000, EVICTED_MS = 5000 };
+enum { LOOK_MS = 1000, LATELY_MS = 5000 };
 
 static uint32_t version_number(const char *text)
 {
@@ -53,15 +55,38 @@ uint64_t monitor_ms_since(const struct worker *w, uint64_t since_ns)
     return since_ns == 0 ? 0 : (env_now_ns(w->env) - since_ns) / KV_MS(1);
 }
 
+static uint64_t refusals_of(const struct worker *w)
+{
+    uint64_t count = w->routing->refused;
+    for (uint32_t k = 1; k < siblings_count(w); k++) count += siblings_state(w, k)->refused;
+    return count;
+}
+
 static uint64_t evictions_of(const struct worker *w)
 {
-    return w->budget.connections_closed + w->budget.transactions_refused;
+    uint64_t count = w->budget.connections_closed + w->budget.transactions_refused;
+    for (uint32_t k = 1; k < siblings_count(w); k++) count += siblings_state(w, k)->evicted;
+    return count;
+}
+
+static void counter_look(struct monitor_counter *c, uint64_t count, uint64_t now_ns)
+{
+    if (count != c->count) *c = (struct monitor_counter){.count = count, .risen_ns = now_ns};
+}
+
+static bool counter_has_risen(const struct worker *w, struct monitor_counter c, uint64_t count)
+{
+    return count != c.count || (c.risen_ns != 0 && monitor_ms_since(w, c.risen_ns) < LATELY_MS);
+}
+
+bool monitor_has_refused(const struct worker *w)
+{
+    return counter_has_risen(w, w->monitor->refused, refusals_of(w));
 }
 
 bool monitor_has_evicted(const struct worker *w)
 {
-    const struct monitor *m = w->monitor;
-    return evictions_of(w) != m->evictions || (m->evicted_ns != 0 && monitor_ms_since(w, m->evicted_ns) < EVICTED_MS);
+    return counter_has_risen(w, w->monitor->evicted, evictions_of(w));
 }
 
 uint64_t monitor_backup_ms(const struct worker *w)
@@ -95,8 +120,8 @@ void monitor_tick(struct worker *w, uint64_t now_ns)
     m->look_ns = now_ns + KV_MS(LOOK_MS);
     last_backup_tick(&m->backup);
     set_aside_tick(&m->set_aside);
-    if (evictions_of(w) != m->evictions) m->evicted_ns = now_ns;
-    m->evictions = evictions_of(w);
+    counter_look(&m->refused, refusals_of(w), now_ns);
+    counter_look(&m->evicted, evictions_of(w), now_ns);
 
     struct node_status s;
     status_collect(w, (struct status_groups){0}, &s);

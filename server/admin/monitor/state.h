@@ -11,7 +11,9 @@ struct monitor {      /* worker.monitor */
     /* Since when every look has found hints here, a partition without a leader, or a replica here that is behind;
      * 0: the last one did not. */
     uint64_t hints_ns, leaderless_ns, behind_ns;
-    uint64_t evictions, evicted_ns; /* at limit.client_memory, as of the last look; when a look last found more */
+    struct monitor_counter {
+        uint64_t count, risen_ns; /* as of the last look; when a look last found more */
+    } refused, evicted;
     struct set_aside set_aside;
     struct history history;
     struct events events;
@@ -20,5 +22,7 @@ struct monitor {      /* worker.monitor */
 
 uint64_t monitor_time_ms(const struct worker *w); /* the time that the node believes (core/clock.h) */
 uint64_t monitor_ms_since(const struct worker *w, uint64_t since_ns); /* 0 if that is 0 */
-bool monitor_has_evicted(const struct worker *w); /* clients or transactions, in the last few seconds */
+/* On any worker, in the last few seconds: */
+bool monitor_has_refused(const struct worker *w); /* requests, at limit.queue or limit.service_rate */
+bool monitor_has_evicted(const struct worker *w); /* clients or transactions, at limit.client_memory */
 #endif
