@@ -58,18 +58,26 @@ struct verdict owners_verdict(const struct worker *w, const struct descriptor *d
     return verdict_of(&r, verdict_copies(keyspaces_find(w, d->keyspace)));
 }
 
-uint32_t owners_stranded_on(const struct worker *w, uint32_t node)
+bool owners_is_stranded(const struct worker *w, const struct descriptor *d, uint32_t node)
 {
     enum { ONE_OWNER = 1 };
+    if (owners_is_linked(w, node) || !keyspaces_is_ap(w, d->keyspace)) return false;
+    struct roster r = owners_roster(w, d);
+    struct verdict v = verdict_of(&r, ONE_OWNER);
+    for (uint32_t k = 0; !v.has_quorum && v.serves && k < r.count; k++)
+        if (r.at[k].node == node) return true;
+    return false;
+}
+
+uint32_t owners_stranded_on(const struct worker *w, uint32_t node)
+{
     const struct partition *p;
     uint32_t count = 0;
-    if (!feature_has(w, FEATURE_AP_DEAD_OWNERS) || owners_is_linked(w, node)) return 0;
+    if (!feature_has(w, FEATURE_AP_DEAD_OWNERS)) return 0;
     for (uint32_t i = 0; (p = map_at(w, i)) != NULL; i++) {
         const struct descriptor *d = map_descriptor(p);
-        if (!keyspaces_is_ap(w, d->keyspace)) continue;
-        struct roster r = owners_roster(w, d);
-        struct verdict v = verdict_of(&r, ONE_OWNER);
-        for (uint32_t k = 0; !v.has_quorum && v.serves && k < r.count; k++) count += r.at[k].node == node;
+        for (uint32_t k = 0; k < d->replica_count; k++)
+            count += d->replicas[k].node == node && owners_is_stranded(w, d, node);
     }
     return count;
 }

@@ -15,7 +15,9 @@ bool owners_has_one_seat(const struct worker *w, const struct descriptor *d, uin
 bool owners_has_other_directory(const struct worker *w, const struct descriptor_replica *r);
 /* The node is connected, and its disk takes rows. */
 bool owners_takes_copy(const struct worker *w, uint32_t node);
-/* The replicas on a disconnected node that cannot be moved, and that a forced removal may give up: they belong to AP
- * partitions without a majority, of which another owner is connected. server/quorum/recovery.c restores those. */
+/* That node is disconnected, and its replica cannot be moved: the partition is AP and has no majority, but another
+ * owner is connected. */
+bool owners_is_stranded(const struct worker *w, const struct descriptor *d, uint32_t node);
+/* Those of its replicas, if the feature level lets a forced removal give them up (server/quorum/recovery.c). */
 uint32_t owners_stranded_on(const struct worker *w, uint32_t node);
 #endif

@@ -22,6 +22,15 @@ bool findings_is_alive(const struct examination *e, uint32_t node)
 
 /* ---- advice ---- */
 
+/* Of a replica on that node that blocks its removal, and so the upgrade that could give it up; NULL: none. */
+static const struct kv_keyspace *blocking_keyspace(const struct worker *w, uint32_t node)
+{
+    const struct partition *p;
+    for (uint32_t i = 0; !feature_has(w, FEATURE_AP_DEAD_OWNERS) && (p = map_at(w, i)) != NULL; i++)
+        if (owners_is_stranded(w, map_descriptor(p), node)) return keyspaces_find(w, map_descriptor(p)->keyspace);
+    return NULL;
+}
+
 /* Below FEATURE_NODE_REPLACE a dead node goes in three steps, and the advice names the next. */
 void findings_report_dead(const struct examination *e, struct finding *f, uint32_t node)
 {
@@ -33,7 +42,17 @@ void findings_report_dead(const struct examination *e, struct finding *f, uint32
         return;
     }
     finding_append(f->advice, "Start or reconnect node %u. If its machine or its data is lost, ", node);
-    if (nodes_replicas(e->w, node) == 0) finding_report(e, f, "remove it", "kvctl node remove %u", node);
+    uint32_t replicas = nodes_replicas(e->w, node);
+    const struct kv_keyspace *k = blocking_keyspace(e->w, node);
+    if (replicas == 0) finding_report(e, f, "remove it", "kvctl node remove %u", node);
+    else if (k != NULL)
+        finding_report(e, f,
+                       "start it empty with its old key, and finalize the upgrade. Without that key, export this "
+                       "keyspace, drop it, and import it once the node is removed",
+                       "kvctl keyspace drop %.*s --yes %.*s --force", (int)k->name.size, (const char *)k->name.data,
+                       (int)k->name.size, (const char *)k->name.data);
+    else if (is_draining && replicas == owners_stranded_on(e->w, node))
+        finding_report(e, f, "give up the AP writes that only it has", "kvctl node remove %u --force", node);
     else if (is_draining && jobs_drain_can_end(e->w, node))
         finding_report(e, f, "wait for its drain", "kvctl job list");
     else if (feature_has(e->w, FEATURE_NODE_REPLACE)) finding_report(e, f, "replace it", "kvctl node replace %u", node);
