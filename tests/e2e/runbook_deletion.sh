@@ -1,6 +1,6 @@
 #!/bin/sh
 # Follows "An accidental deletion" of docs/guide/runbook.md for a CP and an AP keyspace: some keys are deleted, then the
-# keyspace is dropped. What was saved comes back, and newer writes elsewhere stay.
+# keyspace is dropped. What was saved comes back, and newer writes elsewhere stay. Then follows "A lost keyspace".
 # test: soak no-sanitizer
 . "$(dirname "$0")/lib_namespace.sh"
 . "$(dirname "$0")/lib.sh"
@@ -11,6 +11,8 @@ runbook_cluster
 runbook_load
 admin user add shop write orders --public-key "$(on admin kvd --make-key shop.key)" >/dev/null || die "a user"
 admin --keyspace orders put newer old >/dev/null && admin --keyspace carts put newer old >/dev/null || die "put"
+admin keyspace create lone --partition hash:3 --replicas 1 >/dev/null &&
+    admin --keyspace lone import -q - <"$T/rows.tsv" >/dev/null || die "a keyspace with one replica"
 runbook_follow 'Take backups'
 admin put untouched new >/dev/null || die "put"
 
@@ -31,4 +33,13 @@ for victim in orders carts; do
 done
 expect "another keyspace" new "$(admin get untouched)"
 expect "the keyspace's user" 'value 1' "$(admin --addr db1:7401 --key shop.key --keyspace orders get order:1)"
+runbook_is_healthy
+
+node_kill db3
+rm -r "$T/db3/kvd-data"
+runbook_doctor_finds majority_lost 'kvctl keyspace drop lone --yes lone --force'
+runbook_follow 'A lost keyspace'
+admin --keyspace lone export - -q | sort | cmp - "$T/rows.tsv" || die "the lost keyspace is not back"
+runbook_run admin 'kvctl node replace 3'
+runbook_run db3 'kvd --join db2:7401 --token TOKEN --advertise db3'
 runbook_is_healthy
