@@ -301,6 +301,10 @@ static enum kv_err end_replica(struct group *g, const struct raft_status *s, uin
     struct descriptor d = g->descriptor;
     if (!is_as_of(&d, as_of, why)) return KV_CONFLICT;
     int learner = on_node(&d, from, true), voter = on_node(&d, from, false);
+    /* The snapshot of a dropped learner could still end the voter beside it, which would count as whole by then. */
+    *why = "its replica on that node is being rebuilt; ask again in a moment";
+    if (learner >= 0 && voter >= 0 && owners_has_one_seat(g->w, &d, from) && owners_takes_copy(g->w, from))
+        return KV_BUSY;
     if (learner >= 0) { /* a move that is taken back */
         drop_learner(g, (uint32_t)learner);
         return KV_OK;
@@ -404,12 +408,17 @@ bool member_rebuild(struct group *g, uint32_t node)
     const struct descriptor *d = &g->descriptor;
     int at = on_node(d, node, false);
     struct raft_status s;
-    if (at < 0 || !group_leads(g) || node == g->w->node_id) return false;
+    if (at < 0 || !group_leads(g)) return false;
+    raft_status(g->raft, env_now_ns(g->w->env), &s);
+    if (node == g->w->node_id) {
+        rest_wake(g);
+        if (may_rebuild(g, &s, (uint32_t)at)) lead_elsewhere(g);
+        return false;
+    }
     bool is_away = !owners_is_linked(g->w, node);
     if (is_away && MUTANT(learner_waits_for_dead_node) && successor(d, (uint32_t)at) < 0)
         return add_learner(g, node, d->replicas[at].id);
     if (is_away || g->reshape->lost[at] || on_node(d, node, true) >= 0) return true;
-    raft_status(g->raft, env_now_ns(g->w->env), &s);
     if (is_busy(g, &s) || successor(d, (uint32_t)at) >= 0 || !may_rebuild(g, &s, (uint32_t)at)) return false;
     rest_wake(g);
     return add_learner(g, node, d->replicas[at].id);

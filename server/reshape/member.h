@@ -6,7 +6,7 @@
 void member_tick(struct group *g, const struct raft_status *s); /* a leader's */
 void member_lost(struct group *g, raft_id replica);
 /* KVREPLACE: rebuilds the voter on that node, if the others can do without it now. True: it gets a new id. On a node
- * that is away nothing changes: it gets one if the node comes back empty. */
+ * that is away nothing changes: it gets one if the node comes back empty. A leader on that node only hands over. */
 bool member_rebuild(struct group *g, uint32_t node);
 void member_rowless(struct group *g, raft_id replica, uint64_t owed); /* it is there, and wants a snapshot */
 void member_refused(struct group *g, raft_id replica);

@@ -7,6 +7,7 @@
 #include "client/base/ops/feature_table.h"
 #include "client/base/text.h"
 #include "client/wire/join_token.h"
+#include "server/admin/survey.h"
 #include "tools/kvctl/cluster/jobs.h"
 #include "tools/kvctl/keyspace/zones.h"
 #include "tools/kvctl/nodes.h"
@@ -168,6 +169,39 @@ struct replacement {
     uint64_t ttl_ms;
 };
 
+/* Whether other nodes lead all partitions of that node, and have caught-up majorities without it. */
+static bool is_dispensable(struct kvctl *k, struct node *nodes, uint32_t count, const struct node *old)
+{
+    struct survey *survey = survey_create();
+    for (uint32_t i = 0; i < count; i++) {
+        json_decref(nodes[i].json);
+        nodes[i].json = NULL;
+    }
+    nodes_ask(k, nodes, count, KV_OP_KVSTATUS, NULL, 0, 0);
+    for (uint32_t i = 0; i < count; i++) survey_add(survey, nodes[i].json);
+    bool is_yes = survey_may_stop(survey, old->id, NULL, 0).is_yes;
+    survey_destroy(survey);
+    json_t *groups = json_object_get(old->json, "groups");
+    for (size_t i = 0; i < json_array_size(groups); i++) {
+        uint64_t leader = nodes_number(json_array_get(groups, i), "leader");
+        is_yes = is_yes && leader != 0 && leader != old->id;
+    }
+    return is_yes;
+}
+
+/* A leader cannot rebuild itself. The wait is shorter than the time after which leadership returns to a node. */
+static void replace_leaders(struct kvctl *k, struct node *nodes, uint32_t count, struct node *old, const char *id)
+{
+    enum { POLL_MS = 50, WAIT_MS = 2000 };
+    struct kv_slice node = kv_str(id);
+    struct env *env = kv_client_env(kv_client_of(k->kv));
+    uint64_t end_ns = env_now_ns(env) + KV_MS(WAIT_MS);
+    do {
+        nodes_ask(k, old, 1, KV_OP_KVREPLACE, &node, 1, 0);
+        usleep(POLL_MS * 1000);
+    } while (old->result.err == KV_OK && !is_dispensable(k, nodes, count, old) && env_now_ns(env) < end_ns);
+}
+
 /* Has the leaders give the node's replicas new ids. An exit code. */
 static int replace_replicas(struct kvctl *k, struct node *nodes, uint32_t count, const char *id, struct replacement *r)
 {
@@ -220,8 +254,8 @@ static int replace_explain(struct kvctl *k, const struct replacement *r, uint32_
     else if (r->unheard > 0) kvctl_say(k, "%u nodes did not answer; next: kvctl status, then again", r->unheard);
     else
         kvctl_say(k,
-                  "the other partitions are led by node %u itself, or cannot do without its vote now; next: kvctl "
-                  "doctor, and again when it finds nothing",
+                  "the other partitions cannot do without the vote of node %u now; next: kvctl doctor, and again when "
+                  "it finds nothing",
                   r->id);
     return EXIT_NO_QUORUM;
 }
@@ -231,7 +265,7 @@ int node_replace_run(struct kvctl *k, const struct args *a, const char *const *w
 {
     (void)count;
     struct replacement r = {0};
-    const struct node *old = NULL;
+    struct node *old = NULL;
     uint32_t node_count;
     int code;
     if (!nodes_id(k, words[0], &r.id)) return EXIT_USAGE;
@@ -256,6 +290,7 @@ int node_replace_run(struct kvctl *k, const struct args *a, const char *const *w
                   r.id);
     else if (r.contact != NULL) code = token_make(k, a, words[0], r.token, &r.ttl_ms);
     else code = kvctl_fail(k, &old->result);
+    if (code == EXIT_OK && r.is_running) replace_leaders(k, nodes, node_count, old, words[0]);
     if (code == EXIT_OK && r.is_running) code = replace_replicas(k, nodes, node_count, words[0], &r);
     if (code == EXIT_OK) code = replace_print(k, &r);
     if (code == EXIT_OK && r.is_running) code = replace_explain(k, &r, node_count);
