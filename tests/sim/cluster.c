@@ -385,7 +385,7 @@ static void asked(struct request *r, const struct kv_reply *reply)
              (int)(reply->detail.size < 60 ? reply->detail.size : 60), reply->detail.size == 0 ? "" : (const char *)reply->detail.data);
 }
 
-static void job_ask(struct node *n, const struct kv_job *j)
+void job_ask(struct node *n, const struct kv_job *j)
 {
     struct kv_buf bytes = {0};
     struct request *r = request_make(n->desks[0].worker);

@@ -80,6 +80,8 @@ bool cluster_join(struct cluster *c, uint32_t node);
 bool cluster_drain(struct cluster *c, uint32_t node, uint64_t drawn);
 /* Asks the node to have one removed that is drained or dead and has nothing, if the others suffice; `drawn` says which. False: there is none. */
 bool cluster_remove(struct cluster *c, uint32_t node, uint64_t drawn);
+/* Whether the checks can do without node `id`, whatever it holds. If so, it counts as being on its way out. */
+bool cluster_let_go(struct cluster *c, uint32_t node, uint32_t id);
 /* A node that is down and wiped becomes a machine with a new key. Its starts join by a token of KSREPLACE. */
 void cluster_replace(struct cluster *c, uint32_t node);
 bool cluster_is_removed(const struct cluster *c, uint32_t node);

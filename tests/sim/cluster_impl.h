@@ -107,6 +107,8 @@ uint64_t cluster_job_open(struct cluster *c, uint32_t node, uint64_t drawn); /* 
 bool cluster_jobs_over(const struct cluster *c, char *why, size_t why_size);
 /* cluster.c: asks the node, as a client of its own would; the answer goes into the trace. */
 void node_ask(struct node *n, enum kv_op op, uint32_t keyspace, const struct kv_slice *args, uint32_t count);
+struct kv_job;
+void job_ask(struct node *n, const struct kv_job *j); /* likewise, JOBOPEN */
 /* cluster_nodes.c: all members have the same list of nodes, and it says which roles they have. */
 bool cluster_nodes_agree(const struct cluster *c, char *why, size_t why_size);
 /* Of cluster_replicas() as many as have a place: a node may be given a role while who drains it does not know of that yet. */

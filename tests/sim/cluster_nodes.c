@@ -185,13 +185,27 @@ static bool can_go(const struct cluster *c, const struct worker *w, const struct
     return c->o.replicas != 0 && !cluster_is_needed(c, node->id, KV_NODE_GATEWAY); /* by what they were started with, before the rows show it */
 }
 
-/* The checks ask node 1 what it knows. That all replicas are gone is what the cluster sees to; but two nodes that still have some, unknown to
+/* The checks ask node 1 what it knows. */
+static bool is_spare(const struct cluster *c, uint32_t node, const struct nodes_entry *chosen)
+{
+    return chosen->id != 1 && chosen->id != node && !is_seed(c, chosen->id) && can_go(c, face_of(c, node), chosen);
+}
+
+bool cluster_let_go(struct cluster *c, uint32_t node, uint32_t id)
+{
+    const struct nodes_entry *chosen = nodes_find(face_of(c, node), id);
+    if (chosen == NULL || !is_spare(c, node, chosen)) return false;
+    node_of(c, id)->is_to_go = true;
+    return true;
+}
+
+/* That all replicas are gone is what the cluster sees to; but two nodes that still have some, unknown to
  * who is asked, could cost a quorum, which is not what is tried here. */
 static bool may_be_removed(const struct cluster *c, uint32_t node, const struct nodes_entry *chosen)
 {
     const struct worker *w = face_of(c, node);
     bool is_idle = chosen->state == KV_NODE_DRAINING || (chosen->state != KV_NODE_REMOVED && !cluster_runs(c, chosen->id));
-    if (!is_idle || chosen->id == 1 || chosen->id == node || is_seed(c, chosen->id) || nodes_replicas(w, chosen->id) > 0 || !can_go(c, w, chosen)) return false;
+    if (!is_idle || nodes_replicas(w, chosen->id) > 0 || !is_spare(c, node, chosen)) return false;
     for (uint32_t group = 0; group < GROUPS_MAX; group++)
         if (has_replica(c, group, chosen->id)) return false;
     return true;

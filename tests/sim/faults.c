@@ -1,5 +1,6 @@
 #include "client/base/hash.h"
 #include "client/base/key.h"
+#include "server/core/feature.h"
 #include "tests/sim/swarm_impl.h"
 #include <assert.h>
 #include <stdio.h>
@@ -348,13 +349,15 @@ static bool role(struct swarm *w, uint32_t node)
 }
 
 /* Once in a run, so that a wiped founder's cluster.nodes still names a key that is valid. A copy of the old machine's
- * disk is nothing that the new one could be restored from. */
+ * disk is nothing that the new one could be restored from. Until an upgrade is finalized no new key is admitted, so the
+ * new machine is given the old one, as kvctl advises. */
 static bool replace(struct swarm *w, uint32_t node)
 {
     if (w->out->faults[SWARM_REPLACE] > 0 || swarm_plan_has(&w->plan, SWARM_RESTORE) || !swarm_may_lose(w, node))
         return false;
+    bool admits_new_key = feature_has(cluster_worker(w->cluster, node), FEATURE_NODE_REPLACE);
     wipe(w, node, swarm_chance(w, 500000) ? SIM_KILL : SIM_POWER);
-    cluster_replace(w->cluster, node);
+    if (admits_new_key) cluster_replace(w->cluster, node);
     return true;
 }
 
@@ -499,6 +502,7 @@ void swarm_faults_heal(struct swarm *w)
     sim_cancel(w->sim, &w->ambush);
     sim_cancel(w->sim, &w->next_season);
     sim_cancel(w->sim, &w->heal_links);
+    swarm_operator_heal(w);
     links_open(w);
     struct sim_net calm = w->plan.net;
     calm.loss_ppm = calm.reset_ppm = 0;

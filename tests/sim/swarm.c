@@ -301,7 +301,7 @@ static bool at_rest(struct swarm *w, bool moves, char *why, size_t why_size)
 static bool come_to_rest(struct swarm *w, bool moves)
 {
     char why[256] = "";
-    bool has_moves = swarm_plan_has(&w->plan, SWARM_DRAIN) || w->out->faults[SWARM_ROLE] > 0;
+    bool has_moves = swarm_plan_has(&w->plan, SWARM_DRAIN) || w->out->faults[SWARM_ROLE] > 0 || w->gives_up_votes;
     int seconds_max = moves && has_moves ? PLACE_SECONDS_MAX : CONVERGE_SECONDS_MAX;
     for (int step = 0; step < 10 * seconds_max && !w->out->failed; step++) {
         sim_run_until(w->sim, sim_now_ns(w->sim) + KV_MS(100));

@@ -45,7 +45,7 @@
     X(REMOVE, "remove", "a drained or dead node is removed from the cluster")                                          \
     X(COORDINATOR, "coordinator", "who leads partition 0 dies, or stands still")                                       \
     X(ROLE, "role", "a node is killed and comes back with a role more or less")                                        \
-    X(OPERATOR, "operator", "replacements and moves with random arguments, repeated and abandoned")                    \
+    X(OPERATOR, "operator", "admin commands with random arguments, repeated and abandoned")                            \
     X(REPLACE, "replace", "a machine dies; one with a new key takes its place")
 enum swarm_fault {
 #define X(name, text, help) SWARM_##name,

@@ -76,6 +76,8 @@ struct swarm {
         enum kv_err err;
     } probes[CLUSTER_NODES_MAX + 1];
     struct sim_event operator_again; /* operator.c */
+    uint32_t slip;                   /* its last command, which it often repeats */
+    uint32_t reshapes;               /* splits and keyspaces that it has asked for */
     struct doctor_check *doctor;
     /* the atlas (atlas.c) */
     bool gives_up_votes; /* the operator has begun to; no disk is lost from then on */
@@ -107,6 +109,7 @@ void swarm_restore_free(struct swarm *w);
 
 /* operator.c */
 bool swarm_operator(struct swarm *w, uint32_t contact); /* false: nothing was asked */
+void swarm_operator_heal(struct swarm *w);
 void swarm_operator_aftermath(struct swarm *w);         /* last of all: it ends the checks between events */
 
 /* swarm_limits.c */

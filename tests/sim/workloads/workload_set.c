@@ -88,9 +88,10 @@ uint32_t workload_set_level(const struct swarm *w)
     static const uint32_t levels[] = {2, 2, 2, 3, 0, 0, 0, 0};
     uint32_t rows = rows_chosen(w);
     bool names_others = w->o.workloads != NULL && (rows & ~rows_named(ap_workloads)) != 0;
-    if (names_others || (rows & rows_named("ap_deadlines")) == 0) return 0;
-    uint32_t level = levels[random_of(w, "level") % (sizeof levels / sizeof levels[0])];
-    return level == 2 && swarm_plan_has(&w->plan, SWARM_REPLACE) ? 3 : level; /* which has `node replace` */
+    uint64_t drawn = random_of(w, "level");
+    bool is_upgraded = swarm_plan_has(&w->plan, SWARM_OPERATOR) && drawn / 8 % 2 == 0; /* the operator finalizes */
+    if (names_others || ((rows & rows_named("ap_deadlines")) == 0 && !is_upgraded)) return 0;
+    return levels[drawn % (sizeof levels / sizeof levels[0])];
 }
 
 struct workload_set *workload_set_start(struct swarm *w)
