@@ -71,3 +71,4 @@ kvctl partition retry "$partition" 1 >/dev/null 2>&1 || die "a second retry fail
 until_ok 20 has '{a}poison2' 1 || die "the retried write is missing"
 expect "the voided write stays without effect" 0 "$(cli exists '{a}poison')"
 expect "no replica is left in quarantine" 0 "$(quarantined length)"
+! doctor_finds kvctl quarantined '' || die "doctor says: $(kvctl doctor)"

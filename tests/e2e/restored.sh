@@ -21,6 +21,8 @@ until_ok 20 is_reported || die "status is silent: $(kvctl status)"
 doctor_finds kvctl rolled_back "systemctl restart" || die "doctor says: $(kvctl doctor)"
 grep -q 'replica-rolled-back.*older copy' "$T/c/node-3/log" || die "the log is silent"
 until_ok 30 is_whole || die "node 3 is not rebuilt: $(kvctl status)"
+cluster kill 3 >/dev/null && cluster start 3 >/dev/null || die "the restart that doctor advises"
+! doctor_finds kvctl rolled_back '' || die "the finding outlasts the restart"
 echo "ok: the restored node is reported and rebuilt"
 
 cluster kill 1 >/dev/null || die "kill 1"

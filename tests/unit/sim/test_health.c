@@ -6,7 +6,7 @@
 #include "tests/unit/sim/ap_cluster.h"
 
 /* What an operator's slips do to a cluster, and what its checks say of it. */
-enum { PARTITIONS = 9, DEAD_AFTER_MS = 10000 };
+enum { PARTITIONS = 9, DEAD_AFTER_MS = 10000, QUEUE_MAX = 32 };
 
 static void tune(void *context, struct config *c)
 {
@@ -129,6 +129,23 @@ START_TEST(replacing_two_running_nodes_keeps_every_quorum)
     await_health();
     settle();
     ck_assert_str_eq(ask(1, "DBSIZE"), ":100\r\n");
+    finish();
+}
+END_TEST
+
+/* Its snapshot would end the old replica even so. */
+START_TEST(a_rebuild_is_not_taken_back)
+{
+    start((struct cluster_options){.nodes = 3});
+    uint32_t id = map_slot(cluster_worker(cluster, 1), kv_slot(kv_str("a")))->id, leader = leader_of("a");
+    uint32_t node = 1 + leader % 3;
+    sim_link_delay(sim, cluster_host(cluster, leader), cluster_host(cluster, node), KV_MS(50));
+    askf(leader, "KVREPLACE %u", node);
+    RUN_UNTIL(descriptor_is_changing(&worker_group(cluster_worker(cluster, leader), id)->descriptor))
+    run_ms(10);
+    const char *reply = askf(leader, "KVMOVE %u %u 0", id, node);
+    ck_assert_msg(strstr(reply, "is being rebuilt") != NULL, "%s", reply);
+    await_health();
     finish();
 }
 END_TEST
@@ -389,12 +406,222 @@ START_TEST(a_lost_keyspace_is_no_reason_to_rebuild_the_cluster)
 }
 END_TEST
 
+/* As a restore creates it. The loop varies the replicas. */
+START_TEST(a_new_keyspace_does_not_depend_on_a_dead_node)
+{
+    struct kv_keyspace k = {.name = kv_str("a"), .kind = KV_KEY_HASH, .partitions = 6, .replicas = (uint32_t)_i};
+    start((struct cluster_options){.nodes = 3});
+    cluster_crash(cluster, 3, SIM_POWER);
+    run_ms(2000);
+    define_keyspace(KV_OP_KSCREATE, &k);
+    write_rows("k", 30);
+    finish();
+}
+END_TEST
+
+/* The loop varies whether node 3 was down or cut off. Node 1 holds hints for it. */
+START_TEST(an_ap_owner_that_lacks_rows_passes_no_check)
+{
+    enum { ROWS = 200 };
+    struct kv_keyspace k = {
+        .name = kv_str("a"), .kind = KV_KEY_HASH, .partitions = 1, .replicas = 2, .mode = KV_MODE_AP};
+    start((struct cluster_options){.nodes = 3});
+    define_keyspace(KV_OP_KSCREATE, &k);
+    cluster_coordinate(cluster, false);
+    place_on(1u << 2 | 1u << 3);
+    await_health();
+    if (_i == 0) cluster_crash(cluster, 3, SIM_KILL);
+    else cut_off(1u << 3);
+    run_ms(2000);
+    write_rows("k", ROWS);
+    for (uint32_t node = 1; node <= 2; node++)
+        sim_link_rate(sim, cluster_host(cluster, node), cluster_host(cluster, 3), 128 << 10);
+    if (_i == 0) ck_assert(cluster_start(cluster, 3));
+    else cut_off(0);
+    RUN_UNTIL(health_replicas_behind(cluster_worker(cluster, 3)) > 0)
+    uint32_t looks = 0;
+    for (; ap_at(3)->stats.repaired < ROWS; looks++) {
+        bool is_ready = ap_reaches(ap_at(3), 2) && health_replicas_behind(cluster_worker(cluster, 3)) == 0;
+        bool passes = is_ready || may_stop(2) || advice(NULL)[0] == '\0';
+        ck_assert(!passes || ap_at(3)->stats.repaired >= ROWS);
+        ck_assert_uint_eq(health_replicas_behind(cluster_worker(cluster, 2)), 0);
+        ck_assert_uint_lt(looks, 600);
+        run_ms(100);
+    }
+    ck_assert_uint_gt(looks, 10);
+    await_health();
+    RUN_UNTIL(may_stop(2))
+    finish();
+}
+END_TEST
+
+/* Runs doctor's command, if it is one that gets rid of node 3. False: nothing is found. */
+static bool follow_advice(void)
+{
+    static const char *const requests[][2] = {{"kvctl node drain 3", "KSNODE 3 draining JOB"},
+                                              {"kvctl node remove 3", "KSNODE 3 removed"},
+                                              {"kvctl node remove 3 --force", "KSNODE 3 removed FORCE"},
+                                              {"kvctl keyspace drop a --yes a --force", "KSDROP a FORCE"},
+                                              {"kvctl upgrade finalize", "KVFINALIZE"}};
+    const char *command = advice("node_unreachable")[0] != '\0' ? advice("node_unreachable") : advice(NULL);
+    if (strcmp(command, "kvctl node add") == 0) (void)cluster_join(cluster, 1);
+    for (size_t i = 0; i < sizeof requests / sizeof requests[0]; i++)
+        if (strcmp(command, requests[i][0]) == 0) ask(1, requests[i][1]);
+    return command[0] != '\0';
+}
+
+/* The loop varies the replicas of an AP keyspace and the feature level. Two of them have no majority without one. */
+START_TEST(doctor_leads_out_of_a_death_before_and_after_finalize)
+{
+    bool is_early = _i < 2;
+    struct kv_keyspace k = {
+        .name = kv_str("a"), .kind = KV_KEY_HASH, .partitions = 3, .replicas = 2 + (_i == 1), .mode = KV_MODE_AP};
+    start((struct cluster_options){.nodes = 4, .late = 1, .replicas = 3, .tune = is_early ? tune_level_2 : NULL});
+    define_keyspace(KV_OP_KSCREATE, &k);
+    fill(1, 30);
+    uint32_t id = defaults.keyspace;
+    defaults.keyspace = KV_KEYSPACE_DEFAULT;
+    cluster_crash(cluster, 3, SIM_POWER);
+    run_ms(2000);
+    (void)replace(3);
+    askf(1, "KSREPLACE %032d 1000 3", 0);
+    ck_assert((last.err == KV_OK) == !is_early);
+    if (!is_early) {
+        ck_assert(cluster_join(cluster, 1));
+        ask(1, "KSNODE 3 draining");
+    }
+    for (uint32_t i = 0; follow_advice(); i++) {
+        ck_assert_msg(i < 120, "%s", advice(NULL));
+        run_ms(500);
+        (void)cluster_reap(cluster);
+    }
+    defaults.keyspace = id;
+    if (_i > 0) ck_assert_str_eq(ask(1, "DBSIZE"), ":30\r\n");
+    finish();
+}
+END_TEST
+
+START_TEST(a_running_node_hands_over_before_it_is_rebuilt)
+{
+    start((struct cluster_options){.nodes = 3, .workers = 1 + (uint32_t)_i});
+    ask(2, "KVREPLACE 2");
+    run_ms(200);
+    ck_assert_uint_eq(replace(2), PARTITIONS);
+    await_health();
+    finish();
+}
+END_TEST
+
+/* ---- a node that refuses work ---- */
+
+static void tune_queue(void *context, struct config *c)
+{
+    (void)context;
+    c->queue_max = c->requests_max = QUEUE_MAX;
+}
+
+static void tune_service_rate(void *context, struct config *c)
+{
+    (void)context;
+    c->service_rate = 2;
+}
+
+static void fill_queue(struct worker *w, struct answer answers[QUEUE_MAX])
+{
+    struct request *held[QUEUE_MAX + 1];
+    uint32_t count = 0;
+    while ((held[count] = request_make(w)) != NULL) ck_assert_uint_le(++count, QUEUE_MAX);
+    while (count-- > 0) {
+        held[count]->done = keep_answer;
+        held[count]->owner = &answers[count];
+        request_fail(held[count], KV_BUSY, NULL);
+    }
+}
+
+/* The loop varies the limit and the worker. A node at limit.queue cannot be asked, so it must remember. */
+START_TEST(overload_is_found_until_the_load_has_fallen)
+{
+    struct answer answers[QUEUE_MAX] = {0};
+    start((struct cluster_options){.nodes = 3, .workers = 2, .tune = _i < 2 ? tune_queue : tune_service_rate});
+    await_health();
+    if (_i < 2) fill_queue(node_of(cluster, 2)->desks[_i].worker, answers);
+    struct kv_slice args[] = {kv_str("k"), kv_str("v")};
+    for (uint32_t i = 0; _i == 2 && i < QUEUE_MAX; i++) send_args(leader_of("k"), KV_OP_SET, args, 2, &answers[i]);
+    run_ms(2000);
+    ck_assert_str_eq(advice("overloaded"), "kvctl hot");
+    await_health();
+    for (uint32_t i = 0; i < QUEUE_MAX; i++) kv_buf_free(&answers[i].text);
+    finish();
+}
+END_TEST
+
+/* Its peers hear nothing from it, so it cannot hand over at once. */
+START_TEST(a_stopping_node_is_found_until_it_has_started_again)
+{
+    start((struct cluster_options){.nodes = 3});
+    cut_off(1u << 1);
+    cluster_stop(cluster, 1);
+    ck_assert_str_eq(advice("node_stopping"), "systemctl start kvd");
+    cut_off(0);
+    RUN_UNTIL((cluster_reap(cluster), !cluster_up(cluster, 1)))
+    ck_assert(cluster_start(cluster, 1));
+    await_health();
+    finish();
+}
+END_TEST
+
+/* The loop varies whether another node can take the replicas. */
+START_TEST(the_advice_for_a_hung_disk_mends_it)
+{
+    start((struct cluster_options){.nodes = 3 + (uint32_t)_i, .replicas = 3});
+    disk_sim_hang(cluster_disk(cluster, 3), true, true);
+    for (uint32_t i = 0; health_disk_stall(cluster_worker(cluster, 3)) == STALL_NONE; i++) {
+        ck_assert_uint_lt(i, 300);
+        askf(1, "SET k%u v", i);
+        run_ms(100);
+    }
+    ck_assert_str_eq(advice("disk_stalled"), _i == 0 ? "kvctl node replace 3" : "kvctl node drain 3");
+    if (_i == 1) {
+        ask(1, "KSNODE 3 draining JOB");
+        RUN_UNTIL(held_by(3) == 0)
+    }
+    cluster_crash(cluster, 3, SIM_POWER);
+    run_ms(2000);
+    if (_i == 0) {
+        cluster_wipe(cluster, 3);
+        cluster_replace(cluster, 3);
+        RUN_UNTIL((cluster_reap(cluster), (void)(cluster_runs(cluster, 3) || cluster_start(cluster, 3)),
+                   cluster_up(cluster, 3)))
+    }
+    for (uint32_t i = 0; follow_advice(); i++) {
+        ck_assert_msg(i < 120, "%s", advice(NULL));
+        run_ms(500);
+    }
+    finish();
+}
+END_TEST
+
+START_TEST(a_partition_without_a_place_gets_one_from_a_new_node)
+{
+    start((struct cluster_options){.nodes = 4, .late = 1, .replicas = 3, .tune = tune});
+    ask(1, "KSNODE 3 cordoned");
+    RUN_UNTIL((ask(1, "KVMOVE 1 3 0"), last.err == KV_OK))
+    run_ms(2000);
+    ck_assert_str_eq(advice("under_replicated"), "kvctl node add");
+    ck_assert(cluster_join(cluster, 1));
+    RUN_UNTIL((cluster_reap(cluster), cluster_up(cluster, 4)))
+    await_health();
+    finish();
+}
+END_TEST
+
 int main(void)
 {
     Suite *s = suite_create("health");
     TCase *tc = tcase_create("health");
     tcase_set_timeout(tc, 120);
     tcase_add_loop_test(tc, replacing_two_running_nodes_keeps_every_quorum, 0, 4);
+    tcase_add_test(tc, a_rebuild_is_not_taken_back);
     tcase_add_test(tc, a_mistyped_id_does_not_block_the_real_replacement);
     tcase_add_loop_test(tc, an_unused_replacement_does_not_stop_healing, 0, 2);
     tcase_add_test(tc, moves_to_a_dead_node_do_not_stop_healing);
@@ -405,6 +632,14 @@ int main(void)
     tcase_add_loop_test(tc, a_node_that_has_not_caught_up_passes_no_check, 0, 4);
     tcase_add_loop_test(tc, an_ap_partition_of_two_heals_after_a_lost_disk, 0, 3);
     tcase_add_loop_test(tc, a_lost_keyspace_is_no_reason_to_rebuild_the_cluster, 0, 2);
+    tcase_add_loop_test(tc, a_new_keyspace_does_not_depend_on_a_dead_node, 1, 4);
+    tcase_add_loop_test(tc, an_ap_owner_that_lacks_rows_passes_no_check, 0, 2);
+    tcase_add_loop_test(tc, doctor_leads_out_of_a_death_before_and_after_finalize, 0, 3);
+    tcase_add_loop_test(tc, a_running_node_hands_over_before_it_is_rebuilt, 0, 2);
+    tcase_add_loop_test(tc, overload_is_found_until_the_load_has_fallen, 0, 3);
+    tcase_add_test(tc, a_stopping_node_is_found_until_it_has_started_again);
+    tcase_add_loop_test(tc, the_advice_for_a_hung_disk_mends_it, 0, 2);
+    tcase_add_test(tc, a_partition_without_a_place_gets_one_from_a_new_node);
     suite_add_tcase(s, tc);
     return unit_finish(s);
 }
