@@ -162,11 +162,8 @@ static void name_mpop(const struct change *c)
 
 static void name_xadd(const struct change *c)
 {
-    bool trims = false;
-    for (uint32_t i = 0; i < c->x->op_count; i++)
-        trims = trims || (c->x->ops[i].row.class == STORE_ELEMENTS && c->x->ops[i].kind != STORE_PUT);
     emit(c, 't', "xadd");
-    if (trims && !has_mark(c->x, c->encoded, EVENT_MARK_DEAD)) emit(c, 't', "xtrim");
+    if (has_mark(c->x, c->encoded, EVENT_MARK_TRIMMED)) emit(c, 't', "xtrim");
 }
 
 static void lower_append(char name[NAME_BYTES], struct kv_slice text)

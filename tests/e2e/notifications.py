@@ -97,6 +97,7 @@ ZADD z 1 a 2 b 3 c 4 d 5 e 6 f 7 g 8 h 9 i 10 j 11 k; ZADD z 1 a; ZADD z XX INCR
 ZREM z a; ZRANGESTORE y z 0 1; ZUNIONSTORE y 1 z; ZINTERSTORE y 1 z; ZDIFFSTORE y 2 z z; ZREMRANGEBYRANK z 0 0
 ZREMRANGEBYSCORE z 3 3; ZPOPMIN z; ZPOPMAX z; BZPOPMIN z 1; BZPOPMAX z 1; ZMPOP 1 z MIN; BZMPOP 1 1 z MAX COUNT 1
 ZREMRANGEBYLEX z - +; XADD x 1 f v; XADD x 2 f v; XADD x MAXLEN 2 3 f v; XADD x MAXLEN 9 4 f v; XDEL x 2; XDEL x 2
+XADD watched MINID 3 1 f v
 XTRIM x MAXLEN 1; XTRIM x MAXLEN 1; XSETID x 9; XGROUP CREATE x g 0; XGROUP CREATECONSUMER x g c
 XGROUP CREATECONSUMER x g c; XREADGROUP GROUP g d STREAMS x >; XCLAIM x g e 0 4; XACK x g 4; XGROUP SETID x g 0
 XGROUP DELCONSUMER x g c; XGROUP DESTROY x g; XGROUP CREATE w g 0 MKSTREAM
@@ -107,13 +108,13 @@ EVAL "redis.call('set', 'p', 1) redis.call('lpush', KEYS[1], 1) redis.call('del'
 
 
 def run_writes(writer_node, listener_node, in_multi):
-    writer = Client(writer_node, "FLUSHALL", f"CONFIG SET {SETTING} KAn")
+    writer = Client(writer_node, "FLUSHALL", f"CONFIG SET {SETTING} KAn", "WATCH watched", "UNWATCH")
     listener = Client(listener_node).listen("PSUBSCRIBE", "__keyspace@0__:*")
     for line in WRITES.strip().split("\n"):
         commands = [shlex.split(text) for text in line.split(";")]
         for words in [["MULTI"], *commands, ["EXEC"]] if in_multi else commands:
             writer(*words)
-    keys = {*"abcdefghijlmopqrstuwxyz", "bits", "to", "none", LONG, LONG + "2"}
+    keys = {*"abcdefghijlmopqrstuwxyz", "bits", "to", "none", "watched", LONG, LONG + "2"}
     for key in keys:  # the events of a key are in order, so this pair is its last
         writer("SET", key, 1)
         writer("SETRANGE", key, 0, 2)

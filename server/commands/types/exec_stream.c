@@ -1,5 +1,6 @@
 #include "server/commands/collection/collection_args.h"
 #include "server/commands/collection/stream.h"
+#include "server/commands/events.h"
 
 /* Streams: adding, trimming, deleting and listing entries. */
 
@@ -165,7 +166,7 @@ void exec_xadd(struct exec *x, const struct kv_slice *a, uint32_t n)
     }
     if (!choose_id(&c, &o, &id)) return;
     stream_append(&c, id, a + o.first_field, n - o.first_field);
-    trim(&c, &o, &id);
+    if (trim(&c, &o, &id) > 0) events_mark(x, &c.entry.key, EVENT_MARK_TRIMMED);
     stream_id_reply(x, id);
     collection_save(&c);
 }
