@@ -19,7 +19,8 @@ cleanup() {
     done
     # shellcheck disable=SC2086 # a list
     [ -z "$started" ] || wait $started 2>/dev/null
-    [ -e "$T/c/cluster.json" ] && BUILD=$B tools/cluster down --dir "$T/c" >/dev/null 2>&1
+    # shellcheck disable=SC2046 # the longer runs stop the nodes cleanly, which lets a sanitizer look for leaks
+    [ -e "$T/c/cluster.json" ] && BUILD=$B tools/cluster $(sized 'kill all' down) --dir "$T/c" >/dev/null 2>&1
     [ $status -eq 0 ] || { for l in "$T"/*.log "$T"/c/node-*/log; do [ -e "$l" ] && { echo "== $l"; tail -n 15 "$l"; }; done; }
     [ -z "$why" ] || echo "FAILED: $why" # again, behind the logs, where it is looked for
     [ -z "$port_lock" ] || rm -f "$port_lock"
@@ -83,17 +84,22 @@ rot_byte() { # FILE OFFSET: ones, or zeros where ones stand
     [ "$(od -An -tu1 -j "$2" -N 1 "$1" | tr -d ' ')" != 255 ] || rotten='\0000'
     printf %b "$rotten" | dd of="$1" bs=1 seek="$2" conv=notrunc 2>/dev/null || die "no rot in $1"
 }
-# Waits until a command succeeds, at most SECONDS: a limit for what hangs, not a measure. It asks often for the first second, then
+# Waits until a command succeeds, at most SECONDS: a limit for what hangs, not a measure. It asks often at first, then
 # less so: to ask takes more of a processor than what is waited for, and other tests run meanwhile.
 until_ok() { # SECONDS COMMAND...
-    end=$(($(date +%s%3N) + $1 * 1000)) often=$(($(date +%s%3N) + 1000))
+    read_uptime
+    end=$((uptime_ms + $1 * 1000)) often=$((uptime_ms + 500)) seldom=$((uptime_ms + 3000))
     shift
     while ! "$@" >/dev/null 2>&1; do
-        asked=$(date +%s%3N)
-        [ "$asked" -lt "$end" ] || return 1
+        read_uptime
+        [ $uptime_ms -lt "$end" ] || return 1
         # there is no event across processes to wait for
-        if [ "$asked" -lt "$often" ]; then sleep 0.05; else sleep 0.2; fi
+        sleep "0.$((uptime_ms < often ? 1 : uptime_ms < seldom ? 2 : 4))"
     done
+}
+read_uptime() { # sets uptime_ms
+    read -r uptime_ms _ </proc/uptime
+    uptime_ms=${uptime_ms%.*}${uptime_ms#*.}0
 }
 # Has the process ended, though perhaps nobody has asked yet how?
 ended() { # PID
