@@ -116,10 +116,14 @@ $(BUILD)/kvsim: $(call obj,tests/sim/main.c) $(call libs,sim)
 unit_dirs = client/base client/env client/wire client raft storage server tools/check tools sim
 unit_src := $(sort $(shell find tests/unit -name 'test_*.c'))
 unit_bin  = $(patsubst tests/unit/%.c,$(BUILD)/unit/%,$(unit_src))
+# Debug information takes half of their build time, so they have it only with OPT=-O0 or a sanitizer.
+unit_is_lean = $(if $(SANITIZE)$(filter -O0,$(OPT)),,yes)
+$(BUILD)/obj/tests/unit/%.o: CFLAGS += $(if $(unit_is_lean),-O1 -g0)
+unit_ldflags = $(call pkg_libs,check) $(if $(unit_is_lean),-Xlinker --strip-debug)
 define unit_rule
 $$(BUILD)/unit/$(1)/%: $$(BUILD)/obj/tests/unit/$(1)/%.o $$(call libs,$(notdir $(1)))
 	@mkdir -p $$(@D)
-	$$(link) $$(call pkg_libs,check)
+	$$(link) $$(unit_ldflags)
 endef
 $(foreach d,$(unit_dirs),$(eval $(call unit_rule,$(d))))
 
@@ -144,7 +148,7 @@ deps-dev: ## and those for the static checks, the fuzzers and the bench
 	@sh tools/deps dev
 
 run: deps ## build, start three nodes, load the package catalogue, kill the leader, look
-	@echo "building (the first time takes about a minute)"
+	@echo "building (the first time takes a few minutes)"
 	@$(MAKE) --no-print-directory -s -j$(JOBS) all
 	@sh tools/demo
 

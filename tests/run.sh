@@ -19,7 +19,7 @@ tags:
   timed         also runs in `make bench`, where its bounds on rates and latencies apply
   alone         no other test runs beside it
   long          starts first, so that it does not finish last
-  two-workers   runs a second time with KVD_WORKERS=2, except in `make test`
+  two-workers   runs a second time with KVD_WORKERS=2, except in `make test`; of several releases, with the last
   no-sanitizer  is left out when SANITIZED is set
   seconds=N     its time limit, instead of TEST_SECONDS (300)
 environment: BUILD (build), JOBS, E2E_JOBS, TEST_SEED (1), E2E_SKIP (names to leave out)
@@ -112,7 +112,7 @@ enqueue() { # NAME FILE TAGS [RELEASE]
     if has "$3" long; then queue+=.long; fi
     if has "$3" alone || [ "$mode" = bench ]; then queue=alone; fi
     echo "$1 $out $limit $command" >>"$work/$queue"
-    if has "$3" two-workers && [ "$mode" != quick ]; then
+    if has "$3" two-workers && [ "$mode" != quick ] && [[ -z ${4:-} || $RELEASES == *"$4" ]]; then
         echo "$1,workers=2 $out.2 $limit env KVD_WORKERS=2 $command" >>"$work/$queue"
     fi
 }

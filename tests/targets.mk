@@ -29,8 +29,8 @@ layers: ## fail if a file reaches above its layer
 # The slack covers shadow memory, red zones and the quarantine. Sanitized nodes are busy, so one test runs per core.
 asan_test = SANITIZED=1 RSS_SLACK_MB=300 E2E_JOBS=$(JOBS) ASAN_OPTIONS=quarantine_size_mb=32 \
             $(submake) BUILD=$(BUILD)/asan SANITIZE=address,undefined OPT='-O1 -g1' test
-sanitize-quick: ## the quick unit tests and fixed simulator seeds under ASan and UBSan
-	+@$(asan_test) T='unit sim'
+sanitize-quick: ## a few simulator seeds, and the unit tests of what they do not reach, under ASan and UBSan
+	+@$(asan_test) T='sim/seeds unit/client unit/server unit/storage/checkpoint'
 sanitize: ## unit tests, end-to-end tests and 40 seeds under ASan and UBSan
 	+@$(asan_test) MODE=soak
 	@seed=$$(($${TEST_SEED:-1} % 1000000)) && $(BUILD)/asan/kvsim --seconds 30 --seeds $$seed..$$((seed + 39)) --jobs $(JOBS)
