@@ -5,7 +5,7 @@
 # test: quick timed no-sanitizer long
 . "$(dirname "$0")/lib.sh"
 command -v redis-cli >/dev/null || { echo "skipped: redis-cli is not installed"; exit 0; }
-fake=$(find /usr/lib /usr/local/lib -name libfaketimeMT.so.1 2>/dev/null | head -n 1)
+fake=$(find /usr/lib /usr/local/lib -maxdepth 3 -name libfaketimeMT.so.1 2>/dev/null | head -n 1)
 [ -n "$fake" ] || { echo "skipped: libfaketime is not installed"; exit 0; }
 mkdir "$T/bin"
 cat >"$T/bin/kvd" <<TEXT

@@ -6,7 +6,7 @@
 . "$(dirname "$0")/lib_namespace.sh"
 . "$(dirname "$0")/lib.sh"
 . tests/e2e/lib_runbook.sh
-fake=$(find /usr/lib /usr/local/lib -name libfaketimeMT.so.1 2>/dev/null | head -n 1)
+fake=$(find /usr/lib /usr/local/lib -maxdepth 3 -name libfaketimeMT.so.1 2>/dev/null | head -n 1)
 [ -n "$fake" ] || { echo "skipped: libfaketime is not installed"; exit 0; }
 runbook_may_fail() { [ "$2 $3" = 'kvctl doctor 4' ]; }
 runbook_install
