@@ -9,7 +9,7 @@
  *
  * Until then the key has a *pending head*: a placeholder of the type set, whatever the collection's is.
  * (1) It is expired from the start, so no reader sees the elements, and any write of the key deletes them. The reaper
- *     does so STORE_PLACEHOLDER_MS after the last of them arrived.
+ *     does so once the restore of the keyspace has been silent for STORE_PLACEHOLDER_MS (expiry/expiry.h).
  * (2) It counts the elements. The head is refused if some were deleted meanwhile, or came before the feature level. */
 
 struct pending {  /* a collection that this command has met */

@@ -5,14 +5,18 @@
 #include "server/core/feature.h"
 #include "server/group/group_impl.h"
 #include "server/group/rest.h"
+#include "server/net/peer.h"
 #include "server/request/request.h"
 #include "server/txn/locks.h"
+#include "storage/format/backup_record.h"
 
 enum {
     ENTRY_KEYS_MAX = 256,
     WAIT_MS_MAX = 1000,
     GRACE_MS = 250, /* a lock or a counter that is written again right after it expires needs no entry */
+    RESTORE_NOTICE_MS = 60 * 1000,
 };
+static const uint8_t no_elements[] = {BACKUP_ELEMENTS}; /* restoring this record only renews a pending head */
 
 static int key_cmp(const void *a, const void *b)
 {
@@ -38,27 +42,87 @@ struct kv_slice expiry_user_key(struct group *g, struct kv_slice key)
     return value_user_key(g->rule.kind, key, &v);
 }
 
-/* Proposes one entry for the first of the sorted keys, and returns how many it has dealt with. Whatever is not removed
- * is found again. */
-static uint32_t propose(struct group *g, const struct kv_slice *keys, uint32_t count)
+/* ---- restores ---- */
+
+void expiry_note_restore(struct worker *w, uint32_t keyspace)
+{
+    w->expiry->restored_ms[keyspace % EXPIRY_RESTORES] = env_wall_ms(w->env);
+}
+
+/* A time in the future is from before the clock was set back, and counts as now. */
+static uint64_t age_ms(const struct worker *w, uint64_t *wall_ms)
+{
+    uint64_t now_ms = env_wall_ms(w->env);
+    if (*wall_ms > now_ms) *wall_ms = now_ms;
+    return now_ms - *wall_ms;
+}
+
+void expiry_observe_restore(struct group *g, const struct command *c)
+{
+    struct worker *w = g->w;
+    uint32_t keyspace = g->descriptor.keyspace;
+    bool is_renewal = c->args[1].size == sizeof no_elements;
+    if (is_renewal || !group_leads(g) || !feature_has(w, FEATURE_PENDING_HEADS)) return;
+    if (age_ms(w, &w->expiry->restored_ms[keyspace % EXPIRY_RESTORES]) < RESTORE_NOTICE_MS) return;
+    expiry_note_restore(w, keyspace);
+    peers_send_restoring(w->peers, w->node_id, keyspace);
+}
+
+static bool may_be_restoring(const struct group *g)
 {
     struct expiry_state *e = g->w->expiry;
+    return age_ms(g->w, &e->started_ms) < STORE_PLACEHOLDER_MS ||
+           age_ms(g->w, &e->restored_ms[g->descriptor.keyspace % EXPIRY_RESTORES]) < STORE_PLACEHOLDER_MS;
+}
+
+static bool is_pending_head(const struct group *g, struct kv_slice key)
+{
+    struct value v;
+    struct kv_slice row;
+    if (store_get(g->w->store, STORE_DATA, key, kv_slice(NULL, 0), &row) != KV_OK || row.size < VALUE_HEADER_BYTES)
+        return false;
+    value_peek(row, &v);
+    return (v.flags & VALUE_FLAG_PLACEHOLDER) != 0 && v.type != VALUE_STRING;
+}
+
+/* ---- proposals ---- */
+
+static void entry_propose(struct group *g, struct command *c)
+{
+    struct expiry_state *e = g->w->expiry;
+    uint64_t index;
+    if (c->arg_count == 0 || group_propose_own(g, c, &index) != KV_OK) return;
+    e->waits[e->proposals % EXPIRY_WAITS_MAX].group = g->id;
+    e->waits[e->proposals++ % EXPIRY_WAITS_MAX].index = index;
+}
+
+/* Proposes entries for the first of the sorted keys, and returns how many it has dealt with. Whatever is neither
+ * removed nor renewed is found again. */
+static uint32_t propose(struct group *g, const struct kv_slice *keys, uint32_t count)
+{
     struct kv_range range = {kv_key_slice(&g->descriptor.from), kv_key_slice(&g->descriptor.to)};
-    struct kv_slice args[ENTRY_KEYS_MAX];
-    struct command c = {.op = KV_OP_KVEXPIRE, .args = args};
+    struct kv_slice removed[ENTRY_KEYS_MAX], renewed[2 * ENTRY_KEYS_MAX];
+    struct command removal = {.op = KV_OP_KVEXPIRE, .args = removed},
+                   renewal = {.op = KV_OP_KVRESTORE, .args = renewed};
+    bool may_renew = may_be_restoring(g);
     uint32_t taken = 0;
-    for (size_t bytes = 0; taken < count && c.arg_count < ENTRY_KEYS_MAX && bytes < 1 << 20; taken++) {
+    for (size_t bytes = 0, named = 0; taken < count && named < ENTRY_KEYS_MAX && bytes < 1 << 20; taken++) {
         if (!kv_range_has(range, keys[taken])) break;
         if (!g->is_unlocked && locks_find(g, keys[taken]) != NULL) continue;
-        args[c.arg_count] = expiry_user_key(g, keys[taken]);
-        bytes += args[c.arg_count++].size;
+        bool renews = may_renew && is_pending_head(g, keys[taken]);
+        struct kv_slice key = expiry_user_key(g, keys[taken]);
+        if (renews) {
+            renewed[renewal.arg_count++] = key;
+            renewed[renewal.arg_count++] = kv_slice(no_elements, sizeof no_elements);
+        } else {
+            removed[removal.arg_count++] = key;
+        }
+        bytes += key.size;
+        named++;
     }
-    uint64_t index;
     rest_wake(g);
-    if (c.arg_count > 0 && group_propose_own(g, &c, &index) == KV_OK) {
-        e->waits[e->proposals % EXPIRY_WAITS_MAX].group = g->id;
-        e->waits[e->proposals++ % EXPIRY_WAITS_MAX].index = index;
-    }
+    entry_propose(g, &removal);
+    entry_propose(g, &renewal);
     return taken > 0 ? taken : 1;
 }
 
@@ -90,6 +154,7 @@ void expiry_tick(struct worker *w, uint64_t now_ns)
 {
     struct expiry_state *e = w->expiry;
     clock_reset_tick(w, now_ns);
+    if (e->started_ms == 0) e->started_ms = env_wall_ms(w->env);
     if (feature_level(w) < kv_op_feature(KV_OP_KVEXPIRE) || w->clock.trust == CLOCK_UNKNOWN) return;
     if (now_ns < e->wait_until_ns && !last_page_is_applied(w)) return;
     e->proposals = 0;

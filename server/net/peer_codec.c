@@ -18,6 +18,7 @@ enum {
     FIELD_NODES = 12,
     FIELD_ACCESS = 150,
     FIELD_ADDRESS = 151,
+    FIELD_RESTORING = 152,
     FIELD_LOAD = 14
 };
 
@@ -175,6 +176,12 @@ void peer_put_address(struct kv_buf *b, struct kv_slice address)
     kv_buf_append_slice(b, address);
 }
 
+void peer_put_restoring(struct kv_buf *b, uint32_t keyspace)
+{
+    uint8_t field[2 + 10], *end = kv_varint_put(kv_varint_put(field, FIELD_RESTORING << 3 | KV_WIRE_VARINT), keyspace);
+    kv_buf_append(b, field, (size_t)(end - field));
+}
+
 void peer_put_access(struct kv_buf *b, struct kv_slice message)
 {
     put_head(b, FIELD_ACCESS, message.size);
@@ -287,6 +294,8 @@ static enum kv_err read_before(const Kv__Peer__Batch *batch, const struct peer_r
     if (batch->has_address && reader->address != NULL) reader->address(reader->context, kv_proto_slice(batch->address));
     for (size_t i = 0; i < batch->n_access && reader->access != NULL; i++)
         reader->access(reader->context, kv_proto_slice(batch->access[i]));
+    for (size_t i = 0; i < batch->n_restoring && reader->restoring != NULL; i++)
+        reader->restoring(reader->context, batch->restoring[i]);
     if (batch->beat != NULL) {
         struct peer_beat beat = {batch->beat->sequence,     batch->beat->answers,    batch->beat->wall_ms,
                                  batch->beat->birthmark,    batch->beat->full,       batch->beat->stopping,

@@ -1,5 +1,6 @@
 #include "server/net/peer_impl.h"
 #include "server/net/siblings.h"
+#include "server/net/siblings_frame.h"
 
 /* Parts for other nodes, or for other workers of this one: each goes into the batch of the turn that leads there. */
 
@@ -141,6 +142,19 @@ void peers_send_descriptor(struct peers *p, struct kv_slice descriptor, uint64_t
     for (uint32_t i = 0; i < p->count; i++) {
         struct peer *peer = peer_ready(p, p->list[i]->node.id);
         if (peer != NULL) peer_put_descriptor(&peer->batch, descriptor, term);
+    }
+}
+
+void peers_send_restoring(struct peers *p, uint32_t origin, uint32_t keyspace)
+{
+    struct worker *w = p->w;
+    for (uint32_t k = 0; k < siblings_count(w); k++) {
+        struct kv_buf *batch = siblings_has_way(w, k) ? siblings_batch(w, k, origin) : NULL;
+        if (batch != NULL) peer_put_restoring(batch, keyspace);
+    }
+    for (uint32_t i = 0; origin == w->node_id && i < p->count; i++) {
+        struct peer *peer = peer_ready(p, p->list[i]->node.id);
+        if (peer != NULL) peer_put_restoring(&peer->batch, keyspace);
     }
 }
 

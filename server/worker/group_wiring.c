@@ -103,6 +103,7 @@ static void observe(const struct applying *a)
     for (uint32_t i = 0; a->changes_catalog && i < x->born_count; i++) birth_apply(g, &x->born[i]);
     if (g->w->wakeups != NULL) feed_wake_key_waits(g, a->command, x->ops, x->op_count);
     if (g->w->changes_wanted != 0) changes_observe(a);
+    if (x->op_count > 0 && a->command->op == KV_OP_KVRESTORE) expiry_observe_restore(g, a->command);
     locks_observe(g, x->ops, x->op_count);
 }
 

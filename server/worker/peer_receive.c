@@ -5,6 +5,7 @@
 #include "server/cluster/seats.h"
 #include "server/control/merge.h"
 #include "server/control/seats_plan.h"
+#include "server/expiry/expiry.h"
 #include "server/group/group.h"
 #include "server/group/load/load.h"
 #include "server/group/quarantine.h"
@@ -177,6 +178,13 @@ static void got_directory(void *context, const struct peer_directory *d)
     keyspaces_learn(v->p->w, d);
 }
 
+static void got_restoring(void *context, uint32_t keyspace)
+{
+    struct receiver *v = context;
+    expiry_note_restore(v->p->w, keyspace);
+    if (siblings_is_face(v->p->w)) peers_send_restoring(v->p, v->node, keyspace);
+}
+
 static void got_scrub(void *context, const struct peer_scrub *s)
 {
     struct receiver *v = context;
@@ -228,6 +236,7 @@ enum kv_err peer_receive(struct peers *p, uint32_t node, struct kv_slice bytes, 
     if (reply != NULL && peer_find(p, node) == NULL) return KV_AUTH;
     struct peer_reader reader = {.context = &v, .beat = got_beat, .lost = got_lost, .birth = got_birth, .raft = got_raft, .ahead = coming, .snapshot = got_snapshot, .told = got_told, .directory = got_directory, .scrub = got_scrub, .nodes = got_nodes, .merge = got_merge, .load = got_load};
     reader.access = got_access;
+    reader.restoring = got_restoring;
     reader.quorum = got_quorum;
     reader.address = got_address;
     kv_arena_reset(&p->arena);

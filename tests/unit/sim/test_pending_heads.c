@@ -142,19 +142,62 @@ START_TEST(a_head_is_refused_without_all_its_elements)
 }
 END_TEST
 
+static void let_minutes_pass(int64_t minutes)
+{
+    for (uint32_t node = 1; node <= cluster_size(cluster); node++)
+        sim_host_wall_jump(cluster_host(cluster, node), minutes * (int64_t)KV_SECONDS(60));
+    run_for(KV_SECONDS(15));
+}
+
+static void restore_string(const char *key)
+{
+    struct kv_buf data = {0};
+    backup_put_value(&data, kv_str(""), &(struct value){.type = VALUE_STRING, .payload = kv_str("v")});
+    kv_buf_consume(&data, BACKUP_HEADER_BYTES);
+    ck_assert_str_eq(ask_args(1, KV_OP_KVRESTORE, (struct kv_slice[]){kv_str(key), kv_buf_slice(&data)}, 2), "+OK\r\n");
+    kv_buf_free(&data);
+}
+
 START_TEST(the_reaper_deletes_what_nobody_claims)
 {
     start_partitioned(1);
     restore_member("old");
     ck_assert_uint_eq(element_rows(), 1);
-    for (uint32_t node = 1; node <= 3; node++)
-        sim_host_wall_jump(cluster_host(cluster, node), (int64_t)KV_MS(STORE_PLACEHOLDER_MS));
-    run_for(KV_SECONDS(30));
+    uint32_t abandoned = defaults.keyspace;
+    defaults.keyspace = KV_KEYSPACE_DEFAULT;
+    for (int i = 0; i < 4; i++) { /* a restore of another keyspace claims nothing */
+        let_minutes_pass(40);
+        restore_string("other");
+        run_for(KV_SECONDS(1));
+    }
+    defaults.keyspace = abandoned;
     ck_assert_uint_eq(element_rows(), 0);
     finish();
 }
 END_TEST
 
+/* A released kvlog writes all heads last. Each partition has one replica, so only a message tells of the others. */
+START_TEST(elements_wait_for_as_long_as_their_keyspace_is_being_restored)
+{
+    for (uint32_t workers = 1; workers <= 2; workers++) {
+        start((struct cluster_options){.nodes = 3, .workers = workers, .tune = keep_placement});
+        struct kv_slice splits[] = {kv_str("b"), kv_str("c"), kv_str("d"), kv_str("h"), kv_str("p")};
+        struct kv_keyspace k = {
+            .name = kv_str("t"), .partitions = 6, .splits = splits, .split_count = 5, .replicas = 1};
+        define_keyspace(KV_OP_KSCREATE, &k);
+        restore_member("one");
+        for (const char *key = "aabbccddzz"; *key != '\0'; key++) {
+            let_minutes_pass(45);
+            restore_string((char[]){*key, '\0'});
+            run_for(KV_SECONDS(1));
+        }
+        ck_assert_int_eq(restore_set_head(1), KV_OK);
+        ck_assert_str_eq(ask(2, "SISMEMBER k one"), ":1\r\n");
+        finish();
+    }
+}
+END_TEST
+
 UNIT_MAIN("pending_heads", every_write_of_the_key_deletes_the_elements, a_large_command_does_not_stage_among_them,
           reads_and_watches_leave_a_restore_alone, a_head_is_refused_without_all_its_elements,
-          the_reaper_deletes_what_nobody_claims)
+          the_reaper_deletes_what_nobody_claims, elements_wait_for_as_long_as_their_keyspace_is_being_restored)
