@@ -53,6 +53,7 @@ enum { GROUP_WORK_PER_TICK = 256 << 10 };
     X(fetch_answer_bytes, 4 << 20, 64, "elements in the answer to one fetch")                                          \
     X(link_window_bytes, 32 << 10, 64, "what an idle link between nodes sends before it waits for a confirmation")     \
     X(lock_list_rows, 1000, 1, "locks in one page of a listing")                                                       \
+    X(sweep_rows, 1 << 17, 1, "keys that one log entry looks through for the owner of orphaned elements")              \
     X(group_work_per_tick, GROUP_WORK_PER_TICK, 16, "elements that a replica processes between two ticks")
 
 struct server_limits {

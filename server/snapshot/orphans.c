@@ -5,10 +5,11 @@
 #include "client/base/endian.h"
 #include "client/base/mutant.h"
 #include "client/wire/resp.h"
+#include "server/core/limits.h"
 #include "server/group/work_limit.h"
 #include "storage/store/store_iterator.h"
 
-enum { STEP_ROWS = 16384, OWNERS_BYTES_MAX = 32 << 20 };
+enum { STEP_ROWS = 16384, OWNERS_PER_SWEEP_ROW = 32 /* a search holds 32 MiB of digests at most */ };
 static const enum store_class owner_classes[] = {STORE_DATA, STORE_LOCKS};
 enum { OWNER_CLASSES = sizeof owner_classes / sizeof owner_classes[0] };
 
@@ -50,13 +51,14 @@ struct searching {
     uint64_t rows_read;
     /* Of the current anchor: */
     uint64_t anchor_rows;
-    struct kv_buf owners; /* a digest_of() for each, sorted */
+    struct kv_buf owners; /* the digest_of() of each from `low` to `high`, sorted */
+    uint64_t low, high;
 };
 
-/* A collision only hides an orphan. */
+/* It sorts as the prefixes of one anchor do. A collision only hides an orphan. */
 static uint64_t digest_of(const struct element_key *prefix)
 {
-    return le64_get(prefix->bytes + prefix->size - sizeof(uint64_t));
+    return be64_get(prefix->bytes + prefix->size - ELEMENT_DIGEST_BYTES);
 }
 
 static int digest_cmp(const void *a, const void *b)
@@ -65,7 +67,21 @@ static int digest_cmp(const void *a, const void *b)
     return x < y ? -1 : x > y;
 }
 
-/* KV_TOO_BIG: there are too many. */
+static size_t owners_sort(struct searching *x)
+{
+    size_t count = x->owners.size / sizeof(uint64_t);
+    if (count > 0) qsort(x->owners.data, count, sizeof(uint64_t), digest_cmp);
+    return count;
+}
+
+/* The upper half is left to another pass over the anchor. */
+static void owners_halve(struct searching *x)
+{
+    size_t kept = owners_sort(x) / 2;
+    x->high = ((const uint64_t *)(const void *)x->owners.data)[kept - 1];
+    x->owners.size = kept * sizeof(uint64_t);
+}
+
 static enum kv_err owners_add(struct searching *x, enum store_class class, struct kv_range keys)
 {
     struct checkpoint_cursor *cursor;
@@ -73,28 +89,30 @@ static enum kv_err owners_add(struct searching *x, enum store_class class, struc
     struct element_key prefix;
     enum kv_err err = x->ops->seek(x->view, class, keys.from, &cursor);
     if (err != KV_OK) return err;
-    while (x->owners.size < OWNERS_BYTES_MAX && (err = x->ops->next(cursor, &row)) == KV_OK &&
-           kv_range_has(keys, row.key)) {
+    while (!x->owners.failed && (err = x->ops->next(cursor, &row)) == KV_OK && kv_range_has(keys, row.key)) {
         x->anchor_rows++;
         if (!may_own(class, row.value)) continue;
         element_prefix(x->s->kind, row.key, &prefix);
         uint64_t digest = digest_of(&prefix);
-        kv_buf_append(&x->owners, &digest, sizeof digest);
+        if (digest >= x->low && digest <= x->high) kv_buf_append(&x->owners, &digest, sizeof digest);
+        if (x->owners.size / sizeof digest >= (size_t)OWNERS_PER_SWEEP_ROW * server_limits.sweep_rows) owners_halve(x);
     }
     x->ops->close(cursor);
-    if (x->owners.failed || x->owners.size >= OWNERS_BYTES_MAX) return KV_TOO_BIG;
+    if (x->owners.failed) return KV_NO_MEMORY;
     return err == KV_NOT_FOUND ? KV_OK : err;
 }
 
+/* Of the current prefix, and as many of the following ones as fit. */
 static enum kv_err owners_load(struct searching *x, struct kv_range keys)
 {
     enum kv_err err = KV_OK;
     kv_buf_free(&x->owners);
     x->anchor_rows = 0;
+    x->low = digest_of(&x->s->prefix);
+    x->high = UINT64_MAX;
     for (size_t i = 0; i < OWNER_CLASSES && err == KV_OK; i++) err = owners_add(x, owner_classes[i], keys);
     x->rows_read += x->anchor_rows;
-    if (err == KV_OK && x->owners.size > 0)
-        qsort(x->owners.data, x->owners.size / sizeof(uint64_t), sizeof(uint64_t), digest_cmp);
+    (void)owners_sort(x);
     return err;
 }
 
@@ -134,7 +152,7 @@ static enum kv_err rows_count(struct searching *x, struct kv_range range)
     return err == KV_NOT_FOUND ? KV_OK : err;
 }
 
-/* A step ends between anchors, or behind an orphan. */
+/* A step ends before it loads owners, or behind an orphan. */
 static enum kv_err search(struct searching *x)
 {
     struct orphan_search *s = x->s;
@@ -145,11 +163,11 @@ static enum kv_err search(struct searching *x)
         struct kv_slice prefix = element_key_slice(&s->prefix);
         struct element_key end = s->prefix;
         element_key_successor(&end);
-        if (anchor.to.size == 0 || !kv_range_has(anchor_keys(&anchor), prefix)) {
+        if (anchor.to.size == 0 || !kv_range_has(anchor_keys(&anchor), prefix) || digest_of(&s->prefix) > x->high) {
             if (x->rows_read > STEP_ROWS) return KV_OK;
             err = anchor_of(s->kind, partition, prefix, &anchor) ? owners_load(x, anchor_keys(&anchor)) : KV_TOO_BIG;
         }
-        if (err == KV_TOO_BIG) { /* the anchor cannot be judged */
+        if (err == KV_TOO_BIG) { /* a boundary cuts the anchor */
             element_key_set(&end, kv_slice(prefix.data, prefix.size - ELEMENT_DIGEST_BYTES));
             element_key_successor(&end);
             anchor.to.size = 0;
@@ -158,7 +176,7 @@ static enum kv_err search(struct searching *x)
         }
         row_key_set(&s->next, element_key_slice(&end));
         if (err == KV_TOO_BIG || owners_have(x, &s->prefix)) continue;
-        s->is_removable = x->anchor_rows <= ORPHANS_ANCHOR_ROWS_MAX;
+        s->is_crowded = x->anchor_rows > server_limits.sweep_rows;
         return rows_count(x, (struct kv_range){prefix, element_key_slice(&end)});
     }
     s->next.size = 0;
@@ -176,43 +194,74 @@ enum kv_err orphans_search(struct orphan_search *s, const struct checkpoint_ops 
 
 /* ---- removing ---- */
 
-/* KV_NOT_FOUND: no key owns the elements. KV_OK: one does. KV_TOO_BIG: not known. Any other error is a fault. */
-static enum kv_err owner_find(struct applying *a, struct kv_range keys, struct kv_slice prefix)
+static bool has_prefix(const struct group *g, struct kv_slice key, struct kv_slice prefix)
 {
-    struct group *g = a->g;
-    enum kv_err err = KV_NOT_FOUND;
-    uint32_t rows = 0;
-    for (size_t i = 0; i < OWNER_CLASSES && err == KV_NOT_FOUND; i++) {
-        enum store_class class = owner_classes[i];
+    struct element_key own;
+    element_prefix(g->rule.kind, key, &own);
+    return kv_slice_eq(element_key_slice(&own), prefix);
+}
+
+enum kv_err orphans_find_owner(const struct group *g, struct owner_search *s, uint32_t rows_max)
+{
+    struct kv_range partition = {kv_key_slice(&g->descriptor.from), kv_key_slice(&g->descriptor.to)};
+    struct kv_slice prefix = element_key_slice(&s->prefix);
+    struct anchor anchor;
+    if (!anchor_of(g->rule.kind, partition, prefix, &anchor)) return KV_BAD_ARGUMENT;
+    for (uint64_t until = s->rows + rows_max; s->class < OWNER_CLASSES; s->class ++, s->next.size = 0) {
+        enum store_class class = owner_classes[s->class];
+        struct kv_range keys = anchor_keys(&anchor);
+        struct row_key from = s->next;
         struct store_iterator it;
         struct store_row row;
-        struct element_key own;
+        enum kv_err err;
+        if (from.size > 0) keys.from = row_key_slice(&from);
         store_iterator_open(&it, g->w->store, class, keys, STORE_ASCENDING);
-        while ((err = store_iterator_next(&it, &row)) == KV_OK && ++rows <= ORPHANS_ANCHOR_ROWS_MAX) {
-            element_prefix(g->rule.kind, row.key, &own);
-            if (!kv_slice_eq(element_key_slice(&own), prefix)) continue;
+        while ((err = store_iterator_next(&it, &row)) == KV_OK) {
+            if (s->rows == until) {
+                row_key_set(&s->next, row.key);
+                err = KV_TOO_BIG;
+                break;
+            }
+            s->rows++;
+            if (!has_prefix(g, row.key, prefix)) continue;
             if (!row_is_intact(class, row.key, row.value)) err = KV_CORRUPT;
             if (err != KV_OK || may_own(class, row.value)) break;
         }
         store_iterator_close(&it);
+        if (err != KV_NOT_FOUND) return err == KV_BUSY ? KV_IO /* out of memory */ : err;
     }
-    a->x->work += rows;
-    work_charge(g, a->x);
-    if (err == KV_BUSY) return KV_IO; /* out of memory */
-    return rows > ORPHANS_ANCHOR_ROWS_MAX ? KV_TOO_BIG : err;
+    return KV_NOT_FOUND;
+}
+
+bool orphans_gain_owner(const struct applying *a, struct kv_slice prefix)
+{
+    for (const struct store_op *op = a->x->ops; op < a->x->ops + a->x->op_count; op++)
+        for (size_t i = 0; i < OWNER_CLASSES && op->kind == STORE_PUT; i++)
+            if (op->row.class == owner_classes[i] && may_own(op->row.class, op->row.value) &&
+                has_prefix(a->g, op->row.key, prefix))
+                return true;
+    return false;
 }
 
 void orphans_apply(struct applying *a)
 {
-    const struct group *g = a->g;
-    struct kv_range partition = {kv_key_slice(&g->descriptor.from), kv_key_slice(&g->descriptor.to)};
-    struct kv_slice prefix = a->command->arg_count == 1 ? a->command->args[0] : kv_str("");
-    struct anchor anchor;
-    if (prefix.size != element_prefix_size(g->rule.kind) || !anchor_of(g->rule.kind, partition, prefix, &anchor)) {
+    const struct command *c = a->command;
+    struct kv_slice prefix = c->arg_count > 0 ? c->args[0] : kv_str("");
+    struct owner_search s = {0};
+    enum kv_err err = KV_BAD_ARGUMENT;
+    if (prefix.size == element_prefix_size(a->g->rule.kind)) {
+        element_key_set(&s.prefix, prefix);
+        err = orphans_find_owner(a->g, &s, server_limits.sweep_rows);
+    }
+    a->x->work += s.rows;
+    work_charge(a->g, a->x);
+    if (err == KV_BAD_ARGUMENT) {
         apply_refuse(a, KV_BAD_ARGUMENT, "not the prefix of a collection in this partition");
         return;
     }
-    enum kv_err err = MUTANT(sweep_unverified) ? KV_NOT_FOUND : owner_find(a, anchor_keys(&anchor), prefix);
+    bool is_proven =
+        c->arg_count == 2 && c->args[1].size == sizeof a->index && le64_get(c->args[1].data) == a->index - 1;
+    if ((err == KV_TOO_BIG && is_proven) || MUTANT(sweep_unverified)) err = KV_NOT_FOUND;
     if (err == KV_OK || err == KV_TOO_BIG) {
         apply_refuse(a, KV_CONDITION, "the elements may have an owner");
         return;

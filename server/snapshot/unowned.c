@@ -3,18 +3,20 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "client/base/endian.h"
 #include "server/core/feature.h"
+#include "server/core/limits.h"
 #include "server/group/group_impl.h"
 #include "server/group/rest.h"
 #include "server/snapshot/orphans.h"
 #include "server/snapshot/state.h"
 
-enum { PAGE_ROWS = 4096, PAGE_BYTES = 1 << 20 };
+enum { PAGE_ROWS = 4096, PAGE_BYTES = 1 << 20, PROOF_WAIT_S = 60 };
 enum { SOON = 16 }; /* the first pass, and one that checks on orphans, begin after this fraction of the interval */
 
 struct unowned {
     struct worker *w;
-    enum { PASS_RESTS, PASS_WALKS, PASS_COUNTS, PASS_SEARCHES } phase;
+    enum { PASS_RESTS, PASS_WALKS, PASS_COUNTS, PASS_SEARCHES, PASS_PROVES } phase;
     bool is_waiting; /* for the store */
     uint64_t due_ns;
 
@@ -34,6 +36,13 @@ struct unowned {
     uint32_t group;
     struct store_pin_read read;
     struct orphan_search search;
+
+    /* PASS_PROVES: that the orphans which the search has found in a crowded anchor have no owner now. An owner has
+     * either been there all along, so that `proof` meets it, or an entry of this leadership has written it. */
+    struct owner_search proof;
+    uint64_t life, term, range_epoch; /* of the replica */
+    uint64_t proof_until_ns;          /* when it stops waiting for a moment at which every entry is applied */
+    bool is_looking, has_owner;
 };
 
 static void interval_end(struct unowned *u)
@@ -99,14 +108,67 @@ static struct group *led_group(const struct worker *w, uint32_t id)
     return g != NULL && group_is_running(g) && group_leads(g) && group_has_caught_up(g) ? g : NULL;
 }
 
-static bool removal_propose(struct group *g, const struct orphan_search *s)
+static bool may_sweep(const struct group *g)
 {
-    struct kv_slice prefix = element_key_slice(&s->prefix);
-    struct command c = {.op = KV_OP_SWEEP, .args = &prefix, .arg_count = 1};
+    return feature_level(g->w) >= kv_op_feature(KV_OP_SWEEP) && !group_holds_back(g, KV_OP_SWEEP);
+}
+
+static bool removal_propose(struct group *g, const struct orphan_search *s, bool is_proven)
+{
+    uint8_t applied[sizeof g->applied];
+    le64_put(applied, g->applied);
+    struct kv_slice args[] = {element_key_slice(&s->prefix), kv_slice(applied, sizeof applied)};
+    struct command c = {.op = KV_OP_SWEEP, .args = args, .arg_count = is_proven ? 2 : 1};
     uint64_t index;
-    if (!s->is_removable || feature_level(g->w) < kv_op_feature(c.op) || group_holds_back(g, c.op)) return false;
+    if (!may_sweep(g)) return false;
     rest_wake(g);
     return group_propose_own(g, &c, &index) == KV_OK;
+}
+
+static void orphans_report(struct unowned *u, bool is_proposed)
+{
+    JOURNAL(u->w->journal, store, WARN, "orphaned-elements", "group=%u rows=%" PRIu64 " action=%s", u->group,
+            u->search.rows, is_proposed ? "removing" : "kept");
+    u->has_found = true;
+    if (!is_proposed) u->left += u->search.rows;
+}
+
+static void proof_begin(struct unowned *u, const struct group *g)
+{
+    u->phase = PASS_PROVES;
+    u->proof = (struct owner_search){.prefix = u->search.prefix};
+    u->life = g->life;
+    u->term = g->lead_term;
+    u->range_epoch = g->descriptor.range_epoch;
+    u->is_looking = true;
+    u->has_owner = false;
+}
+
+void unowned_observe(const struct applying *a)
+{
+    struct unowned *u = a->g->w->snapshots->unowned;
+    if (u != NULL && u->phase == PASS_PROVES && u->group == a->g->id && !MUTANT(sweep_unwatched))
+        u->has_owner |= orphans_gain_owner(a, element_key_slice(&u->proof.prefix));
+}
+
+static void proof_step(struct unowned *u, uint64_t now_ns)
+{
+    struct group *g = led_group(u->w, u->group);
+    struct raft_status raft;
+    if (g == NULL || g->life != u->life || g->lead_term != u->term || g->descriptor.range_epoch != u->range_epoch) {
+        orphans_report(u, false);
+        interval_end(u);
+        return;
+    }
+    uint32_t rows_max = server_limits.sweep_rows < PAGE_ROWS ? server_limits.sweep_rows : PAGE_ROWS;
+    enum kv_err err = u->has_owner ? KV_OK : orphans_find_owner(g, &u->proof, rows_max);
+    if (u->is_looking) u->proof_until_ns = now_ns + KV_SECONDS(PROOF_WAIT_S);
+    u->is_looking = err == KV_TOO_BIG;
+    raft_status(g->raft, now_ns, &raft);
+    bool is_proven = err == KV_NOT_FOUND && raft.last == g->applied;
+    if (u->is_looking || (err == KV_NOT_FOUND && !is_proven && now_ns < u->proof_until_ns)) return;
+    if (err != KV_OK) orphans_report(u, is_proven && removal_propose(g, &u->search, true));
+    u->phase = PASS_SEARCHES;
 }
 
 static enum kv_err search_run(struct store_pin_read *r, const struct checkpoint_ops *ops, struct checkpoint_view *view)
@@ -122,11 +184,8 @@ static void searched(struct store_pin_read *r, enum kv_err err)
     u->is_waiting = false;
     if (err == KV_OK && g != NULL && u->search.rows > 0) {
         worker_clock_forget(w);
-        bool is_proposed = removal_propose(g, &u->search);
-        JOURNAL(w->journal, store, WARN, "orphaned-elements", "group=%u rows=%" PRIu64 " action=%s", g->id,
-                u->search.rows, is_proposed ? "removing" : "kept");
-        u->has_found = true;
-        if (!is_proposed) u->left += u->search.rows;
+        if (u->search.is_crowded && may_sweep(g)) proof_begin(u, g);
+        else orphans_report(u, removal_propose(g, &u->search, false));
     }
     if (err != KV_OK || g == NULL || u->search.next.size == 0) interval_end(u);
 }
@@ -203,6 +262,7 @@ void unowned_tick(struct worker *w, uint64_t now_ns)
     case PASS_WALKS: walk_step(u); break;
     case PASS_COUNTS: count_step(u); break;
     case PASS_SEARCHES: search_step(u); break;
+    case PASS_PROVES: proof_step(u, now_ns); break;
     }
 }
 

@@ -11,5 +11,7 @@
  *
  * What it cannot remove is store_stats.unowned_rows, which doctor reports. */
 void unowned_tick(struct worker *w, uint64_t now_ns);
+struct applying;
+void unowned_observe(const struct applying *a); /* every entry, before its effects are stored */
 void unowned_drop(struct worker *w); /* after store_close() */
 #endif

@@ -17,6 +17,7 @@
 #include "server/snapshot/scrub.h"
 #include "server/snapshot/state.h"
 #include "server/snapshot/transfer.h"
+#include "server/snapshot/unowned.h"
 #include "server/txn/batch/batch.h"
 #include "server/txn/locks.h"
 #include "server/worker/loop.h"
@@ -104,6 +105,7 @@ static void observe(const struct applying *a)
     if (g->w->wakeups != NULL) feed_wake_key_waits(g, a->command, x->ops, x->op_count);
     if (g->w->changes_wanted != 0) changes_observe(a);
     if (x->op_count > 0 && a->command->op == KV_OP_KVRESTORE) expiry_observe_restore(g, a->command);
+    unowned_observe(a);
     locks_observe(g, x->ops, x->op_count);
 }
 

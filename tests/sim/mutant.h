@@ -107,6 +107,7 @@
     X(split_keeps_right, "a split's parent goes on with its whole range")                                              \
     X(split_leaves_rows, "a split's parent keeps the rows of a child that is not born in its store")                   \
     X(sweep_unverified, "the scrub deletes elements without looking again for their head")                             \
+    X(sweep_unwatched, "the scrub misses a head that is written behind its search of a crowded slot")                  \
     X(tail_trusted, "what recovery found behind the last proven sync is taken for synced")                             \
     X(truncation_dropped, "a follower does not cut off what its leader does not have")                                 \
     X(truncation_not_logged, "a truncation is done in memory and not written to the log")                              \

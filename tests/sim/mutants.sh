@@ -31,7 +31,7 @@ unit_test() { # MUTANT: for one whose window seeds seldom reach, the unit test t
     txn_batch_keeps_failed | txn_batch_repeats_doubt | txn_batch_shares_version | txn_late_member_unrecorded | \
         txn_meeting_runs_twice) echo sim/test_txn_sharing ;;
     bulk_retry_runs_again | bulk_stages_unlocked) echo sim/test_large ;;
-    install_leaves_rows | sweep_unverified) echo sim/test_unowned ;;
+    install_leaves_rows | sweep_*) echo sim/test_unowned ;;
     ap_purge_undone_alone | ap_settles_without_rows) echo sim/test_ap_expiry ;;
     job_takes_late_reply) echo sim/test_saga ;;
     merged_waits_for_later_left) echo sim/test_restored ;;

@@ -130,7 +130,7 @@
     /* key: one bounded step in building the rank tree of a sorted set */ \
     X(KVRANKSTEP, 157, W, 1, 1, 1, 1, 1, kvrankstep, NONE, 3, WRITE, KEYS, ADDS, MULTI, ELEMENTS) \
     /* in the log only: the prefix of a collection's elements; deletes them unless they have an owner */ \
-    X(SWEEP, 199, W, 1, 1, 0, 0, 0, none, NONE, 4, NODE, ENCODED, NODES) \
+    X(SWEEP, 199, W, 1, 2, 0, 0, 0, none, NONE, 4, NODE, ENCODED, NODES) \
     /* worker, [START]: the state of its compaction, as JSON */ \
     X(KVCOMPACT, 125, A, 1, 2, 0, 0, 0, none, NONE, 2, ADMIN, NODE, SAMPLED, POLLS) \
     /* worker, step, id, ..: server/backup/backup.h */ \

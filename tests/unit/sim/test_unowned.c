@@ -7,7 +7,7 @@
 #include "storage/store/store_iterator.h"
 #include "tests/unit/sim/commands.h"
 
-enum { ORPHANS = 300, NO_KEYSPACE = 77 };
+enum { ORPHANS = 300, CROWD = 200, NO_KEYSPACE = 77 };
 
 static void keep_little_log(void *context, struct config *c)
 {
@@ -235,6 +235,60 @@ START_TEST(the_scrub_reports_orphans_and_removes_them_at_level_4)
 }
 END_TEST
 
+/* More collections than a search holds digests of, and more keys than an entry looks at. */
+static void crowd_slot(void)
+{
+    server_limits.sweep_rows = server_limits_least.sweep_rows;
+    start((struct cluster_options){.nodes = 3, .workers = 1, .tune = scrub_often});
+    for (int i = 0; i < CROWD; i++) {
+        char key[20];
+        (void)snprintf(key, sizeof key, "{tag}m%d", i);
+        ck_assert_str_eq(ask_about("SADD", key, " a"), ":1\r\n");
+    }
+}
+
+START_TEST(orphans_go_from_a_crowded_slot_under_writes)
+{
+    crowd_slot();
+    for (const char *const *key = (const char *const[]){"{tag}a", "{tag}m", "{tag}z", NULL}; *key != NULL; key++)
+        restore_elements(*key);
+    RUN_UNTIL(sum_over_workers(reported) == 3 * (uint64_t)ORPHANS)
+    finalize();
+    for (int round = 0; sum_over_workers(owner_count_orphans) > 0; round++) {
+        ck_assert_int_lt(round, 1000);
+        ask(1, round % 2 == 0 ? "SADD {tag}busy a" : "DEL {tag}busy");
+        sim_run_until(sim, sim_now_ns(sim) + KV_MS(20));
+    }
+    RUN_UNTIL(!doctor_reports())
+    for (int i = 0; i < CROWD; i++) {
+        char key[20];
+        (void)snprintf(key, sizeof key, "{tag}m%d", i);
+        ck_assert_str_eq(ask_about("SMEMBERS", key, ""), "~1\r\n$1\r\na\r\n");
+    }
+    assert_all_owned();
+    finish();
+    server_limits = server_limits_default;
+}
+END_TEST
+
+/* The leader looks at one key a tick. The new key lies behind its position, and beyond what the entry looks at. */
+START_TEST(a_head_that_is_written_during_the_look_keeps_its_elements)
+{
+    crowd_slot();
+    restore_elements("{tag}m0x");
+    RUN_UNTIL(sum_over_workers(reported) == ORPHANS)
+    finalize();
+    sim_run_until(sim, sim_now_ns(sim) + KV_MS(CROWD * NODE_TICK_MS * 3 / 4));
+    ck_assert_uint_gt(sum_over_workers(owner_count_orphans), 0);
+    ck_assert_str_eq(ask(1, "SADD {tag}m0x new"), ":1\r\n");
+    run_s(5);
+    ck_assert_str_eq(ask(1, "SISMEMBER {tag}m0x new"), ":1\r\n");
+    ck_assert_str_eq(ask(1, "DEL {tag}m0x"), ":1\r\n");
+    finish();
+    server_limits = server_limits_default;
+}
+END_TEST
+
 static bool a_group_is_spent(void)
 {
     uint32_t cursor = 0;
@@ -300,8 +354,9 @@ static enum kv_err sweep(const char *key, size_t bytes_cut)
     struct element_key prefix;
     ck_assert_int_eq(kv_key_encode(&kv_key_rule_default, kv_str(key), &encoded), KV_OK);
     element_prefix(KV_KEY_HASH, kv_key_slice(&encoded), &prefix);
-    struct kv_slice arg = kv_slice(prefix.bytes, prefix.size - bytes_cut);
-    ask_args(1, KV_OP_SWEEP, &arg, 1);
+    static const uint8_t old_index[sizeof(uint64_t)] = {1};
+    struct kv_slice args[] = {kv_slice(prefix.bytes, prefix.size - bytes_cut), kv_slice(old_index, sizeof old_index)};
+    ask_args(1, KV_OP_SWEEP, args, 2);
     return last.err;
 }
 
@@ -315,7 +370,12 @@ START_TEST(an_entry_removes_no_elements_that_have_a_head)
     ck_assert_int_eq(sweep("{set}missing", 0), KV_OK);
     ck_assert_str_eq(ask(1, "SISMEMBER set a"), ":1\r\n");
     assert_all_owned();
+    ck_assert_str_eq(ask(1, "SADD {set}later a"), ":1\r\n");
+    server_limits.sweep_rows = 1;
+    ck_assert_int_eq(sweep("{set}missing", 0), KV_CONDITION); /* its index is not that of the entry before */
+    assert_all_owned();
     finish();
+    server_limits = server_limits_default;
 }
 END_TEST
 
@@ -327,6 +387,8 @@ int main(void)
     tcase_add_loop_test(c, the_scrub_removes_rows_outside_every_replica, 1, 3);
     tcase_add_test(c, a_damaged_replica_and_ap_keyspaces_keep_their_rows);
     tcase_add_loop_test(c, the_scrub_reports_orphans_and_removes_them_at_level_4, 0, 3);
+    tcase_add_test(c, orphans_go_from_a_crowded_slot_under_writes);
+    tcase_add_test(c, a_head_that_is_written_during_the_look_keeps_its_elements);
     tcase_add_test(c, a_paused_restore_outlasts_the_scrub_or_fails);
     tcase_add_test(c, the_search_for_an_owner_counts_as_work);
     tcase_add_test(c, an_entry_removes_no_elements_that_have_a_head);
