@@ -1,19 +1,18 @@
 #include "server/backup/page.h"
 
-#include <assert.h>
-#include <stdio.h>
 #include <stdlib.h>
 
 #include "client/base/endian.h"
 #include "client/base/text.h"
-#include "client/wire/channel.h"
 #include "server/admin/to_worker.h"
 #include "server/cluster/keyspaces.h"
 #include "server/commands/collection/element_key.h"
 #include "storage/format/backup_record.h"
 
 /* A row can take almost a whole frame, so one that is larger than a page gets a page of its own. */
-enum { PAGE_BYTES = 1 << 20, ELEMENTS_RECORD_BYTES = 64 << 10, REPLY_HEADER_BYTES_MAX = 256 };
+enum { PAGE_BYTES = 1 << 20, ELEMENTS_RECORD_BYTES = 64 << 10 };
+/* In a cursor, it stands for the prefix of an element whose second half is next. No key begins with it. */
+static const uint8_t half_mark[] = {0xFF, 0xFF, 0xFF, 0xFF};
 
 struct page {
     struct worker_job job;
@@ -39,8 +38,12 @@ static enum kv_err put_elements(struct page *p, const struct checkpoint_ops *ops
     element_key_set(&end, element_key_slice(&prefix));
     element_key_successor(&end);
     struct kv_range range = {element_key_slice(&prefix), element_key_slice(&end)};
-    bool resumes = kv_range_has(range, row_key_slice(&p->element));
-    enum kv_err err = ops->seek(view, STORE_ELEMENTS, resumes ? row_key_slice(&p->element) : range.from, &cursor);
+    struct kv_slice from = row_key_slice(&p->element);
+    bool is_halfway = from.size > sizeof half_mark && memcmp(from.data, half_mark, sizeof half_mark) == 0 &&
+                      prefix.size + from.size - sizeof half_mark <= sizeof next.bytes;
+    element_key_set(&next, kv_range_has(range, from) ? from : range.from);
+    if (is_halfway) element_key_add(&next, kv_slice(from.data + sizeof half_mark, from.size - sizeof half_mark));
+    enum kv_err err = ops->seek(view, STORE_ELEMENTS, element_key_slice(&next), &cursor);
     if (err != KV_OK) return err;
     size_t start = SIZE_MAX; /* of the open record */
     while (!p->is_full && (err = ops->next(cursor, &row)) == KV_OK && kv_range_has(range, row.key)) {
@@ -49,10 +52,21 @@ static enum kv_err put_elements(struct page *p, const struct checkpoint_ops *ops
         element_key_set(&next, row.key);
         p->is_full = p->records.size > 0 && p->records.size + row.value.size > PAGE_BYTES;
         if (p->is_full) break;
-        if (start == SIZE_MAX || p->records.size - start >= ELEMENTS_RECORD_BYTES + user_key.size)
-            start = backup_record_begin(&p->records, BACKUP_ELEMENTS, user_key);
         err = row_unseal(row.key, row.value, &payload);
         if (err != KV_OK) break;
+        if (backup_element_has_halves(user_key, payload)) {
+            backup_put_half(&p->records, user_key, element_key_slice(&kept), payload, is_halfway);
+            p->is_full = true;
+            if (is_halfway) {
+                element_key_advance(&next);
+            } else {
+                element_key_set(&next, kv_slice(half_mark, sizeof half_mark));
+                element_key_add(&next, suffix);
+            }
+            break;
+        }
+        if (start == SIZE_MAX || p->records.size - start >= ELEMENTS_RECORD_BYTES + user_key.size)
+            start = backup_record_begin(&p->records, BACKUP_ELEMENTS, user_key);
         backup_put_element(&p->records, element_key_slice(&kept), payload);
         backup_record_end(&p->records, start);
         element_key_advance(&next);
@@ -122,20 +136,6 @@ static void put_key(struct kv_buf *out, const struct row_key *key)
     kv_buf_append_slice(out, row_key_slice(key));
 }
 
-/* Such an element was written below feature level 4. It is alone on its page. */
-static void refuse_oversized(const struct page *p)
-{
-    enum { SHOWN_BYTES = 80 };
-    char why[SHOWN_BYTES + 120];
-    struct kv_slice records = kv_buf_slice(&p->records);
-    assert(records.data != NULL);
-    uint32_t key_size = le32_get(records.data);
-    (void)snprintf(why, sizeof why, "key '%.*s' has an element that is too large for a backup; delete or shorten that",
-                   key_size < SHOWN_BYTES ? (int)key_size : SHOWN_BYTES,
-                   (const char *)records.data + BACKUP_HEADER_BYTES);
-    request_fail(p->request, KV_TOO_BIG, why);
-}
-
 static void reply_page(const struct page *p)
 {
     struct kv_buf out = {0};
@@ -143,9 +143,7 @@ static void reply_page(const struct page *p)
     put_key(&out, &p->element);
     kv_buf_append_slice(&out, kv_buf_slice(&p->records));
     out.failed |= p->records.failed;
-    if (out.failed || out.size <= CHANNEL_FRAME_BYTES_MAX - REPLY_HEADER_BYTES_MAX)
-        request_finish_bulk(p->request, &out);
-    else refuse_oversized(p);
+    request_finish_bulk(p->request, &out);
     kv_buf_free(&out);
 }
 

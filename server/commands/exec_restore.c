@@ -67,23 +67,70 @@ static uint64_t rows_promised(const struct value *v)
     return head.count + (v->type == VALUE_ZSET ? head.count : v->type == VALUE_STREAM ? head.group_count : 0);
 }
 
+static bool element_name(struct exec *x, const struct element_key *prefix, struct kv_slice suffix,
+                         struct element_key *out)
+{
+    element_key_set(out, element_key_slice(prefix));
+    if (suffix.size > sizeof out->bytes - out->size) return refuse_record(x);
+    element_key_add(out, suffix);
+    return true;
+}
+
+static bool refuse_gap(struct exec *x)
+{
+    return exec_deny(x, KV_CONDITION,
+                     "a collection lacks elements: a write, a flush, a long pause or an upgrade came between its "
+                     "records; next: restore again with --force");
+}
+
+/* Returns the payload of the row, which is `front` and then `back`; data NULL: the command has ended. */
+static struct kv_slice element_store(struct exec *x, struct kv_slice element, struct kv_slice front,
+                                     struct kv_slice back)
+{
+    size_t size = ROW_CHECKSUM_BYTES + front.size + back.size;
+    uint8_t *row = exec_add_change(x, STORE_PUT, STORE_ELEMENTS, element, size);
+    if (row == NULL) return kv_slice(NULL, 0);
+    if (front.size > 0) memcpy(row + ROW_CHECKSUM_BYTES, front.data, front.size);
+    memcpy(row + ROW_CHECKSUM_BYTES + front.size, back.data, back.size);
+    row_seal(element, row, size);
+    return kv_slice(row + ROW_CHECKSUM_BYTES, size - ROW_CHECKSUM_BYTES);
+}
+
+static void pending_count(struct pending *p, struct kv_slice suffix, struct kv_slice payload)
+{
+    pending_add(p, 1 - (suffix.size > 0 && suffix.data[0] == TAG_GROUP ? stream_group_part_rows(payload) : 0));
+}
+
 static bool restore_elements(struct exec *x, const struct kv_key *key, struct kv_slice body, struct pending *p)
 {
     struct element_key prefix, element;
     struct kv_slice suffix, payload;
     element_prefix(x->rule->kind, kv_key_slice(key), &prefix);
     while (backup_element_next(&body, &suffix, &payload)) {
-        if (suffix.size > sizeof element.bytes - prefix.size) return refuse_record(x);
-        element_key_set(&element, element_key_slice(&prefix));
-        element_key_add(&element, suffix);
-        size_t size = ROW_CHECKSUM_BYTES + payload.size;
-        uint8_t *row = exec_add_change(x, STORE_PUT, STORE_ELEMENTS, element_key_slice(&element), size);
-        if (row == NULL) return false;
-        memcpy(row + ROW_CHECKSUM_BYTES, payload.data, payload.size);
-        row_seal(element_key_slice(&element), row, size);
-        pending_add(p, 1 - (suffix.size > 0 && suffix.data[0] == TAG_GROUP ? stream_group_part_rows(payload) : 0));
+        if (!element_name(x, &prefix, suffix, &element)) return false;
+        if (element_store(x, element_key_slice(&element), kv_str(""), payload).data == NULL) return false;
+        pending_count(p, suffix, payload);
     }
     return body.size == 0 || refuse_record(x);
+}
+
+/* The element counts once it is whole. Its first half is hidden until then, as the head is refused. */
+static bool restore_half(struct exec *x, const struct kv_key *key, struct kv_slice body, struct pending *p)
+{
+    struct element_key prefix, element;
+    struct kv_slice suffix, half, front = kv_str("");
+    uint32_t offset;
+    if (!backup_half_read(body, &offset, &suffix, &half) || (uint64_t)offset + half.size > BACKUP_RECORD_BYTES_MAX)
+        return refuse_record(x);
+    element_prefix(x->rule->kind, kv_key_slice(key), &prefix);
+    if (!element_name(x, &prefix, suffix, &element)) return false;
+    struct store_row row = {.class = STORE_ELEMENTS, .key = element_key_slice(&element)};
+    if (offset > 0 &&
+        !(exec_get_row(x, &row) && exec_found(x, row_unseal(row.key, row.value, &front)) && front.size == offset))
+        return exec_is_running(x) && refuse_gap(x);
+    struct kv_slice payload = element_store(x, element_key_slice(&element), front, half);
+    if (payload.data != NULL && offset > 0) pending_count(p, suffix, payload);
+    return payload.data != NULL;
 }
 
 static bool restore_string(struct restoring *r, struct kv_slice user_key, const struct value *v)
@@ -101,7 +148,8 @@ static bool restore(struct restoring *r, struct kv_slice user_key, struct kv_sli
     struct exec_entry e;
     struct value v = {0};
     uint8_t kind = data.size == 0 ? 0 : data.data[0];
-    if (kind != BACKUP_ELEMENTS && (kind != BACKUP_VALUE || !backup_value_read(backup_body(data), &v)))
+    bool is_half = kind == BACKUP_HALF && exec_has(x, FEATURE_PENDING_HEADS);
+    if (kind != BACKUP_ELEMENTS && !is_half && (kind != BACKUP_VALUE || !backup_value_read(backup_body(data), &v)))
         return refuse_record(x);
     if (v.type == VALUE_STRING) return restore_string(r, user_key, &v);
     if (!exec_load(x, user_key, &e)) return false;
@@ -112,13 +160,10 @@ static bool restore(struct restoring *r, struct kv_slice user_key, struct kv_sli
         return exec_deny(x, KV_CONDITION, "a partition boundary would divide a collection; next: kvctl keyspace merge");
     struct pending *p = pending_of(r, user_key, &e);
     if (p == NULL) return false;
-    if (kind == BACKUP_ELEMENTS)
-        return restore_elements(x, &e.key, backup_body(data), p) &&
+    if (kind != BACKUP_VALUE)
+        return (is_half ? restore_half : restore_elements)(x, &e.key, backup_body(data), p) &&
                (goes_on || !r->has_pending_heads || pending_head_put(x, &e.key, p));
-    if (r->has_pending_heads && (p->rows < 0 || (uint64_t)p->rows < rows_promised(&v)))
-        return exec_deny(x, KV_CONDITION,
-                         "a collection lacks elements: a write, a flush, a long pause or an upgrade came between its "
-                         "records; next: restore again with --force");
+    if (r->has_pending_heads && (p->rows < 0 || (uint64_t)p->rows < rows_promised(&v))) return refuse_gap(x);
     return exec_put_row(x, &e.key, &v);
 }
 

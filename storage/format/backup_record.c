@@ -49,6 +49,19 @@ void backup_put_element(struct kv_buf *out, struct kv_slice suffix, struct kv_sl
     kv_buf_append_slice(out, payload);
 }
 
+void backup_put_half(struct kv_buf *out, struct kv_slice key, struct kv_slice suffix, struct kv_slice payload,
+                     bool is_second)
+{
+    uint8_t offset[sizeof(uint32_t)];
+    size_t middle = payload.size / 2, start = backup_record_begin(out, BACKUP_HALF, key);
+    le32_put(offset, is_second ? (uint32_t)middle : 0);
+    kv_buf_append(out, offset, sizeof offset);
+    backup_put_element(out, suffix,
+                       is_second ? kv_slice(payload.data + middle, payload.size - middle)
+                                 : kv_slice(payload.data, middle));
+    backup_record_end(out, start);
+}
+
 size_t backup_record_size(const uint8_t header[BACKUP_HEADER_BYTES])
 {
     uint64_t size = (uint64_t)BACKUP_HEADER_BYTES + le32_get(header) + le32_get(header + 4);
@@ -69,7 +82,7 @@ bool backup_record_next(struct kv_slice *records, struct backup_record *out)
     const uint8_t *header = take(records, BACKUP_HEADER_BYTES).data;
     out->key = take(records, le32_get(header));
     out->data = take(records, le32_get(header + 4));
-    return out->data.data[0] >= BACKUP_VALUE && out->data.data[0] <= BACKUP_AP;
+    return out->data.data[0] >= BACKUP_VALUE && out->data.data[0] <= BACKUP_HALF;
 }
 
 bool backup_element_next(struct kv_slice *body, struct kv_slice *suffix, struct kv_slice *payload)
@@ -81,6 +94,13 @@ bool backup_element_next(struct kv_slice *body, struct kv_slice *suffix, struct 
     *suffix = take(body, suffix_size);
     *payload = take(body, payload_size);
     return true;
+}
+
+bool backup_half_read(struct kv_slice body, uint32_t *offset, struct kv_slice *suffix, struct kv_slice *half)
+{
+    if (body.size < sizeof *offset) return false;
+    *offset = le32_get(take(&body, sizeof *offset).data);
+    return backup_element_next(&body, suffix, half) && body.size == 0;
 }
 
 bool backup_value_read(struct kv_slice body, struct value *out)

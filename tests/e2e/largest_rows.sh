@@ -24,9 +24,22 @@ field_row() { # KEY SLACK: a field and its value that take 16 MiB less SLACK
 KVD_CLUSTER_FEATURE_LEVEL=3 cluster up --nodes 1 --base-port "$P" >/dev/null || die "the node does not start"
 field_row widest 400
 must import "$T/field.jsonl"
-fails 2 "key 'widest'" backup create "$T/backup"
-must del widest
+redis-cli -p "$P" hset widest a 1 z 2 >/dev/null
+redis-cli -p "$P" copy widest "$(filled 60000 w)" >/dev/null
+expect "a key that is longer than any request could bring with it" 2 "$(redis-cli -p "$P" dbsize)"
+fields() { # KEYSPACE
+    for key in widest "$(filled 60000 w)"; do
+        printf '%s\n' "select $1" "hgetall $key" | redis-cli -p "$P" | cksum
+    done
+}
+wide=$(fields default)
+must backup create "$T/level3"
+fails 4 'needs feature level 4' backup restore "$T/level3" --keyspace default --as wide
 must upgrade finalize
+must backup restore "$T/level3" --keyspace default --as wide
+expect "elements over the limit come back" "$wide" "$(fields wide)"
+must keyspace drop wide --yes wide
+redis-cli -p "$P" flushdb >/dev/null
 fails 2 'key widest: ' import "$T/field.jsonl" --restart
 long=$(filled 60000 k)
 field_row "$long" 63100

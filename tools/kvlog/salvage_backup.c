@@ -350,7 +350,13 @@ static bool element_row(void *context, struct kv_slice element, struct kv_slice 
     size_t skipped = element_prefix_size(kind);
     if (!element_suffix_for_backup(&head, kv_slice(element.data + skipped, element.size - skipped), &suffix))
         return true;
-    size_t start = backup_record_begin(&x->record, BACKUP_ELEMENTS, value_user_key(kind, key, &head));
+    struct kv_slice user_key = value_user_key(kind, key, &head);
+    if (backup_element_has_halves(user_key, payload)) {
+        backup_put_half(&x->record, user_key, element_key_slice(&suffix), payload, false);
+        backup_put_half(&x->record, user_key, element_key_slice(&suffix), payload, true);
+        return record_write(x, k);
+    }
+    size_t start = backup_record_begin(&x->record, BACKUP_ELEMENTS, user_key);
     backup_put_element(&x->record, element_key_slice(&suffix), payload);
     backup_record_end(&x->record, start);
     return record_write(x, k);

@@ -142,6 +142,34 @@ START_TEST(a_head_is_refused_without_all_its_elements)
 }
 END_TEST
 
+static enum kv_err restore_half(bool is_second)
+{
+    struct kv_buf data = {0};
+    struct element_key suffix = {0};
+    element_key_add_u8(&suffix, TAG_MEMBER);
+    element_key_add_u32(&suffix, kv_hash32(kv_str("f"), 0));
+    element_key_add(&suffix, kv_str("f"));
+    backup_put_half(&data, kv_str(""), element_key_slice(&suffix), kv_str("two halves!"), is_second);
+    kv_buf_consume(&data, BACKUP_HEADER_BYTES);
+    (void)restore(&data);
+    return last.err;
+}
+
+START_TEST(an_element_in_halves_counts_only_when_it_is_whole)
+{
+    const uint64_t fields = 1;
+    start_partitioned(1);
+    ck_assert_int_eq(restore_half(true), KV_CONDITION);
+    ck_assert_int_eq(restore_half(false), KV_OK);
+    ck_assert_int_eq(restore_head(VALUE_HASH, &fields, 1), KV_CONDITION);
+    ck_assert_int_eq(restore_half(true), KV_OK);
+    ck_assert_int_eq(restore_half(true), KV_CONDITION);
+    ck_assert_int_eq(restore_head(VALUE_HASH, &fields, 1), KV_OK);
+    ck_assert_str_eq(ask(2, "HSTRLEN k f"), ":11\r\n");
+    finish();
+}
+END_TEST
+
 static void let_minutes_pass(int64_t minutes)
 {
     for (uint32_t node = 1; node <= cluster_size(cluster); node++)
@@ -200,4 +228,5 @@ END_TEST
 
 UNIT_MAIN("pending_heads", every_write_of_the_key_deletes_the_elements, a_large_command_does_not_stage_among_them,
           reads_and_watches_leave_a_restore_alone, a_head_is_refused_without_all_its_elements,
-          the_reaper_deletes_what_nobody_claims, elements_wait_for_as_long_as_their_keyspace_is_being_restored)
+          an_element_in_halves_counts_only_when_it_is_whole, the_reaper_deletes_what_nobody_claims,
+          elements_wait_for_as_long_as_their_keyspace_is_being_restored)

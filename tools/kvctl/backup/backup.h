@@ -92,7 +92,7 @@ struct restore {
     struct kv_arena arena;
     struct restore_item *items;
     uint32_t item_count;
-    bool is_below_level_3; /* some node says so */
+    bool is_below_level_3, is_below_level_4; /* some node says so */
     uint64_t refusals;     /* records that the cluster did not take; their keys have been named */
 };
 int restore_plan(struct restore *r, const char *path); /* changes nothing in the cluster */

@@ -224,7 +224,7 @@ bool backup_dir_write(struct backup_dir *d, const struct kv_keyspace *k, struct 
     struct kv_slice rest = records;
     for (struct backup_record last = {0}; backup_record_next(&rest, &record); last = record) {
         bool is_next_part = record.data.data[0] == BACKUP_AP && last.data.size > 0 && kv_slice_eq(record.key, last.key);
-        d->keys += record.data.data[0] != BACKUP_ELEMENTS && !is_next_part;
+        d->keys += backup_ends_key(record.data) && !is_next_part;
     }
     if (rest.size > 0) return fail(d, "", "a record does not parse, or is over %d MiB", BACKUP_RECORD_BYTES_MAX >> 20);
     hash_add(d, records);

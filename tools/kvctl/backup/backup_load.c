@@ -33,7 +33,7 @@ static bool records_add(void *context, struct kv_slice bytes)
         const struct kv_txn_command write = {.op = is_ap ? KV_OP_KVMERGEROW : KV_OP_KVRESTORE, .arg_count = 2};
         kv_buf_append(&r->args, args, sizeof args);
         kv_buf_append(&r->writes, &write, sizeof write);
-        item.ends_key = record.data.data[0] != BACKUP_ELEMENTS;
+        item.ends_key = backup_ends_key(record.data);
     }
     if (r->args.failed || r->writes.failed) {
         load_out_of_memory(&r->load);

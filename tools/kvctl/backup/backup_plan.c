@@ -205,6 +205,8 @@ static bool record_check(void *context, struct kv_slice bytes)
         s->code = refuse(s->r, s->item, "has a record that this version of kvd does not know");
     else if (kind == BACKUP_AP && s->r->is_below_level_3 && ap_merged_is_extended(&record))
         s->code = refuse(s->r, s->item, "has rows that need feature level 3; next: kvctl upgrade finalize");
+    else if (kind == BACKUP_HALF && s->r->is_below_level_4)
+        s->code = refuse(s->r, s->item, "has an element that needs feature level 4; next: kvctl upgrade finalize");
     if (s->code != EXIT_OK || kind != BACKUP_VALUE) return s->code == EXIT_OK;
     if (v.type == VALUE_STRING && v.payload.size > s->value_bytes_max) {
         s->value_bytes_max = v.payload.size;
@@ -360,8 +362,10 @@ int restore_plan(struct restore *r, const char *path)
     if (code == EXIT_OK) code = backup_keyspaces(r->k, &r->arena, &p.present, &p.present_count);
     if (code == EXIT_OK) p.nodes = nodes_read_status(r->k, &p.node_count, &code);
     if (p.nodes == NULL) return code;
-    for (const struct node *n = p.nodes; n < p.nodes + p.node_count; n++)
+    for (const struct node *n = p.nodes; n < p.nodes + p.node_count; n++) {
         r->is_below_level_3 |= n->json != NULL && nodes_number(n->json, "feature_level") < FEATURE_AP_EXTENDED_ROWS;
+        r->is_below_level_4 |= n->json != NULL && nodes_number(n->json, "feature_level") < FEATURE_PENDING_HEADS;
+    }
     code = items_check(&p);
     if (code == EXIT_OK) code = room_check(&p);
     nodes_free(p.nodes, p.node_count);
