@@ -3,6 +3,7 @@
 #include <stdint.h>
 
 #include "client/wire/txn.h"
+#include "storage/format/backup_record.h"
 
 enum { GROUP_WORK_PER_TICK = 256 << 10 };
 
@@ -16,6 +17,7 @@ enum { GROUP_WORK_PER_TICK = 256 << 10 };
     X(command_rows, 4 << 20, 4, "elements that one command reads")                                                     \
     X(command_read_bytes, 2047 << 20, 4 << 20, "rows that one Redis command reads, counted at each access")            \
     X(command_write_bytes, 16 << 20, 256, "rows that one command writes to collections")                               \
+    X(element_bytes, BACKUP_ELEMENT_BYTES_MAX, 128, "the row of an element, together with its user key")               \
     X(command_reply_bytes, 15 << 20, 64, "the reply of a write to a collection; limit.output bounds that of a read")   \
     X(glob_steps, 32 << 20, 16 << 10, "steps in which one command matches its pattern")                                \
     X(command_scratch_bytes, 256 << 20, 1024, "working memory of one command")                                         \

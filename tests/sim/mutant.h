@@ -62,6 +62,7 @@
     X(dedup_not_asked, "a retried write is executed once more")                                                        \
     X(feed_read_past_lock, "a feed reader says it has caught up while a committed transaction is unresolved")          \
     X(feed_span_ignored, "after a merge, both spans of a cursor report the events of the whole segment")               \
+    X(element_unlimited, "a command stores an element that is over its limit")                                         \
     X(gap_hides_put, "a transaction's put does not split the gap that it falls into")                                  \
     X(filter_misses_installed_heads, "the filter of collections is not told of those in a snapshot")                   \
     X(filter_misses_stored_heads, "a new filter of collections lacks those in the checkpoint")                         \

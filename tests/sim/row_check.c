@@ -6,6 +6,7 @@
 #include "client/base/endian.h"
 #include "server/commands/collection/collection.h"
 #include "server/commands/txn/txn_step.h"
+#include "server/core/limits.h"
 #include "tests/sim/rank_check.h"
 
 enum { WORD_BYTES = 8, GROUP_PENDING_WORD = 4, GROUP_CONSUMERS_WORD = 5, SHOWN_BYTES = 16 };
@@ -31,6 +32,7 @@ static const char *const row_kind_names[] = {ROW_KINDS(X)};
 struct row_check_head {
     struct element_key prefix;
     char name[SHOWN_BYTES + 16];
+    size_t key_bytes;
     uint64_t first; /* of a list */
     struct value head;
     uint8_t words[sizeof(union collection_head)];
@@ -65,6 +67,7 @@ static void add_head(struct row_check *c, struct kv_slice key, const struct valu
     for (size_t i = 0; i < sizeof head.words / WORD_BYTES; i++) le64_put(h->words + i * WORD_BYTES, head.words[i]);
     rank_check_head(&h->tree, v);
     struct kv_slice user_key = value_user_key(c->kind, key, v);
+    h->key_bytes = user_key.size;
     size_t shown = user_key.size < SHOWN_BYTES ? user_key.size : SHOWN_BYTES;
     (void)snprintf(h->name, sizeof h->name, "%s %s%.*s", value_type_name(v->type), shown < user_key.size ? ".." : "",
                    (int)shown, (const char *)user_key.data + user_key.size - shown);
@@ -95,6 +98,8 @@ static void add_element(struct row_check *c, struct row_check_head *h, struct kv
     if (element_is_derived(tail)) return;
     enum row_kind kind = kind_of(tail);
     h->found[kind]++;
+    if (h->key_bytes + ROW_CHECKSUM_BYTES + payload.size > server_limits.element_bytes)
+        VIOLATION(c, "%s has a %s row of %zu bytes, over the limit", h->name, row_kind_names[kind], payload.size);
     if (kind == ROW_POSITION) {
         uint64_t position = (uint64_t)be32_get(tail.data + 1) << 32 | be32_get(tail.data + 1 + sizeof(uint32_t));
         if (position - h->first >= h->expected[ROW_POSITION]) VIOLATION(c, "%s has a row beyond its ends", h->name);

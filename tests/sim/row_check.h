@@ -7,7 +7,8 @@
  * (1) Every element row belongs to a key of this partition that holds a collection.
  * (2) Every collection has the rows that its head counts, and no others.
  * (3) No boundary of the partition can separate a collection from its elements.
- * (4) The rank tree of a sorted set agrees with its members (rank_check.h). */
+ * (4) The rank tree of a sorted set agrees with its members (rank_check.h).
+ * (5) No element is over server_limits.element_bytes. */
 struct row_check { /* set `kind` and `range`, and zero the rest */
     enum kv_key_kind kind;
     struct kv_range range;

@@ -6,7 +6,6 @@
 #include "client/base/hash.h"
 #include "client/base/mutant.h"
 #include "server/commands/txn/txn_plan.h"
-#include "storage/format/backup_record.h"
 
 /* The value of an element row is its checksum (row_seal()), then the name that its key had to shorten, if any, behind
  * a 32-bit size, then the payload. */
@@ -332,11 +331,12 @@ static uint8_t *append(uint8_t *to, struct kv_slice bytes)
 static bool fits_backup(struct collection *c, size_t row_bytes)
 {
     struct exec *x = c->x;
-    if (row_bytes + KV_USER_KEY_BYTES_MAX <= BACKUP_ELEMENT_BYTES_MAX || !exec_has(x, FEATURE_ELEMENT_LIMIT))
+    if (row_bytes + KV_USER_KEY_BYTES_MAX <= server_limits.element_bytes || !exec_has(x, FEATURE_ELEMENT_LIMIT) ||
+        MUTANT(element_unlimited))
         return true;
-    return row_bytes + exec_user_key(x, kv_key_slice(&c->entry.key)).size <= BACKUP_ELEMENT_BYTES_MAX ||
-           exec_refuse(x, KV_TOO_BIG, "ERR an element and its key take more than %d bytes (applied: no)",
-                       BACKUP_ELEMENT_BYTES_MAX);
+    return row_bytes + exec_user_key(x, kv_key_slice(&c->entry.key)).size <= server_limits.element_bytes ||
+           exec_refuse(x, KV_TOO_BIG, "ERR an element and its key take more than %u bytes (applied: no)",
+                       server_limits.element_bytes);
 }
 
 void element_put(struct collection *c, const struct element_key *key, struct kv_slice first, struct kv_slice second)
