@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "client/base/hash.h"
+#include "client/base/proto_wire.h"
 #include "server/quorum/row.h"
 #include "server/quorum/table.h"
 
@@ -153,16 +154,56 @@ enum kv_err ap_merge_run(const struct ap_merge *m)
     return err;
 }
 
-/* The actor follows from the value, so a repeated row replaces the earlier one. */
-void ap_concurrent_row(enum kv_conflict conflict, struct kv_slice value, uint64_t now_ms, uint64_t expire_ms,
-                       struct kv_buf *out)
+static int largest_first(const void *a, const void *b)
 {
-    struct ap_dot dot = {kv_hash64(value, 0) | 1, now_ms << AP_STAMP_SHIFT};
-    struct ap_entry entry = {.dot = dot, .expire_ms = conflict == KV_CONFLICT_SIBLINGS ? expire_ms : 0, .value = value};
-    kv_buf_append(out, stored_header, sizeof stored_header);
-    ap_row_encode(
-        &(struct ap_row){.conflict = conflict, .clock = &dot, .clock_count = 1, .entries = &entry, .entry_count = 1},
-        out);
+    struct kv_slice x = ((const struct ap_entry *)a)->value, y = ((const struct ap_entry *)b)->value;
+    return x.size != y.size ? (x.size < y.size) - (x.size > y.size) : kv_slice_cmp(x, y);
+}
+
+/* Moves the entries that fit into one row to the front, and returns their number. */
+static uint32_t part_choose(enum kv_conflict conflict, struct ap_entry *entries, uint32_t count)
+{
+    enum { ROW_HEAD_BYTES_MAX = 64 };
+    uint32_t taken = 0;
+    size_t bytes = ROW_HEAD_BYTES_MAX;
+    qsort(entries, count, sizeof *entries, largest_first);
+    for (uint32_t i = 0; i < count; i++) {
+        struct ap_entry e = entries[i];
+        size_t size = sizeof e.dot + kv_varint_size(conflict == KV_CONFLICT_SET ? 0 : e.expire_ms) +
+                      kv_varint_size(e.value.size) + e.value.size;
+        if (taken > 0 && bytes + size > AP_ROW_BYTES_MAX) continue;
+        bytes += size;
+        entries[i] = entries[taken];
+        entries[taken++] = e;
+    }
+    return taken;
+}
+
+/* The actor of a part follows from its values, so a repeated part replaces the earlier one. */
+void ap_concurrent_parts(enum kv_conflict conflict, struct kv_slice key, struct ap_entry *entries, uint32_t count,
+                         uint64_t now_ms, struct kv_buf *out)
+{
+    uint64_t set_expire_ms = conflict == KV_CONFLICT_SET;
+    for (uint32_t i = 0; i < count; i++) /* 0, which is never, becomes the greatest */
+        if (entries[i].expire_ms - 1 > set_expire_ms - 1) set_expire_ms = entries[i].expire_ms;
+    for (uint32_t taken; count > 0; entries += taken, count -= taken) {
+        struct ap_dot dot = {0, now_ms << AP_STAMP_SHIFT};
+        taken = part_choose(conflict, entries, count);
+        for (uint32_t i = 0; i < taken; i++) dot.actor = kv_hash64(entries[i].value, dot.actor) | 1;
+        for (uint32_t i = 0; i < taken; i++) {
+            dot.stamp++;
+            entries[i].dot = dot;
+            if (conflict == KV_CONFLICT_SET) entries[i].expire_ms = 0;
+        }
+        struct ap_row row = {
+            .conflict = conflict, .clock = &dot, .clock_count = 1, .entries = entries, .entry_count = taken};
+        row.expire_ms = set_expire_ms;
+        row.expire_stamp = set_expire_ms == 0 ? 0 : dot.stamp;
+        size_t start = backup_record_begin(out, BACKUP_AP, key);
+        kv_buf_append(out, stored_header, sizeof stored_header);
+        ap_row_encode(&row, out);
+        backup_record_end(out, start);
+    }
 }
 
 bool ap_merged_is_extended(const struct backup_record *merged)

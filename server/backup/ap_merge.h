@@ -22,10 +22,12 @@ struct ap_merge {
 /* Errors of the callbacks; KV_MALFORMED: a record is out of order, or no row of this keyspace; KV_NO_MEMORY. */
 enum kv_err ap_merge_run(const struct ap_merge *m);
 
-/* Appends a row for KVMERGEROW that adds one sibling or member to a key, as the concurrent write of a node would. A
- * member takes the deadline of its set. */
-void ap_concurrent_row(enum kv_conflict conflict, struct kv_slice value, uint64_t now_ms, uint64_t expire_ms,
-                       struct kv_buf *out);
+/* Appends the records that add these siblings or members to a key, as concurrent writes would. Each is within
+ * AP_ROW_BYTES_MAX, and they are few. It reads `value` and `expire_ms` of the entries, and reorders them. Members all
+ * get the latest of their deadlines. */
+struct ap_entry;
+void ap_concurrent_parts(enum kv_conflict conflict, struct kv_slice key, struct ap_entry *entries, uint32_t count,
+                         uint64_t now_ms, struct kv_buf *out);
 
 bool ap_merged_is_extended(const struct backup_record *merged); /* a cluster below feature level 3 refuses its row */
 #endif

@@ -253,7 +253,7 @@ void orphans_apply(struct applying *a)
         element_key_set(&s.prefix, prefix);
         err = orphans_find_owner(a->g, &s, server_limits.sweep_rows);
     }
-    a->x->work += s.rows;
+    a->x->work += (uint32_t)s.rows;
     work_charge(a->g, a->x);
     if (err == KV_BAD_ARGUMENT) {
         apply_refuse(a, KV_BAD_ARGUMENT, "not the prefix of a collection in this partition");

@@ -107,11 +107,15 @@ expect "the key counts once" 2 "$(kvctl backup create "$T/ap" --keyspace files -
 must backup restore "$T/ap" --keyspace files --as again
 expect "a restore has all siblings" "$all" "$(digest again --read-quorum all)"
 siblings imported 4
-kvctl export - -q --keyspace files --read-quorum all | grep -v '^report.4' >"$T/three.tsv"
-must import "$T/three.tsv" --keyspace imported
-expect "an import fills one row" "$(LC_ALL=C sort "$T/three.tsv" | cksum)" "$(digest imported --read-quorum all)"
-printf 'report\t%s\n' "$(filled 4000000 4)" >"$T/fourth.tsv"
-fails 2 'fourth.tsv:1: key report: ' import "$T/fourth.tsv" --keyspace imported
+must export "$T/files.tsv" --keyspace files --read-quorum all
+must import "$T/files.tsv" --keyspace imported
+expect "an import has all siblings" "$all" "$(digest imported --read-quorum all)"
+must keyspace create members --mode ap --conflict set --partition hash:1 --replicas 4
+awk 'BEGIN { for (i = 0; i < 15000; i++) printf "large\t%01000d\n", i; for (i = 0; i < 30000; i++) print "many\t" i
+    print "few\t1" }' >"$T/members.tsv"
+must import "$T/members.tsv" --keyspace members
+expect "an import has all members" "$(LC_ALL=C sort "$T/members.tsv" | cksum)" "$(digest members --read-quorum all)"
 siblings single 1
 fails 4 'key report: its concurrent values need 2 replicas' backup restore "$T/ap" --keyspace files --as single
+fails 2 'key report: its concurrent values need 2 replicas' import "$T/files.tsv" --keyspace single --restart
 expect "the other keys are restored" 1 "$(kvctl get other --keyspace single)"

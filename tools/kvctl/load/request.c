@@ -6,9 +6,7 @@
 #include <inttypes.h>
 
 #include "client/base/endian.h"
-#include "client/base/text.h"
 #include "client/wire/resp.h"
-#include "server/backup/ap_merge.h"
 #include "storage/format/backup_record.h"
 #include "tools/kvctl/output.h"
 
@@ -117,26 +115,6 @@ static bool may_halve(const struct load_request *r)
     return r->form == LOAD_BATCH || (r->failure.err == KV_TOO_BIG && !has_oversized_value(r));
 }
 
-/* Concurrent writes can leave more siblings or members than a put may add to. A merge adds to them as those did. */
-static bool put_becomes_merge(struct load_request *r)
-{
-    struct kv_client *client = client_of(r->load);
-    const struct kv_keyspace *k = kv_client_keyspace(client);
-    const struct kv_slice *args = r->commands->args;
-    if (r->form != LOAD_ALONE || !r->is_refused || r->failure.err != KV_TOO_BIG || r->commands->op != KV_OP_KVPUT ||
-        has_oversized_value(r) || k == NULL || k->mode != KV_MODE_AP ||
-        (k->conflict != KV_CONFLICT_SIBLINGS && k->conflict != KV_CONFLICT_SET))
-        return false;
-    uint64_t expire_ms = 0;
-    (void)kv_parse_u64(args[2], &expire_ms);
-    ap_concurrent_row(k->conflict, args[1], env_wall_ms(kv_client_env(client)), expire_ms, &r->merged_row);
-    r->merge_args[0] = args[0];
-    r->merge_args[1] = kv_buf_slice(&r->merged_row);
-    r->merge = (struct kv_txn_command){KV_OP_KVMERGEROW, r->merge_args, 2};
-    r->commands = &r->merge;
-    return !r->merged_row.failed;
-}
-
 static void retry_fire(struct env_timer *t)
 {
     struct load_request *r = container_of(t, struct load_request, timer);
@@ -169,8 +147,6 @@ static void step_failed(struct load_request *r)
     } else if (may_halve(r)) {
         if (r->form == LOAD_BATCH && r->failure.err == KV_TOO_BIG) batch_size_refused(&l->batch_size, r->count);
         step_begin(r, r->count / 2);
-    } else if (put_becomes_merge(r)) {
-        step_begin(r, 1);
     } else if (retry_later(r)) {
         return;
     } else if (r->is_refused && l->passes_refusals) {
@@ -199,7 +175,7 @@ static void step_answered(struct load_request *r)
         r->is_refused = !parts_are_placed(r);
         r->failure = (struct kv_result){.err = r->is_refused ? KV_TOO_BIG : KV_OK};
         (void)snprintf(r->failure.text, sizeof r->failure.text,
-                       "its concurrent values need %u replicas, and only some are stored; next: restore it into a "
+                       "its concurrent values need %u replicas, and only some are stored; next: load it into a "
                        "keyspace with more replicas",
                        r->count);
     }
@@ -387,5 +363,4 @@ void load_request_free(struct load_request *r)
     r->writes = (struct transaction){0};
     kv_arena_free(&r->memory);
     kv_buf_free(&r->encoded);
-    kv_buf_free(&r->merged_row);
 }

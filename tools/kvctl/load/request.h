@@ -27,9 +27,6 @@ struct load_request {
     uint32_t call_count, calls_open;
     struct kv_arena memory; /* of this step */
     struct kv_buf encoded;
-    struct kv_txn_command merge; /* in place of a put that an AP key has no room for */
-    struct kv_slice merge_args[2];
-    struct kv_buf merged_row;
     struct kv_result failure; /* the first of this step; its text says why */
     bool is_refused;          /* by the cluster, for what it holds */
     uint8_t client[KV_CLIENT_BYTES];

@@ -20,11 +20,7 @@
  *     such keys: there a resumed import writes the rows behind the saved offset again. */
 enum { IMPORT_WINDOW_DEFAULT = 256, IMPORT_SAVE_NS = 500 * 1000000 /* between two saves of the journey */ };
 
-struct import_mark { /* what the journey becomes once a row is done */
-    uint64_t offset, digest;
-};
-
-static void journey_advance(struct import *m)
+void import_advance(struct import *m)
 {
     uint64_t done = load_position(&m->load, m->sequence + 1) - 1;
     if (done == m->journey.sequence) return;
@@ -42,16 +38,15 @@ static void tick(void *context)
 {
     struct import *m = context;
     uint64_t now_ns = env_now_ns(kv_client_env(kv_client_of(m->k->kv)));
-    journey_advance(m);
+    import_advance(m);
     progress_show(&m->bar, share_read(m), m->load.keys);
     if (now_ns - m->saved_ns < IMPORT_SAVE_NS) return;
     m->saved_ns = now_ns;
     import_save(m);
 }
 
-static void collection_send(struct import *m, uint64_t expire_ms, struct load_item item)
+static void collection_send(struct import *m, const struct lines_row *row, uint64_t expire_ms, struct load_item item)
 {
-    const struct lines_row *row = &m->parked_row;
     struct kv_buf writes = {0};
     struct kv_arena memory = {0};
     collection_row_commands(&(struct collection_row){row->key, kv_str(row->type), row->value, expire_ms, {0}}, &writes,
@@ -63,27 +58,42 @@ static void collection_send(struct import *m, uint64_t expire_ms, struct load_it
     kv_arena_free(&memory);
 }
 
-static void row_send(struct import *m)
+uint64_t import_wall_ms(const struct import *m)
 {
-    const struct lines_row *row = &m->parked_row;
+    return env_wall_ms(kv_client_env(kv_client_of(m->k->kv)));
+}
+
+void import_send(struct import *m, const struct import_row *r)
+{
+    const struct lines_row *row = &r->row;
     while (m->load.code == EXIT_OK && m->sequence - m->journey.sequence == m->load.window) load_turn(&m->load);
     if (m->load.code != EXIT_OK) return;
-    uint64_t wall_ms = env_wall_ms(kv_client_env(kv_client_of(m->k->kv)));
-    uint64_t expire_ms = row->ttl_ms != 0 ? wall_ms + row->ttl_ms : row->expires_at_ms;
     struct load_item item = {.position = m->sequence + 1,
-                             .line = m->source.line,
-                             .bytes = m->parked.size,
+                             .line = r->line,
+                             .bytes = r->bytes,
                              .ends_key = true,
-                             .expires = expire_ms != 0};
+                             .expires = r->expire_ms != 0};
     char deadline[21];
     const struct kv_slice args[] = {row->key, row->value,
-                                    kv_slice(deadline, kv_format_i64((int64_t)expire_ms, deadline))};
-    m->marks[item.position % m->load.window] = (struct import_mark){m->source.reader.offset, m->digest};
-    if (item.expires && expire_ms <= wall_ms) m->expired++;
-    else if (row->type[0] != '\0') collection_send(m, expire_ms, item);
+                                    kv_slice(deadline, kv_format_i64((int64_t)r->expire_ms, deadline))};
+    m->marks[item.position % m->load.window] = r->mark;
+    if (item.expires && r->expire_ms <= import_wall_ms(m)) m->expired++;
+    else if (row->type[0] != '\0') collection_send(m, row, r->expire_ms, item);
     else load_alone(&m->load, row->key, &(struct kv_txn_command){KV_OP_KVPUT, args, 3}, 1, item);
     m->sequence += m->load.code == EXIT_OK;
-    journey_advance(m);
+    import_advance(m);
+}
+
+static void parked_take(struct import *m)
+{
+    const struct lines_row *row = &m->parked_row;
+    struct import_row r = {.row = *row,
+                           .line = m->source.line,
+                           .bytes = m->parked.size,
+                           .expire_ms = row->ttl_ms != 0 ? import_wall_ms(m) + row->ttl_ms : row->expires_at_ms,
+                           .mark = {m->source.reader.offset, m->digest}};
+    if (m->is_multivalue) import_values_add(m, &r);
+    else import_send(m, &r);
 }
 
 static const struct {
@@ -138,11 +148,12 @@ static void import_loop(struct import *m)
     if (m->load.code == EXIT_OK) load_open(&m->load, m->k->kv);
     while (m->load.code == EXIT_OK && (m->is_parked || !m->at_end)) {
         if (!m->is_parked) import_read(m);
-        if (m->is_parked) row_send(m);
+        if (m->is_parked) parked_take(m);
         m->is_parked = false;
     }
+    import_values_send(m);
     load_drain(&m->load);
-    journey_advance(m);
+    import_advance(m);
     progress_end(&m->bar);
     import_save(m);
     if (m->k->format == FORMAT_JSON) summary_json(m, progress_seconds(&m->bar));
@@ -243,6 +254,8 @@ int import_run(struct kvctl *k, const struct args *a, const char *const *words, 
 done:
     load_free(&m.load);
     free(m.marks);
+    kv_buf_free(&m.values);
+    kv_arena_free(&m.values_memory);
     kv_buf_free(&m.parked);
     source_free(&m.source);
     if (m.file != NULL && m.file != stdin) fclose(m.file);

@@ -5,7 +5,17 @@
 #include "tools/kvctl/transfer/journey.h"
 #include "tools/kvctl/transfer/source.h"
 
-/* One run of `kvctl import`: import.c sends the rows, import_resume.c decides where to begin. */
+struct import_row {
+    struct lines_row row;
+    uint64_t line, bytes;
+    uint64_t expire_ms;  /* 0: never */
+    struct import_mark { /* what the journey becomes once the row is done */
+        uint64_t offset, digest;
+    } mark;
+};
+
+/* One run of `kvctl import`: import.c sends the rows, import_resume.c decides where to begin, and
+ * import_values.c gathers the values of an AP key. */
 struct import {
     struct kvctl *k;
     const char *path;
@@ -26,8 +36,18 @@ struct import {
     struct lines_row parked_row;
     bool is_parked, at_end;
     bool is_multivalue; /* AP: a row is one of its key's siblings or members */
+    enum kv_conflict conflict;
+    struct kv_buf values; /* a struct import_row for each such row of the last key that is not sent yet */
+    struct kv_arena values_memory;
+    size_t values_bytes;
     uint64_t resumed, expired;
 };
+
+uint64_t import_wall_ms(const struct import *m);
+void import_advance(struct import *m); /* brings the journey up to what is stored */
+void import_send(struct import *m, const struct import_row *row);
+void import_values_add(struct import *m, const struct import_row *row); /* copies it, and may send earlier ones */
+void import_values_send(struct import *m);
 
 /* Reads the next row into `parked`, or sets at_end. An error is explained and sets load.code. */
 void import_read(struct import *m);

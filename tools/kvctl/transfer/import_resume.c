@@ -24,6 +24,7 @@ void import_read(struct import *m)
     m->at_end = err != KV_OK;
     if (err == KV_OK) m->digest = row_digest(&m->parked_row, m->digest);
     if (err == KV_OK || err == KV_NOT_FOUND) return;
+    import_values_send(m);
     load_drain(&m->load); /* the rows before this one are stored */
     if (m->load.code != EXIT_OK) return;
     m->load.code = err == KV_MALFORMED ? EXIT_USAGE : EXIT_INTERNAL;
@@ -183,7 +184,8 @@ static int journey_target(struct import *m, struct journey *j)
     bool is_ap = k != NULL && k->mode == KV_MODE_AP;
     m->load.idempotency_client = is_ap ? NULL : m->journey.client;
     m->load.may_repeat = is_ap && (k->conflict == KV_CONFLICT_LWW || k->conflict == KV_CONFLICT_SET);
-    m->is_multivalue = is_ap && (k->conflict == KV_CONFLICT_SIBLINGS || k->conflict == KV_CONFLICT_SET);
+    m->conflict = is_ap ? k->conflict : KV_CONFLICT_LWW;
+    m->is_multivalue = m->conflict == KV_CONFLICT_SIBLINGS || m->conflict == KV_CONFLICT_SET;
     (void)kv_client_cluster(kv_client_of(m->k->kv), j->cluster);
     if (memcmp(j->cluster, unnamed, sizeof unnamed) == 0 && map->nodes[0].key.size == 32)
         memcpy(j->cluster, map->nodes[0].key.data, sizeof j->cluster); /* a node without a cluster id has its own key */
