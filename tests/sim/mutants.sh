@@ -21,7 +21,6 @@ options() { # MUTANT: narrows the swarm, where one checker is to find it or its 
     txn_batch_* | txn_pipeline_unordered | txn_try_reads_locked) echo --workloads bank,append ;;
     ap_actor_reused | ap_hint_dropped) echo --workloads crdt ;;
     ap_counter_set_adds | ap_expire_rewrites | ap_ack_before_sync) echo --workloads quorum ;;
-    ap_purge_buries_unsettled) echo --workloads ap_deadlines ;;
     feed_*) echo --workloads feed ;;
     vote_not_persisted | split_leaves_rows) echo --workloads none ;;
     esac

@@ -145,11 +145,15 @@ static void roles_draw(struct sim *s, struct swarm_plan *p)
     }
 }
 
-/* The operator keeps the atlas from striking, so it comes in fewer runs. */
+/* The operator keeps the atlas from striking, so it comes in fewer runs. The workload ap_deadlines does nothing where
+ * wall clocks jump, and needs an owner that misses writes. */
 static bool is_drawn(struct swarm *w, enum swarm_fault f)
 {
     if (f == SWARM_REPLACE) return w->o.seed % 7 == 3;
-    return f == SWARM_OPERATOR ? w->o.seed % 7 == 1 || w->o.seed % 7 == 5 : sim_chance(w->sim, 500000);
+    if (f == SWARM_OPERATOR) return w->o.seed % 7 == 1 || w->o.seed % 7 == 5;
+    bool by_chance = sim_chance(w->sim, 500000);
+    if (!workload_set_has_deadlines(w)) return by_chance;
+    return f != SWARM_WALL && (by_chance || f == SWARM_DISK_FULL || f == SWARM_ISOLATE);
 }
 
 static void plan_draw(struct swarm *w)
@@ -210,7 +214,7 @@ static void plan_draw(struct swarm *w)
                                                 : many < 11  ? 2
                                                              : 3;
     p->busy_max_ns = w->o.seed % 5 < 2 ? 0 : w->o.seed % 5 < 4 ? KV_MS(500) : KV_SECONDS(5);
-    p->ap_repair_ns = w->o.seed % 2 == 0 ? KV_MS(800) : KV_SECONDS(600);
+    p->ap_repair_ns = w->o.seed % (workload_set_has_deadlines(w) ? 4 : 2) != 1 ? KV_MS(800) : KV_SECONDS(600);
     p->scrub_ns = w->o.seed % 3 == 2 ? KV_SECONDS(3) : 0;
     p->service_rate = w->o.seed % 8 == 7 ? (uint64_t)100 << (w->o.seed / 8 % 5) : 0;
 }

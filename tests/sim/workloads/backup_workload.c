@@ -202,7 +202,7 @@ static void keyspace_begin(struct rounds *r)
     r->members = 0;
     r->has_backup = r->is_harmed = false;
     r->disks = disks_hash(r);
-    bool is_ap = workload_below(r->x, 3) != 0;
+    bool is_ap = workload_below(r->x, 2) != 0;
     create_send(r, &(struct kv_keyspace){.name = kv_str(r->name),
                                          .kind = KV_KEY_HASH,
                                          .partitions = 2,

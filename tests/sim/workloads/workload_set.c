@@ -83,14 +83,22 @@ static uint32_t rows_chosen(const struct swarm *w)
 
 static const char ap_workloads[] = "quorum,crdt,ap_commands,ap_deadlines";
 
+static bool names_others(const struct swarm *w)
+{
+    return w->o.workloads != NULL && (rows_chosen(w) & ~rows_named(ap_workloads)) != 0;
+}
+
+bool workload_set_has_deadlines(const struct swarm *w)
+{
+    return !names_others(w) && (rows_chosen(w) & rows_named("ap_deadlines")) != 0;
+}
+
 uint32_t workload_set_level(const struct swarm *w)
 {
     static const uint32_t levels[] = {2, 2, 2, 3, 0, 0, 0, 0};
-    uint32_t rows = rows_chosen(w);
-    bool names_others = w->o.workloads != NULL && (rows & ~rows_named(ap_workloads)) != 0;
     uint64_t drawn = random_of(w, "level");
     bool is_upgraded = swarm_plan_has(&w->plan, SWARM_OPERATOR) && drawn / 8 % 2 == 0; /* the operator finalizes */
-    if (names_others || ((rows & rows_named("ap_deadlines")) == 0 && !is_upgraded)) return 0;
+    if (names_others(w) || (!workload_set_has_deadlines(w) && !is_upgraded)) return 0;
     return levels[drawn % (sizeof levels / sizeof levels[0])];
 }
 
