@@ -22,11 +22,11 @@ field_row() { # KEY SLACK: a field and its value that take 16 MiB less SLACK
 }
 
 KVD_CLUSTER_FEATURE_LEVEL=3 cluster up --nodes 1 --base-port "$P" >/dev/null || die "the node does not start"
-field_row widest 400
+field_row "$(filled 60000 w)" 62000
 must import "$T/field.jsonl"
+field_row widest 400
+must import "$T/field.jsonl" --restart
 redis-cli -p "$P" hset widest a 1 z 2 >/dev/null
-redis-cli -p "$P" copy widest "$(filled 60000 w)" >/dev/null
-expect "a key that is longer than any request could bring with it" 2 "$(redis-cli -p "$P" dbsize)"
 fields() { # KEYSPACE
     for key in widest "$(filled 60000 w)"; do
         printf '%s\n' "select $1" "hgetall $key" | redis-cli -p "$P" | cksum
@@ -38,7 +38,6 @@ fails 4 'needs feature level 4' backup restore "$T/level3" --keyspace default --
 must upgrade finalize
 must backup restore "$T/level3" --keyspace default --as wide
 expect "elements over the limit come back" "$wide" "$(fields wide)"
-must keyspace drop wide --yes wide
 redis-cli -p "$P" flushdb >/dev/null
 fails 2 'key widest: ' import "$T/field.jsonl" --restart
 long=$(filled 60000 k)
@@ -85,10 +84,13 @@ expect "a large AP set and its neighbours" 40002 "$(kvctl export - -q --keyspace
 expect "or without it" 1 "$(kvctl export - -q --keyspace tags --to b | wc -l)"
 
 cluster down >/dev/null
+"$B/kvlog" backup "$T/c/node-1/data" "$T/salvaged" >"$T/out" 2>&1 || die "kvlog: $(cut -c 1-400 "$T/out")"
 rm -rf "$T/c"
 
 # Four nodes that are apart each take a sibling, which is more than one row can hold.
 cluster up --nodes 4 --base-port "$P" >/dev/null || die "the cluster does not start"
+must backup restore "$T/salvaged" --keyspace wide
+expect "kvlog saves elements over the limit" "$wide" "$(fields wide)"
 siblings() { # KEYSPACE REPLICAS
     must keyspace create "$1" --mode ap --conflict siblings --partition hash:1 --replicas "$2" \
         --read-quorum 1 --write-quorum 1

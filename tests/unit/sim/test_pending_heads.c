@@ -149,7 +149,10 @@ static enum kv_err restore_half(bool is_second)
     element_key_add_u8(&suffix, TAG_MEMBER);
     element_key_add_u32(&suffix, kv_hash32(kv_str("f"), 0));
     element_key_add(&suffix, kv_str("f"));
-    backup_put_half(&data, kv_str(""), element_key_slice(&suffix), kv_str("two halves!"), is_second);
+    backup_put_half(&data, kv_str(""), element_key_slice(&suffix),
+                    kv_str("rank"
+                           "two halves"),
+                    is_second);
     kv_buf_consume(&data, BACKUP_HEADER_BYTES);
     (void)restore(&data);
     return last.err;
@@ -165,7 +168,7 @@ START_TEST(an_element_in_halves_counts_only_when_it_is_whole)
     ck_assert_int_eq(restore_half(true), KV_OK);
     ck_assert_int_eq(restore_half(true), KV_CONDITION);
     ck_assert_int_eq(restore_head(VALUE_HASH, &fields, 1), KV_OK);
-    ck_assert_str_eq(ask(2, "HSTRLEN k f"), ":11\r\n");
+    ck_assert_str_eq(ask(2, "HGET k f"), "$10\r\ntwo halves\r\n");
     finish();
 }
 END_TEST

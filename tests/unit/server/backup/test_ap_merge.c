@@ -132,6 +132,42 @@ START_TEST(a_row_over_the_limit_comes_in_parts_that_merge_to_it)
 }
 END_TEST
 
+/* Taken in their order, these would need three rows. */
+START_TEST(imported_values_fill_few_rows_and_keep_their_deadlines)
+{
+    enum { NOW_MS = 1000, MIB = 1 << 20 };
+    static const uint8_t value[8 * MIB];
+    static const enum kv_conflict conflicts[] = {KV_CONFLICT_SIBLINGS, KV_CONFLICT_SET};
+    for (size_t k = 0; k < 2; k++) {
+        struct ap_entry entries[] = {{.value = kv_slice(value, 6 * MIB), .expire_ms = 2000},
+                                     {.value = kv_slice(value, 8 * MIB), .expire_ms = 3000},
+                                     {.value = kv_slice(value, 7 * MIB), .expire_ms = 2000}};
+        struct kv_buf records = {0};
+        struct kv_arena arena = {0};
+        struct ap_row whole = {.conflict = conflicts[k]};
+        struct backup_record record;
+        uint32_t parts = 0, live = 0;
+        ap_concurrent_parts(conflicts[k], kv_str("k"), entries, 3, NOW_MS, &records);
+        for (struct kv_slice rest = kv_buf_slice(&records); backup_record_next(&rest, &record); parts++) {
+            struct kv_slice row = backup_body(record.data);
+            struct ap_row part, before = whole;
+            row = kv_slice(row.data + AP_STORED_HEADER_BYTES, row.size - AP_STORED_HEADER_BYTES);
+            ck_assert_uint_le(row.size, AP_ROW_BYTES_MAX);
+            ck_assert(!ap_merged_is_extended(&record));
+            ck_assert_int_eq(ap_row_decode(row, &arena, &part), KV_OK);
+            ck_assert_int_eq(ap_row_join(&before, &part, &arena, &whole), KV_OK);
+        }
+        ck_assert_uint_eq(parts, 2);
+        ck_assert_uint_eq(whole.entry_count, 3);
+        for (uint32_t i = 0; i < whole.entry_count; i++) live += ap_entry_is_live(&whole, &whole.entries[i], 2500);
+        ck_assert_uint_eq(live, conflicts[k] == KV_CONFLICT_SET ? 3 : 1);
+        ck_assert(!ap_row_is_live(&whole, 3000));
+        kv_arena_free(&arena);
+        kv_buf_free(&records);
+    }
+}
+END_TEST
+
 START_TEST(quorums_overlap_while_a_keyspace_grows_back)
 {
     struct kv_keyspace saved = keyspace;
@@ -151,4 +187,5 @@ START_TEST(quorums_overlap_while_a_keyspace_grows_back)
 END_TEST
 
 UNIT_MAIN("ap_merge", each_live_key_comes_once_and_no_deleted_one, a_copy_out_of_order_is_refused,
-          a_row_over_the_limit_comes_in_parts_that_merge_to_it, quorums_overlap_while_a_keyspace_grows_back)
+          a_row_over_the_limit_comes_in_parts_that_merge_to_it, imported_values_fill_few_rows_and_keep_their_deadlines,
+          quorums_overlap_while_a_keyspace_grows_back)
