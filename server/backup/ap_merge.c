@@ -4,7 +4,7 @@
 
 #include "client/base/hash.h"
 #include "client/base/proto_wire.h"
-#include "server/quorum/row.h"
+#include "server/quorum/command.h"
 #include "server/quorum/table.h"
 
 static const uint8_t stored_header[AP_STORED_HEADER_BYTES]; /* means nothing outside the node that stored the row */
@@ -152,6 +152,13 @@ enum kv_err ap_merge_run(const struct ap_merge *m)
     kv_arena_free(&x.arena);
     free(x.heads);
     return err;
+}
+
+bool ap_values_are_over_limit(enum kv_conflict conflict, const struct ap_entry *entries, uint32_t count)
+{
+    size_t bytes = 0;
+    for (uint32_t i = 0; i < count; i++) bytes += sizeof entries[i].dot + entries[i].value.size;
+    return bytes > AP_VALUES_BYTES_MAX || (conflict == KV_CONFLICT_SIBLINGS && count > AP_SIBLINGS_MAX);
 }
 
 static int largest_first(const void *a, const void *b)

@@ -1,6 +1,7 @@
 #ifndef SERVER_BACKUP_AP_MERGE_H
 #define SERVER_BACKUP_AP_MERGE_H
 #include "client/wire/message.h"
+#include "server/quorum/row.h"
 #include "storage/format/backup_record.h"
 
 /* Merges several copies of an AP keyspace into one row a key, and leaves deleted keys out. A restore must not send
@@ -22,10 +23,11 @@ struct ap_merge {
 /* Errors of the callbacks; KV_MALFORMED: a record is out of order, or no row of this keyspace; KV_NO_MEMORY. */
 enum kv_err ap_merge_run(const struct ap_merge *m);
 
+/* Whether these siblings or members are more than writes may leave in a key. */
+bool ap_values_are_over_limit(enum kv_conflict conflict, const struct ap_entry *entries, uint32_t count);
 /* Appends the records that add these siblings or members to a key, as concurrent writes would. Each is within
  * AP_ROW_BYTES_MAX, and they are few. It reads `value` and `expire_ms` of the entries, and reorders them. Members all
  * get the latest of their deadlines. */
-struct ap_entry;
 void ap_concurrent_parts(enum kv_conflict conflict, struct kv_slice key, struct ap_entry *entries, uint32_t count,
                          uint64_t now_ms, struct kv_buf *out);
 

@@ -3,7 +3,6 @@
  * its row, as the concurrent writes did that left it, and divided among the owners if one row cannot hold it. */
 #include "client/base/text.h"
 #include "server/backup/ap_merge.h"
-#include "server/quorum/command.h"
 #include "tools/kvctl/transfer/import.h"
 
 enum { HELD_BYTES_MAX = 512 << 20, FEW_MEMBERS = 64, MEMBERS_PER_COMMAND = 8192 };
@@ -13,7 +12,6 @@ struct values {
     enum kv_conflict conflict;
     struct ap_entry *entries; /* of the rows that have not expired */
     uint32_t count, expiring;
-    size_t bytes; /* as the limit of a key counts them */
     bool have_one_deadline;
     bool has_misfit; /* a row that the cluster refuses, which must be named by its own line */
 };
@@ -25,7 +23,6 @@ static void values_survey(const struct import *m, const struct import_row *rows,
         if (r->expire_ms != 0 && r->expire_ms <= wall_ms) continue;
         v->entries[v->count++] = (struct ap_entry){.expire_ms = r->expire_ms, .value = r->row.value};
         v->expiring += r->expire_ms != 0;
-        v->bytes += sizeof(struct ap_dot) + r->row.value.size;
         v->have_one_deadline &= r->row.ttl_ms == rows->row.ttl_ms && r->row.expires_at_ms == rows->row.expires_at_ms;
         v->has_misfit |=
             r->row.type[0] != '\0' || (m->load.value_bytes_max != 0 && r->row.value.size > m->load.value_bytes_max);
@@ -77,7 +74,7 @@ static bool rows_send_together(struct import *m, const struct import_row *rows, 
     if (v.entries == NULL) return false;
     values_survey(m, rows, count, &v);
     bool is_set = v.conflict == KV_CONFLICT_SET;
-    bool is_over_limit = v.bytes > AP_VALUES_BYTES_MAX || (!is_set && v.count > AP_SIBLINGS_MAX);
+    bool is_over_limit = ap_values_are_over_limit(v.conflict, v.entries, v.count);
     if (v.has_misfit || v.count < 2 || !(is_over_limit || (is_set && v.count > FEW_MEMBERS && v.have_one_deadline)))
         return false;
     load_drain(&m->load);
