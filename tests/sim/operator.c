@@ -217,7 +217,7 @@ void swarm_operator_heal(struct swarm *w)
     if (w->gives_up_votes) sim_after(w->sim, NULL, &w->operator_again, KV_MS(1));
 }
 
-/* ---- after the run, on a cluster at rest: three accidents from which it must heal ---- */
+/* ---- after the run, on a cluster at rest: accidents from which it must heal ---- */
 
 /* The other checks are over, so this is all that goes on between events. */
 static void pass(struct swarm *w, uint64_t ms)
@@ -228,6 +228,21 @@ static void pass(struct swarm *w, uint64_t ms)
         (void)cluster_reap(w->cluster);
         if (!doctor_check(w->doctor, w->cluster, why, sizeof why)) swarm_fail(w, "%s", why);
     }
+}
+
+/* The second is asked for before the first has begun to show. */
+static void replace_two_running(struct swarm *w)
+{
+    char why[256] = "";
+    uint32_t nodes = w->plan.nodes - w->plan.late, first = (uint32_t)swarm_below(w, nodes);
+    replace(w, 1, 1 + first);
+    pass(w, swarm_below(w, 3) * 10 + (w->plan.sync_max_ns + 2 * w->plan.net.delay_max_ns) / KV_MS(1));
+    replace(w, 1, 1 + (first + 1) % nodes);
+    for (uint32_t second = 0; second < HEAL_SECONDS_MAX && !w->out->failed; second++) {
+        pass(w, 1000);
+        if (cluster_whole(w->cluster, false, why, sizeof why)) return;
+    }
+    swarm_fail(w, "healing: after two replacements, %s", why);
 }
 
 /* The operator asks for a replacement, and no machine comes. */
@@ -328,7 +343,8 @@ void swarm_operator_aftermath(struct swarm *w)
     }
     sim_on_step(w->sim, NULL, NULL);
     cluster_coordinate(w->cluster, true);
-    if (abandon_replacement(w)) return;
+    replace_two_running(w);
+    if (w->out->failed || abandon_replacement(w)) return;
     if (w->o.seed % 2 == 0) lose_one_of_two_owners(w);
     else restart_after_absence(w);
 }
