@@ -341,7 +341,7 @@ START_TEST(a_broken_link_goes_through_a_third_node_until_it_heals)
     sim_link_open(sim, host(3), host(1));
     RUN_UNTIL(via(1, 3) == 0 && via(3, 1) == 0)
     every_node_serves_everything();
-    ck_assert(via(1, 3) == 0 && via(3, 1) == 0 && !doctor_says(3, "link_broken"));
+    ck_assert(via(1, 3) == 0 && via(3, 1) == 0 && !doctor_says(3, "cannot dial"));
     finish();
 }
 END_TEST
