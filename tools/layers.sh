@@ -3,7 +3,7 @@
 set -u
 cd "$(dirname "$0")/.." || exit 1
 # Subfolders from the top down: each may include itself and those after it.
-server="worker http backup admin gateway control feed expiry bulk txn script pubsub quorum reshape snapshot"
+server="worker http backup admin gateway control feed expiry txn script pubsub quorum reshape snapshot"
 server="$server group quarantine access request cluster net commands core rdb"
 storage="store checkpoint memtable log disk format"
 below() { # FILE ORDER: its subfolder and the later ones, as alternatives; nothing for an unlisted subfolder
@@ -33,6 +33,15 @@ bad=0
 for d in $(find raft client storage server tools tests jepsen -name '*.[ch]' -printf '%h/\n' | sort -u); do
     if grep -HnE '^#include "' "$d"*.[ch] | grep -vE "\"($(allow "$d"))"; then
         echo "  ^ $d reaches above its layer"
+        bad=1
+    fi
+done
+# The folders of transactions call one way: those in txn/ itself, then schedule/, commit/ and locks/.
+may=''
+for room in locks commit schedule; do
+    may="$may${may:+|}$room"
+    if grep -Hn '^#include "server/txn/' "server/txn/$room/"*.[ch] | grep -vE "\"server/txn/($may)/"; then
+        echo "  ^ server/txn/$room reaches above its layer"
         bad=1
     fi
 done

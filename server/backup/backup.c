@@ -11,7 +11,7 @@
 #include "server/net/siblings.h"
 #include "server/quorum/ap.h"
 #include "server/snapshot/state.h"
-#include "server/txn/locks.h"
+#include "server/txn/locks/locks.h"
 
 /* Why the views form one cut. Let T be the moment when the last worker reports its fence ready. No worker is pinned
  * before T, and none is unfenced before all are pinned. A listed partition had one leader from before T until

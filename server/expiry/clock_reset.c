@@ -15,7 +15,7 @@
 #include "server/net/peer_clock.h"
 #include "server/net/siblings.h"
 #include "server/request/request.h"
-#include "server/txn/locks.h"
+#include "server/txn/locks/locks.h"
 
 enum {
     PAGE_ROWS = 4096,

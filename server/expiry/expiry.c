@@ -7,7 +7,7 @@
 #include "server/group/rest.h"
 #include "server/net/peer.h"
 #include "server/request/request.h"
-#include "server/txn/locks.h"
+#include "server/txn/locks/locks.h"
 #include "storage/format/backup_record.h"
 
 enum {

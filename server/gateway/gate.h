@@ -74,8 +74,7 @@ struct gate {
     uint8_t last_login[32]; /* kept by auth.c */
     bool is_tls;
     size_t shared_bytes; /* unsent output that is not in `out` (host_put_shared()); kept by the host */
-    bool is_parked; /* set by the gate: a command may wait for long, so the host reads on to notice a disconnect */
-    bool may_follow;   /* set by the gate while it submits a script: request.may_be_followed */
+    bool is_parked;      /* set by the gate: a command may wait for long, so the host reads on to notice a disconnect */
     bool is_resending; /* set by the gate: that command's write may have been applied, so it is sent in any case */
     bool needs_all_keys; /* set by the gate: that command's next attempt is not narrowed (blocking_probe.h) */
     uint32_t pop_keys;   /* set by the probe: the last pop was narrowed to so many keys; 0: it was not */

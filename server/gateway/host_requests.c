@@ -49,9 +49,9 @@ bool host_owner_is_gone(const struct request *r)
     return !c->is_listening && (c->has_input_ended || r->w->env->ops->is_hung_up(r->w->env, &c->socket));
 }
 
-bool host_takes_in_order(struct gate *g, uint64_t id, const struct kv_request *request)
+bool host_takes_in_order(struct gate *g, const struct kv_request *request)
 {
-    return txn_takes_in_order(conn_of(g)->h->w, conn_of(g), id, request);
+    return txn_takes_in_order(conn_of(g)->h->w, conn_of(g), g->pending, request);
 }
 
 bool host_confirm_listener(struct gate *g)
@@ -105,7 +105,6 @@ enum kv_err host_submit(struct gate *g, const struct kv_request *body)
     r->owner_id = body->id;
     r->needs_client = g->is_parked && !MUTANT(closed_client_pops);
     r->is_probed = g->is_resending;
-    r->may_be_followed = g->may_follow;
     if (body->led_only) r->connected_ns = g->opened_ns;
     g->pending++;
     c->window_bytes += cost;

@@ -27,7 +27,7 @@ struct group_op {
     void (*answer)(struct group *g, struct exec *x, const struct kv_slice *args, struct kv_reply *reply);
 };
 
-/* Transaction locks (txn/locks.h). While group.is_unlocked is set, nothing is locked and nobody waits. */
+/* Transaction locks (txn/locks/locks.h). While group.is_unlocked is set, nothing is locked and nobody waits. */
 struct lock_hooks {
     bool (*blocks)(struct group *g, const struct command *c); /* it touches a key locked in the applied state */
     void (*renew)(struct group *g, const struct request *r);  /* every read that arrives while something is locked */

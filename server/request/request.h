@@ -50,10 +50,8 @@ struct request {
     bool is_warmed : 1;       /* it has waited for its cold rows (quorum/cold.c) */
     bool needs_client : 1;    /* an attempt of a blocking command: it starts no write once its client is gone */
     bool is_probed : 1;       /* gateway/blocking_probe.h */
-    bool may_be_followed : 1; /* a script that its connection's next script does not wait for (txn/batch/batch.h) */
-    bool is_unbatched : 1;    /* a script that has to go to a coordinator */
     bool is_observed : 1;     /* it has observers, which lie in a cold line */
-    bool is_bulk : 1;         /* bulk/bulk.h has taken it */
+    bool is_large : 1;        /* txn/commit/large.h has taken it */
     uint16_t allowed_ms;      /* added to its deadline for slow links */
     uint32_t tries;
     enum kv_phase phase;

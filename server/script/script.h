@@ -5,7 +5,7 @@
 #include "server/script/sources.h"
 #include "server/script/watchdog.h"
 
-/* Lua scripts (docs/guide/scripting.md). A script runs at the coordinator of its transaction, perhaps several times,
+/* Lua scripts (docs/guide/scripting.md). A script runs at the home of its transaction, perhaps several times,
  * and only its effects are logged: Lua's table order and its limits would differ between replicas. */
 struct scripts;                                   /* a worker's interpreter and the scripts it knows */
 struct scripts *scripts_create(struct worker *w); /* NULL: out of memory */

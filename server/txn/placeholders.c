@@ -7,7 +7,8 @@
 #include "client/wire/resp.h"
 #include "server/core/feature.h"
 #include "server/group/group.h"
-#include "server/txn/driver.h"
+#include "server/request/request.h"
+#include "server/txn/commit/state.h"
 #include "server/txn/txn.h"
 
 struct mark {

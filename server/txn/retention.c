@@ -1,14 +1,6 @@
-#include "server/txn/retention.h"
-
-#include "server/cluster/keyspaces.h"
 #include "server/request/request.h"
+#include "server/txn/commit/state.h"
 #include "server/txn/txn.h"
-
-uint64_t txn_retention_ms(const struct worker *w, uint32_t keyspace)
-{
-    const struct kv_keyspace *k = keyspaces_find(w, keyspace);
-    return k == NULL ? 0 : k->idempotency_retention_ms;
-}
 
 /* Replicas hear of a new retention at different times, so the leader logs the one it knows. Of a protobuf field that
  * occurs twice the last counts, so a retention that the request names itself still wins. */

@@ -1,17 +1,15 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
+#include "server/core/feature.h"
+#include "server/net/siblings.h"
 #include "server/request/copy_db.h"
-#include "server/script/script.h"
-#include "server/txn/batch/batch.h"
-#include "server/txn/coordinator.h"
-#include "server/txn/driver.h"
+#include "server/txn/schedule/scheduler.h"
 #include "server/txn/txn.h"
 
-/* The transaction path (request/path.h): a request runs as one entry of one partition, in a batch at that
- * partition's leader, or is coordinated from this node. */
+/* The transaction path (request/path.h). A write without scripts in one partition is a log entry like any other command.
+ * All else goes to the scheduler. */
 
 static bool is_one_entry(const struct worker *w, const struct txn_plan *plan, struct partition **out)
 {
@@ -54,6 +52,12 @@ static enum kv_err resolve_databases(struct request *r, const struct kv_key_rule
     return make_plan(r, rule, plan);
 }
 
+/* Nodes of feature level 3 send a contended transaction as it is, outside any partition's line, to be coordinated. */
+static bool is_sent_to_coordinate(const struct request *r)
+{
+    return r->is_write && r->body.round == 0 && siblings_is_face(r->w) && feature_has(r->w, FEATURE_BATCHES);
+}
+
 enum route_choice txn_route(struct request *r, const struct kv_key_rule *rule, struct partition **out)
 {
     assert(!keyspaces_is_ap(r->w, r->body.keyspace)); /* those take the quorum path */
@@ -80,10 +84,10 @@ enum route_choice txn_route(struct request *r, const struct kv_key_rule *rule, s
     } else if (is_one_entry(r->w, &plan, out)) {
         route = ROUTE_TO;
     } else if (r->body.hops > 0 &&
-               !txn_has_come_to_meet(r)) { /* the sender coordinates, once it has heard of the split */
+               !is_sent_to_coordinate(r)) { /* the sender coordinates, once it has heard of the split */
         request_fail(r, KV_WRONG_SHARD, NULL);
     } else {
-        if (!batch_submit(r, &plan)) txn_coordinate(r, rule, &plan);
+        sequencer_take(r, rule, &plan);
         return ROUTE_TAKEN;
     }
     txn_plan_free(&plan);
@@ -106,6 +110,13 @@ enum route_choice txn_route_step(struct request *r, const struct kv_key_rule *ru
     if (r->internal || r->body.hops > 0) return route_by_key(r, r->body.args[0], out);
     request_fail(r, KV_DENIED, "only a node sends the steps of a transaction");
     return ROUTE_TAKEN;
+}
+
+enum route_choice txn_route_run(struct request *r, const struct kv_key_rule *rule, struct partition **out)
+{
+    forward_note_routing(r);
+    if (txn_route_step(r, rule, out) == ROUTE_TAKEN || guest_take_across(r, rule, *out)) return ROUTE_TAKEN;
+    return ROUTE_TO;
 }
 
 void txn_script_start(struct request *r)

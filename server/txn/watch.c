@@ -2,7 +2,7 @@
 
 #include "client/wire/resp.h"
 #include "server/core/limits.h"
-#include "server/txn/coordinator.h"
+#include "server/txn/commit/member.h"
 #include "server/txn/txn.h"
 
 /* TXWATCH returns for each key a condition that holds until the key is written or expires. That takes a read for a

@@ -18,8 +18,8 @@
 #include "server/snapshot/state.h"
 #include "server/snapshot/transfer.h"
 #include "server/snapshot/unowned.h"
-#include "server/txn/batch/batch.h"
-#include "server/txn/locks.h"
+#include "server/txn/locks/locks.h"
+#include "server/txn/schedule/scheduler.h"
 #include "server/worker/loop.h"
 
 /* Attaches transactions, feeds, expiry, reshaping and snapshots to the Raft groups (group/hooks.h). */
@@ -49,8 +49,8 @@ static const struct group_op group_ops[KV_OP_CODE_MAX + 1] = {
     [KV_OP_TXFETCH] = {.execute = locks_execute_read},
     [KV_OP_TXSTATUS] = {.execute = locks_execute_read},
     [KV_OP_TXLIST] = {.execute = locks_execute_list},
-    [KV_OP_TXRUN] = {.write = batch_enqueue},
-    [KV_OP_TXCONFIRM] = {.answer = batch_confirm},
+    [KV_OP_TXRUN] = {.write = guest_take},
+    [KV_OP_TXCONFIRM] = {.answer = one_phase_confirm},
 
     [KV_OP_KVEXPIRE] = {.execute = expiry_execute},
     [KV_OP_SWEEP] = {.apply = orphans_apply},

@@ -8,7 +8,6 @@
 #include "server/admin/status.h"
 #include "server/backup/ap_load.h"
 #include "server/backup/backup.h"
-#include "server/bulk/bulk.h"
 #include "server/cluster/bootstrap.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/upgrade.h"
@@ -32,7 +31,9 @@
 #include "server/reshape/leave.h"
 #include "server/reshape/split.h"
 #include "server/reshape/sweep.h"
-#include "server/txn/batch/batch.h"
+#include "server/txn/commit/batch.h"
+#include "server/txn/commit/large.h"
+#include "server/txn/locks/locks.h"
 #include "server/txn/txn.h"
 #include "server/worker/loop.h"
 
@@ -76,7 +77,7 @@ static const struct op_handler handlers[KV_OP_CODE_MAX + 1] = {
     [KV_OP_TXMARK] = {.before_propose = txn_before_mark},
     [KV_OP_KVCLEAR] = {.before_propose = txn_before_clear},
     [KV_OP_TXLIST] = {.route = txn_route_list},
-    [KV_OP_TXLOCK] = {.route = txn_route_step, .before_propose = txn_before_lock},
+    [KV_OP_TXLOCK] = {.route = txn_route_step, .before_propose = locks_before_propose},
     [KV_OP_TXCOMMIT] = {.route = txn_route_step},
     [KV_OP_TXRESOLVE] = {.route = txn_route_step},
     [KV_OP_TXFORGET] = {.route = txn_route_step},
@@ -84,9 +85,9 @@ static const struct op_handler handlers[KV_OP_CODE_MAX + 1] = {
     [KV_OP_TXSTATUS] = {.route = txn_route_step},
     [KV_OP_TXREAD] = {.route = txn_route_step},
     [KV_OP_TXFETCH] = {.route = txn_route_step},
-    [KV_OP_TXRUN] = {.route = batch_route},
-    [KV_OP_TXBATCH] = {.start = batch_refuse},
-    [KV_OP_TXCONFIRM] = {.start = batch_refuse},
+    [KV_OP_TXRUN] = {.route = txn_route_run},
+    [KV_OP_TXBATCH] = {.start = one_phase_refuse},
+    [KV_OP_TXCONFIRM] = {.start = one_phase_refuse},
     [KV_OP_TXSTAGE] = {.route = txn_route_step},
     [KV_OP_SCRIPT] = {.start = txn_script_start},
     [KV_OP_SCRIPTRELAY] = {.start = txn_script_start},
@@ -103,7 +104,7 @@ static const struct routers routers = {
     .quorum = quorum_route,
     .transaction = txn_route,
     .pop = blocking_probe,
-    .too_big = bulk_take,
+    .too_big = large_take,
 };
 
 static void link_up(struct peer *peer)

@@ -120,7 +120,7 @@
     X(txn_batch_repeats_doubt, "the members of a batch whose commit is in doubt run again")                            \
     X(txn_batch_shares_version, "a later member of a batch overwrites a key whose version was returned")               \
     X(txn_late_member_unrecorded, "a retry joins a running batch, which has not fetched its record")                   \
-    X(txn_meeting_runs_twice, "a transaction that another node may have committed runs again at its own")              \
+    X(txn_home_runs_twice, "a transaction that another node may have committed runs again at its own")                 \
     X(txn_pipeline_unordered, "a transaction does not wait for the one before it on its connection")                   \
     X(txn_read_past_lock, "a read does not wait for a lock")                                                           \
     X(txn_read_unvalidated, "a read across partitions trusts its first round")                                         \

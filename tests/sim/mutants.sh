@@ -28,7 +28,7 @@ options() { # MUTANT: narrows the swarm, where one checker is to find it or its 
 unit_test() { # MUTANT: for one whose window seeds seldom reach, the unit test that opens it
     case $1 in
     txn_batch_keeps_failed | txn_batch_repeats_doubt | txn_batch_shares_version | txn_late_member_unrecorded | \
-        txn_meeting_runs_twice) echo sim/test_txn_sharing ;;
+        txn_home_runs_twice) echo sim/test_txn_sharing ;;
     bulk_retry_runs_again | bulk_stages_unlocked) echo sim/test_large ;;
     install_leaves_rows | sweep_*) echo sim/test_unowned ;;
     ap_purge_undone_alone | ap_settles_without_rows) echo sim/test_ap_expiry ;;

@@ -104,7 +104,7 @@ enum kv_cmd_route {
 #define KV_CMD_FLUSH KV_CMD_BIT(15)        /* deletes a whole keyspace, partition or range */
 #define KV_CMD_RANGE KV_CMD_BIT(16)        /* reads a range of encoded keys in one partition */
 #define KV_CMD_PAYLOAD KV_CMD_BIT(63)      /* its third argument is a whole serialized value */
-#define KV_CMD_LARGE KV_CMD_BIT(61)        /* over the limits of one log entry it runs in chunks (bulk/bulk.h) */
+#define KV_CMD_LARGE KV_CMD_BIT(61)        /* over the limits of one log entry it runs in chunks (txn/commit/large.h) */
 /* Where it is allowed. */
 #define KV_CMD_MULTI KV_CMD_BIT(17)        /* in MULTI, transactions and sagas */
 #define KV_CMD_LUA KV_CMD_BIT(18)          /* in scripts */

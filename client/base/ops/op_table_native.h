@@ -181,7 +181,7 @@
     X(TXREAD, 170, R, 2, 2, 0, 0, 0, txread, NONE, 2, ADMIN, STEP, FETCHES, SAMPLED) \
     X(TXFETCH, 171, R, 2, 2, 0, 0, 0, txfetch, NONE, 2, ADMIN, STEP, FETCHES, SAMPLED) \
     X(TXSTAGE, 179, W, 2, 2, 0, 0, 0, txstage, NONE, 3, ADMIN, STEP, ADDS, SAMPLED) \
-    /* scripts in batches (server/txn/batch/batch.h): to the leader; its entry; its read instead of an entry */ \
+    /* a transaction to its home (txn/commit/message.h); the entry of a one-phase batch; its read instead */ \
     X(TXRUN, 185, W, 5, -1, 0, 0, 0, none, NONE, 3, NODE, OWN, NODES) \
     X(TXBATCH, 186, W, 4, 4, 0, 0, 0, txbatch, NONE, 3, NODE, OWN, ADDS, NODES) \
     X(TXCONFIRM, 187, R, 0, 0, 0, 0, 0, none, NONE, 3, NODE, OWN, NODES, LEADER) \

@@ -147,7 +147,7 @@ static bool is_cut(const struct collection *c)
     struct kv_slice key = kv_key_slice(&c->entry.key);
     if (x->rule->kind == KV_KEY_HASH) return false;
     if (x->locked == NULL) return element_range_cuts(x->rule->kind, x->range, key);
-    /* The answer holds until the commit, since a split that would cut a key waits for all locks (txn/lock_queue.c). */
+    /* The answer holds until the commit, since a split that would cut a key waits for all locks (txn/locks/queue.c). */
     const struct txn_key *k = txn_plan_find(x->locked, key);
     return k != NULL && k->is_cut && !MUTANT(script_ignores_boundary);
 }

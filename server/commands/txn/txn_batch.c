@@ -48,10 +48,12 @@ static bool may_use(struct txn_reader *r, struct kv_slice key)
         r->obstacle = TXN_FOREIGN_KEY;
     } else if (r->is_locked(r, key) && !MUTANT(batch_ignores_locks)) {
         r->obstacle = TXN_LOCKED_KEY;
-        memcpy(r->locked_key.bytes, key.data, key.size);
-        r->locked_key.size = (uint16_t)key.size;
+    } else {
+        return r->obstacle == TXN_NO_OBSTACLE;
     }
-    return r->obstacle == TXN_NO_OBSTACLE;
+    memcpy(r->obstacle_key.bytes, key.data, key.size);
+    r->obstacle_key.size = (uint16_t)key.size;
+    return false;
 }
 
 static bool is_listed(const struct txn_reader *r, struct kv_slice key, uint64_t hash)

@@ -3,7 +3,7 @@
 #include "client/base/map.h"
 #include "server/commands/exec.h"
 
-/* The log entry TXBATCH: the effects of transactions that a partition's leader has executed (txn/batch/batch.h), and
+/* The log entry TXBATCH: the effects of transactions that a partition's leader has executed (txn/commit/batch.h), and
  * what they read. It takes effect only if executing them at its place in the log would have read the same; otherwise
  * it ends with KV_CONFLICT. Its arguments:
  *
@@ -38,7 +38,7 @@ struct txn_reader {
     bool (*is_locked)(struct txn_reader *r, struct kv_slice key);
 
     enum txn_obstacle obstacle;
-    struct kv_key locked_key;
+    struct kv_key obstacle_key; /* that is foreign or locked */
     uint32_t miss_count; /* for txn_listings */
     uint32_t key_count;  /* listed */
     bool needs_clock;    /* a key has expired only by the execution's clock, so the log must get that clock (R14) */

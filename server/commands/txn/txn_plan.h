@@ -24,9 +24,9 @@ struct txn_plan {
     bool is_read_only;               /* needs neither a lock nor a log entry */
     bool adds_data;                  /* apart from its scripts (full_disk.h) */
     bool script_may_add_data;        /* txn_result.script_added_data tells whether it did */
-    struct txn_scripts *scripts;     /* set by a coordinator; nobody else runs scripts */
+    struct txn_scripts *scripts;     /* set for a batch; apply runs no script */
     struct txn_listings *listings;   /* likewise (txn_listing.h) */
-    bool finds_keys;                 /* some command finds or lists keys, so it needs a coordinator */
+    bool finds_keys;                 /* some command finds or lists keys, so it needs a batch */
     bool is_undecoded;               /* KV_TOO_BIG came from decoding, where it may also be a lack of memory */
     struct kv_arena memory;
     char error[160];

@@ -2,7 +2,7 @@
 #define SERVER_TXN_STEP_H
 #include "server/commands/exec.h"
 
-/* The messages of two-phase commit (docs/guide/transactions.md) and the lock rows they leave. A step has two arguments:
+/* The messages of two-phase commit (docs/design/transactions.md) and the lock rows they leave. A step has two arguments:
  * an encoded key that routes it, and a header followed by an item for each key. A partition handles the leading items
  * that are in its range and says how many those were, so the sender need not know about splits and merges.
  *
@@ -52,6 +52,8 @@ enum txn_step_flag {
     TXN_STEP_TRY = 64,
     TXN_STEP_HAS_RIVAL =
         128, /* TXLOCK, by the leader (level 3): it waited for another node. Its answer gets an extra item */
+    /* TXLOCK (level 4): KV_CONFLICT rather than wait with a reservation, or with locks for a large command. */
+    TXN_STEP_YIELDS = 256,
     TXN_STEP_REHEARSAL = 32 /* TXFETCH, never sent: check neither locks nor versions */
 };
 /* From here on the flags of a TXSTAGE, and of a long lock, hold kv_request.stream. Later writes of it wait. */

@@ -155,9 +155,7 @@ __attribute__((always_inline)) static inline enum kv_err start(struct gate *g, c
                     kv_op_group(request->op) == KV_CMD_GROUP_SCRIPTING;
     bool is_barrier = may_span && resp_is_barrier(g, info, request);
     is_barrier |= resp_poll_choose(c, request);
-    uint32_t script_run = is_barrier ? resp_script_run(g, info, request) : 0;
-    if (c->head < (is_barrier ? c->tail : c->barrier) && !resp_script_joins(g, script_run) &&
-        !(is_barrier && resp_follows_transaction(g, request)))
+    if (c->head < (is_barrier ? c->tail : c->barrier) && !(is_barrier && resp_follows_transaction(g, request)))
         return KV_BUSY;
     if (c->keyspace != KV_KEYSPACE_DEFAULT && resp_ap_keyspace(g) != NULL) {
         if (is_blocked(&c->writes, info, args, n)) return KV_BUSY;
@@ -169,15 +167,12 @@ __attribute__((always_inline)) static inline enum kv_err start(struct gate *g, c
         return KV_BUSY;
     request->id = id;
     resp_poll_begin(c, request);
-    g->may_follow = script_run != 0;
     enum kv_err err = g->services->submit(g, request);
-    g->may_follow = false;
     if (err != KV_OK) {
         resp_slot_cancel(c, id);
         return KV_BUSY;
     }
     if (is_barrier) c->barrier = id + 1;
-    if (is_barrier) c->script_run = script_run;
     if (id >= c->head && !resp_slot(c, id)->is_done) track(c, id, info, args, n);
     if (resp_is_tracking(c)) resp_tracking_submitted(g, request);
     return KV_OK;

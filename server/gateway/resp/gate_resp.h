@@ -137,7 +137,6 @@ struct resp_conn { /* gate->state */
         uint64_t target;  /* 0: none */
         bool is_decided, is_done;
     } unblock;
-    uint32_t script_run;      /* of the command that set the barrier: resp_script_run() */
     char user[KV_NAME_BYTES_MAX + 1], bound_name[KV_NAME_BYTES_MAX + 1];
     uint64_t user_mark; /* what gate_services.user_is_current() is asked with */
     bool is_face;       /* the cluster face: MOVED instead of proxied */

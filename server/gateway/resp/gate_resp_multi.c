@@ -59,18 +59,6 @@ bool resp_is_barrier(const struct gate *g, const struct kv_op_info *info, const 
     return false;
 }
 
-uint32_t resp_script_run(const struct gate *g, const struct kv_op_info *info, const struct kv_request *request)
-{
-    const struct resp_conn *c = g->state;
-    if (!kv_op_is_script(request->op) || c->listener != NULL) return 0;
-    struct kv_keys keys = kv_op_key_args(info, request->args, request->arg_count);
-    if (keys.count == 0) return 0;
-    uint32_t slot = kv_slot(kv_keys_at(&keys, 0));
-    for (uint32_t i = 1; i < keys.count; i++)
-        if (kv_slot(kv_keys_at(&keys, i)) != slot) return 0;
-    return 1 + slot + (info->kind == KV_OP_KIND_W ? KV_SLOTS : 0);
-}
-
 static bool has_output_room(const struct gate *g)
 {
     const struct resp_conn *c = g->state;
@@ -78,17 +66,11 @@ static bool has_output_room(const struct gate *g)
     return expected <= g->services->output_bytes_max / 4 && (share == 0 || expected <= share);
 }
 
-bool resp_script_joins(const struct gate *g, uint32_t run)
-{
-    const struct resp_conn *c = g->state;
-    return run != 0 && run == c->script_run && c->barrier == c->tail && has_output_room(g);
-}
-
 bool resp_follows_transaction(struct gate *g, const struct kv_request *request)
 {
     const struct resp_conn *c = resp_conn(g);
     if (resp_worker(g) == NULL || c->listener != NULL || !has_output_room(g)) return false;
-    return host_takes_in_order(g, c->tail, request);
+    return host_takes_in_order(g, request);
 }
 
 static void multi_free(struct resp_multi *m)

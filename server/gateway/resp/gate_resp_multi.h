@@ -19,11 +19,7 @@ size_t resp_multi_bytes(const struct resp_multi *m);
 /* Whether it finds its keys as it runs, or is a write that may span partitions: no single log keeps its place in a
  * pipeline. */
 bool resp_is_barrier(const struct gate *g, const struct kv_op_info *info, const struct kv_request *request);
-/* Scripts in a row whose keys share a slot, and that all write or all do not, form a run. They need not wait for each
- * other, since the node keeps their order (txn/batch/batch.h). Returns what names a barrier's run; 0: it has none. */
-uint32_t resp_script_run(const struct gate *g, const struct kv_op_info *info, const struct kv_request *request);
-bool resp_script_joins(const struct gate *g, uint32_t run); /* the commands under way, and the output has room */
-/* Such a barrier need not wait for the transaction before it, because the coordinator keeps their order. */
+/* Such a barrier need not wait for the transactions before it, because the sequencer (txn/schedule/) keeps their order. */
 bool resp_follows_transaction(struct gate *g, const struct kv_request *request);
 /* Around each piece of input, if c->multi is set. `has_backlog`: some of it is left for later. */
 void resp_multi_input_begins(struct resp_conn *c);

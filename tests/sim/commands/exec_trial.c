@@ -6,7 +6,7 @@
 #include "server/commands/collection/collection.h"
 #include "server/commands/txn/txn_fetch.h"
 #include "server/core/limits.h"
-#include "server/txn/cache.h"
+#include "server/txn/commit/cache.h"
 #include "tests/sim/commands/chunk_trial.h"
 #include "tests/sim/commands/model.h"
 #include "tests/sim/row_check.h"

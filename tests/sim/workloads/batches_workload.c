@@ -10,7 +10,7 @@
 #include "tests/sim/workloads/workload_redis.h"
 
 /* Pipelines of scripts increment one counter, beside plain writes and transactions across partitions on the same key.
- * Some scripts also increment a counter in another partition, and some only read. Checked:
+ * Some scripts also increment a counter in another partition, declared or not, and some only read. Checked:
  * (1) No two increments of a counter return the same value, and each reply is at least what was known when it was sent.
  * (2) A counter is never above the number of increments that may have been applied.
  * (3) The replies of a pipeline do not fall.
@@ -23,7 +23,7 @@ static const char SCRIPT[] = "if ARGV[1] == 'read' then return {tonumber(redis.c
                              "return {redis.call('incr', KEYS[1]), redis.call('incr', 'c:' .. ARGV[2]),"
                              "        ARGV[1] == 'far' and redis.call('incr', 'x') or nil}";
 
-enum action { SCRIPT_NEAR, SCRIPT_FAR, SCRIPT_READ, SCRIPT_READ_ONLY, PLAIN, LOCKING };
+enum action { SCRIPT_NEAR, SCRIPT_FAR, SCRIPT_ACROSS, SCRIPT_READ, SCRIPT_READ_ONLY, PLAIN, LOCKING };
 
 struct counter {
     int64_t known, possible;
@@ -77,7 +77,7 @@ static void check_value(struct client *c, int which, int64_t value, bool is_incr
 static void count_possible(struct counting *all, enum action action, int sign)
 {
     if (action != SCRIPT_READ && action != SCRIPT_READ_ONLY) all->counters[NEAR].possible += sign;
-    if (action == SCRIPT_FAR || action == LOCKING) all->counters[FAR].possible += sign;
+    if (action == SCRIPT_FAR || action == SCRIPT_ACROSS || action == LOCKING) all->counters[FAR].possible += sign;
 }
 
 static struct resp_value next_value(struct kv_slice *replies)
@@ -89,10 +89,10 @@ static struct resp_value next_value(struct kv_slice *replies)
 
 static void check_script(struct client *c, enum action action, struct kv_slice *replies)
 {
-    bool writes = action == SCRIPT_NEAR || action == SCRIPT_FAR;
+    bool is_far = action == SCRIPT_FAR || action == SCRIPT_ACROSS, writes = is_far || action == SCRIPT_NEAR;
     check_value(c, NEAR, next_value(replies).number, writes);
     if (writes && next_value(replies).number != 1) workload_fail(c->all->x, "a script has run twice");
-    if (action == SCRIPT_FAR) check_value(c, FAR, next_value(replies).number, true);
+    if (is_far) check_value(c, FAR, next_value(replies).number, true);
     if (action == SCRIPT_READ_ONLY) c->all->wants_audit = false;
 }
 
@@ -139,23 +139,31 @@ static void pipeline_done(void *context, enum sim_redis_outcome outcome, struct 
 
 static uint32_t put_action(struct counting *all, enum action action, struct kv_buf *out)
 {
-    static const char *const modes[] = {"near", "far", "read", "read"};
+    static const char *const modes[] = {"near", "far", "far", "read", "read"};
     if (action == PLAIN || action == LOCKING) {
         kv_buf_append_text(out, action == PLAIN ? "INCR c\r\n" : "MULTI\r\nINCR c\r\nINCR x\r\nEXEC\r\n");
         return action == PLAIN ? 1 : 4;
     }
     char serial[16];
     (void)snprintf(serial, sizeof serial, "%" PRIu32, ++all->serial);
-    const char *words[] = {action == SCRIPT_READ_ONLY ? "EVAL_RO" : "EVAL", SCRIPT, "1", "c", modes[action], serial};
-    resp_put_array(out, 6);
-    for (size_t i = 0; i < 6; i++) resp_put_bulk(out, kv_str(words[i]));
+    bool is_across = action == SCRIPT_ACROSS;
+    const char *words[] = {action == SCRIPT_READ_ONLY ? "EVAL_RO" : "EVAL",
+                           SCRIPT,
+                           is_across ? "2" : "1",
+                           "c",
+                           "x",
+                           modes[action],
+                           serial};
+    resp_put_array(out, 6 + is_across);
+    for (size_t i = 0; i < 7; i++)
+        if (i != 4 || is_across) resp_put_bulk(out, kv_str(words[i]));
     return 1;
 }
 
 static void send_pipeline(struct client *c)
 {
     static const enum action mix[] = {SCRIPT_NEAR, SCRIPT_NEAR, SCRIPT_NEAR, SCRIPT_NEAR, SCRIPT_NEAR,
-                                      SCRIPT_NEAR, SCRIPT_READ, SCRIPT_READ, SCRIPT_FAR};
+                                      SCRIPT_NEAR, SCRIPT_READ, SCRIPT_READ, SCRIPT_FAR,  SCRIPT_ACROSS};
     struct counting *all = c->all;
     uint64_t choice = c < all->clients + READERS ? 0 : workload_below(all->x, 10);
     uint32_t command_count = 0;
@@ -164,6 +172,7 @@ static void send_pipeline(struct client *c)
     for (uint32_t i = 0; i < c->count; i++) {
         if (choice < 2) c->actions[i] = SCRIPT_READ_ONLY;
         else if (choice < 5) c->actions[i] = choice == 2 ? LOCKING : PLAIN;
+        else if (choice > 7 && i < 2) c->actions[i] = SCRIPT_ACROSS; /* rivals, whose pipelines follow them home */
         else c->actions[i] = mix[workload_below(all->x, sizeof mix / sizeof mix[0])];
         count_possible(all, c->actions[i], 1);
         command_count += put_action(all, c->actions[i], &c->body);

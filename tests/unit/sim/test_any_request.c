@@ -4,7 +4,7 @@
 #include "server/group/group.h"
 #include "server/snapshot/scrub.h"
 #include "server/snapshot/state.h"
-#include "server/txn/locks.h"
+#include "server/txn/locks/locks.h"
 #include "tests/unit/sim/transactions.h"
 
 static struct partition *partition_of(uint32_t node, const char *key)

@@ -1,4 +1,4 @@
-#include "server/txn/locks.h"
+#include "server/txn/locks/locks.h"
 #include "tests/unit/sim/commands.h"
 
 /* The write pause of a backup, step by step. */

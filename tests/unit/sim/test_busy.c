@@ -1,6 +1,6 @@
 #include "server/group/work_limit.h"
-#include "server/txn/driver.h"
-#include "server/txn/locks.h"
+#include "server/txn/commit/driver.h"
+#include "server/txn/locks/locks.h"
 #include "server/txn/txn.h"
 #include "tests/unit/sim/commands.h"
 

@@ -4,7 +4,7 @@
 
 #include "client/wire/resp.h"
 #include "server/commands/txn/txn_fetch.h"
-#include "server/txn/cache.h"
+#include "server/txn/commit/cache.h"
 #include "tests/sim/commands/model.h"
 #include "tests/unit/unit.h"
 

@@ -1,7 +1,7 @@
 /* Large commands, with limits so small that six members take several chunks. One fault at each step. */
 #include "server/core/limits.h"
 #include "server/group/group.h"
-#include "server/txn/locks.h"
+#include "server/txn/locks/locks.h"
 #include "server/txn/txn.h"
 #include "storage/store/store_iterator.h"
 #include "tests/sim/row_check.h"
@@ -329,6 +329,56 @@ START_TEST(scripts_and_transactions_wait_too)
 }
 END_TEST
 
+/* The second was proposed before the first had its lock, so it has left a reservation. */
+START_TEST(one_that_waits_for_another_stops_no_other_key)
+{
+    struct answer first = {0}, second = {0};
+    start_small(1);
+    uint32_t leader = leader_of("a"), other = leader % 3 + 1;
+    ck_assert_str_eq(ask(1, "ZUNIONSTORE e 1 a"), ":6\r\n");
+    ck_assert_str_eq(ask(1, "SET c 0"), "+OK\r\n");
+    RUN_UNTIL(lock_rows() == 0)
+    send_words(other, "ZUNIONSTORE k 1 e", &first);
+    while (large_driver(other) == NULL) run_for(STEP_NS / 10);
+    send_words(leader, "COPY e b", &second);
+    hold_midway(other);
+    run_for(KV_MS(100));
+    ck_assert_ptr_nonnull(large_driver(leader));
+    uint64_t asked_ns = sim_now_ns(sim);
+    ck_assert_str_eq(ask(1, "INCR c"), ":1\r\n");
+    ck_assert_str_eq(ask(1, "EXISTS b"), ":0\r\n");
+    ck_assert_uint_lt(sim_now_ns(sim) - asked_ns, KV_MS(50));
+    run_for(KV_SECONDS(8));
+    set_held(other, false);
+    ck_assert_str_eq(wait_for(&first), ":6\r\n");
+    ck_assert_str_eq(wait_for(&second), ":1\r\n");
+    kv_buf_free(&first.text);
+    kv_buf_free(&second.text);
+    finish_small();
+}
+END_TEST
+
+/* Neither by the lock that it took first, nor by its place in the lock queue, nor by its batch. */
+START_TEST(a_transaction_that_waits_for_one_stops_no_other_key)
+{
+    struct answer renamed = {0}, waiting = {0};
+    start_small(1);
+    send_words(1, "RENAME a k", &renamed);
+    hold_midway(1);
+    send_txn(2, "INCR c;ZINCRBY k 1 m0;INCR l;INCR z", &waiting);
+    run_for(KV_MS(100));
+    uint64_t asked_ns = sim_now_ns(sim);
+    ck_assert_str_eq(ask_txn(2, "INCR c;INCR l;INCR z"), "*3\r\n:1\r\n:1\r\n:1\r\n");
+    ck_assert_uint_lt(sim_now_ns(sim) - asked_ns, KV_MS(50));
+    run_for(KV_SECONDS(5));
+    set_held(1, false);
+    ck_assert_str_eq(wait_for(&waiting), "*4\r\n:2\r\n,2\r\n:2\r\n:2\r\n");
+    kv_buf_free(&renamed.text);
+    kv_buf_free(&waiting.text);
+    finish_small();
+}
+END_TEST
+
 static void hold_with_commit_record(uint32_t node)
 {
     while (!last.done) run_for(STEP_NS);
@@ -547,11 +597,12 @@ START_TEST(a_reservation_lasts_until_a_slow_lock_is_granted)
 }
 END_TEST
 
-UNIT_MAIN("large", a_reservation_lasts_until_a_slow_lock_is_granted,
-          a_fault_in_one_partition_leaves_all_or_nothing, a_fault_across_partitions_leaves_all_or_nothing,
-          two_retries_at_once_run_it_once, a_pipeline_keeps_its_order, reads_go_on_and_writes_wait,
-          a_waiting_pipeline_holds_back_no_other_connection, it_waits_for_a_commit_record_but_not_for_long,
-          it_reads_more_bytes_than_one_entry_may, a_merge_meanwhile_changes_nothing, a_flush_meanwhile_comes_after_it,
+UNIT_MAIN("large", one_that_waits_for_another_stops_no_other_key, a_transaction_that_waits_for_one_stops_no_other_key,
+          a_reservation_lasts_until_a_slow_lock_is_granted, a_fault_in_one_partition_leaves_all_or_nothing,
+          a_fault_across_partitions_leaves_all_or_nothing, two_retries_at_once_run_it_once, a_pipeline_keeps_its_order,
+          reads_go_on_and_writes_wait, a_waiting_pipeline_holds_back_no_other_connection,
+          it_waits_for_a_commit_record_but_not_for_long, it_reads_more_bytes_than_one_entry_may,
+          a_merge_meanwhile_changes_nothing, a_flush_meanwhile_comes_after_it,
           a_target_that_expires_meanwhile_is_replaced, a_disk_that_fills_meanwhile_ends_it,
           scripts_and_transactions_wait_too, a_source_that_expires_meanwhile_is_not_stored,
           its_own_limit_and_that_of_a_transaction_remain, a_long_search_that_changes_little_is_not_large)

@@ -5,7 +5,7 @@
 #include "server/gateway/host_impl.h"
 #include "server/http/exchange.h"
 #include "server/http/http.h"
-#include "server/txn/receipt.h"
+#include "server/txn/commit/receipt.h"
 #include "tests/sim/cluster.h"
 #include "tests/unit/unit.h"
 

@@ -2,6 +2,7 @@
 #include <stdarg.h>
 
 #include "server/group/group.h"
+#include "server/txn/schedule/scheduler.h"
 #include "tests/unit/sim/transactions.h"
 
 enum { MANY = 20, ROUND_ENTRIES = 7 }; /* three locks, the commit, two resolves, and one to forget */
@@ -263,6 +264,30 @@ START_TEST(a_long_wait_for_a_lock_does_not_end_the_sharing)
 }
 END_TEST
 
+/* One lists keys, and one reads more than a transaction may. */
+START_TEST(an_unusual_member_costs_the_others_no_batch)
+{
+    start_partitioned(1);
+    ask(1, "SETRANGE b 5000 x");
+    for (int round = 0; round < 2; round++) {
+        uint64_t before = entries();
+        server_limits.txn_read_bytes = 4096;
+        for (int i = 0; i < MANY; i++)
+            send_txn(1,
+                     i != 7       ? "INCR a;INCR z"
+                     : round == 0 ? "INCR a;DBSIZE;INCR z"
+                                  : "INCR a;GET b;INCR z",
+                     &answers[i]);
+        for (int i = 0; i < MANY; i++) (void)wait_for(&answers[i]);
+        for (int i = 0; i < MANY; i++) ck_assert_int_eq(answers[i].err, round == 1 && i == 7 ? KV_TOO_BIG : KV_OK);
+        ck_assert_uint_le(entries() - before, round == 0 ? 2 * 5 : 10 * 5); /* alone, each would take 5 */
+        server_limits = server_limits_default;
+    }
+    ck_assert_str_eq(ask(2, "MGET a z"), "*2\r\n$2\r\n39\r\n$2\r\n39\r\n");
+    end();
+}
+END_TEST
+
 static void keep_numbered(struct request *r, const struct kv_reply *reply)
 {
     r->owner = &answers[r->owner_id];
@@ -348,7 +373,7 @@ START_TEST(a_transaction_that_was_sent_away_runs_once)
         uint32_t node = start_with_rivals(), other = leader_of("a");
         send_txn(node, "INCR a;INCR z", &answers[0]);
         run_for((uint64_t)(i / 3) * STEP_NS + 150000);
-        ck_assert(answers[0].done || !kv_list_is_empty(&cluster_worker(cluster, node)->txn->meeting.away));
+        ck_assert(answers[0].done || !kv_list_is_empty(&cluster_worker(cluster, node)->txn->scheduler->away));
         if (i % 3 == 0) cluster_crash(cluster, other, SIM_KILL);
         if (i % 3 == 1) sim_cut_connections(sim, cluster_host(cluster, other), NULL);
         if (i % 3 == 2) sim_host_pause(cluster_host(cluster, other), KV_SECONDS(3));
@@ -369,7 +394,7 @@ static void deafen_until_given_up(uint32_t node)
     const struct txn_state *s = cluster_worker(cluster, node)->txn;
     for (uint32_t other = 1; other <= 3; other++)
         if (other != node) sim_link_block(sim, cluster_host(cluster, other), cluster_host(cluster, node));
-    RUN_UNTIL(phase_at(node) != TXN_COMMIT && kv_list_is_empty(&s->meeting.away))
+    RUN_UNTIL(phase_at(node) != TXN_COMMIT && kv_list_is_empty(&s->scheduler->away))
     for (uint32_t other = 1; other <= 3; other++)
         if (other != node) sim_link_open(sim, cluster_host(cluster, other), cluster_host(cluster, node));
 }
@@ -378,7 +403,7 @@ START_TEST(a_transaction_whose_reply_is_lost_at_the_meeting_does_not_run_again)
 {
     uint32_t node = start_with_rivals();
     send_txn(node, "INCR a;INCR z", &answers[0]);
-    RUN_UNTIL(!kv_list_is_empty(&cluster_worker(cluster, node)->txn->meeting.away))
+    RUN_UNTIL(!kv_list_is_empty(&cluster_worker(cluster, node)->txn->scheduler->away))
     deafen_until_given_up(node);
     (void)wait_for(&answers[0]);
     settle();
@@ -416,7 +441,7 @@ START_TEST(cheap_transactions_do_not_wait_for_slow_scripts)
 }
 END_TEST
 
-UNIT_MAIN("txn_sharing", transactions_on_the_same_keys_share_a_commit,
+UNIT_MAIN("txn_sharing", an_unusual_member_costs_the_others_no_batch, transactions_on_the_same_keys_share_a_commit,
           scripts_find_their_keys_in_one_round_and_may_come_late, a_retry_does_not_join_a_running_batch,
           a_member_that_has_timed_out_leaves_no_effect, a_returned_version_is_not_used_again,
           a_locked_key_holds_up_only_its_own_transaction, an_unavailable_partition_fails_only_its_own_transactions,

@@ -220,6 +220,34 @@ START_TEST(a_pipeline_joins_a_batch_and_keeps_its_order)
 }
 END_TEST
 
+/* The first needs two phases, and is still under way when the others come. */
+START_TEST(a_refused_script_lets_no_later_one_overtake)
+{
+    static const char push[] = "return redis.call('rpush', 'z', ARGV[1])";
+    struct test_socket s;
+    start_partitioned(1);
+    client_env = sim_host_env(sim_host_add(sim, "10.0.1.1"));
+    teach(push);
+    socket_open(&s, CLUSTER_RESP_PORT);
+    redis_text(&s, "SELECT t");
+    kv_buf_clear(&s.in);
+    cluster_worker(cluster, 1)->txn->pacing.lanes[TXN_LANE_SLOW].rest_until_ns = UINT64_MAX;
+    kv_buf_printf(&s.out, "EVAL \"%s\" 2 a k first\r\n", push);
+    socket_flush(&s);
+    run_for(KV_MS(50));
+    kv_buf_printf(&s.out, "*4\r\n$4\r\nEVAL\r\n$8\r\nreturn 1\r\n$1\r\n1\r\n$70000\r\n%070000d\r\n", 0);
+    kv_buf_printf(&s.out, "EVAL \"%s\" 1 z third\r\n", push);
+    socket_flush(&s);
+    run_for(KV_MS(50));
+    cluster_worker(cluster, 1)->txn->pacing.lanes[TXN_LANE_SLOW].rest_until_ns = 0;
+    RUN_UNTIL(socket_has(&s, ":1\r\n") && socket_has(&s, ":2\r\n"))
+    ck_assert(socket_has(&s, "-ERR"));
+    ck_assert_str_eq(ask(1, "LRANGE z 0 -1"), "*2\r\n$5\r\nfirst\r\n$5\r\nthird\r\n");
+    socket_close(&s);
+    finish_alike();
+}
+END_TEST
+
 START_TEST(waiting_scripts_keep_no_loop_busy)
 {
     start_partitioned(1);
@@ -313,4 +341,5 @@ UNIT_MAIN("batch", scripts_on_one_key_share_entries, a_member_that_fails_leaves_
           scripts_writes_and_locks_take_turns, a_batch_behind_a_write_to_its_key_runs_again,
           a_pipeline_joins_a_batch_and_keeps_its_order, a_version_stands_for_one_value,
           a_feed_gets_the_events_of_each_member, waiting_scripts_keep_no_loop_busy,
-          a_slow_script_does_not_wait_until_its_deadline, the_keys_that_a_script_finds_are_limited)
+          a_refused_script_lets_no_later_one_overtake, a_slow_script_does_not_wait_until_its_deadline,
+          the_keys_that_a_script_finds_are_limited)

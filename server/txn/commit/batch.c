@@ -1,0 +1,61 @@
+#include "server/txn/commit/batch.h"
+
+void txn_batch_init(struct txn_batch *b, struct worker *w)
+{
+    *b = (struct txn_batch){.w = w};
+    kv_list_init(&b->members);
+}
+
+void txn_batch_add(struct txn_batch *b, struct txn_member *m)
+{
+    assert(m->batch == NULL && m->request != NULL && !b->is_committing);
+    assert(m->before == NULL || m->before->batch == b || MUTANT(txn_pipeline_unordered));
+    kv_list_append(&b->members, &m->in_batch);
+    b->member_count++;
+    m->batch = b;
+    kv_buf_free(&m->found);
+    script_session_free(&m->scripts);
+    script_session_init(&m->scripts, m->w->txn->scripts, m->request->body.keyspace);
+    if (m->guest.is_guest) m->scripts.audience = &m->guest.header.audience;
+}
+
+struct txn_member *txn_batch_first_open(const struct txn_batch *b)
+{
+    for (struct kv_list *at = b->members.next; at != &b->members; at = at->next)
+        if (txn_member_at(at)->request != NULL) return txn_member_at(at);
+    return NULL;
+}
+
+void txn_batch_remove(struct txn_member *m)
+{
+    assert(m->request == NULL || !m->batch->is_committing); /* (2) */
+    m->batch->has_lost_effects |= m->is_settled;
+    kv_list_remove(&m->in_batch);
+    m->batch = NULL;
+    m->is_settled = m->is_late = false;
+    txn_result_free(&m->result);
+    if (m->request != NULL) m->request->deadline_ns = m->expiry_ns;
+    txn_note_news(m->w);
+}
+
+void txn_batch_dissolve(struct txn_batch *b)
+{
+    kv_list_each(at, &b->members) txn_batch_remove(txn_member_at(at));
+}
+
+uint64_t txn_batch_begin_commit(struct txn_batch *b, uint64_t step_ns)
+{
+    uint64_t due_ns = worker_event_now_ns(b->w) + step_ns, last_ns = 0;
+    assert(!b->has_lost_effects || MUTANT(txn_batch_keeps_failed)); /* (3) */
+    b->is_committing = true;
+    kv_list_each(at, &b->members)
+    {
+        struct txn_member *m = txn_member_at(at);
+        assert(m->is_settled);
+        uint64_t own_ns = m->deadline_ns != 0 ? m->deadline_ns : due_ns;
+        if (own_ns > last_ns) last_ns = own_ns;
+        if (m->request != NULL && own_ns + KV_MS(TXN_GRACE_MS) < m->expiry_ns)
+            m->request->deadline_ns = own_ns + KV_MS(TXN_GRACE_MS);
+    }
+    return last_ns;
+}

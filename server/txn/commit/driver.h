@@ -1,0 +1,91 @@
+#ifndef SERVER_TXN_DRIVER_H
+#define SERVER_TXN_DRIVER_H
+#include "server/commands/txn/txn_step.h"
+#include "server/request/request.h"
+#include "server/txn/commit/state.h"
+#include "server/txn/locks/locks.h"
+
+/* A driver takes a transaction through its phases. In each phase it sends one kind of step for a run of keys: it
+ * groups them by partition, regroups them after splits and merges, and retries until a deadline. Two-phase batches,
+ * large commands and recovery embed a driver, and decide which phase comes next. */
+enum txn_phase {
+    TXN_READ,     /* all keys, without locks */
+    TXN_VALIDATE, /* the same again */
+    TXN_LOCK,     /* all keys, one partition after the other; with TXN_STEP_TRY or _NO_WAIT, the primary's first */
+    TXN_COMMIT,   /* the primary */
+    TXN_RESOLVE,  /* the keys that the commit did not reach */
+    TXN_FORGET,   /* the primary */
+    TXN_ABORT,
+    TXN_STATUS, /* the primary */
+    TXN_FETCH,  /* the keys whose items have data */
+    TXN_STAGE,
+    TXN_PHASES
+};
+
+enum { TXN_KEYS_PER_MS = 20 }; /* very many keys delay steps and renewals, so deadlines and locks grow at this rate */
+
+struct txn_driver;
+struct txn_driver_ops {
+    /* The step for the keys from `first` on has succeeded. An error ends the phase. May run while an entry is being
+     * applied, so it must start no request. May be NULL. */
+    enum kv_err (*answered)(struct txn_driver *d, uint32_t first, struct txn_answer answer, uint32_t partition);
+    /* No step of the phase is under way any more. Calls txn_driver_begin(), _defer() or _end(). */
+    void (*phase_ended)(struct txn_driver *d, enum kv_err err);
+    void (*destroy)(struct txn_driver *d);
+    void (*woken)(struct txn_driver *d); /* before the driver goes on, also while steps are under way. May be NULL */
+};
+
+struct txn_slot {
+    struct txn_item item; /* what is sent for this key; its bytes are the embedder's */
+    bool is_due;          /* private */
+};
+
+struct txn_driver {
+    /* Set by the embedder. */
+    const struct txn_driver_ops *ops;
+    struct worker *w;
+    uint32_t keyspace;
+    struct txn_step header;
+    struct txn_slot *slots; /* in the order of locking; the first is the primary */
+    uint32_t slot_count;
+    uint64_t deadline_ns; /* of the phase; may be moved at any time */
+    bool roams;           /* give up at once when this node is cut off */
+    bool waits_first;     /* TXN_STEP_TRY does not apply to the step that locks the primary */
+    bool renews;          /* keep the primary lock from expiring */
+
+    /* Of the current phase. */
+    enum txn_phase phase;
+    uint32_t sent_end;       /* no key from here on has been sent */
+    bool is_in_doubt;        /* a failed step may have been applied */
+    struct kv_reply failure; /* the last one; only `detail` of its slices is set */
+    struct txn_awaited awaited; /* by that step */
+
+    /* Private. */
+    char detail[160];
+    enum kv_err err;
+    uint32_t first, end, open;
+    uint64_t retry_ns, renew_ns;
+    bool is_ready;
+    struct kv_list lingering;
+    const struct partition *lingers_for; /* only compared */
+    struct txn_driver *next, **link, *next_ready;
+};
+
+/* Begins a phase for the slots [first, end). The first call registers the driver. No callback runs inside it. */
+void txn_driver_begin(struct txn_driver *d, enum txn_phase phase, uint32_t first, uint32_t end);
+/* phase_ended() is called again, with the same result, once that time has come. */
+void txn_driver_defer(struct txn_driver *d, uint64_t until_ns);
+/* Right after a phase of one step has begun: holds it back for a moment, so that it can share a sync and a message with
+ * the next write that a driver sends to its partition. */
+void txn_driver_linger(struct txn_driver *d);
+void txn_driver_end(struct txn_driver *d); /* destroys it */
+void txn_driver_wake(struct txn_driver *d); /* woken() runs in this turn; the driver must not end before */
+/* The same for a phase that no client waits for. If it fails, recovery starts it again. */
+void txn_driver_begin_cleanup(struct txn_driver *d, enum txn_phase phase, uint32_t first, uint32_t end);
+bool txn_error_is_transient(enum kv_err err); /* a step is sent again after it, while there is time */
+
+/* Sends the next steps of the drivers whose replies have come. Never call it while an entry is being applied. */
+void txn_drivers_run(struct worker *w);
+void txn_drivers_tick(struct worker *w, uint64_t now_ns); /* retries and renewals */
+void txn_drivers_free(struct worker *w);
+#endif

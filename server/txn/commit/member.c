@@ -1,0 +1,260 @@
+#include "server/txn/commit/member.h"
+
+#include <inttypes.h>
+
+#include "client/base/hash.h"
+#include "client/wire/resp.h"
+#include "server/core/feature.h"
+#include "server/script/lend.h"
+
+enum { LAST_WAIT_MS = 100 }; /* a shorter wait could only replace an error by a vaguer one */
+
+static bool hash_keys(struct txn_member *m)
+{
+    bool may_share = feature_has(m->w, FEATURE_BATCHES) && m->request_bytes <= TXN_SHARING_BYTES_MAX &&
+                     m->plan.key_count <= TXN_SHARING_KEYS_MAX;
+    m->hash_count = 0;
+    if (!may_share || m->plan.key_count == 0) return true;
+    m->hashes = kv_arena_alloc(&m->plan.memory, m->plan.key_count * sizeof *m->hashes);
+    if (m->hashes == NULL) return false;
+    for (; m->hash_count < m->plan.key_count; m->hash_count++)
+        m->hashes[m->hash_count] = kv_hash64(m->plan.keys[m->hash_count].key, 0);
+    return true;
+}
+
+bool txn_member_init(struct txn_member *m, struct request *r, enum kv_key_kind kind, struct txn_plan *plan)
+{
+    m->w = r->w;
+    m->request = r;
+    m->op = m->guest.is_guest ? m->guest.header.op : r->body.op;
+    m->kind = kind;
+    m->plan = *plan;
+    m->plan.scripts = &m->scripts.runner;
+    m->plan.listings = &m->listings;
+    m->habit = txn_habit_name(plan);
+    m->seed = worker_random(r->w);
+    m->is_reader = plan->is_read_only;
+    m->share_max = (plan->body.flags & KV_TXN_RECEIPT) != 0 ? 1 : server_limits.txn_batch_requests;
+    for (uint32_t i = 0; i < r->body.arg_count; i++) m->request_bytes += sizeof *r->body.args + r->body.args[i].size;
+
+    m->started_ns = worker_event_now_ns(r->w);
+    uint64_t last_ns = m->started_ns + KV_MS(KV_REPEAT_MS_MAX); /* a repeated commit must still be remembered */
+    bool is_patient = m->guest.is_guest ? m->guest.header.is_patient : r->body.deadline_ms == 0;
+    if (r->deadline_ns > last_ns || (is_patient && !m->guest.is_guest)) r->deadline_ns = last_ns;
+    if (!is_patient) m->deadline_ns = r->deadline_ns;
+    if (!m->guest.is_guest) r->deadline_ns += KV_MS(TXN_GRACE_MS);
+    m->expiry_ns = r->deadline_ns;
+    return hash_keys(m);
+}
+
+void txn_member_free(struct txn_member *m)
+{
+    kv_buf_free(&m->found);
+    txn_result_free(&m->result);
+    script_session_free(&m->scripts);
+    txn_listings_free(&m->listings);
+    txn_plan_free(&m->plan);
+}
+
+size_t txn_member_bytes(const struct txn_member *m)
+{
+    return sizeof *m + (m->request != NULL ? m->request_bytes : 0) + m->plan.memory.size + m->listings.memory.size +
+           m->found.size + m->result.effects.size_bytes + m->result.value.size +
+           budget_buffer_bytes(&m->scripts.messages);
+}
+
+bool txn_member_has_time(const struct txn_member *m)
+{
+    uint64_t until_ns = m->deadline_ns != 0 ? m->deadline_ns : m->started_ns + KV_MS(TXN_CONTENTION_MS);
+    return worker_event_now_ns(m->w) + KV_MS(LAST_WAIT_MS) < until_ns;
+}
+
+bool txn_member_uses(const struct txn_member *m, uint64_t hash)
+{
+    for (uint32_t i = 0; i < m->hash_count; i++)
+        if (m->hashes[i] == hash) return true;
+    return false;
+}
+
+enum txn_lane txn_member_lane(const struct txn_member *m)
+{
+    return txn_habit_of(&m->w->txn->pacing, m->habit, &m->plan).is_slow ? TXN_LANE_SLOW : TXN_LANE_CHEAP;
+}
+
+const uint8_t *txn_member_record(const struct txn_member *m, uint8_t sub[STORE_SUB_BYTES])
+{
+    const struct kv_request *body = &m->request->body;
+    if (body->sequence == 0 || m->plan.is_read_only || m->plan.first_key.size == 0) return NULL;
+    struct command sequence = {.sequence = body->sequence};
+    memcpy(sequence.client, body->client, sizeof sequence.client);
+    command_sub(&sequence, sub);
+    return sub;
+}
+
+void txn_member_learn(struct txn_member *m, struct kv_slice items)
+{
+    if (m->request == NULL || items.size == 0) return;
+    enum kv_err err = txn_plan_extend(&m->plan, items);
+    if (err != KV_OK && err != KV_IO) txn_member_refuse(m, err, m->plan.error);
+    else if (err != KV_OK || !hash_keys(m)) txn_member_fail(m, TXN_BUSY("out of memory"));
+}
+
+/* ---- executing ---- */
+
+static bool has_sources(const struct txn_member *m)
+{
+    struct scripts *scripts = m->w->txn->scripts;
+    script_borrow(scripts, m->request->body.args[TXN_RUN_SOURCES]);
+    for (uint32_t i = 0; i < m->plan.body.command_count; i++)
+        if (!script_is_at_hand(scripts, &m->plan.body.commands[i])) return false;
+    return true;
+}
+
+bool txn_member_may_run(struct txn_member *m)
+{
+    if (m->guest.is_guest && txn_member_may_stay(m) && !has_sources(m)) m->guest.verdict = TXN_NO_SOURCE;
+    bool is_in_order = m->before == NULL || m->before->batch == m->batch || MUTANT(txn_pipeline_unordered);
+    return txn_member_may_stay(m) && is_in_order;
+}
+
+/* A guest has a sequence number only because it was forwarded. If it writes nothing, and no other sending of it and no
+ * follower is under way, it needs no record. */
+static bool needs_no_record(const struct txn_member *m)
+{
+    const struct overlay_change *change = m->result.effects.first;
+    if (!m->guest.header.is_sole || m->after != NULL || m->plan.idempotency_key.size > 0) return false;
+    while (change != NULL && change->op.row.class == STORE_DEDUP) change = change->next;
+    return change == NULL && m->result.effects.first != NULL;
+}
+
+enum kv_err txn_member_run(struct txn_member *m, const struct txn_plan *plan, struct txn_series *series,
+                           struct exec *context, enum txn_lane lane)
+{
+    struct worker *w = m->w;
+    uint8_t sub[STORE_SUB_BYTES];
+    const uint8_t *record = txn_member_record(m, sub);
+    assert(m->before == NULL || m->before->batch == m->batch || MUTANT(txn_pipeline_unordered));
+    if (MUTANT(batch_without_record) && !m->needs_two_phases) record = NULL;
+    context->seed = m->seed;
+    txn_result_free(&m->result);
+    script_session_restart(&m->scripts);
+    uint64_t began_ns = env_now_ns(w->env);
+    enum kv_err err = txn_series_run(series, plan, context, record, &m->result);
+    uint64_t now_ns = env_now_ns(w->env);
+    txn_pacing_spent(&w->txn->pacing, lane, m->habit, began_ns, now_ns);
+    if (now_ns - began_ns > KV_MS(1)) worker_clock_forget(w);
+
+    m->is_unrecorded = needs_no_record(m);
+    if (m->is_unrecorded) overlay_clear(&m->result.effects);
+    m->has_effects = m->result.effects.first != NULL;
+    if (m->scripts.has_crashed) txn_member_refuse(m, KV_BAD_ARGUMENT, SCRIPT_CRASHED);
+    else if (m->guest.is_guest && !m->guest.header.has_audience && script_session_messages(&m->scripts).size > 0)
+        m->guest.verdict = TXN_NO_AUDIENCE;
+    return err;
+}
+
+/* ---- answering ---- */
+
+struct request *txn_member_detach(struct txn_member *m)
+{
+    struct request *r = m->request;
+    request_resume(r, m);
+    m->request = NULL;
+    /* Its origin may run it again, which its follower must not overtake. */
+    if (m->guest.is_guest && !m->guest.is_followable && m->after != NULL) m->after->guest.verdict = TXN_OUT_OF_ORDER;
+    if (m->before != NULL) m->before->after = m->after;
+    if (m->after != NULL) m->after->before = m->before;
+    m->before = m->after = NULL;
+    if (m->open_count != NULL) (*m->open_count)--;
+    txn_note_news(m->w);
+    return r;
+}
+
+/* The reply to TXRUN carries the transaction's own error inside, where no router takes it for its own. */
+static void answer_origin(struct txn_member *m, struct kv_reply reply, struct txn_run_answer answer)
+{
+    struct kv_buf bytes = {0};
+    txn_run_answer_put(&answer, &bytes);
+    struct request *r = txn_member_detach(m);
+    reply.err = KV_OK;
+    reply.node = m->w->node_id;
+    reply.value = kv_buf_slice(&bytes);
+    r->maybe |= reply.applied != KV_APPLIED_NO;
+    if (bytes.failed) request_fail(r, KV_BUSY, "out of memory");
+    else request_finish(r, &reply);
+    kv_buf_free(&bytes);
+}
+
+void txn_member_succeed(struct txn_member *m, struct kv_reply reply)
+{
+    const struct kv_reply *result = &m->result.reply;
+    assert(m->is_settled);
+    if (!m->guest.is_guest && result->err == KV_OK) script_session_publish(&m->scripts);
+    if (m->request == NULL) return;
+    reply.err = result->err;
+    reply.applied = KV_APPLIED_YES;
+    reply.node = m->w->node_id;
+    reply.value = result->value;
+    reply.version = result->version;
+    reply.expire_ms = result->expire_ms;
+    if (result->detail.size > 0) reply.detail = result->detail;
+    if (!m->guest.is_guest) {
+        request_finish(txn_member_detach(m), &reply);
+        return;
+    }
+    struct txn_run_answer answer = {TXN_DONE, reply.err, .value = reply.value};
+    if (reply.err == KV_OK) answer.messages = script_session_messages(&m->scripts);
+    m->guest.is_followable = !m->is_unrecorded;
+    answer_origin(m, reply, answer);
+}
+
+void txn_member_fail(struct txn_member *m, struct kv_reply failure)
+{
+    assert(failure.err != KV_OK);
+    failure.applied = m->request->maybe && m->request->is_write ? KV_APPLIED_MAYBE : KV_APPLIED_NO;
+    failure.node = m->w->node_id;
+    if (m->guest.may_lock)
+        answer_origin(m, failure, (struct txn_run_answer){.err = failure.err, .value = failure.value});
+    else request_finish(txn_member_detach(m), &failure);
+}
+
+static struct kv_reply refusal(const struct request *r, enum kv_err err, const char *why, struct kv_buf *text)
+{
+    if (!r->maybe) resp_put_error(text, "ERR %s%s", why, r->is_write ? " (applied: no)" : "");
+    return (struct kv_reply){.err = err,
+                             .applied = r->maybe ? KV_APPLIED_MAYBE : KV_APPLIED_NO,
+                             .phase = KV_PHASE_PARSE,
+                             .node = r->w->node_id,
+                             .value = kv_buf_slice(text),
+                             .detail = kv_str(why)};
+}
+
+void txn_member_refuse(struct txn_member *m, enum kv_err err, const char *why)
+{
+    struct kv_buf text = {0};
+    txn_member_fail(m, refusal(m->request, err, why, &text));
+    kv_buf_free(&text);
+}
+
+void txn_refuse(struct request *r, enum kv_err err, const char *why)
+{
+    struct kv_buf text = {0};
+    struct kv_reply reply = refusal(r, err, why, &text);
+    request_finish(r, &reply);
+    kv_buf_free(&text);
+}
+
+void txn_member_return(struct txn_member *m)
+{
+    struct txn_run_answer answer = {.verdict = m->guest.verdict};
+    assert(m->guest.is_guest && m->guest.verdict != TXN_DONE && m->batch == NULL);
+    if (m->guest.verdict == TXN_FOREIGN && m->guest.header.is_at_home) answer.value = kv_buf_slice(&m->found);
+    answer_origin(m, (struct kv_reply){.applied = KV_APPLIED_NO, .phase = KV_PHASE_PROPOSE}, answer);
+}
+
+void txn_note_eviction(struct worker *w, size_t bytes)
+{
+    w->budget.transactions_refused++;
+    JOURNAL(w->journal, client, WARN, "transaction-evicted", "bytes=%zu limit=%" PRIu64 " reason=limit.client_memory",
+            bytes, w->budget.limit_bytes);
+}

@@ -1,0 +1,46 @@
+#ifndef SERVER_TXN_MESSAGE_H
+#define SERVER_TXN_MESSAGE_H
+#include "client/wire/txn.h"
+
+/* TXRUN takes a transaction from its origin to its home. It bears the transaction's sequence number, and is never
+ * logged. Numbers are little-endian.
+ *
+ *   arguments   an encoded key that routes it; a header; sources (script/lend.h); the transaction's own arguments
+ *   header      2 B operation, 1 B flags, 8 B token, 8 B after, the audience
+ *   reply       1 B verdict, 1 B err, 4 B size of the messages, the messages, the transaction's value */
+enum { TXN_RUN_KEY, TXN_RUN_HEADER, TXN_RUN_SOURCES, TXN_RUN_OWN };
+enum { TXN_RUN_HEADER_BYTES = 2 + 1 + 8 + 8 };
+
+struct txn_run_header {
+    enum kv_op op;
+    bool is_sole;   /* no other sending of it is under way, so it needs no idempotency record unless it writes */
+    uint64_t token; /* names this sending; 0: nothing will follow it */
+    uint64_t after; /* it may run only behind the sending of this token; 0: at any time */
+    bool has_audience;
+    struct kv_slice audience; /* the subscribers of its origin (pubsub.h) */
+    /* From feature level 4. */
+    bool is_at_home; /* the receiver may commit it in two phases */
+    bool is_across;  /* it needs those, so its home is worker 0 of the node that leads the key */
+    bool is_patient; /* its client has chosen no deadline */
+};
+void txn_run_header_put(const struct txn_run_header *h, uint8_t out[TXN_RUN_HEADER_BYTES]); /* all but the audience */
+bool txn_run_header_parse(struct kv_slice bytes, struct txn_run_header *out);
+
+enum txn_verdict {
+    TXN_DONE,
+    /* With the others, this sending has had no effect. */
+    TXN_OUT_OF_ORDER, /* the home has not committed `after` */
+    TXN_NO_SOURCE,
+    TXN_NO_AUDIENCE, /* it publishes */
+    TXN_FOREIGN,     /* it needs other partitions; with is_at_home, the value has the keys that it found, as items */
+    TXN_GIVEN_UP     /* it has waited or conflicted too often, or is too large */
+};
+
+struct txn_run_answer {
+    enum txn_verdict verdict;
+    enum kv_err err;
+    struct kv_slice messages, value;
+};
+void txn_run_answer_put(const struct txn_run_answer *a, struct kv_buf *out);
+bool txn_run_answer_parse(struct kv_slice bytes, struct txn_run_answer *out);
+#endif

@@ -1,0 +1,63 @@
+#ifndef SERVER_TXN_STATE_H
+#define SERVER_TXN_STATE_H
+#include "server/cluster/keyspaces.h"
+#include "server/core/node.h"
+#include "server/txn/commit/pacing.h"
+
+enum { TXN_CONTENDED_KEYS = 64 };
+
+struct txn_state { /* worker.txn */
+    struct scripts *scripts;
+    struct txn_pacing pacing;
+
+    /* driver.c */
+    struct txn_driver *all;
+    struct txn_driver *ready, **ready_end;
+    struct kv_list lingering; /* txn_driver_linger() */
+    struct kv_buf message;
+
+    /* recovery.c */
+    struct kv_map recovering;
+    uint64_t recover_ns;
+
+    /* one_phase.c */
+    struct kv_list logging, logged; /* batches whose entry is under way; has ended */
+    size_t reply_bytes;             /* of their members */
+    struct budget_account account;  /* has those pinned, on worker 0 */
+
+    /* What batches leave for the scheduler, which they never call. */
+    bool has_news;            /* a member has left its batch, or one that waits may be able to go on */
+    uint32_t mixing_count[2]; /* members of the batches under way that could have been mixed; [1]: readers */
+    struct kv_map stalled;    /* ids of partitions that did not answer a step */
+    uint64_t stalled_until_ns;
+    struct {
+        uint64_t hash, until_ns;
+    } contended[TXN_CONTENDED_KEYS]; /* keys for which a batch has competed with another node's */
+    uint64_t contended_until_ns;     /* the latest of them */
+
+    struct txn_scheduler *scheduler;
+    struct placeholders *placeholders; /* NULL before the first */
+};
+
+/* NULL: the keyspace is not known here. */
+static inline const struct kv_key_rule *txn_rule(const struct worker *w, uint32_t keyspace)
+{
+    if (keyspace == KV_KEYSPACE_DEFAULT) return &kv_key_rule_default;
+    const struct kv_keyspace *k = keyspaces_find(w, keyspace);
+    return k == NULL ? NULL : &k->rule;
+}
+
+/* How long a keyspace keeps the idempotency keys that callers choose, as far as this node knows. 0: the default. */
+static inline uint64_t txn_retention_ms(const struct worker *w, uint32_t keyspace)
+{
+    const struct kv_keyspace *k = keyspaces_find(w, keyspace);
+    return k == NULL ? 0 : k->idempotency_retention_ms;
+}
+
+static inline void txn_note_news(struct worker *w)
+{
+    if (w->txn->has_news) return;
+    w->txn->has_news = true;
+    worker_turn(w);
+}
+#endif

@@ -1,0 +1,167 @@
+#include "client/base/hash.h"
+#include "server/cluster/map.h"
+#include "server/txn/commit/two_phase.h"
+
+/* A batch that fails before its commit has had no effect. Its members go back to the scheduler with what it has shown:
+ *
+ *   a key is locked or has changed   they add the keys that they found to their plans, and wait for them in order
+ *   a lock or a partition is slow    those that need it wait for it together, and the others go on without them
+ *   any other error                  they go on in batches of half the size, until the one at fault is alone
+ *
+ * So a member fails only for its own keys, or alone. */
+enum { STALL_MS = 3000 }; /* so long new members wait apart for a partition that did not answer */
+
+void regroup_fail(struct coordinator *c, struct txn_member *m, enum kv_err err)
+{
+    const struct txn_driver *d = &c->driver;
+    const struct kv_key_rule *rule = txn_rule(d->w, d->keyspace);
+    const char *why = c->space.plan.error;
+    if (c->is_evicted) {
+        txn_member_fail(m, TXN_BUSY(TXN_EVICTED_TEXT));
+    } else if (err == KV_TOO_BIG && txn_member_may_read_in_parts(m) && rule != NULL) {
+        struct request *r = txn_member_detach(m);
+        if (m->deadline_ns == 0) r->deadline_ns = worker_event_now_ns(d->w) + d->w->config->resp_deadline;
+        if (!fan_start(r, rule)) request_park(r, 1); /* key by key; or its partitions have merged */
+    } else if (err == KV_TOO_BIG || why[0] != 0) {
+        txn_member_refuse(m, err, why[0] != 0 ? why : TXN_CACHE_TOO_BIG);
+    } else if (err == KV_IO) {
+        txn_member_fail(m, TXN_BUSY("out of memory"));
+    } else {
+        txn_member_fail(m, d->failure.err == err ? d->failure : (struct kv_reply){.err = err});
+    }
+}
+
+/* The first key of its plan that was asked for and not granted; NULL: none. */
+static const struct txn_key *missing_key(const struct coordinator *c, const struct txn_member *m)
+{
+    const struct txn_driver *d = &c->driver;
+    for (uint32_t i = 0; i < m->plan.key_count; i++) {
+        const struct txn_key *k = txn_plan_find(&c->space.plan, m->plan.keys[i].key);
+        bool was_asked = k != NULL && k->slot < d->slot_count && (k->slot < d->sent_end || d->phase == TXN_VALIDATE);
+        if (was_asked && txn_is_passed_over(d->slots[k->slot].item.grant)) return k;
+    }
+    return NULL;
+}
+
+static uint32_t partition_of(const struct coordinator *c, const struct txn_key *k)
+{
+    const struct partition *p = request_partition(c->driver.w, k->key);
+    return p == NULL ? UINT32_MAX : p->id;
+}
+
+static void count_conflict(struct txn_member *m, uint32_t count)
+{
+    m->conflict_count += count;
+    m->wait = (struct txn_wait){0};
+    if (m->conflict_count >= TXN_CONFLICTS_MAX) m->is_reader = false;
+}
+
+void regroup_after_conflict(struct coordinator *c)
+{
+    struct txn_awaited awaited = c->driver.awaited;
+    kv_list_each(at, &c->batch.members)
+    {
+        struct txn_member *m = txn_member_at(at);
+        txn_member_learn(m, kv_buf_slice(&m->found));
+        count_conflict(m, c->is_locking ? TXN_CONFLICTS_MAX : 1);
+        if (!awaited.is_long || (is_shared(c) && !txn_member_uses(m, awaited.hash))) continue;
+        m->wait = (struct txn_wait){TXN_WAIT_LONG_LOCK, awaited.hash};
+        m->yield_count++;
+    }
+}
+
+void regroup_passed_over(struct coordinator *c)
+{
+    assert(!c->batch.finds_keys);
+    kv_list_each(at, &c->batch.members)
+    {
+        struct txn_member *m = txn_member_at(at);
+        const struct txn_key *k = MUTANT(txn_batch_ignores_conflict) ? NULL : missing_key(c, m);
+        if (k != NULL && c->driver.phase == TXN_READ) m->wait = (struct txn_wait){TXN_WAIT_LOCK, kv_hash64(k->key, 0)};
+        else if (k != NULL) count_conflict(m, c->batch.is_mixed || !c->is_locking ? 1 : TXN_CONFLICTS_MAX);
+        if (k != NULL || (m->before != NULL && m->before->batch != m->batch)) txn_batch_remove(m);
+    }
+}
+
+/* Below feature level 4 a leader does not name the key, so all that need its partition count as waiting. */
+static struct txn_wait lock_wait_of(const struct coordinator *c, const struct txn_member *m)
+{
+    uint64_t hash = c->driver.awaited.hash;
+    if (hash != 0) return txn_member_uses(m, hash) ? (struct txn_wait){TXN_WAIT_LOCK, hash} : (struct txn_wait){0};
+    const struct txn_key *k = missing_key(c, m);
+    return k == NULL ? (struct txn_wait){0} : (struct txn_wait){TXN_WAIT_LOCK, txn_partition_hash(partition_of(c, k))};
+}
+
+bool regroup_after_lock_wait(struct coordinator *c)
+{
+    struct txn_wait common = {0};
+    bool is_common = true, has_patience = c->driver.w->config->resp_deadline >= KV_MS(TXN_GRACE_MS);
+    kv_list_each(at, &c->batch.members)
+    {
+        struct txn_member *m = txn_member_at(at);
+        txn_member_learn(m, kv_buf_slice(&m->found));
+        if (m->request == NULL) continue;
+        m->wait = lock_wait_of(c, m);
+        if (m->wait.kind != TXN_WAIT_NONE) common = m->wait;
+    }
+    kv_list_each(at, &c->batch.members)
+    {
+        struct txn_member *m = txn_member_at(at);
+        if (m->request == NULL) continue;
+        if (m->wait.kind == TXN_WAIT_NONE && common.kind != TXN_WAIT_NONE) {
+            is_common = false;
+        } else if (!txn_member_has_time(m) || (!has_patience && m->deadline_ns == 0)) {
+            regroup_fail(c, m, KV_BUSY);
+        } else {
+            m->conflict_count += TXN_CONFLICTS_MAX;
+            m->is_reader = false; /* only a lock gets it a place in the queue */
+        }
+    }
+    c->batch.wait = common;
+    txn_note_news(c->driver.w); /* it now holds back only those that need that key */
+    return is_common && txn_batch_first_open(&c->batch) != NULL;
+}
+
+static void wait_for_partition(struct coordinator *c, struct txn_member *m, uint32_t partition, enum kv_err err)
+{
+    struct txn_state *s = c->driver.w->txn;
+    bool is_cut_off = c->driver.roams && err == KV_NO_LEADER;
+    bool has_waited = c->batch.wait.kind != TXN_WAIT_NONE || !is_shared(c);
+    if (err == KV_UNAVAILABLE || err == KV_NO_LEADER) {
+        (void)kv_map_put(&s->stalled, partition, s);
+        s->stalled_until_ns = worker_event_now_ns(m->w) + KV_MS(STALL_MS);
+    }
+    m->wait = (struct txn_wait){TXN_WAIT_PARTITION, txn_partition_hash(partition)};
+    if (is_cut_off || (m->deadline_ns != 0 ? !txn_member_has_time(m) : has_waited)) regroup_fail(c, m, err);
+}
+
+static bool may_go_on_without_adding(const struct coordinator *c, const struct txn_member *m, enum kv_err err)
+{
+    return disk_error_is_shortage(err) && c->driver.phase == TXN_LOCK && m->plan.script_may_add_data &&
+           !m->plan.adds_data && !m->has_met_full_disk;
+}
+
+void regroup_after_error(struct coordinator *c, enum kv_err err)
+{
+    const struct txn_driver *d = &c->driver;
+    bool is_stall = txn_error_is_transient(err) && !c->is_evicted && (d->phase == TXN_READ || d->phase == TXN_LOCK);
+    bool has_culprit = false;
+    kv_list_each(at, &c->batch.members)
+    {
+        struct txn_member *m = txn_member_at(at);
+        if (is_stall && is_shared(c)) txn_member_learn(m, kv_buf_slice(&m->found));
+        has_culprit |= is_stall && m->request != NULL && missing_key(c, m) != NULL;
+    }
+    kv_list_each(at, &c->batch.members)
+    {
+        struct txn_member *m = txn_member_at(at);
+        if (m->request == NULL) continue;
+        const struct txn_key *k = has_culprit ? missing_key(c, m) : NULL;
+        m->wait = (struct txn_wait){0};
+        if (k != NULL) wait_for_partition(c, m, partition_of(c, k), err);
+        else if (has_culprit) continue;
+        else if (is_shared(c)) m->share_max = c->batch.member_count / 2;
+        else if (may_go_on_without_adding(c, m, err)) m->has_met_full_disk = true;
+        else regroup_fail(c, m, err);
+    }
+}

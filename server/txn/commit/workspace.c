@@ -1,0 +1,216 @@
+#include "server/txn/commit/workspace.h"
+
+#include <stdlib.h>
+
+#include "client/base/endian.h"
+#include "server/commands/events.h"
+
+enum {
+    COMMIT_BYTES_MAX = LOG_ENTRY_BYTES_MAX - (64 << 10),
+    ITEM_OVERHEAD_BYTES = 24,
+    PRIMARY_STEM_BYTES_MAX = KV_SHORT_KEY_BYTES_MAX - TXN_PRIMARY_SUFFIX_BYTES,
+    DATA_COPIES = 4 /* in the slots, a step's request, the log's queue and the commit record */
+};
+
+struct slot_data {
+    struct kv_buf bytes;
+    bool has_events;
+};
+
+void txn_workspace_init(struct txn_workspace *s, struct txn_driver *d, enum kv_key_kind kind)
+{
+    *s = (struct txn_workspace){.driver = d};
+    txn_cache_init(&s->cache, &s->plan, kind);
+}
+
+enum kv_err txn_workspace_reserve(struct txn_workspace *s, uint32_t key_count)
+{
+    s->plan.key_capacity = key_count + 1; /* it grows by doubling */
+    s->plan.keys = kv_arena_alloc(&s->plan.memory, s->plan.key_capacity * sizeof *s->plan.keys);
+    return s->plan.keys == NULL ? KV_IO : KV_OK;
+}
+
+enum kv_err txn_workspace_add_plan(struct txn_workspace *s, const struct txn_plan *plan)
+{
+    struct txn_plan *all = &s->plan;
+    assert(all->key_count + plan->key_count <= all->key_capacity);
+    all->adds_data |= plan->adds_data;
+    all->script_may_add_data |= plan->script_may_add_data;
+    all->finds_keys |= plan->finds_keys;
+    for (const struct txn_key *k = plan->keys; k < plan->keys + plan->key_count; k++) {
+        struct kv_slice copy = kv_arena_copy(&all->memory, k->key);
+        if (copy.data == NULL) return KV_IO;
+        all->keys[all->key_count++] = (struct txn_key){.key = copy, .needs_value = k->needs_value, .slot = TXN_NO_SLOT};
+    }
+    return KV_OK;
+}
+
+static int key_order(const void *a, const void *b)
+{
+    return kv_slice_cmp(((const struct txn_key *)a)->key, ((const struct txn_key *)b)->key);
+}
+
+void txn_workspace_sort(struct txn_workspace *s)
+{
+    struct txn_plan *p = &s->plan;
+    uint32_t count = 0;
+    qsort(p->keys, p->key_count, sizeof *p->keys, key_order);
+    for (uint32_t i = 0; i < p->key_count; i++) {
+        bool needs_value = p->keys[i].needs_value || p->finds_keys; /* a script may read the key of another plan */
+        if (count == 0 || !kv_slice_eq(p->keys[i].key, p->keys[count - 1].key)) p->keys[count++] = p->keys[i];
+        p->keys[count - 1].needs_value |= needs_value;
+    }
+    p->key_count = count;
+}
+
+void txn_workspace_free(struct txn_workspace *s)
+{
+    for (uint32_t i = 0; i < s->driver->slot_count; i++) kv_buf_free(&s->data[i].bytes);
+    free(s->data);
+    free(s->driver->slots);
+    txn_cache_clear(&s->cache);
+    txn_plan_free(&s->plan);
+}
+
+size_t txn_workspace_bytes(const struct txn_workspace *s)
+{
+    size_t key_bytes = sizeof(struct txn_key) + sizeof(struct txn_slot) + sizeof(struct slot_data);
+    return s->plan.memory.size + s->plan.key_count * key_bytes + txn_cache_bytes(&s->cache) +
+           DATA_COPIES * s->data_bytes;
+}
+
+void txn_workspace_drop_data(struct txn_workspace *s)
+{
+    for (uint32_t i = 0; i < s->driver->slot_count; i++) {
+        kv_buf_free(&s->data[i].bytes);
+        s->driver->slots[i].item.data = kv_slice(NULL, 0);
+    }
+    s->data_bytes = 0;
+}
+
+static enum kv_err add_slots(struct txn_workspace *s, uint32_t first)
+{
+    struct txn_driver *d = s->driver;
+    if (s->plan.key_count == 0) return KV_OK;
+    uint32_t count = s->plan.key_count + (s->primary.size > 0);
+    struct txn_slot *slots = realloc(d->slots, count * sizeof *slots);
+    if (slots != NULL) d->slots = slots;
+    struct slot_data *data = realloc(s->data, count * sizeof *data);
+    if (data != NULL) s->data = data;
+    if (slots == NULL || data == NULL) return KV_IO;
+    if (d->slot_count == 0 && s->primary.size > 0) {
+        slots[0] = (struct txn_slot){.item.key = kv_key_slice(&s->primary)};
+        data[d->slot_count++] = (struct slot_data){0};
+    }
+    for (uint32_t i = 0; i < s->plan.key_count; i++) {
+        struct txn_key *k = &s->plan.keys[(first + i) % s->plan.key_count];
+        if (k->slot != TXN_NO_SLOT) continue;
+        k->slot = d->slot_count++;
+        slots[k->slot] = (struct txn_slot){.item = {.key = k->key, .needs_value = k->needs_value}};
+        data[k->slot] = (struct slot_data){0};
+    }
+    return KV_OK;
+}
+
+static struct slot_data *data_of(struct txn_workspace *s, struct kv_slice key)
+{
+    return &s->data[txn_plan_find(&s->plan, key)->slot];
+}
+
+static void data_clear(struct txn_workspace *s)
+{
+    for (uint32_t i = 0; i < s->driver->slot_count; i++) kv_buf_clear(&s->data[i].bytes);
+}
+
+static enum kv_err data_attach(struct txn_workspace *s)
+{
+    size_t size_bytes = 0;
+    for (uint32_t i = 0; i < s->driver->slot_count; i++) {
+        struct txn_item *item = &s->driver->slots[i].item;
+        if (s->data[i].bytes.failed) return KV_IO;
+        item->data = kv_buf_slice(&s->data[i].bytes);
+        size_bytes += item->data.size + item->key.size + ITEM_OVERHEAD_BYTES;
+    }
+    s->data_bytes = size_bytes;
+    return size_bytes > COMMIT_BYTES_MAX ? KV_TOO_BIG : KV_OK;
+}
+
+static void name_primary(struct txn_workspace *s, struct kv_slice stem)
+{
+    size_t size = stem.size < PRIMARY_STEM_BYTES_MAX ? stem.size : PRIMARY_STEM_BYTES_MAX;
+    memcpy(s->primary.bytes, stem.data, size);
+    s->primary.bytes[size] = 0;
+    le64_put(s->primary.bytes + size + 1, s->driver->header.id.nonce[0]);
+    s->primary.size = (uint16_t)(size + TXN_PRIMARY_SUFFIX_BYTES);
+}
+
+enum kv_err txn_workspace_make_slots(struct txn_workspace *s, uint32_t first, bool own_primary)
+{
+    assert(s->driver->slot_count == 0);
+    if (own_primary) name_primary(s, s->plan.keys[first].key);
+    return add_slots(s, first);
+}
+
+void txn_workspace_ask_records(struct txn_workspace *s, const struct txn_plan *plan, const uint8_t *sequence_sub)
+{
+    if (sequence_sub != NULL) kv_buf_append(&data_of(s, plan->first_key)->bytes, sequence_sub, STORE_SUB_BYTES);
+    if (plan->idempotency_key.size == 0) return;
+    struct txn_record_subs subs;
+    txn_record_subs(plan, &subs);
+    kv_buf_append(&data_of(s, plan->idempotency_key)->bytes, &subs, sizeof subs);
+}
+
+enum kv_err txn_workspace_attach_asked(struct txn_workspace *s)
+{
+    return data_attach(s);
+}
+
+enum kv_err txn_workspace_add_missed_keys(struct txn_workspace *s)
+{
+    enum kv_err err = txn_plan_extend(&s->plan, kv_buf_slice(&s->cache.missed_keys));
+    return err == KV_OK ? add_slots(s, 0) : err;
+}
+
+enum kv_err txn_workspace_attach_wants(struct txn_workspace *s)
+{
+    if (!txn_cache_plan_fetch(&s->cache)) return KV_IO;
+    data_clear(s);
+    struct txn_item item;
+    for (struct kv_slice rest = kv_buf_slice(&s->cache.missed_wants); txn_item_next(&rest, &item);)
+        kv_buf_append_slice(&data_of(s, item.key)->bytes, item.data);
+    return data_attach(s);
+}
+
+/* A command reads a key before it writes it, so the plan has them all, and false is a lack of memory. */
+static bool add_change(struct txn_workspace *s, const struct store_op *change)
+{
+    const struct txn_key *owner = txn_cache_owner(&s->cache, change);
+    if (owner != NULL) txn_change_put(&s->data[owner->slot].bytes, change);
+    return owner != NULL;
+}
+
+enum kv_err txn_workspace_attach_effects(struct txn_workspace *s, struct overlay *effects, struct kv_slice writes)
+{
+    data_clear(s);
+    for (const struct overlay_change *change = effects->first; change != NULL; change = change->next)
+        if ((writes.size == 0 || change->op.row.class != STORE_DATA) && !add_change(s, &change->op)) return KV_IO;
+    for (struct store_op change; txn_change_next(&writes, &change);)
+        if (!add_change(s, &change)) return KV_IO;
+    overlay_clear(effects);
+    return data_attach(s);
+}
+
+enum kv_err txn_workspace_attach_events(struct txn_workspace *s, const struct kv_key_rule *rule, struct kv_slice events)
+{
+    if (events.size == 0 || rule == NULL || s->data_bytes + events.size + s->driver->slot_count > COMMIT_BYTES_MAX)
+        return KV_OK;
+    struct kv_key key;
+    for (struct event e; events_next(&events, &e);) {
+        if (kv_key_encode(rule, e.key, &key) != KV_OK || txn_plan_find(&s->plan, kv_key_slice(&key)) == NULL) continue;
+        struct slot_data *data = data_of(s, kv_key_slice(&key));
+        if (!data->has_events) kv_buf_append_u8(&data->bytes, EVENTS_TRAILER);
+        data->has_events = true;
+        events_put(&data->bytes, &e);
+    }
+    return data_attach(s);
+}

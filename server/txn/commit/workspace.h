@@ -1,0 +1,44 @@
+#ifndef SERVER_TXN_WORKSPACE_H
+#define SERVER_TXN_WORKSPACE_H
+#include "server/txn/commit/cache.h"
+#include "server/txn/commit/driver.h"
+
+/* A coordinator's keys: the plan, the rows fetched, and the driver's slots with what the next step carries for each.
+ * Errors: KV_IO, out of memory; KV_TOO_BIG and KV_BAD_ARGUMENT, perhaps with plan.error. */
+struct txn_workspace {
+    struct txn_plan plan;
+    struct txn_cache cache;
+    /* private */
+    struct txn_driver *driver;
+    struct slot_data *data; /* one for each slot */
+    struct kv_key primary;  /* see txn_workspace_make_slots(); size 0: none */
+    size_t data_bytes;      /* attached to all slots */
+};
+
+/* Its plan gets no commands, and has no keys yet. */
+void txn_workspace_init(struct txn_workspace *s, struct txn_driver *d, enum kv_key_kind kind);
+/* Makes room for the keys of all plans, then copies their keys and properties, and then puts the keys in order. */
+enum kv_err txn_workspace_reserve(struct txn_workspace *s, uint32_t key_count);
+enum kv_err txn_workspace_add_plan(struct txn_workspace *s, const struct txn_plan *plan);
+void txn_workspace_sort(struct txn_workspace *s);
+void txn_workspace_free(struct txn_workspace *s);
+size_t txn_workspace_bytes(const struct txn_workspace *s); /* its memory, and the copies that its steps cause */
+void txn_workspace_drop_data(struct txn_workspace *s);     /* frees what is attached to the slots */
+/* Gives each key a slot: in key order from keys[first] on, then the lower ones. With `own_primary` they follow a key
+ * that nobody uses, named after the driver's id and placed beside the first. The commit record then keeps no user's key. */
+enum kv_err txn_workspace_make_slots(struct txn_workspace *s, uint32_t first, bool own_primary);
+static inline bool txn_workspace_has_own_primary(const struct txn_workspace *s)
+{
+    return s->primary.size > 0;
+}
+/* Makes the slots ask for the idempotency records of one of its plans. Call it for each, then _attach_asked(). */
+void txn_workspace_ask_records(struct txn_workspace *s, const struct txn_plan *plan, const uint8_t *sequence_sub);
+enum kv_err txn_workspace_attach_asked(struct txn_workspace *s);
+enum kv_err txn_workspace_add_missed_keys(struct txn_workspace *s);                         /* their slots come last */
+enum kv_err txn_workspace_attach_wants(struct txn_workspace *s);                            /* for TXN_FETCH */
+/* Also clears them. If there are `writes`, a list of changes, they replace the changes of class STORE_DATA. */
+enum kv_err txn_workspace_attach_effects(struct txn_workspace *s, struct overlay *effects, struct kv_slice writes);
+/* Then adds the events (commands/events.h) to the effects of their keys, if the commit has room for them all. */
+enum kv_err txn_workspace_attach_events(struct txn_workspace *s, const struct kv_key_rule *rule,
+                                        struct kv_slice events);
+#endif

@@ -1,0 +1,90 @@
+#ifndef SERVER_LOCKS_H
+#define SERVER_LOCKS_H
+#include "server/commands/txn/deletions.h"
+#include "server/commands/txn/txn_step.h"
+#include "server/group/group.h"
+
+/* The transaction locks of one replica. The rows of STORE_LOCKS are the truth. The lock table is an index of them in
+ * memory, and the lock queue is where requests wait for them at the leader. While both are empty, group.is_unlocked
+ * is set and ordinary requests look at nothing else. */
+struct lock {
+    struct lock *chain; /* of the same hash */
+    struct txn_id id;
+    uint64_t index;      /* applied index when it entered the table */
+    uint64_t due_ns;     /* recovery looks at it from then on */
+    uint64_t excused_ns; /* added to due_ns for busy nodes since the last renewal */
+    uint32_t ttl_ms;
+    uint32_t flags; /* of its row */
+    uint32_t node; /* its coordinator */
+    bool is_primary;
+    bool is_leaving;   /* this leader has been asked to remove it */
+    bool is_committed; /* a commit record: the key's own effects are applied, so only TXLOCK has to wait */
+    struct kv_slice key;
+    uint8_t bytes[];
+};
+
+static inline bool lock_stops_reads(const struct lock *lock)
+{
+    return !lock->is_committed && (lock->flags & (TXN_STEP_LONG | TXN_STEP_ENDS)) != TXN_STEP_LONG;
+}
+
+/* From feature level 4, a step that fails in the lock queue has the key that it waited for as its value. */
+struct txn_awaited {
+    uint64_t hash; /* 0: not known */
+    bool is_long;  /* a large command holds it */
+};
+struct txn_awaited txn_awaited_of(const struct kv_reply *failure);
+
+struct lock_waiter;
+struct group_locks {
+    bool is_loaded;
+    struct kv_map table; /* hash of the key -> struct lock */
+    struct deletions deletions;
+    uint32_t long_count, reserving_count; /* locks of large commands (commands/bulk/staging.h) */
+    uint64_t long_streams[4];             /* a bit for the connection of each, until all have ended */
+    uint64_t prolong_ns;
+    struct lock_turns *turns; /* turns.h; NULL: no one-phase batch has run lately */
+
+    struct lock_waiter *waiting, **waiting_end; /* in order of arrival */
+    struct lock_waiter *proposed;               /* TXLOCK entries that are not applied yet */
+    struct kv_map claims;                       /* hashes of the keys of both lists */
+    bool is_all_claimed;                        /* a flush waits, or `claims` had no memory */
+    uint32_t kept_count;                        /* of the waiters: places without a request */
+    bool has_changed, is_serving;
+    bool admits_rival; /* the TXLOCK that is being proposed has waited for another node */
+    bool may_inherit; /* unapplied locks, as of the beginning of inherited_term */
+    raft_term inherited_term;
+};
+
+/* ---- table.c ---- */
+
+struct group_locks *locks_of(struct group *g);                  /* loads the table if necessary */
+void locks_reload(struct group *g);                             /* the range changed, or a snapshot replaced the rows */
+void locks_free(struct group *g);                               /* waiting requests are not answered */
+void locks_observe(struct group *g, const struct store_op *ops, uint32_t count); /* the effects of every entry */
+struct lock *locks_find(struct group *g, struct kv_slice key);
+bool locks_is_taken(struct group *g, uint64_t hash); /* by a lock that is no commit record */
+/* All locks, in no order: start with *cursor 0 and `previous` NULL. NULL at the end. */
+struct lock *locks_next(struct group *g, uint32_t *cursor, const struct lock *previous);
+/* The row of a lock, valid until the next entry is applied. False: the replica is damaged, and has been stopped. */
+bool locks_read_row(struct group *g, const struct lock *lock, struct txn_lock *out);
+/* group_op.execute: of TXLIST, and of the steps that only read. */
+enum kv_err locks_execute_list(struct group *g, const struct command *c, struct exec *x);
+enum kv_err locks_execute_read(struct group *g, const struct command *c, struct exec *x);
+
+/* ---- queue.c ---- */
+
+/* Whether the command touches a key that is locked in the applied state: the same on every replica. */
+bool locks_block(struct group *g, const struct command *c);
+void locks_renew(struct group *g, const struct request *r); /* any read; a TXSTATUS may renew a lock */
+/* At the leader. Both take the request, and pass it on to group_propose_write() or group_read_unlocked(). */
+void locks_queue_write(struct group *g, struct request *r);
+void locks_queue_read(struct group *g, struct request *r);
+bool locks_before_propose(struct group *g, struct request *r, struct kv_buf *argument); /* of TXLOCK */
+void locks_serve(struct group *g); /* after entries were applied */
+void locks_wake(struct group *g);  /* turns_hold() may have changed */
+void locks_tick(struct group *g, uint64_t now_ns);
+/* Sends all waiting requests back to the router: leadership is lost, or the range is about to change. */
+void locks_park(struct group *g);
+void locks_queue_free(struct group_locks *l);
+#endif

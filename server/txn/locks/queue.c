@@ -1,0 +1,627 @@
+#include <stdlib.h>
+
+#include "client/base/endian.h"
+#include "server/commands/collection/element_key.h"
+#include "server/commands/txn/txn_plan.h"
+#include "server/core/feature.h"
+#include "server/group/group_impl.h"
+#include "server/net/peer.h"
+#include "server/request/request.h"
+#include "server/txn/locks/locks.h"
+#include "server/txn/locks/turns.h"
+
+/* Requests wait here for locks, first come first served for each key. Invariants:
+ * (1) No ordinary write is proposed behind a lock on one of its keys, whether that is applied or only proposed. It
+ *     would be refused at apply, and a later write of the same client could overtake its retry. Nor does a write
+ *     overtake a waiting one of the same connection.
+ * (2) A transaction that holds a lock here never waits behind another waiter, which may be waiting for that lock.
+ * (3) A scan waits only for the locks it found when it came.
+ * (4) A lock that is asked for out of key order waits only for locks that go by themselves, so there is no
+ *     deadlock. With TXN_STEP_TRY it also leaves alone the keys that earlier requests wait for.
+ * (5) A split that cuts keys (element_key.h) waits as a flush does: a commit cannot be refused for a new boundary.
+ * (6) A TXLOCK that runs out of time keeps its place for a moment, and its repeat takes that place.
+ * (7) A write that may turn out to be large waits a moment for a commit record, in whose place it would put its
+ *     reservation. Not for long, since that record stays while another partition is down.
+ * (8) A waiter that may wait as long as a large command runs holds back no other key. If it yields, it does not wait
+ *     for one while it holds locks, and for nobody while it holds a reservation.
+ * The queue is bounded by limit.queue, and each wait by its request's deadline. */
+enum {
+    ANSWER_MS = 40, /* before its deadline, so that a sender on another node learns that nothing was applied */
+    KEEP_MS = 150,  /* (6) */
+    RECORD_MS = 500 /* (7) */
+};
+
+enum access { ACCESS_NONE, ACCESS_READ, ACCESS_WRITE, ACCESS_LOCK, ACCESS_SCAN, ACCESS_FLUSH };
+
+struct lock_waiter {
+    struct lock_waiter *next;
+    struct group *g;
+    struct request *request; /* NULL: it has ended, or has been proposed */
+    enum access access;
+    struct txn_id id; /* ACCESS_LOCK */
+    uint32_t node;
+    bool holds_locks, never_waits, tries, yields, has_rival, awaits_records;
+    struct txn_awaited awaited; /* when it was last looked at */
+    uint64_t kept_ns; /* (6): without a request it stays until then; 0: it does not */
+    uint64_t record_ns; /* (7): when it gives up on the commit record that it has met; 0: it has met none */
+    uint8_t stream; /* of a write; claimed like the hash of a key */
+    uint32_t range_epoch;
+    uint64_t index; /* applied when it came; once proposed, that of its entry */
+    uint32_t count;
+    uint64_t hashes[]; /* of its keys. A collision makes it wait needlessly, on every replica alike */
+};
+
+/* ---- which keys a command needs ---- */
+
+static enum access access_of(enum kv_op op)
+{
+    if (op == KV_OP_TXLOCK) return ACCESS_LOCK;
+    if (op == KV_OP_TXREAD) return ACCESS_READ;
+    if (kv_op_has(op, KV_CMD_FLUSH)) return ACCESS_FLUSH;
+    if (kv_op_has(op, KV_CMD_RANGE)) return ACCESS_SCAN;
+    const struct kv_op_info *info = kv_op_info(op);
+    if (info->key_first == 0 || kv_op_is_directory(op)) return ACCESS_NONE;
+    return info->kind == KV_OP_KIND_W ? ACCESS_WRITE : ACCESS_READ;
+}
+
+/* NULL, here and below: out of memory. */
+static struct lock_waiter *waiter_make(struct group *g, enum kv_op op, uint32_t keys_max)
+{
+    struct lock_waiter *w = malloc(sizeof *w + keys_max * sizeof w->hashes[0]);
+    if (w == NULL) return NULL;
+    *w = (struct lock_waiter){.g = g, .access = access_of(op), .index = g->applied};
+    w->range_epoch = g->descriptor.range_epoch;
+    return w;
+}
+
+static bool is_local(const struct group *g, struct kv_slice key)
+{
+    return kv_range_has((struct kv_range){kv_key_slice(&g->descriptor.from), kv_key_slice(&g->descriptor.to)}, key);
+}
+
+static struct lock_waiter *waiter_of_step(struct group *g, const struct command *c)
+{
+    struct txn_step step;
+    struct txn_item item;
+    uint32_t count = 0;
+    if (!txn_step_parse(c->args[1], &step)) return waiter_make(g, c->op, 0);
+    for (struct kv_slice rest = step.items; txn_item_next(&rest, &item) && is_local(g, item.key);) count++;
+    struct lock_waiter *w = waiter_make(g, c->op, count);
+    if (w == NULL) return NULL;
+    while (w->count < count && txn_item_next(&step.items, &item)) w->hashes[w->count++] = kv_hash64(item.key, 0);
+    w->id = step.id;
+    w->node = step.node;
+    w->tries = (step.flags & TXN_STEP_TRY) != 0;
+    if (w->tries && w->access == ACCESS_READ) w->access = ACCESS_NONE;
+    w->yields = (step.flags & TXN_STEP_YIELDS) != 0 && step.id.grant.index != 0;
+    w->never_waits = (step.flags & TXN_STEP_NO_WAIT) != 0;
+    w->holds_locks = w->never_waits || (step.held.size > 0 && is_local(g, step.held)); /* after a merge */
+    return w;
+}
+
+static struct lock_waiter *waiter_of_txn(struct group *g, const struct command *c)
+{
+    struct txn_plan plan;
+    enum kv_err err = txn_plan_make(&plan, &g->rule, &(struct kv_txn_command){c->op, c->args, c->arg_count});
+    struct lock_waiter *w = err == KV_IO || plan.is_undecoded ? NULL : waiter_make(g, c->op, plan.key_count);
+    for (; w != NULL && w->count < plan.key_count; w->count++)
+        w->hashes[w->count] = kv_hash64(plan.keys[w->count].key, 0);
+    txn_plan_free(&plan);
+    return w;
+}
+
+static struct lock_waiter *waiter_of(struct group *g, const struct command *c)
+{
+    if (c->op == KV_OP_TXN) return waiter_of_txn(g, c);
+    if (txn_is_step(c->op)) return waiter_of_step(g, c);
+    struct kv_keys keys = kv_op_key_args(kv_op_info(c->op), c->args, c->arg_count);
+    struct lock_waiter *w = waiter_make(g, c->op, keys.count);
+    struct kv_key key;
+    for (uint32_t i = 0; w != NULL && i < keys.count; i++)
+        if (kv_key_encode(&g->rule, kv_keys_at(&keys, i), &key) == KV_OK)
+            w->hashes[w->count++] = kv_hash64(kv_key_slice(&key), 0);
+    return w;
+}
+
+static bool is_cutting_split(const struct group *g, const struct request *r)
+{
+    struct element_key anchor;
+    return r->body.op == KV_OP_SPLIT && element_boundary_cuts(g->rule.kind, r->body.args[0], &anchor);
+}
+
+/* NULL: the request has failed. */
+static struct lock_waiter *waiter_of_request(struct group *g, struct request *r)
+{
+    struct command c = {.op = r->body.op, .args = r->body.args, .arg_count = r->body.arg_count};
+    struct lock_waiter *w = waiter_of(g, &c);
+    if (w == NULL) {
+        request_fail(r, KV_BUSY, "out of memory");
+        return NULL;
+    }
+    if (is_cutting_split(g, r)) w->access = ACCESS_FLUSH; /* (5) */
+    w->awaits_records = kv_op_has(r->body.op, KV_CMD_LARGE) && feature_has(g->w, FEATURE_LARGE_COMMANDS); /* (7) */
+    w->request = r;
+    w->stream = r->is_write ? r->body.stream : 0;
+    return w;
+}
+
+/* ---- who has to wait ---- */
+
+static bool may_inherit_locks(const struct group *g)
+{
+    enum { ENTRIES_MAX = 256 };
+    const struct log *log = store_log(g->w->store);
+    struct log_entry entries[ENTRIES_MAX];
+    uint64_t unapplied = log_last(log, g->id) - g->applied;
+    uint32_t count = 0;
+    if (unapplied == 0) return false;
+    if (log_cached(log, g->id, g->applied + 1, ENTRIES_MAX, GROUP_FETCH_BYTES, entries, &count) != KV_OK) return true;
+    bool may = count < unapplied;
+    struct kv_arena arena = {0};
+    struct command c;
+    for (uint32_t i = 0; i < count && !may; i++)
+        may = command_decode(entries[i].bytes, &arena, &c) != KV_OK || c.op == KV_OP_TXLOCK;
+    kv_arena_free(&arena);
+    return may;
+}
+
+/* A new leader holds writes back while the log of earlier terms may have locks that it has not applied. */
+static bool knows_all_locks(const struct group *g)
+{
+    struct group_locks *l = g->locks;
+    if (group_has_caught_up(g)) return true;
+    if (l->inherited_term != g->lead_term) l->may_inherit = may_inherit_locks(g);
+    l->inherited_term = g->lead_term;
+    return !l->may_inherit;
+}
+
+static bool has_undecided_lock(struct group *g)
+{
+    uint32_t cursor = 0;
+    for (const struct lock *lock = NULL; (lock = locks_next(g, &cursor, lock)) != NULL;)
+        if (!lock->is_committed) return true;
+    return false;
+}
+
+static bool is_reserved(const struct group *g, enum access access)
+{
+    return access == ACCESS_WRITE && g->locks->reserving_count > 0;
+}
+
+static bool is_range_locked(struct group *g, struct kv_range range, uint64_t index_max)
+{
+    uint32_t cursor = 0;
+    for (const struct lock *lock = NULL; (lock = locks_next(g, &cursor, lock)) != NULL;)
+        if (lock_stops_reads(lock) && lock->index <= index_max && kv_range_has(range, lock->key)) return true;
+    return false;
+}
+
+static bool is_same_attempt(const struct txn_id *a, const struct txn_id *b)
+{
+    return memcmp(a->nonce, b->nonce, sizeof a->nonce) == 0;
+}
+
+/* Prefers a long lock as what it waits for. */
+static bool is_key_locked(struct lock_waiter *w)
+{
+    const struct group_locks *l = w->g->locks;
+    bool is_locked = false;
+    w->awaited = (struct txn_awaited){0};
+    if (is_reserved(w->g, w->access)) return true;
+    for (uint32_t i = 0; i < w->count; i++)
+        for (const struct lock *lock = kv_map_get(&l->table, w->hashes[i]); lock != NULL; lock = lock->chain) {
+            if (w->access != ACCESS_LOCK && lock->is_committed && !w->awaits_records) continue;
+            if (!lock->is_committed || !w->awaits_records) w->record_ns = 0;
+            else if (w->record_ns == 0) w->record_ns = env_now_ns(w->g->w->env) + KV_MS(RECORD_MS);
+            if (w->access == ACCESS_READ && !lock_stops_reads(lock)) continue;
+            w->has_rival |= lock->node != w->node;
+            if (w->access == ACCESS_LOCK && is_same_attempt(&lock->id, &w->id)) {
+                w->holds_locks = true; /* a repeat */
+                continue;
+            }
+            bool is_long = !lock->is_committed && !lock_stops_reads(lock);
+            if (!is_locked || is_long) w->awaited = (struct txn_awaited){w->hashes[i], is_long};
+            if (is_long || l->long_count == 0 || w->access != ACCESS_LOCK) return true;
+            is_locked = true;
+        }
+    return is_locked;
+}
+
+static bool has_leaving_lock(const struct lock_waiter *w)
+{
+    for (uint32_t i = 0; i < w->count; i++)
+        for (const struct lock *lock = kv_map_get(&w->g->locks->table, w->hashes[i]); lock != NULL; lock = lock->chain)
+            if (lock->is_leaving) return true;
+    return false;
+}
+
+/* (4). A commit record goes by itself. */
+static bool would_deadlock(const struct lock_waiter *w)
+{
+    for (uint32_t i = 0; i < w->count && w->never_waits; i++)
+        for (const struct lock *lock = kv_map_get(&w->g->locks->table, w->hashes[i]); lock != NULL; lock = lock->chain)
+            if (!lock->is_committed && !lock->is_leaving && !is_same_attempt(&lock->id, &w->id)) return true;
+    return false;
+}
+
+static bool is_claimed(struct lock_waiter *w)
+{
+    const struct group_locks *l = w->g->locks;
+    for (uint32_t i = 0; i < w->count; i++) {
+        if (kv_map_get(&l->claims, w->hashes[i]) == NULL) continue;
+        w->awaited.hash = w->hashes[i];
+        return true;
+    }
+    return l->is_all_claimed || (w->stream != 0 && kv_map_get(&l->claims, w->stream) != NULL);
+}
+
+/* (8). A write still holds back its own connection. */
+static void claim(struct lock_waiter *w)
+{
+    struct group_locks *l = w->g->locks;
+    bool may_wait_long = w->access == ACCESS_WRITE ? l->long_count > 0 && w->stream != 0 : w->awaited.is_long;
+    uint32_t count = may_wait_long ? 0 : w->count;
+    bool is_noted = w->stream == 0 || kv_map_put(&l->claims, w->stream, l);
+    for (uint32_t i = 0; is_noted && i < count; i++) is_noted = kv_map_put(&l->claims, w->hashes[i], l);
+    if (w->access == ACCESS_FLUSH || !is_noted) l->is_all_claimed = true; /* without memory, until the next pass */
+}
+
+/* (1): its connection may have sent a large command before it. */
+static bool follows_long_lock(const struct lock_waiter *w)
+{
+    const struct group_locks *l = w->g->locks;
+    return l->long_count > 0 && w->access == ACCESS_WRITE && w->stream != 0 &&
+           (l->long_streams[w->stream / 64] >> w->stream % 64 & 1) != 0;
+}
+
+static bool must_wait(struct lock_waiter *w)
+{
+    struct group *g = w->g;
+    const struct kv_slice *args = w->request->body.args;
+    if (follows_long_lock(w)) return true;
+    if (w->tries && w->access == ACCESS_LOCK) /* before its first lock it may wait for a flush */
+        return !knows_all_locks(g) || has_leaving_lock(w) || turns_hold(g, w->hashes, w->count) ||
+               (w->id.grant.index == 0 && g->locks->is_all_claimed);
+    switch (w->access) {
+    case ACCESS_NONE: return false;
+    case ACCESS_READ: return is_key_locked(w);
+    case ACCESS_SCAN: return is_range_locked(g, (struct kv_range){args[0], args[1]}, w->index); /* (3) */
+    case ACCESS_FLUSH:
+        return !knows_all_locks(g) || g->locks->claims.count > 0 || g->locks->is_all_claimed || has_undecided_lock(g);
+    case ACCESS_WRITE:
+    case ACCESS_LOCK:
+        return !knows_all_locks(g) || is_key_locked(w) || (!w->holds_locks && is_claimed(w)) ||
+               turns_hold(g, w->hashes, w->count);
+    }
+    return false;
+}
+
+bool locks_block(struct group *g, const struct command *c)
+{
+    enum access access = access_of(c->op);
+    if (access == ACCESS_NONE || access == ACCESS_LOCK || locks_of(g)->table.count == 0) return false;
+    if (access == ACCESS_FLUSH) return has_undecided_lock(g);
+    if (access == ACCESS_SCAN) return is_range_locked(g, (struct kv_range){c->args[0], c->args[1]}, UINT64_MAX);
+    struct lock_waiter *w = waiter_of(g, c);
+    if (w == NULL && access == ACCESS_WRITE) abort(); /* mid-apply: the log replays it exactly */
+    bool is_locked = w == NULL || (w->access != ACCESS_NONE && is_key_locked(w));
+    free(w);
+    return is_locked;
+}
+
+void locks_renew(struct group *g, const struct request *r)
+{
+    struct txn_step step;
+    if (r->body.op != KV_OP_TXSTATUS) return;
+    if (!txn_step_parse(r->body.args[1], &step) || (step.flags & TXN_STEP_RENEW) == 0) return;
+    struct lock *lock = locks_find(g, r->body.args[0]);
+    if (lock == NULL || !txn_id_eq(&lock->id, &step.id)) return;
+    lock->due_ns = env_now_ns(g->w->env) + KV_MS(step.ttl_ms > lock->ttl_ms ? step.ttl_ms : lock->ttl_ms);
+    lock->excused_ns = 0;
+}
+
+/* (4): gives a grant to the items that others wait for, which tells apply to pass over them. */
+static void put_step_around_claims(const struct group_locks *l, struct txn_step step, struct kv_buf *argument)
+{
+    struct kv_slice items = step.items;
+    step.items.size = 0;
+    txn_step_put(argument, &step);
+    for (struct txn_item item; txn_item_next(&items, &item);) {
+        bool is_wanted = l->is_all_claimed || kv_map_get(&l->claims, kv_hash64(item.key, 0)) != NULL;
+        item.grant.index = is_wanted && !kv_slice_eq(item.key, step.primary);
+        txn_item_put(argument, &item);
+    }
+}
+
+bool locks_before_propose(struct group *g, struct request *r, struct kv_buf *argument)
+{
+    const struct group_locks *l = locks_of(g);
+    struct txn_step step;
+    if (!txn_step_parse(r->body.args[1], &step)) return true;
+    if (l->admits_rival && feature_has(g->w, FEATURE_BATCHES)) {
+        step.flags |= TXN_STEP_HAS_RIVAL;
+        txn_step_put(argument, &step);
+    } else if ((step.flags & TXN_STEP_TRY) != 0 && (l->claims.count > 0 || l->is_all_claimed)) {
+        put_step_around_claims(l, step, argument);
+    }
+    if (argument->failed) kv_buf_free(argument); /* as it came, it is at worst unfair */
+    return true;
+}
+
+/* Whatever becomes of this request, the locks that it names have served their purpose. */
+static void note_leaving(struct group *g, const struct request *r)
+{
+    struct txn_step step;
+    if (!txn_step_parse(r->body.args[1], &step)) return;
+    for (struct txn_item item; txn_item_next(&step.items, &item) && is_local(g, item.key);) {
+        struct lock *lock = locks_find(g, item.key);
+        if (lock == NULL || !is_same_attempt(&lock->id, &step.id)) continue;
+        if (lock->is_committed == (r->body.op == KV_OP_TXFORGET)) lock->is_leaving = true;
+    }
+}
+
+/* ---- the queue ---- */
+
+static struct request *detach(struct lock_waiter *w)
+{
+    struct request *r = w->request;
+    w->request = NULL;
+    request_resume(r, w);
+    return r;
+}
+
+enum { AWAITED_BYTES = 8 + 1 };
+
+struct txn_awaited txn_awaited_of(const struct kv_reply *failure)
+{
+    if ((failure->err != KV_BUSY && failure->err != KV_CONFLICT) || failure->value.size != AWAITED_BYTES)
+        return (struct txn_awaited){0};
+    return (struct txn_awaited){le64_get(failure->value.data), failure->value.data[8] != 0};
+}
+
+static void fail_waiter(struct lock_waiter *w, enum kv_err err)
+{
+    static const char why[] = "a key stayed locked by a transaction; next: kvctl txn list";
+    struct request *r = detach(w);
+    w->g->locks->has_changed = true;
+    if (!txn_is_step(r->body.op) || w->awaited.hash == 0 || r->maybe || !feature_has(r->w, FEATURE_HOMES)) {
+        request_fail(r, err, why);
+        return;
+    }
+    uint8_t value[AWAITED_BYTES] = {[8] = w->awaited.is_long};
+    le64_put(value, w->awaited.hash);
+    request_finish(r, &(struct kv_reply){.err = err,
+                                         .value = kv_slice(value, sizeof value),
+                                         .phase = r->phase,
+                                         .node = r->w->node_id,
+                                         .leader = r->w->node_id,
+                                         .partition = w->g->id,
+                                         .detail = kv_str(why)});
+}
+
+static void abandon(struct request *r, void *holder)
+{
+    (void)r;
+    struct lock_waiter *w = holder;
+    w->g->locks->has_changed = true;
+    (void)detach(w);
+}
+
+/* (6). The link to the place that was kept for it, else the end of the queue. */
+static struct lock_waiter **place_of(const struct lock_waiter *w)
+{
+    struct group_locks *l = w->g->locks;
+    if (l->kept_count == 0 || w->access != ACCESS_LOCK || l->is_serving) return l->waiting_end;
+    struct lock_waiter **link = &l->waiting;
+    while (*link != NULL && ((*link)->kept_ns == 0 || !is_same_attempt(&(*link)->id, &w->id))) link = &(*link)->next;
+    return link;
+}
+
+static void give_up_place(struct lock_waiter *w)
+{
+    w->kept_ns = 0;
+    w->g->locks->kept_count--;
+    w->g->locks->has_changed = true;
+}
+
+static void enqueue(struct lock_waiter *w)
+{
+    struct group_locks *l = w->g->locks;
+    struct request *r = w->request;
+    if (!request_own(r)) {
+        free(w);
+        return;
+    }
+    request_suspend(r, w, abandon);
+    struct lock_waiter **link = place_of(w);
+    w->next = *link;
+    *link = w;
+    if (w->next == NULL) l->waiting_end = &w->next;
+    else give_up_place(w->next);
+    w->g->is_unlocked = false;
+    if (!l->is_serving) claim(w); /* else the pass under way gets to it */
+    if (!knows_all_locks(w->g)) l->has_changed = true;
+}
+
+/* Lets a waiter that is in no list go on. False: its request was parked, so later ones must not go on either. */
+static bool admit(struct lock_waiter *w, struct request *r)
+{
+    struct group *g = w->g;
+    w->request = NULL;
+    enum write_outcome outcome = WRITE_FAILED;
+    g->locks->admits_rival = w->access == ACCESS_LOCK && w->has_rival;
+    if (r->is_write) outcome = group_propose_write(g, r);
+    else group_read_unlocked(g, r);
+    if (outcome != WRITE_PROPOSED || w->access != ACCESS_LOCK) {
+        free(w);
+        return outcome != WRITE_PARKED;
+    }
+    w->index = r->index;
+    w->next = g->locks->proposed;
+    g->locks->proposed = w;
+    g->is_unlocked = false;
+    claim(w);
+    return true;
+}
+
+void locks_queue_write(struct group *g, struct request *r)
+{
+    if (access_of(r->body.op) == ACCESS_NONE && !is_cutting_split(g, r)) {
+        if (txn_is_step(r->body.op) && txn_step_unlocks(r->body.op)) note_leaving(g, r);
+        (void)group_propose_write(g, r);
+        return;
+    }
+    const struct group_locks *l = locks_of(g);
+    struct lock_waiter *w = waiter_of_request(g, r);
+    if (w == NULL) return;
+    if (would_deadlock(w)) {
+        free(w);
+        request_fail(r, KV_CONFLICT, NULL);
+    } else if (l->is_serving || must_wait(w)) {
+        enqueue(w);
+    } else {
+        (void)admit(w, r);
+    }
+}
+
+void locks_queue_read(struct group *g, struct request *r)
+{
+    struct lock_waiter *w = waiter_of_request(g, r);
+    if (w != NULL) enqueue(w);
+}
+
+static void forget_applied(struct group_locks *l, uint64_t applied)
+{
+    for (struct lock_waiter **link = &l->proposed, *w; (w = *link) != NULL;) {
+        if (w->index > applied) {
+            link = &w->next;
+            continue;
+        }
+        *link = w->next;
+        free(w);
+        l->has_changed = true;
+    }
+}
+
+/* Each lock granted to a dead coordinator would block the key for a whole timeout. */
+static bool is_orphan(const struct lock_waiter *w)
+{
+    const struct worker *worker = w->g->w;
+    return w->access == ACCESS_LOCK && w->node != worker->node_id && !peer_is_heard(worker->peers, w->node);
+}
+
+/* One pass in order of arrival, which also rebuilds the claims. False: the rest has to be parked. */
+static bool admit_all(struct group *g)
+{
+    struct group_locks *l = g->locks;
+    kv_map_free(&l->claims);
+    l->is_all_claimed = false;
+    for (struct lock_waiter *w = l->proposed; w != NULL; w = w->next) claim(w);
+    for (struct lock_waiter **link = &l->waiting, *w; (w = *link) != NULL;) {
+        if (w->range_epoch != g->descriptor.range_epoch) return false;
+        if (w->request != NULL && is_orphan(w)) request_fail(detach(w), KV_UNAVAILABLE, "no link to the coordinator");
+        if (w->request != NULL && would_deadlock(w)) request_fail(detach(w), KV_CONFLICT, NULL);
+        if (w->request != NULL ? must_wait(w) : w->kept_ns != 0) {
+            claim(w);
+            link = &w->next;
+            continue;
+        }
+        *link = w->next;
+        if (*link == NULL) l->waiting_end = link;
+        if (w->request == NULL) free(w);
+        else if (!admit(w, detach(w))) return false;
+    }
+    return true;
+}
+
+void locks_serve(struct group *g)
+{
+    struct group_locks *l = locks_of(g);
+    forget_applied(l, g->applied);
+    turns_note_applied(g);
+    if (l->has_changed && (l->waiting == NULL || knows_all_locks(g))) {
+        l->has_changed = false;
+        l->is_serving = true;
+        bool is_in_order = admit_all(g);
+        l->is_serving = false;
+        if (!is_in_order) locks_park(g);
+    }
+    g->is_unlocked =
+        l->table.count == 0 && l->waiting == NULL && l->proposed == NULL && !l->has_changed && l->turns == NULL;
+}
+
+void locks_wake(struct group *g)
+{
+    locks_of(g)->has_changed = true;
+    locks_serve(g);
+}
+
+/* A large command holds its locks for longer than resp.deadline. */
+static void prolong_waiters(struct group_locks *l, uint64_t now_ns)
+{
+    enum { PROLONG_MS = 250 };
+    l->prolong_ns = now_ns + KV_MS(PROLONG_MS);
+    for (struct lock_waiter *w = l->waiting; w != NULL; w = w->next) {
+        if (w->request == NULL || w->access != ACCESS_WRITE || request_prolong(w->request)) continue;
+        l->has_changed = true;
+        request_send_back_to_wait(detach(w));
+    }
+}
+
+/* (8) */
+static bool must_yield(const struct lock_waiter *w)
+{
+    bool may_reserve = w->holds_locks && w->g->locks->reserving_count > 0;
+    return w->yields && w->awaited.hash != 0 && (w->awaited.is_long || may_reserve);
+}
+
+void locks_tick(struct group *g, uint64_t now_ns)
+{
+    struct group_locks *l = locks_of(g);
+    if (l->long_count > 0 && l->prolong_ns <= now_ns) prolong_waiters(l, now_ns);
+    for (struct lock_waiter *w = l->waiting; w != NULL && knows_all_locks(g); w = w->next) {
+        if (w->kept_ns != 0 && w->kept_ns <= now_ns) give_up_place(w);
+        if (w->record_ns != 0 && w->record_ns <= now_ns) {
+            w->record_ns = 0;
+            w->awaits_records = false;
+            l->has_changed = true;
+        }
+        if (w->request != NULL && must_yield(w)) fail_waiter(w, KV_CONFLICT);
+        if (w->request == NULL || w->request->deadline_ns > now_ns + KV_MS(ANSWER_MS)) continue;
+        if (w->access == ACCESS_LOCK && !w->tries && !w->never_waits) {
+            w->kept_ns = now_ns + KV_MS(KEEP_MS);
+            l->kept_count++;
+        }
+        fail_waiter(w, KV_BUSY);
+    }
+    turns_tick(g, now_ns);
+    locks_serve(g);
+}
+
+void locks_park(struct group *g)
+{
+    struct group_locks *l = g->locks;
+    if (l == NULL || g->is_unlocked) return;
+    struct lock_waiter *w = l->waiting;
+    l->waiting = NULL;
+    l->kept_count = 0;
+    l->waiting_end = &l->waiting;
+    l->has_changed = true;
+    turns_reset(g);
+    if (!group_leads(g)) forget_applied(l, UINT64_MAX);
+    for (struct lock_waiter *next; w != NULL; w = next) {
+        next = w->next;
+        if (w->request != NULL) request_park(detach(w), 1);
+        free(w);
+    }
+}
+
+void locks_queue_free(struct group_locks *l)
+{
+    forget_applied(l, UINT64_MAX);
+    for (struct lock_waiter *w = l->waiting, *next; w != NULL; w = next) {
+        next = w->next;
+        free(w);
+    }
+    kv_map_free(&l->claims);
+}

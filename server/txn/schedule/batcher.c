@@ -1,0 +1,440 @@
+#include <stdlib.h>
+
+#include "server/cluster/map.h"
+#include "server/group/group_impl.h"
+#include "server/txn/locks/locks.h"
+#include "server/txn/locks/turns.h"
+#include "server/txn/schedule/scheduler.h"
+
+/* One queue holds all transactions that have their home here, in order of arrival, until they are answered. After each
+ * change, one pass over it puts those that are in no batch into batches, and starts these.
+ *
+ * Only (1) is a matter of correctness. Locks and validation keep batches apart.
+ * (1) A transaction joins the batch of the one before it on its connection, or waits for that one's reply.
+ * (2) A partition has one one-phase batch at a time, and a key one two-phase batch. Those that come meanwhile form the
+ *     next. So however many clients compete, a key's lock queue has about one batch from each node.
+ * (3) Nobody overtakes an earlier transaction that waits for one of its keys.
+ * (4) A batch that is stuck holds back only those that need the key that it waits for.
+ * (5) Plain transactions that share no key go in mixed batches, because most of the cost is in the steps. */
+enum {
+    LOCKED_MS = 200,   /* a one-phase member waits so long for a lock; two phases get it a place in the lock queue */
+    ANSWER_MS = 60,    /* a guest is returned so long before its deadline, so that its origin learns of it */
+    STUCK_MS = 1000,   /* (4) */
+    GATHER_MS = 20,    /* how long a mixed batch may wait to grow, */
+    LOAD_WRITERS = 12, /* and only if so many transactions have lately been open at once */
+    LOAD_READERS = 4,
+    BATCH_KEYS_MAX = 2048,
+    BATCH_BYTES_MAX = 1 << 20,
+    READ_STREAK = 3, /* a script that wrote nothing so many times in a row first runs without locks */
+    MIXING_MAX = 8   /* mixed batches that one pass fills at a time, of different keyspaces */
+};
+
+/* A partition led here, while transactions want a one-phase batch of it. */
+struct station {
+    struct kv_list link;
+    uint32_t id;
+    /* Of the current pass. */
+    struct group *g; /* NULL: no transaction has asked for it */
+    bool is_open, is_awaited, has_waiter;
+    struct txn_batch *batch;
+};
+
+struct pass {
+    struct txn_scheduler *s;
+    uint64_t now_ns;
+    bool is_resting[TXN_LANES];
+    struct kv_list stations; /* that were asked for, by the age of their first transaction */
+    struct kv_list batches;  /* of two phases, to be started */
+
+    bool has_surveyed;
+    struct kv_map held;   /* (2): hash of a key -> two-phase batch */
+    struct kv_map claims; /* (3) */
+    bool may_mix[2];      /* such a batch may start; [1]: of readers */
+    struct txn_batch *mixing[MIXING_MAX];
+    uint32_t mixing_count;
+};
+
+static void evict(struct budget_account *a, size_t bytes)
+{
+    struct transaction *t = container_of(a, struct transaction, account);
+    t->is_evicted = true;
+    txn_note_eviction(t->member.w, bytes);
+    txn_note_news(t->member.w);
+}
+
+void batcher_add(struct transaction *t, struct group *g)
+{
+    struct worker *w = t->member.w;
+    t->stage = STAGE_QUEUED;
+    t->queued_ns = t->member.started_ns = worker_event_now_ns(w);
+    t->account.evict = evict;
+    t->group = g == NULL ? 0 : g->id;
+    kv_list_append(&w->txn->scheduler->queue, &t->in_stage);
+    txn_note_news(w);
+    if (g == NULL) return;
+    t->range_epoch = g->descriptor.range_epoch;
+    t->commit_index = g->apply_to;
+    errands_warm(t);
+}
+
+/* It is answered, or has to find another home. */
+static void leave(struct transaction *t)
+{
+    struct txn_member *m = &t->member;
+    budget_charge(&m->w->budget, &t->account, 0);
+    if (t->sequence != NULL) {
+        sequencer_return(t);
+        return;
+    }
+    if (m->request != NULL) request_park(txn_member_detach(m), KV_MS(2));
+    transaction_free(t);
+}
+
+/* ---- one phase ---- */
+
+/* NULL: this worker cannot run the transaction in one phase. */
+static struct station *station_of(struct pass *p, const struct transaction *t)
+{
+    struct txn_scheduler *s = p->s;
+    struct station *x = kv_map_get(&s->station_of_group, t->group);
+    struct group *g = x != NULL && x->g != NULL ? x->g : t->group == 0 ? NULL : one_phase_group(s->w, t->group);
+    if (g == NULL || g->descriptor.range_epoch != t->range_epoch) return NULL;
+    if (x != NULL && x->g != NULL) return x;
+    if (turns_open(g, &s->w->txn->has_news) == NULL) return NULL;
+    if (x == NULL) x = calloc(1, sizeof *x);
+    if (x == NULL || !kv_map_put(&s->station_of_group, g->id, x)) {
+        free(x);
+        return NULL;
+    }
+    *x = (struct station){.link = x->link, .id = g->id, .g = g};
+    x->is_open = !p->is_resting[TXN_LANE_CHEAP] && turns_allow_batch(g);
+    kv_list_append(&p->stations, &x->link);
+    return x;
+}
+
+/* Whether it waits for the lock that it has met. */
+static bool is_behind_lock(const struct pass *p, struct transaction *t, struct group *g)
+{
+    if (t->member.locked_hash == 0) return false;
+    if (t->locked_ns == 0) t->locked_ns = p->now_ns;
+    if (locks_is_taken(g, t->member.locked_hash)) return true;
+    t->member.locked_hash = 0;
+    return false;
+}
+
+/* False: it needs two phases after all, whose steps have places in lock queues, and deadlines. */
+static bool place_in_one_phase(struct pass *p, struct transaction *t, struct station *x)
+{
+    struct txn_member *m = &t->member;
+    struct lock_turns *turns = x->g->locks->turns;
+    uint64_t since_ns = t->queued_ns > turns->committed_ns ? t->queued_ns : turns->committed_ns;
+    bool is_locked_out = is_behind_lock(p, t, x->g);
+    if (is_locked_out && p->now_ns >= t->locked_ns + KV_MS(LOCKED_MS)) return false;
+    if (p->now_ns >= since_ns + m->w->config->resp_deadline + script_run_limit_ns(m->w)) return false;
+    for (uint32_t i = 0; i < m->hash_count; i++) turns_heat(turns, m->hashes[i]);
+    x->is_awaited = true;
+    if (is_locked_out || m->retry_ns > p->now_ns) return true;
+    if (p->is_resting[TXN_LANE_SLOW] && txn_member_lane(m) == TXN_LANE_SLOW) return true;
+    x->has_waiter = true;
+    if (!x->is_open || t->errands.warming != NULL || t->commit_index > x->g->applied) return true;
+    if (m->before != NULL && m->before->batch != x->batch && !MUTANT(txn_pipeline_unordered)) return true; /* (1) */
+    if (x->batch == NULL) x->batch = one_phase_make(x->g);
+    if (x->batch == NULL) txn_member_fail(m, TXN_BUSY("out of memory"));
+    else txn_batch_add(x->batch, m);
+    x->is_open = x->batch != NULL && x->batch->member_count < server_limits.batch_members;
+    return true;
+}
+
+/* Writes that were held for a batch go right behind it, or at once if none is coming. */
+static void run_station(struct pass *p, struct station *x)
+{
+    struct group *g = x->g;
+    g->locks->turns->is_wanted = x->is_awaited;
+    if (x->batch != NULL) one_phase_start(x->batch, g);
+    if (group_is_running(g) && (x->batch != NULL || !x->has_waiter || p->is_resting[TXN_LANE_CHEAP])) turns_release(g);
+    if (x->batch != NULL) txn_note_news(g->w); /* whether another batch is wanted */
+    x->g = NULL;
+    kv_list_append(&p->s->stations, &x->link);
+}
+
+static void station_free(struct txn_scheduler *s, struct station *x)
+{
+    (void)kv_map_remove(&s->station_of_group, x->id);
+    kv_list_remove(&x->link);
+    free(x);
+}
+
+static void close_station(struct txn_scheduler *s, struct station *x)
+{
+    struct group *g = worker_group(s->w, x->id);
+    station_free(s, x);
+    if (g == NULL || g->locks == NULL || g->locks->turns == NULL) return;
+    g->locks->turns->is_wanted = false;
+    if (group_is_running(g)) turns_release(g);
+}
+
+/* ---- two phases ---- */
+
+/* Readers and writers that wait for the same key do not share a batch. */
+static uint64_t name_of(struct txn_wait wait, bool is_reader)
+{
+    return is_reader ? ~wait.hash : wait.hash;
+}
+
+static void hold_keys(struct pass *p, struct txn_batch *b, const struct txn_member *m)
+{
+    if (b->is_started && (b->is_reader || b->wait.kind == TXN_WAIT_PARTITION)) return;
+    if (b->wait.kind != TXN_WAIT_NONE) (void)kv_map_put(&p->held, name_of(b->wait, b->is_reader), b); /* (4) */
+    else if (!b->is_reader && (!b->is_started || p->now_ns < b->progress_ns + KV_MS(STUCK_MS)))
+        for (uint32_t i = 0; i < m->hash_count; i++) (void)kv_map_put(&p->held, m->hashes[i], b);
+}
+
+/* Finds the keys that are held. Under load, a mixed batch waits for those under way, unless it is much larger. */
+static void survey(struct pass *p)
+{
+    uint32_t waiting[2] = {0};
+    p->has_surveyed = true;
+    kv_list_each(at, &p->s->queue)
+    {
+        const struct transaction *t = transaction_at(at);
+        const struct txn_member *m = &t->member;
+        if (m->batch != NULL && m->batch->group == 0) hold_keys(p, m->batch, m);
+        if (m->batch != NULL || m->request == NULL || m->plan.finds_keys) continue;
+        waiting[m->is_reader]++;
+        p->may_mix[m->is_reader] |= p->now_ns >= t->queued_ns + KV_MS(GATHER_MS);
+    }
+    for (int i = 0; i < 2; i++) {
+        uint32_t *load = &p->s->load[i], running = p->s->w->txn->mixing_count[i];
+        if (*load < running + waiting[i]) *load = running + waiting[i];
+        p->may_mix[i] |= *load < (i ? LOAD_READERS : LOAD_WRITERS) || running == 0 ||
+                         waiting[i] >= (2 * running > *load / 2 ? 2 * running : *load / 2) ||
+                         waiting[i] >= server_limits.txn_batch_requests;
+    }
+}
+
+/* A script without locks reads keys that no other member could be told of. */
+static uint32_t share_max(const struct txn_member *m)
+{
+    return m->hash_count == 0 || (m->is_reader && m->plan.finds_keys) ? 1 : m->share_max;
+}
+
+static bool is_contended(const struct txn_member *m)
+{
+    return m->conflict_count >= TXN_CONFLICTS_MAX || m->wait.kind != TXN_WAIT_NONE;
+}
+
+static bool has_room(const struct txn_batch *b, const struct txn_member *m)
+{
+    uint32_t keys_max = server_limits.txn_keys < BATCH_KEYS_MAX ? server_limits.txn_keys : BATCH_KEYS_MAX;
+    return b->member_count < b->share_max && b->member_count < share_max(m) &&
+           b->key_count + m->hash_count <= keys_max && b->request_bytes + m->request_bytes <= BATCH_BYTES_MAX;
+}
+
+/* A batch that it has a key or its connection in common with. */
+static bool may_join(const struct txn_batch *b, const struct txn_member *m)
+{
+    if (b->is_reader != m->is_reader || b->keyspace != m->request->body.keyspace || !has_room(b, m)) return false;
+    if (b->is_sealed && !MUTANT(txn_batch_shares_version)) return false;
+    if (b->is_mixed && (m->plan.finds_keys || is_contended(m))) return false;
+    return !b->is_started || two_phase_takes_late(b, m);
+}
+
+static void join(struct pass *p, struct txn_batch *b, struct transaction *t)
+{
+    struct txn_member *m = &t->member;
+    for (uint32_t i = 0; i < m->hash_count; i++) b->key_count += kv_map_get(&p->held, m->hashes[i]) != b;
+    hold_keys(p, b, m);
+    b->request_bytes += m->request_bytes;
+    if (b->share_max > share_max(m)) b->share_max = share_max(m);
+    b->is_contended |= is_contended(m);
+    b->finds_keys |= m->plan.finds_keys;
+    /* The version in the reply to a Redis command is dropped instead. */
+    b->is_sealed |= !m->is_reader && !kv_op_is_redis(m->op) && txn_series_shows_versions(&m->plan);
+    budget_charge(&m->w->budget, &t->account, 0);
+    if (b->is_started) two_phase_add_late(b, m);
+    else txn_batch_add(b, m);
+}
+
+/* NULL: out of memory, and the transaction has been answered. */
+static struct txn_batch *begin_batch(struct pass *p, struct transaction *t)
+{
+    struct txn_member *m = &t->member;
+    struct txn_batch *b = two_phase_make(m->w);
+    if (b == NULL) {
+        txn_member_fail(m, TXN_BUSY("out of memory"));
+        return NULL;
+    }
+    b->keyspace = m->request->body.keyspace;
+    b->is_reader = m->is_reader;
+    b->share_max = UINT32_MAX;
+    b->wait = m->wait;
+    kv_list_append(&p->batches, &b->in_pass);
+    join(p, b, t);
+    return b;
+}
+
+/* (5). False: it has to wait. */
+static bool mix(struct pass *p, struct transaction *t)
+{
+    const struct txn_member *m = &t->member;
+    if (!p->may_mix[m->is_reader]) return false;
+    for (uint32_t i = 0; i < p->mixing_count; i++) {
+        struct txn_batch *b = p->mixing[i];
+        if (b->keyspace != m->request->body.keyspace || b->is_reader != m->is_reader) continue;
+        if (b->finds_keys || b->is_contended || !has_room(b, m)) {
+            p->mixing[i] = p->mixing[--p->mixing_count];
+            break;
+        }
+        b->is_mixed = true;
+        join(p, b, t);
+        return true;
+    }
+    struct txn_batch *b = begin_batch(p, t);
+    if (b != NULL && p->mixing_count < MIXING_MAX) p->mixing[p->mixing_count++] = b;
+    return true;
+}
+
+/* Before its first two-phase batch. A script that may be retried logs its record, whatever it does. */
+static void judge(const struct pass *p, struct transaction *t)
+{
+    struct txn_member *m = &t->member;
+    const struct txn_state *s = m->w->txn;
+    bool is_reader = kv_op_is_script(m->op) && m->request->body.sequence == 0 && m->before == NULL &&
+                     txn_habit_of(&s->pacing, m->habit, &m->plan).read_streak >= READ_STREAK;
+    for (uint32_t i = 0; is_reader && i < m->hash_count; i++) is_reader = kv_map_get(&p->held, m->hashes[i]) == NULL;
+    m->is_reader |= is_reader && m->conflict_count == 0;
+    for (uint32_t i = 0; s->stalled.count > 0 && i < m->hash_count; i++) {
+        const struct partition *at = request_partition(m->w, m->plan.keys[i].key);
+        if (at != NULL && kv_map_get(&s->stalled, at->id) != NULL)
+            m->wait = (struct txn_wait){TXN_WAIT_PARTITION, txn_partition_hash(at->id)};
+    }
+    t->is_judged = true;
+}
+
+enum placement { PLACED, WAITS, WAITS_ASIDE /* for a stuck batch, so others may overtake it */ };
+
+/* `b` is the batch of the one before it, or NULL. `names` are of the keys that it is batched by. */
+static enum placement find_batch(struct pass *p, struct transaction *t, struct txn_batch *b, const uint64_t *names,
+                                 uint32_t count)
+{
+    struct txn_member *m = &t->member;
+    bool must_wait = false;
+    for (uint32_t i = 0; i < count; i++) {
+        struct txn_batch *holder = kv_map_get(&p->held, names[i]);
+        if (holder != NULL && holder->is_started && holder->wait.kind != TXN_WAIT_NONE) {
+            if (txn_member_has_time(m)) return WAITS_ASIDE;
+            holder = NULL; /* a step of its own gives it its error */
+        }
+        must_wait |= kv_map_get(&p->claims, names[i]) != NULL || (holder != NULL && b != NULL && holder != b);
+        if (b == NULL) b = holder;
+    }
+    if (must_wait || (b != NULL && !may_join(b, m))) return WAITS;
+    if (b != NULL) {
+        b->overlaps = true;
+        join(p, b, t);
+    } else if (share_max(m) == 1 || is_contended(m) || m->plan.finds_keys) {
+        (void)begin_batch(p, t);
+    } else if (!mix(p, t)) {
+        return WAITS;
+    }
+    return PLACED;
+}
+
+static void place_in_two_phases(struct pass *p, struct transaction *t, struct txn_batch *b)
+{
+    struct txn_member *m = &t->member;
+    if (!p->has_surveyed) survey(p);
+    if (!t->is_judged) judge(p, t);
+    uint64_t awaited = name_of(m->wait, m->is_reader);
+    const uint64_t *names = m->wait.kind != TXN_WAIT_NONE ? &awaited : m->hashes;
+    uint32_t count = m->wait.kind != TXN_WAIT_NONE ? 1 : m->is_reader ? 0 : m->hash_count;
+    enum placement placement = find_batch(p, t, b, names, count);
+    for (uint32_t i = 0; placement == WAITS && b == NULL && i < count; i++) (void)kv_map_put(&p->claims, names[i], t);
+    if (placement != PLACED) budget_charge(&m->w->budget, &t->account, txn_member_bytes(m));
+}
+
+/* ---- the pass ---- */
+
+/* Its deadline leaves no time to run, so its origin had better try. */
+static bool is_late_guest(const struct pass *p, const struct transaction *t)
+{
+    const struct txn_member *m = &t->member;
+    uint64_t end_ns = p->now_ns + KV_MS(ANSWER_MS);
+    if (p->now_ns < t->queued_ns + KV_MS(ANSWER_MS)) return false;
+    if (m->deadline_ns == 0) end_ns += m->w->config->resp_deadline;
+    if (p->now_ns >= t->queued_ns + KV_MS(LOCKED_MS) && !m->needs_two_phases && txn_member_lane(m) == TXN_LANE_SLOW)
+        end_ns += script_run_limit_ns(m->w);
+    return m->expiry_ns <= end_ns;
+}
+
+/* True: it has left the queue. */
+static bool dismiss(const struct pass *p, struct transaction *t)
+{
+    struct txn_member *m = &t->member;
+    if (m->request != NULL && t->is_evicted) txn_member_fail(m, TXN_BUSY(TXN_EVICTED_TEXT));
+    if (m->request != NULL && m->guest.is_guest) {
+        bool gives_up = (m->needs_two_phases && !m->guest.may_lock) || is_late_guest(p, t);
+        if (gives_up && m->guest.verdict == TXN_DONE) m->guest.verdict = TXN_GIVEN_UP;
+        if (m->guest.verdict != TXN_DONE) txn_member_return(m);
+    }
+    bool follows_out = m->before != NULL && transaction_of(m->before)->stage != STAGE_QUEUED;
+    if (m->request != NULL && !follows_out) return false;
+    leave(t);
+    return true;
+}
+
+static void place(struct pass *p, struct transaction *t)
+{
+    struct txn_member *m = &t->member;
+    assert(m->after == NULL || m->after->batch == NULL || MUTANT(txn_pipeline_unordered)); /* (1) */
+    if (dismiss(p, t) || !errands_list_keys(t)) return;
+    bool follows = m->before != NULL && !MUTANT(txn_pipeline_unordered);
+    struct txn_batch *b = follows ? m->before->batch : NULL;
+    if (follows) m->started_ns = t->queued_ns = p->now_ns; /* its time begins with its turn */
+    if (follows && b == NULL) return;
+    if (b != NULL && b->group != 0 && (m->needs_two_phases || b->group != t->group)) return;
+    if (!m->needs_two_phases && (b == NULL || b->group != 0)) {
+        struct station *x = station_of(p, t);
+        if (x == NULL && b == NULL) leave(t);
+        if (x == NULL || place_in_one_phase(p, t, x)) return;
+        m->needs_two_phases = true;
+        txn_note_news(m->w);
+    } else if (!m->guest.is_guest || m->guest.may_lock) {
+        place_in_two_phases(p, t, b);
+    }
+}
+
+void batcher_run(struct txn_scheduler *s)
+{
+    struct pass p = {.s = s, .now_ns = worker_event_now_ns(s->w)};
+    kv_list_init(&p.stations);
+    kv_list_init(&p.batches);
+    for (enum txn_lane lane = 0; lane < TXN_LANES; lane++)
+        p.is_resting[lane] = !txn_pacing_may_cut_in(&s->w->txn->pacing, lane, env_now_ns(s->w->env));
+    kv_list_each(at, &s->queue)
+    {
+        struct transaction *t = transaction_at(at);
+        if (t->member.batch == NULL && !t->errands.is_open) place(&p, t);
+    }
+    kv_map_free(&p.held);
+    kv_map_free(&p.claims);
+    kv_list_each(at, &s->stations) close_station(s, container_of(at, struct station, link));
+    for (struct kv_list *at; (at = kv_list_pop(&p.batches)) != NULL;)
+        two_phase_start(container_of(at, struct txn_batch, in_pass));
+    kv_list_each(at, &p.stations) run_station(&p, container_of(at, struct station, link));
+}
+
+void batcher_tick(struct txn_scheduler *s, uint64_t now_ns)
+{
+    struct txn_state *state = s->w->txn;
+    for (int i = 0; i < 2; i++) s->load[i] -= (s->load[i] + 15) / 16;
+    if (now_ns >= state->stalled_until_ns) kv_map_free(&state->stalled);
+    if (!kv_list_is_empty(&s->queue) || !kv_list_is_empty(&s->stations)) txn_note_news(s->w);
+}
+
+void batcher_free(struct txn_scheduler *s)
+{
+    kv_list_each(at, &s->queue) transaction_free(transaction_at(at));
+    kv_list_each(at, &s->stations) station_free(s, container_of(at, struct station, link));
+    kv_map_free(&s->station_of_group);
+}

@@ -1,0 +1,206 @@
+#include <stdlib.h>
+
+#include "server/core/feature.h"
+#include "server/pubsub/pubsub.h"
+#include "server/script/lend.h"
+#include "server/txn/schedule/scheduler.h"
+
+/* The origin keeps a transaction's request, and sends TXRUN (commit/message.h) to its home, like any forwarded write.
+ * (1) Each sending has a token, and names that of the one before it. The home runs it only behind that one, so it
+ *     overtakes none, however they are routed and resent.
+ * (2) If a sending may have been applied, all later attempts use its sequence number.
+ * (3) The home bounds its waits as this worker would. The origin bounds only the search for the home. */
+enum {
+    AWAY_MS_MAX = 3 * TXN_CONTENTION_MS, /* the home returns it before that */
+    SENT_BYTES_MAX = 8 << 20,
+    AUDIENCE_BYTES_MAX = 16 << 10
+};
+
+static uint64_t *publisher_of(const struct txn_member *m)
+{
+    return &m->w->txn->scheduler->publishers[m->habit % TXN_PUBLISHERS];
+}
+
+/* Of a script that has to find its leader, and then runs at once. */
+static uint64_t search_ns(const struct worker *w)
+{
+    return w->config->resp_deadline + script_run_limit_ns(w);
+}
+
+/* ---- answers ---- */
+
+static void finish(struct txn_member *m, struct kv_reply reply)
+{
+    struct request *r = txn_member_detach(m);
+    if (reply.applied != KV_APPLIED_YES && r->maybe) reply.applied = KV_APPLIED_MAYBE;
+    if (reply.applied == KV_APPLIED_MAYBE && m->plan.is_read_only) reply.applied = KV_APPLIED_NO;
+    if (reply.applied == KV_APPLIED_MAYBE) reply.value = kv_slice(NULL, 0); /* it may say "applied: no" */
+    request_finish(r, &reply);
+}
+
+static void take_answer(struct transaction *t, struct kv_reply reply)
+{
+    struct txn_member *m = &t->member;
+    struct txn_run_answer answer;
+    if (reply.err == KV_OK && !txn_run_answer_parse(reply.value, &answer))
+        reply = (struct kv_reply){.err = KV_MALFORMED, .applied = KV_APPLIED_MAYBE};
+    if (reply.err != KV_OK) {
+        if (MUTANT(txn_home_runs_twice)) m->request->body.sequence = 0;
+        else finish(m, reply);
+        return;
+    }
+    bool stays = answer.verdict == TXN_FOREIGN || answer.verdict == TXN_GIVEN_UP;
+    switch (answer.verdict) {
+    case TXN_DONE:
+        script_publish(m->w->txn->scripts, m->request->body.keyspace, answer.messages);
+        reply.err = answer.err;
+        reply.value = answer.value;
+        finish(m, reply);
+        break;
+    case TXN_NO_SOURCE:
+        stays = t->sending.lends;
+        t->sending.lends = true;
+        break;
+    case TXN_NO_AUDIENCE:
+        t->sending.publishes = true;
+        *publisher_of(m) = m->habit;
+        break;
+    case TXN_FOREIGN: txn_member_learn(m, answer.value); break;
+    case TXN_OUT_OF_ORDER:
+    case TXN_GIVEN_UP: break;
+    }
+    if (stays) t->is_homebound = m->needs_two_phases = true;
+}
+
+static void answered(struct request *sent, const struct kv_reply *reply)
+{
+    struct transaction *t = sent->owner;
+    struct request *r = t->member.request;
+    if (r != NULL && t->sending.was_resent && !t->member.plan.is_read_only &&
+        !MUTANT(batch_forgets_sequence)) { /* (2) */
+        memcpy(r->body.client, sent->body.client, sizeof r->body.client);
+        r->body.sequence = sent->body.sequence;
+        r->maybe = true;
+    }
+    t->sending.request = NULL;
+    if (r != NULL) take_answer(t, *reply);
+    sequencer_return(t);
+}
+
+void forward_note_routing(struct request *r)
+{
+    struct txn_run_header header;
+    if (r->done != answered || !r->maybe || !txn_run_header_parse(r->body.args[TXN_RUN_HEADER], &header)) return;
+    ((struct transaction *)r->owner)->sending.was_resent = true;
+    header.is_sole = false;
+    size_t offset = (size_t)(r->body.args[TXN_RUN_HEADER].data - (const uint8_t *)r->memory);
+    txn_run_header_put(&header, (uint8_t *)r->memory + offset);
+}
+
+void forward_tick(struct txn_scheduler *s, uint64_t now_ns)
+{
+    uint64_t passed_ns = now_ns - s->ticked_ns < KV_MS(10 * NODE_TICK_MS) ? now_ns - s->ticked_ns : KV_MS(NODE_TICK_MS);
+    s->ticked_ns = now_ns;
+    kv_list_each(at, &s->away)
+    {
+        struct transaction *t = transaction_at(at);
+        if (t->sending.request->state != REQUEST_PARKED || t->member.deadline_ns != 0) continue;
+        t->sending.leaderless_ns += passed_ns;
+        if (t->sending.leaderless_ns >= search_ns(s->w)) t->sending.request->deadline_ns = now_ns; /* (3) */
+    }
+}
+
+/* ---- sending ---- */
+
+/* This worker decides which scripts exist. False: it lacks a source too, or they are too large. */
+static bool gather_sources(struct transaction *t, struct kv_buf *out)
+{
+    const struct txn_member *m = &t->member;
+    struct scripts *scripts = m->w->txn->scripts;
+    for (uint32_t i = 0; i < m->plan.body.command_count && m->request_bytes + out->size <= SENT_BYTES_MAX; i++) {
+        const struct kv_txn_command *c = &m->plan.body.commands[i];
+        script_learn(scripts, c);
+        if (!script_is_at_hand(scripts, c)) return false;
+        if (t->sending.lends) script_lend(scripts, c, out);
+    }
+    return !out->failed && m->request_bytes + out->size <= SENT_BYTES_MAX;
+}
+
+/* Any script gets an empty audience, since that costs nothing. False: it needs one that is too large. */
+static bool make_header(struct transaction *t, const struct transaction *before, struct kv_buf *out)
+{
+    const struct txn_member *m = &t->member;
+    const struct kv_request *body = &m->request->body;
+    size_t audience_max = t->sending.publishes || *publisher_of(m) == m->habit ? AUDIENCE_BYTES_MAX : 0;
+    bool has_homes = feature_has(m->w, FEATURE_HOMES);
+    t->sending.token = body->stream == 0 || body->roams ? 0 : worker_random(m->w) | 1;
+    struct txn_run_header header = {.op = m->op,
+                                    .is_sole = body->sequence == 0 && m->after == NULL,
+                                    .token = t->sending.token,
+                                    .after =
+                                        before == NULL || MUTANT(batch_pipeline_unordered) ? 0 : before->sending.token,
+                                    .is_at_home = has_homes,
+                                    .is_across = t->sending.home.is_across,
+                                    .is_patient = has_homes && m->deadline_ns == 0};
+    kv_buf_append(out, (uint8_t[TXN_RUN_HEADER_BYTES]){0}, TXN_RUN_HEADER_BYTES);
+    header.has_audience = pubsub_audience(m->w, body->keyspace, audience_max, out);
+    if (out->failed) return false;
+    txn_run_header_put(&header, out->data);
+    return header.has_audience || audience_max == 0;
+}
+
+static uint64_t deadline_of(const struct txn_member *m)
+{
+    uint64_t wait_ns = search_ns(m->w) + (feature_has(m->w, FEATURE_HOMES) ? KV_MS(AWAY_MS_MAX) : 0);
+    uint64_t own_ns = worker_event_now_ns(m->w) + wait_ns, last_ns = m->expiry_ns - KV_MS(TXN_GRACE_MS);
+    return m->deadline_ns == 0 && own_ns < last_ns ? own_ns : last_ns;
+}
+
+static void start_sending(struct transaction *t, struct request *sent, const struct kv_slice *args)
+{
+    const struct kv_request *body = &t->member.request->body;
+    sent->body = (struct kv_request){.op = KV_OP_TXRUN,
+                                     .args = args,
+                                     .arg_count = TXN_RUN_OWN + body->arg_count,
+                                     .keyspace = body->keyspace,
+                                     .sequence = body->sequence,
+                                     .wants_receipt = body->wants_receipt,
+                                     .roams = body->roams};
+    memcpy(sent->body.client, body->client, sizeof sent->body.client);
+    sent->deadline_ns = deadline_of(&t->member);
+    sent->is_write = sent->internal = true;
+    sent->phase = KV_PHASE_ROUTE;
+    sent->done = answered;
+    sent->owner = t;
+    t->stage = STAGE_AWAY;
+    t->sending.request = sent;
+    t->sending.was_resent = false;
+    t->sending.leaderless_ns = 0;
+    kv_list_append(&sent->w->txn->scheduler->away, &t->in_stage);
+    if (request_own(sent)) request_reroute(sent);
+    /* It outlives the home's wait, whose error says more than its own timeout. */
+    if (t->stage == STAGE_AWAY && sent->state == REQUEST_FORWARDED) sent->deadline_ns += KV_MS(TXN_GRACE_MS / 2);
+}
+
+bool forward_send(struct transaction *t, struct txn_home home, const struct transaction *before)
+{
+    struct request *r = t->member.request, *sent = NULL;
+    struct kv_buf header = {0}, sources = {0};
+    assert(r->memory != NULL && r->body.hops == 0 && (before == NULL || before->sending.token != 0));
+    t->sending.home = home;
+    t->sending.home.key = kv_arena_copy(&t->member.plan.memory, home.key); /* it may be that of `before` */
+    if (t->sending.home.key.data == NULL) return false;
+    struct kv_slice *args = malloc((TXN_RUN_OWN + r->body.arg_count) * sizeof *args);
+    if (args != NULL && make_header(t, before, &header) && gather_sources(t, &sources)) sent = request_make(r->w);
+    if (sent != NULL) {
+        args[TXN_RUN_KEY] = home.key;
+        args[TXN_RUN_HEADER] = kv_buf_slice(&header);
+        args[TXN_RUN_SOURCES] = kv_buf_slice(&sources);
+        memcpy(args + TXN_RUN_OWN, r->body.args, r->body.arg_count * sizeof *args);
+        start_sending(t, sent, args);
+    }
+    free(args);
+    kv_buf_free(&header);
+    kv_buf_free(&sources);
+    return sent != NULL;
+}

@@ -1,0 +1,95 @@
+#include "server/txn/schedule/scheduler.h"
+
+#include <stdlib.h>
+
+struct txn_scheduler *scheduler_create(struct worker *w)
+{
+    struct txn_scheduler *s = calloc(1, sizeof *s);
+    if (s == NULL) return NULL;
+    s->w = w;
+    struct kv_list *lists[] = {&s->idle, &s->due, &s->away, &s->queue, &s->stations};
+    for (size_t i = 0; i < sizeof lists / sizeof lists[0]; i++) kv_list_init(lists[i]);
+    return s;
+}
+
+void scheduler_destroy(struct txn_scheduler *s)
+{
+    if (s == NULL) return;
+    sequencer_free(s);
+    batcher_free(s);
+    kv_map_free(&s->guests);
+    kv_map_free(&s->followable[0]);
+    kv_map_free(&s->followable[1]);
+    free(s);
+}
+
+bool scheduler_has_work(const struct txn_scheduler *s)
+{
+    return s->w->txn->has_news || !kv_list_is_empty(&s->due);
+}
+
+void scheduler_run(struct txn_scheduler *s)
+{
+    one_phase_run(s->w);
+    sequencer_run(s);
+    if (!s->w->txn->has_news) return;
+    s->w->txn->has_news = false;
+    batcher_run(s);
+}
+
+void scheduler_tick(struct txn_scheduler *s, uint64_t now_ns)
+{
+    forward_tick(s, now_ns);
+    batcher_tick(s, now_ns);
+}
+
+void transaction_wake(struct transaction *t)
+{
+    if (t->stage == STAGE_QUEUED) txn_note_news(t->member.w);
+    else sequencer_wake(t->sequence);
+}
+
+static void abandon(struct request *r, void *holder)
+{
+    struct txn_member *m = holder;
+    struct transaction *t = transaction_of(m);
+    bool is_committing = m->batch != NULL && m->batch->is_committing && m->has_effects;
+    r->maybe |= is_committing || (t->stage == STAGE_AWAY && !m->plan.is_read_only);
+    (void)txn_member_detach(m);
+    transaction_wake(t);
+}
+
+struct transaction *transaction_make(struct request *r, enum kv_key_kind kind, struct txn_plan *plan,
+                                     const struct txn_run_header *header)
+{
+    struct transaction *t = calloc(1, sizeof *t);
+    if (t == NULL) {
+        txn_plan_free(plan);
+        request_fail(r, KV_BUSY, "out of memory");
+        return NULL;
+    }
+    struct txn_member *m = &t->member;
+    m->guest.is_guest = header != NULL;
+    if (header != NULL) m->guest.header = *header;
+    if (plan->idempotency_key.size > 0 && plan->body.retention_ms == 0)
+        plan->body.retention_ms = txn_retention_ms(r->w, r->body.keyspace);
+    if (txn_member_init(m, r, kind, plan)) {
+        request_suspend(r, m, abandon);
+        return t;
+    }
+    txn_member_free(m);
+    free(t);
+    request_fail(r, KV_BUSY, "out of memory");
+    return NULL;
+}
+
+void transaction_free(struct transaction *t)
+{
+    if (t->member.guest.is_guest) guest_forget(t);
+    kv_list_remove(&t->in_stage);
+    kv_list_remove(&t->in_sequence);
+    budget_charge(&t->member.w->budget, &t->account, 0);
+    errands_free(t);
+    txn_member_free(&t->member);
+    free(t);
+}

@@ -1,0 +1,65 @@
+#include "server/txn/txn.h"
+
+#include <stdlib.h>
+
+#include "server/txn/commit/driver.h"
+#include "server/txn/placeholders.h"
+#include "server/txn/schedule/scheduler.h"
+
+enum { PASSES_MAX = 4 }; /* of the scheduler in one call; then the event loop goes on */
+
+bool txn_init(struct worker *w)
+{
+    struct txn_state *s = w->txn = calloc(1, sizeof *w->txn);
+    if (s == NULL) return false;
+    s->ready_end = &s->ready;
+    s->account.is_pinned = true;
+    kv_list_init(&s->lingering);
+    kv_list_init(&s->logging);
+    kv_list_init(&s->logged);
+    txn_pacing_init(&s->pacing);
+    s->scripts = scripts_create(w);
+    s->scheduler = scheduler_create(w);
+    return s->scripts != NULL && s->scheduler != NULL;
+}
+
+void txn_free(struct worker *w)
+{
+    if (w->txn == NULL) return;
+    txn_drivers_free(w);
+    one_phase_free_all(w);
+    scheduler_destroy(w->txn->scheduler);
+    scripts_destroy(w->txn->scripts);
+    placeholders_free(w->txn->placeholders);
+    kv_map_free(&w->txn->recovering);
+    kv_map_free(&w->txn->stalled);
+    free(w->txn);
+}
+
+/* Drivers come first, so that unlocks are sent before the next locks. */
+void txn_run(struct worker *w)
+{
+    txn_drivers_run(w);
+    for (int pass = 0; pass < PASSES_MAX && scheduler_has_work(w->txn->scheduler); pass++) {
+        scheduler_run(w->txn->scheduler);
+        txn_drivers_run(w);
+    }
+}
+
+bool txn_has_work(const struct worker *w)
+{
+    return w->txn->ready != NULL || scheduler_has_work(w->txn->scheduler);
+}
+
+void txn_tick(struct worker *w, uint64_t now_ns)
+{
+    txn_drivers_tick(w, now_ns);
+    txn_pacing_tick(&w->txn->pacing);
+    scheduler_tick(w->txn->scheduler, now_ns);
+    recovery_tick(w, now_ns);
+}
+
+bool txn_takes_in_order(struct worker *w, const void *connection, uint32_t open_count, const struct kv_request *request)
+{
+    return sequencer_admits(w, connection, open_count, request);
+}

@@ -1,0 +1,210 @@
+/* A healthy cluster under contention. No mix of readers, writers, scripts and large commands on hot keys may give an
+ * error while its queue is shorter than the documented wait. */
+#include <stdlib.h>
+
+#include "client/base/hash.h"
+#include "server/core/limits.h"
+#include "tests/unit/sim/batch/scripts.h"
+
+#define FOUND  "redis.call('incr',KEYS[1]);return(redis.call('incr','k'))"
+#define BOTH   "redis.call('incr',KEYS[1]);return(redis.call('incr',KEYS[2]))"
+#define LOOKS  "return(redis.call('mget','a','k','z'))"
+#define SINGLE "return(redis.call('incr',KEYS[1]))"
+
+/* "a", "k" and "z" are hot, each in a partition of its own. "#" stands for the client's number. */
+enum kind {
+    PLAIN,
+    GET,
+    MGET,
+    MSET,
+    TRANSFER,
+    SCRIPT,
+    DECLARED,
+    UNDECLARED,
+    KEYLESS,
+    READER,
+    LARGE,
+    BESIDE_LARGE,
+    KINDS
+};
+static const struct {
+    const char *text;
+    bool counts; /* it increments "k" */
+} kinds[KINDS] = {
+    [PLAIN] = {"INCR k", true},
+    [GET] = {"GET k", false},
+    [MGET] = {"MGET a k z", false},
+    [MSET] = {"MSET a 1 z 1 m# 1", false},
+    [TRANSFER] = {"TXN INCR a;INCR k;DECR z", true},
+    [SCRIPT] = {"EVAL " SINGLE " 1 k", true},
+    [DECLARED] = {"EVAL " BOTH " 2 b# k", true},
+    [UNDECLARED] = {"EVAL " FOUND " 1 y#", true},
+    [KEYLESS] = {"EVAL return(redis.call('incr','k')) 0", true},
+    [READER] = {"EVAL_RO " LOOKS " 1 a", false},
+    [LARGE] = {"ZUNIONSTORE c# 1 set", false},
+    [BESIDE_LARGE] = {"TXN INCR k;ZINCRBY set 1 m0", true},
+};
+
+enum { CLIENTS_MAX = 240 };
+static struct client {
+    struct answer answer;
+    enum kind kind;
+    uint64_t sent_ns;
+    bool is_open;
+} clients[CLIENTS_MAX];
+static uint32_t client_count, done[KINDS];
+static uint64_t slowest_ns[KINDS];
+
+static void send_text(uint32_t node, const char *text, struct answer *a)
+{
+    struct kv_slice words[8];
+    uint32_t count = 0;
+    if (strncmp(text, "TXN ", 4) == 0) {
+        send_txn(node, text + 4, a);
+        return;
+    }
+    do {
+        words[count] = kv_slice(text, strcspn(text, " "));
+        text += words[count++].size;
+    } while (*text++ == ' ');
+    send_args(node, kv_op_find(words[0]), words + 1, count - 1, a);
+}
+
+static void send_next(uint32_t i)
+{
+    char text[200];
+    const char *form = kinds[clients[i].kind].text, *mark = strchr(form, '#');
+    if (mark == NULL) (void)snprintf(text, sizeof text, "%s", form);
+    else (void)snprintf(text, sizeof text, "%.*s%u%s", (int)(mark - form), form, i, mark + 1);
+    defaults.stream = (uint8_t)(1 + i);
+    clients[i].sent_ns = sim_now_ns(sim);
+    clients[i].is_open = true;
+    send_text(1 + i % 3, text, &clients[i].answer);
+    defaults.stream = 0;
+    uint64_t place = 0;
+    for (struct request *r;
+         clients[i].kind == LARGE && (r = request_open_next(cluster_worker(cluster, 1 + i % 3), &place)) != NULL;)
+        if (r->owner == &clients[i].answer) r->trace.started_ns = env_now_ns(r->w->env); /* as a gateway does */
+}
+
+static void begin(uint32_t workers, uint64_t delay_ns)
+{
+    server_limits.command_write_bytes = 512;
+    server_limits.bulk_chunk_bytes = 400;
+    start_partitioned(workers);
+    for (int i = 0; i < 8; i++) {
+        char command[32];
+        (void)snprintf(command, sizeof command, "ZADD set 1 m%d", i);
+        ask(1, command);
+    }
+    ask(1, "SET k 0");
+    sim_net(sim, &(struct sim_net){.delay_min_ns = delay_ns, .delay_max_ns = delay_ns + delay_ns / 2});
+    client_count = 0;
+    memset(done, 0, sizeof done);
+    memset(slowest_ns, 0, sizeof slowest_ns);
+}
+
+static void add(enum kind kind, uint32_t count)
+{
+    ck_assert_uint_le(client_count + count, CLIENTS_MAX);
+    while (count-- > 0) clients[client_count++] = (struct client){.kind = kind};
+}
+
+static void take_answer(struct client *c)
+{
+    const char *reply = (const char *)c->answer.text.data;
+    uint64_t took_ns = sim_now_ns(sim) - c->sent_ns;
+    ck_assert_msg(c->answer.err == KV_OK && reply[0] != '-', "%s: %s after %d ms: %s", kinds[c->kind].text,
+                  kv_err_name(c->answer.err), (int)(took_ns / KV_MS(1)), reply);
+    if (took_ns > slowest_ns[c->kind]) slowest_ns[c->kind] = took_ns;
+    done[c->kind]++;
+    c->is_open = false;
+}
+
+/* Each client sends its next request at once. Every increment counts exactly once. */
+static void run_clients(uint64_t duration_ns)
+{
+    uint64_t end_ns = sim_now_ns(sim) + duration_ns;
+    for (bool is_open = true; is_open; run_for(KV_MS(1))) {
+        ck_assert_uint_lt(sim_now_ns(sim), end_ns + KV_SECONDS(20));
+        is_open = false;
+        for (uint32_t i = 0; i < client_count; i++) {
+            if (clients[i].is_open && clients[i].answer.done) take_answer(&clients[i]);
+            if (!clients[i].is_open && sim_now_ns(sim) < end_ns) send_next(i);
+            is_open |= clients[i].is_open;
+        }
+    }
+    uint32_t total = 0;
+    for (enum kind kind = 0; kind < KINDS; kind++) total += kinds[kind].counts ? done[kind] : 0;
+    ck_assert_int_eq(strtol(ask(1, "INCRBY k 0") + 1, NULL, 10), total);
+    for (uint32_t i = 0; i < client_count; i++) kv_buf_free(&clients[i].answer.text);
+    if (getenv("TEST_VERBOSE") == NULL) return;
+    for (enum kind kind = 0; kind < KINDS; kind++)
+        if (done[kind] > 0)
+            printf("%6u in at most %5d ms: %s\n", done[kind], (int)(slowest_ns[kind] / KV_MS(1)), kinds[kind].text);
+    printf("\n");
+}
+
+static void end(void)
+{
+    finish_alike();
+}
+
+START_TEST(no_mix_gives_an_error)
+{
+    const char *mode = getenv("TEST_MODE"), *first = getenv("TEST_SEED");
+    uint64_t seed = first == NULL ? 1 : strtoull(first, NULL, 10);
+    for (uint64_t last_seed = seed + (mode != NULL && strcmp(mode, "soak") == 0 ? 40 : 3); seed <= last_seed; seed++) {
+        uint64_t random = seed;
+        begin(1 + seed % 2, KV_MS(1) << kv_random_next(&random) % 4);
+        add(PLAIN, 3);
+        for (enum kind kind = GET; kind < KINDS; kind++) {
+            uint64_t draw = kv_random_next(&random) % 6, many = kind >= LARGE || kind == GET ? 1 : 7;
+            if (draw >= 2) add(kind, (uint32_t)(many * (draw / 2)) + (draw == 5));
+        }
+        run_clients(KV_SECONDS(3));
+        end();
+    }
+}
+END_TEST
+
+START_TEST(readers_that_need_locks_share_them)
+{
+    begin(1, KV_MS(2));
+    add(MGET, 200);
+    add(PLAIN, 12);
+    run_clients(KV_SECONDS(2));
+    ck_assert_uint_lt(slowest_ns[PLAIN], KV_MS(300));
+    ck_assert_uint_lt(slowest_ns[MGET], KV_MS(600));
+    end();
+}
+END_TEST
+
+START_TEST(an_undeclared_key_starves_nobody)
+{
+    for (uint32_t workers = 1; workers <= 2; workers++) {
+        begin(workers, KV_MS(2));
+        add(UNDECLARED, 200);
+        add(PLAIN, 3);
+        run_clients(KV_SECONDS(1));
+        ck_assert_uint_lt(slowest_ns[PLAIN], KV_MS(300));
+        ck_assert_uint_lt(slowest_ns[UNDECLARED], KV_MS(600));
+        end();
+    }
+}
+END_TEST
+
+/* Two at a time, over slow links. Most of them wait at another node than their own. */
+START_TEST(a_long_queue_is_as_patient_through_any_node)
+{
+    begin(1, KV_MS(10));
+    server_limits.txn_batch_requests = 2;
+    add(DECLARED, 90);
+    run_clients(KV_SECONDS(10));
+    ck_assert_uint_gt(slowest_ns[DECLARED], KV_SECONDS(3));
+    end();
+}
+END_TEST
+
+UNIT_MAIN("txn_contention", no_mix_gives_an_error, readers_that_need_locks_share_them, an_undeclared_key_starves_nobody,
+          a_long_queue_is_as_patient_through_any_node)
