@@ -120,9 +120,9 @@ static void read_warmed(struct store_warm *io)
     struct warming *x = container_of(io, struct warming, io);
     struct request *r = x->request;
     uint32_t range_epoch = x->range_epoch;
+    if (r != NULL) request_resume(r, x);
     struct group *g = warming_end(x);
     if (r == NULL) return;
-    request_resume(r, x);
     worker_clock_forget(r->w);
     if (g == NULL || !group_is_running(g) || g->rowless) request_park(r, 1);
     else if (g->descriptor.range_epoch != range_epoch) request_redirect(r);

@@ -75,9 +75,9 @@ static void request_warmed(struct store_warm *io)
 {
     struct ap_waiting *x = container_of(io, struct ap_waiting, io);
     struct request *r = x->request;
+    if (r != NULL) request_resume(r, x);
     waiting_free(x);
     if (r == NULL) return;
-    request_resume(r, x);
     worker_clock_forget(r->w);
     request_reroute(r);
 }
