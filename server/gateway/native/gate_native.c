@@ -47,6 +47,7 @@ struct native {
     struct splice *splice; /* of a tunnel, until its other side closes */
     bool is_early;         /* a client that came before this node knew the cluster's keys */
     bool draining;
+    uint64_t unanswered_ns; /* when a client's first bytes came since it was last sent a frame; 0: none did */
     struct kv_map lines;
     char mismatch[HELLO_MISMATCH_BYTES];
 };
@@ -153,6 +154,7 @@ static enum kv_err native_open(struct gate *g)
 static void send_frame(struct gate *g, struct kv_slice frame)
 {
     struct native *n = g->state;
+    n->unanswered_ns = 0;
     if (channel_send(n->channel, &frame, 1) != KV_OK) g->closing = true;
     host_touch(g);
 }
@@ -399,11 +401,23 @@ static bool output_is_full(const struct gate *g)
     return g->out->size + channel_pending(n->channel) > gate_output_pause_bytes(g);
 }
 
+/* A client's PING waits behind its large requests, and on a slow link it would take the silence for death. */
+static void confirm_arrival(struct gate *g)
+{
+    enum { SILENCE_MS = 200 };
+    static const uint8_t pong[1 + sizeof(uint64_t)] = {KV_FRAME_PONG};
+    const struct native *n = g->state;
+    if (n->unanswered_ns != 0 && worker_event_now_ns(host_worker(g)) >= n->unanswered_ns + KV_MS(SILENCE_MS))
+        send_frame(g, kv_slice(pong, sizeof pong));
+}
+
 static enum kv_err native_feed(struct gate *g, struct kv_slice in, size_t *consumed)
 {
     struct native *n = g->state;
     if (n->splice != NULL) return splice_feed(n->splice, in, consumed);
     *consumed = in.size; /* the channel keeps what is incomplete */
+    bool is_client = channel_established(n->channel) && n->node == 0 && n->joiner == NULL;
+    if (is_client && in.size > 0 && n->unanswered_ns == 0) n->unanswered_ns = worker_event_now_ns(host_worker(g));
     enum kv_err err = channel_feed(n->channel, in, g->out);
     if (n->is_early) { /* a refusal would be final, but after a closed connection the client tries again */
         kv_buf_clear(g->out);
@@ -422,6 +436,7 @@ static enum kv_err native_feed(struct gate *g, struct kv_slice in, size_t *consu
         accident_refused(w, channel_refusal(n->channel), &g->peer);
         return err;
     }
+    confirm_arrival(g);
     if (channel_established(n->channel)) channel_flush(n->channel, g->out);
     return KV_OK;
 }
