@@ -7,7 +7,8 @@
 #include "client/kv_client_impl.h"
 #include "client/wire/resp.h"
 
-enum { CLIENT_MAP_TIMEOUT_MS = 400 };
+/* A silent node is soon left for another. But all may be far, so the next gets time for a dial, a handshake and the map. */
+enum { NEAR_MS = 400, FAR_MS = 3000 };
 
 static enum kv_err map_read(struct kv_client *c, const struct kv_reply *reply)
 {
@@ -27,6 +28,8 @@ static void map_done(struct pool_call *w, enum kv_err err, const struct kv_reply
     snprintf(text, sizeof text, "%s", why);
     assert(c->map_open);
     c->map_open = false;
+    if (err == KV_TIMEOUT) c->map_may_be_far = true;
+    if (err == KV_OK) c->map_may_be_far = env_now_ns(c->env) - w->sent_ns > KV_MS(NEAR_MS / 4);
     err = call_connection_error(c, &c->map_from, false, err, why);
     call_record_outcome(c, &c->map_from, err, reply);
     if (is_unreached(err) || err == KV_TIMEOUT) router_learn_failure(c->router, &c->map_from, env_now_ns(c->env));
@@ -69,7 +72,7 @@ void call_want_map(struct kv_call *call, const struct route *from)
     c->map_open = true;
     c->map_from = from->to;
     c->map_call.request = (struct kv_request){.op = KV_OP_KVMAP, .keyspace = c->options.keyspace};
-    c->map_call.deadline_ns = now_ns + KV_MS(CLIENT_MAP_TIMEOUT_MS);
+    c->map_call.deadline_ns = now_ns + KV_MS(c->map_may_be_far ? FAR_MS : NEAR_MS);
     c->map_call.done = map_done;
     router_breaker_sent(c->router, &from->to, now_ns);
     pool_call(c->pool, &from->to, from->key, &c->map_call);

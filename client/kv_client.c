@@ -170,6 +170,11 @@ uint32_t kv_client_nearest(struct kv_client *c, enum kv_level level, const struc
     return level == KV_LEVEL_LINEARIZABLE ? 0 : router_nearest(c->router, p, env_now_ns(c->env));
 }
 
+uint64_t kv_client_round_trip_ns(const struct kv_client *c)
+{
+    return pool_stats(c->pool).handshake_ns_max;
+}
+
 uint64_t kv_client_latency_ns(struct kv_client *c, uint32_t node)
 {
     const struct kv_choice *choice = router_choice(c->router, node);

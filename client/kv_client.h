@@ -106,6 +106,7 @@ struct env *kv_client_env(struct kv_client *c);
  * has seen; 0: the level's reads go to the leader, or none is known. */
 uint32_t kv_client_nearest(struct kv_client *c, enum kv_level level, const struct kv_partition_info *p);
 uint64_t kv_client_latency_ns(struct kv_client *c, uint32_t node); /* 0: not asked yet */
+uint64_t kv_client_round_trip_ns(const struct kv_client *c);       /* to the farthest node reached so far */
 void kv_client_set_fail_fast(struct kv_client *c, bool fails_fast);                      /* see kv_set_fail_fast() */
 bool kv_client_breaker(struct kv_client *c, uint32_t index, struct kv_breaker_info *out); /* see kv_breaker_read() */
 /* The id of the cluster that answered last; false before any node did. */

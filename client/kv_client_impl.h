@@ -21,7 +21,7 @@ struct kv_client {
     struct pool_call map_call;
     uint32_t map_node; /* that gave the last map */
     struct env_addr map_from;
-    bool map_open;
+    bool map_open, map_may_be_far;
     struct kv_arena arena;
     void (*closed)(void *context);
     void *closed_context;

@@ -49,7 +49,7 @@ struct pool_conn {
     bool write_busy, flush_posted, is_gone;
     struct env_task flush;
     struct env_timer timer;
-    uint64_t timer_due_ns, heard_ns, pinged_ns; /* pinged_ns 0: no ping is open */
+    uint64_t timer_due_ns, shaking_ns, heard_ns, pinged_ns; /* pinged_ns 0: no ping is open */
     struct call_list waiting, asked;
     struct kv_map by_id;
     uint64_t id_last;
@@ -419,6 +419,8 @@ static void conn_bytes(struct env_conn *c, struct kv_slice bytes)
         conn_write(k);
         if (!channel_established(k->channel)) return;
         k->state = CONN_OPEN;
+        uint64_t took_ns = k->heard_ns - k->shaking_ns;
+        if (took_ns > k->pool->stats.handshake_ns_max) k->pool->stats.handshake_ns_max = took_ns;
         conn_timer(k, ping_interval(k));
         conn_post(k);
     }
@@ -448,6 +450,8 @@ static void conn_opened(struct env_conn *c, enum kv_err err)
         return;
     }
     k->state = CONN_SHAKING;
+    k->shaking_ns = env_now_ns(k->pool->options.env);
+    conn_timer(k, k->pool->options.connect_timeout_ns);
     channel_start(k->channel, &k->out);
     conn_write(k);
 }

@@ -46,7 +46,7 @@ struct pool_options {
     struct hello hello;          /* role, cluster, name of ours; name is copied */
     uint32_t connections_max;    /* per node, at least 1 */
     uint32_t calls_max;          /* open calls of one connection */
-    uint64_t connect_timeout_ns; /* dial and handshake together */
+    uint64_t connect_timeout_ns; /* of the dial, and again of the handshake */
     uint64_t ping_after_ns, ping_timeout_ns, ping_idle_ns;
     void (*drained)(void *context, const struct env_addr *node); /* may be NULL */
     void *context;
@@ -54,6 +54,7 @@ struct pool_options {
 struct pool_stats {
     uint32_t connections, calls; /* open now */
     uint64_t dials, dials_failed, pings, dead, drains;
+    uint64_t handshake_ns_max; /* about the round trip to the farthest node reached */
 };
 
 /* KV_NO_SPACE. Options are copied. */

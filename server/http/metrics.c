@@ -7,6 +7,7 @@
 #include "server/admin/status.h"
 #include "server/gateway/traffic.h"
 #include "server/http/exchange.h"
+#include "server/net/peer.h"
 
 /* /metrics, in Prometheus' text format. No series is per partition, so their number does not grow with the data. They
  * are written from struct node_status, this folder's own counters, and JOBLIST. */
@@ -294,7 +295,7 @@ static void parts_arrived(struct http_exchange *x, const struct kv_reply *reply)
     write_node(p, x->connection->w, groups);
     free(groups.at);
     x->options.level = KV_LEVEL_ANY;
-    x->options.deadline_ms = JOBS_WAIT_MS;
+    x->options.deadline_ms = (uint32_t)(peers_allow_distance(x->connection->w, KV_MS(JOBS_WAIT_MS)) / KV_MS(1));
     http_submit(x, KV_OP_JOBLIST, NULL, 0, jobs_arrived);
 }
 

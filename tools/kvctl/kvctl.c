@@ -13,6 +13,13 @@
 
 enum { STDIN_BYTES_MAX = 8 << 20, PORT_CHECK_MS = 700 };
 
+uint32_t kvctl_allow_distance(const struct kvctl *k, uint32_t near_ms)
+{
+    enum { TRIPS = 3 };
+    uint64_t ms = near_ms + TRIPS * kv_client_round_trip_ns(kv_client_of(k->kv)) / KV_MS(1);
+    return ms < k->timeout_ms ? (uint32_t)ms : k->timeout_ms;
+}
+
 int kvctl_exit(enum kv_err err, enum kv_applied applied)
 {
     if (err != KV_OK && applied == KV_APPLIED_MAYBE) return EXIT_TIMEOUT;

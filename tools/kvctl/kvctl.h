@@ -72,6 +72,8 @@ bool group_help(const char *group, FILE *out); /* false: there is no such group 
 
 /* Opens the connection once. An exit code other than EXIT_OK has been explained on stderr. */
 int kvctl_open(struct kvctl *k);
+/* A short timeout for one node, with time for a new connection to the farthest one reached so far. Once it is open. */
+uint32_t kvctl_allow_distance(const struct kvctl *k, uint32_t near_ms);
 void kvctl_close(struct kvctl *k);
 /* One line on stderr: "kvctl: COMMAND: ..". */
 void kvctl_say(const struct kvctl *k, const char *format, ...) __attribute__((format(printf, 2, 3)));

@@ -65,28 +65,34 @@ void nodes_free(struct node *nodes, uint32_t count)
     free(nodes);
 }
 
-/* Asks all of them side by side, each with its own short deadline. */
+static void ask_node(struct kvctl *k, struct node *n, const struct kv_call *call)
+{
+    n->open = true;
+    n->call = *call;
+    n->call.node = n->id;
+    kv_client_call(kv_client_of(k->kv), &n->call);
+}
+
+static void await_answers(struct kvctl *k, const struct node *nodes, uint32_t count)
+{
+    for (uint32_t i = 0; i < count; i++)
+        while (nodes[i].open) kv_turn(k->kv);
+}
+
+/* Asks all of them side by side, each with its own short deadline. If that shows nodes to be far, they get another. */
 void nodes_ask(struct kvctl *k, struct node *nodes, uint32_t count, enum kv_op op, const struct kv_slice *args, uint32_t arg_count,
                uint32_t except)
 {
-    uint32_t open = 1;
-    for (uint32_t i = 0; i < count; i++) {
-        struct node *n = &nodes[i];
-        if (n->id == except) continue;
-        n->open = true;
-        n->call = (struct kv_call){.op = op,
-                                   .args = args,
-                                   .arg_count = arg_count,
-                                   .node = n->id,
-                                   .timeout_ms = k->timeout_ms < NODES_TIMEOUT_MS ? k->timeout_ms : NODES_TIMEOUT_MS,
-                                   .done = node_done};
-        kv_client_call(kv_client_of(k->kv), &n->call);
-    }
-    while (open > 0) {
-        open = 0;
-        for (uint32_t i = 0; i < count; i++) open += nodes[i].open;
-        if (open > 0) kv_turn(k->kv);
-    }
+    uint32_t timeout_ms = kvctl_allow_distance(k, NODES_TIMEOUT_MS);
+    struct kv_call call = {.op = op, .args = args, .arg_count = arg_count, .timeout_ms = timeout_ms, .done = node_done};
+    for (uint32_t i = 0; i < count; i++)
+        if (nodes[i].id != except) ask_node(k, &nodes[i], &call);
+    await_answers(k, nodes, count);
+    call.timeout_ms = kvctl_allow_distance(k, NODES_TIMEOUT_MS);
+    if (call.timeout_ms < timeout_ms + NODES_TIMEOUT_MS / 2) return;
+    for (uint32_t i = 0; i < count; i++)
+        if (nodes[i].id != except && nodes[i].result.err == KV_TIMEOUT) ask_node(k, &nodes[i], &call);
+    await_answers(k, nodes, count);
 }
 
 int nodes_check_right(struct kvctl *k, const struct node *nodes, uint32_t count)

@@ -17,12 +17,15 @@
  * is nothing to subscribe to, so it asks again after PAUSE_MS.
  *
  * The probes are keys "kvd:ready:PID:NODE:{n}", removed at once; should that fail, they expire. */
-enum { PROBE_KEY_BYTES = 64,
-       PROBE_TTL_MS = 60000,
-       TRIES_MAX = 1 << 22,
-       LOOK_MS = 1000, /* one look at a node, at most */
-       PAUSE_MS = 20,  /* until the next */
-       WHY_BYTES = 400 };
+enum {
+    PROBE_KEY_BYTES = 64,
+    PROBE_TTL_MS = 60000,
+    TRIES_MAX = 1 << 22,
+    LOOK_MS = 1000, /* of each call of one look at a node; doubled after a slow look, since nodes may be far */
+    LOOK_MS_MAX = 4000,
+    PAUSE_MS = 20, /* until the next */
+    WHY_BYTES = 400
+};
 
 enum step { STEP_PUT,
             STEP_GET,
@@ -316,9 +319,11 @@ static int await(struct kvctl *k, const char *address_text, uint64_t deadline_ms
         return EXIT_AUTH;
     }
     why[0] = '\0';
+    uint64_t look_ms = LOOK_MS;
     for (bool is_first = true;; is_first = false) {
         uint64_t now = now_ms(), left = deadline_ms > now ? deadline_ms - now : 1;
-        enum kv_err err = look(k, &address, left < LOOK_MS ? (uint32_t)left : LOOK_MS, &node, latest);
+        enum kv_err err = look(k, &address, (uint32_t)(left < look_ms ? left : look_ms), &node, latest);
+        if (now_ms() - now >= look_ms && look_ms < LOOK_MS_MAX) look_ms *= 2;
         if (err == KV_OK) {
             code = EXIT_OK;
             break;
@@ -351,7 +356,7 @@ int ready_run(struct kvctl *k, const struct args *a, const char *const *words, u
     uint64_t deadline_ms = now_ms() + k->timeout_ms;
     const char *text = k->target.addresses;
     while (*text != '\0' && code == EXIT_OK) {
-        char address[96];
+        char address[TARGET_TEXT_BYTES];
         size_t size = strcspn(text, ",");
         (void)snprintf(address, sizeof address, "%.*s", (int)size, text);
         code = await(k, address, deadline_ms);
