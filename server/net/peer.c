@@ -276,7 +276,19 @@ uint64_t peers_allow_distance(const struct worker *w, uint64_t near_ns)
 void peer_report_lost_messages(struct peers *p, uint32_t node, uint64_t channel_bits)
 {
     struct peer *peer = peer_find(p, node);
-    if (peer != NULL) peer->lost_channels |= channel_bits;
+    if (peer != NULL && feature_has(p->w, FEATURE_LOST_MESSAGES)) peer->lost_channels |= channel_bits;
+}
+
+void peer_doubt_messages(struct peers *p, uint32_t node, uint64_t channel_bits)
+{
+    struct peer *peer = peer_find(p, node);
+    if (peer == NULL || channel_bits == 0) return;
+    if (peer->state != LINK_UP) {
+        peer_report_lost_messages(p, node, channel_bits);
+        return;
+    }
+    peer->doubted_channels |= channel_bits;
+    peer->doubted_beat = 0;
 }
 
 uint64_t peer_round_trip_ns(const struct peers *p, uint32_t node)

@@ -136,8 +136,10 @@ uint32_t peer_workers(const struct peers *p, uint32_t node); /* how many it has,
 /* A timeout that suits near nodes, lengthened by as much as raft.election is above its default. */
 uint64_t peers_allow_distance(const struct worker *w, uint64_t near_ns);
 
-/* The three below are for worker 0. */
+/* The four below are for worker 0. */
 void peer_report_lost_messages(struct peers *p, uint32_t node, uint64_t channel_bits); /* with the next heartbeat */
+/* Messages that have no answer. They are reported if the link ends before it is known to have carried them. */
+void peer_doubt_messages(struct peers *p, uint32_t node, uint64_t channel_bits);
 uint64_t peer_round_trip_ns(const struct peers *p, uint32_t node); /* about the shortest of late; 0: never reached */
 uint32_t peer_via(const struct peers *p, uint32_t node); /* the node that carries our link to it; 0: none does */
 

@@ -39,6 +39,8 @@ struct peer {
     uint64_t slow_ns;       /* likewise, or it said that of its own links */
     bool is_slow;           /* as of the last tick */
     uint64_t lost_channels; /* for the next heartbeat */
+    uint64_t doubted_channels; /* of messages, or reports of lost ones, that may still be on their way */
+    uint64_t doubted_beat;     /* the heartbeat that follows them all; 0: none yet */
     struct tunnel tunnel;
     struct link_delay delay;
     struct kv_map forwards; /* id -> struct request */

@@ -87,6 +87,8 @@ void link_drop(struct peer *peer, const char *why)
     kv_buf_free(&peer->pieces);
     kv_buf_clear(&peer->out);
     link_delay_reset(peer);
+    peer_report_lost_messages(peer->p, peer->node.id, peer->doubted_channels);
+    peer->doubted_channels = peer->doubted_beat = 0;
     uint64_t jitter = worker_random(w) % KV_MS(150);
     peer->dial_ns = env_now_ns(w->env) + (peer->stranger ? KV_SECONDS(1) + jitter : silent ? jitter / 8
                                                                                            : jitter);
@@ -215,6 +217,7 @@ static void beat_answered(void *context, const struct peer_beat *beat)
     struct peer *peer = context;
     if (beat->answers <= peer->beat_answered || beat->answers > peer->beat_sent) return;
     peer->beat_answered = beat->answers;
+    if (peer->doubted_beat != 0 && beat->answers >= peer->doubted_beat) peer->doubted_channels = peer->doubted_beat = 0;
     uint64_t asked_ns = peer->beat_sent_ns[beat->answers % PEER_BEATS];
     note_round_trip(peer, peer->streamed_ns - asked_ns);
     peer_clock_answered(peer, beat, asked_ns);
@@ -409,7 +412,9 @@ static void link_beat(struct peer *peer, uint64_t now_ns)
                              .slow = has_queued(peer->p, now_ns),
                              .reaches = tunnel_offers(peer->p),
                              .lost_channels = peer->lost_channels};
+    peer_doubt_messages(peer->p, peer->node.id, peer->lost_channels);
     peer->lost_channels = 0;
+    if (peer->doubted_beat == 0 && peer->flows.queued_bytes == 0) peer->doubted_beat = peer->beat_sent;
     w->link_events->fill_beat(peer, &beat);
     peer_put_beat(&peer->batch, &beat);
     worker_turn(w);

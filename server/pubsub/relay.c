@@ -177,7 +177,7 @@ static void note_lost(const struct survey *s, uint32_t node)
     struct pubsub_relays *relays = pubsub_relays(w);
     if (s->channel_bit == 0) return;
     relays->lost_count++;
-    if (feature_has(w, FEATURE_LOST_MESSAGES)) peer_report_lost_messages(w->peers, node, s->channel_bit);
+    peer_report_lost_messages(w->peers, node, s->channel_bit);
     if (relays->logged_ns != 0 && worker_event_now_ns(w) < relays->logged_ns + KV_SECONDS(1)) return;
     relays->logged_ns = worker_event_now_ns(w);
     JOURNAL(w->journal, peer, WARN, "messages-lost", "node=%u total=%" PRIu64, node, relays->lost_count);
@@ -195,6 +195,7 @@ static void relayed(struct request *r, const struct kv_reply *reply)
 }
 
 /* A relay is never sent again, so it keeps no arguments. */
+    else if (reply->err != KV_OK) peer_doubt_messages(r->w->peers, (uint32_t)r->owner_id, s->channel_bit);
 static void relay_to(struct survey *s, uint32_t node, const struct question *q, uint64_t deadline_ns)
 {
     struct worker *w = s->w;
@@ -229,9 +230,11 @@ static void relay(struct survey *s, const struct question *q, uint64_t deadline_
     bool was_sending = relays->is_sending;
     relays->is_sending = true;
     const struct nodes_entry *n;
-    for (uint32_t i = 0; (n = nodes_at(w, i)) != NULL; i++)
-        if (n->id != w->node_id && kv_node_has(n->roles, KV_NODE_GATEWAY) && peer_connected(w->peers, n->id))
-            relay_to(s, n->id, q, deadline_ns);
+    for (uint32_t i = 0; (n = nodes_at(w, i)) != NULL; i++) {
+        if (n->id == w->node_id || !kv_node_has(n->roles, KV_NODE_GATEWAY)) continue;
+        if (peer_connected(w->peers, n->id)) relay_to(s, n->id, q, deadline_ns);
+        else peer_report_lost_messages(w->peers, n->id, s->channel_bit);
+    }
     relays->is_sending = was_sending;
 }
 
