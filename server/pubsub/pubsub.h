@@ -51,6 +51,8 @@ struct subscriber {    /* embed it; subscriber_init() first */
     struct kv_list subscriptions[PUBSUB_KINDS];
     struct kv_map by_topic;
     size_t size_bytes;
+    uint64_t tick, tick_steps; /* what matching its patterns has taken in that tick */
+    struct kv_list in_costly;
 };
 enum { SUBSCRIBER_BYTES_MAX = 32 << 20 }; /* of its subscriptions: their names, and about 200 bytes each */
 
@@ -75,6 +77,9 @@ int64_t pubsub_receivers(struct worker *w, const struct pubsub_message *m); /* o
  * without subscribers. False: that takes more than bytes_max, or memory is out. */
 bool pubsub_audience(struct worker *w, uint32_t keyspace, size_t bytes_max, struct kv_buf *out);
 int64_t pubsub_audience_count(struct kv_slice audience, const struct pubsub_message *m);
+/* Matching patterns has taken so much of this tick that a message which can wait for the next one should. */
+bool pubsub_is_busy(const struct worker *w);
+void pubsub_renew_steps(struct worker *w); /* with each tick */
 void pubsub_deliver_to(struct worker *w, enum pubsub_kind kind, struct kv_slice name, const struct pubsub_change *c);
 void pubsub_deliver_by_prefix(struct worker *w, struct kv_slice key, const struct pubsub_change *c);
 /* How a channel or pattern relates to those of keyspace notifications. */
@@ -94,6 +99,7 @@ uint64_t pubsub_channel_bit(struct kv_slice channel);
 void pubsub_drop_subscribers(struct worker *w, uint64_t channel_bits);
 struct pubsub_relays {      /* relay.c */
     struct kv_list waiting; /* PUBLISHes, until the links have carried the messages before them */
+    struct kv_list arrived; /* messages of other nodes, while pubsub_is_busy() */
     size_t bytes;           /* of messages that some node has yet to confirm */
     bool is_sending;
     uint64_t lost_count, logged_ns; /* a message counts once for each node that missed it */
@@ -118,6 +124,7 @@ int64_t pubsub_publish(struct worker *w, const struct pubsub_message *m);
 void pubsub_publish_start(struct request *r);
 void pubsub_query_start(struct request *r);
 void pubsub_relay_start(struct request *r);
+void pubsub_tick(struct worker *w);
 /* The reply that KVPUBSUB would give if this node were the only one. */
 void pubsub_query_here(struct worker *w, const struct kv_slice *args, uint32_t arg_count, struct kv_buf *out);
 #endif

@@ -15,9 +15,13 @@
  *
  * PUBLISH waits while WINDOW_BYTES of messages are unconfirmed, so publishers get the rate of the slowest link. A
  * transaction or a script cannot wait. Its messages are dropped for a node that is BACKLOG_BYTES_MAX behind, and that
- * node then disconnects the subscribers who missed them. */
+ * node then disconnects the subscribers who missed them. So it does when it is linked again after missing some.
+ *
+ * While matching patterns takes long, PUBLISH waits for the next tick, and so does a relayed message. After
+ * BUSY_MS_MAX they go on, at the expense of the costly subscribers. */
 enum {
     RELAY_MS = 1000,
+    BUSY_MS_MAX = RELAY_MS / 2,
     WINDOW_BYTES = 4 << 20,
     BACKLOG_BYTES_MAX = 24 << 20,
     HEAD_ARGS = 3, /* form, kind, and the scope or the channel */
@@ -39,6 +43,7 @@ struct survey { /* a question that waits for the other nodes */
     struct request *asker; /* NULL: it has ended, or nobody waits */
     uint32_t open;
     struct kv_list in_waiting;
+    uint64_t begun_ns;
     size_t message_bytes; /* counted in pubsub_relays.bytes */
     uint64_t channel_bit; /* 0: it is no message */
     struct kv_buf answers;
@@ -190,12 +195,12 @@ static void relayed(struct request *r, const struct kv_reply *reply)
     struct survey *s = r->owner;
     if (reply->err == KV_OK && s->asker != NULL) kv_buf_append_slice(&s->answers, reply->value);
     if (reply->err == KV_BUSY) note_lost(s, (uint32_t)r->owner_id);
+    else if (reply->err != KV_OK) peer_doubt_messages(r->w->peers, (uint32_t)r->owner_id, s->channel_bit);
     survey_step(s);
     start_waiting(r->w);
 }
 
 /* A relay is never sent again, so it keeps no arguments. */
-    else if (reply->err != KV_OK) peer_doubt_messages(r->w->peers, (uint32_t)r->owner_id, s->channel_bit);
 static void relay_to(struct survey *s, uint32_t node, const struct question *q, uint64_t deadline_ns)
 {
     struct worker *w = s->w;
@@ -273,13 +278,22 @@ static void survey_ask(struct survey *s)
     survey_step(s);
 }
 
+/* Takes the first of the list, if it may be delivered now. */
+static struct survey *take_due(struct worker *w, struct kv_list *list)
+{
+    if (kv_list_is_empty(list)) return NULL;
+    struct survey *s = container_of(list->next, struct survey, in_waiting);
+    if (pubsub_is_busy(w) && worker_event_now_ns(w) < s->begun_ns + KV_MS(BUSY_MS_MAX)) return NULL;
+    kv_list_remove(&s->in_waiting);
+    return s;
+}
+
 static void start_waiting(struct worker *w)
 {
     struct pubsub_relays *relays = pubsub_relays(w);
     if (relays->is_sending) return;
     relays->is_sending = true;
-    while (relays->bytes < WINDOW_BYTES && !kv_list_is_empty(&relays->waiting))
-        survey_ask(container_of(kv_list_pop(&relays->waiting), struct survey, in_waiting));
+    for (struct survey *s; relays->bytes < WINDOW_BYTES && (s = take_due(w, &relays->waiting)) != NULL;) survey_ask(s);
     relays->is_sending = false;
 }
 
@@ -293,6 +307,19 @@ static void abandon(struct request *r, void *holder)
     survey_step(s);
 }
 
+/* NULL: out of memory, and the request has been answered. */
+static struct survey *survey_begin(struct request *r)
+{
+    struct survey *s = survey_make(r->w, r);
+    if (s == NULL) {
+        request_fail(r, KV_BUSY, "out of memory");
+        return NULL;
+    }
+    s->begun_ns = worker_event_now_ns(r->w);
+    request_suspend(r, s, abandon);
+    return s;
+}
+
 static void survey_start(struct request *r, bool publishes)
 {
     struct worker *w = r->w;
@@ -302,13 +329,9 @@ static void survey_start(struct request *r, bool publishes)
         request_fail(r, KV_BAD_ARGUMENT, "no such form of pub/sub");
         return;
     }
-    struct survey *s = survey_make(w, r);
-    if (s == NULL) {
-        request_fail(r, KV_BUSY, "out of memory");
-        return;
-    }
+    struct survey *s = survey_begin(r);
+    if (s == NULL) return;
     s->answers.size_max = publishes ? 0 : w->config->output_max;
-    request_suspend(r, s, abandon);
     if (!publishes) {
         survey_ask(s);
         return;
@@ -327,6 +350,28 @@ void pubsub_query_start(struct request *r)
     survey_start(r, false);
 }
 
+/* Other nodes are not asked, so its survey has this node's answer alone. */
+static void arrived_wait(struct request *r)
+{
+    struct survey *s = request_own(r) ? survey_begin(r) : NULL;
+    if (s == NULL) return;
+    r->deadline_ns = UINT64_MAX; /* its sender relies on the delivery, also if it waits no longer */
+    kv_list_append(&pubsub_relays(r->w)->arrived, &s->in_waiting);
+}
+
+void pubsub_tick(struct worker *w)
+{
+    if (w->pubsub == NULL) return;
+    pubsub_renew_steps(w);
+    for (struct survey *s; (s = take_due(w, &pubsub_relays(w)->arrived)) != NULL;) {
+        struct question q;
+        if (!question_of(s->asker, &q)) abort(); /* it was checked */
+        answer_here(w, &q, &s->answers);
+        survey_step(s);
+    }
+    start_waiting(w);
+}
+
 void pubsub_relay_start(struct request *r)
 {
     struct question q;
@@ -337,6 +382,11 @@ void pubsub_relay_start(struct request *r)
     }
     if (r->body.hops == 0 || !question_of(r, &q)) {
         request_fail(r, KV_DENIED, "only a node relays messages");
+        return;
+    }
+    bool is_behind = r->w->pubsub != NULL && !kv_list_is_empty(&pubsub_relays(r->w)->arrived);
+    if (q.form == FORM_PUBLISH && (is_behind || pubsub_is_busy(r->w))) {
+        arrived_wait(r);
         return;
     }
     answer_here(r->w, &q, &value);

@@ -9,7 +9,7 @@
 
 /* The subscriptions of this node. A topic is a channel or a pattern, and exists while it has a subscription. */
 enum { SUBSCRIPTION_OVERHEAD_BYTES = 200, AUDIENCE_OVERHEAD_BYTES = 24 };
-enum { MATCH_STEPS_PER_BYTE = 64, MATCH_STEPS_MIN = 4096, MATCH_STEPS_MAX = 1 << 20 }; /* of a pattern on a channel */
+enum { MATCH_STEPS_PER_BYTE = 64, MATCH_STEPS_MIN = 4096 }; /* of a pattern on a channel */
 
 struct topic {
     struct topic *chain; /* of the same hash */
@@ -33,6 +33,9 @@ struct pubsub { /* worker.pubsub; made by the first subscription or message */
     uint32_t counts[PUBSUB_KINDS];
     uint32_t event_counts[PUBSUB_NAMES_EVENTS + 1];
     uint64_t seed, last_id;
+    uint64_t tick, tick_steps; /* of matching patterns */
+    uint32_t tick_payers;      /* subscribers that those were charged to */
+    struct kv_list costly;     /* subscribers that the message at hand has dropped */
     struct pubsub_relays relays;
 };
 
@@ -68,7 +71,10 @@ static struct pubsub *pubsub_of(struct worker *w)
     if (w->pubsub == NULL) return NULL;
     for (int kind = 0; kind < PUBSUB_KINDS; kind++) kv_list_init(&w->pubsub->topics[kind]);
     w->pubsub->seed = worker_random(w);
+    w->pubsub->tick = 1;
+    kv_list_init(&w->pubsub->costly);
     kv_list_init(&w->pubsub->relays.waiting);
+    kv_list_init(&w->pubsub->relays.arrived);
     return w->pubsub;
 }
 
@@ -231,28 +237,79 @@ void subscriber_free(struct subscriber *s)
     kv_map_free(&s->by_topic);
 }
 
-/* ---- messages ---- */
+/* ---- what patterns cost ---- */
 
-/* KV_GLOB_UNDECIDED ends a subscription, so it must be the pattern's own fault: neither a long channel nor the number
- * of patterns can cause it. */
-static enum kv_glob match_channel(struct kv_slice pattern, const struct pubsub_message *m)
+/* The patterns of a node take glob_steps in a tick as they come. Beyond that, a subscriber may use an equal share of as
+ * many, so the costly ones are dropped and the others go on. */
+
+bool pubsub_is_busy(const struct worker *w)
 {
-    uint64_t allowed = MATCH_STEPS_PER_BYTE * (uint64_t)m->channel.size;
-    uint64_t steps = allowed < MATCH_STEPS_MIN   ? MATCH_STEPS_MIN
-                     : allowed > MATCH_STEPS_MAX ? MATCH_STEPS_MAX
-                                                 : allowed;
-    enum kv_glob result = kv_glob_try(pattern, m->channel, false, &steps);
-    return result == KV_GLOB_UNDECIDED && allowed > MATCH_STEPS_MAX ? KV_GLOB_DIFFERS : result;
+    return w->pubsub != NULL && w->pubsub->tick_steps > server_limits.glob_steps / 8;
 }
 
-static void report_overrun(struct topic *t, const struct pubsub_message *m)
+void pubsub_renew_steps(struct worker *w)
 {
+    w->pubsub->tick++;
+    w->pubsub->tick_steps = w->pubsub->tick_payers = 0;
+}
+
+static uint64_t steps_left(struct pubsub *p, struct subscriber *s)
+{
+    if (s->tick != p->tick) {
+        s->tick = p->tick;
+        s->tick_steps = 0;
+        p->tick_payers++;
+    }
+    uint64_t all = server_limits.glob_steps;
+    uint64_t common = all > p->tick_steps ? all - p->tick_steps : 0, share = all / p->tick_payers;
+    return share > s->tick_steps + common ? share - s->tick_steps : common;
+}
+
+/* Takes at least one of *steps. */
+static enum kv_glob match_channel(struct kv_slice pattern, struct kv_slice channel, uint64_t *steps)
+{
+    if (*steps == 0) return KV_GLOB_UNDECIDED;
+    --*steps;
+    uint64_t allowed = MATCH_STEPS_PER_BYTE * (uint64_t)channel.size;
+    if (allowed < MATCH_STEPS_MIN) allowed = MATCH_STEPS_MIN;
+    if (allowed > *steps) allowed = *steps;
+    *steps -= allowed;
+    enum kv_glob result = kv_glob_try(pattern, channel, false, &allowed);
+    *steps += allowed;
+    return result;
+}
+
+/* The first subscriber that can pay does so for all. A long channel costs nothing to those who may not hear it. */
+static bool topic_matches(struct pubsub *p, struct topic *t, const struct pubsub_message *m)
+{
+    enum { SHORT_BYTES_MAX = 256 };
     kv_list_each(at, &t->subscriptions)
     {
         struct subscriber *s = container_of(at, struct subscription, in_topic)->subscriber;
-        if (s->may_hear(s, m->keyspace)) s->drop(s, "costly-pattern");
+        if (kv_list_is_linked(&s->in_costly)) continue;
+        bool is_exempt = m->channel.size > SHORT_BYTES_MAX && !s->may_hear(s, m->keyspace);
+        uint64_t before = steps_left(p, s), left = before;
+        enum kv_glob result = match_channel(t->name, is_exempt ? kv_str("") : m->channel, &left);
+        s->tick_steps += before - left;
+        p->tick_steps += before - left;
+        if (result == KV_GLOB_UNDECIDED) {
+            s->drop(s, "costly-pattern");
+            kv_list_append(&p->costly, &s->in_costly);
+        } else if (!is_exempt) {
+            return result == KV_GLOB_MATCHES;
+        }
     }
+    return false;
 }
+
+/* Their connections close later, and until then each message would walk their patterns. */
+static void forget_costly(struct pubsub *p)
+{
+    while (!kv_list_is_empty(&p->costly))
+        subscriber_truncate(container_of(kv_list_pop(&p->costly), struct subscriber, in_costly), PUBSUB_PATTERN, 0);
+}
+
+/* ---- messages ---- */
 
 /* With `copy` NULL, both only count. */
 static int64_t reach_topic(struct topic *t, const struct pubsub_message *m, struct host_shared **copy)
@@ -276,10 +333,9 @@ static int64_t reach(struct worker *w, const struct pubsub_message *m, struct ho
     kv_list_each(at, &w->pubsub->topics[PUBSUB_PATTERN])
     {
         t = container_of(at, struct topic, in_kind);
-        enum kv_glob result = match_channel(t->name, m);
-        if (result == KV_GLOB_MATCHES) receivers += reach_topic(t, m, copy);
-        if (result == KV_GLOB_UNDECIDED && copy != NULL) report_overrun(t, m);
+        if (topic_matches(w->pubsub, t, m)) receivers += reach_topic(t, m, copy);
     }
+    forget_costly(w->pubsub);
     return receivers;
 }
 
@@ -318,10 +374,12 @@ int64_t pubsub_audience_count(struct kv_slice audience, const struct pubsub_mess
 {
     int64_t count = 0, own_kind = m->is_sharded ? PUBSUB_SHARD_CHANNEL : PUBSUB_CHANNEL;
     struct resp_value kind, receivers, name;
+    uint64_t steps = server_limits.glob_steps;
     while (resp_next(&audience, SIZE_MAX, &kind) == KV_OK && resp_next(&audience, SIZE_MAX, &receivers) == KV_OK &&
            resp_next(&audience, SIZE_MAX, &name) == KV_OK) {
-        bool matches = kind.number == PUBSUB_PATTERN ? !m->is_sharded && match_channel(name.text, m) == KV_GLOB_MATCHES
-                                                     : kind.number == own_kind && kv_slice_eq(name.text, m->channel);
+        bool matches = kind.number == PUBSUB_PATTERN
+                           ? !m->is_sharded && match_channel(name.text, m->channel, &steps) == KV_GLOB_MATCHES
+                           : kind.number == own_kind && kv_slice_eq(name.text, m->channel);
         if (matches) count += receivers.number;
     }
     return count;

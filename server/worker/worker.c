@@ -331,6 +331,7 @@ static void tick(struct env_timer *t)
     peers_tick(w->peers, now);
     access_tick(w, now);
     changes_tick(w, now);
+    pubsub_tick(w);
     host_tick(w->host, now);
     merge_tick_all(w, now);
     feed_tick(w, now);

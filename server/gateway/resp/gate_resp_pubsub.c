@@ -246,7 +246,8 @@ static enum resp_ran publish(struct gate *g, enum pubsub_kind kind, const struct
         resp_put_integer(out, pubsub_publish(g->services->node, &m));
         return RESP_RAN;
     }
-    if (must_wait(c) && c->publish_end != c->tail) return RESP_WAITS;
+    /* Here no deadline runs, and a long pipeline does not stand before the messages of others. */
+    if (must_wait(c) && (c->publish_end != c->tail || pubsub_is_busy(g->services->node))) return RESP_WAITS;
     struct kv_slice args[] = {kv_str(PUBSUB_FORM_PUBLISH), kv_str(kinds[kind].digit), a[0], a[1]};
     enum resp_ran ran = submit(g, KV_OP_KVPUBLISH, args, 4);
     if (ran == RESP_LATER) c->publish_end = c->tail;

@@ -2,10 +2,12 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "server/core/limits.h"
 #include "server/group/group.h"
 #include "server/net/distance.h"
 #include "server/net/peer.h"
 #include "server/pubsub/pubsub.h"
+#include "tests/unit/sim/access/clients.h"
 #include "tests/unit/sim/transactions.h"
 
 enum { NODES = 3, TEN_MBIT = 1250000, VALUE_BYTES = 4 << 20, WRITERS = 9 };
@@ -289,6 +291,107 @@ START_TEST(a_message_that_cannot_wait_is_counted_and_ends_its_subscribers)
 }
 END_TEST
 
+/* On the publisher's node, and on another. */
+START_TEST(publishers_are_slowed_to_what_matching_takes)
+{
+    enum { PATTERNS = 100, STEPS = 20000 };
+    struct answer published[MESSAGES] = {0};
+    start((struct cluster_options){.nodes = NODES});
+    server_limits.glob_steps = STEPS;
+    subscribe(&news, 1 + (uint32_t)_i, "a-channel-of-news");
+    for (uint32_t i = 0; i < PATTERNS; i++) {
+        char pattern[16];
+        (void)snprintf(pattern, sizeof pattern, "*:%u", i);
+        ck_assert_int_eq(subscriber_add(&news.base, PUBSUB_PATTERN, kv_str(pattern)), KV_OK);
+    }
+    struct kv_slice args[] = {kv_str(PUBSUB_FORM_PUBLISH), kv_str("0"), kv_str("a-channel-of-news"), kv_str("x")};
+    for (uint32_t i = 0; i < MESSAGES; i++) send_args(1, KV_OP_KVPUBLISH, args, 4, &published[i]);
+    for (uint32_t i = 0; i < MESSAGES; i++) {
+        ck_assert_str_eq(wait_for(&published[i]), ":1\r\n");
+        kv_buf_free(&published[i].text);
+    }
+    ck_assert(news.heard == MESSAGES && !news.is_dropped);
+    subscriber_free(&news.base);
+    server_limits = server_limits_default;
+    finish();
+}
+END_TEST
+
+static void set_links_of(uint32_t node, void (*set)(struct sim *s, struct sim_host *from, struct sim_host *to))
+{
+    for (uint32_t peer = 1; peer <= NODES; peer++) {
+        set(sim, host(node), host(peer));
+        set(sim, host(peer), host(node));
+    }
+}
+
+enum loss { LOST_WITHOUT_LINK, LOST_WITH_LINK, LOST_AFTER_DEADLINE, LOST_WITH_ITS_REPORT, LOSSES };
+
+START_TEST(a_message_that_a_link_loses_ends_its_subscribers)
+{
+    enum loss loss = (enum loss)_i;
+    start((struct cluster_options){.nodes = NODES});
+    subscribe(&news, 2, "news");
+    subscribe(&other, 2, "other");
+    ck_assert_str_eq(ask(1, "KVPUBLISH publish 0 other hello"), ":1\r\n");
+    struct peers *peers = cluster_worker(cluster, 1)->peers;
+    set_links_of(2, sim_link_block);
+    if (loss == LOST_WITHOUT_LINK) RUN_UNTIL(!peer_connected(peers, 2))
+    if (loss == LOST_AFTER_DEADLINE) defaults.deadline_ms = 100;
+    if (loss == LOST_WITH_ITS_REPORT) peer_report_lost_messages(peers, 2, pubsub_channel_bit(kv_str("news")));
+    else ck_assert_str_eq(ask(1, "KVPUBLISH publish 0 news hello"), ":0\r\n");
+    run_for(KV_SECONDS(1));
+    sim_cut_connections(sim, host(1), host(2));
+    set_links_of(2, sim_link_open);
+    run_for(KV_SECONDS(2));
+    ck_assert(news.heard == 0 && news.is_dropped && !other.is_dropped);
+
+    subscriber_free(&news.base); /* the loss is told once */
+    subscribe(&news, 2, "news");
+    sim_cut_connections(sim, host(1), host(2));
+    run_for(KV_SECONDS(2));
+    ck_assert(!news.is_dropped);
+    subscriber_free(&news.base);
+    subscriber_free(&other.base);
+    finish();
+}
+END_TEST
+
+/* ---- a client's own link ---- */
+
+static void put_as_client(uint64_t rate, uint64_t round_trip_ns, size_t size)
+{
+    start((struct cluster_options){.nodes = 1, .tune = allow_large_values});
+    struct sim_host *client = sim_host_add(sim, "10.0.1.1");
+    client_env = sim_host_env(client);
+    sim_link_rate(sim, client, host(1), rate);
+    sim_link_delay(sim, client, host(1), round_trip_ns);
+    struct channel_identity identity;
+    cluster_client_identity(cluster, &identity);
+    struct kv_client *kv = native_open(&identity, KV_KEYSPACE_DEFAULT);
+    struct kv_slice args[] = {kv_str("a"), kv_slice(value, size)};
+    struct kv_call call = {.op = KV_OP_SET, .args = args, .arg_count = 2, .timeout_ms = 5000, .done = native_done};
+    last.done = false;
+    kv_client_call(kv, &call);
+    RUN_UNTIL(last.done)
+    ck_assert_int_eq(last.err, KV_OK);
+    ck_assert_uint_lt(sim_link_bytes(sim, client, host(1)), size * 6 / 5 + 4096);
+    native_close(kv);
+    finish();
+}
+
+START_TEST(a_client_sends_a_large_value_once)
+{
+    put_as_client(TEN_MBIT, 0, VALUE_BYTES);
+}
+END_TEST
+
+START_TEST(a_far_client_is_served)
+{
+    put_as_client(0, KV_MS(600), 1);
+}
+END_TEST
+
 /* ---- a broken link ---- */
 
 static void every_node_serves_everything(void)
@@ -413,6 +516,10 @@ int main(void)
     tcase_add_loop_test(c, catching_up_sends_the_data_about_once, 0, SOURCES);
     tcase_add_test(c, publishers_are_slowed_to_what_the_links_carry);
     tcase_add_test(c, a_message_that_cannot_wait_is_counted_and_ends_its_subscribers);
+    tcase_add_loop_test(c, publishers_are_slowed_to_what_matching_takes, 0, 2);
+    tcase_add_loop_test(c, a_message_that_a_link_loses_ends_its_subscribers, 0, LOSSES);
+    tcase_add_test(c, a_client_sends_a_large_value_once);
+    tcase_add_test(c, a_far_client_is_served);
     tcase_add_loop_test(c, a_broken_link_goes_through_a_third_node_until_it_heals, 0, 3);
     tcase_add_test(c, three_sites_work_with_one_setting);
     tcase_add_test(c, doctor_says_when_the_election_timeout_is_too_short);

@@ -117,20 +117,78 @@ START_TEST(a_costly_subscription_ends_alone)
 }
 END_TEST
 
+/* Each pattern is cheap. They meet one long channel, or many short ones in a transaction, which cannot wait. */
+static void outlast_many_patterns(bool is_one_message)
+{
+    enum { PATTERNS = 300, MESSAGES = 50 };
+    struct test_socket costly, cheap, publisher;
+    begin();
+    socket_open(&costly, CLUSTER_RESP_PORT);
+    socket_open(&cheap, CLUSTER_RESP_PORT);
+    socket_open(&publisher, CLUSTER_RESP_PORT);
+    for (int i = 0; i < PATTERNS; i++) redis_text(&costly, LINE("PSUBSCRIBE *:%d", i));
+    redis_text(&cheap, "PSUBSCRIBE *0");
+    if (is_one_message) {
+        redis_text(&publisher, LINE("PUBLISH %0100d last", 0));
+    } else {
+        redis_text(&publisher, "MULTI");
+        for (int i = 1; i <= MESSAGES; i++) redis_text(&publisher, i < MESSAGES ? "PUBLISH 10 x" : "PUBLISH 10 last");
+        redis_text(&publisher, "EXEC");
+    }
+    run_ms(100);
+    ck_assert(costly.is_closed && !cheap.is_closed && socket_has(&cheap, "last"));
+    socket_close(&costly);
+    socket_close(&cheap);
+    socket_close(&publisher);
+    end();
+}
+
+START_TEST(many_patterns_end_their_subscriber_on_a_long_channel)
+{
+    outlast_many_patterns(true);
+}
+END_TEST
+
+START_TEST(many_patterns_end_their_subscriber_in_a_transaction)
+{
+    outlast_many_patterns(false);
+}
+END_TEST
+
+/* It takes longer than a request's deadline. */
+START_TEST(a_pipeline_waits_for_many_patterns)
+{
+    enum { PATTERNS = 300, MESSAGES = 300 };
+    struct test_socket listener, publisher;
+    begin();
+    socket_open(&listener, CLUSTER_RESP_PORT);
+    socket_open(&publisher, CLUSTER_RESP_PORT);
+    for (int i = 0; i < PATTERNS; i++) redis_text(&listener, LINE("PSUBSCRIBE *:%d", i));
+    for (int i = 0; i < MESSAGES; i++) kv_buf_printf(&publisher.out, "PUBLISH channel:0 x\r\n");
+    socket_flush(&publisher);
+    RUN_UNTIL(publisher.in.size >= MESSAGES * strlen(":1\r\n"))
+    ck_assert(!listener.is_closed && !socket_has(&publisher, "-") && !socket_has(&publisher, ":0"));
+    socket_close(&listener);
+    socket_close(&publisher);
+    end();
+}
+END_TEST
+
 /* Neither a long channel nor the patterns of others make a pattern costly. */
 START_TEST(an_ordinary_subscription_outlasts_long_channels)
 {
     enum { PATTERNS = 300, LONG_BYTES = 5000, HUGE_BYTES = 500000 };
     struct test_socket listener, publisher;
     begin();
+    server_limits = server_limits_default;
     socket_open(&listener, CLUSTER_RESP_PORT);
     socket_open(&publisher, CLUSTER_RESP_PORT);
     kv_buf_printf(&listener.out, "PSUBSCRIBE *00:end\r\n");
     socket_flush(&listener);
     RUN_UNTIL(socket_has(&listener, ":1\r\n"))
-    kv_buf_printf(&publisher.out, "*3\r\n$7\r\nPUBLISH\r\n$%d\r\n%0*d\r\n$1\r\nx\r\n", HUGE_BYTES, HUGE_BYTES, 0);
-    socket_flush(&publisher);
-    RUN_UNTIL(socket_has(&publisher, ":0\r\n"))
+    kv_buf_printf(&publisher.out, "*3\r\n$7\r\nPUBLISH\r\n$%d\r\n%0*d:end\r\n$1\r\nx\r\n", HUGE_BYTES + 4, HUGE_BYTES,
+                  0);
+    ck_assert(redis_reply(&publisher) == SERVED && socket_has(&publisher, ":1\r\n"));
     for (int i = 0; i < PATTERNS; i++) kv_buf_printf(&listener.out, "PSUBSCRIBE *:%d\r\n", i);
     socket_flush(&listener);
     RUN_UNTIL(socket_has(&listener, ":301\r\n") || listener.is_closed)
@@ -173,4 +231,6 @@ END_TEST
 
 UNIT_MAIN("patterns", scans_of_collections_are_refused, the_steps_of_all_commands_count_towards_a_transaction,
           listings_of_keys_are_refused, listings_of_settings_and_channels_are_refused, a_costly_subscription_ends_alone,
-          an_ordinary_subscription_outlasts_long_channels, an_entry_below_the_level_has_no_limit)
+          many_patterns_end_their_subscriber_on_a_long_channel, many_patterns_end_their_subscriber_in_a_transaction,
+          a_pipeline_waits_for_many_patterns, an_ordinary_subscription_outlasts_long_channels,
+          an_entry_below_the_level_has_no_limit)
