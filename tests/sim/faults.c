@@ -159,6 +159,8 @@ static void partition(struct swarm *w, enum swarm_fault f, uint32_t first)
         if (order[i] == first) order[i] = order[0];
     order[0] = first;
     uint32_t half = 1 + (uint32_t)swarm_below(w, n - 1), way = (uint32_t)swarm_below(w, 3);
+    /* Tunnels would mend these two within a second, and the protocols above would see no lasting partial view. */
+    bool bars_tunnels = (f == SWARM_BRIDGE || f == SWARM_RING) && way != 0;
     for (uint32_t i = 0; i < n; i++) {
         for (uint32_t k = 0; k < n; k++) {
             bool cut = false;
@@ -167,6 +169,8 @@ static void partition(struct swarm *w, enum swarm_fault f, uint32_t first)
             else if (f == SWARM_BRIDGE) cut = i != 0 && k != 0 && (i <= n / 2) != (k <= n / 2);
             else if (f == SWARM_RING) cut = (i + 1) % n != k && (k + 1) % n != i;
             if (cut && i != k) block(w, order[i], order[k]);
+            if (bars_tunnels)
+                sim_link_hold_dials(w->sim, cluster_host(w->cluster, order[i]), cluster_host(w->cluster, order[k]));
         }
     }
     sim_after(w->sim, NULL, &w->heal_links, KV_MS(50) + swarm_below(w, swarm_chance(w, 400000) ? KV_MS(600) : KV_SECONDS(8)));

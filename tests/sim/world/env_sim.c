@@ -594,9 +594,15 @@ void sim_link_block(struct sim *s, struct sim_host *from, struct sim_host *to)
     p->since = s->now;
 }
 
+void sim_link_hold_dials(struct sim *s, struct sim_host *from, struct sim_host *to)
+{
+    s->paths[from->id][to->id].holds_dials = from != to;
+}
+
 void sim_link_open(struct sim *s, struct sim_host *from, struct sim_host *to)
 {
     struct sim_path *p = &s->paths[from->id][to->id];
+    p->holds_dials = false;
     if (!p->blocked) return;
     p->blocked = false;
     sim_net_healed(s, from, to);

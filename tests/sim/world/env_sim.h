@@ -102,6 +102,8 @@ void sim_host_wall_set(struct sim_host *h, int64_t error_ns); /* to true time pl
 void sim_host_drift(struct sim_host *h, int32_t ppm); /* of the monotonic clock, from now on */
 /* Faults of the links, directed. A host is never cut from itself. */
 void sim_link_block(struct sim *s, struct sim_host *from, struct sim_host *to);
+/* Until it is opened, its connections go on, but no new one is made: as behind a firewall whose table is full. */
+void sim_link_hold_dials(struct sim *s, struct sim_host *from, struct sim_host *to);
 void sim_link_open(struct sim *s, struct sim_host *from, struct sim_host *to);
 bool sim_link_blocked(const struct sim *s, const struct sim_host *from, const struct sim_host *to);
 void sim_link_delay(struct sim *s, struct sim_host *from, struct sim_host *to, uint64_t extra_ns);

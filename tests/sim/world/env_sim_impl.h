@@ -51,7 +51,7 @@ struct sim_host {
 };
 
 struct sim_path { /* one direction between two hosts */
-    bool blocked;
+    bool blocked, holds_dials;
     uint64_t since, extra_ns;
     uint64_t rate, free_ns, carried_bytes; /* bytes a second, 0: no limit; when it has sent all that it was given */
 };

@@ -405,10 +405,10 @@ static void dial_syn(struct sim_event *event)
     struct end *a = &t->ends[0], *b = &t->ends[1];
     struct sim_host *h = host_find(s, t->to.host);
     if (a->closing || a->gone) return;
-    if (h == NULL || !h->process->alive || sim_link_blocked(s, a->host, h) || sim_link_blocked(s, h, a->host)) {
-        bool refused = h != NULL && !h->process->alive && !sim_link_blocked(s, a->host, h) &&
-                       !sim_link_blocked(s, h, a->host);
-        if (refused) dial_fails(t, KV_CLOSED);
+    bool is_silent = h == NULL || sim_link_blocked(s, a->host, h) || sim_link_blocked(s, h, a->host) ||
+                     s->paths[a->host->id][h->id].holds_dials;
+    if (is_silent || !h->process->alive) {
+        if (!is_silent) dial_fails(t, KV_CLOSED);
         else sim_schedule(s, NULL, &t->syn, s->now + NET_RTO_NS + sim_below(s, NET_RTO_NS));
         return;
     }
