@@ -7,7 +7,7 @@
 #include "client/kv_client_impl.h"
 #include "client/wire/resp.h"
 
-/* A silent node is soon left for another. But all may be far, so the next gets time for a dial, a handshake and the map. */
+/* A silent node is soon left for another. But all may be far, so the next gets time to connect and to answer. */
 enum { NEAR_MS = 400, FAR_MS = 3000 };
 
 static enum kv_err map_read(struct kv_client *c, const struct kv_reply *reply)
