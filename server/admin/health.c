@@ -56,13 +56,6 @@ void health_fill_beat(const struct worker *w, struct peer_beat *beat)
     beat->stopping = beat->stopping || health_disk_stall(w) != STALL_NONE;
 }
 
-bool health_partition_is_led(const struct worker *w, const struct partition *p)
-{
-    uint32_t leader = map_leader(p);
-    if (leader == 0 || map_is_out_of_touch(w, p, env_now_ns(w->env))) return false;
-    return leader == w->node_id || peer_connected(w->peers, leader);
-}
-
 void health_finalize_start(struct request *r)
 {
     char why[128];

@@ -10,7 +10,6 @@ uint32_t health_replicas_rolled_back(const struct worker *w);
 /* Voters that this node should have and that are catching up, missing or being rebuilt, in partitions with a leader;
  * and AP partitions whose rows it is catching up on. */
 uint32_t health_replicas_behind(const struct worker *w);
-bool health_partition_is_led(const struct worker *w, const struct partition *p); /* by a node that this one can reach */
 void health_fill_beat(const struct worker *w, struct peer_beat *beat); /* a stalled node is to be handed nothing */
 void health_finalize_start(struct request *r); /* KVFINALIZE */
 #endif

@@ -182,7 +182,7 @@ void status_keyspaces(const struct worker *w, struct status_groups groups, struc
         if (!is_system && k == NULL) continue;
         struct status_keyspace *row = is_system ? &out->system : &out->at[k - all];
         row->partitions++;
-        row->leaderless += (is_system || k->mode != KV_MODE_AP) && !health_partition_is_led(w, p);
+        row->leaderless += (is_system || k->mode != KV_MODE_AP) && !map_is_led(w, p);
     }
     for (uint32_t i = 0; i < groups.count; i++) {
         const struct group_status *g = &groups.at[i];

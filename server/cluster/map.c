@@ -95,6 +95,13 @@ bool map_is_out_of_touch(const struct worker *w, const struct partition *p, uint
     return beside > 0 || (siblings_is_face(w) && map_way(w, p) == 0);
 }
 
+bool map_is_led(const struct worker *w, const struct partition *p)
+{
+    uint32_t leader = map_leader(p);
+    if (leader == 0 || map_is_out_of_touch(w, p, env_now_ns(w->env))) return false;
+    return leader == w->node_id || peer_connected(w->peers, leader);
+}
+
 /* ---- looking up ---- */
 
 static struct kv_range range_of(const struct partition *p)

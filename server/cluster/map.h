@@ -92,6 +92,7 @@ bool map_serves(const struct partition *p);
 uint32_t map_nearest(const struct worker *w, const struct partition *p);
 /* Neither a replica here nor a link to a node that has one, or a replica without contact: others may know better. */
 bool map_is_out_of_touch(const struct worker *w, const struct partition *p, uint64_t now_ns);
+bool map_is_led(const struct worker *w, const struct partition *p); /* by a node that this one can reach */
 
 void map_add_replica(struct worker *w, struct replica *replica);    /* a replica begins here */
 void map_remove_replica(struct worker *w, struct partition *p); /* and ends; the partition stays known */

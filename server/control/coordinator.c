@@ -45,7 +45,7 @@ static void node_see(const struct worker *w, const struct nodes_entry *node, uin
                                    .zone = zone_of(w, node, at),
                                    .capacity = node->capacity,
                                    .is_away = gone_ns > 0 || node->state == KV_NODE_REMOVED,
-                                   .may_take = gone_ns == 0 && node->state == KV_NODE_UP && !peer_is_full(w->peers, node->id),
+                                   .may_take = node->state == KV_NODE_UP && owners_takes_copy(w, node->id),
                                    .lacks = lacks_of(node),
                                    .must_leave = leaves || gone_ns >= w->config->coordinator_dead};
 }
@@ -80,14 +80,18 @@ bool coordinator_may_place(const struct worker *w, const struct descriptor *d, c
     return k == NULL || k->zone_count == 0;
 }
 
+bool coordinator_is_place(const struct worker *w, const struct descriptor *d, const struct nodes_entry *n)
+{
+    for (uint32_t r = 0; r < d->replica_count; r++)
+        if (d->replicas[r].node == n->id) return false;
+    return coordinator_may_place(w, d, n);
+}
+
 bool coordinator_has_place(const struct worker *w, const struct descriptor *d)
 {
     const struct nodes_entry *n;
-    for (uint32_t i = 0; (n = nodes_at(w, i)) != NULL; i++) {
-        bool is_free = coordinator_may_place(w, d, n);
-        for (uint32_t r = 0; r < d->replica_count; r++) is_free = is_free && d->replicas[r].node != n->id;
-        if (is_free) return true;
-    }
+    for (uint32_t i = 0; (n = nodes_at(w, i)) != NULL; i++)
+        if (coordinator_is_place(w, d, n)) return true;
     return false;
 }
 

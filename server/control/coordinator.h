@@ -14,5 +14,7 @@ uint32_t coordinator_replicas(const struct worker *w, uint32_t keyspace);
 /* That node is up, has the role, and is in a zone of the keyspace. It may be out of reach, or have a replica. */
 struct nodes_entry;
 bool coordinator_may_place(const struct worker *w, const struct descriptor *d, const struct nodes_entry *n);
-bool coordinator_has_place(const struct worker *w, const struct descriptor *d); /* such a node, without a replica */
+/* It is such a node, and has no replica. */
+bool coordinator_is_place(const struct worker *w, const struct descriptor *d, const struct nodes_entry *n);
+bool coordinator_has_place(const struct worker *w, const struct descriptor *d); /* some node is */
 #endif

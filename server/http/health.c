@@ -52,7 +52,7 @@ static const char *check_partitions(const struct worker *w, char reason[REASON_B
         const struct kv_keyspace *k = keyspaces_find(w, map_descriptor(p)->keyspace);
         if (k == NULL || k->mode == KV_MODE_AP || k->id == KV_KEYSPACE_SYSTEM) continue;
         count++;
-        leaderless += !health_partition_is_led(w, p);
+        leaderless += !map_is_led(w, p);
     }
     if (leaderless == 0) return NULL;
     (void)snprintf(reason, REASON_BYTES, "%u of %u partitions have no leader that this node can reach", leaderless,

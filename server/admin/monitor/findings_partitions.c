@@ -1,6 +1,5 @@
 #include <stdio.h>
 
-#include "server/admin/health.h"
 #include "server/admin/monitor/state.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
@@ -57,15 +56,23 @@ static uint32_t voters_in_zone(const struct worker *w, const struct roster *r, c
     return count;
 }
 
+static bool has_stray(const struct worker *w, const struct descriptor *d, const struct roster *r)
+{
+    for (const struct roster_member *m = r->at; m < r->at + r->count; m++) {
+        const struct nodes_entry *n = nodes_find(w, m->node);
+        if (m->role == DESCRIPTOR_VOTER && n != NULL && !is_in_zones(keyspaces_find(w, d->keyspace), n)) return true;
+    }
+    return false;
+}
+
 /* A voter is outside the zones of its keyspace, or shares a zone while one that could take it has none. */
 static bool is_misplaced(const struct worker *w, const struct descriptor *d, const struct roster *r)
 {
-    const struct kv_keyspace *k = keyspaces_find(w, d->keyspace);
     const struct nodes_entry *n;
     bool shares_zone = false;
+    if (has_stray(w, d, r)) return true;
     for (const struct roster_member *m = r->at; m < r->at + r->count; m++) {
         if (m->role != DESCRIPTOR_VOTER || (n = nodes_find(w, m->node)) == NULL) continue;
-        if (!is_in_zones(k, n)) return true;
         shares_zone = shares_zone || (n->zone[0] != '\0' && voters_in_zone(w, r, n) > 1);
     }
     for (uint32_t i = 0; shares_zone && (n = nodes_at(w, i)) != NULL; i++)
@@ -82,7 +89,7 @@ static enum partition_health health_of(const struct examination *e, const struct
     struct verdict v = verdict_of(r, verdict_copies(k));
     if (!v.serves) return PARTITION_LOST;
     /* An AP partition serves without a leader, but cannot heal. */
-    if (v.has_quorum && !health_partition_is_led(e->w, p) && !(MUTANT(lost_owner_unnoticed) && verdict_copies(k) != 0))
+    if (v.has_quorum && !map_is_led(e->w, p) && !(MUTANT(lost_owner_unnoticed) && verdict_copies(k) != 0))
         return PARTITION_LEADERLESS;
     for (const struct roster_member *m = r->at; m < r->at + r->count; m++)
         if (m->role != DESCRIPTOR_LEARNER && m->standing >= STANDING_REPLACED) return PARTITION_SHORT;
@@ -145,6 +152,7 @@ struct tally {
     uint32_t keyspaces, last_keyspace;
     uint32_t dead_node, rebuilt_node; /* one that has a voter of them; 0: none */
     bool lacks_place;                 /* one of them has no node to put another replica on */
+    uint32_t awaited_node;            /* one of them has only nodes that take nothing now, such as this */
     bool needs_cluster;               /* one is of a keyspace that cannot be dropped */
     const struct kv_keyspace *gone;   /* one that no surviving replica can bring back */
     char names[FINDING_TEXT_BYTES];
@@ -164,7 +172,23 @@ static void tally_name(struct tally *t, const struct worker *w, uint32_t keyspac
     else if (t->keyspaces == KEYSPACES_NAMED + 1) finding_append(t->names, " and more");
 }
 
-static void tally_add(struct tally *t, const struct worker *w, const struct descriptor *d, const struct roster *r)
+/* Of the nodes where another replica would mend it, one that takes nothing now. 0: there is none, or one that does. */
+static uint32_t awaited_node(const struct worker *w, const struct descriptor *d, const struct roster *r,
+                             enum partition_health health)
+{
+    const struct nodes_entry *n;
+    uint32_t awaited = 0;
+    bool needs_zone = health == PARTITION_MISPLACED && !has_stray(w, d, r);
+    for (uint32_t i = 0; (n = nodes_at(w, i)) != NULL; i++) {
+        if (!coordinator_is_place(w, d, n) || (needs_zone && voters_in_zone(w, r, n) > 0)) continue;
+        if (owners_takes_copy(w, n->id)) return 0;
+        awaited = n->id;
+    }
+    return awaited;
+}
+
+static void tally_add(struct tally *t, const struct worker *w, const struct descriptor *d, const struct roster *r,
+                      enum partition_health health)
 {
     for (const struct roster_member *m = r->at; m < r->at + r->count; m++) {
         if (m->role == DESCRIPTOR_LEARNER || m->standing < STANDING_REPLACED) continue;
@@ -173,6 +197,7 @@ static void tally_add(struct tally *t, const struct worker *w, const struct desc
     }
     t->partitions++;
     t->lacks_place = t->lacks_place || (!descriptor_is_changing(d) && !coordinator_has_place(w, d));
+    if (t->awaited_node == 0 && !descriptor_is_changing(d)) t->awaited_node = awaited_node(w, d, r, health);
     if (!keyspaces_is_ap(w, d->keyspace) || !verdict_of(r, 1).serves) t->gone = keyspaces_find(w, d->keyspace);
     tally_name(t, w, d->keyspace);
 }
@@ -211,9 +236,19 @@ static void report_lost(const struct examination *e, const struct tally *t)
 
 static void report_placement(const struct examination *e, struct finding *f, const struct tally *t)
 {
-    if (t->lacks_place)
+    if (t->lacks_place) {
         finding_report(e, f, "No node may take another replica. Uncordon one, or add one", "kvctl node add");
-    else finding_report(e, f, "The coordinator is moving replicas. If this lasts, see its jobs", "kvctl job list");
+    } else if (t->awaited_node != 0 && !owners_is_linked(e->w, t->awaited_node)) {
+        findings_report_dead(e, f, t->awaited_node);
+    } else if (t->awaited_node != 0) {
+        finding_append(f->advice, "They wait for node %u, which is full, stalled or stopping. ", t->awaited_node);
+        finding_report(e, f, "Mend that, or add a node in its zone", "kvctl node add");
+    } else if (!e->w->config->coordinator_enabled) {
+        finding_report(e, f, "Nothing moves by itself. Set coordinator.enabled, and restart one node at a time",
+                       "systemctl restart kvd");
+    } else {
+        finding_report(e, f, "The coordinator is moving replicas. If this lasts, see its jobs", "kvctl job list");
+    }
 }
 
 static void report_short(const struct examination *e, const struct tally *t)
@@ -240,7 +275,7 @@ void findings_of_partitions(const struct examination *e)
     for (uint32_t i = 0; (p = map_at(e->w, i)) != NULL; i++) {
         struct roster r;
         enum partition_health health = health_of(e, p, &r);
-        if (health != PARTITION_WHOLE) tally_add(&tallies[health], e->w, map_descriptor(p), &r);
+        if (health != PARTITION_WHOLE) tally_add(&tallies[health], e->w, map_descriptor(p), &r, health);
     }
     bool is_gone = leaderless_ms >= UNKNOWN_GRACE_MS && are_all_linked(e->status);
     struct tally *t = &tallies[is_gone ? PARTITION_LOST : PARTITION_LEADERLESS];

@@ -226,6 +226,16 @@ START_TEST(moves_to_a_dead_node_do_not_stop_healing)
 }
 END_TEST
 
+static void hang_disk(uint32_t node)
+{
+    disk_sim_hang(cluster_disk(cluster, node), true, true);
+    for (uint32_t i = 0; health_disk_stall(cluster_worker(cluster, node)) == STALL_NONE; i++) {
+        ck_assert_uint_lt(i, 300);
+        askf(1, "SET k%u v", i);
+        run_ms(100);
+    }
+}
+
 /* With W=1 only the dead owner may have a write, so these partitions wait for dead_after. */
 START_TEST(strict_partitions_that_wait_do_not_stop_a_drain)
 {
@@ -312,8 +322,34 @@ START_TEST(replicas_outside_their_zones_are_found_until_they_have_moved)
     k.zones[k.zone_count++] = kv_str("z0");
     define_keyspace(KV_OP_KSALTER, &k);
     run_ms(1000);
-    ck_assert_str_eq(advice("misplaced"), "kvctl job list");
+    ck_assert_str_eq(advice("misplaced"), "systemctl restart kvd");
     cluster_coordinate(cluster, true);
+    ck_assert_str_eq(advice("misplaced"), "kvctl job list");
+    await_health();
+    finish();
+}
+END_TEST
+
+static void tune_lone_zone(void *context, struct config *c)
+{
+    tune(context, c);
+    (void)snprintf(c->node_zone, sizeof c->node_zone, "z%u", (unsigned)c->node_id / 2);
+    c->places[CONFIG_ROW_node_zone] = CONFIG_PLACE_OPTION;
+}
+
+/* Node 4 is alone in its zone. The loop varies whether it comes back. */
+START_TEST(no_move_is_promised_while_a_zone_is_dead)
+{
+    start((struct cluster_options){.nodes = 4, .replicas = 3, .tune = tune_lone_zone});
+    await_health();
+    cluster_crash(cluster, 4, SIM_POWER);
+    RUN_UNTIL(held_by(4) == 0)
+    ck_assert_str_eq(advice("misplaced"), "kvctl node remove 4");
+    if (_i == 0) {
+        RUN_UNTIL((ask(1, "KSNODE 4 removed"), last.err == KV_OK))
+    } else {
+        ck_assert(cluster_start(cluster, 4));
+    }
     await_health();
     finish();
 }
@@ -570,16 +606,19 @@ START_TEST(a_stopping_node_is_found_until_it_has_started_again)
 }
 END_TEST
 
+static void replace_machine(uint32_t node)
+{
+    cluster_wipe(cluster, node);
+    cluster_replace(cluster, node);
+    RUN_UNTIL((cluster_reap(cluster), (void)(cluster_runs(cluster, node) || cluster_start(cluster, node)),
+               cluster_up(cluster, node)))
+}
+
 /* The loop varies whether another node can take the replicas. */
 START_TEST(the_advice_for_a_hung_disk_mends_it)
 {
     start((struct cluster_options){.nodes = 3 + (uint32_t)_i, .replicas = 3});
-    disk_sim_hang(cluster_disk(cluster, 3), true, true);
-    for (uint32_t i = 0; health_disk_stall(cluster_worker(cluster, 3)) == STALL_NONE; i++) {
-        ck_assert_uint_lt(i, 300);
-        askf(1, "SET k%u v", i);
-        run_ms(100);
-    }
+    hang_disk(3);
     ck_assert_str_eq(advice("disk_stalled"), _i == 0 ? "kvctl node replace 3" : "kvctl node drain 3");
     if (_i == 1) {
         ask(1, "KSNODE 3 draining JOB");
@@ -587,12 +626,7 @@ START_TEST(the_advice_for_a_hung_disk_mends_it)
     }
     cluster_crash(cluster, 3, SIM_POWER);
     run_ms(2000);
-    if (_i == 0) {
-        cluster_wipe(cluster, 3);
-        cluster_replace(cluster, 3);
-        RUN_UNTIL((cluster_reap(cluster), (void)(cluster_runs(cluster, 3) || cluster_start(cluster, 3)),
-                   cluster_up(cluster, 3)))
-    }
+    if (_i == 0) replace_machine(3);
     for (uint32_t i = 0; follow_advice(); i++) {
         ck_assert_msg(i < 120, "%s", advice(NULL));
         run_ms(500);
@@ -629,6 +663,7 @@ int main(void)
     tcase_add_test(tc, a_node_that_dies_before_finalize_is_drained_and_removed);
     tcase_add_test(tc, a_drain_has_a_place_while_the_new_node_is_being_filled);
     tcase_add_test(tc, replicas_outside_their_zones_are_found_until_they_have_moved);
+    tcase_add_loop_test(tc, no_move_is_promised_while_a_zone_is_dead, 0, 2);
     tcase_add_loop_test(tc, a_node_that_has_not_caught_up_passes_no_check, 0, 4);
     tcase_add_loop_test(tc, an_ap_partition_of_two_heals_after_a_lost_disk, 0, 3);
     tcase_add_loop_test(tc, a_lost_keyspace_is_no_reason_to_rebuild_the_cluster, 0, 2);
