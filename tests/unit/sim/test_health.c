@@ -167,6 +167,26 @@ START_TEST(a_mistyped_id_does_not_block_the_real_replacement)
 }
 END_TEST
 
+/* Some partitions have replicas on both, so only the directory of node 5 can give them a majority again. */
+START_TEST(a_node_that_came_back_empty_is_no_reason_to_give_up_another)
+{
+    start((struct cluster_options){.nodes = 5, .replicas = 3});
+    cluster_crash(cluster, 4, SIM_POWER);
+    cluster_crash(cluster, 5, SIM_POWER);
+    cluster_wipe(cluster, 4);
+    run_ms(2000);
+    ck_assert(cluster_start(cluster, 4));
+    run_ms(5000);
+    for (uint32_t node = 1; node <= 4; node++) {
+        const char *reply = askf(node, "KSREPLACE %032u 1000 5", node);
+        ck_assert_msg(strstr(reply, "has no majority without node 5") != NULL, "node %u: %s", node, reply);
+    }
+    ck_assert(cluster_start(cluster, 5));
+    await_health();
+    finish();
+}
+END_TEST
+
 /* The second round leaves what an earlier release left: learners on the dead node. */
 START_TEST(an_unused_replacement_does_not_stop_healing)
 {
@@ -657,6 +677,7 @@ int main(void)
     tcase_add_loop_test(tc, replacing_two_running_nodes_keeps_every_quorum, 0, 4);
     tcase_add_test(tc, a_rebuild_is_not_taken_back);
     tcase_add_test(tc, a_mistyped_id_does_not_block_the_real_replacement);
+    tcase_add_test(tc, a_node_that_came_back_empty_is_no_reason_to_give_up_another);
     tcase_add_loop_test(tc, an_unused_replacement_does_not_stop_healing, 0, 2);
     tcase_add_test(tc, moves_to_a_dead_node_do_not_stop_healing);
     tcase_add_test(tc, strict_partitions_that_wait_do_not_stop_a_drain);
