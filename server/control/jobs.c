@@ -265,8 +265,10 @@ static bool awaits_healing(const struct worker *w, uint32_t partition, uint64_t 
 /* A partition has one job at a time, so one that waits is cancelled when healing needs its place. True: it is. */
 static bool gives_way(struct jobs *jobs, struct run *run, const struct kv_job *j, uint64_t now_ns)
 {
+    enum { PATIENCE_S = 10 }; /* a slow disk stalls for seconds under a copy, which would begin again and again */
     const struct worker *w = jobs->w;
-    if (j->kind > KV_JOB_MERGE || j->state == KV_JOB_CANCELLING || !is_waiting(w, j)) return false;
+    if (j->kind > KV_JOB_MERGE || j->state == KV_JOB_CANCELLING) return false;
+    if (now_ns - run->unblocked_ns < KV_SECONDS(PATIENCE_S)) return false;
     if (!awaits_healing(w, j->partition, now_ns) && !(j->kind == KV_JOB_MERGE && awaits_healing(w, j->other, now_ns)))
         return false;
     char id[24];
@@ -293,6 +295,7 @@ static void look_at(struct jobs *jobs, struct run *run, const struct kv_job *j, 
     if (run->state != j->state || (run->epochs != epochs && jobs->w->replicas->loads.is_calm)) run->again_ns = 0;
     run->state = j->state;
     run->epochs = epochs;
+    if (!is_waiting(jobs->w, j)) run->unblocked_ns = now_ns;
     if (run->asks || now_ns < run->again_ns || gives_way(jobs, run, j, now_ns)) return;
     if (is_claimed) {
         jobs_drive(jobs, run, j, now_ns);
@@ -326,7 +329,7 @@ static void look(struct jobs *jobs, uint64_t now_ns)
     for (uint32_t i = 0; i < jobs->open_count; i++) {
         struct run *run = run_find(jobs, jobs->open[i].id);
         if (run == NULL) return; /* as many as there may be still end */
-        if (run->id == 0) *run = (struct run){.id = jobs->open[i].id};
+        if (run->id == 0) *run = (struct run){.id = jobs->open[i].id, .unblocked_ns = now_ns};
         look_at(jobs, run, &jobs->open[i], now_ns);
     }
 }

@@ -26,6 +26,7 @@ struct run {        /* what this node does about an open job; forgotten with its
     uint64_t request_id; /* of its latest request */
     jobs_take_fn *take;  /* likewise */
     uint64_t claimed_ns, again_ns, stepped_ns;
+    uint64_t unblocked_ns;      /* when it last waited neither for an operator nor for the node that it copies to */
     enum kv_job_state state;    /* as last seen: a change of it, or in calm times of its partition, is acted on at once */
     uint64_t epochs;
     bool is_done;               /* it has been written down as such */

@@ -256,6 +256,52 @@ static void hang_disk(uint32_t node)
     }
 }
 
+/* Node 5 then holds the least, so it is the first choice. Moves to it begin before a stall is noticed. */
+static void start_with_empty_node(void)
+{
+    start((struct cluster_options){.nodes = 5, .replicas = 3, .tune = tune});
+    ask(1, "KSNODE 5 draining JOB");
+    RUN_UNTIL(held_by(5) == 0)
+}
+
+/* The loop varies whether node 4 is drained or dead. */
+START_TEST(a_hung_disk_does_not_attract_the_moves)
+{
+    start_with_empty_node();
+    disk_sim_hang(cluster_disk(cluster, 5), true, true);
+    ask(1, "KSNODE 5 up");
+    hang_disk(5);
+    if (_i == 0) ask(1, "KSNODE 4 draining JOB");
+    else cluster_crash(cluster, 4, SIM_POWER);
+    run_ms(DEAD_AFTER_MS);
+    RUN_UNTIL(held_by(4) == 0)
+    finish();
+}
+END_TEST
+
+START_TEST(healing_outlasts_a_short_absence_of_its_target)
+{
+    start_with_empty_node();
+    for (uint32_t node = 1; node <= 3; node++) askf(1, "KSNODE %u cordoned", node);
+    cluster_crash(cluster, 4, SIM_POWER);
+    run_ms(DEAD_AFTER_MS + 2000);
+    disk_sim_hang(cluster_disk(cluster, 5), true, true); /* so that the copies last */
+    ask(1, "KSNODE 5 up");
+    RUN_UNTIL(held_by(5) > 0)
+    run_ms(1000);
+    uint32_t begun = held_by(5);
+    cut_off(1u << 5);
+    for (uint32_t i = 0; i < 30; i++) {
+        run_ms(100);
+        ck_assert_uint_ge(held_by(5), begun);
+    }
+    cut_off(0);
+    disk_sim_hang(cluster_disk(cluster, 5), false, false);
+    RUN_UNTIL(held_by(4) == 0)
+    finish();
+}
+END_TEST
+
 /* With W=1 only the dead owner may have a write, so these partitions wait for dead_after. */
 START_TEST(strict_partitions_that_wait_do_not_stop_a_drain)
 {
@@ -680,6 +726,8 @@ int main(void)
     tcase_add_test(tc, a_node_that_came_back_empty_is_no_reason_to_give_up_another);
     tcase_add_loop_test(tc, an_unused_replacement_does_not_stop_healing, 0, 2);
     tcase_add_test(tc, moves_to_a_dead_node_do_not_stop_healing);
+    tcase_add_loop_test(tc, a_hung_disk_does_not_attract_the_moves, 0, 2);
+    tcase_add_test(tc, healing_outlasts_a_short_absence_of_its_target);
     tcase_add_test(tc, strict_partitions_that_wait_do_not_stop_a_drain);
     tcase_add_test(tc, a_node_that_dies_before_finalize_is_drained_and_removed);
     tcase_add_test(tc, a_drain_has_a_place_while_the_new_node_is_being_filled);
