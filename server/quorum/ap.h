@@ -20,7 +20,7 @@ struct ap_peer { /* another node, as of its last AP_STATUS */
     uint64_t round, saved_round, digest, hints;
     uint64_t clock_ms;     /* 0: it has not told */
     uint64_t saved_ns;     /* when saved_round last changed */
-    uint64_t drained_ns;   /* when `hints` last fell */
+    uint64_t drained_ns;   /* when `hints` last fell, or it could first hand them to this node */
     uint64_t described_ns; /* when it last had the same layout, or was sent ours */
 };
 

@@ -288,8 +288,8 @@ void ap_gossip_receive(struct ap *ap, uint32_t node, const struct ap_message *m)
     if (p->saved_round != fields[SAVED_ROUND]) p->saved_ns = env_now_ns(ap->w->env);
     p->round = fields[ROUND];
     p->saved_round = fields[SAVED_ROUND];
+    if (fields[HINTS] < p->hints || p->digest == 0 || !ap->is_loaded) p->drained_ns = env_now_ns(ap->w->env);
     p->digest = fields[DIGEST];
-    if (fields[HINTS] < p->hints) p->drained_ns = env_now_ns(ap->w->env);
     p->hints = fields[HINTS];
     p->clock_ms = m->number;
     if (fields[UNSETTLED_ROUND] > g->unsettled_round) g->unsettled_round = fields[UNSETTLED_ROUND];

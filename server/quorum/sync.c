@@ -186,8 +186,7 @@ bool quorum_is_copied(struct worker *w, const struct descriptor *d, uint32_t nod
 /* A peer does not say whom its hints are for, so only a node that returns takes them for its own. */
 static bool may_hand_off(const struct ap *ap, const struct ap_peer *p)
 {
-    uint64_t since_ns = p->drained_ns > ap->apart_ns ? p->drained_ns : ap->apart_ns;
-    return !ap->has_caught_up && p->hints > 0 && env_now_ns(ap->w->env) - since_ns < KV_MS(HANDOFF_MS);
+    return !ap->has_caught_up && p->hints > 0 && env_now_ns(ap->w->env) - p->drained_ns < KV_MS(HANDOFF_MS);
 }
 
 /* Nodes that are away, or whose disks complete nothing, are not waited for: they must not fail the others. */

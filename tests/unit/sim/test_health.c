@@ -557,6 +557,23 @@ START_TEST(an_ap_owner_that_lacks_rows_passes_no_check)
 }
 END_TEST
 
+/* Node 1 holds hints for the dead owners, and none for node 2. */
+START_TEST(an_ap_owner_in_a_minority_is_not_behind_for_ever)
+{
+    start((struct cluster_options){.nodes = 5, .replicas = 3});
+    create_ap("a", KV_KEY_HASH);
+    cluster_coordinate(cluster, false);
+    place_on(1u << 2 | 1u << 3 | 1u << 4);
+    for (uint32_t node = 3; node <= 5; node++) cluster_crash(cluster, node, SIM_POWER);
+    run_ms(2000);
+    write_rows("k", 10);
+    run_ms(1000);
+    ck_assert_uint_eq(ap_at(1)->stats.hints, 10);
+    ck_assert_uint_eq(health_replicas_behind(cluster_worker(cluster, 2)), 0);
+    finish();
+}
+END_TEST
+
 /* Runs doctor's command, if it is one that gets rid of node 3. False: nothing is found. */
 static bool follow_advice(void)
 {
@@ -738,6 +755,7 @@ int main(void)
     tcase_add_loop_test(tc, a_lost_keyspace_is_no_reason_to_rebuild_the_cluster, 0, 2);
     tcase_add_loop_test(tc, a_new_keyspace_does_not_depend_on_a_dead_node, 1, 4);
     tcase_add_loop_test(tc, an_ap_owner_that_lacks_rows_passes_no_check, 0, 2);
+    tcase_add_test(tc, an_ap_owner_in_a_minority_is_not_behind_for_ever);
     tcase_add_loop_test(tc, doctor_leads_out_of_a_death_before_and_after_finalize, 0, 3);
     tcase_add_loop_test(tc, a_running_node_hands_over_before_it_is_rebuilt, 0, 2);
     tcase_add_loop_test(tc, overload_is_found_until_the_load_has_fallen, 0, 3);
