@@ -35,3 +35,13 @@ for level in 3 2; do
     expect "the rows, from level $level" 100 "$(kvctl export - -q --prefix row | wc -l)"
     cluster wipe all >/dev/null || die "wipe"
 done
+
+# Its leaders would also rebuild a second node beside the first, which costs the quorum. kvctl does not ask them to.
+export KVD_CLUSTER_FEATURE_LEVEL=3 KVD_SNAPSHOT_RATE=1MiB
+old_cluster up --nodes 3 --base-port "$P" >/dev/null || die "up"
+head -c 15000000 /dev/urandom | base64 -w 50000 | cat -n | old_kvctl import -q - --timeout 30s || die "import"
+is_rebuilding() { kvctl node show 1 | jq -e 'any(.groups[].replicas[]; .node == 2 and .role == "learner")'; }
+kvctl node replace 2 >/dev/null 2>&1
+until_ok 10 is_rebuilding || die "node 2 is not rebuilt"
+kvctl node replace 3 >"$T/out" 2>&1
+grep -q 'would not wait for it' "$T/out" || die "a second node is rebuilt: $(cat "$T/out")"

@@ -202,6 +202,26 @@ static void replace_leaders(struct kvctl *k, struct node *nodes, uint32_t count,
     } while (old->result.err == KV_OK && !is_dispensable(k, nodes, count, old) && env_now_ns(env) < end_ns);
 }
 
+/* A leader of an older release counts a voter that is being rebuilt, and would give up another beside it. An exit code. */
+static int guard_older_leaders(struct kvctl *k, const struct node *nodes, uint32_t count, uint32_t id)
+{
+    enum { GUARDED_LEVEL = 4 };
+    struct survey *survey = survey_create();
+    struct survey_answer answer = {.is_yes = true};
+    uint32_t older = 0;
+    for (const struct node *n = nodes; n < nodes + count; n++) {
+        survey_add(survey, n->json);
+        if (n->id != id && n->json != NULL && nodes_number(n->json, "feature_supported") < GUARDED_LEVEL) older = n->id;
+    }
+    for (const struct node *n = nodes; older != 0 && answer.is_yes && n < nodes + count; n++)
+        if (n->id != id && n->json != NULL) answer = survey_is_whole(survey, n->id);
+    survey_destroy(survey);
+    if (answer.is_yes) return EXIT_OK;
+    kvctl_say(k, "%s, and the release of node %u would not wait for it; next: kvctl ready, then again", answer.why,
+              older);
+    return EXIT_NO_QUORUM;
+}
+
 /* Has the leaders give the node's replicas new ids. An exit code. */
 static int replace_replicas(struct kvctl *k, struct node *nodes, uint32_t count, const char *id, struct replacement *r)
 {
@@ -290,6 +310,7 @@ int node_replace_run(struct kvctl *k, const struct args *a, const char *const *w
                   r.id);
     else if (r.contact != NULL) code = token_make(k, a, words[0], r.token, &r.ttl_ms);
     else code = kvctl_fail(k, &old->result);
+    if (code == EXIT_OK && r.is_running) code = guard_older_leaders(k, nodes, node_count, r.id);
     if (code == EXIT_OK && r.is_running) replace_leaders(k, nodes, node_count, old, words[0]);
     if (code == EXIT_OK && r.is_running) code = replace_replicas(k, nodes, node_count, words[0], &r);
     if (code == EXIT_OK) code = replace_print(k, &r);
