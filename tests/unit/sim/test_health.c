@@ -732,6 +732,76 @@ START_TEST(a_partition_without_a_place_gets_one_from_a_new_node)
 }
 END_TEST
 
+static void tune_impatience(void *context, struct config *c)
+{
+    (void)context;
+    c->doctor_stuck_after = KV_SECONDS(5);
+}
+
+static void leave_room(uint32_t node, uint64_t bytes)
+{
+    struct disk_mem *disk = disk_sim_mem(cluster_disk(cluster, node));
+    disk_mem_capacity_set(disk, disk_mem_bytes(disk) + bytes);
+}
+
+/* The loop varies whether the owner starts again or is replaced. */
+START_TEST(the_advice_for_old_hints_and_a_stuck_purge_ends_them)
+{
+    start((struct cluster_options){.nodes = 4, .replicas = 3, .tune = tune_impatience});
+    create_ap("a", KV_KEY_HASH);
+    cluster_coordinate(cluster, false);
+    place_on(1u << 1 | 1u << 2 | 1u << 3);
+    cluster_crash(cluster, 3, SIM_POWER);
+    run_ms(2000);
+    write_rows("k", 10);
+    run_ms(7000);
+    ck_assert_str_eq(advice("hints_old"), "kvctl repair a");
+    ck_assert_str_eq(advice("purge_stuck"), "kvctl node replace 3");
+    if (_i == 0) ck_assert(cluster_start(cluster, 3));
+    else replace_machine(3);
+    for (uint32_t node = 1; node <= 4; node++) ask(node, "KVREPAIR a START");
+    await_health();
+    ck_assert_uint_eq(ap_at(4)->stats.hints, 0);
+    ck_assert_uint_ge(ap_at(3)->stats.repaired, 10);
+    finish();
+}
+END_TEST
+
+START_TEST(a_filling_disk_is_found_until_it_is_enlarged)
+{
+    start((struct cluster_options){.nodes = 3});
+    leave_room(2, cluster_config(cluster, 2)->doctor_disk_free / 2);
+    write_rows("k", 10);
+    for (uint32_t i = 0; i < 300 && advice("disk_filling")[0] == '\0'; i++) run_ms(100);
+    ck_assert_str_eq(advice("disk_filling"), "kvctl node compact 2");
+    leave_room(2, cluster_config(cluster, 2)->doctor_disk_free * 2);
+    await_health();
+    finish();
+}
+END_TEST
+
+START_TEST(the_advised_election_timeout_is_long_enough)
+{
+    const char *option = "kvd --config FILE --raft-election ";
+    start((struct cluster_options){.nodes = 3});
+    for (uint32_t a = 1; a <= 3; a++)
+        for (uint32_t b = 1; b <= 3; b++)
+            if (a != b) sim_link_delay(sim, cluster_host(cluster, a), cluster_host(cluster, b), KV_MS(150));
+    run_ms(20000);
+    const char *command = advice("election_too_short");
+    ck_assert_msg(strncmp(command, option, strlen(option)) == 0, "%s", command);
+    uint64_t advised_ms = strtoul(command + strlen(option), NULL, 10);
+    for (uint32_t node = 1; node <= 3; node++) {
+        cluster_crash(cluster, node, SIM_KILL);
+        node_of(cluster, node)->config.raft_election = KV_MS(advised_ms);
+        ck_assert(cluster_start(cluster, node));
+        run_ms(10000);
+    }
+    await_health();
+    finish();
+}
+END_TEST
+
 int main(void)
 {
     Suite *s = suite_create("health");
@@ -762,6 +832,9 @@ int main(void)
     tcase_add_test(tc, a_stopping_node_is_found_until_it_has_started_again);
     tcase_add_loop_test(tc, the_advice_for_a_hung_disk_mends_it, 0, 2);
     tcase_add_test(tc, a_partition_without_a_place_gets_one_from_a_new_node);
+    tcase_add_loop_test(tc, the_advice_for_old_hints_and_a_stuck_purge_ends_them, 0, 2);
+    tcase_add_test(tc, a_filling_disk_is_found_until_it_is_enlarged);
+    tcase_add_test(tc, the_advised_election_timeout_is_long_enough);
     suite_add_tcase(s, tc);
     return unit_finish(s);
 }
