@@ -8,9 +8,9 @@
 #include "server/reshape/standings.h"
 #include "server/reshape/state.h"
 
-/* Recovery of a partition whose Raft group has lost its majority to lost disks or to `kvctl node remove --force`. The
- * group holds only the descriptor, so the first surviving owner ends its replica and starts the group again as its only
- * voter. Its rows stay. Those of other survivors become hints, and the coordinator adds replicas as usual.
+/* Recovery of a partition whose Raft group has lost its majority to lost or damaged disks, or to `kvctl node remove
+ * --force`. The group holds only the descriptor, so the first surviving owner ends its replica and starts the group
+ * again as its only voter. Its rows stay. Those of other survivors become hints, and the coordinator adds replicas.
  *
  * (1) The old group decides nothing any more: a removed node is never admitted again, and a replica never begins again
  *     in another directory.

@@ -49,6 +49,7 @@
     X(HOMES, 4) /* a worker finishes any transaction that it is sent, and a leader says what a step waits for */ \
     X(BRIEF_RESERVATIONS, 4) /* a large command ends its reservation before it waits for locks */ \
     X(GROUP_WAITS, 4) /* a consumer of a stream waits for the entries of its group, not for every change */ \
+    X(LOST_VOTERS, 4) /* a candidate is told of a voter that is damaged, or newer than its node's directory */ \
     /* end of FEATURES */
 /* clang-format on */
 

@@ -3,6 +3,7 @@
 #include "server/admin/survey.h"
 #include "server/cluster/nodes.h"
 #include "server/control/jobs.h"
+#include "tests/sim/cluster_copy.h"
 #include "tests/unit/sim/ap_cluster.h"
 
 /* What an operator's slips do to a cluster, and what its checks say of it. */
@@ -490,6 +491,53 @@ START_TEST(an_ap_partition_of_two_heals_after_a_lost_disk)
 }
 END_TEST
 
+START_TEST(an_ap_partition_of_two_heals_after_damage)
+{
+    struct kv_keyspace k = {
+        .name = kv_str("a"), .kind = KV_KEY_HASH, .partitions = 6, .replicas = 2, .mode = KV_MODE_AP};
+    start((struct cluster_options){.nodes = 3});
+    define_keyspace(KV_OP_KSCREATE, &k);
+    write_rows("k", 30);
+    cluster_crash(cluster, 3, SIM_KILL);
+    struct disk_mem *disk = disk_sim_mem(cluster_disk(cluster, 3));
+    disk_sim_restart(cluster_disk(cluster, 3));
+    for (uint64_t offset = 8192; offset < 65536; offset += 64)
+        ck_assert(disk_mem_flip(disk, "log-0000000000000001", offset, 1));
+    ck_assert(cluster_start(cluster, 3));
+    ck_assert_uint_lt(cluster_worker(cluster, 3)->groups.count, PARTITIONS);
+    run_ms(2000);
+    await_health();
+    ck_assert_str_eq(ask(3, "DBSIZE"), ":30\r\n");
+    finish();
+}
+END_TEST
+
+/* As when a disk was not mounted. Its directory knows the partitions, but not the replicas that they now have. */
+START_TEST(an_ap_partition_of_two_heals_when_the_lost_disk_is_back)
+{
+    struct kv_keyspace k = {
+        .name = kv_str("a"), .kind = KV_KEY_HASH, .partitions = 6, .replicas = 2, .mode = KV_MODE_AP};
+    start((struct cluster_options){.nodes = 3});
+    define_keyspace(KV_OP_KSCREATE, &k);
+    write_rows("k", 30);
+    struct cluster_copy *copy = cluster_copy_take(cluster, 3);
+    cluster_crash(cluster, 3, SIM_POWER);
+    cluster_wipe(cluster, 3);
+    ck_assert(cluster_start(cluster, 3));
+    run_ms(2000);
+    await_health();
+    write_rows("l", 30);
+    cluster_crash(cluster, 3, SIM_POWER);
+    cluster_copy_restore(cluster, copy);
+    ck_assert(cluster_start(cluster, 3));
+    run_ms(2000);
+    await_health();
+    ck_assert_str_eq(ask(3, "DBSIZE"), ":60\r\n");
+    cluster_copy_free(copy);
+    finish();
+}
+END_TEST
+
 START_TEST(a_lost_keyspace_is_no_reason_to_rebuild_the_cluster)
 {
     const char *drop = "kvctl keyspace drop a --yes a --force";
@@ -822,6 +870,8 @@ int main(void)
     tcase_add_loop_test(tc, no_move_is_promised_while_a_zone_is_dead, 0, 2);
     tcase_add_loop_test(tc, a_node_that_has_not_caught_up_passes_no_check, 0, 4);
     tcase_add_loop_test(tc, an_ap_partition_of_two_heals_after_a_lost_disk, 0, 3);
+    tcase_add_test(tc, an_ap_partition_of_two_heals_when_the_lost_disk_is_back);
+    tcase_add_test(tc, an_ap_partition_of_two_heals_after_damage);
     tcase_add_loop_test(tc, a_lost_keyspace_is_no_reason_to_rebuild_the_cluster, 0, 2);
     tcase_add_loop_test(tc, a_new_keyspace_does_not_depend_on_a_dead_node, 1, 4);
     tcase_add_loop_test(tc, an_ap_owner_that_lacks_rows_passes_no_check, 0, 2);
