@@ -59,6 +59,7 @@ void one_phase_confirm(struct group *g, struct exec *x, const struct kv_slice *a
 
 struct txn_batch *two_phase_make(struct worker *w); /* NULL: out of memory */
 void two_phase_start(struct txn_batch *b);
+void two_phase_discard(struct txn_batch *b);                                      /* instead, once it has no members */
 bool two_phase_takes_late(const struct txn_batch *b, const struct txn_member *m); /* after it has started */
 void two_phase_add_late(struct txn_batch *b, struct txn_member *m);
 #endif

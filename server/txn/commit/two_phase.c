@@ -375,6 +375,12 @@ struct txn_batch *two_phase_make(struct worker *w)
     return &c->batch;
 }
 
+void two_phase_discard(struct txn_batch *b)
+{
+    assert(!b->is_started && kv_list_is_empty(&b->members));
+    free(container_of(b, struct coordinator, batch));
+}
+
 static enum kv_err gather_keys(struct coordinator *c)
 {
     uint32_t key_count = 0;

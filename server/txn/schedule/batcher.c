@@ -223,11 +223,16 @@ static bool is_contended(const struct txn_member *m)
     return m->conflict_count >= TXN_CONFLICTS_MAX || m->wait.kind != TXN_WAIT_NONE;
 }
 
-static bool has_room(const struct txn_batch *b, const struct txn_member *m)
+static bool has_room_for(const struct txn_batch *b, uint32_t members, uint32_t members_max, uint32_t keys, size_t bytes)
 {
     uint32_t keys_max = server_limits.txn_keys < BATCH_KEYS_MAX ? server_limits.txn_keys : BATCH_KEYS_MAX;
-    return b->member_count < b->share_max && b->member_count < share_max(m) &&
-           b->key_count + m->hash_count <= keys_max && b->request_bytes + m->request_bytes <= BATCH_BYTES_MAX;
+    return b->member_count + members <= b->share_max && b->member_count + members <= members_max &&
+           b->key_count + keys <= keys_max && b->request_bytes + bytes <= BATCH_BYTES_MAX;
+}
+
+static bool has_room(const struct txn_batch *b, const struct txn_member *m)
+{
+    return has_room_for(b, 1, share_max(m), m->hash_count, m->request_bytes);
 }
 
 /* A batch that it has a key or its connection in common with. */
@@ -294,6 +299,30 @@ static bool mix(struct pass *p, struct transaction *t)
     return true;
 }
 
+/* A transaction has keys of both. If it waited instead, so would all behind it, and batches on a few hot keys would stay
+ * tiny. The two have no key or connection in common, so the members of one may follow those of the other. */
+static bool merge(struct pass *p, struct txn_batch *b, struct txn_batch *other)
+{
+    bool is_unmixable = b->is_contended || other->is_contended || b->finds_keys || other->finds_keys;
+    if (b->is_started || other->is_started || b->is_sealed || other->is_sealed || b->is_reader) return false;
+    if (b->wait.kind != TXN_WAIT_NONE || other->wait.kind != TXN_WAIT_NONE || b->keyspace != other->keyspace)
+        return false;
+    if (!has_room_for(b, other->member_count, other->share_max, other->key_count, other->request_bytes)) return false;
+    if ((b->is_mixed || other->is_mixed) && is_unmixable) return false;
+    kv_list_each(at, &other->members)
+    {
+        txn_batch_remove(txn_member_at(at));
+        join(p, b, transaction_of(txn_member_at(at)));
+    }
+    b->overlaps |= other->overlaps;
+    b->is_mixed |= other->is_mixed;
+    for (uint32_t i = 0; i < p->mixing_count; i++)
+        if (p->mixing[i] == other) p->mixing[i] = b;
+    kv_list_remove(&other->in_pass);
+    two_phase_discard(other);
+    return true;
+}
+
 /* Before its first two-phase batch. A script that may be retried logs its record, whatever it does. */
 static void judge(const struct pass *p, struct transaction *t)
 {
@@ -325,8 +354,9 @@ static enum placement find_batch(struct pass *p, struct transaction *t, struct t
             if (txn_member_has_time(m)) return WAITS_ASIDE;
             holder = NULL; /* a step of its own gives it its error */
         }
-        must_wait |= kv_map_get(&p->claims, names[i]) != NULL || (holder != NULL && b != NULL && holder != b);
+        must_wait |= kv_map_get(&p->claims, names[i]) != NULL;
         if (b == NULL) b = holder;
+        else if (holder != NULL && holder != b) must_wait = must_wait || !merge(p, b, holder);
     }
     if (must_wait || (b != NULL && !may_join(b, m))) return WAITS;
     if (b != NULL) {

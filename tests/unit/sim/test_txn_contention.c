@@ -11,7 +11,8 @@
 #define LOOKS  "return(redis.call('mget','a','k','z'))"
 #define SINGLE "return(redis.call('incr',KEYS[1]))"
 
-/* "a", "k" and "z" are hot, each in a partition of its own. "#" stands for the client's number. */
+/* "a", "k" and "z" are hot, each in a partition of its own. "#" stands for the client's number, and "?" for a
+ * random digit. */
 enum kind {
     PLAIN,
     GET,
@@ -22,6 +23,8 @@ enum kind {
     DECLARED,
     UNDECLARED,
     KEYLESS,
+    PAIR,
+    SCRIPT_PAIR,
     READER,
     LARGE,
     BESIDE_LARGE,
@@ -40,12 +43,14 @@ static const struct {
     [DECLARED] = {"EVAL " BOTH " 2 b# k", true},
     [UNDECLARED] = {"EVAL " FOUND " 1 y#", true},
     [KEYLESS] = {"EVAL return(redis.call('incr','k')) 0", true},
+    [PAIR] = {"TXN INCR d?;INCR w?", false},
+    [SCRIPT_PAIR] = {"EVAL " BOTH " 2 d? w?", false},
     [READER] = {"EVAL_RO " LOOKS " 1 a", false},
     [LARGE] = {"ZUNIONSTORE c# 1 set", false},
     [BESIDE_LARGE] = {"TXN INCR k;ZINCRBY set 1 m0", true},
 };
 
-enum { CLIENTS_MAX = 240 };
+enum { CLIENTS_MAX = 250, SEEDS_QUICK = 4, SEEDS_MAX = 40 };
 static struct client {
     struct answer answer;
     enum kind kind;
@@ -53,7 +58,7 @@ static struct client {
     bool is_open;
 } clients[CLIENTS_MAX];
 static uint32_t client_count, done[KINDS];
-static uint64_t slowest_ns[KINDS];
+static uint64_t slowest_ns[KINDS], draws;
 
 static void send_text(uint32_t node, const char *text, struct answer *a)
 {
@@ -76,6 +81,7 @@ static void send_next(uint32_t i)
     const char *form = kinds[clients[i].kind].text, *mark = strchr(form, '#');
     if (mark == NULL) (void)snprintf(text, sizeof text, "%s", form);
     else (void)snprintf(text, sizeof text, "%.*s%u%s", (int)(mark - form), form, i, mark + 1);
+    for (char *at; (at = strchr(text, '?')) != NULL;) *at = (char)('0' + kv_random_next(&draws) % 10);
     defaults.stream = (uint8_t)(1 + i);
     clients[i].sent_ns = sim_now_ns(sim);
     clients[i].is_open = true;
@@ -138,33 +144,20 @@ static void run_clients(uint64_t duration_ns)
     for (enum kind kind = 0; kind < KINDS; kind++) total += kinds[kind].counts ? done[kind] : 0;
     ck_assert_int_eq(strtol(ask(1, "INCRBY k 0") + 1, NULL, 10), total);
     for (uint32_t i = 0; i < client_count; i++) kv_buf_free(&clients[i].answer.text);
-    if (getenv("TEST_VERBOSE") == NULL) return;
-    for (enum kind kind = 0; kind < KINDS; kind++)
-        if (done[kind] > 0)
-            printf("%6u in at most %5d ms: %s\n", done[kind], (int)(slowest_ns[kind] / KV_MS(1)), kinds[kind].text);
-    printf("\n");
-}
-
-static void end(void)
-{
-    finish_alike();
 }
 
 START_TEST(no_mix_gives_an_error)
 {
-    const char *mode = getenv("TEST_MODE"), *first = getenv("TEST_SEED");
-    uint64_t seed = first == NULL ? 1 : strtoull(first, NULL, 10);
-    for (uint64_t last_seed = seed + (mode != NULL && strcmp(mode, "soak") == 0 ? 40 : 3); seed <= last_seed; seed++) {
-        uint64_t random = seed;
-        begin(1 + seed % 2, KV_MS(1) << kv_random_next(&random) % 4);
-        add(PLAIN, 3);
-        for (enum kind kind = GET; kind < KINDS; kind++) {
-            uint64_t draw = kv_random_next(&random) % 6, many = kind >= LARGE || kind == GET ? 1 : 7;
-            if (draw >= 2) add(kind, (uint32_t)(many * (draw / 2)) + (draw == 5));
-        }
-        run_clients(KV_SECONDS(3));
-        end();
+    const char *first = getenv("TEST_SEED");
+    draws = (first == NULL ? 1 : (uint64_t)strtoull(first, NULL, 10)) * SEEDS_MAX + (uint32_t)_i;
+    begin(1 + (uint32_t)_i % 2, KV_MS(1) << kv_random_next(&draws) % 4);
+    add(PLAIN, 3);
+    for (enum kind kind = GET; kind < KINDS; kind++) {
+        uint32_t draw = (uint32_t)(kv_random_next(&draws) % 3);
+        add(kind, kind >= LARGE || kind == GET ? draw : 9 * draw);
     }
+    run_clients(KV_SECONDS(3));
+    finish_alike();
 }
 END_TEST
 
@@ -176,7 +169,7 @@ START_TEST(readers_that_need_locks_share_them)
     run_clients(KV_SECONDS(2));
     ck_assert_uint_lt(slowest_ns[PLAIN], KV_MS(300));
     ck_assert_uint_lt(slowest_ns[MGET], KV_MS(600));
-    end();
+    finish_alike();
 }
 END_TEST
 
@@ -189,7 +182,7 @@ START_TEST(an_undeclared_key_starves_nobody)
         run_clients(KV_SECONDS(1));
         ck_assert_uint_lt(slowest_ns[PLAIN], KV_MS(300));
         ck_assert_uint_lt(slowest_ns[UNDECLARED], KV_MS(600));
-        end();
+        finish_alike();
     }
 }
 END_TEST
@@ -202,9 +195,32 @@ START_TEST(a_long_queue_is_as_patient_through_any_node)
     add(DECLARED, 90);
     run_clients(KV_SECONDS(10));
     ck_assert_uint_gt(slowest_ns[DECLARED], KV_SECONDS(3));
-    end();
+    finish_alike();
 }
 END_TEST
 
-UNIT_MAIN("txn_contention", no_mix_gives_an_error, readers_that_need_locks_share_them, an_undeclared_key_starves_nobody,
-          a_long_queue_is_as_patient_through_any_node)
+START_TEST(overlapping_keys_keep_their_batches_large)
+{
+    begin(1, KV_MS(2));
+    add(SCRIPT_PAIR, 200);
+    run_clients(KV_SECONDS(2));
+    ck_assert_uint_lt(slowest_ns[SCRIPT_PAIR], KV_MS(500));
+    finish_alike();
+}
+END_TEST
+
+int main(void)
+{
+    const char *mode = getenv("TEST_MODE");
+    Suite *s = suite_create("txn_contention");
+    TCase *t = tcase_create("txn_contention");
+    tcase_set_timeout(t, 120);
+    tcase_add_loop_test(t, no_mix_gives_an_error, 0,
+                        mode != NULL && strcmp(mode, "soak") == 0 ? SEEDS_MAX : SEEDS_QUICK);
+    tcase_add_test(t, readers_that_need_locks_share_them);
+    tcase_add_test(t, an_undeclared_key_starves_nobody);
+    tcase_add_test(t, a_long_queue_is_as_patient_through_any_node);
+    tcase_add_test(t, overlapping_keys_keep_their_batches_large);
+    suite_add_tcase(s, t);
+    return unit_finish(s);
+}

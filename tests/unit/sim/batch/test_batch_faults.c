@@ -125,6 +125,26 @@ START_TEST(partitions_split_and_merge)
 }
 END_TEST
 
+/* The first leader commits it and dies. The next one lacks its source, unless that is the origin. */
+START_TEST(a_script_that_is_resent_and_returned_runs_once)
+{
+    struct script_sha sha = script_sha_of(kv_str(INCR));
+    struct answer answer = {0};
+    for (uint32_t i = 0; i < 2; i++) {
+        start_partitioned(1);
+        uint32_t leader = leader_of("a"), origin = (leader + i) % 3 + 1;
+        ask_args(origin, KV_OP_EVAL_RO, (struct kv_slice[]){kv_str(INCR), kv_str("0")}, 2); /* only it has the source */
+        ck_assert_str_eq(ask_script(origin, KV_OP_EVALSHA, sha.text, "a"), ":1\r\n");
+        send_script(origin, KV_OP_EVALSHA, sha.text, "a", &answer);
+        run_for(KV_MS(1) * 3 / 4); /* its entry is with the followers */
+        ck_assert(!answer.done);
+        cluster_crash(cluster, leader, SIM_KILL);
+        ck_assert_int_eq(number_of(&answer), 2);
+        finish();
+    }
+}
+END_TEST
+
 START_TEST(a_leader_that_is_cut_off_answers_no_read)
 {
     struct answer stale = {0};
@@ -151,4 +171,5 @@ START_TEST(a_leader_that_is_cut_off_answers_no_read)
 END_TEST
 
 UNIT_MAIN("batch_faults", the_leader_dies, the_client_sends_it_again, leadership_moves, the_origin_sends_it_again,
-          partitions_split_and_merge, a_leader_that_is_cut_off_answers_no_read)
+          a_script_that_is_resent_and_returned_runs_once, partitions_split_and_merge,
+          a_leader_that_is_cut_off_answers_no_read)
