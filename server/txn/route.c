@@ -8,8 +8,8 @@
 #include "server/txn/schedule/scheduler.h"
 #include "server/txn/txn.h"
 
-/* The transaction path (request/path.h). A write without scripts in one partition is a log entry like any other command.
- * All else goes to the scheduler. */
+/* The transaction path (request/path.h). A write without scripts in one partition is a log entry like any other
+ * command. All else goes to the scheduler. */
 
 static bool is_one_entry(const struct worker *w, const struct txn_plan *plan, struct partition **out)
 {

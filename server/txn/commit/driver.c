@@ -2,8 +2,8 @@
 
 #include "server/cluster/map.h"
 
-/* A reply only records its result and marks the driver ready. txn_drivers_run() does the rest, because replies arrive in the
- * middle of applying an entry. */
+/* A reply only records its result and marks the driver ready. txn_drivers_run() does the rest, because replies arrive
+ * in the middle of applying an entry. */
 enum {
     RETRY_MS = 10,
     STEP_MS_MAX = 3000, /* so that the locks which a dead coordinator asked for are not granted much later */

@@ -109,7 +109,8 @@ static inline bool txn_member_may_stay(const struct txn_member *m)
 /* ---- answering ---- */
 
 struct request *txn_member_detach(struct txn_member *m); /* the caller finishes or routes the request */
-/* Its batch has committed. `reply` says where; the result is filled in. Publishes its messages even if it is answered. */
+/* Its batch has committed. `reply` says where; the result is filled in. Its messages are published
+ * even if it has been answered. */
 void txn_member_succeed(struct txn_member *m, struct kv_reply reply);
 void txn_member_fail(struct txn_member *m, struct kv_reply failure); /* applied: no, or maybe if request.maybe */
 void txn_member_refuse(struct txn_member *m, enum kv_err err, const char *why);

@@ -203,14 +203,14 @@ static bool fits_commit(const struct coordinator *c, const struct exec *context,
 
 static enum kv_err settle(struct coordinator *c, struct txn_member *m, const struct exec_events *events)
 {
-    const struct kv_list *members = &c->batch.members;
     for (const struct overlay_change *change = m->result.effects.first; change != NULL; change = change->next)
         if (change->op.row.class == STORE_DATA && is_shared(c)) txn_change_put(&c->writes, &change->op);
     if (c->events.list.size < EVENTS_BYTES_MAX) kv_buf_append_slice(&c->events.list, kv_buf_slice(&events->list));
     c->reply_bytes += m->result.value.size;
     m->is_settled = true;
     if (c->writes.failed) return KV_IO;
-    if (MUTANT(txn_batch_forgets_member) && m->in_batch.next != members && m->in_batch.previous != members)
+    if (MUTANT(txn_batch_forgets_member) && m->in_batch.next != &c->batch.members &&
+        m->in_batch.previous != &c->batch.members)
         return KV_OK;
     return txn_series_keep(&c->series, &m->result);
 }
@@ -251,6 +251,7 @@ static enum kv_err run_members(struct coordinator *c, struct exec *context)
                                      guesses.effects.size_bytes > server_limits.txn_write_bytes);
     }
     txn_series_free(&guesses);
+    if (context->events != NULL) context->events = &c->events;
     events_release(&events);
     if (err != KV_OK || cache->miss_count > 0) return err;
     kv_list_each(at, &c->batch.members) if (!txn_member_at(at)->is_settled) txn_batch_remove(txn_member_at(at));

@@ -25,7 +25,8 @@ void txn_workspace_free(struct txn_workspace *s);
 size_t txn_workspace_bytes(const struct txn_workspace *s); /* its memory, and the copies that its steps cause */
 void txn_workspace_drop_data(struct txn_workspace *s);     /* frees what is attached to the slots */
 /* Gives each key a slot: in key order from keys[first] on, then the lower ones. With `own_primary` they follow a key
- * that nobody uses, named after the driver's id and placed beside the first. The commit record then keeps no user's key. */
+ * that nobody uses, named after the driver's id and placed beside the first. The commit record then keeps no
+ * user's key. */
 enum kv_err txn_workspace_make_slots(struct txn_workspace *s, uint32_t first, bool own_primary);
 static inline bool txn_workspace_has_own_primary(const struct txn_workspace *s)
 {

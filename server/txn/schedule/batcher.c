@@ -299,8 +299,8 @@ static bool mix(struct pass *p, struct transaction *t)
     return true;
 }
 
-/* A transaction has keys of both. If it waited instead, so would all behind it, and batches on a few hot keys would stay
- * tiny. The two have no key or connection in common, so the members of one may follow those of the other. */
+/* A transaction has keys of both. If it waited instead, so would all behind it, and batches on a few hot keys would
+ * stay tiny. The two have no key or connection in common, so the members of one may follow those of the other. */
 static bool merge(struct pass *p, struct txn_batch *b, struct txn_batch *other)
 {
     bool is_unmixable = b->is_contended || other->is_contended || b->finds_keys || other->finds_keys;

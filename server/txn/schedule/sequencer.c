@@ -12,7 +12,8 @@
  * (2) A transaction starts only if all before it have started, and at their home. There they keep their order.
  * (3) Once one is returned from its home, none starts until all are back.
  *
- * The home is the leader of its partition if one phase may do, else the leader of its contended key, else this worker. */
+ * The home is the leader of its partition if one phase may do, else the leader of its contended key, else this
+ * worker. */
 struct sequence {
     struct kv_list link, transactions;
     struct txn_scheduler *s;
