@@ -2,9 +2,10 @@
 #define SERVER_TXN_STEP_H
 #include "server/commands/exec.h"
 
-/* The messages of two-phase commit (docs/design/transactions.md) and the lock rows they leave. A step has two arguments:
- * an encoded key that routes it, and a header followed by an item for each key. A partition handles the leading items
- * that are in its range and says how many those were, so the sender need not know about splits and merges.
+/* The messages of two-phase commit (docs/design/transactions.md) and the lock rows they leave. A step has two
+ * arguments: an encoded key that routes it, and a header followed by an item for each key. A partition handles the
+ * leading items that are in its range and says how many those were, so the sender need not know about splits and
+ * merges.
  *
  *   step        item.data                      effect
  *   TXLOCK      subs of idempotency records    locks the keys; returns their rows, those records and the grants

@@ -2,8 +2,8 @@
 #define SIM_CHUNK_TRIAL_H
 #include "tests/sim/commands/model.h"
 
-/* Runs a command in chunks on a model, as txn/commit/large.c does on a cluster. After each chunk its keys must still have
- * their old values. */
+/* Runs a command in chunks on a model, as txn/commit/large.c does on a cluster. After each chunk its keys must still
+ * have their old values. */
 enum chunk_trial_outcome {
     CHUNK_TRIAL_DONE,    /* the RESP2 reply is appended */
     CHUNK_TRIAL_SKIPPED, /* it cannot run in chunks, and nothing has changed */
