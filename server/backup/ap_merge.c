@@ -154,11 +154,24 @@ enum kv_err ap_merge_run(const struct ap_merge *m)
     return err;
 }
 
+uint32_t ap_members_make_distinct(struct ap_entry *entries, uint32_t count)
+{
+    uint32_t kept = 0;
+    qsort(entries, count, sizeof *entries, ap_entry_value_order);
+    for (uint32_t i = 0; i < count; i++) {
+        if (kept == 0 || !kv_slice_eq(entries[i].value, entries[kept - 1].value)) entries[kept++] = entries[i];
+        else if (entries[i].expire_ms - 1 > entries[kept - 1].expire_ms - 1) entries[kept - 1] = entries[i];
+    }
+    return kept;
+}
+
 bool ap_values_are_over_limit(enum kv_conflict conflict, const struct ap_entry *entries, uint32_t count)
 {
     size_t bytes = 0;
     for (uint32_t i = 0; i < count; i++) bytes += sizeof entries[i].dot + entries[i].value.size;
-    return bytes > AP_VALUES_BYTES_MAX || (conflict == KV_CONFLICT_SIBLINGS && count > AP_SIBLINGS_MAX);
+    if (conflict == KV_CONFLICT_SET) return bytes > AP_VALUES_BYTES_MAX;
+    /* A put does not count the dot of its own sibling. */
+    return count > AP_SIBLINGS_MAX || (count > 1 && bytes - sizeof entries->dot > AP_VALUES_BYTES_MAX);
 }
 
 static int largest_first(const void *a, const void *b)

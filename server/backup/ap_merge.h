@@ -23,6 +23,8 @@ struct ap_merge {
 /* Errors of the callbacks; KV_MALFORMED: a record is out of order, or no row of this keyspace; KV_NO_MEMORY. */
 enum kv_err ap_merge_run(const struct ap_merge *m);
 
+/* Keeps each member once, with its latest deadline, and returns their number. */
+uint32_t ap_members_make_distinct(struct ap_entry *entries, uint32_t count);
 /* Whether these siblings or members are more than writes may leave in a key. */
 bool ap_values_are_over_limit(enum kv_conflict conflict, const struct ap_entry *entries, uint32_t count);
 /* Appends the records that add these siblings or members to a key, as concurrent writes would. Each is within

@@ -74,8 +74,10 @@ static bool rows_send_together(struct import *m, const struct import_row *rows, 
     if (v.entries == NULL) return false;
     values_survey(m, rows, count, &v);
     bool is_set = v.conflict == KV_CONFLICT_SET;
+    uint32_t unexpired = v.count;
+    if (is_set) v.count = ap_members_make_distinct(v.entries, v.count);
     bool is_over_limit = ap_values_are_over_limit(v.conflict, v.entries, v.count);
-    if (v.has_misfit || v.count < 2 || !(is_over_limit || (is_set && v.count > FEW_MEMBERS && v.have_one_deadline)))
+    if (v.has_misfit || v.count < 2 || !(is_over_limit || (is_set && unexpired > FEW_MEMBERS && v.have_one_deadline)))
         return false;
     load_drain(&m->load);
     (is_over_limit ? values_merge : members_add)(m, &v,
@@ -84,8 +86,8 @@ static bool rows_send_together(struct import *m, const struct import_row *rows, 
     if (m->load.code != EXIT_OK) return true;
     m->sequence += count;
     m->marks[m->sequence % m->load.window] = rows[count - 1].mark;
-    m->expired += count - v.count;
-    m->load.keys += v.count;
+    m->expired += count - unexpired;
+    m->load.keys += unexpired;
     m->load.expiring += v.expiring;
     for (size_t i = 0; i < count; i++) m->load.bytes += rows[i].bytes;
     import_advance(m);

@@ -168,6 +168,25 @@ START_TEST(imported_values_fill_few_rows_and_keep_their_deadlines)
 }
 END_TEST
 
+START_TEST(what_puts_accept_is_not_over_the_limit)
+{
+    enum { MIB = 1 << 20 };
+    static uint8_t value[4 * MIB];
+    struct ap_entry members[] = {{.value = kv_slice(value, 3 * MIB), .expire_ms = 2000},
+                                 {.value = kv_str("a")},
+                                 {.value = kv_slice(value, 3 * MIB), .expire_ms = 3000},
+                                 {.value = kv_str("a"), .expire_ms = 1000}};
+    ck_assert_uint_eq(ap_members_make_distinct(members, 4), 2);
+    ck_assert(members[0].expire_ms == 3000 && members[1].expire_ms == 0);
+    ck_assert(!ap_values_are_over_limit(KV_CONFLICT_SET, members, 2));
+    struct ap_entry siblings[] = {{.value = kv_slice(value, 3 * MIB)},
+                                  {.value = kv_slice(value, MIB - sizeof(struct ap_dot))}};
+    ck_assert(!ap_values_are_over_limit(KV_CONFLICT_SIBLINGS, siblings, 2));
+    siblings[1].value.size++;
+    ck_assert(ap_values_are_over_limit(KV_CONFLICT_SIBLINGS, siblings, 2));
+}
+END_TEST
+
 START_TEST(quorums_overlap_while_a_keyspace_grows_back)
 {
     struct kv_keyspace saved = keyspace;
@@ -188,4 +207,4 @@ END_TEST
 
 UNIT_MAIN("ap_merge", each_live_key_comes_once_and_no_deleted_one, a_copy_out_of_order_is_refused,
           a_row_over_the_limit_comes_in_parts_that_merge_to_it, imported_values_fill_few_rows_and_keep_their_deadlines,
-          quorums_overlap_while_a_keyspace_grows_back)
+          what_puts_accept_is_not_over_the_limit, quorums_overlap_while_a_keyspace_grows_back)
