@@ -74,6 +74,14 @@ static enum kv_err parse_read(struct ap_command *c)
     return KV_OK;
 }
 
+static enum kv_err parse_siblings(struct ap_command *c)
+{
+    uint64_t index;
+    c->action = AP_READ;
+    if (c->request->arg_count == 1 || kv_parse_u64(c->request->args[1], &index)) return KV_OK;
+    return ap_command_refuse(c, KV_BAD_ARGUMENT, ARGS_INTEGER_TEXT);
+}
+
 static enum kv_err parse_string_read(struct ap_command *c)
 {
     c->action = AP_READ;
@@ -271,7 +279,7 @@ static const struct ap_handler handlers[KV_OP_CODE_MAX + 1] = {
     [KV_OP_KVGET] = {.parse = parse_string_read, .reply = AP_REPLY_VALUE},
     [KV_OP_STRLEN] = {.parse = parse_string_read, .reply = AP_REPLY_LENGTH},
     [KV_OP_MGET] = {.parse = parse_read, .reply = AP_REPLY_VALUE_ARRAY},
-    [KV_OP_KVSIBLINGS] = {.parse = parse_read, .reply = AP_REPLY_SIBLINGS},
+    [KV_OP_KVSIBLINGS] = {.parse = parse_siblings, .reply = AP_REPLY_SIBLINGS},
     [KV_OP_EXISTS] = {.parse = parse_read, .reply = AP_REPLY_EXISTS},
     [KV_OP_TOUCH] = {.parse = parse_read, .reply = AP_REPLY_EXISTS},
     [KV_OP_TYPE] = {.parse = parse_read, .reply = AP_REPLY_TYPE},

@@ -1,6 +1,7 @@
 #include <assert.h>
 #include <stdlib.h>
 
+#include "client/base/hash.h"
 #include "client/base/text.h"
 #include "client/wire/resp.h"
 #include "server/quorum/command.h"
@@ -77,13 +78,47 @@ static void put_all(struct kv_buf *out, const struct ap_view *v)
     for (uint32_t i = 0; i < v->count; i++) resp_put_bulk(out, v->values[i].value);
 }
 
+/* Pages that have the same digest are of the same values, since a dot names one write. */
+static int64_t view_digest(const struct ap_view *v)
+{
+    uint64_t digest = 0;
+    for (const struct ap_entry *e = v->values; e < v->values + v->count; e++) {
+        const uint64_t words[] = {e->dot.actor, e->dot.stamp, e->expire_ms};
+        digest = kv_hash64(kv_slice(words, sizeof words), digest);
+    }
+    return (int64_t)(digest >> 1);
+}
+
+static void put_page(struct kv_buf *out, struct kv_slice context, const struct ap_view *v, uint64_t index)
+{
+    enum { PAGE_BYTES = 15 << 20, FRAMING_BYTES_MAX = 36 }; /* one page holds all that writes may leave in a key */
+    uint32_t first = index < v->count ? (uint32_t)index : v->count, end = first;
+    for (size_t bytes = 0; end < v->count; end++) {
+        bytes += v->values[end].value.size + FRAMING_BYTES_MAX;
+        if (bytes > PAGE_BYTES && end > first) break;
+    }
+    resp_put_array(out, 3 + 2 * (size_t)(end - first));
+    resp_put_bulk(out, context);
+    resp_put_integer(out, v->count);
+    resp_put_integer(out, view_digest(v));
+    for (const struct ap_entry *e = v->values + first; e < v->values + end; e++) {
+        resp_put_bulk(out, e->value);
+        resp_put_integer(out, (int64_t)e->expire_ms);
+    }
+}
+
 static void put_siblings(struct ap_command *c, const struct ap_row *row, const struct ap_view *v)
 {
     struct kv_buf context = {0};
     ap_context_write(row, c->key, &context);
-    resp_put_array(c->reply, 1 + (size_t)v->count);
-    resp_put_bulk(c->reply, kv_buf_slice(&context));
-    put_all(c->reply, v);
+    uint64_t index;
+    if (c->request->arg_count > 1 && kv_parse_u64(c->request->args[1], &index)) {
+        put_page(c->reply, kv_buf_slice(&context), v, index);
+    } else {
+        resp_put_array(c->reply, 1 + (size_t)v->count);
+        resp_put_bulk(c->reply, kv_buf_slice(&context));
+        put_all(c->reply, v);
+    }
     c->reply->failed |= context.failed;
     kv_buf_free(&context);
 }

@@ -99,12 +99,16 @@ siblings files 4
 must put other 1 --keyspace files --write-quorum all
 must fault partition 1 2 3 4
 for node in 1 2 3 4; do
-    filled 4000000 "$node" | must put report - --keyspace files --via "$node" --timeout 20s || exit 1
+    filled $((4 * MIB)) "$node" | must put report - --keyspace files --via "$node" --timeout 20s \
+        --ttl "${node}h" || exit 1
 done
 must fault clear
 must ready --timeout 30s
 all=$(digest files --read-quorum all)
 expect "an export has all siblings" 5 "$(kvctl export - -q --keyspace files --read-quorum all | wc -l)"
+expect "each with its own deadline" 4 "$(kvctl export - -q --keyspace files --read-quorum all |
+    awk '$1 == "report" && int($3 / 3600000) + 1 == substr($2, 1, 1)' | wc -l)"
+expect "get has them" 4 "$(kvctl get report --keyspace files --read-quorum all -o json | jq '.siblings | length')"
 expect "the key counts once" 2 "$(kvctl backup create "$T/ap" --keyspace files -o json | jq .keys)"
 must backup restore "$T/ap" --keyspace files --as again
 expect "a restore has all siblings" "$all" "$(digest again --read-quorum all)"
@@ -113,10 +117,20 @@ must export "$T/files.tsv" --keyspace files --read-quorum all
 must import "$T/files.tsv" --keyspace imported
 expect "an import has all siblings" "$all" "$(digest imported --read-quorum all)"
 must keyspace create members --mode ap --conflict set --partition hash:1 --replicas 4
-awk 'BEGIN { for (i = 0; i < 15000; i++) printf "large\t%01000d\n", i; for (i = 0; i < 30000; i++) print "many\t" i
+awk 'BEGIN { for (i = 0; i < 17000; i++) printf "large\t%01000d\n", i; for (i = 0; i < 30000; i++) print "many\t" i
     print "few\t1" }' >"$T/members.tsv"
 must import "$T/members.tsv" --keyspace members
 expect "an import has all members" "$(LC_ALL=C sort "$T/members.tsv" | cksum)" "$(digest members --read-quorum all)"
+printf '%s\n' 'select members' 'kv.quorum all all' 'expire large 1000' | redis-cli -p "$P" |
+    grep -q 'more than 14 MiB in the key; next: ' || die "a write that leaves the key too large is not explained"
+context=$(kvctl get report --keyspace again --read-quorum all -o json | jq -r .context)
+must put report small --keyspace again --context "$context" --write-quorum all
+expect "a put replaces them" small "$(kvctl get report --keyspace again --read-quorum all -q)"
+must del report --keyspace imported --read-quorum all --write-quorum all
+fails 3 'no such key' get report --keyspace imported --read-quorum all
+for member in 1 2 1 2 1 2; do printf 'repeated\t%s\n' "$(filled 900000 "$member")"; done >"$T/repeated.tsv"
+must import "$T/repeated.tsv" --keyspace members
+must put repeated 3 --keyspace members # a member that a file repeats takes room once
 siblings single 1
 fails 4 'key report: its concurrent values need 2 replicas' backup restore "$T/ap" --keyspace files --as single
 fails 2 'key report: its concurrent values need 2 replicas' import "$T/files.tsv" --keyspace single --restart

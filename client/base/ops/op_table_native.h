@@ -144,8 +144,9 @@
 
 /* AP keyspaces. */
 #define KV_TABLE_QUORUM(X) \
-    /* key; an array of the causal context and all values, newest first */ \
-    X(KVSIBLINGS, 136, R, 1, 1, 1, 1, 1, none, NONE, 2, READ, QUORUM, AP) \
+    /* key; an array of the causal context and all values, newest first. \
+     * key, index; the context, count and digest of all values, then value and deadline of some from that index on */ \
+    X(KVSIBLINGS, 136, R, 1, 2, 1, 1, 1, none, NONE, 2, READ, QUORUM, AP) \
     /* key, value, deadline ms or "0", context: replaces what that covers */ \
     X(KVRESOLVE, 137, W, 4, 4, 1, 1, 1, none, NONE, 2, WRITE, QUORUM, ADDS, AP) \
     /* key, context: deletes what that covers */ \

@@ -2,10 +2,10 @@
 
 #include <inttypes.h>
 
-#include "client/kv_quorum.h"
+#include "tools/kvctl/data/key_values.h"
+#include "tools/kvctl/data/txn.h"
 #include "tools/kvctl/nodes.h"
 #include "tools/kvctl/output.h"
-#include "tools/kvctl/data/txn.h"
 
 static bool quorum_option(const struct kvctl *k, const struct args *a, const char *name, uint8_t *out)
 {
@@ -143,11 +143,11 @@ static void siblings_json(struct kv_siblings s, bool is_set, struct kv_json *jso
     if (!is_set) kv_json_bytes(json, "context", s.context);
 }
 
-static int siblings_print(struct kvctl *k, struct kv_slice key, bool is_raw, bool is_set)
+static int siblings_print(struct kvctl *k, struct kv_slice key, struct key_values *values, bool is_raw, bool is_set)
 {
-    struct kv_siblings all;
     struct kv_result r;
-    if (kv_get_siblings(k->kv, key, &all, &r) != KV_OK) return kvctl_fail(k, &r);
+    if (key_values_read(k->kv, key, values, &r) != KV_OK) return kvctl_fail(k, &r);
+    const struct kv_siblings all = values->siblings;
     struct kv_siblings rest = all;
     struct kv_slice value;
     if (!kv_siblings_next(&rest, &value)) {
@@ -195,6 +195,8 @@ bool siblings_get(struct kvctl *k, struct kv_slice key, bool is_raw, int *code)
     const struct kv_keyspace *keyspace = kv_client_keyspace(kv_client_of(k->kv));
     if (keyspace == NULL || keyspace->mode != KV_MODE_AP) return false;
     if (keyspace->conflict != KV_CONFLICT_SIBLINGS && keyspace->conflict != KV_CONFLICT_SET) return false;
-    *code = siblings_print(k, key, is_raw, keyspace->conflict == KV_CONFLICT_SET);
+    struct key_values values = {0};
+    *code = siblings_print(k, key, &values, is_raw, keyspace->conflict == KV_CONFLICT_SET);
+    key_values_free(&values);
     return true;
 }

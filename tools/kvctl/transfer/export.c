@@ -7,7 +7,7 @@
 #include "client/base/key.h"
 #include "client/base/text.h"
 #include "client/kv_client.h"
-#include "client/kv_quorum.h"
+#include "tools/kvctl/data/key_values.h"
 #include "tools/kvctl/data/quorum.h"
 #include "tools/kvctl/kvctl.h"
 #include "tools/kvctl/progress.h"
@@ -144,7 +144,22 @@ static bool is_selected(const struct kv_scan_options *o, struct kv_slice key)
     return kv_slice_eq(start, o->prefix) && kv_range_has((struct kv_range){o->from, o->to}, key);
 }
 
-/* Writes its values, all with the key's deadline, and opens the scan again behind it. */
+static int values_export(struct export *e, struct kv_slice key, uint64_t wall_ms, struct kv_buf *out)
+{
+    struct key_values v = {0};
+    struct kv_result r;
+    struct kv_slice value;
+    int code = key_values_read(e->k->kv, key, &v, &r) == KV_OK ? EXIT_OK : collection_export_fail(e->k, key, &r);
+    for (uint32_t i = 0; code == EXIT_OK && kv_siblings_next(&v.siblings, &value); i++, e->rows++) {
+        struct output_row row = {key, value, r.version, key_values_deadline(&v, i)};
+        export_format_row(&e->format, &row, wall_ms, out);
+        if (out->size > EXPORT_CHUNK_BYTES && !chunk_write(e, out)) code = EXIT_INTERNAL;
+    }
+    key_values_free(&v);
+    return code;
+}
+
+/* Writes its values, and opens the scan again behind it. */
 static int large_key_export(struct export *e, const struct kv_result *refusal, uint64_t wall_ms, struct kv_buf *out)
 {
     const struct kv_keyspace *keyspace = kv_client_keyspace(kv_client_of(e->k->kv));
@@ -153,14 +168,8 @@ static int large_key_export(struct export *e, const struct kv_result *refusal, u
     struct kv_key encoded;
     if (!next_key_find(e, &encoded)) return kvctl_fail(e->k, refusal);
     struct kv_slice key = kv_key_user(kind, kv_key_slice(&encoded));
-    struct kv_siblings siblings = {0};
-    struct kv_result r;
-    if (is_selected(&e->options, key) && kv_get_siblings(e->k->kv, key, &siblings, &r) != KV_OK)
-        return collection_export_fail(e->k, key, &r);
-    for (struct kv_slice value; kv_siblings_next(&siblings, &value); e->rows++) {
-        export_format_row(&e->format, &(struct output_row){key, value, r.version, r.expire_ms}, wall_ms, out);
-        if (out->size > EXPORT_CHUNK_BYTES && !chunk_write(e, out)) return EXIT_INTERNAL;
-    }
+    int code = is_selected(&e->options, key) ? values_export(e, key, wall_ms, out) : EXIT_OK;
+    if (code != EXIT_OK) return code;
     char cursor[2 * sizeof encoded.bytes + sizeof "00"] = "";
     for (size_t i = 0; i <= encoded.size; i++) /* a zero byte makes it the least key above */
         (void)snprintf(cursor + 2 * i, sizeof "00", "%02x", i < encoded.size ? encoded.bytes[i] : 0);

@@ -1,3 +1,4 @@
+#include "client/wire/resp.h"
 #include "server/quorum/command.h"
 #include "tests/unit/server/commands/exec_mem.h"
 #include "tests/unit/unit.h"
@@ -144,6 +145,44 @@ START_TEST(native_writes_agree)
 }
 END_TEST
 
+/* Returns the number of values on the page. */
+static int64_t siblings_page(struct pair *p, const char *index, int64_t *digest)
+{
+    const struct kv_slice args[] = {kv_str("k"), kv_str(index)};
+    struct resp_value head, v;
+    (void)run_ap(p, &(struct kv_request){.op = KV_OP_KVSIBLINGS, .args = args, .arg_count = 2});
+    struct kv_slice reply = kv_buf_slice(&p->reply);
+    ck_assert_uint_lt(reply.size, 16 << 20);
+    ck_assert_int_eq(resp_next(&reply, SIZE_MAX, &head), KV_OK);
+    if (head.type == RESP_ERROR) return -1;
+    for (int i = 0; i < 3; i++) ck_assert_int_eq(resp_next(&reply, SIZE_MAX, &v), KV_OK);
+    *digest = v.number;
+    return (head.number - 3) / 2;
+}
+
+START_TEST(siblings_come_in_pages_that_tell_of_a_change)
+{
+    static uint8_t value[4 << 20];
+    struct ap_entry entries[4];
+    for (uint32_t i = 0; i < 4; i++)
+        entries[i] = (struct ap_entry){.dot = {i + 1, 1}, .value = kv_slice(value, sizeof value)};
+    struct pair p = {.conflict = KV_CONFLICT_SIBLINGS};
+    p.row = (struct ap_row){.conflict = p.conflict, .entries = entries, .entry_count = 4};
+    int64_t first, later;
+    ck_assert_int_eq(siblings_page(&p, "0", &first), 3);
+    ck_assert_int_eq(siblings_page(&p, "3", &later), 1);
+    ck_assert_int_eq(first, later);
+    ck_assert_int_eq(siblings_page(&p, "9223372036854775807", &later), 0);
+    ck_assert_int_eq(siblings_page(&p, "-1", &later), -1);
+    ck_assert_int_eq(siblings_page(&p, "x", &later), -1);
+    entries[0].dot.stamp++;
+    ck_assert_int_eq(siblings_page(&p, "3", &later), 1);
+    ck_assert_int_ne(first, later);
+    kv_arena_free(&p.arena);
+    kv_buf_free(&p.reply);
+}
+END_TEST
+
 START_TEST(the_table_allows_exactly_the_implemented_commands)
 {
     for (uint32_t code = 0; code <= KV_OP_CODE_MAX; code++) {
@@ -162,4 +201,4 @@ START_TEST(the_table_allows_exactly_the_implemented_commands)
 END_TEST
 
 UNIT_MAIN("ap_commands", sets_agree, expires_agree, increments_agree, native_writes_agree,
-          the_table_allows_exactly_the_implemented_commands)
+          siblings_come_in_pages_that_tell_of_a_change, the_table_allows_exactly_the_implemented_commands)
