@@ -9,15 +9,16 @@
 
 enum { LAST_WAIT_MS = 100 }; /* a shorter wait could only replace an error by a vaguer one */
 
+/* One that is too large to share a batch still takes turns with others, by its first keys. */
 static bool hash_keys(struct txn_member *m)
 {
-    bool may_share = feature_has(m->w, FEATURE_BATCHES) && m->request_bytes <= TXN_SHARING_BYTES_MAX &&
-                     m->plan.key_count <= TXN_SHARING_KEYS_MAX;
+    uint32_t count = m->plan.key_count < TXN_SHARING_KEYS_MAX ? m->plan.key_count : TXN_SHARING_KEYS_MAX;
+    if (m->request_bytes > TXN_SHARING_BYTES_MAX || count < m->plan.key_count) m->share_max = 1;
     m->hash_count = 0;
-    if (!may_share || m->plan.key_count == 0) return true;
-    m->hashes = kv_arena_alloc(&m->plan.memory, m->plan.key_count * sizeof *m->hashes);
+    if (!feature_has(m->w, FEATURE_BATCHES) || count == 0) return true;
+    m->hashes = kv_arena_alloc(&m->plan.memory, count * sizeof *m->hashes);
     if (m->hashes == NULL) return false;
-    for (; m->hash_count < m->plan.key_count; m->hash_count++)
+    for (; m->hash_count < count; m->hash_count++)
         m->hashes[m->hash_count] = kv_hash64(m->plan.keys[m->hash_count].key, 0);
     return true;
 }

@@ -29,7 +29,7 @@ struct txn_member {
     enum kv_op op;
     enum kv_key_kind kind;
     struct txn_plan plan; /* its keys include those that earlier attempts found */
-    uint64_t *hashes;     /* of those keys; none if it is too large to share a batch */
+    uint64_t *hashes;     /* of the first of those keys */
     uint32_t hash_count;
     size_t request_bytes;
     uint64_t habit; /* its name in pacing.h */
