@@ -27,6 +27,7 @@
  *   any says that it has no rows         -> likewise: it never stopped to be a member
  *   learner's node refuses it            -> what stands there under its id is damaged: a new id
  *   learner's node is removed or away    -> it goes, so that it blocks no other change; a job asks for it again
+ *   learner is to take the leader's seat -> the leader hands over, for it cannot copy to itself
  *   learner caught up, AP rows copied    -> joint: the learner comes in, whom it succeeds goes
  *   who is to go leads                   -> it hands over first
  *   joint applied                        -> leave joint
@@ -216,6 +217,10 @@ static bool raise_learner(struct group *g, const struct raft_status *s, uint32_t
         l->store = peer_birthmark(g->w->peers, l->node);
         propose(g, &d, "renew-learner");
         return true;
+    }
+    if (l->node == g->w->node_id && owners_has_one_seat(g->w, &d, l->node)) {
+        int self = replica_at(g, g->replica);
+        return self >= 0 && may_rebuild(g, s, (uint32_t)self) && lead_elsewhere(g);
     }
     if (!is_close(s, l->id) && !MUTANT(move_in_one_step)) return false;
     if (!g->w->observer->is_copied(g->w, &g->descriptor, l->node)) return false;

@@ -151,6 +151,35 @@ START_TEST(a_rebuild_is_not_taken_back)
 }
 END_TEST
 
+/* It cannot send a snapshot to its own successor. The first leader's disk is too slow to send one. */
+START_TEST(a_voter_that_is_being_rebuilt_does_not_keep_the_lead)
+{
+    start((struct cluster_options){.nodes = 3});
+    uint32_t id = map_slot(cluster_worker(cluster, 1), kv_slot(kv_str("a")))->id, node = leader_of("a");
+    askf(node, "KVREPLACE %u", node);
+    run_ms(200);
+    uint32_t leader = leader_of("a"), third = 6 - node - leader;
+    struct group *g = worker_group(cluster_worker(cluster, node), id);
+    disk_sim_hang(cluster_disk(cluster, leader), false, true);
+    askf(leader, "KVREPLACE %u", node);
+    RUN_UNTIL(descriptor_is_changing(&g->descriptor))
+    cluster_crash(cluster, leader, SIM_KILL);
+    disk_sim_hang(cluster_disk(cluster, leader), false, false);
+    for (uint32_t i = 0; !group_leads(g); i++) {
+        ck_assert_uint_lt(i, 1000);
+        ck_assert(!group_leads(worker_group(cluster_worker(cluster, third), id)));
+        raft_campaign(g->raft, env_now_ns(g->w->env));
+        group_touch(g);
+        run_ms(5);
+    }
+    run_ms(2000);
+    ck_assert_str_eq(ask(third, "SET a 1"), "+OK\r\n"); /* its vote is needed, so it stays */
+    ck_assert(cluster_start(cluster, leader));
+    await_health();
+    finish();
+}
+END_TEST
+
 START_TEST(a_mistyped_id_does_not_block_the_real_replacement)
 {
     start((struct cluster_options){.nodes = 3});
@@ -857,6 +886,7 @@ int main(void)
     tcase_set_timeout(tc, 120);
     tcase_add_loop_test(tc, replacing_two_running_nodes_keeps_every_quorum, 0, 4);
     tcase_add_test(tc, a_rebuild_is_not_taken_back);
+    tcase_add_test(tc, a_voter_that_is_being_rebuilt_does_not_keep_the_lead);
     tcase_add_test(tc, a_mistyped_id_does_not_block_the_real_replacement);
     tcase_add_test(tc, a_node_that_came_back_empty_is_no_reason_to_give_up_another);
     tcase_add_loop_test(tc, an_unused_replacement_does_not_stop_healing, 0, 2);
