@@ -332,12 +332,18 @@ static void judge(const struct pass *p, struct transaction *t)
                      txn_habit_of(&s->pacing, m->habit, &m->plan).read_streak >= READ_STREAK;
     for (uint32_t i = 0; is_reader && i < m->hash_count; i++) is_reader = kv_map_get(&p->held, m->hashes[i]) == NULL;
     m->is_reader |= is_reader && m->conflict_count == 0;
+    t->is_judged = true;
+}
+
+/* (4). In every pass, because a partition may stall while the transaction is queued. */
+static void note_stalled_partition(struct txn_member *m)
+{
+    const struct txn_state *s = m->w->txn;
     for (uint32_t i = 0; s->stalled.count > 0 && i < m->hash_count; i++) {
         const struct partition *at = request_partition(m->w, m->plan.keys[i].key);
         if (at != NULL && kv_map_get(&s->stalled, at->id) != NULL)
             m->wait = (struct txn_wait){TXN_WAIT_PARTITION, txn_partition_hash(at->id)};
     }
-    t->is_judged = true;
 }
 
 enum placement { PLACED, WAITS, WAITS_ASIDE /* for a stuck batch, so others may overtake it */ };
@@ -375,6 +381,7 @@ static void place_in_two_phases(struct pass *p, struct transaction *t, struct tx
     struct txn_member *m = &t->member;
     if (!p->has_surveyed) survey(p);
     if (!t->is_judged) judge(p, t);
+    if (m->wait.kind == TXN_WAIT_NONE) note_stalled_partition(m);
     uint64_t awaited = name_of(m->wait, m->is_reader);
     const uint64_t *names = m->wait.kind != TXN_WAIT_NONE ? &awaited : m->hashes;
     uint32_t count = m->wait.kind != TXN_WAIT_NONE ? 1 : m->is_reader ? 0 : m->hash_count;
