@@ -202,7 +202,7 @@ static void replace_leaders(struct kvctl *k, struct node *nodes, uint32_t count,
     } while (old->result.err == KV_OK && !is_dispensable(k, nodes, count, old) && env_now_ns(env) < end_ns);
 }
 
-/* A leader of an older release counts a voter that is being rebuilt, and would give up another beside it. An exit code. */
+/* A leader of an older release counts a voter that is being rebuilt, and would give up another. An exit code. */
 static int guard_older_leaders(struct kvctl *k, const struct node *nodes, uint32_t count, uint32_t id)
 {
     enum { GUARDED_LEVEL = 4 };
