@@ -91,9 +91,14 @@ case ${1:-} in
     done
     # shellcheck disable=SC2086 # a list of words
     [ $# -gt 0 ] || set -- $all
-    printf '%s\n' "$@" | xargs -n 1 -P "${JOBS:-1}" nice sh tests/sim/mutants.sh --one "$build" | awk -v count=$# '
-        { print; fflush() }
-        $2 == "found" { found++ }
-        END { printf "%d passed, %d failed, 0 skipped\n", found, count - found; exit found != count }'
+    printf '%s\n' "$@" | xargs -n 1 -P "${JOBS:-1}" nice sh tests/sim/mutants.sh --one "$build" | {
+        passed=0
+        while read -r line; do
+            printf '%s\n' "$line"
+            case ${line#*: } in found*) passed=$((passed + 1)) ;; esac
+        done
+        echo "$passed passed, $(($# - passed)) failed, 0 skipped"
+        [ $passed -eq $# ]
+    }
     ;;
 esac
