@@ -13,7 +13,7 @@ mkdir -p "$logs"
 export BUILD KVD_STORAGE_MAP=4GiB TSAN_OPTIONS="log_path=$logs/report suppressions=$PWD/tests/tsan.supp history_size=4 handle_segv=0"
 export LD_PRELOAD=$PWD/$BUILD/tsan_openat.so # how files are opened so that it sees it
 export TEST_MODE=soak RSS_SLACK_MB=${RSS_SLACK_MB:-1000} # for shadow memory
-export E2E_SKIP="make_install make_deb float_arm64" # they compile without the sanitizer
+export E2E_SKIP="make_install make_deb arm64" # they compile without the sanitizer
 passed=0 failed=0 skipped=0
 # shellcheck disable=SC2046 # a list
 [ $# -gt 0 ] || set -- $(bash tests/run.sh --mode soak --list e2e | awk '{ print "tests/" $1 ".sh" }')
