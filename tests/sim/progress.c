@@ -68,7 +68,8 @@ static bool probe_step(struct swarm *w, uint32_t node)
     struct swarm_probe *probe = &w->probes[node];
     if (!is_there(w, node) || !cluster_has_role(w->cluster, node, KV_NODE_GATEWAY) || probe->read_count >= KEYS)
         return true;
-    struct request *r = probe->is_open ? NULL : request_make(cluster_worker(w->cluster, node));
+    struct worker *worker = cluster_worker(w->cluster, node); /* one that is stopping takes no more from its clients */
+    struct request *r = probe->is_open || worker->stopping ? NULL : request_make(worker);
     if (r == NULL) return false;
     char key[24];
     (void)snprintf(key, sizeof key, "probe%u", probe->read_count);
