@@ -4,6 +4,7 @@
 
 #include "client/base/hash.h"
 #include "server/core/limits.h"
+#include "server/txn/commit/member.h"
 #include "tests/unit/sim/batch/scripts.h"
 
 #define FOUND  "redis.call('incr',KEYS[1]);return(redis.call('incr','k'))"
@@ -12,7 +13,7 @@
 #define SINGLE "return(redis.call('incr',KEYS[1]))"
 
 /* "a", "k" and "z" are hot, each in a partition of its own. "#" stands for the client's number, and "?" for a
- * random digit. */
+ * random digit. The word "PAD" stands for so many bytes that the request shares no batch. */
 enum kind {
     PLAIN,
     GET,
@@ -26,6 +27,7 @@ enum kind {
     PAIR,
     SCRIPT_PAIR,
     READER,
+    PADDED,
     LARGE,
     BESIDE_LARGE,
     KINDS
@@ -46,6 +48,7 @@ static const struct {
     [PAIR] = {"TXN INCR d?;INCR w?", false},
     [SCRIPT_PAIR] = {"EVAL " BOTH " 2 d? w?", false},
     [READER] = {"EVAL_RO " LOOKS " 1 a", false},
+    [PADDED] = {"EVAL " BOTH " 2 k z PAD", true},
     [LARGE] = {"ZUNIONSTORE c# 1 set", false},
     [BESIDE_LARGE] = {"TXN INCR k;ZINCRBY set 1 m0", true},
 };
@@ -62,6 +65,7 @@ static uint64_t slowest_ns[KINDS], draws;
 
 static void send_text(uint32_t node, const char *text, struct answer *a)
 {
+    static const uint8_t padding[TXN_SHARING_BYTES_MAX];
     struct kv_slice words[8];
     uint32_t count = 0;
     if (strncmp(text, "TXN ", 4) == 0) {
@@ -72,6 +76,7 @@ static void send_text(uint32_t node, const char *text, struct answer *a)
         words[count] = kv_slice(text, strcspn(text, " "));
         text += words[count++].size;
     } while (*text++ == ' ');
+    if (kv_slice_eq(words[count - 1], kv_str("PAD"))) words[count - 1] = kv_slice(padding, sizeof padding);
     send_args(node, kv_op_find(words[0]), words + 1, count - 1, a);
 }
 
@@ -154,7 +159,7 @@ START_TEST(no_mix_gives_an_error)
     add(PLAIN, 3);
     for (enum kind kind = GET; kind < KINDS; kind++) {
         uint32_t draw = (uint32_t)(kv_random_next(&draws) % 3);
-        add(kind, kind >= LARGE || kind == GET ? draw : 9 * draw);
+        add(kind, kind >= PADDED || kind == GET ? draw : 9 * draw);
     }
     run_clients(KV_SECONDS(3));
     finish_alike();
@@ -209,6 +214,34 @@ START_TEST(overlapping_keys_keep_their_batches_large)
 }
 END_TEST
 
+START_TEST(those_that_share_no_batch_take_turns)
+{
+    begin(1, KV_MS(2));
+    add(PADDED, 90);
+    add(PLAIN, 3);
+    run_clients(KV_SECONDS(1));
+    ck_assert_uint_lt(slowest_ns[PLAIN], KV_MS(300));
+    finish_alike();
+}
+END_TEST
+
+START_TEST(an_outage_ends_the_whole_queue)
+{
+    begin(1, KV_MS(2));
+    add(PADDED, 90);
+    cluster_crash(cluster, 2, SIM_KILL);
+    cluster_crash(cluster, 3, SIM_KILL);
+    for (uint32_t i = 0; i < client_count; i += 3) send_next(i); /* those of node 1 */
+    run_for(KV_MS(TXN_CONTENTION_MS));
+    for (uint32_t i = 0; i < client_count; i += 3) {
+        ck_assert(clients[i].answer.done && clients[i].answer.applied == KV_APPLIED_NO);
+        kv_buf_free(&clients[i].answer.text);
+    }
+    server_limits = server_limits_default;
+    finish();
+}
+END_TEST
+
 int main(void)
 {
     const char *mode = getenv("TEST_MODE");
@@ -221,6 +254,8 @@ int main(void)
     tcase_add_test(t, an_undeclared_key_starves_nobody);
     tcase_add_test(t, a_long_queue_is_as_patient_through_any_node);
     tcase_add_test(t, overlapping_keys_keep_their_batches_large);
+    tcase_add_test(t, those_that_share_no_batch_take_turns);
+    tcase_add_test(t, an_outage_ends_the_whole_queue);
     suite_add_tcase(s, t);
     return unit_finish(s);
 }
