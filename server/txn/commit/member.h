@@ -55,6 +55,7 @@ struct txn_member {
     bool is_reader;         /* it runs without locks, and validates what it read */
     bool has_met_full_disk; /* it locks as one that adds no data, and commits only if its scripts add none */
     uint32_t attempt_count, conflict_count, yield_count;
+    uint32_t miss_round_count; /* executions that lacked a key or an element */
     uint32_t share_max; /* members of its two-phase batch */
     struct txn_wait wait;
     uint64_t locked_hash; /* one phase: it has met a lock on this key; 0: it has not */

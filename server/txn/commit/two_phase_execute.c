@@ -9,6 +9,7 @@
 enum {
     SHARED_MS_MAX = 20,        /* after that time, the remaining members of a batch are left for later */
     SHARED_EXECUTIONS_MAX = 6, /* after so many, it commits the members that are settled */
+    MISS_ROUNDS_FREE = 6,      /* a member gets so many even if it has spent all its time in the queue */
     CONTENDED_MS = 2000        /* then a batch of this node finds out whether another still competes */
 };
 
@@ -176,7 +177,8 @@ static bool judge(struct coordinator *c, struct txn_member *m, enum kv_err err, 
     bool wants_locks = !c->is_locking && !m->plan.is_read_only && (m->is_reader ? m->has_effects : m->found.size > 0);
     if (is_final || (wants_locks && m->has_effects))
         txn_habit_note_writes(&m->w->txn->pacing, m->habit, m->has_effects);
-    if (!is_final && !was_guess && m->deadline_ns == 0 && !txn_member_has_time(m)) {
+    bool keeps_missing = !is_final && !was_guess && ++m->miss_round_count > MISS_ROUNDS_FREE;
+    if (keeps_missing && m->deadline_ns == 0 && !txn_member_has_time(m)) {
         txn_member_refuse(m, KV_TIMEOUT, TXN_LACKING_TEXT);
     } else if (wants_locks || txn_listings_wanted(&m->listings) != NULL) { /* a listing would wait for its locks */
         if (wants_locks) m->is_reader = false;

@@ -28,6 +28,7 @@ enum kind {
     SCRIPT_PAIR,
     READER,
     PADDED,
+    HALF_DECLARED,
     LARGE,
     BESIDE_LARGE,
     KINDS
@@ -49,6 +50,7 @@ static const struct {
     [SCRIPT_PAIR] = {"EVAL " BOTH " 2 d? w?", false},
     [READER] = {"EVAL_RO " LOOKS " 1 a", false},
     [PADDED] = {"EVAL " BOTH " 2 k z PAD", true},
+    [HALF_DECLARED] = {"EVAL " FOUND " 2 a z", true},
     [LARGE] = {"ZUNIONSTORE c# 1 set", false},
     [BESIDE_LARGE] = {"TXN INCR k;ZINCRBY set 1 m0", true},
 };
@@ -204,6 +206,17 @@ START_TEST(a_long_queue_is_as_patient_through_any_node)
 }
 END_TEST
 
+START_TEST(time_in_the_queue_is_not_blamed_on_undeclared_keys)
+{
+    begin(1, KV_MS(20));
+    server_limits.txn_batch_requests = 2;
+    add(HALF_DECLARED, 75);
+    run_clients(KV_MS(1));
+    ck_assert_uint_gt(slowest_ns[HALF_DECLARED], KV_MS(TXN_CONTENTION_MS));
+    finish_alike();
+}
+END_TEST
+
 START_TEST(overlapping_keys_keep_their_batches_large)
 {
     begin(1, KV_MS(2));
@@ -253,6 +266,7 @@ int main(void)
     tcase_add_test(t, readers_that_need_locks_share_them);
     tcase_add_test(t, an_undeclared_key_starves_nobody);
     tcase_add_test(t, a_long_queue_is_as_patient_through_any_node);
+    tcase_add_test(t, time_in_the_queue_is_not_blamed_on_undeclared_keys);
     tcase_add_test(t, overlapping_keys_keep_their_batches_large);
     tcase_add_test(t, those_that_share_no_batch_take_turns);
     tcase_add_test(t, an_outage_ends_the_whole_queue);
