@@ -130,16 +130,29 @@ static void paint_slots(struct worker *w, uint16_t colour, const struct descript
     }
 }
 
-/* Told of long ago: a later owner has all of its keys. Its writes under way come back, and then go there. */
+/* The partition that has taken `key` from `p` since we heard of `p`; NULL: none. */
+static struct partition *successor_at(const struct worker *w, const struct partition *p, struct kv_slice key)
+{
+    struct partition *owner = map_find(w, key);
+    return owner != NULL && map_descriptor(owner)->range_epoch > p->told->range_epoch ? owner : NULL;
+}
+
+static bool reaches_end_of(const struct partition *owner, const struct partition *p)
+{
+    struct kv_slice end = range_of(owner).to, own_end = range_of(p).to;
+    return end.size == 0 || (own_end.size != 0 && kv_slice_cmp(own_end, end) <= 0);
+}
+
+/* Told of long ago: later owners have all of its keys. Its writes under way come back, and then go to them. */
 static bool is_overtaken(const struct worker *w, struct partition *p)
 {
     if (p->replica != NULL) return false;
-    struct kv_range own = range_of(p);
-    struct partition *owner = map_find(w, own.from);
-    if (owner == NULL || owner == p || map_descriptor(owner)->range_epoch <= p->told->range_epoch) return false;
-    struct kv_range all = range_of(owner);
-    if (all.to.size != 0 && (own.to.size == 0 || kv_slice_cmp(own.to, all.to) > 0)) return false;
-    map_join_line(owner, p);
+    struct partition *first = successor_at(w, p, range_of(p).from), *last = first;
+    while (last != NULL && !reaches_end_of(last, p)) last = successor_at(w, p, range_of(last).to);
+    if (last == NULL) return false;
+    for (struct partition *owner = first; owner != last; owner = successor_at(w, p, range_of(owner).to))
+        map_join_line(owner, p);
+    map_join_line(last, p);
     return true;
 }
 

@@ -39,6 +39,36 @@ START_TEST(what_is_thawed_is_heard_of)
 }
 END_TEST
 
+static void hear(struct worker *w, uint32_t id, uint32_t range_epoch, const char *from, const char *to)
+{
+    struct descriptor d = {.id = id, .keyspace = 999, .kind = DESCRIPTOR_RANGE, .range_epoch = range_epoch};
+    const struct kv_key_rule rule = {.kind = KV_KEY_RANGE, .keyspace = d.keyspace};
+    ck_assert_int_eq(kv_key_encode(&rule, kv_str(from), &d.from), KV_OK);
+    ck_assert_int_eq(kv_key_encode(&rule, kv_str(to), &d.to), KV_OK);
+    map_learn(w, &d, 1, 1);
+    map_settle(w);
+}
+
+/* A node misses a merge, and next hears of a later split whose boundary lies inside the absorbed partition. */
+START_TEST(a_partition_ends_when_several_own_its_keys)
+{
+    struct sim *sim = sim_create(&(struct sim_options){.seed = 7, .wall_start_ms = 1767225600000});
+    struct cluster *c = cluster_create(&(struct cluster_options){.sim = sim, .nodes = 1, .seed = 7});
+    ck_assert(cluster_start(c, 1));
+    sim_run_until(sim, sim_now_ns(sim) + KV_SECONDS(1));
+    struct worker *w = cluster_worker(c, 1);
+    hear(w, 100, 6, "a", "m");
+    hear(w, 101, 6, "m", "z");
+    hear(w, 100, 8, "a", "r");
+    ck_assert(!map_has_ended(w, 101)); /* it is all that is known of the keys from r on */
+    hear(w, 102, 8, "r", "z");
+    ck_assert(map_has_ended(w, 101));
+    ck_assert(!map_has_ended(w, 100) && !map_has_ended(w, 102));
+    cluster_destroy(c);
+    sim_destroy(sim);
+}
+END_TEST
+
 int main(void)
 {
     if (sodium_init() < 0) return EXIT_FAILURE;
@@ -46,6 +76,7 @@ int main(void)
     TCase *tc = tcase_create("frozen");
     tcase_set_timeout(tc, 60);
     tcase_add_test(tc, what_is_thawed_is_heard_of);
+    tcase_add_test(tc, a_partition_ends_when_several_own_its_keys);
     suite_add_tcase(suite, tc);
     return unit_finish(suite);
 }
