@@ -10,6 +10,7 @@
 #include "server/cluster/map.h"
 #include "server/cluster/nodes.h"
 #include "server/cluster/owners.h"
+#include "server/control/merge.h"
 #include "server/control/state.h"
 #include "server/group/group.h"
 #include "server/net/peer.h"
@@ -228,10 +229,13 @@ bool jobs_may_change(const struct worker *w, const struct partition *p)
     return d != NULL && map_leader(p) != 0 && owners_verdict(w, d).has_quorum && !quorum_awaits_owner(w, d);
 }
 
-/* Of a move, split or merge: it waits for an operator, or for the node that it copies to. */
+/* Of a move, split or merge: it waits for an operator, or for a node that it needs. */
 static bool is_waiting(const struct worker *w, const struct kv_job *j)
 {
-    return j->state == KV_JOB_PAUSED || (j->kind == KV_JOB_MOVE && j->to != 0 && !owners_takes_copy(w, j->to));
+    if (j->state == KV_JOB_PAUSED) return true;
+    if (j->kind == KV_JOB_MOVE) return j->to != 0 && !owners_takes_copy(w, j->to);
+    const struct partition *p = j->kind == KV_JOB_MERGE ? map_get(w, j->partition) : NULL;
+    return p != NULL && map_descriptor(p) != NULL && merge_awaited_node(w, map_descriptor(p)) != 0;
 }
 
 /* It counts towards coordinator.moves once it runs. */

@@ -275,6 +275,9 @@ static void drive_merge(struct jobs *jobs, struct run *run, const struct kv_job 
         if (d->frozen_merge == 0) cancel_at_rest(jobs, run, j, now_ns);
     } else if (is_final(run) || (run->err == KV_CONDITION && (j->automatic || run->has_asked))) {
         jobs_end(jobs, run, j, j->automatic ? KV_JOB_CANCELLED : KV_JOB_FAILED, run->err, run->note);
+    } else if (j->automatic && run->err == KV_UNAVAILABLE) { /* each try stops the partition: the plan backs off */
+        if (d->frozen_merge == 0 && is_quiet(run, now_ns))
+            jobs_end(jobs, run, j, KV_JOB_CANCELLED, run->err, run->note);
     } else {
         jobs_step(jobs, run, j, 0, 1, "steps", run->err == KV_OK ? "" : run->note);
         if (!run->asks && d->frozen_merge == 0) ask_at(jobs, run, KV_OP_KVMERGE, j->key, d);

@@ -7,6 +7,7 @@
 #include "client/base/text.h"
 #include "client/wire/resp.h"
 #include "server/cluster/map.h"
+#include "server/cluster/owners.h"
 #include "server/cluster/seats.h"
 #include "server/control/seats_plan.h"
 #include "server/control/state.h"
@@ -466,6 +467,13 @@ void merge_tick(struct group *g, uint64_t now_ns)
 
 /* ---- KVMERGE ---- */
 
+uint32_t merge_awaited_node(const struct worker *w, const struct descriptor *d)
+{
+    for (uint32_t i = 0; i < d->replica_count; i++)
+        if (!owners_takes_copy(w, d->replicas[i].node)) return d->replicas[i].node;
+    return 0;
+}
+
 void merge_start(struct request *r)
 {
     struct worker *w = r->w;
@@ -486,6 +494,13 @@ void merge_start(struct request *r)
     }
     if (!merge_has_same_nodes(left, right)) {
         request_fail(r, KV_CONDITION, "the replicas of both are not on the same nodes; move them there first");
+        return;
+    }
+    uint32_t awaited = merge_awaited_node(w, right);
+    if (awaited != 0) {
+        char why[96];
+        (void)snprintf(why, sizeof why, "a merge needs every replica, and node %u is down or cannot write", awaited);
+        request_fail(r, KV_UNAVAILABLE, why);
         return;
     }
     struct merge *m = calloc(1, sizeof *m);

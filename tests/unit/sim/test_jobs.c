@@ -2,8 +2,9 @@
 #include "server/control/jobs_impl.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
+#include "server/cluster/nodes.h"
 #include "server/request/request.h"
-#include "tests/sim/cluster.h"
+#include "tests/sim/cluster_impl.h"
 #include "tests/unit/unit.h"
 #include "server/control/state.h"
 #include <sodium.h>
@@ -307,6 +308,49 @@ START_TEST(moves_follow_each_other_in_calm_times)
 }
 END_TEST
 
+static void give_up_soon(void)
+{
+    for (uint32_t node = 1; node <= NODES; node++) {
+        node_of(c, node)->config.coordinator_dead = KV_SECONDS(5);
+        node_of(c, node)->config.coordinator_moves = 1;
+    }
+}
+
+START_TEST(a_merge_with_a_dead_replica_freezes_nothing_and_lets_it_heal)
+{
+    struct worker *w = coordinator();
+    const struct descriptor *d = map_descriptor(map_get(w, 2));
+    struct kv_key at;
+    kv_key_slot_start(d->keyspace, (uint16_t)(kv_key_slot(kv_key_slice(&d->from)) + 1), &at);
+    struct kv_job j = {.kind = KV_JOB_SPLIT, .partition = 2, .keyspace = d->keyspace, .key = kv_key_slice(&at)};
+    j.range_epoch = d->range_epoch;
+    j.reason = kv_str("a test");
+    jobs_open(w, &j);
+    run_for(3);
+    const struct partition *right = map_find(w, j.key);
+    ck_assert_uint_ne(right->id, 2);
+    d = map_descriptor(right);
+    uint32_t dead = d->replicas[d->replicas[0].node == w->node_id].node;
+    const struct partition *replica = map_get(cluster_worker(c, d->replicas[2].node), right->id);
+    give_up_soon();
+    cluster_crash(c, dead, SIM_KILL);
+    run_for(1);
+    j.kind = KV_JOB_MERGE;
+    j.partition = right->id;
+    j.other = 2;
+    j.range_epoch = map_descriptor(right)->range_epoch;
+    jobs_open(w, &j);
+    run_for(1);
+    for (int step = 0; step < 30; step++) {
+        sim_run_until(sim, sim_now_ns(sim) + KV_MS(100));
+        ck_assert_uint_eq(map_descriptor(replica)->frozen_merge, 0);
+    }
+    cluster_coordinate(c, true);
+    run_for(40);
+    ck_assert_uint_eq(nodes_replicas(coordinator(), dead), 0);
+}
+END_TEST
+
 int main(void)
 {
     if (sodium_init() < 0) return EXIT_FAILURE;
@@ -324,6 +368,7 @@ int main(void)
     tcase_add_test(tc, a_move_between_configurations_is_not_taken_back);
     tcase_add_test(tc, a_replica_on_its_way_to_a_removed_node_is_given_up);
     tcase_add_test(tc, moves_follow_each_other_in_calm_times);
+    tcase_add_test(tc, a_merge_with_a_dead_replica_freezes_nothing_and_lets_it_heal);
     suite_add_tcase(suite, tc);
     return unit_finish(suite);
 }
