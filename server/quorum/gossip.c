@@ -122,7 +122,7 @@ static void follow_clocks(struct ap *ap)
     g->passed_ms = least_ms > CLOCK_SKEW_MS_MAX ? least_ms - CLOCK_SKEW_MS_MAX : 0;
 }
 
-/* A node that has not been heard since the start may still be the oldest. */
+/* A node that has not been heard since the start may still be the oldest, unless another has told us better. */
 static void follow_releases(struct ap *ap)
 {
     struct ap_gossip *g = &ap->gossip;
@@ -265,8 +265,11 @@ void ap_gossip_tick(struct ap *ap, uint64_t now_ns)
     for (size_t i = 0; i < STATUS_FIELDS; i++) le64_put(body + i * sizeof fields[0], fields[i]);
     for (uint32_t i = 0; i < g->peer_count; i++) {
         struct ap_peer *p = &g->peers[i];
-        struct ap_message m = {
-            .kind = AP_STATUS, .flag = p->has_missed, .number = ap_now_ms(ap), .body = kv_slice(body, size)};
+        struct ap_message m = {.kind = AP_STATUS,
+                               .flag = p->has_missed,
+                               .id = g->oldest_level,
+                               .number = ap_now_ms(ap),
+                               .body = kv_slice(body, size)};
         if (!ap_reaches(ap, p->node) || !ap_send(ap, p->node, &m)) continue;
         if (p->has_missed) ap_repair_repeat(ap, p->node);
         p->has_missed = false;
@@ -292,6 +295,10 @@ void ap_gossip_receive(struct ap *ap, uint32_t node, const struct ap_message *m)
     p->digest = fields[DIGEST];
     p->hints = fields[HINTS];
     p->clock_ms = m->number;
+    if (m->id > g->oldest_level && m->id <= FEATURE_LEVEL_TOP) {
+        g->oldest_level = (uint32_t)m->id;
+        follow_releases(ap);
+    }
     if (fields[UNSETTLED_ROUND] > g->unsettled_round) g->unsettled_round = fields[UNSETTLED_ROUND];
     bool is_new = p->round > g->round + 1; /* this node has started, or joined, since the others began to count */
     if (is_new) g->round = p->round - 1;

@@ -238,6 +238,26 @@ START_TEST(the_later_deadline_wins_at_every_level)
 }
 END_TEST
 
+/* Node 1 is as just after its upgrade. It has not heard node 3 since, which misses its EXPIRE. */
+START_TEST(a_node_learns_from_others_that_no_old_release_is_left)
+{
+    begin(KV_CONFLICT_LWW, 1, 2);
+    ck_assert_str_eq(ask(1, "SET k v EX 60"), "+OK\r\n");
+    run_ms(100);
+    cut_off(1u << 3);
+    restart(1);
+    ap_at(1)->gossip.oldest_level = 0;
+    run_ms(1000);
+    ck_assert_str_eq(ask(1, "EXPIRE k 2"), ":1\r\n");
+    run_ms(500);
+    ck_assert_str_eq(ask(3, "PERSIST k"), ":1\r\n");
+    cut_off(0);
+    run_ms(4000);
+    for (uint32_t node = 1; node <= 3; node++) ck_assert_str_eq(ask(node, "TTL k"), ":-1\r\n");
+    finish();
+}
+END_TEST
+
 /* Node 1 stands for the release with that level, whose EXPIRE is a SET of the value that it has read. */
 static void expire_as_release(uint32_t supported_level, uint64_t ms)
 {
@@ -265,7 +285,8 @@ START_TEST(a_later_persist_beats_the_expire_of_an_old_release)
     ck_assert_str_eq(ask(1, "SET k v EX 60"), "+OK\r\n");
     run_ms(100);
     cut_off(1u << 1);
-    peer_find(cluster_worker(cluster, 2)->peers, 1)->supported_level = supported_level;
+    for (uint32_t node = 2; node <= 3; node++)
+        peer_find(cluster_worker(cluster, node)->peers, 1)->supported_level = supported_level;
     expire_as_release(supported_level, 5000);
     run_ms(1000);
     if (_i >= 2) restart(2);
@@ -331,6 +352,7 @@ int main(void)
     tcase_add_test(tc, an_increment_that_races_an_extension_resets_nothing);
     tcase_add_test(tc, a_rate_limiter_stays_small);
     tcase_add_loop_test(tc, the_later_deadline_wins_at_every_level, 2, 4);
+    tcase_add_test(tc, a_node_learns_from_others_that_no_old_release_is_left);
     tcase_add_loop_test(tc, a_later_persist_beats_the_expire_of_an_old_release, 0, 4);
     tcase_add_loop_test(tc, deadlines_hold_after_all_clocks_were_a_day_ahead, 2, 4);
     tcase_add_test(tc, a_tombstone_from_a_clock_that_was_ahead_is_purged);
