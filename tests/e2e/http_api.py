@@ -87,6 +87,10 @@ def idempotency_keys():
     first = one("POST", url("n") + "?incr=5", Idempotency_Key="a")
     again = two("POST", url("n") + "?incr=5", Idempotency_Key='"a"')
     assert first.json["value"] == again.json["value"] == 5 and first.headers["ETag"] == again.headers["ETag"]
+    partition = one("GET", url("n")).headers["Kv-Partition"]
+    for number in range(16):  # the records of most lie in other partitions
+        done = one("POST", url("n") + "?incr=0", Idempotency_Key=f"zero{number}")
+        assert str(done.json["partition"]) == done.headers.get("Kv-Partition") == partition, done.json
     assert two.error("POST", url("n") + "?incr=6", want=422, Idempotency_Key="a")["code"] == "KEY_REUSED"
     two("PUT", url("other"), "v", want=422, Idempotency_Key="a")
     one.error("POST", url("n") + "?incr=1", says="1 to 255", Idempotency_Key="k" * 256)

@@ -80,10 +80,9 @@ static struct overlay_change *find(const struct overlay *o, const struct store_r
     return c;
 }
 
-bool overlay_deletes(const struct overlay *o, const struct store_row *row)
+const struct overlay_change *overlay_change_of(const struct overlay *o, const struct store_row *row)
 {
-    const struct overlay_change *c = find(o, row);
-    return c != NULL && c->op.kind == STORE_DELETE;
+    return find(o, row);
 }
 
 static void tree_insert(struct overlay_change **link, struct overlay_change *c)

@@ -35,8 +35,8 @@ void overlay_init(struct overlay *o, struct exec_state *base);
 void overlay_clear(struct overlay *o); /* drops all changes and frees their memory */
 /* Copies the change; a range has both bounds. NULL: out of memory. */
 struct overlay_change *overlay_apply(struct overlay *o, const struct store_op *op);
-/* Whether the row's own change is a deletion. Deleted ranges do not count. */
-bool overlay_deletes(const struct overlay *o, const struct store_row *row);
+/* The row's own change; NULL: it has none. Deleted ranges do not count. */
+const struct overlay_change *overlay_change_of(const struct overlay *o, const struct store_row *row);
 /* Moves all changes of `from` into `o`, and clears `from`. False: out of memory, and only some are in `o`. */
 bool overlay_take(struct overlay *o, struct overlay *from);
 #endif

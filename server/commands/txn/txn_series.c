@@ -29,11 +29,26 @@ enum kv_err txn_series_keep(struct txn_series *s, struct txn_result *result)
     return overlay_take(&s->effects, &result->effects) ? KV_OK : KV_IO;
 }
 
+/* If `c` puts a key: what the series has done to that key, or NULL. */
+static const struct overlay_change *earlier_write(const struct txn_series *s, const struct overlay_change *c)
+{
+    if (c->op.kind != STORE_PUT || c->op.row.class != STORE_DATA) return NULL;
+    return overlay_change_of(&s->effects, &c->op.row);
+}
+
 bool txn_series_recreates_key(const struct txn_series *s, const struct txn_result *result)
 {
+    for (const struct overlay_change *c = result->effects.first; c != NULL; c = c->next) {
+        const struct overlay_change *earlier = earlier_write(s, c);
+        if (earlier != NULL && earlier->op.kind == STORE_DELETE) return true;
+    }
+    return false;
+}
+
+bool txn_series_rewrites_key(const struct txn_series *s, const struct txn_result *result)
+{
     for (const struct overlay_change *c = result->effects.first; c != NULL; c = c->next)
-        if (c->op.kind == STORE_PUT && c->op.row.class == STORE_DATA && overlay_deletes(&s->effects, &c->op.row))
-            return true;
+        if (earlier_write(s, c) != NULL) return true;
     return false;
 }
 

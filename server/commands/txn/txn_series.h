@@ -23,7 +23,8 @@ enum kv_err txn_series_keep(struct txn_series *s, struct txn_result *result);
 /* Whether the last run creates a key that the series has deleted. Apply announces the new keys of a commit before its
  * other events, so while notifications are wanted, such a transaction belongs in the next commit. */
 bool txn_series_recreates_key(const struct txn_series *s, const struct txn_result *result);
-/* Whether its reply may show a version. The writes of a series to one key share a version, so no later member may
- * write a key that this one has used: the simplest is to end the series with it. */
+/* Whether its reply may show a version. The writes of a series to one key share a version, so behind such a member no
+ * other may be kept that rewrites a key. */
 bool txn_series_shows_versions(const struct txn_plan *p);
+bool txn_series_rewrites_key(const struct txn_series *s, const struct txn_result *result); /* of the last run */
 #endif

@@ -171,6 +171,12 @@ static void step_done(struct request *r, const struct kv_reply *reply)
 
 /* ---- sending ---- */
 
+uint32_t txn_partition_id(const struct worker *w, struct kv_slice encoded_key)
+{
+    const struct partition *p = request_partition(w, encoded_key);
+    return p == NULL ? UINT32_MAX : p->id;
+}
+
 /* The request borrows `args` and the worker's message buffer until it is started. NULL: over a limit. */
 static struct request *step_make(struct txn_driver *d, enum txn_phase phase, const struct txn_step *header,
                                  uint32_t first, uint32_t end, struct kv_slice args[2])

@@ -83,6 +83,7 @@ void txn_driver_wake(struct txn_driver *d); /* woken() runs in this turn; the dr
 /* The same for a phase that no client waits for. If it fails, recovery starts it again. */
 void txn_driver_begin_cleanup(struct txn_driver *d, enum txn_phase phase, uint32_t first, uint32_t end);
 bool txn_error_is_transient(enum kv_err err); /* a step is sent again after it, while there is time */
+uint32_t txn_partition_id(const struct worker *w, struct kv_slice encoded_key); /* UINT32_MAX: not known */
 
 /* Sends the next steps of the drivers whose replies have come. Never call it while an entry is being applied. */
 void txn_drivers_run(struct worker *w);

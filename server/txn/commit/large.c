@@ -85,6 +85,7 @@ static void reply_value(struct large *b, struct kv_reply reply)
     reply.applied = KV_APPLIED_YES;
     reply.phase = KV_PHASE_APPLY;
     reply.node = b->driver.w->node_id;
+    reply.partition = txn_partition_id(b->driver.w, b->plan.first_key);
     request_finish(detach(b), &reply);
 }
 

@@ -35,7 +35,7 @@ bool txn_member_init(struct txn_member *m, struct request *r, enum kv_key_kind k
     m->habit = txn_habit_name(plan);
     m->seed = worker_random(r->w);
     m->is_reader = plan->is_read_only;
-    m->share_max = (plan->body.flags & KV_TXN_RECEIPT) != 0 ? 1 : server_limits.txn_batch_requests;
+    m->share_max = server_limits.txn_batch_requests;
     for (uint32_t i = 0; i < r->body.arg_count; i++) m->request_bytes += sizeof *r->body.args + r->body.args[i].size;
 
     m->started_ns = worker_event_now_ns(r->w);

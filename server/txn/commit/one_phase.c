@@ -46,7 +46,7 @@ struct execution {
     size_t effect_bytes, reply_bytes;
     bool is_contested; /* entries that it has not seen stand before its own */
     bool keeps_each;   /* the entry has each member's effects, and not only their sum */
-    bool has_settled, adds_data, is_closed;
+    bool has_settled, adds_data, shows_versions, is_closed;
 };
 
 struct group *one_phase_group(struct worker *w, uint32_t id)
@@ -261,6 +261,7 @@ static bool settle(struct execution *e, struct txn_member *m)
     size_t reply_bytes = e->reply_bytes + m->result.value.size + m->scripts.messages.size;
     if (entry_bytes(e) + bytes > ENTRY_BYTES_MAX || !may_charge_more(m->w, reply_bytes)) return false;
     if (e->context.events != NULL && txn_series_recreates_key(&e->series, &m->result)) return false;
+    if (e->shows_versions && txn_series_rewrites_key(&e->series, &m->result)) return false;
     if (e->keeps_each) put_effects(&e->effects, &m->result.effects);
     if (txn_series_keep(&e->series, &m->result) != KV_OK) e->effects.failed = true;
     e->effect_bytes += bytes;
@@ -268,7 +269,8 @@ static bool settle(struct execution *e, struct txn_member *m)
     if (entry_bytes(e) + events.size <= ENTRY_BYTES_MAX) kv_buf_append_slice(&e->events, events);
     e->reply_bytes = reply_bytes;
     e->adds_data |= adds_data(m);
-    e->is_closed |= e->effects.failed || (txn_series_shows_versions(&m->plan) && !MUTANT(batch_shares_version));
+    e->shows_versions |= txn_series_shows_versions(&m->plan) && !MUTANT(batch_shares_version);
+    e->is_closed |= e->effects.failed;
     m->is_settled = e->has_settled = true;
     return true;
 }

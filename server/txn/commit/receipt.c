@@ -6,8 +6,8 @@
 
 void txn_receipt_add(struct txn_receipt *r, uint32_t partition)
 {
-    for (uint32_t i = 0; i < r->partition_count && i < RECEIPT_PARTITIONS_MAX; i++)
-        if (r->partitions[i] == partition) return;
+    if (r->partition_count > 0 && r->last_partition == partition) return;
+    r->last_partition = partition;
     if (r->partition_count < RECEIPT_PARTITIONS_MAX) r->partitions[r->partition_count] = partition;
     r->partition_count++;
 }

@@ -5,6 +5,7 @@
 #include "client/base/hash.h"
 #include "server/core/feature.h"
 #include "server/net/peer.h"
+#include "server/txn/commit/receipt.h"
 
 /* To the partitions a batch is one transaction. Its coordinator keeps nothing durable: if it dies, recovery.c finishes
  * its work.
@@ -138,6 +139,16 @@ static void give_up(struct coordinator *c, enum kv_err err)
     abort_batch(c);
 }
 
+/* The id and the times are those of the batch. A script may have used any key of it. */
+static void write_receipt(const struct coordinator *c, const struct txn_member *m, struct kv_buf *out)
+{
+    const struct txn_plan *plan = m->plan.finds_keys ? &c->space.plan : &m->plan;
+    struct txn_receipt receipt = {.attempts = m->attempt_count};
+    memcpy(receipt.phase_ns, c->phase_ns, sizeof receipt.phase_ns);
+    for (uint32_t i = 0; i < plan->key_count; i++) txn_receipt_add(&receipt, txn_partition_id(m->w, plan->keys[i].key));
+    txn_receipt_json(&receipt, &c->driver.header.id, out);
+}
+
 static void succeed(struct coordinator *c)
 {
     assert(!c->is_evicted);
@@ -146,12 +157,13 @@ static void succeed(struct coordinator *c)
     {
         struct txn_member *m = txn_member_at(at);
         struct kv_buf receipt = {0};
-        c->receipt.attempts = m->attempt_count;
-        if ((m->plan.body.flags & KV_TXN_RECEIPT) != 0) txn_receipt_json(&c->receipt, &c->driver.header.id, &receipt);
+        struct kv_reply reply = {.phase = m->plan.is_read_only ? KV_PHASE_READ : KV_PHASE_APPLY};
+        if (m->plan.first_key.size > 0) reply.partition = txn_partition_id(m->w, m->plan.first_key);
+        if ((m->plan.body.flags & KV_TXN_RECEIPT) != 0) write_receipt(c, m, &receipt);
+        reply.detail = kv_buf_slice(&receipt);
         /* A later member may have written the key under the same version. */
         if (c->batch.overlaps && kv_op_is_redis(m->op)) m->result.reply.version = (struct kv_version){0};
-        txn_member_succeed(m, (struct kv_reply){.phase = m->plan.is_read_only ? KV_PHASE_READ : KV_PHASE_APPLY,
-                                                .detail = kv_buf_slice(&receipt)});
+        txn_member_succeed(m, reply);
         kv_buf_free(&receipt);
     }
     let_members_go(c);
@@ -329,8 +341,7 @@ static void phase_ended(struct txn_driver *d, enum kv_err err)
     struct coordinator *c = coordinator_of(d);
     uint64_t now_ns = env_now_ns(d->w->env);
     bool is_gathering = d->phase <= TXN_LOCK || d->phase == TXN_FETCH;
-    if (d->phase != TXN_VALIDATE || c->answer_count > 1)
-        c->receipt.phase_ns[d->phase] += now_ns - c->phase_started_ns + 1;
+    if (d->phase != TXN_VALIDATE || c->answer_count > 1) c->phase_ns[d->phase] += now_ns - c->phase_started_ns + 1;
     c->phase_started_ns = now_ns;
     if (is_gathering) gathering_ended(c, err);
     else if (d->phase == TXN_COMMIT) commit_ended(c, err);

@@ -2,7 +2,6 @@
 #define SERVER_TXN_TWO_PHASE_H
 #include "server/commands/events.h"
 #include "server/txn/commit/batch.h"
-#include "server/txn/commit/receipt.h"
 #include "server/txn/commit/workspace.h"
 
 /* The coordinator of a two-phase batch. Its files:
@@ -33,7 +32,7 @@ struct coordinator {
     uint64_t phase_started_ns;
     struct kv_list turn; /* pacing.h */
     enum txn_lane lane;
-    struct txn_receipt receipt;
+    uint64_t phase_ns[TXN_PHASES]; /* for receipts */
     struct budget_account account; /* pinned from COMMIT on, and once it has no open member */
     bool is_evicted;               /* it has dropped its rows and its results, and must not commit */
 };

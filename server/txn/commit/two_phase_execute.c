@@ -74,7 +74,6 @@ enum kv_err coordinator_answered(struct txn_driver *d, uint32_t first, struct tx
         bool is_later = answer.clock_ms > c->latest_ms;
         if (c->answer_count == 0 || is_later == c->is_locking) c->latest_ms = answer.clock_ms;
         c->value_bytes_max = answer.value_bytes_max;
-        txn_receipt_add(&c->receipt, partition);
     }
     c->answer_count++;
     if (d->w->txn->stalled.count > 0) (void)kv_map_remove(&d->w->txn->stalled, partition);

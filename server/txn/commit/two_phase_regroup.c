@@ -1,5 +1,4 @@
 #include "client/base/hash.h"
-#include "server/cluster/map.h"
 #include "server/txn/commit/two_phase.h"
 
 /* A batch that fails before its commit has had no effect. Its members go back to the scheduler with what it has shown:
@@ -43,12 +42,6 @@ static const struct txn_key *missing_key(const struct coordinator *c, const stru
     return NULL;
 }
 
-static uint32_t partition_of(const struct coordinator *c, const struct txn_key *k)
-{
-    const struct partition *p = request_partition(c->driver.w, k->key);
-    return p == NULL ? UINT32_MAX : p->id;
-}
-
 static void count_conflict(struct txn_member *m, uint32_t count)
 {
     m->conflict_count += count;
@@ -89,7 +82,8 @@ static struct txn_wait lock_wait_of(const struct coordinator *c, const struct tx
     uint64_t hash = c->driver.awaited.hash;
     if (hash != 0) return txn_member_uses(m, hash) ? (struct txn_wait){TXN_WAIT_LOCK, hash} : (struct txn_wait){0};
     const struct txn_key *k = missing_key(c, m);
-    return k == NULL ? (struct txn_wait){0} : (struct txn_wait){TXN_WAIT_LOCK, txn_partition_hash(partition_of(c, k))};
+    if (k == NULL) return (struct txn_wait){0};
+    return (struct txn_wait){TXN_WAIT_LOCK, txn_partition_hash(txn_partition_id(m->w, k->key))};
 }
 
 bool regroup_after_lock_wait(struct coordinator *c)
@@ -158,7 +152,7 @@ void regroup_after_error(struct coordinator *c, enum kv_err err)
         if (m->request == NULL) continue;
         const struct txn_key *k = has_culprit ? missing_key(c, m) : NULL;
         m->wait = (struct txn_wait){0};
-        if (k != NULL) wait_for_partition(c, m, partition_of(c, k), err);
+        if (k != NULL) wait_for_partition(c, m, txn_partition_id(m->w, k->key), err);
         else if (has_culprit) continue;
         else if (is_shared(c)) m->share_max = c->batch.member_count / 2;
         else if (may_go_on_without_adding(c, m, err)) m->has_met_full_disk = true;

@@ -145,6 +145,47 @@ START_TEST(a_returned_version_is_not_used_again)
 }
 END_TEST
 
+static void keep_receipt(struct request *r, const struct kv_reply *reply)
+{
+    struct kv_reply shown = *reply;
+    shown.value = reply->detail;
+    keep_answer(r, &shown);
+}
+
+/* As POST /v1/txn with an Idempotency-Key sends it. */
+static void send_as_http(uint32_t node, const char *transaction, int number)
+{
+    char key[16];
+    uint64_t place = 0;
+    (void)snprintf(key, sizeof key, "a-key%d", number);
+    options = (struct kv_txn_body){.flags = KV_TXN_ROLLBACK | KV_TXN_VERSIONS | KV_TXN_RECEIPT};
+    options.idempotency_key = kv_str(key);
+    send_txn(node, transaction, &answers[number]);
+    options = (struct kv_txn_body){0};
+    for (struct request *r; (r = request_open_next(cluster_worker(cluster, node), &place)) != NULL;)
+        if (r->owner == &answers[number]) r->done = keep_receipt;
+}
+
+START_TEST(transactions_with_receipts_share_a_commit_and_run_once)
+{
+    start_partitioned(1);
+    for (uint32_t node = 1; node <= 2; node++) { /* the second round repeats the first */
+        uint64_t before = entries();
+        for (int i = 0; i < MANY; i++)
+            send_as_http(node, i % 2 ? text("INCR a%d;INCR z%d", i, i) : text("INCR a%d;INCR k%d;INCR z%d", i, i, i),
+                         i);
+        for (int i = 0; i < MANY; i++) {
+            const char *receipt = wait_for(&answers[i]);
+            ck_assert_int_eq(answers[i].err, KV_OK);
+            ck_assert_msg(strstr(receipt, i % 2 ? "\"participants\":2" : "\"participants\":3") != NULL, "%s", receipt);
+        }
+        ck_assert_uint_eq(entries() - before, ROUND_ENTRIES);
+    }
+    for (int i = 0; i < MANY; i++) ck_assert_str_eq(ask(3, text("MGET a%d z%d", i, i)), "*2\r\n$1\r\n1\r\n$1\r\n1\r\n");
+    end();
+}
+END_TEST
+
 START_TEST(a_locked_key_holds_up_only_its_own_transaction)
 {
     start_partitioned(1);
@@ -444,10 +485,10 @@ END_TEST
 UNIT_MAIN("txn_sharing", an_unusual_member_costs_the_others_no_batch, transactions_on_the_same_keys_share_a_commit,
           scripts_find_their_keys_in_one_round_and_may_come_late, a_retry_does_not_join_a_running_batch,
           a_member_that_has_timed_out_leaves_no_effect, a_returned_version_is_not_used_again,
-          a_locked_key_holds_up_only_its_own_transaction, an_unavailable_partition_fails_only_its_own_transactions,
-          readers_share_their_steps_and_log_nothing, a_script_that_keeps_writing_nothing_takes_no_locks,
-          a_script_that_writes_after_all_keeps_the_locks_it_has, a_long_wait_for_a_lock_does_not_end_the_sharing,
-          a_pipeline_keeps_its_order_behind_a_lock, a_waiter_keeps_its_place, rivals_meet_at_the_leader_of_their_key,
-          a_transaction_that_was_sent_away_runs_once,
+          transactions_with_receipts_share_a_commit_and_run_once, a_locked_key_holds_up_only_its_own_transaction,
+          an_unavailable_partition_fails_only_its_own_transactions, readers_share_their_steps_and_log_nothing,
+          a_script_that_keeps_writing_nothing_takes_no_locks, a_script_that_writes_after_all_keeps_the_locks_it_has,
+          a_long_wait_for_a_lock_does_not_end_the_sharing, a_pipeline_keeps_its_order_behind_a_lock,
+          a_waiter_keeps_its_place, rivals_meet_at_the_leader_of_their_key, a_transaction_that_was_sent_away_runs_once,
           a_transaction_whose_reply_is_lost_at_the_meeting_does_not_run_again,
           the_members_of_a_commit_in_doubt_do_not_run_again, cheap_transactions_do_not_wait_for_slow_scripts)

@@ -280,6 +280,27 @@ START_TEST(a_version_stands_for_one_value)
 }
 END_TEST
 
+START_TEST(scripts_that_return_versions_of_different_keys_share_an_entry)
+{
+    static const char blind[] = "return(redis.call('incr',KEYS[1]))";
+    char text[64];
+    start_partitioned(1);
+    teach(blind);
+    uint64_t before = applied_at("a");
+    options.flags = KV_TXN_ROLLBACK | KV_TXN_VERSIONS | KV_TXN_RECEIPT; /* as POST /v1/txn */
+    for (int i = 0; i < MANY; i++) {
+        (void)snprintf(text, sizeof text, "EVAL %s 1 a%d", blind, i);
+        send_txn(leader_of("a"), text, &answers[i]);
+    }
+    for (int i = 0; i < MANY; i++) {
+        ck_assert_ptr_nonnull(strstr(wait_for(&answers[i]), "*1\r\n*2\r\n:1\r\n"));
+        kv_buf_free(&answers[i].text);
+    }
+    ck_assert_uint_le(applied_at("a") - before, 2);
+    finish_alike();
+}
+END_TEST
+
 START_TEST(a_slow_script_does_not_wait_until_its_deadline)
 {
     start_partitioned(1);
@@ -340,6 +361,6 @@ UNIT_MAIN("batch", scripts_on_one_key_share_entries, a_member_that_fails_leaves_
           a_script_that_writes_nothing_logs_nothing, other_partitions_need_a_coordinator, the_leader_borrows_a_source,
           scripts_writes_and_locks_take_turns, a_batch_behind_a_write_to_its_key_runs_again,
           a_pipeline_joins_a_batch_and_keeps_its_order, a_version_stands_for_one_value,
-          a_feed_gets_the_events_of_each_member, waiting_scripts_keep_no_loop_busy,
-          a_refused_script_lets_no_later_one_overtake, a_slow_script_does_not_wait_until_its_deadline,
-          the_keys_that_a_script_finds_are_limited)
+          scripts_that_return_versions_of_different_keys_share_an_entry, a_feed_gets_the_events_of_each_member,
+          waiting_scripts_keep_no_loop_busy, a_refused_script_lets_no_later_one_overtake,
+          a_slow_script_does_not_wait_until_its_deadline, the_keys_that_a_script_finds_are_limited)
