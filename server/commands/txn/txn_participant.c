@@ -143,6 +143,7 @@ void exec_txlock(struct exec *x, const struct kv_slice *a, uint32_t n)
     if (!begin(&p, x, a)) return;
     if (p.step.id.grant.index == 0) p.step.id.grant = lock_get_own(&p, p.step.primary, &lock) ? lock.grant : x->version;
     struct txn_step holder = {.id = p.step.id, .node = p.step.node, .ttl_ms = p.step.ttl_ms, .primary = p.step.primary};
+    holder.flags = p.step.flags & TXN_STEP_MAY_BE_LARGE;
     struct kv_buf rows = {0};
     for (struct txn_item item; next(&p, &item);) {
         bool is_locked = lock_get(x, item.key, &lock);

@@ -55,7 +55,8 @@ enum txn_step_flag {
         128, /* TXLOCK, by the leader (level 3): it waited for another node. Its answer gets an extra item */
     /* TXLOCK (level 4): KV_CONFLICT rather than wait with a reservation, or with locks for a large command. */
     TXN_STEP_YIELDS = 256,
-    TXN_STEP_REHEARSAL = 32 /* TXFETCH, never sent: check neither locks nor versions */
+    TXN_STEP_MAY_BE_LARGE = 512, /* TXLOCK (level 4), and in a row: its command may turn out to be a large one */
+    TXN_STEP_REHEARSAL = 32      /* TXFETCH, never sent: check neither locks nor versions */
 };
 /* From here on the flags of a TXSTAGE, and of a long lock, hold kv_request.stream. Later writes of it wait. */
 enum { TXN_STEP_STREAM_SHIFT = 24 };

@@ -448,6 +448,8 @@ static enum kv_err begin_locking(struct coordinator *c)
         struct txn_member *m = txn_member_at(at);
         if (TTL_MS * ++m->attempt_count > d->header.ttl_ms) d->header.ttl_ms = TTL_MS * m->attempt_count;
         if (may_add_data(m)) d->header.flags |= TXN_STEP_ADDS_DATA;
+        if (kv_op_has(m->op, KV_CMD_LARGE) && feature_has(d->w, FEATURE_BRIEF_RESERVATIONS))
+            d->header.flags |= TXN_STEP_MAY_BE_LARGE;
         yields &= m->yield_count < YIELDS_MAX;
     }
     if (d->header.ttl_ms > TTL_MS_MAX) d->header.ttl_ms = TTL_MS_MAX;

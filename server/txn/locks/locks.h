@@ -11,6 +11,7 @@ struct lock {
     struct lock *chain; /* of the same hash */
     struct txn_id id;
     uint64_t index;      /* applied index when it entered the table */
+    uint64_t since_ns;   /* the time then */
     uint64_t due_ns;     /* recovery looks at it from then on */
     uint64_t excused_ns; /* added to due_ns for busy nodes since the last renewal */
     uint32_t ttl_ms;

@@ -556,11 +556,27 @@ void locks_wake(struct group *g)
     locks_serve(g);
 }
 
+/* Also while it reads so much that it turns out to be large. Such a lock counts only at an age that tells it from those
+ * of small commands, and from those that an outage has left. */
+static bool has_large_command(struct group *g, uint64_t now_ns)
+{
+    enum { AGE_MS_MIN = 500, AGE_MS_MAX = 7000 };
+    uint32_t cursor = 0;
+    if (g->locks->long_count > 0) return true;
+    for (const struct lock *lock = NULL; (lock = locks_next(g, &cursor, lock)) != NULL;)
+        if ((lock->flags & (TXN_STEP_MAY_BE_LARGE | TXN_STEP_RESERVES)) != 0 && !lock->is_committed &&
+            now_ns >= lock->since_ns + KV_MS(AGE_MS_MIN) && now_ns < lock->since_ns + KV_MS(AGE_MS_MAX))
+            return true;
+    return false;
+}
+
 /* A large command holds its locks for longer than resp.deadline. */
-static void prolong_waiters(struct group_locks *l, uint64_t now_ns)
+static void prolong_waiters(struct group *g, uint64_t now_ns)
 {
     enum { PROLONG_MS = 250 };
+    struct group_locks *l = g->locks;
     l->prolong_ns = now_ns + KV_MS(PROLONG_MS);
+    if (!has_large_command(g, now_ns)) return;
     for (struct lock_waiter *w = l->waiting; w != NULL; w = w->next) {
         if (w->request == NULL || w->access != ACCESS_WRITE || request_prolong(w->request)) continue;
         l->has_changed = true;
@@ -578,7 +594,7 @@ static bool must_yield(const struct lock_waiter *w)
 void locks_tick(struct group *g, uint64_t now_ns)
 {
     struct group_locks *l = locks_of(g);
-    if (l->long_count > 0 && l->prolong_ns <= now_ns) prolong_waiters(l, now_ns);
+    if (l->waiting != NULL && l->prolong_ns <= now_ns) prolong_waiters(g, now_ns);
     for (struct lock_waiter *w = l->waiting; w != NULL && knows_all_locks(g); w = w->next) {
         if (w->kept_ns != 0 && w->kept_ns <= now_ns) give_up_place(w);
         if (w->record_ns != 0 && w->record_ns <= now_ns) {

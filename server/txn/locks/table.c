@@ -54,6 +54,7 @@ static void table_add(struct group *g, const struct store_row *row)
     *lock = (struct lock){.chain = kv_map_get(&g->locks->table, hash),
                           .id = stored.step.id,
                           .index = g->applied,
+                          .since_ns = worker_event_now_ns(g->w),
                           .due_ns = worker_event_now_ns(g->w) + KV_MS(stored.step.ttl_ms),
                           .ttl_ms = stored.step.ttl_ms,
                           .flags = stored.step.flags,

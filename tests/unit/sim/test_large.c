@@ -274,6 +274,34 @@ START_TEST(reads_go_on_and_writes_wait)
 }
 END_TEST
 
+/* Across partitions it first runs as an ordinary transaction, which takes its time before it is refused. */
+START_TEST(writes_wait_as_long_before_it_is_known_to_be_large)
+{
+    struct answer stored = {0}, written[2] = {0};
+    start_small(1);
+    uint32_t leader = leader_of("a");
+    struct worker *w = cluster_worker(cluster, 1);
+    w->txn->pacing.lanes[TXN_LANE_CHEAP].rest_until_ns = env_now_ns(w->env) + KV_SECONDS(4);
+    send_words(1, "ZUNIONSTORE k 1 a", &stored);
+    run_for(KV_MS(50));
+    send_words(leader, "COPY a b", &written[0]);
+    send_words(leader % 3 + 1, "ZADD a 1 new", &written[1]);
+    for (uint32_t node = 1; node <= 3; node++) {
+        uint64_t place = 0;
+        for (struct request *r; (r = request_open_next(cluster_worker(cluster, node), &place)) != NULL;)
+            if (!r->internal) r->trace.started_ns = env_now_ns(r->w->env); /* as a gateway does */
+    }
+    for (int i = 0; i < 2; i++) {
+        ck_assert_str_eq(wait_for(&written[i]), ":1\r\n");
+        kv_buf_free(&written[i].text);
+    }
+    (void)wait_for(&stored);
+    ck_assert_int_eq(stored.err, KV_OK);
+    kv_buf_free(&stored.text);
+    finish_small();
+}
+END_TEST
+
 START_TEST(a_waiting_pipeline_holds_back_no_other_connection)
 {
     struct answer renamed = {0}, added = {0}, counted = {0};
@@ -600,9 +628,9 @@ END_TEST
 UNIT_MAIN("large", one_that_waits_for_another_stops_no_other_key, a_transaction_that_waits_for_one_stops_no_other_key,
           a_reservation_lasts_until_a_slow_lock_is_granted, a_fault_in_one_partition_leaves_all_or_nothing,
           a_fault_across_partitions_leaves_all_or_nothing, two_retries_at_once_run_it_once, a_pipeline_keeps_its_order,
-          reads_go_on_and_writes_wait, a_waiting_pipeline_holds_back_no_other_connection,
-          it_waits_for_a_commit_record_but_not_for_long, it_reads_more_bytes_than_one_entry_may,
-          a_merge_meanwhile_changes_nothing, a_flush_meanwhile_comes_after_it,
+          reads_go_on_and_writes_wait, writes_wait_as_long_before_it_is_known_to_be_large,
+          a_waiting_pipeline_holds_back_no_other_connection, it_waits_for_a_commit_record_but_not_for_long,
+          it_reads_more_bytes_than_one_entry_may, a_merge_meanwhile_changes_nothing, a_flush_meanwhile_comes_after_it,
           a_target_that_expires_meanwhile_is_replaced, a_disk_that_fills_meanwhile_ends_it,
           scripts_and_transactions_wait_too, a_source_that_expires_meanwhile_is_not_stored,
           its_own_limit_and_that_of_a_transaction_remain, a_long_search_that_changes_little_is_not_large)
