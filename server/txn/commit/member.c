@@ -38,13 +38,13 @@ bool txn_member_init(struct txn_member *m, struct request *r, enum kv_key_kind k
     m->share_max = server_limits.txn_batch_requests;
     for (uint32_t i = 0; i < r->body.arg_count; i++) m->request_bytes += sizeof *r->body.args + r->body.args[i].size;
 
-    m->started_ns = worker_event_now_ns(r->w);
-    uint64_t last_ns = m->started_ns + KV_MS(KV_REPEAT_MS_MAX); /* a repeated commit must still be remembered */
+    uint64_t last_ns = worker_event_now_ns(r->w) + KV_MS(KV_REPEAT_MS_MAX); /* a repeat must find its record */
     bool is_patient = m->guest.is_guest ? m->guest.header.is_patient : r->body.deadline_ms == 0;
     if (r->deadline_ns > last_ns || (is_patient && !m->guest.is_guest)) r->deadline_ns = last_ns;
     if (!is_patient) m->deadline_ns = r->deadline_ns;
     if (!m->guest.is_guest) r->deadline_ns += KV_MS(TXN_GRACE_MS);
     m->expiry_ns = r->deadline_ns;
+    txn_member_begin_wait(m);
     return hash_keys(m);
 }
 
@@ -62,12 +62,6 @@ size_t txn_member_bytes(const struct txn_member *m)
     return sizeof *m + (m->request != NULL ? m->request_bytes : 0) + m->plan.memory.size + m->listings.memory.size +
            m->found.size + m->result.effects.size_bytes + m->result.value.size +
            budget_buffer_bytes(&m->scripts.messages);
-}
-
-bool txn_member_has_time(const struct txn_member *m)
-{
-    uint64_t until_ns = m->deadline_ns != 0 ? m->deadline_ns : m->started_ns + KV_MS(TXN_CONTENTION_MS);
-    return worker_event_now_ns(m->w) + KV_MS(LAST_WAIT_MS) < until_ns;
 }
 
 bool txn_member_uses(const struct txn_member *m, uint64_t hash)
@@ -98,6 +92,41 @@ void txn_member_learn(struct txn_member *m, struct kv_slice items)
     enum kv_err err = txn_plan_extend(&m->plan, items);
     if (err != KV_OK && err != KV_IO) txn_member_refuse(m, err, m->plan.error);
     else if (err != KV_OK || !hash_keys(m)) txn_member_fail(m, TXN_BUSY("out of memory"));
+}
+
+/* ---- time ---- */
+
+uint64_t txn_attempt_ns(const struct worker *w)
+{
+    return w->config->resp_deadline + script_run_limit_ns(w);
+}
+
+void txn_member_begin_wait(struct txn_member *m)
+{
+    uint64_t now_ns = worker_event_now_ns(m->w), wait_ns = m->w->config->resp_deadline;
+    if (wait_ns < KV_MS(TXN_CONTENTION_MS)) wait_ns = KV_MS(TXN_CONTENTION_MS);
+    m->wait_end_ns = m->deadline_ns != 0 ? m->deadline_ns : now_ns + wait_ns;
+    /* An origin sends what is left of the wait, and the time for one attempt. */
+    if (!m->guest.header.is_patient || m->wait_end_ns + txn_attempt_ns(m->w) <= m->expiry_ns) return;
+    m->wait_end_ns = m->expiry_ns > now_ns + txn_attempt_ns(m->w) ? m->expiry_ns - txn_attempt_ns(m->w) : now_ns;
+}
+
+bool txn_member_has_time(const struct txn_member *m)
+{
+    return worker_event_now_ns(m->w) + KV_MS(LAST_WAIT_MS) < m->wait_end_ns;
+}
+
+void txn_member_end_wait(struct txn_member *m)
+{
+    assert(m->batch == NULL);
+    if (m->guest.is_guest) {
+        m->guest.verdict = TXN_GIVEN_UP;
+        txn_note_news(m->w);
+    } else if (m->wait.kind == TXN_WAIT_PARTITION) {
+        txn_member_fail(m, (struct kv_reply){.err = KV_UNAVAILABLE});
+    } else {
+        txn_member_fail(m, TXN_BUSY("other transactions kept its keys for too long; next: kvctl txn list"));
+    }
 }
 
 /* ---- executing ---- */
@@ -163,6 +192,7 @@ struct request *txn_member_detach(struct txn_member *m)
     m->request = NULL;
     /* Its origin may run it again, which its follower must not overtake. */
     if (m->guest.is_guest && !m->guest.is_followable && m->after != NULL) m->after->guest.verdict = TXN_OUT_OF_ORDER;
+    if (m->after != NULL && m->after->batch == NULL) txn_member_begin_wait(m->after);
     if (m->before != NULL) m->before->after = m->after;
     if (m->after != NULL) m->after->before = m->before;
     m->before = m->after = NULL;

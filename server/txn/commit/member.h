@@ -10,7 +10,7 @@
 /* One transaction, as batches see it. It holds its suspended request. A batch either answers it, or lets it leave with
  * nothing applied and notes why; the scheduler then finds it a better batch. The scheduler owns its memory. */
 enum {
-    TXN_CONTENTION_MS = 10000, /* how long one without a deadline of its own may wait for locks and rows */
+    TXN_CONTENTION_MS = 10000, /* how long one without a deadline of its own may wait for a batch, locks and rows */
     TXN_GRACE_MS = 200,        /* a request outlives its steps, whose errors say more than its own timeout */
     TXN_SHARING_BYTES_MAX = 64 << 10,
     TXN_SHARING_KEYS_MAX = 256, /* one beyond either shares no two-phase batch */
@@ -34,7 +34,7 @@ struct txn_member {
     size_t request_bytes;
     uint64_t habit; /* its name in pacing.h */
     uint64_t seed;
-    uint64_t started_ns;  /* of its TXN_CONTENTION_MS */
+    uint64_t wait_end_ns; /* it waits no longer, but an attempt under way goes on */
     uint64_t deadline_ns; /* that its client chose; 0: resp.deadline bounds each step instead */
     uint64_t expiry_ns;   /* the deadline of its request, except during a commit */
 
@@ -83,7 +83,6 @@ static inline uint64_t txn_partition_hash(uint32_t id)
 bool txn_member_init(struct txn_member *m, struct request *r, enum kv_key_kind kind, struct txn_plan *plan);
 void txn_member_free(struct txn_member *m); /* answers nobody */
 size_t txn_member_bytes(const struct txn_member *m);
-bool txn_member_has_time(const struct txn_member *m); /* for another wait */
 bool txn_member_uses(const struct txn_member *m, uint64_t hash);
 enum txn_lane txn_member_lane(const struct txn_member *m);
 /* A read of values that are too large for one transaction may fetch them key by key. */
@@ -94,6 +93,15 @@ static inline bool txn_member_may_read_in_parts(const struct txn_member *m)
 /* The subkey of its record for retries, written to `sub`. NULL: it has none. */
 const uint8_t *txn_member_record(const struct txn_member *m, uint8_t sub[STORE_SUB_BYTES]);
 void txn_member_learn(struct txn_member *m, struct kv_slice items); /* adds keys to its plan, or refuses it */
+
+/* ---- time ---- */
+
+/* Sets wait_end_ns, which alone decides how long it waits, at its origin and at its home. The wait begins when it
+ * comes, and again when the one before it on its connection no longer holds it back. */
+void txn_member_begin_wait(struct txn_member *m);
+bool txn_member_has_time(const struct txn_member *m); /* for another wait */
+void txn_member_end_wait(struct txn_member *m);  /* it has none, and is in no batch: fails it, or returns a guest */
+uint64_t txn_attempt_ns(const struct worker *w); /* for a step and a script, if nothing is in their way */
 
 /* ---- executing ---- */
 

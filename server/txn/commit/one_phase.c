@@ -225,7 +225,7 @@ static void commit(struct execution *e)
     r->internal = true;
     r->owner = o;
     r->done = entry_ended;
-    r->deadline_ns = txn_batch_begin_commit(&o->batch, w->config->resp_deadline + script_run_limit_ns(w));
+    r->deadline_ns = txn_batch_begin_commit(&o->batch, txn_attempt_ns(w));
     kv_list_each(at, &o->batch.members) r->body.wants_receipt |= txn_member_at(at)->request->body.wants_receipt;
     o->reply_bytes = e->reply_bytes;
     charge(w, w->txn->reply_bytes + o->reply_bytes);

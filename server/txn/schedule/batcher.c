@@ -15,10 +15,12 @@
  *     next. So however many clients compete, a key's lock queue has about one batch from each node.
  * (3) Nobody overtakes an earlier transaction that waits for one of its keys.
  * (4) A batch that is stuck holds back only those that need the key that it waits for.
- * (5) Plain transactions that share no key go in mixed batches, because most of the cost is in the steps. */
+ * (5) Plain transactions that share no key go in mixed batches, because most of the cost is in the steps.
+ * (6) Only the first keys of a transaction have hashes. If it has more and is contended, the cause may be any of them,
+ *     so all such transactions take turns as if they had a key in common. */
 enum {
     LOCKED_MS = 200,   /* a one-phase member waits so long for a lock; two phases get it a place in the lock queue */
-    ANSWER_MS = 60,    /* a guest is returned so long before its deadline, so that its origin learns of it */
+    BRIEF_MS = 60,     /* a wait that even the shortest deadline does not cut */
     STUCK_MS = 1000,   /* (4) */
     GATHER_MS = 20,    /* how long a mixed batch may wait to grow, */
     LOAD_WRITERS = 12, /* and only if so many transactions have lately been open at once */
@@ -66,7 +68,7 @@ void batcher_add(struct transaction *t, struct group *g)
 {
     struct worker *w = t->member.w;
     t->stage = STAGE_QUEUED;
-    t->queued_ns = t->member.started_ns = worker_event_now_ns(w);
+    t->queued_ns = worker_event_now_ns(w);
     t->account.evict = evict;
     t->group = g == NULL ? 0 : g->id;
     kv_list_append(&w->txn->scheduler->queue, &t->in_stage);
@@ -130,7 +132,7 @@ static bool place_in_one_phase(struct pass *p, struct transaction *t, struct sta
     uint64_t since_ns = t->queued_ns > turns->committed_ns ? t->queued_ns : turns->committed_ns;
     bool is_locked_out = is_behind_lock(p, t, x->g);
     if (is_locked_out && p->now_ns >= t->locked_ns + KV_MS(LOCKED_MS)) return false;
-    if (p->now_ns >= since_ns + m->w->config->resp_deadline + script_run_limit_ns(m->w)) return false;
+    if (p->now_ns >= since_ns + txn_attempt_ns(m->w)) return false;
     for (uint32_t i = 0; i < m->hash_count; i++) turns_heat(turns, m->hashes[i]);
     x->is_awaited = true;
     if (is_locked_out || m->retry_ns > p->now_ns) return true;
@@ -356,10 +358,7 @@ static enum placement find_batch(struct pass *p, struct transaction *t, struct t
     bool must_wait = false;
     for (uint32_t i = 0; i < count; i++) {
         struct txn_batch *holder = kv_map_get(&p->held, names[i]);
-        if (holder != NULL && holder->is_started && holder->wait.kind != TXN_WAIT_NONE) {
-            if (txn_member_has_time(m)) return WAITS_ASIDE;
-            holder = NULL; /* a step of its own gives it its error */
-        }
+        if (holder != NULL && holder->is_started && holder->wait.kind != TXN_WAIT_NONE) return WAITS_ASIDE;
         must_wait |= kv_map_get(&p->claims, names[i]) != NULL;
         if (b == NULL) b = holder;
         else if (holder != NULL && holder != b) must_wait = must_wait || !merge(p, b, holder);
@@ -382,6 +381,8 @@ static void place_in_two_phases(struct pass *p, struct transaction *t, struct tx
     if (!p->has_surveyed) survey(p);
     if (!t->is_judged) judge(p, t);
     if (m->wait.kind == TXN_WAIT_NONE) note_stalled_partition(m);
+    if (is_contended(m) && m->hash_count > 0 && m->hash_count < m->plan.key_count)
+        m->hashes[m->hash_count - 1] = UINT64_MAX; /* (6) */
     uint64_t awaited = name_of(m->wait, m->is_reader);
     const uint64_t *names = m->wait.kind != TXN_WAIT_NONE ? &awaited : m->hashes;
     uint32_t count = m->wait.kind != TXN_WAIT_NONE ? 1 : m->is_reader ? 0 : m->hash_count;
@@ -392,16 +393,13 @@ static void place_in_two_phases(struct pass *p, struct transaction *t, struct tx
 
 /* ---- the pass ---- */
 
-/* Its deadline leaves no time to run, so its origin had better try. */
+/* A slow script whose deadline leaves it no time to run, so its origin had better try. */
 static bool is_late_guest(const struct pass *p, const struct transaction *t)
 {
     const struct txn_member *m = &t->member;
-    uint64_t end_ns = p->now_ns + KV_MS(ANSWER_MS);
-    if (p->now_ns < t->queued_ns + KV_MS(ANSWER_MS)) return false;
-    if (m->deadline_ns == 0) end_ns += m->w->config->resp_deadline;
-    if (p->now_ns >= t->queued_ns + KV_MS(LOCKED_MS) && !m->needs_two_phases && txn_member_lane(m) == TXN_LANE_SLOW)
-        end_ns += script_run_limit_ns(m->w);
-    return m->expiry_ns <= end_ns;
+    return p->now_ns >= t->queued_ns + KV_MS(LOCKED_MS) && !m->needs_two_phases &&
+           m->expiry_ns <= p->now_ns + KV_MS(BRIEF_MS) + script_run_limit_ns(m->w) &&
+           txn_member_lane(m) == TXN_LANE_SLOW;
 }
 
 /* True: it has left the queue. */
@@ -420,25 +418,32 @@ static bool dismiss(const struct pass *p, struct transaction *t)
     return true;
 }
 
-static void place(struct pass *p, struct transaction *t)
+/* True: it has to wait for a batch. */
+static bool place(struct pass *p, struct transaction *t)
 {
     struct txn_member *m = &t->member;
     assert(m->after == NULL || m->after->batch == NULL || MUTANT(txn_pipeline_unordered)); /* (1) */
-    if (dismiss(p, t) || !errands_list_keys(t)) return;
+    if (dismiss(p, t) || !errands_list_keys(t)) return false;
     bool follows = m->before != NULL && !MUTANT(txn_pipeline_unordered);
     struct txn_batch *b = follows ? m->before->batch : NULL;
-    if (follows) m->started_ns = t->queued_ns = p->now_ns; /* its time begins with its turn */
-    if (follows && b == NULL) return;
-    if (b != NULL && b->group != 0 && (m->needs_two_phases || b->group != t->group)) return;
+    if (follows) { /* its time begins with its turn */
+        t->queued_ns = p->now_ns;
+        txn_member_begin_wait(m);
+    }
+    if (follows && b == NULL) return true;
+    if (b != NULL && b->group != 0 && (m->needs_two_phases || b->group != t->group)) return true;
     if (!m->needs_two_phases && (b == NULL || b->group != 0)) {
         struct station *x = station_of(p, t);
-        if (x == NULL && b == NULL) leave(t);
-        if (x == NULL || place_in_one_phase(p, t, x)) return;
-        m->needs_two_phases = true;
-        txn_note_news(m->w);
+        if (x == NULL && b == NULL) {
+            leave(t);
+            return false;
+        }
+        m->needs_two_phases = x != NULL && !place_in_one_phase(p, t, x);
+        if (m->needs_two_phases) txn_note_news(m->w);
     } else if (!m->guest.is_guest || m->guest.may_lock) {
         place_in_two_phases(p, t, b);
     }
+    return m->batch == NULL && m->request != NULL;
 }
 
 void batcher_run(struct txn_scheduler *s)
@@ -451,7 +456,9 @@ void batcher_run(struct txn_scheduler *s)
     kv_list_each(at, &s->queue)
     {
         struct transaction *t = transaction_at(at);
-        if (t->member.batch == NULL && !t->errands.is_open) place(&p, t);
+        struct txn_member *m = &t->member;
+        if (m->batch != NULL || t->errands.is_open || !place(&p, t) || txn_member_has_time(m)) continue;
+        if (m->before != NULL || p.now_ns >= t->queued_ns + KV_MS(BRIEF_MS)) txn_member_end_wait(m);
     }
     kv_map_free(&p.held);
     kv_map_free(&p.claims);

@@ -9,22 +9,13 @@
  * (1) Each sending has a token, and names that of the one before it. The home runs it only behind that one, so it
  *     overtakes none, however they are routed and resent.
  * (2) If a sending may have been applied, all later attempts use its sequence number.
- * (3) The home bounds its waits as this worker would. The origin bounds only the search for the home. */
-enum {
-    AWAY_MS_MAX = 3 * TXN_CONTENTION_MS, /* the home returns it before that */
-    SENT_BYTES_MAX = 8 << 20,
-    AUDIENCE_BYTES_MAX = 16 << 10
-};
+ * (3) A sending gets the rest of the transaction's wait, and time for one attempt. Without a leader to send it to, it
+ *     gets only the latter. */
+enum { SENT_BYTES_MAX = 8 << 20, AUDIENCE_BYTES_MAX = 16 << 10 };
 
 static uint64_t *publisher_of(const struct txn_member *m)
 {
     return &m->w->txn->scheduler->publishers[m->habit % TXN_PUBLISHERS];
-}
-
-/* Of a script that has to find its leader, and then runs at once. */
-static uint64_t search_ns(const struct worker *w)
-{
-    return w->config->resp_deadline + script_run_limit_ns(w);
 }
 
 /* ---- answers ---- */
@@ -66,8 +57,10 @@ static void take_answer(struct transaction *t, struct kv_reply reply)
         *publisher_of(m) = m->habit;
         break;
     case TXN_FOREIGN: txn_member_learn(m, answer.value); break;
-    case TXN_OUT_OF_ORDER:
-    case TXN_GIVEN_UP: break;
+    case TXN_OUT_OF_ORDER: break;
+    case TXN_GIVEN_UP:
+        if (m->deadline_ns == 0 && m->before == NULL && !txn_member_has_time(m)) txn_member_end_wait(m);
+        break;
     }
     if (stays) t->is_homebound = m->needs_two_phases = true;
 }
@@ -106,7 +99,7 @@ void forward_tick(struct txn_scheduler *s, uint64_t now_ns)
         struct transaction *t = transaction_at(at);
         if (t->sending.request->state != REQUEST_PARKED || t->member.deadline_ns != 0) continue;
         t->sending.leaderless_ns += passed_ns;
-        if (t->sending.leaderless_ns >= search_ns(s->w)) t->sending.request->deadline_ns = now_ns; /* (3) */
+        if (t->sending.leaderless_ns >= txn_attempt_ns(s->w)) t->sending.request->deadline_ns = now_ns; /* (3) */
     }
 }
 
@@ -151,8 +144,9 @@ static bool make_header(struct transaction *t, const struct transaction *before,
 
 static uint64_t deadline_of(const struct txn_member *m)
 {
-    uint64_t wait_ns = search_ns(m->w) + (feature_has(m->w, FEATURE_HOMES) ? KV_MS(AWAY_MS_MAX) : 0);
-    uint64_t own_ns = worker_event_now_ns(m->w) + wait_ns, last_ns = m->expiry_ns - KV_MS(TXN_GRACE_MS);
+    uint64_t own_ns = worker_event_now_ns(m->w), last_ns = m->expiry_ns - KV_MS(TXN_GRACE_MS);
+    if (feature_has(m->w, FEATURE_HOMES) && own_ns < m->wait_end_ns) own_ns = m->wait_end_ns;
+    own_ns += txn_attempt_ns(m->w); /* (3) */
     return m->deadline_ns == 0 && own_ns < last_ns ? own_ns : last_ns;
 }
 

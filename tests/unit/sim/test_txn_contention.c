@@ -4,7 +4,7 @@
 
 #include "client/base/hash.h"
 #include "server/core/limits.h"
-#include "server/txn/commit/member.h"
+#include "server/txn/schedule/scheduler.h"
 #include "tests/unit/sim/batch/scripts.h"
 
 #define FOUND  "redis.call('incr',KEYS[1]);return(redis.call('incr','k'))"
@@ -13,7 +13,8 @@
 #define SINGLE "return(redis.call('incr',KEYS[1]))"
 
 /* "a", "k" and "z" are hot, each in a partition of its own. "#" stands for the client's number, and "?" for a
- * random digit. The word "PAD" stands for so many bytes that the request shares no batch. */
+ * random digit. The word "PAD" stands for so many bytes that the request shares no batch, and "WIDE" for so many keys
+ * of the client's own, between "a" and "k". */
 enum kind {
     PLAIN,
     GET,
@@ -28,6 +29,8 @@ enum kind {
     SCRIPT_PAIR,
     READER,
     PADDED,
+    WIDE_HOT_FIRST,
+    WIDE_HOT_LAST,
     HALF_DECLARED,
     LARGE,
     BESIDE_LARGE,
@@ -50,6 +53,8 @@ static const struct {
     [SCRIPT_PAIR] = {"EVAL " BOTH " 2 d? w?", false},
     [READER] = {"EVAL_RO " LOOKS " 1 a", false},
     [PADDED] = {"EVAL " BOTH " 2 k z PAD", true},
+    [WIDE_HOT_FIRST] = {"MGET a k z WIDE", false},
+    [WIDE_HOT_LAST] = {"MGET k z WIDE", false},
     [HALF_DECLARED] = {"EVAL " FOUND " 2 a z", true},
     [LARGE] = {"ZUNIONSTORE c# 1 set", false},
     [BESIDE_LARGE] = {"TXN INCR k;ZINCRBY set 1 m0", true},
@@ -68,7 +73,8 @@ static uint64_t slowest_ns[KINDS], draws;
 static void send_text(uint32_t node, const char *text, struct answer *a)
 {
     static const uint8_t padding[TXN_SHARING_BYTES_MAX];
-    struct kv_slice words[8];
+    struct kv_slice words[8 + TXN_SHARING_KEYS_MAX];
+    char keys[TXN_SHARING_KEYS_MAX][16];
     uint32_t count = 0;
     if (strncmp(text, "TXN ", 4) == 0) {
         send_txn(node, text + 4, a);
@@ -79,6 +85,11 @@ static void send_text(uint32_t node, const char *text, struct answer *a)
         text += words[count++].size;
     } while (*text++ == ' ');
     if (kv_slice_eq(words[count - 1], kv_str("PAD"))) words[count - 1] = kv_slice(padding, sizeof padding);
+    bool is_wide = kv_slice_eq(words[count - 1], kv_str("WIDE"));
+    for (int i = 0; is_wide && i < TXN_SHARING_KEYS_MAX; i++) {
+        (void)snprintf(keys[i], sizeof keys[i], "e%u-%d", defaults.stream, i);
+        words[i == 0 ? count - 1 : count++] = kv_str(keys[i]);
+    }
     send_args(node, kv_op_find(words[0]), words + 1, count - 1, a);
 }
 
@@ -206,13 +217,61 @@ START_TEST(a_long_queue_is_as_patient_through_any_node)
 }
 END_TEST
 
-START_TEST(time_in_the_queue_is_not_blamed_on_undeclared_keys)
+/* Those at its head still get their batch, and are not told to declare their keys. */
+START_TEST(a_queue_is_cut_at_the_documented_wait)
 {
+    enum kind kind = _i == 0 ? HALF_DECLARED : DECLARED;
     begin(1, KV_MS(20));
+    add(kind, 60);
+    run_clients(KV_MS(500)); /* the nodes learn of the contention */
     server_limits.txn_batch_requests = 2;
-    add(HALF_DECLARED, 75);
-    run_clients(KV_MS(1));
-    ck_assert_uint_gt(slowest_ns[HALF_DECLARED], KV_MS(TXN_CONTENTION_MS));
+    add(kind, 150);
+    long total = strtol(ask(1, "INCRBY k 0") + 1, NULL, 10), refused = 0;
+    for (uint32_t i = 0; i < client_count; i++) send_next(i);
+    run_for(KV_MS(TXN_CONTENTION_MS - 200));
+    for (uint32_t i = 0; i < client_count; i++) ck_assert(!clients[i].answer.done || clients[i].answer.err == KV_OK);
+    run_for(KV_SECONDS(2));
+    for (uint32_t i = 0; i < client_count; i++) {
+        struct answer *a = &clients[i].answer;
+        ck_assert_msg(a->done, "client %u still waits", i);
+        ck_assert_msg(a->err == KV_OK || (a->err == KV_BUSY && a->applied == KV_APPLIED_NO), "%s", a->text.data);
+        total += a->err == KV_OK;
+        refused += a->err != KV_OK;
+        kv_buf_free(&a->text);
+    }
+    ck_assert_int_gt(refused, 0);
+    ck_assert_int_eq(strtol(ask(1, "INCRBY k 0") + 1, NULL, 10), total);
+    finish_alike();
+}
+END_TEST
+
+/* Its node goes on talking, so no link breaks. */
+START_TEST(a_home_that_hangs_gets_the_documented_wait_and_one_attempt)
+{
+    begin(1, KV_MS(2));
+    teach(SINGLE);
+    uint32_t home = leader_of("k"), origin = home % 3 + 1;
+    struct worker *w = cluster_worker(cluster, home);
+    send_script(origin, KV_OP_EVAL, SINGLE, "k", &last);
+    w->txn->pacing.lanes[TXN_LANE_CHEAP].rest_until_ns = UINT64_MAX;
+    RUN_UNTIL(!kv_list_is_empty(&w->txn->scheduler->queue))
+    struct transaction *guest = transaction_at(w->txn->scheduler->queue.next);
+    guest->errands.is_open = true;                   /* nothing looks at it, */
+    guest->member.request->deadline_ns = UINT64_MAX; /* or at its deadline */
+    run_for(KV_MS(TXN_CONTENTION_MS + 500) + w->config->resp_deadline + script_run_limit_ns(w));
+    ck_assert(last.done && last.err != KV_OK && last.applied == KV_APPLIED_MAYBE);
+    finish_alike();
+}
+END_TEST
+
+START_TEST(readers_of_many_keys_take_turns)
+{
+    enum kind kind = _i == 0 ? WIDE_HOT_FIRST : WIDE_HOT_LAST;
+    begin(1, KV_MS(2));
+    add(kind, 90);
+    add(PLAIN, 6);
+    run_clients(KV_SECONDS(1));
+    ck_assert_uint_lt(slowest_ns[PLAIN], KV_MS(300));
     finish_alike();
 }
 END_TEST
@@ -266,7 +325,9 @@ int main(void)
     tcase_add_test(t, readers_that_need_locks_share_them);
     tcase_add_test(t, an_undeclared_key_starves_nobody);
     tcase_add_test(t, a_long_queue_is_as_patient_through_any_node);
-    tcase_add_test(t, time_in_the_queue_is_not_blamed_on_undeclared_keys);
+    tcase_add_loop_test(t, a_queue_is_cut_at_the_documented_wait, 0, 2);
+    tcase_add_test(t, a_home_that_hangs_gets_the_documented_wait_and_one_attempt);
+    tcase_add_loop_test(t, readers_of_many_keys_take_turns, 0, 2);
     tcase_add_test(t, overlapping_keys_keep_their_batches_large);
     tcase_add_test(t, those_that_share_no_batch_take_turns);
     tcase_add_test(t, an_outage_ends_the_whole_queue);
