@@ -5,7 +5,6 @@
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
 #include "server/cluster/nodes.h"
-#include "server/cluster/owners.h"
 #include "server/commands/catalog/exec_directory.h"
 #include "server/control/coordinator.h"
 #include "server/control/state.h"
@@ -50,19 +49,17 @@ static uint32_t candidates_find(struct worker *w, struct candidate out[KV_NODES_
     return count;
 }
 
-/* Partition 0's own nodes will do. With fewer replicas than it has, a partition could begin on dead nodes alone. */
+/* Partition 0's own nodes will do. With fewer replicas than it has, all of a partition's might miss the entry. */
 static bool is_at_home(const struct group *g, uint32_t replicas)
 {
     uint32_t voters = 0;
-    bool are_linked = true;
     for (uint32_t i = 0; i < g->descriptor.replica_count; i++) {
         const struct descriptor_replica *r = &g->descriptor.replicas[i];
         const struct nodes_entry *n = nodes_find(g->w, r->node);
         if (n != NULL && !kv_node_has(n->roles, KV_NODE_STORAGE)) return false;
         voters += r->role == DESCRIPTOR_VOTER || r->role == DESCRIPTOR_VOTER_INCOMING;
-        are_linked = are_linked && owners_is_linked(g->w, r->node);
     }
-    return replicas == 0 || replicas == voters || (replicas < voters && are_linked);
+    return replicas == 0 ? voters <= REPLICAS_DEFAULT : replicas == voters;
 }
 
 /* Siblings that were written concurrently are never refused, and their merged row must still fit into a frame. */
