@@ -1,4 +1,6 @@
 /* Entries that are decoded ahead of their turn apply as they would one by one. */
+#include <malloc.h>
+
 #include "tests/unit/sim/commands.h"
 
 /* So that all the commands share one log batch. */
@@ -112,6 +114,7 @@ static void create_keyspaces_past_a_hung_disk(size_t last_split_bytes)
  * batch. If that was nearly full, it moves in memory, and with it the entries that come next. */
 START_TEST(entries_behind_births_are_read_again)
 {
+    (void)mallopt(M_PERTURB, 0xa5); /* freed entries must not stay readable; a sanitizer ignores this */
     for (size_t split_bytes = 260; runs_reread == 0; split_bytes += 20) {
         ck_assert_msg(split_bytes < 400, "no size of the last entry makes the batch move");
         create_keyspaces_past_a_hung_disk(split_bytes);

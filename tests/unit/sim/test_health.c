@@ -506,7 +506,8 @@ static uint32_t create_and_wipe_an_owner(enum kv_mode mode, uint32_t replicas)
 /* The loop varies when a survivor loses power, after it has ended its old replica. */
 START_TEST(an_ap_partition_of_two_heals_after_a_lost_disk)
 {
-    ck_assert(cluster_start(cluster, create_and_wipe_an_owner(KV_MODE_AP, 2)));
+    uint32_t wiped = create_and_wipe_an_owner(KV_MODE_AP, 2);
+    ck_assert(cluster_start(cluster, wiped));
     if (_i > 0) {
         uint32_t groups = cluster_worker(cluster, 1)->groups.count;
         RUN_UNTIL(cluster_worker(cluster, 1)->groups.count < groups)

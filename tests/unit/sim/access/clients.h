@@ -209,8 +209,8 @@ static void native_closed(void *context)
 
 static inline void native_close(struct kv_client *kv)
 {
-    bool is_closed = false;
-    kv_client_close(kv, native_closed, &is_closed);
-    RUN_UNTIL(is_closed)
+    bool is_closed[] = {false}; /* clang warns of a loop over a plain variable */
+    kv_client_close(kv, native_closed, is_closed);
+    RUN_UNTIL(is_closed[0])
 }
 #endif
