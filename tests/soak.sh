@@ -2,7 +2,7 @@
 # `make soak`: the long tests, with a fresh seed unless SEED is set. usage: soak.sh [PART..]
 set -u
 cd "$(dirname "$0")/.." || exit 1
-default_parts=(tests clang lint sanitize paths seeds mutants jepsen fuzz compat)
+default_parts=(tests clang lint sanitize paths seeds mutants jepsen fuzz compat mixed)
 [ $# -gt 0 ] || set -- "${default_parts[@]}"
 for name; do
     [[ " ${default_parts[*]} tsan " == *" $name "* ]] && continue
@@ -28,6 +28,7 @@ for name; do
     jepsen) part jepsen 900 make -s jepsen SEED="$seed" ;;
     fuzz) part fuzz 1200 make -s fuzz FUZZ_SECONDS=10 ;;
     compat) part compat 900 make -s compat ;;
+    mixed) part mixed 4500 make -s mixed ;;
     tsan) part tsan 7200 make -s tsan ;;
     esac
 done

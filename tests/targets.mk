@@ -13,7 +13,7 @@ tests-built: e2e-built $(unit_bin)
 
 unit: ## all unit tests
 	+@$(call run_tests,soak,unit)
-soak: ## the long tests with fresh seeds; PARTS="tests clang lint sanitize paths seeds mutants jepsen fuzz compat"
+soak: ## the long tests with fresh seeds; PARTS="seeds fuzz" selects
 	@sh tools/deps soak
 	@bash tests/soak.sh $(PARTS)
 compat: deps-test ## upgrade from each release, built from git history, and run its clients
@@ -37,9 +37,24 @@ sanitize: ## unit tests, end-to-end tests and 40 seeds under ASan and UBSan
 CROSS_PATH_SECONDS ?= 1200
 cross-path: ## the cross-path test under ASan and UBSan for CROSS_PATH_SECONDS, with one and with two workers
 	+@CROSS_PATH_SECONDS=$(CROSS_PATH_SECONDS) TEST_SECONDS=$$(($(CROSS_PATH_SECONDS) + 600)) $(asan_test) MODE=soak T=cross_path
+MIXED_SECONDS ?= 3600
+mixed: ## job queues, sessions, an AP keyspace, a feed and backups under faults, for MIXED_SECONDS
+	+@export MIXED_SECONDS=$(MIXED_SECONDS) BUILD=$(BUILD) && $(submake) all && sh tests/e2e/mixed.sh
 tsan: ## the end-to-end tests under ThreadSanitizer; not in CI, it takes 45 minutes
 	@$(MAKE) --no-print-directory -s -j$(JOBS) BUILD=$(BUILD)/tsan SANITIZE=thread OPT=-O1 all tests-built
 	@sh tests/tsan.sh $(BUILD)/tsan $(TESTS)
+coverage: ## what the tests reach of raft, storage and server; MODE=soak adds the long ones
+	@sh tools/deps dev
+	+@targets=$$($(runner) --mode $(MODE) --targets $(T)) && \
+	    $(submake) BUILD=$(BUILD)/coverage CC=clang OPT='-O1 -g1' COVERAGE=1 all \
+	    $$(echo "$$targets" | sed 's|^$(BUILD)/|&coverage/|')
+	@JOBS=$(JOBS) sh tests/coverage.sh $(BUILD)/coverage --mode $(MODE) $(T)
+# The counters live in a mapped file, so those of a node that is killed count too.
+ifdef COVERAGE
+$(BUILD)/obj/raft/%.o $(BUILD)/obj/storage/%.o $(BUILD)/obj/server/%.o: CFLAGS += \
+    -fprofile-instr-generate -fcoverage-mapping -mllvm -runtime-counter-relocation
+LDFLAGS += -fprofile-instr-generate
+endif
 bench: ## ratios against redis and etcd, then bench-bounds; ROW=name ROUNDS=n for one row
 	@$(MAKE) --no-print-directory -s deps-dev
 	@$(MAKE) --no-print-directory -s -j$(JOBS) all $(BUILD)/splits
@@ -78,4 +93,4 @@ $(e2e_shims): $(BUILD)/%.so: tests/shim/%.c
 	$(CC) -std=c11 -D_GNU_SOURCE -g -O2 $(WARN) -fPIC -shared -o $@ $<
 
 .PHONY: e2e-built tests-built unit soak compat check layers sanitize sanitize-quick tsan bench bench-bounds
-.PHONY: apps cross-path lint tidy fuzz fuzz-built sim mutants
+.PHONY: apps coverage cross-path lint tidy fuzz fuzz-built sim mixed mutants

@@ -48,10 +48,10 @@ app "ioredis and node-redis while leaders move" node cluster_app.js moving
 : >"$T/moved"
 wait "$mover"
 
-(cd "$T" && exec timeout 400 node bullmq_failover.js >failover.log 2>&1) &
+(cd "$T" && exec timeout 400 node jobs_failover.js bullmq 127.0.0.1 >failover.log 2>&1) &
 queue=$!
 started="$started $queue"
-acknowledged() { cat "$T/acknowledged" 2>/dev/null | wc -l; }
+acknowledged() { cat "$T/bullmq.acknowledged" 2>/dev/null | wc -l; }
 acknowledged_beyond() { [ "$(acknowledged)" -gt "$1" ]; }
 goes_on() { until_ok 60 acknowledged_beyond $(($(acknowledged) + 50)) || die "the queue stands still $1"; }
 goes_on "at the start"

@@ -15,7 +15,7 @@ until_ok 30 redis-cli -p $R ping >/dev/null 2>&1 || die "Redis does not start"
 
 queue_start() { # PORT
     rm -f "$T/enough"
-    (cd "$T" && KVD_PORT=$1 exec timeout 400 node bullmq_failover.js >>queue.log 2>&1) &
+    (cd "$T" && KVD_PORT=$1 exec timeout 400 node jobs_failover.js bullmq 127.0.0.1 >>queue.log 2>&1) &
     queue=$!
     started="$started $queue"
 }
@@ -23,7 +23,7 @@ queue_stop() {
     : >"$T/enough"
     wait "$queue" || die "the queue lost a job"
 }
-acknowledged() { cat "$T/acknowledged" 2>/dev/null | wc -l; }
+acknowledged() { cat "$T/bullmq.acknowledged" 2>/dev/null | wc -l; }
 acknowledged_beyond() { [ "$(acknowledged)" -gt "$1" ]; }
 goes_on() { until_ok 60 acknowledged_beyond $(($(acknowledged) + 100)) || die "the queue stands still"; }
 migrator_start() {

@@ -1,0 +1,202 @@
+"""The clients of mixed.py. Each takes step() after step() in its own thread, and has a check() for the end."""
+import collections
+import json
+import os
+import random
+import shutil
+import subprocess
+import time
+
+import redis
+
+PORT, HOME, BUILD = int(os.environ["P"]), os.environ["T"], os.environ["B"]
+NODES = (1, 2, 3, 4)
+KVCTL = [f"{BUILD}/kvctl", "--cluster", f"{HOME}/c/cluster.json"]
+
+
+def kvctl(*words, must=True):
+    done = subprocess.run([*KVCTL, *map(str, words)], capture_output=True, text=True, timeout=300)
+    assert done.returncode == 0 or not must, (words, done.stderr)
+    return done
+
+
+class Keyspace:
+    """Connections to all nodes that never resend a command."""
+
+    def __init__(self, name):
+        self.name = name
+        self.connections = [redis.Connection(f"127.0.0.{node}", PORT, socket_timeout=30) for node in NODES]
+        self.failures = 0
+
+    def __call__(self, *commands):
+        """The reply to the last command, or an exception, after which the commands may have been applied."""
+        connection = random.choice(self.connections)
+        try:
+            connection.send_command("SELECT", self.name)
+            connection.read_response()
+            connection.send_packed_command(connection.pack_commands(commands))
+            reply = [connection.read_response() for _ in commands][-1]
+            if isinstance(reply, list):
+                return next((part for part in reply if isinstance(part, Exception)), reply)
+            return reply
+        except redis.RedisError as error:
+            connection.disconnect()
+            self.failures += 1
+            return error
+
+
+def has_failed(reply):
+    return isinstance(reply, Exception)
+
+
+class Sessions:
+    """Sliding sessions. One is there until its deadline, and gone after it. Most are abandoned."""
+    pause, LIFE, SLACK = 0.01, 15, 1
+
+    def __init__(self):
+        self.ask, self.open, self.count = Keyspace("default"), collections.deque(maxlen=1000), 0
+        self.seen = collections.Counter()
+
+    def write(self, name, *command):
+        began = time.time()
+        reply = self.ask(command)
+        if not has_failed(reply) and reply != 0:
+            self.open.append((name, began + self.LIFE - self.SLACK, time.time() + self.LIFE + self.SLACK))
+
+    def step(self):
+        self.count += 1
+        if len(self.open) < 500 or random.random() < 0.3:
+            name = f"session:{self.count}"
+            return self.write(name, "SET", name, name.ljust(1000), "EX", self.LIFE)
+        self.open.rotate(random.randrange(len(self.open)))
+        name, lives_until, is_gone_from = self.open.pop()
+        began = time.time()
+        value = self.ask(("GET", name))
+        if has_failed(value):
+            return
+        if value is None:
+            assert time.time() > lives_until, f"{name} is lost"
+            self.seen["expired"] += 1
+            return
+        assert value.decode() == name.ljust(1000) and began < is_gone_from, f"{name} has outlived its deadline"
+        self.seen["alive"] += 1
+        self.write(name, "EXPIRE", name, self.LIFE)
+
+    def check(self):
+        assert self.seen["alive"] > 0 and self.seen["expired"] > 0, self.seen
+        return f"sessions: {dict(self.seen)}, {self.ask.failures} requests failed"
+
+
+class Carts:
+    """AP sets that are filled, read back a while later, and deleted."""
+    pause, OPEN = 0.02, 200
+
+    def __init__(self):
+        kvctl("keyspace", "create", "carts", "--mode", "ap", "--conflict", "set")
+        self.ask, self.count, self.checked = Keyspace("carts"), 0, 0
+        self.carts = collections.deque()
+
+    def step(self):
+        self.count += 1
+        if self.count % 10 == 1:
+            self.carts.append((f"cart:{self.count}", set()))
+        name, members = random.choice(self.carts)
+        if not has_failed(self.ask(("SADD", name, self.count))):
+            members.add(b"%d" % self.count)
+        if len(self.carts) > self.OPEN and self.is_whole(*self.carts[0]):
+            self.carts[0][1].clear()
+            if not has_failed(self.ask(("DEL", self.carts[0][0]))):
+                self.carts.popleft()
+
+    def is_whole(self, name, members):
+        """A sloppy read may lack a write for a while. A cart that never becomes whole stays first, for check()."""
+        found = self.ask(("SMEMBERS", name))
+        is_whole = not has_failed(found) and members <= set(found)
+        self.checked += is_whole
+        return is_whole
+
+    def check(self):
+        kvctl("repair", "carts", "--timeout", "2m")
+        for name, members in self.carts:
+            assert self.is_whole(name, members), f"{name} has lost members"
+        return f"AP sets: {self.checked} were whole, {self.ask.failures} requests failed"
+
+
+class Ledger:
+    """Transfers across partitions. Each also counts itself."""
+    pause, ACCOUNTS = 0.02, [f"account:{n}" for n in range(50)]
+
+    def __init__(self):
+        kvctl("keyspace", "create", "ledger", "--partition", "hash:4")
+        kvctl("keyspace", "alter", "ledger", "--feed", "2m")
+        self.ask, self.acknowledged = Keyspace("ledger"), 0
+
+    def step(self):
+        payer, payee = random.sample(self.ACCOUNTS, 2)
+        amount = random.randrange(1, 100)
+        transfer = ("DECRBY", payer, amount), ("INCRBY", payee, amount), ("INCR", "transfers")
+        self.acknowledged += not has_failed(self.ask(("MULTI",), *transfer, ("EXEC",)))
+
+    @classmethod
+    def read(cls, keyspace):
+        """Checks that the accounts add up, and returns all keys."""
+        rows = [line.split("\t") for line in kvctl("--keyspace", keyspace, "export", "-").stdout.splitlines()]
+        numbers = {key: int(value) for key, value in rows}
+        assert sum(numbers.get(account, 0) for account in cls.ACCOUNTS) == 0, f"{keyspace} does not add up"
+        return numbers
+
+    def check(self):
+        applied = self.read("ledger")["transfers"]
+        assert 0 < self.acknowledged <= applied <= self.acknowledged + self.ask.failures, (self.acknowledged, applied)
+        return f"ledger: {applied} transfers, {self.acknowledged} acknowledged, {self.ask.failures} requests failed"
+
+
+class Feed:
+    """A copy of the ledger, by a watcher that is restarted from its cursor."""
+    pause = 1
+
+    def __init__(self):
+        self.copy = {}
+        self.cursor = self.watch().stderr.split("--cursor ")[1].strip()
+
+    def watch(self, *words):
+        return kvctl("--keyspace", "ledger", "watch", "--no-wait", "-o", "json", *words, must=False)
+
+    def step(self):
+        done = self.watch("--cursor", self.cursor)
+        assert "CURSOR_EXPIRED" not in done.stderr + done.stdout, done.stderr
+        for event in map(json.loads, done.stdout.splitlines()):
+            self.cursor = event["cursor"]
+            if event["type"] == "put":
+                key, value = event["key"], int(event["value"])
+                assert key != "transfers" or value > self.copy.get(key, 0), f"the feed repeats {event}"
+                self.copy[key] = value
+
+    def check(self):
+        self.step()
+        assert self.copy == Ledger.read("ledger"), "the copy from the feed differs"
+        return f"feed: the copy of {len(self.copy)} keys is equal"
+
+
+class Backups:
+    """A backup may fail under faults. One that does not is restored, and holds all transfers from before it."""
+    pause = 20
+
+    def __init__(self, ledger):
+        self.ledger, self.tried, self.restored = ledger, 0, 0
+
+    def step(self):
+        self.tried += 1
+        folder, acknowledged = f"{HOME}/backup", self.ledger.acknowledged
+        shutil.rmtree(folder, ignore_errors=True)
+        if acknowledged == 0 or kvctl("backup", "create", folder, must=False).returncode != 0:
+            return
+        kvctl("backup", "verify", folder)
+        if kvctl("backup", "restore", folder, "--keyspace", "ledger", "--as", "copy", "--force", must=False).returncode:
+            return
+        assert Ledger.read("copy")["transfers"] >= acknowledged, "the backup lacks transfers"
+        self.restored += 1
+
+    def check(self):
+        assert self.restored >= self.tried // 2 > 0, (self.restored, self.tried)
+        return f"backups: {self.restored} of {self.tried} were made and restored"
