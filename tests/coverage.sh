@@ -9,14 +9,15 @@ counts=$(realpath "$BUILD")/counters report=$BUILD/report
 rm -rf "$counts" "$report"
 mkdir -p "$counts" "$report" || exit 1
 
-# A program's processes share 64 files, so two seldom count in one at a time. The skipped tests compile programs.
-BUILD=$BUILD LLVM_PROFILE_FILE="$counts/%64m%c.profraw" E2E_SKIP="${E2E_SKIP:-} make_install make_deb arm64" \
+# A file for each process: programs that link the same objects in another order would overwrite a shared one.
+# The skipped tests compile programs of their own.
+BUILD=$BUILD LLVM_PROFILE_FILE="$counts/%p-%m%c.profraw" E2E_SKIP="${E2E_SKIP:-} make_install make_deb arm64" \
     bash tests/run.sh "$@"
 status=$?
 
-llvm-profdata merge -sparse -o "$counts/all.profdata" "$counts"/*.profraw || exit 1
+llvm-profdata merge -sparse -o "$report/all.profdata" "$counts" && rm -r "$counts" || exit 1
 llvm_cov() {
-    llvm-cov "$@" -instr-profile "$counts/all.profdata" "$BUILD/kvd" -object "$BUILD/kvctl" -object "$BUILD/kvlog" \
+    llvm-cov "$@" -instr-profile "$report/all.profdata" "$BUILD/kvd" -object "$BUILD/kvctl" -object "$BUILD/kvlog" \
         raft storage server
 }
 llvm_cov show -format=text -show-branches=count -output-dir="$report" || exit 1
