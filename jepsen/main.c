@@ -141,6 +141,17 @@ static bool ready_or_failed(struct run *r)
     return nodes_are_ready(r) || r->failure_count > 0;
 }
 
+/* Transactions would merge the partitions of the lanes, and then commit in one phase. */
+static bool keyspace_prepare(struct run *r)
+{
+    static const char *const pin[] = {"keyspace", "alter", "default", "--layout", "pinned", NULL};
+    char out[1024];
+    if (r->options.workload->ap != NULL) return convergence_keyspace_create(r);
+    if (!r->options.workload->crosses || run_kvctl(r, pin, out, sizeof out)) return true;
+    run_fail(r, "kvctl keyspace alter: %.240s", out);
+    return false;
+}
+
 static bool cluster_up(struct run *r)
 {
     r->nodes.run = r;
@@ -152,9 +163,32 @@ static bool cluster_up(struct run *r)
         if (!node_start(&r->nodes, &r->nodes.node[i], true)) return false;
     nodes_ask_ready(&r->nodes);
     run_until(r, ready_or_failed, KV_SECONDS(READY_S));
-    if (nodes_are_ready(r)) return r->options.workload->ap == NULL || convergence_keyspace_create(r);
+    if (nodes_are_ready(r)) return keyspace_prepare(r);
     run_fail(r, "the cluster does not serve %d s after its start", READY_S);
     return false;
+}
+
+static bool has_crossed(const struct run *r)
+{
+    static char out[64 << 10];
+    for (uint32_t i = 1; i <= r->nodes.count; i++) {
+        char id[16];
+        (void)snprintf(id, sizeof id, "%u", i);
+        if (!run_kvctl(r, (const char *const[]){"node", "show", id, NULL}, out, sizeof out)) continue;
+        json_t *status = json_loads(out, 0, NULL);
+        bool has = json_integer_value(json_object_get(status, "transactions_crossed")) > 0;
+        json_decref(status);
+        if (has) return true;
+    }
+    return false;
+}
+
+/* Before the faults, since a node counts from its start. */
+static void await_crossing(struct run *r)
+{
+    do run_until(r, run_never, KV_MS(100));
+    while (!has_crossed(r) && !r->interrupted && run_now_ns(r) < KV_SECONDS(READY_S));
+    if (run_now_ns(r) >= KV_SECONDS(READY_S)) run_fail(r, "no transaction has crossed partitions in %d s", READY_S);
 }
 
 static void work_under_faults(struct run *r)
@@ -167,6 +201,7 @@ static void work_under_faults(struct run *r)
     r->start_ns = r->recorder.start_ns = env_now_ns(r->env);
     workers_begin(r);
     if (!ballast_open(&r->ballast, r)) run_fail(r, "no client for the ballast: out of memory");
+    if (r->options.workload->crosses) await_crossing(r);
     nemesis_begin(&r->nemesis);
     run_until(r, run_never, KV_SECONDS(r->options.seconds));
     if (r->options.sabotage.node && r->nodes.node[0].pid != 0) kill(r->nodes.node[0].pid, SIGSEGV);

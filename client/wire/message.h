@@ -172,6 +172,12 @@ struct kv_replication {
     uint8_t replicas;                  /* 0: none is set */
     uint8_t read_quorum, write_quorum; /* numbers or words */
 };
+/* Whether requests across partitions have a say in where the partitions of a CP hash keyspace begin. */
+enum kv_layout {
+    KV_LAYOUT_UNSET, /* pinned. At creation: adaptive, unless a number of partitions is given */
+    KV_LAYOUT_PINNED,
+    KV_LAYOUT_ADAPTIVE
+};
 struct kv_keyspace {
     uint32_t id;
     struct kv_slice name;
@@ -201,8 +207,14 @@ struct kv_keyspace {
     bool strict;                       /* fallback nodes never count towards a quorum */
     uint8_t read_rule, write_rule;     /* how the quorums were given (quorum.h) */
     uint8_t first_replicas;            /* that its partitions began with; 0: not recorded */
+    uint8_t layout;                    /* enum kv_layout */
+    bool alters_layout;                /* in KSALTER: layout is taken, and nothing else */
     struct kv_key_rule rule; /* made of the above by the decoder and by kv_keyspace_rule() */
 };
+static inline bool kv_keyspace_may_adapt(const struct kv_keyspace *k)
+{
+    return k->kind == KV_KEY_HASH && k->mode == KV_MODE_CP;
+}
 struct kv_map_info {
     struct kv_node_info *nodes;
     uint32_t node_count;

@@ -56,6 +56,9 @@ Kv__Wire__Keyspace *message_from_keyspace(const struct kv_keyspace *k, struct kv
     m->has_feed_version = k->feed_version != 0;
     m->feed_version = k->feed_version;
     m->has_alters_feed = m->alters_feed = k->alters_feed;
+    m->has_layout = k->layout != KV_LAYOUT_UNSET;
+    m->layout = k->layout;
+    m->has_alters_layout = m->alters_layout = k->alters_layout;
     m->has_partitions = k->partitions != 0;
     m->partitions = k->partitions;
     m->has_default_group = k->default_group.size > 0;
@@ -149,6 +152,7 @@ enum kv_err message_to_keyspace(const Kv__Wire__Keyspace *m, struct kv_arena *ar
     uint32_t labels = 0;
     uint32_t kind = m->mode == KV_MODE_AP && m->id == 0 ? m->kind - KIND_NEW_AP : m->kind;
     if (m->mode > KV_MODE_AP || m->conflict > KV_CONFLICT_SET) return KV_MALFORMED;
+    if (m->layout > KV_LAYOUT_ADAPTIVE) return KV_MALFORMED;
     if (m->read_quorum > UINT8_MAX || m->write_quorum > UINT8_MAX) return KV_MALFORMED;
     if (kind > KV_KEY_LIST || m->delimiter > UINT8_MAX || m->rest > UINT16_MAX) return KV_MALFORMED;
     if (m->name.len > KV_NAME_BYTES_MAX || m->default_group.len > KV_NAME_BYTES_MAX ||
@@ -169,6 +173,8 @@ enum kv_err message_to_keyspace(const Kv__Wire__Keyspace *m, struct kv_arena *ar
                                 .feed_ms = m->feed_ms,
                                 .feed_version = m->feed_version,
                                 .alters_feed = m->alters_feed,
+                                .layout = (uint8_t)m->layout,
+                                .alters_layout = m->alters_layout,
                                 .partitions = m->partitions,
                                 .first_partition = m->first_partition,
                                 .split_count = (uint32_t)m->n_splits,

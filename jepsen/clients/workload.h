@@ -99,6 +99,7 @@ struct workload {
     enum check_model model;       /* that judges its history */
     enum step_kind final_read;    /* with a model of its own */
     const struct ap_keyspace *ap; /* NULL: it runs in `default` */
+    bool crosses;                 /* its transactions span partitions */
     bool is_native;               /* Redis clients have no such commands */
 };
 

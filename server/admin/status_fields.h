@@ -45,6 +45,7 @@
     X(uint64_t, client_memory_limit_bytes, kv_json_u64, w->budget.limit_bytes) \
     X(uint64_t, clients_evicted, kv_json_u64, w->budget.connections_closed) \
     X(uint64_t, transactions_evicted, kv_json_u64, w->budget.transactions_refused) \
+    X(uint64_t, transactions_crossed, kv_json_u64, w->replicas->loads.crossed) \
     X(uint32_t, peers, kv_json_u64, peer_connected_count(w->peers)) \
     X(uint64_t, messages_lost, HIDDEN, pubsub_lost_count(w)) \
     X(uint32_t, workers, kv_json_u64, siblings_count(w)) \

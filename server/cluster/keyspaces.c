@@ -236,6 +236,12 @@ bool keyspaces_is_ap(const struct worker *w, uint32_t id)
     return k != NULL && k->mode == KV_MODE_AP;
 }
 
+bool keyspaces_is_adaptive(const struct worker *w, uint32_t id)
+{
+    const struct kv_keyspace *k = keyspaces_find(w, id);
+    return k != NULL && k->layout == KV_LAYOUT_ADAPTIVE;
+}
+
 uint32_t keyspaces_database(const struct worker *w, uint32_t id)
 {
     if (id == KV_KEYSPACE_DEFAULT) return 0;

@@ -26,6 +26,7 @@ bool keyspaces_are_known(const struct worker *w);
 const struct kv_keyspace *keyspaces_find(const struct worker *w, uint32_t id);
 const struct kv_keyspace *keyspaces_named(const struct worker *w, struct kv_slice name);
 bool keyspaces_is_ap(const struct worker *w, uint32_t id);   /* false also if it is not known */
+bool keyspaces_is_adaptive(const struct worker *w, uint32_t id); /* likewise */
 bool keyspaces_is_gone(const struct worker *w, uint32_t id); /* it was there, and was dropped */
 /* The number that SELECT takes for a keyspace: N for dbN, and else its id, unless a database has that number. */
 #define KEYSPACES_NO_DATABASE UINT32_MAX

@@ -18,21 +18,44 @@ struct line {
     uint64_t blocked_walk;  /* the walk over open requests that met a parked write */
 };
 
+struct load_asked { /* for a split or a merge */
+    uint64_t ns;    /* when it last was; 0: never */
+    uint32_t times; /* and how often, to no avail: what is done makes another range */
+};
+
 /* What a leader told of its partition; kept by who leads partition 0. */
 struct load_report {
     uint32_t range_epoch;
     uint64_t told_ns;
     uint64_t rate; /* requests a second, rounded up */
+    uint64_t keyless, would_cross; /* of those: so many name no key; have keys on both sides of `median` */
     bool has_bytes;
     uint64_t bytes;
     struct kv_slice median, middle; /* encoded keys where load and bytes are halved; size 0: none was told. Owned */
     bool is_lone;                   /* one key, or one slot, has most of the load: it cannot be halved */
     uint64_t cold_ns;               /* since when it is cold (coordinator.c); 0: it is not */
-    uint64_t asked_ns;              /* when it was last asked to split or merge */
-    uint32_t asked_times;           /* and how often, to no avail: what is done makes another range */
+    struct load_asked asked;
     bool is_lone_said;
 };
 void load_report_free(struct load_report *r);
+
+/* Transactions that nodes have coordinated, at a partition and the boundary where it begins (load_cross.c). */
+struct load_tally {
+    uint64_t count; /* told since the last step */
+    double rate;    /* a second */
+};
+struct load_crossings {
+    /* Counted here since they were last sent. */
+    int64_t leaving;  /* those whose keys begin in it, less those whose keys end in it */
+    uint64_t staying; /* those that do both */
+
+    /* Kept by who leads partition 0. */
+    struct load_tally across, inside; /* as in peer.proto */
+    uint64_t told_ns, stepped_ns;
+    uint64_t tied_ns;        /* since when the boundary should go (shaping.h); 0: it should not */
+    uint64_t joins_until_ns; /* it is merged away before this, whatever is told meanwhile */
+    struct load_asked asked;
+};
 
 struct seats;
 struct partition { /* what each request looks at comes first, in one line of the processor's cache */
@@ -50,6 +73,7 @@ struct partition { /* what each request looks at comes first, in one line of the
     uint64_t term;            /* of that leader */
     bool has_ended;           /* what was told of it was overtaken by who holds all of its keys since: a merge */
     struct load_report *load; /* as its leader told who leads partition 0; NULL: never. Owned */
+    struct load_crossings crossings;
 };
 
 enum { NODE_SLOT_BLOCK = 64, NODE_SLOTS_MIXED = UINT16_MAX };

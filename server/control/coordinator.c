@@ -209,6 +209,7 @@ static const char *shaping_text(enum shaping_reason reason)
     case SHAPING_SPLIT_LOAD: return "split-load";
     case SHAPING_SPLIT_BYTES: return "split-bytes";
     case SHAPING_MERGE: return "merge";
+    case SHAPING_JOIN: return "merge-crossed";
     }
     return "unknown";
 }
@@ -217,7 +218,7 @@ static const char *shaping_text(enum shaping_reason reason)
 static void ask_shape(struct worker *w, const struct shape *shape, const struct shaping_step *s)
 {
     const struct shaping_partition *p = &shape->partitions[s->at];
-    bool merges = s->reason == SHAPING_MERGE;
+    bool merges = shaping_merges(s->reason);
     const struct partition *about = map_at(w, s->at + merges);
     const struct descriptor *d = map_descriptor(about);
     JOURNAL(w->journal, main, INFO, "shaping", "partition=%u reason=%s rate=%llu bytes=%llu", p->id,
@@ -273,7 +274,7 @@ static void look(struct worker *w, uint64_t now_ns, bool in_between)
     uint32_t shaped = in_between ? 0 : shape_plan(w, &s, now_ns, shapes, room);
     for (uint32_t i = 0; i < shaped; i++) {
         p[shapes[i].at].is_busy = true;
-        if (shapes[i].reason == SHAPING_MERGE) p[shapes[i].at + 1].is_busy = true;
+        if (shaping_merges(shapes[i].reason)) p[shapes[i].at + 1].is_busy = true;
         ask_shape(w, &s, &shapes[i]);
     }
     uint32_t placed = room == shaped ? 0 : placement_plan(n, nodes, p, s.count, SLACK, places, room - shaped);

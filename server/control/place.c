@@ -186,6 +186,18 @@ static bool is_ap_too_early(struct request *r)
     return is_early;
 }
 
+/* Likewise: older replicas would take it for an alteration of everything else. */
+static bool is_layout_too_early(struct request *r)
+{
+    struct kv_arena arena = {0};
+    struct kv_keyspace k;
+    bool is_early = !feature_has(r->w, FEATURE_LAYOUTS) && kv_keyspace_decode(r->body.args[1], &arena, &k) == KV_OK &&
+                    k.alters_layout;
+    kv_arena_free(&arena);
+    if (is_early) request_fail(r, KV_VERSION, feature_refusal(FEATURE_LAYOUTS));
+    return is_early;
+}
+
 /* From level 3 on the leader's setting bounds the values of a new keyspace, also in a cluster founded with less. */
 static bool is_over_value_limit(const struct group *g, struct request *r)
 {
@@ -214,7 +226,7 @@ bool place_before_create(struct group *g, struct request *r, struct kv_buf *argu
 
 bool place_before_alter(struct group *g, struct request *r, struct kv_buf *argument)
 {
-    if (is_ap_too_early(r)) return false;
+    if (is_ap_too_early(r) || is_layout_too_early(r)) return false;
     if (place_count(g, r->body.args[1], argument)) return true;
     request_fail(r, KV_NO_SPACE, NULL);
     return false;

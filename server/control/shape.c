@@ -4,11 +4,16 @@
 
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
+#include "server/control/jobs.h"
 #include "server/control/merge.h"
 #include "server/group/group.h"
 
 enum { AGAIN = 3, /* times coordinator.settle: until what was asked for is done, or refused, and loads are told of what became of it */
        DOUBLED_MAX = 6 };
+enum {
+    TIED = 2,   /* times coordinator.settle: a shorter burst of transactions merges nothing */
+    JOINING = 6 /* likewise: so long a join goes on, although its first merges leave loads unknown */
+};
 
 static bool may_meet(const struct worker *w, uint32_t at, const struct descriptor *left)
 {
@@ -25,11 +30,16 @@ static bool is_changing(const struct partition *p, const struct descriptor *d)
 }
 
 /* What was refused will be again, likely: each time it waits twice as long. */
-static bool is_asked(const struct worker *w, const struct load_report *r, uint64_t now_ns)
+static bool is_asked(const struct load_asked *a, uint64_t first_ns, uint64_t now_ns)
 {
-    uint32_t doubled = r->asked_times < 1 ? 0 : r->asked_times - 1 < DOUBLED_MAX ? r->asked_times - 1
-                                                                                 : DOUBLED_MAX;
-    return r->asked_ns != 0 && now_ns - r->asked_ns < (AGAIN * w->config->coordinator_settle) << doubled;
+    if (a->times == 0) return false;
+    return now_ns - a->ns < first_ns << (a->times - 1 < DOUBLED_MAX ? a->times - 1 : DOUBLED_MAX);
+}
+
+static void note_asked(struct load_asked *a, uint64_t now_ns)
+{
+    a->ns = now_ns;
+    a->times++;
 }
 
 /* Until its leader has told: half of what it had as a larger one; and of what was split off, as much as its parent, the one before. */
@@ -59,7 +69,7 @@ static void partition_see(struct worker *w, uint32_t at, const struct shaping_li
     }
     out->load = r->rate;
     out->bytes = r->has_bytes ? r->bytes : 0;
-    out->is_busy = out->is_busy || is_asked(w, r, now_ns);
+    out->is_busy = out->is_busy || is_asked(&r->asked, AGAIN * w->config->coordinator_settle, now_ns);
     out->halves_load = r->median.size > 0;
     out->halves_bytes = r->middle.size > 0;
     bool is_cold = r->has_bytes && shaping_is_cold(limits, r->rate, r->bytes);
@@ -67,6 +77,37 @@ static void partition_see(struct worker *w, uint32_t at, const struct shaping_li
     else if (r->cold_ns == 0) r->cold_ns = now_ns;
     uint64_t after = w->config->coordinator_merge_after;
     out->is_cold = is_cold && after != 0 && now_ns - r->cold_ns >= after;
+}
+
+static void crossings_see(struct worker *w, struct partition *p, uint64_t now_ns, struct shaping_partition *out)
+{
+    const struct load_report *r = load_report_of(w, p, now_ns);
+    if (!keyspaces_is_adaptive(w, out->keyspace)) return;
+    load_crossings_step(p, now_ns);
+    uint64_t inside = (uint64_t)p->crossings.inside.rate; /* where their keys are is not known */
+    out->is_adaptive = true;
+    out->is_sized = r != NULL && r->has_bytes;
+    out->local = inside + (r == NULL ? 0 : r->rate - r->keyless);
+    out->would_cross = inside + (r == NULL ? 0 : r->would_cross);
+    out->crossing = w->config->coordinator_merge_after == 0 ? 0 : (uint64_t)p->crossings.across.rate;
+    out->is_busy = out->is_busy || jobs_are_on(w, p->id);
+}
+
+static void join_see(struct worker *w, struct load_crossings *c, uint64_t now_ns, struct shaping_partition *out)
+{
+    uint64_t settle_ns = w->config->coordinator_settle;
+    if (!out->is_tied) c->tied_ns = 0;
+    else if (c->tied_ns == 0) c->tied_ns = now_ns;
+    if (out->is_certain && now_ns - c->tied_ns >= TIED * settle_ns) {
+        if (now_ns >= c->joins_until_ns)
+            JOURNAL(w->journal, main, INFO, "boundary-crossed", "partition=%u crossing=%llu local=%llu", out->id,
+                    (unsigned long long)out->crossing, (unsigned long long)out->local);
+        c->joins_until_ns = now_ns + JOINING * settle_ns;
+    }
+    if (!out->is_adaptive) c->joins_until_ns = 0;
+    out->is_joining = now_ns < c->joins_until_ns;
+    if (!out->is_joining) c->asked = (struct load_asked){0};
+    out->is_busy = out->is_busy || is_asked(&c->asked, settle_ns / 2, now_ns);
 }
 
 /* Said once of each: nothing can be done but by those who use that key. */
@@ -91,9 +132,12 @@ bool shape_see(struct worker *w, uint32_t nodes, uint64_t now_ns, struct shape *
     if (out->partitions == NULL) return false;
     for (uint32_t i = 0; i < out->count; i++) {
         partition_see(w, i, &out->limits, now_ns, &out->partitions[i]);
+        crossings_see(w, map_at(w, i), now_ns, &out->partitions[i]);
         out->load_all += out->partitions[i].load;
         out->known += out->partitions[i].is_known;
     }
+    shaping_tie(&out->limits, out->partitions, out->count);
+    for (uint32_t i = 0; i < out->count; i++) join_see(w, &map_at(w, i)->crossings, now_ns, &out->partitions[i]);
     out->is_partial = (uint64_t)(out->known + 1) * 10 < (uint64_t)out->count * 9;
     for (uint32_t i = 0; out->is_partial && i < out->count; i++) out->partitions[i].halves_load = false;
     return true;
@@ -103,20 +147,20 @@ uint32_t shape_plan(struct worker *w, struct shape *s, uint64_t now_ns, struct s
 {
     uint32_t count = shaping_plan(&s->limits, s->partitions, s->count, steps, steps_max);
     for (uint32_t i = 0; i < s->count; i++) say_lone(w, s, i, now_ns);
-    for (uint32_t i = 0; i < count; i++)
-        for (uint32_t at = steps[i].at; at <= steps[i].at + (steps[i].reason == SHAPING_MERGE); at++) {
-            struct load_report *r = load_report_of(w, map_at(w, at), now_ns);
-            r->asked_ns = now_ns;
-            r->asked_times++;
+    for (const struct shaping_step *step = steps; step < steps + count; step++) {
+        if (step->reason == SHAPING_JOIN) note_asked(&map_at(w, step->at + 1)->crossings.asked, now_ns);
+        for (uint32_t at = step->at; at <= step->at + shaping_merges(step->reason); at++) {
+            if (step->reason != SHAPING_JOIN) note_asked(&load_report_of(w, map_at(w, at), now_ns)->asked, now_ns);
             s->partitions[at].is_busy = true;
         }
+    }
     return count;
 }
 
 struct kv_slice shape_key(const struct worker *w, const struct shaping_step *step)
 {
     const struct partition *p = map_at(w, step->at);
-    if (step->reason == SHAPING_MERGE) return kv_key_slice(&map_descriptor(p)->to);
+    if (shaping_merges(step->reason)) return kv_key_slice(&map_descriptor(p)->to);
     return step->reason == SHAPING_SPLIT_LOAD ? p->load->median : p->load->middle;
 }
 

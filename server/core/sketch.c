@@ -135,3 +135,32 @@ void sample_clear(struct sample *s)
     for (uint32_t i = 0; i < s->count; i++) key_free(&s->keys[i].key);
     *s = (struct sample){0};
 }
+
+/* ---- spans ---- */
+
+static uint32_t bucket_of(struct slot_span range, uint32_t slot)
+{
+    if (slot <= range.first) return 0;
+    return slot >= range.end ? SPANS_BUCKETS - 1 : (slot - range.first) * SPANS_BUCKETS / (range.end - range.first);
+}
+
+void slot_spans_add(struct slot_spans *s, struct slot_span range, struct slot_span request, double weight)
+{
+    s->weight += weight;
+    if (!slot_span_is_wide(request)) return;
+    s->changes[bucket_of(range, request.first + 1u)] += weight;
+    s->changes[bucket_of(range, request.end - 1u) + 1] -= weight;
+}
+
+void slot_spans_decay(struct slot_spans *s, double factor)
+{
+    s->weight *= factor;
+    for (uint32_t i = 0; i <= SPANS_BUCKETS; i++) s->changes[i] *= factor;
+}
+
+double slot_spans_crossing(const struct slot_spans *s, struct slot_span range, uint16_t slot)
+{
+    double crossing = 0;
+    for (uint32_t i = 0; i <= bucket_of(range, slot); i++) crossing += s->changes[i];
+    return crossing <= 0 ? 0 : crossing >= s->weight ? 1 : crossing / s->weight; /* sums are rounded */
+}

@@ -49,4 +49,29 @@ void sample_add(struct sample *s, struct kv_slice key, double weight); /* out of
  * key has it all. `out` points into the sample. With n keys of one weight the share is off by about 1 / (2 sqrt n), 0.045. */
 double sample_median(const struct sample *s, struct kv_range range, size_t border_bytes, struct kv_slice *out);
 void sample_clear(struct sample *s);
+
+/* The slots from the lowest to the highest of a request's keys. It crosses the start of each but the first. */
+struct slot_span { /* zero: no key */
+    uint16_t first, end;
+};
+static inline void slot_span_add(struct slot_span *s, uint16_t slot)
+{
+    if (s->end == 0 || slot < s->first) s->first = slot;
+    if (slot >= s->end) s->end = (uint16_t)(slot + 1);
+}
+static inline bool slot_span_is_wide(struct slot_span s)
+{
+    return s.end - s.first > 1;
+}
+
+/* A histogram of the spans within a range of slots. */
+enum { SPANS_BUCKETS = 64 };
+struct slot_spans {                    /* zero: empty */
+    double changes[SPANS_BUCKETS + 1]; /* weight of the wide spans that reach a bucket, less that of the one before */
+    double weight;                     /* of all requests */
+};
+void slot_spans_add(struct slot_spans *s, struct slot_span range, struct slot_span request, double weight);
+void slot_spans_decay(struct slot_spans *s, double factor);
+/* The share of requests that cross the start of `slot`, 0 to 1. It includes wide spans that end in the same bucket. */
+double slot_spans_crossing(const struct slot_spans *s, struct slot_span range, uint16_t slot);
 #endif

@@ -236,9 +236,10 @@ static void answer(struct applying *a, const struct apply_ahead *ahead, struct r
 {
     struct group *g = a->g;
     struct kv_reply *reply = &a->reply;
-    bool is_of_key = ahead->has_key && !kv_op_has(a->command->op, KV_CMD_FLUSH);
+    const struct command *c = a->command;
+    bool is_of_key = ahead->has_key && !kv_op_has(c->op, KV_CMD_FLUSH);
     if (is_of_key && load_count(&g->w->replicas->loads, &g->load, LOAD_WRITE))
-        load_sample(g, LOAD_WRITE, kv_key_slice(&ahead->key));
+        load_sample_command(g, LOAD_WRITE, &(struct kv_txn_command){c->op, c->args, c->arg_count});
     if (reply->err == KV_VOIDED) reply->applied = KV_APPLIED_NO; /* also where a record said so */
     if (reply->err == KV_TOO_BIG && waiting->memory == NULL) waiting->body.args = a->command->args; /* for bulk/ */
     reply->partition = g->id;

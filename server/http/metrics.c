@@ -115,6 +115,8 @@ static void write_resources(struct page *p, const struct node_status *s, uint64_
     single(p, "kvd_clients_evicted_total", (double)s->clients_evicted, "Connections closed by limit.client_memory.");
     single(p, "kvd_transactions_evicted_total", (double)s->transactions_evicted,
            "Transactions refused by limit.client_memory.");
+    single(p, "kvd_transactions_crossed_total", (double)s->transactions_crossed,
+           "Transactions across partitions that this node has coordinated.");
     single(p, "kvd_open_requests", s->open_requests, "Requests that wait for a reply.");
     single(p, "kvd_open_requests_limit", (double)c->queue_max, "The setting limit.queue.");
     single(p, "kvd_writes_delayed_total", (double)s->writes_delayed, "Writes slowed by backpressure.");

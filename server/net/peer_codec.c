@@ -159,6 +159,13 @@ void peer_put_load(struct kv_buf *b, const struct peer_load *l)
     p.has_middle = l->middle.size > 0;
     p.middle = kv_proto_bytes(l->middle);
     p.has_lone = p.lone = l->is_lone;
+    p.has_keyless = l->keyless != 0;
+    p.keyless = l->keyless;
+    p.has_would_cross = l->would_cross != 0;
+    p.would_cross = l->would_cross;
+    p.has_across = p.has_inside = l->is_of_coordinated;
+    p.across = l->across;
+    p.inside = l->inside;
     put_field(b, FIELD_LOAD, &p.base);
 }
 
@@ -339,7 +346,19 @@ static enum kv_err read_behind(const Kv__Peer__Batch *batch, struct kv_arena *ar
     for (size_t i = 0; i < batch->n_loads && reader->load != NULL; i++) {
         const Kv__Peer__Load *l = batch->loads[i];
         if (l->median.len > KV_KEY_BYTES_MAX || l->middle.len > KV_KEY_BYTES_MAX) return KV_MALFORMED;
-        reader->load(reader->context, &(struct peer_load){.group = l->group, .range_epoch = l->range_epoch, .rate = l->rate, .has_bytes = l->has_bytes, .bytes = l->bytes, .median = kv_proto_slice(l->median), .middle = kv_proto_slice(l->middle), .is_lone = l->lone});
+        reader->load(reader->context, &(struct peer_load){.group = l->group,
+                                                          .range_epoch = l->range_epoch,
+                                                          .rate = l->rate,
+                                                          .has_bytes = l->has_bytes,
+                                                          .bytes = l->bytes,
+                                                          .median = kv_proto_slice(l->median),
+                                                          .middle = kv_proto_slice(l->middle),
+                                                          .is_lone = l->lone,
+                                                          .keyless = l->keyless,
+                                                          .would_cross = l->would_cross,
+                                                          .is_of_coordinated = l->has_across,
+                                                          .across = l->across,
+                                                          .inside = l->inside});
     }
     for (size_t i = 0; i < batch->n_snapshots; i++) {
         const Kv__Peer__Snapshot *s = batch->snapshots[i];

@@ -50,6 +50,9 @@ struct peer_load { /* load.h */
     uint64_t rate, bytes;
     struct kv_slice median, middle;
     bool has_bytes, is_lone;
+    uint64_t keyless, would_cross;
+    bool is_of_coordinated; /* the next two are all that it tells */
+    uint64_t across, inside;
 };
 void peer_put_load(struct kv_buf *b, const struct peer_load *l);
 

@@ -1,12 +1,14 @@
 #!/bin/sh
 # Libraries with their default settings on three nodes (tests/apps): cluster clients also while leaders move, a
-# BullMQ queue while each node is killed in turn, and a Celery worker without a majority. `make apps` runs it.
+# BullMQ queue while each node is killed in turn or its partitions merge, and a Celery worker without a majority.
+# `make apps` runs it.
 # CELERY_PYTHON names another Python, with a newer Celery, for the last.
 # test: soak alone seconds=900
 . "$(dirname "$0")/lib.sh"
 cp tests/apps/* "$T"
 (cd "$T" && timeout 200 npm ci --prefer-offline --no-audit --no-fund --ignore-scripts >npm.log 2>&1) || die "npm ci"
 cluster up --nodes 3 --base-port "$P" >/dev/null || die "the cluster does not start"
+pin
 export KVD_PORT="$P"
 app() { # NAME COMMAND..
     name=$1
@@ -26,6 +28,7 @@ app "Flask-Limiter and Channels" /usr/bin/python3 keys_in_scripts_app.py
 for library in bullmq-tag bullmq bull bee; do
     app "$library under load" node jobs_bench.js $library "127.0.0.1:$P" 1
 done
+crossed 1
 sha=$(redis-cli -p "$P" script load 'return 7')
 
 app "redis-py's cluster client" /usr/bin/python3 cluster_app.py
@@ -70,6 +73,11 @@ for node in 1 2 3 4; do
     until_ok 20 runs_script || die "node $node does not know a script that was loaded before it started"
 done
 echo "ok: EVALSHA after restarts, and on a new node"
+
+cluster wipe all >/dev/null && cluster up --nodes 3 --base-port "$P" >/dev/null || die "a new cluster"
+app "BullMQ while its partitions merge" node jobs_bench.js bullmq "127.0.0.1:$P" 30
+is_one() { [ "$(kvctl keyspace show default -o json | jq .partitions)" = 1 ]; }
+until_ok 10 is_one || die "not one partition: $(kvctl keyspace show default)"
 
 outage() { # NAME [busy]: on a new cluster
     cluster wipe all >/dev/null && cluster up --nodes 3 --base-port "$P" >/dev/null || die "a new cluster"

@@ -26,9 +26,11 @@ target_is_whole() { # WHAT
 has_stepped() { [ "$(kvctl get step --keyspace sorted)" -gt 20 ]; }
 
 cluster up --base-port "$P" >/dev/null || die "the cluster does not start"
+pin
 {
     kvctl keyspace create dropped --partition hash:1 &&
         kvctl keyspace drop dropped --yes dropped && # so that ids differ after a restore
+        kvctl keyspace create plain &&
         kvctl keyspace create sorted --partition range:k --feed 1h &&
         kvctl keyspace create regions --partition 'list:eu=de,us=us' &&
         kvctl keyspace alter regions --group eu=jp --timeout 30s && # so that buckets do
@@ -46,6 +48,7 @@ rounds=$(seq "$(sized 2 20)")
 for n in $rounds; do kvctl backup create "$T/backup$n" || die "backup $n"; done
 : >"$T/enough"
 wait "$bank" || die "a client failed during a backup"
+crossed 1 2 3
 kvctl backup create "$T/backup1" 2>/dev/null
 expect "a backup is not overwritten" 2 $?
 
@@ -64,6 +67,7 @@ sed -i 's/"keyspace": "sorted"/"keyspace": "regions"/' "$T/bad/manifest.json"
 target backup restore "$T/backup1" || die "restore"
 target_is_whole "the first backup"
 expect "the feed is kept" 3600000 "$(target keyspace show sorted -o json | jq .feed_ms)"
+expect "and the layouts" 'pinned adaptive' "$(target keyspace list -o json | jq -r '.layout // empty' | xargs)"
 target backup restore "$T/backup1" 2>/dev/null
 expect "a cluster with keys is refused" 4 $?
 for n in $rounds; do

@@ -8,4 +8,6 @@ export KVD_RESP_DEADLINE=20s KVD_RAFT_ELECTION=1s KVD_LIMIT_SCRIPT_TIME=2s      
 "$B/kvd" --check-config --limit-client-memory 1MiB 2>&1 | grep -q 'at least eight times limit.value' ||
     die "a budget that holds no value is accepted"
 cluster up --nodes 3 --base-port "$P" >/dev/null || die "the cluster does not start"
+pin
 timeout 300 /usr/bin/python3 tests/e2e/client_memory.py || die "client memory"
+crossed 1 2 3

@@ -6,6 +6,7 @@
 command -v redis-cli >/dev/null && command -v nc >/dev/null || { echo "skipped: no redis-cli or nc"; exit 0; }
 C=$((P + 2))
 cluster up --nodes 3 --base-port "$P" >/dev/null || die "up"
+pin
 on() { # NODE COMMAND..: on its cluster face
     on_node=$1
     shift

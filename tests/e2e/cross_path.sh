@@ -11,8 +11,10 @@ started="$started $!"
     2>"$T/reference.log" &
 started="$started $!"
 cluster up --nodes 3 --base-port "$P" >/dev/null || die "the cluster does not start"
+pin
 for host in 127.0.0.8 127.0.0.9; do
     until_ok 30 sh -c "redis-cli -h $host -p $P dbsize | grep -qx 0" || die "the server on $host does not start"
 done
 /usr/bin/python3 tests/e2e/cross_path.py "${TEST_SEED:-1}" "$(sized 16 48)" "${CROSS_PATH_SECONDS:-0}" ||
     die "the paths disagree"
+crossed 1 2 3

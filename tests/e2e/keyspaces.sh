@@ -34,6 +34,12 @@ create log --partition range:g,p --replicas 3
 create tmp --partition hash:4 --replicas 3
 expect "keyspaces there are" 'default users strict log tmp' "$(kvctl keyspace list -o raw | tr '\n' ' ' | sed 's/ $//')"
 expect "kinds in JSON" 'hash list list range hash' "$(kvctl keyspace list -o json | jq -r .kind | tr '\n' ' ' | sed 's/ $//')"
+layouts() { kvctl keyspace list -o json | jq -r '.layout // empty' | xargs; }
+expect "a number of partitions pins them" 'adaptive pinned' "$(layouts)"
+expect "opting in" 'layout: adaptive' "$(kvctl keyspace alter tmp --layout adaptive)"
+kvctl keyspace alter default --layout pinned >/dev/null || die "pinning"
+expect "altered layouts" 'pinned adaptive' "$(layouts)"
+kvctl keyspace show default | grep -qx 'layout: pinned' || die "the table shows no layout"
 expect "ranges of a range keyspace" '[[null,"g"],["g","p"],["p",null]]' \
     "$(kvctl keyspace show log -o json | jq -c '[.ranges[] | [.from, .to]]')"
 expect "slots of a hash keyspace" '[[0,4095],[4096,8191],[8192,12287],[12288,16383]]' \
@@ -186,6 +192,8 @@ refused 2 "has no labels" keyspace create bad --partition 'list:a=x,b='
 refused 2 "is none of the groups" keyspace create bad --partition 'list:a=x' --default c
 refused 4 "4 replicas need 4 nodes with the role storage, 3 can take some: " keyspace create bad --partition hash --replicas 4
 refused 4 "keyspace 'log' is there; next: kvctl keyspace show log" keyspace create log --partition hash
+refused 2 "not adaptive or pinned" keyspace alter default --layout loose
+refused 2 "only a CP hash keyspace has a layout" keyspace alter log --layout adaptive
 refused 4 "always there" keyspace create default --partition hash
 refused 2 "is no name" keyspace create 9x --partition hash
 refused 2 "not a number from 1 to 2048" keyspace create bad --partition hash:0

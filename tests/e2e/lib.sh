@@ -57,6 +57,12 @@ doctor_finds() { # KVCTL CHECK COMMAND
     "$1" doctor -o json | jq -e --arg check "$2" --arg command "$3" \
         'any(.findings[]; .check == $check and (.command | startswith($command)))' >/dev/null
 }
+# For tests of two-phase commit, and those that name the partitions of `default`: transactions would merge them.
+pin() { kvctl keyspace alter default --layout pinned --timeout 30s >/dev/null || die "default cannot be pinned"; }
+crossed() { # NODE..: fails the test unless they have coordinated transactions across partitions since they started
+    for crossed_node in "$@"; do kvctl node show "$crossed_node" -o json; done |
+        jq -se 'map(.transactions_crossed) | add > 0' >/dev/null || die "no transaction has crossed partitions"
+}
 # How many entries all groups have committed: what a load moves.
 commits() { kvctl status -o json 2>/dev/null | jq '[.groups[].commit] | add'; }
 committed_beyond() { [ "$(commits)" -gt "$1" ]; }

@@ -11,7 +11,9 @@ if redis-server --version 2>/dev/null | grep -qF ' v=7.0.'; then
     parts="compare $parts"
 fi
 cluster up --nodes 3 --base-port "$P" >/dev/null || die "the cluster does not start"
+pin
 kvctl --timeout 20s keyspace create carts --mode ap >/dev/null || die "no AP keyspace"
 for part in $parts; do
     timeout 200 /usr/bin/python3 tests/e2e/notifications.py "$part" || die "$part"
+    [ "$part" != "${parts%% *}" ] || crossed 1 2 3 # later parts restart nodes
 done

@@ -7,6 +7,7 @@ redis-server --port $((P + 9)) --bind 127.0.0.1 --save '' --dir "$T" >"$T/redis.
 started="$started $!"
 export KVD_LIMIT_SCRIPT_TIME=2s
 cluster up --nodes 3 --base-port "$P" >/dev/null || die "the cluster does not start"
+pin
 cluster kill 3 >/dev/null || die "kill 3"
 KVD_LIMIT_SCRIPT_TIME=200ms
 cluster start 3 >/dev/null || die "start 3"
@@ -23,3 +24,4 @@ for _ in 1 2; do
 done
 is_unlocked() { [ "$(kvctl txn list | wc -l)" = 1 ]; }
 until_ok 10 is_unlocked || die "a lock is left"
+crossed 1 2 3

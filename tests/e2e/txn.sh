@@ -3,6 +3,7 @@
 # test: quick two-workers
 . "$(dirname "$0")/lib.sh"
 cluster up --nodes 3 --base-port "$P" >/dev/null || die "the cluster does not start"
+pin
 k() { kvctl --timeout 30s "$@"; }
 lines() { printf '%s\n' "$@"; }
 fails() { # WHAT EXIT_CODE PATTERN COMMAND..
@@ -60,6 +61,7 @@ for seed in 1 2 3 4; do
 done
 started="$started $racers"
 for racer in $racers; do wait "$racer" || die "a contended transfer"; done
+crossed 1 2 3
 expect "the total" 0 "$(seq 0 9 | sed 's/^/get hot/' | k txn | awk '{ sum += $1 } END { print sum }')"
 
 stock() { echo "$(k get seats:LH400 --keyspace flights) $(k get rooms:plaza --keyspace hotels) $(k get balance:ada)"; }

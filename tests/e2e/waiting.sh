@@ -4,7 +4,9 @@
 . "$(dirname "$0")/lib.sh"
 /usr/bin/python3 -c 'import redis' 2>/dev/null || { echo "skipped: no redis-py here"; exit 0; }
 cluster up --nodes 3 --base-port "$P" >/dev/null || die "the cluster does not start"
+pin
 for part in pubsub blocking closed failover; do
     BUILD=$B timeout 200 /usr/bin/python3 tests/e2e/waiting.py "$P" "$(sized 24 500)" $part "$T/c" "$B/kvctl" ||
         die $part
+    [ $part != blocking ] || crossed 1 2 3
 done

@@ -1,8 +1,9 @@
 #include "client/base/text.h"
-#include "server/commands/catalog/exec_jobs.h"
+#include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
-#include "tests/sim/cluster_impl.h"
+#include "server/commands/catalog/exec_jobs.h"
 #include "server/group/group.h"
+#include "tests/sim/cluster_impl.h"
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -11,6 +12,7 @@
  *   fences         the fence of a job never falls from one applied entry to a later one
  *   ends           one that has ended stays as it ended
  *   goals          a move that is done was true of its partition's replicas in some configuration since it was planned
+ *   layouts        no pinned keyspace is merged for crossing transactions; the operator may pin `default` meanwhile
  * Rows are read again whenever the replica has applied something. */
 
 static bool row_read(const struct worker *w, struct kv_slice row, struct value *v)
@@ -77,6 +79,9 @@ static bool job_check(struct cluster *c, const struct node *n, uint64_t applied,
     if (broken == NULL && ends && j->kind == KV_JOB_MOVE && j->state == KV_JOB_DONE && j->partition < GROUPS_MAX && c->annals[j->partition] != NULL &&
         !was_met(c, j))
         broken = "it is done, and its replicas never were so";
+    const struct kv_keyspace *k = keyspaces_find(n->desks[0].worker, j->keyspace);
+    bool is_pinned = k != NULL && k->id != KV_KEYSPACE_DEFAULT && k->layout != KV_LAYOUT_ADAPTIVE;
+    if (is_pinned && kv_slice_eq(j->reason, kv_str("merge-crossed"))) broken = "its keyspace is pinned";
     if (broken != NULL) {
         snprintf(why, why_size, "jobs: node %u at index %" PRIu64 ": job %" PRIu64 ", a %s, %s, fence %" PRIu64 " after %" PRIu64 " at %" PRIu64 ": %s", n->id,
                  applied, j->id, kv_job_kind_text(j->kind), kv_job_state_text(j->state), j->fence, s->fence, s->applied, broken);

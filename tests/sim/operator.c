@@ -139,7 +139,10 @@ static void slip_keyspace(struct swarm *w, uint32_t contact)
     made.partitions = 1 + (uint32_t)swarm_below(w, 2);
     made.mode = swarm_chance(w, 300000) ? KV_MODE_AP : KV_MODE_CP;
     uint64_t what = swarm_below(w, 6);
-    if (what == 0) set_replicas(w, contact, *keyspaces_find(face, KV_KEYSPACE_DEFAULT), made.replicas);
+    struct kv_keyspace altered = *keyspaces_find(face, KV_KEYSPACE_DEFAULT);
+    altered.alters_layout = made.mode == KV_MODE_AP;
+    altered.layout = made.partitions == 1 ? KV_LAYOUT_PINNED : KV_LAYOUT_ADAPTIVE;
+    if (what == 0) set_replicas(w, contact, altered, made.replicas);
     else if (what == 1) askf(w, contact, KV_OP_KSDROP, "%s JOB", own_keyspace);
     else if (k != NULL && what > 2) set_replicas(w, contact, *k, made.replicas);
     else if (w->reshapes++ < RESHAPES_MAX) ask_keyspace(w, contact, KV_OP_KSCREATE, &made);

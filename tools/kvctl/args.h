@@ -55,6 +55,7 @@
     X("in-flight", 0, "N", "open requests, 1 to 1024 (default 256)")                                                   \
     X("model", 0, "MODEL", "register, counter, set or list (default: by the operations)")                              \
     X("keyspace", 0, "NAME", "whose keys (default: default)")                                                          \
+    X("layout", 0, "HOW", "adaptive: merge partitions that transactions keep crossing; or pinned")                     \
     X("partition", 0, "HOW", "hash[:P], range[:KEY,KEY,..] or list:GROUP=LABEL|LABEL,..")                              \
     X("replicas", 0, "N", "copies of each partition (default 3, or as many as there are nodes)")                       \
     X("delimiter", 0, "C", "CSV: the character between cells")                                                         \

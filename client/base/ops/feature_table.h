@@ -50,6 +50,7 @@
     X(BRIEF_RESERVATIONS, 4) /* a large command ends its reservation before it waits for locks */ \
     X(GROUP_WAITS, 4) /* a consumer of a stream waits for the entries of its group, not for every change */ \
     X(LOST_VOTERS, 4) /* a candidate is told of a voter that is damaged, or newer than its node's directory */ \
+    X(LAYOUTS, 4) /* the partitions of a hash keyspace may adapt to requests that cross them */ \
     /* end of FEATURES */
 /* clang-format on */
 

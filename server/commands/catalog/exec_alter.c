@@ -192,15 +192,49 @@ static bool load_row(struct exec *x, struct kv_slice name, struct kv_arena *aren
     return x->failed == KV_OK;
 }
 
+static bool put_row(struct exec *x, const struct kv_key *key, const struct kv_keyspace *k)
+{
+    struct kv_buf row = {0};
+    kv_keyspace_encode(k, &row);
+    if (row.failed) x->failed = KV_IO;
+    bool ok = !row.failed && exec_put(x, key, kv_buf_slice(&row), 0, 0) && touch_names(x);
+    kv_buf_free(&row);
+    return ok;
+}
+
 /* Needs no job: the leaders see the new setting and log it. */
 static void alter_feed(struct exec *x, const struct kv_key *key, struct kv_keyspace *k, uint64_t feed_ms)
 {
-    struct kv_buf row = {0};
-    if (!exec_feed_set(x, k, feed_ms)) return;
-    kv_keyspace_encode(k, &row);
-    if (row.failed) x->failed = KV_IO;
-    else if (exec_put(x, key, kv_buf_slice(&row), 0, 0) && touch_names(x)) directory_reply(x, k);
-    kv_buf_free(&row);
+    if (exec_feed_set(x, k, feed_ms) && put_row(x, key, k)) directory_reply(x, k);
+}
+
+/* Needs no job either: the coordinator reads it when it next plans. */
+static void alter_layout(struct exec *x, const struct kv_key *key, struct kv_keyspace *k, uint8_t layout)
+{
+    k->layout = layout;
+    if (layout == KV_LAYOUT_UNSET) exec_deny(x, KV_BAD_ARGUMENT, "a layout is adaptive or pinned");
+    else if (!kv_keyspace_may_adapt(k)) exec_deny(x, KV_BAD_ARGUMENT, "only a CP hash keyspace has a layout");
+    else if (put_row(x, key, k)) directory_reply(x, k);
+}
+
+bool exec_keyspace_found(struct exec *x)
+{
+    if (!exec_has(x, FEATURE_LAYOUTS)) return true;
+    struct kv_arena arena = {0};
+    struct kv_keyspace k = exec_keyspace_default;
+    struct exec_entry e;
+    uint8_t name[EXEC_ROW_NAME_BYTES_MAX];
+    bool ok = exec_load(x, exec_keyspace_row(k.name, name), &e);
+    if (ok && e.live && kv_keyspace_decode(e.value.payload, &arena, &k) != KV_OK) { /* an alteration came first */
+        x->failed = KV_CORRUPT;
+        ok = false;
+    }
+    if (ok && k.layout == KV_LAYOUT_UNSET) {
+        k.layout = KV_LAYOUT_ADAPTIVE;
+        ok = put_row(x, &e.key, &k);
+    }
+    kv_arena_free(&arena);
+    return ok;
 }
 
 static void alter(struct exec *x, const struct kv_slice *a, struct kv_arena *arena)
@@ -223,6 +257,10 @@ static void alter(struct exec *x, const struct kv_slice *a, struct kv_arena *are
     }
     if (k.alters_feed && k.id == old.id && exec_has(x, FEATURE_FEEDS)) {
         alter_feed(x, &e.key, &old, k.feed_ms);
+        return;
+    }
+    if (k.alters_layout && k.id == old.id && exec_has(x, FEATURE_LAYOUTS)) {
+        alter_layout(x, &e.key, &old, k.layout);
         return;
     }
     struct kv_job j = {.kind = KV_JOB_ALTER, .keyspace = old.id, .name = old.name, .before = row, .unit = kv_str("partitions"), .reason = kv_str("asked for")};

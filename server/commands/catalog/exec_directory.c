@@ -54,6 +54,7 @@ bool directory_check_name(struct exec *x, const char *what, struct kv_slice name
 
 static bool check_hash(struct exec *x, struct kv_keyspace *k)
 {
+    if (k->layout == KV_LAYOUT_UNSET) k->layout = k->partitions == 0 ? KV_LAYOUT_ADAPTIVE : KV_LAYOUT_PINNED;
     if (k->partitions == 0) k->partitions = KV_PARTITIONS_DEFAULT;
     if (k->split_count + k->group_count > 0)
         return exec_deny(x, KV_BAD_ARGUMENT, "a hash keyspace has a number of partitions, no keys and no groups");
@@ -340,7 +341,8 @@ static void create(struct exec *x, const struct kv_slice *a, struct kv_arena *ar
     if (!wanted(x, a, arena, &k) || !exec_load(x, exec_keyspace_row(k.name, row), &e)) return;
     uint64_t feed_ms = k.feed_ms;
     k.feed_ms = k.feed_version = 0;
-    k.alters_feed = false;
+    k.alters_feed = k.alters_layout = false;
+    if (!exec_has(x, FEATURE_LAYOUTS) || !kv_keyspace_may_adapt(&k)) k.layout = KV_LAYOUT_UNSET;
     if (!exec_has(x, FEATURE_REGROWTH)) k.target = (struct kv_replication){0}; /* as older replicas do */
     if (!exec_feed_set(x, &k, feed_ms)) return;
     if (!is_place(x) || !check_place(x, &k) || !directory_check_quorums(x, NULL, &k)) return;

@@ -8,6 +8,7 @@
 #include "client/base/host.h"
 #include "client/base/mutant.h"
 #include "server/commands/catalog/exec_access.h"
+#include "server/commands/catalog/exec_directory.h"
 #include "server/commands/catalog/exec_jobs.h"
 #include "server/commands/exec_impl.h"
 #include "server/core/access_table.h"
@@ -151,7 +152,7 @@ static void seed(struct exec *x, const struct kv_slice *a, struct kv_arena *aren
         r->next = m.nodes[i].id + 1;
         if (!put_node(x, &m.nodes[i])) return;
     }
-    put_ids(x, r);
+    if (exec_keyspace_found(x)) put_ids(x, r);
 }
 
 void exec_ksseed(struct exec *x, const struct kv_slice *a, uint32_t n)

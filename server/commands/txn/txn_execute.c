@@ -209,10 +209,25 @@ static void run_counted(struct txn_execution *r, const struct kv_txn_command *c)
     if (feature_is_in(kv_op_feature(c->op), FEATURE_METERED_COMMANDS) && *touched_bytes < least) *touched_bytes = least;
 }
 
+struct slot_span txn_plan_span(const struct txn_plan *p, struct slot_span found)
+{
+    if (p->key_count == 0) return found;
+    slot_span_add(&found, kv_key_slot(p->keys[0].key));
+    slot_span_add(&found, kv_key_slot(p->keys[p->key_count - 1].key));
+    return found;
+}
+
+static void note_slots(struct txn_execution *r, const struct kv_txn_command *c)
+{
+    struct kv_keys keys = kv_op_key_args(kv_op_info(c->op), c->args, c->arg_count);
+    for (uint32_t i = 0; i < keys.count; i++) slot_span_add(&r->result->found, kv_slot(kv_keys_at(&keys, i)));
+}
+
 bool txn_execution_call(struct txn_execution *r, const struct kv_txn_command *c, struct kv_buf *reply)
 {
     struct exec *x = &r->x;
     x->reply = reply;
+    if (r->plan->finds_keys && x->rule->kind == KV_KEY_HASH) note_slots(r, c);
     if (r->plan->script_may_add_data && !kv_op_is_script(c->op) && command_adds_data(c->op, c->args, c->arg_count))
         r->result->script_added_data = true;
     if (kv_op_has(c->op, KV_CMD_COSTLY)) r->result->effects.touched_bytes += LCS_COST_BYTES;

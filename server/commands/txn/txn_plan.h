@@ -2,6 +2,7 @@
 #define SERVER_TXN_PLAN_H
 #include "client/wire/txn.h"
 #include "server/commands/txn/overlay.h"
+#include "server/core/sketch.h"
 
 /* A transaction's keys, and its execution as a pure function of their rows. The same code runs at apply for a
  * transaction inside one partition, and at the coordinator for all others. */
@@ -56,11 +57,15 @@ struct txn_result {
     struct overlay effects;
     uint64_t undone_bytes; /* touched by what was rolled back */
     bool script_added_data;
+    struct slot_span found; /* of the keys that its commands named, if its plan finds keys in a hash keyspace */
     struct kv_reply reply; /* err, value, version and expire_ms, as client/wire/txn.h describes */
     struct kv_buf value;   /* owns reply.value */
 };
 /* From a state: it lacks rows that a command needs. That command is skipped, and the result is worthless. */
 #define TXN_NOT_FETCHED KV_LOADING
+
+/* Of a hash keyspace: the slots of the plan's keys, and of those that were `found`. */
+struct slot_span txn_plan_span(const struct txn_plan *p, struct slot_span found);
 
 /* Checks the conditions and runs the commands. Of `context` only the inputs of exec_run() are used. With a
  * `sequence_sub`, the record of that name is looked up first, and written last. Errors are those of exec_run().

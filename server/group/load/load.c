@@ -3,8 +3,9 @@
 #include <stdlib.h>
 
 #include "client/base/hash.h"
+#include "server/cluster/keyspaces.h"
+#include "server/commands/txn/txn_plan.h"
 #include "server/group/group.h"
-#include "server/request/request.h"
 
 /*
  * (1) A replica that serves anything is in the worker's list `active` from its first request on, until its rates are next to nothing.
@@ -37,21 +38,60 @@ void load_rearm(struct loads *w)
     w->countdown = w->gap == 1 ? 1 : 1 + (uint32_t)(kv_random_next(&w->random) % (2 * (uint64_t)w->gap - 1));
 }
 
-void load_sample(struct group *g, enum load_kind kind, struct kv_slice encoded)
+struct slot_span load_slots(const struct group *g)
+{
+    const struct descriptor *d = &g->descriptor;
+    struct kv_slice from = kv_key_slice(&d->from), to = kv_key_slice(&d->to);
+    if (d->kind != DESCRIPTOR_HASH) return (struct slot_span){0};
+    bool ends_inside = to.size >= KV_KEY_PREFIX_BYTES_MAX && kv_key_keyspace(to) == d->keyspace;
+    return (struct slot_span){.first = from.size >= KV_KEY_PREFIX_BYTES_MAX ? kv_key_slot(from) : 0,
+                              .end = ends_inside ? kv_key_slot(to) : KV_SLOTS};
+}
+
+static void sample(struct group *g, enum load_kind kind, struct kv_slice encoded, struct slot_span span)
 {
     struct load_hot *hot = g->load.hot;
     if (hot == NULL) return;
     double weight = g->w->replicas->loads.gap;
     sketch_add(&hot->keys, encoded, weight, kind == LOAD_READ);
     sample_add(&hot->sample, encoded, weight);
+    slot_spans_add(&hot->spans, load_slots(g), span, weight);
 }
 
-void load_sample_request(struct group *g, enum load_kind kind, const struct request *r)
+void load_sample(struct group *g, enum load_kind kind, struct kv_slice encoded)
+{
+    sample(g, kind, encoded, (struct slot_span){0});
+}
+
+static struct slot_span span_of(const struct group *g, const struct kv_txn_command *c, const struct kv_keys *keys)
+{
+    struct slot_span span = {0};
+    if (c->op == KV_OP_TXN) {
+        struct txn_plan plan;
+        if (txn_plan_make_unsequenced(&plan, &g->rule, c) == KV_OK) span = txn_plan_span(&plan, span);
+        txn_plan_free(&plan);
+    }
+    for (uint32_t i = 0; keys->count > 1 && i < keys->count; i++) slot_span_add(&span, kv_slot(kv_keys_at(keys, i)));
+    return span;
+}
+
+void load_sample_command(struct group *g, enum load_kind kind, const struct kv_txn_command *c)
 {
     struct kv_key key;
-    struct kv_keys keys = kv_op_key_args(kv_op_info(r->body.op), r->body.args, r->body.arg_count);
-    if (g->load.hot == NULL || keys.count == 0) return;
-    if (kv_key_encode(&g->rule, kv_keys_at(&keys, 0), &key) == KV_OK) load_sample(g, kind, kv_key_slice(&key));
+    if (g->load.hot == NULL) return;
+    struct kv_keys keys = kv_op_key_args(kv_op_info(c->op), c->args, c->arg_count);
+    if (keys.count == 0 || kv_key_encode(&g->rule, kv_keys_at(&keys, 0), &key) != KV_OK) {
+        g->load.hot->keyless += g->w->replicas->loads.gap;
+        return;
+    }
+    bool is_adaptive = keyspaces_is_adaptive(g->w, g->descriptor.keyspace);
+    sample(g, kind, kv_key_slice(&key), is_adaptive ? span_of(g, c, &keys) : (struct slot_span){0});
+}
+
+void load_sample_transaction(struct group *g, enum load_kind kind, const struct txn_plan *plan, struct slot_span found)
+{
+    bool is_adaptive = keyspaces_is_adaptive(g->w, g->descriptor.keyspace);
+    sample(g, kind, plan->first_key, is_adaptive ? txn_plan_span(plan, found) : (struct slot_span){0});
 }
 
 static void hot_free(struct load *l)
@@ -97,6 +137,8 @@ static void step(struct group *g, double seconds, uint64_t now_ns)
     if (l->hot != NULL) {
         l->hot->seconds = (l->hot->seconds + seconds) * keep;
         sketch_decay(&l->hot->keys, keep);
+        slot_spans_decay(&l->hot->spans, keep);
+        l->hot->keyless *= keep;
         if (total < cold_rate) hot_free(l);
     } else if (total >= hot_rate) {
         l->hot = calloc(1, sizeof *l->hot); /* NULL: again with the next tick */
@@ -148,4 +190,5 @@ void load_tick(struct worker *w, uint64_t now_ns)
     }
     load_size(w, now_ns);
     load_tell(w, now_ns);
+    load_tell_coordinated(w);
 }

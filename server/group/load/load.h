@@ -13,6 +13,7 @@
  *
  *   load.c         counts, rates, samples
  *   load_size.c    sizes, from the last checkpoint (storage/checkpoint/lmdb_size.h)
+ *   load_cross.c   transactions that cross a boundary, counted by the node that coordinates them
  *   load_report.c  what leaders tell of that to who leads partition 0
  *   load_hot.c     KVHOT */
 enum { LOAD_WINDOW_S = 10,
@@ -25,12 +26,15 @@ struct group;
 struct kv_buf;
 struct partition;
 struct peer_load;
-struct request;
+struct kv_txn_command;
+struct txn_plan;
 struct worker;
 
 struct load_hot { /* of a partition in use */
     struct sketch keys;
     struct sample sample;
+    struct slot_spans spans; /* of a hash partition */
+    double keyless;          /* weight of what names no key, such as the steps of transactions */
     double seconds; /* forgetting as the sketch does: weight / seconds is a rate */
 };
 struct load {                    /* of a replica; zero: nothing served */
@@ -56,17 +60,19 @@ struct loads { /* a worker's */
     uint32_t samples;        /* taken since the last tick */
     uint64_t random;
     uint64_t served[LOAD_KINDS], served_seen;
+    uint64_t crossed; /* transactions across partitions that it has coordinated, ever */
     uint64_t tick_ns, tell_ns, tell_all_ns, size_ns;
     uint64_t checkpoint; /* number of the last one that sizes were taken from, plus one */
     bool weighs;         /* leaders are spread by load at present (coordinator.c), */
     bool is_calm;        /* and there is hardly any */
     uint32_t told_node;  /* who led partition 0 when all was told last */
     bool is_sizing;
+    bool has_coordinated; /* since the last tick (load_cross.c) */
 };
 
 void load_activate(struct loads *w, struct load *l);
 void load_rearm(struct loads *w);
-/* One more request served. True: a sample is due, by load_sample() or load_sample_request(). */
+/* One more request served. True: a sample is due, by one of the three functions below. */
 static inline bool load_count(struct loads *w, struct load *l, enum load_kind kind)
 {
     l->counts[kind]++;
@@ -77,7 +83,9 @@ static inline bool load_count(struct loads *w, struct load *l, enum load_kind ki
     return true;
 }
 void load_sample(struct group *g, enum load_kind kind, struct kv_slice encoded);
-void load_sample_request(struct group *g, enum load_kind kind, const struct request *r);
+void load_sample_command(struct group *g, enum load_kind kind, const struct kv_txn_command *c);
+void load_sample_transaction(struct group *g, enum load_kind kind, const struct txn_plan *plan, struct slot_span found);
+struct slot_span load_slots(const struct group *g); /* of its range; zero unless it is of a hash keyspace */
 void load_tick(struct worker *w, uint64_t now_ns);
 void load_end(struct group *g); /* the replica goes */
 double load_rate(const struct load *l);
@@ -86,7 +94,15 @@ uint64_t load_bytes(const struct group *g); /* of keys and values, about */
 
 void load_size(struct worker *w, uint64_t now_ns);
 void load_tell(struct worker *w, uint64_t now_ns);
+void load_report_send(struct worker *w, const struct peer_load *l); /* to who leads partition 0, if that is known */
 void load_learn(struct worker *w, const struct peer_load *l);
 struct load_report *load_report_of(const struct worker *w, const struct partition *p,
                                    uint64_t now_ns); /* NULL: none that holds now */
+
+/* A transaction that this worker has coordinated, and that so no leader has counted. */
+void load_count_coordinated(struct worker *w, enum kv_key_kind kind, const struct txn_plan *plan,
+                            struct slot_span found);
+void load_tell_coordinated(struct worker *w);
+/* At who leads partition 0: brings the rates of partition.crossings up to date. */
+void load_crossings_step(struct partition *p, uint64_t now_ns);
 #endif

@@ -1,9 +1,10 @@
 #include <stdlib.h>
 
-#include "server/commands/collection/element_key.h"
-#include "server/group/group.h"
+#include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
 #include "server/cluster/nodes.h"
+#include "server/commands/collection/element_key.h"
+#include "server/group/group.h"
 #include "server/net/peer.h"
 #include "server/net/peer_codec.h"
 #include "server/net/siblings.h"
@@ -40,33 +41,52 @@ static void report_of(const struct group *g, struct peer_load *out)
         out->is_lone = lighter < lighter_side_min;
         out->median = out->is_lone ? kv_slice(NULL, 0) : border_of(d, out->median);
     }
+    bool is_adaptive = l->hot != NULL && keyspaces_is_adaptive(g->w, d->keyspace);
+    if (is_adaptive && l->hot->keyless > 0)
+        out->keyless = (uint64_t)(rate * l->hot->keyless / (l->hot->keyless + l->hot->spans.weight));
+    if (is_adaptive && out->median.size > 0) {
+        double share = slot_spans_crossing(&l->hot->spans, load_slots(g), kv_key_slot(out->median));
+        out->would_cross = (uint64_t)(share * (double)(out->rate - out->keyless));
+    }
     if (out->has_bytes && out->bytes > c->coordinator_split_bytes && l->middle != NULL) out->middle = border_of(d, kv_key_slice(l->middle));
 }
 
-static void tell(struct group *g, uint32_t node, uint64_t now_ns)
+/* The node that leads partition 0; 0: not known. Worker 0 passes on what the others send. */
+static uint32_t recipient(const struct worker *w)
+{
+    const struct partition *system = map_get(w, KV_PARTITION_SYSTEM);
+    if (!siblings_is_face(w)) return w->node_id;
+    return system == NULL ? 0 : map_leader(system);
+}
+
+void load_report_send(struct worker *w, const struct peer_load *l)
+{
+    uint32_t node = recipient(w);
+    if (node == w->node_id && siblings_is_face(w)) load_learn(w, l);
+    else if (node != 0) peer_send_load(w->peers, node, l);
+}
+
+static void tell(struct group *g, uint64_t now_ns)
 {
     struct peer_load l;
     uint64_t since = g->led_ns > g->load.since_ns ? g->led_ns : g->load.since_ns;
     if (!group_leads(g) || g->id == KV_PARTITION_SYSTEM || now_ns - since < g->w->config->coordinator_settle) return;
     if (g->load.link != NULL && (g->load.range_epoch != g->descriptor.range_epoch || !g->load.leads)) return; /* noticed with the next tick */
     report_of(g, &l);
-    if (node == g->w->node_id && siblings_is_face(g->w)) load_learn(g->w, &l);
-    else peer_send_load(g->w->peers, node, &l);
+    load_report_send(g->w, &l);
 }
 
 void load_tell(struct worker *w, uint64_t now_ns)
 {
     struct loads *l = &w->replicas->loads;
-    const struct partition *system = map_get(w, KV_PARTITION_SYSTEM);
-    uint32_t node = !siblings_is_face(w) ? w->node_id : system == NULL ? 0
-                                                                       : map_leader(system),
-             cursor = 0; /* worker 0 passes it on */
+    uint32_t node = recipient(w), cursor = 0;
     uint64_t id;
     void *v;
     if (node == 0 || nodes_are_one(w) || w->poisoned || now_ns < l->tell_ns) return;
     l->tell_ns = now_ns + w->config->coordinator_settle / 2;
     if (now_ns < l->tell_all_ns && node == l->told_node) {
-        for (const struct load *at = l->active; at != NULL; at = at->next) tell(container_of((struct load *)(uintptr_t)at, struct group, load), node, now_ns);
+        for (const struct load *at = l->active; at != NULL; at = at->next)
+            tell(container_of((struct load *)(uintptr_t)at, struct group, load), now_ns);
         return;
     }
     l->tell_all_ns = now_ns + w->config->coordinator_settle;
@@ -74,7 +94,7 @@ void load_tell(struct worker *w, uint64_t now_ns)
     while (kv_map_next(&w->groups, &cursor, &id, &v)) {
         struct group *g = v;
         if (!load_is_sized(g)) l->checkpoint = 0; /* sizes are to be taken, though none was written */
-        tell(g, node, now_ns);
+        tell(g, now_ns);
     }
 }
 
@@ -92,6 +112,12 @@ void load_learn(struct worker *w, const struct peer_load *l)
 {
     struct partition *p = map_get(w, l->group);
     const struct descriptor *d = p == NULL ? NULL : map_descriptor(p);
+    if (d != NULL && l->is_of_coordinated) {
+        p->crossings.told_ns = env_now_ns(w->env);
+        p->crossings.across.count += l->across;
+        if (d->range_epoch == l->range_epoch) p->crossings.inside.count += l->inside;
+        return;
+    }
     if (d == NULL || d->range_epoch != l->range_epoch) return;
     struct load_report *r = p->load;
     if (r != NULL && r->range_epoch != l->range_epoch) { /* another range: nothing of it is known */
@@ -103,6 +129,8 @@ void load_learn(struct worker *w, const struct peer_load *l)
     r->range_epoch = l->range_epoch;
     r->told_ns = env_now_ns(w->env);
     r->rate = l->rate;
+    r->keyless = l->keyless < l->rate ? l->keyless : l->rate;
+    r->would_cross = l->would_cross;
     r->has_bytes = l->has_bytes;
     r->bytes = l->bytes;
     r->is_lone = l->is_lone;

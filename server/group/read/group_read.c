@@ -140,7 +140,8 @@ static bool read_now(struct group *g, struct request *r, enum proof proof)
     }
     if (!is_proven && !proof_holds(g, r, proof, &stale_ms)) return false;
     read_account(r, stale_ms, &reply);
-    if (load_count(&g->w->replicas->loads, &g->load, LOAD_READ)) load_sample_request(g, LOAD_READ, r);
+    if (load_count(&g->w->replicas->loads, &g->load, LOAD_READ))
+        load_sample_command(g, LOAD_READ, &(struct kv_txn_command){r->body.op, r->body.args, r->body.arg_count});
     reply.partition = g->id;
     reply.range_epoch = g->descriptor.range_epoch;
     reply.node = g->w->node_id;

@@ -134,7 +134,8 @@ static void end(struct one_phase *o)
         {
             struct txn_member *m = txn_member_at(at);
             enum load_kind kind = m->has_effects ? LOAD_WRITE : LOAD_READ;
-            if (g != NULL && load_count(&w->replicas->loads, &g->load, kind)) load_sample(g, kind, m->plan.first_key);
+            if (g != NULL && load_count(&w->replicas->loads, &g->load, kind))
+                load_sample_transaction(g, kind, &m->plan, m->result.found);
             txn_member_succeed(m, o->outcome);
         }
     txn_batch_dissolve(&o->batch);

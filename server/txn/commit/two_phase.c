@@ -161,6 +161,7 @@ static void succeed(struct coordinator *c)
         if (m->plan.first_key.size > 0) reply.partition = txn_partition_id(m->w, m->plan.first_key);
         if ((m->plan.body.flags & KV_TXN_RECEIPT) != 0) write_receipt(c, m, &receipt);
         reply.detail = kv_buf_slice(&receipt);
+        load_count_coordinated(m->w, m->kind, &m->plan, m->result.found);
         /* A later member may have written the key under the same version. */
         if (c->batch.overlaps && kv_op_is_redis(m->op)) m->result.reply.version = (struct kv_version){0};
         txn_member_succeed(m, reply);

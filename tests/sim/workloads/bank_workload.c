@@ -15,6 +15,9 @@
  * (2) A transfer takes effect once if acknowledged, at most once if uncertain, and else never. Half of the tellers
  *     repeat transfers under an idempotency key, so for them nothing stays uncertain.
  * (3) No lock is left at the end.
+ * (4) The workload `bank` has a range keyspace, whose boundaries transfers do not move. Unless a fault or the
+ *     coordinator has merged partitions, it must have crossed them. The workload `adaptive` has a hash keyspace, which
+ *     the coordinator merges under it.
  * Most tellers start at the same moments, so that their transactions meet in batches. */
 enum { ACCOUNTS = 8, TELLERS = 8, OVERDRAFT = 30, AMOUNT_MAX = 20 };
 static const char *const names[ACCOUNTS + TELLERS] = {"a",  "b",  "c",  "d",  "e",  "f",  "g",  "h",
@@ -38,7 +41,7 @@ struct bank {
     uint32_t keyspace;
     struct teller tellers[TELLERS];
     struct kv_slice keys[ACCOUNTS + TELLERS];
-    bool is_stopped, wants_final_audit;
+    bool is_adaptive, is_stopped, wants_final_audit;
 };
 
 static int64_t next_number(struct kv_slice *replies)
@@ -156,6 +159,9 @@ static bool open_bank(struct bank *b)
     struct kv_slice splits[] = {kv_str("d"), kv_str("g")};
     struct kv_keyspace wanted = {
         .name = kv_str("bank"), .kind = KV_KEY_RANGE, .partitions = 3, .splits = splits, .split_count = 2};
+    if (b->is_adaptive)
+        wanted = (struct kv_keyspace){
+            .name = kv_str("adaptive"), .kind = KV_KEY_HASH, .partitions = 4, .layout = KV_LAYOUT_ADAPTIVE};
     b->keyspace = workload_keyspace(b->x, &wanted);
     if (b->keyspace == 0) return false;
     struct kv_client_options o = {.env = sim_host_env(b->x->host), .keyspace = b->keyspace, .timeout_ms = 3000};
@@ -203,6 +209,13 @@ static void *bank_start(struct workload_context *x)
     return b;
 }
 
+static void *adaptive_start(struct workload_context *x)
+{
+    struct bank *b = bank_start(x);
+    b->is_adaptive = true;
+    return b;
+}
+
 static void bank_stop(void *state)
 {
     ((struct bank *)state)->is_stopped = true;
@@ -227,6 +240,8 @@ static void bank_check(void *state)
 {
     const struct bank *b = state;
     if (cluster_lock_rows(b->x->cluster, b->keyspace) > 0) workload_fail(b->x, "a lock is left");
+    if (!b->is_adaptive && b->client != NULL && !workload_has_crossed(b->x, b->keyspace))
+        workload_fail(b->x, "the final audit has crossed no partitions");
 }
 
 static void client_closed(void *context)
@@ -253,3 +268,10 @@ const struct workload_plugin workload_bank = {.start = bank_start,
                                               .read_back = bank_read_back,
                                               .check = bank_check,
                                               .destroy = bank_destroy};
+
+const struct workload_plugin workload_adaptive = {.start = adaptive_start,
+                                                  .stop = bank_stop,
+                                                  .is_idle = bank_is_idle,
+                                                  .read_back = bank_read_back,
+                                                  .check = bank_check,
+                                                  .destroy = bank_destroy};

@@ -22,5 +22,6 @@
     X(caching, 20, "clients with CLIENT TRACKING keep no stale value; no keyspace event is repeated")                  \
     X(listings, 15, "KEYS, SCAN, DBSIZE and FLUSHDB in transactions; loaded scripts run on every node")                \
     X(batches, 20, "pipelines of scripts on one hot key, beside plain writes and locks; in order, and once")           \
+    X(adaptive, 20, "the bank in an adaptive keyspace, whose partitions its transfers merge")                          \
     /* end of table */
 #endif

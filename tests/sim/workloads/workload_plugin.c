@@ -136,6 +136,19 @@ void workload_check_rows(struct workload_context *x, uint32_t keyspace)
     }
 }
 
+bool workload_has_crossed(struct workload_context *x, uint32_t keyspace)
+{
+    for (uint32_t i = 1; i <= desks_of(x->cluster); i++) {
+        const struct worker *w = desk_of(x->cluster, i)->worker;
+        const struct partition *p;
+        if (w == NULL) continue;
+        if (w->replicas->loads.crossed > 0) return true;
+        for (uint32_t at = 0; (p = map_at(w, at)) != NULL; at++)
+            if (p->keyspace == keyspace && p->range_epoch > 1) return true;
+    }
+    return false;
+}
+
 void workload_check_history(struct workload_context *x, const struct history *h)
 {
     struct check_result r;

@@ -55,6 +55,9 @@ void workload_ask(struct workload_context *x, enum kv_op op, const struct kv_sli
 
 /* At any time. Fails the seed unless the rows of the keyspace's leaders pass row_check.h. */
 void workload_check_rows(struct workload_context *x, uint32_t keyspace);
+/* For check(). Some node has coordinated a transaction across partitions since it started, or one of the keyspace's
+ * first partitions has been split or merged. */
+bool workload_has_crossed(struct workload_context *x, uint32_t keyspace);
 /* For check(). Fails the seed unless the history (tools/check/history.h) is linearizable. */
 struct history;
 void workload_check_history(struct workload_context *x, const struct history *h);

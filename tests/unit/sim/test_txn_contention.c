@@ -187,6 +187,7 @@ START_TEST(readers_that_need_locks_share_them)
     run_clients(KV_SECONDS(2));
     ck_assert_uint_lt(slowest_ns[PLAIN], KV_MS(300));
     ck_assert_uint_lt(slowest_ns[MGET], KV_MS(600));
+    ck_assert_uint_gt(crossed(), 0);
     finish_alike();
 }
 END_TEST
@@ -282,6 +283,7 @@ START_TEST(overlapping_keys_keep_their_batches_large)
     add(SCRIPT_PAIR, 200);
     run_clients(KV_SECONDS(2));
     ck_assert_uint_lt(slowest_ns[SCRIPT_PAIR], KV_MS(500));
+    ck_assert_uint_gt(crossed(), 0);
     finish_alike();
 }
 END_TEST

@@ -2,6 +2,7 @@
 #define UNIT_SIM_TRANSACTIONS_H
 /* Transactions as text, in a range keyspace whose partitions begin at "h" and "p". */
 #include "client/wire/txn.h"
+#include "server/group/group.h"
 #include "server/txn/commit/driver.h"
 #include "tests/sim/workloads/txn_locks.h"
 #include "tests/unit/sim/commands.h"
@@ -14,6 +15,16 @@ static inline void keep_placement(void *context, struct config *c)
     c->coordinator_enabled = false;
 }
 
+/* Transactions across partitions that the running nodes have coordinated. */
+static inline uint64_t crossed(void)
+{
+    uint64_t count = 0;
+    for (uint32_t node = 1; node <= cluster_size(cluster); node++)
+        if (cluster_up(cluster, node)) count += cluster_worker(cluster, node)->replicas->loads.crossed;
+    return count;
+}
+
+/* Its partitions stay: a range keyspace does not adapt, and the coordinator is off. */
 static inline void start_partitioned(uint32_t workers)
 {
     start((struct cluster_options){.nodes = 3, .workers = workers, .tune = keep_placement});

@@ -8,6 +8,7 @@
 #include "server/backup/restore_plan.h"
 #include "tools/kvctl/backup/backup.h"
 #include "tools/kvctl/data/feed.h"
+#include "tools/kvctl/keyspace/layout.h"
 
 /* After the plan's checks, missing keyspaces are created, since that may fail and deletes nothing. Only then are the
  * others emptied, one at a time. Users come last, so that no restored limit or password stands in the way. */
@@ -69,6 +70,21 @@ static int feed_restore(struct kvctl *k, const struct restore_item *item)
     return define(k, KV_OP_KSALTER, &wanted);
 }
 
+/* A keyspace that was kept, such as `default`, gets the saved layout too. A backup of an earlier level has none. */
+static int layout_restore(const struct restore *r, const struct restore_item *item)
+{
+    const struct kv_keyspace *current = kv_client_keyspace(kv_client_of(r->k->kv));
+    enum kv_layout saved = (enum kv_layout)item->saved.layout;
+    if (current == NULL || !kv_keyspace_may_adapt(current) || saved == KV_LAYOUT_UNSET || saved == current->layout)
+        return EXIT_OK;
+    struct kv_keyspace named = *current;
+    named.name = item->wanted.name; /* the client's map may be replaced meanwhile */
+    if (!r->is_below_level_4) return layout_alter(r->k, &named, saved, false);
+    if (saved == KV_LAYOUT_ADAPTIVE)
+        kvctl_say(r->k, "keyspace %s: its layout is pinned, as this cluster is below feature level 4", r->k->keyspace);
+    return EXIT_OK;
+}
+
 static int carry_out(struct restore *r, struct progress *bar, struct backup_totals *sent)
 {
     const struct restore_item *end = r->items + r->item_count;
@@ -83,6 +99,7 @@ static int carry_out(struct restore *r, struct progress *bar, struct backup_tota
         code = keyspace_empty(r->k, item);
         if (code == EXIT_OK) code = restore_load(r, &item->saved, bar, sent);
         if (code == EXIT_OK) code = feed_restore(r->k, item);
+        if (code == EXIT_OK) code = layout_restore(r, item);
     }
     progress_end(bar);
     if (code == EXIT_OK && r->has_users) code = restore_users(r);

@@ -1,12 +1,13 @@
 #include <stdlib.h>
 
 #include "client/base/text.h"
-#include "tools/kvctl/data/feed.h"
 #include "tools/kvctl/cluster/jobs.h"
-#include "tools/kvctl/keyspace/keyspace_spec.h"
-#include "tools/kvctl/nodes.h"
+#include "tools/kvctl/data/feed.h"
 #include "tools/kvctl/data/quorum.h"
 #include "tools/kvctl/data/txn.h"
+#include "tools/kvctl/keyspace/keyspace_spec.h"
+#include "tools/kvctl/keyspace/layout.h"
+#include "tools/kvctl/nodes.h"
 
 /* kvctl keyspace alter. */
 
@@ -135,11 +136,16 @@ int keyspace_alter_run(struct kvctl *k, const struct args *a, const char *const 
                   args_get(a, "group") != NULL || args_get(a, "idempotency-retention") != NULL;
     static const char *const ap_options[] = {"read-quorum", "write-quorum", "mode", "conflict", "strict"};
     for (size_t i = 0; i < sizeof ap_options / sizeof ap_options[0]; i++) is_job |= args_get(a, ap_options[i]) != NULL;
-    if (!is_job && args_get(a, "feed") == NULL)
+    enum kv_layout layout = KV_LAYOUT_UNSET;
+    if (args_get(a, "layout") != NULL && !layout_parse(k, args_get(a, "layout"), &layout)) return EXIT_USAGE;
+    if (!is_job && args_get(a, "feed") == NULL && layout == KV_LAYOUT_UNSET)
         return kvctl_usage(k, "needs what is to change: --replicas N, --zones A,B, --read-quorum R, --write-quorum W, "
-                              "--feed RETENTION, --idempotency-retention TIME or --group NAME=LABEL|LABEL");
+                              "--feed RETENTION, --layout HOW, --idempotency-retention TIME or "
+                              "--group NAME=LABEL|LABEL");
     int code = kvctl_open(k);
     if (code == EXIT_OK) code = wanted_of(k, a, words[0], &arena, &s);
+    if (code == EXIT_OK && layout != KV_LAYOUT_UNSET)
+        code = layout_alter(k, &s, layout, !is_job && args_get(a, "feed") == NULL);
     if (code == EXIT_OK && args_get(a, "feed") != NULL) code = feed_alter(k, a, &s, !is_job);
     if (code != EXIT_OK || !is_job) goto done;
     kv_keyspace_encode(&s, &bytes);

@@ -4,14 +4,15 @@
 
 #include "client/base/text.h"
 #include "client/wire/resp.h"
-#include "tools/kvctl/data/feed.h"
 #include "tools/kvctl/cluster/jobs.h"
-#include "tools/kvctl/keyspace/keyspace_spec.h"
-#include "tools/kvctl/nodes.h"
-#include "tools/kvctl/output.h"
+#include "tools/kvctl/data/feed.h"
 #include "tools/kvctl/data/quorum.h"
 #include "tools/kvctl/data/txn.h"
+#include "tools/kvctl/keyspace/keyspace_spec.h"
+#include "tools/kvctl/keyspace/layout.h"
 #include "tools/kvctl/keyspace/zones.h"
+#include "tools/kvctl/nodes.h"
+#include "tools/kvctl/output.h"
 
 /* kvctl keyspace create list show drop. */
 
@@ -54,6 +55,7 @@ static struct kv_json json_of(struct kv_buf *b, const struct kv_keyspace *k)
     kv_json_bytes(&json, "name", k->name);
     kv_json_str(&json, "kind", kv_key_kind_text(k->kind));
     kv_json_u64(&json, "partitions", k->partitions);
+    if (layout_text(k) != NULL) kv_json_str(&json, "layout", layout_text(k));
     output_json_nonzero(&json, "replicas", k->replicas); /* 0 in `default`, as nobody declared it yet */
     if (k->target.replicas != 0) kv_json_u64(&json, "target_replicas", k->target.replicas);
     kv_json_u64(&json, "idempotency_retention_ms", kv_txn_retention_ms(k));
@@ -223,6 +225,14 @@ done:
 
 /* ---- list and show ---- */
 
+/* The catalog has the number of partitions at creation. That stays if the map does not show the keyspace yet. */
+static void count_partitions(struct kv_keyspace *s, const struct kv_map_info *map)
+{
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < map->partition_count; i++) count += map->partitions[i].keyspace == s->id;
+    if (count > 0) s->partitions = count;
+}
+
 int keyspace_list_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)
 {
     (void)a;
@@ -235,8 +245,12 @@ int keyspace_list_run(struct kvctl *k, const struct args *a, const char *const *
     struct output_table t;
     int code = kvctl_open(k);
     if (code == EXIT_OK) code = keyspaces_read(k, &arena, &list, &list_count);
+    const struct kv_map_info *map = NULL;
+    struct kv_result r;
+    if (code == EXIT_OK && kv_map_read(k->kv, true, &map, &r) != KV_OK) code = kvctl_fail(k, &r);
     if (k->format == FORMAT_TABLE) table_begin(&t);
     for (uint32_t i = 0; code == EXIT_OK && i < list_count; i++) {
+        count_partitions(&list[i], map);
         if (k->format == FORMAT_JSON) {
             struct kv_json json = json_of(&out, &list[i]);
             output_record_end(&json);
@@ -340,6 +354,7 @@ static void show_table(const struct kv_keyspace *s, struct kv_slice blocker, con
     table_begin(&t);
     line_of(&t, s);
     output_table_print(&t, out);
+    if (layout_text(s) != NULL) kv_buf_printf(out, "layout: %s\n", layout_text(s));
     if (s->idempotency_retention_ms != 0)
         kv_buf_printf(out, "idempotency retention: %llus\n", (unsigned long long)s->idempotency_retention_ms / 1000);
     if (s->zone_count > 0) kv_buf_append_text(out, "zones:");
@@ -383,6 +398,7 @@ int keyspace_show_run(struct kvctl *k, const struct args *a, const char *const *
     if (code == EXIT_OK) {
         nodes_ask(k, all, all_count, KV_OP_KVSTATUS, NULL, 0, 0);
         map = kv_client_map(kv_client_of(k->kv)); /* it may be a later one by now */
+        count_partitions(&s, map);
         zones_blocker(&s, all, all_count, &why);
         struct kv_slice blocker = kv_buf_slice(&why);
         if (k->format == FORMAT_TABLE) {

@@ -278,6 +278,163 @@ START_TEST(merges_need_both_sides_cold_and_together)
 }
 END_TEST
 
+/* ---- adaptive keyspaces ---- */
+
+/* Requests whose keys reach from one slot to another, beside the load on single slots, in keyspace 0. */
+enum { FLOWS = 40 };
+static struct flow {
+    uint32_t first, last;
+    uint64_t rate;
+} flows[FLOWS];
+
+static uint64_t flows_inside(const struct part *p, uint32_t across, uint64_t *of_slots)
+{
+    uint64_t rate = 0;
+    for (const struct flow *f = flows; f < flows + FLOWS; f++) {
+        if (f->first < p->from || f->last >= p->to) continue;
+        if (across == 0 || (f->first < across && across <= f->last)) rate += f->rate;
+        if (of_slots != NULL) of_slots[f->first] += f->rate;
+    }
+    return rate;
+}
+
+/* One round, in which a boundary that is tied goes at once. `joining`: by slot, as the coordinator remembers it. */
+static uint32_t adapt(struct model *m, bool joining[SLOTS], uint32_t changes[SLOTS])
+{
+    static const struct part whole = {.to = SLOTS};
+    struct shaping_step steps[SHAPING_STEPS_MAX];
+    uint32_t count = of_keyspace(m, 0), medians[SLOTS];
+    for (uint32_t i = 0; i < count; i++) {
+        const struct part *p = &m->parts[i];
+        uint64_t load[SLOTS];
+        memcpy(load, m->load[0], sizeof load);
+        (void)flows_inside(p, 0, load);
+        medians[i] = border(load, p, 0.2);
+        m->seen[i] = (struct shaping_partition){.created = m->created,
+                                                .load = sum(load, p->from, p->to),
+                                                .local = sum(load, p->from, p->to),
+                                                .is_known = true,
+                                                .is_sized = true,
+                                                .is_adaptive = true,
+                                                .halves_load = medians[i] != 0,
+                                                .meets_next = i + 1 < count,
+                                                .would_cross = medians[i] == 0 ? 0 : flows_inside(p, medians[i], NULL),
+                                                .crossing = i == 0 ? 0 : flows_inside(&whole, p->from, NULL)};
+    }
+    shaping_tie(&m->limits, m->seen, count);
+    for (uint32_t i = 0; i < count; i++) m->seen[i].is_joining = joining[m->parts[i].from] |= m->seen[i].is_tied;
+    uint32_t step_count = shaping_plan(&m->limits, m->seen, count, steps, SHAPING_STEPS_MAX);
+    qsort(steps, step_count, sizeof *steps, last_first);
+    for (uint32_t i = 0; i < step_count; i++) {
+        uint32_t at = steps[i].at, slot = steps[i].reason == SHAPING_JOIN ? m->parts[at].to : medians[at];
+        struct part *p = &m->parts[at];
+        if (i > 0) ck_assert_uint_lt(at + shaping_merges(steps[i].reason), steps[i - 1].at);
+        changes[slot]++;
+        joining[slot] = false;
+        if (steps[i].reason == SHAPING_JOIN) {
+            p->to = p[1].to;
+            memmove(p + 1, p + 2, (--m->count - at - 1) * sizeof *p);
+        } else {
+            part_insert(m, at + 1, (struct part){.from = slot, .to = p->to});
+            p->to = slot;
+        }
+    }
+    return step_count;
+}
+
+static void adapt_to_the_end(struct model *m)
+{
+    bool joining[SLOTS] = {false};
+    uint32_t changes[SLOTS] = {0};
+    for (uint32_t round = 0; adapt(m, joining, changes) > 0; round++) ck_assert_uint_lt(round, 40);
+    for (uint32_t slot = 0; slot < SLOTS; slot++) ck_assert_uint_le(changes[slot], 3);
+}
+
+static void flows_draw(uint64_t *random)
+{
+    uint64_t count = kv_random_next(random) % FLOWS, scale = UINT64_C(1) << kv_random_next(random) % 14;
+    uint64_t width = UINT64_C(2) << kv_random_next(random) % 9;
+    for (uint32_t i = 0; i < FLOWS; i++) {
+        uint32_t first = (uint32_t)(kv_random_next(random) % SLOTS);
+        uint32_t last = first + (uint32_t)(kv_random_next(random) % width);
+        flows[i] =
+            (struct flow){first, last < SLOTS ? last : SLOTS - 1, i < count ? kv_random_next(random) % scale : 0};
+    }
+}
+
+START_TEST(joins_and_splits_come_to_an_end)
+{
+    struct model *m = malloc(sizeof *m);
+    uint64_t random = 5000 + (uint64_t)_i;
+    ck_assert_ptr_nonnull(m);
+    model_make(m, 8);
+    m->limits.nodes = 2 + (uint32_t)(kv_random_next(&random) % 9);
+    for (int change = 0; change < 3; change++) {
+        load_draw(m, &random);
+        flows_draw(&random);
+        adapt_to_the_end(m);
+    }
+    free(m);
+}
+END_TEST
+
+static uint32_t tied(const struct shaping_limits *limits, struct shaping_partition p[4])
+{
+    shaping_tie(limits, p, 4);
+    return (uint32_t)(p[1].is_certain + p[2].is_certain + p[3].is_certain);
+}
+
+START_TEST(only_what_can_become_one_small_partition_is_tied)
+{
+    struct shaping_limits limits = {.split_bytes = 1000, .split_load = 1000, .partitions_max = 100, .nodes = 3};
+    struct shaping_partition p[4];
+    for (uint32_t i = 0; i < 4; i++)
+        p[i] = (struct shaping_partition){.load = 50,
+                                          .local = 50,
+                                          .bytes = 60,
+                                          .crossing = i == 0 ? 0 : 100,
+                                          .is_known = true,
+                                          .is_sized = true,
+                                          .is_adaptive = true,
+                                          .meets_next = i < 3};
+    ck_assert_uint_eq(tied(&limits, p), 3);
+    p[3].bytes = 100; /* 280 together, of 250 */
+    ck_assert_uint_eq(tied(&limits, p), 0);
+    p[3].crossing = 0; /* the others can do without it */
+    ck_assert_uint_eq(tied(&limits, p), 2);
+    p[3].bytes = 60; /* it comes along */
+    ck_assert_uint_eq(tied(&limits, p), 3);
+    p[3].load = p[3].local = 2000; /* but not with work of its own */
+    ck_assert_uint_eq(tied(&limits, p), 2);
+    p[1].meets_next = false; /* on other nodes */
+    ck_assert_uint_eq(tied(&limits, p), 0);
+    p[1].meets_next = true;
+    p[0].is_sized = false;
+    ck_assert_uint_eq(tied(&limits, p), 0);
+    p[0].is_sized = true;
+    p[1].local = 600; /* few requests cross, but one partition can serve them all */
+    ck_assert_uint_eq(tied(&limits, p), 2);
+    p[1].local = 900;
+    ck_assert_uint_eq(tied(&limits, p), 0);
+}
+END_TEST
+
+START_TEST(size_splits_what_load_may_not)
+{
+    struct shaping_limits limits = {.split_bytes = 100000, .split_load = 1000, .partitions_max = 64, .nodes = 3};
+    struct shaping_partition p = hot(1);
+    struct shaping_step steps[SHAPING_STEPS_MAX];
+    p.local = p.load;
+    p.would_cross = p.load / 50;
+    ck_assert_uint_eq(shaping_plan(&limits, &p, 1, steps, 4), 1);
+    p.would_cross = p.load / 5;
+    ck_assert_uint_eq(shaping_plan(&limits, &p, 1, steps, 4), 0);
+    p.bytes = 100001;
+    ck_assert_uint_eq(shaping_plan(&limits, &p, 1, steps, 4), 1);
+    ck_assert(steps[0].reason == SHAPING_SPLIT_BYTES);
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("shaping");
@@ -289,5 +446,8 @@ int main(void)
     tcase_add_test(tc, who_is_left_alone);
     tcase_add_test(tc, the_most_urgent_come_first);
     tcase_add_test(tc, merges_need_both_sides_cold_and_together);
+    tcase_add_loop_test(tc, joins_and_splits_come_to_an_end, 0, 150);
+    tcase_add_test(tc, only_what_can_become_one_small_partition_is_tied);
+    tcase_add_test(tc, size_splits_what_load_may_not);
     return unit_finish(suite);
 }
