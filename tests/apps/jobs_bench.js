@@ -1,7 +1,8 @@
 // Eight producers add empty jobs for some seconds, and one worker with eight slots runs them. Prints the rate of
 // finished jobs as kvbench does, and fails unless each job ran exactly once.
-// usage: node jobs_bench.js bullmq|bullmq-tag|bull|bee HOST:PORT SECONDS
-const [library, address, seconds] = process.argv.slice(2);
+// usage: node jobs_bench.js bullmq|bullmq-tag|bull|bee HOST:PORT SECONDS [BACKLOG]
+// With BACKLOG, producers pause while so many jobs wait, so that a long run ends soon after its time.
+const [library, address, seconds, backlog = Infinity] = process.argv.slice(2);
 const [host, port] = address.split(':');
 const redis = {host, port: Number(port)};
 const WIDTH = 8;
@@ -47,6 +48,10 @@ async function main() {
     const start = performance.now();
     await Promise.all(Array.from({length: WIDTH}, async () => {
         while (performance.now() < start + 1000 * Number(seconds)) {
+            if (added - ran.size >= Number(backlog)) {
+                await new Promise((done) => setTimeout(done, 5));
+                continue;
+            }
             const sent = performance.now();
             await queue.add({n: added++});
             latencies.push(1000 * (performance.now() - sent));

@@ -1,11 +1,13 @@
 """Four producer threads add small jobs for some seconds, and four worker processes run them and store the results.
 Prints the rate of finished jobs as kvbench does, and fails unless each job ran exactly once.
 
-usage: jobs_bench.py celery|rq HOST:PORT SECONDS
+usage: jobs_bench.py celery|rq HOST:PORT SECONDS [BACKLOG]
+With BACKLOG, producers pause while so many jobs wait, so that a long run ends soon after its time.
 """
 import itertools
 import json
 import os
+import signal
 import subprocess
 import sys
 import time
@@ -47,7 +49,7 @@ def start(library, log):
 
         def add(number):
             queue.enqueue('jobs_bench.job', number)
-    return [subprocess.Popen(command, stdout=log, stderr=log) for command in commands], add
+    return [subprocess.Popen(command, stdout=log, stderr=log, start_new_session=True) for command in commands], add
 
 
 def await_jobs(count):
@@ -56,7 +58,7 @@ def await_jobs(count):
         time.sleep(0.005)
 
 
-def measure(add, seconds):
+def measure(add, seconds, backlog):
     numbers, latencies = itertools.count(), []
     warm = 20 * WIDTH
     for _ in range(warm):
@@ -66,6 +68,9 @@ def measure(add, seconds):
 
     def produce(_):
         while (sent := time.monotonic()) < began + seconds:
+            if backlog and warm + len(latencies) - os.path.getsize(RECORD) // len(LINE % 0) >= backlog:
+                time.sleep(0.005)
+                continue
             add(next(numbers))
             latencies.append(1e6 * (time.monotonic() - sent))
     with ThreadPoolExecutor(WIDTH) as producers:
@@ -87,12 +92,16 @@ def main():
     with open(f'{NAME}.log', 'w+') as log:
         workers, add = start(sys.argv[1], log)
         try:
-            report = measure(add, float(sys.argv[3]))
+            report = measure(add, float(sys.argv[3]), int(sys.argv[4]) if sys.argv[4:] else 0)
         finally:
             for worker in workers:
                 worker.terminate()
             for worker in workers:
-                worker.wait(30)
+                try:
+                    worker.wait(5)
+                except subprocess.TimeoutExpired:  # Celery may wait 30 s for a process of its pool
+                    os.killpg(worker.pid, signal.SIGKILL)
+                    worker.wait()
         log.seek(0)
         report['errors'] = log.read().count('redis.exceptions.')
     print(json.dumps(report))
