@@ -5,6 +5,7 @@
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
 #include "server/cluster/nodes.h"
+#include "server/cluster/owners.h"
 #include "server/commands/catalog/exec_directory.h"
 #include "server/control/coordinator.h"
 #include "server/control/state.h"
@@ -53,12 +54,17 @@ static uint32_t candidates_find(struct worker *w, struct candidate out[KV_NODES_
 static bool is_at_home(const struct group *g, uint32_t replicas)
 {
     uint32_t voters = 0;
+    bool are_linked = true;
     for (uint32_t i = 0; i < g->descriptor.replica_count; i++) {
         const struct descriptor_replica *r = &g->descriptor.replicas[i];
         const struct nodes_entry *n = nodes_find(g->w, r->node);
         if (n != NULL && !kv_node_has(n->roles, KV_NODE_STORAGE)) return false;
         voters += r->role == DESCRIPTOR_VOTER || r->role == DESCRIPTOR_VOTER_INCOMING;
+        are_linked = are_linked && owners_is_linked(g->w, r->node);
     }
+    /* Without a record of its first replicas, a keyspace that begins by message may do so twice. */
+    if (!feature_has(g->w, FEATURE_AP_QUORUM_RULES))
+        return replicas == 0 || replicas == voters || (replicas < voters && are_linked);
     return replicas == 0 ? voters <= REPLICAS_DEFAULT : replicas == voters;
 }
 
