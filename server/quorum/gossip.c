@@ -122,7 +122,7 @@ static void follow_clocks(struct ap *ap)
     g->passed_ms = least_ms > CLOCK_SKEW_MS_MAX ? least_ms - CLOCK_SKEW_MS_MAX : 0;
 }
 
-/* A node that has not been heard since the start may still be the oldest, unless another has told us better. */
+/* A node that has not been heard since the start may still be the oldest. */
 static void follow_releases(struct ap *ap)
 {
     struct ap_gossip *g = &ap->gossip;
@@ -295,7 +295,7 @@ void ap_gossip_receive(struct ap *ap, uint32_t node, const struct ap_message *m)
     p->digest = fields[DIGEST];
     p->hints = fields[HINTS];
     p->clock_ms = m->number;
-    if (m->id > g->oldest_level && m->id <= FEATURE_LEVEL_TOP) {
+    if (g->oldest_level == 0 && m->id <= FEATURE_LEVEL_TOP) { /* what it has seen itself may be newer */
         g->oldest_level = (uint32_t)m->id;
         follow_releases(ap);
     }

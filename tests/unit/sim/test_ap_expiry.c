@@ -285,8 +285,7 @@ START_TEST(a_later_persist_beats_the_expire_of_an_old_release)
     ck_assert_str_eq(ask(1, "SET k v EX 60"), "+OK\r\n");
     run_ms(100);
     cut_off(1u << 1);
-    for (uint32_t node = 2; node <= 3; node++)
-        peer_find(cluster_worker(cluster, node)->peers, 1)->supported_level = supported_level;
+    peer_find(cluster_worker(cluster, 2)->peers, 1)->supported_level = supported_level;
     expire_as_release(supported_level, 5000);
     run_ms(1000);
     if (_i >= 2) restart(2);
