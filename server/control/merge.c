@@ -294,7 +294,7 @@ static void beside_all(struct merge *m, uint64_t now_ns)
     if (missing == 0) {
         step(m, MERGE_ID);
     } else if (now_ns >= m->until_ns || m->asker == NULL) {
-        m->err = KV_CONDITION;
+        m->err = merge_awaited_node(w, &m->right) != 0 ? KV_UNAVAILABLE : KV_CONDITION;
         snprintf(m->why, sizeof m->why, "its replicas on node %u are on different workers, and move to one now; ask again in a moment", node);
         end(m);
     }
