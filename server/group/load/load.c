@@ -66,7 +66,7 @@ void load_sample(struct group *g, enum load_kind kind, struct kv_slice encoded)
 static struct slot_span span_of(const struct group *g, const struct kv_txn_command *c, const struct kv_keys *keys)
 {
     struct slot_span span = {0};
-    if (c->op == KV_OP_TXN) {
+    if (kv_op_route(c->op) == KV_CMD_ROUTE_TXN && !kv_op_is_redis(c->op)) { /* its keys are in its body */
         struct txn_plan plan;
         if (txn_plan_make_unsequenced(&plan, &g->rule, c) == KV_OK) span = txn_plan_span(&plan, span);
         txn_plan_free(&plan);
