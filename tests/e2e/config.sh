@@ -13,6 +13,7 @@ refused() { # WHAT PATTERN COMMAND..
 serves_on() { # PORT COMMAND..
     port=$1
     shift
+    : >"$T/kvd.log" # the last node's line must not be taken for this one's
     "$@" --node-data "$T/d" --native-port "$N" 2>"$T/kvd.log" &
     started=$!
     until_ok 20 grep -q " serving .*resp=127.0.0.1:$port " "$T/kvd.log" || die "not on port $port: $(cat "$T/kvd.log")"
