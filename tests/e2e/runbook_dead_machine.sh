@@ -12,10 +12,7 @@ for keyspace in default carts; do admin --keyspace $keyspace import -q - <"$T/ad
 cp "$T/db1/kvd-data/client.key" "$T/admin/first.key"
 
 until_ok 60 runbook_is_whole 11 && admin node may-stop 2 >/dev/null || die "not settled: $(admin status)"
-rebuild() { admin node replace 2 -o json >"$T/out" 2>"$T/err"; }
-# Leaders are still being balanced. The command fails if one moves to node 2 meanwhile, and is then given again.
-rebuild || { until_ok 60 runbook_is_whole 11 && admin node may-stop 2 >/dev/null && rebuild; } ||
-    die "a running node is not rebuilt: $(cat "$T/out" "$T/err")"
+admin node replace 2 -o json >"$T/out" 2>"$T/err" || die "a running node is not rebuilt: $(cat "$T/out" "$T/err")"
 jq -e 'has("token") | not' "$T/out" >/dev/null || die "a live node's place is offered"
 until_ok 60 runbook_is_whole 11 || die "node 2 does not get its new replicas: $(admin status)"
 
