@@ -90,6 +90,7 @@ struct kv_request {
     bool wants_parts : 1;   /* not on the wire: a node asks itself, for data instead of JSON */
     bool is_poll : 1;       /* a pop, sent for the first time, and alone on its connection until it ends */
     bool expects_empty : 1; /* not on the wire: such a pop, and the one before it found nothing */
+    bool is_pipelined : 1;  /* not on the wire: an MSET or DEL that joins a batch even in one partition */
     uint8_t read_quorum, write_quorum; /* AP keyspaces (quorum.h) */
     uint8_t stream; /* hash of the client connection, whose writes keep their order behind a lock; 0: none */
     uint32_t partition, range_epoch;

@@ -23,6 +23,7 @@ struct path_facts {
     bool names_quorum;     /* it gives R or W */
     bool is_anywhere;      /* a read that any replica may serve */
     bool spans_partitions; /* its keys lie in several known partitions */
+    bool is_pipelined;     /* kv_request */
 };
 
 enum path path_choose(const struct path_facts *f);

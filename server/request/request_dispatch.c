@@ -70,7 +70,8 @@ static enum path path_of(const struct request *r, const struct kv_key_rule *rule
                            .is_system = request_is_of_system(r),
                            .is_ap = r->body.keyspace != KV_KEYSPACE_DEFAULT && keyspaces_is_ap(r->w, r->body.keyspace),
                            .names_quorum = (r->body.read_quorum | r->body.write_quorum) != 0,
-                           .is_anywhere = request_is_anywhere(r)};
+                           .is_anywhere = request_is_anywhere(r),
+                           .is_pipelined = r->body.is_pipelined};
     f.spans_partitions =
         info->key_first != info->key_last && !f.is_system && !f.is_ap && request_spans_partitions(r->w, &r->body, rule);
     return path_choose(&f);

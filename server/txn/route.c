@@ -9,7 +9,7 @@
 #include "server/txn/txn.h"
 
 /* The transaction path (request/path.h). A write without scripts in one partition is a log entry like any other
- * command. All else goes to the scheduler. */
+ * command, unless it is pipelined. All else goes to the scheduler. */
 
 static bool is_one_entry(const struct worker *w, const struct txn_plan *plan, struct partition **out)
 {
@@ -81,7 +81,7 @@ enum route_choice txn_route(struct request *r, const struct kv_key_rule *rule, s
         route = ROUTE_TAKEN; /* an older replica could not decode it */
     } else if (plan.key_count == 0 && r->body.sequence != 0 && !plan.is_read_only) {
         txn_refuse(r, KV_BAD_ARGUMENT, "a script that may be retried must declare a key, which holds its dedup record");
-    } else if (is_one_entry(r->w, &plan, out)) {
+    } else if (!r->body.is_pipelined && is_one_entry(r->w, &plan, out)) {
         route = ROUTE_TO;
     } else if (r->body.hops > 0 &&
                !is_sent_to_coordinate(r)) { /* the sender coordinates, once it has heard of the split */

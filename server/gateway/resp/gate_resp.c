@@ -154,6 +154,7 @@ __attribute__((always_inline)) static inline enum kv_err start(struct gate *g, c
     bool may_span = info->key_first != info->key_last || kv_op_has(request->op, KV_CMD_PATTERNS) ||
                     kv_op_group(request->op) == KV_CMD_GROUP_SCRIPTING;
     bool is_barrier = may_span && resp_is_barrier(g, info, request);
+    request->is_pipelined = is_barrier && resp_is_pipelined(g, request);
     is_barrier |= resp_poll_choose(c, request);
     if (c->head < (is_barrier ? c->tail : c->barrier) && !(is_barrier && resp_follows_transaction(g, request)))
         return KV_BUSY;

@@ -128,6 +128,7 @@ struct resp_conn { /* gate->state */
     struct resp_multi *multi; /* gate_resp_multi.h; NULL: nothing is watched or queued */
     uint64_t waitaof_end;     /* the id behind that of the latest WAITAOF that was submitted */
     uint64_t barrier;         /* no request starts before the commands below this id are answered */
+    bool pipelines_barriers;  /* a barrier has come before the reply to another */
     struct resp_polls {       /* gate_resp_poll.h */
         uint64_t end;         /* the id behind that of the latest pop */
         bool has_found;       /* that pop took something */

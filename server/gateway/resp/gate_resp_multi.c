@@ -3,11 +3,13 @@
 #include <stdlib.h>
 
 #include "server/commands/txn/txn_plan.h"
+#include "server/core/feature.h"
 #include "server/gateway/host.h"
 #include "server/gateway/resp/gate_resp_database.h"
 #include "server/gateway/resp/gate_resp_rights.h"
 #include "server/gateway/resp/gate_resp_subcommand.h"
 #include "server/request/copy_db.h"
+#include "server/request/path.h"
 
 enum {
     ARGUMENT_OVERHEAD_BYTES = 16, /* charged against the limit, for its slice here and its framing later */
@@ -57,6 +59,15 @@ bool resp_is_barrier(const struct gate *g, const struct kv_op_info *info, const 
     for (uint32_t i = 1; i < keys.count; i++)
         if (kv_slot(kv_keys_at(&keys, i)) != slot) return true;
     return false;
+}
+
+bool resp_is_pipelined(struct gate *g, const struct kv_request *request)
+{
+    struct resp_conn *c = resp_conn(g);
+    c->pipelines_barriers |= c->head < c->barrier;
+    return c->pipelines_barriers && kv_op_has(request->op, KV_CMD_BLIND) &&
+           request->arg_count <= PATH_ATOMIC_KEYS_MAX && resp_worker(g) != NULL &&
+           feature_has(resp_worker(g), FEATURE_HOMES);
 }
 
 static bool has_output_room(const struct gate *g)

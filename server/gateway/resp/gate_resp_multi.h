@@ -19,6 +19,8 @@ size_t resp_multi_bytes(const struct resp_multi *m);
 /* Whether it finds its keys as it runs, or is a write that may span partitions: no single log keeps its place in a
  * pipeline. */
 bool resp_is_barrier(const struct gate *g, const struct kv_op_info *info, const struct kv_request *request);
+/* kv_request.is_pipelined of a barrier. As a log entry of its own it would be cheaper, but all behind it would wait. */
+bool resp_is_pipelined(struct gate *g, const struct kv_request *request);
 /* Such a barrier need not wait for the transactions before it, because the sequencer (txn/schedule/) keeps their
  * order. */
 bool resp_follows_transaction(struct gate *g, const struct kv_request *request);

@@ -28,7 +28,7 @@ bool txn_run_header_parse(struct kv_slice bytes, struct txn_run_header *out)
                                    .is_at_home = (flags & FLAG_AT_HOME) != 0,
                                    .is_across = (flags & FLAG_ACROSS) != 0,
                                    .is_patient = (flags & FLAG_PATIENT) != 0};
-    return kv_op_route(out->op) == KV_CMD_ROUTE_TXN || (out->is_across && txn_allows(out->op));
+    return kv_op_route(out->op) == KV_CMD_ROUTE_TXN || (out->is_at_home && txn_allows(out->op));
 }
 
 void txn_run_answer_put(const struct txn_run_answer *a, struct kv_buf *out)

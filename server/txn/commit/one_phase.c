@@ -270,7 +270,8 @@ static bool settle(struct execution *e, struct txn_member *m)
     if (entry_bytes(e) + events.size <= ENTRY_BYTES_MAX) kv_buf_append_slice(&e->events, events);
     e->reply_bytes = reply_bytes;
     e->adds_data |= adds_data(m);
-    e->shows_versions |= txn_series_shows_versions(&m->plan) && !MUTANT(batch_shares_version);
+    bool is_pipelined = kv_op_has(m->op, KV_CMD_BLIND); /* so its client speaks RESP, which has no versions */
+    e->shows_versions |= txn_series_shows_versions(&m->plan) && !is_pipelined && !MUTANT(batch_shares_version);
     e->is_closed |= e->effects.failed;
     m->is_settled = e->has_settled = true;
     return true;

@@ -57,7 +57,7 @@ bool sequencer_admits(struct worker *w, const void *connection, uint32_t open_co
     /* A reader leaves no record, so if it were sent again it might see what a later writer has done. */
     if (last->body.keyspace != request->keyspace || last->is_write != kv_op_writes(request->op)) return false;
     if (open_count >= server_limits.batch_members) return false;
-    if (kv_op_is_script(request->op)) return true;
+    if (kv_op_is_script(request->op) || request->is_pipelined) return true;
     const struct kv_key_rule *rule = txn_rule(w, request->keyspace);
     if (w->map->is_stale) map_settle(w); /* as the router will */
     return rule != NULL && request->arg_count <= PATH_ATOMIC_KEYS_MAX && request_spans_partitions(w, request, rule);
@@ -98,7 +98,8 @@ void sequencer_take(struct request *r, const struct kv_key_rule *rule, struct tx
         return;
     }
     t->is_homebound = r->body.hops > 0 || r->memory == NULL;
-    m->needs_two_phases = !m->plan.finds_keys || r->body.hops > 0 || !feature_has(w, FEATURE_BATCHES);
+    bool may_be_in_one_partition = m->plan.finds_keys || r->body.is_pipelined;
+    m->needs_two_phases = !may_be_in_one_partition || r->body.hops > 0 || !feature_has(w, FEATURE_BATCHES);
     m->before = last_open(q);
     if (m->before != NULL) m->before->after = m;
     m->open_count = &q->open_count;

@@ -15,7 +15,8 @@
  * (2) A counter is never above the number of increments that may have been applied.
  * (3) The replies of a pipeline do not fall.
  * (4) No script runs twice: each increments a key of its own.
- * (5) A version of the counter stands for one value. */
+ * (5) A version of the counter stands for one value.
+ * (6) In a pipeline of MSETs and DELs of two new keys, which splits may separate, each DEL finds what came before. */
 enum { PIPELINERS = 6, VERSIONERS = 2, DEPTH_MAX = 5, NEAR = 0, FAR = 1, COUNTERS = 2 };
 enum { READERS = 2 }; /* the first pipeliners never write, so they go on asking a leader that is cut off */
 
@@ -23,7 +24,7 @@ static const char SCRIPT[] = "if ARGV[1] == 'read' then return {tonumber(redis.c
                              "return {redis.call('incr', KEYS[1]), redis.call('incr', 'c:' .. ARGV[2]),"
                              "        ARGV[1] == 'far' and redis.call('incr', 'x') or nil}";
 
-enum action { SCRIPT_NEAR, SCRIPT_FAR, SCRIPT_ACROSS, SCRIPT_READ, SCRIPT_READ_ONLY, PLAIN, LOCKING };
+enum action { SCRIPT_NEAR, SCRIPT_FAR, SCRIPT_ACROSS, SCRIPT_READ, SCRIPT_READ_ONLY, PLAIN, LOCKING, FILL, EMPTY };
 
 struct counter {
     int64_t known, possible;
@@ -36,6 +37,7 @@ struct client {
     enum action actions[DEPTH_MAX];
     uint32_t count;
     int64_t floors[COUNTERS], previous;
+    int64_t filled; /* (6): how many of the keys exist; -1: not known */
     bool is_busy;
 
     struct sim_redis *redis; /* NULL: it is a versioner, and uses libkv */
@@ -76,6 +78,7 @@ static void check_value(struct client *c, int which, int64_t value, bool is_incr
 
 static void count_possible(struct counting *all, enum action action, int sign)
 {
+    if (action == FILL || action == EMPTY) return;
     if (action != SCRIPT_READ && action != SCRIPT_READ_ONLY) all->counters[NEAR].possible += sign;
     if (action == SCRIPT_FAR || action == SCRIPT_ACROSS || action == LOCKING) all->counters[FAR].possible += sign;
 }
@@ -96,11 +99,23 @@ static void check_script(struct client *c, enum action action, struct kv_slice *
     if (action == SCRIPT_READ_ONLY) c->all->wants_audit = false;
 }
 
+static void check_fill(struct client *c, enum action action, struct resp_value v)
+{
+    if (v.type == RESP_ERROR) c->filled = -1;
+    if (c->filled < 0) return;
+    if (action == EMPTY && v.number != c->filled)
+        workload_fail(c->all->x, "a pipelined DEL found %" PRId64 " keys, not %" PRId64, v.number, c->filled);
+    c->filled = action == FILL ? 2 : 0;
+    c->all->x->checked++;
+}
+
 static void check_reply(struct client *c, enum action action, struct kv_slice *replies)
 {
     for (int skipped = 0; action == LOCKING && skipped < 3; skipped++) (void)next_value(replies);
     struct resp_value v = next_value(replies);
-    if (v.type == RESP_ERROR) {
+    if (action == FILL || action == EMPTY) {
+        check_fill(c, action, v);
+    } else if (v.type == RESP_ERROR) {
         if (memmem(v.text.data, v.text.size, "applied: no", 11) != NULL) count_possible(c->all, action, -1);
     } else if (action == PLAIN) {
         check_value(c, NEAR, v.number, true);
@@ -144,6 +159,12 @@ static uint32_t put_action(struct counting *all, enum action action, struct kv_b
         kv_buf_append_text(out, action == PLAIN ? "INCR c\r\n" : "MULTI\r\nINCR c\r\nINCR x\r\nEXEC\r\n");
         return action == PLAIN ? 1 : 4;
     }
+    if (action == FILL || action == EMPTY) {
+        const char *value = action == FILL ? " v" : "";
+        kv_buf_printf(out, "%s c:0f%" PRIu32 "%s c:9f%" PRIu32 "%s\r\n", action == FILL ? "MSET" : "DEL", all->serial,
+                      value, all->serial, value);
+        return 1;
+    }
     char serial[16];
     (void)snprintf(serial, sizeof serial, "%" PRIu32, ++all->serial);
     bool is_across = action == SCRIPT_ACROSS;
@@ -165,13 +186,16 @@ static void send_pipeline(struct client *c)
     static const enum action mix[] = {SCRIPT_NEAR, SCRIPT_NEAR, SCRIPT_NEAR, SCRIPT_NEAR, SCRIPT_NEAR,
                                       SCRIPT_NEAR, SCRIPT_READ, SCRIPT_READ, SCRIPT_FAR,  SCRIPT_ACROSS};
     struct counting *all = c->all;
-    uint64_t choice = c < all->clients + READERS ? 0 : workload_below(all->x, 10);
+    uint64_t choice = c < all->clients + READERS ? 0 : workload_below(all->x, 11);
     uint32_t command_count = 0;
     c->count = choice < 5 ? 1 : 1 + (uint32_t)workload_below(all->x, DEPTH_MAX);
     kv_buf_clear(&c->body);
+    c->filled = 0;
+    all->serial++;
     for (uint32_t i = 0; i < c->count; i++) {
         if (choice < 2) c->actions[i] = SCRIPT_READ_ONLY;
         else if (choice < 5) c->actions[i] = choice == 2 ? LOCKING : PLAIN;
+        else if (choice == 10) c->actions[i] = workload_below(all->x, 2) == 0 ? FILL : EMPTY;
         else if (choice > 7 && i < 2) c->actions[i] = SCRIPT_ACROSS; /* rivals, whose pipelines follow them home */
         else c->actions[i] = mix[workload_below(all->x, sizeof mix / sizeof mix[0])];
         count_possible(all, c->actions[i], 1);

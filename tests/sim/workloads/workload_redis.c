@@ -91,6 +91,7 @@ static enum kv_err check_replies(struct kv_slice in, int64_t count)
 
 static void on_bytes(struct env_conn *conn, struct kv_slice bytes)
 {
+    static const char MALFORMED[] = "-ERR bytes do not parse";
     struct connection *k = container_of(conn, struct connection, conn);
     struct sim_redis *c = k->client;
     if (c == NULL) return;
@@ -100,6 +101,8 @@ static void on_bytes(struct env_conn *conn, struct kv_slice bytes)
     if (err == KV_BUSY) return;
     if (err != KV_OK) {
         workload_fail(c->x, "a reply fits no command: %.*s", (int)in.size, (const char *)in.data);
+    } else if (memmem(in.data, in.size, MALFORMED, sizeof MALFORMED - 1) != NULL) {
+        workload_fail(c->x, "a node cannot read another's message: %.*s", (int)in.size, (const char *)in.data);
     } else if (k->selected) {
         finish(c, SIM_REDIS_REPLIED, in);
     } else if (kv_slice_eq(in, kv_str("+OK\r\n"))) {

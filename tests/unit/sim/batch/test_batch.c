@@ -190,6 +190,35 @@ START_TEST(a_batch_behind_a_write_to_its_key_runs_again)
 }
 END_TEST
 
+START_TEST(pipelined_msets_and_dels_of_one_partition_share_entries)
+{
+    struct test_socket s;
+    struct kv_buf expected = {0};
+    start_partitioned(1);
+    client_env = sim_host_env(sim_host_add(sim, "10.0.1.1"));
+    socket_open(&s, CLUSTER_RESP_PORT);
+    redis_text(&s, "SELECT t");
+    ck_assert(leader_of("a") != 1 || leader_of("z") != 1); /* so that one pipeline is sent to its home */
+    for (const char *key = "a"; key != NULL; key = *key == 'a' ? "z" : NULL) {
+        uint64_t before = applied_at(key);
+        kv_buf_clear(&expected);
+        for (int i = 0; i < 20; i++) {
+            kv_buf_printf(&s.out, "DEL %s0 %s1 %s2\r\nMSET %s0 v %s1 %d\r\n", key, key, key, key, key, i);
+            kv_buf_printf(&expected, ":%d\r\n+OK\r\n", i == 0 ? 0 : 2);
+        }
+        kv_buf_printf(&s.out, "GET %s1\r\n", key);
+        kv_buf_printf(&expected, "$2\r\n19\r\n");
+        socket_flush(&s);
+        RUN_UNTIL(s.in.size >= expected.size)
+        ck_assert(kv_slice_eq(kv_buf_slice(&s.in), kv_buf_slice(&expected)));
+        ck_assert_uint_le(applied_at(key) - before, 3);
+    }
+    kv_buf_free(&expected);
+    socket_close(&s);
+    finish_alike();
+}
+END_TEST
+
 START_TEST(a_pipeline_joins_a_batch_and_keeps_its_order)
 {
     struct test_socket s;
@@ -363,4 +392,5 @@ UNIT_MAIN("batch", scripts_on_one_key_share_entries, a_member_that_fails_leaves_
           a_pipeline_joins_a_batch_and_keeps_its_order, a_version_stands_for_one_value,
           scripts_that_return_versions_of_different_keys_share_an_entry, a_feed_gets_the_events_of_each_member,
           waiting_scripts_keep_no_loop_busy, a_refused_script_lets_no_later_one_overtake,
-          a_slow_script_does_not_wait_until_its_deadline, the_keys_that_a_script_finds_are_limited)
+          a_slow_script_does_not_wait_until_its_deadline, the_keys_that_a_script_finds_are_limited,
+          pipelined_msets_and_dels_of_one_partition_share_entries)
