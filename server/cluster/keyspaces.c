@@ -58,6 +58,16 @@ static enum kv_err row_read(struct worker *w, struct kv_slice row, struct kv_are
     return v->payload.data == NULL ? KV_NO_SPACE : KV_OK;
 }
 
+/* Below feature level 3 a row does not record how many replicas its partitions began with, and an alteration leaves no
+ * trace. The number is known while the row is as its creation wrote it, and is remembered from then on. */
+static void infer_first_replicas(const struct worker *w, struct kv_keyspace *k, bool is_as_created)
+{
+    const struct kv_keyspace *known = keyspaces_find(w, k->id);
+    if (!k->has_stores || k->first_replicas != 0) return;
+    if (is_as_created) k->first_replicas = (uint8_t)k->replicas;
+    else if (known != NULL) k->first_replicas = known->first_replicas;
+}
+
 static enum kv_err rows_read(struct worker *w, struct keyspaces *into)
 {
     struct value names = {0}, v;
@@ -68,6 +78,7 @@ static enum kv_err rows_read(struct worker *w, struct keyspaces *into)
     err = row_read(w, kv_str(EXEC_ROW_KEYSPACE), &into->memory, &v);
     if (err != KV_OK && err != KV_NOT_FOUND) return err;
     if (err == KV_OK && !kv_parse_u64(v.payload, &next)) return KV_CORRUPT;
+    uint64_t created_index = err == KV_OK ? v.version_index : 0; /* of the entry that created the last keyspace */
     struct kv_slice rest = names.payload, name = {0};
     while (exec_names_next(&rest, &name)) count++;
     into->list = kv_arena_alloc(&into->memory, count * sizeof *into->list);
@@ -80,8 +91,10 @@ static enum kv_err rows_read(struct worker *w, struct keyspaces *into)
     for (rest = names.payload; exec_names_next(&rest, &name);) {
         uint8_t row[EXEC_ROW_NAME_BYTES_MAX];
         err = row_read(w, exec_keyspace_row(name, row), &into->memory, &v);
-        if (err == KV_OK) err = kv_keyspace_decode(v.payload, &into->memory, &into->list[into->count]);
+        struct kv_keyspace *k = &into->list[into->count];
+        if (err == KV_OK) err = kv_keyspace_decode(v.payload, &into->memory, k);
         if (err != KV_OK) return err;
+        infer_first_replicas(w, k, k->id + 1 == next && v.version_index == created_index);
         into->count++;
     }
     into->next_id = (uint32_t)next;

@@ -62,7 +62,7 @@ static bool is_at_home(const struct group *g, uint32_t replicas)
         voters += r->role == DESCRIPTOR_VOTER || r->role == DESCRIPTOR_VOTER_INCOMING;
         are_linked = are_linked && owners_is_linked(g->w, r->node);
     }
-    /* Without a record of its first replicas, a keyspace that begins by message may do so twice. */
+    /* Below level 3 a coordinator of an older release may begin a partition by message twice. */
     if (!feature_has(g->w, FEATURE_AP_QUORUM_RULES))
         return replicas == 0 || replicas == voters || (replicas < voters && are_linked);
     return replicas == 0 ? voters <= REPLICAS_DEFAULT : replicas == voters;
@@ -126,18 +126,10 @@ static void tell(struct worker *w, const struct descriptor *d)
     kv_buf_free(&bytes);
 }
 
-/* Replicas that began with other members could elect a leader of their own. An alteration below feature level 3 leaves
- * no record of how many there were. */
+/* It has begun. A coordinator of an older release may have given it other members. */
 static bool has_other_members(const struct descriptor *known, const struct descriptor *first)
 {
     return known != NULL && (known->conf_epoch > first->conf_epoch || known->replica_count != first->replica_count);
-}
-
-/* Finalizing needs every node, so the partitions of a keyspace from before feature level 3 have begun by then. */
-static bool may_have_to_begin(const struct worker *w, const struct kv_keyspace *k)
-{
-    const struct group *system = worker_group(w, KV_PARTITION_SYSTEM);
-    return k->has_stores && (k->first_replicas != 0 || descriptor_feature(&system->descriptor) < 3);
 }
 
 /* How many partitions of it have no leader as far as this node knows: a majority may not be born yet. Who is told again
@@ -145,9 +137,11 @@ static bool may_have_to_begin(const struct worker *w, const struct kv_keyspace *
 static uint32_t begin(struct worker *w, const struct kv_keyspace *k, uint32_t room)
 {
     uint32_t missing = 0;
+    /* Other members than the first ones could be an empty majority beside those that hold the rows. */
+    if (!k->has_stores || k->first_replicas == 0) return 0;
     struct kv_keyspace first = *k;
-    if (k->first_replicas != 0) first.replicas = k->first_replicas;
-    for (uint32_t i = 0; may_have_to_begin(w, k) && i < k->partitions && missing < room; i++) {
+    first.replicas = k->first_replicas;
+    for (uint32_t i = 0; i < k->partitions && missing < room; i++) {
         struct descriptor d;
         struct kv_buf list = {0};
         exec_partition(&first, i, &d);

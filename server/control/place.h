@@ -6,7 +6,8 @@
  * many as its replicas, they are born there, by the entry itself (birth.h). Else partition 0's leader chooses among all
  * nodes with that role, as it proposes the entry (R7), and has the nodes make their replicas: each is told what is its
  * own until the partition is heard of. Nothing is kept for that: the keyspace's row says which nodes were chosen, and
- * the birthmarks of their directories, so that none which lost its disk since begins one anew (R4). */
+ * the birthmarks of their directories, so that none which lost its disk since begins one anew (R4).
+ * A partition is only ever told with its first members. If their number is not known, nobody is told. */
 
 /* Writes into `out` what is to stand in the entry instead of KSCREATE's description, or leaves it empty: as it is.
  * False: there is nobody to choose. */

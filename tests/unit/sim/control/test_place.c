@@ -39,27 +39,78 @@ static void stay_at_level(void *context, struct config *c)
     c->cluster_feature_level = level;
 }
 
-/* The nodes that restart know nothing of the dead node's partitions, and must not begin them again. */
+static void run_seconds(uint64_t seconds)
+{
+    sim_run_until(sim, sim_now_ns(sim) + KV_SECONDS(seconds));
+}
+
+/* A node of the catalog lacks the role storage, so every keyspace begins by message. */
+static void start_with_roles(uint32_t at_level)
+{
+    static const uint32_t roles[] = {0, KV_NODE_COORDINATOR | KV_NODE_GATEWAY, 0, 0, 0};
+    level = at_level;
+    start((struct cluster_options){.nodes = 4, .replicas = 3, .roles_of = roles, .tune = stay_at_level});
+}
+
+static void alter_replicas(const char *name, uint32_t replicas)
+{
+    struct kv_keyspace k = *keyspaces_named(cluster_worker(cluster, 1), kv_str(name));
+    k.name = kv_str(name);
+    k.replicas = replicas;
+    define_keyspace(KV_OP_KSALTER, &k);
+}
+
+/* The nodes that restart know nothing of the dead node's partitions, and must not begin them again. The loop varies the
+ * level, the way of birth, and whether the restart replays the creation. */
 START_TEST(an_alteration_begins_no_partition_again)
 {
-    level = (uint32_t)_i;
     struct kv_keyspace k = {.name = kv_str("few"), .kind = KV_KEY_HASH, .partitions = 3, .replicas = 1};
-    start((struct cluster_options){.nodes = 3, .tune = stay_at_level});
+    level = 2 + (uint32_t)_i % 3;
+    if (_i < 3) start((struct cluster_options){.nodes = 3, .tune = stay_at_level});
+    else start_with_roles(level);
+    uint32_t dead = cluster_size(cluster);
     define_keyspace(KV_OP_KSCREATE, &k);
     for (uint32_t i = 0; i < 30; i++)
         ask_args(1, KV_OP_SET, (struct kv_slice[]){kv_slice(&i, sizeof i), kv_str("v")}, 2);
-    cluster_crash(cluster, 3, SIM_KILL);
-    sim_run_until(sim, sim_now_ns(sim) + KV_SECONDS(2));
-    k = *keyspaces_named(cluster_worker(cluster, 1), k.name);
-    k.name = kv_str("few");
-    k.replicas = 3;
-    define_keyspace(KV_OP_KSALTER, &k);
-    for (uint32_t node = 1; node <= 2; node++) cluster_crash(cluster, node, SIM_KILL);
-    for (uint32_t node = 1; node <= 3; node++) {
+    cluster_crash(cluster, dead, SIM_KILL);
+    run_seconds(2);
+    alter_replicas("few", 3);
+    for (uint32_t node = 1; _i >= 6 && node < dead; node++) {
+        store_checkpoint(cluster_worker(cluster, node)->store, NULL);
+        run_seconds(1);
+    }
+    for (uint32_t node = 1; node < dead; node++) cluster_crash(cluster, node, SIM_KILL);
+    for (uint32_t node = 1; node <= dead; node++) {
         ck_assert(cluster_start(cluster, node));
-        sim_run_until(sim, sim_now_ns(sim) + KV_SECONDS(5));
+        run_seconds(5);
     }
     RUN_UNTIL(strcmp(ask(1, "DBSIZE"), ":30\r\n") == 0)
+    finish();
+}
+END_TEST
+
+/* A node dies before it hears of its partition. Meanwhile the catalog changes, or all its nodes restart. */
+START_TEST(a_partition_begins_late_below_level_3)
+{
+    struct kv_keyspace k = {.name = kv_str("few"), .kind = KV_KEY_HASH, .partitions = 3, .replicas = 1};
+    start_with_roles(2);
+    sim_host_pause(cluster_host(cluster, 4), KV_SECONDS(60));
+    define_keyspace(KV_OP_KSCREATE, &k);
+    cluster_crash(cluster, 4, SIM_KILL);
+    ck_assert(!map_is_whole(cluster_worker(cluster, 1), keyspaces_named(cluster_worker(cluster, 1), k.name)));
+    k.name = kv_str("later");
+    if (_i == 0) define_keyspace(KV_OP_KSCREATE, &k);
+    if (_i == 1) alter_replicas("few", 3);
+    for (uint32_t node = 1; _i == 2 && node <= 3; node++) {
+        store_checkpoint(cluster_worker(cluster, node)->store, NULL);
+        run_seconds(1);
+        cluster_crash(cluster, node, SIM_KILL);
+        ck_assert(cluster_start(cluster, node));
+    }
+    run_seconds(3);
+    ck_assert(cluster_start(cluster, 4));
+    defaults.keyspace = keyspaces_named(cluster_worker(cluster, 1), kv_str("few"))->id;
+    RUN_UNTIL(strcmp(ask(1, "DBSIZE"), ":0\r\n") == 0)
     finish();
 }
 END_TEST
@@ -71,7 +122,8 @@ int main(void)
     TCase *tc = tcase_create("place");
     tcase_set_timeout(tc, 60);
     tcase_add_loop_test(tc, a_node_that_misses_the_creation_begins_its_partitions, 1, 4);
-    tcase_add_loop_test(tc, an_alteration_begins_no_partition_again, 2, 5);
+    tcase_add_loop_test(tc, an_alteration_begins_no_partition_again, 0, 9);
+    tcase_add_loop_test(tc, a_partition_begins_late_below_level_3, 0, 3);
     suite_add_tcase(suite, tc);
     return unit_finish(suite);
 }
