@@ -264,3 +264,34 @@ struct survey_answer survey_is_whole(const struct survey *s, uint32_t node)
     a.is_yes = lowest == UINT64_MAX;
     return a;
 }
+
+/* The oldest one on that node; NULL: none. */
+static const struct roster_member *voter_on(const struct roster *r, uint32_t node)
+{
+    const struct roster_member *oldest = NULL;
+    for (const struct roster_member *m = r->at; m < r->at + r->count; m++)
+        if (m->node == node && m->role != DESCRIPTOR_LEARNER && (oldest == NULL || m->id < oldest->id)) oldest = m;
+    return oldest;
+}
+
+static bool is_replaced(const struct survey *now, const struct survey_partition *before, uint32_t node)
+{
+    const struct survey_partition *p = kv_map_get(&now->partitions, before->id);
+    const struct roster_member *was = voter_on(&before->roster, node);
+    if (was == NULL) return false;
+    if (p == NULL) return node_find(now, node) != NULL; /* merged away, or dropped */
+    if (p->conf_epoch < before->conf_epoch) return false;
+    for (uint32_t i = 0; i < p->roster.count; i++)
+        if (p->roster.at[i].id == was->id) return roster_has_successor_beside(&p->roster, i);
+    return true;
+}
+
+uint32_t survey_count_replaced(const struct survey *before, const struct survey *now, uint32_t node)
+{
+    uint32_t count = 0;
+    uint64_t id;
+    void *p;
+    if (before == NULL || now == NULL || before->is_failed || now->is_failed) return 0;
+    for (uint32_t cursor = 0; kv_map_next(&before->partitions, &cursor, &id, &p);) count += is_replaced(now, p, node);
+    return count;
+}

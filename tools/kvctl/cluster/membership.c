@@ -14,7 +14,7 @@
 
 /* kvctl node add token replace cordon uncordon drain remove. */
 
-enum { TOKEN_TTL_MS = 3600000 };
+enum { TOKEN_TTL_MS = 3600000, REPLACE_POLL_MS = 50, REPLACE_WAIT_MS = 2000, REPLACE_ROUNDS = 8 };
 
 /* The secret is made here and goes to nobody but who runs the new node: the cluster is told its hash. An exit code.
  * `replaces`: the id of the node whose place the token gives away, or NULL. */
@@ -169,50 +169,62 @@ struct replacement {
     uint64_t ttl_ms;
 };
 
-/* Whether other nodes lead all partitions of that node, and have caught-up majorities without it. */
-static bool is_dispensable(struct kvctl *k, struct node *nodes, uint32_t count, const struct node *old)
+static struct survey *survey_of(const struct node *nodes, uint32_t count)
 {
     struct survey *survey = survey_create();
+    for (uint32_t i = 0; i < count; i++) survey_add(survey, nodes[i].json);
+    return survey;
+}
+
+static struct survey *survey_again(struct kvctl *k, struct node *nodes, uint32_t count)
+{
     for (uint32_t i = 0; i < count; i++) {
         json_decref(nodes[i].json);
         nodes[i].json = NULL;
     }
     nodes_ask(k, nodes, count, KV_OP_KVSTATUS, NULL, 0, 0);
-    for (uint32_t i = 0; i < count; i++) survey_add(survey, nodes[i].json);
+    return survey_of(nodes, count);
+}
+
+static uint64_t now_ms(const struct kvctl *k)
+{
+    return env_now_ns(kv_client_env(kv_client_of(k->kv))) / KV_MS(1);
+}
+
+/* Whether other nodes lead all partitions of that node, and have caught-up majorities without it. */
+static bool is_dispensable(struct kvctl *k, struct node *nodes, uint32_t count, const struct node *old)
+{
+    struct survey *survey = survey_again(k, nodes, count);
     bool is_yes = survey_may_stop(survey, old->id, NULL, 0).is_yes;
     survey_destroy(survey);
     json_t *groups = json_object_get(old->json, "groups");
-    for (size_t i = 0; i < json_array_size(groups); i++) {
-        uint64_t leader = nodes_number(json_array_get(groups, i), "leader");
-        is_yes = is_yes && leader != 0 && leader != old->id;
-    }
+    for (size_t i = 0; i < json_array_size(groups); i++)
+        is_yes = is_yes && nodes_number(json_array_get(groups, i), "leader") != old->id;
     return is_yes;
 }
 
-/* A leader cannot rebuild itself. The wait is shorter than the time after which leadership returns to a node. */
-static void replace_leaders(struct kvctl *k, struct node *nodes, uint32_t count, struct node *old, const char *id)
+/* A leader cannot rebuild itself. The wait is shorter than the time after which leadership returns to a node.
+ * False: the node has not become dispensable. */
+static bool replace_leaders(struct kvctl *k, struct node *nodes, uint32_t count, struct node *old, struct kv_slice id)
 {
-    enum { POLL_MS = 50, WAIT_MS = 2000 };
-    struct kv_slice node = kv_str(id);
-    struct env *env = kv_client_env(kv_client_of(k->kv));
-    uint64_t end_ns = env_now_ns(env) + KV_MS(WAIT_MS);
-    do {
-        nodes_ask(k, old, 1, KV_OP_KVREPLACE, &node, 1, 0);
-        usleep(POLL_MS * 1000);
-    } while (old->result.err == KV_OK && !is_dispensable(k, nodes, count, old) && env_now_ns(env) < end_ns);
+    for (uint64_t end_ms = now_ms(k) + REPLACE_WAIT_MS; now_ms(k) < end_ms;) {
+        nodes_ask(k, old, 1, KV_OP_KVREPLACE, &id, 1, 0);
+        usleep(REPLACE_POLL_MS * 1000);
+        if (old->result.err != KV_OK) return false;
+        if (is_dispensable(k, nodes, count, old)) return true;
+    }
+    return false;
 }
 
 /* A leader of an older release counts a voter that is being rebuilt, and would give up another. An exit code. */
 static int guard_older_leaders(struct kvctl *k, const struct node *nodes, uint32_t count, uint32_t id)
 {
     enum { GUARDED_LEVEL = 4 };
-    struct survey *survey = survey_create();
+    struct survey *survey = survey_of(nodes, count);
     struct survey_answer answer = {.is_yes = true};
     uint32_t older = 0;
-    for (const struct node *n = nodes; n < nodes + count; n++) {
-        survey_add(survey, n->json);
+    for (const struct node *n = nodes; n < nodes + count; n++)
         if (n->id != id && n->json != NULL && nodes_number(n->json, "feature_supported") < GUARDED_LEVEL) older = n->id;
-    }
     for (const struct node *n = nodes; older != 0 && answer.is_yes && n < nodes + count; n++)
         if (n->id != id && n->json != NULL) answer = survey_is_whole(survey, n->id);
     survey_destroy(survey);
@@ -222,17 +234,45 @@ static int guard_older_leaders(struct kvctl *k, const struct node *nodes, uint32
     return EXIT_NO_QUORUM;
 }
 
-/* Has the leaders give the node's replicas new ids. An exit code. */
-static int replace_replicas(struct kvctl *k, struct node *nodes, uint32_t count, const char *id, struct replacement *r)
+/* Asks the leaders once, and waits until the descriptors show what they have promised. An exit code. */
+static int replace_round(struct kvctl *k, struct node *nodes, uint32_t count, const struct survey *before,
+                         struct kv_slice id, struct replacement *r)
 {
-    struct kv_slice node = kv_str(id);
-    nodes_ask(k, nodes, count, KV_OP_KVREPLACE, &node, 1, r->id);
+    int64_t promised = 0;
+    r->unheard = 0;
+    nodes_ask(k, nodes, count, KV_OP_KVREPLACE, &id, 1, r->id);
     for (uint32_t i = 0; i < count; i++) {
         if (nodes[i].id == r->id) continue;
-        r->unheard += nodes[i].result.err != KV_OK;
-        r->marked += nodes[i].number;
+        if (nodes[i].result.err == KV_OK) promised += nodes[i].number;
+        else r->unheard++;
     }
-    return nodes_check_right(k, nodes, count);
+    int code = nodes_check_right(k, nodes, count);
+    uint64_t end_ms = now_ms(k) + kvctl_allow_distance(k, REPLACE_WAIT_MS);
+    while (code == EXIT_OK) {
+        struct survey *now = survey_again(k, nodes, count);
+        r->marked = survey_count_replaced(before, now, r->id);
+        survey_destroy(now);
+        if (r->marked >= promised || r->marked >= r->replicas || now_ms(k) >= end_ms) break;
+        usleep(REPLACE_POLL_MS * 1000);
+    }
+    return code;
+}
+
+/* Has the leaders give the node's replicas new ids. A partition whose leader or descriptor changes at that moment is
+ * passed over, or counted twice. So the descriptors decide what is done, and another round follows for the rest; it
+ * also rebuilds again what is complete by then. An exit code. */
+static int replace_replicas(struct kvctl *k, struct node *nodes, uint32_t count, struct node *old, const char *id,
+                            struct replacement *r)
+{
+    struct survey *before = survey_of(nodes, count);
+    int code = EXIT_OK;
+    for (uint32_t round = 0; round < REPLACE_ROUNDS; round++) {
+        bool may_succeed = replace_leaders(k, nodes, count, old, kv_str(id));
+        code = replace_round(k, nodes, count, before, kv_str(id), r);
+        if (code != EXIT_OK || r->marked >= r->replicas || !may_succeed) break;
+    }
+    survey_destroy(before);
+    return code;
 }
 
 static int replace_print(struct kvctl *k, const struct replacement *r)
@@ -311,8 +351,7 @@ int node_replace_run(struct kvctl *k, const struct args *a, const char *const *w
     else if (r.contact != NULL) code = token_make(k, a, words[0], r.token, &r.ttl_ms);
     else code = kvctl_fail(k, &old->result);
     if (code == EXIT_OK && r.is_running) code = guard_older_leaders(k, nodes, node_count, r.id);
-    if (code == EXIT_OK && r.is_running) replace_leaders(k, nodes, node_count, old, words[0]);
-    if (code == EXIT_OK && r.is_running) code = replace_replicas(k, nodes, node_count, words[0], &r);
+    if (code == EXIT_OK && r.is_running) code = replace_replicas(k, nodes, node_count, old, words[0], &r);
     if (code == EXIT_OK) code = replace_print(k, &r);
     if (code == EXIT_OK && r.is_running) code = replace_explain(k, &r, node_count);
     sodium_memzero(r.token, sizeof r.token);
