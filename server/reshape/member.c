@@ -35,7 +35,8 @@
  * Two steps cost a vote: removing a voter, and rebuilding one on its own node. Each is taken only if the verdict on the
  * members that would be left is firm (cluster/verdict.h).
  *
- * Leadership goes back to the first voter of the descriptor once that has been stable. */
+ * Leadership goes back to the first voter of the descriptor once that has been stable, and while no learner is
+ * catching up and no snapshot is on its way. */
 enum {
     CLOSE_ENTRIES = 200, /* a learner that lacks more would hold up commits once it votes */
     LEARNER_AWAY_S = 5
@@ -180,6 +181,15 @@ static bool is_close(const struct raft_status *s, raft_id id)
     return p != NULL && p->active && p->match != 0 && p->match + CLOSE_ENTRIES >= s->last;
 }
 
+/* The next leader would start that snapshot over. One of which the receiver takes nothing holds up no handover. */
+static bool is_amid_snapshot(const struct group *g)
+{
+    uint64_t sent, total;
+    for (uint32_t i = 0; i < g->descriptor.replica_count; i++)
+        if (transfer_progress(g, g->descriptor.replicas[i].id, &sent, &total) && sent > 0) return true;
+    return false;
+}
+
 /* Who is to go does not lead: the next leader finds everything in the descriptor. */
 static bool lead_elsewhere(struct group *g)
 {
@@ -225,7 +235,8 @@ static bool raise_learner(struct group *g, const struct raft_status *s, uint32_t
     if (!is_close(s, l->id) && !MUTANT(move_in_one_step)) return false;
     if (!g->w->observer->is_copied(g->w, &g->descriptor, l->node)) return false;
     int goes = predecessor(&d, l);
-    if (goes >= 0 && d.replicas[goes].id == g->replica && s->conf.voter_count > 1) return lead_elsewhere(g); /* alone: once the other votes */
+    if (goes >= 0 && d.replicas[goes].id == g->replica && s->conf.voter_count > 1) /* alone: once the other votes */
+        return !is_amid_snapshot(g) && lead_elsewhere(g);
     l->role = DESCRIPTOR_VOTER_INCOMING;
     l->succeeds = 0;
     if (MUTANT(move_in_one_step) && goes >= 0) {
@@ -530,6 +541,7 @@ static void give_back(struct group *g, const struct raft_status *s, uint64_t now
 {
     const struct descriptor_replica *first = preferred(g);
     if (first == NULL || now_ns - g->leader_since_ns < KV_SECONDS(3)) return;
+    if (descriptor_is_changing(&g->descriptor) || is_amid_snapshot(g)) return;
     const struct raft_peer_status *p = group_peer_status(s, first->id);
     if (p == NULL || !p->active || p->match + 64 < s->last) return;
     g->leader_since_ns = now_ns; /* not again at once if it fails */
