@@ -9,6 +9,9 @@
 #include "server/net/siblings.h"
 #include "server/quorum/quorum.h"
 #include "server/request/request.h"
+#include "server/reshape/birth.h"
+
+enum { LOOK_MS = 1000, LOOK_AGAIN_MS = 100, EXCUSED_ELECTIONS = 3 };
 
 enum stall health_disk_stall(const struct worker *w)
 {
@@ -25,6 +28,44 @@ uint32_t health_replicas_rolled_back(const struct worker *w)
     return count;
 }
 
+struct health_leaders health_leaders(const struct worker *w)
+{
+    const struct partition *p;
+    uint64_t now_ns = env_now_ns(w->env);
+    bool is_excused = now_ns < w->replicas->leaders_excused_ns;
+    struct health_leaders l = {.is_map_whole = map_is_whole(w, keyspaces_find(w, KV_KEYSPACE_DEFAULT))};
+    l.is_lacking = !l.is_map_whole && !is_excused;
+    for (uint32_t i = 0; (p = map_at(w, i)) != NULL; i++) {
+        const struct kv_keyspace *k = keyspaces_find(w, map_descriptor(p)->keyspace);
+        if (k == NULL || k->mode == KV_MODE_AP || k->id == KV_KEYSPACE_SYSTEM) continue;
+        l.partitions++;
+        if (map_is_led(w, p)) continue;
+        l.leaderless++;
+        l.is_lacking = l.is_lacking || !is_excused || map_is_out_of_touch(w, p, now_ns);
+    }
+    return l;
+}
+
+/* Only a look that finds all leaders excuses the next gap, so a node that has just started has no excuse. */
+void health_tick(struct worker *w, uint64_t now_ns)
+{
+    struct group_state *s = w->replicas;
+    if (now_ns < s->leaders_look_ns || !siblings_is_face(w) || w->poisoned) return;
+    struct health_leaders l = health_leaders(w);
+    bool has_all = l.is_map_whole && l.leaderless == 0;
+    s->leaders_look_ns = now_ns + KV_MS(has_all ? LOOK_MS : LOOK_AGAIN_MS);
+    if (has_all) s->leaders_excused_ns = s->leaders_look_ns + EXCUSED_ELECTIONS * w->config->raft_election;
+}
+
+/* Another replica here holds its keys, and has the split yet to apply. */
+static bool is_unborn(const struct worker *w, const struct partition *p)
+{
+    const struct descriptor *d = map_descriptor(p);
+    struct kv_range range = {kv_key_slice(&d->from), kv_key_slice(&d->to)};
+    if (!birth_is_unknown(w, p->id) || seats_is_told(w, p->id)) return false;
+    return store_overlap(w->store, range, 0, p->id) != UINT32_MAX || seats_forbid_birth(w, d, 1);
+}
+
 static bool lacks_voter(const struct worker *w, const struct partition *p)
 {
     const struct descriptor *d = map_descriptor(p);
@@ -38,7 +79,7 @@ static bool lacks_voter(const struct worker *w, const struct partition *p)
         if (m->id == held && m->standing == STANDING_WHOLE) return false;
         is_expected = is_expected || m->role != DESCRIPTOR_VOTER_OUTGOING;
     }
-    return is_expected;
+    return is_expected && !is_unborn(w, p);
 }
 
 uint32_t health_replicas_behind(const struct worker *w)

@@ -34,6 +34,7 @@ struct group_state {
     struct stall_watch stall;
     uint32_t rolled_back; /* replicas found to have lost or contradicted committed entries (rollback.h) */
     uint32_t behind;      /* voters here that know that they are behind (catch_up.h) */
+    uint64_t leaders_look_ns, leaders_excused_ns; /* admin/health.c: the next look; until when one may be missing */
 };
 
 bool replicas_init(struct worker *w); /* false: out of memory */

@@ -3,7 +3,6 @@
 #include "server/admin/health.h"
 #include "server/cluster/accident.h"
 #include "server/cluster/keyspaces.h"
-#include "server/cluster/map.h"
 #include "server/gateway/host.h"
 #include "server/http/exchange.h"
 #include "server/net/peer.h"
@@ -42,21 +41,13 @@ static const char *check_disk(const struct worker *w, char reason[REASON_BYTES])
     return siblings_node_is_full(w) ? "the disk is full" : NULL;
 }
 
-/* AP partitions serve without a leader. */
 static const char *check_partitions(const struct worker *w, char reason[REASON_BYTES])
 {
-    const struct partition *p;
-    uint32_t count = 0, leaderless = 0;
-    if (!map_is_whole(w, keyspaces_find(w, KV_KEYSPACE_DEFAULT))) return "some partitions are not known yet";
-    for (uint32_t i = 0; (p = map_at(w, i)) != NULL; i++) {
-        const struct kv_keyspace *k = keyspaces_find(w, map_descriptor(p)->keyspace);
-        if (k == NULL || k->mode == KV_MODE_AP || k->id == KV_KEYSPACE_SYSTEM) continue;
-        count++;
-        leaderless += !map_is_led(w, p);
-    }
-    if (leaderless == 0) return NULL;
-    (void)snprintf(reason, REASON_BYTES, "%u of %u partitions have no leader that this node can reach", leaderless,
-                   count);
+    struct health_leaders l = health_leaders(w);
+    if (!l.is_lacking) return NULL;
+    if (!l.is_map_whole) return "some partitions are not known yet";
+    (void)snprintf(reason, REASON_BYTES, "%u of %u partitions have no leader that this node can reach", l.leaderless,
+                   l.partitions);
     return reason;
 }
 

@@ -8,6 +8,7 @@
 #include "client/base/text.h"
 #include "server/access/access.h"
 #include "server/admin/compact.h"
+#include "server/admin/health.h"
 #include "server/admin/monitor/monitor.h"
 #include "server/backup/backup.h"
 #include "server/cluster/bootstrap.h"
@@ -343,6 +344,7 @@ static void tick(struct env_timer *t)
     keyspaces_tick(w);
     nodes_tick(w);
     siblings_tick(w, now);
+    health_tick(w, now);
     monitor_tick(w, now);
     release_log(w);
     w->replicas->has_full = peers_any_full(w->peers);

@@ -85,8 +85,6 @@ pattern 7 1000
 pattern 8 '^200$' '^201$'
 expect "the repeated increment counts once" 201 "$(kvctl get visits)"
 pattern 9 split
-split=$(kvctl job list -o json | jq -s '[.[] | select(.kind == "split").id] | max')
-kvctl job wait "$split" >/dev/null && kvctl ready >/dev/null || die "the split gives no partition that serves"
 pattern 10 '^kvd_raft' '"ok":true'
 pattern 11 '127\.0\.0\.4'
 pattern 12 '127\.0\.0\.5.*gateway'

@@ -115,7 +115,8 @@ def a_cut_off_node_says_so():
     assert three("GET", "/readyz", want=503).json["reasons"] == [
         {"check": "partitions", "reason": "8 of 8 partitions have no leader that this node can reach"}]
     assert three("GET", "/livez").json["ok"] and three("GET", "/readyz?exclude=partitions").json["ok"]
-    until("the majority", lambda: one("GET", "/readyz", want=None).status == 200)
+    until("the majority", lambda: sum(metrics(n)["kvd_raft_leaders"] for n in (1, 2)) == 9)
+    until("its readiness", lambda: one("GET", "/readyz", want=None).status == 200)
     before = metrics(3)
     refused = three("GET", url("k0"), want=503)
     assert refused.json["error"]["applied"] == "no" and refused.headers["Retry-After"] == "1"
