@@ -27,6 +27,8 @@ enum { MERGE_MS = 10000,     /* for all of it */
        RESOLVE_MS = 3000,    /* for the answer, and before it asks again */
        GONE_MS = 5000 };     /* until one that nobody can need any more goes */
 
+#define AWAITED_TEXT "a merge needs every replica, and node %u is down or cannot write"
+
 /* What a merge is called, as arguments. */
 struct merge_words {
     struct merge_name name;
@@ -294,8 +296,13 @@ static void beside_all(struct merge *m, uint64_t now_ns)
     if (missing == 0) {
         step(m, MERGE_ID);
     } else if (now_ns >= m->until_ns || m->asker == NULL) {
-        m->err = merge_awaited_node(w, &m->right) != 0 ? KV_UNAVAILABLE : KV_CONDITION;
-        snprintf(m->why, sizeof m->why, "its replicas on node %u are on different workers, and move to one now; ask again in a moment", node);
+        uint32_t awaited = merge_awaited_node(w, &m->right);
+        m->err = awaited != 0 ? KV_UNAVAILABLE : KV_CONDITION;
+        if (awaited != 0) snprintf(m->why, sizeof m->why, AWAITED_TEXT, awaited);
+        else
+            snprintf(m->why, sizeof m->why,
+                     "its replicas on node %u are on different workers, and move to one now; ask again in a moment",
+                     node);
         end(m);
     }
 }
@@ -499,7 +506,7 @@ void merge_start(struct request *r)
     uint32_t awaited = merge_awaited_node(w, right);
     if (awaited != 0) {
         char why[96];
-        (void)snprintf(why, sizeof why, "a merge needs every replica, and node %u is down or cannot write", awaited);
+        (void)snprintf(why, sizeof why, AWAITED_TEXT, awaited);
         request_fail(r, KV_UNAVAILABLE, why);
         return;
     }
@@ -523,7 +530,8 @@ void merge_start(struct request *r)
     m->right = *right; /* until FREEZE says it as of then */
     m->right.list = kv_slice(NULL, 0);
     uint64_t now = env_now_ns(w->env), wait_ns = r->deadline_ns > now ? r->deadline_ns - now : 0;
-    m->until_ns = now + (wait_ns < KV_MS(MERGE_MS) ? wait_ns - wait_ns / 4 : KV_MS(MERGE_MS));
+    wait_ns -= wait_ns / 4; /* the reason for a failure is to arrive before the deadline */
+    m->until_ns = now + (wait_ns < KV_MS(MERGE_MS) ? wait_ns : KV_MS(MERGE_MS));
     snprintf(m->conf_text, sizeof m->conf_text, "%u", m->conf_epoch);
     m->next = w->control->merges;
     m->link = &w->control->merges;

@@ -189,6 +189,20 @@ START_TEST(sides_of_a_merge_come_together_first)
 }
 END_TEST
 
+/* The node is still linked when the merge begins. A job takes KV_CONDITION for a refusal, and would not ask again. */
+START_TEST(a_merge_that_meets_a_silent_node_is_unavailable)
+{
+    begin(3, 2);
+    sim_host_pause(cluster_host(cluster, 3), KV_SECONDS(20));
+    merge();
+    ck_assert_uint_eq(answers, 0);
+    run(10000);
+    ck_assert_uint_eq(answers, 1);
+    ck_assert_msg(last == KV_UNAVAILABLE && strstr(said, "node 3 is down") != NULL, "%s: %s", kv_err_name(last), said);
+    end();
+}
+END_TEST
+
 START_TEST(a_merge_says_that_a_replica_is_on_its_way)
 {
     begin(3, 2);
@@ -381,6 +395,10 @@ START_TEST(what_was_founded_beside_may_come_back)
 }
 END_TEST
 
-UNIT_MAIN("workers", what_was_founded_beside_may_come_back, what_has_left_is_lost, what_is_being_made_is_not_lost, what_is_founded_beside_is_not_born_here, partitions_are_spread_from_the_start, a_replica_moves_to_the_other_worker, the_only_replica_moves_too,
-          a_place_that_is_taken_by_then_costs_an_id, what_was_just_split_off_moves_at_once, a_node_of_one_worker_has_nowhere_to_move_to, sides_of_a_merge_come_together_first,
-          half_a_first_start_makes_nothing_twice, a_merge_says_that_a_replica_is_on_its_way, a_full_way_refuses, a_directory_is_of_so_many_workers)
+UNIT_MAIN("workers", what_was_founded_beside_may_come_back, what_has_left_is_lost, what_is_being_made_is_not_lost,
+          what_is_founded_beside_is_not_born_here, partitions_are_spread_from_the_start,
+          a_replica_moves_to_the_other_worker, the_only_replica_moves_too, a_place_that_is_taken_by_then_costs_an_id,
+          what_was_just_split_off_moves_at_once, a_node_of_one_worker_has_nowhere_to_move_to,
+          sides_of_a_merge_come_together_first, half_a_first_start_makes_nothing_twice,
+          a_merge_that_meets_a_silent_node_is_unavailable, a_merge_says_that_a_replica_is_on_its_way,
+          a_full_way_refuses, a_directory_is_of_so_many_workers)
