@@ -62,15 +62,6 @@ bool access_key_caller(const struct worker *w, const uint8_t key[CHANNEL_KEY_BYT
 
 /* ---- passwords ---- */
 
-/* The first keyspace that the user has a grant on, unless it may use `default`. */
-static const char *home_of(const struct worker *w, const char *user)
-{
-    const struct access_row *first = find(w, ACCESS_ROW_GRANT, user, NULL);
-    bool uses_default =
-        find(w, ACCESS_ROW_GRANT, user, ACCESS_ALL) != NULL || find(w, ACCESS_ROW_GRANT, user, "default") != NULL;
-    return first == NULL || uses_default ? "" : first->words[1];
-}
-
 static bool login_make(struct access_login login, struct access_login *out)
 {
     *out = login;
@@ -97,8 +88,10 @@ bool access_login(const struct worker *w, struct kv_slice name, struct access_lo
     if (own != NULL) return file_login(own->name, own->line, own->keyspace, out);
     const struct access_row *row = find(w, ACCESS_ROW_USER, text, NULL);
     if (row != NULL) {
-        struct access_login login = {
-            .name = row->words[0], .line = row->words[1], .bound = "", .home = home_of(w, text)};
+        struct access_login login = {.name = row->words[0],
+                                     .line = row->words[1],
+                                     .bound = "",
+                                     .home = access_table_home(&w->access->table, text)};
         return row->words[1][0] == '$' && login_make(login, out);
     }
     row = has_own_passwords(w) ? NULL : find(w, ACCESS_ROW_FILE_USER, text, NULL);

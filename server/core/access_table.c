@@ -70,6 +70,14 @@ const struct access_row *access_table_next(const struct access_table *t, const s
     return row + 1 < t->rows + t->count && compare(row + 1, &key) == 0 ? row + 1 : NULL;
 }
 
+const char *access_table_home(const struct access_table *t, const char *user)
+{
+    const struct access_row *first = access_table_find(t, ACCESS_ROW_GRANT, user, NULL);
+    bool uses_default = access_table_find(t, ACCESS_ROW_GRANT, user, ACCESS_ALL) != NULL ||
+                        access_table_find(t, ACCESS_ROW_GRANT, user, "default") != NULL;
+    return first == NULL || uses_default ? "" : first->words[1];
+}
+
 bool access_table_put(struct access_table *t, struct access_row row)
 {
     uint32_t at = lower_bound(t, &row);

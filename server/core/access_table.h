@@ -67,6 +67,9 @@ const struct access_row *access_table_find(const struct access_table *t, enum ac
 /* The row after `row` if it has the same kind and, unless `first` is NULL, that first word. */
 const struct access_row *access_table_next(const struct access_table *t, const struct access_row *row,
                                            const char *first);
+/* The keyspace in which the user's Redis connections start: the first that it has a grant on. "": `default`, if it may
+ * use that or has no grant. */
+const char *access_table_home(const struct access_table *t, const char *user);
 
 /* Adds the row, or replaces the one with its key. The words are borrowed until the table is freed. False: no memory. */
 bool access_table_put(struct access_table *t, struct access_row row);

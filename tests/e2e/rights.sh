@@ -121,7 +121,9 @@ expect "the list" '{"wages":"read"} 1' \
 kvctl user list | grep -q argon && die "the list shows a password hash"
 
 # ---- scripts, channels, blocking pops, sagas, HTTP ----
-must user grant clerk write orders
+told "a grant that moves a user's connections" "now start in keyspace 'orders', not in 'wages'" \
+    "$(kvctl user grant clerk write orders 2>&1)"
+expect "a grant that does not" OK "$(kvctl user grant clerk read wages 2>&1)"
 orders() { redis 2 clerk 'SELECT orders' "$@"; }
 expect "a script that reads" 100 \
     "$(redis 2 clerk 'SELECT wages' "EVAL_RO \"return redis.call('GET', KEYS[1])\" 1 boss")"

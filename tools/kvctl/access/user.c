@@ -113,13 +113,37 @@ int user_alter_run(struct kvctl *k, const struct args *a, const char *const *wor
     return code == EXIT_OK ? edit_with_key(k, a, edit, 3) : code;
 }
 
+/* Where the user's Redis connections start. "": it has no password or no grant, so no program can depend on that. */
+static int home_read(struct kvctl *k, const char *name, char home[KV_NAME_BYTES_MAX + 1])
+{
+    struct access_table t;
+    int code = access_read(k, &t);
+    home[0] = '\0';
+    if (code != EXIT_OK) return code;
+    const struct access_row *user = access_table_find(&t, ACCESS_ROW_USER, name, NULL);
+    const char *keyspace = access_table_home(&t, name);
+    if (user != NULL && user->words[1][0] == '$' && access_table_find(&t, ACCESS_ROW_GRANT, name, NULL) != NULL)
+        (void)snprintf(home, KV_NAME_BYTES_MAX + 1, "%s", keyspace[0] == '\0' ? "default" : keyspace);
+    access_table_free(&t);
+    return EXIT_OK;
+}
+
 int user_right_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)
 {
     const char *option = args_get(a, "keyspace");
     if ((count == 3) == (option != NULL))
         return kvctl_usage(k, "takes a user, a right and one keyspace, or '*' in quotes for all keyspaces");
     const char *edit[4] = {k->command + strlen("user "), words[0], words[1], count == 3 ? words[2] : option};
-    return access_edit(k, edit, 4);
+    char before[KV_NAME_BYTES_MAX + 1], after[KV_NAME_BYTES_MAX + 1];
+    int code = home_read(k, words[0], before);
+    if (code == EXIT_OK) code = access_edit(k, edit, 4);
+    if (code != EXIT_OK || before[0] == '\0' || home_read(k, words[0], after) != EXIT_OK) return code;
+    if (after[0] != '\0' && strcmp(before, after) != 0)
+        kvctl_say(k,
+                  "new Redis connections of '%s' now start in keyspace '%s', not in '%s'; next: have its programs "
+                  "SELECT their keyspace, or undo this change",
+                  words[0], after, before);
+    return EXIT_OK;
 }
 
 int user_remove_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)
