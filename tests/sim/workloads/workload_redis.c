@@ -101,7 +101,7 @@ static void on_bytes(struct env_conn *conn, struct kv_slice bytes)
     if (err == KV_BUSY) return;
     if (err != KV_OK) {
         workload_fail(c->x, "a reply fits no command: %.*s", (int)in.size, (const char *)in.data);
-    } else if (memmem(in.data, in.size, MALFORMED, sizeof MALFORMED - 1) != NULL) {
+    } else if (in.size > 0 && memmem(in.data, in.size, MALFORMED, sizeof MALFORMED - 1) != NULL) {
         workload_fail(c->x, "a node cannot read another's message: %.*s", (int)in.size, (const char *)in.data);
     } else if (k->selected) {
         finish(c, SIM_REDIS_REPLIED, in);
