@@ -143,17 +143,36 @@ static bool reaches_end_of(const struct partition *owner, const struct partition
     return end.size == 0 || (own_end.size != 0 && kv_slice_cmp(own_end, end) <= 0);
 }
 
-/* Told of long ago: later owners have all of its keys. Its writes under way come back, and then go to them. */
-static bool is_overtaken(const struct worker *w, struct partition *p)
+/* Told of long ago: later owners have all of its keys. */
+static bool is_overtaken(const struct worker *w, const struct partition *p)
 {
     if (p->replica != NULL) return false;
-    struct partition *first = successor_at(w, p, range_of(p).from), *last = first;
+    const struct partition *last = successor_at(w, p, range_of(p).from);
     while (last != NULL && !reaches_end_of(last, p)) last = successor_at(w, p, range_of(last).to);
-    if (last == NULL) return false;
-    for (struct partition *owner = first; owner != last; owner = successor_at(w, p, range_of(owner).to))
-        map_join_line(owner, p);
-    map_join_line(last, p);
-    return true;
+    return last != NULL;
+}
+
+static void fence(struct worker *w, struct partition *p)
+{
+    p->line.is_fenced = w->map->has_fences = !MUTANT(map_without_fences);
+    worker_turn(w);
+}
+
+static bool begins_before_end_of(const struct partition *p, const struct partition *other)
+{
+    return range_of(other).to.size == 0 || kv_slice_cmp(range_of(p).from, range_of(other).to) < 0;
+}
+
+/* A new owner may be announced before the former one says that its range has shrunk. */
+static void fence_former_owners(struct worker *w)
+{
+    struct partition **ranges = w->map->ranges;
+    for (uint32_t i = 0; w->map->has_fences && i < w->map->range_count; i++) {
+        struct partition *p = ranges[i];
+        for (uint32_t j = 0; p->line.sent > 0 && !p->line.is_fenced && j < w->map->range_count; j++)
+            if (ranges[j]->line.is_fenced && begins_before_end_of(p, ranges[j]) && begins_before_end_of(ranges[j], p))
+                fence(w, p);
+    }
 }
 
 /* Else they would pile up behind merges, until map_find() does not look far enough back any more. */
@@ -173,6 +192,7 @@ static void forget_overtaken(struct worker *w)
             p->told = NULL;
             p->range_epoch = 0;
             p->has_ended = true;
+            fence(w, p);
         }
     }
 }
@@ -193,6 +213,7 @@ void map_settle(struct worker *w)
     while (kv_map_next(&w->map->partitions, &cursor, &id, &v)) {
         struct partition *p = v;
         const struct descriptor *d = map_descriptor(p);
+        if (p->range_epoch != (d == NULL ? 0 : d->range_epoch)) fence(w, p);
         p->range_epoch = 0;
         if (d == NULL) continue;
         p->keyspace = d->keyspace;
@@ -201,6 +222,7 @@ void map_settle(struct worker *w)
     }
     qsort(ranges, w->map->range_count, sizeof *ranges, range_order);
     forget_overtaken(w);
+    fence_former_owners(w);
     for (uint32_t i = 0; i < w->map->range_count; i++) {
         struct partition *p = ranges[i];
         const struct descriptor *d = map_descriptor(p);
@@ -292,29 +314,6 @@ struct partition *map_ending(const struct worker *w, struct kv_slice encoded)
     return best != NULL && kv_slice_eq(range_of(best).to, encoded) ? best : NULL;
 }
 
-/* ---- lines ---- */
-
-void map_inherit_line(struct partition *parent, struct partition *child)
-{
-    child->line.is_held = child->line.is_held || parent->line.is_held;
-    child->line.blocked_walk = parent->line.blocked_walk;
-    child->line.after = parent->id;
-    if (parent->line.sent > 0) parent->line.is_refused = true; /* all of them come back before anything else goes */
-}
-
-void map_join_line(struct partition *whole, struct partition *part)
-{
-    struct line *l = &whole->line;
-    if (part->line.is_held && (!l->is_held || part->line.blocked_walk > l->blocked_walk)) l->blocked_walk = part->line.blocked_walk;
-    l->is_held = l->is_held || part->line.is_held;
-    if (part->line.sent > 0) {
-        l->after = part->id;
-        part->line.is_refused = true;
-    } else if (l->after == 0 && part->line.after != whole->id) {
-        l->after = part->line.after;
-    }
-}
-
 /* ---- replicas here ---- */
 
 static bool is_newer(const struct descriptor *d, const struct descriptor *old)
@@ -369,13 +368,6 @@ void map_remove_replica(struct worker *w, struct partition *p)
 
 /* ---- learning ---- */
 
-/* A partition that takes a place of one we knew was a part of it. */
-static void learn_parents(struct worker *w, struct partition *child, const struct descriptor *d)
-{
-    struct partition *p = map_find(w, kv_key_slice(&d->from));
-    if (p != NULL && p != child && map_descriptor(p)->range_epoch < d->range_epoch) map_inherit_line(p, child);
-}
-
 void map_learn(struct worker *w, const struct descriptor *d, uint32_t leader, uint64_t term)
 {
     struct partition *p = map_make(w, d->id);
@@ -389,8 +381,9 @@ void map_learn(struct worker *w, const struct descriptor *d, uint32_t leader, ui
      * applied its own removal never ask. */
     if (p->replica != NULL && !is_newer(p->replica->descriptor, d)) p->replica->ops->described(p->replica, d);
     /* Who has a replica knows by itself, or will; unless that goes before it knew. */
-    if ((!is_newer(d, p->told) && !is_frozen_otherwise(p, d, term)) || (p->replica != NULL && !is_newer(d, p->replica->descriptor))) return;
-    if (p->told == NULL && p->replica == NULL) learn_parents(w, p, d);
+    if ((!is_newer(d, p->told) && !is_frozen_otherwise(p, d, term)) ||
+        (p->replica != NULL && !is_newer(d, p->replica->descriptor)))
+        return;
     struct descriptor *copy = p->told == NULL ? malloc(sizeof *copy) : p->told;
     if (copy == NULL) return;
     *copy = *d;

@@ -12,9 +12,9 @@
 struct line {
     bool is_held;           /* an earlier write is parked: later ones park behind it */
     bool is_refused;        /* one under way came back: nothing is sent until all have */
+    bool is_fenced;         /* keys have come or gone: nothing is sent until request_lift_fences() */
     uint32_t sent, sent_to; /* forwarded writes under way, and the node they go to */
     uint32_t round;         /* of the line, less one */
-    uint32_t after;         /* a partition whose writes under way may be of this line, this one having been a part of it; 0: none */
     uint64_t blocked_walk;  /* the walk over open requests that met a parked write */
 };
 
@@ -86,6 +86,7 @@ struct shard_map { /* worker.map */
     struct partition **ranges;                       /* all whose ranges are known, by their start */
     uint32_t range_count;
     bool is_stale; /* the above is to be made anew */
+    bool has_fences;             /* line.is_fenced of any partition */
     struct seat_plan *seat_plan; /* how replicas are spread among them (seats.c); NULL: not looked at yet */
 };
 
@@ -123,11 +124,6 @@ void map_remove_replica(struct worker *w, struct partition *p); /* and ends; the
 void map_changed(struct worker *w);                       /* a range changed: looked up anew from the next turn's end on, or map_settle() */
 bool map_is_sound(const struct worker *w);                /* partitions say what their descriptors do */
 void map_settle(struct worker *w);
-/* `child` was a part of `parent`: its writes stand behind what the parent's line owes. */
-void map_inherit_line(struct partition *parent, struct partition *child);
-
-/* `part` has become a part of `whole`: likewise. */
-void map_join_line(struct partition *whole, struct partition *part);
 
 void map_learn(struct worker *w, const struct descriptor *d, uint32_t leader, uint64_t term);
 /* A descriptor that no leader has announced: it only serves to look keys up, where nothing newer is known. */

@@ -144,7 +144,8 @@ static bool is_stranded(const struct request *r, uint64_t now_ns)
     if (!r->body.roams && !is_shunned) return false;
     const struct partition *p = map_get(r->w, r->partition);
     if (p == NULL && r->partition == UINT32_MAX && (request_is_of_system(r) || is_shunned)) return now_ns - r->w->started_ns > KV_SECONDS(1);
-    return p != NULL && map_is_out_of_touch(r->w, p, now_ns);
+    if (p == NULL || p->has_ended) return false; /* it is yet to be routed to the partition that has its keys */
+    return map_is_out_of_touch(r->w, p, now_ns);
 }
 
 /* What it was for says what to do; NULL: the partition is like any other. */
@@ -215,7 +216,7 @@ void request_returned(struct request *r, bool refused)
     assert(l->sent > 0);
     l->sent--;
     l->is_refused |= refused;
-    if (l->sent > 0 || (!l->is_refused && !l->is_held)) return;
+    if (l->sent > 0 || (!l->is_refused && !l->is_held && !l->is_fenced)) return;
     l->round += l->is_refused;
     l->is_refused = false;
     w->routing->woken = true; /* who stands in line goes on */
@@ -277,6 +278,7 @@ static void allow_for_slow_link(struct request *r, uint16_t passed_ms, uint64_t 
 void request_tick(struct worker *w, uint64_t now_ns)
 {
     led_slots_tick(w, now_ns);
+    request_lift_fences(w);
     if (!w->routing->has_parked && now_ns < w->routing->deadlines_ns) return;
     uint64_t passed_ms =
         now_ns / KV_MS(1) + DEADLINES_MS - w->routing->deadlines_ns / KV_MS(1); /* since the last walk */

@@ -153,6 +153,7 @@ void request_wake(struct worker *w); /* route again what is parked and due */
 /* request_collect.c: writes of this turn. All go on before anything is applied. */
 void request_route_writes(struct partition *p);
 bool request_route_next(struct worker *w);            /* those of another partition; false: there are none */
+void request_lift_fences(struct worker *w);           /* request_tick() must follow at once if it wakes any */
 void request_tick(struct worker *w, uint64_t now_ns); /* deadlines and due retries */
 void request_drop_all(struct worker *w);
 

@@ -11,20 +11,34 @@
  * one to appear. It may go round several times inside its deadline, but never again once
  * its effect is uncertain and nothing makes a repeat harmless. */
 
-static bool has_misrouted(const struct partition *p)
+/* Writes that were sent to it, or proposed in it, may come back because their keys are another partition's now. */
+static bool is_draining(const struct partition *p)
 {
-    return p->replica != NULL && p->replica->ops->has_misrouted(p->replica);
+    return p->line.sent > 0 || (p->replica != NULL && p->replica->ops->has_misrouted(p->replica));
 }
 
-/* Writes sent to, or proposed in, the partition that this one was split from may turn out to belong here. */
-static bool waits_for_split(struct worker *w, struct partition *p)
+/* A key's earlier writes may stand in the line of its former owner, or in none if it had no owner for a moment. So the
+ * fences of a keyspace go together, once all of those writes are parked, and these are routed again oldest first. */
+void request_lift_fences(struct worker *w)
 {
-    if (has_misrouted(p)) return true;
-    if (p->line.after == 0) return false;
-    const struct partition *parent = map_get(w, p->line.after);
-    if (parent != NULL && (parent->line.sent > 0 || has_misrouted(parent))) return true;
-    p->line.after = 0;
-    return false;
+    if (!w->map->has_fences) return;
+    struct kv_map draining = {0}; /* by keyspace */
+    bool has_lifted = false, is_known = true;
+    uint64_t id;
+    void *v;
+    for (uint32_t cursor = 0; kv_map_next(&w->map->partitions, &cursor, &id, &v);) {
+        struct partition *p = v;
+        if (p->line.is_fenced && is_draining(p)) is_known &= kv_map_put(&draining, p->keyspace, p);
+    }
+    for (uint32_t cursor = 0; is_known && kv_map_next(&w->map->partitions, &cursor, &id, &v);) {
+        struct partition *p = v;
+        if (!p->line.is_fenced || kv_map_get(&draining, p->keyspace) != NULL) continue;
+        p->line.is_fenced = false;
+        has_lifted = true;
+    }
+    w->map->has_fences = !is_known || draining.count > 0;
+    kv_map_free(&draining);
+    if (has_lifted) request_wake(w);
 }
 
 /* Must this write wait behind earlier ones? Those parked are walked in the order they came, so in a
@@ -35,7 +49,7 @@ static bool stands_in_line(const struct request *r, struct partition *p)
     struct worker *w = r->w;
     const struct line *l = &p->line;
     if (!r->stands) return false;
-    if (waits_for_split(w, p)) return true;
+    if (l->is_fenced) return true;
     if (r->body.hops > 0) return false;
     if (w->routing->open.is_walked ? l->is_held && l->blocked_walk == w->routing->walk : l->is_held) return true;
     return l->sent > 0 && (l->is_refused || l->sent_to != map_way(w, p));

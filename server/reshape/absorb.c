@@ -207,12 +207,11 @@ bool merge_must_wait(const struct group *g, const struct command *c)
 
 /* What was sent to the right side, or waits for it, goes to the left in its order. What was proposed there behind the FREEZE
  * never takes effect. */
-static void requests_move(struct group *left, struct group *right)
+static void requests_move(struct group *right)
 {
     for (struct request *r = right->waiting_head; r != NULL; r = r->queue_next) r->maybe = r->doubted;
     reads_park(right);
     acks_park(right);
-    map_join_line(left->at, right->at);
 }
 
 /* False: its rows are not here, so that this replica is not what the others are. */
@@ -221,7 +220,7 @@ static bool right_ends(struct group *g, const struct descriptor *right, uint32_t
     struct worker *w = g->w;
     struct group *r = worker_group(w, right->id);
     if (r == NULL || r->dead || !is_far_enough(r, right)) return false;
-    requests_move(g, r);
+    requests_move(r);
     worker_remove_group(w, r);
     enum kv_err err = store_group_absorb(w->store, right->id, range_epoch);
     seats_tell_gone(w, right->id);

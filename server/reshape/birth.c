@@ -91,7 +91,6 @@ void birth_apply(struct group *parent, const struct descriptor *child)
     g->reshape->is_to_lead = is_side ? group_leads(parent) : child->replicas[0].node == w->node_id;
     if (g->reshape->is_to_lead) raft_campaign(g->raft, now);
     worker_add_group(w, g);
-    if (is_side) map_inherit_line(parent->at, g->at);
     JOURNAL(w->journal, raft, INFO, "born", "group=%u replica=%u parent=%u range_epoch=%u", g->id, replica, parent->id,
             child->range_epoch);
 }

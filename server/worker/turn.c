@@ -136,6 +136,7 @@ static void turn_run(struct worker *w, bool may_sync)
     backpressure_step(w);
     peers_hear_own(w->peers);
     if (w->map->is_stale) map_settle(w);
+    request_lift_fences(w);
     if (w->routing->woken) {
         w->routing->woken = false;
         request_tick(w, env_now_ns(w->env));

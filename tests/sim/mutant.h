@@ -81,6 +81,7 @@
     X(install_over_old_rows, "a snapshot is installed over the rows that were there")                                  \
     X(job_done_early, "a move is called done while its learner is only copying")                                       \
     X(job_target_shared, "a job is opened on a partition that another one changes")                                    \
+    X(map_without_fences, "writes go to a key's new partition while earlier ones are under way to its old one")        \
     X(behind_counts_as_whole, "a replica that answers is taken for caught up")                                         \
     X(learner_waits_for_dead_node, "a replacement puts learners on a dead node, where they hold all move slots")       \
     X(lost_owner_unnoticed, "a group without a leader does not notice that a member has lost its disk")                \
