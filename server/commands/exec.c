@@ -3,6 +3,7 @@
 #include "server/commands/events.h"
 #include "server/commands/exec_impl.h"
 #include "server/commands/exec_setup.h"
+#include "server/core/sketch.h"
 #include <assert.h>
 #include <ctype.h>
 #include <stdarg.h>
@@ -258,6 +259,7 @@ struct kv_slice exec_user_key(const struct exec *x, struct kv_slice encoded)
 bool exec_key(struct exec *x, struct kv_slice user_key, struct kv_key *out)
 {
     if (x->plain_key == out) x->plain_key = NULL;
+    if (x->used_slots != NULL) slot_span_add(x->used_slots, kv_slot(user_key));
     bool is_long = user_key.size > KV_SHORT_KEY_BYTES_MAX;
     /* A partition learns the cluster's level from its next write, so a read must not go by it. */
     int bytes_max = !exec_has(x, FEATURE_LONG_KEYS) && x->is_write ? KV_SHORT_KEY_BYTES_MAX : KV_USER_KEY_BYTES_MAX;

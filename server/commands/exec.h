@@ -79,6 +79,7 @@ struct exec {
     bool reaches_all_keys;             /* the state is a coordinator's, and not one partition's */
     struct exec_events *events;        /* writes add to these (events.h); NULL: nobody listens */
     struct exec_unranked *unranked;    /* any command may set it; no result depends on it; may be NULL */
+    struct slot_span *used_slots;      /* widened by the slot of each key that a command uses; may be NULL */
     /* out */
     struct store_op *ops; /* writes: changes in order; points into memory owned by this struct */
     uint32_t op_count, op_capacity;

@@ -6,13 +6,16 @@
 #include "server/cluster/map.h"
 #include "server/control/jobs.h"
 #include "server/control/merge.h"
+#include "server/control/state.h"
 #include "server/group/group.h"
 
 enum { AGAIN = 3, /* times coordinator.settle: until what was asked for is done, or refused, and loads are told of what became of it */
        DOUBLED_MAX = 6 };
 enum {
-    TIED = 2,   /* times coordinator.settle: a shorter burst of transactions merges nothing */
-    JOINING = 6 /* likewise: so long a join goes on, although its first merges leave loads unknown */
+    TIED = 2,     /* times coordinator.settle: a shorter burst of transactions merges nothing */
+    JOINING = 6,  /* likewise: so long a join goes on, although its first merges leave loads unknown */
+    UNDOES = 120, /* likewise: a join so soon after a split by load undoes it */
+    HELD = 12     /* likewise: then the next split by load waits so long, and twice as long each time */
 };
 
 static bool may_meet(const struct worker *w, uint32_t at, const struct descriptor *left)
@@ -40,6 +43,45 @@ static void note_asked(struct load_asked *a, uint64_t now_ns)
 {
     a->ns = now_ns;
     a->times++;
+}
+
+/* NULL: none is remembered. */
+static struct load_split *load_split_of(const struct worker *w, uint32_t partition)
+{
+    struct load_split *all = w->control->load_splits;
+    for (uint32_t i = 0; i < LOAD_SPLITS_MAX && all[i].ns != 0; i++)
+        if (all[i].partition == partition) return &all[i];
+    return NULL;
+}
+
+static void note_load_split(struct worker *w, uint32_t partition, uint64_t now_ns)
+{
+    struct load_split *all = w->control->load_splits, *s = load_split_of(w, partition);
+    if (s == NULL) {
+        s = all;
+        for (uint32_t i = 1; i < LOAD_SPLITS_MAX; i++)
+            if (all[i].ns < s->ns) s = &all[i];
+        *s = (struct load_split){.partition = partition};
+    }
+    s->is_undone = false;
+    s->ns = now_ns;
+}
+
+static void note_join(struct worker *w, uint32_t left, uint64_t now_ns)
+{
+    struct load_split *s = load_split_of(w, left);
+    if (s == NULL || s->is_undone) return;
+    s->undone_count = now_ns - s->ns < UNDOES * w->config->coordinator_settle ? s->undone_count + 1 : 0;
+    s->is_undone = true;
+    s->ns = now_ns;
+}
+
+/* Every cycle of splits and joins has a leftmost partition that lasts, so holding that one slows the whole cycle. */
+static bool is_held(const struct worker *w, uint32_t partition, uint64_t now_ns)
+{
+    const struct load_split *s = load_split_of(w, partition);
+    return s != NULL && s->is_undone &&
+           is_asked(&(struct load_asked){s->ns, s->undone_count}, HELD * w->config->coordinator_settle, now_ns);
 }
 
 /* Until its leader has told: half of what it had as a larger one; and of what was split off, as much as its parent, the one before. */
@@ -86,6 +128,7 @@ static void crossings_see(struct worker *w, struct partition *p, uint64_t now_ns
     load_crossings_step(p, now_ns);
     uint64_t inside = (uint64_t)p->crossings.inside.rate; /* where their keys are is not known */
     out->is_adaptive = true;
+    out->is_held = out->halves_load && is_held(w, p->id, now_ns);
     out->is_sized = r != NULL && r->has_bytes;
     out->local = inside + (r == NULL ? 0 : r->rate - r->keyless);
     out->would_cross = inside + (r == NULL ? 0 : r->would_cross);
@@ -148,7 +191,12 @@ uint32_t shape_plan(struct worker *w, struct shape *s, uint64_t now_ns, struct s
     uint32_t count = shaping_plan(&s->limits, s->partitions, s->count, steps, steps_max);
     for (uint32_t i = 0; i < s->count; i++) say_lone(w, s, i, now_ns);
     for (const struct shaping_step *step = steps; step < steps + count; step++) {
-        if (step->reason == SHAPING_JOIN) note_asked(&map_at(w, step->at + 1)->crossings.asked, now_ns);
+        const struct shaping_partition *p = &s->partitions[step->at];
+        if (step->reason == SHAPING_SPLIT_LOAD && p->is_adaptive) note_load_split(w, p->id, now_ns);
+        if (step->reason == SHAPING_JOIN) {
+            note_join(w, p->id, now_ns);
+            note_asked(&map_at(w, step->at + 1)->crossings.asked, now_ns);
+        }
         for (uint32_t at = step->at; at <= step->at + shaping_merges(step->reason); at++) {
             if (step->reason != SHAPING_JOIN) note_asked(&load_report_of(w, map_at(w, at), now_ns)->asked, now_ns);
             s->partitions[at].is_busy = true;

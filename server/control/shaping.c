@@ -52,6 +52,7 @@ struct run {
     uint32_t from, end;
     uint64_t local, bytes;
     uint64_t crossing; /* at the boundary with the most */
+    uint64_t leaving;  /* crossing at its two ends */
     uint64_t along;    /* load of the neighbours that are taken along, which is not part of `local` */
     bool may_be_one, is_measured;
 };
@@ -68,8 +69,8 @@ static bool is_crossed(const struct shaping_partition *right)
            right->crossing * TIE_LOCAL_MAX >= left->local + right->local;
 }
 
-/* `at` is next to it, on either side. */
-static struct run run_with(struct run r, const struct shaping_partition *p, uint32_t at)
+/* `at` is next to it, on either side. Nothing crosses the start of a keyspace. */
+static struct run run_with(struct run r, const struct shaping_partition *p, uint32_t count, uint32_t at)
 {
     const struct shaping_partition *right = at < r.from ? &p[r.from] : &p[at];
     r.may_be_one = r.may_be_one && right[-1].meets_next;
@@ -79,21 +80,25 @@ static struct run run_with(struct run r, const struct shaping_partition *p, uint
     r.bytes += p[at].bytes;
     if (at < r.from) r.from--;
     else r.end++;
+    r.leaving = p[r.from].crossing + (r.end < count ? p[r.end].crossing : 0);
     return r;
 }
 
+/* A request that also leaves the run still needs two phases after a join, and is never in its `would_cross`. So only
+ * those count that must lie inside: they are what would then keep the partition from being split. */
 static bool is_worth_joining(const struct shaping_limits *limits, struct run r)
 {
-    uint64_t local_max = r.local + r.crossing <= limits->split_load ? LIGHT_LOCAL_MAX : JOIN_LOCAL_MAX;
-    return r.may_be_one && r.bytes <= limits->split_bytes / COLD_BYTES && r.crossing > 0 &&
-           r.crossing * JOIN_LOAD >= limits->split_load && r.crossing * local_max >= r.local;
+    uint64_t inside = r.crossing > r.leaving ? r.crossing - r.leaving : 0;
+    uint64_t local_max = r.local + inside <= limits->split_load ? LIGHT_LOCAL_MAX : JOIN_LOCAL_MAX;
+    return r.may_be_one && r.bytes <= limits->split_bytes / COLD_BYTES && inside > 0 &&
+           inside * JOIN_LOAD >= limits->split_load && inside * local_max >= r.local;
 }
 
 /* Neighbours with little load come along, so that the application's next keys need no join of their own. */
 static bool takes_along(const struct shaping_limits *limits, struct run *r, const struct shaping_partition *p,
-                        uint32_t at)
+                        uint32_t count, uint32_t at)
 {
-    struct run wider = run_with(*r, p, at);
+    struct run wider = run_with(*r, p, count, at);
     wider.local = r->local;
     wider.along += p[at].load;
     if (wider.along > limits->split_load || !is_worth_joining(limits, wider)) return false;
@@ -107,10 +112,10 @@ void shaping_tie(const struct shaping_limits *limits, struct shaping_partition *
     for (uint32_t at = 0, joined_end = 0; at < count;) {
         struct run r = {
             at, at + 1, p[at].local, p[at].bytes, .may_be_one = p[at].is_adaptive, .is_measured = is_measured(&p[at])};
-        while (r.end < count && is_crossed(&p[r.end])) r = run_with(r, p, r.end);
+        while (r.end < count && is_crossed(&p[r.end])) r = run_with(r, p, count, r.end);
         if (is_worth_joining(limits, r)) {
-            while (r.from > joined_end && takes_along(limits, &r, p, r.from - 1)) continue;
-            while (r.end < count && takes_along(limits, &r, p, r.end)) continue;
+            while (r.from > joined_end && takes_along(limits, &r, p, count, r.from - 1)) continue;
+            while (r.end < count && takes_along(limits, &r, p, count, r.end)) continue;
             for (uint32_t i = r.from + 1; i < r.end; i++) {
                 p[i].is_tied = true;
                 p[i].is_certain = r.is_measured;
@@ -130,7 +135,7 @@ static bool is_bound(const struct shaping_partition *p)
 
 static bool gains_by_split(const struct plan *x, const struct shaping_partition *p)
 {
-    if (is_bound(p) || (p + 1 < x->p + x->count && is_bound(p + 1))) return false;
+    if (p->is_held || is_bound(p) || (p + 1 < x->p + x->count && is_bound(p + 1))) return false;
     return p->would_cross * (SPLIT_LOCAL_MIN + 1) <= p->local;
 }
 

@@ -17,7 +17,8 @@
  * Under a constant load it comes to an end, and undoes nothing of its own: a side of a split by load has at most four fifths of
  * it, so each is split a bounded number of times; two sides of a split have together more than may be merged, and
  * what was merged less than is split (tests/unit/server/control/test_shaping.c). A join needs a far larger share of
- * crossing requests than a split allows. Merges of cold partitions never go below the number of partitions
+ * crossing requests than a split allows. The two are measured in different places, so `is_held` bounds how often they
+ * can undo each other all the same. Merges of cold partitions never go below the number of partitions
  * that a keyspace was created with, splits not beyond `partitions_max`. Time: n. */
 enum { SHAPING_SHARE_PERCENT = 40,
        SHAPING_STEPS_MAX = 16 };
@@ -43,6 +44,7 @@ struct shaping_partition {
     uint64_t local;       /* rate of the requests that have keys, all of them in it */
     uint64_t would_cross; /* of those, with keys on both sides of where its load would be halved */
     uint64_t crossing;    /* rate of those with keys on both sides of its start */
+    bool is_held;         /* a join has lately undone its split by load, so it gets none now */
     bool is_tied;         /* set by shaping_tie(): the boundary at its start should go */
     bool is_certain;      /* likewise: and no load or size that this rests on is a guess */
     bool is_joining;      /* it was so for long enough. It is merged with the one before, also if loads are not known */

@@ -2,6 +2,15 @@
 #define SERVER_CONTROL_STATE_H
 #include "server/core/node.h"
 
+/* A partition that was split by load. It keeps its id through that, and through a join that undoes it. */
+struct load_split {
+    uint32_t partition;
+    uint32_t undone_count; /* splits in a row that a join has undone */
+    bool is_undone;        /* the last one is */
+    uint64_t ns;           /* of that split, or else of its join; 0: the entry is free */
+};
+enum { LOAD_SPLITS_MAX = 256 };
+
 /* The state of control/: worker.control. */
 struct control {
     struct merge *merges;               /* driven from here (merge.c) */
@@ -10,6 +19,8 @@ struct control {
     bool coordinates_soon;  /* but for replicas: there is room for another move */
     uint64_t place_ns;      /* likewise (place.c) */
     uint64_t placed;        /* all partitions of keyspaces are there as of this state of partition 0; 0: to be looked at */
+
+    struct load_split load_splits[LOAD_SPLITS_MAX]; /* the latest ones (shape.c) */
 
     /* regrow.c */
     uint64_t regrow_ns; /* no look before this */

@@ -217,17 +217,10 @@ struct slot_span txn_plan_span(const struct txn_plan *p, struct slot_span found)
     return found;
 }
 
-static void note_slots(struct txn_execution *r, const struct kv_txn_command *c)
-{
-    struct kv_keys keys = kv_op_key_args(kv_op_info(c->op), c->args, c->arg_count);
-    for (uint32_t i = 0; i < keys.count; i++) slot_span_add(&r->result->found, kv_slot(kv_keys_at(&keys, i)));
-}
-
 bool txn_execution_call(struct txn_execution *r, const struct kv_txn_command *c, struct kv_buf *reply)
 {
     struct exec *x = &r->x;
     x->reply = reply;
-    if (r->plan->finds_keys && x->rule->kind == KV_KEY_HASH) note_slots(r, c);
     if (r->plan->script_may_add_data && !kv_op_is_script(c->op) && command_adds_data(c->op, c->args, c->arg_count))
         r->result->script_added_data = true;
     if (kv_op_has(c->op, KV_CMD_COSTLY)) r->result->effects.touched_bytes += LCS_COST_BYTES;
@@ -304,7 +297,8 @@ static void run_commands(struct txn_execution *r)
 /* False: a condition failed. */
 static bool run_body(struct txn_execution *r)
 {
-    expire_early(r);
+    expire_early(r); /* of the keys of its whole batch */
+    if (r->plan->finds_keys && r->x.rule->kind == KV_KEY_HASH) r->x.used_slots = &r->result->found;
     bool holds = conditions_hold(r);
     if (is_within_limits(r) && holds) run_commands(r);
     if (is_reply_cut(r)) refuse_over_limit(r, "returns", server_limits.txn_reply_bytes);

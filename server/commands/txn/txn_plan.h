@@ -57,7 +57,7 @@ struct txn_result {
     struct overlay effects;
     uint64_t undone_bytes; /* touched by what was rolled back */
     bool script_added_data;
-    struct slot_span found; /* of the keys that its commands named, if its plan finds keys in a hash keyspace */
+    struct slot_span found; /* of the keys that its commands used, if its plan finds keys in a hash keyspace */
     struct kv_reply reply; /* err, value, version and expire_ms, as client/wire/txn.h describes */
     struct kv_buf value;   /* owns reply.value */
 };

@@ -378,6 +378,25 @@ START_TEST(joins_and_splits_come_to_an_end)
 }
 END_TEST
 
+/* The wide requests need the hot key's partition too, so a join of all the others would save them nothing. */
+START_TEST(requests_that_leave_a_run_do_not_tie_it)
+{
+    struct model *m = malloc(sizeof *m);
+    ck_assert_ptr_nonnull(m);
+    model_make(m, 8);
+    for (uint32_t slot = 0; slot < SLOTS; slot++) m->load[0][slot] = 4;
+    m->load[0][_i == 0 ? 0 : SLOTS - 1] = 7000;
+    memset(flows, 0, sizeof flows);
+    flows[0] = (struct flow){0, SLOTS - 1, 500};
+    adapt_to_the_end(m);
+    ck_assert_uint_eq(of_keyspace(m, 0), 8);
+    flows[1] = (struct flow){SLOTS / 8, SLOTS * 7 / 8 - 1, 500}; /* these stay inside */
+    adapt_to_the_end(m);
+    ck_assert_uint_eq(of_keyspace(m, 0), 2);
+    free(m);
+}
+END_TEST
+
 static uint32_t tied(const struct shaping_limits *limits, struct shaping_partition p[4])
 {
     shaping_tie(limits, p, 4);
@@ -447,6 +466,7 @@ int main(void)
     tcase_add_test(tc, the_most_urgent_come_first);
     tcase_add_test(tc, merges_need_both_sides_cold_and_together);
     tcase_add_loop_test(tc, joins_and_splits_come_to_an_end, 0, 150);
+    tcase_add_loop_test(tc, requests_that_leave_a_run_do_not_tie_it, 0, 2);
     tcase_add_test(tc, only_what_can_become_one_small_partition_is_tied);
     tcase_add_test(tc, size_splits_what_load_may_not);
     return unit_finish(suite);

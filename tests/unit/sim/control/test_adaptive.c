@@ -3,9 +3,20 @@
 
 /* The partitions of an adaptive keyspace follow what clients do. Times are the defaults; the load at which a partition
  * splits is lower, so that a few clients exceed it. */
-enum { CLIENTS = 3, PACE_MS = 50, SPLIT_LOAD = 20, KEYS = 1000 };
+enum { CLIENTS = 3, PACE_MS = 50, SPLIT_LOAD = 20, KEYS = 1000, SETS = 16 };
 
-enum work { MSET, MGET, TRANSACTION, READING_TRANSACTION, FINDING_SCRIPT, CROSSING_WORKS, SET, TAGGED, RARE_MSET };
+enum work {
+    MSET,
+    MGET,
+    TRANSACTION,
+    READING_TRANSACTION,
+    FINDING_SCRIPT,
+    SORT,
+    CROSSING_WORKS,
+    SET,
+    TAGGED,
+    RARE_MSET
+};
 
 #define READS_ANOTHER "redis.call('get', KEYS[1] .. 'x') return redis.call('incr', KEYS[1])"
 
@@ -24,6 +35,11 @@ static void begin(uint32_t workers)
     options = (struct kv_txn_body){0};
     sent = 0;
     teach(READS_ANOTHER);
+    for (uint32_t i = 0; i < SETS; i++) {
+        char text[32];
+        (void)snprintf(text, sizeof text, "SADD s%u 1 2 3", i);
+        ck_assert_str_eq(ask(1, text), ":3\r\n");
+    }
 }
 
 static void end(void)
@@ -44,11 +60,14 @@ static void send_work(enum work work, uint32_t node, struct answer *a)
     struct kv_slice pairs[] = {names[0], one, names[1], one, names[2], one};
     const char *verb = work == TRANSACTION ? "INCR" : "GET";
     (void)snprintf(text, sizeof text, "%s %s;%s %s", verb, keys[0], verb, keys[1]);
+    if (work == SORT) (void)snprintf(text, sizeof text, "s%u", tag % SETS);
+    struct kv_slice sort[] = {kv_str(text), kv_str("BY"), kv_str("w*"), kv_str("GET"), kv_str("o*")};
     if (work == RARE_MSET) work = sent % 40 == 0 ? MSET : SET;
     sent++;
     if (work == MSET || work == TAGGED) send_args(node, KV_OP_MSET, pairs, 6, a);
     else if (work == MGET) send_args(node, KV_OP_MGET, names, 3, a);
     else if (work == SET) send_args(node, KV_OP_SET, pairs, 2, a);
+    else if (work == SORT) send_args(node, KV_OP_SORT, sort, 5, a);
     else if (work == FINDING_SCRIPT) send_script(node, KV_OP_EVAL, READS_ANOTHER, keys[0], a);
     else send_txn(node, text, a);
 }
@@ -124,6 +143,27 @@ START_TEST(it_splits_again_when_the_work_changes)
 }
 END_TEST
 
+/* The worst disagreement between the two rules: no request would cross a split, and all do once it is made. */
+START_TEST(a_split_that_a_join_undoes_is_repeated_ever_later)
+{
+    begin(1);
+    run_work(MSET, 30);
+    uint32_t seconds_whole = 0;
+    for (uint32_t cycle = 0; cycle < 3; cycle++) {
+        uint32_t before = seconds_whole;
+        for (seconds_whole = 0; partitions().count == 1; seconds_whole++) {
+            ck_assert_uint_lt(seconds_whole, 200);
+            run_work(SET, 1);
+        }
+        if (cycle > 0) ck_assert_uint_ge(seconds_whole, before + 30);
+        for (uint32_t seconds = 0; partitions().count > 1; seconds++) {
+            ck_assert_uint_lt(seconds, 30);
+            run_work(MSET, 1);
+        }
+    }
+}
+END_TEST
+
 START_TEST(bursts_and_rare_transactions_merge_nothing)
 {
     begin(1);
@@ -177,6 +217,7 @@ int main(void)
     tcase_add_checked_fixture(tc, NULL, end);
     tcase_add_loop_test(tc, crossing_work_ends_in_one_partition_and_stays_there, 0, CROSSING_WORKS);
     tcase_add_loop_test(tc, it_splits_again_when_the_work_changes, 0, 2);
+    tcase_add_test(tc, a_split_that_a_join_undoes_is_repeated_ever_later);
     tcase_add_test(tc, bursts_and_rare_transactions_merge_nothing);
     tcase_add_test(tc, pinned_partitions_stay_until_they_opt_in);
     tcase_add_test(tc, an_earlier_level_has_no_layout);
