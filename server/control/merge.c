@@ -307,10 +307,11 @@ static void beside_all(struct merge *m, uint64_t now_ns)
     }
 }
 
+/* Clients of the frozen side wait meanwhile, so it does not wait for a node to come back. */
 static void ask_all(struct merge *m, uint64_t now_ns)
 {
     struct worker *w = m->w;
-    uint32_t missing = 0;
+    uint32_t missing = 0, gone = 0;
     bool asks = now_ns >= m->asked_ns + KV_MS(ASK_MS);
     if (asks) m->asked_ns = now_ns;
     for (uint32_t i = 0; i < m->right.replica_count; i++) {
@@ -326,12 +327,14 @@ static void ask_all(struct merge *m, uint64_t now_ns)
         if (is_here) m->frozen[i] = is_frozen(w, &q);
         if (m->frozen[i]) continue;
         missing++;
+        if (!owners_takes_copy(w, r->node)) gone = r->node;
         if (asks && !is_here) peer_send_merge(w->peers, r->node, &q);
     }
     if (missing == 0 || (missing == 1 && m->right.replica_count > 1 && MUTANT(absorb_without_one))) {
         step(m, MERGE_ABSORB);
-    } else if (now_ns >= m->until_ns || m->asker == NULL) {
+    } else if (gone != 0 || now_ns >= m->until_ns || m->asker == NULL) {
         fail(m, KV_UNAVAILABLE, kv_str("not every replica of the partition behind it answered in time"));
+        if (gone != 0) (void)snprintf(m->why, sizeof m->why, AWAITED_TEXT, gone);
         step(m, MERGE_VOID);
     }
 }
