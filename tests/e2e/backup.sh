@@ -70,6 +70,12 @@ expect "the feed is kept" 3600000 "$(target keyspace show sorted -o json | jq .f
 expect "and the layouts" 'pinned adaptive' "$(target keyspace list -o json | jq -r '.layout // empty' | xargs)"
 target backup restore "$T/backup1" 2>/dev/null
 expect "a cluster with keys is refused" 4 $?
+target keyspace create wide --partition hash:2 >/dev/null || die "a keyspace with other partitions"
+for name in wide default; do
+    target backup restore "$T/backup1" --keyspace plain --as $name --force 2>/dev/null || die "restore as $name"
+    expect "$name stays as it was pinned" pinned "$(target keyspace show $name -o json | jq -r .layout)"
+done
+target keyspace drop wide --yes wide >/dev/null || die "drop"
 for n in $rounds; do
     [ "$n" -gt 1 ] || continue
     target backup restore "$T/backup$n" --force 2>/dev/null || die "restore --force"

@@ -194,6 +194,9 @@ refused 4 "4 replicas need 4 nodes with the role storage, 3 can take some: " key
 refused 4 "keyspace 'log' is there; next: kvctl keyspace show log" keyspace create log --partition hash
 refused 2 "not adaptive or pinned" keyspace alter default --layout loose
 refused 2 "only a CP hash keyspace has a layout" keyspace alter log --layout adaptive
+refused 2 "takes no other change" keyspace alter default --layout adaptive --replicas 9
+expect "a refused change leaves the layout" pinned "$(kvctl keyspace show default -o json | jq -r .layout)"
+refused 4 "--feed has taken effect" keyspace alter log --feed 1h --replicas 9
 refused 4 "always there" keyspace create default --partition hash
 refused 2 "is no name" keyspace create 9x --partition hash
 refused 2 "not a number from 1 to 2048" keyspace create bad --partition hash:0

@@ -70,7 +70,8 @@ static int feed_restore(struct kvctl *k, const struct restore_item *item)
     return define(k, KV_OP_KSALTER, &wanted);
 }
 
-/* A keyspace that was kept, such as `default`, gets the saved layout too. A backup of an earlier level has none. */
+/* A keyspace that was kept keeps the layout that someone chose for it. Nobody creates `default`, so that gets the saved
+ * one unless it was pinned. A backup of an earlier level has none. */
 static int layout_restore(const struct restore *r, const struct restore_item *item)
 {
     const struct kv_keyspace *current = kv_client_keyspace(kv_client_of(r->k->kv));
@@ -79,7 +80,8 @@ static int layout_restore(const struct restore *r, const struct restore_item *it
         return EXIT_OK;
     struct kv_keyspace named = *current;
     named.name = item->wanted.name; /* the client's map may be replaced meanwhile */
-    if (!r->is_below_level_4) return layout_alter(r->k, &named, saved, false);
+    bool is_chosen = current->id != KV_KEYSPACE_DEFAULT || current->layout == KV_LAYOUT_PINNED;
+    if (!r->is_below_level_4) return is_chosen ? EXIT_OK : layout_alter(r->k, &named, saved, false);
     if (saved == KV_LAYOUT_ADAPTIVE)
         kvctl_say(r->k, "keyspace %s: its layout is pinned, as this cluster is below feature level 4", r->k->keyspace);
     return EXIT_OK;

@@ -142,16 +142,18 @@ int keyspace_alter_run(struct kvctl *k, const struct args *a, const char *const 
         return kvctl_usage(k, "needs what is to change: --replicas N, --zones A,B, --read-quorum R, --write-quorum W, "
                               "--feed RETENTION, --layout HOW, --idempotency-retention TIME or "
                               "--group NAME=LABEL|LABEL");
+    if (layout != KV_LAYOUT_UNSET && (is_job || args_get(a, "feed") != NULL)) /* one could fail after the other */
+        return kvctl_usage(k, "--layout takes no other change beside it; run two commands");
     int code = kvctl_open(k);
     if (code == EXIT_OK) code = wanted_of(k, a, words[0], &arena, &s);
-    if (code == EXIT_OK && layout != KV_LAYOUT_UNSET)
-        code = layout_alter(k, &s, layout, !is_job && args_get(a, "feed") == NULL);
+    if (code == EXIT_OK && layout != KV_LAYOUT_UNSET) code = layout_alter(k, &s, layout, true);
     if (code == EXIT_OK && args_get(a, "feed") != NULL) code = feed_alter(k, a, &s, !is_job);
     if (code != EXIT_OK || !is_job) goto done;
     kv_keyspace_encode(&s, &bytes);
     struct kv_slice argv[2] = {kv_str(words[0]), kv_buf_slice(&bytes)};
     if (kv_command(k->kv, KV_OP_KSALTER, argv, 2, &r) != KV_OK) {
         code = kvctl_fail(k, &r);
+        if (args_get(a, "feed") != NULL) kvctl_say(k, "--feed has taken effect; the error is about the other changes");
         goto done;
     }
     report_quorums(k, a, r.value, &arena);
