@@ -76,7 +76,7 @@ echo "ok: EVALSHA after restarts, and on a new node"
 
 cluster wipe all >/dev/null && cluster up --nodes 3 --base-port "$P" >/dev/null || die "a new cluster"
 app "BullMQ while its partitions merge" node jobs_bench.js bullmq "127.0.0.1:$P" 30
-is_one() { [ "$(kvctl keyspace show default -o json | jq .partitions)" = 1 ]; }
+is_one() { [ "$(kvctl keyspace show default -o json | jq .current_partitions)" = 1 ]; }
 until_ok 10 is_one || die "not one partition: $(kvctl keyspace show default)"
 
 outage() { # NAME [busy]: on a new cluster

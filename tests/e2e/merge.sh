@@ -26,8 +26,9 @@ are_eight() {
 }
 twelve() { [ "$(ranges)" = 12 ]; }
 until_ok 10 twelve || die "twelve partitions: $(ranges)"
-is_counted() { [ "$(map .partitions) $(kvctl keyspace list -o json | jq .partitions)" = '12 12' ]; }
-until_ok 10 is_counted || die "show and list do not count the partitions of now"
+counts='[.partitions, .current_partitions] | @csv'
+is_counted() { [ "$(map "$counts" | xargs) $(kvctl keyspace list -o json | jq -r "$counts")" = '8,12 8,12' ]; }
+until_ok 10 is_counted || die "show and list do not count the partitions of creation and of now"
 kvctl keyspace merge default --at row0010 --timeout 10s >/dev/null 2>&1 &
 first=$!
 started="$started $first"

@@ -75,12 +75,12 @@ static struct kv_json json_of(struct kv_buf *b, const struct kv_keyspace *k)
     return json;
 }
 
-static void line_of(struct output_table *t, const struct kv_keyspace *k)
+static void line_of(struct output_table *t, const struct kv_keyspace *k, uint32_t partitions)
 {
     output_table_cell(t, "%u", k->id);
     output_table_cell(t, "%.*s", (int)k->name.size, (const char *)k->name.data);
     output_table_cell(t, "%s", kv_key_kind_text(k->kind));
-    output_table_cell(t, "%u", k->partitions);
+    output_table_cell(t, "%u", partitions);
     if (k->replicas == 0) output_table_cell(t, "as begun");
     else if (k->target.replicas != 0) output_table_cell(t, "%u of %u", k->replicas, k->target.replicas);
     else output_table_cell(t, "%u", k->replicas);
@@ -225,12 +225,12 @@ done:
 
 /* ---- list and show ---- */
 
-/* The catalog has the number of partitions at creation. That stays if the map does not show the keyspace yet. */
-static void count_partitions(struct kv_keyspace *s, const struct kv_map_info *map)
+/* The catalog has the number of partitions at creation. That holds if the map does not show the keyspace yet. */
+static uint32_t current_partitions(const struct kv_keyspace *s, const struct kv_map_info *map)
 {
     uint32_t count = 0;
     for (uint32_t i = 0; i < map->partition_count; i++) count += map->partitions[i].keyspace == s->id;
-    if (count > 0) s->partitions = count;
+    return count > 0 ? count : s->partitions;
 }
 
 int keyspace_list_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)
@@ -250,15 +250,15 @@ int keyspace_list_run(struct kvctl *k, const struct args *a, const char *const *
     if (code == EXIT_OK && kv_map_read(k->kv, true, &map, &r) != KV_OK) code = kvctl_fail(k, &r);
     if (k->format == FORMAT_TABLE) table_begin(&t);
     for (uint32_t i = 0; code == EXIT_OK && i < list_count; i++) {
-        count_partitions(&list[i], map);
         if (k->format == FORMAT_JSON) {
             struct kv_json json = json_of(&out, &list[i]);
+            kv_json_u64(&json, "current_partitions", current_partitions(&list[i], map));
             output_record_end(&json);
         } else if (k->format == FORMAT_RAW) {
             kv_buf_append_slice(&out, list[i].name);
             kv_buf_append_u8(&out, '\n');
         } else {
-            line_of(&t, &list[i]);
+            line_of(&t, &list[i], current_partitions(&list[i], map));
         }
     }
     if (k->format == FORMAT_TABLE) output_table_print(&t, &out);
@@ -352,7 +352,7 @@ static void show_table(const struct kv_keyspace *s, struct kv_slice blocker, con
                                             {"PARTITION", "FIRST BUCKET", "LAST BUCKET", "RANGE", "CONF", "LEADER", "NODES", "OPS/S", "SIZE"}};
     struct output_table t;
     table_begin(&t);
-    line_of(&t, s);
+    line_of(&t, s, current_partitions(s, map));
     output_table_print(&t, out);
     if (layout_text(s) != NULL) kv_buf_printf(out, "layout: %s\n", layout_text(s));
     if (s->idempotency_retention_ms != 0)
@@ -398,7 +398,6 @@ int keyspace_show_run(struct kvctl *k, const struct args *a, const char *const *
     if (code == EXIT_OK) {
         nodes_ask(k, all, all_count, KV_OP_KVSTATUS, NULL, 0, 0);
         map = kv_client_map(kv_client_of(k->kv)); /* it may be a later one by now */
-        count_partitions(&s, map);
         zones_blocker(&s, all, all_count, &why);
         struct kv_slice blocker = kv_buf_slice(&why);
         if (k->format == FORMAT_TABLE) {
@@ -406,6 +405,7 @@ int keyspace_show_run(struct kvctl *k, const struct args *a, const char *const *
             feed_describe(&s, &out);
         } else {
             struct kv_json json = json_of(&out, &s);
+            kv_json_u64(&json, "current_partitions", current_partitions(&s, map));
             if (blocker.size == 0) kv_json_null(&json, "blocker");
             else kv_json_bytes(&json, "blocker", blocker);
             kv_json_array(&json, "ranges");
