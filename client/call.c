@@ -102,6 +102,16 @@ static void call_failed(struct kv_call *call, enum kv_err err, const char *why)
     snprintf(call->result.text, sizeof call->result.text, "%s", why);
 }
 
+/* The last try got no answer, so the outcome is unknown. Why the one before failed is still the best hint. */
+static void call_timed_out(struct kv_call *call, const char *why)
+{
+    char text[KV_TEXT_BYTES];
+    const char *before = call->attempt.last_err == KV_OK ? "" : call->result.text, *next = strstr(before, "; next: ");
+    int size = (int)(next != NULL ? (size_t)(next - before) : strlen(before));
+    (void)snprintf(text, sizeof text, "%s%s%.*s", why, size > 0 ? "; the try before: " : "", size, before);
+    call_failed(call, KV_TIMEOUT, text);
+}
+
 /* No node heard it. What one said of the partition before tells more than that another was not reached since. */
 void call_unheard(struct kv_call *call, enum kv_err err, const char *why)
 {
@@ -157,7 +167,8 @@ static void wire_done(struct pool_call *w, enum kv_err err, const struct kv_repl
         if (w->sent && !is_refused && kv_answer_mutates(call->op)) call->attempt.maybe = true;
         if (is_unreached(err)) router_learn_failure(c->router, &call->sent_to, now_ns);
         if (call->attempt.refused != 0) router_exclude(c->router, &call->attempt, &call->sent_to);
-        if (w->sent) call_failed(call, err, why);
+        if (w->sent && err == KV_TIMEOUT) call_timed_out(call, why);
+        else if (w->sent) call_failed(call, err, why);
         else call_unheard(call, err, why);
         if (c->is_closing || err == KV_TIMEOUT) call_give_up(call, err); /* the pool's deadline is the call's */
         else call_step(call);

@@ -127,13 +127,26 @@ static bool at_once(enum kv_err err)
     return err == KV_NOT_LEADER || err == KV_WRONG_SHARD || err == KV_CLOSED || err == KV_UNAVAILABLE;
 }
 
-static uint64_t backoff(struct router *r, const struct route_attempt *a)
+static uint64_t backoff_cap(const struct router *r, const struct route_attempt *a)
 {
     uint32_t doublings = a->tries == 0 ? 0 : a->tries - 1;
     uint64_t cap = r->backoff_max_ns;
     if (doublings < 32 && (r->backoff_base_ns << doublings) < cap) cap = r->backoff_base_ns << doublings;
-    uint64_t delay = kv_random_next(&r->random) % (cap + 1);
+    return cap;
+}
+
+static uint64_t backoff(struct router *r, const struct route_attempt *a)
+{
+    uint64_t delay = kv_random_next(&r->random) % (backoff_cap(r, a) + 1);
     return delay < a->retry_after_ns ? a->retry_after_ns : delay;
+}
+
+/* The time that must be left for another try. Where another node may answer at once, the first tries need less, so
+ * that a call with a short timeout gets them. */
+static uint64_t try_needs_ns(const struct router *r, const struct route_attempt *a)
+{
+    uint64_t cap = backoff_cap(r, a);
+    return at_once(a->last_err) && cap < KV_MS(ROUTER_ANSWER_MS) ? cap : KV_MS(ROUTER_ANSWER_MS);
 }
 
 static struct endpoint *end_by_id(struct router *r, uint32_t id)
@@ -281,7 +294,7 @@ static struct route choose(struct router *r, const struct route_attempt *a, uint
     if (left < KV_MS(1)) return give_up(failed ? a->last_err : KV_TIMEOUT);
     /* A node that has nothing but its deadline to wait for would answer too late, and we could only say
      * "no answer": what it said before is the better word, and a write's outcome stays known. */
-    if (failed && !at_once(a->last_err) && left < KV_MS(ROUTER_ANSWER_MS)) return give_up(a->last_err);
+    if (failed && left < try_needs_ns(r, a)) return give_up(a->last_err);
     if (a->refused != 0 && (a->last_err == KV_UNAVAILABLE || a->last_err == KV_CLOSED))
         return a->node != 0 ? give_up(a->last_err) : next_coordinator(r, a, now_ns);
 

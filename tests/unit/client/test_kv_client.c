@@ -272,7 +272,7 @@ START_TEST(a_retry_keeps_its_idempotency_key)
     for (uint32_t i = 0; i < data_requests; i++) ck_assert_uint_eq(seen_sequences[i], seen_sequences[0]);
     uint64_t before = seen_sequences[0];
     data_requests = 0;
-    a = ask(KV_OP_KVINCR, "{3}k");
+    (void)ask(KV_OP_KVINCR, "{3}k");
     ck_assert_uint_ne(seen_sequences[0], before); /* another mutation, another key */
     ck_assert_uint_ne(seen_sequences[0], 0);
 }
@@ -322,9 +322,9 @@ END_TEST
 
 START_TEST(a_moved_range_is_looked_up_again)
 {
-    struct ask a = ask(KV_OP_KVGET, "{3}k");
+    (void)ask(KV_OP_KVGET, "{3}k");
     epoch = 2;
-    a = ask(KV_OP_KVGET, "{3}k");
+    struct ask a = ask(KV_OP_KVGET, "{3}k");
     ck_assert_int_eq(a.result.err, KV_OK);
     ck_assert_uint_eq(a.result.tries, 2);
     ck_assert_uint_eq(maps, 2);
@@ -368,6 +368,22 @@ START_TEST(no_answer_means_maybe_for_writes_and_nothing_for_reads)
     ck_assert_int_eq(a.result.err, KV_TIMEOUT);
     ck_assert_int_eq(a.result.applied, KV_APPLIED_NO);
     ck_assert_ptr_null(strstr(a.result.text, "applied"));
+}
+END_TEST
+
+START_TEST(no_answer_after_a_refusal_is_maybe_and_names_both)
+{
+    struct ask a;
+    failures[0] = KV_UNAVAILABLE;
+    failure_count = 1;
+    ask_start(&a, KV_OP_KVPUT, "{3}k", 1000);
+    RUN_UNTIL(uv, data_requests == 1);
+    swallow = true;
+    RUN_UNTIL(uv, a.ended == 1);
+    ck_assert_int_eq(a.result.err, KV_TIMEOUT);
+    ck_assert_int_eq(a.result.applied, KV_APPLIED_MAYBE);
+    ck_assert_ptr_nonnull(strstr(a.result.text, "no answer"));
+    ck_assert_ptr_nonnull(strstr(a.result.text, "the test says so"));
 }
 END_TEST
 
@@ -638,6 +654,7 @@ int main(void)
     tcase_add_test(t, verdicts_come_back_at_once);
     tcase_add_test(t, a_redis_error_inside_is_an_error);
     tcase_add_test(t, no_answer_means_maybe_for_writes_and_nothing_for_reads);
+    tcase_add_test(t, no_answer_after_a_refusal_is_maybe_and_names_both);
     tcase_add_test(t, what_a_node_said_of_the_partition_outlives_that_none_is_reached);
     tcase_add_test(t, maybe_is_not_washed_off_by_a_later_no);
     tcase_add_test(t, after_a_maybe_the_retry_s_own_answer_settles_it);

@@ -202,6 +202,22 @@ START_TEST(the_deadline_ends_everything_with_the_last_cause)
 }
 END_TEST
 
+/* Such a try would be likely to end without an answer, and turn a refused write into an uncertain one. */
+START_TEST(repeated_refusals_end_before_a_try_has_no_time)
+{
+    static const enum kv_err refusals[] = {KV_UNAVAILABLE, KV_NOT_LEADER, KV_WRONG_SHARD, KV_CLOSED};
+    ck_assert_int_eq(router_learn_map(router, &map), KV_OK);
+    struct route_attempt a = after("b", refusals[_i], 9);
+    a.rested = true;
+    ck_assert_int_eq(router_next(router, &a, KV_SECONDS(5) - KV_MS(110)).action, ROUTE_SEND);
+    struct route r = router_next(router, &a, KV_SECONDS(5) - KV_MS(90));
+    ck_assert_int_eq(r.action, ROUTE_GIVE_UP);
+    ck_assert_int_eq(r.err, refusals[_i]);
+    a.tries = 2; /* a call with a short timeout still follows a moved leader */
+    ck_assert_int_eq(router_next(router, &a, KV_SECONDS(5) - KV_MS(30)).action, ROUTE_SEND);
+}
+END_TEST
+
 START_TEST(verdicts_are_final_and_unsafe_repeats_refused)
 {
     static const enum kv_err finals[] = {KV_NOT_FOUND, KV_CONDITION, KV_WRONG_TYPE, KV_AUTH, KV_DENIED,
@@ -545,6 +561,7 @@ int main(void)
     tcase_add_test(t, after_a_pause_it_sends);
     tcase_add_test(t, a_hint_is_the_least_to_wait);
     tcase_add_test(t, the_deadline_ends_everything_with_the_last_cause);
+    tcase_add_loop_test(t, repeated_refusals_end_before_a_try_has_no_time, 0, 4);
     tcase_add_test(t, verdicts_are_final_and_unsafe_repeats_refused);
     tcase_add_test(t, a_stale_map_is_refreshed_once);
     tcase_add_test(t, a_map_that_was_behind_is_asked_for_again);
