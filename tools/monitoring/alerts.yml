@@ -37,6 +37,13 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} knows replicas in the wrong zones. Run kvctl doctor."
+      - alert: KvdZoneMissing
+        expr: kvd_findings{check="zone_missing"} > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has no zone, but other nodes have one. Run kvctl doctor."
+          runbook: docs/guide/production.md#three-sites
       - alert: KvdConnectionsFull
         expr: kvd_findings{check="connections_full"} > 0
         for: 1m

@@ -27,6 +27,7 @@
     X(UNDER_REPLICATED, "under_replicated", "warning")         \
     X(REPLICA_BEHIND, "replica_behind", "warning")             \
     X(MISPLACED, "misplaced", "warning")                       \
+    X(ZONE_MISSING, "zone_missing", "warning")                 \
     X(ROLLED_BACK, "rolled_back", "warning")                   \
     X(DISK_FILLING, "disk_filling", "warning")                 \
     X(CLOCK_WRONG, "clock_wrong", "warning")                   \

@@ -109,6 +109,27 @@ static void check_membership(const struct examination *e)
     }
 }
 
+static bool keeps_replicas(const struct nodes_entry *n)
+{
+    return n->state != KV_NODE_REMOVED && n->state != KV_NODE_DRAINING &&
+           (kv_node_has(n->roles, KV_NODE_STORAGE) || kv_node_has(n->roles, KV_NODE_COORDINATOR));
+}
+
+/* Placement takes a node without a zone for a zone of its own, so no partition on it counts as misplaced. */
+static void check_zone(const struct examination *e)
+{
+    const struct nodes_entry *self = nodes_find(e->w, e->w->node_id), *n;
+    if (self == NULL || self->zone[0] != '\0' || !keeps_replicas(self)) return;
+    for (uint32_t i = 0; (n = nodes_at(e->w, i)) != NULL; i++) {
+        if (n->zone[0] == '\0' || !keeps_replicas(n)) continue;
+        struct finding f = finding_of(FINDING_ZONE_MISSING, "node", self->id);
+        finding_append(f.text, "node %u has no zone, but node %u is in zone %s", self->id, n->id, n->zone);
+        finding_report(e, &f, "Two replicas of a partition may be at one site. Restart the node with its zone",
+                       "kvd --config FILE --zone NAME");
+        return;
+    }
+}
+
 /* ---- replicas ---- */
 
 /* The first voter on that node, 0 for any, to which a leader here gives that standing; NULL: none. */
@@ -174,6 +195,7 @@ void findings_of_replication(const struct examination *e)
 {
     const struct node_status *s = e->status;
     check_membership(e);
+    check_zone(e);
     findings_of_partitions(e);
     check_own_replicas(e);
     for (const struct status_link *link = s->links.at; link < s->links.at + s->links.count; link++) {

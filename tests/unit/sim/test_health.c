@@ -426,6 +426,29 @@ START_TEST(replicas_outside_their_zones_are_found_until_they_have_moved)
 }
 END_TEST
 
+static void tune_forgotten_zone(void *context, struct config *c)
+{
+    if (c->node_id != 4) tune_zones(context, c);
+}
+
+/* The loop varies the remedy: the node gets a zone, or leaves. */
+START_TEST(a_node_without_a_zone_is_found_if_others_have_one)
+{
+    start((struct cluster_options){.nodes = 4, .replicas = 3, .tune = tune_forgotten_zone});
+    ck_assert_str_eq(advice("zone_missing"), "kvd --config FILE --zone NAME");
+    if (_i == 0) {
+        cluster_crash(cluster, 4, SIM_KILL);
+        tune_zones(NULL, &node_of(cluster, 4)->config);
+        ck_assert(cluster_start(cluster, 4));
+    } else {
+        ask(1, "KSNODE 4 draining JOB");
+        ck_assert_int_eq(last.err, KV_OK);
+    }
+    await_health();
+    finish();
+}
+END_TEST
+
 static void tune_lone_zone(void *context, struct config *c)
 {
     tune(context, c);
@@ -898,6 +921,7 @@ int main(void)
     tcase_add_test(tc, a_node_that_dies_before_finalize_is_drained_and_removed);
     tcase_add_test(tc, a_drain_has_a_place_while_the_new_node_is_being_filled);
     tcase_add_test(tc, replicas_outside_their_zones_are_found_until_they_have_moved);
+    tcase_add_loop_test(tc, a_node_without_a_zone_is_found_if_others_have_one, 0, 2);
     tcase_add_loop_test(tc, no_move_is_promised_while_a_zone_is_dead, 0, 2);
     tcase_add_loop_test(tc, a_node_that_has_not_caught_up_passes_no_check, 0, 4);
     tcase_add_loop_test(tc, an_ap_partition_of_two_heals_after_a_lost_disk, 0, 3);
