@@ -81,7 +81,7 @@ static const char *next_action(enum kv_op op, enum kv_err err, bool maybe)
 /* Keys have a text for each error; of partitions, nodes and keyspaces the cause says it all. */
 static bool speaks_for_itself(enum kv_op op, enum kv_err err, const char *cause)
 {
-    if (err == KV_NO_FEED || err == KV_CURSOR_EXPIRED) return cause[0] != 0;
+    if (err == KV_NO_FEED || err == KV_CURSOR_EXPIRED || err == KV_WRONG_CLUSTER) return cause[0] != 0;
     return cause[0] != 0 && !is_about_keys(op) && (err == KV_NOT_FOUND || err == KV_CONDITION || err == KV_BAD_ARGUMENT);
 }
 

@@ -42,7 +42,7 @@ for machine in db1 db3; do
 done
 seq 30 | sed 's/.*/put key& &/' >"$T/db1/puts"
 expect "the first node's key works on all nodes" 30 "$(on db1 'kvctl <puts' | grep -c '^ok')"
-told "another server key" "not one of the pinned" \
+told "another server key" "status: db2:7401: the node's key is not one of the pinned" \
     "$(on db3 kvctl --addr db2:7401 --key alice.key --server-key "$public_key" status 2>&1)"
 told "an unknown name" "cannot connect to db9:7401: the host name does not resolve" \
     "$(on db3 kvctl --addr db9:7401 --key alice.key --timeout 1s get k 2>&1)"

@@ -34,6 +34,10 @@ create log --partition range:g,p --replicas 3
 create tmp --partition hash:4 --replicas 3
 expect "keyspaces there are" 'default users strict log tmp' "$(kvctl keyspace list -o raw | tr '\n' ' ' | sed 's/ $//')"
 expect "kinds in JSON" 'hash list list range hash' "$(kvctl keyspace list -o json | jq -r .kind | tr '\n' ' ' | sed 's/ $//')"
+for command in list 'show default'; do
+    # shellcheck disable=SC2086 # words
+    expect "the replicas of default in $command" 3 "$(kvctl keyspace $command | awk '$2 == "default" { print $5 }')"
+done
 layouts() { kvctl keyspace list -o json | jq -r '.layout // empty' | xargs; }
 expect "a number of partitions pins them" 'adaptive pinned' "$(layouts)"
 expect "opting in" 'layout: adaptive' "$(kvctl keyspace alter tmp --layout adaptive)"

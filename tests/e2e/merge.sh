@@ -8,9 +8,11 @@ cluster up --nodes 3 --base-port "$P" >/dev/null || die "up"
 map() { kvctl keyspace show default -o json | jq "$@"; }
 expect "eight partitions" 8 "$(map '.ranges | length')"
 clients_begin "$rows" 30s 1 2
+merge_at() { kvctl keyspace merge default --at "$1" --timeout 30s >"$T/merged"; }
 split_and_merge() { # KEY: what was split there is one again
-    kvctl keyspace split default --at "$1" >/dev/null || die "split at $1"
-    until_ok 30 kvctl keyspace merge default --at "$1" --timeout 30s || die "merge at $1" # the node that is asked may hear of the split a little later
+    new=$(kvctl keyspace split default --at "$1" -o raw) || die "split at $1"
+    until_ok 30 merge_at "$1" || die "merge at $1" # the node that is asked may hear of the split a little later
+    grep -qx "partition $new is merged into partition [1-8]" "$T/merged" || die "merge says: $(cat "$T/merged")"
 }
 for i in 10 300 4000 9999; do split_and_merge "row00$i"; done
 expect "eight again" 8 "$(map '.ranges | length')"

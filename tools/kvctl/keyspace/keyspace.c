@@ -75,13 +75,30 @@ static struct kv_json json_of(struct kv_buf *b, const struct kv_keyspace *k)
     return json;
 }
 
-static void line_of(struct output_table *t, const struct kv_keyspace *k, uint32_t partitions)
+/* The catalog has the number of partitions at creation. That holds if the map does not show the keyspace yet. */
+static uint32_t current_partitions(const struct kv_keyspace *s, const struct kv_map_info *map)
+{
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < map->partition_count; i++) count += map->partitions[i].keyspace == s->id;
+    return count > 0 ? count : s->partitions;
+}
+
+/* Of its smallest partition, since one that is moving has an extra replica. 0: the map shows none. */
+static uint32_t replicas_now(const struct kv_keyspace *k, const struct kv_map_info *map)
+{
+    uint32_t least = 0;
+    for (const struct kv_partition_info *p = map->partitions; p < map->partitions + map->partition_count; p++)
+        if (p->keyspace == k->id && (least == 0 || p->node_count < least)) least = p->node_count;
+    return least;
+}
+
+static void line_of(struct output_table *t, const struct kv_keyspace *k, const struct kv_map_info *map)
 {
     output_table_cell(t, "%u", k->id);
     output_table_cell(t, "%.*s", (int)k->name.size, (const char *)k->name.data);
     output_table_cell(t, "%s", kv_key_kind_text(k->kind));
-    output_table_cell(t, "%u", partitions);
-    if (k->replicas == 0) output_table_cell(t, "as begun");
+    output_table_cell(t, "%u", current_partitions(k, map));
+    if (k->replicas == 0) output_table_cell(t, "%u", replicas_now(k, map)); /* the catalog has no number */
     else if (k->target.replicas != 0) output_table_cell(t, "%u of %u", k->replicas, k->target.replicas);
     else output_table_cell(t, "%u", k->replicas);
     char ap[64] = "";
@@ -225,14 +242,6 @@ done:
 
 /* ---- list and show ---- */
 
-/* The catalog has the number of partitions at creation. That holds if the map does not show the keyspace yet. */
-static uint32_t current_partitions(const struct kv_keyspace *s, const struct kv_map_info *map)
-{
-    uint32_t count = 0;
-    for (uint32_t i = 0; i < map->partition_count; i++) count += map->partitions[i].keyspace == s->id;
-    return count > 0 ? count : s->partitions;
-}
-
 int keyspace_list_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)
 {
     (void)a;
@@ -258,7 +267,7 @@ int keyspace_list_run(struct kvctl *k, const struct args *a, const char *const *
             kv_buf_append_slice(&out, list[i].name);
             kv_buf_append_u8(&out, '\n');
         } else {
-            line_of(&t, &list[i], current_partitions(&list[i], map));
+            line_of(&t, &list[i], map);
         }
     }
     if (k->format == FORMAT_TABLE) output_table_print(&t, &out);
@@ -352,7 +361,7 @@ static void show_table(const struct kv_keyspace *s, struct kv_slice blocker, con
                                             {"PARTITION", "FIRST BUCKET", "LAST BUCKET", "RANGE", "CONF", "LEADER", "NODES", "OPS/S", "SIZE"}};
     struct output_table t;
     table_begin(&t);
-    line_of(&t, s, current_partitions(s, map));
+    line_of(&t, s, map);
     output_table_print(&t, out);
     if (layout_text(s) != NULL) kv_buf_printf(out, "layout: %s\n", layout_text(s));
     if (s->idempotency_retention_ms != 0)

@@ -154,7 +154,7 @@ int keyspace_merge_run(struct kvctl *k, const struct args *a, const char *const 
     if (is_over) {
         if (k->format == FORMAT_JSON) code = json_print(k, j.other, j.id);
         else if (k->format == FORMAT_RAW) printf("%u\n", j.other);
-        else printf("partition %u goes on behind %s\n", j.other, at);
+        else printf("partition %u is merged into partition %u\n", wanted.partition, j.other);
     }
     kv_arena_free(&arena);
     return code;
