@@ -15,7 +15,8 @@ BUILD=$BUILD LLVM_PROFILE_FILE="$counts/%p-%m%c.profraw" E2E_SKIP="${E2E_SKIP:-}
     bash tests/run.sh "$@"
 status=$?
 
-llvm-profdata merge -sparse -o "$report/all.profdata" "$counts" && rm -r "$counts" || exit 1
+# A process that is killed as it starts leaves an incomplete file.
+llvm-profdata merge -sparse -failure-mode=all -o "$report/all.profdata" "$counts" && rm -r "$counts" || exit 1
 llvm_cov() {
     llvm-cov "$@" -instr-profile "$report/all.profdata" "$BUILD/kvd" -object "$BUILD/kvctl" -object "$BUILD/kvlog" \
         raft storage server

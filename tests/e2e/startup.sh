@@ -36,7 +36,7 @@ echo nonsense >"$T/bad.key" && chmod 600 "$T/bad.key"
 fails "not a key file" $any --node-key "$T/bad.key"
 fails "address space.*storage.map" --as=4000000000
 fails "limit on open files is 20" --nofile=20
-fails "file size limit" --fsize=100000 --node-data "$T/small"
+LLVM_PROFILE_FILE=/dev/null fails "file size limit" --fsize=100000 --node-data "$T/small" # no room for counters
 for file in "$T/e" "$T/e/node.key" "$T/e/identity" "$T/e/state" "$T/e/state/data.mdb" "$T"/e/log-*; do
     mode=$(stat -c %a "$file")
     chmod 0 "$file"

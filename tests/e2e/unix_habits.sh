@@ -19,7 +19,7 @@ fails() { # CODE MESSAGE COMMAND..
 full() { "$@" >/dev/full; }
 no_stdout() { "$@" >&-; }
 no_stdin() { "$@" <&-; }
-small_files() { (ulimit -f 1 && "$@"); }
+small_files() { (ulimit -f 1 && export LLVM_PROFILE_FILE=/dev/null && "$@"); } # no room for coverage counters
 until_ok 20 ctl ready || die "the node does not start without its streams"
 
 # ---- closed streams ----
