@@ -243,6 +243,22 @@ static void install_logged(struct log_append *a, enum kv_err err)
     install_finish(i, err);
 }
 
+/* The checkpoint already has the snapshot's mark, so a full log queue may only delay the install. A checkpoint ends
+ * after what is queued has become durable. */
+static void install_reset_log(struct store_wait *w, enum kv_err err)
+{
+    struct install *i = container_of(w, struct install, wait);
+    struct store *s = i->job.store;
+    i->append = (struct log_append){.done = install_logged, .group = i->group};
+    if (err == KV_OK) err = log_reset(s->log, i->group, i->mark.index, i->mark.term, &i->append);
+    if (err == KV_BUSY || err == KV_NO_SPACE) {
+        i->wait.done = install_reset_log;
+        store_checkpoint(s, &i->wait);
+    } else if (err != KV_OK) {
+        install_finish(i, err);
+    }
+}
+
 static void install_written(struct install *i)
 {
     struct store *s = i->job.store;
@@ -257,9 +273,7 @@ static void install_written(struct install *i)
     store_view_changed(s);
     expiry_forget(s);
     i->phase = INSTALL_DONE;
-    i->append = (struct log_append){.done = install_logged, .group = i->group};
-    err = log_reset(s->log, i->group, i->mark.index, i->mark.term, &i->append);
-    if (err != KV_OK) install_finish(i, err);
+    install_reset_log(&i->wait, KV_OK);
 }
 
 static void rows_written(struct install *i)

@@ -540,6 +540,7 @@ static inline void node_check(struct node *n)
     struct kv_range range, all = {kv_slice(NULL, 0), kv_slice(NULL, 0)};
     node_check_points(n);
     node_range(1, bytes, &range);
+    node_check_scan(n, m, STORE_DATA, range, 100000, 1); /* each row is over the budget */
     for (int k = 0; k < STORE_REPLICATED_CLASSES; k++) {
         node_check_scan(n, m, (enum store_class)k, all, 100000, SIZE_MAX);
         node_check_scan(n, m, (enum store_class)k, range, k == STORE_DEDUP ? 100000 : 7, 100000);

@@ -323,6 +323,82 @@ static void restart(struct node *n)
     ck_assert_int_eq(node_open(n), KV_OK);
 }
 
+/* For a replica that is frozen for a merge. */
+static void install_keeping_rows(struct node *from, const struct store_snapshot *s, struct node *to,
+                                 struct installed *x)
+{
+    static uint8_t bounds[8];
+    transfer(from, s, to, "in-1.snap");
+    *x = (struct installed){.install = {.done = on_installed, .keep_rows = true, .snapshot = *s}};
+    (void)snprintf(x->install.snapshot.file, sizeof x->install.snapshot.file, "in-1.snap");
+    node_range(0, bounds, &x->install.range);
+    store_install(to->store, &x->install);
+}
+
+START_TEST(kept_rows_survive_an_interrupted_install)
+{
+    struct node a, b;
+    struct exported x;
+    struct installed y = {0};
+    struct store_group g;
+    source_init(&a, 30, 60);
+    export(&a, &x);
+    node_settle(&a);
+    for (uint64_t steps = 0; y.done == 0; steps++) {
+        target_init(&b, 1000 + steps, &a, 20);
+        node_settle(&b);
+        store_checkpoint(b.store, NULL);
+        node_settle(&b);
+        install_keeping_rows(&a, &x.export.out, &b, &y);
+        for (uint64_t step = 0; step < steps && y.done == 0; step++) {
+            store_flush(b.store, false);
+            node_step(&b);
+        }
+        ck_assert_int_eq(y.err, KV_OK);
+        restart(&b);
+        ck_assert(store_damage(b.store) == NULL && store_group_get(b.store, 0, &g));
+        ck_assert_int_eq(g.state, CHECKPOINT_GROUP_LIVE);
+        ck_assert(g.applied == x.export.out.index || (g.applied == 20 && y.done == 0));
+        ck_assert_uint_eq(g.log.last, g.applied);
+        node_check(&b);
+        node_free(&b);
+    }
+    store_export_free(a.store, &x.export);
+    node_free(&a);
+}
+END_TEST
+
+/* The checkpoint already has the snapshot's index when the log is reset, so the install can no longer be refused. */
+START_TEST(an_install_ends_while_the_log_queue_is_full)
+{
+    struct node a, b;
+    struct exported x;
+    struct installed y;
+    uint8_t bounds[8];
+    source_init(&a, 30, 60);
+    export(&a, &x);
+    node_settle(&a);
+    target_init(&b, 31, &a, 20);
+    node_settle(&b);
+    b.options.log.append_bytes_max = 1;
+    restart(&b);
+    node_recover(&b);
+    if (_i == 0) transfer(&a, &x.export.out, &b, "in-1.snap");
+    if (_i == 0) install(&b, &y, &x.export.out, "in-1.snap", bounds);
+    else install_keeping_rows(&a, &x.export.out, &b, &y);
+    for (int turn = 0; y.done == 0 && turn < 1000; turn++) {
+        store_flush(b.store, false);
+        if (turn < 100) node_append(&b, 1, 1);
+        if (!node_complete(&b, DISK_MEM_WORK)) node_complete(&b, DISK_MEM_APPEND);
+    }
+    ck_assert_int_eq(y.done, 1);
+    ck_assert_int_eq(y.err, KV_OK);
+    store_export_free(a.store, &x.export);
+    node_free(&a);
+    node_free(&b);
+}
+END_TEST
+
 /* The power goes `steps` after the beginning of an install. The node is not yet started again. */
 static void install_cut(struct node *from, const struct store_snapshot *s, struct node *to, int steps)
 {
@@ -445,6 +521,104 @@ START_TEST(damaged_files)
 }
 END_TEST
 
+START_TEST(refusals_come_later_and_change_nothing)
+{
+    struct node a, b;
+    struct exported x, empty;
+    struct installed y, second;
+    uint8_t bounds[8];
+    source_init(&a, 30, 60);
+    export(&a, &x);
+    node_settle(&a);
+    node_init(&b, 31);
+    ck_assert_int_eq(node_open(&b), KV_OK);
+    export(&b, &empty);
+    install(&b, &y, &x.export.out, "in-1.snap", bounds);
+    node_settle(&b);
+    ck_assert(empty.err == KV_NOT_FOUND && y.err == KV_NOT_FOUND);
+    node_free(&b);
+
+    target_init(&b, 31, &a, 20);
+    transfer(&a, &x.export.out, &b, "in-1.snap");
+    install(&b, &y, &x.export.out, "in-1.snap", bounds);
+    install(&b, &second, &x.export.out, "in-1.snap", bounds);
+    node_settle(&b);
+    ck_assert(y.done == 1 && y.err == KV_OK && second.err == KV_BUSY);
+    target_expect(&b, &a, x.export.out.index);
+    node_check(&b);
+    store_export_free(a.store, &x.export);
+    node_free(&a);
+    node_free(&b);
+}
+END_TEST
+
+/* Recovery deletes them in several transactions. */
+START_TEST(many_rows_of_an_interrupted_install_are_deleted)
+{
+    enum { ROWS = 130000 };
+    struct node a, b;
+    struct exported x;
+    struct installed y;
+    struct store_group g;
+    struct store_row row;
+    struct checkpoint_view *view;
+    struct checkpoint_cursor *cursor;
+    uint8_t bounds[8];
+    node_init(&a, 1);
+    a.options.memtable_bytes_max = 64 << 20;
+    ck_assert_int_eq(node_open(&a), KV_OK);
+    ck_assert_int_eq(node_create_group(&a, 0, 1), KV_OK);
+    node_settle(&a);
+    for (uint32_t i = 1; i <= ROWS; i++) {
+        char key[16];
+        (void)snprintf(key, sizeof key, "%06u", i);
+        node_put(&a, 0, i, key);
+    }
+    export(&a, &x);
+    node_settle(&a);
+    target_init(&b, 2, &a, 0);
+    transfer(&a, &x.export.out, &b, "in-1.snap");
+    install(&b, &y, &x.export.out, "in-1.snap", bounds);
+    const struct checkpoint_ops *ops = b.checkpoint->ops;
+    for (enum kv_err err = KV_NOT_FOUND; err != KV_OK;) { /* until the first rows are durable */
+        store_flush(b.store, false);
+        ck_assert(node_step(&b));
+        ck_assert_int_eq(ops->view_open(b.checkpoint, &view), KV_OK);
+        ck_assert_int_eq(ops->seek(view, STORE_DATA, y.install.range.from, &cursor), KV_OK);
+        for (int i = 0; i < ROWS / 3 && (i == 0 || err == KV_OK); i++) err = ops->next(cursor, &row);
+        ops->close(cursor);
+        ops->view_close(view);
+    }
+    restart(&b);
+    ck_assert(store_group_get(b.store, 0, &g) && g.state == CHECKPOINT_GROUP_INSTALLING);
+    node_check(&b);
+    store_export_free(a.store, &x.export);
+    node_free(&a);
+    node_free(&b);
+}
+END_TEST
+
+struct hashed {
+    struct store_hash hash;
+    bool done;
+};
+static void on_hashed(struct store_hash *h, enum kv_err err)
+{
+    ck_assert_int_eq(err, KV_OK);
+    container_of(h, struct hashed, hash)->done = true;
+}
+
+static struct store_hash hash_of(struct node *n)
+{
+    struct hashed h = {.hash.done = on_hashed};
+    uint8_t bounds[8];
+    node_range(0, bounds, &h.hash.range);
+    ck_assert_int_eq(store_hash(n->store, &h.hash), KV_OK);
+    node_settle(n);
+    ck_assert(h.done);
+    return (struct store_hash){.hash = h.hash.hash, .rows = h.hash.rows};
+}
+
 /* Large enough for several steps and many blocks, with values of a MiB. */
 START_TEST(many_megabytes)
 {
@@ -493,6 +667,8 @@ START_TEST(many_megabytes)
             store_get(b.store, STORE_DATA, kv_slice(key, 8), kv_slice(NULL, 0), &other), KV_OK);
         ck_assert(kv_slice_eq(one, other));
     }
+    struct store_hash source = hash_of(&a), copy = hash_of(&b);
+    ck_assert(source.rows == x.export.out.index && source.hash == copy.hash);
     store_export_free(a.store, &x.export);
     node_free(&a);
     node_free(&b);
@@ -531,7 +707,11 @@ int main(void)
     tcase_add_test(tc, installed_collections_are_in_the_filter);
     tcase_add_loop_test(tc, interrupted_install, 0, 2);
     tcase_add_test(tc, interrupted_install_on_a_damaged_log);
+    tcase_add_test(tc, kept_rows_survive_an_interrupted_install);
+    tcase_add_loop_test(tc, an_install_ends_while_the_log_queue_is_full, 0, 2);
     tcase_add_test(tc, damaged_files);
+    tcase_add_test(tc, refusals_come_later_and_change_nothing);
+    tcase_add_test(tc, many_rows_of_an_interrupted_install_are_deleted);
     tcase_add_test(tc, many_megabytes);
     tcase_add_loop_test(tc, closed_in_the_middle, 0, 6);
     tcase_set_timeout(tc, 60);
