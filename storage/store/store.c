@@ -212,19 +212,6 @@ static enum kv_err state_begin(struct store *s)
     return disk_error_is_shortage(err) ? KV_OK : err;
 }
 
-static enum kv_err format_open(struct store *s)
-{
-    struct checkpoint *c = s->o.checkpoint;
-    enum kv_err err = c->ops->format(s->view, &s->format);
-    if (err != KV_OK || s->format >= s->o.format) return err;
-    err = c->ops->begin(c);
-    if (err == KV_OK) err = c->ops->format_raise(c, s->o.format);
-    if (err == KV_OK) err = c->ops->commit(c);
-    if (err == KV_OK) s->format = s->o.format;
-    else c->ops->abort(c);
-    return err;
-}
-
 static enum kv_err store_recover(struct store *s, uint64_t id_seed)
 {
     struct checkpoint *c = s->o.checkpoint;
@@ -239,7 +226,7 @@ static enum kv_err store_recover(struct store *s, uint64_t id_seed)
     err = identity_load(s, id_seed, state_is_empty);
     if (err == KV_OK && !s->fresh && state_is_empty) err = identity_impair(s); /* tombstones are gone with it */
     if (err == KV_OK && state_is_empty) err = state_begin(s);
-    if (err == KV_OK) err = format_open(s);
+    if (err == KV_OK) err = c->ops->format(s->view, &s->format);
     if (err == KV_OK) err = leftovers_remove(s->o.disk);
     if (err == KV_OK) err = log_open(s);
     if (err == KV_OK && log_damage(s->log) != NULL) err = identity_impair(s);

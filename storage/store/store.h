@@ -28,7 +28,6 @@ struct store_options {
     uint64_t dedup_retention_ms;   /* of groups whose descriptor does not say; 0 = keep */
     bool is_original;              /* of a directory that is made now: the cluster begins with it */
     uint64_t reserve_bytes;        /* claimed of the device; users' writes end when it had to be given back; 0 = 64 MiB (R15) */
-    uint32_t format;               /* store_open() raises the state format to this; 0 = leave it */
     uint32_t shadow_steps;         /* hidden rows that an iterator passes before it notes them; 0 = 16 */
     struct log_options log;        /* disk, poisoned and context are filled in by the store */
 };
