@@ -55,6 +55,14 @@ static bool takes(const struct walk *w, const struct store_row *row, uint32_t co
     return bytes + row->key.size + row->value.size + ROW_EXTRA_BYTES <= w->bytes_ahead;
 }
 
+/* The coordinator would find the damage too, but cannot end the replica that has it (R21). */
+static void put_row(struct exec *x, struct store_row row, struct kv_buf *out)
+{
+    row.class = STORE_ELEMENTS;
+    if (!row_is_intact(row.class, row.key, row.value)) x->failed = KV_CORRUPT;
+    txn_change_put(out, &(struct store_op){.kind = STORE_PUT, .row = row});
+}
+
 /* Returns true at the end of the walk's range. */
 static bool read_rows(struct exec *x, struct walk *w, struct kv_buf *out)
 {
@@ -73,8 +81,7 @@ static bool read_rows(struct exec *x, struct walk *w, struct kv_buf *out)
             element_key_set(near, rows[i].key);
             if (is_taken != w->is_descending) element_key_advance(near); /* the gap before a row left out is known */
             if (!is_taken) return false;
-            rows[i].class = STORE_ELEMENTS;
-            txn_change_put(out, &(struct store_op){.kind = STORE_PUT, .row = rows[i]});
+            put_row(x, rows[i], out);
         }
         if (page.row_count < page.rows_max) return true;
     }
@@ -194,8 +201,8 @@ void txn_fetch_wanted(struct exec *x, const struct txn_item *item, size_t bytes_
         struct store_row row = {.class = STORE_ELEMENTS, .key = want->key};
         bool is_inside = kv_range_has(range_of(&whole), want->key);
         if (want->rows == 0) {
-            bool exists = is_inside && exec_get_row(x, &row);
-            txn_change_put(changes, &(struct store_op){.kind = exists ? STORE_PUT : STORE_DELETE, .row = row});
+            if (is_inside && exec_get_row(x, &row)) put_row(x, row, changes);
+            else txn_change_put(changes, &(struct store_op){.kind = STORE_DELETE, .row = row});
             continue;
         }
         struct walk w = whole;
