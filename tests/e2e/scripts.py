@@ -42,6 +42,9 @@ x = 1
 return x
 redis.call = nil
 return {redis.sha1hex(''), redis.call('ping'), redis.call('echo', 'e')}
+redis.log(redis.LOG_DEBUG, 'text') redis.set_repl(redis.REPL_ALL) return redis.replicate_commands()
+math.randomseed(7) local first = math.random() math.randomseed(7) return first == math.random()
+return redis.pcall('xread', 'noack', 'streams', 's', '0').err
 return {#redis.call('time'), redis.call('publish', 'c', 1)}
 return {cjson.encode({1, 'a/b', {k = 1.5}, {}}), cjson.decode('{"a":[1,null]}').a[2] == cjson.null}
 return (pcall(cjson.decode, '{'))

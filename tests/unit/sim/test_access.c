@@ -201,6 +201,40 @@ START_TEST(the_table_holds_its_limit_of_users)
 }
 END_TEST
 
+START_TEST(a_removed_key_opens_nothing)
+{
+    char hex[2 * CHANNEL_KEY_BYTES + 1] = {0}, words[128];
+    struct access_caller first = add_user("first", '1', "read *"), second = add_user("second", '2', "read *");
+    memset(hex, '1', sizeof hex - 1);
+    (void)snprintf(words, sizeof words, "ACCESSEDIT remove-key second %s", hex);
+    ask(1, words);
+    ck_assert_int_eq(last.err, KV_NOT_FOUND);
+    ck_assert(access_is_current(cluster_worker(cluster, 3), &first));
+    (void)snprintf(words, sizeof words, "remove-key first %s", hex);
+    edit(words);
+    ck_assert(!access_is_current(cluster_worker(cluster, 3), &first));
+    ck_assert(is_denied(&first, KV_OP_GET, 1, kv_str("k")) && !is_denied(&second, KV_OP_GET, 1, kv_str("k")));
+}
+END_TEST
+
+START_TEST(forgetting_the_files_of_a_node_opens_no_door)
+{
+    struct kv_buf text = {0};
+    struct access_table files = {0};
+    ck_assert(access_table_put(&files, (struct access_row){ACCESS_ROW_FILE_CLOSED, {"9"}}));
+    access_table_encode(&files, &text);
+    ck_assert(!access_needs_password(cluster_worker(cluster, 3)));
+    ask_args(1, KV_OP_ACCESSFILES, (struct kv_slice[]){kv_str("9"), kv_buf_slice(&text)}, 2);
+    ck_assert_int_eq(last.err, KV_OK);
+    edit("forget 9");
+    ck_assert(access_needs_password(cluster_worker(cluster, 3)));
+    ask(1, "ACCESSEDIT forget 9");
+    ck_assert_int_eq(last.err, KV_NOT_FOUND);
+    access_table_free(&files);
+    kv_buf_free(&text);
+}
+END_TEST
+
 int main(void)
 {
     Suite *s = suite_create("access");
@@ -214,6 +248,8 @@ int main(void)
     tcase_add_test(t, traffic_below_a_shared_limit_is_not_refused);
     tcase_add_test(t, the_retry_hint_is_exact_and_survives_other_changes);
     tcase_add_test(t, the_table_holds_its_limit_of_users);
+    tcase_add_test(t, a_removed_key_opens_nothing);
+    tcase_add_test(t, forgetting_the_files_of_a_node_opens_no_door);
     suite_add_tcase(s, t);
     return unit_finish(s);
 }

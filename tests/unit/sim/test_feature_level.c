@@ -121,4 +121,28 @@ START_TEST(later_commands_wait_for_the_upgrade)
 }
 END_TEST
 
-UNIT_MAIN("feature_level", later_commands_wait_for_the_upgrade)
+static void stay_at_level_1(void *context, struct config *c)
+{
+    keep_placement(context, c);
+    c->cluster_feature_level = 1;
+}
+
+/* Without transactions, each partition deletes its own keys and keeps its own record. */
+START_TEST(a_repeated_delete_across_partitions_deletes_once)
+{
+    start((struct cluster_options){.nodes = 3, .tune = stay_at_level_1});
+    defaults.client[0] = 1;
+    for (uint32_t node = 1; node <= 2; node++) {
+        defaults.sequence = 0;
+        ck_assert_str_eq(ask(node, "SET a 1"), "+OK\r\n");
+        ck_assert_str_eq(ask(node, "SET b 1"), "+OK\r\n");
+        defaults.sequence = 1;
+        ck_assert_str_eq(ask(node, "DEL a b"), ":2\r\n");
+        defaults.sequence = 0;
+        ck_assert_str_eq(ask(node, "EXISTS a b"), node == 1 ? ":0\r\n" : ":2\r\n");
+    }
+    finish();
+}
+END_TEST
+
+UNIT_MAIN("feature_level", later_commands_wait_for_the_upgrade, a_repeated_delete_across_partitions_deletes_once)

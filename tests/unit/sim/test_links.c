@@ -505,6 +505,27 @@ START_TEST(doctor_says_when_the_election_timeout_is_too_short)
 }
 END_TEST
 
+START_TEST(a_reply_over_the_frame_limit_crosses_in_pieces)
+{
+    enum { ELEMENTS = 5 };
+    begin(1);
+    uint32_t leader = leader_of("a");
+    for (int i = 0; i < ELEMENTS; i++) {
+        value[0] = (uint8_t)i;
+        ask_args(leader, KV_OP_RPUSH, (struct kv_slice[]){kv_str("a"), kv_slice(value, sizeof value)}, 2);
+    }
+    struct answer local = {0};
+    send_args(leader, KV_OP_LRANGE, (struct kv_slice[]){kv_str("a"), kv_str("0"), kv_str("-1")}, 3, &local);
+    wait_for(&local);
+    ck_assert_uint_gt(local.text.size, ELEMENTS * sizeof value);
+    ask(leader % NODES + 1, "LRANGE a 0 -1");
+    ck_assert(kv_slice_eq(kv_buf_slice(&last.text), kv_buf_slice(&local.text)));
+    ck_assert_str_eq(ask(leader % NODES + 1, "LLEN a"), ":5\r\n");
+    kv_buf_free(&local.text);
+    finish();
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("links");
@@ -520,6 +541,7 @@ int main(void)
     tcase_add_loop_test(c, a_message_that_a_link_loses_ends_its_subscribers, 0, LOSSES);
     tcase_add_test(c, a_client_sends_a_large_value_once);
     tcase_add_test(c, a_far_client_is_served);
+    tcase_add_test(c, a_reply_over_the_frame_limit_crosses_in_pieces);
     tcase_add_loop_test(c, a_broken_link_goes_through_a_third_node_until_it_heals, 0, 3);
     tcase_add_test(c, three_sites_work_with_one_setting);
     tcase_add_test(c, doctor_says_when_the_election_timeout_is_too_short);

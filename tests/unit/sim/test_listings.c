@@ -163,6 +163,49 @@ START_TEST(the_cluster_port_misses_no_partition_that_moves)
 }
 END_TEST
 
+/* Returns how many keys of the first partition a client finds, two keys a page. */
+static uint32_t count_by_pages(uint32_t *pages)
+{
+    struct kv_key from, to;
+    uint32_t count = 0;
+    kv_key_start(KV_KEY_RANGE, defaults.keyspace, &from);
+    ck_assert_int_eq(kv_key_range(defaults.keyspace, kv_str("h"), &to), KV_OK);
+    for (*pages = 0; from.size > 0; ++*pages) {
+        struct resp_value page, next;
+        ck_assert_uint_lt(*pages, 100);
+        ask_args(1, KV_OP_KVSCAN, (struct kv_slice[]){kv_key_slice(&from), kv_key_slice(&to), kv_str("2"), kv_str("0")},
+                 4);
+        struct kv_slice reply = kv_buf_slice(&last.text);
+        ck_assert(resp_next(&reply, SIZE_MAX, &page) == KV_OK && resp_next(&reply, SIZE_MAX, &next) == KV_OK);
+        count += (uint32_t)page.number / 4;
+        from.size = (uint16_t)next.text.size;
+        memcpy(from.bytes, next.text.data, from.size);
+    }
+    return count;
+}
+
+/* Keys around the length from which they are encoded with a digest. */
+START_TEST(a_scan_goes_on_behind_long_keys_and_deleted_ones)
+{
+    enum { KEYS = 12 };
+    uint8_t key[KV_SHORT_KEY_BYTES_MAX + 1];
+    uint32_t pages;
+    start_partitioned(1);
+    memset(key, 0xFF, sizeof key);
+    for (int pass = 0; pass < 2; pass++) {
+        for (uint32_t i = 0; i < KEYS - (uint32_t)pass; i++) {
+            key[0] = (uint8_t)('a' + i / 3);
+            struct kv_slice args[] = {kv_slice(key, sizeof key - 2 + i % 3), kv_str("v")};
+            ask_args(1, pass == 0 ? KV_OP_SET : KV_OP_DEL, args, pass == 0 ? 2 : 1);
+        }
+        ck_assert_uint_eq(count_by_pages(&pages), pass == 0 ? KEYS : 1);
+        ck_assert_uint_gt(pages, 2);
+        server_limits.scan_deletions = 1;
+    }
+    end();
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("listings");
@@ -175,6 +218,7 @@ int main(void)
     tcase_add_test(t, a_node_that_missed_a_flush_notices_it);
     tcase_add_test(t, evals_push_out_only_each_other);
     tcase_add_loop_test(t, the_cluster_port_misses_no_partition_that_moves, 0, 3);
+    tcase_add_test(t, a_scan_goes_on_behind_long_keys_and_deleted_ones);
     suite_add_tcase(suite, t);
     return unit_finish(suite);
 }

@@ -1,18 +1,24 @@
 #include "tests/unit/sim/commands.h"
 
 /* The leader's clock is 300 ms ahead. What it has reported as expired must stay so under the next leader. */
-START_TEST(a_key_that_a_scan_saw_expire_stays_gone)
+static void expiry_is_final(const char *scan, const char *empty)
 {
     start((struct cluster_options){.nodes = 3});
     uint32_t leader = leader_of("a");
     ck_assert_str_eq(ask(leader, "SET a 1 PX 2000"), "+OK\r\n");
     sim_host_wall_jump(cluster_host(cluster, leader), (int64_t)KV_MS(300));
     sim_run_until(sim, sim_now_ns(sim) + KV_MS(1720));
-    ck_assert_str_eq(ask(leader, "DBSIZE"), ":0\r\n");
+    ck_assert_str_eq(ask(leader, scan), empty);
     cluster_transfer(cluster, leader);
     RUN_UNTIL(leader_of("a") != leader && leader_of("a") != 0)
     ck_assert_str_eq(ask(leader, "EXISTS a"), ":0\r\n");
     finish();
+}
+
+START_TEST(a_key_that_a_scan_saw_expire_stays_gone)
+{
+    expiry_is_final("DBSIZE", ":0\r\n");
+    expiry_is_final("KEYS *", "*0\r\n");
 }
 END_TEST
 

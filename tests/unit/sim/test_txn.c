@@ -218,9 +218,42 @@ START_TEST(bad_transactions_change_nothing)
 }
 END_TEST
 
+START_TEST(an_idempotency_key_needs_no_label)
+{
+    struct kv_label label = {kv_str("eu"), 0};
+    struct kv_label_group group = {kv_str("all"), &label, 1};
+    struct kv_keyspace k = {
+        .name = kv_str("k"), .kind = KV_KEY_LIST, .replicas = 3, .groups = &group, .group_count = 1, .delimiter = '/'};
+    start_partitioned(1);
+    define_keyspace(KV_OP_KSCREATE, &k);
+    options.idempotency_key = kv_str("us/1");
+    for (uint32_t node = 1; node <= 3; node++) ck_assert_str_eq(ask_txn(node, "INCR eu/a"), "*1\r\n:1\r\n");
+    options.idempotency_key = kv_str("us/2");
+    ck_assert_str_eq(ask_txn(1, "INCR eu/a"), "*1\r\n:2\r\n");
+    finish();
+}
+END_TEST
+
+/* The partition of the second key has a clock that is 300 ms ahead, so the transaction sees the first one expired. */
+START_TEST(a_key_that_a_transaction_saw_expire_stays_gone)
+{
+    start_partitioned(1);
+    run_for(KV_SECONDS(8)); /* leaders are in their places by then */
+    ck_assert_uint_ne(leader_of("a"), leader_of("z"));
+    ck_assert_str_eq(ask(1, "SET a 1 PX 2000"), "+OK\r\n");
+    sim_host_wall_jump(cluster_host(cluster, leader_of("z")), (int64_t)KV_MS(300));
+    run_for(KV_MS(1750));
+    ck_assert_str_eq(ask(1, "EXISTS a"), ":1\r\n");
+    ck_assert_str_eq(ask_txn(leader_of("a"), "EXISTS a;INCR z"), "*2\r\n:0\r\n:1\r\n");
+    ck_assert_str_eq(ask(1, "EXISTS a"), ":0\r\n");
+    finish();
+}
+END_TEST
+
 UNIT_MAIN("txn", conditions_and_errors_act_alike_in_one_partition_and_in_two,
           one_partition_takes_one_entry_and_reading_takes_none,
           an_idempotency_key_returns_the_first_reply_until_it_expires,
           a_retry_finds_its_record_after_the_keys_were_split_apart, requests_wait_for_a_lock_in_order,
           a_connection_keeps_its_order_across_keys, an_acknowledged_transaction_is_seen_before_it_is_resolved,
-          opposite_key_orders_all_commit, bad_transactions_change_nothing)
+          opposite_key_orders_all_commit, bad_transactions_change_nothing, an_idempotency_key_needs_no_label,
+          a_key_that_a_transaction_saw_expire_stays_gone)
