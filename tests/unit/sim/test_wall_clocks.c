@@ -198,6 +198,39 @@ START_TEST(a_reset_revives_no_key_and_no_dedup_record)
 }
 END_TEST
 
+/* One entry deletes at most 256 keys, and one page holds 4,096 records unless they belong to one key. */
+START_TEST(a_reset_takes_many_long_keys_and_records_in_pages)
+{
+    enum { LONG_KEYS = 300, RECORDS = 4200 };
+    static struct answer answers[RECORDS];
+    char key[KV_SHORT_KEY_BYTES_MAX + 32];
+    start((struct cluster_options){.nodes = 3});
+    jump(1, 3, DAY_S);
+    run_ms(2000);
+    for (uint32_t i = 0; i < LONG_KEYS; i++) {
+        (void)snprintf(key, sizeof key, "{counter}%0*u", KV_SHORT_KEY_BYTES_MAX, i);
+        ask_args(1, KV_OP_SETEX, (struct kv_slice[]){kv_str(key), kv_str("3"), kv_str("v")}, 3);
+    }
+    defaults.client[0] = 1;
+    for (uint32_t i = 0; i < RECORDS; i++) {
+        defaults.sequence = i + 1;
+        send_args(1, KV_OP_INCR, (struct kv_slice[]){kv_str("counter")}, 1, &answers[i]);
+        if (i % 100 == 99) wait_for(&answers[i]);
+    }
+    defaults.sequence = 0;
+    for (uint32_t i = 0; i < RECORDS; i++) kv_buf_free(&answers[i].text);
+    ck_assert_str_eq(ask(1, "DBSIZE"), ":301\r\n");
+    jump(1, 3, -DAY_S); /* background expiry finds nothing from here on */
+    run_ms(5000);
+    ck_assert_str_eq(ask(1, "DBSIZE"), ":1\r\n");
+    reset_clocks();
+    ck_assert_str_eq(ask(1, "DBSIZE"), ":1\r\n");
+    ck_assert_str_eq(increment(1), ":1\r\n");
+    ck_assert_str_eq(increment(RECORDS), ":4200\r\n");
+    end();
+}
+END_TEST
+
 /* The next leader proposes its first entry before it has applied the reset. */
 START_TEST(a_reset_outlives_its_leader)
 {
@@ -308,4 +341,4 @@ UNIT_MAIN("wall_clocks", one_wrong_clock_with_a_node_down_deletes_nothing, keys_
           a_lone_node_survives_a_jump_and_is_reset_after_a_wrong_start, a_reset_revives_no_key_and_no_dedup_record,
           a_reset_outlives_its_leader, a_transaction_amid_a_reset_deletes_no_live_key,
           a_merge_amid_a_reset_deletes_no_live_key, keys_expire_under_a_new_leader_whose_group_clock_is_ahead,
-          keys_expire_under_a_new_leader_whose_log_is_ahead)
+          keys_expire_under_a_new_leader_whose_log_is_ahead, a_reset_takes_many_long_keys_and_records_in_pages)

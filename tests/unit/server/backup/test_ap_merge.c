@@ -205,6 +205,24 @@ START_TEST(quorums_overlap_while_a_keyspace_grows_back)
 }
 END_TEST
 
+START_TEST(the_fewest_copies_are_found_behind_the_end_of_a_range)
+{
+    struct kv_keyspace k = {.id = 5, .kind = KV_KEY_RANGE};
+    struct kv_key start, h, p, end, where;
+    kv_key_start(k.kind, k.id, &start);
+    kv_key_end(k.kind, k.id, &end);
+    ck_assert(kv_key_range(k.id, kv_str("h"), &h) == KV_OK && kv_key_range(k.id, kv_str("p"), &p) == KV_OK);
+    const struct kv_range ranges[] = {{kv_key_slice(&start), kv_key_slice(&h)},
+                                      {kv_key_slice(&p), kv_key_slice(&end)},
+                                      {kv_key_slice(&start), kv_key_slice(&end)}};
+    for (uint32_t count = 2; count <= 3; count++) {
+        ck_assert_uint_eq(backup_copies_min(&k, ranges, count, &where), count - 2);
+        ck_assert(kv_slice_eq(kv_key_slice(&where), kv_key_slice(&h)));
+    }
+}
+END_TEST
+
 UNIT_MAIN("ap_merge", each_live_key_comes_once_and_no_deleted_one, a_copy_out_of_order_is_refused,
           a_row_over_the_limit_comes_in_parts_that_merge_to_it, imported_values_fill_few_rows_and_keep_their_deadlines,
-          what_puts_accept_is_not_over_the_limit, quorums_overlap_while_a_keyspace_grows_back)
+          what_puts_accept_is_not_over_the_limit, quorums_overlap_while_a_keyspace_grows_back,
+          the_fewest_copies_are_found_behind_the_end_of_a_range)

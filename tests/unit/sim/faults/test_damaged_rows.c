@@ -21,6 +21,8 @@ static const struct scenario {
     {LEADER, STORE_ELEMENTS, "HSET a f 1", "HGET a f", "HGET a f", "$1\r\n1\r\n"},
     {LEADER, STORE_ELEMENTS, "HSET a f 1", "HGETALL a", "HGET a f", "$1\r\n1\r\n"},
     {FOLLOWER, STORE_ELEMENTS, "HSET a f 1", "HINCRBY a f 1", "HGET a f", "$1\r\n2\r\n"},
+    {LEADER, STORE_FEED, "SET a 1", "INCR a", "GET a", "$1\r\n2\r\n"},
+    {FOLLOWER, STORE_FEED, "SET a 1", "INCR a", "GET a", "$1\r\n2\r\n"},
     {LEADER, STORE_ELEMENTS, "HSET a f 1", "COPY a z", "HGET z f", "$1\r\n1\r\n"},
     {LEADER, STORE_ELEMENTS, "HSET a f 1", "EVAL return(redis.call('HINCRBY',KEYS[1],'f',1)) 1 a", "HGET a f",
      "$1\r\n2\r\n"},
@@ -58,6 +60,7 @@ START_TEST(a_damaged_row_ends_only_its_replica)
 {
     const struct scenario *s = &scenarios[_i];
     start_partitioned(1);
+    if (s->class == STORE_FEED) enable_feed();
     lead_at(LEADER, "a");
     ask_text(CLIENT, s->before, 0);
     settle();

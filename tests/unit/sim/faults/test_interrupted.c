@@ -68,13 +68,7 @@ static void start_for(enum setting setting)
     if (setting == JOBS) start((struct cluster_options){.nodes = 3});
     else start_partitioned(setting == TWO_WORKERS ? 2 : 1);
     struct kv_keyspace k = {.name = kv_str("ap"), .partitions = 1, .replicas = 3, .mode = KV_MODE_AP, .read_quorum = 3};
-    if (setting == FEED) {
-        k = *keyspaces_find(cluster_worker(cluster, NODE), defaults.keyspace);
-        k.name = kv_str("t");
-        k.alters_feed = true;
-        k.feed_ms = 60000;
-        define_keyspace(KV_OP_KSALTER, &k);
-    }
+    if (setting == FEED) enable_feed();
     if (setting == AP || setting == AP_COLD) define_keyspace(KV_OP_KSCREATE, &k);
     for (uint32_t i = 0; setting == LARGE && i < 6; i++) ask_text(NODE, "ZADD a 1 m#", i);
     defaults.expects_empty = setting == POLLING;

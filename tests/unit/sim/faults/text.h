@@ -75,6 +75,16 @@ static inline void lead_at(uint32_t node, const char *key)
     }
 }
 
+static inline void enable_feed(void)
+{
+    struct kv_keyspace k = *keyspaces_find(cluster_worker(cluster, 1), defaults.keyspace);
+    k.name = kv_str("t");
+    k.alters_feed = true;
+    k.feed_ms = 60000;
+    define_keyspace(KV_OP_KSALTER, &k);
+    run_for(KV_SECONDS(1)); /* until the partitions have it */
+}
+
 static inline void finish_with_same_rows(void)
 {
     char why[256];

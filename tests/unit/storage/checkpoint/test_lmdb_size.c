@@ -172,6 +172,28 @@ START_TEST(the_middle_lies_between_collections)
 }
 END_TEST
 
+/* Long keys make the tree so deep that sizes come from branch pages, and a small range lies beneath a few of those. */
+START_TEST(the_middle_of_a_small_range_in_a_deep_tree)
+{
+    enum { ROWS = 20000, KEY_BYTES = 450 };
+    char key[KEY_BYTES] = {0};
+    struct fixture f;
+    open_fixture(&f);
+    ck_assert_int_eq(f.c->ops->begin(f.c), KV_OK);
+    for (uint32_t n = 0; n < ROWS; n++) {
+        (void)snprintf(key, sizeof key, "%05u", n);
+        struct store_row row = {.class = STORE_DATA, .key = kv_slice(key, sizeof key), .value = kv_str("v")};
+        if (f.c->ops->put(f.c, &row) != KV_OK) ck_abort();
+    }
+    ck_assert_int_eq(f.c->ops->commit(f.c), KV_OK);
+    struct checkpoint_size size = {.range = {kv_str("10000"), kv_str("10400")}};
+    ck_assert_int_eq(f.c->ops->sizes(f.c, &size, 1), KV_OK);
+    struct kv_range near = {kv_str("10150"), kv_str("10250")};
+    ck_assert_msg(kv_range_has(near, kv_key_slice(&size.middle)), "middle '%.5s'", size.middle.bytes);
+    close_fixture(&f);
+}
+END_TEST
+
 START_TEST(nothing_there_is_nothing)
 {
     struct fixture f;
@@ -221,6 +243,7 @@ int main(void)
     tcase_add_loop_test(tc, sizes_are_near, 0, 6);
     tcase_add_test(tc, the_middle_halves_it);
     tcase_add_loop_test(tc, the_middle_lies_between_collections, 0, 12);
+    tcase_add_test(tc, the_middle_of_a_small_range_in_a_deep_tree);
     tcase_add_test(tc, nothing_there_is_nothing);
     tcase_add_test(tc, damaged_pages_end_it);
     tcase_set_timeout(tc, 60);
