@@ -12,12 +12,20 @@
  * (2) A gather lives until its last child has ended, even if its asker has given up.
  * (3) Worker 0 adds its own part last, and only while the asker waits. */
 struct gather {
+    struct worker_job job;
     const struct gather_question *question;
     struct request *asker; /* NULL: gave up waiting */
     uint32_t open;         /* children, and one more while they are being sent */
     bool is_short;         /* a worker has not answered */
     struct kv_buf parts;
 };
+
+static void discard(struct worker_job *j)
+{
+    struct gather *g = container_of(j, struct gather, job);
+    kv_buf_free(&g->parts);
+    free(g);
+}
 
 static void abandon(struct request *r, void *holder)
 {
@@ -47,8 +55,8 @@ static void release(struct gather *g)
             request_fail(r, KV_UNAVAILABLE, "a worker of the node does not answer");
         else answer(r, g->question, &g->parts);
     }
-    kv_buf_free(&g->parts);
-    free(g);
+    worker_job_end(&g->job);
+    discard(&g->job);
 }
 
 static void answered(struct request *child, const struct kv_reply *reply)
@@ -95,7 +103,8 @@ void gather_start(struct request *r, const struct gather_question *q)
         request_fail(r, KV_BUSY, "out of memory");
         return;
     }
-    *g = (struct gather){.question = q, .asker = r, .open = 1};
+    *g = (struct gather){.job.discard = discard, .question = q, .asker = r, .open = 1};
+    worker_job_begin(w, &g->job);
     request_suspend(r, g, abandon);
     for (uint32_t k = 1; k < siblings_count(w); k++) ask_sibling(g, k);
     release(g);

@@ -11,6 +11,7 @@
 enum { POLL_MS = 10, POLLS_PER_ATTEMPT = 100 };
 
 struct creation {
+    struct worker_job job;
     struct request *asker; /* NULL: gave up waiting */
     char name[16];
     struct kv_buf wanted;
@@ -37,6 +38,11 @@ static void creation_free(struct creation *c)
     free(c);
 }
 
+static void discard(struct worker_job *j)
+{
+    creation_free(container_of(j, struct creation, job));
+}
+
 /* A first refusal usually means that another connection was faster. If the keyspace still does not appear, the refusal
  * of the second attempt is passed on. */
 static void created(struct request *child, const struct kv_reply *reply)
@@ -49,6 +55,7 @@ static void created(struct request *child, const struct kv_reply *reply)
         if (reply->err == KV_OK || (reply->err == KV_CONDITION && r->tries == 0)) poll_later(r);
         else request_finish(r, &failure);
     }
+    worker_job_end(&c->job);
     creation_free(c);
 }
 
@@ -66,6 +73,8 @@ static void create(struct request *r, const char *name)
         request_fail(r, KV_BUSY, NULL);
         return;
     }
+    c->job.discard = discard;
+    worker_job_begin(r->w, &c->job);
     c->asker = r;
     c->args[0] = kv_str(c->name);
     c->args[1] = kv_buf_slice(&c->wanted);

@@ -11,6 +11,7 @@
  * that holds the key. An id that nobody uses in the end costs nothing. A split that was repeated after a
  * "maybe" finds that a partition begins there and says so. */
 struct split {
+    struct worker_job job;
     struct worker *w;
     struct request *asker; /* NULL: gave up waiting */
     struct kv_key key;
@@ -18,6 +19,11 @@ struct split {
     struct kv_slice args[2];
     uint32_t partition, range_epoch; /* of who asks for it as of an epoch; 0: of who does not */
 };
+
+static void discard(struct worker_job *j)
+{
+    free(container_of(j, struct split, job));
+}
 
 static void abandon(struct request *r, void *holder)
 {
@@ -33,6 +39,7 @@ static void finish(struct split *s, const struct kv_reply *reply)
         struct kv_reply out = *reply;
         request_finish(s->asker, &out);
     }
+    worker_job_end(&s->job);
     free(s);
 }
 
@@ -96,6 +103,8 @@ void split_start(struct request *r)
         request_fail(r, key.size > KV_KEY_BYTES_MAX ? KV_TOO_BIG : KV_BUSY, NULL);
         return;
     }
+    s->job.discard = discard;
+    worker_job_begin(r->w, &s->job);
     s->w = r->w;
     s->asker = r;
     if (r->body.pinned) {

@@ -19,6 +19,7 @@ enum { ROWS_MAX = 4096,
        PAGE_BYTES_MAX = 4 << 20 };
 
 struct scan {
+    struct worker_job job;
     struct store_scan io;
     struct worker *w;
     struct request *request; /* NULL: gave up waiting */
@@ -136,9 +137,15 @@ static void scan_done(struct store_scan *io, enum kv_err err)
     /* Earlier clients take no cursor above SHORT_BYTES_MAX, so a page rather ends before a key of that size. */
     s->taken = io->row_count;
     if (err == KV_OK && io->more && s->taken > 1 && io->rows[s->taken - 1].key.size == SHORT_BYTES_MAX) s->taken--;
+    worker_job_end(&s->job);
     if (s->request != NULL) answer(s, err);
     store_scan_free(io);
     free(s);
+}
+
+static void discard(struct worker_job *j)
+{
+    free(container_of(j, struct scan, job));
 }
 
 static void abandon(struct request *r, void *holder)
@@ -188,6 +195,8 @@ void scan_start(struct group *g, struct request *r, uint32_t stale_ms)
                                 .deletions_max = server_limits.scan_deletions};
     s->deadline_ns = r->deadline_ns;
     r->deadline_ns = UINT64_MAX; /* the page is bounded; it always answers */
+    s->job.discard = discard;
+    worker_job_begin(w, &s->job);
     request_suspend(r, s, abandon);
     store_scan(w->store, &s->io);
 }
