@@ -169,7 +169,7 @@ static void fence_former_owners(struct worker *w)
     struct partition **ranges = w->map->ranges;
     for (uint32_t i = 0; w->map->has_fences && i < w->map->range_count; i++) {
         struct partition *p = ranges[i];
-        for (uint32_t j = 0; p->line.sent > 0 && !p->line.is_fenced && j < w->map->range_count; j++)
+        for (uint32_t j = 0; line_has_sent(&p->line) && !p->line.is_fenced && j < w->map->range_count; j++)
             if (ranges[j]->line.is_fenced && begins_before_end_of(p, ranges[j]) && begins_before_end_of(ranges[j], p))
                 fence(w, p);
     }

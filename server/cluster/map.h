@@ -8,15 +8,25 @@
  * pair wins; a key is looked up where the range epoch is highest. Nothing of it is durable, and no answer depends on
  * it: a request that it sends astray is refused there and routed again. */
 
+struct lane {           /* forwarded writes under way, all to the same place */
+    uint32_t count, to; /* `to` is a way, as of map_way() */
+    uint32_t round;     /* kv_request.round, less one */
+    bool is_refused;    /* one came back: nothing is sent until all have */
+};
+
 /* A partition's writes are taken in the order they came, also those that have to wait or be sent again (request_route.c). */
 struct line {
     bool is_held;           /* an earlier write is parked: later ones park behind it */
-    bool is_refused;        /* one under way came back: nothing is sent until all have */
     bool is_fenced;         /* keys have come or gone: nothing is sent until request_lift_fences() */
-    uint32_t sent, sent_to; /* forwarded writes under way, and the node they go to */
-    uint32_t round;         /* of the line, less one */
+    struct lane to_node;    /* of this node's clients */
+    struct lane to_worker;  /* of those, and of other nodes */
     uint64_t blocked_walk;  /* the walk over open requests that met a parked write */
 };
+
+static inline bool line_has_sent(const struct line *l)
+{
+    return l->to_node.count > 0 || l->to_worker.count > 0;
+}
 
 struct load_asked { /* for a split or a merge */
     uint64_t ns;    /* when it last was; 0: never */

@@ -207,22 +207,6 @@ void request_send_back_to_wait(struct request *r)
     request_finish(r, &reply);
 }
 
-void request_returned(struct request *r, bool refused)
-{
-    struct worker *w = r->w;
-    if (!r->is_in_line) return;
-    r->is_in_line = false;
-    struct line *l = &map_get(w, r->partition)->line;
-    assert(l->sent > 0);
-    l->sent--;
-    l->is_refused |= refused;
-    if (l->sent > 0 || (!l->is_refused && !l->is_held && !l->is_fenced)) return;
-    l->round += l->is_refused;
-    l->is_refused = false;
-    w->routing->woken = true; /* who stands in line goes on */
-    worker_turn(w);
-}
-
 /* Takes it out of whatever queue holds it. */
 static void unqueue(struct request *r)
 {

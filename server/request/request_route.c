@@ -11,10 +11,21 @@
  * one to appear. It may go round several times inside its deadline, but never again once
  * its effect is uncertain and nothing makes a repeat harmless. */
 
-/* Writes that were sent to it, or proposed in it, may come back because their keys are another partition's now. */
-static bool is_draining(const struct partition *p)
+/* Writes in its log will come back, since a split, a freeze or a large command came before them. */
+static bool has_misrouted(const struct partition *p)
 {
-    return p->line.sent > 0 || (p->replica != NULL && p->replica->ops->has_misrouted(p->replica));
+    return p->replica != NULL && p->replica->ops->has_misrouted(p->replica);
+}
+
+static struct lane *lane_to(struct partition *p, uint32_t way)
+{
+    return sibling_is_way(way) ? &p->line.to_worker : &p->line.to_node;
+}
+
+/* What was sent to one place must be back before anything goes to another, or runs here. */
+static bool must_drain(const struct lane *lane, const struct worker *w, const struct partition *p)
+{
+    return lane->count > 0 && (lane->is_refused || lane->to != map_way(w, p));
 }
 
 /* A key's earlier writes may stand in the line of its former owner, or in none if it had no owner for a moment. So the
@@ -28,7 +39,8 @@ void request_lift_fences(struct worker *w)
     void *v;
     for (uint32_t cursor = 0; kv_map_next(&w->map->partitions, &cursor, &id, &v);) {
         struct partition *p = v;
-        if (p->line.is_fenced && is_draining(p)) is_known &= kv_map_put(&draining, p->keyspace, p);
+        if (p->line.is_fenced && (line_has_sent(&p->line) || has_misrouted(p)))
+            is_known &= kv_map_put(&draining, p->keyspace, p);
     }
     for (uint32_t cursor = 0; is_known && kv_map_next(&w->map->partitions, &cursor, &id, &v);) {
         struct partition *p = v;
@@ -42,23 +54,23 @@ void request_lift_fences(struct worker *w)
 }
 
 /* Must this write wait behind earlier ones? Those parked are walked in the order they came, so in a
- * walk only those met before count. What was sent to one node must be back before anything goes
- * to another, or here. */
+ * walk only those met before count. Another node's write can only be behind one that was handed to a worker. */
 static bool stands_in_line(const struct request *r, struct partition *p)
 {
     struct worker *w = r->w;
     const struct line *l = &p->line;
     if (!r->stands) return false;
-    if (l->is_fenced) return true;
+    if (l->is_fenced || has_misrouted(p) || must_drain(&l->to_worker, w, p)) return true;
     if (r->body.hops > 0) return false;
     if (w->routing->open.is_walked ? l->is_held && l->blocked_walk == w->routing->walk : l->is_held) return true;
-    return l->sent > 0 && (l->is_refused || l->sent_to != map_way(w, p));
+    return must_drain(&l->to_node, w, p);
 }
 
 static void send_to(struct request *r, struct partition *p, uint32_t node)
 {
     struct worker *w = r->w;
-    struct partition *in_line = r->stands ? p : NULL; /* not known is one of a sibling's own, which stands in line at worker 0 */
+    /* Not known is one of a sibling's own, which stands in line at worker 0. */
+    struct lane *lane = r->stands && p != NULL ? lane_to(p, node) : NULL;
     assert(node != 0);
     assert(!r->is_in_line); /* it is counted in a line once, until request_returned() */
     if (sibling_is_way(node) && !pace_admit(r)) return;
@@ -70,20 +82,38 @@ static void send_to(struct request *r, struct partition *p, uint32_t node)
     }
     if (!request_own(r)) return;
     r->phase = KV_PHASE_FORWARD;
-    if (in_line != NULL) {
-        r->body.line = in_line->id;
-        r->body.round = in_line->line.round + 1;
+    if (lane != NULL) {
+        assert(lane->count == 0 || lane->to == node);
+        r->body.line = p->id;
+        r->body.round = lane->round + 1;
     }
     enum kv_err err = peer_forward(w->peers, node, r);
     if (err == KV_BUSY) {
         request_fail(r, err, "too much waits for the worker of its partition");
     } else if (err != KV_OK) {
         request_park(r, KV_MS(20));
-    } else if (in_line != NULL) {
+    } else if (lane != NULL) {
         r->is_in_line = true;
-        in_line->line.sent++;
-        in_line->line.sent_to = node;
+        lane->count++;
+        lane->to = node;
     }
+}
+
+void request_returned(struct request *r, bool refused)
+{
+    struct worker *w = r->w;
+    if (!r->is_in_line) return;
+    r->is_in_line = false;
+    struct partition *p = map_get(w, r->partition);
+    struct lane *lane = lane_to(p, r->forward_node);
+    assert(lane->count > 0 && lane->to == r->forward_node);
+    lane->count--;
+    lane->is_refused |= refused;
+    if (lane->count > 0 || (!lane->is_refused && !p->line.is_held && !p->line.is_fenced)) return;
+    lane->round += lane->is_refused;
+    lane->is_refused = false;
+    w->routing->woken = true; /* who stands in line goes on */
+    worker_turn(w);
 }
 
 void request_forward(struct request *r, uint32_t node)

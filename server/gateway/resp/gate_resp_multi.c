@@ -4,6 +4,7 @@
 
 #include "server/commands/txn/txn_plan.h"
 #include "server/core/feature.h"
+#include "server/core/limits.h"
 #include "server/gateway/host.h"
 #include "server/gateway/resp/gate_resp_database.h"
 #include "server/gateway/resp/gate_resp_rights.h"
@@ -65,8 +66,10 @@ bool resp_is_pipelined(struct gate *g, const struct kv_request *request)
 {
     struct resp_conn *c = resp_conn(g);
     c->pipelines_barriers |= c->head < c->barrier;
-    return c->pipelines_barriers && kv_op_has(request->op, KV_CMD_BLIND) &&
-           request->arg_count <= PATH_ATOMIC_KEYS_MAX && resp_worker(g) != NULL &&
+    if (!c->pipelines_barriers || !kv_op_has(request->op, KV_CMD_BLIND)) return false;
+    size_t bytes = 0; /* a large one shares no entry, and might exceed a transaction's limits */
+    for (uint32_t i = 0; i < request->arg_count; i++) bytes += request->args[i].size;
+    return bytes < server_limits.batch_bytes && request->arg_count <= PATH_ATOMIC_KEYS_MAX && resp_worker(g) != NULL &&
            feature_has(resp_worker(g), FEATURE_HOMES);
 }
 

@@ -23,5 +23,6 @@
     X(listings, 15, "KEYS, SCAN, DBSIZE and FLUSHDB in transactions; loaded scripts run on every node")                \
     X(batches, 20, "pipelines of scripts on one hot key, beside plain writes and locks; in order, and once")           \
     X(adaptive, 20, "the bank in an adaptive keyspace, whose partitions its transfers merge")                          \
+    X(order, 20, "pipelines that arrive slowly, beside splits, merges and large commands; writes stay in order")       \
     /* end of table */
 #endif

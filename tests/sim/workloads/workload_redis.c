@@ -4,7 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-enum { TIMEOUT_MS = 3000 };
+enum { TIMEOUT_MS = 3000, PACED_BYTES = 11 };
 
 /* A connection frees itself when it has closed, so that its client can move on at once. */
 struct connection {
@@ -29,7 +29,9 @@ struct sim_redis {
     struct connection *connection; /* may be NULL */
     struct kv_buf commands;
     uint32_t command_count; /* 0: no call is open */
-    struct sim_event timeout;
+    size_t sent;            /* bytes of `commands` */
+    uint64_t gap_ns;
+    struct sim_event timeout, resume;
 };
 
 static void on_written(struct env_write *w, enum kv_err err)
@@ -45,8 +47,18 @@ static void send_bytes(struct sim_redis *c, struct kv_slice bytes)
     memcpy(o->bytes, bytes.data, bytes.size);
     o->part = kv_slice(o->bytes, bytes.size);
     o->write = (struct env_write){.done = on_written, .parts = &o->part, .part_count = 1};
-    kv_buf_clear(&c->connection->in);
     c->env->ops->write(c->env, &c->connection->conn, &o->write);
+}
+
+static void send_commands(struct sim_event *e)
+{
+    struct sim_redis *c = container_of(e, struct sim_redis, resume);
+    size_t size = c->commands.size - c->sent;
+    if (c->gap_ns != 0 && size > PACED_BYTES) size = PACED_BYTES;
+    if (c->sent == 0) kv_buf_clear(&c->connection->in);
+    send_bytes(c, kv_slice(c->commands.data + c->sent, size));
+    c->sent += size;
+    if (c->sent < c->commands.size) sim_after(c->x->sim, c->x->host, &c->resume, c->gap_ns);
 }
 
 static void finish(struct sim_redis *c, enum sim_redis_outcome outcome, struct kv_slice replies)
@@ -54,6 +66,7 @@ static void finish(struct sim_redis *c, enum sim_redis_outcome outcome, struct k
     if (c->command_count == 0) return;
     c->command_count = 0;
     sim_cancel(c->x->sim, &c->timeout);
+    sim_cancel(c->x->sim, &c->resume);
     c->done(c->context, outcome, replies);
 }
 
@@ -107,7 +120,7 @@ static void on_bytes(struct env_conn *conn, struct kv_slice bytes)
         finish(c, SIM_REDIS_REPLIED, in);
     } else if (kv_slice_eq(in, kv_str("+OK\r\n"))) {
         k->selected = true;
-        send_bytes(c, kv_buf_slice(&c->commands));
+        send_commands(&c->resume);
     } else {
         give_up(c);
     }
@@ -153,6 +166,7 @@ struct sim_redis *sim_redis_create(struct workload_context *x, const char *keysp
     assert(c != NULL);
     *c = (struct sim_redis){
         .x = x, .env = sim_host_env(x->host), .done = done, .context = context, .timeout.fire = on_timeout};
+    c->resume.fire = send_commands;
     snprintf(c->select, sizeof c->select, "SELECT %s\n", keyspace);
     return c;
 }
@@ -168,11 +182,17 @@ void sim_redis_call_encoded(struct sim_redis *c, struct kv_slice commands, uint3
 {
     assert(c->command_count == 0 && count > 0);
     c->command_count = count;
+    c->sent = 0;
     kv_buf_clear(&c->commands);
     kv_buf_append_slice(&c->commands, commands);
     sim_after(c->x->sim, c->x->host, &c->timeout, KV_MS(TIMEOUT_MS));
     if (c->connection == NULL) dial(c);
-    else send_bytes(c, kv_buf_slice(&c->commands));
+    else send_commands(&c->resume);
+}
+
+void sim_redis_pace(struct sim_redis *c, uint64_t gap_ns)
+{
+    c->gap_ns = gap_ns;
 }
 
 bool sim_redis_is_busy(const struct sim_redis *c)
@@ -183,6 +203,7 @@ bool sim_redis_is_busy(const struct sim_redis *c)
 void sim_redis_destroy(struct sim_redis *c)
 {
     sim_cancel(c->x->sim, &c->timeout);
+    sim_cancel(c->x->sim, &c->resume);
     sim_redis_reconnect(c);
     kv_buf_free(&c->commands);
     free(c);

@@ -19,6 +19,8 @@ struct sim_redis *sim_redis_create(struct workload_context *x, const char *keysp
 /* Sends inline commands as one pipeline, each ended by a newline: "SET a 1\nGET a\n". `done` runs once, later. */
 void sim_redis_call(struct sim_redis *c, const char *commands);
 void sim_redis_call_encoded(struct sim_redis *c, struct kv_slice commands, uint32_t count); /* the same, in RESP */
+/* Later calls send a few bytes at a time, that far apart. 0, the default, sends all at once. */
+void sim_redis_pace(struct sim_redis *c, uint64_t gap_ns);
 bool sim_redis_is_busy(const struct sim_redis *c);
 /* The next call uses a new connection, probably to another node. */
 void sim_redis_reconnect(struct sim_redis *c);

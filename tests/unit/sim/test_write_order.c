@@ -1,4 +1,5 @@
-/* Writes that follow each other through one node keep their order, and succeed, through splits and merges. */
+/* Writes that follow each other through one node keep their order, and succeed, whatever their partition does. */
+#include "tests/sim/cluster_impl.h"
 #include "tests/unit/sim/transactions.h"
 
 enum { NODES = 5, KEYS = 3 };
@@ -51,8 +52,8 @@ static void reshape_under_writes(enum kv_op op, const char *key)
     }
 }
 
-/* Two of the nodes hold no replica, and hear of the two sides of a split at different times. */
-static void check_order(uint32_t workers)
+/* Two of the nodes hold no replica. */
+static void start_writing(uint32_t workers)
 {
     start((struct cluster_options){.nodes = NODES, .replicas = 3, .workers = workers, .tune = keep_placement});
     define_keyspace(KV_OP_KSCREATE, &(struct kv_keyspace){.name = kv_str("t"), .partitions = 1, .replicas = 3});
@@ -62,6 +63,17 @@ static void check_order(uint32_t workers)
         (void)snprintf(s->key, sizeof s->key, "%s%u", keys[i % KEYS], i / KEYS);
     }
     write_for(20);
+}
+
+static void finish_writing(void)
+{
+    for (uint32_t i = 0; i < NODES * KEYS; i++) RUN_UNTIL(streams[i / KEYS][i % KEYS].answered == streams[0][0].sent)
+    finish();
+}
+
+static void check_reshaping(uint32_t workers)
+{
+    start_writing(workers);
     for (int round = 0; round < 3; round++) {
         reshape_under_writes(KV_OP_KVSPLIT, "h");
         reshape_under_writes(KV_OP_KVSPLIT, "p");
@@ -69,20 +81,76 @@ static void check_order(uint32_t workers)
         reshape_under_writes(KV_OP_KVMERGE, round % 2 == 0 ? "h" : "p");
         reshape_under_writes(KV_OP_KVMERGE, round % 2 == 0 ? "p" : "h");
     }
-    for (uint32_t i = 0; i < NODES * KEYS; i++) RUN_UNTIL(streams[i / KEYS][i % KEYS].answered == streams[0][0].sent)
-    finish();
+    finish_writing();
 }
 
-START_TEST(with_one_worker)
+START_TEST(through_splits_and_merges)
 {
-    check_order(1);
+    check_reshaping(1);
 }
 END_TEST
 
-START_TEST(with_two_workers)
+START_TEST(through_splits_and_merges_with_two_workers)
 {
-    check_order(2);
+    check_reshaping(2);
 }
 END_TEST
 
-UNIT_MAIN("write order", with_one_worker, with_two_workers)
+START_TEST(beside_a_large_command)
+{
+    server_limits.command_write_bytes = 512;
+    server_limits.bulk_chunk_bytes = 800;
+    start_writing(1);
+    for (int i = 0; i < 10; i++) ask(1, "RPUSH source an-element-of-a-list-that-is-copied-in-chunks");
+    for (uint32_t node = 1; node <= NODES; node++) {
+        write_for(10);
+        send_args(node, KV_OP_COPY, (struct kv_slice[]){kv_str("source"), kv_str("copy"), kv_str("REPLACE")}, 3, &last);
+        for (int ms = 0; !last.done; ms++, write_for(1)) ck_assert_int_lt(ms, 10000);
+        ck_assert_int_eq(last.err, KV_OK);
+    }
+    finish_writing();
+    server_limits = server_limits_default;
+}
+END_TEST
+
+/* Hands the partitions of the keyspace to NODE. Returns how many of them a second worker gave away. */
+static uint32_t transfer_all(uint32_t node)
+{
+    uint32_t by_second_worker = 0;
+    for (uint32_t i = 0; i < 3 * 2; i++) {
+        struct worker *w = node_of(cluster, 1 + i / 2)->desks[i % 2].worker;
+        for (uint32_t at = 0; at < w->map->range_count; at++) {
+            struct group *g = worker_group(w, w->map->ranges[at]->id);
+            if (g == NULL || g->descriptor.keyspace != defaults.keyspace || !group_leads(g)) continue;
+            for (uint32_t k = 0; k < g->descriptor.replica_count; k++)
+                if (g->descriptor.replicas[k].node == node && w->node_id != node)
+                    raft_transfer(g->raft, g->descriptor.replicas[k].id, env_now_ns(w->env));
+            group_touch(g);
+            by_second_worker += i % 2;
+        }
+    }
+    return by_second_worker;
+}
+
+/* A node's second worker takes over while that node's writes are still on their way to the leader before last. */
+START_TEST(through_changes_of_leader_with_two_workers)
+{
+    start_writing(2);
+    reshape_under_writes(KV_OP_KVSPLIT, "h");
+    run_for(KV_SECONDS(10)); /* until the workers have shared the partitions */
+    sim_link_delay(sim, cluster_host(cluster, 1), cluster_host(cluster, 2), KV_MS(60));
+    sim_link_delay(sim, cluster_host(cluster, 2), cluster_host(cluster, 1), KV_MS(60));
+    uint32_t by_second_worker = 0;
+    for (uint32_t round = 0; round < 4; round++) {
+        by_second_worker += transfer_all(3);
+        write_for(20);
+        transfer_all(1 + round % 2);
+        write_for(300);
+    }
+    ck_assert_uint_gt(by_second_worker, 1);
+    finish_writing();
+}
+END_TEST
+
+UNIT_MAIN("write order", through_splits_and_merges, through_splits_and_merges_with_two_workers, beside_a_large_command,
+          through_changes_of_leader_with_two_workers)

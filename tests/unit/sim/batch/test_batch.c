@@ -219,6 +219,25 @@ START_TEST(pipelined_msets_and_dels_of_one_partition_share_entries)
 }
 END_TEST
 
+START_TEST(a_large_pipelined_mset_of_one_partition_is_no_transaction)
+{
+    struct test_socket s;
+    server_limits.batch_bytes = 200;
+    server_limits.txn_write_bytes = 400;
+    start_partitioned(1);
+    client_env = sim_host_env(sim_host_add(sim, "10.0.1.1"));
+    socket_open(&s, CLUSTER_RESP_PORT);
+    redis_text(&s, "SELECT t");
+    for (int i = 0; i < 3; i++) kv_buf_printf(&s.out, "MSET a0 %0300d a1 %0300d\r\n", i, i);
+    socket_flush(&s);
+    struct kv_slice expected = kv_str("+OK\r\n+OK\r\n+OK\r\n");
+    RUN_UNTIL(s.in.size >= expected.size)
+    ck_assert(kv_slice_eq(kv_buf_slice(&s.in), expected));
+    socket_close(&s);
+    finish_alike();
+}
+END_TEST
+
 START_TEST(a_pipeline_joins_a_batch_and_keeps_its_order)
 {
     struct test_socket s;
@@ -393,4 +412,5 @@ UNIT_MAIN("batch", scripts_on_one_key_share_entries, a_member_that_fails_leaves_
           scripts_that_return_versions_of_different_keys_share_an_entry, a_feed_gets_the_events_of_each_member,
           waiting_scripts_keep_no_loop_busy, a_refused_script_lets_no_later_one_overtake,
           a_slow_script_does_not_wait_until_its_deadline, the_keys_that_a_script_finds_are_limited,
-          pipelined_msets_and_dels_of_one_partition_share_entries)
+          pipelined_msets_and_dels_of_one_partition_share_entries,
+          a_large_pipelined_mset_of_one_partition_is_no_transaction)
