@@ -103,7 +103,7 @@ static void part_done(struct request *r, const struct kv_reply *reply)
         if (reply->applied == KV_APPLIED_MAYBE) f->applied = KV_APPLIED_MAYBE;
         if (f->detail[0] == '\0' && reply->detail.size > 0)
             snprintf(f->detail, sizeof f->detail, "%.*s", (int)reply->detail.size, (const char *)reply->detail.data);
-    } else {
+    } else if (f->parent != NULL) { /* the pattern and the type are in its memory */
         f->any_done = true;
         if (reply->level > f->level) f->level = reply->level;
         if (kv_reply_stale_ms(reply) > f->stale_ms) f->stale_ms = kv_reply_stale_ms(reply);
@@ -116,7 +116,7 @@ static void part_done(struct request *r, const struct kv_reply *reply)
         case KV_OP_FLUSHDB: again = fan_flush_take(p, reply->value); break;
         default: fan_value_take(p, reply->value); break;
         }
-        if (f->err != KV_OK || f->parent == NULL) again = false;
+        if (f->err != KV_OK) again = false;
     }
     if (again) {
         uint64_t until = f->patience_ns == 0 ? 0 : env_now_ns(f->w->env) + f->patience_ns;

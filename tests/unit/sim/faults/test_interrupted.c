@@ -31,6 +31,7 @@ static const struct scenario {
     {PLAIN, .command = "FLUSHDB", .witness = "DBSIZE", .before = "MSET a 1 i 1 z 1"},
     {PLAIN, .command = "DBSIZE", .before = "MSET a 1 i 1 z 1"},
     {PLAIN, .command = "KEYS *", .before = "MSET a 1 i 1 z 1"},
+    {PLAIN, .command = "SCAN 0 MATCH a* TYPE string", .before = "MSET a 1 i 1 z 1"},
     {PLAIN, .command = "KVCOUNT @a @b", .before = "SET a 1"},
     {PLAIN, .command = "KVSCAN @a @b 10 0", .before = "SET a 1"},
     {PLAIN, .command = "TXWATCH a# z#"},
