@@ -105,6 +105,8 @@ void request_finish(struct request *r, struct kv_reply *reply)
     struct worker *w = r->w;
     assert(r->state != REQUEST_SUSPENDED);
     if (reply->err == KV_TOO_BIG && w->routers->too_big(r, reply)) return;
+    /* A refusal is not held, since later writes of its line would be taken meanwhile. */
+    if (r->is_admitted && peer_refuses(reply)) pace_excuse(r);
     if (r->is_admitted && pace_hold(r, reply)) return;
     if (w->routing->backpressure.is_on && backpressure_delay(r, reply)) return;
     request_open_remove(r);

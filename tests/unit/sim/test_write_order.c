@@ -1,4 +1,5 @@
 /* Writes that follow each other through one node keep their order, and succeed, whatever their partition does. */
+#include "server/request/pace.h"
 #include "tests/sim/cluster_impl.h"
 #include "tests/unit/sim/transactions.h"
 
@@ -152,5 +153,28 @@ START_TEST(through_changes_of_leader_with_two_workers)
 }
 END_TEST
 
+static void limit_rate(void *context, struct config *c)
+{
+    (void)context;
+    c->service_rate = 100;
+}
+
+/* The writes behind a refused one are refused only from its reply on. */
+START_TEST(a_limited_rate_delays_no_refusal)
+{
+    start((struct cluster_options){.nodes = 1, .tune = limit_rate});
+    struct request *r = request_make(cluster_worker(cluster, 1));
+    r->body = (struct kv_request){.op = KV_OP_INCR, .keyspace = defaults.keyspace, .hops = 1};
+    r->done = keep_answer;
+    r->owner = &last;
+    r->deadline_ns = UINT64_MAX;
+    last.done = false;
+    ck_assert(pace_admit(r) && r->is_admitted);
+    request_send_back_to_wait(r);
+    ck_assert(last.done && last.err == KV_NOT_LEADER);
+    finish();
+}
+END_TEST
+
 UNIT_MAIN("write order", through_splits_and_merges, through_splits_and_merges_with_two_workers, beside_a_large_command,
-          through_changes_of_leader_with_two_workers)
+          through_changes_of_leader_with_two_workers, a_limited_rate_delays_no_refusal)
