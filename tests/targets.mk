@@ -59,6 +59,9 @@ bench: ## ratios against redis and etcd, then bench-bounds; ROW=name ROUNDS=n fo
 	@$(MAKE) --no-print-directory -s deps-dev
 	@$(MAKE) --no-print-directory -s -j$(JOBS) all $(BUILD)/splits
 	@status=0; sh tools/bench $(ROW) || status=$$?; $(if $(ROW),,$(submake) bench-bounds &&) exit $$status
+bench-all: deps-dev ## every figure of docs/dev/benchmarks.md, in about an hour; SECTIONS="apps ap" selects
+	@$(MAKE) --no-print-directory -s -j$(JOBS) e2e-built
+	@BUILD=$(BUILD) tools/bench-all $(SECTIONS)
 bench-bounds: deps-test ## the tests that bound a rate or a latency, one at a time; T=name runs one
 	+@$(call run_tests,bench,$(T))
 lint: $(gen) ## the linters; clang-tidy only on files changed since the last release
@@ -93,4 +96,4 @@ $(e2e_shims): $(BUILD)/%.so: tests/shim/%.c
 	$(CC) -std=c11 -D_GNU_SOURCE -g -O2 $(WARN) -fPIC -shared -o $@ $<
 
 .PHONY: e2e-built tests-built unit soak compat check layers sanitize sanitize-quick tsan bench bench-bounds
-.PHONY: apps coverage cross-path lint tidy fuzz fuzz-built sim mixed mutants
+.PHONY: apps bench-all coverage cross-path lint tidy fuzz fuzz-built sim mixed mutants
