@@ -23,7 +23,7 @@ struct replica_ops {
     bool (*has_rows)(const struct replica *replica);  /* it has applied an entry and awaits no snapshot */
     bool (*can_serve)(const struct replica *replica); /* reads below the linearizable level */
     bool (*must_wait)(const struct replica *replica, enum kv_op op); /* frozen for a merge */
-    /* Writes proposed behind a split are still to be rerouted: later writes must not overtake them. */
+    /* Proposed writes may still be routed again, as after a split: later writes must not overtake them. */
     bool (*has_misrouted)(struct replica *replica);
     bool (*is_out_of_touch)(const struct replica *replica, uint64_t now_ns); /* with a quorum or a leader */
 

@@ -44,6 +44,7 @@ static void role_changed(struct group *g, const struct raft_ready *rd)
         g->lead_term = raft_term_now(g->raft);
         g->lead_index = 0;
         g->clock_index = 0;
+        if (g->waiting_tail != NULL) g->astray_until = g->waiting_tail->index; /* proposed in an earlier term */
         g->leader_since_ns = g->led_ns = env_now_ns(w->env);
         map_tell(g);
     }

@@ -103,7 +103,7 @@ struct group {
     struct partition *at;  /* in the node's map */
     uint64_t lead_index;   /* our term's first entry; reads need it applied */
     uint64_t clock_index;  /* a CLOCK entry under way, 0 = none */
-    uint64_t astray_until; /* what waits up to that index was proposed behind a split; 0: nothing is */
+    uint64_t astray_until; /* what waits up to that index may come back (replica_ops.has_misrouted); 0: nothing */
     struct load load;      /* its front */
     uint32_t active_at;    /* its place in worker.active */
 

@@ -166,20 +166,21 @@ static const struct foreseen *foreseen(const struct group *g)
 
 /* ---- applying ---- */
 
-/* Applies the next entry and answers whoever waits for its index. */
+/* Applies the next entry and answers whoever waits for its index. Terms never fall along a log, so what was proposed
+ * further on in an older term can no longer be committed either. */
 static bool apply_one(struct group *g, const struct log_entry *e, const struct apply_ahead *a)
 {
     struct request *waiting = NULL;
     uint64_t index = g->applied + 1;
-    while (g->waiting_head != NULL && g->waiting_head->index <= index) {
+    while (g->waiting_head != NULL && (g->waiting_head->index <= index || g->waiting_head->term < e->term)) {
         struct request *r = g->waiting_head;
         g->waiting_head = r->queue_next;
         if (g->waiting_head == NULL) g->waiting_tail = NULL;
         r->queue_next = NULL;
-        assert(r->index == index); /* what a snapshot went past was answered then: group_restored() */
+        assert(r->index >= index); /* what a snapshot went past was answered then: group_restored() */
         if (r->term == e->term) {
             waiting = r;
-        } else { /* another leader's entry stands at its index: this one never took effect */
+        } else { /* another leader's entry stands at or before its index: it never took effect */
             r->maybe = r->doubted;
             request_fail(r, KV_NOT_LEADER, "another leader took over before it was committed");
         }

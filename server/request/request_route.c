@@ -11,7 +11,7 @@
  * one to appear. It may go round several times inside its deadline, but never again once
  * its effect is uncertain and nothing makes a repeat harmless. */
 
-/* Writes in its log will come back, since a split, a freeze or a large command came before them. */
+/* Proposed writes may come back: they are behind a split, a freeze or a large command, or of an earlier term. */
 static bool has_misrouted(const struct partition *p)
 {
     return p->replica != NULL && p->replica->ops->has_misrouted(p->replica);
@@ -82,12 +82,15 @@ static void send_to(struct request *r, struct partition *p, uint32_t node)
     }
     if (!request_own(r)) return;
     r->phase = KV_PHASE_FORWARD;
+    uint32_t senders_line = r->body.line, senders_round = r->body.round; /* a refusal must name that line */
     if (lane != NULL) {
         assert(lane->count == 0 || lane->to == node);
         r->body.line = p->id;
         r->body.round = lane->round + 1;
     }
     enum kv_err err = peer_forward(w->peers, node, r);
+    r->body.line = senders_line;
+    r->body.round = senders_round;
     if (err == KV_BUSY) {
         request_fail(r, err, "too much waits for the worker of its partition");
     } else if (err != KV_OK) {

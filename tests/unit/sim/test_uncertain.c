@@ -1,8 +1,8 @@
 #include "server/cluster/map.h"
+#include "server/group/group_impl.h"
 #include "server/request/request.h"
 #include "tests/sim/cluster.h"
 #include "tests/unit/unit.h"
-#include "server/group/group.h"
 #include <sodium.h>
 
 /* What a node says of a write whose way was long. A scripted story in the simulated world: node 1 forwards it
@@ -224,34 +224,84 @@ START_TEST(nothing_is_sent_again_for_ever)
 }
 END_TEST
 
-/* Node 1 leads with six entries that nobody else has, loses its place, has it again, and proposes where those stood. */
-START_TEST(a_leader_proposes_below_what_it_queued)
+enum { OLD = 6 };
+
+/* Node 1 leads with six entries that nobody else has, loses its place, and has just been elected again. */
+static void lead_again(struct story *s, uint64_t seed, struct answer old[OLD])
 {
-    enum { OLD = 6 };
-    struct story s;
-    struct answer old[OLD] = {0};
-    start(&s, (uint64_t)_i);
-    until(&s, first_leads);
-    cut(&s, false);
-    uint64_t before = group_at(&s, 1)->applied;
-    for (int i = 0; i < OLD; i++) write_at(&s, 1, "old", &old[i]);
-    until(&s, first_proposed);
-    until(&s, other_leads);
-    cut(&s, true);
-    until(&s, first_leads); /* as it belongs there */
-    sim_run_until(s.sim, sim_now_ns(s.sim) + KV_MS(100));
-    ck_assert(!old[OLD - 1].here && group_at(&s, 1)->applied < before + OLD); /* or there is nothing below */
-    for (int i = 0; i < OLD; i++) {
-        s.second.here = false;
-        write_at(&s, 1, "second", &s.second);
-        until(&s, second_answered);
-        ck_assert_int_eq(s.second.err, KV_OK);
-    }
+    start(s, seed);
+    until(s, first_leads);
+    cut(s, false);
+    uint64_t before = group_at(s, 1)->applied;
+    for (int i = 0; i < OLD; i++) write_at(s, 1, "old", &old[i]);
+    until(s, first_proposed);
+    until(s, other_leads);
+    group_at(s, 1)->fetching = true; /* as if its rows were cold: it applies nothing */
+    cut(s, true);
+    until(s, first_leads); /* as it belongs there */
+    ck_assert(!old[0].here && group_at(s, 1)->applied == before);
+}
+
+static void apply_again(struct story *s)
+{
+    group_at(s, 1)->fetching = false;
+    group_touch(group_at(s, 1));
+}
+
+static void check_not_applied(const struct answer old[OLD])
+{
     for (int i = 0; i < OLD; i++) {
         ck_assert(old[i].here);
         ck_assert_int_ne(old[i].err, KV_OK);
         ck_assert_int_eq(old[i].applied, KV_APPLIED_NO); /* another stands in its place */
     }
+}
+
+/* A node that had forwarded the old writes would send them again, behind any later one that was taken. */
+START_TEST(lost_writes_are_refused_before_later_ones_are_taken)
+{
+    struct story s;
+    struct answer old[OLD] = {0};
+    lead_again(&s, (uint64_t)_i, old);
+    struct request *forwarded = request_make(cluster_worker(s.cluster, 1));
+    struct kv_slice args[] = {kv_str(s.key), kv_str("first")};
+    forwarded->body = (struct kv_request){.op = KV_OP_SET, .args = args, .arg_count = 2, .hops = 1};
+    forwarded->body.keyspace = KV_KEYSPACE_DEFAULT;
+    forwarded->done = answered;
+    forwarded->owner = &s.first;
+    request_start(forwarded);
+    write_at(&s, 1, "second", &s.second);
+    sim_run_until(s.sim, sim_now_ns(s.sim) + KV_MS(20));
+    ck_assert(s.first.here && s.first.err == KV_NOT_LEADER);
+    apply_again(&s);
+    until(&s, second_answered);
+    ck_assert_int_eq(s.second.err, KV_OK);
+    check_not_applied(old);
+    end(&s);
+}
+END_TEST
+
+/* A write that stands in no line, like a step of a transaction, is proposed where the old ones stood. */
+START_TEST(a_leader_proposes_below_what_it_queued)
+{
+    struct story s;
+    struct answer old[OLD] = {0};
+    lead_again(&s, (uint64_t)_i, old);
+    struct group *g = group_at(&s, 1);
+    struct request *r = request_make(g->w);
+    struct kv_slice args[] = {kv_str(s.key), kv_str("second")};
+    r->body = (struct kv_request){.op = KV_OP_SET, .args = args, .arg_count = 2};
+    r->is_write = true;
+    r->deadline_ns = UINT64_MAX;
+    r->done = answered;
+    r->owner = &s.second;
+    ck_assert(request_own(r));
+    ck_assert_int_eq(group_propose_write(g, r), WRITE_PROPOSED);
+    ck_assert_uint_lt(r->index, g->waiting_tail->index);
+    apply_again(&s);
+    until(&s, second_answered);
+    ck_assert_int_eq(s.second.err, KV_OK);
+    check_not_applied(old);
     end(&s);
 }
 END_TEST
@@ -265,6 +315,7 @@ int main(void)
     tcase_add_loop_test(c, what_a_snapshot_may_hold_is_not_denied, 1, 4);
     tcase_add_loop_test(c, nothing_is_sent_again_for_ever, 1, 3);
     tcase_add_loop_test(c, a_leader_proposes_below_what_it_queued, 1, 4);
+    tcase_add_loop_test(c, lost_writes_are_refused_before_later_ones_are_taken, 1, 4);
     tcase_set_timeout(c, 60);
     suite_add_tcase(suite, c);
     return unit_finish(suite);

@@ -1,4 +1,5 @@
 /* Writes that follow each other through one node keep their order, and succeed, whatever their partition does. */
+#include "server/net/siblings.h"
 #include "server/request/pace.h"
 #include "tests/sim/cluster_impl.h"
 #include "tests/unit/sim/transactions.h"
@@ -153,6 +154,41 @@ START_TEST(through_changes_of_leader_with_two_workers)
 }
 END_TEST
 
+enum { SENDERS_LINE = 999 };
+
+static void check_line(struct request *r, const struct kv_reply *reply)
+{
+    if (reply->err == KV_OK) return;
+    ck_assert_uint_eq(reply->partition, SENDERS_LINE);
+    *(uint32_t *)r->owner += sibling_is_way(r->forward_node);
+}
+
+/* The sender may know the key's partition by an older id. Only by that id are the writes behind it refused too. */
+START_TEST(a_second_workers_refusal_names_the_senders_line)
+{
+    uint32_t refused_by_second_worker = 0;
+    start_writing(2);
+    reshape_under_writes(KV_OP_KVSPLIT, "h");
+    run_for(KV_SECONDS(10));
+    for (uint32_t target = 1; target <= 3; target++, run_for(KV_MS(100))) {
+        transfer_all(target);
+        for (uint32_t i = 0; i < 3 * KEYS; i++) {
+            struct kv_slice key = kv_str(keys[i % KEYS]);
+            struct request *r = request_make(cluster_worker(cluster, 1 + i / KEYS));
+            worker_clock_forget(r->w);
+            r->body = (struct kv_request){.op = KV_OP_INCR, .args = &key, .arg_count = 1, .hops = 1};
+            r->body.keyspace = defaults.keyspace;
+            r->body.line = SENDERS_LINE;
+            r->done = check_line;
+            r->owner = &refused_by_second_worker;
+            request_start(r);
+        }
+    }
+    ck_assert_uint_gt(refused_by_second_worker, 0);
+    finish_writing();
+}
+END_TEST
+
 static void limit_rate(void *context, struct config *c)
 {
     (void)context;
@@ -177,4 +213,5 @@ START_TEST(a_limited_rate_delays_no_refusal)
 END_TEST
 
 UNIT_MAIN("write order", through_splits_and_merges, through_splits_and_merges_with_two_workers, beside_a_large_command,
-          through_changes_of_leader_with_two_workers, a_limited_rate_delays_no_refusal)
+          through_changes_of_leader_with_two_workers, a_second_workers_refusal_names_the_senders_line,
+          a_limited_rate_delays_no_refusal)
