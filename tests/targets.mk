@@ -59,7 +59,7 @@ bench: ## ratios against redis and etcd, then bench-bounds; ROW=name ROUNDS=n fo
 	@$(MAKE) --no-print-directory -s deps-dev
 	@$(MAKE) --no-print-directory -s -j$(JOBS) all $(BUILD)/splits
 	@status=0; sh tools/bench $(ROW) || status=$$?; $(if $(ROW),,$(submake) bench-bounds &&) exit $$status
-bench-all: deps-dev ## every figure of docs/dev/benchmarks.md, in about an hour; SECTIONS="apps ap" selects
+bench-all: deps-dev ## every figure of docs/dev/benchmarks.md, in about 50 minutes; SECTIONS="apps ap" selects
 	@$(MAKE) --no-print-directory -s -j$(JOBS) e2e-built
 	@BUILD=$(BUILD) tools/bench-all $(SECTIONS)
 bench-bounds: deps-test ## the tests that bound a rate or a latency, one at a time; T=name runs one

@@ -8,6 +8,8 @@ sh tools/docs/generate "$B" "$T/reference" || die "cannot generate the reference
 for page in "$T"/reference/*; do
     diff -u "docs/reference/${page##*/}" "$page" || die "docs/reference is out of date; run make docs"
 done
+tools/docs/chart.py docs/dev/benchmarks.md | cmp -s - docs/benchmarks.svg ||
+    die "the chart is out of date; run make docs"
 
 mkdir "$T/source"
 echo 'enum { A_BYTES = 3 << 20, /* B = 1, */ B = A_BYTES / 1024 - 1, C_MS = 90000 };' >"$T/source/a.c"
