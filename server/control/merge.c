@@ -540,7 +540,6 @@ void merge_start(struct request *r)
     m->link = &w->control->merges;
     if (m->next != NULL) m->next->link = &m->next;
     w->control->merges = m;
-    r->is_write = r->maybe = true; /* what is not known in the end may have happened */
     request_suspend(r, m, abandon);
     m->phase = MERGE_BESIDE;
     beside_all(m, now);

@@ -90,7 +90,6 @@ static void id_done(struct request *r, const struct kv_reply *reply)
     int n = snprintf(s->id, sizeof s->id, "%lld", (long long)v.number + KV_PARTITIONS_DEFAULT);
     s->args[0] = kv_key_slice(&s->key);
     s->args[1] = kv_slice(s->id, (size_t)n);
-    s->asker->is_write = s->asker->maybe = true; /* the SPLIT may outlast its deadline */
     step(s, KV_OP_SPLIT, s->key.size < 4 ? 0 : kv_key_keyspace(kv_key_slice(&s->key)), s->range_epoch != 0, split_done);
 }
 

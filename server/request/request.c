@@ -117,11 +117,18 @@ void request_finish(struct request *r, struct kv_reply *reply)
     kv_slab_give(&w->routing->requests, r);
 }
 
+/* A command with a handler of its own may change something without being a write of a partition. */
+static bool can_take_effect(const struct request *r)
+{
+    enum kv_cmd_route route = kv_op_route(r->body.op);
+    return r->is_write || route == KV_CMD_ROUTE_NODE || route == KV_CMD_ROUTE_OWN;
+}
+
 void request_fail(struct request *r, enum kv_err err, const char *detail)
 {
     if (r->is_admitted) pace_excuse(r);
     const struct partition *p = map_get(r->w, r->partition);
-    bool maybe = r->is_write && r->maybe && !MUTANT(maybe_said_no);
+    bool maybe = r->maybe && can_take_effect(r) && !MUTANT(maybe_said_no);
     struct kv_reply reply = {.err = err,
                              .applied = maybe ? KV_APPLIED_MAYBE : KV_APPLIED_NO,
                              .phase = r->phase,
@@ -209,10 +216,20 @@ void request_send_back_to_wait(struct request *r)
     request_finish(r, &reply);
 }
 
+/* What only an administrator may ask of a node changes something. Nothing calls that work back once it has begun. */
+static bool is_administration(enum kv_op op)
+{
+    enum kv_cmd_right right = kv_op_right(op);
+    return kv_op_route(op) == KV_CMD_ROUTE_NODE &&
+           (right == KV_CMD_RIGHT_ADMIN || right == KV_CMD_RIGHT_ADMIN_BY_KEY || right == KV_CMD_RIGHT_ADMIN_BY_ID);
+}
+
 /* Takes it out of whatever queue holds it. */
 static void unqueue(struct request *r)
 {
     struct replica *replica = map_replica(r->w, r->partition);
+    bool has_begun = r->state == REQUEST_FORWARDED || r->state == REQUEST_SUSPENDED;
+    if (has_begun && is_administration(r->body.op)) r->maybe = true;
     if (r->state == REQUEST_FORWARDED) {
         peer_forget(r->w->peers, r);
         request_returned(r, false);

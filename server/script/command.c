@@ -49,8 +49,8 @@ static void discard(struct worker_job *job)
 
 static void abandon(struct request *r, void *holder)
 {
-    (void)r;
     ((struct call *)holder)->request = NULL;
+    r->maybe = !exec_word(r->body.args[0], "EXISTS"); /* the others that wait are LOAD and FLUSH */
 }
 
 static void release(struct call *c)

@@ -24,6 +24,7 @@ static const struct scenario {
     const char *command;
     const char *witness; /* NULL, or a read whose reply changes if the command takes effect */
     const char *before;  /* NULL, or a command that prepares the round */
+    bool is_unstoppable; /* once it has begun, it goes on without its request */
 } scenarios[] = {
     {PLAIN, .command = "KVSPLIT @b#m", .witness = "KVSCAN @b#a @b#z 1 0"},
     {PLAIN, .command = "KVMERGE @b#m", .witness = "KVSCAN @b#a @b#z 1 0", .before = "KVSPLIT @b#m"},
@@ -38,24 +39,25 @@ static const struct scenario {
     {PLAIN, .command = "LMPOP 2 a z LEFT", .witness = "LLEN z", .before = "RPUSH z #"},
     {POLLING, .command = "LMPOP 2 b y LEFT"},
     {POLLING, .command = "XREADGROUP GROUP g c STREAMS a# z# > >"},
-    {PLAIN, .command = "SCRIPT LOAD return(#)"},
-    {PLAIN, .command = "SCRIPT FLUSH"},
+    {PLAIN, .command = "SCRIPT LOAD return(#)", .is_unstoppable = true},
+    {PLAIN, .command = "SCRIPT FLUSH", .is_unstoppable = true},
     {PLAIN, .command = "KVPUBLISH publish 0 channel #"},
     {JOBS, .command = "KVDATABASE 1", .before = "KSDROP db1"},
-    {PLAIN, .command = "KVBACKEDUP"},
-    {PLAIN, .command = "KVQUARANTINE 0 PROMISE 1 10000#"},
+    {PLAIN, .command = "KVBACKEDUP", .is_unstoppable = true},
+    {PLAIN, .command = "KVQUARANTINE 0 PROMISE 1 10000#", .is_unstoppable = true},
     {PLAIN, .command = "KVAWAIT 3 20"},
     {LARGE, .command = "ZUNIONSTORE z 2 a z", .witness = "ZSCORE z m0"},
     {LARGE, .command = "ZUNIONSTORE b 2 a b", .witness = "ZSCORE b m0"},
     {PINNED, .command = "KVBACKUP 0 READ # $ @a @h -"},
     {FEED, .command = "KVWATCH - - 0 0"},
     {TWO_WORKERS, .command = "KVSTATUS"},
+    {TWO_WORKERS, .command = "KVQUARANTINE 1 PROMISE 1 10000#", .is_unstoppable = true},
     {COLD, .command = "GET a#"},
     {COLD, .command = "MGET a# z#"},
     {COLD, .command = "EVAL return(redis.call('INCR',KEYS[1])) 1 a#", .witness = "GET a#"},
     {AP, .command = "SET a #", .witness = "GET a"},
     {AP, .command = "MSET a # z #", .witness = "MGET a z"},
-    {AP, .command = "KVLOADROWS $ 0 -"},
+    {AP, .command = "KVLOADROWS $ 0 -", .is_unstoppable = true},
     {AP_COLD, .command = "GET a#"},
 };
 
@@ -142,13 +144,14 @@ static bool interrupt_after(const struct scenario *s, enum interruption how, uin
     bool is_interrupted = !a.done;
     if (is_interrupted) {
         struct request *r = request_of(&a);
-        *suspended += r->state == REQUEST_SUSPENDED;
+        *suspended += r->state == REQUEST_SUSPENDED || (s->is_unstoppable && r->state == REQUEST_FORWARDED);
         interrupt(r, how);
         ck_assert(a.done == (how != KILL));
     } else {
         ck_assert_msg(a.err == KV_OK, "%s: %s %s", s->command, kv_err_name(a.err), (const char *)a.text.data);
     }
     bool is_denied = a.done && a.err != KV_OK && a.applied == KV_APPLIED_NO;
+    ck_assert_msg(!is_denied || !s->is_unstoppable, "%s goes on, but said that it was not applied", s->command);
     a.done = false;
     run_for(KV_MS(100));
     settle();
