@@ -21,12 +21,6 @@
  * (5) It first has the rows of all other survivors, because from then on it is a read quorum by itself. */
 enum { SETTLE_MS = 2000, EPOCH_LEAP = 1024, TERM_LEAP = 1 << 24 };
 
-static bool is_inside(const struct descriptor *inner, const struct descriptor *outer)
-{
-    return kv_slice_cmp(kv_key_slice(&inner->from), kv_key_slice(&outer->from)) >= 0 && inner->to.size > 0 &&
-           kv_slice_cmp(kv_key_slice(&inner->to), kv_key_slice(&outer->to)) <= 0;
-}
-
 /* Ends the old replica, and those that have yet to apply their merge into it. True: none is left. */
 static bool end_old_replicas(struct worker *w, const struct descriptor *d)
 {
@@ -38,7 +32,7 @@ static bool end_old_replicas(struct worker *w, const struct descriptor *d)
         if (id == STORE_GROUP_AP || !store_group_get(w->store, id, &stored) ||
             descriptor_decode(stored.descriptor, &old) != KV_OK)
             continue;
-        if (id != d->id && (old.range_epoch >= d->range_epoch || !is_inside(&old, d))) continue;
+        if (id != d->id && (old.range_epoch >= d->range_epoch || !leave_is_inside(&old, d))) continue;
         is_clear = false;
         if (stored.replica >= d->replica_next && id == d->id)
             break; /* the new one, which the layout is about to learn */

@@ -64,7 +64,7 @@ void leave_begin(struct worker *w, const struct descriptor *d)
     store_group_destroy(w->store, &l->destroy);
 }
 
-static bool is_inside(const struct descriptor *inner, const struct descriptor *outer)
+bool leave_is_inside(const struct descriptor *inner, const struct descriptor *outer)
 {
     struct kv_slice end = kv_key_slice(&inner->to), limit = kv_key_slice(&outer->to);
     bool ends = limit.size == 0 || (end.size != 0 && kv_slice_cmp(end, limit) <= 0);
@@ -90,7 +90,8 @@ void leave_told(struct worker *w, const struct descriptor *d)
             continue;
         if (id == d->id && leave_is_due(d, sg.replica)) leave_begin(w, &own);
         /* Its keys have another owner, whose snapshot, should one come, would do the same. */
-        else if (id != d->id && d->range_epoch > own.range_epoch && is_inside(&own, d) && !is_placed_on(d, w->node_id))
+        else if (id != d->id && d->range_epoch > own.range_epoch && leave_is_inside(&own, d) &&
+                 !is_placed_on(d, w->node_id))
             store_evict(w->store, (struct kv_range){kv_key_slice(&own.from), kv_key_slice(&own.to)}, d->range_epoch, UINT32_MAX);
     }
 }

@@ -8,6 +8,7 @@
  * below `replica_next` that a descriptor does not hold will never be a member again (R4). Then the rows of its range
  * go from this node, and a tombstone stays. */
 bool leave_is_due(const struct descriptor *d, raft_id replica);
+bool leave_is_inside(const struct descriptor *inner, const struct descriptor *outer); /* its range is */
 void leave_group(struct group *g); /* at the end of this turn */
 /* By a descriptor without it. A replica whose only successor is on another worker of this node stays, though no
  * member, until that has in a checkpoint that it is alone (group_descriptor_is_checkpointed()): losing power before,

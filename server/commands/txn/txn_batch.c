@@ -107,14 +107,6 @@ static enum kv_err get_row(struct exec_state *s, struct store_row *row)
     return is_listed(r, row->key, hash) ? r->base->get_row(r->base, row) : get_first(r, row, hash);
 }
 
-static enum kv_err get(struct exec_state *s, struct kv_slice key, struct kv_slice *value)
-{
-    struct store_row row = {.class = STORE_DATA, .key = key};
-    enum kv_err err = get_row(s, &row);
-    *value = row.value;
-    return err;
-}
-
 static enum kv_err get_page(struct exec_state *s, struct exec_page *page)
 {
     struct txn_reader *r = container_of(s, struct txn_reader, state);
@@ -123,7 +115,7 @@ static enum kv_err get_page(struct exec_state *s, struct exec_page *page)
 
 void txn_reader_init(struct txn_reader *r)
 {
-    r->state = (struct exec_state){.get = get, .get_row = get_row, .get_page = get_page};
+    r->state = (struct exec_state){.get_row = get_row, .get_page = get_page}; /* all that an overlay asks of its base */
 }
 
 void txn_reader_free(struct txn_reader *r)
