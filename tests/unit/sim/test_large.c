@@ -1,6 +1,7 @@
 /* Large commands, with limits so small that six members take several chunks. One fault at each step. */
 #include "server/core/limits.h"
 #include "server/group/group.h"
+#include "server/txn/commit/member.h"
 #include "server/txn/locks/locks.h"
 #include "server/txn/txn.h"
 #include "storage/store/store_iterator.h"
@@ -625,6 +626,81 @@ START_TEST(a_reservation_lasts_until_a_slow_lock_is_granted)
 }
 END_TEST
 
+static void run_to_phase(uint32_t node, enum txn_phase phase, uint32_t flags)
+{
+    for (int steps = 0;; steps++) {
+        const struct txn_driver *d = large_driver(node);
+        if (d != NULL && d->phase == phase && (d->header.flags & flags) == flags) return;
+        ck_assert_int_lt(steps, 100000);
+        run_for(STEP_NS / 10);
+    }
+}
+
+START_TEST(a_commit_without_an_answer_is_in_doubt)
+{
+    struct answer answer = {0};
+    start_small(1);
+    uint32_t coordinator = leader_of("a");
+    send_union(coordinator, "k", 1, &answer);
+    run_to_phase(coordinator, TXN_COMMIT, 0);
+    large_driver(coordinator)->deadline_ns = env_now_ns(cluster_worker(cluster, coordinator)->env);
+    for (uint32_t node = 1; node <= 3; node++)
+        if (node != coordinator) sim_host_pause(cluster_host(cluster, node), KV_SECONDS(4));
+    (void)wait_for(&answer);
+    ck_assert(answer.err != KV_OK && answer.applied == KV_APPLIED_MAYBE);
+    RUN_UNTIL(lock_rows() == 0)
+    settle();
+    check_rows();
+    send_union(coordinator, "k", 1, &answer); /* the client's retry */
+    ck_assert_str_eq(wait_for(&answer), ":6\r\n");
+    ck_assert(all_scores_are(1, "k", 1));
+    kv_buf_free(&answer.text);
+    finish_small();
+}
+END_TEST
+
+START_TEST(a_commit_after_its_locks_have_expired_changes_nothing)
+{
+    struct answer renamed = {0};
+    start_small(1);
+    send_words(1, "RENAME a k", &renamed);
+    run_to_phase(1, TXN_STAGE, TXN_STEP_ENDS);
+    set_held(1, true);
+    large_driver(1)->renews = false;
+    RUN_UNTIL(lock_rows() == 0)
+    set_held(1, false);
+    ck_assert_str_eq(wait_for(&renamed), "it lost its locks");
+    ck_assert(renamed.err == KV_BUSY && renamed.applied == KV_APPLIED_NO);
+    ck_assert_str_eq(ask(1, "ZCARD a"), ":6\r\n");
+    ck_assert_str_eq(ask(1, "EXISTS k"), ":0\r\n");
+    check_rows();
+    kv_buf_free(&renamed.text);
+    finish_small();
+}
+END_TEST
+
+START_TEST(a_keyspace_that_is_dropped_meanwhile_ends_it)
+{
+    struct answer renamed = {0};
+    start_small(1);
+    uint32_t coordinator = leader_of("a") % 3 + 1;
+    send_words(coordinator, "RENAME a k", &renamed);
+    run_to_phase(coordinator, TXN_FETCH, 0);
+    set_held(coordinator, true);
+    run_for(KV_MS(10));
+    ask(coordinator, "KSDROP t");
+    ck_assert_int_eq(last.err, KV_OK);
+    RUN_UNTIL(txn_rule(cluster_worker(cluster, coordinator), defaults.keyspace) == NULL)
+    set_held(coordinator, false);
+    ck_assert_str_eq(wait_for(&renamed), "it was dropped");
+    ck_assert(renamed.err == KV_NO_KEYSPACE && renamed.applied == KV_APPLIED_NO);
+    RUN_UNTIL(large_driver(coordinator) == NULL)
+    kv_buf_free(&renamed.text);
+    finish();
+    server_limits = server_limits_default;
+}
+END_TEST
+
 UNIT_MAIN("large", one_that_waits_for_another_stops_no_other_key, a_transaction_that_waits_for_one_stops_no_other_key,
           a_reservation_lasts_until_a_slow_lock_is_granted, a_fault_in_one_partition_leaves_all_or_nothing,
           a_fault_across_partitions_leaves_all_or_nothing, two_retries_at_once_run_it_once, a_pipeline_keeps_its_order,
@@ -633,4 +709,6 @@ UNIT_MAIN("large", one_that_waits_for_another_stops_no_other_key, a_transaction_
           it_reads_more_bytes_than_one_entry_may, a_merge_meanwhile_changes_nothing, a_flush_meanwhile_comes_after_it,
           a_target_that_expires_meanwhile_is_replaced, a_disk_that_fills_meanwhile_ends_it,
           scripts_and_transactions_wait_too, a_source_that_expires_meanwhile_is_not_stored,
-          its_own_limit_and_that_of_a_transaction_remain, a_long_search_that_changes_little_is_not_large)
+          its_own_limit_and_that_of_a_transaction_remain, a_long_search_that_changes_little_is_not_large,
+          a_commit_without_an_answer_is_in_doubt, a_commit_after_its_locks_have_expired_changes_nothing,
+          a_keyspace_that_is_dropped_meanwhile_ends_it)

@@ -103,13 +103,18 @@ static bool is_marked(void)
     return marked;
 }
 
-/* The follower dies in the middle of an install, its mark on the disk, and is there again. */
-static void interrupt_install(void)
+static void run_until_marked(void)
 {
     uint64_t end = sim_now_ns(sim) + KV_SECONDS(30);
     while (!is_marked() && sim_now_ns(sim) < end && sim_step(sim)) {
     }
     ck_assert(is_marked());
+}
+
+/* The follower dies in the middle of an install, its mark on the disk, and is there again. */
+static void interrupt_install(void)
+{
+    run_until_marked();
     cluster_crash(cluster, follower, SIM_KILL);
     ck_assert(cluster_start(cluster, follower));
 }
@@ -157,6 +162,38 @@ START_TEST(what_is_damaged_is_replaced)
 }
 END_TEST
 
+static void damage_snapshot(void *disk, const char *name, uint64_t size)
+{
+    char prefix[32];
+    int length = snprintf(prefix, sizeof prefix, "in-%u-", partition);
+    if (strncmp(name, prefix, (size_t)length) == 0) ck_assert(disk_mem_flip(disk, name, size / 2, 1));
+}
+
+/* The file rots after it was checked. The replica goes on as a restart would find it. */
+START_TEST(a_failed_install_is_repeated_without_a_restart)
+{
+    char why[256];
+    begin((uint64_t)_i);
+    cluster_crash(cluster, follower, SIM_KILL);
+    ck_assert(write_rows(leader, ROWS));
+    ck_assert(cluster_start(cluster, follower));
+    run_until_marked();
+    raft_id id = replica(follower)->replica;
+    struct disk_sim *disk = cluster_disk(cluster, follower);
+    ck_assert_int_eq(disk_sim_disk(disk)->ops->list(disk_sim_disk(disk), damage_snapshot, disk_sim_mem(disk)), KV_OK);
+    while (replica(follower)->installing) ck_assert(sim_step(sim));
+    ck_assert(replica(follower)->rowless);
+    cluster_crash(cluster, leader, SIM_KILL); /* its vote is needed */
+
+    ck_assert(write_rows(third, 1));
+    ck_assert(cluster_start(cluster, leader));
+    run(3000);
+    ck_assert(!replica(follower)->rowless && replica(follower)->replica == id);
+    ck_assert_msg(cluster_settled(cluster, why, sizeof why) && cluster_same_rows(cluster, why, sizeof why), "%s", why);
+    end();
+}
+END_TEST
+
 int main(void)
 {
     if (sodium_init() < 0) return 1;
@@ -164,6 +201,7 @@ int main(void)
     TCase *c = tcase_create("rowless");
     tcase_add_loop_test(c, its_vote_counts, 1, 5);
     tcase_add_loop_test(c, what_is_damaged_is_replaced, 1, 5);
+    tcase_add_loop_test(c, a_failed_install_is_repeated_without_a_restart, 1, 1 + unit_sized(1, 4));
     tcase_set_timeout(c, 60);
     suite_add_tcase(suite, c);
     return unit_finish(suite);

@@ -7,7 +7,7 @@
 #include "storage/store/store_iterator.h"
 #include "tests/unit/sim/commands.h"
 
-enum { ORPHANS = 300, CROWD = 200, NO_KEYSPACE = 77 };
+enum { ORPHANS = 300, CROWD = 200, NO_KEYSPACE = 77, OVER_A_PAGE = 4100 };
 
 static void keep_little_log(void *context, struct config *c)
 {
@@ -109,7 +109,7 @@ START_TEST(a_replica_that_missed_a_split_keeps_no_row_of_the_other_side)
 END_TEST
 
 /* Into the checkpoint of a node that is down, as a release that leaked them has left it. */
-static void plant_strays(struct checkpoint *c)
+static void plant_strays(struct checkpoint *c, uint32_t more)
 {
     static const uint8_t sub[STORE_SUB_BYTES];
     uint8_t row[VALUE_HEADER_BYTES];
@@ -123,6 +123,14 @@ static void plant_strays(struct checkpoint *c)
                                   .key = kv_key_slice(&key),
                                   .sub = kv_slice(sub, k == STORE_DEDUP ? sizeof sub : 0),
                                   .value = kv_slice(row, sizeof row)};
+        ck_assert_int_eq(indexer_put(&x, &stray), KV_OK);
+    }
+    for (uint32_t i = 0; i < more; i++) {
+        char name[16];
+        (void)snprintf(name, sizeof name, "stray%u", i);
+        kv_key_range(NO_KEYSPACE, kv_str(name), &key);
+        value_header_write(kv_key_slice(&key), &(struct value){.type = VALUE_STRING}, row);
+        struct store_row stray = {.class = STORE_DATA, .key = kv_key_slice(&key), .value = kv_slice(row, sizeof row)};
         ck_assert_int_eq(indexer_put(&x, &stray), KV_OK);
     }
     ck_assert_int_eq(indexer_commit(&x), KV_OK);
@@ -144,7 +152,8 @@ START_TEST(the_scrub_removes_rows_outside_every_replica)
     start((struct cluster_options){.nodes = 3, .workers = (uint32_t)_i, .tune = scrub_often});
     ck_assert_str_eq(ask(1, "SADD kept a b"), ":2\r\n");
     cluster_crash(cluster, 3, SIM_KILL);
-    for (uint32_t k = 0; k < workers_of(cluster); k++) plant_strays(node_of(cluster, 3)->desks[k].checkpoint);
+    for (uint32_t k = 0; k < workers_of(cluster); k++)
+        plant_strays(node_of(cluster, 3)->desks[k].checkpoint, _i == 1 ? OVER_A_PAGE : 0);
     ck_assert(cluster_start(cluster, 3));
     ck_assert(!owner_check_rows(cluster, why, sizeof why));
     RUN_UNTIL(sum_over_workers(owner_count_strays) == 0)

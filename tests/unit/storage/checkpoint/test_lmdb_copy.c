@@ -149,5 +149,33 @@ START_TEST(a_copy_that_a_crash_interrupted_is_removed)
 }
 END_TEST
 
+static void put_large_rows(struct checkpoint *c)
+{
+    static uint8_t value[1 << 20];
+    uint8_t key[5] = {0};
+    ck_assert_int_eq(c->ops->begin(c), KV_OK);
+    for (uint32_t i = 0; i < 5; i++) {
+        be32_put(key, i * (KEYS / 5));
+        le32_put(value, i);
+        struct store_row row = {.class = STORE_DATA, .key = {key, sizeof key}, .value = {value, sizeof value}};
+        ck_assert_int_eq(c->ops->put(c, &row), KV_OK);
+    }
+    ck_assert_int_eq(c->ops->commit(c), KV_OK);
+}
+
+START_TEST(a_step_of_several_transactions_loses_no_row)
+{
+    struct checkpoint_compaction s = {.bytes_max = 64 << 20};
+    begin();
+    put_large_rows(real.c);
+    put_large_rows(model.c);
+    for (int steps = 0; !s.is_over; steps++) {
+        ck_assert_int_lt(steps, 5);
+        ck_assert_int_eq(real.c->ops->compact(real.c, &s), KV_OK);
+    }
+    end();
+}
+END_TEST
+
 UNIT_MAIN("lmdb copy", a_copy_keeps_up_with_writes_and_old_views_keep_their_state, a_cancelled_copy_leaves_nothing,
-          a_copy_that_a_crash_interrupted_is_removed)
+          a_copy_that_a_crash_interrupted_is_removed, a_step_of_several_transactions_loses_no_row)

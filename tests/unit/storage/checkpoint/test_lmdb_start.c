@@ -1,3 +1,4 @@
+#include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
 #include <sys/stat.h>
@@ -6,6 +7,7 @@
 #include "client/base/endian.h"
 #include "client/base/hash.h"
 #include "storage/checkpoint/lmdb_check.h"
+#include "storage/checkpoint/lmdb_impl.h"
 #include "storage/format/command.h"
 #include "tests/unit/storage/checkpoint/checkpoint_fixture.h"
 #include "tests/unit/unit.h"
@@ -200,4 +202,34 @@ START_TEST(an_empty_file_is_new)
 }
 END_TEST
 
-UNIT_MAIN("lmdb start", random_checkpoints, free_list_is_mended, every_damaged_state_is_kept, an_empty_file_is_new)
+START_TEST(a_later_format_is_refused_and_kept)
+{
+    struct fixture f = {0};
+    fixture_open(&f, LMDB, 1 << 30);
+    ck_assert_int_eq(f.c->ops->begin(f.c), KV_OK);
+    ck_assert_int_eq(lmdb_format_put(lmdb(f.c), lmdb(f.c)->write, STORE_FORMAT_LATEST + 1), 0);
+    ck_assert_int_eq(f.c->ops->commit(f.c), KV_OK);
+    f.c->ops->destroy(f.c);
+    f.c = NULL;
+    for (int round = 0; round < 2; round++) ck_assert_int_eq(start(&f, NULL), KV_VERSION);
+    fixture_free(&f);
+}
+END_TEST
+
+START_TEST(a_directory_that_cannot_be_made_is_no_damage)
+{
+    struct fixture f = {0};
+    struct checkpoint *c = NULL;
+    char why[128] = "";
+    fixture_open(&f, LMDB, 1 << 30);
+    struct path below_a_file = path_of(&f, "state/data.mdb/data");
+    struct checkpoint_lmdb_options o = {.directory = below_a_file.text, .map_bytes = 1 << 30};
+    enum kv_err err = checkpoint_lmdb_create(&o, &c, why, sizeof why);
+    ck_assert(err != KV_OK && err != KV_CORRUPT);
+    ck_assert_str_eq(why, strerror(ENOTDIR));
+    fixture_free(&f);
+}
+END_TEST
+
+UNIT_MAIN("lmdb start", random_checkpoints, free_list_is_mended, every_damaged_state_is_kept, an_empty_file_is_new,
+          a_later_format_is_refused_and_kept, a_directory_that_cannot_be_made_is_no_damage)

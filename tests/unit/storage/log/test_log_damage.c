@@ -1,4 +1,5 @@
 #include "client/base/hash.h"
+#include "storage/log/log_private.h"
 #include "tests/unit/storage/log/log_model.h"
 #include <stdio.h>
 
@@ -233,6 +234,42 @@ START_TEST(test_a_later_format_is_refused)
 }
 END_TEST
 
+/* Of group 5, which has the entries 11 and 12. Only a bug could write them: their checksums hold. */
+static const struct {
+    struct log_record record;
+    const char *what;
+} contradictions[] = {
+    {{.kind = LOG_RECORD_ENTRY, .group = 5, .index = 14, .term = 1}, "group 5: an entry is out of order"},
+    {{.kind = LOG_RECORD_ENTRY, .group = 5, .index = 12, .term = 1}, "group 5: an entry is out of order"},
+    {{.kind = LOG_RECORD_GROUP, .group = 5, .replica = 1, .index = 13, .term = 1},
+     "group 5: entries are missing before this record"},
+    {{.kind = LOG_RECORD_TRUNCATE, .group = 5, .index = 10},
+     "group 5: a truncation reaches below the compaction point"},
+    {{.kind = LOG_RECORD_TRUNCATE, .group = 5}, "group 5: a truncation reaches below the compaction point"},
+};
+
+START_TEST(test_a_record_that_contradicts_the_log_is_corruption)
+{
+    struct fixture f;
+    struct waiter w;
+    fixture_init(&f, 8, SEGMENT_BYTES);
+    ck_assert_int_eq(fixture_open(&f), KV_OK);
+    ck_assert_int_eq(log_group_create(f.log, 5, 1, 10, 1), KV_OK);
+    put_now(&f, 5, 1, "eleven");
+    put_now(&f, 5, 1, "twelve");
+    ck_assert(log_put(f.log, &contradictions[_i].record, 1, NULL));
+    ck_assert_int_eq(log_group_create(f.log, 6, 1, 0, 0), KV_OK);
+    put_now(&f, 6, 1, "begins behind it");
+    ck_assert_int_eq(fixture_restart(&f, DISK_MEM_POWER_LOSS), KV_CORRUPT);
+    ck_assert_str_eq(log_damage(f.log)->what, contradictions[_i].what);
+    ck_assert_int_eq(put_text(&f, &w, 5, 1, "on sand"), KV_CORRUPT);
+    (void)fixture_restart(&f, DISK_MEM_POWER_LOSS);
+    ck_assert(is_damaged(&f, 5) && !is_damaged(&f, 6));
+    expect_text(&f, 6, 1, "begins behind it");
+    fixture_free(&f);
+}
+END_TEST
+
 /* Any single flip anywhere: never silence about a lost entry, never a wrong one. */
 START_TEST(test_any_flip)
 {
@@ -277,6 +314,8 @@ int main(void)
     tcase_add_test(t, test_a_missing_beginning_is_corruption);
     tcase_add_test(t, test_a_header_alone_is_told_but_costs_nothing);
     tcase_add_test(t, test_a_later_format_is_refused);
+    tcase_add_loop_test(t, test_a_record_that_contradicts_the_log_is_corruption, 0,
+                        sizeof contradictions / sizeof contradictions[0]);
     tcase_add_loop_test(t, test_any_flip, 0, 4);
     suite_add_tcase(s, t);
     return suite_run(s);
