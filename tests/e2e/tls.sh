@@ -25,6 +25,8 @@ certificate second
 refused "a missing file" "tls.cert: .*No such file" --tls-cert "$T/none" --tls-key "$T/first.key"
 refused "a key as certificate" "tls.cert: .*not a usable PEM" --tls-cert "$T/first.key" --tls-key "$T/first.key"
 refused "another certificate's key" "tls.key: .*not the" --tls-cert "$T/first.pem" --tls-key "$T/second.key"
+openssl pkey -in "$T/first.key" -aes128 -passout pass:secret -out "$T/locked.key" || die "openssl pkey"
+refused "a key with a passphrase" "tls.key: .*unencrypted" --tls-cert "$T/first.pem" --tls-key "$T/locked.key"
 
 install_certificate first first
 node --tls-cert "$T/cert.pem" --tls-key "$T/key.pem" 2>"$T/node.log" &

@@ -1,4 +1,5 @@
 /* Rights for every operation there is, and rate limits over several gateways, in simulated time. */
+#include "client/base/endian.h"
 #include "server/access/access_impl.h"
 #include "tests/unit/sim/commands.h"
 
@@ -235,6 +236,65 @@ START_TEST(forgetting_the_files_of_a_node_opens_no_door)
 }
 END_TEST
 
+START_TEST(an_open_default_user_counts_only_on_loopback)
+{
+    struct config *c = &node_of(cluster, 3)->config;
+    struct worker *w = cluster_worker(cluster, 3);
+    edit("add default open");
+    c->http_host[0] = '\0';
+    ck_assert(access_has_passwords(w) && access_needs_password(w));
+    (void)snprintf(c->resp_host, sizeof c->resp_host, "127.0.0.1");
+    ck_assert(!access_needs_password(w));
+    (void)snprintf(c->http_host, sizeof c->http_host, "10.0.0.3");
+    ck_assert(access_needs_password(w));
+}
+END_TEST
+
+START_TEST(files_too_large_to_publish_still_close_the_other_nodes)
+{
+    enum { KEYS = 4000 };
+    static uint8_t keys[KEYS][CHANNEL_KEY_BYTES];
+    static struct keys_allowed allowed = {keys, KEYS};
+    struct access_caller caller;
+    struct config *c = &node_of(cluster, 1)->config;
+    struct worker *w = cluster_worker(cluster, 1);
+    for (uint32_t i = 0; i < KEYS; i++) be32_put(keys[i], i + 1);
+    (void)snprintf(c->resp_users, sizeof c->resp_users, "users");
+    w->o.clients = &allowed;
+    w->o.publishes_files = true;
+    RUN_UNTIL(access_needs_password(cluster_worker(cluster, 3)))
+    ck_assert(w->access->publishes_flag_only && !access_key_caller(cluster_worker(cluster, 3), keys[0], &caller));
+}
+END_TEST
+
+/* `make sanitize` also finds what is leaked. */
+START_TEST(a_node_ends_while_requests_wait_for_their_rights)
+{
+    struct access_caller guest = add_user("guest", '1', "- -"), anonymous = {.kind = CALLER_ANONYMOUS};
+    struct kv_slice job = kv_str("1");
+    struct answer held = {0};
+    struct tally shown = {0};
+    uint32_t node = cluster_coordinator(cluster) % 3 + 1;
+    submit(node, &guest, (struct kv_request){.op = KV_OP_JOBSHOW, .args = &job, .arg_count = 1}, &shown);
+    cluster_crash(cluster, node, SIM_KILL);
+    cluster_wipe(cluster, node);
+    ck_assert(cluster_start(cluster, node));
+    struct request *r = request_make(cluster_worker(cluster, node));
+    ck_assert_ptr_nonnull(r);
+    r->body = (struct kv_request){.op = KV_OP_GET, .args = &job, .arg_count = 1};
+    r->done = keep_answer;
+    r->owner = &held;
+    access_start(r, &anonymous, &client_address);
+    ck_assert(!held.done);
+    request_drop_all(cluster_worker(cluster, node));
+    ck_assert(held.done && held.err == KV_CLOSED);
+    held.done = false;
+    sim_run_until(sim, sim_now_ns(sim) + KV_MS(500));
+    ck_assert(!held.done && shown.served == 0 && cluster_worker(cluster, node)->access->held == NULL);
+    kv_buf_free(&held.text);
+}
+END_TEST
+
 int main(void)
 {
     Suite *s = suite_create("access");
@@ -250,6 +310,9 @@ int main(void)
     tcase_add_test(t, the_table_holds_its_limit_of_users);
     tcase_add_test(t, a_removed_key_opens_nothing);
     tcase_add_test(t, forgetting_the_files_of_a_node_opens_no_door);
+    tcase_add_test(t, an_open_default_user_counts_only_on_loopback);
+    tcase_add_test(t, files_too_large_to_publish_still_close_the_other_nodes);
+    tcase_add_test(t, a_node_ends_while_requests_wait_for_their_rights);
     suite_add_tcase(s, t);
     return unit_finish(s);
 }

@@ -217,9 +217,15 @@ START_TEST(one_element_wakes_one_waiter)
 }
 END_TEST
 
+static void at_level_3(void *context, struct config *c)
+{
+    (void)context;
+    c->cluster_feature_level = 3;
+}
+
 START_TEST(each_group_and_each_reader_gets_an_entry)
 {
-    begin(3, 1);
+    begin_with(3, (struct cluster_options){.tune = _i == 0 ? NULL : at_level_3});
     ask(1, "XGROUP CREATE s g 0 MKSTREAM");
     ask(1, "XGROUP CREATE s other 0");
     for (uint32_t i = 0; i < 6; i++) {
@@ -231,7 +237,7 @@ START_TEST(each_group_and_each_reader_gets_an_entry)
     ask(1, "XADD s * f job");
     run_us(15000);
     ck_assert_uint_eq(clients_with("job"), 1 + 1 + 6);
-    ck_assert_uint_eq(entries(), before + 3);
+    if (_i == 0) ck_assert_uint_eq(entries(), before + 3);
     end();
 }
 END_TEST
@@ -314,6 +320,23 @@ START_TEST(a_pop_that_is_sent_again_runs_once_and_in_order)
         ck_assert_str_eq(ask(gateway, "LLEN a"), s->length);
         ask(gateway, "DEL a");
     }
+    end();
+}
+END_TEST
+
+/* Its dedup record may be gone by then, and a second run would lose an element. */
+START_TEST(a_pop_in_doubt_is_not_sent_again_for_ever)
+{
+    begin(3, 1);
+    uint32_t leader = leader_of("a");
+    struct client *c = dial(leader);
+    ask(leader, "RPUSH a first second");
+    for (uint32_t node = 1; node <= 3; node++)
+        if (node != leader) sim_host_pause(cluster_host(cluster, node), KV_MS(KV_REPEAT_MS_MAX + 5000));
+    say(c, "BLPOP a 0\n");
+    run_us((KV_REPEAT_MS_MAX + UINT64_C(5000)) * 1000);
+    ck_assert(has(c, "-UNCERTAIN") && has(c, "(applied: maybe)"));
+    RUN_UNTIL(strcmp(ask(leader, "LINDEX a -1"), "$6\r\nsecond\r\n") == 0)
     end();
 }
 END_TEST
@@ -524,10 +547,11 @@ int main(void)
     tcase_add_test(t, idle_workers_log_nothing);
     tcase_add_test(t, arrivals_send_one_pop_for_one_element);
     tcase_add_loop_test(t, one_element_wakes_one_waiter, 0, sizeof herds / sizeof herds[0]);
-    tcase_add_test(t, each_group_and_each_reader_gets_an_entry);
+    tcase_add_loop_test(t, each_group_and_each_reader_gets_an_entry, 0, 2);
     tcase_add_test(t, empty_polls_log_nothing);
     tcase_add_loop_test(t, a_pop_that_is_sent_again_runs_once_and_in_order, 0,
                         FAULTS * sizeof stories / sizeof stories[0]);
+    tcase_add_test(t, a_pop_in_doubt_is_not_sent_again_for_ever);
     tcase_add_loop_test(t, no_wakeup_is_lost, 0, FAULTS + 1);
     tcase_add_test(t, a_narrowed_pop_that_loses_its_element_tries_the_other_keys);
     tcase_add_test(t, an_entry_costs_each_waiting_group_a_few_reads);

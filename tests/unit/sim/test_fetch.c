@@ -268,6 +268,19 @@ START_TEST(found_keys_are_limited_in_bytes)
 }
 END_TEST
 
+START_TEST(fields_beyond_one_answer_need_no_further_execution)
+{
+    begin();
+    server_limits.fetch_answer_bytes = 16 << 10;
+    for (int i = 0; i < 200; i++) add("HSET hash f%d %01000d", i, i);
+    fill();
+    for (int i = 0; i < 200; i++) add("HGET hash f%d", i);
+    assert_cost(2, 300 << 10);
+    end();
+}
+END_TEST
+
 UNIT_MAIN("fetch", random_members_are_fetched_together, many_small_ranges_share_their_read_ahead,
           scans_and_loops_take_few_executions, only_elements_that_are_read_count_toward_the_limit,
-          a_lock_brings_the_ends_of_queues, found_keys_are_limited_in_bytes)
+          a_lock_brings_the_ends_of_queues, found_keys_are_limited_in_bytes,
+          fields_beyond_one_answer_need_no_further_execution)

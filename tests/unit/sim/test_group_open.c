@@ -1,6 +1,7 @@
-#include "server/group/group.h"
 #include "server/cluster/map.h"
 #include "server/core/node.h"
+#include "server/group/group.h"
+#include "server/reshape/leave.h"
 #include "tests/sim/cluster.h"
 #include "tests/unit/unit.h"
 #include <sodium.h>
@@ -93,6 +94,35 @@ START_TEST(a_damaged_one_that_was_removed_goes)
 }
 END_TEST
 
+START_TEST(a_damaged_one_goes_when_its_keys_were_merged_elsewhere)
+{
+    struct worker *w = cluster_worker(cluster, 2);
+    struct store_group sg;
+    struct descriptor here = worker_group(w, 1)->descriptor, elsewhere = without(w, 1);
+    here.id = elsewhere.id = 99;
+    elsewhere.range_epoch = ++here.range_epoch;
+    group_corrupt(worker_group(w, 1), "a test says so", 1);
+    for (int i = 0; i < 100 && worker_group(w, 1) != NULL; i++) sim_run_until(sim, sim_now_ns(sim) + KV_MS(1));
+    leave_told(w, &here); /* a snapshot will replace it */
+    ck_assert(store_group_get(w->store, 1, &sg) && sg.state == CHECKPOINT_GROUP_LIVE);
+    leave_told(w, &elsewhere);
+    ck_assert(store_group_get(w->store, 1, &sg) && sg.state == CHECKPOINT_GROUP_TOMBSTONE);
+}
+END_TEST
+
+START_TEST(a_new_replica_that_does_not_open_stops_its_node)
+{
+    struct worker *w = cluster_worker(cluster, 2);
+    struct descriptor no_voters = {.id = 99, .keyspace = 77, .range_epoch = 1, .conf_epoch = 1, .replica_next = 2};
+    kv_key_start(KV_KEY_RANGE, 77, &no_voters.from);
+    kv_key_end(KV_KEY_RANGE, 77, &no_voters.to);
+    ck_assert(worker_create_replica(w, &no_voters, 1, 0, 0));
+    for (int i = 0; i < 100 && !w->poisoned; i++) sim_run_until(sim, sim_now_ns(sim) + KV_MS(1));
+    ck_assert(w->poisoned && worker_group(w, 99) == NULL);
+    ck_assert_uint_eq(cluster_reap(cluster), 1);
+}
+END_TEST
+
 int main(void)
 {
     if (sodium_init() < 0) return 1;
@@ -102,6 +132,8 @@ int main(void)
     tcase_add_test(c, a_damaged_log_is_not_opened);
     tcase_add_test(c, one_that_was_removed_goes);
     tcase_add_test(c, a_damaged_one_that_was_removed_goes);
+    tcase_add_test(c, a_damaged_one_goes_when_its_keys_were_merged_elsewhere);
+    tcase_add_test(c, a_new_replica_that_does_not_open_stops_its_node);
     suite_add_tcase(suite, c);
     return unit_finish(suite);
 }

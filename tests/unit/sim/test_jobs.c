@@ -351,6 +351,47 @@ START_TEST(a_merge_with_a_dead_replica_freezes_nothing_and_lets_it_heal)
 }
 END_TEST
 
+static void cancelled(struct request *r, const struct kv_reply *reply)
+{
+    (void)r;
+    ck_assert_int_eq(reply->err, KV_OK);
+}
+
+static void cancel_running(struct worker *w, const struct kv_job *j)
+{
+    char id[21];
+    jobs_open(w, j);
+    run_for(1);
+    ck_assert_runs(w, 1);
+    struct kv_slice args[] = {kv_slice(id, kv_format_i64((int64_t)w->control->placements->open[0].id, id)),
+                              kv_str("cancel")};
+    struct request *r = request_make(w);
+    ck_assert_ptr_nonnull(r);
+    r->body = (struct kv_request){.op = KV_OP_JOBSET, .args = args, .arg_count = 2};
+    r->done = cancelled;
+    request_start(r);
+    run_for(1);
+    ck_assert_uint_eq(w->control->placements->open_count, 0);
+}
+
+START_TEST(a_running_split_or_merge_is_cancelled)
+{
+    struct worker *w = coordinator();
+    const struct descriptor d = *map_descriptor(map_get(w, 2));
+    struct kv_key inside;
+    kv_key_slot_start(d.keyspace, (uint16_t)(kv_key_slot(kv_key_slice(&d.from)) + 1), &inside);
+    struct kv_job j = {.kind = KV_JOB_SPLIT, .partition = 2, .keyspace = d.keyspace, .key = kv_key_slice(&inside)};
+    j.range_epoch = d.range_epoch + 1; /* so that it waits */
+    j.reason = kv_str("a test");
+    cancel_running(w, &j);
+    j.kind = KV_JOB_MERGE;
+    j.other = 1;
+    j.key = kv_key_slice(&d.from);
+    cancel_running(w, &j);
+    ck_assert_uint_eq(map_descriptor(map_get(w, 2))->range_epoch, d.range_epoch);
+}
+END_TEST
+
 int main(void)
 {
     if (sodium_init() < 0) return EXIT_FAILURE;
@@ -369,6 +410,7 @@ int main(void)
     tcase_add_test(tc, a_replica_on_its_way_to_a_removed_node_is_given_up);
     tcase_add_test(tc, moves_follow_each_other_in_calm_times);
     tcase_add_test(tc, a_merge_with_a_dead_replica_freezes_nothing_and_lets_it_heal);
+    tcase_add_test(tc, a_running_split_or_merge_is_cancelled);
     suite_add_tcase(suite, tc);
     return unit_finish(suite);
 }

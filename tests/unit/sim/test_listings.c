@@ -96,6 +96,7 @@ START_TEST(scripts_outlive_restarts_until_they_are_flushed)
     restart_all();
     ck_assert_str_eq(by_sha(2, "SCRIPT EXISTS", "return(1)", " x"), "*2\r\n:1\r\n:0\r\n");
     for (uint32_t node = 1; node <= 3; node++) ck_assert(runs(node, "return(1)") && runs(node, "return(2)"));
+    ck_assert_ptr_nonnull(strstr(ask(3, "SCRIPT HELP"), "+FLUSH [ASYNC|SYNC]\r\n"));
     ck_assert_str_eq(ask(3, "SCRIPT FLUSH"), OK);
     for (uint32_t node = 1; node <= 3; node++) ck_assert(!runs(node, "return(1)"));
     restart_all();

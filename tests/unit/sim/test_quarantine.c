@@ -465,6 +465,25 @@ START_TEST(entries_that_others_depend_on_cannot_be_voided)
 }
 END_TEST
 
+START_TEST(a_full_list_forgets_only_what_a_checkpoint_covers)
+{
+    enum { FAR = 1000000 };
+    begin(1, 0);
+    struct worker *w = cluster_worker(cluster, 1);
+    struct voids *v = &w->replicas->quarantine->voids;
+    store_checkpoint(w->store, NULL);
+    run(1000);
+    ck_assert(voids_raise(v, (struct void_record){partition, VOID_VOIDED, 1}));
+    for (uint64_t i = 1; i < VOIDS_MAX; i++)
+        ck_assert(voids_raise(v, (struct void_record){partition, VOID_PROMISED, FAR + i}));
+    ck_assert_int_eq(order_worker(1, 0, "PROMISE", FAR), KV_OK);
+    ck_assert_int_eq(order_worker(1, 0, "PROMISE", FAR - 1), KV_TOO_BIG);
+    ck_assert_int_eq(voids_state(v, partition, 1), VOID_NONE);
+    for (uint64_t i = 0; i < VOIDS_MAX; i++) ck_assert_int_eq(voids_state(v, partition, FAR + i), VOID_PROMISED);
+    end();
+}
+END_TEST
+
 int main(void)
 {
     if (sodium_init() < 0) return 1;
@@ -481,6 +500,7 @@ int main(void)
     tcase_add_test(c, a_script_of_a_voided_batch_runs_when_it_is_resent);
     tcase_add_test(c, a_key_that_a_script_built_on_a_voided_entry_can_be_deleted);
     tcase_add_test(c, entries_that_others_depend_on_cannot_be_voided);
+    tcase_add_test(c, a_full_list_forgets_only_what_a_checkpoint_covers);
     tcase_set_timeout(c, 60);
     suite_add_tcase(suite, c);
     return unit_finish(suite);

@@ -63,6 +63,12 @@ START_TEST(a_key_over_the_limit_is_passed_over)
 }
 END_TEST
 
+START_TEST(the_value_of_a_module_is_passed_over)
+{
+    file_holds(BYTES("REDIS0004\7\1k\201modules!\5\3abc\2\7\0\0\1n\1v\377"), "@0 !@0 v");
+}
+END_TEST
+
 START_TEST(malformed_collections_are_refused)
 {
     const struct kv_slice values[] = {
@@ -147,6 +153,7 @@ int main(void)
     tcase_add_test(tests, the_checksum_is_crc_64_of_jones);
     tcase_add_test(tests, old_encodings_are_read);
     tcase_add_test(tests, a_key_over_the_limit_is_passed_over);
+    tcase_add_test(tests, the_value_of_a_module_is_passed_over);
     tcase_add_test(tests, malformed_collections_are_refused);
     tcase_add_test(tests, compression_gets_around_no_limit);
     tcase_add_test(tests, damaged_values_are_refused_or_sound);

@@ -2,6 +2,7 @@
 #include <inttypes.h>
 
 #include "server/expiry/clock_reset.h"
+#include "server/expiry/expiry.h"
 #include "server/group/group.h"
 #include "tests/unit/sim/ap_cluster.h"
 
@@ -336,9 +337,30 @@ START_TEST(a_merge_amid_a_reset_deletes_no_live_key)
 }
 END_TEST
 
+START_TEST(a_reset_that_stalls_says_so_and_lets_writes_go_on)
+{
+    begin(3, 1);
+    jump(1, 3, DAY_S);
+    run_ms(2000);
+    ck_assert_uint_eq(each("SET other", " v", "+OK\r\n"), KEYS);
+    jump(1, 3, -DAY_S);
+    run_ms(2000);
+    uint32_t leader = map_leader(map_get(cluster_worker(cluster, 1), 1));
+    ask(leader, "KVCLOCK 1 RESET");
+    cluster_worker(cluster, leader)->expiry->reset.until_ns = 0;
+    run_ms(100);
+    ck_assert_uint_eq(each("SET other", " w", "+OK\r\n"), KEYS);
+    ck_assert_ptr_nonnull(strstr(ask(leader, "KVCLOCK 1 RESET"), "; next: kvctl"));
+    ck_assert_int_eq(last.err, KV_CONDITION);
+    reset_clocks();
+    end();
+}
+END_TEST
+
 UNIT_MAIN("wall_clocks", one_wrong_clock_with_a_node_down_deletes_nothing, keys_expire_during_a_long_stop,
           keys_expire_on_a_node_that_restarts_cut_off, a_wrong_start_leaves_no_trace_in_later_ap_writes,
           a_lone_node_survives_a_jump_and_is_reset_after_a_wrong_start, a_reset_revives_no_key_and_no_dedup_record,
           a_reset_outlives_its_leader, a_transaction_amid_a_reset_deletes_no_live_key,
           a_merge_amid_a_reset_deletes_no_live_key, keys_expire_under_a_new_leader_whose_group_clock_is_ahead,
-          keys_expire_under_a_new_leader_whose_log_is_ahead, a_reset_takes_many_long_keys_and_records_in_pages)
+          keys_expire_under_a_new_leader_whose_log_is_ahead, a_reset_takes_many_long_keys_and_records_in_pages,
+          a_reset_that_stalls_says_so_and_lets_writes_go_on)

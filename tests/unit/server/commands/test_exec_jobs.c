@@ -491,6 +491,14 @@ START_TEST(a_sagas_key_holds_in_its_keyspaces)
 }
 END_TEST
 
+START_TEST(a_board_that_does_not_parse_is_damage)
+{
+    ck_assert_str_eq(mem_line(&m, "SET " EXEC_ROW_JOBS " x"), "+OK\r\n");
+    ck_assert_int_eq(open_job(move(4, 1, 2)), KV_CORRUPT);
+    ck_assert_uint_eq(m.exec.op_count, 0);
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("exec_jobs");
@@ -509,5 +517,6 @@ int main(void)
     tcase_add_test(tc, labels_come_with_stable_numbers);
     tcase_add_test(tc, a_drop_waits_for_jobs_that_people_asked_for);
     tcase_add_test(tc, a_job_is_the_same_behind_its_encoding);
+    tcase_add_test(tc, a_board_that_does_not_parse_is_damage);
     return unit_finish(suite);
 }

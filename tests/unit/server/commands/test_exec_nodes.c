@@ -326,6 +326,15 @@ START_TEST(the_list_of_ids_is_read_strictly)
 }
 END_TEST
 
+START_TEST(a_listed_node_without_a_row_is_damage)
+{
+    ck_assert_int_eq(seed(3), KV_OK);
+    ck_assert_str_eq(mem_line(&m, "DEL n/2"), ":1\r\n");
+    ck_assert_int_eq(set_state("1", "cordoned"), KV_CORRUPT);
+    ck_assert_uint_eq(m.exec.op_count, 0);
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("exec_nodes");
@@ -340,6 +349,7 @@ int main(void)
     tcase_add_test(tc, a_long_name_needs_its_level);
     tcase_add_test(tc, a_new_machine_takes_the_place_of_a_node);
     tcase_add_test(tc, the_list_of_ids_is_read_strictly);
+    tcase_add_test(tc, a_listed_node_without_a_row_is_damage);
     suite_add_tcase(suite, tc);
     return unit_finish(suite);
 }

@@ -1,0 +1,126 @@
+/* Requests that have to wait: for a quorum that is gone, for room in the output, and for rows on the disk. */
+#include "server/http/http.h"
+#include "storage/checkpoint/checkpoint_mem.h"
+#include "tests/unit/sim/access/clients.h"
+#include "tests/unit/sim/faults/text.h"
+
+static struct test_socket connection;
+
+static void request_http(const char *path, const char *headers)
+{
+    char why[256];
+    struct config *c = &node_of(cluster, 1)->config;
+    struct worker *w = cluster_worker(cluster, 1);
+    (void)snprintf(c->http_host, sizeof c->http_host, "127.0.0.1");
+    c->http_port = HTTP_PORT;
+    ck_assert_msg(http_start(w, why, sizeof why) == KV_OK, "%s", why);
+    client_env = w->env;
+    socket_open(&connection, HTTP_PORT);
+    kv_buf_printf(&connection.out, "GET %s HTTP/1.1\r\nHost: 127.0.0.1\r\n%s\r\n", path, headers);
+    socket_flush(&connection);
+    RUN_UNTIL(socket_has(&connection, "\r\n\r\n"))
+}
+
+static void finish_http(void)
+{
+    struct http_server *http = cluster_worker(cluster, 1)->http;
+    socket_close(&connection);
+    run_ms(10);
+    finish();
+    http_destroy(http);
+}
+
+static void pause_all_but(uint32_t node)
+{
+    for (uint32_t other = 1; other <= 3; other++)
+        if (other != node) sim_host_pause(cluster_host(cluster, other), KV_SECONDS(10));
+}
+
+START_TEST(a_script_flush_without_a_quorum_is_in_doubt)
+{
+    start_partitioned(1);
+    uint32_t leader = cluster_coordinator(cluster);
+    ask_text(leader, "SCRIPT LOAD return(1)", 0);
+    pause_all_but(leader);
+    ask(leader, "SCRIPT FLUSH");
+    ck_assert(last.err != KV_OK && last.applied == KV_APPLIED_MAYBE);
+    ask(leader, "SCRIPT EXISTS 0123456789012345678901234567890123456789");
+    ck_assert(last.err != KV_OK && last.applied == KV_APPLIED_NO);
+    finish();
+}
+END_TEST
+
+START_TEST(a_watch_without_a_quorum_is_refused)
+{
+    start_partitioned(1);
+    enable_feed();
+    lead_at(2, "a");
+    pause_all_but(1);
+    request_http("/v1/watch/t", "");
+    ck_assert(socket_has(&connection, "HTTP/1.1 503") && socket_has(&connection, "not every partition"));
+    finish_http();
+}
+END_TEST
+
+static void allow_few_large_values(void *context, struct config *c)
+{
+    keep_placement(context, c);
+    c->value_max = 2 << 20;
+    c->output_max = 4 * c->value_max;
+}
+
+START_TEST(a_large_value_waits_for_room_in_a_websocket)
+{
+    enum { GETS = 4, FINAL_TEXT = 0x81, MASKED = 0x80 };
+    static char value[1100 << 10];
+    start((struct cluster_options){.nodes = 3, .tune = allow_few_large_values});
+    lead_at(2, "a");
+    memset(value, 'v', sizeof value);
+    ck_assert_str_eq(ask_args(2, KV_OP_SET, (struct kv_slice[]){kv_str("a"), kv_slice(value, sizeof value)}, 2),
+                     "+OK\r\n");
+    request_http("/v1/ws", "Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n"
+                           "Sec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n");
+    uint64_t reads = cluster_worker(cluster, 2)->replicas->reads[KV_LEVEL_LINEARIZABLE];
+    for (int id = 0; id < GETS; id++) {
+        char text[64];
+        int size = snprintf(text, sizeof text, "{\"id\":%d,\"op\":\"get\",\"key\":\"a\"}", id);
+        kv_buf_append(&connection.out, (uint8_t[]){FINAL_TEXT, (uint8_t)(MASKED | size), 0, 0, 0, 0}, 6);
+        kv_buf_append_text(&connection.out, text);
+    }
+    client_env->ops->read(client_env, &connection.conn, false);
+    socket_flush(&connection);
+    run_ms(100);
+    client_env->ops->read(client_env, &connection.conn, true);
+    RUN_UNTIL(connection.in.size > GETS * sizeof value)
+    run_ms(100);
+    ck_assert_uint_lt(connection.in.size, (GETS + 1) * sizeof value);
+    ck_assert_uint_gt(cluster_worker(cluster, 2)->replicas->reads[KV_LEVEL_LINEARIZABLE], reads + GETS);
+    finish_http();
+}
+END_TEST
+
+/* Its head is in memory, but only the disk can tell which members a range has. */
+START_TEST(a_short_range_read_of_a_cold_store_leaves_the_event_loop)
+{
+    struct answer a = {0};
+    start_partitioned(1);
+    lead_at(1, "a");
+    ask_text(1, "ZADD a 0 x 0 y 0 z", 0);
+    struct worker *w = cluster_worker(cluster, 1);
+    checkpoint_mem_chill(w->o.checkpoint, 1);
+    for (uint32_t i = 0; !store_is_cold(w->store); i++) {
+        ck_assert_uint_lt(i, 1000);
+        ask_text(1, "GET b#", i);
+    }
+    send_text(1, "ZCARD a", 0, &a);
+    ck_assert(a.done);
+    send_text(1, "ZLEXCOUNT a [y +", 0, &a);
+    ck_assert(!a.done);
+    ck_assert_str_eq(wait_for(&a), ":2\r\n");
+    kv_buf_free(&a.text);
+    finish();
+}
+END_TEST
+
+UNIT_MAIN("waits", a_script_flush_without_a_quorum_is_in_doubt, a_watch_without_a_quorum_is_refused,
+          a_large_value_waits_for_room_in_a_websocket, a_short_range_read_of_a_cold_store_leaves_the_event_loop)
