@@ -173,7 +173,9 @@ run)
     trap interrupt INT TERM
     while read -r name file tags; do enqueue "$name" "$file" "$tags"; done <<<"$tests"
     jobs=${JOBS:-$(nproc)}
-    run_queue cpu "$jobs"
+    # Simulated clusters spend a third of their time in page faults, unless malloc takes huge pages and keeps them.
+    keep=glibc.malloc.trim_threshold=$((1 << 30)):glibc.malloc.mmap_threshold=$((32 << 20))
+    GLIBC_TUNABLES=glibc.malloc.hugetlb=1:$keep run_queue cpu "$jobs"
     run_queue e2e "${E2E_JOBS:-$((2 * jobs))}" # these wait for nodes more than half of the time
     run_queue alone 1
     report
