@@ -9,12 +9,12 @@ from pathlib import Path
 
 # For each comparison, the first cell of a row on the page and the label of its bar.
 GROUPS = {
-    "Three nodes against three members of etcd": {
+    "Three nodes against three members of etcd, through libkv": {
         "`put1`, libkv": "writes, 1 client", "`put64`, libkv": "writes, 64 clients"},
     "One node against Valkey with appendfsync always": {
         "`set1`": "SET", "`set16`": "SET, pipelined", "`rget1`": "GET", "`rget16`": "GET, pipelined"},
     "Three nodes against one Valkey with appendfsync always": {
-        "`plain`": "SET", "`limit1`": "a script on one key", "`limitN`": "a script on many keys",
+        "`plain`": "SET", "`limit1`": "a script on one key", "`limitN`": "the same, random keys",
         "`mset`": "MSET of 5 keys", "`mget`": "MGET of 10 keys", "`bullmq`": "BullMQ jobs", "`bee`": "bee-queue jobs",
         "`celery`": "Celery tasks", "`sidekiq`": "Sidekiq jobs"},
 }
