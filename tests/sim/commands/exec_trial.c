@@ -20,6 +20,7 @@ struct trial {
     uint32_t count;
     struct kv_buf request, reply;
     struct kv_slice txn_args[2];
+    bool has_stepped; /* KVRANKSTEP, in this round */
     FILE *log;
     char why[448];
 };
@@ -98,8 +99,20 @@ static bool has_rows_of(struct model *m, const struct model *other)
     return true;
 }
 
+/* For when the rows may differ from the model's: compares the values, then gives the model the rows. */
+static void take_rows(struct trial *t)
+{
+    for (uint32_t i = 0; i < t->grammar.key_count; i++)
+        if (!chunk_trial_agree(&t->subject, &t->reference, t->grammar.keys[i]))
+            fail(t, "a value differs from the model's");
+    model_clear(&t->reference);
+    copy_rows(&t->reference.rows, &t->subject.rows);
+}
+
 static void check_rows(struct trial *t)
 {
+    if (t->has_stepped) take_rows(t); /* whether a step gives the key a new version depends on the shape of its tree */
+    t->has_stepped = false;
     struct row_check check = {.kind = t->subject.rule.kind};
     const enum store_class classes[] = {STORE_DATA, STORE_ELEMENTS};
     for (size_t i = 0; i < sizeof classes / sizeof classes[0]; i++)
@@ -120,26 +133,22 @@ static void follow(struct trial *t, const struct grammar_command *commands, uint
             copy_rows(&t->reference.rows, &t->subject.rows);
             return;
         }
+        t->has_stepped |= c->op == KV_OP_KVRANKSTEP;
         if (!model_follow(&t->reference, c, reply)) fail(t, t->reference.why);
     }
 }
 
 /* ---- the ways to run commands ---- */
 
-/* The rows of the result differ from the model's in their keys, so its values are compared, and then its rows taken. */
+/* The rows of the result differ from the model's in their keys. */
 static void run_in_chunks(struct trial *t, struct grammar_command *c)
 {
-    struct kv_keys keys = kv_op_key_args(kv_op_info(c->op), c->args, c->arg_count);
     kv_buf_clear(&t->reply);
     if (t->log != NULL) (void)fprintf(t->log, "in chunks\n");
     enum chunk_trial_outcome outcome = chunk_trial_run(&t->subject, c, &t->reply);
     if (outcome == CHUNK_TRIAL_FAILED) fail(t, t->subject.why);
     if (outcome == CHUNK_TRIAL_DONE) follow(t, c, 1, kv_buf_slice(&t->reply));
-    for (uint32_t i = 0; i < keys.count; i++)
-        if (!chunk_trial_agree(&t->subject, &t->reference, kv_keys_at(&keys, i)))
-            fail(t, "a command in chunks leaves another value than the model's");
-    model_clear(&t->reference);
-    copy_rows(&t->reference.rows, &t->subject.rows);
+    take_rows(t);
 }
 
 static void run_plainly(struct trial *t, struct grammar_command *c)

@@ -153,8 +153,7 @@ static void restore(enum fault fault, const char *target)
 /* A quick run has one fault at each step, and a soak run every fault. */
 static void strike_every_step(const char *target)
 {
-    const char *mode = getenv("TEST_MODE");
-    int faults_a_step = mode != NULL && strcmp(mode, "soak") == 0 ? FAULTS : 2;
+    int faults_a_step = unit_sized(2, FAULTS);
     struct answer answer = {0};
     bool was_hit[TXN_PHASES] = {false};
     start_small(1);

@@ -318,12 +318,10 @@ END_TEST
 
 int main(void)
 {
-    const char *mode = getenv("TEST_MODE");
     Suite *s = suite_create("txn_contention");
     TCase *t = tcase_create("txn_contention");
     tcase_set_timeout(t, 120);
-    tcase_add_loop_test(t, no_mix_gives_an_error, 0,
-                        mode != NULL && strcmp(mode, "soak") == 0 ? SEEDS_MAX : SEEDS_QUICK);
+    tcase_add_loop_test(t, no_mix_gives_an_error, 0, unit_sized(SEEDS_QUICK, SEEDS_MAX));
     tcase_add_test(t, readers_that_need_locks_share_them);
     tcase_add_test(t, an_undeclared_key_starves_nobody);
     tcase_add_test(t, a_long_queue_is_as_patient_through_any_node);

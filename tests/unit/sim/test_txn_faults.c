@@ -98,8 +98,8 @@ static void check_company(int n)
 /* Runs up to the moment of that number. False: it is the last one. */
 static bool run_to_moment(uint32_t coordinator, int moment)
 {
-    const char *mode = getenv("TEST_MODE");
-    if (mode != NULL && strcmp(mode, "soak") == 0) {
+    if (unit_sized(false, true)) {
+        while (phase_at(coordinator) == TXN_PHASES) ck_assert(sim_step(sim));
         run_for((uint64_t)moment * STEP_NS);
         return phase_at(coordinator) != TXN_PHASES;
     }
