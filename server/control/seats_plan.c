@@ -93,8 +93,12 @@ uint32_t seats_place(struct worker *w, uint32_t group, raft_id replica, struct k
     for (uint32_t k = 0; k < siblings_count(w) && at == UINT32_MAX; k++)
         if (holders == 1u << k) at = k;
     if (at == UINT32_MAX && may_be_ap(w, d.keyspace)) at = 0;
-    const struct seat_wish *wish = wish_of(w, group);
-    if (at == UINT32_MAX) at = wish != NULL && !seat_is_live(p, wish->to) ? wish->to : emptiest(w, p);
+    struct seat_wish *wish = wish_of(w, group);
+    if (wish != NULL && seat_is_live(p, wish->to)) { /* it is fulfilled, and must not undo this later move */
+        *wish = (struct seat_wish){0};
+        wish = NULL;
+    }
+    if (at == UINT32_MAX) at = wish != NULL ? wish->to : emptiest(w, p);
     if (at == UINT32_MAX) return UINT32_MAX;
     if (seat_is_live(p, at) && !owners_has_one_seat(w, &d, w->node_id)) return UINT32_MAX; /* until that has left */
     seats_assign(w, p, replica, at);

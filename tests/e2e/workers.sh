@@ -39,6 +39,7 @@ moved() { w=$(place "$1" "$2") && [ -n "$w" ] && [ "$w" != "$3" ]; }
 move() { before=$(place "$1" "$2") && [ -n "$before" ] && kvctl partition move "$1" "$2" "$2"; }
 for node in 1 2 3; do # the left side of a border, so that its right side has to follow
     id=$(map -r '.ranges | sort_by(.from) | .[0].id')
+    until_ok 60 seated $node || die "uneven before the move: $(workers_of $node)"
     until_ok 10 move "$id" $node || die "move of $id on node $node"
     until_ok 20 moved "$id" $node "$before" || die "partition $id is where it was on node $node"
 done

@@ -75,6 +75,28 @@ START_TEST(a_replica_moves_to_the_other_worker)
 }
 END_TEST
 
+START_TEST(a_move_by_hand_right_after_one_for_balance_holds)
+{
+    uint32_t before[KV_PARTITIONS_DEFAULT + 1], balanced = 0;
+    char text[16];
+    begin(3, 2);
+    for (uint32_t p = 1; p <= KV_PARTITIONS_DEFAULT; p++) before[p] = place(1, p);
+    ask(1, KV_OP_KVMOVE, "1", "1", "1");
+    for (uint32_t ms = 0; balanced == 0; ms++) {
+        ck_assert_uint_lt(ms, 30000);
+        run(1);
+        for (uint32_t p = 2; p <= KV_PARTITIONS_DEFAULT; p++)
+            if (place(1, p) == 1 - before[p]) balanced = p;
+    }
+    snprintf(text, sizeof text, "%u", balanced);
+    ask(1, KV_OP_KVMOVE, text, "1", "1");
+    run(4000);
+    ck_assert_int_eq(last, KV_OK);
+    ck_assert_uint_eq(place(1, balanced), before[balanced]);
+    end();
+}
+END_TEST
+
 static void set_some(uint32_t count) /* in all partitions */
 {
     for (uint32_t i = 0; i < count; i++) {
@@ -397,8 +419,8 @@ END_TEST
 
 UNIT_MAIN("workers", what_was_founded_beside_may_come_back, what_has_left_is_lost, what_is_being_made_is_not_lost,
           what_is_founded_beside_is_not_born_here, partitions_are_spread_from_the_start,
-          a_replica_moves_to_the_other_worker, the_only_replica_moves_too, a_place_that_is_taken_by_then_costs_an_id,
-          what_was_just_split_off_moves_at_once, a_node_of_one_worker_has_nowhere_to_move_to,
-          sides_of_a_merge_come_together_first, half_a_first_start_makes_nothing_twice,
-          a_merge_that_meets_a_silent_node_is_unavailable, a_merge_says_that_a_replica_is_on_its_way,
-          a_full_way_refuses, a_directory_is_of_so_many_workers)
+          a_replica_moves_to_the_other_worker, a_move_by_hand_right_after_one_for_balance_holds,
+          the_only_replica_moves_too, a_place_that_is_taken_by_then_costs_an_id, what_was_just_split_off_moves_at_once,
+          a_node_of_one_worker_has_nowhere_to_move_to, sides_of_a_merge_come_together_first,
+          half_a_first_start_makes_nothing_twice, a_merge_that_meets_a_silent_node_is_unavailable,
+          a_merge_says_that_a_replica_is_on_its_way, a_full_way_refuses, a_directory_is_of_so_many_workers)
