@@ -117,12 +117,15 @@ enqueue() { # NAME FILE TAGS [RELEASE]
     fi
 }
 
-run_queue() { # QUEUE JOBS: in a process group of its own, so that a signal can end all of it
-    cat "$work/$1.long" "$work/$1" 2>/dev/null | tee -a "$work/started" >"$work/queue"
-    setsid xargs -r -a "$work/queue" -P "$2" -L 1 bash tests/run.sh --one &
-    running=$!
-    wait "$running"
-    running=
+start_queue() { # QUEUE JOBS: in a process group of its own, so that a signal can end all of it
+    cat "$work/$1.long" "$work/$1" 2>/dev/null | tee -a "$work/started" >"$work/$1.all"
+    setsid xargs -r -a "$work/$1.all" -P "$2" -L 1 bash tests/run.sh --one &
+    running+=($!)
+}
+
+finish_queues() {
+    wait
+    running=()
 }
 
 report() { # [interrupted]; otherwise a test without a result has failed
@@ -141,12 +144,13 @@ report() { # [interrupted]; otherwise a test without a result has failed
 }
 
 interrupt() {
-    [ -z "$running" ] || { kill -TERM -- "-$running" 2>/dev/null && wait "$running"; }
+    [ ${#running[@]} -eq 0 ] || kill -TERM -- "${running[@]/#/-}" 2>/dev/null
+    finish_queues
     report interrupted
     exit 143
 }
 
-mode=quick action=run wanted=() running=''
+mode=quick action=run wanted=() running=()
 while [ $# -gt 0 ]; do
     case $1 in
     --one) shift && run_one "$@"; exit 0 ;;
@@ -175,9 +179,11 @@ run)
     jobs=${JOBS:-$(nproc)}
     # Simulated clusters spend a third of their time in page faults, unless malloc takes huge pages and keeps them.
     keep=glibc.malloc.trim_threshold=$((1 << 30)):glibc.malloc.mmap_threshold=$((32 << 20))
-    GLIBC_TUNABLES=glibc.malloc.hugetlb=1:$keep run_queue cpu "$jobs"
-    run_queue e2e "${E2E_JOBS:-$((2 * jobs))}" # these wait for nodes more than half of the time
-    run_queue alone 1
+    GLIBC_TUNABLES=glibc.malloc.hugetlb=1:$keep start_queue cpu "$jobs"
+    start_queue e2e "${E2E_JOBS:-$((3 * jobs))}" # these wait for nodes most of the time
+    finish_queues
+    start_queue alone 1
+    finish_queues
     report
     ;;
 esac
