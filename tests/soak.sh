@@ -2,11 +2,11 @@
 # `make soak`: the long tests, with a fresh seed unless SEED is set. usage: soak.sh [PART..]
 set -u
 cd "$(dirname "$0")/.." || exit 1
-default_parts=(tests clang lint sanitize paths seeds mutants jepsen fuzz compat mixed)
-[ $# -gt 0 ] || set -- "${default_parts[@]}"
+parts=(tests clang lint sanitize tsan paths seeds mutants jepsen fuzz compat mixed)
+[ $# -gt 0 ] || set -- "${parts[@]}"
 for name; do
-    [[ " ${default_parts[*]} tsan " == *" $name "* ]] && continue
-    echo "soak: no part named '$name'; there are: ${default_parts[*]} tsan" >&2
+    [[ " ${parts[*]} " == *" $name "* ]] && continue
+    echo "soak: no part named '$name'; there are: ${parts[*]}" >&2
     exit 2
 done
 seed=${SEED:-$(($(od -An -N4 -tu4 /dev/urandom) % 1000000))}
@@ -18,18 +18,21 @@ unset SEED MAKEFLAGS # `make sim` would take SEED for the only seed to run
 echo "seed: $seed (again: make soak SEED=$seed PARTS='$*')"
 for name; do
     case $name in
-    tests) part tests 3600 make -s test MODE=soak ;;
+    tests) part tests 10800 make -s test MODE=soak ;;
     clang) part clang 1200 make -s check ;;
     lint) part lint 1800 make -s tidy ;;
-    sanitize) part sanitize 3600 make -s sanitize ;;
+    sanitize) part sanitize 7200 make -s sanitize ;;
+    tsan) part tsan 7200 make -s tsan ;;
     paths) part paths 3600 make -s cross-path ;;
-    seeds) part seeds 1200 make -s sim SEEDS="$seed..$((seed + 299))" ;;
+    seeds)
+        part seeds 10800 make -s sim SEEDS="$seed..$((seed + 4999))"
+        part long-seeds 1800 make -s sim SEEDS="$((seed + 5000))..$((seed + 5299))" SIM_SECONDS=60
+        ;;
     mutants) part mutants 7200 make -s mutants ;;
-    jepsen) part jepsen 900 make -s jepsen SEED="$seed" ;;
-    fuzz) part fuzz 1200 make -s fuzz FUZZ_SECONDS=10 ;;
+    jepsen) part jepsen 7200 make -s jepsen MATRIX=full JOBS=4 SEED="$seed" ;;
+    fuzz) part fuzz 1800 make -s fuzz ;;
     compat) part compat 900 make -s compat ;;
     mixed) part mixed 4500 make -s mixed ;;
-    tsan) part tsan 7200 make -s tsan ;;
     esac
 done
 report_parts

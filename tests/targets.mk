@@ -2,7 +2,6 @@
 export RELEASES = 49b23b1 cbd3178 841358ff
 export RELEASE_BUILDS ?= $(BUILD)/release
 SEEDS ?= 1..20
-SIM_SECONDS ?= 60
 FUZZ_SECONDS ?= 60
 
 # Every tests/e2e/NAME.c is a helper program and every tests/shim/NAME.c a library to preload.
@@ -40,9 +39,9 @@ cross-path: ## the cross-path test under ASan and UBSan for CROSS_PATH_SECONDS, 
 MIXED_SECONDS ?= 3600
 mixed: ## job queues, sessions, an AP keyspace, a feed and backups under faults, for MIXED_SECONDS
 	+@export MIXED_SECONDS=$(MIXED_SECONDS) BUILD=$(BUILD) && $(submake) all && sh tests/e2e/mixed.sh
-tsan: ## the end-to-end tests under ThreadSanitizer; not in CI, it takes 45 minutes
-	@$(MAKE) --no-print-directory -s -j$(JOBS) BUILD=$(BUILD)/tsan SANITIZE=thread OPT=-O1 all tests-built
-	@sh tests/tsan.sh $(BUILD)/tsan $(TESTS)
+tsan: deps-test ## the end-to-end tests under ThreadSanitizer; T=name runs one
+	+@$(submake) BUILD=$(BUILD)/tsan SANITIZE=thread OPT='-O1 -g1' e2e-built
+	@E2E_JOBS=$(JOBS) sh tests/tsan.sh $(BUILD)/tsan $(or $(T),e2e)
 coverage: ## what the tests reach of raft, storage and server; MODE=soak adds the long ones
 	@sh tools/deps dev
 	+@targets=$$($(runner) --mode $(MODE) --targets $(T)) && \
@@ -79,8 +78,8 @@ $(BUILD)/bin/fuzz_%: $(BUILD)/obj/tests/fuzz/fuzz_%.o $(call libs,sim)
 	@mkdir -p $(@D)
 	clang -g -pthread -fsanitize=fuzzer,address,undefined -o $@ $(filter %.o,$^) $(filter %.a,$^) $(LIBS)
 
-sim: $(BUILD)/kvsim ## SEED=n replays one seed, SEEDS=a..b sweeps
-	@$(BUILD)/kvsim --seconds $(SIM_SECONDS) $(if $(SEED),--seed $(SEED),--seeds $(SEEDS) --jobs $(JOBS))
+sim: $(BUILD)/kvsim ## SEED=n replays one seed, SEEDS=a..b sweeps; SIM_SECONDS=n for another length
+	@$(BUILD)/kvsim $(SIM_SECONDS:%=--seconds %) $(if $(SEED),--seed $(SEED),--seeds $(SEEDS) --jobs $(JOBS))
 mutants: ## fail unless every planted bug is found; NAMES="a b" for some, SEEDS=n to try at most so many seeds
 	+@$(submake) BUILD=$(BUILD)/mutants DEFINES='-include tests/sim/mutant.h' \
 	    $$(sh tests/sim/mutants.sh --targets $(BUILD)/mutants)

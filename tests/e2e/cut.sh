@@ -1,7 +1,7 @@
 #!/bin/sh
 # A silent cut: no packet passes between node 2 and the others, no reset comes, for 15 s. The others
 # serve on, node 2 answers nothing old; within 1 s of healing all groups serve and all replicas receive.
-# test: quick timed no-sanitizer
+# test: quick timed
 . "$(dirname "$0")/lib_namespace.sh"
 . "$(dirname "$0")/lib.sh"
 seconds=${CUT_SECONDS:-15} bound=${HEAL_MS:-1000}

@@ -1,7 +1,7 @@
 #!/bin/sh
 # A killed leader is replaced and every partition serves again within 500 ms (median), a paused one
 # within 2 s; a node that was away for long, or lost its data, catches up, and nothing is lost.
-# test: quick timed no-sanitizer
+# test: quick timed
 . "$(dirname "$0")/lib.sh"
 kills=${KILLS:-$(sized 2 5)}
 cluster up --nodes 3 --base-port "$P" || die "up"

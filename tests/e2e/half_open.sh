@@ -1,7 +1,7 @@
 #!/bin/sh
 # Clients that vanish without a word: no FIN, no reset, no packet any more. The node closes an idle one and
 # one that leaves its reply unacknowledged, on both ports, and says why.
-# test: soak no-sanitizer
+# test: soak
 . "$(dirname "$0")/lib_namespace.sh"
 . "$(dirname "$0")/lib.sh"
 "$B/kvd" --node-data "$T/d" --resp-port "$P" --native-port "$N" --limit-silence 2s --limit-handshake 60s \

@@ -1,7 +1,7 @@
 #!/bin/sh
 # Moves under a slow snapshot rate, while whoever runs them, the leader of partition 0, is killed repeatedly: each takes effect
 # exactly once. Then jobs are paused, resumed, cancelled and waited for.
-# test: quick long no-sanitizer
+# test: quick long
 . "$(dirname "$0")/lib.sh"
 rows=${ROWS:-12000} kills=${KILLS:-$(sized 5 20)}
 KVD_SNAPSHOT_RATE=256KiB KVD_COORDINATOR_ENABLED=false KVD_COORDINATOR_MOVES=3

@@ -1,7 +1,7 @@
 #!/bin/sh
 # kvbench against kvd: every value read is the one written, open and closed loop, both protocols; a
 # killed node shows as errors, never as silence.
-# test: soak no-sanitizer
+# test: soak
 . "$(dirname "$0")/lib.sh"
 cluster up --nodes 3 --base-port "$P" >/dev/null || die "up"
 field() { sed -n 's/.*"'"$1"'":\([0-9.]*\).*/\1/p' "$T/out"; } # of the report's top level

@@ -1,6 +1,5 @@
 #!/bin/sh
 # Every failure at start-up ends with exit code 1 and one line that names the cause.
-# test: no-sanitizer
 . "$(dirname "$0")/lib.sh"
 . tests/e2e/lib_node.sh
 fails() { # TEXT RLIMIT OPTION..
