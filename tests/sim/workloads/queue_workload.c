@@ -5,6 +5,7 @@
 #include "client/kv_client.h"
 #include "client/wire/resp.h"
 #include "client/wire/txn.h"
+#include "tests/sim/commands/model.h"
 #include "tests/sim/workloads/txn_locks.h"
 #include "tests/sim/workloads/workload_plugin.h"
 
@@ -14,7 +15,9 @@
  * (1) No job is delivered twice, and none whose push was refused.
  * (2) Jobs whose pushes were acknowledged one after the other reach each consumer in that order.
  * (3) In the end an acknowledged job is in exactly one place and no further back than its replies said, and the stream
- *     has one entry for each finished job. */
+ *     has one entry for each finished job.
+ * (4) Only a limit rolls a transaction back, and its job then stays in the second list. Under shrunken limits LREM can
+ *     exceed one, and without KV_TXN_ROLLBACK the other commands would still take effect. */
 enum { PRODUCERS = 2, CLIENTS = PRODUCERS + 2, JOBS_MAX = 4096, NO_JOB = -1 };
 enum place { NOWHERE, WAITING, ACTIVE, FINISHED, LOG };
 static const char *const names[] = {[WAITING] = "a", [ACTIVE] = "ab", [FINISHED] = "m", [LOG] = "t"};
@@ -22,7 +25,7 @@ static const char *const names[] = {[WAITING] = "a", [ACTIVE] = "ab", [FINISHED]
 struct job {
     enum place known; /* the furthest that a reply has confirmed */
     uint32_t producer;
-    bool is_acknowledged, is_refused, is_found;
+    bool is_acknowledged, is_refused, is_rolled_back, is_found;
 };
 
 struct client {
@@ -95,6 +98,15 @@ static void delivered(struct client *c, struct kv_slice reply)
     c->last[job->producer] = c->job;
 }
 
+static void rolled_back(struct client *c, struct kv_slice reply)
+{
+    (void)take(&reply);
+    int64_t command = take(&reply).number;
+    if (!reply_is_error_with(reply, "more than") && !reply_is_error_with(reply, "limit exceeded"))
+        workload_fail(c->queue->x, "job %s: command %d failed, and not for a limit", c->digits, (int)command);
+    c->queue->jobs[c->job].is_rolled_back = true;
+}
+
 static void finished(struct client *c, const struct kv_result *result)
 {
     struct kv_slice reply = result->value;
@@ -105,7 +117,8 @@ static void finished(struct client *c, const struct kv_result *result)
             workload_fail(c->queue->x, "job %s: removed %d, added %d", c->digits, (int)removed, (int)added);
         c->queue->jobs[c->job].known = FINISHED;
     }
-    if (result->err == KV_OK || result->applied != KV_APPLIED_NO) c->job = NO_JOB;
+    if (result->err == KV_ROLLED_BACK) rolled_back(c, reply);
+    if (result->err == KV_OK || result->err == KV_ROLLED_BACK || result->applied != KV_APPLIED_NO) c->job = NO_JOB;
 }
 
 static void audited(struct queue *q, struct kv_slice reply)
@@ -119,6 +132,8 @@ static void audited(struct queue *q, struct kv_slice reply)
             if (job == NULL) return;
             if (job->is_found || place < job->known)
                 workload_fail(q->x, "job %d is in '%s' again", (int)(job - q->jobs), names[place]);
+            if (job->is_rolled_back && place == FINISHED)
+                workload_fail(q->x, "job %d was rolled back, and is finished", (int)(job - q->jobs));
             job->is_found = true;
         }
     }
@@ -149,7 +164,7 @@ static void call_done(struct kv_call *call)
 
 static enum kv_op plan_transaction(struct client *c, const struct kv_txn_command *commands, uint32_t count)
 {
-    struct kv_txn_body body = {.commands = commands, .command_count = count};
+    struct kv_txn_body body = {.commands = commands, .command_count = count, .flags = KV_TXN_ROLLBACK};
     kv_buf_clear(&c->transaction);
     kv_txn_encode(&body, &c->transaction);
     c->args[0] = kv_txn_first_key(&body);
