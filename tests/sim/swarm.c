@@ -81,6 +81,7 @@ static void on_event(void *context, uint32_t node, const char *event)
     if (strcmp(event, "unowned-rows") == 0 || strcmp(event, "scrub-differs") == 0 ||
         (strcmp(event, "orphaned-elements") == 0 && !w->cluster->has_old_orphans))
         swarm_fail(w, "the scrub of node %u reports %s", node, event);
+    w->attempts_put_off += strcmp(event, "attempt-put-off") == 0;
     enum sim_mark m = sim_mark_find(event);
     if (m == SIM_MARK_COUNT) return;
     w->out->marks[m]++;

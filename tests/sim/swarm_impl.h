@@ -79,6 +79,7 @@ struct swarm {
     uint32_t slip;                   /* its last command, which it often repeats */
     uint32_t reshapes;               /* splits and keyspaces that it has asked for */
     struct doctor_check *doctor;
+    uint64_t attempts_put_off; /* of blocking commands, on all nodes */
     /* the atlas (atlas.c) */
     bool gives_up_votes; /* the operator has begun to; no disk is lost from then on */
     uint32_t lost;

@@ -227,6 +227,8 @@ static bool outlasts(struct resp_blocked *b, const struct kv_reply *failure)
     bool is_in_doubt = b->is_in_doubt || (kv_op_writes(b->request.op) && failure->applied == KV_APPLIED_MAYBE);
     bool is_transient = resp_is_outage(failure->err) || (failure->err == KV_BUSY && b->base.links != NULL);
     if (is_transient && !b->is_immediate && is_registered(b)) {
+        JOURNAL(b->base.w->journal, client, DEBUG, "attempt-put-off", "command=%s err=%s",
+                kv_op_info(b->request.op)->name, kv_err_name(failure->err));
         if (is_in_doubt) set_in_doubt(b, true);
         blocked_rest(&b->base, true);
         return true;

@@ -7,7 +7,8 @@
 #include "tests/sim/workloads/txn_locks.h"
 
 /* One client runs generated commands plainly, in MULTI, in scripts and in sagas, while its keyspace splits and merges.
- * A model runs each plainly, unless the cluster refused it. Checked:
+ * A model runs each plainly, unless the cluster refused it. A blocking pop that times out in an outage counts as
+ * refused. Checked:
  * (1) Every reply is the model's. So the ways to run a command agree, and a refusal changes nothing.
  * (2) After a refusal, and after the final restart, the keys hold what the model holds.
  * (3) The rows pass row_check.h, and no lock is left.
@@ -28,6 +29,7 @@ struct agreement {
     uint32_t generation, sagas;
     uint32_t polls_left;  /* for the end of the saga that runs `batch` */
     uint32_t audits_left; /* keys of the pool that are yet to be read whole */
+    uint64_t put_off;     /* workload_attempts_put_off() when `batch` was sent */
     bool is_stopped;
 };
 
@@ -52,6 +54,13 @@ static bool is_unknown(struct kv_slice reply)
     return reply_is_error_with(reply, "UNCERTAIN") || reply_is_error_with(reply, "(applied: yes)");
 }
 
+/* The stream commands that it sends have no BLOCK. */
+static bool timed_out_in_outage(const struct agreement *a, enum kv_op op, struct kv_slice reply)
+{
+    return a->batch.way == BATCH_PLAIN && kv_op_has(op, KV_CMD_BLOCKS) && kv_op_group(op) != KV_CMD_GROUP_STREAM &&
+           kv_slice_eq(reply, kv_str("*-1\r\n")) && workload_attempts_put_off(a->x) != a->put_off;
+}
+
 static void follow_commands(struct agreement *a, struct kv_slice replies)
 {
     struct kv_slice rest = replies;
@@ -62,7 +71,9 @@ static void follow_commands(struct agreement *a, struct kv_slice replies)
     }
     for (uint32_t i = 0; i < a->batch.count; i++) {
         struct kv_slice reply = reply_take(&replies);
-        if (!model_follow(&a->model, &a->batch.commands[i], reply)) workload_fail(a->x, "%s", a->model.why);
+        const struct grammar_command *c = &a->batch.commands[i];
+        if (timed_out_in_outage(a, c->op, reply)) a->audits_left = a->pool.count;
+        else if (!model_follow(&a->model, c, reply)) workload_fail(a->x, "%s", a->model.why);
         if (reply_is_error_with(reply, "(applied: no)")) a->audits_left = a->pool.count;
         a->x->checked++;
     }
@@ -231,6 +242,7 @@ static void client_next(struct sim_event *event)
     if (workload_below(x, 60) == 0) workload_check_rows(x, a->keyspace);
     if (a->audits_left > 0) plan_audit(a);
     else plan_commands(a);
+    a->put_off = workload_attempts_put_off(x);
     if (a->batch.way == BATCH_SAGA) open_saga(a);
     else command_batch_send(&a->batch, x, a->redis);
 }

@@ -37,6 +37,11 @@ bool workload_mget_is_atomic(void)
            now->txn_work_bytes == usual->txn_work_bytes;
 }
 
+uint64_t workload_attempts_put_off(const struct workload_context *x)
+{
+    return x->swarm->attempts_put_off;
+}
+
 /* NULL: the node that was drawn is down. */
 static struct node *random_node(struct workload_context *x)
 {
