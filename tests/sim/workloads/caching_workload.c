@@ -111,7 +111,9 @@ static void push_came(struct client *c, struct kv_slice kind, const struct resp_
     if (kv_slice_eq(kind, kv_str("message"))) event_came(c, last->text);
     if (!kv_slice_eq(kind, kv_str("invalidate"))) return;
     if (last->is_null) flush_cache(c);
-    else if (last->text.size == 1) c->cache[last->text.data[0] - 'a'] = UNCACHED;
+    if (last->is_null || last->text.size != 1) return;
+    uint32_t key = (uint32_t)(last->text.data[0] - letter_of(0));
+    if (key < KEYS) c->cache[key] = UNCACHED; /* as in Redis, a client also hears of the keys of other keyspaces */
 }
 
 static void reply_came(struct client *c, const struct resp_value *v)
