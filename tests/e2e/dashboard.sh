@@ -5,4 +5,4 @@
 command -v chromium >/dev/null || { echo "skipped: chromium is not installed"; exit 0; }
 export P T B PYTHONDONTWRITEBYTECODE=1
 cluster up --nodes 5 --base-port "$P" >/dev/null || die "the cluster does not start"
-timeout 280 /usr/bin/python3 tests/e2e/dashboard.py || die "the dashboard"
+TMPDIR=$T timeout 280 /usr/bin/python3 tests/e2e/dashboard.py || die "the dashboard"

@@ -35,7 +35,8 @@ def sketches_grow_to_the_same_bytes():
             same("PFADD", key, *elements(count))
             sizes.append(len(same("GET", key)))
             same("PFCOUNT", key, key)
-        assert 2995 < max(size for size in sizes if size != 12304) <= 3000 and sizes[-1] == 12304
+        sparse_max = max(size for size in sizes if size != 12304)
+        assert 3000 - 3 * 3 < sparse_max <= 3000 and sizes[-1] == 12304  # an element adds up to three bytes
 
 
 def merges_give_the_same_bytes():

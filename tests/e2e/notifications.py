@@ -201,8 +201,8 @@ def events():
     assert b"key-miss" in writer("CONFIG", "SET", SETTING, "Em")
     assert writer("CONFIG", "GET", SETTING) == [SETTING.encode(), b"g$xE"]
     listeners = [Client(node).listen("PSUBSCRIBE", "__keyevent@*") for node in (1, 2, 3)]
-    count = 2000 if QUICK else 50000
-    writer("MSET", *(word for i in range(count) for word in (f"m{i}", 1)))
+    count = 2000 if QUICK else 20000  # the most keys of a transaction
+    assert writer("MSET", *(word for i in range(count) for word in (f"m{i}", 1))) == b"OK"
     writer("LPUSH", "unheard", 1)
     writer("SET", "session", 1, "PX", 50)
     writer("RESTORE", "copy", 0, writer("DUMP", "m0"))

@@ -17,7 +17,11 @@ cat >"$machines_bin/kvd" <<TEXT
 export LD_PRELOAD=$fake FAKETIME_DONT_FAKE_MONOTONIC=1 FAKETIME_CACHE_DURATION=1 FAKETIME_TIMESTAMP_FILE=\$HOME/clock
 exec kvd.real "\$@"
 TEXT
-printf '#!/bin/sh\n[ "$*" = "set-ntp true" ] && echo +0 >clock.new && mv clock.new clock\n' >"$machines_bin/timedatectl"
+cat >"$machines_bin/timedatectl" <<'TEXT'
+#!/bin/sh
+[ "$*" = "set-ntp true" ] && echo +0 >clock.new && mv clock.new clock || exit
+sleep 2 # until the cache of libfaketime has ended: the real command sets the clock at once
+TEXT
 chmod +x "$machines_bin/kvd" "$machines_bin/timedatectl"
 jump() { for machine in "$@"; do echo +86400 >"$T/clock" && mv "$T/clock" "$T/$machine/clock"; done; }
 has_expired() { ! admin --keyspace orders get order:timed; }
