@@ -25,16 +25,25 @@ static void note_positions(struct restore *r, const struct cluster *c)
     memset(r->had, 0, sizeof r->had);
     for (uint32_t k = 0; k < workers_of(c); k++)
         for (uint32_t id = 0; id < GROUPS_MAX; id++) {
-            const struct group *g = worker_group(node_of(c, r->node)->desks[k].worker, id);
-            if (g != NULL) r->had[id] = (struct raft_position){g->raft->log.last, g->raft->term};
+            const struct worker *w = node_of(c, r->node)->desks[k].worker;
+            const struct group *g = worker_group(w, id);
+            struct store_group sg;
+            if (g != NULL && g->raft->owed_index != 0) /* it gave up its log for a snapshot, and votes by that */
+                r->had[id] = (struct raft_position){g->raft->owed_index, g->raft->term};
+            else if (g != NULL) r->had[id] = (struct raft_position){g->raft->log.last, g->raft->term};
+            else if (store_group_get(w->store, id, &sg) && sg.unborn)
+                r->had[id] = (struct raft_position){sg.log.last, sg.log.term};
         }
 }
 
-/* Whether the replicas on the node (`own`), or all the others, have synced what the node had. */
+/* Whether the replicas on the node (`own`), or all the others, have synced what the node had. A partition of which no
+ * replica runs may have ended, or all its other nodes may be down. */
 static bool have_synced(const struct restore *r, const struct cluster *c, bool own)
 {
     for (uint32_t id = 0; id < GROUPS_MAX; id++) {
-        const struct descriptor *d = r->had[id].last == 0 ? NULL : descriptor_newest(c, id);
+        if (r->had[id].last == 0) continue;
+        const struct descriptor *d = descriptor_newest(c, id);
+        if (d == NULL && !own) return false;
         for (uint32_t i = 0; d != NULL && i < d->replica_count; i++) {
             if ((d->replicas[i].node == r->node) != own) continue;
             const struct group *g = replica_at(c, d->replicas[i].node, id, d->replicas[i].id);

@@ -2,6 +2,7 @@
 #include "server/group/group.h"
 #include "server/reshape/state.h"
 #include "tests/sim/cluster_copy.h"
+#include "tests/sim/swarm_impl.h"
 #include "tests/unit/sim/commands.h"
 
 /* A node comes back from an older copy of its directory. */
@@ -265,9 +266,27 @@ START_TEST(a_cluster_starts_from_copies_of_different_ages)
 }
 END_TEST
 
+/* Nothing shows then that they have what it would forget. */
+START_TEST(the_fault_restores_no_node_while_the_others_are_down)
+{
+    struct swarm_result result = {0};
+    start((struct cluster_options){.nodes = 3});
+    struct swarm w = {.out = &result, .plan.nodes = 3, .sim = sim, .cluster = cluster};
+    swarm_restore_prepare(&w, 3);
+    write_all(1, "new", 1);
+    ck_assert_uint_eq(swarm_restore_strike(&w), 3);
+    for (uint32_t node = 1; node <= 3; node++) cluster_crash(cluster, node, SIM_KILL);
+    swarm_restore_at_start(&w, 3);
+    ck_assert(!node_of(cluster, 3)->was_restored);
+    swarm_restore_free(&w);
+    finish();
+}
+END_TEST
+
 UNIT_MAIN("restored", a_replica_whose_log_went_backwards_is_rebuilt,
           the_history_of_the_majority_replaces_a_contradicting_one,
           a_minority_with_later_terms_does_not_replace_the_majority,
           a_node_restored_to_before_a_merge_and_a_split_catches_up,
           a_restored_right_side_does_not_wait_for_a_neighbour_past_the_merge,
-          a_snapshot_is_not_installed_over_a_child_born_meanwhile, a_cluster_starts_from_copies_of_different_ages)
+          a_snapshot_is_not_installed_over_a_child_born_meanwhile, a_cluster_starts_from_copies_of_different_ages,
+          the_fault_restores_no_node_while_the_others_are_down)
