@@ -21,7 +21,9 @@
  *   order     A child begins with what the parent's line of writes owed: held while an earlier write of
  *             that line is parked, under way (request_route.c), or on its way back from behind the split.
  *   votes     A replica whose birth is to be applied again after a restart is unborn until then: its log
- *             says how it voted (store_recover.c). */
+ *             says how it voted (store_recover.c).
+ *   keys      No two replicas in a store share a key. A split hands on keys that its parent held; a keyspace's entry
+ *             may be applied after later owners of its keys have come here. */
 enum { YOUNG_MS = 5000 };
 
 bool birth_has_room(const struct group *parent, uint32_t count)
@@ -61,12 +63,20 @@ static void stays_away(struct group *parent, uint32_t child, raft_id replica, en
             parent->id, kv_err_name(err));
 }
 
+static bool is_overlapped(const struct worker *w, const struct descriptor *d)
+{
+    struct kv_range range = {kv_key_slice(&d->from), kv_key_slice(&d->to)};
+    return store_overlap(w->store, range, 0, d->id) != UINT32_MAX;
+}
+
 void birth_apply(struct group *parent, const struct descriptor *child)
 {
     struct worker *w = parent->w;
     raft_id replica = replica_here(parent, child);
     if (replica == 0) return;
-    if (seats_has_elsewhere(w, child->id, replica)) { /* its snapshot was quicker */
+    bool is_side = child->keyspace == parent->descriptor.keyspace;
+    /* Its snapshot was quicker. Or a later owner of its keys was: then it is born late, or gets a successor. */
+    if (seats_has_elsewhere(w, child->id, replica) || (!is_side && is_overlapped(w, child))) {
         stays_away(parent, child->id, replica, KV_CONFLICT);
         return;
     }
@@ -87,7 +97,6 @@ void birth_apply(struct group *parent, const struct descriptor *child)
     g->reshape->born_ns = now;
     /* Of a split the parent's leader knows that the replicas are there; of a new keyspace each partition's first is
      * to lead, so that they spread from the start. */
-    bool is_side = child->keyspace == parent->descriptor.keyspace;
     g->reshape->is_to_lead = is_side ? group_leads(parent) : child->replicas[0].node == w->node_id;
     if (g->reshape->is_to_lead) raft_campaign(g->raft, now);
     worker_add_group(w, g);
@@ -125,6 +134,19 @@ void birth_send(struct group *g, raft_id replica)
     kv_buf_free(&bytes);
 }
 
+/* An unborn replica has no range yet, so no overlap shows that it owns keys. After a split its parent still holds
+ * them. In a new keyspace nothing does until partition 0 has replayed its log. */
+static bool catalog_may_owe_births(const struct worker *w)
+{
+    const struct group *g = worker_group(w, KV_PARTITION_SYSTEM);
+    if (g == NULL || g->rowless || g->applied >= g->replay_to || g->applied >= log_last(store_log(w->store), g->id))
+        return false;
+    struct store_group sg;
+    for (uint32_t cursor = 0, id; store_group_next(w->store, &cursor, &id);)
+        if (store_group_get(w->store, id, &sg) && sg.unborn) return true;
+    return false;
+}
+
 /* It waits for a snapshot of any index, unless nobody can have rows of it (place.h), and votes as one that was born in time. While another replica here holds a part of the range, that
  * has a split to apply, perhaps this very birth. */
 void birth_receive(struct worker *w, struct kv_slice descriptor, raft_id replica, bool founds)
@@ -134,9 +156,9 @@ void birth_receive(struct worker *w, struct kv_slice descriptor, raft_id replica
         (d.keyspace != KV_KEYSPACE_SYSTEM && keyspaces_find(w, d.keyspace) == NULL)) /* dropped; or about to be applied here */
         return;
     const struct descriptor_replica *r = voter_of(&d, replica);
-    struct kv_range range = {kv_key_slice(&d.from), kv_key_slice(&d.to)};
-    if (r == NULL || r->node != w->node_id || founding_is_beside(w, d.id) || r->store != peer_birthmark(w->peers, w->node_id) || seats_forbid_birth(w, &d, replica) ||
-        store_overlap(w->store, range, 0, d.id) != UINT32_MAX)
+    if (r == NULL || r->node != w->node_id || founding_is_beside(w, d.id) ||
+        r->store != peer_birthmark(w->peers, w->node_id) || seats_forbid_birth(w, &d, replica) ||
+        is_overlapped(w, &d) || (d.keyspace > KV_KEYSPACE_DEFAULT && catalog_may_owe_births(w)))
         return;
     if (!worker_create_replica(w, &d, replica, founds ? 0 : STORE_BIRTH_INDEX, founds ? 0 : STORE_BIRTH_TERM)) return;
     seats_placed_here(w, d.id, replica);
