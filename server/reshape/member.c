@@ -99,14 +99,12 @@ static bool is_outgoing(const struct group *g)
     return at >= 0 && g->descriptor.replicas[at].role == DESCRIPTOR_VOTER_OUTGOING;
 }
 
-/* The only voter makes way for another one. Were it to go on by itself, that one would hold an entry that it can never know to be
- * committed, since the vote it needs for that is gone. The next leader finds everything in the descriptor. */
-static void hand_over_to_incoming(struct group *g)
+/* A leader that goes makes way for the only voter that will be left, whether that one is new or stays. Were it to go on
+ * by itself, that one would hold an entry that it can never know to be committed, since the vote it needs for that is
+ * gone. The next leader finds everything in the descriptor. */
+static void hand_over_to_only_voter(struct group *g, const struct raft_status *s)
 {
-    for (uint32_t i = 0; i < g->descriptor.replica_count; i++)
-        if (g->descriptor.replicas[i].role == DESCRIPTOR_VOTER_INCOMING &&
-            raft_transfer(g->raft, g->descriptor.replicas[i].id, env_now_ns(g->w->env)) == RAFT_OK)
-            group_touch(g);
+    if (raft_transfer(g->raft, s->conf.voters[0], env_now_ns(g->w->env)) == RAFT_OK) group_touch(g);
 }
 
 /* A voter that goes without a successor first hands its AP rows to those that stay. */
@@ -125,7 +123,7 @@ static void leave_joint(struct group *g, const struct raft_status *s)
 {
     if (awaits_copy(g)) return;
     if (is_outgoing(g) && s->conf.voter_count == 1) {
-        hand_over_to_incoming(g);
+        hand_over_to_only_voter(g, s);
         return;
     }
     struct descriptor d = g->descriptor;

@@ -158,6 +158,54 @@ START_TEST(the_map_says_who_is_leaving)
 }
 END_TEST
 
+static bool mover_has_joint_entry(void)
+{
+    struct raft_status s;
+    raft_status(group_at(mover)->raft, env_now_ns(group_at(mover)->w->env), &s);
+    return s.conf_pending;
+}
+
+static bool one_leads(void)
+{
+    return group_leads(group_at(mover)) || (group_at(leads) != NULL && group_leads(group_at(leads)));
+}
+
+/* One of two voters is removed, and the other restarts halfway. True: the one that goes won the election. */
+static bool shrink_to_one_with_election(uint64_t seed)
+{
+    sim = sim_create(&(struct sim_options){
+        .seed = seed, .wall_start_ms = 1767225600000, .net = {.delay_min_ns = KV_MS(1), .delay_max_ns = KV_MS(2)}});
+    cluster = cluster_create(&(struct cluster_options){.sim = sim,
+                                                       .nodes = 2,
+                                                       .replicas = 2,
+                                                       .seed = seed,
+                                                       .tune = tune,
+                                                       .sync_min_ns = KV_MS(1),
+                                                       .sync_max_ns = KV_MS(1)});
+    for (uint32_t node = 1; node <= 2; node++) ck_assert(cluster_start(cluster, node));
+    run(5000);
+    leads = group_leads(group_at(1)) ? 1 : 2;
+    mover = 3 - leads;
+    move(leads, mover, 0);
+    run_until(mover_has_joint_entry, false);
+    cluster_crash(cluster, leads, SIM_KILL);
+    run(2000);
+    ck_assert(cluster_start(cluster, leads));
+    run_until(one_leads, false);
+    bool mover_led = group_leads(group_at(mover));
+    run(5000);
+    ck_assert(group_leads(group_at(leads)));
+    ck_assert_uint_eq(group_at(leads)->descriptor.replica_count, 1);
+    end();
+    return mover_led;
+}
+
+START_TEST(a_leader_that_goes_hands_over_to_the_only_voter_that_stays)
+{
+    for (uint64_t seed = 1; !shrink_to_one_with_election(seed); seed++) ck_assert_uint_lt(seed, 30);
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("departure");
@@ -166,6 +214,7 @@ int main(void)
     tcase_add_loop_test(tc, who_stays_knows_that_it_left, 0, unit_sized(10, 60));
     tcase_add_loop_test(tc, a_restart_does_not_make_it_leave_earlier, 0, unit_sized(5, 30));
     tcase_add_test(tc, the_map_says_who_is_leaving);
+    tcase_add_test(tc, a_leader_that_goes_hands_over_to_the_only_voter_that_stays);
     suite_add_tcase(suite, tc);
     return unit_finish(suite);
 }
