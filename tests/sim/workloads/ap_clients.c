@@ -82,6 +82,8 @@ static void alter(struct sim_event *event)
     struct kv_keyspace k = *known;
     struct kv_buf bytes = {0};
     k.replicas = replicas;
+    if (kv_quorum_is_word(k.read_rule)) k.read_quorum = k.read_rule; /* as kvctl does: `known` may be outdated */
+    if (kv_quorum_is_word(k.write_rule)) k.write_quorum = k.write_rule;
     kv_keyspace_encode(&k, &bytes);
     sim_note(x->sim, x->host, "%s: asks for %u replicas", x->name, replicas);
     node_ask(node_of(x->cluster, node), KV_OP_KSALTER, KV_KEYSPACE_DEFAULT,

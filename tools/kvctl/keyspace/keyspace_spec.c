@@ -162,6 +162,9 @@ static bool quorum_parse(const char *option, const char *text, uint8_t *out, cha
 
 bool spec_quorums(const struct spec_words *w, struct kv_keyspace *k, char why[SPEC_WHY_BYTES])
 {
+    /* The cluster takes a number for its word only if it is current, and another alteration may come first. */
+    if (kv_quorum_is_word(k->read_rule)) k->read_quorum = k->read_rule;
+    if (kv_quorum_is_word(k->write_rule)) k->write_quorum = k->write_rule;
     if (w->read_quorum != NULL) k->read_rule = KV_QUORUM_RULE_NUMBER; /* the cluster sees if it is a word */
     if (w->write_quorum != NULL) k->write_rule = KV_QUORUM_RULE_NUMBER;
     if (k->mode == KV_MODE_AP)

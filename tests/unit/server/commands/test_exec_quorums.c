@@ -1,3 +1,6 @@
+/* NOLINTNEXTLINE(bugprone-suspicious-include): kvctl is no library */
+#include "tools/kvctl/keyspace/keyspace_spec.c" /* first: its parameters shadow names of the next one */
+
 #include "tests/unit/server/commands/exec_system.h"
 
 /* R and W of an AP keyspace through KSCREATE and KSALTER. */
@@ -66,6 +69,23 @@ START_TEST(words_follow_the_replicas)
 }
 END_TEST
 
+/* Another alteration takes effect between kvctl's look at the keyspace and its own. */
+START_TEST(words_survive_a_concurrent_alteration)
+{
+    char why[SPEC_WHY_BYTES];
+    begin(3);
+    struct kv_keyspace shown = define(KV_OP_KSALTER, create(MAJORITY, ALL, NUMBER), 2);
+    define(KV_OP_KSALTER, shown, 4);
+    ck_assert(spec_quorums(&(struct spec_words){0}, &shown, why));
+    struct kv_keyspace k = define(KV_OP_KSALTER, shown, 5);
+    ck_assert(k.read_quorum == 3 && k.write_quorum == 5 && k.read_rule == MAJORITY && k.write_rule == ALL);
+    ck_assert(spec_quorums(&(struct spec_words){.write_quorum = "4"}, &k, why));
+    k = define(KV_OP_KSALTER, k, 4);
+    ck_assert(k.read_rule == MAJORITY && k.write_quorum == 4 && k.write_rule == NUMBER);
+    system_teardown();
+}
+END_TEST
+
 START_TEST(numbers_stay)
 {
     begin(3);
@@ -90,4 +110,5 @@ START_TEST(majorities_of_level_2_follow_from_level_3_on)
 }
 END_TEST
 
-UNIT_MAIN("exec_quorums", words_follow_the_replicas, numbers_stay, majorities_of_level_2_follow_from_level_3_on)
+UNIT_MAIN("exec_quorums", words_follow_the_replicas, words_survive_a_concurrent_alteration, numbers_stay,
+          majorities_of_level_2_follow_from_level_3_on)
