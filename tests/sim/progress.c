@@ -69,8 +69,12 @@ static bool probe_step(struct swarm *w, uint32_t node)
     if (!is_there(w, node) || !cluster_has_role(w->cluster, node, KV_NODE_GATEWAY) || probe->read_count >= KEYS)
         return true;
     struct worker *worker = cluster_worker(w->cluster, node); /* one that is stopping takes no more from its clients */
-    struct request *r = probe->is_open || worker->stopping ? NULL : request_make(worker);
-    if (r == NULL) return false;
+    if (probe->is_open || worker->stopping) return false;
+    struct request *r = request_make(worker);
+    if (r == NULL) {
+        probe->err = KV_BUSY;
+        return false;
+    }
     char key[24];
     (void)snprintf(key, sizeof key, "probe%u", probe->read_count);
     struct kv_slice arg = kv_str(key);
@@ -83,6 +87,20 @@ static bool probe_step(struct swarm *w, uint32_t node)
     return false;
 }
 
+/* A shrunken limit.queue may be less than the clients keep open over such links. Then BUSY is the right answer, and a
+ * probe competes with them for each free place. So the time limit starts again whenever a refused probe gets through;
+ * a queue that stays full still fails. */
+static bool has_got_through(const struct swarm *w, bool was_refused[CLUSTER_NODES_MAX + 1])
+{
+    bool has = false;
+    for (uint32_t node = 1; w->plan.queue_max != 0 && node <= w->plan.nodes; node++) {
+        enum kv_err err = w->probes[node].err;
+        has |= was_refused[node] && err == KV_OK;
+        was_refused[node] = err == KV_BUSY;
+    }
+    return has;
+}
+
 void swarm_progress_check(struct swarm *w)
 {
     if (w->plan.links == LINKS_SOUND || !impair(w)) return;
@@ -91,7 +109,9 @@ void swarm_progress_check(struct swarm *w)
     workload_mark(w->workload);
     uint32_t stuck = 0;
     struct workload_counts counts = {0};
+    bool was_refused[CLUSTER_NODES_MAX + 1] = {false};
     for (uint64_t end_ns = sim_now_ns(w->sim) + KV_SECONDS(PROGRESS_SECONDS_MAX); sim_now_ns(w->sim) < end_ns;) {
+        if (has_got_through(w, was_refused)) end_ns = sim_now_ns(w->sim) + KV_SECONDS(PROGRESS_SECONDS_MAX);
         stuck = 0;
         for (uint32_t node = 1; node <= w->plan.nodes; node++)
             if (!probe_step(w, node)) stuck = node;
