@@ -66,10 +66,12 @@ crossed() { # NODE..: fails the test unless they have coordinated transactions a
 # How many entries all groups have committed: what a load moves.
 commits() { kvctl status -o json 2>/dev/null | jq '[.groups[].commit] | add'; }
 committed_beyond() { [ "$(commits)" -gt "$1" ]; }
-# Three voters in each of the nine groups, as NODE sees them, and nobody in between: a joint configuration
-# still needs a majority with the replica that is lost, and so every other node.
+# Three voters in each group, as NODE sees them, and nobody in between: a joint configuration still needs a majority
+# with the replica that is lost, and so every other node. The cluster says how many groups there are: load splits them.
 settled() { # NODE
-    kvctl node show "$1" 2>/dev/null | jq -e '[.groups[].replicas[].role] | length == 27 and all(. == "voter")' >/dev/null
+    { kvctl status -o json; kvctl node show "$1" -o json; } 2>/dev/null | jq -se '
+        length == 2 and (.[0].groups | length) > 1 and (map([.groups[].id] | sort) | .[0] == .[1]) and
+        all(.[1].groups[]; [.replicas[].role] == ["voter", "voter", "voter"])' >/dev/null
 }
 # The replicas of each NODE are spread over its workers, and none is on its way: until somebody moves one descriptors stay.
 seated() { # NODE..
