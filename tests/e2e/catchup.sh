@@ -56,7 +56,7 @@ received() { # does node 3 hold, as the leaders see it, all that the data groups
         "$B/kvctl" --addr 127.0.0.$i:"$N" --key "$T/c/client.key" node show $i 2>/dev/null
     done | jq -r '.node as $n | .groups[] | select(.id > 0 and .leader == $n) | . as $g
         | .replicas[] | select(.node == 3 and .match == $g.last) | $g.id' | sort -u >"$T/whole"
-    [ "$(wc -l <"$T/whole")" = 8 ]
+    [ "$(wc -l <"$T/whole")" = "$(kvctl status -o json | jq ".groups | length - 1")" ] # load may have split some
 }
 until_ok 60 settled 1 || die "replicas of node 3 are still being replaced"
 until_ok 60 received || die "node 3 catches up with groups $(tr '\n' ' ' <"$T/whole")only"
