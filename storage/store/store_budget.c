@@ -61,7 +61,7 @@ static struct dirty_estimate dirty_estimate(const struct store *s, uint64_t grou
                                    .new_bytes = share * (double)memtable_bytes(s->active) * NEW_PAGES_FACTOR};
 }
 
-/* During a compaction a transaction also changes the copy. */
+/* A compaction ends with two files open, and LMDB keeps the memory of the largest transaction of each. */
 static uint64_t transaction_bytes(const struct store *s)
 {
     return s->o.transaction_bytes_max / (s->compaction.is_running ? 2 : 1);
@@ -118,7 +118,8 @@ static void allowance_grow(struct store *s, uint64_t now_ns)
     double share = (double)smaller(now_ns - b->paced_ns, horizon_ns) / (double)horizon_ns;
     b->paced_ns = now_ns;
     if (b->allowance < ceiling) b->allowance += (uint64_t)((double)(ceiling - b->allowance) * share);
-    if (used < ceiling) b->allowance = smaller(b->allowance, used + (ceiling - used) / BURST_SHARE);
+    /* The ceiling falls when the first rows show how large their transaction gets, and they may be over it already. */
+    b->allowance = smaller(b->allowance, used < ceiling ? used + (ceiling - used) / BURST_SHARE : ceiling);
 }
 
 void budget_applied(struct store *s, struct group *g, const struct store_op *op, uint64_t new_rows)

@@ -144,5 +144,23 @@ START_TEST(two_heavy_groups_share_no_transaction)
 }
 END_TEST
 
+START_TEST(writers_wait_once_a_single_turn_has_filled_the_next_transaction)
+{
+    begin();
+    put(0, 0, 8);
+    store_checkpoint(n.store, NULL);
+    store_flush(n.store, false);
+    store_flush(n.store, false);
+    ck_assert(!store_is_behind(n.store));
+    for (uint32_t row = 0; row < 600; row++) put(0, row, 8000);
+    store_flush(n.store, false);
+    ck_assert(store_is_behind(n.store));
+    node_settle(&n);
+    ck_assert(!store_is_behind(n.store));
+    node_free(&n);
+}
+END_TEST
+
 UNIT_MAIN("fold_size", a_long_range_deletion_advances_within_one_transaction,
-          new_rows_count_towards_the_size_of_a_transaction, two_heavy_groups_share_no_transaction)
+          new_rows_count_towards_the_size_of_a_transaction, two_heavy_groups_share_no_transaction,
+          writers_wait_once_a_single_turn_has_filled_the_next_transaction)
