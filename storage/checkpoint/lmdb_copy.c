@@ -1,11 +1,15 @@
 #include "storage/checkpoint/lmdb_copy.h"
 
 #include <assert.h>
+#include <errno.h>
 #include <stdlib.h>
 
 /* Invariant: between transactions the copy equals the source in the tables before `table`, and in that one below
- * `next`. It holds nothing else, so each copied row is an append and pages come out full. */
-enum { TRANSACTION_BYTES = 4 << 20 };
+ * `next`. It holds nothing else, so each copied row is an append and pages come out full.
+ *
+ * LMDB keeps the memory of its largest transaction, so those of the copy stay small whatever the source does. A copy
+ * that has committed a part of a transaction which the source then aborts has failed. */
+enum { TRANSACTION_BYTES = 4 << 20, PAGE_BYTES = 4096 };
 
 struct lmdb_copy {
     MDB_env *from, *to;
@@ -15,6 +19,8 @@ struct lmdb_copy {
     MDB_txn *txn; /* of the copy; NULL: none is open */
     int rc;       /* the first failure */
     uint64_t bytes, unsynced_bytes;
+    uint64_t mirrored_bytes; /* by `txn`, with a page for each row */
+    bool is_ahead;           /* it has committed changes that the source has not */
 };
 
 struct lmdb_copy *lmdb_copy_create(MDB_env *from, MDB_env *to, const struct lmdb_table *tables, uint32_t count)
@@ -51,14 +57,19 @@ static bool begin(struct lmdb_copy *c)
 
 void lmdb_copy_abort(struct lmdb_copy *c)
 {
-    if (c == NULL || c->txn == NULL) return;
-    mdb_txn_abort(c->txn);
+    if (c == NULL) return;
+    if (c->is_ahead && c->rc == 0) c->rc = EAGAIN;
+    if (c->txn != NULL) mdb_txn_abort(c->txn);
     c->txn = NULL;
+    c->mirrored_bytes = 0;
 }
 
 void lmdb_copy_commit(struct lmdb_copy *c)
 {
-    if (c == NULL || c->txn == NULL) return;
+    if (c == NULL) return;
+    c->is_ahead = false;
+    c->mirrored_bytes = 0;
+    if (c->txn == NULL) return;
     if (c->rc == 0) c->rc = mdb_txn_commit(c->txn);
     else mdb_txn_abort(c->txn);
     c->txn = NULL;
@@ -77,6 +88,10 @@ void lmdb_copy_mirror(struct lmdb_copy *c, MDB_dbi dbi, MDB_val key, const MDB_v
     if (c == NULL || !is_copied(c, dbi, key) || !begin(c)) return;
     MDB_val row = value != NULL ? *value : (MDB_val){0};
     c->rc = value != NULL ? mdb_put(c->txn, dbi, &key, &row, 0) : mdb_del(c->txn, dbi, &key, NULL);
+    c->mirrored_bytes += PAGE_BYTES + (value != NULL ? value->mv_size : 0);
+    if (c->mirrored_bytes < TRANSACTION_BYTES) return;
+    lmdb_copy_commit(c);
+    c->is_ahead = true;
 }
 
 /* Small syncs keep the device's queue short for the log. */

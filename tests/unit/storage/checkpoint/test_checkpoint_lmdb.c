@@ -119,6 +119,27 @@ static void put_pages(struct checkpoint *c, uint32_t count) /* rows of about a p
     }
 }
 
+START_TEST(lmdb_compaction_does_not_double_a_transaction)
+{
+    struct fixture f = {0};
+    fixture_open(&f, LMDB, 1 << 30);
+    struct checkpoint *c = f.c;
+    struct checkpoint_compaction step = {.bytes_max = 28 << 20};
+    ck_assert_int_eq(c->ops->begin(c), KV_OK);
+    put_pages(c, 8000);
+    ck_assert_int_eq(c->ops->commit(c), KV_OK);
+    ck_assert_int_eq(c->ops->compact(c, &step), KV_OK);
+    ck_assert(!step.is_replaced);
+    malloc_trim(0);
+    long before = anonymous_kib();
+    ck_assert_int_eq(c->ops->begin(c), KV_OK);
+    put_pages(c, 8000);
+    ck_assert_int_eq(c->ops->commit(c), KV_OK);
+    ck_assert_int_lt(anonymous_kib(), before + (8 << 10));
+    fixture_free(&f);
+}
+END_TEST
+
 /* It is about what a transaction has in memory: the same few pages written over and over are no more than they are. */
 START_TEST(lmdb_large_transaction)
 {
@@ -495,6 +516,7 @@ int main(void)
     TCase *tc = tcase_create("checkpoint_lmdb");
     suite_add_tcase(suite, tc);
     if (!SANITIZED) tcase_add_test(tc, lmdb_trim); /* its allocator gives nothing back */
+    if (!SANITIZED) tcase_add_test(tc, lmdb_compaction_does_not_double_a_transaction);
     tcase_add_test(tc, lmdb_map_full);
     tcase_add_test(tc, lmdb_write_cut_short);
     tcase_add_test(tc, lmdb_commits_in_portions);

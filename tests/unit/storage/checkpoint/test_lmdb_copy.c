@@ -124,6 +124,36 @@ START_TEST(a_copy_keeps_up_with_writes_and_old_views_keep_their_state)
 }
 END_TEST
 
+static void copy_part(void)
+{
+    for (uint64_t bytes = real.c->ops->bytes(real.c) / 8; step(false).copied_bytes < bytes;) continue;
+    ck_assert(copy_exists());
+}
+
+START_TEST(a_copy_keeps_up_with_a_large_transaction)
+{
+    begin();
+    copy_part();
+    transact_both(7, 20000, true);
+    transact_both(8, 60, false);
+    for (int steps = 0; !step(false).is_over; steps++) ck_assert_int_lt(steps, 1000);
+    end();
+}
+END_TEST
+
+START_TEST(a_large_transaction_that_aborts_ends_the_copy)
+{
+    struct checkpoint_compaction s = {.bytes_max = 64 << 20};
+    begin();
+    copy_part();
+    transact_both(7, 20000, false);
+    transact_both(8, 60, true);
+    ck_assert_int_eq(real.c->ops->compact(real.c, &s), KV_BUSY);
+    ck_assert(s.is_over && !s.is_replaced);
+    end();
+}
+END_TEST
+
 START_TEST(a_cancelled_copy_leaves_nothing)
 {
     begin();
@@ -178,4 +208,5 @@ START_TEST(a_step_of_several_transactions_loses_no_row)
 END_TEST
 
 UNIT_MAIN("lmdb copy", a_copy_keeps_up_with_writes_and_old_views_keep_their_state, a_cancelled_copy_leaves_nothing,
-          a_copy_that_a_crash_interrupted_is_removed, a_step_of_several_transactions_loses_no_row)
+          a_copy_that_a_crash_interrupted_is_removed, a_step_of_several_transactions_loses_no_row,
+          a_copy_keeps_up_with_a_large_transaction, a_large_transaction_that_aborts_ends_the_copy)
