@@ -212,7 +212,8 @@ static int on_body(llhttp_t *p, const char *at, size_t size)
     c->unchecked = at + size;
     if (size > c->body_bytes_max - body->size)
         return parser_stop(c, 413, is_value ? "the body is over its limit (limit.value)" : "the body is over 32 MiB");
-    if (!http_buffer_claim(&c->base, c->head_bytes + body->size + size))
+    size_t bytes = c->head_bytes + body->size + size; /* only a chunked body outgrows what body_expect() has claimed */
+    if (bytes > c->base.buffered_bytes && !http_buffer_claim(&c->base, bytes))
         return parser_stop(c, 503, "too many uploads at once");
     kv_buf_append(body, at, size);
     return 0;
@@ -242,6 +243,8 @@ static void request_run(struct connection *c)
     http_route_run(c->base.exchanges);
 }
 
+/* A declared length is claimed and allocated at once. Bodies that grow side by side leave holes in the heap, and fill
+ * the budget with parts of which most are then refused. */
 static void body_expect(struct connection *c)
 {
     struct http_exchange *x = c->base.exchanges;
@@ -252,6 +255,10 @@ static void body_expect(struct connection *c)
     } else if (c->parser.content_length > c->body_bytes_max) {
         http_refuse(x, 413, KV_TOO_BIG, "the body is over %zu bytes%s", c->body_bytes_max,
                     is_value ? " (limit.value)" : "");
+    } else if (!http_buffer_claim(&c->base, c->head_bytes + c->parser.content_length)) {
+        http_refuse(x, 503, KV_BUSY, "too many uploads at once");
+    } else if (c->parser.content_length > 0 && kv_buf_reserve(&x->body, c->parser.content_length) == NULL) {
+        http_refuse(x, 503, KV_NO_MEMORY, "out of memory");
     } else {
         /* RFC 9110, 10.1.1: HTTP/1.0 has no interim responses. */
         if (c->parser.http_minor > 0 && http_list_has(http_field(x, HTTP_EXPECT), kv_str("100-continue")))

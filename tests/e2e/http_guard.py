@@ -69,6 +69,21 @@ def malformed_frames_close():
             assert sock.recv(4096)[:4] == b"\x88\x02" + struct.pack(">H", code), data
 
 
+def declared_bodies_count_at_once():
+    head = b"POST /v1/txn HTTP/1.1\r\nHost: localhost\r\nExpect: 100-continue\r\nContent-Length: 30000000\r\n\r\n"
+    uploads = [connect() for _ in range(3)]
+    for sock in uploads:
+        sock.sendall(head)
+    assert sorted(int(sock.recv(4096)[9:12]) for sock in uploads) == [100, 100, 503]
+    close_uploads(uploads)
+
+
+def close_uploads(uploads):
+    for sock in uploads:
+        sock.close()
+    until("the uploads are gone", lambda: b"\nkvd_http_buffered_bytes 0\n" in Client()("GET", "/metrics").body)
+
+
 def memory_stays_flat():
     dice, before = random.Random(1), own_memory_mb(1)
     samples = [PUT.replace(b"/k ", b"/fuzz?ttl=5 ") + b"Transfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n0\r\n\r\n",
@@ -87,10 +102,8 @@ def memory_stays_flat():
         except ConnectionError:
             pass
     assert Client()("GET", url("k")).body == b"kept"
-    assert own_memory_mb(1) < before + 90 + int(os.environ.get("RSS_SLACK_MB", 0))
-    for sock in uploads:
-        sock.close()
-    until("the uploads are gone", lambda: b"\nkvd_http_buffered_bytes 0\n" in Client()("GET", "/metrics").body)
+    assert own_memory_mb(1) < before + 90 + int(os.environ.get("RSS_SLACK_MB", 0)), (before, own_memory_mb(1))
+    close_uploads(uploads)
 
 
 def users_and_rights():
@@ -173,5 +186,5 @@ def a_taken_port_stops_nothing():
         assert "http-off" in log.read()
 
 
-run(malformed_requests_change_nothing, slow_requests_end, malformed_frames_close, memory_stays_flat, users_and_rights,
-    rate_limits, tls_with_reload, a_taken_port_stops_nothing)
+run(malformed_requests_change_nothing, slow_requests_end, malformed_frames_close, declared_bodies_count_at_once,
+    memory_stays_flat, users_and_rights, rate_limits, tls_with_reload, a_taken_port_stops_nothing)
