@@ -82,8 +82,9 @@ static void alter(struct sim_event *event)
     struct kv_keyspace k = *known;
     struct kv_buf bytes = {0};
     k.replicas = replicas;
-    if (kv_quorum_is_word(k.read_rule)) k.read_quorum = k.read_rule; /* as kvctl does: `known` may be outdated */
-    if (kv_quorum_is_word(k.write_rule)) k.write_quorum = k.write_rule;
+    /* Feature level 2 keeps only numbers, and `known` may be out of date: a word follows N only if it is said again. */
+    if (kv_quorum_is_word(all->wanted.read_quorum)) k.read_quorum = all->wanted.read_quorum;
+    if (kv_quorum_is_word(all->wanted.write_quorum)) k.write_quorum = all->wanted.write_quorum;
     kv_keyspace_encode(&k, &bytes);
     sim_note(x->sim, x->host, "%s: asks for %u replicas", x->name, replicas);
     node_ask(node_of(x->cluster, node), KV_OP_KSALTER, KV_KEYSPACE_DEFAULT,
