@@ -203,18 +203,6 @@ static enum kv_err done(struct ap_command *c, enum kv_err err, const struct ap_v
     return KV_OK;
 }
 
-/* Without extended rows an EXPIRE must write the value again. It keeps the value's stamp, so that concurrent writes of
- * values win. Its time goes into the actor, which breaks ties, so that the later of two EXPIREs wins. The top bits lift
- * that above every real actor, and the lowest tell apart EXPIREs of one millisecond. */
-static struct ap_dot dot_of_rewrite(struct ap_dot value, struct ap_dot fresh, uint64_t now_ms)
-{
-    enum { RANDOM_BITS = AP_STAMP_SHIFT };
-    const uint64_t mark = UINT64_C(3) << 62, random = fresh.actor % (1u << RANDOM_BITS);
-    uint64_t time = mark >> RANDOM_BITS | now_ms, previous = value.actor >> RANDOM_BITS;
-    if (previous == UINT64_MAX >> RANDOM_BITS) return fresh; /* only a forged row has it */
-    return (struct ap_dot){(time > previous ? time : previous + 1) << RANDOM_BITS | random, value.stamp};
-}
-
 /* An EXPIRE that deletes takes the lowest stamp that beats what it has read: concurrent writes of values win, and no
  * concurrent EXPIRE does. */
 static enum kv_err write_lww(struct ap_command *c, struct ap_row *row, const struct ap_view *before, struct ap_dot dot)
@@ -225,7 +213,7 @@ static enum kv_err write_lww(struct ap_command *c, struct ap_row *row, const str
     if (is_expire && !rewrites) {
         if (expires_at_once(c) || counts) dot.stamp = ap_row_stamp(row) + 1;
         else if (c->may_extend) return done(c, set_deadline(c, row, dot) ? KV_OK : KV_NO_MEMORY, before);
-        else dot = dot_of_rewrite(row->clock[0], dot, c->now_ms);
+        else dot = ap_dot_of_rewrite(row->clock[0], dot, c->now_ms);
     }
     struct ap_entry entry = {.dot = dot, .expire_stamp = dot.stamp, .expire_ms = c->expire_ms};
     if (c->action != AP_DELETE) entry.value = is_expire ? before->values[0].value : c->values[0];

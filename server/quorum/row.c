@@ -327,6 +327,28 @@ enum kv_err ap_row_merge(struct kv_slice a, struct kv_slice b, struct kv_arena *
     return err == KV_OK && out->failed ? KV_NO_MEMORY : err;
 }
 
+/* ---- an EXPIRE that writes the value again ---- */
+
+/* Its time goes into the actor, which breaks ties. The top bits lift that above every real actor, and the lowest tell
+ * apart EXPIREs of one millisecond. */
+#define REWRITE_MARK (UINT64_C(3) << 62)
+enum { REWRITE_RANDOM_BITS = AP_STAMP_SHIFT };
+
+struct ap_dot ap_dot_of_rewrite(struct ap_dot value, struct ap_dot fresh, uint64_t now_ms)
+{
+    uint64_t random = fresh.actor % (1u << REWRITE_RANDOM_BITS);
+    uint64_t time = REWRITE_MARK >> REWRITE_RANDOM_BITS | now_ms, previous = value.actor >> REWRITE_RANDOM_BITS;
+    if (previous == UINT64_MAX >> REWRITE_RANDOM_BITS) return fresh; /* only a forged row has it */
+    return (struct ap_dot){(time > previous ? time : previous + 1) << REWRITE_RANDOM_BITS | random, value.stamp};
+}
+
+/* The entry's deadline looks like one that its write named, but is from an EXPIRE older than the row's deadline. */
+static bool is_earlier_rewrite(const struct ap_row *row, const struct ap_entry *e)
+{
+    return row->conflict == KV_CONFLICT_LWW && e->dot.actor >= REWRITE_MARK &&
+           (e->dot.actor - REWRITE_MARK) >> REWRITE_RANDOM_BITS < row->expire_stamp >> AP_STAMP_SHIFT;
+}
+
 /* ---- reading ---- */
 
 uint64_t ap_row_stamp(const struct ap_row *row)
@@ -371,7 +393,8 @@ static struct ap_deadline deadline_at(const struct ap_row *row, const struct ap_
     if (MUTANT(ap_deadline_covers_all) && row->conflict != KV_CONFLICT_LWW)
         return (struct ap_deadline){row->expire_stamp, row->expire_ms};
     if (row->expire_ms == 0 && row->expire_actor == 0) return own; /* a delete is no PERSIST for what it did not see */
-    if (own.stamp == stamp || own.stamp >= row->expire_stamp || has_passed(own.ms, ap_row_since_ms(row))) return own;
+    bool is_named = own.stamp == stamp && !is_earlier_rewrite(row, e);
+    if (is_named || own.stamp >= row->expire_stamp || has_passed(own.ms, ap_row_since_ms(row))) return own;
     return as_it_covers(row->expire_stamp, row->expire_ms, stamp);
 }
 

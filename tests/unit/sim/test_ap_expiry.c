@@ -1,3 +1,4 @@
+#include "server/core/feature.h"
 #include "server/net/peer_impl.h"
 #include "server/quorum/command.h"
 #include "tests/unit/sim/ap_cluster.h"
@@ -238,6 +239,30 @@ START_TEST(the_later_deadline_wins_at_every_level)
 }
 END_TEST
 
+/* Node 1 misses an EXPIRE of level 2, and still lacks it when it changes the deadline at the next level. */
+START_TEST(the_later_deadline_wins_across_an_upgrade)
+{
+    begin(KV_CONFLICT_LWW, 1, 2);
+    ck_assert_str_eq(ask(1, "SET k v EX 60"), "+OK\r\n");
+    run_ms(100);
+    cut_off(1u << 1);
+    for (uint32_t node = 2; node <= 3; node++) shard_at(node)->rest_ns = UINT64_MAX;
+    ck_assert_str_eq(ask(2, "EXPIRE k 10"), ":1\r\n");
+    cut_off(0);
+    uint32_t keyspace = defaults.keyspace;
+    defaults.keyspace = KV_KEYSPACE_DEFAULT;
+    RUN_UNTIL((ask(1, "KVFINALIZE"), last.err == KV_OK))
+    RUN_UNTIL(feature_has(cluster_worker(cluster, 1), FEATURE_AP_EXTENDED_ROWS))
+    defaults.keyspace = keyspace;
+    ck_assert_int_gt(strtol(ask(1, "TTL k") + 1, NULL, 10), 10);
+    ck_assert_str_eq(ask(1, "PERSIST k"), ":1\r\n");
+    for (uint32_t node = 2; node <= 3; node++) shard_at(node)->rest_ns = 0;
+    run_ms(11000);
+    for (uint32_t node = 1; node <= 3; node++) ck_assert_str_eq(ask(node, "TTL k"), ":-1\r\n");
+    finish();
+}
+END_TEST
+
 /* Node 1 is as just after its upgrade. It has not heard node 3 since, which misses its EXPIRE. */
 START_TEST(a_node_learns_from_others_that_no_old_release_is_left)
 {
@@ -351,6 +376,7 @@ int main(void)
     tcase_add_test(tc, an_increment_that_races_an_extension_resets_nothing);
     tcase_add_test(tc, a_rate_limiter_stays_small);
     tcase_add_loop_test(tc, the_later_deadline_wins_at_every_level, 2, 4);
+    tcase_add_test(tc, the_later_deadline_wins_across_an_upgrade);
     tcase_add_test(tc, a_node_learns_from_others_that_no_old_release_is_left);
     tcase_add_loop_test(tc, a_later_persist_beats_the_expire_of_an_old_release, 0, 4);
     tcase_add_loop_test(tc, deadlines_hold_after_all_clocks_were_a_day_ahead, 2, 4);
