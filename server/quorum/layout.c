@@ -179,6 +179,17 @@ static bool is_news(const struct ap_layout *l, const struct descriptor *d)
     return false;
 }
 
+/* Rows are asked of owners only. A learner counts towards sloppy quorums, so it may bring writes that no owner has. */
+static bool has_new_owner(const struct ap_shard *s, const struct ap_shard *old)
+{
+    uint32_t owners = ap_shard_other_owners(s);
+    for (uint32_t i = 0; i < s->member_count; i++) {
+        int was = ap_shard_member(old, s->members[i].node);
+        if ((owners >> i & 1) != 0 && (was < 0 || !old->members[was].is_current)) return true;
+    }
+    return false;
+}
+
 void ap_layout_learn(struct ap *ap, const struct descriptor *d)
 {
     struct ap_layout *l = &ap->layout;
@@ -190,7 +201,7 @@ void ap_layout_learn(struct ap *ap, const struct descriptor *d)
         const struct ap_shard *old = l->spans[i].shard;
         if (old != NULL && old->epoch >= s->epoch) continue;
         is_complete = is_complete && old != NULL && ap_sync_is_complete(ap, old);
-        is_behind = is_behind || old == NULL || old->self < 0 || old->needs != 0;
+        is_behind = is_behind || old == NULL || old->self < 0 || old->needs != 0 || has_new_owner(s, old);
         if (old != NULL && (s->periodic_ns == 0 || old->periodic_ns < s->periodic_ns))
             s->periodic_ns = old->periodic_ns;
         is_due |= old != NULL && (old->due != 0 || old->pass != NULL);

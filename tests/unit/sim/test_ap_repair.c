@@ -236,6 +236,36 @@ START_TEST(level_2_gets_no_summary)
 }
 END_TEST
 
+/* The learner is added, or takes the place of an owner. No routine pass falls into the test. */
+START_TEST(a_write_that_only_a_learner_took_reaches_the_owners)
+{
+    start((struct cluster_options){.nodes = 4, .replicas = 3, .tune = tune});
+    create_ap("a", KV_KEY_HASH);
+    place_on(1 << 1 | 1 << 2 | NODE_3);
+    uint32_t id = shard_at(1)->descriptor.id, keyspace = defaults.keyspace;
+    defaults.keyspace = KV_KEYSPACE_DEFAULT;
+    RUN_UNTIL((askf(1, "KVMOVE %u %u 4", id, _i == 0 ? 0u : 3u), last.err == KV_OK))
+    defaults.keyspace = keyspace;
+    RUN_UNTIL(shard_at(4)->self >= 0)
+    cut_off(1 << 4);
+    run_ms(2000);
+    defaults.read_quorum = defaults.write_quorum = 1;
+    ck_assert_str_eq(ask(4, "SET k v"), "+OK\r\n");
+    ck_assert(shard_at(4)->self >= 0 && shard_at(4)->members[shard_at(4)->self].is_learner);
+    uint64_t first_wish = shard_at(4)->first_wish;
+    shard_at(4)->first_wish = UINT64_MAX; /* its copy outlasts the repair among the owners */
+    cut_off(0);
+    run_ms(3000);
+    ck_assert(descriptor_is_changing(&shard_at(4)->descriptor));
+    shard_at(4)->first_wish = first_wish;
+    RUN_UNTIL(!descriptor_is_changing(&shard_at(1)->descriptor))
+    run_ms(2000);
+    ck_assert_int_ge(ap_shard_member(shard_at(1), 4), 0);
+    for (uint32_t node = 1; node <= 2; node++) ck_assert_str_eq(ask(node, "GET k"), "$1\r\nv\r\n");
+    finish();
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("ap_repair");
@@ -249,6 +279,7 @@ int main(void)
     tcase_add_test(tc, a_scan_does_not_skip_a_corrupt_row);
     tcase_add_test(tc, repair_reports_a_row_without_a_good_copy);
     tcase_add_test(tc, level_2_gets_no_summary);
+    tcase_add_loop_test(tc, a_write_that_only_a_learner_took_reaches_the_owners, 0, 2);
     suite_add_tcase(suite, tc);
     return unit_finish(suite);
 }
