@@ -21,6 +21,7 @@ static uint64_t moments_draw(struct swarm *w, bool narrow)
 {
     enum sim_topic topic = narrow ? (enum sim_topic)below(w, SIM_TOPIC_NONE) : SIM_TOPIC_NONE;
     uint64_t bits = 0;
+    static_assert(SIM_MARK_COUNT <= 64, "a bit for each mark");
     for (uint32_t m = 0; m < SIM_MARK_COUNT; m++) {
         enum sim_topic its = sim_mark_topic((enum sim_mark)m);
         bool chosen = topic == SIM_TOPIC_NONE ? below(w, 5) == 0 : below(w, 2) == 0;
