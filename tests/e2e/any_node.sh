@@ -16,7 +16,8 @@ mget() { # NODE COUNT
 expect "a value of 1 MB" OK "$(head -c 999999 /dev/zero | tr '\0' x | at 1 -x SET big)"
 values=$(sized 17 66)
 for node in 1 2 3; do
-    expect "MGET of $values MB at node $node" "${values}000000" "$(mget $node "$values" | wc -c)"
+    mget $node "$values" >"$T/values"
+    [ "$(wc -c <"$T/values")" = "${values}000000" ] || die "MGET of $values MB at node $node: $(head -c 200 "$T/values")"
     expect "a pipeline of 100 MB at node $node" "errors: 0, replies: 100" \
         "$(yes 'GET big' | head -n 100 | at $node --pipe | tail -n 1)"
     mget $node 5000 | grep -q 'over limit.output' || die "MGET of 5 GB is not refused at node $node"
