@@ -5,6 +5,7 @@
 #include "client/kv_client.h"
 #include "client/wire/resp.h"
 #include "client/wire/txn.h"
+#include "server/core/limits.h"
 #include "tests/sim/commands/model.h"
 #include "tests/sim/workloads/txn_locks.h"
 #include "tests/sim/workloads/workload_plugin.h"
@@ -16,8 +17,8 @@
  * (2) Jobs whose pushes were acknowledged one after the other reach each consumer in that order.
  * (3) In the end an acknowledged job is in exactly one place and no further back than its replies said, and the stream
  *     has one entry for each finished job.
- * (4) Only a limit rolls a transaction back, and its job then stays in the second list. Under shrunken limits LREM can
- *     exceed one, and without KV_TXN_ROLLBACK the other commands would still take effect. */
+ * (4) Only a shrunken limit rolls a transaction back, and its job then stays in the second list. LREM can exceed
+ *     one, and without KV_TXN_ROLLBACK the other commands would still take effect. */
 enum { PRODUCERS = 2, CLIENTS = PRODUCERS + 2, JOBS_MAX = 4096, NO_JOB = -1 };
 enum place { NOWHERE, WAITING, ACTIVE, FINISHED, LOG };
 static const char *const names[] = {[WAITING] = "a", [ACTIVE] = "ab", [FINISHED] = "m", [LOG] = "t"};
@@ -102,8 +103,9 @@ static void rolled_back(struct client *c, struct kv_slice reply)
 {
     (void)take(&reply);
     int64_t command = take(&reply).number;
-    if (!reply_is_error_with(reply, "more than") && !reply_is_error_with(reply, "limit exceeded"))
-        workload_fail(c->queue->x, "job %s: command %d failed, and not for a limit", c->digits, (int)command);
+    bool is_shrunken = memcmp(&server_limits, &server_limits_default, sizeof server_limits) != 0;
+    if (!is_shrunken || (!reply_is_error_with(reply, "more than") && !reply_is_error_with(reply, "limit exceeded")))
+        workload_fail(c->queue->x, "job %s: command %d failed, and not for a shrunken limit", c->digits, (int)command);
     c->queue->jobs[c->job].is_rolled_back = true;
 }
 
