@@ -232,7 +232,10 @@ START_TEST(replies_agree_and_the_tree_stays_right_and_balanced)
             struct rank_check tree = checked_tree();
             if (!starts_old) assert_balanced(&tree, leaf_members_bound());
             if (tree.height > height_max) height_max = tree.height;
-            if (ranked.feature == 3 && below(3) == 0) steps += step_while_asked();
+            if (ranked.feature != 3 || below(3) != 0) continue;
+            steps += step_while_asked();
+            tree = checked_tree();
+            if (!starts_old) assert_balanced(&tree, leaf_members_bound());
         }
         end();
     }
