@@ -1,5 +1,6 @@
 #!/bin/sh
 # The short form of `make demo-cap` shows the difference between CP and AP, and leaves no node behind.
+# test: soak
 . "$(dirname "$0")/lib.sh"
 TMPDIR=$T BUILD=$B tools/demo-cap/main.py --seconds 4 --port "$P" --svg "$T/timeline.svg" >"$T/demo.log" 2>&1 ||
     die "the demo fails"

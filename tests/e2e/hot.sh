@@ -15,8 +15,9 @@ begin() { # NAME ARGUMENTS OF KVBENCH..
     "$B/kvbench" --addr "$all" --warmup 0 --seconds 120 --json "$@" >"$T/$name.json" 2>"$T/$name.log" &
     started="$started $!"
 }
-begin one --keys 1 --prefix only: --clients 4 --rate 400 --mix read=75,write=25
-begin many --keys 5000 --prefix many: --clients 8 --rate 400 --mix write=100 --value 1000
+begin one --keys 1 --prefix only: --clients 4 --rate "$(sized 200 400)" --mix read=75,write=25
+keys=$(sized 500 5000)
+begin many --keys "$keys" --prefix many: --clients 8 --rate "$(sized 100 400)" --mix write=100 --value $((5000000 / keys))
 # More than one a second of each, or nobody would count them. Who reads ends first: the loop dies of that.
 odds() { echo "select users"; while echo 'incr "de/\xff\x01"' && echo "incr us/text"; do sleep 0.2; done; }
 odds | redis-cli -h 127.0.0.1 -p "$P" >"$T/odds" 2>&1 &
@@ -57,7 +58,7 @@ expect "node show tells them too" true "$(kvctl node show 1 | jq '[.groups[] | h
 has_size() { kvctl keyspace show default -o json | jq -e '[.ranges[].bytes] | add | . > 1000000'; }
 until_ok 60 has_size || die "sizes: $(kvctl keyspace show default)"
 for node in 1 2 3; do redis-cli -h "127.0.0.$node" -p "$P" BGSAVE >/dev/null; done
-# 5,000 keys of 17 bytes, each with a kilobyte and its header of some 20 bytes.
+# Values of 5 MB in all, and for each a key of 17 bytes and a header of some 20.
 true_size() { kvctl keyspace show default -o json | jq -e '[.ranges[].bytes] | add | . > 4200000 and . < 6500000'; }
 until_ok 60 true_size || die "sizes: $(kvctl keyspace show default -o json | jq -c '[.ranges[].bytes]')"
 echo "ok: sizes add up to $(kvctl keyspace show default -o json | jq '[.ranges[].bytes] | add') bytes"

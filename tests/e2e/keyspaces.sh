@@ -131,7 +131,7 @@ refused 2 "is not the name" keyspace drop tmp --yes temp
 refused 3 "no such keyspace: 'temp'" keyspace drop temp --yes temp
 refused 4 "cannot be dropped" keyspace drop default --yes default
 gone=$(kvctl keyspace show tmp -o json | jq .ranges[0].id)
-(while [ ! -e "$T/stop" ]; do kvctl --keyspace log incr load >/dev/null || echo bad >>"$T/bad"; done) &
+(while [ ! -e "$T/stop" ]; do kvctl --keyspace log incr load >/dev/null || echo bad >>"$T/bad"; pace; done) &
 load=$!
 started="$started $load"
 kvctl keyspace drop tmp --yes tmp >/dev/null || die "drop"

@@ -44,7 +44,7 @@ sized() { # QUICK FULL: prints the size for `make test`, or that for the longer 
     if [ "${TEST_MODE:-quick}" = quick ]; then echo "$1"; else echo "$2"; fi
 }
 pace() { # in a background client's loop: leaves the processor to the other tests of `make test`
-    [ "${TEST_MODE:-quick}" != quick ] || sleep 0.05
+    [ "${TEST_MODE:-quick}" != quick ] || sleep 0.1
 }
 cluster() {
     verb=$1
@@ -75,11 +75,10 @@ settled() { # NODE
 }
 # The replicas of each NODE are spread over its workers, and none is on its way: until somebody moves one descriptors stay.
 seated() { # NODE..
-    for seated_node in "$@"; do
-        kvctl node show "$seated_node" 2>/dev/null | jq -e '.workers as $n | [.groups[].worker] as $at |
+    for seated_node in "$@"; do kvctl node show "$seated_node" 2>/dev/null; done |
+        jq -se --argjson nodes $# 'length == $nodes and all(.workers as $n | [.groups[].worker] as $at |
             ([range($n) as $k | [$at[] | select(. == $k)] | length] | max - min <= 1) and
-            ([.groups[].replicas[].role] | all(. == "voter"))' >/dev/null || return 1
-    done
+            ([.groups[].replicas[].role] | all(. == "voter")))' >/dev/null
 }
 # The stores of a node: its data directory, and one below that for each worker but the first.
 stores() { # DATA_DIRECTORY

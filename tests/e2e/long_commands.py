@@ -1,13 +1,13 @@
-"""Long commands on one list, through three nodes on 127.0.0.1 to 127.0.0.3. usage: long_commands.py PORT ELEMENTS"""
+"""Long commands on one list, through three nodes on 127.0.0.1 to 127.0.0.3. usage: long_commands.py PORT"""
 import sys
 import time
 import unittest
 
 import redis
 
-PORT, ELEMENTS = map(int, sys.argv[1:3])
-BATCH, READ_MAX = 20000, 4 << 20
-SEARCHED = min(ELEMENTS, READ_MAX - 1)
+PORT = int(sys.argv[1])
+ELEMENTS, BATCH = 4500000, 20000
+SEARCHED = (4 << 20) - 1  # just under the most that a command may read
 CLIENTS = [redis.Redis(f"127.0.0.{node}", PORT, socket_timeout=120) for node in (1, 2, 3)]
 
 
@@ -53,11 +53,10 @@ class LongCommands(unittest.TestCase):
         client.rpush("{t}list", *[1] * 50000)
         client.geoadd("{t}places", [word for i in range(5000) for word in (0, 80, i)])
         client.pfadd("{t}sketch", "a")
-        cases = [(60, ("RESTORE", "{t}expired", 1, client.dump("{t}list"), "ABSTTL"))]
-        if ELEMENTS > READ_MAX:
-            cases += [(250, ("GEORADIUS_RO", "{t}places", 0, 79, 110, "km")),
-                      (35000, ("PFCOUNT", "{t}sketch")), (35000, ("PFMERGE", "{t}sketch")),
-                      (300, ("DEL", "{t}new"), ("PFADD", "{t}new", *range(1600)))]
+        cases = [(60, ("RESTORE", "{t}expired", 1, client.dump("{t}list"), "ABSTTL")),
+                 (250, ("GEORADIUS_RO", "{t}places", 0, 79, 110, "km")),
+                 (35000, ("PFCOUNT", "{t}sketch")), (35000, ("PFMERGE", "{t}sketch")),
+                 (300, ("DEL", "{t}new"), ("PFADD", "{t}new", *range(1600)))]
         for count, *commands in cases:
             pipe = client.pipeline().set("{t}written", 1)
             for command in commands * count:

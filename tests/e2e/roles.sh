@@ -87,7 +87,8 @@ started="$started $!"
 libkv_load() {
     while [ ! -e "$T/enough" ]; do
         "$B/kvbench" --protocol native --addr "127.0.0.7:$N,127.0.0.8:$N" --key "$T/c/client.key" --clients 4 --keys 500 \
-            --mix read=50,write=50 --warmup 0.1 --seconds 3 --json >"$T/bench" 2>"$T/bench.err" || { cp "$T/bench.err" "$T/odd" && return; }
+            --rate "$(sized 100 2000)" --mix read=50,write=50 --warmup 0.1 --seconds 3 --json \
+            >"$T/bench" 2>"$T/bench.err" || { cp "$T/bench.err" "$T/odd" && return; }
         sed -n 's/.*"errors":\([0-9.]*\).*/\1/p' "$T/bench" >>"$T/errors"
     done
     : >"$T/bench.over"
