@@ -277,6 +277,38 @@ START_TEST(empty_polls_log_nothing)
 }
 END_TEST
 
+static uint64_t stored_rows_read(uint32_t node)
+{
+    struct store_stats stats;
+    store_stats(cluster_worker(cluster, node)->store, &stats);
+    return stats.cache_hits + stats.cache_misses;
+}
+
+/* Every replica runs the write, so what the leader reads beyond a follower is the poll's. */
+START_TEST(a_poll_stops_at_its_first_entry)
+{
+    enum { ENTRIES = 100 };
+    begin(3, 1);
+    ask(1, "XGROUP CREATE s g 0 MKSTREAM");
+    for (uint32_t i = 0; i < ENTRIES; i++) ask(1, "XADD s * f v");
+    ask(1, "XREADGROUP GROUP g c STREAMS s >");
+    run_us(300000);
+    for (uint32_t node = 1; node <= 3; node++) store_checkpoint(cluster_worker(cluster, node)->store, NULL);
+    run_us(300000);
+    uint32_t leader = leader_of("s"), follower = leader % 3 + 1;
+    struct client *c = dial(leader);
+    uint64_t on_leader = stored_rows_read(leader), on_follower = stored_rows_read(follower);
+    say(c, "XREADGROUP GROUP g c STREAMS s 0\n");
+    run_us(300000);
+    ck_assert(has(c, "*100\r\n"));
+    on_leader = stored_rows_read(leader) - on_leader;
+    on_follower = stored_rows_read(follower) - on_follower;
+    ck_assert_uint_ge(on_follower, ENTRIES);
+    ck_assert_uint_lt(on_leader, on_follower + ENTRIES / 4);
+    end();
+}
+END_TEST
+
 /* ---- a fault at each step ---- */
 
 enum fault { FAULT_CUT, FAULT_LOST_REPLY, FAULT_CRASH, FAULTS };
@@ -549,6 +581,7 @@ int main(void)
     tcase_add_loop_test(t, one_element_wakes_one_waiter, 0, sizeof herds / sizeof herds[0]);
     tcase_add_loop_test(t, each_group_and_each_reader_gets_an_entry, 0, 2);
     tcase_add_test(t, empty_polls_log_nothing);
+    tcase_add_test(t, a_poll_stops_at_its_first_entry);
     tcase_add_loop_test(t, a_pop_that_is_sent_again_runs_once_and_in_order, 0,
                         FAULTS * sizeof stories / sizeof stories[0]);
     tcase_add_test(t, a_pop_in_doubt_is_not_sent_again_for_ever);
