@@ -504,6 +504,14 @@ void http_connection_linger(struct http_connection *base)
     phase_enter(connection_of(base), PHASE_LINGERING);
 }
 
+void http_connection_evict(struct http_connection *base)
+{
+    static const char reason[] = "the request stalled while other uploads needed its memory";
+    enum phase phase = connection_of(base)->phase;
+    if (base->websocket != NULL) websocket_evict(base, reason);
+    else if (phase == PHASE_HEAD || phase == PHASE_BODY) http_refuse(base->exchanges, 408, KV_TIMEOUT, "%s", reason);
+}
+
 bool http_output_is_full(const struct http_connection *c)
 {
     return c->gate->out->size >= OUTPUT_BYTES_MAX;
@@ -527,6 +535,7 @@ static enum kv_err http_feed(struct gate *g, struct kv_slice in, size_t *consume
 {
     struct connection *c = g->state;
     *consumed = 0;
+    if (in.size > 0) (void)http_buffer_claim(&c->base, c->base.buffered_bytes); /* it is not silent */
     while (!g->closing && c->phase != PHASE_LINGERING) {
         struct kv_slice rest = *consumed < in.size ? kv_slice(in.data + *consumed, in.size - *consumed) : kv_str("");
         if (c->base.websocket != NULL) {

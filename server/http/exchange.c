@@ -4,6 +4,8 @@
 
 #include "server/gateway/host.h"
 
+enum { SILENT_SECONDS = 1 };
+
 static void timer_fired(struct env_timer *t)
 {
     struct http_exchange *x = container_of(t, struct http_exchange, timer);
@@ -95,12 +97,32 @@ void http_deliver(struct http_connection *c, const struct kv_reply *reply)
     if (c->websocket == NULL || websocket_takes(x, reply)) on_reply(x, reply);
 }
 
+static bool claim_fits(const struct http_connection *c, size_t bytes)
+{
+    return c->server->buffered_bytes - c->buffered_bytes + bytes <= HTTP_BUFFERED_BYTES_MAX;
+}
+
+/* A declared length is claimed before it arrives, so connections that send nothing could keep all others out. */
+static bool claim_make_room(struct http_connection *c, size_t bytes)
+{
+    kv_list_each(at, &c->server->claimants)
+    {
+        struct http_connection *other = container_of(at, struct http_connection, in_claimants);
+        if (claim_fits(c, bytes) || worker_event_now_ns(c->w) < other->claimed_ns + KV_SECONDS(SILENT_SECONDS)) break;
+        if (other != c) http_connection_evict(other);
+    }
+    return claim_fits(c, bytes);
+}
+
 bool http_buffer_claim(struct http_connection *c, size_t bytes)
 {
     enum { ALWAYS_BYTES = 16 << 10 }; /* small requests go on while large ones fill the budget */
-    size_t others = c->server->buffered_bytes - c->buffered_bytes;
-    if (bytes > ALWAYS_BYTES && bytes > c->buffered_bytes && others + bytes > HTTP_BUFFERED_BYTES_MAX) return false;
-    c->server->buffered_bytes = others + bytes;
+    if (bytes > ALWAYS_BYTES && bytes > c->buffered_bytes && !claim_make_room(c, bytes)) return false;
+    c->server->buffered_bytes = c->server->buffered_bytes - c->buffered_bytes + bytes;
     c->buffered_bytes = bytes;
+    kv_list_remove(&c->in_claimants);
+    if (bytes <= ALWAYS_BYTES) return true;
+    c->claimed_ns = worker_event_now_ns(c->w);
+    kv_list_append(&c->server->claimants, &c->in_claimants);
     return true;
 }

@@ -3,6 +3,7 @@
 #include <jansson.h>
 
 #include "client/base/json.h"
+#include "client/base/list.h"
 #include "server/core/node.h"
 #include "server/gateway/gate.h"
 
@@ -96,6 +97,7 @@ static inline bool http_route_is_safe(const struct http_route *r)
 struct http_server {                /* worker.http */
     struct kv_map idempotency_keys; /* hashes of the keys of open exchanges */
     size_t buffered_bytes;
+    struct kv_list claimants; /* connections with a large share of those, the longest silent first */
     uint64_t responses[6]; /* by the first digit of the status */
     uint32_t websockets, watches;
     uint64_t slow_consumers;
@@ -115,6 +117,8 @@ struct http_connection { /* the part of gate.state that handlers see */
     uint64_t next_id;
     struct websocket *websocket; /* NULL: it speaks HTTP */
     size_t buffered_bytes;       /* its share of the server's */
+    struct kv_list in_claimants;
+    uint64_t claimed_ns; /* of its last claim; input renews it */
 };
 
 struct http_exchange {
@@ -154,7 +158,8 @@ void http_submit(struct http_exchange *x, enum kv_op op, const struct kv_slice *
 /* Rights and rate limits, for a handler that reads without http_submit(). False: refused. */
 bool http_admit_read(struct http_exchange *x, uint32_t keyspace, const char *action);
 void http_deliver(struct http_connection *c, const struct kv_reply *reply); /* to the exchange that asked */
-/* Sets the connection's share of HTTP_BUFFERED_BYTES_MAX. False: there is no room, and nothing changed. */
+/* Sets the connection's share of HTTP_BUFFERED_BYTES_MAX. To make room, it evicts other connections that have gone
+ * silent. False: there is no room, and its share is unchanged. */
 bool http_buffer_claim(struct http_connection *c, size_t bytes);
 
 /* ---- fields.c ---- */
@@ -248,6 +253,8 @@ void http_connection_stream(struct http_connection *c); /* the response lasts un
 void http_connection_begin_chunks(struct http_connection *c);
 void http_connection_chunk(struct http_connection *c, struct kv_slice bytes);
 void http_connection_linger(struct http_connection *c); /* closes it once the peer has had time to read */
+/* Refuses its incomplete request and frees its share of the buffers, unless it is the node that keeps it waiting. */
+void http_connection_evict(struct http_connection *c);
 bool http_output_is_full(const struct http_connection *c);
 
 /* ---- websocket.c ---- */
@@ -260,6 +267,7 @@ bool websocket_input_waits(const struct http_connection *c);
 bool websocket_takes(struct http_exchange *x, const struct kv_reply *reply);
 void websocket_ping(struct http_connection *c);
 void websocket_close(struct http_connection *c, const char *reason); /* as a policy violation; ends all exchanges */
+void websocket_evict(struct http_connection *c, const char *reason); /* for http_connection_evict() */
 void websocket_free(struct http_connection *c);
 
 /* ---- handlers ---- */

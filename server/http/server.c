@@ -29,6 +29,7 @@ enum kv_err http_start(struct worker *w, char *why, size_t why_size)
         (void)snprintf(why, why_size, "out of memory");
         return KV_NO_MEMORY;
     }
+    kv_list_init(&w->http->claimants);
     if (!http_is_loopback(host) && !access_needs_password(w))
         (void)snprintf(why, why_size, "http.host: %s is beyond loopback and no password is set", host);
     else if (is_optional && is_claimed(w, host, c->http_port))

@@ -142,6 +142,14 @@ void websocket_close(struct http_connection *c, const char *reason)
     finish(c);
 }
 
+void websocket_evict(struct http_connection *c, const char *reason)
+{
+    if (c->exchange_count > c->watch_count && is_backlogged(c)) return; /* its input waits for replies */
+    websocket_close(c, reason);
+    websocket_free(c);
+    (void)http_buffer_claim(c, 0);
+}
+
 /* ---- messages ---- */
 
 /* Moves one member of a message into the exchange. False: refused. */

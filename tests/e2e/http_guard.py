@@ -1,16 +1,19 @@
 """One node's HTTP port with bad input, users, rate limits and TLS."""
 import os
 import random
+import select
 import signal
 import socket
 import ssl
 import struct
+import time
 
 from http_lib import HTTP, QUICK, Client, Events, cluster, connect, kvctl, node_pid, own_memory_mb, read_all, run
 from http_lib import tool, until, url
 
 T = os.environ["T"]
 PUT = b"PUT /v1/kv/default/k HTTP/1.1\r\nHost: localhost\r\n"
+UPLOAD = b"POST /v1/txn HTTP/1.1\r\nHost: localhost\r\nExpect: 100-continue\r\nContent-Length: 30000000\r\n\r\n"
 UPGRADE = (b"GET /v1/ws HTTP/1.1\r\nHost: localhost\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n"
            b"Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n")
 
@@ -70,12 +73,35 @@ def malformed_frames_close():
 
 
 def declared_bodies_count_at_once():
-    head = b"POST /v1/txn HTTP/1.1\r\nHost: localhost\r\nExpect: 100-continue\r\nContent-Length: 30000000\r\n\r\n"
     uploads = [connect() for _ in range(3)]
     for sock in uploads:
-        sock.sendall(head)
+        sock.sendall(UPLOAD)
     assert sorted(int(sock.recv(4096)[9:12]) for sock in uploads) == [100, 100, 503]
     close_uploads(uploads)
+
+
+def silent_uploads_make_room():
+    def upload():
+        sock = connect()
+        sock.sendall(UPLOAD)
+        assert sock.recv(4096)[9:12] == b"100"
+        return sock
+
+    def message():
+        sock = connect()
+        sock.sendall(UPGRADE + frame(0x81, b"", 30000000) + b" ")
+        assert sock.recv(4096)[9:12] == b"101"
+        return sock
+
+    for begin, refusal in [(upload, b"HTTP/1.1 408"), (message, b"\x88")]:
+        slow, silent = message(), begin()
+        for _ in range(12):
+            time.sleep(0.1)
+            slow.sendall(b" ")
+        newcomer = upload()
+        assert silent.recv(4096).startswith(refusal)
+        assert not select.select([slow], [], [], 0)[0]
+        close_uploads([slow, silent, newcomer])
 
 
 def close_uploads(uploads):
@@ -187,4 +213,5 @@ def a_taken_port_stops_nothing():
 
 
 run(malformed_requests_change_nothing, slow_requests_end, malformed_frames_close, declared_bodies_count_at_once,
-    memory_stays_flat, users_and_rights, rate_limits, tls_with_reload, a_taken_port_stops_nothing)
+    silent_uploads_make_room, memory_stays_flat, users_and_rights, rate_limits, tls_with_reload,
+    a_taken_port_stops_nothing)
