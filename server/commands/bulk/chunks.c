@@ -180,7 +180,8 @@ static bool is_element_put(const struct store_op *op)
 static void keep_changes(struct chunks *ch, struct exec *x)
 {
     exec_seal(x);
-    for (const struct store_op *op = x->ops; op < x->ops + x->op_count; op++) {
+    for (uint32_t i = 0; i < x->op_count; i++) {
+        const struct store_op *op = &x->ops[i];
         if (ch->is_paused && !is_element_put(op)) continue;
         struct chunk_key *key = owner_of(ch, op);
         key->has_staged = key->has_staged || is_element_put(op);
