@@ -1,6 +1,7 @@
 #include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <malloc.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
@@ -310,8 +311,10 @@ static bool replaced_close(struct checkpoint_lmdb *l)
     MDB_env *unused = l->replaced_views == 0 ? l->replaced : NULL;
     if (unused != NULL) l->replaced = NULL;
     pthread_mutex_unlock(&l->mutex);
-    if (unused != NULL) mdb_env_close(unused);
-    return unused != NULL;
+    if (unused == NULL) return false;
+    mdb_env_close(unused);
+    (void)malloc_trim(0); /* free() keeps its pages, which lie below those of the new file */
+    return true;
 }
 
 enum kv_err lmdb_compact(struct checkpoint *c, struct checkpoint_compaction *step)

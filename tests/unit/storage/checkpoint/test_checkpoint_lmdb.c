@@ -140,6 +140,25 @@ START_TEST(lmdb_compaction_does_not_double_a_transaction)
 }
 END_TEST
 
+/* The new file's pages lie above the old one's in the heap, so free() returns nothing. */
+START_TEST(lmdb_compaction_returns_the_pages_of_the_old_file)
+{
+    struct fixture f = {0};
+    fixture_open(&f, LMDB, 1 << 30);
+    struct checkpoint *c = f.c;
+    struct checkpoint_compaction step = {.bytes_max = 4 << 20};
+    malloc_trim(0);
+    long before = anonymous_kib();
+    ck_assert_int_eq(c->ops->begin(c), KV_OK);
+    put_pages(c, 10000);
+    ck_assert_int_eq(c->ops->commit(c), KV_OK);
+    while (!step.is_over) ck_assert_int_eq(c->ops->compact(c, &step), KV_OK);
+    ck_assert(step.is_replaced);
+    ck_assert_int_lt(anonymous_kib(), before + (16 << 10));
+    fixture_free(&f);
+}
+END_TEST
+
 /* It is about what a transaction has in memory: the same few pages written over and over are no more than they are. */
 START_TEST(lmdb_large_transaction)
 {
@@ -517,6 +536,7 @@ int main(void)
     suite_add_tcase(suite, tc);
     if (!SANITIZED) tcase_add_test(tc, lmdb_trim); /* its allocator gives nothing back */
     if (!SANITIZED) tcase_add_test(tc, lmdb_compaction_does_not_double_a_transaction);
+    if (!SANITIZED) tcase_add_test(tc, lmdb_compaction_returns_the_pages_of_the_old_file);
     tcase_add_test(tc, lmdb_map_full);
     tcase_add_test(tc, lmdb_write_cut_short);
     tcase_add_test(tc, lmdb_commits_in_portions);
