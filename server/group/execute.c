@@ -42,6 +42,15 @@ struct exec *execute_prepare(struct group *g, enum kv_op op, uint64_t clock_ms, 
     return x;
 }
 
+void execute_trim(struct worker *w)
+{
+    enum { KEPT_BYTES_MAX = 4 << 20 };
+    struct group_state *shared = w->replicas;
+    if (shared->exec_reply.capacity > KEPT_BYTES_MAX) kv_buf_free(&shared->exec_reply);
+    if (shared->exec_rows.capacity > KEPT_BYTES_MAX) kv_buf_free(&shared->exec_rows);
+    if (shared->exec.op_capacity > KEPT_BYTES_MAX / sizeof *shared->exec.ops) exec_free(&shared->exec);
+}
+
 enum kv_err execute_run(struct group *g, const struct command *c, struct exec *x)
 {
     assert(x == &g->w->replicas->exec && x->op_count == 0);

@@ -312,7 +312,7 @@ void group_tick(struct group *g, uint64_t now_ns)
     work_tick(g);
     catch_up_look(g, now_ns);
     if (g->installing || g->dead) return;
-    if (g->awaits_memory && !store_apply_must_wait(g->w->store)) apply_resume(g, now_ns);
+    if (g->awaits_memory && !apply_must_wait(g)) apply_resume(g, now_ns);
     if (g->fetching) prolong_behind_cold_rows(g);
     bool may_apply = g->applied < g->apply_to && !g->fetching && !g->awaits_memory && !g->is_quarantined;
     if (g->stalled != NULL || may_apply) group_touch(g); /* they waited for room in the log, or in memory */

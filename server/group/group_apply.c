@@ -9,6 +9,7 @@
 #include "server/group/apply.h"
 #include "server/group/quarantine.h"
 #include "server/request/request.h"
+#include "storage/store/store_fold.h"
 
 enum { CACHE_LINE_BYTES = 64 };
 /* No further group joins a look-ahead of this size. Decoding takes up to 8 times an entry's bytes from one arena, which
@@ -190,12 +191,18 @@ static bool apply_one(struct group *g, const struct log_entry *e, const struct a
     return true;
 }
 
+/* A leader slows its writers down before a transaction is full, but nothing slows them for a follower's checkpoint. */
+bool apply_must_wait(const struct group *g)
+{
+    return store_apply_must_wait(g->w->store) || (!group_leads(g) && store_fills_transaction(g->w->store, g->id));
+}
+
 /* A small entry can write large rows, so the size of the log says nothing about the memory that apply needs. The
  * catalog and the entries that keep a partition going write little, and never wait. */
 static bool rows_fit(struct group *g, const struct apply_ahead *a)
 {
     const struct command *c = &a->command;
-    bool must_wait = store_apply_must_wait(g->w->store);
+    bool must_wait = apply_must_wait(g);
     if ((!must_wait && !store_is_exhausted(g->w->store)) || MUTANT(apply_ignores_budget)) return true;
     if (g->id == KV_PARTITION_SYSTEM || a->err != KV_OK || kv_op_is_maintenance(c->op)) return true;
     if (!must_wait && !command_adds_data(c->op, c->args, c->arg_count)) return true;

@@ -70,4 +70,5 @@ void sends_close(struct group *g);
 bool fetch_start(struct group *g, uint64_t first, const struct raft_msg *message); /* reads entries back, to apply them or to send *message */
 void apply_pump(struct group *g);                                                  /* all that is committed, as far as it is in memory */
 void apply_fetched(struct group *g, const struct log_entry *e, uint32_t count);    /* the next ones, read back */
+bool apply_must_wait(const struct group *g);                                       /* for a checkpoint */
 #endif

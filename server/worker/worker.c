@@ -30,6 +30,7 @@
 #include "server/gateway/auth.h"
 #include "server/gateway/blocking.h"
 #include "server/gateway/host.h"
+#include "server/group/execute.h"
 #include "server/group/group.h"
 #include "server/group/log_retention.h"
 #include "server/group/quarantine.h"
@@ -347,6 +348,7 @@ static void tick(struct env_timer *t)
     health_tick(w, now);
     monitor_tick(w, now);
     release_log(w);
+    if (w->is_beat) execute_trim(w);
     w->replicas->has_full = peers_any_full(w->peers);
     worker_turn(w);
     if (w->stopping && !yields) stop_step(w, now); /* what was yielded leaves first */

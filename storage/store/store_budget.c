@@ -1,3 +1,4 @@
+#include "storage/store/store_fold.h"
 #include "storage/store/store_impl.h"
 
 /* When to checkpoint, and when to slow writers down.
@@ -73,6 +74,15 @@ bool budget_is_heavy(const struct store *s, const struct group *g)
     struct dirty_estimate e = dirty_estimate(s, g->table_rows);
     return smaller((uint64_t)e.row_pages_bytes, (uint64_t)e.state_bytes) + (uint64_t)e.new_bytes >
            transaction_bytes(s) / 2;
+}
+
+bool store_fills_transaction(const struct store *s, uint32_t group)
+{
+    double max = (double)transaction_bytes(s);
+    if (s->o.transaction_bytes_max == 0 || (double)memtable_bytes(s->active) * NEW_PAGES_FACTOR <= max) return false;
+    const struct group *g = group_find(s, group);
+    if (g == NULL || g->table_rows == 0 || store_is_full(s) || checkpoints_are_deferred(s)) return false;
+    return dirty_estimate(s, g->table_rows).new_bytes > max;
 }
 
 /* The size of the active memtable at which its busiest group would fill a transaction. */

@@ -11,13 +11,14 @@ enum { KEYS = 100, MEMTABLE_BYTES = 256 << 10 };
 static struct cluster *cluster;
 static struct sim *sim;
 static uint32_t nodes, succeeded;
-static uint64_t memtable_bytes;
+static uint64_t memtable_bytes, memory_bytes;
 static const char *bit;
 
 static void tune(void *context, struct config *c)
 {
     (void)context;
     c->storage_memtable = memtable_bytes;
+    if (memory_bytes != 0) c->memory = memory_bytes;
 }
 
 static void on_answer(struct request *r, const struct kv_reply *reply)
@@ -75,6 +76,7 @@ static void end(void)
     ck_assert_msg(cluster_same_rows(cluster, why, sizeof why), "%s", why);
     cluster_destroy(cluster);
     sim_destroy(sim);
+    memory_bytes = 0;
 }
 
 START_TEST(leaders_and_followers_wait_for_checkpoints)
@@ -199,6 +201,55 @@ START_TEST(followers_over_their_budget_take_deletions)
 }
 END_TEST
 
+/* Its memtables have room for all rows, but one LMDB transaction has a quarter of `memory`. */
+START_TEST(a_slow_follower_keeps_its_transactions_within_their_share)
+{
+    struct store_stats stats;
+    memory_bytes = 8 << 20;
+    begin_sized(3, 64 << 20, "800000");
+    uint32_t follower = group_leader_node(group_of_keys()) % 3 + 1;
+    disk_sim_hang(cluster_disk(cluster, follower), false, true);
+    send_to_all_keys(KV_OP_SETBIT, 3, ":0\r\n");
+    run(3000);
+    ck_assert_uint_eq(succeeded, KEYS);
+    store_stats(cluster_worker(cluster, follower)->store, &stats);
+    ck_assert_uint_gt(stats.frozen_bytes, 0);
+    ck_assert_uint_le(stats.frozen_bytes, memory_bytes / 4);
+    ck_assert_uint_le(stats.memtable_bytes, memory_bytes / 4);
+    disk_sim_hang(cluster_disk(cluster, follower), false, false);
+    run(3000);
+    end();
+}
+END_TEST
+
+static void on_large_answer(struct request *r, const struct kv_reply *reply)
+{
+    *(size_t *)r->owner = reply->value.size;
+}
+
+START_TEST(the_buffers_of_a_large_command_are_freed)
+{
+    enum { READ_KEYS = 60 };
+    struct kv_slice keys[READ_KEYS];
+    size_t reply_bytes = 0;
+    begin_sized(1, 64 << 20, "800000");
+    send_to_all_keys(KV_OP_SETBIT, 3, ":0\r\n");
+    run(1000);
+    for (uint32_t i = 0; i < READ_KEYS; i++) keys[i] = kv_str("{bits}0");
+    struct worker *w = cluster_worker(cluster, 1);
+    struct request *r = request_make(w);
+    ck_assert_ptr_nonnull(r);
+    r->body = (struct kv_request){.op = KV_OP_MGET, .args = keys, .arg_count = READ_KEYS};
+    r->done = on_large_answer;
+    r->owner = &reply_bytes;
+    request_start(r);
+    run(1000);
+    ck_assert_uint_gt(reply_bytes, 5 << 20);
+    ck_assert_uint_lt(w->replicas->exec_reply.capacity, 1 << 20);
+    end();
+}
+END_TEST
+
 int main(void)
 {
     if (sodium_init() < 0) return 1;
@@ -209,6 +260,8 @@ int main(void)
     tcase_add_test(c, deletions_are_applied_on_a_full_disk);
     tcase_add_test(c, a_full_disk_does_not_lift_the_budget);
     tcase_add_test(c, followers_over_their_budget_take_deletions);
+    tcase_add_test(c, a_slow_follower_keeps_its_transactions_within_their_share);
+    tcase_add_test(c, the_buffers_of_a_large_command_are_freed);
     tcase_set_timeout(c, 60);
     suite_add_tcase(suite, c);
     return unit_finish(suite);
