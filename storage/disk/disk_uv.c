@@ -18,7 +18,9 @@
  * (1) One thread writes and syncs appends, and each lane of work() has its own; each takes its
  *     requests in the order they were given and never looks at another's (R5).
  * (2) `done` callbacks run only inside disk_uv_poll(), on the owner's loop.
- * (3) A drained disk has no running and no waiting request. */
+ * (3) A drained disk has no running and no waiting request.
+ * (4) The thread that fell asleep last is woken first. Each thread's malloc arena keeps a few MiB of what it has
+ *     freed, so work that comes one request at a time must not go round all threads. */
 enum { NAME_BYTES_MAX = 63, LIST_GROW = 64, READ_THREADS_MAX = 16, LANE_APPEND = DISK_LANES, LANES };
 static const char lock_name[] = "LOCK", reserve_name[] = "RESERVE";
 
@@ -26,11 +28,18 @@ struct queue {
     struct disk_request *first, **last;
 };
 
+struct lane_thread {
+    struct lane *lane;
+    pthread_t id;
+    sem_t wanted;              /* not a condition: who wakes up from one takes the mutex the slow way */
+    struct lane_thread *below; /* among those asleep */
+};
+
 struct lane { /* threads and what they are asked to do */
     struct disk_uv *owner;
-    pthread_t threads[READ_THREADS_MAX];
-    uint32_t thread_count; /* the owner's alone */
-    sem_t wanted;          /* a count for each request put, and one for each thread to stop */
+    struct lane_thread threads[READ_THREADS_MAX];
+    uint32_t thread_count;      /* the owner's alone */
+    struct lane_thread *asleep; /* a stack; the others look at `waiting` before they sleep */
     pthread_cond_t idle;
     struct queue waiting;
     uint32_t running, unfinished; /* requests; unfinished: running or waiting */
@@ -303,34 +312,46 @@ static void act_work(struct disk_request *q)
 
 static void *lane_main(void *argument)
 {
-    struct lane *a = argument;
+    struct lane_thread *t = argument;
+    struct lane *a = t->lane;
     struct disk_uv *u = a->owner;
-    for (;;) {
-        while (sem_wait(&a->wanted) != 0) {} /* EINTR */
+    for (struct disk_request *q = NULL;;) {
         pthread_mutex_lock(&u->mutex);
-        struct disk_request *q = queue_take(&a->waiting); /* NULL: it was drained, or this is the end */
+        bool wakes = q != NULL && u->finished.first == NULL; /* a poll that is due anyway takes the rest too */
+        if (q != NULL) {
+            a->running--;
+            a->unfinished--;
+            queue_put(&u->finished, q);
+            pthread_cond_broadcast(&a->idle);
+        }
+        q = queue_take(&a->waiting);
         bool stop = q == NULL && u->stop;
         a->running += q != NULL;
+        if (q == NULL && !stop) {
+            t->below = a->asleep;
+            a->asleep = t;
+        }
         pthread_mutex_unlock(&u->mutex);
+        if (wakes) u->wake(u->context);
         if (stop) return NULL;
-        if (q == NULL) continue;
-        a->act(q);
-        pthread_mutex_lock(&u->mutex);
-        a->running--;
-        a->unfinished--;
-        bool was_empty = u->finished.first == NULL;
-        queue_put(&u->finished, q);
-        pthread_cond_broadcast(&a->idle);
-        pthread_mutex_unlock(&u->mutex);
-        if (was_empty) u->wake(u->context); /* a poll that is due anyway takes the rest too */
+        if (q != NULL) a->act(q);
+        while (q == NULL && sem_wait(&t->wanted) != 0) {
+        } /* EINTR */
     }
 }
 
 static bool lane_add_thread(struct lane *a)
 {
-    int code = pthread_create(&a->threads[a->thread_count], NULL, lane_main, a);
-    if (code == 0) a->thread_count++;
-    else errno = code;
+    struct lane_thread *t = &a->threads[a->thread_count];
+    t->lane = a;
+    sem_init(&t->wanted, 0, 0);
+    int code = pthread_create(&t->id, NULL, lane_main, t);
+    if (code == 0) {
+        a->thread_count++;
+    } else {
+        sem_destroy(&t->wanted);
+        errno = code;
+    }
     return code == 0;
 }
 
@@ -339,9 +360,11 @@ static void lane_put(struct disk_uv *u, struct lane *a, struct disk_request *q)
     pthread_mutex_lock(&u->mutex);
     queue_put(&a->waiting, q);
     bool all_busy = ++a->unfinished > a->thread_count;
+    struct lane_thread *t = a->asleep;
+    if (t != NULL) a->asleep = t->below;
     pthread_mutex_unlock(&u->mutex);
     if (all_busy && a == &u->lanes[DISK_LANE_READ] && a->thread_count < READ_THREADS_MAX) lane_add_thread(a);
-    sem_post(&a->wanted); /* not a condition: who wakes up from one takes the mutex the slow way */
+    if (t != NULL) sem_post(&t->wanted);
 }
 
 static void uv_append(struct disk *d, struct disk_request *q)
@@ -401,7 +424,6 @@ static bool lane_start(struct disk_uv *u, struct lane *a, void (*act)(struct dis
     a->owner = u;
     a->act = act;
     queue_init(&a->waiting);
-    sem_init(&a->wanted, 0, 0);
     pthread_cond_init(&a->idle, NULL);
     return lane_add_thread(a);
 }
@@ -409,9 +431,11 @@ static bool lane_start(struct disk_uv *u, struct lane *a, void (*act)(struct dis
 static void lane_stop(struct lane *a)
 {
     if (a->owner == NULL) return;
-    for (uint32_t i = 0; i < a->thread_count; i++) sem_post(&a->wanted);
-    for (uint32_t i = 0; i < a->thread_count; i++) pthread_join(a->threads[i], NULL);
-    sem_destroy(&a->wanted);
+    for (struct lane_thread *t = a->threads; t < a->threads + a->thread_count; t++) {
+        sem_post(&t->wanted);
+        pthread_join(t->id, NULL);
+        sem_destroy(&t->wanted);
+    }
     pthread_cond_destroy(&a->idle);
 }
 

@@ -234,6 +234,42 @@ START_TEST(test_drain)
 }
 END_TEST
 
+enum { READERS = 4 };
+static pthread_barrier_t readers_meet;
+
+static void meet_run(struct disk_request *q)
+{
+    (void)q;
+    pthread_barrier_wait(&readers_meet);
+}
+
+START_TEST(test_uv_reads_run_at_once_and_reuse_the_last_thread)
+{
+    struct both b;
+    struct request reads[READERS];
+    pthread_t threads[2];
+    int order[4 * READERS], count = 0;
+    both_init(&b, true);
+    pthread_barrier_init(&readers_meet, NULL, READERS);
+    for (int i = 0; i < 2 * READERS; i++) { /* first on new threads, then on sleeping ones */
+        struct request *r = &reads[i % READERS];
+        *r = (struct request){.order = order, .count = &count};
+        r->io = (struct disk_request){.done = request_done, .run = meet_run, .lane = DISK_LANE_READ};
+        b.disk->ops->work(b.disk, &r->io);
+        while ((i + 1) % READERS == 0 && count <= i) wait_a_little(&b);
+    }
+    for (int i = 0; i < 2 * READERS; i++) {
+        reads[0] = (struct request){.order = order, .count = &count, .worked_on = &threads[i > 0]};
+        reads[0].io = (struct disk_request){.done = request_done, .run = request_run, .lane = DISK_LANE_READ};
+        b.disk->ops->work(b.disk, &reads[0].io);
+        while (count <= 2 * READERS + i) wait_a_little(&b);
+        ck_assert(pthread_equal(threads[0], threads[i > 0]));
+    }
+    pthread_barrier_destroy(&readers_meet);
+    both_free(&b);
+}
+END_TEST
+
 START_TEST(test_uv_lock)
 {
     struct both b;
@@ -453,6 +489,7 @@ int main(void)
     tcase_add_loop_test(t, test_files, 0, 2);
     tcase_add_loop_test(t, test_appends_and_work_are_in_order, 0, 2);
     tcase_add_loop_test(t, test_drain, 0, 2);
+    tcase_add_test(t, test_uv_reads_run_at_once_and_reuse_the_last_thread);
     tcase_add_test(t, test_uv_lock);
     tcase_add_test(t, test_mem_power_loss);
     tcase_add_test(t, test_mem_kill_keeps_the_page_cache);
