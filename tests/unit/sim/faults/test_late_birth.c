@@ -81,6 +81,37 @@ START_TEST(an_unborn_replica_keeps_its_keys_and_its_vote)
 }
 END_TEST
 
+/* The right side comes back by a snapshot, while nothing on node 3 shows who owns the left side. */
+START_TEST(a_snapshot_waits_for_an_unborn_replica)
+{
+    char command[64];
+    begin(3);
+    create_keyspace();
+    cluster_crash(cluster, 3, SIM_KILL);
+    run_for(KV_SECONDS(3));
+    split_between_writes();
+    uint32_t child = descriptor_of("e")->id;
+    (void)snprintf(command, sizeof command, "KVMOVE %u 3 0", child);
+    ask_text(1, command, 0);
+    run_for(KV_SECONDS(2));
+    hang_reads_and_checkpoints(true);
+    ck_assert(cluster_start(cluster, 3));
+    run_for(KV_SECONDS(1));
+    (void)snprintf(command, sizeof command, "KVMOVE %u 0 3", child);
+    ask_text(1, command, 0);
+    run_for(KV_SECONDS(1));
+    struct store_group left;
+    ck_assert(store_group_get(cluster_worker(cluster, 3)->store, descriptor_of("a")->id, &left) && left.unborn);
+    hang_reads_and_checkpoints(false);
+    RUN_UNTIL(worker_group(cluster_worker(cluster, 3), child) != NULL)
+    run_for(KV_SECONDS(1));
+    cluster_crash(cluster, 2, SIM_KILL);
+    run_for(KV_SECONDS(5));
+    ck_assert_str_eq(ask(1, "INCR a"), ":1\r\n");
+    finish();
+}
+END_TEST
+
 /* The left side has moved away, so only the right side is born late. */
 START_TEST(a_partition_is_not_born_over_its_child)
 {
@@ -103,4 +134,5 @@ START_TEST(a_partition_is_not_born_over_its_child)
 }
 END_TEST
 
-UNIT_MAIN("late_birth", an_unborn_replica_keeps_its_keys_and_its_vote, a_partition_is_not_born_over_its_child)
+UNIT_MAIN("late_birth", an_unborn_replica_keeps_its_keys_and_its_vote, a_snapshot_waits_for_an_unborn_replica,
+          a_partition_is_not_born_over_its_child)
