@@ -210,6 +210,7 @@ struct kv_keyspace {
     uint8_t first_replicas;            /* that its partitions began with; 0: not recorded */
     uint8_t layout;                    /* enum kv_layout */
     bool alters_layout;                /* in KSALTER: layout is taken, and nothing else */
+    uint64_t based_on;                 /* in KSALTER: kv_keyspace_digest() of the keyspace as it was read; 0: any */
     struct kv_key_rule rule; /* made of the above by the decoder and by kv_keyspace_rule() */
 };
 static inline bool kv_keyspace_may_adapt(const struct kv_keyspace *k)
@@ -257,6 +258,8 @@ void kv_keyspace_encode(const struct kv_keyspace *k, struct kv_buf *out);
 enum kv_err kv_keyspace_decode(struct kv_slice bytes, struct kv_arena *arena, struct kv_keyspace *out);
 /* Sets k->rule, its labels in the arena. KV_TOO_BIG: the arena; KV_CONFLICT: a label twice. */
 enum kv_err kv_keyspace_rule(struct kv_keyspace *k, struct kv_arena *arena);
+/* Of the settings that KSALTER replaces together. Never 0. Replicas compare it, so its definition cannot change. */
+uint64_t kv_keyspace_digest(const struct kv_keyspace *k);
 /* A copy that lives in the arena alone; false: it refused. */
 bool kv_keyspace_copy(const struct kv_keyspace *from, struct kv_arena *arena, struct kv_keyspace *out);
 const char *kv_key_kind_text(enum kv_key_kind kind); /* "range", "hash", "list" */

@@ -4,6 +4,7 @@
  * (3) Those limits are the sizes of the arrays that the decoder fills. */
 #include <assert.h>
 
+#include "client/base/hash.h"
 #include "client/base/key.h"
 #include "client/wire/message_impl.h"
 
@@ -59,6 +60,8 @@ Kv__Wire__Keyspace *message_from_keyspace(const struct kv_keyspace *k, struct kv
     m->has_layout = k->layout != KV_LAYOUT_UNSET;
     m->layout = k->layout;
     m->has_alters_layout = m->alters_layout = k->alters_layout;
+    m->has_based_on = k->based_on != 0;
+    m->based_on = k->based_on;
     m->has_partitions = k->partitions != 0;
     m->partitions = k->partitions;
     m->has_default_group = k->default_group.size > 0;
@@ -109,6 +112,15 @@ void kv_keyspace_encode(const struct kv_keyspace *k, struct kv_buf *out)
     if (m != NULL) message_pack(&m->base, -1, out);
     else out->failed = true;
     kv_arena_free(&arena);
+}
+
+uint64_t kv_keyspace_digest(const struct kv_keyspace *k)
+{
+    const uint8_t numbers[] = {(uint8_t)k->replicas, k->read_quorum,     k->write_quorum,       k->read_rule,
+                               k->write_rule,        k->target.replicas, k->target.read_quorum, k->target.write_quorum};
+    uint64_t digest = kv_hash64(kv_slice(numbers, sizeof numbers), k->idempotency_retention_ms);
+    for (uint32_t i = 0; i < k->zone_count; i++) digest = kv_hash64(k->zones[i], digest);
+    return digest | 1;
 }
 
 enum kv_err kv_keyspace_rule(struct kv_keyspace *k, struct kv_arena *arena)
@@ -175,6 +187,7 @@ enum kv_err message_to_keyspace(const Kv__Wire__Keyspace *m, struct kv_arena *ar
                                 .alters_feed = m->alters_feed,
                                 .layout = (uint8_t)m->layout,
                                 .alters_layout = m->alters_layout,
+                                .based_on = m->based_on,
                                 .partitions = m->partitions,
                                 .first_partition = m->first_partition,
                                 .split_count = (uint32_t)m->n_splits,

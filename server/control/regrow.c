@@ -33,6 +33,7 @@ static void grow(struct worker *w, const struct kv_keyspace *k, uint32_t nodes)
 {
     struct kv_keyspace wanted = *k;
     struct kv_buf bytes = {0};
+    wanted.based_on = kv_keyspace_digest(k);
     regrow_fit(&wanted, nodes);
     kv_keyspace_encode(&wanted, &bytes);
     struct request *r = bytes.failed ? NULL : request_make(w);

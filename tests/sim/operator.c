@@ -47,6 +47,7 @@ static void ask_keyspace(struct swarm *w, uint32_t contact, enum kv_op op, const
 
 static void set_replicas(struct swarm *w, uint32_t contact, struct kv_keyspace k, uint32_t replicas)
 {
+    k.based_on = kv_keyspace_digest(&k); /* of the contact's list, which may be stale */
     k.replicas = replicas;
     k.target = (struct kv_replication){0};
     ask_keyspace(w, contact, KV_OP_KSALTER, &k);

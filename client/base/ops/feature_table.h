@@ -51,6 +51,7 @@
     X(GROUP_WAITS, 4) /* a consumer of a stream waits for the entries of its group, not for every change */ \
     X(LOST_VOTERS, 4) /* a candidate is told of a voter that is damaged, or newer than its node's directory */ \
     X(LAYOUTS, 4) /* the partitions of a hash keyspace may adapt to requests that cross them */ \
+    X(CONDITIONAL_ALTERS, 4) /* an alteration is refused if the settings that it was based on have changed */ \
     /* end of FEATURES */
 /* clang-format on */
 

@@ -155,6 +155,8 @@ static bool check_alter(struct exec *x, const struct kv_keyspace *old, const str
             "mode, conflict rule and strictness of '%.*s' cannot change; next: create another, export and import",
             SHOWN(old->name));
     if (old->id != k->id) return exec_deny(x, KV_CONDITION, "'%.*s' is another keyspace by now; next: kvctl keyspace show it", SHOWN(old->name));
+    if (exec_has(x, FEATURE_CONDITIONAL_ALTERS) && k->based_on != 0 && k->based_on != kv_keyspace_digest(old))
+        return exec_deny(x, KV_CONDITION, "'%.*s' was altered meanwhile; next: repeat the command", SHOWN(old->name));
     if (k->replicas == 0) return exec_deny(x, KV_BAD_ARGUMENT, "a keyspace has at least one replica");
     if (!exec_nodes_in(x, k->zones, k->zone_count, &nodes)) return false;
     if (k->replicas > nodes && k->zone_count == 0)

@@ -91,6 +91,7 @@ static int wanted_of(struct kvctl *k, const struct args *a, const char *name, st
         kvctl_say(k, "the node's answer does not parse");
         return EXIT_INTERNAL;
     }
+    s->based_on = kv_keyspace_digest(s);
     if (kind != NULL) {
         kvctl_say(k, "%s is a %s keyspace, and stays one; next: create another with --partition %s, export and import", name, kv_key_kind_text(s->kind), kind);
         return EXIT_USAGE;

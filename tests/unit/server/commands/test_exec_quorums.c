@@ -110,5 +110,32 @@ START_TEST(majorities_of_level_2_follow_from_level_3_on)
 }
 END_TEST
 
+START_TEST(an_alteration_of_stale_settings_is_refused)
+{
+    begin(4);
+    struct kv_keyspace now = create(MAJORITY, MAJORITY, NUMBER);
+    for (int setting = 0; setting < 6; setting++) {
+        struct kv_buf bytes = {0};
+        ck_assert_uint_eq(now.based_on, 0);
+        now.based_on = kv_keyspace_digest(&now);
+        struct kv_keyspace stale = now;
+        if (setting == 0) now.read_quorum = 1;
+        if (setting == 1) now.write_quorum = ALL;
+        if (setting == 2) now.write_quorum = 3, now.write_rule = NUMBER;
+        if (setting == 3) now.idempotency_retention_ms = 7200000;
+        if (setting == 4) now.target.replicas = 5;
+        now = define(KV_OP_KSALTER, now, setting == 5 ? 4 : 3);
+        kv_keyspace_encode(&stale, &bytes);
+        refused(system_run(KV_OP_KSALTER, (struct kv_slice[]){stale.name, kv_buf_slice(&bytes)}, 2), KV_CONDITION,
+                "altered meanwhile");
+        kv_buf_free(&bytes);
+    }
+    now.based_on = 2;
+    m.exec.feature = 3; /* older replicas do not know the field */
+    define(KV_OP_KSALTER, now, 5);
+    system_teardown();
+}
+END_TEST
+
 UNIT_MAIN("exec_quorums", words_follow_the_replicas, words_survive_a_concurrent_alteration, numbers_stay,
-          majorities_of_level_2_follow_from_level_3_on)
+          an_alteration_of_stale_settings_is_refused, majorities_of_level_2_follow_from_level_3_on)
