@@ -10,7 +10,6 @@ static void ended(void *context)
 bool keepalive_thread_start(struct keepalive_thread *t, const struct config *c, const struct channel_identity *self)
 {
     *t = (struct keepalive_thread){0};
-    if (c->raft_busy_max == 0) return true;
     if (env_uv_create(&t->uv) != KV_OK) return false;
     t->keepalive = keepalive_create(&(struct keepalive_options){
         .config = c, .identity = self, .env = env_uv_env(t->uv), .ended = ended, .context = t->uv});

@@ -5,7 +5,7 @@
 /* Runs the keepalive on a libuv loop of its own. Blocking, from the main thread. */
 struct keepalive_thread {
     struct env_uv *uv;
-    struct keepalive *keepalive; /* NULL: raft.busy_max is 0 */
+    struct keepalive *keepalive;
 };
 
 /* False: out of memory, file descriptors or threads; the process is to end. */

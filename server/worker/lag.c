@@ -25,7 +25,7 @@ void lag_tick(struct worker *w, uint64_t now_ns)
         JOURNAL(w->journal, main, WARN, "loop-stalled", "worker=%u ms=%llu", w->o.index,
                 (unsigned long long)((now_ns - listened_ns) / KV_MS(1)));
     l->tick_ns = now_ns;
-    if (w->o.keepalive == NULL) return;
+    if (w->o.keepalive == NULL || w->config->raft_busy_max == 0) return; /* it reports only loops that have ticked */
     keepalive_note_tick(w->o.keepalive, w->o.index, now_ns);
     uint64_t links_ns = keepalive_last_tick_ns(w->o.keepalive, 0); /* all that is heard comes through worker 0 */
     if (links_ns != 0 && links_ns < listened_ns) listened_ns = links_ns;

@@ -42,3 +42,8 @@ crash "in a command" 0 ctl eval "$in_command" 1 a 13.13
 expect "the same script with other arguments" "" "$(cli eval "$in_command" 1 c 1.5)"
 printf 'step one\nincr c2\nundo\neval "%s" 1 b 13.13\nstep two\nif absent > 5\nincr c2\n' "$in_command" >"$T/saga"
 crash "in a compensation" 0 ctl saga run "$T/saga"
+
+cluster down >/dev/null || die "down"
+export KVD_RAFT_BUSY_MAX=0s
+with_bug start all || die "start"
+crash "with raft.busy_max=0" 1 cli eval "redis.call('incr', KEYS[1]) math.sinh(2)" 1 a

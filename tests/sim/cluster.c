@@ -269,9 +269,8 @@ static enum kv_err workers_start(struct node *n)
     struct worker *workers[CLUSTER_WORKERS_MAX] = {NULL};
     enum kv_err err = KV_OK;
     mail_make(n);
-    if (n->config.raft_busy_max > 0)
-        n->keepalive = keepalive_create(&(struct keepalive_options){
-            .config = &n->config, .identity = &n->identity, .env = sim_host_thread_env(n->host)});
+    n->keepalive = keepalive_create(&(struct keepalive_options){
+        .config = &n->config, .identity = &n->identity, .env = sim_host_thread_env(n->host)});
     for (uint32_t k = 0; k < workers_of(c) && err == KV_OK; k++) {
         struct desk *d = &n->desks[k];
         struct worker_options w = {.config = &n->config,
