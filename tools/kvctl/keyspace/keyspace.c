@@ -220,7 +220,10 @@ int keyspace_create_run(struct kvctl *k, const struct args *a, const char *const
     if (made.strict) quorum_warn(k, &made);
     code = await(k, &made, r.version.index + 1, false);
     if (code != EXIT_OK) {
-        kvctl_say(k, "keyspace %s is created, but not every partition of it has a leader yet; next: kvctl status", words[0]);
+        kvctl_say(k,
+                  "keyspace %s is created, but a node has not heard of it, or a partition has no leader yet; "
+                  "next: kvctl status",
+                  words[0]);
         goto done;
     }
     struct kv_buf out = {0};
