@@ -49,6 +49,7 @@ part() { # NAME SECONDS COMMAND...
     [ ! -s "$work/left" ] || [ "$result" != ok ] || result="FAILED: left something behind"
     echo "== $name: $result, $((SECONDS - start)) s"
     read -r ok bad left_out < <(tac "$log" | grep -am 1 -Ex '[0-9]+ passed, [0-9]+ failed, [0-9]+ skipped' | tr -d a-z,)
+    if [ -z "$ok" ] && grep -aq '^skipped' "$log"; then ok=0 left_out=1; fi
     skipped=$((skipped + ${left_out:-0}))
     if [ "$result" = ok ]; then
         passed=$((passed + ${ok:-1}))

@@ -11,6 +11,8 @@ const PRODUCERS = 3;
 const JOBS_MAX = 1000000;
 const DRAIN_MS = 180000; // both notice a stalled job within a minute
 const STALLS_MAX = 100;
+// Bull marks a job as failed if the command that completes it meets an outage, or a node that stays away.
+const OUTAGE = /max retries per request|^(NOLEADER|NOQUORUM|CLUSTERDOWN|TRYAGAIN|LOADING|UNCERTAIN) /;
 const options = { removeOnComplete: Boolean(steady) };
 const log = (error) => console.log(error.message);
 
@@ -23,6 +25,7 @@ const libraries = {
         return {
             add: (data) => queue.add('job', data, options),
             counts: () => queue.getJobCounts(),
+            failed: () => queue.getFailed(),
             close: () => Promise.all([worker.close(), queue.close()]),
         };
     },
@@ -33,6 +36,7 @@ const libraries = {
         return {
             add: (data) => queue.add(data, options),
             counts: () => queue.getJobCounts(),
+            failed: () => queue.getFailed(),
             close: () => queue.close(),
         };
     },
@@ -52,17 +56,22 @@ async function main() {
         }
     }
     await Promise.all(Array.from({ length: PRODUCERS }, produce));
+    if (acknowledged.length <= next / 2) throw new Error(`only ${acknowledged.length} of ${next} jobs were added`);
 
     for (const deadline = Date.now() + DRAIN_MS; ; await sleep(200)) {
         const { completed, ...counts } = await queue.counts();
+        delete counts.failed;
         const lost = acknowledged.filter((n) => !runs.has(n));
         const isEmpty = Object.values(counts).every((count) => count === 0);
         if (lost.length === 0 && isEmpty && (steady || completed >= acknowledged.length)) break;
         if (Date.now() > deadline) throw new Error(`never ran: [${lost.slice(0, 9)}]; left: ${JSON.stringify(counts)}`);
     }
+    const reasons = (await queue.failed()).map((job) => job.failedReason);
+    if (reasons.some((reason) => !steady || !OUTAGE.test(reason))) throw new Error(`jobs failed: ${reasons}`);
     await queue.close();
     const repeated = [...runs.values()].filter((count) => count > 1).length;
-    console.log(`ok: ${library}: ${acknowledged.length} of ${next} acknowledged, none lost, ${repeated} ran twice`);
+    console.log(`ok: ${library}: ${acknowledged.length} of ${next} acknowledged, none lost, ${repeated} ran twice,`,
+        `${reasons.length} ran but were marked as failed`, ...new Set(reasons));
 }
 
 main();

@@ -33,6 +33,7 @@ class Faults:
     def __init__(self):
         self.random, self.done = random.Random(os.environ.get("TEST_SEED", "1")), collections.Counter()
         self.kinds = [self.kill, self.slow_link, self.drain, self.reshape]
+        self.steps = 0
 
     def kill(self, node):
         node = node if node != SURVIVOR else 2
@@ -65,11 +66,15 @@ class Faults:
                    for verb in ("split", "merge"))
 
     def step(self):
+        cluster("status")  # fails if a node has stopped by itself, which the next kill would hide
+        self.steps += 1
         self.kinds.append(self.kinds.pop(0))
         self.done[self.kinds[0].__name__] += self.kinds[0](self.random.choice(NODES))
 
     def check(self):
-        assert len(+self.done) == len(self.kinds), self.done
+        cluster("status")
+        turns = self.steps // len(self.kinds)
+        assert all(self.done[kind.__name__] > turns // 4 for kind in self.kinds), (turns, self.done)
         return f"faults: {dict(self.done)}"
 
 
@@ -85,7 +90,8 @@ class Usage:
         with open(f"/proc/{self.pid}/status") as file:
             self.samples["MiB of memory"] += [int(line.split()[1]) / 1024 for line in file if "RssAnon" in line]
         self.samples["descriptors"].append(len(os.listdir(f"/proc/{self.pid}/fd")))
-        du = subprocess.run(["du", "-sm", "--exclude=node-?/log", f"{HOME}/c"], capture_output=True, text=True)
+        du = subprocess.run(["du", "-sm", "--exclude=node-?/log", "--exclude=RESERVE", f"{HOME}/c"],
+                            capture_output=True, text=True)
         self.samples["MiB of disk"].append(int(du.stdout.split()[0]))
 
     def check(self):
@@ -127,12 +133,12 @@ def main():
     for thread in running:
         thread.result()
     open(f"{APPS}/enough", "w").close()
+    kvctl("ready", "--timeout", "1m")
+    for client in clients:
+        print("ok:", client.check(), flush=True)
     for queue in queues:
         assert queue.wait(300) == 0, f"{queue.args} fails"
         print(run("tail", "-n", 1, f"{HOME}/{queue.args[2]}.log"), end="")
-    kvctl("ready", "--timeout", "1m")
-    for client in clients:
-        print("ok:", client.check())
     check_logs()
 
 

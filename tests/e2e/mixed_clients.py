@@ -26,23 +26,30 @@ class Keyspace:
     def __init__(self, name):
         self.name = name
         self.connections = [redis.Connection(f"127.0.0.{node}", PORT, socket_timeout=30) for node in NODES]
-        self.failures = 0
+        self.requests, self.failures = 0, 0
 
     def __call__(self, *commands):
         """The reply to the last command, or an exception, after which the commands may have been applied."""
         connection = random.choice(self.connections)
+        self.requests += 1
         try:
             connection.send_command("SELECT", self.name)
             connection.read_response()
             connection.send_packed_command(connection.pack_commands(commands))
             reply = [connection.read_response() for _ in commands][-1]
-            if isinstance(reply, list):
-                return next((part for part in reply if isinstance(part, Exception)), reply)
+            for part in reply if isinstance(reply, list) else ():
+                if has_failed(part):
+                    raise part
             return reply
         except redis.RedisError as error:
             connection.disconnect()
             self.failures += 1
             return error
+
+    def check(self):
+        text = f"{self.failures} of {self.requests} requests failed"
+        assert self.failures < self.requests / 3, f"{self.name}: {text}"  # one node in four is dead at times
+        return text
 
 
 def has_failed(reply):
@@ -84,7 +91,7 @@ class Sessions:
 
     def check(self):
         assert self.seen["alive"] > 0 and self.seen["expired"] > 0, self.seen
-        return f"sessions: {dict(self.seen)}, {self.ask.failures} requests failed"
+        return f"sessions: {dict(self.seen)}, {self.ask.check()}"
 
 
 class Carts:
@@ -112,14 +119,15 @@ class Carts:
         """A sloppy read may lack a write for a while. A cart that never becomes whole stays first, for check()."""
         found = self.ask(("SMEMBERS", name))
         is_whole = not has_failed(found) and members <= set(found)
-        self.checked += is_whole
+        self.checked += is_whole and len(members) > 0
         return is_whole
 
     def check(self):
         kvctl("repair", "carts", "--timeout", "2m")
         for name, members in self.carts:
             assert self.is_whole(name, members), f"{name} has lost members"
-        return f"AP sets: {self.checked} were whole, {self.ask.failures} requests failed"
+        assert self.checked > 0, "no cart had members"
+        return f"AP sets: {self.checked} were whole, {self.ask.check()}"
 
 
 class Ledger:
@@ -148,7 +156,7 @@ class Ledger:
     def check(self):
         applied = self.read("ledger")["transfers"]
         assert 0 < self.acknowledged <= applied <= self.acknowledged + self.ask.failures, (self.acknowledged, applied)
-        return f"ledger: {applied} transfers, {self.acknowledged} acknowledged, {self.ask.failures} requests failed"
+        return f"ledger: {applied} transfers, {self.acknowledged} acknowledged, {self.ask.check()}"
 
 
 class Feed:
@@ -169,7 +177,7 @@ class Feed:
             self.cursor = event["cursor"]
             if event["type"] == "put":
                 key, value = event["key"], int(event["value"])
-                assert key != "transfers" or value > self.copy.get(key, 0), f"the feed repeats {event}"
+                assert key != "transfers" or value == self.copy.get(key, 0) + 1, f"the feed skips or repeats {event}"
                 self.copy[key] = value
 
     def check(self):

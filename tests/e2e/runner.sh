@@ -19,3 +19,5 @@ expect "a failure is no skip" '1 passed, 1 failed, 1 skipped' "$(tail -n 1 "$T/o
 
 TEST_SEED=1 bash -c '. tests/parts.sh; part tests 60 bash tests/run.sh e2e; part other 60 true; report_parts' >"$T/out"
 expect "parts add up" '2 passed, 1 failed, 1 skipped' "$(tail -n 1 "$T/out")"
+TEST_SEED=1 bash -c '. tests/parts.sh; part script 60 sh tests/e2e/skips.sh; report_parts' >"$T/out"
+expect "a part that skips is no pass" '0 passed, 0 failed, 1 skipped' "$(tail -n 1 "$T/out")"
