@@ -2,7 +2,7 @@
 # limit.client_memory closes the largest connections and refuses the largest transactions, and spares ordinary load.
 # test: quick two-workers
 . "$(dirname "$0")/lib.sh"
-export P T B PYTHONDONTWRITEBYTECODE=1 KVD_LIMIT_CLIENT_MEMORY=16MiB KVD_COORDINATOR_ENABLED=false
+export P T B PYTHONDONTWRITEBYTECODE=1 KVD_LIMIT_CLIENT_MEMORY=16MiB
 export KVD_LIMIT_OUTPUT_TIME=100s KVD_LIMIT_HANDSHAKE=100s KVD_LIMIT_SILENCE=100s # nothing else closes a client
 export KVD_RESP_DEADLINE=20s KVD_RAFT_ELECTION=1s KVD_LIMIT_SCRIPT_TIME=2s        # other tests share the machine
 "$B/kvd" --check-config --limit-client-memory 1MiB 2>&1 | grep -q 'at least eight times limit.value' ||

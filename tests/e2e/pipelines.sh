@@ -3,7 +3,7 @@
 # test: two-workers
 . "$(dirname "$0")/lib.sh"
 . tests/e2e/lib_node.sh
-export KVD_MEMORY=32MiB KVD_LIMIT_OUTPUT=16MiB KVD_COORDINATOR_ENABLED=false
+export KVD_MEMORY=32MiB KVD_LIMIT_OUTPUT=16MiB
 export KVD_RESP_DEADLINE=20s KVD_RAFT_ELECTION=1s # other tests share the disk and the processors
 cluster up --base-port "$P" >/dev/null || die "the cluster does not start"
 pipe_sets k "$(sized 600 2500)" 60000

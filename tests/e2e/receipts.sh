@@ -1,7 +1,7 @@
 #!/bin/sh
 # Receipts in CP keyspaces name the nodes that really took part.
 . "$(dirname "$0")/lib.sh"
-export KVD_COORDINATOR_ENABLED=false
+export KVD_COORDINATOR_ENABLED=false # it would move the leaders that are compared
 cluster up --base-port "$P" >/dev/null || die "up"
 receipt() { # JQ_FILTER COMMAND..
     filter=$1
