@@ -132,6 +132,7 @@ static enum kv_err lmdb_begin(struct checkpoint *c)
     struct checkpoint_lmdb *l = lmdb(c);
     assert(l->write == NULL);
     if (l->is_broken) return KV_IO;
+    lmdb_replaced_await(l);
     MDB_txn *txn;
     int rc = mdb_txn_begin(l->env, NULL, 0, &txn);
     if (rc != 0) return lmdb_error_of(l, rc);

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
+#include <time.h>
 #include <unistd.h>
 
 #include "storage/checkpoint/lmdb_impl.h"
@@ -300,6 +301,8 @@ static int copy_install(struct checkpoint_lmdb *l, MDB_env *copy)
     l->env = copy;
     l->views = 0;
     pthread_mutex_unlock(&l->mutex);
+    l->is_replaced = true;
+    l->has_waited = false;
     l->is_broken = directory_sync(l->path) != KV_OK;
     return l->is_broken ? EIO : 0;
 }
@@ -317,13 +320,23 @@ static bool replaced_close(struct checkpoint_lmdb *l)
     return true;
 }
 
+/* The loop renews its view at once, and cold reads are short. A snapshot's view may last, so it waits only once. */
+void lmdb_replaced_await(struct checkpoint_lmdb *l)
+{
+    enum { TRIES = 200, PAUSE_NS = 5000000 };
+    for (int i = 0; l->replaced != NULL && !replaced_close(l) && !l->has_waited && i < TRIES; i++)
+        (void)nanosleep(&(struct timespec){.tv_nsec = PAUSE_NS}, NULL);
+    l->has_waited = true;
+}
+
 enum kv_err lmdb_compact(struct checkpoint *c, struct checkpoint_compaction *step)
 {
     struct checkpoint_lmdb *l = lmdb(c);
     assert(l->write == NULL);
-    step->is_replaced = l->replaced != NULL;
+    step->is_replaced = l->is_replaced;
     if (step->is_replaced) {
-        step->is_over = replaced_close(l);
+        step->is_over = l->replaced == NULL || replaced_close(l);
+        l->is_replaced = !step->is_over;
         return KV_OK;
     }
     MDB_env *complete = NULL;
@@ -331,7 +344,7 @@ enum kv_err lmdb_compact(struct checkpoint *c, struct checkpoint_compaction *ste
     if (rc == 0 && !step->cancel) rc = lmdb_copy_step(l->copy, step->bytes_max, &complete);
     if (l->copy != NULL) step->copied_bytes = lmdb_copy_bytes(l->copy);
     if (complete != NULL) rc = copy_install(l, complete);
-    step->is_replaced = l->replaced != NULL;
+    step->is_replaced = l->is_replaced;
     step->is_over = rc != 0 || step->cancel;
     if (step->is_over || step->is_replaced) copy_remove(l);
     return lmdb_error_of(l, rc);

@@ -17,6 +17,8 @@ struct checkpoint_lmdb {
     MDB_env *env, *replaced;        /* replaced: by a compaction, and open until its last view ends; or NULL */
     uint32_t views, replaced_views; /* that are open in each */
     struct lmdb_copy *copy;         /* of a compaction; NULL: none */
+    bool is_replaced;               /* by a compaction whose last step is yet to come */
+    bool has_waited;                /* for the views of `replaced` */
     bool is_broken;                 /* which file has the name is not known to be durable */
     MDB_dbi classes[STORE_TABLES], marks, meta;
     MDB_txn *write;                    /* NULL: none */
@@ -66,6 +68,8 @@ void lmdb_rotten(const struct checkpoint *c, void (*each)(void *context, struct 
                  void *context);
 enum kv_err lmdb_sizes(struct checkpoint *c, struct checkpoint_size *of, uint32_t count);
 uint64_t lmdb_bytes(const struct checkpoint *c);
+/* Before a transaction: closes a replaced file if its views end soon, or the dirty pages of both files add up. */
+void lmdb_replaced_await(struct checkpoint_lmdb *l);
 enum kv_err lmdb_trim(struct checkpoint *c);
 enum kv_err lmdb_compact(struct checkpoint *c, struct checkpoint_compaction *step);
 void lmdb_destroy(struct checkpoint *c);

@@ -3,6 +3,7 @@
 #include <lmdb.h>
 #include <malloc.h>
 #include <signal.h>
+#include <pthread.h>
 #include <stdio.h>
 #include <sys/resource.h>
 #include <sys/stat.h>
@@ -155,6 +156,43 @@ START_TEST(lmdb_compaction_returns_the_pages_of_the_old_file)
     while (!step.is_over) ck_assert_int_eq(c->ops->compact(c, &step), KV_OK);
     ck_assert(step.is_replaced);
     ck_assert_int_lt(anonymous_kib(), before + (16 << 10));
+    fixture_free(&f);
+}
+END_TEST
+
+static const struct checkpoint_ops *view_ops;
+
+static void *close_view_soon(void *view)
+{
+    (void)nanosleep(&(struct timespec){.tv_nsec = 20000000}, NULL);
+    view_ops->view_close(view);
+    return NULL;
+}
+
+/* The loop lets go of the old file a moment after the next checkpoint has begun. */
+START_TEST(lmdb_compaction_ends_before_the_next_transaction)
+{
+    struct fixture f = {0};
+    fixture_open(&f, LMDB, 1 << 30);
+    struct checkpoint *c = f.c;
+    struct checkpoint_compaction step = {.bytes_max = 4 << 20};
+    struct checkpoint_view *view;
+    pthread_t loop;
+    malloc_trim(0);
+    long before = anonymous_kib();
+    ck_assert_int_eq(c->ops->begin(c), KV_OK);
+    put_pages(c, 10000);
+    ck_assert_int_eq(c->ops->commit(c), KV_OK);
+    ck_assert_int_eq(c->ops->view_open(c, &view), KV_OK);
+    while (!step.is_replaced) ck_assert_int_eq(c->ops->compact(c, &step), KV_OK);
+    view_ops = c->ops;
+    ck_assert_int_eq(pthread_create(&loop, NULL, close_view_soon, view), 0);
+    ck_assert_int_eq(c->ops->begin(c), KV_OK);
+    ck_assert_int_lt(anonymous_kib(), before + (16 << 10));
+    ck_assert_int_eq(c->ops->commit(c), KV_OK);
+    ck_assert_int_eq(pthread_join(loop, NULL), 0);
+    ck_assert_int_eq(c->ops->compact(c, &step), KV_OK);
+    ck_assert(step.is_replaced && step.is_over);
     fixture_free(&f);
 }
 END_TEST
@@ -537,6 +575,7 @@ int main(void)
     if (!SANITIZED) tcase_add_test(tc, lmdb_trim); /* its allocator gives nothing back */
     if (!SANITIZED) tcase_add_test(tc, lmdb_compaction_does_not_double_a_transaction);
     if (!SANITIZED) tcase_add_test(tc, lmdb_compaction_returns_the_pages_of_the_old_file);
+    if (!SANITIZED) tcase_add_test(tc, lmdb_compaction_ends_before_the_next_transaction);
     tcase_add_test(tc, lmdb_map_full);
     tcase_add_test(tc, lmdb_write_cut_short);
     tcase_add_test(tc, lmdb_commits_in_portions);
