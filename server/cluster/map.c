@@ -404,10 +404,14 @@ void map_recall(struct worker *w, const struct descriptor *d)
     map_changed(w);
 }
 
+/* A hint has no term, and this node repeats it in its own refusals. So it never overrides what a replica on any worker
+ * knows, or makes this node the leader: nodes would keep each other from finding the real one. */
 void map_learn_leader(struct worker *w, uint32_t id, uint32_t leader)
 {
     struct partition *p = map_get(w, id);
-    if (p != NULL && p->replica == NULL && leader != 0) p->leader = leader;
+    if (p == NULL || p->replica != NULL || leader == 0 || seats_know_leader(w, p)) return;
+    p->leader = leader;
+    seats_keep_leader(w, p);
 }
 
 void map_forget(struct worker *w)

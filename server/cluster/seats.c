@@ -102,6 +102,15 @@ void seats_keep_leader(const struct worker *w, struct partition *p)
     if (p->leader == 0 || p->leader == w->node_id) p->leader = seats_leader(w, p) != 0 ? w->node_id : 0;
 }
 
+bool seats_know_leader(const struct worker *w, const struct partition *p)
+{
+    for (uint32_t k = 1; p->seats != NULL && k < siblings_count(w); k++) {
+        const struct seat *s = &p->seats->of[k];
+        if (s->state == SEAT_LIVE && s->leader != 0 && s->term >= p->term) return true;
+    }
+    return false;
+}
+
 bool seats_is_live(const struct worker *w, uint32_t index, uint32_t group)
 {
     const struct partition *p = map_get(w, group);

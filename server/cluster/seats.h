@@ -30,6 +30,8 @@ uint32_t seats_server(const struct worker *w, const struct partition *p); /* can
 uint32_t seats_stranded(const struct worker *w, const struct partition *p, uint32_t *live);
 /* It is without a replica on worker 0 by now: the node is its leader as far as a sibling leads, unless another node is known to. */
 void seats_keep_leader(const struct worker *w, struct partition *p);
+/* A replica on a sibling knows the leader of the latest term that was told of. */
+bool seats_know_leader(const struct worker *w, const struct partition *p);
 struct seat_counts {
     uint32_t replicas, leads, led_by; /* led_by: those that know a leader */
 };

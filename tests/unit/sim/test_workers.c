@@ -417,10 +417,50 @@ START_TEST(what_was_founded_beside_may_come_back)
 }
 END_TEST
 
-UNIT_MAIN("workers", what_was_founded_beside_may_come_back, what_has_left_is_lost, what_is_being_made_is_not_lost,
-          what_is_founded_beside_is_not_born_here, partitions_are_spread_from_the_start,
-          a_replica_moves_to_the_other_worker, a_move_by_hand_right_after_one_for_balance_holds,
-          the_only_replica_moves_too, a_place_that_is_taken_by_then_costs_an_id, what_was_just_split_off_moves_at_once,
+/* A refusal that was long under way names a former leader. */
+START_TEST(a_stale_leader_hint_hides_no_replica_on_a_sibling)
+{
+    char key[16];
+    begin(3, 2);
+    for (uint32_t hint = 1; hint <= 3; hint++) {
+        for (uint32_t node = 1; node <= 3; node++)
+            for (uint32_t p = 1; p <= KV_PARTITIONS_DEFAULT; p++) map_learn_leader(worker_of(node, 0), p, hint);
+        for (uint32_t i = 0; i < 60; i++) {
+            uint32_t before = answers;
+            (void)snprintf(key, sizeof key, "k%u", i / 3);
+            ask(1 + i % 3, KV_OP_GET, key, NULL, NULL);
+            run(30);
+            ck_assert_msg(answers == before + 1 && last == KV_OK, "node %u cannot read %s", 1 + i % 3, key);
+        }
+    }
+    end();
+}
+END_TEST
+
+START_TEST(a_node_that_lost_its_replica_does_not_take_itself_for_the_leader)
+{
+    begin(4, 2);
+    uint32_t partition = 1;
+    while (place(1, partition) != 1) ck_assert_uint_lt(partition++, KV_PARTITIONS_DEFAULT);
+    uint32_t to = 2;
+    while (place(to, partition) != UINT32_MAX) to++;
+    move(partition, 1, to);
+    ck_assert_uint_eq(place(1, partition), UINT32_MAX);
+    map_learn_leader(worker_of(1, 0), partition, 1);
+    uint32_t before = answers;
+    ask(1, KV_OP_DBSIZE, NULL, NULL, NULL);
+    run(500);
+    ck_assert(answers == before + 1 && last == KV_OK);
+    end();
+}
+END_TEST
+
+UNIT_MAIN("workers", a_stale_leader_hint_hides_no_replica_on_a_sibling,
+          a_node_that_lost_its_replica_does_not_take_itself_for_the_leader, what_was_founded_beside_may_come_back,
+          what_has_left_is_lost, what_is_being_made_is_not_lost, what_is_founded_beside_is_not_born_here,
+          partitions_are_spread_from_the_start, a_replica_moves_to_the_other_worker,
+          a_move_by_hand_right_after_one_for_balance_holds, the_only_replica_moves_too,
+          a_place_that_is_taken_by_then_costs_an_id, what_was_just_split_off_moves_at_once,
           a_node_of_one_worker_has_nowhere_to_move_to, sides_of_a_merge_come_together_first,
           half_a_first_start_makes_nothing_twice, a_merge_that_meets_a_silent_node_is_unavailable,
           a_merge_says_that_a_replica_is_on_its_way, a_full_way_refuses, a_directory_is_of_so_many_workers)
