@@ -1,5 +1,5 @@
 /* Orders of calls that the transcripts cannot produce, since their stage takes a ready after every message. */
-#include "raft/raft.h"
+#include "raft/internal.h"
 #include "tests/unit/unit.h"
 
 enum { ELECTION_NS = 1000000, SELF = 1 };
@@ -58,6 +58,22 @@ START_TEST(entries_that_were_never_handed_out_need_no_truncation)
 }
 END_TEST
 
+START_TEST(a_late_sync_does_not_count_for_replaced_entries)
+{
+    struct raft *r = replica_make(NULL, 0);
+    append(r, 2, 0, (struct raft_run){.term = 1, .count = 4});
+    struct raft_write first = take_ready(r).write;
+    append(r, 3, 2, (struct raft_run){.term = 2, .count = 2});
+    struct raft_write second = take_ready(r).write;
+    ck_assert_uint_eq(second.truncate_from, 3);
+    raft_durable(r, first.sequence);
+    ck_assert_uint_eq(r->durable, 2);
+    raft_durable(r, second.sequence);
+    ck_assert_uint_eq(r->durable, 4);
+    free(r);
+}
+END_TEST
+
 /* A late hand-over tells a pre-candidate that a change of members is committed. */
 START_TEST(a_new_configuration_decides_the_election_under_way)
 {
@@ -85,4 +101,4 @@ START_TEST(a_new_configuration_decides_the_election_under_way)
 END_TEST
 
 UNIT_MAIN("steps", entries_that_were_never_handed_out_need_no_truncation,
-          a_new_configuration_decides_the_election_under_way)
+          a_late_sync_does_not_count_for_replaced_entries, a_new_configuration_decides_the_election_under_way)

@@ -86,6 +86,48 @@ START_TEST(a_scan_does_not_trust_a_wiped_owner)
 }
 END_TEST
 
+/* The second write is made without the row of the first, which its node has handed off. */
+START_TEST(a_write_after_a_handoff_does_not_cover_the_one_before)
+{
+    begin(NODES_1_2_3, KV_KEY_HASH, 1);
+    struct kv_keyspace k = {.name = kv_str("counters"), .kind = KV_KEY_HASH, .partitions = 1, .replicas = 3};
+    k.mode = KV_MODE_AP;
+    k.conflict = KV_CONFLICT_COUNTER;
+    defaults.keyspace = KV_KEYSPACE_DEFAULT;
+    define_keyspace(KV_OP_KSCREATE, &k);
+    place_on(NODES_1_2_3);
+    for (int round = 0; round < 2; round++) {
+        cut_off(NODES_4_5);
+        run_ms(2000);
+        ck_assert_str_eq(ask(4, "INCR c"), ":1\r\n");
+        ck_assert_uint_gt(ap_at(4)->stats.hints, 0);
+        cut_off(0);
+        RUN_UNTIL(ap_at(4)->stats.hints + ap_at(5)->stats.hints == 0)
+    }
+    ck_assert_str_eq(ask(1, "GET c"), "$1\r\n2\r\n");
+    finish();
+}
+END_TEST
+
+START_TEST(an_owner_acknowledges_only_what_is_on_its_disk)
+{
+    struct answer a = {0};
+    begin(NODES_1_2_3, KV_KEY_HASH, 1);
+    run_ms(1000);
+    uint64_t applied = ap_at(2)->table.applied;
+    disk_sim_hang(cluster_disk(cluster, 2), true, false);
+    defaults.write_quorum = KV_QUORUM_ALL;
+    send_args(1, KV_OP_SET, (struct kv_slice[]){kv_str("k"), kv_str("v")}, 2, &a);
+    run_ms(100);
+    ck_assert_uint_gt(ap_at(2)->table.applied, applied);
+    ck_assert(!a.done);
+    disk_sim_hang(cluster_disk(cluster, 2), false, false);
+    ck_assert_str_eq(wait_for(&a), "+OK\r\n");
+    kv_buf_free(&a.text);
+    finish();
+}
+END_TEST
+
 START_TEST(known_hints_keep_a_node_that_is_away)
 {
     begin(NODES_1_2_3, KV_KEY_HASH, 1);
@@ -267,6 +309,8 @@ int main(void)
     tcase_add_test(tc, recovery_waits_for_the_rows_of_other_survivors);
     tcase_add_test(tc, removed_owners_that_still_run_take_no_writes);
     tcase_add_test(tc, a_node_that_refuses_the_others_still_serves);
+    tcase_add_test(tc, a_write_after_a_handoff_does_not_cover_the_one_before);
+    tcase_add_test(tc, an_owner_acknowledges_only_what_is_on_its_disk);
     tcase_add_test(tc, force_does_not_remove_a_replica_that_can_move);
     tcase_add_test(tc, hints_hold_up_the_purge_of_their_keyspace_only);
     suite_add_tcase(suite, tc);

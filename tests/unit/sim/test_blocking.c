@@ -2,6 +2,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "server/gateway/blocking_impl.h"
 #include "server/group/group.h"
 #include "storage/checkpoint/checkpoint_mem.h"
 #include "tests/unit/sim/commands.h"
@@ -390,6 +391,35 @@ START_TEST(no_wakeup_is_lost)
 }
 END_TEST
 
+/* An element of h wakes the client and is taken by a rival. The attempt has found a empty and still waits for h's
+ * leader when a gets an element. No further change follows. */
+START_TEST(news_during_an_attempt_is_kept)
+{
+    begin(3, 1);
+    uint32_t gateway = leader_of("a"), far = leader_of("h"), during = 0;
+    ck_assert_uint_ne(gateway, far);
+    struct client *c = dial(gateway), *rival = dial(far);
+    sim_link_delay(sim, cluster_host(cluster, gateway), cluster_host(cluster, far), KV_MS(20));
+    for (uint32_t step = 0; step < STEPS; step++) {
+        say(c, "BLPOP a h 0\n");
+        run_us(200000);
+        say(rival, "RPUSH h bait\n");
+        run_us(5000);
+        say(rival, "LPOP h\n");
+        run_us(step * 2000);
+        expect(rival, "$4\r\nbait\r\n");
+        const struct kv_list *trying = &cluster_worker(cluster, gateway)->blocking->trying;
+        bool was_trying = !kv_list_is_empty(trying);
+        ask(gateway, "RPUSH a job");
+        run_us(1000);
+        during += was_trying && !kv_list_is_empty(trying);
+        RUN_UNTIL(has(c, "job"))
+    }
+    ck_assert_uint_gt(during, 0);
+    end();
+}
+END_TEST
+
 START_TEST(a_narrowed_pop_that_loses_its_element_tries_the_other_keys)
 {
     begin(3, 1);
@@ -586,6 +616,7 @@ int main(void)
                         FAULTS * sizeof stories / sizeof stories[0]);
     tcase_add_test(t, a_pop_in_doubt_is_not_sent_again_for_ever);
     tcase_add_loop_test(t, no_wakeup_is_lost, 0, FAULTS + 1);
+    tcase_add_test(t, news_during_an_attempt_is_kept);
     tcase_add_test(t, a_narrowed_pop_that_loses_its_element_tries_the_other_keys);
     tcase_add_test(t, an_entry_costs_each_waiting_group_a_few_reads);
     tcase_add_loop_test(t, a_turn_is_passed_on, 0, 2);

@@ -196,6 +196,28 @@ START_TEST(who_is_in_the_way)
 }
 END_TEST
 
+START_TEST(the_right_side_goes_if_no_child_is_born)
+{
+    struct family f = {.parent.acked = 0};
+    struct kv_buf left = {0};
+    node_init(&f.n, 302);
+    ck_assert(begin(&f));
+    while (f.parent.acked < 2) {
+        append(&f, &f.parent, 0);
+        node_settle(&f.n);
+    }
+    node_put(&f.n, 0, 1, "p");
+    value_is(&f, "p", 1);
+    described(0, "a", "m", 2, &left);
+    store_describe(f.n.store, 0, kv_buf_slice(&left));
+    node_put(&f.n, 0, 2, "b");
+    value_is(&f, "p", 0);
+    value_is(&f, "b", 2);
+    kv_buf_free(&left);
+    node_free(&f.n);
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("birth");
@@ -203,6 +225,7 @@ int main(void)
     suite_add_tcase(suite, tc);
     tcase_add_loop_test(tc, power_is_lost_everywhere, 0, 4);
     tcase_add_test(tc, who_is_in_the_way);
+    tcase_add_test(tc, the_right_side_goes_if_no_child_is_born);
     tcase_set_timeout(tc, 60);
     return unit_finish(suite);
 }
