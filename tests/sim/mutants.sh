@@ -17,12 +17,12 @@ options() { # MUTANT: narrows the swarm, where one checker is to find it or its 
     batch_*) echo --workloads batches ;;
     bulk_* | filter_misses_*) echo --workloads commands ;;
     gap_hides_put | shadow_spans_row | rank_cut_misses_own) echo --workloads agreement ;;
-    news_during_attempt_lost | poll_*) echo --workloads blocking ;;
+    poll_overtaken) echo --workloads blocking ;;
     txn_batch_* | txn_pipeline_unordered | txn_try_reads_locked) echo --workloads bank,append ;;
-    ap_actor_reused | ap_hint_dropped) echo --workloads crdt ;;
-    ap_counter_set_adds | ap_expire_rewrites | ap_ack_before_sync) echo --workloads quorum ;;
+    ap_hint_dropped) echo --workloads crdt ;;
+    ap_counter_set_adds | ap_expire_rewrites) echo --workloads quorum ;;
     feed_*) echo --workloads feed ;;
-    vote_not_persisted | split_leaves_rows) echo --workloads none ;;
+    vote_not_persisted) echo --workloads none ;;
     esac
 }
 unit_test() { # MUTANT: for one whose window seeds seldom reach, the unit test that opens it
@@ -32,7 +32,12 @@ unit_test() { # MUTANT: for one whose window seeds seldom reach, the unit test t
     batch_forgets_sequence) echo sim/batch/test_batch_faults ;;
     bulk_retry_runs_again | bulk_stages_unlocked) echo sim/test_large ;;
     install_leaves_rows | sweep_*) echo sim/test_unowned ;;
-    ap_purge_undone_alone | ap_settles_without_rows) echo sim/test_ap_expiry ;;
+    ap_purge_undone_alone | ap_settles_without_rows | ap_increment_resets_unsettled) echo sim/test_ap_expiry ;;
+    ap_actor_reused | ap_ack_before_sync) echo sim/test_ap_owners ;;
+    news_during_attempt_lost | poll_resent_unlogged) echo sim/test_blocking ;;
+    reply_overflow_sticks) echo sim/test_refusals ;;
+    credit_across_truncation) echo raft/test_steps ;;
+    split_leaves_rows) echo storage/store/test_birth ;;
     job_takes_late_reply) echo sim/test_saga ;;
     merged_waits_for_later_left) echo sim/test_restored ;;
     apply_reads_freed_entries) echo sim/test_apply_ahead ;;
@@ -58,11 +63,17 @@ swarm() { # MUTANT OPTION..: prints "SEED WHY" for each seed that fails
     shift
     "$build/kvsim" --trace 0 "$@" 2>/dev/null | sed -n 's/^seed \([0-9]*\) failed\( (signal [0-9]*)\)\{0,1\}: /\1 /p'
 }
+# Leaders move and partitions split even without faults, so many bugs show in some calm runs. One that passes will do.
+breaks_every_run() { # MUTANT
+    for seed in $(seq "$first" $((first + 29))); do
+        [ -n "$(swarm "$1" --seed "$seed" --seconds 2 --nodes 3 --faults none --workloads none --keep-limits)" ] ||
+            return 1
+    done
+}
 # shellcheck disable=SC2046 # the options are a list of words
 try_swarm() { # MUTANT
-    # Leaders move for balance even without faults, so a bug may show in one or two calm seeds.
-    if [ "$(swarm "$1" --seeds 1..5 --seconds 4 --clients 4 --faults none --keep-going | wc -l)" -gt 2 ]; then
-        echo "MISSED: it shows in a calm cluster, so it proves nothing about the faults"
+    if breaks_every_run "$1"; then
+        echo "MISSED: it breaks every calm run, so it proves nothing about the search"
         return
     fi
     found=$(swarm "$1" --seeds "$first..$((first + seeds - 1))" --seconds 15 $(options "$1") | cut -c 1-100)
