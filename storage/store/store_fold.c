@@ -208,7 +208,7 @@ static void fold_run(struct job *j)
     if (err == KV_OK) err = indexer_begin(&f->indexer, c);
     if (err == KV_OK) err = c->ops->format_raise(c, f->format);
     if (err == KV_OK) err = sweep_run(&f->sweep, c);
-    sweep_free(&f->sweep, c); /* its view would keep the pages that the transactions free from being reused */
+    sweep_free(&f->sweep); /* a second attempt sweeps nothing */
     if (err == KV_OK) err = fold_parts(f, rows);
     if (err == KV_OK) err = fold_commit(f);
     if (err == KV_OK) fold_count(f);
@@ -280,7 +280,7 @@ static void waiters_finish(struct store_wait *w, enum kv_err err)
 static void fold_discard(struct job *j)
 {
     struct fold *f = container_of(j, struct fold, job);
-    sweep_free(&f->sweep, f->checkpoint);
+    sweep_free(&f->sweep);
     free(f->parts);
     free(f->bytes);
     free(f);

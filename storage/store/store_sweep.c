@@ -40,8 +40,6 @@ void sweep_prepare(struct sweep *w, struct store *s, uint64_t rows_added)
         r->before_ms = g->checkpointed_clock_ms - retention;
     }
     qsort(w->ranges, w->range_count, sizeof *w->ranges, range_order);
-    struct checkpoint *c = s->o.checkpoint;
-    if (w->range_count > 0 && c->ops->view_open(c, &w->view) != KV_OK) w->view = NULL;
 }
 
 static bool sweep_is_stale(const struct sweep *w, const struct store_row *row)
@@ -97,16 +95,20 @@ static enum kv_err sweep_look(void *context, const struct store_row *record)
     return sweep_is_stale(s->w, record) ? s->c->ops->del(s->c, record) : KV_OK;
 }
 
+/* A view from the cut would keep a file open that a compaction has replaced since. Only installs commit in between, and
+ * none of them into a range that was live at the cut. */
 enum kv_err sweep_run(struct sweep *w, struct checkpoint *c)
 {
     struct sweeping s = {w, c};
-    return w->view == NULL ? KV_OK : records_look(c, w->view, &w->at, w->budget, sweep_look, &s);
+    struct checkpoint_view *view;
+    if (w->range_count == 0 || c->ops->view_open(c, &view) != KV_OK) return KV_OK;
+    enum kv_err err = records_look(c, view, &w->at, w->budget, sweep_look, &s);
+    c->ops->view_close(view);
+    return err;
 }
 
-void sweep_free(struct sweep *w, struct checkpoint *c)
+void sweep_free(struct sweep *w)
 {
-    if (w->view != NULL) c->ops->view_close(w->view);
-    w->view = NULL;
     free(w->ranges);
     w->ranges = NULL;
     w->range_count = 0;

@@ -11,7 +11,6 @@
  *
  * A record's value begins with the stamp of its entry, u64, little-endian. */
 struct sweep {
-    struct checkpoint_view *view; /* NULL: nothing to do */
     struct sweep_range {
         struct kv_key from, to;
         uint64_t before_ms; /* records with an earlier stamp go */
@@ -23,7 +22,7 @@ struct sweep {
 /* On the loop, at the cut; less or nothing is swept if memory is short. */
 void sweep_prepare(struct sweep *w, struct store *s, uint64_t rows_added);
 enum kv_err sweep_run(struct sweep *w, struct checkpoint *c); /* inside the transaction, before its rows */
-void sweep_free(struct sweep *w, struct checkpoint *c);       /* on the loop; idempotent */
+void sweep_free(struct sweep *w);                             /* idempotent */
 
 /* Looks at records from *at on, and moves *at to where the next part begins: at the first one again behind the last. More than `budget`
  * if they are of one key. */
