@@ -142,6 +142,11 @@ bool directory_check_quorums(struct exec *x, const struct kv_keyspace *old, stru
     return check_quorum(x, k, "read-quorum", &k->read_quorum) && check_quorum(x, k, "write-quorum", &k->write_quorum);
 }
 
+static bool is_conditional(const struct exec *x, const struct kv_keyspace *k)
+{
+    return k->based_on != 0 && exec_has(x, FEATURE_CONDITIONAL_ALTERS);
+}
+
 /* What of it cannot change is refused by name. */
 static bool check_alter(struct exec *x, const struct kv_keyspace *old, const struct kv_keyspace *k)
 {
@@ -155,7 +160,7 @@ static bool check_alter(struct exec *x, const struct kv_keyspace *old, const str
             "mode, conflict rule and strictness of '%.*s' cannot change; next: create another, export and import",
             SHOWN(old->name));
     if (old->id != k->id) return exec_deny(x, KV_CONDITION, "'%.*s' is another keyspace by now; next: kvctl keyspace show it", SHOWN(old->name));
-    if (exec_has(x, FEATURE_CONDITIONAL_ALTERS) && k->based_on != 0 && k->based_on != kv_keyspace_digest(old))
+    if (is_conditional(x, k) && k->based_on != kv_keyspace_digest(old))
         return exec_deny(x, KV_CONDITION, "'%.*s' was altered meanwhile; next: repeat the command", SHOWN(old->name));
     if (k->replicas == 0) return exec_deny(x, KV_BAD_ARGUMENT, "a keyspace has at least one replica");
     if (!exec_nodes_in(x, k->zones, k->zone_count, &nodes)) return false;
@@ -168,14 +173,18 @@ static bool check_alter(struct exec *x, const struct kv_keyspace *old, const str
     return true;
 }
 
-/* The job that an earlier alteration left ends here: what is wanted now is what the row says. */
-static bool supersede(struct exec *x, struct exec_board *b, uint32_t keyspace, struct kv_arena *arena)
+/* The job that an earlier alteration left ends here: what is wanted now is what the row says. New labels are not in
+ * the row at first, and would be lost. */
+static bool supersede(struct exec *x, struct exec_board *b, const struct kv_keyspace *k, struct kv_arena *arena)
 {
     uint64_t id;
     struct kv_job j;
-    if (!exec_job_on(x, 'k', keyspace, &id)) return false;
+    if (!exec_job_on(x, 'k', k->id, &id)) return false;
     if (id == 0) return true;
     if (!exec_job_load(x, id, arena, &j)) return false;
+    if (is_conditional(x, k) && j.kind == KV_JOB_ALTER && j.after.size > 0 && j.result == 0)
+        return exec_deny(x, KV_CONDITION, "job %llu is still adding labels; next: kvctl job wait %llu, then repeat",
+                         (unsigned long long)id, (unsigned long long)id);
     j.note = kv_str("altered again");
     return exec_job_end(x, b, &j, KV_JOB_CANCELLED);
 }
@@ -269,7 +278,7 @@ static void alter(struct exec *x, const struct kv_slice *a, struct kv_arena *are
     struct kv_buf now = {0}, then = {0};
     bool grows;
     if (!check_alter(x, &old, &k) || !directory_check_quorums(x, &old, &k) ||
-        !check_groups(x, &old, &k, arena, &grows) || !exec_board_load(x, &b) || !supersede(x, &b, old.id, arena))
+        !check_groups(x, &old, &k, arena, &grows) || !exec_board_load(x, &b) || !supersede(x, &b, &k, arena))
         return;
     struct kv_keyspace next = old;
     next.replicas = k.replicas;

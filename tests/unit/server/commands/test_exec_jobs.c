@@ -373,6 +373,12 @@ START_TEST(labels_come_with_stable_numbers)
     struct kv_slice name = kv_str("places");
     ck_assert_int_eq(system_run(KV_OP_KSSHOW, &name, 1), KV_OK);
     ck_assert_uint_eq(keyspace_told().rule.label_count, 3); /* not before their partition knows them */
+    struct kv_keyspace second = keyspace_told();
+    uint32_t level = m.exec.feature;
+    second.based_on = kv_keyspace_digest(&second);
+    m.exec.feature = FEATURE_CONDITIONAL_ALTERS;
+    refused(with_keyspace(KV_OP_KSALTER, &second), KV_CONDITION, "job 1 is still adding labels");
+    m.exec.feature = level;
     ck_assert_int_eq(claim("1", "7", "0"), KV_OK);
     struct kv_job j = {.kind = KV_JOB_ALTER, .fence = 1, .state = KV_JOB_RUNNING, .result = 1};
     struct kv_buf bytes = {0};
