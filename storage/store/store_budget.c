@@ -68,21 +68,24 @@ static uint64_t transaction_bytes(const struct store *s)
     return s->o.transaction_bytes_max / (s->compaction.is_running ? 2 : 1);
 }
 
+static bool rows_dirty_more_than(const struct store *s, uint64_t group_rows, uint64_t bytes)
+{
+    if (s->o.transaction_bytes_max == 0 || group_rows == 0) return false;
+    struct dirty_estimate e = dirty_estimate(s, group_rows);
+    return smaller((uint64_t)e.row_pages_bytes, (uint64_t)e.state_bytes) + (uint64_t)e.new_bytes > bytes;
+}
+
 bool budget_is_heavy(const struct store *s, const struct group *g)
 {
-    if (s->o.transaction_bytes_max == 0 || g->table_rows == 0) return false;
-    struct dirty_estimate e = dirty_estimate(s, g->table_rows);
-    return smaller((uint64_t)e.row_pages_bytes, (uint64_t)e.state_bytes) + (uint64_t)e.new_bytes >
-           transaction_bytes(s) / 2;
+    return rows_dirty_more_than(s, g->table_rows, transaction_bytes(s) / 2);
 }
 
 bool store_fills_transaction(const struct store *s, uint32_t group)
 {
-    double max = (double)transaction_bytes(s);
-    if (s->o.transaction_bytes_max == 0 || (double)memtable_bytes(s->active) * NEW_PAGES_FACTOR <= max) return false;
+    if (!rows_dirty_more_than(s, s->budget.group_rows_max, transaction_bytes(s))) return false;
     const struct group *g = group_find(s, group);
-    if (g == NULL || g->table_rows == 0 || store_is_full(s) || checkpoints_are_deferred(s)) return false;
-    return dirty_estimate(s, g->table_rows).new_bytes > max;
+    if (g == NULL || store_is_full(s) || checkpoints_are_deferred(s)) return false;
+    return rows_dirty_more_than(s, g->table_rows, transaction_bytes(s));
 }
 
 /* The size of the active memtable at which its busiest group would fill a transaction. */

@@ -8,7 +8,7 @@ struct store;
 /* A number that changes whenever a checkpoint ends, and while one runs, with every few thousand rows that it writes or
  * deletes. Work that is repeated after a failure does not count. On the loop. */
 uint64_t store_checkpoint_progress(const struct store *s);
-/* The group's rows in the active memtable fill an LMDB transaction, even if they share their pages. It ends by itself,
- * when the next checkpoint begins. */
+/* The group's rows in the active memtable may fill an LMDB transaction. It ends by itself, when the next checkpoint
+ * begins. */
 bool store_fills_transaction(const struct store *s, uint32_t group);
 #endif

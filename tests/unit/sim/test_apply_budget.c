@@ -222,6 +222,37 @@ START_TEST(a_slow_follower_keeps_its_transactions_within_their_share)
 }
 END_TEST
 
+/* Among much data, each small row may dirty a page of its own. */
+START_TEST(a_slow_follower_counts_a_page_for_each_row)
+{
+    enum { ROWS = 3000 };
+    memory_bytes = 8 << 20;
+    begin_sized(3, 64 << 20, "800000");
+    send_to_all_keys(KV_OP_SETBIT, 3, ":0\r\n");
+    run(5000);
+    uint32_t follower = group_leader_node(group_of_keys()) % 3 + 1;
+    disk_sim_hang(cluster_disk(cluster, follower), false, true);
+    for (uint32_t i = 0; i < ROWS; i++) {
+        char key[32];
+        (void)snprintf(key, sizeof key, "{bits}small%u", i);
+        struct kv_slice arg = kv_str(key);
+        struct request *r = request_make(cluster_worker(cluster, 1));
+        ck_assert_ptr_nonnull(r);
+        r->body = (struct kv_request){.op = KV_OP_INCR, .args = &arg, .arg_count = 1, .deadline_ms = 20000};
+        r->done = on_answer;
+        r->owner = (void *)(uintptr_t)":1\r\n";
+        request_start(r);
+        if (i % 100 == 99) run(100);
+    }
+    run(2000);
+    ck_assert_uint_eq(succeeded, KEYS + ROWS);
+    ck_assert(worker_group(cluster_worker(cluster, follower), group_of_keys()->id)->awaits_memory);
+    disk_sim_hang(cluster_disk(cluster, follower), false, false);
+    run(3000);
+    end();
+}
+END_TEST
+
 static void on_large_answer(struct request *r, const struct kv_reply *reply)
 {
     *(size_t *)r->owner = reply->value.size;
@@ -261,6 +292,7 @@ int main(void)
     tcase_add_test(c, a_full_disk_does_not_lift_the_budget);
     tcase_add_test(c, followers_over_their_budget_take_deletions);
     tcase_add_test(c, a_slow_follower_keeps_its_transactions_within_their_share);
+    tcase_add_test(c, a_slow_follower_counts_a_page_for_each_row);
     tcase_add_test(c, the_buffers_of_a_large_command_are_freed);
     tcase_set_timeout(c, 60);
     suite_add_tcase(suite, c);
