@@ -240,7 +240,7 @@ START_TEST(a_slow_follower_counts_a_page_for_each_row)
         ck_assert_ptr_nonnull(r);
         r->body = (struct kv_request){.op = KV_OP_INCR, .args = &arg, .arg_count = 1, .deadline_ms = 20000};
         r->done = on_answer;
-        r->owner = (void *)(uintptr_t)":1\r\n";
+        r->owner = (void *)(uintptr_t) ":1\r\n";
         request_start(r);
         if (i % 100 == 99) run(100);
     }

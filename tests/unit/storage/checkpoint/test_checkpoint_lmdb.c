@@ -2,8 +2,8 @@
 #include <fcntl.h>
 #include <lmdb.h>
 #include <malloc.h>
-#include <signal.h>
 #include <pthread.h>
+#include <signal.h>
 #include <stdio.h>
 #include <sys/resource.h>
 #include <sys/stat.h>
