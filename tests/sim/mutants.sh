@@ -18,8 +18,13 @@ options() { # MUTANT: narrows the swarm, where one checker is to find it or its 
     bulk_* | filter_misses_*) echo --workloads commands ;;
     gap_hides_put | shadow_spans_row | rank_cut_misses_own) echo --workloads agreement ;;
     poll_overtaken) echo --workloads blocking ;;
-    txn_batch_* | txn_pipeline_unordered | txn_try_reads_locked) echo --workloads bank,append ;;
+    txn_batch_* | txn_pipeline_unordered | txn_try_reads_locked | txn_reply_before_commit)
+        echo --workloads bank,append
+        ;;
     ap_hint_dropped) echo --workloads crdt ;;
+    ap_purge_unconfirmed) echo --workloads crdt,ap_commands ;;
+    ap_missed_ignored) echo --workloads ap_commands,ap_deadlines ;;
+    fetch_unversioned) echo --workloads commands,agreement ;;
     ap_counter_set_adds | ap_expire_rewrites) echo --workloads quorum ;;
     feed_*) echo --workloads feed ;;
     vote_not_persisted) echo --workloads none ;;
@@ -35,7 +40,7 @@ unit_test() { # MUTANT: for one whose window seeds seldom reach, the unit test t
     ap_purge_undone_alone | ap_settles_without_rows | ap_increment_resets_unsettled) echo sim/test_ap_expiry ;;
     ap_actor_reused | ap_ack_before_sync) echo sim/test_ap_owners ;;
     news_during_attempt_lost | poll_resent_unlogged) echo sim/test_blocking ;;
-    reply_overflow_sticks) echo sim/test_refusals ;;
+    reply_overflow_sticks | element_unlimited) echo sim/test_refusals ;;
     credit_across_truncation) echo raft/test_steps ;;
     split_leaves_rows) echo storage/store/test_birth ;;
     job_takes_late_reply) echo sim/test_saga ;;

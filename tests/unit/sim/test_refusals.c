@@ -56,6 +56,20 @@ START_TEST(a_reply_that_overflows_refuses_the_whole_transaction)
 }
 END_TEST
 
+START_TEST(an_element_over_its_limit_is_refused)
+{
+    static const char *const writes[] = {"HSET a f", "RPUSH a", "XADD a * f"};
+    begin();
+    server_limits.element_bytes = 128;
+    for (size_t i = 0; i < sizeof writes / sizeof writes[0]; i++) {
+        assert_has(ask(1, TEXT_OF("%s %0200d", writes[i], 0)), "an element and its key take more than 128 bytes");
+        ck_assert_str_eq(ask(1, "EXISTS a"), ":0\r\n");
+    }
+    ck_assert_str_eq(ask(1, "HSET a f v"), ":1\r\n");
+    end();
+}
+END_TEST
+
 START_TEST(the_work_limit_may_be_passed_at_any_read)
 {
     begin();
@@ -238,8 +252,8 @@ START_TEST(scripts_without_keys_take_no_lock)
 END_TEST
 
 UNIT_MAIN("refusals", a_reply_that_overflows_refuses_the_whole_transaction, the_work_limit_may_be_passed_at_any_read,
-          a_read_without_locks_survives_a_change_of_type, an_element_of_another_type_is_refused,
-          no_path_makes_a_collection_of_a_key_that_a_boundary_cuts,
+          an_element_over_its_limit_is_refused, a_read_without_locks_survives_a_change_of_type,
+          an_element_of_another_type_is_refused, no_path_makes_a_collection_of_a_key_that_a_boundary_cuts,
           a_restore_writes_no_elements_of_a_key_that_a_boundary_cuts,
           a_split_sees_collections_at_keys_that_are_cut_already, a_split_does_not_cut_a_locked_key,
           scripts_without_keys_take_no_lock)
