@@ -20,6 +20,7 @@ enum {
     TRIM_WRITES_MIN = 4096, /* each may have left a page behind */
     RUN_RECORDS = 128 << 10,
     RECOVER_STEP_BYTES = 64 << 20,
+    FREE_STEP_BYTES = 64 << 20,
     RECORDS_A_PAGE = 16, /* at least, of a run */
     TABLE_COUNT = STORE_TABLES + 2
 };
@@ -105,6 +106,7 @@ void lmdb_destroy(struct checkpoint *c)
     c->ops->abort(c);
     if (l->copy != NULL) copy_remove(l);
     if (l->replaced != NULL) mdb_env_close(l->replaced);
+    if (l->leftover >= 0) close(l->leftover);
     if (l->env != NULL) mdb_env_close(l->env);
     pthread_mutex_destroy(&l->mutex);
     if (l->suspect >= 0) close(l->suspect);
@@ -307,7 +309,7 @@ static int copy_install(struct checkpoint_lmdb *l, MDB_env *copy)
     return l->is_broken ? EIO : 0;
 }
 
-/* Closing the last descriptor frees the old file's blocks, which is too slow for the loop. */
+/* Frees the old file's dirty pages, which is too slow for the loop. Its blocks stay for leftover_free(). */
 static bool replaced_close(struct checkpoint_lmdb *l)
 {
     pthread_mutex_lock(&l->mutex);
@@ -315,8 +317,25 @@ static bool replaced_close(struct checkpoint_lmdb *l)
     if (unused != NULL) l->replaced = NULL;
     pthread_mutex_unlock(&l->mutex);
     if (unused == NULL) return false;
+    mdb_filehandle_t fd;
+    assert(l->leftover < 0);
+    if (mdb_env_get_fd(unused, &fd) == 0) l->leftover = fcntl(fd, F_DUPFD_CLOEXEC, 0);
     mdb_env_close(unused);
     (void)malloc_trim(0); /* free() keeps its pages, which lie below those of the new file */
+    return true;
+}
+
+/* To free a gigabyte can take seconds, so it is done in steps, unless room is needed now. A file that somebody has
+ * given another name stays whole. True: done. */
+static bool leftover_free(struct checkpoint_lmdb *l, bool at_once)
+{
+    struct stat st;
+    if (l->leftover < 0) return true;
+    if (!at_once && fstat(l->leftover, &st) == 0 && st.st_nlink == 0 && st.st_size > FREE_STEP_BYTES &&
+        ftruncate(l->leftover, st.st_size - FREE_STEP_BYTES) == 0)
+        return false;
+    close(l->leftover);
+    l->leftover = -1;
     return true;
 }
 
@@ -335,7 +354,7 @@ enum kv_err lmdb_compact(struct checkpoint *c, struct checkpoint_compaction *ste
     assert(l->write == NULL);
     step->is_replaced = l->is_replaced;
     if (step->is_replaced) {
-        step->is_over = l->replaced == NULL || replaced_close(l);
+        step->is_over = (l->replaced == NULL || replaced_close(l)) && leftover_free(l, step->cancel);
         l->is_replaced = !step->is_over;
         return KV_OK;
     }
@@ -361,7 +380,7 @@ enum kv_err checkpoint_lmdb_create(const struct checkpoint_lmdb_options *o, stru
     l->run_records = UINT32_MAX; /* how many the newest has is not known: another begins */
     l->is_intact = o->is_intact;
     l->may_mend = o->findings != NULL;
-    l->suspect = -1;
+    l->suspect = l->leftover = -1;
     pthread_mutex_init(&l->mutex, NULL);
     enum kv_err err = directories_open(l, o->directory, why, why_size);
     if (o->findings != NULL)

@@ -17,6 +17,7 @@ struct checkpoint_lmdb {
     MDB_env *env, *replaced;        /* replaced: by a compaction, and open until its last view ends; or NULL */
     uint32_t views, replaced_views; /* that are open in each */
     struct lmdb_copy *copy;         /* of a compaction; NULL: none */
+    int leftover;                   /* the replaced file once it is closed, until its blocks are free; or -1 */
     bool is_replaced;               /* by a compaction whose last step is yet to come */
     bool has_waited;                /* for the views of `replaced` */
     bool is_broken;                 /* which file has the name is not known to be durable */

@@ -160,6 +160,28 @@ START_TEST(lmdb_compaction_returns_the_pages_of_the_old_file)
 }
 END_TEST
 
+/* To free a file's blocks takes long, and checkpoints wait for each step. */
+START_TEST(lmdb_compaction_frees_the_old_file_in_steps)
+{
+    struct fixture f = {0};
+    fixture_open(&f, LMDB, 1 << 30);
+    struct checkpoint *c = f.c;
+    struct checkpoint_compaction step = {.bytes_max = 64 << 20};
+    ck_assert_int_eq(c->ops->begin(c), KV_OK);
+    put_pages(c, 20000);
+    ck_assert_int_eq(c->ops->commit(c), KV_OK);
+    ck_assert_uint_gt(c->ops->bytes(c), 64 << 20);
+    ck_assert_uint_lt(c->ops->bytes(c), 128 << 20);
+    while (!step.is_replaced) ck_assert_int_eq(c->ops->compact(c, &step), KV_OK);
+    for (int i = 0; i < 2; i++) {
+        ck_assert(!step.is_over);
+        ck_assert_int_eq(c->ops->compact(c, &step), KV_OK);
+    }
+    ck_assert(step.is_over);
+    fixture_free(&f);
+}
+END_TEST
+
 static const struct checkpoint_ops *view_ops;
 
 static void *close_view_soon(void *view)
@@ -576,6 +598,7 @@ int main(void)
     if (!SANITIZED) tcase_add_test(tc, lmdb_compaction_does_not_double_a_transaction);
     if (!SANITIZED) tcase_add_test(tc, lmdb_compaction_returns_the_pages_of_the_old_file);
     if (!SANITIZED) tcase_add_test(tc, lmdb_compaction_ends_before_the_next_transaction);
+    tcase_add_test(tc, lmdb_compaction_frees_the_old_file_in_steps);
     tcase_add_test(tc, lmdb_map_full);
     tcase_add_test(tc, lmdb_write_cut_short);
     tcase_add_test(tc, lmdb_commits_in_portions);
