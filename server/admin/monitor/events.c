@@ -1,5 +1,6 @@
 #include "server/admin/monitor/events.h"
 
+#include <assert.h>
 #include <inttypes.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -67,6 +68,7 @@ static void cluster_list(const struct worker *w, struct kv_buf *facts)
 static void fact_tell(struct events *e, const struct fact *before, const struct fact *now, uint64_t now_ns)
 {
     const struct fact *f = now != NULL ? now : before;
+    assert(f != NULL);
     const char *text = f->event.text;
     if (before != NULL && now != NULL && before->state == now->state) return;
     if (f->kind != FACT_FINDING && !e->knows_cluster) return;

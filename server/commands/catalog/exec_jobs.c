@@ -306,9 +306,9 @@ static bool admit_saga(struct exec *x, const struct exec_board *b, const struct 
 
 static void open_job(struct exec *x, const struct kv_slice *a, struct kv_arena *arena)
 {
-    struct kv_job j, there;
+    struct kv_job j = {0}, there;
     struct exec_board b;
-    bool is_there;
+    bool is_there = false;
     if (!wanted(x, a, arena, &j) || !exec_board_load(x, &b) || !check_targets(x, &j, arena, &is_there, &there)) return;
     if (j.kind == KV_JOB_SAGA && !admit_saga(x, &b, &j, &is_there, arena, &there)) return;
     if (is_there) reply(x, &there);

@@ -1,3 +1,4 @@
+#include <assert.h>
 #include <math.h>
 #include <stdlib.h>
 
@@ -219,6 +220,7 @@ static void run(struct algebra z, const struct kv_slice *a, uint32_t n)
 {
     uint32_t at = z.output == OUTPUT_STORE;
     if (!open_sources(&z, a + at, n - at)) return;
+    assert(z.sources != NULL);
     at += 1 + z.source_count;
     if (!parse_options(&z, a + at, n - at)) return;
     /* The smallest first is faster, and it is the order in which Redis adds scores. */
