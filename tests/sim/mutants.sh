@@ -27,6 +27,7 @@ options() { # MUTANT: narrows the swarm, where one checker is to find it or its 
     fetch_unversioned) echo --workloads commands,agreement ;;
     ap_counter_set_adds | ap_expire_rewrites) echo --workloads quorum ;;
     feed_*) echo --workloads feed ;;
+    write_across_split) echo --faults divide --workloads feed ;;
     vote_not_persisted) echo --workloads none ;;
     esac
 }
