@@ -192,6 +192,7 @@ struct kv_keyspace {
     uint8_t delimiter;
     uint16_t rest; /* bucket of unlisted labels, if there is a default group */
     uint32_t replicas, value_bytes_max;
+    uint32_t based_on; /* in KSALTER: kv_keyspace_digest() of the keyspace as it was read; 0: any */
     uint64_t dedup_retention_ms;
     uint64_t idempotency_retention_ms; /* of keys that callers choose (txn.h); 0: the default, or no change */
     uint32_t nodes[KV_REPLICAS_MAX], node_count; /* those there were at creation */
@@ -210,7 +211,6 @@ struct kv_keyspace {
     uint8_t first_replicas;            /* that its partitions began with; 0: not recorded */
     uint8_t layout;                    /* enum kv_layout */
     bool alters_layout;                /* in KSALTER: layout is taken, and nothing else */
-    uint64_t based_on;                 /* in KSALTER: kv_keyspace_digest() of the keyspace as it was read; 0: any */
     struct kv_key_rule rule; /* made of the above by the decoder and by kv_keyspace_rule() */
 };
 static inline bool kv_keyspace_may_adapt(const struct kv_keyspace *k)
@@ -259,7 +259,7 @@ enum kv_err kv_keyspace_decode(struct kv_slice bytes, struct kv_arena *arena, st
 /* Sets k->rule, its labels in the arena. KV_TOO_BIG: the arena; KV_CONFLICT: a label twice. */
 enum kv_err kv_keyspace_rule(struct kv_keyspace *k, struct kv_arena *arena);
 /* Of the settings that KSALTER replaces together. Never 0. Replicas compare it, so its definition cannot change. */
-uint64_t kv_keyspace_digest(const struct kv_keyspace *k);
+uint32_t kv_keyspace_digest(const struct kv_keyspace *k);
 /* A copy that lives in the arena alone; false: it refused. */
 bool kv_keyspace_copy(const struct kv_keyspace *from, struct kv_arena *arena, struct kv_keyspace *out);
 const char *kv_key_kind_text(enum kv_key_kind kind); /* "range", "hash", "list" */

@@ -114,13 +114,13 @@ void kv_keyspace_encode(const struct kv_keyspace *k, struct kv_buf *out)
     kv_arena_free(&arena);
 }
 
-uint64_t kv_keyspace_digest(const struct kv_keyspace *k)
+uint32_t kv_keyspace_digest(const struct kv_keyspace *k)
 {
     const uint8_t numbers[] = {(uint8_t)k->replicas, k->read_quorum,     k->write_quorum,       k->read_rule,
                                k->write_rule,        k->target.replicas, k->target.read_quorum, k->target.write_quorum};
     uint64_t digest = kv_hash64(kv_slice(numbers, sizeof numbers), k->idempotency_retention_ms);
     for (uint32_t i = 0; i < k->zone_count; i++) digest = kv_hash64(k->zones[i], digest);
-    return digest | 1;
+    return (uint32_t)digest | 1;
 }
 
 enum kv_err kv_keyspace_rule(struct kv_keyspace *k, struct kv_arena *arena)
