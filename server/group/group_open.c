@@ -252,3 +252,17 @@ bool group_is_out_of_touch(const struct group *g, uint64_t now_ns)
     if (g->leaderless_ns != 0 && now_ns - g->leaderless_ns > patience_ns) return true;
     return !owners_verdict(g->w, &g->descriptor).has_quorum;
 }
+
+/* An unborn replica has no range yet, so no overlap shows that it owns keys. After a split its parent still holds
+ * them. In a new keyspace nothing does until partition 0 has replayed its log. */
+bool group_unborn_may_own(const struct worker *w, const struct descriptor *d)
+{
+    const struct group *g = worker_group(w, KV_PARTITION_SYSTEM);
+    if (d->keyspace <= KV_KEYSPACE_DEFAULT) return false;
+    if (g == NULL || g->rowless || g->applied >= g->replay_to || g->applied >= log_last(store_log(w->store), g->id))
+        return false;
+    struct store_group sg;
+    for (uint32_t cursor = 0, id; store_group_next(w->store, &cursor, &id);)
+        if (store_group_get(w->store, id, &sg) && sg.unborn) return true;
+    return false;
+}

@@ -134,20 +134,6 @@ void birth_send(struct group *g, raft_id replica)
     kv_buf_free(&bytes);
 }
 
-/* An unborn replica has no range yet, so no overlap shows that it owns keys. After a split its parent still holds
- * them. In a new keyspace nothing does until partition 0 has replayed its log. */
-bool birth_may_claim_keys(const struct worker *w, const struct descriptor *d)
-{
-    const struct group *g = worker_group(w, KV_PARTITION_SYSTEM);
-    if (d->keyspace <= KV_KEYSPACE_DEFAULT) return false;
-    if (g == NULL || g->rowless || g->applied >= g->replay_to || g->applied >= log_last(store_log(w->store), g->id))
-        return false;
-    struct store_group sg;
-    for (uint32_t cursor = 0, id; store_group_next(w->store, &cursor, &id);)
-        if (store_group_get(w->store, id, &sg) && sg.unborn) return true;
-    return false;
-}
-
 /* It waits for a snapshot of any index, unless nobody can have rows of it (place.h), and votes as one that was born in time. While another replica here holds a part of the range, that
  * has a split to apply, perhaps this very birth. */
 void birth_receive(struct worker *w, struct kv_slice descriptor, raft_id replica, bool founds)
@@ -159,7 +145,7 @@ void birth_receive(struct worker *w, struct kv_slice descriptor, raft_id replica
     const struct descriptor_replica *r = voter_of(&d, replica);
     if (r == NULL || r->node != w->node_id || founding_is_beside(w, d.id) ||
         r->store != peer_birthmark(w->peers, w->node_id) || seats_forbid_birth(w, &d, replica) ||
-        is_overlapped(w, &d) || birth_may_claim_keys(w, &d))
+        is_overlapped(w, &d) || group_unborn_may_own(w, &d))
         return;
     if (!worker_create_replica(w, &d, replica, founds ? 0 : STORE_BIRTH_INDEX, founds ? 0 : STORE_BIRTH_TERM)) return;
     seats_placed_here(w, d.id, replica);

@@ -12,8 +12,6 @@ bool birth_has_room(const struct group *parent, uint32_t count);
 void birth_apply(struct group *parent, const struct descriptor *child);
 /* The partitions of a new keyspace are born by the catalog's entry. */
 bool birth_keyspace_must_wait(const struct group *g, const struct command *c); /* group_op.must_wait */
-/* Whether a birth that partition 0 has yet to replay here might own keys of `d`. No replica may take them meanwhile. */
-bool birth_may_claim_keys(const struct worker *w, const struct descriptor *d);
 
 /* A replica may be born without its node: the parent's snapshot went past the entry. It has rows to come, but never voted nor
  * acknowledged anything, which its directory can prove (store_birthmark()), so it votes as soon as it hears of itself. Without

@@ -1,5 +1,4 @@
 #include "server/snapshot/transfer.h"
-#include "server/reshape/birth.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -493,7 +492,7 @@ static enum kv_err what_is_in_the_way(const struct inbound *in)
     const struct group *g = worker_group(in->w, in->group);
     if (is_of_lost_directory(in, g)) return KV_CONFLICT;
     if (g != NULL && (g->installing || stays(g, in->to))) other = in->group;
-    if (other == UINT32_MAX && birth_may_claim_keys(in->w, &in->descriptor)) other = KV_PARTITION_SYSTEM;
+    if (other == UINT32_MAX && group_unborn_may_own(in->w, &in->descriptor)) other = KV_PARTITION_SYSTEM;
     if (other == UINT32_MAX) return KV_OK;
     JOURNAL(in->w->journal, raft, INFO, "snapshot-waits", "group=%u replica=%u for=%u", in->group, in->to, other);
     return g != NULL && stays(g, in->to) ? KV_CONFLICT : KV_BUSY;
