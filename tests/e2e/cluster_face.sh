@@ -112,7 +112,8 @@ expect "FLUSHALL" OK "$(on "$lead" FLUSHALL)"
 expect "takes what is led there" "0 $left" "$(on "$lead" DBSIZE) $(plain DBSIZE)"
 
 if command -v redis-benchmark >/dev/null; then
-    redis-benchmark --cluster -h 127.0.0.1 -p "$C" -n 20000 -t set,get -P 4 -q >"$T/bench" 2>&1 || die "redis-benchmark: $(tail -n 3 "$T/bench")"
+    redis-benchmark --cluster -h 127.0.0.1 -p "$C" -n "$(sized 4000 20000)" -t set,get -P 4 -q >"$T/bench" 2>&1 ||
+        die "redis-benchmark: $(tail -n 3 "$T/bench")"
     grep -qi 'error' "$T/bench" && die "redis-benchmark: $(grep -i error "$T/bench" | head -n 3)"
     [ "$(tr '\r' '\n' <"$T/bench" | grep -c 'requests per second')" = 2 ] || die "redis-benchmark: $(cat "$T/bench")"
     echo "ok: redis-benchmark --cluster"
@@ -151,7 +152,7 @@ plain_of() {
     shift
     redis-cli -h 127.0.0."$plain_node" -p "$P" "$@"
 }
-median_within "redis-cli -c goes on after kill -9 of a leader" 2000 3 10 killed_leader
+median_within "redis-cli -c goes on after kill -9 of a leader" 2000 "$(sized 1 3)" 10 killed_leader
 
 until_ok 30 spread || die "no leaders on all nodes"
 cluster kill 2 && cluster kill 3 || die "kill"

@@ -1,9 +1,9 @@
 #!/bin/sh
 # Moves under a slow snapshot rate, while whoever runs them, the leader of partition 0, is killed repeatedly: each takes effect
 # exactly once. Then jobs are paused, resumed, cancelled and waited for.
-# test: quick long
+# test: soak long
 . "$(dirname "$0")/lib.sh"
-rows=${ROWS:-12000} kills=${KILLS:-$(sized 3 20)}
+rows=${ROWS:-12000} kills=${KILLS:-20}
 KVD_SNAPSHOT_RATE=256KiB KVD_COORDINATOR_ENABLED=false KVD_COORDINATOR_MOVES=3
 KVD_RAFT_LOG_KEEP=1MiB KVD_STORAGE_MEMTABLE=2MiB KVD_STORAGE_SEGMENT=2MiB KVD_STORAGE_SEGMENT_MAX=2MiB # so that a copy is a snapshot
 export KVD_SNAPSHOT_RATE KVD_COORDINATOR_ENABLED KVD_COORDINATOR_MOVES KVD_RAFT_LOG_KEEP KVD_STORAGE_MEMTABLE KVD_STORAGE_SEGMENT KVD_STORAGE_SEGMENT_MAX

@@ -171,21 +171,24 @@ checkpoint() { # of all that is applied now: one may have been under way
         until_ok 30 more_checkpoints "$n" || die "no checkpoint"
     done
 }
-head -c 20000000 /dev/urandom | base64 -w 20000 | awk '{print "k" NR "\t" $0}' >"$T/big.tsv"
-for round in $(seq 0 "$workers"); do
-    create big --partition hash:2 --replicas 3
-    kvctl --keyspace big import "$T/big.tsv" --restart -q || die "import of 27 MB"
-    checkpoint
-    until_ok 10 is_saved || die "a state of $(state_bytes) bytes holds no 27 MB"
-    last=$(state_bytes)
-    [ "$round" -gt 0 ] || first=$last
-    kvctl keyspace drop big --yes big >/dev/null || die "drop of 27 MB"
-    until_ok 10 agree || die "the nodes hold other groups after the drop"
-    checkpoint
-done
-# Each worker may have had all of it, as replicas move between them.
-[ $((last * 10)) -lt $((first * 13 * workers)) ] || die "state of $first bytes, after the same load again $last"
-echo "ok: state of $first bytes, after the same load again $last"
+reuses_space() {
+    head -c 20000000 /dev/urandom | base64 -w 20000 | awk '{print "k" NR "\t" $0}' >"$T/big.tsv"
+    for round in $(seq 0 "$workers"); do
+        create big --partition hash:2 --replicas 3
+        kvctl --keyspace big import "$T/big.tsv" --restart -q || die "import of 27 MB"
+        checkpoint
+        until_ok 10 is_saved || die "a state of $(state_bytes) bytes holds no 27 MB"
+        last=$(state_bytes)
+        [ "$round" -gt 0 ] || first=$last
+        kvctl keyspace drop big --yes big >/dev/null || die "drop of 27 MB"
+        until_ok 10 agree || die "the nodes hold other groups after the drop"
+        checkpoint
+    done
+    # Each worker may have had all of it, as replicas move between them.
+    [ $((last * 10)) -lt $((first * 13 * workers)) ] || die "state of $first bytes, after the same load again $last"
+    echo "ok: state of $first bytes, after the same load again $last"
+}
+is_quick || reuses_space # reclaim.sh sees the space of deleted rows come back too
 
 # Bad input: the reason, the next step, and nothing happened.
 refused 2 "not in order: their ranges would overlap" keyspace create bad --partition range:b,a

@@ -40,11 +40,12 @@ expect() { # WHAT WANT GOT
 }
 # Bounds on rates and latencies need an idle machine, so only `make bench` checks them, in tests tagged `timed`.
 untimed() { [ "${TEST_MODE:-quick}" != bench ]; }
+is_quick() { [ "${TEST_MODE:-quick}" = quick ]; }
 sized() { # QUICK FULL: prints the size for `make test`, or that for the longer runs
-    if [ "${TEST_MODE:-quick}" = quick ]; then echo "$1"; else echo "$2"; fi
+    if is_quick; then echo "$1"; else echo "$2"; fi
 }
 pace() { # in a background client's loop: leaves the processor to the other tests of `make test`
-    [ "${TEST_MODE:-quick}" != quick ] || sleep 0.1
+    ! is_quick || sleep 0.1
 }
 cluster() {
     verb=$1

@@ -151,6 +151,8 @@ expect "what kvlog finds there to save" 0 "$("$B/kvlog" salvage "$T/c/node-8/dat
 cluster wipe 8 >/dev/null && cluster start 8 >/dev/null || die "start 8, empty"
 goes_on "a gateway without its disk" 8
 
+is_quick && exit 0 # test_placement covers the moves that follow
+
 # One more node with data; then node 4 is to be a gateway, and gives all away. Its ports open at once.
 cluster add --role storage >/dev/null || die "add"
 expect "its role" storage "$(nodes -r '.[8].roles')"

@@ -124,6 +124,7 @@ for store in $(stores "$T/c/node-3/data"); do # beside worker 0 of node 2
 done
 [ $shared -gt 0 ] || die "no row was in two stores"
 cluster start 2 >/dev/null || die "start 2"
+is_quick && exit 0 # replace_listed.sh fills a node of two workers too
 # Emptied as that said, it is filled again.
 cluster wipe 3 >/dev/null || die "wipe 3"
 cluster start 3 >/dev/null || die "start 3"

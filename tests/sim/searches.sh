@@ -1,6 +1,6 @@
 #!/bin/sh
 # Situations that the few seeds of seeds.sh may miss. Each search fails if its situation does not arise.
-# test: quick long
+# test: soak long
 set -eu
 cd "$(dirname "$0")/../.."
 first=$((${TEST_SEED:-1} % 1000000))
