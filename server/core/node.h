@@ -35,6 +35,7 @@ struct worker {
     uint32_t feature_floor, feature_raising; /* cluster/upgrade.h; the floor that the store was last raised for */
     uint8_t cluster_id[16];
     uint64_t started_ns;
+    uint64_t listened_ns;   /* a clock that ticks advance, and that stands still while the loop is stalled */
     uint64_t checkpoint_ms; /* wall time at which its store last ended a checkpoint, or else at which it started */
     struct clock clock; /* how far env's wall clock is to be believed (R14) */
 

@@ -108,7 +108,7 @@ static bool claim_make_room(struct http_connection *c, size_t bytes)
     kv_list_each(at, &c->server->claimants)
     {
         struct http_connection *other = container_of(at, struct http_connection, in_claimants);
-        if (claim_fits(c, bytes) || worker_event_now_ns(c->w) < other->claimed_ns + KV_SECONDS(SILENT_SECONDS)) break;
+        if (claim_fits(c, bytes) || c->w->listened_ns < other->claimed_ns + KV_SECONDS(SILENT_SECONDS)) break;
         if (other != c) http_connection_evict(other);
     }
     return claim_fits(c, bytes);
@@ -122,7 +122,7 @@ bool http_buffer_claim(struct http_connection *c, size_t bytes)
     c->buffered_bytes = bytes;
     kv_list_remove(&c->in_claimants);
     if (bytes <= ALWAYS_BYTES) return true;
-    c->claimed_ns = worker_event_now_ns(c->w);
+    c->claimed_ns = c->w->listened_ns;
     kv_list_append(&c->server->claimants, &c->in_claimants);
     return true;
 }

@@ -118,7 +118,7 @@ struct http_connection { /* the part of gate.state that handlers see */
     struct websocket *websocket; /* NULL: it speaks HTTP */
     size_t buffered_bytes;       /* its share of the server's */
     struct kv_list in_claimants;
-    uint64_t claimed_ns; /* of its last claim; input renews it */
+    uint64_t claimed_ns; /* worker.listened_ns at its last claim; input renews it */
 };
 
 struct http_exchange {

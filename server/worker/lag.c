@@ -6,7 +6,7 @@
 
 /* Event-loop lag. Silence is a sign of failure only for the time in which the other node could speak and this one could
  * listen. The other's lag is reported by its keepalive; ours shows as a late tick. */
-enum { LOGGED_MS = 500 };
+enum { LOGGED_MS = 500, STALL_MS = 100 };
 
 void lag_excuse(struct worker *w, uint32_t node, uint64_t lag_ns)
 {
@@ -24,6 +24,7 @@ void lag_tick(struct worker *w, uint64_t now_ns)
     if (now_ns - listened_ns >= KV_MS(LOGGED_MS))
         JOURNAL(w->journal, main, WARN, "loop-stalled", "worker=%u ms=%llu", w->o.index,
                 (unsigned long long)((now_ns - listened_ns) / KV_MS(1)));
+    w->listened_ns += now_ns - listened_ns < KV_MS(STALL_MS) ? now_ns - listened_ns : KV_MS(STALL_MS);
     l->tick_ns = now_ns;
     if (w->o.keepalive == NULL || w->config->raft_busy_max == 0) return; /* it reports only loops that have ticked */
     keepalive_note_tick(w->o.keepalive, w->o.index, now_ns);

@@ -104,6 +104,24 @@ def silent_uploads_make_room():
         close_uploads([slow, silent, newcomer])
 
 
+def a_stall_of_the_node_is_not_silence():
+    newcomer, *uploads = [connect() for _ in range(3)]
+    for sock in uploads:
+        sock.sendall(UPLOAD)
+        assert sock.recv(4096)[9:12] == b"100"
+    os.kill(node_pid(1), signal.SIGSTOP)
+    try:
+        newcomer.sendall(UPLOAD)
+        time.sleep(1.1)
+        for sock in uploads:
+            sock.sendall(b" ")
+    finally:
+        os.kill(node_pid(1), signal.SIGCONT)
+    assert newcomer.recv(4096)[9:12] == b"503"
+    assert not select.select(uploads, [], [], 0)[0]
+    close_uploads([newcomer, *uploads])
+
+
 def close_uploads(uploads):
     for sock in uploads:
         sock.close()
@@ -213,5 +231,5 @@ def a_taken_port_stops_nothing():
 
 
 run(malformed_requests_change_nothing, slow_requests_end, malformed_frames_close, declared_bodies_count_at_once,
-    silent_uploads_make_room, memory_stays_flat, users_and_rights, rate_limits, tls_with_reload,
-    a_taken_port_stops_nothing)
+    silent_uploads_make_room, a_stall_of_the_node_is_not_silence, memory_stays_flat, users_and_rights,
+    rate_limits, tls_with_reload, a_taken_port_stops_nothing)
