@@ -216,7 +216,10 @@ static void call_rested(struct env_timer *t)
     struct kv_call *call = container_of(t, struct kv_call, timer);
     assert(call->state == KV_CALL_RESTING || call->state == KV_CALL_MAPPING);
     if (call->state == KV_CALL_MAPPING) { /* its deadline, not a pause */
-        if (call->attempt.last_err == KV_OK) call_failed(call, KV_TIMEOUT, "no node told the partitions in time");
+        if (call->attempt.last_err == KV_OK)
+            call_failed(call, KV_TIMEOUT,
+                        call->listings > 0 ? "no node told in time whether the keyspace exists"
+                                           : "no node told the partitions in time");
         call_give_up(call, call->attempt.last_err);
         return;
     }
@@ -302,7 +305,7 @@ void kv_client_call(struct kv_client *c, struct kv_call *call)
         .op = call->op, .keyspace = KV_KEYSPACE_DEFAULT, .level = call->level, .bounded_ms = call->bounded_ms};
     call->sent_ns = 0;
     call->renewed = call->outdated = call->is_leaderless = false;
-    call->name_tries = 0;
+    call->listings = 0;
     if (call->op != KV_OP_KVSCAN || call->args != call->scan_args) call->scan_from_start = call->scan_to_end = false;
     enum kv_err err = call_key(c, call);
     call->wire.request.args = call->args;

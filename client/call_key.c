@@ -1,14 +1,12 @@
 /* Finds the keyspace of a call and encodes its key.
  * (1) A call stays unresolved, and is not sent, until a map has described its keyspace.
  * (2) A call is outdated only after a node said that its named keyspace is gone, which it believes once.
- * (3) An unknown name is looked up again at most NAME_TRIES times. */
+ * (3) A map may be stale, so only partition 0 says that a keyspace does not exist. */
 #include <assert.h>
 #include <stdio.h>
 
 #include "client/kv_answer.h"
 #include "client/kv_client_impl.h"
-
-enum { NAME_TRIES = 5, NAME_MS = 50 }; /* while nobody knows a keyspace of the name */
 
 void call_key_explain(struct kv_call *call, enum kv_err err)
 {
@@ -97,7 +95,7 @@ enum kv_err call_key(struct kv_client *c, struct kv_call *call)
 bool call_resolve(struct kv_call *call)
 {
     struct kv_client *c = call->client;
-    assert(call->unresolved && call->name_tries <= NAME_TRIES);
+    assert(call->unresolved);
     assert(!call->outdated || call->renewed);
     enum kv_err err = call->outdated ? KV_OK : call_key(c, call);
     if (call->outdated) call->outdated = false;
@@ -108,18 +106,7 @@ bool call_resolve(struct kv_call *call)
         return false;
     }
     if (err == KV_OK && call->attempt.rested && call->attempt.last_err == KV_OK) {
-        /* A node may hear of a new keyspace a little later than the one that made it. */
-        uint64_t now_ns = env_now_ns(c->env);
-        if (call->name_tries++ < NAME_TRIES && call->attempt.deadline_ns > now_ns + KV_MS(NAME_MS)) {
-            call->attempt.rested = false;
-            call_enter(call, KV_CALL_RESTING);
-            c->env->ops->timer_start(c->env, &call->timer, KV_MS(NAME_MS));
-            return false;
-        }
-        if (c->options.keyspace_name[0] != 0)
-            snprintf(call->result.text, sizeof call->result.text, "%s", c->options.keyspace_name);
-        else snprintf(call->result.text, sizeof call->result.text, "%u", c->options.keyspace);
-        call_give_up(call, KV_NO_KEYSPACE);
+        call_want_listing(call);
         return false;
     }
     if (err != KV_OK) {

@@ -1,6 +1,6 @@
-/* Fetches the partition map for the calls that wait for it.
- * (1) One KVMAP request is open at a time, however many calls want the map.
- * (2) When it ends, every MAPPING call becomes READY; the client's task steps them. */
+/* Fetches the partition map for the calls that wait for it, and the list of keyspaces if the map lacks theirs.
+ * (1) One KVMAP request and one KSLIST request are open at a time, however many calls want them.
+ * (2) When KVMAP ends, every MAPPING call becomes READY; the client's task steps them. */
 #include <assert.h>
 #include <stdio.h>
 
@@ -59,14 +59,22 @@ static void map_done(struct pool_call *w, enum kv_err err, const struct kv_reply
     client_post(c);
 }
 
-void call_want_map(struct kv_call *call, const struct route *from)
+/* Returns the time that is left to it. */
+static uint64_t call_await(struct kv_call *call, uint64_t now_ns)
 {
     struct kv_client *c = call->client;
     assert(!c->is_closing);
-    uint64_t now_ns = env_now_ns(c->env);
+    uint64_t left_ns = call->attempt.deadline_ns > now_ns ? call->attempt.deadline_ns - now_ns : 0;
     call_enter(call, KV_CALL_MAPPING);
-    c->env->ops->timer_start(c->env, &call->timer,
-                             call->attempt.deadline_ns > now_ns ? call->attempt.deadline_ns - now_ns : 0);
+    c->env->ops->timer_start(c->env, &call->timer, left_ns);
+    return left_ns;
+}
+
+void call_want_map(struct kv_call *call, const struct route *from)
+{
+    struct kv_client *c = call->client;
+    uint64_t now_ns = env_now_ns(c->env);
+    (void)call_await(call, now_ns);
     if (c->map_open) return;
     assert(c->map_call.pool == NULL);
     c->map_open = true;
@@ -76,4 +84,65 @@ void call_want_map(struct kv_call *call, const struct route *from)
     c->map_call.done = map_done;
     router_breaker_sent(c->router, &from->to, now_ns);
     pool_call(c->pool, &from->to, from->key, &c->map_call);
+}
+
+/* ---- a keyspace that the map lacks ---- */
+
+/* KV_NO_KEYSPACE; KV_LOADING if it exists, for then the map is stale; or why there is no list. */
+static enum kv_err listing_read(struct kv_client *c, char text[KV_TEXT_BYTES])
+{
+    const struct kv_result *r = &c->listing.result;
+    struct kv_slice name = kv_str(c->options.keyspace_name);
+    struct kv_keyspace *list = NULL;
+    uint32_t count = 0;
+    kv_arena_reset(&c->arena);
+    enum kv_err err = r->err != KV_OK ? r->err : kv_keyspace_list_decode(r->value, &c->arena, &list, &count);
+    if (err != KV_OK) {
+        (void)snprintf(text, KV_TEXT_BYTES, "the keyspace is not in the map, and partition 0 gave no list");
+        return err;
+    }
+    for (uint32_t i = 0; i < count; i++) {
+        if (name.size > 0 ? !kv_slice_eq(list[i].name, name) : list[i].id != c->options.keyspace) continue;
+        (void)snprintf(text, KV_TEXT_BYTES, "node %u has not heard of the keyspace yet", c->map_node);
+        router_learn_failure(c->router, &c->map_from, env_now_ns(c->env));
+        return KV_LOADING;
+    }
+    if (name.size > 0) (void)snprintf(text, KV_TEXT_BYTES, "%s", c->options.keyspace_name);
+    else (void)snprintf(text, KV_TEXT_BYTES, "%u", c->options.keyspace);
+    return KV_NO_KEYSPACE;
+}
+
+/* A call that came later than the request asks anew. For the others the outcome is that of a failed attempt. */
+static void listing_done(struct kv_call *listing)
+{
+    struct kv_client *c = listing->context;
+    char text[KV_TEXT_BYTES];
+    enum kv_err err = listing_read(c, text);
+    for (struct kv_call *call = c->lists[KV_CALL_MAPPING].head, *next; call != NULL; call = next) {
+        next = call->following;
+        if (!call->unresolved) continue;
+        c->env->ops->timer_stop(c->env, &call->timer);
+        if (call->listings > 0) {
+            call->attempt.tries++;
+            call->attempt.retry_after_ns = 0;
+            call_unheard(call, err, text);
+        }
+        call_enter(call, KV_CALL_READY);
+    }
+    client_post(c);
+}
+
+void call_want_listing(struct kv_call *call)
+{
+    struct kv_client *c = call->client;
+    assert(call->unresolved);
+    uint64_t left_ns = call_await(call, env_now_ns(c->env));
+    if (c->listing.client != NULL) return;
+    for (struct kv_call *other = c->lists[KV_CALL_MAPPING].head; other != NULL; other = other->following)
+        other->listings += other->unresolved;
+    c->listing.op = KV_OP_KSLIST;
+    c->listing.timeout_ms = (uint32_t)(left_ns / KV_MS(1)) + 1;
+    c->listing.done = listing_done;
+    c->listing.context = c;
+    kv_client_call(c, &c->listing);
 }

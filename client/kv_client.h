@@ -72,7 +72,7 @@ struct kv_call { /* embed it; zeroed before first use; reusable inside done() */
     bool outdated;      /* and so it must be before the map is believed */
     bool is_leaderless; /* a node said last that nobody leads the partition, and none was reached since */
     bool scan_from_start, scan_to_end;
-    uint32_t name_tries;
+    uint32_t listings; /* KSLIST requests that were sent while it waited for its keyspace */
     struct kv_slice scan_args[4];
     struct kv_key scan_to;
     char scan_numbers[2][21];

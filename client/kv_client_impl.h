@@ -22,6 +22,7 @@ struct kv_client {
     uint32_t map_node; /* that gave the last map */
     struct env_addr map_from;
     bool map_open, map_may_be_far;
+    struct kv_call listing; /* KSLIST, for the calls whose keyspace is in no map */
     struct kv_arena arena;
     void (*closed)(void *context);
     void *closed_context;
@@ -58,6 +59,8 @@ bool call_resolve(struct kv_call *call);
 
 /* call_map.c: makes the call wait for a fresh map, which `from` is asked for unless a request is open. */
 void call_want_map(struct kv_call *call, const struct route *from);
+/* Makes the call wait until partition 0 has said whether its keyspace exists, and ends it if not. */
+void call_want_listing(struct kv_call *call);
 /* The error that a failed connection counts as. A node that refuses the client counts as unreachable while others are
  * left to try, unless the call needs that node. One with another key than the map says may have been replaced, so the
  * map is fetched again too. */

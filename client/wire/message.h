@@ -256,6 +256,9 @@ bool kv_node_roles_parse(struct kv_slice text, uint32_t *out, struct kv_slice *b
 
 void kv_keyspace_encode(const struct kv_keyspace *k, struct kv_buf *out);
 enum kv_err kv_keyspace_decode(struct kv_slice bytes, struct kv_arena *arena, struct kv_keyspace *out);
+/* The reply to KSLIST. The list lives in the arena alone. */
+enum kv_err kv_keyspace_list_decode(struct kv_slice reply, struct kv_arena *arena, struct kv_keyspace **list,
+                                    uint32_t *count);
 /* Sets k->rule, its labels in the arena. KV_TOO_BIG: the arena; KV_CONFLICT: a label twice. */
 enum kv_err kv_keyspace_rule(struct kv_keyspace *k, struct kv_arena *arena);
 /* Of the settings that KSALTER replaces together. Never 0. Replicas compare it, so its definition cannot change. */

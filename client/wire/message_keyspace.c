@@ -7,6 +7,7 @@
 #include "client/base/hash.h"
 #include "client/base/key.h"
 #include "client/wire/message_impl.h"
+#include "client/wire/resp.h"
 
 enum { KIND_NEW_AP = 16 }; /* see Keyspace.kind */
 
@@ -234,6 +235,27 @@ enum kv_err kv_keyspace_decode(struct kv_slice bytes, struct kv_arena *arena, st
     const Kv__Wire__Keyspace *m =
         (const Kv__Wire__Keyspace *)message_unpack(&kv__wire__keyspace__descriptor, bytes, FIELDS_MAX, arena, &err);
     return m == NULL ? err : message_to_keyspace(m, arena, out);
+}
+
+enum kv_err kv_keyspace_list_decode(struct kv_slice reply, struct kv_arena *arena, struct kv_keyspace **list,
+                                    uint32_t *count)
+{
+    struct resp_value v;
+    *count = 0;
+    if (resp_next(&reply, SIZE_MAX, &v) != KV_OK || v.type != RESP_ARRAY || v.number < 1 ||
+        v.number > KV_KEYSPACES_MAX + 1)
+        return KV_MALFORMED;
+    uint32_t total = (uint32_t)v.number;
+    reply = kv_arena_copy(arena, reply);
+    *list = kv_arena_alloc(arena, total * sizeof **list);
+    if (reply.data == NULL || *list == NULL) return KV_NO_SPACE;
+    for (uint32_t i = 0; i < total; i++) {
+        if (resp_next(&reply, SIZE_MAX, &v) != KV_OK || v.type != RESP_BULK) return KV_MALFORMED;
+        enum kv_err err = kv_keyspace_decode(v.text, arena, &(*list)[i]);
+        if (err != KV_OK) return err;
+    }
+    *count = total;
+    return KV_OK;
 }
 
 bool kv_keyspace_copy(const struct kv_keyspace *from, struct kv_arena *arena, struct kv_keyspace *out)

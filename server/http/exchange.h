@@ -143,7 +143,7 @@ struct http_exchange {
     http_reply_handler *on_reply;
     struct env_timer timer; /* stopped when the exchange ends */
     http_handler *on_timer;
-    uint32_t keyspace_waits;
+    uint64_t lacks_keyspace_ns; /* since when this node does not know its keyspace; 0: it did not look yet */
     uint64_t idempotency_hash; /* 0: it holds no key */
     void *state;               /* the handler's; freed when the exchange ends, after on_end */
     http_handler *on_end;      /* may be NULL */

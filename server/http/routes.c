@@ -1,9 +1,9 @@
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/nodes.h"
 #include "server/http/exchange.h"
+#include "server/request/catalog_check.h"
 
 /* The URLs of the API. openapi.json describes the same ones. */
-enum { KEYSPACE_WAITS = 10, KEYSPACE_WAIT_MS = 20 };
 
 #define READ  (HTTP_BIT(LEVEL) | HTTP_BIT(R) | HTTP_BIT(TIMEOUT))
 #define WRITE (HTTP_BIT(W) | HTTP_BIT(R) | HTTP_BIT(TIMEOUT))
@@ -126,7 +126,6 @@ const struct http_route *http_route_of_op(struct kv_slice op)
     return NULL;
 }
 
-/* A keyspace that was just created through another node may not be known here yet, so an unknown one is waited for. */
 static void run_in_keyspace(struct http_exchange *x)
 {
     struct worker *w = x->connection->w;
@@ -136,13 +135,23 @@ static void run_in_keyspace(struct http_exchange *x)
         x->options.keyspace = k->id;
         x->is_in_keyspace = true;
         x->route->run(x);
-    } else if (kv_name_is_valid(name) && x->keyspace_waits++ < KEYSPACE_WAITS) {
-        http_exchange_after(x, KV_MS(KEYSPACE_WAIT_MS), run_in_keyspace);
-    } else if (!keyspaces_are_known(w)) {
-        http_refuse(x, 503, KV_LOADING, "this node has not heard from its cluster yet");
-    } else {
+        return;
+    }
+    uint64_t now_ns = env_now_ns(w->env), timeout_ns = KV_MS(x->options.deadline_ms);
+    if (x->lacks_keyspace_ns == 0) x->lacks_keyspace_ns = now_ns;
+    enum catalog_verdict verdict = kv_name_is_valid(name) ? catalog_check(w, x->lacks_keyspace_ns) : CATALOG_CURRENT;
+    if (verdict == CATALOG_PENDING && timeout_ns != 0 && now_ns - x->lacks_keyspace_ns >= timeout_ns)
+        verdict = CATALOG_IN_DOUBT;
+    switch (verdict) {
+    case CATALOG_PENDING: http_exchange_after(x, KV_MS(CATALOG_POLL_MS), run_in_keyspace); break;
+    case CATALOG_IN_DOUBT:
+        http_refuse(x, 503, KV_LOADING, "%s",
+                    keyspaces_are_known(w) ? CATALOG_DOUBT : "this node has not heard from its cluster yet");
+        break;
+    case CATALOG_CURRENT:
         http_refuse(x, 404, KV_NO_KEYSPACE, "no keyspace '%.*s'; /v1/cluster lists them",
                     (int)(name.size < KV_NAME_BYTES_MAX ? name.size : KV_NAME_BYTES_MAX), (const char *)name.data);
+        break;
     }
 }
 

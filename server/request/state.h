@@ -2,6 +2,7 @@
 #define SERVER_REQUEST_STATE_H
 #include "server/core/node.h"
 #include "server/request/backpressure.h"
+#include "server/request/catalog_check.h"
 #include "server/request/pace.h"
 
 /* The state of request/: worker.routing. */
@@ -29,6 +30,7 @@ struct routing {
     uint8_t client_id[KV_CLIENT_BYTES]; /* of this process, for the writes it forwards */
     uint64_t sequence;                  /* of those writes */
     struct backpressure backpressure;
+    struct catalog_check catalog;
     uint64_t refused; /* requests, at limit.queue or limit.service_rate */
     struct pace pace; /* limit.service_rate */
     struct scan_cursors *cursors;     /* SCAN handles (fan_walk.c) */

@@ -2,7 +2,6 @@
 
 #include <inttypes.h>
 
-#include "client/wire/resp.h"
 #include "tools/kvctl/output.h"
 
 int backup_fail(const struct kvctl *k, const struct backup_dir *d)
@@ -39,23 +38,6 @@ void backup_report(const struct kvctl *k, const struct backup_dir *d, struct bac
     }
     printf("%s %" PRIu64 " keys of %zu keyspace%s, %s, in %.1f s\n", verb, keys, keyspaces, keyspaces == 1 ? "" : "s",
            size, seconds);
-}
-
-int backup_keyspaces(struct kvctl *k, struct kv_arena *arena, struct kv_keyspace **out, uint32_t *count)
-{
-    struct kv_result r;
-    struct resp_value v;
-    if (kv_command(k->kv, KV_OP_KSLIST, NULL, 0, &r) != KV_OK) return kvctl_fail(k, &r);
-    struct kv_slice rest = kv_arena_copy(arena, r.value);
-    bool ok = rest.data != NULL && resp_next(&rest, SIZE_MAX, &v) == KV_OK && v.type == RESP_ARRAY;
-    ok = ok && v.number > 0 && v.number <= KV_KEYSPACES_MAX + 1;
-    *count = ok ? (uint32_t)v.number : 0;
-    *out = kv_arena_alloc(arena, (*count + 1) * sizeof **out);
-    for (uint32_t i = 0; ok && i < *count; i++)
-        ok = *out != NULL && resp_next(&rest, SIZE_MAX, &v) == KV_OK &&
-             kv_keyspace_decode(v.text, arena, &(*out)[i]) == KV_OK;
-    if (!ok) kvctl_say(k, "the node's answer does not parse");
-    return ok ? EXIT_OK : EXIT_INTERNAL;
 }
 
 struct kv_keyspace *backup_keyspace_named(struct kv_keyspace *list, uint32_t count, struct kv_slice name)

@@ -30,7 +30,6 @@ struct backup_totals {
 struct backup_totals backup_totals_of(const struct backup_dir *d);
 void backup_report(const struct kvctl *k, const struct backup_dir *d, struct backup_totals totals, const char *verb,
                    double seconds);
-int backup_keyspaces(struct kvctl *k, struct kv_arena *arena, struct kv_keyspace **out, uint32_t *count);
 struct kv_keyspace *backup_keyspace_named(struct kv_keyspace *list, uint32_t count, struct kv_slice name); /* or NULL */
 int backup_use(struct kvctl *k, struct kv_slice keyspace); /* opens `k` anew, for that keyspace */
 /* Runs a command with `k` set to `default`, because its --keyspace need not exist, and then sets `k` back. */

@@ -5,6 +5,7 @@
 #include "client/base/text.h"
 #include "server/backup/restore_plan.h"
 #include "tools/kvctl/backup/backup.h"
+#include "tools/kvctl/keyspace/zones.h"
 
 /* Takes all workers through the steps of server/backup/backup.h, and begins again if that yields no whole cut. */
 enum { POLL_US = 2000, RETRY_US = 1000 * 1000, RENEW_SECONDS = 5, PATIENCE_SECONDS = 20, CHECKPOINT_SECONDS = 120 };
@@ -189,7 +190,7 @@ uint32_t cut_owners_min(const struct cut *c, const struct kv_keyspace *k, const 
 
 static int keyspaces_choose(struct cut *c)
 {
-    int code = backup_keyspaces(c->k, &c->arena, &c->keyspaces, &c->keyspace_count);
+    int code = keyspaces_read(c->k, &c->arena, &c->keyspaces, &c->keyspace_count);
     if (code != EXIT_OK || c->only == NULL) return code;
     c->keyspaces = backup_keyspace_named(c->keyspaces, c->keyspace_count, kv_str(c->only));
     c->keyspace_count = c->keyspaces != NULL;

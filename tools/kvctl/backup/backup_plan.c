@@ -7,6 +7,7 @@
 #include "server/backup/restore_plan.h"
 #include "server/commands/collection/element_key.h"
 #include "tools/kvctl/backup/backup.h"
+#include "tools/kvctl/keyspace/zones.h"
 
 /* Everything that a restore needs of the backup and of the cluster is checked here, before anything is changed. */
 
@@ -359,7 +360,7 @@ int restore_plan(struct restore *r, const char *path)
     if (code == EXIT_OK) code = items_read(r);
     if (code == EXIT_OK) code = kvctl_open(r->k);
     if (code == EXIT_OK) code = value_probe(r->k, kv_str("key"), 0, &fits);
-    if (code == EXIT_OK) code = backup_keyspaces(r->k, &r->arena, &p.present, &p.present_count);
+    if (code == EXIT_OK) code = keyspaces_read(r->k, &r->arena, &p.present, &p.present_count);
     if (code == EXIT_OK) p.nodes = nodes_read_status(r->k, &p.node_count, &code);
     if (p.nodes == NULL) return code;
     for (const struct node *n = p.nodes; n < p.nodes + p.node_count; n++) {

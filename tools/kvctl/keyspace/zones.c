@@ -1,20 +1,11 @@
 #include "tools/kvctl/keyspace/zones.h"
 
-#include "client/wire/resp.h"
-
 int keyspaces_read(struct kvctl *k, struct kv_arena *arena, struct kv_keyspace **list, uint32_t *count)
 {
     struct kv_result r;
-    struct resp_value v;
     *count = 0;
     if (kv_command(k->kv, KV_OP_KSLIST, NULL, 0, &r) != KV_OK) return kvctl_fail(k, &r);
-    struct kv_slice in = kv_arena_copy(arena, r.value);
-    int64_t left = resp_next(&in, SIZE_MAX, &v) == KV_OK && v.type == RESP_ARRAY ? v.number : 0;
-    *list = kv_arena_alloc(arena, ((size_t)left + 1) * sizeof **list);
-    bool good = *list != NULL;
-    for (; good && left > 0; left--)
-        good = resp_next(&in, SIZE_MAX, &v) == KV_OK && kv_keyspace_decode(v.text, arena, &(*list)[(*count)++]) == KV_OK;
-    if (good) return EXIT_OK;
+    if (kv_keyspace_list_decode(r.value, arena, list, count) == KV_OK) return EXIT_OK;
     kvctl_say(k, "the node's answer does not parse");
     return EXIT_INTERNAL;
 }
