@@ -120,22 +120,35 @@ static void put_pages(struct checkpoint *c, uint32_t count) /* rows of about a p
     }
 }
 
+static void commit_pages(struct checkpoint *c, uint32_t count)
+{
+    ck_assert_int_eq(c->ops->begin(c), KV_OK);
+    put_pages(c, count);
+    ck_assert_int_eq(c->ops->commit(c), KV_OK);
+}
+
+static struct checkpoint *open_with_pages(struct fixture *f, uint32_t count)
+{
+    fixture_open(f, LMDB, 1 << 30);
+    commit_pages(f->c, count);
+    return f->c;
+}
+
+static long trimmed_kib(void)
+{
+    malloc_trim(0);
+    return anonymous_kib();
+}
+
 START_TEST(lmdb_compaction_does_not_double_a_transaction)
 {
     struct fixture f = {0};
-    fixture_open(&f, LMDB, 1 << 30);
-    struct checkpoint *c = f.c;
     struct checkpoint_compaction step = {.bytes_max = 28 << 20};
-    ck_assert_int_eq(c->ops->begin(c), KV_OK);
-    put_pages(c, 8000);
-    ck_assert_int_eq(c->ops->commit(c), KV_OK);
+    struct checkpoint *c = open_with_pages(&f, 8000);
     ck_assert_int_eq(c->ops->compact(c, &step), KV_OK);
     ck_assert(!step.is_replaced);
-    malloc_trim(0);
-    long before = anonymous_kib();
-    ck_assert_int_eq(c->ops->begin(c), KV_OK);
-    put_pages(c, 8000);
-    ck_assert_int_eq(c->ops->commit(c), KV_OK);
+    long before = trimmed_kib();
+    commit_pages(c, 8000);
     ck_assert_int_lt(anonymous_kib(), before + (8 << 10));
     fixture_free(&f);
 }
@@ -145,14 +158,9 @@ END_TEST
 START_TEST(lmdb_compaction_returns_the_pages_of_the_old_file)
 {
     struct fixture f = {0};
-    fixture_open(&f, LMDB, 1 << 30);
-    struct checkpoint *c = f.c;
     struct checkpoint_compaction step = {.bytes_max = 4 << 20};
-    malloc_trim(0);
-    long before = anonymous_kib();
-    ck_assert_int_eq(c->ops->begin(c), KV_OK);
-    put_pages(c, 10000);
-    ck_assert_int_eq(c->ops->commit(c), KV_OK);
+    long before = trimmed_kib();
+    struct checkpoint *c = open_with_pages(&f, 10000);
     while (!step.is_over) ck_assert_int_eq(c->ops->compact(c, &step), KV_OK);
     ck_assert(step.is_replaced);
     ck_assert_int_lt(anonymous_kib(), before + (16 << 10));
@@ -164,12 +172,8 @@ END_TEST
 START_TEST(lmdb_compaction_frees_the_old_file_in_steps)
 {
     struct fixture f = {0};
-    fixture_open(&f, LMDB, 1 << 30);
-    struct checkpoint *c = f.c;
     struct checkpoint_compaction step = {.bytes_max = 64 << 20};
-    ck_assert_int_eq(c->ops->begin(c), KV_OK);
-    put_pages(c, 20000);
-    ck_assert_int_eq(c->ops->commit(c), KV_OK);
+    struct checkpoint *c = open_with_pages(&f, 20000);
     ck_assert_uint_gt(c->ops->bytes(c), 64 << 20);
     ck_assert_uint_lt(c->ops->bytes(c), 128 << 20);
     while (!step.is_replaced) ck_assert_int_eq(c->ops->compact(c, &step), KV_OK);
@@ -195,16 +199,11 @@ static void *close_view_soon(void *view)
 START_TEST(lmdb_compaction_ends_before_the_next_transaction)
 {
     struct fixture f = {0};
-    fixture_open(&f, LMDB, 1 << 30);
-    struct checkpoint *c = f.c;
     struct checkpoint_compaction step = {.bytes_max = 4 << 20};
     struct checkpoint_view *view;
     pthread_t loop;
-    malloc_trim(0);
-    long before = anonymous_kib();
-    ck_assert_int_eq(c->ops->begin(c), KV_OK);
-    put_pages(c, 10000);
-    ck_assert_int_eq(c->ops->commit(c), KV_OK);
+    long before = trimmed_kib();
+    struct checkpoint *c = open_with_pages(&f, 10000);
     ck_assert_int_eq(c->ops->view_open(c, &view), KV_OK);
     while (!step.is_replaced) ck_assert_int_eq(c->ops->compact(c, &step), KV_OK);
     view_ops = c->ops;

@@ -114,6 +114,36 @@ START_TEST(a_start_makes_it)
 }
 END_TEST
 
+static int views_opened;
+static enum kv_err (*view_open_of_checkpoint)(struct checkpoint *c, struct checkpoint_view **out);
+static enum kv_err view_open_counted(struct checkpoint *c, struct checkpoint_view **out)
+{
+    views_opened++;
+    return view_open_of_checkpoint(c, out);
+}
+
+/* A view from the cut would keep a file open that a compaction replaces before the checkpoint runs. */
+START_TEST(a_checkpoint_that_waits_holds_no_view)
+{
+    struct records r;
+    open_group(&r, 3);
+    apply(&r, 2 * KEEPS_MS, 1);
+    checkpoint(&r);
+    apply(&r, 1, 1);
+    view_open_of_checkpoint = r.counting.ops.view_open;
+    r.counting.ops.view_open = view_open_counted;
+    store_checkpoint(r.n.store, NULL);
+    store_flush(r.n.store, false);
+    while (node_complete(&r.n, DISK_MEM_APPEND)) {
+    }
+    ck_assert_int_eq(views_opened, 0);
+    node_settle(&r.n);
+    ck_assert_int_gt(views_opened, 0);
+    ck_assert(!is_there(&r, 1));
+    node_free(&r.n);
+}
+END_TEST
+
 /* Checkpoints, sweeps and what the filter is made from come to any point while records come, and the power goes now and then. */
 START_TEST(what_is_there_is_found)
 {
@@ -143,6 +173,7 @@ int main(void)
     suite_add_tcase(suite, tc);
     tcase_add_test(tc, hardly_any_is_looked_for_in_vain);
     tcase_add_test(tc, a_start_makes_it);
+    tcase_add_test(tc, a_checkpoint_that_waits_holds_no_view);
     tcase_add_loop_test(tc, what_is_there_is_found, 0, unit_sized(2, 6));
     tcase_set_timeout(tc, 60);
     return unit_finish(suite);
