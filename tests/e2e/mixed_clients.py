@@ -101,7 +101,7 @@ class Carts:
     def __init__(self):
         kvctl("keyspace", "create", "carts", "--mode", "ap", "--conflict", "set")
         self.ask, self.count, self.checked = Keyspace("carts"), 0, 0
-        self.carts = collections.deque()
+        self.carts, self.deleted = collections.deque(), []
 
     def step(self):
         self.count += 1
@@ -113,7 +113,7 @@ class Carts:
         if len(self.carts) > self.OPEN and self.is_whole(*self.carts[0]):
             self.carts[0][1].clear()
             if not has_failed(self.ask(("DEL", self.carts[0][0]))):
-                self.carts.popleft()
+                self.deleted.append(self.carts.popleft()[0])
 
     def is_whole(self, name, members):
         """A sloppy read may lack a write for a while. A cart that never becomes whole stays first, for check()."""
@@ -126,8 +126,12 @@ class Carts:
         kvctl("repair", "carts", "--timeout", "2m")
         for name, members in self.carts:
             assert self.is_whole(name, members), f"{name} has lost members"
-        assert self.checked > 0, "no cart had members"
-        return f"AP sets: {self.checked} were whole, {self.ask.check()}"
+        assert self.checked > 0 and self.deleted, "no cart had members, or none was deleted"
+        # DEL removes the members that its sloppy read saw, so under faults a few carts keep some.
+        kept = sum(self.ask(("SCARD", name)) != 0 for name in self.deleted)
+        text = f"{kept} of {len(self.deleted)} deleted ones have members"
+        assert kept <= 1 + len(self.deleted) // 50, text
+        return f"AP sets: {self.checked} were whole, {text}, {self.ask.check()}"
 
 
 class Ledger:
