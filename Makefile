@@ -24,9 +24,11 @@ MEMSET := $(shell $(CC) -mmemset-strategy=libcall:-1:noalign -E -x c /dev/null >
 # The node alone is optimised across files, as a write passes through a hundred small functions. Fat objects let all else link as fast as ever.
 LTO_FLAGS = -flto -ffat-lto-objects --param=max-inline-insns-auto=60 --param=inline-unit-growth=80
 LTO := $(if $(SANITIZE)$(DEFINES),,$(shell $(CC) -Werror $(LTO_FLAGS) -S -o /dev/null -x c /dev/null 2>/dev/null && echo $(LTO_FLAGS)))
-CFLAGS = -std=c11 -D_GNU_SOURCE -g $(OPT) $(MEMSET) $(WARN) $(DEFINES) -I. -isystem $(BUILD)/gen -MMD -MP \
+CFLAGS = -std=c11 -D_GNU_SOURCE -g $(OPT) $(MEMSET) $(WARN) $(DEFINES) -I. -isystem $(BUILD)/gen \
          $(ARCH_FLAGS) $(INCLUDES) \
          $(if $(SANITIZE),-fsanitize=$(SANITIZE) -fno-sanitize-recover=undefined -fno-omit-frame-pointer $(WARN_SANITIZE))
+# The target stays a variable, so the list of headers holds however BUILD is spelled. It omits the generated ones.
+track_headers = -MMD -MP -MT '$$(BUILD)/obj/$*$(1)'
 LDFLAGS = -g -pthread -fno-lto $(if $(SANITIZE),-fsanitize=$(SANITIZE))
 # Empty until the libraries are installed; `make run` and `make test` build in a second make for that reason.
 LIBS   := $(call pkg_libs,$(call modules,node)) -lm
@@ -86,9 +88,9 @@ $(BUILD)/gen/%.pb-c.c $(BUILD)/gen/%.pb-c.h: storage/%.proto
 $(BUILD)/obj/gen/%.pb-c.o: $(BUILD)/gen/%.pb-c.c
 	@mkdir -p $(@D)
 	$(CC) -std=c11 -g $(OPT) -w $(if $(SANITIZE),-fsanitize=$(SANITIZE)) $(INCLUDES) -I$(BUILD)/gen -c -o $@ $<
-$(BUILD)/obj/%.o: %.c | $(gen)
+$(BUILD)/obj/%.o: %.c $(gen)
 	@mkdir -p $(@D)
-	$(CC) $(CFLAGS) $(if $(filter client/% raft/% storage/% server/%,$<),$(LTO)) -c -o $@ $<
+	$(CC) $(CFLAGS) $(call track_headers,.o) $(if $(filter client/% raft/% storage/% server/%,$<),$(LTO)) -c -o $@ $<
 
 define layer_rule
 $$(BUILD)/lib$(1).a: $$(call obj,$$(src_$(1))) $$(foreach p,$$(pb_$(1)),$$(BUILD)/obj/gen/$$(p).pb-c.o)

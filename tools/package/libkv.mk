@@ -10,9 +10,9 @@ libkv_obj = $(libkv_src:%.c=$(BUILD)/obj/%.pic.o) $(pb_wire:%=$(BUILD)/obj/gen/%
 $(BUILD)/obj/gen/%.pic.o: $(BUILD)/gen/%.c
 	@mkdir -p $(@D)
 	$(CC) $(CFLAGS) -w -fPIC -c -o $@ $<
-$(BUILD)/obj/%.pic.o: %.c | $(gen)
+$(BUILD)/obj/%.pic.o: %.c $(gen)
 	@mkdir -p $(@D)
-	$(CC) $(CFLAGS) -fPIC -fno-semantic-interposition -c -o $@ $<
+	$(CC) $(CFLAGS) $(call track_headers,.pic.o) -fPIC -fno-semantic-interposition -c -o $@ $<
 $(BUILD)/obj/libkv.o: $(libkv_obj)
 	$(CC) -r -nostdlib -o $@ $^
 	$(OBJCOPY) --wildcard --keep-global-symbol='kv_[!_]*' $@
