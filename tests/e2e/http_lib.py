@@ -143,11 +143,15 @@ class WebSocket:
         while self.file.readline().strip():
             pass
 
-    def send(self, message):
+    @staticmethod
+    def frame(message):
         text = message if isinstance(message, bytes) else json.dumps(message).encode()
         size = (bytes([0x80 | len(text)]) if len(text) < 126 else
                 struct.pack(">BH", 0xFE, len(text)) if len(text) < 65536 else struct.pack(">BQ", 0xFF, len(text)))
-        self.sock.sendall(b"\x81" + size + bytes(4) + text)
+        return b"\x81" + size + bytes(4) + text
+
+    def send(self, *messages):
+        self.sock.sendall(b"".join(map(self.frame, messages)))
 
     def receive(self):
         """The next message that is no heartbeat, or {"closed": CODE}."""

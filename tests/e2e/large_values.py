@@ -7,11 +7,11 @@ VALUE = "v" * (8 << 20)
 
 
 def requests_run_at_once():
+    """The node reads all messages together. The writes wait for the log, and the refusal behind them does not."""
     ws = WebSocket()
-    for i in range(24):  # each waits a moment for its keyspace
-        ws.send({"id": i, "op": "get", "keyspace": "missing", "key": "k"})
-    ws.send({"id": "last", "op": "fly"})
-    assert ws.receive()["id"] == "last"
+    ws.send(*({"id": i, "op": "put", "key": "socket", "value": "v"} for i in range(24)), {"id": "last", "op": "fly"})
+    order = [ws.receive()["id"] for _ in range(25)]
+    assert order[0] == "last", order
 
 
 def large_values_wait_for_the_reader():
