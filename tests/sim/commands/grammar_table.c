@@ -143,7 +143,7 @@ const struct grammar_rule grammar_rules[] = {
     RULE(MGET, ANY, 1, "{<k>}"),
     RULE(MSET, ANY, 1, "<k> v"),
     RULE(APPEND, ANY, 1, "<k> v"),
-    RULE(BITOP, ANY, 1, "OR <k> <k>"),
+    RULE(BITOP, ANY, 1, "!OR <k> <k>"), /* two sources can make a corrupt HyperLogLog that only kvd refuses */
     RULE(SCAN, ANY, 1, "?0 [MATCH <glob>] [COUNT <n>] [TYPE zset|string]"),
     RULE(KEYS, ANY, 1, "?<glob>"),
     RULE(DBSIZE, ANY, 1, "?"),
