@@ -135,7 +135,8 @@ bool doctor_check(struct doctor_check *d, struct cluster *c, char *why, size_t w
     char finding[FINDING_TEXT_BYTES];
     for (uint32_t id = 0; id < GROUPS_MAX && !is_wrong; id++) {
         uint64_t due = d->committed[0][id]; /* above all that there is now, if the group has begun again */
-        is_wrong = due != 0 && due <= t.committed[id] && is_unwell(c, &t.newest[id]->descriptor, due, why, why_size);
+        if (due == 0 || t.newest[id] == NULL) continue;
+        is_wrong = due <= t.committed[id] && is_unwell(c, &t.newest[id]->descriptor, due, why, why_size);
     }
     is_wrong = is_wrong && doctor_is_content(c, finding, sizeof finding);
     bool was_wrong = d->was_wrong;

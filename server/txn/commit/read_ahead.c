@@ -132,7 +132,7 @@ static uint64_t least(uint64_t a, uint64_t b)
 
 static uint64_t share(uint64_t part, uint64_t whole, uint64_t granted)
 {
-    return part == 0 ? 0 : part * granted / whole;
+    return whole == 0 ? 0 : part * granted / whole;
 }
 
 void read_ahead_plan(struct read_ahead *r, struct kv_slice missed, size_t bytes_max, struct kv_buf *out)
