@@ -37,7 +37,7 @@ done
 k keyspace split rows --at row10000
 k keyspace split hits --at n1
 same_rows "after a split"
-until_ok 60 kvctl keyspace merge rows --at row10000 || die "merge"
+until_ok 60 kvctl keyspace merge rows --at row10000 --timeout 60s || die "merge"
 same_rows "after a merge"
 move_one() {
     # shellcheck disable=SC2046 # words
