@@ -21,6 +21,8 @@ tags:
   long          starts first, so that it does not finish last
   two-workers   runs a second time with KVD_WORKERS=2, except in `make test`; of several releases, with the last
   no-sanitizer  is left out when SANITIZED is set
+  tsan=quick    has its sizes of `make test` under ThreadSanitizer, where nodes are too slow for the others
+  tsan=never    is left out under ThreadSanitizer
   seconds=N     its time limit, instead of TEST_SECONDS (300)
 environment: BUILD (build), JOBS, E2E_JOBS, TEST_SEED (1), E2E_SKIP (names to leave out)
 TEXT
@@ -35,12 +37,19 @@ run_one() { # NAME OUT SECONDS COMMAND..: writes the output to OUT and the exit 
     local name=$1 out=$2 limit=$3 start status result
     shift 3
     start=$(date +%s%3N)
+    if [ -n "${SANITIZED:-}" ]; then # a test need not notice how a node ends, so what counts is what sanitizers write
+        local to=log_path=$out.report
+        export ASAN_OPTIONS=${ASAN_OPTIONS:-}:$to UBSAN_OPTIONS=${UBSAN_OPTIONS:-}:$to
+        export TSAN_OPTIONS=${TSAN_OPTIONS:-}:$to
+    fi
     timeout --foreground --kill-after=20 "$limit" "$@" >"$out" 2>&1
     status=$?
     if [ $status = 0 ] && grep -aq '^skipped' "$out"; then status=skipped; fi
+    if grep -qsE 'SUMMARY: |runtime error: ' "$out".report.*; then status=report; fi
     case $status in
     0) result=ok ;;
     skipped) result=skipped ;;
+    report) result="FAILED (a sanitizer reports)" ;;
     124 | 137) result="FAILED (not finished in $limit s)" ;;
     *) result="FAILED (exit $status)" ;;
     esac
@@ -83,15 +92,17 @@ is_selected() { # NAME TAGS; records in `matched` which arguments selected it
 
 select_tests() { # prints "NAME FILE TAGS.."
     local name file tags tag want matched=''
+    local known_tags='quick|soak|compat|each-release|timed|alone|long|two-workers|no-sanitizer'
+    known_tags+='|tsan=quick|tsan=never|seconds=[0-9]+'
     while read -r name file; do
         tags=$(sed -nE '\@^(#|/\*) test: @{s@@@; s@ \*/$@@; p; q}' "$file")
         for tag in $tags; do
-            [[ $tag =~ ^(quick|soak|compat|each-release|timed|alone|long|two-workers|no-sanitizer|seconds=[0-9]+)$ ]] ||
-                die "$file: unknown tag '$tag', see --help"
+            [[ $tag =~ ^($known_tags)$ ]] || die "$file: unknown tag '$tag', see --help"
         done
         is_selected "$name" "$tags" || continue
         has "${E2E_SKIP:-}" "${name#e2e/}" && continue
         [ -n "${SANITIZED:-}" ] && has "$tags" no-sanitizer && continue
+        [ "${SANITIZED:-}" = thread ] && has "$tags" tsan=never && continue
         echo "$name $file $tags"
     done < <(catalog)
     for want in "${wanted[@]}"; do
@@ -109,6 +120,7 @@ enqueue() { # NAME FILE TAGS [RELEASE]
     [[ $1 == e2e/* ]] || queue=cpu
     [[ $1 != unit/* ]] || command=$BUILD/$1
     [[ ! $3 =~ seconds=([0-9]+) ]] || limit=${BASH_REMATCH[1]}
+    if [ "${SANITIZED:-}" = thread ] && has "$3" tsan=quick; then command="env TEST_MODE=quick $command"; fi
     if has "$3" long; then queue+=.long; fi
     if has "$3" alone || [ "$mode" = bench ]; then queue=alone; fi
     echo "$1 $out $limit $command" >>"$work/$queue"
@@ -136,7 +148,7 @@ report() { # [interrupted]; otherwise a test without a result has failed
         [ "$status" != skipped ] || { skipped=$((skipped + 1)) && continue; }
         failed=$((failed + 1))
         printf '\n== %s: exit %s\n' "$name" "${status:-unknown}"
-        { grep -a -m 1 -B 4 '^FAILED: ' "$out"; tail -n 40 "$out"; } | sed 's/^/    /'
+        { grep -a -m 1 -B 4 '^FAILED: ' "$out"; tail -n 40 "$out"; head -qn 70 "$out".report.* 2>/dev/null; } | sed 's/^/    /'
         echo "again: TEST_MODE=$mode TEST_SEED=$TEST_SEED BUILD=$BUILD $command"
     done <"$work/started"
     echo "${1:+$1: }$passed passed, $failed failed, $skipped skipped"

@@ -26,7 +26,8 @@ layers: ## fail if a file reaches above its layer
 	@tools/layers.sh
 
 # The slack covers shadow memory, red zones and the quarantine. Sanitized nodes are busy, so one test runs per core.
-asan_test = SANITIZED=1 RSS_SLACK_MB=300 E2E_JOBS=$(JOBS) ASAN_OPTIONS=quarantine_size_mb=32 \
+asan_test = SANITIZED=address RSS_SLACK_MB=300 E2E_JOBS=$(JOBS) ASAN_OPTIONS=quarantine_size_mb=32 \
+            LSAN_OPTIONS=suppressions=$(CURDIR)/tests/lsan.supp:print_suppressions=0 \
             $(submake) BUILD=$(BUILD)/asan SANITIZE=address,undefined OPT='-O1 -g1' test
 sanitize-quick: ## a few simulator seeds, and the unit tests of what they do not reach, under ASan and UBSan
 	+@$(asan_test) T='sim/seeds unit/client unit/server unit/storage/checkpoint'
@@ -39,9 +40,13 @@ cross-path: ## the cross-path test under ASan and UBSan for CROSS_PATH_SECONDS, 
 MIXED_SECONDS ?= 3600
 mixed: ## job queues, sessions, an AP keyspace, a feed and backups under faults, for MIXED_SECONDS
 	+@export MIXED_SECONDS=$(MIXED_SECONDS) BUILD=$(BUILD) && $(submake) all && sh tests/e2e/mixed.sh
+# A map of 1 TiB does not fit between the shadows of every address layout. rot.sh makes LMDB crash, which kvd handles.
+tsan_env = SANITIZED=thread RSS_SLACK_MB=1000 E2E_JOBS=$(JOBS) TEST_SECONDS=600 KVD_STORAGE_MAP=4GiB \
+           TSAN_OPTIONS=suppressions=$(CURDIR)/tests/tsan.supp:history_size=4:handle_segv=0 \
+           LD_PRELOAD=$(abspath $(BUILD))/tsan/tsan_openat.so
 tsan: deps-test ## the end-to-end tests under ThreadSanitizer; T=name runs one
 	+@$(submake) BUILD=$(BUILD)/tsan SANITIZE=thread OPT='-O1 -g1' e2e-built
-	@E2E_JOBS=$(JOBS) sh tests/tsan.sh $(BUILD)/tsan $(or $(T),e2e)
+	@BUILD=$(BUILD)/tsan $(tsan_env) bash tests/run.sh --mode soak $(or $(T),e2e)
 coverage: ## what the tests reach of raft, storage and server; MODE=soak adds the long ones
 	@sh tools/deps dev
 	+@targets=$$($(runner) --mode $(MODE) --targets $(T)) && \

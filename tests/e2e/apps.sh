@@ -3,7 +3,7 @@
 # BullMQ queue while each node is killed in turn or its partitions merge, and a Celery worker without a majority.
 # `make apps` runs it.
 # CELERY_PYTHON names another Python, with a newer Celery, for the last.
-# test: soak alone seconds=900
+# test: soak alone seconds=900 tsan=never
 . "$(dirname "$0")/lib.sh"
 cp tests/apps/* "$T"
 (cd "$T" && timeout 200 npm ci --prefer-offline --no-audit --no-fund --ignore-scripts >npm.log 2>&1) || die "npm ci"

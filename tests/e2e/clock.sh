@@ -12,8 +12,7 @@ cat >"$T/bin/kvd" <<TEXT
 #!/bin/sh
 case \$2 in *node-*) i=\${2%/kvd.yaml} i=\${i##*node-} ;; *) exec "$(realpath "$B")/kvd" "\$@" ;; esac
 LD_PRELOAD=$fake FAKETIME_DONT_FAKE_MONOTONIC=1 FAKETIME_CACHE_DURATION=1 FAKETIME_TIMESTAMP_FILE=$T/time.\$i
-ASAN_OPTIONS=verify_asan_link_order=0:\${ASAN_OPTIONS:-}
-export LD_PRELOAD FAKETIME_DONT_FAKE_MONOTONIC FAKETIME_CACHE_DURATION FAKETIME_TIMESTAMP_FILE ASAN_OPTIONS
+export LD_PRELOAD FAKETIME_DONT_FAKE_MONOTONIC FAKETIME_CACHE_DURATION FAKETIME_TIMESTAMP_FILE
 exec "$(realpath "$B")/kvd" "\$@"
 TEXT
 chmod +x "$T/bin/kvd"

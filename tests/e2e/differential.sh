@@ -2,7 +2,7 @@
 # The same commands to redis-server and to kvd, byte for byte: differential.c over commands.txt and
 # generated ones (tests/sim/commands/grammar.h), with the exceptions of exceptions.txt. GENERATED scales their
 # number. TEST_SEED=n repeats a run.
-# test: quick long seconds=900
+# test: quick long seconds=900 tsan=quick
 . "$(dirname "$0")/lib.sh"
 command -v redis-server >/dev/null || { echo "skipped: no redis-server here"; exit 0; }
 redis-server --version | grep -qF ' v=7.0.' || { echo "skipped: the reference is Redis 7.0"; exit 0; }

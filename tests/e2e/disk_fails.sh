@@ -8,7 +8,7 @@ rows=${ROWS:-4000}
 # Node I with the fault-injecting library beneath it (sanitized programs insist on coming first).
 start_on_bad_disk() {
     env LD_PRELOAD="$(realpath "$B/disk_fault.so")" DISK_FAULT_DIR="$T/c/node-$1/data" DISK_FAULT_FILE="$T/fault" \
-        ASAN_OPTIONS="verify_asan_link_order=0:${ASAN_OPTIONS:-}" BUILD="$B" tools/cluster start --dir "$T/c" "$1"
+        BUILD="$B" tools/cluster start --dir "$T/c" "$1"
 }
 state() { cluster status 2>/dev/null | awk -v n="$1" '$1 == n { print $2 }'; }
 # Asks for a write each time: an idle node does not touch its disk.

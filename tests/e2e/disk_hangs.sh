@@ -11,8 +11,7 @@ has_handed_over() { [ "$(write_all poke)" = 40 ] && [ "$(led_by_2)" = 0 ]; }
 cluster up --nodes 3 --base-port "$P" >/dev/null || die "up"
 cluster kill 2 >/dev/null || die "kill 2"
 env LD_PRELOAD="$(realpath "$B/disk_fault.so")" DISK_FAULT_DIR="$T/c/node-2/data" DISK_FAULT_FILE="$T/fault" \
-    ASAN_OPTIONS="verify_asan_link_order=0:${ASAN_OPTIONS:-}" BUILD="$B" \
-    tools/cluster start --dir "$T/c" 2 >/dev/null || die "node 2 does not start with the library"
+    BUILD="$B" tools/cluster start --dir "$T/c" 2 >/dev/null || die "node 2 does not start with the library"
 until_ok 30 leads || die "node 2 leads nothing"
 
 echo 'hang all' >"$T/fault"

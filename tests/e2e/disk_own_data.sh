@@ -13,6 +13,7 @@ if [ -z "${KVD_TEST_NAMESPACE:-}" ]; then
 fi
 . "$(dirname "$0")/lib.sh"
 export KVD_STORAGE_RESERVE=4MiB KVD_STORAGE_SEGMENT=1MiB KVD_STORAGE_SEGMENT_MAX=1MiB KVD_LIMIT_VALUE=64KiB
+[ -z "${SANITIZED:-}" ] || export KVD_RESP_DEADLINE=20s # a sanitized node takes seconds over a pipeline
 disks=
 disks_end() {
     for d in $disks; do umount -l "$d"; done

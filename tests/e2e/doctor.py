@@ -152,8 +152,7 @@ def one_node_that_refuses_the_key_fails_no_call():
 def two_wrong_clocks():
     library = tool("faketime", "-f", "+0", "printenv", "LD_PRELOAD").strip()
     for node in (2, 3):
-        restart(node, "--timeout", "1", LD_PRELOAD=library, FAKETIME="-1h", FAKETIME_DONT_FAKE_MONOTONIC="1",
-                ASAN_OPTIONS="verify_asan_link_order=0")
+        restart(node, "--timeout", "1", LD_PRELOAD=library, FAKETIME="-1h", FAKETIME_DONT_FAKE_MONOTONIC="1")
     until("the two", lambda: {f["subject"] for f in doctor()["findings"] if f["check"] == "clock_wrong"}
           == {"node 2", "node 3"})
     for node in (2, 3):
@@ -252,8 +251,7 @@ def hints_and_purges_wait():
 
 
 def a_replica_falls_behind():
-    restart(2, LD_PRELOAD=B + "/disk_fault.so", DISK_FAULT_DIR=T + "/c/node-2/data", DISK_FAULT_FILE=T + "/fault",
-            ASAN_OPTIONS="verify_asan_link_order=0")
+    restart(2, LD_PRELOAD=B + "/disk_fault.so", DISK_FAULT_DIR=T + "/c/node-2/data", DISK_FAULT_FILE=T + "/fault")
     with open(T + "/fault", "w") as file:
         file.write("hang all\n")
     try:

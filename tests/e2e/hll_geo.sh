@@ -1,5 +1,6 @@
 #!/bin/sh
 # Large HyperLogLogs and sets of places, against redis-server.
+# test: tsan=quick
 . "$(dirname "$0")/lib.sh"
 /usr/bin/python3 -c 'import redis' 2>/dev/null || { echo "skipped: no redis-py here"; exit 0; }
 command -v redis-server >/dev/null || { echo "skipped: no redis-server here"; exit 0; }

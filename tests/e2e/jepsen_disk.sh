@@ -5,7 +5,7 @@
 case $B in /*) ;; *) B=$PWD/$B ;; esac
 round() { # SEED: even loses all, odd some
     rm -rf "$T/data" "$T/shim" && mkdir "$T/data" "$T/shim" && truncate -s 4096 "$T/shim/control" || die "directories"
-    LD_PRELOAD=$B/libkvjepsen_disk.so ASAN_OPTIONS=verify_asan_link_order=0 KVJEPSEN_DATA=$T/data KVJEPSEN_SHIM=$T/shim \
+    LD_PRELOAD=$B/libkvjepsen_disk.so KVJEPSEN_DATA=$T/data KVJEPSEN_SHIM=$T/shim \
         "$B/jepsen_disk" work "$T/data" || die "work under the disk"
     "$B/jepsen_disk" check "$T/data" "$T/shim" "$1" || die "seed $1"
 }

@@ -1,7 +1,7 @@
 #!/bin/sh
 # The largest elements and AP rows that kvd accepts come back from a backup and from every export format. A load halves
 # what the cluster refuses, and names the key that it cannot store.
-# test: soak
+# test: soak tsan=never
 . "$(dirname "$0")/lib.sh"
 export KVD_RESP_DEADLINE=20s
 MIB=1048576

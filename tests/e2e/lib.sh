@@ -7,6 +7,7 @@ T=$(mktemp -d "${TMPDIR:-/tmp}/kvd-test.XXXXXX") || exit 1
 started='' port_lock='' why=''
 # A bug that would only fail one reply stops the node, so that no test overlooks it.
 export KV_ABORT_ON_BUG=1
+export ASAN_OPTIONS="verify_asan_link_order=0:${ASAN_OPTIONS:-}" # tests preload libraries of their own
 kill_family() { # PID and what it started: a loop in a subshell, say
     family=$(cat /proc/"$1"/task/*/children 2>/dev/null)
     kill -9 "$1" 2>/dev/null
@@ -19,11 +20,14 @@ cleanup() {
     done
     # shellcheck disable=SC2086 # a list
     [ -z "$started" ] || wait $started 2>/dev/null
+    [ $status -eq 0 ] || for l in "$T"/*.log "$T"/c/node-*/log; do
+        [ ! -e "$l" ] || { echo "== $l" && tail -n 15 "$l"; }
+    done
     # shellcheck disable=SC2046 # the longer runs stop the nodes cleanly, which lets a sanitizer look for leaks
     [ -e "$T/c/cluster.json" ] && BUILD=$B tools/cluster $(sized 'kill all' down) --dir "$T/c" >/dev/null 2>&1
-    [ $status -eq 0 ] || { for l in "$T"/*.log "$T"/c/node-*/log; do [ -e "$l" ] && { echo "== $l"; tail -n 15 "$l"; }; done; }
     [ -z "$why" ] || echo "FAILED: $why" # again, behind the logs, where it is looked for
     [ -z "$port_lock" ] || rm -f "$port_lock"
+    if [ $status -ne 0 ] && [ -n "${KEEP_FAILED:-}" ]; then mv "$T" "$KEEP_FAILED/"; fi
     rm -rf "$T"
     exit $status
 }
@@ -98,9 +102,12 @@ until_ok() { # SECONDS COMMAND...
     read_uptime
     end=$((uptime_ms + $1 * 1000)) often=$((uptime_ms + 500)) seldom=$((uptime_ms + 3000))
     shift
-    while ! "$@" >/dev/null 2>&1; do
+    while ! "$@" >"$T/last-try" 2>&1; do
         read_uptime
-        [ $uptime_ms -lt "$end" ] || return 1
+        if [ $uptime_ms -ge "$end" ]; then
+            tail -n 3 "$T/last-try" | cut -c 1-400 | sed 's/^/last try: /' >&2
+            return 1
+        fi
         # there is no event across processes to wait for
         sleep "0.$((uptime_ms < often ? 1 : uptime_ms < seldom ? 2 : 4))"
     done

@@ -1,7 +1,7 @@
 #!/bin/sh
 # The limits that the manual states can be reached, and not passed: over RESP, libkv, kvctl, HTTP and WebSocket.
 # The quick run has one node and leaves out the large limits. The full one has three, which forward and replicate.
-# test: quick seconds=900
+# test: quick seconds=900 tsan=quick
 . "$(dirname "$0")/lib.sh"
 export P T B PYTHONDONTWRITEBYTECODE=1 KVD_RESP_DEADLINE=60s
 for KVD_LIMIT_VALUE in $(sized 1KiB '1KiB 8MiB'); do

@@ -1,6 +1,6 @@
 #!/bin/sh
 # Commands that hold an event loop for longer than an election timeout, or break a limit, cost no election.
-# test: soak two-workers
+# test: soak two-workers tsan=never seconds=600
 . "$(dirname "$0")/lib.sh"
 /usr/bin/python3 -c 'import redis' 2>/dev/null || { echo "skipped: no redis-py here"; exit 0; }
 export KVD_RESP_DEADLINE=60s KVD_RAFT_BUSY_MAX=30s KVD_RAFT_QUIET=0s KVD_LIMIT_SCRIPT_TIME=700ms
@@ -9,5 +9,5 @@ until_ok 30 settled 1 || die "the cluster does not settle"
 until_ok 30 seated 1 2 3 || die "replicas keep moving"
 timeouts() { cat "$T"/c/node-?/log | grep -cE 'role=precandidate|link-down'; }
 before=$(timeouts)
-timeout 250 /usr/bin/python3 tests/e2e/long_commands.py "$P" || die "redis-py"
+timeout "$([ -n "${SANITIZED:-}" ] && echo 550 || echo 250)" /usr/bin/python3 tests/e2e/long_commands.py "$P" || die "redis-py"
 expect "no election, and no link lost" "$before" "$(timeouts)"

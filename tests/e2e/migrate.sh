@@ -1,7 +1,7 @@
 #!/bin/sh
 # kvctl migrate from real servers (migrate.py). The longer runs add failovers, a Redis Cluster, TLS, and every server
 # that REDIS_SERVERS lists, separated by colons.
-# test: seconds=600
+# test: seconds=600 tsan=quick
 . "$(dirname "$0")/lib.sh"
 . tests/e2e/lib_node.sh
 command -v redis-server >/dev/null || { echo "skipped: no redis-server here"; exit 0; }

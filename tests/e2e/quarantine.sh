@@ -8,7 +8,7 @@ nodes=${QUARANTINE_NODES:-1}
 ulimit -c 0
 with_bug() {
     env LD_PRELOAD="$(realpath "$B/fatal_key.so")" FATAL_KEY=poison FATAL_FILE="$T/bug" \
-        ASAN_OPTIONS="verify_asan_link_order=0:${ASAN_OPTIONS:-}" BUILD="$B" tools/cluster "$@" --dir "$T/c"
+        BUILD="$B" tools/cluster "$@" --dir "$T/c"
 }
 cli() { redis-cli -h 127.0.0.1 -p "$P" "$@" 2>&1; }
 quarantined() { kvctl partition quarantine -o json --timeout 1s 2>/dev/null | jq -r "$1"; }

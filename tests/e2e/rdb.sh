@@ -1,6 +1,7 @@
 #!/bin/sh
 # RDB files, DUMP, RESTORE and MIGRATE between kvd and real servers (rdb.py): every redis-server and valkey-server on
 # PATH, and the programs that REDIS_SERVERS lists, separated by colons.
+# test: tsan=quick
 . "$(dirname "$0")/lib.sh"
 . tests/e2e/lib_node.sh
 command -v redis-server >/dev/null || { echo "skipped: no redis-server here"; exit 0; }

@@ -4,7 +4,7 @@
 . "$(dirname "$0")/lib.sh"
 [ -e "$B/fatal_math.so" ] || die "no $B/fatal_math.so, run make tests-built"
 with_bug() {
-    env LD_PRELOAD="$(realpath "$B/fatal_math.so")" ASAN_OPTIONS="verify_asan_link_order=0:${ASAN_OPTIONS:-}" \
+    env LD_PRELOAD="$(realpath "$B/fatal_math.so")" \
         BUILD="$B" tools/cluster "$@" --dir "$T/c" >/dev/null
 }
 cli() { redis-cli -h "127.0.0.$via" -p "$P" "$@" 2>&1; }

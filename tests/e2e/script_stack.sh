@@ -1,5 +1,6 @@
 #!/bin/sh
 # The deepest recursion that a script can reach is an error on every worker, whatever `ulimit -s` says.
+# test: tsan=never
 . "$(dirname "$0")/lib.sh"
 deep="local packed, pattern = ('\\145'):rep(3900) .. '\\1', ('a?'):rep(2000)
 local depth = 0

@@ -33,7 +33,7 @@ fails "no such file or directory" $any --node-data "$T/missing/d"
 fails "not a directory" $any --node-data "$T/kvd.log"
 echo nonsense >"$T/bad.key" && chmod 600 "$T/bad.key"
 fails "not a key file" $any --node-key "$T/bad.key"
-fails "address space.*storage.map" --as=4000000000
+[ -n "${SANITIZED:-}" ] || fails "address space.*storage.map" --as=4000000000 # no room for shadow memory
 fails "limit on open files is 20" --nofile=20
 LLVM_PROFILE_FILE=/dev/null fails "file size limit" --fsize=100000 --node-data "$T/small" # no room for counters
 for file in "$T/e" "$T/e/node.key" "$T/e/identity" "$T/e/state" "$T/e/state/data.mdb" "$T"/e/log-*; do

@@ -1,10 +1,11 @@
+#include <dirent.h>
 #include <fcntl.h>
 #include <stdarg.h>
 #include <stdio.h>
 
 /* ThreadSanitizer sees open() and not openat(), and libuv closes sockets by the system call, which it does
  * not see either: a file on a lane looks like the socket that had its number before on the loop, and
- * each use of it like a race. Preloaded by tests/tsan.sh, this opens the same file in a way it sees. */
+ * each use of it like a race. Preloaded by `make tsan`, this opens the same file in a way it sees. */
 int openat(int directory, const char *name, int flags, ...)
 {
     va_list list;
@@ -15,4 +16,10 @@ int openat(int directory, const char *name, int flags, ...)
     if (directory == AT_FDCWD || name[0] == '/') return open(name, flags, mode);
     snprintf(path, sizeof path, "/proc/self/fd/%d/%s", directory, name);
     return open(path, flags, mode);
+}
+
+DIR *opendir(const char *name)
+{
+    int fd = open(name, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    return fd < 0 ? NULL : fdopendir(fd);
 }
