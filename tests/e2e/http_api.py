@@ -169,7 +169,8 @@ def transactions():
 def ap_keyspaces():
     one("PUT", "/v1/keyspaces/carts", {"mode": "ap", "conflict": "siblings", "partitions": 1}, want=201)
     cart = url("cart", "carts")
-    put = until("the keyspace", lambda: (r := two("PUT", cart + "?w=all", "milk", want=None)).status != 503 and r)
+    until("all owners", lambda: two("GET", cart + "?r=all", want=None).status == 404)
+    put = two("PUT", cart + "?w=all", "milk")
     assert put.headers["Kv-Quorum"] == "n=3, required=3, answered=3, hints=0", put.body
     one("PUT", cart + "?w=3", "eggs")
     both = two("GET", cart + "?r=1", want=300)
