@@ -138,8 +138,9 @@ void call_want_listing(struct kv_call *call)
     assert(call->unresolved);
     uint64_t left_ns = call_await(call, env_now_ns(c->env));
     if (c->listing.client != NULL) return;
-    for (struct kv_call *other = c->lists[KV_CALL_MAPPING].head; other != NULL; other = other->following)
-        other->listings += other->unresolved;
+    for (int state = KV_CALL_RESTING; state <= KV_CALL_READY; state++) /* its answer is news to all that began before */
+        for (struct kv_call *other = c->lists[state].head; other != NULL; other = other->following)
+            other->listings += other->unresolved;
     c->listing.op = KV_OP_KSLIST;
     c->listing.timeout_ms = (uint32_t)(left_ns / KV_MS(1)) + 1;
     c->listing.done = listing_done;

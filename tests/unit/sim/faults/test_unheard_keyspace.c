@@ -69,16 +69,22 @@ static void expect_http(const char *path, const char *status)
     socket_close(&s);
 }
 
-/* By a new client that starts at node 1. */
-static enum kv_err library_get(const char *keyspace)
+/* A new client that starts at node 1. */
+static struct kv_client *library_open(const char *keyspace)
 {
     struct kv_client *kv = NULL;
     struct kv_client_options o = {.env = client_env, .seeds = {{"10.0.0.1", CLUSTER_NATIVE_PORT}}, .seed_count = 1};
-    struct kv_slice key = kv_str("k");
-    struct kv_call call = {.op = KV_OP_KVGET, .args = &key, .arg_count = 1, .timeout_ms = 10000, .done = native_done};
     (void)snprintf(o.keyspace_name, sizeof o.keyspace_name, "%s", keyspace);
     cluster_client_identity(cluster, &o.identity);
     ck_assert_int_eq(kv_client_create(&o, &kv), KV_OK);
+    return kv;
+}
+
+static enum kv_err library_get(const char *keyspace)
+{
+    struct kv_client *kv = library_open(keyspace);
+    struct kv_slice key = kv_str("k");
+    struct kv_call call = {.op = KV_OP_KVGET, .args = &key, .arg_count = 1, .timeout_ms = 10000, .done = native_done};
     last.done = false;
     kv_client_call(kv, &call);
     RUN_UNTIL(last.done)
@@ -131,4 +137,31 @@ START_TEST(by_the_library)
 }
 END_TEST
 
-UNIT_MAIN("unheard_keyspace", by_http, by_id, by_the_library)
+static void count_refusal(struct kv_call *call)
+{
+    ck_assert_msg(call->result.err == KV_NO_KEYSPACE, "%s: %s", kv_err_text(call->result.err), call->result.text);
+    ++*(uint32_t *)call->context;
+}
+
+/* Their timeout leaves no time for a round trip each. */
+START_TEST(calls_share_a_listing)
+{
+    enum { CALLS = 1000, TIMEOUT_MS = 100 };
+    static struct kv_call calls[CALLS];
+    struct kv_slice key = kv_str("k");
+    uint32_t refused = 0;
+    begin();
+    struct kv_client *kv = library_open("other");
+    for (struct kv_call *call = calls; call < calls + CALLS; call++) {
+        *call = (struct kv_call){.op = KV_OP_KVGET, .args = &key, .arg_count = 1, .timeout_ms = TIMEOUT_MS};
+        call->done = count_refusal;
+        call->context = &refused;
+        kv_client_call(kv, call);
+    }
+    RUN_UNTIL(refused == CALLS)
+    native_close(kv);
+    end();
+}
+END_TEST
+
+UNIT_MAIN("unheard_keyspace", by_http, by_id, by_the_library, calls_share_a_listing)
