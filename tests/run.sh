@@ -39,8 +39,8 @@ run_one() { # NAME OUT SECONDS COMMAND..: writes the output to OUT and the exit 
     start=$(date +%s%3N)
     if [ -n "${SANITIZED:-}" ]; then # a test need not notice how a node ends, so what counts is what sanitizers write
         local to=log_path=$out.report
-        export ASAN_OPTIONS=${ASAN_OPTIONS:-}:$to UBSAN_OPTIONS=${UBSAN_OPTIONS:-}:$to
-        export TSAN_OPTIONS=${TSAN_OPTIONS:-}:$to
+        export ASAN_OPTIONS=${ASAN_OPTIONS:-}:$to TSAN_OPTIONS=${TSAN_OPTIONS:-}:$to
+        export UBSAN_OPTIONS=${UBSAN_OPTIONS:-}:$to:print_summary=1 # beside GCC's ASan, only that line gets there
     fi
     timeout --foreground --kill-after=20 "$limit" "$@" >"$out" 2>&1
     status=$?
