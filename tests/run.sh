@@ -45,7 +45,7 @@ run_one() { # NAME OUT SECONDS COMMAND..: writes the output to OUT and the exit 
     timeout --foreground --kill-after=20 "$limit" "$@" >"$out" 2>&1
     status=$?
     if [ $status = 0 ] && grep -aq '^skipped' "$out"; then status=skipped; fi
-    if grep -qsE 'SUMMARY: |runtime error: ' "$out".report.*; then status=report; fi
+    if grep -qsE '(SUMMARY|ERROR|WARNING): [A-Za-z]+Sanitizer:|runtime error: ' "$out".report.*; then status=report; fi
     case $status in
     0) result=ok ;;
     skipped) result=skipped ;;

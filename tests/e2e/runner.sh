@@ -21,3 +21,10 @@ TEST_SEED=1 bash -c '. tests/parts.sh; part tests 60 bash tests/run.sh e2e; part
 expect "parts add up" '2 passed, 1 failed, 1 skipped' "$(tail -n 1 "$T/out")"
 TEST_SEED=1 bash -c '. tests/parts.sh; part script 60 sh tests/e2e/skips.sh; report_parts' >"$T/out"
 expect "a part that skips is no pass" '0 passed, 0 failed, 1 skipped' "$(tail -n 1 "$T/out")"
+
+echo 'int main(int argc, char **argv) { return argv[0][0] + 2147483647 * argc; }' >overflow.c
+cc -w -fsanitize=address,undefined overflow.c -o overflow 2>/dev/null || { echo "skipped: no sanitizers"; exit 0; }
+echo './overflow 2>/dev/null; true' >tests/e2e/overlooks.sh
+unset LD_PRELOAD ASAN_OPTIONS UBSAN_OPTIONS
+(export SANITIZED=address && run passes overlooks) && die "a sanitizer's report goes unnoticed"
+expect "a report fails its test alone" '1 passed, 1 failed, 0 skipped' "$(tail -n 1 "$T/out")"
