@@ -34,10 +34,11 @@ for node in $counting; do
     started="$started $!"
 done
 
-k keyspace split rows --at row10000
-k keyspace split hits --at n1
+# The load may have begun a split of its own.
+until_ok 60 kvctl keyspace split rows --at row07000 --timeout 60s || die "split of rows"
+until_ok 60 kvctl keyspace split hits --at n1 --timeout 60s || die "split of hits"
 same_rows "after a split"
-until_ok 60 kvctl keyspace merge rows --at row10000 --timeout 60s || die "merge"
+until_ok 60 kvctl keyspace merge rows --at row07000 --timeout 60s || die "merge"
 same_rows "after a merge"
 move_one() {
     # shellcheck disable=SC2046 # words
