@@ -132,6 +132,11 @@ static char *native_gets(int fd, const char *secret_path, const char *key, long 
     char *bytes = malloc(out.size);
     if (bytes == NULL) exit(1);
     memcpy(bytes, kv_buf_slice(&out).data, out.size);
+    channel_wipe(c);
+    free(c);
+    kv_buf_free(&hello);
+    kv_buf_free(&out);
+    kv_buf_free(&frame);
     return bytes;
 }
 
