@@ -4,6 +4,7 @@
 
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
+#include "server/cluster/nodes.h"
 #include "server/group/quarantine.h"
 #include "server/group/rest.h"
 #include "server/group/rollback.h"
@@ -187,6 +188,29 @@ const struct raft_peer_status *group_peer_status(const struct raft_status *s, ra
     return NULL;
 }
 
+bool group_may_lead(const struct group *g, raft_id id)
+{
+    const struct peers *p = g->w->peers;
+    uint32_t node = group_node_of(g, id);
+    return id != g->replica && !quarantine_has_member(g, id) && peer_connected(p, node) && !peer_is_stopping(p, node) &&
+           !peer_is_full(p, node) && nodes_may_hold(g->w, node, g->id);
+}
+
+bool group_can_take_over(const struct group *g, const struct raft_status *s, raft_id id)
+{
+    enum { LAG_MAX = 64 }; /* entries */
+    const struct raft_peer_status *p = group_peer_status(s, id);
+    return p != NULL && p->active && p->match + LAG_MAX >= s->last && group_may_lead(g, id);
+}
+
+/* One that may not lead would pass the leadership on, perhaps back to here. */
+static bool is_better_successor(const struct group *g, const struct raft_status *s, const struct raft_peer_status *a,
+                                const struct raft_peer_status *b)
+{
+    bool can = group_can_take_over(g, s, a->id);
+    return can == group_can_take_over(g, s, b->id) ? a->match > b->match : can;
+}
+
 /* Never to a node that is stopping: two of them would hand it to each other until they are gone. */
 bool group_hand_over(struct group *g, uint64_t now_ns)
 {
@@ -199,7 +223,7 @@ bool group_hand_over(struct group *g, uint64_t now_ns)
         if (p == NULL || p->id == g->replica || peer_is_stopping(g->w->peers, group_node_of(g, p->id))) continue;
         if (quarantine_has_member(g, p->id)) continue;
         any = true;
-        if (p->active && p->match != 0 && (best == NULL || p->match > best->match))
+        if (p->active && p->match != 0 && (best == NULL || is_better_successor(g, &s, p, best)))
             best = p; /* 0: not heard in this term */
     }
     if (best != NULL && !s.transferring && raft_transfer(g->raft, best->id, now_ns) == RAFT_OK) group_touch(g);

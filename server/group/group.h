@@ -216,7 +216,11 @@ void acks_serve(struct group *g, uint64_t now_ns);   /* after match indexes move
 void acks_forget(struct group *g, struct request *r);
 void acks_park(struct group *g); /* leadership is lost */
 
-/* Leadership goes to the most advanced voter whose node stays. False: all others are about to stop as well. */
+/* Another replica that is intact, on a connected node that stays and has room and the role. */
+bool group_may_lead(const struct group *g, raft_id id);
+bool group_can_take_over(const struct group *g, const struct raft_status *s, raft_id id); /* also, it is up to date */
+/* Leadership goes to the most advanced voter whose node stays, if possible to one that can take over. False: all others
+ * are about to stop as well. */
 bool group_hand_over(struct group *g, uint64_t now_ns);
 const struct raft_peer_status *group_peer_status(const struct raft_status *s, raft_id id); /* NULL: none */
 void group_members_reset(struct group *g); /* forgets what was seen of the replicas of an older configuration */

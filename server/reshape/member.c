@@ -494,22 +494,20 @@ void member_labels(struct group *g, struct request *r)
     serve(g, r, CHANGE_LABELS);
 }
 
-static bool may_lead(const struct group *g, uint32_t node)
+/* A request for which the last leader handed over is repeated within this time. */
+static bool has_led_long(const struct group *g, uint64_t now_ns)
 {
-    const struct peers *p = g->w->peers;
-    return peer_connected(p, node) && !peer_is_stopping(p, node) && !peer_is_full(p, node) && nodes_may_hold(g->w, node, g->id);
+    return now_ns - g->leader_since_ns >= KV_SECONDS(3);
 }
 
 /* A leader without room would refuse what the others can hold, one without the role is about to leave. */
 static bool give_away(struct group *g, const struct raft_status *s, uint64_t now_ns)
 {
-    if (!siblings_node_is_full(g->w) && nodes_may_hold(g->w, g->w->node_id, g->id)) return false;
+    bool is_leaving = !nodes_may_hold(g->w, g->w->node_id, g->id) && has_led_long(g, now_ns);
+    if (!siblings_node_is_full(g->w) && !is_leaving) return false;
     for (uint32_t i = 0; i < g->descriptor.replica_count; i++) {
         const struct descriptor_replica *r = &g->descriptor.replicas[i];
-        const struct raft_peer_status *p = group_peer_status(s, r->id);
-        if (r->role != DESCRIPTOR_VOTER || r->id == g->replica || p == NULL || !p->active || p->match + 64 < s->last || !may_lead(g, r->node))
-            continue;
-        if (quarantine_has_member(g, r->id)) continue;
+        if (r->role != DESCRIPTOR_VOTER || !group_can_take_over(g, s, r->id)) continue;
         raft_transfer(g->raft, r->id, now_ns);
         group_touch(g);
         return true;
@@ -523,8 +521,8 @@ static const struct descriptor_replica *preferred(const struct group *g)
     const struct descriptor_replica *first = NULL;
     for (uint32_t i = 0; i < g->descriptor.replica_count && first == NULL; i++)
         if (g->descriptor.replicas[i].role == DESCRIPTOR_VOTER) first = &g->descriptor.replicas[i];
-    bool can = first != NULL && first->id != g->replica && !quarantine_has_member(g, first->id) &&
-               successor(&g->descriptor, (uint32_t)(first - g->descriptor.replicas)) < 0 && may_lead(g, first->node);
+    bool can = first != NULL && group_may_lead(g, first->id) &&
+               successor(&g->descriptor, (uint32_t)(first - g->descriptor.replicas)) < 0;
     return can ? first : NULL;
 }
 
@@ -538,10 +536,9 @@ bool member_wants(const struct group *g)
 static void give_back(struct group *g, const struct raft_status *s, uint64_t now_ns)
 {
     const struct descriptor_replica *first = preferred(g);
-    if (first == NULL || now_ns - g->leader_since_ns < KV_SECONDS(3)) return;
+    if (first == NULL || !has_led_long(g, now_ns)) return;
     if (descriptor_is_changing(&g->descriptor) || is_amid_snapshot(g)) return;
-    const struct raft_peer_status *p = group_peer_status(s, first->id);
-    if (p == NULL || !p->active || p->match + 64 < s->last) return;
+    if (!group_can_take_over(g, s, first->id)) return;
     g->leader_since_ns = now_ns; /* not again at once if it fails */
     raft_transfer(g->raft, first->id, now_ns);
     group_touch(g);

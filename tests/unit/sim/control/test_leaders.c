@@ -1,4 +1,6 @@
-/* A snapshot starts over under a new leader, so a handover that can wait does. */
+/* When a leader hands over, and to whom. */
+#include "server/cluster/nodes.h"
+#include "server/net/peer.h"
 #include "server/snapshot/transfer.h"
 #include "tests/unit/sim/ap_cluster.h"
 
@@ -36,6 +38,7 @@ static uint64_t sent_to(const struct group *g, uint32_t node)
 
 enum scene { BALANCE_BESIDE_VOTER, BALANCE_BESIDE_LEARNER, LEADER_MOVES, SCENES };
 
+/* A snapshot starts over under a new leader. */
 START_TEST(a_leader_finishes_its_snapshot_before_it_hands_over)
 {
     start((struct cluster_options){.nodes = 4, .replicas = 3, .tune = tune});
@@ -63,12 +66,52 @@ START_TEST(a_leader_finishes_its_snapshot_before_it_hands_over)
 }
 END_TEST
 
+static void take_storage_role(uint32_t node, uint32_t observer)
+{
+    ck_assert(cluster_change_role(cluster, node, KV_NODE_STORAGE));
+    cluster_crash(cluster, node, SIM_KILL);
+    ck_assert(cluster_start(cluster, node));
+    RUN_UNTIL(!nodes_may_hold(cluster_worker(cluster, observer), node, 1))
+}
+
+static void fill_disk(uint32_t node, uint32_t observer)
+{
+    struct disk_mem *disk = disk_sim_mem(cluster_disk(cluster, node));
+    disk_mem_capacity_set(disk, disk_mem_bytes(disk) + (1 << 20));
+    RUN_UNTIL(peer_is_full(cluster_worker(cluster, observer)->peers, node))
+}
+
+static const struct {
+    uint32_t replicas;
+    void (*make_unfit)(uint32_t node, uint32_t observer);
+} unfit_scenes[] = {{3, take_storage_role}, {2, take_storage_role}, {3, fill_disk}};
+
+/* Only another leader can remove it, and a node that is unfit to lead passes its leaderships on. */
+START_TEST(a_leader_is_removed_beside_a_node_that_is_unfit_to_lead)
+{
+    start((struct cluster_options){.nodes = 4, .replicas = unfit_scenes[_i].replicas, .tune = tune});
+    const struct partition *p = map_slot(cluster_worker(cluster, 1), kv_slot(kv_str("a")));
+    uint32_t id = p->id, leader = map_descriptor(p)->replicas[0].node, unfit = map_descriptor(p)->replicas[1].node;
+    unfit_scenes[_i].make_unfit(unfit, leader);
+    run_ms(5000);
+    ck_assert(group_leads(worker_group(cluster_worker(cluster, leader), id)));
+    for (uint32_t tries = 0; askf(leader, "KVMOVE %u %u 0", id, leader), last.err != KV_OK; tries++) {
+        ck_assert_msg(tries < 3, "%s", (const char *)last.text.data);
+        run_ms(600);
+    }
+    RUN_UNTIL(worker_group(cluster_worker(cluster, leader), id) == NULL)
+    finish();
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("leaders");
     TCase *tc = tcase_create("leaders");
     tcase_set_timeout(tc, 60);
     tcase_add_loop_test(tc, a_leader_finishes_its_snapshot_before_it_hands_over, 0, SCENES);
+    tcase_add_loop_test(tc, a_leader_is_removed_beside_a_node_that_is_unfit_to_lead, 0,
+                        sizeof unfit_scenes / sizeof *unfit_scenes);
     suite_add_tcase(suite, tc);
     return unit_finish(suite);
 }
