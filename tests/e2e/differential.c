@@ -666,6 +666,8 @@ static void run_marked(struct run *r, struct grammar *g, struct kv_buf *shown)
     for (size_t i = 0, at = 0; i < bare.count; at += bare.sizes[i++])
         command_word(c, kv_slice(name.data + at, bare.sizes[i]));
     if (way == IN_MULTI) run_line(r, "EXEC");
+    /* Redis keeps a key whose deadline is in the past until it is read, and would notify `del` of storing nothing. */
+    run_line(r, "EXISTS {t}a {t}b {t}c");
     run_line(r, "SET " MARK " 1");
     kv_buf_free(&bare.bytes);
 }
