@@ -210,7 +210,9 @@ END_TEST
 
 START_TEST(a_deadline_ends_the_call_and_the_late_reply_is_dropped)
 {
-    struct call call, next;
+    struct call first, call, next;
+    call_start(&first, "connect", KV_SECONDS(5));
+    RUN_UNTIL(uv, first.ended == 1);
     call_start(&call, "silence", KV_MS(40));
     RUN_UNTIL(uv, call.ended == 1);
     ck_assert_int_eq(call.err, KV_TIMEOUT);
