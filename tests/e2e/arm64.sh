@@ -78,5 +78,6 @@ unset KVD_STORAGE_SCRUB
 
 emulate kvd 2
 export BUILD="$B" TEST_SECONDS=1800 CK_TIMEOUT_MULTIPLIER=100 E2E_JOBS=1
+export CK_EXCLUDE_TAGS=memory # qemu ignores RLIMIT_DATA, and its own memory counts as the program's
 "$B/kvsim" --seconds 10 --seeds "$((${TEST_SEED:-1} % 1000000))..$((${TEST_SEED:-1} % 1000000 + 5))" --jobs 2 || die "seeds"
 bash tests/run.sh differential hll_geo scripts unit || die "tests on arm64"

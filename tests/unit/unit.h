@@ -36,6 +36,16 @@ static inline int unit_sized(int quick, int full)
     return mode == NULL || strcmp(mode, "quick") == 0 ? quick : full;
 }
 
+/* For tests that measure or limit the memory of their process. CK_EXCLUDE_TAGS=memory leaves them out. */
+static inline TCase *unit_memory_case(Suite *suite)
+{
+    TCase *tc = tcase_create("memory");
+    tcase_set_tags(tc, "memory");
+    tcase_set_timeout(tc, 30);
+    suite_add_tcase(suite, tc);
+    return tc;
+}
+
 static inline int unit_finish(Suite *suite)
 {
     SRunner *runner = srunner_create(suite);

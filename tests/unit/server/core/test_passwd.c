@@ -95,7 +95,7 @@ int main(void)
     tcase_add_test(c, other_lines_are_refused_before_any_work);
     tcase_add_test(c, a_line_with_another_salt_size_works);
 #ifndef __SANITIZE_ADDRESS__
-    tcase_add_test(c, lack_of_memory_is_no_wrong_password);
+    tcase_add_test(unit_memory_case(suite), lack_of_memory_is_no_wrong_password);
 #endif
     suite_add_tcase(suite, c);
     return unit_finish(suite);

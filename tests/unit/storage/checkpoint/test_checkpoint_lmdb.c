@@ -591,12 +591,12 @@ END_TEST
 int main(void)
 {
     Suite *suite = suite_create("checkpoint_lmdb");
-    TCase *tc = tcase_create("checkpoint_lmdb");
+    TCase *tc = tcase_create("checkpoint_lmdb"), *memory = unit_memory_case(suite);
     suite_add_tcase(suite, tc);
-    if (!SANITIZED) tcase_add_test(tc, lmdb_trim); /* its allocator gives nothing back */
-    if (!SANITIZED) tcase_add_test(tc, lmdb_compaction_does_not_double_a_transaction);
-    if (!SANITIZED) tcase_add_test(tc, lmdb_compaction_returns_the_pages_of_the_old_file);
-    if (!SANITIZED) tcase_add_test(tc, lmdb_compaction_ends_before_the_next_transaction);
+    if (!SANITIZED) tcase_add_test(memory, lmdb_trim); /* its allocator gives nothing back */
+    if (!SANITIZED) tcase_add_test(memory, lmdb_compaction_does_not_double_a_transaction);
+    if (!SANITIZED) tcase_add_test(memory, lmdb_compaction_returns_the_pages_of_the_old_file);
+    if (!SANITIZED) tcase_add_test(memory, lmdb_compaction_ends_before_the_next_transaction);
     tcase_add_test(tc, lmdb_compaction_frees_the_old_file_in_steps);
     tcase_add_test(tc, lmdb_map_full);
     tcase_add_test(tc, lmdb_write_cut_short);
