@@ -79,8 +79,34 @@ struct view {
     struct gate_range *ranges;
     struct gate_node *nodes;
     uint32_t *masters; /* of each node, as view_master() finds it; 0: none */
-    uint32_t range_count, node_count;
+    uint32_t range_count, node_count, leaderless_slots;
 };
+
+static const struct gate_node *view_node(const struct view *v, uint32_t id)
+{
+    for (uint32_t i = 0; i < v->node_count; i++)
+        if (v->nodes[i].id == id) return &v->nodes[i];
+    return NULL;
+}
+
+static const struct gate_node *view_self(const struct view *v)
+{
+    for (uint32_t i = 0; i < v->node_count; i++)
+        if (v->nodes[i].is_self) return &v->nodes[i];
+    return NULL;
+}
+
+/* Clients refuse a command for a slot that has no master. At this node it waits for the election instead. */
+static void view_stand_in(struct view *v)
+{
+    const struct gate_node *self = view_self(v);
+    if (self == NULL || self->cluster == 0) return;
+    for (struct gate_range *r = v->ranges; r < v->ranges + v->range_count; r++) {
+        if (view_node(v, r->leader) != NULL) continue;
+        r->leader = self->id;
+        v->leaderless_slots += (uint32_t)(r->last - r->first + 1);
+    }
+}
 
 static const struct gate_node *view_master(const struct view *v, uint32_t node);
 
@@ -103,6 +129,7 @@ static bool view_open(struct gate *g, struct view *v)
         s->node_next(s->node, &cursor, &v->nodes[i]);
         v->nodes[i].host = own_address_for(g, v->nodes[i].host);
     }
+    view_stand_in(v);
     for (uint32_t i = 0; i < v->node_count; i++) {
         const struct gate_node *master = view_master(v, v->nodes[i].id);
         if (master != NULL) v->masters[i] = master->id;
@@ -115,20 +142,6 @@ static void view_close(struct view *v)
     free(v->ranges);
     free(v->nodes);
     free(v->masters);
-}
-
-static const struct gate_node *view_node(const struct view *v, uint32_t id)
-{
-    for (uint32_t i = 0; i < v->node_count; i++)
-        if (v->nodes[i].id == id) return &v->nodes[i];
-    return NULL;
-}
-
-static const struct gate_node *view_self(const struct view *v)
-{
-    for (uint32_t i = 0; i < v->node_count; i++)
-        if (v->nodes[i].is_self) return &v->nodes[i];
-    return NULL;
 }
 
 static uint64_t view_epoch(const struct view *v, uint32_t leader) /* 0: of anyone */
@@ -304,6 +317,8 @@ static void info(const struct view *v, struct kv_buf *out)
         if (leader != NULL) assigned += count;
         if (leader != NULL && leader->is_connected) reachable += count;
     }
+    assert(reachable >= v->leaderless_slots);
+    reachable -= v->leaderless_slots;
     for (uint32_t i = 0; i < v->node_count; i++) size += view_leads(v, v->nodes[i].id);
     const struct gate_node *self = view_self(v);
     struct kv_buf text;

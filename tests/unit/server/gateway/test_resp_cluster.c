@@ -208,10 +208,12 @@ END_TEST
 #define NODE(host, name, rest) "*4\r\n$8\r\n" host "\r\n:7402\r\n$40\r\n" name "\r\n" rest
 #define RANGE(count, first, last) "*" count "\r\n:" first "\r\n:" last "\r\n"
 #define SLOTS_AS(rest)                                                                                                 \
-    "*5\r\n" RANGE("3", "0", "3999") NODE("10.0.0.1", NAME1, rest) RANGE("3", "4000", "7999")                          \
+    "*6\r\n" RANGE("3", "0", "3999") NODE("10.0.0.1", NAME1, rest) RANGE("3", "4000", "7999")                          \
         NODE("10.0.0.1", NAME1, rest) RANGE("3", "8000", "11999") NODE("10.0.0.2", NAME2, rest)                        \
             RANGE("3", "12000", "12000") NODE("10.0.0.2", NAME2, rest)                                                 \
-                RANGE("3", "12001", "15400") "*4\r\n$8\r\n10.0.0.4\r\n:0\r\n$40\r\n" NAME4 "\r\n" rest
+                RANGE("3", "12001", "15400") "*4\r\n$8\r\n10.0.0.4\r\n:0\r\n$40\r\n" NAME4                             \
+                                             "\r\n" rest RANGE("3", "15401", "16383")                                  \
+                                                 NODE("10.0.0.1", NAME1, rest) /* it has no leader */
 START_TEST(slots)
 {
     SAYS("CLUSTER SLOTS", SLOTS_AS("*0\r\n"));
@@ -231,7 +233,7 @@ END_TEST
         "\r\n$4\r\nrole\r\n$" role_size "\r\n" role "\r\n$18\r\nreplication-offset\r\n:0\r\n$6\r\nhealth\r\n$" health_size "\r\n" health "\r\n"
 #define SHARD(two, slots, nodes) two "$5\r\nslots\r\n" slots "$5\r\nnodes\r\n" nodes
 #define SHARDS_AS(two, seven)                                                                                          \
-    "*3\r\n" SHARD(two, "*4\r\n:0\r\n:3999\r\n:4000\r\n:7999\r\n", "*2\r\n")                                           \
+    "*3\r\n" SHARD(two, "*6\r\n:0\r\n:3999\r\n:4000\r\n:7999\r\n:15401\r\n:16383\r\n", "*2\r\n")                       \
         SHARD_NODE(seven, "10.0.0.1", "7402", NAME1, "6", "master", "6", "online")                                     \
             SHARD_NODE(seven, "10.0.0.3", "7402", NAME3, "7", "replica", "4", "fail")                                  \
                 SHARD(two, "*4\r\n:8000\r\n:11999\r\n:12000\r\n:12000\r\n", "*1\r\n")                                  \
@@ -247,8 +249,10 @@ START_TEST(shards)
 }
 END_TEST
 
-#define NODES_TEXT \
-    NAME1 " 10.0.0.1:7402@7401 myself,master - 0 0 9 connected 0-7999\n" NAME2 " 10.0.0.2:7402@7401 master - 0 0 8 connected 8000-12000\n" NAME3 " 10.0.0.3:7402@7401 slave,fail? " NAME1 " 0 0 9 disconnected\n" NAME4 " 10.0.0.4:0@7401 master - 0 0 1 connected 12001-15400\n"
+#define NODES_TEXT                                                                                                     \
+    NAME1 " 10.0.0.1:7402@7401 myself,master - 0 0 9 connected 0-7999 15401-16383\n" NAME2                             \
+          " 10.0.0.2:7402@7401 master - 0 0 8 connected 8000-12000\n" NAME3 " 10.0.0.3:7402@7401 slave,fail? " NAME1   \
+          " 0 0 9 disconnected\n" NAME4 " 10.0.0.4:0@7401 master - 0 0 1 connected 12001-15400\n"
 START_TEST(nodes_and_my_id)
 {
     char want[1024];
@@ -268,9 +272,10 @@ START_TEST(info)
 {
     fake_say(&f, "CLUSTER INFO\r\n");
     const char *heard = fake_heard(&f);
-    ck_assert_ptr_nonnull(strstr(heard, "cluster_state:fail\r\ncluster_slots_assigned:15401\r\ncluster_slots_ok:15401\r\n"
-                                        "cluster_slots_pfail:0\r\ncluster_slots_fail:0\r\ncluster_known_nodes:4\r\n"
-                                        "cluster_size:3\r\ncluster_current_epoch:9\r\ncluster_my_epoch:9\r\n"));
+    ck_assert_ptr_nonnull(strstr(heard,
+                                 "cluster_state:fail\r\ncluster_slots_assigned:16384\r\ncluster_slots_ok:15401\r\n"
+                                 "cluster_slots_pfail:983\r\ncluster_slots_fail:0\r\ncluster_known_nodes:4\r\n"
+                                 "cluster_size:3\r\ncluster_current_epoch:9\r\ncluster_my_epoch:9\r\n"));
     f.range_count = 1;
     fake_say(&f, "CLUSTER INFO\r\n");
     ck_assert_ptr_nonnull(strstr(fake_heard(&f), "cluster_slots_assigned:4000\r\n"));
