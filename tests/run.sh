@@ -192,7 +192,9 @@ run)
     # Simulated clusters spend a third of their time in page faults, unless malloc takes huge pages and keeps them.
     keep=glibc.malloc.trim_threshold=$((1 << 30)):glibc.malloc.mmap_threshold=$((32 << 20))
     GLIBC_TUNABLES=glibc.malloc.hugetlb=1:$keep start_queue cpu "$jobs"
-    start_queue e2e "${E2E_JOBS:-$((3 * jobs))}" # these wait for nodes most of the time
+    # At quick sizes these wait for nodes most of the time. At full sizes they keep a core busy.
+    if [ "$mode" = soak ]; then e2e_jobs=$jobs; else e2e_jobs=$((3 * jobs)); fi
+    start_queue e2e "${E2E_JOBS:-$e2e_jobs}"
     finish_queues
     start_queue alone 1
     finish_queues
