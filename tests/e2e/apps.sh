@@ -37,9 +37,10 @@ seq 100 | sed 's/.*/SET k& 1/' | redis-cli -p "$P" >/dev/null
 redis-cli --cluster check "127.0.0.1:$((P + 2))" | grep -q '100 keys in' || die "redis-cli --cluster check"
 redis-cli --cluster call "127.0.0.1:$((P + 2))" flushall --cluster-only-masters >/dev/null
 expect "redis-cli --cluster call flushall" 0 "$(redis-cli -p "$P" dbsize)"
-move_leaders() {
+move_leaders() { # each node keeps a partition: clients do not scan one that they have seen as a replica
     for move in $(seq 600); do
-        [ -e "$T/moved" ] || kvctl partition lead $((move % 8 + 1)) $((move % 3 + 1)) >/dev/null 2>&1 || true
+        id=$((move % 8 + 1))
+        [ -e "$T/moved" ] || kvctl partition lead $id $((id <= 3 ? id : move % 3 + 1)) >/dev/null 2>&1 || true
         [ -e "$T/moved" ] || sleep 0.1
     done
 }
