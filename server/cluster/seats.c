@@ -147,9 +147,10 @@ bool seats_has_elsewhere(const struct worker *w, uint32_t group, raft_id replica
     return false;
 }
 
-static bool is_inside(struct kv_range inner, struct kv_range outer)
+/* Not from the same first key: that is the right side of a merge, whose worker may yet split `outer` off again. */
+static bool gives_way(struct kv_range inner, struct kv_range outer)
 {
-    if (kv_slice_cmp(inner.from, outer.from) < 0) return false;
+    if (kv_slice_cmp(inner.from, outer.from) <= 0) return false;
     return outer.to.size == 0 || (inner.to.size != 0 && kv_slice_cmp(inner.to, outer.to) <= 0);
 }
 
@@ -165,7 +166,7 @@ uint32_t seats_holders(const struct worker *w, const struct descriptor *d)
             const struct seat *s = &p->seats->of[k];
             struct kv_range own = {kv_key_slice(&s->from), kv_key_slice(&s->to)};
             if (s->state == SEAT_NONE || s->state == SEAT_GONE || !kv_range_meets(range, own)) continue;
-            if (s->range_epoch < d->range_epoch && is_inside(own, range)) continue;
+            if (s->range_epoch < d->range_epoch && gives_way(own, range)) continue;
             holders |= 1u << k;
         }
     }

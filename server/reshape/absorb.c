@@ -223,7 +223,7 @@ static bool right_ends(struct group *g, const struct descriptor *right, uint32_t
     requests_move(r);
     worker_remove_group(w, r);
     enum kv_err err = store_group_absorb(w->store, right->id, range_epoch);
-    seats_tell_gone(w, right->id);
+    if (err != KV_OK) seats_tell_gone(w, right->id);
     return err == KV_OK;
 }
 
@@ -248,6 +248,8 @@ void merge_apply_absorb(struct applying *a)
         }
         assert(after.range_epoch > a->range_epoch_before && after.merge_index == index);
         describe(g, &after);
+        seats_tell(g); /* first, so that worker 0 never takes the right side's keys for free */
+        seats_tell_gone(g->w, right.id);
         if (right.frozen_ms > g->clock_ms) g->clock_ms = right.frozen_ms; /* what was gone there stays gone (R14) */
         map_settle(g->w);
         map_tell(g);

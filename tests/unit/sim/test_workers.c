@@ -1,12 +1,13 @@
-#include "server/reshape/birth.h"
 #include "server/cluster/map.h"
-#include "server/net/peer_impl.h"
 #include "server/cluster/seats.h"
+#include "server/control/seats_plan.h"
+#include "server/net/peer_impl.h"
 #include "server/net/siblings.h"
+#include "server/request/request.h"
+#include "server/reshape/birth.h"
+#include "server/worker/loop.h"
 #include "storage/checkpoint/checkpoint_mem.h"
 #include "tests/unit/sim/workers.h"
-#include "server/request/request.h"
-#include "server/worker/loop.h"
 
 /* Nodes of several workers, without faults: where replicas are, what moves them, what a full way does, and which
  * directories are refused. */
@@ -325,6 +326,28 @@ START_TEST(what_is_founded_beside_is_not_born_here)
 }
 END_TEST
 
+/* Its worker may still have to apply the merge that ends it, and the split that cuts its keys off again. */
+START_TEST(the_right_side_of_a_merge_keeps_its_keys_for_what_is_split_off_later)
+{
+    begin(3, 3);
+    struct worker *face = worker_of(1, 0);
+    for (uint32_t partition = 2; partition <= KV_PARTITIONS_DEFAULT; partition++) {
+        uint32_t at = place(1, partition);
+        if (at == 0) continue;
+        const struct group *right = worker_group(worker_of(1, at), partition);
+        struct descriptor later = right->descriptor;
+        struct kv_buf bytes = {0};
+        later.id += 100;
+        later.range_epoch += 2;
+        descriptor_encode(&later, &bytes);
+        ck_assert(seats_forbid_birth(face, &later, right->replica));
+        ck_assert_uint_eq(seats_place(face, later.id, right->replica, kv_buf_slice(&bytes)), at);
+        kv_buf_free(&bytes);
+    }
+    end();
+}
+END_TEST
+
 /* A first start died when worker 0 had its directory and worker 1 had none. At the next one the others offer the node its replicas at once. */
 START_TEST(half_a_first_start_makes_nothing_twice)
 {
@@ -458,9 +481,9 @@ END_TEST
 UNIT_MAIN("workers", a_stale_leader_hint_hides_no_replica_on_a_sibling,
           a_node_that_lost_its_replica_does_not_take_itself_for_the_leader, what_was_founded_beside_may_come_back,
           what_has_left_is_lost, what_is_being_made_is_not_lost, what_is_founded_beside_is_not_born_here,
-          partitions_are_spread_from_the_start, a_replica_moves_to_the_other_worker,
-          a_move_by_hand_right_after_one_for_balance_holds, the_only_replica_moves_too,
-          a_place_that_is_taken_by_then_costs_an_id, what_was_just_split_off_moves_at_once,
+          the_right_side_of_a_merge_keeps_its_keys_for_what_is_split_off_later, partitions_are_spread_from_the_start,
+          a_replica_moves_to_the_other_worker, a_move_by_hand_right_after_one_for_balance_holds,
+          the_only_replica_moves_too, a_place_that_is_taken_by_then_costs_an_id, what_was_just_split_off_moves_at_once,
           a_node_of_one_worker_has_nowhere_to_move_to, sides_of_a_merge_come_together_first,
           half_a_first_start_makes_nothing_twice, a_merge_that_meets_a_silent_node_is_unavailable,
           a_merge_says_that_a_replica_is_on_its_way, a_full_way_refuses, a_directory_is_of_so_many_workers)
