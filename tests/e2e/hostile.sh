@@ -30,7 +30,7 @@ lives() { # WHAT ANSWER BYTES: answered so; a PING behind it too
 }
 rss() { awk '/^RssAnon/ { print int($2 / 1024) }' /proc/"$pid"/status; } # MB
 
-start "$T/kvd.log" --limit-output-time 2s --limit-handshake 1s --limit-output 16MiB --resp-deadline 30s
+start "$T/kvd.log" --limit-output-time 2s --limit-output 16MiB --resp-deadline 30s
 before=$(rss)
 closes "4 GiB bulk" "-ERR Protocol error: invalid bulk length" "$P" '*1\r\n$4294967296\r\n'
 closes "4 GiB array" "-ERR Protocol error: invalid multibulk length" "$P" '*4294967296\r\n'
@@ -61,8 +61,6 @@ rm "$T/big"
 printf '*3\r\n$3\r\nSET\r\n$3\r\nhal' | says "$P" 300 >/dev/null && die "an unfinished command was closed"
 closes "4 GiB frame on the native port" "" "$N" '\377\377\377\377\377\377\377\377'
 closes "RESP on the native port" "" "$N" 'PING\r\n'
-closes "a stranger who says nothing" "" "$N" ''
-grep -q 'stranger-closed.*limit.handshake' "$T/kvd.log" || die "no reason in the journal"
 after=$(rss)
 [ "$after" -le $((before + ${RSS_SLACK_MB:-24})) ] || die "RssAnon grew from $before to $after MB"
 echo "ok: RssAnon $before MB before, $after MB after"
@@ -108,6 +106,8 @@ closes "4 GiB bulk before authentication" "-ERR Protocol error: invalid bulk len
 closes "4 GiB array before authentication" "-ERR Protocol error: invalid multibulk length" "$P" '*4294967296\r\n'
 closes "eleven arguments before authentication" "-ERR Protocol error: unauthenticated multibulk length" "$P" '*11\r\n'
 closes "16 KiB and a byte before authentication" "-ERR Protocol error: unauthenticated bulk length" "$P" '*2\r\n$4\r\nAUTH\r\n$16385\r\n'
+closes "a stranger who says nothing" "" "$N" ''
+grep -q 'stranger-closed.*limit.handshake' "$T/kvd.log" || die "no reason in the journal"
 closes "a stranger who only pings" "-NOAUTH" "$P" 'PING\r\n'
 printf '*2\r\n$4\r\nAUTH\r\n$6\r\nsecret\r\nPING\r\n' | says "$P" 2500 >"$T/said"
 grep -q '^open' "$T/end" || die "who has authenticated is closed: $(cat "$T/said" "$T/end")"
