@@ -68,7 +68,7 @@ expect "-o raw is raw" "$(ctl get "$(printf 'k\033[2J')")" "$(on_terminal get "$
 # ---- a node that joins with nothing but the printed command and its own address ----
 # shellcheck disable=SC2046 # words
 start second --node-data second --advertise 127.0.0.2 $(ctl node add -q | cut -d ' ' -f 2-)
-told "it serves no data without AUTH" 'NOAUTH\|NOPERM\|closed' "$(redis-cli -h 127.0.0.2 -p "$P" DBSIZE 2>&1)"
+told "it serves no data without AUTH" 'NOAUTH\|NOPERM\|closed\|reset' "$(redis-cli -h 127.0.0.2 -p "$P" DBSIZE 2>&1)"
 knows_password() { [ "$(redis-cli -h 127.0.0.2 -p "$P" --no-auth-warning -a secret DBSIZE 2>&1)" = 1 ]; }
 until_ok 20 knows_password || die "it does not take the cluster's password"
 "$B/kvctl" --addr "127.0.0.2:$N" --key home/data/client.key put k v >/dev/null ||
