@@ -62,6 +62,9 @@ until_ok 60 settled 1 || die "replicas of node 3 are still being replaced"
 until_ok 60 received || die "node 3 catches up with groups $(tr '\n' ' ' <"$T/whole")only"
 installed=$(grep -c snapshot-installed "$T/c/node-3/log") # a kill can fall between an install and its line
 [ "$installed" -gt 0 ] || die "node 3 caught up with $installed snapshots though all logs were compacted past it"
+groups 3 compacted >"$T/begins" || die "node 3 does not say where its logs begin"
+expect "groups whose log on node 3 begins beyond what it had" "$(wc -l <"$T/had")" \
+    "$(awk 'NR == FNR { had[$1] = $2; next } $1 in had && $2 > had[$1]' "$T/had" "$T/begins" | wc -l)"
 check() { # WHEN
     for f in row more; do
         kvctl export "$T/out.tsv" --prefix $f 2>/dev/null || die "export $1"
