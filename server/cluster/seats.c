@@ -147,7 +147,8 @@ bool seats_has_elsewhere(const struct worker *w, uint32_t group, raft_id replica
     return false;
 }
 
-/* Not from the same first key: that is the right side of a merge, whose worker may yet split `outer` off again. */
+/* An older range inside `outer` gives way, unless both begin at the same key. Then it is the right side of a merge,
+ * and its worker may still apply that merge and the split that makes `outer`. */
 static bool gives_way(struct kv_range inner, struct kv_range outer)
 {
     if (kv_slice_cmp(inner.from, outer.from) <= 0) return false;

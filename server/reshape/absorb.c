@@ -248,7 +248,7 @@ void merge_apply_absorb(struct applying *a)
         }
         assert(after.range_epoch > a->range_epoch_before && after.merge_index == index);
         describe(g, &after);
-        seats_tell(g); /* first, so that worker 0 never takes the right side's keys for free */
+        seats_tell(g); /* first, so that worker 0 always knows who holds the right side's keys */
         seats_tell_gone(g->w, right.id);
         if (right.frozen_ms > g->clock_ms) g->clock_ms = right.frozen_ms; /* what was gone there stays gone (R14) */
         map_settle(g->w);
