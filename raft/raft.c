@@ -539,6 +539,11 @@ raft_index raft_owed_now(const struct raft *r)
     return r->owed_index;
 }
 
+bool raft_has_conf_after(const struct raft *r, raft_id leader, raft_index index)
+{
+    return !rollback_shuns(r, leader) && runs_conf_last(&r->log, index, r->log.last) != 0;
+}
+
 raft_id raft_leader_now(const struct raft *r)
 {
     return r->leader;

@@ -113,6 +113,8 @@ void peer_put_snapshot(struct kv_buf *b, const struct peer_snapshot *s)
     p.size = s->size;
     p.checksum = s->checksum;
     p.offset = s->offset;
+    p.has_member_at = s->member_at != 0;
+    p.member_at = s->member_at;
     p.has_descriptor = s->descriptor.size > 0;
     p.descriptor = kv_proto_bytes(s->descriptor);
     p.has_data = s->data.size > 0;
@@ -373,6 +375,7 @@ static enum kv_err read_behind(const Kv__Peer__Batch *batch, struct kv_arena *ar
                                          .size = s->size,
                                          .checksum = s->checksum,
                                          .offset = s->offset,
+                                         .member_at = s->member_at,
                                          .descriptor = kv_proto_slice(s->descriptor),
                                          .data = kv_proto_slice(s->data),
                                          .answer = s->answer,

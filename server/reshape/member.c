@@ -315,7 +315,7 @@ static enum kv_err end_replica(struct group *g, const struct raft_status *s, uin
     struct descriptor d = g->descriptor;
     if (!is_as_of(&d, as_of, why)) return KV_CONFLICT;
     int learner = on_node(&d, from, true), voter = on_node(&d, from, false);
-    /* The snapshot of a dropped learner could still end the voter beside it, which would count as whole by then. */
+    /* On a node of an earlier release, the snapshot of a dropped learner could still end the voter beside it. */
     *why = "its replica on that node is being rebuilt; ask again in a moment";
     if (learner >= 0 && voter >= 0 && owners_has_one_seat(g->w, &d, from) && owners_takes_copy(g->w, from))
         return KV_BUSY;

@@ -110,6 +110,14 @@ uint64_t transfer_log_floor(const struct group *g)
     return index;
 }
 
+static bool has_predecessor_beside(const struct transfer *t)
+{
+    const struct descriptor *d = &t->g->descriptor;
+    for (uint32_t i = 0; i < d->replica_count; i++)
+        if (d->replicas[i].node == t->node && d->replicas[i].id < t->to) return true;
+    return false;
+}
+
 static void chunk_read_done(struct store_chunk *c, enum kv_err err)
 {
     struct transfer *t = container_of(c, struct transfer, chunk);
@@ -119,7 +127,7 @@ static void chunk_read_done(struct store_chunk *c, enum kv_err err)
         return;
     }
     /* A piece is proof of a leader to who takes it: once deposed, we would claim another's term. */
-    if (err != KV_OK || raft_role_now(t->g->raft) != RAFT_LEADER) {
+    if (err != KV_OK || raft_role_now(t->g->raft) != RAFT_LEADER || group_node_of(t->g, t->to) == 0) {
         transfer_end(t, false);
         return;
     }
@@ -137,6 +145,7 @@ static void chunk_read_done(struct store_chunk *c, enum kv_err err)
                               .size = s->bytes,
                               .checksum = s->checksum,
                               .offset = t->offset,
+                              .member_at = has_predecessor_beside(t) ? t->g->applied : 0,
                               .data = kv_slice(t->bytes, c->got)};
     peer_send_snapshot(w->peers, t->node, &m);
     t->waiting = true;
@@ -287,6 +296,7 @@ struct inbound {
     uint32_t group, node;
     raft_id from, to;
     uint64_t id, got, heard_ns;
+    uint64_t member_at; /* of the latest chunk */
     struct store_snapshot snapshot;
     struct descriptor descriptor;
     uint8_t *descriptor_bytes;
@@ -533,6 +543,11 @@ static void received_whole(struct inbound *in)
         give_up(in, KV_CONFLICT, "damaged");
         return;
     }
+    /* A later change may have dropped the successor, and a leader counts on a voter that has stored that change. */
+    if (g != NULL && in->member_at != 0 && raft_has_conf_after(g->raft, in->from, in->member_at)) {
+        in->busy = false; /* the sender asks again if it still has that member */
+        return;
+    }
     /* An older replica of ours stands in the way: its successor was agreed on, so it goes (R4). */
     in->destroy = (struct store_destroy){
         .done = destroy_done,
@@ -634,6 +649,7 @@ void transfer_receive(struct worker *w, uint32_t node, const struct peer_snapsho
     if (in == NULL) return;
     if (is_refused(in)) return;
     in->heard_ns = env_now_ns(w->env);
+    in->member_at = s->member_at;
     if (g != NULL && g->replica == s->to && !raft_needs_snapshot(g->raft, s->index, s->index_term)) {
         answer_needless(in, g); /* installed, and the answer was lost; or caught up meanwhile */
         return;
