@@ -71,7 +71,7 @@ static uint64_t confirmed_elsewhere_ms(struct clock_survey s)
     return earliest;
 }
 
-/* The lower median, since a time too late deletes keys. Clocks before `floor_ms` do not count; 0: all are. */
+/* The lower median, since a time too late deletes keys. Clocks before `floor_ms` do not count. */
 static uint64_t median_ms(struct clock_survey s, uint64_t wall_ms, uint64_t floor_ms)
 {
     uint64_t sorted[CLOCK_NODES_MAX];
@@ -84,17 +84,21 @@ static uint64_t median_ms(struct clock_survey s, uint64_t wall_ms, uint64_t floo
         for (; at > 0 && sorted[at - 1] > ms; at--) sorted[at] = sorted[at - 1];
         sorted[at] = ms;
     }
-    return count == 0 ? 0 : sorted[(count - 1) / 2];
+    assert(count > 0);
+    return sorted[(count - 1) / 2];
 }
 
-/* A clock counts as wrong if it is further before the group clocks than any other is after them. */
+/* A clock counts as wrong if it is further before both the group clocks and the latest wall clock than these two are
+ * apart. */
 static uint64_t estimate_ms(const struct clock *c, struct clock_survey s, uint64_t wall_ms)
 {
-    uint64_t ms = confirmed_elsewhere_ms(s), latest_ms = wall_ms > c->floor_ms ? wall_ms : c->floor_ms;
+    uint64_t confirmed_ms = confirmed_elsewhere_ms(s), latest_ms = wall_ms;
+    if (confirmed_ms != 0) return confirmed_ms;
     for (uint32_t i = 0; i < s.count; i++)
         if (s.others[i].wall_ms > latest_ms) latest_ms = s.others[i].wall_ms;
-    if (ms == 0 && 2 * c->floor_ms > latest_ms) ms = median_ms(s, wall_ms, 2 * c->floor_ms - latest_ms);
-    return ms != 0 ? ms : median_ms(s, wall_ms, 0);
+    uint64_t earlier_ms = latest_ms < c->floor_ms ? latest_ms : c->floor_ms;
+    uint64_t apart_ms = (latest_ms > c->floor_ms ? latest_ms : c->floor_ms) - earlier_ms;
+    return median_ms(s, wall_ms, earlier_ms > apart_ms ? earlier_ms - apart_ms : 0);
 }
 
 /* If nothing backs our wall clock and another contradicts it, either may be the wrong one. 0: no dispute. */

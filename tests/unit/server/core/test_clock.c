@@ -111,6 +111,12 @@ START_TEST(two_restarted_nodes_take_the_earlier_plausible_time)
     c = (struct clock){.floor_ms = day - 60000};
     ck_assert(judge(&c, 1, day - HOUR, day, 0));
     ck_assert_uint_eq(believed(&c, 1, day - HOUR), day);
+    c = (struct clock){.floor_ms = day + 8000}; /* all clocks were set back, and one is wrong as well */
+    ck_assert(judge(&c, 1, day - HOUR, day, 0));
+    ck_assert_uint_eq(believed(&c, 1, day - HOUR), day);
+    c = (struct clock){.floor_ms = day + 10 * HOUR}; /* a group clock that is far off favours neither */
+    ck_assert(judge(&c, 1, day + HOUR, day, 0));
+    ck_assert_uint_eq(believed(&c, 1, day + HOUR), day);
 }
 END_TEST
 
