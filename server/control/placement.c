@@ -275,13 +275,24 @@ static void shrink(struct plan *p)
     }
 }
 
+/* The place of the replica that is to leave next, or `x->count`. One that is away comes first, as it is a copy less. */
+static uint32_t next_to_leave(const struct plan *p, const struct placement_partition *x)
+{
+    uint32_t first = x->count;
+    for (uint32_t at = 0; at < x->count; at++) {
+        if (!is_to_leave(p, x, x->nodes[at])) continue;
+        if (is_away(p, x->nodes[at])) return at;
+        if (first == x->count) first = at;
+    }
+    return first;
+}
+
 static void leave_and_complete(struct plan *p)
 {
     for (uint32_t i = 0; i < p->part_count && !is_full(p); i++) {
         struct placement_partition *x = &p->parts[i];
         if (x->is_busy || x->role != p->role) continue;
-        uint32_t at = 0;
-        while (at < x->count && !is_to_leave(p, x, x->nodes[at])) at++;
+        uint32_t at = next_to_leave(p, x);
         if (at == x->count && x->count >= x->wanted) continue;
         if (at == x->count && x->count == PLACEMENT_REPLICAS_MAX) continue;
         uint32_t to = taker(p, x, at < x->count ? x->nodes[at] : 0, NONE);

@@ -9,6 +9,7 @@
  *
  * In this order, each step on the result of those before:
  *   leave      a replica on a node that is dead, to be drained or without the role, or outside its partition's zones, goes to a node that may take it
+ *              (first one that is away)
  *   complete   a partition with too few replicas gets another
  *   shrink     one with too many loses one: whom `leave` found no place for; else one that is away; else of the fullest
  *              zone, on the node with the most, not whom it

@@ -255,7 +255,7 @@ static bool abandon_replacement(struct swarm *w)
     const struct worker *first = face_of(w->cluster, 1);
     uint32_t victim = w->plan.nodes;
     while (victim > 1 && (nodes_replicas(first, victim) == 0 || !jobs_drain_can_end(first, victim))) victim--;
-    if (victim == 1) return false;
+    if (victim == 1 || !drains_can_end(w->cluster)) return false; /* a drain that waits could take the only place */
     for (uint32_t node = 1; node <= w->plan.nodes; node++)
         node_of(w->cluster, node)->config.coordinator_dead = KV_MS(2 * NOTICE_MS);
     cluster_crash(w->cluster, victim, SIM_KILL);

@@ -245,6 +245,19 @@ START_TEST(nobody_to_take_it_is_no_reason_to_drop_it)
 }
 END_TEST
 
+/* Otherwise the drained node would get the only place, and the partition would stay a replica short. */
+START_TEST(a_dead_node_is_left_before_a_drained_one)
+{
+    struct model m;
+    model_make(&m, 4, 4, 1, 3);
+    m.nodes[1].must_leave = m.nodes[2].must_leave = true;
+    m.nodes[_i].is_away = true;
+    ck_assert_uint_eq(placement_plan(m.nodes, 4, m.parts, 1, 2, m.steps, 100), 1);
+    ck_assert_uint_eq(m.steps[0].from, m.nodes[_i].id);
+    model_free(&m);
+}
+END_TEST
+
 /* Three nodes for partition 0, four for data, one for nothing: each kind keeps to its own, and they are balanced apart. */
 START_TEST(roles_are_kept_apart)
 {
@@ -583,6 +596,7 @@ int main(void)
     tcase_add_test(tc, small_ones_share_what_a_large_one_cannot_take);
     tcase_add_test(tc, a_node_is_left);
     tcase_add_test(tc, nobody_to_take_it_is_no_reason_to_drop_it);
+    tcase_add_loop_test(tc, a_dead_node_is_left_before_a_drained_one, 1, 3);
     tcase_add_test(tc, roles_are_kept_apart);
     tcase_add_test(tc, zones_are_kept_apart);
     tcase_add_test(tc, too_few_replicas_become_more);
