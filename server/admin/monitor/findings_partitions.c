@@ -109,6 +109,17 @@ static const struct kv_keyspace *unknown_next(const struct worker *w, uint32_t *
     return NULL;
 }
 
+static const struct partition *catalog_of(const struct worker *w) /* NULL: unknown */
+{
+    const struct partition *p = map_get(w, KV_PARTITION_SYSTEM);
+    return p != NULL && map_descriptor(p) != NULL ? p : NULL;
+}
+
+static bool lacks_catalog(const struct worker *w)
+{
+    return keyspaces_are_known(w) && catalog_of(w) == NULL;
+}
+
 bool findings_any_leaderless(const struct examination *e)
 {
     const struct partition *p;
@@ -116,14 +127,14 @@ bool findings_any_leaderless(const struct examination *e)
     uint32_t cursor = 0;
     for (uint32_t i = 0; (p = map_at(e->w, i)) != NULL; i++)
         if (health_of(e, p, &r) >= PARTITION_LEADERLESS) return true;
-    return unknown_next(e->w, &cursor) != NULL;
+    return lacks_catalog(e->w) || unknown_next(e->w, &cursor) != NULL;
 }
 
 bool findings_catalog_serves(const struct examination *e)
 {
-    const struct partition *p = map_get(e->w, KV_PARTITION_SYSTEM);
+    const struct partition *p = catalog_of(e->w);
     struct roster r;
-    return p != NULL && map_descriptor(p) != NULL && health_of(e, p, &r) != PARTITION_LOST;
+    return p != NULL && health_of(e, p, &r) != PARTITION_LOST;
 }
 
 static enum partition_health health_of_check(enum finding_check check)
@@ -279,6 +290,10 @@ void findings_of_partitions(const struct examination *e)
     }
     bool is_gone = leaderless_ms >= UNKNOWN_GRACE_MS && are_all_linked(e->status);
     struct tally *t = &tallies[is_gone ? PARTITION_LOST : PARTITION_LEADERLESS];
+    if (lacks_catalog(e->w)) {
+        tally_name(t, e->w, KV_KEYSPACE_SYSTEM);
+        t->unknown++;
+    }
     for (uint32_t cursor = 0; (k = unknown_next(e->w, &cursor)) != NULL; t->unknown++) {
         tally_name(t, e->w, k->id);
         t->gone = k;
