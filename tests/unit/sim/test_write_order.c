@@ -12,6 +12,7 @@ static struct stream {
     char key[8];
     uint64_t sent, answered;
 } streams[NODES][KEYS];
+static uint32_t only_writer; /* a node; 0: all write */
 
 static void check_count(struct request *r, const struct kv_reply *reply)
 {
@@ -26,6 +27,7 @@ static void increment_all(void)
 {
     for (uint32_t i = 0; i < NODES * KEYS; i++) {
         struct stream *s = &streams[i / KEYS][i % KEYS];
+        if (only_writer != 0 && only_writer != 1 + i / KEYS) continue;
         struct kv_slice key = kv_str(s->key);
         struct request *r = request_make(cluster_worker(cluster, 1 + i / KEYS));
         worker_clock_forget(r->w);
@@ -69,7 +71,9 @@ static void start_writing(uint32_t workers)
 
 static void finish_writing(void)
 {
-    for (uint32_t i = 0; i < NODES * KEYS; i++) RUN_UNTIL(streams[i / KEYS][i % KEYS].answered == streams[0][0].sent)
+    for (uint32_t i = 0; i < NODES * KEYS; i++)
+        RUN_UNTIL(streams[i / KEYS][i % KEYS].answered == streams[i / KEYS][i % KEYS].sent)
+    only_writer = 0;
     finish();
 }
 
@@ -121,7 +125,7 @@ static uint32_t transfer_all(uint32_t node)
     uint32_t by_second_worker = 0;
     for (uint32_t i = 0; i < 3 * 2; i++) {
         struct worker *w = node_of(cluster, 1 + i / 2)->desks[i % 2].worker;
-        for (uint32_t at = 0; at < w->map->range_count; at++) {
+        for (uint32_t at = 0; w != NULL && at < w->map->range_count; at++) {
             struct group *g = worker_group(w, w->map->ranges[at]->id);
             if (g == NULL || g->descriptor.keyspace != defaults.keyspace || !group_leads(g)) continue;
             for (uint32_t k = 0; k < g->descriptor.replica_count; k++)
@@ -150,6 +154,33 @@ START_TEST(through_changes_of_leader_with_two_workers)
         write_for(300);
     }
     ck_assert_uint_gt(by_second_worker, 1);
+    finish_writing();
+}
+END_TEST
+
+/* Its followers commit the split and the writes behind it. It learns only later that those must be routed again. */
+START_TEST(through_a_split_that_a_former_leader_applies_late)
+{
+    struct answer split = {0};
+    start_writing(1);
+    uint32_t leader = leader_of("a");
+    struct worker *w = cluster_worker(cluster, leader);
+    struct partition *p = NULL;
+    ck_assert_int_eq(request_partition_of(w, &keyspaces_find(w, defaults.keyspace)->rule, kv_str("a"), &p), KV_OK);
+    struct group *g = worker_group(w, p->id);
+    only_writer = leader;
+    run_for(KV_MS(100));
+    g->fetching = true; /* it applies nothing, as if it waited for its disk */
+    send_reshape(leader, KV_OP_KVSPLIT, "h", &split);
+    write_for(50);
+    transfer_all(1 + leader % 3);
+    write_for(100);
+    ck_assert_uint_eq(leader_of("a"), 1 + leader % 3);
+    ck_assert(!split.done);
+    g->fetching = false;
+    write_for(100);
+    ck_assert(split.done && split.err == KV_OK);
+    kv_buf_free(&split.text);
     finish_writing();
 }
 END_TEST
@@ -213,5 +244,5 @@ START_TEST(a_limited_rate_delays_no_refusal)
 END_TEST
 
 UNIT_MAIN("write order", through_splits_and_merges, through_splits_and_merges_with_two_workers, beside_a_large_command,
-          through_changes_of_leader_with_two_workers, a_second_workers_refusal_names_the_senders_line,
-          a_limited_rate_delays_no_refusal)
+          through_changes_of_leader_with_two_workers, through_a_split_that_a_former_leader_applies_late,
+          a_second_workers_refusal_names_the_senders_line, a_limited_rate_delays_no_refusal)
