@@ -54,6 +54,8 @@ bool cluster_face_range_next(void *node, uint32_t *slot, struct gate_range *out)
     const struct partition *p = map_slot(w, *slot);
     *out = (struct gate_range){.first = (uint16_t)*slot};
     while (*slot < KV_SLOTS && map_slot(w, *slot) == p) out->last = (uint16_t)(*slot)++;
+    out->is_out_of_touch =
+        p == NULL ? out->first == 0 && *slot == KV_SLOTS : map_is_out_of_touch(w, p, env_now_ns(w->env));
     if (p == NULL) return true;
     const struct descriptor *d = map_descriptor(p);
     out->leader = face_of(w, p);

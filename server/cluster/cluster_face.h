@@ -11,6 +11,7 @@ struct gate_owner {    /* of one hash slot of keyspace `default` */
 struct gate_range { /* slots that always have one leader: a partition's */
     uint16_t first, last;
     uint32_t leader; /* its node, or who stands in for it; whether it can be reached or not; 0: unknown */
+    bool is_out_of_touch;                        /* this node expects no leader for it soon */
     uint64_t epoch;                              /* larger with each change of the leader; 0: unknown */
     uint32_t nodes[KV_REPLICAS_MAX], node_count; /* of the voters, the leader's among them */
 };

@@ -96,13 +96,14 @@ static const struct gate_node *view_self(const struct view *v)
     return NULL;
 }
 
-/* Clients refuse a command for a slot that has no master. At this node it waits for the election instead. */
+/* Clients refuse a command for a slot that has no master. At this node it waits for the election instead. A node
+ * that is cut off leaves the gap, so that clients ask their next seed. */
 static void view_stand_in(struct view *v)
 {
     const struct gate_node *self = view_self(v);
     if (self == NULL || self->cluster == 0) return;
     for (struct gate_range *r = v->ranges; r < v->ranges + v->range_count; r++) {
-        if (view_node(v, r->leader) != NULL) continue;
+        if (view_node(v, r->leader) != NULL || r->is_out_of_touch) continue;
         r->leader = self->id;
         v->leaderless_slots += (uint32_t)(r->last - r->first + 1);
     }

@@ -285,6 +285,9 @@ START_TEST(info)
     heard = fake_heard(&f);
     ck_assert_ptr_nonnull(strstr(heard, "cluster_state:ok\r\ncluster_slots_assigned:16384\r\ncluster_slots_ok:16384\r\n"));
     ck_assert_ptr_nonnull(strstr(heard, "cluster_size:1\r\ncluster_current_epoch:4\r\ncluster_my_epoch:0\r\n"));
+    static const struct gate_range cut_off = {.last = 16383, .is_out_of_touch = true, .nodes = {1}, .node_count = 1};
+    f.ranges = &cut_off;
+    SAYS("CLUSTER SLOTS", "*0\r\n");
 }
 END_TEST
 
