@@ -94,7 +94,7 @@ bool kv_breaker_read(struct kv *kv, uint32_t index, struct kv_breaker_info *out)
 enum kv_err kv_get(struct kv *kv, struct kv_slice key, struct kv_result *out);
 
 struct kv_put_options {
-    uint64_t ttl_ms; /* 0: no expiry */
+    uint64_t ttl_ms; /* 0: no expiry; counted from the wall clock of this machine */
     bool if_absent;  /* KV_CONDITION if the key exists */
 };
 enum kv_err kv_put(struct kv *kv, struct kv_slice key, struct kv_slice value,

@@ -30,6 +30,9 @@ runbook_load
 admin --keyspace orders put order:timed open --ttl 1h >/dev/null || die "put"
 runbook_follow 'Take backups'
 
+runbook_on admin env LD_PRELOAD="$fake" FAKETIME=-1h FAKETIME_DONT_FAKE_MONOTONIC=1 kvctl ready --timeout 10s ||
+    die "ready depends on the clock of the machine that asks"
+
 jump db2
 runbook_doctor_finds clock_wrong 'timedatectl set-ntp true'
 runbook_follow 'A wrong clock'

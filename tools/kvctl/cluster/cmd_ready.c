@@ -19,7 +19,6 @@
  * The probes are keys "kvd:ready:PID:NODE:{n}", removed at once; should that fail, they expire. */
 enum {
     PROBE_KEY_BYTES = 64,
-    PROBE_TTL_MS = 60000,
     TRIES_MAX = 1 << 22,
     LOOK_MS = 1000, /* of each call of one look at a node; doubled after a slow look, since nodes may be far */
     LOOK_MS_MAX = 4000,
@@ -34,7 +33,7 @@ enum step { STEP_PUT,
 struct probe { /* one partition, through one node */
     struct kv_call call;
     struct kv_slice args[3];
-    char key[PROBE_KEY_BYTES], deadline[21];
+    char key[PROBE_KEY_BYTES];
     uint32_t partition;
     enum step step;
     struct check *check;
@@ -62,7 +61,7 @@ static void fail(struct check *c, const char *format, ...)
 
 static void probe_start(struct probe *p)
 {
-    static const enum kv_op ops[] = {KV_OP_KVPUT, KV_OP_KVGET, KV_OP_KVDEL};
+    static const enum kv_op ops[] = {KV_OP_SETEX, KV_OP_KVGET, KV_OP_KVDEL};
     static const uint32_t counts[] = {3, 1, 1};
     p->call.op = ops[p->step];
     p->call.args = p->args;
@@ -79,7 +78,7 @@ static void probe_done(struct kv_call *call)
     if (r->err != KV_OK) {
         p->check->is_denied |= r->err == KV_DENIED && p->check->why[0] == '\0';
         fail(p->check, "partition %" PRIu32 ": %s", p->partition, r->text);
-    } else if (p->step == STEP_GET && !kv_slice_eq(r->value, p->args[1])) {
+    } else if (p->step == STEP_GET && !kv_slice_eq(r->value, p->args[2])) {
         fail(p->check, "partition %" PRIu32 ": reads another value than was written", p->partition);
     } else if (++p->step != STEP_DONE) {
         probe_start(p);
@@ -114,9 +113,6 @@ static bool find_keys(struct check *c, const struct kv_map_info *map)
 
 static void run_probes(struct check *c, const struct kv_map_info *map)
 {
-    struct timespec now;
-    (void)clock_gettime(CLOCK_REALTIME, &now);
-    int64_t expires_ms = (int64_t)now.tv_sec * 1000 + PROBE_TTL_MS;
     if (!find_keys(c, map)) {
         fail(c, "no probe key found for every partition");
         return;
@@ -126,8 +122,8 @@ static void run_probes(struct check *c, const struct kv_map_info *map)
         p->check = c;
         p->call.done = probe_done;
         p->args[0] = kv_str(p->key);
-        p->args[1] = kv_str(p->key);
-        p->args[2] = kv_slice(p->deadline, kv_format_i64(expires_ms, p->deadline));
+        p->args[1] = kv_str("60"); /* seconds to live, counted by the cluster's clock */
+        p->args[2] = kv_str(p->key);
         c->open++;
         probe_start(p);
     }
