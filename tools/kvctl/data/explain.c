@@ -1,6 +1,7 @@
 #include <stdlib.h>
 
 #include "client/kv_client.h"
+#include "tools/kvctl/keyspace/zones.h"
 #include "tools/kvctl/nodes.h"
 #include "tools/kvctl/output.h"
 
@@ -156,10 +157,11 @@ static int scan_range(struct kvctl *k, const struct args *a, struct kv_scan **sc
 static int key_range(struct kvctl *k, const char *word, struct kv_key keys[2], struct kv_range *range)
 {
     const struct kv_key_rule *rule = kv_client_rule(kv_client_of(k->kv));
-    enum kv_err err = rule == NULL ? KV_NO_KEYSPACE : kv_key_encode(rule, kv_str(word), &keys[0]);
+    if (rule == NULL) return keyspace_missing(k, k->keyspace);
+    enum kv_err err = kv_key_encode(rule, kv_str(word), &keys[0]);
     if (err != KV_OK) {
-        if (err == KV_NO_KEYSPACE) kvctl_say(k, "no such keyspace: %s; next: kvctl keyspace list", k->keyspace);
-        else if (err == KV_TOO_BIG) kvctl_say(k, "the key has %zu bytes, the limit is %d", strlen(word), KV_USER_KEY_BYTES_MAX);
+        if (err == KV_TOO_BIG)
+            kvctl_say(k, "the key has %zu bytes, the limit is %d", strlen(word), KV_USER_KEY_BYTES_MAX);
         else kvctl_say(k, "%s: no group of keyspace %s lists that key's label; next: kvctl keyspace show %s", word, k->keyspace, k->keyspace);
         return err == KV_TOO_BIG ? EXIT_USAGE : EXIT_NOT_FOUND;
     }

@@ -4,6 +4,7 @@
 #include <unistd.h>
 
 #include "client/base/text.h"
+#include "tools/kvctl/keyspace/zones.h"
 #include "tools/kvctl/output.h"
 #include "tools/kvctl/progress.h"
 
@@ -122,8 +123,7 @@ static int keyspace_find(struct repair *r, const char *name)
         snprintf(r->keyspace_id, sizeof r->keyspace_id, "%u", keyspace->id);
         return EXIT_OK;
     }
-    kvctl_say(r->k, "no such keyspace: %s; next: kvctl keyspace list", name);
-    return EXIT_NOT_FOUND;
+    return keyspace_missing(r->k, name);
 }
 
 int repair_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)

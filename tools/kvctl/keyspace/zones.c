@@ -10,6 +10,21 @@ int keyspaces_read(struct kvctl *k, struct kv_arena *arena, struct kv_keyspace *
     return EXIT_INTERNAL;
 }
 
+int keyspace_missing(struct kvctl *k, const char *name)
+{
+    struct kv_arena arena = {0};
+    struct kv_keyspace *list;
+    uint32_t count;
+    bool exists = false;
+    int code = keyspaces_read(k, &arena, &list, &count);
+    for (uint32_t i = 0; code == EXIT_OK && i < count; i++) exists = exists || kv_slice_eq(list[i].name, kv_str(name));
+    kv_arena_free(&arena);
+    if (code != EXIT_OK) return code;
+    if (exists) kvctl_say(k, "the node has not heard of keyspace %s yet; next: again, or --addr of another node", name);
+    else kvctl_say(k, "no such keyspace: %s; next: kvctl keyspace list", name);
+    return exists ? EXIT_NO_QUORUM : EXIT_NOT_FOUND;
+}
+
 static bool is_among(const struct kv_slice *zones, uint32_t count, const char *zone)
 {
     for (uint32_t i = 0; i < count; i++)

@@ -1,6 +1,7 @@
 #include "tools/kvctl/redis/databases.h"
 
 #include "client/base/text.h"
+#include "tools/kvctl/keyspace/zones.h"
 
 enum { CREATE_TIMEOUT_MS = 30000 };
 
@@ -61,8 +62,7 @@ int databases_limits(struct databases *d, uint32_t number, struct database_limit
     }
     out->exists = out->exists || strcmp(name, "default") == 0;
     if (out->exists || !is_own_keyspace(d, number)) return EXIT_OK;
-    kvctl_say(d->k, "no such keyspace: %s; next: kvctl keyspace list", name);
-    return EXIT_NOT_FOUND;
+    return keyspace_missing(d->k, name);
 }
 
 static int database_create(struct databases *d, uint32_t number)

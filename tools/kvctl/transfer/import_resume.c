@@ -3,8 +3,9 @@
 
 #include "client/base/hash.h"
 #include "client/kv_quorum.h"
-#include "tools/kvctl/transfer/import.h"
+#include "tools/kvctl/keyspace/zones.h"
 #include "tools/kvctl/progress.h"
+#include "tools/kvctl/transfer/import.h"
 
 /* Where an import begins. The file is always parsed from its start, so line numbers, encoding and header are the same
  * in every run, and the rows that are done can be compared with their saved digest. */
@@ -175,10 +176,7 @@ static int journey_target(struct import *m, struct journey *j)
     /* The map makes a node tell its cluster. */
     if (kv_map_read(m->k->kv, false, &map, &r) != KV_OK) return kvctl_fail(m->k, &r);
     const struct kv_key_rule *rule = kv_client_rule(kv_client_of(m->k->kv));
-    if (rule == NULL) {
-        kvctl_say(m->k, "no such keyspace: %s; next: kvctl keyspace list", m->k->keyspace);
-        return EXIT_NOT_FOUND;
-    }
+    if (rule == NULL) return keyspace_missing(m->k, m->k->keyspace);
     j->keyspace = rule->keyspace;
     const struct kv_keyspace *k = kv_client_keyspace(kv_client_of(m->k->kv));
     bool is_ap = k != NULL && k->mode == KV_MODE_AP;
