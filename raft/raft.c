@@ -541,7 +541,8 @@ raft_index raft_owed_now(const struct raft *r)
 
 bool raft_has_conf_after(const struct raft *r, raft_id leader, raft_index index)
 {
-    return !rollback_shuns(r, leader) && runs_conf_last(&r->log, index, r->log.last) != 0;
+    if (rollback_shuns(r, leader)) return false;
+    return index < r->log.base || runs_conf_last(&r->log, index, r->log.last) != 0;
 }
 
 raft_id raft_leader_now(const struct raft *r)

@@ -276,7 +276,7 @@ raft_term raft_term_now(const struct raft *r);
 enum raft_role raft_role_now(const struct raft *r);
 raft_id raft_leader_now(const struct raft *r);
 raft_index raft_owed_now(const struct raft *r); /* the snapshot it waits for; 0: none */
-/* A change of configuration, committed or not, follows that index of the leader's log. Never with a diverged log. */
+/* A change of configuration, committed or not, may follow that index of the leader's log. Never if diverged. */
 bool raft_has_conf_after(const struct raft *r, raft_id leader, raft_index index);
 const char *raft_role_text(enum raft_role role);
 const char *raft_msg_text(enum raft_msg_type type);

@@ -67,6 +67,7 @@ struct group_hooks {
     bool (*wants_member_change)(const struct group *g);             /* a leader has work on members or leadership */
     void (*members_reset)(struct group *g);                         /* what a leader knew of its members is outdated */
     void (*member_refused)(struct group *g, raft_id replica);       /* it cannot use the replica that it has */
+    bool (*holds_snapshot)(const struct group *g, raft_id replica); /* a leader may send it none for now */
     void (*described)(struct group *g, const struct descriptor *d); /* its leader announced `d` */
 
     void (*snapshot_send)(struct group *g, raft_id to);

@@ -17,9 +17,8 @@
 #include "server/reshape/state.h"
 #include "server/snapshot/transfer.h"
 
-/* Replicas that are gone get a successor under a new id (R4). Nothing is remembered: every
- * step follows from the descriptor and what the leader sees, so a new leader goes on where
- * the old one stopped.
+/* Replicas that are gone get a successor under a new id (R4). Every step follows from the descriptor and what the leader
+ * sees, so a new leader goes on where the old one stopped. It only does not know of a postponed rebuild.
  *
  *   voter lost, nobody to succeed it     -> add a learner on its node, under the next id
  *   a move is asked for (KVMOVE)         -> likewise on another node, to succeed one or none; or on its own node, on another worker
@@ -27,6 +26,7 @@
  *   any says that it has no rows         -> likewise: it never stopped to be a member
  *   learner's node refuses it            -> what stands there under its id is damaged: a new id
  *   learner's node is removed or away    -> it goes, so that it blocks no other change; a job asks for it again
+ *   quorum needs the voter beside it     -> its snapshot waits; if that lasts it goes, and the rebuild is postponed
  *   learner is to take the leader's seat -> the leader hands over, for it cannot copy to itself
  *   learner caught up, AP rows copied    -> joint: the learner comes in, whom it succeeds goes
  *   who is to go leads                   -> it hands over first
@@ -54,6 +54,7 @@ void member_forget(struct group *g)
     memset(g->reshape->lost, 0, sizeof g->reshape->lost);
     memset(g->reshape->refused, 0, sizeof g->reshape->refused);
     g->reshape->absent = 0;
+    g->reshape->held_ns = 0;
 }
 
 void member_lost(struct group *g, raft_id replica)
@@ -173,6 +174,31 @@ static int successor(const struct descriptor *d, uint32_t voter)
     return -1;
 }
 
+/* The voter that ends when the snapshot of that learner arrives. -1: none, or it has no vote to lose. */
+static int displaced(const struct group *g, uint32_t learner)
+{
+    const struct descriptor *d = &g->descriptor;
+    const struct descriptor_replica *l = &d->replicas[learner];
+    int at = l->role == DESCRIPTOR_LEARNER ? predecessor(d, l) : -1;
+    bool is_beside = at >= 0 && d->replicas[at].node == l->node && owners_has_one_seat(g->w, d, l->node);
+    return is_beside && !g->reshape->lost[at] ? at : -1;
+}
+
+static bool displaces_needed_voter(const struct group *g, const struct raft_status *s, uint32_t learner)
+{
+    struct roster r = standings_of(g, s); /* in which that voter does not count */
+    return displaced(g, learner) >= 0 && !verdict_of(&r, 0).is_firm;
+}
+
+bool member_holds_snapshot(const struct group *g, raft_id replica)
+{
+    int at = replica_at(g, replica);
+    struct raft_status s;
+    if (at < 0 || displaced(g, (uint32_t)at) < 0) return false;
+    raft_status(g->raft, env_now_ns(g->w->env), &s);
+    return displaces_needed_voter(g, &s, (uint32_t)at);
+}
+
 static bool is_close(const struct raft_status *s, raft_id id)
 {
     const struct raft_peer_status *p = group_peer_status(s, id);
@@ -212,11 +238,23 @@ static bool is_abandoned(const struct group *g, const struct raft_status *s, uin
     return r.at[learner].standing == STANDING_LOST;
 }
 
+/* While it is there, the voters that are missing can be neither rebuilt nor moved. */
+static bool is_held_too_long(struct group *g, const struct raft_status *s, uint32_t learner)
+{
+    uint64_t now_ns = env_now_ns(g->w->env);
+    if (displaced(g, learner) < 0) return false;
+    if (!displaces_needed_voter(g, s, learner)) g->reshape->held_ns = 0;
+    else if (g->reshape->held_ns == 0) g->reshape->held_ns = now_ns;
+    return g->reshape->held_ns != 0 && now_ns > g->reshape->held_ns + KV_SECONDS(LEARNER_AWAY_S);
+}
+
 static bool raise_learner(struct group *g, const struct raft_status *s, uint32_t learner)
 {
     struct descriptor d = g->descriptor;
     struct descriptor_replica *l = &d.replicas[learner];
-    if (is_abandoned(g, s, learner)) {
+    if (is_abandoned(g, s, learner) || is_held_too_long(g, s, learner)) {
+        int goes = predecessor(&d, l);
+        if (goes >= 0 && d.replicas[goes].node == l->node) g->reshape->postponed = d.replicas[goes].id;
         drop_learner(g, learner);
         return true;
     }
@@ -272,9 +310,10 @@ static bool step(struct group *g, const struct raft_status *s)
 {
     for (uint32_t i = 0; i < g->descriptor.replica_count; i++) {
         const struct descriptor_replica *r = &g->descriptor.replicas[i];
-        bool done = false, is_lost = g->reshape->lost[i] || quarantine_wants_successor(g, i);
+        bool done = false;
+        bool is_due = g->reshape->lost[i] || quarantine_wants_successor(g, i) || r->id == g->reshape->postponed;
         if (r->role == DESCRIPTOR_LEARNER) done = raise_learner(g, s, i);
-        else if (r->role == DESCRIPTOR_VOTER && is_lost && r->id != g->replica && successor(&g->descriptor, i) < 0 &&
+        else if (r->role == DESCRIPTOR_VOTER && is_due && r->id != g->replica && successor(&g->descriptor, i) < 0 &&
                  may_rebuild(g, s, i))
             done = add_learner(g, r->node, r->id);
         if (done) return true;
@@ -320,6 +359,7 @@ static enum kv_err end_replica(struct group *g, const struct raft_status *s, uin
     if (learner >= 0 && voter >= 0 && owners_has_one_seat(g->w, &d, from) && owners_takes_copy(g->w, from))
         return KV_BUSY;
     if (learner >= 0) { /* a move that is taken back */
+        if (voter >= 0 && d.replicas[voter].id == g->reshape->postponed) g->reshape->postponed = 0;
         drop_learner(g, (uint32_t)learner);
         return KV_OK;
     }

@@ -10,6 +10,8 @@ void member_lost(struct group *g, raft_id replica);
 bool member_rebuild(struct group *g, uint32_t node);
 void member_rowless(struct group *g, raft_id replica, uint64_t owed); /* it is there, and wants a snapshot */
 void member_refused(struct group *g, raft_id replica);
+/* Its snapshot would end a voter without which the others are not firm. */
+bool member_holds_snapshot(const struct group *g, raft_id replica);
 void member_move(struct group *g, struct request *r);   /* KVMOVE */
 void member_lead(struct group *g, struct request *r);   /* KVLEAD */
 void member_labels(struct group *g, struct request *r); /* KVLABELS */

@@ -16,6 +16,8 @@ struct group_reshape { /* of one replica: group.reshape */
     /* member.c, a leader's; in the order of the descriptor's replicas */
     bool lost[DESCRIPTOR_REPLICAS_MAX];    /* the replica said it is gone, or that its log has diverged */
     bool refused[DESCRIPTOR_REPLICAS_MAX]; /* a learner whose node would not take the snapshot */
+    uint64_t held_ns;                      /* since when the quorum has needed a voter that is being rebuilt; 0: not */
+    raft_id postponed;                     /* a voter whose rebuild was given up, and is to begin again */
 
     /* standings.c, without a leader */
     uint32_t absent;          /* a bit for each replica that was lost with its directory */

@@ -157,6 +157,7 @@ static void chunk_read_done(struct store_chunk *c, enum kv_err err)
 
 static void send_chunk(struct transfer *t)
 {
+    if (t->w->hooks->holds_snapshot(t->g, t->to)) return; /* a later tick tries again, or ends it as silent */
     t->chunk = (struct store_chunk){.done = chunk_read_done, .offset = t->offset, .bytes = t->bytes, .size = CHUNK_BYTES};
     memcpy(t->chunk.file, t->export.out.file, sizeof t->chunk.file);
     t->busy = true;
@@ -199,10 +200,26 @@ bool transfer_progress(const struct group *g, raft_id to, uint64_t *sent, uint64
     return false;
 }
 
+/* A node receives one snapshot of a group at a time. The older replica comes first, since it may have a vote. */
+static bool claim_node(struct group *g, uint32_t node, raft_id to)
+{
+    for (struct transfer *t = g->snapshots->transfers; t != NULL; t = t->next) {
+        if (t->node != node || t->is_installed) continue;
+        if (t->to < to && group_node_of(g, t->to) != 0) return false;
+        transfer_end(t, false);
+        break;
+    }
+    return true;
+}
+
 void transfer_send(struct group *g, raft_id to)
 {
     uint32_t node = group_node_of(g, to);
     if (node == 0 || transfer_active(g, to)) return;
+    if (g->w->hooks->holds_snapshot(g, to) || !claim_node(g, node, to)) {
+        raft_snapshot_done(g->raft, to, false);
+        return;
+    }
     struct raft_status s;
     raft_status(g->raft, env_now_ns(g->w->env), &s);
     /* Who has not the right side could not apply the merge behind it. And after many elections the core knows the terms of its

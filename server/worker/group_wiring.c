@@ -122,6 +122,7 @@ static const struct group_hooks hooks = {
     .wants_member_change = member_wants,
     .members_reset = member_forget,
     .member_refused = member_refused,
+    .holds_snapshot = member_holds_snapshot,
     .described = leave_described,
     .snapshot_send = transfer_send,
     .snapshot_tick = transfer_tick,

@@ -1,0 +1,116 @@
+/* Rebuilds of a running node's replica, whose snapshot ends the old voter, while other things go wrong. */
+#include "server/group/group.h"
+#include "server/reshape/member.h"
+#include "server/snapshot/transfer.h"
+#include "tests/unit/sim/commands.h"
+
+enum { COPY_MS = 4000 }; /* about so long takes a snapshot */
+static uint32_t id, leader, rebuilt, other;
+static raft_id old_voter;
+
+static void tune(void *context, struct config *c)
+{
+    (void)context;
+    c->storage_segment = c->storage_segment_max = c->storage_memtable = c->raft_log_keep = 64 << 10;
+    c->snapshot_rate = 512 << 10;
+}
+
+static void run_ms(uint64_t ms)
+{
+    sim_run_until(sim, sim_now_ns(sim) + KV_MS(ms));
+}
+
+static struct group *replica_on(uint32_t node)
+{
+    return worker_group(cluster_worker(cluster, node), id);
+}
+
+static void begin(void)
+{
+    start((struct cluster_options){.nodes = 3, .workers = 1, .tune = tune});
+    id = map_slot(cluster_worker(cluster, 1), kv_slot(kv_str("a")))->id;
+    leader = leader_of("a");
+    rebuilt = 1 + leader % 3;
+    other = 1 + rebuilt % 3;
+    old_voter = replica_on(rebuilt)->replica;
+}
+
+static void fill(void)
+{
+    static uint8_t value[8 << 10];
+    for (uint32_t i = 0; i < 300; i++) {
+        char key[16];
+        randombytes_buf_deterministic(value, sizeof value, (uint8_t[randombytes_SEEDBYTES]){(uint8_t)i});
+        (void)snprintf(key, sizeof key, "{a}%u", i);
+        ask_args(leader, KV_OP_SET, (struct kv_slice[]){kv_str(key), kv_slice(value, sizeof value)}, 2);
+        ck_assert_int_eq(last.err, KV_OK);
+    }
+    run_ms(2000);
+}
+
+static void begin_rebuild(void)
+{
+    ck_assert(member_rebuild(replica_on(leader), rebuilt));
+    RUN_UNTIL(transfer_is_inbound(cluster_worker(cluster, rebuilt), id))
+}
+
+static void finish_rebuild(void)
+{
+    RUN_UNTIL(replica_on(rebuilt) != NULL && replica_on(rebuilt)->replica != old_voter)
+    settle();
+    ck_assert_str_eq(ask(rebuilt, "EXISTS {a}0 {a}299"), ":2\r\n");
+    finish();
+}
+
+/* In the second round the other follower's disk is lost, so its own rebuild must come first. */
+START_TEST(a_voter_stays_while_the_quorum_needs_it)
+{
+    begin();
+    fill();
+    begin_rebuild();
+    cluster_crash(cluster, other, SIM_POWER);
+    run_ms(3 * COPY_MS);
+    ck_assert_str_eq(ask(leader, "SET a 1"), "+OK\r\n");
+    ck_assert_uint_eq(replica_on(rebuilt)->replica, old_voter);
+    if (_i == 1) cluster_wipe(cluster, other);
+    ck_assert(cluster_start(cluster, other));
+    finish_rebuild();
+}
+END_TEST
+
+START_TEST(a_rebuild_outlasts_an_absence_of_its_node)
+{
+    begin();
+    fill();
+    begin_rebuild();
+    cluster_crash(cluster, rebuilt, SIM_KILL);
+    RUN_UNTIL(!descriptor_is_changing(&replica_on(leader)->descriptor))
+    ck_assert(cluster_start(cluster, rebuilt));
+    finish_rebuild();
+}
+END_TEST
+
+/* A node receives one snapshot of a partition at a time, and a second would displace the first. */
+START_TEST(a_voter_that_needs_a_snapshot_can_be_rebuilt)
+{
+    begin();
+    cluster_crash(cluster, rebuilt, SIM_KILL);
+    fill();
+    ck_assert(cluster_start(cluster, rebuilt));
+    RUN_UNTIL(transfer_is_inbound(cluster_worker(cluster, rebuilt), id))
+    begin_rebuild();
+    finish_rebuild();
+}
+END_TEST
+
+int main(void)
+{
+    Suite *s = suite_create("rebuild");
+    TCase *tc = tcase_create("rebuild");
+    tcase_set_timeout(tc, 60);
+    tcase_add_loop_test(tc, a_voter_stays_while_the_quorum_needs_it, 0, 2);
+    tcase_add_test(tc, a_rebuild_outlasts_an_absence_of_its_node);
+    tcase_add_test(tc, a_voter_that_needs_a_snapshot_can_be_rebuilt);
+    suite_add_tcase(s, tc);
+    return unit_finish(s);
+}
