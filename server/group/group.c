@@ -33,9 +33,6 @@ static void role_changed(struct group *g, const struct raft_ready *rd)
         JOURNAL(w->journal, raft, INFO, "role", "group=%u replica=%u role=%s leader=%u node=%u term=%llu", g->id,
                 g->replica, raft_role_text(g->role), g->leader, group_leader_node(g),
                 (unsigned long long)raft_term_now(g->raft));
-    /* What it proposed as a leader before may be lost, or may stand behind a split that it has yet to apply. */
-    bool leads_on = g->role == RAFT_LEADER && raft_term_now(g->raft) == g->lead_term;
-    if (!leads_on && g->waiting_tail != NULL) g->astray_until = g->waiting_tail->index;
     if (before == RAFT_LEADER && g->role != RAFT_LEADER) {
         g->lead_index = 0;
         g->clock_index = 0;
@@ -48,6 +45,7 @@ static void role_changed(struct group *g, const struct raft_ready *rd)
         g->lead_term = raft_term_now(g->raft);
         g->lead_index = 0;
         g->clock_index = 0;
+        if (g->waiting_tail != NULL) g->astray_until = g->waiting_tail->index; /* proposed in an earlier term */
         g->leader_since_ns = g->led_ns = env_now_ns(w->env);
         map_tell(g);
     }

@@ -10,17 +10,26 @@ static const char *const keys[KEYS] = {"a", "j", "t"};
 /* A client that increments a key of its own without waiting for replies. */
 static struct stream {
     char key[8];
-    uint64_t sent, answered;
+    uint64_t sent, answered, refused;
+    uint64_t latest, highest; /* the latest write that has succeeded, and its count */
 } streams[NODES][KEYS];
-static uint32_t only_writer; /* a node; 0: all write */
+static uint32_t only_writer; /* a former leader, which may refuse writes; 0: all nodes write */
 
 static void check_count(struct request *r, const struct kv_reply *reply)
 {
     struct stream *s = r->owner;
+    s->answered++;
+    if (only_writer != 0 && reply->err == KV_NOT_LEADER && reply->applied == KV_APPLIED_NO) {
+        s->refused++;
+        return;
+    }
     ck_assert_msg(reply->err == KV_OK, "%s: %s", s->key, kv_err_name(reply->err));
     uint64_t count = strtoull((const char *)reply->value.data + 1, NULL, 10);
-    ck_assert_msg(count == r->owner_id, "write %d of %s ran as number %d", (int)r->owner_id, s->key, (int)count);
-    s->answered++;
+    bool is_in_order = only_writer == 0 ? count == r->owner_id : (r->owner_id > s->latest) == (count > s->highest);
+    ck_assert_msg(is_in_order, "write %d of %s ran as number %d", (int)r->owner_id, s->key, (int)count);
+    if (r->owner_id < s->latest) return;
+    s->latest = r->owner_id;
+    s->highest = count;
 }
 
 static void increment_all(void)
@@ -158,7 +167,7 @@ START_TEST(through_changes_of_leader_with_two_workers)
 }
 END_TEST
 
-/* Its followers commit the split and the writes behind it. It learns only later that those must be routed again. */
+/* Its followers commit the split and the writes behind it. It learns only later that those had no effect. */
 START_TEST(through_a_split_that_a_former_leader_applies_late)
 {
     struct answer split = {0};
@@ -177,9 +186,11 @@ START_TEST(through_a_split_that_a_former_leader_applies_late)
     write_for(100);
     ck_assert_uint_eq(leader_of("a"), 1 + leader % 3);
     ck_assert(!split.done);
+    ck_assert_uint_gt(streams[leader - 1][0].latest, streams[leader - 1][0].sent - 20); /* later ones do not wait */
     g->fetching = false;
     write_for(100);
     ck_assert(split.done && split.err == KV_OK);
+    ck_assert_uint_gt(streams[leader - 1][0].refused, 0);
     kv_buf_free(&split.text);
     finish_writing();
 }
