@@ -49,6 +49,23 @@ static int replica_at(const struct group *g, raft_id id)
     return -1;
 }
 
+static bool is_postponed(const struct group *g, raft_id voter)
+{
+    for (uint32_t i = 0; i < DESCRIPTOR_REPLICAS_MAX / 2; i++)
+        if (g->reshape->postponed[i] == voter) return voter != g->replica; /* a leader cannot rebuild itself */
+    return false;
+}
+
+static void set_postponed(struct group *g, raft_id voter, bool is_wanted)
+{
+    raft_id *unused = NULL;
+    for (raft_id *id = g->reshape->postponed; id < g->reshape->postponed + DESCRIPTOR_REPLICAS_MAX / 2; id++) {
+        if (*id == voter || replica_at(g, *id) < 0) *id = 0;
+        if (*id == 0) unused = id;
+    }
+    if (is_wanted && unused != NULL) *unused = voter;
+}
+
 void member_forget(struct group *g)
 {
     memset(g->reshape->lost, 0, sizeof g->reshape->lost);
@@ -254,7 +271,7 @@ static bool raise_learner(struct group *g, const struct raft_status *s, uint32_t
     struct descriptor_replica *l = &d.replicas[learner];
     if (is_abandoned(g, s, learner) || is_held_too_long(g, s, learner)) {
         int goes = predecessor(&d, l);
-        if (goes >= 0 && d.replicas[goes].node == l->node) g->reshape->postponed = d.replicas[goes].id;
+        if (goes >= 0 && d.replicas[goes].node == l->node) set_postponed(g, d.replicas[goes].id, true);
         drop_learner(g, learner);
         return true;
     }
@@ -311,7 +328,7 @@ static bool step(struct group *g, const struct raft_status *s)
     for (uint32_t i = 0; i < g->descriptor.replica_count; i++) {
         const struct descriptor_replica *r = &g->descriptor.replicas[i];
         bool done = false;
-        bool is_due = g->reshape->lost[i] || quarantine_wants_successor(g, i) || r->id == g->reshape->postponed;
+        bool is_due = g->reshape->lost[i] || quarantine_wants_successor(g, i) || is_postponed(g, r->id);
         if (r->role == DESCRIPTOR_LEARNER) done = raise_learner(g, s, i);
         else if (r->role == DESCRIPTOR_VOTER && is_due && r->id != g->replica && successor(&g->descriptor, i) < 0 &&
                  may_rebuild(g, s, i))
@@ -359,7 +376,7 @@ static enum kv_err end_replica(struct group *g, const struct raft_status *s, uin
     if (learner >= 0 && voter >= 0 && owners_has_one_seat(g->w, &d, from) && owners_takes_copy(g->w, from))
         return KV_BUSY;
     if (learner >= 0) { /* a move that is taken back */
-        if (voter >= 0 && d.replicas[voter].id == g->reshape->postponed) g->reshape->postponed = 0;
+        if (voter >= 0) set_postponed(g, d.replicas[voter].id, false);
         drop_learner(g, (uint32_t)learner);
         return KV_OK;
     }
@@ -568,8 +585,12 @@ static const struct descriptor_replica *preferred(const struct group *g)
 
 bool member_wants(const struct group *g)
 {
-    for (uint32_t i = 0; i < g->descriptor.replica_count; i++)
-        if (g->reshape->lost[i] || g->descriptor.replicas[i].role != DESCRIPTOR_VOTER) return true;
+    for (uint32_t i = 0; i < g->descriptor.replica_count; i++) {
+        const struct descriptor_replica *r = &g->descriptor.replicas[i];
+        bool can_spare_one = g->descriptor.replica_count > 2;
+        if (g->reshape->lost[i] || r->role != DESCRIPTOR_VOTER || (can_spare_one && is_postponed(g, r->id)))
+            return true;
+    }
     return preferred(g) != NULL || !nodes_may_hold(g->w, g->w->node_id, g->id);
 }
 

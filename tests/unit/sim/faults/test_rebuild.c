@@ -25,13 +25,13 @@ static struct group *replica_on(uint32_t node)
     return worker_group(cluster_worker(cluster, node), id);
 }
 
-static void begin(void)
+static void begin(uint32_t nodes)
 {
-    start((struct cluster_options){.nodes = 3, .workers = 1, .tune = tune});
+    start((struct cluster_options){.nodes = nodes, .workers = 1, .tune = tune});
     id = map_slot(cluster_worker(cluster, 1), kv_slot(kv_str("a")))->id;
     leader = leader_of("a");
-    rebuilt = 1 + leader % 3;
-    other = 1 + rebuilt % 3;
+    rebuilt = 1 + leader % nodes;
+    other = 1 + rebuilt % nodes;
     old_voter = replica_on(rebuilt)->replica;
 }
 
@@ -65,7 +65,7 @@ static void finish_rebuild(void)
 /* In the second round the other follower's disk is lost, so its own rebuild must come first. */
 START_TEST(a_voter_stays_while_the_quorum_needs_it)
 {
-    begin();
+    begin(3);
     fill();
     begin_rebuild();
     cluster_crash(cluster, other, SIM_POWER);
@@ -80,7 +80,7 @@ END_TEST
 
 START_TEST(a_rebuild_outlasts_an_absence_of_its_node)
 {
-    begin();
+    begin(3);
     fill();
     begin_rebuild();
     cluster_crash(cluster, rebuilt, SIM_KILL);
@@ -90,10 +90,28 @@ START_TEST(a_rebuild_outlasts_an_absence_of_its_node)
 }
 END_TEST
 
+START_TEST(two_rebuilds_outlast_an_absence_of_their_nodes)
+{
+    begin(5);
+    fill();
+    raft_id second_voter = replica_on(other)->replica;
+    begin_rebuild();
+    RUN_UNTIL(member_rebuild(replica_on(leader), other))
+    RUN_UNTIL(replica_on(leader)->descriptor.replica_count == 7)
+    cluster_crash(cluster, rebuilt, SIM_KILL);
+    cluster_crash(cluster, other, SIM_KILL);
+    RUN_UNTIL(!descriptor_is_changing(&replica_on(leader)->descriptor))
+    ck_assert(member_wants(replica_on(leader))); /* so the group does not go quiet */
+    ck_assert(cluster_start(cluster, rebuilt) && cluster_start(cluster, other));
+    RUN_UNTIL(replica_on(other) != NULL && replica_on(other)->replica != second_voter)
+    finish_rebuild();
+}
+END_TEST
+
 /* A node receives one snapshot of a partition at a time, and a second would displace the first. */
 START_TEST(a_voter_that_needs_a_snapshot_can_be_rebuilt)
 {
-    begin();
+    begin(3);
     cluster_crash(cluster, rebuilt, SIM_KILL);
     fill();
     ck_assert(cluster_start(cluster, rebuilt));
@@ -110,6 +128,7 @@ int main(void)
     tcase_set_timeout(tc, 60);
     tcase_add_loop_test(tc, a_voter_stays_while_the_quorum_needs_it, 0, 2);
     tcase_add_test(tc, a_rebuild_outlasts_an_absence_of_its_node);
+    tcase_add_test(tc, two_rebuilds_outlast_an_absence_of_their_nodes);
     tcase_add_test(tc, a_voter_that_needs_a_snapshot_can_be_rebuilt);
     suite_add_tcase(s, tc);
     return unit_finish(s);
