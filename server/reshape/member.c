@@ -17,8 +17,8 @@
 #include "server/reshape/state.h"
 #include "server/snapshot/transfer.h"
 
-/* Replicas that are gone get a successor under a new id (R4). Every step follows from the descriptor and what the leader
- * sees, so a new leader goes on where the old one stopped. It only does not know of a postponed rebuild.
+/* Replicas that are gone get a successor under a new id (R4). Every step follows from the descriptor and what the
+ * leader sees, so a new leader goes on where the old one stopped. It only does not know of a postponed rebuild.
  *
  *   voter lost, nobody to succeed it     -> add a learner on its node, under the next id
  *   a move is asked for (KVMOVE)         -> likewise on another node, to succeed one or none; or on its own node, on another worker
