@@ -16,9 +16,9 @@ exists() { # `create` itself fails, as it waits for all nodes to hear of it
 }
 until_ok 30 exists || die "create"
 on 3 --keyspace fresh explain get a 2>"$T/said"
-[ $? -ne 3 ] || die "explain: $(cat "$T/said")"
+expect "explain without partition 0" 6 $?
 on 3 repair fresh 2>"$T/said"
-[ $? -ne 3 ] || die "repair: $(cat "$T/said")"
+expect "repair without partition 0" 6 $?
 on 3 --keyspace absent explain get a 2>"$T/said"
 expect "a keyspace that does not exist" 3 $?
 echo "ok: a cut-off node denies nothing and claims nothing"
