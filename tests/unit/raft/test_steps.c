@@ -4,7 +4,7 @@
 
 enum { ELECTION_NS = 1000000, SELF = 1 };
 
-static struct raft *replica_make(const struct raft_run *runs, uint32_t run_count)
+static struct raft *replica_boot(raft_index compacted, const struct raft_run *runs, uint32_t run_count)
 {
     const struct raft_options o = {.id = SELF,
                                    .election_ns = ELECTION_NS,
@@ -14,12 +14,20 @@ static struct raft *replica_make(const struct raft_run *runs, uint32_t run_count
                                    .prevote = true};
     const struct raft_boot boot = {.hard.term = 1,
                                    .conf = {.voter_count = 3, .voters = {1, 2, 3}},
+                                   .snapshot_index = compacted,
+                                   .snapshot_term = compacted > 0 ? 1 : 0,
+                                   .applied = compacted,
                                    .runs = runs,
                                    .run_count = run_count,
                                    .fresh = true};
     void *memory = aligned_alloc(64, (raft_memory() + 63) / 64 * 64);
     ck_assert_ptr_nonnull(memory);
     return raft_init(memory, &o, &boot, 0);
+}
+
+static struct raft *replica_make(const struct raft_run *runs, uint32_t run_count)
+{
+    return replica_boot(0, runs, run_count);
 }
 
 static struct raft_ready take_ready(struct raft *r)
@@ -100,5 +108,16 @@ START_TEST(a_new_configuration_decides_the_election_under_way)
 }
 END_TEST
 
+/* After a restart nothing tells what the compacted entries were. */
+START_TEST(a_change_of_members_is_assumed_among_compacted_entries)
+{
+    struct raft *r = replica_boot(3, &(struct raft_run){.term = 1, .count = 2}, 1);
+    ck_assert(raft_has_conf_after(r, 2, 2));
+    ck_assert(!raft_has_conf_after(r, 2, 3));
+    free(r);
+}
+END_TEST
+
 UNIT_MAIN("steps", entries_that_were_never_handed_out_need_no_truncation,
-          a_late_sync_does_not_count_for_replaced_entries, a_new_configuration_decides_the_election_under_way)
+          a_late_sync_does_not_count_for_replaced_entries, a_new_configuration_decides_the_election_under_way,
+          a_change_of_members_is_assumed_among_compacted_entries)
