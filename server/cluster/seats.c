@@ -166,7 +166,7 @@ uint32_t seats_holders(const struct worker *w, const struct descriptor *d)
         for (uint32_t k = 1; p->seats != NULL && p->id != d->id && k < siblings_count(w); k++) {
             const struct seat *s = &p->seats->of[k];
             struct kv_range own = {kv_key_slice(&s->from), kv_key_slice(&s->to)};
-            if (s->state == SEAT_NONE || s->state == SEAT_GONE || !kv_range_meets(range, own)) continue;
+            if (own.from.size == 0 || !kv_range_meets(range, own)) continue;
             if (s->range_epoch < d->range_epoch && gives_way(own, range)) continue;
             holders |= 1u << k;
         }

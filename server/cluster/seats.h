@@ -18,7 +18,7 @@ struct seat { /* of a partition, on one worker */
     uint32_t leader;                 /* the node that it takes for the leader */
     uint64_t term;
     uint32_t range_epoch, conf_epoch;
-    struct kv_key from, to; /* unless GONE */
+    struct kv_key from, to; /* empty if it holds no keys: it is GONE, or unborn while its parent holds them */
 };
 
 /* ---- worker 0's; ways as in siblings.h, 0: none ---- */

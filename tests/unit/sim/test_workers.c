@@ -348,6 +348,60 @@ START_TEST(the_right_side_of_a_merge_keeps_its_keys_for_what_is_split_off_later)
 }
 END_TEST
 
+static bool is_unborn(uint32_t node, uint32_t worker, uint32_t partition)
+{
+    struct store_group sg;
+    return store_group_get(worker_of(node, worker)->store, partition, &sg) && sg.unborn;
+}
+
+static void keep_little_log(void *context, struct config *c)
+{
+    (void)context;
+    c->storage_segment = c->storage_segment_max = c->storage_memtable = c->raft_log_keep = 64 << 10;
+}
+
+static void outgrow_logs(void)
+{
+    char key[16], value[4096] = {0};
+    memset(value, 'v', sizeof value - 1);
+    for (uint32_t i = 0; i < 400; i++) {
+        (void)snprintf(key, sizeof key, "k%u", i);
+        ask(1, KV_OP_SET, key, value, NULL);
+        run(20);
+        ck_assert_int_eq(last, KV_OK);
+    }
+}
+
+/* Node 3 dies before it has checkpointed two splits on each sibling. Snapshots take the parents past them. */
+START_TEST(replicas_that_stay_unborn_keep_no_snapshot_from_other_workers)
+{
+    enum { SPLITS = 4 };
+    uint32_t children[SPLITS];
+    uint16_t slots[3] = {100, 100, 100}; /* by worker: in the next partition to try */
+    begin_tuned(3, 3, keep_little_log);
+    for (uint32_t i = 0; i < SPLITS; i++) {
+        uint32_t k = 1 + i % 2;
+        while (place(3, map_slot(cluster_worker(cluster, 1), slots[k])->id) != k) slots[k] += 2048;
+        disk_sim_hang(node_of(cluster, 3)->desks[k].disk, false, true);
+        cluster_divide(cluster, 1, slots[k]);
+        run(100);
+        children[i] = map_slot(cluster_worker(cluster, 1), slots[k])->id;
+        slots[k] += 2048;
+    }
+    for (uint32_t node = 3; node > 0; node--) cluster_crash(cluster, node, SIM_KILL);
+    ck_assert(cluster_start(cluster, 1) && cluster_start(cluster, 2));
+    run(3000);
+    outgrow_logs();
+    for (uint32_t k = 1; k < 3; k++) disk_sim_hang(node_of(cluster, 3)->desks[k].disk, false, false);
+    ck_assert(cluster_start(cluster, 3));
+    run(3000);
+    for (uint32_t i = 0; i < SPLITS; i++) ck_assert(is_unborn(3, 1 + i % 2, children[i]));
+    run(30000);
+    for (uint32_t i = 0; i < SPLITS; i++) ck_assert_uint_ne(place(3, children[i]), UINT32_MAX);
+    end();
+}
+END_TEST
+
 /* A first start died when worker 0 had its directory and worker 1 had none. At the next one the others offer the node its replicas at once. */
 START_TEST(half_a_first_start_makes_nothing_twice)
 {
@@ -486,4 +540,5 @@ UNIT_MAIN("workers", a_stale_leader_hint_hides_no_replica_on_a_sibling,
           the_only_replica_moves_too, a_place_that_is_taken_by_then_costs_an_id, what_was_just_split_off_moves_at_once,
           a_node_of_one_worker_has_nowhere_to_move_to, sides_of_a_merge_come_together_first,
           half_a_first_start_makes_nothing_twice, a_merge_that_meets_a_silent_node_is_unavailable,
-          a_merge_says_that_a_replica_is_on_its_way, a_full_way_refuses, a_directory_is_of_so_many_workers)
+          a_merge_says_that_a_replica_is_on_its_way, a_full_way_refuses, a_directory_is_of_so_many_workers,
+          replicas_that_stay_unborn_keep_no_snapshot_from_other_workers)
