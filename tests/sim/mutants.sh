@@ -54,10 +54,13 @@ unit_test() { # MUTANT: for one whose window seeds seldom reach, the unit test t
     esac
 }
 
+unit_passes() { # MUTANT TEST
+    KVD_MUTANT=$1 CK_TIMEOUT_MULTIPLIER=10 "$build/unit/$2" >/dev/null 2>&1
+}
 try_unit_test() { # MUTANT TEST
-    if KVD_MUTANT=$1 "$build/unit/$2" >/dev/null 2>&1; then
+    if unit_passes "$1" "$2" || unit_passes "$1" "$2"; then # a failure counts if it repeats
         echo "MISSED by $2"
-    elif ! KVD_MUTANT='' "$build/unit/$2" >/dev/null 2>&1; then
+    elif ! unit_passes '' "$2"; then
         echo "MISSED: $2 fails without it too"
     else
         echo "found by $2"
@@ -85,6 +88,8 @@ try_swarm() { # MUTANT
     found=$(swarm "$1" --seeds "$first..$((first + seeds - 1))" --seconds 15 $(options "$1") | cut -c 1-100)
     if [ -z "$found" ]; then
         echo "MISSED in $seeds seeds"
+    elif [ -z "$(swarm "$1" --seed "${found%% *}" --seconds 15 $(options "$1"))" ]; then
+        echo "MISSED: seed ${found%% *} does not fail again: ${found#* }"
     elif [ -n "$(swarm '' --seed "${found%% *}" --seconds 15 $(options "$1"))" ]; then
         echo "MISSED: seed ${found%% *} fails without it too: ${found#* }"
     else
