@@ -11,7 +11,7 @@ if [ $# -eq 2 ]; then
     exit 0
 fi
 f=$3
-[ -x "$f" ] || exit 0
+[ -x "$f" ] || { echo "fuzz: $f is not built" | tee -a "$build/failed" && exit 1; }
 name=${f##*/fuzz_}
 corpus=$build/corpus/$name
 mkdir -p "$corpus"
