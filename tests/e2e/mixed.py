@@ -14,7 +14,7 @@ from mixed_clients import HOME, NODES, PORT, Backups, Carts, Feed, Ledger, Sessi
 SECONDS = int(sys.argv[1])
 APPS = os.environ["MIXED_APPS"]
 FLAT_FROM_SECONDS = 1200
-GROWTH_MAX = 1.25  # a steady leak gives 2.3 between the second quarter and the last
+GROWTH_MAX = 1.25  # of the whole figure, from the second quarter to the last
 SURVIVOR = 1  # is never killed, since a restart hides a leak
 has_ended = threading.Event()
 
@@ -123,7 +123,7 @@ def main():
     queues = [subprocess.Popen(["node", "jobs_failover.js", library, host, "steady"], cwd=APPS, text=True,
                                stdout=open(f"{HOME}/{library}.log", "w"),
                                stderr=subprocess.STDOUT, env={**os.environ, "KVD_PORT": str(PORT)})
-              for library, host in (("bullmq", "127.0.0.2"), ("bull", "127.0.0.3"))]
+              for library, host in (("bullmq", f"127.0.0.{SURVIVOR}"), ("bull", "127.0.0.3"))]
     ledger = Ledger()
     clients = [Faults(), Sessions(), Carts(), ledger, Feed(), Backups(ledger), Usage()]
     with concurrent.futures.ThreadPoolExecutor(len(clients)) as threads:

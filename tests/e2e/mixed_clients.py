@@ -76,7 +76,9 @@ class Sessions:
             name = f"session:{self.count}"
             return self.write(name, "SET", name, name.ljust(1000), "EX", self.LIFE)
         self.open.rotate(random.randrange(len(self.open)))
-        name, lives_until, is_gone_from = self.open.pop()
+        self.visit(*self.open.pop())
+
+    def visit(self, name, lives_until, is_gone_from):
         began = time.time()
         value = self.ask(("GET", name))
         if has_failed(value):
@@ -90,6 +92,8 @@ class Sessions:
         self.write(name, "EXPIRE", name, self.LIFE)
 
     def check(self):
+        for session in list(self.open):
+            self.visit(*session)
         assert self.seen["alive"] > 0 and self.seen["expired"] > 0, self.seen
         return f"sessions: {dict(self.seen)}, {self.ask.check()}"
 
