@@ -4,7 +4,7 @@
 . "$(dirname "$0")/lib.sh"
 export P T B PYTHONDONTWRITEBYTECODE=1 KVD_LIMIT_CLIENT_MEMORY=16MiB
 export KVD_LIMIT_OUTPUT_TIME=100s KVD_LIMIT_HANDSHAKE=100s KVD_LIMIT_SILENCE=100s # nothing else closes a client
-export KVD_RESP_DEADLINE=20s KVD_RAFT_ELECTION=1s KVD_LIMIT_SCRIPT_TIME=2s        # other tests share the machine
+[ -z "${SANITIZED:-}" ] || export KVD_RESP_DEADLINE=20s KVD_RAFT_ELECTION=1s KVD_LIMIT_SCRIPT_TIME=2s
 "$B/kvd" --check-config --limit-client-memory 1MiB 2>&1 | grep -q 'at least eight times limit.value' ||
     die "a budget that holds no value is accepted"
 cluster up --nodes 3 --base-port "$P" >/dev/null || die "the cluster does not start"

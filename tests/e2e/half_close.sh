@@ -3,7 +3,8 @@
 # test: quick two-workers
 . "$(dirname "$0")/lib.sh"
 . tests/e2e/lib_node.sh
-export P T B PYTHONDONTWRITEBYTECODE=1 KVD_RESP_DEADLINE=20s
+export P T B PYTHONDONTWRITEBYTECODE=1
+[ -z "${SANITIZED:-}" ] || export KVD_RESP_DEADLINE=20s
 node_start
 ctl keyspace alter default --feed 1h >/dev/null || die "no feed"
 timeout 200 /usr/bin/python3 tests/e2e/half_close.py plain || die "without TLS"

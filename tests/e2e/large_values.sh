@@ -2,7 +2,7 @@
 # New keyspaces take values of 8 MiB by default, on every path. Those of an upgraded cluster keep their 1 MiB.
 # test: quick
 . "$(dirname "$0")/lib.sh"
-export KVD_RESP_DEADLINE=20s
+[ -z "${SANITIZED:-}" ] || export KVD_RESP_DEADLINE=20s
 head -c 6291456 /dev/urandom | base64 -w 0 >"$T/value"
 holds() { # WHAT KEYSPACE KEY
     kvctl get "$3" - --keyspace "$2" | cmp -s - "$T/value" || die "$1"

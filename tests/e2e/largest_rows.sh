@@ -3,7 +3,7 @@
 # what the cluster refuses, and names the key that it cannot store.
 # test: soak tsan=never
 . "$(dirname "$0")/lib.sh"
-export KVD_RESP_DEADLINE=20s
+[ -z "${SANITIZED:-}" ] || export KVD_RESP_DEADLINE=20s
 MIB=1048576
 filled() { head -c "$1" /dev/zero | tr '\0' "$2"; } # BYTES LETTER
 must() { kvctl "$@" >"$T/out" 2>&1 || die "$*: $(cut -c 1-400 "$T/out")"; }

@@ -2,7 +2,8 @@
 # Keyspace notifications compared with redis-server, client tracking and MONITOR, across three nodes.
 # test: quick two-workers tsan=quick
 . "$(dirname "$0")/lib.sh"
-export P T B PYTHONDONTWRITEBYTECODE=1 KVD_RESP_DEADLINE=20s
+export P T B PYTHONDONTWRITEBYTECODE=1
+[ -z "${SANITIZED:-}" ] || export KVD_RESP_DEADLINE=20s
 parts="tracking waits events burst numbers monitor failures rights"
 if redis-server --version 2>/dev/null | grep -qF ' v=7.0.'; then
     redis-server --port "$P" --bind 127.0.0.9 --save '' --dir "$T" >"$T/redis.log" &

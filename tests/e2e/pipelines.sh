@@ -4,7 +4,7 @@
 . "$(dirname "$0")/lib.sh"
 . tests/e2e/lib_node.sh
 export KVD_MEMORY=32MiB KVD_LIMIT_OUTPUT=16MiB
-export KVD_RESP_DEADLINE=20s KVD_RAFT_ELECTION=1s # other tests share the disk and the processors
+[ -z "${SANITIZED:-}" ] || export KVD_RESP_DEADLINE=20s KVD_RAFT_ELECTION=1s
 cluster up --base-port "$P" >/dev/null || die "the cluster does not start"
 pipe_sets k "$(sized 600 2500)" 60000
 /usr/bin/python3 - "$P" <<'PYTHON' || die "a pipeline that is sent before any reply is read"

@@ -30,7 +30,7 @@ crash() { # WHAT COUNT COMMAND..; COUNT is 1 if the node lives to answer
     with_bug start "$victim" || die "start $victim"
 }
 
-export KVD_RESP_DEADLINE=20s
+[ -z "${SANITIZED:-}" ] || export KVD_RESP_DEADLINE=20s
 with_bug up --nodes 3 --base-port "$P" || die "up"
 via=1
 crash "at a leader" 1 cli eval "redis.call('incr', KEYS[1]) math.sinh(0)" 1 a
