@@ -70,7 +70,7 @@ bench-bounds: deps-test ## the tests that bound a rate or a latency, one at a ti
 	+@$(call run_tests,bench,$(T))
 lint: $(gen) ## the linters; clang-tidy only on files changed since the last release
 	@BUILD=$(BUILD) JOBS=$(JOBS) bash tools/lint --since $(lastword $(RELEASES))
-tidy: $(gen) ## the linters on all files
+tidy: $(gen) ## the linters; clang-tidy on all files but the unit tests of the first release
 	@BUILD=$(BUILD) JOBS=$(JOBS) bash tools/lint --all $(firstword $(RELEASES))
 
 fuzz_src = $(wildcard tests/fuzz/fuzz_*.c)
