@@ -1,5 +1,5 @@
 #!/bin/sh
-# SIGTERM: one node hands its leadership over, and no operation of libkv fails meanwhile; all nodes at
+# SIGTERM: one node that leads stops, and no operation of libkv fails meanwhile; all nodes at
 # once stop cleanly within 5 s, under load, and nothing acknowledged is lost.
 # test: soak timed two-workers
 . "$(dirname "$0")/lib.sh"
@@ -29,7 +29,7 @@ for i in 1 2 3; do
     expect "node $i stops cleanly" 1 "$(clean $i)"
     untimed || [ "$took" -le "$bound" ] || die "node $i took $took ms"
     expect "no failed operation of $(field answered)" 0 "$(field errors)"
-    echo "ok: node $i handed over and stopped within $took ms"
+    echo "ok: node $i stopped within $took ms"
     cluster start $i >/dev/null || die "start $i"
 done
 awk 'BEGIN { for (i = 0; i < 200000; i++) printf "row%06d\tvalue of row %d\n", i, i }' >"$T/rows.tsv"
@@ -48,7 +48,8 @@ wait $load && die "an import without any node succeeded"
 cluster start all >/dev/null || die "start"
 rows=$(jq .sequence "$T/rows.tsv.kvprogress")
 kvctl export "$T/out.tsv" --prefix row 2>/dev/null || die "export"
-sort "$T/out.tsv" | head -n "$rows" | cmp - "$T/rows.tsv" 2>&1 | grep -q EOF || [ "$rows" = 200000 ] ||
+head -n "$rows" "$T/rows.tsv" >"$T/acknowledged.tsv"
+[ "$rows" -gt 0 ] && sort "$T/out.tsv" | head -n "$rows" | cmp - "$T/acknowledged.tsv" ||
     die "the first $rows rows were acknowledged, and differ"
 echo "ok: $rows acknowledged rows are there"
 cluster down >/dev/null || die "down"
