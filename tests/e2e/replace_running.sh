@@ -1,9 +1,12 @@
 #!/bin/sh
 # `kvctl node replace` of a running node rebuilds all of its replicas, also in a partition whose preferred leader is
-# being changed at that moment. Slow links keep that change pending.
+# being changed at that moment. Slow links keep that change pending. `kvctl ready` waits for the rebuild, during which
+# the old replicas serve.
 . "$(dirname "$0")/lib.sh"
-export KVD_COORDINATOR_ENABLED=false
+export KVD_COORDINATOR_ENABLED=false KVD_SNAPSHOT_RATE=1MiB
 cluster up --nodes 3 --base-port "$P" >/dev/null || die "up"
+head -c 3000000 /dev/urandom | base64 -w 40000 | awk '{ print "{a}" NR "\t" $0 }' >"$T/rows.tsv"
+kvctl import "$T/rows.tsv" 2>/dev/null || die "import"
 groups() { kvctl node show 1 | jq -r ".groups[] | $1"; }
 for group in $(groups 'select(.replicas[0].node == 2) | .id'); do
     until_ok 10 kvctl partition lead "$group" 1 || die "partition $group keeps its preferred leader"
@@ -17,4 +20,5 @@ kvctl node replace 2 -o json >"$T/out" 2>"$T/err" || die "node replace: $(cat "$
 expect "the count" "9 9" "$(jq -r '"\(.marked) \(.replicas)"' "$T/out")"
 kvctl fault clear >/dev/null || die "clear"
 is_rebuilt() { [ "$(groups '.replicas[] | select(.node == 2) | .id > 3 and .role == "voter"' | sort -u)" = true ]; }
-until_ok 60 is_rebuilt || die "node 2 keeps replicas: $(groups '.replicas | tostring')"
+kvctl ready --timeout 1m >/dev/null || die "not ready"
+is_rebuilt || die "node 2 keeps replicas: $(groups '.replicas | tostring')"
