@@ -119,8 +119,10 @@ static void plan_watch(struct actor *a)
     a->args[2] = kv_str("300");
     a->args[3] = kv_str(a->catches_up ? "2" : "0");
     a->call = (struct kv_call){.op = KV_OP_KVWATCH, .arg_count = 4};
-    if (workload_below(run->x, 2) == 0)
-        a->call.node = 1 + (uint32_t)workload_below(run->x, cluster_size(run->x->cluster));
+    if (workload_below(run->x, 2) == 0) {
+        uint32_t node = 1 + (uint32_t)workload_below(run->x, cluster_size(run->x->cluster));
+        if (cluster_has_role(run->x->cluster, node, KV_NODE_GATEWAY)) a->call.node = node;
+    }
     a->call.timeout_ms = 1000;
 }
 
