@@ -303,14 +303,19 @@ static bool at_rest(struct swarm *w, bool moves, char *why, size_t why_size)
     return !moves || cluster_drained(w->cluster, why, why_size);
 }
 
+/* Balancing takes about a second for each replica, so the wait starts over whenever a job ends. */
 static bool come_to_rest(struct swarm *w, bool moves)
 {
     char why[256] = "";
     bool has_moves = swarm_plan_has(&w->plan, SWARM_DRAIN) || w->out->faults[SWARM_ROLE] > 0 || w->gives_up_votes;
     int seconds_max = moves && has_moves ? PLACE_SECONDS_MAX : CONVERGE_SECONDS_MAX;
     for (int step = 0; step < 10 * seconds_max && !w->out->failed; step++) {
+        uint64_t jobs_ended = w->out->marks[SIM_MARK_JOB_END];
         sim_run_until(w->sim, sim_now_ns(w->sim) + KV_MS(100));
         if (at_rest(w, moves, why, sizeof why)) return true;
+        int extended = step / 10 + CONVERGE_SECONDS_MAX;
+        if (w->out->marks[SIM_MARK_JOB_END] > jobs_ended && extended > seconds_max && extended <= PLACE_SECONDS_MAX)
+            seconds_max = extended;
     }
     cluster_tell(w->cluster);
     swarm_fail(w, "convergence: not within %d s: %s", seconds_max, why);
