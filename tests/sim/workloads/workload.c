@@ -65,18 +65,6 @@ static void mortal_expires(struct sim_event *event)
     json_decref(pair);
 }
 
-static struct mortal *mortal_make(struct workload *w, const struct client_op *op)
-{
-    struct mortal *m = &w->mortals[w->mortal_next];
-    if (m->expires.heap_index != 0) return NULL; /* so many live at once: this one stays */
-    w->mortal_next = (w->mortal_next + 1) % WORKLOAD_MORTALS_MAX;
-    *m = (struct mortal){.expires.fire = mortal_expires, .w = w, .value = op->value, .ttl_ns = KV_MS(op->ttl_ms)};
-    memcpy(m->key, op->key, sizeof m->key);
-    bool later = w->o.wall_is_sane && m->ttl_ns > CLOCKS_APART_NS;
-    sim_after(w->o.sim, NULL, &m->expires, later ? m->ttl_ns - CLOCKS_APART_NS : 0);
-    return m;
-}
-
 /* Such a node goes on from its group clocks, so its time lacks the time for which it was down. */
 static bool has_unchecked_clock(const struct workload *w)
 {
@@ -85,6 +73,18 @@ static bool has_unchecked_clock(const struct workload *w)
         if (worker != NULL && worker->clock.trust == CLOCK_UNKNOWN) return true;
     }
     return false;
+}
+
+static struct mortal *mortal_make(struct workload *w, const struct client_op *op)
+{
+    struct mortal *m = &w->mortals[w->mortal_next];
+    if (m->expires.heap_index != 0) return NULL; /* so many live at once: this one stays */
+    w->mortal_next = (w->mortal_next + 1) % WORKLOAD_MORTALS_MAX;
+    *m = (struct mortal){.expires.fire = mortal_expires, .w = w, .value = op->value, .ttl_ns = KV_MS(op->ttl_ms)};
+    memcpy(m->key, op->key, sizeof m->key);
+    bool later = w->o.wall_is_sane && m->ttl_ns > CLOCKS_APART_NS && !has_unchecked_clock(w);
+    sim_after(w->o.sim, NULL, &m->expires, later ? m->ttl_ns - CLOCKS_APART_NS : 0);
+    return m;
 }
 
 /* A read that began long after a value had to be gone. */
