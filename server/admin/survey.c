@@ -21,6 +21,7 @@ struct survey {
     uint32_t answered_count;
     struct kv_map partitions; /* id -> struct survey_partition, owned */
     struct kv_map replicas;   /* partition << 32 | node -> the standing that the node gives its own replica */
+    struct kv_map joint;      /* likewise -> its conf_epoch, if that is a joint configuration */
     bool is_failed;           /* out of memory */
 };
 
@@ -111,6 +112,16 @@ static enum standing standing_by_itself(const json_t *group)
     return json_object_get(group, "quarantine") != NULL ? STANDING_QUARANTINED : STANDING_WHOLE;
 }
 
+static bool is_joint(const json_t *group)
+{
+    const json_t *replicas = json_object_get(group, "replicas");
+    for (size_t i = 0; i < json_array_size(replicas); i++) {
+        enum descriptor_role role = role_of(json_array_get(replicas, i));
+        if (role == DESCRIPTOR_VOTER_INCOMING || role == DESCRIPTOR_VOTER_OUTGOING) return true;
+    }
+    return false;
+}
+
 /* A node has two replicas of a partition while one moves to another worker; the better one counts. */
 void survey_add(struct survey *s, const json_t *status)
 {
@@ -130,6 +141,8 @@ void survey_add(struct survey *s, const json_t *status)
         uint64_t key = number_of(group, "id") << 32 | node;
         const enum standing *known = kv_map_get(&s->replicas, key), *own = &values[standing_by_itself(group)];
         if (known == NULL || *own < *known) s->is_failed |= !kv_map_put(&s->replicas, key, (void *)(uintptr_t)own);
+        if (is_joint(group))
+            s->is_failed |= !kv_map_put(&s->joint, key, (void *)(uintptr_t)number_of(group, "conf_epoch"));
         partition_add(s, node, group);
     }
 }
@@ -154,6 +167,7 @@ void survey_destroy(struct survey *s)
     for (uint32_t cursor = 0; kv_map_next(&s->partitions, &cursor, &id, &p);) free(p);
     kv_map_free(&s->partitions);
     kv_map_free(&s->replicas);
+    kv_map_free(&s->joint);
     free(s);
 }
 
@@ -245,7 +259,10 @@ static bool lacks_node(const struct survey *s, const struct survey_partition *p,
                        char why[SURVEY_WHY_BYTES])
 {
     struct roster r = roster_heard(s, p);
-    for (const struct roster_member *m = r.at; m < r.at + r.count; m++) {
+    /* Until it hears that a joint configuration has ended, it may need the vote of a member that is gone. */
+    uint64_t joint_epoch = (uintptr_t)kv_map_get(&s->joint, (uint64_t)p->id << 32 | node);
+    for (struct roster_member *m = r.at; m < r.at + r.count; m++) {
+        if (joint_epoch != 0 && joint_epoch < p->conf_epoch) roster_lower(m, STANDING_BEHIND);
         if (m->node != node || (m->standing == STANDING_WHOLE && m->role == DESCRIPTOR_VOTER)) continue;
         member_explain(p, m, why);
         return true;
