@@ -52,10 +52,11 @@ static bool replica_leads(const struct replica *replica)
 static uint32_t replica_leader(const struct replica *replica)
 {
     const struct group *g = group(replica);
-    if (g->leader != 0 || g->w->replicas->stall.state == STALL_NONE) return group_leader_node(g);
-    /* A candidate that cannot sync its vote learns of no leader by Raft, so the announced one serves. */
-    const struct partition *p = map_get(g->w, g->id);
-    return p == NULL || p->leader == g->w->node_id ? 0 : p->leader;
+    /* A candidate that cannot sync its vote learns of no leader by Raft, nor does a replica while it installs a
+     * snapshot. So the announced one serves. */
+    bool is_deaf = g->installing || (g->leader == 0 && g->w->replicas->stall.state != STALL_NONE);
+    const struct partition *p = is_deaf ? map_get(g->w, g->id) : NULL;
+    return p == NULL || p->leader == 0 || p->leader == g->w->node_id ? group_leader_node(g) : p->leader;
 }
 
 static uint64_t replica_term(const struct replica *replica)

@@ -15,7 +15,7 @@ struct peers;
 struct peer_snapshot { /* a chunk or an answer; see server/peer.proto */
     uint32_t group;
     raft_id from, to;
-    uint64_t id, term, index, index_term, clock_ms, size, checksum, offset, member_at;
+    uint64_t id, term, index, index_term, clock_ms, size, checksum, offset, member_at, store;
     struct kv_slice descriptor, data;
     bool answer, installed;
     enum kv_err err;

@@ -115,6 +115,8 @@ void peer_put_snapshot(struct kv_buf *b, const struct peer_snapshot *s)
     p.offset = s->offset;
     p.has_member_at = s->member_at != 0;
     p.member_at = s->member_at;
+    p.has_store = s->store != 0;
+    p.store = s->store;
     p.has_descriptor = s->descriptor.size > 0;
     p.descriptor = kv_proto_bytes(s->descriptor);
     p.has_data = s->data.size > 0;
@@ -376,6 +378,7 @@ static enum kv_err read_behind(const Kv__Peer__Batch *batch, struct kv_arena *ar
                                          .checksum = s->checksum,
                                          .offset = s->offset,
                                          .member_at = s->member_at,
+                                         .store = s->store,
                                          .descriptor = kv_proto_slice(s->descriptor),
                                          .data = kv_proto_slice(s->data),
                                          .answer = s->answer,

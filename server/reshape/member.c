@@ -18,7 +18,7 @@
 #include "server/snapshot/transfer.h"
 
 /* Replicas that are gone get a successor under a new id (R4). Every step follows from the descriptor and what the
- * leader sees, so a new leader goes on where the old one stopped. It only does not know of a postponed rebuild.
+ * leader sees, so a new leader goes on where the old one stopped.
  *
  *   voter lost, nobody to succeed it     -> add a learner on its node, under the next id
  *   a move is asked for (KVMOVE)         -> likewise on another node, to succeed one or none; or on its own node, on another worker
@@ -47,23 +47,6 @@ static int replica_at(const struct group *g, raft_id id)
     for (uint32_t i = 0; i < g->descriptor.replica_count; i++)
         if (g->descriptor.replicas[i].id == id) return (int)i;
     return -1;
-}
-
-static bool is_postponed(const struct group *g, raft_id voter)
-{
-    for (uint32_t i = 0; i < DESCRIPTOR_REPLICAS_MAX / 2; i++)
-        if (g->reshape->postponed[i] == voter) return voter != g->replica; /* a leader cannot rebuild itself */
-    return false;
-}
-
-static void set_postponed(struct group *g, raft_id voter, bool is_wanted)
-{
-    raft_id *unused = NULL;
-    for (raft_id *id = g->reshape->postponed; id < g->reshape->postponed + DESCRIPTOR_REPLICAS_MAX / 2; id++) {
-        if (*id == voter || replica_at(g, *id) < 0) *id = 0;
-        if (*id == 0) unused = id;
-    }
-    if (is_wanted && unused != NULL) *unused = voter;
 }
 
 void member_forget(struct group *g)
@@ -238,11 +221,10 @@ static bool lead_elsewhere(struct group *g)
     return true;
 }
 
-static void drop_learner(struct group *g, uint32_t learner)
+static void drop_learner(struct group *g, struct descriptor *d, uint32_t learner)
 {
-    struct descriptor d = g->descriptor;
-    d.replicas[learner] = d.replicas[--d.replica_count];
-    propose(g, &d, "drop-learner");
+    d->replicas[learner] = d->replicas[--d->replica_count];
+    propose(g, d, "drop-learner");
 }
 
 /* Its node may have been removed before anybody else had heard of a replica on its way there. */
@@ -271,8 +253,8 @@ static bool raise_learner(struct group *g, const struct raft_status *s, uint32_t
     struct descriptor_replica *l = &d.replicas[learner];
     if (is_abandoned(g, s, learner) || is_held_too_long(g, s, learner)) {
         int goes = predecessor(&d, l);
-        if (goes >= 0 && d.replicas[goes].node == l->node) set_postponed(g, d.replicas[goes].id, true);
-        drop_learner(g, learner);
+        if (goes >= 0 && d.replicas[goes].node == l->node) d.replicas[goes].succeeds = d.replicas[goes].id;
+        drop_learner(g, &d, learner);
         return true;
     }
     if (g->reshape->refused[learner]) {
@@ -315,6 +297,8 @@ static bool add_learner(struct group *g, uint32_t node, raft_id succeeds)
 {
     struct descriptor d = g->descriptor;
     if (d.replica_count == DESCRIPTOR_REPLICAS_MAX) return false;
+    for (uint32_t i = 0; i < d.replica_count; i++)
+        if (d.replicas[i].node == node && descriptor_is_postponed(&d, i)) d.replicas[i].succeeds = 0;
     d.replicas[d.replica_count++] = (struct descriptor_replica){.id = d.replica_next++,
                                                                 .node = node,
                                                                 .role = DESCRIPTOR_LEARNER,
@@ -328,7 +312,8 @@ static bool step(struct group *g, const struct raft_status *s)
     for (uint32_t i = 0; i < g->descriptor.replica_count; i++) {
         const struct descriptor_replica *r = &g->descriptor.replicas[i];
         bool done = false;
-        bool is_due = g->reshape->lost[i] || quarantine_wants_successor(g, i) || is_postponed(g, r->id);
+        bool is_due =
+            g->reshape->lost[i] || quarantine_wants_successor(g, i) || descriptor_is_postponed(&g->descriptor, i);
         if (r->role == DESCRIPTOR_LEARNER) done = raise_learner(g, s, i);
         else if (r->role == DESCRIPTOR_VOTER && is_due && r->id != g->replica && successor(&g->descriptor, i) < 0 &&
                  may_rebuild(g, s, i))
@@ -376,8 +361,7 @@ static enum kv_err end_replica(struct group *g, const struct raft_status *s, uin
     if (learner >= 0 && voter >= 0 && owners_has_one_seat(g->w, &d, from) && owners_takes_copy(g->w, from))
         return KV_BUSY;
     if (learner >= 0) { /* a move that is taken back */
-        if (voter >= 0) set_postponed(g, d.replicas[voter].id, false);
-        drop_learner(g, (uint32_t)learner);
+        drop_learner(g, &d, (uint32_t)learner);
         return KV_OK;
     }
     *why = "no replica on that node";
@@ -557,10 +541,18 @@ static bool has_led_long(const struct group *g, uint64_t now_ns)
     return now_ns - g->leader_since_ns >= KV_SECONDS(3);
 }
 
-/* A leader without room would refuse what the others can hold, one without the role is about to leave. */
+static bool awaits_own_rebuild(const struct group *g, const struct raft_status *s)
+{
+    int self = replica_at(g, g->replica);
+    return self >= 0 && descriptor_is_postponed(&g->descriptor, (uint32_t)self) && may_rebuild(g, s, (uint32_t)self);
+}
+
+/* A leader without room would refuse what the others can hold, one without the role is about to leave, and none can
+ * rebuild itself. */
 static bool give_away(struct group *g, const struct raft_status *s, uint64_t now_ns)
 {
-    bool is_leaving = !nodes_may_hold(g->w, g->w->node_id, g->id) && has_led_long(g, now_ns);
+    bool is_leaving =
+        (!nodes_may_hold(g->w, g->w->node_id, g->id) || awaits_own_rebuild(g, s)) && has_led_long(g, now_ns);
     if (!siblings_node_is_full(g->w) && !is_leaving) return false;
     for (uint32_t i = 0; i < g->descriptor.replica_count; i++) {
         const struct descriptor_replica *r = &g->descriptor.replicas[i];
@@ -587,8 +579,7 @@ bool member_wants(const struct group *g)
 {
     for (uint32_t i = 0; i < g->descriptor.replica_count; i++) {
         const struct descriptor_replica *r = &g->descriptor.replicas[i];
-        bool can_spare_one = g->descriptor.replica_count > 2;
-        if (g->reshape->lost[i] || r->role != DESCRIPTOR_VOTER || (can_spare_one && is_postponed(g, r->id)))
+        if (g->reshape->lost[i] || r->role != DESCRIPTOR_VOTER || descriptor_is_postponed(&g->descriptor, i))
             return true;
     }
     return preferred(g) != NULL || !nodes_may_hold(g->w, g->w->node_id, g->id);

@@ -17,8 +17,6 @@ struct group_reshape { /* of one replica: group.reshape */
     bool lost[DESCRIPTOR_REPLICAS_MAX];    /* the replica said it is gone, or that its log has diverged */
     bool refused[DESCRIPTOR_REPLICAS_MAX]; /* a learner whose node would not take the snapshot */
     uint64_t held_ns;                      /* since when the quorum has needed a voter that is being rebuilt; 0: not */
-    /* Voters whose rebuilds were given up, and are to begin again; in no order. Only a minority is rebuilt at once. */
-    raft_id postponed[DESCRIPTOR_REPLICAS_MAX / 2];
 
     /* standings.c, without a leader */
     uint32_t absent;          /* a bit for each replica that was lost with its directory */

@@ -141,6 +141,7 @@ static void chunk_read_done(struct store_chunk *c, enum kv_err err)
                               .checksum = s->checksum,
                               .offset = t->offset,
                               .member_at = has_predecessor_beside(t) ? t->g->applied : 0,
+                              .store = descriptor_store_of(&t->g->descriptor, t->to),
                               .data = kv_slice(t->bytes, c->got)};
     peer_send_snapshot(w->peers, t->node, &m);
     t->waiting = true;

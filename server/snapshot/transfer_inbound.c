@@ -15,6 +15,7 @@ struct inbound {
     raft_id from, to;
     uint64_t id, got, heard_ns;
     uint64_t member_at; /* of the latest chunk */
+    uint64_t store;     /* birthmark of the directory that `to` was given to; 0: not known */
     struct store_snapshot snapshot;
     struct descriptor descriptor;
     uint8_t *descriptor_bytes;
@@ -211,12 +212,7 @@ static bool stays(const struct group *g, raft_id successor)
 static bool is_of_lost_directory(const struct inbound *in, const struct group *g)
 {
     uint64_t birthmark = peer_birthmark(in->w->peers, in->w->node_id);
-    if (birthmark == 0 || (g != NULL && g->replica == in->to)) return false;
-    for (uint32_t i = 0; i < in->descriptor.replica_count; i++) {
-        const struct descriptor_replica *r = &in->descriptor.replicas[i];
-        if (r->id == in->to) return r->store != 0 && r->store != birthmark;
-    }
-    return false;
+    return birthmark != 0 && in->store != 0 && in->store != birthmark && (g == NULL || g->replica != in->to);
 }
 
 /* KV_BUSY: another replica here still holds a part of that range: it has a split to apply, or to go. Until then its
@@ -335,6 +331,8 @@ static struct inbound *inbound_make(struct worker *w, uint32_t node, const struc
     in->from = s->from;
     in->to = s->to;
     in->id = s->id;
+    /* Earlier releases do not say, and the snapshot's descriptor may be older than the replica. */
+    in->store = s->store != 0 ? s->store : descriptor_store_of(&in->descriptor, s->to);
     in->snapshot = (struct store_snapshot){.index = s->index,
                                            .term = s->index_term,
                                            .clock_ms = s->clock_ms,

@@ -47,7 +47,7 @@ enum descriptor_role {
 struct descriptor_replica {
     uint32_t id, node;
     enum descriptor_role role;
-    uint32_t succeeds; /* a learner's: the voter that goes when it comes; 0: none */
+    uint32_t succeeds; /* a learner's: the voter that goes when it comes; 0: none. See descriptor_is_postponed() */
     uint64_t store;    /* store_birthmark() of the directory that it was given to; 0: not known */
 };
 struct descriptor {         /* what each write looks at comes last: what its owner keeps behind it is in the same line of memory then */
@@ -98,5 +98,19 @@ static inline bool descriptor_is_changing(const struct descriptor *d)
     for (uint32_t i = 0; i < d->replica_count; i++)
         if (d->replicas[i].role != DESCRIPTOR_VOTER) return true;
     return false;
+}
+/* The birthmark of the directory that a replica was given to. 0: not known, or it is no member. */
+static inline uint64_t descriptor_store_of(const struct descriptor *d, uint32_t replica)
+{
+    for (uint32_t i = 0; i < d->replica_count; i++)
+        if (d->replicas[i].id == replica) return d->replicas[i].store;
+    return 0;
+}
+/* A voter that names itself in `succeeds` is to be rebuilt once the quorum can spare it, which takes three members.
+ * Earlier releases keep that mark and ignore it. */
+static inline bool descriptor_is_postponed(const struct descriptor *d, uint32_t index)
+{
+    const struct descriptor_replica *r = &d->replicas[index];
+    return d->replica_count > 2 && r->role == DESCRIPTOR_VOTER && r->succeeds == r->id;
 }
 #endif

@@ -108,6 +108,61 @@ START_TEST(two_rebuilds_outlast_an_absence_of_their_nodes)
 }
 END_TEST
 
+/* In the second round the next leader is the very voter that is to be rebuilt. */
+START_TEST(a_postponed_rebuild_outlasts_its_leader)
+{
+    begin(3);
+    fill();
+    begin_rebuild();
+    cluster_crash(cluster, other, SIM_KILL);
+    RUN_UNTIL(!descriptor_is_changing(&replica_on(leader)->descriptor))
+    run_ms(1000);
+    cluster_crash(cluster, leader, SIM_KILL);
+    ck_assert(cluster_start(cluster, _i == 0 ? leader : other));
+    RUN_UNTIL(group_leads(replica_on(rebuilt)) || (_i == 0 && group_leads(replica_on(leader))))
+    ck_assert(cluster_start(cluster, _i == 0 ? other : leader));
+    finish_rebuild();
+}
+END_TEST
+
+START_TEST(a_node_forwards_while_it_installs)
+{
+    begin(3);
+    fill();
+    begin_rebuild();
+    while (replica_on(rebuilt) == NULL || !replica_on(rebuilt)->installing) ck_assert(sim_step(sim));
+    disk_sim_hang(cluster_disk(cluster, rebuilt), false, true);
+    uint64_t began_ns = sim_now_ns(sim);
+    ck_assert_str_eq(ask(rebuilt, "SET a 1"), "+OK\r\n");
+    ck_assert(replica_on(rebuilt)->installing && sim_now_ns(sim) < began_ns + KV_MS(200));
+    disk_sim_hang(cluster_disk(cluster, rebuilt), false, false);
+    finish_rebuild();
+}
+END_TEST
+
+static void lose_directory(uint32_t node)
+{
+    cluster_crash(cluster, node, SIM_KILL);
+    cluster_wipe(cluster, node);
+    ck_assert(cluster_start(cluster, node));
+}
+
+/* The leader checkpoints nothing meanwhile, so its snapshots do not list the learner. */
+START_TEST(a_learner_is_not_made_again_on_a_new_directory)
+{
+    begin(3);
+    fill();
+    lose_directory(rebuilt);
+    RUN_UNTIL(replica_on(rebuilt) != NULL && !replica_on(rebuilt)->installing)
+    raft_id learner = replica_on(rebuilt)->replica;
+    lose_directory(rebuilt);
+    ck_assert(!group_descriptor_is_checkpointed(replica_on(leader)));
+    RUN_UNTIL(replica_on(rebuilt) != NULL)
+    ck_assert_uint_gt(replica_on(rebuilt)->replica, learner);
+    finish_rebuild();
+}
+END_TEST
+
 /* A node receives one snapshot of a partition at a time, and a second would displace the first. */
 START_TEST(a_voter_that_needs_a_snapshot_can_be_rebuilt)
 {
@@ -130,6 +185,9 @@ int main(void)
     tcase_add_test(tc, a_rebuild_outlasts_an_absence_of_its_node);
     tcase_add_test(tc, two_rebuilds_outlast_an_absence_of_their_nodes);
     tcase_add_test(tc, a_voter_that_needs_a_snapshot_can_be_rebuilt);
+    tcase_add_loop_test(tc, a_postponed_rebuild_outlasts_its_leader, 0, 2);
+    tcase_add_test(tc, a_node_forwards_while_it_installs);
+    tcase_add_test(tc, a_learner_is_not_made_again_on_a_new_directory);
     suite_add_tcase(s, tc);
     return unit_finish(s);
 }
