@@ -484,6 +484,14 @@ uint32_t merge_awaited_node(const struct worker *w, const struct descriptor *d)
     return 0;
 }
 
+/* The mark would end with the right side's descriptor. */
+static bool awaits_rebuild(const struct descriptor *d)
+{
+    for (uint32_t i = 0; i < d->replica_count; i++)
+        if (descriptor_awaits_rebuild(d, i)) return true;
+    return false;
+}
+
 void merge_start(struct request *r)
 {
     struct worker *w = r->w;
@@ -498,7 +506,7 @@ void merge_start(struct request *r)
         request_fail(r, KV_CONDITION, "no partition of its keyspace comes before it");
         return;
     }
-    if (descriptor_is_changing(left) || descriptor_is_changing(right)) {
+    if (descriptor_is_changing(left) || descriptor_is_changing(right) || awaits_rebuild(right)) {
         request_fail(r, KV_CONDITION, "its replicas are being changed; try again in a moment");
         return;
     }

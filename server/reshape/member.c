@@ -21,12 +21,13 @@
  * leader sees, so a new leader goes on where the old one stopped.
  *
  *   voter lost, nobody to succeed it     -> add a learner on its node, under the next id
+ *   voter is marked for a rebuild        -> likewise, whenever it has no successor
  *   a move is asked for (KVMOVE)         -> likewise on another node, to succeed one or none; or on its own node, on another worker
  *   learner says it holds nothing        -> stream it a snapshot
  *   any says that it has no rows         -> likewise: it never stopped to be a member
  *   learner's node refuses it            -> what stands there under its id is damaged: a new id
  *   learner's node is removed or away    -> it goes, so that it blocks no other change; a job asks for it again
- *   quorum needs the voter beside it     -> its snapshot waits; if that lasts it goes, and the rebuild is postponed
+ *   quorum needs the voter beside it     -> its snapshot waits; if that lasts it goes, and the voter is marked
  *   learner is to take the leader's seat -> the leader hands over, for it cannot copy to itself
  *   learner caught up, AP rows copied    -> joint: the learner comes in, whom it succeeds goes
  *   who is to go leads                   -> it hands over first
@@ -293,12 +294,10 @@ static bool raise_learner(struct group *g, const struct raft_status *s, uint32_t
     return true;
 }
 
-static bool add_learner(struct group *g, uint32_t node, raft_id succeeds)
+static bool add_learner(struct group *g, const struct descriptor *to, uint32_t node, raft_id succeeds)
 {
-    struct descriptor d = g->descriptor;
+    struct descriptor d = *to;
     if (d.replica_count == DESCRIPTOR_REPLICAS_MAX) return false;
-    for (uint32_t i = 0; i < d.replica_count; i++)
-        if (d.replicas[i].node == node && descriptor_is_postponed(&d, i)) d.replicas[i].succeeds = 0;
     d.replicas[d.replica_count++] = (struct descriptor_replica){.id = d.replica_next++,
                                                                 .node = node,
                                                                 .role = DESCRIPTOR_LEARNER,
@@ -312,12 +311,11 @@ static bool step(struct group *g, const struct raft_status *s)
     for (uint32_t i = 0; i < g->descriptor.replica_count; i++) {
         const struct descriptor_replica *r = &g->descriptor.replicas[i];
         bool done = false;
-        bool is_due =
-            g->reshape->lost[i] || quarantine_wants_successor(g, i) || descriptor_is_postponed(&g->descriptor, i);
+        bool is_due = descriptor_awaits_rebuild(&g->descriptor, i) ||
+                      (r->id != g->replica && (g->reshape->lost[i] || quarantine_wants_successor(g, i)));
         if (r->role == DESCRIPTOR_LEARNER) done = raise_learner(g, s, i);
-        else if (r->role == DESCRIPTOR_VOTER && is_due && r->id != g->replica && successor(&g->descriptor, i) < 0 &&
-                 may_rebuild(g, s, i))
-            done = add_learner(g, r->node, r->id);
+        else if (r->role == DESCRIPTOR_VOTER && is_due && successor(&g->descriptor, i) < 0 && may_rebuild(g, s, i))
+            done = add_learner(g, &g->descriptor, r->node, r->id);
         if (done) return true;
     }
     return false;
@@ -361,6 +359,7 @@ static enum kv_err end_replica(struct group *g, const struct raft_status *s, uin
     if (learner >= 0 && voter >= 0 && owners_has_one_seat(g->w, &d, from) && owners_takes_copy(g->w, from))
         return KV_BUSY;
     if (learner >= 0) { /* a move that is taken back */
+        if (voter >= 0) d.replicas[voter].succeeds = 0;
         drop_learner(g, &d, (uint32_t)learner);
         return KV_OK;
     }
@@ -414,7 +413,7 @@ static enum kv_err move(struct group *g, const struct raft_status *s, uint32_t f
     *why = "it has as many replicas as there may be";
     if (d->replica_count == DESCRIPTOR_REPLICAS_MAX) return KV_TOO_BIG;
     *why = "its log takes no entry now; ask again in a moment";
-    return add_learner(g, to, succeeds) ? KV_OK : KV_BUSY;
+    return add_learner(g, d, to, succeeds) ? KV_OK : KV_BUSY;
 }
 
 static enum kv_err prefer(struct group *g, uint32_t node, const char **why)
@@ -472,11 +471,13 @@ bool member_rebuild(struct group *g, uint32_t node)
     }
     bool is_away = !owners_is_linked(g->w, node);
     if (is_away && MUTANT(learner_waits_for_dead_node) && successor(d, (uint32_t)at) < 0)
-        return add_learner(g, node, d->replicas[at].id);
+        return add_learner(g, d, node, d->replicas[at].id);
     if (is_away || g->reshape->lost[at] || on_node(d, node, true) >= 0) return true;
     if (is_busy(g, &s) || successor(d, (uint32_t)at) >= 0 || !may_rebuild(g, &s, (uint32_t)at)) return false;
     rest_wake(g);
-    return add_learner(g, node, d->replicas[at].id);
+    struct descriptor marked = *d; /* the right side of a split gets the mark, but no learner */
+    marked.replicas[at].succeeds = marked.replicas[at].id;
+    return add_learner(g, &marked, node, d->replicas[at].id);
 }
 
 /* Asked for once; what follows is in the descriptor, so it goes on under any leader. */
@@ -541,18 +542,10 @@ static bool has_led_long(const struct group *g, uint64_t now_ns)
     return now_ns - g->leader_since_ns >= KV_SECONDS(3);
 }
 
-static bool awaits_own_rebuild(const struct group *g, const struct raft_status *s)
-{
-    int self = replica_at(g, g->replica);
-    return self >= 0 && descriptor_is_postponed(&g->descriptor, (uint32_t)self) && may_rebuild(g, s, (uint32_t)self);
-}
-
-/* A leader without room would refuse what the others can hold, one without the role is about to leave, and none can
- * rebuild itself. */
+/* A leader without room would refuse what the others can hold, one without the role is about to leave. */
 static bool give_away(struct group *g, const struct raft_status *s, uint64_t now_ns)
 {
-    bool is_leaving =
-        (!nodes_may_hold(g->w, g->w->node_id, g->id) || awaits_own_rebuild(g, s)) && has_led_long(g, now_ns);
+    bool is_leaving = !nodes_may_hold(g->w, g->w->node_id, g->id) && has_led_long(g, now_ns);
     if (!siblings_node_is_full(g->w) && !is_leaving) return false;
     for (uint32_t i = 0; i < g->descriptor.replica_count; i++) {
         const struct descriptor_replica *r = &g->descriptor.replicas[i];
@@ -579,7 +572,7 @@ bool member_wants(const struct group *g)
 {
     for (uint32_t i = 0; i < g->descriptor.replica_count; i++) {
         const struct descriptor_replica *r = &g->descriptor.replicas[i];
-        if (g->reshape->lost[i] || r->role != DESCRIPTOR_VOTER || descriptor_is_postponed(&g->descriptor, i))
+        if (g->reshape->lost[i] || r->role != DESCRIPTOR_VOTER || descriptor_awaits_rebuild(&g->descriptor, i))
             return true;
     }
     return preferred(g) != NULL || !nodes_may_hold(g->w, g->w->node_id, g->id);

@@ -47,7 +47,7 @@ enum descriptor_role {
 struct descriptor_replica {
     uint32_t id, node;
     enum descriptor_role role;
-    uint32_t succeeds; /* a learner's: the voter that goes when it comes; 0: none. See descriptor_is_postponed() */
+    uint32_t succeeds; /* a learner's: the voter that goes when it comes; 0: none. See descriptor_awaits_rebuild() */
     uint64_t store;    /* store_birthmark() of the directory that it was given to; 0: not known */
 };
 struct descriptor {         /* what each write looks at comes last: what its owner keeps behind it is in the same line of memory then */
@@ -108,7 +108,7 @@ static inline uint64_t descriptor_store_of(const struct descriptor *d, uint32_t 
 }
 /* A voter that names itself in `succeeds` is to be rebuilt once the quorum can spare it, which takes three members.
  * Earlier releases keep that mark and ignore it. */
-static inline bool descriptor_is_postponed(const struct descriptor *d, uint32_t index)
+static inline bool descriptor_awaits_rebuild(const struct descriptor *d, uint32_t index)
 {
     const struct descriptor_replica *r = &d->replicas[index];
     return d->replica_count > 2 && r->role == DESCRIPTOR_VOTER && r->succeeds == r->id;

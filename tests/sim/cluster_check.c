@@ -219,7 +219,7 @@ bool cluster_whole(const struct cluster *c, bool lasting, char *why, size_t why_
         for (uint32_t i = 0; good && i < d->replica_count; i++) {
             const struct group *g = replica_at(c, d->replicas[i].node, group, d->replicas[i].id);
             struct store_group sg;
-            good = d->replicas[i].role == DESCRIPTOR_VOTER && !descriptor_is_postponed(d, i) && g != NULL &&
+            good = d->replicas[i].role == DESCRIPTOR_VOTER && !descriptor_awaits_rebuild(d, i) && g != NULL &&
                    !g->installing && !g->rowless && g->descriptor.conf_epoch == d->conf_epoch &&
                    store_group_get(g->w->store, group, &sg) && (!lasting || sg.checkpointed >= conf_index(c, group));
             snprintf(why, why_size, "group %u: replica %u of node %u is not whole", group, d->replicas[i].id, d->replicas[i].node);

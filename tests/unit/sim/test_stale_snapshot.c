@@ -45,6 +45,7 @@ START_TEST(a_snapshot_for_a_dropped_learner_spares_the_voter_beside_it)
 
     struct descriptor d = g->descriptor;
     ck_assert_int_eq(d.replicas[--d.replica_count].role, DESCRIPTOR_LEARNER);
+    for (uint32_t i = 0; i < d.replica_count; i++) d.replicas[i].succeeds = 0; /* or the rebuild begins again */
     d.conf_epoch++;
     ck_assert_int_eq(group_propose_descriptor(g, &d), KV_OK);
     RUN_UNTIL(log_last(store_log(w->store), id) > g->applied)

@@ -121,7 +121,56 @@ START_TEST(a_postponed_rebuild_outlasts_its_leader)
     ck_assert(cluster_start(cluster, _i == 0 ? leader : other));
     RUN_UNTIL(group_leads(replica_on(rebuilt)) || (_i == 0 && group_leads(replica_on(leader))))
     ck_assert(cluster_start(cluster, _i == 0 ? other : leader));
+    /* It adds its successor before it hands over, since a leader of an earlier release would not. */
+    RUN_UNTIL(_i == 0 || !group_leads(replica_on(rebuilt)))
+    ck_assert(_i == 0 || descriptor_is_changing(&replica_on(rebuilt)->descriptor));
     finish_rebuild();
+}
+END_TEST
+
+static struct group *right_side_on(uint32_t node)
+{
+    struct worker *w = cluster_worker(cluster, node);
+    const struct partition *p = map_slot(w, kv_slot(kv_str("a")));
+    return p == NULL || p->id == id ? NULL : worker_group(w, p->id);
+}
+
+static void split(void)
+{
+    cluster_divide(cluster, leader, kv_slot(kv_str("a")));
+    RUN_UNTIL(right_side_on(rebuilt) != NULL && right_side_on(leader) != NULL)
+}
+
+START_TEST(both_sides_of_a_split_are_rebuilt)
+{
+    begin(3);
+    fill();
+    begin_rebuild();
+    split();
+    ck_assert_uint_eq(right_side_on(rebuilt)->replica, old_voter);
+    RUN_UNTIL(right_side_on(rebuilt) != NULL && right_side_on(rebuilt)->replica != old_voter)
+    finish_rebuild();
+}
+END_TEST
+
+START_TEST(a_partition_that_awaits_a_rebuild_is_not_merged_away)
+{
+    begin(3);
+    fill();
+    split();
+    settle();
+    uint32_t right = right_side_on(leader)->id;
+    RUN_UNTIL(group_leads(right_side_on(leader)) && member_rebuild(right_side_on(leader), rebuilt))
+    RUN_UNTIL(transfer_is_inbound(cluster_worker(cluster, rebuilt), right))
+    cluster_crash(cluster, other, SIM_KILL);
+    RUN_UNTIL(!descriptor_is_changing(&right_side_on(leader)->descriptor))
+    const struct kv_key *from = &right_side_on(leader)->descriptor.from;
+    ask_args(leader, KV_OP_KVMERGE, (struct kv_slice[]){kv_key_slice(from)}, 1);
+    ck_assert_int_eq(last.err, KV_CONDITION);
+    ck_assert(cluster_start(cluster, other));
+    RUN_UNTIL(right_side_on(rebuilt) != NULL && right_side_on(rebuilt)->replica != old_voter)
+    settle();
+    finish();
 }
 END_TEST
 
@@ -186,6 +235,8 @@ int main(void)
     tcase_add_test(tc, two_rebuilds_outlast_an_absence_of_their_nodes);
     tcase_add_test(tc, a_voter_that_needs_a_snapshot_can_be_rebuilt);
     tcase_add_loop_test(tc, a_postponed_rebuild_outlasts_its_leader, 0, 2);
+    tcase_add_test(tc, both_sides_of_a_split_are_rebuilt);
+    tcase_add_test(tc, a_partition_that_awaits_a_rebuild_is_not_merged_away);
     tcase_add_test(tc, a_node_forwards_while_it_installs);
     tcase_add_test(tc, a_learner_is_not_made_again_on_a_new_directory);
     suite_add_tcase(s, tc);
