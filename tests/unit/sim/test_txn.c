@@ -250,10 +250,31 @@ START_TEST(a_key_that_a_transaction_saw_expire_stays_gone)
 }
 END_TEST
 
+static void allow_little_output(void *context, struct config *c)
+{
+    keep_placement(context, c);
+    c->output_max = 64 << 10;
+    c->value_max = 16 << 10;
+}
+
+START_TEST(a_transaction_may_read_more_elements_than_a_reply_may_hold)
+{
+    static uint8_t element[1000];
+    start((struct cluster_options){.nodes = 3, .workers = 1, .tune = allow_little_output});
+    for (uint32_t i = 0; i < 300; i++)
+        ask_args(1, KV_OP_RPUSH, (struct kv_slice[]){kv_str("a"), kv_slice(element, sizeof element)}, 2);
+    ask(1, "RPUSH a last");
+    uint64_t before = crossed();
+    ck_assert_str_eq(ask_txn(1, "LPOS a last;INCR b"), "*2\r\n:300\r\n:1\r\n");
+    ck_assert_uint_gt(crossed(), before);
+    finish();
+}
+END_TEST
+
 UNIT_MAIN("txn", conditions_and_errors_act_alike_in_one_partition_and_in_two,
           one_partition_takes_one_entry_and_reading_takes_none,
           an_idempotency_key_returns_the_first_reply_until_it_expires,
           a_retry_finds_its_record_after_the_keys_were_split_apart, requests_wait_for_a_lock_in_order,
           a_connection_keeps_its_order_across_keys, an_acknowledged_transaction_is_seen_before_it_is_resolved,
           opposite_key_orders_all_commit, bad_transactions_change_nothing, an_idempotency_key_needs_no_label,
-          a_key_that_a_transaction_saw_expire_stays_gone)
+          a_key_that_a_transaction_saw_expire_stays_gone, a_transaction_may_read_more_elements_than_a_reply_may_hold)
