@@ -197,6 +197,14 @@ static uint64_t elements_of(struct deadlines *m, const char *name, struct kv_are
     return present;
 }
 
+/* A write whose outcome is unknown may arrive at any time. */
+static bool may_have_late_write(const struct key *k)
+{
+    for (uint32_t i = 0; i < k->filled; i++)
+        if (k->adds[i].applied == KV_APPLIED_MAYBE) return true;
+    return k->count > k->filled;
+}
+
 static void check_key(struct deadlines *m, const struct key *k, struct kv_arena *arena)
 {
     const struct ap_clients *all = &m->all;
@@ -206,7 +214,7 @@ static void check_key(struct deadlines *m, const struct key *k, struct kv_arena 
     uint64_t present = elements_of(m, name, arena);
     bool is_plain = !feature_is_in(m->level, FEATURE_AP_EXTENDED_ROWS);
     /* A plain row has one deadline, so a write after it has passed deletes what was there. */
-    bool is_extended = ap_write_must_last(all, &k->extension) && !(is_plain && k->count > k->filled);
+    bool is_extended = ap_write_must_last(all, &k->extension) && !(is_plain && may_have_late_write(k));
     bool has_expired = !k->may_be_extended && ap_write_must_last(all, &k->limit) &&
                        k->deadline_ms < ap_clients_wall_ms(all) && !ap_clients_saw_restore(all) && !is_plain;
     for (uint32_t i = 0; i < k->count; i++) {
