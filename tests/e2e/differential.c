@@ -349,6 +349,25 @@ static void show(const char *who, struct kv_slice reply)
     printf("%s\n", reply.size > 240 ? " .." : "");
 }
 
+/* Makes an error of Redis quote as much of each argument as kvd does. Longer ones go first: they may contain others. */
+static void cut_quotes(const struct command *c, struct kv_buf *reply)
+{
+    enum { QUOTED_BYTES_MAX = 128 };
+    struct kv_slice text = kv_buf_slice(reply);
+    while (text.size > 0 && text.data[0] == '-') {
+        const uint8_t *word = kv_buf_slice(&c->bytes).data;
+        uint8_t *quote = NULL;
+        size_t size = QUOTED_BYTES_MAX;
+        for (uint32_t i = 0; i < c->count; word += c->sizes[i++]) {
+            uint8_t *found = c->sizes[i] > size ? memmem(text.data, text.size, word, c->sizes[i]) : NULL;
+            if (found != NULL) quote = found, size = c->sizes[i];
+        }
+        if (quote == NULL) return;
+        memmove(quote + QUOTED_BYTES_MAX, quote + size, (size_t)(text.data + text.size - quote) - size);
+        text.size = reply->size -= size - QUOTED_BYTES_MAX;
+    }
+}
+
 static void run_flush(struct run *r)
 {
     struct kv_buf replies[2], text;
@@ -364,6 +383,7 @@ static void run_flush(struct run *r)
     for (uint32_t i = 0; i < r->batched; i++) {
         server_receive(&r->redis, &replies[0]);
         server_receive(&r->kvd, &replies[1]);
+        cut_quotes(&r->batch[i], &replies[0]);
         struct kv_slice a = kv_buf_slice(&replies[0]), b = kv_buf_slice(&replies[1]);
         kv_buf_clear(&text);
         command_show(&r->batch[i], &text);
