@@ -37,10 +37,13 @@ seq 100 | sed 's/.*/SET k& 1/' | redis-cli -p "$P" >/dev/null
 redis-cli --cluster check "127.0.0.1:$((P + 2))" | grep -q '100 keys in' || die "redis-cli --cluster check"
 redis-cli --cluster call "127.0.0.1:$((P + 2))" flushall --cluster-only-masters >/dev/null
 expect "redis-cli --cluster call flushall" 0 "$(redis-cli -p "$P" dbsize)"
-move_leaders() { # each node keeps a partition: clients do not scan one that they have seen as a replica
+# Each node keeps a partition. If a client has seen one as a replica, it takes a move to it for a failover.
+for node in 1 2 3; do kvctl partition lead $node $node >/dev/null || die "partition lead $node $node"; done
+all_are_masters() { [ "$(redis-cli -p $((P + 2)) cluster nodes | grep -c 'master -')" = 3 ]; }
+until_ok 20 all_are_masters || die "a node leads nothing"
+move_leaders() {
     for move in $(seq 600); do
-        id=$((move % 8 + 1))
-        [ -e "$T/moved" ] || kvctl partition lead $id $((id <= 3 ? id : move % 3 + 1)) >/dev/null 2>&1 || true
+        [ -e "$T/moved" ] || kvctl partition lead $((move % 5 + 4)) $((move % 3 + 1)) >/dev/null 2>&1 || true
         [ -e "$T/moved" ] || sleep 0.1
     done
 }
