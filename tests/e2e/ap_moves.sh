@@ -38,7 +38,14 @@ done
 until_ok 60 kvctl keyspace split rows --at row07000 --timeout 60s || die "split of rows"
 until_ok 60 kvctl keyspace split hits --at n1 --timeout 60s || die "split of hits"
 same_rows "after a split"
-until_ok 60 kvctl keyspace merge rows --at row07000 --timeout 60s || die "merge"
+merge_back() { # the coordinator may have moved either half, and they must be on the same nodes
+    # shellcheck disable=SC2046 # the right half, a node that only it is on, and one that only the left half is on
+    set -- $(kvctl keyspace show rows -o json | jq '.ranges | (map(.from) | index("row07000")) as $at |
+        .[$at - 1].nodes as $left | .[$at] | .id, (.nodes - $left)[:1][], ($left - .nodes)[:1][]')
+    [ $# -ne 3 ] || kvctl partition move "$@" --timeout 60s
+    kvctl keyspace merge rows --at row07000 --timeout 60s
+}
+until_ok 60 merge_back || die "merge"
 same_rows "after a merge"
 move_one() {
     # shellcheck disable=SC2046 # words
