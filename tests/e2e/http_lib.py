@@ -12,6 +12,7 @@ from urllib.parse import quote
 PORT = int(os.environ["P"])
 HTTP = PORT + 3
 QUICK = os.environ.get("TEST_MODE", "quick") == "quick"
+REUSE_SECONDS = 60  # a node closes a connection that is idle for 75
 
 
 class Client:
@@ -20,11 +21,15 @@ class Client:
         self.connection = (http.client.HTTPSConnection(host, HTTP, timeout=30, context=tls) if tls
                            else http.client.HTTPConnection(host, HTTP, timeout=30))
         self.headers = {"Authorization": basic(user)} if user else {}
+        self.sent_at = time.monotonic()
 
     def send(self, method, url, body=None, **headers):
         named = {name.replace("_", "-"): value for name, value in headers.items()}
         if isinstance(body, dict):
             body = json.dumps(body)
+        if time.monotonic() - self.sent_at > REUSE_SECONDS:
+            self.connection.close()  # the request opens another
+        self.sent_at = time.monotonic()
         self.connection.request(method, url, body, {**self.headers, **named})
         return self.connection.getresponse()
 
