@@ -1,6 +1,7 @@
 """Lua scripts, against three nodes on 127.0.0.1 to 127.0.0.3. usage: scripts.py PORT REDIS_PORT ROUNDS
 The first two give a script 2 s, the third 200 ms."""
 import json
+import os
 import random
 import socket
 import sys
@@ -10,6 +11,11 @@ from concurrent.futures import ThreadPoolExecutor
 import redis
 
 PORT, REDIS_PORT, ROUNDS = map(int, sys.argv[1:4])
+# ThreadSanitizer holds the watchdog's signal until the next call of libc, which an endless loop never makes.
+IS_TSAN = os.environ.get("SANITIZED") == "thread"
+if IS_TSAN:
+    print("skipped: the cases that depend on limit.script_time, under ThreadSanitizer")
+needs_time_limit = unittest.skipIf(IS_TSAN, "ThreadSanitizer")
 
 # Each runs with KEYS = a, b and ARGV = 1, x. The replies must be the same byte for byte.
 SAME_AS_REDIS = r"""
@@ -205,6 +211,7 @@ class Scripts(unittest.TestCase):
         with self.assertRaisesRegex(redis.ResponseError, "too many results to unpack"):
             self.client.eval(table + "return unpack(t, 1 - 2^30)", 0)
 
+    @needs_time_limit
     def test_similar_strings(self):
         jobs = [json.dumps({"id": 100000 + i, "type": "mail", "body": "x" * 286}) for i in range(15000)]
         for at in range(0, len(jobs), 1000):
@@ -238,6 +245,7 @@ class Scripts(unittest.TestCase):
             self.hasty.eval("redis.call('set', 'a', 1) " + follow, 0, 10**6)
         self.assertEqual(self.other.exists("a"), 0)
 
+    @needs_time_limit
     def test_a_run_that_a_miss_makes_endless_leaves_time_for_the_next(self):
         self.client.set("step", 2)
         script = "local step, n = redis.call('get', 'step') or 0, 0 while n < 10 do n = n + step end return n"
@@ -306,6 +314,7 @@ class Scripts(unittest.TestCase):
         self.assertEqual(self.client.eval(drain, 1, "index"), 2000)
         self.assertEqual(self.other.dbsize(), 0)
 
+    @needs_time_limit
     def test_a_message_is_sent_once_and_only_after_a_commit(self):
         with self.other.pubsub() as listener:
             listener.subscribe("news")
@@ -316,6 +325,7 @@ class Scripts(unittest.TestCase):
             self.client.publish("news", "end")
             self.assertEqual([listener.get_message(timeout=30)["data"] for _ in range(2)], [b"1", b"end"])
 
+    @needs_time_limit
     def test_a_script_over_a_limit_applies_nothing(self):
         for script in ENDLESS + TOO_LARGE:
             with self.subTest(script), self.assertRaisesRegex(redis.ResponseError, r"more than.*applied: no"):
