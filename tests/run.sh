@@ -148,7 +148,8 @@ report() { # [interrupted]; otherwise a test without a result has failed
         [ "$status" != skipped ] || { skipped=$((skipped + 1)) && continue; }
         failed=$((failed + 1))
         printf '\n== %s: exit %s\n' "$name" "${status:-unknown}"
-        { grep -a -m 1 -B 4 '^FAILED: ' "$out"; tail -n 40 "$out"; head -qn 70 "$out".report.* 2>/dev/null; } | sed 's/^/    /'
+        { grep -a -m 1 -B 20 '^FAILED: ' "$out"; tail -n 40 "$out"; head -qn 70 "$out".report.* 2>/dev/null; } |
+            sed 's/^/    /'
         echo "again: TEST_MODE=$mode TEST_SEED=$TEST_SEED BUILD=$BUILD $command"
     done <"$work/started"
     echo "${1:+$1: }$passed passed, $failed failed, $skipped skipped"
