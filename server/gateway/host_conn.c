@@ -1,6 +1,7 @@
 #include <assert.h>
 
 #include "client/base/colored.h"
+#include "client/wire/txn.h"
 #include "server/gateway/host_impl.h"
 #include "server/gateway/tls.h"
 
@@ -137,14 +138,21 @@ static bool is_late_stranger(const struct conn *c, uint64_t now_ns)
     return is_stranger && c->gate.pending == 0 && now_ns - c->gate.opened_ns > c->h->w->config->handshake_seconds;
 }
 
+/* What another node fetches for a transaction may be larger than a small limit.output. */
+static uint64_t unread_bytes_max(const struct conn *c)
+{
+    uint64_t bytes = c->h->w->config->output_max;
+    if (!c->gate.is_node) return bytes + c->excused_bytes;
+    return NODE_OUTPUT_FACTOR * (bytes > KV_TXN_BYTES_MAX ? bytes : KV_TXN_BYTES_MAX);
+}
+
 /* Bounded output: a reader that lets too much pile up, or takes nothing for too long, is closed. */
 static void close_if_slow(struct conn *c)
 {
     struct worker *w = c->h->w;
     size_t unread = host_io_unsent_bytes(c);
     bool stuck = host_stalled_ns(&c->gate) > w->config->output_seconds;
-    uint64_t unread_max = w->config->output_max * (c->gate.is_node ? NODE_OUTPUT_FACTOR : 1) + c->excused_bytes;
-    if (unread <= unread_max && !stuck) return;
+    if (unread <= unread_bytes_max(c) && !stuck) return;
     JOURNAL(w->journal, client, WARN, "slow-reader", "peer=%s:%u unread=%zu reason=%s", c->gate.peer.host,
             c->gate.peer.port, unread, stuck ? "limit.output_time" : "limit.output");
     host_conn_close(c);

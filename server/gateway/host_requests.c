@@ -38,6 +38,8 @@ static void request_done(struct request *r, const struct kv_reply *reply)
     if (r->needs_client) c->is_listening = false;
     if (!c->gate.is_node) traffic_end(&c->h->traffic, &c->gate, r, reply);
     if (!host_answered(&c->gate)) return;
+    /* The reply of a transaction has a limit of its own, and its writes cannot be taken back. */
+    if (reply->value.size > r->w->config->output_max) host_excuse_reply(&c->gate, reply->value.size);
     c->gate.ops->reply(&c->gate, reply);
     if (reply->value.size > UNCHARGED_BYTES_MAX) host_budget_charge(c);
 }

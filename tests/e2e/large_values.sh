@@ -61,3 +61,14 @@ rm -rf "$T/c"
 export KVD_CLUSTER_FEATURE_LEVEL=3 KVD_LIMIT_OUTPUT=4MiB
 cluster up --nodes 1 --base-port "$P" >/dev/null || die "the node with a small limit.output does not start"
 refuses default 2097152
+PYTHONPATH=tests/e2e P=$P /usr/bin/python3 -B - <<'PYTHON' || die "the reply of a transaction, over limit.output"
+import time
+from resp_lib import Redis
+r, value = Redis(), b"v" * 2000000
+for words in [("SET", "k", value), ("MULTI",), *[("GET", "k")] * 7, ("INCR", "n")]:
+    r(*words)
+r.send("EXEC")
+r.file.peek(1)
+time.sleep(0.5)  # reads nothing while the node looks for slow readers
+assert r.read() == [value] * 7 + [1]
+PYTHON

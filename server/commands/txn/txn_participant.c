@@ -315,11 +315,8 @@ void exec_txfetch(struct exec *x, const struct kv_slice *a, uint32_t n)
     struct participant p;
     if (!begin(&p, x, a)) return;
     struct kv_buf rows = {0};
-    size_t bytes_max = server_limits.fetch_answer_bytes;
-    /* limit.output bounds this answer too, and its last element may take half of that. */
-    if (x->reply->size_max != 0 && bytes_max > x->reply->size_max / 4) bytes_max = x->reply->size_max / 4;
     for (struct txn_item item; next(&p, &item) && check_unchanged(&p, &item);) {
-        size_t used = x->reply->size - x->reply_start;
+        size_t used = x->reply->size - x->reply_start, bytes_max = server_limits.fetch_answer_bytes;
         txn_fetch_wanted(x, &item, used < bytes_max ? bytes_max - used : 0, &rows);
         answer_item(x, (struct txn_item){.grant = item.grant}, &rows);
     }

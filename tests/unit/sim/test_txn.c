@@ -257,16 +257,42 @@ static void allow_little_output(void *context, struct config *c)
     c->value_max = 16 << 10;
 }
 
+START_TEST(a_reader_may_read_more_values_than_a_reply_may_hold)
+{
+    static uint8_t value[15000];
+    start((struct cluster_options){.nodes = 3, .workers = 1, .tune = allow_little_output});
+    for (char key[] = "{a}1"; key[3] <= '5'; key[3]++)
+        ask_args(1, KV_OP_SET, (struct kv_slice[]){kv_str(key), kv_slice(value, sizeof value)}, 2);
+    for (uint32_t node = 1; node <= 3; node++)
+        ck_assert_str_eq(ask_txn(node, "STRLEN {a}1;STRLEN {a}2;STRLEN {a}3;STRLEN {a}4;STRLEN {a}5;STRLEN b"),
+                         "*6\r\n:15000\r\n:15000\r\n:15000\r\n:15000\r\n:15000\r\n:0\r\n");
+    finish();
+}
+END_TEST
+
+static uint64_t reads_served(void)
+{
+    uint64_t count = 0;
+    for (uint32_t node = 1; node <= 3; node++)
+        count += cluster_worker(cluster, node)->replicas->reads[KV_LEVEL_LINEARIZABLE];
+    return count;
+}
+
 START_TEST(a_transaction_may_read_more_elements_than_a_reply_may_hold)
 {
-    static uint8_t element[1000];
+    static uint8_t element[8000];
     start((struct cluster_options){.nodes = 3, .workers = 1, .tune = allow_little_output});
-    for (uint32_t i = 0; i < 300; i++)
+    for (uint32_t i = 0; i < 600; i++)
         ask_args(1, KV_OP_RPUSH, (struct kv_slice[]){kv_str("a"), kv_slice(element, sizeof element)}, 2);
     ask(1, "RPUSH a last");
-    uint64_t before = crossed();
-    ck_assert_str_eq(ask_txn(1, "LPOS a last;INCR b"), "*2\r\n:300\r\n:1\r\n");
-    ck_assert_uint_gt(crossed(), before);
+    for (uint32_t node = 1; node <= 3; node++) {
+        sim_link_rate(sim, cluster_host(cluster, leader_of("a")), cluster_host(cluster, node), 50 << 20);
+        uint64_t before = crossed(), reads = reads_served();
+        ck_assert_str_eq(ask_txn(node, "LPOS a last;INCRBY b 0"), "*2\r\n:600\r\n:0\r\n");
+        ck_assert_uint_gt(crossed(), before);
+        ck_assert_uint_lt(reads_served() - reads, 10); /* it runs again after each fetch */
+    }
+    ck_assert_uint_eq(links_dropped, 0);
     finish();
 }
 END_TEST
@@ -277,4 +303,5 @@ UNIT_MAIN("txn", conditions_and_errors_act_alike_in_one_partition_and_in_two,
           a_retry_finds_its_record_after_the_keys_were_split_apart, requests_wait_for_a_lock_in_order,
           a_connection_keeps_its_order_across_keys, an_acknowledged_transaction_is_seen_before_it_is_resolved,
           opposite_key_orders_all_commit, bad_transactions_change_nothing, an_idempotency_key_needs_no_label,
-          a_key_that_a_transaction_saw_expire_stays_gone, a_transaction_may_read_more_elements_than_a_reply_may_hold)
+          a_key_that_a_transaction_saw_expire_stays_gone, a_transaction_may_read_more_elements_than_a_reply_may_hold,
+          a_reader_may_read_more_values_than_a_reply_may_hold)
