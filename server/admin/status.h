@@ -26,7 +26,7 @@ struct status_replicas {
         uint32_t id, node;
         enum descriptor_role role;
         enum standing standing;
-        bool is_active;
+        bool is_active, awaits_rebuild;
         uint64_t match; /* only the leader knows that of others */
     } at[DESCRIPTOR_REPLICAS_MAX];
 };

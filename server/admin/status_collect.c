@@ -51,6 +51,7 @@ static struct status_replicas replicas_of(const struct group *g, const struct ra
                                      .role = d->role,
                                      .standing = roster.at[i].standing,
                                      .is_active = d->id == g->replica || d->id == raft->leader,
+                                     .awaits_rebuild = descriptor_awaits_rebuild(&g->descriptor, i),
                                      .match = d->id == g->replica ? raft->last : 0};
         for (uint8_t k = 0; k < raft->peer_count; k++) {
             if (raft->peers[k].id != d->id) continue;

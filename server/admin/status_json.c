@@ -70,6 +70,7 @@ static void put_replicas(struct kv_json *j, const char *name, struct status_repl
         kv_json_u64(j, "match", r->match);
         kv_json_bool(j, "active", r->is_active);
         kv_json_str(j, "standing", standing_text(r->standing));
+        if (r->awaits_rebuild) kv_json_bool(j, "awaits_rebuild", true);
         kv_json_object_end(j);
     }
     kv_json_array_end(j);

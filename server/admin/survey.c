@@ -11,6 +11,7 @@ struct survey_partition {
     uint32_t leader; /* its node; 0: none has answered */
     uint64_t term, conf_epoch;
     struct roster roster;
+    bool awaits_rebuild[DESCRIPTOR_REPLICAS_MAX]; /* by member. Such a voter counts until its successor is added */
 };
 
 struct survey {
@@ -104,6 +105,9 @@ static void partition_add(struct survey *s, uint32_t node, const json_t *group)
                                    .term = term,
                                    .conf_epoch = conf_epoch,
                                    .roster = roster_of(group, leads)};
+    const json_t *replicas = json_object_get(group, "replicas");
+    for (uint32_t i = 0; i < p->roster.count; i++)
+        p->awaits_rebuild[i] = json_is_true(json_object_get(json_array_get(replicas, i), "awaits_rebuild"));
 }
 
 static enum standing standing_by_itself(const json_t *group)
@@ -209,7 +213,9 @@ static uint32_t copies_of(uint32_t keyspace, const struct kv_keyspace *keyspaces
 
 static void member_explain(const struct survey_partition *p, const struct roster_member *m, char why[SURVEY_WHY_BYTES])
 {
-    const char *change = m->role == DESCRIPTOR_LEARNER ? "a copy that does not vote yet" : "changing its role";
+    const char *change = m->role == DESCRIPTOR_LEARNER ? "a copy that does not vote yet"
+                         : m->role == DESCRIPTOR_VOTER ? "waiting to be rebuilt"
+                                                       : "changing its role";
     bool is_change = m->role == DESCRIPTOR_LEARNER || m->standing == STANDING_WHOLE;
     (void)snprintf(why, SURVEY_WHY_BYTES, "the replica of partition %u on node %u is %s", p->id, m->node,
                    is_change ? change : standing_text(m->standing));
@@ -263,7 +269,8 @@ static bool lacks_node(const struct survey *s, const struct survey_partition *p,
     uint64_t joint_epoch = (uintptr_t)kv_map_get(&s->joint, (uint64_t)p->id << 32 | node);
     for (struct roster_member *m = r.at; m < r.at + r.count; m++) {
         if (joint_epoch != 0 && joint_epoch < p->conf_epoch) roster_lower(m, STANDING_BEHIND);
-        if (m->node != node || (m->standing == STANDING_WHOLE && m->role == DESCRIPTOR_VOTER)) continue;
+        bool is_whole = m->standing == STANDING_WHOLE && m->role == DESCRIPTOR_VOTER;
+        if (m->node != node || (is_whole && !p->awaits_rebuild[m - r.at])) continue;
         member_explain(p, m, why);
         return true;
     }

@@ -116,26 +116,32 @@ static struct verdict verdict_without_emptied(const struct worker *w, const stru
 
 /* Only a majority can give a lost replica a successor, and the old machine could not come back to help. An AP
  * partition begins again from any owner (quorum/recovery.c). */
-static bool refuse_for_majority(struct request *r, uint32_t node)
+const struct partition *removal_partition_needing(const struct worker *w, uint32_t node)
 {
     const struct partition *p;
-    for (uint32_t i = 0; (p = map_at(r->w, i)) != NULL; i++) {
+    for (uint32_t i = 0; (p = map_at(w, i)) != NULL; i++) {
         const struct descriptor *d = map_descriptor(p);
         bool votes = false;
         for (uint32_t k = 0; k < d->replica_count; k++)
             votes = votes || (d->replicas[k].node == node && d->replicas[k].role != DESCRIPTOR_LEARNER);
         if (!votes) continue;
-        struct verdict v = verdict_without_emptied(r->w, p);
-        if (v.is_firm || (keyspaces_is_ap(r->w, d->keyspace) && v.serves)) continue;
-        char text[256];
-        snprintf(text, sizeof text,
-                 "partition %u has no majority without node %u, so a new machine could not get its data; next: start "
-                 "its other nodes, or see docs/guide/runbook.md; --force replaces the node all the same",
-                 d->id, node);
-        request_fail(r, KV_CONDITION, text);
-        return true;
+        struct verdict v = verdict_without_emptied(w, p);
+        if (!v.is_firm && !(keyspaces_is_ap(w, d->keyspace) && v.serves)) return p;
     }
-    return false;
+    return NULL;
+}
+
+static bool refuse_for_majority(struct request *r, uint32_t node)
+{
+    const struct partition *p = removal_partition_needing(r->w, node);
+    if (p == NULL) return false;
+    char text[256];
+    snprintf(text, sizeof text,
+             "partition %u has no majority without node %u, so a new machine could not get its data; next: start "
+             "its other nodes, or see docs/guide/runbook.md; --force replaces the node all the same",
+             p->id, node);
+    request_fail(r, KV_CONDITION, text);
+    return true;
 }
 
 bool removal_refuse_replace(struct request *r)

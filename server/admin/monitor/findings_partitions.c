@@ -80,12 +80,21 @@ static bool is_misplaced(const struct worker *w, const struct descriptor *d, con
     return false;
 }
 
+/* A voter that is being rebuilt still votes until its snapshot arrives. If no election succeeds, that has happened. */
+static void discount_replaced(const struct examination *e, const struct partition *p, struct roster *r)
+{
+    if (map_is_led(e->w, p) || monitor_ms_since(e->w, e->w->monitor->leaderless_ns) < FINDING_GRACE_MS) return;
+    for (struct roster_member *m = r->at; m < r->at + r->count; m++)
+        if (m->standing == STANDING_REPLACED) m->standing = STANDING_LOST;
+}
+
 static enum partition_health health_of(const struct examination *e, const struct partition *p, struct roster *r)
 {
     const struct descriptor *d = map_descriptor(p);
     const struct kv_keyspace *k = keyspaces_find(e->w, d->keyspace);
     if (k == NULL && p->id != KV_PARTITION_SYSTEM) return PARTITION_WHOLE; /* it is being dropped */
     *r = roster_of(e, d);
+    if (verdict_copies(k) == 0) discount_replaced(e, p, r);
     struct verdict v = verdict_of(r, verdict_copies(k));
     if (!v.serves) return PARTITION_LOST;
     /* An AP partition serves without a leader, but cannot heal. */

@@ -8,6 +8,7 @@
 #include "server/cluster/nodes.h"
 #include "server/cluster/owners.h"
 #include "server/control/jobs.h"
+#include "server/control/removal.h"
 #include "server/core/feature.h"
 #include "server/net/peer.h"
 
@@ -38,6 +39,12 @@ void findings_report_dead(const struct examination *e, struct finding *f, uint32
     bool is_draining = n != NULL && n->state == KV_NODE_DRAINING;
     if (!findings_catalog_serves(e)) {
         finding_append(f->advice, "No node can be replaced without a majority. Start node %u", node);
+        finding_report(e, f, "", "systemctl start kvd");
+        return;
+    }
+    const struct partition *p = removal_partition_needing(e->w, node);
+    if (p != NULL) {
+        finding_append(f->advice, "Partition %u has no majority without node %u. Start or reconnect it", p->id, node);
         finding_report(e, f, "", "systemctl start kvd");
         return;
     }

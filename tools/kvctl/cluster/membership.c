@@ -315,7 +315,7 @@ static int replace_explain(struct kvctl *k, const struct replacement *r, uint32_
     else
         kvctl_say(k,
                   "the other partitions cannot do without the vote of node %u now; next: kvctl doctor, and again when "
-                  "it finds nothing",
+                  "it finds nothing. A keyspace with fewer than three replicas never can, until it gets a third",
                   r->id);
     return EXIT_NO_QUORUM;
 }

@@ -1,4 +1,5 @@
 /* Rebuilds of a running node's replica, whose snapshot ends the old voter, while other things go wrong. */
+#include "server/admin/survey.h"
 #include "server/group/group.h"
 #include "server/reshape/member.h"
 #include "server/snapshot/transfer.h"
@@ -73,6 +74,55 @@ START_TEST(a_voter_stays_while_the_quorum_needs_it)
     ck_assert_str_eq(ask(leader, "SET a 1"), "+OK\r\n");
     ck_assert_uint_eq(replica_on(rebuilt)->replica, old_voter);
     if (_i == 1) cluster_wipe(cluster, other);
+    ck_assert(cluster_start(cluster, other));
+    finish_rebuild();
+}
+END_TEST
+
+static bool is_ready(uint32_t node) /* as kvctl ready judges */
+{
+    struct survey *s = survey_create();
+    for (uint32_t asked = 1; asked <= cluster_size(cluster); asked++) {
+        if (!cluster_up(cluster, asked)) continue;
+        json_t *status = json_loads(strchr(ask(asked, "KVSTATUS"), '\n') + 1, 0, NULL);
+        ck_assert_ptr_nonnull(status);
+        survey_add(s, status);
+        json_decref(status);
+    }
+    bool is_yes = survey_is_whole(s, node).is_yes;
+    survey_destroy(s);
+    return is_yes;
+}
+
+START_TEST(a_node_is_not_ready_while_its_rebuild_is_postponed)
+{
+    begin(3);
+    fill();
+    begin_rebuild();
+    cluster_crash(cluster, other, SIM_KILL);
+    RUN_UNTIL(!descriptor_is_changing(&replica_on(leader)->descriptor))
+    run_ms(2000);
+    ck_assert(is_ready(leader));
+    ck_assert(!is_ready(rebuilt));
+    ck_assert(cluster_start(cluster, other));
+    RUN_UNTIL((run_ms(20), is_ready(rebuilt)))
+    ck_assert_uint_ne(replica_on(rebuilt)->replica, old_voter);
+    finish_rebuild();
+}
+END_TEST
+
+START_TEST(doctor_finds_the_majority_lost_if_a_node_fails_once_the_old_voter_is_gone)
+{
+    begin(3);
+    fill();
+    begin_rebuild();
+    while (replica_on(rebuilt) != NULL) ck_assert(sim_step(sim));
+    cluster_crash(cluster, other, SIM_KILL);
+    run_ms(3 * COPY_MS);
+    ck_assert_int_ne((ask(leader, "SET a 1"), last.err), KV_OK);
+    ck_assert_ptr_nonnull(strstr(ask(leader, "KVDOCTOR"), "\"check\":\"majority_lost\""));
+    ck_assert_ptr_null(strstr(ask(leader, "KVDOCTOR"), "kvctl node replace")); /* its guard would refuse */
+    ck_assert_ptr_null(strstr(ask(rebuilt, "KVDOCTOR"), "kvctl node replace"));
     ck_assert(cluster_start(cluster, other));
     finish_rebuild();
 }
@@ -231,6 +281,8 @@ int main(void)
     TCase *tc = tcase_create("rebuild");
     tcase_set_timeout(tc, 60);
     tcase_add_loop_test(tc, a_voter_stays_while_the_quorum_needs_it, 0, 2);
+    tcase_add_test(tc, a_node_is_not_ready_while_its_rebuild_is_postponed);
+    tcase_add_test(tc, doctor_finds_the_majority_lost_if_a_node_fails_once_the_old_voter_is_gone);
     tcase_add_test(tc, a_rebuild_outlasts_an_absence_of_its_node);
     tcase_add_test(tc, two_rebuilds_outlast_an_absence_of_their_nodes);
     tcase_add_test(tc, a_voter_that_needs_a_snapshot_can_be_rebuilt);
