@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "server/commands/full_disk.h"
+#include "server/commands/lifetime.h"
 #include "server/commands/txn/txn_step.h"
 #include "server/core/feature.h"
 #include "server/group/read/poll.h"
@@ -180,6 +181,11 @@ enum write_outcome group_propose_write(struct group *g, struct request *r)
     rest_wake(g); /* also for what is refused: member.c may have to find a leader that can take it */
     if (request_is_orphan(r)) { /* it may have waited for a lock */
         request_fail(r, KV_CLOSED, "the connection is closing");
+        return WRITE_FAILED;
+    }
+    bool lacks_time = g->w->clock.trust == CLOCK_UNKNOWN && !peer_clock_is_awaited(g->w);
+    if (lacks_time && command_may_set_lifetime(c.op, c.args, c.arg_count)) {
+        request_fail(r, KV_UNAVAILABLE, LIFETIME_REFUSAL);
         return WRITE_FAILED;
     }
     uint64_t index = 0;

@@ -82,7 +82,7 @@ static struct mortal *mortal_make(struct workload *w, const struct client_op *op
     w->mortal_next = (w->mortal_next + 1) % WORKLOAD_MORTALS_MAX;
     *m = (struct mortal){.expires.fire = mortal_expires, .w = w, .value = op->value, .ttl_ns = KV_MS(op->ttl_ms)};
     memcpy(m->key, op->key, sizeof m->key);
-    bool later = w->o.wall_is_sane && m->ttl_ns > CLOCKS_APART_NS && !has_unchecked_clock(w);
+    bool later = w->o.wall_is_sane && m->ttl_ns > CLOCKS_APART_NS;
     sim_after(w->o.sim, NULL, &m->expires, later ? m->ttl_ns - CLOCKS_APART_NS : 0);
     return m;
 }
