@@ -349,9 +349,11 @@ void map_add_replica(struct worker *w, struct replica *replica)
 void map_remove_replica(struct worker *w, struct partition *p)
 {
     const struct replica *replica = p->replica;
-    if (replica->ops->term(replica) >= p->term) {
-        p->leader = replica->ops->leader(replica);
-        p->term = replica->ops->term(replica);
+    uint64_t term = replica->ops->term(replica);
+    uint32_t leader = replica->ops->leader(replica); /* a replica that was removed may hear from none */
+    if (term > p->term || (term == p->term && leader != 0)) {
+        p->leader = leader;
+        p->term = term;
     }
     if (p->told == NULL || !is_newer(p->told, replica->descriptor)) {
         forget_told(p);

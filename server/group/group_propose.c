@@ -2,6 +2,7 @@
 
 #include <stdlib.h>
 
+#include "server/cluster/owners.h"
 #include "server/commands/full_disk.h"
 #include "server/commands/lifetime.h"
 #include "server/commands/txn/txn_step.h"
@@ -76,6 +77,14 @@ void room_look(struct worker *w)
     else w->replicas->room = log_is_short(l) ? KV_NO_SPACE : KV_OK;
 }
 
+static bool majority_has_room(const struct group *g)
+{
+    struct roster r = owners_roster(g->w, &g->descriptor);
+    for (struct roster_member *m = r.at; m < r.at + r.count; m++)
+        m->standing = peer_is_full(g->w->peers, m->node) ? STANDING_BEHIND : STANDING_WHOLE;
+    return verdict_of(&r, 0).is_firm;
+}
+
 /* Space and pressure are asked before the core is: what it took must reach the log. */
 static enum kv_err propose_refusal(struct group *g, const struct command *c)
 {
@@ -89,10 +98,8 @@ static enum kv_err propose_refusal(struct group *g, const struct command *c)
     if (pauses && (op == KV_OP_TXCOMMIT || !txn_step_unlocks(op))) return KV_THROTTLED;
     if (txn_step_unlocks(op)) return KV_OK;
     if (w->replicas->has_full && command_adds_data(op, c->args, c->arg_count)) {
-        uint32_t room = g->descriptor.replica_count, full = 0;
-        for (uint32_t i = 0; i < room; i++) full += peer_is_full(w->peers, g->descriptor.replicas[i].node);
-        if (full > 0 && 2 * (room - full) <= room) return KV_NO_SPACE; /* one more could lose the quorum */
-        if (siblings_node_is_full(w)) return KV_THROTTLED;             /* until one with room leads: member.c */
+        if (!majority_has_room(g)) return KV_NO_SPACE;     /* one more could lose the quorum */
+        if (siblings_node_is_full(w)) return KV_THROTTLED; /* until one with room leads: member.c */
     }
     return w->replicas->room;
 }

@@ -1,6 +1,7 @@
 /* When a leader hands over, and to whom. */
 #include "server/cluster/nodes.h"
 #include "server/net/peer.h"
+#include "server/reshape/member.h"
 #include "server/snapshot/transfer.h"
 #include "tests/unit/sim/ap_cluster.h"
 
@@ -104,6 +105,41 @@ START_TEST(a_leader_is_removed_beside_a_node_that_is_unfit_to_lead)
 }
 END_TEST
 
+START_TEST(a_full_node_counts_once_while_its_replica_is_rebuilt)
+{
+    start((struct cluster_options){.nodes = 3, .workers = 1, .tune = tune});
+    uint32_t leader = leader_of("a"), full = leader % 3 + 1;
+    struct worker *w = cluster_worker(cluster, leader);
+    struct group *g = worker_group(w, map_slot(w, kv_slot(kv_str("a")))->id);
+    fill_disk(full, leader);
+    run_ms(1000);
+    RUN_UNTIL(member_rebuild(g, full))
+    RUN_UNTIL(g->descriptor.replica_count == 4)
+    ck_assert_str_eq(ask(leader, "SET a 1"), "+OK\r\n");
+    fill_disk(full % 3 + 1, leader);
+    run_ms(1000);
+    ck_assert_int_eq((ask(leader, "SET a 2"), last.err), KV_NO_SPACE);
+    finish();
+}
+END_TEST
+
+/* That replica has the leader's term, but has not heard from it since its start. */
+START_TEST(a_node_still_knows_the_leader_once_its_removed_replica_ends)
+{
+    start((struct cluster_options){.nodes = 3, .workers = 1, .tune = tune});
+    uint32_t leader = leader_of("a"), away = leader % 3 + 1;
+    uint32_t id = map_slot(cluster_worker(cluster, 1), kv_slot(kv_str("a")))->id;
+    cluster_crash(cluster, away, SIM_KILL);
+    RUN_UNTIL((askf(leader, "KVMOVE %u %u 0", id, away), last.err == KV_OK))
+    run_ms(2000);
+    ck_assert(cluster_start(cluster, away));
+    RUN_UNTIL(cluster_up(cluster, away) && worker_group(cluster_worker(cluster, away), id) == NULL)
+    run_ms(500);
+    ck_assert_uint_eq(map_leader(map_get(cluster_worker(cluster, away), id)), leader);
+    finish();
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("leaders");
@@ -112,6 +148,8 @@ int main(void)
     tcase_add_loop_test(tc, a_leader_finishes_its_snapshot_before_it_hands_over, 0, SCENES);
     tcase_add_loop_test(tc, a_leader_is_removed_beside_a_node_that_is_unfit_to_lead, 0,
                         sizeof unfit_scenes / sizeof *unfit_scenes);
+    tcase_add_test(tc, a_full_node_counts_once_while_its_replica_is_rebuilt);
+    tcase_add_test(tc, a_node_still_knows_the_leader_once_its_removed_replica_ends);
     suite_add_tcase(suite, tc);
     return unit_finish(suite);
 }
