@@ -193,7 +193,9 @@ const struct grammar_rule grammar_rules[] = {
     RULE(BITCOUNT, STRING, 1, "<k> [<i> <i> [BIT|BYTE]]"),
     RULE(BITPOS, STRING, 1, "<k> 0|1 [<i> [<i> [BIT|BYTE]]]"),
     RULE(BITOP, STRING, 1, "AND|OR|XOR <k> {<k>}; NOT <k> <k>"),
-    RULE(BITFIELD, STRING, 2, "<k> {[OVERFLOW WRAP|SAT|FAIL] SET|INCRBY <bits> <field> <i>} [GET <bits> <field>]"),
+    /* A mistake may SET the lowest integer, which Redis 7.0 saturates to the highest value of a signed field. */
+    RULE(BITFIELD, STRING, 2, "<k> {[OVERFLOW WRAP|FAIL] SET|INCRBY <bits> <field> <i>} [GET <bits> <field>];"
+         "!<k> {[OVERFLOW WRAP|SAT|SAT|FAIL] SET|INCRBY <bits> <field> <i>} [GET <bits> <field>]"),
     RULE(BITFIELD_RO, STRING, 1, "<k> {GET <bits> <field>}"),
     RULE(LCS, STRING, 1, "<k> <k> [LEN]; <k> <k> IDX [MINMATCHLEN <n>] [WITHMATCHLEN]"),
 
