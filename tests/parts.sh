@@ -47,11 +47,11 @@ part() { # NAME SECONDS COMMAND...
     *) result="FAILED: exit $code" ;;
     esac
     [ ! -s "$work/left" ] || [ "$result" != ok ] || result="FAILED: left something behind"
-    echo "== $name: $result, $((SECONDS - start)) s"
     read -r ok bad left_out < <(tac "$log" | grep -am 1 -Ex '[0-9]+ passed, [0-9]+ failed, [0-9]+ skipped' | tr -d a-z,)
-    if [ -z "$ok" ] && grep -aq '^skipped' "$log"; then ok=0 left_out=1; fi
+    if [ -z "$ok" ] && [ "$result" = ok ] && grep -aq '^skipped' "$log"; then result=skipped ok=0 left_out=1; fi
+    echo "== $name: $result, $((SECONDS - start)) s"
     skipped=$((skipped + ${left_out:-0}))
-    if [ "$result" = ok ]; then
+    if [[ $result != FAILED* ]]; then
         passed=$((passed + ${ok:-1}))
     else
         passed=$((passed + ${ok:-0})) failed=$((failed + (${bad:-0} > 0 ? ${bad:-0} : 1)))

@@ -42,7 +42,10 @@ run_one() { # NAME OUT SECONDS COMMAND..: writes the output to OUT and the exit 
         export ASAN_OPTIONS=${ASAN_OPTIONS:-}:$to TSAN_OPTIONS=${TSAN_OPTIONS:-}:$to
         export UBSAN_OPTIONS=${UBSAN_OPTIONS:-}:$to:print_summary=1 # beside GCC's ASan, only that line gets there
     fi
-    timeout --foreground --kill-after=20 "$limit" "$@" >"$out" 2>&1
+    # timeout signals a process group of its own. A shell cleans up only once the command that it waits for has ended.
+    timeout --kill-after=20 "$limit" "$@" >"$out" 2>&1 &
+    trap 'kill $! && wait; exit 143' TERM
+    wait $!
     status=$?
     if [ $status = 0 ] && grep -aq '^skipped' "$out"; then status=skipped; fi
     if grep -qsE '(SUMMARY|ERROR|WARNING): [A-Za-z]+Sanitizer:|runtime error: ' "$out".report.*; then status=report; fi

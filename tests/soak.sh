@@ -13,8 +13,10 @@ seed=${SEED:-$(($(od -An -N4 -tu4 /dev/urandom) % 1000000))}
 [[ $seed =~ ^[0-9]{1,9}$ ]] || { echo "soak: SEED '$seed' is not a number of up to 9 digits" >&2 && exit 2; }
 export TEST_SEED=$seed WERROR=1
 unset SEED MAKEFLAGS # `make sim` would take SEED for the only seed to run
+unset T E2E_SKIP NAMES LANGUAGES FUZZ_SECONDS MIXED_SECONDS CROSS_PATH_SECONDS SIM_SECONDS # each part runs in full
 # shellcheck source=tests/parts.sh
 . tests/parts.sh
+echo "commit: $(git describe --always --dirty 2>/dev/null || echo unknown)"
 echo "seed: $seed (again: make soak SEED=$seed PARTS='$*')"
 for name; do
     case $name in

@@ -15,6 +15,7 @@ kill_family() { # PID and what it started: a loop in a subshell, say
 }
 cleanup() {
     status=$?
+    trap : INT TERM # timeout signals twice
     for p in $started; do
         grep -qs "^PPid:.$$\$" "/proc/$p/status" && kill_family "$p" # others may have its number by now
     done

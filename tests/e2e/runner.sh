@@ -21,6 +21,11 @@ TEST_SEED=1 bash -c '. tests/parts.sh; part tests 60 bash tests/run.sh e2e; part
 expect "parts add up" '2 passed, 1 failed, 1 skipped' "$(tail -n 1 "$T/out")"
 TEST_SEED=1 bash -c '. tests/parts.sh; part script 60 sh tests/e2e/skips.sh; report_parts' >"$T/out"
 expect "a part that skips is no pass" '0 passed, 0 failed, 1 skipped' "$(tail -n 1 "$T/out")"
+expect "nor is it called ok" 1 "$(grep -c '^== script: skipped' "$T/out")"
+
+printf '%s\n' "trap ': >cleaned' TERM" 'sleep 60' >tests/e2e/hangs.sh
+(export TEST_SECONDS=2 && run hangs) && die "a hang goes unnoticed"
+[ -e cleaned ] || die "a test that hangs in a command cannot clean up"
 
 echo 'int main(int argc, char **argv) { return argv[0][0] + 2147483647 * argc; }' >overflow.c
 cc -w -fsanitize=address,undefined overflow.c -o overflow 2>/dev/null || { echo "skipped: no sanitizers"; exit 0; }
