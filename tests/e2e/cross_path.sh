@@ -15,6 +15,8 @@ pin
 for host in 127.0.0.8 127.0.0.9; do
     until_ok 30 sh -c "redis-cli -h $host -p $P dbsize | grep -qx 0" || die "the server on $host does not start"
 done
-/usr/bin/python3 tests/e2e/cross_path.py "${TEST_SEED:-1}" "$(sized 16 48)" "${CROSS_PATH_SECONDS:-0}" ||
+rounds=16
+is_quick || [ -n "${SANITIZED:-}" ] || rounds=48 # `make cross-path` is the long run under sanitizers
+/usr/bin/python3 tests/e2e/cross_path.py "${TEST_SEED:-1}" $rounds "${CROSS_PATH_SECONDS:-0}" ||
     die "the paths disagree"
 crossed 1 2 3

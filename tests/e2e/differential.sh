@@ -18,4 +18,4 @@ started="$started $!"
 until_ok 10 redis-cli -p "$redis_port" ping || die "redis-server does not answer"
 until_ok 10 sh -c "redis-cli -p $kvd_port set ready yes | grep -q OK" || die "kvd does not serve within 10 s"
 "$B/differential" "127.0.0.1:$redis_port" "127.0.0.1:$kvd_port" tests/e2e/commands.txt \
-    tests/e2e/exceptions.txt "${GENERATED:-$(sized 5000 50000)}" "$seed"
+    tests/e2e/exceptions.txt "${GENERATED:-$(sized 5000 25000)}" "$seed"

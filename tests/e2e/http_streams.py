@@ -1,6 +1,7 @@
 """Change feeds of three nodes as server-sent events and over a WebSocket."""
 import asyncio
 import json
+import os
 import socket
 import threading
 import time
@@ -10,6 +11,8 @@ import websockets
 from websockets.frames import Frame, Opcode
 from http_lib import HTTP, PORT, QUICK, Client, Events, cluster, kvctl, own_memory_mb, run, until, url
 
+# A node copies up to 32 replies in one turn. At 500 KB each, ThreadSanitizer holds it for longer than their deadline.
+LARGE_BYTES = 20000 if os.environ.get("SANITIZED") == "thread" else 500000
 one = Client(1)
 resp = redis.Redis("127.0.0.1", PORT)
 
@@ -103,14 +106,15 @@ async def talk():
         for bad in ({"op": "get"}, {"id": 1, "op": "fly"}, {"id": 1, "op": "put", "key": "k"},
                     {"id": 1, "op": "get", "key": []}, {"id": 1, "op": "get", "kee": "k"}):
             assert (await ask(**bad))[0]["status"] == 400, bad
-        leader = Client(1)("PUT", url("large"), "v" * 500000).json["node"]
+        leader = Client(1)("PUT", url("large"), "v" * LARGE_BYTES).json["node"]
         for node in leader, leader % 3 + 1:  # more than limit.output in all; the second node's replies come later
             async with websockets.connect(f"ws://127.0.0.{node}:{HTTP}/v1/ws") as bulk:
                 requests = (json.dumps({"id": i, "op": "get", "key": "large"}).encode() for i in range(250))
                 bulk.transport.write(b"".join(Frame(Opcode.TEXT, r).serialize(mask=True) for r in requests))  # at once
                 time.sleep(2)  # reads nothing while the node looks for slow readers
                 for _ in range(250):
-                    assert len(await bulk.recv()) > 500000
+                    reply = await bulk.recv()
+                    assert len(reply) > LARGE_BYTES, (node, leader, reply)
         await ws.send(['{"id":', ' nonsense'])
         assert "bad JSON" in (await receive())[0]["error"]["message"]
         await (await ws.ping())

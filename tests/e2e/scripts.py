@@ -14,8 +14,8 @@ PORT, REDIS_PORT, ROUNDS = map(int, sys.argv[1:4])
 # ThreadSanitizer holds the watchdog's signal until the next call of libc, which an endless loop never makes.
 IS_TSAN = os.environ.get("SANITIZED") == "thread"
 if IS_TSAN:
-    print("skipped: the cases that depend on limit.script_time, under ThreadSanitizer")
-needs_time_limit = unittest.skipIf(IS_TSAN, "ThreadSanitizer")
+    print("skipped: endless scripts and two that need full speed, under ThreadSanitizer")
+needs_watchdog = unittest.skipIf(IS_TSAN, "nothing ends an endless script")
 
 # Each runs with KEYS = a, b and ARGV = 1, x. The replies must be the same byte for byte.
 SAME_AS_REDIS = r"""
@@ -185,6 +185,8 @@ class Scripts(unittest.TestCase):
                      ("SCRIPT", "EXISTS", "e0e1f9fabfc9d4800c877a703b823ac0578ff8db", "x")]
         if not redis.Redis(port=REDIS_PORT).info()["redis_version"].startswith("7.0."):
             commands = [command for command in commands if "'n', 0.1" not in command[1]]  # 7.2 writes fewer digits
+        if IS_TSAN:  # the deepest recursion runs for longer than a script may
+            commands = [command for command in commands if "rep(3900)" not in command[1]]
         for command in commands:
             with self.subTest(command):
                 self.assertEqual(raw_reply(PORT, *command), raw_reply(REDIS_PORT, *command))
@@ -211,7 +213,7 @@ class Scripts(unittest.TestCase):
         with self.assertRaisesRegex(redis.ResponseError, "too many results to unpack"):
             self.client.eval(table + "return unpack(t, 1 - 2^30)", 0)
 
-    @needs_time_limit
+    @unittest.skipIf(IS_TSAN, "it runs for longer than a script may")
     def test_similar_strings(self):
         jobs = [json.dumps({"id": 100000 + i, "type": "mail", "body": "x" * 286}) for i in range(15000)]
         for at in range(0, len(jobs), 1000):
@@ -245,7 +247,7 @@ class Scripts(unittest.TestCase):
             self.hasty.eval("redis.call('set', 'a', 1) " + follow, 0, 10**6)
         self.assertEqual(self.other.exists("a"), 0)
 
-    @needs_time_limit
+    @needs_watchdog
     def test_a_run_that_a_miss_makes_endless_leaves_time_for_the_next(self):
         self.client.set("step", 2)
         script = "local step, n = redis.call('get', 'step') or 0, 0 while n < 10 do n = n + step end return n"
@@ -314,27 +316,32 @@ class Scripts(unittest.TestCase):
         self.assertEqual(self.client.eval(drain, 1, "index"), 2000)
         self.assertEqual(self.other.dbsize(), 0)
 
-    @needs_time_limit
     def test_a_message_is_sent_once_and_only_after_a_commit(self):
         with self.other.pubsub() as listener:
             listener.subscribe("news")
             listener.get_message(timeout=30)
-            with self.assertRaises(redis.ResponseError):
-                self.hasty.eval("redis.call('publish', 'news', 'never') while true do end", 0)
+            for ending in ["local t = {} t[1] = t return t"] + ([] if IS_TSAN else ["while true do end"]):
+                with self.assertRaisesRegex(redis.ResponseError, "applied: no"):
+                    self.hasty.eval("redis.call('publish', 'news', 'never') " + ending, 0)
             self.client.eval("redis.call('publish', 'news', redis.call('incr', redis.call('incr', 'a')))", 0)
             self.client.publish("news", "end")
             self.assertEqual([listener.get_message(timeout=30)["data"] for _ in range(2)], [b"1", b"end"])
 
-    @needs_time_limit
-    def test_a_script_over_a_limit_applies_nothing(self):
-        for script in ENDLESS + TOO_LARGE:
+    def assert_nothing_is_applied(self, scripts, client, *keys):
+        for script in scripts:
             with self.subTest(script), self.assertRaisesRegex(redis.ResponseError, r"more than.*applied: no"):
-                # With keys in two partitions, the limit of the client's node applies, and not that of a leader.
-                client, keys = (self.hasty, "ab") if script in ENDLESS else (self.client, "a")
                 client.eval("redis.call('set', KEYS[1], 1) " + script, len(keys), *keys)
+        self.assertEqual(self.other.dbsize(), 0)
+
+    def test_a_script_over_a_limit_of_size_applies_nothing(self):
+        self.assert_nothing_is_applied(TOO_LARGE, self.client, "a")
+
+    @needs_watchdog
+    def test_a_script_over_the_time_limit_applies_nothing(self):
+        # With keys in two partitions, the limit of the client's node applies, and not that of a leader.
         with self.assertRaisesRegex(redis.ResponseError, "applied: no"):
             self.hasty.pipeline().set("b", 1).eval(ENDLESS[0], 1, "a").execute()
-        self.assertEqual(self.other.dbsize(), 0)
+        self.assert_nothing_is_applied(ENDLESS, self.hasty, "a", "b")
 
     def test_the_sandbox(self):
         for script in REFUSED:

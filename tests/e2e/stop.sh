@@ -8,14 +8,14 @@ cluster up --nodes 3 --base-port "$P" >/dev/null || die "up"
 pid() { cat "$T/c/node-$1/pid"; }
 gone() { ended "$(pid "$1")"; }
 clean() { grep -c 'main stopped clean=1' "$T/c/node-$1/log"; }
-leads() { # NODE: makes it lead three partitions. After a load, the coordinator may give it fewer.
+give_three_leaders() { # NODE. After a load, the coordinator may give it fewer.
     for id in $(($1 - 1)) $(($1 + 2)) $(($1 + 5)); do kvctl partition lead $id "$1" || return; done
     [ "$("$B/kvctl" --addr 127.0.0."$1":"$N" --key "$T/c/client.key" status -o json 2>/dev/null |
         jq -s "[.. | objects | select(.leader? == $1)] | length")" -ge 3 ]
 }
 field() { sed -n 's/.*"'"$1"'":\([0-9.]*\).*/\1/p' "$T/bench"; }
 for i in 1 2 3; do
-    until_ok 20 leads $i || die "node $i does not lead"
+    until_ok 20 give_three_leaders $i || die "node $i does not lead"
     was=$(commits)
     "$B/kvbench" --protocol native --addr "127.0.0.$((i % 3 + 1)):$N" --key "$T/c/client.key" --clients 16 --keys 2000 \
         --mix read=50,write=50 --warmup 0.2 --seconds 3 --json >"$T/bench" 2>"$T/bench.err" &
