@@ -43,10 +43,13 @@ run_one() { # NAME OUT SECONDS COMMAND..: writes the output to OUT and the exit 
         export UBSAN_OPTIONS=${UBSAN_OPTIONS:-}:$to:print_summary=1 # beside GCC's ASan, only that line gets there
     fi
     # timeout signals a process group of its own. A shell cleans up only once the command that it waits for has ended.
-    timeout --kill-after=20 "$limit" "$@" >"$out" 2>&1 &
+    TEST_MARK=$out timeout --kill-after=20 "$limit" "$@" >"$out" 2>&1 &
     trap 'kill $! && wait; exit 143' TERM
     wait $!
     status=$?
+    if [ $status = 137 ]; then # it was killed before it had stopped its nodes
+        grep -lzxsF "TEST_MARK=$out" /proc/[0-9]*/environ | tr -dc '0-9\n' | xargs -r kill -9 2>/dev/null
+    fi
     if [ $status = 0 ] && grep -aq '^skipped' "$out"; then status=skipped; fi
     if grep -qsE '(SUMMARY|ERROR|WARNING): [A-Za-z]+Sanitizer:|runtime error: ' "$out".report.*; then status=report; fi
     case $status in

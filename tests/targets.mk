@@ -27,6 +27,7 @@ layers: ## fail if a file reaches above its layer
 
 # The slack covers shadow memory, red zones and the quarantine. Sanitized nodes are busy, so one test runs per core.
 asan_test = SANITIZED=address RSS_SLACK_MB=300 E2E_JOBS=$(JOBS) ASAN_OPTIONS=quarantine_size_mb=32 \
+            TEST_SECONDS=$${TEST_SECONDS:-900} \
             LSAN_OPTIONS=suppressions=$(CURDIR)/tests/lsan.supp:print_suppressions=0 \
             $(submake) BUILD=$(BUILD)/asan SANITIZE=address,undefined OPT='-O1 -g1' test
 sanitize-quick: ## a few simulator seeds, and the unit tests of what they do not reach, under ASan and UBSan
@@ -36,7 +37,8 @@ sanitize: ## unit tests, end-to-end tests and 40 seeds under ASan and UBSan
 	@seed=$$(($${TEST_SEED:-1} % 1000000)) && $(BUILD)/asan/kvsim --seconds 30 --seeds $$seed..$$((seed + 39)) --jobs $(JOBS)
 CROSS_PATH_SECONDS ?= 1200
 cross-path: ## the cross-path test under ASan and UBSan for CROSS_PATH_SECONDS, with one and with two workers
-	+@CROSS_PATH_SECONDS=$(CROSS_PATH_SECONDS) TEST_SECONDS=$$(($(CROSS_PATH_SECONDS) + 600)) $(asan_test) MODE=soak T=cross_path
+	+@export CROSS_PATH_SECONDS=$(CROSS_PATH_SECONDS) TEST_SECONDS=$$(($(CROSS_PATH_SECONDS) + 600)) && \
+	    $(asan_test) MODE=soak T=cross_path
 MIXED_SECONDS ?= 3600
 mixed: ## job queues, sessions, an AP keyspace, a feed and backups under faults, for MIXED_SECONDS
 	+@export MIXED_SECONDS=$(MIXED_SECONDS) BUILD=$(BUILD) && $(submake) all && sh tests/e2e/mixed.sh

@@ -26,6 +26,12 @@ expect "nor is it called ok" 1 "$(grep -c '^== script: skipped' "$T/out")"
 printf '%s\n' "trap ': >cleaned' TERM" 'sleep 60' >tests/e2e/hangs.sh
 (export TEST_SECONDS=2 && run hangs) && die "a hang goes unnoticed"
 [ -e cleaned ] || die "a test that hangs in a command cannot clean up"
+echo 'mkfifo up; setsid sh -c "echo \$\$ >up; read -r _ <up" & cat up >orphan; kill -9 $$' >tests/e2e/dies.sh
+run dies 2>/dev/null
+until_ok 10 ended "$(cat orphan)" || { kill "$(cat orphan)"; die "a test that is killed leaves its nodes"; }
+echo 'kill 0' >tests/e2e/aborts.sh # as Check does when it is stopped
+(export E2E_JOBS=1 && run aborts passes)
+expect "a test that signals its process group ends no other" '1 passed, 1 failed, 0 skipped' "$(tail -n 1 "$T/out")"
 
 echo 'int main(int argc, char **argv) { return argv[0][0] + 2147483647 * argc; }' >overflow.c
 cc -w -fsanitize=address,undefined overflow.c -o overflow 2>/dev/null || { echo "skipped: no sanitizers"; exit 0; }
