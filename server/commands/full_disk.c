@@ -4,9 +4,22 @@
 #include <strings.h>
 
 #include "client/wire/job.h"
+#include "client/wire/txn.h"
 #include "server/commands/txn/txn_batch.h"
-#include "server/commands/txn/txn_plan.h"
 #include "server/commands/txn/txn_step.h"
+
+static bool txn_adds_data(struct kv_slice bytes)
+{
+    struct kv_arena arena = {0};
+    struct kv_txn_body t;
+    bool adds = kv_txn_decode(bytes, &arena, &t) != KV_OK;
+    for (uint32_t i = 0; !adds && i < t.command_count; i++) {
+        const struct kv_txn_command *c = &t.commands[i];
+        adds = c->op == KV_OP_TXN || command_adds_data(c->op, c->args, c->arg_count);
+    }
+    kv_arena_free(&arena);
+    return adds;
+}
 
 static bool is_word(struct kv_slice arg, const char *word)
 {
@@ -24,7 +37,7 @@ bool command_adds_data(enum kv_op op, const struct kv_slice *args, uint32_t arg_
     if (info->key_last == KV_KEYS_RADIUS) return kv_op_key_args(info, args, arg_count).count > 1; /* it stores */
     if (op == KV_OP_XGROUP) return !is_word(args[0], "destroy") && !is_word(args[0], "delconsumer");
     if (op == KV_OP_JOBOPEN) return is_word(args[0], kv_job_kind_text(KV_JOB_SAGA));
-    if (op == KV_OP_TXN) return txn_any_command(&(struct kv_txn_command){op, args, arg_count}, command_adds_data);
+    if (op == KV_OP_TXN && arg_count == 2) return txn_adds_data(args[1]);
     if (op == KV_OP_TXBATCH) return !txn_batch_header_parse(args[TXN_BATCH_HEADER], &batch) || batch.adds_data;
     if (op == KV_OP_TXLOCK && arg_count == 2)
         return !txn_step_parse(args[1], &step) || (step.flags & TXN_STEP_ADDS_DATA) != 0;

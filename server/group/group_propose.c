@@ -4,7 +4,6 @@
 
 #include "server/cluster/owners.h"
 #include "server/commands/full_disk.h"
-#include "server/commands/lifetime.h"
 #include "server/commands/txn/txn_step.h"
 #include "server/core/feature.h"
 #include "server/group/read/poll.h"
@@ -97,6 +96,9 @@ static enum kv_err propose_refusal(struct group *g, const struct command *c)
     bool pauses = w->replicas->is_fenced && g->id != KV_PARTITION_SYSTEM;
     if (pauses && (op == KV_OP_TXCOMMIT || !txn_step_unlocks(op))) return KV_THROTTLED;
     if (txn_step_unlocks(op)) return KV_OK;
+    /* The group clock will leap once the time is known, past new deadlines and dedup records. The catalog goes on, so
+     * that the nodes which are not heard can be replaced or removed. */
+    if (w->clock.trust == CLOCK_UNKNOWN && g->id != KV_PARTITION_SYSTEM) return KV_THROTTLED;
     if (w->replicas->has_full && command_adds_data(op, c->args, c->arg_count)) {
         if (!majority_has_room(g)) return KV_NO_SPACE;     /* one more could lose the quorum */
         if (siblings_node_is_full(w)) return KV_THROTTLED; /* until one with room leads: member.c */
@@ -188,11 +190,6 @@ enum write_outcome group_propose_write(struct group *g, struct request *r)
     rest_wake(g); /* also for what is refused: member.c may have to find a leader that can take it */
     if (request_is_orphan(r)) { /* it may have waited for a lock */
         request_fail(r, KV_CLOSED, "the connection is closing");
-        return WRITE_FAILED;
-    }
-    bool lacks_time = g->w->clock.trust == CLOCK_UNKNOWN && !peer_clock_is_awaited(g->w);
-    if (lacks_time && command_may_set_lifetime(c.op, c.args, c.arg_count)) {
-        request_fail(r, KV_UNAVAILABLE, LIFETIME_REFUSAL);
         return WRITE_FAILED;
     }
     uint64_t index = 0;

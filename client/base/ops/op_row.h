@@ -105,8 +105,6 @@ enum kv_cmd_route {
 #define KV_CMD_RANGE KV_CMD_BIT(16)        /* reads a range of encoded keys in one partition */
 #define KV_CMD_PAYLOAD KV_CMD_BIT(63)      /* its third argument is a whole serialized value */
 #define KV_CMD_LARGE KV_CMD_BIT(61)        /* over the limits of one log entry it runs in chunks (txn/commit/large.h) */
-#define KV_CMD_TTL KV_CMD_BIT(52)          /* its second argument is a lifetime (commands/lifetime.h) */
-#define KV_CMD_EX KV_CMD_BIT(53)           /* takes a lifetime after the option EX or PX */
 /* Where it is allowed. */
 #define KV_CMD_MULTI KV_CMD_BIT(17)        /* in MULTI, transactions and sagas */
 #define KV_CMD_LUA KV_CMD_BIT(18)          /* in scripts */

@@ -10,13 +10,13 @@
 /* Strings, bitmaps and keys. */
 #define KV_TABLE_STRINGS(X) \
     X(GET, 1, R, 1, 1, 1, 1, 1, get, STRING, 1, READ, KEYS, MULTI, LUA, AP, POINT, LOOKUP, FAST) \
-    X(SET, 2, W, 2, -1, 1, 1, 1, set, STRING, 1, WRITE, KEYS, ADDS, MULTI, LUA, AP, BLIND_PLAIN, OOM, EX) \
+    X(SET, 2, W, 2, -1, 1, 1, 1, set, STRING, 1, WRITE, KEYS, ADDS, MULTI, LUA, AP, BLIND_PLAIN, OOM) \
     X(SETNX, 3, W, 2, 2, 1, 1, 1, setnx, STRING, 1, WRITE, KEYS, ADDS, MULTI, LUA, BLIND, OOM, FAST) \
-    X(SETEX, 4, W, 3, 3, 1, 1, 1, setex, STRING, 1, WRITE, KEYS, ADDS, MULTI, LUA, AP, BLIND, OOM, TTL) \
-    X(PSETEX, 5, W, 3, 3, 1, 1, 1, psetex, STRING, 1, WRITE, KEYS, ADDS, MULTI, LUA, AP, BLIND, OOM, TTL) \
+    X(SETEX, 4, W, 3, 3, 1, 1, 1, setex, STRING, 1, WRITE, KEYS, ADDS, MULTI, LUA, AP, BLIND, OOM) \
+    X(PSETEX, 5, W, 3, 3, 1, 1, 1, psetex, STRING, 1, WRITE, KEYS, ADDS, MULTI, LUA, AP, BLIND, OOM) \
     X(GETSET, 6, W, 2, 2, 1, 1, 1, getset, STRING, 1, WRITE, KEYS, ADDS, MULTI, LUA, OOM, FAST) \
     X(GETDEL, 7, W, 1, 1, 1, 1, 1, getdel, STRING, 1, WRITE, KEYS, MULTI, LUA, LOOKUP, FAST) \
-    X(GETEX, 8, W, 1, -1, 1, 1, 1, getex, STRING, 1, WRITE, KEYS, ADDS, MULTI, LUA, LOOKUP, FAST, EX) \
+    X(GETEX, 8, W, 1, -1, 1, 1, 1, getex, STRING, 1, WRITE, KEYS, ADDS, MULTI, LUA, LOOKUP, FAST) \
     X(MGET, 9, R, 1, -1, 1, -1, 1, mget, STRING, 1, READ, KEYS, MULTI, LUA, AP, PER_KEY, FAST) \
     X(MSET, 10, W, 2, -1, 1, -1, 2, mset, STRING, 1, WRITE, KEYS, ADDS, MULTI, LUA, AP, BLIND, OOM) \
     X(MSETNX, 11, W, 2, -1, 1, -1, 2, msetnx, STRING, 1, WRITE, KEYS, ADDS, MULTI, LUA, BLIND, OOM) \
@@ -34,8 +34,8 @@
     X(INCRBY, 22, W, 2, 2, 1, 1, 1, incrby, STRING, 1, WRITE, KEYS, ADDS, MULTI, LUA, AP, OOM, FAST) \
     X(DECRBY, 23, W, 2, 2, 1, 1, 1, decrby, STRING, 1, WRITE, KEYS, ADDS, MULTI, LUA, AP, OOM, FAST) \
     X(INCRBYFLOAT, 24, W, 2, 2, 1, 1, 1, incrbyfloat, STRING, 1, WRITE, KEYS, ADDS, MULTI, LUA, OOM, FAST) \
-    X(EXPIRE, 25, W, 2, -1, 1, 1, 1, expire, GENERIC, 1, WRITE, KEYS, MULTI, LUA, AP, FAST, TTL) \
-    X(PEXPIRE, 26, W, 2, -1, 1, 1, 1, pexpire, GENERIC, 1, WRITE, KEYS, MULTI, LUA, AP, FAST, TTL) \
+    X(EXPIRE, 25, W, 2, -1, 1, 1, 1, expire, GENERIC, 1, WRITE, KEYS, MULTI, LUA, AP, FAST) \
+    X(PEXPIRE, 26, W, 2, -1, 1, 1, 1, pexpire, GENERIC, 1, WRITE, KEYS, MULTI, LUA, AP, FAST) \
     X(EXPIREAT, 27, W, 2, -1, 1, 1, 1, expireat, GENERIC, 1, WRITE, KEYS, MULTI, LUA, AP, FAST) \
     X(PEXPIREAT, 28, W, 2, -1, 1, 1, 1, pexpireat, GENERIC, 1, WRITE, KEYS, MULTI, LUA, AP, FAST) \
     X(TTL, 29, R, 1, 1, 1, 1, 1, ttl, GENERIC, 1, READ, KEYS, MULTI, LUA, AP, BLIND, VARIES, FAST) \
@@ -212,7 +212,7 @@
 #define KV_TABLE_DUMP(X) \
     X(DUMP, 478, R, 1, 1, 1, 1, 1, dump, GENERIC, 3, READ, KEYS, MULTI, LUA, ELEMENTS, VARIES) \
     X(RESTORE, 479, W, 3, -1, 1, 1, 1, restore, GENERIC, 3, WRITE, KEYS, ADDS, MULTI, LUA, ELEMENTS, PAYLOAD, OOM, \
-      DANGEROUS, TTL)
+      DANGEROUS)
 
 /* Scripts. */
 #define KV_TABLE_SCRIPTS(X) \

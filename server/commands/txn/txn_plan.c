@@ -25,21 +25,6 @@ __attribute__((format(printf, 3, 4))) static enum kv_err refuse(struct txn_plan 
     return err;
 }
 
-bool txn_any_command(const struct kv_txn_command *request,
-                     bool (*test)(enum kv_op op, const struct kv_slice *args, uint32_t arg_count))
-{
-    if (request->op != KV_OP_TXN) return test(request->op, request->args, request->arg_count);
-    struct kv_arena arena = {0};
-    struct kv_txn_body t = {0};
-    bool is_found = request->arg_count != 2 || kv_txn_decode(request->args[1], &arena, &t) != KV_OK;
-    for (uint32_t i = 0; !is_found && i < t.command_count; i++) {
-        const struct kv_txn_command *c = &t.commands[i];
-        is_found = c->op == KV_OP_TXN || test(c->op, c->args, c->arg_count);
-    }
-    kv_arena_free(&arena);
-    return is_found;
-}
-
 bool txn_allows(enum kv_op op)
 {
     return kv_op_has(op, KV_CMD_MULTI);

@@ -41,9 +41,6 @@ enum kv_err txn_plan_make_unsequenced(struct txn_plan *p, const struct kv_key_ru
                                       const struct kv_txn_command *request);
 void txn_plan_free(struct txn_plan *p);
 bool txn_allows(enum kv_op op); /* as a command of a transaction */
-/* Tests a request, or each of its commands if it is a TXN. True also for a TXN that does not decode. */
-bool txn_any_command(const struct kv_txn_command *request,
-                     bool (*test)(enum kv_op op, const struct kv_slice *args, uint32_t arg_count));
 bool txn_finds_keys(const struct kv_txn_command *c); /* it may use keys that it does not name */
 struct txn_key *txn_plan_find(const struct txn_plan *p, struct kv_slice encoded_key); /* NULL: it has no such key */
 /* Adds the keys of txn_items, which execution has turned up; their slot is TXN_NO_SLOT. Errors as txn_plan_make(). */

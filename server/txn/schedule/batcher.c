@@ -1,9 +1,7 @@
 #include <stdlib.h>
 
 #include "server/cluster/map.h"
-#include "server/commands/lifetime.h"
 #include "server/group/group_impl.h"
-#include "server/net/peer_clock.h"
 #include "server/txn/locks/locks.h"
 #include "server/txn/locks/turns.h"
 #include "server/txn/schedule/scheduler.h"
@@ -404,23 +402,11 @@ static bool is_late_guest(const struct pass *p, const struct transaction *t)
            txn_member_lane(m) == TXN_LANE_SLOW;
 }
 
-static bool lacks_time(const struct txn_member *m)
-{
-    const struct kv_txn_body *body = &m->plan.body;
-    for (uint32_t i = 0; m->w->clock.trust == CLOCK_UNKNOWN && i < body->command_count; i++) {
-        const struct kv_txn_command *c = &body->commands[i];
-        if (command_may_set_lifetime(c->op, c->args, c->arg_count)) return true;
-    }
-    return false;
-}
-
 /* True: it has left the queue. */
 static bool dismiss(const struct pass *p, struct transaction *t)
 {
     struct txn_member *m = &t->member;
     if (m->request != NULL && t->is_evicted) txn_member_fail(m, TXN_BUSY(TXN_EVICTED_TEXT));
-    if (m->request != NULL && lacks_time(m) && !peer_clock_is_awaited(m->w))
-        txn_member_fail(m, (struct kv_reply){.err = KV_UNAVAILABLE, .detail = kv_str(LIFETIME_REFUSAL)});
     if (m->request != NULL && m->guest.is_guest) {
         bool gives_up = (m->needs_two_phases && !m->guest.may_lock) || is_late_guest(p, t);
         if (gives_up && m->guest.verdict == TXN_DONE) m->guest.verdict = TXN_GIVEN_UP;
@@ -444,7 +430,7 @@ static bool place(struct pass *p, struct transaction *t)
         t->queued_ns = p->now_ns;
         txn_member_begin_wait(m);
     }
-    if ((follows && b == NULL) || lacks_time(m)) return true;
+    if (follows && b == NULL) return true;
     if (b != NULL && b->group != 0 && (m->needs_two_phases || b->group != t->group)) return true;
     if (!m->needs_two_phases && (b == NULL || b->group != 0)) {
         struct station *x = station_of(p, t);

@@ -6,17 +6,8 @@ enum { DOWN_S = 3600 };
 static uint32_t home;
 
 /* Each gives "a" a minute. With a semicolon it is a transaction; "z" is in another partition. */
-static const char *const setters[] = {"SET a v EX 60",
-                                      "SET a v XX PX 60000",
-                                      "SETEX a 60 v",
-                                      "PSETEX a 60000 v",
-                                      "EXPIRE a 60",
-                                      "PEXPIRE a 60000",
-                                      "GETEX a EX 60",
-                                      "GET b;EXPIRE a 60",
-                                      "GET z;EXPIRE a 60",
-                                      "EVAL redis.call('expire','a',60) 1 a",
-                                      "GET z;EVAL redis.call('expire','a',60) 1 a"};
+static const char *const setters[] = {"SET a v EX 60", "GET b;EXPIRE a 60", "GET z;EXPIRE a 60",
+                                      "EVAL redis.call('expire','a',60) 1 a"};
 enum { SETTERS = sizeof setters / sizeof setters[0] };
 
 static enum kv_err run(uint32_t node, const char *text)
@@ -53,21 +44,19 @@ static void reconnect(void)
     run_ms(500);
 }
 
-START_TEST(lifetimes_are_refused_and_other_writes_are_not)
+START_TEST(writes_are_refused_and_reads_are_served)
 {
     for (uint32_t workers = 1; workers <= 2; workers++) {
         begin(workers);
         restart_cut_off();
         run_ms(500); /* the first comes while the node still waits for the time */
-        for (uint32_t i = 0; i < SETTERS; i++) {
-            ck_assert_msg(run(home, setters[i]) == KV_UNAVAILABLE && last.applied == KV_APPLIED_NO, "%s", setters[i]);
-            ck_assert_msg(strstr((const char *)last.text.data, "clock") != NULL, "%s", setters[i]);
-        }
-        const char *const others[] = {"SET a ex",          "SET a v KEEPTTL",       "GETEX a PERSIST",
-                                      "MSET a v z v",      "EXPIREAT z 4000000000", "SET z v EXAT 4000000000",
-                                      "INCR b;APPEND z v", "EVAL_RO return(1) 1 a"};
-        for (size_t i = 0; i < sizeof others / sizeof others[0]; i++)
-            ck_assert_msg(run(home, others[i]) == KV_OK, "%s", others[i]);
+        for (uint32_t i = 0; i < SETTERS; i++)
+            ck_assert_msg(run(home, setters[i]) != KV_OK && last.applied == KV_APPLIED_NO, "%s", setters[i]);
+        options.idempotency_key = kv_str("once");
+        ck_assert_int_ne(run(home, "INCR b;GET a"), KV_OK);
+        options = (struct kv_txn_body){0};
+        ck_assert_str_eq(ask(home, "SET a w"), "no contact with any other node");
+        ck_assert_str_eq(ask(home, "MGET a b z"), "*3\r\n$1\r\nv\r\n_\r\n_\r\n");
         reconnect();
         ck_assert_str_eq(ask(home, "TTL a"), ":-1\r\n");
         for (uint32_t i = 0; i < SETTERS; i++) {
@@ -101,5 +90,4 @@ START_TEST(a_lifetime_that_waits_for_the_time_is_whole)
 }
 END_TEST
 
-UNIT_MAIN("unchecked_clock", lifetimes_are_refused_and_other_writes_are_not,
-          a_lifetime_that_waits_for_the_time_is_whole)
+UNIT_MAIN("unchecked_clock", writes_are_refused_and_reads_are_served, a_lifetime_that_waits_for_the_time_is_whole)
