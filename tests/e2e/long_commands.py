@@ -1,4 +1,5 @@
 """Long commands on one list, through three nodes on 127.0.0.1 to 127.0.0.3. usage: long_commands.py PORT"""
+import os
 import sys
 import time
 import unittest
@@ -8,6 +9,7 @@ import redis
 PORT = int(sys.argv[1])
 ELEMENTS, BATCH = 4500000, 20000
 SEARCHED = (4 << 20) - 1  # just under the most that a command may read
+PIPELINED = 2 if os.environ.get("SANITIZED") else 5  # a sanitized node takes seconds over each search
 CLIENTS = [redis.Redis(f"127.0.0.{node}", PORT, socket_timeout=120) for node in (1, 2, 3)]
 
 
@@ -31,15 +33,15 @@ class LongCommands(unittest.TestCase):
     def test_pipelines_of_searches(self):
         for client in CLIENTS:
             pipe = client.pipeline(transaction=False)
-            for _ in range(5):
+            for _ in range(PIPELINED):
                 pipe.lpos("list", "y", maxlen=SEARCHED)
-            self.assertEqual(pipe.execute(), [None] * 5)
+            self.assertEqual(pipe.execute(), [None] * PIPELINED)
 
     def test_a_pipeline_of_writes_that_search(self):
         pipe = CLIENTS[2].pipeline(transaction=False)
-        for _ in range(5):
+        for _ in range(PIPELINED):
             pipe.lrem("list", 0, "y")
-        self.assertEqual(pipe.execute(), [0] * 5)
+        self.assertEqual(pipe.execute(), [0] * PIPELINED)
 
     def test_a_transaction_over_its_limit(self):
         pipe = CLIENTS[0].pipeline().lpop("list")

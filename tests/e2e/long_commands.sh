@@ -1,6 +1,6 @@
 #!/bin/sh
 # Commands that hold an event loop for longer than an election timeout, or break a limit, cost no election.
-# test: soak two-workers tsan=never seconds=600
+# test: soak alone two-workers tsan=never seconds=600
 . "$(dirname "$0")/lib.sh"
 /usr/bin/python3 -c 'import redis' 2>/dev/null || { echo "skipped: no redis-py here"; exit 0; }
 export KVD_RESP_DEADLINE=60s KVD_RAFT_BUSY_MAX=30s KVD_RAFT_QUIET=0s KVD_LIMIT_SCRIPT_TIME=700ms
