@@ -4,6 +4,7 @@
 # rebuilt from its peers under a new id by itself; no wrong value is ever read and nothing is lost.
 # test: quick two-workers
 . "$(dirname "$0")/lib.sh"
+ASAN_OPTIONS=$ASAN_OPTIONS:handle_segv=0 # the test sends a node SIGSEGV
 rows=${ROWS:-6000}
 export KVD_STORAGE_MEMTABLE=1MiB # checkpoints early
 data() { echo "$T/c/node-$1/data"; }
