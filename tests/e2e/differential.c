@@ -356,6 +356,7 @@ static void cut_quotes(const struct command *c, struct kv_buf *reply)
     struct kv_slice text = kv_buf_slice(reply);
     while (text.size > 0 && text.data[0] == '-') {
         const uint8_t *word = kv_buf_slice(&c->bytes).data;
+        assert(word != NULL); /* a command has a name */
         uint8_t *quote = NULL;
         size_t size = QUOTED_BYTES_MAX;
         for (uint32_t i = 0; i < c->count; word += c->sizes[i++]) {
