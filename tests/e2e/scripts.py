@@ -14,8 +14,9 @@ PORT, REDIS_PORT, ROUNDS = map(int, sys.argv[1:4])
 # ThreadSanitizer holds the watchdog's signal until the next call of libc, which an endless loop never makes.
 IS_TSAN = os.environ.get("SANITIZED") == "thread"
 if IS_TSAN:
-    print("skipped: endless scripts and two that need full speed, under ThreadSanitizer")
+    print("skipped: endless scripts and those that need full speed, under ThreadSanitizer")
 needs_watchdog = unittest.skipIf(IS_TSAN, "nothing ends an endless script")
+needs_full_speed = unittest.skipIf(IS_TSAN, "it runs for longer than a script may")
 
 # Each runs with KEYS = a, b and ARGV = 1, x. The replies must be the same byte for byte.
 SAME_AS_REDIS = r"""
@@ -213,7 +214,7 @@ class Scripts(unittest.TestCase):
         with self.assertRaisesRegex(redis.ResponseError, "too many results to unpack"):
             self.client.eval(table + "return unpack(t, 1 - 2^30)", 0)
 
-    @unittest.skipIf(IS_TSAN, "it runs for longer than a script may")
+    @needs_full_speed
     def test_similar_strings(self):
         jobs = [json.dumps({"id": 100000 + i, "type": "mail", "body": "x" * 286}) for i in range(15000)]
         for at in range(0, len(jobs), 1000):
@@ -233,6 +234,7 @@ class Scripts(unittest.TestCase):
             return wrong"""
         self.assertEqual(self.client.eval(script, 0), 0)
 
+    @needs_full_speed
     def test_garbage_does_not_count_as_memory(self):
         script = """local kept, piece = {}, ('x'):rep(1e5)
             for i = 1, 450 do kept[i] = piece .. i end
@@ -260,8 +262,8 @@ class Scripts(unittest.TestCase):
         self.assertEqual([connect(i).script_exists(sha) for i in range(3)], [[False]] * 3)
 
     def test_many_keys_are_scanned_and_flushed(self):
-        long_key = "k" * 600
-        self.client.mset({long_key: 1, **{f"k{i}": i for i in range(5000)}, **{f"other{i}": i for i in range(5000)}})
+        long_key, n = "k" * 600, 500 if IS_TSAN else 5000
+        self.client.mset({long_key: 1, **{f"k{i}": i for i in range(n)}, **{f"other{i}": i for i in range(n)}})
         sweep = """local cursor, count = '0', 0
                    repeat
                      local page = redis.call('scan', cursor, 'match', 'k*')
@@ -269,7 +271,7 @@ class Scripts(unittest.TestCase):
                      for _, key in ipairs(page[2]) do count = count + redis.call('del', key) end
                    until cursor == '0'
                    return {count, redis.call('dbsize')}"""
-        self.assertEqual(self.client.eval(sweep, 0), [5001, 5000])
+        self.assertEqual(self.client.eval(sweep, 0), [n + 1, n])
         replies = self.other.pipeline().set(long_key, 1).keys("k*").flushdb().set("a", 1).keys().execute()
         self.assertEqual(replies, [True, [long_key.encode()], True, True, [b"a"]])
         self.assertEqual(self.client.dbsize(), 1)
