@@ -9,9 +9,13 @@
  * (4) With a committed configuration not yet applied it does not campaign (R18).
  * (5) A quiet replica does not help to replace its leader at the first question: it wakes and looks for itself.
  * (6) One whose log was given up for a snapshot that did not become whole votes by that
- *     snapshot: what it acknowledged lies below it, or can never be committed. */
+ *     snapshot: what it acknowledged lies below it, or can never be committed.
+ * (7) Votes wait for disks, which may take longer than an election timeout. So a replica does not campaign while its
+ *     own vote is being synced, and a candidate that keeps failing waits longer each time. */
 #include "raft/internal.h"
 #include <assert.h>
+
+enum { PROMPT_CAMPAIGNS = 2, BACKOFF_DOUBLINGS_MAX = 3 };
 
 uint64_t raft_random(struct raft *r) /* splitmix64 */
 {
@@ -54,6 +58,7 @@ static void new_role(struct raft *r, enum raft_role role, raft_id leader)
     }
     r->role = role;
     r->leader = leader;
+    if (leader != 0) r->campaigns = 0;
     r->quiet = r->resting = false;
     r->transferee = 0;
     r->notice_at = RAFT_NEVER;
@@ -105,6 +110,8 @@ static void campaign(struct raft *r, bool transfer)
     r->vote = r->o.id; /* counted by raft_durable() */
     raft_trace(r, "candidate", r->term, transfer);
     elect_timer(r);
+    if (r->campaigns < PROMPT_CAMPAIGNS + BACKOFF_DOUBLINGS_MAX) r->campaigns++;
+    if (r->campaigns > PROMPT_CAMPAIGNS) r->elect_at = r->now + (r->timeout << (r->campaigns - PROMPT_CAMPAIGNS));
     ask_votes(r, RAFT_VOTE, transfer);
 }
 
@@ -163,7 +170,7 @@ void elect_tick(struct raft *r)
     if (r->now < r->elect_at || (r->role == RAFT_CANDIDATE && conf_is_sole(&r->conf, r->o.id))) return;
     if (r->now < r->promise_until) {
         r->elect_at = r->promise_until;
-    } else if (!may_campaign(r)) {
+    } else if (!may_campaign(r) || (r->vote != 0 && r->durable_term < r->term)) {
         r->elect_at = r->now + r->timeout;
     } else {
         stand(r);

@@ -151,6 +151,7 @@ struct raft {
     uint64_t promise_until;  /* no vote before; also the silence after a restart (R2) */
     raft_term deferred_term; /* a TIMEOUT_NOW that waits for a configuration to be applied */
     bool yielded;
+    uint8_t campaigns;     /* since it last knew a leader */
     raft_index verified;   /* follower: equal to the leader's log up to here, in memory */
     raft_index owed_index; /* the snapshot its log was given up for; 0: none */
     raft_term owed_term;

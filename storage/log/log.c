@@ -491,7 +491,8 @@ enum kv_err log_shortage(const struct log *l)
 
 bool log_is_busy(const struct log *l)
 {
-    return l->bytes_undurable > l->o.append_bytes_max / 4;
+    enum { BUSY_BATCHES = 8 }; /* each takes a sync, and a vote waits for all of them */
+    return l->bytes_undurable > l->o.append_bytes_max / 4 || l->batch_count > BUSY_BATCHES;
 }
 
 uint64_t log_syncs(const struct log *l)

@@ -159,7 +159,7 @@ bool log_is_poisoned(const struct log *l);
 void log_spare_shed(struct log *l);              /* replaces a large spare segment by a small one, to free space */
 bool log_is_full(const struct log *l);           /* no segment can be claimed now: refuse users' writes */
 enum kv_err log_shortage(const struct log *l);   /* why it is full: KV_NO_SPACE or KV_NO_FILES */
-bool log_is_busy(const struct log *l);           /* a quarter of append_bytes_max waits: refuse them with KV_BUSY */
+bool log_is_busy(const struct log *l);           /* much waits for the disk: refuse them with KV_BUSY */
 uint64_t log_bytes_claimed(const struct log *l); /* on disk and still empty: what an append finds at once */
 uint64_t log_syncs(const struct log *l);         /* done since log_create() */
 uint64_t log_sync_ns_max(const struct log *l);   /* slowest of the last 16 syncs */

@@ -1,6 +1,6 @@
 #include "server/admin/health.h"
 #include "server/group/rest.h"
-#include "tests/unit/sim/commands.h"
+#include "tests/unit/sim/ap_cluster.h"
 
 static uint32_t groups_led(const struct worker *w)
 {
@@ -137,6 +137,49 @@ START_TEST(a_paused_process_does_not_blame_its_disk)
 }
 END_TEST
 
+/* Node 3 dies, and a sync takes longer than any election timeout on one of the others, or on both. */
+START_TEST(leaders_are_elected_on_slow_disks)
+{
+    for (uint32_t slow = 1; slow <= 2; slow++) {
+        start((struct cluster_options){.nodes = 3});
+        ck_assert_uint_gt(groups_led(cluster_worker(cluster, 3)), 0);
+        for (uint32_t node = 1; node <= slow; node++) disk_sim_slow(cluster_disk(cluster, node), 700, 1);
+        cluster_crash(cluster, 3, SIM_KILL);
+        uint64_t applied;
+        RUN_UNTIL(cluster_leaders(cluster, &applied) == 1 + KV_PARTITIONS_DEFAULT)
+        sim_run_until(sim, sim_now_ns(sim) + KV_SECONDS(3));
+        ck_assert_uint_eq(write_keys(32, 1), 0);
+        finish();
+    }
+}
+END_TEST
+
+static void small_segments(void *context, struct config *c)
+{
+    (void)context;
+    c->storage_segment = c->storage_segment_max = 32 << 10;
+}
+
+/* AP writes go on at the pace of the two fast disks. Votes and CP writes wait behind them in the slow node's log. */
+START_TEST(ap_writes_do_not_bury_a_slow_log)
+{
+    start((struct cluster_options){.nodes = 3, .tune = small_segments});
+    create_ap("carts", KV_KEY_HASH);
+    disk_sim_slow(cluster_disk(cluster, 2), 100, 1);
+    ck_assert_uint_eq(write_keys(1000, 4096), 0);
+    uint64_t waiting = log_bytes_undurable(store_log(cluster_worker(cluster, 2)->store));
+    ck_assert_uint_gt(waiting, 2 * (32 << 10));
+    ck_assert_uint_le(waiting, 10 * (32 << 10));
+    disk_sim_slow(cluster_disk(cluster, 2), 1, 1);
+    run_ms(20000);
+    cut_off(1 << 2);
+    defaults.read_quorum = 1;
+    for (unsigned i = 0; i < 1000; i++) ck_assert_str_eq(askf(2, "EXISTS key%u", i), ":1\r\n");
+    finish();
+}
+END_TEST
+
 UNIT_MAIN("hung disk", a_leader_whose_log_hangs_hands_over_until_it_recovers,
           a_candidate_whose_log_hangs_still_forwards_writes, a_leader_whose_checkpoint_hangs_hands_over,
-          a_paused_process_does_not_blame_its_disk, nodes_whose_disks_hang_together_keep_their_leaderships)
+          a_paused_process_does_not_blame_its_disk, nodes_whose_disks_hang_together_keep_their_leaderships,
+          leaders_are_elected_on_slow_disks, ap_writes_do_not_bury_a_slow_log)
