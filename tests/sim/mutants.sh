@@ -90,7 +90,7 @@ try_swarm() { # MUTANT
         echo "MISSED in $seeds seeds"
     elif [ -z "$(swarm "$1" --seed "${found%% *}" --seconds 15 $(options "$1"))" ]; then
         echo "MISSED: seed ${found%% *} does not fail again: ${found#* }"
-    elif [ -n "$(swarm '' --seed "${found%% *}" --seconds 15 $(options "$1"))" ]; then
+    elif ! KVD_MUTANT='' "$build/kvsim" --seed "${found%% *}" --seconds 15 $(options "$1") >/dev/null 2>&1; then
         echo "MISSED: seed ${found%% *} fails without it too: ${found#* }"
     else
         echo "found by seed ${found%% *}: ${found#* }"
