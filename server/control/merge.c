@@ -8,12 +8,14 @@
 #include "client/wire/resp.h"
 #include "server/cluster/map.h"
 #include "server/cluster/owners.h"
-#include "server/cluster/seats.h"
+#include "server/cluster/seats_impl.h"
 #include "server/control/seats_plan.h"
 #include "server/control/state.h"
+#include "server/net/peer_codec.h"
 #include "server/net/siblings.h"
 #include "server/request/request.h"
 #include "server/reshape/birth.h"
+#include "server/reshape/leave.h"
 #include "server/reshape/state.h"
 
 /* KVMERGE, at the node that was asked: each node of several workers is asked until its replicas of both are on one of them (R20), then
@@ -339,8 +341,37 @@ static void ask_all(struct merge *m, uint64_t now_ns)
     }
 }
 
+static void tell_if_absorbed(struct worker *w, uint32_t worker, uint32_t id, const struct kv_key *from, uint32_t epoch)
+{
+    const struct partition *owner = map_find(w, kv_key_slice(from));
+    if (owner == NULL || !leave_was_absorbed(id, from, epoch, map_descriptor(owner))) return;
+    struct peer_merge gone = {.kind = PEER_MERGE_GONE, .group = id, .range_epoch = map_descriptor(owner)->range_epoch};
+    struct kv_buf *batch = worker == 0 ? NULL : siblings_batch(w, worker, w->node_id);
+    if (worker == 0) merge_receive(w, w->node_id, &gone);
+    else if (batch != NULL) peer_put_merge(batch, &gone);
+}
+
+/* A replica hears of a merge that it missed when it asks for votes. But a learner never asks, and a voter's former
+ * peers may have left. The map of worker 0 knows in every case. */
+static void tell_all_absorbed(struct worker *w)
+{
+    uint64_t id;
+    void *v;
+    for (uint32_t cursor = 0; kv_map_next(&w->map->partitions, &cursor, &id, &v);) {
+        const struct partition *p = v;
+        const struct descriptor *own = p->replica != NULL ? p->replica->descriptor : NULL;
+        if (own != NULL) tell_if_absorbed(w, 0, p->id, &own->from, own->range_epoch);
+        for (uint32_t k = 1; k < siblings_count(w); k++)
+            if (seat_is_live(p, k)) tell_if_absorbed(w, k, p->id, &p->seats->of[k].from, p->seats->of[k].range_epoch);
+    }
+}
+
 void merge_tick_all(struct worker *w, uint64_t now_ns)
 {
+    if (siblings_is_face(w) && now_ns >= w->control->absorbed_ns + KV_MS(GONE_MS)) {
+        w->control->absorbed_ns = now_ns;
+        tell_all_absorbed(w);
+    }
     for (struct merge *m = w->control->merges, *next; m != NULL; m = next) {
         next = m->next;
         if (m->phase == MERGE_BESIDE) beside_all(m, now_ns);
@@ -375,7 +406,8 @@ void merge_receive(struct worker *w, uint32_t node, const struct peer_merge *q)
                 if (m->right.replicas[i].id == q->replica && m->right.replicas[i].node == node) m->frozen[i] = true;
         break;
     case PEER_MERGE_GONE:
-        if (g == NULL || g->reshape->gone_ns != 0 || q->range_epoch <= g->descriptor.range_epoch) break;
+        if (g == NULL || q->range_epoch <= g->descriptor.range_epoch) break;
+        if (g->reshape->gone_ns != 0 && q->range_epoch >= g->reshape->gone_epoch) break; /* no nearer to the merge */
         JOURNAL(w->journal, raft, INFO, "gone", "group=%u replica=%u node=%u range_epoch=%u", g->id, g->replica, node, q->range_epoch);
         g->reshape->gone_ns = env_now_ns(w->env);
         g->reshape->gone_epoch = q->range_epoch;

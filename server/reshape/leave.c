@@ -71,6 +71,16 @@ bool leave_is_inside(const struct descriptor *inner, const struct descriptor *ou
     return ends && kv_slice_cmp(kv_key_slice(&inner->from), kv_key_slice(&outer->from)) >= 0;
 }
 
+static struct kv_range range_of(const struct descriptor *d)
+{
+    return (struct kv_range){kv_key_slice(&d->from), kv_key_slice(&d->to)};
+}
+
+bool leave_was_absorbed(uint32_t id, const struct kv_key *from, uint32_t range_epoch, const struct descriptor *d)
+{
+    return d->id != id && d->range_epoch > range_epoch && kv_range_has(range_of(d), kv_key_slice(from));
+}
+
 static bool is_placed_on(const struct descriptor *d, uint32_t node)
 {
     for (uint32_t i = 0; i < d->replica_count; i++)
@@ -85,14 +95,14 @@ void leave_told(struct worker *w, const struct descriptor *d)
     while (store_group_next(w->store, &cursor, &id)) {
         struct store_group sg;
         struct descriptor own;
-        if (!store_group_get(w->store, id, &sg) || sg.state != CHECKPOINT_GROUP_LIVE || !sg.log.damaged || worker_group(w, id) != NULL ||
-            transfer_is_inbound(w, id) || descriptor_decode(sg.descriptor, &own) != KV_OK)
+        if (!store_group_get(w->store, id, &sg) || sg.state == CHECKPOINT_GROUP_TOMBSTONE || !sg.log.damaged ||
+            worker_group(w, id) != NULL || transfer_is_inbound(w, id) ||
+            descriptor_decode(sg.descriptor, &own) != KV_OK)
             continue;
         if (id == d->id && leave_is_due(d, sg.replica)) leave_begin(w, &own);
-        /* Its keys have another owner, whose snapshot, should one come, would do the same. */
-        else if (id != d->id && d->range_epoch > own.range_epoch && leave_is_inside(&own, d) &&
-                 !is_placed_on(d, w->node_id))
-            store_evict(w->store, (struct kv_range){kv_key_slice(&own.from), kv_key_slice(&own.to)}, d->range_epoch, UINT32_MAX);
+        if (!leave_was_absorbed(id, &own.from, own.range_epoch, d)) continue;
+        store_group_gone(w->store, id); /* the snapshot of any successor may evict it */
+        if (!is_placed_on(d, w->node_id)) store_evict(w->store, range_of(&own), d->range_epoch, UINT32_MAX);
     }
 }
 

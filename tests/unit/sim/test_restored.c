@@ -207,6 +207,72 @@ START_TEST(a_restored_right_side_does_not_wait_for_a_neighbour_past_the_merge)
 }
 END_TEST
 
+/* The right side of a merge comes back damaged, and no partition holds all of its keys any more. */
+START_TEST(a_damaged_right_side_gives_way_to_several_successors)
+{
+    enum { BOUNDARY = KV_SLOTS / KV_PARTITIONS_DEFAULT, MIDDLE = BOUNDARY + BOUNDARY / 2 };
+    start((struct cluster_options){.nodes = 3, .tune = keep_placement});
+    uint32_t left = descriptor_at(0)->id, right = descriptor_at(BOUNDARY)->id;
+    struct cluster_copy *copy = cluster_copy_take(cluster, 3);
+    cluster_unite(cluster, 1, 0, false);
+    RUN_UNTIL(descriptor_at(BOUNDARY)->id == left)
+    wait_seconds(1);
+    cluster_divide(cluster, 1, MIDDLE);
+    RUN_UNTIL(descriptor_at(MIDDLE)->id != left)
+    write_all(1, "new", 1);
+    cluster_crash(cluster, 3, SIM_KILL);
+    cluster_copy_restore(cluster, copy);
+    cluster_copy_free(copy);
+    ck_assert(cluster_start(cluster, 3));
+    group_corrupt(worker_group(cluster_worker(cluster, 3), right), "a test says so", 1);
+    expect_same_rows();
+    expect_all(3, KV_LEVEL_ANY, "$3\r\nnew\r\n");
+    finish();
+}
+END_TEST
+
+/* A learner asks nobody for a vote, so nobody answers it that its partition has ended. */
+static void learner_leaves(uint32_t workers)
+{
+    enum { BOUNDARY = KV_SLOTS / KV_PARTITIONS_DEFAULT };
+    char command[64];
+    start((struct cluster_options){.nodes = 4, .replicas = 3, .workers = workers, .tune = keep_placement});
+    place_without(0, 4);
+    place_without(BOUNDARY, 4);
+    for (uint16_t slot = 2 * BOUNDARY; slot < KV_SLOTS; slot += BOUNDARY) place_without(slot, 4);
+    place_without(2 * BOUNDARY, 3); /* onto the first worker of node 4, so that the learner gets the last */
+    write_all(1, "old", 1);
+    uint32_t left = descriptor_at(0)->id, right = descriptor_at(BOUNDARY)->id;
+    (void)snprintf(command, sizeof command, "%u", right);
+    struct answer moved = {0};
+    send_args(1, KV_OP_KVMOVE, (struct kv_slice[]){kv_str(command), kv_str("3"), kv_str("4")}, 3, &moved);
+    const struct group *g;
+    RUN_UNTIL((g = worker_group(node_of(cluster, 4)->desks[workers - 1].worker, right)) != NULL && !g->rowless &&
+              !g->installing)
+    struct cluster_copy *copy = cluster_copy_take(cluster, 4);
+    wait_for(&moved);
+    kv_buf_free(&moved.text);
+    wait_seconds(2);
+    place_without(BOUNDARY, 4);
+    cluster_unite(cluster, 1, 0, false);
+    RUN_UNTIL(descriptor_at(BOUNDARY)->id == left)
+    cluster_crash(cluster, 4, SIM_KILL);
+    cluster_copy_restore(cluster, copy);
+    cluster_copy_free(copy);
+    ck_assert(cluster_start(cluster, 4));
+    ck_assert_ptr_nonnull(worker_group(node_of(cluster, 4)->desks[workers - 1].worker, right));
+    RUN_UNTIL(worker_group(node_of(cluster, 4)->desks[workers - 1].worker, right) == NULL)
+    expect_same_rows();
+    finish();
+}
+
+START_TEST(a_learner_that_missed_a_merge_leaves)
+{
+    learner_leaves(1);
+    learner_leaves(2);
+}
+END_TEST
+
 /* A data partition whose replica on node 3 is being destroyed; 0: none. */
 static uint32_t being_destroyed(void)
 {
@@ -289,4 +355,5 @@ UNIT_MAIN("restored", a_replica_whose_log_went_backwards_is_rebuilt,
           a_node_restored_to_before_a_merge_and_a_split_catches_up,
           a_restored_right_side_does_not_wait_for_a_neighbour_past_the_merge,
           a_snapshot_is_not_installed_over_a_child_born_meanwhile, a_cluster_starts_from_copies_of_different_ages,
-          the_fault_restores_no_node_while_the_others_are_down)
+          the_fault_restores_no_node_while_the_others_are_down, a_damaged_right_side_gives_way_to_several_successors,
+          a_learner_that_missed_a_merge_leaves)
