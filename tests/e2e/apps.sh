@@ -41,19 +41,22 @@ expect "redis-cli --cluster call flushall" 0 "$(redis-cli -p "$P" dbsize)"
 for node in 1 2 3; do kvctl partition lead $node $node >/dev/null || die "partition lead $node $node"; done
 all_are_masters() { [ "$(redis-cli -p $((P + 2)) cluster nodes | grep -c 'master -')" = 3 ]; }
 until_ok 20 all_are_masters || die "a node leads nothing"
-move_leaders() {
+move_leaders() { # prints "PARTITION NODE" for each success
     for move in $(seq 600); do
-        [ -e "$T/moved" ] || kvctl partition lead $((move % 5 + 4)) $((move % 3 + 1)) >/dev/null 2>&1 || true
-        [ -e "$T/moved" ] || sleep 0.1
+        [ ! -e "$T/moved" ] || break
+        lead="$((move % 5 + 4)) $((move % 3 + 1))"
+        if kvctl partition lead "${lead% *}" "${lead#* }" >/dev/null 2>&1; then echo "$lead"; fi
+        sleep 0.1
     done
 }
-move_leaders &
+move_leaders >"$T/leaders" &
 mover=$!
 started="$started $mover"
 app "redis-py's cluster client while leaders move" /usr/bin/python3 cluster_app.py moving
 app "ioredis and node-redis while leaders move" node cluster_app.js moving
 : >"$T/moved"
 wait "$mover"
+[ "$(sort -u "$T/leaders" | wc -l)" -gt 5 ] || die "none of the five partitions had a second leader"
 
 (cd "$T" && exec timeout 400 node jobs_failover.js bullmq 127.0.0.1 >failover.log 2>&1) &
 queue=$!
