@@ -66,6 +66,7 @@ static bool probe_step(struct swarm *w, uint32_t node)
 {
     enum { KEYS = 12 };
     struct swarm_probe *probe = &w->probes[node];
+    probe->was_refused |= probe->err == KV_BUSY;
     if (!is_there(w, node) || !cluster_has_role(w->cluster, node, KV_NODE_GATEWAY) || probe->read_count >= KEYS)
         return true;
     struct worker *worker = cluster_worker(w->cluster, node); /* one that is stopping takes no more from its clients */
@@ -87,18 +88,19 @@ static bool probe_step(struct swarm *w, uint32_t node)
     return false;
 }
 
-/* A shrunken limit.queue may be less than the clients keep open over such links. Then BUSY is the right answer, and a
- * probe competes with them for each free place. So the time limit starts again whenever a refused probe gets through;
- * a queue that stays full still fails. */
-static bool has_got_through(const struct swarm *w, bool was_refused[CLUSTER_NODES_MAX + 1])
+/* Runs until all nodes have read their keys and all clients have an answer. Returns a node that has not; 0: none. */
+static uint32_t run_probes(struct swarm *w, struct workload_counts *counts)
 {
-    bool has = false;
-    for (uint32_t node = 1; w->plan.queue_max != 0 && node <= w->plan.nodes; node++) {
-        enum kv_err err = w->probes[node].err;
-        has |= was_refused[node] && err == KV_OK;
-        was_refused[node] = err == KV_BUSY;
+    uint32_t stuck = 0;
+    for (uint64_t end_ns = sim_now_ns(w->sim) + KV_SECONDS(PROGRESS_SECONDS_MAX); sim_now_ns(w->sim) < end_ns;) {
+        stuck = 0;
+        for (uint32_t node = 1; node <= w->plan.nodes; node++)
+            if (!probe_step(w, node)) stuck = node;
+        workload_counts(w->workload, counts);
+        if (w->out->failed || (stuck == 0 && counts->ok_min > 0)) break;
+        sim_run_until(w->sim, sim_now_ns(w->sim) + KV_MS(20));
     }
-    return has;
+    return stuck;
 }
 
 void swarm_progress_check(struct swarm *w)
@@ -107,17 +109,14 @@ void swarm_progress_check(struct swarm *w)
     sim_note(w->sim, NULL, "from now on: %s", texts[w->plan.links]);
     sim_run_until(w->sim, sim_now_ns(w->sim) + KV_SECONDS(NOTICE_SECONDS));
     workload_mark(w->workload);
-    uint32_t stuck = 0;
     struct workload_counts counts = {0};
-    bool was_refused[CLUSTER_NODES_MAX + 1] = {false};
-    for (uint64_t end_ns = sim_now_ns(w->sim) + KV_SECONDS(PROGRESS_SECONDS_MAX); sim_now_ns(w->sim) < end_ns;) {
-        if (has_got_through(w, was_refused)) end_ns = sim_now_ns(w->sim) + KV_SECONDS(PROGRESS_SECONDS_MAX);
-        stuck = 0;
-        for (uint32_t node = 1; node <= w->plan.nodes; node++)
-            if (!probe_step(w, node)) stuck = node;
-        workload_counts(w->workload, &counts);
-        if (w->out->failed || (stuck == 0 && counts.ok_min > 0)) break;
-        sim_run_until(w->sim, sim_now_ns(w->sim) + KV_MS(20));
+    uint32_t stuck = run_probes(w, &counts);
+    /* A shrunken limit.queue may be less than the workloads keep open over such links, and then BUSY is the right
+     * answer. But the queue must drain when they stop. */
+    if (stuck != 0 && w->plan.queue_max != 0 && w->probes[stuck].was_refused) {
+        if (counts.ok_min > 0) workload_stop(w->workload);
+        workload_set_stop(w->plugins);
+        stuck = run_probes(w, &counts);
     }
     if (stuck != 0)
         swarm_fail(w, "progress: with %s, node %u cannot read probe%u: %s", texts[w->plan.links], stuck,

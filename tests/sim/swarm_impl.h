@@ -71,7 +71,7 @@ struct swarm {
     bool healed;
     uint64_t counted; /* bits: nodes whose leaders may have counted an entry as committed since the last event */
     struct swarm_probe { /* progress.c */
-        bool is_open;
+        bool is_open, was_refused;
         uint32_t read_count;
         enum kv_err err;
     } probes[CLUSTER_NODES_MAX + 1];
