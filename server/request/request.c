@@ -164,6 +164,19 @@ static const char *leaderless(const struct request *r)
     return request_is_of_system(r) ? "it is partition 0, of nodes, keyspaces and ids; next: start the nodes that hold it (role coordinator)" : NULL;
 }
 
+static void expire_parked(struct request *r)
+{
+    const struct worker *w = r->w;
+    const struct partition *p = map_get(w, r->partition);
+    uint32_t leader = p == NULL ? 0 : map_leader(p);
+    const char *why = leaderless(r);
+    if (leader == w->node_id && w->clock.trust == CLOCK_UNKNOWN && r->partition != KV_PARTITION_SYSTEM)
+        why = "this node has not checked its clock against another's; next: start one, or remove those that are gone";
+    else if (peer_connected_count(w->peers) == 0 && !nodes_are_one(w) && feature_is_known(w))
+        why = "no contact with any other node";
+    request_fail(r, leader != 0 ? KV_UNAVAILABLE : KV_NO_LEADER, why);
+}
+
 static void strand(struct request *r)
 {
     r->phase = KV_PHASE_WAIT_LEADER;
@@ -296,12 +309,7 @@ void request_tick(struct worker *w, uint64_t now_ns)
         if (r->deadline_ns <= now_ns && r->done != NULL && r->state != REQUEST_PACED) {
             enum request_state state = r->state;
             unqueue(r);
-            const struct partition *p = map_get(w, r->partition);
-            if (state == REQUEST_PARKED)
-                request_fail(r, p != NULL && map_leader(p) != 0 ? KV_UNAVAILABLE : KV_NO_LEADER,
-                             peer_connected_count(w->peers) == 0 && !nodes_are_one(w) && feature_is_known(w)
-                                 ? "no contact with any other node"
-                                 : leaderless(r));
+            if (state == REQUEST_PARKED) expire_parked(r);
             else request_fail(r, KV_UNAVAILABLE, NULL);
         } else if (waits_for_peers(r) && is_stranded(r, now_ns)) {
             unqueue(r);

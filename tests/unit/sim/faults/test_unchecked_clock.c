@@ -55,7 +55,7 @@ START_TEST(writes_are_refused_and_reads_are_served)
         options.idempotency_key = kv_str("once");
         ck_assert_int_ne(run(home, "INCR b;GET a"), KV_OK);
         options = (struct kv_txn_body){0};
-        ck_assert_str_eq(ask(home, "SET a w"), "no contact with any other node");
+        ck_assert_ptr_nonnull(strstr(ask(home, "SET a w"), "checked its clock"));
         ck_assert_str_eq(ask(home, "MGET a b z"), "*3\r\n$1\r\nv\r\n_\r\n_\r\n");
         reconnect();
         ck_assert_str_eq(ask(home, "TTL a"), ":-1\r\n");
