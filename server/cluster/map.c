@@ -130,26 +130,55 @@ static void paint_slots(struct worker *w, uint16_t colour, const struct descript
     }
 }
 
-/* The partition that has taken `key` from `p` since we heard of `p`; NULL: none. */
-static struct partition *successor_at(const struct worker *w, const struct partition *p, struct kv_slice key)
+/* A replica here may have a split or merge yet to apply that its leader has announced. */
+static const struct descriptor *newest_descriptor(const struct partition *p)
 {
-    struct partition *owner = map_find(w, key);
-    return owner != NULL && map_descriptor(owner)->range_epoch > p->told->range_epoch ? owner : NULL;
+    const struct descriptor *d = map_descriptor(p);
+    return p->told != NULL && p->told->range_epoch > d->range_epoch ? p->told : d;
 }
 
-static bool reaches_end_of(const struct partition *owner, const struct partition *p)
+typedef const struct descriptor *describe_fn(const struct partition *p);
+
+/* What begins last before a key holds it, unless a later and wider partition has absorbed it. */
+static inline struct partition *find(const struct worker *w, struct kv_slice encoded, describe_fn *describe)
 {
-    struct kv_slice end = range_of(owner).to, own_end = range_of(p).to;
-    return end.size == 0 || (own_end.size != 0 && kv_slice_cmp(own_end, end) <= 0);
+    uint32_t low = 0, high = w->map->range_count; /* the first that begins behind the key */
+    while (low < high) {
+        uint32_t middle = low + (high - low) / 2;
+        if (kv_slice_cmp(range_of(w->map->ranges[middle]).from, encoded) <= 0) low = middle + 1;
+        else high = middle;
+    }
+    struct partition *best = NULL;
+    for (uint32_t back = 0; low-- > 0 && back < 16; back++) {
+        struct partition *p = w->map->ranges[low];
+        const struct descriptor *d = describe(p);
+        if (!kv_range_has((struct kv_range){kv_key_slice(&d->from), kv_key_slice(&d->to)}, encoded)) continue;
+        if (best == NULL || describe(best)->range_epoch < d->range_epoch) best = p;
+    }
+    return best;
+}
+
+static bool has_later_owners(const struct worker *w, struct kv_range range, uint32_t range_epoch, describe_fn *describe)
+{
+    do {
+        const struct partition *owner = find(w, range.from, describe);
+        if (owner == NULL || describe(owner)->range_epoch <= range_epoch) return false;
+        range.from = kv_key_slice(&describe(owner)->to);
+    } while (range.from.size != 0 && kv_range_has(range, range.from));
+    return true;
+}
+
+const struct descriptor *map_successor(const struct worker *w, struct kv_range range, uint32_t range_epoch)
+{
+    const struct partition *first = find(w, range.from, newest_descriptor);
+    if (first == NULL || !has_later_owners(w, range, range_epoch, newest_descriptor)) return NULL;
+    return newest_descriptor(first);
 }
 
 /* Told of long ago: later owners have all of its keys. */
 static bool is_overtaken(const struct worker *w, const struct partition *p)
 {
-    if (p->replica != NULL) return false;
-    const struct partition *last = successor_at(w, p, range_of(p).from);
-    while (last != NULL && !reaches_end_of(last, p)) last = successor_at(w, p, range_of(last).to);
-    return last != NULL;
+    return p->replica == NULL && has_later_owners(w, range_of(p), p->told->range_epoch, map_descriptor);
 }
 
 static void fence(struct worker *w, struct partition *p)
@@ -261,23 +290,9 @@ struct partition *map_at(const struct worker *w, uint32_t index)
     return index < w->map->range_count ? w->map->ranges[index] : NULL;
 }
 
-/* What begins last before a key holds it, unless that is a part of something wider of which we know only from before. */
 struct partition *map_find(const struct worker *w, struct kv_slice encoded)
 {
-    uint32_t low = 0, high = w->map->range_count; /* the first that begins behind the key */
-    while (low < high) {
-        uint32_t middle = low + (high - low) / 2;
-        if (kv_slice_cmp(range_of(w->map->ranges[middle]).from, encoded) <= 0) low = middle + 1;
-        else high = middle;
-    }
-    struct partition *best = NULL;
-    for (uint32_t back = 0; low-- > 0 && back < 16; back++) {
-        struct partition *p = w->map->ranges[low];
-        if (!kv_range_has(range_of(p), encoded)) continue;
-        if (best != NULL && map_descriptor(best)->range_epoch >= map_descriptor(p)->range_epoch) continue;
-        best = p;
-    }
-    return best;
+    return find(w, encoded, map_descriptor);
 }
 
 bool map_has_ended(const struct worker *w, uint32_t id)

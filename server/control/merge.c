@@ -8,26 +8,26 @@
 #include "client/wire/resp.h"
 #include "server/cluster/map.h"
 #include "server/cluster/owners.h"
-#include "server/cluster/seats_impl.h"
+#include "server/cluster/seats.h"
 #include "server/control/seats_plan.h"
 #include "server/control/state.h"
-#include "server/net/peer_codec.h"
 #include "server/net/siblings.h"
 #include "server/request/request.h"
+#include "server/reshape/absorbed.h"
 #include "server/reshape/birth.h"
-#include "server/reshape/leave.h"
 #include "server/reshape/state.h"
 
 /* KVMERGE, at the node that was asked: each node of several workers is asked until its replicas of both are on one of them (R20), then
  * come an id from partition 0's allocator, FREEZE, then all nodes are asked until each has
  * it in a checkpoint, ABSORB. Whatever goes wrong behind the FREEZE, VOID says how it stands, and UNFREEZE follows where
  * nothing can happen any more. A driver that dies leaves that to whoever leads the right side. */
-enum { MERGE_MS = 10000,     /* for all of it */
-       CLEANUP_MS = 5000,    /* for each step back */
-       ASK_MS = 40,          /* between two questions to a node */
-       FROZEN_MS_MAX = 5000, /* then the leader asks what became of it; safe at any time, see merge.h */
-       RESOLVE_MS = 3000,    /* for the answer, and before it asks again */
-       GONE_MS = 5000 };     /* until one that nobody can need any more goes */
+enum {
+    MERGE_MS = 10000,     /* for all of it */
+    CLEANUP_MS = 5000,    /* for each step back */
+    ASK_MS = 40,          /* between two questions to a node */
+    FROZEN_MS_MAX = 5000, /* then the leader asks what became of it; safe at any time, see merge.h */
+    RESOLVE_MS = 3000
+}; /* for the answer, and before it asks again */
 
 #define AWAITED_TEXT "a merge needs every replica, and node %u is down or cannot write"
 
@@ -341,37 +341,9 @@ static void ask_all(struct merge *m, uint64_t now_ns)
     }
 }
 
-static void tell_if_absorbed(struct worker *w, uint32_t worker, uint32_t id, const struct kv_key *from, uint32_t epoch)
-{
-    const struct partition *owner = map_find(w, kv_key_slice(from));
-    if (owner == NULL || !leave_was_absorbed(id, from, epoch, map_descriptor(owner))) return;
-    struct peer_merge gone = {.kind = PEER_MERGE_GONE, .group = id, .range_epoch = map_descriptor(owner)->range_epoch};
-    struct kv_buf *batch = worker == 0 ? NULL : siblings_batch(w, worker, w->node_id);
-    if (worker == 0) merge_receive(w, w->node_id, &gone);
-    else if (batch != NULL) peer_put_merge(batch, &gone);
-}
-
-/* A replica hears of a merge that it missed when it asks for votes. But a learner never asks, and a voter's former
- * peers may have left. The map of worker 0 knows in every case. */
-static void tell_all_absorbed(struct worker *w)
-{
-    uint64_t id;
-    void *v;
-    for (uint32_t cursor = 0; kv_map_next(&w->map->partitions, &cursor, &id, &v);) {
-        const struct partition *p = v;
-        const struct descriptor *own = p->replica != NULL ? p->replica->descriptor : NULL;
-        if (own != NULL) tell_if_absorbed(w, 0, p->id, &own->from, own->range_epoch);
-        for (uint32_t k = 1; k < siblings_count(w); k++)
-            if (seat_is_live(p, k)) tell_if_absorbed(w, k, p->id, &p->seats->of[k].from, p->seats->of[k].range_epoch);
-    }
-}
-
 void merge_tick_all(struct worker *w, uint64_t now_ns)
 {
-    if (siblings_is_face(w) && now_ns >= w->control->absorbed_ns + KV_MS(GONE_MS)) {
-        w->control->absorbed_ns = now_ns;
-        tell_all_absorbed(w);
-    }
+    absorbed_search(w, now_ns);
     for (struct merge *m = w->control->merges, *next; m != NULL; m = next) {
         next = m->next;
         if (m->phase == MERGE_BESIDE) beside_all(m, now_ns);
@@ -381,7 +353,6 @@ void merge_tick_all(struct worker *w, uint64_t now_ns)
 
 void merge_receive(struct worker *w, uint32_t node, const struct peer_merge *q)
 {
-    struct group *g = worker_group(w, q->group);
     switch (q->kind) {
     case PEER_MERGE_ASK: {
         struct peer_merge a = *q;
@@ -405,25 +376,8 @@ void merge_receive(struct worker *w, uint32_t node, const struct peer_merge *q)
             for (uint32_t i = 0; i < m->right.replica_count && m->words.name.id == q->merge && m->right.id == q->group; i++)
                 if (m->right.replicas[i].id == q->replica && m->right.replicas[i].node == node) m->frozen[i] = true;
         break;
-    case PEER_MERGE_GONE:
-        if (g == NULL || q->range_epoch <= g->descriptor.range_epoch) break;
-        if (g->reshape->gone_ns != 0 && q->range_epoch >= g->reshape->gone_epoch) break; /* no nearer to the merge */
-        JOURNAL(w->journal, raft, INFO, "gone", "group=%u replica=%u node=%u range_epoch=%u", g->id, g->replica, node, q->range_epoch);
-        g->reshape->gone_ns = env_now_ns(w->env);
-        g->reshape->gone_epoch = q->range_epoch;
-        store_group_gone(w->store, g->id);
-        group_touch(g); /* ticks look at it until it goes */
-        break;
+    case PEER_MERGE_GONE: absorbed_learn(w, node, q->group, q->range_epoch); break;
     }
-}
-
-bool merge_tells_gone(struct worker *w, uint32_t node, uint32_t group)
-{
-    struct store_group sg;
-    if (!store_group_get(w->store, group, &sg) || sg.state != CHECKPOINT_GROUP_TOMBSTONE || sg.absorbed == 0) return false;
-    struct peer_merge m = {.kind = PEER_MERGE_GONE, .group = group, .range_epoch = sg.absorbed};
-    peer_send_merge(w->peers, node, &m);
-    return true;
 }
 
 /* ---- what a driver left behind ---- */
@@ -469,37 +423,9 @@ static void resolve_start(struct group *g)
     if (!ask(g->w, s, KV_OP_VOID, s->args, count, s->keyspace, KV_MS(RESOLVE_MS), resolved)) free(s);
 }
 
-/* It ends when whoever has its keys comes: by the log of the left side, or by a snapshot. If neither is near, nobody can
- * need its rows any more. */
-static void go(struct group *g)
-{
-    struct kv_range own = {kv_key_slice(&g->descriptor.from), kv_key_slice(&g->descriptor.to)};
-    JOURNAL(g->w->journal, raft, INFO, "evicted", "group=%u replica=%u by=none", g->id, g->replica);
-    store_evict(g->w->store, own, g->reshape->gone_epoch, UINT32_MAX);
-    g->dead = true;
-    group_touch(g);
-}
-
-static bool has_left_side(const struct group *g)
-{
-    uint32_t cursor = 0;
-    uint64_t id;
-    void *v;
-    while (kv_map_next(&g->w->groups, &cursor, &id, &v)) {
-        const struct descriptor *left = &((struct group *)v)->descriptor;
-        if (left->range_epoch >= g->reshape->gone_epoch && !MUTANT(merged_waits_for_later_left))
-            continue; /* past the merge: a later split made this boundary */
-        if (kv_slice_eq(kv_key_slice(&left->to), kv_key_slice(&g->descriptor.from))) return true;
-    }
-    return false;
-}
-
 void merge_tick(struct group *g, uint64_t now_ns)
 {
-    if (g->reshape->gone_ns != 0 && now_ns - g->reshape->gone_ns > KV_MS(GONE_MS) && !has_left_side(g)) {
-        go(g);
-        return;
-    }
+    if (absorbed_tick(g, now_ns)) return;
     if (g->descriptor.frozen_merge == 0 || !group_leads(g) || g->lead_index == 0 || g->applied < g->lead_index) return;
     uint64_t since = g->reshape->frozen_ns > g->led_ns ? g->reshape->frozen_ns : g->led_ns;
     if (now_ns < since + KV_MS(FROZEN_MS_MAX) || now_ns < g->reshape->resolve_ns) return;

@@ -2,7 +2,7 @@
 #define SERVER_MERGE_H
 #include "server/reshape/absorb.h"
 
-/* merge.c: KVMERGE key, driven by the node that was asked; what is left of a driver that died; who hears of the end. */
+/* merge.c: KVMERGE key, driven by the node that was asked, and what is left of a driver that died. */
 void merge_start(struct request *r);
 /* A merge needs every replica. Returns a node of `d` that cannot take part now; 0: none. */
 uint32_t merge_awaited_node(const struct worker *w, const struct descriptor *d);
@@ -10,5 +10,4 @@ void merge_tick_all(struct worker *w, uint64_t now_ns);
 void merge_tick(struct group *g, uint64_t now_ns);
 void merge_drop(struct worker *w);
 void merge_receive(struct worker *w, uint32_t node, const struct peer_merge *m);
-bool merge_tells_gone(struct worker *w, uint32_t node, uint32_t group); /* true: it was absorbed here, and `node` is told */
 #endif

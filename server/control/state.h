@@ -13,8 +13,7 @@ enum { LOAD_SPLITS_MAX = 256 };
 
 /* The state of control/: worker.control. */
 struct control {
-    struct merge *merges;               /* driven from here (merge.c) */
-    uint64_t absorbed_ns;               /* of the last search for replicas that missed a merge */
+    struct merge *merges;             /* driven from here (merge.c) */
     struct jobs *placements;          /* changes of placement that it runs while it leads partition 0 (jobs.h) */
     uint64_t coordinate_ns; /* not before this (coordinator.c), */
     bool coordinates_soon;  /* but for replicas: there is room for another move */

@@ -200,8 +200,7 @@ bool merge_must_wait(const struct group *g, const struct command *c)
     /* Of a keyspace that is being dropped either side may have been destroyed first; the other one follows. */
     if (r == NULL) return keyspaces_is_gone(g->w, right.keyspace) || !keyspaces_are_known(g->w);
     /* Restored from an older copy, it has forgotten the FREEZE, and no other replica is left to tell it. */
-    if (r->reshape->gone_ns != 0 && r->descriptor.frozen_merge != right.frozen_merge && !r->installing && !r->rowless)
-        return false;
+    if (r->reshape->gone_ns != 0 && r->descriptor.frozen_merge != right.frozen_merge && !r->installing) return false;
     return !r->dead && !is_far_enough(r, &right);
 }
 

@@ -64,46 +64,20 @@ void leave_begin(struct worker *w, const struct descriptor *d)
     store_group_destroy(w->store, &l->destroy);
 }
 
-bool leave_is_inside(const struct descriptor *inner, const struct descriptor *outer)
+raft_id leave_find_damaged(struct worker *w, uint32_t group, struct descriptor *own)
 {
-    struct kv_slice end = kv_key_slice(&inner->to), limit = kv_key_slice(&outer->to);
-    bool ends = limit.size == 0 || (end.size != 0 && kv_slice_cmp(end, limit) <= 0);
-    return ends && kv_slice_cmp(kv_key_slice(&inner->from), kv_key_slice(&outer->from)) >= 0;
-}
-
-static struct kv_range range_of(const struct descriptor *d)
-{
-    return (struct kv_range){kv_key_slice(&d->from), kv_key_slice(&d->to)};
-}
-
-bool leave_was_absorbed(uint32_t id, const struct kv_key *from, uint32_t range_epoch, const struct descriptor *d)
-{
-    return d->id != id && d->range_epoch > range_epoch && kv_range_has(range_of(d), kv_key_slice(from));
-}
-
-static bool is_placed_on(const struct descriptor *d, uint32_t node)
-{
-    for (uint32_t i = 0; i < d->replica_count; i++)
-        if (d->replicas[i].node == node) return true;
-    return false;
+    struct store_group sg;
+    if (store_damage(w->store) == NULL || !store_group_get(w->store, group, &sg)) return 0;
+    if (sg.state == CHECKPOINT_GROUP_TOMBSTONE || !sg.log.damaged) return 0;
+    if (worker_group(w, group) != NULL || transfer_is_inbound(w, group)) return 0;
+    return descriptor_decode(sg.descriptor, own) == KV_OK ? sg.replica : 0;
 }
 
 void leave_told(struct worker *w, const struct descriptor *d)
 {
-    if (store_damage(w->store) == NULL) return;
-    uint32_t cursor = 0, id;
-    while (store_group_next(w->store, &cursor, &id)) {
-        struct store_group sg;
-        struct descriptor own;
-        if (!store_group_get(w->store, id, &sg) || sg.state == CHECKPOINT_GROUP_TOMBSTONE || !sg.log.damaged ||
-            worker_group(w, id) != NULL || transfer_is_inbound(w, id) ||
-            descriptor_decode(sg.descriptor, &own) != KV_OK)
-            continue;
-        if (id == d->id && leave_is_due(d, sg.replica)) leave_begin(w, &own);
-        if (!leave_was_absorbed(id, &own.from, own.range_epoch, d)) continue;
-        store_group_gone(w->store, id); /* the snapshot of any successor may evict it */
-        if (!is_placed_on(d, w->node_id)) store_evict(w->store, range_of(&own), d->range_epoch, UINT32_MAX);
-    }
+    struct descriptor own;
+    raft_id damaged = leave_find_damaged(w, d->id, &own);
+    if (damaged != 0 && leave_is_due(d, damaged)) leave_begin(w, &own);
 }
 
 void leave_drop(struct worker *w)

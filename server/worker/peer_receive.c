@@ -15,6 +15,7 @@
 #include "server/net/siblings.h"
 #include "server/pubsub/pubsub.h"
 #include "server/quorum/quorum.h"
+#include "server/reshape/absorbed.h"
 #include "server/reshape/birth.h"
 #include "server/reshape/founding.h"
 #include "server/reshape/leave.h"
@@ -143,7 +144,7 @@ static void got_raft(void *context, uint32_t group, const struct raft_msg *m, co
         group_step(g, m, entries);
         return;
     }
-    if (g == NULL && merge_tells_gone(v->p->w, v->node, group)) return;
+    if (g == NULL && absorbed_tell(v->p->w, v->node, group)) return;
     if (g == NULL && is_being_made(v->p->w, group)) return;
     bool asks = m->type == RAFT_PREVOTE || m->type == RAFT_VOTE;
     if (g == NULL ? !(wants || asks) || awaits_birth(v->p->w, group, m->to) : !wants || m->to < g->replica) return;

@@ -1,5 +1,6 @@
 #include "server/cluster/nodes.h"
 #include "tests/unit/sim/ap_cluster.h"
+#include "tests/unit/sim/transactions.h"
 
 /* AP keyspaces whose owners are away, empty or dead. Partition 0 and `default` are on nodes 1 to 3. */
 enum { KEYS = 40, NODES_1_2_3 = 0x0E, NODES_1_4_5 = 0x32, NODES_4_5 = 0x30 };
@@ -188,6 +189,55 @@ START_TEST(a_partition_recovers_from_its_last_owner)
 }
 END_TEST
 
+static void split_at(const char *key)
+{
+    RUN_UNTIL((send_reshape(2, KV_OP_KVSPLIT, key, &last), wait_for(&last), last.err == KV_OK))
+    run_ms(2000);
+}
+
+static const struct partition *partition_of(uint32_t node, const char *key)
+{
+    struct kv_key at;
+    ck_assert_int_eq(kv_key_range(defaults.keyspace, kv_str(key), &at), KV_OK);
+    return map_find(cluster_worker(cluster, node), kv_key_slice(&at));
+}
+
+/* Node 1 has the right side frozen, and hears no more. No later partition has all keys of that side. */
+START_TEST(partitions_recover_from_an_owner_that_missed_a_merge)
+{
+    struct answer merged = {0};
+    begin(NODES_1_4_5, KV_KEY_RANGE, 1);
+    split_at("k2");
+    cluster_crash(cluster, 1, SIM_KILL); /* so that it leads nothing */
+    run_ms(3000);
+    ck_assert(cluster_start(cluster, 1));
+    run_ms(3000);
+    uint32_t right = partition_of(1, "k2")->id, slow = map_leader(partition_of(1, "k2")) == 4 ? 5 : 4;
+    disk_sim_hang(cluster_disk(cluster, slow), true, true);
+    send_reshape(2, KV_OP_KVMERGE, "k2", &merged);
+    RUN_UNTIL(map_descriptor(partition_of(1, "k2"))->frozen_merge != 0)
+    run_ms(300);
+    cut_off(1 << 1);
+    disk_sim_hang(cluster_disk(cluster, slow), false, false);
+    const char *reply = wait_for(&merged);
+    ck_assert_msg(merged.err == KV_OK, "%s", reply);
+    kv_buf_free(&merged.text);
+    if (_i == 1) split_at("k2");
+    split_at("k3");
+    cluster_crash(cluster, 4, SIM_POWER);
+    cluster_crash(cluster, 5, SIM_POWER);
+    cut_off(0);
+    run_ms(3000);
+    ck_assert_ptr_nonnull(map_replica(cluster_worker(cluster, 1), right));
+    for (uint32_t node = 4; node <= 5; node++) RUN_UNTIL((remove_node(node, " FORCE"), last.err == KV_OK))
+    static const char *const keys[] = {"k1", "k2", "k3"};
+    for (uint32_t i = 0; i < 3; i++) RUN_UNTIL(map_leader(partition_of(2, keys[i])) == 1)
+    run_ms(2000);
+    ck_assert_str_eq(ask(2, "DBSIZE"), ":40\r\n");
+    finish();
+}
+END_TEST
+
 /* Of four owners, nodes 1 and 2 survive. Only node 2 has the last write, and the passes that bring it are slow. */
 START_TEST(recovery_waits_for_the_rows_of_other_survivors)
 {
@@ -306,6 +356,7 @@ int main(void)
     tcase_add_test(tc, a_scan_does_not_trust_a_wiped_owner);
     tcase_add_test(tc, known_hints_keep_a_node_that_is_away);
     tcase_add_loop_test(tc, a_partition_recovers_from_its_last_owner, 0, unit_sized(4, 8));
+    tcase_add_loop_test(tc, partitions_recover_from_an_owner_that_missed_a_merge, 0, 2);
     tcase_add_test(tc, recovery_waits_for_the_rows_of_other_survivors);
     tcase_add_test(tc, removed_owners_that_still_run_take_no_writes);
     tcase_add_test(tc, a_node_that_refuses_the_others_still_serves);

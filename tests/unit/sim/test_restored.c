@@ -174,28 +174,44 @@ static void keep_placement(void *context, struct config *c)
     c->coordinator_enabled = false;
 }
 
+/* Where the second partition begins, and a slot inside it. */
+enum { BOUNDARY = KV_SLOTS / KV_PARTITIONS_DEFAULT, MIDDLE = BOUNDARY + BOUNDARY / 2 };
+
+static void merge_at_boundary(void)
+{
+    RUN_UNTIL((cluster_unite(cluster, 1, 0, false), wait_seconds(3), descriptor_at(BOUNDARY) == descriptor_at(0)))
+}
+
+static void split_at(uint16_t slot)
+{
+    uint32_t parent = descriptor_at(slot)->id;
+    cluster_divide(cluster, 1, slot);
+    wait_seconds(2);
+    ck_assert_uint_ne(descriptor_at(slot)->id, parent);
+}
+
+static void restart_from(uint32_t node, struct cluster_copy *copy)
+{
+    if (cluster_up(cluster, node)) cluster_crash(cluster, node, SIM_KILL);
+    cluster_copy_restore(cluster, copy);
+    cluster_copy_free(copy);
+    ck_assert(cluster_start(cluster, node));
+}
+
 /* The right side of a merge waits for a neighbour that ends at its first key. Here that neighbour is rebuilt after the
  * merge and a split at the same key, so it will never absorb anything. */
 START_TEST(a_restored_right_side_does_not_wait_for_a_neighbour_past_the_merge)
 {
-    enum { BOUNDARY = KV_SLOTS / KV_PARTITIONS_DEFAULT };
     start((struct cluster_options){.nodes = 4, .replicas = 3, .tune = keep_placement});
     place_without(0, 4);
     place_without(BOUNDARY, 4);
     uint32_t left = descriptor_at(0)->id, right = descriptor_at(BOUNDARY)->id;
     struct cluster_copy *copy = cluster_copy_take(cluster, 3);
-    cluster_unite(cluster, 1, 0, false);
-    RUN_UNTIL(descriptor_at(BOUNDARY)->id == left)
-    wait_seconds(1);
-    cluster_divide(cluster, 1, BOUNDARY);
-    RUN_UNTIL(descriptor_at(BOUNDARY)->id != left)
-    wait_seconds(1);
+    merge_at_boundary();
+    split_at(BOUNDARY);
     place_without(BOUNDARY, 3);
     write_all(1, "new", 1);
-    cluster_crash(cluster, 3, SIM_KILL);
-    cluster_copy_restore(cluster, copy);
-    cluster_copy_free(copy);
-    ck_assert(cluster_start(cluster, 3));
+    restart_from(3, copy);
     const struct worker *w = cluster_worker(cluster, 3);
     const struct group *l, *r;
     RUN_UNTIL((l = worker_group(w, left)) != NULL && (r = worker_group(w, right)) != NULL && r->reshape->gone_ns != 0 &&
@@ -210,20 +226,13 @@ END_TEST
 /* The right side of a merge comes back damaged, and no partition holds all of its keys any more. */
 START_TEST(a_damaged_right_side_gives_way_to_several_successors)
 {
-    enum { BOUNDARY = KV_SLOTS / KV_PARTITIONS_DEFAULT, MIDDLE = BOUNDARY + BOUNDARY / 2 };
     start((struct cluster_options){.nodes = 3, .tune = keep_placement});
-    uint32_t left = descriptor_at(0)->id, right = descriptor_at(BOUNDARY)->id;
+    uint32_t right = descriptor_at(BOUNDARY)->id;
     struct cluster_copy *copy = cluster_copy_take(cluster, 3);
-    cluster_unite(cluster, 1, 0, false);
-    RUN_UNTIL(descriptor_at(BOUNDARY)->id == left)
-    wait_seconds(1);
-    cluster_divide(cluster, 1, MIDDLE);
-    RUN_UNTIL(descriptor_at(MIDDLE)->id != left)
+    merge_at_boundary();
+    split_at(MIDDLE);
     write_all(1, "new", 1);
-    cluster_crash(cluster, 3, SIM_KILL);
-    cluster_copy_restore(cluster, copy);
-    cluster_copy_free(copy);
-    ck_assert(cluster_start(cluster, 3));
+    restart_from(3, copy);
     group_corrupt(worker_group(cluster_worker(cluster, 3), right), "a test says so", 1);
     expect_same_rows();
     expect_all(3, KV_LEVEL_ANY, "$3\r\nnew\r\n");
@@ -231,45 +240,165 @@ START_TEST(a_damaged_right_side_gives_way_to_several_successors)
 }
 END_TEST
 
-/* A learner asks nobody for a vote, so nobody answers it that its partition has ended. */
-static void learner_leaves(uint32_t workers)
+static struct worker *worker_at(uint32_t node, uint32_t index)
 {
-    enum { BOUNDARY = KV_SLOTS / KV_PARTITIONS_DEFAULT };
-    char command[64];
-    start((struct cluster_options){.nodes = 4, .replicas = 3, .workers = workers, .tune = keep_placement});
-    place_without(0, 4);
-    place_without(BOUNDARY, 4);
-    for (uint16_t slot = 2 * BOUNDARY; slot < KV_SLOTS; slot += BOUNDARY) place_without(slot, 4);
-    place_without(2 * BOUNDARY, 3); /* onto the first worker of node 4, so that the learner gets the last */
-    write_all(1, "old", 1);
+    return node_of(cluster, node)->desks[index].worker;
+}
+
+static bool has_ended(const struct worker *w, uint32_t id)
+{
+    struct store_group stored;
+    return store_group_get(w->store, id, &stored) && stored.state == CHECKPOINT_GROUP_TOMBSTONE;
+}
+
+/* No snapshot comes to its store. */
+START_TEST(a_damaged_right_side_ends_although_its_successor_is_on_another_worker)
+{
+    start((struct cluster_options){.nodes = 3, .workers = 2, .tune = keep_placement});
     uint32_t left = descriptor_at(0)->id, right = descriptor_at(BOUNDARY)->id;
-    (void)snprintf(command, sizeof command, "%u", right);
+    char command[64];
+    (void)snprintf(command, sizeof command, "KVMOVE %u 3 3", right);
+    uint32_t apart = worker_group(worker_at(3, 0), left) != NULL;
+    if (worker_group(worker_at(3, apart), right) == NULL) RUN_UNTIL((ask(1, command), last.err == KV_OK))
+    wait_seconds(5);
+    struct cluster_copy *copy = cluster_copy_take(cluster, 3);
+    merge_at_boundary();
+    write_all(1, "new", 1);
+    restart_from(3, copy);
+    group_corrupt(worker_group(worker_at(3, apart), right), "a test says so", 1);
+    RUN_UNTIL(has_ended(worker_at(3, apart), right))
+    expect_same_rows();
+    finish();
+}
+END_TEST
+
+/* Moves the right side from node 3 to node 4, and copies node 4 while its replica is a learner on that worker. */
+static struct cluster_copy *copy_learner(uint32_t worker, bool has_rows)
+{
+    char id[16];
+    uint32_t right = descriptor_at(BOUNDARY)->id;
+    (void)snprintf(id, sizeof id, "%u", right);
     struct answer moved = {0};
-    send_args(1, KV_OP_KVMOVE, (struct kv_slice[]){kv_str(command), kv_str("3"), kv_str("4")}, 3, &moved);
+    send_args(1, KV_OP_KVMOVE, (struct kv_slice[]){kv_str(id), kv_str("3"), kv_str("4")}, 3, &moved);
     const struct group *g;
-    RUN_UNTIL((g = worker_group(node_of(cluster, 4)->desks[workers - 1].worker, right)) != NULL && !g->rowless &&
-              !g->installing)
+    RUN_UNTIL((g = worker_group(worker_at(4, worker), right)) != NULL && has_rows == (!g->rowless && !g->installing))
     struct cluster_copy *copy = cluster_copy_take(cluster, 4);
     wait_for(&moved);
     kv_buf_free(&moved.text);
     wait_seconds(2);
+    return copy;
+}
+
+/* A learner asks nobody for a vote, so nobody answers it that its partition has ended. */
+START_TEST(a_learner_that_missed_a_merge_leaves)
+{
+    for (uint32_t workers = 1; workers <= 2; workers++) {
+        start((struct cluster_options){.nodes = 4, .replicas = 3, .workers = workers, .tune = keep_placement});
+        for (uint16_t slot = 0; slot < KV_SLOTS; slot += BOUNDARY) place_without(slot, 4);
+        place_without(2 * BOUNDARY, 3); /* onto the first worker of node 4, so that the learner gets the last */
+        write_all(1, "old", 1);
+        uint32_t right = descriptor_at(BOUNDARY)->id;
+        struct cluster_copy *copy = copy_learner(workers - 1, true);
+        place_without(BOUNDARY, 4);
+        merge_at_boundary();
+        restart_from(4, copy);
+        ck_assert_ptr_nonnull(worker_group(worker_at(4, workers - 1), right));
+        RUN_UNTIL(has_ended(worker_at(4, workers - 1), right))
+        expect_same_rows();
+        finish();
+    }
+}
+END_TEST
+
+/* Under a new leader nobody notices that the left side went backwards, so it follows its log to the merge. Otherwise
+ * it is rebuilt, and after `splits` it ends at the same key again. */
+static void learner_beside_left_side(bool has_new_leader, bool has_rows, bool splits)
+{
+    start((struct cluster_options){.nodes = 4, .replicas = 3, .tune = keep_placement});
+    place_without(0, 3);
     place_without(BOUNDARY, 4);
-    cluster_unite(cluster, 1, 0, false);
-    RUN_UNTIL(descriptor_at(BOUNDARY)->id == left)
+    write_all(1, "old", 1);
+    uint32_t right = descriptor_at(BOUNDARY)->id;
+    struct cluster_copy *copy = copy_learner(0, has_rows);
+    merge_at_boundary();
+    if (splits) {
+        split_at(BOUNDARY);
+        split_at(MIDDLE);
+    }
+    write_all(1, "new", 1);
     cluster_crash(cluster, 4, SIM_KILL);
-    cluster_copy_restore(cluster, copy);
-    cluster_copy_free(copy);
-    ck_assert(cluster_start(cluster, 4));
-    ck_assert_ptr_nonnull(worker_group(node_of(cluster, 4)->desks[workers - 1].worker, right));
-    RUN_UNTIL(worker_group(node_of(cluster, 4)->desks[workers - 1].worker, right) == NULL)
+    for (uint32_t node = 1; has_new_leader && node <= 2; node++) {
+        cluster_crash(cluster, node, SIM_KILL);
+        ck_assert(cluster_start(cluster, node));
+        wait_seconds(3);
+    }
+    restart_from(4, copy);
+    ck_assert_ptr_nonnull(worker_group(worker_at(4, 0), right));
+    RUN_UNTIL(has_ended(worker_at(4, 0), right))
     expect_same_rows();
+    expect_all(4, KV_LEVEL_ANY, "$3\r\nnew\r\n");
     finish();
 }
 
-START_TEST(a_learner_that_missed_a_merge_leaves)
+START_TEST(a_left_side_does_not_wait_for_a_restored_learner)
 {
-    learner_leaves(1);
-    learner_leaves(2);
+    learner_beside_left_side(true, true, false);
+}
+END_TEST
+
+START_TEST(a_left_side_does_not_wait_for_a_restored_learner_without_rows)
+{
+    learner_beside_left_side(true, false, false);
+}
+END_TEST
+
+START_TEST(a_restored_learner_leaves_after_several_splits)
+{
+    learner_beside_left_side(false, true, true);
+}
+END_TEST
+
+static void place_only_replica(uint16_t slot, uint32_t node)
+{
+    char command[64];
+    const struct descriptor *d = descriptor_at(slot);
+    if (d->replicas[0].node == node) return;
+    (void)snprintf(command, sizeof command, "KVMOVE %u %u %u", d->id, d->replicas[0].node, node);
+    RUN_UNTIL((ask(1, command), last.err == KV_OK))
+    wait_seconds(2);
+}
+
+/* Its first key has a later owner. The later owner of its last keys was lost with the directory. */
+static void keeps_only_copy(bool is_damaged)
+{
+    start((struct cluster_options){.nodes = 3, .replicas = 1, .tune = keep_placement});
+    place_only_replica(0, 1);
+    place_only_replica(BOUNDARY, 2);
+    wait_seconds(5);
+    uint32_t right = descriptor_at(BOUNDARY)->id;
+    struct cluster_copy *copy = cluster_copy_take(cluster, 2);
+    place_only_replica(0, 2);
+    merge_at_boundary();
+    split_at(MIDDLE);
+    place_only_replica(0, 1);
+    restart_from(2, copy);
+    struct worker *w = worker_at(2, 0);
+    if (is_damaged) group_corrupt(worker_group(w, right), "a test says so", 1);
+    wait_seconds(30);
+    ck_assert_uint_eq(map_slot(w, BOUNDARY)->id, descriptor_at(0)->id);
+    ck_assert(!has_ended(w, right));
+    finish();
+}
+
+START_TEST(a_right_side_keeps_rows_that_have_no_other_copy)
+{
+    keeps_only_copy(false);
+}
+END_TEST
+
+START_TEST(a_damaged_right_side_keeps_rows_that_have_no_other_copy)
+{
+    keeps_only_copy(true);
 }
 END_TEST
 
@@ -356,4 +485,7 @@ UNIT_MAIN("restored", a_replica_whose_log_went_backwards_is_rebuilt,
           a_restored_right_side_does_not_wait_for_a_neighbour_past_the_merge,
           a_snapshot_is_not_installed_over_a_child_born_meanwhile, a_cluster_starts_from_copies_of_different_ages,
           the_fault_restores_no_node_while_the_others_are_down, a_damaged_right_side_gives_way_to_several_successors,
-          a_learner_that_missed_a_merge_leaves)
+          a_learner_that_missed_a_merge_leaves, a_damaged_right_side_ends_although_its_successor_is_on_another_worker,
+          a_left_side_does_not_wait_for_a_restored_learner,
+          a_left_side_does_not_wait_for_a_restored_learner_without_rows, a_restored_learner_leaves_after_several_splits,
+          a_right_side_keeps_rows_that_have_no_other_copy, a_damaged_right_side_keeps_rows_that_have_no_other_copy)

@@ -1,0 +1,106 @@
+#include "server/reshape/absorbed.h"
+
+#include "client/base/mutant.h"
+#include "server/cluster/seats_impl.h"
+#include "server/net/peer_codec.h"
+#include "server/reshape/leave.h"
+#include "server/reshape/state.h"
+
+enum { SEARCH_MS = 5000, GRACE_MS = 5000 };
+
+static struct kv_range range_of(const struct descriptor *d)
+{
+    return (struct kv_range){kv_key_slice(&d->from), kv_key_slice(&d->to)};
+}
+
+/* A partition keeps its first key until it is absorbed, so another owner of that key proves the merge. The other keys
+ * need later owners too: after a restore, this replica may have their only copy. */
+static void check(struct worker *w, uint32_t worker, uint32_t group, struct kv_range range, uint32_t range_epoch)
+{
+    const struct descriptor *successor = map_successor(w, range, range_epoch);
+    if (successor == NULL || successor->id == group) return;
+    struct peer_merge gone = {.kind = PEER_MERGE_GONE, .group = group, .range_epoch = successor->range_epoch};
+    struct kv_buf *batch = worker == 0 ? NULL : siblings_batch(w, worker, w->node_id);
+    if (worker == 0) absorbed_learn(w, w->node_id, group, gone.range_epoch);
+    else if (batch != NULL) peer_put_merge(batch, &gone);
+}
+
+void absorbed_search(struct worker *w, uint64_t now_ns)
+{
+    if (!siblings_is_face(w) || now_ns < w->reshape->searched_ns + KV_MS(SEARCH_MS)) return;
+    w->reshape->searched_ns = now_ns;
+    uint64_t id;
+    void *v;
+    for (uint32_t cursor = 0; kv_map_next(&w->map->partitions, &cursor, &id, &v);) {
+        const struct partition *p = v;
+        const struct descriptor *own = p->replica != NULL ? p->replica->descriptor : NULL;
+        if (own != NULL) check(w, 0, p->id, range_of(own), own->range_epoch);
+        for (uint32_t k = 1; p->seats != NULL && k < siblings_count(w); k++) {
+            const struct seat *s = &p->seats->of[k];
+            struct kv_range held = {kv_key_slice(&s->from), kv_key_slice(&s->to)};
+            if (held.from.size > 0) check(w, k, p->id, held, s->range_epoch);
+        }
+    }
+    struct descriptor own;
+    for (uint32_t cursor = 0, group; store_group_next(w->store, &cursor, &group);)
+        if (leave_find_damaged(w, group, &own) != 0) check(w, 0, group, range_of(&own), own.range_epoch);
+}
+
+bool absorbed_tell(struct worker *w, uint32_t node, uint32_t group)
+{
+    struct store_group sg;
+    if (!store_group_get(w->store, group, &sg) || sg.state != CHECKPOINT_GROUP_TOMBSTONE || sg.absorbed == 0)
+        return false;
+    struct peer_merge m = {.kind = PEER_MERGE_GONE, .group = group, .range_epoch = sg.absorbed};
+    peer_send_merge(w->peers, node, &m);
+    return true;
+}
+
+static void evict(struct worker *w, const struct descriptor *own, raft_id replica, uint32_t range_epoch)
+{
+    JOURNAL(w->journal, raft, INFO, "evicted", "group=%u replica=%u by=none", own->id, replica);
+    store_group_gone(w->store, own->id);
+    store_evict(w->store, range_of(own), range_epoch, UINT32_MAX);
+}
+
+void absorbed_learn(struct worker *w, uint32_t node, uint32_t group, uint32_t range_epoch)
+{
+    struct group *g = worker_group(w, group);
+    if (g == NULL) { /* no left side can use the rows of a damaged replica */
+        struct descriptor own;
+        raft_id damaged = leave_find_damaged(w, group, &own);
+        if (damaged != 0 && range_epoch > own.range_epoch) evict(w, &own, damaged, range_epoch);
+        seats_tell_gone(w, group); /* also if a snapshot has evicted it */
+        return;
+    }
+    if (g->reshape->gone_ns != 0 || range_epoch <= g->descriptor.range_epoch) return;
+    JOURNAL(w->journal, raft, INFO, "gone", "group=%u replica=%u node=%u range_epoch=%u", group, g->replica, node,
+            range_epoch);
+    g->reshape->gone_ns = env_now_ns(w->env);
+    g->reshape->gone_epoch = range_epoch;
+    store_group_gone(w->store, group); /* the snapshot of any successor may evict it */
+    group_touch(g);
+}
+
+static bool has_left_side(const struct group *g)
+{
+    uint64_t id;
+    void *v;
+    for (uint32_t cursor = 0; kv_map_next(&g->w->groups, &cursor, &id, &v);) {
+        const struct descriptor *left = &((struct group *)v)->descriptor;
+        if (left->to_epoch > g->descriptor.range_epoch && !MUTANT(merged_waits_for_later_left))
+            continue; /* past the merge: a later split made this boundary */
+        if (kv_slice_eq(kv_key_slice(&left->to), kv_key_slice(&g->descriptor.from))) return true;
+    }
+    return false;
+}
+
+/* The left side takes its rows when it applies the merge. If there is none, nobody needs them. */
+bool absorbed_tick(struct group *g, uint64_t now_ns)
+{
+    if (g->reshape->gone_ns == 0 || now_ns - g->reshape->gone_ns <= KV_MS(GRACE_MS) || has_left_side(g)) return false;
+    evict(g->w, &g->descriptor, g->replica, g->reshape->gone_epoch);
+    g->dead = true;
+    group_touch(g);
+    return true;
+}
