@@ -62,6 +62,48 @@ START_TEST(a_watch_without_a_quorum_is_refused)
 }
 END_TEST
 
+static void open_websocket(void)
+{
+    request_http("/v1/ws", "Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n"
+                           "Sec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n");
+}
+
+START_TEST(an_idle_websocket_is_pinged)
+{
+    start((struct cluster_options){.nodes = 1});
+    open_websocket();
+    kv_buf_clear(&connection.in);
+    run_ms(50000);
+    ck_assert(kv_slice_eq(kv_buf_slice(&connection.in), kv_slice("\x89\0\x89\0", 4)));
+    finish_http();
+}
+END_TEST
+
+/* The leader has answered the first script, and that answer is still on its way when the second is sent. */
+START_TEST(a_script_behind_one_that_has_ended_is_not_sent_twice)
+{
+    enum { WAY_MS = 50 };
+    static const char incr[] = "EVAL \"return redis.call('incr', KEYS[1])\" 1 a";
+    start_partitioned(1);
+    lead_at(2, "a");
+    client_env = sim_host_env(sim_host_add(sim, "10.0.1.1"));
+    socket_open(&connection, CLUSTER_RESP_PORT);
+    redis_text(&connection, "SELECT t");
+    redis_text(&connection, incr);
+    sim_link_delay(sim, cluster_host(cluster, 2), cluster_host(cluster, 1), KV_MS(WAY_MS));
+    for (int i = 0; i < 2; i++) {
+        kv_buf_printf(&connection.out, "%s\r\n", incr);
+        socket_flush(&connection);
+        run_ms(WAY_MS / 3);
+    }
+    ck_assert_uint_eq(connection.in.size, 0);
+    run_ms(WAY_MS);
+    ck_assert(kv_slice_eq(kv_buf_slice(&connection.in), kv_str(":2\r\n:3\r\n")));
+    socket_close(&connection);
+    finish();
+}
+END_TEST
+
 static void allow_few_large_values(void *context, struct config *c)
 {
     keep_placement(context, c);
@@ -78,8 +120,7 @@ START_TEST(a_large_value_waits_for_room_in_a_websocket)
     memset(value, 'v', sizeof value);
     ck_assert_str_eq(ask_args(2, KV_OP_SET, (struct kv_slice[]){kv_str("a"), kv_slice(value, sizeof value)}, 2),
                      "+OK\r\n");
-    request_http("/v1/ws", "Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n"
-                           "Sec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n");
+    open_websocket();
     uint64_t reads = cluster_worker(cluster, 2)->replicas->reads[KV_LEVEL_LINEARIZABLE];
     for (int id = 0; id < GETS; id++) {
         char text[64];
@@ -123,4 +164,5 @@ START_TEST(a_short_range_read_of_a_cold_store_leaves_the_event_loop)
 END_TEST
 
 UNIT_MAIN("waits", a_script_flush_without_a_quorum_is_in_doubt, a_watch_without_a_quorum_is_refused,
+          an_idle_websocket_is_pinged, a_script_behind_one_that_has_ended_is_not_sent_twice,
           a_large_value_waits_for_room_in_a_websocket, a_short_range_read_of_a_cold_store_leaves_the_event_loop)
