@@ -66,7 +66,7 @@ static bool probe_step(struct swarm *w, uint32_t node)
 {
     enum { KEYS = 12 };
     struct swarm_probe *probe = &w->probes[node];
-    probe->was_refused |= probe->err == KV_BUSY;
+    if (!probe->is_open && probe->err == KV_BUSY) probe->refused_ns = sim_now_ns(w->sim);
     if (!is_there(w, node) || !cluster_has_role(w->cluster, node, KV_NODE_GATEWAY) || probe->read_count >= KEYS)
         return true;
     struct worker *worker = cluster_worker(w->cluster, node); /* one that is stopping takes no more from its clients */
@@ -103,6 +103,15 @@ static uint32_t run_probes(struct swarm *w, struct workload_counts *counts)
     return stuck;
 }
 
+static bool were_all_stuck_refused(struct swarm *w)
+{
+    enum { LATELY_SECONDS = 5 };
+    for (uint32_t node = 1; node <= w->plan.nodes; node++)
+        if (!probe_step(w, node) && w->probes[node].refused_ns + KV_SECONDS(LATELY_SECONDS) < sim_now_ns(w->sim))
+            return false;
+    return true;
+}
+
 void swarm_progress_check(struct swarm *w)
 {
     if (w->plan.links == LINKS_SOUND || !impair(w)) return;
@@ -112,8 +121,8 @@ void swarm_progress_check(struct swarm *w)
     struct workload_counts counts = {0};
     uint32_t stuck = run_probes(w, &counts);
     /* A shrunken limit.queue may be less than the workloads keep open over such links, and then BUSY is the right
-     * answer. But the queue must drain when they stop. */
-    if (stuck != 0 && w->plan.queue_max != 0 && w->probes[stuck].was_refused) {
+     * answer. But the probes must get through when they stop. */
+    if (stuck != 0 && w->plan.queue_max != 0 && were_all_stuck_refused(w)) {
         if (counts.ok_min > 0) workload_stop(w->workload);
         workload_set_stop(w->plugins);
         stuck = run_probes(w, &counts);

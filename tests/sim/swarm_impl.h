@@ -71,7 +71,8 @@ struct swarm {
     bool healed;
     uint64_t counted; /* bits: nodes whose leaders may have counted an entry as committed since the last event */
     struct swarm_probe { /* progress.c */
-        bool is_open, was_refused;
+        bool is_open;
+        uint64_t refused_ns; /* when it last got BUSY */
         uint32_t read_count;
         enum kv_err err;
     } probes[CLUSTER_NODES_MAX + 1];
