@@ -118,7 +118,7 @@ const struct command commands[] = {
     {"status", "", "nodes and groups; exits 6 if a group lacks a quorum", "", "kvctl status", 0, 0, status_run, true},
     {"doctor", "", "list what is wrong or at risk, and how to mend it; exits 4 if anything is, 6 if a majority is lost",
      "", "kvctl doctor", 0, 0, doctor_run, true},
-    {"ready", "", "wait until the nodes of --addr have caught up and serve every partition", "",
+    {"ready", "", "wait until the nodes of --addr have caught up and serve keyspace default", "",
      "kvctl ready --addr 127.0.0.1:7401 --timeout 5s", 0, 0, ready_run, true},
     {"node list", "", "the nodes of the cluster", "", "kvctl node list", 0, 0, node_list_run, true},
     {"node show", "ID", "what a node says of itself, as JSON", "", "kvctl node show 2", 1, 1, node_show_run, true},

@@ -359,6 +359,6 @@ int ready_run(struct kvctl *k, const struct args *a, const char *const *words, u
         text += size + (text[size] == ',');
     }
     if (code == EXIT_OK && !k->quiet)
-        (void)fprintf(stderr, "ready: every partition was written to and read from\n");
+        (void)fprintf(stderr, "ready: every partition of keyspace default was written to and read from\n");
     return code;
 }
