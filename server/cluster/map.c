@@ -168,11 +168,15 @@ static bool has_later_owners(const struct worker *w, struct kv_range range, uint
     return true;
 }
 
-const struct descriptor *map_successor(const struct worker *w, struct kv_range range, uint32_t range_epoch)
+const struct descriptor *map_newest_owner(const struct worker *w, struct kv_slice encoded)
 {
-    const struct partition *first = find(w, range.from, newest_descriptor);
-    if (first == NULL || !has_later_owners(w, range, range_epoch, newest_descriptor)) return NULL;
-    return newest_descriptor(first);
+    const struct partition *p = find(w, encoded, newest_descriptor);
+    return p == NULL ? NULL : newest_descriptor(p);
+}
+
+bool map_has_later_owners(const struct worker *w, struct kv_range range, uint32_t range_epoch)
+{
+    return has_later_owners(w, range, range_epoch, newest_descriptor);
 }
 
 /* Told of long ago: later owners have all of its keys. */

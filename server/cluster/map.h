@@ -106,9 +106,9 @@ struct partition *map_make(struct worker *w, uint32_t id);      /* heard of from
 bool map_has_ended(const struct worker *w, uint32_t id);        /* by a merge, as who has its keys said, or a replica here knew; it never comes back */
 /* The partition that holds an encoded key; NULL: not known. */
 struct partition *map_find(const struct worker *w, struct kv_slice encoded);
-/* If all keys of a range have owners of a later epoch, the owner of its first key; else NULL. Unlike map_find(), it
- * counts what leaders have announced and replicas here have yet to apply. */
-const struct descriptor *map_successor(const struct worker *w, struct kv_range range, uint32_t range_epoch);
+/* Unlike map_find(), these count what leaders have announced and replicas here have yet to apply. */
+const struct descriptor *map_newest_owner(const struct worker *w, struct kv_slice encoded);     /* NULL: not known */
+bool map_has_later_owners(const struct worker *w, struct kv_range range, uint32_t range_epoch); /* of all its keys */
 /* Every key that the keyspace can have is in a known partition. */
 bool map_is_whole(const struct worker *w, const struct kv_keyspace *k);
 /* The one that holds what lies just before the key, if it ends there; NULL: not known, or it goes on. */

@@ -22,12 +22,14 @@ struct peer_snapshot { /* a chunk or an answer; see server/peer.proto */
 };
 
 struct peer_merge {                           /* server/control/merge.h */
-    enum peer_merge_kind { PEER_MERGE_ASK,    /* is that replica of yours frozen durably? */
-                           PEER_MERGE_FROZEN, /* it is */
-                           PEER_MERGE_GONE,   /* mine was absorbed: the group does not exist any more */
-                           /* Only of nodes of several workers, which know these: */
-                           PEER_MERGE_BESIDE,   /* is that replica of yours on one worker with that of the left side? else it moves there */
-                           PEER_MERGE_IS_BESIDE /* it is */
+    enum peer_merge_kind {
+        PEER_MERGE_ASK,    /* is that replica of yours frozen durably? */
+        PEER_MERGE_FROZEN, /* it is */
+        PEER_MERGE_GONE,   /* mine was absorbed: the group does not exist any more */
+        /* Only of nodes of several workers, which know these: */
+        PEER_MERGE_BESIDE, /* is that replica of yours on one worker with that of the left side? else it moves there */
+        PEER_MERGE_IS_BESIDE, /* it is */
+        PEER_MERGE_ORPHANED   /* between workers: GONE, but some of its keys have no known owner */
     } kind;
     uint32_t group;
     raft_id replica;

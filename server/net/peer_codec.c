@@ -330,7 +330,7 @@ static enum kv_err read_before(const Kv__Peer__Batch *batch, const struct peer_r
     }
     for (size_t i = 0; i < batch->n_merges; i++) {
         const Kv__Peer__Merge *m = batch->merges[i];
-        if (m->kind > PEER_MERGE_IS_BESIDE) return KV_MALFORMED;
+        if (m->kind > PEER_MERGE_ORPHANED) return KV_MALFORMED;
         struct peer_merge merge = {.kind = (enum peer_merge_kind)m->kind, .group = m->group, .replica = m->replica, .merge = m->merge, .index = m->index, .range_epoch = m->range_epoch, .left = m->left, .left_replica = m->left_replica};
         if (reader->merge != NULL) reader->merge(reader->context, &merge);
     }

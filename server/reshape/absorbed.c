@@ -13,15 +13,14 @@ static struct kv_range range_of(const struct descriptor *d)
     return (struct kv_range){kv_key_slice(&d->from), kv_key_slice(&d->to)};
 }
 
-/* A partition keeps its first key until it is absorbed, so another owner of that key proves the merge. The other keys
- * need later owners too: after a restore, this replica may have their only copy. */
 static void check(struct worker *w, uint32_t worker, uint32_t group, struct kv_range range, uint32_t range_epoch)
 {
-    const struct descriptor *successor = map_successor(w, range, range_epoch);
-    if (successor == NULL || successor->id == group) return;
-    struct peer_merge gone = {.kind = PEER_MERGE_GONE, .group = group, .range_epoch = successor->range_epoch};
+    const struct descriptor *owner = map_newest_owner(w, range.from);
+    if (owner == NULL || owner->id == group || owner->range_epoch <= range_epoch) return;
+    enum peer_merge_kind kind = map_has_later_owners(w, range, range_epoch) ? PEER_MERGE_GONE : PEER_MERGE_ORPHANED;
+    struct peer_merge gone = {.kind = kind, .group = group, .range_epoch = owner->range_epoch};
     struct kv_buf *batch = worker == 0 ? NULL : siblings_batch(w, worker, w->node_id);
-    if (worker == 0) absorbed_learn(w, w->node_id, group, gone.range_epoch);
+    if (worker == 0) absorbed_learn(w, w->node_id, &gone);
     else if (batch != NULL) peer_put_merge(batch, &gone);
 }
 
@@ -63,25 +62,6 @@ static void evict(struct worker *w, const struct descriptor *own, raft_id replic
     store_evict(w->store, range_of(own), range_epoch, UINT32_MAX);
 }
 
-void absorbed_learn(struct worker *w, uint32_t node, uint32_t group, uint32_t range_epoch)
-{
-    struct group *g = worker_group(w, group);
-    if (g == NULL) { /* no left side can use the rows of a damaged replica */
-        struct descriptor own;
-        raft_id damaged = leave_find_damaged(w, group, &own);
-        if (damaged != 0 && range_epoch > own.range_epoch) evict(w, &own, damaged, range_epoch);
-        seats_tell_gone(w, group); /* also if a snapshot has evicted it */
-        return;
-    }
-    if (g->reshape->gone_ns != 0 || range_epoch <= g->descriptor.range_epoch) return;
-    JOURNAL(w->journal, raft, INFO, "gone", "group=%u replica=%u node=%u range_epoch=%u", group, g->replica, node,
-            range_epoch);
-    g->reshape->gone_ns = env_now_ns(w->env);
-    g->reshape->gone_epoch = range_epoch;
-    store_group_gone(w->store, group); /* the snapshot of any successor may evict it */
-    group_touch(g);
-}
-
 static bool has_left_side(const struct group *g)
 {
     uint64_t id;
@@ -93,6 +73,48 @@ static bool has_left_side(const struct group *g)
         if (kv_slice_eq(kv_key_slice(&left->to), kv_key_slice(&g->descriptor.from))) return true;
     }
     return false;
+}
+
+/* A merge takes place on all nodes of a partition. If this was the only one and was then restored from an older copy,
+ * the later owner of some keys may have been lost with the directory. */
+static bool may_be_only_copy(const struct worker *w, const struct descriptor *own, const struct peer_merge *m)
+{
+    for (uint32_t i = 0; i < own->replica_count; i++)
+        if (own->replicas[i].node != w->node_id && own->replicas[i].role != DESCRIPTOR_LEARNER) return false;
+    return m->kind == PEER_MERGE_ORPHANED;
+}
+
+/* It keeps its rows, but must not serve them beside their later owners. Not while a log here may yet end it. */
+static void close_only_copy(struct group *g)
+{
+    if (!group_leads(g) || !group_has_caught_up(g) || (g->descriptor.frozen_merge != 0 && has_left_side(g))) return;
+    group_corrupt(g, "it is a copy from before its partition was merged", g->applied);
+}
+
+void absorbed_learn(struct worker *w, uint32_t node, const struct peer_merge *m)
+{
+    assert(m->kind == PEER_MERGE_GONE || m->kind == PEER_MERGE_ORPHANED);
+    uint32_t group = m->group, range_epoch = m->range_epoch;
+    struct group *g = worker_group(w, group);
+    if (g == NULL) { /* no left side can use the rows of a damaged replica */
+        struct descriptor own;
+        raft_id damaged = leave_find_damaged(w, group, &own);
+        if (damaged != 0 && range_epoch > own.range_epoch && !may_be_only_copy(w, &own, m))
+            evict(w, &own, damaged, range_epoch);
+        seats_tell_gone(w, group); /* also if a snapshot has evicted it */
+        return;
+    }
+    if (g->reshape->gone_ns != 0 || range_epoch <= g->descriptor.range_epoch) return;
+    if (may_be_only_copy(w, &g->descriptor, m)) {
+        close_only_copy(g);
+        return;
+    }
+    JOURNAL(w->journal, raft, INFO, "gone", "group=%u replica=%u node=%u range_epoch=%u", group, g->replica, node,
+            range_epoch);
+    g->reshape->gone_ns = env_now_ns(w->env);
+    g->reshape->gone_epoch = range_epoch;
+    store_group_gone(w->store, group); /* the snapshot of any successor may evict it */
+    group_touch(g);
 }
 
 /* The left side takes its rows when it applies the merge. If there is none, nobody needs them. */

@@ -1,14 +1,14 @@
 #ifndef SERVER_RESHAPE_ABSORBED_H
 #define SERVER_RESHAPE_ABSORBED_H
 #include "server/group/group.h"
+#include "server/net/peer.h"
 
 /* Replicas of a partition that was absorbed on other nodes. A voter learns that from whoever it asks for a vote. But a
  * learner or a damaged replica never asks, and a voter's former peers may have left. So worker 0 also searches its map
- * for replicas whose keys all have later owners. */
+ * for replicas whose first key has another, later owner: a partition keeps that key until it is absorbed. */
 void absorbed_search(struct worker *w, uint64_t now_ns);
 /* True: the group was absorbed here, and `node` is told. */
 bool absorbed_tell(struct worker *w, uint32_t node, uint32_t group);
-/* `range_epoch`: of a later owner of the group's first key. */
-void absorbed_learn(struct worker *w, uint32_t node, uint32_t group, uint32_t range_epoch);
+void absorbed_learn(struct worker *w, uint32_t node, const struct peer_merge *m); /* GONE or ORPHANED */
 bool absorbed_tick(struct group *g, uint64_t now_ns); /* true: the replica has ended */
 #endif

@@ -272,6 +272,29 @@ START_TEST(a_damaged_right_side_ends_although_its_successor_is_on_another_worker
 }
 END_TEST
 
+/* The later owner of its last keys is on nodes 2, 3 and 4. Without node 4 it has no leader to announce it. */
+START_TEST(a_leaderless_successor_does_not_keep_a_right_side)
+{
+    start((struct cluster_options){.nodes = 4, .replicas = 3, .tune = keep_placement});
+    place_without(0, 4);
+    place_without(BOUNDARY, 4);
+    uint32_t right = descriptor_at(BOUNDARY)->id;
+    struct cluster_copy *copy = cluster_copy_take(cluster, 3);
+    merge_at_boundary();
+    split_at(MIDDLE);
+    place_without(MIDDLE, 1);
+    cluster_crash(cluster, 3, SIM_KILL);
+    cluster_crash(cluster, 4, SIM_KILL);
+    wait_seconds(5);
+    restart_from(3, copy);
+    group_corrupt(worker_group(worker_at(3, 0), right), "a test says so", 1);
+    RUN_UNTIL(has_ended(worker_at(3, 0), right))
+    ck_assert(cluster_start(cluster, 4));
+    expect_same_rows();
+    finish();
+}
+END_TEST
+
 /* Moves the right side from node 3 to node 4, and copies node 4 while its replica is a learner on that worker. */
 static struct cluster_copy *copy_learner(uint32_t worker, bool has_rows)
 {
@@ -294,7 +317,7 @@ START_TEST(a_learner_that_missed_a_merge_leaves)
 {
     for (uint32_t workers = 1; workers <= 2; workers++) {
         start((struct cluster_options){.nodes = 4, .replicas = 3, .workers = workers, .tune = keep_placement});
-        for (uint16_t slot = 0; slot < KV_SLOTS; slot += BOUNDARY) place_without(slot, 4);
+        for (uint32_t slot = 0; slot < KV_SLOTS; slot += BOUNDARY) place_without((uint16_t)slot, 4);
         place_without(2 * BOUNDARY, 3); /* onto the first worker of node 4, so that the learner gets the last */
         write_all(1, "old", 1);
         uint32_t right = descriptor_at(BOUNDARY)->id;
@@ -387,6 +410,7 @@ static void keeps_only_copy(bool is_damaged)
     wait_seconds(30);
     ck_assert_uint_eq(map_slot(w, BOUNDARY)->id, descriptor_at(0)->id);
     ck_assert(!has_ended(w, right));
+    ck_assert(worker_group(w, right) == NULL && store_damage(w->store) != NULL); /* it is no second owner */
     finish();
 }
 
@@ -486,6 +510,6 @@ UNIT_MAIN("restored", a_replica_whose_log_went_backwards_is_rebuilt,
           a_snapshot_is_not_installed_over_a_child_born_meanwhile, a_cluster_starts_from_copies_of_different_ages,
           the_fault_restores_no_node_while_the_others_are_down, a_damaged_right_side_gives_way_to_several_successors,
           a_learner_that_missed_a_merge_leaves, a_damaged_right_side_ends_although_its_successor_is_on_another_worker,
-          a_left_side_does_not_wait_for_a_restored_learner,
+          a_leaderless_successor_does_not_keep_a_right_side, a_left_side_does_not_wait_for_a_restored_learner,
           a_left_side_does_not_wait_for_a_restored_learner_without_rows, a_restored_learner_leaves_after_several_splits,
           a_right_side_keeps_rows_that_have_no_other_copy, a_damaged_right_side_keeps_rows_that_have_no_other_copy)
