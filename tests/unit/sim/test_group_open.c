@@ -1,7 +1,7 @@
 #include "server/cluster/map.h"
 #include "server/core/node.h"
 #include "server/group/group.h"
-#include "server/reshape/leave.h"
+#include "server/reshape/absorbed.h"
 #include "tests/sim/cluster.h"
 #include "tests/unit/unit.h"
 #include <sodium.h>
@@ -98,14 +98,16 @@ START_TEST(a_damaged_one_goes_when_its_keys_were_merged_elsewhere)
 {
     struct worker *w = cluster_worker(cluster, 2);
     struct store_group sg;
-    struct descriptor here = worker_group(w, 1)->descriptor, elsewhere = without(w, 1);
-    here.id = elsewhere.id = 99;
-    elsewhere.range_epoch = ++here.range_epoch;
+    struct descriptor elsewhere = without(w, 1);
+    elsewhere.id = 99;
+    elsewhere.range_epoch++;
     group_corrupt(worker_group(w, 1), "a test says so", 1);
     for (int i = 0; i < 100 && worker_group(w, 1) != NULL; i++) sim_run_until(sim, sim_now_ns(sim) + KV_MS(1));
-    leave_told(w, &here); /* a snapshot will replace it */
+    absorbed_search(w, env_now_ns(w->env) + KV_SECONDS(10));
     ck_assert(store_group_get(w->store, 1, &sg) && sg.state == CHECKPOINT_GROUP_LIVE);
-    leave_told(w, &elsewhere);
+    map_learn(w, &elsewhere, 1, 9);
+    map_settle(w);
+    absorbed_search(w, env_now_ns(w->env) + KV_SECONDS(20));
     ck_assert(store_group_get(w->store, 1, &sg) && sg.state == CHECKPOINT_GROUP_TOMBSTONE);
 }
 END_TEST
