@@ -296,7 +296,8 @@ static int report(struct salvage *stores, uint32_t count, const struct salvage_r
         fprintf(stderr, "kvlog: %s: no keyspace %s is described there\n", directory, o->wanted);
         return KVLOG_FAILED;
     }
-    fprintf(stderr, "%s: %" PRIu64 " rows exported; %s\n", directory, o->rows, lost == 0 ? "nothing is missing" : "what is lost is told above");
+    fprintf(stderr, "%s: %" PRIu64 " rows exported; %s\n", directory, o->rows,
+            lost == 0 ? "nothing that this node held is missing" : "what is lost is told above");
     return lost == 0 ? KVLOG_OK : KVLOG_DAMAGED;
 }
 
