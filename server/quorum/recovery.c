@@ -4,6 +4,7 @@
 #include "server/core/feature.h"
 #include "server/net/peer.h"
 #include "server/quorum/ap.h"
+#include "server/reshape/absorbed.h"
 #include "server/reshape/leave.h"
 #include "server/reshape/standings.h"
 #include "server/reshape/state.h"
@@ -24,7 +25,6 @@ enum { SETTLE_MS = 2000, EPOCH_LEAP = 1024, TERM_LEAP = 1 << 24 };
 /* Ends the old replica, and those that have yet to apply their merge into it. True: none is left. */
 static bool end_old_replicas(struct worker *w, const struct descriptor *d)
 {
-    struct kv_range range = {kv_key_slice(&d->from), kv_key_slice(&d->to)};
     uint32_t cursor = 0, id;
     bool is_clear = w->reshape->leaving == NULL;
     while (is_clear && store_group_next(w->store, &cursor, &id)) {
@@ -33,8 +33,7 @@ static bool end_old_replicas(struct worker *w, const struct descriptor *d)
         if (id == STORE_GROUP_AP || !store_group_get(w->store, id, &stored) ||
             descriptor_decode(stored.descriptor, &old) != KV_OK)
             continue;
-        bool was_absorbed = old.range_epoch < d->range_epoch && kv_range_has(range, kv_key_slice(&old.from));
-        if (id != d->id && !was_absorbed) continue;
+        if (id != d->id && !absorbed_is_proven(d, id, kv_key_slice(&old.from), old.range_epoch)) continue;
         is_clear = false;
         if (stored.replica >= d->replica_next && id == d->id)
             break; /* the new one, which the layout is about to learn */

@@ -13,10 +13,15 @@ static struct kv_range range_of(const struct descriptor *d)
     return (struct kv_range){kv_key_slice(&d->from), kv_key_slice(&d->to)};
 }
 
+bool absorbed_is_proven(const struct descriptor *by, uint32_t group, struct kv_slice first_key, uint32_t range_epoch)
+{
+    return by->id != group && by->range_epoch > range_epoch && kv_range_has(range_of(by), first_key);
+}
+
 static void check(struct worker *w, uint32_t worker, uint32_t group, struct kv_range range, uint32_t range_epoch)
 {
     const struct descriptor *owner = map_newest_owner(w, range.from);
-    if (owner == NULL || owner->id == group || owner->range_epoch <= range_epoch) return;
+    if (owner == NULL || !absorbed_is_proven(owner, group, range.from, range_epoch)) return;
     enum peer_merge_kind kind = map_has_later_owners(w, range, range_epoch) ? PEER_MERGE_GONE : PEER_MERGE_ORPHANED;
     struct peer_merge gone = {.kind = kind, .group = group, .range_epoch = owner->range_epoch};
     struct kv_buf *batch = worker == 0 ? NULL : siblings_batch(w, worker, w->node_id);

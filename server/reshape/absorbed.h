@@ -3,9 +3,11 @@
 #include "server/group/group.h"
 #include "server/net/peer.h"
 
+/* A partition keeps its first key until it is absorbed. So another, later owner of that key proves a merge. */
+bool absorbed_is_proven(const struct descriptor *by, uint32_t group, struct kv_slice first_key, uint32_t range_epoch);
 /* Replicas of a partition that was absorbed on other nodes. A voter learns that from whoever it asks for a vote. But a
  * learner or a damaged replica never asks, and a voter's former peers may have left. So worker 0 also searches its map
- * for replicas whose first key has another, later owner: a partition keeps that key until it is absorbed. */
+ * for such proof. */
 void absorbed_search(struct worker *w, uint64_t now_ns);
 /* True: the group was absorbed here, and `node` is told. */
 bool absorbed_tell(struct worker *w, uint32_t node, uint32_t group);
