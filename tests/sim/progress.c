@@ -122,8 +122,8 @@ void swarm_progress_check(struct swarm *w)
     uint32_t stuck = run_probes(w, &counts);
     /* A shrunken limit.queue may be less than the workloads keep open over such links, and then BUSY is the right
      * answer. But the probes must get through when they stop. */
-    if (stuck != 0 && w->plan.queue_max != 0 && were_all_stuck_refused(w)) {
-        if (counts.ok_min > 0) workload_stop(w->workload);
+    if (stuck != 0 && counts.ok_min > 0 && w->plan.queue_max != 0 && were_all_stuck_refused(w)) {
+        workload_stop(w->workload);
         workload_set_stop(w->plugins);
         stuck = run_probes(w, &counts);
     }
