@@ -1,5 +1,6 @@
 #include "server/admin/health.h"
 #include "server/group/group.h"
+#include "server/reshape/absorbed.h"
 #include "server/reshape/state.h"
 #include "tests/sim/cluster_copy.h"
 #include "tests/sim/swarm_impl.h"
@@ -251,16 +252,22 @@ static bool has_ended(const struct worker *w, uint32_t id)
     return store_group_get(w->store, id, &stored) && stored.state == CHECKPOINT_GROUP_TOMBSTONE;
 }
 
+static void place_on_worker(uint32_t id, uint32_t node, uint32_t worker)
+{
+    char command[64];
+    (void)snprintf(command, sizeof command, "KVMOVE %u %u %u", id, node, node);
+    if (worker_group(worker_at(node, worker), id) == NULL) RUN_UNTIL((ask(1, command), last.err == KV_OK))
+    wait_seconds(5);
+    ck_assert_ptr_nonnull(worker_group(worker_at(node, worker), id));
+}
+
 /* No snapshot comes to its store. */
 START_TEST(a_damaged_right_side_ends_although_its_successor_is_on_another_worker)
 {
     start((struct cluster_options){.nodes = 3, .workers = 2, .tune = keep_placement});
     uint32_t left = descriptor_at(0)->id, right = descriptor_at(BOUNDARY)->id;
-    char command[64];
-    (void)snprintf(command, sizeof command, "KVMOVE %u 3 3", right);
     uint32_t apart = worker_group(worker_at(3, 0), left) != NULL;
-    if (worker_group(worker_at(3, apart), right) == NULL) RUN_UNTIL((ask(1, command), last.err == KV_OK))
-    wait_seconds(5);
+    place_on_worker(right, 3, apart);
     struct cluster_copy *copy = cluster_copy_take(cluster, 3);
     merge_at_boundary();
     write_all(1, "new", 1);
@@ -392,23 +399,23 @@ static void place_only_replica(uint16_t slot, uint32_t node)
 }
 
 /* Its first key has a later owner. The later owner of its last keys was lost with the directory. */
-static void keeps_only_copy(bool is_damaged)
+static void keeps_only_copy(uint32_t worker, bool is_damaged)
 {
-    start((struct cluster_options){.nodes = 3, .replicas = 1, .tune = keep_placement});
+    start((struct cluster_options){.nodes = 3, .replicas = 1, .workers = worker + 1, .tune = keep_placement});
     place_only_replica(0, 1);
     place_only_replica(BOUNDARY, 2);
-    wait_seconds(5);
     uint32_t right = descriptor_at(BOUNDARY)->id;
+    place_on_worker(right, 2, worker);
     struct cluster_copy *copy = cluster_copy_take(cluster, 2);
     place_only_replica(0, 2);
     merge_at_boundary();
     split_at(MIDDLE);
     place_only_replica(0, 1);
     restart_from(2, copy);
-    struct worker *w = worker_at(2, 0);
+    struct worker *w = worker_at(2, worker);
     if (is_damaged) group_corrupt(worker_group(w, right), "a test says so", 1);
     wait_seconds(30);
-    ck_assert_uint_eq(map_slot(w, BOUNDARY)->id, descriptor_at(0)->id);
+    ck_assert_uint_eq(map_slot(worker_at(2, 0), BOUNDARY)->id, descriptor_at(0)->id);
     ck_assert(!has_ended(w, right));
     ck_assert(worker_group(w, right) == NULL && store_damage(w->store) != NULL); /* it is no second owner */
     finish();
@@ -416,13 +423,44 @@ static void keeps_only_copy(bool is_damaged)
 
 START_TEST(a_right_side_keeps_rows_that_have_no_other_copy)
 {
-    keeps_only_copy(false);
+    for (uint32_t worker = 0; worker < 2; worker++) keeps_only_copy(worker, false);
 }
 END_TEST
 
 START_TEST(a_damaged_right_side_keeps_rows_that_have_no_other_copy)
 {
-    keeps_only_copy(true);
+    for (uint32_t worker = 0; worker < 2; worker++) keeps_only_copy(worker, true);
+}
+END_TEST
+
+static void tell_orphaned(struct group *g)
+{
+    struct peer_merge m = {.kind = PEER_MERGE_ORPHANED, .group = g->id, .range_epoch = g->descriptor.range_epoch + 1};
+    absorbed_learn(g->w, g->w->node_id, &m);
+}
+
+START_TEST(an_only_copy_stays_open_while_a_log_may_end_it)
+{
+    start((struct cluster_options){.nodes = 3, .replicas = 1, .tune = keep_placement});
+    place_only_replica(0, 2);
+    place_only_replica(BOUNDARY, 2);
+    write_all(1, "old", 1);
+    uint32_t right = descriptor_at(BOUNDARY)->id;
+    restart_from(2, cluster_copy_take(cluster, 2));
+    struct worker *w = worker_at(2, 0);
+    struct group *g = worker_group(w, right);
+    ck_assert(!group_leads(g) || !group_has_caught_up(g));
+    tell_orphaned(g); /* its own log */
+    wait_seconds(5);
+    ck_assert_ptr_null(store_damage(w->store));
+
+    cluster_unite(cluster, 1, 0, false);
+    RUN_UNTIL(g->descriptor.frozen_merge != 0)
+    tell_orphaned(g); /* the log of its left side */
+    RUN_UNTIL(has_ended(w, right))
+    ck_assert_ptr_null(store_damage(w->store));
+    expect_all(1, KV_LEVEL_LINEARIZABLE, "$3\r\nold\r\n");
+    finish();
 }
 END_TEST
 
@@ -512,4 +550,5 @@ UNIT_MAIN("restored", a_replica_whose_log_went_backwards_is_rebuilt,
           a_learner_that_missed_a_merge_leaves, a_damaged_right_side_ends_although_its_successor_is_on_another_worker,
           a_leaderless_successor_does_not_keep_a_right_side, a_left_side_does_not_wait_for_a_restored_learner,
           a_left_side_does_not_wait_for_a_restored_learner_without_rows, a_restored_learner_leaves_after_several_splits,
-          a_right_side_keeps_rows_that_have_no_other_copy, a_damaged_right_side_keeps_rows_that_have_no_other_copy)
+          a_right_side_keeps_rows_that_have_no_other_copy, a_damaged_right_side_keeps_rows_that_have_no_other_copy,
+          an_only_copy_stays_open_while_a_log_may_end_it)
