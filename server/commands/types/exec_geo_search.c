@@ -250,7 +250,8 @@ static void find_in_chunks(struct search *s, struct chunked_search *p, struct co
         } else if (geo_contains(&s->shape, geo_point_of(member_score(m.payload)), &distance_m)) {
             double score = s->stores_distance ? distance_m / s->shape.unit_m : member_score(m.payload);
             struct sort_record record = {zset_sortable(distance_m), p->found++, score, m.name};
-            if (sorts) sorter_add(&p->sorter, target, record, s->order == FARTHEST_FIRST);
+            if (s->order == FARTHEST_FIRST) record.key = ~record.key; /* ties stay in the order of farthest_first() */
+            if (sorts) sorter_add(&p->sorter, target, record, false);
             else zset_builder_add(&p->builder, target, m.name, score);
         }
     }

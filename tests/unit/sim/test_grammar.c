@@ -2,6 +2,7 @@
 
 #include "server/commands/txn/txn_plan.h"
 #include "server/core/feature.h"
+#include "tests/sim/commands/chunk_trial.h"
 #include "tests/sim/commands/exec_trial.h"
 #include "tests/sim/commands/model.h"
 #include "tests/sim/row_check.h"
@@ -109,6 +110,32 @@ START_TEST(the_row_check_misses_no_row)
 }
 END_TEST
 
+START_TEST(a_search_in_chunks_stores_the_same_of_equally_distant_places)
+{
+    static const char *const searches[] = {"a 1 1 999 km ASC COUNT 1 STORE b", "a 1 1 999 km DESC COUNT 1 STORE b"};
+    static struct grammar_command c;
+    struct kv_buf reply = {0};
+    struct model plain, chunked;
+    model_init(&plain, KV_KEY_RANGE);
+    model_init(&chunked, KV_KEY_RANGE);
+    grammar_expand(&(struct grammar){0}, KV_OP_GEOADD, "a 2 2 x 2 2 y", &c);
+    ck_assert(model_run(&plain, c.op, c.args, c.arg_count, &reply));
+    ck_assert(model_run(&chunked, c.op, c.args, c.arg_count, &reply));
+    for (size_t i = 0; i < sizeof searches / sizeof searches[0]; i++) {
+        grammar_expand(&(struct grammar){0}, KV_OP_GEORADIUS, searches[i], &c);
+        ck_assert(model_run(&plain, c.op, c.args, c.arg_count, &reply));
+        kv_buf_clear(&reply);
+        ck_assert_int_eq(chunk_trial_run(&chunked, &c, &reply), CHUNK_TRIAL_DONE);
+        ck_assert(kv_slice_eq(kv_buf_slice(&reply), kv_str(":1\r\n")));
+        ck_assert_msg(chunk_trial_agree(&plain, &chunked, kv_str("b")), "%s", searches[i]);
+    }
+    model_clear(&plain);
+    model_clear(&chunked);
+    kv_buf_free(&reply);
+    kv_buf_free(&c.bytes);
+}
+END_TEST
+
 /* TRIAL_LOG=1 prints the commands. */
 START_TEST(the_ways_to_run_a_command_agree_under_tiny_limits)
 {
@@ -133,6 +160,7 @@ int main(void)
     tcase_add_test(tests, every_command_is_generated_and_succeeds);
     tcase_add_test(tests, a_level_gets_only_its_own_commands);
     tcase_add_test(tests, the_row_check_misses_no_row);
+    tcase_add_test(tests, a_search_in_chunks_stores_the_same_of_equally_distant_places);
     tcase_add_test(tests, the_ways_to_run_a_command_agree_under_tiny_limits);
     suite_add_tcase(suite, tests);
     return unit_finish(suite);
