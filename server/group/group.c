@@ -147,6 +147,7 @@ void group_settle(struct group *g)
 {
     if (!apply_all(g)) return;
     if (g->is_gone) {
+        if (group_unborn_may_own(g->w, &g->descriptor)) return; /* group_tick() comes back to it */
         g->dead = true;
         group_touch(g);
         return;
@@ -340,6 +341,7 @@ void group_tick(struct group *g, uint64_t now_ns)
     if (g->fetching) prolong_behind_cold_rows(g);
     bool may_apply = g->applied < g->apply_to && !g->fetching && !g->awaits_memory && !g->is_quarantined;
     if (g->stalled != NULL || may_apply) group_touch(g); /* they waited for room in the log, or in memory */
+    if (g->is_gone) group_touch(g);
     g->w->hooks->tick(g, now_ns);
     if (g->dead) return;
     if (g->w->is_beat) quarantine_tick_group(g, now_ns);

@@ -253,14 +253,32 @@ bool group_is_out_of_touch(const struct group *g, uint64_t now_ns)
     return !owners_verdict(g->w, &g->descriptor).has_quorum;
 }
 
+static bool is_replaying_to(const struct group *g, uint64_t index)
+{
+    return !g->rowless && g->applied < index && g->applied < log_last(store_log(g->w->store), g->id);
+}
+
+/* A birth is in the log as committed, so the parent gets there without a leader. Not if it is quarantined: then only
+ * its end helps. Any partition of the keyspace counts, because a merge may come before the split. */
+static bool may_replay_birth(const struct worker *w, uint32_t keyspace)
+{
+    const struct group *g = worker_group(w, KV_PARTITION_SYSTEM);
+    if (keyspace > KV_KEYSPACE_DEFAULT && g != NULL && is_replaying_to(g, g->replay_to)) return true;
+    uint64_t id;
+    void *v;
+    for (uint32_t cursor = 0; !MUTANT(parent_ends_before_birth) && kv_map_next(&w->groups, &cursor, &id, &v);) {
+        g = v;
+        if (g->descriptor.keyspace != keyspace || g->is_quarantined) continue;
+        if (is_replaying_to(g, g->replay_to < g->commit_synced ? g->replay_to : g->commit_synced)) return true;
+    }
+    return false;
+}
+
 /* An unborn replica has no range yet, so no overlap shows that it owns keys. After a split its parent still holds
  * them. In a new keyspace nothing does until partition 0 has replayed its log. */
 bool group_unborn_may_own(const struct worker *w, const struct descriptor *d)
 {
-    const struct group *g = worker_group(w, KV_PARTITION_SYSTEM);
-    if (d->keyspace <= KV_KEYSPACE_DEFAULT) return false;
-    if (g == NULL || g->rowless || g->applied >= g->replay_to || g->applied >= log_last(store_log(w->store), g->id))
-        return false;
+    if (!may_replay_birth(w, d->keyspace)) return false;
     struct store_group sg;
     for (uint32_t cursor = 0, id; store_group_next(w->store, &cursor, &id);)
         if (store_group_get(w->store, id, &sg) && sg.unborn) return true;

@@ -67,7 +67,7 @@ static void evict(struct worker *w, const struct descriptor *own, raft_id replic
     store_evict(w->store, range_of(own), range_epoch, UINT32_MAX);
 }
 
-static bool has_left_side(const struct group *g)
+static const struct group *left_side(const struct group *g)
 {
     uint64_t id;
     void *v;
@@ -75,9 +75,16 @@ static bool has_left_side(const struct group *g)
         const struct descriptor *left = &((struct group *)v)->descriptor;
         if (left->to_epoch > g->descriptor.range_epoch && !MUTANT(merged_waits_for_later_left))
             continue; /* past the merge: a later split made this boundary */
-        if (kv_slice_eq(kv_key_slice(&left->to), kv_key_slice(&g->descriptor.from))) return true;
+        if (kv_slice_eq(kv_key_slice(&left->to), kv_key_slice(&g->descriptor.from))) return v;
     }
-    return false;
+    return NULL;
+}
+
+bool absorbed_is_needed(const struct group *g, struct kv_range evicted)
+{
+    if (g->descriptor.frozen_merge == 0 || !kv_range_meets(evicted, range_of(&g->descriptor))) return false;
+    const struct group *left = left_side(g);
+    return left != NULL && !kv_range_meets(evicted, range_of(&left->descriptor));
 }
 
 /* A merge takes place on all nodes of a partition. If this was the only one and was then restored from an older copy,
@@ -92,7 +99,7 @@ static bool may_be_only_copy(const struct worker *w, const struct descriptor *ow
 /* It keeps its rows, but must not serve them beside their later owners. Not while a log here may yet end it. */
 static void close_only_copy(struct group *g)
 {
-    if (!group_leads(g) || !group_has_caught_up(g) || (g->descriptor.frozen_merge != 0 && has_left_side(g))) return;
+    if (!group_leads(g) || !group_has_caught_up(g) || (g->descriptor.frozen_merge != 0 && left_side(g) != NULL)) return;
     group_corrupt(g, "it is a copy from before its partition was merged", g->applied);
 }
 
@@ -125,7 +132,8 @@ void absorbed_learn(struct worker *w, uint32_t node, const struct peer_merge *m)
 /* The left side takes its rows when it applies the merge. If there is none, nobody needs them. */
 bool absorbed_tick(struct group *g, uint64_t now_ns)
 {
-    if (g->reshape->gone_ns == 0 || now_ns - g->reshape->gone_ns <= KV_MS(GRACE_MS) || has_left_side(g)) return false;
+    if (g->reshape->gone_ns == 0 || now_ns - g->reshape->gone_ns <= KV_MS(GRACE_MS)) return false;
+    if (left_side(g) != NULL || group_unborn_may_own(g->w, &g->descriptor)) return false;
     evict(g->w, &g->descriptor, g->replica, g->reshape->gone_epoch);
     g->dead = true;
     group_touch(g);

@@ -12,5 +12,7 @@ void absorbed_search(struct worker *w, uint64_t now_ns);
 /* True: the group was absorbed here, and `node` is told. */
 bool absorbed_tell(struct worker *w, uint32_t node, uint32_t group);
 void absorbed_learn(struct worker *w, uint32_t node, const struct peer_merge *m); /* GONE or ORPHANED */
+/* A snapshot of that range would evict it, although its left side stays and has yet to take its rows. */
+bool absorbed_is_needed(const struct group *g, struct kv_range evicted);
 bool absorbed_tick(struct group *g, uint64_t now_ns); /* true: the replica has ended */
 #endif

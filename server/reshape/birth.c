@@ -21,7 +21,7 @@
  *   order     A child begins with what the parent's line of writes owed: held while an earlier write of
  *             that line is parked, under way (request_route.c), or on its way back from behind the split.
  *   votes     A replica whose birth is to be applied again after a restart is unborn until then: its log
- *             says how it voted (store_recover.c).
+ *             says how it voted (store_recover.c). Its parent does not end before (group_unborn_may_own()).
  *   keys      No two replicas in a store share a key. A split hands on keys that its parent held; a keyspace's entry
  *             may be applied after later owners of its keys have come here. */
 enum { YOUNG_MS = 5000 };
@@ -83,7 +83,8 @@ void birth_apply(struct group *parent, const struct descriptor *child)
     struct kv_buf bytes = {0};
     descriptor_encode(child, &bytes);
     if (bytes.failed) abort(); /* mid-apply: the log replays it exactly */
-    enum kv_err err = store_group_birth(w->store, child->id, replica, kv_buf_slice(&bytes), parent->clock_ms);
+    struct log_position cause = {parent->id, parent->applied + 1};
+    enum kv_err err = store_group_birth(w->store, cause, child->id, replica, kv_buf_slice(&bytes), parent->clock_ms);
     kv_buf_free(&bytes);
     struct store_group sg;
     struct group *g = NULL;

@@ -215,6 +215,15 @@ static bool is_of_lost_directory(const struct inbound *in, const struct group *g
     return birthmark != 0 && in->store != 0 && in->store != birthmark && (g == NULL || g->replica != in->to);
 }
 
+static uint32_t find_needed_victim(const struct inbound *in, struct kv_range range) /* UINT32_MAX: none */
+{
+    uint64_t id;
+    void *v;
+    for (uint32_t cursor = 0; kv_map_next(&in->w->groups, &cursor, &id, &v);)
+        if (id != in->group && in->w->hooks->is_needed(v, range)) return (uint32_t)id;
+    return UINT32_MAX;
+}
+
 /* KV_BUSY: another replica here still holds a part of that range: it has a split to apply, or to go. Until then its
  * rows are its own (R9). Those that it takes the place of go in the step that begins the install. KV_CONFLICT: it was
  * given this worker before the one that it is to succeed was born here; under another id it gets another one. */
@@ -225,7 +234,8 @@ static enum kv_err what_is_in_the_way(const struct inbound *in)
     const struct group *g = worker_group(in->w, in->group);
     if (is_of_lost_directory(in, g)) return KV_CONFLICT;
     if (g != NULL && (g->installing || stays(g, in->to))) other = in->group;
-    if (other == UINT32_MAX && group_unborn_may_own(in->w, &in->descriptor)) other = KV_PARTITION_SYSTEM;
+    if (other == UINT32_MAX) other = find_needed_victim(in, range);
+    if (other == UINT32_MAX && group_unborn_may_own(in->w, &in->descriptor)) other = in->group;
     if (other == UINT32_MAX) return KV_OK;
     JOURNAL(in->w->journal, raft, INFO, "snapshot-waits", "group=%u replica=%u for=%u", in->group, in->to, other);
     return g != NULL && stays(g, in->to) ? KV_CONFLICT : KV_BUSY;

@@ -7,6 +7,7 @@
 #include "server/feed/wakeups.h"
 #include "server/pubsub/changes.h"
 #include "server/reshape/absorb.h"
+#include "server/reshape/absorbed.h"
 #include "server/reshape/birth.h"
 #include "server/reshape/leave.h"
 #include "server/reshape/member.h"
@@ -124,6 +125,7 @@ static const struct group_hooks hooks = {
     .member_refused = member_refused,
     .holds_snapshot = member_holds_snapshot,
     .described = leave_described,
+    .is_needed = absorbed_is_needed,
     .snapshot_send = transfer_send,
     .snapshot_tick = transfer_tick,
     .scrub_tick = scrub_tick,

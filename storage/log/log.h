@@ -102,6 +102,15 @@ void log_destroy(struct log *l);
 /* Groups. Created and destroyed by records in the log, durable with the next append's sync. */
 enum kv_err log_group_create(struct log *l, uint32_t group, uint32_t replica,
                              uint64_t compacted_index, uint64_t compacted_term);
+struct log_position {
+    uint32_t group;
+    uint64_t index;
+};
+enum { LOG_BIRTH_BYTES = 96 };
+/* Creates a group that an entry of another one gives life to. Whenever recovery finds the group, it also finds that
+ * entry committed (R8). Ask log_takes() once for all births of the entry, with LOG_BIRTH_BYTES for each. */
+enum kv_err log_group_birth(struct log *l, struct log_position cause, uint32_t group, uint32_t replica,
+                            uint64_t compacted_index, uint64_t compacted_term);
 bool log_takes(const struct log *l, size_t bytes); /* records of that size would not be refused now */
 void log_group_destroy(struct log *l, uint32_t group);
 /* Its rows turned out not to be intact: from now on it is damaged, as if the log were (R4). An error

@@ -2,6 +2,7 @@
 #include <assert.h>
 #include <stdlib.h>
 
+#include "client/base/mutant.h"
 #include "client/base/prefetch.h"
 
 /* Groups of the log: their lives begin and end by records, and what is known of them is
@@ -10,6 +11,17 @@
 bool log_takes(const struct log *l, size_t bytes)
 {
     return !l->poisoned && log_room(l, bytes) == KV_OK;
+}
+
+static enum kv_err life_begin(struct log *l, uint32_t group, uint32_t replica, uint64_t compacted_index,
+                              uint64_t compacted_term)
+{
+    struct log_life *g = log_life_add(l, group);
+    if (g == NULL) return KV_BUSY;
+    g->replica = replica;
+    g->compacted_index = g->commit = compacted_index;
+    g->term = g->compacted_term = compacted_term;
+    return log_put_anchor(l, g, LOG_GROUP_BEGINS) ? KV_OK : KV_POISONED;
 }
 
 enum kv_err log_group_create(struct log *l, uint32_t group, uint32_t replica, uint64_t compacted_index,
@@ -21,12 +33,25 @@ enum kv_err log_group_create(struct log *l, uint32_t group, uint32_t replica, ui
     enum kv_err err = log_room(l, log_record_bytes(LOG_RECORD_GROUP, 0));
     if (err != KV_OK) return err;
     if (g != NULL) log_life_remove(l, g);
-    g = log_life_add(l, group);
-    if (g == NULL) return KV_BUSY;
-    g->replica = replica;
-    g->compacted_index = g->commit = compacted_index;
-    g->term = g->compacted_term = compacted_term;
-    return log_put_anchor(l, g, LOG_GROUP_BEGINS) ? KV_OK : KV_POISONED;
+    return life_begin(l, group, replica, compacted_index, compacted_term);
+}
+
+static_assert(2 * LOG_RECORD_HEADER_BYTES + LOG_HARD_BYTES + LOG_GROUP_BYTES <= LOG_BIRTH_BYTES, "two records");
+
+enum kv_err log_group_birth(struct log *l, struct log_position cause, uint32_t group, uint32_t replica,
+                            uint64_t compacted_index, uint64_t compacted_term)
+{
+    if (l->poisoned) return KV_POISONED;
+    struct log_life *parent = log_life_get(l, cause.group);
+    assert(parent != NULL && cause.index <= log_life_last(parent));
+    if (log_life_get(l, group) != NULL) return KV_CONFLICT;
+    if (parent->commit < cause.index && !MUTANT(birth_forgets_commit)) {
+        struct log_record hard = {.kind = LOG_RECORD_HARD, .group = cause.group, .term = parent->term};
+        hard.vote = parent->vote;
+        hard.commit = parent->commit = cause.index;
+        if (!log_put(l, &hard, 0, NULL)) return KV_POISONED;
+    }
+    return life_begin(l, group, replica, compacted_index, compacted_term);
 }
 
 static bool destroy_put(struct log *l, uint32_t group)

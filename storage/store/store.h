@@ -92,8 +92,8 @@ enum kv_err store_group_create(struct store *s, uint32_t group, uint32_t replica
  * KV_CONFLICT: this or a later replica is or was here (R4), nothing happens. Other errors poison. */
 enum { STORE_BIRTH_INDEX = 1,
        STORE_BIRTH_TERM = 1 };
-enum kv_err store_group_birth(struct store *s, uint32_t group, uint32_t replica, struct kv_slice descriptor,
-                              uint64_t clock_ms);
+enum kv_err store_group_birth(struct store *s, struct log_position cause, uint32_t group, uint32_t replica,
+                              struct kv_slice descriptor, uint64_t clock_ms);
 bool store_has_room(const struct store *s, uint32_t groups); /* for so many births; else apply the entry later */
 /* One group takes over another that lives here, as part of applying an entry of its own which also describes it anew
  * (store_describe): `right` is a tombstone from now on, its rows stay. Both become durable with one checkpoint, then the log

@@ -127,29 +127,28 @@ enum kv_err store_group_create(struct store *s, uint32_t group, uint32_t replica
 /* Birth: no disk is waited for. If the machine stops before the next checkpoint, the parent's entry is
  * applied again, and with it this; what the log holds of the life by then goes on. */
 
-enum { BIRTH_BYTES = 64 }; /* in the log */
-
 bool store_has_room(const struct store *s, uint32_t groups)
 {
-    return !s->poisoned && log_takes(s->log, (size_t)groups * BIRTH_BYTES);
+    return !s->poisoned && log_takes(s->log, (size_t)groups * LOG_BIRTH_BYTES);
 }
 
-static enum kv_err birth_of_new(struct store *s, uint32_t group, uint32_t replica, struct kv_slice descriptor)
+static enum kv_err birth_of_new(struct store *s, struct log_position cause, uint32_t group, uint32_t replica,
+                                struct kv_slice descriptor)
 {
     struct group *g = group_add(s, group);
     if (g == NULL || !group_descriptor_set(s, g, descriptor)) return KV_BUSY;
     g->replica = replica;
-    return log_group_create(s->log, group, replica, STORE_BIRTH_INDEX, STORE_BIRTH_TERM);
+    return log_group_birth(s->log, cause, group, replica, STORE_BIRTH_INDEX, STORE_BIRTH_TERM);
 }
 
-enum kv_err store_group_birth(struct store *s, uint32_t group, uint32_t replica, struct kv_slice descriptor,
-                              uint64_t clock_ms)
+enum kv_err store_group_birth(struct store *s, struct log_position cause, uint32_t group, uint32_t replica,
+                              struct kv_slice descriptor, uint64_t clock_ms)
 {
     if (s->poisoned) return KV_POISONED;
     struct group *g = group_find(s, group);
     if (g != NULL && !(g->unborn && g->replica == replica)) return KV_CONFLICT;
     enum kv_err err = KV_OK;
-    if (g == NULL) err = birth_of_new(s, group, replica, descriptor);
+    if (g == NULL) err = birth_of_new(s, cause, group, replica, descriptor);
     else if (!group_descriptor_set(s, g, descriptor)) err = KV_BUSY;
     if (err != KV_OK) { /* half a group is in memory: as in store_apply() */
         store_poison(s, err);

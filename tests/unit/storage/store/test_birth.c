@@ -54,9 +54,10 @@ static void birth(struct family *f)
     described(0, "a", "m", 2, &left);
     described(1, "m", "z", 2, &right);
     store_describe(f->n.store, 0, kv_buf_slice(&left));
+    struct log_position cause = {0, BORN_AT};
     ck_assert(store_has_room(f->n.store, 1));
-    ck_assert_int_eq(store_group_birth(f->n.store, 1, 1, kv_buf_slice(&right), 50), KV_OK);
-    ck_assert_int_eq(store_group_birth(f->n.store, 1, 1, kv_buf_slice(&right), 50), KV_CONFLICT); /* once */
+    ck_assert_int_eq(store_group_birth(f->n.store, cause, 1, 1, kv_buf_slice(&right), 50), KV_OK);
+    ck_assert_int_eq(store_group_birth(f->n.store, cause, 1, 1, kv_buf_slice(&right), 50), KV_CONFLICT); /* once */
     kv_buf_free(&left);
     kv_buf_free(&right);
 }

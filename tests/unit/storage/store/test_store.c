@@ -219,7 +219,10 @@ START_TEST(groups_are_not_confused)
     node_descriptor(2, 0, &d);
     node_init(&n, 9);
     ck_assert_int_eq(node_open(&n), KV_OK);
-    for (uint32_t i = 0; i < 3; i++) ck_assert_int_eq(store_group_birth(n.store, 2 + 64 * i, 1 + i, kv_buf_slice(&d), 0), KV_OK);
+    struct log_position cause = {.group = 1};
+    ck_assert_int_eq(log_group_create(store_log(n.store), cause.group, 1, 0, 0), KV_OK);
+    for (uint32_t i = 0; i < 3; i++)
+        ck_assert_int_eq(store_group_birth(n.store, cause, 2 + 64 * i, 1 + i, kv_buf_slice(&d), 0), KV_OK);
     for (uint32_t i = 0; i < 3; i++) ck_assert(store_group_get(n.store, 2 + 64 * i, &g) && g.replica == 1 + i);
     ck_assert(!store_group_get(n.store, 2 + 64 * 3, &g));
     kv_buf_free(&d);
