@@ -114,6 +114,22 @@ static bool role_check(const struct cluster *c, const struct desk *n, const stru
     return false;
 }
 
+/* An unborn member has a parent that will replay its birth, unless that was damaged or came from an older copy. */
+static bool births_check(const struct cluster *c, struct desk *n, char *why, size_t why_size)
+{
+    const struct worker *w = n->worker;
+    struct store_group sg;
+    for (uint32_t cursor = 0, group; store_group_next(w->store, &cursor, &group);) {
+        if (n->was_damaged || n->node->was_restored || !store_group_get(w->store, group, &sg) || !sg.unborn) continue;
+        const struct descriptor *d = descriptor_newest(c, group);
+        if (d == NULL || leave_is_due(d, sg.replica) || keyspaces_find(w, d->keyspace) == NULL) continue;
+        if (group_unborn_may_own(w, d)) continue;
+        (void)snprintf(why, why_size, "births: nothing on node %u will replay the birth of group %u", n->id, group);
+        return false;
+    }
+    return true;
+}
+
 bool cluster_check(struct cluster *c, char *why, size_t why_size)
 {
     if (!ownership_check(c, why, why_size)) return false;
@@ -122,10 +138,12 @@ bool cluster_check(struct cluster *c, char *why, size_t why_size)
         struct desk *n = desk_of(c, i);
         if (n->worker == NULL) continue;
         worker_check(n->worker);
+        n->was_damaged |= store_damage(n->worker->store) != NULL;
         if (!memory_check(n, why, why_size) || !client_memory_check(n, why, why_size)) return false;
         if (n->worker->loop->checkpoints_seen != n->checkpoints_seen) {
             n->checkpoints_seen = n->worker->loop->checkpoints_seen;
             if (c->o.event != NULL) c->o.event(c->o.event_context, n->id, "checkpoint");
+            if (!births_check(c, n, why, why_size)) return false;
         }
         uint32_t cursor = 0;
         uint64_t id;

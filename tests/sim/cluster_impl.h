@@ -17,6 +17,7 @@ struct desk { /* of one worker of a node */
     uint64_t checkpoints_seen;
     struct mailbox *up, *down; /* not of worker 0 */
     struct sim_event up_wakes, down_wakes;
+    bool was_damaged; /* a replica in its store, at any time */
 };
 struct node { /* what outlives a process */
     struct cluster *cluster;
