@@ -141,6 +141,8 @@ static inline struct group *group_of(const struct partition *p)
 /* Makes the replica that `store` recovered, `rowless` if an install was interrupted. KV_CORRUPT: its log is damaged, or descriptor and log contradict themselves
  * (journaled; such a replica stays away and gets a successor, R4). KV_NO_SPACE: memory. */
 enum kv_err group_open(struct worker *w, const struct store_group *sg, bool fresh, struct group **out);
+/* Its log has entries up to that index which it has not applied. */
+bool group_is_replaying_to(const struct group *g, uint64_t index);
 /* Whether a birth that has yet to be replayed here might need the keys or the log of `d`. Meanwhile no replica may take
  * those keys, and the one that holds them may not end. */
 bool group_unborn_may_own(const struct worker *w, const struct descriptor *d);

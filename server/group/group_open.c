@@ -253,7 +253,7 @@ bool group_is_out_of_touch(const struct group *g, uint64_t now_ns)
     return !owners_verdict(g->w, &g->descriptor).has_quorum;
 }
 
-static bool is_replaying_to(const struct group *g, uint64_t index)
+bool group_is_replaying_to(const struct group *g, uint64_t index)
 {
     return !g->rowless && g->applied < index && g->applied < log_last(store_log(g->w->store), g->id);
 }
@@ -263,13 +263,13 @@ static bool is_replaying_to(const struct group *g, uint64_t index)
 static bool may_replay_birth(const struct worker *w, uint32_t keyspace)
 {
     const struct group *g = worker_group(w, KV_PARTITION_SYSTEM);
-    if (keyspace > KV_KEYSPACE_DEFAULT && g != NULL && is_replaying_to(g, g->replay_to)) return true;
+    if (keyspace > KV_KEYSPACE_DEFAULT && g != NULL && group_is_replaying_to(g, g->replay_to)) return true;
     uint64_t id;
     void *v;
     for (uint32_t cursor = 0; !MUTANT(parent_ends_before_birth) && kv_map_next(&w->groups, &cursor, &id, &v);) {
         g = v;
         if (g->descriptor.keyspace != keyspace || g->is_quarantined) continue;
-        if (is_replaying_to(g, g->replay_to < g->commit_synced ? g->replay_to : g->commit_synced)) return true;
+        if (group_is_replaying_to(g, g->replay_to < g->commit_synced ? g->replay_to : g->commit_synced)) return true;
     }
     return false;
 }

@@ -10,7 +10,9 @@
 #include "server/net/siblings.h"
 #include "server/request/request.h"
 #include "server/reshape/founding.h"
+#include "server/reshape/leave.h"
 #include "server/reshape/state.h"
+#include "server/snapshot/transfer.h"
 
 /* What a split must not break, beside the rows:
  *
@@ -24,7 +26,7 @@
  *             says how it voted (store_recover.c). Its parent does not end before (group_unborn_may_own()).
  *   keys      No two replicas in a store share a key. A split hands on keys that its parent held; a keyspace's entry
  *             may be applied after later owners of its keys have come here. */
-enum { YOUNG_MS = 5000 };
+enum { YOUNG_MS = 5000, ORPHANS_MS = 10000 };
 
 bool birth_has_room(const struct group *parent, uint32_t count)
 {
@@ -69,14 +71,22 @@ static bool is_overlapped(const struct worker *w, const struct descriptor *d)
     return store_overlap(w->store, range, 0, d->id) != UINT32_MAX;
 }
 
+bool birth_is_pending(const struct worker *w, uint32_t group, raft_id replica)
+{
+    struct store_group sg;
+    return store_group_get(w->store, group, &sg) && sg.unborn && sg.replica == replica;
+}
+
 void birth_apply(struct group *parent, const struct descriptor *child)
 {
     struct worker *w = parent->w;
     raft_id replica = replica_here(parent, child);
     if (replica == 0) return;
     bool is_side = child->keyspace == parent->descriptor.keyspace;
-    /* Its snapshot was quicker. Or a later owner of its keys was: then it is born late, or gets a successor. */
-    if (seats_has_elsewhere(w, child->id, replica) || (!is_side && is_overlapped(w, child))) {
+    /* Its snapshot was quicker. Or a later owner of its keys was: then it is born late, or gets a successor. But one
+     * that has moved from here to another worker may have splits to replay before it leaves again. */
+    bool is_elsewhere = !birth_is_pending(w, child->id, replica) && seats_has_elsewhere(w, child->id, replica);
+    if (is_elsewhere || (!is_side && is_overlapped(w, child))) {
         stays_away(parent, child->id, replica, KV_CONFLICT);
         return;
     }
@@ -103,6 +113,36 @@ void birth_apply(struct group *parent, const struct descriptor *child)
     worker_add_group(w, g);
     JOURNAL(w->journal, raft, INFO, "born", "group=%u replica=%u parent=%u range_epoch=%u", g->id, replica, parent->id,
             child->range_epoch);
+}
+
+/* A replica here has entries from before the start that it has not applied; or it is closed, and may have. */
+static bool has_possible_parent(const struct worker *w)
+{
+    struct store_group sg;
+    for (uint32_t cursor = 0, id; store_group_next(w->store, &cursor, &id);) {
+        if (id == STORE_GROUP_AP || !store_group_get(w->store, id, &sg)) continue;
+        if (sg.state != CHECKPOINT_GROUP_LIVE || sg.unborn) continue;
+        const struct group *g = worker_group(w, id);
+        if (g == NULL || group_is_replaying_to(g, g->replay_to)) return true;
+    }
+    return false;
+}
+
+void birth_discard_orphans(struct worker *w, uint64_t now_ns)
+{
+    uint64_t last_ns = w->reshape->orphans_ns != 0 ? w->reshape->orphans_ns : w->started_ns;
+    if (now_ns < last_ns + KV_MS(ORPHANS_MS) || w->stopping) return;
+    w->reshape->orphans_ns = now_ns;
+    struct store_group sg;
+    for (uint32_t cursor = 0, id; store_group_next(w->store, &cursor, &id);) {
+        if (!store_group_get(w->store, id, &sg) || !sg.unborn || transfer_is_inbound(w, id)) continue;
+        const struct partition *p = map_get(w, id);
+        const struct descriptor *d = p != NULL ? map_descriptor(p) : NULL;
+        if (d != NULL && !leave_is_due(d, sg.replica)) continue; /* a member gets a successor */
+        if (has_possible_parent(w) || store_group_discard(w->store, id) != KV_OK) return;
+        JOURNAL(w->journal, store, INFO, "replica-left", "group=%u", id);
+        seats_tell_gone(w, id);
+    }
 }
 
 bool birth_is_unknown(const struct worker *w, uint32_t group)

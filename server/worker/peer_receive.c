@@ -88,12 +88,10 @@ static void got_birth(void *context, struct kv_slice descriptor, raft_id replica
     birth_receive(v->p->w, descriptor, replica, founds);
 }
 
-/* Its log is here, and its parent has still to apply its birth again; not for ever, as that may never come. */
+/* Not for ever, as a damaged parent never applies it. */
 static bool awaits_birth(const struct worker *w, uint32_t group, raft_id replica)
 {
-    struct store_group sg;
-    return env_now_ns(w->env) - w->started_ns < KV_SECONDS(10) && store_group_get(w->store, group, &sg) && sg.unborn &&
-           sg.replica == replica;
+    return env_now_ns(w->env) - w->started_ns < KV_SECONDS(10) && birth_is_pending(w, group, replica);
 }
 
 /* By this worker, or at the node's first start by a sibling that has not told worker 0 of it yet: to answer for it that it is lost

@@ -216,6 +216,13 @@ enum kv_err store_group_absorb(struct store *s, uint32_t right, uint32_t range_e
     return group_end(s, g, range_epoch);
 }
 
+enum kv_err store_group_discard(struct store *s, uint32_t group)
+{
+    struct group *g = group_find(s, group);
+    assert(g != NULL && g->unborn);
+    return s->poisoned ? KV_POISONED : group_end(s, g, 0);
+}
+
 void store_group_gone(struct store *s, uint32_t group)
 {
     struct group *g = group_find(s, group);

@@ -1,12 +1,13 @@
 /* A replica on node 3 is to end while another one there has yet to take rows from it: the child of a split that is
  * not in a checkpoint, or the left side of a merge. */
+#include "server/cluster/seats.h"
 #include "tests/unit/sim/faults/text.h"
 
 enum { NODES = 5 };
 
 static void hang_reads_and_checkpoints(uint32_t node, bool hangs)
 {
-    disk_sim_hang(cluster_disk(cluster, node), false, hangs);
+    disk_sim_hang(cluster_disk_of(cluster, node, 0), false, hangs);
 }
 
 static const struct descriptor *descriptor_of(const char *key)
@@ -40,22 +41,21 @@ static void place(uint32_t id, const char *nodes)
     }
 }
 
-static void create_keyspace(uint32_t replicas)
+static void create_keyspace(void)
 {
     struct kv_slice split = kv_str("m");
-    struct kv_keyspace k = {.name = kv_str("t"), .partitions = 2, .splits = &split, .split_count = 1};
-    k.replicas = replicas;
+    struct kv_keyspace k = {.name = kv_str("t"), .partitions = 2, .splits = &split, .split_count = 1, .replicas = 3};
     define_keyspace(KV_OP_KSCREATE, &k);
 }
 
 /* Two partitions that meet at "m". Returns the right one. */
-static uint32_t begin(const char *left_nodes, const char *right_nodes)
+static uint32_t begin(uint32_t workers, const char *left_nodes, const char *right_nodes)
 {
-    start((struct cluster_options){.nodes = NODES, .replicas = 3, .tune = keep_placement});
-    create_keyspace((uint32_t)strlen(right_nodes));
+    start((struct cluster_options){.nodes = NODES, .replicas = 3, .workers = workers, .tune = keep_placement});
+    create_keyspace();
     place(descriptor_of("a")->id, left_nodes);
     place(descriptor_of("z")->id, right_nodes);
-    if (strlen(right_nodes) == 3) lead_at(1, "z");
+    if (workers == 1) lead_at(1, "z");
     ask_text(NODES, "INCR z", 0);
     run_for(KV_SECONDS(3));
     return descriptor_of("z")->id;
@@ -90,7 +90,7 @@ static void expect_child_whole_and_end_of(uint32_t parent)
 
 START_TEST(a_removed_parent_keeps_the_only_copy_of_its_child)
 {
-    uint32_t parent = begin("124", "123");
+    uint32_t parent = begin(1, "124", "123");
     split_without_checkpoint();
     move(descriptor_of("z")->id, 1, 0);
     move(descriptor_of("z")->id, 2, 0);
@@ -102,10 +102,29 @@ START_TEST(a_removed_parent_keeps_the_only_copy_of_its_child)
 }
 END_TEST
 
+START_TEST(a_parent_that_moved_to_another_worker_is_born_again_for_its_child)
+{
+    uint32_t grandparent = begin(2, "124", "123");
+    if (worker_group(cluster_worker(cluster, 3), grandparent) == NULL) move(grandparent, 3, 3);
+    hang_reads_and_checkpoints(3, true);
+    ask_text(NODES, "KVSPLIT @n", 0);
+    run_for(KV_SECONDS(1));
+    uint32_t parent = descriptor_of("z")->id;
+    split_without_checkpoint();
+    move(parent, 3, 3);
+    move(descriptor_of("z")->id, 1, 0);
+    move(descriptor_of("z")->id, 2, 0);
+    ck_assert(seats_is_live(cluster_worker(cluster, 3), 1, parent));
+    cluster_crash(cluster, 3, SIM_KILL);
+    return_and_replay_after(3);
+    expect_child_whole_and_end_of(parent);
+}
+END_TEST
+
 /* No entry follows the split in its log, and no leader speaks to it again. The child needs the vote of node 3. */
 static void parent_ends_while_away(bool is_merged, uint64_t replay_seconds)
 {
-    uint32_t parent = begin("124", "123");
+    uint32_t parent = begin(1, "124", "123");
     place(KV_PARTITION_SYSTEM, "145");
     split_without_checkpoint();
     cluster_crash(cluster, 3, SIM_POWER);
@@ -129,6 +148,30 @@ START_TEST(an_absorbed_parent_replays_its_split)
 }
 END_TEST
 
+/* Its entries would keep every later segment of the log. */
+START_TEST(a_child_that_nothing_will_bear_gives_up_its_log)
+{
+    struct log_group log;
+    begin(1, "124", "123");
+    place(KV_PARTITION_SYSTEM, "145");
+    split_without_checkpoint();
+    uint32_t child = descriptor_of("z")->id;
+    cluster_crash(cluster, 3, SIM_KILL);
+    run_for(KV_SECONDS(2));
+    ask_text(NODES, "KSDROP t", 0);
+    hang_reads_and_checkpoints(3, true);
+    ck_assert(cluster_start(cluster, 3));
+    run_for(KV_SECONDS(3));
+    hang_reads_and_checkpoints(3, false);
+    run_for(KV_SECONDS(1));
+    struct store *store = cluster_worker(cluster, 3)->store;
+    struct store_group stored;
+    ck_assert(store_group_get(store, child, &stored) && stored.unborn);
+    RUN_UNTIL(!log_group_get(store_log(store), child, &log))
+    finish_with_same_rows();
+}
+END_TEST
+
 static bool is_frozen_in_checkpoint(const struct group *g)
 {
     return g->descriptor.frozen_merge != 0 && g->checkpointed >= g->descriptor.frozen_index;
@@ -137,7 +180,7 @@ static bool is_frozen_in_checkpoint(const struct group *g)
 /* The left side has no leader to send it the ABSORB, while a later owner of the right side's keys moves to node 3. */
 START_TEST(a_snapshot_leaves_a_right_side_to_its_left_side)
 {
-    uint32_t right = begin("123", "123");
+    uint32_t right = begin(1, "123", "123");
     struct answer merged = {0};
     place(KV_PARTITION_SYSTEM, "345");
     lead_at(1, "a");
@@ -171,5 +214,6 @@ START_TEST(a_snapshot_leaves_a_right_side_to_its_left_side)
 END_TEST
 
 UNIT_MAIN("heirs", a_removed_parent_keeps_the_only_copy_of_its_child,
+          a_parent_that_moved_to_another_worker_is_born_again_for_its_child,
           a_removed_parent_knows_that_its_split_was_committed, an_absorbed_parent_replays_its_split,
-          a_snapshot_leaves_a_right_side_to_its_left_side)
+          a_child_that_nothing_will_bear_gives_up_its_log, a_snapshot_leaves_a_right_side_to_its_left_side)
