@@ -258,8 +258,8 @@ bool group_is_replaying_to(const struct group *g, uint64_t index)
     return !g->rowless && g->applied < index && g->applied < log_last(store_log(g->w->store), g->id);
 }
 
-/* A birth is in the log as committed, so the parent gets there without a leader. Not if it is quarantined: then only
- * its end helps. Any partition of the keyspace counts, because a merge may come before the split. */
+/* A birth is in the log as committed, so the parent gets there without a leader. Any partition of the keyspace
+ * counts, because a merge may come before the split. */
 static bool may_replay_birth(const struct worker *w, uint32_t keyspace)
 {
     const struct group *g = worker_group(w, KV_PARTITION_SYSTEM);
@@ -268,7 +268,7 @@ static bool may_replay_birth(const struct worker *w, uint32_t keyspace)
     void *v;
     for (uint32_t cursor = 0; !MUTANT(parent_ends_before_birth) && kv_map_next(&w->groups, &cursor, &id, &v);) {
         g = v;
-        if (g->descriptor.keyspace != keyspace || g->is_quarantined) continue;
+        if (g->descriptor.keyspace != keyspace) continue;
         if (group_is_replaying_to(g, g->replay_to < g->commit_synced ? g->replay_to : g->commit_synced)) return true;
     }
     return false;

@@ -1,6 +1,7 @@
 /* A replica on node 3 is to end while another one there has yet to take rows from it: the child of a split that is
  * not in a checkpoint, or the left side of a merge. */
 #include "server/cluster/seats.h"
+#include "server/group/quarantine.h"
 #include "tests/unit/sim/faults/text.h"
 
 enum { NODES = 5 };
@@ -148,6 +149,26 @@ START_TEST(an_absorbed_parent_replays_its_split)
 }
 END_TEST
 
+START_TEST(a_quarantined_parent_stays_until_it_is_retried)
+{
+    uint32_t parent = begin(1, "124", "123");
+    place(KV_PARTITION_SYSTEM, "145");
+    split_without_checkpoint();
+    cluster_crash(cluster, 3, SIM_KILL);
+    move(parent, 3, 4);
+    cluster_crash(cluster, 2, SIM_KILL);
+    hang_reads_and_checkpoints(3, false);
+    ck_assert(cluster_start(cluster, 3));
+    worker_group(cluster_worker(cluster, 3), parent)->is_quarantined = true;
+    run_for(KV_SECONDS(25));
+    struct group *g = worker_group(cluster_worker(cluster, 3), parent);
+    ck_assert(g != NULL && g->is_gone);
+    quarantine_release(g);
+    run_for(KV_SECONDS(5));
+    expect_child_whole_and_end_of(parent);
+}
+END_TEST
+
 /* Its entries would keep every later segment of the log. */
 START_TEST(a_child_that_nothing_will_bear_gives_up_its_log)
 {
@@ -216,4 +237,5 @@ END_TEST
 UNIT_MAIN("heirs", a_removed_parent_keeps_the_only_copy_of_its_child,
           a_parent_that_moved_to_another_worker_is_born_again_for_its_child,
           a_removed_parent_knows_that_its_split_was_committed, an_absorbed_parent_replays_its_split,
-          a_child_that_nothing_will_bear_gives_up_its_log, a_snapshot_leaves_a_right_side_to_its_left_side)
+          a_quarantined_parent_stays_until_it_is_retried, a_child_that_nothing_will_bear_gives_up_its_log,
+          a_snapshot_leaves_a_right_side_to_its_left_side)
