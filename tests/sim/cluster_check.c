@@ -123,7 +123,7 @@ static bool births_check(const struct cluster *c, struct desk *n, char *why, siz
         if (n->was_damaged || n->node->was_restored || !store_group_get(w->store, group, &sg) || !sg.unborn) continue;
         const struct descriptor *d = descriptor_newest(c, group);
         if (d == NULL || leave_is_due(d, sg.replica) || keyspaces_find(w, d->keyspace) == NULL) continue;
-        if (group_unborn_may_own(w, d)) continue;
+        if (group_unborn_may_own(w, &(struct descriptor){.keyspace = d->keyspace})) continue; /* with any keys */
         (void)snprintf(why, why_size, "births: nothing on node %u will replay the birth of group %u", n->id, group);
         return false;
     }

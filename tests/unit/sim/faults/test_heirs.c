@@ -163,6 +163,8 @@ START_TEST(a_quarantined_parent_stays_until_it_is_retried)
     run_for(KV_SECONDS(25));
     struct group *g = worker_group(cluster_worker(cluster, 3), parent);
     ck_assert(g != NULL && g->is_gone);
+    move(descriptor_of("a")->id, 2, 3); /* its neighbour does not wait for it */
+    RUN_UNTIL(replica_of(3, "a") != NULL)
     quarantine_release(g);
     run_for(KV_SECONDS(5));
     expect_child_whole_and_end_of(parent);
