@@ -372,17 +372,18 @@ static void outgrow_logs(void)
     }
 }
 
-/* Node 3 dies before it has checkpointed two splits on each sibling. Snapshots take the parents past them. */
+/* Node 3 dies before it has checkpointed two splits on each sibling. The parents come back damaged. */
 START_TEST(replicas_that_stay_unborn_keep_no_snapshot_from_other_workers)
 {
     enum { SPLITS = 4 };
-    uint32_t children[SPLITS];
+    uint32_t parents[SPLITS], children[SPLITS];
     uint16_t slots[3] = {100, 100, 100}; /* by worker: in the next partition to try */
     begin_tuned(3, 3, keep_little_log);
     for (uint32_t i = 0; i < SPLITS; i++) {
         uint32_t k = 1 + i % 2;
         while (place(3, map_slot(cluster_worker(cluster, 1), slots[k])->id) != k) slots[k] += 2048;
         disk_sim_hang(node_of(cluster, 3)->desks[k].disk, false, true);
+        parents[i] = map_slot(cluster_worker(cluster, 1), slots[k])->id;
         cluster_divide(cluster, 1, slots[k]);
         run(100);
         children[i] = map_slot(cluster_worker(cluster, 1), slots[k])->id;
@@ -394,6 +395,8 @@ START_TEST(replicas_that_stay_unborn_keep_no_snapshot_from_other_workers)
     outgrow_logs();
     for (uint32_t k = 1; k < 3; k++) disk_sim_hang(node_of(cluster, 3)->desks[k].disk, false, false);
     ck_assert(cluster_start(cluster, 3));
+    for (uint32_t i = 0; i < SPLITS; i++)
+        group_corrupt(worker_group(worker_of(3, 1 + i % 2), parents[i]), "a test says so", 1);
     run(3000);
     for (uint32_t i = 0; i < SPLITS; i++) ck_assert(is_unborn(3, 1 + i % 2, children[i]));
     run(30000);
