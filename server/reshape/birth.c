@@ -128,6 +128,15 @@ static bool has_possible_parent(const struct worker *w)
     return false;
 }
 
+/* Nobody announces a partition that was dropped, but neither one whose only member lost its parent to damage. */
+static bool may_be_member(const struct worker *w, uint32_t group, raft_id replica)
+{
+    const struct partition *p = map_get(w, group);
+    if (p != NULL && map_descriptor(p) != NULL) return !leave_is_due(map_descriptor(p), replica);
+    bool has_dropped = w->reshape->sweep.w != NULL; /* since the start */
+    return !has_dropped || store_damage(w->store) != NULL;
+}
+
 void birth_discard_orphans(struct worker *w, uint64_t now_ns)
 {
     uint64_t last_ns = w->reshape->orphans_ns != 0 ? w->reshape->orphans_ns : w->started_ns;
@@ -136,9 +145,7 @@ void birth_discard_orphans(struct worker *w, uint64_t now_ns)
     struct store_group sg;
     for (uint32_t cursor = 0, id; store_group_next(w->store, &cursor, &id);) {
         if (!store_group_get(w->store, id, &sg) || !sg.unborn || transfer_is_inbound(w, id)) continue;
-        const struct partition *p = map_get(w, id);
-        const struct descriptor *d = p != NULL ? map_descriptor(p) : NULL;
-        if (d != NULL && !leave_is_due(d, sg.replica)) continue; /* a member gets a successor */
+        if (may_be_member(w, id, sg.replica)) continue;
         if (has_possible_parent(w) || store_group_discard(w->store, id) != KV_OK) return;
         JOURNAL(w->journal, store, INFO, "replica-left", "group=%u", id);
         seats_tell_gone(w, id);

@@ -195,6 +195,26 @@ START_TEST(a_child_that_nothing_will_bear_gives_up_its_log)
 }
 END_TEST
 
+/* It has no other member to announce it. */
+START_TEST(a_child_of_a_damaged_parent_keeps_its_log)
+{
+    uint32_t parent = begin(1, "124", "123");
+    split_without_checkpoint();
+    uint32_t child = descriptor_of("z")->id;
+    move(child, 1, 0);
+    move(child, 2, 0);
+    cluster_crash(cluster, 3, SIM_KILL);
+    hang_reads_and_checkpoints(3, false);
+    ck_assert(cluster_start(cluster, 3));
+    struct worker *w = cluster_worker(cluster, 3);
+    group_corrupt(worker_group(w, parent), "a test says so", 1);
+    run_for(KV_SECONDS(25));
+    ck_assert_ptr_null(worker_group(w, child));
+    ck_assert_uint_gt(log_last(store_log(w->store), child), STORE_BIRTH_INDEX);
+    finish();
+}
+END_TEST
+
 static bool is_frozen_in_checkpoint(const struct group *g)
 {
     return g->descriptor.frozen_merge != 0 && g->checkpointed >= g->descriptor.frozen_index;
@@ -240,4 +260,4 @@ UNIT_MAIN("heirs", a_removed_parent_keeps_the_only_copy_of_its_child,
           a_parent_that_moved_to_another_worker_is_born_again_for_its_child,
           a_removed_parent_knows_that_its_split_was_committed, an_absorbed_parent_replays_its_split,
           a_quarantined_parent_stays_until_it_is_retried, a_child_that_nothing_will_bear_gives_up_its_log,
-          a_snapshot_leaves_a_right_side_to_its_left_side)
+          a_child_of_a_damaged_parent_keeps_its_log, a_snapshot_leaves_a_right_side_to_its_left_side)
