@@ -130,11 +130,17 @@ static void paint_slots(struct worker *w, uint16_t colour, const struct descript
     }
 }
 
-/* A replica here may have a split or merge yet to apply that its leader has announced. */
+static bool is_newer(const struct descriptor *d, const struct descriptor *old)
+{
+    if (old == NULL) return true;
+    return d->range_epoch != old->range_epoch ? d->range_epoch > old->range_epoch : d->conf_epoch > old->conf_epoch;
+}
+
+/* A replica here may have a change yet to apply that its leader has announced. */
 static const struct descriptor *newest_descriptor(const struct partition *p)
 {
     const struct descriptor *d = map_descriptor(p);
-    return p->told != NULL && p->told->range_epoch > d->range_epoch ? p->told : d;
+    return p->told != NULL && is_newer(p->told, d) ? p->told : d;
 }
 
 typedef const struct descriptor *describe_fn(const struct partition *p);
@@ -335,12 +341,6 @@ struct partition *map_ending(const struct worker *w, struct kv_slice encoded)
 
 /* ---- replicas here ---- */
 
-static bool is_newer(const struct descriptor *d, const struct descriptor *old)
-{
-    if (old == NULL) return true;
-    return d->range_epoch != old->range_epoch ? d->range_epoch > old->range_epoch : d->conf_epoch > old->conf_epoch;
-}
-
 /* A freeze and its end are of the same epochs: of these the word of the leader that was heard last counts. */
 static bool is_frozen_otherwise(const struct partition *p, const struct descriptor *d, uint64_t term)
 {
@@ -397,7 +397,6 @@ void map_learn(struct worker *w, const struct descriptor *d, uint32_t leader, ui
         p->term = term;
         p->leader = leader;
     }
-    w->observer->learned(w, d);
     /* Removed, perhaps while it was cut off. A voter would ask its fellows, and hear it from them; a learner, a quiet one and one that has
      * applied its own removal never ask. */
     if (p->replica != NULL && !is_newer(p->replica->descriptor, d)) p->replica->ops->described(p->replica, d);

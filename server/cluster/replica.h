@@ -37,7 +37,6 @@ struct replica_ops {
 struct partition_observer {
     void (*catalog_applied)(struct worker *w); /* the local replica of partition 0 applied a command */
     void (*catalog_changed)(struct worker *w); /* the list of keyspaces was replaced */
-    void (*learned)(struct worker *w, const struct descriptor *d); /* a leader announced `d` */
     void (*before_remap)(struct worker *w);                        /* the lookup tables are about to change */
     /* Rows outside Raft: whether the learner, or the voter being removed, on `node` has finished copying them. */
     bool (*is_copied)(struct worker *w, const struct descriptor *d, uint32_t node);

@@ -147,7 +147,7 @@ void group_settle(struct group *g)
 {
     if (!apply_all(g)) return;
     if (g->is_gone) {
-        if (group_unborn_may_own(g->w, &g->descriptor)) return; /* group_tick() comes back to it */
+        if (g->w->hooks->heirs_need(g->w, &g->descriptor)) return; /* group_tick() comes back to it */
         g->dead = true;
         group_touch(g);
         return;
@@ -164,6 +164,7 @@ void group_corrupt(struct group *g, const char *what, uint64_t index)
     JOURNAL(g->w->journal, store, ERROR, "replica-corrupt", "group=%u replica=%u what=\"%s\" index=%llu", g->id, g->replica,
             what, (unsigned long long)index);
     store_group_damage(g->w->store, g->id, what);
+    g->is_gone = false; /* it leaves as a damaged replica does (leave_tick()) */
     g->dead = true;
     group_touch(g);
 }

@@ -143,9 +143,6 @@ static inline struct group *group_of(const struct partition *p)
 enum kv_err group_open(struct worker *w, const struct store_group *sg, bool fresh, struct group **out);
 /* Its log has entries up to that index which it has not applied. */
 bool group_is_replaying_to(const struct group *g, uint64_t index);
-/* Whether a birth that has yet to be replayed here might need the keys or the log of `d`. Meanwhile no replica may take
- * those keys, and the one that holds them may not end. */
-bool group_unborn_may_own(const struct worker *w, const struct descriptor *d);
 void group_close(struct group *g); /* frees; requests are answered */
 /* Takes a new descriptor, with a copy of what it borrows. KV_MALFORMED: its list of labels; nothing has changed. */
 enum kv_err group_describe(struct group *g, const struct descriptor *d);

@@ -257,32 +257,3 @@ bool group_is_replaying_to(const struct group *g, uint64_t index)
 {
     return !g->rowless && g->applied < index && g->applied < log_last(store_log(g->w->store), g->id);
 }
-
-/* A birth is in the log as committed, so the parent gets there without a leader. If it has a merge to replay first,
- * reshape/absorbed.c keeps the right side. */
-static bool may_replay_birth(const struct worker *w, const struct descriptor *d)
-{
-    struct kv_range range = {kv_key_slice(&d->from), kv_key_slice(&d->to)};
-    const struct group *g = worker_group(w, KV_PARTITION_SYSTEM);
-    if (d->keyspace > KV_KEYSPACE_DEFAULT && g != NULL && group_is_replaying_to(g, g->replay_to)) return true;
-    uint64_t id;
-    void *v;
-    for (uint32_t cursor = 0; !MUTANT(parent_ends_before_birth) && kv_map_next(&w->groups, &cursor, &id, &v);) {
-        g = v;
-        struct kv_range own = {kv_key_slice(&g->descriptor.from), kv_key_slice(&g->descriptor.to)};
-        if (!kv_range_meets(range, own)) continue;
-        if (group_is_replaying_to(g, g->replay_to < g->commit_synced ? g->replay_to : g->commit_synced)) return true;
-    }
-    return false;
-}
-
-/* An unborn replica has no range yet, so no overlap shows that it owns keys. After a split its parent still holds
- * them. In a new keyspace nothing does until partition 0 has replayed its log. */
-bool group_unborn_may_own(const struct worker *w, const struct descriptor *d)
-{
-    if (!may_replay_birth(w, d)) return false;
-    struct store_group sg;
-    for (uint32_t cursor = 0, id; store_group_next(w->store, &cursor, &id);)
-        if (store_group_get(w->store, id, &sg) && sg.unborn) return true;
-    return false;
-}

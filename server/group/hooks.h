@@ -70,6 +70,8 @@ struct group_hooks {
     bool (*holds_snapshot)(const struct group *g, raft_id replica); /* a leader may send it none for now */
     void (*described)(struct group *g, const struct descriptor *d); /* its leader announced `d` */
 
+    bool (*heirs_need)(const struct worker *w, const struct descriptor *d); /* reshape/heirs.h */
+
     bool (*is_needed)(const struct group *g, struct kv_range evicted); /* the snapshot of another group must wait */
     void (*snapshot_send)(struct group *g, raft_id to);
     void (*snapshot_tick)(struct group *g, uint64_t now_ns);

@@ -125,18 +125,17 @@ void peers_send_directory(struct peers *p, uint32_t node, const struct peer_dire
     }
 }
 
-/* What stands damaged in their stores hears nothing else (leave_told()). */
-void peers_tell_damaged(struct worker *w, uint32_t node, struct kv_slice descriptor, uint64_t term)
+void peers_tell_siblings(struct worker *w, uint32_t node, struct kv_slice descriptor, uint64_t term)
 {
     for (uint32_t k = 1; siblings_is_face(w) && k < siblings_count(w); k++) {
-        struct kv_buf *batch = siblings_state(w, k)->damaged ? siblings_batch(w, k, node) : NULL;
+        struct kv_buf *batch = siblings_state(w, k)->wants_map ? siblings_batch(w, k, node) : NULL;
         if (batch != NULL) peer_put_descriptor(batch, descriptor, term);
     }
 }
 
 void peers_send_descriptor(struct peers *p, struct kv_slice descriptor, uint64_t term)
 {
-    peers_tell_damaged(p->w, p->w->node_id, descriptor, term);
+    peers_tell_siblings(p->w, p->w->node_id, descriptor, term);
     struct kv_buf *batch = siblings_is_face(p->w) ? NULL : siblings_batch(p->w, 0, 0);
     if (batch != NULL) peer_put_descriptor(batch, descriptor, term);
     for (uint32_t i = 0; i < p->count; i++) {

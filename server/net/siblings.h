@@ -61,6 +61,7 @@ struct key_census { /* for INFO */
 
 struct sibling_state {
     bool poisoned, full, damaged; /* store_damage() */
+    bool wants_map;               /* it has closed replicas, which only announced descriptors can end */
     bool impaired;                /* its store may have forgotten replicas that it held: its birthmark is */
     bool sends;                   /* transfer_sends() */
     bool handed_over;             /* it stops, and leads nothing any more that somebody else could */

@@ -3,6 +3,7 @@
 #include "client/base/mutant.h"
 #include "server/cluster/seats_impl.h"
 #include "server/net/peer_codec.h"
+#include "server/reshape/heirs.h"
 #include "server/reshape/leave.h"
 #include "server/reshape/state.h"
 
@@ -111,8 +112,7 @@ void absorbed_learn(struct worker *w, uint32_t node, const struct peer_merge *m)
     if (g == NULL) { /* no left side can use the rows of a damaged replica */
         struct descriptor own;
         raft_id damaged = leave_find_damaged(w, group, &own);
-        if (damaged != 0 && range_epoch > own.range_epoch && !may_be_only_copy(w, &own, m))
-            evict(w, &own, damaged, range_epoch);
+        if (damaged != 0 && range_epoch > own.range_epoch && !heirs_need(w, &own)) evict(w, &own, damaged, range_epoch);
         seats_tell_gone(w, group); /* also if a snapshot has evicted it */
         return;
     }
@@ -133,7 +133,7 @@ void absorbed_learn(struct worker *w, uint32_t node, const struct peer_merge *m)
 bool absorbed_tick(struct group *g, uint64_t now_ns)
 {
     if (g->reshape->gone_ns == 0 || now_ns - g->reshape->gone_ns <= KV_MS(GRACE_MS)) return false;
-    if (left_side(g) != NULL || group_unborn_may_own(g->w, &g->descriptor)) return false;
+    if (left_side(g) != NULL || heirs_need(g->w, &g->descriptor)) return false;
     evict(g->w, &g->descriptor, g->replica, g->reshape->gone_epoch);
     g->dead = true;
     group_touch(g);

@@ -10,9 +10,8 @@
 #include "server/net/siblings.h"
 #include "server/request/request.h"
 #include "server/reshape/founding.h"
-#include "server/reshape/leave.h"
+#include "server/reshape/heirs.h"
 #include "server/reshape/state.h"
-#include "server/snapshot/transfer.h"
 
 /* What a split must not break, beside the rows:
  *
@@ -23,10 +22,10 @@
  *   order     A child begins with what the parent's line of writes owed: held while an earlier write of
  *             that line is parked, under way (request_route.c), or on its way back from behind the split.
  *   votes     A replica whose birth is to be applied again after a restart is unborn until then: its log
- *             says how it voted (store_recover.c). Its parent does not end before (group_unborn_may_own()).
+ *             says how it voted (store_recover.c). Its parent does not end before (heirs.h).
  *   keys      No two replicas in a store share a key. A split hands on keys that its parent held; a keyspace's entry
  *             may be applied after later owners of its keys have come here. */
-enum { YOUNG_MS = 5000, ORPHANS_MS = 10000 };
+enum { YOUNG_MS = 5000 };
 
 bool birth_has_room(const struct group *parent, uint32_t count)
 {
@@ -115,43 +114,6 @@ void birth_apply(struct group *parent, const struct descriptor *child)
             child->range_epoch);
 }
 
-/* A replica here has entries from before the start that it has not applied; or it is closed, and may have. */
-static bool has_possible_parent(const struct worker *w)
-{
-    struct store_group sg;
-    for (uint32_t cursor = 0, id; store_group_next(w->store, &cursor, &id);) {
-        if (id == STORE_GROUP_AP || !store_group_get(w->store, id, &sg)) continue;
-        if (sg.state != CHECKPOINT_GROUP_LIVE || sg.unborn) continue;
-        const struct group *g = worker_group(w, id);
-        if (g == NULL || group_is_replaying_to(g, g->replay_to)) return true;
-    }
-    return false;
-}
-
-/* Nobody announces a partition that was dropped, but neither one whose only member lost its parent to damage. */
-static bool may_be_member(const struct worker *w, uint32_t group, raft_id replica)
-{
-    const struct partition *p = map_get(w, group);
-    if (p != NULL && map_descriptor(p) != NULL) return !leave_is_due(map_descriptor(p), replica);
-    bool has_dropped = w->reshape->sweep.w != NULL; /* since the start */
-    return !has_dropped || store_damage(w->store) != NULL;
-}
-
-void birth_discard_orphans(struct worker *w, uint64_t now_ns)
-{
-    uint64_t last_ns = w->reshape->orphans_ns != 0 ? w->reshape->orphans_ns : w->started_ns;
-    if (now_ns < last_ns + KV_MS(ORPHANS_MS) || w->stopping) return;
-    w->reshape->orphans_ns = now_ns;
-    struct store_group sg;
-    for (uint32_t cursor = 0, id; store_group_next(w->store, &cursor, &id);) {
-        if (!store_group_get(w->store, id, &sg) || !sg.unborn || transfer_is_inbound(w, id)) continue;
-        if (may_be_member(w, id, sg.replica)) continue;
-        if (has_possible_parent(w) || store_group_discard(w->store, id) != KV_OK) return;
-        JOURNAL(w->journal, store, INFO, "replica-left", "group=%u", id);
-        seats_tell_gone(w, id);
-    }
-}
-
 bool birth_is_unknown(const struct worker *w, uint32_t group)
 {
     struct store_group sg;
@@ -193,7 +155,7 @@ void birth_receive(struct worker *w, struct kv_slice descriptor, raft_id replica
     const struct descriptor_replica *r = voter_of(&d, replica);
     if (r == NULL || r->node != w->node_id || founding_is_beside(w, d.id) ||
         r->store != peer_birthmark(w->peers, w->node_id) || seats_forbid_birth(w, &d, replica) ||
-        is_overlapped(w, &d) || group_unborn_may_own(w, &d))
+        is_overlapped(w, &d) || heirs_need(w, &d))
         return;
     if (!worker_create_replica(w, &d, replica, founds ? 0 : STORE_BIRTH_INDEX, founds ? 0 : STORE_BIRTH_TERM)) return;
     seats_placed_here(w, d.id, replica);

@@ -12,8 +12,6 @@ bool birth_has_room(const struct group *parent, uint32_t count);
 void birth_apply(struct group *parent, const struct descriptor *child);
 /* Its log is here, and its parent has still to apply its birth again. */
 bool birth_is_pending(const struct worker *w, uint32_t group, raft_id replica);
-/* Ends unborn replicas whose parent is gone, as with a dropped keyspace. Their entries would pin the log for ever. */
-void birth_discard_orphans(struct worker *w, uint64_t now_ns);
 /* The partitions of a new keyspace are born by the catalog's entry. */
 bool birth_keyspace_must_wait(const struct group *g, const struct command *c); /* group_op.must_wait */
 

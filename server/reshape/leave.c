@@ -2,7 +2,9 @@
 
 #include <stdlib.h>
 
+#include "server/cluster/map.h"
 #include "server/cluster/seats.h"
+#include "server/reshape/heirs.h"
 #include "server/reshape/state.h"
 #include "server/snapshot/transfer.h"
 
@@ -73,11 +75,17 @@ raft_id leave_find_damaged(struct worker *w, uint32_t group, struct descriptor *
     return descriptor_decode(sg.descriptor, own) == KV_OK ? sg.replica : 0;
 }
 
-void leave_told(struct worker *w, const struct descriptor *d)
+void leave_tick(struct worker *w)
 {
-    struct descriptor own;
-    raft_id damaged = leave_find_damaged(w, d->id, &own);
-    if (damaged != 0 && leave_is_due(d, damaged)) leave_begin(w, &own);
+    if (!w->is_beat || w->poisoned || store_damage(w->store) == NULL) return;
+    for (uint32_t cursor = 0, id; store_group_next(w->store, &cursor, &id);) {
+        const struct partition *p = map_get(w, id);
+        struct store_group sg;
+        struct descriptor own;
+        if (p == NULL || p->told == NULL || !store_group_get(w->store, id, &sg)) continue;
+        if (leave_is_due(p->told, sg.replica) && leave_find_damaged(w, id, &own) != 0 && !heirs_need(w, &own))
+            leave_begin(w, &own);
+    }
 }
 
 void leave_drop(struct worker *w)

@@ -17,7 +17,7 @@ bool leave_waits(const struct worker *w, const struct descriptor *d);
 void leave_begin(struct worker *w, const struct descriptor *d); /* its group has been closed */
 /* The damaged replica of a group, if it is closed and no snapshot is about to replace it; 0: none. */
 raft_id leave_find_damaged(struct worker *w, uint32_t group, struct descriptor *own);
-/* Of a partition, by its leader. A damaged replica is not open, so it hears in no other way that it is no member. */
-void leave_told(struct worker *w, const struct descriptor *d);
+/* Ends damaged replicas that the map shows as removed. They are not open, so they hear it in no other way. */
+void leave_tick(struct worker *w);
 void leave_drop(struct worker *w); /* the store is closed: frees what it never answered */
 #endif

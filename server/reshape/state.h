@@ -33,7 +33,8 @@ struct catalog_sweep { /* destroys the replicas of dropped keyspaces, one at a t
 
 struct reshape_state {       /* of one worker: worker.reshape */
     uint32_t founded_beside; /* partitions whose replica of this node another worker founds, a bit each (founding.c) */
-    uint64_t orphans_ns;     /* birth_discard_orphans() */
+    uint64_t heirs_ns;       /* heirs_tick() */
+    bool has_lasting_unborn; /* as of then */
     uint64_t searched_ns;    /* absorbed_search() */
     struct leaving *leaving; /* replicas on their way out (leave.c) */
     struct catalog_sweep sweep;

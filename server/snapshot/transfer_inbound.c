@@ -235,7 +235,7 @@ static enum kv_err what_is_in_the_way(const struct inbound *in)
     if (is_of_lost_directory(in, g)) return KV_CONFLICT;
     if (g != NULL && (g->installing || stays(g, in->to))) other = in->group;
     if (other == UINT32_MAX) other = find_needed_victim(in, range);
-    if (other == UINT32_MAX && group_unborn_may_own(in->w, &in->descriptor)) other = in->group;
+    if (other == UINT32_MAX && in->w->hooks->heirs_need(in->w, &in->descriptor)) other = in->group;
     if (other == UINT32_MAX) return KV_OK;
     JOURNAL(in->w->journal, raft, INFO, "snapshot-waits", "group=%u replica=%u for=%u", in->group, in->to, other);
     return g != NULL && stays(g, in->to) ? KV_CONFLICT : KV_BUSY;

@@ -9,6 +9,7 @@
 #include "server/reshape/absorb.h"
 #include "server/reshape/absorbed.h"
 #include "server/reshape/birth.h"
+#include "server/reshape/heirs.h"
 #include "server/reshape/leave.h"
 #include "server/reshape/member.h"
 #include "server/reshape/split.h"
@@ -125,6 +126,7 @@ static const struct group_hooks hooks = {
     .member_refused = member_refused,
     .holds_snapshot = member_holds_snapshot,
     .described = leave_described,
+    .heirs_need = heirs_need,
     .is_needed = absorbed_is_needed,
     .snapshot_send = transfer_send,
     .snapshot_tick = transfer_tick,

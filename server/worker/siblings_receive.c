@@ -9,6 +9,7 @@
 #include "server/request/request.h"
 #include "server/request/state.h"
 #include "server/reshape/founding.h"
+#include "server/reshape/state.h"
 #include "server/worker/loop.h"
 
 /* Dispatches what other workers of this node sent, and reports this worker's state to them. */
@@ -205,6 +206,7 @@ static void say_up(struct worker *w)
     now.poisoned = w->poisoned;
     now.full = store_is_full(w->store);
     now.damaged = store_damage(w->store) != NULL;
+    now.wants_map = now.damaged || w->reshape->has_lasting_unborn;
     now.birthmark = store_birthmark(w->store);
     now.impaired = now.birthmark != STORE_ORIGINAL && now.birthmark != store_id(w->store);
     now.sends = transfer_sends(w);

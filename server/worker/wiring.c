@@ -28,7 +28,6 @@
 #include "server/quorum/quorum.h"
 #include "server/request/request.h"
 #include "server/reshape/birth.h"
-#include "server/reshape/leave.h"
 #include "server/reshape/split.h"
 #include "server/reshape/sweep.h"
 #include "server/txn/commit/batch.h"
@@ -161,7 +160,6 @@ static void route_collected(struct worker *w)
 static const struct partition_observer observer = {
     .catalog_applied = jobs_changed,
     .catalog_changed = keyspaces_look_again,
-    .learned = leave_told,
     .before_remap = route_collected,
     .is_copied = quorum_is_copied,
     .hints_on = quorum_hints_on,

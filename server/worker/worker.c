@@ -41,8 +41,8 @@
 #include "server/pubsub/pubsub.h"
 #include "server/quorum/quorum.h"
 #include "server/request/request.h"
-#include "server/reshape/birth.h"
 #include "server/reshape/founding.h"
+#include "server/reshape/heirs.h"
 #include "server/reshape/leave.h"
 #include "server/reshape/sweep.h"
 #include "server/snapshot/scrub.h"
@@ -344,7 +344,8 @@ static void tick(struct env_timer *t)
     request_tick(w, now);
     transfer_expire_inbound(w, now);
     keyspaces_tick(w);
-    birth_discard_orphans(w, now);
+    leave_tick(w);
+    heirs_tick(w, now);
     nodes_tick(w);
     siblings_tick(w, now);
     health_tick(w, now);

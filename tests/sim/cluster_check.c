@@ -1,12 +1,13 @@
 #include "client/base/endian.h"
 #include "client/base/hash.h"
-#include "server/commands/catalog/exec_directory.h"
 #include "server/cluster/keyspaces.h"
-#include "server/reshape/leave.h"
 #include "server/cluster/map.h"
 #include "server/cluster/nodes.h"
-#include "tests/sim/cluster_impl.h"
+#include "server/commands/catalog/exec_directory.h"
+#include "server/reshape/heirs.h"
+#include "server/reshape/leave.h"
 #include "server/worker/loop.h"
+#include "tests/sim/cluster_impl.h"
 #include <assert.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -114,16 +115,25 @@ static bool role_check(const struct cluster *c, const struct desk *n, const stru
     return false;
 }
 
-/* An unborn member has a parent that will replay its birth, unless that was damaged or came from an older copy. */
+/* While its members are those of its birth, it cannot have been superseded. Only splits bear in `default`. */
+static bool has_lost_its_rows(const struct worker *w, const struct descriptor *d)
+{
+    struct kv_slice until;
+    return d->keyspace == KV_KEYSPACE_DEFAULT && d->conf_epoch == 1 &&
+           store_owner(w->store, kv_key_slice(&d->from), &until) == STORE_NO_OWNER;
+}
+
+/* An unborn member has a parent that will replay its birth. One that is damaged at least keeps the rows. */
 static bool births_check(const struct cluster *c, struct desk *n, char *why, size_t why_size)
 {
     const struct worker *w = n->worker;
     struct store_group sg;
     for (uint32_t cursor = 0, group; store_group_next(w->store, &cursor, &group);) {
-        if (n->was_damaged || n->node->was_restored || !store_group_get(w->store, group, &sg) || !sg.unborn) continue;
+        if (n->node->was_restored || !store_group_get(w->store, group, &sg) || !sg.unborn) continue;
         const struct descriptor *d = descriptor_newest(c, group);
         if (d == NULL || leave_is_due(d, sg.replica) || keyspaces_find(w, d->keyspace) == NULL) continue;
-        if (group_unborn_may_own(w, &(struct descriptor){.keyspace = d->keyspace})) continue; /* with any keys */
+        struct descriptor any_keys = {.id = group, .keyspace = d->keyspace};
+        if (n->was_damaged ? !has_lost_its_rows(w, d) : heirs_need(w, &any_keys)) continue;
         (void)snprintf(why, why_size, "births: nothing on node %u will replay the birth of group %u", n->id, group);
         return false;
     }

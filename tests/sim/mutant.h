@@ -13,6 +13,7 @@
     X(job_takes_late_reply, "a job takes a reply of an earlier term for that of its current step")                     \
     X(link_never_tunnels, "a broken link is not carried by a third node")                                              \
     X(birth_forgets_commit, "the log does not say that the entry of a birth is committed")                             \
+    X(damaged_parent_ends, "a damaged replica ends although some of its keys have no known owner")                     \
     X(parent_ends_before_birth, "a removed replica ends before it has replayed its split")                             \
     X(merged_waits_for_later_left, "a merged replica waits for a neighbour that is past the merge")                    \
     X(apply_reads_freed_entries, "apply goes on with entries whose memory the log has given back")                     \

@@ -2,13 +2,22 @@
  * not in a checkpoint, or the left side of a merge. */
 #include "server/cluster/seats.h"
 #include "server/group/quarantine.h"
+#include "storage/store/store_iterator.h"
+#include "tests/sim/cluster_impl.h"
 #include "tests/unit/sim/faults/text.h"
 
 enum { NODES = 5 };
 
+static uint32_t home; /* the worker of node 3 that the test is about */
+
+static struct worker *home_worker(void)
+{
+    return node_of(cluster, 3)->desks[home].worker;
+}
+
 static void hang_reads_and_checkpoints(uint32_t node, bool hangs)
 {
-    disk_sim_hang(cluster_disk_of(cluster, node, 0), false, hangs);
+    disk_sim_hang(cluster_disk_of(cluster, node, home), false, hangs);
 }
 
 static const struct descriptor *descriptor_of(const char *key)
@@ -52,6 +61,7 @@ static void create_keyspace(void)
 /* Two partitions that meet at "m". Returns the right one. */
 static uint32_t begin(uint32_t workers, const char *left_nodes, const char *right_nodes)
 {
+    home = 0;
     start((struct cluster_options){.nodes = NODES, .replicas = 3, .workers = workers, .tune = keep_placement});
     create_keyspace();
     place(descriptor_of("a")->id, left_nodes);
@@ -171,12 +181,49 @@ START_TEST(a_quarantined_parent_stays_until_it_is_retried)
 }
 END_TEST
 
-/* Its entries would keep every later segment of the log. */
-START_TEST(a_child_that_nothing_will_bear_gives_up_its_log)
+static bool is_unborn(uint32_t id)
+{
+    struct store_group stored;
+    return store_group_get(home_worker()->store, id, &stored) && stored.unborn;
+}
+
+static bool has_log(uint32_t id)
 {
     struct log_group log;
-    begin(1, "124", "123");
+    return log_group_get(store_log(home_worker()->store), id, &log);
+}
+
+static raft_id open_replica(uint32_t id) /* on any worker of node 3; 0: none */
+{
+    for (uint32_t k = 0; k < workers_of(cluster); k++) {
+        const struct group *g = worker_group(node_of(cluster, 3)->desks[k].worker, id);
+        if (g != NULL && !g->rowless && !g->installing) return g->replica;
+    }
+    return 0;
+}
+
+/* Returns the partition of "z", which node 3 has on `worker`, with that row in a checkpoint. */
+static uint32_t begin_on(uint32_t worker)
+{
+    uint32_t id = begin(worker + 1, "124", "123");
+    struct store_group stored;
+    home = worker;
     place(KV_PARTITION_SYSTEM, "145");
+    if (worker_group(home_worker(), id) == NULL) move(id, 3, 3);
+    store_checkpoint(home_worker()->store, NULL);
+    RUN_UNTIL(store_group_get(home_worker()->store, id, &stored) && stored.checkpointed == stored.applied)
+    return id;
+}
+
+static void restart(void)
+{
+    hang_reads_and_checkpoints(3, false);
+    ck_assert(cluster_start(cluster, 3));
+}
+
+/* Node 3 has deleted the parent, but not yet the unborn child. Returns the child. */
+static uint32_t drop_keyspace_of_unborn_child(void)
+{
     split_without_checkpoint();
     uint32_t child = descriptor_of("z")->id;
     cluster_crash(cluster, 3, SIM_KILL);
@@ -187,30 +234,204 @@ START_TEST(a_child_that_nothing_will_bear_gives_up_its_log)
     run_for(KV_SECONDS(3));
     hang_reads_and_checkpoints(3, false);
     run_for(KV_SECONDS(1));
-    struct store *store = cluster_worker(cluster, 3)->store;
-    struct store_group stored;
-    ck_assert(store_group_get(store, child, &stored) && stored.unborn);
-    RUN_UNTIL(!log_group_get(store_log(store), child, &log))
+    ck_assert(is_unborn(child));
+    return child;
+}
+
+/* Its entries would keep every later segment of the log. */
+START_TEST(a_child_that_nothing_will_bear_gives_up_its_log)
+{
+    begin_on((uint32_t)_i);
+    uint32_t child = drop_keyspace_of_unborn_child();
+    cluster_crash(cluster, 3, SIM_KILL);
+    restart();
+    run_for(KV_SECONDS(35));
+    ck_assert(!has_log(child));
     finish_with_same_rows();
 }
 END_TEST
 
-/* It has no other member to announce it. */
-START_TEST(a_child_of_a_damaged_parent_keeps_its_log)
+/* Node 3 is down with the only copy of the child, which no other node will announce. Returns the child. */
+static uint32_t leave_only_copy_unborn(void)
 {
-    uint32_t parent = begin(1, "124", "123");
     split_without_checkpoint();
     uint32_t child = descriptor_of("z")->id;
     move(child, 1, 0);
     move(child, 2, 0);
+    ck_assert_uint_eq(descriptor_of("z")->replica_count, 1);
     cluster_crash(cluster, 3, SIM_KILL);
-    hang_reads_and_checkpoints(3, false);
+    return child;
+}
+
+static void damage(uint32_t id)
+{
+    group_corrupt(worker_group(home_worker(), id), "a test says so", 1);
+}
+
+static void expect_row_of_child_kept(void)
+{
+    struct kv_key key;
+    struct store_row row;
+    run_for(KV_SECONDS(45));
+    ck_assert_int_eq(kv_key_range(defaults.keyspace, kv_str("z"), &key), KV_OK);
+    struct kv_range from_key = {.from = kv_key_slice(&key)};
+    ck_assert_int_eq(store_first(home_worker()->store, STORE_DATA, from_key, STORE_ASCENDING, &row), KV_OK);
+    ck_assert(kv_slice_eq(row.key, from_key.from));
+}
+
+START_TEST(a_damaged_parent_is_not_rebuilt_over_the_only_copy_of_its_child)
+{
+    uint32_t parent = begin_on((uint32_t)_i), child = leave_only_copy_unborn();
+    restart();
+    damage(parent);
+    expect_row_of_child_kept();
+    ck_assert_uint_eq(descriptor_of("m")->replica_count, 4); /* its successor waits */
+    ck_assert(is_unborn(child) && log_last(store_log(home_worker()->store), child) > STORE_BIRTH_INDEX);
+    ask_text(NODES, "KSDROP t", 0);
+    run_for(KV_SECONDS(35));
+    ck_assert(!has_log(parent) && !has_log(child));
+    finish();
+}
+END_TEST
+
+START_TEST(a_removed_parent_that_is_damaged_in_its_replay_keeps_the_only_copy)
+{
+    uint32_t parent = begin_on(0);
+    leave_only_copy_unborn();
+    move(parent, 3, 4);
+    hang_reads_and_checkpoints(3, true);
     ck_assert(cluster_start(cluster, 3));
-    struct worker *w = cluster_worker(cluster, 3);
-    group_corrupt(worker_group(w, parent), "a test says so", 1);
-    run_for(KV_SECONDS(25));
-    ck_assert_ptr_null(worker_group(w, child));
-    ck_assert_uint_gt(log_last(store_log(w->store), child), STORE_BIRTH_INDEX);
+    RUN_UNTIL(worker_group(home_worker(), parent)->is_gone)
+    damage(parent);
+    hang_reads_and_checkpoints(3, false);
+    expect_row_of_child_kept();
+    finish();
+}
+END_TEST
+
+/* Nothing on node 3 shows that there was a split. */
+START_TEST(a_damaged_parent_keeps_the_rows_of_a_child_whose_log_is_lost)
+{
+    uint32_t parent = begin_on(0), child = leave_only_copy_unborn();
+    move(parent, 3, 4);
+    restart();
+    damage(parent);
+    ck_assert_int_eq(store_group_discard(home_worker()->store, child), KV_OK);
+    expect_row_of_child_kept();
+    finish();
+}
+END_TEST
+
+static void quarantine(uint32_t id)
+{
+    worker_group(home_worker(), id)->is_quarantined = true;
+}
+
+START_TEST(a_quarantined_parent_is_not_rebuilt_over_the_only_copy_of_its_child)
+{
+    uint32_t parent = begin_on((uint32_t)_i);
+    uint32_t child = leave_only_copy_unborn();
+    restart();
+    quarantine(parent);
+    expect_row_of_child_kept();
+    ck_assert(is_unborn(child));
+    quarantine_release(worker_group(home_worker(), parent));
+    run_for(KV_SECONDS(10));
+    ck_assert_str_eq(ask_text(NODES, "INCR z", 0), ":3\r\n");
+    finish();
+}
+END_TEST
+
+static void expect_rebuilt(uint32_t id, raft_id old)
+{
+    for (int seconds = 0; open_replica(id) <= old; seconds++) {
+        ck_assert_int_lt(seconds, 60);
+        run_for(KV_SECONDS(1));
+    }
+}
+
+/* Partition 0 is all that could bear the partitions of a new keyspace. */
+static void quarantine_catalog_before_new_keyspace(bool has_other_copies)
+{
+    home = 0;
+    start((struct cluster_options){.nodes = NODES, .replicas = 3, .tune = keep_placement});
+    place(KV_PARTITION_SYSTEM, "123");
+    raft_id old = open_replica(KV_PARTITION_SYSTEM);
+    hang_reads_and_checkpoints(3, true);
+    create_keyspace();
+    ask_text(NODES, "INCR z", 0);
+    uint32_t child = descriptor_of("z")->id;
+    for (uint32_t node = 1; node <= 2 && !has_other_copies; node++) move(child, node, 0);
+    cluster_crash(cluster, 3, SIM_KILL);
+    restart();
+    quarantine(KV_PARTITION_SYSTEM);
+    ck_assert(is_unborn(child));
+    run_for(KV_SECONDS(45));
+    ck_assert_int_eq(open_replica(KV_PARTITION_SYSTEM) > old, has_other_copies);
+    quarantine_release(worker_group(home_worker(), KV_PARTITION_SYSTEM));
+    run_for(KV_SECONDS(10));
+    ck_assert_uint_ne(open_replica(child), 0);
+    ck_assert_str_eq(ask_text(NODES, "INCR z", 0), ":2\r\n");
+    finish();
+}
+
+START_TEST(a_quarantined_catalog_stays_for_the_only_copy_of_a_new_partition)
+{
+    quarantine_catalog_before_new_keyspace(false);
+}
+END_TEST
+
+START_TEST(a_quarantined_catalog_is_rebuilt_if_new_partitions_have_other_copies)
+{
+    quarantine_catalog_before_new_keyspace(true);
+}
+END_TEST
+
+static void parent_and_child_are_rebuilt(uint32_t worker, void (*stop)(uint32_t id))
+{
+    uint32_t parent = begin_on(worker);
+    raft_id old = open_replica(parent);
+    split_without_checkpoint();
+    uint32_t child = descriptor_of("z")->id;
+    cluster_crash(cluster, 3, SIM_KILL);
+    restart();
+    stop(parent);
+    run_for(KV_SECONDS(1));
+    ck_assert(is_unborn(child));
+    expect_rebuilt(parent, old);
+    expect_rebuilt(child, old);
+    ck_assert_str_eq(ask_text(NODES, "INCR z", 0), ":3\r\n");
+    finish_with_same_rows();
+}
+
+START_TEST(a_quarantined_parent_is_rebuilt_if_its_child_has_other_copies)
+{
+    parent_and_child_are_rebuilt((uint32_t)_i, quarantine);
+}
+END_TEST
+
+START_TEST(a_damaged_parent_is_rebuilt_if_its_child_has_other_copies)
+{
+    parent_and_child_are_rebuilt((uint32_t)_i, damage);
+}
+END_TEST
+
+START_TEST(a_quarantined_replica_is_rebuilt_beside_the_child_of_another)
+{
+    uint32_t parent = begin_on(0), other = descriptor_of("a")->id;
+    move(other, 4, 3);
+    raft_id old = open_replica(other);
+    hang_reads_and_checkpoints(3, true);
+    for (int i = 0; i < 3; i++) ask_text(NODES, "INCR a", 0); /* to be replayed */
+    uint32_t child = leave_only_copy_unborn();
+    restart();
+    damage(parent);
+    quarantine(other);
+    const struct group *stuck = worker_group(home_worker(), other);
+    ck_assert(group_is_replaying_to(stuck, stuck->commit_synced));
+    expect_rebuilt(other, old);
+    ck_assert(is_unborn(child));
+    expect_row_of_child_kept();
     finish();
 }
 END_TEST
@@ -256,8 +477,28 @@ START_TEST(a_snapshot_leaves_a_right_side_to_its_left_side)
 }
 END_TEST
 
-UNIT_MAIN("heirs", a_removed_parent_keeps_the_only_copy_of_its_child,
-          a_parent_that_moved_to_another_worker_is_born_again_for_its_child,
-          a_removed_parent_knows_that_its_split_was_committed, an_absorbed_parent_replays_its_split,
-          a_quarantined_parent_stays_until_it_is_retried, a_child_that_nothing_will_bear_gives_up_its_log,
-          a_child_of_a_damaged_parent_keeps_its_log, a_snapshot_leaves_a_right_side_to_its_left_side)
+int main(void)
+{
+    Suite *suite = suite_create("heirs");
+    TCase *tc = tcase_create("heirs");
+    tcase_set_timeout(tc, 30);
+    tcase_add_test(tc, a_removed_parent_keeps_the_only_copy_of_its_child);
+    tcase_add_test(tc, a_parent_that_moved_to_another_worker_is_born_again_for_its_child);
+    tcase_add_test(tc, a_removed_parent_knows_that_its_split_was_committed);
+    tcase_add_test(tc, an_absorbed_parent_replays_its_split);
+    tcase_add_test(tc, a_quarantined_parent_stays_until_it_is_retried);
+    tcase_add_test(tc, a_removed_parent_that_is_damaged_in_its_replay_keeps_the_only_copy);
+    tcase_add_test(tc, a_damaged_parent_keeps_the_rows_of_a_child_whose_log_is_lost);
+    tcase_add_test(tc, a_snapshot_leaves_a_right_side_to_its_left_side);
+    tcase_add_test(tc, a_quarantined_replica_is_rebuilt_beside_the_child_of_another);
+    tcase_add_test(tc, a_quarantined_catalog_stays_for_the_only_copy_of_a_new_partition);
+    tcase_add_test(tc, a_quarantined_catalog_is_rebuilt_if_new_partitions_have_other_copies);
+    int workers = unit_sized(1, 2); /* the loop index is the worker */
+    tcase_add_loop_test(tc, a_child_that_nothing_will_bear_gives_up_its_log, 0, workers);
+    tcase_add_loop_test(tc, a_damaged_parent_is_not_rebuilt_over_the_only_copy_of_its_child, 0, workers);
+    tcase_add_loop_test(tc, a_quarantined_parent_is_not_rebuilt_over_the_only_copy_of_its_child, 0, workers);
+    tcase_add_loop_test(tc, a_quarantined_parent_is_rebuilt_if_its_child_has_other_copies, 0, 2);
+    tcase_add_loop_test(tc, a_damaged_parent_is_rebuilt_if_its_child_has_other_copies, 0, workers);
+    suite_add_tcase(suite, tc);
+    return unit_finish(suite);
+}
