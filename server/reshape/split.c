@@ -3,11 +3,11 @@
 #include <assert.h>
 #include <stdlib.h>
 
-#include "client/base/text.h"
 #include "client/wire/resp.h"
 #include "server/commands/collection/element_key.h"
 #include "server/request/request.h"
 #include "server/reshape/birth.h"
+#include "server/reshape/sides.h"
 #include "storage/store/store_iterator.h"
 
 /* KV_CONDITION, with `why`, if that boundary would separate the elements of a collection from its key. */
@@ -41,45 +41,6 @@ bool split_before_propose(struct group *g, struct request *r, struct kv_buf *arg
     return false;
 }
 
-enum kv_err split_of(const struct descriptor *whole, struct kv_slice key, uint32_t id, struct descriptor *left,
-                     struct descriptor *right, const char **why)
-{
-    if (id <= KV_PARTITIONS_DEFAULT || id == whole->id) {
-        *why = "not an id that partition 0 gave out";
-        return KV_BAD_ARGUMENT;
-    }
-    if (key.size > KV_KEY_PREFIX_BYTES_MAX + KV_SHORT_KEY_BYTES_MAX ||
-        !kv_range_has((struct kv_range){kv_key_slice(&whole->from), kv_key_slice(&whole->to)}, key)) {
-        *why = "the key is not in the partition any more; ask again";
-        return KV_CONDITION;
-    }
-    if (kv_slice_eq(key, kv_key_slice(&whole->from))) {
-        *why = "a partition begins at that key already";
-        return KV_CONDITION;
-    }
-    if (whole->kind == DESCRIPTOR_HASH && key.size != KV_KEY_PREFIX_BYTES_MAX) {
-        *why = "partitions of a hash keyspace begin at a slot";
-        return KV_BAD_ARGUMENT;
-    }
-    if (descriptor_is_joint(whole)) {
-        *why = "its replicas are being changed; try again in a moment";
-        return KV_CONDITION;
-    }
-    *left = *right = *whole;
-    left->to.size = (uint16_t)key.size;
-    memcpy(left->to.bytes, key.data, key.size);
-    right->from = left->to;
-    left->range_epoch = right->range_epoch = left->to_epoch =
-        whole->range_epoch + 1; /* R9, R16: versions go on rising on both sides */
-    right->id = id;
-    right->conf_epoch = 1;
-    right->merge_index = right->merge_void = right->merge_done = 0;
-    right->replica_count = 0;
-    for (uint32_t i = 0; i < whole->replica_count; i++)
-        if (whole->replicas[i].role == DESCRIPTOR_VOTER) right->replicas[right->replica_count++] = whole->replicas[i];
-    return KV_OK;
-}
-
 bool split_must_wait(const struct group *g, const struct command *c)
 {
     (void)c;
@@ -91,11 +52,8 @@ void split_apply(struct applying *a)
     struct group *g = a->g;
     const struct command *c = a->command;
     struct descriptor left, right;
-    const char *why = "SPLIT key id";
-    uint64_t id = 0;
-    enum kv_err err = KV_BAD_ARGUMENT;
-    if (c->arg_count == 2 && kv_parse_u64(c->args[1], &id) && id <= INT32_MAX)
-        err = split_of(&g->descriptor, c->args[0], (uint32_t)id, &left, &right, &why);
+    const char *why = NULL;
+    enum kv_err err = sides_of(&g->descriptor, c, &left, &right, &why);
     if (err == KV_OK) err = check_collections(g, c->args[0], descriptor_feature(&g->descriptor) >= 3, &why);
     if (err != KV_OK) {
         apply_refuse(a, err, why);
@@ -110,6 +68,6 @@ void split_apply(struct applying *a)
     map_settle(g->w);
     map_tell(g);
     JOURNAL(g->w->journal, raft, INFO, "split", "group=%u range_epoch=%u right=%u", g->id, left.range_epoch, right.id);
-    resp_put_integer(a->x->reply, (int64_t)id);
+    resp_put_integer(a->x->reply, right.id);
     a->reply.value = kv_buf_slice(a->x->reply);
 }

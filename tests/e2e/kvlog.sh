@@ -1,5 +1,5 @@
 #!/bin/sh
-# kvlog on the directory of a stopped node: intact, with a torn tail, with damage, and in use.
+# kvlog on the directory of a stopped node: intact, with a torn tail, with damage, in use, and behind its splits.
 . "$(dirname "$0")/lib.sh"
 "$B/kvd" --node-data "$T/d" --resp-port "$P" --native-port "$N" 2>"$T/kvd.log" &
 pid=$!
@@ -50,3 +50,32 @@ expect "no such directory" 1 $?
 [ -e "$T/none" ] && die "it was created"
 "$B/kvlog" frobnicate "$T/d" >/dev/null 2>&1
 expect "usage" 2 $?
+
+# A checkpoint from before a new keyspace and three splits, with the log from after them: as after a crash in between.
+restart() {
+    "$B/kvd" --node-data "$T/d" --resp-port "$P" --native-port "$N" 2>>"$T/kvd.log" &
+    pid=$!
+    started="$started $pid"
+    until_ok 10 ctl get key-zero || die "no read within 10 s"
+}
+must() { ctl "$@" >"$T/out" 2>&1 || die "$*: $(cat "$T/out")"; }
+restart
+must keyspace create old --partition range
+for key in a n z; do must --keyspace old incr $key; done
+kill "$pid" && wait "$pid"
+mkdir "$T/before" && cp -r "$T/d/state" "$T"/d/log-* "$T/before"
+restart
+must keyspace create new --partition range
+for step in old:g old:t new:g; do
+    must keyspace split "${step%:*}" --at "${step#*:}"
+    for key in a n z; do must --keyspace "${step%:*}" incr $key; done
+done
+kill -9 "$pid"
+wait "$pid" 2>/dev/null
+rm -r "$T/d/state"
+for file in "$T"/before/*; do [ -e "$T/d/${file##*/}" ] || mv "$file" "$T/d"; done # with the recycled segments
+for rows in 'old a=3 n=3 z=3' 'new a=1 n=1 z=1'; do
+    keyspace=${rows%% *}
+    "$B/kvlog" salvage "$T/d" "$keyspace" >"$T/out" 2>"$T/err" || die "salvage of $keyspace: $(cat "$T/err")"
+    expect "writes to all sides of $keyspace" "${rows#* }" "$(jq -r '"\(.key)=\(.value)"' "$T/out" | xargs)"
+done

@@ -77,6 +77,7 @@ static enum kv_err mark_note(void *context, const char *database, struct kv_slic
     g->first = m.index + 1;
     g->installing = m.state == CHECKPOINT_GROUP_INSTALLING;
     g->has_mark = g->installing || m.group == STORE_GROUP_AP || salvage_describe(g, m.descriptor);
+    g->may_be_frozen = g->descriptor.frozen_merge != 0;
     return KV_OK;
 }
 
@@ -233,6 +234,12 @@ static void group_report(struct salvage *s, const struct salvage_group *g)
     }
 }
 
+static int group_order(const void *a, const void *b)
+{
+    uint32_t x = (*(struct salvage_group *const *)a)->group, y = (*(struct salvage_group *const *)b)->group;
+    return (x > y) - (x < y);
+}
+
 static enum kv_err salvage_read(struct salvage *s)
 {
     struct lmdb_walk first = {.context = s, .row = mark_note, .damage = damage_tell}, again = {.context = s, .row = row_stash};
@@ -243,6 +250,7 @@ static enum kv_err salvage_read(struct salvage *s)
     enum kv_err err = salvage_walk(s, &first);
     if (err == KV_OK) err = log_scan(s->k->disk, on_record, on_problem, s);
     if (err != KV_OK) return err;
+    if (s->group_count > 0) qsort(s->groups, s->group_count, sizeof(void *), group_order);
     salvage_keys(s);
     err = salvage_walk(s, &again);
     if (err == KV_OK) salvage_replay(s);

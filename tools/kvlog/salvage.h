@@ -15,6 +15,7 @@ struct salvage_entry {
 struct salvage_group {
     uint32_t group;
     bool has_mark, installing;
+    bool may_be_frozen;          /* for a merge, by its mark or by an entry since */
     struct checkpoint_mark mark; /* without descriptor */
     struct descriptor descriptor;
     struct kv_key_rule rule; /* of the descriptor; both lie in memory */
@@ -27,7 +28,7 @@ struct salvage_group {
 };
 struct salvage { /* of one store */
     struct kvlog *k;
-    struct salvage_group **groups;
+    struct salvage_group **groups; /* by id, once the log is read */
     size_t group_count;
     struct memtable *wanted; /* keys that the log touches */
     struct memtable *base;   /* what the state has of them */
@@ -46,6 +47,11 @@ void salvage_keys(struct salvage *s);
 void salvage_replay(struct salvage *s);
 void salvage_want(struct salvage *s, enum kv_key_kind kind, struct kv_slice encoded_key); /* and its elements */
 bool salvage_apply(struct salvage *s, const struct store_op *ops, uint32_t count); /* to `newer`; false: no memory */
+
+/* salvage_births.c. The first lends the child its parent's key rule, so that its keys can be noted. */
+void salvage_expect_split(struct salvage *s, const struct salvage_group *parent, const struct command *c);
+void salvage_split(struct salvage *s, struct salvage_group *parent, const struct command *c);
+void salvage_bear(struct salvage *s, const struct salvage_group *parent, const struct descriptor *d);
 
 /* salvage_txn.c: notes the keys inside a transaction's entry. After all stores are replayed, applies what committed
  * transactions had not resolved yet (KV_BUSY: no memory). */

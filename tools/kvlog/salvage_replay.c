@@ -121,6 +121,7 @@ void salvage_keys(struct salvage *s)
             if (e->bytes == NULL || command_decode(kv_slice(e->bytes, e->size), &arena, &c) != KV_OK) continue;
             struct kv_keys keys = keys_of(&c);
             for (uint32_t n = 0; n < keys.count; n++) want(s, &s->groups[g]->rule, kv_keys_at(&keys, n));
+            if (c.op == KV_OP_SPLIT) salvage_expect_split(s, s->groups[g], &c);
             want_directory(s, &c);
             want_flush_record(s, &c);
             want_clock_step(s, &s->groups[g]->rule, &c);
@@ -187,10 +188,12 @@ static bool command_run(struct replay *r, struct salvage_group *g, uint64_t inde
             return salvage_describe(g, c->args[0]);
         return true;
     }
-    if (c->range_epoch > g->descriptor.range_epoch) return false; /* behind a split or merge that has no checkpoint */
+    if (c->range_epoch > g->descriptor.range_epoch) return false; /* behind a split or merge that was left out */
     if (salvage_txn_is_held_back(r->s, g, c)) return true;
     if (c->range_epoch != g->descriptor.range_epoch || done_before(r, g, c, &key)) return true;
     if (is_left_out(r, g, index)) return true;
+    if (c->op == KV_OP_FREEZE) g->may_be_frozen = true;
+    if (c->op == KV_OP_SPLIT) salvage_split(r->s, g, c);
     if (c->op == KV_OP_KVFLUSH || c->op == KV_OP_KVCLEAR) {
         struct kv_range range;
         return !flush_range(&g->descriptor, c, &range) ||
@@ -222,7 +225,9 @@ static bool command_run(struct replay *r, struct salvage_group *g, uint64_t inde
     x->seed = exec_seed_of_entry(index, c->stamp_ms);
     if (c->op == KV_OP_CLOCKSTEP)
         return clock_step_run(x, c, &g->mark.clock_ms) == KV_OK && salvage_apply(r->s, x->ops, x->op_count);
-    return exec_run(x, c->op, c->args, c->arg_count) == KV_OK && salvage_apply(r->s, x->ops, x->op_count);
+    if (exec_run(x, c->op, c->args, c->arg_count) != KV_OK) return false;
+    for (uint32_t i = 0; i < x->born_count; i++) salvage_bear(r->s, g, &x->born[i]);
+    return salvage_apply(r->s, x->ops, x->op_count);
 }
 
 static bool entry_run(struct replay *r, struct salvage_group *g, uint64_t index, struct kv_slice entry)
@@ -238,7 +243,7 @@ static void group_replay(struct replay *r, struct salvage_group *g)
 {
     g->applied = g->mark.index;
     g->applied_term = g->mark.term;
-    for (size_t i = 0; i < g->count; i++) {
+    for (size_t i = (size_t)(g->applied + 1 - g->first); i < g->count; i++) {
         const struct salvage_entry *e = &g->entries[i];
         if (e->bytes == NULL || !entry_run(r, g, g->first + i, kv_slice(e->bytes, e->size))) return;
         g->applied = g->first + i;
