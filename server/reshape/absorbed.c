@@ -112,7 +112,8 @@ void absorbed_learn(struct worker *w, uint32_t node, const struct peer_merge *m)
     if (g == NULL) { /* no left side can use the rows of a damaged replica */
         struct descriptor own;
         raft_id damaged = leave_find_damaged(w, group, &own);
-        if (damaged != 0 && range_epoch > own.range_epoch && !heirs_need(w, &own)) evict(w, &own, damaged, range_epoch);
+        if (damaged != 0 && range_epoch > own.range_epoch && !may_be_only_copy(w, &own, m) && !heirs_need(w, &own))
+            evict(w, &own, damaged, range_epoch);
         seats_tell_gone(w, group); /* also if a snapshot has evicted it */
         return;
     }

@@ -4,6 +4,7 @@
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
 #include "server/cluster/seats.h"
+#include "server/net/peer.h"
 #include "server/reshape/leave.h"
 #include "server/reshape/state.h"
 #include "server/snapshot/transfer.h"
@@ -13,6 +14,11 @@ enum { LOOK_MS = 10000 };
 static struct kv_range range_of(const struct descriptor *d)
 {
     return (struct kv_range){kv_key_slice(&d->from), kv_key_slice(&d->to)};
+}
+
+static bool is_touched(const struct descriptor *own, const struct descriptor *d)
+{
+    return own->id == d->id || kv_range_meets(range_of(own), range_of(d));
 }
 
 static bool next_unborn(const struct worker *w, uint32_t *cursor, struct store_group *out)
@@ -37,34 +43,34 @@ static bool is_superseded(const struct worker *w, const struct descriptor *d, ra
     return leave_is_due(d, replica);
 }
 
-static bool counts_on_unborn(const struct worker *w, const struct descriptor *d)
+static const struct descriptor *announced(const struct worker *w, const struct store_group *child) /* NULL: never */
 {
-    struct store_group child;
-    return store_group_get(w->store, d->id, &child) && child.unborn && !is_superseded(w, d, child.replica);
+    const struct partition *p = map_get(w, child->log.group);
+    return p == NULL ? NULL : map_descriptor(p);
 }
 
 /* Only leaders announce descriptors, so a child without a quorum elsewhere leaves a gap in the map. */
-static bool are_keys_safe_elsewhere(const struct worker *w, const struct descriptor *own, raft_id replica)
+static bool have_keys_other_owners(const struct worker *w, const struct descriptor *own, raft_id replica)
 {
-    struct kv_range rest = range_of(own);
-    do {
-        const struct descriptor *owner = map_newest_owner(w, rest.from);
-        if (owner == NULL) return false;
-        if (owner->range_epoch <= own->range_epoch) return owner->id == own->id && is_superseded(w, owner, replica);
-        if (counts_on_unborn(w, owner)) return false;
-        rest.from = kv_key_slice(&owner->to);
-    } while (rest.from.size != 0 && kv_range_has(rest, rest.from));
-    return true;
+    const struct descriptor *first = map_newest_owner(w, kv_key_slice(&own->from));
+    bool is_unsplit = first != NULL && first->id == own->id && first->range_epoch <= own->range_epoch;
+    return is_unsplit ? is_superseded(w, first, replica) : map_has_later_owners(w, range_of(own), own->range_epoch);
 }
 
-static bool are_unborn_superseded(const struct worker *w)
+/* `may_have_forgotten`: damage may have erased a child from the log. */
+static bool stuck_parent_stays(const struct worker *w, const struct descriptor *own, raft_id replica,
+                               bool may_have_forgotten)
 {
+    bool bears_keyspaces = own->id == KV_PARTITION_SYSTEM && worker_group(w, own->id) != NULL;
+    bool has_unknown_child = may_have_forgotten;
     struct store_group child;
     for (uint32_t cursor = 0; next_unborn(w, &cursor, &child);) {
-        const struct partition *p = map_get(w, child.log.group);
-        if (p == NULL || map_descriptor(p) == NULL || counts_on_unborn(w, map_descriptor(p))) return false;
+        const struct descriptor *d = announced(w, &child);
+        if (d == NULL) has_unknown_child = true;
+        else if ((bears_keyspaces || is_touched(own, d)) && !is_superseded(w, d, child.replica)) return true;
     }
-    return true;
+    /* Partition 0 cannot tell a dropped keyspace from one that it has yet to create. */
+    return has_unknown_child && (bears_keyspaces || !have_keys_other_owners(w, own, replica));
 }
 
 /* A birth is in the log as committed, so the parent gets there without a leader. If it has a merge to replay first,
@@ -74,14 +80,8 @@ static bool open_parent_stays(const struct group *g)
     const struct worker *w = g->w;
     uint64_t committed = g->replay_to < g->commit_synced ? g->replay_to : g->commit_synced;
     if (!group_is_replaying_to(g, committed) || !has_unborn(w) || MUTANT(parent_ends_before_birth)) return false;
-    if (!g->is_quarantined && !store_is_full(w->store)) return true;
-    if (g->id == KV_PARTITION_SYSTEM) return !are_unborn_superseded(w);
-    return !are_keys_safe_elsewhere(w, &g->descriptor, g->replica);
-}
-
-static bool is_touched(const struct descriptor *own, const struct descriptor *d)
-{
-    return own->id == d->id || kv_range_meets(range_of(own), range_of(d));
+    bool is_stuck = g->is_quarantined || store_is_full(w->store);
+    return !is_stuck || stuck_parent_stays(w, &g->descriptor, g->replica, false);
 }
 
 static bool parent_stays(const struct worker *w, uint32_t id, const struct descriptor *d)
@@ -92,8 +92,9 @@ static bool parent_stays(const struct worker *w, uint32_t id, const struct descr
     struct descriptor own;
     if (id == STORE_GROUP_AP || !store_group_get(w->store, id, &stored)) return false;
     if (stored.state != CHECKPOINT_GROUP_LIVE || stored.unborn || MUTANT(damaged_parent_ends)) return false;
-    return descriptor_decode(stored.descriptor, &own) == KV_OK && is_touched(&own, d) &&
-           !are_keys_safe_elsewhere(w, &own, stored.replica);
+    if (descriptor_decode(stored.descriptor, &own) != KV_OK || !is_touched(&own, d)) return false;
+    bool may_have_forgotten = descriptor_store_of(&own, stored.replica) != peer_birthmark(w->peers, w->node_id);
+    return stuck_parent_stays(w, &own, stored.replica, may_have_forgotten);
 }
 
 bool heirs_need(const struct worker *w, const struct descriptor *d)
@@ -120,17 +121,21 @@ static bool has_possible_parent(const struct worker *w)
     return false;
 }
 
-/* One that nobody announces was dropped or merged, unless some keys lack an owner: then they may be its own. */
-static bool may_be_member(const struct worker *w, const struct store_group *child)
+static bool have_all_keys_owners(const struct worker *w)
 {
-    const struct partition *p = map_get(w, child->log.group);
-    if (p != NULL && map_descriptor(p) != NULL) return !leave_is_due(map_descriptor(p), child->replica);
     uint32_t count = 0;
     uint64_t directory = 0;
     const struct kv_keyspace *keyspaces = keyspaces_all(w, &count, &directory);
     for (uint32_t i = 0; i < count; i++)
-        if (!map_is_whole(w, &keyspaces[i])) return true;
-    return directory == 0;
+        if (!map_is_whole(w, &keyspaces[i])) return false;
+    return directory != 0;
+}
+
+/* One that nobody announces was dropped or merged, unless some keys lack an owner: then they may be its own. */
+static bool may_be_member(const struct worker *w, const struct store_group *child)
+{
+    const struct descriptor *d = announced(w, child);
+    return d != NULL ? !leave_is_due(d, child->replica) : !have_all_keys_owners(w);
 }
 
 void heirs_tick(struct worker *w, uint64_t now_ns)

@@ -215,6 +215,14 @@ static bool is_of_lost_directory(const struct inbound *in, const struct group *g
     return birthmark != 0 && in->store != 0 && in->store != birthmark && (g == NULL || g->replica != in->to);
 }
 
+/* It was not opened, being damaged or unborn. Its successor gets another id. */
+static bool is_for_closed_replica(const struct inbound *in, const struct group *g)
+{
+    struct store_group sg;
+    return g == NULL && store_group_get(in->w->store, in->group, &sg) && sg.state != CHECKPOINT_GROUP_TOMBSTONE &&
+           sg.replica == in->to;
+}
+
 static uint32_t find_needed_victim(const struct inbound *in, struct kv_range range) /* UINT32_MAX: none */
 {
     uint64_t id;
@@ -234,6 +242,7 @@ static enum kv_err what_is_in_the_way(const struct inbound *in)
     const struct group *g = worker_group(in->w, in->group);
     if (is_of_lost_directory(in, g)) return KV_CONFLICT;
     if (g != NULL && (g->installing || stays(g, in->to))) other = in->group;
+    if (other == UINT32_MAX && is_for_closed_replica(in, g)) return KV_CONFLICT;
     if (other == UINT32_MAX) other = find_needed_victim(in, range);
     if (other == UINT32_MAX && in->w->hooks->heirs_need(in->w, &in->descriptor)) other = in->group;
     if (other == UINT32_MAX) return KV_OK;
@@ -271,10 +280,6 @@ static void received_whole(struct inbound *in)
     bool remains = store_group_get(w->store, in->group, &sg) && sg.state != CHECKPOINT_GROUP_TOMBSTONE;
     if (g == NULL && !remains) {
         create_start(in);
-        return;
-    }
-    if (g == NULL && sg.replica == in->to) { /* it was not opened, being damaged; its successor gets another id */
-        give_up(in, KV_CONFLICT, "damaged");
         return;
     }
     /* A later change may have dropped the successor, and a leader counts on a voter that has stored that change. */

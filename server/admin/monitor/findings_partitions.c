@@ -243,9 +243,10 @@ static void report_lost(const struct examination *e, const struct tally *t)
         int size = (int)t->gone->name.size;
         const char *name = (const char *)t->gone->name.data;
         if (t->dead_node != 0) finding_append(f.advice, "Start or reconnect node %u. ", t->dead_node);
+        else finding_append(f.advice, "If a partition of it is quarantined, retry that first. ");
         finding_report(e, &f,
                        "Other keyspaces are not affected. Only if the data is lost for good, follow \"A lost "
-                       "keyspace\" in the runbook: drop it, then restore it from a backup",
+                       "keyspace\" in the runbook: save what is readable, drop it, then restore it from a backup",
                        "kvctl keyspace drop %.*s --yes %.*s --force", size, name, size, name);
     } else if (t->dead_node != 0) {
         findings_report_dead(e, &f, t->dead_node);

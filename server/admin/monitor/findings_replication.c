@@ -76,6 +76,7 @@ void findings_report_wait(const struct examination *e, struct finding *f, uint32
     }
     bool is_v6 = strchr(n->host, ':') != NULL;
     finding_append(f->advice, "Node %u catches up by itself, unless its disk or its load prevents that. ", node);
+    if (findings_any_leaderless(e)) finding_append(f->advice, "It may wait for the partitions that have no leader. ");
     finding_report(e, f, "Stop no other node until it has", "kvctl ready --addr %s%s%s:%u --timeout 10m",
                    is_v6 ? "[" : "", kv_host_name(n->host), is_v6 ? "]" : "", n->native);
 }

@@ -202,16 +202,21 @@ static raft_id open_replica(uint32_t id) /* on any worker of node 3; 0: none */
     return 0;
 }
 
+static void checkpoint(uint32_t id)
+{
+    struct store_group stored;
+    store_checkpoint(home_worker()->store, NULL);
+    RUN_UNTIL(store_group_get(home_worker()->store, id, &stored) && stored.checkpointed == stored.applied)
+}
+
 /* Returns the partition of "z", which node 3 has on `worker`, with that row in a checkpoint. */
 static uint32_t begin_on(uint32_t worker)
 {
     uint32_t id = begin(worker + 1, "124", "123");
-    struct store_group stored;
     home = worker;
     place(KV_PARTITION_SYSTEM, "145");
     if (worker_group(home_worker(), id) == NULL) move(id, 3, 3);
-    store_checkpoint(home_worker()->store, NULL);
-    RUN_UNTIL(store_group_get(home_worker()->store, id, &stored) && stored.checkpointed == stored.applied)
+    checkpoint(id);
     return id;
 }
 
@@ -219,6 +224,15 @@ static void restart(void)
 {
     hang_reads_and_checkpoints(3, false);
     ck_assert(cluster_start(cluster, 3));
+}
+
+/* The store may have forgotten replicas. Those of the keyspace came later, and are still open. */
+static void restart_with_damaged_log(void)
+{
+    for (uint64_t offset = 4096; offset < 8192; offset += 64)
+        ck_assert(disk_mem_flip(disk_sim_mem(cluster_disk(cluster, 3)), "log-0000000000000001", offset, 1));
+    restart();
+    ck_assert_ptr_nonnull(log_damage(store_log(home_worker()->store)));
 }
 
 /* Node 3 has deleted the parent, but not yet the unborn child. Returns the child. */
@@ -314,7 +328,7 @@ START_TEST(a_damaged_parent_keeps_the_rows_of_a_child_whose_log_is_lost)
 {
     uint32_t parent = begin_on(0), child = leave_only_copy_unborn();
     move(parent, 3, 4);
-    restart();
+    restart_with_damaged_log();
     damage(parent);
     ck_assert_int_eq(store_group_discard(home_worker()->store, child), KV_OK);
     expect_row_of_child_kept();
@@ -350,6 +364,42 @@ static void expect_rebuilt(uint32_t id, raft_id old)
     }
 }
 
+/* The child needs the vote of node 3, which can be born there only after the parent has gone. */
+START_TEST(a_damaged_parent_that_missed_its_split_makes_way_for_the_child)
+{
+    uint32_t parent = begin_on(0);
+    cluster_crash(cluster, 3, SIM_KILL);
+    ask_text(NODES, "KVSPLIT @p", 0);
+    ask_text(NODES, "INCR z", 0);
+    move(parent, 3, 4);
+    cluster_crash(cluster, 2, SIM_KILL);
+    run_for(KV_SECONDS(3));
+    restart();
+    damage(parent);
+    run_for(KV_SECONDS(10));
+    ck_assert_str_eq(ask_text(NODES, "INCR z", 0), ":3\r\n");
+    finish();
+}
+END_TEST
+
+/* Its leader must hear that the id is of no use. */
+START_TEST(a_damaged_learner_gets_a_new_id)
+{
+    begin(1, "124", "123");
+    uint32_t id = descriptor_of("a")->id;
+    char command[64];
+    (void)snprintf(command, sizeof command, "KVMOVE %u 4 3", id);
+    ask_text(NODES, command, 0);
+    while (open_replica(id) == 0) ck_assert(sim_step(sim));
+    raft_id learner = open_replica(id);
+    cluster_crash(cluster, 3, SIM_KILL);
+    restart();
+    damage(id);
+    expect_rebuilt(id, learner);
+    finish_with_same_rows();
+}
+END_TEST
+
 /* Partition 0 is all that could bear the partitions of a new keyspace. */
 static void quarantine_catalog_before_new_keyspace(bool has_other_copies)
 {
@@ -357,6 +407,7 @@ static void quarantine_catalog_before_new_keyspace(bool has_other_copies)
     start((struct cluster_options){.nodes = NODES, .replicas = 3, .tune = keep_placement});
     place(KV_PARTITION_SYSTEM, "123");
     raft_id old = open_replica(KV_PARTITION_SYSTEM);
+    checkpoint(KV_PARTITION_SYSTEM); /* so node 3 goes by its own list of keyspaces */
     hang_reads_and_checkpoints(3, true);
     create_keyspace();
     ask_text(NODES, "INCR z", 0);
@@ -493,6 +544,8 @@ int main(void)
     tcase_add_test(tc, a_quarantined_replica_is_rebuilt_beside_the_child_of_another);
     tcase_add_test(tc, a_quarantined_catalog_stays_for_the_only_copy_of_a_new_partition);
     tcase_add_test(tc, a_quarantined_catalog_is_rebuilt_if_new_partitions_have_other_copies);
+    tcase_add_test(tc, a_damaged_parent_that_missed_its_split_makes_way_for_the_child);
+    tcase_add_test(tc, a_damaged_learner_gets_a_new_id);
     int workers = unit_sized(1, 2); /* the loop index is the worker */
     tcase_add_loop_test(tc, a_child_that_nothing_will_bear_gives_up_its_log, 0, workers);
     tcase_add_loop_test(tc, a_damaged_parent_is_not_rebuilt_over_the_only_copy_of_its_child, 0, workers);
