@@ -45,6 +45,7 @@ echo "ok: the manual is current"
 
 # The examples run in a folder whose tools/cluster uses this test's directory and ports.
 mkdir -p "$T/home/tools" "$T/patterns"
+ln -s "$PWD/docs" "$T/home/docs"
 bin=$(realpath "$B")
 cat >"$T/home/tools/cluster" <<END
 #!/bin/sh
