@@ -2,6 +2,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "server/commands/transitions.h"
 #include "server/group/apply.h"
 
 /* Entries that change the descriptor. A DESCRIBE takes effect only if it follows from the applied one. */
@@ -41,38 +42,13 @@ static void members_text(const struct descriptor *d, char out[MEMBERS_TEXT_BYTES
     }
 }
 
-static void keep_all_but_members(const struct descriptor *now, struct descriptor *next)
-{
-    next->frozen_merge = now->frozen_merge;
-    next->frozen_index = now->frozen_index;
-    next->frozen_ms = now->frozen_ms;
-    next->frozen_left = now->frozen_left;
-    next->frozen_epoch = now->frozen_epoch;
-    next->merge_void = now->merge_void;
-    next->merge_done = now->merge_done;
-    next->merge_index = now->merge_index;
-    next->to_epoch = now->to_epoch;
-    next->feature = now->feature;
-    next->feed_ms = now->feed_ms;
-    next->feed_version = now->feed_version;
-}
-
 void apply_describe(struct applying *a)
 {
     struct group *g = a->g;
-    const struct command *c = a->command;
     struct descriptor d;
     g->due_ns = 0; /* of the members before */
-    if (c->arg_count != 1 || descriptor_decode(c->args[0], &d) != KV_OK || d.id != g->id ||
-        d.conf_epoch <= g->descriptor.conf_epoch || d.range_epoch != g->descriptor.range_epoch ||
-        g->descriptor.frozen_merge != 0) {
-        raft_conf_applied(g->raft,
-                          &g->conf); /* refused alike everywhere: the old one stays; it may be of before a split */
-        return;
-    }
-    keep_all_but_members(&g->descriptor, &d); /* it may be of before a FREEZE or VOID */
-    if (group_describe(g, &d) != KV_OK) {
-        raft_conf_applied(g->raft, &g->conf);
+    if (!transition_describe(&g->descriptor, a->command, &d) || group_describe(g, &d) != KV_OK) {
+        raft_conf_applied(g->raft, &g->conf); /* refused alike everywhere: the old one stays */
         return;
     }
     if (!MUTANT(conf_half_applied)) conf_from_descriptor(&d, &g->conf);

@@ -83,51 +83,26 @@ static void describe(struct group *g, const struct descriptor *d)
     apply_store_descriptor(g, d);
 }
 
-static const char *freeze_refusal(const struct descriptor *d, struct kv_slice key)
+static bool is_accepted(struct applying *a, enum kv_err err, const char *const *why)
 {
-    if (!kv_slice_eq(kv_key_slice(&d->from), key)) return "no partition begins there any more";
-    if (d->frozen_merge != 0) return "another merge of the partition behind it is under way";
-    if (descriptor_is_changing(d)) return "the replicas of the partition behind it are being changed; try again in a moment";
-    return NULL;
-}
-
-/* Of FREEZE, UNFREEZE and VOID, which have `count` arguments: the key, and as much of the name. False: refused. */
-static bool name_parse(struct applying *a, uint32_t count, struct merge_name *out)
-{
-    enum { ID = 1, LEFT, EPOCH, RIGHT_EPOCH, ARGS_MAX };
-    const struct command *c = a->command;
-    uint64_t n[ARGS_MAX] = {0};
-    assert(count > ID && count <= ARGS_MAX);
-    bool ok = c->arg_count == count;
-    for (uint32_t i = ID; ok && i < count; i++) ok = kv_parse_u64(c->args[i], &n[i]) && (i == ID || n[i] <= UINT32_MAX);
-    *out = (struct merge_name){n[ID], (uint32_t)n[LEFT], (uint32_t)n[EPOCH], (uint32_t)n[RIGHT_EPOCH]};
-    if (ok && out->id != 0) return true;
-    apply_refuse(a, KV_BAD_ARGUMENT, "key, merge id, left id, left range_epoch");
-    return false;
+    if (err != KV_OK) apply_refuse(a, err, *why);
+    return err == KV_OK;
 }
 
 void merge_apply_freeze(struct applying *a)
 {
     struct group *g = a->g;
     uint64_t index = a->index;
-    struct merge_name merge;
-    if (!name_parse(a, 4, &merge)) return;
-    struct descriptor d = g->descriptor;
-    if (d.frozen_merge != merge.id) {
-        const char *why = freeze_refusal(&d, a->command->args[0]);
-        if (why != NULL) {
-            apply_refuse(a, KV_CONDITION, why);
-            return;
-        }
-        d.frozen_merge = merge.id;
-        d.frozen_left = merge.left;
-        d.frozen_epoch = merge.epoch;
+    struct descriptor d;
+    const char *why = NULL;
+    if (!is_accepted(a, transition_freeze(&g->descriptor, a->command, &d, &why), &why)) return;
+    if (d.frozen_merge != g->descriptor.frozen_merge) {
         d.frozen_index = index;
         d.frozen_ms = g->clock_ms;
         describe(g, &d);
         g->reshape->frozen_ns = env_now_ns(g->w->env);
         JOURNAL(g->w->journal, raft, INFO, "frozen", "group=%u merge=%llu index=%llu", g->id,
-                (unsigned long long)merge.id, (unsigned long long)index);
+                (unsigned long long)d.frozen_merge, (unsigned long long)index);
     }
     store_checkpoint(g->w->store, NULL); /* it is what the merge waits for */
     struct kv_buf bytes = {0};
@@ -141,15 +116,14 @@ void merge_apply_freeze(struct applying *a)
 void merge_apply_unfreeze(struct applying *a)
 {
     struct group *g = a->g;
-    struct merge_name merge;
-    if (!name_parse(a, 2, &merge)) return;
-    struct descriptor d = g->descriptor;
-    if (d.frozen_merge == merge.id) {
-        d.frozen_merge = d.frozen_index = d.frozen_ms = 0;
-        d.frozen_left = d.frozen_epoch = 0;
+    uint64_t merge = g->descriptor.frozen_merge;
+    struct descriptor d;
+    const char *why = NULL;
+    if (!is_accepted(a, transition_unfreeze(&g->descriptor, a->command, &d, &why), &why)) return;
+    if (d.frozen_merge != merge) {
         describe(g, &d);
         store_checkpoint(g->w->store, NULL); /* who is frozen takes no snapshot that is */
-        JOURNAL(g->w->journal, raft, INFO, "unfrozen", "group=%u merge=%llu", g->id, (unsigned long long)merge.id);
+        JOURNAL(g->w->journal, raft, INFO, "unfrozen", "group=%u merge=%llu", g->id, (unsigned long long)merge);
     }
     resp_put_status(a->x->reply, "OK");
     a->reply.value = kv_buf_slice(a->x->reply);
@@ -159,7 +133,8 @@ void merge_apply_void(struct applying *a)
 {
     struct group *g = a->g;
     struct merge_name merge;
-    if (!name_parse(a, 5, &merge)) return;
+    const char *why = NULL;
+    if (!is_accepted(a, transition_merge_name(a->command, 5, &merge, &why), &why)) return;
     if (!kv_slice_eq(kv_key_slice(&g->descriptor.to), a->command->args[0])) {
         apply_refuse(a, KV_CONDITION, "the partition does not end there any more");
         return;

@@ -1,5 +1,6 @@
 #ifndef SERVER_GROUP_ABSORB_H
 #define SERVER_GROUP_ABSORB_H
+#include "server/commands/transitions.h"
 #include "server/group/apply.h"
 #include "server/net/peer.h"
 
@@ -18,11 +19,6 @@ void merge_apply_void(struct applying *a);
 void merge_apply_unfreeze(struct applying *a);
 /* ABSORB: the right side's replica here is not as far as its FREEZE. */
 bool merge_must_wait(const struct group *g, const struct command *c);
-/* What a merge is: its id, from partition 0; who is to absorb, as of which range epoch; and the right side's. */
-struct merge_name {
-    uint64_t id;
-    uint32_t left, epoch, right_epoch;
-};
 bool merge_has_same_nodes(const struct descriptor *a, const struct descriptor *b); /* voters alone, of the same nodes */
 /* ABSORB and VOID as pure functions of the descriptor. KV_OK; KV_CONFLICT: it has taken effect before; KV_CONDITION with `why`. */
 enum kv_err absorb_of(const struct descriptor *left, const struct descriptor *right, uint32_t conf_epoch, uint64_t index,

@@ -5,9 +5,9 @@
 
 #include "client/wire/resp.h"
 #include "server/commands/collection/element_key.h"
+#include "server/commands/transitions.h"
 #include "server/request/request.h"
 #include "server/reshape/birth.h"
-#include "server/reshape/sides.h"
 #include "storage/store/store_iterator.h"
 
 /* KV_CONDITION, with `why`, if that boundary would separate the elements of a collection from its key. */
@@ -53,7 +53,7 @@ void split_apply(struct applying *a)
     const struct command *c = a->command;
     struct descriptor left, right;
     const char *why = NULL;
-    enum kv_err err = sides_of(&g->descriptor, c, &left, &right, &why);
+    enum kv_err err = transition_split(&g->descriptor, c, &left, &right, &why);
     if (err == KV_OK) err = check_collections(g, c->args[0], descriptor_feature(&g->descriptor) >= 3, &why);
     if (err != KV_OK) {
         apply_refuse(a, err, why);

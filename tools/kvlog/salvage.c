@@ -77,7 +77,6 @@ static enum kv_err mark_note(void *context, const char *database, struct kv_slic
     g->first = m.index + 1;
     g->installing = m.state == CHECKPOINT_GROUP_INSTALLING;
     g->has_mark = g->installing || m.group == STORE_GROUP_AP || salvage_describe(g, m.descriptor);
-    g->may_be_frozen = g->descriptor.frozen_merge != 0;
     return KV_OK;
 }
 
@@ -195,12 +194,23 @@ static enum kv_err row_stash(void *context, const char *database, struct kv_slic
 
 /* The report */
 
+/* A replay that stopped early may be behind a replica that has less than its log. */
+static bool covers_log(const struct salvage_group *replayed, const struct salvage_group *g)
+{
+    uint64_t last_term = g->count > 0 ? g->entries[g->count - 1].term : 0;
+    if (replayed->applied < g->commit) return false;
+    if (replayed->applied_term != last_term) return replayed->applied_term > last_term;
+    return replayed->applied >= g->first + g->count - 1;
+}
+
 /* Another store has this partition too, and more of it. The AP rows of all stores count. */
 static bool is_behind(const struct salvage *stores, uint32_t count, const struct salvage *s, const struct salvage_group *g)
 {
     for (uint32_t i = 0; i < count && g->group != STORE_GROUP_AP; i++)
-        for (size_t n = 0; &stores[i] != s && n < stores[i].group_count; n++)
-            if (stores[i].groups[n]->group == g->group && salvage_is_ahead(stores[i].groups[n], g)) return true;
+        for (size_t n = 0; &stores[i] != s && n < stores[i].group_count; n++) {
+            const struct salvage_group *other = stores[i].groups[n];
+            if (other->group == g->group && salvage_is_ahead(other, g) && covers_log(other, g)) return true;
+        }
     return false;
 }
 

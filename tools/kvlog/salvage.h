@@ -15,7 +15,6 @@ struct salvage_entry {
 struct salvage_group {
     uint32_t group;
     bool has_mark, installing;
-    bool may_be_frozen;          /* for a merge, by its mark or by an entry since */
     struct checkpoint_mark mark; /* without descriptor */
     struct descriptor descriptor;
     struct kv_key_rule rule; /* of the descriptor; both lie in memory */
@@ -48,9 +47,9 @@ void salvage_replay(struct salvage *s);
 void salvage_want(struct salvage *s, enum kv_key_kind kind, struct kv_slice encoded_key); /* and its elements */
 bool salvage_apply(struct salvage *s, const struct store_op *ops, uint32_t count); /* to `newer`; false: no memory */
 
-/* salvage_births.c. The first lends the child its parent's key rule, so that its keys can be noted. */
+/* salvage_shapes.c. The first lends the child its parent's key rule, so that its keys can be noted. */
 void salvage_expect_split(struct salvage *s, const struct salvage_group *parent, const struct command *c);
-void salvage_split(struct salvage *s, struct salvage_group *parent, const struct command *c);
+void salvage_reshape(struct salvage *s, struct salvage_group *g, const struct command *c);
 void salvage_bear(struct salvage *s, const struct salvage_group *parent, const struct descriptor *d);
 
 /* salvage_txn.c: notes the keys inside a transaction's entry. After all stores are replayed, applies what committed

@@ -179,21 +179,19 @@ static bool is_left_out(struct replay *r, const struct salvage_group *g, uint64_
 
 static bool command_run(struct replay *r, struct salvage_group *g, uint64_t index, const struct command *c)
 {
-    struct descriptor d;
     struct kv_key key;
     if (c->stamp_ms > g->mark.clock_ms) g->mark.clock_ms = c->stamp_ms;
     if (c->feature > descriptor_feature(&g->descriptor)) g->descriptor.feature = c->feature;
     if (c->op == KV_OP_DESCRIBE) {
-        if (c->arg_count == 1 && descriptor_decode(c->args[0], &d) == KV_OK && d.conf_epoch > g->descriptor.conf_epoch)
-            return salvage_describe(g, c->args[0]);
+        salvage_reshape(r->s, g, c);
         return true;
     }
     if (c->range_epoch > g->descriptor.range_epoch) return false; /* behind a split or merge that was left out */
     if (salvage_txn_is_held_back(r->s, g, c)) return true;
+    if (g->descriptor.frozen_merge != 0 && !kv_op_has(c->op, KV_CMD_FROZEN)) return true;
     if (c->range_epoch != g->descriptor.range_epoch || done_before(r, g, c, &key)) return true;
     if (is_left_out(r, g, index)) return true;
-    if (c->op == KV_OP_FREEZE) g->may_be_frozen = true;
-    if (c->op == KV_OP_SPLIT) salvage_split(r->s, g, c);
+    if (kv_op_has(c->op, KV_CMD_RESHAPES)) salvage_reshape(r->s, g, c);
     if (c->op == KV_OP_KVFLUSH || c->op == KV_OP_KVCLEAR) {
         struct kv_range range;
         return !flush_range(&g->descriptor, c, &range) ||

@@ -1,9 +1,12 @@
 #include "client/base/text.h"
 #include "server/commands/collection/element_key.h"
-#include "server/reshape/sides.h"
+#include "server/commands/transitions.h"
 #include "tools/kvlog/salvage.h"
 
-/* A group that has a log but no mark was born by an entry behind its parent's mark (server/reshape/heirs.h). Replaying
+/* Replays the entries that change descriptors. An ABSORB is left out, and so is a split that may have been refused for
+ * dividing a collection. The replay then stops at the first entry behind it, and reports the rest as lost.
+ *
+ * A group that has a log but no mark was born by an entry behind its parent's mark (server/reshape/heirs.h). Replaying
  * that entry gives it a mark. Ids only rise, so a parent comes before its children in salvage.groups. */
 
 static struct salvage_group *find_unborn(const struct salvage *s, uint64_t id)
@@ -39,15 +42,25 @@ void salvage_bear(struct salvage *s, const struct salvage_group *parent, const s
     child->has_mark = true;
 }
 
-/* A split that may have been refused, for a merge or for dividing a collection, is left out. The replay then stops at
- * the first entry behind it, and reports the rest as lost. */
-void salvage_split(struct salvage *s, struct salvage_group *parent, const struct command *c)
+static void split(struct salvage *s, struct salvage_group *parent, const struct command *c)
 {
     struct descriptor left, right;
     struct element_key anchor;
-    const char *why;
-    if (parent->may_be_frozen || sides_of(&parent->descriptor, c, &left, &right, &why) != KV_OK) return;
+    const char *why = NULL;
+    if (transition_split(&parent->descriptor, c, &left, &right, &why) != KV_OK) return;
     if (find_unborn(s, right.id) == NULL || element_boundary_cuts(parent->rule.kind, c->args[0], &anchor)) return;
     salvage_bear(s, parent, &right);
     describe(s, parent, &left);
+}
+
+void salvage_reshape(struct salvage *s, struct salvage_group *g, const struct command *c)
+{
+    const struct descriptor *now = &g->descriptor;
+    struct descriptor next;
+    const char *why = NULL;
+    if (c->op == KV_OP_SPLIT) split(s, g, c);
+    else if ((c->op == KV_OP_DESCRIBE && transition_describe(now, c, &next)) ||
+             (c->op == KV_OP_FREEZE && transition_freeze(now, c, &next, &why) == KV_OK) ||
+             (c->op == KV_OP_UNFREEZE && transition_unfreeze(now, c, &next, &why) == KV_OK))
+        describe(s, g, &next);
 }

@@ -1,0 +1,127 @@
+#include "server/commands/transitions.h"
+
+#include <assert.h>
+#include <string.h>
+
+#include "client/base/text.h"
+
+static void keep_all_but_members(const struct descriptor *now, struct descriptor *next)
+{
+    next->frozen_merge = now->frozen_merge;
+    next->frozen_index = now->frozen_index;
+    next->frozen_ms = now->frozen_ms;
+    next->frozen_left = now->frozen_left;
+    next->frozen_epoch = now->frozen_epoch;
+    next->merge_void = now->merge_void;
+    next->merge_done = now->merge_done;
+    next->merge_index = now->merge_index;
+    next->to_epoch = now->to_epoch;
+    next->feature = now->feature;
+    next->feed_ms = now->feed_ms;
+    next->feed_version = now->feed_version;
+}
+
+bool transition_describe(const struct descriptor *now, const struct command *c, struct descriptor *next)
+{
+    if (c->arg_count != 1 || descriptor_decode(c->args[0], next) != KV_OK || next->id != now->id ||
+        next->conf_epoch <= now->conf_epoch || next->range_epoch != now->range_epoch || now->frozen_merge != 0)
+        return false;
+    keep_all_but_members(now, next); /* it may be of before a FREEZE or VOID */
+    return true;
+}
+
+static enum kv_err split_of(const struct descriptor *whole, struct kv_slice key, uint32_t id, struct descriptor *left,
+                            struct descriptor *right, const char **why)
+{
+    if (id <= KV_PARTITIONS_DEFAULT || id == whole->id) {
+        *why = "not an id that partition 0 gave out";
+        return KV_BAD_ARGUMENT;
+    }
+    if (key.size > KV_KEY_PREFIX_BYTES_MAX + KV_SHORT_KEY_BYTES_MAX ||
+        !kv_range_has((struct kv_range){kv_key_slice(&whole->from), kv_key_slice(&whole->to)}, key)) {
+        *why = "the key is not in the partition any more; ask again";
+        return KV_CONDITION;
+    }
+    if (kv_slice_eq(key, kv_key_slice(&whole->from))) {
+        *why = "a partition begins at that key already";
+        return KV_CONDITION;
+    }
+    if (whole->kind == DESCRIPTOR_HASH && key.size != KV_KEY_PREFIX_BYTES_MAX) {
+        *why = "partitions of a hash keyspace begin at a slot";
+        return KV_BAD_ARGUMENT;
+    }
+    if (descriptor_is_joint(whole)) {
+        *why = "its replicas are being changed; try again in a moment";
+        return KV_CONDITION;
+    }
+    *left = *right = *whole;
+    left->to.size = (uint16_t)key.size;
+    memcpy(left->to.bytes, key.data, key.size);
+    right->from = left->to;
+    left->range_epoch = right->range_epoch = left->to_epoch =
+        whole->range_epoch + 1; /* R9, R16: versions go on rising on both sides */
+    right->id = id;
+    right->conf_epoch = 1;
+    right->merge_index = right->merge_void = right->merge_done = 0;
+    right->replica_count = 0;
+    for (uint32_t i = 0; i < whole->replica_count; i++)
+        if (whole->replicas[i].role == DESCRIPTOR_VOTER) right->replicas[right->replica_count++] = whole->replicas[i];
+    return KV_OK;
+}
+
+enum kv_err transition_split(const struct descriptor *now, const struct command *c, struct descriptor *left,
+                             struct descriptor *right, const char **why)
+{
+    uint64_t id = 0;
+    *why = "SPLIT key id";
+    if (c->arg_count != 2 || !kv_parse_u64(c->args[1], &id) || id > INT32_MAX) return KV_BAD_ARGUMENT;
+    return split_of(now, c->args[0], (uint32_t)id, left, right, why);
+}
+
+enum kv_err transition_merge_name(const struct command *c, uint32_t count, struct merge_name *out, const char **why)
+{
+    enum { ID = 1, LEFT, EPOCH, RIGHT_EPOCH, ARGS_MAX };
+    uint64_t n[ARGS_MAX] = {0};
+    assert(count > ID && count <= ARGS_MAX);
+    bool ok = c->arg_count == count;
+    for (uint32_t i = ID; ok && i < count; i++) ok = kv_parse_u64(c->args[i], &n[i]) && (i == ID || n[i] <= UINT32_MAX);
+    *out = (struct merge_name){n[ID], (uint32_t)n[LEFT], (uint32_t)n[EPOCH], (uint32_t)n[RIGHT_EPOCH]};
+    *why = "key, merge id, left id, left range_epoch";
+    return ok && out->id != 0 ? KV_OK : KV_BAD_ARGUMENT;
+}
+
+static const char *freeze_refusal(const struct descriptor *d, struct kv_slice key)
+{
+    if (!kv_slice_eq(kv_key_slice(&d->from), key)) return "no partition begins there any more";
+    if (d->frozen_merge != 0) return "another merge of the partition behind it is under way";
+    if (descriptor_is_changing(d))
+        return "the replicas of the partition behind it are being changed; try again in a moment";
+    return NULL;
+}
+
+enum kv_err transition_freeze(const struct descriptor *now, const struct command *c, struct descriptor *next,
+                              const char **why)
+{
+    struct merge_name merge;
+    enum kv_err err = transition_merge_name(c, 4, &merge, why);
+    *next = *now;
+    if (err != KV_OK || now->frozen_merge == merge.id) return err;
+    *why = freeze_refusal(now, c->args[0]);
+    if (*why != NULL) return KV_CONDITION;
+    next->frozen_merge = merge.id;
+    next->frozen_left = merge.left;
+    next->frozen_epoch = merge.epoch;
+    return KV_OK;
+}
+
+enum kv_err transition_unfreeze(const struct descriptor *now, const struct command *c, struct descriptor *next,
+                                const char **why)
+{
+    struct merge_name merge;
+    enum kv_err err = transition_merge_name(c, 2, &merge, why);
+    *next = *now;
+    if (err != KV_OK || now->frozen_merge != merge.id) return err;
+    next->frozen_merge = next->frozen_index = next->frozen_ms = 0;
+    next->frozen_left = next->frozen_epoch = 0;
+    return KV_OK;
+}

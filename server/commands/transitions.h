@@ -1,0 +1,27 @@
+#ifndef SERVER_COMMANDS_TRANSITIONS_H
+#define SERVER_COMMANDS_TRANSITIONS_H
+#include "storage/format/command.h"
+
+/* What entries make of a descriptor, as pure functions (R7). Replicas apply them, and kvlog replays them. The results
+ * borrow their list of labels from `now` or from the entry. Errors are KV_CONDITION and KV_BAD_ARGUMENT, with `why`. */
+
+/* False: a DESCRIBE does not follow from `now`, as one of before a split, and does nothing. */
+bool transition_describe(const struct descriptor *now, const struct command *c, struct descriptor *next);
+/* The left side keeps the id, the log and the learners. The right side begins with the voters, by the same ids, and
+ * finds out by itself which of them are not there. */
+enum kv_err transition_split(const struct descriptor *now, const struct command *c, struct descriptor *left,
+                             struct descriptor *right, const char **why);
+
+/* What a merge is: its id, from partition 0; who is to absorb, as of which range epoch; and the right side's. */
+struct merge_name {
+    uint64_t id;
+    uint32_t left, epoch, right_epoch;
+};
+/* Of FREEZE, UNFREEZE and VOID, which have `count` arguments: the key, and as much of the name. */
+enum kv_err transition_merge_name(const struct command *c, uint32_t count, struct merge_name *out, const char **why);
+/* A repeat of either leaves `next` equal to `now`. The caller of the first notes index and time in a new freeze. */
+enum kv_err transition_freeze(const struct descriptor *now, const struct command *c, struct descriptor *next,
+                              const char **why);
+enum kv_err transition_unfreeze(const struct descriptor *now, const struct command *c, struct descriptor *next,
+                                const char **why);
+#endif

@@ -1,0 +1,75 @@
+#!/bin/sh
+# kvlog on a node whose checkpoints hung while a merge was given up and partitions split, all under writes.
+# test: soak
+. "$(dirname "$0")/lib.sh"
+t() { kvctl --keyspace t "$@"; }
+must() { "$@" >"$T/out" 2>&1 || die "$*: $(cat "$T/out")"; }
+data() { echo "$T/c/node-$1/data"; }
+rows() { jq -r '"\(.key)=\(.value)"' | xargs; }
+has_all() { # NODE
+    for key in a n z; do [ "$(t get $key --level any --via "$1")" = "$(t get $key)" ] || return 1; done
+}
+has_saved_after() { # NODE SECOND
+    kvctl put poke "$2" >/dev/null && redis-cli -h "127.0.0.$1" -p "$P" bgsave >/dev/null &&
+        [ "$(redis-cli -h "127.0.0.$1" -p "$P" lastsave)" -gt "$2" ]
+}
+start_with_library() {
+    env LD_PRELOAD="$(realpath "$B/disk_fault.so")" DISK_FAULT_DIR="$(data 3)" DISK_FAULT_FILE="$T/fault" \
+        BUILD="$B" tools/cluster start --dir "$T/c" 3 >/dev/null || die "node 3 does not start with the library"
+}
+
+export KVD_COORDINATOR_ENABLED=false KVD_FAULT_ENABLED=true
+cluster up --nodes 3 --base-port "$P" >/dev/null || die "the cluster does not start"
+cluster kill 3 >/dev/null
+start_with_library
+must kvctl keyspace create t --partition range:k
+right=$(kvctl keyspace show t -o json | jq '.ranges[1].id')
+for id in $(kvctl keyspace show t -o json | jq '.ranges[].id'); do must kvctl partition lead "$id" 1; done
+must kvctl ready --timeout 30s
+echo 'hang all data.mdb' >"$T/fault"
+
+# The writer waits for no reply, so some writes are proposed while the FREEZE is on its way.
+must kvctl fault delay 40ms
+{
+    printf 'SELECT t\r\n'
+    for _ in $(seq 6000); do
+        [ ! -e "$T/frozen" ] || break
+        printf 'INCR z\r\n' && sleep 0.01
+    done
+} | timeout 120 nc -N 127.0.0.1 "$P" >/dev/null &
+load=$!
+started="$started $load"
+until_ok 20 t get z || die "no writes"
+kvctl keyspace merge t --at k --no-wait >/dev/null
+until_ok 20 grep -q " frozen group=$right " "$T/c/node-3/log" || die "the merge does not begin"
+: >"$T/frozen"
+must kvctl fault clear
+must kvctl job cancel "$(kvctl job list -o json | jq '[.. | .id? // empty] | max')"
+until_ok 60 grep -q " unfrozen group=$right " "$T/c/node-3/log" || die "the merge is not given up"
+wait "$load"
+until_ok 30 kvctl keyspace split t --at s || die "no split"
+for key in a n z; do must t incr $key; done
+want=$(t export - --format jsonl -q | rows)
+until_ok 20 has_all 3 || die "node 3 lags"
+cluster kill 3 >/dev/null
+"$B/kvlog" dump "$(data 3)" "$right" | grep ' entry ' | sed -n '/ FREEZE /,/ UNFREEZE /p' | grep -q INCR ||
+    die "no write was proposed behind the FREEZE"
+"$B/kvlog" salvage "$(data 3)" t >"$T/rows" 2>"$T/err"
+expect "writes behind the FREEZE do nothing, and those behind the split count" "0 $want" "$? $(rows <"$T/rows")"
+
+# kvlog leaves out a split that could have been refused. Node 2 has it in a checkpoint, but lacks the last write.
+rm "$T/fault"
+start_with_library
+must kvctl ready --timeout 30s
+echo 'hang all data.mdb' >"$T/fault"
+must kvctl keyspace split t --at "$(printf 'w%.0s' $(seq 140))"
+must t incr z
+until_ok 20 has_all 2 || die "node 2 lags"
+until_ok 20 has_saved_after 2 $(($(date +%s) + 1)) || die "node 2 makes no checkpoint"
+cluster kill 2 >/dev/null
+must "$B/kvlog" backup "$(data 2)" "$T/alone"
+until_ok 20 t incr z || die "no write without node 2"
+cluster kill 1 3 >/dev/null
+"$B/kvlog" backup "$(data 2)" "$(data 3)" "$T/backup" 2>"$T/err"
+expect "a write that only node 3 has in its log is reported as lost" 4 $?
+grep -q 'node-3.*its mark in the state is missing' "$T/err" || die "the loss is not named: $(cat "$T/err")"
