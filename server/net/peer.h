@@ -106,6 +106,8 @@ struct peer_directory;
 void peers_send_directory(struct peers *p, uint32_t node, const struct peer_directory *d); /* node 0: to all */
 /* Likewise: "I lead this partition". */
 void peers_send_descriptor(struct peers *p, struct kv_slice descriptor, uint64_t term);
+/* Passes a descriptor from that node on to the siblings with sibling_state.wants_map. */
+void peers_tell_siblings(struct worker *w, uint32_t node, struct kv_slice descriptor, uint64_t term);
 /* To all workers of all nodes. Worker 0 calls it again for what it hears from node `origin`. */
 void peers_send_restoring(struct peers *p, uint32_t origin, uint32_t keyspace);
 struct peer_scrub;

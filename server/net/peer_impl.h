@@ -122,7 +122,5 @@ void link_seal(struct peer *peer); /* the batch becomes frames; may drop the lin
 /* peer_send.c */
 struct peer *peer_ready(struct peers *p, uint32_t node); /* parts may be appended to its batch; NULL: they would be lost */
 struct peer *peer_ready_for_data(struct peers *p, uint32_t node); /* also NULL if too much waits in its flows */
-void peer_send_nodes(struct peer *peer);                 /* the list of nodes */
-/* Passes an announced descriptor on to the siblings with sibling_state.wants_map. */
-void peers_tell_siblings(struct worker *w, uint32_t node, struct kv_slice descriptor, uint64_t term);
+void peer_send_nodes(struct peer *peer);                          /* the list of nodes */
 #endif

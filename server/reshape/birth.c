@@ -154,9 +154,12 @@ void birth_receive(struct worker *w, struct kv_slice descriptor, raft_id replica
         return;
     const struct descriptor_replica *r = voter_of(&d, replica);
     if (r == NULL || r->node != w->node_id || founding_is_beside(w, d.id) ||
-        r->store != peer_birthmark(w->peers, w->node_id) || seats_forbid_birth(w, &d, replica) ||
-        is_overlapped(w, &d) || heirs_need(w, &d))
+        r->store != peer_birthmark(w->peers, w->node_id))
         return;
+    /* A parent that missed this split may be waiting to hear who owns these keys (heirs.h). */
+    if (w->reshape->has_lasting_unborn) map_recall(w, &d);
+    peers_tell_siblings(w, w->node_id, descriptor, 0);
+    if (seats_forbid_birth(w, &d, replica) || is_overlapped(w, &d) || heirs_need(w, &d)) return;
     if (!worker_create_replica(w, &d, replica, founds ? 0 : STORE_BIRTH_INDEX, founds ? 0 : STORE_BIRTH_TERM)) return;
     seats_placed_here(w, d.id, replica);
     JOURNAL(w->journal, raft, INFO, founds ? "born" : "born-late", "group=%u replica=%u range_epoch=%u", d.id, replica, d.range_epoch);

@@ -382,6 +382,38 @@ START_TEST(a_damaged_parent_that_missed_its_split_makes_way_for_the_child)
 }
 END_TEST
 
+/* Likewise, while node 3 has the unborn child of a dropped keyspace, which could be the parent's. */
+START_TEST(a_stranger_does_not_keep_a_parent_that_missed_its_split)
+{
+    uint32_t parent = begin_on((uint32_t)_i), keyspace = defaults.keyspace;
+    struct kv_keyspace k = {.name = kv_str("u"), .kind = KV_KEY_RANGE, .partitions = 1, .replicas = 3};
+    define_keyspace(KV_OP_KSCREATE, &k);
+    run_for(KV_SECONDS(2));
+    uint32_t other = descriptor_of("z")->id;
+    place(other, "123");
+    if (worker_group(home_worker(), other) == NULL) move(other, 3, 3);
+    split_without_checkpoint();
+    uint32_t stranger = descriptor_of("z")->id;
+    cluster_crash(cluster, 3, SIM_KILL);
+    run_for(KV_SECONDS(2));
+    ask_text(NODES, "KSDROP u", 0);
+    defaults.keyspace = keyspace;
+    ask_text(NODES, "KVSPLIT @p", 0);
+    ask_text(NODES, "INCR z", 0);
+    move(parent, 3, 4);
+    cluster_crash(cluster, 2, SIM_KILL);
+    run_for(KV_SECONDS(3));
+    restart();
+    damage(parent);
+    damage(other);
+    run_for(KV_SECONDS(5));
+    ck_assert(is_unborn(stranger));
+    run_for(KV_SECONDS(15));
+    ck_assert_str_eq(ask_text(NODES, "INCR z", 0), ":3\r\n");
+    finish();
+}
+END_TEST
+
 /* Its leader must hear that the id is of no use. */
 START_TEST(a_damaged_learner_gets_a_new_id)
 {
@@ -552,6 +584,7 @@ int main(void)
     tcase_add_loop_test(tc, a_quarantined_parent_is_not_rebuilt_over_the_only_copy_of_its_child, 0, workers);
     tcase_add_loop_test(tc, a_quarantined_parent_is_rebuilt_if_its_child_has_other_copies, 0, 2);
     tcase_add_loop_test(tc, a_damaged_parent_is_rebuilt_if_its_child_has_other_copies, 0, workers);
+    tcase_add_loop_test(tc, a_stranger_does_not_keep_a_parent_that_missed_its_split, 0, workers);
     suite_add_tcase(suite, tc);
     return unit_finish(suite);
 }
