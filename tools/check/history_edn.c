@@ -89,6 +89,10 @@ static json_t *edn_string(struct edn *p)
     while (p->at < p->end && *p->at != '"') {
         char c = *p->at++;
         *p->line += c == '\n';
+        if (c == '\0') {
+            kv_buf_free(&text);
+            return edn_fail(p, "a zero byte in a string");
+        }
         if (c == '\\') {
             if (p->at >= p->end) break;
             c = *p->at++;

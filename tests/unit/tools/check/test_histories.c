@@ -167,6 +167,18 @@ START_TEST(malformed_names_the_line)
 }
 END_TEST
 
+/* Keys are compared as C strings, and JSON lines refuse that byte too. */
+START_TEST(an_edn_string_holds_no_zero_byte)
+{
+    static const char text[] = "\"a\0b\"";
+    const char *at = text;
+    char why[64] = "";
+    uint32_t line = 1;
+    ck_assert_ptr_null(edn_parse(&at, text + sizeof text - 1, &line, why, sizeof why));
+    ck_assert_str_eq(why, "a zero byte in a string");
+}
+END_TEST
+
 START_TEST(unsupported_names_the_line)
 {
     struct files files;
@@ -194,6 +206,7 @@ int main(void)
     tcase_add_test(c, several_keys);
     tcase_add_test(c, transactions);
     tcase_add_test(c, malformed_names_the_line);
+    tcase_add_test(c, an_edn_string_holds_no_zero_byte);
     tcase_add_test(c, unsupported_names_the_line);
     tcase_set_timeout(c, 60);
     suite_add_tcase(suite, c);
