@@ -70,10 +70,16 @@ static const char *advice(const char *check)
     return command;
 }
 
+/* Twice in a row, because a replica that has just caught up may take its leadership back, with an election. */
 static void await_health(void)
 {
-    for (uint32_t i = 0; i < 600 && advice(NULL)[0] != '\0'; i++) run_ms(100);
-    ck_assert_str_eq(advice(NULL), "");
+    for (uint32_t looks = 0, healthy = 0;; looks++) {
+        const char *command = advice(NULL);
+        healthy = command[0] == '\0' ? healthy + 1 : 0;
+        if (healthy == 2) return;
+        ck_assert_msg(looks < 600, "doctor still says: %s", command);
+        run_ms(100);
+    }
 }
 
 static bool may_stop(uint32_t node)
