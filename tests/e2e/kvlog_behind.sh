@@ -9,10 +9,6 @@ rows() { jq -r '"\(.key)=\(.value)"' | xargs; }
 has_all() { # NODE
     for key in a n z; do [ "$(t get $key --level any --via "$1")" = "$(t get $key)" ] || return 1; done
 }
-has_saved_after() { # NODE SECOND
-    kvctl put poke "$2" >/dev/null && redis-cli -h "127.0.0.$1" -p "$P" bgsave >/dev/null &&
-        [ "$(redis-cli -h "127.0.0.$1" -p "$P" lastsave)" -gt "$2" ]
-}
 start_with_library() {
     env LD_PRELOAD="$(realpath "$B/disk_fault.so")" DISK_FAULT_DIR="$(data 3)" DISK_FAULT_FILE="$T/fault" \
         BUILD="$B" tools/cluster start --dir "$T/c" 3 >/dev/null || die "node 3 does not start with the library"
@@ -65,7 +61,7 @@ echo 'hang all data.mdb' >"$T/fault"
 must kvctl keyspace split t --at "$(printf 'w%.0s' $(seq 140))"
 must t incr z
 until_ok 20 has_all 2 || die "node 2 lags"
-until_ok 20 has_saved_after 2 $(($(date +%s) + 1)) || die "node 2 makes no checkpoint"
+checkpoint_on 2
 cluster kill 2 >/dev/null
 must "$B/kvlog" backup "$(data 2)" "$T/alone"
 until_ok 20 t incr z || die "no write without node 2"

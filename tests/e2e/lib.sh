@@ -86,6 +86,13 @@ seated() { # NODE..
             ([range($n) as $k | [$at[] | select(. == $k)] | length] | max - min <= 1) and
             ([.groups[].replicas[].role] | all(. == "voter")))' >/dev/null
 }
+has_saved_after() { # NODE SECOND
+    kvctl put poke "$2" >/dev/null && redis-cli -h "127.0.0.$1" -p "$P" bgsave >/dev/null &&
+        [ "$(redis-cli -h "127.0.0.$1" -p "$P" lastsave)" -gt "$2" ]
+}
+checkpoint_on() { # NODE
+    until_ok 30 has_saved_after "$1" $(($(date +%s) + 1)) || die "node $1 makes no checkpoint"
+}
 # The stores of a node: its data directory, and one below that for each worker but the first.
 stores() { # DATA_DIRECTORY
     for store in "$1" "$1"/worker-*; do

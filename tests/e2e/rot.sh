@@ -66,6 +66,7 @@ all_there "rot in a value, found at the start"
 # The same under a running node, found by whoever reads it. The one that leads most groups will do.
 n=$(kvctl -o json status | grep -o '"leader":[0-9]*' | sort | uniq -c | sort -n | tail -n 1 | cut -d: -f2)
 : >"$(log_of "$n")"
+checkpoint_on "$n" # a row in a memtable would hide the damage
 for i in $(seq 401 440); do flip_row "$n" "$(printf '%06d' "$i")"; done
 for i in $(seq 401 440); do
     r=$(printf 'row%06d' "$i")
