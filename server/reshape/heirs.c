@@ -49,7 +49,8 @@ static const struct descriptor *announced(const struct worker *w, const struct s
     return p == NULL ? NULL : map_descriptor(p);
 }
 
-/* Only leaders announce descriptors, so a child without a quorum elsewhere leaves a gap in the map. */
+/* The map learns of a child from its leader, or from the offer of a late birth (birth_receive()). A child with no copy
+ * elsewhere leaves a gap in it. */
 static bool have_keys_other_owners(const struct worker *w, const struct descriptor *own, raft_id replica)
 {
     const struct descriptor *first = map_newest_owner(w, kv_key_slice(&own->from));

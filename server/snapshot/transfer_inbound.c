@@ -112,10 +112,15 @@ static void answer_needless(struct inbound *in, const struct group *g)
     inbound_remove(in);
 }
 
-static void give_up(struct inbound *in, enum kv_err err, const char *phase)
+static void log_refusal(const struct inbound *in, enum kv_err err, const char *phase)
 {
     JOURNAL(in->w->journal, raft, WARN, "snapshot-refused", "group=%u replica=%u phase=%s err=%s", in->group, in->to,
             phase, kv_err_name(err));
+}
+
+static void give_up(struct inbound *in, enum kv_err err, const char *phase)
+{
+    log_refusal(in, err, phase);
     struct group *g = worker_group(in->w, in->group);
     struct store_group sg;
     victims_settle(in);
@@ -242,7 +247,10 @@ static enum kv_err what_is_in_the_way(const struct inbound *in)
     const struct group *g = worker_group(in->w, in->group);
     if (is_of_lost_directory(in, g)) return KV_CONFLICT;
     if (g != NULL && (g->installing || stays(g, in->to))) other = in->group;
-    if (other == UINT32_MAX && is_for_closed_replica(in, g)) return KV_CONFLICT;
+    if (other == UINT32_MAX && is_for_closed_replica(in, g)) {
+        log_refusal(in, KV_CONFLICT, "create");
+        return KV_CONFLICT;
+    }
     if (other == UINT32_MAX) other = find_needed_victim(in, range);
     if (other == UINT32_MAX && in->w->hooks->heirs_need(in->w, &in->descriptor)) other = in->group;
     if (other == UINT32_MAX) return KV_OK;
