@@ -18,21 +18,22 @@ struct restore {
     struct raft_position {
         uint64_t last, term; /* last 0: the node had no replica */
     } had[GROUPS_MAX];       /* when it was killed */
+    struct raft_position copied[GROUPS_MAX];
 };
 
-static void note_positions(struct restore *r, const struct cluster *c)
+static void note_positions(const struct cluster *c, uint32_t node, struct raft_position out[GROUPS_MAX])
 {
-    memset(r->had, 0, sizeof r->had);
+    memset(out, 0, GROUPS_MAX * sizeof *out);
     for (uint32_t k = 0; k < workers_of(c); k++)
         for (uint32_t id = 0; id < GROUPS_MAX; id++) {
-            const struct worker *w = node_of(c, r->node)->desks[k].worker;
+            const struct worker *w = node_of(c, node)->desks[k].worker;
             const struct group *g = worker_group(w, id);
             struct store_group sg;
             if (g != NULL && g->raft->owed_index != 0) /* it gave up its log for a snapshot, and votes by that */
-                r->had[id] = (struct raft_position){g->raft->owed_index, g->raft->term};
-            else if (g != NULL) r->had[id] = (struct raft_position){g->raft->log.last, g->raft->term};
+                out[id] = (struct raft_position){g->raft->owed_index, g->raft->term};
+            else if (g != NULL) out[id] = (struct raft_position){g->raft->log.last, g->raft->term};
             else if (store_group_get(w->store, id, &sg) && sg.unborn)
-                r->had[id] = (struct raft_position){sg.log.last, sg.log.term};
+                out[id] = (struct raft_position){sg.log.last, sg.log.term};
         }
 }
 
@@ -66,6 +67,7 @@ void swarm_restore_prepare(struct swarm *w, uint32_t node)
         cluster_replicas(w->cluster, KV_PARTITION_SYSTEM) >= 3 && cluster_whole(w->cluster, true, why, sizeof why)) {
         cluster_copy_free(r->copy);
         *r = (struct restore){.copy = cluster_copy_take(w->cluster, node), .node = node, .step = RESTORE_COPIED};
+        note_positions(w->cluster, node, r->copied);
     }
 }
 
@@ -73,9 +75,11 @@ uint32_t swarm_restore_strike(struct swarm *w)
 {
     struct restore *r = w->restore;
     if (r == NULL || r->step != RESTORE_COPIED || !cluster_up(w->cluster, r->node) ||
-        !cluster_is_member(w->cluster, r->node) || !swarm_may_lose(w, r->node))
+        !cluster_is_member(w->cluster, r->node))
         return 0;
-    note_positions(r, w->cluster);
+    note_positions(w->cluster, r->node, r->had);
+    bool is_copy_outdated = memcmp(r->had, r->copied, sizeof r->had) != 0;
+    if (!is_copy_outdated || !swarm_may_lose(w, r->node)) return 0;
     r->step = RESTORE_KILLED;
     return r->node;
 }
