@@ -219,7 +219,8 @@ class Scripts(unittest.TestCase):
         jobs = [json.dumps({"id": 100000 + i, "type": "mail", "body": "x" * 286}) for i in range(15000)]
         for at in range(0, len(jobs), 1000):
             self.client.rpush("jobs", *jobs[at:at + 1000])
-        self.assertEqual(self.client.eval("return #redis.call('lrange', KEYS[1], 0, -1)", 1, "jobs"), len(jobs))
+        # With a declared key it would run at that key's leader, which may be the hasty node.
+        self.assertEqual(self.client.eval("return #redis.call('lrange', 'jobs', 0, -1)", 0), len(jobs))
         script = "local t, s = {}, ('x'):rep(300) for i = 1e5, 15e4 do t[#t + 1] = i .. s end return #t"
         self.assertEqual(self.client.eval(script, 0), 50001)
 
