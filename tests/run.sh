@@ -23,7 +23,7 @@ tags:
   no-sanitizer  is left out when SANITIZED is set
   tsan=quick    has its sizes of `make test` under ThreadSanitizer, where nodes are too slow for the others
   tsan=never    is left out under ThreadSanitizer
-  seconds=N     its time limit, instead of TEST_SECONDS (300)
+  seconds=N     its time limit, if that is more than TEST_SECONDS (300)
 environment: BUILD (build), JOBS, E2E_JOBS, TEST_SEED (1), E2E_SKIP (names to leave out)
 TEXT
 }
@@ -125,7 +125,7 @@ enqueue() { # NAME FILE TAGS [RELEASE]
     local queue=e2e command="${4:+env RELEASE=$4 }sh $2" limit=${TEST_SECONDS:-300} out=$work/${1//\//.}
     [[ $1 == e2e/* ]] || queue=cpu
     [[ $1 != unit/* ]] || command=$BUILD/$1
-    [[ ! $3 =~ seconds=([0-9]+) ]] || limit=${BASH_REMATCH[1]}
+    [[ ! $3 =~ seconds=([0-9]+) ]] || limit=$((BASH_REMATCH[1] > limit ? BASH_REMATCH[1] : limit))
     if [ "${SANITIZED:-}" = thread ] && has "$3" tsan=quick; then command="env TEST_MODE=quick $command"; fi
     if has "$3" long; then queue+=.long; fi
     if has "$3" alone || [ "$mode" = bench ]; then queue=alone; fi
@@ -199,6 +199,7 @@ run)
     # Simulated clusters spend a third of their time in page faults, unless malloc takes huge pages and keeps them.
     keep=glibc.malloc.trim_threshold=$((1 << 30)):glibc.malloc.mmap_threshold=$((32 << 20))
     GLIBC_TUNABLES=glibc.malloc.hugetlb=1:$keep start_queue cpu "$jobs"
+    [ -z "${SANITIZED:-}" ] || finish_queues # sanitized nodes leave no idle time for others to use
     # At quick sizes these wait for nodes most of the time. At full sizes they keep a core busy.
     if [ "$mode" = soak ]; then e2e_jobs=$jobs; else e2e_jobs=$((3 * jobs)); fi
     start_queue e2e "${E2E_JOBS:-$e2e_jobs}"
