@@ -11,8 +11,8 @@ import websockets
 from websockets.frames import Frame, Opcode
 from http_lib import HTTP, PORT, QUICK, Client, Events, cluster, kvctl, own_memory_mb, run, until, url
 
-# A node copies up to 32 replies in one turn. At 500 KB each, ThreadSanitizer holds it for longer than their deadline.
-LARGE_BYTES = 20000 if os.environ.get("SANITIZED") == "thread" else 500000
+# A node copies up to 32 replies in one turn. At 500 KB each, a sanitizer can hold it for longer than their deadline.
+LARGE_BYTES, LARGE_COUNT = {"thread": (20000, 250), "address": (50000, 2500)}.get(os.getenv("SANITIZED"), (500000, 250))
 one = Client(1)
 resp = redis.Redis("127.0.0.1", PORT)
 
@@ -109,10 +109,10 @@ async def talk():
         leader = Client(1)("PUT", url("large"), "v" * LARGE_BYTES).json["node"]
         for node in leader, leader % 3 + 1:  # more than limit.output in all; the second node's replies come later
             async with websockets.connect(f"ws://127.0.0.{node}:{HTTP}/v1/ws") as bulk:
-                requests = (json.dumps({"id": i, "op": "get", "key": "large"}).encode() for i in range(250))
+                requests = (json.dumps({"id": i, "op": "get", "key": "large"}).encode() for i in range(LARGE_COUNT))
                 bulk.transport.write(b"".join(Frame(Opcode.TEXT, r).serialize(mask=True) for r in requests))  # at once
                 time.sleep(2)  # reads nothing while the node looks for slow readers
-                for _ in range(250):
+                for _ in range(LARGE_COUNT):
                     reply = await bulk.recv()
                     assert len(reply) > LARGE_BYTES, (node, leader, reply)
         await ws.send(['{"id":', ' nonsense'])

@@ -46,8 +46,8 @@ expect() { # WHAT WANT GOT
 # Bounds on rates and latencies need an idle machine, so only `make bench` checks them, in tests tagged `timed`.
 untimed() { [ "${TEST_MODE:-quick}" != bench ]; }
 is_quick() { [ "${TEST_MODE:-quick}" = quick ]; }
-sized() { # QUICK FULL: prints the size for `make test`, or that for the longer runs
-    if is_quick; then echo "$1"; else echo "$2"; fi
+sized() { # QUICK FULL [SANITIZED]: prints the size for `make test`, or that for the longer runs
+    if is_quick; then echo "$1"; elif [ -n "${SANITIZED:-}" ]; then echo "${3-$2}"; else echo "$2"; fi
 }
 pace() { # in a background client's loop: leaves the processor to the other tests of `make test`
     ! is_quick || sleep 0.1
