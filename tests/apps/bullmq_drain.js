@@ -6,6 +6,7 @@ const Redis = require('ioredis');
 
 const connection = { host: '127.0.0.1', port: Number(process.env.KVD_PORT) };
 const BULK = 250;
+const SCALE = process.env.SANITIZED ? 0.2 : 1; // a script has its 2 s on a sanitized node too
 const ways = {
     drain: (queue) => queue.drain(true),
     clean: (queue) => queue.clean(0, 0, 'wait'),
@@ -26,7 +27,7 @@ async function fill(redis, queue, count) {
 
 async function main() {
     const redis = new Redis(connection);
-    for (const [name, count] of [['long', 10000], ['{long}', 25000]]) {
+    for (const [name, count] of [['long', 10000 * SCALE], ['{long}', 25000 * SCALE]]) {
         for (const way of Object.keys(ways)) {
             const queue = new Queue(name, { connection });
             await fill(redis, queue, count);
