@@ -23,7 +23,7 @@ tags:
   no-sanitizer  is left out when SANITIZED is set
   tsan=quick    has its sizes of `make test` under ThreadSanitizer, where nodes are too slow for the others
   tsan=never    is left out under ThreadSanitizer
-  seconds=N     its time limit, if that is more than TEST_SECONDS (300)
+  seconds=N     its time limit, instead of TEST_SECONDS (300)
 environment: BUILD (build), JOBS, E2E_JOBS, TEST_SEED (1), E2E_SKIP (names to leave out)
 TEXT
 }
@@ -125,7 +125,7 @@ enqueue() { # NAME FILE TAGS [RELEASE]
     local queue=e2e command="${4:+env RELEASE=$4 }sh $2" limit=${TEST_SECONDS:-300} out=$work/${1//\//.}
     [[ $1 == e2e/* ]] || queue=cpu
     [[ $1 != unit/* ]] || command=$BUILD/$1
-    [[ ! $3 =~ seconds=([0-9]+) ]] || limit=$((BASH_REMATCH[1] > limit ? BASH_REMATCH[1] : limit))
+    [[ ! $3 =~ seconds=([0-9]+) ]] || limit=${BASH_REMATCH[1]}
     if [ "${SANITIZED:-}" = thread ] && has "$3" tsan=quick; then command="env TEST_MODE=quick $command"; fi
     if has "$3" long; then queue+=.long; fi
     if has "$3" alone || [ "$mode" = bench ]; then queue=alone; fi

@@ -23,7 +23,7 @@ for name; do
     tests) part tests 10800 make -s test MODE=soak ;;
     clang) part clang 1200 make -s check ;;
     lint) part lint 1800 make -s tidy ;;
-    sanitize) part sanitize 10800 make -s sanitize ;;
+    sanitize) part sanitize 7200 make -s sanitize ;;
     tsan) part tsan 7200 make -s tsan ;;
     paths) part paths 3600 make -s cross-path ;;
     seeds)
