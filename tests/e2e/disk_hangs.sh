@@ -33,6 +33,7 @@ expect "doctor finds it" 0 $diagnosed
 grep -q 'node 2 is slow' "$T/backup.log" || die "the backup does not name the node: $(cat "$T/backup.log")"
 
 [ "$(sized no yes)" = yes ] || exit 0
-until_ok 30 leads || die "node 2 gets no leadership back"
-expect "the remark is gone" 0 "$(kvctl status | grep -c 'disk stalled')"
+# A node that was a candidate when its disk hung may win, and hand over again, while it still counts as stalled.
+is_back() { kvctl status >"$T/status.log" && ! grep -q 'disk stalled' "$T/status.log" && leads; }
+until_ok 30 is_back || die "node 2 keeps the remark, or gets no leadership back"
 expect "writes succeed" 40 "$(write_all end)"
