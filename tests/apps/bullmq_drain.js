@@ -6,7 +6,7 @@ const Redis = require('ioredis');
 
 const connection = { host: '127.0.0.1', port: Number(process.env.KVD_PORT) };
 const BULK = 250;
-const SCALE = process.env.SANITIZED ? 0.2 : 1; // a script has its 2 s on a sanitized node too
+const SCALE = process.env.SANITIZED ? 0.2 : 1; // sanitized nodes are slower, but a script's limit stays 2 s
 const ways = {
     drain: (queue) => queue.drain(true),
     clean: (queue) => queue.clean(0, 0, 'wait'),
