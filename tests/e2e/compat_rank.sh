@@ -8,8 +8,12 @@ RELEASE=cbd3178
 members=40000
 long=$(printf '%0600d' 7)
 redis() { redis-cli -h 127.0.0.1 -p "$P" "$@"; }
+# A node sorts its newest rows at its first read in order. The release is built without optimization: on a shared core
+# that can outlast `resp.deadline`, and the answer is NOQUORUM.
+is_sorted() { redis ZRANGE "$1" 1 1 | grep -x m1; } # KEY
 is_right() { # WHEN
     for key in board "$long"; do
+        until_ok 20 is_sorted "$key" || die "$1: no read in order"
         expect "$1: ranks" "20000 19999 m30000 10000 m25001" "$(printf '%s\n' "ZRANK $key m20000" \
             "ZREVRANK $key m20000" "ZRANGE $key 30000 30000" "ZCOUNT $key (5000 15000" \
             "ZRANGEBYSCORE $key 1 +inf LIMIT 25000 1" | redis | xargs)"
@@ -28,7 +32,8 @@ fresh() { # cluster|old_cluster
 
 old_cluster up --nodes 3 --base-port "$P" >/dev/null || die "up"
 for key in board "$long"; do
-    seq 0 $((members - 1)) | sed 's/.*/& m&/' | xargs -n 2000 echo ZADD "$key" | redis >/dev/null
+    expect "members added" $members "$(seq 0 $((members - 1)) | sed 's/.*/& m&/' | xargs -n 2000 echo ZADD "$key" |
+        redis | awk '{ added += $1 } END { print added }')"
 done
 is_right "the release"
 old_kvctl backup create "$T/old" >/dev/null || die "the release's backup"
