@@ -1,3 +1,4 @@
+#include <assert.h>
 #include <stdio.h>
 
 #include "client/base/text.h"
@@ -203,9 +204,30 @@ static bool is_final(const struct run *run)
     return run->err == KV_BAD_ARGUMENT || run->err == KV_TOO_BIG || run->err == KV_NOT_FOUND;
 }
 
+/* A try that times out has stopped its partition's clients, and its cause, a slow node, holds for other partitions too.
+ * So all merges pause, twice as long each time, until one succeeds. */
+static void merge_take(struct jobs *jobs, struct run *run, const struct kv_reply *reply)
+{
+    enum { PAUSE_S_MIN = 2, PAUSE_S_MAX = 64 };
+    uint64_t now_ns = env_now_ns(jobs->w->env), *length_ns = &jobs->merge_pause.length_ns;
+    (void)run;
+    if (reply->err == KV_OK) *length_ns = 0;
+    if (reply->err == KV_OK || reply->applied == KV_APPLIED_NO || now_ns < jobs->merge_pause.until_ns) return;
+    if (*length_ns < KV_SECONDS(PAUSE_S_MAX)) *length_ns = *length_ns == 0 ? KV_SECONDS(PAUSE_S_MIN) : 2 * *length_ns;
+    assert(*length_ns <= KV_SECONDS(PAUSE_S_MAX));
+    jobs->merge_pause.until_ns = now_ns + *length_ns;
+}
+
 static void ask_at(struct jobs *jobs, struct run *run, enum kv_op op, struct kv_slice key, const struct descriptor *d)
 {
-    jobs_ask(jobs, run, &(struct jobs_ask){.op = op, .args = &key, .arg_count = 1, .keyspace = d->keyspace, .partition = d->id, .range_epoch = d->range_epoch});
+    jobs_ask(jobs, run,
+             &(struct jobs_ask){.op = op,
+                                .args = &key,
+                                .arg_count = 1,
+                                .keyspace = d->keyspace,
+                                .partition = d->id,
+                                .range_epoch = d->range_epoch,
+                                .take = op == KV_OP_KVMERGE ? merge_take : NULL});
     run->has_asked = true;
     run->again_ns = env_now_ns(jobs->w->env) + KV_MS(JOBS_AGAIN_MS);
 }
@@ -266,6 +288,8 @@ static void drive_merge(struct jobs *jobs, struct run *run, const struct kv_job 
     const struct descriptor *d = map_descriptor(p);
     if (is_behind(jobs, run, j, d, now_ns)) return;
     bool begins = begins_at(d, j->key), is_met = !begins && (run->has_asked || run->fence > 1) && d->range_epoch > j->range_epoch;
+    bool is_paused = now_ns < jobs->merge_pause.until_ns && !(run->has_asked && run->err == KV_OK);
+    const char *note = run->err != KV_OK ? run->note : is_paused ? "merges pause after one that timed out" : "";
     if (is_met) {
         jobs_end(jobs, run, j, KV_JOB_DONE, KV_OK, "");
     } else if (!begins) {
@@ -275,12 +299,12 @@ static void drive_merge(struct jobs *jobs, struct run *run, const struct kv_job 
         if (d->frozen_merge == 0) cancel_at_rest(jobs, run, j, now_ns);
     } else if (is_final(run) || (run->err == KV_CONDITION && (j->automatic || run->has_asked))) {
         jobs_end(jobs, run, j, j->automatic ? KV_JOB_CANCELLED : KV_JOB_FAILED, run->err, run->note);
-    } else if (j->automatic && run->err == KV_UNAVAILABLE) { /* each try stops the partition: the plan backs off */
+    } else if (j->automatic && (run->err == KV_UNAVAILABLE || is_paused)) { /* it is planned again */
         if (d->frozen_merge == 0 && is_quiet(run, now_ns))
-            jobs_end(jobs, run, j, KV_JOB_CANCELLED, run->err, run->note);
+            jobs_end(jobs, run, j, KV_JOB_CANCELLED, KV_UNAVAILABLE, note);
     } else {
-        jobs_step(jobs, run, j, 0, 1, "steps", run->err == KV_OK ? "" : run->note);
-        if (!run->asks && d->frozen_merge == 0) ask_at(jobs, run, KV_OP_KVMERGE, j->key, d);
+        jobs_step(jobs, run, j, 0, 1, "steps", note);
+        if (!run->asks && d->frozen_merge == 0 && !is_paused) ask_at(jobs, run, KV_OP_KVMERGE, j->key, d);
     }
 }
 

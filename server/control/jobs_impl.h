@@ -48,6 +48,9 @@ struct jobs {
     bool is_changed;
     uint64_t parted_ns; /* when a split was last asked for, for the sake of labels */
     uint32_t moves;     /* under way, as of this look */
+    struct {
+        uint64_t length_ns, until_ns;
+    } merge_pause; /* after a merge that stopped its partition in vain */
     struct run runs[KV_JOBS_OPEN_MAX];
     struct kv_arena arena; /* of `open` */
     struct kv_job *open;

@@ -313,7 +313,7 @@ static void beside_all(struct merge *m, uint64_t now_ns)
 static void ask_all(struct merge *m, uint64_t now_ns)
 {
     struct worker *w = m->w;
-    uint32_t missing = 0, gone = 0;
+    uint32_t missing = 0, gone = 0, late = 0;
     bool asks = now_ns >= m->asked_ns + KV_MS(ASK_MS);
     if (asks) m->asked_ns = now_ns;
     for (uint32_t i = 0; i < m->right.replica_count; i++) {
@@ -329,14 +329,16 @@ static void ask_all(struct merge *m, uint64_t now_ns)
         if (is_here) m->frozen[i] = is_frozen(w, &q);
         if (m->frozen[i]) continue;
         missing++;
+        late = r->node;
         if (!owners_takes_copy(w, r->node)) gone = r->node;
         if (asks && !is_here) peer_send_merge(w->peers, r->node, &q);
     }
     if (missing == 0 || (missing == 1 && m->right.replica_count > 1 && MUTANT(absorb_without_one))) {
         step(m, MERGE_ABSORB);
     } else if (gone != 0 || now_ns >= m->until_ns || m->asker == NULL) {
-        fail(m, KV_UNAVAILABLE, kv_str("not every replica of the partition behind it answered in time"));
+        m->err = KV_UNAVAILABLE;
         if (gone != 0) (void)snprintf(m->why, sizeof m->why, AWAITED_TEXT, gone);
+        else (void)snprintf(m->why, sizeof m->why, "a merge needs a checkpoint, and node %u made none in time", late);
         step(m, MERGE_VOID);
     }
 }

@@ -1,3 +1,5 @@
+#include "server/control/jobs_impl.h"
+#include "server/control/state.h"
 #include "tests/unit/sim/transactions.h"
 
 static bool is_frozen(uint32_t node)
@@ -27,6 +29,57 @@ START_TEST(a_follower_that_dies_in_a_merge_costs_no_client_an_error)
 }
 END_TEST
 
+static void open_merge(struct worker *w, const struct kv_key *at, bool is_automatic)
+{
+    const struct descriptor *right = map_descriptor(map_find(w, kv_key_slice(at)));
+    struct kv_job j = {.kind = KV_JOB_MERGE,
+                       .partition = right->id,
+                       .other = map_ending(w, kv_key_slice(at))->id,
+                       .keyspace = right->keyspace,
+                       .key = kv_key_slice(at),
+                       .range_epoch = right->range_epoch,
+                       .automatic = is_automatic,
+                       .reason = kv_str("a test")};
+    struct kv_buf bytes = {0};
+    kv_job_encode(&j, &bytes);
+    defaults.keyspace = KV_KEYSPACE_SYSTEM;
+    send_args(w->node_id, KV_OP_JOBOPEN, (struct kv_slice[]){kv_str("merge"), kv_buf_slice(&bytes)}, 2, &last);
+    const char *reply = wait_for(&last);
+    ck_assert_msg(last.err == KV_OK, "%s", reply);
+    kv_buf_free(&bytes);
+}
+
+/* The follower answers and logs, so it counts as healthy. An automatic merge that was given up is planned again. */
+START_TEST(merges_pause_while_a_follower_makes_no_checkpoint)
+{
+    enum { SECONDS = 60, FREEZES_MAX = 5, PAUSE_S_MAX = 64 };
+    bool is_automatic = _i == 1;
+    uint64_t latest = 0;
+    uint32_t freezes = 0, slow = 1;
+    struct kv_key at;
+    start_partitioned(1);
+    struct worker *w = cluster_worker(cluster, cluster_coordinator(cluster));
+    while (slow == w->node_id) slow++;
+    ck_assert_int_eq(kv_key_range(defaults.keyspace, kv_str("h"), &at), KV_OK);
+    disk_sim_hang(cluster_disk(cluster, slow), false, true);
+    for (int step = 0; step < 2 * SECONDS; step++) {
+        if (step == 0 || (is_automatic && w->control->placements->open_count == 0)) open_merge(w, &at, is_automatic);
+        run_for(KV_MS(500));
+        uint64_t merge = map_descriptor(map_find(w, kv_key_slice(&at)))->frozen_merge;
+        freezes += merge > latest;
+        if (merge > latest) latest = merge;
+    }
+    ck_assert_msg(freezes > 1 && freezes <= FREEZES_MAX, "%u freezes in %d s", freezes, SECONDS);
+
+    disk_sim_hang(cluster_disk(cluster, slow), false, false);
+    for (int second = 0; second < PAUSE_S_MAX && map_ending(w, kv_key_slice(&at)) != NULL; second++) {
+        if (is_automatic && w->control->placements->open_count == 0) open_merge(w, &at, true);
+        run_for(KV_SECONDS(1));
+    }
+    ck_assert_msg(map_ending(w, kv_key_slice(&at)) == NULL, "no merge after the disk is back");
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("merge");
@@ -34,6 +87,7 @@ int main(void)
     tcase_set_timeout(tc, 60);
     tcase_add_checked_fixture(tc, NULL, finish);
     tcase_add_loop_test(tc, a_follower_that_dies_in_a_merge_costs_no_client_an_error, SIM_KILL, SIM_POWER + 1);
+    tcase_add_loop_test(tc, merges_pause_while_a_follower_makes_no_checkpoint, 0, 2);
     suite_add_tcase(suite, tc);
     return unit_finish(suite);
 }
