@@ -6,7 +6,8 @@ const Redis = require('ioredis');
 
 const connection = { host: '127.0.0.1', port: Number(process.env.KVD_PORT) };
 const BULK = 250;
-const SCALE = process.env.SANITIZED ? 0.2 : 1; // sanitized nodes are slower, but a script's limit stays 2 s
+// Sanitized nodes are slower, but a script's limit stays 2 s. At either size a script finds over 20,000 keys.
+const [UNTAGGED, TAGGED] = process.env.SANITIZED ? [3500, 5000] : [10000, 25000];
 const ways = {
     drain: (queue) => queue.drain(true),
     clean: (queue) => queue.clean(0, 0, 'wait'),
@@ -27,7 +28,7 @@ async function fill(redis, queue, count) {
 
 async function main() {
     const redis = new Redis(connection);
-    for (const [name, count] of [['long', 10000 * SCALE], ['{long}', 25000 * SCALE]]) {
+    for (const [name, count] of [['long', UNTAGGED], ['{long}', TAGGED]]) {
         for (const way of Object.keys(ways)) {
             const queue = new Queue(name, { connection });
             await fill(redis, queue, count);
