@@ -3,6 +3,7 @@
 #include <assert.h>
 #include <string.h>
 
+#include "client/base/mutant.h"
 #include "client/base/text.h"
 
 static void keep_all_but_members(const struct descriptor *now, struct descriptor *next)
@@ -78,7 +79,8 @@ enum kv_err transition_split(const struct descriptor *now, const struct command 
     return split_of(now, c->args[0], (uint32_t)id, left, right, why);
 }
 
-enum kv_err transition_merge_name(const struct command *c, uint32_t count, struct merge_name *out, const char **why)
+/* Of FREEZE, UNFREEZE and VOID, which have `count` arguments: the key, and as much of the name. */
+static enum kv_err merge_name_parse(const struct command *c, uint32_t count, struct merge_name *out, const char **why)
 {
     enum { ID = 1, LEFT, EPOCH, RIGHT_EPOCH, ARGS_MAX };
     uint64_t n[ARGS_MAX] = {0};
@@ -103,7 +105,7 @@ enum kv_err transition_freeze(const struct descriptor *now, const struct command
                               const char **why)
 {
     struct merge_name merge;
-    enum kv_err err = transition_merge_name(c, 4, &merge, why);
+    enum kv_err err = merge_name_parse(c, 4, &merge, why);
     *next = *now;
     if (err != KV_OK || now->frozen_merge == merge.id) return err;
     *why = freeze_refusal(now, c->args[0]);
@@ -118,10 +120,78 @@ enum kv_err transition_unfreeze(const struct descriptor *now, const struct comma
                                 const char **why)
 {
     struct merge_name merge;
-    enum kv_err err = transition_merge_name(c, 2, &merge, why);
+    enum kv_err err = merge_name_parse(c, 2, &merge, why);
     *next = *now;
     if (err != KV_OK || now->frozen_merge != merge.id) return err;
     next->frozen_merge = next->frozen_index = next->frozen_ms = 0;
     next->frozen_left = next->frozen_epoch = 0;
+    return KV_OK;
+}
+
+static bool has_voter_at(const struct descriptor *d, uint32_t node)
+{
+    for (uint32_t i = 0; i < d->replica_count; i++)
+        if (d->replicas[i].node == node && d->replicas[i].role == DESCRIPTOR_VOTER) return true;
+    return false;
+}
+
+/* A node has one replica of a partition, or a learner to succeed it. */
+bool merge_has_same_nodes(const struct descriptor *a, const struct descriptor *b)
+{
+    if (a->replica_count != b->replica_count) return false;
+    for (uint32_t i = 0; i < a->replica_count; i++)
+        if (a->replicas[i].role != DESCRIPTOR_VOTER || !has_voter_at(b, a->replicas[i].node)) return false;
+    return true;
+}
+
+static const char *absorb_refusal(const struct descriptor *left, const struct descriptor *right, uint32_t conf_epoch)
+{
+    if (right->frozen_merge == 0 || right->frozen_merge <= left->merge_void) return "the merge was given up meanwhile";
+    if (left->id != right->frozen_left || left->range_epoch != right->frozen_epoch ||
+        left->keyspace != right->keyspace || left->kind != right->kind ||
+        !kv_slice_eq(kv_key_slice(&left->to), kv_key_slice(&right->from)))
+        return "they are no neighbours any more";
+    if (!kv_slice_eq(left->list, right->list)) return "they list different labels";
+    /* A replica of ours that came since the others were asked may stand where none of the right is. */
+    if (left->conf_epoch != conf_epoch || !merge_has_same_nodes(left, right))
+        return "its replicas changed, or are not on the same nodes; try again in a moment";
+    return NULL;
+}
+
+enum kv_err transition_absorb(const struct descriptor *now, const struct command *c, uint64_t index,
+                              struct descriptor *right, struct descriptor *next, const char **why)
+{
+    uint64_t conf_epoch;
+    *why = "ABSORB key descriptor conf_epoch";
+    if (c->arg_count != 3 || descriptor_decode(c->args[1], right) != KV_OK || !kv_parse_u64(c->args[2], &conf_epoch) ||
+        conf_epoch > UINT32_MAX)
+        return KV_BAD_ARGUMENT;
+    uint64_t merge = right->frozen_merge;
+    if (merge != 0 && now->id == right->frozen_left && now->merge_done == merge) return KV_CONFLICT;
+    *why = absorb_refusal(now, right, (uint32_t)conf_epoch);
+    if (*why != NULL) return KV_CONDITION;
+    bool is_later = now->range_epoch > right->range_epoch || MUTANT(absorb_own_epoch);
+    *next = *now;
+    next->to = right->to;
+    next->range_epoch = (is_later ? now->range_epoch : right->range_epoch) + 1;
+    next->to_epoch = right->to_epoch;
+    next->merge_done = merge;
+    next->merge_index = index;
+    if (right->feature > next->feature) next->feature = right->feature;
+    return KV_OK;
+}
+
+/* Also where it is frozen itself: should it be absorbed, nobody is named by that merge any more. */
+enum kv_err transition_void(const struct descriptor *now, const struct command *c, struct merge_name *merge,
+                            struct descriptor *next, enum merge_outcome *outcome, const char **why)
+{
+    enum kv_err err = merge_name_parse(c, 5, merge, why);
+    *next = *now;
+    if (err != KV_OK) return err;
+    *why = "the partition does not end there any more";
+    if (!kv_slice_eq(kv_key_slice(&now->to), c->args[0])) return KV_CONDITION;
+    *outcome = now->to_epoch > merge->right_epoch ? MERGE_DONE : MERGE_VOIDED;
+    bool is_named = now->id == merge->left && now->range_epoch == merge->epoch;
+    if (*outcome == MERGE_VOIDED && is_named && merge->id > now->merge_void) next->merge_void = merge->id;
     return KV_OK;
 }

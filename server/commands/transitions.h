@@ -17,11 +17,17 @@ struct merge_name {
     uint64_t id;
     uint32_t left, epoch, right_epoch;
 };
-/* Of FREEZE, UNFREEZE and VOID, which have `count` arguments: the key, and as much of the name. */
-enum kv_err transition_merge_name(const struct command *c, uint32_t count, struct merge_name *out, const char **why);
 /* A repeat of either leaves `next` equal to `now`. The caller of the first notes index and time in a new freeze. */
 enum kv_err transition_freeze(const struct descriptor *now, const struct command *c, struct descriptor *next,
                               const char **why);
 enum kv_err transition_unfreeze(const struct descriptor *now, const struct command *c, struct descriptor *next,
                                 const char **why);
+
+bool merge_has_same_nodes(const struct descriptor *a, const struct descriptor *b); /* voters alone, of the same nodes */
+/* `right`: the side that the entry names, as it was frozen. KV_CONFLICT: it has taken effect before. */
+enum kv_err transition_absorb(const struct descriptor *now, const struct command *c, uint64_t index,
+                              struct descriptor *right, struct descriptor *next, const char **why);
+enum merge_outcome { MERGE_VOIDED, MERGE_DONE };
+enum kv_err transition_void(const struct descriptor *now, const struct command *c, struct merge_name *merge,
+                            struct descriptor *next, enum merge_outcome *outcome, const char **why);
 #endif

@@ -1,7 +1,6 @@
 #include <assert.h>
 #include <stdlib.h>
 
-#include "client/base/text.h"
 #include "client/wire/resp.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
@@ -17,63 +16,6 @@
  * ABSORB names who may apply it, as of which range epoch: once that one was split, merged or absorbed, it does nothing. Whether it
  * took effect is asked of the partition that ends where the right side begins, whichever it is by then. With the merge that
  * border is gone; if it is there again, a split made it, at a higher range epoch than the right side had. */
-
-static bool has_voter_at(const struct descriptor *d, uint32_t node)
-{
-    for (uint32_t i = 0; i < d->replica_count; i++)
-        if (d->replicas[i].node == node && d->replicas[i].role == DESCRIPTOR_VOTER) return true;
-    return false;
-}
-
-bool merge_has_same_nodes(const struct descriptor *a, const struct descriptor *b)
-{
-    if (a->replica_count != b->replica_count) return false;
-    for (uint32_t i = 0; i < a->replica_count; i++) /* a node has one replica of a partition, or a learner to succeed it */
-        if (a->replicas[i].role != DESCRIPTOR_VOTER || !has_voter_at(b, a->replicas[i].node)) return false;
-    return true;
-}
-
-enum kv_err absorb_of(const struct descriptor *left, const struct descriptor *right, uint32_t conf_epoch, uint64_t index,
-                      struct descriptor *out, const char **why)
-{
-    uint64_t merge = right->frozen_merge;
-    if (merge != 0 && left->id == right->frozen_left && left->merge_done == merge) return KV_CONFLICT;
-    if (merge == 0 || merge <= left->merge_void) {
-        *why = "the merge was given up meanwhile";
-        return KV_CONDITION;
-    }
-    if (left->id != right->frozen_left || left->range_epoch != right->frozen_epoch || left->keyspace != right->keyspace || left->kind != right->kind ||
-        !kv_slice_eq(kv_key_slice(&left->to), kv_key_slice(&right->from))) {
-        *why = "they are no neighbours any more";
-        return KV_CONDITION;
-    }
-    if (!kv_slice_eq(left->list, right->list)) {
-        *why = "they list different labels";
-        return KV_CONDITION;
-    }
-    /* A replica of ours that came since the others were asked may stand where none of the right is. */
-    if (left->conf_epoch != conf_epoch || !merge_has_same_nodes(left, right)) {
-        *why = "its replicas changed, or are not on the same nodes; try again in a moment";
-        return KV_CONDITION;
-    }
-    *out = *left;
-    out->to = right->to;
-    out->range_epoch = (left->range_epoch > right->range_epoch || MUTANT(absorb_own_epoch) ? left->range_epoch : right->range_epoch) + 1;
-    out->to_epoch = right->to_epoch;
-    out->merge_done = merge;
-    out->merge_index = index;
-    if (right->feature > out->feature) out->feature = right->feature;
-    return KV_OK;
-}
-
-/* Also where it is frozen itself: should it be absorbed, nobody is named by that merge any more. */
-enum merge_outcome void_of(const struct descriptor *d, const struct merge_name *merge, struct descriptor *out)
-{
-    *out = *d;
-    if (d->to_epoch > merge->right_epoch) return MERGE_DONE;
-    if (d->id == merge->left && d->range_epoch == merge->epoch && merge->id > d->merge_void) out->merge_void = merge->id;
-    return MERGE_VOIDED;
-}
 
 /* ---- as part of applying ---- */
 
@@ -133,28 +75,15 @@ void merge_apply_void(struct applying *a)
 {
     struct group *g = a->g;
     struct merge_name merge;
-    const char *why = NULL;
-    if (!is_accepted(a, transition_merge_name(a->command, 5, &merge, &why), &why)) return;
-    if (!kv_slice_eq(kv_key_slice(&g->descriptor.to), a->command->args[0])) {
-        apply_refuse(a, KV_CONDITION, "the partition does not end there any more");
-        return;
-    }
     struct descriptor d;
-    enum merge_outcome outcome = void_of(&g->descriptor, &merge, &d);
+    enum merge_outcome outcome = MERGE_VOIDED;
+    const char *why = NULL;
+    if (!is_accepted(a, transition_void(&g->descriptor, a->command, &merge, &d, &outcome, &why), &why)) return;
     if (d.merge_void != g->descriptor.merge_void) describe(g, &d);
     JOURNAL(g->w->journal, raft, INFO, "merge-void", "group=%u merge=%llu outcome=%d", g->id,
             (unsigned long long)merge.id, (int)outcome);
     resp_put_integer(a->x->reply, (int64_t)outcome);
     a->reply.value = kv_buf_slice(a->x->reply);
-}
-
-static bool absorb_parse(const struct command *c, struct descriptor *right, uint32_t *conf_epoch)
-{
-    uint64_t epoch;
-    if (c->arg_count != 3 || descriptor_decode(c->args[1], right) != KV_OK || !kv_parse_u64(c->args[2], &epoch) || epoch > UINT32_MAX)
-        return false;
-    *conf_epoch = (uint32_t)epoch;
-    return true;
 }
 
 static bool is_far_enough(const struct group *g, const struct descriptor *right)
@@ -165,12 +94,9 @@ static bool is_far_enough(const struct group *g, const struct descriptor *right)
 bool merge_must_wait(const struct group *g, const struct command *c)
 {
     struct descriptor right, after;
-    uint32_t conf_epoch;
     const char *why;
-    if (group_is_frozen_for(g, c->op) || c->range_epoch != g->descriptor.range_epoch ||
-        !absorb_parse(c, &right, &conf_epoch))
-        return false;
-    if (absorb_of(&g->descriptor, &right, conf_epoch, 0, &after, &why) != KV_OK) return false;
+    if (group_is_frozen_for(g, c->op) || c->range_epoch != g->descriptor.range_epoch) return false;
+    if (transition_absorb(&g->descriptor, c, 0, &right, &after, &why) != KV_OK) return false;
     const struct group *r = worker_group(g->w, right.id);
     /* Of a keyspace that is being dropped either side may have been destroyed first; the other one follows. */
     if (r == NULL) return keyspaces_is_gone(g->w, right.keyspace) || !keyspaces_are_known(g->w);
@@ -207,10 +133,8 @@ void merge_apply_absorb(struct applying *a)
     const struct command *c = a->command;
     uint64_t index = a->index;
     struct descriptor right, after;
-    uint32_t conf_epoch;
-    const char *why = "ABSORB key descriptor conf_epoch";
-    enum kv_err err = absorb_parse(c, &right, &conf_epoch) ? absorb_of(&g->descriptor, &right, conf_epoch, index, &after, &why)
-                                                           : KV_BAD_ARGUMENT;
+    const char *why = NULL;
+    enum kv_err err = transition_absorb(&g->descriptor, c, index, &right, &after, &why);
     if (err != KV_OK && err != KV_CONFLICT) {
         apply_refuse(a, err, why);
         return;

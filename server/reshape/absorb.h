@@ -19,11 +19,4 @@ void merge_apply_void(struct applying *a);
 void merge_apply_unfreeze(struct applying *a);
 /* ABSORB: the right side's replica here is not as far as its FREEZE. */
 bool merge_must_wait(const struct group *g, const struct command *c);
-bool merge_has_same_nodes(const struct descriptor *a, const struct descriptor *b); /* voters alone, of the same nodes */
-/* ABSORB and VOID as pure functions of the descriptor. KV_OK; KV_CONFLICT: it has taken effect before; KV_CONDITION with `why`. */
-enum kv_err absorb_of(const struct descriptor *left, const struct descriptor *right, uint32_t conf_epoch, uint64_t index,
-                      struct descriptor *out, const char **why);
-enum merge_outcome { MERGE_VOIDED,
-                     MERGE_DONE };
-enum merge_outcome void_of(const struct descriptor *d, const struct merge_name *merge, struct descriptor *out);
 #endif

@@ -1,5 +1,5 @@
 #!/bin/sh
-# kvlog on a node whose checkpoints hung while a merge was given up and partitions split, all under writes.
+# kvlog on a node whose checkpoints hung while merges were given up or made and partitions split, all under writes.
 # test: soak
 . "$(dirname "$0")/lib.sh"
 t() { kvctl --keyspace t "$@"; }
@@ -9,20 +9,37 @@ rows() { jq -r '"\(.key)=\(.value)"' | xargs; }
 has_all() { # NODE
     for key in a n z; do [ "$(t get $key --level any --via "$1")" = "$(t get $key)" ] || return 1; done
 }
-start_with_library() {
-    env LD_PRELOAD="$(realpath "$B/disk_fault.so")" DISK_FAULT_DIR="$(data 3)" DISK_FAULT_FILE="$T/fault" \
-        BUILD="$B" tools/cluster start --dir "$T/c" 3 >/dev/null || die "node 3 does not start with the library"
+start_with_library() { # NODE
+    env LD_PRELOAD="$(realpath "$B/disk_fault.so")" DISK_FAULT_DIR="$(data "$1")" DISK_FAULT_FILE="$T/fault-$1" \
+        BUILD="$B" tools/cluster start --dir "$T/c" "$1" >/dev/null || die "node $1 does not start with the library"
+}
+hang() { echo 'hang all data.mdb' >"$T/fault-$1"; }
+mend() { rm -f "$T/fault-$1"; }
+last_job() { kvctl job list -o json | jq '[.. | .id? // empty] | max'; }
+freezes() { grep -c ' frozen group=' "$T/c/node-3/log"; }
+freezes_beyond() { [ "$(freezes)" -gt "$1" ]; }
+# Node 2 holds the merge up until node 3 hangs. That fails if node 3 has not checkpointed the FREEZE by then.
+merge_behind_checkpoint() { # KEY
+    hang 2 && mend 3
+    before=$(freezes)
+    must kvctl keyspace merge t --at "$1" --no-wait
+    until_ok 60 freezes_beyond "$before" || die "the merge does not begin"
+    sleep 0.5
+    hang 3 && mend 2
+    until_ok 10 grep -q ' absorbed group=' "$T/c/node-3/log" && return
+    must kvctl job cancel "$(last_job)"
+    return 1
 }
 
-export KVD_COORDINATOR_ENABLED=false KVD_FAULT_ENABLED=true
+export KVD_COORDINATOR_ENABLED=false
 cluster up --nodes 3 --base-port "$P" >/dev/null || die "the cluster does not start"
 cluster kill 3 >/dev/null
-start_with_library
+start_with_library 3
 must kvctl keyspace create t --partition range:k
 right=$(kvctl keyspace show t -o json | jq '.ranges[1].id')
 for id in $(kvctl keyspace show t -o json | jq '.ranges[].id'); do must kvctl partition lead "$id" 1; done
 must kvctl ready --timeout 30s
-echo 'hang all data.mdb' >"$T/fault"
+hang 3
 
 # The writer waits for no reply, so some writes are proposed while the FREEZE is on its way.
 must kvctl fault delay 40ms
@@ -40,7 +57,7 @@ kvctl keyspace merge t --at k --no-wait >/dev/null
 until_ok 20 grep -q " frozen group=$right " "$T/c/node-3/log" || die "the merge does not begin"
 : >"$T/frozen"
 must kvctl fault clear
-must kvctl job cancel "$(kvctl job list -o json | jq '[.. | .id? // empty] | max')"
+must kvctl job cancel "$(last_job)"
 until_ok 60 grep -q " unfrozen group=$right " "$T/c/node-3/log" || die "the merge is not given up"
 wait "$load"
 until_ok 30 kvctl keyspace split t --at s || die "no split"
@@ -53,11 +70,25 @@ cluster kill 3 >/dev/null
 "$B/kvlog" salvage "$(data 3)" t >"$T/rows" 2>"$T/err"
 expect "writes behind the FREEZE do nothing, and those behind the split count" "0 $want" "$? $(rows <"$T/rows")"
 
-# kvlog leaves out a split that could have been refused. Node 2 has it in a checkpoint, but lacks the last write.
-rm "$T/fault"
-start_with_library
+mend 3
+cluster kill 2 >/dev/null
+start_with_library 2
+start_with_library 3
 must kvctl ready --timeout 30s
-echo 'hang all data.mdb' >"$T/fault"
+merge_behind_checkpoint k || merge_behind_checkpoint k || merge_behind_checkpoint k || die "no merge"
+until_ok 30 kvctl keyspace split t --at m || die "no split behind the merge"
+for key in a l n z; do must t incr $key; done
+want=$(t export - --format jsonl -q | rows)
+until_ok 20 has_all 3 || die "node 3 lags"
+cluster kill 3 >/dev/null
+"$B/kvlog" salvage "$(data 3)" t >"$T/rows" 2>"$T/err"
+expect "writes behind an ABSORB count, on both sides" "0 $want" "$? $(rows <"$T/rows")"
+
+# kvlog leaves out a split that could have been refused. Node 2 has it in a checkpoint, but lacks the last write.
+mend 3
+start_with_library 3
+must kvctl ready --timeout 30s
+hang 3
 must kvctl keyspace split t --at "$(printf 'w%.0s' $(seq 140))"
 must t incr z
 until_ok 20 has_all 2 || die "node 2 lags"

@@ -24,6 +24,7 @@ struct salvage_group {
     struct salvage_entry *entries;
     size_t count, capacity;
     uint64_t applied, applied_term; /* how far the log was replayed */
+    uint32_t logged_epoch;          /* the highest range epoch that an entry was proposed for */
 };
 struct salvage { /* of one store */
     struct kvlog *k;
@@ -49,7 +50,7 @@ bool salvage_apply(struct salvage *s, const struct store_op *ops, uint32_t count
 
 /* salvage_shapes.c. The first lends the child its parent's key rule, so that its keys can be noted. */
 void salvage_expect_split(struct salvage *s, const struct salvage_group *parent, const struct command *c);
-void salvage_reshape(struct salvage *s, struct salvage_group *g, const struct command *c);
+void salvage_reshape(struct salvage *s, struct salvage_group *g, uint64_t index, const struct command *c);
 void salvage_bear(struct salvage *s, const struct salvage_group *parent, const struct descriptor *d);
 
 /* salvage_txn.c: notes the keys inside a transaction's entry. After all stores are replayed, applies what committed

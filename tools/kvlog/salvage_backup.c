@@ -412,7 +412,7 @@ static enum kv_err save(struct saving *x, uint64_t damages)
         err = store_save(x);
     damages += x->lost - lost_ranges;
     if (damages > 0)
-        warn(x, "the survivor's files were damaged in %" PRIu64 " places; kvlog verify names them", damages);
+        warn(x, "the survivor's files could not be used in %" PRIu64 " places; kvlog verify names any damage", damages);
     return err == KV_OK && !backup_dir_finish(&x->dir) ? KV_IO : err;
 }
 

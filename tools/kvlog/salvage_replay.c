@@ -121,6 +121,7 @@ void salvage_keys(struct salvage *s)
             if (e->bytes == NULL || command_decode(kv_slice(e->bytes, e->size), &arena, &c) != KV_OK) continue;
             struct kv_keys keys = keys_of(&c);
             for (uint32_t n = 0; n < keys.count; n++) want(s, &s->groups[g]->rule, kv_keys_at(&keys, n));
+            if (c.range_epoch > s->groups[g]->logged_epoch) s->groups[g]->logged_epoch = c.range_epoch;
             if (c.op == KV_OP_SPLIT) salvage_expect_split(s, s->groups[g], &c);
             want_directory(s, &c);
             want_flush_record(s, &c);
@@ -183,7 +184,7 @@ static bool command_run(struct replay *r, struct salvage_group *g, uint64_t inde
     if (c->stamp_ms > g->mark.clock_ms) g->mark.clock_ms = c->stamp_ms;
     if (c->feature > descriptor_feature(&g->descriptor)) g->descriptor.feature = c->feature;
     if (c->op == KV_OP_DESCRIBE) {
-        salvage_reshape(r->s, g, c);
+        salvage_reshape(r->s, g, index, c);
         return true;
     }
     if (c->range_epoch > g->descriptor.range_epoch) return false; /* behind a split or merge that was left out */
@@ -191,7 +192,7 @@ static bool command_run(struct replay *r, struct salvage_group *g, uint64_t inde
     if (g->descriptor.frozen_merge != 0 && !kv_op_has(c->op, KV_CMD_FROZEN)) return true;
     if (c->range_epoch != g->descriptor.range_epoch || done_before(r, g, c, &key)) return true;
     if (is_left_out(r, g, index)) return true;
-    if (kv_op_has(c->op, KV_CMD_RESHAPES)) salvage_reshape(r->s, g, c);
+    if (kv_op_has(c->op, KV_CMD_RESHAPES)) salvage_reshape(r->s, g, index, c);
     if (c->op == KV_OP_KVFLUSH || c->op == KV_OP_KVCLEAR) {
         struct kv_range range;
         return !flush_range(&g->descriptor, c, &range) ||

@@ -3,17 +3,23 @@
 #include "server/commands/transitions.h"
 #include "tools/kvlog/salvage.h"
 
-/* Replays the entries that change descriptors. An ABSORB is left out, and so is a split that may have been refused for
- * dividing a collection. The replay then stops at the first entry behind it, and reports the rest as lost.
+/* Replays the entries that change descriptors. A split that may have been refused for dividing a collection is left
+ * out. The replay then stops at the first entry behind it, and reports the rest as lost.
  *
  * A group that has a log but no mark was born by an entry behind its parent's mark (server/reshape/heirs.h). Replaying
  * that entry gives it a mark. Ids only rise, so a parent comes before its children in salvage.groups. */
 
-static struct salvage_group *find_unborn(const struct salvage *s, uint64_t id)
+static struct salvage_group *find(const struct salvage *s, uint64_t id)
 {
     for (size_t i = 0; i < s->group_count; i++)
-        if (s->groups[i]->group == id) return s->groups[i]->has_mark ? NULL : s->groups[i];
+        if (s->groups[i]->group == id) return s->groups[i];
     return NULL;
+}
+
+static struct salvage_group *find_unborn(const struct salvage *s, uint64_t id)
+{
+    struct salvage_group *g = find(s, id);
+    return g == NULL || g->has_mark ? NULL : g;
 }
 
 static void describe(struct salvage *s, struct salvage_group *g, const struct descriptor *d)
@@ -53,14 +59,33 @@ static void split(struct salvage *s, struct salvage_group *parent, const struct 
     describe(s, parent, &left);
 }
 
-void salvage_reshape(struct salvage *s, struct salvage_group *g, const struct command *c)
+/* An ABSORB that was never committed must not outrank another survivor's right side. An entry of a later range epoch
+ * proves that it was; without one, no write depends on it. The right side has FREEZE in its mark (R9). */
+static void absorb(struct salvage *s, struct salvage_group *left, uint64_t index, const struct command *c)
+{
+    struct descriptor frozen, next;
+    const char *why = NULL;
+    if (left->logged_epoch <= left->descriptor.range_epoch) return;
+    if (transition_absorb(&left->descriptor, c, index, &frozen, &next, &why) != KV_OK) return;
+    const struct salvage_group *right = find(s, frozen.id);
+    if (right == NULL || !right->has_mark || right->installing) return;
+    if (right->descriptor.frozen_merge != frozen.frozen_merge) return;
+    describe(s, left, &next);
+    if (frozen.frozen_ms > left->mark.clock_ms) left->mark.clock_ms = frozen.frozen_ms;
+}
+
+void salvage_reshape(struct salvage *s, struct salvage_group *g, uint64_t index, const struct command *c)
 {
     const struct descriptor *now = &g->descriptor;
     struct descriptor next;
+    struct merge_name merge;
+    enum merge_outcome outcome;
     const char *why = NULL;
     if (c->op == KV_OP_SPLIT) split(s, g, c);
+    else if (c->op == KV_OP_ABSORB) absorb(s, g, index, c);
     else if ((c->op == KV_OP_DESCRIBE && transition_describe(now, c, &next)) ||
              (c->op == KV_OP_FREEZE && transition_freeze(now, c, &next, &why) == KV_OK) ||
+             (c->op == KV_OP_VOID && transition_void(now, c, &merge, &next, &outcome, &why) == KV_OK) ||
              (c->op == KV_OP_UNFREEZE && transition_unfreeze(now, c, &next, &why) == KV_OK))
         describe(s, g, &next);
 }
