@@ -218,7 +218,8 @@ static void merge_take(struct jobs *jobs, struct run *run, const struct kv_reply
     jobs->merge_pause.until_ns = now_ns + *length_ns;
 }
 
-static void ask_at(struct jobs *jobs, struct run *run, enum kv_op op, struct kv_slice key, const struct descriptor *d)
+static void ask_at(struct jobs *jobs, struct run *run, enum kv_op op, struct kv_slice key, const struct descriptor *d,
+                   jobs_take_fn *take)
 {
     jobs_ask(jobs, run,
              &(struct jobs_ask){.op = op,
@@ -227,7 +228,7 @@ static void ask_at(struct jobs *jobs, struct run *run, enum kv_op op, struct kv_
                                 .keyspace = d->keyspace,
                                 .partition = d->id,
                                 .range_epoch = d->range_epoch,
-                                .take = op == KV_OP_KVMERGE ? merge_take : NULL});
+                                .take = take});
     run->has_asked = true;
     run->again_ns = env_now_ns(jobs->w->env) + KV_MS(JOBS_AGAIN_MS);
 }
@@ -277,7 +278,7 @@ static void drive_split(struct jobs *jobs, struct run *run, const struct kv_job 
         jobs_end(jobs, run, j, j->automatic ? KV_JOB_CANCELLED : KV_JOB_FAILED, run->err, run->note);
     } else {
         jobs_step(jobs, run, j, 0, 1, "steps", run->err == KV_OK ? "" : run->note);
-        if (!run->asks) ask_at(jobs, run, KV_OP_KVSPLIT, j->key, d);
+        if (!run->asks) ask_at(jobs, run, KV_OP_KVSPLIT, j->key, d, NULL);
     }
 }
 
@@ -304,7 +305,7 @@ static void drive_merge(struct jobs *jobs, struct run *run, const struct kv_job 
             jobs_end(jobs, run, j, KV_JOB_CANCELLED, KV_UNAVAILABLE, note);
     } else {
         jobs_step(jobs, run, j, 0, 1, "steps", note);
-        if (!run->asks && d->frozen_merge == 0 && !is_paused) ask_at(jobs, run, KV_OP_KVMERGE, j->key, d);
+        if (!run->asks && d->frozen_merge == 0 && !is_paused) ask_at(jobs, run, KV_OP_KVMERGE, j->key, d, merge_take);
     }
 }
 
