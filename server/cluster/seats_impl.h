@@ -10,6 +10,7 @@ struct seats {          /* of one partition */
     raft_id placed;     /* the last that was placed here, */
     uint32_t placed_at; /* on which worker, */
     uint64_t placed_ns; /* and when */
+    uint64_t stays_until_ns; /* for a merge, whatever the balance of workers */
     struct seat of[];   /* by worker; [0] is not used */
 };
 

@@ -11,11 +11,14 @@
 #include "server/cluster/owners.h"
 
 /* Where replicas go: new ones to the worker with the fewest, and later some of those that are there, until each worker has as many. */
-enum { MOVES_MAX = 2, /* under way for the sake of balance */
-       BALANCE_MS = 500,
-       WISH_S = 60, /* a replica may take so long to get where it is to be, */
-       STAY_S = 20, /* and is left there for so long: it was moved by hand, or to the other side of a merge */
-       ASK_AGAIN_MS = 1000 };
+enum {
+    MOVES_MAX = 2, /* under way for the sake of balance */
+    BALANCE_MS = 500,
+    WISH_S = 60,       /* a replica may take so long to get where it is to be, */
+    STAY_S = 20,       /* and is left there for so long: it was moved by hand, or to the other side of a merge */
+    MERGE_STAY_S = 10, /* as long as a merge may take, which fails if either side moves */
+    ASK_AGAIN_MS = 1000
+};
 
 static struct seat_wish *wish_of(struct worker *w, uint32_t group)
 {
@@ -163,6 +166,8 @@ bool seats_are_beside(struct worker *w, uint32_t left, uint32_t right)
     if (siblings_count(w) == 1) return true;
     uint64_t now = env_now_ns(w->env);
     uint32_t l = only_seat(w, map_get(w, left)), r = only_seat(w, map_get(w, right));
+    if (l != UINT32_MAX) seats_make(w, map_get(w, left))->stays_until_ns = now + KV_SECONDS(MERGE_STAY_S);
+    if (r != UINT32_MAX) seats_make(w, map_get(w, right))->stays_until_ns = now + KV_SECONDS(MERGE_STAY_S);
     if (l == UINT32_MAX || r == UINT32_MAX) return false;
     if (l == r) return true;
     move(w, right, l, now);
@@ -215,6 +220,7 @@ static bool may_move(struct worker *w, const struct partition *p, uint32_t from,
 {
     const struct descriptor *d = map_descriptor(p);
     if (p->seats != NULL && p->seats->placed != 0 && now_ns - p->seats->placed_ns < KV_SECONDS(STAY_S)) return false;
+    if (p->seats != NULL && now_ns < p->seats->stays_until_ns) return false;
     if (p->id == KV_PARTITION_SYSTEM || d == NULL || d->frozen_merge != 0 || map_leader(p) == 0 || wish_of(w, p->id) != NULL ||
         descriptor_is_changing(d) || only_seat(w, p) != from || may_be_ap(w, d->keyspace))
         return false;
