@@ -229,10 +229,10 @@ bool jobs_may_change(const struct worker *w, const struct partition *p)
     return d != NULL && map_leader(p) != 0 && owners_verdict(w, d).has_quorum && !quorum_awaits_owner(w, d);
 }
 
-/* Of a move, split or merge: it waits for an operator, or for a node that it needs. */
+/* Of a move, split or merge: it waits for an operator, for a node that it needs, or for the pause of merges. */
 static bool is_waiting(const struct worker *w, const struct kv_job *j)
 {
-    if (j->state == KV_JOB_PAUSED) return true;
+    if (j->state == KV_JOB_PAUSED || (j->kind == KV_JOB_MERGE && jobs_pause_merges(w))) return true;
     if (j->kind == KV_JOB_MOVE) return j->to != 0 && !owners_takes_copy(w, j->to);
     const struct partition *p = j->kind == KV_JOB_MERGE ? map_get(w, j->partition) : NULL;
     return p != NULL && map_descriptor(p) != NULL && merge_awaited_node(w, map_descriptor(p)) != 0;
@@ -466,4 +466,9 @@ uint32_t jobs_left(const struct worker *w, uint32_t keyspace)
         count += descriptor_decode(sg.descriptor, &d) == KV_OK && d.keyspace == keyspace;
     }
     return count;
+}
+
+bool jobs_pause_merges(const struct worker *w)
+{
+    return env_now_ns(w->env) < w->control->placements->merge_pause.until_ns;
 }

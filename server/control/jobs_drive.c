@@ -209,13 +209,14 @@ static bool is_final(const struct run *run)
 static void merge_take(struct jobs *jobs, struct run *run, const struct kv_reply *reply)
 {
     enum { PAUSE_S_MIN = 2, PAUSE_S_MAX = 64 };
-    uint64_t now_ns = env_now_ns(jobs->w->env), *length_ns = &jobs->merge_pause.length_ns;
-    (void)run;
-    if (reply->err == KV_OK) *length_ns = 0;
-    if (reply->err == KV_OK || reply->applied == KV_APPLIED_NO || now_ns < jobs->merge_pause.until_ns) return;
+    uint64_t *length_ns = &jobs->merge_pause.length_ns;
+    run->has_merged = reply->err == KV_OK;
+    if (run->has_merged) *length_ns = 0;
+    if (run->has_merged || reply->applied == KV_APPLIED_NO || jobs_pause_merges(jobs->w)) return;
     if (*length_ns < KV_SECONDS(PAUSE_S_MAX)) *length_ns = *length_ns == 0 ? KV_SECONDS(PAUSE_S_MIN) : 2 * *length_ns;
     assert(*length_ns <= KV_SECONDS(PAUSE_S_MAX));
-    jobs->merge_pause.until_ns = now_ns + *length_ns;
+    jobs->merge_pause.until_ns = env_now_ns(jobs->w->env) + *length_ns;
+    (void)snprintf(jobs->merge_pause.why, sizeof jobs->merge_pause.why, "merges pause: %.140s", run->note);
 }
 
 static void ask_at(struct jobs *jobs, struct run *run, enum kv_op op, struct kv_slice key, const struct descriptor *d,
@@ -289,8 +290,8 @@ static void drive_merge(struct jobs *jobs, struct run *run, const struct kv_job 
     const struct descriptor *d = map_descriptor(p);
     if (is_behind(jobs, run, j, d, now_ns)) return;
     bool begins = begins_at(d, j->key), is_met = !begins && (run->has_asked || run->fence > 1) && d->range_epoch > j->range_epoch;
-    bool is_paused = now_ns < jobs->merge_pause.until_ns && !(run->has_asked && run->err == KV_OK);
-    const char *note = run->err != KV_OK ? run->note : is_paused ? "merges pause after one that timed out" : "";
+    bool is_paused = jobs_pause_merges(jobs->w) && !run->has_merged;
+    const char *note = is_paused ? jobs->merge_pause.why : run->err != KV_OK ? run->note : "";
     if (is_met) {
         jobs_end(jobs, run, j, KV_JOB_DONE, KV_OK, "");
     } else if (!begins) {

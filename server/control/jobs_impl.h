@@ -32,6 +32,7 @@ struct run {        /* what this node does about an open job; forgotten with its
     bool is_done;               /* it has been written down as such */
     bool asks;                  /* a request is under way; its end is always heard of */
     bool has_asked;             /* for what the job is about, in this reign */
+    bool has_merged;            /* the map may show that only later */
     bool has_listed;            /* an alteration's: the partition knows the new labels */
     bool is_seen;               /* open, as of the rows last read */
     enum kv_err err;            /* of the last thing asked for */
@@ -50,6 +51,7 @@ struct jobs {
     uint32_t moves;     /* under way, as of this look */
     struct {
         uint64_t length_ns, until_ns;
+        char why[JOBS_NOTE_BYTES];
     } merge_pause; /* after a merge that stopped its partition in vain */
     struct run runs[KV_JOBS_OPEN_MAX];
     struct kv_arena arena; /* of `open` */

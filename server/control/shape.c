@@ -188,6 +188,7 @@ bool shape_see(struct worker *w, uint32_t nodes, uint64_t now_ns, struct shape *
 
 uint32_t shape_plan(struct worker *w, struct shape *s, uint64_t now_ns, struct shaping_step *steps, uint32_t steps_max)
 {
+    for (uint32_t i = 0; i < s->count && jobs_pause_merges(w); i++) s->partitions[i].meets_next = false;
     uint32_t count = shaping_plan(&s->limits, s->partitions, s->count, steps, steps_max);
     for (uint32_t i = 0; i < s->count; i++) say_lone(w, s, i, now_ns);
     for (const struct shaping_step *step = steps; step < steps + count; step++) {

@@ -55,6 +55,7 @@ START_TEST(merges_pause_while_a_follower_makes_no_checkpoint)
     enum { SECONDS = 60, FREEZES_MAX = 5, PAUSE_S_MAX = 64 };
     bool is_automatic = _i == 1;
     uint64_t latest = 0;
+    int frozen_step = 0;
     uint32_t freezes = 0, slow = 1;
     struct kv_key at;
     start_partitioned(1);
@@ -66,10 +67,17 @@ START_TEST(merges_pause_while_a_follower_makes_no_checkpoint)
         if (step == 0 || (is_automatic && w->control->placements->open_count == 0)) open_merge(w, &at, is_automatic);
         run_for(KV_MS(500));
         uint64_t merge = map_descriptor(map_find(w, kv_key_slice(&at)))->frozen_merge;
-        freezes += merge > latest;
-        if (merge > latest) latest = merge;
+        if (merge <= latest) continue;
+        int least = 2 * (1 + (1 << freezes)); /* steps: the try before, and the pause behind it */
+        ck_assert_msg(freezes == 0 || step - frozen_step >= least, "freeze %u after %d steps", freezes + 1,
+                      step - frozen_step);
+        freezes++;
+        frozen_step = step;
+        latest = merge;
     }
     ck_assert_msg(freezes > 1 && freezes <= FREEZES_MAX, "%u freezes in %d s", freezes, SECONDS);
+    ck_assert(jobs_pause_merges(w));
+    ck_assert_msg(!jobs_advance_on(w, map_find(w, kv_key_slice(&at))->id), "it uses up coordinator.moves");
 
     disk_sim_hang(cluster_disk(cluster, slow), false, false);
     for (int second = 0; second < PAUSE_S_MAX && map_ending(w, kv_key_slice(&at)) != NULL; second++) {
