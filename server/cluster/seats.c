@@ -187,12 +187,20 @@ bool seats_forbid_birth(const struct worker *w, const struct descriptor *d, raft
     return seats_is_told(w, d->id) || seats_has_elsewhere(w, d->id, replica) || seats_holders(w, d) != 0;
 }
 
+void seats_keep(struct worker *w, struct partition *p, uint32_t seconds)
+{
+    struct seats *s = seats_make(w, p);
+    uint64_t until_ns = env_now_ns(w->env) + KV_SECONDS(seconds);
+    if (until_ns > s->stays_until_ns) s->stays_until_ns = until_ns;
+}
+
 void seats_assign(struct worker *w, struct partition *p, raft_id replica, uint32_t at)
 {
+    enum { STAY_S = 20 }; /* it may have been moved by hand, or to the other side of a merge */
     struct seats *s = seats_make(w, p);
     s->placed = replica;
     s->placed_at = at;
-    s->placed_ns = env_now_ns(w->env);
+    seats_keep(w, p, STAY_S);
     JOURNAL(w->journal, raft, DEBUG, "replica-placed", "group=%u replica=%u worker=%u", p->id, replica, at);
 }
 

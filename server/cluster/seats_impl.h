@@ -6,12 +6,11 @@
 
 enum { SEAT_WISHES = 16 };
 
-struct seats {          /* of one partition */
-    raft_id placed;     /* the last that was placed here, */
-    uint32_t placed_at; /* on which worker, */
-    uint64_t placed_ns; /* and when */
-    uint64_t stays_until_ns; /* for a merge, whatever the balance of workers */
-    struct seat of[];   /* by worker; [0] is not used */
+struct seats {               /* of one partition */
+    raft_id placed;          /* the last that was placed here, */
+    uint32_t placed_at;      /* and on which worker */
+    uint64_t stays_until_ns; /* the balance of workers does not move it before */
+    struct seat of[];        /* by worker; [0] is not used */
 };
 
 struct seat_plan {                          /* of the node */
@@ -26,6 +25,7 @@ struct seat_plan {                          /* of the node */
 
 struct seats *seats_make(struct worker *w, struct partition *p);
 void seats_assign(struct worker *w, struct partition *p, raft_id replica, uint32_t at);
+void seats_keep(struct worker *w, struct partition *p, uint32_t seconds); /* on its worker, for at least so long */
 struct seat_plan *seats_plan(struct worker *w);
 /* The siblings that hold some of its range, as bits, for another partition, and will not just give way to it (R9). */
 uint32_t seats_holders(const struct worker *w, const struct descriptor *d);

@@ -14,8 +14,7 @@
 enum {
     MOVES_MAX = 2, /* under way for the sake of balance */
     BALANCE_MS = 500,
-    WISH_S = 60,       /* a replica may take so long to get where it is to be, */
-    STAY_S = 20,       /* and is left there for so long: it was moved by hand, or to the other side of a merge */
+    WISH_S = 60,       /* a replica may take so long to get where it is to be */
     MERGE_STAY_S = 10, /* as long as a merge may take, which fails if either side moves */
     ASK_AGAIN_MS = 1000
 };
@@ -166,8 +165,8 @@ bool seats_are_beside(struct worker *w, uint32_t left, uint32_t right)
     if (siblings_count(w) == 1) return true;
     uint64_t now = env_now_ns(w->env);
     uint32_t l = only_seat(w, map_get(w, left)), r = only_seat(w, map_get(w, right));
-    if (l != UINT32_MAX) seats_make(w, map_get(w, left))->stays_until_ns = now + KV_SECONDS(MERGE_STAY_S);
-    if (r != UINT32_MAX) seats_make(w, map_get(w, right))->stays_until_ns = now + KV_SECONDS(MERGE_STAY_S);
+    if (l != UINT32_MAX) seats_keep(w, map_get(w, left), MERGE_STAY_S);
+    if (r != UINT32_MAX) seats_keep(w, map_get(w, right), MERGE_STAY_S);
     if (l == UINT32_MAX || r == UINT32_MAX) return false;
     if (l == r) return true;
     move(w, right, l, now);
@@ -219,7 +218,6 @@ static void tell_all_removed(struct worker *w)
 static bool may_move(struct worker *w, const struct partition *p, uint32_t from, uint64_t now_ns)
 {
     const struct descriptor *d = map_descriptor(p);
-    if (p->seats != NULL && p->seats->placed != 0 && now_ns - p->seats->placed_ns < KV_SECONDS(STAY_S)) return false;
     if (p->seats != NULL && now_ns < p->seats->stays_until_ns) return false;
     if (p->id == KV_PARTITION_SYSTEM || d == NULL || d->frozen_merge != 0 || map_leader(p) == 0 || wish_of(w, p->id) != NULL ||
         descriptor_is_changing(d) || only_seat(w, p) != from || may_be_ap(w, d->keyspace))
