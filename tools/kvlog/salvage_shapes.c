@@ -60,7 +60,8 @@ static void split(struct salvage *s, struct salvage_group *parent, const struct 
 }
 
 /* An ABSORB that was never committed must not outrank another survivor's right side. An entry of a later range epoch
- * proves that it was; without one, no write depends on it. The right side has FREEZE in its mark (R9). */
+ * proves that it was. Without one it is left out, and both sides are exported as they were before the merge. The right
+ * side has FREEZE in its mark (R9). */
 static void absorb(struct salvage *s, struct salvage_group *left, uint64_t index, const struct command *c)
 {
     struct descriptor frozen, next;
