@@ -247,6 +247,21 @@ static bool is_behind(struct jobs *jobs, struct run *run, const struct kv_job *j
     return true;
 }
 
+/* The partition that has the job's key. The map has a gap there between hearing of one side of a split or merge and of
+ * the other. NULL: the job waits, or has ended. */
+static const struct descriptor *find_at_key(struct jobs *jobs, struct run *run, const struct kv_job *j, uint64_t now_ns)
+{
+    const struct partition *p = map_find(jobs->w, j->key);
+    bool is_gap = (p == NULL || map_has_ended(jobs->w, p->id)) && !keyspaces_is_gone(jobs->w, j->keyspace);
+    if (!is_gap || run->found_ns == 0) run->found_ns = now_ns;
+    if (is_gap && now_ns - run->found_ns < KV_SECONDS(UNHEARD_S)) {
+        jobs_step(jobs, run, j, j->done, j->total, "steps", "waiting to hear of the partition at that key");
+        return NULL;
+    }
+    if (lacks_partition(jobs, run, j, p, now_ns) || is_behind(jobs, run, j, map_descriptor(p), now_ns)) return NULL;
+    return map_descriptor(p);
+}
+
 static void cancel_at_rest(struct jobs *jobs, struct run *run, const struct kv_job *j, uint64_t now_ns)
 {
     if (j->state == KV_JOB_CANCELLING && is_quiet(run, now_ns)) jobs_end(jobs, run, j, KV_JOB_CANCELLED, KV_OK, "");
@@ -262,10 +277,8 @@ static bool would_divide(const struct run *run, const struct kv_job *j, const st
 
 static void drive_split(struct jobs *jobs, struct run *run, const struct kv_job *j, uint64_t now_ns)
 {
-    const struct partition *p = map_find(jobs->w, j->key);
-    if (lacks_partition(jobs, run, j, p, now_ns)) return;
-    const struct descriptor *d = map_descriptor(p);
-    if (is_behind(jobs, run, j, d, now_ns)) return;
+    const struct descriptor *d = find_at_key(jobs, run, j, now_ns);
+    if (d == NULL) return;
     if (begins_at(d, j->key) && d->range_epoch >= j->range_epoch) {
         struct kv_job s = *j;
         s.result = d->id;
@@ -283,13 +296,30 @@ static void drive_split(struct jobs *jobs, struct run *run, const struct kv_job 
     }
 }
 
+/* Their sum rises with every change of either side's replicas. 0: one is under way. */
+static uint64_t conf_epochs(const struct worker *w, const struct kv_job *j, const struct descriptor *right)
+{
+    const struct partition *p = map_ending(w, j->key);
+    const struct descriptor *left = p == NULL ? right : map_descriptor(p);
+    if (descriptor_is_changing(left) || descriptor_is_changing(right)) return 0;
+    return 1 + (uint64_t)left->conf_epoch + right->conf_epoch;
+}
+
+/* A merge brings its sides onto one worker of each node, which can outlast a try. So a requested merge takes a refusal
+ * as final only if no replica moved meanwhile, or if it has tried for long. */
+static bool is_merge_refused(const struct run *run, const struct kv_job *j, uint64_t epochs, uint64_t now_ns)
+{
+    if (run->err != KV_CONDITION || j->automatic) return run->err == KV_CONDITION;
+    bool has_moved = epochs == 0 || epochs != run->asked_epochs;
+    return run->has_asked && (!has_moved || now_ns - run->claimed_ns > KV_SECONDS(FRUITLESS_S));
+}
+
 static void drive_merge(struct jobs *jobs, struct run *run, const struct kv_job *j, uint64_t now_ns)
 {
-    const struct partition *p = map_find(jobs->w, j->key);
-    if (lacks_partition(jobs, run, j, p, now_ns)) return;
-    const struct descriptor *d = map_descriptor(p);
-    if (is_behind(jobs, run, j, d, now_ns)) return;
+    const struct descriptor *d = find_at_key(jobs, run, j, now_ns);
+    if (d == NULL) return;
     bool begins = begins_at(d, j->key), is_met = !begins && (run->has_asked || run->fence > 1) && d->range_epoch > j->range_epoch;
+    uint64_t epochs = conf_epochs(jobs->w, j, d);
     bool is_paused = jobs_pause_merges(jobs->w) && !run->has_merged;
     const char *note = is_paused ? jobs->merge_pause.why : run->err != KV_OK ? run->note : "";
     if (is_met) {
@@ -299,14 +329,16 @@ static void drive_merge(struct jobs *jobs, struct run *run, const struct kv_job 
             jobs_end(jobs, run, j, KV_JOB_FAILED, KV_CONDITION, "no partition begins at that key");
     } else if (is_undone(j)) {
         if (d->frozen_merge == 0) cancel_at_rest(jobs, run, j, now_ns);
-    } else if (is_final(run) || (run->err == KV_CONDITION && (j->automatic || run->has_asked))) {
+    } else if (is_final(run) || is_merge_refused(run, j, epochs, now_ns)) {
         jobs_end(jobs, run, j, j->automatic ? KV_JOB_CANCELLED : KV_JOB_FAILED, run->err, run->note);
     } else if (j->automatic && (run->err == KV_UNAVAILABLE || is_paused)) { /* it is planned again */
         if (d->frozen_merge == 0 && is_quiet(run, now_ns))
             jobs_end(jobs, run, j, KV_JOB_CANCELLED, KV_UNAVAILABLE, note);
     } else {
         jobs_step(jobs, run, j, 0, 1, "steps", note);
-        if (!run->asks && d->frozen_merge == 0 && !is_paused) ask_at(jobs, run, KV_OP_KVMERGE, j->key, d, merge_take);
+        if (run->asks || d->frozen_merge != 0 || is_paused) return;
+        run->asked_epochs = epochs;
+        ask_at(jobs, run, KV_OP_KVMERGE, j->key, d, merge_take);
     }
 }
 

@@ -27,6 +27,8 @@ struct run {        /* what this node does about an open job; forgotten with its
     jobs_take_fn *take;  /* likewise */
     uint64_t claimed_ns, again_ns, stepped_ns;
     uint64_t unblocked_ns;      /* when it last waited neither for an operator nor for the node that it copies to */
+    uint64_t found_ns;          /* a split's or merge's: when the map last had a partition at its key */
+    uint64_t asked_epochs;      /* a merge's: conf_epochs() as of its latest try */
     enum kv_job_state state;    /* as last seen: a change of it, or in calm times of its partition, is acted on at once */
     uint64_t epochs;
     bool is_done;               /* it has been written down as such */

@@ -1,3 +1,5 @@
+#include "client/base/text.h"
+#include "client/wire/resp.h"
 #include "server/control/jobs_impl.h"
 #include "server/control/state.h"
 #include "tests/unit/sim/transactions.h"
@@ -29,22 +31,22 @@ START_TEST(a_follower_that_dies_in_a_merge_costs_no_client_an_error)
 }
 END_TEST
 
-static void open_merge(struct worker *w, const struct kv_key *at, bool is_automatic)
+static void open_job(struct worker *w, enum kv_job_kind kind, const struct kv_key *at, bool is_automatic)
 {
-    const struct descriptor *right = map_descriptor(map_find(w, kv_key_slice(at)));
-    struct kv_job j = {.kind = KV_JOB_MERGE,
-                       .partition = right->id,
-                       .other = map_ending(w, kv_key_slice(at))->id,
-                       .keyspace = right->keyspace,
+    const struct descriptor *d = map_descriptor(map_find(w, kv_key_slice(at)));
+    struct kv_job j = {.kind = kind,
+                       .partition = d->id,
+                       .other = kind == KV_JOB_MERGE ? map_ending(w, kv_key_slice(at))->id : 0,
+                       .keyspace = d->keyspace,
                        .key = kv_key_slice(at),
-                       .range_epoch = right->range_epoch,
+                       .range_epoch = d->range_epoch,
                        .automatic = is_automatic,
                        .reason = kv_str("a test")};
     struct kv_buf bytes = {0};
     kv_job_encode(&j, &bytes);
     defaults.keyspace = KV_KEYSPACE_SYSTEM;
-    send_args(w->node_id, KV_OP_JOBOPEN, (struct kv_slice[]){kv_str("merge"), kv_buf_slice(&bytes)}, 2, &last);
-    const char *reply = wait_for(&last);
+    struct kv_slice args[] = {kv_str(kv_job_kind_text(kind)), kv_buf_slice(&bytes)};
+    const char *reply = ask_args(w->node_id, KV_OP_JOBOPEN, args, 2);
     ck_assert_msg(last.err == KV_OK, "%s", reply);
     kv_buf_free(&bytes);
 }
@@ -64,7 +66,8 @@ START_TEST(merges_pause_while_a_follower_makes_no_checkpoint)
     ck_assert_int_eq(kv_key_range(defaults.keyspace, kv_str("h"), &at), KV_OK);
     disk_sim_hang(cluster_disk(cluster, slow), false, true);
     for (int step = 0; step < 2 * SECONDS; step++) {
-        if (step == 0 || (is_automatic && w->control->placements->open_count == 0)) open_merge(w, &at, is_automatic);
+        if (step == 0 || (is_automatic && w->control->placements->open_count == 0))
+            open_job(w, KV_JOB_MERGE, &at, is_automatic);
         run_for(KV_MS(500));
         uint64_t merge = map_descriptor(map_find(w, kv_key_slice(&at)))->frozen_merge;
         if (merge <= latest) continue;
@@ -81,10 +84,65 @@ START_TEST(merges_pause_while_a_follower_makes_no_checkpoint)
 
     disk_sim_hang(cluster_disk(cluster, slow), false, false);
     for (int second = 0; second < PAUSE_S_MAX && map_ending(w, kv_key_slice(&at)) != NULL; second++) {
-        if (is_automatic && w->control->placements->open_count == 0) open_merge(w, &at, true);
+        if (is_automatic && w->control->placements->open_count == 0) open_job(w, KV_JOB_MERGE, &at, true);
         run_for(KV_SECONDS(1));
     }
     ck_assert_msg(map_ending(w, kv_key_slice(&at)) == NULL, "no merge after the disk is back");
+}
+END_TEST
+
+static void assert_job_is_done(const struct worker *w, uint64_t id)
+{
+    char text[21];
+    struct resp_value v;
+    struct kv_arena arena = {0};
+    struct kv_job j;
+    struct kv_slice arg = kv_slice(text, kv_format_i64((int64_t)id, text));
+    ask_args(w->node_id, KV_OP_JOBSHOW, &arg, 1);
+    struct kv_slice reply = kv_buf_slice(&last.text);
+    ck_assert_int_eq(resp_next(&reply, SIZE_MAX, &v), KV_OK);
+    ck_assert_int_eq(kv_job_decode(v.text, &arena, &j), KV_OK);
+    ck_assert_msg(j.state == KV_JOB_DONE, "%s %s: %.*s", kv_job_kind_text(j.kind), kv_job_state_text(j.state),
+                  (int)j.note.size, (const char *)j.note.data);
+    kv_arena_free(&arena);
+}
+
+static bool met_gap, met_refusal; /* no partition in the runner's map had the key; a try was refused */
+
+static void run_job(enum kv_job_kind kind, uint16_t slot)
+{
+    struct kv_key at;
+    struct worker *w = cluster_worker(cluster, cluster_coordinator(cluster));
+    struct jobs *jobs = w->control->placements;
+    kv_key_slot_start(KV_KEYSPACE_DEFAULT, slot, &at);
+    open_job(w, kind, &at, false);
+    RUN_UNTIL(jobs->open_count == 1)
+    uint64_t id = jobs->open[0].id;
+    for (int ms = 0; jobs->open_count > 0; ms++) {
+        ck_assert_int_lt(ms, 30000);
+        if (map_find(w, kv_key_slice(&at)) == NULL && !jobs->runs[0].asks) {
+            met_gap = true;
+            jobs->runs[0].again_ns = 0; /* its next look is due just now */
+            jobs_changed(w);
+            jobs_tick(w, env_now_ns(w->env));
+        }
+        met_refusal = met_refusal || jobs->runs[0].err == KV_CONDITION;
+        run_for(KV_MS(1));
+    }
+    assert_job_is_done(w, id);
+}
+
+/* The runner hears of a split's parent before its child. A merge's sides change workers, on one node after another. */
+START_TEST(splits_and_merges_succeed_in_a_healthy_cluster)
+{
+    enum { SPLITS = 8 };
+    start((struct cluster_options){.nodes = 5, .workers = 2, .replicas = _i == 0 ? 3 : 5, .tune = keep_placement});
+    run_for(KV_SECONDS(30)); /* the runner expects to have heard of all partitions by then */
+    met_gap = met_refusal = false;
+    for (uint16_t slot = SPLITS; slot > 0; slot--) run_job(KV_JOB_SPLIT, slot);
+    run_for(KV_SECONDS(10));
+    for (uint16_t slot = 1; slot <= SPLITS; slot++) run_job(KV_JOB_MERGE, slot);
+    ck_assert(_i == 0 ? met_gap : met_refusal);
 }
 END_TEST
 
@@ -96,6 +154,7 @@ int main(void)
     tcase_add_checked_fixture(tc, NULL, finish);
     tcase_add_loop_test(tc, a_follower_that_dies_in_a_merge_costs_no_client_an_error, SIM_KILL, SIM_POWER + 1);
     tcase_add_loop_test(tc, merges_pause_while_a_follower_makes_no_checkpoint, 0, 2);
+    tcase_add_loop_test(tc, splits_and_merges_succeed_in_a_healthy_cluster, 0, 2);
     suite_add_tcase(suite, tc);
     return unit_finish(suite);
 }
