@@ -251,35 +251,38 @@ static bool is_due(const struct jobs *jobs, const struct kv_job *j)
     return !begins || jobs->moves < jobs->w->config->coordinator_moves;
 }
 
-/* The coordinator would move a replica of it off a dead node, if no job were open on it. */
-static bool awaits_healing(const struct worker *w, uint32_t partition, uint64_t now_ns)
+/* The coordinator would move a replica of it off a dead or draining node, if `j` were not open on it. A live node's
+ * drain overrules no operator's pause, and an automatic job gives up by itself. */
+static bool awaits_move(const struct worker *w, const struct kv_job *j, uint32_t partition, uint64_t now_ns)
 {
+    bool yields_to_drain = !j->automatic && j->state != KV_JOB_PAUSED;
     const struct partition *p = map_get(w, partition);
     if (!w->config->coordinator_enabled || !jobs_may_change(w, p)) return false;
     const struct descriptor *d = map_descriptor(p);
     for (const struct descriptor_replica *r = d->replicas; r < d->replicas + d->replica_count; r++) {
         const struct nodes_entry *n = nodes_find(w, r->node);
-        if (r->role != DESCRIPTOR_VOTER || n == NULL || owners_is_linked(w, r->node)) continue;
-        if (n->state == KV_NODE_DRAINING || peer_gone_ns(w->peers, r->node, now_ns) >= w->config->coordinator_dead)
-            return true;
+        if (r->role != DESCRIPTOR_VOTER || n == NULL) continue;
+        bool is_linked = owners_is_linked(w, r->node);
+        if (n->state == KV_NODE_DRAINING && (!is_linked || yields_to_drain)) return true;
+        if (!is_linked && peer_gone_ns(w->peers, r->node, now_ns) >= w->config->coordinator_dead) return true;
     }
     return false;
 }
 
-/* A partition has one job at a time, so one that waits is cancelled when healing needs its place. True: it is. */
+/* A partition has one job at a time, so one that waits is cancelled for healing or a drain. True: it is. */
 static bool gives_way(struct jobs *jobs, struct run *run, const struct kv_job *j, uint64_t now_ns)
 {
     enum { PATIENCE_S = 10 }; /* a slow disk stalls for seconds under a copy, which would begin again and again */
     const struct worker *w = jobs->w;
     if (j->kind > KV_JOB_MERGE || j->state == KV_JOB_CANCELLING) return false;
     if (now_ns - run->unblocked_ns < KV_SECONDS(PATIENCE_S)) return false;
-    if (!awaits_healing(w, j->partition, now_ns) && !(j->kind == KV_JOB_MERGE && awaits_healing(w, j->other, now_ns)))
+    if (!awaits_move(w, j, j->partition, now_ns) && !(j->kind == KV_JOB_MERGE && awaits_move(w, j, j->other, now_ns)))
         return false;
     char id[24];
     (void)snprintf(id, sizeof id, "%" PRIu64, j->id);
     struct kv_slice args[2] = {kv_str(id), kv_str("cancel")};
     JOURNAL(w->journal, main, WARN, "job-gives-way", "job=%" PRIu64 " partition=%u why=\"%s\"", j->id, j->partition,
-            "it waits, and a replica on a dead node has to move");
+            "it waits, and a replica on a dead or draining node has to move");
     jobs_ask(jobs, run, &(struct jobs_ask){.op = KV_OP_JOBSET, .args = args, .arg_count = 2});
     return true;
 }

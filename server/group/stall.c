@@ -7,9 +7,10 @@
 
 enum {
     LOG_MS = 2000,
-    CHECKPOINT_MS = 5000,
-    CLEAR_MS = 3000,  /* longer than LOG_MS: a disk that completes one sync now and then stays stalled */
-    TICK_MS_MAX = 100 /* of a longer gap between ticks only this counts: the process stood still, not the disk */
+    WRITERS_MS = 5000,
+    CHECKPOINT_MS = 30000, /* without writers, moves and merges still wait for it */
+    CLEAR_MS = 3000,       /* longer than LOG_MS: a disk that completes one sync now and then stays stalled */
+    TICK_MS_MAX = 100      /* of a longer gap between ticks only this counts: the process stood still, not the disk */
 };
 
 const char *stall_text(enum stall s)
@@ -37,9 +38,11 @@ static enum stall observe(struct worker *w, uint64_t step_ns)
     bool has_room = !store_is_full(w->store); /* a full disk is handled, and reported, as that */
     bool appends_wait = has_room && log_bytes_undurable(store_log(w->store)) > 0;
     bool writers_wait = has_room && (store_is_behind(w->store) || store_pressure(w->store) > 100);
+    bool is_checkpointing = has_room && store_is_checkpointing(w->store);
     bool log = waited_ns(&s->log, appends_wait, log_syncs(store_log(w->store)), step_ns) >= KV_MS(LOG_MS);
-    bool checkpoint = waited_ns(&s->checkpoint, writers_wait, progress, step_ns) >= KV_MS(CHECKPOINT_MS);
-    return log ? STALL_LOG : checkpoint ? STALL_CHECKPOINT : STALL_NONE;
+    bool writers = waited_ns(&s->writers, writers_wait, progress, step_ns) >= KV_MS(WRITERS_MS);
+    bool checkpoint = waited_ns(&s->checkpoint, is_checkpointing, progress, step_ns) >= KV_MS(CHECKPOINT_MS);
+    return log ? STALL_LOG : writers || checkpoint ? STALL_CHECKPOINT : STALL_NONE;
 }
 
 static void hand_over_all(struct worker *w, uint64_t now_ns)

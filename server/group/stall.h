@@ -8,7 +8,7 @@
 enum stall {
     STALL_NONE,
     STALL_LOG,       /* appends wait, and no sync has completed for 2 s */
-    STALL_CHECKPOINT /* writers are held back, and no checkpoint has completed for 5 s */
+    STALL_CHECKPOINT /* a checkpoint has not advanced for 5 s while writers are held back, or else for 30 s */
 };
 
 struct stall_watch { /* worker.replicas->stall */
@@ -16,7 +16,7 @@ struct stall_watch { /* worker.replicas->stall */
     /* private */
     struct stall_timer {
         uint64_t completed, waited_ns;
-    } log, checkpoint;
+    } log, writers, checkpoint;
     uint64_t tick_ns, clear_ns;
     uint64_t hand_over_ns; /* not before */
 };

@@ -574,6 +574,11 @@ uint64_t store_checkpoint_progress(const struct store *s)
     return s->stats.checkpoints << 32 | (s->fold == NULL ? 0 : s->fold->steps);
 }
 
+bool store_is_checkpointing(const struct store *s)
+{
+    return s->fold != NULL;
+}
+
 void store_checkpoint(struct store *s, struct store_wait *w)
 {
     s->fold_asked = true;

@@ -123,6 +123,25 @@ START_TEST(a_leader_whose_checkpoint_hangs_hands_over)
 }
 END_TEST
 
+/* Its partitions cannot be copied without a checkpoint, however few writes there are. */
+START_TEST(a_checkpoint_that_hangs_is_noticed_without_writers)
+{
+    start((struct cluster_options){.nodes = 3});
+    struct worker *w = cluster_worker(cluster, 2);
+    ck_assert_uint_eq(write_keys(32, 1), 0);
+    disk_sim_hang(cluster_disk(cluster, 2), false, true);
+    store_checkpoint(w->store, NULL);
+    run_ms(25000);
+    ck_assert_int_eq(health_disk_stall(w), STALL_NONE);
+    run_ms(10000);
+    ck_assert_int_eq(health_disk_stall(w), STALL_CHECKPOINT);
+    ck_assert_uint_eq(groups_led(w), 0);
+    disk_sim_hang(cluster_disk(cluster, 2), false, false);
+    RUN_UNTIL(health_disk_stall(w) == STALL_NONE)
+    finish();
+}
+END_TEST
+
 START_TEST(a_paused_process_does_not_blame_its_disk)
 {
     start((struct cluster_options){.nodes = 3});
@@ -181,5 +200,6 @@ END_TEST
 
 UNIT_MAIN("hung disk", a_leader_whose_log_hangs_hands_over_until_it_recovers,
           a_candidate_whose_log_hangs_still_forwards_writes, a_leader_whose_checkpoint_hangs_hands_over,
-          a_paused_process_does_not_blame_its_disk, nodes_whose_disks_hang_together_keep_their_leaderships,
-          leaders_are_elected_on_slow_disks, ap_writes_do_not_bury_a_slow_log)
+          a_checkpoint_that_hangs_is_noticed_without_writers, a_paused_process_does_not_blame_its_disk,
+          nodes_whose_disks_hang_together_keep_their_leaderships, leaders_are_elected_on_slow_disks,
+          ap_writes_do_not_bury_a_slow_log)

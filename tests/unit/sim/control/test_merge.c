@@ -51,10 +51,11 @@ static void open_job(struct worker *w, enum kv_job_kind kind, const struct kv_ke
     kv_buf_free(&bytes);
 }
 
-/* The follower answers and logs, so it counts as healthy. An automatic merge that was given up is planned again. */
+/* The follower answers and logs, so it counts as healthy for 30 s. An automatic merge that was given up is planned
+ * again. */
 START_TEST(merges_pause_while_a_follower_makes_no_checkpoint)
 {
-    enum { SECONDS = 60, FREEZES_MAX = 5, PAUSE_S_MAX = 64 };
+    enum { SECONDS = 29, FREEZES_MAX = 4, PAUSE_S_MAX = 64 };
     bool is_automatic = _i == 1;
     uint64_t latest = 0;
     int frozen_step = 0;
@@ -88,6 +89,31 @@ START_TEST(merges_pause_while_a_follower_makes_no_checkpoint)
         run_for(KV_SECONDS(1));
     }
     ck_assert_msg(map_ending(w, kv_key_slice(&at)) == NULL, "no merge after the disk is back");
+}
+END_TEST
+
+/* The slow follower holds the merge up, and the merge holds both of its partitions. */
+START_TEST(a_merge_that_keeps_timing_out_gives_way_to_a_drain)
+{
+    struct kv_key at;
+    char drain[32];
+    start((struct cluster_options){.nodes = 4, .replicas = 3, .tune = keep_placement});
+    struct worker *w = cluster_worker(cluster, cluster_coordinator(cluster));
+    kv_key_slot_start(KV_KEYSPACE_DEFAULT, 1, &at);
+    open_job(w, KV_JOB_SPLIT, &at, false);
+    run_for(KV_SECONDS(3));
+    const struct descriptor *d = map_descriptor(map_find(w, kv_key_slice(&at)));
+    uint32_t right = d->id, slow = d->replicas[d->replicas[0].node == w->node_id].node;
+    disk_sim_hang(cluster_disk(cluster, slow), false, true);
+    open_job(w, KV_JOB_MERGE, &at, false);
+    RUN_UNTIL(jobs_pause_merges(w))
+    cluster_coordinate(cluster, true);
+    (void)snprintf(drain, sizeof drain, "KSNODE %u draining JOB", slow);
+    const char *reply = ask(w->node_id, drain);
+    ck_assert_msg(last.err == KV_OK, "%s", reply);
+    run_for(KV_SECONDS(60));
+    d = map_descriptor(map_get(w, right));
+    for (uint32_t i = 0; i < d->replica_count; i++) ck_assert_uint_ne(d->replicas[i].node, slow);
 }
 END_TEST
 
@@ -154,6 +180,7 @@ int main(void)
     tcase_add_checked_fixture(tc, NULL, finish);
     tcase_add_loop_test(tc, a_follower_that_dies_in_a_merge_costs_no_client_an_error, SIM_KILL, SIM_POWER + 1);
     tcase_add_loop_test(tc, merges_pause_while_a_follower_makes_no_checkpoint, 0, 2);
+    tcase_add_test(tc, a_merge_that_keeps_timing_out_gives_way_to_a_drain);
     tcase_add_loop_test(tc, splits_and_merges_succeed_in_a_healthy_cluster, 0, 2);
     suite_add_tcase(suite, tc);
     return unit_finish(suite);
