@@ -261,10 +261,11 @@ static bool awaits_move(const struct worker *w, const struct kv_job *j, uint32_t
     const struct descriptor *d = map_descriptor(p);
     for (const struct descriptor_replica *r = d->replicas; r < d->replicas + d->replica_count; r++) {
         const struct nodes_entry *n = nodes_find(w, r->node);
-        if (r->role != DESCRIPTOR_VOTER || n == NULL) continue;
-        bool is_linked = owners_is_linked(w, r->node);
-        if (n->state == KV_NODE_DRAINING && (!is_linked || yields_to_drain)) return true;
-        if (!is_linked && peer_gone_ns(w->peers, r->node, now_ns) >= w->config->coordinator_dead) return true;
+        if (n == NULL) continue;
+        if (n->state == KV_NODE_DRAINING && yields_to_drain && !jobs_is_paused(w, KV_JOB_DRAIN, n->id)) return true;
+        if (r->role != DESCRIPTOR_VOTER || owners_is_linked(w, r->node)) continue;
+        if (n->state == KV_NODE_DRAINING || peer_gone_ns(w->peers, r->node, now_ns) >= w->config->coordinator_dead)
+            return true;
     }
     return false;
 }

@@ -315,6 +315,30 @@ START_TEST(a_hung_disk_does_not_attract_the_moves)
 }
 END_TEST
 
+START_TEST(a_move_to_a_hung_disk_gives_way_to_a_drain_unless_that_is_paused)
+{
+    start((struct cluster_options){.nodes = 5, .replicas = 3, .tune = tune});
+    const struct descriptor *d = map_descriptor(map_get(cluster_worker(cluster, 1), 1));
+    uint32_t nodes = 1u << 1, count; /* node 1 takes the test's requests */
+    for (uint32_t i = 0; i < d->replica_count; i++) nodes |= 1u << d->replicas[i].node;
+    uint32_t target = (uint32_t)__builtin_ctz(~nodes & ~1u);
+    open_move(1, d->replicas[0].node, target);
+    hang_disk(target);
+    RUN_UNTIL(changing() == 1)
+    askf(1, "KSNODE %u draining JOB", target);
+    run_ms(200);
+    const struct kv_job *jobs = jobs_listed(cluster_worker(cluster, cluster_coordinator(cluster)), &count);
+    ck_assert(count >= 2 && jobs[1].kind == KV_JOB_DRAIN);
+    unsigned drain = (unsigned)jobs[1].id;
+    askf(1, "JOBSET %u pause", drain);
+    run_ms(20000);
+    ck_assert(jobs_are_on(cluster_worker(cluster, cluster_coordinator(cluster)), 1));
+    askf(1, "JOBSET %u resume", drain);
+    RUN_UNTIL(!jobs_are_on(cluster_worker(cluster, cluster_coordinator(cluster)), 1))
+    finish();
+}
+END_TEST
+
 START_TEST(healing_outlasts_a_short_absence_of_its_target)
 {
     start_with_empty_node();
@@ -922,6 +946,7 @@ int main(void)
     tcase_add_loop_test(tc, an_unused_replacement_does_not_stop_healing, 0, 2);
     tcase_add_test(tc, moves_to_a_dead_node_do_not_stop_healing);
     tcase_add_loop_test(tc, a_hung_disk_does_not_attract_the_moves, 0, 2);
+    tcase_add_test(tc, a_move_to_a_hung_disk_gives_way_to_a_drain_unless_that_is_paused);
     tcase_add_test(tc, healing_outlasts_a_short_absence_of_its_target);
     tcase_add_test(tc, strict_partitions_that_wait_do_not_stop_a_drain);
     tcase_add_test(tc, a_node_that_dies_before_finalize_is_drained_and_removed);

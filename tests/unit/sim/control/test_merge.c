@@ -165,9 +165,9 @@ START_TEST(splits_and_merges_succeed_in_a_healthy_cluster)
     start((struct cluster_options){.nodes = 5, .workers = 2, .replicas = _i == 0 ? 3 : 5, .tune = keep_placement});
     run_for(KV_SECONDS(30)); /* the runner expects to have heard of all partitions by then */
     met_gap = met_refusal = false;
-    for (uint16_t slot = SPLITS; slot > 0; slot--) run_job(KV_JOB_SPLIT, slot);
+    for (int slot = SPLITS; slot > 0; slot--) run_job(KV_JOB_SPLIT, (uint16_t)slot);
     run_for(KV_SECONDS(10));
-    for (uint16_t slot = 1; slot <= SPLITS; slot++) run_job(KV_JOB_MERGE, slot);
+    for (int slot = 1; slot <= SPLITS; slot++) run_job(KV_JOB_MERGE, (uint16_t)slot);
     ck_assert(_i == 0 ? met_gap : met_refusal);
 }
 END_TEST
