@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <stdarg.h>
 #include <stdlib.h>
+#include <time.h>
 
 #include "client/env/streams.h"
 #include "client/kv_client.h"
@@ -207,6 +208,13 @@ int kvctl_open(struct kvctl *k)
               key ? "; next: name the client's key with --key or KVD_KEY" : "", k->target.tried);
     return key ? EXIT_AUTH : err == KV_BAD_ARGUMENT ? EXIT_USAGE
                                                     : EXIT_INTERNAL;
+}
+
+uint64_t kvctl_now_ms(void)
+{
+    struct timespec t;
+    (void)clock_gettime(CLOCK_MONOTONIC, &t);
+    return (uint64_t)t.tv_sec * 1000 + (uint64_t)t.tv_nsec / 1000000u;
 }
 
 void kvctl_close(struct kvctl *k)

@@ -75,6 +75,7 @@ int kvctl_open(struct kvctl *k);
 /* A short timeout for one node, with time for a new connection to the farthest one reached so far. Once it is open. */
 uint32_t kvctl_allow_distance(const struct kvctl *k, uint32_t near_ms);
 void kvctl_close(struct kvctl *k);
+uint64_t kvctl_now_ms(void); /* monotonic */
 /* One line on stderr: "kvctl: COMMAND: ..". */
 void kvctl_say(const struct kvctl *k, const char *format, ...) __attribute__((format(printf, 2, 3)));
 int kvctl_usage(const struct kvctl *k, const char *format, ...) __attribute__((format(printf, 2, 3)));

@@ -291,13 +291,6 @@ static enum kv_err look(struct kvctl *k, const struct env_addr *address, uint32_
     return c.why[0] == '\0' ? KV_OK : KV_UNAVAILABLE;
 }
 
-static uint64_t now_ms(void)
-{
-    struct timespec t;
-    (void)clock_gettime(CLOCK_MONOTONIC, &t);
-    return (uint64_t)t.tv_sec * 1000 + (uint64_t)t.tv_nsec / 1000000u;
-}
-
 static int await(struct kvctl *k, const char *address_text, uint64_t deadline_ms)
 {
     struct env_addr address;
@@ -317,15 +310,15 @@ static int await(struct kvctl *k, const char *address_text, uint64_t deadline_ms
     why[0] = '\0';
     uint64_t look_ms = LOOK_MS;
     for (bool is_first = true;; is_first = false) {
-        uint64_t now = now_ms(), left = deadline_ms > now ? deadline_ms - now : 1;
+        uint64_t now = kvctl_now_ms(), left = deadline_ms > now ? deadline_ms - now : 1;
         enum kv_err err = look(k, &address, (uint32_t)(left < look_ms ? left : look_ms), &node, latest);
-        if (now_ms() - now >= look_ms && look_ms < LOOK_MS_MAX) look_ms *= 2;
+        if (kvctl_now_ms() - now >= look_ms && look_ms < LOOK_MS_MAX) look_ms *= 2;
         if (err == KV_OK) {
             code = EXIT_OK;
             break;
         }
         bool is_final = err == KV_AUTH || err == KV_DENIED || err == KV_WRONG_CLUSTER || err == KV_VERSION;
-        bool is_over = now_ms() + PAUSE_MS >= deadline_ms;
+        bool is_over = kvctl_now_ms() + PAUSE_MS >= deadline_ms;
         /* One that the deadline cut short says no more than that: what was wrong is known from those before. */
         if (is_final || !is_over || why[0] == '\0') memcpy(why, latest, sizeof why);
         if (is_final) {
@@ -349,7 +342,7 @@ int ready_run(struct kvctl *k, const struct args *a, const char *const *words, u
     (void)count;
     int code = kvctl_open(k); /* finds the target, and says so if there is none */
     if (code != EXIT_OK) return code;
-    uint64_t deadline_ms = now_ms() + k->timeout_ms;
+    uint64_t deadline_ms = kvctl_now_ms() + k->timeout_ms;
     const char *text = k->target.addresses;
     while (*text != '\0' && code == EXIT_OK) {
         char address[TARGET_TEXT_BYTES];

@@ -14,13 +14,6 @@
 /* kvctl job list show pause resume cancel wait. */
 enum { ASK_AGAIN_NS = 50000000 };
 
-static uint64_t now_ms(void)
-{
-    struct timespec t;
-    (void)clock_gettime(CLOCK_MONOTONIC, &t);
-    return (uint64_t)t.tv_sec * 1000 + (uint64_t)t.tv_nsec / 1000000u;
-}
-
 static int decode(struct kvctl *k, struct kv_slice bytes, struct kv_arena *arena, struct kv_job *out)
 {
     struct kv_slice own = kv_arena_copy(arena, bytes);
@@ -68,12 +61,12 @@ static int ended_code(struct kvctl *k, const struct kv_job *j)
 
 int jobs_wait(struct kvctl *k, uint64_t id, struct kv_arena *arena, struct kv_job *out)
 {
-    uint64_t deadline_ms = now_ms() + k->timeout_ms;
+    uint64_t deadline_ms = kvctl_now_ms() + k->timeout_ms;
     for (;;) {
         int code = show(k, id, arena, out);
         if (code != EXIT_OK) return code;
         if (kv_job_has_ended(out)) return ended_code(k, out);
-        if (now_ms() >= deadline_ms) break;
+        if (kvctl_now_ms() >= deadline_ms) break;
         (void)nanosleep(&(struct timespec){.tv_nsec = ASK_AGAIN_NS}, NULL);
     }
     if (out->state == KV_JOB_PAUSED) kvctl_say(k, "job %" PRIu64 " is paused; next: kvctl job resume %" PRIu64, id, id);

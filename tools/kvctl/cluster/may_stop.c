@@ -6,13 +6,6 @@
 /* kvctl node may-stop: would every partition go on serving without this node? It asks until the deadline. */
 enum { PAUSE_MS = 200 };
 
-static uint64_t now_ms(void)
-{
-    struct timespec t;
-    (void)clock_gettime(CLOCK_MONOTONIC, &t);
-    return (uint64_t)t.tv_sec * 1000 + (uint64_t)t.tv_nsec / 1000000u;
-}
-
 static int ask(struct kvctl *k, uint32_t id, struct survey_answer *answer)
 {
     int code;
@@ -33,11 +26,11 @@ int node_may_stop_run(struct kvctl *k, const struct args *a, const char *const *
 {
     (void)a, (void)count;
     struct survey_answer answer = {0};
-    uint64_t deadline_ms = now_ms() + k->timeout_ms;
+    uint64_t deadline_ms = kvctl_now_ms() + k->timeout_ms;
     uint32_t id;
     int code;
     if (!nodes_id(k, words[0], &id)) return EXIT_USAGE;
-    while ((code = ask(k, id, &answer)) == EXIT_OK && !answer.is_yes && now_ms() + PAUSE_MS < deadline_ms)
+    while ((code = ask(k, id, &answer)) == EXIT_OK && !answer.is_yes && kvctl_now_ms() + PAUSE_MS < deadline_ms)
         (void)nanosleep(&(struct timespec){.tv_nsec = PAUSE_MS * 1000000L}, NULL);
     if (code != EXIT_OK) return code;
     if (k->format == FORMAT_JSON) {

@@ -186,11 +186,6 @@ static struct survey *survey_again(struct kvctl *k, struct node *nodes, uint32_t
     return survey_of(nodes, count);
 }
 
-static uint64_t now_ms(const struct kvctl *k)
-{
-    return env_now_ns(kv_client_env(kv_client_of(k->kv))) / KV_MS(1);
-}
-
 /* Whether other nodes lead all partitions of that node, and have caught-up majorities without it. */
 static bool is_dispensable(struct kvctl *k, struct node *nodes, uint32_t count, const struct node *old)
 {
@@ -207,7 +202,7 @@ static bool is_dispensable(struct kvctl *k, struct node *nodes, uint32_t count, 
  * False: the node has not become dispensable. */
 static bool replace_leaders(struct kvctl *k, struct node *nodes, uint32_t count, struct node *old, struct kv_slice id)
 {
-    for (uint64_t end_ms = now_ms(k) + REPLACE_WAIT_MS; now_ms(k) < end_ms;) {
+    for (uint64_t end_ms = kvctl_now_ms() + REPLACE_WAIT_MS; kvctl_now_ms() < end_ms;) {
         nodes_ask(k, old, 1, KV_OP_KVREPLACE, &id, 1, 0);
         usleep(REPLACE_POLL_MS * 1000);
         if (old->result.err != KV_OK) return false;
@@ -247,12 +242,12 @@ static int replace_round(struct kvctl *k, struct node *nodes, uint32_t count, co
         else r->unheard++;
     }
     int code = nodes_check_right(k, nodes, count);
-    uint64_t end_ms = now_ms(k) + kvctl_allow_distance(k, REPLACE_WAIT_MS);
+    uint64_t end_ms = kvctl_now_ms() + kvctl_allow_distance(k, REPLACE_WAIT_MS);
     while (code == EXIT_OK) {
         struct survey *now = survey_again(k, nodes, count);
         r->marked = survey_count_replaced(before, now, r->id);
         survey_destroy(now);
-        if (r->marked >= promised || r->marked >= r->replicas || now_ms(k) >= end_ms) break;
+        if (r->marked >= promised || r->marked >= r->replicas || kvctl_now_ms() >= end_ms) break;
         usleep(REPLACE_POLL_MS * 1000);
     }
     return code;

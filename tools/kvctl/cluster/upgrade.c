@@ -132,17 +132,10 @@ int upgrade_status_run(struct kvctl *k, const struct args *a, const char *const 
     return code;
 }
 
-static uint64_t now_ms(void)
-{
-    struct timespec t;
-    clock_gettime(CLOCK_MONOTONIC, &t);
-    return (uint64_t)t.tv_sec * 1000 + (uint64_t)t.tv_nsec / 1000000;
-}
-
 /* Asks again in every round, because the node that took the request may crash before it has prepared. */
 static int finalize(struct kvctl *k, struct survey *s)
 {
-    uint64_t deadline_ms = now_ms() + (k->timeout_given ? k->timeout_ms : FINALIZE_MS);
+    uint64_t deadline_ms = kvctl_now_ms() + (k->timeout_given ? k->timeout_ms : FINALIZE_MS);
     char advice[128];
     do {
         struct kv_result r;
@@ -154,9 +147,10 @@ static int finalize(struct kvctl *k, struct survey *s)
         }
         /* KV_CONDITION may pass: links to a node that has just restarted take a moment. */
         enum kv_err err = kv_admin(k->kv, s->newest, KV_OP_KVFINALIZE, NULL, 0, &r);
-        if (err != KV_OK && (err != KV_CONDITION || now_ms() + 2 * POLL_MS >= deadline_ms)) return kvctl_fail(k, &r);
+        if (err != KV_OK && (err != KV_CONDITION || kvctl_now_ms() + 2 * POLL_MS >= deadline_ms))
+            return kvctl_fail(k, &r);
         nanosleep(&(struct timespec){.tv_nsec = POLL_MS * 1000000L}, NULL);
-    } while (now_ms() < deadline_ms);
+    } while (kvctl_now_ms() < deadline_ms);
     kvctl_say(k, "not every node has confirmed yet; next: kvctl upgrade status");
     return EXIT_TIMEOUT;
 }

@@ -130,13 +130,6 @@ static int decode(struct kvctl *k, struct kv_slice bytes, struct kv_arena *arena
 
 /* ---- create ---- */
 
-static uint64_t now_ms(void)
-{
-    struct timespec t;
-    (void)clock_gettime(CLOCK_MONOTONIC, &t);
-    return (uint64_t)t.tv_sec * 1000 + (uint64_t)t.tv_nsec / 1000000u;
-}
-
 /* Whether every node that answers has heard of it, and every partition of it is led; or, dropped, is gone. */
 static bool is_ready(const struct node *nodes, uint32_t count, const struct kv_keyspace *s, uint64_t directory, bool is_drop)
 {
@@ -159,7 +152,7 @@ static bool is_ready(const struct node *nodes, uint32_t count, const struct kv_k
 /* So that the next command, through any node, finds it. */
 static int await(struct kvctl *k, const struct kv_keyspace *s, uint64_t directory, bool is_drop)
 {
-    uint64_t deadline_ms = now_ms() + k->timeout_ms;
+    uint64_t deadline_ms = kvctl_now_ms() + k->timeout_ms;
     for (;;) {
         int code;
         uint32_t count;
@@ -169,7 +162,7 @@ static int await(struct kvctl *k, const struct kv_keyspace *s, uint64_t director
         bool ready = is_ready(nodes, count, s, directory, is_drop);
         nodes_free(nodes, count);
         if (ready) return EXIT_OK;
-        if (now_ms() >= deadline_ms) break;
+        if (kvctl_now_ms() >= deadline_ms) break;
         (void)nanosleep(&(struct timespec){.tv_nsec = 20000000}, NULL);
     }
     return EXIT_NO_QUORUM;
