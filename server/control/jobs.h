@@ -16,8 +16,9 @@ void jobs_tick(struct worker *w, uint64_t now_ns);
 void jobs_open(struct worker *w, const struct kv_job *wanted);
 /* Where this node runs jobs: one is open on that partition. */
 bool jobs_are_on(const struct worker *w, uint32_t partition);
-bool jobs_advance_on(const struct worker *w, uint32_t partition); /* and it waits for no node and in no pause */
-bool jobs_pause_merges(const struct worker *w);                   /* one has timed out lately */
+/* Likewise, and that job is neither paused nor waiting for a node. */
+bool jobs_advance_on(const struct worker *w, uint32_t partition);
+bool jobs_pause_merges(const struct worker *w); /* a merge has timed out lately */
 /* As far as this node knows, it has a leader, a majority, and enough owners to copy from. NULL: it is unknown. */
 struct partition;
 bool jobs_may_change(const struct worker *w, const struct partition *p);

@@ -8,7 +8,7 @@
 enum {
     LOG_MS = 2000,
     WRITERS_MS = 5000,
-    CHECKPOINT_MS = 30000, /* without writers, moves and merges still wait for it */
+    CHECKPOINT_MS = 30000, /* a checkpoint that blocks no writer still holds up moves and merges */
     CLEAR_MS = 3000,       /* longer than LOG_MS: a disk that completes one sync now and then stays stalled */
     TICK_MS_MAX = 100      /* of a longer gap between ticks only this counts: the process stood still, not the disk */
 };
