@@ -79,8 +79,10 @@ cluster kill all && cluster start all || die "restart"
 read_back "after a crash of the upgraded cluster"
 expect "each increment took effect once" "$(cat "$T/counts")" \
     "$(old_kvctl scan --prefix count -o json | jq -s 'map(.value | tonumber) | add')"
+# The releases take a partition whose leader is handing over for one without a quorum.
+until_ok 10 old_kvctl status || die "the release's kvctl status"
 # shellcheck disable=SC2086 # words
-for command in status 'node list' 'keyspace list' 'keyspace show listed' 'job list'; do
+for command in 'node list' 'keyspace list' 'keyspace show listed' 'job list'; do
     old_kvctl $command >/dev/null || die "the release's kvctl $command"
 done
 old_kvctl get absent 2>/dev/null

@@ -1,4 +1,5 @@
 #include <stdlib.h>
+#include <unistd.h>
 
 #include "server/admin/survey.h"
 #include "tools/kvctl/keyspace/quarantine.h"
@@ -9,14 +10,14 @@
 /* kvctl status: groups put together from what every node says of its own replicas. Those of which nobody says anything are in
  * the map: all nodes that have one are down. */
 
-enum { GROUPS_MAX = 4096 };
+enum { GROUPS_MAX = 4096, ELECTION_MS = 1000, POLL_US = 50000 };
 
 struct group {
     uint32_t id;
     char keyspace[KV_NAME_BYTES_MAX + 1];
     uint32_t leader;
     uint64_t term, commit, applied_min;
-    uint32_t answered;
+    uint32_t answered, mapped; /* replicas that answered, and that the map has */
     bool led; /* its leader answered */
     struct survey_counts replicas;
     double ops;
@@ -76,12 +77,40 @@ static uint32_t groups_collect(const struct kv_map_info *map, const struct node 
     for (uint32_t i = 0; i < map->partition_count; i++) {
         const struct kv_partition_info *p = &map->partitions[i];
         struct group *g = group_of(groups, &group_count, p->id);
-        if (g == NULL || g->answered > 0) continue;
+        if (g == NULL) continue;
+        g->mapped = p->node_count;
+        if (g->answered > 0) continue;
         nodes_keyspace(map, p->keyspace, g->keyspace);
         g->replicas.voters = p->node_count;
     }
     qsort(groups, group_count, sizeof *groups, group_order);
     return group_count;
+}
+
+/* Some groups show no quorum, but a majority of each has answered: their leaders may be changing just now. */
+static bool may_be_electing(const struct group *groups, uint32_t count)
+{
+    bool is_any = false;
+    for (const struct group *g = groups; g < groups + count; g++) {
+        if (g->replicas.has_quorum) continue;
+        if (2 * g->answered <= g->mapped) return false;
+        is_any = true;
+    }
+    return is_any;
+}
+
+/* As nodes_read_status(), and fills `groups`. It asks again for up to ELECTION_MS while leaders may be changing. */
+static struct node *groups_read(struct kvctl *k, uint32_t *node_count, struct group *groups, uint32_t *group_count,
+                                int *code)
+{
+    for (uint64_t end_ms = 0;; (void)usleep(POLL_US)) {
+        struct node *nodes = nodes_read_status(k, node_count, code);
+        if (nodes == NULL) return NULL;
+        *group_count = groups_collect(kv_client_map(kv_client_of(k->kv)), nodes, *node_count, groups);
+        if (end_ms == 0) end_ms = kvctl_now_ms() + kvctl_allow_distance(k, ELECTION_MS);
+        if (!may_be_electing(groups, *group_count) || kvctl_now_ms() >= end_ms) return nodes;
+        nodes_free(nodes, *node_count);
+    }
 }
 
 static uint64_t lag_of(const struct group *g)
@@ -207,16 +236,17 @@ int status_run(struct kvctl *k, const struct args *a, const char *const *words, 
     (void)words;
     (void)count;
     int code;
-    uint32_t node_count, without = 0;
-    struct node *nodes = nodes_read_status(k, &node_count, &code);
-    if (nodes == NULL) return code;
+    uint32_t node_count, group_count, without = 0;
     struct group *groups = calloc(GROUPS_MAX, sizeof *groups);
     if (groups == NULL) {
         kvctl_say(k, "out of memory");
-        nodes_free(nodes, node_count);
         return EXIT_INTERNAL;
     }
-    uint32_t group_count = groups_collect(kv_client_map(kv_client_of(k->kv)), nodes, node_count, groups);
+    struct node *nodes = groups_read(k, &node_count, groups, &group_count, &code);
+    if (nodes == NULL) {
+        free(groups);
+        return code;
+    }
     for (uint32_t i = 0; i < group_count; i++) without += !groups[i].replicas.has_quorum;
     bool quorum = group_count > 0 && without == 0;
     if (k->format == FORMAT_JSON) {
