@@ -17,8 +17,9 @@ struct group {
     char keyspace[KV_NAME_BYTES_MAX + 1];
     uint32_t leader;
     uint64_t term, commit, applied_min;
-    uint32_t answered, mapped; /* replicas that answered, and that the map has */
-    bool led; /* its leader answered */
+    uint32_t answered;
+    bool led;     /* its leader answered */
+    bool is_down; /* no majority of its nodes answered */
     struct survey_counts replicas;
     double ops;
     uint64_t bytes;
@@ -53,6 +54,15 @@ static int group_order(const void *a, const void *b)
     return x->id < y->id ? -1 : x->id > y->id;
 }
 
+/* Whether or not they have the replica: a new partition appears on one node after another. */
+static bool has_majority_up(const struct kv_partition_info *p, const struct node *nodes, uint32_t count)
+{
+    uint32_t up = 0;
+    for (const struct node *n = nodes; n < nodes + count; n++)
+        for (uint32_t i = 0; i < p->node_count; i++) up += n->id == p->nodes[i] && n->json != NULL;
+    return 2 * up > p->node_count;
+}
+
 static uint32_t groups_collect(const struct kv_map_info *map, const struct node *nodes, uint32_t count, struct group *groups)
 {
     uint32_t group_count = 0;
@@ -78,7 +88,7 @@ static uint32_t groups_collect(const struct kv_map_info *map, const struct node 
         const struct kv_partition_info *p = &map->partitions[i];
         struct group *g = group_of(groups, &group_count, p->id);
         if (g == NULL) continue;
-        g->mapped = p->node_count;
+        g->is_down = !has_majority_up(p, nodes, count);
         if (g->answered > 0) continue;
         nodes_keyspace(map, p->keyspace, g->keyspace);
         g->replicas.voters = p->node_count;
@@ -87,13 +97,13 @@ static uint32_t groups_collect(const struct kv_map_info *map, const struct node 
     return group_count;
 }
 
-/* Some groups show no quorum, but a majority of each has answered: their leaders may be changing just now. */
+/* Some groups show no quorum, but none of them is down: they may be new, or changing their leaders just now. */
 static bool may_be_electing(const struct group *groups, uint32_t count)
 {
     bool is_any = false;
     for (const struct group *g = groups; g < groups + count; g++) {
         if (g->replicas.has_quorum) continue;
-        if (2 * g->answered <= g->mapped) return false;
+        if (g->is_down) return false;
         is_any = true;
     }
     return is_any;
@@ -261,8 +271,11 @@ int status_run(struct kvctl *k, const struct args *a, const char *const *words, 
         code = nodes_buf_print(k, &out);
     }
     if (code == EXIT_OK && !quorum) {
+        const char *next = "kvctl doctor";
+        for (uint32_t i = 0; i < node_count; i++)
+            if (nodes[i].json == NULL) next = "start the nodes that are down";
         if (nodes_are_empty(nodes, node_count)) kvctl_say(k, "%s", NODES_BOOTSTRAP_ADVICE);
-        else kvctl_say(k, "%u of %u groups lack a quorum; next: start the nodes that are down", without, group_count);
+        else kvctl_say(k, "%u of %u groups lack a quorum; next: %s", without, group_count, next);
         code = EXIT_NO_QUORUM;
     }
     free(groups);
