@@ -413,6 +413,11 @@ bool ap_repair_serves(const struct ap_shard *s, uint32_t member, uint64_t wish)
     return s->pass != NULL && (s->pass->members >> member & 1) != 0 && s->pass->wishes[member] == wish;
 }
 
+bool ap_repair_is_awaited(const struct ap_shard *s)
+{
+    return s->pass != NULL && (!s->pass->is_routine || s->full_due_stamp != 0);
+}
+
 static bool may_purge(struct ap *ap, const struct ap_pass *p)
 {
     struct ap_shard *s = p->shard;

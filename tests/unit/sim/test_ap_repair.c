@@ -186,6 +186,26 @@ START_TEST(a_lost_page_is_sent_again_at_once)
 }
 END_TEST
 
+/* Routine passes of a large keyspace follow one another, so some node always runs one. */
+START_TEST(repair_waits_for_its_own_passes_only)
+{
+    start((struct cluster_options){.nodes = 3, .tune = tune});
+    struct kv_keyspace k = {
+        .name = kv_str("a"), .kind = KV_KEY_HASH, .partitions = 1, .replicas = _i == 0 ? 3 : 1, .mode = KV_MODE_AP};
+    define_keyspace(KV_OP_KSCREATE, &k);
+    fill(1, 2 * KEYS);
+    run_ms(1000);
+    uint32_t owner = shard_at(1)->members[0].node;
+    struct ap_shard *s = shard_at(owner);
+    s->periodic_ns = sim_now_ns(sim) / 2;
+    RUN_UNTIL(s->pass != NULL)
+    ck_assert_ptr_nonnull(strstr(askf(owner, "KVREPAIR %u", defaults.keyspace), "\"pending\":0,"));
+    ck_assert_ptr_nonnull(s->pass);
+    ck_assert_uint_gt(repair("FULL"), k.replicas * 2 * KEYS); /* the rest of the routine pass counts too */
+    finish();
+}
+END_TEST
+
 START_TEST(a_full_pass_finds_a_corrupt_row)
 {
     begin(KV_KEY_HASH, 200);
@@ -275,6 +295,7 @@ int main(void)
     tcase_add_loop_test(tc, kept_hashes_follow_every_change, 0, 4);
     tcase_add_test(tc, buckets_are_divided_after_a_bulk_load);
     tcase_add_loop_test(tc, a_lost_page_is_sent_again_at_once, 0, 2);
+    tcase_add_loop_test(tc, repair_waits_for_its_own_passes_only, 0, 2);
     tcase_add_test(tc, a_full_pass_finds_a_corrupt_row);
     tcase_add_test(tc, a_scan_does_not_skip_a_corrupt_row);
     tcase_add_test(tc, repair_reports_a_row_without_a_good_copy);
