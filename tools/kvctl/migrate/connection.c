@@ -9,7 +9,6 @@
 #include <poll.h>
 #include <stdarg.h>
 #include <stdlib.h>
-#include <time.h>
 #include <unistd.h>
 
 #include "client/base/host.h"
@@ -22,13 +21,6 @@ enum {
     READ_BYTES = 256 << 10,
     REPLY_BYTES_MAX = 1 << 30
 };
-
-uint64_t monotonic_ms(void)
-{
-    struct timespec now;
-    (void)clock_gettime(CLOCK_MONOTONIC, &now);
-    return (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
-}
 
 /* ---- the URL ---- */
 
@@ -228,7 +220,7 @@ bool connection_reply(struct connection *c, struct kv_slice *reply)
     kv_buf_consume(&c->in, c->reply_bytes);
     c->reply_bytes = 0;
     if (!connection_flush(c)) return false;
-    for (uint64_t heard_ms = monotonic_ms(); monotonic_ms() - heard_ms < REPLY_TIMEOUT_MS;) {
+    for (uint64_t heard_ms = kvctl_now_ms(); kvctl_now_ms() - heard_ms < REPLY_TIMEOUT_MS;) {
         /* A server sends newlines while a replica waits for its snapshot. */
         while (c->in.size > 0 && kv_buf_slice(&c->in).data[0] == '\n') kv_buf_consume(&c->in, 1);
         struct kv_slice rest = kv_buf_slice(&c->in);
@@ -241,7 +233,7 @@ bool connection_reply(struct connection *c, struct kv_slice *reply)
         if (err != KV_BUSY) return connection_fail(c, EXIT_USAGE, "it does not answer as Redis does");
         size_t before = c->in.size;
         if (!connection_receive(c, 1000)) return false;
-        if (c->in.size > before) heard_ms = monotonic_ms();
+        if (c->in.size > before) heard_ms = kvctl_now_ms();
     }
     return connection_fail(c, EXIT_TIMEOUT, "no answer in %d s", REPLY_TIMEOUT_MS / 1000);
 }

@@ -52,5 +52,4 @@ bool connection_call(struct connection *c, const char *name, const struct kv_sli
 struct resp_value reply_take(struct kv_slice *reply);
 /* Steps over whole values. KV_BUSY: they are incomplete. */
 enum kv_err reply_skip(struct kv_slice *reply, int64_t count);
-uint64_t monotonic_ms(void);
 #endif

@@ -54,8 +54,8 @@ static void tick(void *context)
     struct snapshot *s = context;
     struct migration *m = s->m;
     if (s->code == EXIT_OK) s->code = migration_beat(m);
-    if (m->k->quiet || monotonic_ms() - m->shown_ms < SHOW_MS) return;
-    m->shown_ms = monotonic_ms();
+    if (m->k->quiet || kvctl_now_ms() - m->shown_ms < SHOW_MS) return;
+    m->shown_ms = kvctl_now_ms();
     const struct loader *l = &s->loader;
     const char *name = s->link->connection.name;
     if (l->mode == LOADER_CHECK) kvctl_say(m->k, "%s: received %" PRIu64 " keys", name, l->keys_done);
@@ -214,7 +214,7 @@ int migration_copy(struct migration *m, bool must_be_empty)
         bool is_open = link_open(link, m->k, &m->source, i, NULL, 0);
         code = is_open ? migration_beat(m) : migration_source_failed(m, &link->connection);
     }
-    m->shown_ms = monotonic_ms();
+    m->shown_ms = kvctl_now_ms();
     for (uint32_t i = 0; i < count && code == EXIT_OK; i++) code = check(&snapshots[i]);
     if (code == EXIT_OK && must_be_empty) code = emptiness_check(m); /* a snapshot can take many minutes */
     if (code == EXIT_OK) code = destinations_reset(m);

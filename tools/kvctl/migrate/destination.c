@@ -275,7 +275,7 @@ int destination_commit(struct migration *m, struct destination *d, enum division
         memset(&d->checkpoint, 0, sizeof d->checkpoint);
         if (d->stored.size > 0) (void)checkpoint_decode(kv_buf_slice(&d->stored), &d->checkpoint);
     }
-    if (d == home) m->beat_ms = monotonic_ms();
+    if (d == home) m->beat_ms = kvctl_now_ms();
     transaction_clear(&d->txn);
     kv_buf_free(&next);
     return code;
@@ -294,7 +294,7 @@ void migration_void(struct migration *m)
 int migration_beat(struct migration *m)
 {
     if (migration_must_stop) return MIGRATION_INTERRUPTED;
-    if (!m->is_owner || monotonic_ms() - m->beat_ms < BEAT_MS) return EXIT_OK;
+    if (!m->is_owner || kvctl_now_ms() - m->beat_ms < BEAT_MS) return EXIT_OK;
     return destination_commit(m, &m->destinations[0], DIVIDE_NEVER);
 }
 

@@ -42,7 +42,7 @@ int migration_resharded(struct migration *m)
 /* A source that does not answer is asked again later. */
 int migration_survey(struct migration *m)
 {
-    m->surveyed_ms = monotonic_ms();
+    m->surveyed_ms = kvctl_now_ms();
     if (!source_discover(&m->source)) return EXIT_OK;
     bool is_same = source_layout(&m->source) == m->destinations[0].checkpoint.layout;
     return is_same && source_is_settled(&m->source, false) ? EXIT_OK : migration_resharded(m);
@@ -52,7 +52,7 @@ static void loss_report(struct migration *m, struct shard *s)
 {
     if (!s->is_lost) kvctl_say(m->k, "%s; connecting again", s->link.connection.why);
     s->is_lost = true;
-    s->retry_ms = monotonic_ms() + RECONNECT_MS;
+    s->retry_ms = kvctl_now_ms() + RECONNECT_MS;
 }
 
 static int shard_connect(struct migration *m, uint32_t index)
@@ -85,7 +85,7 @@ static int shard_connect(struct migration *m, uint32_t index)
 static int shard_step(struct migration *m, uint32_t index, bool *is_busy)
 {
     struct shard *s = &m->shards[index];
-    if (!s->link.is_running) return monotonic_ms() < s->retry_ms ? EXIT_OK : shard_connect(m, index);
+    if (!s->link.is_running) return kvctl_now_ms() < s->retry_ms ? EXIT_OK : shard_connect(m, index);
     bool is_drained = s->link.has_ended && s->link.position == s->link.received_bytes, has_applied = false;
     int code = round_apply(m, index, &has_applied);
     if (code != EXIT_OK) return code;
@@ -114,7 +114,7 @@ static uint64_t lag_bytes_of(const struct shard *s)
 static void lag_note(struct migration *m, uint32_t index)
 {
     struct shard *s = &m->shards[index];
-    uint64_t now_ms = monotonic_ms(), offset = position_of(m, index)->offset, behind = lag_bytes_of(s);
+    uint64_t now_ms = kvctl_now_ms(), offset = position_of(m, index)->offset, behind = lag_bytes_of(s);
     struct arrival {
         uint64_t offset, time_ms;
     } arrival = {offset + behind, now_ms};
@@ -134,7 +134,7 @@ static void lag_note(struct migration *m, uint32_t index)
 /* One line a second, if anything has changed. */
 static int lag_show(struct migration *m)
 {
-    uint64_t now_ms = monotonic_ms();
+    uint64_t now_ms = kvctl_now_ms();
     if (!m->shows_lag || now_ms - m->shown_ms < SHOW_MS) return EXIT_OK;
     m->shown_ms = now_ms;
     struct {
@@ -174,7 +174,7 @@ int migration_follow(struct migration *m)
 {
     bool is_busy = false;
     int code = migration_beat(m);
-    if (code == EXIT_OK && m->source.is_cluster && monotonic_ms() - m->surveyed_ms > SURVEY_MS)
+    if (code == EXIT_OK && m->source.is_cluster && kvctl_now_ms() - m->surveyed_ms > SURVEY_MS)
         code = migration_survey(m);
     for (uint32_t i = 0; i < m->source.shard_count && code == EXIT_OK; i++) {
         code = shard_step(m, i, &is_busy);

@@ -29,9 +29,9 @@ static void *link_run(void *context)
 {
     struct link *l = context;
     struct connection *c = &l->connection;
-    uint64_t heard_ms = monotonic_ms(), sent_ms = 0, sent = 0;
+    uint64_t heard_ms = kvctl_now_ms(), sent_ms = 0, sent = 0;
     while (!l->must_stop && spool_append(l) && connection_receive(c, POLL_MS)) {
-        uint64_t now_ms = monotonic_ms(), offset = l->acknowledged;
+        uint64_t now_ms = kvctl_now_ms(), offset = l->acknowledged;
         if (c->in.size > 0) heard_ms = now_ms;
         if (now_ms - heard_ms > SILENCE_MS_MAX) {
             (void)connection_fail(c, EXIT_TIMEOUT, "it sent nothing for %d s", SILENCE_MS_MAX / 1000);

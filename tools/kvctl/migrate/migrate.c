@@ -42,9 +42,9 @@ static int advance(struct migration *m)
 static int owner_watch(struct migration *m, bool *is_alive)
 {
     const struct checkpoint *c = &m->destinations[0].checkpoint;
-    uint64_t first = c->sequence, start_ms = monotonic_ms();
+    uint64_t first = c->sequence, start_ms = kvctl_now_ms();
     int code = EXIT_OK;
-    while (code == EXIT_OK && c->owner != 0 && c->sequence < first + 2 && monotonic_ms() - start_ms < OWNER_SILENCE_MS)
+    while (code == EXIT_OK && c->owner != 0 && c->sequence < first + 2 && kvctl_now_ms() - start_ms < OWNER_SILENCE_MS)
         code = advance(m);
     *is_alive = c->owner != 0 && c->sequence >= first + 2;
     return code == EXIT_OK && !*is_alive ? destinations_open(m) : code;
@@ -78,7 +78,7 @@ static int layout_check(const struct migration *m)
 int migration_catch_up(struct migration *m, bool is_strict)
 {
     const struct checkpoint *c = &m->destinations[0].checkpoint;
-    uint64_t start_ms = monotonic_ms();
+    uint64_t start_ms = kvctl_now_ms();
     int code = EXIT_OK;
     for (uint32_t i = 0; i < m->source.shard_count && code == EXIT_OK; i++) {
         struct position goal;
@@ -86,7 +86,7 @@ int migration_catch_up(struct migration *m, bool is_strict)
             return migration_source_failed(m, &m->source.failed);
         const struct position *p = &c->positions[i];
         while (code == EXIT_OK && (strcmp(p->id, goal.id) != 0 || p->offset < goal.offset)) {
-            if (monotonic_ms() - start_ms > (is_strict ? CATCH_UP_MS : CATCH_UP_BRIEF_MS))
+            if (kvctl_now_ms() - start_ms > (is_strict ? CATCH_UP_MS : CATCH_UP_BRIEF_MS))
                 return is_strict ? refuse(m, "kvd has not caught up with this source in 60 s") : EXIT_OK;
             code = advance(m);
         }
@@ -130,7 +130,7 @@ static int quiet_await(struct migration *m, bool is_followed)
     if (code == EXIT_OK && !is_followed) code = claim(m);
     if (code == EXIT_OK) code = migration_catch_up(m, true);
     uint64_t updates = c->updates;
-    for (uint64_t start_ms = monotonic_ms(); code == EXIT_OK && monotonic_ms() - start_ms < QUIET_MS;)
+    for (uint64_t start_ms = kvctl_now_ms(); code == EXIT_OK && kvctl_now_ms() - start_ms < QUIET_MS;)
         code = advance(m);
     if (code == EXIT_OK) code = migration_catch_up(m, true);
     if (code != EXIT_OK) return code;
@@ -151,8 +151,8 @@ static int seal(struct migration *m, bool is_followed)
         if (!is_followed) home->checkpoint.owner = 0;
         code = destination_commit(m, home, DIVIDE_NEVER);
     }
-    uint64_t start_ms = monotonic_ms();
-    while (code == EXIT_OK && home->checkpoint.owner != 0 && monotonic_ms() - start_ms < HANDOVER_MS) code = advance(m);
+    uint64_t start_ms = kvctl_now_ms();
+    while (code == EXIT_OK && home->checkpoint.owner != 0 && kvctl_now_ms() - start_ms < HANDOVER_MS) code = advance(m);
     return code;
 }
 
