@@ -6,6 +6,7 @@ look() { # a busy machine may lose an election, and then status is right to give
     read_uptime
     began_ms=$uptime_ms
     kvctl status -o json >"$T/status.log" && return
+    [ $? -eq 6 ] || die "status fails, and not for a quorum"
     read_uptime
     [ $((uptime_ms - began_ms)) -ge 990 ] || die "status does not wait for a leader"
 }

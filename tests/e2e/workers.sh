@@ -17,15 +17,22 @@ even || die "uneven from the start: $(workers_of 1) $(workers_of 2) $(workers_of
 map() { kvctl keyspace show default -o json | jq "$@"; }
 
 # One connection's replies in its order, though the keys are of both workers, of leaders here and elsewhere.
+turns=$(sized 2000 2000 500)
 ordered() { # NODE
-    seq 1 2000 | awk '{ printf "SET k%d %d\r\nGET k%d\r\nINCR n%d\r\nECHO %d\r\n", $1, $1, $1, $1 % 7, $1 } END { printf "QUIT\r\n" }' |
+    seq 1 "$turns" | awk '{ printf "SET k%d %d\r\nGET k%d\r\nINCR n%d\r\nECHO %d\r\n", $1, $1, $1, $1 % 7, $1 }
+                          END { printf "QUIT\r\n" }' |
         "$B/hostile" send 127.0.0."$1" "$P" 30000 2>/dev/null | tr -d '\r' |
-        awk -v base="$2" '
-            NR > 12000 { exit $0 != "+OK" }
+        awk -v base="$2" -v n="$turns" '
+            NR > 6 * n { is_whole = $0 == "+OK"; exit }
             NR % 6 == 1 { bad = $0 != "+OK" }
             NR % 6 == 3 || NR % 6 == 0 { bad = $0 != int((NR + 5) / 6) }
-            NR % 6 == 4 { i = int((NR + 5) / 6); want = base * (int(2000 / 7) + (i % 7 > 0 && i % 7 <= 2000 % 7)) + ++seen[i % 7]; bad = $0 != ":" want }
-            bad { print "line " NR ": " $0; exit 1 }' || die "replies of a pipeline through node $1"
+            NR % 6 == 4 {
+                key = int((NR + 5) / 6) % 7
+                bad = $0 != ":" (base * (int(n / 7) + (key > 0 && key <= n % 7)) + ++seen[key])
+            }
+            bad { exit }
+            END { if (!is_whole) { print "line " NR " of " 6 * n + 1 " is wrong, or the last: " $0; exit 1 } }' ||
+        die "replies of a pipeline through node $1"
 }
 for node in 1 2 3; do ordered $node $((node - 1)); done
 echo "ok: replies come in the order of their commands"
