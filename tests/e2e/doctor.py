@@ -43,7 +43,8 @@ def found(check, command, over_http=True):
         node = Client(finding["seen_by"][0])
         until("the metric", lambda: re.search(f'kvd_findings{{check="{check}".*}} [1-9]',
                                               node("GET", "/metrics").body.decode()))
-        assert check in {f["check"] for f in node("GET", "/v1/doctor").json["findings"]}
+        # A stuck job's finding lapses for doctor.stuck_after when the job records why it waits.
+        until("the route", lambda: check in {f["check"] for f in node("GET", "/v1/doctor").json["findings"]})
     print(attempt("doctor").stdout if "VERBOSE" in os.environ else "", end="")
     return finding
 

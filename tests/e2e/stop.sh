@@ -37,7 +37,8 @@ awk 'BEGIN { for (i = 0; i < 200000; i++) printf "row%06d\tvalue of row %d\n", i
 "$B/kvctl" --cluster "$T/c/cluster.json" --timeout 2s import "$T/rows.tsv" 2>"$T/import.log" &
 load=$!
 started="$started $load"
-until_ok 10 test -s "$T/rows.tsv.kvprogress" || die "the import does not begin"
+has_imported() { [ "$(jq .sequence "$T/rows.tsv.kvprogress")" -gt 0 ]; }
+until_ok 10 has_imported || die "the import does not begin"
 began=$(date +%s%3N)
 kill -TERM "$(pid 1)" "$(pid 2)" "$(pid 3)"
 for i in 1 2 3; do until_ok 10 gone $i || die "node $i does not stop"; done
