@@ -24,7 +24,7 @@ for name; do
     clang) part clang 1200 make -s check ;;
     lint) part lint 1800 make -s tidy ;;
     sanitize) part sanitize 7200 make -s sanitize ;;
-    tsan) part tsan 7200 make -s tsan ;;
+    tsan) part tsan 10800 make -s tsan ;;
     paths) part paths 3600 make -s cross-path ;;
     seeds)
         part seeds 10800 make -s sim SEEDS="$seed..$((seed + 4999))"

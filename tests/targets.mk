@@ -43,7 +43,8 @@ MIXED_SECONDS ?= 3600
 mixed: ## job queues, sessions, an AP keyspace, a feed and backups under faults, for MIXED_SECONDS
 	+@export MIXED_SECONDS=$(MIXED_SECONDS) BUILD=$(BUILD) && $(submake) all && sh tests/e2e/mixed.sh
 # A map of 1 TiB does not fit between the shadows of every address layout. rot.sh sends a node SIGSEGV.
-tsan_env = SANITIZED=thread RSS_SLACK_MB=1000 E2E_JOBS=$(JOBS) TEST_SECONDS=600 KVD_STORAGE_MAP=4GiB \
+# Each cluster gets two cores: with one, its nodes miss the default deadlines.
+tsan_env = SANITIZED=thread RSS_SLACK_MB=1000 E2E_JOBS=$$((($(JOBS) + 1) / 2)) TEST_SECONDS=600 KVD_STORAGE_MAP=4GiB \
            TSAN_OPTIONS=suppressions=$(CURDIR)/tests/tsan.supp:history_size=4:handle_segv=0 \
            LD_PRELOAD=$(abspath $(BUILD))/tsan/tsan_openat.so
 tsan: deps-test ## the end-to-end tests under ThreadSanitizer; T=name runs one

@@ -1,7 +1,7 @@
 #!/bin/sh
 # AP partitions split, merge, move and drain under traffic, and a strict R + W > N counter never misses an increment.
 # Then a wiped owner is refilled, tombstones are purged, and a dropped keyspace leaves no row.
-# test: soak two-workers
+# test: soak two-workers tsan=quick
 . "$(dirname "$0")/lib.sh"
 export KVD_COORDINATOR_SETTLE=500ms KVD_AP_REPAIR=1s
 cluster up --nodes 5 --base-port "$P" >/dev/null || die "up"
@@ -16,7 +16,7 @@ same_rows() { # WHEN: a single replica answers each page
 }
 k keyspace create rows --mode ap --replicas 3 --partition range
 k keyspace create hits --mode ap --replicas 3 --partition hash:2 --conflict counter --strict
-seq 20000 | awk '{ printf "row%05d\tvalue %d\n", $1, $1 }' >"$T/rows.tsv"
+seq "$(sized 8000 20000)" | awk '{ printf "row%05d\tvalue %d\n", $1, $1 }' >"$T/rows.tsv"
 k --keyspace rows import "$T/rows.tsv" -q --write-quorum all
 
 count() { # NODE: each reply must be the next number, whichever owners answered

@@ -1,6 +1,6 @@
 #!/bin/sh
 # New keyspaces take values of 8 MiB by default, on every path. Those of an upgraded cluster keep their 1 MiB.
-# test: quick
+# test: quick tsan=quick
 . "$(dirname "$0")/lib.sh"
 [ -z "${SANITIZED:-}" ] || export KVD_RESP_DEADLINE=20s
 head -c 6291456 /dev/urandom | base64 -w 0 >"$T/value"

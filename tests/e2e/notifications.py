@@ -187,7 +187,8 @@ def burst():
     writer = Client(1, f"CONFIG SET {SETTING} E$", "FLUSHALL")
     tracker = Client(3, "CLIENT TRACKING ON BCAST PREFIX other")
     listener = Client(2).listen("SUBSCRIBE", "__keyevent@0__:set")
-    keys = [b"{burst}%0393d" % i for i in range(15000)]
+    count = 3000 if os.environ.get("SANITIZED") == "thread" else 15000  # a node that stalls for 4 s drops its readers
+    keys = [b"{burst}%0393d" % i for i in range(count)]
     assert writer("MSET", *(word for key in keys for word in (key, 1))) == b"OK"
     for key in keys:
         assert listener.push()[2] == key

@@ -382,7 +382,8 @@ def busy_lists():
         code, numbers, said = popped_while_exported(form, 20000, 200)
         assert code == 0 and numbers == list(range(numbers[0], 20000)), (form, code, len(numbers), numbers[:1], said)
         flush()
-    code, _, said = popped_while_exported("jsonl", 7000, 10000)  # over limit.output
+    size = 3200 if "KVD_LIMIT_OUTPUT" in os.environ else 10000
+    code, _, said = popped_while_exported("jsonl", 7000, size)  # over limit.output
     assert code == 4 and b"list queue " in said, (code, said)
     assert ctl("export", "-", "--format", "rdb").stdout.count(b">x") == kvd("LLEN", "queue") == 6999
     flush()

@@ -5,6 +5,7 @@
 . "$(dirname "$0")/lib.sh"
 . tests/e2e/lib_node.sh
 command -v redis-server >/dev/null || { echo "skipped: no redis-server here"; exit 0; }
-node_start
 # Export tries a list in one read. A sanitized node would fill limit.output for longer than kvctl waits for a ping.
+[ "${SANITIZED:-}" != thread ] || export KVD_LIMIT_OUTPUT=20MiB
+node_start
 /usr/bin/python3 tests/e2e/rdb.py "$B/kvctl" "$T" "$P" "$N" "$(sized 20000 1000000 80000)" || die "rdb.py"
