@@ -124,7 +124,7 @@ void ap_repair_tick(struct ap *ap, uint64_t now_ns);
 void ap_repair_reply(struct ap *ap, uint32_t node, const struct ap_message *m);
 void ap_repair_repeat(struct ap *ap, uint32_t node); /* a message to it or from it may have been lost */
 bool ap_repair_serves(const struct ap_shard *s, uint32_t member, uint64_t wish); /* by the running pass */
-bool ap_repair_is_awaited(const struct ap_shard *s); /* a pass is running, and not just as a routine */
+bool ap_repair_is_awaited(const struct ap *ap, const struct ap_shard *s);        /* a pass that is more than routine */
 void ap_repair_serve_summary(struct ap *ap, uint32_t node, const struct ap_message *m);
 bool ap_repair_awaits_summary(const struct ap *ap,
                               uint64_t now_ns); /* just after a start: passes would read all rows */

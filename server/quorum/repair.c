@@ -413,9 +413,16 @@ bool ap_repair_serves(const struct ap_shard *s, uint32_t member, uint64_t wish)
     return s->pass != NULL && (s->pass->members >> member & 1) != 0 && s->pass->wishes[member] == wish;
 }
 
-bool ap_repair_is_awaited(const struct ap_shard *s)
+/* A full pass was asked for, has not ended, and can reach all members. There may be none but this node. */
+static bool owes_full_pass(const struct ap *ap, const struct ap_shard *s)
 {
-    return s->pass != NULL && (!s->pass->is_routine || s->full_due_stamp != 0);
+    if (s->full_due_stamp == 0 || s->self < 0 || s->refusal != KV_OK) return false;
+    return ap_sync_reachable(ap, s, ap_shard_others(s)) == ap_shard_others(s);
+}
+
+bool ap_repair_is_awaited(const struct ap *ap, const struct ap_shard *s)
+{
+    return (s->pass != NULL && !s->pass->is_routine) || owes_full_pass(ap, s);
 }
 
 static bool may_purge(struct ap *ap, const struct ap_pass *p)
@@ -443,7 +450,7 @@ void ap_repair_consider(struct ap *ap, struct ap_shard *s, uint64_t now_ns)
     if (s->periodic_ns == 0) s->periodic_ns = now_ns + interval_ns / 2 + worker_random(ap->w) % (interval_ns / 2);
     if (s->pass != NULL || now_ns < s->rest_ns || !s->is_counted) return;
     if (s->self < 0 && s->hints == 0) s->due = 0;
-    bool is_periodic = now_ns >= s->periodic_ns && (s->self >= 0 || s->hints > 0);
+    bool is_periodic = (now_ns >= s->periodic_ns || owes_full_pass(ap, s)) && (s->self >= 0 || s->hints > 0);
     if (s->due == 0 && s->hints == 0 && !is_periodic) return;
     uint32_t others = ap_shard_others(s), reachable = ap_sync_reachable(ap, s, others);
     bool is_urgent = (s->due & reachable) != 0 || (s->hints > 0 && reachable == others);

@@ -60,8 +60,7 @@ static struct progress progress_of(const struct ap *ap, uint32_t keyspace) /* 0:
         if (keyspace != 0 && s->descriptor.keyspace != keyspace) continue;
         uint32_t waits_for = s->needs | s->due;
         const char *failure = failure_of(ap, s, &node);
-        bool is_active = ap_repair_is_awaited(s) || (s->periodic_ns == 1 && s->self >= 0) || !s->is_counted ||
-                         ap_sync_reachable(ap, s, waits_for) != 0;
+        bool is_active = ap_repair_is_awaited(ap, s) || !s->is_counted || ap_sync_reachable(ap, s, waits_for) != 0;
         bool is_blocked = failure != NULL || (!is_active && waits_for != 0);
         p.pending += is_active || is_blocked;
         p.blocked += is_blocked;

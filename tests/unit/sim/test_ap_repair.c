@@ -186,22 +186,58 @@ START_TEST(a_lost_page_is_sent_again_at_once)
 }
 END_TEST
 
-/* Routine passes of a large keyspace follow one another, so some node always runs one. */
-START_TEST(repair_waits_for_its_own_passes_only)
+static uint32_t begin_with_replicas(uint32_t replicas) /* returns an owner */
 {
     start((struct cluster_options){.nodes = 3, .tune = tune});
     struct kv_keyspace k = {
-        .name = kv_str("a"), .kind = KV_KEY_HASH, .partitions = 1, .replicas = _i == 0 ? 3 : 1, .mode = KV_MODE_AP};
+        .name = kv_str("a"), .kind = KV_KEY_RANGE, .partitions = 1, .replicas = replicas, .mode = KV_MODE_AP};
     define_keyspace(KV_OP_KSCREATE, &k);
     fill(1, 2 * KEYS);
     run_ms(1000);
-    uint32_t owner = shard_at(1)->members[0].node;
-    struct ap_shard *s = shard_at(owner);
+    return shard_at(1)->members[0].node;
+}
+
+static void assert_status_in_routine_pass(uint32_t node, const char *status)
+{
+    struct ap_shard *s = shard_at(node);
     s->periodic_ns = sim_now_ns(sim) / 2;
     RUN_UNTIL(s->pass != NULL)
-    ck_assert_ptr_nonnull(strstr(askf(owner, "KVREPAIR %u", defaults.keyspace), "\"pending\":0,"));
+    ck_assert_ptr_nonnull(strstr(askf(node, "KVREPAIR %u", defaults.keyspace), status));
     ck_assert_ptr_nonnull(s->pass);
-    ck_assert_uint_gt(repair("FULL"), k.replicas * 2 * KEYS); /* the rest of the routine pass counts too */
+}
+
+/* Routine passes of a large keyspace follow one another, so some node always runs one. */
+START_TEST(repair_waits_for_its_own_passes_only)
+{
+    uint32_t replicas = _i == 0 ? 3 : 1;
+    assert_status_in_routine_pass(begin_with_replicas(replicas), "\"pending\":0,");
+    ck_assert_uint_gt(repair("FULL"), replicas * 2 * KEYS); /* the rest of the routine pass counts too */
+    finish();
+}
+END_TEST
+
+START_TEST(routine_passes_do_not_hide_a_blocked_repair)
+{
+    begin_with_replicas(3);
+    cut_off(NODE_3);
+    run_ms(2000);
+    askf(1, "KVREPAIR %u FULL", defaults.keyspace);
+    run_ms(2000);
+    assert_status_in_routine_pass(1, "\"pending\":1,\"blocked\":1,");
+    finish();
+}
+END_TEST
+
+/* A split, a merge and a move cancel the running pass. */
+START_TEST(a_cancelled_full_pass_starts_again)
+{
+    uint32_t owner = begin_with_replicas(_i == 0 ? 3 : 1);
+    askf(owner, "KVREPAIR %u FULL", defaults.keyspace);
+    RUN_UNTIL(shard_at(owner)->pass != NULL)
+    ap_repair_cancel(ap_at(owner), shard_at(owner));
+    uint64_t before = rows_compared();
+    RUN_UNTIL(is_repaired())
+    ck_assert_uint_eq(rows_compared() - before, 2 * KEYS);
     finish();
 }
 END_TEST
@@ -296,6 +332,8 @@ int main(void)
     tcase_add_test(tc, buckets_are_divided_after_a_bulk_load);
     tcase_add_loop_test(tc, a_lost_page_is_sent_again_at_once, 0, 2);
     tcase_add_loop_test(tc, repair_waits_for_its_own_passes_only, 0, 2);
+    tcase_add_test(tc, routine_passes_do_not_hide_a_blocked_repair);
+    tcase_add_loop_test(tc, a_cancelled_full_pass_starts_again, 0, 2);
     tcase_add_test(tc, a_full_pass_finds_a_corrupt_row);
     tcase_add_test(tc, a_scan_does_not_skip_a_corrupt_row);
     tcase_add_test(tc, repair_reports_a_row_without_a_good_copy);
