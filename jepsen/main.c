@@ -216,13 +216,13 @@ static void work_under_faults(struct run *r)
 /* The faults are over: from here on everything must work, within a bound. */
 static void final_reads(struct run *r)
 {
-    nodes_ask_ready(&r->nodes);
-    if (!run_until(r, nodes_are_ready, KV_SECONDS(READY_S))) {
-        run_fail(r, "not every node serves every group %d s after healing", READY_S);
-        return;
-    }
     if (!run_until(r, errands_are_done, KV_SECONDS(ERRANDS_S))) {
         errands_tell(r);
+        return;
+    }
+    nodes_ask_ready(&r->nodes); /* only now, since an errand may add a node */
+    if (!run_until(r, nodes_are_ready, KV_SECONDS(READY_S))) {
+        run_fail(r, "not every node serves every group %d s after healing", READY_S);
         return;
     }
     if (r->options.workload->ap != NULL && !convergence_judge(r)) return;
