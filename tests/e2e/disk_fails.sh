@@ -3,13 +3,7 @@
 # leaderships away and stops; the others go on. Started again on a good disk it serves, and nothing
 # that was acknowledged is lost.
 . "$(dirname "$0")/lib.sh"
-[ -e "$B/disk_fault.so" ] || die "no $B/disk_fault.so, run make tests-built"
 rows=${ROWS:-4000}
-# Node I with the fault-injecting library beneath it (sanitized programs insist on coming first).
-start_on_bad_disk() {
-    env LD_PRELOAD="$(realpath "$B/disk_fault.so")" DISK_FAULT_DIR="$T/c/node-$1/data" DISK_FAULT_FILE="$T/fault" \
-        BUILD="$B" tools/cluster start --dir "$T/c" "$1"
-}
 state() { cluster status 2>/dev/null | awk -v n="$1" '$1 == n { print $2 }'; }
 # Asks for a write each time: an idle node does not touch its disk.
 is_stopped() {
@@ -21,7 +15,7 @@ cluster kill 2 >/dev/null || die "kill 2"
 round=0
 for fault in 'sync eio log-' 'write eio log-'; do
     round=$((round + 1))
-    start_on_bad_disk 2 >/dev/null || die "node 2 does not start with the library"
+    start_with_disk_faults 2 "$T/fault" || die "node 2 does not start with the library"
     : >"$T/c/node-2/log"
     awk -v n="$rows" -v r=$round 'BEGIN { for (i = 0; i < n; i++) printf "r%d-%06d\tvalue %d of round %d\n", r, i, i, r }' >"$T/rows-$round.tsv"
     kvctl --timeout 20s import "$T/rows-$round.tsv" 2>"$T/import.log" &

@@ -2,7 +2,6 @@
 # The disk of one node stops answering: the node hands its leaderships over, status says why, and writes through it go
 # on. A backup goes on without it. When the disk returns, so do the leaderships.
 . "$(dirname "$0")/lib.sh"
-[ -e "$B/disk_fault.so" ] || die "no $B/disk_fault.so, run make tests-built"
 led_by_2() { kvctl status -o json | jq '[.groups[] | select(.leader == 2)] | length'; }
 leads() { [ "$(led_by_2)" -gt 0 ]; }
 write_all() { seq 40 | sed "s/.*/SET key& $1/" | timeout 10 redis-cli -h 127.0.0.2 -p "$P" | grep -c '^OK$'; }
@@ -10,8 +9,7 @@ has_handed_over() { [ "$(write_all poke)" = 40 ] && [ "$(led_by_2)" = 0 ]; }
 
 cluster up --nodes 3 --base-port "$P" >/dev/null || die "up"
 cluster kill 2 >/dev/null || die "kill 2"
-env LD_PRELOAD="$(realpath "$B/disk_fault.so")" DISK_FAULT_DIR="$T/c/node-2/data" DISK_FAULT_FILE="$T/fault" \
-    BUILD="$B" tools/cluster start --dir "$T/c" 2 >/dev/null || die "node 2 does not start with the library"
+start_with_disk_faults 2 "$T/fault" || die "node 2 does not start with the library"
 until_ok 30 leads || die "node 2 leads nothing"
 
 echo 'hang all' >"$T/fault"

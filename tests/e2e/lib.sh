@@ -57,6 +57,11 @@ cluster() {
     shift
     BUILD=$B tools/cluster "$verb" --dir "$T/c" "$@"
 }
+start_with_disk_faults() { # NODE FILE [SECONDS]: tests/shim/disk_fault.c says what to write into the file
+    [ -e "$B/disk_fault.so" ] || die "no $B/disk_fault.so, run make tests-built"
+    env LD_PRELOAD="$(realpath "$B/disk_fault.so")" DISK_FAULT_DIR="$T/c/node-$1/data" DISK_FAULT_FILE="$2" \
+        BUILD="$B" tools/cluster start --dir "$T/c" "$1" ${3:+--timeout "$3"} >/dev/null
+}
 kvctl() { "$B/kvctl" --cluster "$T/c/cluster.json" "$@"; }
 # Whether doctor, asked through KVCTL, lists CHECK with a command that begins so.
 doctor_finds() { # KVCTL CHECK COMMAND
