@@ -90,9 +90,7 @@ static void repair_now(struct ap *ap, uint32_t keyspace, bool is_full)
         if (s->descriptor.keyspace != keyspace) continue;
         s->due = ap_shard_others(s);
         s->refusal = KV_OK;
-        if (!is_full) continue;
-        s->full_due_stamp = ap_stamp(ap);
-        s->periodic_ns = 1; /* also a shard without other members has tombstones */
+        if (is_full) s->full_due_stamp = ap_stamp(ap);
     }
 }
 
