@@ -1,5 +1,6 @@
 """Migrates from real servers into one node, and compares the sides both through kvctl and by reading them here."""
 import contextlib
+import fcntl
 import json
 import os
 import pty
@@ -550,6 +551,32 @@ def rivals():
     s.run("MULTI; SET a 1; FLUSHALL; SET b 1; EXEC")
     second.has(s.call).stop()
     assert sorted(kvd("KEYS", "*")) == [b"b", b"kvd:migrate", b"mark"]
+
+
+def slow_owner():
+    """A migrator that changes no checkpoint for a while, here because nobody reads its output, is not taken over."""
+    s = Server()
+    output, into = os.pipe()
+    size = os.write(into, bytes(fcntl.fcntl(into, fcntl.F_GETPIPE_SZ)))
+    owner = spawn(CTL + ["migrate", "--from", s.url], stdout=into)
+    s.run("SET first 1")
+    until("it follows", lambda: kvd("GET", "first"))
+
+    def is_silent_for(seconds):
+        before = kvd("GET", "kvd:migrate")
+        time.sleep(seconds)
+        return kvd("GET", "kvd:migrate") == before
+    until("its output blocks it", lambda: is_silent_for(1.5))
+    with writing(s.port):
+        finish = spawn(CTL + ["migrate", "finish", "--from", s.url], stderr=subprocess.PIPE, text=True)
+        assert is_silent_for(3) and finish.poll() is None, "finish has taken over"
+        os.read(output, size)
+        assert "still being written" in finish.communicate(timeout=120)[1]
+    s.run("SET mark 1")
+    until("it goes on", lambda: owner.poll() is not None or kvd("GET", "mark"))
+    assert owner.poll() is None
+    ctl("finish", "--from", s.url)
+    assert owner.wait(60) == 0
 
 
 def outage():

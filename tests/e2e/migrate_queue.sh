@@ -45,9 +45,6 @@ goes_on
 cluster start 2 >/dev/null || die "start 2"
 goes_on
 queue_stop
-# `finish` takes over from a migrator that is silent for 2 s, and sanitized nodes take longer over a full batch.
-has_caught_up() { [ "$(redis-cli -p "$P" zcard bull:failover:completed)" = "$(acknowledged)" ]; }
-[ -z "${SANITIZED:-}" ] || until_ok 120 has_caught_up || die "the migrator does not catch up"
 kvctl migrate finish --from "$from" || die "finish"
 wait $migrator || die "the migrator does not stop cleanly"
 # The marks of BullMQ's checks for stalled jobs may expire at different moments, and the sides are equal a moment later.

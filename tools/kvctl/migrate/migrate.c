@@ -38,14 +38,20 @@ static int advance(struct migration *m)
     return migration_must_stop ? MIGRATION_INTERRUPTED : destination_read(m, &m->destinations[0]);
 }
 
-/* The last transaction of an owner that was killed may still arrive, so one change is no sign of life. */
+/* The last transaction of an owner that was killed may still arrive, so one change is no sign of life. An owner that
+ * waits for kvd is silent, but the source still hears from it. It gets the time of two calls. */
 static int owner_watch(struct migration *m, bool *is_alive)
 {
     const struct checkpoint *c = &m->destinations[0].checkpoint;
-    uint64_t first = c->sequence, start_ms = kvctl_now_ms();
+    uint64_t first = c->sequence, heard_ms = kvctl_now_ms(), end_ms = heard_ms + 2ULL * migration_timeout_ms(m);
     int code = EXIT_OK;
-    while (code == EXIT_OK && c->owner != 0 && c->sequence < first + 2 && kvctl_now_ms() - start_ms < OWNER_SILENCE_MS)
+    while (code == EXIT_OK && c->owner != 0 && c->sequence < first + 2) {
+        if (kvctl_now_ms() - heard_ms >= OWNER_SILENCE_MS) {
+            if (kvctl_now_ms() >= end_ms || !source_has_migrator(&m->source)) break;
+            heard_ms = kvctl_now_ms();
+        }
         code = advance(m);
+    }
     *is_alive = c->owner != 0 && c->sequence >= first + 2;
     return code == EXIT_OK && !*is_alive ? destinations_open(m) : code;
 }

@@ -169,3 +169,29 @@ bool source_position(struct source *s, uint32_t shard, bool asks_primary, char i
     connection_close(c);
     return is_ok;
 }
+
+/* Unlike a server, a migrator announces no port. `lag` counts whole seconds since the last acknowledgement. */
+static bool is_live_migrator(struct kv_slice replica)
+{
+    char text[512];
+    (void)snprintf(text, sizeof text, "%.*s,", (int)replica.size, (const char *)replica.data);
+    return strstr(text, ",port=0,") != NULL && (strstr(text, ",lag=0,") != NULL || strstr(text, ",lag=1,") != NULL);
+}
+
+bool source_has_migrator(struct source *s)
+{
+    struct connection *c = &s->failed;
+    struct kv_slice info;
+    if (s->shard_count == 0) return false;
+    bool has_more = connection_open(c, &s->shards[0], &s->credentials) && ask(c, "INFO", "replication", &info);
+    bool is_found = false;
+    for (uint32_t i = 0; has_more && !is_found; i++) {
+        char name[24];
+        (void)snprintf(name, sizeof name, "slave%u", i);
+        struct kv_slice replica = source_info_field(info, name);
+        has_more = replica.size > 0;
+        is_found = is_live_migrator(replica);
+    }
+    connection_close(c);
+    return is_found;
+}
