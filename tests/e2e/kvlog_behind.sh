@@ -10,8 +10,7 @@ has_all() { # NODE
     for key in a n z; do [ "$(t get $key --level any --via "$1")" = "$(t get $key)" ] || return 1; done
 }
 start_with_library() { # NODE
-    env LD_PRELOAD="$(realpath "$B/disk_fault.so")" DISK_FAULT_DIR="$(data "$1")" DISK_FAULT_FILE="$T/fault-$1" \
-        BUILD="$B" tools/cluster start --dir "$T/c" "$1" >/dev/null || die "node $1 does not start with the library"
+    start_with_disk_faults "$1" "$T/fault-$1" || die "node $1 does not start with the library"
 }
 hang() { echo 'hang all data.mdb' >"$T/fault-$1"; }
 mend() { rm -f "$T/fault-$1"; }
@@ -100,3 +99,19 @@ cluster kill 1 3 >/dev/null
 "$B/kvlog" backup "$(data 2)" "$(data 3)" "$T/backup" 2>"$T/err"
 expect "a write that only node 3 has in its log is reported as lost" 4 $?
 grep -q 'node-3.*its mark in the state is missing' "$T/err" || die "the loss is not named: $(cat "$T/err")"
+
+# Until its next checkpoint, a node keeps the rows of a partition that was moved away.
+mend 3
+cluster start 1 2 >/dev/null || die "start"
+start_with_library 3
+must kvctl ready --timeout 30s
+checkpoint_on 3
+hang 3
+moved=$(kvctl keyspace show t -o json | jq '.ranges[-1].id')
+must kvctl partition move "$moved" 3 0 --timeout 30s
+must t incr z
+cluster kill all >/dev/null
+"$B/kvlog" backup "$(data 3)" "$T/stale" 2>"$T/err"
+expect "a partition that has left the survivor is reported as lost" 4 $?
+kvctl backup verify "$T/stale" 2>&1 | grep -q "partition $moved was moved off" || die "the partition is not named"
+must "$B/kvlog" backup "$(data 3)" "$(data 1)" "$T/current"

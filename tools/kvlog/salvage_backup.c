@@ -194,6 +194,15 @@ static void warn_of_gap(struct saving *x, const struct kv_keyspace *k, const str
          (const char *)k->name.data, a, b);
 }
 
+/* A replica that was moved away keeps its rows until the next checkpoint, but has had no writes since. */
+static bool has_left_survivors(const struct saving *x, const struct descriptor *d)
+{
+    for (const struct salvage *s = x->owners.stores; s < x->owners.stores + x->owners.count; s++)
+        for (const struct descriptor_replica *r = d->replicas; r < d->replicas + d->replica_count; r++)
+            if (r->role != DESCRIPTOR_VOTER_OUTGOING && (r->node == s->k->node_id || s->k->node_id == 0)) return false;
+    return true;
+}
+
 static void warn_of_keyspace(struct saving *x, const struct kv_keyspace *k, enum kv_key_kind kind)
 {
     struct kv_key at, end;
@@ -209,6 +218,11 @@ static void warn_of_keyspace(struct saving *x, const struct kv_keyspace *k, enum
         struct kv_key next = g != NULL ? g->descriptor.to : next_start(x, &at, end);
         if (g == NULL) warn_of_gap(x, k, &at, &next);
         else if (g->mark.clock_ms < oldest_ms) oldest_ms = g->mark.clock_ms;
+        if (g != NULL && has_left_survivors(x, &g->descriptor)) {
+            warn(x, "keyspace %.*s: partition %" PRIu32 " was moved off the survivor: its later writes are lost",
+                 (int)k->name.size, (const char *)k->name.data, g->group);
+            x->lost++;
+        }
         at = next.size == 0 ? end : next;
     }
     char when[32];
