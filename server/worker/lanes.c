@@ -42,10 +42,17 @@ enum kv_err lane_state_open(const struct config *c, const char *directory, bool 
     if (err == KV_CORRUPT && (c->node_count > 1 || has_others) && !found.has_only_copy) {
         char name[CHECKPOINT_ASIDE_NAME_BYTES] = "";
         err = checkpoint_lmdb_set_aside(directory, name);
+        if (err != KV_OK) {
+            (void)snprintf(why, why_size,
+                           "%s/state is damaged, and cannot be set aside with a copy of the log: %s. Next: mend that; "
+                           "or, if the other nodes serve all partitions, delete it",
+                           directory, disk_error_text(err));
+            return err;
+        }
         JOURNAL(j, store, ERROR, "state-damaged",
                 "what=\"%s\" action=\"all replicas are rebuilt from other nodes; the files are kept in %s/%s\"", what,
-                directory, err == KV_OK ? name : "state");
-        if (err == KV_OK) err = checkpoint_lmdb_create(&o, out, what, sizeof what);
+                directory, name);
+        err = checkpoint_lmdb_create(&o, out, what, sizeof what);
     }
     if (err == KV_CORRUPT)
         (void)snprintf(why, why_size, "%s/%s; no other node has a copy. Next: kvlog salvage %s, or restore a backup", directory,

@@ -25,8 +25,8 @@ enum kv_err checkpoint_lmdb_create(const struct checkpoint_lmdb_options *o, stru
 /* A byte written here (and synced) makes the next start read everything: for the handler of a
  * crash, which may have happened inside LMDB. Open as long as the checkpoint. */
 int checkpoint_lmdb_suspect_fd(const struct checkpoint *c);
-/* Renames a damaged `state` to the first unused `name` of state.damaged, state.damaged.2, and so on. The next create
- * begins with an empty one, and every replica of this node is rebuilt. */
+/* Renames a damaged `state` to the first unused `name` of state.damaged, state.damaged.2, and so on, with a copy of the
+ * store's log in it. The next create begins with an empty one, and every replica of this node is rebuilt. */
 enum { CHECKPOINT_ASIDE_NAME_BYTES = 32 };
 enum kv_err checkpoint_lmdb_set_aside(const char *directory, char name[CHECKPOINT_ASIDE_NAME_BYTES]);
 #endif

@@ -238,22 +238,6 @@ static enum kv_err directories_open(struct checkpoint_lmdb *l, const char *direc
     return err;
 }
 
-enum kv_err checkpoint_lmdb_set_aside(const char *directory, char name[CHECKPOINT_ASIDE_NAME_BYTES])
-{
-    char from[PATH_BYTES_MAX], to[PATH_BYTES_MAX];
-    struct stat st;
-    if (strlen(directory) + 1 + CHECKPOINT_ASIDE_NAME_BYTES > PATH_BYTES_MAX) return KV_BAD_ARGUMENT;
-    (void)snprintf(from, sizeof from, "%s/state", directory);
-    (void)snprintf(name, CHECKPOINT_ASIDE_NAME_BYTES, "state.damaged");
-    for (unsigned number = 2;; number++) {
-        (void)snprintf(to, sizeof to, "%s/%s", directory, name);
-        if (lstat(to, &st) != 0) break;
-        (void)snprintf(name, CHECKPOINT_ASIDE_NAME_BYTES, "state.damaged.%u", number);
-    }
-    if (errno != ENOENT || rename(from, to) != 0) return lmdb_error(errno);
-    return directory_sync(directory);
-}
-
 int checkpoint_lmdb_suspect_fd(const struct checkpoint *c)
 {
     return lmdb(c)->suspect;

@@ -19,6 +19,7 @@ enum {
 struct kvlog { /* one worker's store, opened for looking */
     char directory[KVLOG_PATH_BYTES];
     char place[KVLOG_PATH_BYTES]; /* in front of the names of its files: "", "worker-1/"; of several nodes, the path */
+    char state_file[KVLOG_PATH_BYTES + 16];
     struct disk_uv *uv;
     struct disk *disk;
     struct checkpoint *checkpoint; /* NULL: none was ever made */

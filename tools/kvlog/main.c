@@ -26,8 +26,8 @@ static const char usage[] =
     "                                as a backup for kvctl backup restore\n"
     "       kvlog --help | --version\n"
     "\n"
-    "DIR is the data directory (node.data) of a stopped node, with those of its workers, or one of those. Nothing in "
-    "it is changed.\n"
+    "DIR is the data directory (node.data) of a stopped node, with those of its workers, or one of those,\n"
+    "or a state.damaged in one. Nothing in it is changed.\n"
     "exit codes: 0 ok, 1 cannot look, 2 usage, 4 damaged\n";
 
 enum { IDENTITY_BYTES = 40,
@@ -122,6 +122,10 @@ static enum kv_err store_open(struct kvlog *k)
     k->disk = disk_uv_disk(k->uv);
     identity_read(k);
     cluster_read(k);
+    uint64_t bytes;
+    bool is_set_aside = exists(k->directory, "data.mdb", &bytes) && exists(k->directory, "identity", &bytes) &&
+                        !exists(k->directory, "state", &bytes);
+    (void)snprintf(k->state_file, sizeof k->state_file, "%s/%sdata.mdb", k->directory, is_set_aside ? "" : "state/");
     return KV_OK;
 }
 

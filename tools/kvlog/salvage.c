@@ -82,9 +82,7 @@ static enum kv_err mark_note(void *context, const char *database, struct kv_slic
 
 enum kv_err salvage_walk(const struct salvage *s, struct lmdb_walk *w)
 {
-    char path[KVLOG_PATH_BYTES + 32];
-    snprintf(path, sizeof path, "%s/state/data.mdb", s->k->directory);
-    enum kv_err err = lmdb_walk(path, w);
+    enum kv_err err = lmdb_walk(s->k->state_file, w);
     return err == KV_CORRUPT || err == KV_NOT_FOUND ? KV_OK : err;
 }
 

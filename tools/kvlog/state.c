@@ -62,12 +62,9 @@ static enum kv_err on_row(void *context, const char *database, struct kv_slice k
 static enum kv_err look(struct kvlog *k, bool lists_pages, uint64_t *damages)
 {
     struct look l = {.k = k, .walk = {.row = on_row, .damage = on_damage}};
-    char path[KVLOG_PATH_BYTES + 32];
-    int n = snprintf(path, sizeof path, "%s/state/data.mdb", k->directory);
-    if (n < 0 || (size_t)n >= sizeof path) return KV_BAD_ARGUMENT;
     if (lists_pages) l.walk.page = on_page;
     l.walk.context = &l;
-    enum kv_err err = lmdb_walk(path, &l.walk);
+    enum kv_err err = lmdb_walk(k->state_file, &l.walk);
     *damages = l.walk.damages;
     return err == KV_NOT_FOUND || err == KV_CORRUPT ? KV_OK : err;
 }

@@ -120,6 +120,11 @@ static void check_set_aside(const struct examination *e)
     if (name[0] == '\0') return;
     struct finding f = finding_of(FINDING_STATE_DAMAGED, "node", e->status->node);
     finding_append(f.text, "node %u found its state damaged, and has set it aside", e->status->node);
+    if (!keyspaces_are_known(e->w) || findings_any_leaderless(e)) { /* other findings first wait out an election */
+        finding_report(e, &f, "Keep the files: they may be the last copy of a partition that has no leader. Check them",
+                       "kvlog verify %s/%s", e->status->config->node_data, name);
+        return;
+    }
     finding_report(e, &f,
                    "Check its disk. The files may be the last copy of some data: only when nothing else is found, "
                    "delete them",

@@ -20,6 +20,7 @@ struct group {
     uint32_t answered;
     bool led;     /* its leader answered */
     bool is_down; /* no majority of its nodes answered */
+    bool is_mapped;
     struct survey_counts replicas;
     double ops;
     uint64_t bytes;
@@ -88,6 +89,7 @@ static uint32_t groups_collect(const struct kv_map_info *map, const struct node 
         const struct kv_partition_info *p = &map->partitions[i];
         struct group *g = group_of(groups, &group_count, p->id);
         if (g == NULL) continue;
+        g->is_mapped = true;
         g->is_down = !has_majority_up(p, nodes, count);
         if (g->answered > 0) continue;
         nodes_keyspace(map, p->keyspace, g->keyspace);
@@ -97,10 +99,38 @@ static uint32_t groups_collect(const struct kv_map_info *map, const struct node 
     return group_count;
 }
 
-/* Some groups show no quorum, but none of them is down: they may be new, or changing their leaders just now. */
-static bool may_be_electing(const struct group *groups, uint32_t count)
+static bool has_gap(const struct kv_map_info *map, const struct kv_keyspace *keyspace)
 {
-    bool is_any = false;
+    struct kv_key start, end;
+    kv_key_start(keyspace->kind, keyspace->id, &start);
+    kv_key_end(keyspace->kind, keyspace->id, &end);
+    for (struct kv_slice at = kv_key_slice(&start); at.size > 0 && kv_slice_cmp(at, kv_key_slice(&end)) < 0;) {
+        const struct kv_partition_info *p = map->partitions, *last = p + map->partition_count;
+        while (p < last && !kv_range_has((struct kv_range){p->from, p->to}, at)) p++;
+        if (p == last) return true;
+        at = p->to;
+    }
+    return false;
+}
+
+/* A keyspace with keys in none of the groups, or NULL. Nobody knows of a partition that has no open replica and has had
+ * no leader since the nodes started. A group that the map lacks shows that the map is merely behind. */
+static const struct kv_keyspace *incomplete_keyspace(struct kvctl *k, const struct group *groups, uint32_t count)
+{
+    const struct kv_map_info *map = kv_client_map(kv_client_of(k->kv));
+    for (uint32_t i = 0; i < map->keyspace_count; i++) {
+        bool is_incomplete = has_gap(map, &map->keyspaces[i]);
+        for (const struct group *g = groups; is_incomplete && g < groups + count; g++)
+            is_incomplete = g->is_mapped || !kv_slice_eq(kv_str(g->keyspace), map->keyspaces[i].name);
+        if (is_incomplete) return &map->keyspaces[i];
+    }
+    return NULL;
+}
+
+/* Some groups are missing or show no quorum, but none is down: they may be new, or changing their leaders just now. */
+static bool may_be_electing(struct kvctl *k, const struct group *groups, uint32_t count)
+{
+    bool is_any = incomplete_keyspace(k, groups, count) != NULL;
     for (const struct group *g = groups; g < groups + count; g++) {
         if (g->replicas.has_quorum) continue;
         if (g->is_down) return false;
@@ -118,7 +148,7 @@ static struct node *groups_read(struct kvctl *k, uint32_t *node_count, struct gr
         if (nodes == NULL) return NULL;
         *group_count = groups_collect(kv_client_map(kv_client_of(k->kv)), nodes, *node_count, groups);
         if (end_ms == 0) end_ms = kvctl_now_ms() + kvctl_allow_distance(k, ELECTION_MS);
-        if (!may_be_electing(groups, *group_count) || kvctl_now_ms() >= end_ms) return nodes;
+        if (!may_be_electing(k, groups, *group_count) || kvctl_now_ms() >= end_ms) return nodes;
         nodes_free(nodes, *node_count);
     }
 }
@@ -258,7 +288,8 @@ int status_run(struct kvctl *k, const struct args *a, const char *const *words, 
         return code;
     }
     for (uint32_t i = 0; i < group_count; i++) without += !groups[i].replicas.has_quorum;
-    bool quorum = group_count > 0 && without == 0;
+    const struct kv_keyspace *incomplete = incomplete_keyspace(k, groups, group_count);
+    bool quorum = group_count > 0 && without == 0 && incomplete == NULL;
     if (k->format == FORMAT_JSON) {
         code = nodes_json_print(k, status_json(nodes, node_count, groups, group_count, quorum), JSON_COMPACT);
     } else {
@@ -275,6 +306,9 @@ int status_run(struct kvctl *k, const struct args *a, const char *const *words, 
         for (uint32_t i = 0; i < node_count; i++)
             if (nodes[i].json == NULL) next = "start the nodes that are down";
         if (nodes_are_empty(nodes, node_count)) kvctl_say(k, "%s", NODES_BOOTSTRAP_ADVICE);
+        else if (without == 0 && incomplete != NULL)
+            kvctl_say(k, "some keys of keyspace %.*s are in none of these groups; next: %s", (int)incomplete->name.size,
+                      (const char *)incomplete->name.data, next);
         else kvctl_say(k, "%u of %u groups lack a quorum; next: %s", without, group_count, next);
         code = EXIT_NO_QUORUM;
     }

@@ -1,0 +1,56 @@
+#!/bin/sh
+# A node becomes the only owner of a partition after its last checkpoint, which is then damaged. The node is rebuilt,
+# and what it sets aside brings that partition back.
+. "$(dirname "$0")/lib.sh"
+must() { "$@" >"$T/out" 2>&1 || die "$*: $(cat "$T/out")"; }
+data=$T/c/node-3/data
+rows() { kvctl --keyspace "$1" export - --format jsonl -q | jq -r '"\(.key)=\(.value)"' | sort | xargs; }
+count() { for key in a b c d e f x y z; do must kvctl --keyspace "$1" incr $key; done; }
+is_rebuilt() { kvctl node show 3 -o json | jq -e --argjson id "$1" 'any(.groups[]; .id == $id and .applied > 0)'; }
+has_last_write() { [ "$(kvctl --keyspace split get a --level any --via 3)" = 4 ]; }
+names_the_gap() {
+    kvctl status 2>"$T/err"
+    [ $? -eq 6 ] && grep 'keys of keyspace split are in none' "$T/err"
+}
+
+export KVD_COORDINATOR_ENABLED=false KVD_WORKERS=1 # a move between workers needs a checkpoint
+cluster up --nodes 3 --base-port "$P" >/dev/null || die "the cluster does not start"
+cluster kill 3 >/dev/null
+start_with_disk_faults 3 "$T/fault" || die "node 3 does not start with the library"
+seq 1000 | sed 's/.*/filler&\tvalue/' | kvctl import - --format tsv -q >/dev/null || die "import"
+must kvctl keyspace create split --partition range
+count split
+checkpoint_on 3
+echo 'hang all data.mdb' >"$T/fault"
+
+count split
+must kvctl keyspace split split --at m
+parent=$(kvctl keyspace show split -o json | jq '.ranges[0].id')
+child=$(kvctl keyspace show split -o json | jq '.ranges[1].id')
+for node in 1 2; do must kvctl partition move "$child" $node 0 --timeout 30s; done
+count split
+cluster kill all >/dev/null
+
+at=$("$B/kvlog" pages "$data" | grep -m 1 ' data leaf, .*filler' | cut -d ' ' -f 1)
+rot_byte "$data/state/data.mdb" $((${at##*:} + 3)) # the page's own number
+echo 'write enospc state/log-' >"$T/fault"
+start_with_disk_faults 3 "$T/fault" 1 2>/dev/null
+until_ok 20 grep 'cannot be set aside.*full' "$T/c/node-3/log" || die "node 3 starts without a copy of its log"
+cluster kill 3 >/dev/null 2>&1
+expect "a failed copy leaves nothing" "data.mdb lock.mdb suspect" "$(cd "$data"/state && echo *)"
+cluster start all >/dev/null || die "no start after the damage"
+grep -q state-damaged "$T/c/node-3/log" || die "the damage is not found"
+for id in 0 "$parent"; do until_ok 60 is_rebuilt "$id" || die "partition $id is not rebuilt"; done
+doctor_finds kvctl state_damaged "kvlog verify $data/state.damaged" || die "doctor: $(kvctl doctor)"
+until_ok 20 names_the_gap || die "status: $(kvctl status 2>&1)"
+
+must kvctl --keyspace split incr a
+until_ok 20 has_last_write || die "node 3 lags"
+cluster kill 3 >/dev/null
+"$B/kvlog" backup "$data" "$data/state.damaged" "$T/backup" 2>"$T/kvlog.log"
+expect "kvlog reports the damaged page" 4 $?
+cluster start 3 >/dev/null || die "start 3"
+must kvctl keyspace drop split --yes split --force
+must kvctl backup restore "$T/backup" --keyspace split
+expect "every write is back" "a=4 b=3 c=3 d=3 e=3 f=3 x=3 y=3 z=3" "$(rows split)"
+until_ok 20 doctor_finds kvctl state_damaged "rm -r $data/state.damaged" || die "doctor: $(kvctl doctor)"
