@@ -3,7 +3,6 @@
 # test: quick two-workers tsan=quick
 . "$(dirname "$0")/lib.sh"
 /usr/bin/python3 -c 'import redis' 2>/dev/null || { echo "skipped: no redis-py here"; exit 0; }
-[ -z "${SANITIZED:-}" ] || export KVD_RESP_DEADLINE=20s # a sanitized node takes seconds over 20,000 keys
 cluster up --nodes 3 --base-port "$P" >/dev/null || die "the cluster does not start"
 pin
 kvctl keyspace create other --partition hash:2 >/dev/null || die "keyspace create"
