@@ -579,6 +579,17 @@ def slow_owner():
     assert owner.wait(60) == 0
 
 
+def dead_owner():
+    """The migrator of another database is no sign of life."""
+    s = Server()
+    dead, other = Migrator(s.url, "--db", "0").has(s.call), Migrator(s.url, "--db", "1").follows()
+    dead.process.kill()
+    dead.process.wait()
+    s.run("SET later 1", db=1)
+    other.await_("the other is ahead", lambda: caller(PORT, 1)("GET", "later"))
+    assert "still connected" not in Migrator(s.url, "--db", "0").has(s.call).text()
+
+
 def outage():
     """One database into a named keyspace, as a user with few rights, while kvd stalls beyond the source's patience."""
     s = Server("--repl-timeout", "2", "--repl-ping-replica-period", "1")

@@ -9,7 +9,8 @@ node_start --resp-standalone true
 expect "CLUSTER with resp.standalone" "ERR This instance has cluster support disabled" "$(cli cluster slots)"
 expect "CLUSTER on the cluster port and in kvctl" "3300 3300" \
     "$(redis-cli -p $((P + 2)) cluster keyslot b) $(ctl cluster keyslot b)"
-longer="sessions skips large late moves kills rivals slow_owner outage oversized replica mixture failover tls cluster"
+longer="sessions skips large late moves kills rivals slow_owner dead_owner outage oversized replica mixture"
+longer="$longer failover tls cluster"
 scenarios=${SCENARIOS:-commands every_write refusals selection $(sized "" "$longer")}
 # shellcheck disable=SC2086 # a list
 KVD_PID=$pid /usr/bin/python3 tests/e2e/migrate.py "$B/kvctl" "$T" "$P" $scenarios || die "migrate.py"

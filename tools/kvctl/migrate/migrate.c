@@ -47,7 +47,8 @@ static int owner_watch(struct migration *m, bool *is_alive)
     int code = EXIT_OK;
     while (code == EXIT_OK && c->owner != 0 && c->sequence < first + 2) {
         if (kvctl_now_ms() - heard_ms >= OWNER_SILENCE_MS) {
-            if (kvctl_now_ms() >= end_ms || !source_has_migrator(&m->source)) break;
+            if (kvctl_now_ms() >= end_ms || !source_has_migrator(&m->source, c->positions[0].offset)) break;
+            if (!m->k->quiet) kvctl_say(m->k, "waiting for a migrator that is still connected to the source");
             heard_ms = kvctl_now_ms();
         }
         code = advance(m);

@@ -171,14 +171,16 @@ bool source_position(struct source *s, uint32_t shard, bool asks_primary, char i
 }
 
 /* Unlike a server, a migrator announces no port. `lag` counts whole seconds since the last acknowledgement. */
-static bool is_live_migrator(struct kv_slice replica)
+static bool is_live_migrator(struct kv_slice replica, uint64_t offset_max)
 {
     char text[512];
     (void)snprintf(text, sizeof text, "%.*s,", (int)replica.size, (const char *)replica.data);
+    const char *offset = strstr(text, ",offset=");
+    if (offset == NULL || strtoull(offset + strlen(",offset="), NULL, 10) > offset_max) return false;
     return strstr(text, ",port=0,") != NULL && (strstr(text, ",lag=0,") != NULL || strstr(text, ",lag=1,") != NULL);
 }
 
-bool source_has_migrator(struct source *s)
+bool source_has_migrator(struct source *s, uint64_t offset)
 {
     struct connection *c = &s->failed;
     struct kv_slice info;
@@ -190,7 +192,7 @@ bool source_has_migrator(struct source *s)
         (void)snprintf(name, sizeof name, "slave%u", i);
         struct kv_slice replica = source_info_field(info, name);
         has_more = replica.size > 0;
-        is_found = is_live_migrator(replica);
+        is_found = is_live_migrator(replica, offset);
     }
     connection_close(c);
     return is_found;

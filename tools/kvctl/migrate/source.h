@@ -27,8 +27,8 @@ uint32_t source_shard_of(const struct source *s, struct kv_slice key);
  * answer for itself, since it may lack the last writes. */
 bool source_position(struct source *s, uint32_t shard, bool asks_primary, char id[SOURCE_ID_BYTES + 1],
                      uint64_t *offset);
-/* Whether some migrator, not necessarily of these keyspaces, still acknowledges the stream of the first shard. */
-bool source_has_migrator(struct source *s);
+/* Whether a migrator that has not got beyond `offset` still acknowledges the stream of the first shard. */
+bool source_has_migrator(struct source *s, uint64_t offset);
 /* The value of a field in the text of INFO; empty if there is none. */
 struct kv_slice source_info_field(struct kv_slice info, const char *name);
 #endif
