@@ -9,13 +9,14 @@
 
 /* Sets a damaged checkpoint aside. Its marks cannot prove that other nodes have its data: they may be unreadable, and
  * members may have left since. The rebuild discards the entries behind those marks, so a copy of the log goes along.
- * The copies are durable inside `state` before it is renamed. After a crash they are made anew. */
+ * The copies are durable inside `state` before it is renamed. `identity` comes last, and shows that they are complete.
+ * Complete ones are never replaced: in a state that was taken back, they have entries that the log has discarded. */
 enum { COPY_BYTES = 64 << 10 };
 
 /* What kvlog needs beside the checkpoint, to replay the log and to tell whose it is. */
 static bool is_kept(const char *name)
 {
-    static const char *const names[] = {"identity", "membership", "applying", "voided"};
+    static const char *const names[] = {"membership", "applying", "voided"};
     for (size_t i = 0; i < sizeof names / sizeof names[0]; i++)
         if (strcmp(name, names[i]) == 0) return true;
     return strncmp(name, "log-", 4) == 0;
@@ -80,14 +81,23 @@ static int state_rename(DIR *store, char name[CHECKPOINT_ASIDE_NAME_BYTES])
     return errno == ENOENT && renameat(dirfd(store), "state", dirfd(store), name) == 0 ? 0 : errno;
 }
 
-static int set_aside(DIR *store, DIR *state, char name[CHECKPOINT_ASIDE_NAME_BYTES])
+static int log_keep(DIR *store, DIR *state)
 {
+    if (faccessat(dirfd(state), "identity", F_OK, 0) == 0) return 0;
     int error = copies_remove(state);
     if (error == 0) error = copies_make(store, state);
-    if (error == 0) error = state_rename(store, name);
-    if (error == 0) return fsync(dirfd(store)) == 0 ? 0 : errno;
+    if (error == 0 && faccessat(dirfd(store), "identity", F_OK, 0) == 0) error = file_copy(store, state, "identity");
+    if (error == 0) return 0;
+    (void)unlinkat(dirfd(state), "identity", 0);
     (void)copies_remove(state);
     return error;
+}
+
+static int set_aside(DIR *store, DIR *state, char name[CHECKPOINT_ASIDE_NAME_BYTES])
+{
+    int error = log_keep(store, state);
+    if (error == 0) error = fsync(dirfd(state)) == 0 ? state_rename(store, name) : errno;
+    return error == 0 && fsync(dirfd(store)) != 0 ? errno : error;
 }
 
 enum kv_err checkpoint_lmdb_set_aside(const char *directory, char name[CHECKPOINT_ASIDE_NAME_BYTES])

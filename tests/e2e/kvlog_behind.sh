@@ -109,9 +109,11 @@ checkpoint_on 3
 hang 3
 moved=$(kvctl keyspace show t -o json | jq '.ranges[-1].id')
 must kvctl partition move "$moved" 3 0 --timeout 30s
+must kvctl partition move "$moved" 2 0 --timeout 30s
 must t incr z
+checkpoint_on 2
 cluster kill all >/dev/null
-"$B/kvlog" backup "$(data 3)" "$T/stale" 2>"$T/err"
-expect "a partition that has left the survivor is reported as lost" 4 $?
+"$B/kvlog" backup "$(data 3)" "$(data 2)" "$T/stale" 2>"$T/err"
+expect "a partition that has left the survivors is reported as lost" 4 $?
 kvctl backup verify "$T/stale" 2>&1 | grep -q "partition $moved was moved off" || die "the partition is not named"
 must "$B/kvlog" backup "$(data 3)" "$(data 1)" "$T/current"

@@ -20,12 +20,13 @@ start_with_disk_faults 3 "$T/fault" || die "node 3 does not start with the libra
 seq 1000 | sed 's/.*/filler&\tvalue/' | kvctl import - --format tsv -q >/dev/null || die "import"
 must kvctl keyspace create split --partition range
 count split
+must kvctl keyspace create ap --mode ap --strict --partition range
+must kvctl --keyspace ap put ap-row 1 --write-quorum all
 checkpoint_on 3
 echo 'hang all data.mdb' >"$T/fault"
 
 count split
 must kvctl keyspace split split --at m
-parent=$(kvctl keyspace show split -o json | jq '.ranges[0].id')
 child=$(kvctl keyspace show split -o json | jq '.ranges[1].id')
 for node in 1 2; do must kvctl partition move "$child" $node 0 --timeout 30s; done
 count split
@@ -40,17 +41,29 @@ cluster kill 3 >/dev/null 2>&1
 expect "a failed copy leaves nothing" "data.mdb lock.mdb suspect" "$(cd "$data"/state && echo *)"
 cluster start all >/dev/null || die "no start after the damage"
 grep -q state-damaged "$T/c/node-3/log" || die "the damage is not found"
-for id in 0 "$parent"; do until_ok 60 is_rebuilt "$id" || die "partition $id is not rebuilt"; done
+for id in $(seq 0 $((child - 1))); do until_ok 60 is_rebuilt "$id" || die "partition $id is not rebuilt"; done
 doctor_finds kvctl state_damaged "kvlog verify $data/state.damaged" || die "doctor: $(kvctl doctor)"
 until_ok 20 names_the_gap || die "status: $(kvctl status 2>&1)"
 
 must kvctl --keyspace split incr a
+until_ok 20 kvctl --keyspace ap put ap-row 2 --write-quorum all || die "the AP keyspace does not heal"
 until_ok 20 has_last_write || die "node 3 lags"
 cluster kill 3 >/dev/null
+"$B/kvlog" backup "$data" "$T/without" 2>&1 | grep -q 'state.damaged was not read' || die "kvlog does not point to it"
+"$B/kvlog" backup "$data/state.damaged" "$T/alone" 2>/dev/null
+expect "only the partition that has other members is outdated there" 1 \
+    "$(kvctl backup verify "$T/alone" 2>&1 | grep -c 'keyspace split: partition .* was set aside')"
 "$B/kvlog" backup "$data" "$data/state.damaged" "$T/backup" 2>"$T/kvlog.log"
 expect "kvlog reports the damaged page" 4 $?
+expect "AP rows come only from the rebuilt replica" 1 "$(grep -rl ap-row "$T/backup" | wc -l)"
 cluster start 3 >/dev/null || die "start 3"
 must kvctl keyspace drop split --yes split --force
 must kvctl backup restore "$T/backup" --keyspace split
 expect "every write is back" "a=4 b=3 c=3 d=3 e=3 f=3 x=3 y=3 z=3" "$(rows split)"
 until_ok 20 doctor_finds kvctl state_damaged "rm -r $data/state.damaged" || die "doctor: $(kvctl doctor)"
+
+cluster kill 3 >/dev/null
+kept=$(cat "$data"/state.damaged/log-* | cksum)
+mv "$data/state" "$data/state.empty" && mv "$data/state.damaged" "$data/state"
+cluster start 3 >/dev/null || die "no start with the damaged state taken back"
+expect "it is set aside again with its own log" "$kept" "$(cat "$data"/state.damaged/log-* | cksum)"

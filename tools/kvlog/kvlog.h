@@ -26,6 +26,7 @@ struct kvlog { /* one worker's store, opened for looking */
     uint64_t store_id;             /* 0: the identity file does not say */
     uint32_t node_id;
     bool is_worker;         /* it lies inside the data directory that was named */
+    bool is_set_aside;      /* a state.damaged */
     uint8_t cluster_id[16]; /* all zero: the directory does not say */
 };
 

@@ -123,9 +123,8 @@ static enum kv_err store_open(struct kvlog *k)
     identity_read(k);
     cluster_read(k);
     uint64_t bytes;
-    bool is_set_aside = exists(k->directory, "data.mdb", &bytes) && exists(k->directory, "identity", &bytes) &&
-                        !exists(k->directory, "state", &bytes);
-    (void)snprintf(k->state_file, sizeof k->state_file, "%s/%sdata.mdb", k->directory, is_set_aside ? "" : "state/");
+    k->is_set_aside = exists(k->directory, "data.mdb", &bytes) && !exists(k->directory, "state", &bytes);
+    (void)snprintf(k->state_file, sizeof k->state_file, "%s/%sdata.mdb", k->directory, k->is_set_aside ? "" : "state/");
     return KV_OK;
 }
 
@@ -217,6 +216,33 @@ static bool are_of_one_cluster(const struct kvlog *stores, uint32_t count)
     return true;
 }
 
+static bool is_among(const struct stat *directory, const struct kvlog *stores, uint32_t count)
+{
+    struct stat st;
+    for (const struct kvlog *k = stores; k < stores + count; k++)
+        if (stat(k->directory, &st) == 0 && st.st_dev == directory->st_dev && st.st_ino == directory->st_ino)
+            return true;
+    return false;
+}
+
+/* They are read only on request, because they may be of any age. */
+static void unread_states_report(const struct kvlog *stores, uint32_t count)
+{
+    static const char prefix[] = "state.damaged";
+    for (const struct kvlog *k = stores; k < stores + count; k++) {
+        DIR *listing = opendir(k->directory);
+        if (listing == NULL) continue;
+        for (const struct dirent *entry; (entry = readdir(listing)) != NULL;) {
+            struct stat st;
+            if (strncmp(entry->d_name, prefix, sizeof prefix - 1) != 0) continue;
+            if (fstatat(dirfd(listing), entry->d_name, &st, 0) != 0 || is_among(&st, stores, count)) continue;
+            (void)fprintf(stderr, "kvlog: %s/%s was not read, and may have what is missing; next: name it too\n",
+                          k->directory, entry->d_name);
+        }
+        (void)closedir(listing);
+    }
+}
+
 static int run_backup(char *const *directories, uint32_t nodes, struct kvlog *stores, const char *path)
 {
     uint32_t total = 0;
@@ -227,6 +253,7 @@ static int run_backup(char *const *directories, uint32_t nodes, struct kvlog *st
         (void)snprintf(k->place, sizeof k->place, "%.*s/", (int)sizeof k->place - 2, k->directory);
     if (code != KVLOG_FAILED && !are_of_one_cluster(stores, total)) code = KVLOG_FAILED;
     if (code != KVLOG_FAILED) code = worse(code, kvlog_backup(stores, total, path));
+    if (code == KVLOG_DAMAGED) unread_states_report(stores, total);
     stores_close(stores, (size_t)nodes * KVLOG_STORES_MAX);
     return code;
 }

@@ -20,11 +20,18 @@
  *   5  the state again, with those rows in place of its own: out */
 enum { TABLE_BYTES = 16 << 20 };
 
-static struct salvage_group *group_of(struct salvage *s, uint32_t id)
+struct salvage_group *salvage_find(const struct salvage *s, uint64_t id)
 {
     for (size_t i = 0; i < s->group_count; i++)
         if (s->groups[i]->group == id) return s->groups[i];
-    struct salvage_group *g = calloc(1, sizeof *g);
+    return NULL;
+}
+
+static struct salvage_group *group_of(struct salvage *s, uint32_t id)
+{
+    struct salvage_group *g = salvage_find(s, id);
+    if (g != NULL) return g;
+    g = calloc(1, sizeof *g);
     void *grown = realloc(s->groups, (s->group_count + 1) * sizeof(void *));
     if (grown != NULL) s->groups = grown;
     if (g == NULL || grown == NULL) {
@@ -258,6 +265,10 @@ static enum kv_err salvage_read(struct salvage *s)
     enum kv_err err = salvage_walk(s, &first);
     if (err == KV_OK) err = log_scan(s->k->disk, on_record, on_problem, s);
     if (err != KV_OK) return err;
+    if (s->k->is_set_aside && s->k->store_id == 0) {
+        (void)fprintf(stderr, "%s: a checkpoint without its log: later writes are missing\n", s->k->directory);
+        s->lost++;
+    }
     if (s->group_count > 0) qsort(s->groups, s->group_count, sizeof(void *), group_order);
     salvage_keys(s);
     err = salvage_walk(s, &again);

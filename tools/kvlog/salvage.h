@@ -38,6 +38,7 @@ struct salvage { /* of one store */
 };
 
 enum kv_err salvage_walk(const struct salvage *s, struct lmdb_walk *w); /* its state, if there is any */
+struct salvage_group *salvage_find(const struct salvage *s, uint64_t id); /* NULL: none */
 /* Takes a descriptor, with a copy of it; false: it does not decode. */
 bool salvage_describe(struct salvage_group *g, struct kv_slice bytes);
 

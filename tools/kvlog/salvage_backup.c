@@ -194,13 +194,25 @@ static void warn_of_gap(struct saving *x, const struct kv_keyspace *k, const str
          (const char *)k->name.data, a, b);
 }
 
-/* A replica that was moved away keeps its rows until the next checkpoint, but has had no writes since. */
-static bool has_left_survivors(const struct saving *x, const struct descriptor *d)
+static bool stays_member(const struct salvage *s, const struct descriptor *d)
+{
+    const struct salvage_group *own = salvage_find(s, d->id);
+    if (own == NULL || !own->has_mark) return false;
+    for (const struct descriptor_replica *r = d->replicas; r < d->replicas + d->replica_count; r++)
+        if (r->role != DESCRIPTOR_VOTER_OUTGOING && (r->node == s->k->node_id || s->k->node_id == 0)) return true;
+    return false;
+}
+
+/* A replica that was moved away keeps its rows until the next checkpoint, and one that was set aside keeps them for
+ * good. Meanwhile the other members have gone on. */
+static void warn_if_outdated(struct saving *x, const struct kv_keyspace *k, const struct salvage *store,
+                             const struct descriptor *d)
 {
     for (const struct salvage *s = x->owners.stores; s < x->owners.stores + x->owners.count; s++)
-        for (const struct descriptor_replica *r = d->replicas; r < d->replicas + d->replica_count; r++)
-            if (r->role != DESCRIPTOR_VOTER_OUTGOING && (r->node == s->k->node_id || s->k->node_id == 0)) return false;
-    return true;
+        if (stays_member(s, d) && (!s->k->is_set_aside || d->replica_count == 1)) return;
+    warn(x, "keyspace %.*s: partition %" PRIu32 " was %s the survivor: its later writes are missing", (int)k->name.size,
+         (const char *)k->name.data, d->id, store->k->is_set_aside ? "set aside on" : "moved off");
+    x->lost++;
 }
 
 static void warn_of_keyspace(struct saving *x, const struct kv_keyspace *k, enum kv_key_kind kind)
@@ -218,11 +230,7 @@ static void warn_of_keyspace(struct saving *x, const struct kv_keyspace *k, enum
         struct kv_key next = g != NULL ? g->descriptor.to : next_start(x, &at, end);
         if (g == NULL) warn_of_gap(x, k, &at, &next);
         else if (g->mark.clock_ms < oldest_ms) oldest_ms = g->mark.clock_ms;
-        if (g != NULL && has_left_survivors(x, &g->descriptor)) {
-            warn(x, "keyspace %.*s: partition %" PRIu32 " was moved off the survivor: its later writes are lost",
-                 (int)k->name.size, (const char *)k->name.data, g->group);
-            x->lost++;
-        }
+        if (g != NULL) warn_if_outdated(x, k, store, &g->descriptor);
         at = next.size == 0 ? end : next;
     }
     char when[32];
@@ -241,7 +249,8 @@ static const struct kv_keyspace *row_keyspace(struct saving *x, struct kv_slice 
     const struct kv_keyspace *k = key.size < 4 ? NULL : keyspace_of(x, kv_key_keyspace(key));
     if (k == NULL) return NULL;
     *kind = x->kinds[k - x->keyspaces];
-    return k->mode == KV_MODE_AP || !salvage_is_anothers(&x->owners, x->s, key) ? k : NULL;
+    bool is_merged = k->mode == KV_MODE_AP && !x->s->k->is_set_aside; /* that one may predate purged tombstones */
+    return is_merged || !salvage_is_anothers(&x->owners, x->s, key) ? k : NULL;
 }
 
 static bool record_write(struct saving *x, const struct kv_keyspace *k)

@@ -9,16 +9,9 @@
  * A group that has a log but no mark was born by an entry behind its parent's mark (server/reshape/heirs.h). Replaying
  * that entry gives it a mark. Ids only rise, so a parent comes before its children in salvage.groups. */
 
-static struct salvage_group *find(const struct salvage *s, uint64_t id)
-{
-    for (size_t i = 0; i < s->group_count; i++)
-        if (s->groups[i]->group == id) return s->groups[i];
-    return NULL;
-}
-
 static struct salvage_group *find_unborn(const struct salvage *s, uint64_t id)
 {
-    struct salvage_group *g = find(s, id);
+    struct salvage_group *g = salvage_find(s, id);
     return g == NULL || g->has_mark ? NULL : g;
 }
 
@@ -68,7 +61,7 @@ static void absorb(struct salvage *s, struct salvage_group *left, uint64_t index
     const char *why = NULL;
     if (left->logged_epoch <= left->descriptor.range_epoch) return;
     if (transition_absorb(&left->descriptor, c, index, &frozen, &next, &why) != KV_OK) return;
-    const struct salvage_group *right = find(s, frozen.id);
+    const struct salvage_group *right = salvage_find(s, frozen.id);
     if (right == NULL || !right->has_mark || right->installing) return;
     if (right->descriptor.frozen_merge != frozen.frozen_merge) return;
     describe(s, left, &next);
