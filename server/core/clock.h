@@ -30,7 +30,8 @@ struct clock {
 struct clock_reading { /* of another node, as of now */
     uint64_t wall_ms;
     uint64_t confirmed_ms; /* its believed time; 0: that is not CLOCK_CONFIRMED */
-    bool is_vague;         /* the answer took long, so both are lower bounds */
+    uint64_t floor_ms;     /* its latest group clock; 0: not told */
+    bool is_vague;         /* the answer took long, so all are lower bounds */
 };
 
 /* While the time is CLOCK_UNKNOWN this is the wall clock, which must not reach a group clock. */

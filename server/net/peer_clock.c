@@ -18,6 +18,7 @@ void peer_clock_fill(const struct worker *w, struct peer_beat *answer)
     uint64_t now_ns = env_now_ns(w->env);
     answer->wall_ms = env_wall_ms(w->env);
     if (w->clock.trust == CLOCK_CONFIRMED) answer->confirmed_ms = clock_believed_ms(&w->clock, now_ns, answer->wall_ms);
+    else answer->floor_ms = w->clock.floor_ms;
 }
 
 static struct clock_reading later(struct clock_reading r, uint64_t passed_ns)
@@ -41,8 +42,8 @@ void peer_clock_answered(struct peer *peer, const struct peer_beat *answer, uint
     bool is_vague = took_ns > KV_MS(CLOCK_SKEW_MS_MAX / 2) + distance_ns;
     if (answer->wall_ms == 0 || (is_vague && w->clock.trust != CLOCK_UNKNOWN)) return;
     peer->clock_ns = now_ns;
-    peer->clock =
-        later((struct clock_reading){answer->wall_ms, answer->confirmed_ms, is_vague}, is_vague ? 0 : took_ns / 2);
+    struct clock_reading reading = {answer->wall_ms, answer->confirmed_ms, answer->floor_ms, is_vague};
+    peer->clock = later(reading, is_vague ? 0 : took_ns / 2);
     if (w->clock.trust == CLOCK_UNKNOWN) peer_clock_compare(peer->p);
 }
 

@@ -72,6 +72,8 @@ void peer_put_beat(struct kv_buf *b, const struct peer_beat *beat)
     p.reaches = beat->reaches;
     p.has_lost_channels = beat->lost_channels != 0;
     p.lost_channels = beat->lost_channels;
+    p.has_floor_ms = beat->floor_ms != 0;
+    p.floor_ms = beat->floor_ms;
     put_field(b, FIELD_BEAT, &p.base);
 }
 
@@ -308,12 +310,12 @@ static enum kv_err read_before(const Kv__Peer__Batch *batch, const struct peer_r
     for (size_t i = 0; i < batch->n_restoring && reader->restoring != NULL; i++)
         reader->restoring(reader->context, batch->restoring[i]);
     if (batch->beat != NULL) {
-        struct peer_beat beat = {batch->beat->sequence,     batch->beat->answers,    batch->beat->wall_ms,
-                                 batch->beat->birthmark,    batch->beat->full,       batch->beat->stopping,
-                                 batch->beat->workers,      batch->beat->level,      batch->beat->prepared,
-                                 batch->beat->bootstrap,    batch->beat->founded_as, batch->beat->compacting,
-                                 batch->beat->confirmed_ms, batch->beat->version,    batch->beat->backup_ms,
-                                 batch->beat->slow,         batch->beat->reaches,    batch->beat->lost_channels};
+        struct peer_beat beat = {
+            batch->beat->sequence,     batch->beat->answers,       batch->beat->wall_ms,    batch->beat->birthmark,
+            batch->beat->full,         batch->beat->stopping,      batch->beat->workers,    batch->beat->level,
+            batch->beat->prepared,     batch->beat->bootstrap,     batch->beat->founded_as, batch->beat->compacting,
+            batch->beat->confirmed_ms, batch->beat->version,       batch->beat->backup_ms,  batch->beat->slow,
+            batch->beat->reaches,      batch->beat->lost_channels, batch->beat->floor_ms};
         reader->beat(reader->context, &beat);
     }
     for (size_t i = 0; i < batch->n_lost; i++)

@@ -357,10 +357,30 @@ START_TEST(a_reset_that_stalls_says_so_and_lets_writes_go_on)
 }
 END_TEST
 
+/* No majority agrees on the time, and the empty node has no group clock of its own to decide by. */
+START_TEST(an_empty_node_gives_ap_keys_their_whole_lifetime)
+{
+    for (uint32_t wrong = 1; wrong <= 2; wrong++) {
+        begin(3, 1);
+        struct kv_keyspace k = {.name = kv_str("a"), .kind = KV_KEY_HASH, .partitions = 1, .mode = KV_MODE_AP};
+        define_keyspace(KV_OP_KSCREATE, &k);
+        run_ms(2000);
+        for (uint32_t node = 1; node <= 3; node++) cluster_crash(cluster, node, SIM_KILL);
+        cluster_wipe(cluster, 1);
+        jump(wrong, wrong, -DAY_S);
+        restart(1, 2);
+        ck_assert_str_eq(ask(1, "SET new v EX 3600"), "+OK\r\n");
+        restart(3, 3);
+        ck_assert_str_eq(ask(3, "EXISTS new"), ":1\r\n");
+        end();
+    }
+}
+END_TEST
+
 UNIT_MAIN("wall_clocks", one_wrong_clock_with_a_node_down_deletes_nothing, keys_expire_during_a_long_stop,
           keys_expire_on_a_node_that_restarts_cut_off, a_wrong_start_leaves_no_trace_in_later_ap_writes,
           a_lone_node_survives_a_jump_and_is_reset_after_a_wrong_start, a_reset_revives_no_key_and_no_dedup_record,
           a_reset_outlives_its_leader, a_transaction_amid_a_reset_deletes_no_live_key,
           a_merge_amid_a_reset_deletes_no_live_key, keys_expire_under_a_new_leader_whose_group_clock_is_ahead,
           keys_expire_under_a_new_leader_whose_log_is_ahead, a_reset_takes_many_long_keys_and_records_in_pages,
-          a_reset_that_stalls_says_so_and_lets_writes_go_on)
+          a_reset_that_stalls_says_so_and_lets_writes_go_on, an_empty_node_gives_ap_keys_their_whole_lifetime)
