@@ -89,14 +89,14 @@ static uint64_t median_ms(struct clock_survey s, uint64_t wall_ms, uint64_t floo
 }
 
 /* A clock counts as wrong if it is further before both the group clocks and the latest wall clock than these two are
- * apart. The group clocks of other nodes count too, since this one may have no replica. */
+ * apart. Only a node without replicas goes by the others' group clocks, since those may have missed a reset. */
 static uint64_t estimate_ms(const struct clock *c, struct clock_survey s, uint64_t wall_ms)
 {
     uint64_t confirmed_ms = confirmed_elsewhere_ms(s), latest_ms = wall_ms, floor_ms = c->floor_ms;
     if (confirmed_ms != 0) return confirmed_ms;
     for (uint32_t i = 0; i < s.count; i++) {
         if (s.others[i].wall_ms > latest_ms) latest_ms = s.others[i].wall_ms;
-        if (s.others[i].floor_ms > floor_ms) floor_ms = s.others[i].floor_ms;
+        if (c->has_no_floor && s.others[i].floor_ms > floor_ms) floor_ms = s.others[i].floor_ms;
     }
     uint64_t earlier_ms = latest_ms < floor_ms ? latest_ms : floor_ms;
     uint64_t apart_ms = (latest_ms > floor_ms ? latest_ms : floor_ms) - earlier_ms;

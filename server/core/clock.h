@@ -25,6 +25,7 @@ struct clock {
     int64_t ahead_ms;              /* our wall clock less the steady time, or else less the others' */
     enum clock_trust trust;
     bool alarm;
+    bool has_no_floor; /* there is no group clock here; false until that was looked up */
 };
 
 struct clock_reading { /* of another node, as of now */

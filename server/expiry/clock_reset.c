@@ -238,6 +238,7 @@ static void watch(struct worker *w)
     for (void *v; kv_map_next(&w->groups, &cursor, &id, &v);)
         if (((struct group *)v)->clock_ms > latest_ms) latest_ms = ((struct group *)v)->clock_ms;
     w->clock.floor_ms = latest_ms;
+    w->clock.has_no_floor = latest_ms == 0;
     bool is_ahead = w->clock.trust != CLOCK_UNKNOWN && latest_ms >= now_ms + ALARM_LEAD_MS;
     uint64_t lead_s = is_ahead ? (latest_ms - now_ms) / 1000 : 0;
     if (is_ahead && s->lead_s == 0)

@@ -117,6 +117,10 @@ START_TEST(two_restarted_nodes_take_the_earlier_plausible_time)
     c = (struct clock){.floor_ms = day + 10 * HOUR}; /* a group clock that is far off favours neither */
     ck_assert(judge(&c, 1, day + HOUR, day, 0));
     ck_assert_uint_eq(believed(&c, 1, day + HOUR), day);
+    c = (struct clock){.floor_ms = day}; /* the other node has missed a reset */
+    struct clock_reading other = {.wall_ms = day + HOUR, .floor_ms = day + HOUR};
+    ck_assert(clock_judge(&c, (struct clock_survey){&other, 1, 3}, 1000000, day));
+    ck_assert_uint_eq(believed(&c, 1, day), day);
 }
 END_TEST
 
