@@ -10,7 +10,7 @@
 /* Sets a damaged checkpoint aside. Its marks cannot prove that other nodes have its data: they may be unreadable, and
  * members may have left since. The rebuild discards the entries behind those marks, so a copy of the log goes along.
  * The copies are durable inside `state` before it is renamed. `identity` comes last, and shows that they are complete.
- * Complete ones are never replaced: in a state that was taken back, they have entries that the log has discarded. */
+ * Those stay until a node has opened the state again: they may have entries that the log has discarded since. */
 enum { COPY_BYTES = 64 << 10 };
 
 /* What kvlog needs beside the checkpoint, to replay the log and to tell whose it is. */
@@ -36,11 +36,11 @@ static int bytes_copy(int from, int to)
     }
 }
 
-static int file_copy(DIR *store, DIR *state, const char *name)
+static int file_copy(DIR *store, DIR *state, const char *name, const char *copy)
 {
     int from = openat(dirfd(store), name, O_RDONLY | O_CLOEXEC);
     if (from < 0) return errno;
-    int to = openat(dirfd(state), name, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+    int to = openat(dirfd(state), copy, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
     int error = to < 0 ? errno : bytes_copy(from, to);
     if (to >= 0) (void)close(to);
     (void)close(from);
@@ -58,7 +58,7 @@ static const char *kept_next(DIR *directory) /* NULL: at the end, with errno 0, 
 static int copies_make(DIR *store, DIR *state)
 {
     for (const char *name; (name = kept_next(store)) != NULL;) {
-        int error = file_copy(store, state, name);
+        int error = file_copy(store, state, name, name);
         if (error != 0) return error;
     }
     return errno == 0 && fsync(dirfd(state)) == 0 ? 0 : errno;
@@ -81,15 +81,20 @@ static int state_rename(DIR *store, char name[CHECKPOINT_ASIDE_NAME_BYTES])
     return errno == ENOENT && renameat(dirfd(store), "state", dirfd(store), name) == 0 ? 0 : errno;
 }
 
+static int identity_copy(DIR *store, DIR *state)
+{
+    int error = file_copy(store, state, "identity", "identity.tmp");
+    if (error != 0) return error == ENOENT ? 0 : error;
+    return renameat(dirfd(state), "identity.tmp", dirfd(state), "identity") == 0 ? 0 : errno;
+}
+
 static int log_keep(DIR *store, DIR *state)
 {
     if (faccessat(dirfd(state), "identity", F_OK, 0) == 0) return 0;
     int error = copies_remove(state);
     if (error == 0) error = copies_make(store, state);
-    if (error == 0 && faccessat(dirfd(store), "identity", F_OK, 0) == 0) error = file_copy(store, state, "identity");
-    if (error == 0) return 0;
-    (void)unlinkat(dirfd(state), "identity", 0);
-    (void)copies_remove(state);
+    if (error == 0) error = identity_copy(store, state);
+    if (error != 0) (void)copies_remove(state);
     return error;
 }
 

@@ -232,6 +232,8 @@ static enum kv_err directories_open(struct checkpoint_lmdb *l, const char *direc
         snprintf(why, why_size, "cannot map %llu MiB of address space; next: lower storage.map, or raise ulimit -v",
                  (unsigned long long)(l->map_bytes >> 20));
     if (err == KV_OK && l->check.free_list_only) err = free_pages_recover(l);
+    char marker[PATH_BYTES_MAX]; /* of a copy of the log, which is outdated from now on (lmdb_aside.c) */
+    if (err == KV_OK && l->may_mend && file_name(l, "identity", marker)) (void)unlink(marker);
     if (err == KV_OK) err = directory_sync(l->path);
     if (err == KV_OK) err = directory_sync(directory);
     if (err == KV_OK && ftruncate(l->suspect, 0) != 0) err = lmdb_error(errno); /* walked, and opened */

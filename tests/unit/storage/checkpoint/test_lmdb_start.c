@@ -191,6 +191,33 @@ START_TEST(every_damaged_state_is_kept)
 }
 END_TEST
 
+static void file_make(const struct fixture *f, const char *name)
+{
+    FILE *file = fopen(path_of(f, name).text, "w");
+    ck_assert(file != NULL && fputs(name, file) >= 0 && fclose(file) == 0);
+}
+
+/* Before, it has been taken back and used, or a crash has interrupted the copying. */
+START_TEST(a_state_is_set_aside_with_the_current_log)
+{
+    static const char *const leftovers[] = {"state/identity", "state/identity.tmp"};
+    for (size_t i = 0; i < 2; i++) {
+        struct fixture f = {0};
+        struct checkpoint_lmdb_findings found;
+        char name[CHECKPOINT_ASIDE_NAME_BYTES];
+        state_make(&f, 2);
+        const char *files[] = {leftovers[i], "state/log-1", "identity", "log-2"};
+        for (size_t n = 0; n < 4; n++) file_make(&f, files[n]);
+        if (i == 0) ck_assert_int_eq(start(&f, &found), KV_OK);
+        ck_assert_int_eq(checkpoint_lmdb_set_aside(f.directory, name), KV_OK);
+        ck_assert_int_eq(access(path_of(&f, "state.damaged/identity").text, R_OK), 0);
+        ck_assert_int_eq(access(path_of(&f, "state.damaged/log-2").text, R_OK), 0);
+        ck_assert_int_ne(access(path_of(&f, "state.damaged/log-1").text, R_OK), 0);
+        fixture_free(&f);
+    }
+}
+END_TEST
+
 /* A process that dies between creating the file and writing its meta pages. */
 START_TEST(an_empty_file_is_new)
 {
@@ -231,5 +258,6 @@ START_TEST(a_directory_that_cannot_be_made_is_no_damage)
 }
 END_TEST
 
-UNIT_MAIN("lmdb start", random_checkpoints, free_list_is_mended, every_damaged_state_is_kept, an_empty_file_is_new,
-          a_later_format_is_refused_and_kept, a_directory_that_cannot_be_made_is_no_damage)
+UNIT_MAIN("lmdb start", random_checkpoints, free_list_is_mended, a_state_is_set_aside_with_the_current_log,
+          every_damaged_state_is_kept, an_empty_file_is_new, a_later_format_is_refused_and_kept,
+          a_directory_that_cannot_be_made_is_no_damage)
