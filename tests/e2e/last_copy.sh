@@ -20,7 +20,7 @@ start_with_disk_faults 3 "$T/fault" || die "node 3 does not start with the libra
 seq 1000 | sed 's/.*/filler&\tvalue/' | kvctl import - --format tsv -q >/dev/null || die "import"
 must kvctl keyspace create split --partition range
 count split
-must kvctl keyspace create ap --mode ap --strict --partition range
+must kvctl keyspace create ap --mode ap --partition range
 must kvctl --keyspace ap put ap-row 1 --write-quorum all
 checkpoint_on 3
 echo 'hang all data.mdb' >"$T/fault"
@@ -32,6 +32,7 @@ for node in 1 2; do must kvctl partition move "$child" $node 0 --timeout 30s; do
 count split
 cluster kill all >/dev/null
 
+cp -r "$data" "$T/intact"
 at=$("$B/kvlog" pages "$data" | grep -m 1 ' data leaf, .*filler' | cut -d ' ' -f 1)
 rot_byte "$data/state/data.mdb" $((${at##*:} + 3)) # the page's own number
 echo 'write enospc state/log-' >"$T/fault"
@@ -46,16 +47,19 @@ doctor_finds kvctl state_damaged "kvlog verify $data/state.damaged" || die "doct
 until_ok 20 names_the_gap || die "status: $(kvctl status 2>&1)"
 
 must kvctl --keyspace split incr a
-until_ok 20 kvctl --keyspace ap put ap-row 2 --write-quorum all || die "the AP keyspace does not heal"
+until_ok 20 kvctl repair ap || die "the AP keyspace does not heal"
 until_ok 20 has_last_write || die "node 3 lags"
 cluster kill 3 >/dev/null
 "$B/kvlog" backup "$data" "$T/without" 2>&1 | grep -q 'state.damaged was not read' || die "kvlog does not point to it"
 "$B/kvlog" backup "$data/state.damaged" "$T/alone" 2>/dev/null
 expect "only the partition that has other members is outdated there" 1 \
     "$(kvctl backup verify "$T/alone" 2>&1 | grep -c 'keyspace split: partition .* was set aside')"
+"$B/kvlog" backup "$data/state.damaged" "$T/intact" "$T/tie" 2>/dev/null
+expect "of equal replicas the intact one counts" 1000 "$(grep -raoh filler "$T/tie" | wc -l)"
 "$B/kvlog" backup "$data" "$data/state.damaged" "$T/backup" 2>"$T/kvlog.log"
 expect "kvlog reports the damaged page" 4 $?
-expect "AP rows come only from the rebuilt replica" 1 "$(grep -rl ap-row "$T/backup" | wc -l)"
+expect "the AP rows of both are saved" 2 "$(grep -rl ap-row "$T/backup" | wc -l)"
+kvctl backup verify "$T/backup" 2>&1 | grep -q 'keyspace ap may have keys that were deleted' || die "no warning"
 cluster start 3 >/dev/null || die "start 3"
 must kvctl keyspace drop split --yes split --force
 must kvctl backup restore "$T/backup" --keyspace split

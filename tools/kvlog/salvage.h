@@ -70,7 +70,7 @@ struct salvage_visit {
 };
 enum kv_err salvage_visit(const struct salvage *s, struct salvage_visit *visit);
 /* Two stores may have rows of one key, if they are of two nodes, or a replica was moving between workers. Those count
- * whose replica is ahead. */
+ * whose replica is ahead. In a tie, a store that was set aside loses. */
 struct salvage_owners {
     const struct salvage *stores;
     uint32_t count;

@@ -215,6 +215,13 @@ static void warn_if_outdated(struct saving *x, const struct kv_keyspace *k, cons
     x->lost++;
 }
 
+static bool has_set_aside(const struct saving *x)
+{
+    for (uint32_t i = 0; i < x->owners.count; i++)
+        if (x->owners.stores[i].k->is_set_aside) return true;
+    return false;
+}
+
 static void warn_of_keyspace(struct saving *x, const struct kv_keyspace *k, enum kv_key_kind kind)
 {
     struct kv_key at, end;
@@ -222,6 +229,9 @@ static void warn_of_keyspace(struct saving *x, const struct kv_keyspace *k, enum
     const struct salvage *store;
     if (k->mode == KV_MODE_AP)
         warn(x, "AP keyspace %.*s has only the writes that reached the survivor", (int)k->name.size,
+             (const char *)k->name.data);
+    if (k->mode == KV_MODE_AP && has_set_aside(x)) /* a last copy looks like a row whose tombstone was purged */
+        warn(x, "AP keyspace %.*s may have keys that were deleted after a state was set aside", (int)k->name.size,
              (const char *)k->name.data);
     kv_key_start(kind, k->id, &at);
     kv_key_end(kind, k->id, &end);
@@ -249,8 +259,7 @@ static const struct kv_keyspace *row_keyspace(struct saving *x, struct kv_slice 
     const struct kv_keyspace *k = key.size < 4 ? NULL : keyspace_of(x, kv_key_keyspace(key));
     if (k == NULL) return NULL;
     *kind = x->kinds[k - x->keyspaces];
-    bool is_merged = k->mode == KV_MODE_AP && !x->s->k->is_set_aside; /* that one may predate purged tombstones */
-    return is_merged || !salvage_is_anothers(&x->owners, x->s, key) ? k : NULL;
+    return k->mode == KV_MODE_AP || !salvage_is_anothers(&x->owners, x->s, key) ? k : NULL;
 }
 
 static bool record_write(struct saving *x, const struct kv_keyspace *k)

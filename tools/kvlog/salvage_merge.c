@@ -86,7 +86,8 @@ const struct salvage_group *salvage_owner(struct salvage_owners *o, struct kv_sl
     const struct salvage_group *best = NULL;
     for (uint32_t i = 0; i < o->count; i++) {
         const struct salvage_group *g = group_at(o, i, key);
-        if (g == NULL || (best != NULL && !salvage_is_ahead(g, best))) continue;
+        if (g == NULL || (best != NULL && salvage_is_ahead(best, g))) continue;
+        if (best != NULL && !salvage_is_ahead(g, best) && !(*store)->k->is_set_aside) continue;
         best = g;
         *store = &o->stores[i];
     }
