@@ -88,16 +88,23 @@ static uint64_t median_ms(struct clock_survey s, uint64_t wall_ms, uint64_t floo
     return sorted[(count - 1) / 2];
 }
 
+/* The earliest that a node knows, since one that has missed a reset would vouch for its own wrong clock. */
+static uint64_t common_floor_ms(const struct clock *c, struct clock_survey s)
+{
+    uint64_t floor_ms = c->has_no_floor ? UINT64_MAX : c->floor_ms;
+    for (uint32_t i = 0; i < s.count; i++)
+        if (s.others[i].floor_ms != 0 && s.others[i].floor_ms < floor_ms) floor_ms = s.others[i].floor_ms;
+    return floor_ms == UINT64_MAX ? 0 : floor_ms;
+}
+
 /* A clock counts as wrong if it is further before both the group clocks and the latest wall clock than these two are
- * apart. Only a node without replicas goes by the others' group clocks, since those may have missed a reset. */
+ * apart. */
 static uint64_t estimate_ms(const struct clock *c, struct clock_survey s, uint64_t wall_ms)
 {
-    uint64_t confirmed_ms = confirmed_elsewhere_ms(s), latest_ms = wall_ms, floor_ms = c->floor_ms;
+    uint64_t confirmed_ms = confirmed_elsewhere_ms(s), latest_ms = wall_ms, floor_ms = common_floor_ms(c, s);
     if (confirmed_ms != 0) return confirmed_ms;
-    for (uint32_t i = 0; i < s.count; i++) {
+    for (uint32_t i = 0; i < s.count; i++)
         if (s.others[i].wall_ms > latest_ms) latest_ms = s.others[i].wall_ms;
-        if (c->has_no_floor && s.others[i].floor_ms > floor_ms) floor_ms = s.others[i].floor_ms;
-    }
     uint64_t earlier_ms = latest_ms < floor_ms ? latest_ms : floor_ms;
     uint64_t apart_ms = (latest_ms > floor_ms ? latest_ms : floor_ms) - earlier_ms;
     return median_ms(s, wall_ms, earlier_ms > apart_ms ? earlier_ms - apart_ms : 0);

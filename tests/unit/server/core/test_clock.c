@@ -121,6 +121,10 @@ START_TEST(two_restarted_nodes_take_the_earlier_plausible_time)
     struct clock_reading other = {.wall_ms = day + HOUR, .floor_ms = day + HOUR};
     ck_assert(clock_judge(&c, (struct clock_survey){&other, 1, 3}, 1000000, day));
     ck_assert_uint_eq(believed(&c, 1, day), day);
+    c = (struct clock){.floor_ms = day + HOUR}; /* this one has */
+    other = (struct clock_reading){.wall_ms = day, .floor_ms = day};
+    ck_assert(clock_judge(&c, (struct clock_survey){&other, 1, 3}, 1000000, day + HOUR));
+    ck_assert_uint_eq(believed(&c, 1, day + HOUR), day);
 }
 END_TEST
 
