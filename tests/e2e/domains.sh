@@ -31,7 +31,8 @@ expect "where its replicas are" '[2]' "$(kvctl keyspace show near -o json | jq -
 # 20, or two less: so few are no reason to go on.
 for zone in 1 2 3; do started $zone z$zone; done # each in one of its own: what follows is not about zones
 kvctl keyspace create alone --partition hash:22 --replicas 1 >/dev/null || die "create"
-kvctl keyspace alter near --zones any >/dev/null || die "alter"
+# The job ends only once a coordinator has led for 5 s, and all nodes have just restarted.
+kvctl keyspace alter near --zones any --no-wait >/dev/null || die "alter"
 KVD_NODE_CAPACITY=200 cluster add >/dev/null || die "add a node twice as large"
 expect "capacities" '[100,100,100,200]' "$(nodes 'map(.capacity)')"
 spread() { nodes '.[3].replicas >= 18 and .[3].replicas <= 22 and ([.[:3][].replicas] | max <= 12)' | grep -q true; }
