@@ -1,4 +1,5 @@
 """Causes what kvctl doctor looks for. `make test` runs the first few cases, `make soak` all."""
+import contextlib
 import json
 import os
 import re
@@ -116,13 +117,24 @@ def the_backup_is_remembered_and_passed_on():
     healthy()
 
 
+def admitted_client():
+    connection = socket.create_connection(("127.0.0.1", PORT), timeout=30)
+    with contextlib.suppress(ConnectionError):
+        connection.sendall(b"PING\r\n")
+        if connection.recv(64) == b"+PONG\r\n":
+            return connection
+    connection.close()
+    return None
+
+
 def a_crowded_node_and_its_damaged_state():
     aside = T + "/c/node-1/data/state.damaged.2"
     os.mkdir(aside)
     restart(1, KVD_LIMIT_CONNECTIONS="20")
     subprocess.run(found("state_damaged", "rm -r " + aside)["command"].split(), check=True)
     healthy()
-    idle = [socket.create_connection(("127.0.0.1", port)) for port in [PORT] * 25 + [HTTP] * 25]
+    idle = [until("a place", admitted_client) for _ in range(20)]  # an earlier client may be slow to free its own
+    idle += [socket.create_connection(("127.0.0.1", port)) for port in [PORT] * 5 + [HTTP] * 25]
     until("the limit", lambda: "connections_full" in checks())
     assert Client()("GET", "/livez").json["ok"]
     assert Client()("GET", "/readyz", want=503).json["reasons"][-1]["check"] == "connections"
