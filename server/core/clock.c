@@ -88,20 +88,34 @@ static uint64_t median_ms(struct clock_survey s, uint64_t wall_ms, uint64_t floo
     return sorted[(count - 1) / 2];
 }
 
-/* The earliest that a node knows, since one that has missed a reset would vouch for its own wrong clock. */
-static uint64_t common_floor_ms(const struct clock *c, struct clock_survey s)
+/* Only a node without group clocks goes by those of others, because it cannot tell how outdated they are. */
+static uint64_t known_floor_ms(const struct clock *c, struct clock_survey s)
 {
-    uint64_t floor_ms = c->has_no_floor ? UINT64_MAX : c->floor_ms;
-    for (uint32_t i = 0; i < s.count; i++)
-        if (s.others[i].floor_ms != 0 && s.others[i].floor_ms < floor_ms) floor_ms = s.others[i].floor_ms;
-    return floor_ms == UINT64_MAX ? 0 : floor_ms;
+    if (c->floor_ms != 0) return c->floor_ms;
+    uint64_t earliest = 0;
+    for (uint32_t i = 0; i < s.count; i++) {
+        uint64_t ms = s.others[i].floor_ms;
+        if (ms != 0 && (earliest == 0 || ms < earliest)) earliest = ms;
+    }
+    return earliest;
+}
+
+/* The group clocks decide between wall clocks that differ. Until the replicas have caught up, those may lack a long
+ * stop or a reset, and so favour the wrong one. Without a quorum they never catch up, so the wait is bounded. */
+static bool awaits_floor(struct clock *c, struct clock_survey s, uint64_t now_ns, uint64_t wall_ms)
+{
+    bool differ = false;
+    for (uint32_t i = 0; i < s.count; i++) differ |= is_off(ahead(wall_ms, s.others[i].wall_ms));
+    if (!differ || c->is_floor_current || confirmed_elsewhere_ms(s) != 0) return false;
+    if (c->awaited_ns == 0) c->awaited_ns = now_ns;
+    return passed_ms(c->awaited_ns, now_ns) < CLOCK_FLOOR_WAIT_MS;
 }
 
 /* A clock counts as wrong if it is further before both the group clocks and the latest wall clock than these two are
  * apart. */
 static uint64_t estimate_ms(const struct clock *c, struct clock_survey s, uint64_t wall_ms)
 {
-    uint64_t confirmed_ms = confirmed_elsewhere_ms(s), latest_ms = wall_ms, floor_ms = common_floor_ms(c, s);
+    uint64_t confirmed_ms = confirmed_elsewhere_ms(s), latest_ms = wall_ms, floor_ms = known_floor_ms(c, s);
     if (confirmed_ms != 0) return confirmed_ms;
     for (uint32_t i = 0; i < s.count; i++)
         if (s.others[i].wall_ms > latest_ms) latest_ms = s.others[i].wall_ms;
@@ -126,6 +140,7 @@ bool clock_judge(struct clock *c, struct clock_survey survey, uint64_t now_ns, u
     if (time_ms != 0) {
         c->trust = CLOCK_CONFIRMED;
     } else if (c->trust != CLOCK_CONFIRMED && survey.count > 0) {
+        if (awaits_floor(c, survey, now_ns, wall_ms)) return false;
         time_ms = MUTANT(clock_own_word) ? wall_ms : estimate_ms(c, survey, wall_ms);
         c->trust = CLOCK_ESTIMATED;
     } else if (survey.count > 0) { /* we are contradicted, so our small steps must not add up */

@@ -9,23 +9,24 @@
  * steady time, which runs by the monotonic clock, and follows its wall clock only while that is within
  * CLOCK_SKEW_MS_MAX of it. Only a majority of the cluster's wall clocks moves the steady time further. Until a
  * restarted node has met such a majority, it estimates the time from the nodes that it hears. */
-enum { CLOCK_SKEW_MS_MAX = 500, CLOCK_NODES_MAX = 64 };
+enum { CLOCK_SKEW_MS_MAX = 500, CLOCK_NODES_MAX = 64, CLOCK_FLOOR_WAIT_MS = 3000 };
 /* Group clocks further apart were not just read at different moments. The later must not judge the other's keys. */
 enum { CLOCK_GROUPS_APART_MS = 60000 };
 
 enum clock_trust {
-    CLOCK_UNKNOWN,   /* no other node has been heard since the start */
+    CLOCK_UNKNOWN,   /* no other node has been heard since the start, or the first estimate waits */
     CLOCK_ESTIMATED, /* also the time of a lone node */
     CLOCK_CONFIRMED  /* a majority has agreed on it since the start */
 };
 
 struct clock {
     uint64_t steady_ns, steady_ms; /* a moment, and the time that was believed then */
-    uint64_t floor_ms;             /* the latest group clock here */
+    uint64_t floor_ms;             /* the latest group clock here; 0: there is none */
+    uint64_t awaited_ns;           /* when an estimate first waited for that to be current */
     int64_t ahead_ms;              /* our wall clock less the steady time, or else less the others' */
     enum clock_trust trust;
     bool alarm;
-    bool has_no_floor; /* there is no group clock here; false until that was looked up */
+    bool is_floor_current; /* the replicas here have caught up with their leaders */
 };
 
 struct clock_reading { /* of another node, as of now */

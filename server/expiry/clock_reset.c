@@ -25,6 +25,7 @@ enum {
     ENTRY_BYTES = 1 << 20, /* an entry ends with the key that passes this */
     STALL_MS = 20000,
     WATCH_MS = 1000,
+    WATCH_UNKNOWN_MS = 50, /* requests may be waiting for the group clocks to decide the time */
     ALARM_LEAD_MS = 5000
 };
 
@@ -230,15 +231,26 @@ bool clock_reset_before_absorb(struct group *g, struct request *r, struct kv_buf
 
 /* ---- the alarm ---- */
 
+/* An entry of this term comes after all that earlier leaders have committed. */
+static bool is_current(const struct group *g)
+{
+    return g->leader != 0 && !catch_up_is_behind(&g->catch_up) &&
+           log_term(store_log(g->w->store), g->id, g->applied) == raft_term_now(g->raft);
+}
+
 static void watch(struct worker *w)
 {
     struct clock_reset *s = state_of(w);
     uint64_t latest_ms = 0, now_ms = peer_clock_now_ms(w), id;
     uint32_t cursor = 0;
-    for (void *v; kv_map_next(&w->groups, &cursor, &id, &v);)
-        if (((struct group *)v)->clock_ms > latest_ms) latest_ms = ((struct group *)v)->clock_ms;
+    bool are_current = true;
+    for (void *v; kv_map_next(&w->groups, &cursor, &id, &v);) {
+        const struct group *g = v;
+        if (g->clock_ms > latest_ms) latest_ms = g->clock_ms;
+        are_current = are_current && is_current(g);
+    }
     w->clock.floor_ms = latest_ms;
-    w->clock.has_no_floor = latest_ms == 0;
+    w->clock.is_floor_current = are_current && latest_ms != 0;
     bool is_ahead = w->clock.trust != CLOCK_UNKNOWN && latest_ms >= now_ms + ALARM_LEAD_MS;
     uint64_t lead_s = is_ahead ? (latest_ms - now_ms) / 1000 : 0;
     if (is_ahead && s->lead_s == 0)
@@ -259,7 +271,7 @@ void clock_reset_tick(struct worker *w, uint64_t now_ns)
 {
     struct clock_reset *s = state_of(w);
     if (now_ns >= s->watch_ns) {
-        s->watch_ns = now_ns + KV_MS(WATCH_MS);
+        s->watch_ns = now_ns + KV_MS(w->clock.trust == CLOCK_UNKNOWN ? WATCH_UNKNOWN_MS : WATCH_MS);
         watch(w);
     }
     struct group *g = group_in_reset(w);

@@ -377,10 +377,74 @@ START_TEST(an_empty_node_gives_ap_keys_their_whole_lifetime)
 }
 END_TEST
 
+/* The checkpoints keep these group clocks, whatever the logs say later. */
+static void stop_node_2_after_a_checkpoint(void)
+{
+    ck_assert_uint_eq(each("SET stamp", " v", "+OK\r\n"), KEYS);
+    run_ms(1000);
+    for (uint32_t node = 1; node <= 3; node++) store_checkpoint(cluster_worker(cluster, node)->store, NULL);
+    run_ms(1000);
+    cluster_crash(cluster, 2, SIM_KILL);
+}
+
+static void restart_with_node_2_and_expect_the_time_of_node_1(void)
+{
+    ck_assert_uint_eq(each("SET live", " v EX 3600", "+OK\r\n"), KEYS);
+    cluster_crash(cluster, 1, SIM_KILL);
+    cluster_crash(cluster, 3, SIM_KILL);
+    for (uint32_t node = 1; node <= 2; node++) ck_assert(cluster_start(cluster, node));
+    RUN_UNTIL(cluster_up(cluster, 1) && cluster_up(cluster, 2))
+    for (uint32_t ms = 0; ms < 5000; ms += 10) {
+        for (uint32_t node = 1; node <= 2; node++) {
+            const struct worker *w = cluster_worker(cluster, node);
+            if (w->clock.trust == CLOCK_UNKNOWN && ms < 2000) continue;
+            ck_assert_int_eq(w->clock.trust, CLOCK_ESTIMATED);
+            uint64_t believed_ms = clock_believed_ms(&w->clock, env_now_ns(w->env), env_wall_ms(w->env));
+            ck_assert_int_lt(llabs((int64_t)(believed_ms - env_wall_ms(cluster_worker(cluster, 1)->env))), 1000);
+        }
+        run_ms(10);
+    }
+    ck_assert_uint_eq(each("SET new", " v EX 3600", "+OK\r\n"), KEYS);
+    restart(3, 3);
+    ck_assert_uint_eq(each("EXISTS live", "", ":1\r\n") + each("EXISTS new", "", ":1\r\n"), KEYS + KEYS);
+}
+
+START_TEST(a_node_that_starts_with_the_time_of_its_stop_misleads_nobody)
+{
+    for (uint32_t workers = 1; workers <= 2; workers++) {
+        begin(3, workers);
+        stop_node_2_after_a_checkpoint();
+        jump(1, 1, DAY_S);
+        jump(3, 3, DAY_S);
+        run_ms(4000);
+        restart_with_node_2_and_expect_the_time_of_node_1();
+        end();
+    }
+}
+END_TEST
+
+START_TEST(a_node_that_missed_a_reset_misleads_nobody)
+{
+    for (uint32_t workers = 1; workers <= 2; workers++) {
+        begin(3, workers);
+        jump(1, 3, DAY_S);
+        run_ms(4000);
+        stop_node_2_after_a_checkpoint();
+        jump(1, 1, -DAY_S);
+        jump(3, 3, -DAY_S);
+        run_ms(4000);
+        reset_clocks();
+        restart_with_node_2_and_expect_the_time_of_node_1();
+        end();
+    }
+}
+END_TEST
+
 UNIT_MAIN("wall_clocks", one_wrong_clock_with_a_node_down_deletes_nothing, keys_expire_during_a_long_stop,
           keys_expire_on_a_node_that_restarts_cut_off, a_wrong_start_leaves_no_trace_in_later_ap_writes,
           a_lone_node_survives_a_jump_and_is_reset_after_a_wrong_start, a_reset_revives_no_key_and_no_dedup_record,
           a_reset_outlives_its_leader, a_transaction_amid_a_reset_deletes_no_live_key,
           a_merge_amid_a_reset_deletes_no_live_key, keys_expire_under_a_new_leader_whose_group_clock_is_ahead,
           keys_expire_under_a_new_leader_whose_log_is_ahead, a_reset_takes_many_long_keys_and_records_in_pages,
-          a_reset_that_stalls_says_so_and_lets_writes_go_on, an_empty_node_gives_ap_keys_their_whole_lifetime)
+          a_reset_that_stalls_says_so_and_lets_writes_go_on, an_empty_node_gives_ap_keys_their_whole_lifetime,
+          a_node_that_starts_with_the_time_of_its_stop_misleads_nobody, a_node_that_missed_a_reset_misleads_nobody)

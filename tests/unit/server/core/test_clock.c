@@ -105,26 +105,37 @@ END_TEST
 
 START_TEST(two_restarted_nodes_take_the_earlier_plausible_time)
 {
-    struct clock c = {.floor_ms = day + 2000};
+    struct clock c = {.floor_ms = day + 2000, .is_floor_current = true};
     ck_assert(judge(&c, 1, day + HOUR, day, 0));
     ck_assert_uint_eq(believed(&c, 1, day + HOUR), day);
-    c = (struct clock){.floor_ms = day - 60000};
+    c = (struct clock){.floor_ms = day - 60000, .is_floor_current = true};
     ck_assert(judge(&c, 1, day - HOUR, day, 0));
     ck_assert_uint_eq(believed(&c, 1, day - HOUR), day);
-    c = (struct clock){.floor_ms = day + 8000}; /* all clocks were set back, and one is wrong as well */
+    c = (struct clock){.floor_ms = day + 8000, .is_floor_current = true}; /* all were set back, and one is wrong too */
     ck_assert(judge(&c, 1, day - HOUR, day, 0));
     ck_assert_uint_eq(believed(&c, 1, day - HOUR), day);
-    c = (struct clock){.floor_ms = day + 10 * HOUR}; /* a group clock that is far off favours neither */
+    c = (struct clock){.floor_ms = day + 10 * HOUR, .is_floor_current = true}; /* so far off, it favours neither */
     ck_assert(judge(&c, 1, day + HOUR, day, 0));
     ck_assert_uint_eq(believed(&c, 1, day + HOUR), day);
-    c = (struct clock){.floor_ms = day}; /* the other node has missed a reset */
-    struct clock_reading other = {.wall_ms = day + HOUR, .floor_ms = day + HOUR};
-    ck_assert(clock_judge(&c, (struct clock_survey){&other, 1, 3}, 1000000, day));
-    ck_assert_uint_eq(believed(&c, 1, day), day);
-    c = (struct clock){.floor_ms = day + HOUR}; /* this one has */
-    other = (struct clock_reading){.wall_ms = day, .floor_ms = day};
-    ck_assert(clock_judge(&c, (struct clock_survey){&other, 1, 3}, 1000000, day + HOUR));
-    ck_assert_uint_eq(believed(&c, 1, day + HOUR), day);
+}
+END_TEST
+
+START_TEST(without_a_quorum_a_node_waits_and_then_goes_by_its_own_group_clocks)
+{
+    for (int64_t sign = -1; sign <= 1; sign += 2) {
+        struct clock c = {.floor_ms = day};
+        uint64_t wrong_ms = day + (uint64_t)(sign * HOUR);
+        for (uint64_t ms = 0; ms <= CLOCK_FLOOR_WAIT_MS; ms += 100) {
+            ck_assert_int_eq(c.trust, CLOCK_UNKNOWN);
+            struct clock_reading other = {.wall_ms = wrong_ms + ms, .floor_ms = wrong_ms};
+            clock_judge(&c, (struct clock_survey){&other, 1, 5}, (1 + ms) * 1000000, day + ms);
+        }
+        ck_assert_int_eq(c.trust, CLOCK_ESTIMATED);
+        ck_assert_uint_eq(c.steady_ms, day + CLOCK_FLOOR_WAIT_MS);
+    }
+    struct clock c = {.floor_ms = day};
+    clock_judge(&c, (struct clock_survey){&(struct clock_reading){.wall_ms = day}, 1, 5}, 1000000, day);
+    ck_assert_int_eq(c.trust, CLOCK_ESTIMATED); /* clocks that agree need no wait */
 }
 END_TEST
 
@@ -190,4 +201,5 @@ UNIT_MAIN("clock", a_clock_among_its_voters_is_followed, an_hour_back_is_an_alar
           of_two_who_disagree_the_one_that_jumped_is_alarmed, a_restarted_node_takes_a_confirmed_time,
           two_restarted_nodes_take_the_earlier_plausible_time, a_lone_node_keeps_its_monotonic_time,
           one_of_the_others_is_no_alarm, all_clocks_jump_and_are_followed, stamps_never_go_back_nor_stand_still,
-          a_monotonic_clock_that_goes_back_does_no_harm, small_steps_without_a_majority_do_not_add_up)
+          a_monotonic_clock_that_goes_back_does_no_harm, small_steps_without_a_majority_do_not_add_up,
+          without_a_quorum_a_node_waits_and_then_goes_by_its_own_group_clocks)
