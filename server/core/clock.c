@@ -27,9 +27,14 @@ static uint64_t steady_ms(const struct clock *c, uint64_t now_ns)
     return c->steady_ms + passed_ms(c->steady_ns, now_ns);
 }
 
+static bool has_time(const struct clock *c)
+{
+    return c->trust != CLOCK_UNKNOWN || c->steady_ms != 0;
+}
+
 uint64_t clock_believed_ms(const struct clock *c, uint64_t now_ns, uint64_t wall_ms)
 {
-    if (c->trust == CLOCK_UNKNOWN) return wall_ms;
+    if (!has_time(c)) return wall_ms;
     uint64_t steady = steady_ms(c, now_ns);
     return is_off(ahead(wall_ms, steady)) ? steady : wall_ms;
 }
@@ -140,12 +145,11 @@ bool clock_judge(struct clock *c, struct clock_survey survey, uint64_t now_ns, u
     if (time_ms != 0) {
         c->trust = CLOCK_CONFIRMED;
     } else if (c->trust != CLOCK_CONFIRMED && survey.count > 0) {
-        if (awaits_floor(c, survey, now_ns, wall_ms)) return false;
         time_ms = MUTANT(clock_own_word) ? wall_ms : estimate_ms(c, survey, wall_ms);
-        c->trust = CLOCK_ESTIMATED;
+        if (!awaits_floor(c, survey, now_ns, wall_ms)) c->trust = CLOCK_ESTIMATED;
     } else if (survey.count > 0) { /* we are contradicted, so our small steps must not add up */
         time_ms = steady_ms(c, now_ns);
-    } else if (c->trust != CLOCK_UNKNOWN || survey.members == 1) {
+    } else if (has_time(c) || survey.members == 1) {
         time_ms = clock_believed_ms(c, now_ns, wall_ms);
         if (c->trust == CLOCK_UNKNOWN) c->trust = CLOCK_ESTIMATED;
     } else {
@@ -154,10 +158,10 @@ bool clock_judge(struct clock *c, struct clock_survey survey, uint64_t now_ns, u
     c->ahead_ms = ahead(wall_ms, time_ms);
     /* The steady time has whole milliseconds, so setting it to itself at every tick would slow it down. */
     if (c->steady_ns == 0 || time_ms != steady_ms(c, now_ns)) clock_accept(c, now_ns, time_ms);
-    if (c->trust == CLOCK_ESTIMATED && !is_off(c->ahead_ms)) c->ahead_ms = dispute_ms(survey, wall_ms);
+    if (c->trust != CLOCK_CONFIRMED && !is_off(c->ahead_ms)) c->ahead_ms = dispute_ms(survey, wall_ms);
     if (c->trust == CLOCK_CONFIRMED && c->ahead_ms == 0) c->ahead_ms = ahead(wall_ms, median_ms(survey, wall_ms, 0));
     bool was = c->alarm;
-    c->alarm = is_off(c->trust == CLOCK_ESTIMATED ? c->ahead_ms : ahead(wall_ms, time_ms));
+    c->alarm = is_off(c->trust != CLOCK_CONFIRMED ? c->ahead_ms : ahead(wall_ms, time_ms));
     return c->alarm != was;
 }
 

@@ -14,7 +14,7 @@ enum { CLOCK_SKEW_MS_MAX = 500, CLOCK_NODES_MAX = 64, CLOCK_FLOOR_WAIT_MS = 3000
 enum { CLOCK_GROUPS_APART_MS = 60000 };
 
 enum clock_trust {
-    CLOCK_UNKNOWN,   /* no other node has been heard since the start, or the first estimate waits */
+    CLOCK_UNKNOWN,   /* no other node has been heard since the start, or the first estimate is provisional */
     CLOCK_ESTIMATED, /* also the time of a lone node */
     CLOCK_CONFIRMED  /* a majority has agreed on it since the start */
 };
@@ -36,7 +36,7 @@ struct clock_reading { /* of another node, as of now */
     bool is_vague;         /* the answer took long, so all are lower bounds */
 };
 
-/* While the time is CLOCK_UNKNOWN this is the wall clock, which must not reach a group clock. */
+/* While the time is CLOCK_UNKNOWN this is unchecked, and must not reach a group clock or a deadline. */
 uint64_t clock_believed_ms(const struct clock *c, uint64_t now_ns, uint64_t wall_ms);
 /* `members` counts all nodes of the cluster; count < members <= CLOCK_NODES_MAX. */
 struct clock_survey {

@@ -129,9 +129,10 @@ START_TEST(without_a_quorum_a_node_waits_and_then_goes_by_its_own_group_clocks)
             ck_assert_int_eq(c.trust, CLOCK_UNKNOWN);
             struct clock_reading other = {.wall_ms = wrong_ms + ms, .floor_ms = wrong_ms};
             clock_judge(&c, (struct clock_survey){&other, 1, 5}, (1 + ms) * 1000000, day + ms);
+            ck_assert(c.alarm);
         }
         ck_assert_int_eq(c.trust, CLOCK_ESTIMATED);
-        ck_assert_uint_eq(c.steady_ms, day + CLOCK_FLOOR_WAIT_MS);
+        ck_assert_uint_eq(believed(&c, 1 + CLOCK_FLOOR_WAIT_MS, day + CLOCK_FLOOR_WAIT_MS), day + CLOCK_FLOOR_WAIT_MS);
     }
     struct clock c = {.floor_ms = day};
     clock_judge(&c, (struct clock_survey){&(struct clock_reading){.wall_ms = day}, 1, 5}, 1000000, day);
@@ -154,6 +155,18 @@ START_TEST(all_clocks_jump_and_are_followed)
     judge(&c, 1, day, day, day);
     ck_assert(!judge(&c, 3, day + HOUR, day + HOUR, day + HOUR));
     ck_assert_uint_eq(believed(&c, 3, day + HOUR), day + HOUR);
+}
+END_TEST
+
+START_TEST(a_node_that_waits_has_an_estimate_and_keeps_it_when_left_alone)
+{
+    struct clock c = {.floor_ms = day};
+    judge(&c, 1, day - HOUR, day, 0);
+    ck_assert_int_eq(c.trust, CLOCK_UNKNOWN);
+    ck_assert_uint_eq(believed(&c, 1, day - HOUR), day);
+    judge_alone(&c, 3, 1001, day - HOUR + 1000);
+    ck_assert_int_eq(c.trust, CLOCK_ESTIMATED);
+    ck_assert_uint_eq(believed(&c, 1001, day - HOUR + 1000), day + 1000);
 }
 END_TEST
 
@@ -202,4 +215,5 @@ UNIT_MAIN("clock", a_clock_among_its_voters_is_followed, an_hour_back_is_an_alar
           two_restarted_nodes_take_the_earlier_plausible_time, a_lone_node_keeps_its_monotonic_time,
           one_of_the_others_is_no_alarm, all_clocks_jump_and_are_followed, stamps_never_go_back_nor_stand_still,
           a_monotonic_clock_that_goes_back_does_no_harm, small_steps_without_a_majority_do_not_add_up,
+          a_node_that_waits_has_an_estimate_and_keeps_it_when_left_alone,
           without_a_quorum_a_node_waits_and_then_goes_by_its_own_group_clocks)
