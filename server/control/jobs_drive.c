@@ -204,15 +204,31 @@ static bool is_final(const struct run *run)
     return run->err == KV_BAD_ARGUMENT || run->err == KV_TOO_BIG || run->err == KV_NOT_FOUND;
 }
 
+static void split_take(struct jobs *jobs, struct run *run, const struct kv_reply *reply)
+{
+    (void)jobs;
+    struct kv_slice value = reply->value;
+    struct resp_value v;
+    if (reply->err != KV_OK || resp_next(&value, SIZE_MAX, &v) != KV_OK || v.type != RESP_INTEGER) return;
+    run->has_reshaped = true;
+    run->born = (uint32_t)v.number;
+}
+
+/* The job is done even if the map shows its work undone: two opposite jobs would otherwise take turns without end. */
+static bool is_reshaped(const struct run *run, const struct descriptor *d)
+{
+    return run->has_reshaped && d->range_epoch > run->asked_range_epoch;
+}
+
 /* A try that times out has stopped its partition's clients, and its cause, a slow node, holds for other partitions too.
  * So all merges pause, twice as long each time, until one succeeds. */
 static void merge_take(struct jobs *jobs, struct run *run, const struct kv_reply *reply)
 {
     enum { PAUSE_S_MIN = 2, PAUSE_S_MAX = 64 };
     uint64_t *length_ns = &jobs->merge_pause.length_ns;
-    run->has_merged = reply->err == KV_OK;
-    if (run->has_merged) *length_ns = 0;
-    if (run->has_merged || reply->applied == KV_APPLIED_NO || jobs_pause_merges(jobs->w)) return;
+    run->has_reshaped |= reply->err == KV_OK;
+    if (run->has_reshaped) *length_ns = 0;
+    if (run->has_reshaped || reply->applied == KV_APPLIED_NO || jobs_pause_merges(jobs->w)) return;
     if (*length_ns < KV_SECONDS(PAUSE_S_MAX)) *length_ns = *length_ns == 0 ? KV_SECONDS(PAUSE_S_MIN) : 2 * *length_ns;
     assert(*length_ns <= KV_SECONDS(PAUSE_S_MAX));
     jobs->merge_pause.until_ns = env_now_ns(jobs->w->env) + *length_ns;
@@ -222,6 +238,7 @@ static void merge_take(struct jobs *jobs, struct run *run, const struct kv_reply
 static void ask_at(struct jobs *jobs, struct run *run, enum kv_op op, struct kv_slice key, const struct descriptor *d,
                    jobs_take_fn *take)
 {
+    run->asked_range_epoch = d->range_epoch;
     jobs_ask(jobs, run,
              &(struct jobs_ask){.op = op,
                                 .args = &key,
@@ -279,8 +296,11 @@ static void drive_split(struct jobs *jobs, struct run *run, const struct kv_job 
 {
     const struct descriptor *d = find_at_key(jobs, run, j, now_ns);
     if (d == NULL) return;
-    if (begins_at(d, j->key) && d->range_epoch >= j->range_epoch) {
-        struct kv_job s = *j;
+    struct kv_job s = *j;
+    if (is_reshaped(run, d)) {
+        s.result = run->born;
+        jobs_end(jobs, run, &s, KV_JOB_DONE, KV_OK, "");
+    } else if (begins_at(d, j->key) && d->range_epoch >= j->range_epoch) {
         s.result = d->id;
         bool was_so = d->range_epoch == j->range_epoch || (run->fence == 1 && !run->has_asked);
         if (was_so) jobs_end(jobs, run, j, KV_JOB_FAILED, KV_CONDITION, "a partition begins at that key already");
@@ -292,7 +312,7 @@ static void drive_split(struct jobs *jobs, struct run *run, const struct kv_job 
         jobs_end(jobs, run, j, j->automatic ? KV_JOB_CANCELLED : KV_JOB_FAILED, run->err, run->note);
     } else {
         jobs_step(jobs, run, j, 0, 1, "steps", run->err == KV_OK ? "" : run->note);
-        if (!run->asks) ask_at(jobs, run, KV_OP_KVSPLIT, j->key, d, NULL);
+        if (!run->asks) ask_at(jobs, run, KV_OP_KVSPLIT, j->key, d, split_take);
     }
 }
 
@@ -320,9 +340,9 @@ static void drive_merge(struct jobs *jobs, struct run *run, const struct kv_job 
     if (d == NULL) return;
     bool begins = begins_at(d, j->key), is_met = !begins && (run->has_asked || run->fence > 1) && d->range_epoch > j->range_epoch;
     uint64_t epochs = conf_epochs(jobs->w, j, d);
-    bool is_paused = jobs_pause_merges(jobs->w) && !run->has_merged;
+    bool is_paused = jobs_pause_merges(jobs->w) && !run->has_reshaped;
     const char *note = is_paused ? jobs->merge_pause.why : run->err != KV_OK ? run->note : "";
-    if (is_met) {
+    if (is_met || is_reshaped(run, d)) {
         jobs_end(jobs, run, j, KV_JOB_DONE, KV_OK, "");
     } else if (!begins) {
         if (has_led_for(jobs, now_ns, UNHEARD_S) || (run->fence == 1 && !run->has_asked))

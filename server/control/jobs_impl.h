@@ -29,12 +29,14 @@ struct run {        /* what this node does about an open job; forgotten with its
     uint64_t unblocked_ns;      /* when it last waited neither for an operator nor for the node that it copies to */
     uint64_t found_ns;          /* a split's or merge's: when the map last had a partition at its key */
     uint64_t asked_epochs;      /* a merge's: conf_epochs() as of its latest try */
+    uint32_t asked_range_epoch; /* a split's or merge's: that of the partition which it last asked */
+    uint32_t born;              /* a split's: the partition that it has made */
     enum kv_job_state state;    /* as last seen: a change of it, or in calm times of its partition, is acted on at once */
     uint64_t epochs;
     bool is_done;               /* it has been written down as such */
     bool asks;                  /* a request is under way; its end is always heard of */
     bool has_asked;             /* for what the job is about, in this reign */
-    bool has_merged;            /* the map may show that only later */
+    bool has_reshaped;          /* its split or merge has succeeded; the map may show that only later */
     bool has_listed;            /* an alteration's: the partition knows the new labels */
     bool is_seen;               /* open, as of the rows last read */
     enum kv_err err;            /* of the last thing asked for */

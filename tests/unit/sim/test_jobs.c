@@ -392,6 +392,58 @@ START_TEST(a_running_split_or_merge_is_cancelled)
 }
 END_TEST
 
+static void reshaped(struct request *r, const struct kv_reply *reply)
+{
+    *(int *)r->owner = (int)reply->err;
+}
+
+/* As soon as the job has taken effect, and before its runner looks again. */
+static void undo_job(struct worker *w, struct kv_job *j, enum kv_op opposite)
+{
+    j->range_epoch = map_descriptor(map_find(w, j->key))->range_epoch;
+    jobs_open(w, j);
+    int err = KV_CONDITION;
+    for (int ms = 0; ms < 5000 && err != KV_OK; ms++) {
+        const struct partition *p = map_find(w, j->key);
+        if (err > 0 && p != NULL && map_descriptor(p)->range_epoch > j->range_epoch) {
+            struct request *r = request_make(w);
+            r->done = reshaped;
+            r->owner = &err;
+            r->internal = true;
+            r->body = (struct kv_request){
+                .op = opposite, .args = &j->key, .arg_count = 1, .keyspace = j->keyspace, .deadline_ms = 1000};
+            err = -1;
+            request_start(r);
+        }
+        sim_run_until(sim, sim_now_ns(sim) + KV_MS(1));
+    }
+    ck_assert_int_eq(err, KV_OK);
+    ck_assert_runs(w, 1);
+    run_for(5);
+    ck_assert_uint_eq(w->control->placements->open_count, 0);
+    ck_assert_uint_eq(map_descriptor(map_find(w, j->key))->range_epoch, j->range_epoch + 2);
+}
+
+START_TEST(a_split_or_merge_that_was_undone_is_not_repeated)
+{
+    struct worker *w = coordinator();
+    const struct descriptor *d = map_descriptor(map_get(w, 2));
+    struct kv_key inside;
+    kv_key_slot_start(d->keyspace, (uint16_t)(kv_key_slot(kv_key_slice(&d->from)) + 1), &inside);
+    struct kv_job j = {.kind = KV_JOB_SPLIT, .partition = 2, .keyspace = d->keyspace, .key = kv_key_slice(&inside)};
+    j.range_epoch = d->range_epoch;
+    j.reason = kv_str("a test");
+    if (_i == 1) {
+        jobs_open(w, &j);
+        run_for(3);
+        j.kind = KV_JOB_MERGE;
+        j.partition = map_find(w, j.key)->id;
+        j.other = 2;
+    }
+    undo_job(w, &j, _i == 0 ? KV_OP_KVMERGE : KV_OP_KVSPLIT);
+}
+END_TEST
+
 int main(void)
 {
     if (sodium_init() < 0) return EXIT_FAILURE;
@@ -411,6 +463,7 @@ int main(void)
     tcase_add_test(tc, moves_follow_each_other_in_calm_times);
     tcase_add_test(tc, a_merge_with_a_dead_replica_freezes_nothing_and_lets_it_heal);
     tcase_add_test(tc, a_running_split_or_merge_is_cancelled);
+    tcase_add_loop_test(tc, a_split_or_merge_that_was_undone_is_not_repeated, 0, 2);
     suite_add_tcase(suite, tc);
     return unit_finish(suite);
 }
