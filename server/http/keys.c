@@ -254,6 +254,10 @@ void http_key_put(struct http_exchange *x)
     struct kv_slice args[4] = {http_field(x, HTTP_KEY), kv_buf_slice(&x->body)};
     if (!http_field_duration(x, HTTP_TTL, ttl_ms_max, &ttl_ms)) return;
     if (keeps_siblings(keyspace_of(x))) { /* without a context it adds a sibling */
+        if (ttl_ms != 0 && peer_clock_is_awaited(x->connection->w)) {
+            http_refuse(x, 503, KV_LOADING, "this node has not checked its clock yet");
+            return;
+        }
         uint64_t expire_ms = ttl_ms == 0 ? 0 : peer_clock_now_ms(x->connection->w) + ttl_ms;
         args[2] = kv_slice(digits, kv_format_i64((int64_t)expire_ms, digits));
         args[3] = http_field(x, HTTP_CONTEXT);

@@ -6,11 +6,6 @@
 #include "server/quorum/ap.h"
 #include "tests/unit/sim/commands.h"
 
-static inline void run_ms(uint64_t ms)
-{
-    sim_run_until(sim, sim_now_ns(sim) + KV_MS(ms));
-}
-
 static inline struct ap *ap_at(uint32_t node)
 {
     return cluster_worker(cluster, node)->ap;

@@ -23,6 +23,11 @@ struct answer {
 };
 static struct answer last; /* of ask() and ask_args() */
 
+static inline void run_ms(uint64_t ms)
+{
+    sim_run_until(sim, sim_now_ns(sim) + KV_MS(ms));
+}
+
 #define RUN_UNTIL(condition)                                                                                           \
     for (uint64_t end_ns = sim_now_ns(sim) + KV_SECONDS(30); !(condition);) {                                          \
         ck_assert_msg(sim_now_ns(sim) < end_ns, "never happened: %s", #condition);                                     \

@@ -6,11 +6,6 @@
 
 /* A node whose event loop stands still is busy, not dead: it keeps its leaderships and links, for a bounded time. */
 
-static void run_ms(uint64_t ms)
-{
-    sim_run_until(sim, sim_now_ns(sim) + KV_MS(ms));
-}
-
 /* Over the replicas of node 1. It rises with every election. */
 static uint64_t term_sum(void)
 {

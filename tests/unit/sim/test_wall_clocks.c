@@ -4,6 +4,8 @@
 #include "server/expiry/clock_reset.h"
 #include "server/expiry/expiry.h"
 #include "server/group/group.h"
+#include "server/http/http.h"
+#include "tests/unit/sim/access/clients.h"
 #include "tests/unit/sim/ap_cluster.h"
 
 enum { KEYS = 24, DAY_S = 86400, HOUR_S = 3600 };
@@ -440,6 +442,50 @@ START_TEST(a_node_that_missed_a_reset_misleads_nobody)
 }
 END_TEST
 
+static void put_over_http(const char *wanted)
+{
+    struct test_socket s;
+    socket_open(&s, HTTP_PORT);
+    kv_buf_append_text(&s.out, "PUT /v1/kv/a/k?ttl=1h HTTP/1.1\r\nHost: 127.0.0.1\r\nContent-Length: 1\r\n\r\nv");
+    socket_flush(&s);
+    run_ms(100);
+    cut_off(0);
+    RUN_UNTIL(socket_has(&s, "\r\n\r\n"))
+    ck_assert_msg(socket_has(&s, wanted), "%.*s", (int)s.in.size, (const char *)kv_buf_slice(&s.in).data);
+    socket_close(&s);
+}
+
+START_TEST(a_sibling_gets_no_deadline_from_an_unchecked_clock)
+{
+    char why[256];
+    begin(3, 1);
+    struct kv_keyspace k = {.name = kv_str("a"), .kind = KV_KEY_HASH, .partitions = 1, .mode = KV_MODE_AP};
+    k.conflict = KV_CONFLICT_SIBLINGS;
+    define_keyspace(KV_OP_KSCREATE, &k);
+    run_ms(2000);
+    store_checkpoint(cluster_worker(cluster, 1)->store, NULL);
+    run_ms(1000);
+    cluster_crash(cluster, 1, SIM_KILL);
+    cut_off(1 << 1);
+    jump(1, 1, -DAY_S);
+    ck_assert(cluster_start(cluster, 1));
+    RUN_UNTIL(cluster_up(cluster, 1))
+    struct worker *w = cluster_worker(cluster, 1);
+    struct config *c = &node_of(cluster, 1)->config;
+    (void)snprintf(c->http_host, sizeof c->http_host, "127.0.0.1");
+    c->http_port = HTTP_PORT;
+    ck_assert_msg(http_start(w, why, sizeof why) == KV_OK, "%s", why);
+    struct http_server *http = w->http;
+    client_env = w->env;
+    put_over_http("has not checked its clock");
+    run_ms(4000);
+    put_over_http("HTTP/1.1 200");
+    ck_assert_str_eq(ask(2, "EXISTS k"), ":1\r\n");
+    end();
+    http_destroy(http);
+}
+END_TEST
+
 UNIT_MAIN("wall_clocks", one_wrong_clock_with_a_node_down_deletes_nothing, keys_expire_during_a_long_stop,
           keys_expire_on_a_node_that_restarts_cut_off, a_wrong_start_leaves_no_trace_in_later_ap_writes,
           a_lone_node_survives_a_jump_and_is_reset_after_a_wrong_start, a_reset_revives_no_key_and_no_dedup_record,
@@ -447,4 +493,5 @@ UNIT_MAIN("wall_clocks", one_wrong_clock_with_a_node_down_deletes_nothing, keys_
           a_merge_amid_a_reset_deletes_no_live_key, keys_expire_under_a_new_leader_whose_group_clock_is_ahead,
           keys_expire_under_a_new_leader_whose_log_is_ahead, a_reset_takes_many_long_keys_and_records_in_pages,
           a_reset_that_stalls_says_so_and_lets_writes_go_on, an_empty_node_gives_ap_keys_their_whole_lifetime,
-          a_node_that_starts_with_the_time_of_its_stop_misleads_nobody, a_node_that_missed_a_reset_misleads_nobody)
+          a_node_that_starts_with_the_time_of_its_stop_misleads_nobody, a_node_that_missed_a_reset_misleads_nobody,
+          a_sibling_gets_no_deadline_from_an_unchecked_clock)

@@ -12,11 +12,6 @@ enum outcome { SERVED, FAILED, DENIED, THROTTLED };
 
 static struct env *client_env;
 
-static inline void run_ms(uint64_t ms)
-{
-    sim_run_until(sim, sim_now_ns(sim) + KV_MS(ms));
-}
-
 /* ---- connections ---- */
 
 struct test_socket {

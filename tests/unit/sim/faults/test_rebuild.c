@@ -16,11 +16,6 @@ static void tune(void *context, struct config *c)
     c->snapshot_rate = 512 << 10;
 }
 
-static void run_ms(uint64_t ms)
-{
-    sim_run_until(sim, sim_now_ns(sim) + KV_MS(ms));
-}
-
 static struct group *replica_on(uint32_t node)
 {
     return worker_group(cluster_worker(cluster, node), id);
