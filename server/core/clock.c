@@ -27,14 +27,14 @@ static uint64_t steady_ms(const struct clock *c, uint64_t now_ns)
     return c->steady_ms + passed_ms(c->steady_ns, now_ns);
 }
 
-static bool has_time(const struct clock *c)
+bool clock_has_time(const struct clock *c)
 {
     return c->trust != CLOCK_UNKNOWN || c->steady_ms != 0;
 }
 
 uint64_t clock_believed_ms(const struct clock *c, uint64_t now_ns, uint64_t wall_ms)
 {
-    if (!has_time(c)) return wall_ms;
+    if (!clock_has_time(c)) return wall_ms;
     uint64_t steady = steady_ms(c, now_ns);
     return is_off(ahead(wall_ms, steady)) ? steady : wall_ms;
 }
@@ -149,7 +149,7 @@ bool clock_judge(struct clock *c, struct clock_survey survey, uint64_t now_ns, u
         if (!awaits_floor(c, survey, now_ns, wall_ms)) c->trust = CLOCK_ESTIMATED;
     } else if (survey.count > 0) { /* we are contradicted, so our small steps must not add up */
         time_ms = steady_ms(c, now_ns);
-    } else if (has_time(c) || survey.members == 1) {
+    } else if (clock_has_time(c) || survey.members == 1) {
         time_ms = clock_believed_ms(c, now_ns, wall_ms);
         if (c->trust == CLOCK_UNKNOWN) c->trust = CLOCK_ESTIMATED;
     } else {

@@ -36,6 +36,7 @@ struct clock_reading { /* of another node, as of now */
     bool is_vague;         /* the answer took long, so all are lower bounds */
 };
 
+bool clock_has_time(const struct clock *c); /* at least a provisional one */
 /* While the time is CLOCK_UNKNOWN this is unchecked, and must not reach a group clock or a deadline. */
 uint64_t clock_believed_ms(const struct clock *c, uint64_t now_ns, uint64_t wall_ms);
 /* `members` counts all nodes of the cluster; count < members <= CLOCK_NODES_MAX. */

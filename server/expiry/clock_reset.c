@@ -238,6 +238,19 @@ static bool is_current(const struct group *g)
            log_term(store_log(g->w->store), g->id, g->applied) == raft_term_now(g->raft);
 }
 
+static void gather_floor(struct worker *w)
+{
+    uint64_t latest_ms = state_of(w)->latest_ms;
+    bool are_current = state_of(w)->are_current;
+    for (uint32_t k = 1; k < siblings_count(w); k++) {
+        const struct sibling_state *other = siblings_state(w, k);
+        if (other->clock_latest_ms > latest_ms) latest_ms = other->clock_latest_ms;
+        are_current = are_current && other->clocks_are_current;
+    }
+    w->clock.floor_ms = latest_ms;
+    w->clock.is_floor_current = are_current && latest_ms != 0;
+}
+
 static void watch(struct worker *w)
 {
     struct clock_reset *s = state_of(w);
@@ -249,8 +262,9 @@ static void watch(struct worker *w)
         if (g->clock_ms > latest_ms) latest_ms = g->clock_ms;
         are_current = are_current && is_current(g);
     }
-    w->clock.floor_ms = latest_ms;
-    w->clock.is_floor_current = are_current && latest_ms != 0;
+    s->latest_ms = latest_ms;
+    s->are_current = are_current;
+    if (siblings_is_face(w)) gather_floor(w);
     bool is_ahead = w->clock.trust != CLOCK_UNKNOWN && latest_ms >= now_ms + ALARM_LEAD_MS;
     uint64_t lead_s = is_ahead ? (latest_ms - now_ms) / 1000 : 0;
     if (is_ahead && s->lead_s == 0)

@@ -28,6 +28,8 @@ struct clock_reset {
     const char *failure; /* why the last one failed, until its group is asked again */
 
     uint64_t watch_ns;
+    uint64_t latest_ms; /* of the group clocks here */
+    bool are_current;   /* the replicas here have caught up with their leaders */
     uint32_t lead_s; /* of the group clock here that is furthest ahead; 0: none is by much */
 };
 

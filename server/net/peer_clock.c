@@ -40,7 +40,7 @@ void peer_clock_answered(struct peer *peer, const struct peer_beat *answer, uint
     /* Its clock was read at some moment in between: the error is at most half of that time. */
     uint64_t distance_ns = peer->round_trip_ns < KV_MS(DISTANCE_MS_MAX) ? peer->round_trip_ns : KV_MS(DISTANCE_MS_MAX);
     bool is_vague = took_ns > KV_MS(CLOCK_SKEW_MS_MAX / 2) + distance_ns;
-    if (answer->wall_ms == 0 || (is_vague && w->clock.trust != CLOCK_UNKNOWN)) return;
+    if (answer->wall_ms == 0 || (is_vague && clock_has_time(&w->clock))) return;
     peer->clock_ns = now_ns;
     struct clock_reading reading = {answer->wall_ms, answer->confirmed_ms, answer->floor_ms, is_vague};
     peer->clock = later(reading, is_vague ? 0 : took_ns / 2);

@@ -68,6 +68,8 @@ struct sibling_state {
     uint64_t birthmark, checkpoint_ms;
     uint32_t store_format, feature_level;
     uint32_t clock_lead_s;       /* expiry/clock_reset.h */
+    uint64_t clock_latest_ms;    /* likewise */
+    bool clocks_are_current;     /* likewise */
     uint32_t stall, rolled_back, behind; /* as in group/state.h */
     uint64_t refused, evicted;           /* routing.refused; budget.transactions_refused */
     struct store_stats stats;

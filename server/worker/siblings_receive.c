@@ -216,6 +216,8 @@ static void say_up(struct worker *w)
     now.evicted = w->budget.transactions_refused;
     now.rolled_back = w->replicas->rolled_back;
     now.clock_lead_s = w->expiry->reset.lead_s;
+    now.clock_latest_ms = w->expiry->reset.latest_ms;
+    now.clocks_are_current = w->expiry->reset.are_current;
     now.store_format = store_format(w->store);
     now.feature_level = w->feature_level;
     now.handed_over = w->loop->handed_over;

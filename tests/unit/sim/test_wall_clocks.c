@@ -425,6 +425,30 @@ START_TEST(a_node_that_starts_with_the_time_of_its_stop_misleads_nobody)
 }
 END_TEST
 
+START_TEST(the_group_clocks_of_every_worker_count)
+{
+    start((struct cluster_options){.nodes = 3, .workers = 2});
+    stop_node_2_after_a_checkpoint();
+    jump(1, 1, DAY_S);
+    jump(3, 3, DAY_S);
+    run_ms(4000);
+    struct worker *w = cluster_worker(cluster, 1);
+    char command[] = "SET 0 v";
+    for (struct kv_key key;; command[4]++) {
+        ck_assert(command[4] <= 'z' && kv_key_hash(KV_KEYSPACE_DEFAULT, kv_slice(command + 4, 1), &key) == KV_OK);
+        if (worker_group(w, map_find(w, kv_key_slice(&key))->id) == NULL) break;
+    }
+    ck_assert_uint_lt(w->expiry->reset.latest_ms, env_wall_ms(w->env) - UINT64_C(1000) * HOUR_S);
+    ck_assert_str_eq(ask(1, command), "+OK\r\n");
+    cluster_crash(cluster, 3, SIM_KILL);
+    restart(1, 2);
+    ck_assert_uint_eq(each("SET new", " v EX 3600", "+OK\r\n"), KEYS);
+    restart(3, 3);
+    ck_assert_uint_eq(each("EXISTS new", "", ":1\r\n"), KEYS);
+    end();
+}
+END_TEST
+
 START_TEST(a_node_that_missed_a_reset_misleads_nobody)
 {
     for (uint32_t workers = 1; workers <= 2; workers++) {
@@ -494,4 +518,4 @@ UNIT_MAIN("wall_clocks", one_wrong_clock_with_a_node_down_deletes_nothing, keys_
           keys_expire_under_a_new_leader_whose_log_is_ahead, a_reset_takes_many_long_keys_and_records_in_pages,
           a_reset_that_stalls_says_so_and_lets_writes_go_on, an_empty_node_gives_ap_keys_their_whole_lifetime,
           a_node_that_starts_with_the_time_of_its_stop_misleads_nobody, a_node_that_missed_a_reset_misleads_nobody,
-          a_sibling_gets_no_deadline_from_an_unchecked_clock)
+          the_group_clocks_of_every_worker_count, a_sibling_gets_no_deadline_from_an_unchecked_clock)
