@@ -135,6 +135,14 @@ static void follow_releases(struct ap *ap)
     g->oldest_level = oldest;
 }
 
+bool ap_gossip_is_awaited(const struct ap *ap)
+{
+    enum { WAIT_MS = 3 * STATUS_MS };
+    const struct ap_gossip *g = &ap->gossip;
+    if (g->oldest_level != 0 || feature_has(ap->w, FEATURE_AP_EXTENDED_ROWS)) return false;
+    return g->sent_ns == 0 || g->sent_ns - g->first_sent_ns < KV_MS(WAIT_MS);
+}
+
 static void advance(struct ap_gossip *g)
 {
     for (uint32_t i = 0; i < g->peer_count; i++)
@@ -246,7 +254,7 @@ void ap_gossip_tick(struct ap *ap, uint64_t now_ns)
     struct ap_gossip *g = &ap->gossip;
     follow_membership(ap, now_ns);
     if (ap->layout.count == 0 || now_ns - g->sent_ns < KV_MS(STATUS_MS)) return;
-    if (g->sent_ns == 0) g->saved_ns = now_ns;
+    if (g->sent_ns == 0) g->saved_ns = g->first_sent_ns = now_ns;
     g->sent_ns = now_ns;
     peers_follow(ap);
     advance(g);

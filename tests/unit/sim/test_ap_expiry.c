@@ -272,7 +272,8 @@ START_TEST(a_node_learns_from_others_that_no_old_release_is_left)
     cut_off(1u << 3);
     restart(1);
     ap_at(1)->gossip.oldest_level = 0;
-    run_ms(1000);
+    ap_at(1)->gossip.sent_ns = 0;
+    run_ms(_i == 0 ? 0 : 1000);
     ck_assert_str_eq(ask(1, "EXPIRE k 2"), ":1\r\n");
     run_ms(500);
     ck_assert_str_eq(ask(3, "PERSIST k"), ":1\r\n");
@@ -377,7 +378,7 @@ int main(void)
     tcase_add_test(tc, a_rate_limiter_stays_small);
     tcase_add_loop_test(tc, the_later_deadline_wins_at_every_level, 2, 4);
     tcase_add_test(tc, the_later_deadline_wins_across_an_upgrade);
-    tcase_add_test(tc, a_node_learns_from_others_that_no_old_release_is_left);
+    tcase_add_loop_test(tc, a_node_learns_from_others_that_no_old_release_is_left, 0, 2);
     tcase_add_loop_test(tc, a_later_persist_beats_the_expire_of_an_old_release, 0, 4);
     tcase_add_loop_test(tc, deadlines_hold_after_all_clocks_were_a_day_ahead, 2, 4);
     tcase_add_test(tc, a_tombstone_from_a_clock_that_was_ahead_is_purged);
