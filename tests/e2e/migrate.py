@@ -538,6 +538,19 @@ def kills():
     ctl("verify", "--from", s.url)
 
 
+def last_deletes():
+    """Clients that only delete hold up the cut-over. Keys that expire do not."""
+    s = Server()
+    s.call("EVAL", "for i = 1, 3000 do redis.call('set', 'token' .. i, i) end", 0)
+    Migrator(s.url).has(s.call)
+    finish = spawn(CTL + ["migrate", "finish", "--from", s.url], stderr=subprocess.PIPE, text=True)
+    until("finish ends", lambda: s.call("GETDEL", s.call("RANDOMKEY")) and finish.poll() is not None)
+    assert finish.returncode == 4 and "still being written" in finish.stderr.read()
+    s.call("EVAL", "for i = 1, 1000 do redis.call('set', 'brief' .. i, i, 'px', 10 * i) end", 0)
+    ctl("finish", "--from", s.url)
+    assert int(s.info("expired_keys")) > 0
+
+
 def rivals():
     s = Server()
     first = Migrator(s.url).follows()

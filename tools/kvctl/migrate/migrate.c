@@ -135,13 +135,17 @@ static int quiet_await(struct migration *m, bool is_followed)
     const struct checkpoint *c = &m->destinations[0].checkpoint;
     int code = layout_check(m);
     if (code == EXIT_OK && !is_followed) code = claim(m);
+    uint64_t own_before = 0, own_after = 0; /* the stream does not tell these from the deletes of clients */
+    bool knows_own = code == EXIT_OK && source_own_deletes(&m->source, &own_before);
     if (code == EXIT_OK) code = migration_catch_up(m, true);
-    uint64_t updates = c->updates;
+    uint64_t updates = c->updates, writes = c->writes;
     for (uint64_t start_ms = kvctl_now_ms(); code == EXIT_OK && kvctl_now_ms() - start_ms < QUIET_MS;)
         code = advance(m);
     if (code == EXIT_OK) code = migration_catch_up(m, true);
     if (code != EXIT_OK) return code;
-    if (c->updates != updates) return refuse(m, "the source is still being written to; next: stop its clients");
+    knows_own = knows_own && source_own_deletes(&m->source, &own_after);
+    if (c->updates != updates || (knows_own && c->writes - writes > own_after - own_before))
+        return refuse(m, "the source is still being written to; next: stop its clients");
     if (!source_discover(&m->source) || !source_is_settled(&m->source, true))
         return migration_source_failed(m, &m->source.failed);
     return layout_check(m);

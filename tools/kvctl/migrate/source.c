@@ -151,15 +151,39 @@ static bool primary_ask(struct source *s, struct kv_slice *info)
     return false;
 }
 
+/* Asks for INFO replication, and leaves the connection open. */
+static bool shard_ask(struct source *s, uint32_t shard, bool asks_primary, struct kv_slice *info)
+{
+    struct connection *c = &s->failed;
+    bool is_ok = connection_open(c, &s->shards[shard], &s->credentials) && ask(c, "INFO", "replication", info);
+    for (uint32_t hops = 0; is_ok && asks_primary && source_info_field(*info, "master_host").size > 0; hops++)
+        is_ok = hops < REPLICA_CHAIN_MAX ? primary_ask(s, info)
+                                         : connection_fail(c, EXIT_CONDITION, "its chain of replicas has no primary");
+    return is_ok;
+}
+
+bool source_own_deletes(struct source *s, uint64_t *count)
+{
+    bool is_ok = true;
+    *count = 0;
+    for (uint32_t i = 0; i < s->shard_count && is_ok; i++) {
+        struct kv_slice info;
+        uint64_t expired = 0, evicted = 0;
+        is_ok = shard_ask(s, i, true, &info) && ask(&s->failed, "INFO", "stats", &info) &&
+                kv_parse_u64(source_info_field(info, "expired_keys"), &expired) &&
+                kv_parse_u64(source_info_field(info, "evicted_keys"), &evicted);
+        *count += expired + evicted;
+        connection_close(&s->failed);
+    }
+    return is_ok;
+}
+
 bool source_position(struct source *s, uint32_t shard, bool asks_primary, char id[SOURCE_ID_BYTES + 1],
                      uint64_t *offset)
 {
     struct connection *c = &s->failed;
     struct kv_slice reply;
-    bool is_ok = connection_open(c, &s->shards[shard], &s->credentials) && ask(c, "INFO", "replication", &reply);
-    for (uint32_t hops = 0; is_ok && asks_primary && source_info_field(reply, "master_host").size > 0; hops++)
-        is_ok = hops < REPLICA_CHAIN_MAX ? primary_ask(s, &reply)
-                                         : connection_fail(c, EXIT_CONDITION, "its chain of replicas has no primary");
+    bool is_ok = shard_ask(s, shard, asks_primary, &reply);
     if (is_ok) {
         struct kv_slice name = source_info_field(reply, "master_replid");
         (void)snprintf(id, SOURCE_ID_BYTES + 1, "%.*s", (int)name.size, (const char *)name.data);
