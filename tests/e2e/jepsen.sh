@@ -67,9 +67,15 @@ matrix --sabotage read && die "a matrix of spoilt runs passes"
 grep -q '^0 runs passed, 2 failed' "$T/matrix.log" || die "not two failures: $(cat "$T/matrix.log")"
 echo "ok: a matrix counts the runs that passed and those that failed"
 
-# A node that recovers for longer than the nemesis is quiet is told to stop before it serves (seed 6 strikes one node twice).
+# A node that recovers for longer than the nemesis is quiet is told to stop before it serves.
 mv "$T/build/kvd" "$T/build/kvd-itself" || die "mv"
-printf '#!/bin/sh\ncase $1 in --config) sleep 3 ;; esac\nexec "%s" "$@"\n' "$T/build/kvd-itself" >"$T/build/kvd" && chmod +x "$T/build/kvd" || die "kvd"
+cat >"$T/build/kvd" <<TEXT
+#!/bin/sh
+case \$1 in --config) : >"$T/starting.\$\$" && sleep 3 && rm "$T/starting.\$\$" ;; esac
+exec "$T/build/kvd-itself" "\$@"
+TEXT
+chmod +x "$T/build/kvd" || die "kvd"
 BUILD=$T/build jepsen/run --workload register --nemesis restart --nodes 3 --seed 6 --seconds 8 --dir "$T/run" >"$T/slow.log" ||
     die "a node that is told to stop while it starts fails the run: $(cat "$T/slow.log")"
+ls "$T"/starting.* >/dev/null || die "this seed stops no node while it starts"
 echo "ok: a node that is told to stop while it starts has stopped"
