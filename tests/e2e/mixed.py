@@ -4,6 +4,7 @@ import concurrent.futures
 import json
 import os
 import random
+import re
 import statistics
 import subprocess
 import sys
@@ -113,10 +114,14 @@ def repeat(client):
 
 
 def check_logs():
+    compared = 0
     for node in NODES:
         with open(f"{HOME}/c/node-{node}/log", errors="replace") as file:
             for line in file:
-                assert "Assertion" not in line and "quarantine" not in line, f"node {node}: {line}"
+                assert not re.search("Assertion|quarantine|scrub-differs|replica-corrupt", line), f"node {node}: {line}"
+                compared += re.search("scrub .*answers=3", line) is not None
+    assert compared > 0, "no replicas were compared"
+    print(f"ok: replicas were equal in {compared} comparisons")
 
 
 def main():
@@ -125,7 +130,7 @@ def main():
                                stderr=subprocess.STDOUT, env={**os.environ, "KVD_PORT": str(PORT)})
               for library, host in (("bullmq", f"127.0.0.{SURVIVOR}"), ("bull", "127.0.0.3"))]
     ledger = Ledger()
-    clients = [Faults(), Sessions(), Carts(), ledger, Feed(), Backups(ledger), Usage()]
+    clients = [Faults(), Sessions(), Carts(), ledger, Feed(ledger), Backups(ledger), Usage()]
     with concurrent.futures.ThreadPoolExecutor(len(clients)) as threads:
         running = [threads.submit(repeat, client) for client in clients]
         has_ended.wait(SECONDS)

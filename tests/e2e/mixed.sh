@@ -17,6 +17,7 @@ fi
 ip link set lo mtu 1500 || die "ip link"
 # Small budgets fill within minutes, so what grows after that is a leak.
 export KVD_MEMORY=64MiB KVD_RAFT_LOG_KEEP=16MiB KVD_STORAGE_SEGMENT_MAX=4MiB KVD_AP_REPAIR=30s
+export KVD_STORAGE_SCRUB=30s
 cluster up --nodes 4 --base-port "$P" >/dev/null || die "the cluster does not start"
 P=$P T=$T B=$B PYTHONDONTWRITEBYTECODE=1 /usr/bin/python3 tests/e2e/mixed.py "${MIXED_SECONDS:-90}" ||
     die "the mixed load"

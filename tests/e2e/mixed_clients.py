@@ -69,6 +69,7 @@ class Sessions:
         reply = self.ask(command)
         if not has_failed(reply) and reply != 0:
             self.open.append((name, began + self.LIFE - self.SLACK, time.time() + self.LIFE + self.SLACK))
+        return reply
 
     def step(self):
         self.count += 1
@@ -89,7 +90,7 @@ class Sessions:
             return
         assert value.decode() == name.ljust(1000) and began < is_gone_from, f"{name} has outlived its deadline"
         self.seen["alive"] += 1
-        self.write(name, "EXPIRE", name, self.LIFE)
+        assert self.write(name, "EXPIRE", name, self.LIFE) != 0 or time.time() > lives_until, f"{name} is lost"
 
     def check(self):
         for session in list(self.open):
@@ -139,19 +140,20 @@ class Carts:
 
 
 class Ledger:
-    """Transfers across partitions. Each also counts itself."""
+    """Transfers across partitions. Each also counts itself, and writes its serial number for the feed to see."""
     pause, ACCOUNTS = 0.02, [f"account:{n}" for n in range(50)]
 
     def __init__(self):
         kvctl("keyspace", "create", "ledger", "--partition", "hash:4")
         kvctl("keyspace", "alter", "ledger", "--feed", "2m")
-        self.ask, self.acknowledged = Keyspace("ledger"), 0
+        self.ask, self.acknowledged = Keyspace("ledger"), set()
 
     def step(self):
         payer, payee = random.sample(self.ACCOUNTS, 2)
-        amount = random.randrange(1, 100)
+        amount, serial = random.randrange(1, 100), self.ask.requests
         transfer = ("DECRBY", payer, amount), ("INCRBY", payee, amount), ("INCR", "transfers")
-        self.acknowledged += not has_failed(self.ask(("MULTI",), *transfer, ("EXEC",)))
+        if not has_failed(self.ask(("MULTI",), *transfer, ("SET", "serial", serial), ("EXEC",))):
+            self.acknowledged.add(serial)
 
     @classmethod
     def read(cls, keyspace):
@@ -162,17 +164,17 @@ class Ledger:
         return numbers
 
     def check(self):
-        applied = self.read("ledger")["transfers"]
-        assert 0 < self.acknowledged <= applied <= self.acknowledged + self.ask.failures, (self.acknowledged, applied)
-        return f"ledger: {applied} transfers, {self.acknowledged} acknowledged, {self.ask.check()}"
+        applied, acknowledged = self.read("ledger")["transfers"], len(self.acknowledged)
+        assert 0 < acknowledged <= applied <= acknowledged + self.ask.failures, (acknowledged, applied)
+        return f"ledger: {applied} transfers, {acknowledged} acknowledged, {self.ask.check()}"
 
 
 class Feed:
     """A copy of the ledger, by a watcher that is restarted from its cursor."""
     pause = 1
 
-    def __init__(self):
-        self.copy = {}
+    def __init__(self, ledger):
+        self.ledger, self.copy, self.serials = ledger, {}, set()
         self.cursor = self.watch().stderr.split("--cursor ")[1].strip()
 
     def watch(self, *words):
@@ -187,10 +189,15 @@ class Feed:
                 key, value = event["key"], int(event["value"])
                 assert key != "transfers" or value == self.copy.get(key, 0) + 1, f"the feed skips or repeats {event}"
                 self.copy[key] = value
+                if key == "serial":
+                    assert value not in self.serials, f"transfer {value} was applied twice"
+                    self.serials.add(value)
 
     def check(self):
         self.step()
         assert self.copy == Ledger.read("ledger"), "the copy from the feed differs"
+        assert not (lost := self.ledger.acknowledged - self.serials), f"transfers are lost: {lost}"
+        assert len(self.serials) == self.copy["transfers"], "a transfer was applied in part"
         return f"feed: the copy of {len(self.copy)} keys is equal"
 
 
@@ -203,7 +210,7 @@ class Backups:
 
     def step(self):
         self.tried += 1
-        folder, acknowledged = f"{HOME}/backup", self.ledger.acknowledged
+        folder, acknowledged = f"{HOME}/backup", len(self.ledger.acknowledged)
         shutil.rmtree(folder, ignore_errors=True)
         if acknowledged == 0 or kvctl("backup", "create", folder, must=False).returncode != 0:
             return
