@@ -214,7 +214,6 @@ static bool is_behind(const struct salvage *stores, uint32_t count, const struct
     for (uint32_t i = 0; i < count && g->group != STORE_GROUP_AP; i++)
         for (size_t n = 0; &stores[i] != s && n < stores[i].group_count; n++) {
             const struct salvage_group *other = stores[i].groups[n];
-            if (other->is_passed_over) continue;
             if (other->group == g->group && salvage_is_ahead(other, g) && covers_log(other, g)) return true;
         }
     return false;
@@ -305,8 +304,7 @@ static uint64_t groups_report(struct salvage *stores, uint32_t count)
     for (uint32_t i = 0; i < count; i++) {
         struct salvage *s = &stores[i];
         for (size_t n = 0; n < s->group_count; n++)
-            if (!s->groups[n]->is_passed_over && !is_behind(stores, count, s, s->groups[n]))
-                group_report(s, s->groups[n]);
+            if (!is_behind(stores, count, s, s->groups[n])) group_report(s, s->groups[n]);
         lost += s->lost;
     }
     return lost;
@@ -335,9 +333,7 @@ static enum kv_err replay_all(struct salvage *s, struct kvlog *stores, uint32_t 
     enum kv_err err = KV_OK;
     for (uint32_t i = 0; i < count; i++) s[i].k = &stores[i];
     for (uint32_t i = 0; i < count && err == KV_OK; i++) err = salvage_read(&s[*at = i]);
-    if (err != KV_OK) return err;
-    salvage_prefer_intact(s, count);
-    return salvage_txn_complete(s, count);
+    return err == KV_OK ? salvage_txn_complete(s, count) : err;
 }
 
 int kvlog_backup(struct kvlog *stores, uint32_t count, const char *path)

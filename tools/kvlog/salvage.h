@@ -15,7 +15,6 @@ struct salvage_entry {
 struct salvage_group {
     uint32_t group;
     bool has_mark, installing;
-    bool is_passed_over;         /* its store is damaged, and intact ones have all that was acknowledged */
     struct checkpoint_mark mark; /* without descriptor */
     struct descriptor descriptor;
     struct kv_key_rule rule; /* of the descriptor; both lie in memory */
@@ -70,9 +69,8 @@ struct salvage_visit {
     void (*gap)(void *context, struct kv_range range); /* rows in it were on a damaged page; may be NULL */
 };
 enum kv_err salvage_visit(const struct salvage *s, struct salvage_visit *visit);
-void salvage_prefer_intact(struct salvage *stores, uint32_t count); /* sets is_passed_over, after the replay */
 /* Two stores may have rows of one key, if they are of two nodes, or a replica was moving between workers. Those count
- * whose replica is ahead, unless it is passed over. In a tie, a store that was set aside loses. */
+ * whose replica is ahead. In a tie, a store that was set aside loses. */
 struct salvage_owners {
     const struct salvage *stores;
     uint32_t count;

@@ -65,50 +65,10 @@ bool salvage_is_ahead(const struct salvage_group *a, const struct salvage_group 
     return a->applied > b->applied;
 }
 
-/* NULL: that store has no such replica, or may have lost some of it. */
-static const struct salvage_group *intact_twin(const struct salvage *s, const struct salvage_group *g)
-{
-    const struct salvage_group *twin = s->lost == 0 && !s->k->is_set_aside ? salvage_find(s, g->group) : NULL;
-    if (twin == NULL || !is_whole(twin) || twin->applied + 1 < twin->first + twin->count) return NULL;
-    const struct descriptor *a = &twin->descriptor, *b = &g->descriptor;
-    return a->range_epoch == b->range_epoch && a->conf_epoch == b->conf_epoch ? twin : NULL;
-}
-
-/* Intact replicas have all that was acknowledged if one is not behind, or if every quorum includes one of them. */
-static bool is_dispensable(const struct salvage *stores, uint32_t count, const struct salvage_group *g)
-{
-    const struct descriptor *d = &g->descriptor;
-    uint32_t voters = 0, intact = 0;
-    bool has_commit = false; /* not so if they are older copies of their nodes */
-    for (const struct descriptor_replica *r = d->replicas; r < d->replicas + d->replica_count; r++) {
-        if (r->role == DESCRIPTOR_LEARNER) continue;
-        bool is_intact = false;
-        for (const struct salvage *s = stores; s < stores + count; s++) {
-            const struct salvage_group *twin = intact_twin(s, g);
-            if (twin == NULL) continue;
-            bool is_unborn = twin->mark.replica == 0; /* until the replay */
-            if (is_unborn ? s->k->node_id != r->node : twin->mark.replica != r->id) continue;
-            if (!salvage_is_ahead(g, twin)) return true;
-            has_commit = has_commit || (twin->applied >= g->commit && twin->applied >= g->mark.index);
-            is_intact = true;
-        }
-        voters++;
-        intact += is_intact;
-    }
-    return has_commit && !descriptor_is_joint(d) && 2 * intact >= voters;
-}
-
-void salvage_prefer_intact(struct salvage *stores, uint32_t count)
-{
-    for (struct salvage *s = stores; s < stores + count; s++)
-        for (size_t i = 0; s->lost > 0 && i < s->group_count; i++)
-            s->groups[i]->is_passed_over = is_dispensable(stores, count, s->groups[i]);
-}
-
 static bool holds(const struct salvage_group *g, struct kv_slice key)
 {
     struct kv_range range = {kv_key_slice(&g->descriptor.from), kv_key_slice(&g->descriptor.to)};
-    return is_whole(g) && !g->is_passed_over && g->group != STORE_GROUP_AP && kv_range_has(range, key);
+    return is_whole(g) && g->group != STORE_GROUP_AP && kv_range_has(range, key);
 }
 
 static const struct salvage_group *group_at(struct salvage_owners *o, uint32_t store, struct kv_slice key)
