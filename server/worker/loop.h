@@ -30,6 +30,7 @@ void lag_excuse(struct worker *w, uint32_t node, uint64_t lag_ns); /* node 0: th
 void worker_took(struct worker *w, size_t bytes); /* of a connection, which may be gone behind this: the turn may end in it */
 void siblings_receive(struct worker *w); /* what came in the mailboxes */
 void siblings_tick(struct worker *w, uint64_t now_ns);
+void siblings_end_turn(struct worker *w);
 void worker_end(struct worker *w); /* a sibling's: worker 0 has stopped */
 /* An inbound frame of kind KV_FRAME_PEER from `node`, or parts from another worker of this one; `reply` gets the answer
  * frame, if any; NULL: there is none to such. */

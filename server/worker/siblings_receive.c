@@ -235,6 +235,13 @@ static void say_up(struct worker *w)
     way_frame_say(&s->ways[0], FRAME_STATE, 0, 0, &now, sizeof now);
 }
 
+/* That a replica is behind goes in the same mail as its leader, or the node would seem ready until the next beat. */
+void siblings_end_turn(struct worker *w)
+{
+    if (!siblings_is_face(w) && w->replicas->behind > 0 && w->siblings->told_up.behind == 0) say_up(w);
+    siblings_flush(w);
+}
+
 void siblings_tick(struct worker *w, uint64_t now_ns)
 {
     if (w->siblings == NULL) return;

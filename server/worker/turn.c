@@ -158,7 +158,7 @@ static void turn_run(struct worker *w, bool may_sync)
     changes_run(w);
     host_flush(w->host);
     peers_flush(w->peers);
-    siblings_flush(w);
+    siblings_end_turn(w);
     w->in_turn = false;
     worker_clock_forget(w);
     if (feed_has_work(w) || blocking_has_work(w)) worker_turn(w);
