@@ -546,6 +546,16 @@ def last_deletes():
     finish = spawn(CTL + ["migrate", "finish", "--from", s.url], stderr=subprocess.PIPE, text=True)
     until("finish ends", lambda: s.call("GETDEL", s.call("RANDOMKEY")) and finish.poll() is not None)
     assert finish.returncode == 4 and "still being written" in finish.stderr.read()
+    s.call("EVAL", "for i = 1, 1000 do redis.call('set', 'gone' .. i, i, 'px', 1) end", 0)
+    until("they expire", lambda: s.call("KEYS", "gone*") == [] and int(s.info("expired_keys")) > 0)
+    s.call("CONFIG", "SET", "slowlog-log-slower-than", 0, "slowlog-max-len", 100000)
+    s.call("SLOWLOG", "RESET")
+    finish = spawn(CTL + ["migrate", "finish", "--from", s.url], stderr=subprocess.PIPE, text=True)
+    until("it reads the counters", lambda: s.call("GETDEL", s.call("RANDOMKEY")) and
+          [b"INFO", b"stats"] in [entry[3] for entry in s.call("SLOWLOG", "GET", -1)])
+    s.call("CONFIG", "RESETSTAT")
+    until("finish ends", lambda: s.call("GETDEL", s.call("RANDOMKEY")) and finish.poll() is not None)
+    assert finish.returncode == 4 and "still being written" in finish.stderr.read()
     s.call("EVAL", "for i = 1, 1000 do redis.call('set', 'brief' .. i, i, 'px', 10 * i) end", 0)
     ctl("finish", "--from", s.url)
     assert int(s.info("expired_keys")) > 0
