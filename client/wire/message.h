@@ -193,6 +193,7 @@ struct kv_keyspace {
     uint16_t rest; /* bucket of unlisted labels, if there is a default group */
     uint32_t replicas, value_bytes_max;
     uint32_t based_on; /* in KSALTER: kv_keyspace_digest() of the keyspace as it was read; 0: any */
+    uint32_t former_replicas; /* in a logged KSALTER: the number that cancelling it declares; 0: as in the old row */
     uint64_t dedup_retention_ms;
     uint64_t idempotency_retention_ms; /* of keys that callers choose (txn.h); 0: the default, or no change */
     uint32_t nodes[KV_REPLICAS_MAX], node_count; /* those there were at creation */

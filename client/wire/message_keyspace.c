@@ -63,6 +63,8 @@ Kv__Wire__Keyspace *message_from_keyspace(const struct kv_keyspace *k, struct kv
     m->has_alters_layout = m->alters_layout = k->alters_layout;
     m->has_based_on = k->based_on != 0;
     m->based_on = k->based_on;
+    m->has_former_replicas = k->former_replicas != 0;
+    m->former_replicas = k->former_replicas;
     m->has_partitions = k->partitions != 0;
     m->partitions = k->partitions;
     m->has_default_group = k->default_group.size > 0;
@@ -189,6 +191,7 @@ enum kv_err message_to_keyspace(const Kv__Wire__Keyspace *m, struct kv_arena *ar
                                 .layout = (uint8_t)m->layout,
                                 .alters_layout = m->alters_layout,
                                 .based_on = m->based_on,
+                                .former_replicas = m->former_replicas,
                                 .partitions = m->partitions,
                                 .first_partition = m->first_partition,
                                 .split_count = (uint32_t)m->n_splits,

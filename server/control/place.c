@@ -100,13 +100,34 @@ bool place_choose(struct group *g, struct kv_slice wanted, struct kv_buf *out)
     return can && !out->failed;
 }
 
+/* Without a declared number the coordinator adds replicas up to `cluster.replicas` and removes none. So a change
+ * from or to a higher number is undone only by declaring the present one. Returns 0 if there is no need. */
+static uint32_t former_replicas(const struct worker *w, const struct kv_keyspace *wanted)
+{
+    const struct kv_keyspace *k = keyspaces_find(w, wanted->id);
+    if (k == NULL || k->replicas != 0 || !feature_has(w, FEATURE_FORMER_REPLICAS)) return 0;
+    uint32_t usual = (uint32_t)w->config->cluster_replicas, fewest = 0;
+    const struct partition *p;
+    for (uint32_t i = 0; (p = map_at(w, i)) != NULL; i++) {
+        const struct descriptor *d = map_descriptor(p);
+        uint32_t voters = 0;
+        for (uint32_t r = 0; r < d->replica_count; r++) voters += d->replicas[r].role == DESCRIPTOR_VOTER;
+        if (d->keyspace == k->id && (fewest == 0 || voters < fewest)) fewest = voters;
+    }
+    if (fewest > usual) return fewest;
+    return wanted->replicas > usual ? usual : 0;
+}
+
 bool place_count(struct group *g, struct kv_slice wanted, struct kv_buf *out)
 {
     struct kv_arena arena = {0};
     struct kv_keyspace k;
-    if (kv_keyspace_decode(wanted, &arena, &k) == KV_OK && k.replicas == 0) {
-        k.replicas = coordinator_replicas(g->w, k.id);
-        kv_keyspace_encode(&k, out);
+    if (kv_keyspace_decode(wanted, &arena, &k) == KV_OK) {
+        uint32_t former = former_replicas(g->w, &k);
+        bool changes = k.replicas == 0 || k.former_replicas != former;
+        if (k.replicas == 0) k.replicas = coordinator_replicas(g->w, k.id);
+        k.former_replicas = former;
+        if (changes) kv_keyspace_encode(&k, out);
     }
     kv_arena_free(&arena);
     return !out->failed;

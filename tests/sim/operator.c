@@ -48,6 +48,8 @@ static void ask_keyspace(struct swarm *w, uint32_t contact, enum kv_op op, const
 static void set_replicas(struct swarm *w, uint32_t contact, struct kv_keyspace k, uint32_t replicas)
 {
     k.based_on = kv_keyspace_digest(&k); /* of the contact's list, which may be stale */
+    if (k.replicas == 0 && !feature_has(face_of(w->cluster, contact), FEATURE_FORMER_REPLICAS))
+        w->may_keep_surplus = true;
     k.replicas = replicas;
     k.target = (struct kv_replication){0};
     ask_keyspace(w, contact, KV_OP_KSALTER, &k);
@@ -191,7 +193,8 @@ static void tidy(struct swarm *w, uint32_t contact)
     for (size_t i = 0; i < sizeof names / sizeof names[0]; i++) {
         const struct kv_keyspace *k = keyspaces_named(face, names[i]);
         uint32_t wanted = cluster_replicas(w->cluster, 1);
-        if (k != NULL && k->replicas != 0 && k->replicas != wanted) set_replicas(w, contact, *k, wanted);
+        if (k != NULL && (k->replicas != 0 || w->may_keep_surplus) && k->replicas != wanted)
+            set_replicas(w, contact, *k, wanted);
     }
 }
 

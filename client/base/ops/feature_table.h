@@ -52,6 +52,7 @@
     X(LOST_VOTERS, 4) /* a candidate is told of a voter that is damaged, or newer than its node's directory */ \
     X(LAYOUTS, 4) /* the partitions of a hash keyspace may adapt to requests that cross them */ \
     X(CONDITIONAL_ALTERS, 4) /* an alteration is refused if the settings that it was based on have changed */ \
+    X(FORMER_REPLICAS, 4) /* cancelling the first alteration of `default` restores its number of replicas */ \
     /* end of FEATURES */
 /* clang-format on */
 

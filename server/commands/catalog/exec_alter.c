@@ -275,12 +275,17 @@ static void alter(struct exec *x, const struct kv_slice *a, struct kv_arena *are
         return;
     }
     struct kv_job j = {.kind = KV_JOB_ALTER, .keyspace = old.id, .name = old.name, .before = row, .unit = kv_str("partitions"), .reason = kv_str("asked for")};
-    struct kv_buf now = {0}, then = {0};
+    struct kv_buf before = {0}, now = {0}, then = {0};
     bool grows;
     if (!check_alter(x, &old, &k) || !directory_check_quorums(x, &old, &k) ||
         !check_groups(x, &old, &k, arena, &grows) || !exec_board_load(x, &b) || !supersede(x, &b, &k, arena))
         return;
     struct kv_keyspace next = old;
+    if (old.replicas == 0 && k.former_replicas != 0 && exec_has(x, FEATURE_FORMER_REPLICAS)) {
+        old.replicas = k.former_replicas;
+        kv_keyspace_encode(&old, &before);
+        j.before = kv_buf_slice(&before);
+    }
     next.replicas = k.replicas;
     next.read_quorum = k.read_quorum;
     next.write_quorum = k.write_quorum;
@@ -296,8 +301,9 @@ static void alter(struct exec *x, const struct kv_slice *a, struct kv_arena *are
     next.group_count = k.group_count;
     kv_keyspace_encode(&next, &then);
     if (grows) j.after = kv_buf_slice(&then); /* whoever knew the labels before their partition does would be refused there */
-    if (now.failed || then.failed) x->failed = KV_IO;
+    if (before.failed || now.failed || then.failed) x->failed = KV_IO;
     else if (exec_job_open(x, &b, &j) && exec_board_put(x, &b) && exec_put(x, &e.key, kv_buf_slice(&now), 0, 0) && touch_names(x)) directory_reply(x, &next);
+    kv_buf_free(&before);
     kv_buf_free(&now);
     kv_buf_free(&then);
 }

@@ -341,7 +341,7 @@ static void create(struct exec *x, const struct kv_slice *a, struct kv_arena *ar
     if (!wanted(x, a, arena, &k) || !exec_load(x, exec_keyspace_row(k.name, row), &e)) return;
     uint64_t feed_ms = k.feed_ms;
     k.feed_ms = k.feed_version = 0;
-    k.based_on = 0;
+    k.based_on = k.former_replicas = 0;
     k.alters_feed = k.alters_layout = false;
     if (!exec_has(x, FEATURE_LAYOUTS) || !kv_keyspace_may_adapt(&k)) k.layout = KV_LAYOUT_UNSET;
     if (!exec_has(x, FEATURE_REGROWTH)) k.target = (struct kv_replication){0}; /* as older replicas do */

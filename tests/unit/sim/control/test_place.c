@@ -115,6 +115,46 @@ START_TEST(a_partition_begins_late_below_level_3)
 }
 END_TEST
 
+static uint32_t default_partitions_with(uint32_t replicas)
+{
+    const struct partition *p;
+    uint32_t count = 0;
+    for (uint32_t i = 0; (p = map_at(cluster_worker(cluster, 1), i)) != NULL; i++) {
+        const struct descriptor *d = map_descriptor(p);
+        uint32_t voters = 0;
+        for (uint32_t k = 0; k < d->replica_count; k++) voters += d->replicas[k].role == DESCRIPTOR_VOTER;
+        count += d->keyspace == KV_KEYSPACE_DEFAULT && d->replica_count == replicas && voters == replicas;
+    }
+    return count;
+}
+
+/* `default` declares no number of replicas until it is altered. The last case has more than `cluster.replicas`. */
+START_TEST(a_cancelled_alteration_of_default_is_undone)
+{
+    static const struct {
+        uint32_t before, wanted, declared;
+    } cases[] = {{3, 4, 3}, {3, 2, 0}, {4, 3, 4}};
+    start((struct cluster_options){.nodes = 4, .replicas = cases[_i].before});
+    RUN_UNTIL(default_partitions_with(cases[_i].before) == KV_PARTITIONS_DEFAULT)
+    for (uint32_t node = 1; node <= 4; node++)
+        ((struct config *)cluster_worker(cluster, node)->config)->cluster_replicas = 3;
+    struct kv_keyspace k = *keyspaces_find(cluster_worker(cluster, 1), KV_KEYSPACE_DEFAULT);
+    struct kv_buf bytes = {0};
+    k.replicas = cases[_i].wanted;
+    k.former_replicas = 1; /* a client has no say in it */
+    kv_keyspace_encode(&k, &bytes);
+    ask_args(1, KV_OP_KSALTER, (struct kv_slice[]){kv_str("default"), kv_buf_slice(&bytes)}, 2);
+    ck_assert_int_eq(last.err, KV_OK);
+    RUN_UNTIL(default_partitions_with(cases[_i].wanted) > 0)
+    ask_args(1, KV_OP_JOBSET, (struct kv_slice[]){kv_str("1"), kv_str("cancel")}, 2);
+    ck_assert_int_eq(last.err, KV_OK);
+    RUN_UNTIL(default_partitions_with(cases[_i].before) == KV_PARTITIONS_DEFAULT)
+    ck_assert_uint_eq(keyspaces_find(cluster_worker(cluster, 1), KV_KEYSPACE_DEFAULT)->replicas, cases[_i].declared);
+    kv_buf_free(&bytes);
+    finish();
+}
+END_TEST
+
 int main(void)
 {
     if (sodium_init() < 0) return EXIT_FAILURE;
@@ -124,6 +164,7 @@ int main(void)
     tcase_add_loop_test(tc, a_node_that_misses_the_creation_begins_its_partitions, 1, 4);
     tcase_add_loop_test(tc, an_alteration_begins_no_partition_again, 0, 9);
     tcase_add_loop_test(tc, a_partition_begins_late_below_level_3, 0, 3);
+    tcase_add_loop_test(tc, a_cancelled_alteration_of_default_is_undone, 0, 3);
     suite_add_tcase(suite, tc);
     return unit_finish(suite);
 }
