@@ -555,7 +555,7 @@ def last_deletes():
           [b"INFO", b"stats"] in [entry[3] for entry in s.call("SLOWLOG", "GET", -1)])
     s.call("CONFIG", "RESETSTAT")
     until("finish ends", lambda: s.call("GETDEL", s.call("RANDOMKEY")) and finish.poll() is not None)
-    assert finish.returncode == 4 and "still being written" in finish.stderr.read()
+    assert finish.returncode == 4 and "INFO stats" in finish.stderr.read()
     s.call("EVAL", "for i = 1, 1000 do redis.call('set', 'brief' .. i, i, 'px', 10 * i) end", 0)
     ctl("finish", "--from", s.url)
     assert int(s.info("expired_keys")) > 0

@@ -144,8 +144,11 @@ static int quiet_await(struct migration *m, bool is_followed)
     if (code == EXIT_OK) code = migration_catch_up(m, true);
     if (code != EXIT_OK) return code;
     knows_own = knows_own && source_own_deletes(&m->source, &own_after) && own_after >= own_before;
-    if (c->updates != updates || c->writes - writes > (knows_own ? own_after - own_before : 0))
+    if (c->updates != updates || (knows_own && c->writes - writes > own_after - own_before))
         return refuse(m, "the source is still being written to; next: stop its clients");
+    if (!knows_own && c->writes != writes)
+        return refuse(m, "the source's INFO stats failed or was reset, so its deletes may be a client's; "
+                         "next: allow INFO, stop its clients and repeat");
     if (!source_discover(&m->source) || !source_is_settled(&m->source, true))
         return migration_source_failed(m, &m->source.failed);
     return layout_check(m);
