@@ -125,7 +125,7 @@ bool place_count(struct group *g, struct kv_slice wanted, struct kv_buf *out)
     if (kv_keyspace_decode(wanted, &arena, &k) == KV_OK) {
         uint32_t former = former_replicas(g->w, &k);
         bool changes = k.replicas == 0 || k.former_replicas != former;
-        if (k.replicas == 0) k.replicas = coordinator_replicas(g->w, k.id);
+        if (k.replicas == 0) k.replicas = former != 0 ? former : coordinator_replicas(g->w, k.id);
         k.former_replicas = former;
         if (changes) kv_keyspace_encode(&k, out);
     }

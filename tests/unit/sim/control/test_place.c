@@ -128,16 +128,31 @@ static uint32_t default_partitions_with(uint32_t replicas)
     return count;
 }
 
+static void start_configured_for_three(uint32_t replicas)
+{
+    start((struct cluster_options){.nodes = 4, .replicas = replicas});
+    RUN_UNTIL(default_partitions_with(replicas) == KV_PARTITIONS_DEFAULT)
+    for (uint32_t node = 1; node <= 4; node++)
+        ((struct config *)cluster_worker(cluster, node)->config)->cluster_replicas = 3;
+}
+
+START_TEST(an_alteration_without_a_number_keeps_the_replicas_of_default)
+{
+    start_configured_for_three(4);
+    alter_replicas("default", 0);
+    run_seconds(5);
+    ck_assert_uint_eq(default_partitions_with(4), KV_PARTITIONS_DEFAULT);
+    finish();
+}
+END_TEST
+
 /* `default` declares no number of replicas until it is altered. The last case has more than `cluster.replicas`. */
 START_TEST(a_cancelled_alteration_of_default_is_undone)
 {
     static const struct {
         uint32_t before, wanted, declared;
     } cases[] = {{3, 4, 3}, {3, 2, 0}, {4, 3, 4}};
-    start((struct cluster_options){.nodes = 4, .replicas = cases[_i].before});
-    RUN_UNTIL(default_partitions_with(cases[_i].before) == KV_PARTITIONS_DEFAULT)
-    for (uint32_t node = 1; node <= 4; node++)
-        ((struct config *)cluster_worker(cluster, node)->config)->cluster_replicas = 3;
+    start_configured_for_three(cases[_i].before);
     struct kv_keyspace k = *keyspaces_find(cluster_worker(cluster, 1), KV_KEYSPACE_DEFAULT);
     struct kv_buf bytes = {0};
     k.replicas = cases[_i].wanted;
@@ -165,6 +180,7 @@ int main(void)
     tcase_add_loop_test(tc, an_alteration_begins_no_partition_again, 0, 9);
     tcase_add_loop_test(tc, a_partition_begins_late_below_level_3, 0, 3);
     tcase_add_loop_test(tc, a_cancelled_alteration_of_default_is_undone, 0, 3);
+    tcase_add_test(tc, an_alteration_without_a_number_keeps_the_replicas_of_default);
     suite_add_tcase(suite, tc);
     return unit_finish(suite);
 }
