@@ -19,7 +19,7 @@ stored=tests/fuzz/corpus/$name
 [ -d "$stored" ] || stored=
 # shellcheck disable=SC2086
 if "$f" -seed="$seed" -max_total_time="$seconds" -timeout=10 -rss_limit_mb=2048 -artifact_prefix="$build/" "$corpus" $stored >"$build/$name.log" 2>&1; then
-    echo "fuzz $name: ok, $(grep -oE 'stat::number_of_executed_units: *[0-9]+|#[0-9]+' "$build/$name.log" | tail -1)"
+    echo "fuzz $name: ok, $(sed -n 's/^Done //p' "$build/$name.log")"
 else
     tail -n 30 "$build/$name.log"
     found=$(sed -n "s/.*Test unit written to //p" "$build/$name.log" | tail -n 1)
