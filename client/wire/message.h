@@ -193,7 +193,6 @@ struct kv_keyspace {
     uint16_t rest; /* bucket of unlisted labels, if there is a default group */
     uint32_t replicas, value_bytes_max;
     uint32_t based_on; /* in KSALTER: kv_keyspace_digest() of the keyspace as it was read; 0: any */
-    uint32_t former_replicas; /* in a logged KSALTER: the number that cancelling it declares; 0: as in the old row */
     uint64_t dedup_retention_ms;
     uint64_t idempotency_retention_ms; /* of keys that callers choose (txn.h); 0: the default, or no change */
     uint32_t nodes[KV_REPLICAS_MAX], node_count; /* those there were at creation */
@@ -201,6 +200,7 @@ struct kv_keyspace {
     uint32_t zone_count;
     uint64_t stores[KV_REPLICAS_MAX]; /* has_stores: birthmarks of their directories; they were chosen among all nodes */
     bool has_stores;
+    uint8_t former_replicas; /* in a logged KSALTER: the number that cancelling it declares; 0: as in the old row */
     enum kv_mode mode;
     uint64_t feed_ms, feed_version;    /* retention of the change feed, 0: none; how often that has changed */
     bool alters_feed;                  /* in KSALTER: feed_ms is taken, and nothing else */

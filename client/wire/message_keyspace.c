@@ -191,7 +191,7 @@ enum kv_err message_to_keyspace(const Kv__Wire__Keyspace *m, struct kv_arena *ar
                                 .layout = (uint8_t)m->layout,
                                 .alters_layout = m->alters_layout,
                                 .based_on = m->based_on,
-                                .former_replicas = m->former_replicas,
+                                .former_replicas = (uint8_t)m->former_replicas,
                                 .partitions = m->partitions,
                                 .first_partition = m->first_partition,
                                 .split_count = (uint32_t)m->n_splits,

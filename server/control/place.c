@@ -126,7 +126,7 @@ bool place_count(struct group *g, struct kv_slice wanted, struct kv_buf *out)
         uint32_t former = former_replicas(g->w, &k);
         bool changes = k.replicas == 0 || k.former_replicas != former;
         if (k.replicas == 0) k.replicas = former != 0 ? former : coordinator_replicas(g->w, k.id);
-        k.former_replicas = former;
+        k.former_replicas = (uint8_t)former;
         if (changes) kv_keyspace_encode(&k, out);
     }
     kv_arena_free(&arena);
