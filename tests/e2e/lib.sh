@@ -84,6 +84,7 @@ settled() { # NODE
         length == 2 and (.[0].groups | length) > 1 and (map([.groups[].id] | sort) | .[0] == .[1]) and
         all(.[1].groups[]; [.replicas[].role] == ["voter", "voter", "voter"])' >/dev/null
 }
+led_as_preferred() { kvctl node show 1 -o json | jq -e '.groups | all(.leader == .replicas[0].node)' >/dev/null; }
 # The replicas of each NODE are spread over its workers, and none is on its way: until somebody moves one descriptors stay.
 seated() { # NODE..
     for seated_node in "$@"; do kvctl node show "$seated_node" 2>/dev/null; done |

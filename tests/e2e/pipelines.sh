@@ -7,7 +7,6 @@ export KVD_MEMORY=32MiB KVD_LIMIT_OUTPUT=16MiB
 [ -z "${SANITIZED:-}" ] || export KVD_RESP_DEADLINE=20s KVD_RAFT_ELECTION=1s
 cluster up --base-port "$P" >/dev/null || die "the cluster does not start"
 # A new cluster hands leaderships to the preferred nodes. A handover that outlasts raft.election may refuse writes.
-led_as_preferred() { kvctl node show 1 -o json | jq -e '.groups | all(.leader == .replicas[0].node)' >/dev/null; }
 until_ok 30 led_as_preferred || die "the leaders do not settle"
 pipe_sets k "$(sized 600 2500)" 60000
 /usr/bin/python3 - "$P" <<'PYTHON' || die "a pipeline that is sent before any reply is read"

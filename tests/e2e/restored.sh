@@ -10,6 +10,8 @@ is_whole() {
 }
 
 cluster up --nodes 3 --base-port "$P" >/dev/null || die "up"
+# Only a leader that outlives node 3 knows what it acknowledged. In a new cluster, node 3 may lead every partition.
+until_ok 30 led_as_preferred || die "the leaders do not settle"
 until_ok 20 writes_succeed 1 old || die "the first writes"
 cluster pause 3 >/dev/null && cp -a "$T/c/node-3/data" "$T/copy" && cluster resume 3 >/dev/null || die "the copy"
 until_ok 20 writes_succeed 1 new || die "the second writes"
