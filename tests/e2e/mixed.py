@@ -28,6 +28,11 @@ def cluster(*words):
     run("env", f"BUILD={os.environ['B']}", "tools/cluster", *words, "--dir", f"{HOME}/c", "--timeout", 100)
 
 
+def replicas_on(node):
+    rows = map(json.loads, kvctl("node", "list", "--timeout", "1m", "-o", "json").stdout.splitlines())
+    return next(row["replicas"] for row in rows if row["id"] == node)
+
+
 class Faults:
     pause = 3
 
@@ -57,9 +62,13 @@ class Faults:
         return has_carried
 
     def drain(self, node):
-        is_drained = kvctl("node", "drain", node, "--timeout", "1m", must=False).returncode == 0
+        """Replicas return to the node during the faults that follow."""
+        held = replicas_on(node)
+        job = json.loads(kvctl("node", "drain", node, "--timeout", "1m", "-o", "json").stdout)["job"]
+        kvctl("job", "wait", job, "--timeout", "100s")
         kvctl("node", "uncordon", node, "--timeout", "1m")
-        return is_drained
+        self.done["replicas drained"] += held
+        return held > 0
 
     def reshape(self, _):
         keyspace, at = self.random.choice(["default", "carts", "ledger"]), f"key{self.random.randrange(4)}"
