@@ -8,6 +8,7 @@
 #include "server/cluster/owners.h"
 #include "server/commands/catalog/exec_directory.h"
 #include "server/control/coordinator.h"
+#include "server/control/regrow.h"
 #include "server/control/state.h"
 #include "server/core/feature.h"
 #include "server/net/peer.h"
@@ -50,16 +51,32 @@ static uint32_t candidates_find(struct worker *w, struct candidate out[KV_NODES_
     return count;
 }
 
+/* As they will be after a membership change that is under way. */
+static uint32_t voters_of(const struct descriptor *d)
+{
+    uint32_t voters = 0;
+    for (const struct descriptor_replica *r = d->replicas; r < d->replicas + d->replica_count; r++)
+        voters += r->role == DESCRIPTOR_VOTER || r->role == DESCRIPTOR_VOTER_INCOMING;
+    return voters;
+}
+
+/* Gives a database that lacks nodes for its usual number of replicas that number as a target. True if it did. */
+static bool let_grow(const struct worker *w, struct kv_keyspace *k, uint32_t replicas, uint32_t usual)
+{
+    if (replicas >= usual || !regrow_is_implied(k) || !feature_has(w, FEATURE_REGROWTH)) return false;
+    k->target = (struct kv_replication){.replicas = (uint8_t)usual};
+    return true;
+}
+
 /* Partition 0's own nodes will do. With fewer replicas than it has, all of a partition's might miss the entry. */
 static bool is_at_home(const struct group *g, uint32_t replicas)
 {
-    uint32_t voters = 0;
+    uint32_t voters = voters_of(&g->descriptor);
     bool are_linked = true;
     for (uint32_t i = 0; i < g->descriptor.replica_count; i++) {
         const struct descriptor_replica *r = &g->descriptor.replicas[i];
         const struct nodes_entry *n = nodes_find(g->w, r->node);
         if (n != NULL && !kv_node_has(n->roles, KV_NODE_STORAGE)) return false;
-        voters += r->role == DESCRIPTOR_VOTER || r->role == DESCRIPTOR_VOTER_INCOMING;
         are_linked = are_linked && owners_is_linked(g->w, r->node);
     }
     /* Below level 3 a coordinator of an older release may begin a partition by message twice. */
@@ -94,25 +111,31 @@ bool place_choose(struct group *g, struct kv_slice wanted, struct kv_buf *out)
         can = !k.has_stores || k.node_count > 0;
         bool gets_limit = k.value_bytes_max == 0 && feature_has(g->w, FEATURE_LARGE_VALUES);
         if (gets_limit) k.value_bytes_max = default_value_max(g->w, &k);
-        if (can && (k.has_stores || was_chosen || gets_limit)) kv_keyspace_encode(&k, out);
+        uint32_t nodes = k.has_stores ? k.node_count : voters_of(&g->descriptor);
+        bool grows = k.replicas == 0 && let_grow(g->w, &k, nodes, REPLICAS_DEFAULT);
+        if (can && (k.has_stores || was_chosen || gets_limit || grows)) kv_keyspace_encode(&k, out);
     }
     kv_arena_free(&arena);
     return can && !out->failed;
+}
+
+static bool is_undeclared(const struct worker *w, uint32_t keyspace)
+{
+    const struct kv_keyspace *k = keyspaces_find(w, keyspace);
+    return k != NULL && k->replicas == 0;
 }
 
 /* Without a declared number the coordinator adds replicas up to `cluster.replicas` and removes none. So a change
  * from or to a higher number is undone only by declaring the present one. Returns 0 if there is no need. */
 static uint32_t former_replicas(const struct worker *w, const struct kv_keyspace *wanted)
 {
-    const struct kv_keyspace *k = keyspaces_find(w, wanted->id);
-    if (k == NULL || k->replicas != 0 || !feature_has(w, FEATURE_FORMER_REPLICAS)) return 0;
+    if (!is_undeclared(w, wanted->id) || !feature_has(w, FEATURE_FORMER_REPLICAS)) return 0;
     uint32_t usual = (uint32_t)w->config->cluster_replicas, fewest = 0;
     const struct partition *p;
     for (uint32_t i = 0; (p = map_at(w, i)) != NULL; i++) {
         const struct descriptor *d = map_descriptor(p);
-        uint32_t voters = 0;
-        for (uint32_t r = 0; r < d->replica_count; r++) voters += d->replicas[r].role == DESCRIPTOR_VOTER;
-        if (d->keyspace == k->id && (fewest == 0 || voters < fewest)) fewest = voters;
+        uint32_t voters = voters_of(d);
+        if (d->keyspace == wanted->id && (fewest == 0 || voters < fewest)) fewest = voters;
     }
     if (fewest > usual) return fewest;
     return wanted->replicas > usual ? usual : 0;
@@ -125,7 +148,10 @@ bool place_count(struct group *g, struct kv_slice wanted, struct kv_buf *out)
     if (kv_keyspace_decode(wanted, &arena, &k) == KV_OK) {
         uint32_t former = former_replicas(g->w, &k);
         bool changes = k.replicas == 0 || k.former_replicas != former;
-        if (k.replicas == 0) k.replicas = former != 0 ? former : coordinator_replicas(g->w, k.id);
+        if (k.replicas == 0) {
+            k.replicas = former != 0 ? former : coordinator_replicas(g->w, k.id);
+            if (is_undeclared(g->w, k.id)) let_grow(g->w, &k, k.replicas, (uint32_t)g->w->config->cluster_replicas);
+        }
         k.former_replicas = (uint8_t)former;
         if (changes) kv_keyspace_encode(&k, out);
     }

@@ -12,7 +12,8 @@
 /* Writes into `out` what is to stand in the entry instead of KSCREATE's description, or leaves it empty: as it is.
  * False: there is nobody to choose. */
 bool place_choose(struct group *g, struct kv_slice wanted, struct kv_buf *out);
-/* The same for KSALTER's, which may leave open how many replicas: as many as the coordinator sees to now (R7). */
+/* The same for KSALTER's, which may leave open how many replicas: as many as the coordinator sees to now (R7).
+ * For `default` it also logs the number that a cancellation restores. */
 bool place_count(struct group *g, struct kv_slice wanted, struct kv_buf *out);
 void place_tick(struct worker *w, uint64_t now_ns);
 /* The first two as op_handler.before_propose. */

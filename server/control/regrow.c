@@ -10,6 +10,11 @@
 
 enum { LOOK_MS = 500 };
 
+bool regrow_is_implied(const struct kv_keyspace *k)
+{
+    return k->mode != KV_MODE_AP && (kv_slice_eq(k->name, kv_str("default")) || kv_database_number(k->name) != 0);
+}
+
 static uint32_t nodes_for(const struct worker *w, const struct kv_keyspace *k)
 {
     const struct nodes_entry *n;

@@ -6,6 +6,9 @@
  * coordinator alters it towards that whenever more nodes can take replicas. Needs feature level 3. */
 struct worker;
 void regrow_tick(struct worker *w, uint64_t now_ns);
+/* Whether it is one of Redis's databases. Nobody need have chosen their replicas, so they get a target unasked, and a
+ * cluster that is too small for it has no fault. */
+bool regrow_is_implied(const struct kv_keyspace *k);
 
 /* Sets replicas and quorums as near to k->target as so many nodes allow, and clears the target if that reaches it. */
 void regrow_fit(struct kv_keyspace *k, uint32_t nodes);

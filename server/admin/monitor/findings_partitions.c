@@ -5,6 +5,7 @@
 #include "server/cluster/map.h"
 #include "server/cluster/owners.h"
 #include "server/control/coordinator.h"
+#include "server/control/regrow.h"
 #include "server/core/members.h"
 
 /* The checks of partitions. Every node judges all of them by its map, so the last survivor still knows what is missing.
@@ -102,7 +103,8 @@ static enum partition_health health_of(const struct examination *e, const struct
         return PARTITION_LEADERLESS;
     for (const struct roster_member *m = r->at; m < r->at + r->count; m++)
         if (m->role != DESCRIPTOR_LEARNER && m->standing >= STANDING_REPLACED) return PARTITION_SHORT;
-    bool awaits_nodes = k != NULL && (v.voters < k->replicas || v.voters < k->target.replicas);
+    bool awaits_nodes =
+        k != NULL && (v.voters < k->replicas || (v.voters < k->target.replicas && !regrow_is_implied(k)));
     if (awaits_nodes || v.voters < coordinator_replicas(e->w, d->keyspace)) return PARTITION_SHORT;
     return is_misplaced(e->w, d, r) ? PARTITION_MISPLACED : PARTITION_WHOLE;
 }

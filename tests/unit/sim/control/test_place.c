@@ -1,4 +1,5 @@
 /* Where the partitions of a new keyspace begin. */
+#include "server/control/place.h"
 #include "tests/unit/sim/commands.h"
 
 static void keep_little_log(void *context, struct config *c)
@@ -146,6 +147,28 @@ START_TEST(an_alteration_without_a_number_keeps_the_replicas_of_default)
 }
 END_TEST
 
+START_TEST(an_incoming_voter_counts_as_a_replica_of_default)
+{
+    struct kv_buf asked = {0}, logged = {0};
+    struct kv_arena arena = {0};
+    start_configured_for_three(4);
+    struct worker *w = cluster_worker(cluster, 1);
+    struct kv_keyspace k = *keyspaces_find(w, KV_KEYSPACE_DEFAULT);
+    struct descriptor *d = (struct descriptor *)map_descriptor(map_get(w, 1));
+    ck_assert_uint_eq(d->keyspace, k.id);
+    kv_keyspace_encode(&k, &asked);
+    d->replicas[0].role = DESCRIPTOR_VOTER_INCOMING;
+    ck_assert(place_count(worker_group(w, KV_PARTITION_SYSTEM), kv_buf_slice(&asked), &logged));
+    d->replicas[0].role = DESCRIPTOR_VOTER;
+    ck_assert_int_eq(kv_keyspace_decode(kv_buf_slice(&logged), &arena, &k), KV_OK);
+    ck_assert_uint_eq(k.replicas, 4);
+    kv_arena_free(&arena);
+    kv_buf_free(&asked);
+    kv_buf_free(&logged);
+    finish();
+}
+END_TEST
+
 /* `default` declares no number of replicas until it is altered. The last case has more than `cluster.replicas`. */
 START_TEST(a_cancelled_alteration_of_default_is_undone)
 {
@@ -181,6 +204,7 @@ int main(void)
     tcase_add_loop_test(tc, a_partition_begins_late_below_level_3, 0, 3);
     tcase_add_loop_test(tc, a_cancelled_alteration_of_default_is_undone, 0, 3);
     tcase_add_test(tc, an_alteration_without_a_number_keeps_the_replicas_of_default);
+    tcase_add_test(tc, an_incoming_voter_counts_as_a_replica_of_default);
     suite_add_tcase(suite, tc);
     return unit_finish(suite);
 }
