@@ -78,7 +78,8 @@ bool backup_records(struct backup_dir *d, const struct kv_keyspace *saved,
 struct restore_item { /* one keyspace */
     struct kv_keyspace saved;
     const struct kv_keyspace *present; /* under the name that it is to have; NULL: none */
-    struct kv_keyspace wanted;         /* that name, and the definition if it is to be created */
+    struct kv_keyspace wanted;         /* that name, and the definition if it is to be created or altered */
+    bool is_altered;                   /* it is `default`, and gets the saved settings */
     uint64_t bytes;                    /* of its records */
 };
 struct restore {

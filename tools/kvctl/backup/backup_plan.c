@@ -120,22 +120,62 @@ static int present_check(const struct restore *r, const struct restore_item *ite
 
 /* ---- the definition ---- */
 
+/* Until it is altered, `default` has no number of replicas in its definition. */
+static uint32_t default_replicas(const struct plan *p)
+{
+    const struct kv_map_info *map = kv_client_map(kv_client_of(p->r->k->kv));
+    for (uint32_t i = 0; map != NULL && i < map->partition_count; i++)
+        if (map->partitions[i].keyspace == KV_KEYSPACE_DEFAULT) return map->partitions[i].node_count;
+    return 1;
+}
+
+/* Nobody creates `default`, so it gets the saved settings unless it was altered here. */
+static bool takes_settings(const struct restore_item *item)
+{
+    return item->present != NULL && item->present->id == KV_KEYSPACE_DEFAULT && item->present->replicas == 0 &&
+           item->saved.id == KV_KEYSPACE_DEFAULT && item->saved.replicas != 0;
+}
+
+/* The saved number of replicas may only reflect a smaller cluster, so none is given up except to meet zones. */
+static int settings_take(const struct plan *p, struct restore_item *item, struct kv_keyspace fitted)
+{
+    const struct kv_map_info *map;
+    struct kv_result result;
+    if (kv_map_read(p->r->k->kv, true, &map, &result) != KV_OK) return kvctl_fail(p->r->k, &result);
+    struct kv_keyspace *k = &item->wanted;
+    *k = *item->present;
+    k->based_on = kv_keyspace_digest(k);
+    k->idempotency_retention_ms = fitted.idempotency_retention_ms;
+    if (fitted.zone_count == 0 && fitted.replicas < default_replicas(p)) {
+        kvctl_say(p->r->k, "keyspace default keeps its replicas; it was saved with %u", item->saved.replicas);
+        return EXIT_OK;
+    }
+    k->replicas = fitted.replicas;
+    k->target = fitted.target;
+    k->zone_count = fitted.zone_count;
+    memcpy(k->zones, fitted.zones, sizeof k->zones);
+    return EXIT_OK;
+}
+
 static int definition_fit(const struct plan *p, struct restore_item *item)
 {
     struct restore *r = p->r;
     struct kv_slice name = item->wanted.name;
     bool fits = true;
-    if (item->present != NULL && restore_step_for(item->present) == RESTORE_KEEP) {
+    item->is_altered = takes_settings(item);
+    bool keeps_settings = item->present != NULL && !item->is_altered;
+    if (keeps_settings && restore_step_for(item->present) == RESTORE_KEEP) {
         item->wanted = *item->present;
         return EXIT_OK;
     }
-    struct kv_keyspace model = item->present != NULL && !r->replaces ? *item->present : item->saved;
+    struct kv_keyspace model = keeps_settings && !r->replaces ? *item->present : item->saved;
     if (model.zone_count > 0 && storage_nodes(p, &model) < model.replicas) {
         kvctl_say(r->k, "keyspace %.*s: its zones have too few nodes here, so it may be anywhere", (int)name.size,
                   (const char *)name.data);
         model.zone_count = 0;
     }
     item->wanted = restore_definition(&model, storage_nodes(p, &model));
+    if (item->is_altered) return settings_take(p, item, item->wanted);
     item->wanted.name = name;
     if (kv_slice_eq(name, kv_str("system"))) return refuse(r, item, "is a reserved name; next: choose another");
     int code = model.value_bytes_max == 0 ? EXIT_OK : value_probe(r->k, kv_str("key"), model.value_bytes_max, &fits);
@@ -283,15 +323,6 @@ static uint64_t room_of(const struct restore *r, const struct node *n)
         if (!is_emptied(r, nodes_number(g, "keyspace"))) kept += nodes_number(g, "bytes");
     }
     return nodes_number(n->json, "free_bytes") + (used > kept ? used - kept : 0);
-}
-
-/* Until it is altered, `default` has no number of replicas in its definition. */
-static uint32_t default_replicas(const struct plan *p)
-{
-    const struct kv_map_info *map = kv_client_map(kv_client_of(p->r->k->kv));
-    for (uint32_t i = 0; map != NULL && i < map->partition_count; i++)
-        if (map->partitions[i].keyspace == KV_KEYSPACE_DEFAULT) return map->partitions[i].node_count;
-    return 1;
 }
 
 /* Refuses only what cannot fit under any placement. No node needs room for more than one copy. */

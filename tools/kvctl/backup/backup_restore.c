@@ -7,12 +7,13 @@
 
 #include "server/backup/restore_plan.h"
 #include "tools/kvctl/backup/backup.h"
+#include "tools/kvctl/cluster/jobs.h"
 #include "tools/kvctl/data/feed.h"
 #include "tools/kvctl/keyspace/layout.h"
 
 /* After the plan's checks, missing keyspaces are created, since that may fail and deletes nothing. Only then are the
  * others emptied, one at a time. Users come last, so that no restored limit or password stands in the way. */
-enum { KVLOG_DAMAGED = 4 };
+enum { KVLOG_DAMAGED = 4, ZONES_WAIT_MS = 120000 };
 
 static int command(struct kvctl *k, enum kv_op op, const struct kv_slice *args, uint32_t count, struct kv_result *out)
 {
@@ -30,11 +31,11 @@ static int define(struct kvctl *k, enum kv_op op, const struct kv_keyspace *keys
 }
 
 /* Returns once all its partitions answer. */
-static int keyspace_create(struct kvctl *k, const struct kv_keyspace *wanted)
+static int keyspace_define(struct kvctl *k, enum kv_op op, const struct kv_keyspace *wanted)
 {
     struct kv_result result;
     int code = backup_use(k, kv_str("default"));
-    if (code == EXIT_OK) code = define(k, KV_OP_KSCREATE, wanted);
+    if (code == EXIT_OK) code = define(k, op, wanted);
     if (code == EXIT_OK) code = backup_use(k, wanted->name);
     if (code == EXIT_OK) code = command(k, KV_OP_DBSIZE, NULL, 0, &result);
     const struct kv_keyspace *made = code == EXIT_OK ? kv_client_keyspace(kv_client_of(k->kv)) : NULL;
@@ -48,6 +49,20 @@ static int keyspace_create(struct kvctl *k, const struct kv_keyspace *wanted)
     return EXIT_OK;
 }
 
+/* Waits until its replicas are in its zones, so that no key is loaded outside them. */
+static int keyspace_alter(struct restore *r, const struct kv_keyspace *wanted)
+{
+    struct kv_job job = {.id = 0};
+    int code = keyspace_define(r->k, KV_OP_KSALTER, wanted);
+    if (code == EXIT_OK && wanted->zone_count > 0) code = jobs_find(r->k, KV_JOB_ALTER, wanted->id, &r->arena, &job);
+    if (code != EXIT_OK || job.id == 0) return code;
+    uint32_t timeout_ms = r->k->timeout_ms;
+    if (!r->k->timeout_given) r->k->timeout_ms = ZONES_WAIT_MS;
+    code = jobs_wait(r->k, job.id, &r->arena, &job);
+    r->k->timeout_ms = timeout_ms;
+    return code;
+}
+
 static int keyspace_empty(struct kvctl *k, const struct restore_item *item)
 {
     struct kv_result result;
@@ -56,7 +71,7 @@ static int keyspace_empty(struct kvctl *k, const struct restore_item *item)
     if (code != EXIT_OK || step == RESTORE_CREATE) return code;
     if (step == RESTORE_KEEP) return command(k, KV_OP_FLUSHDB, NULL, 0, &result);
     code = command(k, KV_OP_KSDROP, (struct kv_slice[]){item->wanted.name, kv_str("FORCE")}, 2, &result);
-    return code == EXIT_OK ? keyspace_create(k, &item->wanted) : code;
+    return code == EXIT_OK ? keyspace_define(k, KV_OP_KSCREATE, &item->wanted) : code;
 }
 
 static int feed_restore(struct kvctl *k, const struct restore_item *item)
@@ -91,8 +106,11 @@ static int carry_out(struct restore *r, struct progress *bar, struct backup_tota
 {
     const struct restore_item *end = r->items + r->item_count;
     int code = EXIT_OK;
-    for (const struct restore_item *item = r->items; code == EXIT_OK && item < end; item++)
-        if (restore_step_for(item->present) == RESTORE_CREATE) code = keyspace_create(r->k, &item->wanted);
+    for (const struct restore_item *item = r->items; code == EXIT_OK && item < end; item++) {
+        if (item->is_altered) code = keyspace_alter(r, &item->wanted);
+        else if (restore_step_for(item->present) == RESTORE_CREATE)
+            code = keyspace_define(r->k, KV_OP_KSCREATE, &item->wanted);
+    }
     if (code != EXIT_OK) {
         kvctl_say(r->k, "nothing is restored, and no key is deleted");
         return code;

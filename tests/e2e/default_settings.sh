@@ -1,0 +1,44 @@
+#!/bin/sh
+# Nobody creates `default` or `db1`. They grow with the cluster, and a restore brings back the settings of `default`.
+# test: soak
+. "$(dirname "$0")/lib.sh"
+k() { kvctl "$@" --timeout 60s >/dev/null 2>"$T/said" || die "$*: $(cat "$T/said")"; }
+show() { kvctl keyspace show "$1" -o json | jq -c "$2"; }
+has() { [ "$(show "$1" '[.ranges[].nodes | length] | unique')" = "[$2]" ]; }
+begin() { # NODES
+    [ ! -d "$T/c" ] || cluster down >/dev/null || die "down"
+    rm -rf "$T/c"
+    cluster up --nodes "$1" --base-port "$P" >/dev/null || die "up"
+}
+grow() {
+    for _ in 2 3; do cluster add --zone eu >/dev/null || die "add"; done
+    until_ok 60 has default 3 || die "default does not grow: $(show default .)"
+}
+
+begin 1
+k put key value
+k keyspace alter default --idempotency-retention 1h
+retention=$(show default .idempotency_retention_ms)
+expect "the retention" 3600000 "$retention"
+expect "a write to database 1" OK "$(redis-cli -p "$P" -n 1 set key value)"
+until_ok 20 kvctl doctor || die "one node is no fault: $(kvctl doctor)"
+grow
+until_ok 60 has db1 3 || die "db1 does not grow: $(show db1 .)"
+k keyspace alter default --replicas 2
+k backup create "$T/fewer" --keyspace default
+k keyspace alter default --zones eu
+k backup create "$T/zoned" --keyspace default
+
+begin 1
+grow
+kvctl backup restore "$T/zoned" >/dev/null || die "a restore with the default timeout"
+expect "restored settings" "[2,[\"eu\"],$retention,[2,3]]" \
+    "$(show default '[.replicas, .zones, .idempotency_retention_ms, ([.ranges[].nodes[]] | unique)]')"
+expect "its key" value "$(kvctl get key -o raw)"
+k backup restore "$T/fewer" --force
+expect "once altered, it keeps its settings" '["eu"]' "$(show default .zones)"
+
+begin 3
+k backup restore "$T/fewer"
+grep -q 'keeps its replicas' "$T/said" || die "the restore says: $(cat "$T/said")"
+expect "no replica is given up" "[3,$retention]" "$(show default '[.replicas, .idempotency_retention_ms]')"
