@@ -543,9 +543,7 @@ def last_deletes():
     s = Server()
     s.call("EVAL", "for i = 1, 3000 do redis.call('set', 'token' .. i, i) end", 0)
     Migrator(s.url).has(s.call)
-    finish = spawn(CTL + ["migrate", "finish", "--from", s.url], stderr=subprocess.PIPE, text=True)
-    until("finish ends", lambda: s.call("GETDEL", s.call("RANDOMKEY")) and finish.poll() is not None)
-    assert finish.returncode == 4 and "still being written" in finish.stderr.read()
+    assert finish_beside(s, lambda: s.call("GETDEL", s.call("RANDOMKEY"))) == 4
     s.call("EVAL", "for i = 1, 1000 do redis.call('set', 'gone' .. i, i, 'px', 1) end", 0)
     until("they expire", lambda: s.call("KEYS", "gone*") == [] and int(s.info("expired_keys")) > 0)
     s.call("CONFIG", "SET", "slowlog-log-slower-than", 0, "slowlog-max-len", 100000)
@@ -559,6 +557,31 @@ def last_deletes():
     s.call("EVAL", "for i = 1, 1000 do redis.call('set', 'brief' .. i, i, 'px', 10 * i) end", 0)
     ctl("finish", "--from", s.url)
     assert int(s.info("expired_keys")) > 0
+
+
+def finish_beside(s, action, *options):
+    finish = spawn(CTL + ["migrate", "finish", "--from", s.url, *options], stderr=subprocess.PIPE, text=True)
+    until("finish ends", lambda: action() and finish.poll() is not None)
+    assert finish.returncode == 0 or "still being written" in finish.stderr.read()
+    return finish.returncode
+
+
+def last_expires():
+    """Valkey counts these deletes as expiries."""
+    s = Server()
+    s.call("EVAL", "for i = 1, 3000 do redis.call('set', 'token' .. i, i) end", 0)
+    Migrator(s.url).has(s.call)
+    assert finish_beside(s, lambda: s.call("EXPIRE", s.call("RANDOMKEY"), 0)) == 4
+
+
+def last_of_databases():
+    """A skipped write to the chosen database holds up the cut-over. Flushing another does not."""
+    s = Server()
+    other, options = caller(s.port, 1), ("--db", "0", "--skip-unsupported")
+    Migrator(s.url, *options).has(s.call)
+    assert finish_beside(s, lambda: s.call("SWAPDB", 0, 1), *options) == 4
+    assert finish_beside(s, lambda: other("SET", "k", 1) and other("COPY", "k", "k", "DB", 0, "REPLACE"), *options) == 4
+    assert finish_beside(s, lambda: other("SET", "k", 1) and other("FLUSHDB"), *options) == 0
 
 
 def rivals():

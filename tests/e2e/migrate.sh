@@ -10,7 +10,7 @@ expect "CLUSTER with resp.standalone" "ERR This instance has cluster support dis
 expect "CLUSTER on the cluster port and in kvctl" "3300 3300" \
     "$(redis-cli -p $((P + 2)) cluster keyslot b) $(ctl cluster keyslot b)"
 longer="sessions skips large late moves kills rivals slow_owner dead_owner outage oversized replica mixture"
-longer="$longer last_deletes failover tls cluster"
+longer="$longer last_deletes last_expires last_of_databases failover tls cluster"
 scenarios=${SCENARIOS:-commands every_write refusals selection $(sized "" "$longer")}
 # shellcheck disable=SC2086 # a list
 KVD_PID=$pid /usr/bin/python3 tests/e2e/migrate.py "$B/kvctl" "$T" "$P" $scenarios || die "migrate.py"

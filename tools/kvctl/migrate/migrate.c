@@ -135,16 +135,18 @@ static int quiet_await(struct migration *m, bool is_followed)
     const struct checkpoint *c = &m->destinations[0].checkpoint;
     int code = layout_check(m);
     if (code == EXIT_OK && !is_followed) code = claim(m);
-    uint64_t own_before = 0, own_after = 0; /* the stream does not tell these from the deletes of clients */
-    bool knows_own = code == EXIT_OK && source_own_deletes(&m->source, &own_before);
+    struct source_counters before = {0}, after = {0}; /* the stream does not tell expiry from the deletes of clients */
+    bool knows_own = code == EXIT_OK && source_count(&m->source, &before);
     if (code == EXIT_OK) code = migration_catch_up(m, true);
     uint64_t updates = c->updates, writes = c->writes;
     for (uint64_t start_ms = kvctl_now_ms(); code == EXIT_OK && kvctl_now_ms() - start_ms < QUIET_MS;)
         code = advance(m);
     if (code == EXIT_OK) code = migration_catch_up(m, true);
     if (code != EXIT_OK) return code;
-    knows_own = knows_own && source_own_deletes(&m->source, &own_after) && own_after >= own_before;
-    if (c->updates != updates || (knows_own && c->writes - writes > own_after - own_before))
+    knows_own = knows_own && source_count(&m->source, &after) && after.own_deletes >= before.own_deletes;
+    bool has_changes = c->selection == SELECTION_ALL && after.changes > before.changes;
+    uint64_t excused = has_changes ? 0 : after.own_deletes - before.own_deletes;
+    if (c->updates != updates || (knows_own && c->writes - writes > excused))
         return refuse(m, "the source is still being written to; next: stop its clients");
     if (!knows_own && c->writes != writes)
         return refuse(m, "the source's INFO stats failed or was reset, so its deletes may be a client's; "

@@ -153,7 +153,7 @@ static int flush(struct round *r, const struct write *w, uint32_t slot)
         destination_place(m, d, r->index, r->at)->progress = 1;
         code = destination_clear(m, d, r->index, slot);
     }
-    write_count(r, w);
+    if (!word_is(w->name, "FLUSHDB") || !databases_is_left_out(&m->databases, r->at.database)) write_count(r, w);
     return code;
 }
 
@@ -174,6 +174,7 @@ static int swap_take(struct round *r, const struct write *w)
         return unsupported(r, w, translate_malformed);
     const struct databases *all = &r->m->databases;
     bool is_idle = a == b || (databases_is_left_out(all, a) && databases_is_left_out(all, b));
+    r->updates += !is_idle;
     return is_idle ? EXIT_OK : unsupported(r, w, "kvd cannot swap keyspaces");
 }
 
@@ -197,6 +198,7 @@ static int crossing_take(struct round *r, const struct write *w, uint32_t target
     int code = destination_of(m, r->at.database, &from);
     if (code == EXIT_OK) code = destination_of(m, target, &to);
     if (code != EXIT_OK) return code;
+    r->updates += from == NULL && is_wanted;
     if (from == NULL) return is_wanted ? unsupported(r, w, "it comes from a database that is left out") : EXIT_OK;
     if (kv_slice_eq(key, kv_str(CHECKPOINT_KEY)) || kv_slice_eq(new_key, kv_str(CHECKPOINT_KEY)))
         return unsupported(r, w, "the key " CHECKPOINT_KEY " holds the checkpoint");

@@ -162,17 +162,20 @@ static bool shard_ask(struct source *s, uint32_t shard, bool asks_primary, struc
     return is_ok;
 }
 
-bool source_own_deletes(struct source *s, uint64_t *count)
+bool source_count(struct source *s, struct source_counters *out)
 {
     bool is_ok = true;
-    *count = 0;
+    *out = (struct source_counters){0};
     for (uint32_t i = 0; i < s->shard_count && is_ok; i++) {
         struct kv_slice info;
-        uint64_t expired = 0, evicted = 0;
+        uint64_t expired = 0, evicted = 0, changes = 0;
         is_ok = shard_ask(s, i, true, &info) && ask(&s->failed, "INFO", "stats", &info) &&
                 kv_parse_u64(source_info_field(info, "expired_keys"), &expired) &&
                 kv_parse_u64(source_info_field(info, "evicted_keys"), &evicted);
-        *count += expired + evicted;
+        out->own_deletes += expired + evicted;
+        if (is_ok && ask(&s->failed, "INFO", "persistence", &info) &&
+            kv_parse_u64(source_info_field(info, "rdb_changes_since_last_save"), &changes))
+            out->changes += changes;
         connection_close(&s->failed);
     }
     return is_ok;

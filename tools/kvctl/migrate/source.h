@@ -27,8 +27,11 @@ uint32_t source_shard_of(const struct source *s, struct kv_slice key);
  * answer for itself, since it may lack the last writes. */
 bool source_position(struct source *s, uint32_t shard, bool asks_primary, char id[SOURCE_ID_BYTES + 1],
                      uint64_t *offset);
-/* How many keys the primaries have expired or evicted. False: they do not tell. */
-bool source_own_deletes(struct source *s, uint64_t *count);
+struct source_counters {  /* of all primaries and databases */
+    uint64_t own_deletes; /* keys that were expired or evicted; Valkey includes an EXPIRE into the past */
+    uint64_t changes;     /* by clients, since the last save */
+};
+bool source_count(struct source *s, struct source_counters *out); /* false: they do not tell */
 /* Whether a migrator that has not got beyond `offset` still acknowledges the stream of the first shard. */
 bool source_has_migrator(struct source *s, uint64_t offset);
 /* The value of a field in the text of INFO; empty if there is none. */
