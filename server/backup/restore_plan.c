@@ -3,8 +3,6 @@
 #include "client/base/mutant.h"
 #include "server/control/regrow.h"
 
-enum { REPLICAS_DEFAULT = 3 };
-
 enum restore_step restore_step_for(const struct kv_keyspace *present)
 {
     if (present == NULL) return RESTORE_CREATE;
@@ -29,7 +27,7 @@ struct kv_keyspace restore_definition(const struct kv_keyspace *saved, uint32_t 
     k.id = k.first_partition = k.node_count = 0;
     k.has_stores = false;
     k.feed_ms = k.feed_version = 0;
-    if (k.replicas == 0) k.replicas = REPLICAS_DEFAULT;
+    if (k.replicas == 0) k.replicas = RESTORE_REPLICAS_DEFAULT;
     if (k.target.replicas == 0) k.target = replication_of(&k);
     regrow_fit(&k, nodes);
     return k;

@@ -4,6 +4,8 @@
 
 /* The decisions of a backup and a restore, as pure functions. kvctl and the simulator carry them out. */
 
+enum { RESTORE_REPLICAS_DEFAULT = 3 };
+
 /* How a keyspace is made ready for the records of a backup. */
 enum restore_step {
     RESTORE_CREATE,

@@ -24,10 +24,28 @@ expect "a write to database 1" OK "$(redis-cli -p "$P" -n 1 set key value)"
 until_ok 20 kvctl doctor || die "one node is no fault: $(kvctl doctor)"
 grow
 until_ok 60 has db1 3 || die "db1 does not grow: $(show db1 .)"
+k backup create "$T/three" --keyspace default
 k keyspace alter default --replicas 2
 k backup create "$T/fewer" --keyspace default
 k keyspace alter default --zones eu
 k backup create "$T/zoned" --keyspace default
+
+begin 1
+k backup restore "$T/fewer"
+expect "it still grows to the usual number" 3 "$(show default .target_replicas)"
+begin 1
+k backup restore "$T/three"
+grep -q 'default: 1 of its 3 replicas.*gains' "$T/said" || die "on too few nodes: $(cat "$T/said")"
+
+export KVD_COORDINATOR_ENABLED=false
+begin 3
+for _ in 4 5; do cluster add --zone eu >/dev/null || die "add"; done
+for attempt in first second; do
+    kvctl backup restore "$T/zoned" --timeout 3s >/dev/null 2>&1
+    expect "the $attempt restore while replicas cannot move: exit" 7 $?
+done
+expect "no key is outside its zones" 0 "$(redis-cli -p "$P" dbsize)"
+unset KVD_COORDINATOR_ENABLED
 
 begin 1
 grow

@@ -130,10 +130,15 @@ static uint32_t default_replicas(const struct plan *p)
 }
 
 /* Nobody creates `default`, so it gets the saved settings unless it was altered here. */
-static bool takes_settings(const struct restore_item *item)
+static bool takes_settings(const struct restore *r, const struct restore_item *item)
 {
-    return item->present != NULL && item->present->id == KV_KEYSPACE_DEFAULT && item->present->replicas == 0 &&
-           item->saved.id == KV_KEYSPACE_DEFAULT && item->saved.replicas != 0;
+    if (item->present == NULL || item->present->id != KV_KEYSPACE_DEFAULT || item->present->replicas != 0 ||
+        item->saved.id != KV_KEYSPACE_DEFAULT || item->saved.replicas == 0)
+        return false;
+    if (r->is_below_level_4) /* an alteration by an earlier release could keep it from growing */
+        kvctl_say(r->k, "keyspace default: its replicas, zones and idempotency retention are not restored below "
+                        "feature level 4; next: kvctl keyspace alter");
+    return !r->is_below_level_4;
 }
 
 /* The saved number of replicas may only reflect a smaller cluster, so none is given up except to meet zones. */
@@ -146,11 +151,13 @@ static int settings_take(const struct plan *p, struct restore_item *item, struct
     *k = *item->present;
     k->based_on = kv_keyspace_digest(k);
     k->idempotency_retention_ms = fitted.idempotency_retention_ms;
-    if (fitted.zone_count == 0 && fitted.replicas < default_replicas(p)) {
-        kvctl_say(p->r->k, "keyspace default keeps its replicas; it was saved with %u", item->saved.replicas);
+    uint32_t present = default_replicas(p);
+    uint32_t saved = fitted.target.replicas != 0 ? fitted.target.replicas : fitted.replicas;
+    if (fitted.zone_count == 0 && (saved <= present || saved < RESTORE_REPLICAS_DEFAULT)) {
+        if (saved != present) kvctl_say(p->r->k, "keyspace default keeps its replicas; it was saved with %u", saved);
         return EXIT_OK;
     }
-    k->replicas = fitted.replicas;
+    k->replicas = fitted.zone_count == 0 && fitted.replicas < present ? present : fitted.replicas;
     k->target = fitted.target;
     k->zone_count = fitted.zone_count;
     memcpy(k->zones, fitted.zones, sizeof k->zones);
@@ -162,7 +169,7 @@ static int definition_fit(const struct plan *p, struct restore_item *item)
     struct restore *r = p->r;
     struct kv_slice name = item->wanted.name;
     bool fits = true;
-    item->is_altered = takes_settings(item);
+    item->is_altered = takes_settings(r, item);
     bool keeps_settings = item->present != NULL && !item->is_altered;
     if (keeps_settings && restore_step_for(item->present) == RESTORE_KEEP) {
         item->wanted = *item->present;

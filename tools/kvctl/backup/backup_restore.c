@@ -38,24 +38,23 @@ static int keyspace_define(struct kvctl *k, enum kv_op op, const struct kv_keysp
     if (code == EXIT_OK) code = define(k, op, wanted);
     if (code == EXIT_OK) code = backup_use(k, wanted->name);
     if (code == EXIT_OK) code = command(k, KV_OP_DBSIZE, NULL, 0, &result);
-    const struct kv_keyspace *made = code == EXIT_OK ? kv_client_keyspace(kv_client_of(k->kv)) : NULL;
-    if (made == NULL || wanted->target.replicas == 0) return code;
-    bool grows = made->target.replicas != 0 || made->replicas > wanted->replicas;
+    if (code != EXIT_OK || wanted->target.replicas == 0) return code;
+    const struct kv_keyspace *made = kv_client_keyspace(kv_client_of(k->kv)); /* may be NULL for `default` */
+    bool grows = made == NULL || made->target.replicas != 0 || made->replicas > wanted->replicas;
     kvctl_say(
-        k, "keyspace %s: %u of its %u replicas, for want of nodes; %s", k->keyspace, wanted->replicas,
-        wanted->target.replicas,
+        k, "keyspace %.*s: %u of its %u replicas, for want of nodes; %s", (int)wanted->name.size,
+        (const char *)wanted->name.data, wanted->replicas, wanted->target.replicas,
         grows ? "it gains the others as nodes join"
               : "next: add nodes and run kvctl keyspace alter --replicas, as this cluster is below feature level 3");
     return EXIT_OK;
 }
 
-/* Waits until its replicas are in its zones, so that no key is loaded outside them. */
-static int keyspace_alter(struct restore *r, const struct kv_keyspace *wanted)
+/* Waits for an open alteration, so that no key is loaded outside the zones. An earlier restore may have left one. */
+static int zones_await(struct restore *r, const struct kv_keyspace *wanted)
 {
     struct kv_job job = {.id = 0};
-    int code = keyspace_define(r->k, KV_OP_KSALTER, wanted);
-    if (code == EXIT_OK && wanted->zone_count > 0) code = jobs_find(r->k, KV_JOB_ALTER, wanted->id, &r->arena, &job);
-    if (code != EXIT_OK || job.id == 0) return code;
+    int code = wanted->zone_count == 0 ? EXIT_OK : jobs_find(r->k, KV_JOB_ALTER, wanted->id, &r->arena, &job);
+    if (code != EXIT_OK || job.id == 0 || kv_job_has_ended(&job)) return code;
     uint32_t timeout_ms = r->k->timeout_ms;
     if (!r->k->timeout_given) r->k->timeout_ms = ZONES_WAIT_MS;
     code = jobs_wait(r->k, job.id, &r->arena, &job);
@@ -107,9 +106,10 @@ static int carry_out(struct restore *r, struct progress *bar, struct backup_tota
     const struct restore_item *end = r->items + r->item_count;
     int code = EXIT_OK;
     for (const struct restore_item *item = r->items; code == EXIT_OK && item < end; item++) {
-        if (item->is_altered) code = keyspace_alter(r, &item->wanted);
-        else if (restore_step_for(item->present) == RESTORE_CREATE)
-            code = keyspace_define(r->k, KV_OP_KSCREATE, &item->wanted);
+        enum restore_step step = restore_step_for(item->present);
+        if (step == RESTORE_CREATE) code = keyspace_define(r->k, KV_OP_KSCREATE, &item->wanted);
+        else if (item->is_altered) code = keyspace_define(r->k, KV_OP_KSALTER, &item->wanted);
+        if (code == EXIT_OK && step == RESTORE_KEEP) code = zones_await(r, &item->wanted);
     }
     if (code != EXIT_OK) {
         kvctl_say(r->k, "nothing is restored, and no key is deleted");
