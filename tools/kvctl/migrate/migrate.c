@@ -149,8 +149,8 @@ static int quiet_await(struct migration *m, bool is_followed)
     if (c->updates != updates || (knows_own && c->writes - writes > excused))
         return refuse(m, "the source is still being written to; next: stop its clients");
     if (!knows_own && c->writes != writes)
-        return refuse(m, "the source's INFO stats failed or was reset, so its deletes may be a client's; "
-                         "next: allow INFO, stop its clients and repeat");
+        return refuse(m, "the source's INFO stats or persistence failed or was reset, so its deletes may be a "
+                         "client's; next: allow INFO, stop its clients and repeat");
     if (!source_discover(&m->source) || !source_is_settled(&m->source, true))
         return migration_source_failed(m, &m->source.failed);
     return layout_check(m);

@@ -171,11 +171,11 @@ bool source_count(struct source *s, struct source_counters *out)
         uint64_t expired = 0, evicted = 0, changes = 0;
         is_ok = shard_ask(s, i, true, &info) && ask(&s->failed, "INFO", "stats", &info) &&
                 kv_parse_u64(source_info_field(info, "expired_keys"), &expired) &&
-                kv_parse_u64(source_info_field(info, "evicted_keys"), &evicted);
+                kv_parse_u64(source_info_field(info, "evicted_keys"), &evicted) &&
+                ask(&s->failed, "INFO", "persistence", &info) &&
+                kv_parse_u64(source_info_field(info, "rdb_changes_since_last_save"), &changes);
         out->own_deletes += expired + evicted;
-        if (is_ok && ask(&s->failed, "INFO", "persistence", &info) &&
-            kv_parse_u64(source_info_field(info, "rdb_changes_since_last_save"), &changes))
-            out->changes += changes;
+        out->changes += changes;
         connection_close(&s->failed);
     }
     return is_ok;
