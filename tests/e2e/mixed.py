@@ -9,6 +9,7 @@ import statistics
 import subprocess
 import sys
 import threading
+import time
 
 from mixed_clients import HOME, NODES, PORT, Backups, Carts, Feed, Ledger, Sessions, kvctl
 
@@ -66,6 +67,10 @@ class Faults:
         held = replicas_on(node)
         job = json.loads(kvctl("node", "drain", node, "--timeout", "1m", "-o", "json").stdout)["job"]
         kvctl("job", "wait", job, "--timeout", "100s")
+        deadline = time.monotonic() + 30
+        while replicas_on(node) > 0:
+            assert time.monotonic() < deadline, f"drained node {node} still has replicas"
+            time.sleep(0.2)
         kvctl("node", "uncordon", node, "--timeout", "1m")
         self.done["replicas drained"] += held
         return held > 0
