@@ -54,6 +54,7 @@ const char *kv_phase_text(enum kv_phase phase);
 enum { KV_DEDUP_MS = 5 * 60 * 1000,
        KV_REPEAT_MS_MAX = 4 * 60 * 1000 };
 
+enum { KV_REPLICAS_DEFAULT = 3 };
 enum { KV_ARGS_MAX = 1 << 20,
        KV_REQUEST_ARENA_BYTES = 160 << 20, /* enough to decode a frame with that many arguments */
        KV_CLIENT_BYTES = 16,
@@ -91,6 +92,7 @@ struct kv_request {
     bool is_poll : 1;       /* a pop, sent for the first time, and alone on its connection until it ends */
     bool expects_empty : 1; /* not on the wire: such a pop, and the one before it found nothing */
     bool is_pipelined : 1;  /* not on the wire: an MSET or DEL that joins a batch even in one partition */
+    bool follows_failure : 1;          /* not on the wire: an earlier write of its round has failed */
     uint8_t read_quorum, write_quorum; /* AP keyspaces (quorum.h) */
     uint8_t stream; /* hash of the client connection, whose writes keep their order behind a lock; 0: none */
     uint32_t partition, range_epoch;

@@ -1,5 +1,7 @@
 #include "server/backup/restore_plan.h"
 
+#include <assert.h>
+
 #include "client/base/mutant.h"
 #include "server/control/regrow.h"
 
@@ -27,9 +29,26 @@ struct kv_keyspace restore_definition(const struct kv_keyspace *saved, uint32_t 
     k.id = k.first_partition = k.node_count = 0;
     k.has_stores = false;
     k.feed_ms = k.feed_version = 0;
-    if (k.replicas == 0) k.replicas = RESTORE_REPLICAS_DEFAULT;
+    if (k.replicas == 0) k.replicas = KV_REPLICAS_DEFAULT;
     if (k.target.replicas == 0) k.target = replication_of(&k);
     regrow_fit(&k, nodes);
+    return k;
+}
+
+/* The saved number of replicas may only reflect a smaller cluster, so none is given up except to meet zones. */
+struct kv_keyspace restore_default_alteration(const struct kv_keyspace *present, uint32_t replicas,
+                                              const struct kv_keyspace *fitted)
+{
+    assert(present->id == KV_KEYSPACE_DEFAULT && present->replicas == 0);
+    struct kv_keyspace k = *present;
+    k.based_on = kv_keyspace_digest(present);
+    k.idempotency_retention_ms = fitted->idempotency_retention_ms;
+    uint32_t saved = restore_saved_replicas(fitted);
+    if (fitted->zone_count == 0 && (saved <= replicas || saved < KV_REPLICAS_DEFAULT)) return k;
+    k.replicas = fitted->zone_count == 0 && fitted->replicas < replicas ? replicas : fitted->replicas;
+    k.target = fitted->target;
+    k.zone_count = fitted->zone_count;
+    memcpy(k.zones, fitted->zones, sizeof k.zones);
     return k;
 }
 

@@ -16,9 +16,7 @@
 #include "server/request/request.h"
 #include "server/reshape/birth.h"
 
-enum { REPLICAS_DEFAULT = 3,
-       LOOK_MS = 50,
-       BIRTHS_MAX = 256 }; /* partitions of which nodes are told in one look */
+enum { LOOK_MS = 50, BIRTHS_MAX = 256 }; /* partitions of which nodes are told in one look */
 
 /* ---- choosing ---- */
 
@@ -82,7 +80,7 @@ static bool is_at_home(const struct group *g, uint32_t replicas)
     /* Below level 3 a coordinator of an older release may begin a partition by message twice. */
     if (!feature_has(g->w, FEATURE_AP_QUORUM_RULES))
         return replicas == 0 || replicas == voters || (replicas < voters && are_linked);
-    return replicas == 0 ? voters <= REPLICAS_DEFAULT : replicas == voters;
+    return replicas == 0 ? voters <= KV_REPLICAS_DEFAULT : replicas == voters;
 }
 
 /* Siblings that were written concurrently are never refused, and their merged row must still fit into a frame. */
@@ -103,7 +101,8 @@ bool place_choose(struct group *g, struct kv_slice wanted, struct kv_buf *out)
         bool was_chosen = k.has_stores;                    /* by who asked, who has no say in it */
         k.has_stores = !is_at_home(g, k.replicas);
         k.node_count = 0;
-        uint32_t count = k.has_stores ? candidates_find(g->w, found) : 0, needed = k.replicas == 0 ? REPLICAS_DEFAULT : k.replicas;
+        uint32_t count = k.has_stores ? candidates_find(g->w, found) : 0,
+                 needed = k.replicas == 0 ? KV_REPLICAS_DEFAULT : k.replicas;
         for (uint32_t i = 0; i < count && k.node_count < KV_REPLICAS_MAX && (!found[i].is_away || k.node_count < needed); i++) {
             k.stores[k.node_count] = found[i].store;
             k.nodes[k.node_count++] = found[i].node;
@@ -112,7 +111,7 @@ bool place_choose(struct group *g, struct kv_slice wanted, struct kv_buf *out)
         bool gets_limit = k.value_bytes_max == 0 && feature_has(g->w, FEATURE_LARGE_VALUES);
         if (gets_limit) k.value_bytes_max = default_value_max(g->w, &k);
         uint32_t nodes = k.has_stores ? k.node_count : voters_of(&g->descriptor);
-        bool grows = k.replicas == 0 && let_grow(g->w, &k, nodes, REPLICAS_DEFAULT);
+        bool grows = k.replicas == 0 && let_grow(g->w, &k, nodes, KV_REPLICAS_DEFAULT);
         if (can && (k.has_stores || was_chosen || gets_limit || grows)) kv_keyspace_encode(&k, out);
     }
     kv_arena_free(&arena);

@@ -12,7 +12,7 @@
  * descriptor like all commands (R7, R12). A creation is one entry: its rows, and the partitions that are
  * born by it. What the command says is checked before anything is read, so that exec_check() refuses
  * it too; what the rows say is checked behind that. */
-enum { REPLICAS_DEFAULT = 3, VALUE_BYTES_MAX = 8 << 20 };
+enum { VALUE_BYTES_MAX = 8 << 20 };
 
 static_assert((int)KV_REPLICAS_MAX == (int)DESCRIPTOR_REPLICAS_MAX, "a place fits a row");
 
@@ -314,7 +314,7 @@ static bool refuse_places(struct exec *x, const struct kv_keyspace *k)
 static bool check_place(struct exec *x, struct kv_keyspace *k)
 {
     uint32_t nodes = k->has_stores ? k->node_count : x->place->node_count;
-    if (k->replicas == 0) k->replicas = nodes < REPLICAS_DEFAULT ? nodes : REPLICAS_DEFAULT;
+    if (k->replicas == 0) k->replicas = nodes < KV_REPLICAS_DEFAULT ? nodes : KV_REPLICAS_DEFAULT;
     if (k->replicas > nodes && k->has_stores) return refuse_places(x, k);
     if (k->replicas > nodes)
         return exec_deny(x, KV_CONDITION, "%u replicas need %u nodes, the cluster has %u; next: --replicas %u, or add nodes", k->replicas,

@@ -141,26 +141,15 @@ static bool takes_settings(const struct restore *r, const struct restore_item *i
     return !r->is_below_level_4;
 }
 
-/* The saved number of replicas may only reflect a smaller cluster, so none is given up except to meet zones. */
 static int settings_take(const struct plan *p, struct restore_item *item, struct kv_keyspace fitted)
 {
     const struct kv_map_info *map;
     struct kv_result result;
     if (kv_map_read(p->r->k->kv, true, &map, &result) != KV_OK) return kvctl_fail(p->r->k, &result);
-    struct kv_keyspace *k = &item->wanted;
-    *k = *item->present;
-    k->based_on = kv_keyspace_digest(k);
-    k->idempotency_retention_ms = fitted.idempotency_retention_ms;
-    uint32_t present = default_replicas(p);
-    uint32_t saved = fitted.target.replicas != 0 ? fitted.target.replicas : fitted.replicas;
-    if (fitted.zone_count == 0 && (saved <= present || saved < RESTORE_REPLICAS_DEFAULT)) {
-        if (saved != present) kvctl_say(p->r->k, "keyspace default keeps its replicas; it was saved with %u", saved);
-        return EXIT_OK;
-    }
-    k->replicas = fitted.zone_count == 0 && fitted.replicas < present ? present : fitted.replicas;
-    k->target = fitted.target;
-    k->zone_count = fitted.zone_count;
-    memcpy(k->zones, fitted.zones, sizeof k->zones);
+    uint32_t present = default_replicas(p), saved = restore_saved_replicas(&fitted);
+    item->wanted = restore_default_alteration(item->present, present, &fitted);
+    if (item->wanted.replicas == 0 && saved != present)
+        kvctl_say(p->r->k, "keyspace default keeps its replicas; it was saved with %u", saved);
     return EXIT_OK;
 }
 

@@ -205,6 +205,24 @@ START_TEST(quorums_overlap_while_a_keyspace_grows_back)
 }
 END_TEST
 
+START_TEST(a_restored_default_gives_up_replicas_only_to_fit_its_zones)
+{
+    static const struct {
+        uint32_t saved, zones, nodes, present, replicas, target;
+    } cases[] = {{1, 0, 3, 3, 0, 0}, {2, 0, 1, 1, 0, 0}, {3, 0, 3, 3, 0, 0},
+                 {5, 0, 5, 3, 5, 0}, {5, 0, 2, 3, 3, 5}, {2, 1, 2, 3, 2, 0}};
+    const struct kv_keyspace present = {.id = KV_KEYSPACE_DEFAULT, .name = kv_str("default")};
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        struct kv_keyspace saved = {
+            .replicas = cases[i].saved, .zone_count = cases[i].zones, .idempotency_retention_ms = 7000};
+        struct kv_keyspace fitted = restore_definition(&saved, cases[i].nodes);
+        struct kv_keyspace k = restore_default_alteration(&present, cases[i].present, &fitted);
+        ck_assert_msg(k.replicas == cases[i].replicas && k.target.replicas == cases[i].target, "case %zu", i);
+        ck_assert(k.zone_count == cases[i].zones && k.idempotency_retention_ms == 7000);
+    }
+}
+END_TEST
+
 START_TEST(the_fewest_copies_are_found_behind_the_end_of_a_range)
 {
     struct kv_keyspace k = {.id = 5, .kind = KV_KEY_RANGE};
@@ -225,4 +243,5 @@ END_TEST
 UNIT_MAIN("ap_merge", each_live_key_comes_once_and_no_deleted_one, a_copy_out_of_order_is_refused,
           a_row_over_the_limit_comes_in_parts_that_merge_to_it, imported_values_fill_few_rows_and_keep_their_deadlines,
           what_puts_accept_is_not_over_the_limit, quorums_overlap_while_a_keyspace_grows_back,
+          a_restored_default_gives_up_replicas_only_to_fit_its_zones,
           the_fewest_copies_are_found_behind_the_end_of_a_range)
