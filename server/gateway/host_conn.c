@@ -38,6 +38,7 @@ static void conn_free(struct conn *c)
     h->count--;
     h->commands += c->gate.commands;
     buffers_free(c);
+    kv_map_free(&c->lines);
     tls_session_free(c->tls);
     kv_colored_free(c);
 }

@@ -62,6 +62,7 @@ struct conn {
         size_t gap_bytes;    /* of `out`, before the last use */
         size_t held_bytes;
     } shared;
+    struct kv_map lines; /* of the writes that a node forwards (request/lines.h) */
     struct budget_account account;
     size_t charged_out_bytes;                     /* out.size when it was last charged */
     bool is_evicted;                              /* by limit.client_memory: it is closing, and counts no more */

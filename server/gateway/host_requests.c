@@ -2,6 +2,7 @@
 
 #include "client/base/prefetch.h"
 #include "server/gateway/host_impl.h"
+#include "server/request/lines.h"
 #include "server/txn/txn.h"
 
 /* Requests between gate_services.submit() and gate_ops.reply(). Replies reach the gate as they come; a gate that must
@@ -36,7 +37,8 @@ static void request_done(struct request *r, const struct kv_reply *reply)
 {
     struct conn *c = r->owner;
     if (r->needs_client) c->is_listening = false;
-    if (!c->gate.is_node) traffic_end(&c->h->traffic, &c->gate, r, reply);
+    if (c->gate.is_node) lines_note_reply(&c->lines, &r->body, reply);
+    else traffic_end(&c->h->traffic, &c->gate, r, reply);
     if (!host_answered(&c->gate)) return;
     /* The reply of a transaction has a limit of its own, and its writes cannot be taken back. */
     if (reply->value.size > r->w->config->output_max) host_excuse_reply(&c->gate, reply->value.size);
@@ -83,7 +85,7 @@ static bool is_beyond_window(const struct conn *c, size_t cost)
     return w->routing->open.count >= w->config->queue_max / 4; /* the rest is for fan-out and other nodes */
 }
 
-enum kv_err host_submit(struct gate *g, const struct kv_request *body)
+static enum kv_err submit(struct gate *g, const struct kv_request *body)
 {
     struct conn *c = conn_of(g);
     struct worker *w = c->h->w;
@@ -97,6 +99,7 @@ enum kv_err host_submit(struct gate *g, const struct kv_request *body)
                                  .retry_after_ms = 50,
                                  .node = w->node_id,
                                  .detail = kv_str("the node is over limit.queue")};
+        lines_note_reply(&c->lines, body, &reply);
         g->ops->reply(g, &reply);
         return KV_OK;
     }
@@ -114,5 +117,15 @@ enum kv_err host_submit(struct gate *g, const struct kv_request *body)
     if (!g->is_node) traffic_begin(r);
     if (g->is_node) request_start(r);
     else access_start(r, &g->caller, &g->peer);
+    return KV_OK;
+}
+
+enum kv_err host_submit(struct gate *g, const struct kv_request *body)
+{
+    if (!g->is_node) return submit(g, body);
+    struct kv_request forwarded = *body;
+    struct kv_reply refusal;
+    if (lines_admit(&conn_of(g)->lines, &forwarded, &refusal)) return submit(g, &forwarded);
+    g->ops->reply(g, &refusal);
     return KV_OK;
 }

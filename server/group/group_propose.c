@@ -208,7 +208,8 @@ enum write_outcome group_propose_write(struct group *g, struct request *r)
         args[c.arg_count - 1] = kv_buf_slice(&chosen);
         c.args = args;
     }
-    enum kv_err err = propose(g, &c, false, &index);
+    bool may_overtake = r->body.follows_failure && !MUTANT(write_overtakes_failure); /* request/lines.h */
+    enum kv_err err = may_overtake && propose_refusal(g, &c) == KV_OK ? KV_THROTTLED : propose(g, &c, false, &index);
     kv_buf_free(&chosen);
     /* The store has no room: the write waits for as long as it could still commit in time. */
     if (err == KV_BUSY && worker_event_now_ns(g->w) + KV_MS(COMMIT_MS) < r->deadline_ns) err = KV_THROTTLED;

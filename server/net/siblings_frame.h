@@ -25,8 +25,11 @@ enum frame_kind { FRAME_REQUEST = 1,
                   FRAME_END };
 enum { REPLIES_BYTES_MAX = 8 << 20,
        WAIT_MS_MAX = 1000 };
-enum { FLAG_ROAMS = 1, /* of a request: its client knows other nodes */
-       FLAG_UP = 1 };
+enum {
+    FLAG_ROAMS = 1, /* of a request: its client knows other nodes */
+    FLAG_FOLLOWS_FAILURE = 2,
+    FLAG_UP = 1
+};
 struct frame_head {
     uint32_t size;
     uint8_t kind, flags;

@@ -8,6 +8,7 @@
 #include "server/core/feature.h"
 #include "server/net/peer.h"
 #include "server/request/led_slots.h"
+#include "server/request/lines.h"
 #include "server/request/pace.h"
 
 /* Lives of requests: each is open from request_make() until it ends, once, and meanwhile it may be parked, until a leader
@@ -105,8 +106,10 @@ void request_finish(struct request *r, struct kv_reply *reply)
     struct worker *w = r->w;
     assert(r->state != REQUEST_SUSPENDED);
     if (reply->err == KV_TOO_BIG && w->routers->too_big(r, reply)) return;
-    /* A refusal is not held, since later writes of its line would be taken meanwhile. */
-    if (r->is_admitted && peer_refuses(reply)) pace_excuse(r);
+    bool breaks_line = lines_is_failure(&r->body, reply);
+    if (breaks_line) lines_mark_followers(r);
+    /* Neither is held, since later writes of its line would be taken meanwhile. */
+    if (r->is_admitted && (breaks_line || peer_refuses(reply))) pace_excuse(r);
     if (r->is_admitted && pace_hold(r, reply)) return;
     if (w->routing->backpressure.is_on && backpressure_delay(r, reply)) return;
     request_open_remove(r);

@@ -13,7 +13,8 @@ enum kv_err siblings_forward(struct worker *w, uint32_t way, struct request *r)
     body.hops = r->body.hops + 1;
     body.is_poll = body.is_poll && !r->maybe;
     body.deadline_ms = (uint32_t)(r->deadline_ns > now ? (r->deadline_ns - now) / 1000000u + 1 : 1);
-    kv_request_encode(&body, way_frame_begin(y, FRAME_REQUEST, r->body.roams ? FLAG_ROAMS : 0, 0));
+    uint8_t flags = (body.roams ? FLAG_ROAMS : 0) | (body.follows_failure ? FLAG_FOLLOWS_FAILURE : 0);
+    kv_request_encode(&body, way_frame_begin(y, FRAME_REQUEST, flags, 0));
     way_frame_end(y);
     r->doubted = r->maybe;
     r->maybe = r->maybe || r->is_write;

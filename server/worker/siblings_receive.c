@@ -4,8 +4,8 @@
 #include "server/expiry/expiry.h"
 #include "server/group/group.h"
 #include "server/group/rest.h"
-#include "server/net/lines.h"
 #include "server/net/siblings_frame.h"
+#include "server/request/lines.h"
 #include "server/request/request.h"
 #include "server/request/state.h"
 #include "server/reshape/founding.h"
@@ -18,14 +18,15 @@
 
 static void reply_say(struct way *y, const struct kv_reply *reply)
 {
-    if (peer_refuses(reply)) lines_refuse(&y->lines, reply->partition);
     kv_reply_encode(reply, way_frame_begin(y, FRAME_REPLY, 0, 0));
     way_frame_end(y);
 }
 
 static void answered(struct request *r, const struct kv_reply *reply)
 {
-    reply_say(r->owner, reply);
+    struct way *y = r->owner;
+    lines_note_reply(&y->lines, &r->body, reply);
+    reply_say(y, reply);
 }
 
 static void request_came(struct way *y, uint8_t flags, struct kv_slice frame)
@@ -36,9 +37,10 @@ static void request_came(struct way *y, uint8_t flags, struct kv_slice frame)
     enum kv_err err = frame.size == 0 ? KV_MALFORMED : kv_request_decode(kv_slice(frame.data + 1, frame.size - 1), &y->s->arena, &body);
     assert(err == KV_OK); /* of this very program */
     body.roams = (flags & FLAG_ROAMS) != 0;
+    body.follows_failure = (flags & FLAG_FOLLOWS_FAILURE) != 0;
     if (siblings_is_face(w)) body.hops = body.round = 0; /* one of its own: it waits here, and goes wherever it has to */
-    struct kv_reply refusal = {.id = body.id, .err = KV_NOT_LEADER, .partition = body.line, .node = w->node_id};
-    if (body.round != 0 && !lines_go_on(&y->lines, &body)) {
+    struct kv_reply refusal = {.id = body.id, .partition = body.line, .node = w->node_id};
+    if (!lines_admit(&y->lines, &body, &refusal)) {
         reply_say(y, &refusal);
         return;
     }
@@ -47,6 +49,7 @@ static void request_came(struct way *y, uint8_t flags, struct kv_slice frame)
         refusal.err = KV_BUSY;
         refusal.retry_after_ms = 50;
         refusal.detail = kv_str("the node is over limit.queue");
+        lines_note_reply(&y->lines, &body, &refusal);
         reply_say(y, &refusal);
         return;
     }

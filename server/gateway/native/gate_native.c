@@ -18,7 +18,6 @@
 #include "server/gateway/resp/gate_resp_detached.h"
 #include "server/net/fault.h"
 #include "server/net/keepalive.h"
-#include "server/net/lines.h"
 #include "server/net/peer.h"
 #include "server/net/tunnel.h"
 #include "server/request/request.h"
@@ -48,7 +47,6 @@ struct native {
     bool is_early;         /* a client that came before this node knew the cluster's keys */
     bool draining;
     uint64_t unanswered_ns; /* when a client's first bytes came since it was last sent a frame; 0: none did */
-    struct kv_map lines;
     char mismatch[HELLO_MISMATCH_BYTES];
 };
 
@@ -147,7 +145,6 @@ static enum kv_err native_open(struct gate *g)
     n->channel = channel_init(memory, &o);
     g->is_stranger = true;
     kv_arena_init(&n->arena, KV_REQUEST_ARENA_BYTES);
-    kv_map_init(&n->lines);
     return KV_OK;
 }
 
@@ -237,7 +234,6 @@ static void native_reply(struct gate *g, const struct kv_reply *reply)
         join_submit(g, KV_OP_KSJOIN);
         return;
     }
-    if (peer_refuses(reply)) lines_refuse(&n->lines, reply->partition);
     kv_buf_clear(&n->frame);
     kv_reply_encode(reply, &n->frame);
     if (n->frame.size > CHANNEL_FRAME_BYTES_MAX && !n->flows.is_on) replace_large_reply(g, reply);
@@ -362,11 +358,6 @@ static enum kv_err frame_take(struct gate *g, struct kv_slice frame)
         if (g->is_stranger && !is_administration(r.op) && refuse_surplus(g, &r)) return KV_OK;
         r.roams = n->node == 0;
         if (r.roams) r.hops = r.round = 0; /* only nodes forward */
-        if (r.round != 0 && !lines_go_on(&n->lines, &r)) {
-            struct kv_reply reply = {.id = r.id, .err = KV_NOT_LEADER, .partition = r.line, .detail = kv_str("an earlier write of its line was refused")};
-            native_reply(g, &reply);
-            return KV_OK;
-        }
         if (n->node == 0) g->commands++; /* what nodes forward is counted where it came in */
         if (n->node == 0 && r.op == KV_OP_KVREDIS) {
             redis_command_answer(g, &r);
@@ -483,7 +474,6 @@ static void native_close(struct gate *g)
     n->joiner = NULL;
     kv_arena_free(&n->arena);
     kv_buf_free(&n->frame);
-    kv_map_free(&n->lines);
 }
 
 static size_t native_held_bytes(const struct gate *g)

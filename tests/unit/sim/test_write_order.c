@@ -1,4 +1,5 @@
 /* Writes that follow each other through one node keep their order, and succeed, whatever their partition does. */
+#include "server/net/peer.h"
 #include "server/net/siblings.h"
 #include "server/request/pace.h"
 #include "tests/sim/cluster_impl.h"
@@ -201,7 +202,7 @@ enum { SENDERS_LINE = 999 };
 static void check_line(struct request *r, const struct kv_reply *reply)
 {
     if (reply->err == KV_OK) return;
-    ck_assert_uint_eq(reply->partition, SENDERS_LINE);
+    ck_assert_uint_eq(r->body.line, SENDERS_LINE);
     *(uint32_t *)r->owner += sibling_is_way(r->forward_node);
 }
 
@@ -254,6 +255,106 @@ START_TEST(a_limited_rate_delays_no_refusal)
 }
 END_TEST
 
+enum { SPREAD_KEYS = 32 }; /* some for each worker of each node */
+
+static void send_to_each_key(enum kv_op op, struct answer answers[SPREAD_KEYS])
+{
+    for (uint32_t i = 0; i < SPREAD_KEYS; i++) {
+        char key[8];
+        (void)snprintf(key, sizeof key, "k%u", i);
+        if (leader_of(key) != 1) send_args(1, op, (struct kv_slice[]){kv_str(key)}, 1, &answers[i]);
+        else answers[i] = (struct answer){.done = true, .err = KV_CLOSED};
+    }
+}
+
+static uint32_t count_answers(struct answer answers[SPREAD_KEYS], enum kv_err err)
+{
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < SPREAD_KEYS; i++) {
+        wait_for(&answers[i]);
+        count += answers[i].err == err;
+        kv_buf_free(&answers[i].text);
+    }
+    return count;
+}
+
+static void set_disks_full(bool is_full)
+{
+    for (uint32_t node = 2; node <= 3; node++) {
+        struct disk_mem *disk = disk_sim_mem(cluster_disk(cluster, node));
+        disk_mem_capacity_set(disk, disk_mem_bytes(disk) + (is_full ? 1U << 20 : 1U << 30));
+    }
+    RUN_UNTIL(peer_is_full(cluster_worker(cluster, 2)->peers, 3) == is_full &&
+              peer_is_full(cluster_worker(cluster, 3)->peers, 2) == is_full)
+    run_ms(300);
+}
+
+static void set_queues_full(bool is_full)
+{
+    static struct config limited[2];
+    static const struct config *usual[2];
+    for (uint32_t i = 0; i < 2; i++) {
+        struct worker *w = cluster_worker(cluster, 2 + i);
+        if (is_full) usual[i] = w->config;
+        limited[i] = *usual[i];
+        limited[i].queue_max = 0;
+        w->config = is_full ? &limited[i] : usual[i];
+    }
+}
+
+/* Node 1 sends INCR and then DEL for each key. Each INCR fails, and the replies are lost with the link. */
+static void check_lost_failures(uint32_t workers, bool fills_disks, uint32_t gap_ms)
+{
+    struct answer increments[SPREAD_KEYS] = {0}, deletes[SPREAD_KEYS] = {0};
+    start((struct cluster_options){.nodes = 3, .workers = workers});
+    run_for(KV_SECONDS(10));
+    defaults.deadline_ms = 30000;
+    if (fills_disks) set_disks_full(true);
+    else set_queues_full(true);
+    send_to_each_key(KV_OP_INCR, increments);
+    ck_assert_uint_gt(count_answers(increments, fills_disks ? KV_NO_SPACE : KV_BUSY), SPREAD_KEYS / 4);
+    if (fills_disks) { /* begins a new round */
+        send_to_each_key(KV_OP_DEL, deletes);
+        ck_assert_uint_gt(count_answers(deletes, KV_OK), SPREAD_KEYS / 4);
+    }
+
+    struct sim_host *sender = cluster_host(cluster, 1);
+    for (uint32_t node = 2; node <= 3; node++) sim_link_block(sim, cluster_host(cluster, node), sender);
+    send_to_each_key(KV_OP_INCR, increments);
+    if (gap_ms > 0) run_ms(gap_ms);
+    if (!fills_disks) set_queues_full(false);
+    send_to_each_key(KV_OP_DEL, deletes);
+    run_ms(50);
+    if (fills_disks) set_disks_full(false);
+    sim_cut_connections(sim, sender, NULL);
+    for (uint32_t node = 2; node <= 3; node++) sim_link_open(sim, cluster_host(cluster, node), sender);
+
+    ck_assert_uint_gt(count_answers(increments, KV_OK), SPREAD_KEYS / 4);
+    ck_assert_uint_gt(count_answers(deletes, KV_OK), SPREAD_KEYS / 4);
+    ck_assert_str_eq(ask(1, "DBSIZE"), ":0\r\n");
+    finish();
+}
+
+START_TEST(behind_a_lost_failure_in_the_same_turn)
+{
+    for (uint32_t workers = 1; workers <= 2; workers++) check_lost_failures(workers, true, 0);
+}
+END_TEST
+
+START_TEST(behind_a_lost_failure_for_a_full_disk)
+{
+    for (uint32_t workers = 1; workers <= 2; workers++) check_lost_failures(workers, true, 30);
+}
+END_TEST
+
+START_TEST(behind_a_lost_failure_for_a_full_queue)
+{
+    for (uint32_t workers = 1; workers <= 2; workers++) check_lost_failures(workers, false, 30);
+}
+END_TEST
+
 UNIT_MAIN("write order", through_splits_and_merges, through_splits_and_merges_with_two_workers, beside_a_large_command,
           through_changes_of_leader_with_two_workers, through_a_split_that_a_former_leader_applies_late,
-          a_second_workers_refusal_names_the_senders_line, a_limited_rate_delays_no_refusal)
+          a_second_workers_refusal_names_the_senders_line, a_limited_rate_delays_no_refusal,
+          behind_a_lost_failure_in_the_same_turn, behind_a_lost_failure_for_a_full_disk,
+          behind_a_lost_failure_for_a_full_queue)

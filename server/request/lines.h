@@ -1,0 +1,28 @@
+#ifndef SERVER_LINES_H
+#define SERVER_LINES_H
+#include "client/base/map.h"
+#include "client/wire/message.h"
+
+/* The receiving end of lines of writes (docs/design/architecture.md, "Routing"). Each link has a map of them, by
+ * partition. A write that fails leaves no dedup record, and is sent again if it was refused or if its reply is lost.
+ * So nothing behind it in its round may take effect:
+ *
+ * (1) After a refusal (peer_refuses()), the rest of the round is refused on arrival.
+ * (2) After any failure, the rest gets `follows_failure`, and is refused where it would be proposed. It may still fail
+ *     for its own reasons, so a full disk or queue answers a whole pipeline in one round.
+ *
+ * The sender begins the next round after a refusal, once all of this one has come back. */
+struct request;
+
+static inline bool lines_is_failure(const struct kv_request *r, const struct kv_reply *reply)
+{
+    return reply->err != KV_OK && reply->applied != KV_APPLIED_YES && r->round != 0;
+}
+
+/* For every request that arrives. False: answer it with `refusal`; also if memory is short. */
+bool lines_admit(struct kv_map *lines, struct kv_request *r, struct kv_reply *refusal);
+/* For every reply to an admitted request, before the next one arrives. */
+void lines_note_reply(struct kv_map *lines, const struct kv_request *r, const struct kv_reply *reply);
+/* (2) for the writes that have arrived already. `failed` is still open. */
+void lines_mark_followers(const struct request *failed);
+#endif
