@@ -31,11 +31,15 @@ void lines_note_reply(struct kv_map *lines, const struct kv_request *r, const st
     kv_map_put(lines, r->line, (void *)state); /* replaces: needs no memory */
 }
 
+bool lines_has(const void *link, uint32_t line, const struct request *r)
+{
+    return r->owner == link && r->body.round != 0 && r->body.line == line;
+}
+
 void lines_mark_followers(const struct request *failed)
 {
     if (failed->body.follows_failure) return; /* they were marked with it */
     uint64_t place = failed->place + 1;
     for (struct request *r; (r = request_open_next(failed->w, &place)) != NULL;)
-        if (r->owner == failed->owner && r->body.round != 0 && r->body.line == failed->body.line)
-            r->body.follows_failure = true;
+        if (lines_has(failed->owner, failed->body.line, r)) r->body.follows_failure = true;
 }

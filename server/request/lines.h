@@ -23,6 +23,7 @@ static inline bool lines_is_failure(const struct kv_request *r, const struct kv_
 bool lines_admit(struct kv_map *lines, struct kv_request *r, struct kv_reply *refusal);
 /* For every reply to an admitted request, before the next one arrives. */
 void lines_note_reply(struct kv_map *lines, const struct kv_request *r, const struct kv_reply *reply);
+bool lines_has(const void *link, uint32_t line, const struct request *r); /* `link`: the owner of its requests */
 /* (2) for the writes that have arrived already. `failed` is still open. */
 void lines_mark_followers(const struct request *failed);
 #endif

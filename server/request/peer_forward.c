@@ -49,7 +49,7 @@ void peer_answered(struct worker *w, uint32_t node, struct request *r, struct kv
     r->wants_leader = r->wants_leader || (refuses && request_is_anywhere(r));
     request_returned(r, refuses);
     if (refuses) leader_doubted(w, node, r->partition);
-    if (refuses && sibling_is_way(node)) r->maybe = r->doubted;    /* nothing is lost on that way: it was never taken */
+    if (refuses && (r->stands || sibling_is_way(node))) r->maybe = r->doubted; /* this sending was never taken */
     bool is_told = r->body.pinned && reply->err == KV_WRONG_SHARD; /* who named the partition asks again by itself */
     if (reply->err != KV_OK) map_learn_leader(w, r->partition, reply->leader);
     if (refuses && !is_told) {
@@ -59,8 +59,7 @@ void peer_answered(struct worker *w, uint32_t node, struct request *r, struct kv
         worker_turn(w);
         return;
     }
-    if (r->is_write && reply->applied == KV_APPLIED_NO && r->maybe && reply->err != KV_OK && r->tries > 1 &&
-        !(sibling_is_way(node) && !r->doubted))
+    if (r->is_write && reply->applied == KV_APPLIED_NO && r->doubted && reply->err != KV_OK && r->tries > 1)
         reply->applied = KV_APPLIED_MAYBE; /* an earlier sending may have taken effect */
     request_finish(r, reply);
 }
@@ -122,6 +121,7 @@ enum kv_err peer_forward(struct peers *p, uint32_t node, struct request *r)
     if (r->is_write) {
         uint64_t last = now + KV_MS(KV_REPEAT_MS_MAX); /* it is sent again only while it is surely remembered */
         if (!r->maybe && r->deadline_ns > last) r->deadline_ns = last;
+        r->doubted = r->maybe;
         r->maybe = true;
     }
     if (request_is_anywhere(r)) {

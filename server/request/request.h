@@ -40,7 +40,7 @@ struct request {
     uint64_t deadline_ns;
     bool is_write, stands; /* stands: in its partition's line of writes */
     bool maybe;            /* bytes of it left and no answer proved it unapplied */
-    bool doubted;          /* PROPOSED: it was so already when its entry was made */
+    bool doubted;          /* PROPOSED, FORWARDED: it was so already before this attempt */
     bool stamped;          /* the idempotency key is our own */
     bool internal;         /* asked by the node itself: may use the system keyspace and what only nodes may write */
     bool is_in_line;       /* FORWARDED: a write, counted in its partition's line */

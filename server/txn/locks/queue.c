@@ -6,6 +6,7 @@
 #include "server/core/feature.h"
 #include "server/group/group_impl.h"
 #include "server/net/peer.h"
+#include "server/request/lines.h"
 #include "server/request/request.h"
 #include "server/txn/locks/locks.h"
 #include "server/txn/locks/turns.h"
@@ -464,6 +465,17 @@ static bool admit(struct lock_waiter *w, struct request *r)
     return true;
 }
 
+/* After a refusal, a sender holds its line until all of it has come back (request/lines.h). Waiting for the lock would
+ * hold up its writes of other keys. */
+static void send_line_back(struct group_locks *l, const void *link, uint32_t line)
+{
+    for (struct lock_waiter *w = l->waiting; w != NULL; w = w->next) {
+        if (w->request == NULL || !lines_has(link, line, w->request)) continue;
+        l->has_changed = true;
+        request_park(detach(w), 1);
+    }
+}
+
 void locks_queue_write(struct group *g, struct request *r)
 {
     if (access_of(r->body.op) == ACCESS_NONE && !is_cutting_split(g, r)) {
@@ -480,7 +492,9 @@ void locks_queue_write(struct group *g, struct request *r)
     } else if (l->is_serving || must_wait(w)) {
         enqueue(w);
     } else {
-        (void)admit(w, r);
+        const void *link = r->body.round != 0 ? r->owner : NULL;
+        uint32_t line = r->body.line;
+        if (!admit(w, r) && link != NULL) send_line_back(g->locks, link, line);
     }
 }
 
