@@ -202,12 +202,23 @@ static bool begins_before_end_of(const struct partition *p, const struct partiti
     return range_of(other).to.size == 0 || kv_slice_cmp(range_of(p).from, range_of(other).to) < 0;
 }
 
+static bool is_superseded(const struct worker *w, uint32_t index)
+{
+    struct partition **ranges = w->map->ranges;
+    const struct partition *p = ranges[index], *owner = map_find(w, range_of(p).from);
+    for (uint32_t i = index + 1; i < w->map->range_count && begins_before_end_of(ranges[i], p); i++)
+        if (ranges[i]->keyspace == p->keyspace && ranges[i]->range_epoch > p->range_epoch) return true;
+    return owner != NULL && owner->range_epoch > p->range_epoch;
+}
+
 /* A new owner may be announced before the former one says that its range has shrunk. */
 static void fence_former_owners(struct worker *w)
 {
     struct partition **ranges = w->map->ranges;
     for (uint32_t i = 0; w->map->has_fences && i < w->map->range_count; i++) {
         struct partition *p = ranges[i];
+        p->line.is_superseded = p->replica != NULL && p->replica->ops->leads(p->replica) && is_superseded(w, i);
+        if (p->line.is_superseded) fence(w, p);
         for (uint32_t j = 0; line_has_sent(&p->line) && !p->line.is_fenced && j < w->map->range_count; j++)
             if (ranges[j]->line.is_fenced && begins_before_end_of(p, ranges[j]) && begins_before_end_of(ranges[j], p))
                 fence(w, p);

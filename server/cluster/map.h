@@ -18,6 +18,7 @@ struct lane {           /* forwarded writes under way, all to the same place */
 struct line {
     bool is_held;           /* an earlier write is parked: later ones park behind it */
     bool is_fenced;         /* keys have come or gone: nothing is sent until request_lift_fences() */
+    bool is_superseded;     /* its leader here has yet to apply a change that gave keys a later owner */
     struct lane to_node;    /* of this node's clients */
     struct lane to_worker;  /* of those, and of other nodes */
     uint64_t blocked_walk;  /* the walk over open requests that met a parked write */

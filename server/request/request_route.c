@@ -17,6 +17,16 @@ static bool has_misrouted(const struct partition *p)
     return p->replica != NULL && p->replica->ops->has_misrouted(p->replica);
 }
 
+/* The same before the leader here has applied that entry, if another node has announced its result. */
+static bool will_misroute(const struct worker *w, const struct partition *p)
+{
+    if (!p->line.is_superseded || p->replica == NULL || !p->replica->ops->leads(p->replica)) return false;
+    uint64_t place = 0;
+    for (const struct request *r; (r = request_open_next(w, &place)) != NULL;)
+        if (r->stands && r->partition == p->id && r->state != REQUEST_PARKED) return !MUTANT(fence_ignores_leader);
+    return false;
+}
+
 static struct lane *lane_to(struct partition *p, uint32_t way)
 {
     return sibling_is_way(way) ? &p->line.to_worker : &p->line.to_node;
@@ -39,7 +49,7 @@ void request_lift_fences(struct worker *w)
     void *v;
     for (uint32_t cursor = 0; kv_map_next(&w->map->partitions, &cursor, &id, &v);) {
         struct partition *p = v;
-        if (p->line.is_fenced && (line_has_sent(&p->line) || has_misrouted(p)))
+        if (p->line.is_fenced && (line_has_sent(&p->line) || has_misrouted(p) || will_misroute(w, p)))
             is_known &= kv_map_put(&draining, p->keyspace, p);
     }
     for (uint32_t cursor = 0; is_known && kv_map_next(&w->map->partitions, &cursor, &id, &v);) {

@@ -14,7 +14,7 @@ static struct stream {
     uint64_t sent, answered, refused;
     uint64_t latest, highest; /* the latest write that has succeeded, and its count */
 } streams[NODES][KEYS];
-static uint32_t only_writer; /* a former leader, which may refuse writes; 0: all nodes write */
+static uint32_t only_writer; /* it may refuse writes once it leads no more; 0: all nodes write */
 
 static void check_count(struct request *r, const struct kv_reply *reply)
 {
@@ -168,16 +168,54 @@ START_TEST(through_changes_of_leader_with_two_workers)
 }
 END_TEST
 
+static uint32_t partition_at(uint32_t node, const char *key)
+{
+    struct worker *w = cluster_worker(cluster, node);
+    struct partition *p = NULL;
+    ck_assert_int_eq(request_partition_of(w, &keyspaces_find(w, defaults.keyspace)->rule, kv_str(key), &p), KV_OK);
+    return p->id;
+}
+
+static bool is_led(uint32_t partition)
+{
+    for (uint32_t node = 1; node <= NODES; node++) {
+        const struct group *g = worker_group(cluster_worker(cluster, node), partition);
+        if (g != NULL && group_has_caught_up(g)) return true;
+    }
+    return false;
+}
+
+/* Its followers elect a leader of the new partition, which announces it. */
+START_TEST(through_a_split_that_the_leader_applies_last)
+{
+    struct answer split = {0};
+    start_writing(1);
+    uint32_t leader = leader_of("a");
+    struct group *g = worker_group(cluster_worker(cluster, leader), partition_at(leader, "a"));
+    only_writer = leader; /* the others would fence the new partition for their own writes */
+    run_for(KV_MS(100));
+    g->fetching = true;
+    send_reshape(leader, KV_OP_KVSPLIT, "h", &split);
+    write_for(50);
+    RUN_UNTIL(partition_at(leader, "t") != g->id && is_led(partition_at(leader, "t")))
+    write_for(200);
+    ck_assert(!split.done && group_leads(g));
+    g->fetching = false;
+    group_touch(g);
+    write_for(100);
+    ck_assert(split.done && split.err == KV_OK);
+    kv_buf_free(&split.text);
+    finish_writing();
+}
+END_TEST
+
 /* Its followers commit the split and the writes behind it. It learns only later that those had no effect. */
 START_TEST(through_a_split_that_a_former_leader_applies_late)
 {
     struct answer split = {0};
     start_writing(1);
     uint32_t leader = leader_of("a");
-    struct worker *w = cluster_worker(cluster, leader);
-    struct partition *p = NULL;
-    ck_assert_int_eq(request_partition_of(w, &keyspaces_find(w, defaults.keyspace)->rule, kv_str("a"), &p), KV_OK);
-    struct group *g = worker_group(w, p->id);
+    struct group *g = worker_group(cluster_worker(cluster, leader), partition_at(leader, "a"));
     only_writer = leader;
     run_for(KV_MS(100));
     g->fetching = true; /* it applies nothing, as if it waited for its disk */
@@ -353,8 +391,66 @@ START_TEST(behind_a_lost_failure_for_a_full_queue)
 }
 END_TEST
 
+static void check_not_applied(struct request *r, const struct kv_reply *reply)
+{
+    ck_assert_int_eq(reply->err, KV_NO_SPACE);
+    ck_assert_int_eq(reply->applied, KV_APPLIED_NO);
+    *(uint32_t *)r->owner += r->tries > 1;
+}
+
+/* Each DEL behind a failed INCR ends the round, so the INCRs behind it are refused before they fail. */
+START_TEST(a_refusal_leaves_no_doubt)
+{
+    struct answer deletes[SPREAD_KEYS] = {0};
+    uint32_t retried = 0;
+    start((struct cluster_options){.nodes = 3, .workers = 1});
+    run_for(KV_SECONDS(10));
+    set_disks_full(true);
+    struct kv_slice key = kv_str("a");
+    uint32_t sender = leader_of("a") % 3 + 1;
+    sim_link_delay(sim, cluster_host(cluster, leader_of("a")), cluster_host(cluster, sender), KV_MS(10));
+    for (uint32_t i = 0; i < SPREAD_KEYS; i++, run_for(KV_MS(2))) {
+        struct request *r = request_make(cluster_worker(cluster, sender));
+        worker_clock_forget(r->w);
+        r->body = (struct kv_request){.op = KV_OP_INCR, .args = &key, .arg_count = 1, .keyspace = defaults.keyspace};
+        r->done = check_not_applied;
+        r->owner = &retried;
+        request_start(r);
+        send_args(sender, KV_OP_DEL, &key, 1, &deletes[i]);
+    }
+    ck_assert_uint_eq(count_answers(deletes, KV_OK), SPREAD_KEYS);
+    ck_assert_uint_gt(retried, 0);
+    finish();
+}
+END_TEST
+
+START_TEST(a_timeout_behind_a_lock_holds_up_no_other_key)
+{
+    struct answer locking = {0}, patient = {0};
+    start_partitioned(1);
+    run_for(KV_SECONDS(5));
+    uint32_t coordinator = leader_of("a") % 3 + 1, sender = coordinator % 3 + 1;
+    send_txn(coordinator, "INCR a;INCR z", &locking);
+    RUN_UNTIL(phase_at(coordinator) == TXN_LOCK && lock_rows() > 0)
+    sim_host_pause(cluster_host(cluster, coordinator), KV_MS(900));
+    run_ms(20);
+    defaults.deadline_ms = 10000;
+    send_args(sender, KV_OP_INCR, (struct kv_slice[]){kv_str("a")}, 1, &patient);
+    defaults.deadline_ms = 100;
+    ck_assert_int_eq((ask(sender, "INCR a"), last.err), KV_BUSY);
+    ck_assert_str_eq(ask(sender, "INCR b"), ":1\r\n");
+    ck_assert(!patient.done);
+    ck_assert_int_eq((wait_for(&patient), patient.err), KV_OK);
+    wait_for(&locking);
+    kv_buf_free(&locking.text);
+    kv_buf_free(&patient.text);
+    finish();
+}
+END_TEST
+
 UNIT_MAIN("write order", through_splits_and_merges, through_splits_and_merges_with_two_workers, beside_a_large_command,
           through_changes_of_leader_with_two_workers, through_a_split_that_a_former_leader_applies_late,
           a_second_workers_refusal_names_the_senders_line, a_limited_rate_delays_no_refusal,
           behind_a_lost_failure_in_the_same_turn, behind_a_lost_failure_for_a_full_disk,
-          behind_a_lost_failure_for_a_full_queue)
+          behind_a_lost_failure_for_a_full_queue, through_a_split_that_the_leader_applies_last,
+          a_refusal_leaves_no_doubt, a_timeout_behind_a_lock_holds_up_no_other_key)
