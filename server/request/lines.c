@@ -27,7 +27,7 @@ void lines_note_reply(struct kv_map *lines, const struct kv_request *r, const st
     if (!lines_is_failure(r, reply)) return;
     uintptr_t state = (uintptr_t)kv_map_get(lines, r->line);
     assert(state >> ROUND_SHIFT >= r->round);
-    state |= peer_refuses(reply) ? HAS_REFUSAL : HAS_FAILURE;
+    state |= peer_refuses(reply) && !r->follows_failure ? HAS_REFUSAL : HAS_FAILURE;
     kv_map_put(lines, r->line, (void *)state); /* replaces: needs no memory */
 }
 

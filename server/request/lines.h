@@ -7,9 +7,9 @@
  * partition. A write that fails leaves no dedup record, and is sent again if it was refused or if its reply is lost.
  * So nothing behind it in its round may take effect:
  *
- * (1) After a refusal (peer_refuses()), the rest of the round is refused on arrival.
+ * (1) If the first failure is a refusal (peer_refuses()), the rest of the round is refused on arrival.
  * (2) After any failure, the rest gets `follows_failure`, and is refused where it would be proposed. It may still fail
- *     for its own reasons, so a full disk or queue answers a whole pipeline in one round.
+ *     for its own reasons, so a full disk or queue does not cost a round for each write.
  *
  * The sender begins the next round after a refusal, once all of this one has come back. */
 struct request;

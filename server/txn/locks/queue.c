@@ -489,7 +489,7 @@ void locks_queue_write(struct group *g, struct request *r)
     if (would_deadlock(w)) {
         free(w);
         request_fail(r, KV_CONFLICT, NULL);
-    } else if (l->is_serving || must_wait(w)) {
+    } else if (!r->body.follows_failure && (l->is_serving || must_wait(w))) { /* that one is never proposed */
         enqueue(w);
     } else {
         const void *link = r->body.round != 0 ? r->owner : NULL;

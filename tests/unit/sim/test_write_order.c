@@ -276,19 +276,22 @@ static void limit_rate(void *context, struct config *c)
     c->service_rate = 100;
 }
 
-/* The writes behind a refused one are refused only from its reply on. */
+/* The writes behind a failed one are held back only from its reply on. */
 START_TEST(a_limited_rate_delays_no_refusal)
 {
     start((struct cluster_options){.nodes = 1, .tune = limit_rate});
-    struct request *r = request_make(cluster_worker(cluster, 1));
-    r->body = (struct kv_request){.op = KV_OP_INCR, .keyspace = defaults.keyspace, .hops = 1};
-    r->done = keep_answer;
-    r->owner = &last;
-    r->deadline_ns = UINT64_MAX;
-    last.done = false;
-    ck_assert(pace_admit(r) && r->is_admitted);
-    request_send_back_to_wait(r);
-    ck_assert(last.done && last.err == KV_NOT_LEADER);
+    for (uint32_t i = 0; i < 2; i++) {
+        struct request *r = request_make(cluster_worker(cluster, 1));
+        r->body = (struct kv_request){.op = KV_OP_INCR, .keyspace = defaults.keyspace, .hops = 1, .round = i};
+        r->done = keep_answer;
+        r->owner = &last;
+        r->deadline_ns = UINT64_MAX;
+        last.done = false;
+        ck_assert(pace_admit(r) && r->is_admitted);
+        if (i == 0) request_send_back_to_wait(r);
+        else request_finish(r, &(struct kv_reply){.err = KV_NO_SPACE}); /* as from a second worker */
+        ck_assert(last.done && last.err == (i == 0 ? KV_NOT_LEADER : KV_NO_SPACE));
+    }
     finish();
 }
 END_TEST
@@ -395,38 +398,47 @@ static void check_not_applied(struct request *r, const struct kv_reply *reply)
 {
     ck_assert_int_eq(reply->err, KV_NO_SPACE);
     ck_assert_int_eq(reply->applied, KV_APPLIED_NO);
-    *(uint32_t *)r->owner += r->tries > 1;
+    ck_assert_uint_eq(r->tries, 1);
+    *(uint32_t *)r->owner += 1;
 }
 
-/* Each DEL behind a failed INCR ends the round, so the INCRs behind it are refused before they fail. */
-START_TEST(a_refusal_leaves_no_doubt)
+/* Each DEL behind a failed INCR is refused. The INCRs behind that must not need another round to fail. */
+START_TEST(a_full_disk_fails_a_mixed_pipeline_in_one_round)
 {
     struct answer deletes[SPREAD_KEYS] = {0};
-    uint32_t retried = 0;
+    uint32_t failed = 0;
     start((struct cluster_options){.nodes = 3, .workers = 1});
     run_for(KV_SECONDS(10));
     set_disks_full(true);
     struct kv_slice key = kv_str("a");
     uint32_t sender = leader_of("a") % 3 + 1;
-    sim_link_delay(sim, cluster_host(cluster, leader_of("a")), cluster_host(cluster, sender), KV_MS(10));
+    sim_link_delay(sim, cluster_host(cluster, leader_of("a")), cluster_host(cluster, sender), KV_MS(80));
     for (uint32_t i = 0; i < SPREAD_KEYS; i++, run_for(KV_MS(2))) {
         struct request *r = request_make(cluster_worker(cluster, sender));
         worker_clock_forget(r->w);
         r->body = (struct kv_request){.op = KV_OP_INCR, .args = &key, .arg_count = 1, .keyspace = defaults.keyspace};
         r->done = check_not_applied;
-        r->owner = &retried;
+        r->owner = &failed;
         request_start(r);
         send_args(sender, KV_OP_DEL, &key, 1, &deletes[i]);
     }
     ck_assert_uint_eq(count_answers(deletes, KV_OK), SPREAD_KEYS);
-    ck_assert_uint_gt(retried, 0);
+    ck_assert_uint_eq(failed, SPREAD_KEYS);
     finish();
 }
 END_TEST
 
+static void check_no_doubt_after_refusal(struct request *r, const struct kv_reply *reply)
+{
+    ck_assert_int_eq(reply->err, KV_BUSY);
+    ck_assert_int_eq(reply->applied, KV_APPLIED_NO);
+    *(bool *)r->owner = r->tries > 1;
+}
+
 START_TEST(a_timeout_behind_a_lock_holds_up_no_other_key)
 {
     struct answer locking = {0}, patient = {0};
+    bool resent = false;
     start_partitioned(1);
     run_for(KV_SECONDS(5));
     uint32_t coordinator = leader_of("a") % 3 + 1, sender = coordinator % 3 + 1;
@@ -436,11 +448,21 @@ START_TEST(a_timeout_behind_a_lock_holds_up_no_other_key)
     run_ms(20);
     defaults.deadline_ms = 10000;
     send_args(sender, KV_OP_INCR, (struct kv_slice[]){kv_str("a")}, 1, &patient);
+    defaults.deadline_ms = 400;
+    struct request *r = request_make(cluster_worker(cluster, sender));
+    r->body = defaults;
+    r->body.op = KV_OP_INCR;
+    r->body.args = (struct kv_slice[]){kv_str("a")};
+    r->body.arg_count = 1;
+    r->done = check_no_doubt_after_refusal;
+    r->owner = &resent;
+    request_start(r);
     defaults.deadline_ms = 100;
     ck_assert_int_eq((ask(sender, "INCR a"), last.err), KV_BUSY);
     ck_assert_str_eq(ask(sender, "INCR b"), ":1\r\n");
     ck_assert(!patient.done);
     ck_assert_int_eq((wait_for(&patient), patient.err), KV_OK);
+    ck_assert(resent);
     wait_for(&locking);
     kv_buf_free(&locking.text);
     kv_buf_free(&patient.text);
@@ -453,4 +475,4 @@ UNIT_MAIN("write order", through_splits_and_merges, through_splits_and_merges_wi
           a_second_workers_refusal_names_the_senders_line, a_limited_rate_delays_no_refusal,
           behind_a_lost_failure_in_the_same_turn, behind_a_lost_failure_for_a_full_disk,
           behind_a_lost_failure_for_a_full_queue, through_a_split_that_the_leader_applies_last,
-          a_refusal_leaves_no_doubt, a_timeout_behind_a_lock_holds_up_no_other_key)
+          a_full_disk_fails_a_mixed_pipeline_in_one_round, a_timeout_behind_a_lock_holds_up_no_other_key)
