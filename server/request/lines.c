@@ -31,15 +31,25 @@ void lines_note_reply(struct kv_map *lines, const struct kv_request *r, const st
     kv_map_put(lines, r->line, (void *)state); /* replaces: needs no memory */
 }
 
-bool lines_has(const void *link, uint32_t line, const struct request *r)
+struct line_round lines_round_of(const struct request *r)
 {
-    return r->owner == link && r->body.round != 0 && r->body.line == line;
+    return (struct line_round){r->owner, r->body.line, r->body.round};
 }
 
-void lines_mark_followers(const struct request *failed)
+bool lines_has(struct line_round round, const struct request *r)
 {
+    return r->owner == round.link && r->body.round != 0 && r->body.line == round.line;
+}
+
+void lines_fail(struct request *failed, const struct kv_reply *reply)
+{
+    bool is_due = failed->deadline_ns <= env_now_ns(failed->w->env) + KV_MS(LINES_TIMEOUT_MS);
+    if (is_due && failed->deadline_ns != 0 && !peer_refuses(reply)) { /* 0: cut short by worker_remove_group() */
+        failed->body.round = 0;
+        return;
+    }
     if (failed->body.follows_failure) return; /* they were marked with it */
     uint64_t place = failed->place + 1;
     for (struct request *r; (r = request_open_next(failed->w, &place)) != NULL;)
-        if (lines_has(failed->owner, failed->body.line, r)) r->body.follows_failure = true;
+        if (lines_has(lines_round_of(failed), r)) r->body.follows_failure = true;
 }

@@ -4,6 +4,7 @@
 #include "server/core/feature.h"
 #include "server/net/peer_impl.h"
 #include "server/net/siblings.h"
+#include "server/request/lines.h"
 #include "server/request/request.h"
 
 /* Requests that another node is asked for, and what comes back for them. */
@@ -21,6 +22,10 @@ void peer_forwards_park(struct peer *peer)
         struct request *r = v;
         if (r->is_write) r->maybe = true;
         if (request_is_anywhere(r)) kv_choice_forgotten(&peer->choice);
+        if (r->is_in_line && !MUTANT(resend_outlives_timeout)) {
+            if (r->resend_ns < r->deadline_ns) r->deadline_ns = r->resend_ns;
+            r->is_deadline_fixed = true;
+        }
         request_returned(r, false);
         if (kv_op_has(r->body.op, KV_CMD_NO_RESEND)) request_fail(r, KV_UNAVAILABLE, "the link to the leader broke");
         else if (r->is_unrepeatable) request_fail(r, KV_UNAVAILABLE, "the link to the coordinating node broke");
@@ -97,6 +102,14 @@ static uint64_t flow_of(const struct request *r)
     return flow_id(FLOW_REQUESTS, r->partition);
 }
 
+/* How long a request with that much time surely does not time out at the receiver. */
+static uint64_t before_timeout_ns(uint64_t left_ns)
+{
+    enum { DRIFT_SHARE = 64 };
+    uint64_t margin_ns = KV_MS(LINES_TIMEOUT_MS + REQUEST_DEADLINES_MS + NODE_TICK_MS) + left_ns / DRIFT_SHARE;
+    return left_ns > margin_ns ? left_ns - margin_ns : 0;
+}
+
 enum kv_err peer_forward(struct peers *p, uint32_t node, struct request *r)
 {
     if (sibling_is_way(node)) return siblings_forward(p->w, node, r);
@@ -121,6 +134,7 @@ enum kv_err peer_forward(struct peers *p, uint32_t node, struct request *r)
     if (r->is_write) {
         uint64_t last = now + KV_MS(KV_REPEAT_MS_MAX); /* it is sent again only while it is surely remembered */
         if (!r->maybe && r->deadline_ns > last) r->deadline_ns = last;
+        r->resend_ns = now + before_timeout_ns(left_ns);
         r->doubted = r->maybe;
         r->maybe = true;
     }

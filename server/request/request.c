@@ -13,7 +13,6 @@
 
 /* Lives of requests: each is open from request_make() until it ends, once, and meanwhile it may be parked, until a leader
  * appears or its deadline passes. Where it goes: request_impl.h. */
-enum { DEADLINES_MS = 50 }; /* how often all open requests are walked if none of them is parked */
 enum { UNWOKEN_MS = 500 };  /* one that waits for request_wake() looks for itself after this */
 
 struct request *request_make(struct worker *w)
@@ -107,7 +106,7 @@ void request_finish(struct request *r, struct kv_reply *reply)
     assert(r->state != REQUEST_SUSPENDED);
     if (reply->err == KV_TOO_BIG && w->routers->too_big(r, reply)) return;
     bool breaks_line = lines_is_failure(&r->body, reply);
-    if (breaks_line) lines_mark_followers(r);
+    if (breaks_line) lines_fail(r, reply);
     /* Neither is held, since later writes of its line would be taken meanwhile. */
     if (r->is_admitted && (breaks_line || peer_refuses(reply))) pace_excuse(r);
     if (r->is_admitted && pace_hold(r, reply)) return;
@@ -216,7 +215,7 @@ bool request_prolong(struct request *r)
     if (r->body.hops > 0) return false;
     uint64_t until_ns = env_now_ns(r->w->env) + r->w->config->resp_deadline + KV_SECONDS(1);
     bool is_remembered = r->trace.started_ns != 0 && until_ns < r->trace.started_ns + KV_MS(KV_REPEAT_MS_MAX);
-    if (r->body.deadline_ms == 0 && is_remembered) r->deadline_ns = until_ns;
+    if (r->body.deadline_ms == 0 && is_remembered && !r->is_deadline_fixed) r->deadline_ns = until_ns;
     return true;
 }
 
@@ -286,7 +285,7 @@ static void allow_for_slow_link(struct request *r, uint16_t passed_ms, uint64_t 
     enum { ALLOWANCE_MS_MAX = 45000, BRIEF_MS = 60000 };
     bool is_clients = r->trace.started_ns != 0;
     if (is_clients && (r->body.deadline_ms != 0 || now_ns > r->trace.started_ns + KV_MS(BRIEF_MS))) return;
-    if (r->deadline_ns > now_ns + KV_MS(BRIEF_MS) || r->allowed_ms >= ALLOWANCE_MS_MAX) return;
+    if (r->deadline_ns > now_ns + KV_MS(BRIEF_MS) || r->allowed_ms >= ALLOWANCE_MS_MAX || r->is_deadline_fixed) return;
     const struct replica *replica = r->state == REQUEST_PROPOSED ? map_replica(r->w, r->partition) : NULL;
     bool replicates = replica != NULL && replica->ops->leads(replica);
     if (!replicates && r->state != REQUEST_FORWARDED && r->state != REQUEST_SUSPENDED) return;
@@ -300,10 +299,10 @@ void request_tick(struct worker *w, uint64_t now_ns)
     request_lift_fences(w);
     if (!w->routing->has_parked && now_ns < w->routing->deadlines_ns) return;
     uint64_t passed_ms =
-        now_ns / KV_MS(1) + DEADLINES_MS - w->routing->deadlines_ns / KV_MS(1); /* since the last walk */
+        now_ns / KV_MS(1) + REQUEST_DEADLINES_MS - w->routing->deadlines_ns / KV_MS(1); /* since the last walk */
     bool is_link_slow = passed_ms <= INT16_MAX / 2 && peers_any_slow(w->peers);
     w->routing->has_parked = false;
-    w->routing->deadlines_ns = now_ns + KV_MS(DEADLINES_MS);
+    w->routing->deadlines_ns = now_ns + KV_MS(REQUEST_DEADLINES_MS);
     w->routing->walk++;
     w->routing->open.is_walked = true;
     uint64_t place = 0, end = w->routing->open.tail; /* what is added meanwhile waits for the next tick */

@@ -28,7 +28,10 @@ struct request {
     void *owner;                                                   /* of done */
     uint64_t owner_id;
     struct request *queue_next; /* the group's queue it waits in */
-    uint64_t index;             /* PROPOSED: of its entry; READING: to wait for */
+    union {
+        uint64_t index;     /* PROPOSED: of its entry; READING: to wait for */
+        uint64_t resend_ns; /* FORWARDED: its deadline if the link breaks (lines.h) */
+    };
     union {
         uint64_t term;     /* PROPOSED: of its entry */
         uint64_t asked_ns; /* READING: before its index was asked for; FORWARDED: when it was */
@@ -53,6 +56,7 @@ struct request {
     bool is_observed : 1;     /* it has observers, which lie in a cold line */
     bool is_large : 1;        /* txn/commit/large.h has taken it */
     bool lacks_keyspace : 1;  /* this node did not know its keyspace, since asked_ns */
+    bool is_deadline_fixed : 1; /* at resend_ns */
     uint16_t allowed_ms;      /* added to its deadline for slow links */
     uint32_t tries;
     enum kv_phase phase;
@@ -95,6 +99,8 @@ static inline const struct request *request_next_or_last(const struct request *r
 {
     return r->queue_next != NULL ? r->queue_next : r;
 }
+
+enum { REQUEST_DEADLINES_MS = 50 }; /* how often all open requests are walked if none of them is parked */
 
 #define REQUEST_REPLY_TOO_BIG "the reply is over limit.output; ask for less at a time"
 

@@ -98,6 +98,7 @@
     X(news_during_attempt_lost, "a blocked client sleeps on although its key changed during its attempt")              \
     X(write_overtakes_failure, "a forwarded write is proposed behind one that failed and may be sent again")           \
     X(fence_ignores_leader, "writes go to a new partition before its parent's leader has applied the split")           \
+    X(resend_outlives_timeout, "a write is sent again although its first sending may have timed out")                  \
     X(poll_resent_unlogged, "a pop that is sent again is answered as a read, without its dedup record")                \
     X(poll_overtaken, "a connection goes on behind a pop that may leave no dedup record")                              \
     X(range_delete_repeated, "a checkpoint repeats a range delete over the rows written after it")                     \

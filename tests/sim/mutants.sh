@@ -48,7 +48,8 @@ unit_test() { # MUTANT: for one whose window seeds seldom reach, the unit test t
     birth_forgets_commit | damaged_parent_ends | parent_ends_before_birth) echo sim/faults/test_heirs ;;
     merged_waits_for_later_left) echo sim/test_restored ;;
     apply_reads_freed_entries) echo sim/test_apply_ahead ;;
-    map_without_fences | fence_ignores_leader | write_overtakes_failure) echo sim/test_write_order ;;
+    map_without_fences | fence_ignores_leader | write_overtakes_failure | \
+        resend_outlives_timeout) echo sim/test_write_order ;;
     fetch_gap_ends_page) echo sim/test_fetch ;;
     cache_*) echo storage/store/test_store_get ;;
     scan_gap_hides_put | scan_shadows_newer_table) echo storage/store/test_scan ;;

@@ -27,7 +27,6 @@
  *     for one while it holds locks, and for nobody while it holds a reservation.
  * The queue is bounded by limit.queue, and each wait by its request's deadline. */
 enum {
-    ANSWER_MS = 40, /* before its deadline, so that a sender on another node learns that nothing was applied */
     KEEP_MS = 150,  /* (6) */
     RECORD_MS = 500 /* (7) */
 };
@@ -467,10 +466,13 @@ static bool admit(struct lock_waiter *w, struct request *r)
 
 /* After a refusal, a sender holds its line until all of it has come back (request/lines.h). Waiting for the lock would
  * hold up its writes of other keys. */
-static void send_line_back(struct group_locks *l, const void *link, uint32_t line)
+static void send_line_back(struct group_locks *l, struct line_round round)
 {
+    if (l->sent_back.link == round.link && l->sent_back.line == round.line && l->sent_back.number == round.number)
+        return; /* the rest of a refused round never waits */
+    l->sent_back = round;
     for (struct lock_waiter *w = l->waiting; w != NULL; w = w->next) {
-        if (w->request == NULL || !lines_has(link, line, w->request)) continue;
+        if (w->request == NULL || !lines_has(round, w->request)) continue;
         l->has_changed = true;
         request_park(detach(w), 1);
     }
@@ -492,9 +494,8 @@ void locks_queue_write(struct group *g, struct request *r)
     } else if (!r->body.follows_failure && (l->is_serving || must_wait(w))) { /* that one is never proposed */
         enqueue(w);
     } else {
-        const void *link = r->body.round != 0 ? r->owner : NULL;
-        uint32_t line = r->body.line;
-        if (!admit(w, r) && link != NULL) send_line_back(g->locks, link, line);
+        struct line_round round = lines_round_of(r);
+        if (!admit(w, r) && round.number != 0) send_line_back(g->locks, round);
     }
 }
 
@@ -617,7 +618,7 @@ void locks_tick(struct group *g, uint64_t now_ns)
             l->has_changed = true;
         }
         if (w->request != NULL && must_yield(w)) fail_waiter(w, KV_CONFLICT);
-        if (w->request == NULL || w->request->deadline_ns > now_ns + KV_MS(ANSWER_MS)) continue;
+        if (w->request == NULL || w->request->deadline_ns > now_ns + KV_MS(LINES_TIMEOUT_MS)) continue;
         if (w->access == ACCESS_LOCK && !w->tries && !w->never_waits) {
             w->kept_ns = now_ns + KV_MS(KEEP_MS);
             l->kept_count++;

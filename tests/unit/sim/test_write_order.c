@@ -330,12 +330,12 @@ static void set_disks_full(bool is_full)
     run_ms(300);
 }
 
-static void set_queues_full(bool is_full)
+static void set_queues_full(bool is_full, uint32_t except)
 {
     static struct config limited[2];
     static const struct config *usual[2];
     for (uint32_t i = 0; i < 2; i++) {
-        struct worker *w = cluster_worker(cluster, 2 + i);
+        struct worker *w = cluster_worker(cluster, (except + i) % 3 + 1);
         if (is_full) usual[i] = w->config;
         limited[i] = *usual[i];
         limited[i].queue_max = 0;
@@ -351,7 +351,7 @@ static void check_lost_failures(uint32_t workers, bool fills_disks, uint32_t gap
     run_for(KV_SECONDS(10));
     defaults.deadline_ms = 30000;
     if (fills_disks) set_disks_full(true);
-    else set_queues_full(true);
+    else set_queues_full(true, 1);
     send_to_each_key(KV_OP_INCR, increments);
     ck_assert_uint_gt(count_answers(increments, fills_disks ? KV_NO_SPACE : KV_BUSY), SPREAD_KEYS / 4);
     if (fills_disks) { /* begins a new round */
@@ -363,7 +363,7 @@ static void check_lost_failures(uint32_t workers, bool fills_disks, uint32_t gap
     for (uint32_t node = 2; node <= 3; node++) sim_link_block(sim, cluster_host(cluster, node), sender);
     send_to_each_key(KV_OP_INCR, increments);
     if (gap_ms > 0) run_ms(gap_ms);
-    if (!fills_disks) set_queues_full(false);
+    if (!fills_disks) set_queues_full(false, 1);
     send_to_each_key(KV_OP_DEL, deletes);
     run_ms(50);
     if (fills_disks) set_disks_full(false);
@@ -428,45 +428,103 @@ START_TEST(a_full_disk_fails_a_mixed_pipeline_in_one_round)
 }
 END_TEST
 
-static void check_no_doubt_after_refusal(struct request *r, const struct kv_reply *reply)
+struct outcome {
+    uint32_t tries; /* 0: it is open */
+    enum kv_err err;
+    enum kv_applied applied;
+};
+
+static void keep_outcome(struct request *r, const struct kv_reply *reply)
 {
-    ck_assert_int_eq(reply->err, KV_BUSY);
-    ck_assert_int_eq(reply->applied, KV_APPLIED_NO);
-    *(bool *)r->owner = r->tries > 1;
+    *(struct outcome *)r->owner = (struct outcome){r->tries, reply->err, reply->applied};
 }
 
-START_TEST(a_timeout_behind_a_lock_holds_up_no_other_key)
+static struct request *increment_a(uint32_t node, uint32_t deadline_ms, struct outcome *out)
 {
-    struct answer locking = {0}, patient = {0};
-    bool resent = false;
+    struct kv_slice key = kv_str("a");
+    struct request *r = request_make(cluster_worker(cluster, node));
+    worker_clock_forget(r->w);
+    r->body = (struct kv_request){.op = KV_OP_INCR, .args = &key, .arg_count = 1, .keyspace = defaults.keyspace};
+    r->body.deadline_ms = deadline_ms;
+    r->done = keep_outcome;
+    r->owner = out;
+    *out = (struct outcome){0};
+    request_start(r);
+    return r;
+}
+
+static struct answer locking;
+
+/* Keeps "a" locked for that long. Returns the node that neither leads it nor coordinates. */
+static uint32_t start_locked(uint32_t ms)
+{
     start_partitioned(1);
     run_for(KV_SECONDS(5));
-    uint32_t coordinator = leader_of("a") % 3 + 1, sender = coordinator % 3 + 1;
+    uint32_t coordinator = leader_of("a") % 3 + 1;
     send_txn(coordinator, "INCR a;INCR z", &locking);
     RUN_UNTIL(phase_at(coordinator) == TXN_LOCK && lock_rows() > 0)
-    sim_host_pause(cluster_host(cluster, coordinator), KV_MS(900));
+    sim_host_pause(cluster_host(cluster, coordinator), KV_MS(ms));
     run_ms(20);
-    defaults.deadline_ms = 10000;
-    send_args(sender, KV_OP_INCR, (struct kv_slice[]){kv_str("a")}, 1, &patient);
-    defaults.deadline_ms = 400;
-    struct request *r = request_make(cluster_worker(cluster, sender));
-    r->body = defaults;
-    r->body.op = KV_OP_INCR;
-    r->body.args = (struct kv_slice[]){kv_str("a")};
-    r->body.arg_count = 1;
-    r->done = check_no_doubt_after_refusal;
-    r->owner = &resent;
-    request_start(r);
-    defaults.deadline_ms = 100;
-    ck_assert_int_eq((ask(sender, "INCR a"), last.err), KV_BUSY);
-    ck_assert_str_eq(ask(sender, "INCR b"), ":1\r\n");
-    ck_assert(!patient.done);
-    ck_assert_int_eq((wait_for(&patient), patient.err), KV_OK);
-    ck_assert(resent);
+    return coordinator % 3 + 1;
+}
+
+static void finish_locked(void)
+{
     wait_for(&locking);
     kv_buf_free(&locking.text);
-    kv_buf_free(&patient.text);
     finish();
+}
+
+START_TEST(a_timeout_behind_a_lock_disturbs_no_other_write)
+{
+    struct outcome brief, patient;
+    uint32_t sender = start_locked(900);
+    increment_a(sender, 100, &brief);
+    increment_a(sender, 10000, &patient);
+    RUN_UNTIL(brief.tries != 0)
+    ck_assert_int_eq(brief.err, KV_BUSY);
+    ck_assert_str_eq(ask(sender, "INCR b"), ":1\r\n");
+    ck_assert_uint_eq(patient.tries, 0);
+    RUN_UNTIL(patient.tries != 0)
+    ck_assert(patient.err == KV_OK && patient.tries == 1);
+    finish_locked();
+}
+END_TEST
+
+START_TEST(a_refused_line_waits_for_no_lock_and_leaves_no_doubt)
+{
+    struct outcome waiter;
+    uint32_t sender = start_locked(900);
+    increment_a(sender, 400, &waiter);
+    run_ms(20);
+    set_queues_full(true, sender);
+    ck_assert_int_eq((ask(sender, "INCR b"), last.err), KV_BUSY);
+    set_queues_full(false, sender);
+    ck_assert_str_eq(ask(sender, "INCR b"), ":1\r\n");
+    ck_assert_uint_eq(waiter.tries, 0);
+    RUN_UNTIL(waiter.tries != 0)
+    ck_assert(waiter.tries > 1 && waiter.err == KV_BUSY && waiter.applied == KV_APPLIED_NO);
+    finish_locked();
+}
+END_TEST
+
+START_TEST(behind_a_lost_timeout)
+{
+    struct outcome first, second;
+    uint32_t sender = start_locked(150), leader = leader_of("a");
+    sim_link_block(sim, cluster_host(cluster, leader), cluster_host(cluster, sender));
+    increment_a(sender, 10000, &second); /* so that the next one is sent at once */
+    run_ms(1);
+    increment_a(sender, 100, &first)->deadline_ns += KV_SECONDS(5); /* as for a slow link */
+    increment_a(sender, 10000, &second);
+    run_ms(250);
+    ck_assert_str_eq(ask(leader, "GET a"), "$1\r\n3\r\n");
+    sim_cut_connections(sim, cluster_host(cluster, sender), NULL);
+    sim_link_open(sim, cluster_host(cluster, leader), cluster_host(cluster, sender));
+    run_ms(1000);
+    ck_assert(second.tries > 1 && second.err == KV_OK && first.applied == KV_APPLIED_MAYBE);
+    ck_assert_str_eq(ask(leader, "GET a"), "$1\r\n3\r\n");
+    finish_locked();
 }
 END_TEST
 
@@ -475,4 +533,5 @@ UNIT_MAIN("write order", through_splits_and_merges, through_splits_and_merges_wi
           a_second_workers_refusal_names_the_senders_line, a_limited_rate_delays_no_refusal,
           behind_a_lost_failure_in_the_same_turn, behind_a_lost_failure_for_a_full_disk,
           behind_a_lost_failure_for_a_full_queue, through_a_split_that_the_leader_applies_last,
-          a_full_disk_fails_a_mixed_pipeline_in_one_round, a_timeout_behind_a_lock_holds_up_no_other_key)
+          a_full_disk_fails_a_mixed_pipeline_in_one_round, a_timeout_behind_a_lock_disturbs_no_other_write,
+          a_refused_line_waits_for_no_lock_and_leaves_no_doubt, behind_a_lost_timeout)
