@@ -11,7 +11,8 @@
  * (2) After any failure, the rest gets `follows_failure`, and is refused where it would be proposed. It may still fail
  *     for its own reasons, so a full disk or queue does not cost a round for each write.
  * (3) A timeout is no such failure, since one locked key would then keep ending rounds. Instead, a write that is resent
- *     after a broken link must be answered before its first sending can time out (peer_forwards_park()).
+ *     after a broken link must be answered before its first sending can time out (peer_forwards_park()). Being
+ *     told to wait (request_prolong()) is such an answer: that leader keeps no earlier sending in its lock queue.
  *
  * The sender begins the next round after a refusal, once all of this one has come back. */
 struct request;

@@ -215,7 +215,7 @@ bool request_prolong(struct request *r)
     if (r->body.hops > 0) return false;
     uint64_t until_ns = env_now_ns(r->w->env) + r->w->config->resp_deadline + KV_SECONDS(1);
     bool is_remembered = r->trace.started_ns != 0 && until_ns < r->trace.started_ns + KV_MS(KV_REPEAT_MS_MAX);
-    if (r->body.deadline_ms == 0 && is_remembered && !r->is_deadline_fixed) r->deadline_ns = until_ns;
+    if (r->body.deadline_ms == 0 && is_remembered) r->deadline_ns = until_ns;
     return true;
 }
 

@@ -528,10 +528,29 @@ START_TEST(behind_a_lost_timeout)
 }
 END_TEST
 
+START_TEST(a_resent_write_may_still_wait_for_a_large_command)
+{
+    struct outcome waiter;
+    uint32_t sender = start_locked(900);
+    struct request *r = increment_a(sender, 0, &waiter);
+    uint64_t deadline_ns = r->deadline_ns;
+    r->trace.started_ns = env_now_ns(r->w->env);
+    run_ms(20);
+    sim_cut_connections(sim, cluster_host(cluster, sender), NULL);
+    RUN_UNTIL(r->deadline_ns < deadline_ns)
+    ck_assert(request_prolong(r));
+    ck_assert_uint_gt(r->deadline_ns, deadline_ns);
+    RUN_UNTIL(waiter.tries != 0)
+    ck_assert_int_eq(waiter.err, KV_OK);
+    finish_locked();
+}
+END_TEST
+
 UNIT_MAIN("write order", through_splits_and_merges, through_splits_and_merges_with_two_workers, beside_a_large_command,
           through_changes_of_leader_with_two_workers, through_a_split_that_a_former_leader_applies_late,
           a_second_workers_refusal_names_the_senders_line, a_limited_rate_delays_no_refusal,
           behind_a_lost_failure_in_the_same_turn, behind_a_lost_failure_for_a_full_disk,
           behind_a_lost_failure_for_a_full_queue, through_a_split_that_the_leader_applies_last,
           a_full_disk_fails_a_mixed_pipeline_in_one_round, a_timeout_behind_a_lock_disturbs_no_other_write,
-          a_refused_line_waits_for_no_lock_and_leaves_no_doubt, behind_a_lost_timeout)
+          a_refused_line_waits_for_no_lock_and_leaves_no_doubt, behind_a_lost_timeout,
+          a_resent_write_may_still_wait_for_a_large_command)
