@@ -1,5 +1,6 @@
 """Causes what kvctl doctor looks for. `make test` runs the first few cases, `make soak` all."""
 import contextlib
+import glob
 import json
 import os
 import re
@@ -162,8 +163,13 @@ def one_node_that_refuses_the_key_fails_no_call():
     cluster("start", 1)
 
 
+def libfaketime():
+    """The faketime program fails if a killed process with the same pid has left its semaphore. The library does not."""
+    return glob.glob("/usr/lib/*/faketime/libfaketimeMT.so.1")[0]
+
+
 def two_wrong_clocks():
-    library = tool("faketime", "-f", "+0", "printenv", "LD_PRELOAD").strip()
+    library = libfaketime()
     for node in (2, 3):
         restart(node, "--timeout", "1", LD_PRELOAD=library, FAKETIME="-1h", FAKETIME_DONT_FAKE_MONOTONIC="1")
     until("the two", lambda: {f["subject"] for f in doctor()["findings"] if f["check"] == "clock_wrong"}
@@ -209,7 +215,7 @@ def certify(*clock):
 
 
 def a_certificate_runs_out():
-    certify("faketime", "-f", f"-{30 * 86400 - 8}")
+    certify("env", f"LD_PRELOAD={libfaketime()}", f"FAKETIME=-{30 * 86400 - 8}")
     restart(1, KVD_TLS_CERT=T + "/cert.pem", KVD_TLS_KEY=T + "/key.pem")
     found("certificate_expiring", "systemctl reload kvd", over_http=False)
     found("certificate_expired", "systemctl reload kvd", over_http=False)
