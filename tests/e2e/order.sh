@@ -5,6 +5,8 @@
 . "$(dirname "$0")/lib.sh"
 writes=${WRITES:-8000} rounds=${ROUNDS:-$(sized 1 2)} late=0
 cluster up --nodes 3 --base-port "$P" >/dev/null || die "up"
+# Else all writes can be answered within one look at the replies.
+kvctl fault delay 10ms --ttl 10m >/dev/null || die "fault delay"
 leader_of_k() { # of the partition that holds slot 7629
     kvctl status -o json 2>/dev/null | jq '.groups[] | select(.id == 4).leader'
 }
