@@ -24,7 +24,7 @@ void peer_forwards_park(struct peer *peer)
         if (request_is_anywhere(r)) kv_choice_forgotten(&peer->choice);
         if (r->is_in_line && !MUTANT(resend_outlives_timeout)) {
             if (r->resend_ns < r->deadline_ns) r->deadline_ns = r->resend_ns;
-            r->is_deadline_fixed = true;
+            r->has_lost_link = true;
         }
         request_returned(r, false);
         if (kv_op_has(r->body.op, KV_CMD_NO_RESEND)) request_fail(r, KV_UNAVAILABLE, "the link to the leader broke");

@@ -285,7 +285,7 @@ static void allow_for_slow_link(struct request *r, uint16_t passed_ms, uint64_t 
     enum { ALLOWANCE_MS_MAX = 45000, BRIEF_MS = 60000 };
     bool is_clients = r->trace.started_ns != 0;
     if (is_clients && (r->body.deadline_ms != 0 || now_ns > r->trace.started_ns + KV_MS(BRIEF_MS))) return;
-    if (r->deadline_ns > now_ns + KV_MS(BRIEF_MS) || r->allowed_ms >= ALLOWANCE_MS_MAX || r->is_deadline_fixed) return;
+    if (r->deadline_ns > now_ns + KV_MS(BRIEF_MS) || r->allowed_ms >= ALLOWANCE_MS_MAX || r->has_lost_link) return;
     const struct replica *replica = r->state == REQUEST_PROPOSED ? map_replica(r->w, r->partition) : NULL;
     bool replicates = replica != NULL && replica->ops->leads(replica);
     if (!replicates && r->state != REQUEST_FORWARDED && r->state != REQUEST_SUSPENDED) return;

@@ -56,7 +56,7 @@ struct request {
     bool is_observed : 1;     /* it has observers, which lie in a cold line */
     bool is_large : 1;        /* txn/commit/large.h has taken it */
     bool lacks_keyspace : 1;  /* this node did not know its keyspace, since asked_ns */
-    bool is_deadline_fixed : 1; /* its link broke, so slow links add nothing (lines.h) */
+    bool has_lost_link : 1;   /* slow links no longer extend its deadline (lines.h) */
     uint16_t allowed_ms;      /* added to its deadline for slow links */
     uint32_t tries;
     enum kv_phase phase;

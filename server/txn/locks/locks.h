@@ -45,7 +45,7 @@ struct group_locks {
     uint32_t long_count, reserving_count; /* locks of large commands (commands/bulk/staging.h) */
     uint64_t long_streams[4];             /* a bit for the connection of each, until all have ended */
     uint64_t prolong_ns;
-    struct line_round sent_back; /* the latest whose waiters were */
+    struct line_round sent_back; /* the last refused round: its waiters have left the queue */
     struct lock_turns *turns; /* turns.h; NULL: no one-phase batch has run lately */
 
     struct lock_waiter *waiting, **waiting_end; /* in order of arrival */

@@ -491,9 +491,9 @@ void locks_queue_write(struct group *g, struct request *r)
     if (would_deadlock(w)) {
         free(w);
         request_fail(r, KV_CONFLICT, NULL);
-    } else if (!r->body.follows_failure && (l->is_serving || must_wait(w))) { /* that one is never proposed */
+    } else if (!r->body.follows_failure && (l->is_serving || must_wait(w))) {
         enqueue(w);
-    } else {
+    } else { /* a write that follows a failure will be refused, so it waits for no lock */
         struct line_round round = lines_round_of(r);
         if (!admit(w, r) && round.number != 0) send_line_back(g->locks, round);
     }
