@@ -555,6 +555,9 @@ def last_deletes():
     until("finish ends", lambda: s.call("GETDEL", s.call("RANDOMKEY")) and finish.poll() is not None)
     assert finish.returncode == 4 and "INFO stats" in finish.stderr.read()
     s.call("EVAL", "for i = 1, 1000 do redis.call('set', 'brief' .. i, i, 'px', 10 * i) end", 0)
+    s.run("ACL SETUSER default -info +info|cluster +info|replication +info|stats")
+    ctl("finish", "--from", s.url, code=4, says="persistence failed")
+    s.run("ACL SETUSER default +info")
     ctl("finish", "--from", s.url)
     assert int(s.info("expired_keys")) > 0
 

@@ -241,6 +241,7 @@ static void check_line(struct request *r, const struct kv_reply *reply)
 {
     if (reply->err == KV_OK) return;
     ck_assert_uint_eq(r->body.line, SENDERS_LINE);
+    ck_assert_uint_eq(reply->partition, SENDERS_LINE);
     *(uint32_t *)r->owner += sibling_is_way(r->forward_node);
 }
 
@@ -546,6 +547,31 @@ START_TEST(a_resent_write_may_still_wait_for_a_large_command)
 }
 END_TEST
 
+/* Returns what the request's deadline gains in 200 ms during which its node sees a slow link. */
+static uint64_t gain_from_slow_link(const struct request *r, uint32_t node)
+{
+    uint64_t before_ns = r->deadline_ns;
+    peer_inbound_slow(r->w->peers, node, env_now_ns(r->w->env));
+    run_ms(200);
+    return r->deadline_ns - before_ns;
+}
+
+START_TEST(a_slow_link_gives_a_resent_write_no_more_time)
+{
+    struct outcome waiter;
+    uint32_t sender = start_locked(900), leader = leader_of("a");
+    const struct request *r = increment_a(sender, 0, &waiter);
+    ck_assert_uint_gt(gain_from_slow_link(r, leader), 0);
+    sim_cut_connections(sim, cluster_host(cluster, sender), NULL);
+    RUN_UNTIL(r->tries > 1 && r->state == REQUEST_FORWARDED)
+    ck_assert_uint_eq(gain_from_slow_link(r, leader), 0);
+    ck_assert_uint_eq(waiter.tries, 0);
+    RUN_UNTIL(waiter.tries != 0)
+    ck_assert_int_eq(waiter.err, KV_OK);
+    finish_locked();
+}
+END_TEST
+
 UNIT_MAIN("write order", through_splits_and_merges, through_splits_and_merges_with_two_workers, beside_a_large_command,
           through_changes_of_leader_with_two_workers, through_a_split_that_a_former_leader_applies_late,
           a_second_workers_refusal_names_the_senders_line, a_limited_rate_delays_no_refusal,
@@ -553,4 +579,4 @@ UNIT_MAIN("write order", through_splits_and_merges, through_splits_and_merges_wi
           behind_a_lost_failure_for_a_full_queue, through_a_split_that_the_leader_applies_last,
           a_full_disk_fails_a_mixed_pipeline_in_one_round, a_timeout_behind_a_lock_disturbs_no_other_write,
           a_refused_line_waits_for_no_lock_and_leaves_no_doubt, behind_a_lost_timeout,
-          a_resent_write_may_still_wait_for_a_large_command)
+          a_resent_write_may_still_wait_for_a_large_command, a_slow_link_gives_a_resent_write_no_more_time)
