@@ -531,6 +531,8 @@ static void generate(struct command *c, uint64_t *random)
             word = kv_str("100000");
         if (strcmp(before, "DB") == 0 && kv_parse_i64(word, &number) && number > 0)
             word = kv_str("16"); /* only Redis copies to another database */
+        if (is_key && i == 1 && info == kv_op_info(KV_OP_LCS))
+            word = kv_str("{t}short"); /* the two limit the product of the lengths differently */
         command_word(c, word);
         before = is_option ? option : "";
     }
@@ -543,6 +545,7 @@ static void run_generated(struct run *r, uint64_t count, uint64_t seed)
         if (i % RESYNC_EVERY == 0) { /* one difference must not cause a thousand */
             run_line(r, "FLUSHALL");
             run_line(r, "MSET {t}a foobar {t}b 10 {t}c 3.25 {t}d \"\\xff\\xf0\\x00\" {t}e \"\"");
+            run_line(r, "SET {t}short \"foo 10\\x00bar\"");
         }
         generate(run_next(r), &random);
     }
