@@ -133,7 +133,9 @@ def memory_stays_flat():
     samples = [PUT.replace(b"/k ", b"/fuzz?ttl=5 ") + b"Transfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n0\r\n\r\n",
                b'POST /v1/txn HTTP/1.0\r\nContent-Length: 26\r\n\r\n{"commands":[["GET","k"]]}',
                UPGRADE + frame(0x81, b'{"id":1,"op":"scan","prefix":"k","limit":5}') + frame(0x89, b"")]
-    for _ in range(300 if QUICK else 10000):
+    for i in range(300 if QUICK else 10000):
+        if i % 100 == 0:  # else the node accepts thousands at once, and malloc keeps what they took
+            Client()("GET", url("k"))
         data = bytearray(dice.choice(samples))
         for _ in range(dice.randint(1, 3)):
             data[dice.randrange(len(data))] = dice.randrange(256)
