@@ -90,6 +90,12 @@ def from_json(value):
     return value.encode() if isinstance(value, str) else value
 
 
+def json_object(pairs):
+    """As in Redis, a stream that XREAD or XREADGROUP names twice is twice in the map. A dict would drop one."""
+    members = dict(pairs)
+    return members if len(members) == len(pairs) else [item for pair in pairs for item in pair]
+
+
 def to_json(word):
     try:
         return word.decode()
@@ -302,7 +308,8 @@ class Kvctl:
 
         done = subprocess.run(self.words + words, input="".join(text(line) + "\n" for line in lines), text=True,
                               capture_output=True, timeout=120)
-        records = [json.loads(line, parse_float=str, parse_int=lambda digits: digits if digits == "-0" else int(digits))
+        records = [json.loads(line, object_pairs_hook=json_object, parse_float=str,
+                              parse_int=lambda digits: digits if digits == "-0" else int(digits))
                    for line in done.stdout.splitlines()]
         if done.returncode in (6, 7, 8):
             raise Outage(done.stderr, done.returncode == 7)
