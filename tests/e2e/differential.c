@@ -532,7 +532,7 @@ static void generate(struct command *c, uint64_t *random)
         if (strcmp(before, "DB") == 0 && kv_parse_i64(word, &number) && number > 0)
             word = kv_str("16"); /* only Redis copies to another database */
         if (is_key && i == 1 && info == kv_op_info(KV_OP_LCS))
-            word = kv_str("{t}short"); /* the two limit the product of the lengths differently */
+            word = kv_str("{t}short"); /* kvd and Redis have different limits for two long values */
         command_word(c, word);
         before = is_option ? option : "";
     }

@@ -493,7 +493,7 @@ void locks_queue_write(struct group *g, struct request *r)
         request_fail(r, KV_CONFLICT, NULL);
     } else if (!r->body.follows_failure && (l->is_serving || must_wait(w))) {
         enqueue(w);
-    } else { /* a write that follows a failure will be refused, so it waits for no lock */
+    } else { /* nothing is in its way, or it follows a failure and will be refused anyway */
         struct line_round round = lines_round_of(r);
         if (!admit(w, r) && round.number != 0) send_line_back(g->locks, round);
     }
