@@ -1,8 +1,10 @@
 /* Where the partitions of a new keyspace begin. */
+#include "server/commands/catalog/exec_directory.h"
 #include "server/control/place.h"
 #include "server/core/feature.h"
 #include "server/net/peer.h"
 #include "server/request/handler.h"
+#include "server/reshape/birth.h"
 #include "tests/unit/sim/commands.h"
 
 static void keep_little_log(void *context, struct config *c)
@@ -125,6 +127,34 @@ START_TEST(a_single_replica_begins_on_a_node_that_dies_at_the_creation)
     ck_assert(cluster_start(cluster, 2));
     defaults.keyspace = few;
     RUN_UNTIL(strcmp(ask(1, "DBSIZE"), ":0\r\n") == 0)
+    finish();
+}
+END_TEST
+
+/* A coordinator of an older release takes the number of members from the altered row, which has too few nodes. */
+START_TEST(no_partition_begins_with_two_members_on_one_node)
+{
+    struct kv_keyspace k = {.name = kv_str("few"), .kind = KV_KEY_HASH, .partitions = 1, .replicas = 1};
+    level = 2;
+    start((struct cluster_options){.nodes = 3, .tune = stay_at_level});
+    define_keyspace(KV_OP_KSCREATE, &k);
+    run_seconds(1);
+    k = *keyspaces_named(cluster_worker(cluster, 1), k.name);
+    ck_assert_uint_eq(k.node_count, 1);
+    struct worker *w = cluster_worker(cluster, k.nodes[0] % 3 + 1);
+    k.first_partition++; /* one that has not begun, on a node that holds none of its keys */
+    k.nodes[0] = w->node_id;
+    k.stores[0] = peer_birthmark(w->peers, w->node_id);
+    for (k.replicas = 3; k.replicas > 0; k.replicas--) {
+        struct descriptor d;
+        struct kv_buf bytes = {0};
+        exec_partition(&k, 0, &d);
+        descriptor_encode(&d, &bytes);
+        birth_receive(w, kv_buf_slice(&bytes), 1, true);
+        kv_buf_free(&bytes);
+        run_seconds(1);
+        ck_assert_int_eq(birth_is_unknown(w, d.id), k.replicas > 1);
+    }
     finish();
 }
 END_TEST
@@ -265,6 +295,7 @@ int main(void)
     tcase_set_timeout(tc, 60);
     tcase_add_loop_test(tc, a_node_that_misses_the_creation_begins_its_partitions, 1, 4);
     tcase_add_loop_test(tc, a_single_replica_begins_on_a_node_that_dies_at_the_creation, 0, 2 * FEATURE_LEVEL_TOP);
+    tcase_add_test(tc, no_partition_begins_with_two_members_on_one_node);
     tcase_add_loop_test(tc, an_alteration_begins_no_partition_again, 0, 9);
     tcase_add_loop_test(tc, a_partition_begins_late_below_level_3, 0, 3);
     tcase_add_loop_test(tc, a_cancelled_alteration_of_default_is_undone, 0, 3);
