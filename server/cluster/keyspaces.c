@@ -64,8 +64,7 @@ static void infer_first_replicas(const struct worker *w, struct kv_keyspace *k, 
 {
     const struct kv_keyspace *known = keyspaces_find(w, k->id);
     if (!k->has_stores || k->first_replicas != 0) return;
-    if (k->node_count == 1) k->first_replicas = 1; /* a creation needs a node for each replica */
-    else if (is_as_created) k->first_replicas = (uint8_t)k->replicas;
+    if (is_as_created) k->first_replicas = (uint8_t)k->replicas;
     else if (known != NULL) k->first_replicas = known->first_replicas;
 }
 

@@ -66,13 +66,6 @@ static bool let_grow(const struct worker *w, struct kv_keyspace *k, uint32_t rep
     return true;
 }
 
-/* How many nodes a keyspace may begin on by message. Below level 3, a coordinator of an older release may begin a
- * partition again after an alteration, on the next nodes of the row. A row with one node gives it no others. */
-static uint32_t nodes_max(const struct worker *w, uint32_t replicas)
-{
-    return replicas == 1 && !feature_has(w, FEATURE_AP_QUORUM_RULES) ? 1 : KV_REPLICAS_MAX;
-}
-
 /* Partition 0's own nodes will do. With fewer replicas than it has, all of a partition's might miss the entry. */
 static bool is_at_home(const struct group *g, uint32_t replicas)
 {
@@ -84,7 +77,8 @@ static bool is_at_home(const struct group *g, uint32_t replicas)
         if (n != NULL && !kv_node_has(n->roles, KV_NODE_STORAGE)) return false;
         are_linked = are_linked && owners_is_linked(g->w, r->node);
     }
-    if (!feature_has(g->w, FEATURE_AP_QUORUM_RULES) && replicas != 1) /* see nodes_max() */
+    /* Below level 3 a coordinator of an older release may begin a partition by message twice. */
+    if (!feature_has(g->w, FEATURE_AP_QUORUM_RULES))
         return replicas == 0 || replicas == voters || (replicas < voters && are_linked);
     return replicas == 0 ? voters <= KV_REPLICAS_DEFAULT : replicas == voters;
 }
@@ -109,8 +103,7 @@ bool place_choose(struct group *g, struct kv_slice wanted, struct kv_buf *out)
         k.node_count = 0;
         uint32_t count = k.has_stores ? candidates_find(g->w, found) : 0,
                  needed = k.replicas == 0 ? KV_REPLICAS_DEFAULT : k.replicas;
-        uint32_t most = nodes_max(g->w, k.replicas);
-        for (uint32_t i = 0; i < count && k.node_count < most && (!found[i].is_away || k.node_count < needed); i++) {
+        for (uint32_t i = 0; i < count && k.node_count < KV_REPLICAS_MAX && (!found[i].is_away || k.node_count < needed); i++) {
             k.stores[k.node_count] = found[i].store;
             k.nodes[k.node_count++] = found[i].node;
         }

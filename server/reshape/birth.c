@@ -144,16 +144,6 @@ void birth_send(struct group *g, raft_id replica)
     kv_buf_free(&bytes);
 }
 
-/* A coordinator of an older release sends such members once a keyspace has more replicas than its row has nodes. They
- * could never elect a leader. */
-static bool names_a_node_twice(const struct descriptor *d)
-{
-    for (uint32_t i = 0; i < d->replica_count; i++)
-        for (uint32_t k = 0; k < i; k++)
-            if (d->replicas[k].node == d->replicas[i].node) return true;
-    return false;
-}
-
 /* It waits for a snapshot of any index, unless nobody can have rows of it (place.h), and votes as one that was born in time. While another replica here holds a part of the range, that
  * has a split to apply, perhaps this very birth. */
 void birth_receive(struct worker *w, struct kv_slice descriptor, raft_id replica, bool founds)
@@ -162,7 +152,6 @@ void birth_receive(struct worker *w, struct kv_slice descriptor, raft_id replica
     if (w->poisoned || descriptor_decode(descriptor, &d) != KV_OK || !birth_is_unknown(w, d.id) ||
         (d.keyspace != KV_KEYSPACE_SYSTEM && keyspaces_find(w, d.keyspace) == NULL)) /* dropped; or about to be applied here */
         return;
-    if (founds && names_a_node_twice(&d)) return;
     const struct descriptor_replica *r = voter_of(&d, replica);
     if (r == NULL || r->node != w->node_id || founding_is_beside(w, d.id) ||
         r->store != peer_birthmark(w->peers, w->node_id))

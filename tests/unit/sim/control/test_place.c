@@ -1,10 +1,5 @@
 /* Where the partitions of a new keyspace begin. */
-#include "server/commands/catalog/exec_directory.h"
 #include "server/control/place.h"
-#include "server/core/feature.h"
-#include "server/net/peer.h"
-#include "server/request/handler.h"
-#include "server/reshape/birth.h"
 #include "tests/unit/sim/commands.h"
 
 static void keep_little_log(void *context, struct config *c)
@@ -66,99 +61,6 @@ static void alter_replicas(const char *name, uint32_t replicas)
     define_keyspace(KV_OP_KSALTER, &k);
 }
 
-/* Logs what the releases of levels 1 and 2 log: the partitions go round the catalog's nodes, or round the three storage
- * nodes of start_with_roles(). */
-static void create_as_released(struct kv_keyspace k)
-{
-    static struct op_handler handlers[KV_OP_CODE_MAX + 1];
-    RUN_UNTIL(cluster_coordinator(cluster) != 0)
-    struct worker *w = cluster_worker(cluster, cluster_coordinator(cluster));
-    const struct op_handler *usual = w->handlers;
-    memcpy(handlers, usual, sizeof handlers);
-    handlers[KV_OP_KSCREATE].before_propose = NULL;
-    k.has_stores = cluster_size(cluster) == 4;
-    for (uint32_t node = 2; k.has_stores && node <= 4; node++) {
-        k.stores[k.node_count] = peer_birthmark(w->peers, node);
-        k.nodes[k.node_count++] = node;
-    }
-    w->handlers = handlers;
-    define_keyspace(KV_OP_KSCREATE, &k);
-    w->handlers = usual;
-    ck_assert_uint_eq(keyspaces_named(w, k.name)->node_count, 3);
-}
-
-static void restart_from_checkpoint(uint32_t node)
-{
-    store_checkpoint(cluster_worker(cluster, node)->store, NULL);
-    run_seconds(1);
-    cluster_crash(cluster, node, SIM_KILL);
-    ck_assert(cluster_start(cluster, node));
-}
-
-static void stay_at_level_with_little_log(void *context, struct config *c)
-{
-    stay_at_level(context, c);
-    keep_little_log(context, c);
-}
-
-/* Node 2 still counts as linked when it is given a partition, and gets the catalog by a snapshot. In odd rounds, no
- * node remembers by then how the keyspace was created. */
-START_TEST(a_single_replica_begins_on_a_node_that_dies_at_the_creation)
-{
-    static char value[1000];
-    struct kv_keyspace k = {.name = kv_str("first"), .kind = KV_KEY_HASH, .partitions = 1, .replicas = 1};
-    level = 1 + (uint32_t)_i / 2;
-    start((struct cluster_options){.nodes = 3, .tune = stay_at_level_with_little_log});
-    define_keyspace(KV_OP_KSCREATE, &k); /* node 1 is no longer the best place */
-    run_seconds(1);
-    sim_host_pause(cluster_host(cluster, 2), KV_SECONDS(60));
-    k.name = kv_str("few");
-    k.partitions = 3;
-    define_keyspace(KV_OP_KSCREATE, &k);
-    uint32_t few = defaults.keyspace;
-    cluster_crash(cluster, 2, SIM_POWER);
-    run_seconds(3);
-    if (_i % 2 == 1) alter_replicas("few", 2);
-    defaults.keyspace = KV_KEYSPACE_DEFAULT;
-    for (uint32_t i = 0; i < 500; i++)
-        ask_args(1, KV_OP_SET, (struct kv_slice[]){kv_slice(&i, sizeof i), kv_slice(value, sizeof value)}, 2);
-    ck_assert(!map_is_whole(cluster_worker(cluster, 1), keyspaces_find(cluster_worker(cluster, 1), few)));
-    for (uint32_t node = 1; _i % 2 == 1 && node <= 3; node += 2) restart_from_checkpoint(node);
-    ck_assert(cluster_start(cluster, 2));
-    defaults.keyspace = few;
-    RUN_UNTIL(strcmp(ask(1, "DBSIZE"), ":0\r\n") == 0)
-    finish();
-}
-END_TEST
-
-/* A coordinator of an older release takes the number of members from the altered row, which has too few nodes. */
-START_TEST(no_partition_begins_with_two_members_on_one_node)
-{
-    struct kv_keyspace k = {.name = kv_str("few"), .kind = KV_KEY_HASH, .partitions = 1, .replicas = 1};
-    level = 2;
-    start((struct cluster_options){.nodes = 3, .tune = stay_at_level});
-    define_keyspace(KV_OP_KSCREATE, &k);
-    run_seconds(1);
-    k = *keyspaces_named(cluster_worker(cluster, 1), k.name);
-    ck_assert_uint_eq(k.node_count, 1);
-    struct worker *w = cluster_worker(cluster, k.nodes[0] % 3 + 1);
-    k.first_partition++; /* one that has not begun, on a node that holds none of its keys */
-    k.nodes[0] = w->node_id;
-    k.stores[0] = peer_birthmark(w->peers, w->node_id);
-    for (k.replicas = 3; k.replicas > 0; k.replicas--) {
-        struct descriptor d;
-        struct kv_buf bytes = {0};
-        exec_partition(&k, 0, &d);
-        descriptor_encode(&d, &bytes);
-        birth_receive(w, kv_buf_slice(&bytes), 1, true);
-        kv_buf_free(&bytes);
-        run_seconds(1);
-        ck_assert_int_eq(birth_is_unknown(w, d.id), k.replicas > 1);
-    }
-    finish();
-}
-END_TEST
-
 /* The nodes that restart know nothing of the dead node's partitions, and must not begin them again. The loop varies the
  * level, the way of birth, and whether the restart replays the creation. */
 START_TEST(an_alteration_begins_no_partition_again)
@@ -168,8 +70,7 @@ START_TEST(an_alteration_begins_no_partition_again)
     if (_i < 3) start((struct cluster_options){.nodes = 3, .tune = stay_at_level});
     else start_with_roles(level);
     uint32_t dead = cluster_size(cluster);
-    if (level == 2) create_as_released(k);
-    else define_keyspace(KV_OP_KSCREATE, &k);
+    define_keyspace(KV_OP_KSCREATE, &k);
     for (uint32_t i = 0; i < 30; i++)
         ask_args(1, KV_OP_SET, (struct kv_slice[]){kv_slice(&i, sizeof i), kv_str("v")}, 2);
     cluster_crash(cluster, dead, SIM_KILL);
@@ -195,13 +96,18 @@ START_TEST(a_partition_begins_late_below_level_3)
     struct kv_keyspace k = {.name = kv_str("few"), .kind = KV_KEY_HASH, .partitions = 3, .replicas = 1};
     start_with_roles(2);
     sim_host_pause(cluster_host(cluster, 4), KV_SECONDS(60));
-    create_as_released(k);
+    define_keyspace(KV_OP_KSCREATE, &k);
     cluster_crash(cluster, 4, SIM_KILL);
     ck_assert(!map_is_whole(cluster_worker(cluster, 1), keyspaces_named(cluster_worker(cluster, 1), k.name)));
     k.name = kv_str("later");
     if (_i == 0) define_keyspace(KV_OP_KSCREATE, &k);
     if (_i == 1) alter_replicas("few", 3);
-    for (uint32_t node = 1; _i == 2 && node <= 3; node++) restart_from_checkpoint(node);
+    for (uint32_t node = 1; _i == 2 && node <= 3; node++) {
+        store_checkpoint(cluster_worker(cluster, node)->store, NULL);
+        run_seconds(1);
+        cluster_crash(cluster, node, SIM_KILL);
+        ck_assert(cluster_start(cluster, node));
+    }
     run_seconds(3);
     ck_assert(cluster_start(cluster, 4));
     defaults.keyspace = keyspaces_named(cluster_worker(cluster, 1), kv_str("few"))->id;
@@ -294,8 +200,6 @@ int main(void)
     TCase *tc = tcase_create("place");
     tcase_set_timeout(tc, 60);
     tcase_add_loop_test(tc, a_node_that_misses_the_creation_begins_its_partitions, 1, 4);
-    tcase_add_loop_test(tc, a_single_replica_begins_on_a_node_that_dies_at_the_creation, 0, 2 * FEATURE_LEVEL_TOP);
-    tcase_add_test(tc, no_partition_begins_with_two_members_on_one_node);
     tcase_add_loop_test(tc, an_alteration_begins_no_partition_again, 0, 9);
     tcase_add_loop_test(tc, a_partition_begins_late_below_level_3, 0, 3);
     tcase_add_loop_test(tc, a_cancelled_alteration_of_default_is_undone, 0, 3);
