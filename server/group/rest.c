@@ -129,7 +129,9 @@ void rest_tick(struct worker *w, uint64_t now_ns)
         struct group *g = l->at[i];
         if (i >= AHEAD) fetch(l->at[i - AHEAD]);
         group_tick(g, now_ns);
-        if (!g->is_dirty && raft_is_quiet(g->raft) && is_idle(g)) rest_forget(g);
+        if (g->is_dirty || !raft_is_quiet(g->raft) || !is_idle(g)) continue;
+        seats_tell(g); /* heartbeats report only active groups */
+        rest_forget(g);
     }
     look(w, now_ns);
     stall_tick(w, now_ns);

@@ -535,7 +535,32 @@ START_TEST(a_node_that_lost_its_replica_does_not_take_itself_for_the_leader)
 }
 END_TEST
 
-UNIT_MAIN("workers", a_stale_leader_hint_hides_no_replica_on_a_sibling,
+/* As when a snapshot ends with no entry left to apply, and the group rests before the next heartbeat. */
+START_TEST(worker_0_hears_of_a_change_to_a_group_that_rests)
+{
+    begin(3, 2);
+    uint32_t partition = 1;
+    while (place(1, partition) != 1 || group_leads(worker_group(worker_of(1, 1), partition)))
+        ck_assert_uint_lt(partition++, KV_PARTITIONS_DEFAULT);
+    struct group *g = worker_group(worker_of(1, 1), partition);
+    const struct worker *face = worker_of(1, 0);
+    for (uint32_t round = 0; round < 10; round++) { /* at different times between heartbeats */
+        g->installing = true;
+        group_touch(g);
+        run(510);
+        ck_assert_uint_eq(seats_server(face, map_get(face, partition)), 0);
+        g->installing = false;
+        group_touch(g);
+        run(500);
+        ck_assert(!g->is_active);
+        ck_assert_uint_ne(seats_server(face, map_get(face, partition)), 0);
+    }
+    end();
+}
+END_TEST
+
+UNIT_MAIN("workers", worker_0_hears_of_a_change_to_a_group_that_rests,
+          a_stale_leader_hint_hides_no_replica_on_a_sibling,
           a_node_that_lost_its_replica_does_not_take_itself_for_the_leader, what_was_founded_beside_may_come_back,
           what_has_left_is_lost, what_is_being_made_is_not_lost, what_is_founded_beside_is_not_born_here,
           the_right_side_of_a_merge_keeps_its_keys_for_what_is_split_off_later, partitions_are_spread_from_the_start,
