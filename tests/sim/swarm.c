@@ -322,6 +322,15 @@ static bool come_to_rest(struct swarm *w, bool moves)
     return false;
 }
 
+/* A replica may move to another worker at any time, and then applies the entries since its leader's checkpoint. */
+static void checkpoint_all(struct swarm *w)
+{
+    for (uint32_t i = 1; i <= desks_of(w->cluster); i++) {
+        const struct worker *worker = desk_of(w->cluster, i)->worker;
+        if (worker != NULL) store_checkpoint(worker->store, NULL);
+    }
+}
+
 static void convergence(struct swarm *w)
 {
     char why[256] = "";
@@ -331,6 +340,7 @@ static void convergence(struct swarm *w)
     swarm_restart_all(w);
     if (!come_to_rest(w, true)) return;
     cluster_coordinate(w->cluster, false);
+    checkpoint_all(w);
     /* A move that was just proposed still runs, and its new replica replays entries under the limits they had. */
     sim_run_until(w->sim, sim_now_ns(w->sim) + KV_MS(500));
     if (!come_to_rest(w, false)) return;
