@@ -6,6 +6,7 @@
 #include "server/cluster/map.h"
 #include "server/cluster/nodes.h"
 #include "server/cluster/owners.h"
+#include "server/cluster/seats.h"
 #include "server/commands/catalog/exec_directory.h"
 #include "server/control/coordinator.h"
 #include "server/control/regrow.h"
@@ -15,8 +16,10 @@
 #include "server/quorum/command.h"
 #include "server/request/request.h"
 #include "server/reshape/birth.h"
+#include "server/reshape/leave.h"
 
 enum { LOOK_MS = 50, BIRTHS_MAX = 256 }; /* partitions of which nodes are told in one look */
+enum { REVIEWS_PER_TICK = 16 };
 
 /* ---- choosing ---- */
 
@@ -204,8 +207,45 @@ static uint32_t begin(struct worker *w, const struct kv_keyspace *k, uint32_t ro
     return missing;
 }
 
+/* If this directory was to begin a partition and has no trace of it, but the partition has gone on without that replica
+ * or was merged, the directory may be an older copy. A tombstone keeps it from beginning the partition again, empty. */
+static void forbid_past_birth(struct worker *w, const struct kv_keyspace *k, uint32_t at)
+{
+    if (!birth_is_unknown(w, k->first_partition + at) || seats_is_told(w, k->first_partition + at)) return;
+    struct kv_keyspace first = *k;
+    struct descriptor d;
+    if (k->first_replicas != 0) first.replicas = k->first_replicas;
+    exec_partition(&first, at, &d);
+    for (const struct descriptor_replica *r = d.replicas; r < d.replicas + d.replica_count; r++) {
+        if (r->node != w->node_id || r->store != peer_birthmark(w->peers, w->node_id)) continue;
+        const struct descriptor *owner = map_newest_owner(w, kv_key_slice(&d.from));
+        bool is_past = owner != NULL && (owner->id != d.id || leave_is_due(owner, r->id));
+        if (is_past && store_group_forbid(w->store, d.id, r->id))
+            JOURNAL(w->journal, store, INFO, "replica-left", "group=%u", d.id);
+    }
+}
+
+/* Goes round the first partitions of the keyspaces that begin by message. */
+static void review_births(struct worker *w)
+{
+    uint32_t count, *keyspace = &w->control->review_keyspace, *partition = &w->control->review_partition;
+    uint64_t directory;
+    const struct kv_keyspace *all = keyspaces_all(w, &count, &directory);
+    for (uint32_t i = 0; i < REVIEWS_PER_TICK && *keyspace < count; i++) {
+        const struct kv_keyspace *k = &all[*keyspace];
+        if (k->has_stores && *partition < k->partitions) {
+            forbid_past_birth(w, k, (*partition)++);
+        } else {
+            ++*keyspace;
+            *partition = 0;
+        }
+    }
+    if (*keyspace >= count) *keyspace = *partition = 0;
+}
+
 void place_tick(struct worker *w, uint64_t now_ns)
 {
+    if (!w->stopping) review_births(w);
     const struct group *g = worker_group(w, KV_PARTITION_SYSTEM);
     uint32_t count, missing = 0;
     uint64_t directory;

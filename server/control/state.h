@@ -20,6 +20,8 @@ struct control {
     uint64_t place_ns;      /* likewise (place.c) */
     uint64_t placed;        /* all partitions of keyspaces are there as of this state of partition 0; 0: to be looked at */
 
+    uint32_t review_keyspace, review_partition; /* positions at which place.c goes on looking for past births */
+
     struct load_split load_splits[LOAD_SPLITS_MAX]; /* the latest ones (shape.c) */
 
     /* regrow.c */

@@ -302,6 +302,54 @@ START_TEST(a_leaderless_successor_does_not_keep_a_right_side)
 }
 END_TEST
 
+/* The copy has forgotten that a partition began there. After a restart, the coordinator knows no leader of it. */
+static void begins_nothing_again(uint32_t workers, bool is_merged)
+{
+    char command[64];
+    struct kv_keyspace few = {.name = kv_str("few"), .kind = KV_KEY_HASH, .partitions = 2, .replicas = 1};
+    start((struct cluster_options){.nodes = 3, .workers = workers, .tune = keep_placement});
+    struct cluster_copy *copy = cluster_copy_take(cluster, 2);
+    define_keyspace(KV_OP_KSCREATE, &few);
+    uint32_t left = keyspaces_named(cluster_worker(cluster, 1), few.name)->first_partition;
+    ck_assert_uint_eq(leader_of("key"), 2); /* of the right side */
+    ck_assert_str_eq(ask(1, "SET key kept"), "+OK\r\n");
+    for (uint32_t i = 0; i < 2; i++) {
+        (void)snprintf(command, sizeof command, "KVMOVE %u %u 3", left + i, 1 + i);
+        ask(1, command);
+        ck_assert_int_eq(last.err, KV_OK);
+    }
+    wait_seconds(5);
+    if (is_merged) {
+        struct kv_key boundary;
+        kv_key_slot_start(defaults.keyspace, KV_SLOTS / 2, &boundary);
+        ask_args(1, KV_OP_KVMERGE, (struct kv_slice[]){kv_key_slice(&boundary)}, 1);
+        ck_assert_int_eq(last.err, KV_OK);
+    }
+    ck_assert_uint_eq(leader_of("key"), 3);
+    restart_from(2, copy);
+    wait_seconds(5);
+    for (uint32_t node = 1; node <= 3; node++) cluster_crash(cluster, node, SIM_POWER);
+    ck_assert(cluster_start(cluster, 1) && cluster_start(cluster, 2));
+    wait_seconds(5);
+    ask(2, "SET key lost");
+    ck_assert_int_ne(last.err, KV_OK);
+    ck_assert(cluster_start(cluster, 3));
+    RUN_UNTIL(strcmp(ask(2, "GET key"), "$4\r\nkept\r\n") == 0)
+    finish();
+}
+
+START_TEST(a_restored_node_does_not_begin_a_moved_partition_again)
+{
+    for (uint32_t workers = 1; workers <= 2; workers++) begins_nothing_again(workers, false);
+}
+END_TEST
+
+START_TEST(a_restored_node_does_not_begin_a_merged_partition_again)
+{
+    begins_nothing_again(1, true);
+}
+END_TEST
+
 /* Moves the right side from node 3 to node 4, and copies node 4 while its replica is a learner on that worker. */
 static struct cluster_copy *copy_learner(uint32_t worker, bool has_rows)
 {
@@ -541,6 +589,8 @@ START_TEST(the_fault_restores_no_node_while_the_others_are_down)
 END_TEST
 
 UNIT_MAIN("restored", a_replica_whose_log_went_backwards_is_rebuilt,
+          a_restored_node_does_not_begin_a_moved_partition_again,
+          a_restored_node_does_not_begin_a_merged_partition_again,
           the_history_of_the_majority_replaces_a_contradicting_one,
           a_minority_with_later_terms_does_not_replace_the_majority,
           a_node_restored_to_before_a_merge_and_a_split_catches_up,
