@@ -31,6 +31,11 @@ bool script_store_is_due(const struct scripts *s)
 
 /* ---- requests to the catalog ---- */
 
+static void note_failure(struct scripts *s)
+{
+    s->check_ns = s->rest_ns = worker_event_now_ns(s->w) + KV_MS(REST_MS);
+}
+
 static void answered(struct request *r, const struct kv_reply *answer)
 {
     struct script_errand *e = r->owner;
@@ -47,7 +52,7 @@ static void answered(struct request *r, const struct kv_reply *answer)
         s->check_ns = now_ns + KV_MS(CHECK_MS);
         s->rest_ns = 0;
     } else {
-        s->check_ns = s->rest_ns = now_ns + KV_MS(REST_MS);
+        note_failure(s);
     }
     e->answered(e, &reply);
 }
@@ -57,6 +62,7 @@ void script_store_ask(struct script_errand *e, const struct kv_txn_command *comm
     struct scripts *s = e->scripts;
     struct request *r = request_make(s->w);
     if (r == NULL) {
+        note_failure(s);
         e->answered(e, &(struct kv_reply){.err = KV_BUSY, .detail = kv_str("the node is over limit.queue")});
         return;
     }

@@ -117,6 +117,21 @@ START_TEST(a_node_that_missed_a_flush_notices_it)
 }
 END_TEST
 
+START_TEST(a_node_with_a_full_queue_does_not_call_a_script_unknown)
+{
+    start_partitioned(1);
+    ask(1, "SCRIPT LOAD return(1)");
+    struct config *config = (struct config *)cluster_worker(cluster, 2)->config;
+    uint64_t usual = config->queue_max;
+    config->queue_max = 1;
+    const char *reply = by_sha(2, "EVALSHA", "return(1)", " 0");
+    ck_assert_msg(strstr(reply, "NOSCRIPT No matching script on this node") != NULL, "%s", reply);
+    config->queue_max = usual;
+    ck_assert(runs(2, "return(1)"));
+    end();
+}
+END_TEST
+
 START_TEST(evals_push_out_only_each_other)
 {
     server_limits.script_store_count = 2;
@@ -217,6 +232,7 @@ int main(void)
     tcase_add_loop_test(t, a_flush_fails_only_the_watch_of_a_key_that_it_deletes, 0, 2);
     tcase_add_loop_test(t, scripts_outlive_restarts_until_they_are_flushed, 0, 2);
     tcase_add_test(t, a_node_that_missed_a_flush_notices_it);
+    tcase_add_test(t, a_node_with_a_full_queue_does_not_call_a_script_unknown);
     tcase_add_test(t, evals_push_out_only_each_other);
     tcase_add_loop_test(t, the_cluster_port_misses_no_partition_that_moves, 0, 3);
     tcase_add_test(t, a_scan_goes_on_behind_long_keys_and_deleted_ones);
