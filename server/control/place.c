@@ -219,7 +219,8 @@ static void forbid_past_birth(struct worker *w, const struct kv_keyspace *k, uin
     for (const struct descriptor_replica *r = d.replicas; r < d.replicas + d.replica_count; r++) {
         if (r->node != w->node_id || r->store != peer_birthmark(w->peers, w->node_id)) continue;
         const struct descriptor *owner = map_newest_owner(w, kv_key_slice(&d.from));
-        bool is_past = owner != NULL && (owner->id != d.id || leave_is_due(owner, r->id));
+        if (owner == NULL) return;
+        bool is_past = owner->id == d.id ? leave_is_due(owner, r->id) : owner->range_epoch > d.range_epoch;
         if (is_past && store_group_forbid(w->store, d.id, r->id))
             JOURNAL(w->journal, store, INFO, "replica-left", "group=%u", d.id);
     }

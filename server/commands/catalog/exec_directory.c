@@ -228,13 +228,27 @@ static bool number_buckets(struct exec *x, struct kv_keyspace *k, struct kv_aren
     return false;
 }
 
-/* Buckets [*first, *end) of a group; numbered in order (number_buckets). */
-static void bucket_range(const struct kv_keyspace *k, uint32_t group, uint32_t *first, uint32_t *end)
+static uint32_t lowest_bucket(const struct kv_keyspace *k, const struct kv_label_group *g)
 {
-    *first = *end = 0;
-    for (uint32_t i = 0; i <= group; i++) {
-        *first = *end;
-        *end += k->groups[i].label_count + kv_slice_eq(k->groups[i].name, k->default_group);
+    uint32_t lowest = kv_slice_eq(g->name, k->default_group) ? k->rest : KV_LABELS_MAX;
+    for (uint32_t i = 0; i < g->label_count; i++)
+        if (g->labels[i].bucket < lowest) lowest = g->labels[i].bucket;
+    return lowest < KV_LABELS_MAX ? lowest : KV_LABELS_MAX;
+}
+
+/* Buckets [*first, *end) with which a partition begins. An alteration may reorder the groups and add higher buckets to
+ * any of them, which go to the last partition. The lowest bucket of a group never changes. */
+static void bucket_range(const struct kv_keyspace *k, uint32_t at, uint32_t *first, uint32_t *end)
+{
+    bool is_start[KV_LABELS_MAX + 1] = {false};
+    for (uint32_t i = 0; i < k->group_count; i++) is_start[lowest_bucket(k, &k->groups[i])] = true;
+    *first = 0;
+    *end = KV_LABELS_MAX + 1;
+    for (uint32_t bucket = 0, partition = 0; bucket < *end && partition < k->partitions; bucket++) {
+        if (!is_start[bucket]) continue;
+        if (partition == at) *first = bucket;
+        if (partition == at + 1) *end = bucket;
+        partition++;
     }
 }
 

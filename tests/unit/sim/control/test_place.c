@@ -116,6 +116,38 @@ START_TEST(a_partition_begins_late_below_level_3)
 }
 END_TEST
 
+/* Node 2 is to begin the second partition. Before it can, a label is added; round 1 also reorders the groups. */
+START_TEST(a_late_partition_begins_with_its_first_labels)
+{
+    struct kv_label a[] = {{.text = kv_str("a")}, {.text = kv_str("e")}};
+    struct kv_label b[] = {{.text = kv_str("b")}, {.text = kv_str("p")}};
+    struct kv_label c[] = {{.text = kv_str("c")}, {.text = kv_str("q")}};
+    struct kv_label_group groups[] = {{kv_str("A"), a, 1}, {kv_str("B"), b, 2}, {kv_str("C"), c, 2}};
+    struct kv_keyspace k = {
+        .name = kv_str("few"), .kind = KV_KEY_LIST, .groups = groups, .group_count = 3, .replicas = 1};
+    start((struct cluster_options){.nodes = 3});
+    sim_host_pause(cluster_host(cluster, 2), KV_SECONDS(60));
+    define_keyspace(KV_OP_KSCREATE, &k);
+    cluster_crash(cluster, 2, SIM_KILL);
+    ck_assert_str_eq(ask(1, "SET c/0 old"), "+OK\r\n");
+    ask(1, "GET b/0");
+    ck_assert_int_ne(last.err, KV_OK);
+    groups[0].label_count++;
+    struct kv_label_group reordered[] = {groups[2], groups[0], groups[1]};
+    k = *keyspaces_find(cluster_worker(cluster, 1), defaults.keyspace);
+    k.name = kv_str("few");
+    k.groups = _i == 0 ? groups : reordered;
+    define_keyspace(KV_OP_KSALTER, &k);
+    RUN_UNTIL(strcmp(ask(1, "SET e/0 new"), "+OK\r\n") == 0)
+    ck_assert(cluster_start(cluster, 2));
+    run_seconds(5);
+    for (uint32_t node = 1; node <= 3; node++) ck_assert_str_eq(ask(node, "GET c/0"), "$3\r\nold\r\n");
+    ck_assert_str_eq(ask(1, "MSET a/0 1 b/0 1 p/0 1 q/0 1"), "+OK\r\n");
+    ck_assert_str_eq(ask(1, "DBSIZE"), ":6\r\n");
+    finish();
+}
+END_TEST
+
 static uint32_t default_partitions_with(uint32_t replicas)
 {
     const struct partition *p;
@@ -202,6 +234,7 @@ int main(void)
     tcase_add_loop_test(tc, a_node_that_misses_the_creation_begins_its_partitions, 1, 4);
     tcase_add_loop_test(tc, an_alteration_begins_no_partition_again, 0, 9);
     tcase_add_loop_test(tc, a_partition_begins_late_below_level_3, 0, 3);
+    tcase_add_loop_test(tc, a_late_partition_begins_with_its_first_labels, 0, 2);
     tcase_add_loop_test(tc, a_cancelled_alteration_of_default_is_undone, 0, 3);
     tcase_add_test(tc, an_alteration_without_a_number_keeps_the_replicas_of_default);
     tcase_add_test(tc, an_incoming_voter_counts_as_a_replica_of_default);
