@@ -288,7 +288,7 @@ static enum kv_err evaluate(struct txn_scripts *runner, struct txn_execution *e,
         r.sha = script_sources_sha_of(&r.scripts->sources, r.source);
     } else if (!script_sha_parse(eval->args[0], &r.sha) ||
                !script_sources_find(&r.scripts->sources, &r.sha, &r.source)) {
-        bool is_unsure = worker_event_now_ns(r.scripts->w) < r.scripts->rest_ns;
+        bool is_unsure = worker_event_now_ns(r.scripts->w) < r.scripts->unsure_ns;
         resp_put_error(reply, "NOSCRIPT No matching script%s. Please use EVAL.",
                        is_unsure ? " on this node, and partition 0 does not answer" : "");
         return KV_OK;

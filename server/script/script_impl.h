@@ -9,6 +9,7 @@ struct scripts {
     struct script_sources sources;
     uint64_t generation;        /* of the catalog's scripts, as last heard */
     uint64_t check_ns, rest_ns; /* when to ask for it again; no script of an EVAL is stored before then */
+    uint64_t unsure_ns;         /* until then, a script that is missing here may just not have been fetched */
     struct sandbox sandbox;
     bool has_sandbox;
     struct kv_buf args, reply; /* of the command that a script calls; of the script */

@@ -31,11 +31,6 @@ bool script_store_is_due(const struct scripts *s)
 
 /* ---- requests to the catalog ---- */
 
-static void note_failure(struct scripts *s)
-{
-    s->check_ns = s->rest_ns = worker_event_now_ns(s->w) + KV_MS(REST_MS);
-}
-
 static void answered(struct request *r, const struct kv_reply *answer)
 {
     struct script_errand *e = r->owner;
@@ -50,9 +45,9 @@ static void answered(struct request *r, const struct kv_reply *answer)
         e->is_outdated = s->generation != e->generation && (uint64_t)generation.number < s->generation;
         if (!e->is_outdated) script_store_learn(s, (uint64_t)generation.number);
         s->check_ns = now_ns + KV_MS(CHECK_MS);
-        s->rest_ns = 0;
+        s->rest_ns = s->unsure_ns = 0;
     } else {
-        note_failure(s);
+        s->check_ns = s->rest_ns = s->unsure_ns = now_ns + KV_MS(REST_MS);
     }
     e->answered(e, &reply);
 }
@@ -62,7 +57,7 @@ void script_store_ask(struct script_errand *e, const struct kv_txn_command *comm
     struct scripts *s = e->scripts;
     struct request *r = request_make(s->w);
     if (r == NULL) {
-        note_failure(s);
+        s->unsure_ns = worker_event_now_ns(s->w) + KV_MS(REST_MS);
         e->answered(e, &(struct kv_reply){.err = KV_BUSY, .detail = kv_str("the node is over limit.queue")});
         return;
     }

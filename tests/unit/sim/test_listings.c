@@ -127,7 +127,8 @@ START_TEST(a_node_with_a_full_queue_does_not_call_a_script_unknown)
     const char *reply = by_sha(2, "EVALSHA", "return(1)", " 0");
     ck_assert_msg(strstr(reply, "NOSCRIPT No matching script on this node") != NULL, "%s", reply);
     config->queue_max = usual;
-    ck_assert(runs(2, "return(1)"));
+    ask(2, "EVAL return(2) 0");
+    ck_assert(runs(2, "return(1)") && runs(3, "return(2)"));
     end();
 }
 END_TEST
