@@ -32,6 +32,7 @@
  *   learner caught up, AP rows copied    -> joint: the learner comes in, whom it succeeds goes
  *   who is to go leads                   -> it hands over first
  *   joint applied                        -> leave joint
+ *   a voter was removed by that          -> the same descriptor again: it changes nothing, and confirms the removal
  *
  * Two steps cost a vote: removing a voter, and rebuilding one on its own node. Each is taken only if the verdict on the
  * members that would be left is firm (cluster/verdict.h).
@@ -575,7 +576,7 @@ bool member_wants(const struct group *g)
         if (g->reshape->lost[i] || r->role != DESCRIPTOR_VOTER || descriptor_awaits_rebuild(&g->descriptor, i))
             return true;
     }
-    return preferred(g) != NULL || !nodes_may_hold(g->w, g->w->node_id, g->id);
+    return g->is_removal_unconfirmed || preferred(g) != NULL || !nodes_may_hold(g->w, g->w->node_id, g->id);
 }
 
 static void give_back(struct group *g, const struct raft_status *s, uint64_t now_ns)
@@ -593,5 +594,6 @@ void member_tick(struct group *g, const struct raft_status *s)
 {
     if (g->w->stopping || g->lead_index == 0 || g->applied < g->lead_index || s->conf_pending || s->transferring) return;
     if (descriptor_is_joint(&g->descriptor)) leave_joint(g, s);
+    else if (g->is_removal_unconfirmed) (void)group_propose_descriptor(g, &g->descriptor);
     else if ((g->descriptor.frozen_merge != 0 || !step(g, s)) && !give_away(g, s, env_now_ns(g->w->env))) give_back(g, s, env_now_ns(g->w->env));
 }

@@ -9,6 +9,7 @@
 enum { NODES = 4,
        PARTITION = 1 };
 static uint32_t leads, mover, successor; /* nodes; the replica of `mover` goes to `successor` */
+static uint32_t third;                   /* has the remaining replica */
 static bool has_left;
 
 static void on_event(void *context, uint32_t node, const char *event)
@@ -53,7 +54,7 @@ static void write_one(uint32_t at)
     ask(at, KV_OP_SET, key, "value", NULL);
 }
 
-static void move_begin(uint64_t seed)
+static void cluster_begin(uint64_t seed)
 {
     sim = sim_create(&(struct sim_options){.seed = seed, .wall_start_ms = 1767225600000, .net = {.delay_min_ns = 100000, .delay_max_ns = 1000000}});
     cluster = cluster_create(&(struct cluster_options){.sim = sim,
@@ -66,15 +67,19 @@ static void move_begin(uint64_t seed)
                                                        .sync_max_ns = KV_MS(30)});
     for (uint32_t node = 1; node <= NODES; node++) ck_assert(cluster_start(cluster, node));
     run(5000);
-    uint32_t gone = 0;
     leads = leader();
     ck_assert_uint_ne(leads, 0);
     for (successor = 1; group_at(successor) != NULL;) successor++;
     mover = 0;
     for (uint32_t node = 1; node <= NODES; node++)
-        if (node != leads && node != successor) *(mover == 0 ? &mover : &gone) = node;
+        if (node != leads && node != successor) *(mover == 0 ? &mover : &third) = node;
     has_left = false;
-    cluster_crash(cluster, gone, SIM_POWER);
+}
+
+static void move_begin(uint64_t seed)
+{
+    cluster_begin(seed);
+    cluster_crash(cluster, third, SIM_POWER);
     run(1000);
     ck_assert_uint_eq(leader(), leads);
     move(leads, mover, successor);
@@ -139,6 +144,46 @@ static bool is_joint(void)
 {
     return descriptor_is_joint(&group_at(leads)->descriptor);
 }
+
+static bool knows_of_removal(uint32_t node)
+{
+    const struct descriptor *d = &group_at(node)->descriptor;
+    for (uint32_t i = 0; i < d->replica_count; i++)
+        if (d->replicas[i].node == mover) return false;
+    return true;
+}
+
+static bool leader_knows(void)
+{
+    return knows_of_removal(leads);
+}
+
+static void set_link(uint32_t a, uint32_t b, void (*set)(struct sim *s, struct sim_host *from, struct sim_host *to))
+{
+    set(sim, cluster_host(cluster, a), cluster_host(cluster, b));
+    set(sim, cluster_host(cluster, b), cluster_host(cluster, a));
+}
+
+/* Only the leader knows that the joint configuration has ended, and it loses its disk. The other two need the old voter
+ * to elect a leader. */
+START_TEST(the_old_voter_stays_until_a_majority_knows_of_its_removal)
+{
+    cluster_begin((uint64_t)_i);
+    move(leads, mover, successor);
+    run_until(leader_knows, false);
+    set_link(leads, third, sim_link_block);
+    set_link(leads, successor, sim_link_block);
+    run(200);
+    ck_assert(!knows_of_removal(third) && !knows_of_removal(successor));
+    cluster_crash(cluster, leads, SIM_POWER);
+    cluster_wipe(cluster, leads);
+    run(5000);
+    ck_assert_msg(leader() != 0, "nodes %u and %u cannot elect a leader", third, successor);
+    ck_assert(knows_of_removal(leader()));
+    ck_assert_ptr_null(group_at(mover));
+    end();
+}
+END_TEST
 
 START_TEST(the_map_says_who_is_leaving)
 {
@@ -213,6 +258,7 @@ int main(void)
     tcase_set_timeout(tc, 60);
     tcase_add_loop_test(tc, who_stays_knows_that_it_left, 0, unit_sized(10, 60));
     tcase_add_loop_test(tc, a_restart_does_not_make_it_leave_earlier, 0, unit_sized(5, 30));
+    tcase_add_loop_test(tc, the_old_voter_stays_until_a_majority_knows_of_its_removal, 0, unit_sized(5, 30));
     tcase_add_test(tc, the_map_says_who_is_leaving);
     tcase_add_test(tc, a_leader_that_goes_hands_over_to_the_only_voter_that_stays);
     suite_add_tcase(suite, tc);
