@@ -15,7 +15,7 @@
  * A command that gives up a vote uses the same margin as a lost disk does, and no guard can know of a loss that nobody
  * has noticed yet. So the atlas allows one kind or the other at a time.
  *
- * Once the faults have healed, it takes back only what holds the cluster up by design (tidy()). */
+ * Once the faults have healed, it takes back only what the manual says holds the cluster up (tidy()). */
 enum { HEAL_SECONDS_MAX = 150, NOTICE_MS = 2000, TIDY_MS = 500, RESHAPES_MAX = 24 };
 static const char own_keyspace[] = "careless";
 
@@ -38,6 +38,9 @@ static __attribute__((format(printf, 4, 5))) void askf(struct swarm *w, uint32_t
 static void ask_keyspace(struct swarm *w, uint32_t contact, enum kv_op op, const struct kv_keyspace *k)
 {
     struct kv_buf bytes = {0};
+    if (op == KV_OP_KSCREATE && k->replicas < cluster_replicas(w->cluster, KV_PARTITION_SYSTEM) &&
+        !feature_has(face_of(w->cluster, contact), FEATURE_AP_QUORUM_RULES))
+        w->may_miss_birth = true;
     kv_keyspace_encode(k, &bytes);
     sim_note(w->sim, cluster_host(w->cluster, contact), "operator: %s, %u replicas", kv_op_info(op)->name, k->replicas);
     struct kv_slice args[2] = {k->name, kv_buf_slice(&bytes)};
@@ -177,6 +180,24 @@ static void (*const slips[])(struct swarm *w, uint32_t contact) = {
 
 /* ---- the run ---- */
 
+/* The fault of levels 1 and 2 in docs/guide/upgrading.md: every node knows the keyspace, so it has applied or skipped
+ * the entry that bears its partitions, and one of them has left no trace on any member. */
+static bool has_missed_birth(const struct swarm *w, const struct kv_keyspace *k)
+{
+    const struct cluster *c = w->cluster;
+    uint32_t born = 0;
+    if (!w->may_miss_birth || k->has_stores) return false;
+    for (uint32_t i = 1; i <= desks_of(c); i++) {
+        const struct desk *n = desk_of(c, i);
+        struct store_group sg;
+        if (!cluster_is_member(c, n->id)) continue;
+        if (n->worker == NULL || keyspaces_find(n->worker, k->id) == NULL) return false;
+        for (uint32_t p = 0; p < k->partitions; p++)
+            born |= (uint32_t)store_group_get(n->worker->store, k->first_partition + p, &sg) << p;
+    }
+    return born != (1u << k->partitions) - 1;
+}
+
 /* Resumes paused jobs, leaves enough nodes for all replicas, and asks for as many of those as the checks expect. */
 static void tidy(struct swarm *w, uint32_t contact)
 {
@@ -189,6 +210,8 @@ static void tidy(struct swarm *w, uint32_t contact)
     for (uint32_t i = 0; !drains_can_end(w->cluster) && (n = nodes_at(face, i)) != NULL; i++)
         if (n->state == KV_NODE_CORDONED || n->state == KV_NODE_DRAINING)
             askf(w, contact, KV_OP_KSNODE, "%u up", n->id);
+    const struct kv_keyspace *own = keyspaces_named(face, kv_str(own_keyspace));
+    if (own != NULL && has_missed_birth(w, own)) askf(w, contact, KV_OP_KSDROP, "%s JOB", own_keyspace);
     const struct kv_slice names[] = {kv_str("default"), kv_str(own_keyspace)};
     for (size_t i = 0; i < sizeof names / sizeof names[0]; i++) {
         const struct kv_keyspace *k = keyspaces_named(face, names[i]);

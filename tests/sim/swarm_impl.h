@@ -84,6 +84,7 @@ struct swarm {
     /* the atlas (atlas.c) */
     bool gives_up_votes; /* the operator has begun to; no disk is lost from then on */
     bool may_keep_surplus; /* `default` was altered at a feature level where cancelling removes no replicas */
+    bool may_miss_birth;   /* it has asked for a keyspace with few replicas below feature level 3 */
     uint32_t lost;
     struct restore *restore; /* restore.c; NULL until that fault strikes */
     bool struck[CLUSTER_NODES_MAX + 1]; /* synced data was harmed: its logs may call themselves damaged */
