@@ -118,7 +118,9 @@ void seats_tell(struct group *g)
                         .conf_epoch = now.conf_epoch,
                         .from = g->descriptor.from,
                         .to = g->descriptor.to};
-    say(w, &seat, &g->descriptor);
+    /* Worker 0 would dismiss it by a descriptor without it, of which no member may know yet (reshape/leave.h). */
+    bool is_member = group_node_of(g, g->replica) != 0;
+    say(w, &seat, is_member ? &g->descriptor : NULL);
 }
 
 static void tell_stored(struct worker *w, uint32_t group)

@@ -37,7 +37,7 @@ static void members_text(const struct descriptor *d, char out[MEMBERS_TEXT_BYTES
     for (uint32_t i = 0; i < d->replica_count; i++) {
         const struct descriptor_replica *r = &d->replicas[i];
         used += (size_t)snprintf(out + used, MEMBERS_TEXT_BYTES - used, "%s%u@%u%s", i > 0 ? " " : "", r->id, r->node,
-                                 role_suffix(r->role));
+                                 r->id == d->demoted ? ":demoted" : role_suffix(r->role));
         assert(used < MEMBERS_TEXT_BYTES);
     }
 }
@@ -46,16 +46,12 @@ void apply_describe(struct applying *a)
 {
     struct group *g = a->g;
     struct descriptor d;
-    bool was_joint = descriptor_is_joint(&g->descriptor);
-    uint32_t members_before = g->descriptor.replica_count;
     g->due_ns = 0; /* of the members before */
-    g->is_removal_unconfirmed = false;
     if (!transition_describe(&g->descriptor, a->command, &d) || group_describe(g, &d) != KV_OK) {
         raft_conf_applied(g->raft, &g->conf); /* refused alike everywhere: the old one stays */
         return;
     }
     if (!MUTANT(conf_half_applied)) conf_from_descriptor(&d, &g->conf);
-    g->is_removal_unconfirmed = was_joint && d.replica_count < members_before && !MUTANT(removal_told_early);
     group_members_reset(g);
     apply_store_descriptor(g, &d);
     raft_conf_applied(g->raft, &g->conf); /* the log remembers that it is committed */

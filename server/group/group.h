@@ -55,7 +55,6 @@ struct group {
     struct group_report reports[DESCRIPTOR_REPLICAS_MAX];
 
     uint16_t quarantined_op;      /* of the entry before which it is quarantined */
-    bool is_removal_unconfirmed;  /* the last configuration entry that it applied removed a voter */
 
     /* Puts the end of the descriptor at the start of a cache line. */
     _Alignas(64) uint8_t padding[64 - offsetof(struct descriptor, frozen_merge) % 64];
@@ -199,12 +198,11 @@ static inline bool group_descriptor_is_checkpointed(const struct group *g)
 {
     return g->checkpointed >= g->described;
 }
-/* Others may hear of that descriptor. A removed voter leaves when it does, but members that are still in the joint
- * configuration may need its vote. So a removal is told only once a further configuration entry is committed: a majority
- * has that on disk, and knows from it that the removal is committed (raft/conf.c). */
+/* Others may hear of that descriptor: after a loss of power it would still know that this is committed. Told earlier, a
+ * removed replica would leave, and with another member gone the rest could not elect a leader by the one before. */
 static inline bool group_descriptor_is_durable(const struct group *g)
 {
-    return !g->installing && !g->rowless && !g->is_removal_unconfirmed;
+    return !g->installing && !g->rowless && (g->commit_synced >= g->described || group_descriptor_is_checkpointed(g));
 }
 /* It hears too few of its voters to decide anything, or for longer than elections take of no leader: other
  * nodes may know better. */

@@ -25,7 +25,7 @@ enum { RESTART_SKIP_TERMS = 4096 };
 void conf_from_descriptor(const struct descriptor *d, struct raft_conf *out)
 {
     *out = (struct raft_conf){0};
-    bool joint = descriptor_is_joint(d);
+    bool joint = descriptor_is_joint(d) && !descriptor_has_demoted(d);
     for (uint32_t i = 0; i < d->replica_count; i++) {
         raft_id id = d->replicas[i].id;
         switch (d->replicas[i].role) {
@@ -35,7 +35,10 @@ void conf_from_descriptor(const struct descriptor *d, struct raft_conf *out)
             break;
         case DESCRIPTOR_LEARNER: out->learners[out->learner_count++] = id; break;
         case DESCRIPTOR_VOTER_INCOMING: out->voters[out->voter_count++] = id; break;
-        case DESCRIPTOR_VOTER_OUTGOING: out->old[out->old_count++] = id; break;
+        case DESCRIPTOR_VOTER_OUTGOING:
+            if (joint) out->old[out->old_count++] = id;
+            else out->learners[out->learner_count++] = id;
+            break;
         }
     }
 }

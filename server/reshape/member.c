@@ -5,6 +5,7 @@
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/nodes.h"
 #include "server/cluster/owners.h"
+#include "server/core/feature.h"
 #include "server/group/group.h"
 #include "server/group/quarantine.h"
 #include "server/group/rest.h"
@@ -31,8 +32,8 @@
  *   learner is to take the leader's seat -> the leader hands over, for it cannot copy to itself
  *   learner caught up, AP rows copied    -> joint: the learner comes in, whom it succeeds goes
  *   who is to go leads                   -> it hands over first
- *   joint applied                        -> leave joint
- *   a voter was removed by that          -> the same descriptor again: it changes nothing, and confirms the removal
+ *   joint applied                        -> demote the outgoing voter: the old configuration no longer counts
+ *   demotion applied                     -> leave joint: a majority that has this entry knows of the demotion
  *
  * Two steps cost a vote: removing a voter, and rebuilding one on its own node. Each is taken only if the verdict on the
  * members that would be left is firm (cluster/verdict.h).
@@ -122,6 +123,20 @@ static bool awaits_copy(struct group *g)
     return !g->w->observer->is_copied(g->w, d, outgoing);
 }
 
+/* False: there is no such step to take. */
+static bool demote_outgoing(struct group *g)
+{
+    struct descriptor d = g->descriptor;
+    if (descriptor_has_demoted(&d) || !feature_has(g->w, FEATURE_DEMOTIONS) || MUTANT(removal_told_early)) return false;
+    for (uint32_t i = 0; i < d.replica_count; i++) {
+        if (d.replicas[i].role != DESCRIPTOR_VOTER_OUTGOING) continue;
+        d.demoted = d.replicas[i].id;
+        propose(g, &d, "demote");
+        return true;
+    }
+    return false;
+}
+
 static void leave_joint(struct group *g, const struct raft_status *s)
 {
     if (awaits_copy(g)) return;
@@ -129,8 +144,10 @@ static void leave_joint(struct group *g, const struct raft_status *s)
         hand_over_to_only_voter(g, s);
         return;
     }
+    if (demote_outgoing(g)) return;
     struct descriptor d = g->descriptor;
     uint32_t kept = 0;
+    d.demoted = 0;
     for (uint32_t i = 0; i < d.replica_count; i++) {
         if (d.replicas[i].role == DESCRIPTOR_VOTER_OUTGOING) continue;
         d.replicas[kept] = d.replicas[i];
@@ -576,7 +593,7 @@ bool member_wants(const struct group *g)
         if (g->reshape->lost[i] || r->role != DESCRIPTOR_VOTER || descriptor_awaits_rebuild(&g->descriptor, i))
             return true;
     }
-    return g->is_removal_unconfirmed || preferred(g) != NULL || !nodes_may_hold(g->w, g->w->node_id, g->id);
+    return preferred(g) != NULL || !nodes_may_hold(g->w, g->w->node_id, g->id);
 }
 
 static void give_back(struct group *g, const struct raft_status *s, uint64_t now_ns)
@@ -594,6 +611,5 @@ void member_tick(struct group *g, const struct raft_status *s)
 {
     if (g->w->stopping || g->lead_index == 0 || g->applied < g->lead_index || s->conf_pending || s->transferring) return;
     if (descriptor_is_joint(&g->descriptor)) leave_joint(g, s);
-    else if (g->is_removal_unconfirmed) (void)group_propose_descriptor(g, &g->descriptor);
     else if ((g->descriptor.frozen_merge != 0 || !step(g, s)) && !give_away(g, s, env_now_ns(g->w->env))) give_back(g, s, env_now_ns(g->w->env));
 }

@@ -61,6 +61,8 @@ void descriptor_encode(const struct descriptor *d, struct kv_buf *out)
     m.feature = d->feature;
     m.has_to_epoch = d->to_epoch != 0;
     m.to_epoch = d->to_epoch;
+    m.has_demoted = d->demoted != 0;
+    m.demoted = d->demoted;
     m.has_feed_ms = d->feed_ms != 0;
     m.feed_ms = d->feed_ms;
     m.has_feed_version = d->feed_version != 0;
@@ -107,6 +109,7 @@ static enum kv_err descriptor_from(const Kv__Store__Descriptor *m, struct descri
         .merge_index = m->merge_index,
         .feature = m->feature,
         .to_epoch = m->to_epoch,
+        .demoted = m->demoted,
         .feed_ms = m->feed_ms,
         .feed_version = m->feed_version,
     };

@@ -60,6 +60,7 @@ struct descriptor {         /* what each write looks at comes last: what its own
     uint64_t dedup_retention_ms;
     uint32_t to_epoch; /* whoever ends at `to` has ended there since that range epoch */
     uint32_t conf_epoch, replica_next;
+    uint32_t demoted; /* the id of the outgoing voter, once it is demoted (descriptor_has_demoted()) */
     uint32_t feature; /* the highest level of any entry applied; 0 means 1: descriptor_feature() */
     struct descriptor_replica replicas[DESCRIPTOR_REPLICAS_MAX];
 
@@ -89,6 +90,15 @@ static inline bool descriptor_is_joint(const struct descriptor *d)
 {
     for (uint32_t i = 0; i < d->replica_count; i++)
         if (d->replicas[i].role >= DESCRIPTOR_VOTER_INCOMING) return true;
+    return false;
+}
+
+/* The last stage of a joint descriptor. For Raft only the new configuration counts, and the outgoing voter is a
+ * learner. For everything else it is still a member, because replicas that missed this commit need its vote. */
+static inline bool descriptor_has_demoted(const struct descriptor *d)
+{
+    for (uint32_t i = 0; i < d->replica_count; i++)
+        if (d->replicas[i].id == d->demoted) return true;
     return false;
 }
 

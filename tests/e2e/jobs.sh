@@ -52,17 +52,17 @@ done <"$T/plan"
 # Who came and who went, by the descriptors of both configurations that nodes have applied: PARTITION EPOCH FROM TO. Moves between workers of
 # one node are among them; they are nobody's job.
 until_ok 60 seated 1 2 3 4 || die "replicas are still on their way: $(map -c '.ranges')"
-cat "$T"/c/node-?/log | sed -n 's/.* raft descriptor group=\([0-9]*\) conf_epoch=\([0-9]*\) .* joint=1 members="\(.*\)"$/\1 \2 \3/p' | sort -u | awk '{
+grep -hv :demoted "$T"/c/node-?/log | sed -n 's/.* raft descriptor group=\([0-9]*\) conf_epoch=\([0-9]*\) .* joint=1 members="\(.*\)"$/\1 \2 \3/p' | sort -u | awk '{
         for (i = 3; i <= NF; i++) { split($i, r, "[@:]"); if (r[3] == "outgoing") from = r[2]; if (r[3] == "incoming") to = r[2] }
         print $1, $2, from, to }' | sort -n -k 1,1 -k 2,2 >"$T/joint"
 expect "each move took effect once" "$(sort "$T/moved")" "$(awk '$3 != $4 { print $1, $3, $4 }' "$T/joint" | sort)"
-# A move is three descriptors: a learner, both configurations, the new one. A learner that is dropped while its node is
-# away has two. So there are two for each learner, and one more for each joint configuration.
+# A move is four descriptors: a learner, both configurations, the demotion, the new one. A learner that is dropped while
+# its node is away has two. So there are two for each learner, and two more for each joint configuration.
 cat "$T"/c/node-?/log | sed -n 's/.* raft descriptor group=\([0-9]*\) conf_epoch=\([0-9]*\) .* members="\(.*\)"$/\1 \2 \3/p' \
     >"$T/descriptors"
 awk 'FILENAME ~ /epochs/ { first[$1] = epoch[$1] = $2; next }
     $2 <= first[$1] { next }
-    { for (i = 3; i <= NF; i++) if ($i ~ /:(learner|incoming)$/ && !seen[$1, $i]++) epoch[$1] += $i ~ /learner/ ? 2 : 1 }
+    { for (i = 3; i <= NF; i++) if ($i ~ /:(learner|incoming)$/ && !seen[$1, $i]++) epoch[$1] += 2 }
     END { for (id in epoch) print id, epoch[id] }' "$T/epochs" "$T/descriptors" | sort >"$T/want"
 expect "and nothing else has changed a descriptor" "$(cat "$T/want")" "$(epochs)"
 echo "ok: $(wc -l <"$T/opened") moves, each once, over $killed kills of their runner; the highest fence was $fence_max"

@@ -106,7 +106,7 @@
     X(read_before_own_term, "a new leader reads before an entry of its term is committed")                             \
     X(read_unconfirmed, "a ReadIndex is answered without asking a quorum: a deposed leader reads")                     \
     X(read_without_lease, "a leader reads whether its lease holds or not")                                             \
-    X(removal_told_early, "a removed voter leaves while only the leader knows that its removal is committed")          \
+    X(removal_told_early, "a voter is removed without a demotion, and leaves while only the leader knows of it")       \
     X(reply_overflow_sticks, "a transaction's reply buffer that is full counts as a lack of memory")                   \
     X(restore_over_tombstones, "a restore loads AP rows into a keyspace that still holds newer tombstones")            \
     X(restore_without_owner, "a restore stores elements that nothing owns until their head arrives")                   \

@@ -53,6 +53,7 @@
     X(LAYOUTS, 4) /* the partitions of a hash keyspace may adapt to requests that cross them */ \
     X(CONDITIONAL_ALTERS, 4) /* an alteration is refused if the settings that it was based on have changed */ \
     X(FORMER_REPLICAS, 4) /* cancelling the first alteration of `default` restores its number of replicas */ \
+    X(DEMOTIONS, 4) /* an outgoing voter is demoted before it is removed */ \
     /* end of FEATURES */
 /* clang-format on */
 
