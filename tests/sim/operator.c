@@ -181,12 +181,16 @@ static void (*const slips[])(struct swarm *w, uint32_t contact) = {
 /* ---- the run ---- */
 
 /* The fault of levels 1 and 2 in docs/guide/upgrading.md: every node knows the keyspace, so it has applied or skipped
- * the entry that bears its partitions, and one of them has left no trace on any member. */
+ * the entry that bears its partitions. One of them has committed nothing, and has left no trace on any member. */
 static bool has_missed_birth(const struct swarm *w, const struct kv_keyspace *k)
 {
     const struct cluster *c = w->cluster;
     uint32_t born = 0;
     if (!w->may_miss_birth || k->has_stores) return false;
+    for (uint32_t p = 0; p < k->partitions; p++) {
+        const struct annals *a = annals_of(w->cluster, k->first_partition + p);
+        born |= (uint32_t)(a == NULL || a->counted != 0) << p;
+    }
     for (uint32_t i = 1; i <= desks_of(c); i++) {
         const struct desk *n = desk_of(c, i);
         struct store_group sg;
