@@ -53,6 +53,7 @@ static void start_group(struct worker *w, const struct descriptor *old, const st
     d.replicas[0] = (struct descriptor_replica){
         .id = replica, .node = w->node_id, .role = DESCRIPTOR_VOTER, .store = peer_birthmark(w->peers, w->node_id)};
     d.replica_count = 1;
+    d.demoted = 0;
     d.replica_next = replica + 1;
     d.conf_epoch += EPOCH_LEAP;
     d.merge_index = d.merge_void = d.merge_done = 0; /* indexes of the old log */
@@ -84,11 +85,12 @@ static bool is_to_recover(const struct worker *w, const struct descriptor *d)
 {
     const struct group *g = worker_group(w, d->id);
     struct roster r = owners_roster(w, d);
-    if (g != NULL && g->leaderless_ns != 0 && ap_epoch(&g->descriptor) == ap_epoch(d)) {
+    bool is_demoted = g != NULL && g->replica == d->demoted; /* it asks for no votes, so nobody tells it of a loss */
+    if (g != NULL && !is_demoted && g->leaderless_ns != 0 && ap_epoch(&g->descriptor) == ap_epoch(d)) {
         struct raft_status s;
         raft_status(g->raft, env_now_ns(w->env), &s);
         r = standings_of(g, &s);
-    } else if (has_ended_own(w, d)) { /* and with it what that had heard: (4) */
+    } else if (is_demoted || has_ended_own(w, d)) { /* and with it what that had heard: (4) */
         for (uint32_t i = 0; i < r.count; i++)
             if (r.at[i].node != w->node_id && owners_has_other_directory(w, &d->replicas[i]))
                 r.at[i].standing = STANDING_LOST;

@@ -189,6 +189,29 @@ START_TEST(a_partition_recovers_from_its_last_owner)
 }
 END_TEST
 
+/* The first survivor is the one to recover the group, also if it no longer campaigns. */
+START_TEST(a_demoted_owner_recovers_its_partition)
+{
+    begin(NODES_1_4_5, KV_KEY_HASH, 1);
+    uint32_t id = shard_at(1)->descriptor.id, keyspace = defaults.keyspace;
+    defaults.keyspace = KV_KEYSPACE_DEFAULT;
+    RUN_UNTIL((askf(1, "KVLEAD %u 1", id), last.err == KV_OK))
+    RUN_UNTIL((askf(1, "KVMOVE %u 1 0", id), last.err == KV_OK))
+    defaults.keyspace = keyspace;
+    const struct group *g = worker_group(cluster_worker(cluster, 1), id);
+    RUN_UNTIL(descriptor_has_demoted(&g->descriptor))
+    ck_assert_uint_eq(g->descriptor.replicas[0].id, g->descriptor.demoted);
+    uint32_t replica_next = g->descriptor.replica_next;
+    cluster_crash(cluster, 5, SIM_POWER);
+    cluster_wipe(cluster, 5);
+    ck_assert(cluster_start(cluster, 5));
+    RUN_UNTIL(shard_at(2)->descriptor.replica_next > replica_next)
+    ck_assert_uint_eq(shard_at(2)->descriptor.replicas[0].node, 1);
+    ck_assert_str_eq(ask(2, "DBSIZE"), ":40\r\n");
+    finish();
+}
+END_TEST
+
 static void split_at(const char *key)
 {
     RUN_UNTIL((send_reshape(2, KV_OP_KVSPLIT, key, &last), wait_for(&last), last.err == KV_OK))
@@ -357,6 +380,7 @@ int main(void)
     tcase_add_test(tc, known_hints_keep_a_node_that_is_away);
     tcase_add_loop_test(tc, a_partition_recovers_from_its_last_owner, 0, unit_sized(4, 8));
     tcase_add_loop_test(tc, partitions_recover_from_an_owner_that_missed_a_merge, 0, 2);
+    tcase_add_test(tc, a_demoted_owner_recovers_its_partition);
     tcase_add_test(tc, recovery_waits_for_the_rows_of_other_survivors);
     tcase_add_test(tc, removed_owners_that_still_run_take_no_writes);
     tcase_add_test(tc, a_node_that_refuses_the_others_still_serves);
