@@ -80,25 +80,26 @@ static bool has_ended_own(const struct worker *w, const struct descriptor *d)
     return false;
 }
 
-/* The group can never have a majority again, and this node has the first of the voters that are left. */
+/* The group can never have a majority again, and this node has the first of the voters that are left. A demoted one
+ * comes last: it asks for no votes, so it does not hear of lost disks. */
 static bool is_to_recover(const struct worker *w, const struct descriptor *d)
 {
     const struct group *g = worker_group(w, d->id);
     struct roster r = owners_roster(w, d);
-    bool is_demoted = g != NULL && g->replica == d->demoted; /* it asks for no votes, so nobody tells it of a loss */
-    if (g != NULL && !is_demoted && g->leaderless_ns != 0 && ap_epoch(&g->descriptor) == ap_epoch(d)) {
+    if (g != NULL && g->leaderless_ns != 0 && ap_epoch(&g->descriptor) == ap_epoch(d)) {
         struct raft_status s;
         raft_status(g->raft, env_now_ns(w->env), &s);
         r = standings_of(g, &s);
-    } else if (is_demoted || has_ended_own(w, d)) { /* and with it what that had heard: (4) */
+    } else if (has_ended_own(w, d)) { /* and with it what that had heard: (4) */
         for (uint32_t i = 0; i < r.count; i++)
             if (r.at[i].node != w->node_id && owners_has_other_directory(w, &d->replicas[i]))
                 r.at[i].standing = STANDING_LOST;
     }
+    const struct roster_member *first = NULL;
     for (const struct roster_member *m = r.at; m < r.at + r.count; m++)
-        if (m->role != DESCRIPTOR_LEARNER && m->standing != STANDING_LOST)
-            return m->node == w->node_id && verdict_of(&r, 0).is_lost;
-    return false;
+        if (m->role != DESCRIPTOR_LEARNER && m->standing != STANDING_LOST && (first == NULL || first->id == d->demoted))
+            first = m;
+    return first != NULL && first->node == w->node_id && verdict_of(&r, 0).is_lost;
 }
 
 void ap_recovery_consider(struct ap *ap, struct ap_shard *s, uint64_t now_ns)

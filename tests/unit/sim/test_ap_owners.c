@@ -189,8 +189,8 @@ START_TEST(a_partition_recovers_from_its_last_owner)
 }
 END_TEST
 
-/* The first survivor is the one to recover the group, also if it no longer campaigns. */
-START_TEST(a_demoted_owner_recovers_its_partition)
+/* It is the first survivor, but no longer campaigns, and so cannot tell whether the group is lost. */
+START_TEST(a_demoted_owner_leaves_the_recovery_to_a_voter)
 {
     begin(NODES_1_4_5, KV_KEY_HASH, 1);
     uint32_t id = shard_at(1)->descriptor.id, keyspace = defaults.keyspace;
@@ -206,7 +206,7 @@ START_TEST(a_demoted_owner_recovers_its_partition)
     cluster_wipe(cluster, 5);
     ck_assert(cluster_start(cluster, 5));
     RUN_UNTIL(shard_at(2)->descriptor.replica_next > replica_next)
-    ck_assert_uint_eq(shard_at(2)->descriptor.replicas[0].node, 1);
+    ck_assert_uint_eq(shard_at(2)->descriptor.replicas[0].node, 4);
     ck_assert_str_eq(ask(2, "DBSIZE"), ":40\r\n");
     finish();
 }
@@ -380,7 +380,7 @@ int main(void)
     tcase_add_test(tc, known_hints_keep_a_node_that_is_away);
     tcase_add_loop_test(tc, a_partition_recovers_from_its_last_owner, 0, unit_sized(4, 8));
     tcase_add_loop_test(tc, partitions_recover_from_an_owner_that_missed_a_merge, 0, 2);
-    tcase_add_test(tc, a_demoted_owner_recovers_its_partition);
+    tcase_add_test(tc, a_demoted_owner_leaves_the_recovery_to_a_voter);
     tcase_add_test(tc, recovery_waits_for_the_rows_of_other_survivors);
     tcase_add_test(tc, removed_owners_that_still_run_take_no_writes);
     tcase_add_test(tc, a_node_that_refuses_the_others_still_serves);
