@@ -41,7 +41,6 @@ survives() { # FAULT CURE
 }
 
 cluster up --nodes 3 --base-port "$P" >/dev/null || die "the cluster does not start"
-pin
 echo 'a long secret' | kvctl user add shop write default >/dev/null || die "user add"
 export STORE_ADDRESSES="127.0.0.9:$P,127.0.0.1:$P,127.0.0.2:$P,127.0.0.3:$P" # nothing listens at the first
 for language in $(sized python 'python js go'); do
