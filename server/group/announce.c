@@ -118,7 +118,7 @@ void seats_tell(struct group *g)
                         .conf_epoch = now.conf_epoch,
                         .from = g->descriptor.from,
                         .to = g->descriptor.to};
-    /* Worker 0 would dismiss it by a descriptor without it, of which no member may know yet (reshape/leave.h). */
+    /* A replica keeps its own removal to itself. Worker 0 would end it, while the others may still need its vote. */
     bool is_member = group_node_of(g, g->replica) != 0;
     say(w, &seat, is_member ? &g->descriptor : NULL);
 }

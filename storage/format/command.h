@@ -42,7 +42,7 @@ enum descriptor_role {
     DESCRIPTOR_VOTER,          /* in the (incoming) configuration */
     DESCRIPTOR_LEARNER,        /* receives the log, does not vote */
     DESCRIPTOR_VOTER_INCOMING, /* joint: votes in the new configuration only */
-    DESCRIPTOR_VOTER_OUTGOING  /* joint: votes in the old configuration only, then is gone */
+    DESCRIPTOR_VOTER_OUTGOING  /* joint: votes in the old configuration only, then is demoted, then gone */
 };
 struct descriptor_replica {
     uint32_t id, node;
