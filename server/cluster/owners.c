@@ -60,13 +60,14 @@ struct verdict owners_verdict(const struct worker *w, const struct descriptor *d
 
 bool owners_is_stranded(const struct worker *w, const struct descriptor *d, uint32_t node)
 {
-    enum { ONE_OWNER = 1 };
     if (owners_is_linked(w, node) || !keyspaces_is_ap(w, d->keyspace)) return false;
     struct roster r = owners_roster(w, d);
-    struct verdict v = verdict_of(&r, ONE_OWNER);
-    for (uint32_t k = 0; !v.has_quorum && v.serves && k < r.count; k++)
-        if (r.at[k].node == node) return true;
-    return false;
+    bool is_member = false, has_survivor = false;
+    for (const struct roster_member *m = r.at; m < r.at + r.count; m++) {
+        is_member |= m->node == node;
+        has_survivor |= m->role != DESCRIPTOR_LEARNER && m->standing < STANDING_AWAY;
+    }
+    return is_member && has_survivor && !verdict_of(&r, 0).has_quorum;
 }
 
 uint32_t owners_stranded_on(const struct worker *w, uint32_t node)

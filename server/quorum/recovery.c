@@ -80,21 +80,34 @@ static bool has_ended_own(const struct worker *w, const struct descriptor *d)
     return false;
 }
 
-/* The group can never have a majority again, and this node has the first of the voters that are left. A demoted one
- * comes last: it asks for no votes, so it does not hear of lost disks. */
-static bool is_to_recover(const struct worker *w, const struct descriptor *d)
+/* Marks the members of `d` that this node knows to be lost with their directories. Its replica hears of them when it
+ * asks for votes. It may have missed descriptors, but ids are never reused. */
+static void mark_emptied(const struct worker *w, const struct descriptor *d, struct roster *r)
 {
     const struct group *g = worker_group(w, d->id);
-    struct roster r = owners_roster(w, d);
-    if (g != NULL && g->leaderless_ns != 0 && ap_epoch(&g->descriptor) == ap_epoch(d)) {
+    if (g != NULL && g->leaderless_ns != 0 && ap_epoch(&g->descriptor) <= ap_epoch(d)) {
         struct raft_status s;
         raft_status(g->raft, env_now_ns(w->env), &s);
-        r = standings_of(g, &s);
+        struct roster heard = standings_of(g, &s);
+        for (const struct roster_member *h = heard.at; h < heard.at + heard.count; h++)
+            for (struct roster_member *m = r->at; m < r->at + r->count; m++)
+                if (m->id == h->id && h->standing == STANDING_LOST) m->standing = STANDING_LOST;
     } else if (has_ended_own(w, d)) { /* and with it what that had heard: (4) */
-        for (uint32_t i = 0; i < r.count; i++)
-            if (r.at[i].node != w->node_id && owners_has_other_directory(w, &d->replicas[i]))
-                r.at[i].standing = STANDING_LOST;
+        for (uint32_t i = 0; i < r->count; i++)
+            if (r->at[i].node != w->node_id && owners_has_other_directory(w, &d->replicas[i]))
+                r->at[i].standing = STANDING_LOST;
     }
+}
+
+/* The group can never have a majority again, and this node has the first of the voters that are left. A demoted one
+ * comes last: it asks for no votes, so it does not hear of lost disks.
+ *
+ * If removals alone have ended the majority, an emptied owner sees that too, and counts itself as left. So must the
+ * others then, for (2). */
+static bool is_to_recover(const struct worker *w, const struct descriptor *d)
+{
+    struct roster r = owners_roster(w, d);
+    if (!verdict_of(&r, 0).is_lost) mark_emptied(w, d, &r);
     const struct roster_member *first = NULL;
     for (const struct roster_member *m = r.at; m < r.at + r.count; m++)
         if (m->role != DESCRIPTOR_LEARNER && m->standing != STANDING_LOST && (first == NULL || first->id == d->demoted))

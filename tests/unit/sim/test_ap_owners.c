@@ -189,24 +189,122 @@ START_TEST(a_partition_recovers_from_its_last_owner)
 }
 END_TEST
 
+/* Repeats a command about the first partition, such as "KVMOVE" with "1 0", until it is accepted. */
+static void reshape(const char *command, const char *arguments)
+{
+    uint32_t id = shard_at(2)->descriptor.id, keyspace = defaults.keyspace;
+    defaults.keyspace = KV_KEYSPACE_DEFAULT;
+    RUN_UNTIL((askf(2, "%s %u %s", command, id, arguments), last.err == KV_OK))
+    defaults.keyspace = keyspace;
+}
+
+static void lose_disk(uint32_t node)
+{
+    cluster_crash(cluster, node, SIM_POWER);
+    cluster_wipe(cluster, node);
+}
+
+/* Returns the number of nodes on which the group began again. */
+static uint32_t await_recovery(uint32_t id, uint32_t replica_next)
+{
+    uint32_t nodes = 0;
+    for (uint32_t rest_ms = 5000, step = 0; rest_ms > 0; step++) {
+        ck_assert_msg(step < 30000, "nobody recovers partition %u", id);
+        for (uint32_t node = 1; node <= cluster_size(cluster); node++) {
+            const struct worker *w = cluster_worker(cluster, node);
+            const struct group *g = w == NULL ? NULL : worker_group(w, id);
+            if (g != NULL && g->replica > replica_next) nodes |= 1u << node;
+        }
+        rest_ms -= nodes != 0;
+        run_ms(1);
+    }
+    return (uint32_t)__builtin_popcount(nodes);
+}
+
+/* Node 1 is to leave, and the other owners are to stay. Returns its descriptor. */
+static struct descriptor begin_leaving(bool until_demoted)
+{
+    begin(NODES_1_4_5, KV_KEY_HASH, 1);
+    reshape("KVLEAD", "1");
+    reshape("KVMOVE", "1 0");
+    const struct descriptor *d = &worker_group(cluster_worker(cluster, 1), shard_at(1)->descriptor.id)->descriptor;
+    RUN_UNTIL(until_demoted ? descriptor_has_demoted(d) : descriptor_is_joint(d))
+    ck_assert_uint_eq(d->replicas[0].node, 1);
+    return *d;
+}
+
 /* It is the first survivor, but no longer campaigns, and so cannot tell whether the group is lost. */
 START_TEST(a_demoted_owner_leaves_the_recovery_to_a_voter)
 {
-    begin(NODES_1_4_5, KV_KEY_HASH, 1);
-    uint32_t id = shard_at(1)->descriptor.id, keyspace = defaults.keyspace;
-    defaults.keyspace = KV_KEYSPACE_DEFAULT;
-    RUN_UNTIL((askf(1, "KVLEAD %u 1", id), last.err == KV_OK))
-    RUN_UNTIL((askf(1, "KVMOVE %u 1 0", id), last.err == KV_OK))
-    defaults.keyspace = keyspace;
-    const struct group *g = worker_group(cluster_worker(cluster, 1), id);
-    RUN_UNTIL(descriptor_has_demoted(&g->descriptor))
-    ck_assert_uint_eq(g->descriptor.replicas[0].id, g->descriptor.demoted);
-    uint32_t replica_next = g->descriptor.replica_next;
-    cluster_crash(cluster, 5, SIM_POWER);
-    cluster_wipe(cluster, 5);
+    struct descriptor d = begin_leaving(true);
+    lose_disk(5);
     ck_assert(cluster_start(cluster, 5));
-    RUN_UNTIL(shard_at(2)->descriptor.replica_next > replica_next)
+    ck_assert_uint_eq(await_recovery(d.id, d.replica_next), 1);
     ck_assert_uint_eq(shard_at(2)->descriptor.replicas[0].node, 4);
+    ck_assert_str_eq(ask(2, "DBSIZE"), ":40\r\n");
+    finish();
+}
+END_TEST
+
+START_TEST(an_outgoing_owner_recovers_if_all_others_are_removed)
+{
+    struct descriptor d = begin_leaving(_i == 1);
+    lose_disk(4);
+    lose_disk(5);
+    run_ms(3000);
+    ck_assert(descriptor_is_joint(&shard_at(2)->descriptor));
+    for (uint32_t node = 4; node <= 5; node++) {
+        const char *reply = remove_node(node, " FORCE");
+        ck_assert_msg(last.err == KV_OK, "%s", reply);
+    }
+    ck_assert_uint_eq(await_recovery(d.id, d.replica_next), 1);
+    ck_assert_str_eq(ask(2, "DBSIZE"), ":40\r\n");
+    finish();
+}
+END_TEST
+
+/* Of four owners, two are removed and the first returns empty. Its disk stalls while a recovery is due. */
+START_TEST(an_empty_owner_and_a_survivor_do_not_both_recover)
+{
+    begin(NODES_1_4_5, KV_KEY_HASH, 1);
+    reshape("KVMOVE", "0 2");
+    RUN_UNTIL(shard_at(1)->owner_count == 4 && !descriptor_is_changing(&shard_at(1)->descriptor))
+    reshape("KVLEAD", "2");
+    run_ms(2000);
+    struct descriptor d = shard_at(1)->descriptor;
+    ck_assert_uint_eq(d.replicas[0].node, 2);
+    lose_disk(2);
+    lose_disk(4);
+    lose_disk(5);
+    run_ms(3000);
+    for (uint32_t node = 4; node <= 5; node++) RUN_UNTIL((remove_node(node, " FORCE"), last.err == KV_OK))
+    ck_assert(cluster_start(cluster, 2));
+    RUN_UNTIL(ap_gossip_is_agreed(ap_at(1)))
+    run_ms(1500);
+    disk_sim_hang(cluster_disk(cluster, 2), true, true);
+    run_ms(1500);
+    disk_sim_hang(cluster_disk(cluster, 2), false, false);
+    ck_assert_uint_eq(await_recovery(d.id, d.replica_next), 1);
+    ck_assert_str_eq(ask(3, "DBSIZE"), ":40\r\n");
+    finish();
+}
+END_TEST
+
+START_TEST(a_survivor_that_missed_a_descriptor_recovers)
+{
+    begin(NODES_1_4_5, KV_KEY_HASH, 1);
+    reshape("KVLEAD", "4");
+    run_ms(2000);
+    cluster_crash(cluster, 1, SIM_KILL);
+    uint64_t missed = shard_at(2)->epoch + 1;
+    reshape("KVLEAD", "5");
+    RUN_UNTIL(shard_at(2)->epoch >= missed)
+    struct descriptor d = shard_at(2)->descriptor;
+    lose_disk(4);
+    lose_disk(5);
+    ck_assert(cluster_start(cluster, 1) && cluster_start(cluster, 4) && cluster_start(cluster, 5));
+    ck_assert_uint_eq(await_recovery(d.id, d.replica_next), 1);
+    ck_assert_uint_eq(shard_at(2)->descriptor.replicas[0].node, 1);
     ck_assert_str_eq(ask(2, "DBSIZE"), ":40\r\n");
     finish();
 }
@@ -265,10 +363,7 @@ END_TEST
 START_TEST(recovery_waits_for_the_rows_of_other_survivors)
 {
     begin(NODES_1_4_5, KV_KEY_HASH, 1);
-    uint32_t id = shard_at(1)->descriptor.id, keyspace = defaults.keyspace;
-    defaults.keyspace = KV_KEYSPACE_DEFAULT;
-    RUN_UNTIL((askf(1, "KVMOVE %u 0 2", id), last.err == KV_OK))
-    defaults.keyspace = keyspace;
+    reshape("KVMOVE", "0 2");
     RUN_UNTIL(shard_at(1)->owner_count == 4 && !descriptor_is_changing(&shard_at(1)->descriptor))
     run_ms(2000);
     cut_off(1 << 1 | 1 << 3);
@@ -381,6 +476,9 @@ int main(void)
     tcase_add_loop_test(tc, a_partition_recovers_from_its_last_owner, 0, unit_sized(4, 8));
     tcase_add_loop_test(tc, partitions_recover_from_an_owner_that_missed_a_merge, 0, 2);
     tcase_add_test(tc, a_demoted_owner_leaves_the_recovery_to_a_voter);
+    tcase_add_loop_test(tc, an_outgoing_owner_recovers_if_all_others_are_removed, 0, 2);
+    tcase_add_test(tc, an_empty_owner_and_a_survivor_do_not_both_recover);
+    tcase_add_test(tc, a_survivor_that_missed_a_descriptor_recovers);
     tcase_add_test(tc, recovery_waits_for_the_rows_of_other_survivors);
     tcase_add_test(tc, removed_owners_that_still_run_take_no_writes);
     tcase_add_test(tc, a_node_that_refuses_the_others_still_serves);
