@@ -60,14 +60,17 @@ struct verdict owners_verdict(const struct worker *w, const struct descriptor *d
 
 bool owners_is_stranded(const struct worker *w, const struct descriptor *d, uint32_t node)
 {
+    enum { ONE_OWNER = 1 };
     if (owners_is_linked(w, node) || !keyspaces_is_ap(w, d->keyspace)) return false;
     struct roster r = owners_roster(w, d);
-    bool is_member = false, has_survivor = false;
-    for (const struct roster_member *m = r.at; m < r.at + r.count; m++) {
-        is_member |= m->node == node;
-        has_survivor |= m->role != DESCRIPTOR_LEARNER && m->standing < STANDING_AWAY;
+    struct verdict v = verdict_of(&r, ONE_OWNER);
+    bool is_member = false, has_survivor = v.serves;
+    for (uint32_t i = 0; i < r.count; i++) {
+        is_member |= r.at[i].node == node;
+        has_survivor |= r.at[i].role != DESCRIPTOR_LEARNER && r.at[i].standing < STANDING_AWAY &&
+                        !owners_has_other_directory(w, &d->replicas[i]);
     }
-    return is_member && has_survivor && !verdict_of(&r, 0).has_quorum;
+    return is_member && has_survivor && !v.has_quorum;
 }
 
 uint32_t owners_stranded_on(const struct worker *w, uint32_t node)

@@ -99,8 +99,16 @@ static void mark_emptied(const struct worker *w, const struct descriptor *d, str
     }
 }
 
-/* The group can never have a majority again, and this node has the first of the voters that are left. A demoted one
- * comes last: it asks for no votes, so it does not hear of lost disks.
+/* The lowest recovers the group. An emptied owner would copy the rows of other owners, but not those of an incoming
+ * voter. A demoted one asks for no votes, so it does not hear of lost disks. */
+static uint32_t rank_of(const struct worker *w, const struct descriptor *d, const struct descriptor_replica *r)
+{
+    enum { INTACT, MAYBE_EMPTIED, DEMOTED };
+    if (r->id == d->demoted) return DEMOTED;
+    return feature_has(w, FEATURE_INTACT_RECOVERERS) && owners_has_other_directory(w, r) ? MAYBE_EMPTIED : INTACT;
+}
+
+/* The group can never have a majority again, and this node has the first of the voters that are left.
  *
  * If removals alone have ended the majority, an emptied owner sees that too, and counts itself as left. So must the
  * others then, for (2). */
@@ -108,11 +116,13 @@ static bool is_to_recover(const struct worker *w, const struct descriptor *d)
 {
     struct roster r = owners_roster(w, d);
     if (!verdict_of(&r, 0).is_lost) mark_emptied(w, d, &r);
-    const struct roster_member *first = NULL;
-    for (const struct roster_member *m = r.at; m < r.at + r.count; m++)
-        if (m->role != DESCRIPTOR_LEARNER && m->standing != STANDING_LOST && (first == NULL || first->id == d->demoted))
-            first = m;
-    return first != NULL && first->node == w->node_id && verdict_of(&r, 0).is_lost;
+    if (!verdict_of(&r, 0).is_lost) return false;
+    const struct descriptor_replica *first = NULL;
+    for (uint32_t i = 0; i < r.count; i++) {
+        if (r.at[i].role == DESCRIPTOR_LEARNER || r.at[i].standing == STANDING_LOST) continue;
+        if (first == NULL || rank_of(w, d, &d->replicas[i]) < rank_of(w, d, first)) first = &d->replicas[i];
+    }
+    return first != NULL && first->node == w->node_id;
 }
 
 void ap_recovery_consider(struct ap *ap, struct ap_shard *s, uint64_t now_ns)

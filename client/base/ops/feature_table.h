@@ -54,6 +54,7 @@
     X(CONDITIONAL_ALTERS, 4) /* an alteration is refused if the settings that it was based on have changed */ \
     X(FORMER_REPLICAS, 4) /* cancelling the first alteration of `default` restores its number of replicas */ \
     X(DEMOTIONS, 4) /* an outgoing voter is demoted before it is removed */ \
+    X(INTACT_RECOVERERS, 4) /* an AP partition is recovered by an owner that has kept its directory, if one is left */ \
     /* end of FEATURES */
 /* clang-format on */
 

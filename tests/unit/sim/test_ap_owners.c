@@ -5,11 +5,14 @@
 /* AP keyspaces whose owners are away, empty or dead. Partition 0 and `default` are on nodes 1 to 3. */
 enum { KEYS = 40, NODES_1_2_3 = 0x0E, NODES_1_4_5 = 0x32, NODES_4_5 = 0x30 };
 
+static uint32_t level; /* 0: the latest */
+
 static void tune(void *context, struct config *c)
 {
     (void)context;
     c->coordinator_enabled = false;
     c->ap_repair = KV_SECONDS(2);
+    if (level != 0) c->cluster_feature_level = level;
 }
 
 static void begin(uint32_t owners, enum kv_key_kind kind, uint32_t workers)
@@ -263,9 +266,25 @@ START_TEST(an_outgoing_owner_recovers_if_all_others_are_removed)
 }
 END_TEST
 
+START_TEST(an_emptied_outgoing_owner_is_no_survivor)
+{
+    begin_leaving(false);
+    cluster_crash(cluster, 4, SIM_KILL);
+    cluster_crash(cluster, 5, SIM_KILL);
+    lose_disk(1);
+    ck_assert(cluster_start(cluster, 1));
+    run_ms(5000);
+    defaults.keyspace = KV_KEYSPACE_DEFAULT;
+    ask(2, "KSNODE 4 removed FORCE");
+    assert_refused(KV_CONDITION, "still holds 1 replica");
+    finish();
+}
+END_TEST
+
 /* Of four owners, two are removed and the first returns empty. Its disk stalls while a recovery is due. */
 START_TEST(an_empty_owner_and_a_survivor_do_not_both_recover)
 {
+    level = _i == 0 ? 0 : 3; /* where 0.2.0 may take part, which chooses the first owner */
     begin(NODES_1_4_5, KV_KEY_HASH, 1);
     reshape("KVMOVE", "0 2");
     RUN_UNTIL(shard_at(1)->owner_count == 4 && !descriptor_is_changing(&shard_at(1)->descriptor))
@@ -285,7 +304,9 @@ START_TEST(an_empty_owner_and_a_survivor_do_not_both_recover)
     run_ms(1500);
     disk_sim_hang(cluster_disk(cluster, 2), false, false);
     ck_assert_uint_eq(await_recovery(d.id, d.replica_next), 1);
+    ck_assert_uint_eq(shard_at(3)->descriptor.replicas[0].node, level == 3 ? 2 : 1);
     ck_assert_str_eq(ask(3, "DBSIZE"), ":40\r\n");
+    level = 0;
     finish();
 }
 END_TEST
@@ -477,7 +498,8 @@ int main(void)
     tcase_add_loop_test(tc, partitions_recover_from_an_owner_that_missed_a_merge, 0, 2);
     tcase_add_test(tc, a_demoted_owner_leaves_the_recovery_to_a_voter);
     tcase_add_loop_test(tc, an_outgoing_owner_recovers_if_all_others_are_removed, 0, 2);
-    tcase_add_test(tc, an_empty_owner_and_a_survivor_do_not_both_recover);
+    tcase_add_test(tc, an_emptied_outgoing_owner_is_no_survivor);
+    tcase_add_loop_test(tc, an_empty_owner_and_a_survivor_do_not_both_recover, 0, 2);
     tcase_add_test(tc, a_survivor_that_missed_a_descriptor_recovers);
     tcase_add_test(tc, recovery_waits_for_the_rows_of_other_survivors);
     tcase_add_test(tc, removed_owners_that_still_run_take_no_writes);
