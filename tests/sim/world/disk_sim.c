@@ -59,6 +59,7 @@ static void operation_run(struct sim_event *e)
 static void operation_schedule(void *context, struct disk_request *q, enum disk_mem_kind kind)
 {
     struct disk_sim *d = context;
+    if (!sim_host_up(d->o.host)) return; /* (3): it asks while it is taken down, and then frees the request */
     struct operation *x = calloc(1, sizeof *x);
     assert(x != NULL);
     *x = (struct operation){.event.fire = operation_run, .disk = d, .request = q, .kind = kind};
@@ -138,6 +139,6 @@ void disk_sim_crash(struct disk_sim *d, enum sim_death how)
 
 void disk_sim_restart(struct disk_sim *d)
 {
-    operations_drop(d); /* what the dead process asked while it was taken down */
+    assert(d->first[DISK_MEM_APPEND] == NULL && d->first[DISK_MEM_WORK] == NULL);
     disk_mem_restart(d->mem);
 }
