@@ -31,6 +31,8 @@ def is_bounded(opened, load):
     assert admin.info("evicted_clients") - before < len(opened)
     for each in opened:
         each.close()
+    # A connection outlives its client until its commands have replied, and may yet be evicted for such a reply.
+    until("only the admin is left", lambda: admin("CLIENT", "LIST").count(b"\n") == 1)
     until("the memory is back", lambda: used() < LIMIT // 16)
 
 
@@ -82,6 +84,7 @@ def stalled_subscribers():
             admin("PUBLISH", f"news{i % 8}", MB[:200000])
             assert reader.read()[3] == MB[:200000]
             used()
+        reader.close()
     is_bounded(stalled, publish)
 
 
