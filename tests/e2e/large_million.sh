@@ -18,6 +18,7 @@ run() { # NODES KEYSPACE FORMS PART..
     kvctl keyspace create ranged --partition range >/dev/null || die "keyspace create"
     kvctl keyspace split ranged --at m >/dev/null || die "split"
     sleep 3 # for the elections of the new partitions
+    until_ok 30 led_as_preferred || die "the leaders do not settle"
     NODE_PIDS=$(for pid in "$T"/c/node-?/pid; do cat "$pid" && echo; done)
     before=$(upsets)
     /usr/bin/python3 tests/e2e/large_commands.py "$P" $((P + 8)) "$keyspace" 1000000 100 "$@" ||

@@ -7,6 +7,7 @@ export KVD_RESP_DEADLINE=60s KVD_RAFT_BUSY_MAX=30s KVD_RAFT_QUIET=0s KVD_LIMIT_S
 cluster up --nodes 3 --base-port "$P" >/dev/null || die "the cluster does not start"
 until_ok 30 settled 1 || die "the cluster does not settle"
 until_ok 30 seated 1 2 3 || die "replicas keep moving"
+until_ok 30 led_as_preferred || die "the leaders do not settle" # a transfer that times out ends in an election
 timeouts() { cat "$T"/c/node-?/log | grep -cE 'role=precandidate|link-down'; }
 before=$(timeouts)
 timeout "$([ -n "${SANITIZED:-}" ] && echo 550 || echo 250)" /usr/bin/python3 tests/e2e/long_commands.py "$P" || die "redis-py"
