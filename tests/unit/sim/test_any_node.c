@@ -1,4 +1,5 @@
 /* A command gives the same result through every node, at every read level. */
+#include "server/core/feature.h"
 #include "tests/unit/sim/transactions.h"
 
 enum { MEGABYTE = 1000000 };
@@ -40,15 +41,17 @@ START_TEST(reads_agree_at_every_level)
 }
 END_TEST
 
-static void output_20_mib(void *context, struct config *c)
+static void output_20_mib(void *has_flows, struct config *c)
 {
-    (void)context;
     c->output_max = 20 << 20;
+    if (!*(bool *)has_flows) c->cluster_feature_level = 3;
 }
 
-START_TEST(a_reply_may_exceed_a_frame)
+static void exceed_a_frame(bool has_flows)
 {
-    start((struct cluster_options){.nodes = 2, .workers = 2, .tune = output_20_mib});
+    start((struct cluster_options){.nodes = 2, .workers = 2, .tune = output_20_mib, .context = &has_flows});
+    for (uint32_t node = 1; node <= 2; node++)
+        ck_assert(feature_has(cluster_worker(cluster, node), FEATURE_LINK_FLOWS) == has_flows);
     struct kv_slice a = kv_str("a"), b = kv_str("b"), value = kv_slice(megabyte, MEGABYTE);
     for (size_t i = 0; i < MEGABYTE; i++) megabyte[i] = (uint8_t)(i % 251);
     ask_args(1, KV_OP_SET, alternate(a, value, 2), 2);
@@ -69,6 +72,12 @@ START_TEST(a_reply_may_exceed_a_frame)
     ck_assert_uint_eq(links_dropped, 0);
     kv_buf_free(&expected);
     finish();
+}
+
+START_TEST(a_reply_may_exceed_a_frame)
+{
+    exceed_a_frame(true);
+    exceed_a_frame(false);
 }
 END_TEST
 

@@ -2,6 +2,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "server/feed/wakeups.h"
 #include "server/gateway/blocking_impl.h"
 #include "server/group/group.h"
 #include "storage/checkpoint/checkpoint_mem.h"
@@ -239,6 +240,21 @@ START_TEST(each_group_and_each_reader_gets_an_entry)
     run_us(15000);
     ck_assert_uint_eq(clients_with("job"), 1 + 1 + 6);
     if (_i == 0) ck_assert_uint_eq(entries(), before + 3);
+    end();
+}
+END_TEST
+
+START_TEST(waiters_outlast_a_pause_beyond_their_probes_deadlines)
+{
+    begin(1, 1);
+    uint32_t leader = leader_of("a");
+    for (uint32_t node = 1; node <= 3; node++) say(dial(node), "BLPOP a 0\n");
+    RUN_UNTIL(wakeups_have_keys(cluster_worker(cluster, leader)))
+    sim_host_pause(cluster_host(cluster, leader), KV_SECONDS(15));
+    run_ms(20000);
+    ck_assert_str_eq(ask(leader, "RPUSH a job job job"), ":3\r\n");
+    for (uint32_t i = 0; i < 3; i++) expect(&clients[i], "*2\r\n$1\r\na\r\n$3\r\njob\r\n");
+    RUN_UNTIL(!wakeups_have_keys(cluster_worker(cluster, leader)))
     end();
 }
 END_TEST
@@ -610,6 +626,7 @@ int main(void)
     tcase_add_test(t, arrivals_send_one_pop_for_one_element);
     tcase_add_loop_test(t, one_element_wakes_one_waiter, 0, sizeof herds / sizeof herds[0]);
     tcase_add_loop_test(t, each_group_and_each_reader_gets_an_entry, 0, 2);
+    tcase_add_test(t, waiters_outlast_a_pause_beyond_their_probes_deadlines);
     tcase_add_test(t, empty_polls_log_nothing);
     tcase_add_test(t, a_poll_stops_at_its_first_entry);
     tcase_add_loop_test(t, a_pop_that_is_sent_again_runs_once_and_in_order, 0,

@@ -222,6 +222,24 @@ START_TEST(other_partitions_are_served)
 }
 END_TEST
 
+START_TEST(a_quarantined_replica_without_a_leader_says_why_it_refuses)
+{
+    begin(3, 0);
+    uint64_t index = quarantine_all(CRASHES);
+    for (uint32_t node = 2; node <= nodes; node++) sim_host_pause(cluster_host(cluster, node), KV_SECONDS(12));
+    run(10000);
+    ck_assert_uint_eq(replica(1)->leader, 0);
+    ck_assert_int_eq(on_key(1, KV_OP_INCR, KEPT, 0), KV_QUARANTINED);
+    ck_assert_int_eq(answer.applied, KV_APPLIED_NO);
+    run(5000);
+    for (uint32_t node = 1; node <= nodes; node++) bugs[node] = SOUND;
+    for (uint32_t node = 1; node <= nodes; node++) ck_assert_int_eq(retry(node, index), KV_OK);
+    run(3000);
+    expect_value(KEPT, "$1\r\n1\r\n");
+    end();
+}
+END_TEST
+
 /* One or two of three, the leader among them or not. */
 START_TEST(a_sound_replica_mends_the_others)
 {
@@ -490,6 +508,7 @@ int main(void)
     Suite *suite = suite_create("quarantine");
     TCase *c = tcase_create("quarantine");
     tcase_add_loop_test(c, other_partitions_are_served, 0, 4);
+    tcase_add_test(c, a_quarantined_replica_without_a_leader_says_why_it_refuses);
     tcase_add_loop_test(c, a_sound_replica_mends_the_others, 0, 6);
     tcase_add_loop_test(c, a_quarantined_replica_keeps_the_quorum, 0, 2);
     tcase_add_loop_test(c, a_voided_entry_is_refused_everywhere, 0, 12);

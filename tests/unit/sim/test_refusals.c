@@ -207,12 +207,38 @@ static void stay_at_level_2(void *context, struct config *c)
     c->cluster_feature_level = 2;
 }
 
-START_TEST(a_split_sees_collections_at_keys_that_are_cut_already)
+static void begin_at_level_2(void)
 {
     start((struct cluster_options){.nodes = 3, .workers = 1, .tune = stay_at_level_2});
     struct kv_slice split = kv_str("h");
     struct kv_keyspace k = {.name = kv_str("t"), .partitions = 2, .splits = &split, .split_count = 1, .replicas = 3};
     define_keyspace(KV_OP_KSCREATE, &k);
+}
+
+START_TEST(a_coordinator_at_level_2_refuses_only_the_keys_that_are_cut)
+{
+    begin_at_level_2();
+    ck_assert_int_eq(split_at(ANCHORED("A")), KV_OK);
+    assert_has(ask_txn(1, TEXT_OF("GET a;SADD %s m", ANCHORED("x"))), "partition boundary");
+    ck_assert_str_eq(ask_txn(1, "SADD a m;SADD z m"), "*2\r\n:1\r\n:1\r\n");
+    ck_assert_str_eq(ask(1, "DBSIZE"), ":2\r\n");
+    end();
+}
+END_TEST
+
+START_TEST(a_transaction_at_level_2_reads_collections_of_two_partitions)
+{
+    begin_at_level_2();
+    ck_assert_str_eq(ask(1, "SADD a m n"), ":2\r\n");
+    ck_assert_str_eq(ask(1, "SADD z n o"), ":2\r\n");
+    ck_assert_str_eq(ask_txn(1, "SINTERSTORE b a z;SMOVE a z m;SCARD z"), "*3\r\n:1\r\n:1\r\n:3\r\n");
+    end();
+}
+END_TEST
+
+START_TEST(a_split_sees_collections_at_keys_that_are_cut_already)
+{
+    begin_at_level_2();
     restore_at_cut_keys("+OK");
     ck_assert_int_eq(split_at(ANCHORED("\xEF")), KV_CONDITION);
     end();
@@ -256,4 +282,5 @@ UNIT_MAIN("refusals", a_reply_that_overflows_refuses_the_whole_transaction, the_
           an_element_of_another_type_is_refused, no_path_makes_a_collection_of_a_key_that_a_boundary_cuts,
           a_restore_writes_no_elements_of_a_key_that_a_boundary_cuts,
           a_split_sees_collections_at_keys_that_are_cut_already, a_split_does_not_cut_a_locked_key,
-          scripts_without_keys_take_no_lock)
+          scripts_without_keys_take_no_lock, a_coordinator_at_level_2_refuses_only_the_keys_that_are_cut,
+          a_transaction_at_level_2_reads_collections_of_two_partitions)

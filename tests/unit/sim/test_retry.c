@@ -123,5 +123,19 @@ START_TEST(a_bad_range_deletes_nothing)
 }
 END_TEST
 
+START_TEST(a_retry_whose_reply_was_too_long_to_keep_is_not_applied_again)
+{
+    start_with_keys(1);
+    ck_assert_str_eq(ask(1, "SETRANGE long 69999 x"), ":70000\r\n");
+    ck_assert_mem_eq(attempt("GETSET long first"), "$70000\r\n", 8);
+    ck_assert_str_eq(ask(1, "SET long second"), "+OK\r\n");
+    ck_assert_str_eq(attempt("GETSET long first"), "done before; the reply was too long to keep");
+    ck_assert_int_eq(last.applied, KV_APPLIED_YES);
+    ck_assert_str_eq(ask(1, "GET long"), "$6\r\nsecond\r\n");
+    finish();
+}
+END_TEST
+
 UNIT_MAIN("retry", a_forwarded_flush_whose_reply_is_lost_runs_once, a_retry_spares_newer_writes,
-          a_half_done_del_is_completed_after_a_merge, a_flush_that_times_out_is_uncertain, a_bad_range_deletes_nothing)
+          a_half_done_del_is_completed_after_a_merge, a_flush_that_times_out_is_uncertain, a_bad_range_deletes_nothing,
+          a_retry_whose_reply_was_too_long_to_keep_is_not_applied_again)

@@ -26,6 +26,37 @@ static bool is_listed(uint32_t node, const char *lock)
     return memmem(page, last.text.size, lock, strlen(lock)) != NULL;
 }
 
+START_TEST(locks_are_listed_in_pages)
+{
+    struct answer txn = {0};
+    struct kv_buf cursor = {0};
+    uint32_t seen[3] = {0};
+    start_partitioned(1);
+    server_limits.lock_list_rows = 1;
+    hold_first_lock("SET a 1;SET b 1;SET c 1;SET z 1", KV_MS(500), &txn);
+    run_ms(50);
+    for (int page = 0; page == 0 || cursor.size > 0; page++) {
+        ck_assert_int_lt(page, 10);
+        struct kv_slice from = kv_buf_slice(&cursor);
+        ask_args(2, KV_OP_TXLIST, &from, 1);
+        struct kv_slice in = kv_buf_slice(&last.text);
+        struct resp_value v[5]; /* the page, its cursor, a lock, its transaction, its key */
+        for (int i = 0; i < 2 || (i < 5 && v[0].number > 1); i++)
+            ck_assert_int_eq(resp_next(&in, SIZE_MAX, &v[i]), KV_OK);
+        ck_assert_int_le(v[0].number, 2);
+        for (int i = 0; i < 3 && v[0].number == 2; i++) seen[i] += kv_slice_eq(v[4].text, kv_slice(&"abc"[i], 1));
+        kv_buf_clear(&cursor);
+        kv_buf_append_slice(&cursor, v[1].text);
+    }
+    server_limits = server_limits_default;
+    for (int i = 0; i < 3; i++) ck_assert_uint_eq(seen[i], 1);
+    ck_assert_str_eq(wait_for(&txn), "*4\r\n+OK\r\n+OK\r\n+OK\r\n+OK\r\n");
+    kv_buf_free(&cursor);
+    kv_buf_free(&txn.text);
+    finish();
+}
+END_TEST
+
 START_TEST(conditions_and_errors_act_alike_in_one_partition_and_in_two)
 {
     start_partitioned(1);
@@ -204,6 +235,15 @@ START_TEST(bad_transactions_change_nothing)
     ck_assert_str_eq(ask_txn(1, "SET a 1;SET z"),
                      "-ERR command 2: wrong number of arguments for SET (applied: no)\r\n");
     ck_assert_str_eq(ask(1, "TXN a garbage"), "-ERR transaction does not parse (applied: no)\r\n");
+    static const uint8_t long_key[KV_TXN_IDEMPOTENCY_KEY_BYTES_MAX + 1];
+    options = (struct kv_txn_body){.idempotency_key = kv_slice(long_key, sizeof long_key)};
+    ck_assert_ptr_nonnull(strstr(ask_txn(1, "SET a 1"), "idempotency key exceeds"));
+    options = (struct kv_txn_body){.flags = KV_TXN_BARE};
+    ck_assert_ptr_nonnull(strstr(ask_txn(1, "SET a 1;SET z 1"), "a bare transaction has one command"));
+    options = (struct kv_txn_body){0};
+    server_limits.txn_items = 2;
+    ck_assert_ptr_nonnull(strstr(ask_txn(1, "SET a 1;SET b 1;SET z 1"), "exceeds 2 commands"));
+    server_limits = server_limits_default;
     ask_txn(1, "TXN a b");
     ck_assert_int_eq(last.err, KV_BAD_ARGUMENT);
     ask_txn(1, "KSDROP t");
@@ -304,4 +344,4 @@ UNIT_MAIN("txn", conditions_and_errors_act_alike_in_one_partition_and_in_two,
           a_connection_keeps_its_order_across_keys, an_acknowledged_transaction_is_seen_before_it_is_resolved,
           opposite_key_orders_all_commit, bad_transactions_change_nothing, an_idempotency_key_needs_no_label,
           a_key_that_a_transaction_saw_expire_stays_gone, a_transaction_may_read_more_elements_than_a_reply_may_hold,
-          a_reader_may_read_more_values_than_a_reply_may_hold)
+          a_reader_may_read_more_values_than_a_reply_may_hold, locks_are_listed_in_pages)

@@ -1,5 +1,6 @@
 /* Rows without an owner: a replica leaves none when it narrows, and the scrub removes those of earlier releases. */
 #include "client/base/endian.h"
+#include "server/commands/collection/element_key.h"
 #include "server/core/limits.h"
 #include "server/snapshot/orphans.h"
 #include "storage/format/backup_record.h"
@@ -244,6 +245,37 @@ START_TEST(the_scrub_reports_orphans_and_removes_them_at_level_4)
 }
 END_TEST
 
+static void scrub_often_at_level_2(void *context, struct config *c)
+{
+    scrub_often(context, c);
+    c->cluster_feature_level = 2;
+    c->coordinator_enabled = false;
+}
+
+/* Level 2 stores elements under an anchor that a boundary cuts. Their head may be in the other partition. */
+START_TEST(the_scrub_passes_over_elements_that_a_boundary_cuts)
+{
+    char key[ELEMENT_ANCHOR_BYTES + 3];
+    struct kv_key at;
+    start((struct cluster_options){.nodes = 1, .workers = 1, .tune = scrub_often_at_level_2});
+    define_keyspace(KV_OP_KSCREATE, &(struct kv_keyspace){.name = kv_str("range"), .kind = KV_KEY_RANGE});
+    (void)snprintf(key, sizeof key, "%0*d\x80", ELEMENT_ANCHOR_BYTES, 0);
+    ck_assert_int_eq(kv_key_range(defaults.keyspace, kv_str(key), &at), KV_OK);
+    ask_args(1, KV_OP_KVSPLIT, (struct kv_slice[]){kv_key_slice(&at)}, 1);
+    ck_assert_int_eq(last.err, KV_OK);
+    run_s(1);
+    for (int last_byte = 'a'; last_byte < 'i'; last_byte++) {
+        (void)snprintf(key, sizeof key, "%0*d\xF0%c", ELEMENT_ANCHOR_BYTES, 0, last_byte);
+        restore_elements(key);
+    }
+    restore_elements("orphan");
+    RUN_UNTIL(sum_over_workers(reported) > 0)
+    run_s(6);
+    ck_assert_uint_eq(sum_over_workers(reported), ORPHANS);
+    finish();
+}
+END_TEST
+
 /* More collections than a search holds digests of, and more keys than an entry looks at. */
 static void crowd_slot(void)
 {
@@ -396,6 +428,7 @@ int main(void)
     tcase_add_loop_test(c, the_scrub_removes_rows_outside_every_replica, 1, 3);
     tcase_add_test(c, a_damaged_replica_and_ap_keyspaces_keep_their_rows);
     tcase_add_loop_test(c, the_scrub_reports_orphans_and_removes_them_at_level_4, 0, 3);
+    tcase_add_test(c, the_scrub_passes_over_elements_that_a_boundary_cuts);
     tcase_add_test(c, orphans_go_from_a_crowded_slot_under_writes);
     tcase_add_test(c, a_head_that_is_written_during_the_look_keeps_its_elements);
     tcase_add_test(c, a_paused_restore_outlasts_the_scrub_or_fails);

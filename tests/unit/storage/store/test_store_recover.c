@@ -1,4 +1,5 @@
 /* A log and a checkpoint that do not fit together, and a store that fails or closes amid its work. */
+#include "storage/store/store_impl.h"
 #include "tests/unit/storage/store/node.h"
 #include "tests/unit/unit.h"
 
@@ -38,6 +39,47 @@ START_TEST(an_install_mark_that_does_not_parse_stops_the_start)
     ck_assert(c->ops->begin(c) == KV_OK && c->ops->mark(c, &mark) == KV_OK && c->ops->commit(c) == KV_OK);
     ck_assert_int_eq(node_open(&n), KV_CORRUPT);
     ck_assert_str_eq(store_damage(n.store), "group 0: its mark does not parse");
+    node_free(&n);
+}
+END_TEST
+
+static void put_retry_records(struct checkpoint *c, uint32_t keyspace, const char *user_key, uint32_t count)
+{
+    struct kv_key key;
+    uint8_t sub[STORE_SUB_BYTES] = {0}, stamp[8] = {0};
+    ck_assert_int_eq(kv_key_range(keyspace, kv_str(user_key), &key), KV_OK);
+    const struct store_row row = {.class = STORE_DEDUP,
+                                  .key = kv_key_slice(&key),
+                                  .sub = kv_slice(sub, sizeof sub),
+                                  .value = kv_slice(stamp, sizeof stamp)};
+    for (uint32_t i = 0; i < count; i++) {
+        be32_put(sub, i);
+        ck_assert_int_eq(c->ops->put(c, &row), KV_OK);
+    }
+}
+
+/* A range is deleted in steps of 20,000 rows, and a step cannot end inside a key. */
+START_TEST(a_wipe_gets_past_a_key_with_more_rows_than_a_step)
+{
+    struct node n;
+    struct kv_range range;
+    struct checkpoint_view *view;
+    uint8_t bounds[8];
+    node_init(&n, 1);
+    node_range(0, bounds, &range);
+    struct checkpoint *c = n.checkpoint;
+    ck_assert_int_eq(c->ops->begin(c), KV_OK);
+    put_retry_records(c, 1, "before", 1);
+    put_retry_records(c, 1, "hot", 25000);
+    put_retry_records(c, 1, "later", 2);
+    put_retry_records(c, 2, "of another partition", 7);
+    ck_assert_int_eq(c->ops->commit(c), KV_OK);
+
+    ck_assert_int_eq(c->ops->view_open(c, &view), KV_OK);
+    ck_assert_int_eq(range_wipe(c, view, range), KV_OK);
+    ck_assert_int_eq(c->ops->view_renew(view), KV_OK);
+    ck_assert_uint_eq(c->ops->rows(view, STORE_DEDUP), 7);
+    c->ops->view_close(view);
     node_free(&n);
 }
 END_TEST
@@ -115,4 +157,5 @@ END_TEST
 
 UNIT_MAIN("store recover", a_gap_between_checkpoint_and_log_damages_the_replica,
           an_install_mark_that_does_not_parse_stops_the_start, an_unreadable_checkpoint_is_no_end_of_the_rows,
-          a_store_is_original_only_once_that_is_written, a_store_closes_while_it_gives_memory_back)
+          a_store_is_original_only_once_that_is_written, a_store_closes_while_it_gives_memory_back,
+          a_wipe_gets_past_a_key_with_more_rows_than_a_step)
