@@ -54,7 +54,7 @@ void run_ended(struct slot *slot, int status)
     if (size <= 0) return;
     text[size] = '\0';
     const char *line = strstr(text, ": Assertion"); /* "kvsim: file.c:12: name: Assertion .." */
-    if (line == NULL) line = strstr(text, "ERROR: "); /* AddressSanitizer begins with a rule */
+    if (line == NULL) line = strstr(text, "ERROR: "); /* ASan's first line holds only equals signs */
     while (line != NULL && line > text && line[-1] != '\n') line--;
     if (line == NULL) line = text;
     snprintf(slot->last_words, sizeof slot->last_words, "%.*s", (int)strcspn(line, "\n"), line);

@@ -59,7 +59,7 @@ static void operation_run(struct sim_event *e)
 static void operation_schedule(void *context, struct disk_request *q, enum disk_mem_kind kind)
 {
     struct disk_sim *d = context;
-    if (!sim_host_up(d->o.host)) return; /* (3): it asks while it is taken down, and then frees the request */
+    if (!sim_host_up(d->o.host)) return; /* (3): a node that is being killed frees its requests without waiting */
     struct operation *x = calloc(1, sizeof *x);
     assert(x != NULL);
     *x = (struct operation){.event.fire = operation_run, .disk = d, .request = q, .kind = kind};
