@@ -14,8 +14,7 @@
  * (3) An acknowledged job stays in the queue if its consumer timed out, or was refused with (applied: no).
  * (4) No consumer is refused for want of a leader or a majority while it blocks.
  * (5) A poll finds a job that was acknowledged before it, and none that its own pipeline pushes after it.
- * (6) Waiting for keys that stay empty puts nothing into a log, until a disk fails. That node refuses a probe's read,
- *     so the pop itself is tried, and may reach the next leader.
+ * (6) Waiting for keys that stay empty puts nothing into a log.
  * (7) No wake-up is lost: a sleeping client's keys are polled, and their news is due to be handed to it. */
 enum { PAIRS = 4, TEXT_BYTES = 256, LATE_AUDIT_EVERY = 8 };
 enum type { LIST, ZSET, STREAM };
@@ -140,7 +139,7 @@ static void check_log(struct workload_context *x, const struct group *g)
     struct log_entry entries[ENTRIES_MAX];
     uint64_t first = g->applied > ENTRIES_MAX ? g->applied - ENTRIES_MAX + 1 : 1;
     uint32_t count = 0;
-    if (g->applied == 0 || g->installing || g->rowless || g->dead || workload_has_disk_failed(x)) return;
+    if (g->applied == 0 || g->installing || g->rowless || g->dead) return;
     if (log_cached(store_log(g->w->store), g->id, first, ENTRIES_MAX, SIZE_MAX, entries, &count) != KV_OK) return;
     for (uint32_t i = 0; i < count; i++)
         if (entries[i].bytes.size > 0 && memmem(entries[i].bytes.data, entries[i].bytes.size, "-idle", 5) != NULL)

@@ -37,11 +37,6 @@ bool workload_mget_is_atomic(void)
            now->txn_work_bytes == usual->txn_work_bytes;
 }
 
-bool workload_has_disk_failed(const struct workload_context *x)
-{
-    return x->swarm->out->marks[SIM_MARK_POISONED] > 0;
-}
-
 uint64_t workload_attempts_put_off(const struct workload_context *x)
 {
     return x->swarm->attempts_put_off;
