@@ -104,16 +104,6 @@ static bool refuse_for_life(struct request *r, uint32_t node)
     return true;
 }
 
-/* A node that came back empty still has its voters in the descriptor, until a leader gives them successors. */
-static struct verdict verdict_without_emptied(const struct worker *w, const struct partition *p)
-{
-    const struct descriptor *d = map_descriptor(p);
-    struct roster r = owners_roster(w, d);
-    for (uint32_t i = 0; !map_is_led(w, p) && i < r.count; i++)
-        if (owners_has_other_directory(w, &d->replicas[i])) roster_lower(&r.at[i], STANDING_LOST);
-    return verdict_of(&r, 1);
-}
-
 /* Only a majority can give a lost replica a successor, and the old machine could not come back to help. An AP
  * partition begins again from any owner (quorum/recovery.c). */
 const struct partition *removal_partition_needing(const struct worker *w, uint32_t node)
@@ -125,7 +115,7 @@ const struct partition *removal_partition_needing(const struct worker *w, uint32
         for (uint32_t k = 0; k < d->replica_count; k++)
             votes = votes || (d->replicas[k].node == node && d->replicas[k].role != DESCRIPTOR_LEARNER);
         if (!votes) continue;
-        struct verdict v = verdict_without_emptied(w, p);
+        struct verdict v = owners_verdict_without_emptied(w, p);
         if (!v.is_firm && !(keyspaces_is_ap(w, d->keyspace) && v.serves)) return p;
     }
     return NULL;

@@ -28,7 +28,7 @@ static const struct kv_keyspace *blocking_keyspace(const struct worker *w, uint3
 {
     const struct partition *p;
     for (uint32_t i = 0; !feature_has(w, FEATURE_AP_DEAD_OWNERS) && (p = map_at(w, i)) != NULL; i++)
-        if (owners_is_stranded(w, map_descriptor(p), node)) return keyspaces_find(w, map_descriptor(p)->keyspace);
+        if (owners_is_stranded(w, p, node)) return keyspaces_find(w, map_descriptor(p)->keyspace);
     return NULL;
 }
 

@@ -1,4 +1,5 @@
 #include "server/cluster/nodes.h"
+#include "server/cluster/owners.h"
 #include "tests/unit/sim/ap_cluster.h"
 #include "tests/unit/sim/transactions.h"
 
@@ -281,6 +282,38 @@ START_TEST(an_emptied_outgoing_owner_is_no_survivor)
 }
 END_TEST
 
+/* The emptied owner is connected, but gives the group no majority. The loop varies which owner led it. */
+START_TEST(a_dead_owner_can_be_removed_beside_an_emptied_one)
+{
+    begin(NODES_1_4_5, KV_KEY_HASH, 1);
+    reshape("KVLEAD", (const char *[]){"1", "4", "5"}[_i]);
+    run_ms(2000);
+    struct descriptor d = shard_at(1)->descriptor;
+    lose_disk(4);
+    lose_disk(5);
+    ck_assert(cluster_start(cluster, 4));
+    RUN_UNTIL((remove_node(5, " FORCE"), last.err == KV_OK))
+    ck_assert_uint_eq(await_recovery(d.id, d.replica_next), 1);
+    ck_assert_uint_eq(shard_at(2)->descriptor.replicas[0].node, 1);
+    ck_assert_str_eq(ask(2, "DBSIZE"), ":40\r\n");
+    finish();
+}
+END_TEST
+
+START_TEST(emptied_owners_do_not_let_the_only_copy_be_removed)
+{
+    begin(NODES_1_4_5, KV_KEY_HASH, 1);
+    cluster_crash(cluster, 1, SIM_KILL);
+    lose_disk(4);
+    lose_disk(5);
+    ck_assert(cluster_start(cluster, 4) && cluster_start(cluster, 5));
+    run_ms(5000);
+    defaults.keyspace = KV_KEYSPACE_DEFAULT;
+    ck_assert_uint_eq(owners_stranded_on(cluster_worker(cluster, 2), 1), 0);
+    finish();
+}
+END_TEST
+
 /* Of four owners, two are removed and the first returns empty. Its disk stalls while a recovery is due. */
 START_TEST(an_empty_owner_and_a_survivor_do_not_both_recover)
 {
@@ -499,6 +532,8 @@ int main(void)
     tcase_add_test(tc, a_demoted_owner_leaves_the_recovery_to_a_voter);
     tcase_add_loop_test(tc, an_outgoing_owner_recovers_if_all_others_are_removed, 0, 2);
     tcase_add_test(tc, an_emptied_outgoing_owner_is_no_survivor);
+    tcase_add_loop_test(tc, a_dead_owner_can_be_removed_beside_an_emptied_one, 0, 3);
+    tcase_add_test(tc, emptied_owners_do_not_let_the_only_copy_be_removed);
     tcase_add_loop_test(tc, an_empty_owner_and_a_survivor_do_not_both_recover, 0, 2);
     tcase_add_test(tc, a_survivor_that_missed_a_descriptor_recovers);
     tcase_add_test(tc, recovery_waits_for_the_rows_of_other_survivors);
