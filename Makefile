@@ -128,6 +128,7 @@ $$(BUILD)/unit/$(1)/%: $$(BUILD)/obj/tests/unit/$(1)/%.o $$(call libs,$(notdir $
 	$$(link) $$(unit_ldflags)
 endef
 $(foreach d,$(unit_dirs),$(eval $(call unit_rule,$(d))))
+$(BUILD)/unit/sim/faults/test_failed_disk: unit_ldflags += -Wl,--wrap=memtable_put
 
 -include $(shell find $(BUILD)/obj -name '*.d' 2>/dev/null)
 

@@ -40,6 +40,8 @@ static void request_done(struct request *r, const struct kv_reply *reply)
     if (c->gate.is_node) lines_note_reply(&c->lines, &r->body, reply);
     else traffic_end(&c->h->traffic, &c->gate, r, reply);
     if (!host_answered(&c->gate)) return;
+    /* This link is about to end. The other node then repeats what has no answer, but it would pass a "maybe" on. */
+    if (c->gate.is_node && c->h->stopping && reply->err == KV_CLOSED && reply->applied == KV_APPLIED_MAYBE) return;
     /* The reply of a transaction has a limit of its own, and its writes cannot be taken back. */
     if (reply->value.size > r->w->config->output_max) host_excuse_reply(&c->gate, reply->value.size);
     c->gate.ops->reply(&c->gate, reply);

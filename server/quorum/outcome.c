@@ -100,7 +100,7 @@ enum kv_err ap_outcome_write(struct ap_operation *op, struct ap_shard *s, const 
     else if (written.size > AP_ROW_BYTES_MAX) err = KV_TOO_BIG;
     else if (has_dots) err = ap_replica_merge(ap, s, c.key, kv_buf_slice(&written), dot.actor);
     if (err != KV_OK) kv_buf_clear(&op->reply);
-    else op->request->maybe |= has_dots;
+    if (err == KV_OK || err == KV_POISONED) op->request->maybe |= has_dots; /* a store can fail after it has logged */
     if (err == KV_TOO_BIG)
         return ap_command_refuse(&c, err,
                                  "concurrent writes have left more than %d MiB in the key; next: get it, then del "

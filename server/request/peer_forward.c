@@ -37,7 +37,7 @@ void peer_forwards_park(struct peer *peer)
 bool peer_refuses(const struct kv_reply *reply)
 {
     bool elsewhere = reply->err == KV_NOT_LEADER || reply->err == KV_NO_LEADER || reply->err == KV_CLOSED ||
-                     reply->err == KV_WRONG_SHARD || reply->err == KV_POISONED;
+                     reply->err == KV_WRONG_SHARD;
     return elsewhere && reply->applied == KV_APPLIED_NO;
 }
 

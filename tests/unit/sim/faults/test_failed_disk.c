@@ -1,11 +1,34 @@
-/* A leader whose disk has failed refuses what it is sent. The healthy node that sent it asks the next leader. */
+/* A node whose store has failed refuses what it is sent. The healthy node that sent it asks another, if a repeat is
+ * harmless. */
+#include "storage/memtable/memtable.h"
+#include "tests/unit/sim/ap_cluster.h"
 #include "tests/unit/sim/transactions.h"
+
+static uint32_t puts_to_failure; /* counts rows of the AP keyspace down; the one that leaves 0 finds no memory */
+
+/* The Makefile has the linker send the store's calls of memtable_put() here. */
+bool put_or_fail(struct memtable *t, const struct store_row *row) __asm__("__wrap_memtable_put");
+bool put(struct memtable *t, const struct store_row *row) __asm__("__real_memtable_put");
+
+bool put_or_fail(struct memtable *t, const struct store_row *row)
+{
+    bool counts = puts_to_failure > 0 && row->class == STORE_AP && kv_key_keyspace(row->key) == defaults.keyspace;
+    if (counts && --puts_to_failure == 0) return false;
+    return put(t, row);
+}
 
 static bool is_poisoned(uint32_t node, uint32_t workers)
 {
     for (uint32_t k = 0; k < workers; k++)
         if (node_of(cluster, node)->desks[k].worker->poisoned) return true;
     return false;
+}
+
+static void fail_next_write(uint32_t node, uint32_t workers)
+{
+    for (uint32_t k = 0; k < workers; k++)
+        disk_mem_faults_set(disk_sim_mem(cluster_disk_of(cluster, node, k)),
+                            &(struct disk_mem_faults){.fail_write_at = 1});
 }
 
 /* Returns a healthy node that still takes the failed one for the leader of "a", which holds "x". */
@@ -15,9 +38,7 @@ static uint32_t fail_the_leaders_disk(uint32_t workers)
     ck_assert_str_eq(ask(1, "SET a x"), "+OK\r\n");
     settle();
     uint32_t leader = leader_of("a"), healthy = leader % 3 + 1;
-    for (uint32_t k = 0; k < workers; k++)
-        disk_mem_faults_set(disk_sim_mem(cluster_disk_of(cluster, leader, k)),
-                            &(struct disk_mem_faults){.fail_write_at = 1});
+    fail_next_write(leader, workers);
     send_args(leader, KV_OP_SET, (struct kv_slice[]){kv_str("b"), kv_str("1")}, 2, &last);
     for (uint32_t step = 0; step < 1000 && !is_poisoned(leader, workers); step++)
         sim_run_until(sim, sim_now_ns(sim) + 10000);
@@ -92,6 +113,58 @@ START_TEST(a_transaction_across_partitions_goes_to_the_next_leader)
 }
 END_TEST
 
+/* The write itself makes the disk fail, so the leader has proposed it when it stops. */
+static void stop_with_a_write_in_doubt(uint32_t workers, const char *commands, const char *reply)
+{
+    struct answer write = {0};
+    start_partitioned(workers);
+    uint32_t leader = leader_of("a"), healthy = leader % 3 + 1;
+    fail_next_write(leader, workers);
+    send_txn(healthy, commands, &write);
+    RUN_UNTIL(cluster_worker(cluster, leader)->poisoned)
+    ck_assert(!write.done);
+    cluster_stop(cluster, leader);
+    expect(&write, reply);
+    ck_assert_str_eq(ask(healthy, "GET a"), "$1\r\n1\r\n");
+    finish();
+}
+
+START_TEST(a_write_in_doubt_is_sent_again_when_the_node_stops)
+{
+    for (uint32_t workers = 1; workers <= 2; workers++) {
+        stop_with_a_write_in_doubt(workers, "INCR a", "*1\r\n:1\r\n");
+        stop_with_a_write_in_doubt(workers, "INCR a;INCR z", "*2\r\n:1\r\n:1\r\n");
+    }
+}
+END_TEST
+
+/* Memory runs out at the third increment. It is in the log batch of the second, which follows that of the first. */
+START_TEST(an_increment_that_was_logged_is_neither_denied_nor_repeated)
+{
+    start((struct cluster_options){.nodes = 4, .replicas = 3, .tune = keep_placement});
+    struct kv_keyspace k = {.name = kv_str("counters"), .kind = KV_KEY_HASH, .partitions = 1, .replicas = 3};
+    k.mode = KV_MODE_AP;
+    k.conflict = KV_CONFLICT_COUNTER;
+    define_keyspace(KV_OP_KSCREATE, &k);
+    place_on(1 << 1 | 1 << 2 | 1 << 3);
+    struct answer answers[3] = {0};
+    puts_to_failure = 3;
+    for (uint32_t i = 0; i < 3; i++, sim_run_until(sim, sim_now_ns(sim) + 20000))
+        send_args(4, KV_OP_INCR, (struct kv_slice[]){kv_slice(&"abc"[i], 1)}, 1, &answers[i]);
+    RUN_UNTIL(puts_to_failure == 0)
+    run_ms(20);
+    ck_assert_uint_eq(cluster_reap(cluster), 1);
+    RUN_UNTIL(answers[0].done && answers[1].done && answers[2].done)
+    for (uint32_t node = 1; node <= 3; node++) ck_assert(cluster_up(cluster, node) || cluster_start(cluster, node));
+    run_ms(5000);
+    defaults.read_quorum = KV_QUORUM_ALL;
+    ck_assert_str_eq(ask(4, "GET c"), "$1\r\n1\r\n");
+    ck_assert_int_eq(answers[2].applied, KV_APPLIED_MAYBE);
+    for (uint32_t i = 0; i < 3; i++) kv_buf_free(&answers[i].text);
+    finish();
+}
+END_TEST
+
 START_TEST(the_failed_node_tells_its_own_clients_why)
 {
     struct answer read = {0};
@@ -104,4 +177,5 @@ START_TEST(the_failed_node_tells_its_own_clients_why)
 END_TEST
 
 UNIT_MAIN("failed disk", a_read_goes_to_the_next_leader, writes_go_to_the_next_leader_once_and_in_order,
-          a_transaction_across_partitions_goes_to_the_next_leader, the_failed_node_tells_its_own_clients_why)
+          a_transaction_across_partitions_goes_to_the_next_leader, a_write_in_doubt_is_sent_again_when_the_node_stops,
+          an_increment_that_was_logged_is_neither_denied_nor_repeated, the_failed_node_tells_its_own_clients_why)
