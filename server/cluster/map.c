@@ -102,6 +102,13 @@ bool map_is_led(const struct worker *w, const struct partition *p)
     return leader == w->node_id || peer_connected(w->peers, leader);
 }
 
+bool map_is_led_lately(const struct worker *w, const struct partition *p)
+{
+    enum { SILENCE_S = MAP_TELL_AGAIN_S * 5 / 2 }; /* one announcement may be lost */
+    bool is_fresh = env_now_ns(w->env) - p->announced_ns < KV_SECONDS(SILENCE_S);
+    return map_is_led(w, p) && (p->replica != NULL || seats_know_leader(w, p) || is_fresh);
+}
+
 /* ---- looking up ---- */
 
 static struct kv_range range_of(const struct partition *p)
@@ -407,6 +414,7 @@ void map_learn(struct worker *w, const struct descriptor *d, uint32_t leader, ui
     if (term >= p->term) {
         p->term = term;
         p->leader = leader;
+        p->announced_ns = env_now_ns(w->env);
     }
     /* Removed, perhaps while it was cut off. A voter would ask its fellows, and hear it from them; a learner, a quiet one and one that has
      * applied its own removal never ask. */

@@ -82,11 +82,13 @@ struct partition { /* what each request looks at comes first, in one line of the
     struct descriptor *told;  /* without one, or newer than that: as its leader last told; NULL: never. Owned */
     uint32_t leader;          /* likewise: its node; 0: unknown */
     uint64_t term;            /* of that leader */
+    uint64_t announced_ns;    /* when it last told */
     bool has_ended;           /* what was told of it was overtaken by who holds all of its keys since: a merge */
     struct load_report *load; /* as its leader told who leads partition 0; NULL: never. Owned */
     struct load_crossings crossings;
 };
 
+enum { MAP_TELL_AGAIN_S = 10 }; /* between a leader's announcements, if nothing changes */
 enum { NODE_SLOT_BLOCK = 64, NODE_SLOTS_MIXED = UINT16_MAX };
 struct shard_map { /* worker.map */
     struct kv_map partitions;                        /* partition id -> struct partition (map.h) */
@@ -132,6 +134,8 @@ uint32_t map_nearest(const struct worker *w, const struct partition *p);
 /* Neither a replica here nor a link to a node that has one, or a replica without contact: others may know better. */
 bool map_is_out_of_touch(const struct worker *w, const struct partition *p, uint64_t now_ns);
 bool map_is_led(const struct worker *w, const struct partition *p); /* by a node that this one can reach */
+/* Nobody announces that a leader has stepped down, so a node without a replica can only tell by its silence. */
+bool map_is_led_lately(const struct worker *w, const struct partition *p);
 
 void map_add_replica(struct worker *w, struct replica *replica);    /* a replica begins here */
 void map_remove_replica(struct worker *w, struct partition *p); /* and ends; the partition stays known */

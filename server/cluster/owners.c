@@ -64,7 +64,7 @@ struct verdict owners_verdict_without_emptied(const struct worker *w, const stru
 {
     const struct descriptor *d = map_descriptor(p);
     struct roster r = owners_roster(w, d);
-    for (uint32_t i = 0; !map_is_led(w, p) && i < r.count; i++)
+    for (uint32_t i = 0; !map_is_led_lately(w, p) && i < r.count; i++)
         if (owners_has_other_directory(w, &d->replicas[i])) roster_lower(&r.at[i], STANDING_LOST);
     return verdict_of(&r, ONE_OWNER);
 }

@@ -6,8 +6,7 @@
 
 /* Announces local replicas: leaders send their descriptors to all nodes, and every worker reports to worker 0. */
 
-enum { TELL_MAX = 256, /* descriptors a tick, to each node */
-       TELL_AGAIN_S = 10 };
+enum { TELL_MAX = 256 }; /* descriptors a tick, to each node */
 
 void map_tell(struct group *g)
 {
@@ -35,7 +34,7 @@ static void tell(struct group *g, struct kv_buf *bytes)
 
 void map_tick(struct worker *w, uint64_t now_ns)
 {
-    if (now_ns - w->replicas->told_ns > KV_SECONDS(TELL_AGAIN_S)) { /* a full link drops what it is told */
+    if (now_ns - w->replicas->told_ns > KV_SECONDS(MAP_TELL_AGAIN_S)) { /* a full link drops what it is told */
         w->replicas->told_ns = now_ns;
         map_tell_again(w);
     }

@@ -282,11 +282,22 @@ START_TEST(an_emptied_outgoing_owner_is_no_survivor)
 }
 END_TEST
 
-/* The emptied owner is connected, but gives the group no majority. The loop varies which owner led it. */
+static void lead_catalog(uint32_t node)
+{
+    uint32_t keyspace = defaults.keyspace;
+    defaults.keyspace = KV_KEYSPACE_DEFAULT;
+    RUN_UNTIL((askf(2, "KVLEAD 0 %u", node), last.err == KV_OK))
+    defaults.keyspace = keyspace;
+    RUN_UNTIL(map_leader(map_get(cluster_worker(cluster, 2), KV_PARTITION_SYSTEM)) == node)
+}
+
+/* The emptied owner is connected, but gives the group no majority. The loop varies which owner led it, and whether
+ * the leader of partition 0, which decides, is an owner. */
 START_TEST(a_dead_owner_can_be_removed_beside_an_emptied_one)
 {
     begin(NODES_1_4_5, KV_KEY_HASH, 1);
-    reshape("KVLEAD", (const char *[]){"1", "4", "5"}[_i]);
+    reshape("KVLEAD", (const char *[]){"1", "4", "5"}[_i % 3]);
+    lead_catalog(_i < 3 ? 1 : 2);
     run_ms(2000);
     struct descriptor d = shard_at(1)->descriptor;
     lose_disk(4);
@@ -532,7 +543,7 @@ int main(void)
     tcase_add_test(tc, a_demoted_owner_leaves_the_recovery_to_a_voter);
     tcase_add_loop_test(tc, an_outgoing_owner_recovers_if_all_others_are_removed, 0, 2);
     tcase_add_test(tc, an_emptied_outgoing_owner_is_no_survivor);
-    tcase_add_loop_test(tc, a_dead_owner_can_be_removed_beside_an_emptied_one, 0, 3);
+    tcase_add_loop_test(tc, a_dead_owner_can_be_removed_beside_an_emptied_one, 0, 6);
     tcase_add_test(tc, emptied_owners_do_not_let_the_only_copy_be_removed);
     tcase_add_loop_test(tc, an_empty_owner_and_a_survivor_do_not_both_recover, 0, 2);
     tcase_add_test(tc, a_survivor_that_missed_a_descriptor_recovers);
