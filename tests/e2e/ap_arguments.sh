@@ -4,8 +4,10 @@
 . tests/e2e/lib_node.sh
 node_start
 create() { ctl --timeout 20s keyspace create "$@" --replicas 1 --partition hash:1 >/dev/null || die "create $1"; }
-replies() { { echo "SELECT $1" && cat "$T/commands"; } | cli --no-raw; } # KEYSPACE
-agree() {                                                                # CONFLICT ERRORS; commands on standard input
+replies() { # KEYSPACE; without the time that redis-cli prints after a slow command
+    { echo "SELECT $1" && cat "$T/commands"; } | cli --no-raw | sed '/^([0-9.]*s)$/d'
+}
+agree() { # CONFLICT ERRORS; commands on standard input
     cat >"$T/commands"
     create "cp-$1"
     create "ap-$1" --mode ap --conflict "$1"
