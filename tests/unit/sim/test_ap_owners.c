@@ -311,16 +311,67 @@ START_TEST(a_dead_owner_can_be_removed_beside_an_emptied_one)
 }
 END_TEST
 
-START_TEST(emptied_owners_do_not_let_the_only_copy_be_removed)
+/* Node 5 is down, and has the only copy. The other owners have lost their disks, and one or both are back. */
+static void leave_only_copy_down(bool are_both_back)
 {
     begin(NODES_1_4_5, KV_KEY_HASH, 1);
-    cluster_crash(cluster, 1, SIM_KILL);
+    lead_catalog(2);
+    cluster_crash(cluster, 5, SIM_KILL);
+    lose_disk(1);
     lose_disk(4);
-    lose_disk(5);
-    ck_assert(cluster_start(cluster, 4) && cluster_start(cluster, 5));
-    run_ms(5000);
+    const struct worker *w = cluster_worker(cluster, 2);
+    RUN_UNTIL(!owners_is_linked(w, 1) && !owners_is_linked(w, 4) && !owners_is_linked(w, 5))
+    ck_assert(cluster_start(cluster, 1));
+    if (are_both_back) ck_assert(cluster_start(cluster, 4));
+}
+
+START_TEST(emptied_owners_do_not_let_the_only_copy_be_removed)
+{
+    leave_only_copy_down(_i == 1);
+    uint32_t keyspace = defaults.keyspace;
     defaults.keyspace = KV_KEYSPACE_DEFAULT;
-    ck_assert_uint_eq(owners_stranded_on(cluster_worker(cluster, 2), 1), 0);
+    for (int i = 0; i < 400; i++) {
+        ask(2, "KSNODE 5 removed FORCE");
+        assert_refused(KV_CONDITION, "still holds 1 replica");
+        run_ms(100);
+    }
+    defaults.keyspace = keyspace;
+    if (_i == 0) ck_assert(cluster_start(cluster, 4));
+    ck_assert(cluster_start(cluster, 5));
+    RUN_UNTIL(strcmp(ask(2, "DBSIZE"), ":40\r\n") == 0)
+    finish();
+}
+END_TEST
+
+START_TEST(the_only_copy_is_replaced_only_by_force)
+{
+    leave_only_copy_down(_i == 1);
+    run_ms(30000);
+    defaults.keyspace = KV_KEYSPACE_DEFAULT;
+    askf(2, "KSREPLACE %032d 1000 5", 0);
+    assert_refused(KV_CONDITION, "has no majority without node 5");
+    askf(2, "KSREPLACE %032d 1000 5 FORCE", 0);
+    ck_assert_msg(last.err == KV_OK, "%s", last.text.data);
+    finish();
+}
+END_TEST
+
+/* Node 2 has no replica. Once the followers are dead, the leader steps down but stays connected. */
+START_TEST(a_leader_is_believed_while_it_announces_itself)
+{
+    begin(NODES_1_4_5, KV_KEY_HASH, 1);
+    reshape("KVLEAD", "1");
+    run_ms(2000);
+    const struct worker *w = cluster_worker(cluster, 2);
+    uint32_t id = shard_at(2)->descriptor.id;
+    for (int second = 0; second < 6 * MAP_TELL_AGAIN_S; second++) {
+        ck_assert(map_is_led_lately(w, map_get(w, id)));
+        run_ms(1000);
+    }
+    cluster_crash(cluster, 4, SIM_KILL);
+    cluster_crash(cluster, 5, SIM_KILL);
+    run_ms(3 * MAP_TELL_AGAIN_S * 1000);
+    ck_assert(!map_is_led_lately(w, map_get(w, id)));
     finish();
 }
 END_TEST
@@ -544,7 +595,9 @@ int main(void)
     tcase_add_loop_test(tc, an_outgoing_owner_recovers_if_all_others_are_removed, 0, 2);
     tcase_add_test(tc, an_emptied_outgoing_owner_is_no_survivor);
     tcase_add_loop_test(tc, a_dead_owner_can_be_removed_beside_an_emptied_one, 0, 6);
-    tcase_add_test(tc, emptied_owners_do_not_let_the_only_copy_be_removed);
+    tcase_add_loop_test(tc, emptied_owners_do_not_let_the_only_copy_be_removed, 0, 2);
+    tcase_add_loop_test(tc, the_only_copy_is_replaced_only_by_force, 0, 2);
+    tcase_add_test(tc, a_leader_is_believed_while_it_announces_itself);
     tcase_add_loop_test(tc, an_empty_owner_and_a_survivor_do_not_both_recover, 0, 2);
     tcase_add_test(tc, a_survivor_that_missed_a_descriptor_recovers);
     tcase_add_test(tc, recovery_waits_for_the_rows_of_other_survivors);
