@@ -80,7 +80,8 @@ bool owners_is_stranded(const struct worker *w, const struct partition *p, uint3
         has_intact |= r.at[i].role != DESCRIPTOR_LEARNER && r.at[i].standing < STANDING_AWAY &&
                       !owners_has_other_directory(w, &d->replicas[i]);
     }
-    return is_member && has_intact && !owners_verdict_without_emptied(w, p).has_quorum;
+    struct verdict v = has_intact ? owners_verdict_without_emptied(w, p) : verdict_of(&r, ONE_OWNER);
+    return is_member && (has_intact || v.serves) && !v.has_quorum;
 }
 
 uint32_t owners_stranded_on(const struct worker *w, uint32_t node)

@@ -20,7 +20,8 @@ bool owners_has_other_directory(const struct worker *w, const struct descriptor_
 /* The node is connected, and its disk takes rows. */
 bool owners_takes_copy(const struct worker *w, uint32_t node);
 /* That node is disconnected, and its replica cannot be moved: the partition is AP and has no majority, but another
- * owner is connected and has kept its directory. Emptied ones give no majority. */
+ * owner is connected. If that one is only coming or going, it must have kept its directory. Beside an owner that has,
+ * emptied ones give no majority. */
 bool owners_is_stranded(const struct worker *w, const struct partition *p, uint32_t node);
 /* Those of its replicas, if the feature level lets a forced removal give them up (server/quorum/recovery.c). */
 uint32_t owners_stranded_on(const struct worker *w, uint32_t node);

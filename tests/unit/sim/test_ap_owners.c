@@ -311,47 +311,83 @@ START_TEST(a_dead_owner_can_be_removed_beside_an_emptied_one)
 }
 END_TEST
 
-/* Node 5 is down, and has the only copy. The other owners have lost their disks, and one or both are back. */
-static void leave_only_copy_down(bool are_both_back)
+/* Of the owners 1, 4 and 5, the last is down. The others have lost their disks, and node 1 is back. */
+static void leave_only_copy_down(void)
 {
     begin(NODES_1_4_5, KV_KEY_HASH, 1);
     lead_catalog(2);
     cluster_crash(cluster, 5, SIM_KILL);
     lose_disk(1);
     lose_disk(4);
-    const struct worker *w = cluster_worker(cluster, 2);
-    RUN_UNTIL(!owners_is_linked(w, 1) && !owners_is_linked(w, 4) && !owners_is_linked(w, 5))
     ck_assert(cluster_start(cluster, 1));
-    if (are_both_back) ck_assert(cluster_start(cluster, 4));
+    run_ms(3 * MAP_TELL_AGAIN_S * 1000);
 }
 
-START_TEST(emptied_owners_do_not_let_the_only_copy_be_removed)
+START_TEST(a_majority_of_emptied_owners_does_not_let_the_only_copy_go)
 {
-    leave_only_copy_down(_i == 1);
+    leave_only_copy_down();
+    ck_assert(cluster_start(cluster, 4));
+    run_ms(5000);
     uint32_t keyspace = defaults.keyspace;
     defaults.keyspace = KV_KEYSPACE_DEFAULT;
-    for (int i = 0; i < 400; i++) {
-        ask(2, "KSNODE 5 removed FORCE");
-        assert_refused(KV_CONDITION, "still holds 1 replica");
-        run_ms(100);
-    }
+    ask(2, "KSNODE 5 removed FORCE");
+    assert_refused(KV_CONDITION, "still holds 1 replica");
+    askf(2, "KSREPLACE %032d 1000 5", 0);
+    assert_refused(KV_CONDITION, "has no majority without node 5");
     defaults.keyspace = keyspace;
-    if (_i == 0) ck_assert(cluster_start(cluster, 4));
     ck_assert(cluster_start(cluster, 5));
     RUN_UNTIL(strcmp(ask(2, "DBSIZE"), ":40\r\n") == 0)
     finish();
 }
 END_TEST
 
-START_TEST(the_only_copy_is_replaced_only_by_force)
+static void remove_by_force(uint32_t node)
 {
-    leave_only_copy_down(_i == 1);
-    run_ms(30000);
+    uint32_t keyspace = defaults.keyspace;
     defaults.keyspace = KV_KEYSPACE_DEFAULT;
-    askf(2, "KSREPLACE %032d 1000 5", 0);
-    assert_refused(KV_CONDITION, "has no majority without node 5");
-    askf(2, "KSREPLACE %032d 1000 5 FORCE", 0);
+    askf(2, "KSNODE %u removed", node);
+    assert_refused(KV_CONDITION, "--force gives up the writes that only dead nodes have");
+    askf(2, "KSNODE %u removed FORCE", node);
     ck_assert_msg(last.err == KV_OK, "%s", last.text.data);
+    defaults.keyspace = keyspace;
+}
+
+/* Nothing else gives up one partition without its keyspace. */
+START_TEST(a_lone_emptied_owner_begins_again_once_the_others_are_removed)
+{
+    leave_only_copy_down();
+    struct descriptor d = shard_at(2)->descriptor;
+    remove_by_force(4);
+    remove_by_force(5);
+    ck_assert_uint_eq(await_recovery(d.id, d.replica_next), 1);
+    ck_assert_str_eq(ask(2, "DBSIZE"), ":0\r\n");
+    ck_assert_str_eq(ask(2, "SET k v"), "+OK\r\n");
+    finish();
+}
+END_TEST
+
+/* Damage gives it another birthmark, as an empty directory would. Its rows are in its checkpoint. */
+START_TEST(a_lone_damaged_owner_recovers_its_rows)
+{
+    begin(NODES_1_4_5, KV_KEY_HASH, 1);
+    lead_catalog(2);
+    struct descriptor d = shard_at(2)->descriptor;
+    ck_assert_uint_eq(d.replicas[0].node, 1);
+    lose_disk(4);
+    lose_disk(5);
+    cluster_stop(cluster, 1);
+    RUN_UNTIL((cluster_reap(cluster), !cluster_up(cluster, 1)))
+    struct disk_sim *disk = cluster_disk(cluster, 1);
+    disk_sim_restart(disk);
+    for (uint64_t offset = 8192; offset < 16384; offset += 64)
+        ck_assert(disk_mem_flip(disk_sim_mem(disk), "log-0000000000000001", offset, 1));
+    ck_assert(cluster_start(cluster, 1));
+    run_ms(5000);
+    ck_assert(owners_has_other_directory(cluster_worker(cluster, 2), &d.replicas[0]));
+    remove_by_force(4);
+    remove_by_force(5);
+    ck_assert_uint_eq(await_recovery(d.id, d.replica_next), 1);
+    ck_assert_str_eq(ask(2, "DBSIZE"), ":40\r\n");
     finish();
 }
 END_TEST
@@ -595,8 +631,9 @@ int main(void)
     tcase_add_loop_test(tc, an_outgoing_owner_recovers_if_all_others_are_removed, 0, 2);
     tcase_add_test(tc, an_emptied_outgoing_owner_is_no_survivor);
     tcase_add_loop_test(tc, a_dead_owner_can_be_removed_beside_an_emptied_one, 0, 6);
-    tcase_add_loop_test(tc, emptied_owners_do_not_let_the_only_copy_be_removed, 0, 2);
-    tcase_add_loop_test(tc, the_only_copy_is_replaced_only_by_force, 0, 2);
+    tcase_add_test(tc, a_majority_of_emptied_owners_does_not_let_the_only_copy_go);
+    tcase_add_test(tc, a_lone_emptied_owner_begins_again_once_the_others_are_removed);
+    tcase_add_test(tc, a_lone_damaged_owner_recovers_its_rows);
     tcase_add_test(tc, a_leader_is_believed_while_it_announces_itself);
     tcase_add_loop_test(tc, an_empty_owner_and_a_survivor_do_not_both_recover, 0, 2);
     tcase_add_test(tc, a_survivor_that_missed_a_descriptor_recovers);
