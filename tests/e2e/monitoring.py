@@ -9,6 +9,7 @@ import yaml
 from http_lib import PORT, QUICK, Client, cluster, kvctl, run, tool, until, url
 
 RULES = os.path.abspath("tools/monitoring/alerts.yml")
+STEPS = 20  # of a scenario; each evaluates all rules, and is a minute unless an alert waits longer
 LONG_WAITS = {"KvdMixedVersions": 60, "KvdUpgradeUnfinished": 24 * 60}  # minutes
 one = Client(1)
 resp = redis.Redis("127.0.0.1", PORT)
@@ -27,7 +28,7 @@ def scenario(before, after, alerts):
     """A time in which gauges stay as `after` has them, and counters rise each minute as between the two."""
     with open(RULES) as file:
         rules = file.read()
-    minutes = max([20] + [LONG_WAITS.get(alert, 0) for alert in alerts])
+    minutes = max([STEPS] + [LONG_WAITS.get(alert, 0) for alert in alerts])
     series = []
     for name, value in after.items():
         family = name.split("{")[0]
@@ -37,15 +38,17 @@ def scenario(before, after, alerts):
     checks = [{"expr": f'max(ALERTS{{alertname="{alert}",alertstate="firing"}})', "eval_time": f"{minutes}m",
                "exp_samples": [{"labels": "{}", "value": 1}]} for alert in alerts]
     fired.update(alerts)
-    return {"interval": "1m", "input_series": series,
-            "promql_expr_test": checks or [{"expr": "ALERTS", "eval_time": "20m", "exp_samples": []}]}
+    none = [{"expr": "ALERTS", "eval_time": f"{minutes}m", "exp_samples": []}]
+    return minutes, {"interval": "1m", "input_series": series, "promql_expr_test": checks or none}
 
 
 def check_alerts(*scenarios):
     path = os.environ["T"] + "/rules-test.yml"
-    with open(path, "w") as file:
-        json.dump({"rule_files": [RULES], "tests": scenarios}, file)
-    tool("promtool", "test", "rules", path)
+    for length in sorted({minutes for minutes, _ in scenarios}):
+        with open(path, "w") as file:
+            json.dump({"rule_files": [RULES], "evaluation_interval": f"{length // STEPS}m",
+                       "tests": [test for minutes, test in scenarios if minutes == length]}, file)
+        tool("promtool", "test", "rules", path)
 
 
 def counts_are_true():
