@@ -13,12 +13,14 @@ is_stuck() {
     old_kvctl node replace 4
     [ "$(learners)" -gt 2 ]
 }
+# One row at a time. Pipelined writes that the release loses in a change of leader can wait until their deadline.
+old_import() { old_kvctl import -q - --in-flight 1 "$@"; }
 has_started() { [ "$(held)" -gt 4 ]; }
 
 for level in 3 2; do
     export KVD_CLUSTER_FEATURE_LEVEL=$level KVD_COORDINATOR_DEAD_AFTER=10m
     old_cluster up --nodes 4 --base-port "$P" >/dev/null && until_ok 30 has_started || die "up"
-    seq 100 | sed 's/.*/row&\tvalue/' | old_kvctl import -q - || die "import"
+    seq 100 | sed 's/.*/row&\tvalue/' | old_import || die "import"
     cluster kill 4 >/dev/null || die "kill"
     until_ok 30 is_stuck || die "the release puts no learners on the dead node"
     if [ $level = 2 ]; then
@@ -39,7 +41,7 @@ done
 # Its leaders would also rebuild a second node beside the first, which costs the quorum. kvctl does not ask them to.
 export KVD_CLUSTER_FEATURE_LEVEL=3 KVD_SNAPSHOT_RATE=1MiB
 old_cluster up --nodes 3 --base-port "$P" >/dev/null || die "up"
-head -c 15000000 /dev/urandom | base64 -w 50000 | cat -n | old_kvctl import -q - --timeout 30s || die "import"
+head -c 15000000 /dev/urandom | base64 -w 50000 | cat -n | old_import --timeout 30s || die "import"
 is_rebuilding() { kvctl node show 1 | jq -e 'any(.groups[].replicas[]; .node == 2 and .role == "learner")'; }
 kvctl node replace 2 >/dev/null 2>&1
 until_ok 10 is_rebuilding || die "node 2 is not rebuilt"
