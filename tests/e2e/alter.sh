@@ -8,14 +8,7 @@ cluster add --zone far >/dev/null || die "add 4"
 cluster add --zone far >/dev/null || die "add 5"
 kvctl keyspace create users --partition hash:4 --replicas 2 >/dev/null || die "create"
 map() { kvctl keyspace show users -o json | jq "$@"; }
-# The partitions that have not COUNT replicas. The balancer may begin a move as soon as an alter ends; a partition
-# that is on both nodes of a move has one more.
-others_than() { # COUNT
-    map .ranges >"$T/ranges"
-    kvctl job list -o json | jq -sc --slurpfile ranges "$T/ranges" --argjson count "$1" '. as $jobs | $ranges[0] | map(
-        . as $p | any($jobs[]; .kind == "move" and .partition == $p.id and [.from, .to] - $p.nodes == []) as $moves
-        | select((.nodes | length) - $count | . != 0 and (. != 1 or ($moves | not))) | {id, nodes})'
-}
+all() { map -c "[.ranges[].nodes | length] | unique"; }
 n=0
 count_on_users() {
     while [ ! -e "$T/enough" ]; do
@@ -29,11 +22,11 @@ count_on_users() {
 count_on_users &
 started="$started $!"
 kvctl keyspace alter users --replicas 3 --timeout 60s >/dev/null 2>"$T/up" || die "up to 3: $(cat "$T/up")"
-expect "three replicas of each" '[]' "$(others_than 3)"
+expect "three replicas of each" '[3]' "$(all)"
 kvctl keyspace alter users --replicas 2 --zones far --timeout 60s >/dev/null 2>"$T/far" || die "to zone far: $(cat "$T/far")"
 expect "two of each, on the nodes of that zone" '[4,5]' "$(map -c '[.ranges[].nodes[]] | unique')"
 kvctl keyspace alter users --replicas 1 --zones any --timeout 60s >/dev/null 2>"$T/one" || die "down to 1: $(cat "$T/one")"
-expect "one of each" '[]' "$(others_than 1)"
+expect "one of each" '[1]' "$(all)"
 : >"$T/enough"
 counted() { [ -s "$T/counted" ]; }
 until_ok 10 counted || die "the client does not come to its end"
