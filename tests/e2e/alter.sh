@@ -6,13 +6,8 @@ export KVD_COORDINATOR_MOVES=16 # where replicas go is what is tried here, not h
 cluster up --nodes 3 --base-port "$P" >/dev/null || die "up"
 cluster add --zone far >/dev/null || die "add 4"
 cluster add --zone far >/dev/null || die "add 5"
-nodes() { # VERB ID..
-    verb=$1 && shift
-    for i; do kvctl node "$verb" "$i" >/dev/null || die "$verb $i"; done
-}
-# A partition that the balancer moves has one replica more meanwhile. So wherever replicas are counted, cordons leave
-# no node to move one to.
-nodes cordon 3 5
+# Wherever replicas are counted, cordons leave the balancer no node to move one to.
+cordon 3 5
 kvctl keyspace create users --partition hash:4 --replicas 2 >/dev/null || die "create"
 map() { kvctl keyspace show users -o json | jq "$@"; }
 all() { map -c "[.ranges[].nodes | length] | unique"; }
@@ -31,14 +26,14 @@ started="$started $!"
 kvctl keyspace alter users --replicas 3 --timeout 60s >/dev/null 2>"$T/up" || die "up to 3: $(cat "$T/up")"
 expect "three replicas of each" '[3]' "$(all)"
 expect "on the nodes that take any" '[1,2,4]' "$(map -c '[.ranges[].nodes[]] | unique')"
-nodes uncordon 3 5
+uncordon 3 5
 kvctl keyspace alter users --replicas 2 --zones far --timeout 60s >/dev/null 2>"$T/far" || die "to zone far: $(cat "$T/far")"
 expect "two of each, on the nodes of that zone" '[4,5]' "$(map -c '[.ranges[].nodes[]] | unique')"
 expect "two of each" '[2]' "$(all)"
-nodes cordon 1 2 3 5
+cordon 1 2 3 5
 kvctl keyspace alter users --replicas 1 --zones any --timeout 60s >/dev/null 2>"$T/one" || die "down to 1: $(cat "$T/one")"
 expect "one of each" '[1]' "$(all)"
-nodes uncordon 1 2 3 5
+uncordon 1 2 3 5
 : >"$T/enough"
 counted() { [ -s "$T/counted" ]; }
 until_ok 10 counted || die "the client does not come to its end"
@@ -77,7 +72,7 @@ kvctl keyspace alter places --group 'us=de' 2>"$T/twice"
 expect "a label in two groups: exit" 2 $?
 
 # A drain that could not end is not begun.
-nodes cordon 2 3 4 5
+cordon 2 3 4 5
 kvctl node drain 1 2>"$T/drain"
 expect "a drain with nowhere to go: exit" 4 $?
 grep -q 'of node 1 have nowhere to go' "$T/drain" || die "a drain with nowhere to go: $(cat "$T/drain")"

@@ -70,6 +70,10 @@ doctor_finds() { # KVCTL CHECK COMMAND
 }
 # For tests of two-phase commit, and those that name the partitions of `default`: transactions would merge them.
 pin() { kvctl keyspace alter default --layout pinned --timeout 30s >/dev/null || die "default cannot be pinned"; }
+# The balancer moves replicas only to nodes that are not cordoned. A partition that it moves has one replica more
+# meanwhile, and takes no other job.
+cordon() { for cordoned; do kvctl node cordon "$cordoned" >/dev/null || die "cordon $cordoned"; done; } # NODE..
+uncordon() { for cordoned; do kvctl node uncordon "$cordoned" >/dev/null || die "uncordon $cordoned"; done; } # NODE..
 crossed() { # NODE..: fails the test unless they have coordinated transactions across partitions since they started
     for crossed_node in "$@"; do kvctl node show "$crossed_node" -o json; done |
         jq -se 'map(.transactions_crossed) | add > 0' >/dev/null || die "no transaction has crossed partitions"

@@ -8,6 +8,7 @@ rows=${ROWS:-20000}
 KVD_COORDINATOR_DEAD_AFTER=2s
 export KVD_COORDINATOR_DEAD_AFTER
 cluster up --nodes 5 --base-port "$P" >/dev/null || die "up"
+cordon 1 2 3 4 5 # until the moves: no job of the balancer is to come before a split or a refusal
 map() { kvctl keyspace show default -o json | jq "$@"; }
 expect "three replicas of each" 24 "$(map '[.ranges[].nodes | length] | add')"
 clients_begin "$rows" 20s 1 2 3 4 5
@@ -24,14 +25,16 @@ split_again() { kvctl keyspace split default --at "row0010"; }
 split_again 2>"$T/again"
 expect "the same split again: exit" 4 $?
 grep -q 'begins at that key already' "$T/again" || die "the same split again: $(cat "$T/again")"
+free=$(map -r '.ranges[] | select(.id == 1) | [1, 2, 3, 4, 5] - .nodes | first')
+kvctl partition move 1 9 "$free" 2>"$T/nowhere"
+expect "a move from a node that is none: exit" 3 $?
+grep -q 'no such node' "$T/nowhere" || die "a move from a node that is none: $(cat "$T/nowhere")"
+uncordon 1 2 3 4 5
 kvctl keyspace show default -o json | jq -r '.ranges[] | "\(.id) \(.nodes[0]) \([1, 2, 3, 4, 5] - .nodes | first)"' >"$T/plan"
 while read -r id from to; do
     kvctl partition move "$id" "$from" "$to" --timeout 30s >/dev/null 2>"$T/move" ||
         grep -qE 'already|is being|are being|no voter' "$T/move" || die "move $id $from $to: $(cat "$T/move")" # the coordinator was first
 done <"$T/plan"
-free=$(map -r '.ranges[] | select(.id == 1) | [1, 2, 3, 4, 5] - .nodes | first')
-kvctl partition move 1 9 "$free" 2>"$T/nowhere"
-expect "a move from a node that is none: exit" 3 $?
 kvctl partition move 77777 1 2 2>"$T/nothing"
 expect "a move of no partition: exit" 3 $?
 clients_end "4 splits and $(wc -l <"$T/plan") moves"
