@@ -34,6 +34,8 @@ until_ok 30 hottest || die "the hottest key, its reads, writes, error and share:
 hot=$(cat "$T/hottest")
 expect "the hottest key" '["only:000000000000","default",true]' "$(echo "$hot" | jq -c '[.key, .keyspace, .leads]')"
 echo "ok: how much of it is reads and writes: $hot"
+has_six() { [ "$(kvctl hot --limit 50 -o json | wc -l)" -ge 6 ]; } # the other clients may be counted later
+until_ok 30 has_six || die "the other keys: $(kvctl hot --limit 50 -o json)"
 expect "of the cluster no more than asked for" 5 "$(kvctl hot --limit 5 -o json | wc -l)"
 expect "in order" true "$(kvctl hot --limit 50 -o json | jq -s 'map(.ops) | . == (sort | reverse)')"
 kvctl hot --limit 50 -o json | jq -se 'map(.ops >= .error) | all' >/dev/null || die "an error beyond what it is the error of"
