@@ -3,6 +3,9 @@
 . "$(dirname "$0")/lib.sh"
 . tests/e2e/lib_node.sh
 node_start --limit-connections 1
+# The probe of node_start holds the one place until the node has closed its end: ESTABLISHED is 01, CLOSE_WAIT 08.
+is_vacant() { ! grep -q ": 0100007F:$(printf %04X "$P") [0-9A-F:]* 0[18] " /proc/net/tcp; }
+until_ok 10 is_vacant || die "the node keeps a closed connection"
 redis-cli -p "$P" -r 6000 -i 0.01 ping >"$T/pings" &
 holder=$!
 started="$started $holder"

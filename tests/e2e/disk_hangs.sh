@@ -5,7 +5,9 @@
 led_by_2() { kvctl status -o json | jq '[.groups[] | select(.leader == 2)] | length'; }
 leads() { [ "$(led_by_2)" -gt 0 ]; }
 write_all() { seq 40 | sed "s/.*/SET key& $1/" | timeout 10 redis-cli -h 127.0.0.2 -p "$P" | grep -c '^OK$'; }
-has_handed_over() { [ "$(write_all poke)" = 40 ] && [ "$(led_by_2)" = 0 ]; }
+has_handed_over() { # an election can take the leaderships before the node has noticed its disk
+    [ "$(write_all poke)" = 40 ] && grep -q disk-stalled "$T/c/node-2/log" && [ "$(led_by_2)" = 0 ]
+}
 
 cluster up --nodes 3 --base-port "$P" >/dev/null || die "up"
 cluster kill 2 >/dev/null || die "kill 2"

@@ -98,6 +98,7 @@ def silent_uploads_make_room():
         for _ in range(12):
             time.sleep(0.1)
             slow.sendall(b" ")
+            Client()("GET", "/livez")  # silence counts only while the node runs
         newcomer = upload()
         assert silent.recv(4096).startswith(refusal)
         assert not select.select([slow], [], [], 0)[0]
