@@ -115,6 +115,7 @@ expect "id after a wipe" "6" "$(kvctl node list -o json | jq -r 'select(.host ==
 # Removed: gone from the list, and refused by name, with its old token too.
 kvctl node drain 6 --dry-run >/dev/null || die "drain --dry-run"
 kvctl node cordon 6 >/dev/null || die "cordon"
+until_ok 10 agree 1 2 3 4 5 || die "not every node hears of the cordon"
 expect "state after cordon" cordoned "$(kvctl node list -o json | jq -r 'select(.id == 6).state')"
 kvctl node uncordon 6 >/dev/null || die "uncordon"
 kvctl node remove 6 >/dev/null || die "remove"

@@ -27,6 +27,7 @@ echo 'hang all data.mdb' >"$T/fault"
 
 count split
 must kvctl keyspace split split --at m
+until_ok 10 has_partitions split 2 1 2 3 || die "not every node hears of the split"
 child=$(kvctl keyspace show split -o json | jq '.ranges[1].id')
 for node in 1 2; do must kvctl partition move "$child" $node 0 --timeout 30s; done
 count split

@@ -63,6 +63,15 @@ start_with_disk_faults() { # NODE FILE [SECONDS]: tests/shim/disk_fault.c says w
         BUILD="$B" tools/cluster start --dir "$T/c" "$1" ${3:+--timeout "$3"} >/dev/null
 }
 kvctl() { "$B/kvctl" --cluster "$T/c/cluster.json" "$@"; }
+# kvctl takes its map from any node, and nodes learn of a change one by one.
+has_partitions() { # KEYSPACE COUNT NODE..: in the map of each NODE
+    mapped_keyspace=$1 mapped_count=$2
+    shift 2
+    for mapped_node; do
+        "$B/kvctl" --addr "127.0.0.$mapped_node:$N" --key "$T/c/client.key" --keyspace "$mapped_keyspace" \
+            explain get k -o json | jq -e ".asked + .pruned | length == $mapped_count" >/dev/null || return 1
+    done
+}
 # Whether doctor, asked through KVCTL, lists CHECK with a command that begins so.
 doctor_finds() { # KVCTL CHECK COMMAND
     "$1" doctor -o json | jq -e --arg check "$2" --arg command "$3" \

@@ -15,8 +15,7 @@ clients_begin "$rows" 20s 1 2 3 4 5
 for i in 10 300 4000 9999; do # each in another place
     kvctl keyspace split default --at "row00$i" >/dev/null || die "split at row00$i"
 done
-twelve() { [ "$(map ".ranges | length")" = 12 ]; }
-until_ok 10 twelve || die "twelve partitions: $(map ".ranges | length")"
+until_ok 10 has_partitions default 12 1 2 3 4 5 || die "twelve partitions: $(map ".ranges | length")"
 explained() { kvctl explain "$@" -o json | jq -c '[(.asked | length), (.pruned | length)]'; }
 expect "a get asks one partition" '[1,11]' "$(explained get row000010)"
 expect "a scan of a hashtag asks one" '[1,11]' "$(explained scan --prefix '{row000010}')"
