@@ -28,7 +28,7 @@ expect "puts and deletes, but not what changed nothing" 'put {u}a 1|put {u}b /xs
     "$(kvctl watch --cursor "$start" --prefix '{u}' --no-wait -o json 2>"$T/more" |
         jq -j '"\(.type) \(.key) \(.value // .value_base64 // "")|"')"
 start=$(cursor_in "$T/more")
-expect "nothing twice" "" "$(kvctl watch --cursor "$start" --no-wait 2>/dev/null)"
+expect_nothing "nothing twice" kvctl watch --cursor "$start" --no-wait
 
 kvctl keyspace create other --partition range:m --feed 10m >/dev/null || die "create"
 refused "another keyspace's cursor" 2 'of another keyspace' watch --keyspace other --cursor "$start"
@@ -54,7 +54,7 @@ kill -TERM $watcher
 wait $watcher || die "the watch ended with $?"
 in_sequence() { awk '$3 != ++seen[$2] { exit 1 } END { print NR }' "$1" || echo "out of sequence"; }
 expect "live: no gap and no repeat" "$total" "$(in_sequence "$T/live")"
-expect "its last cursor is at the end" "" "$(kvctl watch --cursor "$(cursor_in "$T/live.log")" --no-wait 2>/dev/null)"
+expect_nothing "its last cursor is at the end" kvctl watch --cursor "$(cursor_in "$T/live.log")" --no-wait
 
 cursor=$start
 for _ in 1 2 3 4 5 6 7 8 9 10; do

@@ -7,7 +7,7 @@ KVD_COORDINATOR_SPLIT_LOAD=100
 export KVD_COORDINATOR_SPLIT_LOAD
 cluster up --nodes 3 --base-port "$P" >/dev/null || die "up"
 kvctl keyspace create users --partition range:m >/dev/null || die "create"
-expect "nobody asks: no hot keys" '' "$(kvctl hot -o raw)"
+expect_nothing "nobody asks: no hot keys" kvctl hot -o raw
 all="127.0.0.1:$P,127.0.0.2:$P,127.0.0.3:$P"
 begin() { # NAME ARGUMENTS OF KVBENCH..
     name=$1
@@ -38,7 +38,8 @@ has_six() { [ "$(kvctl hot --limit 50 -o json | wc -l)" -ge 6 ]; } # the other c
 until_ok 30 has_six || die "the other keys: $(kvctl hot --limit 50 -o json)"
 expect "of the cluster no more than asked for" 5 "$(kvctl hot --limit 5 -o json | wc -l)"
 expect "in order" true "$(kvctl hot --limit 50 -o json | jq -s 'map(.ops) | . == (sort | reverse)')"
-kvctl hot --limit 50 -o json | jq -se 'map(.ops >= .error) | all' >/dev/null || die "an error beyond what it is the error of"
+kvctl hot --limit 50 -o json | jq -se 'length > 0 and all(.ops >= .error)' >/dev/null ||
+    die "an error beyond what it is the error of"
 both() { kvctl hot --keyspace users -o json | jq -se 'map(.key) | length == 2 and contains([{"base64": "ZGUv/wE="}]) and contains(["us/text"])'; }
 until_ok 20 both || die "keys of keyspace users: $(kvctl hot --keyspace users -o json)"
 expect "one keyspace alone" '["users"]' "$(kvctl hot --keyspace users -o json | jq -sc 'map(.keyspace) | unique')"

@@ -11,9 +11,10 @@ refused() { # WANTED-CODE WANTED-TEXT COMMAND..
     expect "$(printf '%s ' "$@" | cut -c 1-60) exits" "$want" $?
     grep -qF -- "$text" "$T/err" || die "not told '$text': $(cat "$T/err")"
 }
-agree() { # NODE..: all of them know the same nodes
-    [ "$(for n in "$@"; do "$B/kvctl" --addr "127.0.0.$n:$N" --key "$T/c/client.key" node list -o json | jq -c '[.id, .host, .state]' | tr '\n' ' '; echo; done | sort -u | wc -l)" = 1 ]
+known_to() { # NODE
+    "$B/kvctl" --addr "127.0.0.$1:$N" --key "$T/c/client.key" node list -o json | jq -c '[.id, .host, .state]'
 }
+agree() { is_same_on known_to "$@"; } # NODE..
 # What starts a node of its own: its name, and a token. $T/NAME is its directory, 127.0.0.9 its address.
 joiner() { # NAME TOKEN [OPTION..]
     dir=$T/$1 token=$2

@@ -23,9 +23,8 @@ create() {
     kvctl keyspace create "$@" >/dev/null || die "keyspace create $*"
 }
 groups() { kvctl node show "$1" | jq -c '[.groups[].id]'; }
-agree() { # all three nodes hold the same groups, and know the same keyspaces
-    [ "$(for n in 1 2 3; do kvctl node show $n | jq -c '[.directory, [.groups[].id]]'; done | sort -u | wc -l)" = 1 ]
-}
+keyspaces_and_groups() { kvctl node show "$1" | jq -c '[.directory, [.groups[].id]]'; }
+agree() { is_same_on keyspaces_and_groups 1 2 3; }
 cluster up --base-port "$P" >/dev/null || die "the cluster does not start"
 
 create users --partition 'list:eu=de|fr,us=us,rest=' --default rest --replicas 3

@@ -7,7 +7,9 @@ must() { "$@" >"$T/out" 2>&1 || die "$*: $(cat "$T/out")"; }
 data() { echo "$T/c/node-$1/data"; }
 rows() { jq -r '"\(.key)=\(.value)"' | xargs; }
 has_all() { # NODE
-    for key in a n z; do [ "$(t get $key --level any --via "$1")" = "$(t get $key)" ] || return 1; done
+    for key in a n z; do
+        latest=$(t get $key) && [ "$(t get $key --level any --via "$1")" = "$latest" ] || return 1
+    done
 }
 start_with_library() { # NODE
     start_with_disk_faults "$1" "$T/fault-$1" || die "node $1 does not start with the library"

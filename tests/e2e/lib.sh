@@ -43,6 +43,27 @@ expect() { # WHAT WANT GOT
     [ "$2" = "$3" ] || die "$1: want '$2', got '$3'"
     echo "ok: $1"
 }
+expect_nothing() { # WHAT COMMAND..: it succeeds and prints nothing. One that fails prints nothing too.
+    silent_what=$1
+    shift
+    silent_output=$("$@" 2>"$T/silent.err") || die "$silent_what: exit $?: $(cat "$T/silent.err")"
+    expect "$silent_what" '' "$silent_output"
+}
+is_same_on() { # COMMAND NODE..: COMMAND NODE prints something, and the same for each NODE
+    same_command=$1 same_first=$("$1" "$2")
+    shift 2
+    [ -n "$same_first" ] || return 1
+    for same_node; do [ "$("$same_command" "$same_node")" = "$same_first" ] || return 1; done
+}
+# Before 1.7, jq -e succeeds without input, and so behind any command that has failed. Give -e in the first argument.
+jq() {
+    case $1 in -e | -e[a-z] | -[a-z]e) ;; *) command jq "$@"; return ;; esac
+    jq_output=$(command jq "$@")
+    jq_status=$?
+    [ -n "$jq_output" ] || return 4
+    printf '%s\n' "$jq_output"
+    return $jq_status
+}
 # Bounds on rates and latencies need an idle machine, so only `make bench` checks them, in tests tagged `timed`.
 untimed() { [ "${TEST_MODE:-quick}" != bench ]; }
 is_quick() { [ "${TEST_MODE:-quick}" = quick ]; }

@@ -116,8 +116,9 @@ fails "a step in an AP keyspace" 2 'step b: an AP keyspace' saga 'step a' 'incr 
 fails "a transaction there" 2 'AP keyspace' k txn "$T/one" --keyspace loose
 fails "an idempotency key there" 2 'AP keyspace' k put x 1 --keyspace loose --idempotency-key i5
 expect "no step of these ran" 0 "$(k get s)"
-expect "job list leaves sagas out" "" "$(k job list -o json | jq 'select(.kind == "saga")')"
-expect "no lock is left" "" "$(k txn list -o json)"
+k job list -o json >"$T/jobs" || die "job list"
+expect_nothing "job list leaves sagas out" jq 'select(.kind == "saga")' "$T/jobs"
+expect_nothing "no lock is left" k txn list -o json
 
 # A transaction holds its first lock while the only replica of its second key is down.
 k keyspace create single --partition range:m --replicas 1 >/dev/null || die "create"
