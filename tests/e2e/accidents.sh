@@ -87,15 +87,17 @@ expect "a list for one machine" "configuration ok" "$("$B/kvd" --config "$T/any.
 password=$(printf 'a-test-password\na-test-password\n' | "$B/kvctl" passwd 2>/dev/null) || die "passwd"
 export REDISCLI_AUTH=a-test-password
 there() { "$B/kvctl" --addr "127.0.0.5:$N" --key "$T/d/client.key" "$@"; }
+hides() { [ "$(redis-cli -p "$1" config get "$2" | paste -sd ,)" = "$2," ]; } # PORT KEY: it is listed, but empty
 for any in 0.0.0.0 ::; do
     rm -r "$T/d"
     node_start --native-host $any --resp-host $any --resp-password "$password"
+    hides $((P + 2)) resp.password || die "CONFIG GET tells the password"
     for what in slots nodes shards; do
         redis-cli -h 127.0.0.5 -p $((P + 2)) cluster $what | grep -q '127\.0\.0\.5' || die "CLUSTER $what on $any"
     done
     expect "the native map on $any" 127.0.0.5 "$(there node list -o json | jq -r .host)"
     expect "the address to join" "127.0.0.5:$N" "$(there node add -o json | jq -r .join)"
-    set -- --node-data "$T/joiner" --resp-port 0 --native-port $((P + 8)) --join "127.0.0.1:$N" \
+    set -- --node-data "$T/joiner" --resp-port $((P + 9)) --native-port $((P + 8)) --join "127.0.0.1:$N" \
         --token "$(there node token -q)"
     if [ $any = :: ]; then
         refused 5 'restart that node with --advertise' "$@"
@@ -104,6 +106,7 @@ for any in 0.0.0.0 ::; do
         joiner=$!
         started="$started $joiner"
         until_ok 20 grep -q link-up "$T/joiner.log" || die "a node on the same machine does not join"
+        until_ok 20 hides $((P + 9)) cluster.token || die "CONFIG GET tells the token"
         kill -9 $joiner
         wait $joiner
     fi

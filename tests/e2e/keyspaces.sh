@@ -58,7 +58,7 @@ for n in 1 2 3; do
     expect "SELECT by name at node $n" OK "$(said $n 'SELECT users')"
     expect "a key of its own there" "$n" "$(said $n 'SELECT log' "SET only-$n $n" "GET only-$n")"
 done
-expect "which default does not have" "" "$(said 1 'GET only-1')"
+expect "which default does not have" 0 "$(said 1 'EXISTS only-1')"
 id=$(kvctl keyspace show log -o json | jq .id)
 expect "SELECT by id" 3 "$(said 2 "SELECT $id" DBSIZE)"
 expect "SELECT 0 is default" 0 "$(said 2 'SELECT log' 'SELECT 0' DBSIZE)"

@@ -52,7 +52,6 @@ expect "an unknown command has none" null "$(r -3 --json COMMAND INFO nosuch | j
 
 says "CONFIG GET of a name of Redis" '^always$' r CONFIG GET appendfsync
 says "CONFIG GET of a key of ours" '^50ms$' r CONFIG GET raft.heartbeat
-expect "the password is not told" "" "$(r CONFIG GET resp.password | sed -n 2p)"
 expect "a level set at run time" OK "$(r CONFIG SET log.level raft=debug)"
 says "and read back" 'raft=debug' r CONFIG GET log.level
 r CONFIG SET log.level info >/dev/null
