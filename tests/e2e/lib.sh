@@ -153,7 +153,7 @@ until_ok() { # SECONDS COMMAND...
     while ! "$@" >"$T/last-try" 2>&1; do
         read_uptime
         if [ $uptime_ms -ge "$end" ]; then
-            tail -n 3 "$T/last-try" | cut -c 1-400 | sed 's/^/last try: /' >&2
+            tail -n 3 "$T/last-try" | command cut -c 1-400 | sed 's/^/last try: /' >&2
             return 1
         fi
         # there is no event across processes to wait for
