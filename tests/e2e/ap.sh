@@ -40,7 +40,7 @@ expect "strings" "OK 1 2 OK 9000000000 1 -1 2 OK 3 3 0" \
         'DEL b c b x' 'KV.QUORUM all 3' KV.QUORUM 'EXISTS b')"
 expect "a pipeline keeps its order" 200 "$({ echo 'SELECT carts' && seq 200 | sed 's|^|SET de/p |'; } |
     redis-cli -h 127.0.0.5 -p "$P" --pipe >/dev/null && redis 1 carts 'GET de/p')"
-k lww put brief v --ttl 50ms >/dev/null
+k lww put brief v --ttl 50ms >/dev/null || die "put with a TTL"
 is_gone() { [ "$(redis 2 lww 'EXISTS brief')" = 0 ]; }
 until_ok 10 is_gone || die "no expiry"
 

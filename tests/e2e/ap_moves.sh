@@ -69,7 +69,10 @@ echo "ok: $(cat "$T"/counted.* | paste -sd +) increments"
 wiped=$(owners | cut -d ' ' -f 2)
 cluster wipe "$wiped"
 cluster start "$wiped" >/dev/null || die "start"
-is_refilled() { kvctl --keyspace rows export - --read-quorum 1 --via "$wiped" -q | cmp - "$T/rows.tsv"; }
+is_refilled() { # an owner that is not filled yet passes reads on to another
+    kvctl node show "$wiped" | jq -e '.ap.repaired > 0 and .ap.pending == 0' &&
+        kvctl --keyspace rows export - --read-quorum 1 --via "$wiped" -q | cmp - "$T/rows.tsv"
+}
 until_ok 60 is_refilled || die "a wiped owner stays empty"
 
 before=$(total purged)

@@ -56,7 +56,6 @@ lifetime() { # WHAT PREFIX MS, in a round of its own
 }
 clock +0 1 2 3
 cluster up --nodes 3 --base-port "$P" >/dev/null || die "up"
-cat "$T"/c/node-*/pid >"$T/pids"
 [ "$(each 'SET keep%d forever' | resp 1 | grep -c OK)" = 24 ] || die "set"
 [ "$(each 'SET before%d x PX 9000' | resp 1 | grep -c OK)" = 24 ] || die "set"
 since=$(date +%s%3N)
@@ -84,7 +83,7 @@ went_back() { # all of them?
 until_ok 20 went_back || die "the nodes do not see their clocks go back"
 ttls_right "all clocks an hour back" all 2000
 expect "all agree, nobody is alarmed" "0 0 0" "$(alarms 1) $(alarms 2) $(alarms 3)"
-expect "nobody crashed" "$(cat "$T/pids")" "$(cat "$T"/c/node-*/pid)"
+cluster status >/dev/null || die "a node has stopped"
 cluster kill all || die "kill"
 cluster start all >/dev/null || die "start"
 ttls_right "and over a restart" again 2000

@@ -129,7 +129,7 @@ elif ! (cd "$modules" && timeout 60 npm ci --no-audit --no-fund --ignore-scripts
     echo "skipped: the client from npm, npm cannot install: $(grep -v '^$' "$T/npm.out" | head -n 1 | cut -c 1-120)"
 else
     timeout 60 node tests/e2e/cluster_face.js "$modules/node_modules" 127.0.0.2 "$C" >"$T/node.out" 2>&1 || die "ioredis: $(head -n 5 "$T/node.out")"
-    echo "ok: 1,000 sets and gets by ioredis, 1,000 more in pipelines, and reads from replicas"
+    echo "ok: 1,000 sets and gets by ioredis, 1,000 more in pipelines, and scaleReads where no replica is listed"
 fi
 
 # A leader is killed: who begins at another node goes on, in time and without an error of its own.

@@ -20,7 +20,7 @@ py check || die "collections_check.py"
 
 ctl keyspace create ranged --partition range >/dev/null || die "keyspace create"
 py fill ranged || die "fill"
-want=$(py digest ranged)
+want=$(py digest ranged) || die "digest"
 long=$(printf '%0200d' 0)
 for at in a ab hash zset; do ctl keyspace split ranged --at "$at" >/dev/null || die "split at $at"; done
 ctl keyspace split ranged --at "${long}1" >"$T/err" 2>&1 && die "a split divided a collection"
@@ -52,7 +52,7 @@ same "and changes nothing" tsv
 # Half of the changes are in the checkpoint and half in the log.
 redis-cli -p "$P" BGSAVE >/dev/null
 py fill ranged || die "fill again"
-want=$(py digest ranged)
+want=$(py digest ranged) || die "digest"
 crash
 "$B/kvlog" backup "$T/d" "$T/salvaged" 2>"$T/salvage.log" || die "kvlog backup"
 /usr/bin/python3 - "$T"/salvaged/*.rows <<'END' || die "a head does not follow its elements, which a long restore loses"

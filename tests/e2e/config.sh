@@ -70,7 +70,7 @@ while read -r key; do
     "$B/kvd" --check-config "$option" "$value" >"$T/out" 2>&1 || die "$option $value: $(cat "$T/out")"
     n=$((n + 1))
 done <<KEYS
-$(grep -E '^[a-z]+\.[a-z_]+$' "$T/help")
+$(grep -E '^[a-z][a-z_.]*$' "$T/help")
 KEYS
 [ $n -ge 20 ] || die "only $n keys in --help-config"
 echo "ok: $n keys, each with an option and a default that it takes"

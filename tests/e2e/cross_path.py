@@ -264,8 +264,8 @@ class Crowd(Round):
                 with contextlib.suppress(Outage, EOFError, ConnectionError):
                     self.workers[source] = node, connection.ask("CLIENT", "ID")
                     while not self.is_over.is_set():
-                        connection.ask("BLMOVE", source, target, "LEFT", "RIGHT", 0.1)
-                        counts["blocking moves"] += 1
+                        moved = connection.ask("BLMOVE", source, target, "LEFT", "RIGHT", 0.1)
+                        counts["blocking moves"] += type(moved) is bytes
 
     def operate(self, dice):
         """Sends the commands about a node as kvctl does, with a worker's id for each argument."""

@@ -134,7 +134,7 @@ def keys_stay_text():
     until("a full page", lambda: len(browser.texts("#key-list button")) == 50)
     first = browser.texts("#key-list button")
     browser.click("#key-more")
-    until("the next page", lambda: not set(first) & set(browser.texts("#key-list button")))
+    until("the next page", lambda: (page := browser.texts("#key-list button")) and not set(first) & set(page))
     for prefix, key, value in [("bin", r"bin\xff", r"\x00\xfe"), ("prof", "profile", "name"),
                                ("<", MARKUP, r"</script>\x1b")]:
         browser.evaluate(f"document.querySelector('#prefix').value = {prefix!r}")

@@ -57,7 +57,10 @@ on_terminal() {
 }
 key='"$(printf "k\033[2J")"'
 expect "get on a terminal" 'a\x1b]0;title\x07\xc2\x9bb\x7f\é' "$(on_terminal get "$key")"
-for command in scan 'scan -o json' 'export - -q --format csv' 'export - -q' hot "keyspace show $key" "$key"; do
+is_hot() { ctl get "$(printf 'k\033[2J')" >/dev/null && on_terminal hot >"$T/hot" && grep -q 2J "$T/hot"; }
+until_ok 20 is_hot || die "the key does not become hot"
+LC_ALL=C grep -q "$(printf '\033')" "$T/hot" && die "hot prints control characters"
+for command in scan 'scan -o json' 'export - -q --format csv' 'export - -q' "keyspace show $key" "$key"; do
     on_terminal "$command" | LC_ALL=C grep -q "$(printf '[\033\007\177\233]')" &&
         die "$command prints control characters"
 done

@@ -131,7 +131,8 @@ printf '%s\t%s\n' one "'=1" two "''=1" name "'tis" quote '"' tab '\tx' alone "'"
 ctl import "$file" -q || die "import of formulas"
 all=$(stored)
 for format in csv tsv; do
-    ctl export - --format $format 2>"$T/err" >/dev/null && says '7 cells begin with'
+    ctl export - --format $format 2>"$T/err" >/dev/null || die "export as $format: $(cat "$T/err")"
+    says '7 cells begin with'
 done
 for options in 'sheet.csv' 'sheet.csv --delimiter ;' 'sheet.tsv' 'sheet.csv --no-header --columns key,value'; do
     # shellcheck disable=SC2086 # words

@@ -66,7 +66,7 @@ awk 'FILENAME ~ /epochs/ { first[$1] = epoch[$1] = $2; next }
     END { for (id in epoch) print id, epoch[id] }' "$T/epochs" "$T/descriptors" | sort >"$T/want"
 expect "and nothing else has changed a descriptor" "$(cat "$T/want")" "$(epochs)"
 echo "ok: $(wc -l <"$T/opened") moves, each once, over $killed kills of their runner; the highest fence was $fence_max"
-expect "every row" "$rows" "$(kvctl scan --prefix row -o json --timeout 20s | jq -r .key | sort -u | wc -l)"
+expect "every row" "$rows" "$(kvctl scan --prefix row -o json --timeout 20s | jq -r .key | sort | uniq -u | wc -l)"
 
 # ---- pause, resume, cancel, wait ----
 plan_of() { map -r --argjson id "$1" '.ranges[] | select(.id == $id) | "\($id) \(.nodes[-1]) \([1, 2, 3, 4] - .nodes | first)"'; }
@@ -96,6 +96,12 @@ expect "nothing is left of a cancelled move" 0 "$(learners 1)"
 kvctl job wait "$j" 2>"$T/wait"
 expect "waiting for a cancelled job: exit" 4 $?
 expect "it moved nothing" "$nodes" "$(nodes_of 1)"
+# Progress is written once a second. With 2 MB more, the copy takes ten.
+for tag in $(seq 100); do
+    kvctl explain get "{$tag}" -o json | jq -e '.asked[0].partition == 1' >/dev/null && break
+done
+awk -v tag="$tag" 'BEGIN { for (i = 0; i < 5000; i++) printf "{%s}%d\t%0400d\n", tag, i, i }' >"$T/more.tsv"
+kvctl --timeout 60s import "$T/more.tsv" -q || die "import into partition 1"
 # shellcheck disable=SC2086
 j=$(kvctl partition move $plan --no-wait -o raw) || die "move $plan again"
 # shellcheck disable=SC2086
@@ -104,7 +110,7 @@ from=${plan% *}
 kvctl partition move 1 "${plan##* }" "${from#* }" 2>"$T/other"
 expect "another move of that partition: exit" 4 $?
 grep -q "has job $j already" "$T/other" || die "another move: $(cat "$T/other")"
-measured() { kvctl job show "$j" -o json | jq -e '.unit == "bytes" and .done > 0 and .eta_ms > 0' >/dev/null || is "$j" "done"; }
+measured() { kvctl job show "$j" -o json | jq -e '.unit == "bytes" and .done > 0 and .eta_ms > 0' >/dev/null; }
 until_ok 20 measured || die "no progress: $(job "$j" .)"
 kvctl job wait "$j" --timeout 60s >/dev/null 2>"$T/wait" || die "wait: $(cat "$T/wait")"
 kvctl job cancel "$j" 2>"$T/late"

@@ -152,7 +152,9 @@ cluster kill 3
 cluster wipe 3
 cluster start 3 >/dev/null || die "node 3 does not come back"
 until_ok 30 agree || die "node 3 did not get its partitions back"
-expect "rows on the wiped node" 10 "$(said 3 'SELECT log' DBSIZE)"
+expect "rows through the wiped node" 10 "$(said 3 'SELECT log' DBSIZE)"
+has_own_rows() { [ "$(kvctl --keyspace log scan --level any --via 3 -o json | jq -s length)" = 10 ]; }
+until_ok 30 has_own_rows || die "the wiped node lacks rows"
 
 # Space: the pages of what was dropped take the next load.
 state_bytes() { kvctl node show 1 | jq '.disk_bytes - .log_bytes'; }

@@ -87,7 +87,7 @@ clients_have_all
 expect "a client that can reach others goes there" newer "$(node $follower --timeout 3s get k --level bounded:100)"
 heal
 until_ok 20 node $follower ready --timeout 5s || die "no recovery"
-expect "healed, lease sees it" newer "$(node $follower get k --level lease)"
+expect "healed, lease sees it" newer "$(node $follower get k --level lease --via $follower)"
 
 # --- a paused leader answers nothing old ---
 leader=$(leader_of_k)
@@ -99,7 +99,7 @@ for level in lease bounded:1; do
 done
 kill -CONT "$(cat "$T/c/node-$leader/pid")"
 for level in lease bounded:1; do
-    expect "$level at the one that was paused" latest "$(node "$leader" get k --level $level)"
+    expect "$level at the one that was paused" latest "$(node "$leader" get k --level $level --via "$leader")"
 done
 
 # --- the choice, which follows measured latencies ---

@@ -182,7 +182,7 @@ class Feed:
 
     def step(self):
         done = self.watch("--cursor", self.cursor)
-        assert "CURSOR_EXPIRED" not in done.stderr + done.stdout, done.stderr
+        assert done.returncode != 4, done.stderr  # the cursor has expired
         for event in map(json.loads, done.stdout.splitlines()):
             self.cursor = event["cursor"]
             if event["type"] == "put":

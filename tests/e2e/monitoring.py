@@ -67,7 +67,7 @@ def counts_are_true():
     assert rise['kvd_transactions_total{outcome="aborted"}'] == rise['kvd_request_errors_total{code="CONDITION"}'] == 1
     assert (now["keyspace_hits"] - info["keyspace_hits"], now["keyspace_misses"] - info["keyspace_misses"]) == (3, 2)
     assert now["cmdstat_set"]["calls"] == 20 and now["cmdstat_set"]["usec"] > 0 and now["cmdstat_ping"]["calls"] == 1
-    assert now["maxmemory_policy"] == "noeviction" and "cmdstat_set" not in info
+    assert now["maxmemory_policy"] == "noeviction" and "cmdstat_set" not in resp.info()
     assert after['kvd_jobs{state="running"}'] == 0 and after['kvd_partitions{keyspace="default"}'] == 8
     until("INFO keyspace", lambda: resp.info("keyspace") == {"db0": {"keys": 20, "expires": 5, "avg_ttl": 0}})
     until("led keys", lambda: sum(metrics(n)['kvd_led_keys{keyspace="default"}'] for n in (1, 2, 3)) == 20)

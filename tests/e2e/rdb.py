@@ -183,6 +183,10 @@ def round_trip(program):
 
 
 def payloads(server, want):
+    def pending(call):
+        return pairs(pairs(call("XINFO", "STREAM", "stream:small", "FULL"))[b"groups"][0])[b"pending"]
+
+    original = pending(server.call)
     for db in DATABASES:
         source, target = caller(server.port, db), caller(PORT, db)
         keys = source("KEYS", "*")
@@ -192,8 +196,7 @@ def payloads(server, want):
             source("RESTORE", key, max(target("PEXPIRETIME", key), 0), target("DUMP", key), "ABSTTL")
     same(want, contents(PORT))
     same(want, contents(server.port))
-    full = [pairs(x("XINFO", "STREAM", "stream:small", "FULL"))[b"groups"][0] for x in (kvd, server.call)]
-    assert pairs(full[0])[b"pending"] == pairs(full[1])[b"pending"], "delivery times"
+    assert original and pending(kvd) == pending(server.call) == original, "delivery times"
     flush()
 
 

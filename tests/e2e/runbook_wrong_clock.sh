@@ -35,6 +35,12 @@ runbook_on admin env LD_PRELOAD="$fake" FAKETIME=-1h FAKETIME_DONT_FAKE_MONOTONI
 
 jump db2
 runbook_doctor_finds clock_wrong 'timedatectl set-ntp true'
+timed=$(admin --keyspace orders explain get order:timed -o json | jq -e '.asked[0].partition') || die "explain"
+writes_by_wrong_clock() { # a partition takes its time from its leader
+    admin partition lead "$timed" 2 && admin --keyspace orders put '{order:timed}tick' 1 &&
+        admin --keyspace orders explain get order:timed -o json | jq -e '.asked[0].leader == 2'
+}
+until_ok 20 writes_by_wrong_clock || die "db2 does not lead the key's partition"
 runbook_follow 'A wrong clock'
 runbook_is_healthy
 expect "one wrong clock expires nothing" open "$(admin --keyspace orders get order:timed)"

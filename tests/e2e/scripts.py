@@ -141,8 +141,8 @@ TOO_LARGE = [
 ]
 REFUSED = [
     "return os", "return io", "return debug", "return require", "return load", "return dofile", "return loadfile",
-    "return getfenv", "return setfenv", "return newproxy", "return print", "return string.dump()", "\x1bLuaQ",
-    r"return loadstring('\27LuaQ')()", "setmetatable(_G, nil)", "getmetatable('').__index.rep = nil",
+    "return getfenv", "return setfenv", "return newproxy", "return print", "return string.dump(function() end)",
+    "setmetatable(_G, nil)", "getmetatable('').__index.rep = nil",
     "collectgarbage('stop')", "return unpack({}, -2^31, 2^31 - 1)", "cjson.encode_keep_buffer(true)",
     "return string.find('a', string.rep('a?', 2e5))", "return string.gfind('a', string.rep('a?', 2e5))",
     "return unpack({}, 0 / 0)", "return unpack({}, -2^31)", "return unpack({}, 1, 2^53)", "return unpack()",
@@ -350,6 +350,8 @@ class Scripts(unittest.TestCase):
         for script in REFUSED:
             with self.subTest(script), self.assertRaises(redis.ResponseError):
                 self.client.eval(script, 0)
+        self.assertRaisesRegex(redis.ResponseError, "bytecode is not accepted", self.client.eval, "\x1bLuaQ", 0)
+        self.assertEqual(self.client.eval(r"return select(2, loadstring('\27LuaQ'))", 0), b"bytecode is not accepted")
         self.assertEqual(self.client.eval("return bit.tohex(255, -2^31)", 0), b"000000FF")
         self.client.eval("rawset(_G, 'left', 1) rawset(string, 'rep', 1) table.insert(redis, 1)", 0)
         self.assertEqual(self.client.eval("return {#redis, string.rep('a', 2), rawget(_G, 'left')}", 0), [0, b"aa"])

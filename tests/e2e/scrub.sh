@@ -28,9 +28,11 @@ grep -qh 'scrub-differs.*majority=1' "$T"/c/node-?/log || die "the leader does n
 rebuilt() { grep -q snapshot-installed "$T/c/node-2/log"; }
 until_ok 60 rebuilt || die "no successor"
 until_ok 60 settled 1 || die "replicas of node 2 are still being replaced" # a joint quorum needs both others
+row=$(sed -n 's/^row000042\t//p' "$T/rows.tsv")
+expect "the row on node 2" "$row" "$(kvctl --timeout 20s get row000042 --level any --via 2)"
 for k in 1 3; do # whoever serves now, node 2 is needed for the quorum, and may lead
     until_ok 20 cluster kill $k || die "kill $k"
-    expect "the row without node $k" "$(sed -n 's/^row000042\t//p' "$T/rows.tsv")" "$(kvctl --timeout 20s get row000042)"
+    expect "the row without node $k" "$row" "$(kvctl --timeout 20s get row000042)"
     cluster start $k >/dev/null || die "start $k"
 done
 cluster down >/dev/null || die "down"

@@ -55,6 +55,7 @@ expect "ACL WHOAMI" app "$(as 1 app app-secret 'ACL WHOAMI')"
 told "CLIENT INFO" " db=$id .* user=app " "$(printf '%s\n' 'AUTH app app-secret' 'CLIENT INFO' | redis-cli -h 127.0.0.1 -p "$P" | grep db=)"
 told "RESET" NOAUTH "$(as 1 app app-secret RESET 'GET k1')"
 expect "RESET unbinds" OK "$(as 1 app app-secret RESET 'AUTH free free-secret' 'SELECT other')"
+expect "and leaves the user's keyspace" 0 "$(as 1 app app-secret RESET 'AUTH free free-secret' 'EXISTS k1')"
 expect "a free user" OK "$(as 2 free free-secret 'SELECT orders' 'SELECT other' 'SELECT 0')"
 told "another's password" WRONGPASS "$(as 1 app free-secret)"
 told "who is not there" WRONGPASS "$(as 2 nobody free-secret)"
@@ -121,10 +122,10 @@ exec 9>&-
 wait "$talker"
 
 # What is refused, at run time and at start.
-echo 'late other secret' >"$U"
+echo 'late other hunter2' >"$U"
 hang_up 1
 until_ok 10 logged 1 "users-kept why=\"$U:1: the third word is no Argon2id line" || die "a bad line is not refused: $(tail -n 3 "$T/c/node-1/log")"
-grep -q 'other secret' "$T/c/node-1/log" && die "the journal tells what may be a password"
+grep -q hunter2 "$T/c/node-1/log" && die "the journal tells what may be a password"
 starts() { "$B/kvd" --node-data "$T/alone" --resp-port $((P + 5)) --native-port $((P + 6)) --resp-users "$U" 2>"$T/err"; }
 refused() { # WHAT PATTERN
     starts

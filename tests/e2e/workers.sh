@@ -54,7 +54,7 @@ echo "ok: replicas have moved to the other worker of each node"
 for i in 10 300 4000; do until_ok 60 kvctl keyspace merge default --at "row00$i" --timeout 60s || die "merge at row00$i"; done
 clients_end "3 splits, 3 moves and 3 merges"
 expect "eight again" 8 "$(map '.ranges | length')"
-expect "every row once" "$rows" "$(kvctl scan --prefix row -o json | jq -r .key | sort -u | wc -l)"
+expect "every row once" "$rows" "$(kvctl scan --prefix row -o json | jq -r .key | sort | uniq -u | wc -l)"
 
 # A keyspace is born on worker 0, and spreads.
 kvctl keyspace create more --partition hash:12 --replicas 3 >/dev/null || die "create"
@@ -76,16 +76,19 @@ cluster kill 1 2 3 >/dev/null || die "kill"
 cluster start 1 2 3 >/dev/null || die "start"
 until_ok 20 kvctl get kept1 || die "not serving"
 for n in 1 2; do expect "kept$n" $n "$(kvctl get "kept$n")"; done
-expect "every row after that" "$rows" "$(kvctl scan --prefix row -o json | jq -r .key | sort -u | wc -l)"
+expect "every row after that" "$rows" "$(kvctl scan --prefix row -o json | jq -r .key | sort | uniq -u | wc -l)"
 
 # INFO and levels are of all workers.
 info() { redis-cli -h 127.0.0.1 -p "$P" INFO "$1" | tr -d '\r' | sed -n "s/^$2://p"; }
 expect "kvd_workers" 2 "$(info replication kvd_workers)"
 [ "$(info replication kvd_groups)" -ge 21 ] || die "kvd_groups: $(info replication kvd_groups)"
-debug_lines() { grep -c 'debug raft .* group=1 ' "$T/c/node-1/log"; } # group 1 is on worker 1
 redis-cli -h 127.0.0.1 -p "$P" CONFIG SET log.level raft=debug >/dev/null || die "CONFIG SET"
-speaks() { kvctl partition lead 1 1 >/dev/null 2>&1; kvctl partition lead 1 2 >/dev/null 2>&1; [ "$(debug_lines)" -gt 0 ]; }
-until_ok 30 speaks || die "worker 1 of node 1 does not log by the new level"
+speaks() { # WORKER
+    group=$(kvctl node show 1 | jq -e "first(.groups[] | select(.id > 0 and .worker == $1) | .id)") || return
+    for to in 1 2; do kvctl partition lead "$group" $to; done
+    grep -q "debug raft .* group=$group " "$T/c/node-1/log"
+}
+for worker in 0 1; do until_ok 30 speaks $worker || die "worker $worker of node 1 does not log by the new level"; done
 redis-cli -h 127.0.0.1 -p "$P" CONFIG SET log.level info >/dev/null
 echo "ok: a log level is that of all workers"
 
@@ -138,4 +141,4 @@ cluster start 3 >/dev/null || die "start 3"
 filled() { kvctl node show 3 2>/dev/null | jq -e '[.groups[].replicas[].role] | length >= 63 and all(. == "voter")' >/dev/null; }
 until_ok 60 filled || die "node 3 is not filled again: $(kvctl node show 3 | jq -c '[.groups[] | {id, r: [.replicas[].role]}]')"
 until_ok 60 seated 1 2 3 || die "uneven after the wipe: $(workers_of 3)"
-expect "every row in the end" "$rows" "$(kvctl scan --prefix row -o json | jq -r .key | sort -u | wc -l)"
+expect "every row in the end" "$rows" "$(kvctl scan --prefix row -o json | jq -r .key | sort | uniq -u | wc -l)"
