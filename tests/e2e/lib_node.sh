@@ -5,7 +5,8 @@ ctl() { "$B/kvctl" --addr 127.0.0.1:"$N" --key "$T/d/client.key" "$@"; }
 info() { cli info | tr -d '\r' | sed -n "s/^$1://p"; } # FIELD
 node_serves() { cli dbsize | grep -q '^[0-9]'; }
 node_start() { # OPTION..; sets pid
-    "$B/kvd" --node-data "$T/d" --resp-port "$P" --native-port "$N" "$@" 2>>"$T/kvd.log" &
+    # Linux shares the cores among sessions first. Without its own, the node would share one with every test's clients.
+    setsid "$B/kvd" --node-data "$T/d" --resp-port "$P" --native-port "$N" "$@" 2>>"$T/kvd.log" &
     pid=$!
     started="$started $pid"
     until_ok 30 node_serves || die "the node does not start"
