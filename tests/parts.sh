@@ -33,6 +33,7 @@ part() { # NAME SECONDS COMMAND...
     local name=$1 limit=$2 start=$SECONDS log=$work/$1.log result code ok bad left_out
     shift 2
     echo "== $name"
+    echo unknown >"$work/code" # it stays if the subshell is killed
     {
         timeout --kill-after=30 "$limit" "$@"
         echo $? >"$work/code"
