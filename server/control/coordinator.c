@@ -1,5 +1,6 @@
 #include "server/control/coordinator.h"
 
+#include <assert.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -117,18 +118,32 @@ static uint32_t placed(const struct worker *w, uint32_t partition, const struct 
     return count;
 }
 
+/* Counts a move as done. Otherwise each plan would repeat it with another partition, and later ones undo that. */
+static void move_see(const struct kv_job *j, struct placement_partition *p)
+{
+    if (j->kind != KV_JOB_MOVE || j->state == KV_JOB_CANCELLING) return;
+    assert(p->is_busy);
+    uint32_t kept = 0;
+    for (uint32_t i = 0; i < p->count; i++)
+        if (p->nodes[i] != j->from && p->nodes[i] != j->to) p->nodes[kept++] = p->nodes[i];
+    if (j->to != 0 && kept < PLACEMENT_REPLICAS_MAX) p->nodes[kept++] = j->to;
+    p->count = kept;
+}
+
 /* Busy: somebody is at it, or nobody could be asked. Where an alteration is paused its replicas are right as they are. */
 static void partition_see(const struct worker *w, const struct partition *p, const uint32_t left_of[PLACEMENT_ROLES], struct placement_partition *out)
 {
     const struct descriptor *d = map_descriptor(p);
     const struct kv_keyspace *k = keyspaces_find(w, d->keyspace);
     enum placement_role role = p->id == KV_PARTITION_SYSTEM ? PLACEMENT_COORDINATOR : PLACEMENT_STORAGE;
+    const struct kv_job *job = jobs_on(w, p->id);
     *out = (struct placement_partition){
-        .id = p->id, .role = role, .is_busy = !jobs_may_change(w, p) || d->frozen_merge != 0 || jobs_are_on(w, p->id)};
+        .id = p->id, .role = role, .is_busy = !jobs_may_change(w, p) || d->frozen_merge != 0 || job != NULL};
     for (uint32_t i = 0; i < d->replica_count; i++) {
         if (d->replicas[i].role == DESCRIPTOR_VOTER) out->nodes[out->count++] = d->replicas[i].node;
         else out->is_busy = true;
     }
+    if (jobs_advance_on(w, p->id)) move_see(job, out);
     bool is_paused = k != NULL && jobs_is_paused(w, KV_JOB_ALTER, k->id);
     out->wanted = is_paused ? out->count : wanted(w, d->keyspace, left_of[role]);
     bool is_declared = k != NULL && k->replicas != 0;

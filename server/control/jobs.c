@@ -401,7 +401,7 @@ void jobs_open(struct worker *w, const struct kv_job *wanted)
     kv_buf_free(&bytes);
 }
 
-static const struct kv_job *job_on(const struct worker *w, uint32_t partition)
+const struct kv_job *jobs_on(const struct worker *w, uint32_t partition)
 {
     const struct jobs *jobs = w->control->placements;
     for (uint32_t i = 0; i < jobs->open_count; i++) {
@@ -412,14 +412,9 @@ static const struct kv_job *job_on(const struct worker *w, uint32_t partition)
     return NULL;
 }
 
-bool jobs_are_on(const struct worker *w, uint32_t partition)
-{
-    return job_on(w, partition) != NULL;
-}
-
 bool jobs_advance_on(const struct worker *w, uint32_t partition)
 {
-    const struct kv_job *j = job_on(w, partition);
+    const struct kv_job *j = jobs_on(w, partition);
     return j != NULL && !is_waiting(w, j);
 }
 

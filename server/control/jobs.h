@@ -14,9 +14,9 @@ void jobs_tick(struct worker *w, uint64_t now_ns);
 /* Asks for a job of the coordinator's own, once: `kind`, what it is about, and `reason`. One that is there already, or that cannot be
  * now, is left to the next look; so are the rest when there is no room. Without `to` and `from` of moves: as struct kv_job says. */
 void jobs_open(struct worker *w, const struct kv_job *wanted);
-/* Where this node runs jobs: one is open on that partition. */
-bool jobs_are_on(const struct worker *w, uint32_t partition);
-/* Likewise, and that job is neither paused nor waiting for a node. */
+/* Where this node runs jobs: the one that is open on that partition, or NULL. Valid until the next tick. */
+const struct kv_job *jobs_on(const struct worker *w, uint32_t partition);
+/* There is one, and it is neither paused nor waiting for a node. */
 bool jobs_advance_on(const struct worker *w, uint32_t partition);
 bool jobs_pause_merges(const struct worker *w); /* a merge has timed out lately */
 /* As far as this node knows, it has a leader, a majority, and enough owners to copy from. NULL: it is unknown. */

@@ -521,7 +521,7 @@ static bool part(struct jobs *jobs, const struct kv_job *j, const struct kv_keys
             if (p == NULL) return false;
             const struct descriptor *d = map_descriptor(p);
             if (begins_at(d, kv_key_slice(&key))) break; /* the group's others stand behind it */
-            if (!jobs_are_on(jobs->w, p->id) && now_ns - jobs->parted_ns > KV_SECONDS(1)) {
+            if (jobs_on(jobs->w, p->id) == NULL && now_ns - jobs->parted_ns > KV_SECONDS(1)) {
                 jobs->parted_ns = now_ns;
                 jobs_open(jobs->w, &(struct kv_job){.kind = KV_JOB_SPLIT, .partition = p->id, .keyspace = j->keyspace, .key = kv_key_slice(&key), .range_epoch = d->range_epoch, .reason = kv_str("labels")});
             }

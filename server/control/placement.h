@@ -45,7 +45,7 @@ struct placement_partition {
     uint32_t count;
     uint32_t nodes[PLACEMENT_REPLICAS_MAX]; /* of the voters, the preferred leader first */
     uint64_t load;                          /* requests a second; 0 in all of them: they are not to be weighed */
-    bool is_busy;                           /* its replicas are being changed: counted as it is, left alone */
+    bool is_busy;                           /* its replicas are being changed: counted as given, left alone */
     bool is_zoned;                          /* its replicas may be in `zones` only, though no node may be there; else anywhere */
     uint64_t zones;                         /* a bit for each below 64 */
     bool keeps_lead;                        /* nothing is done about who leads it */

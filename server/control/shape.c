@@ -98,12 +98,15 @@ static void partition_see(struct worker *w, uint32_t at, const struct shaping_li
     const struct partition *p = map_at(w, at);
     const struct descriptor *d = map_descriptor(p);
     const struct kv_keyspace *k = keyspaces_find(w, d->keyspace);
+    const struct kv_job *job = jobs_on(w, p->id);
     struct load_report *r = load_report_of(w, p, now_ns);
     *out = (struct shaping_partition){.id = p->id,
                                       .keyspace = d->keyspace,
                                       .created = k == NULL ? KV_PARTITIONS_DEFAULT : k->partitions,
                                       .is_known = r != NULL,
                                       .is_busy = d->keyspace == KV_KEYSPACE_SYSTEM || is_changing(p, d),
+                                      .splits = job != NULL && job->kind == KV_JOB_SPLIT,
+                                      .merges = job != NULL && job->kind == KV_JOB_MERGE && job->partition == p->id,
                                       .meets_next = may_meet(w, at, d)};
     if (r == NULL) {
         out->load = guess(p, at == 0 ? NULL : out - 1);
@@ -133,7 +136,7 @@ static void crossings_see(struct worker *w, struct partition *p, uint64_t now_ns
     out->local = inside + (r == NULL ? 0 : r->rate - r->keyless);
     out->would_cross = inside + (r == NULL ? 0 : r->would_cross);
     out->crossing = w->config->coordinator_merge_after == 0 ? 0 : (uint64_t)p->crossings.across.rate;
-    out->is_busy = out->is_busy || jobs_are_on(w, p->id);
+    out->is_busy = out->is_busy || jobs_on(w, p->id) != NULL;
 }
 
 static void join_see(struct worker *w, struct load_crossings *c, uint64_t now_ns, struct shaping_partition *out)

@@ -169,7 +169,9 @@ static void splits(struct plan *x)
 {
     for (uint32_t from = 0, end; from < x->count; from = end) {
         end = keyspace_end(x, from);
-        uint32_t room = end - from < x->limits->partitions_max ? x->limits->partitions_max - (end - from) : 0;
+        uint32_t most = end - from;
+        for (uint32_t i = from; i < end; i++) most += x->p[i].splits;
+        uint32_t room = most < x->limits->partitions_max ? x->limits->partitions_max - most : 0;
         for (uint32_t i = from; i < end && room > 0; i++) {
             enum shaping_reason reason = SHAPING_SPLIT_LOAD;
             double urgency = urgency_of(x, &x->p[i], &reason);
@@ -201,6 +203,7 @@ static void merges(struct plan *x)
     for (uint32_t from = 0, end; from < x->count; from = end) {
         end = keyspace_end(x, from);
         uint32_t created = x->p[from].created == 0 ? 1 : x->p[from].created, left = end - from;
+        for (uint32_t i = from; i < end; i++) left -= x->p[i].merges;
         for (uint32_t i = from; i + 1 < end && x->step_count < x->steps_max; i++) {
             bool joins = may_join(x, &x->p[i]);
             if (!joins && (left <= created || !may_merge(x, &x->p[i]))) continue;

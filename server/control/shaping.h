@@ -34,6 +34,7 @@ struct shaping_partition {
     uint64_t load, bytes;
     bool is_known;                  /* load and bytes are those of its present range, not guesses: else it is left alone */
     bool is_busy;                   /* left alone */
+    bool splits, merges;            /* an open job is to split it, or to merge it into the one before */
     bool halves_load, halves_bytes; /* it is known where to split it; a single hot key cannot be */
     bool is_cold;                   /* shaping_is_cold() for long enough */
     bool meets_next;                /* the next one begins where it ends, on the same nodes, and may be merged with it */

@@ -332,9 +332,9 @@ START_TEST(a_move_to_a_hung_disk_gives_way_to_a_drain_unless_that_is_paused)
     unsigned drain = (unsigned)jobs[1].id;
     askf(1, "JOBSET %u pause", drain);
     run_ms(20000);
-    ck_assert(jobs_are_on(cluster_worker(cluster, cluster_coordinator(cluster)), 1));
+    ck_assert_ptr_nonnull(jobs_on(cluster_worker(cluster, cluster_coordinator(cluster)), 1));
     askf(1, "JOBSET %u resume", drain);
-    RUN_UNTIL(!jobs_are_on(cluster_worker(cluster, cluster_coordinator(cluster)), 1))
+    RUN_UNTIL(jobs_on(cluster_worker(cluster, cluster_coordinator(cluster)), 1) == NULL)
     finish();
 }
 END_TEST

@@ -2,8 +2,9 @@
 #include "server/group/load/load.h"
 #include "server/cluster/map.h"
 #include "server/net/peer_codec.h"
+#include "server/control/jobs.h"
 #include "server/control/shape.h"
-#include "tests/sim/cluster.h"
+#include "tests/sim/cluster_impl.h"
 #include "tests/unit/unit.h"
 #include "server/group/group.h"
 #include <sodium.h>
@@ -138,6 +139,58 @@ START_TEST(what_is_not_known_is_not_calm)
 }
 END_TEST
 
+/* On the last partition. It stays open, since it waits to hear of a later range epoch. */
+static void open_slow_job(struct worker *w, enum kv_job_kind kind)
+{
+    const struct descriptor *d = map_descriptor(map_slot(w, KV_SLOTS - 1));
+    jobs_open(w, &(struct kv_job){.kind = kind,
+                                  .partition = d->id,
+                                  .other = kind == KV_JOB_MERGE ? map_ending(w, kv_key_slice(&d->from))->id : 0,
+                                  .keyspace = d->keyspace,
+                                  .key = kv_key_slice(&d->from),
+                                  .range_epoch = d->range_epoch + 1,
+                                  .reason = kv_str("a test")});
+    sim_run_until(sim, sim_now_ns(sim) + KV_SECONDS(1));
+    ck_assert(jobs_advance_on(w, d->id));
+}
+
+START_TEST(an_open_split_counts_towards_the_most_partitions)
+{
+    begin(tune);
+    struct worker *w = coordinator();
+    open_slow_job(w, KV_JOB_SPLIT);
+    node_of(c, w->node_id)->config.coordinator_partitions = KV_PARTITIONS_DEFAULT + 1;
+    ck_assert(!asks(w));
+    node_of(c, w->node_id)->config.coordinator_partitions++;
+    ck_assert(asks(w));
+}
+END_TEST
+
+/* If all partitions are cold. */
+static uint32_t merges_planned(struct worker *w)
+{
+    struct shape s;
+    struct shaping_step steps[SHAPING_STEPS_MAX];
+    ck_assert(shape_see(w, NODES, env_now_ns(w->env), &s));
+    for (uint32_t i = 0; i < s.count; i++) s.partitions[i].is_known = s.partitions[i].is_cold = true;
+    uint32_t count = shaping_plan(&s.limits, s.partitions, s.count, steps, SHAPING_STEPS_MAX);
+    for (uint32_t i = 0; i < count; i++) ck_assert_int_eq(steps[i].reason, SHAPING_MERGE);
+    shape_free(&s);
+    return count;
+}
+
+START_TEST(an_open_merge_counts_towards_the_fewest_partitions)
+{
+    begin(tune);
+    struct worker *w = coordinator();
+    cluster_divide(c, w->node_id, 1);
+    sim_run_until(sim, sim_now_ns(sim) + KV_SECONDS(3));
+    ck_assert_uint_eq(merges_planned(w), 1);
+    open_slow_job(w, KV_JOB_MERGE);
+    ck_assert_uint_eq(merges_planned(w), 0);
+}
+END_TEST
+
 int main(void)
 {
     if (sodium_init() < 0) return EXIT_FAILURE;
@@ -148,6 +201,8 @@ int main(void)
     tcase_add_test(tc, in_vain_is_ever_more_seldom);
     tcase_add_test(tc, what_was_told_a_moment_later_is_known);
     tcase_add_test(tc, what_is_not_known_is_not_calm);
+    tcase_add_test(tc, an_open_split_counts_towards_the_most_partitions);
+    tcase_add_test(tc, an_open_merge_counts_towards_the_fewest_partitions);
     suite_add_tcase(suite, tc);
     return unit_finish(suite);
 }
