@@ -73,7 +73,7 @@ def churn():
         return [words[word]() if word in words else word for word in draw.choice(templates).split()]
 
     clients = [connect(keyspace, node) for keyspace in ("default", "ranged") for node in (1, 2, 3)]
-    done = 0
+    done = committed = 0
     for _ in range(300):
         client = draw.choice(clients)
         steps = draw.choice(([command()], [["MULTI"], command(), command(), ["EXEC"]],
@@ -82,9 +82,10 @@ def churn():
             try:
                 client.execute_command(*step)
                 done += len(steps) == 1
+                committed += step == ["EXEC"]
             except redis.ResponseError:
                 pass
-    assert done > 50, done
+    assert done > 50 and committed > 25, (done, committed)
 
 
 def hold():

@@ -57,12 +57,14 @@ on_terminal() {
 }
 key='"$(printf "k\033[2J")"'
 expect "get on a terminal" 'a\x1b]0;title\x07\xc2\x9bb\x7f\é' "$(on_terminal get "$key")"
+controls=$(printf '[\033\007\177\233]')
 is_hot() { ctl get "$(printf 'k\033[2J')" >/dev/null && on_terminal hot >"$T/hot" && grep -q 2J "$T/hot"; }
 until_ok 20 is_hot || die "the key does not become hot"
-LC_ALL=C grep -q "$(printf '\033')" "$T/hot" && die "hot prints control characters"
+LC_ALL=C grep -q "$controls" "$T/hot" && die "hot prints control characters"
 for command in scan 'scan -o json' 'export - -q --format csv' 'export - -q' "keyspace show $key" "$key"; do
-    on_terminal "$command" | LC_ALL=C grep -q "$(printf '[\033\007\177\233]')" &&
-        die "$command prints control characters"
+    on_terminal "$command" >"$T/shown"
+    grep -q 2J "$T/shown" || die "$command does not print the key: $(cat "$T/shown")"
+    LC_ALL=C grep -q "$controls" "$T/shown" && die "$command prints control characters"
 done
 expect "JSON on a terminal keeps its meaning" "$(ctl scan -o json | jq -c .value)" \
     "$(on_terminal scan -o json | jq -c .value)"

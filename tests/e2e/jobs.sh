@@ -66,7 +66,7 @@ awk 'FILENAME ~ /epochs/ { first[$1] = epoch[$1] = $2; next }
     END { for (id in epoch) print id, epoch[id] }' "$T/epochs" "$T/descriptors" | sort >"$T/want"
 expect "and nothing else has changed a descriptor" "$(cat "$T/want")" "$(epochs)"
 echo "ok: $(wc -l <"$T/opened") moves, each once, over $killed kills of their runner; the highest fence was $fence_max"
-expect "every row" "$rows" "$(kvctl scan --prefix row -o json --timeout 20s | jq -r .key | sort | uniq -u | wc -l)"
+expect "every row" "$rows" "$(rows_seen_once --timeout 20s)"
 
 # ---- pause, resume, cancel, wait ----
 plan_of() { map -r --argjson id "$1" '.ranges[] | select(.id == $id) | "\($id) \(.nodes[-1]) \([1, 2, 3, 4] - .nodes | first)"'; }
@@ -99,6 +99,7 @@ expect "it moved nothing" "$nodes" "$(nodes_of 1)"
 # Progress is written once a second. With 2 MB more, the copy takes ten.
 for tag in $(seq 100); do
     kvctl explain get "{$tag}" -o json | jq -e '.asked[0].partition == 1' >/dev/null && break
+    [ "$tag" -lt 100 ] || die "no tag belongs to partition 1"
 done
 awk -v tag="$tag" 'BEGIN { for (i = 0; i < 5000; i++) printf "{%s}%d\t%0400d\n", tag, i, i }' >"$T/more.tsv"
 kvctl --timeout 60s import "$T/more.tsv" -q || die "import into partition 1"

@@ -108,6 +108,8 @@ crossed() { # NODE..: fails the test unless they have coordinated transactions a
     for crossed_node in "$@"; do kvctl node show "$crossed_node" -o json; done |
         jq -se 'map(.transactions_crossed) | add > 0' >/dev/null || die "no transaction has crossed partitions"
 }
+# shellcheck disable=SC2120 # the options are optional
+rows_seen_once() { kvctl scan --prefix row -o json "$@" | jq -r .key | sort | uniq -u | wc -l; } # [OPTION..]
 # How many entries all groups have committed: what a load moves.
 commits() { kvctl status -o json 2>/dev/null | jq '[.groups[].commit] | add'; }
 committed_beyond() { [ "$(commits)" -gt "$1" ]; }

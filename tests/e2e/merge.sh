@@ -39,5 +39,5 @@ wait $first
 cluster start 3 >/dev/null || die "start 3"
 until_ok 60 are_eight || die "eight in the end: $(ranges), $(cat "$T/merge")"
 clients_end "8 merges and a death"
-expect "every row once" "$rows" "$(kvctl scan --prefix row -o json | jq -r .key | sort | uniq -u | wc -l)"
+expect "every row once" "$rows" "$(rows_seen_once)"
 expect "DBSIZE of it all" $((rows + 2)) "$(redis-cli -h 127.0.0.3 -p "$P" DBSIZE)"

@@ -37,7 +37,7 @@ done <"$T/plan"
 kvctl partition move 77777 1 2 2>"$T/nothing"
 expect "a move of no partition: exit" 3 $?
 clients_end "4 splits and $(wc -l <"$T/plan") moves"
-expect "every row once" "$rows" "$(kvctl scan --prefix row -o json | jq -r .key | sort | uniq -u | wc -l)"
+expect "every row once" "$rows" "$(rows_seen_once)"
 expect "DBSIZE of it all" $((rows + 5)) "$(redis-cli -h 127.0.0.2 -p "$P" DBSIZE)"
 
 held() { map --argjson n "$1" '[.ranges[] | select(.nodes | index($n))] | length'; }
@@ -46,7 +46,7 @@ cluster kill 5 >/dev/null || die "kill 5"
 left() { [ "$(held 5)" = 0 ] && [ "$(map '[.ranges[].nodes | length] | min')" = 3 ]; }
 until_ok 60 left || die "node 5 still has $(held 5) replicas, $(map -c '[.ranges[].nodes | length]')"
 echo "ok: a node that is gone for good has no replicas any more, and each partition has three"
-expect "every row still" "$rows" "$(kvctl scan --prefix row -o json | jq -r .key | sort | uniq -u | wc -l)"
+expect "every row still" "$rows" "$(rows_seen_once)"
 cluster start 5 >/dev/null || die "start 5"
 clean() { kvctl node show 5 | jq -e --argjson n 5 '[.groups[].replicas[] | select(.node == $n)] | length > 0' >/dev/null; }
 until_ok 60 clean || die "node 5 gets nothing when it is back"

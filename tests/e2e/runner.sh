@@ -22,6 +22,9 @@ expect "parts add up" '2 passed, 1 failed, 1 skipped' "$(tail -n 1 "$T/out")"
 TEST_SEED=1 bash -c '. tests/parts.sh; part script 60 sh tests/e2e/skips.sh; report_parts' >"$T/out"
 expect "a part that skips is no pass" '0 passed, 0 failed, 1 skipped' "$(tail -n 1 "$T/out")"
 expect "nor is it called ok" 1 "$(grep -c '^== script: skipped' "$T/out")"
+echo 'kill -9 "$(cut -d " " -f 4 /proc/$PPID/stat)"' >kills_subshell.sh # the parent of timeout
+TEST_SEED=1 bash -c '. tests/parts.sh; part a 60 true; part b 60 sh kills_subshell.sh; report_parts' >"$T/out"
+expect "a part that is killed is no pass" '1 passed, 1 failed, 0 skipped' "$(tail -n 1 "$T/out")"
 
 printf '%s\n' "trap ': >cleaned' TERM" 'sleep 60' >tests/e2e/hangs.sh
 (export TEST_SECONDS=2 && run hangs) && die "a hang goes unnoticed"

@@ -54,7 +54,7 @@ echo "ok: replicas have moved to the other worker of each node"
 for i in 10 300 4000; do until_ok 60 kvctl keyspace merge default --at "row00$i" --timeout 60s || die "merge at row00$i"; done
 clients_end "3 splits, 3 moves and 3 merges"
 expect "eight again" 8 "$(map '.ranges | length')"
-expect "every row once" "$rows" "$(kvctl scan --prefix row -o json | jq -r .key | sort | uniq -u | wc -l)"
+expect "every row once" "$rows" "$(rows_seen_once)"
 
 # A keyspace is born on worker 0, and spreads.
 kvctl keyspace create more --partition hash:12 --replicas 3 >/dev/null || die "create"
@@ -76,7 +76,7 @@ cluster kill 1 2 3 >/dev/null || die "kill"
 cluster start 1 2 3 >/dev/null || die "start"
 until_ok 20 kvctl get kept1 || die "not serving"
 for n in 1 2; do expect "kept$n" $n "$(kvctl get "kept$n")"; done
-expect "every row after that" "$rows" "$(kvctl scan --prefix row -o json | jq -r .key | sort | uniq -u | wc -l)"
+expect "every row after that" "$rows" "$(rows_seen_once)"
 
 # INFO and levels are of all workers.
 info() { redis-cli -h 127.0.0.1 -p "$P" INFO "$1" | tr -d '\r' | sed -n "s/^$2://p"; }
@@ -141,4 +141,4 @@ cluster start 3 >/dev/null || die "start 3"
 filled() { kvctl node show 3 2>/dev/null | jq -e '[.groups[].replicas[].role] | length >= 63 and all(. == "voter")' >/dev/null; }
 until_ok 60 filled || die "node 3 is not filled again: $(kvctl node show 3 | jq -c '[.groups[] | {id, r: [.replicas[].role]}]')"
 until_ok 60 seated 1 2 3 || die "uneven after the wipe: $(workers_of 3)"
-expect "every row in the end" "$rows" "$(kvctl scan --prefix row -o json | jq -r .key | sort | uniq -u | wc -l)"
+expect "every row in the end" "$rows" "$(rows_seen_once)"
