@@ -17,7 +17,7 @@ even || die "uneven from the start: $(workers_of 1) $(workers_of 2) $(workers_of
 map() { kvctl keyspace show default -o json | jq "$@"; }
 
 # One connection's replies in its order, though the keys are of both workers, of leaders here and elsewhere.
-turns=$(sized 2000 2000 500)
+turns=$(sized 500 2000 500) # each waits for a write of its own to commit
 ordered() { # NODE
     seq 1 "$turns" | awk '{ printf "SET k%d %d\r\nGET k%d\r\nINCR n%d\r\nECHO %d\r\n", $1, $1, $1, $1 % 7, $1 }
                           END { printf "QUIT\r\n" }' |
