@@ -51,14 +51,15 @@ start first --config tilde.yaml --resp-password "$(echo secret | "$B/kvctl" pass
 ctl() { "$B/kvctl" --addr "127.0.0.1:$N" --key home/data/client.key --timeout 20s "$@"; }
 
 # ---- control characters ----
-ctl put "$(printf 'k\033[2J')" "$(printf 'a\033]0;title\007\302\233b\177\\é')" >/dev/null || die "put"
+raw_key=$(printf 'k\033[2J\007\302\233\177')
+ctl put "$raw_key" "$(printf 'a\033]0;title\007\302\233b\177\\é')" >/dev/null || die "put"
 on_terminal() {
     script -qec "'$B/kvctl' --addr 127.0.0.1:$N --key home/data/client.key $*" /dev/null </dev/null | tr -d '\r'
 }
-key='"$(printf "k\033[2J")"'
+key="'$raw_key'" # for the shell on the terminal
 expect "get on a terminal" 'a\x1b]0;title\x07\xc2\x9bb\x7f\é' "$(on_terminal get "$key")"
 controls=$(printf '[\033\007\177\233]')
-is_hot() { ctl get "$(printf 'k\033[2J')" >/dev/null && on_terminal hot >"$T/hot" && grep -q 2J "$T/hot"; }
+is_hot() { ctl get "$raw_key" >/dev/null && on_terminal hot >"$T/hot" && grep -q 2J "$T/hot"; }
 until_ok 20 is_hot || die "the key does not become hot"
 LC_ALL=C grep -q "$controls" "$T/hot" && die "hot prints control characters"
 for command in scan 'scan -o json' 'export - -q --format csv' 'export - -q' "keyspace show $key" "$key"; do
@@ -68,7 +69,7 @@ for command in scan 'scan -o json' 'export - -q --format csv' 'export - -q' "key
 done
 expect "JSON on a terminal keeps its meaning" "$(ctl scan -o json | jq -c .value)" \
     "$(on_terminal scan -o json | jq -c .value)"
-expect "-o raw is raw" "$(ctl get "$(printf 'k\033[2J')")" "$(on_terminal get "$key" -o raw)"
+expect "-o raw is raw" "$(ctl get "$raw_key")" "$(on_terminal get "$key" -o raw)"
 
 # ---- a node that joins with nothing but the printed command and its own address ----
 # shellcheck disable=SC2046 # words
