@@ -118,10 +118,13 @@ static uint32_t placed(const struct worker *w, uint32_t partition, const struct 
     return count;
 }
 
-/* Counts a move as done. Otherwise each plan would repeat it with another partition, and later ones undo that. */
-static void move_see(const struct kv_job *j, struct placement_partition *p)
+/* Counts a move of an earlier plan as done, if it can go on. Otherwise each plan would repeat it with another
+ * partition, and later ones undo that. An operator's move may yet be refused. */
+static void move_see(const struct worker *w, const struct descriptor *d, struct placement_partition *p)
 {
-    if (j->kind != KV_JOB_MOVE || j->state == KV_JOB_CANCELLING) return;
+    const struct kv_job *j = jobs_on(w, d->id);
+    if (j == NULL || j->kind != KV_JOB_MOVE || !j->automatic) return;
+    if (!jobs_advance_on(w, d->id) || !owners_verdict(w, d).has_quorum) return;
     assert(p->is_busy);
     uint32_t kept = 0;
     for (uint32_t i = 0; i < p->count; i++)
@@ -136,14 +139,11 @@ static void partition_see(const struct worker *w, const struct partition *p, con
     const struct descriptor *d = map_descriptor(p);
     const struct kv_keyspace *k = keyspaces_find(w, d->keyspace);
     enum placement_role role = p->id == KV_PARTITION_SYSTEM ? PLACEMENT_COORDINATOR : PLACEMENT_STORAGE;
-    const struct kv_job *job = jobs_on(w, p->id);
-    *out = (struct placement_partition){
-        .id = p->id, .role = role, .is_busy = !jobs_may_change(w, p) || d->frozen_merge != 0 || job != NULL};
-    for (uint32_t i = 0; i < d->replica_count; i++) {
-        if (d->replicas[i].role == DESCRIPTOR_VOTER) out->nodes[out->count++] = d->replicas[i].node;
-        else out->is_busy = true;
-    }
-    if (jobs_advance_on(w, p->id)) move_see(job, out);
+    bool changes = descriptor_is_changing(d) || d->frozen_merge != 0 || jobs_on(w, p->id) != NULL;
+    *out = (struct placement_partition){.id = p->id, .role = role, .is_busy = changes || !jobs_may_change(w, p)};
+    for (uint32_t i = 0; i < d->replica_count; i++)
+        if (descriptor_will_vote(&d->replicas[i])) out->nodes[out->count++] = d->replicas[i].node;
+    move_see(w, d, out);
     bool is_paused = k != NULL && jobs_is_paused(w, KV_JOB_ALTER, k->id);
     out->wanted = is_paused ? out->count : wanted(w, d->keyspace, left_of[role]);
     bool is_declared = k != NULL && k->replicas != 0;

@@ -57,7 +57,7 @@ static uint32_t voters_of(const struct descriptor *d)
 {
     uint32_t voters = 0;
     for (const struct descriptor_replica *r = d->replicas; r < d->replicas + d->replica_count; r++)
-        voters += r->role == DESCRIPTOR_VOTER || r->role == DESCRIPTOR_VOTER_INCOMING;
+        voters += descriptor_will_vote(r);
     return voters;
 }
 

@@ -86,6 +86,12 @@ static inline uint32_t descriptor_feature(const struct descriptor *d)
     return d->feature == 0 ? 1 : d->feature;
 }
 
+/* It is a voter once a joint configuration, if there is one, has ended. */
+static inline bool descriptor_will_vote(const struct descriptor_replica *r)
+{
+    return r->role == DESCRIPTOR_VOTER || r->role == DESCRIPTOR_VOTER_INCOMING;
+}
+
 static inline bool descriptor_is_joint(const struct descriptor *d)
 {
     for (uint32_t i = 0; i < d->replica_count; i++)

@@ -417,7 +417,7 @@ const struct exec_place *exec_place_read(const struct descriptor *d, struct exec
     out->node_count = 0;
     out->dedup_retention_ms = d->dedup_retention_ms;
     for (uint32_t i = 0; i < d->replica_count; i++)
-        if (d->replicas[i].role == DESCRIPTOR_VOTER || d->replicas[i].role == DESCRIPTOR_VOTER_INCOMING) {
+        if (descriptor_will_vote(&d->replicas[i])) {
             out->stores[out->node_count] = d->replicas[i].store;
             out->nodes[out->node_count++] = d->replicas[i].node;
         }

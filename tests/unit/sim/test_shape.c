@@ -183,11 +183,15 @@ START_TEST(an_open_merge_counts_towards_the_fewest_partitions)
 {
     begin(tune);
     struct worker *w = coordinator();
-    cluster_divide(c, w->node_id, 1);
-    sim_run_until(sim, sim_now_ns(sim) + KV_SECONDS(3));
-    ck_assert_uint_eq(merges_planned(w), 1);
+    for (uint16_t slot = 1; slot <= 2; slot++) {
+        cluster_divide(c, w->node_id, slot);
+        sim_run_until(sim, sim_now_ns(sim) + KV_SECONDS(3));
+    }
+    ck_assert_uint_eq(merges_planned(w), 2);
     open_slow_job(w, KV_JOB_MERGE);
-    ck_assert_uint_eq(merges_planned(w), 0);
+    ck_assert_uint_eq(merges_planned(w), 1);
+    node_of(c, w->node_id)->config.coordinator_partitions = KV_PARTITIONS_DEFAULT + 3;
+    ck_assert_msg(asks(w), "the merge counts as a split");
 }
 END_TEST
 
