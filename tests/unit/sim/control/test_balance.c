@@ -104,6 +104,7 @@ static void ask_move(enum idle_move kind, const struct descriptor *d, uint32_t t
 /* Every single replica of one node is asked to move, in a way that leaves each node with as many as it has. */
 START_TEST(moves_that_change_no_count_cause_no_others)
 {
+    enum idle_move kind = (enum idle_move)_i;
     struct answer answers[PARTITIONS] = {0};
     start((struct cluster_options){
         .nodes = NODES, .replicas = NODES, .workers = 2, .tune = tune, .context = &(struct scene){.moves = 16}});
@@ -111,11 +112,11 @@ START_TEST(moves_that_change_no_count_cause_no_others)
     slow_links();
     uint32_t node = cluster_coordinator(cluster), from = node % NODES + 1, to = from % NODES + 1, asked = 0;
     struct worker *w = cluster_worker(cluster, node);
-    if (_i <= TARGET_IS_DEAD) cluster_crash(cluster, _i == SOURCE_IS_DEAD ? from : to, SIM_KILL);
+    if (kind <= TARGET_IS_DEAD) cluster_crash(cluster, kind == SOURCE_IS_DEAD ? from : to, SIM_KILL);
     run_ms(3000);
     for (uint32_t i = 0; map_at(w, i) != NULL; i++) {
         const struct descriptor *d = map_descriptor(map_at(w, i));
-        if (d->replica_count == 1 && d->replicas[0].node == from) ask_move(_i, d, to, &answers[asked++]);
+        if (d->replica_count == 1 && d->replicas[0].node == from) ask_move(kind, d, to, &answers[asked++]);
     }
     ck_assert_uint_eq(asked, PARTITIONS / NODES);
     for (uint32_t ms = 0; ms < CALM_MS; ms++) {
