@@ -118,12 +118,13 @@ static uint32_t placed(const struct worker *w, uint32_t partition, const struct 
     return count;
 }
 
-/* Counts a move of an earlier plan as done, if it can go on. Otherwise each plan would repeat it with another
- * partition, and later ones undo that. An operator's move may yet be refused. */
+/* Counts a move as done, if it can go on. Otherwise each plan would repeat it with another partition, and later ones
+ * undo that. An operator's move may be refused until it has begun. */
 static void move_see(const struct worker *w, const struct descriptor *d, struct placement_partition *p)
 {
     const struct kv_job *j = jobs_on(w, d->id);
-    if (j == NULL || j->kind != KV_JOB_MOVE || !j->automatic) return;
+    if (j == NULL || j->kind != KV_JOB_MOVE || j->state == KV_JOB_CANCELLING) return;
+    if (!j->automatic && !descriptor_is_changing(d)) return;
     if (!jobs_advance_on(w, d->id) || !owners_verdict(w, d).has_quorum) return;
     assert(p->is_busy);
     uint32_t kept = 0;

@@ -1,4 +1,5 @@
 /* How many replicas the coordinator moves to even out their number. */
+#include "client/base/text.h"
 #include "server/control/jobs.h"
 #include "server/control/state.h"
 #include "tests/unit/sim/commands.h"
@@ -18,9 +19,15 @@ static void tune(void *context, struct config *c)
     c->coordinator_moves = s->moves;
 }
 
+static struct worker *coordinator(void)
+{
+    ck_assert_uint_ne(cluster_coordinator(cluster), 0);
+    return cluster_worker(cluster, cluster_coordinator(cluster));
+}
+
 static uint32_t held_by(uint32_t node)
 {
-    const struct worker *w = cluster_worker(cluster, node);
+    const struct worker *w = coordinator();
     uint32_t count = 0;
     for (uint32_t i = 0; map_at(w, i) != NULL; i++) {
         const struct descriptor *d = map_descriptor(map_at(w, i));
@@ -53,6 +60,14 @@ static void create_single_replicas(void)
     run_until_calm();
 }
 
+static void create_beside_cordon(void)
+{
+    ask(1, "KSNODE 3 cordoned");
+    ck_assert_int_eq(last.err, KV_OK);
+    run_ms(1000);
+    create_single_replicas();
+}
+
 static void slow_links(void)
 {
     sim_net(sim, &(struct sim_net){.delay_min_ns = KV_MS(50), .delay_max_ns = KV_MS(100)});
@@ -63,10 +78,7 @@ START_TEST(a_node_gets_its_share_without_needless_moves)
     struct scene *s = &scenes[_i];
     start((struct cluster_options){
         .nodes = NODES, .replicas = NODES, .has_capacities = s->has_capacities, .tune = tune, .context = s});
-    ask(1, "KSNODE 3 cordoned");
-    ck_assert_int_eq(last.err, KV_OK);
-    run_ms(1000);
-    create_single_replicas();
+    create_beside_cordon();
     uint32_t before = held_by(3);
 
     slow_links();
@@ -78,59 +90,132 @@ START_TEST(a_node_gets_its_share_without_needless_moves)
 }
 END_TEST
 
-enum idle_move { SOURCE_IS_DEAD, TARGET_IS_DEAD, IS_REFUSED, BETWEEN_WORKERS, IDLE_MOVES };
+static struct answer answers[PARTITIONS];
+static uint32_t asked;
 
-static void ask_move(enum idle_move kind, const struct descriptor *d, uint32_t to, struct answer *a)
+static void ask_move(const struct descriptor *d, uint32_t to, bool is_automatic)
 {
-    uint32_t node = cluster_coordinator(cluster), from = d->replicas[0].node;
-    if (kind == BETWEEN_WORKERS) { /* it has no job */
+    struct kv_job j = {.kind = KV_JOB_MOVE, .partition = d->id, .keyspace = d->keyspace, .automatic = is_automatic};
+    uint32_t node = cluster_coordinator(cluster);
+    j.from = d->replicas[0].node;
+    j.to = to;
+    if (j.from == to) { /* to another worker, which is no job */
         char id[12], at[12];
         (void)snprintf(id, sizeof id, "%u", d->id);
-        (void)snprintf(at, sizeof at, "%u", from);
+        (void)snprintf(at, sizeof at, "%u", to);
         defaults.keyspace = KV_KEYSPACE_DEFAULT;
-        send_args(node, KV_OP_KVMOVE, (struct kv_slice[]){kv_str(id), kv_str(at), kv_str(at)}, 3, a);
+        send_args(node, KV_OP_KVMOVE, (struct kv_slice[]){kv_str(id), kv_str(at), kv_str(at)}, 3, &answers[asked++]);
         return;
     }
-    struct kv_job j = {.kind = KV_JOB_MOVE, .partition = d->id, .keyspace = d->keyspace, .from = from, .to = to};
     struct kv_buf bytes = {0};
-    j.automatic = kind != IS_REFUSED;
-    if (kind == IS_REFUSED) j.to = 0; /* the only replica */
     kv_job_encode(&j, &bytes);
     defaults.keyspace = KV_KEYSPACE_SYSTEM;
-    send_args(node, KV_OP_JOBOPEN, (struct kv_slice[]){kv_str("move"), kv_buf_slice(&bytes)}, 2, a);
+    send_args(node, KV_OP_JOBOPEN, (struct kv_slice[]){kv_str("move"), kv_buf_slice(&bytes)}, 2, &answers[asked++]);
     kv_buf_free(&bytes);
 }
+
+/* Asks for so many of the single replicas of a node to move. */
+static void ask_moves(uint32_t count, uint32_t from, uint32_t to, bool is_automatic)
+{
+    for (uint32_t i = 0; count > 0; i++) {
+        ck_assert_ptr_nonnull(map_at(coordinator(), i));
+        const struct descriptor *d = map_descriptor(map_at(coordinator(), i));
+        if (d->replica_count == 1 && d->replicas[0].node == from) ask_move(d, to, is_automatic), count--;
+    }
+}
+
+static void await_answers(void)
+{
+    for (; asked > 0; asked--) {
+        const char *text = wait_for(&answers[asked - 1]);
+        ck_assert_msg(answers[asked - 1].err == KV_OK, "%s", text);
+        kv_buf_free(&answers[asked - 1].text);
+    }
+}
+
+static uint32_t open_jobs(void)
+{
+    uint32_t count;
+    (void)jobs_listed(coordinator(), &count);
+    return count;
+}
+
+static void set_all_jobs(const char *verb)
+{
+    uint32_t count;
+    const struct kv_job *open = jobs_listed(coordinator(), &count);
+    for (uint32_t i = 0; i < count; i++) {
+        char id[21];
+        struct kv_slice args[2] = {kv_slice(id, kv_format_i64((int64_t)open[i].id, id)), kv_str(verb)};
+        send_args(coordinator()->node_id, KV_OP_JOBSET, args, 2, &answers[asked++]);
+    }
+}
+
+/* The coordinator plans at every tick, and opens no job. Those of the test have no reason. */
+static void expect_no_plan(void)
+{
+    for (uint32_t ms = 0; ms < CALM_MS; ms++) {
+        uint32_t count;
+        const struct kv_job *open = jobs_listed(coordinator(), &count);
+        for (uint32_t i = 0; i < count; i++) ck_assert_msg(open[i].reason.size == 0, "the coordinator moves one");
+        coordinator()->control->coordinates_soon = true;
+        run_ms(1);
+    }
+    await_answers();
+}
+
+enum idle_move { SOURCE_IS_DEAD, TARGET_IS_DEAD, IS_REFUSED, IS_CANCELLED, BETWEEN_WORKERS, IDLE_MOVES };
 
 /* Every single replica of one node is asked to move, in a way that leaves each node with as many as it has. */
 START_TEST(moves_that_change_no_count_cause_no_others)
 {
+    enum { EACH = PARTITIONS / NODES };
     enum idle_move kind = (enum idle_move)_i;
-    struct answer answers[PARTITIONS] = {0};
     start((struct cluster_options){
         .nodes = NODES, .replicas = NODES, .workers = 2, .tune = tune, .context = &(struct scene){.moves = 16}});
     create_single_replicas();
     slow_links();
-    uint32_t node = cluster_coordinator(cluster), from = node % NODES + 1, to = from % NODES + 1, asked = 0;
-    struct worker *w = cluster_worker(cluster, node);
+    uint32_t from = coordinator()->node_id % NODES + 1, to = from % NODES + 1, before = held_by(from);
     if (kind <= TARGET_IS_DEAD) cluster_crash(cluster, kind == SOURCE_IS_DEAD ? from : to, SIM_KILL);
     run_ms(3000);
-    for (uint32_t i = 0; map_at(w, i) != NULL; i++) {
-        const struct descriptor *d = map_descriptor(map_at(w, i));
-        if (d->replica_count == 1 && d->replicas[0].node == from) ask_move(kind, d, to, &answers[asked++]);
+    ask_moves(EACH, from, kind == IS_REFUSED ? 0 : kind == BETWEEN_WORKERS ? from : to, kind != IS_REFUSED);
+    if (kind == IS_CANCELLED) {
+        cluster_coordinate(cluster, false);
+        RUN_UNTIL(open_jobs() == EACH)
+        set_all_jobs("pause");
+        await_answers();
+        run_ms(2000);
+        cluster_coordinate(cluster, true);
+        expect_no_plan();
+        ck_assert_uint_eq(open_jobs(), EACH);
+        set_all_jobs("cancel");
     }
-    ck_assert_uint_eq(asked, PARTITIONS / NODES);
-    for (uint32_t ms = 0; ms < CALM_MS; ms++) {
-        uint32_t count;
-        const struct kv_job *open = jobs_listed(w, &count);
-        for (uint32_t i = 0; i < count; i++) ck_assert_msg(open[i].reason.size == 0, "the coordinator moves one");
-        w->control->coordinates_soon = true; /* it plans at every step of theirs */
-        run_ms(1);
-    }
-    ck_assert_uint_eq(cluster_coordinator(cluster), node);
-    for (uint32_t i = 0; i < asked; i++) {
-        ck_assert_msg(answers[i].done && answers[i].err == KV_OK, "%s", (const char *)answers[i].text.data);
-        kv_buf_free(&answers[i].text);
-    }
+    expect_no_plan();
+    ck_assert_uint_eq(open_jobs(), kind <= TARGET_IS_DEAD ? EACH : 0);
+    ck_assert_uint_eq(held_by(from), before);
+    finish();
+}
+END_TEST
+
+START_TEST(an_operators_moves_are_not_repeated)
+{
+    enum { SHARE = PARTITIONS / NODES };
+    start((struct cluster_options){
+        .nodes = NODES, .replicas = NODES, .tune = tune, .context = &(struct scene){.moves = 16}});
+    create_beside_cordon();
+    uint32_t before = held_by(3);
+    slow_links();
+    cluster_coordinate(cluster, false);
+    ask(1, "KSNODE 3 up");
+    ck_assert_int_eq(last.err, KV_OK);
+    for (uint32_t from = 1; from <= NODES; from++)
+        if (from != 3) ask_moves(SHARE / (NODES - 1), from, 3, false);
+    RUN_UNTIL(held_by(3) == before + SHARE) /* as learners */
+    ck_assert_uint_eq(open_jobs(), SHARE);
+    cluster_coordinate(cluster, true);
+    expect_no_plan();
+    ck_assert_uint_eq(open_jobs(), 0);
+    ck_assert_uint_eq(held_by(3), before + SHARE);
     finish();
 }
 END_TEST
@@ -142,6 +227,7 @@ int main(void)
     tcase_set_timeout(tc, 60);
     tcase_add_loop_test(tc, a_node_gets_its_share_without_needless_moves, 0, sizeof scenes / sizeof *scenes);
     tcase_add_loop_test(tc, moves_that_change_no_count_cause_no_others, 0, IDLE_MOVES);
+    tcase_add_test(tc, an_operators_moves_are_not_repeated);
     suite_add_tcase(suite, tc);
     return unit_finish(suite);
 }
