@@ -143,8 +143,7 @@ static bool is_newer(const struct descriptor *d, const struct descriptor *old)
     return d->range_epoch != old->range_epoch ? d->range_epoch > old->range_epoch : d->conf_epoch > old->conf_epoch;
 }
 
-/* A replica here may have a change yet to apply that its leader has announced. */
-static const struct descriptor *newest_descriptor(const struct partition *p)
+const struct descriptor *map_newest_descriptor(const struct partition *p)
 {
     const struct descriptor *d = map_descriptor(p);
     return p->told != NULL && is_newer(p->told, d) ? p->told : d;
@@ -183,13 +182,13 @@ static bool has_later_owners(const struct worker *w, struct kv_range range, uint
 
 const struct descriptor *map_newest_owner(const struct worker *w, struct kv_slice encoded)
 {
-    const struct partition *p = find(w, encoded, newest_descriptor);
-    return p == NULL ? NULL : newest_descriptor(p);
+    const struct partition *p = find(w, encoded, map_newest_descriptor);
+    return p == NULL ? NULL : map_newest_descriptor(p);
 }
 
 bool map_has_later_owners(const struct worker *w, struct kv_range range, uint32_t range_epoch)
 {
-    return has_later_owners(w, range, range_epoch, newest_descriptor);
+    return has_later_owners(w, range, range_epoch, map_newest_descriptor);
 }
 
 /* Told of long ago: later owners have all of its keys. */

@@ -125,6 +125,9 @@ static inline struct partition *map_slot(const struct worker *w, uint32_t slot) 
 }
 const struct descriptor *map_descriptor(const struct partition *p); /* NULL: not known */
 uint32_t map_leader(const struct partition *p);                     /* its node; 0: unknown */
+/* A replica here may have changes yet to apply that its leader has announced, and a new one begins as old as its
+ * snapshot. So whatever decides by a partition's members asks this. */
+const struct descriptor *map_newest_descriptor(const struct partition *p);
 /* A node to forward to, or a worker of this one (siblings.h): the leader, else one that is connected and holds a replica; 0: none. */
 uint32_t map_way(const struct worker *w, const struct partition *p);
 /* Its replica here can serve reads at levels below linearizable. */

@@ -63,7 +63,7 @@ uint32_t nodes_replicas(const struct worker *w, uint32_t id)
     const struct partition *p;
     uint32_t count = 0;
     for (uint32_t i = 0; (p = map_at(w, i)) != NULL; i++) {
-        const struct descriptor *d = map_descriptor(p);
+        const struct descriptor *d = map_newest_descriptor(p);
         for (uint32_t r = 0; r < d->replica_count; r++) count += d->replicas[r].node == id;
     }
     return count;

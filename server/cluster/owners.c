@@ -62,7 +62,7 @@ struct verdict owners_verdict(const struct worker *w, const struct descriptor *d
 
 struct verdict owners_verdict_without_emptied(const struct worker *w, const struct partition *p)
 {
-    const struct descriptor *d = map_descriptor(p);
+    const struct descriptor *d = map_newest_descriptor(p);
     struct roster r = owners_roster(w, d);
     for (uint32_t i = 0; !map_is_led_lately(w, p) && i < r.count; i++)
         if (owners_has_other_directory(w, &d->replicas[i])) roster_lower(&r.at[i], STANDING_LOST);
@@ -71,7 +71,7 @@ struct verdict owners_verdict_without_emptied(const struct worker *w, const stru
 
 bool owners_is_stranded(const struct worker *w, const struct partition *p, uint32_t node)
 {
-    const struct descriptor *d = map_descriptor(p);
+    const struct descriptor *d = map_newest_descriptor(p);
     if (owners_is_linked(w, node) || !keyspaces_is_ap(w, d->keyspace)) return false;
     struct roster r = owners_roster(w, d);
     bool is_member = false, has_intact = false;
@@ -90,7 +90,7 @@ uint32_t owners_stranded_on(const struct worker *w, uint32_t node)
     uint32_t count = 0;
     if (!feature_has(w, FEATURE_AP_DEAD_OWNERS)) return 0;
     for (uint32_t i = 0; (p = map_at(w, i)) != NULL; i++) {
-        const struct descriptor *d = map_descriptor(p);
+        const struct descriptor *d = map_newest_descriptor(p);
         for (uint32_t k = 0; k < d->replica_count; k++)
             count += d->replicas[k].node == node && owners_is_stranded(w, p, node);
     }

@@ -137,7 +137,7 @@ static void move_see(const struct worker *w, const struct descriptor *d, struct 
 /* Busy: somebody is at it, or nobody could be asked. Where an alteration is paused its replicas are right as they are. */
 static void partition_see(const struct worker *w, const struct partition *p, const uint32_t left_of[PLACEMENT_ROLES], struct placement_partition *out)
 {
-    const struct descriptor *d = map_descriptor(p);
+    const struct descriptor *d = map_newest_descriptor(p);
     const struct kv_keyspace *k = keyspaces_find(w, d->keyspace);
     enum placement_role role = p->id == KV_PARTITION_SYSTEM ? PLACEMENT_COORDINATOR : PLACEMENT_STORAGE;
     bool changes = descriptor_is_changing(d) || d->frozen_merge != 0 || jobs_on(w, p->id) != NULL;
@@ -157,7 +157,7 @@ static void partition_see(const struct worker *w, const struct partition *p, con
 /* Its change is under way and can go on. One that waits must not use up the moves of the others. */
 static bool holds_slot(const struct worker *w, const struct partition *p)
 {
-    const struct descriptor *d = map_descriptor(p);
+    const struct descriptor *d = map_newest_descriptor(p);
     if (!jobs_may_change(w, p)) return false;
     for (const struct descriptor_replica *r = d->replicas; r < d->replicas + d->replica_count; r++)
         if (r->role != DESCRIPTOR_VOTER && (owners_takes_copy(w, r->node) || MUTANT(learner_waits_for_dead_node)))

@@ -148,7 +148,7 @@ static void drive_move(struct jobs *jobs, struct run *run, const struct kv_job *
     const struct partition *p = map_get(w, j->partition);
     char note[JOBS_NOTE_BYTES];
     if (lacks_partition(jobs, run, j, p, now_ns)) return;
-    const struct descriptor *d = map_descriptor(p);
+    const struct descriptor *d = map_newest_descriptor(p);
     struct replicas r = replicas_of(d, j);
     /* Not by what an earlier epoch was like, which is all that a map behind the plan knows. */
     bool is_met = d->conf_epoch >= j->conf_epoch && !r.joint && !r.learner && (j->to == 0 || r.to) && (j->from == 0 || !r.from);
@@ -406,7 +406,7 @@ bool jobs_drain_can_end(const struct worker *w, uint32_t node)
 {
     const struct partition *p;
     for (uint32_t i = 0; (p = map_at(w, i)) != NULL; i++)
-        if (holds(map_descriptor(p), node) && !has_place(w, map_descriptor(p))) return false;
+        if (holds(map_newest_descriptor(p), node) && !has_place(w, map_newest_descriptor(p))) return false;
     return true;
 }
 
@@ -427,7 +427,7 @@ bool jobs_refuse_drain(struct request *r)
     n = nodes_find(w, (uint32_t)id);
     if (n == NULL || n->state == KV_NODE_DRAINING || n->state == KV_NODE_REMOVED) return false;
     for (uint32_t i = 0; (p = map_at(w, i)) != NULL; i++) {
-        const struct descriptor *d = map_descriptor(p);
+        const struct descriptor *d = map_newest_descriptor(p);
         if (!holds(d, (uint32_t)id) || has_place(w, d)) continue;
         if (stuck++ < NAMED) size += (size_t)snprintf(names + size, sizeof names - size, "%s%u", stuck > 1 ? ", " : "", d->id);
     }
@@ -455,7 +455,7 @@ static void drive_drain(struct jobs *jobs, struct run *run, const struct kv_job 
     char note[JOBS_NOTE_BYTES] = "";
     if (!has_led_for(jobs, now_ns, SETTLED_S) || j->state == KV_JOB_PAUSED) return;
     for (uint32_t i = 0; (p = map_at(w, i)) != NULL; i++) {
-        const struct descriptor *d = map_descriptor(p);
+        const struct descriptor *d = map_newest_descriptor(p);
         if (!holds(d, j->from)) continue;
         left++;
         if (stuck == 0) quorum_note(w, d, note);
@@ -582,7 +582,7 @@ static void drive_alter(struct jobs *jobs, struct run *run, const struct kv_job 
     char note[JOBS_NOTE_BYTES] = "";
     if (!has_led_for(jobs, now_ns, SETTLED_S) || k == NULL || j->state == KV_JOB_PAUSED) return;
     for (uint32_t i = 0; (p = map_at(w, i)) != NULL; i++) {
-        const struct descriptor *d = map_descriptor(p);
+        const struct descriptor *d = map_newest_descriptor(p);
         if (d->keyspace != j->keyspace) continue;
         bool is_good = d->replica_count == k->replicas;
         for (uint32_t r = 0; is_good && r < d->replica_count; r++)

@@ -110,7 +110,7 @@ const struct partition *removal_partition_needing(const struct worker *w, uint32
 {
     const struct partition *p;
     for (uint32_t i = 0; (p = map_at(w, i)) != NULL; i++) {
-        const struct descriptor *d = map_descriptor(p);
+        const struct descriptor *d = map_newest_descriptor(p);
         bool votes = false;
         for (uint32_t k = 0; k < d->replica_count; k++)
             votes = votes || (d->replicas[k].node == node && d->replicas[k].role != DESCRIPTOR_LEARNER);

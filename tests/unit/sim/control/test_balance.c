@@ -1,5 +1,6 @@
 /* How many replicas the coordinator moves to even out their number. */
 #include "client/base/text.h"
+#include "server/cluster/nodes.h"
 #include "server/control/jobs.h"
 #include "server/control/state.h"
 #include "tests/unit/sim/commands.h"
@@ -220,6 +221,63 @@ START_TEST(an_operators_moves_are_not_repeated)
 }
 END_TEST
 
+static bool has_member(const struct descriptor *d, uint32_t node)
+{
+    for (uint32_t i = 0; i < d->replica_count; i++)
+        if (d->replicas[i].node == node) return true;
+    return false;
+}
+
+/* The coordinator's own node gets the replica, from a snapshot that is older than the drained node's arrival. */
+START_TEST(a_drain_ends_only_when_the_node_holds_nothing)
+{
+    enum { DRAINED = 4 };
+    start((struct cluster_options){
+        .nodes = NODES, .replicas = NODES - 1, .tune = tune, .context = &(struct scene){.moves = 2}});
+    ask(1, "KSNODE 4 draining JOB");
+    run_until_calm();
+    ask(1, "KSNODE 4 cordoned");
+    struct kv_keyspace k = {.name = kv_str("k"), .kind = KV_KEY_HASH, .partitions = 1, .replicas = 2};
+    define_keyspace(KV_OP_KSCREATE, &k);
+    run_until_calm();
+    uint32_t own = coordinator()->node_id, last_index = 0;
+    while (map_at(coordinator(), last_index + 1) != NULL) last_index++;
+    struct descriptor d = *map_descriptor(map_at(coordinator(), last_index));
+    ck_assert(d.replica_count == 2 && held_by(DRAINED) == 0);
+    uint32_t stays = d.replicas[d.replicas[1].node != own].node;
+    if (stays == d.replicas[0].node) d.replicas[0] = d.replicas[1];
+    for (uint32_t node = 1; node < DRAINED; node++) {
+        char cordon[32];
+        (void)snprintf(cordon, sizeof cordon, "KSNODE %u cordoned", node);
+        if (node != own) ask(1, cordon);
+    }
+    store_checkpoint(cluster_worker(cluster, stays)->store, NULL);
+    run_ms(1000);
+    ask_move(&d, DRAINED, false);
+    await_answers();
+    RUN_UNTIL(open_jobs() == 0 && held_by(DRAINED) == 1)
+
+    slow_links();
+    ask(1, "KSNODE 4 draining JOB");
+    ck_assert_int_eq(last.err, KV_OK);
+    uint32_t behind_ms = 0;
+    for (uint32_t ms = 0; has_member(map_replica(cluster_worker(cluster, stays), d.id)->descriptor, DRAINED); ms++) {
+        const struct replica *received = map_replica(coordinator(), d.id);
+        ck_assert_uint_lt(ms, 60000);
+        if (received != NULL && received->descriptor->conf_epoch <= d.conf_epoch) {
+            behind_ms++;
+            ck_assert_msg(nodes_replicas(coordinator(), DRAINED) == 1, "the node could be removed while it votes");
+            ck_assert_uint_eq(open_jobs(), 2); /* the drain and its move */
+        }
+        run_ms(1);
+    }
+    ck_assert_msg(behind_ms > 0, "the snapshot was not an old one");
+    run_until_calm();
+    ck_assert_uint_eq(held_by(DRAINED), 0);
+    finish();
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("balance");
@@ -228,6 +286,7 @@ int main(void)
     tcase_add_loop_test(tc, a_node_gets_its_share_without_needless_moves, 0, sizeof scenes / sizeof *scenes);
     tcase_add_loop_test(tc, moves_that_change_no_count_cause_no_others, 0, IDLE_MOVES);
     tcase_add_test(tc, an_operators_moves_are_not_repeated);
+    tcase_add_test(tc, a_drain_ends_only_when_the_node_holds_nothing);
     suite_add_tcase(suite, tc);
     return unit_finish(suite);
 }
