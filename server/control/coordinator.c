@@ -119,7 +119,7 @@ static uint32_t placed(const struct worker *w, uint32_t partition, const struct 
 }
 
 /* Counts a move as done, if it can go on. Otherwise each plan would repeat it with another partition, and later ones
- * undo that. An operator's move may be refused until it has begun. */
+ * undo that. An operator's move counts only once it has begun, because until then it may be refused. */
 static void move_see(const struct worker *w, const struct descriptor *d, struct placement_partition *p)
 {
     const struct kv_job *j = jobs_on(w, d->id);
@@ -206,7 +206,7 @@ static const char *placement_text(enum placement_reason reason)
 static void ask_place(struct worker *w, const struct placement_step *s)
 {
     const struct partition *p = map_get(w, s->partition);
-    const struct descriptor *d = p == NULL ? NULL : map_descriptor(p);
+    const struct descriptor *d = p == NULL ? NULL : map_newest_descriptor(p);
     if (s->reason == PLACEMENT_LEAD) prefer(w, s);
     else if (d != NULL)
         jobs_open(w, &(struct kv_job){.kind = KV_JOB_MOVE,

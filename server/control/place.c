@@ -135,7 +135,7 @@ static uint32_t former_replicas(const struct worker *w, const struct kv_keyspace
     uint32_t usual = (uint32_t)w->config->cluster_replicas, fewest = 0;
     const struct partition *p;
     for (uint32_t i = 0; (p = map_at(w, i)) != NULL; i++) {
-        const struct descriptor *d = map_descriptor(p);
+        const struct descriptor *d = map_newest_descriptor(p);
         uint32_t voters = voters_of(d);
         if (d->keyspace == wanted->id && (fewest == 0 || voters < fewest)) fewest = voters;
     }
@@ -196,7 +196,7 @@ static uint32_t begin(struct worker *w, const struct kv_keyspace *k, uint32_t ro
         exec_partition(&first, i, &d);
         const struct partition *p = map_find(w, kv_key_slice(&d.from));
         if (p != NULL && map_leader(p) != 0) continue;
-        if (p != NULL && has_other_members(map_descriptor(p), &d)) continue;
+        if (p != NULL && has_other_members(map_newest_descriptor(p), &d)) continue;
         missing++;
         if (exec_partition_list(k, i, &list)) {
             d.list = kv_buf_slice(&list);

@@ -91,7 +91,7 @@ static void discount_replaced(const struct examination *e, const struct partitio
 
 static enum partition_health health_of(const struct examination *e, const struct partition *p, struct roster *r)
 {
-    const struct descriptor *d = map_descriptor(p);
+    const struct descriptor *d = map_newest_descriptor(p);
     const struct kv_keyspace *k = keyspaces_find(e->w, d->keyspace);
     if (k == NULL && p->id != KV_PARTITION_SYSTEM) return PARTITION_WHOLE; /* it is being dropped */
     *r = roster_of(e, d);
@@ -298,7 +298,7 @@ void findings_of_partitions(const struct examination *e)
     for (uint32_t i = 0; (p = map_at(e->w, i)) != NULL; i++) {
         struct roster r;
         enum partition_health health = health_of(e, p, &r);
-        if (health != PARTITION_WHOLE) tally_add(&tallies[health], e->w, map_descriptor(p), &r, health);
+        if (health != PARTITION_WHOLE) tally_add(&tallies[health], e->w, map_newest_descriptor(p), &r, health);
     }
     bool is_gone = leaderless_ms >= UNKNOWN_GRACE_MS && are_all_linked(e->status);
     struct tally *t = &tallies[is_gone ? PARTITION_LOST : PARTITION_LEADERLESS];
