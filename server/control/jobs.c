@@ -225,7 +225,7 @@ void jobs_end(struct jobs *jobs, struct run *run, const struct kv_job *j, enum k
 
 bool jobs_may_change(const struct worker *w, const struct partition *p)
 {
-    const struct descriptor *d = p == NULL ? NULL : map_descriptor(p);
+    const struct descriptor *d = p == NULL ? NULL : map_newest_descriptor(p);
     return d != NULL && map_leader(p) != 0 && owners_verdict(w, d).has_quorum && !quorum_awaits_owner(w, d);
 }
 
@@ -258,7 +258,7 @@ static bool awaits_move(const struct worker *w, const struct kv_job *j, uint32_t
     bool yields_to_drain = !j->automatic && j->state != KV_JOB_PAUSED;
     const struct partition *p = map_get(w, partition);
     if (!w->config->coordinator_enabled || !jobs_may_change(w, p)) return false;
-    const struct descriptor *d = map_descriptor(p);
+    const struct descriptor *d = map_newest_descriptor(p);
     for (const struct descriptor_replica *r = d->replicas; r < d->replicas + d->replica_count; r++) {
         const struct nodes_entry *n = nodes_find(w, r->node);
         if (n == NULL) continue;
@@ -288,21 +288,16 @@ static bool gives_way(struct jobs *jobs, struct run *run, const struct kv_job *j
     return true;
 }
 
-/* 0: not heard of. */
-static uint64_t epochs_of(const struct worker *w, uint32_t partition)
-{
-    const struct partition *p = map_get(w, partition);
-    const struct descriptor *d = p == NULL ? NULL : map_descriptor(p);
-    return d == NULL ? 0 : (uint64_t)d->range_epoch << 32 | d->conf_epoch;
-}
-
 static void look_at(struct jobs *jobs, struct run *run, const struct kv_job *j, uint64_t now_ns)
 {
     bool is_claimed = run->fence != 0 && run->fence == j->fence && j->state != KV_JOB_QUEUED;
-    uint64_t epochs = epochs_of(jobs->w, j->partition);
+    const struct partition *p = map_get(jobs->w, j->partition);
+    const struct descriptor *d = p == NULL ? NULL : map_newest_descriptor(p);
+    uint64_t epochs = d == NULL ? 0 : descriptor_epochs(d);
     if (run->state != j->state || (run->epochs != epochs && jobs->w->replicas->loads.is_calm)) run->again_ns = 0;
     run->state = j->state;
     run->epochs = epochs;
+    run->was_led |= d != NULL && map_is_led(jobs->w, p);
     if (!is_waiting(jobs->w, j)) run->unblocked_ns = now_ns;
     if (run->asks || now_ns < run->again_ns || gives_way(jobs, run, j, now_ns)) return;
     if (is_claimed) {
@@ -446,7 +441,7 @@ bool jobs_refuse(struct request *r)
     }
     bool is_move = is_known && j.kind == KV_JOB_MOVE && j.state == KV_JOB_RUNNING;
     const struct partition *p = is_move ? map_get(w, j.partition) : NULL;
-    const struct descriptor *d = p == NULL ? NULL : map_descriptor(p);
+    const struct descriptor *d = p == NULL ? NULL : map_newest_descriptor(p);
     kv_arena_free(&arena);
     if (d == NULL || !descriptor_is_joint(d)) return false;
     (void)snprintf(text, sizeof text, "job %" PRIu64 " cannot be taken back: partition %u is changing to its new replicas; next: kvctl job wait %" PRIu64, id,

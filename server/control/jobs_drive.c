@@ -1,4 +1,5 @@
 #include <assert.h>
+#include <inttypes.h>
 #include <stdio.h>
 
 #include "client/base/text.h"
@@ -59,6 +60,45 @@ static bool lacks_partition(struct jobs *jobs, struct run *run, const struct kv_
     return true;
 }
 
+/* KVMOVE: the partition, the node to leave, the node to go to, and the epoch as of which it is asked. */
+static void send_move(struct jobs *jobs, struct run *run, const uint64_t numbers[4], jobs_take_fn *take)
+{
+    char text[4][24];
+    struct kv_slice args[4];
+    for (uint32_t i = 0; i < 4; i++) {
+        (void)snprintf(text[i], sizeof text[i], "%" PRIu64, numbers[i]);
+        args[i] = kv_str(text[i]);
+    }
+    struct jobs_ask ask = {
+        .op = KV_OP_KVMOVE, .args = args, .arg_count = 4, .keyspace = KV_KEYSPACE_DEFAULT, .take = take};
+    jobs_ask(jobs, run, &ask);
+}
+
+/* ---- cancelling ---- */
+
+static void rest_take(struct jobs *jobs, struct run *run, const struct kv_reply *reply)
+{
+    (void)jobs;
+    run->is_at_rest = reply->err == KV_OK || reply->err == KV_BAD_ARGUMENT; /* an earlier release cannot tell */
+}
+
+/* `d` shows nothing of the job. But a descriptor does not show an entry that has yet to commit, and the map may be
+ * behind. So if the job's request can have reached a leader, the leader has to confirm `d`. */
+static void cancel_at_rest(struct jobs *jobs, struct run *run, const struct kv_job *j, const struct descriptor *d,
+                           uint64_t now_ns)
+{
+    char note[JOBS_NOTE_BYTES];
+    if (j->state != KV_JOB_CANCELLING || !is_quiet(run, now_ns)) return;
+    bool may_have_begun = run->fence > 1 || (run->has_asked && run->was_led);
+    if (!may_have_begun || run->is_at_rest) {
+        jobs_end(jobs, run, j, KV_JOB_CANCELLED, KV_OK, "");
+        return;
+    }
+    (void)snprintf(note, sizeof note, "waiting for the leader of partition %u to confirm that nothing changes", d->id);
+    if (run->err != KV_OK) jobs_step(jobs, run, j, j->done, j->total, "steps", note);
+    if (!run->asks) send_move(jobs, run, (const uint64_t[]){d->id, 0, 0, descriptor_epochs(d)}, rest_take);
+}
+
 /* ---- moves ---- */
 
 struct replicas {                  /* of a partition, as a move sees them */
@@ -92,16 +132,7 @@ static void progress_take(struct jobs *jobs, struct run *run, const struct kv_re
 
 static void ask_move(struct jobs *jobs, struct run *run, const struct kv_job *j, uint32_t from, uint32_t to, uint32_t conf_epoch)
 {
-    char text[4][24];
-    struct kv_slice args[4];
-    const uint32_t numbers[4] = {j->partition, from, to, conf_epoch};
-    for (uint32_t i = 0; i < 4; i++) {
-        (void)snprintf(text[i], sizeof text[i], "%u", numbers[i]);
-        args[i] = kv_str(text[i]);
-    }
-    struct jobs_ask ask = {
-        .op = KV_OP_KVMOVE, .args = args, .arg_count = 4, .keyspace = KV_KEYSPACE_DEFAULT, .take = progress_take};
-    jobs_ask(jobs, run, &ask);
+    send_move(jobs, run, (const uint64_t[]){j->partition, from, to, conf_epoch}, progress_take);
     run->has_asked = true;
     run->again_ns = env_now_ns(jobs->w->env) + KV_MS(POLL_MS);
 }
@@ -139,7 +170,8 @@ static void quorum_note(const struct worker *w, const struct descriptor *d, char
 static void move_back(struct jobs *jobs, struct run *run, const struct kv_job *j, const struct descriptor *d, const struct replicas *r, uint64_t now_ns)
 {
     if (r->learner) ask_move(jobs, run, j, j->to, 0, d->conf_epoch);
-    else if (j->state != KV_JOB_PAUSED && is_quiet(run, now_ns)) jobs_end(jobs, run, j, KV_JOB_CANCELLED, KV_OK, j->state == KV_JOB_CANCELLING ? "" : run->note);
+    else if (is_undone(j)) cancel_at_rest(jobs, run, j, d, now_ns);
+    else if (is_quiet(run, now_ns)) jobs_end(jobs, run, j, KV_JOB_CANCELLED, KV_OK, run->note);
 }
 
 static void drive_move(struct jobs *jobs, struct run *run, const struct kv_job *j, uint64_t now_ns)
@@ -279,11 +311,6 @@ static const struct descriptor *find_at_key(struct jobs *jobs, struct run *run, 
     return map_descriptor(p);
 }
 
-static void cancel_at_rest(struct jobs *jobs, struct run *run, const struct kv_job *j, uint64_t now_ns)
-{
-    if (j->state == KV_JOB_CANCELLING && is_quiet(run, now_ns)) jobs_end(jobs, run, j, KV_JOB_CANCELLED, KV_OK, "");
-}
-
 /* A key that may divide a collection is refused for as long as that exists, so the job does not ask again. */
 static bool would_divide(const struct run *run, const struct kv_job *j, const struct descriptor *d)
 {
@@ -306,7 +333,7 @@ static void drive_split(struct jobs *jobs, struct run *run, const struct kv_job 
         if (was_so) jobs_end(jobs, run, j, KV_JOB_FAILED, KV_CONDITION, "a partition begins at that key already");
         else jobs_end(jobs, run, &s, KV_JOB_DONE, KV_OK, "");
     } else if (is_undone(j)) {
-        cancel_at_rest(jobs, run, j, now_ns);
+        cancel_at_rest(jobs, run, j, d, now_ns);
     } else if (is_final(run) || would_divide(run, j, d) ||
                (j->automatic && run->err != KV_OK && now_ns - run->claimed_ns > KV_SECONDS(FRUITLESS_S))) {
         jobs_end(jobs, run, j, j->automatic ? KV_JOB_CANCELLED : KV_JOB_FAILED, run->err, run->note);
@@ -348,7 +375,7 @@ static void drive_merge(struct jobs *jobs, struct run *run, const struct kv_job 
         if (has_led_for(jobs, now_ns, UNHEARD_S) || (run->fence == 1 && !run->has_asked))
             jobs_end(jobs, run, j, KV_JOB_FAILED, KV_CONDITION, "no partition begins at that key");
     } else if (is_undone(j)) {
-        if (d->frozen_merge == 0) cancel_at_rest(jobs, run, j, now_ns);
+        if (d->frozen_merge == 0) cancel_at_rest(jobs, run, j, d, now_ns);
     } else if (is_final(run) || is_merge_refused(run, j, epochs, now_ns)) {
         jobs_end(jobs, run, j, j->automatic ? KV_JOB_CANCELLED : KV_JOB_FAILED, run->err, run->note);
     } else if (j->automatic && (run->err == KV_UNAVAILABLE || is_paused)) { /* it is planned again */

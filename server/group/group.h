@@ -45,6 +45,7 @@ struct group {
 
     uint64_t checkpointed;
     uint64_t described;             /* index of the entry that last changed its members; 0: one that was in a checkpoint when it was opened */
+    uint64_t reshape_index;         /* of the last entry of a split or merge that it proposed, in any term */
     raft_term lead_term;            /* it led in last */
     uint64_t leader_since_ns;       /* or since it last tried to give that back (member.c) */
     uint64_t led_ns;                /* since when it leads */

@@ -229,6 +229,7 @@ enum write_outcome group_propose_write(struct group *g, struct request *r)
     r->index = index;
     r->term = raft_term_now(g->raft);
     r->partition = g->id;
+    if (kv_op_has(c.op, KV_CMD_RESHAPES)) g->reshape_index = index;
     waiting_add(g, r);
     return WRITE_PROPOSED;
 }

@@ -498,6 +498,15 @@ bool member_rebuild(struct group *g, uint32_t node)
     return add_learner(g, &marked, node, d->replicas[at].id);
 }
 
+/* A move from no node to none asks whether the descriptor has these epochs, and no entry that changes it is pending. */
+static enum kv_err confirm_epochs(const struct group *g, const struct raft_status *s, uint64_t epochs, const char **why)
+{
+    *why = "it is being split or merged; ask again in a moment";
+    if (g->applied < g->reshape_index && g->reshape_index <= s->last) return KV_BUSY;
+    *why = "it has changed since; ask again";
+    return epochs == descriptor_epochs(&g->descriptor) ? KV_OK : KV_CONFLICT;
+}
+
 /* Asked for once; what follows is in the descriptor, so it goes on under any leader. */
 enum change { CHANGE_REPLICA, CHANGE_LEADER, CHANGE_LABELS };
 
@@ -514,13 +523,14 @@ static void serve(struct group *g, struct request *r, enum change change)
     bool parsed = lists || (kv_parse_u64(r->body.args[1], &from) && (leads || kv_parse_u64(r->body.args[2], &to)) &&
                             (r->body.arg_count < 4 || kv_parse_u64(r->body.args[3], &as_of)));
     if (leads) to = 0;
-    if (parsed && from <= UINT32_MAX && to <= UINT32_MAX && from + to > 0) {
+    if (parsed && from <= UINT32_MAX && to <= UINT32_MAX && (from + to > 0 || as_of > 0)) {
         why = "its replicas are being changed; ask again in a moment";
         bool busy = is_busy(g, &s);
-        err = busy    ? KV_BUSY
-              : lists ? list(g, r->body.args[1], &why)
-              : leads ? prefer(g, (uint32_t)from, &why)
-                      : move(g, &s, (uint32_t)from, (uint32_t)to, as_of, &why);
+        err = busy             ? KV_BUSY
+              : lists          ? list(g, r->body.args[1], &why)
+              : leads          ? prefer(g, (uint32_t)from, &why)
+              : from + to == 0 ? confirm_epochs(g, &s, as_of, &why)
+                               : move(g, &s, (uint32_t)from, (uint32_t)to, as_of, &why);
     }
     if (err != KV_OK) {
         request_fail(r, err, why);

@@ -92,6 +92,12 @@ static inline bool descriptor_will_vote(const struct descriptor_replica *r)
     return r->role == DESCRIPTOR_VOTER || r->role == DESCRIPTOR_VOTER_INCOMING;
 }
 
+/* Both epochs as one number, which rises with every change of the range or of the members. */
+static inline uint64_t descriptor_epochs(const struct descriptor *d)
+{
+    return (uint64_t)d->range_epoch << 32 | d->conf_epoch;
+}
+
 static inline bool descriptor_is_joint(const struct descriptor *d)
 {
     for (uint32_t i = 0; i < d->replica_count; i++)

@@ -112,7 +112,8 @@
     /* encoded key: the partition that begins there ends in the one before; the id of that */ \
     X(KVMERGE, 118, A, 1, 1, 0, 0, 0, none, NONE, 1, ADMIN_BY_KEY, NODE, UPKEEP, AUDIT) \
     /* partition, node, node: a replica goes from here (0: a new one) to there (0: it ends), [conf_epoch: if nothing \
-     * changed since]; the reply says how much of it is there */ \
+     * changed since]; the reply says how much of it is there. Or partition, 0, 0, descriptor_epochs(): succeeds if \
+     * the partition has these and no change is pending */ \
     X(KVMOVE, 119, R, 3, 4, 0, 0, 0, none, NONE, 1, ADMIN, BY_ID, UPKEEP, LEADER, PLACES, SAMPLED) \
     /* partition, node: its voter there is to lead when it can */ \
     X(KVLEAD, 120, R, 2, 2, 0, 0, 0, none, NONE, 1, ADMIN, BY_ID, UPKEEP, LEADER, PLACES, SAMPLED) \
