@@ -1,7 +1,7 @@
 /* How many replicas the coordinator moves to even out their number. */
 #include "client/base/text.h"
 #include "server/cluster/nodes.h"
-#include "server/control/jobs.h"
+#include "server/control/jobs_impl.h"
 #include "server/control/state.h"
 #include "tests/unit/sim/commands.h"
 
@@ -228,10 +228,12 @@ static bool has_member(const struct descriptor *d, uint32_t node)
     return false;
 }
 
-/* The coordinator's own node gets the replica, from a snapshot that is older than the drained node's arrival. */
-START_TEST(a_drain_ends_only_when_the_node_holds_nothing)
+enum { DRAINED = 4 };
+
+/* A partition of two replicas moves from the coordinator's node to DRAINED. The other replica, whose node is returned,
+ * has a snapshot from before that, with the descriptor `old`. Only the coordinator's node can take a replica. */
+static uint32_t outdate_snapshot(struct descriptor *old)
 {
-    enum { DRAINED = 4 };
     start((struct cluster_options){
         .nodes = NODES, .replicas = NODES - 1, .tune = tune, .context = &(struct scene){.moves = 2}});
     ask(1, "KSNODE 4 draining JOB");
@@ -243,7 +245,7 @@ START_TEST(a_drain_ends_only_when_the_node_holds_nothing)
     uint32_t own = coordinator()->node_id, last_index = 0;
     while (map_at(coordinator(), last_index + 1) != NULL) last_index++;
     struct descriptor d = *map_descriptor(map_at(coordinator(), last_index));
-    ck_assert(d.replica_count == 2 && held_by(DRAINED) == 0);
+    ck_assert(d.replica_count == 2 && held_by(DRAINED) == 0 && has_member(&d, own));
     uint32_t stays = d.replicas[d.replicas[1].node != own].node;
     if (stays == d.replicas[0].node) d.replicas[0] = d.replicas[1];
     for (uint32_t node = 1; node < DRAINED; node++) {
@@ -256,8 +258,15 @@ START_TEST(a_drain_ends_only_when_the_node_holds_nothing)
     ask_move(&d, DRAINED, false);
     await_answers();
     RUN_UNTIL(open_jobs() == 0 && held_by(DRAINED) == 1)
-
     slow_links();
+    *old = d;
+    return stays;
+}
+
+START_TEST(a_drain_ends_only_when_the_node_holds_nothing)
+{
+    struct descriptor d;
+    uint32_t stays = outdate_snapshot(&d);
     ask(1, "KSNODE 4 draining JOB");
     ck_assert_int_eq(last.err, KV_OK);
     uint32_t behind_ms = 0;
@@ -278,6 +287,29 @@ START_TEST(a_drain_ends_only_when_the_node_holds_nothing)
 }
 END_TEST
 
+/* By the snapshot's descriptor, the move's target has a voter already. */
+START_TEST(a_move_to_the_coordinator_ends_when_it_is_done)
+{
+    struct descriptor d;
+    uint32_t stays = outdate_snapshot(&d), behind_ms = 0;
+    d.replicas[0].node = stays;
+    ask_move(&d, coordinator()->node_id, false);
+    await_answers();
+    RUN_UNTIL(open_jobs() == 1)
+    for (uint32_t ms = 0; open_jobs() == 1; ms++) {
+        const struct replica *received = map_replica(coordinator(), d.id);
+        ck_assert_uint_lt(ms, 60000);
+        behind_ms += received != NULL && received->descriptor->conf_epoch <= d.conf_epoch;
+        /* The runner looks again as soon as it has an answer. */
+        for (uint32_t i = 0; i < KV_JOBS_OPEN_MAX; i++) coordinator()->control->placements->runs[i].again_ns = 0;
+        run_ms(1);
+    }
+    ck_assert_msg(behind_ms > 0, "the snapshot was not an old one");
+    ck_assert(!has_member(map_replica(cluster_worker(cluster, DRAINED), d.id)->descriptor, stays));
+    finish();
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("balance");
@@ -287,6 +319,7 @@ int main(void)
     tcase_add_loop_test(tc, moves_that_change_no_count_cause_no_others, 0, IDLE_MOVES);
     tcase_add_test(tc, an_operators_moves_are_not_repeated);
     tcase_add_test(tc, a_drain_ends_only_when_the_node_holds_nothing);
+    tcase_add_test(tc, a_move_to_the_coordinator_ends_when_it_is_done);
     suite_add_tcase(suite, tc);
     return unit_finish(suite);
 }

@@ -5,7 +5,8 @@
 
 enum { NODES = 7, REPLICAS = 3 };
 enum change { MOVE, ADD, REMOVE, SPLIT, MERGE, CHANGES };
-enum hold { SLOW_COMMIT, STALLED_COMMIT, NEW_COORDINATOR, HOLDS };
+/* What keeps the partition's followers from confirming an entry. Only hung disks leave its leader in place for long. */
+enum hold { SHORT_PAUSE, LONG_PAUSE, PAUSE_AND_NEW_COORDINATOR, HUNG_DISKS, HOLDS };
 
 static struct descriptor before;
 static struct kv_key key;
@@ -125,17 +126,23 @@ START_TEST(a_job_cancelled_before_its_entry_commits_tells_what_happened)
     enum hold hold = (enum hold)(_i / CHANGES);
     struct kv_job j = plan((enum change)(_i % CHANGES));
     uint32_t leader = map_leader(map_get(coordinator(), before.id));
-    for (uint32_t i = 0; i < before.replica_count; i++)
-        if (before.replicas[i].node != leader)
-            sim_host_pause(cluster_host(cluster, before.replicas[i].node),
-                           KV_MS(hold == SLOW_COMMIT ? 400 : hold == STALLED_COMMIT ? 5000 : 15000));
+    static const uint32_t hold_ms[HOLDS] = {400, 5000, 15000, 4500};
+    for (uint32_t i = 0; i < before.replica_count; i++) {
+        uint32_t node = before.replicas[i].node;
+        if (node == leader) continue;
+        if (hold == HUNG_DISKS) disk_sim_hang(cluster_disk(cluster, node), true, false);
+        else sim_host_pause(cluster_host(cluster, node), KV_MS(hold_ms[hold]));
+    }
     begin(&j);
     cancel();
-    if (hold == NEW_COORDINATOR) cluster_crash(cluster, coordinator()->node_id, SIM_KILL);
-    run_ms(40000);
+    if (hold == PAUSE_AND_NEW_COORDINATOR) cluster_crash(cluster, coordinator()->node_id, SIM_KILL);
+    run_ms(hold_ms[hold]);
+    for (uint32_t i = 0; i < before.replica_count; i++)
+        disk_sim_hang(cluster_disk(cluster, before.replicas[i].node), false, false);
+    run_ms(15000);
     ck_assert_int_eq(job_state(), has_changed() ? KV_JOB_DONE : KV_JOB_CANCELLED);
     /* After a stall a small replica may be complete before the coordinator hears of it. */
-    if (j.to != 0 && hold == SLOW_COMMIT) ck_assert_msg(!has_changed(), "the replica was not taken back");
+    if (j.to != 0 && hold == SHORT_PAUSE) ck_assert_msg(!has_changed(), "the replica was not taken back");
     finish();
 }
 END_TEST
