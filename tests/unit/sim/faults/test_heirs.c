@@ -229,7 +229,7 @@ static void restart(void)
 /* The store may have forgotten replicas. Those of the keyspace came later, and are still open. */
 static void restart_with_damaged_log(void)
 {
-    for (uint64_t offset = 4096; offset < 8192; offset += 64)
+    for (uint64_t offset = 4096; offset < 4608; offset += 64)
         ck_assert(disk_mem_flip(disk_sim_mem(cluster_disk(cluster, 3)), "log-0000000000000001", offset, 1));
     restart();
     ck_assert_ptr_nonnull(log_damage(store_log(home_worker()->store)));
@@ -279,6 +279,7 @@ static uint32_t leave_only_copy_unborn(void)
 
 static void damage(uint32_t id)
 {
+    ck_assert_ptr_nonnull(worker_group(home_worker(), id));
     group_corrupt(worker_group(home_worker(), id), "a test says so", 1);
 }
 
