@@ -330,18 +330,44 @@ bool map_has_ended(const struct worker *w, uint32_t id)
     return store_group_get(w->store, id, &sg) && sg.absorbed != 0;
 }
 
-bool map_is_whole(const struct worker *w, const struct kv_keyspace *k)
+static bool is_vouched_for(const struct worker *w, const struct partition *p)
 {
+    return p->vouched_ns > w->map->doubted_ns || map_leader(p) == w->node_id;
+}
+
+static bool covers(const struct worker *w, const struct kv_keyspace *k, bool needs_current)
+{
+    describe_fn *describe = needs_current ? map_newest_descriptor : map_descriptor;
     struct kv_key at, end;
     kv_key_start(k->kind, k->id, &at);
     kv_key_end(k->kind, k->id, &end);
     while (kv_slice_cmp(kv_key_slice(&at), kv_key_slice(&end)) < 0) {
-        const struct partition *p = map_find(w, kv_key_slice(&at));
-        if (p == NULL) return false;
-        if (map_descriptor(p)->to.size == 0) return true;
-        at = map_descriptor(p)->to;
+        const struct partition *p = find(w, kv_key_slice(&at), describe);
+        if (p == NULL || (needs_current && !is_vouched_for(w, p))) return false;
+        if (describe(p)->to.size == 0) return true;
+        at = describe(p)->to;
     }
     return true;
+}
+
+bool map_is_whole(const struct worker *w, const struct kv_keyspace *k)
+{
+    return covers(w, k, false);
+}
+
+bool map_is_current(const struct worker *w, const struct kv_keyspace *k)
+{
+    return covers(w, k, true);
+}
+
+const struct kv_keyspace *map_first_doubtful(const struct worker *w, bool excuses_ap)
+{
+    uint32_t count;
+    uint64_t directory;
+    const struct kv_keyspace *all = keyspaces_all(w, &count, &directory);
+    for (uint32_t i = 0; i < count; i++)
+        if (!covers(w, &all[i], !excuses_ap || all[i].mode != KV_MODE_AP)) return &all[i];
+    return NULL;
 }
 
 struct partition *map_ending(const struct worker *w, struct kv_slice encoded)
@@ -429,6 +455,21 @@ void map_learn(struct worker *w, const struct descriptor *d, uint32_t leader, ui
     p->told = copy;
     p->has_ended = false;
     map_changed(w);
+}
+
+void map_vouch(struct worker *w, uint32_t id)
+{
+    struct partition *p = map_get(w, id);
+    if (p != NULL) p->vouched_ns = worker_event_now_ns(w);
+}
+
+/* Leaders announce when a link comes up, which is a moment before partition 0's is found. Those announcements count. */
+void map_note_absence(struct worker *w, uint64_t now_ns)
+{
+    enum { ABSENT_S = 5 }; /* longer than an election */
+    const struct partition *system = map_get(w, KV_PARTITION_SYSTEM);
+    if (now_ns > w->map->present_ns + KV_SECONDS(ABSENT_S)) w->map->doubted_ns = now_ns - KV_SECONDS(ABSENT_S);
+    if (system != NULL && map_is_led(w, system)) w->map->present_ns = now_ns;
 }
 
 void map_recall(struct worker *w, const struct descriptor *d)

@@ -297,7 +297,7 @@ static void look_at(struct jobs *jobs, struct run *run, const struct kv_job *j, 
     if (run->state != j->state || (run->epochs != epochs && jobs->w->replicas->loads.is_calm)) run->again_ns = 0;
     run->state = j->state;
     run->epochs = epochs;
-    run->was_led |= d != NULL && map_is_led(jobs->w, p);
+    run->was_led |= d == NULL || map_is_led(jobs->w, p);
     if (!is_waiting(jobs->w, j)) run->unblocked_ns = now_ns;
     if (run->asks || now_ns < run->again_ns || gives_way(jobs, run, j, now_ns)) return;
     if (is_claimed) {

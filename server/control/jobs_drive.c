@@ -40,11 +40,24 @@ static bool is_undone(const struct kv_job *j)
     return j->state == KV_JOB_CANCELLING || j->state == KV_JOB_PAUSED;
 }
 
+static bool may_have_begun(const struct run *run)
+{
+    return run->fence > 1 || (run->has_asked && run->was_led);
+}
+
+/* Nobody tells of a partition that has no leader, and the job may go on there later. So an operator's job that may have
+ * begun waits for that. */
+static bool stops_waiting(const struct jobs *jobs, const struct run *run, const struct kv_job *j, uint64_t now_ns)
+{
+    bool is_awaited = (!j->automatic || j->state == KV_JOB_CANCELLING) && keyspaces_find(jobs->w, j->keyspace) != NULL;
+    return has_led_for(jobs, now_ns, UNHEARD_S) && !(is_awaited && may_have_begun(run));
+}
+
 /* Leaders told of partitions that have every key of it between them: one that is not among these has none. */
 static bool others_have_all(const struct worker *w, uint32_t keyspace)
 {
     const struct kv_keyspace *k = keyspaces_find(w, keyspace);
-    return k != NULL && map_is_whole(w, k);
+    return k != NULL && map_is_current(w, k);
 }
 
 /* Its partition does not exist any more, or never did as far as anybody says. True: the job has ended, or waits to know. */
@@ -53,7 +66,8 @@ static bool lacks_partition(struct jobs *jobs, struct run *run, const struct kv_
     char note[JOBS_NOTE_BYTES];
     bool is_gone = keyspaces_is_gone(jobs->w, j->keyspace) || map_has_ended(jobs->w, p != NULL ? p->id : j->partition);
     if (p != NULL && map_descriptor(p) != NULL && !is_gone) return false;
-    is_gone = is_gone || has_led_for(jobs, now_ns, UNHEARD_S) || (has_led_for(jobs, now_ns, SETTLED_S) && others_have_all(jobs->w, j->keyspace));
+    is_gone = is_gone || stops_waiting(jobs, run, j, now_ns) ||
+              (has_led_for(jobs, now_ns, SETTLED_S) && others_have_all(jobs->w, j->keyspace));
     (void)snprintf(note, sizeof note, is_gone ? "partition %u is not there any more" : "waiting to hear of partition %u", j->partition);
     if (is_gone) jobs_end(jobs, run, j, j->automatic || j->state == KV_JOB_CANCELLING ? KV_JOB_CANCELLED : KV_JOB_FAILED, KV_NOT_FOUND, note);
     else jobs_step(jobs, run, j, j->done, j->total, "steps", note);
@@ -89,8 +103,7 @@ static void cancel_at_rest(struct jobs *jobs, struct run *run, const struct kv_j
 {
     char note[JOBS_NOTE_BYTES];
     if (j->state != KV_JOB_CANCELLING || !is_quiet(run, now_ns)) return;
-    bool may_have_begun = run->fence > 1 || (run->has_asked && run->was_led);
-    if (!may_have_begun || run->is_at_rest) {
+    if (!may_have_begun(run) || run->is_at_rest) {
         jobs_end(jobs, run, j, KV_JOB_CANCELLED, KV_OK, "");
         return;
     }
@@ -207,7 +220,7 @@ static void drive_move(struct jobs *jobs, struct run *run, const struct kv_job *
         move_back(jobs, run, j, d, &r, now_ns);
         return;
     }
-    if (!r.joint && j->from != 0 && r.from && r.to) {
+    if (d->conf_epoch >= j->conf_epoch && !r.joint && j->from != 0 && r.from && r.to) {
         jobs_end(jobs, run, j, KV_JOB_FAILED, KV_CONDITION, "a voter of it is on that node already");
         return;
     }
@@ -289,7 +302,7 @@ static bool is_behind(struct jobs *jobs, struct run *run, const struct kv_job *j
 {
     char note[JOBS_NOTE_BYTES];
     if (d->range_epoch >= j->range_epoch || is_undone(j)) return false;
-    bool gives_up = has_led_for(jobs, now_ns, UNHEARD_S) && now_ns - run->claimed_ns > KV_SECONDS(UNHEARD_S);
+    bool gives_up = stops_waiting(jobs, run, j, now_ns) && now_ns - run->claimed_ns > KV_SECONDS(UNHEARD_S);
     (void)snprintf(note, sizeof note, "%s the partition there as of range epoch %u", gives_up ? "nobody tells of" : "waiting to hear of", j->range_epoch);
     if (gives_up) jobs_end(jobs, run, j, j->automatic ? KV_JOB_CANCELLED : KV_JOB_FAILED, KV_NOT_FOUND, note);
     else jobs_step(jobs, run, j, j->done, j->total, "steps", note);
@@ -474,6 +487,12 @@ static bool is_zoned(const struct worker *w, const struct descriptor *d)
     return k != NULL && k->zone_count > 0;
 }
 
+static void doubt_note(const struct kv_keyspace *k, char note[JOBS_NOTE_BYTES])
+{
+    (void)snprintf(note, JOBS_NOTE_BYTES, "waiting until all partitions of keyspace %.*s have had a leader",
+                   (int)(k->name.size < 64 ? k->name.size : 64), (const char *)k->name.data);
+}
+
 static void drive_drain(struct jobs *jobs, struct run *run, const struct kv_job *j, uint64_t now_ns)
 {
     struct worker *w = jobs->w;
@@ -490,7 +509,9 @@ static void drive_drain(struct jobs *jobs, struct run *run, const struct kv_job 
         if (stuck++ == 0) (void)snprintf(note, sizeof note, "partition %u has no other node %sto go to; next: add a node, or kvctl node uncordon another", d->id, is_zoned(w, d) ? "of its zones " : "");
     }
     uint64_t total = left > j->total ? left : j->total;
-    if (left == 0) jobs_end(jobs, run, j, KV_JOB_DONE, KV_OK, "");
+    const struct kv_keyspace *doubtful = left == 0 ? map_first_doubtful(w, false) : NULL;
+    if (doubtful != NULL) doubt_note(doubtful, note);
+    if (left == 0 && doubtful == NULL) jobs_end(jobs, run, j, KV_JOB_DONE, KV_OK, "");
     else jobs_step(jobs, run, j, total - left, total, "replicas", note);
 }
 
@@ -620,7 +641,9 @@ static void drive_alter(struct jobs *jobs, struct run *run, const struct kv_job 
     lack_note(w, k, note);
     if (!w->config->coordinator_enabled) (void)snprintf(note, sizeof note, "waiting for a coordinator: coordinator.enabled is off on node %u", w->node_id);
     if (!has_labels(jobs, run, j, now_ns)) return;
-    if (good == total) jobs_end(jobs, run, j, KV_JOB_DONE, KV_OK, "");
+    bool is_doubtful = good == total && !map_is_current(w, k);
+    if (is_doubtful) doubt_note(k, note);
+    if (good == total && !is_doubtful) jobs_end(jobs, run, j, KV_JOB_DONE, KV_OK, "");
     else jobs_step(jobs, run, j, good, total, "partitions", note);
 }
 

@@ -36,7 +36,7 @@ struct run {        /* what this node does about an open job; forgotten with its
     bool is_done;               /* it has been written down as such */
     bool asks;                  /* a request is under way; its end is always heard of */
     bool has_asked;             /* for what the job is about, in this reign */
-    bool was_led;               /* its partition has had a leader in this reign, which may have heard of it */
+    bool was_led;               /* its partition may have had a leader in this reign */
     bool is_at_rest;            /* it is being cancelled, and that leader has confirmed that nothing is pending */
     bool has_reshaped;          /* its split or merge has succeeded; the map may show that only later */
     bool has_listed;            /* an alteration's: the partition knows the new labels */

@@ -13,7 +13,8 @@
 
 /* A node is removed only when nothing is lost with it.
  * (1) The map shows no replica on it: each would be a voter less. FORCE excuses AP replicas that cannot be moved.
- * (2) The leader of partition 0, which decides, knows all partitions. It may have been started just now.
+ * (2) The leader of partition 0, which decides, knows the members of all partitions. It may have been away. FORCE is
+ *     for AP partitions without a leader, so of those it takes what was last known.
  * (3) It holds no hints, which may be the only copies of acknowledged writes. FORCE discards them. */
 enum { HINTS_POLL_MS = 100, HINTS_ANSWER_MS = 500 /* kept of the deadline, to say why the node stays */ };
 
@@ -38,24 +39,19 @@ static void refuse_for_replicas(struct request *r, uint32_t node, uint32_t count
     request_fail(r, KV_CONDITION, text);
 }
 
-static bool refuse_for_unknown_partitions(struct request *r, uint32_t node)
+static bool refuse_for_unknown_partitions(struct request *r, uint32_t node, bool is_forced)
 {
     const struct replica *system = map_replica(r->w, KV_PARTITION_SYSTEM);
     if (system == NULL || !system->ops->leads(system)) return false;
-    uint32_t count;
-    uint64_t directory;
-    const struct kv_keyspace *all = keyspaces_all(r->w, &count, &directory);
-    for (uint32_t i = 0; i < count; i++) {
-        if (map_is_whole(r->w, &all[i])) continue;
-        char text[256];
-        snprintf(text, sizeof text,
-                 "whether node %u holds a replica of keyspace %.*s is not known yet; next: kvctl status, and again "
-                 "when all its partitions have a leader",
-                 node, (int)(all[i].name.size < 64 ? all[i].name.size : 64), (const char *)all[i].name.data);
-        request_fail(r, KV_UNAVAILABLE, text);
-        return true;
-    }
-    return false;
+    const struct kv_keyspace *k = map_first_doubtful(r->w, is_forced);
+    if (k == NULL) return false;
+    char text[256];
+    snprintf(text, sizeof text,
+             "whether node %u holds a replica of keyspace %.*s is not known yet; next: kvctl status, and again "
+             "when all its partitions have a leader",
+             node, (int)(k->name.size < 64 ? k->name.size : 64), (const char *)k->name.data);
+    request_fail(r, KV_UNAVAILABLE, text);
+    return true;
 }
 
 /* After a drain the hints are gone in a moment, so the request waits for that. */
@@ -87,7 +83,8 @@ bool removal_refuse(struct request *r)
     bool is_forced = r->body.arg_count == 3 && kv_slice_eq(r->body.args[2], kv_str("FORCE"));
     uint32_t count = nodes_replicas(r->w, node), stranded = owners_stranded_on(r->w, node);
     if (is_forced) count -= stranded;
-    if (count == 0) return refuse_for_unknown_partitions(r, node) || (!is_forced && refuse_for_hints(r, node));
+    if (count == 0)
+        return refuse_for_unknown_partitions(r, node, is_forced) || (!is_forced && refuse_for_hints(r, node));
     refuse_for_replicas(r, node, count, !is_forced && count == stranded);
     return true;
 }

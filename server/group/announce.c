@@ -30,10 +30,12 @@ static void tell(struct group *g, struct kv_buf *bytes)
     descriptor_encode(&d, bytes);
     if (bytes->failed) return; /* short of memory: again with the next change */
     peers_send_descriptor(g->w->peers, kv_buf_slice(bytes), raft_term_now(g->raft));
+    map_vouch(g->w, g->id);
 }
 
 void map_tick(struct worker *w, uint64_t now_ns)
 {
+    map_note_absence(w, now_ns);
     if (now_ns - w->replicas->told_ns > KV_SECONDS(MAP_TELL_AGAIN_S)) { /* a full link drops what it is told */
         w->replicas->told_ns = now_ns;
         map_tell_again(w);

@@ -155,7 +155,9 @@ static void got_told(void *context, struct kv_slice descriptor, uint64_t term)
     struct receiver *v = context;
     struct descriptor d;
     peers_tell_siblings(v->p->w, v->node, descriptor, term);
-    if (descriptor_decode(descriptor, &d) == KV_OK) map_learn(v->p->w, &d, v->node, term);
+    if (descriptor_decode(descriptor, &d) != KV_OK) return;
+    map_learn(v->p->w, &d, v->node, term);
+    map_vouch(v->p->w, d.id);
 }
 
 static void got_nodes(void *context, struct kv_slice map)

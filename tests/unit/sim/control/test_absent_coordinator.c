@@ -1,0 +1,214 @@
+/* A coordinator that was away decides nothing by what it knew of a partition that has had no leader since. */
+#include "client/base/text.h"
+#include "server/cluster/nodes.h"
+#include "server/control/jobs.h"
+#include "tests/unit/sim/commands.h"
+
+enum { NODES = 7, REPLICAS = 3, ABSENT = 1, OLD = 4, NEW = 6, PARTNER = 5 };
+enum absence { RESTARTED, CUT_OFF, ABSENCES };
+
+static uint32_t partition;
+static struct kv_keyspace keyspace;
+
+static void tune(void *context, struct config *c)
+{
+    (void)context;
+    c->coordinator_enabled = false;
+}
+
+static void until_accepted(uint32_t node, const char *verb, uint32_t id, uint32_t first, const char *rest)
+{
+    char command[64];
+    (void)snprintf(command, sizeof command, "%s %u %u%s", verb, id, first, rest);
+    RUN_UNTIL((ask(node, command), last.err == KV_OK))
+    run_ms(4000);
+}
+
+static void move(uint32_t from, uint32_t to)
+{
+    char rest[16];
+    (void)snprintf(rest, sizeof rest, " %u", to);
+    until_accepted(2, "KVMOVE", partition, from, rest);
+}
+
+static bool has_member(const struct descriptor *d, uint32_t node)
+{
+    for (uint32_t i = 0; i < d->replica_count; i++)
+        if (d->replicas[i].node == node) return true;
+    return false;
+}
+
+static const struct descriptor *known_to(uint32_t node)
+{
+    return map_newest_descriptor(map_get(cluster_worker(cluster, node), partition));
+}
+
+/* Keyspace `k` has one partition, on these two nodes. Nodes NEW and NODES hold nothing. */
+static void place(uint32_t a, uint32_t b)
+{
+    start((struct cluster_options){.nodes = NODES, .replicas = REPLICAS, .tune = tune});
+    cluster_coordinate(cluster, true);
+    ask(1, "KSNODE 6 draining");
+    ask(1, "KSNODE 7 draining");
+    RUN_UNTIL(nodes_replicas(cluster_worker(cluster, 1), NEW) + nodes_replicas(cluster_worker(cluster, 1), NODES) == 0)
+    run_ms(5000);
+    cluster_coordinate(cluster, false);
+    keyspace = (struct kv_keyspace){.name = kv_str("k"), .kind = KV_KEY_HASH, .partitions = 1, .replicas = 2};
+    define_keyspace(KV_OP_KSCREATE, &keyspace);
+    keyspace.id = defaults.keyspace;
+    partition = keyspaces_find(cluster_worker(cluster, 1), keyspace.id)->first_partition;
+    defaults.keyspace = KV_KEYSPACE_DEFAULT;
+    ask(1, "KSNODE 6 cordoned");
+    for (uint32_t node = 1; node <= NODES; node++)
+        if (node != a && node != b && has_member(known_to(2), node)) move(node, has_member(known_to(2), a) ? b : a);
+    ck_assert(has_member(known_to(2), a) && has_member(known_to(2), b));
+}
+
+static void set_links(void (*set)(struct sim *s, struct sim_host *from, struct sim_host *to))
+{
+    for (uint32_t node = 2; node <= NODES; node++) {
+        set(sim, cluster_host(cluster, ABSENT), cluster_host(cluster, node));
+        set(sim, cluster_host(cluster, node), cluster_host(cluster, ABSENT));
+    }
+}
+
+static void lead_again(void)
+{
+    run_ms(3000);
+    until_accepted(2, "KVLEAD", KV_PARTITION_SYSTEM, ABSENT, "");
+    RUN_UNTIL(cluster_coordinator(cluster) == ABSENT)
+    run_ms(100);
+}
+
+static void restart(void)
+{
+    cluster_crash(cluster, ABSENT, SIM_KILL);
+    ck_assert(cluster_start(cluster, ABSENT));
+    lead_again();
+}
+
+static uint32_t open_jobs(void)
+{
+    uint32_t count;
+    ck_assert_uint_ne(cluster_coordinator(cluster), 0);
+    (void)jobs_listed(cluster_worker(cluster, cluster_coordinator(cluster)), &count);
+    return count;
+}
+
+static void expect_job_to_wait(const char *note)
+{
+    uint32_t count;
+    run_ms(40000);
+    const struct kv_job *j = jobs_listed(cluster_worker(cluster, ABSENT), &count);
+    ck_assert_msg(count == 1, "the job has ended");
+    ck_assert_msg(kv_slice_eq(j->note, kv_str(note)), "%.*s", (int)j->note.size, (const char *)j->note.data);
+}
+
+static const char *const doubt = "waiting until all partitions of keyspace k have had a leader";
+
+/* While the node is away, a replica moves to node NEW, which then fails. */
+START_TEST(a_node_that_may_hold_a_replica_is_neither_drained_nor_removed)
+{
+    place(OLD, PARTNER);
+    move(0, ABSENT);
+    if (_i == RESTARTED) cluster_crash(cluster, ABSENT, SIM_KILL);
+    else set_links(sim_link_block);
+    run_ms(5000);
+    move(OLD, NEW);
+    ck_assert(has_member(known_to(2), NEW));
+    cluster_crash(cluster, NEW, SIM_KILL);
+    cluster_crash(cluster, PARTNER, SIM_KILL);
+    if (_i == RESTARTED) ck_assert(cluster_start(cluster, ABSENT));
+    else set_links(sim_link_open), sim_cut_connections(sim, cluster_host(cluster, ABSENT), NULL);
+    lead_again();
+    ck_assert(!has_member(known_to(ABSENT), NEW));
+
+    ck_assert_ptr_nonnull(strstr(ask(ABSENT, "KSNODE 6 removed"), "keyspace k is not known yet"));
+    ck_assert_ptr_nonnull(strstr(ask(ABSENT, "KSNODE 6 removed FORCE"), "keyspace k is not known yet"));
+    ask(ABSENT, "KSNODE 6 draining JOB");
+    ck_assert_int_eq(last.err, KV_OK);
+    expect_job_to_wait(doubt);
+
+    ck_assert(cluster_start(cluster, NEW) && cluster_start(cluster, PARTNER));
+    cluster_coordinate(cluster, true);
+    run_ms(20000);
+    ck_assert_uint_eq(open_jobs(), 0);
+    ck_assert(!has_member(known_to(2), NEW));
+    finish();
+}
+END_TEST
+
+/* The new coordinator was not away, so what it heard of the partition still holds. */
+START_TEST(a_change_of_coordinator_alone_holds_up_no_removal)
+{
+    place(ABSENT, PARTNER);
+    lead_again();
+    cluster_crash(cluster, ABSENT, SIM_KILL);
+    run_ms(15000);
+    const char *reply = ask(2, "KSNODE 7 removed");
+    ck_assert_msg(last.err == KV_OK, "%s", reply);
+    finish();
+}
+END_TEST
+
+START_TEST(an_alteration_waits_for_a_partition_that_nobody_tells_of)
+{
+    struct kv_buf bytes = {0};
+    place(OLD, PARTNER);
+    cluster_crash(cluster, OLD, SIM_KILL);
+    cluster_crash(cluster, PARTNER, SIM_KILL);
+    restart();
+    keyspace.replicas = 3;
+    kv_keyspace_encode(&keyspace, &bytes);
+    struct kv_slice args[] = {keyspace.name, kv_buf_slice(&bytes)};
+    const char *reply = ask_args(ABSENT, KV_OP_KSALTER, args, 2);
+    ck_assert_msg(last.err == KV_OK, "%s", reply);
+    kv_buf_free(&bytes);
+    expect_job_to_wait(doubt);
+    finish();
+}
+END_TEST
+
+/* Its entry is in the log of the partition's leader when both replicas fail. */
+START_TEST(a_move_waits_for_a_partition_that_nobody_tells_of)
+{
+    struct kv_buf bytes = {0};
+    char text[64];
+    uint32_t count;
+    place(OLD, PARTNER);
+    lead_again();
+    struct kv_job j = {.kind = KV_JOB_MOVE, .partition = partition, .keyspace = keyspace.id, .from = OLD, .to = NEW};
+    kv_job_encode(&j, &bytes);
+    uint32_t leader = map_leader(map_get(cluster_worker(cluster, ABSENT), partition));
+    cluster_crash(cluster, leader == OLD ? PARTNER : OLD, SIM_KILL);
+    ask_args(ABSENT, KV_OP_JOBOPEN, (struct kv_slice[]){kv_str("move"), kv_buf_slice(&bytes)}, 2);
+    kv_buf_free(&bytes);
+    run_ms(100);
+    cluster_crash(cluster, leader, SIM_KILL);
+    ck_assert_uint_eq(open_jobs(), 1);
+    unsigned long long id = jobs_listed(cluster_worker(cluster, ABSENT), &count)->id;
+    (void)snprintf(text, sizeof text, "JOBSET %llu cancel", id);
+    if (_i == 1) ask(ABSENT, text);
+    ck_assert_int_eq(last.err, KV_OK);
+    restart();
+    (void)snprintf(text, sizeof text, "waiting to hear of partition %u", partition);
+    expect_job_to_wait(text);
+    ck_assert(cluster_start(cluster, OLD) && cluster_start(cluster, PARTNER));
+    run_ms(20000);
+    ck_assert_uint_eq(open_jobs(), 0);
+    finish();
+}
+END_TEST
+
+int main(void)
+{
+    Suite *suite = suite_create("absent coordinator");
+    TCase *tc = tcase_create("absent coordinator");
+    tcase_set_timeout(tc, 60);
+    tcase_add_loop_test(tc, a_node_that_may_hold_a_replica_is_neither_drained_nor_removed, 0, ABSENCES);
+    tcase_add_test(tc, a_change_of_coordinator_alone_holds_up_no_removal);
+    tcase_add_test(tc, an_alteration_waits_for_a_partition_that_nobody_tells_of);
+    tcase_add_loop_test(tc, a_move_waits_for_a_partition_that_nobody_tells_of, 0, 2);
+    suite_add_tcase(suite, tc);
+    return unit_finish(suite);
+}
