@@ -384,7 +384,7 @@ static void drive_merge(struct jobs *jobs, struct run *run, const struct kv_job 
     const char *note = is_paused ? jobs->merge_pause.why : run->err != KV_OK ? run->note : "";
     if (is_met || is_reshaped(run, d)) {
         jobs_end(jobs, run, j, KV_JOB_DONE, KV_OK, "");
-    } else if (!begins) {
+    } else if (!begins && d->range_epoch >= j->range_epoch) {
         if (has_led_for(jobs, now_ns, UNHEARD_S) || (run->fence == 1 && !run->has_asked))
             jobs_end(jobs, run, j, KV_JOB_FAILED, KV_CONDITION, "no partition begins at that key");
     } else if (is_undone(j)) {

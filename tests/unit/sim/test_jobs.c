@@ -191,6 +191,28 @@ static void ask(struct worker *w, enum kv_op op, const struct kv_slice *args, ui
     request_start(r);
 }
 
+START_TEST(a_paused_merge_is_not_refused_by_an_earlier_epoch)
+{
+    struct worker *w = coordinator();
+    const struct descriptor *d = map_descriptor(map_get(w, 2));
+    struct kv_key inside;
+    char id[21];
+    kv_key_slot_start(d->keyspace, (uint16_t)(kv_key_slot(kv_key_slice(&d->from)) + 1), &inside);
+    struct kv_job j = {.kind = KV_JOB_MERGE, .partition = 99, .other = d->id, .keyspace = d->keyspace};
+    j.key = kv_key_slice(&inside);
+    j.range_epoch = d->range_epoch + 1;
+    j.reason = kv_str("a test");
+    jobs_open(w, &j);
+    run_for(1);
+    ck_assert_runs(w, 1);
+    struct kv_slice job = kv_slice(id, kv_format_i64((int64_t)w->control->placements->open[0].id, id));
+    ask(w, KV_OP_JOBSET, (struct kv_slice[]){job, kv_str("pause")}, 2);
+    run_for(40);
+    ck_assert_msg(said == KV_OK, "%s", why_not);
+    ck_assert_uint_eq(w->control->placements->open_count, 1);
+}
+END_TEST
+
 /* Of `default` nobody declared how many: on the map it is one more wherever a replica is on its way. */
 START_TEST(an_alteration_without_a_number_means_as_many_as_are_wanted)
 {
@@ -454,6 +476,7 @@ int main(void)
     tcase_add_test(tc, a_move_is_not_done_by_an_earlier_epoch);
     tcase_add_test(tc, a_split_is_not_done_by_an_earlier_epoch);
     tcase_add_test(tc, a_merge_is_not_refused_by_an_earlier_epoch);
+    tcase_add_test(tc, a_paused_merge_is_not_refused_by_an_earlier_epoch);
     tcase_add_test(tc, a_move_of_a_partition_that_is_no_more_ends);
     tcase_add_test(tc, a_plan_whose_replica_has_left_is_given_up_at_once);
     tcase_add_test(tc, an_alteration_without_a_number_means_as_many_as_are_wanted);
