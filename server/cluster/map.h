@@ -100,6 +100,8 @@ struct shard_map { /* worker.map */
     struct partition **ranges;                       /* all whose ranges are known, by their start */
     uint32_t range_count;
     uint64_t present_ns; /* when partition 0 last had a leader that this node could reach */
+    uint64_t ticked_ns;  /* when map_note_absence() last ran */
+    uint64_t resumed_ns; /* when this process last went on after a long stop; 0: never */
     uint64_t doubted_ns; /* it was away then, so what was announced until then may be outdated */
     bool is_stale; /* the above is to be made anew */
     bool has_fences;             /* line.is_fenced of any partition */
@@ -156,6 +158,8 @@ void map_settle(struct worker *w);
 void map_learn(struct worker *w, const struct descriptor *d, uint32_t leader, uint64_t term);
 void map_vouch(struct worker *w, uint32_t id);           /* its leader has announced it just now */
 void map_note_absence(struct worker *w, uint64_t now_ns); /* every tick */
+/* The process was stopped until a moment ago, so others may have replaced a leader here that began at `led_ns`. */
+bool map_may_be_deposed(const struct worker *w, uint64_t led_ns, uint64_t now_ns);
 /* A descriptor that no leader has announced: it only serves to look keys up, where nothing newer is known. */
 void map_recall(struct worker *w, const struct descriptor *d);
 void map_learn_leader(struct worker *w, uint32_t id, uint32_t leader); /* from a refusal; 0: nothing */

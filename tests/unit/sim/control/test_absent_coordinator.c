@@ -2,10 +2,11 @@
 #include "client/base/text.h"
 #include "server/cluster/nodes.h"
 #include "server/control/jobs.h"
+#include "server/group/group.h"
 #include "tests/unit/sim/commands.h"
 
 enum { NODES = 7, REPLICAS = 3, ABSENT = 1, OLD = 4, NEW = 6, PARTNER = 5 };
-enum absence { RESTARTED, CUT_OFF, ABSENCES };
+enum absence { RESTARTED, CUT_OFF, PAUSED_AS_LEADER, PAUSED_AND_TOLD, ABSENCES };
 
 static uint32_t partition;
 static struct kv_keyspace keyspace;
@@ -104,27 +105,40 @@ static void expect_job_to_wait(const char *note)
     ck_assert_msg(kv_slice_eq(j->note, kv_str(note)), "%.*s", (int)j->note.size, (const char *)j->note.data);
 }
 
+static void expect_refusal(const char *command)
+{
+    const char *reply = ask(ABSENT, command);
+    ck_assert_msg(strstr(reply, "keyspace k is not known yet") != NULL, "%s", reply);
+}
+
 static const char *const doubt = "waiting until all partitions of keyspace k have had a leader";
 
 /* While the node is away, a replica moves to node NEW, which then fails. */
 START_TEST(a_node_that_may_hold_a_replica_is_neither_drained_nor_removed)
 {
     place(OLD, PARTNER);
-    move(0, ABSENT);
+    if (_i != PAUSED_AND_TOLD) move(0, ABSENT);
+    if (_i == PAUSED_AS_LEADER) until_accepted(2, "KVLEAD", partition, ABSENT, "");
+    uint64_t resume_ns = sim_now_ns(sim) + KV_SECONDS(15);
     if (_i == RESTARTED) cluster_crash(cluster, ABSENT, SIM_KILL);
-    else set_links(sim_link_block);
+    else if (_i == CUT_OFF) set_links(sim_link_block);
+    else sim_host_pause(cluster_host(cluster, ABSENT), resume_ns - sim_now_ns(sim));
+    for (uint32_t node = OLD; _i == PAUSED_AND_TOLD && node <= PARTNER; node++)
+        map_tell_again(cluster_worker(cluster, node)); /* it waits in the socket */
     run_ms(5000);
     move(OLD, NEW);
     ck_assert(has_member(known_to(2), NEW));
     cluster_crash(cluster, NEW, SIM_KILL);
     cluster_crash(cluster, PARTNER, SIM_KILL);
     if (_i == RESTARTED) ck_assert(cluster_start(cluster, ABSENT));
+    else if (_i >= PAUSED_AS_LEADER) sim_run_until(sim, resume_ns);
     else set_links(sim_link_open), sim_cut_connections(sim, cluster_host(cluster, ABSENT), NULL);
     lead_again();
+    run_ms(1000 * (uint64_t)MAP_TELL_AGAIN_S); /* all other partitions are announced */
     ck_assert(!has_member(known_to(ABSENT), NEW));
 
-    ck_assert_ptr_nonnull(strstr(ask(ABSENT, "KSNODE 6 removed"), "keyspace k is not known yet"));
-    ck_assert_ptr_nonnull(strstr(ask(ABSENT, "KSNODE 6 removed FORCE"), "keyspace k is not known yet"));
+    expect_refusal("KSNODE 6 removed");
+    expect_refusal("KSNODE 6 removed FORCE");
     ask(ABSENT, "KSNODE 6 draining JOB");
     ck_assert_int_eq(last.err, KV_OK);
     expect_job_to_wait(doubt);
