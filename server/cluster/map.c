@@ -469,11 +469,6 @@ void map_vouch(struct worker *w, uint32_t id)
     if (p != NULL) p->vouched_ns = worker_event_now_ns(w);
 }
 
-bool map_may_be_deposed(const struct worker *w, uint64_t led_ns, uint64_t now_ns)
-{
-    return led_ns < w->map->resumed_ns && now_ns < awake_ns(w);
-}
-
 /* Leaders announce when a link comes up, which is a moment before partition 0's is found. Those announcements count. */
 void map_note_absence(struct worker *w, uint64_t now_ns)
 {

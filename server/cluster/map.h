@@ -158,8 +158,6 @@ void map_settle(struct worker *w);
 void map_learn(struct worker *w, const struct descriptor *d, uint32_t leader, uint64_t term);
 void map_vouch(struct worker *w, uint32_t id);           /* its leader has announced it just now */
 void map_note_absence(struct worker *w, uint64_t now_ns); /* every tick */
-/* The process was stopped until a moment ago, so others may have replaced a leader here that began at `led_ns`. */
-bool map_may_be_deposed(const struct worker *w, uint64_t led_ns, uint64_t now_ns);
 /* A descriptor that no leader has announced: it only serves to look keys up, where nothing newer is known. */
 void map_recall(struct worker *w, const struct descriptor *d);
 void map_learn_leader(struct worker *w, uint32_t id, uint32_t leader); /* from a refusal; 0: nothing */

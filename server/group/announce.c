@@ -53,8 +53,7 @@ void map_tick(struct worker *w, uint64_t now_ns)
             w->replicas->is_telling = true;
             break;
         }
-        bool is_unsure = !group_descriptor_is_durable(g) || map_may_be_deposed(w, g->led_ns, now_ns);
-        if (group_leads(g) && is_unsure) { /* in a moment */
+        if (group_leads(g) && !group_descriptor_is_durable(g)) { /* in a moment */
             w->replicas->is_telling = true;
             continue;
         }
