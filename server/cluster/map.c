@@ -330,15 +330,9 @@ bool map_has_ended(const struct worker *w, uint32_t id)
     return store_group_get(w->store, id, &sg) && sg.absorbed != 0;
 }
 
-/* By then a deposed leader has stepped down, and what waited in sockets has been read. */
-static uint64_t awake_ns(const struct worker *w)
-{
-    return w->map->resumed_ns == 0 ? 0 : w->map->resumed_ns + 5 * w->config->raft_election;
-}
-
 static bool is_vouched_for(const struct worker *w, const struct partition *p)
 {
-    return (p->vouched_ns > w->map->doubted_ns && p->vouched_ns >= awake_ns(w)) || map_leader(p) == w->node_id;
+    return (map_leader(p) == w->node_id ? env_now_ns(w->env) : p->vouched_ns) > w->map->doubted_ns;
 }
 
 static bool covers(const struct worker *w, const struct kv_keyspace *k, bool needs_current)
@@ -469,15 +463,30 @@ void map_vouch(struct worker *w, uint32_t id)
     if (p != NULL) p->vouched_ns = worker_event_now_ns(w);
 }
 
+enum { ABSENT_S = 5 }; /* longer than an election */
+
 /* Leaders announce when a link comes up, which is a moment before partition 0's is found. Those announcements count. */
 void map_note_absence(struct worker *w, uint64_t now_ns)
 {
-    enum { ABSENT_S = 5 }; /* longer than an election */
+    struct shard_map *map = w->map;
     const struct partition *system = map_get(w, KV_PARTITION_SYSTEM);
-    if (w->map->ticked_ns != 0 && now_ns > w->map->ticked_ns + KV_SECONDS(ABSENT_S)) w->map->resumed_ns = now_ns;
-    w->map->ticked_ns = now_ns;
-    if (now_ns > w->map->present_ns + KV_SECONDS(ABSENT_S)) w->map->doubted_ns = now_ns - KV_SECONDS(ABSENT_S);
-    if (system != NULL && map_is_led(w, system)) w->map->present_ns = now_ns;
+    if (now_ns > map->present_ns + KV_SECONDS(ABSENT_S) && now_ns > map->doubted_ns + KV_SECONDS(ABSENT_S))
+        map->doubted_ns = now_ns - KV_SECONDS(ABSENT_S);
+    if (system != NULL && map_is_led(w, system)) map->present_ns = now_ns;
+}
+
+/* After a stop, old announcements wait in sockets, and deposed leaders here have yet to find out. So the doubt lasts
+ * until the loop has run for some election timeouts. */
+void map_note_stall(struct worker *w, uint64_t length_ns, uint64_t now_ns)
+{
+    struct shard_map *map = w->map;
+    assert(length_ns <= now_ns);
+    if (length_ns > KV_SECONDS(ABSENT_S)) {
+        map->resumed_ns = now_ns;
+        map->doubted_ns = now_ns + 5 * w->config->raft_election;
+    } else if (map->doubted_ns > now_ns - length_ns) {
+        map->doubted_ns += length_ns;
+    }
 }
 
 void map_recall(struct worker *w, const struct descriptor *d)

@@ -83,7 +83,7 @@ struct partition { /* what each request looks at comes first, in one line of the
     uint32_t leader;          /* likewise: its node; 0: unknown */
     uint64_t term;            /* of that leader */
     uint64_t announced_ns;    /* when it last told */
-    uint64_t vouched_ns;      /* when a leader itself last announced it, one on this node too; 0: never */
+    uint64_t vouched_ns;      /* when a confirmed leader last announced it; 0: never */
     bool has_ended;           /* what was told of it was overtaken by who holds all of its keys since: a merge */
     struct load_report *load; /* as its leader told who leads partition 0; NULL: never. Owned */
     struct load_crossings crossings;
@@ -100,9 +100,8 @@ struct shard_map { /* worker.map */
     struct partition **ranges;                       /* all whose ranges are known, by their start */
     uint32_t range_count;
     uint64_t present_ns; /* when partition 0 last had a leader that this node could reach */
-    uint64_t ticked_ns;  /* when map_note_absence() last ran */
+    uint64_t doubted_ns; /* what is announced until then may be outdated; after a stop it lies ahead */
     uint64_t resumed_ns; /* when this process last went on after a long stop; 0: never */
-    uint64_t doubted_ns; /* it was away then, so what was announced until then may be outdated */
     bool is_stale; /* the above is to be made anew */
     bool has_fences;             /* line.is_fenced of any partition */
     struct seat_plan *seat_plan; /* how replicas are spread among them (seats.c); NULL: not looked at yet */
@@ -119,8 +118,8 @@ const struct descriptor *map_newest_owner(const struct worker *w, struct kv_slic
 bool map_has_later_owners(const struct worker *w, struct kv_range range, uint32_t range_epoch); /* of all its keys */
 /* Every key that the keyspace can have is in a known partition. */
 bool map_is_whole(const struct worker *w, const struct kv_keyspace *k);
-/* Likewise, and no change of their members can have been missed: a leader has announced each since this node started,
- * or since it was last away from partition 0. Only then does the map show which nodes hold no replica of it. */
+/* Likewise, and a leader has announced each since this node started, or was last stopped or away from partition 0 for
+ * some seconds. Until then the map may lack members that came meanwhile. */
 bool map_is_current(const struct worker *w, const struct kv_keyspace *k);
 const struct kv_keyspace *map_first_doubtful(const struct worker *w, bool excuses_ap); /* NULL: all are current */
 /* The one that holds what lies just before the key, if it ends there; NULL: not known, or it goes on. */
@@ -156,8 +155,9 @@ bool map_is_sound(const struct worker *w);                /* partitions say what
 void map_settle(struct worker *w);
 
 void map_learn(struct worker *w, const struct descriptor *d, uint32_t leader, uint64_t term);
-void map_vouch(struct worker *w, uint32_t id);           /* its leader has announced it just now */
+void map_vouch(struct worker *w, uint32_t id);            /* its leader has announced it just now, and is confirmed */
 void map_note_absence(struct worker *w, uint64_t now_ns); /* every tick */
+void map_note_stall(struct worker *w, uint64_t length_ns, uint64_t now_ns); /* the loop stood still until now */
 /* A descriptor that no leader has announced: it only serves to look keys up, where nothing newer is known. */
 void map_recall(struct worker *w, const struct descriptor *d);
 void map_learn_leader(struct worker *w, uint32_t id, uint32_t leader); /* from a refusal; 0: nothing */

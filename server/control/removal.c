@@ -39,11 +39,11 @@ static void refuse_for_replicas(struct request *r, uint32_t node, uint32_t count
     request_fail(r, KV_CONDITION, text);
 }
 
-static bool refuse_for_unknown_partitions(struct request *r, uint32_t node, bool is_forced)
+static bool refuse_for_unknown_partitions(struct request *r, uint32_t node, bool excuses_ap)
 {
     const struct replica *system = map_replica(r->w, KV_PARTITION_SYSTEM);
     if (system == NULL || !system->ops->leads(system)) return false;
-    const struct kv_keyspace *k = map_first_doubtful(r->w, is_forced);
+    const struct kv_keyspace *k = map_first_doubtful(r->w, excuses_ap);
     if (k == NULL) return false;
     char text[256];
     snprintf(text, sizeof text,
@@ -121,7 +121,7 @@ const struct partition *removal_partition_needing(const struct worker *w, uint32
 static bool refuse_for_majority(struct request *r, uint32_t node)
 {
     const struct partition *p = removal_partition_needing(r->w, node);
-    if (p == NULL) return false;
+    if (p == NULL) return refuse_for_unknown_partitions(r, node, true);
     char text[256];
     snprintf(text, sizeof text,
              "partition %u has no majority without node %u, so a new machine could not get its data; next: start "

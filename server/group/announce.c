@@ -2,6 +2,8 @@
 #include "server/cluster/nodes.h"
 #include "server/cluster/seats.h"
 #include "server/group/group.h"
+#include "server/group/rest.h"
+#include "server/net/peer_codec.h"
 #include "server/net/siblings.h"
 
 /* Announces local replicas: leaders send their descriptors to all nodes, and every worker reports to worker 0. */
@@ -22,6 +24,12 @@ void map_tell_again(struct worker *w)
     while (kv_map_next(&w->groups, &cursor, &id, &v)) map_tell(v);
 }
 
+bool group_is_confirmed(const struct group *g)
+{
+    return g->w->map->resumed_ns == 0 || raft_led_beyond(g->raft, g->w->map->resumed_ns);
+}
+
+/* An unconfirmed leader announces too: it may well lead, and nobody else would tell of its new members. */
 static void tell(struct group *g, struct kv_buf *bytes)
 {
     kv_buf_clear(bytes);
@@ -29,8 +37,24 @@ static void tell(struct group *g, struct kv_buf *bytes)
     d.list = kv_slice(NULL, 0);
     descriptor_encode(&d, bytes);
     if (bytes->failed) return; /* short of memory: again with the next change */
-    peers_send_descriptor(g->w->peers, kv_buf_slice(bytes), raft_term_now(g->raft));
-    map_vouch(g->w, g->id);
+    struct peer_told told = {kv_buf_slice(bytes), raft_term_now(g->raft), !group_is_confirmed(g)};
+    peers_send_descriptor(g->w->peers, &told);
+    g->is_to_confirm = told.is_unconfirmed;
+    if (g->is_to_confirm) g->w->replicas->is_telling = true;
+    else map_vouch(g->w, g->id);
+}
+
+/* It announces again once it is confirmed. */
+static void await_quorum(struct group *g)
+{
+    if (!group_leads(g)) {
+        g->is_to_confirm = false;
+    } else if (group_is_confirmed(g)) {
+        g->is_to_tell = true;
+    } else {
+        rest_wake(g);
+        g->w->replicas->is_telling = true;
+    }
 }
 
 void map_tick(struct worker *w, uint64_t now_ns)
@@ -48,6 +72,7 @@ void map_tick(struct worker *w, uint64_t now_ns)
     w->replicas->is_telling = false;
     while (kv_map_next(&w->groups, &cursor, &id, &v)) {
         struct group *g = v;
+        if (g->is_to_confirm) await_quorum(g);
         if (!g->is_to_tell) continue;
         if (told == TELL_MAX) {
             w->replicas->is_telling = true;

@@ -82,7 +82,8 @@ struct group {
     bool is_unlocked : 1;         /* known to have no transaction lock, and nobody waiting for one (locks.h) */
     bool awaits_memory : 1;       /* apply waits for a checkpoint (store_apply_must_wait()) */
     bool is_quarantined : 1;      /* apply has stopped before the next entry (quarantine.h) */
-    bool is_to_tell;              /* other nodes are to know of it (map.c) */
+    bool is_to_tell : 1;          /* other nodes are to know of it (announce.c) */
+    bool is_to_confirm : 1;       /* they were told before group_is_confirmed() */
     uint32_t appends_open;        /* log_append under way */
     struct group_append *stalled; /* the log had no room yet: nothing goes on before it is taken */
     uint64_t life;                /* number of this object in the worker, never used again */
@@ -241,6 +242,8 @@ void worker_remove_group(struct worker *w, struct group *g); /* frees it; its re
 void map_tell(struct group *g);        /* it leads, and something about it is new: all nodes are to know */
 void map_tell_again(struct worker *w); /* a link came up */
 void map_tick(struct worker *w, uint64_t now_ns);
+/* Of a leader: a quorum has answered it since its process was last stopped, when it may have been deposed. */
+bool group_is_confirmed(const struct group *g);
 /* A sibling's: something of the group may have changed; it is gone; all that the store knows, at the start. */
 void seats_tell(struct group *g);
 void seats_tell_gone(struct worker *w, uint32_t group);

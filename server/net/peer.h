@@ -105,9 +105,10 @@ void peers_send_nodes(struct peers *p);                        /* the list of no
 struct peer_directory;
 void peers_send_directory(struct peers *p, uint32_t node, const struct peer_directory *d); /* node 0: to all */
 /* Likewise: "I lead this partition". */
-void peers_send_descriptor(struct peers *p, struct kv_slice descriptor, uint64_t term);
+struct peer_told;
+void peers_send_descriptor(struct peers *p, const struct peer_told *told);
 /* Passes a descriptor from that node on to the siblings with sibling_state.wants_map. */
-void peers_tell_siblings(struct worker *w, uint32_t node, struct kv_slice descriptor, uint64_t term);
+void peers_tell_siblings(struct worker *w, uint32_t node, const struct peer_told *told);
 /* To all workers of all nodes. Worker 0 calls it again for what it hears from node `origin`. */
 void peers_send_restoring(struct peers *p, uint32_t origin, uint32_t keyspace);
 struct peer_scrub;

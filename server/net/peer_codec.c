@@ -143,11 +143,12 @@ void peer_put_scrub(struct kv_buf *b, const struct peer_scrub *s)
     put_field(b, FIELD_SCRUB, &p.base);
 }
 
-void peer_put_descriptor(struct kv_buf *b, struct kv_slice descriptor, uint64_t term)
+void peer_put_descriptor(struct kv_buf *b, const struct peer_told *told)
 {
     Kv__Peer__Told p = KV__PEER__TOLD__INIT;
-    p.descriptor = kv_proto_bytes(descriptor);
-    p.term = term;
+    p.descriptor = kv_proto_bytes(told->descriptor);
+    p.term = told->term;
+    p.has_unconfirmed = p.unconfirmed = told->is_unconfirmed;
     put_field(b, FIELD_TOLD, &p.base);
 }
 
@@ -345,8 +346,10 @@ static enum kv_err read_behind(const Kv__Peer__Batch *batch, struct kv_arena *ar
         enum kv_err err = read_directory(batch->directory, arena, reader);
         if (err != KV_OK) return err;
     }
-    for (size_t i = 0; i < batch->n_told && reader->told != NULL; i++)
-        reader->told(reader->context, kv_proto_slice(batch->told[i]->descriptor), batch->told[i]->term);
+    for (size_t i = 0; i < batch->n_told && reader->told != NULL; i++) {
+        const Kv__Peer__Told *t = batch->told[i];
+        reader->told(reader->context, &(struct peer_told){kv_proto_slice(t->descriptor), t->term, t->unconfirmed});
+    }
     for (size_t i = 0; i < batch->n_quorum && reader->quorum != NULL; i++)
         reader->quorum(reader->context, kv_proto_slice(batch->quorum[i]));
     for (size_t i = 0; i < batch->n_loads && reader->load != NULL; i++) {

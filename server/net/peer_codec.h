@@ -44,7 +44,12 @@ struct peer_scrub;
 void peer_put_scrub(struct kv_buf *b, const struct peer_scrub *s);
 void peer_put_merge(struct kv_buf *b, const struct peer_merge *m);
 
-void peer_put_descriptor(struct kv_buf *b, struct kv_slice descriptor, uint64_t term);
+struct peer_told {
+    struct kv_slice descriptor;
+    uint64_t term;
+    bool is_unconfirmed;
+};
+void peer_put_descriptor(struct kv_buf *b, const struct peer_told *told);
 
 struct peer_load { /* load.h */
     uint32_t group, range_epoch;
@@ -72,7 +77,7 @@ struct peer_reader { /* what peer_batch_read() calls for each part, in this orde
     void (*ahead)(void *context, uint32_t group); /* whose message is next, to be fetched from memory; NULL: ignored */
     void (*snapshot)(void *context, const struct peer_snapshot *s);
     void (*directory)(void *context, const struct peer_directory *d);       /* NULL: ignored */
-    void (*told)(void *context, struct kv_slice descriptor, uint64_t term); /* NULL: ignored */
+    void (*told)(void *context, const struct peer_told *told);              /* NULL: ignored */
     void (*scrub)(void *context, const struct peer_scrub *s);               /* before raft: it may concern an entry there; NULL: ignored */
     void (*nodes)(void *context, struct kv_slice map);                      /* last; NULL: ignored */
     void (*merge)(void *context, const struct peer_merge *m);               /* NULL: ignored */

@@ -125,22 +125,22 @@ void peers_send_directory(struct peers *p, uint32_t node, const struct peer_dire
     }
 }
 
-void peers_tell_siblings(struct worker *w, uint32_t node, struct kv_slice descriptor, uint64_t term)
+void peers_tell_siblings(struct worker *w, uint32_t node, const struct peer_told *told)
 {
     for (uint32_t k = 1; siblings_is_face(w) && k < siblings_count(w); k++) {
         struct kv_buf *batch = siblings_state(w, k)->wants_map ? siblings_batch(w, k, node) : NULL;
-        if (batch != NULL) peer_put_descriptor(batch, descriptor, term);
+        if (batch != NULL) peer_put_descriptor(batch, told);
     }
 }
 
-void peers_send_descriptor(struct peers *p, struct kv_slice descriptor, uint64_t term)
+void peers_send_descriptor(struct peers *p, const struct peer_told *told)
 {
-    peers_tell_siblings(p->w, p->w->node_id, descriptor, term);
+    peers_tell_siblings(p->w, p->w->node_id, told);
     struct kv_buf *batch = siblings_is_face(p->w) ? NULL : siblings_batch(p->w, 0, 0);
-    if (batch != NULL) peer_put_descriptor(batch, descriptor, term);
+    if (batch != NULL) peer_put_descriptor(batch, told);
     for (uint32_t i = 0; i < p->count; i++) {
         struct peer *peer = peer_ready(p, p->list[i]->node.id);
-        if (peer != NULL) peer_put_descriptor(&peer->batch, descriptor, term);
+        if (peer != NULL) peer_put_descriptor(&peer->batch, told);
     }
 }
 

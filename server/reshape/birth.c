@@ -7,6 +7,7 @@
 #include "server/cluster/seats.h"
 #include "server/commands/catalog/exec_directory.h"
 #include "server/net/peer.h"
+#include "server/net/peer_codec.h"
 #include "server/net/siblings.h"
 #include "server/request/request.h"
 #include "server/reshape/founding.h"
@@ -158,7 +159,7 @@ void birth_receive(struct worker *w, struct kv_slice descriptor, raft_id replica
         return;
     /* A parent that missed this split may be waiting to hear who owns these keys (heirs.h). */
     if (w->reshape->has_lasting_unborn) map_recall(w, &d);
-    peers_tell_siblings(w, w->node_id, descriptor, 0);
+    peers_tell_siblings(w, w->node_id, &(struct peer_told){.descriptor = descriptor});
     if (seats_forbid_birth(w, &d, replica) || is_overlapped(w, &d) || heirs_need(w, &d)) return;
     if (!worker_create_replica(w, &d, replica, founds ? 0 : STORE_BIRTH_INDEX, founds ? 0 : STORE_BIRTH_TERM)) return;
     seats_placed_here(w, d.id, replica);

@@ -501,6 +501,8 @@ bool member_rebuild(struct group *g, uint32_t node)
 /* A move from no node to none asks whether the descriptor has these epochs, and no entry that changes it is pending. */
 static enum kv_err confirm_epochs(const struct group *g, const struct raft_status *s, uint64_t epochs, const char **why)
 {
+    *why = "its leader has yet to hear from a quorum; ask again in a moment";
+    if (!group_is_confirmed(g)) return KV_BUSY;
     *why = "it is being split or merged; ask again in a moment";
     if (g->applied < g->reshape_index && g->reshape_index <= s->last) return KV_BUSY;
     *why = "it has changed since; ask again";

@@ -150,14 +150,14 @@ static void got_raft(void *context, uint32_t group, const struct raft_msg *m, co
     if (wants || lost.unborn || has_lost_voter(v->p->w, group, m->to)) peer_send_lost(v->p, v->node, &lost);
 }
 
-static void got_told(void *context, struct kv_slice descriptor, uint64_t term)
+static void got_told(void *context, const struct peer_told *told)
 {
     struct receiver *v = context;
     struct descriptor d;
-    peers_tell_siblings(v->p->w, v->node, descriptor, term);
-    if (descriptor_decode(descriptor, &d) != KV_OK) return;
-    map_learn(v->p->w, &d, v->node, term);
-    map_vouch(v->p->w, d.id);
+    peers_tell_siblings(v->p->w, v->node, told);
+    if (descriptor_decode(told->descriptor, &d) != KV_OK) return;
+    map_learn(v->p->w, &d, v->node, told->term);
+    if (!told->is_unconfirmed) map_vouch(v->p->w, d.id);
 }
 
 static void got_nodes(void *context, struct kv_slice map)

@@ -40,6 +40,13 @@ static inline void settle(void)
     RUN_UNTIL(cluster_settled(cluster, why, sizeof why))
 }
 
+static inline bool has_member(const struct descriptor *d, uint32_t node)
+{
+    for (uint32_t i = 0; i < d->replica_count; i++)
+        if (d->replicas[i].node == node) return true;
+    return false;
+}
+
 static inline void count_links_dropped(void *context, uint32_t node, const char *event)
 {
     (void)context, (void)node;

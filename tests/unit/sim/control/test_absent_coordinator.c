@@ -6,7 +6,7 @@
 #include "tests/unit/sim/commands.h"
 
 enum { NODES = 7, REPLICAS = 3, ABSENT = 1, OLD = 4, NEW = 6, PARTNER = 5 };
-enum absence { RESTARTED, CUT_OFF, PAUSED_AS_LEADER, PAUSED_AND_TOLD, ABSENCES };
+enum absence { RESTARTED, CUT_OFF, PAUSED_AS_LEADER, PAUSED_AND_TOLD, PAUSED_TWICE, ABSENCES };
 
 static uint32_t partition;
 static struct kv_keyspace keyspace;
@@ -30,13 +30,6 @@ static void move(uint32_t from, uint32_t to)
     char rest[16];
     (void)snprintf(rest, sizeof rest, " %u", to);
     until_accepted(2, "KVMOVE", partition, from, rest);
-}
-
-static bool has_member(const struct descriptor *d, uint32_t node)
-{
-    for (uint32_t i = 0; i < d->replica_count; i++)
-        if (d->replicas[i].node == node) return true;
-    return false;
 }
 
 static const struct descriptor *known_to(uint32_t node)
@@ -111,6 +104,17 @@ static void expect_refusal(const char *command)
     ck_assert_msg(strstr(reply, "keyspace k is not known yet") != NULL, "%s", reply);
 }
 
+static void resume(uint64_t at_ns, bool stops_again)
+{
+    struct worker *w = cluster_worker(cluster, ABSENT);
+    uint64_t listened_ns = w->listened_ns;
+    sim_run_until(sim, at_ns - KV_MS(1));
+    while (w->listened_ns == listened_ns) ck_assert(sim_step(sim)); /* its first tick */
+    if (!stops_again) return;
+    sim_host_pause(cluster_host(cluster, ABSENT), KV_SECONDS(2));
+    map_tell_again(w); /* as when a link comes up */
+}
+
 static const char *const doubt = "waiting until all partitions of keyspace k have had a leader";
 
 /* While the node is away, a replica moves to node NEW, which then fails. */
@@ -118,7 +122,7 @@ START_TEST(a_node_that_may_hold_a_replica_is_neither_drained_nor_removed)
 {
     place(OLD, PARTNER);
     if (_i != PAUSED_AND_TOLD) move(0, ABSENT);
-    if (_i == PAUSED_AS_LEADER) until_accepted(2, "KVLEAD", partition, ABSENT, "");
+    if (_i == PAUSED_AS_LEADER || _i == PAUSED_TWICE) until_accepted(2, "KVLEAD", partition, ABSENT, "");
     uint64_t resume_ns = sim_now_ns(sim) + KV_SECONDS(15);
     if (_i == RESTARTED) cluster_crash(cluster, ABSENT, SIM_KILL);
     else if (_i == CUT_OFF) set_links(sim_link_block);
@@ -131,7 +135,7 @@ START_TEST(a_node_that_may_hold_a_replica_is_neither_drained_nor_removed)
     cluster_crash(cluster, NEW, SIM_KILL);
     cluster_crash(cluster, PARTNER, SIM_KILL);
     if (_i == RESTARTED) ck_assert(cluster_start(cluster, ABSENT));
-    else if (_i >= PAUSED_AS_LEADER) sim_run_until(sim, resume_ns);
+    else if (_i >= PAUSED_AS_LEADER) resume(resume_ns, _i == PAUSED_TWICE);
     else set_links(sim_link_open), sim_cut_connections(sim, cluster_host(cluster, ABSENT), NULL);
     lead_again();
     run_ms(1000 * (uint64_t)MAP_TELL_AGAIN_S); /* all other partitions are announced */
@@ -139,6 +143,7 @@ START_TEST(a_node_that_may_hold_a_replica_is_neither_drained_nor_removed)
 
     expect_refusal("KSNODE 6 removed");
     expect_refusal("KSNODE 6 removed FORCE");
+    expect_refusal("KSREPLACE 0123456789abcdef0123456789abcdef 60000 6");
     ask(ABSENT, "KSNODE 6 draining JOB");
     ck_assert_int_eq(last.err, KV_OK);
     expect_job_to_wait(doubt);
@@ -148,6 +153,103 @@ START_TEST(a_node_that_may_hold_a_replica_is_neither_drained_nor_removed)
     run_ms(20000);
     ck_assert_uint_eq(open_jobs(), 0);
     ck_assert(!has_member(known_to(2), NEW));
+    finish();
+}
+END_TEST
+
+/* The leader is stopped, loses its replica to node NEW, and resumes when all others that know of it have failed. */
+static void resume_deposed_leader(void)
+{
+    place(OLD, PARTNER);
+    ask(1, "KSNODE 7 cordoned");
+    move(0, NODES);
+    until_accepted(2, "KVLEAD", partition, OLD, "");
+    ck_assert(group_leads(worker_group(cluster_worker(cluster, OLD), partition)));
+    uint64_t resume_ns = sim_now_ns(sim) + KV_SECONDS(25);
+    sim_host_pause(cluster_host(cluster, OLD), resume_ns - sim_now_ns(sim));
+    cluster_crash(cluster, ABSENT, SIM_KILL);
+    run_ms(5000);
+    move(OLD, NEW);
+    ck_assert(has_member(known_to(2), NEW));
+    for (uint32_t node = PARTNER; node <= NODES; node++) cluster_crash(cluster, node, SIM_KILL);
+    ck_assert(cluster_start(cluster, ABSENT));
+    lead_again();
+    ck_assert_uint_lt(sim_now_ns(sim), resume_ns);
+    sim_run_until(sim, resume_ns);
+}
+
+START_TEST(a_deposed_leader_vouches_for_no_members)
+{
+    resume_deposed_leader();
+    RUN_UNTIL(map_get(cluster_worker(cluster, ABSENT), partition) != NULL && known_to(ABSENT) != NULL)
+    run_ms(1000 * (uint64_t)MAP_TELL_AGAIN_S);
+    ck_assert(!has_member(known_to(ABSENT), NEW));
+    expect_refusal("KSNODE 6 removed");
+    finish();
+}
+END_TEST
+
+START_TEST(a_deposed_leader_confirms_no_cancel)
+{
+    char command[64];
+    resume_deposed_leader();
+    const struct group *g = worker_group(cluster_worker(cluster, OLD), partition);
+    unsigned long long epochs = descriptor_epochs(&g->descriptor);
+    (void)snprintf(command, sizeof command, "KVMOVE %u 0 0 %llu", partition, epochs);
+    ck_assert(group_leads(g));
+    ask(OLD, command);
+    ck_assert_int_ne(last.err, KV_OK);
+    finish();
+}
+END_TEST
+
+/* It may be the leader still, and whoever does not hear of a new member could remove that node. */
+START_TEST(a_resumed_leader_announces_new_members_at_once)
+{
+    char command[64];
+    place(OLD, PARTNER);
+    move(PARTNER, 0);
+    sim_host_pause(cluster_host(cluster, OLD), KV_SECONDS(6));
+    run_ms(6000);
+    (void)snprintf(command, sizeof command, "KVMOVE %u 0 %u", partition, NEW);
+    RUN_UNTIL((ask(OLD, command), last.err == KV_OK))
+    run_ms(300);
+    ck_assert(has_member(known_to(2), NEW));
+    finish();
+}
+END_TEST
+
+/* Its groups are quiet, so no follower answers unless it asks. */
+START_TEST(a_resumed_leader_vouches_again)
+{
+    place(OLD, PARTNER);
+    until_accepted(2, "KVLEAD", partition, OLD, "");
+    for (uint32_t node = 1; node <= NODES; node++) sim_host_pause(cluster_host(cluster, node), KV_SECONDS(6));
+    run_ms(6000 + 1000 * (uint64_t)(MAP_TELL_AGAIN_S + 2));
+    const char *reply = ask(2, "KSNODE 7 removed");
+    ck_assert_msg(last.err == KV_OK, "%s", reply);
+    finish();
+}
+END_TEST
+
+START_TEST(a_stop_long_ago_holds_up_no_removal_after_a_split)
+{
+    place(OLD, PARTNER);
+    until_accepted(2, "KVLEAD", partition, OLD, "");
+    sim_host_pause(cluster_host(cluster, OLD), KV_SECONDS(6));
+    /* A new leader announces before its first answer comes. */
+    sim_link_delay(sim, cluster_host(cluster, PARTNER), cluster_host(cluster, OLD), KV_MS(30));
+    run_ms(20000);
+    for (uint32_t i = 0; i < 2; i++) { /* a periodic announcement can follow only one of them at once */
+        const struct group *g = worker_group(cluster_worker(cluster, OLD), partition);
+        struct kv_key key;
+        kv_key_slot_start(keyspace.id, (uint16_t)(8000 - 1000 * i), &key);
+        ck_assert(group_leads(g));
+        ask_args(OLD, KV_OP_KVSPLIT, (struct kv_slice[]){kv_key_slice(&key)}, 1);
+        ck_assert_int_eq(last.err, KV_OK);
+        run_ms(1000);
+        ck_assert_ptr_null(map_first_doubtful(cluster_worker(cluster, cluster_coordinator(cluster)), false));
+    }
     finish();
 }
 END_TEST
@@ -220,6 +322,11 @@ int main(void)
     TCase *tc = tcase_create("absent coordinator");
     tcase_set_timeout(tc, 60);
     tcase_add_loop_test(tc, a_node_that_may_hold_a_replica_is_neither_drained_nor_removed, 0, ABSENCES);
+    tcase_add_test(tc, a_deposed_leader_vouches_for_no_members);
+    tcase_add_test(tc, a_deposed_leader_confirms_no_cancel);
+    tcase_add_test(tc, a_resumed_leader_announces_new_members_at_once);
+    tcase_add_test(tc, a_resumed_leader_vouches_again);
+    tcase_add_test(tc, a_stop_long_ago_holds_up_no_removal_after_a_split);
     tcase_add_test(tc, a_change_of_coordinator_alone_holds_up_no_removal);
     tcase_add_test(tc, an_alteration_waits_for_a_partition_that_nobody_tells_of);
     tcase_add_loop_test(tc, a_move_waits_for_a_partition_that_nobody_tells_of, 0, 2);

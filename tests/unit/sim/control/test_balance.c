@@ -221,13 +221,6 @@ START_TEST(an_operators_moves_are_not_repeated)
 }
 END_TEST
 
-static bool has_member(const struct descriptor *d, uint32_t node)
-{
-    for (uint32_t i = 0; i < d->replica_count; i++)
-        if (d->replicas[i].node == node) return true;
-    return false;
-}
-
 enum { DRAINED = 4 };
 
 /* A partition of two replicas moves from the coordinator's node to DRAINED. The other replica, whose node is returned,

@@ -24,13 +24,6 @@ static struct worker *coordinator(void)
     return cluster_worker(cluster, cluster_coordinator(cluster));
 }
 
-static bool has_member(const struct descriptor *d, uint32_t node)
-{
-    for (uint32_t i = 0; i < d->replica_count; i++)
-        if (d->replicas[i].node == node) return true;
-    return false;
-}
-
 /* One that shares no node with partition 0, so that either can be held up alone. */
 static const struct descriptor *partition_apart(void)
 {
