@@ -39,17 +39,17 @@ static void refuse_for_replicas(struct request *r, uint32_t node, uint32_t count
     request_fail(r, KV_CONDITION, text);
 }
 
-static bool refuse_for_unknown_partitions(struct request *r, uint32_t node, bool excuses_ap)
+static bool refuse_for_unknown_partitions(struct request *r, uint32_t node, bool excuses_ap, const char *or_else)
 {
     const struct replica *system = map_replica(r->w, KV_PARTITION_SYSTEM);
     if (system == NULL || !system->ops->leads(system)) return false;
     const struct kv_keyspace *k = map_first_doubtful(r->w, excuses_ap);
     if (k == NULL) return false;
-    char text[256];
+    char text[320];
     snprintf(text, sizeof text,
              "whether node %u holds a replica of keyspace %.*s is not known yet; next: kvctl status, and again "
-             "when all its partitions have a leader",
-             node, (int)(k->name.size < 64 ? k->name.size : 64), (const char *)k->name.data);
+             "when all its partitions have a leader, or drop it if it is lost%s",
+             node, (int)(k->name.size < 64 ? k->name.size : 64), (const char *)k->name.data, or_else);
     request_fail(r, KV_UNAVAILABLE, text);
     return true;
 }
@@ -84,7 +84,7 @@ bool removal_refuse(struct request *r)
     uint32_t count = nodes_replicas(r->w, node), stranded = owners_stranded_on(r->w, node);
     if (is_forced) count -= stranded;
     if (count == 0)
-        return refuse_for_unknown_partitions(r, node, is_forced) || (!is_forced && refuse_for_hints(r, node));
+        return refuse_for_unknown_partitions(r, node, is_forced, "") || (!is_forced && refuse_for_hints(r, node));
     refuse_for_replicas(r, node, count, !is_forced && count == stranded);
     return true;
 }
@@ -121,7 +121,7 @@ const struct partition *removal_partition_needing(const struct worker *w, uint32
 static bool refuse_for_majority(struct request *r, uint32_t node)
 {
     const struct partition *p = removal_partition_needing(r->w, node);
-    if (p == NULL) return refuse_for_unknown_partitions(r, node, true);
+    if (p == NULL) return refuse_for_unknown_partitions(r, node, true, "; --force replaces the node all the same");
     char text[256];
     snprintf(text, sizeof text,
              "partition %u has no majority without node %u, so a new machine could not get its data; next: start "

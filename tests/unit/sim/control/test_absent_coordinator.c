@@ -144,6 +144,7 @@ START_TEST(a_node_that_may_hold_a_replica_is_neither_drained_nor_removed)
     expect_refusal("KSNODE 6 removed");
     expect_refusal("KSNODE 6 removed FORCE");
     expect_refusal("KSREPLACE 0123456789abcdef0123456789abcdef 60000 6");
+    ck_assert_ptr_nonnull(strstr((const char *)last.text.data, "--force"));
     ask(ABSENT, "KSNODE 6 draining JOB");
     ck_assert_int_eq(last.err, KV_OK);
     expect_job_to_wait(doubt);
