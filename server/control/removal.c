@@ -45,10 +45,11 @@ static bool refuse_for_unknown_partitions(struct request *r, uint32_t node, bool
     if (system == NULL || !system->ops->leads(system)) return false;
     const struct kv_keyspace *k = map_first_doubtful(r->w, excuses_ap);
     if (k == NULL) return false;
+    if (k->mode == KV_MODE_AP && !excuses_ap) or_else = "; --force excuses AP keyspaces, and discards hints";
     char text[320];
     snprintf(text, sizeof text,
              "whether node %u holds a replica of keyspace %.*s is not known yet; next: kvctl status, and again "
-             "when all its partitions have a leader, or drop it if it is lost%s",
+             "when all its partitions have a leader, or see docs/guide/runbook.md%s",
              node, (int)(k->name.size < 64 ? k->name.size : 64), (const char *)k->name.data, or_else);
     request_fail(r, KV_UNAVAILABLE, text);
     return true;

@@ -38,7 +38,7 @@ static const struct descriptor *known_to(uint32_t node)
 }
 
 /* Keyspace `k` has one partition, on these two nodes. Nodes NEW and NODES hold nothing. */
-static void place(uint32_t a, uint32_t b)
+static void place_as(enum kv_mode mode, uint32_t a, uint32_t b)
 {
     start((struct cluster_options){.nodes = NODES, .replicas = REPLICAS, .tune = tune});
     cluster_coordinate(cluster, true);
@@ -48,6 +48,7 @@ static void place(uint32_t a, uint32_t b)
     run_ms(5000);
     cluster_coordinate(cluster, false);
     keyspace = (struct kv_keyspace){.name = kv_str("k"), .kind = KV_KEY_HASH, .partitions = 1, .replicas = 2};
+    keyspace.mode = mode;
     define_keyspace(KV_OP_KSCREATE, &keyspace);
     keyspace.id = defaults.keyspace;
     partition = keyspaces_find(cluster_worker(cluster, 1), keyspace.id)->first_partition;
@@ -56,6 +57,11 @@ static void place(uint32_t a, uint32_t b)
     for (uint32_t node = 1; node <= NODES; node++)
         if (node != a && node != b && has_member(known_to(2), node)) move(node, has_member(known_to(2), a) ? b : a);
     ck_assert(has_member(known_to(2), a) && has_member(known_to(2), b));
+}
+
+static void place(uint32_t a, uint32_t b)
+{
+    place_as(KV_MODE_CP, a, b);
 }
 
 static void set_links(void (*set)(struct sim *s, struct sim_host *from, struct sim_host *to))
@@ -268,6 +274,20 @@ START_TEST(a_change_of_coordinator_alone_holds_up_no_removal)
 }
 END_TEST
 
+START_TEST(force_excuses_an_ap_partition_without_a_leader)
+{
+    place_as(KV_MODE_AP, OLD, PARTNER);
+    cluster_crash(cluster, PARTNER, SIM_KILL);
+    run_ms(3000);
+    restart();
+    expect_refusal("KSNODE 7 removed");
+    ck_assert_ptr_nonnull(strstr((const char *)last.text.data, "--force"));
+    const char *reply = ask(ABSENT, "KSNODE 7 removed FORCE");
+    ck_assert_msg(last.err == KV_OK, "%s", reply);
+    finish();
+}
+END_TEST
+
 START_TEST(an_alteration_waits_for_a_partition_that_nobody_tells_of)
 {
     struct kv_buf bytes = {0};
@@ -329,6 +349,7 @@ int main(void)
     tcase_add_test(tc, a_resumed_leader_vouches_again);
     tcase_add_test(tc, a_stop_long_ago_holds_up_no_removal_after_a_split);
     tcase_add_test(tc, a_change_of_coordinator_alone_holds_up_no_removal);
+    tcase_add_test(tc, force_excuses_an_ap_partition_without_a_leader);
     tcase_add_test(tc, an_alteration_waits_for_a_partition_that_nobody_tells_of);
     tcase_add_loop_test(tc, a_move_waits_for_a_partition_that_nobody_tells_of, 0, 2);
     suite_add_tcase(suite, tc);
