@@ -330,11 +330,6 @@ bool map_has_ended(const struct worker *w, uint32_t id)
     return store_group_get(w->store, id, &sg) && sg.absorbed != 0;
 }
 
-static bool is_vouched_for(const struct worker *w, const struct partition *p)
-{
-    return (map_leader(p) == w->node_id ? env_now_ns(w->env) : p->vouched_ns) > w->map->doubted_ns;
-}
-
 static bool covers(const struct worker *w, const struct kv_keyspace *k, bool needs_current)
 {
     describe_fn *describe = needs_current ? map_newest_descriptor : map_descriptor;
@@ -343,7 +338,7 @@ static bool covers(const struct worker *w, const struct kv_keyspace *k, bool nee
     kv_key_end(k->kind, k->id, &end);
     while (kv_slice_cmp(kv_key_slice(&at), kv_key_slice(&end)) < 0) {
         const struct partition *p = find(w, kv_key_slice(&at), describe);
-        if (p == NULL || (needs_current && !is_vouched_for(w, p))) return false;
+        if (p == NULL || (needs_current && p->vouched_ns <= w->map->doubted_ns)) return false;
         if (describe(p)->to.size == 0) return true;
         at = describe(p)->to;
     }
@@ -475,14 +470,14 @@ void map_note_absence(struct worker *w, uint64_t now_ns)
     if (system != NULL && map_is_led(w, system)) map->present_ns = now_ns;
 }
 
-/* After a stop, old announcements wait in sockets, and deposed leaders here have yet to find out. So the doubt lasts
- * until the loop has run for some election timeouts. */
+/* After a pause, old announcements wait in sockets. So the doubt lasts until the loop has run for some election
+ * timeouts. */
 void map_note_stall(struct worker *w, uint64_t length_ns, uint64_t now_ns)
 {
     struct shard_map *map = w->map;
     assert(length_ns <= now_ns);
     if (length_ns > KV_SECONDS(ABSENT_S)) {
-        map->resumed_ns = now_ns;
+        w->resumed_ns = now_ns;
         map->doubted_ns = now_ns + 5 * w->config->raft_election;
     } else if (map->doubted_ns > now_ns - length_ns) {
         map->doubted_ns += length_ns;

@@ -100,8 +100,7 @@ struct shard_map { /* worker.map */
     struct partition **ranges;                       /* all whose ranges are known, by their start */
     uint32_t range_count;
     uint64_t present_ns; /* when partition 0 last had a leader that this node could reach */
-    uint64_t doubted_ns; /* what is announced until then may be outdated; after a stop it lies ahead */
-    uint64_t resumed_ns; /* when this process last went on after a long stop; 0: never */
+    uint64_t doubted_ns; /* announcements read until then may be outdated; just after a pause, a future time */
     bool is_stale; /* the above is to be made anew */
     bool has_fences;             /* line.is_fenced of any partition */
     struct seat_plan *seat_plan; /* how replicas are spread among them (seats.c); NULL: not looked at yet */
@@ -118,7 +117,7 @@ const struct descriptor *map_newest_owner(const struct worker *w, struct kv_slic
 bool map_has_later_owners(const struct worker *w, struct kv_range range, uint32_t range_epoch); /* of all its keys */
 /* Every key that the keyspace can have is in a known partition. */
 bool map_is_whole(const struct worker *w, const struct kv_keyspace *k);
-/* Likewise, and a leader has announced each since this node started, or was last stopped or away from partition 0 for
+/* Likewise, and a leader has announced each since this node started, or was last paused or away from partition 0 for
  * some seconds. Until then the map may lack members that came meanwhile. */
 bool map_is_current(const struct worker *w, const struct kv_keyspace *k);
 const struct kv_keyspace *map_first_doubtful(const struct worker *w, bool excuses_ap); /* NULL: all are current */

@@ -1,5 +1,4 @@
 #include "server/cluster/keyspaces.h"
-#include "server/cluster/nodes.h"
 #include "server/cluster/seats.h"
 #include "server/group/group.h"
 #include "server/group/rest.h"
@@ -12,7 +11,7 @@ enum { TELL_MAX = 256 }; /* descriptors a tick, to each node */
 
 void map_tell(struct group *g)
 {
-    if (!group_leads(g) || (nodes_are_one(g->w) && siblings_count(g->w) == 1)) return;
+    if (!group_leads(g)) return;
     g->is_to_tell = g->w->replicas->is_telling = true;
 }
 
@@ -26,7 +25,7 @@ void map_tell_again(struct worker *w)
 
 bool group_is_confirmed(const struct group *g)
 {
-    return g->w->map->resumed_ns == 0 || raft_led_beyond(g->raft, g->w->map->resumed_ns);
+    return g->w->resumed_ns == 0 || raft_led_beyond(g->raft, g->w->resumed_ns);
 }
 
 /* An unconfirmed leader announces too: it may well lead, and nobody else would tell of its new members. */

@@ -242,7 +242,7 @@ void worker_remove_group(struct worker *w, struct group *g); /* frees it; its re
 void map_tell(struct group *g);        /* it leads, and something about it is new: all nodes are to know */
 void map_tell_again(struct worker *w); /* a link came up */
 void map_tick(struct worker *w, uint64_t now_ns);
-/* Of a leader: a quorum has answered it since its process was last stopped, when it may have been deposed. */
+/* Of a leader: a quorum has answered it since its process was last paused, when it may have been deposed. */
 bool group_is_confirmed(const struct group *g);
 /* A sibling's: something of the group may have changed; it is gone; all that the store knows, at the start. */
 void seats_tell(struct group *g);

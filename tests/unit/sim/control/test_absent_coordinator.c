@@ -164,6 +164,26 @@ START_TEST(a_node_that_may_hold_a_replica_is_neither_drained_nor_removed)
 }
 END_TEST
 
+/* The socket may be read only after the first tick, or after a further stall. */
+START_TEST(an_announcement_read_just_after_a_pause_is_not_trusted)
+{
+    place(OLD, PARTNER);
+    struct worker *w = cluster_worker(cluster, ABSENT);
+    ck_assert(map_is_current(w, keyspaces_find(w, keyspace.id)));
+    for (int i = 0; i <= _i; i++) {
+        uint64_t length_ns = KV_SECONDS(i == 0 ? 6 : 4);
+        sim_host_pause(cluster_host(cluster, ABSENT), length_ns);
+        resume(sim_now_ns(sim) + length_ns, false);
+    }
+    run_ms(100);
+    map_vouch(w, partition);
+    ck_assert(!map_is_current(w, keyspaces_find(w, keyspace.id)));
+    run_ms(1000 * (uint64_t)(MAP_TELL_AGAIN_S + 2));
+    ck_assert(map_is_current(w, keyspaces_find(w, keyspace.id)));
+    finish();
+}
+END_TEST
+
 /* The leader is stopped, loses its replica to node NEW, and resumes when all others that know of it have failed. */
 static void resume_deposed_leader(void)
 {
@@ -261,6 +281,18 @@ START_TEST(a_stop_long_ago_holds_up_no_removal_after_a_split)
 }
 END_TEST
 
+START_TEST(a_lone_node_vouches_for_its_own_partitions)
+{
+    start((struct cluster_options){.nodes = 1, .replicas = 1});
+    run_ms(1000);
+    ck_assert_ptr_null(map_first_doubtful(cluster_worker(cluster, 1), false));
+    sim_host_pause(cluster_host(cluster, 1), KV_SECONDS(6));
+    run_ms(6000 + 1000 * (uint64_t)(MAP_TELL_AGAIN_S + 2));
+    ck_assert_ptr_null(map_first_doubtful(cluster_worker(cluster, 1), false));
+    finish();
+}
+END_TEST
+
 /* The new coordinator was not away, so what it heard of the partition still holds. */
 START_TEST(a_change_of_coordinator_alone_holds_up_no_removal)
 {
@@ -343,11 +375,13 @@ int main(void)
     TCase *tc = tcase_create("absent coordinator");
     tcase_set_timeout(tc, 60);
     tcase_add_loop_test(tc, a_node_that_may_hold_a_replica_is_neither_drained_nor_removed, 0, ABSENCES);
+    tcase_add_loop_test(tc, an_announcement_read_just_after_a_pause_is_not_trusted, 0, 2);
     tcase_add_test(tc, a_deposed_leader_vouches_for_no_members);
     tcase_add_test(tc, a_deposed_leader_confirms_no_cancel);
     tcase_add_test(tc, a_resumed_leader_announces_new_members_at_once);
     tcase_add_test(tc, a_resumed_leader_vouches_again);
     tcase_add_test(tc, a_stop_long_ago_holds_up_no_removal_after_a_split);
+    tcase_add_test(tc, a_lone_node_vouches_for_its_own_partitions);
     tcase_add_test(tc, a_change_of_coordinator_alone_holds_up_no_removal);
     tcase_add_test(tc, force_excuses_an_ap_partition_without_a_leader);
     tcase_add_test(tc, an_alteration_waits_for_a_partition_that_nobody_tells_of);
