@@ -4,9 +4,10 @@ export RELEASE_BUILDS ?= $(BUILD)/release
 SEEDS ?= 1..20
 FUZZ_SECONDS ?= 60
 
-# Every tests/e2e/NAME.c is a helper program and every tests/shim/NAME.c a library to preload.
+# Every tests/e2e/NAME.c is a helper program, and every tests/shim/NAME.c but tsan_shim a library to preload.
+tsan_shim    = tests/shim/tsan_openat.c
 e2e_programs = $(patsubst tests/e2e/%.c,$(BUILD)/%,$(filter-out %/jepsen_disk.c,$(wildcard tests/e2e/*.c)))
-e2e_shims    = $(patsubst tests/shim/%.c,$(BUILD)/%.so,$(wildcard tests/shim/*.c))
+e2e_shims    = $(patsubst tests/shim/%.c,$(BUILD)/%.so,$(filter-out $(tsan_shim),$(wildcard tests/shim/*.c)))
 e2e-built: all $(e2e_programs) $(e2e_shims)
 tests-built: e2e-built $(unit_bin)
 
@@ -45,8 +46,10 @@ mixed: ## job queues, sessions, an AP keyspace, a feed and backups under faults,
 # A map of 1 TiB does not fit between the shadows of every address layout. rot.sh sends a node SIGSEGV.
 # Each cluster gets two cores: with one, its nodes miss the default deadlines.
 tsan_env = SANITIZED=thread RSS_SLACK_MB=1000 E2E_JOBS=$$((($(JOBS) + 1) / 2)) TEST_SECONDS=600 KVD_STORAGE_MAP=4GiB \
-           TSAN_OPTIONS=suppressions=$(CURDIR)/tests/tsan.supp:history_size=4:handle_segv=0 \
-           LD_PRELOAD=$(abspath $(BUILD))/tsan/tsan_openat.so
+           TSAN_OPTIONS=history_size=4:handle_segv=0
+ifeq ($(SANITIZE),thread)
+$(BUILD)/kvd: $(call obj,$(tsan_shim))
+endif
 tsan: deps-test ## the end-to-end tests under ThreadSanitizer; T=name runs one
 	+@$(submake) BUILD=$(BUILD)/tsan SANITIZE=thread OPT='-O1 -g1' e2e-built
 	@BUILD=$(BUILD)/tsan $(tsan_env) bash tests/run.sh --mode soak $(or $(T),e2e)

@@ -39,6 +39,6 @@ expect "a test that signals its process group ends no other" '1 passed, 1 failed
 echo 'int main(int argc, char **argv) { return argv[0][0] + 2147483647 * argc; }' >overflow.c
 cc -w -fsanitize=address,undefined overflow.c -o overflow 2>/dev/null || { echo "skipped: no sanitizers"; exit 0; }
 echo './overflow 2>/dev/null; true' >tests/e2e/overlooks.sh
-unset LD_PRELOAD ASAN_OPTIONS UBSAN_OPTIONS
+unset ASAN_OPTIONS UBSAN_OPTIONS
 (export SANITIZED=address && run passes overlooks) && die "a sanitizer's report goes unnoticed"
 expect "a report fails its test alone" '1 passed, 1 failed, 0 skipped' "$(tail -n 1 "$T/out")"

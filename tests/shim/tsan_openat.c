@@ -5,7 +5,8 @@
 
 /* ThreadSanitizer sees open() and not openat(), and libuv closes sockets by the system call, which it does
  * not see either: a file on a lane looks like the socket that had its number before on the loop, and
- * each use of it like a race. Preloaded by `make tsan`, this opens the same file in a way it sees. */
+ * each use of it like a race. This opens the same file in a way it sees. It is linked into kvd, since tests
+ * set LD_PRELOAD for their own libraries. */
 int openat(int directory, const char *name, int flags, ...)
 {
     va_list list;
