@@ -18,7 +18,13 @@ int main(int argc, char **argv)
     uint8_t bytes[4096];
     if (argc != 4 || strlen(argv[3]) > sizeof bytes - VALUE_HEADER_BYTES) return 1;
     if (kv_key_hash(KV_KEYSPACE_DEFAULT, kv_str(argv[2]), &key) != KV_OK) return 1;
-    if (checkpoint_lmdb_create(&(struct checkpoint_lmdb_options){.directory = argv[1]}, &c, NULL, 0) != KV_OK) return 1;
+    /* The default map of 1 TiB does not always fit beside ThreadSanitizer's shadow memory. */
+    struct checkpoint_lmdb_options options = {.directory = argv[1], .map_bytes = 1 << 30};
+    char why[256] = "";
+    if (checkpoint_lmdb_create(&options, &c, why, sizeof why) != KV_OK) {
+        fprintf(stderr, "rewrite_row: %s\n", why);
+        return 1;
+    }
     enum kv_err err = c->ops->view_open(c, &view);
     if (err == KV_OK) {
         err = c->ops->get(view, STORE_DATA, kv_key_slice(&key), kv_slice(NULL, 0), &row);

@@ -16,7 +16,7 @@ echo "ok: nine groups agree"
 cluster kill 2 >/dev/null || die "kill 2"
 rewritten=0
 for store in $(stores "$(data 2)"); do # one of them has it
-    "$B/rewrite_row" "$store" row000042 "a value that nobody wrote" 2>/dev/null && rewritten=$((rewritten + 1))
+    "$B/rewrite_row" "$store" row000042 "a value that nobody wrote" && rewritten=$((rewritten + 1))
 done
 expect "stores that had the row" 1 $rewritten
 "$B/kvlog" verify "$(data 2)" >/dev/null || die "the row looks damaged, which is not the point"
