@@ -26,11 +26,7 @@ kvctl keyspace alter default --feed 1h >/dev/null || die "no feed"
 takes default
 refuses default 8388608
 create ap --mode ap
-if [ "${SANITIZED:-}" = thread ]; then
-    echo "skipped: 8 MiB in AP under ThreadSanitizer, where copying them takes as long as libkv waits for a ping"
-else
-    takes ap
-fi
+takes ap
 create siblings --mode ap --conflict siblings
 refuses siblings 4194304 # two siblings of 8 MiB could never be merged
 P=$P timeout 100 /usr/bin/python3 tests/e2e/large_values.py || die "WebSocket"

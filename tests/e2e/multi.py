@@ -1,5 +1,4 @@
 """Transactions through redis-py, against three nodes on 127.0.0.1 to 127.0.0.3. usage: multi.py PORT ROUNDS"""
-import os
 import random
 import sys
 import unittest
@@ -84,10 +83,8 @@ class Transactions(unittest.TestCase):
     def test_the_most_keys(self) -> None:
         keys = [f"key{i}" for i in range(20000)]
         self.assert_refused(self.client.pipeline().mset(dict.fromkeys(keys, 1)).incr("more"), "20001 keys")
-        if os.environ.get("SANITIZED") == "thread":  # all of them stall a node for longer than resp.deadline
-            keys = keys[:2000]
         self.assertTrue(self.client.mset(dict.fromkeys(keys, 1)))
-        self.assertEqual(self.other.delete("more", *keys), len(keys))
+        self.assertEqual(self.other.delete("more", *keys), 20000)
 
     def test_the_most_bytes(self) -> None:
         for prefix in ("", "{tag}"):
