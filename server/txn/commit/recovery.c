@@ -25,12 +25,52 @@ enum {
 struct recovery {
     struct txn_driver driver;
     uint64_t name; /* in txn_state.recovering */
-    struct kv_buf items;
+    uint32_t partition;
+    struct kv_buf items; /* the primary, then the keys of the commit record or of add_secondaries() */
 };
+
+static bool leads_locks(const struct group *g)
+{
+    return !g->is_unlocked && !g->dead && group_has_caught_up(g);
+}
+
+static int slot_order(const void *a, const void *b)
+{
+    return kv_slice_cmp(((const struct txn_slot *)a)->item.key, ((const struct txn_slot *)b)->item.key);
+}
+
+static bool slots_make(struct recovery *r)
+{
+    struct txn_driver *d = &r->driver;
+    struct txn_item item;
+    d->slot_count = 0;
+    for (struct kv_slice rest = kv_buf_slice(&r->items); txn_item_next(&rest, &item);) d->slot_count++;
+    if (r->items.failed || d->slot_count == 0) return false;
+    free(d->slots);
+    d->slots = calloc(d->slot_count, sizeof *d->slots);
+    if (d->slots == NULL) return false;
+    struct kv_slice rest = kv_buf_slice(&r->items);
+    for (uint32_t i = 0; i < d->slot_count; i++) (void)txn_item_next(&rest, &d->slots[i].item);
+    qsort(d->slots + 1, d->slot_count - 1, sizeof *d->slots, slot_order);
+    return true;
+}
+
+/* The transaction's locks in this partition. There may be thousands, so they wait until the primary is gone. */
+static bool add_secondaries(struct recovery *r)
+{
+    struct group *g = worker_group(r->driver.w, r->partition);
+    if (g == NULL || !leads_locks(g)) return false;
+    uint32_t cursor = 0;
+    for (struct lock *lock = NULL; (lock = locks_next(g, &cursor, lock)) != NULL;)
+        if (!lock->is_primary && txn_id_eq(&lock->id, &r->driver.header.id))
+            txn_item_put(&r->items, &(struct txn_item){.key = lock->key});
+    return slots_make(r);
+}
 
 static void phase_ended(struct txn_driver *d, enum kv_err err)
 {
-    if (d->phase == TXN_STATUS && err == KV_NOT_FOUND) txn_driver_begin_cleanup(d, TXN_ABORT, 1, d->slot_count);
+    if (d->phase == TXN_STATUS && err == KV_NOT_FOUND && add_secondaries(container_of(d, struct recovery, driver)))
+        txn_driver_begin_cleanup(d, TXN_ABORT, 1, d->slot_count);
     else if (d->phase == TXN_RESOLVE && err == KV_OK) txn_driver_begin_cleanup(d, TXN_FORGET, 0, 1);
     else txn_driver_end(d);
 }
@@ -46,39 +86,6 @@ static void destroy(struct txn_driver *d)
 
 static const struct txn_driver_ops recovery_ops = {.phase_ended = phase_ended, .destroy = destroy};
 
-static void add_secondaries(struct group *g, const struct lock *overdue, struct kv_buf *items)
-{
-    uint32_t cursor = 0;
-    for (struct lock *lock = NULL; (lock = locks_next(g, &cursor, lock)) != NULL;) {
-        if (lock->is_primary || !txn_id_eq(&lock->id, &overdue->id)) continue;
-        lock->due_ns = overdue->due_ns;
-        txn_item_put(items, &(struct txn_item){.key = lock->key});
-    }
-}
-
-static int slot_order(const void *a, const void *b)
-{
-    return kv_slice_cmp(((const struct txn_slot *)a)->item.key, ((const struct txn_slot *)b)->item.key);
-}
-
-/* The primary, then the keys of the commit record, or the transaction's other locks in this partition. */
-static bool slots_make(struct recovery *r, struct group *g, const struct lock *lock, const struct txn_lock *row)
-{
-    struct txn_driver *d = &r->driver;
-    txn_item_put(&r->items, &(struct txn_item){.key = row->step.primary});
-    kv_buf_append_slice(&r->items, row->step.items);
-    if (!lock->is_primary) add_secondaries(g, lock, &r->items);
-    struct txn_item item;
-    for (struct kv_slice rest = kv_buf_slice(&r->items); txn_item_next(&rest, &item);) d->slot_count++;
-    if (r->items.failed || d->slot_count == 0) return false;
-    d->slots = calloc(d->slot_count, sizeof *d->slots);
-    if (d->slots == NULL) return false;
-    struct kv_slice rest = kv_buf_slice(&r->items);
-    for (uint32_t i = 0; i < d->slot_count; i++) (void)txn_item_next(&rest, &d->slots[i].item);
-    qsort(d->slots + 1, d->slot_count - 1, sizeof *d->slots, slot_order);
-    return true;
-}
-
 static void recover(struct group *g, struct lock *lock, uint64_t now_ns)
 {
     struct worker *w = g->w;
@@ -90,8 +97,11 @@ static void recover(struct group *g, struct lock *lock, uint64_t now_ns)
     if (r == NULL) return;
     struct txn_driver *d = &r->driver;
     r->name = name;
+    r->partition = g->id;
     *d = (struct txn_driver){.ops = &recovery_ops, .w = w, .keyspace = g->descriptor.keyspace, .header.id = lock->id};
-    if (!slots_make(r, g, lock, &row) || !kv_map_put(&w->txn->recovering, name, r)) {
+    txn_item_put(&r->items, &(struct txn_item){.key = row.step.primary});
+    kv_buf_append_slice(&r->items, row.step.items);
+    if (!slots_make(r) || !kv_map_put(&w->txn->recovering, name, r)) {
         destroy(d);
         return;
     }
@@ -107,7 +117,8 @@ static void excuse(const struct worker *w, struct lock *lock, uint32_t node, uin
 {
     uint64_t renewed_ns = now_ns + KV_MS(lock->ttl_ms), max_ns = w->config->raft_busy_max;
     bool is_anybodys = (lock->flags & TXN_STEP_RESERVES) != 0; /* a reservation names no coordinator */
-    if (!lock->is_primary || lock->is_committed || (node != 0 && lock->node != node && !is_anybodys)) return;
+    assert(lock->is_primary);
+    if (lock->is_committed || (node != 0 && lock->node != node && !is_anybodys)) return;
     if (lock->due_ns >= renewed_ns || lock->excused_ns >= max_ns) return;
     if (lag_ns > renewed_ns - lock->due_ns) lag_ns = renewed_ns - lock->due_ns;
     if (lag_ns > max_ns - lock->excused_ns) lag_ns = max_ns - lock->excused_ns;
@@ -121,10 +132,9 @@ void txn_excuse(struct worker *w, uint32_t node, uint64_t lag_ns, uint64_t now_n
     if (node != 0 && !peer_is_heard(w->peers, node)) return;
     for (uint32_t i = 0; i < w->active.count; i++) {
         struct group *g = w->active.at[i];
-        if (g->is_unlocked || g->dead || !group_has_caught_up(g)) continue;
-        uint32_t cursor = 0;
-        for (struct lock *lock = NULL; (lock = locks_next(g, &cursor, lock)) != NULL;)
-            excuse(w, lock, node, lag_ns, now_ns);
+        if (!leads_locks(g)) continue;
+        struct kv_list *primaries = &locks_of(g)->primaries;
+        kv_list_each(at, primaries) excuse(w, container_of(at, struct lock, among_primaries), node, lag_ns, now_ns);
     }
 }
 
@@ -144,7 +154,7 @@ void recovery_tick(struct worker *w, uint64_t now_ns)
     w->txn->recover_ns = now_ns + KV_MS(LOOK_MS);
     for (uint32_t i = 0; i < w->active.count; i++) { /* a leader with locks does not go quiescent */
         struct group *g = w->active.at[i];
-        if (g->is_unlocked || g->dead || !group_has_caught_up(g)) continue;
+        if (!leads_locks(g)) continue;
         if (now_ns < g->led_ns + peers_allow_distance(w, KV_MS(NEW_LEADER_MS))) continue;
         uint32_t cursor = 0;
         for (struct lock *lock = NULL; (lock = locks_next(g, &cursor, lock)) != NULL;) {

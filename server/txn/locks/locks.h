@@ -9,7 +9,8 @@
  * memory, and the lock queue is where requests wait for them at the leader. While both are empty, group.is_unlocked
  * is set and ordinary requests look at nothing else. */
 struct lock {
-    struct lock *chain; /* of the same hash */
+    struct lock *chain;             /* of the same hash */
+    struct kv_list among_primaries; /* if it is one */
     struct txn_id id;
     uint64_t index;      /* applied index when it entered the table */
     uint64_t since_ns;   /* the time then */
@@ -40,7 +41,8 @@ struct txn_awaited txn_awaited_of(const struct kv_reply *failure);
 struct lock_waiter;
 struct group_locks {
     bool is_loaded;
-    struct kv_map table; /* hash of the key -> struct lock */
+    struct kv_map table;      /* hash of the key -> struct lock */
+    struct kv_list primaries; /* of the table, which may hold thousands of other locks for each */
     struct deletions deletions;
     uint32_t long_count, reserving_count; /* locks of large commands (commands/bulk/staging.h) */
     uint64_t long_streams[4];             /* a bit for the connection of each, until all have ended */

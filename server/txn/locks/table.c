@@ -38,9 +38,12 @@ static void table_remove(struct group_locks *l, struct kv_slice key)
     struct lock *head = kv_map_remove(&l->table, hash), **link = &head;
     while (*link != NULL && !kv_slice_eq((*link)->key, key)) link = &(*link)->chain;
     struct lock *lock = *link;
-    if (lock != NULL) *link = lock->chain;
-    if (lock != NULL) count_large(l, lock, UINT32_MAX);
-    free(lock);
+    if (lock != NULL) {
+        *link = lock->chain;
+        count_large(l, lock, UINT32_MAX);
+        kv_list_remove(&lock->among_primaries);
+        free(lock);
+    }
     if (head != NULL && !kv_map_put(&l->table, hash, head)) abort();
 }
 
@@ -63,6 +66,7 @@ static void table_add(struct group *g, const struct store_row *row)
                           .is_committed = txn_lock_is_committed(&stored),
                           .key = {lock->bytes, row->key.size}};
     count_large(g->locks, lock, 1);
+    if (lock->is_primary) kv_list_append(&g->locks->primaries, &lock->among_primaries);
     memcpy(lock->bytes, row->key.data, row->key.size);
     if (!kv_map_put(&g->locks->table, hash, lock)) abort();
     g->is_unlocked = false;
@@ -91,6 +95,7 @@ struct group_locks *locks_of(struct group *g)
         g->locks = calloc(1, sizeof *g->locks);
         if (g->locks == NULL) abort();
         g->locks->waiting_end = &g->locks->waiting;
+        kv_list_init(&g->locks->primaries);
     }
     if (!g->locks->is_loaded) table_load(g);
     return g->locks;
@@ -109,6 +114,7 @@ void locks_reload(struct group *g)
             free(lock);
         }
     kv_map_free(&g->locks->table);
+    kv_list_init(&g->locks->primaries);
     g->locks->long_count = g->locks->reserving_count = 0;
     g->locks->is_loaded = false;
 }
