@@ -45,8 +45,9 @@ mixed: ## job queues, sessions, an AP keyspace, a feed and backups under faults,
 	+@export MIXED_SECONDS=$(MIXED_SECONDS) BUILD=$(BUILD) && $(submake) all && sh tests/e2e/mixed.sh
 # A map of 1 TiB does not fit between the shadows of every address layout. rot.sh sends a node SIGSEGV.
 # Each cluster gets two cores: with one, its nodes miss the default deadlines.
+# Huge pages spare most of the page faults in the shadow of a large value.
 tsan_env = SANITIZED=thread RSS_SLACK_MB=1000 E2E_JOBS=$$((($(JOBS) + 1) / 2)) TEST_SECONDS=600 KVD_STORAGE_MAP=4GiB \
-           TSAN_OPTIONS=history_size=4:handle_segv=0
+           TSAN_OPTIONS=history_size=4:handle_segv=0:no_huge_pages_for_shadow=0
 ifeq ($(SANITIZE),thread)
 $(BUILD)/kvd: $(call obj,$(tsan_shim))
 endif
