@@ -84,7 +84,7 @@
       "PEM certificate chain; if set, the Redis and HTTP ports accept only TLS; reloaded on SIGHUP")                   \
     X(tls_key, "tls.key", TEXT, "", 0, 255, "unencrypted PEM private key for tls.cert; reloaded on SIGHUP")            \
     X(resp_deadline, "resp.deadline", DURATION, "2s", 1000000, 3600000000000,                                          \
-      "how long a Redis request may wait for a leader or a quorum")                                                    \
+      "how long a Redis request may wait for a leader or a quorum; very many arguments add to it")                     \
     X(resp_retryable_errors, "resp.retryable_errors", BOOL, "false", 0, 1,                                             \
       "on resp.port, begin the error of a command that an outage kept from running with LOADING, which common "        \
       "clients retry")                                                                                                 \

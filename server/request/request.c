@@ -213,10 +213,16 @@ void request_park(struct request *r, uint64_t delay_ns)
     r->retry_ns = env_now_ns(r->w->env) + (delay_ns == 0 ? KV_MS(UNWOKEN_MS) : delay_ns);
 }
 
+uint64_t request_patience_ns(const struct request *r)
+{
+    if (r->body.deadline_ms != 0) return KV_MS(r->body.deadline_ms);
+    return r->w->config->resp_deadline + KV_MS(r->body.arg_count / KEYS_PER_MILLISECOND);
+}
+
 bool request_prolong(struct request *r)
 {
     if (r->body.hops > 0) return false;
-    uint64_t until_ns = env_now_ns(r->w->env) + r->w->config->resp_deadline + KV_SECONDS(1);
+    uint64_t until_ns = env_now_ns(r->w->env) + request_patience_ns(r) + KV_SECONDS(1);
     bool is_remembered = r->trace.started_ns != 0 && until_ns < r->trace.started_ns + KV_MS(KV_REPEAT_MS_MAX);
     if (r->body.deadline_ms == 0 && is_remembered) r->deadline_ns = until_ns;
     return true;

@@ -101,6 +101,7 @@ static inline const struct request *request_next_or_last(const struct request *r
 }
 
 enum { REQUEST_DEADLINES_MS = 50 }; /* how often all open requests are walked if none of them is parked */
+enum { KEYS_PER_MILLISECOND = 20 }; /* very many keys take time, so deadlines and locks grow at this rate */
 
 #define REQUEST_REPLY_TOO_BIG "the reply is over limit.output; ask for less at a time"
 
@@ -142,6 +143,7 @@ void request_refuse_key(struct request *r, const struct kv_key_rule *rule, enum 
                         struct kv_slice key);           /* as above */
 void request_forward(struct request *r, uint32_t node); /* one that stands in no line, to that node or worker */
 void request_park(struct request *r, uint64_t delay_ns); /* waits for a leader inside its deadline */
+uint64_t request_patience_ns(const struct request *r);   /* from its start to its deadline */
 /* It waits for a lock that is held for long. Without a deadline of its own, a client's request gets more time. False:
  * it was forwarded, and must be sent back, so that its sender does the same and then asks again. */
 bool request_prolong(struct request *r);

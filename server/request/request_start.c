@@ -79,8 +79,7 @@ void request_start(struct request *r)
         request_fail(r, KV_BAD_ARGUMENT, "no such operation");
         return;
     }
-    uint64_t wait = r->body.deadline_ms != 0 ? KV_MS(r->body.deadline_ms) : w->config->resp_deadline;
-    r->deadline_ns = worker_event_now_ns(w) + wait;
+    r->deadline_ns = worker_event_now_ns(w) + request_patience_ns(r);
     r->is_write = info->kind == KV_OP_KIND_W;
     if (r->body.keyspace == KV_KEYSPACE_SYSTEM && !is_trusted(r)) r->body.keyspace = KV_KEYSPACE_DEFAULT; /* not said */
     r->stands = r->is_write && !kv_op_is_of_merges(op) && !request_is_siblings_own(r);

@@ -61,8 +61,8 @@ void txn_driver_begin(struct txn_driver *d, enum txn_phase phase, uint32_t first
         *d->link = d;
         d->renew_ns = worker_event_now_ns(d->w) + KV_MS(RENEW_MS);
     }
-    if (phase == TXN_LOCK && d->slot_count / TXN_KEYS_PER_MS > d->header.ttl_ms) {
-        d->header.ttl_ms = d->slot_count / TXN_KEYS_PER_MS;
+    if (phase == TXN_LOCK && d->slot_count / KEYS_PER_MILLISECOND > d->header.ttl_ms) {
+        d->header.ttl_ms = d->slot_count / KEYS_PER_MILLISECOND;
         d->renew_ns = 0;
     }
     d->phase = phase;

@@ -22,8 +22,6 @@ enum txn_phase {
     TXN_PHASES
 };
 
-enum { TXN_KEYS_PER_MS = 20 }; /* very many keys delay steps and renewals, so deadlines and locks grow at this rate */
-
 struct txn_driver;
 struct txn_driver_ops {
     /* The step for the keys from `first` on has succeeded. An error ends the phase. May run while an entry is being

@@ -82,7 +82,7 @@ static bool pin_for_commit(struct coordinator *c)
 
 static uint64_t step_ns(const struct coordinator *c)
 {
-    return c->driver.w->config->resp_deadline + KV_MS(c->driver.slot_count / TXN_KEYS_PER_MS);
+    return c->driver.w->config->resp_deadline + KV_MS(c->driver.slot_count / KEYS_PER_MILLISECOND);
 }
 
 void coordinator_extend_deadline(struct coordinator *c)

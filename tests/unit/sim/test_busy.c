@@ -288,8 +288,36 @@ START_TEST(a_script_may_use_its_time_at_another_node)
 }
 END_TEST
 
+/* Node 2 leads some of the keys, and stands still as if they took it that long. */
+static enum kv_err ask_about_keys(enum kv_op op, uint32_t count, uint64_t stall_ms)
+{
+    enum { KEYS_MAX = 40000 };
+    static char names[KEYS_MAX][8];
+    static struct kv_slice keys[KEYS_MAX];
+    for (uint32_t i = 0; i < count; i++) keys[i] = kv_slice(names[i], (size_t)sprintf(names[i], "k%u", i));
+    stall(2, 2, stall_ms);
+    ask_args(1, op, keys, count);
+    run_ms(stall_ms);
+    return last.err;
+}
+
+START_TEST(a_deadline_grows_by_a_second_for_20000_keys)
+{
+    const enum kv_op ops[] = {KV_OP_DEL, KV_OP_EXISTS};
+    start((struct cluster_options){.nodes = 3, .tune = never_quiet});
+    for (size_t i = 0; i < 2; i++) {
+        ck_assert_int_eq(ask_about_keys(ops[i], 2000, 3500), KV_UNAVAILABLE);
+        ck_assert_int_eq(ask_about_keys(ops[i], 40000, 3500), KV_OK);
+        ck_assert_int_eq(ask_about_keys(ops[i], 40000, 4500), KV_UNAVAILABLE);
+    }
+    defaults.deadline_ms = 2000; /* the client's own stays */
+    ck_assert_int_eq(ask_about_keys(KV_OP_DEL, 40000, 3500), KV_UNAVAILABLE);
+    finish();
+}
+END_TEST
+
 UNIT_MAIN("busy", stalls_cost_no_election_and_no_link, a_freeze_of_all_machines_costs_no_election,
           a_stall_is_excused_for_raft_busy_max, a_node_that_stops_or_dies_is_not_waited_for, a_stall_lengthens_no_lease,
           a_pipeline_of_long_commands_lets_ticks_through, a_backlog_of_replies_costs_no_link,
           a_backlog_of_requests_costs_no_link, a_stall_costs_no_lock, a_script_may_use_its_time_at_another_node,
-          a_lock_is_excused_for_raft_busy_max)
+          a_lock_is_excused_for_raft_busy_max, a_deadline_grows_by_a_second_for_20000_keys)
