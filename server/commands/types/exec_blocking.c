@@ -2,7 +2,6 @@
 
 #include <math.h>
 
-#include "client/base/mutant.h"
 #include "server/commands/collection/collection_args.h"
 
 const char *blocking_timeout_parse(struct kv_slice text, uint64_t *ms)
@@ -64,7 +63,6 @@ static void pop_zset(struct exec *x, const struct kv_slice *key, exec_command *p
     if (!exec_is_running(x)) return;
     uint8_t *header = x->reply->data + x->reply->start + at;
     if (memcmp(header, pair, sizeof pair - 1) != 0) { /* the head promises a member that no row holds */
-        assert(!MUTANT(work_limit_hides_rows));
         exec_refuse_missing(x);
         return;
     }

@@ -141,6 +141,18 @@ static const char *run_txn(uint32_t flags, const char *text)
     return (const char *)reply.data;
 }
 
+/* If it went on, MGET would return two values and a nil, and so pass the reply's limit too. */
+START_TEST(a_command_stops_at_the_work_limit_of_its_transaction)
+{
+    begin();
+    run("SETRANGE s 999 x");
+    server_limits.txn_work_bytes = 1500;
+    server_limits.txn_reply_bytes = 1600;
+    ck_assert_ptr_nonnull(strstr(run_txn(0, "SET a 1;MGET s s s"), "transaction processes more"));
+    end();
+}
+END_TEST
+
 /* Replies are kept in dedup rows, so they must be those of the replicas that have only level 2. */
 START_TEST(level_2_notices_limits_as_its_release_does)
 {
@@ -278,5 +290,5 @@ END_TEST
 UNIT_MAIN("exec_outcomes", a_level_2_entry_knows_no_later_option, a_command_that_reads_one_row_over_and_over_is_refused,
           a_write_whose_reply_lacks_memory_is_a_fault, a_write_whose_reply_passes_the_buffer_changes_nothing,
           a_pop_stops_building_a_reply_that_it_will_refuse, an_exhausted_state_refuses_and_hides_nothing,
-          level_2_notices_limits_as_its_release_does, a_fetch_without_a_lock_notices_every_change,
-          a_fetch_without_a_lock_notices_each_step_of_a_rank_tree)
+          a_command_stops_at_the_work_limit_of_its_transaction, level_2_notices_limits_as_its_release_does,
+          a_fetch_without_a_lock_notices_every_change, a_fetch_without_a_lock_notices_each_step_of_a_rank_tree)
