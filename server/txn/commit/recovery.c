@@ -55,7 +55,7 @@ static bool slots_make(struct recovery *r)
     return true;
 }
 
-/* The transaction's locks in this partition. There may be thousands, so they wait until the primary is gone. */
+/* The transaction's locks in this partition. There may be thousands: list them once the primary is gone. */
 static bool add_secondaries(struct recovery *r)
 {
     struct group *g = worker_group(r->driver.w, r->partition);
