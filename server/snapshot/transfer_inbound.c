@@ -429,12 +429,14 @@ bool transfer_is_inbound(const struct worker *w, uint32_t group)
     return false;
 }
 
-/* A sender that gave up, or died, does not say so; what it sent may be as large as the disk. */
+/* A sender that gave up, or died, does not say so; what it sent may be as large as the disk. The replica of a dropped
+ * keyspace is deleted only after its transfer has ended. */
 void transfer_expire_inbound(struct worker *w, uint64_t now_ns)
 {
     for (struct inbound *in = w->snapshots->inbound, *next; in != NULL; in = next) {
         next = in->next;
-        if (!in->busy && now_ns - in->heard_ns > KV_SECONDS(60)) inbound_remove(in);
+        bool is_abandoned = now_ns - in->heard_ns > KV_SECONDS(60) || keyspaces_is_gone(w, in->descriptor.keyspace);
+        if (!in->busy && is_abandoned) inbound_remove(in);
     }
 }
 

@@ -1,0 +1,74 @@
+/* A node gives up all that it holds of a dropped keyspace, without waiting for anybody. */
+#include "server/snapshot/transfer.h"
+#include "tests/unit/sim/commands.h"
+
+enum { KEYSPACE_REPLICAS = 3, SNAPSHOT_BYTES = 100 << 10 };
+
+static struct group *replica_in_keyspace(uint32_t node)
+{
+    uint64_t id;
+    void *value;
+    for (uint32_t cursor = 0; kv_map_next(&cluster_worker(cluster, node)->groups, &cursor, &id, &value);) {
+        struct group *g = value;
+        if (g->descriptor.keyspace == defaults.keyspace) return g;
+    }
+    return NULL;
+}
+
+static void receive_first_chunk(struct group *g, const struct group *leader)
+{
+    struct kv_buf descriptor = {0};
+    raft_term term = raft_term_now(leader->raft);
+    descriptor_encode(&g->descriptor, &descriptor);
+    transfer_receive(g->w, leader->w->node_id,
+                     &(struct peer_snapshot){.group = g->id,
+                                             .from = leader->replica,
+                                             .to = g->replica,
+                                             .id = 7,
+                                             .term = term,
+                                             .index = leader->applied + 1000,
+                                             .index_term = term,
+                                             .descriptor = kv_buf_slice(&descriptor),
+                                             .size = SNAPSHOT_BYTES,
+                                             .data = kv_str("rows")});
+    kv_buf_free(&descriptor);
+}
+
+START_TEST(an_unfinished_snapshot_does_not_keep_the_replica)
+{
+    start((struct cluster_options){.nodes = KEYSPACE_REPLICAS});
+    struct kv_keyspace k = {.name = kv_str("t"), .kind = KV_KEY_RANGE, .partitions = 1, .replicas = KEYSPACE_REPLICAS};
+    define_keyspace(KV_OP_KSCREATE, &k);
+    run_ms(5000);
+    struct group *leader = NULL, *follower = NULL;
+    for (uint32_t node = 1; node <= KEYSPACE_REPLICAS; node++) {
+        struct group *g = replica_in_keyspace(node);
+        ck_assert_ptr_nonnull(g);
+        if (group_leads(g)) leader = g;
+        else follower = g;
+    }
+    ck_assert(leader != NULL && follower != NULL);
+    struct worker *w = follower->w;
+    uint32_t group = follower->id;
+    receive_first_chunk(follower, leader);
+    run_ms(1000);
+    ck_assert(transfer_is_inbound(w, group));
+
+    ask(1, "KSDROP t");
+    ck_assert_int_eq(last.err, KV_OK);
+    run_ms(3000);
+    ck_assert(!transfer_is_inbound(w, group));
+    ck_assert_ptr_null(worker_group(w, group));
+    finish();
+}
+END_TEST
+
+int main(void)
+{
+    Suite *suite = suite_create("dropped_keyspace");
+    TCase *c = tcase_create("dropped_keyspace");
+    tcase_add_test(c, an_unfinished_snapshot_does_not_keep_the_replica);
+    tcase_set_timeout(c, 60);
+    suite_add_tcase(suite, c);
+    return unit_finish(suite);
+}
