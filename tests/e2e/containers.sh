@@ -74,8 +74,9 @@ up single
 reads single || die "the single node has lost its data"
 
 for compose in 'docker compose' docker-compose; do
-    case $($compose version --short 2>/dev/null) in '' | 1.*) continue ;; esac # version 1 refuses a project's name
+    version=$($compose version --short 2>/dev/null)
+    case ${version#v} in '' | 1.* | 2.[0-3].*) continue ;; esac # early versions refuse a project's name
     $compose -f tools/package/compose.yaml config --quiet || die "$compose config"
     echo "ok: $compose config" && exit 0
 done
-echo "skipped: the check of the compose file, no Docker Compose 2 or later here"
+echo "skipped: the check of the compose file, no Docker Compose 2.4 or later here"
