@@ -1,4 +1,4 @@
-/* A node gives up all that it holds of a dropped keyspace, without waiting for anybody. */
+/* A node deletes the replica of a dropped keyspace without waiting for the sender of a snapshot. */
 #include "server/snapshot/transfer.h"
 #include "tests/unit/sim/commands.h"
 
@@ -50,15 +50,25 @@ START_TEST(an_unfinished_snapshot_does_not_keep_the_replica)
     ck_assert(leader != NULL && follower != NULL);
     struct worker *w = follower->w;
     uint32_t group = follower->id;
+    bool is_writing = _i == 1;
+    if (is_writing) disk_sim_slow(cluster_disk(cluster, w->node_id), 1, 400000); /* 0.4 s for a microsecond's work */
     receive_first_chunk(follower, leader);
-    run_ms(1000);
+    if (!is_writing) run_ms(1000);
     ck_assert(transfer_is_inbound(w, group));
 
-    ask(1, "KSDROP t");
+    ask(leader->w->node_id, "KSDROP t");
     ck_assert_int_eq(last.err, KV_OK);
-    run_ms(3000);
+    if (is_writing) { /* the disk still uses the chunk */
+        run_ms(100);
+        ck_assert(keyspaces_is_gone(w, defaults.keyspace));
+        ck_assert(transfer_is_inbound(w, group));
+        disk_sim_slow(cluster_disk(cluster, w->node_id), 1, 1);
+    }
+    run_ms(5000);
     ck_assert(!transfer_is_inbound(w, group));
     ck_assert_ptr_null(worker_group(w, group));
+    struct store_group stored;
+    ck_assert(!store_group_get(w->store, group, &stored) || stored.state == CHECKPOINT_GROUP_TOMBSTONE);
     finish();
 }
 END_TEST
@@ -67,7 +77,7 @@ int main(void)
 {
     Suite *suite = suite_create("dropped_keyspace");
     TCase *c = tcase_create("dropped_keyspace");
-    tcase_add_test(c, an_unfinished_snapshot_does_not_keep_the_replica);
+    tcase_add_loop_test(c, an_unfinished_snapshot_does_not_keep_the_replica, 0, 2);
     tcase_set_timeout(c, 60);
     suite_add_tcase(suite, c);
     return unit_finish(suite);
