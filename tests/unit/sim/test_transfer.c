@@ -4,6 +4,7 @@
 #include "server/snapshot/state.h"
 #include "server/snapshot/transfer.h"
 #include "tests/sim/cluster.h"
+#include "tests/unit/sim/snapshot_chunk.h"
 #include "tests/unit/unit.h"
 #include <sodium.h>
 
@@ -69,23 +70,13 @@ static void end(void)
     sim_destroy(sim);
 }
 
-/* The first four bytes of a snapshot come to the follower. */
-static void receive(uint64_t index, uint64_t term, uint64_t size)
-{
-    struct kv_buf descriptor = {0};
-    descriptor_encode(&g->descriptor, &descriptor);
-    transfer_receive(g->w, leader->w->node_id,
-                     &(struct peer_snapshot){.group = g->id, .from = leader->replica, .to = g->replica, .id = 7, .term = term, .index = index, .index_term = term, .descriptor = kv_buf_slice(&descriptor), .size = size, .data = kv_str("rows")});
-    kv_buf_free(&descriptor);
-}
-
 START_TEST(the_log_may_be_quicker)
 {
     begin((uint64_t)_i);
     struct raft_status now;
     raft_status(g->raft, env_now_ns(g->w->env), &now);
     disk_sim_slow(cluster_disk(cluster, follower), 1, 400000); /* 0.4 s for what takes a microsecond */
-    receive(now.last + 1, now.term, 4);
+    receive_first_chunk(g, leader, now.last + 1, 4);
     for (int i = 0; i < 3; i++) write_at(leader->w->node_id);
     run(100);
     ck_assert_uint_eq(answered, 3);
@@ -106,7 +97,7 @@ START_TEST(what_is_never_ended_is_forgotten)
     struct raft_status now;
     raft_status(g->raft, env_now_ns(g->w->env), &now);
     uint64_t before = disk_mem_bytes(disk_sim_mem(cluster_disk(cluster, follower)));
-    receive(now.last + 1000, now.term, 100 << 10);
+    receive_first_chunk(g, leader, now.last + 1000, 100 << 10);
     run(1000);
     ck_assert_ptr_nonnull(g->w->snapshots->inbound);
     ck_assert_uint_gt(disk_mem_bytes(disk_sim_mem(cluster_disk(cluster, follower))), before);

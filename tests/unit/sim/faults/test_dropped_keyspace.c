@@ -1,6 +1,7 @@
 /* A node deletes the replica of a dropped keyspace without waiting for the sender of a snapshot. */
 #include "server/snapshot/transfer.h"
 #include "tests/unit/sim/commands.h"
+#include "tests/unit/sim/snapshot_chunk.h"
 
 enum { KEYSPACE_REPLICAS = 3, SNAPSHOT_BYTES = 100 << 10 };
 
@@ -13,25 +14,6 @@ static struct group *replica_in_keyspace(uint32_t node)
         if (g->descriptor.keyspace == defaults.keyspace) return g;
     }
     return NULL;
-}
-
-static void receive_first_chunk(struct group *g, const struct group *leader)
-{
-    struct kv_buf descriptor = {0};
-    raft_term term = raft_term_now(leader->raft);
-    descriptor_encode(&g->descriptor, &descriptor);
-    transfer_receive(g->w, leader->w->node_id,
-                     &(struct peer_snapshot){.group = g->id,
-                                             .from = leader->replica,
-                                             .to = g->replica,
-                                             .id = 7,
-                                             .term = term,
-                                             .index = leader->applied + 1000,
-                                             .index_term = term,
-                                             .descriptor = kv_buf_slice(&descriptor),
-                                             .size = SNAPSHOT_BYTES,
-                                             .data = kv_str("rows")});
-    kv_buf_free(&descriptor);
 }
 
 START_TEST(an_unfinished_snapshot_does_not_keep_the_replica)
@@ -52,7 +34,7 @@ START_TEST(an_unfinished_snapshot_does_not_keep_the_replica)
     uint32_t group = follower->id;
     bool is_writing = _i == 1;
     if (is_writing) disk_sim_slow(cluster_disk(cluster, w->node_id), 1, 400000); /* 0.4 s for a microsecond's work */
-    receive_first_chunk(follower, leader);
+    receive_first_chunk(follower, leader, leader->applied + 1000, SNAPSHOT_BYTES);
     if (!is_writing) run_ms(1000);
     ck_assert(transfer_is_inbound(w, group));
 
