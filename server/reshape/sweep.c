@@ -44,7 +44,7 @@ void keyspaces_tick(struct worker *w)
         if (!store_group_get(w->store, id, &sg) || sg.state == CHECKPOINT_GROUP_TOMBSTONE) continue;
         if (descriptor_decode(sg.descriptor, &d) != KV_OK || !keyspaces_is_gone(w, d.keyspace)) continue;
         const struct group *g = worker_group(w, id);
-        if ((g != NULL && g->installing) || transfer_is_inbound(w, id)) { /* it runs to its end first */
+        if ((g != NULL && g->installing) || transfer_is_inbound(w, id)) { /* its disk work ends first */
             left = true;
             continue;
         }
