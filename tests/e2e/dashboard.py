@@ -97,6 +97,12 @@ def load(stop):
         pipeline.execute()
 
 
+def partition_names():
+    """As the cluster has them now: the load can split a partition at any time."""
+    keyspaces = [json.loads(kvctl("keyspace", "show", name, "-o", "json")) for name in ("default", "orders")]
+    return sorted(f"p{partition['id']}" for keyspace in keyspaces for partition in keyspace["ranges"])
+
+
 def overview():
     stop = threading.Event()
     threading.Thread(target=load, args=(stop,), daemon=True).start()
@@ -117,7 +123,7 @@ def overview():
     browser.shows("#hot", "user:1")
     until("a job with its partition", lambda: re.search(r"splitp\d+", browser.texts("#jobs")[0]))
     assert browser.evaluate("document.querySelector('#rate .legend > :last-child > span').style.color") == "var(--bad)"
-    until("12 led partitions", lambda: len(browser.texts(".cell:not(.leaderless)")) == 12)
+    until("every partition is led", lambda: sorted(browser.texts(".cell:not(.leaderless) b")) == partition_names())
     until("ten links", lambda: len(browser.texts("#topology .link.up")) == 10)
     until("rates", lambda: all(text.split()[-1] not in "0–" for text in browser.texts("#rate .legend > span")[:2]))
     assert not browser.texts("#latency .legend")[0].endswith("–")
