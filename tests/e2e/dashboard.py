@@ -97,10 +97,16 @@ def load(stop):
         pipeline.execute()
 
 
-def partition_names():
-    """As the cluster has them now: the load can split a partition at any time."""
-    keyspaces = [json.loads(kvctl("keyspace", "show", name, "-o", "json")) for name in ("default", "orders")]
-    return sorted(f"p{partition['id']}" for keyspace in keyspaces for partition in keyspace["ranges"])
+def partition_names(keyspace):
+    ranges = json.loads(kvctl("keyspace", "show", keyspace, "-o", "json"))["ranges"]
+    return [f"p{partition['id']}" for partition in ranges]
+
+
+def shows_every_partition_led():
+    """The load can split a partition of `default` at any time; `orders` has no load."""
+    default, orders = partition_names("default"), partition_names("orders")
+    shown = browser.texts(".cell:not(.leaderless) b")
+    return len(default) >= 8 and len(orders) == 4 and sorted(shown) == sorted(default + orders)
 
 
 def overview():
@@ -123,7 +129,7 @@ def overview():
     browser.shows("#hot", "user:1")
     until("a job with its partition", lambda: re.search(r"splitp\d+", browser.texts("#jobs")[0]))
     assert browser.evaluate("document.querySelector('#rate .legend > :last-child > span').style.color") == "var(--bad)"
-    until("every partition is led", lambda: sorted(browser.texts(".cell:not(.leaderless) b")) == partition_names())
+    until("every partition is led", shows_every_partition_led)
     until("ten links", lambda: len(browser.texts("#topology .link.up")) == 10)
     until("rates", lambda: all(text.split()[-1] not in "0–" for text in browser.texts("#rate .legend > span")[:2]))
     assert not browser.texts("#latency .legend")[0].endswith("–")
