@@ -44,6 +44,7 @@ START_TEST(an_unfinished_snapshot_does_not_keep_the_replica)
         run_ms(100);
         ck_assert(keyspaces_is_gone(w, defaults.keyspace));
         ck_assert(transfer_is_inbound(w, group));
+        ck_assert_ptr_nonnull(worker_group(w, group));
         disk_sim_slow(cluster_disk(cluster, w->node_id), 1, 1);
     }
     run_ms(5000);
