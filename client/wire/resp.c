@@ -88,6 +88,11 @@ static enum kv_err resp_bulk(struct kv_slice in, size_t bytes_max, struct resp_v
     return KV_OK;
 }
 
+static bool resp_is_reshaped(const struct resp_value *v, struct kv_slice raw)
+{
+    return (v->type == RESP_ARRAY || v->type == RESP_MAP) && raw.data[1] == '+';
+}
+
 static enum kv_err resp_count(struct kv_slice in, struct resp_value *v, size_t *end)
 {
     enum kv_err err = resp_number(in, &v->number, end);
@@ -98,7 +103,7 @@ static enum kv_err resp_count(struct kv_slice in, struct resp_value *v, size_t *
         return KV_OK;
     }
     if (v->number < 0) return KV_MALFORMED;
-    bool pairs = v->type == RESP_MAP || v->type == RESP_ATTRIBUTE;
+    bool pairs = v->type == RESP_MAP || v->type == RESP_ATTRIBUTE || resp_is_reshaped(v, in);
     return v->number > (pairs ? RESP_COUNT_MAX / 2 : RESP_COUNT_MAX) ? KV_TOO_BIG : KV_OK;
 }
 
@@ -218,6 +223,7 @@ void resp_put_status(struct kv_buf *b, const char *text)
 /* A line break inside would let a key or a value forge the next reply. */
 static void resp_put_error_line(struct kv_buf *b, struct kv_slice text)
 {
+    if (text.size > LINE_BYTES_MAX) text.size = LINE_BYTES_MAX;
     uint8_t *p = kv_buf_reserve(b, text.size + 3);
     if (p == NULL) return;
     *p++ = RESP_ERROR;
@@ -384,11 +390,6 @@ static void resp_put_as_resp2(struct kv_buf *b, const struct resp_value *v, stru
     case RESP_MAP: resp_put_number(b, RESP_ARRAY, (int64_t)resp_children(v)); break;
     case RESP_ATTRIBUTE: break; /* RESP2 has no place for it; the caller skips its pairs */
     }
-}
-
-static bool resp_is_reshaped(const struct resp_value *v, struct kv_slice raw)
-{
-    return (v->type == RESP_ARRAY || v->type == RESP_MAP) && raw.data[1] == '+';
 }
 
 void resp_to_resp3(struct kv_slice value, struct kv_buf *out)

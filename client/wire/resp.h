@@ -57,6 +57,6 @@ void resp_insert_bulk(struct kv_buf *b, size_t at, struct kv_slice s);
 void resp_to_resp3(struct kv_slice value, struct kv_buf *out);
 /* Appends RESP3 `value` (one or more whole values) to `out` as RESP2: null "$-1",
  * maps flat arrays, doubles and verbatim bulk, booleans integers; attributes are
- * dropped. A value that does not parse sets `failed`. */
+ * dropped, and a bulk error is cut to a line of 64 KiB. A value that does not parse sets `failed`. */
 void resp_to_resp2(struct kv_slice value, struct kv_buf *out);
 #endif

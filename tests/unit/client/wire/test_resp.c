@@ -60,7 +60,7 @@ START_TEST(what_is_no_value_is_refused_untouched)
         {"+a\nb\r\n", KV_MALFORMED}, {"+a\rb\r\n", KV_MALFORMED}, {"=3\r\ntxt\r\n", KV_MALFORMED},
         {"=4\r\ntext\r\n", KV_MALFORMED}, {"!-1\r\n", KV_MALFORMED}, {"$1001\r\n", KV_TOO_BIG},
         {"*2147483648\r\n", KV_TOO_BIG},
-        {"%1073741824\r\n", KV_TOO_BIG}, /* flattened it would be over the limit */
+        {"%1073741824\r\n", KV_TOO_BIG}, {"*+1073741824\r\n", KV_TOO_BIG}, /* flattened they would be over the limit */
         {"$111111111111111111111111", KV_MALFORMED},
     };
     for (size_t i = 0; i < sizeof rows / sizeof rows[0]; i++) {
@@ -178,5 +178,29 @@ START_TEST(resp2_has_the_same_meaning)
 }
 END_TEST
 
+START_TEST(the_largest_values_can_be_read_as_resp2)
+{
+    enum { LINE_BYTES = 64 << 10 };
+    struct kv_buf in = {0}, out = {0};
+    kv_buf_printf(&in, "!%d\r\n%*s\r\n", LINE_BYTES + 1, LINE_BYTES + 1, "e");
+    kv_buf_append_text(&in, "%1073741823\r\n*+1073741823\r\n");
+    resp_to_resp2(kv_buf_slice(&in), &out);
+    ck_assert(!out.failed);
+
+    struct kv_slice converted = kv_buf_slice(&out);
+    struct resp_value v;
+    ck_assert_int_eq(resp_next(&converted, 0, &v), KV_OK);
+    ck_assert(v.type == RESP_ERROR && v.text.size == LINE_BYTES);
+    for (int i = 0; i < 2; i++) {
+        ck_assert_int_eq(resp_next(&converted, 0, &v), KV_OK);
+        ck_assert(v.type == RESP_ARRAY && v.number == RESP_COUNT_MAX - 1);
+    }
+    ck_assert_uint_eq(converted.size, 0);
+    kv_buf_free(&in);
+    kv_buf_free(&out);
+}
+END_TEST
+
 UNIT_MAIN("resp", each_type_is_read, what_is_no_value_is_refused_untouched, a_prefix_asks_for_more,
-          an_endless_line_is_cut, what_is_written_reads_back, resp2_has_the_same_meaning)
+          an_endless_line_is_cut, what_is_written_reads_back, resp2_has_the_same_meaning,
+          the_largest_values_can_be_read_as_resp2)
