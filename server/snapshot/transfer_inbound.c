@@ -430,7 +430,7 @@ bool transfer_is_inbound(const struct worker *w, uint32_t group)
 }
 
 /* A sender that gave up, or died, does not say so; what it sent may be as large as the disk. A transfer for a dropped
- * keyspace ends as soon as it is idle, because the deletion of its replica waits for it. */
+ * keyspace ends at the first tick that finds it idle, because the deletion of its replica waits for it. */
 void transfer_expire_inbound(struct worker *w, uint64_t now_ns)
 {
     for (struct inbound *in = w->snapshots->inbound, *next; in != NULL; in = next) {
