@@ -301,7 +301,18 @@ void resp_put_double(struct kv_buf *b, double v)
 {
     char text[RESP_DOUBLE_BYTES];
     kv_buf_append_u8(b, RESP_DOUBLE);
-    kv_buf_append_slice(b, resp_format_double(v, text));
+    kv_buf_append_slice(b, isnan(v) ? kv_str("nan") : resp_format_double(v, text)); /* RESP3 has no "-nan" */
+    kv_buf_append(b, "\r\n", 2);
+}
+
+void resp_put_bignum(struct kv_buf *b, struct kv_slice text)
+{
+    if (text.size > LINE_BYTES_MAX || !resp_is_bignum(text)) {
+        resp_put_bulk(b, text);
+        return;
+    }
+    kv_buf_append_u8(b, RESP_BIGNUM);
+    kv_buf_append_slice(b, text);
     kv_buf_append(b, "\r\n", 2);
 }
 

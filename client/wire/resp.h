@@ -39,6 +39,8 @@ void resp_put_map(struct kv_buf *b, size_t pairs);
 void resp_put_status_as_bulk(struct kv_buf *b, const char *text);
 void resp_put_set(struct kv_buf *b, size_t count);
 void resp_put_double(struct kv_buf *b, double v);
+/* Text that is no integer, or is over 64 KiB, becomes a bulk string, as every big number does in RESP2. */
+void resp_put_bignum(struct kv_buf *b, struct kv_slice text);
 enum { RESP_DOUBLE_BYTES = 32 };
 struct kv_slice resp_format_double(double v, char text[RESP_DOUBLE_BYTES]); /* 17 significant digits, as Redis 7.0 */
 

@@ -140,7 +140,7 @@ static bool put_table(struct writer *w) // NOLINT(misc-no-recursion)
     if (take_field(L, "err", LUA_TSTRING)) convert_put_line(w->out, RESP_ERROR, convert_text(L, -1));
     else if (take_field(L, "ok", LUA_TSTRING)) convert_put_line(w->out, RESP_STATUS, convert_text(L, -1));
     else if (take_field(L, "double", LUA_TNUMBER)) resp_put_double(w->out, lua_tonumber(L, -1));
-    else if (take_field(L, "big_number", LUA_TSTRING)) convert_put_line(w->out, RESP_BIGNUM, convert_text(L, -1));
+    else if (take_field(L, "big_number", LUA_TSTRING)) resp_put_bignum(w->out, convert_text(L, -1));
     else if (take_field(L, "map", LUA_TTABLE)) return put_entries(w, true);
     else if (take_field(L, "set", LUA_TTABLE)) return put_entries(w, false);
     else return put_array(w);

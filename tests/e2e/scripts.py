@@ -26,6 +26,8 @@ return {ok = 'fine'}
 return {err = 'MY fault'}
 return {redis.status_reply('a\nb'), redis.error_reply('oops'), redis.error_reply('-MY fault')}
 return {{double = 1.5}, {map = {a = 1}}, {set = {b = true}}, {big_number = '123'}}
+return {{big_number = 'abc'}, {big_number = ''}, {big_number = '1.5'}}
+return {{big_number = ('1'):rep(2^16)}, {big_number = ('1'):rep(2^16 + 1)}}
 return {redis.call('set', KEYS[1], 10), redis.call('incrby', 'a', ARGV[1]), redis.call('get', 'none') == false}
 redis.call('set', 'n', 0.1) redis.call('set', 'm', 2^53) return redis.call('mget', 'n', 'm', 'none')
 redis.call('hset', 'h', 'f', 1, 'g', 2) return redis.call('hgetall', 'h')
@@ -191,6 +193,10 @@ class Scripts(unittest.TestCase):
         for command in commands:
             with self.subTest(command):
                 self.assertEqual(raw_reply(PORT, *command), raw_reply(REDIS_PORT, *command))
+
+    def test_nan_has_no_sign(self):
+        reply = raw_reply(PORT, "EVAL", "return {{double = 0 / 0}, {double = -(0 / 0)}}", 0)
+        self.assertEqual(reply, b"*2\r\n$3\r\nnan\r\n$3\r\nnan\r\n$3\r\nend\r\n")
 
     def test_codecs_agree_with_redis(self):
         draw, real = random.Random(1), redis.Redis(port=REDIS_PORT)

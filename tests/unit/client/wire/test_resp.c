@@ -142,6 +142,17 @@ START_TEST(what_is_written_reads_back)
 }
 END_TEST
 
+START_TEST(only_an_integer_is_written_as_a_big_number)
+{
+    struct kv_buf b = {0};
+    resp_put_bignum(&b, kv_str("-12"));
+    resp_put_bignum(&b, kv_str("1\r\n2"));
+    resp_put_bignum(&b, kv_str(""));
+    ck_assert(kv_slice_eq(kv_buf_slice(&b), kv_str("(-12\r\n$4\r\n1\r\n2\r\n$0\r\n\r\n")));
+    kv_buf_free(&b);
+}
+END_TEST
+
 START_TEST(resp2_has_the_same_meaning)
 {
     static const struct {
@@ -203,4 +214,4 @@ END_TEST
 
 UNIT_MAIN("resp", each_type_is_read, what_is_no_value_is_refused_untouched, a_prefix_asks_for_more,
           an_endless_line_is_cut, what_is_written_reads_back, resp2_has_the_same_meaning,
-          the_largest_values_can_be_read_as_resp2)
+          only_an_integer_is_written_as_a_big_number, the_largest_values_can_be_read_as_resp2)
