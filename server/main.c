@@ -660,6 +660,9 @@ static void bound_malloc_retention(void)
     enum { MAPPED_BYTES_MIN = 4 << 20, KEPT_BYTES_MAX = 2 << 20 };
     (void)mallopt(M_MMAP_THRESHOLD, MAPPED_BYTES_MIN);
     (void)mallopt(M_TRIM_THRESHOLD, KEPT_BYTES_MAX);
+    /* Where malloc() and mallopt() are replaced, as by AddressSanitizer, glibc sets up its own heap in the first
+     * malloc_trim(), without a lock: that call must come before there are threads. */
+    (void)malloc_trim(0);
 }
 
 int main(int argc, char **argv)
