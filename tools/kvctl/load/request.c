@@ -128,7 +128,7 @@ static bool retry_later(struct load_request *r)
     struct env *env = kv_client_env(client_of(r->load));
     uint64_t wait_ns = KV_MS(r->failure.retry_after_ms > RETRY_MS ? r->failure.retry_after_ms : RETRY_MS);
     bool is_busy = kvctl_exit(r->failure.err, r->failure.applied) == EXIT_THROTTLED;
-    bool is_moving = r->is_to_owners && r->failure.err == KV_CONDITION;
+    bool is_moving = r->is_to_owners && (r->failure.err == KV_CONDITION || r->failure.err == KV_WRONG_SHARD);
     if ((!is_busy && !is_moving) || env_now_ns(env) + wait_ns >= r->deadline_ns) return false;
     r->timer.fire = retry_fire;
     env->ops->timer_start(env, &r->timer, wait_ns);
@@ -305,12 +305,11 @@ static bool owners_make(struct load_request *r, const struct kv_partition_info *
     return true;
 }
 
-static bool step_make(struct load_request *r)
+/* `p`: the partition whose owners are asked, or NULL. */
+static bool step_make(struct load_request *r, const struct kv_partition_info *p)
 {
     enum kv_op op = r->commands[r->at].op;
-    const struct kv_partition_info *p = r->is_to_owners ? load_partition_of(r->load, key_of(r)) : NULL;
-    r->is_to_owners = p != NULL && p->node_count > 0;
-    if (r->is_to_owners) return owners_make(r, p);
+    if (p != NULL) return owners_make(r, p);
     if (op == KV_OP_KVMERGEROW) return merges_make(r);
     bool joins = r->form == LOAD_BATCH && (op == KV_OP_MSET || op == KV_OP_KVRESTORE);
     return joins || r->count == 1 ? command_make(r) : transaction_make(r);
@@ -332,7 +331,17 @@ static void step_send(struct load_request *r)
     kv_arena_reset(&r->memory);
     kv_buf_clear(&r->encoded);
     r->failure.err = KV_OK;
-    if (!step_make(r)) {
+    const struct kv_partition_info *p = r->is_to_owners ? load_partition_of(l, key_of(r)) : NULL;
+    bool has_owners = p != NULL && p->node_count > 0;
+    if (r->is_to_owners && !has_owners && r->form == LOAD_SPREAD) { /* a coordinator would refuse the parts' sum */
+        const struct kv_result unknown = {.err = KV_WRONG_SHARD,
+                                          .text = "no owner of its partition is known; next: kvctl status"};
+        failure_note(r, &unknown, false);
+        step_failed(r);
+        return;
+    }
+    r->is_to_owners = has_owners;
+    if (!step_make(r, has_owners ? p : NULL)) {
         load_out_of_memory(l);
         request_end(r, false);
         return;

@@ -1,0 +1,25 @@
+#!/bin/sh
+# A load waits until the map shows the owners of an AP key whose siblings do not fit one row: each must get a part.
+. "$(dirname "$0")/lib.sh"
+load() { kvctl import "$T/files.tsv" --keyspace files --restart --timeout "$1" >"$T/out" 2>&1; } # TIMEOUT
+for sibling in 1 2 3 4; do
+    printf 'report\t%s\n' "$(head -c 4194304 /dev/zero | tr '\0' "$sibling")"
+done >"$T/files.tsv"
+cluster up --nodes 3 --base-port "$P" --role coordinator,gateway --role storage --role storage >/dev/null ||
+    die "up"
+
+# The keyspace is in the catalog, but its owners have yet to begin the partition.
+cluster kill 2 3 >/dev/null
+kvctl keyspace create files --mode ap --conflict siblings --partition hash:1 --replicas 2 --timeout 1s 2>"$T/out"
+has_partitions files 0 1 || die "the map has the partition, or lacks the keyspace: $(cat "$T/out")"
+load 2s
+expect "a load without owners fails" 6 $?
+grep -q 'key report: .*no owner of its partition is known' "$T/out" || die "the load: $(cut -c 1-400 "$T/out")"
+
+load 60s &
+loader=$!
+sleep 1
+cluster start 2 3 >/dev/null || die "the owners do not start"
+wait "$loader" || die "the load does not wait for the owners: $(cut -c 1-400 "$T/out")"
+expect "all siblings are stored" "$(cut -f 2 "$T/files.tsv" | cksum)" \
+    "$(kvctl export - -q --format tsv --keyspace files --read-quorum all | cut -f 2 | LC_ALL=C sort | cksum)"
