@@ -310,6 +310,17 @@ static bool is_replaced(const struct survey *now, const struct survey_partition 
     return true;
 }
 
+uint32_t survey_count_voters(const struct survey *s, uint32_t node)
+{
+    uint32_t count = 0;
+    uint64_t id;
+    void *p;
+    if (s == NULL || s->is_failed) return 0;
+    for (uint32_t cursor = 0; kv_map_next(&s->partitions, &cursor, &id, &p);)
+        count += voter_on(&((const struct survey_partition *)p)->roster, node) != NULL;
+    return count;
+}
+
 uint32_t survey_count_replaced(const struct survey *before, const struct survey *now, uint32_t node)
 {
     uint32_t count = 0;

@@ -31,6 +31,7 @@ struct survey_answer survey_may_stop(const struct survey *s, uint32_t node, cons
                                      uint32_t keyspace_count);
 /* Are all replicas on that node whole? Where no leader has answered, its own word counts. */
 struct survey_answer survey_is_whole(const struct survey *s, uint32_t node);
+uint32_t survey_count_voters(const struct survey *s, uint32_t node); /* the partitions in which that node has one */
 /* How many of the voters that `before` shows on that node have a successor there in `now`, or are gone. */
 uint32_t survey_count_replaced(const struct survey *before, const struct survey *now, uint32_t node);
 #endif

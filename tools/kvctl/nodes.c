@@ -23,6 +23,20 @@ static void node_done(struct kv_call *call)
     }
 }
 
+bool nodes_map_has_gap(const struct kv_map_info *map, const struct kv_keyspace *keyspace)
+{
+    struct kv_key start, end;
+    kv_key_start(keyspace->kind, keyspace->id, &start);
+    kv_key_end(keyspace->kind, keyspace->id, &end);
+    for (struct kv_slice at = kv_key_slice(&start); at.size > 0 && kv_slice_cmp(at, kv_key_slice(&end)) < 0;) {
+        const struct kv_partition_info *p = map->partitions, *last = p + map->partition_count;
+        while (p < last && !kv_range_has((struct kv_range){p->from, p->to}, at)) p++;
+        if (p == last) return true;
+        at = p->to;
+    }
+    return false;
+}
+
 /* The nodes of a fresh map; NULL: said why, *code set. */
 struct node *nodes_read(struct kvctl *k, uint32_t *count, int *code)
 {

@@ -11,7 +11,8 @@ enum { POLL_US = 20 * 1000, PASSES_MAX = 20 };
 struct outcome {
     uint32_t partitions; /* that were ahead */
     int64_t lead_ms;     /* the largest */
-    bool is_settled;     /* the last pass found all partitions, and none ahead */
+    bool is_whole;       /* the last pass found all partitions */
+    bool is_settled;     /* the last pass found none ahead */
 };
 
 static int reset_partition(struct kvctl *k, uint32_t id, bool is_dry, struct outcome *out)
@@ -22,10 +23,13 @@ static int reset_partition(struct kvctl *k, uint32_t id, bool is_dry, struct out
     for (bool is_first = true;; is_first = false) {
         struct kv_result r;
         enum kv_err err = kv_command(k->kv, KV_OP_KVCLOCK, args, is_dry ? 1 : 2, &r);
-        if (err != KV_OK && err != KV_NOT_FOUND) return kvctl_fail_at(k, place, &r);
-        if (err == KV_OK && r.number == 0) return EXIT_OK;
+        if (err == KV_NOT_FOUND) { /* merged meanwhile, or the node has not heard of it */
+            out->is_whole = false;
+            return EXIT_OK;
+        }
+        if (err != KV_OK) return kvctl_fail_at(k, place, &r);
+        if (r.number == 0) return EXIT_OK;
         out->is_settled = false;
-        if (err == KV_NOT_FOUND) return EXIT_OK; /* merged meanwhile */
         out->partitions += is_first;
         if (r.number > out->lead_ms) out->lead_ms = r.number;
         if (is_dry) return EXIT_OK;
@@ -44,9 +48,27 @@ static int pass(struct kvctl *k, bool is_dry, struct outcome *out)
     for (uint32_t i = 0; i < map->partition_count; i++)
         if (map->partitions[i].id != 0) ids[count++] = map->partitions[i].id;
     int code = EXIT_OK;
-    out->is_settled = true;
+    out->is_whole = out->is_settled = true;
+    for (uint32_t i = 0; i < map->keyspace_count; i++) out->is_whole &= !nodes_map_has_gap(map, &map->keyspaces[i]);
     for (uint32_t i = 0; i < count && code == EXIT_OK; i++) code = reset_partition(k, ids[i], is_dry, out);
     free(ids);
+    return code;
+}
+
+/* Repeats a pass that missed a partition, until the timeout has run out since the first such pass. */
+static int whole_pass(struct kvctl *k, bool is_dry, struct outcome *out)
+{
+    int code = pass(k, is_dry, out);
+    uint64_t end_ms = kvctl_now_ms() + k->timeout_ms;
+    while (code == EXIT_OK && !out->is_whole) {
+        if (kvctl_now_ms() >= end_ms) {
+            kvctl_say(k, "not all partitions were found; next: kvctl status");
+            return EXIT_NO_QUORUM;
+        }
+        usleep(POLL_US);
+        if (is_dry) *out = (struct outcome){0}; /* it meets the same partitions again */
+        code = pass(k, is_dry, out);
+    }
     return code;
 }
 
@@ -57,7 +79,7 @@ int clock_reset_run(struct kvctl *k, const struct args *a, const char *const *wo
     bool is_dry = args_get(a, "dry-run") != NULL;
     int code = kvctl_open(k);
     for (uint32_t i = 0; code == EXIT_OK && !out.is_settled && i < (is_dry ? 1 : PASSES_MAX); i++)
-        code = pass(k, is_dry, &out);
+        code = whole_pass(k, is_dry, &out);
     if (code != EXIT_OK) return code;
     if (!is_dry && !out.is_settled) {
         kvctl_say(k, "partitions keep moving ahead; next: kvctl status, and set the wall clocks right");

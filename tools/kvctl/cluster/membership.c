@@ -260,6 +260,8 @@ static int replace_replicas(struct kvctl *k, struct node *nodes, uint32_t count,
                             struct replacement *r)
 {
     struct survey *before = survey_of(nodes, count);
+    uint32_t voters = survey_count_voters(before, r->id);
+    if (voters > r->replicas) r->replicas = voters; /* the map may lack partitions */
     int code = EXIT_OK;
     for (uint32_t round = 0; round < REPLACE_ROUNDS; round++) {
         bool may_succeed = replace_leaders(k, nodes, count, old, kv_str(id));

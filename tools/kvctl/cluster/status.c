@@ -99,27 +99,13 @@ static uint32_t groups_collect(const struct kv_map_info *map, const struct node 
     return group_count;
 }
 
-static bool has_gap(const struct kv_map_info *map, const struct kv_keyspace *keyspace)
-{
-    struct kv_key start, end;
-    kv_key_start(keyspace->kind, keyspace->id, &start);
-    kv_key_end(keyspace->kind, keyspace->id, &end);
-    for (struct kv_slice at = kv_key_slice(&start); at.size > 0 && kv_slice_cmp(at, kv_key_slice(&end)) < 0;) {
-        const struct kv_partition_info *p = map->partitions, *last = p + map->partition_count;
-        while (p < last && !kv_range_has((struct kv_range){p->from, p->to}, at)) p++;
-        if (p == last) return true;
-        at = p->to;
-    }
-    return false;
-}
-
 /* A keyspace with keys in none of the groups, or NULL. Nobody knows of a partition that has no open replica and has had
  * no leader since the nodes started. A group that the map lacks shows that the map is merely behind. */
 static const struct kv_keyspace *incomplete_keyspace(struct kvctl *k, const struct group *groups, uint32_t count)
 {
     const struct kv_map_info *map = kv_client_map(kv_client_of(k->kv));
     for (uint32_t i = 0; i < map->keyspace_count; i++) {
-        bool is_incomplete = has_gap(map, &map->keyspaces[i]);
+        bool is_incomplete = nodes_map_has_gap(map, &map->keyspaces[i]);
         for (const struct group *g = groups; is_incomplete && g < groups + count; g++)
             is_incomplete = g->is_mapped || !kv_slice_eq(kv_str(g->keyspace), map->keyspaces[i].name);
         if (is_incomplete) return &map->keyspaces[i];

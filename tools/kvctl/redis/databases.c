@@ -45,6 +45,26 @@ bool databases_name(const struct databases *d, uint32_t number, char name[KV_NAM
     return is_named ? number == d->only : number <= KV_DATABASE_MAX;
 }
 
+static void limits_take(const struct kv_keyspace *keyspace, struct database_limits *out)
+{
+    out->exists = true;
+    out->is_ap = keyspace->mode == KV_MODE_AP;
+    if (keyspace->value_bytes_max != 0) out->value_bytes_max = keyspace->value_bytes_max;
+}
+
+/* A map may be stale, so only partition 0 says that a keyspace does not exist. An exit code. */
+static int limits_confirm(struct kvctl *k, const char *name, struct database_limits *out)
+{
+    struct kv_arena arena = {0};
+    struct kv_keyspace *list;
+    uint32_t count;
+    int code = keyspaces_read(k, &arena, &list, &count);
+    for (uint32_t i = 0; code == EXIT_OK && i < count; i++)
+        if (kv_slice_eq(list[i].name, kv_str(name))) limits_take(&list[i], out);
+    kv_arena_free(&arena);
+    return code;
+}
+
 int databases_limits(struct databases *d, uint32_t number, struct database_limits *out)
 {
     const struct kv_map_info *map = NULL;
@@ -55,14 +75,14 @@ int databases_limits(struct databases *d, uint32_t number, struct database_limit
     *out = (struct database_limits){.value_bytes_max = 1 << 20};
     for (uint32_t i = 0; i < map->keyspace_count && !out->exists; i++) {
         const struct kv_keyspace *keyspace = &map->keyspaces[i];
-        out->exists = kv_slice_eq(keyspace->name, kv_str(name));
-        out->is_ap = out->exists && keyspace->mode == KV_MODE_AP;
-        if ((out->exists || keyspace->id == KV_KEYSPACE_DEFAULT) && keyspace->value_bytes_max != 0)
+        if (kv_slice_eq(keyspace->name, kv_str(name))) limits_take(keyspace, out);
+        else if (keyspace->id == KV_KEYSPACE_DEFAULT && keyspace->value_bytes_max != 0)
             out->value_bytes_max = keyspace->value_bytes_max;
     }
     out->exists = out->exists || strcmp(name, "default") == 0;
-    if (out->exists || !is_own_keyspace(d, number)) return EXIT_OK;
-    return keyspace_missing(d->k, name);
+    if (out->exists) return EXIT_OK;
+    if (is_own_keyspace(d, number)) return keyspace_missing(d->k, name);
+    return d->k->level == KV_LEVEL_LINEARIZABLE ? limits_confirm(d->k, name, out) : EXIT_OK;
 }
 
 static int database_create(struct databases *d, uint32_t number)
