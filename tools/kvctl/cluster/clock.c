@@ -1,8 +1,10 @@
+#include <assert.h>
 #include <inttypes.h>
 #include <stdlib.h>
 #include <unistd.h>
 
 #include "client/base/text.h"
+#include "tools/kvctl/keyspace/zones.h"
 #include "tools/kvctl/nodes.h"
 
 /* kvctl clock reset. A split or merge can hand a wrong clock on, so it goes over all partitions until none is ahead. */
@@ -37,19 +39,33 @@ static int reset_partition(struct kvctl *k, uint32_t id, bool is_dry, struct out
     }
 }
 
+/* Reads a map, and holds it against the keyspaces that partition 0 lists. An exit code. */
+static int map_read(struct kvctl *k, const struct kv_map_info **map, bool *is_whole)
+{
+    struct kv_arena arena = {0};
+    struct kv_keyspace *list;
+    struct kv_result r;
+    uint32_t count;
+    int code = keyspaces_read(k, &arena, &list, &count);
+    if (code == EXIT_OK && kv_map_read(k->kv, true, map, &r) != KV_OK) code = kvctl_fail(k, &r);
+    *is_whole = true;
+    for (uint32_t i = 0; code == EXIT_OK && i < count; i++) *is_whole &= !nodes_map_has_gap(*map, &list[i]);
+    kv_arena_free(&arena);
+    return code;
+}
+
 static int pass(struct kvctl *k, bool is_dry, struct outcome *out)
 {
-    const struct kv_map_info *map;
-    struct kv_result r;
-    if (kv_map_read(k->kv, true, &map, &r) != KV_OK) return kvctl_fail(k, &r);
+    const struct kv_map_info *map = NULL;
+    int code = map_read(k, &map, &out->is_whole);
+    if (code != EXIT_OK) return code;
+    assert(map != NULL);
     uint32_t count = 1, *ids = malloc((map->partition_count + 1) * sizeof *ids); /* a request may replace the map */
     if (ids == NULL) return EXIT_INTERNAL;
     ids[0] = 0;
     for (uint32_t i = 0; i < map->partition_count; i++)
         if (map->partitions[i].id != 0) ids[count++] = map->partitions[i].id;
-    int code = EXIT_OK;
-    out->is_whole = out->is_settled = true;
-    for (uint32_t i = 0; i < map->keyspace_count; i++) out->is_whole &= !nodes_map_has_gap(map, &map->keyspaces[i]);
+    out->is_settled = true;
     for (uint32_t i = 0; i < count && code == EXIT_OK; i++) code = reset_partition(k, ids[i], is_dry, out);
     free(ids);
     return code;

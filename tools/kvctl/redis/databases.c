@@ -3,7 +3,7 @@
 #include "client/base/text.h"
 #include "tools/kvctl/keyspace/zones.h"
 
-enum { CREATE_TIMEOUT_MS = 30000 };
+enum { CATALOG_TIMEOUT_MS = 30000 }; /* for partition 0: longer than a failover */
 
 int databases_open(struct databases *d, struct kvctl *k, const struct args *a)
 {
@@ -58,7 +58,10 @@ static int limits_confirm(struct kvctl *k, const char *name, struct database_lim
     struct kv_arena arena = {0};
     struct kv_keyspace *list;
     uint32_t count;
+    if (!k->timeout_given) kv_set_timeout(k->kv, CATALOG_TIMEOUT_MS);
     int code = keyspaces_read(k, &arena, &list, &count);
+    kv_set_timeout(k->kv, k->timeout_ms);
+    if (code != EXIT_OK) kvctl_say(k, "only partition 0 can say whether keyspace %s exists", name);
     for (uint32_t i = 0; code == EXIT_OK && i < count; i++)
         if (kv_slice_eq(list[i].name, kv_str(name))) limits_take(&list[i], out);
     kv_arena_free(&arena);
@@ -82,7 +85,7 @@ int databases_limits(struct databases *d, uint32_t number, struct database_limit
     out->exists = out->exists || strcmp(name, "default") == 0;
     if (out->exists) return EXIT_OK;
     if (is_own_keyspace(d, number)) return keyspace_missing(d->k, name);
-    return d->k->level == KV_LEVEL_LINEARIZABLE ? limits_confirm(d->k, name, out) : EXIT_OK;
+    return d->k->level == KV_LEVEL_ANY ? EXIT_OK : limits_confirm(d->k, name, out);
 }
 
 static int database_create(struct databases *d, uint32_t number)
@@ -93,7 +96,7 @@ static int database_create(struct databases *d, uint32_t number)
     char text[21];
     struct kv_slice arg = kv_slice(text, kv_format_i64(number, text));
     struct kv_result r;
-    if (!d->k->timeout_given) kv_set_timeout(d->k->kv, CREATE_TIMEOUT_MS);
+    if (!d->k->timeout_given) kv_set_timeout(d->k->kv, CATALOG_TIMEOUT_MS);
     enum kv_err err = kv_command(d->k->kv, KV_OP_KVDATABASE, &arg, 1, &r);
     kv_set_timeout(d->k->kv, d->k->timeout_ms);
     return err == KV_OK ? EXIT_OK : kvctl_fail(d->k, &r);
