@@ -26,8 +26,9 @@ answers() { on 1 node show 1 >/dev/null 2>&1; }
 until_ok 30 answers || die "node 1 does not answer"
 on 1 export "$T/two.rdb" --db 2 2>"$T/waiting" &
 waiting=$!
-on 1 export "$T/one.rdb" --db 1 --level lease --timeout 1s 2>"$T/out"
-expect "an export that cannot tell whether a database exists" 6 $?
+started="$started $waiting"
+on 1 export "$T/one.rdb" --db 1 --level lease --timeout 1s 2>"$T/out" && die "an export without partition 0 succeeds"
+grep -q 'only partition 0 can say whether keyspace db1 exists' "$T/out" || die "export: $(cat "$T/out")"
 on 1 export "$T/any.rdb" --db 1 --level any 2>"$T/out" || die "--level any needs partition 0: $(cat "$T/out")"
 
 # With node 2 it hears of the keyspace, whose partition has no leader that would announce it.
@@ -36,5 +37,6 @@ start_unready 2
 wait "$waiting" || die "an export does not wait for partition 0: $(cat "$T/waiting")"
 until_ok 30 has_partitions db1 0 1 || die "node 1 has the partition, or lacks the keyspace"
 expect "node replace counts all replicas" "$held" "$(on 1 node replace 2 -o json 2>/dev/null | jq .replicas)"
-on 1 clock reset --dry-run --timeout 2s >"$T/out" 2>&1
+on 1 clock reset --dry-run --timeout "$(sized 2 5)s" >"$T/out" 2>&1
 expect "clock reset passes over no partition" 6 $?
+grep -q 'not all partitions were found' "$T/out" || die "clock reset: $(cat "$T/out")"

@@ -10,14 +10,18 @@ cluster up --nodes 3 --base-port "$P" --role coordinator,gateway --role storage 
 
 # The keyspace is in the catalog, but its owners have yet to begin the partition.
 cluster kill 2 3 >/dev/null
-kvctl keyspace create files --mode ap --conflict siblings --partition hash:1 --replicas 2 --timeout 1s 2>"$T/out"
-has_partitions files 0 1 || die "the map has the partition, or lacks the keyspace: $(cat "$T/out")"
+exists() { # `create` itself fails, as it waits for a leader
+    kvctl keyspace create files --mode ap --conflict siblings --partition hash:1 --replicas 2 --timeout 1s 2>"$T/out"
+    has_partitions files 0 1
+}
+until_ok 30 exists || die "the map has the partition, or lacks the keyspace: $(cat "$T/out")"
 load 2s
 expect "a load without owners fails" 6 $?
 grep -q 'key report: .*no owner of its partition is known' "$T/out" || die "the load: $(cut -c 1-400 "$T/out")"
 
 load 60s &
 loader=$!
+started="$started $loader"
 sleep 1
 cluster start 2 3 >/dev/null || die "the owners do not start"
 wait "$loader" || die "the load does not wait for the owners: $(cut -c 1-400 "$T/out")"

@@ -265,6 +265,7 @@ static int run(struct kvctl *k, const struct args *a, int (*work)(struct migrati
     if (code == EXIT_OK && needs_source && !source_discover(&m->source))
         code = migration_source_failed(m, &m->source.failed);
     if (code == EXIT_OK) code = databases_open(&m->databases, k, a);
+    m->databases.timeout_ms = migration_timeout_ms(m);
     if (code == EXIT_OK) code = destinations_open(m);
     if (code == EXIT_OK) code = selection_check(m);
     if (code == EXIT_OK) code = work(m, a);

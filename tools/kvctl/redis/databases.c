@@ -9,7 +9,7 @@ int databases_open(struct databases *d, struct kvctl *k, const struct args *a)
 {
     const char *only = args_get(a, "db");
     uint64_t number = 0;
-    *d = (struct databases){.k = k, .has_only = only != NULL};
+    *d = (struct databases){.k = k, .has_only = only != NULL, .timeout_ms = k->timeout_ms};
     if (only != NULL && (!kv_parse_u64(kv_str(only), &number) || number > INT32_MAX))
         return kvctl_usage(k, "--db takes the number of a database");
     d->only = (uint32_t)number;
@@ -53,14 +53,15 @@ static void limits_take(const struct kv_keyspace *keyspace, struct database_limi
 }
 
 /* A map may be stale, so only partition 0 says that a keyspace does not exist. An exit code. */
-static int limits_confirm(struct kvctl *k, const char *name, struct database_limits *out)
+static int limits_confirm(struct databases *d, const char *name, struct database_limits *out)
 {
+    struct kvctl *k = d->k;
     struct kv_arena arena = {0};
     struct kv_keyspace *list;
     uint32_t count;
     if (!k->timeout_given) kv_set_timeout(k->kv, CATALOG_TIMEOUT_MS);
     int code = keyspaces_read(k, &arena, &list, &count);
-    kv_set_timeout(k->kv, k->timeout_ms);
+    kv_set_timeout(k->kv, d->timeout_ms);
     if (code != EXIT_OK) kvctl_say(k, "only partition 0 can say whether keyspace %s exists", name);
     for (uint32_t i = 0; code == EXIT_OK && i < count; i++)
         if (kv_slice_eq(list[i].name, kv_str(name))) limits_take(&list[i], out);
@@ -85,7 +86,7 @@ int databases_limits(struct databases *d, uint32_t number, struct database_limit
     out->exists = out->exists || strcmp(name, "default") == 0;
     if (out->exists) return EXIT_OK;
     if (is_own_keyspace(d, number)) return keyspace_missing(d->k, name);
-    return d->k->level == KV_LEVEL_ANY ? EXIT_OK : limits_confirm(d->k, name, out);
+    return d->k->level == KV_LEVEL_ANY ? EXIT_OK : limits_confirm(d, name, out);
 }
 
 static int database_create(struct databases *d, uint32_t number)
@@ -98,7 +99,7 @@ static int database_create(struct databases *d, uint32_t number)
     struct kv_result r;
     if (!d->k->timeout_given) kv_set_timeout(d->k->kv, CATALOG_TIMEOUT_MS);
     enum kv_err err = kv_command(d->k->kv, KV_OP_KVDATABASE, &arg, 1, &r);
-    kv_set_timeout(d->k->kv, d->k->timeout_ms);
+    kv_set_timeout(d->k->kv, d->timeout_ms);
     return err == KV_OK ? EXIT_OK : kvctl_fail(d->k, &r);
 }
 
