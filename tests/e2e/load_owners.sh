@@ -1,5 +1,5 @@
 #!/bin/sh
-# A load waits until the map shows the owners of an AP key whose siblings do not fit one row: each must get a part.
+# A load waits for the partition of an AP key whose siblings do not fit one row: each owner must get a part.
 . "$(dirname "$0")/lib.sh"
 load() { kvctl import "$T/files.tsv" --keyspace files --restart --timeout "$1" >"$T/out" 2>&1; } # TIMEOUT
 for sibling in 1 2 3 4; do
@@ -17,13 +17,14 @@ exists() { # `create` itself fails, as it waits for a leader
 until_ok 30 exists || die "the map has the partition, or lacks the keyspace: $(cat "$T/out")"
 load 2s
 expect "a load without owners fails" 6 $?
-grep -q 'key report: .*no owner of its partition is known' "$T/out" || die "the load: $(cut -c 1-400 "$T/out")"
+grep -q 'key report: .*its partition has no known leader' "$T/out" || die "the load: $(cut -c 1-400 "$T/out")"
 
 load 60s &
 loader=$!
 started="$started $loader"
-sleep 1
-cluster start 2 3 >/dev/null || die "the owners do not start"
+# If the first owner got its part now, the second could copy it, and then have no room for its own.
+cluster start 2 --timeout 2 >/dev/null 2>&1
+cluster start 3 >/dev/null || die "the owners do not start"
 wait "$loader" || die "the load does not wait for the owners: $(cut -c 1-400 "$T/out")"
 expect "all siblings are stored" "$(cut -f 2 "$T/files.tsv" | cksum)" \
     "$(kvctl export - -q --format tsv --keyspace files --read-quorum all | cut -f 2 | LC_ALL=C sort | cksum)"

@@ -333,9 +333,11 @@ static void step_send(struct load_request *r)
     r->failure.err = KV_OK;
     const struct kv_partition_info *p = r->is_to_owners ? load_partition_of(l, key_of(r)) : NULL;
     bool has_owners = p != NULL && p->node_count > 0;
-    if (r->is_to_owners && !has_owners && r->form == LOAD_SPREAD) { /* a coordinator would refuse the parts' sum */
+    /* A coordinator would refuse the sum of the parts. So would an owner that begins late and first copies another
+     * part; a leader shows that most have begun. */
+    if (r->is_to_owners && r->form == LOAD_SPREAD && (!has_owners || p->leader == 0)) {
         const struct kv_result unknown = {.err = KV_WRONG_SHARD,
-                                          .text = "no owner of its partition is known; next: kvctl status"};
+                                          .text = "its partition has no known leader; next: kvctl status"};
         failure_note(r, &unknown, false);
         step_failed(r);
         return;
