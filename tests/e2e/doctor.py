@@ -36,17 +36,28 @@ def found(check, command, over_http=True):
     """Waits for the finding, and sees that the node which reports it has it in its metrics and for the dashboard."""
     def look():
         return next((f for f in doctor()["findings"] if f["check"] == check and f["command"] == command), None)
+
+    def in_metrics(node):
+        return re.search(f'kvd_findings{{check="{check}".*}} [1-9]', node("GET", "/metrics").body.decode())
+
+    def on_route(node):
+        return check in {f["check"] for f in node("GET", "/v1/doctor").json["findings"]}
+
+    def is_shown(shows):
+        """A job's finding moves with the leader of partition 0, and lapses when the job records why it waits."""
+        nonlocal finding
+        if shows(Client(finding["seen_by"][0])):
+            return True
+        finding = look() or finding
+        return False
     try:
         finding = until(check, look)
     except AssertionError:
         print(doctor())
         raise
     if over_http:
-        node = Client(finding["seen_by"][0])
-        until("the metric", lambda: re.search(f'kvd_findings{{check="{check}".*}} [1-9]',
-                                              node("GET", "/metrics").body.decode()))
-        # A stuck job's finding lapses for doctor.stuck_after when the job records why it waits.
-        until("the route", lambda: check in {f["check"] for f in node("GET", "/v1/doctor").json["findings"]})
+        until("the metric", lambda: is_shown(in_metrics))
+        until("the route", lambda: is_shown(on_route))
     print(attempt("doctor").stdout if "VERBOSE" in os.environ else "", end="")
     return finding
 
