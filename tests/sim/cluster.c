@@ -57,92 +57,23 @@ static void journal_event(void *context, enum journal_module module, const char 
 /* The media of a node; false: out of memory. */
 static bool media_make(struct cluster *c, struct node *n, uint64_t seed)
 {
-    bool made = true;
-    for (uint32_t k = 0; k < workers_of(c); k++) {
-        struct desk *d = &n->desks[k];
-        d->checkpoint = checkpoint_mem_create();
-        if (d->checkpoint != NULL && c->o.seed % 3 == 2) checkpoint_mem_chill(d->checkpoint, 8);
-        d->disk = disk_sim_create(&(struct disk_sim_options){.sim = c->o.sim,
-                                                             .host = n->host,
-                                                             .seed = seed + k,
-                                                             .sync_min_ns = c->o.sync_min_ns,
-                                                             .sync_max_ns = c->o.sync_max_ns,
-                                                             .work_max_ns = c->o.work_max_ns});
-        made = made && d->checkpoint != NULL && d->disk != NULL;
-    }
-    return made;
+    n->checkpoint = checkpoint_mem_create();
+    if (n->checkpoint != NULL && c->o.seed % 3 == 2) checkpoint_mem_chill(n->checkpoint, 8);
+    n->disk = disk_sim_create(&(struct disk_sim_options){.sim = c->o.sim,
+                                                         .host = n->host,
+                                                         .seed = seed,
+                                                         .sync_min_ns = c->o.sync_min_ns,
+                                                         .sync_max_ns = c->o.sync_max_ns,
+                                                         .work_max_ns = c->o.work_max_ns});
+    return n->checkpoint != NULL && n->disk != NULL;
 }
 
-static void media_end(struct cluster *c, struct node *n)
+static void media_end(struct node *n)
 {
-    for (uint32_t k = 0; k < workers_of(c); k++) {
-        struct desk *d = &n->desks[k];
-        disk_sim_destroy(d->disk);
-        if (d->checkpoint != NULL) d->checkpoint->ops->destroy(d->checkpoint);
-        d->disk = NULL;
-        d->checkpoint = NULL;
-    }
-}
-
-/* ---- mail between workers: it comes at a seeded moment, in its order ---- */
-
-static void mail_comes(struct worker *w)
-{
-    if (w != NULL) worker_mail(w);
-}
-
-static void up_comes(struct sim_event *e)
-{
-    mail_comes(container_of(e, struct desk, up_wakes)->node->desks[0].worker);
-}
-
-static void down_comes(struct sim_event *e)
-{
-    mail_comes(container_of(e, struct desk, down_wakes)->worker);
-}
-
-static void wakes(struct desk *d, struct sim_event *e)
-{
-    struct sim *s = d->cluster->o.sim;
-    uint64_t most = sim_chance(s, 20000) ? KV_MS(20) : 30000; /* now and then the other thread does not get to run */
-    sim_after(s, d->host, e, 1000 + sim_below(s, most));
-}
-
-static void up_wakes(void *context)
-{
-    struct desk *d = context;
-    wakes(d, &d->up_wakes);
-}
-
-static void down_wakes(void *context)
-{
-    struct desk *d = context;
-    wakes(d, &d->down_wakes);
-}
-
-static void mail_end(struct node *n)
-{
-    for (uint32_t k = 1; k < workers_of(n->cluster); k++) {
-        struct desk *d = &n->desks[k];
-        sim_cancel(n->cluster->o.sim, &d->up_wakes);
-        sim_cancel(n->cluster->o.sim, &d->down_wakes);
-        mailbox_destroy(n->up[k]);
-        mailbox_destroy(n->down[k]);
-        n->up[k] = n->down[k] = NULL;
-    }
-}
-
-static void mail_make(struct node *n)
-{
-    enum { MESSAGES = 32 }; /* few, so that they fill now and then */
-    for (uint32_t k = 1; k < workers_of(n->cluster); k++) {
-        struct desk *d = &n->desks[k];
-        d->up_wakes.fire = up_comes;
-        d->down_wakes.fire = down_comes;
-        n->up[k] = mailbox_create(&(struct mailbox_options){.messages_max = MESSAGES, .wake = up_wakes, .context = d});
-        n->down[k] = mailbox_create(&(struct mailbox_options){.messages_max = MESSAGES, .wake = down_wakes, .context = d});
-        assert(n->up[k] != NULL && n->down[k] != NULL);
-    }
+    disk_sim_destroy(n->disk);
+    if (n->checkpoint != NULL) n->checkpoint->ops->destroy(n->checkpoint);
+    n->disk = NULL;
+    n->checkpoint = NULL;
 }
 
 static void roles_configure(struct node *n)
@@ -161,7 +92,6 @@ static void node_configure(struct cluster *c, struct node *n)
     snprintf(k->cluster_name, sizeof k->cluster_name, "sim");
     snprintf(k->cluster_id, sizeof k->cluster_id, "000102030405060708090a0b0c0d0e0f");
     k->node_id = n->id;
-    k->workers = workers_of(c);
     roles_configure(n);
     if (c->o.has_capacities && n->id % 4 != 0) {
         k->node_capacity = UINT64_C(25) << n->id % 4;
@@ -197,7 +127,7 @@ static void node_configure(struct cluster *c, struct node *n)
 
 struct cluster *cluster_create(const struct cluster_options *o)
 {
-    assert(o->nodes >= 1 && o->nodes <= CLUSTER_NODES_MAX && o->workers <= CLUSTER_WORKERS_MAX);
+    assert(o->nodes >= 1 && o->nodes <= CLUSTER_NODES_MAX);
     struct cluster *c = calloc(1, sizeof *c);
     if (c == NULL) return NULL;
     c->o = *o;
@@ -219,8 +149,6 @@ struct cluster *cluster_create(const struct cluster_options *o)
         n->cluster = c;
         n->id = i + 1;
         n->host = sim_host_add(o->sim, address);
-        for (uint32_t k = 0; k < workers_of(c); k++)
-            n->desks[k] = (struct desk){.node = n, .cluster = c, .id = n->id, .index = k, .host = n->host};
         if (n->host == NULL || !media_make(c, n, kv_random_next(&seed))) {
             cluster_destroy(c);
             return NULL;
@@ -245,7 +173,7 @@ static bool join_begin(struct node *n)
 {
     struct join_options o = {.config = &n->config,
                              .env = sim_host_env(n->host),
-                             .disk = disk_sim_disk(n->desks[0].disk),
+                             .disk = disk_sim_disk(n->disk),
                              .identity = &n->identity,
                              .journal = &n->journal,
                              .done = joined,
@@ -262,57 +190,40 @@ void cluster_invite(struct cluster *c, uint32_t node, const char *token)
     n->is_invited = true;
 }
 
-/* As server/worker/lanes.c, on one loop. */
-static enum kv_err workers_start(struct node *n)
+static enum kv_err node_start(struct node *n)
 {
-    struct cluster *c = n->cluster;
-    struct worker *workers[CLUSTER_WORKERS_MAX] = {NULL};
-    enum kv_err err = KV_OK;
-    mail_make(n);
     n->keepalive = keepalive_create(&(struct keepalive_options){
         .config = &n->config, .identity = &n->identity, .env = sim_host_thread_env(n->host)});
-    for (uint32_t k = 0; k < workers_of(c) && err == KV_OK; k++) {
-        struct desk *d = &n->desks[k];
-        struct worker_options w = {.config = &n->config,
-                                   .env = sim_host_env(n->host),
-                                   .disk = disk_sim_disk(d->disk),
-                                   .checkpoint = d->checkpoint,
-                                   .identity = &n->identity,
-                                   .clients = &c->allowed,
-                                   .journal = &n->journal,
-                                   .keepalive = n->keepalive,
-                                   .stop_wanted = k == 0 ? stop_wanted : NULL,
-                                   .context = n,
-                                   .keeps_history = true,
-                                   .index = k,
-                                   .count = workers_of(c),
-                                   .first = n->desks[0].worker,
-                                   .in = k == 0 ? n->up : &n->down[k],
-                                   .out = k == 0 ? n->down : &n->up[k]};
-        err = worker_create(&w, &d->worker, n->why, sizeof n->why);
-        workers[k] = d->worker;
-    }
-    if (err == KV_OK) err = worker_record(workers, workers_of(c), n->why, sizeof n->why);
-    for (uint32_t k = workers_of(c); err == KV_OK && k-- > 0;) err = worker_start(workers[k], n->why, sizeof n->why);
-    return err;
+    struct worker_options o = {.config = &n->config,
+                               .env = sim_host_env(n->host),
+                               .disk = disk_sim_disk(n->disk),
+                               .checkpoint = n->checkpoint,
+                               .identity = &n->identity,
+                               .clients = &n->cluster->allowed,
+                               .journal = &n->journal,
+                               .keepalive = n->keepalive,
+                               .stop_wanted = stop_wanted,
+                               .context = n,
+                               .keeps_history = true};
+    enum kv_err err = worker_create(&o, &n->worker, n->why, sizeof n->why);
+    return err == KV_OK ? worker_start(n->worker, n->why, sizeof n->why) : err;
 }
 
 bool cluster_start(struct cluster *c, uint32_t node)
 {
     struct node *n = node_of(c, node);
-    assert(n->desks[0].worker == NULL);
+    assert(n->worker == NULL);
     if (!sim_host_up(n->host)) sim_host_start(n->host);
-    for (uint32_t k = 0; k < workers_of(c); k++)
-        if (disk_mem_is_crashed(disk_sim_mem(n->desks[k].disk))) disk_sim_restart(n->desks[k].disk);
+    if (disk_mem_is_crashed(disk_sim_mem(n->disk))) disk_sim_restart(n->disk);
     n->stop_wanted = false;
     n->why[0] = '\0';
     if (n->id > c->o.nodes - c->o.late || n->is_new_machine) {
-        enum kv_err place = membership_overlay(disk_sim_disk(n->desks[0].disk), &n->config, n->why, sizeof n->why);
+        enum kv_err place = membership_overlay(disk_sim_disk(n->disk), &n->config, n->why, sizeof n->why);
         if (place == KV_NOT_FOUND && n->is_new_machine) replacement_prepare(n);
         if (place == KV_NOT_FOUND) return join_begin(n);
         assert(place == KV_OK);
     }
-    if (workers_start(n) == KV_OK) return true;
+    if (node_start(n) == KV_OK) return true;
     sim_note(c->o.sim, n->host, "does not start: %s", n->why);
     cluster_crash(c, node, SIM_KILL);
     return false;
@@ -322,15 +233,12 @@ void cluster_crash(struct cluster *c, uint32_t node, enum sim_death how)
 {
     struct node *n = node_of(c, node);
     sim_host_kill(n->host, how);
-    for (uint32_t k = 0; k < workers_of(c); k++) disk_sim_crash(n->desks[k].disk, how);
+    disk_sim_crash(n->disk, how);
     join_destroy(n->join, true);
     n->join = NULL;
-    for (uint32_t k = 0; k < workers_of(c); k++) {
-        worker_destroy(n->desks[k].worker); /* closes its view, so before the views die */
-        n->desks[k].worker = NULL;
-        checkpoint_mem_crash(n->desks[k].checkpoint);
-    }
-    mail_end(n);
+    worker_destroy(n->worker); /* closes its view, so before the views die */
+    n->worker = NULL;
+    checkpoint_mem_crash(n->checkpoint);
     keepalive_destroy(n->keepalive);
     n->keepalive = NULL;
     n->stop_wanted = false;
@@ -339,8 +247,8 @@ void cluster_crash(struct cluster *c, uint32_t node, enum sim_death how)
 void cluster_wipe(struct cluster *c, uint32_t node)
 {
     struct node *n = node_of(c, node);
-    assert(n->desks[0].worker == NULL);
-    media_end(c, n);
+    assert(n->worker == NULL);
+    media_end(n);
     bool made = media_make(c, n, sim_random(c->o.sim));
     assert(made);
     n->config.bootstrap = false;
@@ -350,22 +258,20 @@ void cluster_wipe(struct cluster *c, uint32_t node)
 void cluster_stop(struct cluster *c, uint32_t node)
 {
     struct node *n = node_of(c, node);
-    worker_stop(n->desks[0].worker, stop_wanted, n);
+    worker_stop(n->worker, stop_wanted, n);
 }
 
 void cluster_transfer(struct cluster *c, uint32_t node)
 {
-    for (uint32_t k = 0; k < workers_of(c); k++) {
-        struct worker *w = node_of(c, node)->desks[k].worker;
-        uint32_t cursor = 0;
-        uint64_t id;
-        void *v;
-        while (kv_map_next(&w->groups, &cursor, &id, &v)) {
-            struct group *g = v;
-            if (!group_leads(g)) continue;
-            raft_transfer(g->raft, 0, env_now_ns(w->env));
-            group_touch(g);
-        }
+    struct worker *w = node_of(c, node)->worker;
+    uint32_t cursor = 0;
+    uint64_t id;
+    void *v;
+    while (kv_map_next(&w->groups, &cursor, &id, &v)) {
+        struct group *g = v;
+        if (!group_leads(g)) continue;
+        raft_transfer(g->raft, 0, env_now_ns(w->env));
+        group_touch(g);
     }
 }
 
@@ -387,7 +293,7 @@ static void asked(struct request *r, const struct kv_reply *reply)
 void job_ask(struct node *n, const struct kv_job *j)
 {
     struct kv_buf bytes = {0};
-    struct request *r = request_make(n->desks[0].worker);
+    struct request *r = request_make(n->worker);
     if (r == NULL) return;
     kv_job_encode(j, &bytes);
     struct kv_slice args[2] = {kv_str(kv_job_kind_text(j->kind)), kv_buf_slice(&bytes)};
@@ -402,7 +308,7 @@ void job_ask(struct node *n, const struct kv_job *j)
 static void job_cancel(struct cluster *c, struct node *n, uint64_t drawn)
 {
     char id[24];
-    struct request *r = request_make(n->desks[0].worker);
+    struct request *r = request_make(n->worker);
     if (r == NULL) return;
     snprintf(id, sizeof id, "%llu", (unsigned long long)cluster_job_open(c, n->id, drawn));
     struct kv_slice args[2] = {kv_str(id), kv_str("cancel")};
@@ -417,24 +323,20 @@ static void job_cancel(struct cluster *c, struct node *n, uint64_t drawn)
 void cluster_move(struct cluster *c, uint32_t node, uint64_t partition, uint64_t voter, uint64_t to)
 {
     struct node *n = node_of(c, node);
-    struct worker *face = n->desks[0].worker;
+    struct worker *w = n->worker;
     uint32_t count = 0;
-    while (map_at(face, count) != NULL) count++;
+    while (map_at(w, count) != NULL) count++;
     if (count == 0) return;
     if (to / 64 % 8 == 0) {
         job_cancel(c, n, partition);
         return;
     }
-    const struct descriptor *d = map_descriptor(map_at(face, (uint32_t)(partition % count)));
+    const struct descriptor *d = map_descriptor(map_at(w, (uint32_t)(partition % count)));
     uint32_t free_nodes[CLUSTER_NODES_MAX], free_count = 0;
     for (uint32_t i = 1; i <= c->o.nodes; i++) {
         bool has = false;
         for (uint32_t k = 0; k < d->replica_count; k++) has = has || d->replicas[k].node == i;
         if (!has && cluster_is_member(c, i)) free_nodes[free_count++] = i;
-    }
-    if (d->replica_count > 0 && workers_of(c) > 1 && d->id != KV_PARTITION_SYSTEM && to / CLUSTER_NODES_MAX % 2 == 0) {
-        free_nodes[0] = d->replicas[voter % d->replica_count].node;
-        free_count = 1;
     }
     if (free_count == 0 || d->replica_count == 0) return;
     struct kv_job j = {.kind = KV_JOB_MOVE,
@@ -459,7 +361,7 @@ void cluster_move(struct cluster *c, uint32_t node, uint64_t partition, uint64_t
 
 static void numbered_ask(struct node *n, enum kv_op op, uint32_t keyspace, const struct kv_slice *args, uint32_t count, uint64_t number)
 {
-    struct request *r = request_make(n->desks[0].worker);
+    struct request *r = request_make(n->worker);
     if (r == NULL) return;
     r->done = asked;
     r->owner = n;
@@ -486,7 +388,8 @@ static bool ask_job(struct node *n, enum kv_job_kind kind, uint16_t slot)
 {
     struct kv_key key;
     kv_key_slot_start(KV_KEYSPACE_DEFAULT, slot, &key);
-    const struct partition *p = map_find(n->desks[0].worker, kv_key_slice(&key)), *left = map_ending(n->desks[0].worker, kv_key_slice(&key));
+    const struct partition *p = map_find(n->worker, kv_key_slice(&key)),
+                           *left = map_ending(n->worker, kv_key_slice(&key));
     if (slot % 2 == 0 || p == NULL || (kind == KV_JOB_MERGE && (left == NULL || left == p))) return false;
     struct kv_job j = {.kind = kind, .partition = p->id, .keyspace = KV_KEYSPACE_DEFAULT, .key = kv_key_slice(&key), .range_epoch = map_descriptor(p)->range_epoch};
     if (kind == KV_JOB_MERGE) j.other = left->id;
@@ -517,7 +420,7 @@ void cluster_keyspace(struct cluster *c, uint32_t node, uint32_t number, uint64_
         k.delimiter = '/';
         break;
     }
-    const struct kv_keyspace *there = keyspaces_named(n->desks[0].worker, k.name);
+    const struct kv_keyspace *there = keyspaces_named(n->worker, k.name);
     if (drawn % 8 < 3 || (there == NULL && drawn % 8 < 6)) {
         struct kv_buf bytes = {0};
         kv_keyspace_encode(&k, &bytes);
@@ -546,7 +449,7 @@ void cluster_divide(struct cluster *c, uint32_t node, uint16_t slot)
 void cluster_unite(struct cluster *c, uint32_t node, uint16_t slot, bool before)
 {
     struct node *n = node_of(c, node);
-    const struct partition *p = map_slot(n->desks[0].worker, slot);
+    const struct partition *p = map_slot(n->worker, slot);
     if (p != NULL) slot = kv_key_slot(kv_key_slice(before ? &map_descriptor(p)->from : &map_descriptor(p)->to));
     if (!ask_job(n, KV_JOB_MERGE, slot)) ask(n, KV_OP_KVMERGE, slot);
 }
@@ -581,10 +484,9 @@ void cluster_destroy(struct cluster *c)
     if (c == NULL) return;
     for (uint32_t i = 0; i < c->o.nodes; i++) {
         struct node *n = &c->nodes[i];
-        bool whole = n->host != NULL;
-        for (uint32_t k = 0; k < workers_of(c); k++) whole = whole && n->desks[k].disk != NULL && n->desks[k].checkpoint != NULL;
+        bool whole = n->host != NULL && n->disk != NULL && n->checkpoint != NULL;
         if (whole && sim_host_up(n->host)) cluster_crash(c, i + 1, SIM_KILL);
-        media_end(c, n);
+        media_end(n);
     }
     for (uint32_t g = 0; g < GROUPS_MAX; g++) free(c->annals[g]);
     free(c);
@@ -640,29 +542,14 @@ struct sim_host *cluster_host(struct cluster *c, uint32_t node)
     return node_of(c, node)->host;
 }
 
-uint32_t cluster_workers(const struct cluster *c)
-{
-    return workers_of(c);
-}
-
-struct disk_sim *cluster_disk_of(struct cluster *c, uint32_t node, uint32_t worker)
-{
-    return node_of(c, node)->desks[worker].disk;
-}
-
 struct disk_sim *cluster_disk(struct cluster *c, uint32_t node)
 {
-    return cluster_disk_of(c, node, node % workers_of(c));
+    return node_of(c, node)->disk;
 }
 
-struct worker *cluster_worker(struct cluster *c, uint32_t node)
+struct worker *cluster_worker(const struct cluster *c, uint32_t node)
 {
-    return node_of(c, node)->desks[0].worker;
-}
-
-struct worker *cluster_worker_struck(struct cluster *c, uint32_t node)
-{
-    return node_of(c, node)->desks[node % workers_of(c)].worker;
+    return node_of(c, node)->worker;
 }
 
 uint32_t cluster_busy_node(const struct cluster *c)
@@ -672,7 +559,7 @@ uint32_t cluster_busy_node(const struct cluster *c)
 
 bool cluster_up(const struct cluster *c, uint32_t node)
 {
-    return node_of(c, node)->desks[0].worker != NULL;
+    return node_of(c, node)->worker != NULL;
 }
 
 const char *cluster_why(const struct cluster *c, uint32_t node)

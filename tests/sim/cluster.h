@@ -7,16 +7,12 @@
 /* A whole kvd cluster in one process: per host a worker exactly as server/main.c makes it,
  * over env_sim, disk_sim and the checkpoint in memory. Node i (from 1) lives at 10.0.0.i,
  * native port 7401, Redis port 7400. */
-enum { CLUSTER_NODES_MAX = 9,
-       CLUSTER_NATIVE_PORT = 7401,
-       CLUSTER_RESP_PORT = 7400,
-       CLUSTER_WORKERS_MAX = 4 };
+enum { CLUSTER_NODES_MAX = 9, CLUSTER_NATIVE_PORT = 7401, CLUSTER_RESP_PORT = 7400 };
 struct cluster;
 
 struct cluster_options {
     struct sim *sim;
     uint32_t nodes, replicas; /* replicas 0: one on each node */
-    uint32_t workers;         /* of each node; 0: one */
     const uint32_t *roles_of; /* NULL, or by node, from 1: bits of enum kv_node_role; 0: all */
     bool has_capacities;      /* 50, 100 and 200 by their ids, and every fourth node is told none */
     uint32_t late;            /* so many of them, the last, join when they are started, by a token (cluster_invite()) */
@@ -42,12 +38,9 @@ bool cluster_change_role(struct cluster *c, uint32_t node, enum kv_node_role rol
 /* Replicas that the partition has when all is well: no more than there are nodes for it. */
 uint32_t cluster_replicas(const struct cluster *c, uint32_t partition);
 struct sim_host *cluster_host(struct cluster *c, uint32_t node); /* node from 1 */
-uint32_t cluster_workers(const struct cluster *c);
-struct disk_sim *cluster_disk_of(struct cluster *c, uint32_t node, uint32_t worker);
-struct disk_sim *cluster_disk(struct cluster *c, uint32_t node);        /* the one that is struck, of several */
-struct worker *cluster_worker(struct cluster *c, uint32_t node);        /* worker 0; NULL: down */
-struct worker *cluster_worker_struck(struct cluster *c, uint32_t node); /* whose disk that is */
-void cluster_restore_client_memory(struct cluster *c);                  /* to its default, also on running nodes */
+struct disk_sim *cluster_disk(struct cluster *c, uint32_t node);
+struct worker *cluster_worker(const struct cluster *c, uint32_t node); /* NULL: down */
+void cluster_restore_client_memory(struct cluster *c);                 /* to its default, also on running nodes */
 bool cluster_up(const struct cluster *c, uint32_t node);
 bool cluster_runs(const struct cluster *c, uint32_t node);      /* up, or on its way to join */
 bool cluster_is_member(const struct cluster *c, uint32_t node); /* not one that is yet to be let in, or was removed */
@@ -66,7 +59,7 @@ void cluster_transfer(struct cluster *c, uint32_t node);
 /* Asks the node to split the partition of that slot of keyspace `default`, there. */
 void cluster_divide(struct cluster *c, uint32_t node, uint16_t slot);
 /* Asks the node to have a replica moved: of one of the partitions it knows, one of its voters, to one of the nodes
- * without one, or to another worker of its own node, each chosen by a number. */
+ * without one, each chosen by a number. */
 void cluster_move(struct cluster *c, uint32_t node, uint64_t partition, uint64_t voter, uint64_t to);
 /* Asks the node to create or drop the keyspace of that number, or to write into it; `drawn` says which, and its kind. */
 void cluster_keyspace(struct cluster *c, uint32_t node, uint32_t number, uint64_t drawn);

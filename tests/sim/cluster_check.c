@@ -31,7 +31,7 @@ struct annals *annals_of(struct cluster *c, uint32_t group)
     return c->annals[group];
 }
 
-static bool committed_check(struct annals *a, const struct desk *n, const struct group *g, uint64_t index,
+static bool committed_check(struct annals *a, const struct node *n, const struct group *g, uint64_t index,
                             uint64_t term, char *why, size_t why_size)
 {
     if (index == 0 || term == 0) return true; /* compacted: judged when it was applied */
@@ -44,7 +44,7 @@ static bool committed_check(struct annals *a, const struct desk *n, const struct
     return false;
 }
 
-static bool leader_check(struct annals *a, const struct desk *n, const struct group *g, char *why, size_t why_size)
+static bool leader_check(struct annals *a, const struct node *n, const struct group *g, char *why, size_t why_size)
 {
     if (raft_role_now(g->raft) != RAFT_LEADER) return true;
     uint64_t term = raft_term_now(g->raft);
@@ -66,10 +66,11 @@ static bool leader_check(struct annals *a, const struct desk *n, const struct gr
 }
 
 /* At one place below a place where they agree, another with each check. */
-static bool matching_check(const struct cluster *c, const struct desk *n, const struct group *g, char *why, size_t why_size)
+static bool matching_check(const struct cluster *c, const struct node *n, const struct group *g, char *why,
+                           size_t why_size)
 {
-    for (uint32_t i = 1; i <= desks_of(c); i++) {
-        const struct desk *other = desk_of(c, i);
+    for (uint32_t i = 1; i <= c->o.nodes; i++) {
+        const struct node *other = node_of(c, i);
         if (other <= n) continue;
         const struct group *h = other->worker == NULL ? NULL : worker_group(other->worker, g->id);
         if (h == NULL || g->installing || h->installing) continue;
@@ -87,7 +88,7 @@ static bool matching_check(const struct cluster *c, const struct desk *n, const 
     return true;
 }
 
-static bool group_check(struct cluster *c, const struct desk *n, const struct group *g, char *why, size_t why_size)
+static bool group_check(struct cluster *c, const struct node *n, const struct group *g, char *why, size_t why_size)
 {
     struct annals *a = annals_of(c, g->id);
     if (a == NULL || g->installing || g->rowless) return true;
@@ -108,7 +109,8 @@ static bool group_check(struct cluster *c, const struct desk *n, const struct gr
 }
 
 /* `now`: it has had the time to give away what it held before it lost a role. */
-static bool role_check(const struct cluster *c, const struct desk *n, const struct group *g, bool now, char *why, size_t why_size)
+static bool role_check(const struct cluster *c, const struct node *n, const struct group *g, bool now, char *why,
+                       size_t why_size)
 {
     if (((now ? c->roles : c->had)[n->id] & (uint32_t)nodes_role_for(g->id)) != 0) return true;
     snprintf(why, why_size, "roles: node %u holds a replica of group %u", n->id, g->id);
@@ -124,12 +126,12 @@ static bool has_lost_its_rows(const struct worker *w, const struct descriptor *d
 }
 
 /* An unborn member has a parent that will replay its birth. One that is damaged at least keeps the rows. */
-static bool births_check(const struct cluster *c, struct desk *n, char *why, size_t why_size)
+static bool births_check(const struct cluster *c, struct node *n, char *why, size_t why_size)
 {
     const struct worker *w = n->worker;
     struct store_group sg;
     for (uint32_t cursor = 0, group; store_group_next(w->store, &cursor, &group);) {
-        if (n->node->was_restored || !store_group_get(w->store, group, &sg) || !sg.unborn) continue;
+        if (n->was_restored || !store_group_get(w->store, group, &sg) || !sg.unborn) continue;
         const struct descriptor *d = descriptor_newest(c, group);
         if (d == NULL || leave_is_due(d, sg.replica) || keyspaces_find(w, d->keyspace) == NULL) continue;
         struct descriptor any_keys = {.id = group, .keyspace = d->keyspace};
@@ -144,8 +146,8 @@ bool cluster_check(struct cluster *c, char *why, size_t why_size)
 {
     if (!ownership_check(c, why, why_size)) return false;
     c->checks++;
-    for (uint32_t i = 1; i <= desks_of(c); i++) {
-        struct desk *n = desk_of(c, i);
+    for (uint32_t i = 1; i <= c->o.nodes; i++) {
+        struct node *n = node_of(c, i);
         if (n->worker == NULL) continue;
         worker_check(n->worker);
         n->was_damaged |= store_damage(n->worker->store) != NULL;
@@ -160,7 +162,7 @@ bool cluster_check(struct cluster *c, char *why, size_t why_size)
         void *g;
         while (kv_map_next(&n->worker->groups, &cursor, &id, &g))
             if (!group_check(c, n, g, why, why_size) || !role_check(c, n, g, false, why, why_size)) return false;
-        if (n->index == 0 && !jobs_check(c, n->node, why, why_size)) return false;
+        if (!jobs_check(c, n, why, why_size)) return false;
     }
     return true;
 }
@@ -169,8 +171,8 @@ uint32_t cluster_leaders(const struct cluster *c, uint64_t *applied_sum)
 {
     uint32_t leaders = 0;
     *applied_sum = 0;
-    for (uint32_t i = 1; i <= desks_of(c); i++) {
-        const struct desk *n = desk_of(c, i);
+    for (uint32_t i = 1; i <= c->o.nodes; i++) {
+        const struct node *n = node_of(c, i);
         uint32_t cursor = 0, group;
         uint64_t applied, hash;
         bool leader;
@@ -185,8 +187,8 @@ uint32_t cluster_leaders(const struct cluster *c, uint64_t *applied_sum)
 const struct descriptor *descriptor_newest(const struct cluster *c, uint32_t group)
 {
     const struct descriptor *newest = NULL;
-    for (uint32_t i = 1; i <= desks_of(c); i++) {
-        const struct desk *n = desk_of(c, i);
+    for (uint32_t i = 1; i <= c->o.nodes; i++) {
+        const struct node *n = node_of(c, i);
         const struct group *g = n->worker == NULL ? NULL : worker_group(n->worker, group);
         if (g == NULL || g->installing) continue;
         if (newest == NULL || g->descriptor.conf_epoch > newest->conf_epoch) newest = &g->descriptor;
@@ -194,8 +196,9 @@ const struct descriptor *descriptor_newest(const struct cluster *c, uint32_t gro
     return newest;
 }
 
-static bool desk_is_intact(const struct worker *w, uint32_t node, char *why, size_t why_size)
+bool cluster_intact(const struct cluster *c, uint32_t node, char *why, size_t why_size)
 {
+    const struct worker *w = cluster_worker(c, node);
     uint32_t cursor = 0, group;
     while (w != NULL && store_group_next(w->store, &cursor, &group)) {
         struct store_group sg;
@@ -209,13 +212,6 @@ static bool desk_is_intact(const struct worker *w, uint32_t node, char *why, siz
     return true;
 }
 
-bool cluster_intact(const struct cluster *c, uint32_t node, char *why, size_t why_size)
-{
-    for (uint32_t k = 0; k < workers_of(c); k++)
-        if (!desk_is_intact(node_of(c, node)->desks[k].worker, node, why, why_size)) return false;
-    return true;
-}
-
 static uint64_t conf_index(const struct cluster *c, uint32_t group)
 {
     return c->annals[group] == NULL ? 0 : c->annals[group]->conf_index;
@@ -224,7 +220,7 @@ static uint64_t conf_index(const struct cluster *c, uint32_t group)
 /* Nodes that have a replica, or may get one: of those with the role, who is drained or cordoned gets none. */
 static uint32_t places(const struct cluster *c, const struct descriptor *d)
 {
-    const struct worker *w = face_of(c, 1);
+    const struct worker *w = cluster_worker(c, 1);
     const struct nodes_entry *n;
     uint32_t count = d->replica_count;
     for (uint32_t i = 0; w != NULL && (n = nodes_at(w, i)) != NULL; i++) {
@@ -257,7 +253,7 @@ bool cluster_whole(const struct cluster *c, bool lasting, char *why, size_t why_
     return true;
 }
 
-static void group_tell(struct cluster *c, const struct desk *n, const struct group *g)
+static void group_tell(struct cluster *c, const struct node *n, const struct group *g)
 {
     struct raft_status s;
     raft_status(g->raft, env_now_ns(n->worker->env), &s);
@@ -276,8 +272,8 @@ static void group_tell(struct cluster *c, const struct desk *n, const struct gro
 
 void cluster_tell(struct cluster *c)
 {
-    for (uint32_t i = 1; i <= desks_of(c); i++) {
-        const struct desk *n = desk_of(c, i);
+    for (uint32_t i = 1; i <= c->o.nodes; i++) {
+        const struct node *n = node_of(c, i);
         uint32_t cursor = 0;
         uint64_t id;
         void *v;
@@ -292,10 +288,10 @@ static bool keyspaces_agree(const struct cluster *c, char *why, size_t why_size)
 {
     uint32_t count, others;
     uint64_t directory, theirs;
-    const struct kv_keyspace *k = keyspaces_all(face_of(c, 1), &count, &directory);
+    const struct kv_keyspace *k = keyspaces_all(cluster_worker(c, 1), &count, &directory);
     for (uint32_t i = 1; i <= c->o.nodes; i++) {
         if (!cluster_is_member(c, i)) continue;
-        const struct worker *w = face_of(c, i);
+        const struct worker *w = cluster_worker(c, i);
         const struct kv_keyspace *other = keyspaces_all(w, &others, &theirs);
         snprintf(why, why_size, "node %u knows %u keyspaces as of %llu, node 1 %u as of %llu", i, others, (unsigned long long)theirs,
                  count, (unsigned long long)directory);
@@ -310,16 +306,17 @@ static bool keyspaces_agree(const struct cluster *c, char *why, size_t why_size)
                 return false;
             }
     }
-    for (uint32_t i = 1; i <= desks_of(c); i++) {
-        const struct worker *w = desk_of(c, i)->worker;
-        if (!cluster_is_member(c, desk_of(c, i)->id)) continue;
+    for (uint32_t i = 1; i <= c->o.nodes; i++) {
+        const struct worker *w = cluster_worker(c, i);
+        if (!cluster_is_member(c, i)) continue;
         uint32_t cursor = 0;
         uint64_t id;
         void *v;
         while (kv_map_next(&w->groups, &cursor, &id, &v)) {
             const struct group *g = v;
             if (id == KV_PARTITION_SYSTEM || keyspaces_find(w, g->descriptor.keyspace) != NULL) continue;
-            snprintf(why, why_size, "node %u still has partition %u of keyspace %u, which is gone", desk_of(c, i)->id, g->id, g->descriptor.keyspace);
+            snprintf(why, why_size, "node %u still has partition %u of keyspace %u, which is gone", i, g->id,
+                     g->descriptor.keyspace);
             return false;
         }
     }
@@ -329,17 +326,17 @@ static bool keyspaces_agree(const struct cluster *c, char *why, size_t why_size)
 /* Nobody follows a leader that does not lead: a quiet group would not notice. */
 static bool all_led(const struct cluster *c, char *why, size_t why_size)
 {
-    for (uint32_t i = 1; i <= desks_of(c); i++) {
-        if (!cluster_is_member(c, desk_of(c, i)->id)) continue;
+    for (uint32_t i = 1; i <= c->o.nodes; i++) {
+        if (!cluster_is_member(c, i)) continue;
         uint32_t cursor = 0;
         uint64_t id;
         void *v;
-        while (kv_map_next(&desk_of(c, i)->worker->groups, &cursor, &id, &v)) {
+        while (kv_map_next(&cluster_worker(c, i)->groups, &cursor, &id, &v)) {
             const struct group *g = v, *h = NULL;
             uint32_t node = group_leader_node(g);
             if (node != 0) h = replica_at(c, node, g->id, g->leader);
             if (h != NULL && group_leads(h) && raft_term_now(h->raft) == raft_term_now(g->raft)) continue;
-            snprintf(why, why_size, "group %u: node %u follows node %u, which does not lead", g->id, desk_of(c, i)->id, node);
+            snprintf(why, why_size, "group %u: node %u follows node %u, which does not lead", g->id, i, node);
             return false;
         }
     }
@@ -349,30 +346,31 @@ static bool all_led(const struct cluster *c, char *why, size_t why_size)
 bool cluster_settled(struct cluster *c, char *why, size_t why_size)
 {
     uint64_t first[GROUPS_MAX] = {0};
-    for (uint32_t i = 1; i <= desks_of(c); i++) {
-        const struct desk *n = desk_of(c, i);
+    for (uint32_t i = 1; i <= c->o.nodes; i++) {
+        const struct node *n = node_of(c, i);
         if (n->worker != NULL || !cluster_is_member(c, n->id)) continue;
-        snprintf(why, why_size, "node %u is down: %s", n->id, n->node->why);
+        snprintf(why, why_size, "node %u is down: %s", n->id, n->why);
         return false;
     }
     if (!cluster_whole(c, false, why, why_size) || !keyspaces_agree(c, why, why_size) || !owners_tile(c, why, why_size) ||
         !all_led(c, why, why_size) || !cluster_nodes_agree(c, why, why_size) || !removed_are_apart(c, why, why_size) || !cluster_jobs_over(c, why, why_size))
         return false;
-    for (uint32_t i = 1; i <= desks_of(c); i++) {
-        if (!cluster_is_member(c, desk_of(c, i)->id)) continue;
+    for (uint32_t i = 1; i <= c->o.nodes; i++) {
+        if (!cluster_is_member(c, i)) continue;
         uint32_t cursor = 0;
         uint64_t id;
         void *v;
-        while (kv_map_next(&desk_of(c, i)->worker->groups, &cursor, &id, &v)) {
+        while (kv_map_next(&cluster_worker(c, i)->groups, &cursor, &id, &v)) {
             const struct group *g = v;
             if (g->id >= GROUPS_MAX) continue;
             if (leave_is_due(descriptor_newest(c, g->id), g->replica)) { /* nobody has told it yet */
-                snprintf(why, why_size, "group %u: node %u still has replica %u, which was removed", g->id, desk_of(c, i)->id, g->replica);
+                snprintf(why, why_size, "group %u: node %u still has replica %u, which was removed", g->id, i,
+                         g->replica);
                 return false;
             }
-            if (!role_check(c, desk_of(c, i), g, drains_can_end(c), why, why_size)) return false;
+            if (!role_check(c, node_of(c, i), g, drains_can_end(c), why, why_size)) return false;
             if (g->descriptor.frozen_merge != 0) {
-                snprintf(why, why_size, "group %u is frozen on node %u", g->id, desk_of(c, i)->id);
+                snprintf(why, why_size, "group %u is frozen on node %u", g->id, i);
                 return false;
             }
             if (group_leads(g) && !g->is_quarantined && (g->lead_index == 0 || g->applied < g->lead_index)) {
@@ -381,7 +379,7 @@ bool cluster_settled(struct cluster *c, char *why, size_t why_size)
             }
             if (first[g->id] == 0) first[g->id] = g->applied;
             if (g->applied == first[g->id]) continue;
-            snprintf(why, why_size, "group %u: node %u applied up to %llu, another up to %llu", g->id, desk_of(c, i)->id,
+            snprintf(why, why_size, "group %u: node %u applied up to %llu, another up to %llu", g->id, i,
                      (unsigned long long)g->applied, (unsigned long long)first[g->id]);
             return false;
         }
@@ -402,7 +400,7 @@ struct rows {
     uint32_t node;
     struct of_group {
         uint64_t hash, count;
-        bool is_there; /* when the scans began: one that comes meanwhile, to another worker, has its rows later */
+        bool is_there; /* when the scans began: one that comes meanwhile has its rows later */
     } groups[GROUPS_MAX];
     uint64_t stamp_least_ms; /* of dedup records */
     struct written found[KEYSPACES_KEPT];
@@ -442,12 +440,12 @@ static void rows_done(struct store_scan *s, enum kv_err err)
 static uint64_t clock_newest(const struct cluster *c)
 {
     uint64_t newest = 0;
-    for (uint32_t i = 1; i <= desks_of(c); i++) {
-        if (!cluster_is_member(c, desk_of(c, i)->id)) continue;
+    for (uint32_t i = 1; i <= c->o.nodes; i++) {
+        if (!cluster_is_member(c, i)) continue;
         uint32_t cursor = 0;
         uint64_t id;
         void *v;
-        while (kv_map_next(&desk_of(c, i)->worker->groups, &cursor, &id, &v))
+        while (kv_map_next(&cluster_worker(c, i)->groups, &cursor, &id, &v))
             if (((struct group *)v)->clock_ms > newest) newest = ((struct group *)v)->clock_ms;
     }
     return newest;
@@ -458,8 +456,8 @@ static void rows_read(struct cluster *c, struct rows *all)
     uint64_t clock_ms = clock_newest(c);
     struct rows *r = all;
     for (uint32_t k = 0; k < STORE_REPLICATED_CLASSES; k++)
-        for (uint32_t i = 0; i < desks_of(c); i++, r++) {
-            const struct desk *n = desk_of(c, i + 1);
+        for (uint32_t i = 0; i < c->o.nodes; i++, r++) {
+            const struct node *n = node_of(c, i + 1);
             r->node = n->id;
             r->w = cluster_is_member(c, n->id) ? n->worker : NULL; /* a removed node keeps what it had, and nobody asks it */
             r->done = r->w == NULL;
@@ -502,9 +500,9 @@ static bool all_found(const struct cluster *c, const struct rows *data, char *wh
     for (uint32_t i = 0; i < KEYSPACES_KEPT; i++) {
         const struct written *w = &c->written[i];
         uint8_t found = 0;
-        for (uint32_t n = 0; n < desks_of(c); n++)
+        for (uint32_t n = 0; n < c->o.nodes; n++)
             if (data[n].found[i].keyspace == w->keyspace) found |= data[n].found[i].keys;
-        if ((w->keys & ~found) == 0 || keyspaces_find(desk_of(c, 1)->worker, w->keyspace) == NULL) continue;
+        if ((w->keys & ~found) == 0 || keyspaces_find(cluster_worker(c, 1), w->keyspace) == NULL) continue;
         snprintf(why, why_size, "keys of keyspace %u that were acknowledged are gone: %02x of %02x are there", w->keyspace, found, w->keys);
         return false;
     }
@@ -513,7 +511,7 @@ static bool all_found(const struct cluster *c, const struct rows *data, char *wh
 
 bool cluster_same_rows(struct cluster *c, char *why, size_t why_size)
 {
-    uint32_t nodes = desks_of(c);
+    uint32_t nodes = c->o.nodes;
     if (!owner_check_rows(c, why, why_size)) return false;
     struct rows *all = calloc((size_t)STORE_REPLICATED_CLASSES * nodes, sizeof *all);
     assert(all != NULL);

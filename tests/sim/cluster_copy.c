@@ -8,9 +8,9 @@
 
 /* Files and rows are copied through the interfaces that a node uses, so a copy holds what a killed process leaves. */
 struct cluster_copy {
-    uint32_t node, workers;
-    struct disk_mem *files[CLUSTER_WORKERS_MAX];
-    struct checkpoint *states[CLUSTER_WORKERS_MAX];
+    uint32_t node;
+    struct disk_mem *files;
+    struct checkpoint *state;
 };
 
 static void must(enum kv_err err)
@@ -74,37 +74,31 @@ struct cluster_copy *cluster_copy_take(struct cluster *c, uint32_t node)
 {
     struct cluster_copy *copy = calloc(1, sizeof *copy);
     assert(copy != NULL);
-    *copy = (struct cluster_copy){.node = node, .workers = workers_of(c)};
-    for (uint32_t k = 0; k < copy->workers; k++) {
-        const struct desk *d = &node_of(c, node)->desks[k];
-        copy->files[k] = disk_mem_create(&(struct disk_mem_options){0});
-        copy->states[k] = checkpoint_mem_create();
-        assert(copy->files[k] != NULL && copy->states[k] != NULL);
-        if (disk_mem_is_crashed(disk_sim_mem(d->disk))) disk_sim_restart(d->disk);
-        copy_files(disk_sim_disk(d->disk), disk_mem_disk(copy->files[k]));
-        copy_state(d->checkpoint, copy->states[k]);
-    }
+    *copy = (struct cluster_copy){.node = node};
+    const struct node *n = node_of(c, node);
+    copy->files = disk_mem_create(&(struct disk_mem_options){0});
+    copy->state = checkpoint_mem_create();
+    assert(copy->files != NULL && copy->state != NULL);
+    if (disk_mem_is_crashed(disk_sim_mem(n->disk))) disk_sim_restart(n->disk);
+    copy_files(disk_sim_disk(n->disk), disk_mem_disk(copy->files));
+    copy_state(n->checkpoint, copy->state);
     return copy;
 }
 
 void cluster_copy_restore(struct cluster *c, const struct cluster_copy *copy)
 {
     cluster_wipe(c, copy->node);
-    node_of(c, copy->node)->was_restored = true;
-    for (uint32_t k = 0; k < copy->workers; k++) {
-        const struct desk *d = &node_of(c, copy->node)->desks[k];
-        copy_files(disk_mem_disk(copy->files[k]), disk_sim_disk(d->disk));
-        copy_state(copy->states[k], d->checkpoint);
-    }
+    struct node *n = node_of(c, copy->node);
+    n->was_restored = true;
+    copy_files(disk_mem_disk(copy->files), disk_sim_disk(n->disk));
+    copy_state(copy->state, n->checkpoint);
     sim_note(c->o.sim, cluster_host(c, copy->node), "restored from an older copy");
 }
 
 void cluster_copy_free(struct cluster_copy *copy)
 {
     if (copy == NULL) return;
-    for (uint32_t k = 0; k < copy->workers; k++) {
-        disk_mem_destroy(copy->files[k]);
-        copy->states[k]->ops->destroy(copy->states[k]);
-    }
+    disk_mem_destroy(copy->files);
+    copy->state->ops->destroy(copy->state);
     free(copy);
 }

@@ -47,8 +47,8 @@ static bool was_met(const struct cluster *c, const struct kv_job *j)
 {
     struct annals *a = c->annals[j->partition];
     uint32_t newest = a->conf_epoch;
-    for (uint32_t i = 1; i <= desks_of(c); i++) { /* what a leader told before it died counts, no check having met it */
-        const struct worker *w = desk_of(c, i)->worker;
+    for (uint32_t i = 1; i <= c->o.nodes; i++) { /* what a leader told before it died counts, no check having met it */
+        const struct worker *w = cluster_worker(c, i);
         const struct partition *p = w == NULL ? NULL : map_get(w, j->partition);
         const struct descriptor *d = p == NULL ? NULL : map_descriptor(p);
         if (d == NULL) continue;
@@ -79,7 +79,7 @@ static bool job_check(struct cluster *c, const struct node *n, uint64_t applied,
     if (broken == NULL && ends && j->kind == KV_JOB_MOVE && j->state == KV_JOB_DONE && j->partition < GROUPS_MAX && c->annals[j->partition] != NULL &&
         !was_met(c, j))
         broken = "it is done, and its replicas never were so";
-    const struct kv_keyspace *k = keyspaces_find(n->desks[0].worker, j->keyspace);
+    const struct kv_keyspace *k = keyspaces_find(n->worker, j->keyspace);
     bool is_pinned = k != NULL && k->id != KV_KEYSPACE_DEFAULT && k->layout != KV_LAYOUT_ADAPTIVE;
     if (is_pinned && kv_slice_eq(j->reason, kv_str("merge-crossed"))) broken = "its keyspace is pinned";
     if (broken != NULL) {
@@ -109,19 +109,19 @@ static bool touch(const struct kv_job *a, const struct kv_job *b)
 
 bool jobs_check(struct cluster *c, struct node *n, char *why, size_t why_size)
 {
-    const struct group *g = worker_group(n->desks[0].worker, KV_PARTITION_SYSTEM);
+    const struct group *g = worker_group(n->worker, KV_PARTITION_SYSTEM);
     struct exec_board b;
     struct value v;
-    if (g == NULL || g->installing || g->rowless || g->dead || n->desks[0].worker->poisoned) return true;
+    if (g == NULL || g->installing || g->rowless || g->dead || n->worker->poisoned) return true;
     if (n->jobs_applied == g->applied && n->jobs_life == g->life) return true;
     n->jobs_applied = g->applied;
     n->jobs_life = g->life;
-    if (!row_read(n->desks[0].worker, kv_str(EXEC_ROW_JOBS), &v) || !exec_board_decode(v.payload, &b)) return true;
+    if (!row_read(n->worker, kv_str(EXEC_ROW_JOBS), &v) || !exec_board_decode(v.payload, &b)) return true;
     struct kv_arena arena = {0};
     struct kv_job *open = kv_arena_alloc(&arena, (b.open_count + 1) * sizeof *open), ended;
     bool good = true;
     for (uint32_t i = 0; good && i < b.open_count; i++) {
-        good = job_read(n->desks[0].worker, b.open[i], &arena, &open[i]) && !kv_job_has_ended(&open[i]);
+        good = job_read(n->worker, b.open[i], &arena, &open[i]) && !kv_job_has_ended(&open[i]);
         if (!good) snprintf(why, why_size, "jobs: node %u: job %" PRIu64 " is on the board as open and is not", n->id, b.open[i]);
         good = good && job_check(c, n, g->applied, &open[i], why, why_size);
         for (uint32_t k = 0; good && k < i; k++) {
@@ -130,7 +130,7 @@ bool jobs_check(struct cluster *c, struct node *n, char *why, size_t why_size)
         }
     }
     for (uint32_t i = b.ended_count > 8 ? b.ended_count - 8 : 0; good && i < b.ended_count; i++) /* earlier ones were looked at when they were the last */
-        good = !job_read(n->desks[0].worker, b.ended[i], &arena, &ended) || job_check(c, n, g->applied, &ended, why, why_size);
+        good = !job_read(n->worker, b.ended[i], &arena, &ended) || job_check(c, n, g->applied, &ended, why, why_size);
     kv_arena_free(&arena);
     return good;
 }
@@ -145,7 +145,7 @@ static bool board_read(const struct worker *w, struct exec_board *b)
 uint64_t cluster_job_open(struct cluster *c, uint32_t node, uint64_t drawn)
 {
     struct exec_board b;
-    if (!board_read(face_of(c, node), &b) || b.open_count == 0) return 0;
+    if (!board_read(cluster_worker(c, node), &b) || b.open_count == 0) return 0;
     return b.open[drawn % b.open_count];
 }
 
@@ -154,7 +154,7 @@ bool cluster_jobs_over(const struct cluster *c, char *why, size_t why_size)
 {
     bool over = true;
     for (uint32_t i = 1; i <= c->o.nodes && over; i++) {
-        const struct worker *w = face_of(c, i);
+        const struct worker *w = cluster_worker(c, i);
         struct exec_board b;
         if (!cluster_is_member(c, i) || !board_read(w, &b)) continue;
         for (uint32_t k = 0; k < b.open_count && over; k++) {

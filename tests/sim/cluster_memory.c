@@ -4,15 +4,15 @@
 #include "server/gateway/host.h"
 #include "tests/sim/cluster_impl.h"
 
-/* The memtables of a worker stay within its budget, whatever entries write. It may be passed by one entry, and by
+/* The memtables of a node stay within its budget, whatever entries write. It may be passed by one entry, and by
  * what does not wait for memory: the catalog, AP rows on their way into the log, and the ordered index. */
 enum { UNCHECKED_BYTES = 512 << 10, OVERRUN_BYTES_MAX = 32 << 20 };
 
-bool memory_check(const struct desk *n, char *why, size_t why_size)
+bool memory_check(const struct node *n, char *why, size_t why_size)
 {
     struct store_stats stats;
     store_stats(n->worker->store, &stats);
-    uint64_t budget = n->worker->config->storage_memtable / workers_of(n->cluster);
+    uint64_t budget = n->worker->config->storage_memtable;
     uint64_t limit = budget + (3 * budget < OVERRUN_BYTES_MAX ? 3 * budget : OVERRUN_BYTES_MAX + budget / 4);
     if (stats.overdraft_bytes_max > limit) limit = stats.overdraft_bytes_max;
     uint64_t held = stats.memtable_bytes + stats.frozen_bytes;
@@ -24,7 +24,7 @@ bool memory_check(const struct desk *n, char *why, size_t why_size)
 
 /* The accounts add up, cover what the connections hold, and stay within limit.client_memory. The checkers of the
  * histories find a transaction that was refused and yet applied. */
-bool client_memory_check(const struct desk *n, char *why, size_t why_size)
+bool client_memory_check(const struct node *n, char *why, size_t why_size)
 {
     const struct budget *b = &n->worker->budget;
     uint64_t used = 0, pinned = 0;
@@ -37,7 +37,6 @@ bool client_memory_check(const struct desk *n, char *why, size_t why_size)
     const char *fault = NULL;
     if (used != b->used_bytes || pinned != b->pinned_bytes) fault = "its accounts do not add up";
     else if (used > b->limit_bytes && used > pinned) fault = "it is over the limit";
-    else if (n->index != 0 && used > 0) fault = "a worker other than the first has accounts";
     else if (!host_is_charged(n->worker->host)) fault = "a connection is charged wrongly";
     if (fault == NULL) return true;
     (void)snprintf(why, why_size, "client memory of node %u: %s (%" PRIu64 " of %" PRIu64 " bytes)", n->id, fault, used,
@@ -47,9 +46,9 @@ bool client_memory_check(const struct desk *n, char *why, size_t why_size)
 
 void cluster_restore_client_memory(struct cluster *c)
 {
-    for (uint32_t i = 1; i <= desks_of(c); i++) {
-        struct desk *n = desk_of(c, i);
-        n->node->config.client_memory = 0;
-        if (n->worker != NULL) n->worker->budget.limit_bytes = budget_limit(&n->node->config);
+    for (uint32_t i = 1; i <= c->o.nodes; i++) {
+        struct node *n = node_of(c, i);
+        n->config.client_memory = 0;
+        if (n->worker != NULL) n->worker->budget.limit_bytes = budget_limit(&n->config);
     }
 }

@@ -30,7 +30,7 @@ bool cluster_is_member(const struct cluster *c, uint32_t node)
 
 bool cluster_runs(const struct cluster *c, uint32_t node)
 {
-    return face_of(c, node) != NULL || node_of(c, node)->join != NULL;
+    return cluster_worker(c, node) != NULL || node_of(c, node)->join != NULL;
 }
 
 static void token_of(const struct node *n, struct join_token *out)
@@ -60,7 +60,7 @@ bool cluster_join(struct cluster *c, uint32_t node)
     uint32_t next = c->o.nodes - c->o.late + 1;
     while (next <= c->o.nodes && node_of(c, next)->is_invited) next++;
     if (next > c->o.nodes || (is_late(c, next - 1) && !has_joined(node_of(c, next - 1)))) return false;
-    struct request *r = request_make(face_of(c, node));
+    struct request *r = request_make(cluster_worker(c, node));
     if (r == NULL) return false;
     struct join_token t;
     uint8_t hash[JOIN_TOKEN_HASH_BYTES];
@@ -104,11 +104,11 @@ void replacement_prepare(struct node *n)
     uint32_t first = (uint32_t)sim_below(c->o.sim, c->o.nodes), contact = 1 + n->id % c->o.nodes;
     for (uint32_t i = 0; i < c->o.nodes; i++) {
         uint32_t other = 1 + (first + i) % c->o.nodes;
-        if (cluster_is_member(c, other) && face_of(c, other) != NULL) contact = other;
+        if (cluster_is_member(c, other) && cluster_worker(c, other) != NULL) contact = other;
     }
     snprintf(n->config.cluster_join, sizeof n->config.cluster_join, "10.0.0.%u:%u", contact, CLUSTER_NATIVE_PORT);
     n->config.cluster_join_time = KV_SECONDS(4);
-    if (face_of(c, contact) == NULL) return;
+    if (cluster_worker(c, contact) == NULL) return;
     replacement_token_of(n, &t);
     join_token_hash(t.secret, hash);
     snprintf(id, sizeof id, "%u", n->id);
@@ -133,7 +133,7 @@ static bool has_places(const struct cluster *c, const struct worker *w, enum kv_
 
 bool cluster_drain(struct cluster *c, uint32_t node, uint64_t drawn)
 {
-    const struct worker *w = face_of(c, node);
+    const struct worker *w = cluster_worker(c, node);
     const struct nodes_entry *chosen = NULL;
     uint32_t count = 0;
     while (nodes_at(w, count) != NULL) count++;
@@ -188,12 +188,13 @@ static bool can_go(const struct cluster *c, const struct worker *w, const struct
 /* The checks ask node 1 what it knows. */
 static bool is_spare(const struct cluster *c, uint32_t node, const struct nodes_entry *chosen)
 {
-    return chosen->id != 1 && chosen->id != node && !is_seed(c, chosen->id) && can_go(c, face_of(c, node), chosen);
+    return chosen->id != 1 && chosen->id != node && !is_seed(c, chosen->id) &&
+           can_go(c, cluster_worker(c, node), chosen);
 }
 
 bool cluster_let_go(struct cluster *c, uint32_t node, uint32_t id)
 {
-    const struct nodes_entry *chosen = nodes_find(face_of(c, node), id);
+    const struct nodes_entry *chosen = nodes_find(cluster_worker(c, node), id);
     if (chosen == NULL || !is_spare(c, node, chosen)) return false;
     node_of(c, id)->is_to_go = true;
     return true;
@@ -203,7 +204,7 @@ bool cluster_let_go(struct cluster *c, uint32_t node, uint32_t id)
  * who is asked, could cost a quorum, which is not what is tried here. */
 static bool may_be_removed(const struct cluster *c, uint32_t node, const struct nodes_entry *chosen)
 {
-    const struct worker *w = face_of(c, node);
+    const struct worker *w = cluster_worker(c, node);
     bool is_idle = chosen->state == KV_NODE_DRAINING || (chosen->state != KV_NODE_REMOVED && !cluster_runs(c, chosen->id));
     if (!is_idle || nodes_replicas(w, chosen->id) > 0 || !is_spare(c, node, chosen)) return false;
     for (uint32_t group = 0; group < GROUPS_MAX; group++)
@@ -213,7 +214,7 @@ static bool may_be_removed(const struct cluster *c, uint32_t node, const struct 
 
 bool cluster_remove(struct cluster *c, uint32_t node, uint64_t drawn)
 {
-    const struct worker *w = face_of(c, node);
+    const struct worker *w = cluster_worker(c, node);
     const struct nodes_entry *chosen = NULL;
     uint32_t count = 0;
     while (nodes_at(w, count) != NULL) count++;
@@ -235,7 +236,7 @@ void removals_see(struct cluster *c)
 {
     const struct nodes_entry *n;
     for (uint32_t i = 1; i <= c->o.nodes; i++) {
-        const struct worker *w = face_of(c, i);
+        const struct worker *w = cluster_worker(c, i);
         if (w == NULL || nodes_version(w) <= c->nodes_seen) continue;
         c->nodes_seen = nodes_version(w);
         for (uint32_t k = 0; (n = nodes_at(w, k)) != NULL; k++) {
@@ -250,7 +251,7 @@ void removals_see(struct cluster *c)
 bool removed_are_apart(const struct cluster *c, char *why, size_t why_size)
 {
     for (uint32_t i = 1; i <= c->o.nodes; i++) {
-        const struct worker *own = face_of(c, i);
+        const struct worker *own = cluster_worker(c, i);
         if (!cluster_is_removed(c, i)) continue;
         for (uint32_t group = 0; group < GROUPS_MAX; group++) {
             if (!has_replica(c, group, i)) continue;
@@ -258,7 +259,7 @@ bool removed_are_apart(const struct cluster *c, char *why, size_t why_size)
             return false;
         }
         for (uint32_t k = 1; k <= c->o.nodes; k++) {
-            const struct worker *w = face_of(c, k);
+            const struct worker *w = cluster_worker(c, k);
             if (k == i || w == NULL || !cluster_is_member(c, k) || (!peer_connected(w->peers, i) && (own == NULL || !peer_connected(own->peers, k)))) continue;
             snprintf(why, why_size, "nodes %u and %u are connected, though node %u was removed", k, i, i);
             return false;
@@ -273,7 +274,8 @@ bool removed_are_apart(const struct cluster *c, char *why, size_t why_size)
 uint32_t cluster_coordinator(const struct cluster *c)
 {
     for (uint32_t i = 1; i <= c->o.nodes; i++) {
-        const struct group *g = face_of(c, i) == NULL ? NULL : worker_group(face_of(c, i), KV_PARTITION_SYSTEM);
+        const struct group *g =
+            cluster_worker(c, i) == NULL ? NULL : worker_group(cluster_worker(c, i), KV_PARTITION_SYSTEM);
         if (g != NULL && !g->dead && group_leads(g)) return i;
     }
     return 0;
@@ -281,13 +283,13 @@ uint32_t cluster_coordinator(const struct cluster *c)
 
 bool drains_can_end(const struct cluster *c)
 {
-    const struct worker *w = face_of(c, 1);
+    const struct worker *w = cluster_worker(c, 1);
     return w != NULL && has_places(c, w, KV_NODE_STORAGE, 0) && has_places(c, w, KV_NODE_COORDINATOR, 0);
 }
 
 bool cluster_drained(const struct cluster *c, char *why, size_t why_size)
 {
-    const struct worker *w = face_of(c, 1);
+    const struct worker *w = cluster_worker(c, 1);
     const struct nodes_entry *n;
     bool can = drains_can_end(c);
     for (uint32_t i = 0; can && (n = nodes_at(w, i)) != NULL; i++) {
@@ -327,7 +329,7 @@ bool cluster_nodes_agree(const struct cluster *c, char *why, size_t why_size)
 {
     uint64_t version = 0;
     for (uint32_t i = 1; i <= c->o.nodes; i++) {
-        const struct worker *w = face_of(c, i);
+        const struct worker *w = cluster_worker(c, i);
         if (!cluster_is_member(c, i) || w == NULL) continue;
         if (version == 0) version = nodes_version(w);
         const struct nodes_entry *self = nodes_find(w, i);

@@ -34,7 +34,7 @@ bool reach_check(struct cluster *c, const struct descriptor *d, char *why, size_
 }
 
 /* What a node was told of partitions that it has no replica of. */
-static bool told_check(struct cluster *c, const struct desk *n, char *why, size_t why_size)
+static bool told_check(struct cluster *c, const struct node *n, char *why, size_t why_size)
 {
     const struct partition *p;
     for (uint32_t i = 0; n->worker != NULL && (p = map_at(n->worker, i)) != NULL; i++)
@@ -43,14 +43,14 @@ static bool told_check(struct cluster *c, const struct desk *n, char *why, size_
 }
 
 /* The rule by which group_read() answers by the lease. */
-static bool serves(const struct desk *n, const struct group *g)
+static bool serves(const struct node *n, const struct group *g)
 {
     return !n->worker->poisoned && !g->rowless && g->descriptor.frozen_merge == 0 && group_leads(g) && g->lead_index != 0 &&
            g->applied >= g->lead_index && g->applied == g->apply_to && raft_lease_held(g->raft, env_now_ns(n->worker->env));
 }
 
-static bool owner_check(const struct desk *n, const struct group *g, const struct desk *m, const struct group *h, char *why,
-                        size_t why_size)
+static bool owner_check(const struct node *n, const struct group *g, const struct node *m, const struct group *h,
+                        char *why, size_t why_size)
 {
     const struct descriptor *a = &g->descriptor, *b = &h->descriptor;
     const char *what = "share keys";
@@ -71,14 +71,15 @@ static bool owner_check(const struct desk *n, const struct group *g, const struc
 }
 
 /* A partition that ended by a merge, anywhere, is frozen wherever it still is: nobody else serves its keys. */
-static bool ended_check(const struct cluster *c, const struct desk *n, const struct group *g, char *why, size_t why_size)
+static bool ended_check(const struct cluster *c, const struct node *n, const struct group *g, char *why,
+                        size_t why_size)
 {
     if (g->descriptor.frozen_merge != 0 || g->rowless) return true;
-    if (n->node->was_restored) return true; /* it may have forgotten the FREEZE; alone it is no quorum */
+    if (n->was_restored) return true; /* it may have forgotten the FREEZE; alone it is no quorum */
     const struct annals *a = g->id < GROUPS_MAX ? c->annals[g->id] : NULL;
     if (a != NULL && leave_is_due(&a->frozen, g->replica)) return true; /* it had been moved away, and was not told */
-    for (uint32_t i = 1; i <= desks_of(c); i++) {
-        const struct desk *m = desk_of(c, i);
+    for (uint32_t i = 1; i <= c->o.nodes; i++) {
+        const struct node *m = node_of(c, i);
         struct store_group sg;
         if (m->worker == NULL || !store_group_get(m->worker->store, g->id, &sg) || sg.absorbed == 0) continue;
         snprintf(why, why_size, "ownership: group %u was absorbed on node %u, and is not frozen on node %u", g->id, m->id, n->id);
@@ -90,7 +91,7 @@ static bool ended_check(const struct cluster *c, const struct desk *n, const str
 /* One node's groups against those of all, another node with each check. */
 bool ownership_check(struct cluster *c, char *why, size_t why_size)
 {
-    const struct desk *n = desk_of(c, 1 + (uint32_t)(c->checks % desks_of(c)));
+    const struct node *n = node_of(c, 1 + (uint32_t)(c->checks % c->o.nodes));
     uint32_t at = 0;
     uint64_t id;
     void *v, *u;
@@ -99,8 +100,8 @@ bool ownership_check(struct cluster *c, char *why, size_t why_size)
         const struct group *g = v;
         if (g->installing || g->dead) continue;
         if (!reach_check(c, &g->descriptor, why, why_size) || !ended_check(c, n, g, why, why_size)) return false;
-        for (uint32_t i = 1; i <= desks_of(c); i++) {
-            const struct desk *m = desk_of(c, i);
+        for (uint32_t i = 1; i <= c->o.nodes; i++) {
+            const struct node *m = node_of(c, i);
             uint32_t cursor = 0;
             while (m->worker != NULL && kv_map_next(&m->worker->groups, &cursor, &id, &u)) {
                 const struct group *h = u;
@@ -154,7 +155,7 @@ static int by_id(const void *a, const void *b)
 static bool maps_say(const struct cluster *c, const struct descriptor *d, char *why, size_t why_size)
 {
     for (uint32_t i = 1; i <= c->o.nodes; i++) {
-        const struct worker *w = face_of(c, i);
+        const struct worker *w = cluster_worker(c, i);
         if (!cluster_is_member(c, i)) continue;
         const struct partition *p = map_find(w, kv_key_slice(&d->from));
         const struct descriptor *said = p == NULL ? NULL : map_descriptor(p);
@@ -178,7 +179,7 @@ bool owners_tile(const struct cluster *c, char *why, size_t why_size)
         if (d != NULL) all[count++] = d;
     }
     qsort(all, count, sizeof all[0], by_range);
-    const struct kv_keyspace *known = keyspaces_all(face_of(c, 1), &keyspace_count, &directory);
+    const struct kv_keyspace *known = keyspaces_all(cluster_worker(c, 1), &keyspace_count, &directory);
     assert(keyspace_count <= KV_KEYSPACES_MAX + 1);
     memcpy(keyspaces, known, keyspace_count * sizeof *known);
     qsort(keyspaces, keyspace_count, sizeof keyspaces[0], by_id);

@@ -13,7 +13,6 @@ enum { LOOK_MS = 10, SECONDS_KEPT = 4 };
 struct doctor_check {
     uint64_t look_ns, sample_ns;
     uint64_t committed[SECONDS_KEPT][GROUPS_MAX]; /* by second, the oldest first; 0: no replica was open */
-    bool was_wrong;                               /* at the last look */
 };
 
 struct doctor_check *doctor_check_create(void)
@@ -45,11 +44,11 @@ static void node_examine(struct cluster *c, uint32_t node, struct opinion *o)
     struct kv_buf parts = {0};
     struct status_groups groups;
     struct node_status status;
-    for (uint32_t k = 0; k < workers_of(c); k++) status_groups_encode(node_of(c, node)->desks[k].worker, &parts);
+    status_groups_encode(cluster_worker(c, node), &parts);
     bool is_decoded = !parts.failed && status_groups_decode(kv_buf_slice(&parts), &groups);
     assert(is_decoded);
-    status_collect(face_of(c, node), groups, &status);
-    const struct examination e = {.w = face_of(c, node), .status = &status, .found = finding_note, .context = o};
+    status_collect(cluster_worker(c, node), groups, &status);
+    const struct examination e = {.w = cluster_worker(c, node), .status = &status, .found = finding_note, .context = o};
     findings_each(&e);
     if (o->is_content && findings_are_pending(&e)) {
         o->is_content = false;
@@ -62,9 +61,9 @@ static void node_examine(struct cluster *c, uint32_t node, struct opinion *o)
 bool doctor_is_content(struct cluster *c, char *why, size_t why_size)
 {
     struct opinion o = {true, why, why_size};
-    for (uint32_t i = 1; i <= desks_of(c); i++) {
-        if (desk_of(c, i)->worker != NULL || !cluster_is_member(c, desk_of(c, i)->id)) continue;
-        (void)snprintf(why, why_size, "node %u is down", desk_of(c, i)->id);
+    for (uint32_t i = 1; i <= c->o.nodes; i++) {
+        if (cluster_worker(c, i) != NULL || !cluster_is_member(c, i)) continue;
+        (void)snprintf(why, why_size, "node %u is down", i);
         return false;
     }
     for (uint32_t node = 1; node <= c->o.nodes && o.is_content; node++)
@@ -81,8 +80,8 @@ struct truth {
 
 static void truth_see(const struct cluster *c, struct truth *t)
 {
-    for (uint32_t i = 1; i <= desks_of(c); i++) {
-        const struct worker *w = cluster_is_member(c, desk_of(c, i)->id) ? desk_of(c, i)->worker : NULL;
+    for (uint32_t i = 1; i <= c->o.nodes; i++) {
+        const struct worker *w = cluster_is_member(c, i) ? cluster_worker(c, i) : NULL;
         uint64_t id;
         void *v;
         for (uint32_t cursor = 0; w != NULL && kv_map_next(&w->groups, &cursor, &id, &v);) {
@@ -99,7 +98,7 @@ static void truth_see(const struct cluster *c, struct truth *t)
 static bool is_ending(const struct cluster *c, const struct descriptor *d)
 {
     for (uint32_t node = 1; node <= c->o.nodes; node++) {
-        const struct worker *w = face_of(c, node);
+        const struct worker *w = cluster_worker(c, node);
         if (w != NULL && (keyspaces_is_gone(w, d->keyspace) || map_has_ended(w, d->id))) return true;
     }
     return d->frozen_merge != 0;
@@ -118,7 +117,6 @@ static bool is_unwell(const struct cluster *c, const struct descriptor *d, uint6
     return false;
 }
 
-/* What one worker of a node knows takes a moment to reach the others, so one look proves nothing. */
 bool doctor_check(struct doctor_check *d, struct cluster *c, char *why, size_t why_size)
 {
     uint64_t now_ns = sim_now_ns(c->o.sim);
@@ -138,8 +136,5 @@ bool doctor_check(struct doctor_check *d, struct cluster *c, char *why, size_t w
         if (due == 0 || t.newest[id] == NULL) continue;
         is_wrong = due <= t.committed[id] && is_unwell(c, &t.newest[id]->descriptor, due, why, why_size);
     }
-    is_wrong = is_wrong && doctor_is_content(c, finding, sizeof finding);
-    bool was_wrong = d->was_wrong;
-    d->was_wrong = is_wrong;
-    return !(is_wrong && was_wrong);
+    return !is_wrong || !doctor_is_content(c, finding, sizeof finding);
 }

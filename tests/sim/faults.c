@@ -1,6 +1,5 @@
 #include "client/base/hash.h"
 #include "client/base/key.h"
-#include "server/core/feature.h"
 #include "tests/sim/swarm_impl.h"
 #include <assert.h>
 #include <stdio.h>
@@ -77,10 +76,7 @@ void swarm_faults_step(struct swarm *w)
 {
     for (uint32_t i = 1; i <= w->plan.nodes; i++) {
         if (!cluster_runs(w->cluster, i)) continue;
-        bool crashed = false;
-        for (uint32_t k = 0; k < cluster_workers(w->cluster); k++)
-            crashed = crashed || disk_mem_is_crashed(disk_sim_mem(cluster_disk_of(w->cluster, i, k)));
-        if (crashed) crash(w, i, SIM_POWER);
+        if (disk_mem_is_crashed(disk_sim_mem(cluster_disk(w->cluster, i)))) crash(w, i, SIM_POWER);
         else if (w->tainted[i] && swarm_misdirection_is_proven(w, i)) crash(w, i, SIM_KILL);
     }
     if (cluster_reap(w->cluster) == 0) return;
@@ -95,11 +91,9 @@ static void calm_fires(struct sim_event *e)
     sim_host_stutter(h, 0, 0);
     sim_host_slow(h, 0);
     struct disk_mem *d = disk_sim_mem(cluster_disk(c->w->cluster, c->node));
-    for (uint32_t k = 0; k < cluster_workers(c->w->cluster); k++) {
-        disk_sim_slow(cluster_disk_of(c->w->cluster, c->node, k), c->w->plan.log_factor[c->node], 1);
-        disk_sim_hang(cluster_disk_of(c->w->cluster, c->node, k), false, false);
-        disk_mem_capacity_set(disk_sim_mem(cluster_disk_of(c->w->cluster, c->node, k)), 0);
-    }
+    disk_sim_slow(cluster_disk(c->w->cluster, c->node), c->w->plan.log_factor[c->node], 1);
+    disk_sim_hang(cluster_disk(c->w->cluster, c->node), false, false);
+    disk_mem_capacity_set(d, 0);
     c->w->full[c->node] = false;
     if (c->w->lying[c->node]) {
         c->w->lying[c->node] = false;
@@ -209,8 +203,7 @@ static void slow_something(struct swarm *w, enum swarm_fault f, uint32_t node)
     } else if (f == SWARM_DISK_SLOW) {
         uint32_t least = UINT32_C(2) << swarm_below(w, 6), which = (uint32_t)swarm_below(w, 3);
         uint32_t factor = least + (uint32_t)swarm_below(w, least);
-        for (uint32_t k = 0; k < cluster_workers(w->cluster); k++)
-            disk_sim_slow(cluster_disk_of(w->cluster, node, k), which == 0 ? 1 : factor, which == 1 ? 1 : factor);
+        disk_sim_slow(cluster_disk(w->cluster, node), which == 0 ? 1 : factor, which == 1 ? 1 : factor);
     } else {
         uint32_t other = 1 + (uint32_t)swarm_below(w, w->plan.nodes);
         uint64_t extra = (UINT64_C(1) << (20 + swarm_below(w, 10))) + swarm_below(w, KV_MS(20)); /* 1 ms .. half a second */
@@ -230,8 +223,7 @@ static void pause_node(struct swarm *w, struct sim_host *h)
 static void disk_hang(struct swarm *w, uint32_t node)
 {
     uint64_t which = swarm_below(w, 4);
-    for (uint32_t k = 0; k < cluster_workers(w->cluster); k++)
-        disk_sim_hang(cluster_disk_of(w->cluster, node, k), which != 0, which != 1);
+    disk_sim_hang(cluster_disk(w->cluster, node), which != 0, which != 1);
     sim_after(w->sim, NULL, &w->calms[node].event, KV_SECONDS(1) + swarm_below(w, KV_SECONDS(8)));
 }
 
@@ -247,10 +239,8 @@ static void disk_full(struct swarm *w, uint32_t node)
     bool all = swarm_chance(w, 200000);
     for (uint32_t i = 1; i <= w->plan.nodes; i++) {
         if (i != node && !all) continue;
-        for (uint32_t k = 0; k < cluster_workers(w->cluster); k++) {
-            struct disk_mem *d = disk_sim_mem(cluster_disk_of(w->cluster, i, k));
-            disk_mem_capacity_set(d, disk_mem_bytes(d) + 1 + swarm_below(w, 2 * w->plan.segment_bytes));
-        }
+        struct disk_mem *d = disk_sim_mem(cluster_disk(w->cluster, i));
+        disk_mem_capacity_set(d, disk_mem_bytes(d) + 1 + swarm_below(w, 2 * w->plan.segment_bytes));
         w->full[i] = true;
         calm_later(w, i);
     }
@@ -310,7 +300,7 @@ static bool divide(struct swarm *w, uint32_t node)
 
 static bool move(struct swarm *w, uint32_t node)
 {
-    if (w->plan.replicas >= w->plan.nodes && w->plan.workers == 1) return false;
+    if (w->plan.replicas >= w->plan.nodes) return false;
     cluster_move(w->cluster, node, swarm_below(w, 1 << 16), swarm_below(w, 1 << 16), swarm_below(w, 1 << 16));
     return true;
 }
@@ -353,15 +343,13 @@ static bool role(struct swarm *w, uint32_t node)
 }
 
 /* Once in a run, so that a wiped founder's cluster.nodes still names a key that is valid. A copy of the old machine's
- * disk is nothing that the new one could be restored from. Until an upgrade is finalized no new key is admitted, so the
- * new machine is given the old one, as kvctl advises. */
+ * disk is nothing that the new one could be restored from. */
 static bool replace(struct swarm *w, uint32_t node)
 {
     if (w->out->faults[SWARM_REPLACE] > 0 || swarm_plan_has(&w->plan, SWARM_RESTORE) || !swarm_may_lose(w, node))
         return false;
-    bool admits_new_key = feature_has(cluster_worker(w->cluster, node), FEATURE_NODE_REPLACE);
     wipe(w, node, swarm_chance(w, 500000) ? SIM_KILL : SIM_POWER);
-    if (admits_new_key) cluster_replace(w->cluster, node);
+    cluster_replace(w->cluster, node);
     return true;
 }
 

@@ -70,6 +70,7 @@
     X(AP_PURGE, "ap-purge", LOG)                                                                                       \
     X(CLIENT_EVICTED, "client-evicted", NONE)                                                                          \
     X(TXN_EVICTED, "transaction-evicted", NONE)                                                                        \
+    X(FINALIZING, "upgrade-finalizing", NONE)                                                                          \
     X(POISONED, "poisoned", NONE)
 enum sim_topic {
     SIM_TOPIC_ELECTION,

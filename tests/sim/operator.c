@@ -4,7 +4,6 @@
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/nodes.h"
 #include "server/control/jobs.h"
-#include "server/core/feature.h"
 #include "tests/sim/cluster_impl.h"
 #include "tests/sim/doctor_check.h"
 #include "tests/sim/swarm_impl.h"
@@ -38,9 +37,6 @@ static __attribute__((format(printf, 4, 5))) void askf(struct swarm *w, uint32_t
 static void ask_keyspace(struct swarm *w, uint32_t contact, enum kv_op op, const struct kv_keyspace *k)
 {
     struct kv_buf bytes = {0};
-    if (op == KV_OP_KSCREATE && k->replicas < cluster_replicas(w->cluster, KV_PARTITION_SYSTEM) &&
-        !feature_has(face_of(w->cluster, contact), FEATURE_AP_QUORUM_RULES))
-        w->may_miss_birth = true;
     kv_keyspace_encode(k, &bytes);
     sim_note(w->sim, cluster_host(w->cluster, contact), "operator: %s, %u replicas", kv_op_info(op)->name, k->replicas);
     struct kv_slice args[2] = {k->name, kv_buf_slice(&bytes)};
@@ -51,8 +47,6 @@ static void ask_keyspace(struct swarm *w, uint32_t contact, enum kv_op op, const
 static void set_replicas(struct swarm *w, uint32_t contact, struct kv_keyspace k, uint32_t replicas)
 {
     k.based_on = kv_keyspace_digest(&k); /* of the contact's list, which may be stale */
-    if (k.replicas == 0 && !feature_has(face_of(w->cluster, contact), FEATURE_FORMER_REPLICAS))
-        w->may_keep_surplus = true;
     k.replicas = replicas;
     k.target = (struct kv_replication){0};
     ask_keyspace(w, contact, KV_OP_KSALTER, &k);
@@ -83,7 +77,7 @@ static uint32_t any_node_or_none(struct swarm *w)
 
 static uint32_t any_partition(struct swarm *w, uint32_t contact) /* or one that there is not */
 {
-    const struct worker *face = face_of(w->cluster, contact);
+    const struct worker *face = cluster_worker(w->cluster, contact);
     const struct partition *p = map_at(face, (uint32_t)swarm_below(w, face->map->range_count + 1));
     return p == NULL ? GROUPS_MAX : p->id;
 }
@@ -100,7 +94,7 @@ static void slip_move(struct swarm *w, uint32_t contact)
     struct kv_job j = {.kind = KV_JOB_MOVE, .partition = any_partition(w, contact)};
     j.from = any_node(w);
     j.to = any_node_or_none(w);
-    const struct partition *p = map_get(face_of(w->cluster, contact), j.partition);
+    const struct partition *p = map_get(cluster_worker(w->cluster, contact), j.partition);
     if (p == NULL || swarm_chance(w, 600000)) {
         askf(w, contact, KV_OP_KVMOVE, "%u %u %u", j.partition, j.from, j.to);
         return;
@@ -139,7 +133,7 @@ static void slip_add(struct swarm *w, uint32_t contact)
 /* Its own keyspace is created, altered and dropped; that of the clients is altered. */
 static void slip_keyspace(struct swarm *w, uint32_t contact)
 {
-    const struct worker *face = face_of(w->cluster, contact);
+    const struct worker *face = cluster_worker(w->cluster, contact);
     const struct kv_keyspace *k = keyspaces_named(face, kv_str(own_keyspace));
     struct kv_keyspace made = {.name = kv_str(own_keyspace), .kind = KV_KEY_HASH, .replicas = any_node(w)};
     made.partitions = 1 + (uint32_t)swarm_below(w, 2);
@@ -180,32 +174,10 @@ static void (*const slips[])(struct swarm *w, uint32_t contact) = {
 
 /* ---- the run ---- */
 
-/* The fault of levels 1 and 2 in docs/guide/upgrading.md: every node knows the keyspace, so it has applied or skipped
- * the entry that bears its partitions. One of them has committed nothing, and has left no trace on any member. */
-static bool has_missed_birth(const struct swarm *w, const struct kv_keyspace *k)
-{
-    const struct cluster *c = w->cluster;
-    uint32_t born = 0;
-    if (!w->may_miss_birth || k->has_stores) return false;
-    for (uint32_t p = 0; p < k->partitions; p++) {
-        const struct annals *a = annals_of(w->cluster, k->first_partition + p);
-        born |= (uint32_t)(a == NULL || a->counted != 0) << p;
-    }
-    for (uint32_t i = 1; i <= desks_of(c); i++) {
-        const struct desk *n = desk_of(c, i);
-        struct store_group sg;
-        if (!cluster_is_member(c, n->id)) continue;
-        if (n->worker == NULL || keyspaces_find(n->worker, k->id) == NULL) return false;
-        for (uint32_t p = 0; p < k->partitions; p++)
-            born |= (uint32_t)store_group_get(n->worker->store, k->first_partition + p, &sg) << p;
-    }
-    return born != (1u << k->partitions) - 1;
-}
-
 /* Resumes paused jobs, leaves enough nodes for all replicas, and asks for as many of those as the checks expect. */
 static void tidy(struct swarm *w, uint32_t contact)
 {
-    const struct worker *face = face_of(w->cluster, contact);
+    const struct worker *face = cluster_worker(w->cluster, contact);
     const struct nodes_entry *n;
     uint32_t count;
     const struct kv_job *jobs = jobs_listed(face, &count);
@@ -214,14 +186,11 @@ static void tidy(struct swarm *w, uint32_t contact)
     for (uint32_t i = 0; !drains_can_end(w->cluster) && (n = nodes_at(face, i)) != NULL; i++)
         if (n->state == KV_NODE_CORDONED || n->state == KV_NODE_DRAINING)
             askf(w, contact, KV_OP_KSNODE, "%u up", n->id);
-    const struct kv_keyspace *own = keyspaces_named(face, kv_str(own_keyspace));
-    if (own != NULL && has_missed_birth(w, own)) askf(w, contact, KV_OP_KSDROP, "%s JOB", own_keyspace);
     const struct kv_slice names[] = {kv_str("default"), kv_str(own_keyspace)};
     for (size_t i = 0; i < sizeof names / sizeof names[0]; i++) {
         const struct kv_keyspace *k = keyspaces_named(face, names[i]);
         uint32_t wanted = cluster_replicas(w->cluster, 1);
-        if (k != NULL && (k->replicas != 0 || w->may_keep_surplus) && k->replicas != wanted)
-            set_replicas(w, contact, *k, wanted);
+        if (k != NULL && k->replicas != 0 && k->replicas != wanted) set_replicas(w, contact, *k, wanted);
     }
 }
 
@@ -282,7 +251,7 @@ static void replace_two_running(struct swarm *w)
 /* The operator asks for a replacement, and no machine comes. */
 static bool abandon_replacement(struct swarm *w)
 {
-    const struct worker *first = face_of(w->cluster, 1);
+    const struct worker *first = cluster_worker(w->cluster, 1);
     uint32_t victim = w->plan.nodes;
     while (victim > 1 && (nodes_replicas(first, victim) == 0 || !jobs_drain_can_end(first, victim))) victim--;
     if (victim == 1 || !drains_can_end(w->cluster)) return false; /* a drain that waits could take the only place */
@@ -314,7 +283,7 @@ static bool await_content(struct swarm *w, const char *when)
 static bool are_all_up(struct swarm *w)
 {
     const struct nodes_entry *n;
-    for (uint32_t i = 0; (n = nodes_at(face_of(w->cluster, 1), i)) != NULL; i++)
+    for (uint32_t i = 0; (n = nodes_at(cluster_worker(w->cluster, 1), i)) != NULL; i++)
         if (n->state != KV_NODE_UP) return false;
     return true;
 }
@@ -322,9 +291,8 @@ static bool are_all_up(struct swarm *w)
 /* Half of the voters of an AP partition of two are no majority. */
 static void lose_one_of_two_owners(struct swarm *w)
 {
-    const struct worker *first = face_of(w->cluster, 1);
     uint32_t victim = w->plan.nodes - w->plan.late;
-    if (!are_all_up(w) || !feature_has(first, FEATURE_AP_DEAD_OWNERS)) return;
+    if (!are_all_up(w)) return;
     if (w->out->faults[SWARM_REPLACE] > 0 || !cluster_has_role(w->cluster, victim, KV_NODE_STORAGE)) return;
     struct kv_keyspace k = {
         .name = kv_str("pairs"), .kind = KV_KEY_HASH, .partitions = w->plan.nodes, .replicas = 2, .mode = KV_MODE_AP};

@@ -6,7 +6,7 @@
 #include "storage/store/store_iterator.h"
 #include "tests/sim/cluster_impl.h"
 
-/* Every stored row has an owner, on every worker of every node:
+/* Every stored row has an owner, on every node:
  *   range   a replicated row lies in the range of a replica in that store, be it open or damaged
  *   head    an element belongs to a key that has a collection's head, expired or not, or a lock
  * It shares no code with the scrub, which mends what breaks these rules. */
@@ -100,15 +100,14 @@ uint64_t owner_count_orphans(const struct worker *w)
 
 bool owner_check_rows(const struct cluster *c, char *why, size_t why_size)
 {
-    for (uint32_t i = 1; i <= desks_of(c); i++) {
-        const struct desk *d = desk_of(c, i);
+    for (uint32_t i = 1; i <= c->o.nodes; i++) {
+        const struct node *d = node_of(c, i);
         if (d->worker == NULL || !cluster_is_member(c, d->id)) continue;
         uint64_t strays = owner_count_strays(d->worker);
-        uint64_t orphans = c->has_old_orphans ? 0 : owner_count_orphans(d->worker);
+        uint64_t orphans = owner_count_orphans(d->worker);
         if (strays == 0 && orphans == 0) continue;
-        (void)snprintf(why, why_size,
-                       "worker %u of node %u holds %llu rows outside its replicas, and %llu elements without a head",
-                       d->index, d->id, (unsigned long long)strays, (unsigned long long)orphans);
+        (void)snprintf(why, why_size, "node %u holds %llu rows outside its replicas, and %llu elements without a head",
+                       d->id, (unsigned long long)strays, (unsigned long long)orphans);
         return false;
     }
     return true;

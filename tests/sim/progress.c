@@ -16,7 +16,6 @@ void swarm_progress_plan(struct swarm *w)
     uint64_t drawn = kv_hash64(kv_str("links"), w->o.seed) % 16;
     enum swarm_fault like = drawn < 2 ? SWARM_NARROW : drawn < 4 ? SWARM_BRIDGE : SWARM_LAG;
     if (drawn > 4 || (w->o.faults >> like & 1) == 0) return;
-    if (like != SWARM_LAG && workload_set_level(w) != 0) return; /* lower feature levels have no flows and no tunnels */
     w->plan.links = like == SWARM_NARROW ? LINKS_SLOW : like == SWARM_BRIDGE ? LINKS_BROKEN : LINKS_FAR;
 }
 

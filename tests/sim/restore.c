@@ -24,17 +24,16 @@ struct restore {
 static void note_positions(const struct cluster *c, uint32_t node, struct raft_position out[GROUPS_MAX])
 {
     memset(out, 0, GROUPS_MAX * sizeof *out);
-    for (uint32_t k = 0; k < workers_of(c); k++)
-        for (uint32_t id = 0; id < GROUPS_MAX; id++) {
-            const struct worker *w = node_of(c, node)->desks[k].worker;
-            const struct group *g = worker_group(w, id);
-            struct store_group sg;
-            if (g != NULL && g->raft->owed_index != 0) /* it gave up its log for a snapshot, and votes by that */
-                out[id] = (struct raft_position){g->raft->owed_index, g->raft->term};
-            else if (g != NULL) out[id] = (struct raft_position){g->raft->log.last, g->raft->term};
-            else if (store_group_get(w->store, id, &sg) && sg.unborn)
-                out[id] = (struct raft_position){sg.log.last, sg.log.term};
-        }
+    const struct worker *w = cluster_worker(c, node);
+    for (uint32_t id = 0; id < GROUPS_MAX; id++) {
+        const struct group *g = worker_group(w, id);
+        struct store_group sg;
+        if (g != NULL && g->raft->owed_index != 0) /* it gave up its log for a snapshot, and votes by that */
+            out[id] = (struct raft_position){g->raft->owed_index, g->raft->term};
+        else if (g != NULL) out[id] = (struct raft_position){g->raft->log.last, g->raft->term};
+        else if (store_group_get(w->store, id, &sg) && sg.unborn)
+            out[id] = (struct raft_position){sg.log.last, sg.log.term};
+    }
 }
 
 /* Whether the replicas on the node (`own`), or all the others, have synced what the node had. A partition of which no

@@ -111,7 +111,6 @@ void replay_print(const struct run_options *o, uint64_t seed, FILE *out)
             mutant == NULL ? "" : mutant, mutant == NULL ? "build/kvsim" : " build/mutants/kvsim",
             (unsigned long long)seed, (unsigned long long)o->seconds, o->swarm.clients_max);
     if (o->swarm.nodes != 0) fprintf(out, " --nodes %u", o->swarm.nodes);
-    if (o->swarm.workers != 0) fprintf(out, " --workers %u", o->swarm.workers);
     if (o->swarm.roles) fputs(" --roles", out);
     if (o->swarm.keeps_limits) fputs(" --keep-limits", out);
     if (o->swarm.workloads != NULL) fprintf(out, " --workloads %s", o->swarm.workloads);

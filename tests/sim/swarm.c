@@ -79,7 +79,7 @@ static void on_event(void *context, uint32_t node, const char *event)
     struct swarm *w = context;
     if (strcmp(event, "apply-failed") == 0) swarm_fail(w, "node %u stops: an entry could not be applied", node);
     if (strcmp(event, "unowned-rows") == 0 || strcmp(event, "scrub-differs") == 0 ||
-        (strcmp(event, "orphaned-elements") == 0 && !w->cluster->has_old_orphans))
+        strcmp(event, "orphaned-elements") == 0)
         swarm_fail(w, "the scrub of node %u reports %s", node, event);
     w->attempts_put_off += strcmp(event, "attempt-put-off") == 0;
     enum sim_mark m = sim_mark_find(event);
@@ -112,6 +112,7 @@ static void tune(void *context, struct config *c)
     c->coordinator_dead = p->dead_ns;
     c->ap_repair = p->ap_repair_ns;
     c->storage_scrub = p->scrub_ns;
+    if (p->is_unfinalized) c->cluster_feature_level = 4;
     swarm_limits_tune(p, c);
     swarm_progress_tune(p, c);
 }
@@ -210,10 +211,7 @@ static void plan_draw(struct swarm *w)
     p->nodes += p->late;
     sim_net(s, &p->net);
     w->random = sim_random(s);
-    uint64_t many = sim_below(s, 12);
-    p->workers = w->o.workers != 0 ? w->o.workers : many < 8 ? 1
-                                                : many < 11  ? 2
-                                                             : 3;
+    p->is_unfinalized = kv_hash64(kv_str("level"), w->o.seed) % 4 < (swarm_plan_has(p, SWARM_OPERATOR) ? 2 : 1);
     p->busy_max_ns = w->o.seed % 5 < 2 ? 0 : w->o.seed % 5 < 4 ? KV_MS(500) : KV_SECONDS(5);
     p->ap_repair_ns = w->o.seed % (workload_set_has_deadlines(w) ? 4 : 2) != 1 ? KV_MS(800) : KV_SECONDS(600);
     p->scrub_ns = w->o.seed % 3 == 2 ? KV_SECONDS(3) : 0;
@@ -227,7 +225,6 @@ static bool world_make(struct swarm *w)
     w->cluster = cluster_create(&(struct cluster_options){.sim = s,
                                                           .nodes = p->nodes,
                                                           .replicas = p->replicas,
-                                                          .workers = p->workers,
                                                           .late = p->late,
                                                           .roles_of = p->roles,
                                                           .has_capacities = w->o.seed % 4 == 2,
@@ -322,11 +319,11 @@ static bool come_to_rest(struct swarm *w, bool moves)
     return false;
 }
 
-/* A replica may move to another worker at any time, and then applies the entries since its leader's checkpoint. */
+/* A replica that is rebuilt or moved applies the entries since its leader's checkpoint. */
 static void checkpoint_all(struct swarm *w)
 {
-    for (uint32_t i = 1; i <= desks_of(w->cluster); i++) {
-        const struct worker *worker = desk_of(w->cluster, i)->worker;
+    for (uint32_t i = 1; i <= cluster_size(w->cluster); i++) {
+        const struct worker *worker = cluster_worker(w->cluster, i);
         if (worker != NULL) store_checkpoint(worker->store, NULL);
     }
 }
@@ -396,12 +393,10 @@ void swarm_run(const struct swarm_options *o, struct swarm_result *out)
     swarm_limits_shrink(&w);
     swarm_progress_plan(&w);
     out->nodes = w.plan.nodes;
-    out->workers = w.plan.workers;
     if (world_make(&w)) {
         sim_on_step(w.sim, on_step, &w);
         for (uint32_t i = 1; i <= w.plan.nodes; i++) {
-            for (uint32_t k = 0; k < w.plan.workers; k++)
-                disk_sim_slow(cluster_disk_of(w.cluster, i, k), w.plan.log_factor[i], 1);
+            disk_sim_slow(cluster_disk(w.cluster, i), w.plan.log_factor[i], 1);
             if (cluster_is_member(w.cluster, i)) swarm_start_node(&w, i);
         }
         workload_start(w.workload);
@@ -416,9 +411,8 @@ void swarm_run(const struct swarm_options *o, struct swarm_result *out)
         if (!out->failed) convergence(&w);
         if (!out->failed && swarm_plan_has(&w.plan, SWARM_OPERATOR)) swarm_operator_aftermath(&w);
         judge(&w);
-        for (uint32_t i = 0; i < w.plan.nodes * w.plan.workers; i++) {
-            struct disk_sim *disk = cluster_disk_of(w.cluster, 1 + i / w.plan.workers, i % w.plan.workers);
-            uint64_t digest = disk_mem_digest(disk_sim_mem(disk));
+        for (uint32_t i = 1; i <= w.plan.nodes; i++) {
+            uint64_t digest = disk_mem_digest(disk_sim_mem(cluster_disk(w.cluster, i)));
             sim_mix(w.sim, kv_slice(&digest, sizeof digest));
         }
         struct workload_counts counts;

@@ -64,7 +64,7 @@ struct swarm_skips {
 struct swarm_options {
     uint64_t seed;
     uint64_t safety_ns;              /* phase under faults */
-    uint32_t nodes, workers;         /* 0: drawn */
+    uint32_t nodes;                  /* 0: drawn */
     bool roles;                      /* always nodes that have not all roles; else sometimes */
     uint64_t faults;                 /* bit per swarm_fault that may be drawn; ~0: all */
     const struct swarm_skips *skips; /* NULL: none (kvsim --minimize) */
@@ -80,7 +80,7 @@ struct swarm_result { /* plain bytes: it crosses processes */
     char why[512];
     uint64_t hash, events, sim_ns;
     uint64_t ok, fail, info;
-    uint32_t nodes, workers;
+    uint32_t nodes;
     uint64_t reads[4];                  /* answered, by level */
     bool undecided;                     /* the checker reached its limit */
     uint32_t faults[SWARM_FAULT_COUNT]; /* how often each happened */

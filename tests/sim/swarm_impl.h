@@ -5,7 +5,7 @@
 #include <stdarg.h>
 
 struct swarm_plan {                             /* drawn once, at the start */
-    uint32_t nodes, workers, clients, replicas; /* of each partition */
+    uint32_t nodes, clients, replicas;          /* of each partition */
     uint32_t late;                              /* of the nodes: those that are yet to join */
     uint32_t roles[CLUSTER_NODES_MAX + 1];      /* by node, bits of enum kv_node_role; 0: all */
     uint64_t segment_bytes, memtable_bytes, log_cache_bytes, log_keep_bytes;
@@ -21,6 +21,7 @@ struct swarm_plan {                             /* drawn once, at the start */
     uint64_t busy_max_ns;                       /* likewise */
     uint64_t ap_repair_ns;                      /* short, so that tombstones are purged, or longer than the run */
     uint64_t dead_ns;                           /* a node that is away for so long is replaced */
+    bool is_unfinalized;                        /* at the oldest feature level, until the operator finalizes */
     bool cuts_reset;                            /* a link that is cut breaks its connections at once */
     uint32_t log_factor[CLUSTER_NODES_MAX + 1]; /* by node: a minority syncs so much slower than the others */
     enum swarm_fault faults[SWARM_FAULT_COUNT];
@@ -83,8 +84,6 @@ struct swarm {
     uint64_t attempts_put_off; /* of blocking commands, on all nodes */
     /* the atlas (atlas.c) */
     bool gives_up_votes; /* the operator has begun to; no disk is lost from then on */
-    bool may_keep_surplus; /* `default` was altered at a feature level where cancelling removes no replicas */
-    bool may_miss_birth;   /* it has asked for a keyspace with few replicas below feature level 3 */
     uint32_t lost;
     struct restore *restore; /* restore.c; NULL until that fault strikes */
     bool struck[CLUSTER_NODES_MAX + 1]; /* synced data was harmed: its logs may call themselves damaged */

@@ -59,8 +59,6 @@ void swarm_limits_tune(const struct swarm_plan *p, struct config *c)
     if (p->client_memory != 0) c->client_memory = p->client_memory;
     if (p->hints_max != 0) c->ap_hints = p->hints_max;
     if (p->snapshot_rate != 0) c->snapshot_rate = p->snapshot_rate;
-    uint32_t level = workload_set_level(container_of(p, struct swarm, plan));
-    if (level != 0) c->cluster_feature_level = level;
 }
 
 void swarm_limits_restore(void)

@@ -242,7 +242,6 @@ void grammar_next(struct grammar *g, struct grammar_command *out)
         bool is_newer = form.data[0] == '+';
         if (is_newer) form = after(form, 1);
         if (is_newer && g->is_for_redis_7_0) continue;
-        if (g->level != 0 && (is_newer ? 3 : kv_op_feature(r->op)) > g->level) continue;
         uint8_t mark = form.data[0];
         if ((g->accepts != NULL && !g->accepts(r->op)) || (mark == '?' && g->is_repeatable)) continue;
         bool has_mistake = chance(g, g->mistake_percent) && !(mark == '!' && g->is_repeatable);

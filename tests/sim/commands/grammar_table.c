@@ -9,7 +9,7 @@
  *   <name>   a word of that class       <rising>   a number that grows while the family stays
  *
  * A form that begins with '?' is not repeatable. One that begins with '!' is, but only without mistakes.
- * A '+' before all that marks a form that Redis 7.0 lacks, and that needs feature level 3.
+ * A '+' before all that marks a form that Redis 7.0 lacks.
  * In the words of a class, '' is the empty word, %HH a byte, and a final ^N repeats the word N times. */
 
 /* clang-format off */

@@ -197,7 +197,6 @@ static void plan_commands(struct agreement *a)
     bool is_saga = a->sagas < SAGAS_MAX && workload_below(a->x, 25) == 0;
     b->way = is_saga ? BATCH_SAGA : (enum batch_way)workload_below(a->x, BATCH_SAGA);
     b->count = 1 + (uint32_t)workload_below(a->x, BATCH_COMMANDS_MAX);
-    a->grammar.level = command_batch_level(a->x);
     if (workload_below(a->x, 5) == 0) {
         plan_churn(a);
         return;

@@ -82,7 +82,7 @@ static void alter(struct sim_event *event)
     struct kv_keyspace k = *known;
     struct kv_buf bytes = {0};
     k.replicas = replicas;
-    /* Feature level 2 keeps only numbers, and `known` may be out of date: a word follows N only if it is said again. */
+    /* `known` may be out of date: a word follows N only if it is said again. */
     if (kv_quorum_is_word(all->wanted.read_quorum)) k.read_quorum = all->wanted.read_quorum;
     if (kv_quorum_is_word(all->wanted.write_quorum)) k.write_quorum = all->wanted.write_quorum;
     kv_keyspace_encode(&k, &bytes);

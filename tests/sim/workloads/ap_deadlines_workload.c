@@ -2,10 +2,8 @@
 #include <stdlib.h>
 
 #include "client/base/text.h"
-#include "server/core/feature.h"
 #include "server/quorum/ap.h"
 #include "tests/sim/workloads/ap_clients.h"
-#include "tests/sim/workloads/command_batch.h"
 
 /* Deadlines that are extended in time, in an AP keyspace with any quorums. An element is a member of a set, one bit of
  * a counter, or the value of a last-write-wins key. Each key goes through these steps, each through any node:
@@ -36,7 +34,6 @@ struct deadlines {
     struct ap_clients all;
     struct key keys[KEYS_MAX];
     uint32_t key_count;
-    uint32_t level; /* the lowest feature level that a call has met */
     uint64_t next_fill_ns;
     struct turn {
         struct key *key;
@@ -112,8 +109,6 @@ static void plan(struct ap_client *c)
     struct key *k = m->all.x->wall_is_sane ? due_key(m, now_ms) : NULL;
     if (k == NULL) return;
     fill_disk_of_purger(m);
-    uint32_t level = command_batch_level(m->all.x);
-    if (level < m->level) m->level = level;
     m->turns[c->number].key = k;
     k->is_busy = true;
     (void)snprintf(c->key, sizeof c->key, "k%u", (uint32_t)(k - m->keys));
@@ -165,15 +160,11 @@ static void *start(struct workload_context *x)
     struct deadlines *m = calloc(1, sizeof *m);
     assert(m != NULL);
     uint32_t replicas = cluster_replicas(x->cluster, 1);
-    m->level = UINT32_MAX;
     m->all = (struct ap_clients){.x = x, .plan = plan, .done = done};
     struct kv_keyspace *k = &m->all.wanted;
     *k = (struct kv_keyspace){.name = kv_str("deadlines"), .partitions = 3, .replicas = replicas, .mode = KV_MODE_AP};
     k->kind = KV_KEY_HASH;
     k->conflict = conflicts[below(m, sizeof conflicts / sizeof conflicts[0])];
-    /* Only at that level is an EXPIRE of such a key a write of its value. */
-    if (!feature_is_in(command_batch_level(x), FEATURE_AP_EXTENDED_ROWS) && below(m, 3) == 0)
-        k->conflict = KV_CONFLICT_LWW;
     k->strict = below(m, 3) == 0;
     k->read_quorum = k->write_quorum = (uint8_t)(below(m, 3) == 0 ? replicas / 2 + 1 : 1);
     sim_note(x->sim, x->host, "%s: %s R=W=%u", x->name, kv_conflict_text(k->conflict), k->read_quorum);
@@ -197,14 +188,6 @@ static uint64_t elements_of(struct deadlines *m, const char *name, struct kv_are
     return present;
 }
 
-/* A write whose outcome is unknown may arrive at any time. */
-static bool may_have_late_write(const struct key *k)
-{
-    for (uint32_t i = 0; i < k->filled; i++)
-        if (k->adds[i].applied == KV_APPLIED_MAYBE) return true;
-    return k->count > k->filled;
-}
-
 static void check_key(struct deadlines *m, const struct key *k, struct kv_arena *arena)
 {
     const struct ap_clients *all = &m->all;
@@ -212,11 +195,9 @@ static void check_key(struct deadlines *m, const struct key *k, struct kv_arena 
     char name[16];
     (void)snprintf(name, sizeof name, "k%u", (uint32_t)(k - m->keys));
     uint64_t present = elements_of(m, name, arena);
-    bool is_plain = !feature_is_in(m->level, FEATURE_AP_EXTENDED_ROWS);
-    /* A plain row has one deadline, so a write after it has passed deletes what was there. */
-    bool is_extended = ap_write_must_last(all, &k->extension) && !(is_plain && may_have_late_write(k));
+    bool is_extended = ap_write_must_last(all, &k->extension);
     bool has_expired = !k->may_be_extended && ap_write_must_last(all, &k->limit) &&
-                       k->deadline_ms < ap_clients_wall_ms(all) && !ap_clients_saw_restore(all) && !is_plain;
+                       k->deadline_ms < ap_clients_wall_ms(all) && !ap_clients_saw_restore(all);
     for (uint32_t i = 0; i < k->count; i++) {
         const struct ap_write *add = &k->adds[i];
         bool is_there = (present >> i & 1) != 0, is_late = i >= k->filled;

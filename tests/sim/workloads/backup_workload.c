@@ -7,7 +7,6 @@
 #include "client/wire/resp.h"
 #include "server/backup/ap_merge.h"
 #include "server/backup/restore_plan.h"
-#include "server/core/feature.h"
 #include "server/quorum/ap.h"
 #include "tests/sim/cluster_impl.h"
 #include "tests/sim/swarm_impl.h"
@@ -33,7 +32,7 @@ struct errand {
     struct kv_slice args[ARGS_MAX];
     char text[2][24];
     struct kv_key from, to;
-    uint32_t key, worker;
+    uint32_t key;
     bool is_open;
     enum kv_err err;
     enum kv_applied applied;
@@ -239,11 +238,7 @@ static uint32_t some_members(struct rounds *r)
 
 static bool takes_set(const struct rounds *r)
 {
-    for (uint32_t node = 1; r->keyspace.mode == KV_MODE_CP && node <= cluster_size(r->x->cluster); node++) {
-        const struct worker *w = cluster_worker(r->x->cluster, node);
-        if (w != NULL && feature_has(w, FEATURE_PENDING_HEADS)) return true;
-    }
-    return false;
+    return r->keyspace.mode == KV_MODE_CP;
 }
 
 /* A limit that the seed has shrunk may refuse a command of Redis in its reply. */
@@ -290,12 +285,11 @@ static void writes_send(struct rounds *r)
 static const char *const steps[] = {"PREPARE", "FENCE", "PIN", "UNFENCE", "END"};
 enum { STEP_UNFENCE = 3, STEP_END = 4 };
 
-static struct errand *worker_errand(struct rounds *r, uint32_t node, uint32_t worker, const char *step)
+static struct errand *step_errand(struct rounds *r, uint32_t node, const char *step)
 {
     struct errand *e = errand_add(r, KV_OP_KVBACKUP, 3);
     e->call.node = node;
-    e->worker = worker;
-    e->args[0] = kv_slice(e->text[0], kv_format_i64(worker, e->text[0]));
+    e->args[0] = kv_str("0");
     e->args[1] = kv_str(step);
     e->args[2] = kv_str(r->backup_id);
     return e;
@@ -345,9 +339,9 @@ static void pages_send(struct rounds *r)
     batch_send(r, r->clients[0], pages_read);
 }
 
-static void page_add(struct rounds *r, uint32_t node, uint32_t worker, const struct kv_key range[2])
+static void page_add(struct rounds *r, uint32_t node, const struct kv_key range[2])
 {
-    struct errand *e = worker_errand(r, node, worker, "READ");
+    struct errand *e = step_errand(r, node, "READ");
     e->from = range[0];
     e->to = range[1];
     e->call.arg_count = ARGS_MAX;
@@ -368,7 +362,7 @@ static bool key_parse(json_t *range, const char *field, struct kv_key *out)
 static void views_choose(struct rounds *r)
 {
     struct source {
-        uint32_t node, worker;
+        uint32_t node;
         struct kv_key range[2];
     } listed[CALLS_MAX];
     struct kv_range ranges[CALLS_MAX];
@@ -380,7 +374,7 @@ static void views_choose(struct rounds *r)
         json_t *list = json_object_get(reply, is_ap ? "ap" : "ranges");
         for (size_t i = 0; i < json_array_size(list) && count < CALLS_MAX; i++) {
             struct source *s = &listed[count];
-            *s = (struct source){.node = e->call.node, .worker = e->worker};
+            *s = (struct source){.node = e->call.node};
             json_t *range = json_array_get(list, i);
             if (!key_parse(range, "from", &s->range[0]) || !key_parse(range, "to", &s->range[1])) abort();
             ranges[count] = (struct kv_range){kv_key_slice(&s->range[0]), kv_key_slice(&s->range[1])};
@@ -395,9 +389,8 @@ static void views_choose(struct rounds *r)
     kv_key_start(r->keyspace.kind, r->keyspace.id, &whole[0]);
     kv_key_end(r->keyspace.kind, r->keyspace.id, &whole[1]);
     r->count = r->polls = 0;
-    for (uint32_t i = 0; is_ap && i < asked; i++)
-        if (r->errands[i].worker == 0) page_add(r, r->errands[i].call.node, 0, whole);
-    for (uint32_t i = 0; !is_ap && i < count; i++) page_add(r, listed[i].node, listed[i].worker, listed[i].range);
+    for (uint32_t i = 0; is_ap && i < asked; i++) page_add(r, r->errands[i].call.node, whole);
+    for (uint32_t i = 0; !is_ap && i < count; i++) page_add(r, listed[i].node, listed[i].range);
     pages_send(r);
 }
 
@@ -423,8 +416,7 @@ static void cut_send(struct rounds *r)
 {
     r->count = 0;
     for (uint32_t node = 1; node <= cluster_size(r->x->cluster); node++)
-        for (uint32_t w = 0; cluster_is_member(r->x->cluster, node) && w < cluster_workers(r->x->cluster); w++)
-            (void)worker_errand(r, node, w, steps[r->step]);
+        if (cluster_is_member(r->x->cluster, node)) (void)step_errand(r, node, steps[r->step]);
     batch_send(r, r->clients[0], cut_stepped);
 }
 

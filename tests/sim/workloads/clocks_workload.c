@@ -64,8 +64,8 @@ static void visit_group(struct clocks *c, uint32_t node, const struct group *g, 
 
 static void visit_groups(struct clocks *c, bool may_reset)
 {
-    for (uint32_t i = 1; i <= desks_of(c->x->cluster); i++) {
-        const struct desk *d = desk_of(c->x->cluster, i);
+    for (uint32_t i = 1; i <= cluster_size(c->x->cluster); i++) {
+        const struct node *d = node_of(c->x->cluster, i);
         if (!cluster_is_member(c->x->cluster, d->id) || !cluster_up(c->x->cluster, d->id)) continue;
         uint32_t cursor = 0;
         uint64_t id;

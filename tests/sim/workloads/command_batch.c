@@ -3,7 +3,6 @@
 #include <stdio.h>
 
 #include "client/wire/saga.h"
-#include "server/core/feature.h"
 #include "tests/sim/cluster.h"
 
 /* A boundary of more than ELEMENT_ANCHOR_BYTES can lie between a key and its elements. */
@@ -173,14 +172,4 @@ void command_batch_open_saga(const struct command_batch *b, struct workload_cont
 void command_batch_free(struct command_batch *b)
 {
     for (uint32_t i = 0; i < BATCH_COMMANDS_MAX; i++) kv_buf_free(&b->commands[i].bytes);
-}
-
-uint32_t command_batch_level(struct workload_context *x)
-{
-    uint32_t level = 0;
-    for (uint32_t node = 1; node <= cluster_size(x->cluster); node++) {
-        const struct worker *w = cluster_worker(x->cluster, node);
-        if (w != NULL && feature_is_known(w) && (level == 0 || feature_level(w) < level)) level = feature_level(w);
-    }
-    return level != 0 ? level : FEATURE_LEVEL_FIRST;
 }

@@ -32,6 +32,4 @@ void command_batch_send(const struct command_batch *b, struct workload_context *
 void command_batch_open_saga(const struct command_batch *b, struct workload_context *x, uint32_t keyspace,
                              struct kv_slice marker);
 void command_batch_free(struct command_batch *b);
-/* The feature level at which every running node accepts commands, for grammar.level. */
-uint32_t command_batch_level(struct workload_context *x);
 #endif

@@ -201,7 +201,6 @@ static void send_generated(struct client *c)
     if (b->way == BATCH_SAGA) all->grammar.accepts = txn_allows;
     else if (b->way == BATCH_PLAIN || workload_below(all->x, 20) == 0) all->grammar.accepts = kv_op_is_redis;
     else all->grammar.accepts = workload_below(all->x, 5) == 0 ? is_read : is_redis_and_in_transactions;
-    all->grammar.level = command_batch_level(all->x);
     for (uint32_t i = 0; i < b->count; i++) grammar_next(&all->grammar, &b->commands[i]);
     if (b->way != BATCH_SAGA) {
         command_batch_send(b, all->x, c->redis);

@@ -101,7 +101,7 @@ static void *start(struct workload_context *x)
     assert(r != NULL);
     /* R = 1 holds only while no owner is replaced for being out of reach: it would go on serving reads. */
     bool reads_one = x->swarm->plan.dead_ns > KV_SECONDS(100) && workload_below(x, 3) == 0;
-    bool counts = workload_below(x, 3) == 0 && workload_set_level(x->swarm) != 2; /* there concurrent SETs add up */
+    bool counts = workload_below(x, 3) == 0;
     r->all = (struct ap_clients){.x = x, .plan = plan, .done = done, .alters = workload_below(x, 2) == 0};
     r->all.wanted = (struct kv_keyspace){.name = kv_str("quorum"),
                                          .kind = KV_KEY_RANGE,

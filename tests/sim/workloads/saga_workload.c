@@ -36,7 +36,7 @@ struct client {
     struct saga *saga; /* NULL: none is open */
     enum { SHOWS, MENDS, RETRIES } wants;
     bool is_busy;
-    bool asks_twin, needs_twin; /* the open call is for the twin; it was made at feature level 3 */
+    bool asks_twin; /* the open call is for the twin */
 };
 
 struct sagas {
@@ -47,7 +47,6 @@ struct sagas {
     struct saga sagas[SAGAS_MAX];
     uint32_t count;
     bool is_stopped;
-    bool has_level_3; /* a job has named its user */
 };
 
 static struct kv_slice key_of(const struct sagas *all, const struct saga *s, char prefix, char out[NAME_BYTES])
@@ -119,7 +118,7 @@ static void take_twin(struct client *c, const struct kv_result *result, struct k
     struct kv_job j;
     c->asks_twin = false;
     c->all->x->checked++;
-    if (result->err == KV_KEY_REUSED && c->needs_twin) workload_fail(c->all->x, "a key holds beyond its keyspaces");
+    if (result->err == KV_KEY_REUSED) workload_fail(c->all->x, "a key holds beyond its keyspaces");
     if (result->err == KV_OK && kv_job_decode(result->value, arena, &j) == KV_OK && j.id == c->saga->id)
         workload_fail(c->all->x, "saga %" PRIu64 " was taken for its twin", j.id);
 }
@@ -144,7 +143,6 @@ static void take_job(struct client *c, const struct kv_job *j)
 {
     struct saga *s = c->saga;
     bool has_user = j->before.size > 0;
-    c->all->has_level_3 |= has_user;
     if (s->id == 0) s->steps_max = has_user && j->result == 0 ? j->done + 1 : STEPS; /* one may be under way */
     s->id = j->id;
     if (kv_saga_is_stuck(j)) {
@@ -186,7 +184,6 @@ static void call_done(struct kv_call *call)
     else if (call->op != KV_OP_SET && call->result.err == KV_OK &&
              kv_job_decode(call->result.value, &arena, &j) == KV_OK)
         take_job(c, &j);
-    if (call->result.err == KV_VERSION && c->saga != NULL) c->saga->gives_up = false; /* below feature level 3 */
     kv_arena_free(&arena);
     pause_client(c, 1 + workload_below(c->all->x, 150));
 }
@@ -239,7 +236,6 @@ static void client_next(struct sim_event *event)
     }
     if (workload_below(all->x, 40) == 0) workload_reshape(all->x, all->keyspaces[1], kv_str("z"));
     c->asks_twin = c->saga->id != 0 && c->saga->wants_twin;
-    c->needs_twin = all->has_level_3;
     if (c->asks_twin) c->saga->wants_twin = false;
     if (c->saga->user == ADDS_USER || c->saga->user == REVOKES) ask_edit(c);
     else if (c->saga->id == 0 || c->asks_twin) ask_open(c);

@@ -14,7 +14,7 @@
     X(quorum, 20, "a strict AP keyspace with R + W > N; a read sees every completed write")                            \
     X(crdt, 25, "siblings, counters, sets, last-write-wins; convergence, no loss, no resurrection")                    \
     X(ap_commands, 15, "every command of an AP keyspace, with deadlines, against a model of Redis")                    \
-    X(ap_deadlines, 20, "an AP key whose deadline was extended in time keeps all it held, at every feature level")     \
+    X(ap_deadlines, 20, "an AP key whose deadline was extended in time keeps all it held")                             \
     X(access, 15, "changes of users and rights; every node's copy is whole and catches up")                            \
     X(commands, 45, "every data command, run in every way on shared keys; no node stops, no row is lost or left")      \
     X(agreement, 25, "every way to run a command agrees with a model; a refusal changes nothing")                      \

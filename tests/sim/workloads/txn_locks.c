@@ -26,8 +26,7 @@ uint32_t cluster_lock_rows(struct cluster *c, uint32_t keyspace)
 {
     uint32_t count = 0;
     for (uint32_t node = 1; node <= cluster_size(c); node++)
-        for (uint32_t k = 0; k < cluster_workers(c) && cluster_up(c, node); k++)
-            count += worker_lock_rows(node_of(c, node)->desks[k].worker, keyspace);
+        if (cluster_up(c, node)) count += worker_lock_rows(cluster_worker(c, node), keyspace);
     return count;
 }
 

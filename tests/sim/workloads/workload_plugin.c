@@ -53,7 +53,7 @@ uint32_t workload_keyspace(struct workload_context *x, const struct kv_keyspace 
 {
     struct node *n = random_node(x);
     if (n == NULL) return 0;
-    const struct kv_keyspace *known = keyspaces_named(n->desks[0].worker, wanted->name);
+    const struct kv_keyspace *known = keyspaces_named(n->worker, wanted->name);
     if (known != NULL) return known->id;
     struct kv_keyspace k = *wanted;
     if (k.replicas == 0) k.replicas = cluster_replicas(x->cluster, 1);
@@ -71,10 +71,10 @@ void workload_reshape(struct workload_context *x, uint32_t keyspace, struct kv_s
     struct node *n = random_node(x);
     if (n == NULL || x->swarm->healed || x->reshapes == RESHAPES_MAX) return;
     if (!swarm_plan_has(&x->swarm->plan, splits ? SWARM_DIVIDE : SWARM_UNITE)) return;
-    const struct kv_keyspace *k = keyspaces_find(n->desks[0].worker, keyspace);
+    const struct kv_keyspace *k = keyspaces_find(n->worker, keyspace);
     struct kv_key at;
     if (k == NULL || kv_key_encode(&k->rule, key, &at) != KV_OK) return;
-    const struct partition *p = map_find(n->desks[0].worker, kv_key_slice(&at));
+    const struct partition *p = map_find(n->worker, kv_key_slice(&at));
     if (p == NULL) return;
     if (!splits) at = map_descriptor(p)->from;
     else if (k->kind == KV_KEY_HASH) kv_key_slot_start(keyspace, kv_slot(key), &at);
@@ -88,10 +88,8 @@ void workload_fill_disk(struct workload_context *x, uint32_t node, uint64_t for_
     struct swarm *w = x->swarm;
     if (w->healed || !swarm_plan_has(&w->plan, SWARM_DISK_FULL)) return;
     sim_note(x->sim, x->host, "%s: fills the disk of node %u", x->name, node);
-    for (uint32_t k = 0; k < cluster_workers(x->cluster); k++) {
-        struct disk_mem *d = disk_sim_mem(cluster_disk_of(x->cluster, node, k));
-        disk_mem_capacity_set(d, disk_mem_bytes(d) + 1);
-    }
+    struct disk_mem *d = disk_sim_mem(cluster_disk(x->cluster, node));
+    disk_mem_capacity_set(d, disk_mem_bytes(d) + 1);
     w->full[node] = true;
     sim_after(x->sim, NULL, &w->calms[node].event, for_ns);
 }
@@ -107,7 +105,7 @@ void workload_drop_keyspace(struct workload_context *x, struct kv_slice name)
     workload_ask(x, KV_OP_KSDROP, (struct kv_slice[]){name, kv_str("FORCE")}, 2);
 }
 
-static void check_partition_rows(struct workload_context *x, const struct desk *d, const struct group *g)
+static void check_partition_rows(struct workload_context *x, const struct node *d, const struct group *g)
 {
     struct kv_range range = {kv_key_slice(&g->descriptor.from), kv_key_slice(&g->descriptor.to)};
     struct row_check check = {.kind = g->rule.kind, .range = range};
@@ -129,8 +127,8 @@ static void check_partition_rows(struct workload_context *x, const struct desk *
 
 void workload_check_rows(struct workload_context *x, uint32_t keyspace)
 {
-    for (uint32_t i = 1; i <= desks_of(x->cluster); i++) {
-        const struct desk *d = desk_of(x->cluster, i);
+    for (uint32_t i = 1; i <= cluster_size(x->cluster); i++) {
+        const struct node *d = node_of(x->cluster, i);
         uint32_t cursor = 0;
         uint64_t id;
         for (void *value; d->worker != NULL && kv_map_next(&d->worker->groups, &cursor, &id, &value);) {
@@ -143,8 +141,8 @@ void workload_check_rows(struct workload_context *x, uint32_t keyspace)
 
 bool workload_has_crossed(struct workload_context *x, uint32_t keyspace)
 {
-    for (uint32_t i = 1; i <= desks_of(x->cluster); i++) {
-        const struct worker *w = desk_of(x->cluster, i)->worker;
+    for (uint32_t i = 1; i <= cluster_size(x->cluster); i++) {
+        const struct worker *w = cluster_worker(x->cluster, i);
         const struct partition *p;
         if (w == NULL) continue;
         if (w->replicas->loads.crossed > 0) return true;
@@ -183,8 +181,8 @@ static bool store_holds(struct store *s, struct kv_slice key, const char *expect
 void workload_check_replicas(struct workload_context *x, uint32_t keyspace, const char *key, const char *expected)
 {
     uint32_t replicas = 0;
-    for (uint32_t i = 1; i <= desks_of(x->cluster); i++) {
-        const struct desk *d = desk_of(x->cluster, i);
+    for (uint32_t i = 1; i <= cluster_size(x->cluster); i++) {
+        const struct node *d = node_of(x->cluster, i);
         if (!cluster_is_member(x->cluster, d->id)) continue;
         const struct kv_keyspace *k = keyspaces_find(d->worker, keyspace);
         struct kv_key encoded;

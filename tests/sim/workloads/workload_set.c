@@ -93,15 +93,6 @@ bool workload_set_has_deadlines(const struct swarm *w)
     return !names_others(w) && (rows_chosen(w) & rows_named("ap_deadlines")) != 0;
 }
 
-uint32_t workload_set_level(const struct swarm *w)
-{
-    static const uint32_t levels[] = {2, 2, 2, 3, 0, 0, 0, 0};
-    uint64_t drawn = random_of(w, "level");
-    bool is_upgraded = swarm_plan_has(&w->plan, SWARM_OPERATOR) && drawn / 8 % 2 == 0; /* the operator finalizes */
-    if (names_others(w) || (!workload_set_has_deadlines(w) && !is_upgraded)) return 0;
-    return levels[drawn % (sizeof levels / sizeof levels[0])];
-}
-
 struct workload_set *workload_set_start(struct swarm *w)
 {
     struct workload_set *s = calloc(1, sizeof *s);
@@ -109,7 +100,7 @@ struct workload_set *workload_set_start(struct swarm *w)
     uint32_t rows = 0;
     if (w->o.workloads != NULL && !workload_set_parse(w->o.workloads, &rows))
         swarm_fail(w, "unknown workload in '%s'", w->o.workloads);
-    rows = rows_chosen(w) & (workload_set_level(w) != 0 ? rows_named(ap_workloads) : UINT32_MAX);
+    rows = rows_chosen(w);
     for (uint32_t i = 0; table[i].name != NULL; i++) {
         if ((rows >> i & 1) == 0) continue;
         char address[32];

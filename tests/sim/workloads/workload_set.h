@@ -14,9 +14,6 @@ bool workload_set_parse(const char *text, uint32_t *rows);
 void workload_set_print_help(FILE *out);
 void workload_set_print_checked(const uint64_t checked[WORKLOAD_SET_MAX], FILE *out);
 
-/* The feature level that the seed's cluster stays at; 0: the highest. Half of the seeds that run ap_deadlines have a
- * lower one, and run only the AP workloads. */
-uint32_t workload_set_level(const struct swarm *w);
 /* Whether the seed runs ap_deadlines, for which the plan then has the faults that make a replica miss a deadline. */
 bool workload_set_has_deadlines(const struct swarm *w);
 struct workload_set *workload_set_start(struct swarm *w);
