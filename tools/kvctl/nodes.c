@@ -5,7 +5,7 @@
 #include "client/base/host.h"
 #include "client/base/text.h"
 
-enum { NODES_TIMEOUT_MS = 1000 };
+enum { NODES_TIMEOUT_MS = 1000, SUPPORTED_LEVEL_MIN = 4 };
 
 static void node_done(struct kv_call *call)
 {
@@ -127,16 +127,41 @@ struct node *nodes_read_status(struct kvctl *k, uint32_t *count, int *code)
     return NULL;
 }
 
-uint32_t nodes_select_monitored(struct node *nodes, uint32_t count)
+int nodes_check_supported(const struct kvctl *k, uint32_t id, json_t *reply)
+{
+    uint32_t stores = (uint32_t)nodes_number(reply, "workers"), level = (uint32_t)nodes_number(reply, "feature_level");
+    bool has_joined = nodes_number(reply, "feature_floor") != 0; /* until then, its level says nothing */
+    if (stores > 1)
+        kvctl_say(k, "node %u has %u workers, and this kvctl would reach only one; next: use the kvctl of its release",
+                  id, stores);
+    else if (has_joined && level != 0 && level < SUPPORTED_LEVEL_MIN)
+        kvctl_say(k,
+                  "node %u runs at feature level %u, and this kvctl needs %d; next: kvctl upgrade finalize, or use the "
+                  "kvctl of its release",
+                  id, level, SUPPORTED_LEVEL_MIN);
+    else return EXIT_OK;
+    return EXIT_CONDITION;
+}
+
+struct node *nodes_read_supported(struct kvctl *k, uint32_t *count, int *code)
+{
+    struct node *nodes = nodes_read_status(k, count, code);
+    if (nodes == NULL) return NULL;
+    for (uint32_t i = 0; i < *count && *code == EXIT_OK; i++)
+        *code = nodes_check_supported(k, nodes[i].id, nodes[i].json);
+    if (*code == EXIT_OK) return nodes;
+    nodes_free(nodes, *count);
+    return NULL;
+}
+
+uint32_t nodes_select_answered(struct node *nodes, uint32_t count)
 {
     uint32_t selected = 0;
     for (uint32_t i = 0; i < count; i++) {
         struct node n = nodes[i];
-        bool is_monitored = json_object_get(n.json, "backup_ms") != NULL;
-        if (n.json != NULL && !is_monitored) n.result.err = KV_VERSION;
+        uint32_t to = n.json != NULL ? selected++ : i;
         json_decref(n.json);
         n.json = NULL;
-        uint32_t to = is_monitored ? selected++ : i;
         memmove(&nodes[to + 1], &nodes[to], (i - to) * sizeof n);
         nodes[to] = n;
     }

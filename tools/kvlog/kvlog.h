@@ -12,11 +12,11 @@ enum {
     KVLOG_FAILED = 1,
     KVLOG_USAGE = 2,
     KVLOG_DAMAGED = 4,
-    KVLOG_STORES_MAX = 16, /* of one node */
+    KVLOG_STORES_MAX = 16, /* of a directory that a release before 0.4.0 wrote, and that was never merged */
     KVLOG_PATH_BYTES = 4096
 };
 
-struct kvlog { /* one worker's store, opened for looking */
+struct kvlog { /* one store, opened for looking */
     char directory[KVLOG_PATH_BYTES];
     char place[KVLOG_PATH_BYTES]; /* in front of the names of its files: "", "worker-1/"; of several nodes, the path */
     char state_file[KVLOG_PATH_BYTES + 16];
@@ -25,7 +25,7 @@ struct kvlog { /* one worker's store, opened for looking */
     struct checkpoint *checkpoint; /* NULL: none was ever made */
     uint64_t store_id;             /* 0: the identity file does not say */
     uint32_t node_id;
-    bool is_worker;         /* it lies inside the data directory that was named */
+    bool is_unmerged;       /* a worker-K/ inside the data directory that was named */
     bool is_set_aside;      /* a state.damaged */
     uint8_t cluster_id[16]; /* all zero: the directory does not say */
 };

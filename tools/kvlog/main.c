@@ -26,8 +26,8 @@ static const char usage[] =
     "                                as a backup for kvctl backup restore\n"
     "       kvlog --help | --version\n"
     "\n"
-    "DIR is the data directory (node.data) of a stopped node, with those of its workers, or one of those,\n"
-    "or a state.damaged in one. Nothing in it is changed.\n"
+    "DIR is the data directory (node.data) of a stopped node, or a state.damaged in one. If a release before\n"
+    "0.4.0 left worker-K/ in it, those are read too, and DIR may be one of them. Nothing in it is changed.\n"
     "exit codes: 0 ok, 1 cannot look, 2 usage, 4 damaged\n";
 
 enum { IDENTITY_BYTES = 40,
@@ -86,8 +86,9 @@ static void cluster_read(struct kvlog *k)
     free(b);
 }
 
-/* Of how many workers the directory is, as server/worker/workers.c writes it; 0: the file is damaged. */
-static uint32_t workers_read(struct kvlog *k)
+/* Releases before 0.4.0 kept a store for each worker, and their number in the file `workers`, until kvd merges them.
+ * Returns that number; 0: the file is damaged. */
+static uint32_t unmerged_stores_count(struct kvlog *k)
 {
     uint8_t b[WORKERS_HEAD_BYTES + 8 * KVLOG_STORES_MAX + 8];
     uint64_t there;
@@ -128,7 +129,7 @@ static enum kv_err store_open(struct kvlog *k)
     return KV_OK;
 }
 
-/* The stores of all workers: that of worker 0 is the directory itself. KVLOG_DAMAGED: some are not there. */
+/* The directory's own store, then any that are not merged yet. KVLOG_DAMAGED: some are not there. */
 static int stores_open(const char *directory, struct kvlog *stores, uint32_t *count)
 {
     uint64_t bytes;
@@ -146,7 +147,7 @@ static int stores_open(const char *directory, struct kvlog *stores, uint32_t *co
     closedir(listing);
     if (store_open(&stores[0]) != KV_OK) return KVLOG_FAILED;
     *count = 1;
-    uint32_t workers = workers_read(&stores[0]);
+    uint32_t workers = unmerged_stores_count(&stores[0]);
     if (workers == 0) {
         fprintf(stderr, "workers: damaged: whether the directories of all workers are here is not known\n");
         code = KVLOG_DAMAGED;
@@ -157,7 +158,7 @@ static int stores_open(const char *directory, struct kvlog *stores, uint32_t *co
         snprintf(k->place, sizeof k->place, "worker-%" PRIu32 "/", i);
         if (size > 0 && (size_t)size < sizeof k->directory && exists(k->directory, "", &bytes)) {
             if (store_open(k) != KV_OK) return KVLOG_FAILED;
-            k->is_worker = true;
+            k->is_unmerged = true;
             ++*count;
         } else if (workers != 0) {
             fprintf(stderr, "%s: no such directory, though the node was of %" PRIu32 " workers: what they held is lost\n", k->place, workers);

@@ -11,7 +11,7 @@
 #include "storage/format/value.h"
 
 /* What can still be read of a data directory, as JSON lines, and what cannot. In passes, so that
- * memory follows the logs behind the last checkpoints and not the data; each over the stores of all workers:
+ * memory follows the logs behind the last checkpoints and not the data; each over all stores:
  *
  *   1  the state: marks; everything wrong is told
  *   2  the log: entries behind the marks, with truncations and new lives as recovery has them
@@ -343,7 +343,7 @@ int kvlog_backup(struct kvlog *stores, uint32_t count, const char *path)
     uint32_t at = 0, empty = 0;
     int code = KVLOG_FAILED;
     enum kv_err err = replay_all(s, stores, count, &at);
-    while (empty < count && (stores[empty].is_worker || stores[empty].store_id != 0 || s[empty].group_count > 0))
+    while (empty < count && (stores[empty].is_unmerged || stores[empty].store_id != 0 || s[empty].group_count > 0))
         empty++;
     if (err != KV_OK) code = failed(&stores[at], err);
     else if (empty < count) fprintf(stderr, "kvlog: %s: not a data directory\n", stores[empty].directory);

@@ -69,7 +69,7 @@ struct salvage_visit {
     void (*gap)(void *context, struct kv_range range); /* rows in it were on a damaged page; may be NULL */
 };
 enum kv_err salvage_visit(const struct salvage *s, struct salvage_visit *visit);
-/* Two stores may have rows of one key, if they are of two nodes, or a replica was moving between workers. Those count
+/* Two stores may have rows of one key, if they are of two nodes, or unmerged stores of one node. Those count
  * whose replica is ahead. In a tie, a store that was set aside loses. */
 struct salvage_owners {
     const struct salvage *stores;

@@ -23,7 +23,7 @@ struct out {
     uint64_t wall_ms;
 };
 
-/* Rows of partition 0 come before all others, in the store of worker 0, and say what the keyspaces are called. */
+/* Rows of partition 0 come before all others, in the first store, and say what the keyspaces are called. */
 static void keyspace_note(struct out *o, struct kv_slice key, struct kv_slice row)
 {
     struct salvage_rows *rows = o->rows;

@@ -14,6 +14,3 @@ resp:
   port: 7400
 
 # tls: {cert: /etc/kvd/cert.pem, key: /etc/kvd/key.pem}
-
-# Threads that serve partitions. The first start fixes the number for this data directory.
-workers: 1

@@ -1,14 +1,14 @@
 #ifndef KVCTL_BACKUP_H
 #define KVCTL_BACKUP_H
 #include "tools/kvctl/backup/backup_dir.h"
+#include "tools/kvctl/node_call.h"
 #include "tools/kvctl/progress.h"
-#include "tools/kvctl/worker_call.h"
 
 /* kvctl backup (docs/guide/backup.md):
  *
  *   backup.c          verify, and what the others share
  *   backup_create.c   create: copies the pinned views
- *   backup_cut.c      brings all workers to one cut
+ *   backup_cut.c      brings all nodes to one cut
  *   backup_restore.c  restore and rebuild: keyspaces
  *   backup_plan.c     what a restore checks before it changes anything
  *   backup_records.c  the records of one keyspace, from its files
@@ -36,11 +36,11 @@ int backup_use(struct kvctl *k, struct kv_slice keyspace); /* opens `k` anew, fo
 int backup_in_default(struct kvctl *k, const struct args *a, const char *path,
                       int (*run)(struct kvctl *k, const struct args *a, const char *path));
 
-struct cut_range { /* a partition, and the worker that has it pinned */
+struct cut_range { /* a partition, and the node that has it pinned */
     struct kv_key from, to;
     uint32_t partition;
     uint64_t bytes;
-    struct worker_call *source;
+    struct node_call *source;
 };
 struct cut {
     /* set before cut_make() */
@@ -49,8 +49,8 @@ struct cut {
     bool awaits_followers; /* pauses writes longer, so that followers pin the same rows as their leaders */
 
     char id[24];
-    struct worker_call *workers; /* of the nodes that answered */
-    uint32_t worker_count;
+    struct node_call *nodes; /* those that answered */
+    uint32_t node_count;
     json_t *views;                               /* each one's reply to UNFENCE */
     uint32_t absent[KV_NODES_MAX], absent_count; /* the other nodes */
     uint32_t absent_storage_count;               /* those of them that have the role storage */
@@ -62,13 +62,12 @@ struct cut {
     double renewed;
 };
 int cut_make(struct cut *c);
-void cut_renew(struct cut *c); /* often: keeps the workers from giving up while others are read */
+void cut_renew(struct cut *c); /* often: keeps the nodes from giving up while others are read */
 void cut_end(struct cut *c);   /* also after a failure */
-/* Another worker whose view has the same rows of the range, or NULL. `after` is its source at first. */
-struct worker_call *cut_next_copy(const struct cut *c, const struct cut_range *r, const struct worker_call *after);
-/* The fewest owners with all its rows that any partition of an AP keyspace has. `is_excluded`: by worker, or NULL. */
+/* Another node whose view has the same rows of the range, or NULL. `after` is its source at first. */
+struct node_call *cut_next_copy(const struct cut *c, const struct cut_range *r, const struct node_call *after);
+/* The fewest owners with all its rows that any partition of an AP keyspace has. `is_excluded`: by node, or NULL. */
 uint32_t cut_owners_min(const struct cut *c, const struct kv_keyspace *k, const bool *is_excluded);
-bool cut_can_salvage(const struct cut *c, const struct worker_call *w); /* it knows that step */
 
 /* Calls `each` with the encoded records of a keyspace of the backup until it returns false, which leaves d->why empty.
  * An empty record says that those after it depend on those before. AP rows come merged, as ap_merge.h says. */
@@ -92,7 +91,6 @@ struct restore {
     struct kv_arena arena;
     struct restore_item *items;
     uint32_t item_count;
-    bool is_below_level_3, is_below_level_4; /* some node says so */
     uint64_t refusals;     /* records that the cluster did not take; their keys have been named */
 };
 int restore_plan(struct restore *r, const char *path); /* changes nothing in the cluster */

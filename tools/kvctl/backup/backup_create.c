@@ -22,8 +22,8 @@ struct creation {
     bool is_incomplete; /* it is kept, but is no success */
 };
 
-struct pager { /* reads a range from one worker */
-    struct worker_call *source;
+struct pager { /* reads a range from one node */
+    struct node_call *source;
     const struct kv_keyspace *keyspace;
     struct kv_key to;
     struct kv_buf from, element; /* where the next page begins; `from` is empty at the end */
@@ -74,18 +74,14 @@ static enum kv_err page_fetch(struct creation *c, struct pager *p)
 {
     char id[12];
     (void)snprintf(id, sizeof id, "%u", p->keyspace->id);
-    const struct kv_slice args[] = {kv_str(cut_can_salvage(&c->cut, p->source) ? "SALVAGE" : "READ"),
-                                    kv_str(c->cut.id),
-                                    kv_str(id),
-                                    kv_buf_slice(&p->from),
-                                    kv_key_slice(&p->to),
-                                    kv_buf_slice(&p->element)};
+    const struct kv_slice args[] = {kv_str("SALVAGE"),      kv_str(c->cut.id),    kv_str(id),
+                                    kv_buf_slice(&p->from), kv_key_slice(&p->to), kv_buf_slice(&p->element)};
     enum kv_err err = KV_BUSY;
     bool is_named = false;
     for (double start = progress_seconds(&c->bar); !is_interrupted; usleep(BUSY_US)) {
         cut_renew(&c->cut);
-        worker_call_send(c->cut.k, p->source, KV_OP_KVBACKUP, args, 6);
-        err = worker_call_wait(c->cut.k, p->source);
+        node_call_send(c->cut.k, p->source, KV_OP_KVBACKUP, args, 6);
+        err = node_call_wait(c->cut.k, p->source);
         if (err != KV_BUSY || progress_seconds(&c->bar) > start + BUSY_SECONDS_MAX) break;
         if (is_named || progress_seconds(&c->bar) < start + SLOW_SECONDS) continue;
         progress_end(&c->bar);
@@ -128,13 +124,13 @@ static int range_save(struct creation *c, const struct kv_keyspace *keyspace, co
             continue;
         }
         progress_end(&c->bar);
-        struct worker_call *other = err == KV_MALFORMED ? NULL : cut_next_copy(&c->cut, range, p.source);
+        struct node_call *other = err == KV_MALFORMED ? NULL : cut_next_copy(&c->cut, range, p.source);
         if (is_interrupted) code = EXIT_INTERRUPTED;
         else if (other != NULL)
             kvctl_say(c->cut.k, "partition %u is read from node %u, because node %u fails: %s", range->partition,
                       other->node, p.source->node, p.source->result.text);
         else if ((err == KV_CORRUPT || err == KV_IO) && c->cuts < CUTS_MAX) code = ROTTEN;
-        else code = worker_call_fail(c->cut.k, p.source);
+        else code = node_call_fail(c->cut.k, p.source);
         if (other != NULL) p.source = other;
     }
     pager_free(&p);
@@ -147,7 +143,7 @@ static int range_save(struct creation *c, const struct kv_keyspace *keyspace, co
 struct ap_saving {
     struct creation *c;
     const struct kv_keyspace *keyspace;
-    struct pager *pagers; /* by worker */
+    struct pager *pagers; /* by node of the cut */
     bool *has_failed;     /* likewise: it no longer counts as an owner */
     bool *is_unread;      /* likewise: it stopped answering */
 };
@@ -203,7 +199,7 @@ static bool meets_write_quorums(const struct ap_saving *s)
     const struct kv_keyspace *k = s->keyspace;
     const struct cut *cut = &s->c->cut;
     uint32_t unread = cut->absent_storage_count, quorum = kv_quorum_count(k->write_quorum, k->replicas);
-    for (uint32_t i = 0; i < cut->worker_count; i++) unread += s->is_unread[i];
+    for (uint32_t i = 0; i < cut->node_count; i++) unread += s->is_unread[i];
     if (unread == 0) return true;
     return (k->strict || unread < quorum) && cut_owners_min(cut, k, s->is_unread) + quorum > k->replicas;
 }
@@ -211,7 +207,7 @@ static bool meets_write_quorums(const struct ap_saving *s)
 static int ap_save(struct creation *c, const struct kv_keyspace *keyspace)
 {
     struct kv_slice name = keyspace->name;
-    uint32_t count = c->cut.worker_count;
+    uint32_t count = c->cut.node_count;
     struct ap_saving s = {c, keyspace, calloc(count, sizeof *s.pagers), calloc(count, sizeof *s.has_failed),
                           calloc(count, sizeof *s.is_unread)};
     struct kv_key from;
@@ -222,9 +218,9 @@ static int ap_save(struct creation *c, const struct kv_keyspace *keyspace)
     kv_key_start(keyspace->kind, keyspace->id, &from);
     for (uint32_t i = 0; err == KV_OK && i < count; i++) {
         struct pager *p = &s.pagers[i];
-        *p = (struct pager){.source = &c->cut.workers[i], .keyspace = keyspace};
+        *p = (struct pager){.source = &c->cut.nodes[i], .keyspace = keyspace};
         kv_key_end(keyspace->kind, keyspace->id, &p->to);
-        if (p->source->worker == 0) kv_buf_append_slice(&p->from, kv_key_slice(&from)); /* it has all AP rows */
+        kv_buf_append_slice(&p->from, kv_key_slice(&from));
         if (p->from.failed) err = KV_NO_MEMORY;
     }
     if (err == KV_OK) err = ap_merge_run(&(struct ap_merge){keyspace, count, &s, copy_next, merged});
@@ -297,15 +293,12 @@ static int cut_save(struct creation *c, const char *path, bool has_users)
 /* One node is enough: heartbeats tell the others. The backup itself is good either way. */
 static void completion_record(struct kvctl *k)
 {
-    uint32_t count = 0, recorded = 0, too_old = 0;
+    uint32_t count = 0, recorded = 0;
     int code;
     struct node *nodes = nodes_read_status(k, &count, &code);
-    if (nodes != NULL) nodes_ask(k, nodes, nodes_select_monitored(nodes, count), KV_OP_KVBACKEDUP, NULL, 0, 0);
-    for (uint32_t i = 0; nodes != NULL && i < count; i++) {
-        recorded += nodes[i].result.err == KV_OK;
-        too_old += nodes[i].result.err == KV_VERSION;
-    }
-    if (recorded == 0 && too_old == 0)
+    if (nodes != NULL) nodes_ask(k, nodes, nodes_select_answered(nodes, count), KV_OP_KVBACKEDUP, NULL, 0, 0);
+    for (uint32_t i = 0; nodes != NULL && i < count; i++) recorded += nodes[i].result.err == KV_OK;
+    if (recorded == 0)
         kvctl_say(k, "the backup is complete, but no node confirmed that it recorded the time for kvctl doctor");
     nodes_free(nodes, count);
 }

@@ -7,11 +7,11 @@
 #include "tools/kvctl/backup/backup.h"
 #include "tools/kvctl/keyspace/zones.h"
 
-/* Takes all workers through the steps of server/backup/backup.h, and begins again if that yields no whole cut. */
+/* Takes all nodes through the steps of server/backup/backup.h, and begins again if that yields no whole cut. */
 enum { POLL_US = 2000, RETRY_US = 1000 * 1000, RENEW_SECONDS = 5, PATIENCE_SECONDS = 20, CHECKPOINT_SECONDS = 120 };
 enum { FOLLOWERS_US = 300 * 1000 }; /* some heartbeats, and well within the life of a fence */
 enum { AGAIN = -1 }; /* beside the exit codes */
-/* A worker that holds up a step is named after SLOW_MS. One that leads nothing is left out then, or sooner while writes
+/* A node that holds up a step is named after SLOW_MS. One that leads nothing is left out then, or sooner while writes
  * are paused. If its rows would be of use, it is given WANTED_MS. */
 enum { SLOW_MS = 3000, SLOW_FENCED_MS = 300, WANTED_MS = 30000 };
 enum { WHY_BYTES = KV_TEXT_BYTES + 32 };
@@ -21,29 +21,29 @@ static double now(const struct cut *c)
     return (double)env_now_ns(kv_client_env(kv_client_of(c->k->kv))) / 1e9;
 }
 
-/* Sends one step to all workers. Returns one that failed, or NULL. */
-static struct worker_call *step(struct cut *c, const char *name, bool *are_ready)
+/* Sends one step to all nodes. Returns one that failed, or NULL. */
+static struct node_call *step(struct cut *c, const char *name, bool *are_ready)
 {
     const struct kv_slice args[] = {kv_str(name), kv_str(c->id)};
-    struct worker_call *failed = NULL, *end = c->workers + c->worker_count;
+    struct node_call *failed = NULL, *end = c->nodes + c->node_count;
     *are_ready = true;
-    for (struct worker_call *w = c->workers; w < end; w++) worker_call_send(c->k, w, KV_OP_KVBACKUP, args, 2);
-    for (struct worker_call *w = c->workers; w < end; w++) {
-        json_t *reply = worker_call_wait(c->k, w) == KV_OK ? worker_call_json(w) : NULL;
-        if (w->result.err != KV_OK) failed = w;
+    for (struct node_call *n = c->nodes; n < end; n++) node_call_send(c->k, n, KV_OP_KVBACKUP, args, 2);
+    for (struct node_call *n = c->nodes; n < end; n++) {
+        json_t *reply = node_call_wait(c->k, n) == KV_OK ? node_call_json(n) : NULL;
+        if (n->result.err != KV_OK) failed = n;
         *are_ready &= json_is_true(json_object_get(reply, "ready"));
         json_decref(reply);
     }
     return failed;
 }
 
-static void workers_release(struct cut *c)
+static void nodes_release(struct cut *c)
 {
     bool are_ready;
     (void)step(c, "END", &are_ready);
-    for (uint32_t i = 0; i < c->worker_count; i++) kv_buf_free(&c->workers[i].value);
+    for (uint32_t i = 0; i < c->node_count; i++) kv_buf_free(&c->nodes[i].value);
     json_decref(c->views);
-    free(c->workers);
+    free(c->nodes);
     free(c->ranges);
     kv_arena_free(&c->arena);
     *c = (struct cut){.k = c->k, .only = c->only, .awaits_followers = c->awaits_followers};
@@ -51,35 +51,32 @@ static void workers_release(struct cut *c)
 
 void cut_end(struct cut *c)
 {
-    if (c->k->kv != NULL) workers_release(c);
+    if (c->k->kv != NULL) nodes_release(c);
 }
 
 void cut_renew(struct cut *c)
 {
     bool are_ready;
     if (now(c) < c->renewed + RENEW_SECONDS) return;
-    (void)step(c, "UNFENCE", &are_ready); /* a failure shows when that worker is read */
+    (void)step(c, "UNFENCE", &are_ready); /* a failure shows when that node is read */
     c->renewed = now(c);
 }
 
-static int workers_find(struct cut *c)
+static int nodes_find(struct cut *c)
 {
-    enum { WORKERS_MAX = 64 };
     int code;
     uint32_t count;
-    struct node *nodes = nodes_read_status(c->k, &count, &code);
+    struct node *nodes = nodes_read_supported(c->k, &count, &code);
     if (nodes == NULL) return code;
-    c->workers = calloc((size_t)count * WORKERS_MAX, sizeof *c->workers);
-    for (uint32_t i = 0; i < count && c->workers != NULL; i++) {
+    c->nodes = calloc(count, sizeof *c->nodes);
+    for (uint32_t i = 0; i < count && c->nodes != NULL; i++) {
         if (nodes[i].state == KV_NODE_REMOVED) continue;
-        if (nodes[i].json == NULL) c->absent[c->absent_count++] = nodes[i].id;
+        if (nodes[i].json != NULL) c->nodes[c->node_count++] = (struct node_call){.node = nodes[i].id};
+        else c->absent[c->absent_count++] = nodes[i].id;
         c->absent_storage_count += nodes[i].json == NULL && kv_node_has(nodes[i].roles, KV_NODE_STORAGE);
-        uint64_t workers = nodes[i].json == NULL ? 0 : nodes_number(nodes[i].json, "workers");
-        for (uint32_t w = 0; w < workers && w < WORKERS_MAX; w++)
-            c->workers[c->worker_count++] = (struct worker_call){.node = nodes[i].id, .worker = w};
     }
     nodes_free(nodes, count);
-    return c->workers != NULL ? EXIT_OK : EXIT_INTERNAL;
+    return c->nodes != NULL ? EXIT_OK : EXIT_INTERNAL;
 }
 
 static bool key_of(json_t *range, const char *field, struct kv_key *out)
@@ -99,15 +96,15 @@ static int range_cmp(const void *a, const void *b)
 static void ranges_collect(struct cut *c)
 {
     c->views = json_array();
-    for (struct worker_call *w = c->workers; w < c->workers + c->worker_count; w++) {
-        json_t *reply = worker_call_json(w), *list = json_object_get(reply, "ranges");
+    for (struct node_call *n = c->nodes; n < c->nodes + c->node_count; n++) {
+        json_t *reply = node_call_json(n), *list = json_object_get(reply, "ranges");
         if (json_array_append(c->views, reply != NULL ? reply : json_null()) != 0) json_array_clear(c->views);
         struct cut_range *grown = realloc(c->ranges, (c->range_count + json_array_size(list) + 1) * sizeof *grown);
         if (grown != NULL) c->ranges = grown;
         for (size_t i = 0; grown != NULL && i < json_array_size(list); i++) {
             struct cut_range *r = &c->ranges[c->range_count];
             json_t *range = json_array_get(list, i);
-            r->source = w;
+            r->source = n;
             r->partition = (uint32_t)nodes_number(range, "partition");
             r->bytes = nodes_number(range, "bytes");
             c->range_count += key_of(range, "from", &r->from) && key_of(range, "to", &r->to);
@@ -130,25 +127,20 @@ static bool is_covered(const struct cut *c, const struct kv_keyspace *k)
     return kv_slice_eq(kv_key_slice(&at), kv_key_slice(&end));
 }
 
-static json_t *view_field(const struct cut *c, const struct worker_call *w, const char *field)
+static json_t *view_field(const struct cut *c, const struct node_call *n, const char *field)
 {
-    return json_object_get(json_array_get(c->views, (size_t)(w - c->workers)), field);
+    return json_object_get(json_array_get(c->views, (size_t)(n - c->nodes)), field);
 }
 
-bool cut_can_salvage(const struct cut *c, const struct worker_call *w)
-{
-    return view_field(c, w, "ap") != NULL;
-}
-
-struct worker_call *cut_next_copy(const struct cut *c, const struct cut_range *r, const struct worker_call *after)
+struct node_call *cut_next_copy(const struct cut *c, const struct cut_range *r, const struct node_call *after)
 {
     char id[12];
     (void)snprintf(id, sizeof id, "%u", r->partition);
     json_t *applied = json_object_get(view_field(c, r->source, "copies"), id);
-    for (struct worker_call *w = c->workers; w < c->workers + c->worker_count; w++)
-        if (w != r->source && (after == r->source || w > after) &&
-            json_equal(applied, json_object_get(view_field(c, w, "copies"), id)))
-            return w;
+    for (struct node_call *n = c->nodes; n < c->nodes + c->node_count; n++)
+        if (n != r->source && (after == r->source || n > after) &&
+            json_equal(applied, json_object_get(view_field(c, n, "copies"), id)))
+            return n;
     return NULL;
 }
 
@@ -158,20 +150,14 @@ static void range_add(struct kv_buf *ranges, struct kv_arena *arena, struct kv_s
     if (own.from.data != NULL && own.to.data != NULL) kv_buf_append(ranges, &own, sizeof own);
 }
 
-/* A node of an earlier release does not say what it has, so the map must do. */
-static void owned_ranges_add(const struct cut *c, const struct worker_call *w, struct kv_buf *ranges,
+static void owned_ranges_add(const struct cut *c, const struct node_call *n, struct kv_buf *ranges,
                              struct kv_arena *arena)
 {
-    const struct kv_map_info *map = kv_client_map(kv_client_of(c->k->kv));
-    json_t *list = view_field(c, w, "ap");
+    json_t *list = view_field(c, n, "ap");
     struct kv_key from, to;
     for (size_t i = 0; i < json_array_size(list); i++)
         if (key_of(json_array_get(list, i), "from", &from) && key_of(json_array_get(list, i), "to", &to))
             range_add(ranges, arena, kv_key_slice(&from), kv_key_slice(&to));
-    for (uint32_t i = 0; list == NULL && w->worker == 0 && map != NULL && i < map->partition_count; i++)
-        for (uint32_t n = 0; n < map->partitions[i].node_count; n++)
-            if (map->partitions[i].nodes[n] == w->node)
-                range_add(ranges, arena, map->partitions[i].from, map->partitions[i].to);
 }
 
 uint32_t cut_owners_min(const struct cut *c, const struct kv_keyspace *k, const bool *is_excluded)
@@ -179,8 +165,8 @@ uint32_t cut_owners_min(const struct cut *c, const struct kv_keyspace *k, const 
     struct kv_buf ranges = {0};
     struct kv_arena arena = {0};
     struct kv_key where;
-    for (uint32_t i = 0; i < c->worker_count; i++)
-        if (is_excluded == NULL || !is_excluded[i]) owned_ranges_add(c, &c->workers[i], &ranges, &arena);
+    for (uint32_t i = 0; i < c->node_count; i++)
+        if (is_excluded == NULL || !is_excluded[i]) owned_ranges_add(c, &c->nodes[i], &ranges, &arena);
     uint32_t fewest = backup_copies_min(k, (const struct kv_range *)(const void *)ranges.data,
                                         (uint32_t)(ranges.size / sizeof(struct kv_range)), &where);
     kv_arena_free(&arena);
@@ -199,7 +185,7 @@ static int keyspaces_choose(struct cut *c)
     return EXIT_NOT_FOUND;
 }
 
-/* ---- slow workers ---- */
+/* ---- slow nodes ---- */
 
 static bool has_ap_keyspace(const struct cut *c)
 {
@@ -216,61 +202,57 @@ static bool is_storage_node(const struct cut *c, uint32_t node)
     return true;
 }
 
-/* It counts as down from here on. Worker 0 has the AP rows of its node. */
-static void worker_leave_out(struct cut *c, struct worker_call *w)
+/* It counts as down from here on. */
+static void node_leave_out(struct cut *c, struct node_call *n)
 {
     const struct kv_slice args[] = {kv_str("END"), kv_str(c->id)};
-    worker_call_send(c->k, w, KV_OP_KVBACKUP, args, 2);
-    (void)worker_call_wait(c->k, w); /* else it gives the backup up by itself */
-    kvctl_say(c->k, "node %u is slow to finish a checkpoint; going on without its worker %u, which leads nothing",
-              w->node, w->worker);
-    if (w->worker == 0) {
-        c->absent[c->absent_count++] = w->node;
-        c->absent_storage_count += is_storage_node(c, w->node);
-    }
-    kv_buf_free(&w->value);
-    c->worker_count--;
-    memmove(w, w + 1, (size_t)(c->workers + c->worker_count - w) * sizeof *w);
+    node_call_send(c->k, n, KV_OP_KVBACKUP, args, 2);
+    (void)node_call_wait(c->k, n); /* else it gives the backup up by itself */
+    kvctl_say(c->k, "node %u is slow to finish a checkpoint; going on without it, as it leads nothing", n->node);
+    c->absent[c->absent_count++] = n->node;
+    c->absent_storage_count += is_storage_node(c, n->node);
+    kv_buf_free(&n->value);
+    c->node_count--;
+    memmove(n, n + 1, (size_t)(c->nodes + c->node_count - n) * sizeof *n);
 }
 
 /* After a step for which some were not ready: leaves out those that it may, and names another in `why`. */
-static void slow_workers_judge(struct cut *c, bool is_fenced, double waited_ms, char why[WHY_BYTES])
+static void slow_nodes_judge(struct cut *c, bool is_fenced, double waited_ms, char why[WHY_BYTES])
 {
     why[0] = '\0';
-    for (uint32_t i = c->worker_count; i-- > 0;) {
-        struct worker_call *w = &c->workers[i];
-        json_t *reply = worker_call_json(w);
+    for (uint32_t i = c->node_count; i-- > 0;) {
+        struct node_call *n = &c->nodes[i];
+        json_t *reply = node_call_json(n);
         bool is_ready = json_is_true(json_object_get(reply, "ready"));
-        bool may_lead = !json_is_false(json_object_get(reply, "leads")); /* earlier releases do not say */
+        bool may_lead = !json_is_false(json_object_get(reply, "leads"));
         json_decref(reply);
         if (is_ready) continue;
-        bool is_wanted = c->awaits_followers || (w->worker == 0 && has_ap_keyspace(c) && is_storage_node(c, w->node));
+        bool is_wanted = c->awaits_followers || (has_ap_keyspace(c) && is_storage_node(c, n->node));
         int patience_ms = is_wanted ? WANTED_MS : is_fenced ? SLOW_FENCED_MS : SLOW_MS;
-        if (!may_lead && waited_ms >= patience_ms) worker_leave_out(c, w);
+        if (!may_lead && waited_ms >= patience_ms) node_leave_out(c, n);
         else
-            (void)snprintf(why, WHY_BYTES, "node %u: a checkpoint does not end%s", w->node,
+            (void)snprintf(why, WHY_BYTES, "node %u: a checkpoint does not end%s", n->node,
                            may_lead ? ", or a partition that it leads is slow or has no quorum" : "");
     }
 }
 
 /* ---- the cut ---- */
 
-/* Repeats a step until all workers are ready. */
+/* Repeats a step until all nodes are ready. */
 static int step_complete(struct cut *c, const char *name, char why[WHY_BYTES])
 {
     bool is_fenced = strcmp(name, "PREPARE") != 0, is_named = false, are_ready;
     double began = now(c), limit_ms = c->k->timeout_given ? c->k->timeout_ms : CHECKPOINT_SECONDS * 1e3;
     for (why[0] = '\0';; usleep(is_fenced ? POLL_US : 10 * POLL_US)) {
-        const struct worker_call *failed = step(c, name, &are_ready);
-        if (failed != NULL && !is_fenced && !router_retryable(failed->result.err))
-            return worker_call_fail(c->k, failed);
-        /* Fences lapse on all workers, but the cause is the one that was not ready. */
+        const struct node_call *failed = step(c, name, &are_ready);
+        if (failed != NULL && !is_fenced && !router_retryable(failed->result.err)) return node_call_fail(c->k, failed);
+        /* Fences lapse on all nodes, but the cause is the one that was not ready. */
         if (failed != NULL && (why[0] == '\0' || failed->result.err != KV_CONDITION))
             (void)snprintf(why, WHY_BYTES, "node %u: %s", failed->node, failed->result.text);
         if (failed != NULL) return AGAIN;
         if (are_ready) return EXIT_OK;
         double waited_ms = (now(c) - began) * 1e3;
-        slow_workers_judge(c, is_fenced, waited_ms, why);
+        slow_nodes_judge(c, is_fenced, waited_ms, why);
         if (why[0] != '\0' && waited_ms > limit_ms) return AGAIN;
         if (why[0] == '\0' || waited_ms < SLOW_MS || is_named) continue;
         kvctl_say(c->k, "waiting for %s", why);
@@ -281,7 +263,7 @@ static int step_complete(struct cut *c, const char *name, char why[WHY_BYTES])
 static int attempt(struct cut *c, char why[WHY_BYTES])
 {
     (void)snprintf(c->id, sizeof c->id, "%u%u", 1 + randombytes_uniform(999999999), randombytes_uniform(999999999));
-    int code = workers_find(c);
+    int code = nodes_find(c);
     if (code == EXIT_OK) code = keyspaces_choose(c);
     if (code == EXIT_OK) code = step_complete(c, "PREPARE", why);
     if (code == EXIT_OK) code = step_complete(c, "FENCE", why);
@@ -309,7 +291,7 @@ int cut_make(struct cut *c)
     if (code != EXIT_OK) return code;
     double began = now(c), deadline = began + (k->timeout_given ? k->timeout_ms / 1e3 : PATIENCE_SECONDS);
     for (uint32_t attempts = 1; (code = attempt(c, why)) == AGAIN; attempts++) {
-        workers_release(c);
+        nodes_release(c);
         if (now(c) > deadline && (attempts >= 3 || now(c) > began + CHECKPOINT_SECONDS)) {
             kvctl_say(k, "no consistent cut: %s; next: kvctl status", why);
             return EXIT_NO_QUORUM;

@@ -3,7 +3,7 @@
 
 /* The records of a collection follow each other, so the load keeps their order. A file may also hold the heads for the
  * elements of an earlier one, so the load is drained between files. */
-enum { WINDOW = 512, SINGLE_ROWS_WINDOW = 64 /* where each row is a call */ };
+enum { WINDOW = 512 };
 
 struct restoring {
     struct load load;
@@ -55,14 +55,13 @@ int restore_load(struct restore *restore, const struct kv_keyspace *saved, struc
     char source[sizeof "keyspace " + sizeof k->keyspace];
     (void)snprintf(source, sizeof source, "keyspace %s", k->keyspace);
     struct restoring r = {.bar = bar, .before = *sent, .bytes_total = backup_dir_total(&restore->dir, "bytes") + 1};
-    r.load =
-        (struct load){.k = k,
-                      .source = source,
-                      .window = saved->mode == KV_MODE_AP && restore->is_below_level_3 ? SINGLE_ROWS_WINDOW : WINDOW,
-                      .asks_owners = !restore->is_below_level_3,
-                      .passes_refusals = true,
-                      .tick = tick,
-                      .context = &r};
+    r.load = (struct load){.k = k,
+                           .source = source,
+                           .window = WINDOW,
+                           .asks_owners = true,
+                           .passes_refusals = true,
+                           .tick = tick,
+                           .context = &r};
     load_open(&r.load, k->kv);
     if (r.load.code == EXIT_OK && !backup_records(&restore->dir, saved, records_add, &r) && r.load.code == EXIT_OK)
         r.load.code = backup_fail(k, &restore->dir);

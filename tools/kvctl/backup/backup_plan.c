@@ -1,9 +1,7 @@
 #include <stdarg.h>
 #include <stdlib.h>
 
-#include "client/base/ops/feature_table.h"
 #include "client/wire/resp.h"
-#include "server/backup/ap_merge.h"
 #include "server/backup/restore_plan.h"
 #include "server/commands/collection/element_key.h"
 #include "tools/kvctl/backup/backup.h"
@@ -34,8 +32,7 @@ __attribute__((format(printf, 3, 4))) static int refuse(const struct restore *r,
 
 /* ---- the cluster ---- */
 
-/* Stores nothing, because a second record is refused. It also shows that the cluster's feature level and the user's
- * rights allow a restore. */
+/* Stores nothing, because a second record is refused. It also shows that the user's rights allow a restore. */
 static int value_probe(struct kvctl *k, struct kv_slice key, size_t size, bool *fits)
 {
     struct kv_buf bytes = {0};
@@ -52,7 +49,7 @@ static int value_probe(struct kvctl *k, struct kv_slice key, size_t size, bool *
     return *fits || result.err == KV_TOO_BIG ? EXIT_OK : kvctl_fail(k, &result);
 }
 
-/* The definition of `default` has no limit. The map has it, unless the node is of an earlier release. */
+/* The definition of `default` has no limit. The map has it. */
 static int default_fits(struct kvctl *k, size_t size, bool *fits)
 {
     const struct kv_map_info *map;
@@ -130,15 +127,10 @@ static uint32_t default_replicas(const struct plan *p)
 }
 
 /* Nobody creates `default`, so it gets the saved settings unless it was altered here. */
-static bool takes_settings(const struct restore *r, const struct restore_item *item)
+static bool takes_settings(const struct restore_item *item)
 {
-    if (item->present == NULL || item->present->id != KV_KEYSPACE_DEFAULT || item->present->replicas != 0 ||
-        item->saved.id != KV_KEYSPACE_DEFAULT || item->saved.replicas == 0)
-        return false;
-    if (r->is_below_level_4) /* an alteration by an earlier release could keep it from growing */
-        kvctl_say(r->k, "keyspace default: its replicas, zones and idempotency retention are not restored below "
-                        "feature level 4; next: kvctl keyspace alter");
-    return !r->is_below_level_4;
+    return item->present != NULL && item->present->id == KV_KEYSPACE_DEFAULT && item->present->replicas == 0 &&
+           item->saved.id == KV_KEYSPACE_DEFAULT && item->saved.replicas != 0;
 }
 
 static int settings_take(const struct plan *p, struct restore_item *item, struct kv_keyspace fitted)
@@ -158,7 +150,7 @@ static int definition_fit(const struct plan *p, struct restore_item *item)
     struct restore *r = p->r;
     struct kv_slice name = item->wanted.name;
     bool fits = true;
-    item->is_altered = takes_settings(r, item);
+    item->is_altered = takes_settings(item);
     bool keeps_settings = item->present != NULL && !item->is_altered;
     if (keeps_settings && restore_step_for(item->present) == RESTORE_KEEP) {
         item->wanted = *item->present;
@@ -240,10 +232,6 @@ static bool record_check(void *context, struct kv_slice bytes)
     else if ((kind == BACKUP_AP) != (wanted->mode == KV_MODE_AP) ||
              (kind == BACKUP_VALUE && !backup_value_read(backup_body(record.data), &v)))
         s->code = refuse(s->r, s->item, "has a record that this version of kvd does not know");
-    else if (kind == BACKUP_AP && s->r->is_below_level_3 && ap_merged_is_extended(&record))
-        s->code = refuse(s->r, s->item, "has rows that need feature level 3; next: kvctl upgrade finalize");
-    else if (kind == BACKUP_HALF && s->r->is_below_level_4)
-        s->code = refuse(s->r, s->item, "has an element that needs feature level 4; next: kvctl upgrade finalize");
     if (s->code != EXIT_OK || kind != BACKUP_VALUE) return s->code == EXIT_OK;
     if (v.type == VALUE_STRING && v.payload.size > s->value_bytes_max) {
         s->value_bytes_max = v.payload.size;
@@ -388,12 +376,8 @@ int restore_plan(struct restore *r, const char *path)
     if (code == EXIT_OK) code = kvctl_open(r->k);
     if (code == EXIT_OK) code = value_probe(r->k, kv_str("key"), 0, &fits);
     if (code == EXIT_OK) code = keyspaces_read(r->k, &r->arena, &p.present, &p.present_count);
-    if (code == EXIT_OK) p.nodes = nodes_read_status(r->k, &p.node_count, &code);
+    if (code == EXIT_OK) p.nodes = nodes_read_supported(r->k, &p.node_count, &code);
     if (p.nodes == NULL) return code;
-    for (const struct node *n = p.nodes; n < p.nodes + p.node_count; n++) {
-        r->is_below_level_3 |= n->json != NULL && nodes_number(n->json, "feature_level") < FEATURE_AP_EXTENDED_ROWS;
-        r->is_below_level_4 |= n->json != NULL && nodes_number(n->json, "feature_level") < FEATURE_PENDING_HEADS;
-    }
     code = items_check(&p);
     if (code == EXIT_OK) code = room_check(&p);
     nodes_free(p.nodes, p.node_count);

@@ -39,13 +39,8 @@ static int keyspace_define(struct kvctl *k, enum kv_op op, const struct kv_keysp
     if (code == EXIT_OK) code = backup_use(k, wanted->name);
     if (code == EXIT_OK) code = command(k, KV_OP_DBSIZE, NULL, 0, &result);
     if (code != EXIT_OK || wanted->target.replicas == 0) return code;
-    const struct kv_keyspace *made = kv_client_keyspace(kv_client_of(k->kv)); /* may be NULL for `default` */
-    bool grows = made == NULL || made->target.replicas != 0 || made->replicas > wanted->replicas;
-    kvctl_say(
-        k, "keyspace %.*s: %u of its %u replicas, for want of nodes; %s", (int)wanted->name.size,
-        (const char *)wanted->name.data, wanted->replicas, wanted->target.replicas,
-        grows ? "it gains the others as nodes join"
-              : "next: add nodes and run kvctl keyspace alter --replicas, as this cluster is below feature level 3");
+    kvctl_say(k, "keyspace %.*s: %u of its %u replicas, for want of nodes; it gains the others as nodes join",
+              (int)wanted->name.size, (const char *)wanted->name.data, wanted->replicas, wanted->target.replicas);
     return EXIT_OK;
 }
 
@@ -85,7 +80,7 @@ static int feed_restore(struct kvctl *k, const struct restore_item *item)
 }
 
 /* A keyspace that was kept keeps the layout that someone chose for it. Nobody creates `default`, so that gets the saved
- * one unless it was pinned. A backup of an earlier level has none. */
+ * one unless it was pinned. A backup that was made below feature level 4 has none. */
 static int layout_restore(const struct restore *r, const struct restore_item *item)
 {
     const struct kv_keyspace *current = kv_client_keyspace(kv_client_of(r->k->kv));
@@ -95,10 +90,7 @@ static int layout_restore(const struct restore *r, const struct restore_item *it
     struct kv_keyspace named = *current;
     named.name = item->wanted.name; /* the client's map may be replaced meanwhile */
     bool is_chosen = current->id != KV_KEYSPACE_DEFAULT || current->layout == KV_LAYOUT_PINNED;
-    if (!r->is_below_level_4) return is_chosen ? EXIT_OK : layout_alter(r->k, &named, saved, false);
-    if (saved == KV_LAYOUT_ADAPTIVE)
-        kvctl_say(r->k, "keyspace %s: its layout is pinned, as this cluster is below feature level 4", r->k->keyspace);
-    return EXIT_OK;
+    return is_chosen ? EXIT_OK : layout_alter(r->k, &named, saved, false);
 }
 
 static int carry_out(struct restore *r, struct progress *bar, struct backup_totals *sent)

@@ -1,18 +1,17 @@
 #include <inttypes.h>
 #include <unistd.h>
 
+#include "tools/kvctl/node_call.h"
 #include "tools/kvctl/progress.h"
-#include "tools/kvctl/worker_call.h"
 
-/* kvctl node compact: compacts one store after the other. A compaction that has begun goes on without kvctl. */
+/* kvctl node compact: compacts one node after the other. A compaction that has begun goes on without kvctl. */
 enum { POLL_US = 50 * 1000 };
 
 struct outcome {
-    uint32_t workers;
     uint64_t bytes_before, bytes_after;
 };
 
-static int compact_store(struct kvctl *k, struct worker_call *c, struct outcome *out)
+static int compact_store(struct kvctl *k, struct node_call *c, struct outcome *out)
 {
     struct kv_slice start = kv_str("START");
     struct progress bar;
@@ -21,17 +20,17 @@ static int compact_store(struct kvctl *k, struct worker_call *c, struct outcome 
     progress_start(&bar, k->progress, "compact", 0);
     for (bool is_first = true; is_first || json_is_true(json_object_get(state, "running")); is_first = false) {
         if (!is_first) usleep(POLL_US);
-        worker_call_send(k, c, KV_OP_KVCOMPACT, &start, is_first);
-        if (worker_call_wait(k, c) != KV_OK) break;
+        node_call_send(k, c, KV_OP_KVCOMPACT, &start, is_first);
+        if (node_call_wait(k, c) != KV_OK) break;
         json_decref(state);
-        state = worker_call_json(c);
-        if (is_first) out->bytes_before += nodes_number(state, "file_bytes");
+        state = node_call_json(c);
+        if (is_first) out->bytes_before = nodes_number(state, "file_bytes");
         if (is_first) compactions = nodes_number(state, "compactions");
         double share = (double)nodes_number(state, "copied_bytes") / (double)(nodes_number(state, "used_bytes") + 1);
         progress_show(&bar, share < 1 ? share : 1, 0);
     }
     progress_end(&bar);
-    int code = c->result.err == KV_OK ? EXIT_OK : worker_call_fail(k, c);
+    int code = c->result.err == KV_OK ? EXIT_OK : node_call_fail(k, c);
     if (code == EXIT_OK && nodes_number(state, "compactions") <= compactions) {
         char used[24];
         const char *error = nodes_text(state, "error");
@@ -40,18 +39,27 @@ static int compact_store(struct kvctl *k, struct worker_call *c, struct outcome 
         else kvctl_say(k, "node %u is unchanged: %s; compaction needs room for a copy of %s", c->node, error, used);
         code = EXIT_INTERNAL;
     }
-    out->workers = (uint32_t)nodes_number(state, "workers");
-    out->bytes_after += nodes_number(state, "file_bytes");
+    out->bytes_after = nodes_number(state, "file_bytes");
+    json_decref(state);
+    return code;
+}
+
+static int node_check(struct kvctl *k, struct node_call *c)
+{
+    node_call_send(k, c, KV_OP_KVCOMPACT, NULL, 0);
+    if (node_call_wait(k, c) != KV_OK) return node_call_fail(k, c);
+    json_t *state = node_call_json(c);
+    int code = nodes_check_supported(k, c->node, state);
     json_decref(state);
     return code;
 }
 
 static int compact_node(struct kvctl *k, uint32_t id)
 {
-    struct outcome out = {.workers = 1};
-    struct worker_call c = {.node = id};
-    int code = EXIT_OK;
-    for (; code == EXIT_OK && c.worker < out.workers; c.worker++) code = compact_store(k, &c, &out);
+    struct outcome out = {0};
+    struct node_call c = {.node = id};
+    int code = node_check(k, &c);
+    if (code == EXIT_OK) code = compact_store(k, &c, &out);
     kv_buf_free(&c.value);
     if (code != EXIT_OK) return code;
     char before[24], after[24];

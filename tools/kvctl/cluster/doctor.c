@@ -64,8 +64,7 @@ static void silence_add(struct diagnosis *d, const struct node *n)
 {
     char key[64];
     (void)snprintf(key, sizeof key, "node_unreachable node %u", n->id);
-    if (n->result.err == KV_VERSION) unexamined_add(d, n, "its release has no checks", "Upgrade it. Until then, see");
-    else if (json_object_get(d->findings, key) == NULL)
+    if (json_object_get(d->findings, key) == NULL)
         unexamined_add(d, n, kv_err_text(n->result.err), "Check that it runs and that this machine reaches it");
 }
 
@@ -193,7 +192,7 @@ static void nodes_examine(struct kvctl *k, struct node *nodes, uint32_t count)
         (void)snprintf(digits[i], sizeof digits[i], "%u", nodes[i].id);
         if (nodes[i].result.err == KV_OK) alive[alive_count++] = kv_str(digits[i]);
     }
-    nodes_ask(k, nodes, nodes_select_monitored(nodes, count), KV_OP_KVDOCTOR, alive, alive_count, 0);
+    nodes_ask(k, nodes, nodes_select_answered(nodes, count), KV_OP_KVDOCTOR, alive, alive_count, 0);
     for (uint32_t pauses = 0, at = 0; pauses < PAUSES_MAX && is_clean(nodes, count); pauses++) {
         while (at < count && !is_pending(&nodes[at])) at++;
         if (at == count) return;

@@ -4,7 +4,6 @@
 #include <unistd.h>
 
 #include "client/base/host.h"
-#include "client/base/ops/feature_table.h"
 #include "client/base/text.h"
 #include "client/wire/join_token.h"
 #include "server/admin/survey.h"
@@ -34,7 +33,7 @@ static int token_make(struct kvctl *k, const struct args *a, const char *replace
     if (code != EXIT_OK) return code;
     if (kv_map_read(k->kv, true, &map, &r) != KV_OK) return kvctl_fail(k, &r);
     if (map->cluster.size != sizeof token.cluster || sodium_init() < 0) {
-        kvctl_say(k, "the node that answered does not tell its cluster's id; next: all nodes of one version");
+        kvctl_say(k, "the node that answered does not tell its cluster's id; next: kvctl status");
         return EXIT_INTERNAL;
     }
     memcpy(token.cluster, map->cluster.data, sizeof token.cluster);
@@ -211,24 +210,6 @@ static bool replace_leaders(struct kvctl *k, struct node *nodes, uint32_t count,
     return false;
 }
 
-/* A leader of an older release counts a voter that is being rebuilt, and would give up another. An exit code. */
-static int guard_older_leaders(struct kvctl *k, const struct node *nodes, uint32_t count, uint32_t id)
-{
-    enum { GUARDED_LEVEL = 4 };
-    struct survey *survey = survey_of(nodes, count);
-    struct survey_answer answer = {.is_yes = true};
-    uint32_t older = 0;
-    for (const struct node *n = nodes; n < nodes + count; n++)
-        if (n->id != id && n->json != NULL && nodes_number(n->json, "feature_supported") < GUARDED_LEVEL) older = n->id;
-    for (const struct node *n = nodes; older != 0 && answer.is_yes && n < nodes + count; n++)
-        if (n->id != id && n->json != NULL) answer = survey_is_whole(survey, n->id);
-    survey_destroy(survey);
-    if (answer.is_yes) return EXIT_OK;
-    kvctl_say(k, "%s, and the release of node %u would not wait for it; next: kvctl ready, then again", answer.why,
-              older);
-    return EXIT_NO_QUORUM;
-}
-
 /* Asks the leaders once, and waits until the descriptors show what they have promised. An exit code. */
 static int replace_round(struct kvctl *k, struct node *nodes, uint32_t count, const struct survey *before,
                          struct kv_slice id, struct replacement *r)
@@ -326,7 +307,7 @@ int node_replace_run(struct kvctl *k, const struct args *a, const char *const *w
     uint32_t node_count;
     int code;
     if (!nodes_id(k, words[0], &r.id)) return EXIT_USAGE;
-    struct node *nodes = nodes_read_status(k, &node_count, &code);
+    struct node *nodes = nodes_read_supported(k, &node_count, &code);
     if (nodes == NULL) return code;
     for (uint32_t i = 0; i < node_count; i++) {
         if (nodes[i].id == r.id) old = &nodes[i];
@@ -340,14 +321,8 @@ int node_replace_run(struct kvctl *k, const struct args *a, const char *const *w
     r.is_running = old->json != NULL;
     if (r.is_running)
         kvctl_say(k, "node %u is running and keeps its place; to put a new machine there, stop it first", r.id);
-    else if (r.contact != NULL && nodes_number(r.contact->json, "feature_level") < FEATURE_NODE_REPLACE)
-        kvctl_say(k,
-                  "no new machine can take the place of node %u before kvctl upgrade finalize; next: start it with "
-                  "its key, or add a node at another address and drain this one",
-                  r.id);
     else if (r.contact != NULL) code = token_make(k, a, words[0], r.token, &r.ttl_ms);
     else code = kvctl_fail(k, &old->result);
-    if (code == EXIT_OK && r.is_running) code = guard_older_leaders(k, nodes, node_count, r.id);
     if (code == EXIT_OK && r.is_running) code = replace_replicas(k, nodes, node_count, old, words[0], &r);
     if (code == EXIT_OK) code = replace_print(k, &r);
     if (code == EXIT_OK && r.is_running) code = replace_explain(k, &r, node_count);
@@ -375,7 +350,7 @@ static int blockers(struct kvctl *k, const struct node *nodes, uint32_t count, u
     if (k->format == FORMAT_JSON) kv_json_array(&json, NULL);
     for (uint32_t i = 0; code == EXIT_OK && i < map->partition_count; i++) {
         const struct kv_partition_info *p = &map->partitions[i];
-        if (zones_replicas_on(p, id) == 0) continue;
+        if (!zones_is_on(p, id)) continue;
         uint32_t to = zones_places(nodes, count, p, id, list, list_count);
         ++*replicas;
         *stuck += to == 0;
@@ -436,20 +411,13 @@ static struct removal removal_ask(struct kvctl *k, struct node *n, bool waits)
         r.has_ap = true;
         for (uint32_t p = 0; p < map->partition_count; p++)
             if (map->partitions[p].keyspace == map->keyspaces[i].id)
-                r.ap_replicas += zones_replicas_on(&map->partitions[p], n->id);
+                r.ap_replicas += zones_is_on(&map->partitions[p], n->id);
     }
     return r;
 }
 
 static void advise_replace(struct kvctl *k, uint32_t id)
 {
-    struct kv_result r;
-    json_t *status = NULL;
-    if (kv_admin(k->kv, 0, KV_OP_KVSTATUS, NULL, 0, &r) == KV_OK)
-        status = json_loadb((const char *)r.value.data, r.value.size, 0, NULL);
-    bool is_early = status != NULL && nodes_number(status, "feature_level") < FEATURE_NODE_REPLACE;
-    json_decref(status);
-    if (is_early) return;
     kvctl_say(k, "node %u does not answer; if it is dead, kvctl node replace %u puts a new machine in its place", id,
               id);
 }

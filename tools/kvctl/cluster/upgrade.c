@@ -14,10 +14,9 @@ struct survey {
     uint32_t level_min, level_max, floor_max, supported_min, supported_max;
 };
 
-/* A level 1 program reports none of these fields. */
 static uint32_t level_field(const struct node *n, const char *name)
 {
-    return json_object_get(n->json, name) == NULL ? 1 : (uint32_t)nodes_number(n->json, name);
+    return (uint32_t)nodes_number(n->json, name);
 }
 
 static void survey_add(struct survey *s, const struct node *n)
@@ -58,7 +57,7 @@ static int survey_take(struct kvctl *k, struct survey *s)
 
 static bool is_finalized(const struct survey *s)
 {
-    return s->supported_max > 1 && s->level_min == s->supported_max;
+    return s->level_min == s->supported_max;
 }
 
 /* Returns the state's name and writes what it means for the operator. */
@@ -68,7 +67,7 @@ static const char *survey_state(const struct survey *s, char *advice, size_t siz
         (void)snprintf(advice, size, "all features are available");
         return "finalized";
     }
-    if (s->floor_max > s->level_min && s->floor_max > 1) {
+    if (s->floor_max > s->level_min) {
         (void)snprintf(advice, size, "rollback is no longer possible; it completes once every node runs the new kvd");
         return "finalizing";
     }
@@ -76,7 +75,7 @@ static const char *survey_state(const struct survey *s, char *advice, size_t siz
         (void)snprintf(advice, size, "node %u is unreachable; next: start it, or kvctl node remove", s->down);
         return "blocked";
     }
-    if (s->supported_min < s->supported_max || s->supported_min == 1) {
+    if (s->supported_min < s->supported_max) {
         (void)snprintf(advice, size, "node %u runs an older kvd; next: upgrade it", s->oldest);
         return "blocked";
     }

@@ -26,13 +26,6 @@ bool feed_option(struct kvctl *k, const struct args *a, struct kv_keyspace *want
     return true;
 }
 
-bool feed_was_set(struct kvctl *k, const struct kv_keyspace *wanted, const struct kv_keyspace *made)
-{
-    if (made->feed_ms == wanted->feed_ms) return true;
-    kvctl_say(k, "the cluster has no change feeds yet; next: upgrade every node, kvctl upgrade finalize, then alter");
-    return false;
-}
-
 void feed_describe(const struct kv_keyspace *s, struct kv_buf *out)
 {
     static const struct {
@@ -72,8 +65,9 @@ int feed_alter(struct kvctl *k, const struct args *a, const struct kv_keyspace *
     struct kv_slice args[2] = {wanted.name, kv_buf_slice(&bytes)};
     int code = EXIT_INTERNAL;
     if (kv_command(k->kv, KV_OP_KSALTER, args, 2, &r) != KV_OK) code = kvctl_fail(k, &r);
-    else if (kv_keyspace_decode(r.value, &arena, &made) != KV_OK) kvctl_say(k, "the node's answer does not parse");
-    else if (feed_was_set(k, &wanted, &made)) code = keyspace_await_catalog(k, r.version.index + 1);
+    else if (kv_keyspace_decode(r.value, &arena, &made) != KV_OK || made.feed_ms != wanted.feed_ms)
+        kvctl_say(k, "the cluster did not take the setting; next: kvctl upgrade status");
+    else code = keyspace_await_catalog(k, r.version.index + 1);
     if (code == EXIT_OK && prints) code = feed_print(k, &wanted);
     kv_buf_free(&bytes);
     kv_arena_free(&arena);

@@ -6,8 +6,6 @@ int watch_run(struct kvctl *k, const struct args *a, const char *const *words, u
 
 /* Sets wanted->feed_ms from --feed, if that is given. False: said why. */
 bool feed_option(struct kvctl *k, const struct args *a, struct kv_keyspace *wanted);
-/* Whether the cluster took the setting; a node of an earlier release ignores it. False: said why. */
-bool feed_was_set(struct kvctl *k, const struct kv_keyspace *wanted, const struct kv_keyspace *made);
 /* Applies --feed to the keyspace, and waits until every node knows. `prints`: it is all that was asked for. */
 int feed_alter(struct kvctl *k, const struct args *a, const struct kv_keyspace *current, bool prints);
 void feed_describe(const struct kv_keyspace *s, struct kv_buf *out); /* a line, if it has a feed */

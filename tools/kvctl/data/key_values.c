@@ -67,21 +67,10 @@ static enum kv_err pages_read(struct kv *kv, struct kv_slice key, struct key_val
     return KV_OK;
 }
 
-/* Nodes of earlier releases have no pages, and tell only the deadline of the key. */
-static enum kv_err whole_read(struct kv *kv, struct kv_slice key, struct key_values *v, struct kv_result *r)
-{
-    struct kv_siblings all;
-    if (kv_get_siblings(kv, key, &all, r) != KV_OK) return r->err;
-    values_begin(v, all.context);
-    for (struct kv_slice value; kv_siblings_next(&all, &value);) value_add(v, value, r->expire_ms);
-    return KV_OK;
-}
-
 enum kv_err key_values_read(struct kv *kv, struct kv_slice key, struct key_values *out, struct kv_result *r)
 {
     enum kv_err err = KV_CONFLICT;
     for (int tries = 0; err == KV_CONFLICT && tries < TRIES_MAX; tries++) err = pages_read(kv, key, out, r);
-    if (err == KV_BAD_ARGUMENT) err = whole_read(kv, key, out, r);
     if (err != KV_OK) return err;
     if (out->reply.failed || out->deadlines.failed) return fail(r, KV_NO_MEMORY, "out of memory");
     struct kv_slice all = kv_buf_slice(&out->reply);

@@ -208,7 +208,6 @@ int keyspace_create_run(struct kvctl *k, const struct args *a, const char *const
         goto done;
     }
     code = decode(k, r.value, &arena, &made);
-    if (code == EXIT_OK && !feed_was_set(k, &wanted, &made)) code = EXIT_INTERNAL;
     if (code != EXIT_OK) goto done;
     if (made.strict) quorum_warn(k, &made);
     code = await(k, &made, r.version.index + 1, false);

@@ -33,21 +33,16 @@ static int layout_print(struct kvctl *k, const struct kv_keyspace *s)
 
 int layout_alter(struct kvctl *k, const struct kv_keyspace *current, enum kv_layout layout, bool prints)
 {
-    struct kv_keyspace wanted = *current, made = {0};
-    struct kv_arena arena = {0};
+    struct kv_keyspace wanted = *current;
     struct kv_buf bytes = {0};
     struct kv_result r;
     wanted.layout = (uint8_t)layout;
     wanted.alters_layout = true;
     kv_keyspace_encode(&wanted, &bytes);
-    int code = EXIT_CONDITION;
-    if (kv_command(k->kv, KV_OP_KSALTER, (struct kv_slice[]){wanted.name, kv_buf_slice(&bytes)}, 2, &r) != KV_OK)
-        code = kvctl_fail(k, &r);
-    else if (kv_keyspace_decode(r.value, &arena, &made) != KV_OK || made.layout != layout) /* an older node led */
-        kvctl_say(k, "a layout needs feature level 4; next: upgrade every node, then run kvctl upgrade finalize");
-    else code = keyspace_await_catalog(k, r.version.index + 1);
+    struct kv_slice args[] = {wanted.name, kv_buf_slice(&bytes)};
+    bool is_set = kv_command(k->kv, KV_OP_KSALTER, args, 2, &r) == KV_OK;
+    int code = is_set ? keyspace_await_catalog(k, r.version.index + 1) : kvctl_fail(k, &r);
     if (code == EXIT_OK && prints) code = layout_print(k, &wanted);
     kv_buf_free(&bytes);
-    kv_arena_free(&arena);
     return code;
 }

@@ -160,26 +160,6 @@ int keyspace_merge_run(struct kvctl *k, const struct args *a, const char *const 
     return code;
 }
 
-/* The map knows nodes alone, and so do jobs: the partition's leader is asked, and goes on by itself. */
-static int to_other_worker(struct kvctl *k, const char *const *words, uint32_t id, uint32_t node)
-{
-    struct kv_result r;
-    struct kv_slice argv[3] = {kv_str(words[0]), kv_str(words[1]), kv_str(words[2])};
-    int code = kvctl_open(k);
-    if (code != EXIT_OK) return code;
-    if (kv_command(k->kv, KV_OP_KVMOVE, argv, 3, &r) != KV_OK) return kvctl_fail(k, &r);
-    if (k->format == FORMAT_JSON) {
-        struct kv_buf line = {0};
-        struct kv_json json = output_record(&line);
-        kv_json_u64(&json, "partition", id);
-        kv_json_u64(&json, "from", node);
-        kv_json_u64(&json, "to", node);
-        return nodes_record_print(k, &json);
-    }
-    printf("partition %u moves to another worker of node %u; next: kvctl node show %u\n", id, node, node);
-    return EXIT_OK;
-}
-
 int partition_move_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)
 {
     (void)count;
@@ -191,7 +171,6 @@ int partition_move_run(struct kvctl *k, const struct args *a, const char *const 
     if (!number(k, words[0], "partition", 0, &id) || !number(k, words[1], "node", 0, &from) || !number(k, words[2], "node", 0, &to))
         return EXIT_USAGE;
     if (from == 0 && to == 0) return kvctl_usage(k, "neither a node that it leaves nor one that it comes to");
-    if (from == to) return to_other_worker(k, words, id, to);
     int code = map_of(k, &map);
     if (code != EXIT_OK) return code;
     while (at < map->partition_count && map->partitions[at].id != id) at++;

@@ -4,8 +4,8 @@
 #include <unistd.h>
 
 #include "client/base/text.h"
+#include "tools/kvctl/node_call.h"
 #include "tools/kvctl/output.h"
-#include "tools/kvctl/worker_call.h"
 
 enum { POLL_US = 100 * 1000, POLLS_MAX = 300 };
 
@@ -32,11 +32,11 @@ uint32_t quarantine_count(json_t *status)
     return count;
 }
 
-/* The node's next replica of the partition: it has two while one moves to another worker. NULL: no more. */
-static json_t *replica_next(const struct survey *s, const struct node *n, size_t *cursor)
+/* The node's replica of the partition, or NULL. */
+static json_t *replica_of(const struct survey *s, const struct node *n)
 {
-    for (json_t *g; (g = group_at(n->json, (*cursor)++)) != NULL;)
-        if (nodes_number(g, "id") == s->partition) return g;
+    for (size_t i = 0; group_at(n->json, i) != NULL; i++)
+        if (nodes_number(group_at(n->json, i), "id") == s->partition) return group_at(n->json, i);
     return NULL;
 }
 
@@ -44,38 +44,32 @@ static int survey_begin(struct kvctl *k, const char *partition, struct survey *s
 {
     uint64_t id = 0;
     int code = EXIT_OK;
-    if (partition != NULL && (!kv_parse_u64(kv_str(partition), &id) || id > INT32_MAX))
+    if (!kv_parse_u64(kv_str(partition), &id) || id > INT32_MAX)
         return kvctl_usage(k, "'%s' is not the id of a partition", partition);
     s->partition = (uint32_t)id;
-    s->nodes = nodes_read_status(k, &s->count, &code);
+    s->nodes = nodes_read_supported(k, &s->count, &code);
     return s->nodes == NULL ? code : EXIT_OK;
 }
 
-static enum kv_err send_step(struct kvctl *k, const struct survey *s, struct worker_call *c, const char *step)
+static enum kv_err send_step(struct kvctl *k, const struct survey *s, struct node_call *c, const char *step)
 {
     char partition[12], index[24];
     (void)snprintf(partition, sizeof partition, "%u", s->partition);
     (void)snprintf(index, sizeof index, "%" PRIu64, s->index);
-    worker_call_send(k, c, KV_OP_KVQUARANTINE, (struct kv_slice[]){kv_str(step), kv_str(partition), kv_str(index)}, 3);
-    enum kv_err err = worker_call_wait(k, c);
+    node_call_send(k, c, KV_OP_KVQUARANTINE, (struct kv_slice[]){kv_str(step), kv_str(partition), kv_str(index)}, 3);
+    enum kv_err err = node_call_wait(k, c);
     kv_buf_free(&c->value);
     return err;
-}
-
-static int ask(struct kvctl *k, const struct survey *s, struct worker_call *c, const char *step)
-{
-    return send_step(k, s, c, step) == KV_OK ? EXIT_OK : worker_call_fail(k, c);
 }
 
 /* Waits until the node has applied the entry, and says so. */
 static int await_applied(struct kvctl *k, const struct survey *s, struct node *n, const char *outcome)
 {
     for (int polls = 0; polls < POLLS_MAX; polls++) {
-        size_t cursor = 0;
         json_decref(n->json);
         n->json = NULL;
         nodes_ask(k, n, 1, KV_OP_KVSTATUS, NULL, 0, 0);
-        if (nodes_number(replica_next(s, n, &cursor), "applied") >= s->index) {
+        if (nodes_number(replica_of(s, n), "applied") >= s->index) {
             int code = EXIT_OK;
             if (k->format == FORMAT_JSON) {
                 struct kv_buf line = {0};
@@ -122,8 +116,9 @@ int partition_quarantine_run(struct kvctl *k, const struct args *a, const char *
     enum { COLUMNS = 7, NUMBERS = 4 };
     (void)a, (void)words, (void)count;
     struct survey s = {0};
-    int code = survey_begin(k, NULL, &s);
-    if (code != EXIT_OK) return code;
+    int code;
+    s.nodes = nodes_read_status(k, &s.count, &code);
+    if (s.nodes == NULL) return code;
     json_t *rows = rows_of(k, &s);
     nodes_free(s.nodes, s.count);
     if (k->format == FORMAT_JSON) return nodes_json_print(k, rows, JSON_COMPACT);
@@ -153,18 +148,16 @@ int partition_retry_run(struct kvctl *k, const struct args *a, const char *const
     int code = survey_begin(k, words[0], &s);
     if (code != EXIT_OK) return code;
     for (struct node *n = s.nodes; n < s.nodes + s.count && code == EXIT_OK; n++) {
-        size_t cursor = 0;
-        json_t *g = replica_next(&s, n, &cursor);
+        json_t *g = replica_of(&s, n);
         if (only != 0 && n->id != only) continue;
-        for (; g != NULL && stopped_at(g) == 0; g = replica_next(&s, n, &cursor))
-            if (json_is_true(json_object_get(g, "was_quarantined"))) left = n->id;
-        if (g == NULL) continue;
+        if (json_is_true(json_object_get(g, "was_quarantined"))) left = n->id;
+        if (stopped_at(g) == 0) continue;
         found++;
         s.index = stopped_at(g);
-        struct worker_call c = {.node = n->id, .worker = (uint32_t)nodes_number(g, "worker")};
+        struct node_call c = {.node = n->id};
         enum kv_err err = send_step(k, &s, &c, "RETRY");
         /* KV_BAD_ARGUMENT: it has left quarantine since the survey, for example by a snapshot. */
-        code = err == KV_OK || err == KV_BAD_ARGUMENT ? await_applied(k, &s, n, "applied") : worker_call_fail(k, &c);
+        code = err == KV_OK || err == KV_BAD_ARGUMENT ? await_applied(k, &s, n, "applied") : node_call_fail(k, &c);
     }
     nodes_free(s.nodes, s.count);
     if (found > 0) return code;
@@ -181,22 +174,16 @@ int partition_retry_run(struct kvctl *k, const struct args *a, const char *const
 static bool is_member(const struct survey *s, uint32_t node) /* as any replica sees it */
 {
     for (const struct node *n = s->nodes; n < s->nodes + s->count; n++) {
-        size_t cursor = 0;
-        for (json_t *g; (g = replica_next(s, n, &cursor)) != NULL;) {
-            json_t *members = json_object_get(g, "replicas");
-            for (size_t i = 0; i < json_array_size(members); i++)
-                if (nodes_number(json_array_get(members, i), "node") == node) return true;
-        }
+        json_t *members = json_object_get(replica_of(s, n), "replicas");
+        for (size_t i = 0; i < json_array_size(members); i++)
+            if (nodes_number(json_array_get(members, i), "node") == node) return true;
     }
     return false;
 }
 
 static bool is_stopped_at_entry(const struct survey *s, const struct node *n)
 {
-    size_t cursor = 0;
-    for (json_t *g; (g = replica_next(s, n, &cursor)) != NULL;)
-        if (stopped_at(g) == s->index) return true;
-    return false;
+    return stopped_at(replica_of(s, n)) == s->index;
 }
 
 /* A member without a replica may have applied the entry and handed the partition to any node. Then all must answer. */
@@ -204,9 +191,8 @@ static int check_reach(struct kvctl *k, const struct survey *s)
 {
     bool is_quarantined = false, needs_all = false;
     for (const struct node *n = s->nodes; n < s->nodes + s->count; n++) {
-        size_t cursor = 0;
         is_quarantined = is_quarantined || is_stopped_at_entry(s, n);
-        needs_all = needs_all || (n->json != NULL && is_member(s, n->id) && replica_next(s, n, &cursor) == NULL);
+        needs_all = needs_all || (n->json != NULL && is_member(s, n->id) && replica_of(s, n) == NULL);
     }
     if (!is_quarantined) {
         kvctl_say(k, "no replica of partition %u is quarantined at entry %" PRIu64 "; next: kvctl partition quarantine",
@@ -225,13 +211,12 @@ static int check_reach(struct kvctl *k, const struct survey *s)
 /* Nodes that are no members are only checked: a replica there would be ahead of the members known here. */
 static int ask_all(struct kvctl *k, const struct survey *s, const char *step, bool only_members)
 {
-    int code = EXIT_OK;
     for (const struct node *n = s->nodes; n < s->nodes + s->count; n++) {
-        if (only_members && !is_member(s, n->id)) continue;
-        for (uint32_t worker = 0; worker < nodes_number(n->json, "workers") && code == EXIT_OK; worker++)
-            code = ask(k, s, &(struct worker_call){.node = n->id, .worker = worker}, step);
+        struct node_call c = {.node = n->id};
+        if (n->json == NULL || (only_members && !is_member(s, n->id))) continue;
+        if (send_step(k, s, &c, step) != KV_OK) return node_call_fail(k, &c);
     }
-    return code;
+    return EXIT_OK;
 }
 
 int partition_void_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)

@@ -52,8 +52,6 @@ static void repair_poll(struct repair *r)
         json_decref(n->json);
         n->json = NULL;
         nodes_ask(r->k, n, 1, KV_OP_KVREPAIR, args, seen->is_started ? 1 : 2, 0);
-        if (r->is_full && n->result.err == KV_BAD_ARGUMENT) /* an earlier release, whose every pass is full */
-            nodes_ask(r->k, n, 1, KV_OP_KVREPAIR, (struct kv_slice[]){args[0], kv_str("START")}, 2, 0);
         const char *failure = nodes_text(n->json, "failure");
         if (failure[0] != '\0') (void)snprintf(r->failure, sizeof r->failure, "%s", failure);
         uint64_t repaired = growth(&seen->repaired, nodes_number(n->json, "repaired"));

@@ -44,16 +44,16 @@ enum kv_node_role zones_role_for(const struct kv_partition_info *p)
     return p->keyspace == KV_KEYSPACE_SYSTEM ? KV_NODE_COORDINATOR : KV_NODE_STORAGE;
 }
 
-uint32_t zones_replicas_on(const struct kv_partition_info *p, uint32_t node)
+bool zones_is_on(const struct kv_partition_info *p, uint32_t node)
 {
-    uint32_t replicas = 0;
-    for (uint32_t i = 0; i < p->node_count; i++) replicas += p->nodes[i] == node;
-    return replicas;
+    for (uint32_t i = 0; i < p->node_count; i++)
+        if (p->nodes[i] == node) return true;
+    return false;
 }
 
 static bool keeps(const struct kv_partition_info *p, uint32_t node)
 {
-    return zones_replicas_on(p, node) > (p->leaving == node ? 1u : 0u);
+    return zones_is_on(p, node) && p->leaving != node;
 }
 
 uint32_t zones_places(const struct node *nodes, uint32_t count, const struct kv_partition_info *p, uint32_t id, const struct kv_keyspace *list, uint32_t list_count)

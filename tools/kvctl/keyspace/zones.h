@@ -11,8 +11,8 @@ int keyspaces_read(struct kvctl *k, struct kv_arena *arena, struct kv_keyspace *
 int keyspace_missing(struct kvctl *k, const char *name);
 /* May replicas of the keyspace be in that zone? Also of one that is not in the list. */
 bool zones_allow(const struct kv_keyspace *list, uint32_t count, uint32_t keyspace, const char *zone);
-enum kv_node_role zones_role_for(const struct kv_partition_info *p);          /* which a node needs to hold it */
-uint32_t zones_replicas_on(const struct kv_partition_info *p, uint32_t node); /* two while one moves between its workers */
+enum kv_node_role zones_role_for(const struct kv_partition_info *p); /* which a node needs to hold it */
+bool zones_is_on(const struct kv_partition_info *p, uint32_t node);  /* whether it has a replica there */
 /* How many nodes could take the partition's replica from node `id`. A move in joint consensus counts as done: there is no way back. */
 uint32_t zones_places(const struct node *nodes, uint32_t count, const struct kv_partition_info *p, uint32_t id, const struct kv_keyspace *list, uint32_t list_count);
 /* Appends why not all replicas of the keyspace have a node, by what nodes say that answered KVSTATUS; nothing if they have. */

@@ -33,7 +33,7 @@ struct load {
     /* NULL, or KV_CLIENT_BYTES. With its position, that is the idempotency key of a write that goes alone. */
     const uint8_t *idempotency_client;
     bool may_repeat;             /* AP: a write may take effect twice */
-    bool asks_owners;            /* AP: the nodes know KVLOADROWS */
+    bool asks_owners;            /* AP: whole rows go straight to their owners, by KVLOADROWS */
     bool passes_refusals;        /* a write that the cluster refuses is named and counted, and the load goes on */
     void (*tick)(void *context); /* may be NULL; called after each turn of the loop */
     void (*replied)(void *context, struct kv_slice reply); /* may be NULL; of each request that succeeded */

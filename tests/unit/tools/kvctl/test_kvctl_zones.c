@@ -39,11 +39,4 @@ START_TEST(a_move_to_the_only_free_node_blocks_no_drain)
 }
 END_TEST
 
-START_TEST(a_move_between_workers_frees_no_node)
-{
-    struct kv_partition_info p = {.nodes = {1, 2, 3, 3}, .node_count = 4, .leaving = 3};
-    for (uint32_t node = 1; node <= 3; node++) ck_assert_uint_eq(places_among(3, &p, node), 0);
-}
-END_TEST
-
-UNIT_MAIN("kvctl_zones", a_place_is_a_node_without_a_replica, a_move_to_the_only_free_node_blocks_no_drain, a_move_between_workers_frees_no_node)
+UNIT_MAIN("kvctl_zones", a_place_is_a_node_without_a_replica, a_move_to_the_only_free_node_blocks_no_drain)
