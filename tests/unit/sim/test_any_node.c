@@ -1,5 +1,4 @@
 /* A command gives the same result through every node, at every read level. */
-#include "server/core/feature.h"
 #include "tests/unit/sim/transactions.h"
 
 enum { MEGABYTE = 1000000 };
@@ -20,7 +19,7 @@ START_TEST(reads_agree_at_every_level)
                                         "TYPE c",         "BITCOUNT a", "LCS a {a}b",      "OBJECT ENCODING a",
                                         "KVGET a",        "KEYS *",     "DBSIZE",          "SCAN 0 COUNT 100",
                                         "SCAN 0 COUNT 1", "KSLIST",     "GETRANGE a x y"};
-    start((struct cluster_options){.nodes = 5, .replicas = 3, .workers = 2});
+    start((struct cluster_options){.nodes = 5, .replicas = 3});
     ask(1, "MSET a one {a}b bone");
     ask(1, "SET b two");
     ask(1, "SET c three");
@@ -41,17 +40,15 @@ START_TEST(reads_agree_at_every_level)
 }
 END_TEST
 
-static void output_20_mib(void *has_flows, struct config *c)
+static void output_20_mib(void *context, struct config *c)
 {
+    (void)context;
     c->output_max = 20 << 20;
-    if (!*(bool *)has_flows) c->cluster_feature_level = 3;
 }
 
-static void exceed_a_frame(bool has_flows)
+START_TEST(a_reply_may_exceed_a_frame)
 {
-    start((struct cluster_options){.nodes = 2, .workers = 2, .tune = output_20_mib, .context = &has_flows});
-    for (uint32_t node = 1; node <= 2; node++)
-        ck_assert(feature_has(cluster_worker(cluster, node), FEATURE_LINK_FLOWS) == has_flows);
+    start((struct cluster_options){.nodes = 2, .tune = output_20_mib});
     struct kv_slice a = kv_str("a"), b = kv_str("b"), value = kv_slice(megabyte, MEGABYTE);
     for (size_t i = 0; i < MEGABYTE; i++) megabyte[i] = (uint8_t)(i % 251);
     ask_args(1, KV_OP_SET, alternate(a, value, 2), 2);
@@ -73,17 +70,11 @@ static void exceed_a_frame(bool has_flows)
     kv_buf_free(&expected);
     finish();
 }
-
-START_TEST(a_reply_may_exceed_a_frame)
-{
-    exceed_a_frame(true);
-    exceed_a_frame(false);
-}
 END_TEST
 
 START_TEST(the_most_arguments_are_forwarded)
 {
-    start((struct cluster_options){.nodes = 2, .workers = 2});
+    start((struct cluster_options){.nodes = 2});
     struct kv_slice key = kv_str("a");
     const struct kv_slice *args = alternate(key, key, KV_ARGS_MAX);
     ck_assert_str_eq(ask_args(3 - leader_of("a"), KV_OP_EXISTS, args, KV_ARGS_MAX), ":0\r\n");

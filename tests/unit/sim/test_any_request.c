@@ -32,7 +32,7 @@ static void assert_all_serve(void)
 
 START_TEST(a_command_on_the_whole_keyspace_ignores_a_named_partition)
 {
-    start_partitioned(1);
+    start_partitioned();
     ask(1, "MSET a 1 z 1");
     pin_to("a");
     for (uint32_t node = 1; node <= 3; node++) ck_assert_str_eq(ask(node, "DBSIZE"), ":2\r\n");
@@ -61,7 +61,7 @@ static void ask_every_operation(void)
 
 START_TEST(every_operation_may_name_a_partition)
 {
-    start_partitioned(1);
+    start_partitioned();
     pin_to("1");
     ask_every_operation();
     pin_to("z"); /* which does not hold the key */
@@ -72,7 +72,7 @@ END_TEST
 
 START_TEST(a_named_partition_refuses_the_key_of_another)
 {
-    start_partitioned(1);
+    start_partitioned();
     ask(1, "SET a 1");
     pin_to("z");
     for (uint32_t node = 1; node <= 3; node++) {
@@ -106,7 +106,7 @@ END_TEST
 
 START_TEST(a_read_that_finds_a_damaged_lock_ends_only_its_replica)
 {
-    start_partitioned(1);
+    start_partitioned();
     ask(1, "SET a 1");
     uint32_t leader = leader_of("a");
     struct group *g = group_of(partition_of(leader, "a"));
@@ -126,7 +126,7 @@ END_TEST
 
 START_TEST(entries_before_a_scrub_take_no_memory)
 {
-    start_partitioned(1);
+    start_partitioned();
     struct group *g = group_of(partition_of(1, "a"));
     g->snapshots->scrub.index = g->applied + 1;
     size_t before = mallinfo2().uordblks;

@@ -1,22 +1,17 @@
-#include "server/core/feature.h"
-#include "server/net/peer_impl.h"
 #include "server/quorum/command.h"
 #include "tests/unit/sim/ap_cluster.h"
 
 /* An AP replica hides what has expired, and destroys it only once no node can have extended its deadline. */
-static uint32_t level;
 
 static void tune(void *context, struct config *c)
 {
     (void)context;
     c->coordinator_enabled = false;
     c->ap_repair = KV_SECONDS(1);
-    if (level != 0) c->cluster_feature_level = level;
 }
 
-static void begin(enum kv_conflict conflict, uint8_t quorum, uint32_t feature_level)
+static void begin(enum kv_conflict conflict, uint8_t quorum)
 {
-    level = feature_level;
     start((struct cluster_options){.nodes = 3, .tune = tune});
     define_keyspace(KV_OP_KSCREATE, &(struct kv_keyspace){.name = kv_str("ap"),
                                                           .kind = KV_KEY_HASH,
@@ -78,7 +73,7 @@ static void fill_disk(uint32_t node)
 
 START_TEST(the_purge_spares_a_set_whose_extension_the_first_owner_could_not_store)
 {
-    begin(KV_CONFLICT_SET, 2, (uint32_t)_i);
+    begin(KV_CONFLICT_SET, 2);
     uint32_t first = shard_at(1)->members[0].node, other = first % 3 + 1;
     ck_assert_str_eq(ask(other, "SADD k milk eggs"), ":2\r\n");
     ck_assert_str_eq(ask(other, "EXPIRE k 15"), ":1\r\n");
@@ -97,7 +92,7 @@ END_TEST
 /* Each owner has missed writes that it has no room for. Only the expired set can make that room. */
 START_TEST(full_disks_free_an_expired_set)
 {
-    begin(KV_CONFLICT_SET, 1, (uint32_t)_i);
+    begin(KV_CONFLICT_SET, 1);
     uint32_t first = shard_at(1)->members[0].node;
     add_large(1, 'a', 10000);
     ck_assert_str_eq(ask(1, "EXPIRE k 25"), ":1\r\n");
@@ -112,7 +107,7 @@ END_TEST
 
 START_TEST(an_expired_key_leaves_every_disk)
 {
-    begin((enum kv_conflict)_i, 2, 0);
+    begin((enum kv_conflict)_i, 2);
     (void)askf(1, "KVPUT k 1 %llu", (unsigned long long)ap_now_ms(ap_at(1)) + 500);
     run_ms(100);
     ck_assert_int_eq(entries_at(1), 1);
@@ -126,7 +121,7 @@ START_TEST(a_tombstone_that_returns_to_one_owner_reaches_all)
 {
     struct ap_stored stored;
     struct kv_buf tombstone = {0};
-    begin(KV_CONFLICT_LWW, 3, 0);
+    begin(KV_CONFLICT_LWW, 3);
     ck_assert_str_eq(ask(1, "DEL k"), ":0\r\n");
     ck_assert_int_eq(ap_table_get(&ap_at(1)->table, encoded_key(), &stored), KV_OK);
     kv_buf_append_slice(&tombstone, stored.row);
@@ -143,7 +138,7 @@ END_TEST
 
 START_TEST(a_cut_off_owner_keeps_a_large_set_that_was_made_persistent)
 {
-    begin(KV_CONFLICT_SET, 1, 0);
+    begin(KV_CONFLICT_SET, 1);
     for (int name = 'a'; name < 'f'; name++) add_large(1, name, 10000);
     ck_assert_str_eq(ask(1, "EXPIRE k 3"), ":1\r\n");
     run_ms(500);
@@ -162,7 +157,7 @@ END_TEST
 START_TEST(hidden_members_refuse_no_write_and_go_once_settled)
 {
     enum { MEMBER_BYTES = (1 << 20) - 100 };
-    begin(KV_CONFLICT_SET, 1, 0);
+    begin(KV_CONFLICT_SET, 1);
     cut_off(1u << 1);
     run_ms(2000);
     for (int name = 'a'; name < 'j'; name++) {
@@ -182,7 +177,7 @@ END_TEST
 /* The increment comes just after the deadline, before the node has noticed that it is cut off. */
 START_TEST(an_increment_that_races_an_extension_resets_nothing)
 {
-    begin(KV_CONFLICT_COUNTER, 1, 0);
+    begin(KV_CONFLICT_COUNTER, 1);
     ck_assert_str_eq(ask(1, "INCRBY k 100"), ":100\r\n");
     ck_assert_str_eq(ask(1, "PEXPIRE k 1000"), ":1\r\n");
     run_ms(960);
@@ -209,7 +204,7 @@ static void count_one_window(uint32_t ms)
 
 START_TEST(a_rate_limiter_stays_small)
 {
-    begin(KV_CONFLICT_COUNTER, 2, 0);
+    begin(KV_CONFLICT_COUNTER, 2);
     for (int window = 0; window < 30; window++) count_one_window(500);
     ck_assert_int_le(entries_at(1), 8);
     ck_assert_uint_eq(ap_at(1)->stats.dropped, 0);
@@ -222,9 +217,9 @@ START_TEST(a_rate_limiter_stays_small)
 }
 END_TEST
 
-START_TEST(the_later_deadline_wins_at_every_level)
+START_TEST(the_later_deadline_wins)
 {
-    begin(KV_CONFLICT_LWW, 1, (uint32_t)_i);
+    begin(KV_CONFLICT_LWW, 1);
     ck_assert_str_eq(ask(1, "SET k v EX 60"), "+OK\r\n");
     run_ms(100);
     cut_off(1u << 1);
@@ -239,53 +234,11 @@ START_TEST(the_later_deadline_wins_at_every_level)
 }
 END_TEST
 
-/* Node 1 misses an EXPIRE of level 2, and still lacks it when it changes the deadline at the next level. */
-START_TEST(the_later_deadline_wins_across_an_upgrade)
-{
-    begin(KV_CONFLICT_LWW, 1, 2);
-    ck_assert_str_eq(ask(1, "SET k v EX 60"), "+OK\r\n");
-    run_ms(100);
-    cut_off(1u << 1);
-    for (uint32_t node = 2; node <= 3; node++) shard_at(node)->rest_ns = UINT64_MAX;
-    ck_assert_str_eq(ask(2, "EXPIRE k 10"), ":1\r\n");
-    cut_off(0);
-    uint32_t keyspace = defaults.keyspace;
-    defaults.keyspace = KV_KEYSPACE_DEFAULT;
-    RUN_UNTIL((ask(1, "KVFINALIZE"), last.err == KV_OK))
-    RUN_UNTIL(feature_has(cluster_worker(cluster, 1), FEATURE_AP_EXTENDED_ROWS))
-    defaults.keyspace = keyspace;
-    ck_assert_int_gt(strtol(ask(1, "TTL k") + 1, NULL, 10), 10);
-    ck_assert_str_eq(ask(1, "PERSIST k"), ":1\r\n");
-    for (uint32_t node = 2; node <= 3; node++) shard_at(node)->rest_ns = 0;
-    run_ms(11000);
-    for (uint32_t node = 1; node <= 3; node++) ck_assert_str_eq(ask(node, "TTL k"), ":-1\r\n");
-    finish();
-}
-END_TEST
+/* Before feature level 3 an EXPIRE wrote the value again, under a dot that depends on the release. */
+enum old_expire { FRESH_STAMP, NEXT_STAMP, TIMED_ACTOR, OLD_EXPIRES };
 
-/* Node 1 is as just after its upgrade. It has not heard node 3 since, which misses its EXPIRE. */
-START_TEST(a_node_learns_from_others_that_no_old_release_is_left)
-{
-    begin(KV_CONFLICT_LWW, 1, 2);
-    ck_assert_str_eq(ask(1, "SET k v EX 60"), "+OK\r\n");
-    run_ms(100);
-    cut_off(1u << 3);
-    restart(1);
-    ap_at(1)->gossip.oldest_level = 0;
-    ap_at(1)->gossip.sent_ns = 0;
-    run_ms(_i == 0 ? 0 : 1000);
-    ck_assert_str_eq(ask(1, "EXPIRE k 2"), ":1\r\n");
-    run_ms(500);
-    ck_assert_str_eq(ask(3, "PERSIST k"), ":1\r\n");
-    cut_off(0);
-    run_ms(4000);
-    for (uint32_t node = 1; node <= 3; node++) ck_assert_str_eq(ask(node, "TTL k"), ":-1\r\n");
-    finish();
-}
-END_TEST
-
-/* Node 1 stands for the release with that level, whose EXPIRE is a SET of the value that it has read. */
-static void expire_as_release(uint32_t supported_level, uint64_t ms)
+/* Gives node 1 the row that such an EXPIRE has left. */
+static void plant_old_expire(enum old_expire form, uint64_t ms)
 {
     struct ap *ap = ap_at(1);
     struct ap_stored stored;
@@ -294,7 +247,8 @@ static void expire_as_release(uint32_t supported_level, uint64_t ms)
     struct kv_buf bytes = {0};
     ck_assert_int_eq(ap_table_get(&ap->table, encoded_key(), &stored), KV_OK);
     ck_assert_int_eq(ap_row_decode(stored.row, &arena, &row), KV_OK);
-    row.clock[0].stamp = supported_level == 2 ? ap_write_stamp(ap) : row.clock[0].stamp + 1;
+    if (form == TIMED_ACTOR) row.clock[0].actor = UINT64_C(3) << 62 | ap_now_ms(ap) << AP_STAMP_SHIFT;
+    else row.clock[0].stamp = form == FRESH_STAMP ? ap_write_stamp(ap) : row.clock[0].stamp + 1;
     row.entries[0].dot = row.clock[0];
     row.entries[0].expire_stamp = row.expire_stamp = row.clock[0].stamp;
     row.entries[0].expire_ms = row.expire_ms = ap_now_ms(ap) + ms;
@@ -304,17 +258,15 @@ static void expire_as_release(uint32_t supported_level, uint64_t ms)
     kv_arena_free(&arena);
 }
 
+/* Node 2 has not received that row when it changes the deadline. */
 START_TEST(a_later_persist_beats_the_expire_of_an_old_release)
 {
-    uint32_t supported_level = 2 + (uint32_t)_i % 2;
-    begin(KV_CONFLICT_LWW, 1, 2);
+    begin(KV_CONFLICT_LWW, 1);
     ck_assert_str_eq(ask(1, "SET k v EX 60"), "+OK\r\n");
     run_ms(100);
     cut_off(1u << 1);
-    peer_find(cluster_worker(cluster, 2)->peers, 1)->supported_level = supported_level;
-    expire_as_release(supported_level, 5000);
+    plant_old_expire((enum old_expire)_i, 5000);
     run_ms(1000);
-    if (_i >= 2) restart(2);
     ck_assert_str_eq(ask(2, "EXPIRE k 600"), ":1\r\n");
     ck_assert_str_eq(ask(2, "PERSIST k"), ":1\r\n");
     cut_off(0);
@@ -333,7 +285,7 @@ static void set_clocks(int64_t error_ns)
 /* No node restarts. The increments of nodes 2 and 3 do not see the deadline. */
 START_TEST(deadlines_hold_after_all_clocks_were_a_day_ahead)
 {
-    begin(KV_CONFLICT_COUNTER, 1, (uint32_t)_i);
+    begin(KV_CONFLICT_COUNTER, 1);
     set_clocks((int64_t)KV_SECONDS(86400));
     ck_assert_str_eq(ask(1, "INCR k"), ":1\r\n");
     run_ms(500);
@@ -351,7 +303,7 @@ END_TEST
 
 START_TEST(a_tombstone_from_a_clock_that_was_ahead_is_purged)
 {
-    begin(KV_CONFLICT_LWW, 3, 0);
+    begin(KV_CONFLICT_LWW, 3);
     set_clocks((int64_t)KV_SECONDS(86400));
     ck_assert_str_eq(ask(1, "DEL k"), ":0\r\n");
     for (uint32_t node = 1; node <= 3; node++) cluster_crash(cluster, node, SIM_KILL);
@@ -368,19 +320,17 @@ int main(void)
     Suite *suite = suite_create("ap_expiry");
     TCase *tc = tcase_create("ap_expiry");
     tcase_set_timeout(tc, 120);
-    tcase_add_loop_test(tc, the_purge_spares_a_set_whose_extension_the_first_owner_could_not_store, 2, 4);
-    tcase_add_loop_test(tc, full_disks_free_an_expired_set, 2, 4);
+    tcase_add_test(tc, the_purge_spares_a_set_whose_extension_the_first_owner_could_not_store);
+    tcase_add_test(tc, full_disks_free_an_expired_set);
     tcase_add_loop_test(tc, an_expired_key_leaves_every_disk, KV_CONFLICT_LWW, KV_CONFLICT_SET + 1);
     tcase_add_test(tc, a_tombstone_that_returns_to_one_owner_reaches_all);
     tcase_add_test(tc, a_cut_off_owner_keeps_a_large_set_that_was_made_persistent);
     tcase_add_test(tc, hidden_members_refuse_no_write_and_go_once_settled);
     tcase_add_test(tc, an_increment_that_races_an_extension_resets_nothing);
     tcase_add_test(tc, a_rate_limiter_stays_small);
-    tcase_add_loop_test(tc, the_later_deadline_wins_at_every_level, 2, 4);
-    tcase_add_test(tc, the_later_deadline_wins_across_an_upgrade);
-    tcase_add_loop_test(tc, a_node_learns_from_others_that_no_old_release_is_left, 0, 2);
-    tcase_add_loop_test(tc, a_later_persist_beats_the_expire_of_an_old_release, 0, 4);
-    tcase_add_loop_test(tc, deadlines_hold_after_all_clocks_were_a_day_ahead, 2, 4);
+    tcase_add_test(tc, the_later_deadline_wins);
+    tcase_add_loop_test(tc, a_later_persist_beats_the_expire_of_an_old_release, 0, OLD_EXPIRES);
+    tcase_add_test(tc, deadlines_hold_after_all_clocks_were_a_day_ahead);
     tcase_add_test(tc, a_tombstone_from_a_clock_that_was_ahead_is_purged);
     suite_add_tcase(suite, tc);
     return unit_finish(suite);

@@ -6,20 +6,17 @@
 /* AP keyspaces whose owners are away, empty or dead. Partition 0 and `default` are on nodes 1 to 3. */
 enum { KEYS = 40, NODES_1_2_3 = 0x0E, NODES_1_4_5 = 0x32, NODES_4_5 = 0x30 };
 
-static uint32_t level; /* 0: the latest */
-
 static void tune(void *context, struct config *c)
 {
     (void)context;
     c->coordinator_enabled = false;
     c->ap_repair = KV_SECONDS(2);
-    if (level != 0) c->cluster_feature_level = level;
 }
 
-static void begin(uint32_t owners, enum kv_key_kind kind, uint32_t workers)
+static void begin(uint32_t owners, enum kv_key_kind kind)
 {
     static const uint32_t roles[] = {0, 0, 0, 0, KV_NODE_STORAGE | KV_NODE_GATEWAY, KV_NODE_STORAGE | KV_NODE_GATEWAY};
-    start((struct cluster_options){.nodes = 5, .replicas = 3, .workers = workers, .roles_of = roles, .tune = tune});
+    start((struct cluster_options){.nodes = 5, .replicas = 3, .roles_of = roles, .tune = tune});
     for (uint32_t id = 1; id <= KV_PARTITIONS_DEFAULT; id++)
         for (uint32_t from = 4; from <= 5; from++) {
             const struct partition *p = map_get(cluster_worker(cluster, 1), id);
@@ -54,7 +51,7 @@ static const char *remove_node(uint32_t node, const char *option)
 START_TEST(a_scan_fails_without_owners)
 {
     static const char *const scans[] = {"DBSIZE", "KEYS *", "SCAN 0", "RANDOMKEY"};
-    begin(NODES_1_2_3, KV_KEY_HASH, 1);
+    begin(NODES_1_2_3, KV_KEY_HASH);
     cut_off(NODES_4_5);
     run_ms(2000);
     for (size_t i = 0; i < sizeof scans / sizeof scans[0]; i++) {
@@ -74,7 +71,7 @@ END_TEST
 
 START_TEST(a_scan_does_not_trust_a_wiped_owner)
 {
-    begin(NODES_1_4_5, KV_KEY_HASH, 1);
+    begin(NODES_1_4_5, KV_KEY_HASH);
     cluster_crash(cluster, 1, SIM_KILL);
     cluster_crash(cluster, 4, SIM_KILL);
     cluster_wipe(cluster, 4);
@@ -94,7 +91,7 @@ END_TEST
 /* The second write is made without the row of the first, which its node has handed off. */
 START_TEST(a_write_after_a_handoff_does_not_cover_the_one_before)
 {
-    begin(NODES_1_2_3, KV_KEY_HASH, 1);
+    begin(NODES_1_2_3, KV_KEY_HASH);
     struct kv_keyspace k = {.name = kv_str("counters"), .kind = KV_KEY_HASH, .partitions = 1, .replicas = 3};
     k.mode = KV_MODE_AP;
     k.conflict = KV_CONFLICT_COUNTER;
@@ -117,7 +114,7 @@ END_TEST
 START_TEST(an_owner_acknowledges_only_what_is_on_its_disk)
 {
     struct answer a = {0};
-    begin(NODES_1_2_3, KV_KEY_HASH, 1);
+    begin(NODES_1_2_3, KV_KEY_HASH);
     run_ms(1000);
     uint64_t applied = ap_at(2)->table.applied;
     disk_sim_hang(cluster_disk(cluster, 2), true, false);
@@ -135,7 +132,7 @@ END_TEST
 
 START_TEST(known_hints_keep_a_node_that_is_away)
 {
-    begin(NODES_1_2_3, KV_KEY_HASH, 1);
+    begin(NODES_1_2_3, KV_KEY_HASH);
     cluster_crash(cluster, 3, SIM_KILL);
     run_ms(2000);
     ck_assert_str_eq(ask(1, "SET hinted 1"), "+OK\r\n");
@@ -151,10 +148,10 @@ START_TEST(known_hints_keep_a_node_that_is_away)
 }
 END_TEST
 
-/* The loop varies the kind of keyspace, the workers, and when the survivor loses power. */
+/* The loop varies the kind of keyspace and when the survivor loses power. */
 START_TEST(a_partition_recovers_from_its_last_owner)
 {
-    begin(NODES_1_4_5, _i % 2 == 0 ? KV_KEY_HASH : KV_KEY_RANGE, _i % 3 == 1 ? 2 : 1);
+    begin(NODES_1_4_5, _i % 2 == 0 ? KV_KEY_HASH : KV_KEY_RANGE);
     uint32_t id = shard_at(1)->descriptor.id, keyspace = defaults.keyspace;
     cluster_crash(cluster, 4, SIM_POWER);
     cluster_crash(cluster, 5, SIM_POWER);
@@ -228,7 +225,7 @@ static uint32_t await_recovery(uint32_t id, uint32_t replica_next)
 /* Node 1 is to leave, and the other owners are to stay. Returns its descriptor. */
 static struct descriptor begin_leaving(bool until_demoted)
 {
-    begin(NODES_1_4_5, KV_KEY_HASH, 1);
+    begin(NODES_1_4_5, KV_KEY_HASH);
     reshape("KVLEAD", "1");
     reshape("KVMOVE", "1 0");
     const struct descriptor *d = &worker_group(cluster_worker(cluster, 1), shard_at(1)->descriptor.id)->descriptor;
@@ -295,7 +292,7 @@ static void lead_catalog(uint32_t node)
  * the leader of partition 0, which decides, is an owner. */
 START_TEST(a_dead_owner_can_be_removed_beside_an_emptied_one)
 {
-    begin(NODES_1_4_5, KV_KEY_HASH, 1);
+    begin(NODES_1_4_5, KV_KEY_HASH);
     reshape("KVLEAD", (const char *[]){"1", "4", "5"}[_i % 3]);
     lead_catalog(_i < 3 ? 1 : 2);
     run_ms(2000);
@@ -314,7 +311,7 @@ END_TEST
 /* Of the owners 1, 4 and 5, the last is down. The others have lost their disks, and node 1 is back. */
 static void leave_only_copy_down(void)
 {
-    begin(NODES_1_4_5, KV_KEY_HASH, 1);
+    begin(NODES_1_4_5, KV_KEY_HASH);
     lead_catalog(2);
     cluster_crash(cluster, 5, SIM_KILL);
     lose_disk(1);
@@ -369,7 +366,7 @@ END_TEST
 /* Damage gives it another birthmark, as an empty directory would. Its rows are in its checkpoint. */
 START_TEST(a_lone_damaged_owner_recovers_its_rows)
 {
-    begin(NODES_1_4_5, KV_KEY_HASH, 1);
+    begin(NODES_1_4_5, KV_KEY_HASH);
     lead_catalog(2);
     struct descriptor d = shard_at(2)->descriptor;
     ck_assert_uint_eq(d.replicas[0].node, 1);
@@ -395,7 +392,7 @@ END_TEST
 /* Node 2 has no replica. Once the followers are dead, the leader steps down but stays connected. */
 START_TEST(a_leader_is_believed_while_it_announces_itself)
 {
-    begin(NODES_1_4_5, KV_KEY_HASH, 1);
+    begin(NODES_1_4_5, KV_KEY_HASH);
     reshape("KVLEAD", "1");
     run_ms(2000);
     const struct worker *w = cluster_worker(cluster, 2);
@@ -415,8 +412,7 @@ END_TEST
 /* Of four owners, two are removed and the first returns empty. Its disk stalls while a recovery is due. */
 START_TEST(an_empty_owner_and_a_survivor_do_not_both_recover)
 {
-    level = _i == 0 ? 0 : 3; /* where 0.2.0 may take part, which chooses the first owner */
-    begin(NODES_1_4_5, KV_KEY_HASH, 1);
+    begin(NODES_1_4_5, KV_KEY_HASH);
     reshape("KVMOVE", "0 2");
     RUN_UNTIL(shard_at(1)->owner_count == 4 && !descriptor_is_changing(&shard_at(1)->descriptor))
     reshape("KVLEAD", "2");
@@ -435,16 +431,15 @@ START_TEST(an_empty_owner_and_a_survivor_do_not_both_recover)
     run_ms(1500);
     disk_sim_hang(cluster_disk(cluster, 2), false, false);
     ck_assert_uint_eq(await_recovery(d.id, d.replica_next), 1);
-    ck_assert_uint_eq(shard_at(3)->descriptor.replicas[0].node, level == 3 ? 2 : 1);
+    ck_assert_uint_eq(shard_at(3)->descriptor.replicas[0].node, 1);
     ck_assert_str_eq(ask(3, "DBSIZE"), ":40\r\n");
-    level = 0;
     finish();
 }
 END_TEST
 
 START_TEST(a_survivor_that_missed_a_descriptor_recovers)
 {
-    begin(NODES_1_4_5, KV_KEY_HASH, 1);
+    begin(NODES_1_4_5, KV_KEY_HASH);
     reshape("KVLEAD", "4");
     run_ms(2000);
     cluster_crash(cluster, 1, SIM_KILL);
@@ -479,7 +474,7 @@ static const struct partition *partition_of(uint32_t node, const char *key)
 START_TEST(partitions_recover_from_an_owner_that_missed_a_merge)
 {
     struct answer merged = {0};
-    begin(NODES_1_4_5, KV_KEY_RANGE, 1);
+    begin(NODES_1_4_5, KV_KEY_RANGE);
     split_at("k2");
     cluster_crash(cluster, 1, SIM_KILL); /* so that it leads nothing */
     run_ms(3000);
@@ -514,7 +509,7 @@ END_TEST
 /* Of four owners, nodes 1 and 2 survive. Only node 2 has the last write, and the passes that bring it are slow. */
 START_TEST(recovery_waits_for_the_rows_of_other_survivors)
 {
-    begin(NODES_1_4_5, KV_KEY_HASH, 1);
+    begin(NODES_1_4_5, KV_KEY_HASH);
     reshape("KVMOVE", "0 2");
     RUN_UNTIL(shard_at(1)->owner_count == 4 && !descriptor_is_changing(&shard_at(1)->descriptor))
     run_ms(2000);
@@ -537,7 +532,7 @@ END_TEST
 /* They never learn of their removal, and have a write quorum between them. */
 START_TEST(removed_owners_that_still_run_take_no_writes)
 {
-    begin(NODES_1_4_5, KV_KEY_HASH, 1);
+    begin(NODES_1_4_5, KV_KEY_HASH);
     cut_off(NODES_4_5);
     run_ms(3000);
     for (uint32_t node = 4; node <= 5; node++) RUN_UNTIL((remove_node(node, " FORCE"), last.err == KV_OK))
@@ -576,7 +571,7 @@ END_TEST
 
 START_TEST(force_does_not_remove_a_replica_that_can_move)
 {
-    begin(NODES_1_4_5, KV_KEY_HASH, 1);
+    begin(NODES_1_4_5, KV_KEY_HASH);
     remove_node(4, " FORCE");
     assert_refused(KV_CONDITION, "drain");
     cluster_crash(cluster, 4, SIM_POWER);
@@ -593,7 +588,7 @@ START_TEST(hints_hold_up_the_purge_of_their_keyspace_only)
     struct kv_key key;
     struct ap_stored stored;
     struct kv_buf row = {0};
-    begin(NODES_1_2_3, KV_KEY_HASH, 1);
+    begin(NODES_1_2_3, KV_KEY_HASH);
     uint32_t hinted = defaults.keyspace;
     ck_assert_int_eq(kv_key_hash(hinted, kv_str("k1"), &key), KV_OK);
     ck_assert_int_eq(ap_table_get(&ap_at(1)->table, kv_key_slice(&key), &stored), KV_OK);
@@ -635,7 +630,7 @@ int main(void)
     tcase_add_test(tc, a_lone_emptied_owner_begins_again_once_the_others_are_removed);
     tcase_add_test(tc, a_lone_damaged_owner_recovers_its_rows);
     tcase_add_test(tc, a_leader_is_believed_while_it_announces_itself);
-    tcase_add_loop_test(tc, an_empty_owner_and_a_survivor_do_not_both_recover, 0, 2);
+    tcase_add_test(tc, an_empty_owner_and_a_survivor_do_not_both_recover);
     tcase_add_test(tc, a_survivor_that_missed_a_descriptor_recovers);
     tcase_add_test(tc, recovery_waits_for_the_rows_of_other_survivors);
     tcase_add_test(tc, removed_owners_that_still_run_take_no_writes);

@@ -5,13 +5,10 @@
 /* What repair reads and what it reports, on three nodes that own everything. */
 enum { KEYS = 3000, NODE_3 = 1 << 3 };
 
-static uint64_t feature = 3;
-
 static void tune(void *context, struct config *c)
 {
     (void)context;
     c->coordinator_enabled = false;
-    c->cluster_feature_level = feature;
 }
 
 static void begin(enum kv_key_kind kind, uint32_t keys)
@@ -279,19 +276,6 @@ START_TEST(repair_reports_a_row_without_a_good_copy)
 }
 END_TEST
 
-START_TEST(level_2_gets_no_summary)
-{
-    feature = 2;
-    begin(KV_KEY_HASH, 200);
-    uint64_t before = ap_at(1)->stats.compared;
-    ap_sync_want(ap_at(2), shard_at(2));
-    RUN_UNTIL(shard_at(2)->needs == 0)
-    ck_assert_uint_eq(ap_at(1)->stats.compared - before, 200);
-    feature = 3;
-    finish();
-}
-END_TEST
-
 /* The learner is added, or takes the place of an owner. No routine pass falls into the test. */
 START_TEST(a_write_that_only_a_learner_took_reaches_the_owners)
 {
@@ -337,7 +321,6 @@ int main(void)
     tcase_add_test(tc, a_full_pass_finds_a_corrupt_row);
     tcase_add_test(tc, a_scan_does_not_skip_a_corrupt_row);
     tcase_add_test(tc, repair_reports_a_row_without_a_good_copy);
-    tcase_add_test(tc, level_2_gets_no_summary);
     tcase_add_loop_test(tc, a_write_that_only_a_learner_took_reaches_the_owners, 0, 2);
     suite_add_tcase(suite, tc);
     return unit_finish(suite);

@@ -32,7 +32,7 @@ static void run(uint64_t ms)
     char why[256];
     for (uint64_t end = sim_now_ns(sim) + KV_MS(ms); sim_now_ns(sim) < end && sim_step(sim);)
         for (uint32_t node = 1; node <= nodes; node++)
-            if (!memory_check(desk_of(cluster, node), why, sizeof why)) ck_abort_msg("%s", why);
+            if (!memory_check(node_of(cluster, node), why, sizeof why)) ck_abort_msg("%s", why);
 }
 
 static void send_to_all_keys(enum kv_op op, uint32_t arg_count, const char *expected)
@@ -121,11 +121,11 @@ static void set_disks_full(bool are_full)
     static const struct checkpoint_ops *sound;
     static struct checkpoint_ops full;
     if (are_full) {
-        sound = desk_of(cluster, 1)->checkpoint->ops;
+        sound = node_of(cluster, 1)->checkpoint->ops;
         full = *sound;
         full.commit = refuse_commit;
     }
-    for (uint32_t node = 1; node <= nodes; node++) desk_of(cluster, node)->checkpoint->ops = are_full ? &full : sound;
+    for (uint32_t node = 1; node <= nodes; node++) node_of(cluster, node)->checkpoint->ops = are_full ? &full : sound;
 }
 
 static const struct group *group_of_keys(void)

@@ -114,9 +114,9 @@ static void begin_with(uint32_t replicas, struct cluster_options options)
     client_count = timeouts = 0;
 }
 
-static void begin(uint32_t replicas, uint32_t workers)
+static void begin(uint32_t replicas)
 {
-    begin_with(replicas, (struct cluster_options){.workers = workers});
+    begin_with(replicas, (struct cluster_options){0});
 }
 
 static void end(void)
@@ -165,7 +165,7 @@ static uint32_t follower_of(const char *key)
 
 START_TEST(idle_workers_log_nothing)
 {
-    begin(3, 1);
+    begin(3);
     for (uint32_t i = 0; i < 300; i++) dial(1 + i % 3)->again = "BRPOP a h p w 0.05\n";
     uint64_t before = entries(), reads_before = reads();
     for (uint32_t i = 0; i < client_count; i++) say(&clients[i], clients[i].again);
@@ -180,7 +180,7 @@ END_TEST
 /* Clients that arrive while the element is still there must not all go for it. */
 START_TEST(arrivals_send_one_pop_for_one_element)
 {
-    begin(3, 1);
+    begin(3);
     for (uint32_t i = 0; i < 50; i++) dial(follower_of("a"));
     ask(1, "RPUSH a job");
     uint64_t before = entries();
@@ -204,7 +204,7 @@ static const struct herd {
 START_TEST(one_element_wakes_one_waiter)
 {
     const struct herd *h = &herds[_i];
-    begin(3, 1);
+    begin(3);
     ask(1, "XGROUP CREATE s g 0 MKSTREAM");
     for (uint32_t i = 0; i < 90; i++) say(dial(1 + i % 3), h->wait);
     for (uint32_t round = 1; round <= 4; round++) {
@@ -219,15 +219,9 @@ START_TEST(one_element_wakes_one_waiter)
 }
 END_TEST
 
-static void at_level_3(void *context, struct config *c)
-{
-    (void)context;
-    c->cluster_feature_level = 3;
-}
-
 START_TEST(each_group_and_each_reader_gets_an_entry)
 {
-    begin_with(3, (struct cluster_options){.tune = _i == 0 ? NULL : at_level_3});
+    begin(3);
     ask(1, "XGROUP CREATE s g 0 MKSTREAM");
     ask(1, "XGROUP CREATE s other 0");
     for (uint32_t i = 0; i < 6; i++) {
@@ -239,14 +233,14 @@ START_TEST(each_group_and_each_reader_gets_an_entry)
     ask(1, "XADD s * f job");
     run_us(15000);
     ck_assert_uint_eq(clients_with("job"), 1 + 1 + 6);
-    if (_i == 0) ck_assert_uint_eq(entries(), before + 3);
+    ck_assert_uint_eq(entries(), before + 3);
     end();
 }
 END_TEST
 
 START_TEST(waiters_outlast_a_pause_beyond_their_probes_deadlines)
 {
-    begin(1, 1);
+    begin(1);
     uint32_t leader = leader_of("a");
     for (uint32_t node = 1; node <= 3; node++) say(dial(node), "BLPOP a 0\n");
     RUN_UNTIL(wakeups_have_keys(cluster_worker(cluster, leader)))
@@ -275,7 +269,7 @@ START_TEST(empty_polls_log_nothing)
         {"XREADGROUP GROUP g c STREAMS s x > >\n", NIL},
         {"LPOP a\nLLEN h\nRPOP h\nZPOPMAX w\n", "$-1\r\n:0\r\n$-1\r\n*0\r\n"},
     };
-    begin(3, 1);
+    begin(3);
     ask(1, "XGROUP CREATE s g 0 MKSTREAM");
     ask(1, "XGROUP CREATE x g 0 MKSTREAM");
     uint64_t before = entries();
@@ -305,7 +299,7 @@ static uint64_t stored_rows_read(uint32_t node)
 START_TEST(a_poll_stops_at_its_first_entry)
 {
     enum { ENTRIES = 100 };
-    begin(3, 1);
+    begin(3);
     ask(1, "XGROUP CREATE s g 0 MKSTREAM");
     for (uint32_t i = 0; i < ENTRIES; i++) ask(1, "XADD s * f v");
     ask(1, "XREADGROUP GROUP g c STREAMS s >");
@@ -357,14 +351,14 @@ static const struct story {
 START_TEST(a_pop_that_is_sent_again_runs_once_and_in_order)
 {
     const struct story *s = &stories[_i / FAULTS];
-    begin(3, 1);
+    begin(3);
     for (uint32_t step = 0; step < STEPS; step += 1 + step / 4) {
         uint32_t leader = leader_of("a"), gateway = follower_of("a");
         struct client *c = dial(gateway);
         ask(leader, s->before);
         say(c, s->commands);
         run_us(step * STEP_US);
-        strike((enum fault)(_i % FAULTS), gateway, leader);
+        strike((enum fault)_i, gateway, leader);
         expect(c, s->replies);
         ck_assert_str_eq(ask(gateway, "LLEN a"), s->length);
         ask(gateway, "DEL a");
@@ -376,7 +370,7 @@ END_TEST
 /* Its dedup record may be gone by then, and a second run would lose an element. */
 START_TEST(a_pop_in_doubt_is_not_sent_again_for_ever)
 {
-    begin(3, 1);
+    begin(3);
     uint32_t leader = leader_of("a");
     struct client *c = dial(leader);
     ask(leader, "RPUSH a first second");
@@ -392,7 +386,7 @@ END_TEST
 
 START_TEST(no_wakeup_is_lost)
 {
-    begin(3, 1 + (uint32_t)_i / FAULTS);
+    begin(3);
     for (uint32_t step = 0; step < STEPS; step += 2 + step / 3) {
         uint32_t leader = leader_of("h"), gateway = follower_of("h"), served = clients_with("job");
         struct client *producer = dial(gateway);
@@ -400,7 +394,7 @@ START_TEST(no_wakeup_is_lost)
         run_us(10000);
         say(producer, "RPUSH h job job job job\n");
         run_us(2 * step * STEP_US);
-        strike((enum fault)(_i % FAULTS), gateway, leader);
+        strike((enum fault)_i, gateway, leader);
         RUN_UNTIL(clients_with("job") == served + 4)
     }
     end();
@@ -411,7 +405,7 @@ END_TEST
  * leader when a gets an element. No further change follows. */
 START_TEST(news_during_an_attempt_is_kept)
 {
-    begin(3, 1);
+    begin(3);
     uint32_t gateway = leader_of("a"), far = leader_of("h"), during = 0;
     ck_assert_uint_ne(gateway, far);
     struct client *c = dial(gateway), *rival = dial(far);
@@ -438,7 +432,7 @@ END_TEST
 
 START_TEST(a_narrowed_pop_that_loses_its_element_tries_the_other_keys)
 {
-    begin(3, 1);
+    begin(3);
     struct client *c = dial(follower_of("a")), *rival = dial(leader_of("a"));
     uint32_t losses = 0;
     for (uint32_t step = 0; step < STEPS; step++) {
@@ -462,7 +456,7 @@ START_TEST(an_entry_costs_each_waiting_group_a_few_reads)
 {
     enum { GROUPS = 60 };
     char text[160];
-    begin(3, 1);
+    begin(3);
     for (uint32_t i = 0; i < GROUPS; i++) {
         (void)snprintf(text, sizeof text, "XGROUP CREATE a g%u $ MKSTREAM", i);
         ask(1, text);
@@ -494,7 +488,7 @@ END_TEST
 
 START_TEST(a_turn_is_passed_on)
 {
-    begin(3, 1);
+    begin(3);
     uint32_t leader = leader_of("a"), first_node = follower_of("a");
     struct client *first = dial(first_node), *second = dial(first_node % 3 + 1);
     say(first, "BLPOP a 0\n");
@@ -515,7 +509,7 @@ END_TEST
 START_TEST(waiters_with_an_unavailable_key_starve_nobody)
 {
     static const char *const stuck[] = {"BLPOP a h 0\n", "BLMOVE h a LEFT LEFT 0\n", "BRPOPLPUSH h w 0\n"};
-    begin(1, 1);
+    begin(1);
     uint32_t down = leader_of(_i == 2 ? "w" : "a"), up = leader_of("h");
     ck_assert_uint_ne(down, up);
     for (uint32_t i = 0; i < 100; i++) say(dial(up), stuck[_i]);
@@ -542,7 +536,7 @@ START_TEST(waiting_keys_take_turns_in_a_small_queue)
 {
     enum { WAITERS = 150 };
     char command[32];
-    begin_with(3, (struct cluster_options){.workers = 1 + (uint32_t)_i / 2, .tune = shrink_queue});
+    begin_with(3, (struct cluster_options){.tune = shrink_queue});
     uint32_t leader = leader_of("a");
     for (uint32_t i = 0; i < WAITERS; i++, run_us(3000)) {
         (void)snprintf(command, sizeof command, "BLPOP a%u 0\n", i);
@@ -595,7 +589,7 @@ START_TEST(unblock_never_misses)
                                         "XREAD BLOCK 0 STREAMS a $\n"};
     char unblock[64];
     uint32_t served = 0;
-    begin(3, 1);
+    begin(3);
     struct client *c = dial(follower_of("a")), *admin = dial(follower_of("a")), *rival = dial(leader_of("a"));
     say(c, "CLIENT ID\n");
     RUN_UNTIL(has(c, "\n"))
@@ -625,14 +619,14 @@ int main(void)
     tcase_add_test(t, idle_workers_log_nothing);
     tcase_add_test(t, arrivals_send_one_pop_for_one_element);
     tcase_add_loop_test(t, one_element_wakes_one_waiter, 0, sizeof herds / sizeof herds[0]);
-    tcase_add_loop_test(t, each_group_and_each_reader_gets_an_entry, 0, 2);
+    tcase_add_test(t, each_group_and_each_reader_gets_an_entry);
     tcase_add_test(t, waiters_outlast_a_pause_beyond_their_probes_deadlines);
     tcase_add_test(t, empty_polls_log_nothing);
     tcase_add_test(t, a_poll_stops_at_its_first_entry);
     tcase_add_loop_test(t, a_pop_that_is_sent_again_runs_once_and_in_order, 0,
                         FAULTS * sizeof stories / sizeof stories[0]);
     tcase_add_test(t, a_pop_in_doubt_is_not_sent_again_for_ever);
-    tcase_add_loop_test(t, no_wakeup_is_lost, 0, FAULTS + 1);
+    tcase_add_loop_test(t, no_wakeup_is_lost, 0, FAULTS);
     tcase_add_test(t, news_during_an_attempt_is_kept);
     tcase_add_test(t, a_narrowed_pop_that_loses_its_element_tries_the_other_keys);
     tcase_add_test(t, an_entry_costs_each_waiting_group_a_few_reads);
@@ -642,7 +636,7 @@ int main(void)
     suite_add_tcase(s, t);
     t = tcase_create("limits");
     tcase_set_timeout(t, 120);
-    tcase_add_loop_test(t, waiting_keys_take_turns_in_a_small_queue, 0, 3);
+    tcase_add_loop_test(t, waiting_keys_take_turns_in_a_small_queue, 0, 2);
     tcase_add_test(t, cold_polls_keep_their_order);
     suite_add_tcase(s, t);
     return unit_finish(s);

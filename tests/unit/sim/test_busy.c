@@ -11,9 +11,8 @@ static uint64_t term_sum(void)
 {
     uint64_t sum = 0, id;
     void *g;
-    for (uint32_t k = 0; k < workers_of(cluster); k++)
-        for (uint32_t cursor = 0; kv_map_next(&node_of(cluster, 1)->desks[k].worker->groups, &cursor, &id, &g);)
-            sum += raft_term_now(((struct group *)g)->raft);
+    for (uint32_t cursor = 0; kv_map_next(&cluster_worker(cluster, 1)->groups, &cursor, &id, &g);)
+        sum += raft_term_now(((struct group *)g)->raft);
     return sum;
 }
 
@@ -36,9 +35,8 @@ static void stall(uint32_t first, uint32_t last_node, uint64_t ms)
 
 START_TEST(stalls_cost_no_election_and_no_link)
 {
-    for (uint32_t variant = 0; variant < 3; variant++) {
-        start(
-            (struct cluster_options){.nodes = 3, .workers = 1 + variant % 2, .tune = variant < 2 ? never_quiet : NULL});
+    for (uint32_t variant = 0; variant <= 1; variant++) {
+        start((struct cluster_options){.nodes = 3, .tune = variant == 0 ? never_quiet : NULL});
         uint64_t terms = term_sum();
         for (uint32_t count = 1; count <= 3; count++) { /* a leader; the followers of one; all */
             stall(4 - count, 3, 4000);
@@ -256,7 +254,7 @@ START_TEST(a_stall_costs_no_lock)
 }
 END_TEST
 
-/* While one worker hangs, the others keep the links up and hear of lag without end. */
+/* The other nodes hear of lag without end. */
 START_TEST(a_lock_is_excused_for_raft_busy_max)
 {
     struct answer a = {0};

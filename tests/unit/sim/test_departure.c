@@ -1,7 +1,7 @@
-#include "server/reshape/leave.h"
-#include "server/cluster/map.h"
-#include "tests/unit/sim/workers.h"
 #include "server/admin/status.h"
+#include "server/cluster/map.h"
+#include "server/reshape/leave.h"
+#include "tests/unit/sim/calm_cluster.h"
 #include <string.h>
 
 /* A replica moves while another one is gone for good. As soon as the old one has left, the leader loses power: it must come back knowing
@@ -11,7 +11,6 @@ enum { NODES = 4,
 static uint32_t leads, mover, successor; /* nodes; the replica of `mover` goes to `successor` */
 static uint32_t third;                   /* has the remaining replica */
 static bool has_left;
-static uint32_t level = 4, workers = 1;
 
 static void on_event(void *context, uint32_t node, const char *event)
 {
@@ -23,15 +22,11 @@ static void tune(void *context, struct config *c)
 {
     (void)context;
     c->coordinator_enabled = false;
-    c->cluster_feature_level = level;
 }
 
 static struct group *group_at(uint32_t node)
 {
-    struct group *g = NULL;
-    for (uint32_t i = 0; g == NULL && cluster_up(cluster, node) && i < workers; i++)
-        g = worker_group(worker_of(node, i), PARTITION);
-    return g;
+    return cluster_up(cluster, node) ? worker_group(cluster_worker(cluster, node), PARTITION) : NULL;
 }
 
 static uint32_t leader(void)
@@ -64,7 +59,6 @@ static void cluster_begin(uint64_t seed)
     cluster = cluster_create(&(struct cluster_options){.sim = sim,
                                                        .nodes = NODES,
                                                        .replicas = 3,
-                                                       .workers = workers,
                                                        .seed = seed,
                                                        .tune = tune,
                                                        .event = on_event,
@@ -78,11 +72,6 @@ static void cluster_begin(uint64_t seed)
     mover = 0;
     for (uint32_t node = 1; node <= NODES; node++)
         if (node != leads && node != successor) *(mover == 0 ? &mover : &third) = node;
-    if (workers > 1 && group_at(mover)->w->o.index == 0) {
-        move(leads, mover, mover);
-        run(5000);
-        ck_assert_uint_ne(group_at(mover)->w->o.index, 0);
-    }
     has_left = false;
 }
 
@@ -124,7 +113,6 @@ static bool mover_has_left(void)
 
 START_TEST(who_stays_knows_that_it_left)
 {
-    level = _i % 4 < 2 ? 3 : 4;
     move_begin((uint64_t)_i);
     run_until(mover_has_left, _i % 2 == 1);
     cluster_crash(cluster, leads, SIM_POWER);
@@ -140,7 +128,6 @@ static bool mover_knows(void)
 /* To find its removal in its own checkpoint is no more reason to leave than to apply it. */
 START_TEST(a_restart_does_not_make_it_leave_earlier)
 {
-    level = 3;
     move_begin((uint64_t)_i);
     run_until(mover_knows, true);
     cluster_crash(cluster, leads, SIM_POWER);
@@ -180,7 +167,6 @@ static void set_link(uint32_t a, uint32_t b, void (*set)(struct sim *s, struct s
  * to elect a leader. */
 START_TEST(the_old_voter_stays_until_a_majority_knows_of_its_removal)
 {
-    workers = 1 + (uint32_t)_i % 2;
     cluster_begin((uint64_t)_i);
     move(leads, mover, successor);
     run_until(leader_does_without_mover, false);
@@ -197,29 +183,6 @@ START_TEST(the_old_voter_stays_until_a_majority_knows_of_its_removal)
     ck_assert(!counts_on_mover(leader()));
     ck_assert_ptr_null(group_at(mover));
     end();
-}
-END_TEST
-
-/* True: it had applied its own removal, and nobody had told it to leave. */
-static bool isolate_mover_once_it_knows(uint64_t seed)
-{
-    move_begin(seed);
-    run_until(mover_knows, true);
-    set_link(mover, leads, sim_link_block);
-    set_link(mover, successor, sim_link_block);
-    bool was_there = !has_left;
-    run(3000);
-    ck_assert(!was_there || !has_left);
-    end();
-    return was_there;
-}
-
-/* Below level 4 it is not demoted first, so it may be the only one that knows of its removal. */
-START_TEST(worker_0_does_not_dismiss_a_replica_on_its_own_word)
-{
-    level = 3;
-    workers = 2;
-    for (uint64_t seed = 1; !isolate_mover_once_it_knows(seed); seed++) ck_assert_uint_lt(seed, 30);
 }
 END_TEST
 
@@ -297,7 +260,6 @@ int main(void)
     tcase_add_loop_test(tc, who_stays_knows_that_it_left, 0, unit_sized(10, 60));
     tcase_add_loop_test(tc, a_restart_does_not_make_it_leave_earlier, 0, unit_sized(5, 30));
     tcase_add_loop_test(tc, the_old_voter_stays_until_a_majority_knows_of_its_removal, 0, unit_sized(4, 30));
-    tcase_add_test(tc, worker_0_does_not_dismiss_a_replica_on_its_own_word);
     tcase_add_test(tc, the_map_says_who_is_leaving);
     tcase_add_test(tc, a_leader_that_goes_hands_over_to_the_only_voter_that_stays);
     suite_add_tcase(suite, tc);

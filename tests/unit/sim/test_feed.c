@@ -69,7 +69,7 @@ static void start_from_now(void)
 
 static void start_feed(uint64_t feed_ms)
 {
-    start_partitioned(1);
+    start_partitioned();
     kv_buf_clear(&cursor);
     ck_assert_str_eq(read_all(1), "NO_FEED");
     set_feed(feed_ms);

@@ -1,7 +1,6 @@
 #include <sodium.h>
 
 #include "server/commands/txn/txn_plan.h"
-#include "server/core/feature.h"
 #include "tests/sim/commands/chunk_trial.h"
 #include "tests/sim/commands/exec_trial.h"
 #include "tests/sim/commands/model.h"
@@ -46,26 +45,6 @@ START_TEST(every_command_is_generated_and_succeeds)
         ck_assert_msg(has_succeeded[r->op], "%s never succeeded", kv_op_info(r->op)->name);
     model_clear(&m);
     kv_buf_free(&reply);
-    kv_buf_free(&c.bytes);
-}
-END_TEST
-
-START_TEST(a_level_gets_only_its_own_commands)
-{
-    static struct grammar_command c;
-    const struct kv_slice keys[] = {kv_str("a"), kv_str("b")};
-    for (uint32_t level = FEATURE_LEVEL_FIRST; level <= FEATURE_LEVEL_TOP; level++) {
-        struct grammar g = {.random = 1, .keys = keys, .key_count = 2, .family_length = 20, .level = level};
-        uint32_t highest = 0, newest = 0; /* a level may add no command */
-        for (const struct grammar_rule *r = grammar_rules; r->op != KV_OP_NONE; r++)
-            if (kv_op_feature(r->op) <= level && kv_op_feature(r->op) > newest) newest = kv_op_feature(r->op);
-        for (int i = 0; i < 10000; i++) {
-            grammar_next(&g, &c);
-            uint32_t needed = exec_feature(c.op, c.args, c.arg_count);
-            if (needed > highest) highest = needed;
-        }
-        ck_assert_uint_eq(highest, newest);
-    }
     kv_buf_free(&c.bytes);
 }
 END_TEST
@@ -158,7 +137,6 @@ int main(void)
     tcase_set_timeout(tests, 300);
     tcase_add_test(tests, every_data_command_has_a_grammar);
     tcase_add_test(tests, every_command_is_generated_and_succeeds);
-    tcase_add_test(tests, a_level_gets_only_its_own_commands);
     tcase_add_test(tests, the_row_check_misses_no_row);
     tcase_add_test(tests, a_search_in_chunks_stores_the_same_of_equally_distant_places);
     tcase_add_test(tests, the_ways_to_run_a_command_agree_under_tiny_limits);

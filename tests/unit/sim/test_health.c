@@ -24,10 +24,10 @@ static void tune_slow_snapshots(void *context, struct config *c)
     c->snapshot_rate = 512 << 10;
 }
 
-static void tune_level_2(void *context, struct config *c)
+static void stay_unfinalized(void *context, struct config *c)
 {
     (void)context;
-    c->cluster_feature_level = 2;
+    c->cluster_feature_level = 4;
 }
 
 static void write_rows(const char *prefix, uint32_t count)
@@ -122,14 +122,14 @@ static uint32_t changing(void)
     return count;
 }
 
-/* The loop varies the workers and the pause between the two commands. */
+/* The loop varies the pause between the two commands. */
 START_TEST(replacing_two_running_nodes_keeps_every_quorum)
 {
-    start((struct cluster_options){.nodes = 3, .workers = _i % 2 == 0 ? 1 : 2, .tune = tune_slow_snapshots});
+    start((struct cluster_options){.nodes = 3, .tune = tune_slow_snapshots});
     write_rows("k", 100);
-    for (uint32_t node = 2; node <= 3; node++) disk_sim_slow(cluster_disk_of(cluster, node, 0), 1, 100);
+    for (uint32_t node = 2; node <= 3; node++) disk_sim_slow(cluster_disk(cluster, node), 1, 100);
     ck_assert_uint_gt(replace(2), 0);
-    run_ms(10 + 20 * (uint64_t)(_i / 2));
+    run_ms(10 + 20 * (uint64_t)_i);
     ck_assert(strstr(advice("under_replicated"), "kvctl ready --addr 10.0.0.2:") != NULL);
     ck_assert(!may_stop(3));
     (void)replace(3);
@@ -396,14 +396,13 @@ END_TEST
 
 START_TEST(a_node_that_dies_before_finalize_is_drained_and_removed)
 {
-    start((struct cluster_options){.nodes = 4, .late = 1, .replicas = 3, .tune = tune_level_2});
+    start((struct cluster_options){.nodes = 4, .late = 1, .replicas = 3, .tune = stay_unfinalized});
     cluster_crash(cluster, 3, SIM_POWER);
     run_ms(2000);
-    (void)replace(3);
-    ck_assert_str_eq(advice("node_unreachable"), "kvctl node add");
     ck_assert(cluster_join(cluster, 1));
     RUN_UNTIL((cluster_reap(cluster), cluster_up(cluster, 4) && advice("no_cluster")[0] == '\0'))
-    ck_assert_str_eq(advice("node_unreachable"), "kvctl node drain 3");
+    ask(1, "KVFINALIZE");
+    ck_assert_int_eq(last.err, KV_CONDITION);
     ask(1, "KSNODE 3 draining JOB");
     ck_assert_int_eq(last.err, KV_OK);
     RUN_UNTIL(held_by(3) == 0)
@@ -513,18 +512,18 @@ static bool has_all(uint32_t node)
     return true;
 }
 
-/* The loop varies the workers, and whether the node was down or cut off. */
+/* The loop varies whether the node was down or cut off. */
 START_TEST(a_node_that_has_not_caught_up_passes_no_check)
 {
-    start((struct cluster_options){.nodes = 3, .workers = _i % 2 == 0 ? 1 : 2, .tune = tune_slow_snapshots});
+    start((struct cluster_options){.nodes = 3, .tune = tune_slow_snapshots});
     ck_assert(may_stop(2));
-    if (_i < 2) cluster_crash(cluster, 3, SIM_KILL);
+    if (_i == 0) cluster_crash(cluster, 3, SIM_KILL);
     else cut_off(1u << 3);
     run_ms(2000);
     ck_assert(!may_stop(2));
     write_rows("{a}", 800);
     ck_assert_uint_eq(health_replicas_behind(cluster_worker(cluster, 1)), 0);
-    if (_i < 2) ck_assert(cluster_start(cluster, 3));
+    if (_i == 0) ck_assert(cluster_start(cluster, 3));
     else cut_off(0);
     RUN_UNTIL(health_replicas_behind(cluster_worker(cluster, 3)) > 0)
     uint32_t looks = 0;
@@ -726,7 +725,7 @@ START_TEST(doctor_leads_out_of_a_death_before_and_after_finalize)
     bool is_early = _i < 2;
     struct kv_keyspace k = {
         .name = kv_str("a"), .kind = KV_KEY_HASH, .partitions = 3, .replicas = 2 + (_i == 1), .mode = KV_MODE_AP};
-    start((struct cluster_options){.nodes = 4, .late = 1, .replicas = 3, .tune = is_early ? tune_level_2 : NULL});
+    start((struct cluster_options){.nodes = 4, .late = 1, .replicas = 3, .tune = is_early ? stay_unfinalized : NULL});
     define_keyspace(KV_OP_KSCREATE, &k);
     fill(1, 30);
     uint32_t id = defaults.keyspace;
@@ -735,25 +734,23 @@ START_TEST(doctor_leads_out_of_a_death_before_and_after_finalize)
     run_ms(2000);
     (void)replace(3);
     askf(1, "KSREPLACE %032d 1000 3", 0);
-    ck_assert((last.err == KV_OK) == !is_early);
-    if (!is_early) {
-        ck_assert(cluster_join(cluster, 1));
-        ask(1, "KSNODE 3 draining");
-    }
+    ck_assert_int_eq(last.err, KV_OK);
+    ck_assert(cluster_join(cluster, 1));
+    ask(1, "KSNODE 3 draining");
     for (uint32_t i = 0; follow_advice(); i++) {
         ck_assert_msg(i < 120, "%s", advice(NULL));
         run_ms(500);
         (void)cluster_reap(cluster);
     }
     defaults.keyspace = id;
-    if (_i > 0) ck_assert_str_eq(ask(1, "DBSIZE"), ":30\r\n");
+    ck_assert_str_eq(ask(1, "DBSIZE"), ":30\r\n");
     finish();
 }
 END_TEST
 
 START_TEST(a_running_node_hands_over_before_it_is_rebuilt)
 {
-    start((struct cluster_options){.nodes = 3, .workers = 1 + (uint32_t)_i});
+    start((struct cluster_options){.nodes = 3});
     ask(2, "KVREPLACE 2");
     run_ms(200);
     ck_assert_uint_eq(replace(2), PARTITIONS);
@@ -788,15 +785,15 @@ static void fill_queue(struct worker *w, struct answer answers[QUEUE_MAX])
     }
 }
 
-/* The loop varies the limit and the worker. A node at limit.queue cannot be asked, so it must remember. */
+/* The loop varies the limit. A node at limit.queue cannot be asked, so it must remember. */
 START_TEST(overload_is_found_until_the_load_has_fallen)
 {
     struct answer answers[QUEUE_MAX] = {0};
-    start((struct cluster_options){.nodes = 3, .workers = 2, .tune = _i < 2 ? tune_queue : tune_service_rate});
+    start((struct cluster_options){.nodes = 3, .tune = _i == 0 ? tune_queue : tune_service_rate});
     await_health();
-    if (_i < 2) fill_queue(node_of(cluster, 2)->desks[_i].worker, answers);
+    if (_i == 0) fill_queue(cluster_worker(cluster, 2), answers);
     struct kv_slice args[] = {kv_str("k"), kv_str("v")};
-    for (uint32_t i = 0; _i == 2 && i < QUEUE_MAX; i++) send_args(leader_of("k"), KV_OP_SET, args, 2, &answers[i]);
+    for (uint32_t i = 0; _i == 1 && i < QUEUE_MAX; i++) send_args(leader_of("k"), KV_OP_SET, args, 2, &answers[i]);
     run_ms(2000);
     ck_assert_str_eq(advice("overloaded"), "kvctl hot");
     await_health();
@@ -938,7 +935,7 @@ int main(void)
     Suite *s = suite_create("health");
     TCase *tc = tcase_create("health");
     tcase_set_timeout(tc, 120);
-    tcase_add_loop_test(tc, replacing_two_running_nodes_keeps_every_quorum, 0, 4);
+    tcase_add_loop_test(tc, replacing_two_running_nodes_keeps_every_quorum, 0, 2);
     tcase_add_test(tc, a_rebuild_is_not_taken_back);
     tcase_add_test(tc, a_voter_that_is_being_rebuilt_does_not_keep_the_lead);
     tcase_add_test(tc, a_mistyped_id_does_not_block_the_real_replacement);
@@ -954,7 +951,7 @@ int main(void)
     tcase_add_test(tc, replicas_outside_their_zones_are_found_until_they_have_moved);
     tcase_add_loop_test(tc, a_node_without_a_zone_is_found_if_others_have_one, 0, 2);
     tcase_add_loop_test(tc, no_move_is_promised_while_a_zone_is_dead, 0, 2);
-    tcase_add_loop_test(tc, a_node_that_has_not_caught_up_passes_no_check, 0, 4);
+    tcase_add_loop_test(tc, a_node_that_has_not_caught_up_passes_no_check, 0, 2);
     tcase_add_loop_test(tc, an_ap_partition_of_two_heals_after_a_lost_disk, 0, 3);
     tcase_add_test(tc, an_ap_partition_of_two_heals_when_the_lost_disk_is_back);
     tcase_add_test(tc, an_ap_partition_of_two_heals_after_damage);
@@ -963,8 +960,8 @@ int main(void)
     tcase_add_loop_test(tc, an_ap_owner_that_lacks_rows_passes_no_check, 0, 2);
     tcase_add_test(tc, an_ap_owner_in_a_minority_is_not_behind_for_ever);
     tcase_add_loop_test(tc, doctor_leads_out_of_a_death_before_and_after_finalize, 0, 3);
-    tcase_add_loop_test(tc, a_running_node_hands_over_before_it_is_rebuilt, 0, 2);
-    tcase_add_loop_test(tc, overload_is_found_until_the_load_has_fallen, 0, 3);
+    tcase_add_test(tc, a_running_node_hands_over_before_it_is_rebuilt);
+    tcase_add_loop_test(tc, overload_is_found_until_the_load_has_fallen, 0, 2);
     tcase_add_test(tc, a_stopping_node_is_found_until_it_has_started_again);
     tcase_add_loop_test(tc, the_advice_for_a_hung_disk_mends_it, 0, 2);
     tcase_add_test(tc, a_partition_without_a_place_gets_one_from_a_new_node);

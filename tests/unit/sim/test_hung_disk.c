@@ -24,17 +24,16 @@ static unsigned write_keys(unsigned count, size_t value_bytes)
     return failed;
 }
 
-/* The last worker of node 2 is struck. */
-static void hands_over(uint32_t workers)
+START_TEST(a_leader_whose_log_hangs_hands_over_until_it_recovers)
 {
-    start((struct cluster_options){.nodes = 3, .workers = workers});
-    const struct worker *face = cluster_worker(cluster, 2), *struck = node_of(cluster, 2)->desks[workers - 1].worker;
+    start((struct cluster_options){.nodes = 3});
+    const struct worker *struck = cluster_worker(cluster, 2);
     ck_assert_uint_gt(groups_led(struck), 0);
-    disk_sim_hang(cluster_disk_of(cluster, 2, workers - 1), true, true);
+    disk_sim_hang(cluster_disk(cluster, 2), true, true);
     write_keys(32, 1);
     sim_run_until(sim, sim_now_ns(sim) + KV_SECONDS(3));
     ck_assert_uint_eq(groups_led(struck), 0);
-    ck_assert_int_eq(health_disk_stall(face), STALL_LOG);
+    ck_assert_int_eq(health_disk_stall(struck), STALL_LOG);
     uint64_t term = raft_term_now(worker_group(cluster_worker(cluster, 1), 0)->raft);
     for (unsigned second = 0; second < 20; second++) { /* it is offered no leadership meanwhile */
         ck_assert_uint_eq(write_keys(32, 1), 0);
@@ -42,17 +41,11 @@ static void hands_over(uint32_t workers)
         ck_assert_uint_eq(groups_led(struck), 0);
     }
     ck_assert_uint_eq(raft_term_now(worker_group(cluster_worker(cluster, 1), 0)->raft), term);
-    disk_sim_hang(cluster_disk_of(cluster, 2, workers - 1), false, false);
+    disk_sim_hang(cluster_disk(cluster, 2), false, false);
     RUN_UNTIL(groups_led(struck) > 0)
-    ck_assert_int_eq(health_disk_stall(face), STALL_NONE);
+    ck_assert_int_eq(health_disk_stall(struck), STALL_NONE);
     settle();
     finish();
-}
-
-START_TEST(a_leader_whose_log_hangs_hands_over_until_it_recovers)
-{
-    hands_over(1);
-    hands_over(2);
 }
 END_TEST
 

@@ -11,11 +11,11 @@
 enum fault { KILL_COORDINATOR, KILL_TARGET, POWER_LOSS, PAUSE_COORDINATOR, RESET_LINKS, SPLIT, FAULTS };
 enum { MEMBERS = 6, STEP_NS = 200000 };
 
-static void start_small(uint32_t workers)
+static void start_small(void)
 {
     server_limits.command_write_bytes = 512;
     server_limits.bulk_chunk_bytes = 800;
-    start_partitioned(workers);
+    start_partitioned();
     for (int i = 0; i < MEMBERS; i++) {
         char command[32];
         (void)snprintf(command, sizeof command, "ZADD a 1 m%d", i);
@@ -32,7 +32,7 @@ static void finish_small(void)
     server_limits = server_limits_default;
 }
 
-/* On every node that runs, so only with one worker each. */
+/* On every node that runs. */
 static void check_rows(void)
 {
     struct kv_key from, to;
@@ -156,7 +156,7 @@ static void strike_every_step(const char *target)
     int faults_a_step = unit_sized(2, FAULTS);
     struct answer answer = {0};
     bool was_hit[TXN_PHASES] = {false};
-    start_small(1);
+    start_small();
     send_union(1, target, 1, &answer);
     ck_assert_str_eq(wait_for(&answer), ":6\r\n");
     for (int n = 2;; n++) {
@@ -200,7 +200,7 @@ END_TEST
 START_TEST(two_retries_at_once_run_it_once)
 {
     struct answer answers[2] = {0};
-    start_small(1);
+    start_small();
     for (uint32_t i = 0; i < 2; i++) send_union(1 + i, "k", 1, &answers[i]);
     for (uint32_t i = 0; i < 2; i++) {
         ck_assert_str_eq(wait_for(&answers[i]), ":6\r\n");
@@ -218,7 +218,7 @@ START_TEST(a_pipeline_keeps_its_order)
         {"ZREM c new", ":1\r\n"},  {"RENAME c a", "+OK\r\n"},  {"ZADD a 1 m0", ":0\r\n"}};
     enum { STEPS = sizeof steps / sizeof steps[0] };
     struct answer answers[STEPS] = {0};
-    start_small(2);
+    start_small();
     defaults.stream = 7;
     for (uint32_t node = 1; node <= 3; node++) {
         for (int i = 0; i < STEPS; i++) send_words(node, steps[i][0], &answers[i]);
@@ -245,7 +245,7 @@ static void hold_midway(uint32_t node)
 START_TEST(reads_go_on_and_writes_wait)
 {
     struct answer renamed = {0}, added[3] = {0};
-    start_small(2);
+    start_small();
     send_words(1, "RENAME a k", &renamed);
     hold_midway(1);
     for (uint32_t node = 1; node <= 3; node++) {
@@ -278,7 +278,7 @@ END_TEST
 START_TEST(writes_wait_as_long_before_it_is_known_to_be_large)
 {
     struct answer stored = {0}, written[2] = {0};
-    start_small(1);
+    start_small();
     uint32_t leader = leader_of("a");
     struct worker *w = cluster_worker(cluster, 1);
     w->txn->pacing.lanes[TXN_LANE_CHEAP].rest_until_ns = env_now_ns(w->env) + KV_SECONDS(4);
@@ -305,7 +305,7 @@ END_TEST
 START_TEST(a_waiting_pipeline_holds_back_no_other_connection)
 {
     struct answer renamed = {0}, added = {0}, counted = {0};
-    start_small(1);
+    start_small();
     uint32_t leader = leader_of("a");
     ck_assert_str_eq(ask(leader, "SADD b old"), ":1\r\n");
     long usage = strtol(ask(leader, "KVUSAGE b") + 1, NULL, 10);
@@ -335,7 +335,7 @@ START_TEST(scripts_and_transactions_wait_too)
     const struct kv_slice script[] = {kv_str("return redis.call('zincrby', KEYS[1], 1, 'n')"), kv_str("1"),
                                       kv_str("b")};
     struct answer renamed = {0}, answers[6] = {0};
-    start_small(1);
+    start_small();
     send_words(1, "RENAME a b", &renamed);
     hold_midway(1);
     for (uint32_t i = 0; i < 3; i++) {
@@ -361,7 +361,7 @@ END_TEST
 START_TEST(one_that_waits_for_another_stops_no_other_key)
 {
     struct answer first = {0}, second = {0};
-    start_small(1);
+    start_small();
     uint32_t leader = leader_of("a"), other = leader % 3 + 1;
     ck_assert_str_eq(ask(1, "ZUNIONSTORE e 1 a"), ":6\r\n");
     ck_assert_str_eq(ask(1, "SET c 0"), "+OK\r\n");
@@ -390,7 +390,7 @@ END_TEST
 START_TEST(a_transaction_that_waits_for_one_stops_no_other_key)
 {
     struct answer renamed = {0}, waiting = {0};
-    start_small(1);
+    start_small();
     send_words(1, "RENAME a k", &renamed);
     hold_midway(1);
     send_txn(2, "INCR c;ZINCRBY k 1 m0;INCR l;INCR z", &waiting);
@@ -417,7 +417,7 @@ static void hold_with_commit_record(uint32_t node)
 START_TEST(it_waits_for_a_commit_record_but_not_for_long)
 {
     struct answer copied = {0};
-    start_small(1);
+    start_small();
     send_words(2, "COPY a k", &last);
     hold_midway(2);
     send_words(leader_of("a"), "COPY a b", &copied);
@@ -443,7 +443,7 @@ END_TEST
 START_TEST(a_disk_that_fills_meanwhile_ends_it)
 {
     struct answer renamed = {0};
-    start_small(1);
+    start_small();
     send_words(1, "RENAME a k", &renamed);
     hold_midway(1);
     for (uint32_t node = 1; node <= 3; node++) {
@@ -470,7 +470,7 @@ START_TEST(a_long_search_that_changes_little_is_not_large)
 {
     enum { PUSHES = 30, PUSHED = 10000 };
     static struct kv_slice args[1 + PUSHED];
-    start_partitioned(1);
+    start_partitioned();
     for (int i = 0; i <= PUSHED; i++) args[i] = kv_str(i == 0 ? "l" : "x");
     ck_assert_str_eq(ask(1, "RPUSH l first"), ":1\r\n");
     for (int i = 0; i < PUSHES; i++) (void)ask_args(1, KV_OP_RPUSH, args, 1 + PUSHED);
@@ -489,7 +489,7 @@ END_TEST
 
 START_TEST(it_reads_more_bytes_than_one_entry_may)
 {
-    start_small(1);
+    start_small();
     for (int i = 0; i < 20; i++) (void)ask(1, "RPUSH b a-long-element-of-a-list");
     ck_assert_str_eq(ask(1, "RPUSH b last"), ":21\r\n");
     server_limits.command_read_bytes = 400;
@@ -502,7 +502,7 @@ END_TEST
 START_TEST(a_merge_meanwhile_changes_nothing)
 {
     struct answer renamed = {0};
-    start_small(1);
+    start_small();
     for (int i = 0; i < 2; i++) {
         send_words(1, i == 0 ? "RENAME a k" : "RENAME k q", &renamed);
         hold_midway(1);
@@ -523,7 +523,7 @@ END_TEST
 START_TEST(a_flush_meanwhile_comes_after_it)
 {
     struct answer renamed = {0}, flushed = {0};
-    start_small(1);
+    start_small();
     send_words(1, "RENAME a k", &renamed);
     hold_midway(1);
     send_words(2, "FLUSHDB", &flushed);
@@ -545,7 +545,7 @@ END_TEST
 START_TEST(a_target_that_expires_meanwhile_is_replaced)
 {
     struct answer copied = {0};
-    start_small(1);
+    start_small();
     ck_assert_str_eq(ask(1, "SADD b old"), ":1\r\n");
     ck_assert_str_eq(ask(1, "COPY a b REPLACE"), ":1\r\n");
     RUN_UNTIL(large_driver(1) == NULL)
@@ -567,7 +567,7 @@ END_TEST
 START_TEST(a_source_that_expires_meanwhile_is_not_stored)
 {
     struct answer stored = {0};
-    start_small(1);
+    start_small();
     ck_assert_str_eq(ask(1, "PEXPIRE a 500"), ":1\r\n");
     send_union(1, "b", 1, &stored);
     hold_midway(1);
@@ -585,7 +585,7 @@ END_TEST
 
 START_TEST(its_own_limit_and_that_of_a_transaction_remain)
 {
-    start_small(1);
+    start_small();
     ck_assert_ptr_nonnull(strstr(ask_txn(1, "RENAME a b"), "writes more than 512 bytes"));
     server_limits.bulk_elements = MEMBERS - 1;
     ck_assert_str_eq(ask(1, "RENAME a k"), "-ERR command reads more than 5 elements (applied: no)\r\n");
@@ -600,7 +600,7 @@ END_TEST
 START_TEST(a_reservation_lasts_until_a_slow_lock_is_granted)
 {
     struct answer renamed = {0};
-    start_small(1);
+    start_small();
     send_words(1, "RENAME a b", &renamed);
     while (large_driver(1) == NULL) run_for(STEP_NS / 10);
     for (uint32_t node = 1; node <= 3; node++) disk_sim_hang(cluster_disk(cluster, node), true, false);
@@ -638,7 +638,7 @@ static void run_to_phase(uint32_t node, enum txn_phase phase, uint32_t flags)
 START_TEST(a_commit_without_an_answer_is_in_doubt)
 {
     struct answer answer = {0};
-    start_small(1);
+    start_small();
     uint32_t coordinator = leader_of("a");
     send_union(coordinator, "k", 1, &answer);
     run_to_phase(coordinator, TXN_COMMIT, 0);
@@ -661,7 +661,7 @@ END_TEST
 START_TEST(a_commit_after_its_locks_have_expired_changes_nothing)
 {
     struct answer renamed = {0};
-    start_small(1);
+    start_small();
     send_words(1, "RENAME a k", &renamed);
     run_to_phase(1, TXN_STAGE, TXN_STEP_ENDS);
     set_held(1, true);
@@ -681,7 +681,7 @@ END_TEST
 START_TEST(a_keyspace_that_is_dropped_meanwhile_ends_it)
 {
     struct answer renamed = {0};
-    start_small(1);
+    start_small();
     uint32_t coordinator = leader_of("a") % 3 + 1;
     send_words(coordinator, "RENAME a k", &renamed);
     run_to_phase(coordinator, TXN_FETCH, 0);

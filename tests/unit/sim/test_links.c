@@ -35,9 +35,9 @@ static void create_partitions(void)
     links_dropped = 0;
 }
 
-static void begin(uint32_t workers)
+static void begin(void)
 {
-    start((struct cluster_options){.nodes = NODES, .workers = workers, .tune = allow_large_values});
+    start((struct cluster_options){.nodes = NODES, .tune = allow_large_values});
     create_partitions();
 }
 
@@ -100,10 +100,10 @@ static void send_large(uint32_t node, const char *key, size_t size, struct answe
     send_args(node, KV_OP_SET, (struct kv_slice[]){kv_str(key), kv_slice(value, size)}, 2, a);
 }
 
-/* Forwarded, replicated and read back, with one worker and with two. */
+/* Forwarded, replicated and read back. */
 START_TEST(a_large_value_crosses_once_and_small_writes_pass_it)
 {
-    begin(1 + (uint32_t)_i);
+    begin();
     uint32_t leader = leader_of("a"), far = after(after(leader));
     uint64_t terms_before = terms(), leader_before = bytes_into(leader), far_before = bytes_into(far);
     limit_links(TEN_MBIT);
@@ -126,7 +126,7 @@ END_TEST
 /* As when a full line drops a packet of each connection. */
 START_TEST(a_stall_of_a_slow_link_causes_no_election)
 {
-    begin(1);
+    begin();
     uint32_t leader = leader_of("a");
     uint64_t terms_before = terms();
     limit_links(TEN_MBIT);
@@ -144,7 +144,7 @@ END_TEST
 /* In one partition, and across two with either as the primary. A commit record holds the effects a second time. */
 START_TEST(a_large_value_crosses_in_a_transaction)
 {
-    begin(1);
+    begin();
     uint32_t far = after(after(leader_of("a")));
     uint64_t before = bytes_into(far);
     limit_links(TEN_MBIT);
@@ -257,7 +257,7 @@ enum { MESSAGES = 30, MESSAGE_BYTES = 1 << 20 };
 START_TEST(publishers_are_slowed_to_what_the_links_carry)
 {
     struct answer published[MESSAGES] = {0};
-    begin(1);
+    begin();
     subscribe(&news, 2, "news");
     limit_links(4 * TEN_MBIT);
     struct kv_slice args[] = {kv_str(PUBSUB_FORM_PUBLISH), kv_str("0"), kv_str("news"), kv_slice(value, MESSAGE_BYTES)};
@@ -418,12 +418,12 @@ static uint32_t via(uint32_t from, uint32_t to)
     return peer_via(cluster_worker(cluster, from)->peers, to);
 }
 
-/* Both ways or one way, with one worker or two. */
+/* Both ways or one way. */
 START_TEST(a_broken_link_goes_through_a_third_node_until_it_heals)
 {
-    begin(1 + (uint32_t)_i % 2);
+    begin();
     sim_link_block(sim, host(1), host(3));
-    if (_i < 2) sim_link_block(sim, host(3), host(1));
+    if (_i == 0) sim_link_block(sim, host(3), host(1));
     ck_assert_str_eq(ask(1, "MSET a 0 h 0 p 0"), "+OK\r\n");
     RUN_UNTIL(via(1, 3) == 2 && via(3, 1) == 2)
     links_dropped = 0;
@@ -508,7 +508,7 @@ END_TEST
 START_TEST(a_reply_over_the_frame_limit_crosses_in_pieces)
 {
     enum { ELEMENTS = 5 };
-    begin(1);
+    begin();
     uint32_t leader = leader_of("a");
     for (int i = 0; i < ELEMENTS; i++) {
         value[0] = (uint8_t)i;
@@ -530,7 +530,7 @@ int main(void)
 {
     Suite *suite = suite_create("links");
     TCase *c = tcase_create("links");
-    tcase_add_loop_test(c, a_large_value_crosses_once_and_small_writes_pass_it, 0, 2);
+    tcase_add_test(c, a_large_value_crosses_once_and_small_writes_pass_it);
     tcase_add_test(c, a_stall_of_a_slow_link_causes_no_election);
     tcase_add_loop_test(c, a_large_value_crosses_in_a_transaction, 0, 3);
     tcase_add_test(c, a_large_value_crosses_once_in_an_ap_keyspace);
@@ -542,7 +542,7 @@ int main(void)
     tcase_add_test(c, a_client_sends_a_large_value_once);
     tcase_add_test(c, a_far_client_is_served);
     tcase_add_test(c, a_reply_over_the_frame_limit_crosses_in_pieces);
-    tcase_add_loop_test(c, a_broken_link_goes_through_a_third_node_until_it_heals, 0, 3);
+    tcase_add_loop_test(c, a_broken_link_goes_through_a_third_node_until_it_heals, 0, 2);
     tcase_add_test(c, three_sites_work_with_one_setting);
     tcase_add_test(c, doctor_says_when_the_election_timeout_is_too_short);
     tcase_set_timeout(c, 120);

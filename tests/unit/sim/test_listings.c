@@ -13,7 +13,7 @@ static void end(void)
 
 START_TEST(a_transaction_lists_its_own_writes)
 {
-    start_partitioned(1);
+    start_partitioned();
     ck_assert_str_eq(ask(1, "MSET a 1 i 2 z 3"), OK);
     ck_assert_str_eq(ask_txn(2, "DEL a;SET b 1;RPUSH q x;KEYS [a-c];DBSIZE;SCAN 0 TYPE list"),
                      "*6\r\n:1\r\n" OK ":1\r\n*1\r\n$1\r\nb\r\n:4\r\n*2\r\n$1\r\n0\r\n*1\r\n$1\r\nq\r\n");
@@ -27,7 +27,7 @@ END_TEST
 
 START_TEST(listings_are_bounded)
 {
-    start_partitioned(1);
+    start_partitioned();
     ck_assert_str_eq(ask(1, "MSET a 1 b 1 i 2 j 2 z 3"), OK);
     server_limits.txn_listings = 2;
     ck_assert_str_eq(ask_txn(1, "DEL a;KEYS a;KEYS b;KEYS c"),
@@ -59,7 +59,7 @@ static const char *exec_after(const char *first, const char *second)
 
 START_TEST(a_flush_fails_only_the_watch_of_a_key_that_it_deletes)
 {
-    start_partitioned(1 + (uint32_t)_i);
+    start_partitioned();
     ck_assert_str_eq(exec_after("FLUSHALL", "FLUSHDB"), "runs");
     ck_assert_str_eq(ask(1, "DBSIZE"), ":0\r\n");
     ck_assert_str_eq(exec_after("SET w 1", "FLUSHALL"), kv_err_name(KV_CONDITION));
@@ -89,7 +89,7 @@ static void restart_all(void)
 
 START_TEST(scripts_outlive_restarts_until_they_are_flushed)
 {
-    start_partitioned(1 + (uint32_t)_i);
+    start_partitioned();
     ask(1, "SCRIPT LOAD return(1)");
     ck_assert_str_eq(ask(2, "EVAL return(2) 0"), ":2\r\n");
     ck_assert(runs(3, "return(2)"));
@@ -107,7 +107,7 @@ END_TEST
 
 START_TEST(a_node_that_missed_a_flush_notices_it)
 {
-    start_partitioned(1);
+    start_partitioned();
     ask(1, "SCRIPT LOAD return(1)");
     ck_assert(runs(2, "return(1)"));
     ask(1, "SCRIPTCLEAR lua"); /* without the relay */
@@ -119,7 +119,7 @@ END_TEST
 
 START_TEST(a_node_with_a_full_queue_does_not_call_a_script_unknown)
 {
-    start_partitioned(1);
+    start_partitioned();
     ask(1, "SCRIPT LOAD return(1)");
     struct config *config = (struct config *)cluster_worker(cluster, 2)->config;
     uint64_t usual = config->queue_max;
@@ -136,7 +136,7 @@ END_TEST
 START_TEST(evals_push_out_only_each_other)
 {
     server_limits.script_store_count = 2;
-    start_partitioned(1);
+    start_partitioned();
     ask(1, "EVAL return(1) 0");
     ask(1, "SCRIPT LOAD return(1)");
     ask(1, "EVAL return(2) 0");
@@ -207,7 +207,7 @@ START_TEST(a_scan_goes_on_behind_long_keys_and_deleted_ones)
     enum { KEYS = 12 };
     uint8_t key[KV_SHORT_KEY_BYTES_MAX + 1];
     uint32_t pages;
-    start_partitioned(1);
+    start_partitioned();
     memset(key, 0xFF, sizeof key);
     for (int pass = 0; pass < 2; pass++) {
         for (uint32_t i = 0; i < KEYS - (uint32_t)pass; i++) {
@@ -230,8 +230,8 @@ int main(void)
     tcase_set_timeout(t, 60);
     tcase_add_test(t, a_transaction_lists_its_own_writes);
     tcase_add_test(t, listings_are_bounded);
-    tcase_add_loop_test(t, a_flush_fails_only_the_watch_of_a_key_that_it_deletes, 0, 2);
-    tcase_add_loop_test(t, scripts_outlive_restarts_until_they_are_flushed, 0, 2);
+    tcase_add_test(t, a_flush_fails_only_the_watch_of_a_key_that_it_deletes);
+    tcase_add_test(t, scripts_outlive_restarts_until_they_are_flushed);
     tcase_add_test(t, a_node_that_missed_a_flush_notices_it);
     tcase_add_test(t, a_node_with_a_full_queue_does_not_call_a_script_unknown);
     tcase_add_test(t, evals_push_out_only_each_other);

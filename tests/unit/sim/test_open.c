@@ -1,6 +1,6 @@
 #include "client/base/hash.h"
 #include "server/request/request.h"
-#include "tests/unit/sim/workers.h"
+#include "tests/unit/sim/calm_cluster.h"
 
 /* Requests that are open stand in the order they came, whichever of them end first. */
 enum { STEPS = 20000,
@@ -37,7 +37,7 @@ static void random_life(bool is_walked)
     static struct request *mine[OPEN_MAX];
     uint32_t count = 0;
     uint64_t seed = 5, number = 0;
-    begin_tuned(1, 1, NULL);
+    begin_tuned(1, NULL);
     struct worker *w = cluster_worker(cluster, 1);
     uint32_t before = w->routing->open.count;
     for (int step = 0; step < STEPS; step++) {

@@ -27,11 +27,12 @@ static void tune(void *context, struct config *c)
     c->service_rate = RATE;
 }
 
-static void world_make(uint32_t nodes, uint32_t workers)
+static void world_make(uint32_t nodes)
 {
     struct kv_client_options o = {.timeout_ms = TIMEOUT_MS, .seed_count = nodes};
     sim = sim_create(&(struct sim_options){.seed = nodes, .wall_start_ms = 1767225600000, .net = {.delay_min_ns = 100000, .delay_max_ns = 300000}});
-    cluster = cluster_create(&(struct cluster_options){.sim = sim, .nodes = nodes, .workers = workers, .seed = 1, .sync_min_ns = 100000, .sync_max_ns = 200000, .tune = tune});
+    cluster = cluster_create(&(struct cluster_options){
+        .sim = sim, .nodes = nodes, .seed = 1, .sync_min_ns = 100000, .sync_max_ns = 200000, .tune = tune});
     for (uint32_t i = 1; i <= nodes; i++) {
         ck_assert(cluster_start(cluster, i));
         snprintf(o.seeds[i - 1].host, sizeof o.seeds[i - 1].host, "10.0.0.%u", i);
@@ -71,15 +72,10 @@ static void await(struct call *c)
     }
 }
 
-/* Of several workers too: whichever of them has the partition. */
-static const struct {
-    uint32_t nodes, workers;
-} worlds[] = {{1, 1}, {3, 1}, {1, 2}, {3, 3}};
-
 START_TEST(answers_keep_rate_and_order)
 {
     struct call first, calls[CALLS];
-    world_make(worlds[_i].nodes, worlds[_i].workers);
+    world_make(_i == 0 ? 1 : 3);
     begin(&first, KV_OP_KVINCR, TIMEOUT_MS); /* finds the leader */
     await(&first);
     ck_assert_msg(first.result.err == KV_OK, "%s", first.result.text);
@@ -103,7 +99,7 @@ END_TEST
 START_TEST(who_would_wait_too_long_is_refused)
 {
     struct call first, calls[CALLS], late;
-    world_make(3, (uint32_t)_i);
+    world_make(3);
     begin(&first, KV_OP_KVINCR, TIMEOUT_MS);
     await(&first);
     for (int i = 0; i < CALLS; i++) begin(&calls[i], KV_OP_KVINCR, TIMEOUT_MS);
@@ -126,7 +122,7 @@ END_TEST
 START_TEST(a_node_that_stops_answers_at_once)
 {
     struct call first, calls[CALLS];
-    world_make(1, (uint32_t)_i);
+    world_make(1);
     begin(&first, KV_OP_KVINCR, TIMEOUT_MS);
     await(&first);
     for (int i = 0; i < CALLS; i++) begin(&calls[i], KV_OP_KVINCR, TIMEOUT_MS);
@@ -147,9 +143,9 @@ int main(void)
     if (sodium_init() < 0) return EXIT_FAILURE;
     Suite *s = suite_create("pace");
     TCase *t = tcase_create("pace");
-    tcase_add_loop_test(t, answers_keep_rate_and_order, 0, sizeof worlds / sizeof *worlds);
-    tcase_add_loop_test(t, who_would_wait_too_long_is_refused, 1, 3); /* workers */
-    tcase_add_loop_test(t, a_node_that_stops_answers_at_once, 1, 3);
+    tcase_add_loop_test(t, answers_keep_rate_and_order, 0, 2);
+    tcase_add_test(t, who_would_wait_too_long_is_refused);
+    tcase_add_test(t, a_node_that_stops_answers_at_once);
     suite_add_tcase(s, t);
     return unit_finish(s);
 }

@@ -25,7 +25,7 @@ static void make_inputs(void)
 static void begin(void)
 {
     make_inputs();
-    start_partitioned(1);
+    start_partitioned();
     client_env = sim_host_env(sim_host_add(sim, "10.0.1.1"));
 }
 

@@ -72,7 +72,7 @@ START_TEST(every_write_of_the_key_deletes_the_elements)
                   {"XADD k 1 f v", 2}, {"SET k v", 1},         {"INCR k", 1},       {"DEL k", 1},
                   {"COPY a k", 2},     {"SUNIONSTORE k a", 2}, {"MSET k v b v", 1}, {"SADD k new;SET b v", 2},
                   {"SETBIT k 1 1", 1}, {"SORT a STORE k", 2},  {"RENAME a k", 1}};
-    start_partitioned(1);
+    start_partitioned();
     for (size_t i = 0; i < 2 * sizeof writes / sizeof writes[0]; i++) {
         const char *commands = writes[i / 2].commands;
         ask(1, "FLUSHDB");
@@ -92,7 +92,7 @@ END_TEST
 
 START_TEST(a_large_command_does_not_stage_among_them)
 {
-    start_partitioned(1);
+    start_partitioned();
     ask(1, "SADD a 1 2 3 4 5 6 7 8 9");
     restore_member("old");
     ck_assert_uint_eq(element_rows(), 10); /* all replicas have applied them, so the limit may change */
@@ -108,7 +108,7 @@ END_TEST
 
 START_TEST(reads_and_watches_leave_a_restore_alone)
 {
-    start_partitioned(1);
+    start_partitioned();
     restore_member("one");
     ck_assert_str_eq(ask(2, "TXMARK k"), ":0\r\n");
     ask_txn(2, "SREM k one;SMEMBERS k;SET b v");
@@ -122,7 +122,7 @@ END_TEST
 
 START_TEST(a_head_is_refused_without_all_its_elements)
 {
-    start_partitioned(1);
+    start_partitioned();
     for (int flushes = 0; flushes < 2; flushes++) {
         ask(1, "FLUSHDB");
         ask(1, "TXMARK k");
@@ -161,7 +161,7 @@ static enum kv_err restore_half(bool is_second)
 START_TEST(an_element_in_halves_counts_only_when_it_is_whole)
 {
     const uint64_t fields = 1;
-    start_partitioned(1);
+    start_partitioned();
     ck_assert_int_eq(restore_half(true), KV_CONDITION);
     ck_assert_int_eq(restore_half(false), KV_OK);
     ck_assert_int_eq(restore_head(VALUE_HASH, &fields, 1), KV_CONDITION);
@@ -191,7 +191,7 @@ static void restore_string(const char *key)
 
 START_TEST(the_reaper_deletes_what_nobody_claims)
 {
-    start_partitioned(1);
+    start_partitioned();
     restore_member("old");
     ck_assert_uint_eq(element_rows(), 1);
     uint32_t abandoned = defaults.keyspace;
@@ -210,22 +210,19 @@ END_TEST
 /* A released kvlog writes all heads last. Each partition has one replica, so only a message tells of the others. */
 START_TEST(elements_wait_for_as_long_as_their_keyspace_is_being_restored)
 {
-    for (uint32_t workers = 1; workers <= 2; workers++) {
-        start((struct cluster_options){.nodes = 3, .workers = workers, .tune = keep_placement});
-        struct kv_slice splits[] = {kv_str("b"), kv_str("c"), kv_str("d"), kv_str("h"), kv_str("p")};
-        struct kv_keyspace k = {
-            .name = kv_str("t"), .partitions = 6, .splits = splits, .split_count = 5, .replicas = 1};
-        define_keyspace(KV_OP_KSCREATE, &k);
-        restore_member("one");
-        for (const char *key = "aabbccddzz"; *key != '\0'; key++) {
-            let_minutes_pass(45);
-            restore_string((char[]){*key, '\0'});
-            run_for(KV_SECONDS(1));
-        }
-        ck_assert_int_eq(restore_set_head(1), KV_OK);
-        ck_assert_str_eq(ask(2, "SISMEMBER k one"), ":1\r\n");
-        finish();
+    start((struct cluster_options){.nodes = 3, .tune = keep_placement});
+    struct kv_slice splits[] = {kv_str("b"), kv_str("c"), kv_str("d"), kv_str("h"), kv_str("p")};
+    struct kv_keyspace k = {.name = kv_str("t"), .partitions = 6, .splits = splits, .split_count = 5, .replicas = 1};
+    define_keyspace(KV_OP_KSCREATE, &k);
+    restore_member("one");
+    for (const char *key = "aabbccddzz"; *key != '\0'; key++) {
+        let_minutes_pass(45);
+        restore_string((char[]){*key, '\0'});
+        run_for(KV_SECONDS(1));
     }
+    ck_assert_int_eq(restore_set_head(1), KV_OK);
+    ck_assert_str_eq(ask(2, "SISMEMBER k one"), ":1\r\n");
+    finish();
 }
 END_TEST
 

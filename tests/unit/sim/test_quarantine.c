@@ -37,8 +37,7 @@ static bool dies(struct exec_state *s, struct kv_slice key)
     if (bugs[node] == SOUND || memmem(key.data, key.size, FATAL, strlen(FATAL)) == NULL) return false;
     deaths[node] += !is_dead[node];
     is_dead[node] = true;
-    if (bugs[node] == IS_KILLED)
-        disk_mem_crash(disk_sim_mem(node_of(cluster, node)->desks[w->o.index].disk), DISK_MEM_KILL);
+    if (bugs[node] == IS_KILLED) disk_mem_crash(disk_sim_mem(cluster_disk(cluster, node)), DISK_MEM_KILL);
     return true;
 }
 
@@ -56,12 +55,10 @@ static void start(uint32_t node)
 {
     is_dead[node] = false;
     ck_assert(cluster_start(cluster, node));
-    for (uint32_t k = 0; k < workers_of(cluster); k++) {
-        struct exec_state *s = &node_of(cluster, node)->desks[k].worker->replicas->exec_state;
-        sound_state = *s;
-        s->get_row = buggy_get_row;
-        s->get = buggy_get;
-    }
+    struct exec_state *s = &cluster_worker(cluster, node)->replicas->exec_state;
+    sound_state = *s;
+    s->get_row = buggy_get_row;
+    s->get = buggy_get;
 }
 
 static void restart(uint32_t node, enum sim_death how)
@@ -123,33 +120,21 @@ static void expect_value(const char *key, const char *value)
 
 static struct group *replica(uint32_t node)
 {
-    for (uint32_t k = 0; k < workers_of(cluster); k++) {
-        struct group *g = worker_group(node_of(cluster, node)->desks[k].worker, partition);
-        if (g != NULL) return g;
-    }
-    return NULL;
-}
-
-static enum kv_err order_worker(uint32_t node, uint32_t worker, const char *what, uint64_t index)
-{
-    char texts[3][24];
-    (void)snprintf(texts[0], sizeof texts[0], "%u", worker);
-    (void)snprintf(texts[1], sizeof texts[1], "%u", partition);
-    (void)snprintf(texts[2], sizeof texts[2], "%" PRIu64, index);
-    struct kv_slice args[] = {kv_str(texts[0]), kv_str(what), kv_str(texts[1]), kv_str(texts[2])};
-    return ask(node, (struct kv_request){.op = KV_OP_KVQUARANTINE, .args = args, .arg_count = 4});
+    return worker_group(cluster_worker(cluster, node), partition);
 }
 
 static enum kv_err order(uint32_t node, const char *what, uint64_t index)
 {
-    enum kv_err err = KV_OK;
-    for (uint32_t k = 0; k < workers_of(cluster) && err == KV_OK; k++) err = order_worker(node, k, what, index);
-    return err;
+    char texts[2][24];
+    (void)snprintf(texts[0], sizeof texts[0], "%u", partition);
+    (void)snprintf(texts[1], sizeof texts[1], "%" PRIu64, index);
+    struct kv_slice args[] = {kv_str("0"), kv_str(what), kv_str(texts[0]), kv_str(texts[1])};
+    return ask(node, (struct kv_request){.op = KV_OP_KVQUARANTINE, .args = args, .arg_count = 4});
 }
 
 static enum kv_err retry(uint32_t node, uint64_t index)
 {
-    return order_worker(node, replica(node)->w->o.index, "RETRY", index);
+    return order(node, "RETRY", index);
 }
 
 static void begin(uint32_t count, int seed)
@@ -158,12 +143,8 @@ static void begin(uint32_t count, int seed)
     sim = sim_create(&(struct sim_options){.seed = (uint64_t)seed,
                                            .wall_start_ms = 1767225600000,
                                            .net = {.delay_min_ns = 100000, .delay_max_ns = 300000}});
-    cluster = cluster_create(&(struct cluster_options){.sim = sim,
-                                                       .nodes = nodes,
-                                                       .workers = 1 + (uint32_t)seed % 2,
-                                                       .seed = (uint64_t)seed,
-                                                       .sync_min_ns = 100000,
-                                                       .sync_max_ns = 200000});
+    cluster = cluster_create(&(struct cluster_options){
+        .sim = sim, .nodes = nodes, .seed = (uint64_t)seed, .sync_min_ns = 100000, .sync_max_ns = 200000});
     for (uint32_t node = 1; node <= nodes; node++) {
         bugs[node] = SOUND;
         deaths[node] = 0;
@@ -494,8 +475,8 @@ START_TEST(a_full_list_forgets_only_what_a_checkpoint_covers)
     ck_assert(voids_raise(v, (struct void_record){partition, VOID_VOIDED, 1}));
     for (uint64_t i = 1; i < VOIDS_MAX; i++)
         ck_assert(voids_raise(v, (struct void_record){partition, VOID_PROMISED, FAR + i}));
-    ck_assert_int_eq(order_worker(1, 0, "PROMISE", FAR), KV_OK);
-    ck_assert_int_eq(order_worker(1, 0, "PROMISE", FAR - 1), KV_TOO_BIG);
+    ck_assert_int_eq(order(1, "PROMISE", FAR), KV_OK);
+    ck_assert_int_eq(order(1, "PROMISE", FAR - 1), KV_TOO_BIG);
     ck_assert_int_eq(voids_state(v, partition, 1), VOID_NONE);
     for (uint64_t i = 0; i < VOIDS_MAX; i++) ck_assert_int_eq(voids_state(v, partition, FAR + i), VOID_PROMISED);
     end();

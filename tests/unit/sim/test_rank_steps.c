@@ -24,7 +24,7 @@ static void start_with_old_set(void)
     server_limits.rank_node_children = 4;
     server_limits.rank_pending_bytes = 40;
     server_limits.rank_step_rows = STEP_ROWS;
-    start_partitioned(1);
+    start_partitioned();
     struct kv_buf data = {0};
     kv_buf_append_u8(&data, BACKUP_ELEMENTS);
     for (uint32_t i = 0; i < MEMBERS; i++) {

@@ -3,6 +3,7 @@
 
 #include "server/commands/collection/element_key.h"
 #include "storage/format/backup_record.h"
+#include "tests/unit/sim/old_rows.h"
 #include "tests/unit/sim/transactions.h"
 
 #define TEXT_OF(...) text_of((char[1024]){0}, __VA_ARGS__)
@@ -26,7 +27,7 @@ static void assert_has(const char *text, const char *part)
 static void begin(void)
 {
     server_limits = server_limits_default;
-    start_partitioned(1);
+    start_partitioned();
 }
 
 static void end(void)
@@ -116,7 +117,6 @@ START_TEST(a_read_without_locks_survives_a_change_of_type)
 }
 END_TEST
 
-/* As an interrupted restore leaves it below feature level 4: one element without a head. */
 static const char *restore_element(const char *key, struct kv_slice suffix)
 {
     struct kv_buf data = {0};
@@ -127,20 +127,15 @@ static const char *restore_element(const char *key, struct kv_slice suffix)
     return reply;
 }
 
-static void stay_at_level_3(void *context, struct config *c)
-{
-    keep_placement(context, c);
-    c->cluster_feature_level = 3;
-}
-
 START_TEST(an_element_of_another_type_is_refused)
 {
-    server_limits = server_limits_default;
-    start((struct cluster_options){.nodes = 3, .workers = 1, .tune = stay_at_level_3});
-    ck_assert_str_eq(restore_element("a", kv_slice("m\0\0\0\0x", 6)), "+OK\r\n");
+    begin();
+    old_rows_begin();
+    old_rows_plant_element("a", kv_slice("m\0\0\0\0x", 6));
+    old_rows_plant_element("b", kv_str("gx"));
+    old_rows_end();
     ck_assert_str_eq(ask(1, "HSET a f v"), ":1\r\n");
     assert_has(ask(1, "HGETALL a"), "not of its type");
-    ck_assert_str_eq(restore_element("b", kv_str("gx")), "+OK\r\n");
     ask(1, "XADD b 1 f v");
     assert_has(ask(1, "XGROUP DESTROY b x"), "not of its type");
     ck_assert_str_eq(ask(1, "DEL a b"), ":2\r\n");
@@ -186,49 +181,20 @@ START_TEST(no_path_makes_a_collection_of_a_key_that_a_boundary_cuts)
 }
 END_TEST
 
-static void restore_at_cut_keys(const char *answer)
-{
-    ck_assert_int_eq(split_at(ANCHORED("\x80")), KV_OK);
-    for (int last_byte = 'a'; last_byte < 'q'; last_byte++)
-        assert_has(restore_element(ANCHORED(TEXT_OF("\xF0%c", last_byte)), kv_slice("m\0\0\0\0x", 6)), answer);
-}
-
 START_TEST(a_restore_writes_no_elements_of_a_key_that_a_boundary_cuts)
 {
     begin();
-    restore_at_cut_keys("partition boundary");
+    ck_assert_int_eq(split_at(ANCHORED("\x80")), KV_OK);
+    for (int last_byte = 'a'; last_byte < 'q'; last_byte++)
+        assert_has(restore_element(ANCHORED(TEXT_OF("\xF0%c", last_byte)), kv_slice("m\0\0\0\0x", 6)),
+                   "partition boundary");
     end();
 }
 END_TEST
 
-static void stay_at_level_2(void *context, struct config *c)
+START_TEST(a_transaction_reads_collections_of_two_partitions)
 {
-    keep_placement(context, c);
-    c->cluster_feature_level = 2;
-}
-
-static void begin_at_level_2(void)
-{
-    start((struct cluster_options){.nodes = 3, .workers = 1, .tune = stay_at_level_2});
-    struct kv_slice split = kv_str("h");
-    struct kv_keyspace k = {.name = kv_str("t"), .partitions = 2, .splits = &split, .split_count = 1, .replicas = 3};
-    define_keyspace(KV_OP_KSCREATE, &k);
-}
-
-START_TEST(a_coordinator_at_level_2_refuses_only_the_keys_that_are_cut)
-{
-    begin_at_level_2();
-    ck_assert_int_eq(split_at(ANCHORED("A")), KV_OK);
-    assert_has(ask_txn(1, TEXT_OF("GET a;SADD %s m", ANCHORED("x"))), "partition boundary");
-    ck_assert_str_eq(ask_txn(1, "SADD a m;SADD z m"), "*2\r\n:1\r\n:1\r\n");
-    ck_assert_str_eq(ask(1, "DBSIZE"), ":2\r\n");
-    end();
-}
-END_TEST
-
-START_TEST(a_transaction_at_level_2_reads_collections_of_two_partitions)
-{
-    begin_at_level_2();
+    begin();
     ck_assert_str_eq(ask(1, "SADD a m n"), ":2\r\n");
     ck_assert_str_eq(ask(1, "SADD z n o"), ":2\r\n");
     ck_assert_str_eq(ask_txn(1, "SINTERSTORE b a z;SMOVE a z m;SCARD z"), "*3\r\n:1\r\n:1\r\n:3\r\n");
@@ -238,8 +204,12 @@ END_TEST
 
 START_TEST(a_split_sees_collections_at_keys_that_are_cut_already)
 {
-    begin_at_level_2();
-    restore_at_cut_keys("+OK");
+    begin();
+    ck_assert_int_eq(split_at(ANCHORED("\x80")), KV_OK);
+    old_rows_begin();
+    for (int last_byte = 'a'; last_byte < 'q'; last_byte++)
+        old_rows_plant_element(ANCHORED(TEXT_OF("\xF0%c", last_byte)), kv_slice("m\0\0\0\0x", 6));
+    old_rows_end();
     ck_assert_int_eq(split_at(ANCHORED("\xEF")), KV_CONDITION);
     end();
 }
@@ -282,5 +252,4 @@ UNIT_MAIN("refusals", a_reply_that_overflows_refuses_the_whole_transaction, the_
           an_element_of_another_type_is_refused, no_path_makes_a_collection_of_a_key_that_a_boundary_cuts,
           a_restore_writes_no_elements_of_a_key_that_a_boundary_cuts,
           a_split_sees_collections_at_keys_that_are_cut_already, a_split_does_not_cut_a_locked_key,
-          scripts_without_keys_take_no_lock, a_coordinator_at_level_2_refuses_only_the_keys_that_are_cut,
-          a_transaction_at_level_2_reads_collections_of_two_partitions)
+          scripts_without_keys_take_no_lock, a_transaction_reads_collections_of_two_partitions)

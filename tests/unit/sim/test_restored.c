@@ -46,9 +46,9 @@ static void expect_same_rows(void)
     ck_assert_msg(cluster_same_rows(cluster, why, sizeof why), "%s", why);
 }
 
-static void rebuilds(uint32_t workers)
+START_TEST(a_replica_whose_log_went_backwards_is_rebuilt)
 {
-    start((struct cluster_options){.nodes = 3, .workers = workers});
+    start((struct cluster_options){.nodes = 3});
     write_all(1, "old", 1);
     struct cluster_copy *copy = cluster_copy_take(cluster, 3);
     write_all(1, "new", 2);
@@ -64,12 +64,6 @@ static void rebuilds(uint32_t workers)
     write_all(2, "end", 1);
     cluster_copy_free(copy);
     finish();
-}
-
-START_TEST(a_replica_whose_log_went_backwards_is_rebuilt)
-{
-    rebuilds(1);
-    rebuilds(2);
 }
 END_TEST
 
@@ -241,43 +235,11 @@ START_TEST(a_damaged_right_side_gives_way_to_several_successors)
 }
 END_TEST
 
-static struct worker *worker_at(uint32_t node, uint32_t index)
-{
-    return node_of(cluster, node)->desks[index].worker;
-}
-
 static bool has_ended(const struct worker *w, uint32_t id)
 {
     struct store_group stored;
     return store_group_get(w->store, id, &stored) && stored.state == CHECKPOINT_GROUP_TOMBSTONE;
 }
-
-static void place_on_worker(uint32_t id, uint32_t node, uint32_t worker)
-{
-    char command[64];
-    (void)snprintf(command, sizeof command, "KVMOVE %u %u %u", id, node, node);
-    if (worker_group(worker_at(node, worker), id) == NULL) RUN_UNTIL((ask(1, command), last.err == KV_OK))
-    wait_seconds(5);
-    ck_assert_ptr_nonnull(worker_group(worker_at(node, worker), id));
-}
-
-/* No snapshot comes to its store. */
-START_TEST(a_damaged_right_side_ends_although_its_successor_is_on_another_worker)
-{
-    start((struct cluster_options){.nodes = 3, .workers = 2, .tune = keep_placement});
-    uint32_t left = descriptor_at(0)->id, right = descriptor_at(BOUNDARY)->id;
-    uint32_t apart = worker_group(worker_at(3, 0), left) != NULL;
-    place_on_worker(right, 3, apart);
-    struct cluster_copy *copy = cluster_copy_take(cluster, 3);
-    merge_at_boundary();
-    write_all(1, "new", 1);
-    restart_from(3, copy);
-    group_corrupt(worker_group(worker_at(3, apart), right), "a test says so", 1);
-    RUN_UNTIL(has_ended(worker_at(3, apart), right))
-    expect_same_rows();
-    finish();
-}
-END_TEST
 
 /* The later owner of its last keys is on nodes 2, 3 and 4. Without node 4 it has no leader to announce it. */
 START_TEST(a_leaderless_successor_does_not_keep_a_right_side)
@@ -294,8 +256,8 @@ START_TEST(a_leaderless_successor_does_not_keep_a_right_side)
     cluster_crash(cluster, 4, SIM_KILL);
     wait_seconds(5);
     restart_from(3, copy);
-    group_corrupt(worker_group(worker_at(3, 0), right), "a test says so", 1);
-    RUN_UNTIL(has_ended(worker_at(3, 0), right))
+    group_corrupt(worker_group(cluster_worker(cluster, 3), right), "a test says so", 1);
+    RUN_UNTIL(has_ended(cluster_worker(cluster, 3), right))
     ck_assert(cluster_start(cluster, 4));
     expect_same_rows();
     finish();
@@ -303,11 +265,11 @@ START_TEST(a_leaderless_successor_does_not_keep_a_right_side)
 END_TEST
 
 /* The copy has forgotten that a partition began there. After a restart, the coordinator knows no leader of it. */
-static void begins_nothing_again(uint32_t workers, bool is_merged)
+static void begins_nothing_again(bool is_merged)
 {
     char command[64];
     struct kv_keyspace few = {.name = kv_str("few"), .kind = KV_KEY_HASH, .partitions = 2, .replicas = 1};
-    start((struct cluster_options){.nodes = 3, .workers = workers, .tune = keep_placement});
+    start((struct cluster_options){.nodes = 3, .tune = keep_placement});
     struct cluster_copy *copy = cluster_copy_take(cluster, 2);
     define_keyspace(KV_OP_KSCREATE, &few);
     uint32_t left = keyspaces_named(cluster_worker(cluster, 1), few.name)->first_partition;
@@ -340,18 +302,18 @@ static void begins_nothing_again(uint32_t workers, bool is_merged)
 
 START_TEST(a_restored_node_does_not_begin_a_moved_partition_again)
 {
-    for (uint32_t workers = 1; workers <= 2; workers++) begins_nothing_again(workers, false);
+    begins_nothing_again(false);
 }
 END_TEST
 
 START_TEST(a_restored_node_does_not_begin_a_merged_partition_again)
 {
-    begins_nothing_again(1, true);
+    begins_nothing_again(true);
 }
 END_TEST
 
-/* Moves the right side from node 3 to node 4, and copies node 4 while its replica is a learner on that worker. */
-static struct cluster_copy *copy_learner(uint32_t worker, bool has_rows)
+/* Moves the right side from node 3 to node 4, and copies node 4 while its replica is a learner. */
+static struct cluster_copy *copy_learner(bool has_rows)
 {
     char id[16];
     uint32_t right = descriptor_at(BOUNDARY)->id;
@@ -359,7 +321,8 @@ static struct cluster_copy *copy_learner(uint32_t worker, bool has_rows)
     struct answer moved = {0};
     send_args(1, KV_OP_KVMOVE, (struct kv_slice[]){kv_str(id), kv_str("3"), kv_str("4")}, 3, &moved);
     const struct group *g;
-    RUN_UNTIL((g = worker_group(worker_at(4, worker), right)) != NULL && has_rows == (!g->rowless && !g->installing))
+    RUN_UNTIL((g = worker_group(cluster_worker(cluster, 4), right)) != NULL &&
+              has_rows == (!g->rowless && !g->installing))
     struct cluster_copy *copy = cluster_copy_take(cluster, 4);
     wait_for(&moved);
     kv_buf_free(&moved.text);
@@ -370,21 +333,18 @@ static struct cluster_copy *copy_learner(uint32_t worker, bool has_rows)
 /* A learner asks nobody for a vote, so nobody answers it that its partition has ended. */
 START_TEST(a_learner_that_missed_a_merge_leaves)
 {
-    for (uint32_t workers = 1; workers <= 2; workers++) {
-        start((struct cluster_options){.nodes = 4, .replicas = 3, .workers = workers, .tune = keep_placement});
-        for (uint32_t slot = 0; slot < KV_SLOTS; slot += BOUNDARY) place_without((uint16_t)slot, 4);
-        place_without(2 * BOUNDARY, 3); /* onto the first worker of node 4, so that the learner gets the last */
-        write_all(1, "old", 1);
-        uint32_t right = descriptor_at(BOUNDARY)->id;
-        struct cluster_copy *copy = copy_learner(workers - 1, true);
-        place_without(BOUNDARY, 4);
-        merge_at_boundary();
-        restart_from(4, copy);
-        ck_assert_ptr_nonnull(worker_group(worker_at(4, workers - 1), right));
-        RUN_UNTIL(has_ended(worker_at(4, workers - 1), right))
-        expect_same_rows();
-        finish();
-    }
+    start((struct cluster_options){.nodes = 4, .replicas = 3, .tune = keep_placement});
+    for (uint32_t slot = 0; slot < KV_SLOTS; slot += BOUNDARY) place_without((uint16_t)slot, 4);
+    write_all(1, "old", 1);
+    uint32_t right = descriptor_at(BOUNDARY)->id;
+    struct cluster_copy *copy = copy_learner(true);
+    place_without(BOUNDARY, 4);
+    merge_at_boundary();
+    restart_from(4, copy);
+    ck_assert_ptr_nonnull(worker_group(cluster_worker(cluster, 4), right));
+    RUN_UNTIL(has_ended(cluster_worker(cluster, 4), right))
+    expect_same_rows();
+    finish();
 }
 END_TEST
 
@@ -397,7 +357,7 @@ static void learner_beside_left_side(bool has_new_leader, bool has_rows, bool sp
     place_without(BOUNDARY, 4);
     write_all(1, "old", 1);
     uint32_t right = descriptor_at(BOUNDARY)->id;
-    struct cluster_copy *copy = copy_learner(0, has_rows);
+    struct cluster_copy *copy = copy_learner(has_rows);
     merge_at_boundary();
     if (splits) {
         split_at(BOUNDARY);
@@ -411,8 +371,8 @@ static void learner_beside_left_side(bool has_new_leader, bool has_rows, bool sp
         wait_seconds(3);
     }
     restart_from(4, copy);
-    ck_assert_ptr_nonnull(worker_group(worker_at(4, 0), right));
-    RUN_UNTIL(has_ended(worker_at(4, 0), right))
+    ck_assert_ptr_nonnull(worker_group(cluster_worker(cluster, 4), right));
+    RUN_UNTIL(has_ended(cluster_worker(cluster, 4), right))
     expect_same_rows();
     expect_all(4, KV_LEVEL_ANY, "$3\r\nnew\r\n");
     finish();
@@ -447,23 +407,22 @@ static void place_only_replica(uint16_t slot, uint32_t node)
 }
 
 /* Its first key has a later owner. The later owner of its last keys was lost with the directory. */
-static void keeps_only_copy(uint32_t worker, bool is_damaged)
+static void keeps_only_copy(bool is_damaged)
 {
-    start((struct cluster_options){.nodes = 3, .replicas = 1, .workers = worker + 1, .tune = keep_placement});
+    start((struct cluster_options){.nodes = 3, .replicas = 1, .tune = keep_placement});
     place_only_replica(0, 1);
     place_only_replica(BOUNDARY, 2);
     uint32_t right = descriptor_at(BOUNDARY)->id;
-    place_on_worker(right, 2, worker);
     struct cluster_copy *copy = cluster_copy_take(cluster, 2);
     place_only_replica(0, 2);
     merge_at_boundary();
     split_at(MIDDLE);
     place_only_replica(0, 1);
     restart_from(2, copy);
-    struct worker *w = worker_at(2, worker);
+    struct worker *w = cluster_worker(cluster, 2);
     if (is_damaged) group_corrupt(worker_group(w, right), "a test says so", 1);
     wait_seconds(30);
-    ck_assert_uint_eq(map_slot(worker_at(2, 0), BOUNDARY)->id, descriptor_at(0)->id);
+    ck_assert_uint_eq(map_slot(cluster_worker(cluster, 2), BOUNDARY)->id, descriptor_at(0)->id);
     ck_assert(!has_ended(w, right));
     ck_assert(worker_group(w, right) == NULL && store_damage(w->store) != NULL); /* it is no second owner */
     finish();
@@ -471,13 +430,13 @@ static void keeps_only_copy(uint32_t worker, bool is_damaged)
 
 START_TEST(a_right_side_keeps_rows_that_have_no_other_copy)
 {
-    for (uint32_t worker = 0; worker < 2; worker++) keeps_only_copy(worker, false);
+    keeps_only_copy(false);
 }
 END_TEST
 
 START_TEST(a_damaged_right_side_keeps_rows_that_have_no_other_copy)
 {
-    for (uint32_t worker = 0; worker < 2; worker++) keeps_only_copy(worker, true);
+    keeps_only_copy(true);
 }
 END_TEST
 
@@ -495,7 +454,7 @@ START_TEST(an_only_copy_stays_open_while_a_log_may_end_it)
     write_all(1, "old", 1);
     uint32_t right = descriptor_at(BOUNDARY)->id;
     restart_from(2, cluster_copy_take(cluster, 2));
-    struct worker *w = worker_at(2, 0);
+    struct worker *w = cluster_worker(cluster, 2);
     struct group *g = worker_group(w, right);
     ck_assert(!group_leads(g) || !group_has_caught_up(g));
     tell_orphaned(g); /* its own log */
@@ -588,17 +547,14 @@ START_TEST(the_fault_restores_no_node_while_the_others_are_down)
 }
 END_TEST
 
-UNIT_MAIN("restored", a_replica_whose_log_went_backwards_is_rebuilt,
-          a_restored_node_does_not_begin_a_moved_partition_again,
-          a_restored_node_does_not_begin_a_merged_partition_again,
-          the_history_of_the_majority_replaces_a_contradicting_one,
-          a_minority_with_later_terms_does_not_replace_the_majority,
-          a_node_restored_to_before_a_merge_and_a_split_catches_up,
-          a_restored_right_side_does_not_wait_for_a_neighbour_past_the_merge,
-          a_snapshot_is_not_installed_over_a_child_born_meanwhile, a_cluster_starts_from_copies_of_different_ages,
-          the_fault_restores_no_node_while_the_others_are_down, a_damaged_right_side_gives_way_to_several_successors,
-          a_learner_that_missed_a_merge_leaves, a_damaged_right_side_ends_although_its_successor_is_on_another_worker,
-          a_leaderless_successor_does_not_keep_a_right_side, a_left_side_does_not_wait_for_a_restored_learner,
-          a_left_side_does_not_wait_for_a_restored_learner_without_rows, a_restored_learner_leaves_after_several_splits,
-          a_right_side_keeps_rows_that_have_no_other_copy, a_damaged_right_side_keeps_rows_that_have_no_other_copy,
-          an_only_copy_stays_open_while_a_log_may_end_it)
+UNIT_MAIN(
+    "restored", a_replica_whose_log_went_backwards_is_rebuilt, a_restored_node_does_not_begin_a_moved_partition_again,
+    a_restored_node_does_not_begin_a_merged_partition_again, the_history_of_the_majority_replaces_a_contradicting_one,
+    a_minority_with_later_terms_does_not_replace_the_majority, a_node_restored_to_before_a_merge_and_a_split_catches_up,
+    a_restored_right_side_does_not_wait_for_a_neighbour_past_the_merge,
+    a_snapshot_is_not_installed_over_a_child_born_meanwhile, a_cluster_starts_from_copies_of_different_ages,
+    the_fault_restores_no_node_while_the_others_are_down, a_damaged_right_side_gives_way_to_several_successors,
+    a_learner_that_missed_a_merge_leaves, a_leaderless_successor_does_not_keep_a_right_side,
+    a_left_side_does_not_wait_for_a_restored_learner, a_left_side_does_not_wait_for_a_restored_learner_without_rows,
+    a_restored_learner_leaves_after_several_splits, a_right_side_keeps_rows_that_have_no_other_copy,
+    a_damaged_right_side_keeps_rows_that_have_no_other_copy, an_only_copy_stays_open_while_a_log_may_end_it)

@@ -31,13 +31,12 @@ static const char *attempt(const char *command)
     return reply;
 }
 
-static enum kv_applied flush_with_lost_reply(uint32_t feature_level)
+START_TEST(a_forwarded_flush_whose_reply_is_lost_runs_once)
 {
     start_with_keys(1);
     uint32_t leader = leader_of("a"), gateway = 1 + leader % 3;
     struct sim_host *from = cluster_host(cluster, leader), *to = cluster_host(cluster, gateway);
     struct answer flush = {0};
-    cluster_worker(cluster, gateway)->feature_level = feature_level;
     sim_link_block(sim, from, to);
     send_args(gateway, KV_OP_FLUSHDB, NULL, 0, &flush);
     RUN_UNTIL(strcmp(ask(leader, "EXISTS a"), ":0\r\n") == 0)
@@ -45,16 +44,10 @@ static enum kv_applied flush_with_lost_reply(uint32_t feature_level)
     sim_cut_connections(sim, from, to);
     sim_link_open(sim, from, to);
     wait_for(&flush);
+    ck_assert_int_eq(flush.applied, KV_APPLIED_YES);
     ck_assert_str_eq(ask(leader, "GET a"), "$3\r\nnew\r\n");
     kv_buf_free(&flush.text);
     finish();
-    return flush.applied;
-}
-
-START_TEST(a_forwarded_flush_whose_reply_is_lost_runs_once)
-{
-    ck_assert_int_eq(flush_with_lost_reply(1), KV_APPLIED_MAYBE);
-    ck_assert_int_eq(flush_with_lost_reply(2), KV_APPLIED_YES);
 }
 END_TEST
 

@@ -103,7 +103,7 @@ static void expect_journals(const char *letters)
 
 static void crash_after_every_entry(bool fails, bool all_nodes)
 {
-    start_partitioned(1);
+    start_partitioned();
     defaults.deadline_ms = 10000;
     uint64_t count = 0;
     for (bool has_more = true; has_more; count++) {
@@ -138,7 +138,7 @@ END_TEST
 START_TEST(a_cancellation_races_each_step)
 {
     static const char *const journals[] = {"", "aA", "abBA"};
-    start_partitioned(1);
+    start_partitioned();
     uint32_t outcomes = 0;
     for (uint64_t count = 0; (outcomes & 1U << STEPS) == 0; count++) {
         uint64_t id = open_saga(false);
@@ -184,7 +184,7 @@ static void await_step(uint32_t node, uint32_t index)
 START_TEST(a_reply_of_an_earlier_term_decides_no_later_step)
 {
     struct answer unfinished = {0};
-    start_partitioned(1);
+    start_partitioned();
     uint32_t node = cluster_coordinator(cluster), second = node % 3 + 1, third = second % 3 + 1;
     uint64_t id = open_saga(true);
     await_step(node, 0);

@@ -7,7 +7,7 @@
 START_TEST(a_wiped_node_refuses_a_snapshot_for_its_former_replica)
 {
     struct kv_buf descriptor = {0};
-    start((struct cluster_options){.nodes = 3, .workers = 1});
+    start((struct cluster_options){.nodes = 3});
     const struct group *g = worker_group(cluster_worker(cluster, 3), 1);
     descriptor_encode(&g->descriptor, &descriptor);
     struct peer_snapshot first_chunk = {.group = g->id,
@@ -33,7 +33,7 @@ END_TEST
  * again. In the second round that voter has stored the drop, but has not heard that it is committed. */
 START_TEST(a_snapshot_for_a_dropped_learner_spares_the_voter_beside_it)
 {
-    start((struct cluster_options){.nodes = 3, .workers = 1});
+    start((struct cluster_options){.nodes = 3});
     uint32_t id = map_slot(cluster_worker(cluster, 1), kv_slot(kv_str("a")))->id, leader = leader_of("a");
     uint32_t node = 1 + leader % 3;
     struct worker *w = cluster_worker(cluster, node);

@@ -19,11 +19,16 @@ static void on_event(void *context, uint32_t node, const char *event)
     handed_over += strcmp(event, "hand-over") == 0;
 }
 
-static void begin(uint32_t workers)
+static void begin(void)
 {
     sim = sim_create(&(struct sim_options){.seed = 9, .wall_start_ms = 1767225600000, .net = {.delay_min_ns = 100000, .delay_max_ns = 300000}});
-    cluster = cluster_create(&(struct cluster_options){
-        .sim = sim, .nodes = NODES, .workers = workers, .seed = 9, .event = on_event, .log_levels = "debug", .sync_min_ns = 100000, .sync_max_ns = 200000});
+    cluster = cluster_create(&(struct cluster_options){.sim = sim,
+                                                       .nodes = NODES,
+                                                       .seed = 9,
+                                                       .event = on_event,
+                                                       .log_levels = "debug",
+                                                       .sync_min_ns = 100000,
+                                                       .sync_max_ns = 200000});
     for (uint32_t node = 1; node <= NODES; node++) ck_assert(cluster_start(cluster, node));
     sim_run_until(sim, sim_now_ns(sim) + KV_SECONDS(8)); /* leaderships stand where they belong */
     handed_over = 0;
@@ -50,7 +55,7 @@ static void stop(uint32_t count)
 
 START_TEST(all_at_once)
 {
-    begin((uint32_t)_i);
+    begin();
     stop(NODES);
     end();
 }
@@ -59,7 +64,7 @@ END_TEST
 START_TEST(all_but_one)
 {
     uint64_t applied;
-    begin((uint32_t)_i);
+    begin();
     stop(NODES - 1);
     ck_assert_uint_eq(cluster_leaders(cluster, &applied), GROUPS);
     end();
@@ -71,8 +76,8 @@ int main(void)
     if (sodium_init() < 0) return 1;
     Suite *suite = suite_create("stopping");
     TCase *c = tcase_create("stopping");
-    tcase_add_loop_test(c, all_at_once, 1, 3);
-    tcase_add_loop_test(c, all_but_one, 1, 3);
+    tcase_add_test(c, all_at_once);
+    tcase_add_test(c, all_but_one);
     tcase_set_timeout(c, 60);
     suite_add_tcase(suite, c);
     return unit_finish(suite);

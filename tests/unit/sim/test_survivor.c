@@ -8,9 +8,9 @@ static void restart(uint32_t node, bool is_wiped)
     ck_assert(cluster_start(cluster, node));
 }
 
-static void read_through_empty_nodes(uint32_t workers, bool has_keyspace)
+static void read_through_empty_nodes(bool has_keyspace)
 {
-    start((struct cluster_options){.nodes = 3, .workers = workers});
+    start((struct cluster_options){.nodes = 3});
     if (has_keyspace) define_keyspace(KV_OP_KSCREATE, &(struct kv_keyspace){.name = kv_str("k"), .replicas = 3});
     ck_assert_str_eq(ask(1, "SET a kept"), "+OK\r\n");
     sim_run_until(sim, sim_now_ns(sim) + KV_SECONDS(1));
@@ -38,20 +38,14 @@ static void read_through_empty_nodes(uint32_t workers, bool has_keyspace)
 
 START_TEST(in_the_default_keyspace)
 {
-    read_through_empty_nodes(1, false);
+    read_through_empty_nodes(false);
 }
 END_TEST
 
 START_TEST(in_a_keyspace_that_they_learn_of)
 {
-    read_through_empty_nodes(1, true);
+    read_through_empty_nodes(true);
 }
 END_TEST
 
-START_TEST(with_two_workers)
-{
-    read_through_empty_nodes(2, true);
-}
-END_TEST
-
-UNIT_MAIN("survivor", in_the_default_keyspace, in_a_keyspace_that_they_learn_of, with_two_workers)
+UNIT_MAIN("survivor", in_the_default_keyspace, in_a_keyspace_that_they_learn_of)

@@ -1,8 +1,8 @@
-#include "server/group/group.h"
 #include "server/cluster/map.h"
-#include "tests/unit/sim/workers.h"
+#include "server/group/group.h"
 #include "server/request/request.h"
 #include "server/worker/loop.h"
+#include "tests/unit/sim/calm_cluster.h"
 
 /* What a turn makes of the writes that came in it: they wait beside others of their partition, keep their order whatever
  * happens to the map meanwhile, and go on at once when there are enough of them. */
@@ -29,15 +29,11 @@ static void check_all(uint32_t node, const char *expected)
     }
 }
 
-/* Of several nodes and workers, who was asked leads some of the partitions, follows in others, and of some has nothing. */
-static const struct {
-    uint32_t nodes, workers;
-} worlds[] = {{1, 1}, {3, 1}, {1, 2}, {3, 2}};
-
+/* Of three nodes, the one that is asked leads some of the partitions and follows in the others. */
 START_TEST(writes_keep_their_order)
 {
-    for (size_t world = 0; world < sizeof worlds / sizeof worlds[0]; world++) {
-        begin_tuned(worlds[world].nodes, worlds[world].workers, NULL);
+    for (uint32_t nodes = 1; nodes <= 3; nodes += 2) {
+        begin_tuned(nodes, NULL);
         char text[2] = "0";
         for (int i = 0; i < ROUNDS; i++, text[0]++) append(1, text); /* no event in between */
         run(3000);
@@ -51,7 +47,7 @@ END_TEST
 /* Where one waits, what comes behind it waits there too, and does not overtake it from here. */
 START_TEST(none_is_collected_behind_one_that_waits)
 {
-    begin_tuned(1, 1, NULL);
+    begin_tuned(1, NULL);
     struct partition *p = map_slot(cluster_worker(cluster, 1), kv_slot(kv_str("k")));
     ask(1, KV_OP_APPEND, "k", "0", NULL);
     ck_assert_ptr_nonnull(p->collected);
@@ -75,7 +71,7 @@ START_TEST(what_is_collected_can_expire)
     enum { WRITES = 4 };
     static const char *const texts[WRITES] = {"0", "1", "2", "3"};
     for (uint32_t late = 0; late < 1u << WRITES; late++) {
-        begin_tuned(1, 1, NULL);
+        begin_tuned(1, NULL);
         struct worker *w = cluster_worker(cluster, 1);
         char expected[24] = "", value[WRITES + 1] = "";
         uint32_t expired = 0, size = 0;
@@ -104,7 +100,7 @@ END_TEST
 /* Their partitions were found by the old one. */
 START_TEST(a_new_map_is_for_later_ones)
 {
-    begin_tuned(1, 1, NULL);
+    begin_tuned(1, NULL);
     struct worker *w = cluster_worker(cluster, 1);
     append(1, "0");
     ck_assert_uint_gt(w->routing->collecting.count, 1);
@@ -119,7 +115,7 @@ END_TEST
 
 START_TEST(a_turn_ends_when_it_has_taken_enough)
 {
-    begin_tuned(1, 1, NULL);
+    begin_tuned(1, NULL);
     struct worker *w = cluster_worker(cluster, 1);
     append(1, "0");
     uint64_t turns = w->turns;
@@ -148,7 +144,7 @@ static void look_at_log(struct request *r, const struct kv_reply *reply)
 START_TEST(a_large_turn_writes_first)
 {
     for (int is_large = 0; is_large < 2; is_large++) {
-        begin_tuned(1, 1, NULL);
+        begin_tuned(1, NULL);
         struct worker *w = cluster_worker(cluster, 1);
         struct kv_slice args[2] = {kv_str("k"), kv_str("0")};
         struct request *r = request_make(w);
@@ -179,7 +175,7 @@ END_TEST
 /* How many bytes come before a turn takes them, when so many more come with each look at the sockets. */
 static size_t taken_with(size_t bytes, size_t more, bool reads)
 {
-    begin_tuned(1, 1, NULL);
+    begin_tuned(1, NULL);
     struct worker *w = cluster_worker(cluster, 1);
     ck_assert_uint_gt(w->turns, 100);
     w->read_turn = reads ? w->turns : 0;
@@ -212,7 +208,7 @@ START_TEST(writes_wait_while_the_log_is_busy)
 {
     enum { VALUE_BYTES = 1 << 20,
            TRIES = 80 };
-    begin_tuned(1, 1, NULL);
+    begin_tuned(1, NULL);
     struct worker *w = cluster_worker(cluster, 1);
     char *value = calloc(1, VALUE_BYTES + 1);
     memset(value, 'x', VALUE_BYTES);

@@ -31,7 +31,7 @@ START_TEST(locks_are_listed_in_pages)
     struct answer txn = {0};
     struct kv_buf cursor = {0};
     uint32_t seen[3] = {0};
-    start_partitioned(1);
+    start_partitioned();
     server_limits.lock_list_rows = 1;
     hold_first_lock("SET a 1;SET b 1;SET c 1;SET z 1", KV_MS(500), &txn);
     run_ms(50);
@@ -59,7 +59,7 @@ END_TEST
 
 START_TEST(conditions_and_errors_act_alike_in_one_partition_and_in_two)
 {
-    start_partitioned(1);
+    start_partitioned();
     for (size_t i = 0; i < 2; i++) {
         const char *key = near_and_far[i];
         options = (struct kv_txn_body){0};
@@ -89,7 +89,7 @@ END_TEST
 
 START_TEST(one_partition_takes_one_entry_and_reading_takes_none)
 {
-    start_partitioned(1);
+    start_partitioned();
     uint64_t before, after;
     cluster_leaders(cluster, &before);
     ask(1, "SET a 0");
@@ -107,7 +107,7 @@ END_TEST
 
 START_TEST(an_idempotency_key_returns_the_first_reply_until_it_expires)
 {
-    start_partitioned(1);
+    start_partitioned();
     options.retention_ms = 2 * (uint64_t)KV_DEDUP_MS;
     for (size_t i = 0; i < 2; i++) {
         ask(1, "SETRANGE c 5000 x");
@@ -136,7 +136,7 @@ END_TEST
 
 START_TEST(a_retry_finds_its_record_after_the_keys_were_split_apart)
 {
-    start_partitioned(1);
+    start_partitioned();
     defaults.sequence = 7;
     ck_assert_str_eq(ask(1, "MSETNX c 1 a 1"), ":1\r\n");
     send_reshape(1, KV_OP_KVSPLIT, "b", &last);
@@ -149,7 +149,7 @@ END_TEST
 
 START_TEST(requests_wait_for_a_lock_in_order)
 {
-    start_partitioned(1);
+    start_partitioned();
     defaults.deadline_ms = 10000;
     struct answer holder = {0}, others[10] = {0};
     for (uint32_t node = 1; node <= 3; node++) {
@@ -173,7 +173,7 @@ END_TEST
 
 START_TEST(a_connection_keeps_its_order_across_keys)
 {
-    start_partitioned(1);
+    start_partitioned();
     struct answer holder = {0}, blocked = {0};
     for (uint32_t node = 1; node <= 3; node++) {
         hold_first_lock("SET a -;SET z -", KV_MS(500), &holder);
@@ -194,7 +194,7 @@ END_TEST
 
 START_TEST(an_acknowledged_transaction_is_seen_before_it_is_resolved)
 {
-    start_partitioned(1);
+    start_partitioned();
     static const char *const checks[][2] = {{"GET z", "$1\r\n1\r\n"},
                                             {"DBSIZE", ":2\r\n"},
                                             {"EXISTS a z", ":2\r\n"},
@@ -214,7 +214,7 @@ END_TEST
 START_TEST(opposite_key_orders_all_commit)
 {
     enum { CLIENTS = 100 };
-    start_partitioned(1);
+    start_partitioned();
     static struct answer answers[CLIENTS];
     static const char *const texts[] = {"INCR a;INCR k;INCR z", "INCR z;INCR k", "INCR k;INCR a", "GET z;GET a"};
     for (uint32_t i = 0; i < CLIENTS; i++) send_txn(1 + i % 3, texts[i % 4], &answers[i]);
@@ -229,7 +229,7 @@ END_TEST
 
 START_TEST(bad_transactions_change_nothing)
 {
-    start_partitioned(1);
+    start_partitioned();
     ck_assert_str_eq(ask_txn(1, "SET a 1;RANDOMKEY"),
                      "-ERR command 2: RANDOMKEY is not allowed in a transaction (applied: no)\r\n");
     ck_assert_str_eq(ask_txn(1, "SET a 1;SET z"),
@@ -264,7 +264,7 @@ START_TEST(an_idempotency_key_needs_no_label)
     struct kv_label_group group = {kv_str("all"), &label, 1};
     struct kv_keyspace k = {
         .name = kv_str("k"), .kind = KV_KEY_LIST, .replicas = 3, .groups = &group, .group_count = 1, .delimiter = '/'};
-    start_partitioned(1);
+    start_partitioned();
     define_keyspace(KV_OP_KSCREATE, &k);
     options.idempotency_key = kv_str("us/1");
     for (uint32_t node = 1; node <= 3; node++) ck_assert_str_eq(ask_txn(node, "INCR eu/a"), "*1\r\n:1\r\n");
@@ -277,7 +277,7 @@ END_TEST
 /* The partition of the second key has a clock that is 300 ms ahead, so the transaction sees the first one expired. */
 START_TEST(a_key_that_a_transaction_saw_expire_stays_gone)
 {
-    start_partitioned(1);
+    start_partitioned();
     run_for(KV_SECONDS(8)); /* leaders are in their places by then */
     ck_assert_uint_ne(leader_of("a"), leader_of("z"));
     ck_assert_str_eq(ask(1, "SET a 1 PX 2000"), "+OK\r\n");
@@ -300,7 +300,7 @@ static void allow_little_output(void *context, struct config *c)
 START_TEST(a_reader_may_read_more_values_than_a_reply_may_hold)
 {
     static uint8_t value[15000];
-    start((struct cluster_options){.nodes = 3, .workers = 1, .tune = allow_little_output});
+    start((struct cluster_options){.nodes = 3, .tune = allow_little_output});
     for (char key[] = "{a}1"; key[3] <= '5'; key[3]++)
         ask_args(1, KV_OP_SET, (struct kv_slice[]){kv_str(key), kv_slice(value, sizeof value)}, 2);
     for (uint32_t node = 1; node <= 3; node++)
@@ -321,7 +321,7 @@ static uint64_t reads_served(void)
 START_TEST(a_transaction_may_read_more_elements_than_a_reply_may_hold)
 {
     static uint8_t element[8000];
-    start((struct cluster_options){.nodes = 3, .workers = 1, .tune = allow_little_output});
+    start((struct cluster_options){.nodes = 3, .tune = allow_little_output});
     for (uint32_t i = 0; i < 600; i++)
         ask_args(1, KV_OP_RPUSH, (struct kv_slice[]){kv_str("a"), kv_slice(element, sizeof element)}, 2);
     ask(1, "RPUSH a last");

@@ -111,11 +111,11 @@ static void send_next(uint32_t i)
         if (r->owner == &clients[i].answer) r->trace.started_ns = env_now_ns(r->w->env); /* as a gateway does */
 }
 
-static void begin(uint32_t workers, uint64_t delay_ns)
+static void begin(uint64_t delay_ns)
 {
     server_limits.command_write_bytes = 512;
     server_limits.bulk_chunk_bytes = 400;
-    start_partitioned(workers);
+    start_partitioned();
     for (int i = 0; i < 8; i++) {
         char command[32];
         (void)snprintf(command, sizeof command, "ZADD set 1 m%d", i);
@@ -168,7 +168,7 @@ START_TEST(no_mix_gives_an_error)
 {
     const char *first = getenv("TEST_SEED");
     draws = (first == NULL ? 1 : (uint64_t)strtoull(first, NULL, 10)) * SEEDS_MAX + (uint32_t)_i;
-    begin(1 + (uint32_t)_i % 2, KV_MS(1) << kv_random_next(&draws) % 4);
+    begin(KV_MS(1) << kv_random_next(&draws) % 4);
     add(PLAIN, 3);
     for (enum kind kind = GET; kind < KINDS; kind++) {
         uint32_t draw = (uint32_t)(kv_random_next(&draws) % 3);
@@ -181,7 +181,7 @@ END_TEST
 
 START_TEST(readers_that_need_locks_share_them)
 {
-    begin(1, KV_MS(2));
+    begin(KV_MS(2));
     add(MGET, 200);
     add(PLAIN, 12);
     run_clients(KV_SECONDS(2));
@@ -194,22 +194,20 @@ END_TEST
 
 START_TEST(an_undeclared_key_starves_nobody)
 {
-    for (uint32_t workers = 1; workers <= 2; workers++) {
-        begin(workers, KV_MS(2));
-        add(UNDECLARED, 200);
-        add(PLAIN, 3);
-        run_clients(KV_SECONDS(1));
-        ck_assert_uint_lt(slowest_ns[PLAIN], KV_MS(300));
-        ck_assert_uint_lt(slowest_ns[UNDECLARED], KV_MS(600));
-        finish_alike();
-    }
+    begin(KV_MS(2));
+    add(UNDECLARED, 200);
+    add(PLAIN, 3);
+    run_clients(KV_SECONDS(1));
+    ck_assert_uint_lt(slowest_ns[PLAIN], KV_MS(300));
+    ck_assert_uint_lt(slowest_ns[UNDECLARED], KV_MS(600));
+    finish_alike();
 }
 END_TEST
 
 /* Two at a time, over slow links. Most of them wait at another node than their own. */
 START_TEST(a_long_queue_is_as_patient_through_any_node)
 {
-    begin(1, KV_MS(10));
+    begin(KV_MS(10));
     server_limits.txn_batch_requests = 2;
     add(DECLARED, 90);
     run_clients(KV_SECONDS(10));
@@ -222,7 +220,7 @@ END_TEST
 START_TEST(a_queue_is_cut_at_the_documented_wait)
 {
     enum kind kind = _i == 0 ? HALF_DECLARED : DECLARED;
-    begin(1, KV_MS(20));
+    begin(KV_MS(20));
     add(kind, 60);
     run_clients(KV_MS(500)); /* the nodes learn of the contention */
     server_limits.txn_batch_requests = 2;
@@ -249,7 +247,7 @@ END_TEST
 /* Its node goes on talking, so no link breaks. */
 START_TEST(a_home_that_hangs_gets_the_documented_wait_and_one_attempt)
 {
-    begin(1, KV_MS(2));
+    begin(KV_MS(2));
     teach(SINGLE);
     uint32_t home = leader_of("k"), origin = home % 3 + 1;
     struct worker *w = cluster_worker(cluster, home);
@@ -268,7 +266,7 @@ END_TEST
 START_TEST(readers_of_many_keys_take_turns)
 {
     enum kind kind = _i == 0 ? WIDE_HOT_FIRST : WIDE_HOT_LAST;
-    begin(1, KV_MS(2));
+    begin(KV_MS(2));
     add(kind, 90);
     add(PLAIN, 6);
     run_clients(KV_SECONDS(1));
@@ -279,7 +277,7 @@ END_TEST
 
 START_TEST(overlapping_keys_keep_their_batches_large)
 {
-    begin(1, KV_MS(2));
+    begin(KV_MS(2));
     add(SCRIPT_PAIR, 200);
     run_clients(KV_SECONDS(2));
     ck_assert_uint_lt(slowest_ns[SCRIPT_PAIR], KV_MS(500));
@@ -290,7 +288,7 @@ END_TEST
 
 START_TEST(those_that_share_no_batch_take_turns)
 {
-    begin(1, KV_MS(2));
+    begin(KV_MS(2));
     add(PADDED, 90);
     add(PLAIN, 3);
     run_clients(KV_SECONDS(1));
@@ -301,7 +299,7 @@ END_TEST
 
 START_TEST(an_outage_ends_the_whole_queue)
 {
-    begin(1, KV_MS(2));
+    begin(KV_MS(2));
     add(PADDED, 90);
     cluster_crash(cluster, 2, SIM_KILL);
     cluster_crash(cluster, 3, SIM_KILL);

@@ -107,9 +107,9 @@ static bool run_to_moment(uint32_t coordinator, int moment)
     return phase_at(coordinator) != TXN_FORGET;
 }
 
-static void strike_every_step(enum fault fault, uint32_t workers)
+static void strike_every_step(enum fault fault)
 {
-    start_partitioned(workers);
+    start_partitioned();
     defaults.deadline_ms = 10000;
     ck_assert_str_eq(ask(1, "MSET a 100 b 100 k 100 z 100"), "+OK\r\n");
     ck_assert_str_eq(ask(1, "MSET c 100 d 100 x 100 y 100"), "+OK\r\n");
@@ -151,47 +151,46 @@ static void strike_every_step(enum fault fault, uint32_t workers)
 
 START_TEST(the_coordinator_dies)
 {
-    strike_every_step(KILL_COORDINATOR, 1);
-    strike_every_step(KILL_COORDINATOR, 2);
+    strike_every_step(KILL_COORDINATOR);
 }
 END_TEST
 
 START_TEST(a_participant_dies)
 {
-    strike_every_step(KILL_PRIMARY, 1);
-    strike_every_step(KILL_SECONDARY, 1);
+    strike_every_step(KILL_PRIMARY);
+    strike_every_step(KILL_SECONDARY);
 }
 END_TEST
 
 START_TEST(all_nodes_lose_power)
 {
-    strike_every_step(POWER_LOSS, 1);
+    strike_every_step(POWER_LOSS);
 }
 END_TEST
 
 START_TEST(the_coordinator_races_recovery)
 {
-    strike_every_step(PAUSE_COORDINATOR, 1);
+    strike_every_step(PAUSE_COORDINATOR);
 }
 END_TEST
 
 START_TEST(steps_are_sent_twice)
 {
-    strike_every_step(RESET_LINKS, 1);
+    strike_every_step(RESET_LINKS);
 }
 END_TEST
 
 START_TEST(partitions_split_and_merge)
 {
-    strike_every_step(SPLIT, 1);
-    strike_every_step(MERGE, 1);
+    strike_every_step(SPLIT);
+    strike_every_step(MERGE);
 }
 END_TEST
 
 START_TEST(a_batch_meets_each_fault)
 {
     has_company = true;
-    for (enum fault fault = KILL_COORDINATOR; fault <= MERGE; fault++) strike_every_step(fault, 1);
+    for (enum fault fault = KILL_COORDINATOR; fault <= MERGE; fault++) strike_every_step(fault);
     has_company = false;
 }
 END_TEST

@@ -65,7 +65,7 @@ static void send_script(uint32_t node, const char *source, const char *argument,
 /* The first run stores the script, alone. */
 static void start_with_script(void)
 {
-    start_partitioned(1);
+    start_partitioned();
     send_script(1, COUNTING_SCRIPT, "v", &last);
     ck_assert_str_eq(wait_for(&last), ":1\r\n");
     run_for(KV_MS(50));
@@ -73,7 +73,7 @@ static void start_with_script(void)
 
 START_TEST(transactions_on_the_same_keys_share_a_commit)
 {
-    start_partitioned(1);
+    start_partitioned();
     uint64_t before = entries();
     for (int i = 0; i < MANY; i++) send_txn(1, "INCR a;INCR k;INCR z", &answers[i]);
     for (int n = 1; n <= MANY; n++)
@@ -137,7 +137,7 @@ END_TEST
 
 START_TEST(a_returned_version_is_not_used_again)
 {
-    start_partitioned(1);
+    start_partitioned();
     options.flags = KV_TXN_VERSIONS;
     for (int i = 0; i < 2; i++) send_txn(1, "SET a 1;SET z 1", &answers[i]);
     ck_assert_str_ne(wait_for(&answers[0]), wait_for(&answers[1]));
@@ -168,7 +168,7 @@ static void send_as_http(uint32_t node, const char *transaction, int number)
 
 START_TEST(transactions_with_receipts_share_a_commit_and_run_once)
 {
-    start_partitioned(1);
+    start_partitioned();
     for (uint32_t node = 1; node <= 2; node++) { /* the second round repeats the first */
         uint64_t before = entries();
         for (int i = 0; i < MANY; i++)
@@ -188,7 +188,7 @@ END_TEST
 
 START_TEST(a_locked_key_holds_up_only_its_own_transaction)
 {
-    start_partitioned(1);
+    start_partitioned();
     uint64_t before = entries();
     for (int i = 0; i < MANY; i++) send_txn(1, text("INCR a%d;INCR k%d;INCR z%d", i, i, i), &answers[i]);
     for (int i = 0; i < MANY; i++) ck_assert_str_eq(wait_for(&answers[i]), "*3\r\n:1\r\n:1\r\n:1\r\n");
@@ -206,7 +206,7 @@ END_TEST
 
 START_TEST(an_unavailable_partition_fails_only_its_own_transactions)
 {
-    start_partitioned(1);
+    start_partitioned();
     struct kv_slice splits[] = {kv_str("h"), kv_str("p")};
     struct kv_keyspace k = {.name = kv_str("u"), .partitions = 3, .splits = splits, .split_count = 2, .replicas = 1};
     define_keyspace(KV_OP_KSCREATE, &k);
@@ -228,7 +228,7 @@ END_TEST
 
 START_TEST(readers_share_their_steps_and_log_nothing)
 {
-    start_partitioned(1);
+    start_partitioned();
     ck_assert_str_eq(ask(1, "MSET a0 0 z0 0 a1 1 z1 1"), "+OK\r\n");
     uint64_t before = entries();
     hold_locks("INCR a0;INCR z0", KV_MS(500));
@@ -245,7 +245,7 @@ START_TEST(a_script_that_keeps_writing_nothing_takes_no_locks)
 {
     const char *script =
         "if ARGV[1] == 'write' then redis.call('incr', 'k') end return redis.call('exists', 'a', 'k', 'z')";
-    start_partitioned(1);
+    start_partitioned();
     uint64_t before = 0;
     for (int i = 0; i < 8; i++) {
         if (i == 4) before = entries();
@@ -264,7 +264,7 @@ END_TEST
 START_TEST(a_script_that_writes_after_all_keeps_the_locks_it_has)
 {
     const char *script = "if redis.call('get', 'a') == '3' then redis.call('set', 'z', 'v') end return 1";
-    start_partitioned(1);
+    start_partitioned();
     for (int i = 0; i < 4; i++) {
         send_script(1, script, "", &last);
         ck_assert_str_eq(wait_for(&last), ":1\r\n");
@@ -292,7 +292,7 @@ END_TEST
 /* Those that need the locked key go on sharing, and the one that does not is set free. */
 START_TEST(a_long_wait_for_a_lock_does_not_end_the_sharing)
 {
-    start_partitioned(1);
+    start_partitioned();
     uint64_t before = entries();
     hold_locks("INCR b;INCR k", KV_MS(3500));
     for (int i = 0; i < MANY; i++) send_txn(1, i == 4 ? "INCR a;INCR y" : "INCR b;INCR y", &answers[i]);
@@ -308,7 +308,7 @@ END_TEST
 /* One lists keys, and one reads more than a transaction may. */
 START_TEST(an_unusual_member_costs_the_others_no_batch)
 {
-    start_partitioned(1);
+    start_partitioned();
     ask(1, "SETRANGE b 5000 x");
     for (int round = 0; round < 2; round++) {
         uint64_t before = entries();
@@ -351,7 +351,7 @@ static void send_pipelined(uint64_t id, const char *first, const char *second)
 
 START_TEST(a_pipeline_keeps_its_order_behind_a_lock)
 {
-    start_partitioned(1);
+    start_partitioned();
     hold_locks("INCR a;INCR k", KV_MS(1500));
     send_pipelined(0, "z", "a");
     send_pipelined(1, "b", "y");
@@ -367,7 +367,7 @@ END_TEST
 /* The first waiter's step runs out after resp.deadline, the second's does not before the lock goes. */
 START_TEST(a_waiter_keeps_its_place)
 {
-    start_partitioned(1);
+    start_partitioned();
     hold_locks("INCR a;INCR k", KV_MS(2500));
     send_txn(1, "INCR a;INCR y", &answers[0]);
     run_for(KV_SECONDS(1));
@@ -381,7 +381,7 @@ END_TEST
 /* Returns a node that has met a rival for "a", and does not lead that key. */
 static uint32_t start_with_rivals(void)
 {
-    start_partitioned(1);
+    start_partitioned();
     for (uint32_t round = 0; round < 2; round++) { /* the first at the lock meets nobody */
         for (uint32_t i = 0; i < 6; i++) {
             send_txn(1 + (leader_of("a") + i / 2 + 2) % 3, "INCR a;INCR z", &answers[i]);
@@ -456,7 +456,7 @@ END_TEST
 
 START_TEST(the_members_of_a_commit_in_doubt_do_not_run_again)
 {
-    start_partitioned(1);
+    start_partitioned();
     uint32_t node = leader_of("a") % 3 + 1;
     for (int i = 0; i < 2; i++) send_txn(node, "INCR a;INCR z", &answers[i]);
     while (phase_at(node) != TXN_COMMIT) run_for(50000);
@@ -471,7 +471,7 @@ END_TEST
 
 START_TEST(cheap_transactions_do_not_wait_for_slow_scripts)
 {
-    start_partitioned(1);
+    start_partitioned();
     rest(1, TXN_LANE_SLOW, KV_SECONDS(1));
     send_script(1, COUNTING_SCRIPT, "v", &answers[0]); /* not known to be cheap */
     run_for(KV_MS(100));

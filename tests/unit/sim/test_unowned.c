@@ -6,7 +6,7 @@
 #include "storage/format/backup_record.h"
 #include "storage/store/key_index.h"
 #include "storage/store/store_iterator.h"
-#include "tests/unit/sim/commands.h"
+#include "tests/unit/sim/old_rows.h"
 
 enum { ORPHANS = 300, CROWD = 200, NO_KEYSPACE = 77, OVER_A_PAGE = 4100 };
 
@@ -23,7 +23,6 @@ static void scrub_often(void *context, struct config *c)
 {
     (void)context;
     c->storage_scrub = KV_SECONDS(2);
-    c->cluster_feature_level = 3;
 }
 
 static void run_s(uint64_t seconds)
@@ -31,18 +30,11 @@ static void run_s(uint64_t seconds)
     sim_run_until(sim, sim_now_ns(sim) + KV_SECONDS(seconds));
 }
 
-static uint64_t sum_over_workers(uint64_t (*count)(const struct worker *w))
+static uint64_t sum_over_nodes(uint64_t (*count)(const struct worker *w))
 {
     uint64_t sum = 0;
-    for (uint32_t i = 1; i <= desks_of(cluster); i++) sum += count(desk_of(cluster, i)->worker);
+    for (uint32_t i = 1; i <= cluster_size(cluster); i++) sum += count(cluster_worker(cluster, i));
     return sum;
-}
-
-static uint64_t reported(const struct worker *w)
-{
-    struct store_stats stats;
-    store_stats(w->store, &stats);
-    return stats.unowned_rows;
 }
 
 static void assert_all_owned(void)
@@ -54,11 +46,7 @@ static void assert_all_owned(void)
 
 static struct group *replica_of(uint32_t node, uint32_t partition)
 {
-    for (uint32_t k = 0; k < workers_of(cluster); k++) {
-        struct group *g = worker_group(node_of(cluster, node)->desks[k].worker, partition);
-        if (g != NULL) return g;
-    }
-    return NULL;
+    return worker_group(cluster_worker(cluster, node), partition);
 }
 
 static uint32_t partition_of(uint32_t node, uint16_t slot)
@@ -81,7 +69,7 @@ START_TEST(a_replica_that_missed_a_split_keeps_no_row_of_the_other_side)
     const uint16_t left_slot = kv_slot(kv_str("f")), right_slot = kv_slot(kv_str("b"));
     uint32_t absent = 0, spare = 0;
     char command[64];
-    start((struct cluster_options){.nodes = 4, .replicas = 3, .workers = (uint32_t)_i, .tune = keep_little_log});
+    start((struct cluster_options){.nodes = 4, .replicas = 3, .tune = keep_little_log});
     uint32_t parent = partition_of(1, left_slot);
     ck_assert(left_slot < right_slot && partition_of(1, right_slot) == parent);
     for (uint32_t node = 1; node <= 4; node++) *(replica_of(node, parent) != NULL ? &absent : &spare) = node;
@@ -150,18 +138,17 @@ static bool has_row(const struct worker *w, enum store_class class, uint32_t key
 START_TEST(the_scrub_removes_rows_outside_every_replica)
 {
     char why[256];
-    start((struct cluster_options){.nodes = 3, .workers = (uint32_t)_i, .tune = scrub_often});
+    start((struct cluster_options){.nodes = 3, .tune = scrub_often});
     ck_assert_str_eq(ask(1, "SADD kept a b"), ":2\r\n");
     cluster_crash(cluster, 3, SIM_KILL);
-    for (uint32_t k = 0; k < workers_of(cluster); k++)
-        plant_strays(node_of(cluster, 3)->desks[k].checkpoint, _i == 1 ? OVER_A_PAGE : 0);
+    plant_strays(node_of(cluster, 3)->checkpoint, OVER_A_PAGE);
     ck_assert(cluster_start(cluster, 3));
     ck_assert(!owner_check_rows(cluster, why, sizeof why));
-    RUN_UNTIL(sum_over_workers(owner_count_strays) == 0)
+    RUN_UNTIL(sum_over_nodes(owner_count_strays) == 0)
     run_s(1);
     cluster_crash(cluster, 3, SIM_POWER);
     ck_assert(cluster_start(cluster, 3));
-    ck_assert_uint_eq(sum_over_workers(owner_count_strays), 0);
+    ck_assert_uint_eq(sum_over_nodes(owner_count_strays), 0);
     assert_all_owned();
     ck_assert_str_eq(ask(3, "SCARD kept"), ":2\r\n");
     finish();
@@ -186,16 +173,32 @@ START_TEST(a_damaged_replica_and_ap_keyspaces_keep_their_rows)
 END_TEST
 
 /* What a restore sends before the head. */
-static void restore_elements(const char *key)
+static void put_elements(struct kv_buf *data)
 {
-    struct kv_buf data = {0};
-    kv_buf_append_u8(&data, BACKUP_ELEMENTS);
+    kv_buf_append_u8(data, BACKUP_ELEMENTS);
     for (int i = 0; i < ORPHANS; i++) {
         char suffix[32];
         (void)snprintf(suffix, sizeof suffix, "m1234member-%d", i);
-        backup_put_element(&data, kv_str(suffix), kv_str(""));
+        backup_put_element(data, kv_str(suffix), kv_str(""));
     }
+}
+
+static void restore_elements(const char *key)
+{
+    struct kv_buf data = {0};
+    put_elements(&data);
     ck_assert_str_eq(ask_args(1, KV_OP_KVRESTORE, (struct kv_slice[]){kv_str(key), kv_buf_slice(&data)}, 2), "+OK\r\n");
+    kv_buf_free(&data);
+}
+
+/* `keys` ends with NULL. */
+static void plant_orphans(const char *const *keys)
+{
+    struct kv_buf data = {0};
+    put_elements(&data);
+    old_rows_begin();
+    for (; *keys != NULL; keys++) old_rows_plant_restore(*keys, kv_buf_slice(&data));
+    old_rows_end();
     kv_buf_free(&data);
 }
 
@@ -213,31 +216,34 @@ static bool doctor_reports(void)
     return false;
 }
 
-static void finalize(void)
+static void scrub_never(void *context, struct config *c)
 {
-    ask_args(1, KV_OP_KVFINALIZE, NULL, 0);
-    ck_assert_msg(last.err == KV_OK, "%s", (const char *)last.text.data);
+    (void)context;
+    c->coordinator_enabled = false;
+    c->storage_scrub = 0;
+}
+
+/* Its first pass begins after a sixteenth of the interval. */
+static void begin_scrub(void)
+{
+    for (uint32_t node = 1; node <= cluster_size(cluster); node++) scrub_often(NULL, &node_of(cluster, node)->config);
 }
 
 /* All keys share one anchor. */
-START_TEST(the_scrub_reports_orphans_and_removes_them_at_level_4)
+START_TEST(the_scrub_removes_orphans)
 {
     enum { SETS = 8 };
     char keys[SETS + 2][200];
-    start((struct cluster_options){.nodes = _i == 0 ? 1 : 3, .workers = _i == 2 ? 2 : 1, .tune = scrub_often});
-    if (_i == 1) define_keyspace(KV_OP_KSCREATE, &(struct kv_keyspace){.name = kv_str("range"), .kind = KV_KEY_RANGE});
+    start((struct cluster_options){.nodes = _i == 0 ? 1 : 3, .tune = scrub_never});
+    if (_i == 2) define_keyspace(KV_OP_KSCREATE, &(struct kv_keyspace){.name = kv_str("range"), .kind = KV_KEY_RANGE});
     for (int i = 0; i < SETS + 2; i++) (void)snprintf(keys[i], sizeof keys[i], "{tag}%0150d", i);
     for (int i = 0; i < SETS; i++) ck_assert_str_eq(ask_about("SADD", keys[i], " a b c"), ":3\r\n");
-    restore_elements(keys[SETS]);
-    restore_elements(keys[SETS + 1]);
+    plant_orphans((const char *[]){keys[SETS], keys[SETS + 1], NULL});
     ck_assert_str_eq(ask_about("SET", keys[SETS + 1], " string"), "+OK\r\n");
 
-    RUN_UNTIL(sum_over_workers(reported) == 2 * (uint64_t)ORPHANS)
-    run_s(4);
-    ck_assert_uint_eq(sum_over_workers(owner_count_orphans), 2 * (uint64_t)ORPHANS * cluster_size(cluster));
-    ck_assert(doctor_reports());
-    finalize();
-    RUN_UNTIL(sum_over_workers(owner_count_orphans) == 0 && !doctor_reports())
+    ck_assert_uint_eq(sum_over_nodes(owner_count_orphans), 2 * (uint64_t)ORPHANS * cluster_size(cluster));
+    begin_scrub();
+    RUN_UNTIL(sum_over_nodes(owner_count_orphans) == 0 && !doctor_reports())
     assert_all_owned();
     for (int i = 0; i < SETS; i++) ck_assert_str_eq(ask_about("SISMEMBER", keys[i], " b"), ":1\r\n");
     ck_assert_str_eq(ask_about("GET", keys[SETS + 1], ""), "$6\r\nstring\r\n");
@@ -245,33 +251,31 @@ START_TEST(the_scrub_reports_orphans_and_removes_them_at_level_4)
 }
 END_TEST
 
-static void scrub_often_at_level_2(void *context, struct config *c)
-{
-    scrub_often(context, c);
-    c->cluster_feature_level = 2;
-    c->coordinator_enabled = false;
-}
-
-/* Level 2 stores elements under an anchor that a boundary cuts. Their head may be in the other partition. */
+/* Level 2 stored elements under an anchor that a boundary cuts. Their head may be in the other partition. */
 START_TEST(the_scrub_passes_over_elements_that_a_boundary_cuts)
 {
+    enum { CUT_KEYS = 8 };
     char key[ELEMENT_ANCHOR_BYTES + 3];
     struct kv_key at;
-    start((struct cluster_options){.nodes = 1, .workers = 1, .tune = scrub_often_at_level_2});
+    start((struct cluster_options){.nodes = 1, .tune = scrub_never});
     define_keyspace(KV_OP_KSCREATE, &(struct kv_keyspace){.name = kv_str("range"), .kind = KV_KEY_RANGE});
     (void)snprintf(key, sizeof key, "%0*d\x80", ELEMENT_ANCHOR_BYTES, 0);
     ck_assert_int_eq(kv_key_range(defaults.keyspace, kv_str(key), &at), KV_OK);
     ask_args(1, KV_OP_KVSPLIT, (struct kv_slice[]){kv_key_slice(&at)}, 1);
     ck_assert_int_eq(last.err, KV_OK);
     run_s(1);
-    for (int last_byte = 'a'; last_byte < 'i'; last_byte++) {
-        (void)snprintf(key, sizeof key, "%0*d\xF0%c", ELEMENT_ANCHOR_BYTES, 0, last_byte);
-        restore_elements(key);
+    char cut[CUT_KEYS][ELEMENT_ANCHOR_BYTES + 3];
+    const char *keys[1 + CUT_KEYS + 1] = {"orphan"};
+    for (int i = 0; i < CUT_KEYS; i++) {
+        (void)snprintf(cut[i], sizeof cut[i], "%0*d\xF0%c", ELEMENT_ANCHOR_BYTES, 0, 'a' + i);
+        keys[1 + i] = cut[i];
     }
-    restore_elements("orphan");
-    RUN_UNTIL(sum_over_workers(reported) > 0)
-    run_s(6);
-    ck_assert_uint_eq(sum_over_workers(reported), ORPHANS);
+    plant_orphans(keys);
+    ck_assert_uint_eq(sum_over_nodes(owner_count_orphans), (1 + CUT_KEYS) * (uint64_t)ORPHANS);
+    begin_scrub();
+    run_s(10);
+    ck_assert_uint_eq(sum_over_nodes(owner_count_orphans), CUT_KEYS * (uint64_t)ORPHANS);
+    ck_assert(!doctor_reports());
     finish();
 }
 END_TEST
@@ -280,7 +284,7 @@ END_TEST
 static void crowd_slot(void)
 {
     server_limits.sweep_rows = server_limits_least.sweep_rows;
-    start((struct cluster_options){.nodes = 3, .workers = 1, .tune = scrub_often});
+    start((struct cluster_options){.nodes = 3, .tune = scrub_never});
     for (int i = 0; i < CROWD; i++) {
         char key[20];
         (void)snprintf(key, sizeof key, "{tag}m%d", i);
@@ -291,11 +295,10 @@ static void crowd_slot(void)
 START_TEST(orphans_go_from_a_crowded_slot_under_writes)
 {
     crowd_slot();
-    for (const char *const *key = (const char *const[]){"{tag}a", "{tag}m", "{tag}z", NULL}; *key != NULL; key++)
-        restore_elements(*key);
-    RUN_UNTIL(sum_over_workers(reported) == 3 * (uint64_t)ORPHANS)
-    finalize();
-    for (int round = 0; sum_over_workers(owner_count_orphans) > 0; round++) {
+    plant_orphans((const char *[]){"{tag}a", "{tag}m", "{tag}z", NULL});
+    ck_assert_uint_eq(sum_over_nodes(owner_count_orphans), 3 * (uint64_t)ORPHANS * cluster_size(cluster));
+    begin_scrub();
+    for (int round = 0; sum_over_nodes(owner_count_orphans) > 0; round++) {
         ck_assert_int_lt(round, 1000);
         ask(1, round % 2 == 0 ? "SADD {tag}busy a" : "DEL {tag}busy");
         sim_run_until(sim, sim_now_ns(sim) + KV_MS(20));
@@ -316,11 +319,10 @@ END_TEST
 START_TEST(a_head_that_is_written_during_the_look_keeps_its_elements)
 {
     crowd_slot();
-    restore_elements("{tag}m0x");
-    RUN_UNTIL(sum_over_workers(reported) == ORPHANS)
-    finalize();
+    plant_orphans((const char *[]){"{tag}m0x", NULL});
+    begin_scrub();
     sim_run_until(sim, sim_now_ns(sim) + KV_MS(CROWD * NODE_TICK_MS * 3 / 4));
-    ck_assert_uint_gt(sum_over_workers(owner_count_orphans), 0);
+    ck_assert_uint_gt(sum_over_nodes(owner_count_orphans), 0);
     ck_assert_str_eq(ask(1, "SADD {tag}m0x new"), ":1\r\n");
     run_s(5);
     ck_assert_str_eq(ask(1, "SISMEMBER {tag}m0x new"), ":1\r\n");
@@ -341,19 +343,18 @@ static bool a_group_is_spent(void)
 
 START_TEST(the_search_for_an_owner_counts_as_work)
 {
-    start((struct cluster_options){.nodes = 3, .workers = 1, .tune = scrub_often});
+    start((struct cluster_options){.nodes = 3, .tune = scrub_never});
     for (uint32_t i = 0; i < server_limits_least.group_work_per_tick; i++) {
         char key[20];
         (void)snprintf(key, sizeof key, "{tag}%u", i);
         ck_assert_str_eq(ask_about("SET", key, " v"), "+OK\r\n");
     }
-    restore_elements("{tag}orphan");
-    RUN_UNTIL(sum_over_workers(reported) == ORPHANS)
+    plant_orphans((const char *[]){"{tag}orphan", NULL});
     server_limits.group_work_per_tick = server_limits_least.group_work_per_tick;
-    finalize();
+    begin_scrub();
     RUN_UNTIL(a_group_is_spent())
     server_limits = server_limits_default;
-    RUN_UNTIL(sum_over_workers(owner_count_orphans) == 0)
+    RUN_UNTIL(sum_over_nodes(owner_count_orphans) == 0)
     finish();
 }
 END_TEST
@@ -375,10 +376,10 @@ static enum kv_err restore_head(const char *key)
 /* One that began below level 4 loses its elements, and must not go on as if it had them. */
 START_TEST(a_paused_restore_outlasts_the_scrub_or_fails)
 {
-    start((struct cluster_options){.nodes = 3, .workers = 1, .tune = scrub_often});
-    restore_elements("early");
-    finalize();
-    RUN_UNTIL(sum_over_workers(owner_count_orphans) == 0)
+    start((struct cluster_options){.nodes = 3, .tune = scrub_never});
+    plant_orphans((const char *[]){"early", NULL});
+    begin_scrub();
+    RUN_UNTIL(sum_over_nodes(owner_count_orphans) == 0)
     restore_elements("late");
     run_s(6);
     ck_assert_int_eq(restore_head("early"), KV_CONDITION);
@@ -404,7 +405,7 @@ static enum kv_err sweep(const char *key, size_t bytes_cut)
 /* The search reads a checkpoint, so a key may have gained a head by the time that its entry is applied. */
 START_TEST(an_entry_removes_no_elements_that_have_a_head)
 {
-    start((struct cluster_options){.nodes = 3, .workers = 1});
+    start((struct cluster_options){.nodes = 3});
     ck_assert_str_eq(ask(1, "SADD set a b"), ":2\r\n");
     ck_assert_int_eq(sweep("set", 0), KV_CONDITION);
     ck_assert_int_eq(sweep("set", ELEMENT_DIGEST_BYTES), KV_BAD_ARGUMENT);
@@ -424,10 +425,10 @@ int main(void)
 {
     Suite *suite = suite_create("unowned");
     TCase *c = tcase_create("unowned");
-    tcase_add_loop_test(c, a_replica_that_missed_a_split_keeps_no_row_of_the_other_side, 1, 3);
-    tcase_add_loop_test(c, the_scrub_removes_rows_outside_every_replica, 1, 3);
+    tcase_add_test(c, a_replica_that_missed_a_split_keeps_no_row_of_the_other_side);
+    tcase_add_test(c, the_scrub_removes_rows_outside_every_replica);
     tcase_add_test(c, a_damaged_replica_and_ap_keyspaces_keep_their_rows);
-    tcase_add_loop_test(c, the_scrub_reports_orphans_and_removes_them_at_level_4, 0, 3);
+    tcase_add_loop_test(c, the_scrub_removes_orphans, 0, 3);
     tcase_add_test(c, the_scrub_passes_over_elements_that_a_boundary_cuts);
     tcase_add_test(c, orphans_go_from_a_crowded_slot_under_writes);
     tcase_add_test(c, a_head_that_is_written_during_the_look_keeps_its_elements);

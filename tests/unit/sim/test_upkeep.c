@@ -263,19 +263,17 @@ static uint32_t turns_to_compact(const struct worker *w)
 
 START_TEST(no_compaction_begins_while_another_node_compacts)
 {
-    for (uint32_t k = 0; k < 2; k++) {
-        start((struct cluster_options){.nodes = 3, .workers = 2});
-        const struct worker *slow = node_of(cluster, 2)->desks[k].worker, *other = node_of(cluster, 3)->desks[k].worker;
-        struct checkpoint_ops ops = *slow->o.checkpoint->ops;
-        ops.compact = compact_slowly;
-        slow->o.checkpoint->ops = &ops;
-        is_compaction_over = false;
-        store_compact(slow->store);
-        ck_assert_uint_eq(turns_to_compact(other), 0);
-        is_compaction_over = true;
-        ck_assert_uint_gt(turns_to_compact(other), 0);
-        finish();
-    }
+    start((struct cluster_options){.nodes = 3});
+    const struct worker *slow = cluster_worker(cluster, 2), *other = cluster_worker(cluster, 3);
+    struct checkpoint_ops ops = *slow->o.checkpoint->ops;
+    ops.compact = compact_slowly;
+    slow->o.checkpoint->ops = &ops;
+    is_compaction_over = false;
+    store_compact(slow->store);
+    ck_assert_uint_eq(turns_to_compact(other), 0);
+    is_compaction_over = true;
+    ck_assert_uint_gt(turns_to_compact(other), 0);
+    finish();
 }
 END_TEST
 

@@ -44,9 +44,9 @@ static uint32_t set_until_next_hour(void)
     return each("EXISTS absolute", "", ":1\r\n");
 }
 
-static void begin(uint32_t nodes, uint32_t workers)
+static void begin(uint32_t nodes)
 {
-    start((struct cluster_options){.nodes = nodes, .workers = workers});
+    start((struct cluster_options){.nodes = nodes});
     ck_assert_uint_eq(each("SET old", " v EX 3600", "+OK\r\n"), KEYS);
 }
 
@@ -71,7 +71,7 @@ START_TEST(one_wrong_clock_with_a_node_down_deletes_nothing)
 {
     for (uint32_t i = 0; i < 4; i++) {
         int64_t error_s = i % 2 == 0 ? DAY_S : -DAY_S;
-        begin(3, 1 + i % 2);
+        begin(3);
         cluster_crash(cluster, 3, SIM_KILL);
         jump(2, 2, error_s);
         restart(i < 2 ? 2 : 1, 2);
@@ -89,7 +89,7 @@ END_TEST
 START_TEST(keys_expire_during_a_long_stop)
 {
     for (uint32_t nodes = 1; nodes <= 3; nodes += 2) {
-        begin(nodes, 1);
+        begin(nodes);
         for (uint32_t node = 1; node <= nodes; node++) cluster_crash(cluster, node, SIM_KILL);
         jump(1, nodes, DAY_S);
         for (uint32_t node = 1; node <= nodes; node++) ck_assert(cluster_start(cluster, node));
@@ -105,7 +105,7 @@ END_TEST
 
 START_TEST(keys_expire_on_a_node_that_restarts_cut_off)
 {
-    begin(3, 1);
+    begin(3);
     ck_assert_uint_eq(each("SET brief", " v EX 3", "+OK\r\n"), KEYS);
     run_ms(1000);
     cut_off(1 << 1);
@@ -121,7 +121,7 @@ END_TEST
 /* Its repair begins, and the others send it rows, before it has heard their clocks. */
 START_TEST(a_wrong_start_leaves_no_trace_in_later_ap_writes)
 {
-    begin(3, 1);
+    begin(3);
     create_ap("a", KV_KEY_HASH);
     cut_off(1 << 2);
     jump(2, 2, DAY_S);
@@ -147,7 +147,7 @@ END_TEST
 
 START_TEST(a_lone_node_survives_a_jump_and_is_reset_after_a_wrong_start)
 {
-    begin(1, 2);
+    begin(1);
     jump(1, 1, DAY_S);
     run_ms(2000);
     ck_assert(cluster_worker(cluster, 1)->clock.alarm);
@@ -174,7 +174,7 @@ static const char *increment(uint64_t sequence)
 
 START_TEST(a_reset_revives_no_key_and_no_dedup_record)
 {
-    begin(3, 1);
+    begin(3);
     ck_assert_str_eq(increment(1), ":1\r\n");
     jump(1, 3, DAY_S);
     run_ms(2000);
@@ -237,7 +237,7 @@ END_TEST
 /* The next leader proposes its first entry before it has applied the reset. */
 START_TEST(a_reset_outlives_its_leader)
 {
-    begin(3, 1);
+    begin(3);
     jump(1, 3, DAY_S);
     run_ms(2000);
     ck_assert_uint_eq(each("SET other", " v", "+OK\r\n"), KEYS);
@@ -258,7 +258,7 @@ END_TEST
 /* Its first entry has no stamp of the group clock, and no write follows. */
 START_TEST(keys_expire_under_a_new_leader_whose_group_clock_is_ahead)
 {
-    begin(3, 1);
+    begin(3);
     jump(1, 3, -HOUR_S);
     run_ms(2000);
     ck_assert_uint_eq(each("SET brief", " v EX 6", "+OK\r\n"), KEYS);
@@ -274,7 +274,7 @@ END_TEST
 /* It learns that only from the entries behind its checkpoint, which it reads back from disk. */
 START_TEST(keys_expire_under_a_new_leader_whose_log_is_ahead)
 {
-    begin(1, 1);
+    begin(1);
     jump(1, 1, HOUR_S / 2);
     restart(1, 1);
     ck_assert_uint_eq(each("SET brief", " v EX 6", "+OK\r\n"), KEYS);
@@ -290,7 +290,7 @@ END_TEST
 
 START_TEST(a_transaction_amid_a_reset_deletes_no_live_key)
 {
-    begin(3, 1);
+    begin(3);
     jump(1, 3, DAY_S);
     run_ms(2000);
     ck_assert_uint_eq(each("SET other", " v", "+OK\r\n"), KEYS);
@@ -321,7 +321,7 @@ static enum kv_err merge_first_two(void)
 START_TEST(a_merge_amid_a_reset_deletes_no_live_key)
 {
     for (uint32_t first_reset = 1; first_reset <= 2; first_reset++) {
-        begin(3, 1);
+        begin(3);
         jump(1, 3, DAY_S);
         run_ms(2000);
         ck_assert_uint_eq(each("SET other", " v", "+OK\r\n"), KEYS);
@@ -341,7 +341,7 @@ END_TEST
 
 START_TEST(a_reset_that_stalls_says_so_and_lets_writes_go_on)
 {
-    begin(3, 1);
+    begin(3);
     jump(1, 3, DAY_S);
     run_ms(2000);
     ck_assert_uint_eq(each("SET other", " v", "+OK\r\n"), KEYS);
@@ -363,7 +363,7 @@ END_TEST
 START_TEST(an_empty_node_gives_ap_keys_their_whole_lifetime)
 {
     for (uint32_t wrong = 1; wrong <= 2; wrong++) {
-        begin(3, 1);
+        begin(3);
         struct kv_keyspace k = {.name = kv_str("a"), .kind = KV_KEY_HASH, .partitions = 1, .mode = KV_MODE_AP};
         define_keyspace(KV_OP_KSCREATE, &k);
         run_ms(2000);
@@ -413,56 +413,28 @@ static void restart_with_node_2_and_expect_the_time_of_node_1(void)
 
 START_TEST(a_node_that_starts_with_the_time_of_its_stop_misleads_nobody)
 {
-    for (uint32_t workers = 1; workers <= 2; workers++) {
-        begin(3, workers);
-        stop_node_2_after_a_checkpoint();
-        jump(1, 1, DAY_S);
-        jump(3, 3, DAY_S);
-        run_ms(4000);
-        restart_with_node_2_and_expect_the_time_of_node_1();
-        end();
-    }
-}
-END_TEST
-
-START_TEST(the_group_clocks_of_every_worker_count)
-{
-    start((struct cluster_options){.nodes = 3, .workers = 2});
+    begin(3);
     stop_node_2_after_a_checkpoint();
     jump(1, 1, DAY_S);
     jump(3, 3, DAY_S);
     run_ms(4000);
-    struct worker *w = cluster_worker(cluster, 1);
-    char command[] = "SET 0 v";
-    for (struct kv_key key;; command[4]++) {
-        ck_assert(command[4] <= 'z' && kv_key_hash(KV_KEYSPACE_DEFAULT, kv_slice(command + 4, 1), &key) == KV_OK);
-        if (worker_group(w, map_find(w, kv_key_slice(&key))->id) == NULL) break;
-    }
-    ck_assert_uint_lt(w->expiry->reset.latest_ms, env_wall_ms(w->env) - UINT64_C(1000) * HOUR_S);
-    ck_assert_str_eq(ask(1, command), "+OK\r\n");
-    cluster_crash(cluster, 3, SIM_KILL);
-    restart(1, 2);
-    ck_assert_uint_eq(each("SET new", " v EX 3600", "+OK\r\n"), KEYS);
-    restart(3, 3);
-    ck_assert_uint_eq(each("EXISTS new", "", ":1\r\n"), KEYS);
+    restart_with_node_2_and_expect_the_time_of_node_1();
     end();
 }
 END_TEST
 
 START_TEST(a_node_that_missed_a_reset_misleads_nobody)
 {
-    for (uint32_t workers = 1; workers <= 2; workers++) {
-        begin(3, workers);
-        jump(1, 3, DAY_S);
-        run_ms(4000);
-        stop_node_2_after_a_checkpoint();
-        jump(1, 1, -DAY_S);
-        jump(3, 3, -DAY_S);
-        run_ms(4000);
-        reset_clocks();
-        restart_with_node_2_and_expect_the_time_of_node_1();
-        end();
-    }
+    begin(3);
+    jump(1, 3, DAY_S);
+    run_ms(4000);
+    stop_node_2_after_a_checkpoint();
+    jump(1, 1, -DAY_S);
+    jump(3, 3, -DAY_S);
+    run_ms(4000);
+    reset_clocks();
+    restart_with_node_2_and_expect_the_time_of_node_1();
+    end();
 }
 END_TEST
 
@@ -482,7 +454,7 @@ static void put_over_http(const char *wanted)
 START_TEST(a_sibling_gets_no_deadline_from_an_unchecked_clock)
 {
     char why[256];
-    begin(3, 1);
+    begin(3);
     struct kv_keyspace k = {.name = kv_str("a"), .kind = KV_KEY_HASH, .partitions = 1, .mode = KV_MODE_AP};
     k.conflict = KV_CONFLICT_SIBLINGS;
     define_keyspace(KV_OP_KSCREATE, &k);
@@ -518,4 +490,4 @@ UNIT_MAIN("wall_clocks", one_wrong_clock_with_a_node_down_deletes_nothing, keys_
           keys_expire_under_a_new_leader_whose_log_is_ahead, a_reset_takes_many_long_keys_and_records_in_pages,
           a_reset_that_stalls_says_so_and_lets_writes_go_on, an_empty_node_gives_ap_keys_their_whole_lifetime,
           a_node_that_starts_with_the_time_of_its_stop_misleads_nobody, a_node_that_missed_a_reset_misleads_nobody,
-          the_group_clocks_of_every_worker_count, a_sibling_gets_no_deadline_from_an_unchecked_clock)
+          a_sibling_gets_no_deadline_from_an_unchecked_clock)

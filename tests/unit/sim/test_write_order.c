@@ -1,6 +1,5 @@
 /* Writes that follow each other through one node keep their order, and succeed, whatever their partition does. */
 #include "server/net/peer.h"
-#include "server/net/siblings.h"
 #include "server/request/pace.h"
 #include "tests/sim/cluster_impl.h"
 #include "tests/unit/sim/transactions.h"
@@ -55,7 +54,7 @@ static void write_for(uint32_t ms)
     for (uint32_t i = 0; i < ms; i++, run_for(KV_MS(1))) increment_all();
 }
 
-/* With two workers, a merge is refused until its replicas are on the same one. */
+/* A merge is refused while a side is still being born. */
 static void reshape_under_writes(enum kv_op op, const char *key)
 {
     for (int tries = 0; tries == 0 || last.err != KV_OK; tries++) {
@@ -67,9 +66,9 @@ static void reshape_under_writes(enum kv_op op, const char *key)
 }
 
 /* Two of the nodes hold no replica. */
-static void start_writing(uint32_t workers)
+static void start_writing(void)
 {
-    start((struct cluster_options){.nodes = NODES, .replicas = 3, .workers = workers, .tune = keep_placement});
+    start((struct cluster_options){.nodes = NODES, .replicas = 3, .tune = keep_placement});
     define_keyspace(KV_OP_KSCREATE, &(struct kv_keyspace){.name = kv_str("t"), .partitions = 1, .replicas = 3});
     for (uint32_t i = 0; i < NODES * KEYS; i++) {
         struct stream *s = &streams[i / KEYS][i % KEYS];
@@ -87,9 +86,9 @@ static void finish_writing(void)
     finish();
 }
 
-static void check_reshaping(uint32_t workers)
+START_TEST(through_splits_and_merges)
 {
-    start_writing(workers);
+    start_writing();
     for (int round = 0; round < 3; round++) {
         reshape_under_writes(KV_OP_KVSPLIT, "h");
         reshape_under_writes(KV_OP_KVSPLIT, "p");
@@ -99,24 +98,13 @@ static void check_reshaping(uint32_t workers)
     }
     finish_writing();
 }
-
-START_TEST(through_splits_and_merges)
-{
-    check_reshaping(1);
-}
-END_TEST
-
-START_TEST(through_splits_and_merges_with_two_workers)
-{
-    check_reshaping(2);
-}
 END_TEST
 
 START_TEST(beside_a_large_command)
 {
     server_limits.command_write_bytes = 512;
     server_limits.bulk_chunk_bytes = 800;
-    start_writing(1);
+    start_writing();
     for (int i = 0; i < 10; i++) ask(1, "RPUSH source an-element-of-a-list-that-is-copied-in-chunks");
     for (uint32_t node = 1; node <= NODES; node++) {
         write_for(10);
@@ -129,12 +117,11 @@ START_TEST(beside_a_large_command)
 }
 END_TEST
 
-/* Hands the partitions of the keyspace to NODE. Returns how many of them a second worker gave away. */
-static uint32_t transfer_all(uint32_t node)
+/* Hands the partitions of the keyspace to NODE. */
+static void transfer_all(uint32_t node)
 {
-    uint32_t by_second_worker = 0;
-    for (uint32_t i = 0; i < 3 * 2; i++) {
-        struct worker *w = node_of(cluster, 1 + i / 2)->desks[i % 2].worker;
+    for (uint32_t from = 1; from <= 3; from++) {
+        struct worker *w = cluster_worker(cluster, from);
         for (uint32_t at = 0; w != NULL && at < w->map->range_count; at++) {
             struct group *g = worker_group(w, w->map->ranges[at]->id);
             if (g == NULL || g->descriptor.keyspace != defaults.keyspace || !group_leads(g)) continue;
@@ -142,28 +129,23 @@ static uint32_t transfer_all(uint32_t node)
                 if (g->descriptor.replicas[k].node == node && w->node_id != node)
                     raft_transfer(g->raft, g->descriptor.replicas[k].id, env_now_ns(w->env));
             group_touch(g);
-            by_second_worker += i % 2;
         }
     }
-    return by_second_worker;
 }
 
-/* A node's second worker takes over while that node's writes are still on their way to the leader before last. */
-START_TEST(through_changes_of_leader_with_two_workers)
+/* A node takes over while its writes are still on their way to the leader before last. */
+START_TEST(through_changes_of_leader)
 {
-    start_writing(2);
+    start_writing();
     reshape_under_writes(KV_OP_KVSPLIT, "h");
-    run_for(KV_SECONDS(10)); /* until the workers have shared the partitions */
     sim_link_delay(sim, cluster_host(cluster, 1), cluster_host(cluster, 2), KV_MS(60));
     sim_link_delay(sim, cluster_host(cluster, 2), cluster_host(cluster, 1), KV_MS(60));
-    uint32_t by_second_worker = 0;
     for (uint32_t round = 0; round < 4; round++) {
-        by_second_worker += transfer_all(3);
+        transfer_all(3);
         write_for(20);
         transfer_all(1 + round % 2);
         write_for(300);
     }
-    ck_assert_uint_gt(by_second_worker, 1);
     finish_writing();
 }
 END_TEST
@@ -189,7 +171,7 @@ static bool is_led(uint32_t partition)
 START_TEST(through_a_split_that_the_leader_applies_last)
 {
     struct answer split = {0};
-    start_writing(1);
+    start_writing();
     uint32_t leader = leader_of("a");
     struct group *g = worker_group(cluster_worker(cluster, leader), partition_at(leader, "a"));
     only_writer = leader; /* the others would fence the new partition for their own writes */
@@ -213,7 +195,7 @@ END_TEST
 START_TEST(through_a_split_that_a_former_leader_applies_late)
 {
     struct answer split = {0};
-    start_writing(1);
+    start_writing();
     uint32_t leader = leader_of("a");
     struct group *g = worker_group(cluster_worker(cluster, leader), partition_at(leader, "a"));
     only_writer = leader;
@@ -242,14 +224,14 @@ static void check_line(struct request *r, const struct kv_reply *reply)
     if (reply->err == KV_OK) return;
     ck_assert_uint_eq(r->body.line, SENDERS_LINE);
     ck_assert_uint_eq(reply->partition, SENDERS_LINE);
-    *(uint32_t *)r->owner += sibling_is_way(r->forward_node);
+    ++*(uint32_t *)r->owner;
 }
 
 /* The sender may know the key's partition by an older id. Only by that id are the writes behind it refused too. */
-START_TEST(a_second_workers_refusal_names_the_senders_line)
+START_TEST(a_refusal_names_the_senders_line)
 {
-    uint32_t refused_by_second_worker = 0;
-    start_writing(2);
+    uint32_t refused = 0;
+    start_writing();
     reshape_under_writes(KV_OP_KVSPLIT, "h");
     run_for(KV_SECONDS(10));
     for (uint32_t target = 1; target <= 3; target++, run_for(KV_MS(100))) {
@@ -262,11 +244,11 @@ START_TEST(a_second_workers_refusal_names_the_senders_line)
             r->body.keyspace = defaults.keyspace;
             r->body.line = SENDERS_LINE;
             r->done = check_line;
-            r->owner = &refused_by_second_worker;
+            r->owner = &refused;
             request_start(r);
         }
     }
-    ck_assert_uint_gt(refused_by_second_worker, 0);
+    ck_assert_uint_gt(refused, 0);
     finish_writing();
 }
 END_TEST
@@ -290,14 +272,14 @@ START_TEST(a_limited_rate_delays_no_refusal)
         last.done = false;
         ck_assert(pace_admit(r) && r->is_admitted);
         if (i == 0) request_send_back_to_wait(r);
-        else request_finish(r, &(struct kv_reply){.err = KV_NO_SPACE}); /* as from a second worker */
+        else request_finish(r, &(struct kv_reply){.err = KV_NO_SPACE});
         ck_assert(last.done && last.err == (i == 0 ? KV_NOT_LEADER : KV_NO_SPACE));
     }
     finish();
 }
 END_TEST
 
-enum { SPREAD_KEYS = 32 }; /* some for each worker of each node */
+enum { SPREAD_KEYS = 32 }; /* some for each node */
 
 static void send_to_each_key(enum kv_op op, struct answer answers[SPREAD_KEYS])
 {
@@ -345,10 +327,10 @@ static void set_queues_full(bool is_full, uint32_t except)
 }
 
 /* Node 1 sends INCR and then DEL for each key. Each INCR fails, and the replies are lost with the link. */
-static void check_lost_failures(uint32_t workers, bool fills_disks, uint32_t gap_ms)
+static void check_lost_failures(bool fills_disks, uint32_t gap_ms)
 {
     struct answer increments[SPREAD_KEYS] = {0}, deletes[SPREAD_KEYS] = {0};
-    start((struct cluster_options){.nodes = 3, .workers = workers});
+    start((struct cluster_options){.nodes = 3});
     run_for(KV_SECONDS(10));
     defaults.deadline_ms = 30000;
     if (fills_disks) set_disks_full(true);
@@ -379,19 +361,19 @@ static void check_lost_failures(uint32_t workers, bool fills_disks, uint32_t gap
 
 START_TEST(behind_a_lost_failure_in_the_same_turn)
 {
-    for (uint32_t workers = 1; workers <= 2; workers++) check_lost_failures(workers, true, 0);
+    check_lost_failures(true, 0);
 }
 END_TEST
 
 START_TEST(behind_a_lost_failure_for_a_full_disk)
 {
-    for (uint32_t workers = 1; workers <= 2; workers++) check_lost_failures(workers, true, 30);
+    check_lost_failures(true, 30);
 }
 END_TEST
 
 START_TEST(behind_a_lost_failure_for_a_full_queue)
 {
-    for (uint32_t workers = 1; workers <= 2; workers++) check_lost_failures(workers, false, 30);
+    check_lost_failures(false, 30);
 }
 END_TEST
 
@@ -408,7 +390,7 @@ START_TEST(a_full_disk_fails_a_mixed_pipeline_in_one_round)
 {
     struct answer deletes[SPREAD_KEYS] = {0};
     uint32_t failed = 0;
-    start((struct cluster_options){.nodes = 3, .workers = 1});
+    start((struct cluster_options){.nodes = 3});
     run_for(KV_SECONDS(10));
     set_disks_full(true);
     struct kv_slice key = kv_str("a");
@@ -459,7 +441,7 @@ static struct answer locking;
 /* Keeps "a" locked for that long. Returns the node that neither leads it nor coordinates. */
 static uint32_t start_locked(uint32_t ms)
 {
-    start_partitioned(1);
+    start_partitioned();
     run_for(KV_SECONDS(5));
     uint32_t coordinator = leader_of("a") % 3 + 1;
     send_txn(coordinator, "INCR a;INCR z", &locking);
@@ -572,11 +554,11 @@ START_TEST(a_slow_link_gives_a_resent_write_no_more_time)
 }
 END_TEST
 
-UNIT_MAIN("write order", through_splits_and_merges, through_splits_and_merges_with_two_workers, beside_a_large_command,
-          through_changes_of_leader_with_two_workers, through_a_split_that_a_former_leader_applies_late,
-          a_second_workers_refusal_names_the_senders_line, a_limited_rate_delays_no_refusal,
-          behind_a_lost_failure_in_the_same_turn, behind_a_lost_failure_for_a_full_disk,
-          behind_a_lost_failure_for_a_full_queue, through_a_split_that_the_leader_applies_last,
-          a_full_disk_fails_a_mixed_pipeline_in_one_round, a_timeout_behind_a_lock_disturbs_no_other_write,
-          a_refused_line_waits_for_no_lock_and_leaves_no_doubt, behind_a_lost_timeout,
-          a_resent_write_may_still_wait_for_a_large_command, a_slow_link_gives_a_resent_write_no_more_time)
+UNIT_MAIN("write order", through_splits_and_merges, beside_a_large_command, through_changes_of_leader,
+          through_a_split_that_a_former_leader_applies_late, a_refusal_names_the_senders_line,
+          a_limited_rate_delays_no_refusal, behind_a_lost_failure_in_the_same_turn,
+          behind_a_lost_failure_for_a_full_disk, behind_a_lost_failure_for_a_full_queue,
+          through_a_split_that_the_leader_applies_last, a_full_disk_fails_a_mixed_pipeline_in_one_round,
+          a_timeout_behind_a_lock_disturbs_no_other_write, a_refused_line_waits_for_no_lock_and_leaves_no_doubt,
+          behind_a_lost_timeout, a_resent_write_may_still_wait_for_a_large_command,
+          a_slow_link_gives_a_resent_write_no_more_time)

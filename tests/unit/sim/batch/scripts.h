@@ -33,7 +33,7 @@ static inline int number_of(struct answer *a)
     return number;
 }
 
-/* Of the key's partition, at its leader. With one worker only. */
+/* Of the key's partition, at its leader. */
 static inline uint64_t applied_at(const char *key)
 {
     struct worker *w = cluster_worker(cluster, leader_of(key));

@@ -18,7 +18,7 @@ static void expect_each_once(int count)
 
 START_TEST(scripts_on_one_key_share_entries)
 {
-    start_partitioned(1);
+    start_partitioned();
     teach(INCR);
     uint64_t before = applied_at("a");
     for (uint32_t i = 0; i < MANY; i++) send_script(1 + i % 3, KV_OP_EVAL, INCR, "a", &answers[i]);
@@ -38,7 +38,7 @@ START_TEST(a_member_that_fails_leaves_the_others_alone)
 {
     static const char *const sources[] = {INCR, "redis.call('incr', KEYS[1]) return string.rep('x', 200)",
                                           "redis.call('incr', KEYS[1]) return redis.call('lpop', KEYS[1])", INCR};
-    start_partitioned(1);
+    start_partitioned();
     for (int i = 0; i < 3; i++) teach(sources[i]);
     server_limits.txn_reply_bytes = 190;
     uint64_t before = applied_at("a");
@@ -55,7 +55,7 @@ END_TEST
 
 START_TEST(nothing_is_fetched)
 {
-    start_partitioned(1);
+    start_partitioned();
     server_limits.txn_read_bytes = 512;
     server_limits.txn_keys = 4;
     uint64_t before = applied_at("a");
@@ -70,7 +70,7 @@ END_TEST
 
 START_TEST(the_keys_that_a_script_finds_are_limited)
 {
-    start_partitioned(1);
+    start_partitioned();
     server_limits.txn_keys = 4;
     server_limits.txn_found_keys = 20;
     const char *few = "for i = 1, 19 do redis.call('get', 'b' .. i) end " INCR;
@@ -90,7 +90,7 @@ END_TEST
 START_TEST(a_script_that_writes_nothing_logs_nothing)
 {
     static const char get[] = "return redis.call('get', KEYS[1])";
-    start_partitioned(1);
+    start_partitioned();
     ask(1, "SET a 1");
     uint64_t before = applied_at("a");
     for (uint32_t node = 1; node <= 3; node++) {
@@ -118,7 +118,7 @@ END_TEST
 
 START_TEST(other_partitions_need_a_coordinator)
 {
-    start_partitioned(1);
+    start_partitioned();
     for (int n = 1; n <= 12; n++) {
         send_script(2, KV_OP_EVAL, "redis.call('incr', KEYS[1]) return redis.call('incr', 'z')", "a", answers);
         ck_assert_int_eq(number_of(answers), n);
@@ -133,7 +133,7 @@ END_TEST
 
 START_TEST(the_leader_borrows_a_source)
 {
-    start_partitioned(2);
+    start_partitioned();
     uint32_t node = leader_of("a") % 3 + 1;
     ask_script(node, KV_OP_EVAL_RO, "return 5", "z"); /* which does not store it */
     ck_assert_str_eq(ask_script(node, KV_OP_EVALSHA, "4ca238f611c9d0ae4e9a75a5dbac22aedc379801", "a"), ":5\r\n");
@@ -147,7 +147,7 @@ START_TEST(scripts_writes_and_locks_take_turns)
 {
     enum { KINDS = 3, CLIENTS = 4 * KINDS };
     int done[KINDS] = {0}, total = 0;
-    start_partitioned(1);
+    start_partitioned();
     teach(INCR);
     for (int i = 0; i < CLIENTS; i++) answers[i] = (struct answer){.done = true};
     for (int step = 0; step < 2000; step++) {
@@ -176,7 +176,7 @@ END_TEST
 
 START_TEST(a_batch_behind_a_write_to_its_key_runs_again)
 {
-    start_partitioned(1);
+    start_partitioned();
     teach(INCR);
     uint32_t leader = leader_of("a");
     uint64_t before = applied_at("a");
@@ -194,7 +194,7 @@ START_TEST(pipelined_msets_and_dels_of_one_partition_share_entries)
 {
     struct test_socket s;
     struct kv_buf expected = {0};
-    start_partitioned(1);
+    start_partitioned();
     client_env = sim_host_env(sim_host_add(sim, "10.0.1.1"));
     socket_open(&s, CLUSTER_RESP_PORT);
     redis_text(&s, "SELECT t");
@@ -224,7 +224,7 @@ START_TEST(a_large_pipelined_mset_of_one_partition_is_no_transaction)
     struct test_socket s;
     server_limits.batch_bytes = 200;
     server_limits.txn_write_bytes = 400;
-    start_partitioned(1);
+    start_partitioned();
     client_env = sim_host_env(sim_host_add(sim, "10.0.1.1"));
     socket_open(&s, CLUSTER_RESP_PORT);
     redis_text(&s, "SELECT t");
@@ -242,7 +242,7 @@ START_TEST(a_pipeline_joins_a_batch_and_keeps_its_order)
 {
     struct test_socket s;
     struct kv_buf expected = {0};
-    start_partitioned(1);
+    start_partitioned();
     client_env = sim_host_env(sim_host_add(sim, "10.0.1.1"));
     teach(INCR);
     socket_open(&s, CLUSTER_RESP_PORT);
@@ -273,7 +273,7 @@ START_TEST(a_refused_script_lets_no_later_one_overtake)
 {
     static const char push[] = "return redis.call('rpush', 'z', ARGV[1])";
     struct test_socket s;
-    start_partitioned(1);
+    start_partitioned();
     client_env = sim_host_env(sim_host_add(sim, "10.0.1.1"));
     teach(push);
     socket_open(&s, CLUSTER_RESP_PORT);
@@ -298,7 +298,7 @@ END_TEST
 
 START_TEST(waiting_scripts_keep_no_loop_busy)
 {
-    start_partitioned(1);
+    start_partitioned();
     teach(INCR);
     uint32_t leader = leader_of("a");
     const struct worker *w = cluster_worker(cluster, leader);
@@ -317,7 +317,7 @@ START_TEST(a_version_stands_for_one_value)
 {
     static const char blind[] = "redis.call('incr','a')";
     char text[64];
-    start_partitioned(1);
+    start_partitioned();
     teach(blind);
     (void)snprintf(text, sizeof text, "EVAL %s 1 a;GET a", blind);
     options.flags = KV_TXN_VERSIONS;
@@ -332,7 +332,7 @@ START_TEST(scripts_that_return_versions_of_different_keys_share_an_entry)
 {
     static const char blind[] = "return(redis.call('incr',KEYS[1]))";
     char text[64];
-    start_partitioned(1);
+    start_partitioned();
     teach(blind);
     uint64_t before = applied_at("a");
     options.flags = KV_TXN_ROLLBACK | KV_TXN_VERSIONS | KV_TXN_RECEIPT; /* as POST /v1/txn */
@@ -351,7 +351,7 @@ END_TEST
 
 START_TEST(a_slow_script_does_not_wait_until_its_deadline)
 {
-    start_partitioned(1);
+    start_partitioned();
     teach(INCR);
     uint32_t leader = leader_of("a");
     struct worker *w = cluster_worker(cluster, leader);
@@ -384,7 +384,7 @@ START_TEST(a_feed_gets_the_events_of_each_member)
     static const char flip[] = "return redis.call('del', KEYS[1]) == 1 and 0 or redis.call('incr', KEYS[1])";
     struct feed_watch *watch;
     const char *why;
-    start_partitioned(1);
+    start_partitioned();
     struct kv_keyspace k = *keyspaces_find(cluster_worker(cluster, 1), defaults.keyspace);
     k.name = kv_str("t");
     k.alters_feed = true;

@@ -54,12 +54,12 @@ static void send_numbered(uint32_t node, uint64_t sequence, struct answer *a)
     defaults.sequence = 0;
 }
 
-static void strike_every_moment(enum fault fault, uint32_t workers)
+static void strike_every_moment(enum fault fault)
 {
     bool loses_origin = fault == KILL_ORIGIN || fault == POWER_LOSS;
     struct answer answers[SCRIPTS] = {0};
     int count = 0;
-    start_partitioned(workers);
+    start_partitioned();
     defaults.deadline_ms = 10000;
     for (size_t moment = 0; moment < sizeof moments_us / sizeof moments_us[0]; moment++) {
         teach(SCRIPT);
@@ -93,35 +93,34 @@ static void strike_every_moment(enum fault fault, uint32_t workers)
 
 START_TEST(the_leader_dies)
 {
-    strike_every_moment(KILL_LEADER, 1);
-    strike_every_moment(KILL_LEADER, 2);
+    strike_every_moment(KILL_LEADER);
 }
 END_TEST
 
 START_TEST(the_client_sends_it_again)
 {
-    strike_every_moment(KILL_ORIGIN, 1);
-    strike_every_moment(POWER_LOSS, 1);
+    strike_every_moment(KILL_ORIGIN);
+    strike_every_moment(POWER_LOSS);
 }
 END_TEST
 
 START_TEST(leadership_moves)
 {
-    strike_every_moment(PAUSE_LEADER, 1);
-    strike_every_moment(HAND_OVER, 1);
+    strike_every_moment(PAUSE_LEADER);
+    strike_every_moment(HAND_OVER);
 }
 END_TEST
 
 START_TEST(the_origin_sends_it_again)
 {
-    strike_every_moment(RESET_LINKS, 1);
+    strike_every_moment(RESET_LINKS);
 }
 END_TEST
 
 START_TEST(partitions_split_and_merge)
 {
-    strike_every_moment(SPLIT, 1);
-    strike_every_moment(MERGE, 1);
+    strike_every_moment(SPLIT);
+    strike_every_moment(MERGE);
 }
 END_TEST
 
@@ -131,7 +130,7 @@ START_TEST(a_script_that_is_resent_and_returned_runs_once)
     struct script_sha sha = script_sha_of(kv_str(INCR));
     struct answer answer = {0};
     for (uint32_t i = 0; i < 2; i++) {
-        start_partitioned(1);
+        start_partitioned();
         uint32_t leader = leader_of("a"), origin = (leader + i) % 3 + 1;
         ask_args(origin, KV_OP_EVAL_RO, (struct kv_slice[]){kv_str(INCR), kv_str("0")}, 2); /* only it has the source */
         ck_assert_str_eq(ask_script(origin, KV_OP_EVALSHA, sha.text, "a"), ":1\r\n");
@@ -148,7 +147,7 @@ END_TEST
 START_TEST(a_leader_that_is_cut_off_answers_no_read)
 {
     struct answer stale = {0};
-    start_partitioned(1);
+    start_partitioned();
     teach("return redis.call('get', KEYS[1])");
     ask(1, "SET a old");
     uint32_t leader = leader_of("a"), other = leader % 3 + 1;

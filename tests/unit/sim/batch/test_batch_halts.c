@@ -6,7 +6,7 @@
 START_TEST(help_in_a_script_is_an_ordinary_reply)
 {
     static const char *const commands[] = {"object", "xinfo", "xgroup"};
-    start_partitioned(1);
+    start_partitioned();
     for (int i = 0; i < 6; i++) {
         char text[120], expected[80];
         const char *to = i % 2 == 0 ? "b" : "z"; /* in a batch, and across partitions */

@@ -22,7 +22,7 @@ START_TEST(a_script_sees_what_is_committed_but_not_applied)
 {
     static const char get[] = "return redis.call('get', KEYS[1])";
     struct answer write = {0}, read = {0};
-    start_partitioned(1);
+    start_partitioned();
     teach(get);
     ask(1, "SET a old");
     uint32_t leader = leader_of("a");
@@ -51,7 +51,7 @@ static void expect_receivers(uint32_t node, const char *reply)
 START_TEST(publish_counts_the_subscribers_of_the_clients_node)
 {
     struct test_socket s;
-    start_partitioned(2);
+    start_partitioned();
     connect_to_first_node(&s);
     expect_receivers(1, ":0\r\n");
     kv_buf_printf(&s.out, "SUBSCRIBE news other\r\nPSUBSCRIBE n* x*\r\nSSUBSCRIBE news\r\n");
@@ -98,7 +98,7 @@ START_TEST(a_key_is_new_only_after_it_was_deleted)
     static const char flip[] = "return redis.call('del', KEYS[1]) == 1 and 0 or redis.call('incr', KEYS[1])";
     struct answer answers[4] = {0};
     struct test_socket s;
-    start_partitioned(1);
+    start_partitioned();
     teach(flip);
     listen_to_key(&s);
     ask_script(leader_of("a"), KV_OP_EVAL, flip, "b"); /* which may first ask partition 0 about its scripts */
@@ -113,7 +113,7 @@ START_TEST(a_key_is_new_only_after_it_was_deleted_across_partitions)
 {
     struct answer answers[4] = {0};
     struct test_socket s;
-    start_partitioned(1);
+    start_partitioned();
     listen_to_key(&s);
     for (int i = 0; i < 4; i++) send_txn(1, i % 2 == 0 ? "INCR a;INCR z" : "DEL a;INCR z", &answers[i]);
     for (int i = 0; i < 4; i++) {
@@ -134,7 +134,7 @@ START_TEST(a_script_hides_no_change_from_its_tracking_client)
     static const char *const modes[] = {"CLIENT TRACKING ON", "CLIENT TRACKING ON NOLOOP", "CLIENT TRACKING ON BCAST"};
     struct answer first = {0}, other = {0};
     struct test_socket s;
-    start_partitioned(1);
+    start_partitioned();
     teach(INCR);
     teach(store);
     connect_to_first_node(&s);

@@ -29,9 +29,9 @@ static void tune(void *context, struct config *c)
     c->coordinator_split_load = SPLIT_LOAD;
 }
 
-static void begin(uint32_t workers)
+static void begin(void)
 {
-    start((struct cluster_options){.nodes = 3, .workers = workers, .tune = tune});
+    start((struct cluster_options){.nodes = 3, .tune = tune});
     options = (struct kv_txn_body){0};
     sent = 0;
     teach(READS_ANOTHER);
@@ -121,7 +121,7 @@ static void assert_stays(enum work work, uint64_t seconds)
 /* The one partition serves three times the load at which it would split. */
 START_TEST(crossing_work_ends_in_one_partition_and_stays_there)
 {
-    begin(1);
+    begin();
     ck_assert_uint_eq(partitions().count, KV_PARTITIONS_DEFAULT);
     run_work((enum work)_i, 30);
     ck_assert_uint_eq(partitions().count, 1);
@@ -133,7 +133,7 @@ END_TEST
 
 START_TEST(it_splits_again_when_the_work_changes)
 {
-    begin(1 + (uint32_t)_i);
+    begin();
     run_work(MSET, 30);
     ck_assert_uint_eq(partitions().count, 1);
     run_work(_i == 0 ? SET : TAGGED, 60);
@@ -146,7 +146,7 @@ END_TEST
 /* The worst disagreement between the two rules: no request would cross a split, and all do once it is made. */
 START_TEST(a_split_that_a_join_undoes_is_repeated_ever_later)
 {
-    begin(1);
+    begin();
     run_work(MSET, 30);
     uint32_t seconds_whole = 0;
     for (uint32_t cycle = 0; cycle < 3; cycle++) {
@@ -166,7 +166,7 @@ END_TEST
 
 START_TEST(bursts_and_rare_transactions_merge_nothing)
 {
-    begin(1);
+    begin();
     assert_stays(MSET, 5);
     run_for(KV_SECONDS(15));
     assert_stays(RARE_MSET, 25);
@@ -177,35 +177,12 @@ END_TEST
 
 START_TEST(pinned_partitions_stay_until_they_opt_in)
 {
-    begin(1);
+    begin();
     set_layout(KV_LAYOUT_PINNED);
     assert_stays(MSET, 25);
     set_layout(KV_LAYOUT_ADAPTIVE);
     run_work(MSET, 30);
     ck_assert_uint_eq(partitions().count, 1);
-}
-END_TEST
-
-static void tune_level_3(void *context, struct config *c)
-{
-    tune(context, c);
-    c->cluster_feature_level = 3;
-}
-
-START_TEST(an_earlier_level_has_no_layout)
-{
-    start((struct cluster_options){.nodes = 3, .tune = tune_level_3});
-    struct kv_keyspace k = *keyspaces_find(cluster_worker(cluster, 1), KV_KEYSPACE_DEFAULT);
-    struct kv_buf bytes = {0};
-    ck_assert_int_eq(k.layout, KV_LAYOUT_UNSET);
-    k.layout = KV_LAYOUT_ADAPTIVE;
-    k.alters_layout = true;
-    kv_keyspace_encode(&k, &bytes);
-    ask_args(2, KV_OP_KSALTER, (struct kv_slice[]){kv_str("default"), kv_buf_slice(&bytes)}, 2);
-    kv_buf_free(&bytes);
-    ck_assert_int_eq(last.err, KV_VERSION);
-    define_keyspace(KV_OP_KSCREATE, &(struct kv_keyspace){.name = kv_str("k"), .kind = KV_KEY_HASH});
-    ck_assert_int_eq(keyspaces_find(cluster_worker(cluster, 1), defaults.keyspace)->layout, KV_LAYOUT_UNSET);
 }
 END_TEST
 
@@ -216,11 +193,10 @@ int main(void)
     tcase_set_timeout(tc, 120);
     tcase_add_checked_fixture(tc, NULL, end);
     tcase_add_loop_test(tc, crossing_work_ends_in_one_partition_and_stays_there, 0, CROSSING_WORKS);
-    tcase_add_loop_test(tc, it_splits_again_when_the_work_changes, 0, 2);
+    tcase_add_test(tc, it_splits_again_when_the_work_changes);
     tcase_add_test(tc, a_split_that_a_join_undoes_is_repeated_ever_later);
     tcase_add_test(tc, bursts_and_rare_transactions_merge_nothing);
     tcase_add_test(tc, pinned_partitions_stay_until_they_opt_in);
-    tcase_add_test(tc, an_earlier_level_has_no_layout);
     suite_add_tcase(suite, tc);
     return unit_finish(suite);
 }

@@ -100,14 +100,6 @@ static void ask_move(const struct descriptor *d, uint32_t to, bool is_automatic)
     uint32_t node = cluster_coordinator(cluster);
     j.from = d->replicas[0].node;
     j.to = to;
-    if (j.from == to) { /* to another worker, which is no job */
-        char id[12], at[12];
-        (void)snprintf(id, sizeof id, "%u", d->id);
-        (void)snprintf(at, sizeof at, "%u", to);
-        defaults.keyspace = KV_KEYSPACE_DEFAULT;
-        send_args(node, KV_OP_KVMOVE, (struct kv_slice[]){kv_str(id), kv_str(at), kv_str(at)}, 3, &answers[asked++]);
-        return;
-    }
     struct kv_buf bytes = {0};
     kv_job_encode(&j, &bytes);
     defaults.keyspace = KV_KEYSPACE_SYSTEM;
@@ -165,7 +157,7 @@ static void expect_no_plan(void)
     await_answers();
 }
 
-enum idle_move { SOURCE_IS_DEAD, TARGET_IS_DEAD, IS_REFUSED, IS_CANCELLED, BETWEEN_WORKERS, IDLE_MOVES };
+enum idle_move { SOURCE_IS_DEAD, TARGET_IS_DEAD, IS_REFUSED, IS_CANCELLED, IDLE_MOVES };
 
 /* Every single replica of one node is asked to move, in a way that leaves each node with as many as it has. */
 START_TEST(moves_that_change_no_count_cause_no_others)
@@ -173,13 +165,13 @@ START_TEST(moves_that_change_no_count_cause_no_others)
     enum { EACH = PARTITIONS / NODES };
     enum idle_move kind = (enum idle_move)_i;
     start((struct cluster_options){
-        .nodes = NODES, .replicas = NODES, .workers = 2, .tune = tune, .context = &(struct scene){.moves = 16}});
+        .nodes = NODES, .replicas = NODES, .tune = tune, .context = &(struct scene){.moves = 16}});
     create_single_replicas();
     slow_links();
     uint32_t from = coordinator()->node_id % NODES + 1, to = from % NODES + 1, before = held_by(from);
     if (kind <= TARGET_IS_DEAD) cluster_crash(cluster, kind == SOURCE_IS_DEAD ? from : to, SIM_KILL);
     run_ms(3000);
-    ask_moves(EACH, from, kind == IS_REFUSED ? 0 : kind == BETWEEN_WORKERS ? from : to, kind != IS_REFUSED);
+    ask_moves(EACH, from, kind == IS_REFUSED ? 0 : to, kind != IS_REFUSED);
     if (kind == IS_CANCELLED) {
         cluster_coordinate(cluster, false);
         RUN_UNTIL(open_jobs() == EACH)

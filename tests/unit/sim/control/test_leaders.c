@@ -107,7 +107,7 @@ END_TEST
 
 START_TEST(a_full_node_counts_once_while_its_replica_is_rebuilt)
 {
-    start((struct cluster_options){.nodes = 3, .workers = 1, .tune = tune});
+    start((struct cluster_options){.nodes = 3, .tune = tune});
     uint32_t leader = leader_of("a"), full = leader % 3 + 1;
     struct worker *w = cluster_worker(cluster, leader);
     struct group *g = worker_group(w, map_slot(w, kv_slot(kv_str("a")))->id);
@@ -126,7 +126,7 @@ END_TEST
 /* That replica has the leader's term, but has not heard from it since its start. */
 START_TEST(a_node_still_knows_the_leader_once_its_removed_replica_ends)
 {
-    start((struct cluster_options){.nodes = 3, .workers = 1, .tune = tune});
+    start((struct cluster_options){.nodes = 3, .tune = tune});
     uint32_t leader = leader_of("a"), away = leader % 3 + 1;
     uint32_t id = map_slot(cluster_worker(cluster, 1), kv_slot(kv_str("a")))->id;
     cluster_crash(cluster, away, SIM_KILL);

@@ -16,7 +16,7 @@ static bool is_frozen(uint32_t node)
 START_TEST(a_follower_that_dies_in_a_merge_costs_no_client_an_error)
 {
     struct answer merge = {0};
-    start_partitioned(1);
+    start_partitioned();
     uint32_t driver = leader_of("h"), victim = 1;
     while (victim == driver || victim == leader_of("a")) victim++;
     defaults.deadline_ms = 10000; /* a job waits longer than a client */
@@ -61,7 +61,7 @@ START_TEST(merges_pause_while_a_follower_makes_no_checkpoint)
     int frozen_step = 0;
     uint32_t freezes = 0, slow = 1;
     struct kv_key at;
-    start_partitioned(1);
+    start_partitioned();
     struct worker *w = cluster_worker(cluster, cluster_coordinator(cluster));
     while (slow == w->node_id) slow++;
     ck_assert_int_eq(kv_key_range(defaults.keyspace, kv_str("h"), &at), KV_OK);
@@ -133,7 +133,7 @@ static void assert_job_is_done(const struct worker *w, uint64_t id)
     kv_arena_free(&arena);
 }
 
-static bool met_gap, met_refusal; /* no partition in the runner's map had the key; a try was refused */
+static bool met_gap; /* no partition in the runner's map had the key */
 
 static void run_job(enum kv_job_kind kind, uint16_t slot)
 {
@@ -152,23 +152,22 @@ static void run_job(enum kv_job_kind kind, uint16_t slot)
             jobs_changed(w);
             jobs_tick(w, env_now_ns(w->env));
         }
-        met_refusal = met_refusal || jobs->runs[0].err == KV_CONDITION;
         run_for(KV_MS(1));
     }
     assert_job_is_done(w, id);
 }
 
-/* The runner hears of a split's parent before its child. A merge's sides change workers, on one node after another. */
+/* The runner hears of a split's parent before its child. */
 START_TEST(splits_and_merges_succeed_in_a_healthy_cluster)
 {
     enum { SPLITS = 8 };
-    start((struct cluster_options){.nodes = 5, .workers = 2, .replicas = _i == 0 ? 3 : 5, .tune = keep_placement});
+    start((struct cluster_options){.nodes = 5, .replicas = 3, .tune = keep_placement});
     run_for(KV_SECONDS(30)); /* the runner expects to have heard of all partitions by then */
-    met_gap = met_refusal = false;
+    met_gap = false;
     for (int slot = SPLITS; slot > 0; slot--) run_job(KV_JOB_SPLIT, (uint16_t)slot);
     run_for(KV_SECONDS(10));
     for (int slot = 1; slot <= SPLITS; slot++) run_job(KV_JOB_MERGE, (uint16_t)slot);
-    ck_assert(_i == 0 ? met_gap : met_refusal);
+    ck_assert(met_gap);
 }
 END_TEST
 
@@ -181,7 +180,7 @@ int main(void)
     tcase_add_loop_test(tc, a_follower_that_dies_in_a_merge_costs_no_client_an_error, SIM_KILL, SIM_POWER + 1);
     tcase_add_loop_test(tc, merges_pause_while_a_follower_makes_no_checkpoint, 0, 2);
     tcase_add_test(tc, a_merge_that_keeps_timing_out_gives_way_to_a_drain);
-    tcase_add_loop_test(tc, splits_and_merges_succeed_in_a_healthy_cluster, 0, 2);
+    tcase_add_test(tc, splits_and_merges_succeed_in_a_healthy_cluster);
     suite_add_tcase(suite, tc);
     return unit_finish(suite);
 }

@@ -32,25 +32,16 @@ START_TEST(a_node_that_misses_the_creation_begins_its_partitions)
 }
 END_TEST
 
-static uint32_t level;
-
-static void stay_at_level(void *context, struct config *c)
-{
-    (void)context;
-    c->cluster_feature_level = level;
-}
-
 static void run_seconds(uint64_t seconds)
 {
     sim_run_until(sim, sim_now_ns(sim) + KV_SECONDS(seconds));
 }
 
 /* A node of the catalog lacks the role storage, so every keyspace begins by message. */
-static void start_with_roles(uint32_t at_level)
+static void start_with_roles(void)
 {
     static const uint32_t roles[] = {0, KV_NODE_COORDINATOR | KV_NODE_GATEWAY, 0, 0, 0};
-    level = at_level;
-    start((struct cluster_options){.nodes = 4, .replicas = 3, .roles_of = roles, .tune = stay_at_level});
+    start((struct cluster_options){.nodes = 4, .replicas = 3, .roles_of = roles});
 }
 
 static void alter_replicas(const char *name, uint32_t replicas)
@@ -62,13 +53,12 @@ static void alter_replicas(const char *name, uint32_t replicas)
 }
 
 /* The nodes that restart know nothing of the dead node's partitions, and must not begin them again. The loop varies the
- * level, the way of birth, and whether the restart replays the creation. */
+ * way of birth, and whether the restart replays the creation. */
 START_TEST(an_alteration_begins_no_partition_again)
 {
     struct kv_keyspace k = {.name = kv_str("few"), .kind = KV_KEY_HASH, .partitions = 3, .replicas = 1};
-    level = 2 + (uint32_t)_i % 3;
-    if (_i < 3) start((struct cluster_options){.nodes = 3, .tune = stay_at_level});
-    else start_with_roles(level);
+    if (_i == 0) start((struct cluster_options){.nodes = 3});
+    else start_with_roles();
     uint32_t dead = cluster_size(cluster);
     define_keyspace(KV_OP_KSCREATE, &k);
     for (uint32_t i = 0; i < 30; i++)
@@ -76,7 +66,7 @@ START_TEST(an_alteration_begins_no_partition_again)
     cluster_crash(cluster, dead, SIM_KILL);
     run_seconds(2);
     alter_replicas("few", 3);
-    for (uint32_t node = 1; _i >= 6 && node < dead; node++) {
+    for (uint32_t node = 1; _i == 2 && node < dead; node++) {
         store_checkpoint(cluster_worker(cluster, node)->store, NULL);
         run_seconds(1);
     }
@@ -91,10 +81,10 @@ START_TEST(an_alteration_begins_no_partition_again)
 END_TEST
 
 /* A node dies before it hears of its partition. Meanwhile the catalog changes, or all its nodes restart. */
-START_TEST(a_partition_begins_late_below_level_3)
+START_TEST(a_partition_begins_late)
 {
     struct kv_keyspace k = {.name = kv_str("few"), .kind = KV_KEY_HASH, .partitions = 3, .replicas = 1};
-    start_with_roles(2);
+    start_with_roles();
     sim_host_pause(cluster_host(cluster, 4), KV_SECONDS(60));
     define_keyspace(KV_OP_KSCREATE, &k);
     cluster_crash(cluster, 4, SIM_KILL);
@@ -232,8 +222,8 @@ int main(void)
     TCase *tc = tcase_create("place");
     tcase_set_timeout(tc, 60);
     tcase_add_loop_test(tc, a_node_that_misses_the_creation_begins_its_partitions, 1, 4);
-    tcase_add_loop_test(tc, an_alteration_begins_no_partition_again, 0, 9);
-    tcase_add_loop_test(tc, a_partition_begins_late_below_level_3, 0, 3);
+    tcase_add_loop_test(tc, an_alteration_begins_no_partition_again, 0, 3);
+    tcase_add_loop_test(tc, a_partition_begins_late, 0, 3);
     tcase_add_loop_test(tc, a_late_partition_begins_with_its_first_labels, 0, 2);
     tcase_add_loop_test(tc, a_cancelled_alteration_of_default_is_undone, 0, 3);
     tcase_add_test(tc, an_alteration_without_a_number_keeps_the_replicas_of_default);

@@ -59,7 +59,7 @@ static bool has_ended(uint32_t node, raft_id replica)
 START_TEST(a_damaged_row_ends_only_its_replica)
 {
     const struct scenario *s = &scenarios[_i];
-    start_partitioned(1);
+    start_partitioned();
     if (s->class == STORE_FEED) enable_feed();
     lead_at(LEADER, "a");
     ask_text(CLIENT, s->before, 0);
@@ -86,7 +86,7 @@ static const char *const catalog_rows[] = {"a/access", "a/nodes", "n/1", "k/t"};
 START_TEST(a_damaged_catalog_row_ends_only_its_replica)
 {
     struct kv_key key;
-    start_partitioned(1);
+    start_partitioned();
     ask(CLIENT, "ACCESSEDIT add user -");
     settle();
     uint32_t leader = map_leader(map_get(cluster_worker(cluster, 1), KV_PARTITION_SYSTEM));

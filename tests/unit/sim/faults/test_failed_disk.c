@@ -17,32 +17,23 @@ bool put_or_fail(struct memtable *t, const struct store_row *row)
     return put(t, row);
 }
 
-static bool is_poisoned(uint32_t node, uint32_t workers)
+static void fail_next_write(uint32_t node)
 {
-    for (uint32_t k = 0; k < workers; k++)
-        if (node_of(cluster, node)->desks[k].worker->poisoned) return true;
-    return false;
-}
-
-static void fail_next_write(uint32_t node, uint32_t workers)
-{
-    for (uint32_t k = 0; k < workers; k++)
-        disk_mem_faults_set(disk_sim_mem(cluster_disk_of(cluster, node, k)),
-                            &(struct disk_mem_faults){.fail_write_at = 1});
+    disk_mem_faults_set(disk_sim_mem(cluster_disk(cluster, node)), &(struct disk_mem_faults){.fail_write_at = 1});
 }
 
 /* Returns a healthy node that still takes the failed one for the leader of "a", which holds "x". */
-static uint32_t fail_the_leaders_disk(uint32_t workers)
+static uint32_t fail_the_leaders_disk(void)
 {
-    start_partitioned(workers);
+    start_partitioned();
     ck_assert_str_eq(ask(1, "SET a x"), "+OK\r\n");
     settle();
     uint32_t leader = leader_of("a"), healthy = leader % 3 + 1;
-    fail_next_write(leader, workers);
+    fail_next_write(leader);
     send_args(leader, KV_OP_SET, (struct kv_slice[]){kv_str("b"), kv_str("1")}, 2, &last);
-    for (uint32_t step = 0; step < 1000 && !is_poisoned(leader, workers); step++)
+    for (uint32_t step = 0; step < 1000 && !cluster_worker(cluster, leader)->poisoned; step++)
         sim_run_until(sim, sim_now_ns(sim) + 10000);
-    ck_assert(is_poisoned(leader, workers));
+    ck_assert(cluster_worker(cluster, leader)->poisoned);
     struct worker *w = cluster_worker(cluster, healthy);
     struct partition *p = NULL;
     ck_assert_int_eq(request_partition_of(w, &keyspaces_find(w, defaults.keyspace)->rule, kv_str("a"), &p), KV_OK);
@@ -56,28 +47,22 @@ static void expect(struct answer *a, const char *reply)
     kv_buf_free(&a->text);
 }
 
-static void read_through_a_healthy_node(uint32_t workers)
-{
-    struct answer read = {0};
-    send_args(fail_the_leaders_disk(workers), KV_OP_GET, (struct kv_slice[]){kv_str("a")}, 1, &read);
-    expect(&read, "$1\r\nx\r\n");
-    finish();
-}
-
 START_TEST(a_read_goes_to_the_next_leader)
 {
-    read_through_a_healthy_node(1);
-    read_through_a_healthy_node(2);
+    struct answer read = {0};
+    send_args(fail_the_leaders_disk(), KV_OP_GET, (struct kv_slice[]){kv_str("a")}, 1, &read);
+    expect(&read, "$1\r\nx\r\n");
+    finish();
 }
 END_TEST
 
 /* The writes go on until the next leader has long been known, so the first are refused and the last are not. */
-static void write_through_a_healthy_node(uint32_t workers)
+START_TEST(writes_go_to_the_next_leader_once_and_in_order)
 {
     enum { WRITES = 26 };
     static const char letters[] = "abcdefghijklmnopqrstuvwxyz";
     struct answer writes[WRITES] = {0};
-    uint32_t healthy = fail_the_leaders_disk(workers);
+    uint32_t healthy = fail_the_leaders_disk();
     for (uint32_t i = 0; i < WRITES; i++, run_ms(2))
         send_args(healthy, KV_OP_APPEND, (struct kv_slice[]){kv_str("a"), kv_slice(letters + i, 1)}, 2, &writes[i]);
     for (uint32_t i = 0; i < WRITES; i++) {
@@ -88,38 +73,26 @@ static void write_through_a_healthy_node(uint32_t workers)
     ck_assert_str_eq(ask(healthy, "GET a"), "$27\r\nxabcdefghijklmnopqrstuvwxyz\r\n");
     finish();
 }
-
-START_TEST(writes_go_to_the_next_leader_once_and_in_order)
-{
-    write_through_a_healthy_node(1);
-    write_through_a_healthy_node(2);
-}
 END_TEST
 
-static void commit_through_a_healthy_node(uint32_t workers)
+START_TEST(a_transaction_across_partitions_goes_to_the_next_leader)
 {
     struct answer txn = {0};
-    uint32_t healthy = fail_the_leaders_disk(workers);
+    uint32_t healthy = fail_the_leaders_disk();
     send_txn(healthy, "APPEND a y;INCR z", &txn);
     expect(&txn, "*2\r\n:2\r\n:1\r\n");
     ck_assert_str_eq(ask(healthy, "MGET a z"), "*2\r\n$2\r\nxy\r\n$1\r\n1\r\n");
     finish();
 }
-
-START_TEST(a_transaction_across_partitions_goes_to_the_next_leader)
-{
-    commit_through_a_healthy_node(1);
-    commit_through_a_healthy_node(2);
-}
 END_TEST
 
 /* The write itself makes the disk fail, so the leader has proposed it when it stops. */
-static void stop_with_a_write_in_doubt(uint32_t workers, const char *commands, const char *reply)
+static void stop_with_a_write_in_doubt(const char *commands, const char *reply)
 {
     struct answer write = {0};
-    start_partitioned(workers);
+    start_partitioned();
     uint32_t leader = leader_of("a"), healthy = leader % 3 + 1;
-    fail_next_write(leader, workers);
+    fail_next_write(leader);
     send_txn(healthy, commands, &write);
     RUN_UNTIL(cluster_worker(cluster, leader)->poisoned)
     ck_assert(!write.done);
@@ -131,10 +104,8 @@ static void stop_with_a_write_in_doubt(uint32_t workers, const char *commands, c
 
 START_TEST(a_write_in_doubt_is_sent_again_when_the_node_stops)
 {
-    for (uint32_t workers = 1; workers <= 2; workers++) {
-        stop_with_a_write_in_doubt(workers, "INCR a", "*1\r\n:1\r\n");
-        stop_with_a_write_in_doubt(workers, "INCR a;INCR z", "*2\r\n:1\r\n:1\r\n");
-    }
+    stop_with_a_write_in_doubt("INCR a", "*1\r\n:1\r\n");
+    stop_with_a_write_in_doubt("INCR a;INCR z", "*2\r\n:1\r\n:1\r\n");
 }
 END_TEST
 
@@ -168,7 +139,7 @@ END_TEST
 START_TEST(the_failed_node_tells_its_own_clients_why)
 {
     struct answer read = {0};
-    uint32_t failed = (fail_the_leaders_disk(1) + 1) % 3 + 1;
+    uint32_t failed = (fail_the_leaders_disk() + 1) % 3 + 1;
     send_args(failed, KV_OP_GET, (struct kv_slice[]){kv_str("a")}, 1, &read);
     expect(&read, "this node's disk failed; ask another node");
     ck_assert_int_eq(read.err, KV_POISONED);

@@ -1,6 +1,5 @@
 /* A replica on node 3 is to end while another one there has yet to take rows from it: the child of a split that is
  * not in a checkpoint, or the left side of a merge. */
-#include "server/cluster/seats.h"
 #include "server/group/quarantine.h"
 #include "storage/store/store_iterator.h"
 #include "tests/sim/cluster_impl.h"
@@ -8,16 +7,14 @@
 
 enum { NODES = 5 };
 
-static uint32_t home; /* the worker of node 3 that the test is about */
-
 static struct worker *home_worker(void)
 {
-    return node_of(cluster, 3)->desks[home].worker;
+    return cluster_worker(cluster, 3);
 }
 
 static void hang_reads_and_checkpoints(uint32_t node, bool hangs)
 {
-    disk_sim_hang(cluster_disk_of(cluster, node, home), false, hangs);
+    disk_sim_hang(cluster_disk(cluster, node), false, hangs);
 }
 
 static const struct descriptor *descriptor_of(const char *key)
@@ -59,14 +56,13 @@ static void create_keyspace(void)
 }
 
 /* Two partitions that meet at "m". Returns the right one. */
-static uint32_t begin(uint32_t workers, const char *left_nodes, const char *right_nodes)
+static uint32_t begin(const char *left_nodes, const char *right_nodes)
 {
-    home = 0;
-    start((struct cluster_options){.nodes = NODES, .replicas = 3, .workers = workers, .tune = keep_placement});
+    start((struct cluster_options){.nodes = NODES, .replicas = 3, .tune = keep_placement});
     create_keyspace();
     place(descriptor_of("a")->id, left_nodes);
     place(descriptor_of("z")->id, right_nodes);
-    if (workers == 1) lead_at(1, "z");
+    lead_at(1, "z");
     ask_text(NODES, "INCR z", 0);
     run_for(KV_SECONDS(3));
     return descriptor_of("z")->id;
@@ -101,7 +97,7 @@ static void expect_child_whole_and_end_of(uint32_t parent)
 
 START_TEST(a_removed_parent_keeps_the_only_copy_of_its_child)
 {
-    uint32_t parent = begin(1, "124", "123");
+    uint32_t parent = begin("124", "123");
     split_without_checkpoint();
     move(descriptor_of("z")->id, 1, 0);
     move(descriptor_of("z")->id, 2, 0);
@@ -113,29 +109,10 @@ START_TEST(a_removed_parent_keeps_the_only_copy_of_its_child)
 }
 END_TEST
 
-START_TEST(a_parent_that_moved_to_another_worker_is_born_again_for_its_child)
-{
-    uint32_t grandparent = begin(2, "124", "123");
-    if (worker_group(cluster_worker(cluster, 3), grandparent) == NULL) move(grandparent, 3, 3);
-    hang_reads_and_checkpoints(3, true);
-    ask_text(NODES, "KVSPLIT @n", 0);
-    run_for(KV_SECONDS(1));
-    uint32_t parent = descriptor_of("z")->id;
-    split_without_checkpoint();
-    move(parent, 3, 3);
-    move(descriptor_of("z")->id, 1, 0);
-    move(descriptor_of("z")->id, 2, 0);
-    ck_assert(seats_is_live(cluster_worker(cluster, 3), 1, parent));
-    cluster_crash(cluster, 3, SIM_KILL);
-    return_and_replay_after(3);
-    expect_child_whole_and_end_of(parent);
-}
-END_TEST
-
 /* No entry follows the split in its log, and no leader speaks to it again. The child needs the vote of node 3. */
 static void parent_ends_while_away(bool is_merged, uint64_t replay_seconds)
 {
-    uint32_t parent = begin(1, "124", "123");
+    uint32_t parent = begin("124", "123");
     place(KV_PARTITION_SYSTEM, "145");
     split_without_checkpoint();
     cluster_crash(cluster, 3, SIM_POWER);
@@ -161,7 +138,7 @@ END_TEST
 
 START_TEST(a_quarantined_parent_stays_until_it_is_retried)
 {
-    uint32_t parent = begin(1, "124", "123");
+    uint32_t parent = begin("124", "123");
     place(KV_PARTITION_SYSTEM, "145");
     split_without_checkpoint();
     cluster_crash(cluster, 3, SIM_KILL);
@@ -193,13 +170,10 @@ static bool has_log(uint32_t id)
     return log_group_get(store_log(home_worker()->store), id, &log);
 }
 
-static raft_id open_replica(uint32_t id) /* on any worker of node 3; 0: none */
+static raft_id open_replica(uint32_t id) /* on node 3; 0: none */
 {
-    for (uint32_t k = 0; k < workers_of(cluster); k++) {
-        const struct group *g = worker_group(node_of(cluster, 3)->desks[k].worker, id);
-        if (g != NULL && !g->rowless && !g->installing) return g->replica;
-    }
-    return 0;
+    const struct group *g = worker_group(home_worker(), id);
+    return g != NULL && !g->rowless && !g->installing ? g->replica : 0;
 }
 
 static void checkpoint(uint32_t id)
@@ -209,13 +183,11 @@ static void checkpoint(uint32_t id)
     RUN_UNTIL(store_group_get(home_worker()->store, id, &stored) && stored.checkpointed == stored.applied)
 }
 
-/* Returns the partition of "z", which node 3 has on `worker`, with that row in a checkpoint. */
-static uint32_t begin_on(uint32_t worker)
+/* Returns the partition of "z", which node 3 has, with that row in a checkpoint. */
+static uint32_t begin_checkpointed(void)
 {
-    uint32_t id = begin(worker + 1, "124", "123");
-    home = worker;
+    uint32_t id = begin("124", "123");
     place(KV_PARTITION_SYSTEM, "145");
-    if (worker_group(home_worker(), id) == NULL) move(id, 3, 3);
     checkpoint(id);
     return id;
 }
@@ -255,7 +227,7 @@ static uint32_t drop_keyspace_of_unborn_child(void)
 /* Its entries would keep every later segment of the log. */
 START_TEST(a_child_that_nothing_will_bear_gives_up_its_log)
 {
-    begin_on((uint32_t)_i);
+    begin_checkpointed();
     uint32_t child = drop_keyspace_of_unborn_child();
     cluster_crash(cluster, 3, SIM_KILL);
     restart();
@@ -296,7 +268,7 @@ static void expect_row_of_child_kept(void)
 
 START_TEST(a_damaged_parent_is_not_rebuilt_over_the_only_copy_of_its_child)
 {
-    uint32_t parent = begin_on((uint32_t)_i), child = leave_only_copy_unborn();
+    uint32_t parent = begin_checkpointed(), child = leave_only_copy_unborn();
     restart();
     damage(parent);
     expect_row_of_child_kept();
@@ -314,7 +286,7 @@ END_TEST
 
 START_TEST(a_removed_parent_that_is_damaged_in_its_replay_keeps_the_only_copy)
 {
-    uint32_t parent = begin_on(0);
+    uint32_t parent = begin_checkpointed();
     leave_only_copy_unborn();
     move(parent, 3, 4);
     hang_reads_and_checkpoints(3, true);
@@ -330,7 +302,7 @@ END_TEST
 /* Nothing on node 3 shows that there was a split. */
 START_TEST(a_damaged_parent_keeps_the_rows_of_a_child_whose_log_is_lost)
 {
-    uint32_t parent = begin_on(0), child = leave_only_copy_unborn();
+    uint32_t parent = begin_checkpointed(), child = leave_only_copy_unborn();
     move(parent, 3, 4);
     restart_with_damaged_log();
     damage(parent);
@@ -347,7 +319,7 @@ static void quarantine(uint32_t id)
 
 START_TEST(a_quarantined_parent_is_not_rebuilt_over_the_only_copy_of_its_child)
 {
-    uint32_t parent = begin_on((uint32_t)_i);
+    uint32_t parent = begin_checkpointed();
     uint32_t child = leave_only_copy_unborn();
     restart();
     quarantine(parent);
@@ -371,7 +343,7 @@ static void expect_rebuilt(uint32_t id, raft_id old)
 /* The child needs the vote of node 3, which can be born there only after the parent has gone. */
 START_TEST(a_damaged_parent_that_missed_its_split_makes_way_for_the_child)
 {
-    uint32_t parent = begin_on(0);
+    uint32_t parent = begin_checkpointed();
     cluster_crash(cluster, 3, SIM_KILL);
     ask_text(NODES, "KVSPLIT @p", 0);
     ask_text(NODES, "INCR z", 0);
@@ -389,13 +361,12 @@ END_TEST
 /* Likewise, while node 3 has the unborn child of a dropped keyspace, which could be the parent's. */
 START_TEST(a_stranger_does_not_keep_a_parent_that_missed_its_split)
 {
-    uint32_t parent = begin_on((uint32_t)_i), keyspace = defaults.keyspace;
+    uint32_t parent = begin_checkpointed(), keyspace = defaults.keyspace;
     struct kv_keyspace k = {.name = kv_str("u"), .kind = KV_KEY_RANGE, .partitions = 1, .replicas = 3};
     define_keyspace(KV_OP_KSCREATE, &k);
     run_for(KV_SECONDS(2));
     uint32_t other = descriptor_of("z")->id;
     place(other, "123");
-    if (worker_group(home_worker(), other) == NULL) move(other, 3, 3);
     split_without_checkpoint();
     uint32_t stranger = descriptor_of("z")->id;
     cluster_crash(cluster, 3, SIM_KILL);
@@ -421,7 +392,7 @@ END_TEST
 /* Its leader must hear that the id is of no use. */
 START_TEST(a_damaged_learner_gets_a_new_id)
 {
-    begin(1, "124", "123");
+    begin("124", "123");
     uint32_t id = descriptor_of("a")->id;
     char command[64];
     (void)snprintf(command, sizeof command, "KVMOVE %u 4 3", id);
@@ -439,7 +410,6 @@ END_TEST
 /* Partition 0 is all that could bear the partitions of a new keyspace. */
 static void quarantine_catalog_before_new_keyspace(bool has_other_copies)
 {
-    home = 0;
     start((struct cluster_options){.nodes = NODES, .replicas = 3, .tune = keep_placement});
     place(KV_PARTITION_SYSTEM, "123");
     raft_id old = open_replica(KV_PARTITION_SYSTEM);
@@ -474,9 +444,9 @@ START_TEST(a_quarantined_catalog_is_rebuilt_if_new_partitions_have_other_copies)
 }
 END_TEST
 
-static void parent_and_child_are_rebuilt(uint32_t worker, void (*stop)(uint32_t id))
+static void parent_and_child_are_rebuilt(void (*stop)(uint32_t id))
 {
-    uint32_t parent = begin_on(worker);
+    uint32_t parent = begin_checkpointed();
     raft_id old = open_replica(parent);
     split_without_checkpoint();
     uint32_t child = descriptor_of("z")->id;
@@ -493,19 +463,19 @@ static void parent_and_child_are_rebuilt(uint32_t worker, void (*stop)(uint32_t 
 
 START_TEST(a_quarantined_parent_is_rebuilt_if_its_child_has_other_copies)
 {
-    parent_and_child_are_rebuilt((uint32_t)_i, quarantine);
+    parent_and_child_are_rebuilt(quarantine);
 }
 END_TEST
 
 START_TEST(a_damaged_parent_is_rebuilt_if_its_child_has_other_copies)
 {
-    parent_and_child_are_rebuilt((uint32_t)_i, damage);
+    parent_and_child_are_rebuilt(damage);
 }
 END_TEST
 
 START_TEST(a_quarantined_replica_is_rebuilt_beside_the_child_of_another)
 {
-    uint32_t parent = begin_on(0), other = descriptor_of("a")->id;
+    uint32_t parent = begin_checkpointed(), other = descriptor_of("a")->id;
     move(other, 4, 3);
     raft_id old = open_replica(other);
     hang_reads_and_checkpoints(3, true);
@@ -531,7 +501,7 @@ static bool is_frozen_in_checkpoint(const struct group *g)
 /* The left side has no leader to send it the ABSORB, while a later owner of the right side's keys moves to node 3. */
 START_TEST(a_snapshot_leaves_a_right_side_to_its_left_side)
 {
-    uint32_t right = begin(1, "123", "123");
+    uint32_t right = begin("123", "123");
     struct answer merged = {0};
     place(KV_PARTITION_SYSTEM, "345");
     lead_at(1, "a");
@@ -570,7 +540,6 @@ int main(void)
     TCase *tc = tcase_create("heirs");
     tcase_set_timeout(tc, 30);
     tcase_add_test(tc, a_removed_parent_keeps_the_only_copy_of_its_child);
-    tcase_add_test(tc, a_parent_that_moved_to_another_worker_is_born_again_for_its_child);
     tcase_add_test(tc, a_removed_parent_knows_that_its_split_was_committed);
     tcase_add_test(tc, an_absorbed_parent_replays_its_split);
     tcase_add_test(tc, a_quarantined_parent_stays_until_it_is_retried);
@@ -582,13 +551,12 @@ int main(void)
     tcase_add_test(tc, a_quarantined_catalog_is_rebuilt_if_new_partitions_have_other_copies);
     tcase_add_test(tc, a_damaged_parent_that_missed_its_split_makes_way_for_the_child);
     tcase_add_test(tc, a_damaged_learner_gets_a_new_id);
-    int workers = unit_sized(1, 2); /* the loop index is the worker */
-    tcase_add_loop_test(tc, a_child_that_nothing_will_bear_gives_up_its_log, 0, workers);
-    tcase_add_loop_test(tc, a_damaged_parent_is_not_rebuilt_over_the_only_copy_of_its_child, 0, workers);
-    tcase_add_loop_test(tc, a_quarantined_parent_is_not_rebuilt_over_the_only_copy_of_its_child, 0, workers);
-    tcase_add_loop_test(tc, a_quarantined_parent_is_rebuilt_if_its_child_has_other_copies, 0, 2);
-    tcase_add_loop_test(tc, a_damaged_parent_is_rebuilt_if_its_child_has_other_copies, 0, workers);
-    tcase_add_loop_test(tc, a_stranger_does_not_keep_a_parent_that_missed_its_split, 0, workers);
+    tcase_add_test(tc, a_child_that_nothing_will_bear_gives_up_its_log);
+    tcase_add_test(tc, a_damaged_parent_is_not_rebuilt_over_the_only_copy_of_its_child);
+    tcase_add_test(tc, a_quarantined_parent_is_not_rebuilt_over_the_only_copy_of_its_child);
+    tcase_add_test(tc, a_quarantined_parent_is_rebuilt_if_its_child_has_other_copies);
+    tcase_add_test(tc, a_damaged_parent_is_rebuilt_if_its_child_has_other_copies);
+    tcase_add_test(tc, a_stranger_does_not_keep_a_parent_that_missed_its_split);
     suite_add_tcase(suite, tc);
     return unit_finish(suite);
 }

@@ -14,7 +14,6 @@ enum setting {
     PINNED,
     /* NODE leads "a" in those */ AP,
     AP_COLD,
-    TWO_WORKERS,
     JOBS
 };
 enum { NODE = 1, FIRST_DELAY_NS = 120000 };
@@ -50,8 +49,8 @@ static const struct scenario {
     {LARGE, .command = "ZUNIONSTORE b 2 a b", .witness = "ZSCORE b m0"},
     {PINNED, .command = "KVBACKUP 0 READ # $ @a @h -"},
     {FEED, .command = "KVWATCH - - 0 0"},
-    {TWO_WORKERS, .command = "KVSTATUS"},
-    {TWO_WORKERS, .command = "KVQUARANTINE 1 PROMISE 1 10000#", .is_unstoppable = true},
+    {PLAIN, .command = "KVSTATUS"},
+    {PLAIN, .command = "KVQUARANTINE 0 PROMISE 1 10000#", .is_unstoppable = true},
     {COLD, .command = "GET a#"},
     {COLD, .command = "MGET a# z#"},
     {COLD, .command = "EVAL return(redis.call('INCR',KEYS[1])) 1 a#", .witness = "GET a#"},
@@ -69,7 +68,7 @@ static void start_for(enum setting setting)
         server_limits.bulk_chunk_bytes = 800;
     }
     if (setting == JOBS) start((struct cluster_options){.nodes = 3});
-    else start_partitioned(setting == TWO_WORKERS ? 2 : 1);
+    else start_partitioned();
     struct kv_keyspace k = {.name = kv_str("ap"), .partitions = 1, .replicas = 3, .mode = KV_MODE_AP, .read_quorum = 3};
     if (setting == FEED) enable_feed();
     if (setting == AP || setting == AP_COLD) define_keyspace(KV_OP_KSCREATE, &k);

@@ -19,7 +19,7 @@ START_TEST(a_refused_append_is_not_lost)
 {
     static struct answer answers[WRITES];
     bool has_struck = false;
-    start_partitioned(1);
+    start_partitioned();
     lead_at(1, "a");
     for (uint32_t node = 2; node <= 3; node++) {
         store_log(cluster_worker(cluster, node)->store)->o.append_bytes_max = QUEUE_BYTES;

@@ -9,7 +9,7 @@ static struct kv_buf frozen;          /* the right descriptor as of its FREEZE *
 
 static void begin(void)
 {
-    start_partitioned(1);
+    start_partitioned();
     lead_at(1, "a");
     lead_at(1, "h");
     ask_text(1, "MSET a 1 i 2", 0);

@@ -23,7 +23,7 @@ static struct group *replica_on(uint32_t node)
 
 static void begin(uint32_t nodes)
 {
-    start((struct cluster_options){.nodes = nodes, .workers = 1, .tune = tune});
+    start((struct cluster_options){.nodes = nodes, .tune = tune});
     id = map_slot(cluster_worker(cluster, 1), kv_slot(kv_str("a")))->id;
     leader = leader_of("a");
     rebuilt = 1 + leader % nodes;

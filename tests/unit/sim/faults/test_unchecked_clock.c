@@ -16,9 +16,9 @@ static enum kv_err run(uint32_t node, const char *text)
     return last.err;
 }
 
-static void begin(uint32_t workers)
+static void begin(void)
 {
-    start((struct cluster_options){.nodes = 3, .workers = workers, .tune = keep_placement});
+    start((struct cluster_options){.nodes = 3, .tune = keep_placement});
     struct kv_slice splits[] = {kv_str("h"), kv_str("p"), kv_str("t")};
     struct kv_keyspace k = {.name = kv_str("t"), .partitions = 4, .splits = splits, .split_count = 3, .replicas = 1};
     define_keyspace(KV_OP_KSCREATE, &k);
@@ -46,25 +46,23 @@ static void reconnect(void)
 
 START_TEST(writes_are_refused_and_reads_are_served)
 {
-    for (uint32_t workers = 1; workers <= 2; workers++) {
-        begin(workers);
-        restart_cut_off();
-        run_ms(500); /* the first comes while the node still waits for the time */
-        for (uint32_t i = 0; i < SETTERS; i++)
-            ck_assert_msg(run(home, setters[i]) != KV_OK && last.applied == KV_APPLIED_NO, "%s", setters[i]);
-        options.idempotency_key = kv_str("once");
-        ck_assert_int_ne(run(home, "INCR b;GET a"), KV_OK);
-        options = (struct kv_txn_body){0};
-        ck_assert_ptr_nonnull(strstr(ask(home, "SET a w"), "checked its clock"));
-        ck_assert_str_eq(ask(home, "MGET a b z"), "*3\r\n$1\r\nv\r\n_\r\n_\r\n");
-        reconnect();
-        ck_assert_str_eq(ask(home, "TTL a"), ":-1\r\n");
-        for (uint32_t i = 0; i < SETTERS; i++) {
-            ck_assert_int_eq(run(home, setters[i]), KV_OK);
-            ck_assert_str_eq(ask(home, "PERSIST a"), ":1\r\n");
-        }
-        finish();
+    begin();
+    restart_cut_off();
+    run_ms(500); /* the first comes while the node still waits for the time */
+    for (uint32_t i = 0; i < SETTERS; i++)
+        ck_assert_msg(run(home, setters[i]) != KV_OK && last.applied == KV_APPLIED_NO, "%s", setters[i]);
+    options.idempotency_key = kv_str("once");
+    ck_assert_int_ne(run(home, "INCR b;GET a"), KV_OK);
+    options = (struct kv_txn_body){0};
+    ck_assert_ptr_nonnull(strstr(ask(home, "SET a w"), "checked its clock"));
+    ck_assert_str_eq(ask(home, "MGET a b z"), "*3\r\n$1\r\nv\r\n_\r\n_\r\n");
+    reconnect();
+    ck_assert_str_eq(ask(home, "TTL a"), ":-1\r\n");
+    for (uint32_t i = 0; i < SETTERS; i++) {
+        ck_assert_int_eq(run(home, setters[i]), KV_OK);
+        ck_assert_str_eq(ask(home, "PERSIST a"), ":1\r\n");
     }
+    finish();
 }
 END_TEST
 
@@ -76,7 +74,7 @@ static void heal(struct sim_event *event)
 
 START_TEST(a_lifetime_that_waits_for_the_time_is_whole)
 {
-    begin(1);
+    begin();
     for (uint32_t i = 0; i < SETTERS; i++) {
         struct sim_event healing = {.fire = heal};
         restart_cut_off();

@@ -14,7 +14,7 @@ START_TEST(an_undecodable_entry_stops_its_node)
     uint32_t node = (uint32_t)_i, count = 0;
     struct answer a = {0};
     struct log_entry e;
-    start_partitioned(1);
+    start_partitioned();
     lead_at(LEADER, "a");
     settle();
     struct group *g = replica_of(node, "a");

@@ -38,7 +38,7 @@ static void pause_all_but(uint32_t node)
 
 START_TEST(a_script_flush_without_a_quorum_is_in_doubt)
 {
-    start_partitioned(1);
+    start_partitioned();
     uint32_t leader = cluster_coordinator(cluster);
     ask_text(leader, "SCRIPT LOAD return(1)", 0);
     pause_all_but(leader);
@@ -52,7 +52,7 @@ END_TEST
 
 START_TEST(a_watch_without_a_quorum_is_refused)
 {
-    start_partitioned(1);
+    start_partitioned();
     enable_feed();
     lead_at(2, "a");
     pause_all_but(1);
@@ -84,7 +84,7 @@ START_TEST(a_script_behind_one_that_has_ended_is_not_sent_twice)
 {
     enum { WAY_MS = 50 };
     static const char incr[] = "EVAL \"return redis.call('incr', KEYS[1])\" 1 a";
-    start_partitioned(1);
+    start_partitioned();
     lead_at(2, "a");
     client_env = sim_host_env(sim_host_add(sim, "10.0.1.1"));
     socket_open(&connection, CLUSTER_RESP_PORT);
@@ -144,7 +144,7 @@ END_TEST
 START_TEST(a_short_range_read_of_a_cold_store_leaves_the_event_loop)
 {
     struct answer a = {0};
-    start_partitioned(1);
+    start_partitioned();
     lead_at(1, "a");
     ask_text(1, "ZADD a 0 x 0 y 0 z", 0);
     struct worker *w = cluster_worker(cluster, 1);

@@ -1,11 +1,11 @@
-#ifndef TESTS_UNIT_SIM_WORKERS_H
-#define TESTS_UNIT_SIM_WORKERS_H
+#ifndef TESTS_UNIT_SIM_CALM_CLUSTER_H
+#define TESTS_UNIT_SIM_CALM_CLUSTER_H
 #include "server/request/request.h"
 #include "tests/sim/cluster_impl.h"
 #include "tests/unit/unit.h"
 #include <stdio.h>
 
-/* Nodes of several workers, without faults, and one who asks them. */
+/* A simulated cluster without faults, whose requests return at once and are answered as time passes. */
 static struct sim *sim;
 static struct cluster *cluster;
 static uint32_t answers;
@@ -18,18 +18,23 @@ static void run(uint64_t ms)
 }
 
 /* No node runs yet. */
-static inline void prepare(uint32_t nodes, uint32_t workers, void (*tune)(void *context, struct config *c))
+static inline void prepare(uint32_t nodes, void (*tune)(void *context, struct config *c))
 {
     answers = 0;
     sim = sim_create(&(struct sim_options){
         .seed = 17, .wall_start_ms = 1767225600000, .net = {.delay_min_ns = KV_MS(1), .delay_max_ns = KV_MS(2)}});
-    cluster = cluster_create(&(struct cluster_options){
-        .sim = sim, .nodes = nodes, .replicas = nodes < 3 ? nodes : 3, .workers = workers, .seed = 17, .sync_min_ns = KV_MS(1), .sync_max_ns = KV_MS(1), .tune = tune});
+    cluster = cluster_create(&(struct cluster_options){.sim = sim,
+                                                       .nodes = nodes,
+                                                       .replicas = nodes < 3 ? nodes : 3,
+                                                       .seed = 17,
+                                                       .sync_min_ns = KV_MS(1),
+                                                       .sync_max_ns = KV_MS(1),
+                                                       .tune = tune});
 }
 
-static inline void begin_tuned(uint32_t nodes, uint32_t workers, void (*tune)(void *context, struct config *c))
+static inline void begin_tuned(uint32_t nodes, void (*tune)(void *context, struct config *c))
 {
-    prepare(nodes, workers, tune);
+    prepare(nodes, tune);
     for (uint32_t node = 1; node <= nodes; node++) ck_assert(cluster_start(cluster, node));
     run(5000);
 }
@@ -62,10 +67,5 @@ static inline void ask(uint32_t node, enum kv_op op, const char *a, const char *
                                   .arg_count = 0u + (a != NULL) + (b != NULL) + (c != NULL),
                                   .keyspace = KV_KEYSPACE_DEFAULT};
     request_start(r);
-}
-
-static inline struct worker *worker_of(uint32_t node, uint32_t worker)
-{
-    return node_of(cluster, node)->desks[worker].worker;
 }
 #endif
