@@ -15,11 +15,9 @@ tags:
   quick         runs in `make test` and `make soak`; the default
   soak          runs in `make soak` only
   compat        runs in `make compat` only; $RELEASE_BUILDS/COMMIT holds the programs of a release
-  each-release  runs once for each commit of $RELEASES, which it finds in $RELEASE
   timed         also runs in `make bench`, where its bounds on rates and latencies apply
   alone         no other test runs beside it
   long          starts first, so that it does not finish last
-  two-workers   runs a second time with KVD_WORKERS=2, except in `make test`; of several releases, with the last
   no-sanitizer  is left out when SANITIZED is set
   tsan=quick    has its sizes of `make test` under ThreadSanitizer, where nodes are too slow for the others
   tsan=never    is left out under ThreadSanitizer
@@ -98,7 +96,7 @@ is_selected() { # NAME TAGS; records in `matched` which arguments selected it
 
 select_tests() { # prints "NAME FILE TAGS.."
     local name file tags tag want matched=''
-    local known_tags='quick|soak|compat|each-release|timed|alone|long|two-workers|no-sanitizer'
+    local known_tags='quick|soak|compat|timed|alone|long|no-sanitizer'
     known_tags+='|tsan=quick|tsan=never|seconds=[0-9]+'
     while read -r name file; do
         tags=$(sed -nE '\@^(#|/\*) test: @{s@@@; s@ \*/$@@; p; q}' "$file")
@@ -116,13 +114,8 @@ select_tests() { # prints "NAME FILE TAGS.."
     done
 }
 
-enqueue() { # NAME FILE TAGS [RELEASE]
-    local release
-    if has "$3" each-release && [ $# -eq 3 ]; then
-        for release in ${RELEASES:?run make compat}; do enqueue "$1,$release" "$2" "$3" "$release"; done
-        return
-    fi
-    local queue=e2e command="${4:+env RELEASE=$4 }sh $2" limit=${TEST_SECONDS:-300} out=$work/${1//\//.}
+enqueue() { # NAME FILE TAGS
+    local queue=e2e command="sh $2" limit=${TEST_SECONDS:-300} out=$work/${1//\//.}
     [[ $1 == e2e/* ]] || queue=cpu
     [[ $1 != unit/* ]] || command=$BUILD/$1
     [[ ! $3 =~ seconds=([0-9]+) ]] || limit=${BASH_REMATCH[1]}
@@ -130,9 +123,6 @@ enqueue() { # NAME FILE TAGS [RELEASE]
     if has "$3" long; then queue+=.long; fi
     if has "$3" alone || [ "$mode" = bench ]; then queue=alone; fi
     echo "$1 $out $limit $command" >>"$work/$queue"
-    if has "$3" two-workers && [ "$mode" != quick ] && [[ -z ${4:-} || $RELEASES == *"$4" ]]; then
-        echo "$1,workers=2 $out.2 $limit env KVD_WORKERS=2 $command" >>"$work/$queue"
-    fi
 }
 
 start_queue() { # QUEUE JOBS: in a process group of its own, so that a signal can end all of it

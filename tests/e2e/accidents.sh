@@ -28,7 +28,7 @@ cmp "$T/outside.key" "$T/d/node.key" || die "the key file was rewritten"
 rm -r "$T/d"
 node_start --node-key "$T/outside.key" && node_stop
 rm -r "$T/d" # it never had peers, as a cache on a temporary disk
-node_start --node-key "$T/outside.key" --workers 2
+node_start --node-key "$T/outside.key"
 "$B/kvd" --node-data "$T/peer" --resp-port 0 --native-port $((P + 8)) --join "127.0.0.1:$N" \
     --token "$(ctl node token -q)" 2>"$T/peer.log" &
 peer=$!
@@ -36,13 +36,9 @@ started="$started $peer"
 until_ok 20 test -e "$T/outside.key.used" || die "the key of a member is not marked"
 until_ok 20 grep -q link-up "$T/peer.log" || die "no peer"
 node_stop
-mv "$T/d/worker-1" "$T/worker-1"
-refused 1 "$T/d/worker-1 is not the directory that belongs there" --node-key "$T/outside.key" --workers 2
 rm -r "$T/d"
 refused 5 "$T/d holds no data" --node-key "$T/outside.key"
-mv "$T/worker-1" "$T/d/worker-1"
-refused 5 "$T/d has lost the files of worker 0" --workers 2
-rm -r "$T/d"
+rm -rf "$T/d"
 
 # ---- the old peer dials a node that has lost its key too ----
 is_disputed() { cli set k v | grep -q 'another cluster expects'; }

@@ -1,6 +1,6 @@
 #!/bin/sh
 # Large replies and SCAN cursors through every node, with real processes and redis-cli.
-# test: quick two-workers
+# test: quick
 . "$(dirname "$0")/lib.sh"
 [ -z "${SANITIZED:-}" ] || export KVD_RESP_DEADLINE=20s # a sanitized node takes seconds to forward 66 MB
 cluster up --nodes 3 --base-port "$P" >/dev/null || die "up"

@@ -1,6 +1,5 @@
 #!/bin/sh
 # AP keyspaces as a user meets them: quorums, both sides of a split, hints, the four conflict rules, bad input.
-# test: two-workers
 . "$(dirname "$0")/lib.sh"
 export KVD_COORDINATOR_ENABLED=false KVD_AP_HINTS=64KiB
 cluster up --nodes 5 --base-port "$P" >/dev/null || die "up"

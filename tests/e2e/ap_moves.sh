@@ -1,7 +1,7 @@
 #!/bin/sh
 # AP partitions split, merge, move and drain under traffic, and a strict R + W > N counter never misses an increment.
 # Then a wiped owner is refilled, tombstones are purged, and a dropped keyspace leaves no row.
-# test: soak two-workers tsan=quick
+# test: soak tsan=quick
 . "$(dirname "$0")/lib.sh"
 export KVD_COORDINATOR_SETTLE=500ms KVD_AP_REPAIR=1s
 cluster up --nodes 5 --base-port "$P" >/dev/null || die "up"

@@ -1,7 +1,6 @@
 #!/bin/sh
 # Backups of three nodes under transactions restore onto one node with every type, deadline and keyspace, and the bank's
 # total. A damaged backup restores nothing. One survivor of a crash rebuilds a cluster.
-# test: two-workers
 . "$(dirname "$0")/lib.sh"
 client() { # VERB PORT [STOP_FILE]
     verb=$1

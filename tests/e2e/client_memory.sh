@@ -1,6 +1,6 @@
 #!/bin/sh
 # limit.client_memory closes the largest connections and refuses the largest transactions, and spares ordinary load.
-# test: quick two-workers
+# test: quick
 . "$(dirname "$0")/lib.sh"
 export P T B PYTHONDONTWRITEBYTECODE=1 KVD_LIMIT_CLIENT_MEMORY=16MiB
 export KVD_LIMIT_OUTPUT_TIME=100s KVD_LIMIT_HANDSHAKE=100s KVD_LIMIT_SILENCE=100s # nothing else closes a client

@@ -1,6 +1,6 @@
 #!/bin/sh
 # Every verb of tools/cluster does what it says, may be repeated, and fails with one line.
-# test: quick timed two-workers
+# test: quick timed
 . "$(dirname "$0")/lib.sh"
 refused() { # WHAT, words of the reason, verb and arguments
     what=$1 reason=$2

@@ -1,7 +1,7 @@
 #!/bin/sh
 # A cluster of a release is filled, killed with -9 and upgraded node by node. At each step the release's kvctl
 # and this one read everything back, and the release's libkv programs keep working.
-# test: compat each-release two-workers
+# test: compat
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/lib_release.sh"
 keyspaces="default hashed ranged listed"

@@ -1,7 +1,7 @@
 #!/bin/sh
 # Sorted sets that a release stored gain their rank trees when they are only read. Backups of them load into either
 # version, and the release can change what it has loaded.
-# test: compat two-workers
+# test: compat
 . "$(dirname "$0")/lib.sh"
 RELEASE=cbd3178
 . "$(dirname "$0")/lib_release.sh"

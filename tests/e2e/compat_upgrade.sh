@@ -1,7 +1,7 @@
 #!/bin/sh
 # A cluster of a release is upgraded node by node under load, rolled back, upgraded again and finalized. New
 # features are refused until then, and the release is refused afterwards.
-# test: compat each-release two-workers
+# test: compat
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/lib_release.sh"
 redis() { redis-cli -h 127.0.0.1 -p "$P" "$@"; }

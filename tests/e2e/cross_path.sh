@@ -1,7 +1,7 @@
 #!/bin/sh
 # Generated commands by every entrance and wrapper, on three nodes with default settings; see cross_path.py.
 # CROSS_PATH_SECONDS adds rounds until that time is over.
-# test: quick long two-workers
+# test: quick long
 . "$(dirname "$0")/lib.sh"
 redis-server --version 2>/dev/null | grep -qF ' v=7.0.' || { echo "skipped: the reference is Redis 7.0"; exit 0; }
 export P T B BUILD="$B" PYTHONDONTWRITEBYTECODE=1

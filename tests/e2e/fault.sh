@@ -1,8 +1,8 @@
 #!/bin/sh
-# Injected partitions and delays, on three nodes of two workers each.
+# Injected partitions and delays, on three nodes.
 . "$(dirname "$0")/lib.sh"
 export KVD_RESP_DEADLINE=400ms KVD_COORDINATOR_ENABLED=false
-cluster up --base-port "$P" --workers 2 >/dev/null || die "up"
+cluster up --base-port "$P" >/dev/null || die "up"
 redis() { # NODE COMMAND..
     host=127.0.0.$1
     shift

@@ -1,7 +1,7 @@
 #!/bin/sh
 # Change feeds as an operator uses them: kvctl keyspace alter --feed, and kvctl watch through a split, a merge and the
 # death of a node.
-# test: quick two-workers
+# test: quick
 . "$(dirname "$0")/lib.sh"
 cluster up --nodes 3 --base-port "$P" >/dev/null || die "up"
 redis() { redis-cli -h 127.0.0.1 -p "$P" "$@"; }

@@ -4,7 +4,7 @@
 . "$(dirname "$0")/lib.sh"
 [ -e "$B/first_trim.so" ] || die "no $B/first_trim.so, run make tests-built"
 LD_PRELOAD=$(realpath "$B/first_trim.so") FIRST_TRIM_FILE=$T/threads \
-    "$B/kvd" --node-data "$T/d" --resp-port "$P" --native-port "$N" --workers 2 2>"$T/log" &
+    "$B/kvd" --node-data "$T/d" --resp-port "$P" --native-port "$N" 2>"$T/log" &
 started=$!
 ctl() { "$B/kvctl" --addr "127.0.0.1:$N" --key "$T/d/client.key" "$@"; }
 until_ok 20 ctl ready || die "the node does not start: $(cat "$T/log")"

@@ -1,6 +1,6 @@
 #!/bin/sh
 # A client that sends and then closes its sending side gets its replies, on the Redis and HTTP ports, also over TLS.
-# test: quick two-workers
+# test: quick
 . "$(dirname "$0")/lib.sh"
 . tests/e2e/lib_node.sh
 export P T B PYTHONDONTWRITEBYTECODE=1

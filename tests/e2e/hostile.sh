@@ -1,10 +1,8 @@
 #!/bin/sh
 # Clients that lie about lengths, talk HTTP, say nothing, read nothing: each is answered or closed with
 # a reason, the node's memory stays where it is, and everybody else is served.
-# test: quick two-workers
+# test: quick
 . "$(dirname "$0")/lib.sh"
-# A sanitized second worker replies too slowly to fill the output buffer of a client that reads nothing.
-[ -z "${SANITIZED:-}" ] || [ "${KVD_WORKERS:-1}" = 1 ] || { echo "skipped: two workers under sanitizers"; exit 0; }
 start() { # LOG OPTION..: a single node
     log=$1
     shift

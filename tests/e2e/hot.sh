@@ -1,7 +1,7 @@
 #!/bin/sh
 # Hot keys, loads and sizes as kvctl tells them: beside what was really sent; of one keyspace; bytes that are no text; and a single key
 # that has it all, which no split can spread: none is tried, and the journal says so.
-# test: quick timed two-workers tsan=quick
+# test: quick timed tsan=quick
 . "$(dirname "$0")/lib.sh"
 KVD_COORDINATOR_SPLIT_LOAD=100
 export KVD_COORDINATOR_SPLIT_LOAD

@@ -1,6 +1,6 @@
 #!/bin/sh
 # The HTTP API: keys, preconditions, idempotency keys, scans, transactions, status, Host and Origin.
-# test: quick two-workers
+# test: quick
 . "$(dirname "$0")/lib.sh"
 export P T B PYTHONDONTWRITEBYTECODE=1 KVD_HTTP_NAMES=kv.example KVD_HTTP_ORIGINS=https://app.example
 cluster up --nodes 3 --base-port "$P" >/dev/null || die "the cluster does not start"

@@ -27,7 +27,6 @@ round_begin() {
 }
 open_count() { jobs_of '[.[] | select(.state | IN("queued", "running"))] | length'; }
 nothing_open() { [ "$(open_count)" = 0 ]; }
-until_ok 60 seated 1 2 3 4 || die "replicas still move between the workers of a node"
 epochs() { map -r '.ranges[] | "\(.id) \(.conf_epoch)"' | sort; }
 epochs >"$T/epochs"
 killed=0 fence_max=0
@@ -49,13 +48,16 @@ fence_max=$(jobs_of '[.[].fence] | max')
 while read -r id _ to; do
     map -e --argjson id "$id" --argjson to "$to" '.ranges[] | select(.id == $id) | .nodes | length == 3 and index($to) != null' >/dev/null || die "partition $id is not on node $to"
 done <"$T/plan"
-# Who came and who went, by the descriptors of both configurations that nodes have applied: PARTITION EPOCH FROM TO. Moves between workers of
-# one node are among them; they are nobody's job.
-until_ok 60 seated 1 2 3 4 || die "replicas are still on their way: $(map -c '.ranges')"
+# Who came and who went, by the descriptors of both configurations that nodes have applied: PARTITION EPOCH FROM TO.
+only_voters() {
+    for n in 1 2 3 4; do kvctl node show $n 2>/dev/null; done |
+        jq -se 'length == 4 and all(.[].groups[].replicas[]; .role == "voter")' >/dev/null
+}
+until_ok 60 only_voters || die "replicas are still on their way: $(map -c '.ranges')"
 grep -hv :demoted "$T"/c/node-?/log | sed -n 's/.* raft descriptor group=\([0-9]*\) conf_epoch=\([0-9]*\) .* joint=1 members="\(.*\)"$/\1 \2 \3/p' | sort -u | awk '{
         for (i = 3; i <= NF; i++) { split($i, r, "[@:]"); if (r[3] == "outgoing") from = r[2]; if (r[3] == "incoming") to = r[2] }
         print $1, $2, from, to }' | sort -n -k 1,1 -k 2,2 >"$T/joint"
-expect "each move took effect once" "$(sort "$T/moved")" "$(awk '$3 != $4 { print $1, $3, $4 }' "$T/joint" | sort)"
+expect "each move took effect once" "$(sort "$T/moved")" "$(awk '{ print $1, $3, $4 }' "$T/joint" | sort)"
 # A move is four descriptors: a learner, both configurations, the demotion, the new one. A learner that is dropped while
 # its node is away has two. So there are two for each learner, and two more for each joint configuration.
 cat "$T"/c/node-?/log | sed -n 's/.* raft descriptor group=\([0-9]*\) conf_epoch=\([0-9]*\) .* members="\(.*\)"$/\1 \2 \3/p' \

@@ -1,7 +1,7 @@
 #!/bin/sh
 # Keyspaces of every kind on three nodes: made, written and read by redis-cli and kvctl, scanned in order, dropped while
 # others serve; with a node killed in between, one that lost its disk, and every refusal with its reason.
-# test: quick two-workers long
+# test: quick long
 . "$(dirname "$0")/lib.sh"
 redis() { # NODE: commands on stdin
     redis-cli -h "127.0.0.$1" -p "$P"
@@ -48,8 +48,7 @@ expect "ranges of a range keyspace" '[[null,"g"],["g","p"],["p",null]]' \
 expect "slots of a hash keyspace" '[[0,4095],[4096,8191],[8192,12287],[12288,16383]]' \
     "$(kvctl keyspace show tmp -o json | jq -c '[.ranges[] | [.first_slot, .last_slot]]')"
 spread() { kvctl keyspace show log -o json | jq -e '[.ranges[].leader] | unique | length == 3'; }
-until_ok $((${KVD_WORKERS:-1} > 1 ? 20 : 0)) spread || # at once, but with two workers replicas move to the other one first
-    die "leaders are not spread: $(kvctl keyspace show log)"
+spread >/dev/null || die "leaders are not spread: $(kvctl keyspace show log)"
 kvctl keyspace show users | grep -q '^group rest: and unlisted labels (3)' || die "the table shows no buckets"
 for c in create list show drop; do kvctl keyspace $c --help | grep -q '^example' || die "no example in keyspace $c --help"; done
 
@@ -163,8 +162,7 @@ is_saved() { # an import ends when most nodes have it: this one may apply the la
     [ "$(state_bytes)" -gt 27000000 ]
 }
 checkpoints() { heard 1 'INFO persistence' | tr -d '\r' | sed -n 's/^kvd_checkpoints://p'; }
-workers=$(heard 1 'INFO replication' | tr -d '\r' | sed -n 's/^kvd_workers://p') # each makes its own
-more_checkpoints() { [ "$(checkpoints)" -ge $(($1 + workers)) ]; }
+more_checkpoints() { [ "$(checkpoints)" -gt "$1" ]; }
 checkpoint() { # of all that is applied now: one may have been under way
     for _ in 1 2; do
         n=$(checkpoints)
@@ -174,7 +172,7 @@ checkpoint() { # of all that is applied now: one may have been under way
 }
 reuses_space() {
     head -c 20000000 /dev/urandom | base64 -w 20000 | awk '{print "k" NR "\t" $0}' >"$T/big.tsv"
-    for round in $(seq 0 "$workers"); do
+    for round in 0 1; do
         create big --partition hash:2 --replicas 3
         kvctl --keyspace big import "$T/big.tsv" --restart -q || die "import of 27 MB"
         checkpoint
@@ -185,8 +183,7 @@ reuses_space() {
         until_ok 10 agree || die "the nodes hold other groups after the drop"
         checkpoint
     done
-    # Each worker may have had all of it, as replicas move between them.
-    [ $((last * 10)) -lt $((first * 13 * workers)) ] || die "state of $first bytes, after the same load again $last"
+    [ $((last * 10)) -lt $((first * 13)) ] || die "state of $first bytes, after the same load again $last"
     echo "ok: state of $first bytes, after the same load again $last"
 }
 is_quick || reuses_space # reclaim.sh sees the space of deleted rows come back too

@@ -1,6 +1,6 @@
 #!/bin/sh
 # kill -9 of random nodes under load: every acknowledged write is read back. KILLS=50 for the long run.
-# test: quick two-workers
+# test: quick
 . "$(dirname "$0")/lib.sh"
 kills=${KILLS:-$(sized 4 8)} rows=${ROWS:-20000}
 seed=${TEST_SEED:-1}

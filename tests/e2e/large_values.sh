@@ -1,5 +1,5 @@
 #!/bin/sh
-# New keyspaces take values of 8 MiB by default, on every path. Those of an upgraded cluster keep their 1 MiB.
+# New keyspaces take values of 8 MiB by default, on every path.
 # test: quick tsan=quick
 . "$(dirname "$0")/lib.sh"
 [ -z "${SANITIZED:-}" ] || export KVD_RESP_DEADLINE=20s
@@ -41,26 +41,15 @@ kvctl import "$T/rows.rdb" >/dev/null 2>&1 || die "import"
 holds "an RDB file brings it back" default moved
 expect "and a stream" 1 "$(redis-cli -p "$P" xlen stream)"
 kvctl backup create "$T/backup" --keyspace default >/dev/null || die "backup"
-cluster down >/dev/null
-rm -rf "$T/c"
-
-export KVD_CLUSTER_FEATURE_LEVEL=2
-cluster up --nodes "$(sized 1 3)" --base-port "$P" >/dev/null || die "the cluster of level 2 does not start"
-create before
-kvctl upgrade finalize >/dev/null || die "finalize"
-create after
-takes after
-refuses before 1048576
-refuses default 1048576
-kvctl backup restore "$T/backup" 2>&1 | grep -q 'over the limit here' || die "a restore does not check the limit first"
 kvctl backup restore "$T/backup" --keyspace default --as copy >/dev/null || die "restore"
 holds "a backup brings it into a new keyspace" copy moved
 cluster down >/dev/null
 rm -rf "$T/c"
 
-export KVD_CLUSTER_FEATURE_LEVEL=3 KVD_LIMIT_OUTPUT=4MiB
+export KVD_LIMIT_OUTPUT=4MiB
 cluster up --nodes 1 --base-port "$P" >/dev/null || die "the node with a small limit.output does not start"
 refuses default 2097152
+kvctl backup restore "$T/backup" 2>&1 | grep -q 'over the limit here' || die "a restore does not check the limit first"
 PYTHONPATH=tests/e2e P=$P /usr/bin/python3 -B - <<'PYTHON' || die "the reply of a transaction, over limit.output"
 import time
 from resp_lib import Redis

@@ -21,24 +21,8 @@ field_row() { # KEY SLACK: a field and its value that take 16 MiB less SLACK
         "$(filled $((8 * MIB - $2)) v)" >"$T/field.jsonl"
 }
 
-KVD_CLUSTER_FEATURE_LEVEL=3 cluster up --nodes 1 --base-port "$P" >/dev/null || die "the node does not start"
-field_row "$(filled 60000 w)" 62000
-must import "$T/field.jsonl"
+cluster up --nodes 1 --base-port "$P" >/dev/null || die "the node does not start"
 field_row widest 400
-must import "$T/field.jsonl" --restart
-redis-cli -p "$P" hset widest a 1 z 2 >/dev/null
-fields() { # KEYSPACE
-    for key in widest "$(filled 60000 w)"; do
-        printf '%s\n' "select $1" "hgetall $key" | redis-cli -p "$P" | cksum
-    done
-}
-wide=$(fields default)
-must backup create "$T/level3"
-fails 4 'needs feature level 4' backup restore "$T/level3" --keyspace default --as wide
-must upgrade finalize
-must backup restore "$T/level3" --keyspace default --as wide
-expect "elements over the limit come back" "$wide" "$(fields wide)"
-redis-cli -p "$P" flushdb >/dev/null
 fails 2 'key widest: ' import "$T/field.jsonl" --restart
 long=$(filled 60000 k)
 field_row "$long" 63100
@@ -89,8 +73,8 @@ rm -rf "$T/c"
 
 # Four nodes that are apart each take a sibling, which is more than one row can hold.
 cluster up --nodes 4 --base-port "$P" >/dev/null || die "the cluster does not start"
-must backup restore "$T/salvaged" --keyspace wide
-expect "kvlog saves elements over the limit" "$wide" "$(fields wide)"
+must backup restore "$T/salvaged" --keyspace restored
+expect "kvlog saves the largest elements" "$all" "$(digest restored)"
 siblings() { # KEYSPACE REPLICAS
     must keyspace create "$1" --mode ap --conflict siblings --partition hash:1 --replicas "$2" \
         --read-quorum 1 --write-quorum 1

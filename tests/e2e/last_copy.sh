@@ -13,7 +13,7 @@ names_the_gap() {
     [ $? -eq 6 ] && grep 'keys of keyspace split are in none' "$T/err"
 }
 
-export KVD_COORDINATOR_ENABLED=false KVD_WORKERS=1 # a move between workers needs a checkpoint
+export KVD_COORDINATOR_ENABLED=false
 cluster up --nodes 3 --base-port "$P" >/dev/null || die "the cluster does not start"
 cluster kill 3 >/dev/null
 start_with_disk_faults 3 "$T/fault" || die "node 3 does not start with the library"

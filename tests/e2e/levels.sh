@@ -2,7 +2,7 @@
 # Reads of every level on three nodes: who answers them, what a replica that is slow, cut off or behind a paused leader
 # says, and that the choice of the replica leaves a slow node and comes back to it. Clients dial from 127.0.1.1; the line
 # between them and node 3 can be made 50 ms slow. Counters of the nodes tell who was asked.
-# test: quick timed two-workers
+# test: quick timed
 . "$(dirname "$0")/lib_namespace.sh"
 . "$(dirname "$0")/lib.sh"
 ip route replace table local local 127.0.0.1 dev lo proto kernel scope host src 127.0.1.1 || die "ip" # clients of node 1 too

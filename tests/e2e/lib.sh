@@ -121,25 +121,12 @@ settled() { # NODE
         all(.[1].groups[]; [.replicas[].role] == ["voter", "voter", "voter"])' >/dev/null
 }
 led_as_preferred() { kvctl node show 1 -o json | jq -e '.groups | all(.leader == .replicas[0].node)' >/dev/null; }
-# The replicas of each NODE are spread over its workers, and none is on its way: until somebody moves one descriptors stay.
-seated() { # NODE..
-    for seated_node in "$@"; do kvctl node show "$seated_node" 2>/dev/null; done |
-        jq -se --argjson nodes $# 'length == $nodes and all(.workers as $n | [.groups[].worker] as $at |
-            ([range($n) as $k | [$at[] | select(. == $k)] | length] | max - min <= 1) and
-            ([.groups[].replicas[].role] | all(. == "voter")))' >/dev/null
-}
 has_saved_after() { # NODE SECOND
     kvctl put poke "$2" >/dev/null && redis-cli -h "127.0.0.$1" -p "$P" bgsave >/dev/null &&
         [ "$(redis-cli -h "127.0.0.$1" -p "$P" lastsave)" -gt "$2" ]
 }
 checkpoint_on() { # NODE
     until_ok 30 has_saved_after "$1" $(($(date +%s) + 1)) || die "node $1 makes no checkpoint"
-}
-# The stores of a node: its data directory, and one below that for each worker but the first.
-stores() { # DATA_DIRECTORY
-    for store in "$1" "$1"/worker-*; do
-        [ ! -d "$store" ] || echo "$store"
-    done
 }
 rot_byte() { # FILE OFFSET: ones, or zeros where ones stand
     rotten='\0377'

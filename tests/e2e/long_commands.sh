@@ -1,12 +1,11 @@
 #!/bin/sh
 # Commands that hold an event loop for longer than an election timeout, or break a limit, cost no election.
-# test: soak alone two-workers tsan=never seconds=600
+# test: soak alone tsan=never seconds=600
 . "$(dirname "$0")/lib.sh"
 /usr/bin/python3 -c 'import redis' 2>/dev/null || { echo "skipped: no redis-py here"; exit 0; }
 export KVD_RESP_DEADLINE=60s KVD_RAFT_BUSY_MAX=30s KVD_RAFT_QUIET=0s KVD_LIMIT_SCRIPT_TIME=700ms
 cluster up --nodes 3 --base-port "$P" >/dev/null || die "the cluster does not start"
 until_ok 30 settled 1 || die "the cluster does not settle"
-until_ok 30 seated 1 2 3 || die "replicas keep moving"
 until_ok 30 led_as_preferred || die "the leaders do not settle" # a transfer that times out ends in an election
 timeouts() { cat "$T"/c/node-?/log | grep -cE 'role=precandidate|link-down'; }
 before=$(timeouts)

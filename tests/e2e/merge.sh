@@ -1,7 +1,7 @@
 #!/bin/sh
 # Partitions are merged and split again while rows are imported and Redis clients count through every node, and a node is killed
 # in the middle of it: no client sees an error, every row is there exactly once.
-# test: soak two-workers
+# test: soak
 . "$(dirname "$0")/lib.sh"
 rows=${ROWS:-20000}
 cluster up --nodes 3 --base-port "$P" >/dev/null || die "up"

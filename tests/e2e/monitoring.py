@@ -92,7 +92,7 @@ def redis_tools_read_them():
         except OSError:
             return None
     try:
-        # A count lags on a follower, and includes both copies of a replica that moves between workers.
+        # A count lags on a follower.
         until("redis-cli --stat", lambda: stat.stdout.readline().split()[:1] == ["20"])
         seen = until("the exporter", lambda: (page := scrape()) and page.get('redis_db_keys{db="db0"}') == 20 and page)
         assert seen["redis_up"] == 1

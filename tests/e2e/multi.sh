@@ -1,6 +1,6 @@
 #!/bin/sh
 # MULTI, WATCH and commands across partitions, through redis-py and ioredis with their default settings.
-# test: quick two-workers tsan=quick
+# test: quick tsan=quick
 . "$(dirname "$0")/lib.sh"
 /usr/bin/python3 -c 'import redis' 2>/dev/null || { echo "skipped: no redis-py here"; exit 0; }
 cluster up --nodes 3 --base-port "$P" >/dev/null || die "the cluster does not start"

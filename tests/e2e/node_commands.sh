@@ -1,6 +1,6 @@
 #!/bin/sh
 # WAITAOF, ROLE, LASTSAVE and CONFIG RESETSTAT on three nodes, a blocked XREAD +, and the errors for missing features.
-# test: quick two-workers
+# test: quick
 . "$(dirname "$0")/lib.sh"
 command -v redis-cli >/dev/null || { echo "skipped: no redis-cli here"; exit 0; }
 cluster up --nodes 3 --base-port "$P" >/dev/null || die "cluster up"

@@ -183,7 +183,7 @@ def check_pops_of_count():
 
 
 def burst():
-    """With their `new` events, which are off, these would overflow the log of the worker that has the hashtag."""
+    """With their `new` events, which are off, these would overflow the log of the node that has the hashtag."""
     writer = Client(1, f"CONFIG SET {SETTING} E$", "FLUSHALL")
     tracker = Client(3, "CLIENT TRACKING ON BCAST PREFIX other")
     listener = Client(2).listen("SUBSCRIBE", "__keyevent@0__:set")

@@ -1,6 +1,6 @@
 #!/bin/sh
 # Keyspace notifications compared with redis-server, client tracking and MONITOR, across three nodes.
-# test: quick two-workers tsan=quick
+# test: quick tsan=quick
 . "$(dirname "$0")/lib.sh"
 export P T B PYTHONDONTWRITEBYTECODE=1
 [ -z "${SANITIZED:-}" ] || export KVD_RESP_DEADLINE=20s

@@ -1,7 +1,7 @@
 #!/bin/sh
 # Pipelined writes of one connection to one key take effect once and in their order, also through a node
 # that forwards them while their leader dies, stands still, or gives its leadership away.
-# test: quick two-workers
+# test: quick
 . "$(dirname "$0")/lib.sh"
 writes=${WRITES:-8000} rounds=${ROUNDS:-$(sized 1 2)} late=0
 cluster up --nodes 3 --base-port "$P" >/dev/null || die "up"

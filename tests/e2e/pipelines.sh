@@ -1,6 +1,5 @@
 #!/bin/sh
 # Pipelines far larger than the memory budget succeed, also when the client sends everything before it reads.
-# test: two-workers
 . "$(dirname "$0")/lib.sh"
 . tests/e2e/lib_node.sh
 export KVD_MEMORY=32MiB KVD_LIMIT_OUTPUT=16MiB

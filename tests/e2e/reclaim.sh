@@ -1,7 +1,6 @@
 #!/bin/sh
 # Expired keys leave without being read, and compaction gives their disk back: on request while a client writes,
 # and in the long run by itself.
-# test: two-workers
 . "$(dirname "$0")/lib.sh"
 . tests/e2e/lib_node.sh
 state_bytes() { find "$T/d" -name data.mdb -printf '%s\n' | awk '{ n += $1 } END { print n }'; }

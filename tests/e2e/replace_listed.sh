@@ -1,5 +1,5 @@
 #!/bin/sh
-# A node of cluster.nodes is replaced by a machine with a new key, two workers and the old configuration file. A node
+# A node of cluster.nodes is replaced by a machine with a new key and the old configuration file. A node
 # that runs, or whose partitions have no majority without it, is not replaced.
 . "$(dirname "$0")/lib.sh"
 refused() { # CODE TEXT COMMAND..
@@ -9,7 +9,7 @@ refused() { # CODE TEXT COMMAND..
     expect "$text" "$want" $?
     grep -qF -- "$text" "$T/err" || die "not told '$text': $(cat "$T/err")"
 }
-machine="$B/kvd --config $T/c/node-3/kvd.yaml --node-data $T/new --node-key $T/new.key --workers 2"
+machine="$B/kvd --config $T/c/node-3/kvd.yaml --node-data $T/new --node-key $T/new.key"
 start_new() { # OPTION..
     $machine --native-host 127.0.0.9 --resp-host 127.0.0.9 "$@" 2>>"$T/new.log" &
     pid=$!

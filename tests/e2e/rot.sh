@@ -2,16 +2,16 @@
 # Flipped bits under real nodes: in the log, in a value of the state, in an inner page of the state, while
 # the node is down and while it runs. Each time the replica says where, neither votes nor serves, and is
 # rebuilt from its peers under a new id by itself; no wrong value is ever read and nothing is lost.
-# test: quick two-workers
+# test: quick
 . "$(dirname "$0")/lib.sh"
 ASAN_OPTIONS=$ASAN_OPTIONS:handle_segv=0 # the test sends a node SIGSEGV
 rows=${ROWS:-6000}
 export KVD_STORAGE_MEMTABLE=1MiB # checkpoints early
 data() { echo "$T/c/node-$1/data"; }
 log_of() { echo "$T/c/node-$1/log"; }
-# The replicas that NODE is a voter with: GROUP ID WORKER. What came to be since: successors, under ids that were not there.
+# The replicas that NODE is a voter with: GROUP ID. What came to be since: successors, under ids that were not there.
 replicas() {
-    kvctl -o json node show "$1" 2>/dev/null | jq -r --argjson n "$1" '.groups[] | . as $g | .replicas[] | select(.node == $n and .role == "voter") | "\($g.id) \(.id) \($g.worker)"'
+    kvctl -o json node show "$1" 2>/dev/null | jq -r --argjson n "$1" '.groups[] | . as $g | .replicas[] | select(.node == $n and .role == "voter") | "\($g.id) \(.id)"'
 }
 remember() { replicas "$1" >"$T/replicas.$1"; } # NODE
 successors() { replicas "$1" | grep -vcxFf "$T/replicas.$1"; } # NODE
@@ -26,7 +26,7 @@ all_there() { # WHAT
 cluster up --nodes 3 --base-port "$P" >/dev/null || die "up"
 awk -v n="$rows" 'BEGIN { for (i = 0; i < n; i++) printf "row%06d\tvalue of row %06d, long enough to matter, and then a little longer than that\n", i, i }' >"$T/rows.tsv"
 kvctl import "$T/rows.tsv" 2>/dev/null || die "import"
-checkpointed() { for store in $(stores "$(data 1)"); do grep -q "value of row" "$store/state/data.mdb" || return 1; done; }
+checkpointed() { grep -q "value of row" "$(data 1)/state/data.mdb"; }
 until_ok 20 checkpointed || die "no checkpoint"
 
 # The log of node 2, far below its synced end.
@@ -47,9 +47,8 @@ cluster start 1 >/dev/null || die "start 1"
 
 # A value in the state of node 3, while it is down.
 row_places() { # NODE ROW: every copy of it, of earlier commits too: FILE:OFFSET
-    for store in $(stores "$(data "$1")"); do
-        grep -abo "value of row $2," "$store/state/data.mdb" | cut -d: -f1 | sed "s|^|$store/state/data.mdb:|"
-    done
+    state=$(data "$1")/state/data.mdb
+    grep -abo "value of row $2," "$state" | cut -d: -f1 | sed "s|^|$state:|"
 }
 flip_row() { for place in $(row_places "$1" "$2"); do rot_byte "${place%:*}" $((${place##*:} + 3)); done; } # NODE ROW
 row=$(for i in $(seq 1 400); do r=$(printf '%06d' $i); [ -z "$(row_places 3 $r)" ] || { echo $r; break; }; done)
@@ -79,8 +78,7 @@ until_ok 60 replaced || die "no successor of a corrupt replica"
 all_there "rot in values under a running node"
 
 # An inner page of the same node's state: a child that is another page.
-store=$(stores "$(data "$n")" | tail -n 1) # of one worker, the last
-worker=${store##*/data} worker=${worker#/worker-}
+store=$(data "$n")
 inner() { "$B/kvlog" pages "$store" | grep -v 'free' | grep " $1 inner, " | head -n 1 | cut -d' ' -f1; }
 until_ok 60 settled "$n" || die "replicas of node $n are still being replaced"
 remember "$n"
@@ -95,9 +93,8 @@ rot_byte "$store/state/data.mdb" $((offset + second))
 cluster start "$n" >/dev/null || die "node $n does not come back after damage to an inner page"
 grep -q "state-damaged.*state/data.mdb: offset [0-9]*: page" "$(log_of "$n")" || die "the place is not told: $(head -n 5 "$(log_of "$n")")"
 expect "the damaged file is kept" yes "$([ -s "$store/state.damaged/data.mdb" ] && echo yes)"
-grep " ${worker:-0}\$" "$T/replicas.$n" >"$T/damaged" # the replicas of that worker
-rebuilt_all() { replicas "$n" >"$T/now" && [ "$(wc -l <"$T/now")" = 9 ] && ! grep -qxFf "$T/damaged" "$T/now"; }
-until_ok 60 rebuilt_all || die "node $n has $(successors "$n") of $(wc -l <"$T/damaged") successors"
+rebuilt_all() { replicas "$n" >"$T/now" && [ "$(wc -l <"$T/now")" = 9 ] && ! grep -qxFf "$T/replicas.$n" "$T/now"; }
+until_ok 60 rebuilt_all || die "node $n has $(successors "$n") of 9 successors"
 other=$((n % 3 + 1))
 cluster kill $other >/dev/null || die "kill $other" # node n is needed for every quorum
 all_there "rot in an inner page: all replicas rebuilt"
@@ -105,7 +102,7 @@ cluster start $other >/dev/null || die "start $other"
 
 # A crash, perhaps inside LMDB: the next start reads all of the state, and finds it whole.
 kill -SEGV "$(sed -n "s/.*\"id\":$n,\"pid\":\([0-9]*\).*/\1/p" "$T/c/cluster.json")"
-crashed() { for store in $(stores "$(data "$n")"); do [ ! -s "$store/state/suspect" ] || return 0; done && return 1; }
+crashed() { [ -s "$store/state/suspect" ]; }
 until_ok 10 crashed || die "a crash leaves no mark"
 until_ok 10 cluster kill "$n"
 cluster start "$n" >/dev/null || die "node $n does not come back after a crash"

@@ -1,7 +1,7 @@
 #!/bin/sh
 # A node without peers on damaged data: it says in one line which file, where, and what next, and refuses;
 # kvlog salvage exports all that can be read, the log behind the checkpoint included, and tells what is lost.
-# test: quick two-workers
+# test: quick
 . "$(dirname "$0")/lib.sh"
 export KVD_STORAGE_MEMTABLE=1MiB
 start() { # DIRECTORY
@@ -17,7 +17,7 @@ refuses() { # DIRECTORY PATTERN
     [ "$(grep -c '^kvd: ' "$T/refused.log")" = 1 ] || die "not one line: $(cat "$T/refused.log")"
     grep -q "^kvd: .*$2.*Next: kvlog salvage $1" "$T/refused.log" || die "it does not say what, where and what next: $(grep '^kvd: ' "$T/refused.log")"
 }
-state() { echo "$(stores "$1" | tail -n 1)/state/data.mdb"; } # DIRECTORY: of its last worker
+state() { echo "$1/state/data.mdb"; } # DIRECTORY
 salvage() { # DIRECTORY WANTED_CODE
     "$B/kvlog" salvage "$1" >"$T/out.jsonl" 2>"$T/report"
     expect "salvage of $(basename "$1")" "$2" $?
@@ -26,7 +26,7 @@ start "$T/d"
 until_ok 20 ctl put counter 0 || die "no write within 20 s"
 awk 'BEGIN { for (i = 0; i < 6000; i++) printf "row%06d\tvalue of row %06d, long enough to matter, and then a little longer than that\n", i, i }' >"$T/rows.tsv"
 ctl import "$T/rows.tsv" 2>/dev/null || die "import"
-checkpointed() { for store in $(stores "$T/d"); do grep -q "value of row" "$store/state/data.mdb" || return 1; done; }
+checkpointed() { grep -q "value of row" "$(state "$T/d")"; }
 until_ok 20 checkpointed || die "no checkpoint"
 for _ in 1 2 3 4 5; do ctl incr counter >/dev/null || die "incr"; done
 ctl del row000007 >/dev/null || die "del"
@@ -72,7 +72,7 @@ expect "all other rows" 5998 "$(grep -c '"key":"row' "$T/out.jsonl")"
 
 # An inner page of the state: its second child is another page.
 cp -a "$T/d" "$T/page"
-at=$("$B/kvlog" pages "$(stores "$T/page" | tail -n 1)" | grep ' data inner, ' | head -n 1 | cut -d' ' -f1)
+at=$("$B/kvlog" pages "$T/page" | grep ' data inner, ' | head -n 1 | cut -d' ' -f1)
 offset=${at##*:}
 second=$(od -An -tu2 -j $((offset + 18)) -N 2 "$(state "$T/page")" | tr -d ' ')
 rot_byte "$(state "$T/page")" $((offset + second))

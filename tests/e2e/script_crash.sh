@@ -1,6 +1,6 @@
 #!/bin/sh
 # A script that crashes its node (tests/shim/fatal_math.c) gets an error, applies nothing and stops no other node.
-# test: quick two-workers
+# test: quick
 . "$(dirname "$0")/lib.sh"
 ASAN_OPTIONS=$ASAN_OPTIONS:detect_leaks=0 # a node stops without freeing an interpreter that has crashed
 [ -e "$B/fatal_math.so" ] || die "no $B/fatal_math.so, run make tests-built"

@@ -1,5 +1,5 @@
 #!/bin/sh
-# The deepest recursion that a script can reach is an error on every worker, whatever `ulimit -s` says.
+# The deepest recursion that a script can reach is an error, whatever `ulimit -s` says.
 # test: tsan=never
 . "$(dirname "$0")/lib.sh"
 deep="local packed, pattern = ('\\145'):rep(3900) .. '\\1', ('a?'):rep(2000)
@@ -11,7 +11,7 @@ local function down(s)
 end
 return xpcall(function() return down('x') end, function() return down('x') end) and 'ended' or 'failed'"
 for limit in 1024 "$(bash -c 'ulimit -Hs')"; do
-    bash -c 'ulimit -s "$0" && exec "$@"' "$limit" "$B/kvd" --node-data "$T/$limit" --workers 2 --resp-port "$N" \
+    bash -c 'ulimit -s "$0" && exec "$@"' "$limit" "$B/kvd" --node-data "$T/$limit" --resp-port "$N" \
         --native-port $((N + 1)) 2>>"$T/kvd.log" &
     node=$!
     started="$started $node"

@@ -1,6 +1,6 @@
 #!/bin/sh
 # Lua scripts through redis-py: replies compared with redis-server, atomicity, limits and the sandbox.
-# test: quick two-workers tsan=quick
+# test: quick tsan=quick
 . "$(dirname "$0")/lib.sh"
 /usr/bin/python3 -c 'import redis' 2>/dev/null || { echo "skipped: no redis-py here"; exit 0; }
 redis-server --port $((P + 9)) --bind 127.0.0.1 --save '' --dir "$T" >"$T/redis.log" &

@@ -14,11 +14,7 @@ until_ok 60 agreed 9 || die "not all groups were compared: $(cat "$T"/c/node-?/l
 grep -h 'scrub-differs\|replica-corrupt' "$T"/c/node-?/log && die "replicas that are equal were told apart"
 echo "ok: nine groups agree"
 cluster kill 2 >/dev/null || die "kill 2"
-rewritten=0
-for store in $(stores "$(data 2)"); do # one of them has it
-    "$B/rewrite_row" "$store" row000042 "a value that nobody wrote" && rewritten=$((rewritten + 1))
-done
-expect "stores that had the row" 1 $rewritten
+"$B/rewrite_row" "$(data 2)" row000042 "a value that nobody wrote" || die "the row is not in the state"
 "$B/kvlog" verify "$(data 2)" >/dev/null || die "the row looks damaged, which is not the point"
 cluster start 2 >/dev/null || die "start 2"
 corrupt() { grep -q "replica-corrupt.*not those of the other replicas" "$T/c/node-2/log"; }

@@ -16,15 +16,14 @@ fails() { # TEXT RLIMIT OPTION..
     grep -qi "^kvd: .*$text" "$T/start.log" || die "not told: $text"
 }
 any=--core=0
-export KVD_WORKERS=1
 node_start --node-data "$T/e"
 node_stop
 node_start --node-data "$T/two" --workers 2
 node_stop
+[ ! -e "$T/two/worker-1" ] && [ ! -e "$T/two/workers" ] || die "the setting workers has made a second store"
 node_start
 for port in native-port resp-port resp-cluster-port; do
     fails "port $P: address in use" $any --$port "$P"
-    fails "port $P: address in use" $any --$port "$P" --node-data "$T/two" --workers 2
     fails "port $P: address in use" $any --$port "$P" --node-data "$T/new"
 done
 [ ! -e "$T/new/identity" ] || die "a first start that could not listen has initialised its directory"

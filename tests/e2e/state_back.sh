@@ -17,13 +17,12 @@ until_ok 20 grep -q row-early "$T/c/node-1/data/state/data.mdb" || die "no check
 kvctl import "$T/late.tsv" 2>/dev/null || die "import" # these are in the log only
 cluster kill all >/dev/null || die "kill"
 
-all_stores() { for i in 1 2 3; do stores "$T/c/node-$i/data"; done; }
-for store in $(all_stores); do mv "$store/state" "$store/state.damaged"; done
+for store in "$T"/c/node-?/data; do mv "$store/state" "$store/state.damaged"; done
 cluster start all --timeout 3 >/dev/null 2>&1 && die "a cluster without any state serves"
 cluster kill all >/dev/null || die "kill"
 
 B=$now
-for store in $(all_stores); do
+for store in "$T"/c/node-?/data; do
     mv "$store/state" "$store/state.empty"
     mv "$store/state.damaged" "$store/state"
 done

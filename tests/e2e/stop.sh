@@ -1,7 +1,7 @@
 #!/bin/sh
 # SIGTERM: one node that leads stops, and no operation of libkv fails meanwhile; all nodes at
 # once stop cleanly within 5 s, under load, and nothing acknowledged is lost.
-# test: soak timed two-workers
+# test: soak timed
 . "$(dirname "$0")/lib.sh"
 bound=${STOP_MS:-5000}
 cluster up --nodes 3 --base-port "$P" >/dev/null || die "up"

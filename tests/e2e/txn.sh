@@ -1,6 +1,6 @@
 #!/bin/sh
 # Transactions, idempotency keys and sagas, through kvctl and libkv.
-# test: quick two-workers
+# test: quick
 . "$(dirname "$0")/lib.sh"
 cluster up --nodes 3 --base-port "$P" >/dev/null || die "the cluster does not start"
 pin

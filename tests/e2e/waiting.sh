@@ -1,6 +1,6 @@
 #!/bin/sh
 # Pub/sub and blocking commands across three nodes; the checks are in waiting.py.
-# test: quick two-workers
+# test: quick
 . "$(dirname "$0")/lib.sh"
 /usr/bin/python3 -c 'import redis' 2>/dev/null || { echo "skipped: no redis-py here"; exit 0; }
 cluster up --nodes 3 --base-port "$P" >/dev/null || die "the cluster does not start"
