@@ -258,7 +258,7 @@ static void plant_old_expire(enum old_expire form, uint64_t ms)
     kv_arena_free(&arena);
 }
 
-/* Node 2 has not received that row when it changes the deadline. */
+/* A row with a new stamp is a write of the value, which beats a concurrent PERSIST. So node 2 must have received it. */
 START_TEST(a_later_persist_beats_the_expire_of_an_old_release)
 {
     begin(KV_CONFLICT_LWW, 1);
@@ -267,6 +267,10 @@ START_TEST(a_later_persist_beats_the_expire_of_an_old_release)
     cut_off(1u << 1);
     plant_old_expire((enum old_expire)_i, 5000);
     run_ms(1000);
+    if (_i != TIMED_ACTOR) {
+        cut_off(0);
+        RUN_UNTIL(strtol(ask(2, "TTL k") + 1, NULL, 10) <= 5)
+    }
     ck_assert_str_eq(ask(2, "EXPIRE k 600"), ":1\r\n");
     ck_assert_str_eq(ask(2, "PERSIST k"), ":1\r\n");
     cut_off(0);

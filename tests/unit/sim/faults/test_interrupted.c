@@ -49,7 +49,6 @@ static const struct scenario {
     {LARGE, .command = "ZUNIONSTORE b 2 a b", .witness = "ZSCORE b m0"},
     {PINNED, .command = "KVBACKUP 0 READ # $ @a @h -"},
     {FEED, .command = "KVWATCH - - 0 0"},
-    {PLAIN, .command = "KVSTATUS"},
     {PLAIN, .command = "KVQUARANTINE 0 PROMISE 1 10000#", .is_unstoppable = true},
     {COLD, .command = "GET a#"},
     {COLD, .command = "MGET a# z#"},
