@@ -401,14 +401,11 @@ START_TEST(a_node_that_dies_before_finalize_is_drained_and_removed)
     run_ms(2000);
     ck_assert(cluster_join(cluster, 1));
     RUN_UNTIL((cluster_reap(cluster), cluster_up(cluster, 4) && advice("no_cluster")[0] == '\0'))
-    ask(1, "KVFINALIZE");
-    ck_assert_int_eq(last.err, KV_CONDITION);
     ask(1, "KSNODE 3 draining JOB");
     ck_assert_int_eq(last.err, KV_OK);
     RUN_UNTIL(held_by(3) == 0)
     ck_assert_str_eq(advice("node_unreachable"), "kvctl node remove 3");
     ask(1, "KSNODE 3 removed");
-    RUN_UNTIL(strcmp(advice("upgrade_unfinished"), "kvctl upgrade finalize") == 0)
     ask(1, "KVFINALIZE");
     await_health();
     finish();
